@@ -1,0 +1,5 @@
+//go:build interop
+
+package testenv
+
+const integration = true
