@@ -67,6 +67,20 @@ func (p *TCPProxy) StallAt(pattern *regexp.Regexp) <-chan struct{} {
 	return p.stalled
 }
 
+// CutAt calls Cut once, instead of forwarding data that matches pattern. See StallAt.
+func (p *TCPProxy) CutAt(tb testing.TB, pattern *regexp.Regexp) {
+	tb.Helper()
+	stalled, testEnded := p.StallAt(pattern), tb.Context().Done()
+	p.wg.Go(func() {
+		select {
+		case <-stalled:
+			p.Cut()
+			p.Resume()
+		case <-testEnded:
+		}
+	})
+}
+
 // stallIfMatch stalls the proxy if data matches the pattern passed to StallAt.
 func (p *TCPProxy) stallIfMatch(data []byte) {
 	p.mu.Lock()
