@@ -18,6 +18,7 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/urfave/cli/v2"
 
+	"compactor/internal/catalog"
 	"compactor/internal/demo"
 	"compactor/internal/inspect"
 	"compactor/pkg/maintenance"
@@ -68,7 +69,7 @@ func runDemo(ctx context.Context, env environment, dir string) error {
 	defer unlock()
 
 	file := filepath.Join(dir, "compactor.yaml")
-	if err := errors.Join(os.WriteFile(file, []byte(demoConfig(abs)), 0o600), os.WriteFile(filepath.Join(dir, "catalog.db"), nil, 0o600)); err != nil {
+	if err := errors.Join(os.WriteFile(file, []byte(demoConfig(abs)), 0o600), createDemoCatalog(ctx, filepath.Join(abs, "catalog.db"))); err != nil {
 		return fmt.Errorf("write demo configuration and catalog: %w", err)
 	}
 
@@ -131,6 +132,18 @@ defaults:
   orphans:
     enabled: true
 `, "sqlite:"+filepath.Join(dir, "catalog.db"), "file://"+filepath.Join(dir, "warehouse"), filepath.Join(dir, "claims"))
+}
+
+// createDemoCatalog creates an empty SQLite catalog. No other command creates one.
+func createDemoCatalog(ctx context.Context, path string) error {
+	if err := os.WriteFile(path, nil, 0o600); err != nil {
+		return fmt.Errorf("create database: %w", err)
+	}
+	created, err := catalog.Open(ctx, catalog.Options{Catalog: catalog.Settings{Type: catalog.TypeSQL, URI: path}})
+	if err != nil {
+		return err
+	}
+	return created.Close()
 }
 
 // demoState is the state of the demo table before or after maintenance.

@@ -335,6 +335,9 @@ func (d *doctorRun) checkCatalog(ctx context.Context) {
 		message += " (" + server.Name + ")"
 	}
 	d.add(componentCatalog, "connection", checkOK, message, "")
+	if err := cat.CheckWritable(); err != nil {
+		d.fail(componentCatalog, "permissions", err, "check the role's privileges")
+	}
 
 	d.warnIfUnencrypted(componentCatalog, "catalog.uri", string(s.cfg.Catalog.URI))
 	d.checkTable(ctx)

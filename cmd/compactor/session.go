@@ -80,6 +80,9 @@ func openSession(c *cli.Context, env environment, opts sessionOptions) (*session
 		s.log.Warn().Str("realm", s.cfg.Claim.Realm).Msg("no catalog is configured: using the table name as given")
 	default:
 		err = s.openCatalog(c.Context, s.catalogOptions())
+		if modifiesTables := opts.runsSteps && opts.claim && !s.dryRun; err == nil && modifiesTables {
+			err = s.catalog.CheckWritable()
+		}
 	}
 	if err != nil {
 		s.close()

@@ -25,6 +25,7 @@ type Catalog struct {
 	client   icecat.Catalog
 	store    *store.Store
 	closers  []func() error
+	readOnly error // see CheckWritable
 
 	transport *transport // REST only
 	metastore metastore  // SQL and Glue only
@@ -39,7 +40,10 @@ var _ table.CatalogIO = (*Catalog)(nil)
 // Open connects to a catalog. store.Register must be called first. Errors include a hint for the
 // operator where possible.
 func Open(ctx context.Context, o Options) (*Catalog, error) {
-	o.Catalog.Type, o.Catalog.Name = cmp.Or(o.Catalog.Type, TypeREST), cmp.Or(o.Catalog.Name, "default")
+	o.Catalog.Type = cmp.Or(o.Catalog.Type, TypeREST)
+	if o.Catalog.Type != TypeSQL { // openSQL finds the name in the database.
+		o.Catalog.Name = cmp.Or(o.Catalog.Name, defaultName)
+	}
 	o.Catalog.Timeout = cmp.Or(o.Catalog.Timeout, DefaultTimeout)
 	c := &Catalog{settings: o.Catalog, log: o.Log}
 

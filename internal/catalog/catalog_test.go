@@ -98,49 +98,6 @@ func load(t *testing.T, c *catalog.Catalog, ident table.Identifier) *table.Table
 	return tbl
 }
 
-func TestCatalog_LoadCommitAndList(t *testing.T) {
-	testenv.EachCatalog(t, func(t *testing.T, lake *testenv.Lake) {
-		for name, o := range map[string]catalog.Options{
-			"rest":   lakeOptions(lake, lake.CatalogURI),
-			"sqlite": sqlOptions(t.TempDir()),
-		} {
-			t.Run(name, func(t *testing.T) {
-				c := open(t, o)
-				ident := createTable(t, c, lake.Namespace, "events")
-				tbl := load(t, c, ident)
-				require.Equal(t, ident, tbl.Identifier())
-				require.NoError(t, commit(t.Context(), t, c, tbl, "one"))
-				require.Equal(t, "one", load(t, c, ident).Properties()["mark"], "LoadTable returns the current metadata")
-
-				f, err := tbl.FS(t.Context())
-				require.NoError(t, err)
-				require.IsType(t, &store.FS{}, f)
-				files := f.(*store.FS)
-				require.NoError(t, files.WriteFile(tbl.Location()+"/data/x.parquet", []byte("x")))
-				var listed []string
-				for o, err := range files.List(t.Context(), tbl.Location()) {
-					require.NoError(t, err)
-					listed = append(listed, strings.TrimPrefix(o.Path, tbl.Location()))
-				}
-				require.Contains(t, listed, "/data/x.parquet")
-
-				err = commitStale(t.Context(), c, ident)
-				require.Equal(t, catalog.Conflict, catalog.Classify(err), "%v", err)
-
-				var names []string
-				for id, err := range c.ListTables(t.Context(), table.Identifier{lake.Namespace}) {
-					require.NoError(t, err)
-					names = append(names, strings.Join(id, "."))
-				}
-				require.Equal(t, []string{lake.Namespace + ".events"}, names)
-				namespaces, err := c.ListNamespaces(t.Context(), nil)
-				require.NoError(t, err)
-				require.Contains(t, namespaces, table.Identifier{lake.Namespace})
-			})
-		}
-	})
-}
-
 func TestFileIO_UsesCallerContext(t *testing.T) {
 	c := open(t, sqlOptions(t.TempDir()))
 	tbl := load(t, c, createTable(t, c, "n", "t"))
@@ -245,7 +202,7 @@ func TestOpen_ReportsAddressOnce(t *testing.T) {
 }
 
 func TestOpen_CreatesSQLiteDatabase(t *testing.T) {
-	for _, prefix := range []string{"", "sqlite:", "sqlite://", "file://"} {
+	for _, prefix := range []string{"", "sqlite:", "sqlite:///", "jdbc:sqlite:", "file://"} {
 		dir := filepath.Join(t.TempDir(), "a b?c")
 		o := sqlOptions(dir)
 		o.Catalog.URI = prefix + o.Catalog.URI

@@ -81,6 +81,9 @@ func (c *Catalog) CommitTable(
 	return nil, "", ce
 }
 
+// CheckWritable returns an error if Open found that the catalog rejects all commits. It performs no I/O.
+func (c *Catalog) CheckWritable() error { return c.readOnly }
+
 // CanCommit returns an error if every commit to the table is bound to fail, so that callers can
 // skip the work that precedes a commit. It performs no I/O.
 func (c *Catalog) CanCommit(tbl *table.Table) error {
@@ -148,7 +151,7 @@ func classifyLocal(err error) Outcome {
 		strings.HasPrefix(strings.ToLower(err.Error()), "requirement failed") {
 		return Conflict
 	}
-	if errors.Is(err, icecat.ErrNoSuchNamespace) || isSQLiteRejection(err) {
+	if errors.Is(err, icecat.ErrNoSuchNamespace) || isSQLiteRejection(err) || isPostgresRejection(err) {
 		return Rejected
 	}
 	return Unknown

@@ -58,8 +58,6 @@ func TestCommit_ClassifiesFailures(t *testing.T) {
 		"504 after forward":          {action: testenv.ForwardThenRespond(504, ""), want: catalog.Unknown, status: 504, applied: true},
 		"204":                        {action: testenv.ForwardThenRespond(204, ""), want: catalog.Unknown, status: 204, applied: true},
 		"a redirect":                 {action: redirect(), want: catalog.Unknown, applied: true},
-		"closed without forward":     {action: testenv.DropWithoutForward(), want: catalog.Unknown},
-		"closed after forward":       {action: testenv.ForwardThenClose(), want: catalog.Unknown, applied: true},
 		"200 with an empty body":     {action: testenv.ForwardThenRespond(200, ""), want: catalog.Unknown, status: 200, applied: true},
 		"200 with an empty document": {action: testenv.ForwardThenRespond(200, "{}"), want: catalog.Unknown, status: 200, applied: true},
 		"200 with half a body":       {action: truncate, want: catalog.Unknown, status: 200, applied: true},

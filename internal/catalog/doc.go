@@ -1,6 +1,6 @@
 // Package catalog opens Iceberg catalogs, loads tables and commits with well-defined outcomes.
 //
-// REST, SQL (embedded SQLite) and Glue catalogs are supported. Hive and Hadoop catalogs are not:
+// REST, SQL (SQLite, PostgreSQL) and Glue catalogs are supported. Hive and Hadoop catalogs are not:
 // without an atomic compare-and-swap, one commit could silently overwrite another.
 //
 // # Loading tables

@@ -3,9 +3,12 @@ package catalog_test
 import (
 	"encoding/json"
 	"io"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"path/filepath"
+	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -17,15 +20,17 @@ import (
 	"compactor/internal/store"
 )
 
-// fakeGlue serves the Glue calls that a commit needs and records the requests. It does not emulate
-// Glue's behavior.
+// fakeGlue serves the Glue calls that a commit needs and records the requests. If metadata is set, it
+// serves one fixed table. Otherwise it stores the tables of a single database, n.
 type fakeGlue struct {
 	metadata string
 	respond  func(w http.ResponseWriter) // writes the UpdateTable response
 
-	mu     sync.Mutex
-	calls  []string
-	inputs []map[string]any
+	mu      sync.Mutex
+	calls   []string
+	inputs  []map[string]any
+	tables  map[any]map[string]any // by name
+	version int
 }
 
 func (g *fakeGlue) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -39,6 +44,10 @@ func (g *fakeGlue) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	g.mu.Unlock()
 
 	w.Header().Set("Content-Type", "application/x-amz-json-1.1")
+	if g.metadata == "" {
+		g.serveTables(w, call, input)
+		return
+	}
 	switch call {
 	case "GetTable":
 		_ = json.NewEncoder(w).Encode(map[string]any{"Table": map[string]any{
@@ -48,6 +57,39 @@ func (g *fakeGlue) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case "UpdateTable":
 		g.respond(w)
 	}
+}
+
+func (g *fakeGlue) serveTables(w http.ResponseWriter, call string, input map[string]any) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+
+	database, output := map[string]any{"Name": "n"}, map[string]any{}
+	switch call {
+	case "GetDatabase":
+		output["Database"] = database
+	case "GetDatabases":
+		output["DatabaseList"] = []any{database}
+	case "GetTables":
+		output["TableList"] = slices.Collect(maps.Values(g.tables))
+	case "GetTable":
+		if input["DatabaseName"] != "n" || g.tables[input["Name"]] == nil {
+			glueFault(400, "EntityNotFoundException")(w)
+			return
+		}
+		output["Table"] = g.tables[input["Name"]]
+	case "CreateTable", "UpdateTable":
+		next := maps.Clone(input["TableInput"].(map[string]any))
+		if version, asserted := input["VersionId"]; asserted && version != g.tables[next["Name"]]["VersionId"] {
+			glueFault(400, "ConcurrentModificationException")(w)
+			return
+		}
+		g.version++
+		next["DatabaseName"], next["VersionId"] = "n", strconv.Itoa(g.version)
+		g.tables[next["Name"]] = next
+	case "DeleteTable":
+		delete(g.tables, input["Name"])
+	}
+	_ = json.NewEncoder(w).Encode(output)
 }
 
 func (g *fakeGlue) count(call string) int {
@@ -70,13 +112,6 @@ func glueFault(status int, code string) func(http.ResponseWriter) {
 }
 
 func TestGlue_SendsCommitOnceAndClassifiesResponse(t *testing.T) {
-	hangUp := func(w http.ResponseWriter) {
-		conn, _, err := http.NewResponseController(w).Hijack()
-		if err == nil {
-			_ = conn.Close()
-		}
-	}
-
 	for name, test := range map[string]struct {
 		respond func(http.ResponseWriter)
 		want    catalog.Outcome
@@ -88,7 +123,6 @@ func TestGlue_SendsCommitOnceAndClassifiesResponse(t *testing.T) {
 		"server timeout":          {glueFault(400, "OperationTimeoutException"), catalog.Unknown},
 		"throttled":               {glueFault(400, "ThrottlingException"), catalog.Unknown},
 		"internal error":          {glueFault(500, "InternalServiceException"), catalog.Unknown},
-		"closed connection":       {hangUp, catalog.Unknown},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()

@@ -21,11 +21,13 @@ const (
 // DefaultTimeout bounds a request to the catalog that has no deadline of its own.
 const DefaultTimeout = time.Minute
 
+const defaultName = "default"
+
 // Settings identifies a catalog and how to connect to it. The caller validates the values.
 type Settings struct {
 	Type            string // one of the Type constants; empty means rest
-	Name            string // the catalog's name; SQL keeps it in every row. Empty means "default"
-	URI             string // REST: base URL; SQL: file path or sqlite: URI; Glue: endpoint, normally empty
+	Name            string // SQL: the catalog_name of its rows; empty: the only one in the database
+	URI             string // REST: base URL; SQL: SQLite path, SQLAlchemy or JDBC URI; Glue: endpoint, normally empty
 	Warehouse       string // REST: the server's warehouse; SQL: location of new tables; Glue: that location or a catalog ID
 	Credential      string // REST: id:secret for OAuth2 client credentials
 	Token           string // REST: a static bearer token
@@ -35,7 +37,7 @@ type Settings struct {
 	SigningName     string // REST: service to sign for; empty: "execute-api"
 	SigningRegion   string // REST and Glue: region to sign for; empty: the AWS configuration's
 	CACert          string // REST: PEM file with certificates to trust in addition to the system's
-	MustExist       bool   // SQL: fail if the database is missing instead of creating it
+	MustExist       bool   // SQL: never create a SQLite database or accept a new catalog name
 	// Timeout bounds each request that has no earlier deadline; 0 means DefaultTimeout.
 	Timeout time.Duration
 	// Properties are passed to the catalog client and to the store.

@@ -1,153 +1,160 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/url"
-	"os"
-	"path/filepath"
+	"io"
+	"log"
 	"slices"
 	"strings"
+	"sync"
+	"time"
 
 	icecat "github.com/apache/iceberg-go/catalog"
 	icesql "github.com/apache/iceberg-go/catalog/sql"
 	"github.com/apache/iceberg-go/table"
-	"github.com/uptrace/bun/driver/sqliteshim"
-
-	"compactor/internal/redact"
 )
 
-// busyTimeout is how long, in milliseconds, one process waits for another that writes to the same
-// SQLite file.
-const busyTimeout = "10000"
+func (c *Catalog) openSQL(ctx context.Context, _ Options) error {
+	ctx, cancel := context.WithTimeout(ctx, c.settings.Timeout)
+	defer cancel()
 
-func (c *Catalog) openSQL(ctx context.Context, o Options) error {
-	path, err := sqlitePath(o.Catalog.URI)
+	var m sqlMetastore
+	var err error
+	switch uri := parseSQLURI(c.settings.URI); uri.scheme {
+	case "", "file", "sqlite":
+		m.dialect = icesql.SQLite
+		m.db, err = c.openSQLite(ctx, uri)
+	case "postgres", "postgresql":
+		m.dialect, m.timeout = icesql.Postgres, c.settings.Timeout
+		m.db, err = c.openPostgres(ctx, uri)
+	default:
+		err = errors.New("only SQLite and PostgreSQL databases are supported: set catalog.uri to a sqlite: or postgresql: URI, " +
+			"or to a REST catalog server in front of this database")
+	}
 	if err != nil {
 		return err
 	}
 
-	info, err := os.Stat(path)
-	if !o.Catalog.MustExist {
-		err = os.MkdirAll(filepath.Dir(path), 0o755)
-	} else if errors.Is(err, os.ErrNotExist) {
-		return &hintError{err: os.ErrNotExist, hint: "set catalog.uri to the SQLite file of an existing catalog"}
+	if m.hasViews, err = hasTypeColumn(ctx, m.db); err != nil {
+		return fmt.Errorf("detect schema version: %w", err)
 	}
-	if err != nil {
-		return fmt.Errorf("open database: %w", err)
-	}
-
-	initialized := o.Catalog.MustExist && info.Size() > 0 // An empty file is a new database.
-	db, err := sql.Open(sqliteshim.ShimName, sqliteDSN(path, initialized))
-	if err != nil {
-		return fmt.Errorf("open database: %w", err)
-	}
-	c.closers = append(c.closers, db.Close)
-	if err := db.PingContext(ctx); err != nil {
-		return fmt.Errorf("open database: %w", err)
-	}
-
-	props := o.Catalog.clientProperties()
-	if initialized {
-		props["init_catalog_tables"] = "false"
-		if err := checkCatalogName(ctx, db, o.Catalog.Name); err != nil {
-			return fmt.Errorf("inspect database: %w", err)
-		}
-	}
-	inner, err := icesql.NewCatalog(o.Catalog.Name, db, icesql.SQLite, props)
-	if err != nil {
-		return fmt.Errorf("prepare database: %w", err)
-	}
-	c.client, c.metastore = inner, sqlMetastore{db: db, catalogName: o.Catalog.Name}
-	return nil
-}
-
-// checkCatalogName returns an error if the database only has entries under other catalog names.
-func checkCatalogName(ctx context.Context, db *sql.DB, name string) error {
-	var found bool
-	var others sql.NullString
-	err := db.QueryRowContext(ctx, `SELECT count(*) FILTER (WHERE catalog_name = ?1) > 0, group_concat(DISTINCT catalog_name)
- FROM (SELECT catalog_name FROM iceberg_tables UNION ALL SELECT catalog_name FROM iceberg_namespace_properties)`, name).Scan(&found, &others)
+	names, err := catalogNames(ctx, m.db)
 	if err != nil {
 		return fmt.Errorf("read catalog names: %w", err)
 	}
-	if !found && others.Valid {
-		return fmt.Errorf("no catalog named %q, only %q: set catalog.name", name, others.String)
+	if m.catalogName, err = chooseCatalogName(c.settings, names); err != nil {
+		return err
 	}
+
+	props := c.settings.clientProperties()
+	client, err := runCancelable(ctx, func() (*icesql.Catalog, error) { return m.newClient(props) }, nil)
+	if err != nil {
+		return fmt.Errorf("inspect database: %w", err)
+	}
+	c.client, c.metastore, c.settings.Name = client, m, m.catalogName
 	return nil
 }
 
-// sqlitePath extracts the path from a bare path, sqlite:path, sqlite:///absolute/path, file:path or
-// file:///absolute/path.
-func sqlitePath(uri string) (string, error) {
-	scheme, rest, found := strings.Cut(uri, ":")
-	if !found || strings.ContainsAny(scheme, `/\.`) {
-		return uri, nil
+// hasTypeColumn reports whether the database has the V1 schema, in which iceberg_tables also holds views.
+//
+//nolint:wrapcheck // The caller wraps the error.
+func hasTypeColumn(ctx context.Context, db *sql.DB) (bool, error) {
+	rows, err := db.QueryContext(ctx, "SELECT * FROM iceberg_tables LIMIT 0")
+	if err != nil {
+		return false, err
 	}
-	if scheme != "sqlite" && scheme != "file" {
-		return "", fmt.Errorf("only SQLite databases are supported, and %q is not a SQLite path", redact.Address(uri))
-	}
+	defer rows.Close() //nolint:errcheck // There are no rows.
 
-	if after, ok := strings.CutPrefix(rest, "//"); ok {
-		if !strings.HasPrefix(after, "/") {
-			return "", fmt.Errorf("the database %q has a host: write %s:///absolute/path or %s:relative/path", redact.Address(uri), scheme, scheme)
+	columns, err := rows.Columns()
+	return slices.Contains(columns, "iceberg_type"), errors.Join(err, rows.Err())
+}
+
+// catalogNames returns the sorted names of the catalogs that have a table or a namespace.
+//
+//nolint:wrapcheck // The caller wraps the error.
+func catalogNames(ctx context.Context, db *sql.DB) ([]string, error) {
+	rows, err := db.QueryContext(ctx, "SELECT catalog_name FROM iceberg_tables UNION SELECT catalog_name FROM iceberg_namespace_properties ORDER BY 1")
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close() //nolint:errcheck // Err reports failures.
+
+	var names []string
+	for rows.Next() {
+		var name string
+		if err := rows.Scan(&name); err != nil {
+			return nil, err
 		}
-		rest = after
+		names = append(names, name)
 	}
-	if rest == "" {
-		return "", errors.New("the URI has no database file path")
-	}
-	return rest, nil
+	return names, rows.Err()
 }
 
-// sqliteDSN returns a DSN that waits for locks and makes commits durable. A new database uses a
-// write-ahead log, so that readers do not block the writer. An existing database keeps its journal
-// mode, which users with read-only access may depend on.
-func sqliteDSN(path string, initialized bool) string {
-	pragmas := url.Values{"_pragma": {"busy_timeout(" + busyTimeout + ")", "synchronous(FULL)"}}
-	if !initialized {
-		pragmas.Add("_pragma", "journal_mode(WAL)")
+// chooseCatalogName returns the configured name, or else the only existing one. An empty database
+// accepts any name.
+func chooseCatalogName(s Settings, existing []string) (string, error) {
+	listed := `"` + strings.Join(existing, `", "`) + `"`
+	switch {
+	case len(existing) == 0:
+		return cmp.Or(s.Name, defaultName), nil
+	case s.Name == "" && len(existing) == 1:
+		return existing[0], nil
+	case s.Name == "":
+		return "", fmt.Errorf("the database has several catalogs, %s: set catalog.name", listed)
+	case s.MustExist && !slices.Contains(existing, s.Name):
+		return "", fmt.Errorf("no catalog named %q, only %s: set catalog.name", s.Name, listed)
 	}
-	return "file:" + (&url.URL{Path: path}).EscapedPath() + "?" + pragmas.Encode()
-}
-
-// SQLite's primary result codes.
-const (
-	sqliteBusy     = 5
-	sqliteReadOnly = 8
-	sqliteFull     = 13
-	sqliteCantOpen = 14
-)
-
-// isSQLiteRejection reports whether err shows that SQLite did not apply a change. SQLITE_BUSY shows
-// that only for the UPDATE itself: after a busy COMMIT, the transaction is still open.
-func isSQLiteRejection(err error) bool {
-	var coded interface{ Code() int }
-	if !errors.As(err, &coded) {
-		return false
-	}
-
-	switch coded.Code() & 0xff {
-	case sqliteReadOnly, sqliteFull, sqliteCantOpen:
-		return true
-	case sqliteBusy:
-		return strings.HasPrefix(err.Error(), sqlSwapFailed)
-	}
-	return false
+	return s.Name, nil
 }
 
 // sqlMetastore keeps pointers in the iceberg_tables table of Iceberg's JDBC catalog schema.
 type sqlMetastore struct {
 	db          *sql.DB
+	dialect     icesql.SupportedDialect
 	catalogName string
+	hasViews    bool          // the V1 schema
+	timeout     time.Duration // 0 for SQLite, which has busyTimeout
+}
+
+// standardLogMu serializes changes to the standard logger's output.
+var standardLogMu sync.Mutex
+
+// newClient returns an iceberg-go catalog that neither creates nor migrates tables, even if props
+// were copied from an engine that does. It modifies props.
+func (m sqlMetastore) newClient(props map[string]string) (*icesql.Catalog, error) {
+	props["init_catalog_tables"] = "false"
+	delete(props, icesql.SchemaVersionKey)
+
+	// For V0, which is Iceberg Java's default, iceberg-go prints advice to set the property deleted
+	// above. That line would also corrupt JSON logs.
+	if !m.hasViews {
+		standardLogMu.Lock()
+		defer standardLogMu.Unlock()
+		defer log.SetOutput(log.Writer())
+		log.SetOutput(io.Discard)
+	}
+	return icesql.NewCatalog(m.catalogName, m.db, m.dialect, props) //nolint:wrapcheck // The caller wraps the error.
+}
+
+// withTimeout limits the wait for a database server.
+func (m sqlMetastore) withTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
+	if m.timeout == 0 {
+		return ctx, func() {}
+	}
+	return context.WithTimeout(ctx, m.timeout)
 }
 
 const (
 	selectPointerSQL = `SELECT metadata_location FROM iceberg_tables
  WHERE catalog_name = $1 AND table_namespace = $2 AND table_name = $3 AND metadata_location IS NOT NULL`
+
+	// Rows written before a migration to V1, or by a client that only knows V0, have no type.
+	excludeViewsSQL = ` AND (iceberg_type = 'TABLE' OR iceberg_type IS NULL)`
 
 	swapPointerSQL = `UPDATE iceberg_tables SET metadata_location = $1, previous_metadata_location = $2
  WHERE catalog_name = $3 AND table_namespace = $4 AND table_name = $5 AND metadata_location = $6`
@@ -162,8 +169,15 @@ func (m sqlMetastore) readPointer(ctx context.Context, ident table.Identifier) (
 	}
 	namespace, name := sqlNamespace(ident[:len(ident)-1]), ident[len(ident)-1]
 
+	query := selectPointerSQL
+	if m.hasViews {
+		query += excludeViewsSQL
+	}
+	ctx, cancel := m.withTimeout(ctx)
+	defer cancel()
+
 	var current string
-	err := m.db.QueryRowContext(ctx, selectPointerSQL, m.catalogName, namespace, name).Scan(&current)
+	err := m.db.QueryRowContext(ctx, query, m.catalogName, namespace, name).Scan(&current)
 	if errors.Is(err, sql.ErrNoRows) {
 		err = icecat.ErrNoSuchTable
 	}
@@ -172,6 +186,9 @@ func (m sqlMetastore) readPointer(ctx context.Context, ident table.Identifier) (
 	}
 
 	swap := func(ctx context.Context, a *commitAttempt, next string) error {
+		ctx, cancel := m.withTimeout(ctx)
+		defer cancel()
+
 		// Unlike sql.DB, sql.Conn never repeats a statement on another connection.
 		conn, err := m.db.Conn(ctx)
 		if err != nil {
@@ -181,6 +198,9 @@ func (m sqlMetastore) readPointer(ctx context.Context, ident table.Identifier) (
 
 		a.sent.Store(true)
 		result, err := conn.ExecContext(ctx, swapPointerSQL, next, current, m.catalogName, namespace, name, current)
+		if sqlState(err) == pgSerializationFailure { // A lost race, at isolation levels above READ COMMITTED.
+			return fmt.Errorf("%w: %w", table.ErrCommitFailed, err)
+		}
 		if err != nil {
 			return fmt.Errorf("%s: %w", sqlSwapFailed, err)
 		}

@@ -17,9 +17,12 @@ func (e *timeoutError) Error() string {
 // Is reports whether target is context.DeadlineExceeded.
 func (e *timeoutError) Is(target error) bool { return target == context.DeadlineExceeded }
 
-// withTimeout limits the duration of one call to a REST catalog. The transport's per-request timeout
+// withTimeout limits the duration of one call to a catalog server. For REST, the per-request timeout
 // is not enough: a call may have to fetch a token first, and concurrent calls queue for that token.
 func (c *Catalog) withTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
+	if database, ok := c.metastore.(sqlMetastore); ok {
+		return database.withTimeout(ctx)
+	}
 	if c.settings.Type != TypeREST {
 		return ctx, func() {}
 	}

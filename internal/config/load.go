@@ -233,7 +233,7 @@ func (m *merger) deriveDefaults() {
 		return
 	}
 	c.Claim.Realm, c.origins[keyClaimRealm] = warehouseRealm(c.Catalog.Warehouse), Origin{Name: "from catalog.warehouse"}
-	// The default catalog name is the same for all catalogs, and other writers would not know to use it.
+	// A name found in the database is not used: commands that never open the catalog need the same realm.
 	if c.Claim.Realm == "" && c.origins["catalog.name"].Kind != FromDefault {
 		c.Claim.Realm, c.origins[keyClaimRealm] = c.Catalog.Name, Origin{Name: "from catalog.name"}
 	}

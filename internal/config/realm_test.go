@@ -30,3 +30,15 @@ func TestRealm_ExplicitValueIsVerbatim(t *testing.T) {
 	c := mustLoad(t, yamlSource(minimalYAML+"claim:\n  realm: s3a://bucket/wh/\n"))
 	assert.Equal(t, "s3a://bucket/wh/", c.Claim.Realm)
 }
+
+func TestRealm_IgnoresSQLCatalogSpelling(t *testing.T) {
+	for _, spelling := range []string{"uri: 'postgresql://db/iceberg'", "uri: 'jdbc:postgresql://db:5432/iceberg', name: prod"} {
+		c := mustLoad(t, yamlSource("catalog: {type: sql, warehouse: 's3://lake', "+spelling+"}"))
+		assert.Equal(t, "s3://lake", c.Claim.Realm, spelling)
+	}
+
+	c := mustLoad(t, yamlSource("catalog: {type: sql, uri: 'postgresql://db/iceberg'}"))
+	assert.Empty(t, c.Catalog.Name, "the name is found in the database")
+	c.Claim.Mode, c.Claim.Postgres = "advisory", "postgres://db/claims"
+	assert.ErrorContains(t, c.ValidateClaim(), "claim.realm: is required", "a fallback would differ from the realm of a writer that names the catalog")
+}

@@ -97,7 +97,7 @@ func (c *Config) checkCatalog(v *Violations) {
 	case catalogREST:
 		c.require(v, "catalog.uri", address, "the base URL of the catalog, such as http://lakekeeper:8181/catalog")
 	case catalogSQL:
-		c.require(v, "catalog.uri", address, "the SQLite file of the catalog, such as /var/lib/compactor/catalog.db")
+		c.require(v, "catalog.uri", address, "the SQLite file or PostgreSQL URI of the catalog, such as postgresql://db/iceberg")
 	case catalogGlue:
 		known := cat.Properties["glue.id"] != "" || regexp.MustCompile(`^$|^\d{12}(:.+)?$|://`).MatchString(cat.Warehouse)
 		c.rejectIf(v, !known, "catalog.warehouse", "is not a Glue catalog ID: use the 12-digit account ID, "+

@@ -15,9 +15,9 @@ import (
 
 // CatalogConfig configures OpenCatalog.
 type CatalogConfig struct {
-	Type      string // "rest" (the default), "sql" (SQLite) or "glue"
-	Name      string // catalog name, which a SQL catalog stores with each table; empty means "default"
-	URI       string // REST base URL, SQLite file path, or optional Glue endpoint
+	Type      string // "rest" (the default), "sql" (SQLite or PostgreSQL) or "glue"
+	Name      string // name of a SQL catalog; empty means the only one in the database
+	URI       string // REST base URL, SQLite file path, SQLAlchemy or JDBC URI, or optional Glue endpoint
 	Warehouse string // REST warehouse, location of new SQL or Glue tables, or Glue catalog ID
 
 	// Authentication for REST catalogs.
@@ -30,6 +30,8 @@ type CatalogConfig struct {
 	SigningRegion   string // SigV4 or Glue region; empty means the region in the AWS configuration
 	CACert          string // PEM file with certificates to trust in addition to the system's
 
+	// Create allows a new SQLite database or a new SQL catalog name. PostgreSQL tables are never created.
+	Create bool
 	// Timeout limits each catalog request. Zero means one minute.
 	Timeout time.Duration
 	// Properties are Iceberg catalog and FileIO properties, such as s3.endpoint and s3.access-key-id.
@@ -64,7 +66,7 @@ func OpenCatalog(ctx context.Context, cfg CatalogConfig) (*CatalogClient, error)
 		Type: cfg.Type, Name: cfg.Name, URI: cfg.URI, Warehouse: cfg.Warehouse,
 		Token: cfg.Token, Credential: cfg.Credential, OAuth2ServerURI: cfg.OAuth2ServerURI, Scope: cfg.Scope,
 		SigV4: cfg.SigV4, SigningName: cfg.SigningName, SigningRegion: cfg.SigningRegion, CACert: cfg.CACert,
-		Timeout: cfg.Timeout, Properties: cfg.Properties,
+		Timeout: cfg.Timeout, Properties: cfg.Properties, MustExist: !cfg.Create,
 	}})
 	if err != nil {
 		return nil, err

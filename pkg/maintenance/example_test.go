@@ -25,7 +25,7 @@ func Example() {
 	defer func() { check(os.RemoveAll(dir)) }()
 
 	cat, err := maintenance.OpenCatalog(ctx, maintenance.CatalogConfig{
-		Type: "sql", URI: filepath.Join(dir, "catalog.db"), Warehouse: "file://" + dir,
+		Type: "sql", URI: filepath.Join(dir, "catalog.db"), Warehouse: "file://" + dir, Create: true,
 	})
 	check(err)
 	defer func() { check(cat.Close()) }()
@@ -51,7 +51,7 @@ func ExampleMaintainer_Compact_dryRun() {
 	defer func() { check(os.RemoveAll(dir)) }()
 
 	cat, err := maintenance.OpenCatalog(ctx, maintenance.CatalogConfig{
-		Type: "sql", URI: filepath.Join(dir, "catalog.db"), Warehouse: "file://" + dir,
+		Type: "sql", URI: filepath.Join(dir, "catalog.db"), Warehouse: "file://" + dir, Create: true,
 	})
 	check(err)
 	defer func() { check(cat.Close()) }()
