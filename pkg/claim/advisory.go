@@ -41,6 +41,11 @@ func openAdvisory(ctx context.Context, cfg Config) (Claimer, error) {
 	if err := server.checkPooler(info); err != nil {
 		return nil, err
 	}
+
+	if info.hasColdFront || info.hasBakery {
+		cfg.Logger.Warn().Str("postgres", server.address).
+			Msg("ColdFront or the bakery is installed, but the claim mode is advisory; all writers must use the same mode")
+	}
 	return &advisoryClaimer{server: server}, nil
 }
 

@@ -94,8 +94,9 @@
 // [compactor/pkg/claim/bakery] installs the schema and defines the protocol's terms.
 //
 // [ModeAdvisory] takes a session-level advisory lock on one PostgreSQL server. [ModeFile] locks a
-// local file with flock(2). [ModeNone] takes no lock. [ModeAuto] selects coldfront or bakery, and
-// fails unless exactly one of them is installed.
+// local file with flock(2). [ModeNone] takes no lock. [ModeAuto] selects coldfront or bakery,
+// whichever is installed, and advisory on plain PostgreSQL. It fails if both are installed or an
+// installation is unusable. It requires a DSN and never selects ModeNone.
 //
 // # Other languages
 //

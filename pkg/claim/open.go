@@ -31,8 +31,9 @@ func Open(ctx context.Context, cfg Config) (Claimer, error) {
 	return validatingClaimer{c}, nil
 }
 
-// openAuto selects the mode that is installed in the database. There must be exactly one, because
-// writers that guessed differently would not exclude each other.
+// openAuto selects the mode that is installed in the database, or ModeAdvisory on plain PostgreSQL.
+// Writers that chose differently would not exclude each other. The choice therefore depends only on
+// what every role can see, and an unusable installation is an error.
 func openAuto(ctx context.Context, cfg Config) (Claimer, error) {
 	server, info, err := probeServer(ctx, cfg)
 	if err != nil {
@@ -52,10 +53,20 @@ func openAuto(ctx context.Context, cfg Config) (Claimer, error) {
 	case info.hasBakery:
 		cfg.Mode = ModeBakery
 		return openBakery(ctx, cfg)
+	case info.hasColdFrontSchema:
+		return nil, &SetupError{
+			What:  "schema coldfront exists but has no claim function",
+			Where: server.address,
+			Hint:  "install or upgrade the ColdFront extension, or set claim.mode to the mode that the other writers use",
+		}
+	case info.hasSpock:
+		return nil, &SetupError{
+			What:  "an advisory lock would not exclude writers on other Spock nodes",
+			Where: server.address,
+			Hint:  "install ColdFront or the bakery, or set claim.mode to advisory if all writers use this node",
+		}
 	}
-	return nil, &SetupError{
-		What:  "neither ColdFront nor the bakery schema is installed",
-		Where: server.address,
-		Hint:  "set claim.mode to advisory if all writers use this PostgreSQL server, or to file or none",
-	}
+
+	cfg.Mode = ModeAdvisory
+	return openAdvisory(ctx, cfg)
 }

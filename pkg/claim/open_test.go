@@ -39,7 +39,6 @@ func TestOpen_NeverFallsBack(t *testing.T) {
 	db := testenv.Postgres(t)
 	require.ErrorContains(t, requireSetupError(t, claim.Config{Mode: claim.ModeAuto}), "DSN")
 	require.ErrorContains(t, requireSetupError(t, claim.Config{}), "not one of")
-	require.ErrorContains(t, requireSetupError(t, claim.Config{Mode: claim.ModeAuto, DSN: db.DSN}), "neither")
 	require.ErrorContains(t, requireSetupError(t, claim.Config{Mode: claim.ModeColdFront, DSN: db.DSN}), "not installed")
 	require.ErrorContains(t, requireSetupError(t, claim.Config{Mode: claim.ModeBakery, DSN: db.DSN}), "not installed")
 	db.Exec(t, "CREATE SCHEMA bakery")
@@ -48,6 +47,43 @@ func TestOpen_NeverFallsBack(t *testing.T) {
 	require.ErrorContains(t, requireSetupError(t, claim.Config{Mode: claim.ModeAuto, DSN: db.DSN}), "both")
 	db.Exec(t, "DROP SCHEMA bakery")
 	require.Equal(t, claim.ModeColdFront, open(t, claim.Config{Mode: claim.ModeAuto, DSN: db.DSN}).Mode())
+}
+
+func TestOpen_AutoSelectsAdvisory(t *testing.T) {
+	db := testenv.Postgres(t)
+	auto := open(t, claim.Config{Mode: claim.ModeAuto, DSN: db.DSN})
+	require.Equal(t, claim.ModeAdvisory, auto.Mode())
+
+	held := acquire(t, auto, "orders")
+	advisory := open(t, claim.Config{Mode: claim.ModeAdvisory, DSN: db.DSN})
+	_, err := advisory.Acquire(t.Context(), keyOf("orders"), claim.AcquireOptions{Timeout: 100 * time.Millisecond})
+	require.ErrorIs(t, err, claim.ErrHeld)
+	require.NoError(t, held.Release(t.Context()))
+}
+
+// A role without permissions must not mistake the database for plain PostgreSQL.
+func TestOpen_AutoRejectsUnusableInstallation(t *testing.T) {
+	db := testenv.Postgres(t)
+	cfg := claim.Config{Mode: claim.ModeAuto, DSN: db.Role(t, "unprivileged")}
+
+	for schema, wantErr := range map[string]string{"bakery": "bakery", "coldfront": "no claim function", "spock": "other Spock nodes"} {
+		db.Exec(t, "CREATE SCHEMA "+schema)
+		require.ErrorContains(t, requireSetupError(t, cfg), wantErr)
+		db.Exec(t, "DROP SCHEMA "+schema)
+	}
+	require.Equal(t, claim.ModeAdvisory, open(t, cfg).Mode())
+}
+
+func TestOpen_AdvisoryWarnsAboutInstalledMode(t *testing.T) {
+	db := testenv.Postgres(t)
+	var logged bytes.Buffer
+	cfg := claim.Config{Mode: claim.ModeAdvisory, DSN: db.DSN, Logger: zerolog.New(zerolog.SyncWriter(&logged))}
+	open(t, cfg)
+	require.Empty(t, logged.String())
+
+	claimtest.InstallColdFront(t, db.DSN)
+	open(t, cfg)
+	require.Contains(t, logged.String(), "all writers must use the same mode")
 }
 
 func TestOpen_KeepsNoConnection(t *testing.T) {

@@ -45,6 +45,9 @@ type serverInfo struct {
 	hasBakery        bool
 	canUseColdFront  bool
 	canCallColdFront bool
+
+	hasColdFrontSchema bool // true even if the claim function is missing
+	hasSpock           bool // Spock replicates between several writable nodes
 }
 
 // newServer parses the DSN. Its only I/O is reading password and certificate files.
@@ -140,7 +143,9 @@ func setupHint(err error) string {
 const inspectSQL = `
 SELECT current_setting('server_version_num')::int, pg_backend_pid()::bigint, pg_is_in_recovery(),
        coalesce(c.found, false), coalesce(c.may_use, false), coalesce(c.may_execute, false),
-       EXISTS (SELECT FROM pg_namespace WHERE nspname = 'bakery')
+       EXISTS (SELECT FROM pg_namespace WHERE nspname = 'bakery'),
+       EXISTS (SELECT FROM pg_namespace WHERE nspname = 'coldfront'),
+       EXISTS (SELECT FROM pg_namespace WHERE nspname = 'spock')
   FROM (VALUES (1)) AS one(n)
   LEFT JOIN (SELECT true AS found, has_schema_privilege(n.oid, 'USAGE') AS may_use,
                     has_function_privilege(p.oid, 'EXECUTE') AS may_execute
@@ -152,7 +157,8 @@ func (s *pgServer) inspect(ctx context.Context, conn *pgx.Conn) (serverInfo, err
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.Timing.Connect)
 	defer cancel()
 	var info serverInfo
-	err := conn.QueryRow(ctx, inspectSQL).Scan(&info.version, &info.pid, &info.standby, &info.hasColdFront, &info.canUseColdFront, &info.canCallColdFront, &info.hasBakery)
+	err := conn.QueryRow(ctx, inspectSQL).Scan(&info.version, &info.pid, &info.standby, &info.hasColdFront, &info.canUseColdFront, &info.canCallColdFront,
+		&info.hasBakery, &info.hasColdFrontSchema, &info.hasSpock)
 	if err != nil {
 		return info, fmt.Errorf("inspect PostgreSQL %s: %w", s.address, err)
 	}
