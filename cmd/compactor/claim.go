@@ -33,7 +33,7 @@ func claimFlagSet() []cli.Flag {
 
 // claimSessionOptions returns the options for commands that acquire or inspect a table's claim.
 func claimSessionOptions() sessionOptions {
-	return sessionOptions{claim: true, catalog: true, catalogOptional: true}
+	return sessionOptions{claim: true, claimRequired: true, catalog: true, catalogOptional: true}
 }
 
 // Sources of the table name used in a claim key.

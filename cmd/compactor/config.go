@@ -57,6 +57,7 @@ func validateConfig(c *cli.Context, env environment) (document, error) {
 	if err := s.cfg.ValidateClaim(); err != nil {
 		return nil, &usageError{err}
 	}
+	s.warnIfClaimUnconfigured()
 	return validationResult{Valid: true, Format: s.cfg.Format, Path: s.cfg.Path}, nil
 }
 

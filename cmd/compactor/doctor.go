@@ -244,6 +244,8 @@ func (d *doctorRun) checkClaim(ctx context.Context) {
 		d.add(componentClaim, "mode "+string(configured), checkError, err.Error(), "check the claim settings and the grants of the PostgreSQL role")
 	case err != nil:
 		d.fail(componentClaim, "mode "+string(configured), err, "check that PostgreSQL is running and reachable: the host and port in claim.postgres, the firewall, and pg_hba.conf")
+	case s.cfg.ClaimUnconfigured():
+		d.add(componentClaim, "mode auto", checkOK, noClaimMessage, "")
 	default:
 		d.reportMode(configured, s.claimer.Mode())
 	}

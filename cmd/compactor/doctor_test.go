@@ -164,7 +164,7 @@ func TestDoctor_InvalidSetting(t *testing.T) {
 	checkWithEnv("COMPACTOR_STORAGE_S3_SECRET_ACCESS_KEY", "wrong-secret", []string{"store: read: error", "store: list: error"}, "secret key")
 	checkWithEnv("COMPACTOR_CATALOG_CREDENTIAL", f.lake.AccessKey+":wrong-secret", []string{"catalog: connection: error"}, "check catalog.credential")
 	checkWithEnv("COMPACTOR_CLAIM_POSTGRES", strings.Replace(f.db.DSN, "://", "://nobody-", 1), []string{"claim: mode advisory: error"}, "check user, password and pg_hba.conf")
-	checkWithEnv("COMPACTOR_CLAIM_MODE", "auto", []string{"claim: mode auto: error"}, "set claim.mode to advisory")
+	checkWithEnv("COMPACTOR_CLAIM_MODE", "bakery", []string{"claim: mode bakery: error"}, "compactor claim install")
 	checkWithEnv("NOTHING", "", []string{"store: write: error"}, "check the bucket's name", "--probe", "s3://no-such-bucket/probe")
 
 	rep, r := f.doctor(f.lake.Namespace + ".event")

@@ -137,6 +137,9 @@ func runSteps(c *cli.Context, env environment, j job, steps []stepFactory) (*mai
 
 	rep := newReport(s.started)
 	rep.RunID, rep.DryRun = s.runID, s.dryRun
+	if s.claimer != nil {
+		rep.ClaimMode = string(s.claimer.Mode())
+	}
 	if j.tables.all {
 		for _, t := range s.cfg.Tables {
 			j.tables.matched[t.Match] = false

@@ -58,6 +58,7 @@ type sessionOptions struct {
 	catalog         bool
 	catalogOptional bool          // without a catalog, use table names as given
 	logLevel        zerolog.Level // minimum log level, unless --log-level is set
+	claimRequired   bool          // fail if no claim is configured
 }
 
 // openSession loads the configuration and connects. It checks the claim backend first, so that a
@@ -65,6 +66,9 @@ type sessionOptions struct {
 func openSession(c *cli.Context, env environment, opts sessionOptions) (*session, error) {
 	s := &session{runID: uuid.NewString(), started: time.Now().UTC(), dryRun: boolFlag(c, "dry-run"), now: env.clock(), env: env}
 	err := s.configure(c, opts)
+	if err == nil && s.cfg.ClaimUnconfigured() {
+		err = checkRunsWithoutClaim(c, opts)
+	}
 	if err == nil && opts.claim {
 		err = s.openClaim(c.Context)
 	}
@@ -87,6 +91,10 @@ func openSession(c *cli.Context, env environment, opts sessionOptions) (*session
 	if err != nil {
 		s.close()
 		return nil, err
+	}
+
+	if opts.claim {
+		s.warnIfClaimUnconfigured()
 	}
 	return s, nil
 }
@@ -139,21 +147,6 @@ func (s *session) configure(c *cli.Context, opts sessionOptions) error {
 	return err
 }
 
-func (s *session) openClaim(ctx context.Context) error {
-	if err := s.cfg.ValidateClaim(); err != nil {
-		return &usageError{err}
-	}
-	claimer, err := claim.Open(ctx, s.claimConfig())
-	if err != nil {
-		return fmt.Errorf("open claim: %w", err)
-	}
-	s.claimer = claimer
-	if claimer.Mode() != claim.ModeNone {
-		s.log.Info().Str("claim_mode", string(claimer.Mode())).Msg("connected to the claim backend")
-	}
-	return nil
-}
-
 func (s *session) openMesh(ctx context.Context) error {
 	if err := s.cfg.ValidateClaimBackend(); err != nil {
 		return &usageError{err}
@@ -183,7 +176,7 @@ func (s *session) claimConfig() claim.Config {
 	}
 	log := s.log
 	if claim.Mode(s.cfg.Claim.Mode) == claim.ModeNone {
-		log = log.Level(zerolog.ErrorLevel) // The configuration already warns about this mode.
+		log = log.Level(zerolog.ErrorLevel) // The session already warns about this mode.
 	}
 	return claim.Config{
 		Mode:     claim.Mode(s.cfg.Claim.Mode),

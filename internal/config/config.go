@@ -47,6 +47,9 @@ type Config struct {
 	// unparsed lists the keys and sections that could not be parsed, so that they are not also
 	// reported as missing. An empty string means the whole file.
 	unparsed []string
+
+	claimUnconfigured bool   // see ClaimUnconfigured
+	claimSetting      string // why mode auto requires a database, if it has none
 }
 
 // Catalog configures the Iceberg catalog. See keys.go for the units, defaults and ranges of all settings.

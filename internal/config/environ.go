@@ -1,6 +1,9 @@
 package config
 
-import "strings"
+import (
+	"slices"
+	"strings"
+)
 
 const envPrefix = "COMPACTOR_"
 
@@ -50,6 +53,9 @@ func quoteKeyword(value string) string {
 	return "'" + strings.NewReplacer(`\`, `\\`, `'`, `\'`).Replace(value) + "'"
 }
 
+// postgresServerVariables returns the libpq variables that are each enough to identify a database.
+func postgresServerVariables() []string { return []string{"PGSERVICE", "PGHOST", "PGDATABASE"} }
+
 // postgresFromEnv builds a connection string from PGHOST and related variables, unless one is
 // configured. The PostgreSQL driver itself reads the password, certificates and other settings from
 // the environment.
@@ -73,7 +79,7 @@ func (m *merger) postgresFromEnv() (setting, bool) {
 		if len(parts) == 0 {
 			first = s.origin
 		}
-		hasServer = hasServer || n.env == "PGSERVICE" || n.env == "PGHOST" || n.env == "PGDATABASE"
+		hasServer = hasServer || slices.Contains(postgresServerVariables(), n.env)
 		parts = append(parts, n.keyword+"="+quoteKeyword(s.raw))
 	}
 	return setting{raw: strings.Join(parts, " "), origin: first}, hasServer

@@ -32,6 +32,8 @@ type file struct {
 	// implied holds the values that the file format implies. Explicit settings override them.
 	implied  map[string]setting
 	warnings Violations
+	// emptyKeys lists the keys that are present but have no value.
+	emptyKeys []string
 }
 
 // tableEntry is an element of the "tables" list.
@@ -44,6 +46,7 @@ type tableEntry struct {
 type reader struct {
 	path       string
 	violations Violations
+	emptyKeys  []string
 }
 
 // parseFile parses a YAML configuration. It returns the readable settings even if there are violations.
@@ -58,6 +61,7 @@ func parseFile(path string, data []byte) (*file, Violations) {
 	default:
 		r.readNative(root, f)
 	}
+	f.emptyKeys = r.emptyKeys
 	return f, r.violations
 }
 
@@ -237,6 +241,8 @@ func (r *reader) readEntry(sc scope, full string, k, v *yaml.Node) {
 		_, mapping := known.newValue().(*Properties)
 		if s, ok := r.readValue(mapping, label, v); ok {
 			sc.settings[full] = s
+		} else {
+			r.emptyKeys = append(r.emptyKeys, label)
 		}
 	case len(children) == 0:
 		section := sectionOf(full)

@@ -152,7 +152,7 @@ func gcsKeys() []*key {
 
 func claimKeys() []*key {
 	return []*key{
-		{name: keyClaimMode, doc: "Locking mechanism. auto selects coldfront or bakery, whichever is installed in the database.",
+		{name: keyClaimMode, doc: "Locking mechanism. auto selects coldfront or bakery, whichever is installed in the database, advisory on plain PostgreSQL, and none if there are no claim settings.",
 			def: modeAuto, enum: []string{modeAuto, modeColdFront, "bakery", "advisory", modeFile, modeNone}},
 		{name: keyClaimRealm, doc: "Prefix of every table's lock key. All writers of a table must use the same realm. The default is normalized, for example by removing a trailing slash.",
 			validate: checkRealm,

@@ -14,7 +14,7 @@ type Source struct {
 	// Path is the configuration file; empty means none.
 	Path string
 	// Env looks up a variable, like os.LookupEnv. Nil means an empty environment.
-	// A variable that is set but empty counts as unset.
+	// A variable that is set but empty supplies no value.
 	Env func(string) (string, bool)
 	// Environ lists the environment as names or NAME=value pairs. Unknown COMPACTOR_ variables in it
 	// produce warnings.
@@ -65,6 +65,7 @@ func Load(src Source) (*Config, error) {
 	m.merge()
 	m.mergeTables()
 	m.deriveDefaults()
+	m.resolveClaimMode()
 	m.collectWarnings()
 	return m.cfg, append(m.violations, m.cfg.validate()...).orNil()
 }
@@ -256,7 +257,7 @@ func (m *merger) collectWarnings() {
 		}
 	}
 	warnIf(c.Catalog.OAuth2ServerURI != "" && c.Catalog.Credential == "", "catalog.oauth2_server_uri", "has no effect without catalog.credential")
-	warnIf(c.Claim.Mode == modeNone, keyClaimMode, "locking is disabled, so concurrent commits may conflict")
+	warnIf(c.Claim.Mode == modeNone && !c.claimUnconfigured, keyClaimMode, "locking is disabled, so concurrent commits may conflict")
 
 	for _, r := range warnings {
 		c.Warnings = append(c.Warnings, r.String())

@@ -28,8 +28,12 @@ func (c *Config) checkClaimBackend() Violations {
 	mode := c.Claim.Mode
 	c.rejectIf(&v, mode == modeFile && c.Claim.Dir == "", keyClaimDir, "is required in claim mode file: choose a directory that all writers of the table use")
 	if mode != modeFile && mode != modeNone && c.Claim.Postgres == "" {
-		v.add(c.displayName(keyClaimPostgres), Origin{}, "is required in claim mode %s; set it, %s or PGHOST (to run without PostgreSQL, set claim.mode to file or none)",
-			mode, envName(keyClaimPostgres))
+		reason := "in claim mode " + mode
+		if c.claimSetting != "" {
+			reason += " because " + c.claimSetting
+		}
+		v.add(c.displayName(keyClaimPostgres), Origin{}, "is required %s; set it, %s or PGHOST (to run without PostgreSQL, set claim.mode to file or none)",
+			reason, envName(keyClaimPostgres))
 	}
 	return v
 }

@@ -48,9 +48,10 @@ type Report struct {
 	StartedAt  time.Time     `json:"started_at"`
 	FinishedAt time.Time     `json:"finished_at"`
 	DryRun     bool          `json:"dry_run,omitempty"`
-	Error      string        `json:"error,omitempty"` // set if the run could not start
-	ExitCode   int           `json:"exit_code"`       // the most severe exit code of any table
-	Tables     []TableReport `json:"tables"`          // in processing order
+	ClaimMode  string        `json:"claim_mode,omitempty"` // the mode in use, never auto; empty in a dry run
+	Error      string        `json:"error,omitempty"`      // set if the run could not start
+	ExitCode   int           `json:"exit_code"`            // the most severe exit code of any table
+	Tables     []TableReport `json:"tables"`               // in processing order
 }
 
 // TableReport is the result of a run for one table.
