@@ -18,6 +18,7 @@ data:
         region: us-east-1
         url_style: path
     claim:
+      # Name the mode, so that a missing secret cannot disable the claim.
       mode: advisory
     metrics:
       # Push metrics, because a text file would be deleted with the pod.

@@ -113,6 +113,7 @@ serviceAccount: {create: false, name: maintenance}
 networkPolicy: {enabled: false}
 config:
   catalog: {type: rest, uri: "https://lake.example/catalog", warehouse: lake}
+  claim: {mode: advisory}
   defaults: {compact: {target_file_size: 64MiB, when_small_files: 12000000}}
 jobs:
   - {name: hourly, schedule: "@hourly", args: [compact, "stream.*"], resources: {limits: {memory: 4Gi}}, timeZone: Europe/Berlin}

@@ -13,7 +13,7 @@ imagePullSecrets: []
 #   config:
 #     catalog: {type: rest, uri: http://lakekeeper:8181/catalog, warehouse: lake}
 #     storage: {s3: {endpoint: http://minio:9000, region: us-east-1, url_style: path}}
-#     claim: {mode: advisory}
+#     claim: {mode: advisory} # Required, so that a missing secret cannot disable the claim.
 config: {}
 
 # Name of a Secret with environment variables such as COMPACTOR_CLAIM_POSTGRES
