@@ -95,10 +95,11 @@ func newS3Backend(ctx context.Context, o S3Options, s *Store, vended *VendedCred
 	}
 
 	customEndpoint := o.Endpoint != "" || cfg.BaseEndpoint != nil
+	lookUpRegion := cfg.Region == "" && !customEndpoint
+	if lookUpRegion && o.signer != "" {
+		return nil, errNoRegion
+	}
 	if cfg.Region == "" {
-		if !customEndpoint {
-			return nil, errors.New("no S3 region is set: set storage.s3.region or AWS_REGION")
-		}
 		cfg.Region = "us-east-1"
 	}
 
@@ -134,6 +135,9 @@ func newS3Backend(ctx context.Context, o S3Options, s *Store, vended *VendedCred
 	api := s3.NewFromConfig(cfg, func(so *s3.Options) {
 		if o.Endpoint != "" {
 			so.BaseEndpoint = aws.String(strings.TrimRight(o.Endpoint, "/"))
+		}
+		if lookUpRegion {
+			so.EndpointResolverV2 = &bucketRegionResolver{next: s3.NewDefaultEndpointResolverV2(), client: s.http}
 		}
 		o.properties.selectEndpoint(so)
 		so.UsePathStyle = o.URLStyle == StylePath || (o.URLStyle == StyleAuto && customEndpoint)
