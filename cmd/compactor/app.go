@@ -22,6 +22,7 @@ type environment struct {
 	stdin   io.Reader
 	stdout  io.Writer
 	stderr  io.Writer
+	workDir string           // where configuration discovery starts; empty disables it
 	environ []string         // NAME=value pairs, checked for misspelled names
 	now     func() time.Time // clock for --max-duration; nil means time.Now
 

@@ -125,6 +125,7 @@ func claimExec(ctx context.Context, c *cli.Context, env environment) error {
 		return err
 	}
 	defer s.close()
+	cmd.Env = append(cmd.Environ(), s.childEnv()...)
 
 	ident, _, err := s.resolveTableName(ctx, typed)
 	if err != nil {

@@ -38,12 +38,16 @@ func configCommand(env environment) *cli.Command {
 
 // validationResult is the output of "config validate".
 type validationResult struct {
-	Valid  bool          `json:"valid"`
-	Format config.Format `json:"format"`
-	Path   string        `json:"path"`
+	Valid      bool          `json:"valid"`
+	Format     config.Format `json:"format"`
+	Path       string        `json:"path"`
+	Discovered string        `json:"discovered,omitempty"`
 }
 
 func (v validationResult) WriteText(w io.Writer) error {
+	if v.Discovered != "" {
+		return writeLines(w, v.Discovered+": valid\n")
+	}
 	return writeLines(w, fmt.Sprintf("%s: valid (%s format)\n", cmp.Or(v.Path, "environment and flags"), v.Format))
 }
 
@@ -58,7 +62,7 @@ func validateConfig(c *cli.Context, env environment) (document, error) {
 		return nil, &usageError{err}
 	}
 	s.warnIfClaimUnconfigured()
-	return validationResult{Valid: true, Format: s.cfg.Format, Path: s.cfg.Path}, nil
+	return validationResult{Valid: true, Format: s.cfg.Format, Path: s.cfg.Path, Discovered: s.cfg.Discovery.String()}, nil
 }
 
 func showConfig(c *cli.Context, env environment) (document, error) {

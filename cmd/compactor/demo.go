@@ -35,11 +35,11 @@ func demoCommand(env environment) *cli.Command {
 	}
 }
 
-// isolateEnv hides the environment variables that configure catalogs, object stores and databases,
+// isolateEnv hides the files and variables that configure catalogs, object stores and databases,
 // so that the demo cannot touch anything outside its directory.
 func isolateEnv(env environment) environment {
 	outer := env.getenv
-	env.environ = nil
+	env.environ, env.workDir = nil, ""
 	env.getenv = func(name string) (string, bool) {
 		if name == "NO_COLOR" || name == "TERM" || name == "GOMEMLIMIT" {
 			return outer(name)

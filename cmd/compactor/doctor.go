@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -141,7 +140,7 @@ func (d *doctorRun) checkConfig(c *cli.Context, env environment) bool {
 	}
 
 	d.session = s
-	d.add(part, "values", checkOK, fmt.Sprintf("%s (%s format)", cmp.Or(s.cfg.Path, "environment and flags"), s.cfg.Format), "")
+	d.add(part, "values", checkOK, s.cfg.Summary(), "")
 	for _, w := range s.cfg.Warnings {
 		d.add(part, "setting", checkWarning, w, "compactor config show prints every value and where it came from")
 	}

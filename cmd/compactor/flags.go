@@ -14,7 +14,7 @@ import (
 func globalFlags() []cli.Flag {
 	const logging, resources = "Logging:", "Resources:"
 	return slices.Concat([]cli.Flag{
-		&cli.StringFlag{Name: "config", Aliases: []string{"c"}, Usage: "configuration `FILE`", DefaultText: "$COMPACTOR_CONFIG"},
+		&cli.StringFlag{Name: "config", Aliases: []string{"c"}, Usage: "configuration `FILE`", DefaultText: "$COMPACTOR_CONFIG, compactor.yaml or PyIceberg's configuration"},
 		outputFlag(),
 		&cli.BoolFlag{Name: "verbose", Aliases: []string{"v"}, Usage: "show engine counters, IDs and info logs"},
 		&cli.BoolFlag{Name: "quiet", Usage: "hide progress and log only warnings and errors"},
@@ -107,7 +107,8 @@ func loadConfig(c *cli.Context, env environment, catalogOptional bool) (*config.
 	}
 
 	cfg, err := config.Load(config.Source{
-		Path: path, Env: env.getenv, Environ: env.environ, Flags: values, FlagNames: names, CatalogOptional: catalogOptional,
+		Path: path, WorkDir: env.workDir, Env: env.getenv, Environ: env.environ,
+		Flags: values, FlagNames: names, CatalogOptional: catalogOptional,
 		Validators: map[string]func(string) error{
 			"compact.where": plan.CheckWhere, "manifests.where": plan.CheckWhere,
 			"compact.sort_order": rowsort.CheckSyntax, "compact.cluster_by": rowsort.CheckSyntax,

@@ -17,6 +17,7 @@ func catalogFlags() []keyFlag {
 	return []keyFlag{
 		{"catalog-type", "catalog.type", "catalog `TYPE`: rest, sql or glue"},
 		{"catalog-uri", "catalog.uri", "catalog `URI`"},
+		{"catalog", "catalog.name", "`NAME` of a catalog in PyIceberg's configuration or in a SQL database"},
 		{"warehouse", "catalog.warehouse", "warehouse `NAME` or location"},
 		{"s3-endpoint", "storage.s3.endpoint", "S3 endpoint `URL`"},
 		{"s3-region", "storage.s3.region", "S3 `REGION`"},

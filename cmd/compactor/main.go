@@ -14,7 +14,7 @@ func main() {
 	ctx, stop := signalContext(context.Background())
 	err := run(ctx, environment{
 		args:   os.Args,
-		getenv: os.LookupEnv, environ: os.Environ(),
+		getenv: os.LookupEnv, environ: os.Environ(), workDir: workingDirectory(),
 		stdin:  os.Stdin,
 		stdout: os.Stdout,
 		stderr: os.Stderr,

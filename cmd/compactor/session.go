@@ -135,6 +135,7 @@ func (s *session) configure(c *cli.Context, opts sessionOptions) error {
 	if shard, err := parseShard(c); err == nil && shard != nil && shard.Index > 0 {
 		s.cfg.Metrics = config.Metrics{} // Only the shard that commits exports metrics.
 	}
+	s.logDiscovery(c)
 	for _, w := range s.cfg.Warnings {
 		s.log.Warn().Msg(w)
 	}
@@ -162,7 +163,7 @@ func (s *session) openMesh(ctx context.Context) error {
 func (s *session) openCatalog(ctx context.Context, o catalog.Options) error {
 	cat, err := catalog.Open(ctx, o)
 	if err != nil {
-		return err
+		return s.withConfigSource(err)
 	}
 	s.catalog = cat
 	s.catalogIndex = &maintenance.CatalogIndex{}

@@ -58,6 +58,10 @@ AS tasks(i, task))`, quoteSparkString(command+workerCommandSuffix), len(tasks), 
 // without a result are left unchanged.
 func compactOnExecutors(ctx context.Context, tgt target, o maintenance.CompactOptions) (maintenance.StepReport, error) {
 	cfg := tgt.session.cfg.Spark
+	for _, pair := range tgt.session.childEnv() {
+		cfg.Command = "export " + shellQuote(pair) + "; " + cfg.Command
+	}
+
 	// Spark never kills the process, even for a canceled query, so a hung worker needs a timeout.
 	command := fmt.Sprintf("timeout -k 10 %d bash -c '%s'", int(time.Duration(cfg.Timeout).Seconds()), strings.ReplaceAll(cfg.Command, "'", `'\''`))
 

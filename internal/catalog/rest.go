@@ -8,6 +8,7 @@ import (
 
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/catalog/rest"
+	"github.com/aws/aws-sdk-go-v2/credentials"
 
 	"compactor/internal/redact"
 )
@@ -77,6 +78,9 @@ func (c *Catalog) restOptions(ctx context.Context, o Options) ([]rest.Option, er
 		cfg, err := c.store.AWSConfig(ctx)
 		if err != nil {
 			return nil, fmt.Errorf("load signing credentials: %w", err)
+		}
+		if id := props["client.access-key-id"]; id != "" {
+			cfg.Credentials = credentials.NewStaticCredentialsProvider(id, props["client.secret-access-key"], props["client.session-token"])
 		}
 		c.transport.delegation.sigV4 = cfg.Credentials
 		opts = append(opts, rest.WithSigV4RegionSvc(s.SigningRegion, s.SigningName), rest.WithAwsConfig(cfg))

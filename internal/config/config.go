@@ -4,6 +4,8 @@
 // the line and the closest known key. The ColdFront format is the deployment YAML of the ColdFront
 // archiver. It is recognized by its sections, and keys for other ColdFront programs are ignored.
 //
+// Without a path, Load searches for compactor.yaml and then for PyIceberg's configuration.
+//
 // Each value has an Origin. In order of precedence, values come from flags, the environment, the
 // file, table properties and defaults. Secrets are never flags. In the native format they come from
 // the environment or from a file named by a key that ends in _file. Their types redact them when
@@ -12,7 +14,7 @@
 // The key definitions in keys.go determine the valid keys, environment variable names, ranges,
 // "config show" and docs/reference/configuration.md.
 //
-// The package reads only the configuration file and the secret files that it names. A Config is safe
+// The package reads only configuration files and the secret files that they name. A Config is safe
 // for concurrent reads.
 package config
 
@@ -31,6 +33,7 @@ const (
 type Config struct {
 	Format     Format
 	Path       string // Empty if no file was read.
+	Discovery  Discovery
 	Catalog    Catalog
 	Storage    Storage
 	Claim      Claim

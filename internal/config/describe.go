@@ -16,19 +16,20 @@ type Entry struct {
 
 // Document is the printable form of a Config.
 type Document struct {
-	Format   Format   `json:"format"`
-	Path     string   `json:"path,omitempty"`
-	Values   []Entry  `json:"values"`
-	Table    string   `json:"table,omitempty"`
-	Policy   []Entry  `json:"policy,omitempty"`
-	Warnings []string `json:"warnings,omitempty"`
-	Error    string   `json:"error,omitempty"` // Why the table's policy is invalid.
+	Format     Format   `json:"format"`
+	Path       string   `json:"path,omitempty"`
+	Discovered string   `json:"discovered,omitempty"` // The sources that were found by searching.
+	Values     []Entry  `json:"values"`
+	Table      string   `json:"table,omitempty"`
+	Policy     []Entry  `json:"policy,omitempty"`
+	Warnings   []string `json:"warnings,omitempty"`
+	Error      string   `json:"error,omitempty"` // Why the table's policy is invalid.
 }
 
 // Describe returns every effective value, redacted, with its origin. If table is not empty, it also
 // returns the policy of that table given its properties.
 func (c *Config) Describe(table string, props map[string]string) Document {
-	d := Document{Format: c.Format, Path: c.Path, Values: c.Entries(), Table: table, Warnings: c.Warnings}
+	d := Document{Format: c.Format, Path: c.Path, Discovered: c.Discovery.String(), Values: c.Entries(), Table: table, Warnings: c.Warnings}
 	if table != "" {
 		d.Policy = c.PolicyEntries(table, props)
 	}
@@ -45,6 +46,9 @@ func (d Document) WriteText(w io.Writer) error {
 		}
 	}
 
+	if d.Discovered != "" {
+		_, _ = fmt.Fprintf(tw, "Using %s\n\n", d.Discovered)
+	}
 	rows("KEY", d.Values)
 	if d.Table != "" {
 		_, _ = fmt.Fprint(tw, "\t\t\n")

@@ -16,6 +16,9 @@ func isAWSCredential(name string) bool {
 // credentials from different sources, both the ID and the secret must be set there, and no source of
 // higher precedence may set either. A ColdFront file takes precedence over these variables.
 func (m *merger) useAWSEnvCredentials() bool {
+	if m.inherited != nil {
+		return false // PyIceberg's properties come first. The AWS SDK falls back to the variables.
+	}
 	for _, name := range []string{"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"} {
 		if _, ok := m.env(name); !ok {
 			return false
@@ -33,6 +36,9 @@ func (m *merger) useAWSEnvCredentials() bool {
 func (m *merger) standardEnv(k *key, useAWSEnv bool) (setting, bool) {
 	if k.name == keyClaimPostgres {
 		return m.postgresFromEnv()
+	}
+	if m.inherited != nil && (k.name == keyS3Endpoint || k.name == keyS3Region) {
+		return setting{}, false // See useAWSEnvCredentials.
 	}
 	if isAWSCredential(k.name) && !useAWSEnv || k.useStandardEnv != nil && !k.useStandardEnv(m.cfg) {
 		return setting{}, false

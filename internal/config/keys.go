@@ -15,6 +15,12 @@ const (
 	modeFile      = "file"
 	modeNone      = "none"
 
+	defaultCatalogName = "default"
+
+	keyCatalogType = "catalog.type"
+	keyCatalogName = "catalog.name"
+	keyCatalogURI  = "catalog.uri"
+
 	keyS3Endpoint     = "storage.s3.endpoint"
 	keyS3Region       = "storage.s3.region"
 	keyS3AccessKeyID  = "storage.s3.access_key_id"
@@ -57,10 +63,10 @@ func allKeys() []*key {
 
 func catalogKeys() []*key {
 	return []*key{
-		{name: "catalog.type", doc: "Catalog type.", def: catalogREST, enum: []string{catalogREST, catalogSQL, catalogGlue},
+		{name: "catalog.type", doc: "Catalog type.", def: catalogREST, defDoc: "inferred from the URI", enum: []string{catalogREST, catalogSQL, catalogGlue},
 			unsupported: map[string]string{"hive": noCompareAndSwapReason, "hadoop": noCompareAndSwapReason}},
-		{name: "catalog.name", doc: "Catalog name. A SQL catalog stores its tables under this name.",
-			defDoc: "SQL: the only catalog in the database"},
+		{name: "catalog.name", doc: "Catalog name. It selects one of PyIceberg's catalogs. A SQL catalog stores its tables under this name.",
+			defDoc: "the default or only catalog"},
 		{name: "catalog.uri", doc: "REST: the base URL, without /v1 (required). SQL: a SQLite file, or a SQLAlchemy or JDBC URI for SQLite or PostgreSQL (required). Glue: an optional endpoint."},
 		{name: "catalog.warehouse", doc: "Warehouse name or location. For Glue, a catalog ID such as a 12-digit account ID; if empty or a location, the credentials' account is used."},
 		{name: "catalog.credential", doc: "OAuth2 client credentials, client_id:client_secret."},
@@ -112,7 +118,7 @@ func s3Keys() []*key {
 		{name: keyS3Endpoint, doc: "URL of an S3-compatible object store, including http:// or https://.",
 			defDoc: "AWS", validate: checkURL,
 			standardEnv: []string{"AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"}},
-		{name: keyS3Region, doc: "Region of the bucket.", defDoc: "us-east-1 with an endpoint, otherwise the AWS SDK's default",
+		{name: keyS3Region, doc: "Region of the bucket.", defDoc: "us-east-1 with an endpoint, otherwise the AWS SDK's default or the bucket's region",
 			standardEnv: awsRegionNames()},
 		{name: keyS3AccessKeyID, doc: "Access key ID. Together with the secret key, it replaces the AWS SDK's default credential chain.",
 			standardEnv: []string{"AWS_ACCESS_KEY_ID"}},

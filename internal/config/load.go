@@ -11,8 +11,11 @@ import (
 
 // Source holds the inputs of Load.
 type Source struct {
-	// Path is the configuration file; empty means none.
+	// Path is the configuration file. If it is empty, Load searches for one.
 	Path string
+	// WorkDir is the working directory. Empty disables the search for compactor.yaml and for
+	// PyIceberg's configuration.
+	WorkDir string
 	// Env looks up a variable, like os.LookupEnv. Nil means an empty environment.
 	// A variable that is set but empty supplies no value.
 	Env func(string) (string, bool)
@@ -46,27 +49,23 @@ func Load(src Source) (*Config, error) {
 	}
 	src.Flags = maps.Clone(src.Flags)
 
-	var raw []byte
-	if src.Path != "" {
-		var err error
-		if raw, err = src.ReadFile(src.Path); err != nil {
-			return nil, fmt.Errorf("read configuration: %w; check the path given to --config", err)
-		}
+	m := &merger{src: src, known: newSchema(allKeys()), explicit: map[string]*layer{}}
+	m.cfg = &Config{origins: map[string]Origin{}, catalogOptional: src.CatalogOptional, validators: src.Validators}
+	if err := m.readFiles(); err != nil {
+		return nil, fmt.Errorf("read configuration: %w", err)
 	}
-
-	f, violations := parseFile(src.Path, raw)
-	m := &merger{src: src, file: f, known: newSchema(allKeys()), violations: violations, explicit: map[string]*layer{}}
-	m.cfg = &Config{Format: f.format, Path: src.Path, origins: map[string]Origin{}, catalogOptional: src.CatalogOptional, validators: src.Validators}
-	for _, v := range violations {
+	for _, v := range m.violations {
 		m.cfg.unparsed = append(m.cfg.unparsed, v.Key)
 	}
 
 	m.checkFlags()
 	m.merge()
 	m.mergeTables()
+	m.cfg.deriveCatalog()
 	m.deriveDefaults()
 	m.resolveClaimMode()
 	m.collectWarnings()
+	m.mergeInheritedProperties()
 	return m.cfg, append(m.violations, m.cfg.validate()...).orNil()
 }
 
@@ -79,6 +78,9 @@ type merger struct {
 	violations Violations
 	// explicit holds the highest-precedence value of each key that was set.
 	explicit map[string]*layer
+	// inherited holds the values from PyIceberg's configuration, by key. It is nil if that is not in use.
+	inherited           map[string]setting
+	inheritedProperties setting
 }
 
 // merge assigns every key the value of the highest layer that has one.
@@ -150,6 +152,8 @@ func (m *merger) effectiveSetting(k *key, useAWSEnv bool) setting {
 		return std
 	case given != nil && (!hasStd || given.origin.Kind > FromFile || !stdFirst):
 		return m.readLayer(k, *given)
+	case m.inherited[k.name].raw != "":
+		return m.inherited[k.name]
 	case hasStd:
 		return std
 	}
@@ -225,7 +229,7 @@ func (m *merger) checkFlags() {
 func (m *merger) deriveDefaults() {
 	c := m.cfg
 	c.Defaults.Compact.reconcileLayoutOverrides(c.origins, "defaults.")
-	if c.Storage.S3 != nil && c.Storage.S3.Endpoint != "" && c.Storage.S3.Region == "" {
+	if c.Storage.S3 != nil && c.Storage.S3.Endpoint != "" && c.Storage.S3.Region == "" && m.inherited == nil {
 		c.Storage.S3.Region = "us-east-1"
 		c.origins[keyS3Region] = Origin{Name: "because there is an endpoint"}
 	}
@@ -235,7 +239,8 @@ func (m *merger) deriveDefaults() {
 	}
 	c.Claim.Realm, c.origins[keyClaimRealm] = warehouseRealm(c.Catalog.Warehouse), Origin{Name: "from catalog.warehouse"}
 	// A name found in the database is not used: commands that never open the catalog need the same realm.
-	if c.Claim.Realm == "" && c.origins["catalog.name"].Kind != FromDefault {
+	isLocalAlias := m.inherited != nil && c.Catalog.Type != catalogSQL
+	if c.Claim.Realm == "" && c.origins[keyCatalogName].Kind != FromDefault && !isLocalAlias {
 		c.Claim.Realm, c.origins[keyClaimRealm] = c.Catalog.Name, Origin{Name: "from catalog.name"}
 	}
 }

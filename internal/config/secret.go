@@ -42,8 +42,15 @@ func (s Secret) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
 // URL is a URL whose credentials and query values are redacted in output.
 type URL string
 
+// unescapedPassword matches a SQLAlchemy URL whose password contains a character that ends a URL's host.
+var unescapedPassword = regexp.MustCompile(`^postgres[\w+]*://[^/:]*:[^@]*[?#].*@`)
+
 // String returns the URL with its credentials, query values and fragment redacted.
 func (u URL) String() string {
+	if unescapedPassword.MatchString(string(u)) {
+		return redacted
+	}
+
 	raw, _, fragment := strings.Cut(string(u), "#")
 	raw, query, _ := strings.Cut(raw, "?")
 	out := redactURL(raw)

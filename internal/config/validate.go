@@ -110,7 +110,7 @@ func (c *Config) checkCatalog(v *Violations) {
 	}
 	if address != "" && (cat.Type == catalogREST || cat.Type == catalogGlue) {
 		if err := checkURL(address); err != nil {
-			c.addViolation(v, "catalog.uri", "%v", err)
+			c.addViolation(v, "catalog.uri", "%v%s", err, c.otherSchemesAdvice())
 		}
 	}
 
@@ -132,8 +132,8 @@ func (c *Config) require(v *Violations, name, value, description string) {
 	enclosingKeys := []string{"", name, sectionOf(name), label, sectionOf(label)}
 	if value == "" && !slices.ContainsFunc(c.unparsed, func(key string) bool { return slices.Contains(enclosingKeys, key) }) {
 		message := "is required: " + description + " (or set " + envName(name) + ")"
-		if c.Path == "" {
-			message += "; no configuration file was given: use -c FILE"
+		if name == keyCatalogURI {
+			message += c.missingCatalogAdvice()
 		}
 		v.add(label, Origin{}, "%s", message)
 	}

@@ -159,6 +159,9 @@ func (s testRunner) Run() int {
 		}
 	}
 
+	// An empty configuration file keeps child processes from discovering the developer's own.
+	_ = os.Setenv("COMPACTOR_CONFIG", os.DevNull)
+
 	code := s.tests.Run()
 	shared.stop()
 	if transport, ok := http.DefaultTransport.(*http.Transport); ok {
@@ -173,5 +176,5 @@ func isUserSetting(name string) bool {
 	if name == StateVariable || name == cacheVariable {
 		return false
 	}
-	return slices.ContainsFunc([]string{"PG", "AWS_", "S3_", "MINIO_", "COMPACTOR_"}, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
+	return slices.ContainsFunc([]string{"PG", "AWS_", "S3_", "MINIO_", "PYICEBERG_", "COMPACTOR_"}, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
 }

@@ -1,0 +1,51 @@
+package main
+
+import (
+	"fmt"
+	"os"
+
+	"github.com/rs/zerolog"
+	"github.com/urfave/cli/v2"
+)
+
+// workingDirectory returns the directory in which the search for a configuration starts.
+func workingDirectory() string {
+	dir, err := os.Getwd()
+	if err != nil {
+		return "."
+	}
+	return dir
+}
+
+// logDiscovery says which configuration is in use, unless the user named it.
+func (s *session) logDiscovery(c *cli.Context) {
+	if len(s.cfg.Discovery.Sources) == 0 || s.log.GetLevel() == zerolog.Disabled {
+		return
+	}
+
+	log := s.log
+	if _, levelSet := stringFlag(c, "log-level"); !levelSet && !boolFlag(c, "quiet") && isTerminal(s.env.stderr) {
+		log = log.Level(zerolog.InfoLevel) // By default, a terminal shows only warnings.
+	}
+	log.Info().Msg("using " + s.cfg.Discovery.String())
+}
+
+// withConfigSource adds to a connection error where the discovered settings can be corrected.
+func (s *session) withConfigSource(err error) error {
+	switch d := s.cfg.Discovery; {
+	case d.PyIcebergCatalog != "":
+		return fmt.Errorf("%w (using %s, where catalog.KEY is catalog.%s.KEY)", err, d, d.PyIcebergCatalog)
+	case len(d.Sources) > 0:
+		return fmt.Errorf("%w (using %s)", err, d)
+	}
+	return err
+}
+
+// childEnv returns the variables that make another process select the same PyIceberg catalog. They
+// contain no secrets, because Spark logs its workers' command.
+func (s *session) childEnv() []string {
+	if name := s.cfg.Discovery.PyIcebergCatalog; name != "" {
+		return []string{"PYICEBERG_DEFAULT_CATALOG=" + name}
+	}
+	return nil
+}

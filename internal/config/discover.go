@@ -1,0 +1,203 @@
+package config
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+)
+
+const nativeFileName = "compactor.yaml"
+
+// Discovery describes the configuration that Load found without being given its path.
+// See docs/adr/0015-configuration-discovery.md.
+type Discovery struct {
+	// Sources describes the files and variables in use. It is empty if nothing was discovered.
+	Sources []string
+	// PyIcebergCatalog is the name of the selected PyIceberg catalog, if any.
+	PyIcebergCatalog string
+
+	searched []string // Paths that were tried.
+}
+
+// String returns the sources as a phrase.
+func (d Discovery) String() string { return strings.Join(d.Sources, " and ") }
+
+// Summary says which configuration is in use.
+func (c *Config) Summary() string {
+	if c.Discovery.PyIcebergCatalog != "" {
+		return c.Discovery.String()
+	}
+	return fmt.Sprintf("%s (%s format)", cmp.Or(c.Path, "environment and flags"), c.Format)
+}
+
+// missingCatalogAdvice returns the end of the error for a configuration without a catalog.
+func (c *Config) missingCatalogAdvice() string {
+	switch {
+	case len(c.Discovery.searched) > 0:
+		return "\nFound no catalog in:\n  " + strings.Join(c.Discovery.searched, "\n  ") +
+			"\n  PYICEBERG_CATALOG__* variables\nDescribe the catalog in one of these, use -c FILE, or pass --catalog-uri URI."
+	case c.Path == "":
+		return "; no configuration file was given: use -c FILE"
+	}
+	return ""
+}
+
+// otherSchemesAdvice returns the end of the error for a URI that implies no catalog type.
+func (c *Config) otherSchemesAdvice() string {
+	if c.Path != "" || c.origins[keyCatalogType].Kind != FromDefault || inferCatalogType(string(c.Catalog.URI)) != "" {
+		return ""
+	}
+	return "; for other catalog types, use sqlite:///FILE, postgresql://HOST/DATABASE or thrift://HOST:PORT"
+}
+
+// readFiles reads the given or discovered file and, if that has no catalog, PyIceberg's configuration.
+func (m *merger) readFiles() error {
+	canDiscover := m.src.WorkDir != ""
+	m.useFile("", nil)
+	if m.src.Path != "" {
+		raw, err := m.src.ReadFile(m.src.Path)
+		if err != nil {
+			return fmt.Errorf("%w; check the path given to --config", err)
+		}
+		m.useFile(m.src.Path, raw)
+	} else if canDiscover {
+		if err := m.discoverNative(); err != nil {
+			return err
+		}
+	}
+
+	// A scheduled job that names its file must not fall back to a catalog in the user's home directory.
+	_, selectsCatalog := m.flag(keyCatalogName)
+	fileIsFinal := m.src.Path != "" && !selectsCatalog
+	if !canDiscover || fileIsFinal || m.file.hasCatalog() || len(m.violations) > 0 {
+		return nil
+	}
+	return m.discoverPyIceberg()
+}
+
+func (m *merger) useFile(path string, raw []byte) {
+	m.file, m.violations = parseFile(path, raw)
+	m.cfg.Path, m.cfg.Format = path, m.file.format
+}
+
+func (f *file) hasCatalog() bool {
+	return f.format == FormatColdFront || f.settings[keyCatalogURI].raw != "" || f.settings[keyCatalogType].raw == catalogGlue
+}
+
+// discoverNative reads the first compactor.yaml in the working and user configuration directories.
+func (m *merger) discoverNative() error {
+	dirs := []string{m.src.WorkDir}
+	if xdg, _ := m.env("XDG_CONFIG_HOME"); filepath.IsAbs(xdg.raw) {
+		dirs = append(dirs, filepath.Join(xdg.raw, "compactor"))
+	} else if home, ok := m.env("HOME"); ok {
+		dirs = append(dirs, filepath.Join(home.raw, ".config", "compactor"))
+	}
+
+	path, raw, err := m.readFirst(nativeFileName, dirs...)
+	if path == "" {
+		return err
+	}
+	m.useFile(path, raw)
+
+	// The file's credentials, claim and retention policy were all written for its own catalog.
+	if request, differs := m.requestsOtherCatalog(); differs {
+		m.useFile("", nil)
+		m.file.warnings.add("", request, "ignoring %s, which describes another catalog; to use it anyway, pass it with -c", path)
+		return nil
+	}
+	m.cfg.Discovery.Sources = []string{path}
+	return nil
+}
+
+// readFirst returns the first nonempty file with the given name in dirs. The path is empty if there is
+// none. An unreadable file is an error, because the next one may describe another catalog.
+func (m *merger) readFirst(name string, dirs ...string) (string, []byte, error) {
+	for _, dir := range dirs {
+		path := filepath.Join(dir, name)
+		if dir == "" || slices.Contains(m.cfg.Discovery.searched, path) {
+			continue
+		}
+		m.cfg.Discovery.searched = append(m.cfg.Discovery.searched, path)
+
+		raw, err := m.src.ReadFile(path)
+		switch {
+		case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ENOTDIR), errors.Is(err, syscall.EISDIR):
+		case errors.Is(err, fs.ErrPermission) && m.catalogIdentified():
+			m.file.warnings.add("", Origin{}, "ignoring a configuration path: %v", err)
+		case err != nil:
+			return "", nil, fmt.Errorf("%w; make the file readable, or use -c FILE", err)
+		case len(raw) > 0:
+			return path, raw, nil
+		}
+	}
+	return "", nil, nil
+}
+
+// requested returns a key's value from a flag or a COMPACTOR_ variable.
+func (m *merger) requested(name string) setting {
+	s, ok := m.flag(name)
+	if !ok {
+		s, _ = m.env(envName(name))
+	}
+	return s
+}
+
+// catalogIdentified reports whether flags and COMPACTOR_ variables alone identify a catalog.
+func (m *merger) catalogIdentified() bool {
+	return m.requested(keyCatalogURI).raw != "" || m.requested(keyCatalogType).raw == catalogGlue
+}
+
+// requestsOtherCatalog reports whether a flag or variable selects another catalog than the file's,
+// and returns its origin.
+func (m *merger) requestsOtherCatalog() (Origin, bool) {
+	if !m.file.hasCatalog() {
+		return Origin{}, false
+	}
+	ownURI, ownName := m.file.settings[keyCatalogURI].raw, m.file.settings[keyCatalogName].raw
+	if uri := m.requested(keyCatalogURI); uri.raw != "" {
+		return uri.origin, !sameURI(uri.raw, ownURI)
+	}
+
+	name := m.requested(keyCatalogName)
+	selectsWithinDatabase := ownName == "" && cmp.Or(m.file.settings[keyCatalogType].raw, inferCatalogType(ownURI)) == catalogSQL
+	return name.origin, name.raw != "" && !selectsWithinDatabase && !strings.EqualFold(name.raw, cmp.Or(ownName, defaultCatalogName))
+}
+
+func sameURI(a, b string) bool { return strings.TrimRight(a, "/") == strings.TrimRight(b, "/") }
+
+// inferCatalogType returns the catalog type that a URI implies, or "" if it implies none.
+func inferCatalogType(uri string) string {
+	scheme, _, hasScheme := strings.Cut(strings.ToLower(uri), ":")
+	if !hasScheme {
+		if filepath.IsAbs(uri) || slices.Contains([]string{".db", ".sqlite", ".sqlite3"}, filepath.Ext(uri)) {
+			return catalogSQL
+		}
+		return ""
+	}
+
+	switch dialect, _, _ := strings.Cut(scheme, "+"); dialect {
+	case "http", "https":
+		return catalogREST
+	case "thrift":
+		return "hive"
+	case "sqlite", "file", "postgres", "postgresql", "jdbc":
+		return catalogSQL
+	}
+	return ""
+}
+
+// deriveCatalog fills in the defaults that depend on the catalog's URI.
+func (c *Config) deriveCatalog() {
+	inferred := inferCatalogType(string(c.Catalog.URI))
+	if c.origins[keyCatalogType].Kind == FromDefault && c.Format != FormatColdFront && inferred != "" && inferred != c.Catalog.Type {
+		c.Catalog.Type, c.origins[keyCatalogType] = inferred, Origin{Name: "from catalog.uri"}
+	}
+	if c.Catalog.Type == catalogSQL && c.origins[keyCatalogName].Kind == FromDefault {
+		c.Catalog.Name, c.origins[keyCatalogName] = "", Origin{Name: "the only catalog in the database"}
+	}
+}
