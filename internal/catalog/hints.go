@@ -66,6 +66,8 @@ func (c *Catalog) addHint(err error) error {
 	switch {
 	case postgresHint(err) != "":
 		h.hint = postgresHint(err)
+	case errors.Is(err, errGoogleToken), errors.Is(err, rest.ErrUnauthorized) && c.settings.usesGoogleAuth():
+		h.hint = hintGoogleCredentials
 	case errors.As(err, &dns), errors.As(err, &op) && op.Op == "dial", tokenErrorContains("dial tcp"):
 		h.hint, h.unreachable = c.unreachableHint("cannot be reached: check catalog.uri and the network"), true
 	case errors.Is(err, context.DeadlineExceeded), tokenErrorContains(context.DeadlineExceeded.Error()),

@@ -22,6 +22,12 @@ func (c *Catalog) openREST(ctx context.Context, o Options) error {
 	}
 	c.transport, c.closers = transport, append(c.closers, transport.close)
 	transport.delegation = newDelegationPolicy(o)
+	if o.Catalog.usesGoogleAuth() {
+		if transport.google, err = newGoogleAuth(ctx, o.Catalog, transport.pooled); err != nil {
+			return err
+		}
+	}
+
 	opts, err := c.restOptions(ctx, o)
 	if err != nil {
 		return err

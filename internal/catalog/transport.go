@@ -41,7 +41,8 @@ type transport struct {
 	overrideURI atomic.Pointer[string]
 
 	delegation delegationPolicy
-	secrets    []string // removed from error responses
+	google     *googleAuth // nil unless the catalog uses Google credentials
+	secrets    []string    // removed from error responses
 }
 
 // Server describes a REST catalog server, based on its response headers.
@@ -233,7 +234,13 @@ func (t *transport) sendWithTimeout(rt *http.Transport, req *http.Request) (*htt
 		cancel()
 	}
 
-	resp, err := rt.RoundTrip(req.WithContext(ctx))
+	req, err := t.google.authorize(req.WithContext(ctx))
+	if err != nil {
+		cleanup()
+		return nil, err
+	}
+
+	resp, err := rt.RoundTrip(req)
 	if err != nil {
 		cleanup()
 		return nil, err //nolint:wrapcheck // http.Client adds the method and URL.
