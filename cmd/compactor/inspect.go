@@ -244,7 +244,7 @@ func (i inspector) predictSteps(ctx context.Context, tgt target, orphans *inspec
 		v.Disabled = v.Reason == reasonTableDisabled || v.Reason == reasonStepDisabled
 		if v.Reason == "" {
 			rep, err := tgt.predictStep(ctx, st, orphans)
-			v.Due, v.Fails, v.Reason = err == nil && rep.Status == maintenance.StatusPlanned, err != nil, rep.Reason
+			v.Due, v.Fails, v.Reason = err == nil && rep.Status == maintenance.StatusPlanned, err != nil, tablename.EscapeAndJoinLines(rep.Reason)
 			if err != nil {
 				v.Reason = tablename.EscapeAndJoinLines(cmp.Or(rep.Reason, err.Error()))
 			}
@@ -260,12 +260,16 @@ func (t target) predictStep(ctx context.Context, st step, orphans *inspect.Orpha
 	case err != nil:
 		return maintenance.StepReport{}, err
 	case st.name != maintenance.StepOrphans:
-		return st.run(ctx, t)
+		return t.runIfApplicable(ctx, st)
 	}
-	if err := maintenance.MayDelete(t.table.Properties()); err != nil {
-		return maintenance.StepReport{}, err
+
+	st.run = func(context.Context, target) (maintenance.StepReport, error) {
+		if err := maintenance.MayDelete(t.table.Properties()); err != nil {
+			return maintenance.StepReport{}, err
+		}
+		return predictOrphansStep(orphans)
 	}
-	return predictOrphansStep(orphans)
+	return t.runIfApplicable(ctx, st)
 }
 
 // predictOrphansStep predicts the orphans step from an estimate, which may be nil.
@@ -274,6 +278,8 @@ func predictOrphansStep(o *inspect.Orphans) (maintenance.StepReport, error) {
 	switch {
 	case o == nil:
 		rep.Status, rep.Reason = maintenance.StatusPlanned, "not checked; use --estimate-orphans to count orphan files"
+	case o.Limitation != "":
+		rep.Status, rep.Reason = maintenance.StatusSkipped, o.Reason
 	case o.Reason != "":
 		return rep, errors.New(o.Reason)
 	default:
@@ -299,7 +305,7 @@ func (i inspector) estimateOrphans(ctx context.Context, tgt target) (*inspect.Or
 	o := &inspect.Orphans{Age: p.OlderThan.String()}
 	switch {
 	case errors.Is(err, maintenance.ErrSkipped):
-		o.Reason = err.Error()
+		o.Reason, o.Limitation = err.Error(), string(maintenance.LimitationOf(err))
 		return o, nil
 	case err != nil:
 		return nil, err

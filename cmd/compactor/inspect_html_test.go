@@ -178,7 +178,8 @@ func TestCompact_SmallFilesLeftMatchesInspect(t *testing.T) {
 	}
 }
 
-// A step that cannot run is reported as failing, not as having nothing to do.
+// A step that cannot run is reported as failing, not as having nothing to do. A step that does not
+// apply to the table would not fail a run.
 func TestInspect_ReportsFailingSteps(t *testing.T) {
 	t.Parallel()
 	store.Register()
@@ -204,6 +205,6 @@ func TestInspect_ReportsFailingSteps(t *testing.T) {
 		require.NotContains(t, s.Reason, "\n")
 		fails[s.Step] = s.Fails
 	}
-	require.Equal(t, map[string]bool{"compact": true, "manifests": false, "statistics": false, "expire": true, "orphans": true}, fails)
+	require.Equal(t, map[string]bool{"compact": true, "manifests": false, "statistics": false, "expire": false, "orphans": false}, fails)
 	require.Contains(t, f.compactor("inspect", "--config", config, "left.events").stdout, "would fail: ")
 }

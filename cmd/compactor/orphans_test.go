@@ -264,6 +264,9 @@ func TestOrphans_DeleteDisabledByCatalog(t *testing.T) {
 		require.Contains(t, f.objects(), orphan)
 	}
 
+	require.Equal(t, "skipped deletes-disabled", f.runEveryStep(0, f.name())["orphans"])
+	require.Contains(t, f.objects(), orphan)
+
 	r := f.orphans("--override-delete-disabled", "true")
 	require.Equal(t, 0, r.code, r.stdout+r.stderr)
 	require.NotContains(t, f.objects(), orphan)

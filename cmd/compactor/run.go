@@ -82,6 +82,7 @@ type target struct {
 	name           string       // namespace.table, unquoted, as policy globs match it
 	displayName    string       // the name quoted as on the command line
 	policy         config.Policy
+	explicit       bool           // the command names the step; see job.explicit
 	manifestsOnly  bool           // plan from manifests without reading data files
 	ignoreDeadline bool           // acquire the claim even after --max-duration, to commit finished work
 	verify         bool           // compare input and output values before each commit
@@ -93,7 +94,7 @@ type job struct {
 	tables selection
 	steps  []step
 	// explicit is true if the command names a single step. The step then runs even if the
-	// policy disables it or it is not yet due.
+	// policy disables it or it is not yet due, and fails if it does not apply to the table.
 	explicit bool
 	// ignoreError, if set, reports whether a table's error should count as success.
 	ignoreError func(maintenance.TableReport) bool
@@ -240,6 +241,10 @@ func (s *session) runTable(ctx context.Context, ident table.Identifier, j job) (
 			out.Steps = append(out.Steps, maintenance.StepReport{Step: st.name, Status: maintenance.StatusNothingToDo, Reason: "the table was dropped during the run"})
 			break
 		}
+		if rep, skipped := j.skipUnloadable(st, err); skipped {
+			out.Steps = append(out.Steps, rep)
+			break
+		}
 		if err = withCancelCause(ctx, err); err != nil {
 			fail(err)
 			break
@@ -295,7 +300,7 @@ func isFatalForTable(err error) bool {
 // loadTarget loads a table and resolves its policy. If explicit is true, it clears the settings
 // that decide whether a step is enabled and due.
 func (s *session) loadTarget(ctx context.Context, ident table.Identifier, explicit bool) (target, error) {
-	t := target{session: s, name: strings.Join(ident, "."), displayName: tablename.String(ident)}
+	t := target{session: s, name: strings.Join(ident, "."), displayName: tablename.String(ident), explicit: explicit}
 	var err error
 	if t.table, err = s.catalog.LoadTable(ctx, ident); err != nil {
 		return t, fmt.Errorf("%s: %w", t.displayName, err)
@@ -332,7 +337,7 @@ func (t target) runStep(ctx context.Context, st step) (maintenance.StepReport, e
 	err := t.validateProperties(st.name)
 	rep := maintenance.StepReport{Step: st.name, Status: maintenance.StatusFailed}
 	if err == nil {
-		rep, err = deferOnMaxDuration(st.run(ctx, t))
+		rep, err = t.runIfApplicable(ctx, st)
 	} else {
 		rep.Reason = err.Error()
 	}

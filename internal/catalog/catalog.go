@@ -126,6 +126,7 @@ func (c *Catalog) loadWithTimeout(ctx context.Context, ident table.Identifier) (
 	return runCancelable(ctx, func() (*table.Table, error) {
 		var file string
 		tbl, err := c.loadWithTrustedStorage(store.WithLocationRecorder(c.Context(ctx), &file), ident)
+		err = c.explainFileFormatVersion(ctx, err, file)
 		if err != nil && file != "" && !strings.Contains(err.Error(), file) {
 			err = fmt.Errorf("%s: %w", file, err)
 		}

@@ -77,7 +77,7 @@ func (c *Catalog) loadWithTrustedStorage(ctx context.Context, ident table.Identi
 		tbl, err = c.client.LoadTable(withDelegation(ctx), c.escapeIdentifier(ident))
 	}
 	if err != nil {
-		return nil, err //nolint:wrapcheck // LoadTable names the table.
+		return nil, explainFormatVersion(err, body)
 	}
 
 	if c.transport == nil { // SQL and Glue: Context supplies the FileIO properties.

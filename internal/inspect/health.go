@@ -156,6 +156,7 @@ type Orphans struct {
 	Listed      int    `json:"listed_files"`
 	ListedBytes int64  `json:"listed_bytes"`
 	Reason      string `json:"reason,omitempty"`
+	Limitation  string `json:"limitation,omitempty"` // set if the step does not apply to the table
 }
 
 // StepPrediction predicts what a step would do.

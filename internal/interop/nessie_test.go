@@ -63,14 +63,16 @@ func TestNessie_OtherBranchesSurvive(t *testing.T) {
 			location := h.load(table).Location()
 			files := h.objects(location)
 
-			_, steps, log := h.everyStep(table)
+			code, steps, log := h.everyStep(table)
+			assert.Zero(t, code, log)
 			statuses := make(map[string]string)
 			for _, s := range steps {
 				statuses[s.Step] = s.Status
 			}
 			assert.Subset(t, statuses, map[string]string{"compact": "done", "statistics": "done", "expire": "skipped", "orphans": "skipped"}, log)
 			require.Len(t, tabletest.Files(t, h.load(table)), 1, log)
-			_, steps, log = h.compactor(table, "orphans", "--older-than", "0s", "--risk-deleting-files-in-flight")
+			code, steps, log = h.compactor(table, "orphans", "--older-than", "0s", "--risk-deleting-files-in-flight")
+			assert.Equal(t, 3, code, log)
 			assert.Contains(t, steps[0].Reason, "Nessie GC", log)
 
 			require.Subset(t, h.objects(location), files)

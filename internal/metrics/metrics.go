@@ -38,6 +38,7 @@ type Definition struct {
 const (
 	nameLastSuccess   = "compactor_last_success_timestamp_seconds"
 	nameTableExitCode = "compactor_table_exit_code"
+	nameNotApplicable = "compactor_steps_not_applicable"
 )
 
 // Definitions lists every metric, in the order of the documentation.
@@ -52,6 +53,7 @@ func Definitions() []Definition {
 		{"compactor_tables", gauge, []string{"status"}, "Tables of the last run by status."},
 		{nameTableExitCode, gauge, []string{"table"}, "Exit code of each unsuccessful table, for up to 50 tables. The series with an empty table label is always 0."},
 		{"compactor_steps", gauge, []string{"step", "status"}, "Steps of the last run by status."},
+		{nameNotApplicable, gauge, []string{"step", "reason"}, "Steps of the last run that skipped a table, or some of its files, because they do not apply. These are not failures."},
 		{"compactor_step_duration_seconds", gauge, []string{"step"}, "Time the last run spent in a step, over all tables."},
 		{"compactor_files", gauge, []string{"direction"}, "Data files the last run read (in) and wrote (out) in compactions that were committed."},
 		{"compactor_bytes", gauge, []string{"direction"}, "Bytes of data files read (in) and written (out) by committed compactions."},
@@ -116,6 +118,9 @@ func newCollector() *collector {
 
 	for _, step := range c.values["compactor_step_duration_seconds"] {
 		c.set("compactor_steps", 0, step, string(maintenance.StatusDone))
+		for _, limitation := range maintenance.Limitations() {
+			c.set(nameNotApplicable, 0, step, string(limitation))
+		}
 	}
 	return c
 }
@@ -179,6 +184,9 @@ func (c *collector) addStep(s maintenance.StepReport) {
 	addToGauge(c, "compactor_equality_delete_records_left", s.EqualityKeys)
 	addToGauge(c, "compactor_foreign_commits", len(s.ConcurrentCommits))
 
+	if s.Limitation != "" {
+		c.gauges[nameNotApplicable].WithLabelValues(s.Step, string(s.Limitation)).Inc()
+	}
 	if s.SmallFilesLeft != nil {
 		addToGauge(c, "compactor_small_files_left", *s.SmallFilesLeft)
 	}

@@ -115,7 +115,7 @@ func (c *compaction) planIfDue(ctx context.Context, tbl *table.Table) (due bool,
 	switch {
 	case work == 0 && len(c.rep.Skipped) > 0:
 		c.rep.Reason = c.rep.Skipped[0].String()
-		return false, fmt.Errorf("%s: %w", c.rep.Reason, ErrSkipped)
+		return false, withLimitation(c.rep.SkipLimitation(), fmt.Errorf("%s: %w", c.rep.Reason, ErrSkipped))
 	case work == 0:
 		return false, c.setStatus(StatusNothingToDo, plan.Reason)
 	case !c.opts.Thresholds.reached(plan.Live) && len(plan.Malformed) == 0:
@@ -327,7 +327,7 @@ func (c *compaction) summarize() error {
 	case committed == 0 && len(c.rep.Skipped) == 0:
 		return fmt.Errorf("%s: %w", c.rep.Reason, c.failure)
 	default:
-		return fmt.Errorf("%s: %w", c.rep.Reason, ErrPartial)
+		return withLimitation(c.rep.SkipLimitation(), fmt.Errorf("%s: %w", c.rep.Reason, ErrPartial))
 	}
 }
 

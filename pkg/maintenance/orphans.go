@@ -130,8 +130,8 @@ func (s *orphanSweep) openForDelete(ctx context.Context, tbl *table.Table) (*sto
 	}
 	files, err := openStorage(ctx, tbl)
 	if err == nil && files.DeletesDisabled() && !s.opts.OverrideDeleteDisabled {
-		return nil, fmt.Errorf("the catalog sends s3.delete-enabled=false and does not delete orphans itself; "+
-			"to delete them, set storage.override_delete_disabled (--override-delete-disabled true): %w", ErrSkipped)
+		return nil, withLimitation(LimitationDeletesDisabled, fmt.Errorf("the catalog sends s3.delete-enabled=false and does not delete orphans itself; "+
+			"to delete them, set storage.override_delete_disabled (--override-delete-disabled true): %w", ErrSkipped))
 	}
 	return files, err
 }

@@ -43,8 +43,8 @@ func rejectNessie(props iceberg.Properties) error {
 	if _, managed := props[nessieCommitKey]; !managed {
 		return nil
 	}
-	return fmt.Errorf("the table is managed by Nessie (table property %s), where other branches and tags may use its files; "+
-		"use Nessie GC (nessie-gc) to delete files, regardless of %s: %w", nessieCommitKey, table.GCEnabledKey, ErrSkipped)
+	return withLimitation(LimitationNessie, fmt.Errorf("the table is managed by Nessie (table property %s), where other branches and tags may use its files; "+
+		"use Nessie GC (nessie-gc) to delete files, regardless of %s: %w", nessieCommitKey, table.GCEnabledKey, ErrSkipped))
 }
 
 // metadataListing holds the metadata files and version hints found in storage.

@@ -76,10 +76,13 @@ func Statuses() []Status {
 const signalExitCodeBase = 128
 
 // Close records the table's exit code and sets its status to the most severe status of its steps.
+// A step that does not apply to the table counts only if the other steps had nothing to do.
 func (t *TableReport) Close(exitCode int) {
 	all := []Status{StatusNothingToDo}
 	for _, s := range t.Steps {
-		all = append(all, cmp.Or(s.Status, StatusNothingToDo))
+		if !s.isNotApplicable() {
+			all = append(all, cmp.Or(s.Status, StatusNothingToDo))
+		}
 	}
 	switch {
 	case t.Error == "":
@@ -92,6 +95,9 @@ func (t *TableReport) Close(exitCode int) {
 		all = append(all, StatusDeferred)
 	}
 	t.ExitCode, t.Status = exitCode, slices.MinFunc(all, compareSeverity)
+	if t.Status == StatusNothingToDo && slices.ContainsFunc(t.Steps, StepReport.isNotApplicable) {
+		t.Status = StatusSkipped
+	}
 }
 
 func compareSeverity(a, b Status) int {
@@ -103,6 +109,7 @@ type StepReport struct {
 	Step              string             `json:"step"`
 	Status            Status             `json:"status"`
 	Reason            string             `json:"reason,omitempty"`
+	Limitation        Limitation         `json:"limitation,omitempty"` // set by a run that skipped the step, or some files, without failing
 	SnapshotBefore    *int64             `json:"snapshot_before"`
 	SnapshotAfter     *int64             `json:"snapshot_after"`
 	Before            TableSize          `json:"before"`

@@ -431,7 +431,7 @@ func formatSnapshotID(id *int64) string {
 // statusReason returns the reason for the table's status.
 func (t *TableReport) statusReason() string {
 	for _, s := range t.Steps {
-		if s.Status == t.Status {
+		if s.Status == t.Status && !s.isNotApplicable() {
 			return s.Step + ": " + s.Reason
 		}
 	}

@@ -238,6 +238,9 @@ func (s *statisticsStep) computeColumnStatistics(ctx context.Context, tbl *table
 	if err != nil {
 		return err
 	}
+	if err := checkFileLimitations(files); err != nil {
+		return err
+	}
 	if s.opts.DryRun {
 		s.plannedActions = append(s.plannedActions, fmt.Sprintf("read %s of %s", english.Plural(len(s.fields), "column", ""), english.Plural(len(files), "data file", "")))
 		return nil

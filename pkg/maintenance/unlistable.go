@@ -49,7 +49,7 @@ func explainUnlistable(err error) error {
 	if !errors.Is(err, store.ErrListNotSigned) {
 		return err
 	}
-	return fmt.Errorf("orphan removal needs to list the table's files: %w: %w", err, ErrSkipped)
+	return withLimitation(LimitationListing, fmt.Errorf("orphan removal needs to list the table's files: %w: %w", err, ErrSkipped))
 }
 
 // describeUploadError formats an error of store.FS.AbortUploads for the report.

@@ -77,9 +77,9 @@ func (p *Plan) collectCandidates(tbl *table.Table, skipped *Skips) ([]*Group, er
 		if !selected && !overlaps || p.matching != nil && !p.matching[e.Path()] {
 			continue
 		}
-		if reason := p.fileSkipReason(tbl, f); reason != "" {
+		if limitation, reason := p.fileSkipReason(tbl, f); reason != "" {
 			if selected {
-				skipped.AddFile(f.Data, reason)
+				skipped.addFile(f.Data, limitation, reason)
 			}
 			continue
 		}

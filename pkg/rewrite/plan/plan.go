@@ -137,7 +137,7 @@ func newPlan(ctx context.Context, tbl *table.Table, requested Options, cache *ma
 	if requested.Where != "" {
 		condition, err := Where(requested.Where, tbl.Schema(), o.Now)
 		if err != nil {
-			p.skipTable(fmt.Sprintf("where %q: %v", requested.Where, err))
+			p.skipTable(tbl, fmt.Sprintf("where %q: %v", requested.Where, err))
 			return p, nil
 		}
 		if p.matching, err = MatchingPaths(ctx, tbl, condition); err != nil {
@@ -173,7 +173,7 @@ func (p *Plan) load(ctx context.Context, tbl *table.Table) (usable bool, err err
 	}
 
 	if reason := p.options.planSizeSkipReason(manifests); reason != "" {
-		p.skipTable(reason)
+		p.skipTable(tbl, reason)
 		return false, nil
 	}
 	if p.Snapshot, err = loadSnapshot(ctx, tbl, reader, manifests, p.cache); err != nil {
@@ -185,15 +185,21 @@ func (p *Plan) load(ctx context.Context, tbl *table.Table) (usable bool, err err
 		p.sorting, p.Reason = resolveSorting(tbl, p.options)
 	}
 	if p.Reason != "" {
-		p.skipTable(p.Reason)
+		p.skipTable(tbl, p.Reason)
 	}
 	return p.Reason == "", nil
 }
 
-// skipTable marks the whole table as skipped.
-func (p *Plan) skipTable(reason string) {
+// skipTable marks the whole table as skipped. A limitation takes precedence over reason, because
+// fixing anything else would not help.
+func (p *Plan) skipTable(tbl *table.Table, reason string) {
+	limitation, description := TableLimitation(tbl)
+	if limitation != "" {
+		reason = description
+	}
+
 	p.Reason = reason
-	p.Skipped = []Skip{{Subject: wholeTable, Reason: reason, Files: p.Live.Files, Bytes: p.Live.Bytes}}
+	p.Skipped = []Skip{{Subject: wholeTable, Reason: reason, Limitation: limitation, Files: p.Live.Files, Bytes: p.Live.Bytes}}
 	p.Snapshot, p.Unused, p.Malformed = nil, nil, nil // Skip delete files and manifests too.
 }
 
@@ -232,7 +238,8 @@ func (p *Plan) SkipReason(tbl *table.Table, e *Entry) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return p.fileSkipReason(tbl, f), nil
+	_, reason := p.fileSkipReason(tbl, f)
+	return reason, nil
 }
 
 // SortedBy describes the sort order of the outputs. It returns "" if rows keep their input order.

@@ -239,7 +239,7 @@ func TestPlan_SkipsOnlyUnreadableFiles(t *testing.T) {
 	require.Len(t, p.Groups, 1)
 	assert.Len(t, p.Groups[0].Files, 6)
 	require.Len(t, p.Skipped, 1)
-	assert.Equal(t, Skip{Subject: "file x.orc", Reason: "ORC data files cannot be read", Files: 1, Bytes: 7}, p.Skipped[0])
+	assert.Equal(t, Skip{Subject: "file x.orc", Reason: "ORC data files cannot be read", Limitation: LimitationFileFormat, Files: 1, Bytes: 7}, p.Skipped[0])
 }
 
 // A group's minimum memory includes the sort buffer.

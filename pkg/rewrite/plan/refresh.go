@@ -80,7 +80,7 @@ func (p *Plan) rebind(tbl *table.Table, g Group) (Group, string, error) {
 		if err != nil {
 			return g, "", err
 		}
-		if reason := p.fileSkipReason(tbl, file); reason != "" {
+		if _, reason := p.fileSkipReason(tbl, file); reason != "" {
 			return g, reason, nil
 		}
 		file.overlaps = f.overlaps

@@ -17,15 +17,11 @@ import (
 
 // tableSkipReason returns why no file of the table can be rewritten, or "".
 func tableSkipReason(tbl *table.Table) string {
-	props := tbl.Properties()
-	if props[encryptionKey] != "" || hasEncryptionKeys(tbl.Metadata()) {
-		return "encrypted table: encrypted files can be neither read nor written"
+	if _, reason := TableLimitation(tbl); reason != "" {
+		return reason
 	}
-	if format := props.Get(table.WriteFormatDefaultKey, table.WriteFormatDefaultDefault); !strings.EqualFold(format, "parquet") {
-		return fmt.Sprintf("the table's write format is %s; only parquet can be written", format)
-	}
-	if column := findNestedVariant(tbl.Schema()); column != "" {
-		return fmt.Sprintf("column %s has variants inside a list or map, which cannot be read", column)
+	if format := tbl.Properties().Get(table.WriteFormatDefaultKey, table.WriteFormatDefaultDefault); !strings.EqualFold(format, "parquet") {
+		return writeFormatReason(format)
 	}
 	return unwritableReason(tbl)
 }
@@ -37,48 +33,50 @@ func hasEncryptionKeys(meta table.Metadata) bool {
 	return false
 }
 
-// fileSkipReason returns why f cannot be rewritten, or "".
-func (p *Plan) fileSkipReason(tbl *table.Table, f File) string {
+// fileSkipReason returns why f cannot be rewritten, or "", and the limitation behind that, if any.
+func (p *Plan) fileSkipReason(tbl *table.Table, f File) (Limitation, string) {
 	switch {
 	case !isParquet(f.Data):
-		return fmt.Sprintf("%s data files cannot be read", f.Data.FileFormat())
+		return FileLimitation(f.Data), fmt.Sprintf("%s data files cannot be read", f.Data.FileFormat())
 	case len(f.Data.KeyMetadata()) > 0:
-		return "encrypted data file"
+		return LimitationEncryption, "encrypted data file"
 	case p.Snapshot.IsDuplicate(f.Data.FilePath()):
-		return reasonDuplicate
+		return "", reasonDuplicate
 	}
 
 	spec := tbl.Metadata().PartitionSpecByID(f.Entry.Spec())
 	if spec == nil {
-		return fmt.Sprintf("partition spec %d is not in the table metadata", f.Entry.Spec())
+		return "", fmt.Sprintf("partition spec %d is not in the table metadata", f.Entry.Spec())
 	}
 	if reason := manifest.UnwritableReason(tbl.Metadata(), *spec); reason != "" { // Removing the file rewrites its manifest.
-		return reason
+		return "", reason
 	}
 
 	if deleteFile := p.Snapshot.crossPartitionRefs[f.Data.FilePath()]; deleteFile != "" {
-		return fmt.Sprintf("delete file %s references it from another partition: some readers apply it and some do not", deleteFile)
+		return "", fmt.Sprintf("delete file %s references it from another partition: some readers apply it and some do not", deleteFile)
 	}
 	for _, d := range f.Applied.Entries() {
 		if !isParquet(d.File) {
-			return fmt.Sprintf("%s delete files cannot be read", d.File.FileFormat())
+			return FileLimitation(d.File), fmt.Sprintf("%s delete files cannot be read", d.File.FileFormat())
 		}
 		if len(d.File.KeyMetadata()) > 0 {
-			return "encrypted delete file"
+			return LimitationEncryption, "encrypted delete file"
 		}
 	}
-	return ""
+	return "", ""
 }
 
 // Skips groups skipped files by reason, in order of first occurrence.
 type Skips []Skip
 
 // AddFile records a skipped file.
-func (s *Skips) AddFile(df iceberg.DataFile, reason string) {
+func (s *Skips) AddFile(df iceberg.DataFile, reason string) { s.addFile(df, "", reason) }
+
+func (s *Skips) addFile(df iceberg.DataFile, limitation Limitation, reason string) {
 	i := slices.IndexFunc(*s, func(known Skip) bool { return known.Reason == reason })
 	if i < 0 {
 		i = len(*s)
-		*s = append(*s, Skip{Subject: "file " + df.FilePath(), Reason: reason})
+		*s = append(*s, Skip{Subject: "file " + df.FilePath(), Reason: reason, Limitation: limitation})
 	}
 
 	known := &(*s)[i]
@@ -185,10 +183,11 @@ func findNestedVariant(sc *iceberg.Schema) string {
 
 // Skip describes a table, group or set of files that is deliberately not rewritten.
 type Skip struct {
-	Subject string `json:"subject"`
-	Reason  string `json:"reason"`
-	Files   int    `json:"files,omitempty"`
-	Bytes   int64  `json:"bytes,omitempty"`
+	Subject    string     `json:"subject"`
+	Reason     string     `json:"reason"`
+	Limitation Limitation `json:"limitation,omitempty"`
+	Files      int        `json:"files,omitempty"`
+	Bytes      int64      `json:"bytes,omitempty"`
 }
 
 // wholeTable is the Skip.Subject of a skipped table.

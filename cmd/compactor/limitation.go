@@ -1,0 +1,60 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"compactor/pkg/maintenance"
+	"compactor/pkg/rewrite/plan"
+)
+
+// runIfApplicable runs a step. Unless the command names the step, a limitation of the table is
+// reported without an error, because it would otherwise fail every scheduled run.
+func (t target) runIfApplicable(ctx context.Context, st step) (maintenance.StepReport, error) {
+	if t.explicit {
+		return deferOnMaxDuration(st.run(ctx, t))
+	}
+
+	// Every step reads manifests, and encrypted manifests would look corrupt.
+	if limitation, reason := plan.TableLimitation(t.table); limitation == plan.LimitationEncryption {
+		return maintenance.StepReport{Step: st.name, Status: maintenance.StatusSkipped, Reason: reason, Limitation: limitation}, nil
+	}
+
+	rep, err := st.run(ctx, t)
+	rep.Limitation = maintenance.LimitationOf(err)
+	outOfTime := errors.Is(err, errMaxDuration)
+	if outOfTime {
+		rep.Limitation = rep.SkipLimitation()
+		rep, err = deferOnMaxDuration(rep, err)
+	}
+	if rep.Limitation == "" {
+		return rep, err
+	}
+
+	switch {
+	case slices.ContainsFunc(rep.Rounds, func(r maintenance.RoundReport) bool { return r.Committed }):
+		rep.Status = maintenance.StatusDone // The limitation applies only to some of the table's files.
+	case outOfTime:
+		rep.Status = maintenance.StatusDeferred
+	default:
+		rep.Status = maintenance.StatusSkipped
+	}
+
+	if rep.Limitation == maintenance.LimitationFileSystem { // iceberg-go's message is about its scheme registry.
+		rep.Reason = "the table is on an unsupported file system: " + t.table.MetadataLocation()
+	}
+	rep.Reason = cmp.Or(rep.Reason, strings.TrimSuffix(err.Error(), ": "+maintenance.ErrSkipped.Error()))
+	return rep, nil
+}
+
+// skipUnloadable reports a step as skipped if a limitation caused loadErr and the job permits that.
+func (j job) skipUnloadable(st step, loadErr error) (rep maintenance.StepReport, skipped bool) {
+	limitation := maintenance.LimitationOf(loadErr)
+	if j.explicit || limitation == "" {
+		return rep, false
+	}
+	return maintenance.StepReport{Step: st.name, Status: maintenance.StatusSkipped, Reason: loadErr.Error(), Limitation: limitation}, true
+}
