@@ -15,6 +15,24 @@ help: ## List the targets
 demo: build ## Build compactor and run the demo on a local table (needs only Go)
 	bin/compactor demo
 
+.PHONY: install image
+PREFIX ?= $(if $(filter 0,$(shell id -u)),/usr/local,$(HOME)/.local)
+# Some shells do not expand the tilde in PREFIX=~/opt.
+prefix = $(patsubst ~/%,$(HOME)/%,$(PREFIX))
+
+# sudo often removes Go from PATH. In that case, install the binary from an earlier "make build".
+install: $(if $(shell command -v go),build) ## Install compactor and its completions in PREFIX (~/.local; /usr/local for root)
+	@[ -x bin/compactor ] || { echo 'Go is not in PATH; run "make build" as a user who has Go' >&2; exit 1; }
+	scripts/package.sh install bin/compactor "$(DESTDIR)$(prefix)"
+	@[[ -n "$(DESTDIR)" || :$$PATH: == *":$(prefix)/bin:"* ]] || echo "Add $(prefix)/bin to PATH to run compactor."
+
+IMAGE ?= compactor:$(shell sed -n 's/^appVersion: //p' configs/helm/compactor/Chart.yaml)
+CONTAINER_ENGINE ?= $(notdir $(shell command -v docker || command -v podman))
+
+image: ## Build the container image IMAGE with Docker or Podman
+	$(if $(CONTAINER_ENGINE),,$(error no container engine found; install Docker or Podman, or set CONTAINER_ENGINE))
+	DOCKER_BUILDKIT=1 $(CONTAINER_ENGINE) build -f configs/docker/Dockerfile -t "$(IMAGE)" $(IMAGE_FLAGS) .
+
 # GOGC=400 trades memory for about 20% less CPU time on a cold build or lint.
 build: ## Build the static binary bin/compactor
 	GOGC=400 go build -buildvcs=auto -ldflags '-s -w' -o bin/compactor ./cmd/compactor

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Builds compactor for each platform, with a CycloneDX software bill of materials (SBOM) per binary
-# and a checksum file. The builds are reproducible.
+# Builds an archive of compactor and its shell completions for each platform, with a CycloneDX
+# software bill of materials (SBOM) and a checksum file. The builds are reproducible.
 #
 #   scripts/release.sh DIR [OS/ARCH...]
 set -euo pipefail
@@ -20,6 +20,8 @@ for platform in "$@"; do
 	GOOS=${platform%/*} GOARCH=${platform#*/} CGO_ENABLED=0 GOFLAGS='' \
 		go build -trimpath -buildvcs=auto -ldflags '-s -w' -o "$out/$name" ./cmd/compactor
 	go run "github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@$cyclonedx_version" bin -json -noserial -notimestamp -output "$out/$name.cdx.json" "$out/$name"
+	scripts/package.sh archive "$out/$name" "$out/$name.tar.gz"
+	rm "$out/$name"
 done
 cd "$out"
 sha256sum compactor-* >SHA256SUMS

@@ -31,3 +31,12 @@ jobs:
         run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - name: Test
         run: .ci/run
+  image:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+      - name: Lint the Dockerfile
+        run: make image IMAGE_FLAGS=--check
+      - name: Build and run the image
+        run: make image IMAGE=compactor:ci && docker run --rm --read-only compactor:ci version

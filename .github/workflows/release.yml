@@ -1,4 +1,4 @@
-# Publishes a release for a tag such as v1.2.3: binaries with checksums and SBOMs, and a container
+# Publishes a release for a tag such as v1.2.3: archives with checksums and SBOMs, and a container
 # image for amd64 and arm64.
 name: release
 on:

@@ -1,7 +1,5 @@
 # A non-root image with the static compactor binary, for amd64 and arm64. Build
-# it from the repository root:
-#
-#   docker buildx build -f configs/docker/Dockerfile --platform linux/amd64,linux/arm64 -t compactor .
+# it with "make image"; see docs/guides/kubernetes.md.
 #
 # To pin the base images, set BASE and BUILDER to digests (name@sha256:…).
 

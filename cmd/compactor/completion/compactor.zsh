@@ -5,4 +5,5 @@ _compactor() {
   candidates=("${(@)candidates:#}")
   if (( $#candidates )); then compadd -- "${candidates[@]}"; else _files; fi
 }
-compdef _compactor compactor
+# When zsh loads this file from fpath, it expects the first completion too.
+if [[ ${funcstack[1]} == _compactor ]]; then _compactor "$@"; else compdef _compactor compactor; fi
