@@ -40,11 +40,14 @@ spec:
             runAsNonRoot: true
             runAsUser: 65532
             runAsGroup: 65532
+            fsGroup: 65532
             seccompProfile:
               type: RuntimeDefault
           containers:
             - name: compactor
-              image: ghcr.io/OWNER/compactor:0.1.0
+              # The local image from "make image". For a remote cluster, push the
+              # image and set its name here.
+              image: compactor:0.1.0
               imagePullPolicy: IfNotPresent
               args:
                 - run
@@ -62,6 +65,8 @@ spec:
                 requests:
                   cpu: "1"
                   memory: 2Gi
+                  # Reserves the space of the tmp volume on the node.
+                  ephemeral-storage: 10Gi
                 # compactor budgets 75% of the memory limit and derives
                 # GOMEMLIMIT automatically.
                 limits:
@@ -83,4 +88,5 @@ spec:
               configMap:
                 name: compactor
             - name: tmp
-              emptyDir: {}
+              emptyDir:
+                sizeLimit: 10Gi

@@ -1,6 +1,7 @@
-# The compactor image. A digest takes precedence over the tag.
+# The default is the local image from "make image". For a remote cluster, push
+# the image and set its repository. A digest takes precedence over the tag.
 image:
-  repository: ghcr.io/OWNER/compactor
+  repository: compactor
   # -- Default: the appVersion of the chart.
   tag: ""
   digest: ""
@@ -44,6 +45,11 @@ jobDefaults:
   resources:
     requests: {cpu: "1", memory: 2Gi}
     limits: {memory: 2Gi}
+  # The volume at /tmp, where sorts that exceed the memory budget spill.
+  scratch:
+    size: 10Gi
+    # Provisions a volume for each pod. Default: the node's disk.
+    storageClassName: ""
 
 serviceAccount:
   create: true
@@ -55,8 +61,18 @@ serviceAccount:
 networkPolicy:
   enabled: true
   # Allowed egress TCP ports, in addition to DNS.
-  ports: [443, 5432, 8181, 9000, 9091]
+  ports: [443, 5432, 8181, 9000, 9083, 9091]
+  # Allows the link-local credential endpoints of EKS, GKE and AKS.
+  workloadIdentity: true
+  # Additional NetworkPolicy egress rules.
+  extraEgress: []
 
+# These values apply to the pods of all jobs and use the Kubernetes syntax.
+extraEnv: []
+extraEnvFrom: []
+extraVolumes: []
+extraVolumeMounts: []
+podLabels: {}
 podAnnotations: {}
 nodeSelector: {}
 tolerations: []

@@ -4,7 +4,7 @@
 
 {{- define "compactor.selector" -}}
 app.kubernetes.io/name: {{ .Chart.Name }}
-app.kubernetes.io/instance: {{ .Release.Name }}
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
 {{- define "compactor.labels" -}}
@@ -28,4 +28,59 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{- else -}}
 {{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
 {{- end -}}
+{{- end }}
+
+{{/*
+Fails unless a job's args compact one table, which is the only work that can be sharded. A word
+after a flag may be the flag's value or a table. compactor decides those cases at run time.
+*/}}
+{{- define "compactor.requireShardable" -}}
+{{- $command := "" }}
+{{- $tables := 0 }}
+{{- $hasOperand := false }}
+{{- $afterFlag := false }}
+{{- $shardable := list "compact" "rewrite-data-files" }}
+{{- range .args }}
+  {{- if not (hasPrefix "-" .) }}
+    {{- if $command }}
+      {{- $hasOperand = true }}
+      {{- $tables = add $tables (ternary 0 1 $afterFlag) }}
+    {{- else if or (not $afterFlag) (has . $shardable) }}
+      {{- $command = . }}
+    {{- end }}
+  {{- end }}
+  {{- $afterFlag = regexMatch "^-[^=]+$" . }}
+{{- end }}
+
+{{- if not (has $command $shardable) }}
+  {{- fail (printf "job %s: processes requires the compact command; remove processes or use args: [compact, TABLE]" .name) }}
+{{- end }}
+{{- with regexFind " --(all|shard|shard-run-id|spark-remote|engine[= ]spark)[= ]" (printf " %s " (join " " .args)) }}
+  {{- fail (printf "job %s: processes cannot be combined with %s; remove one of them" $.name (trimAll "= " .)) }}
+{{- end }}
+{{- if or (not $hasOperand) (gt $tables 1) }}
+  {{- fail (printf "job %s: processes requires exactly one table; use a job for each table" .name) }}
+{{- end }}
+{{- end }}
+
+{{/* Fails if the values redefine a part of the pod that the chart sets. */}}
+{{- define "compactor.rejectReserved" -}}
+{{- range $label, $_ := pick (.podLabels | default dict) "app.kubernetes.io/name" "app.kubernetes.io/instance" "app.kubernetes.io/component" }}
+  {{- fail (printf "podLabels: the chart sets %s; use another label" $label) }}
+{{- end }}
+{{- range .extraEnv }}
+  {{- if has .name (list "COMPACTOR_CONFIG" "COMPACTOR_METRICS_JOB" "JOB_UID" "JOB_COMPLETION_INDEX") }}
+    {{- fail (printf "extraEnv: the chart sets %s; remove it" .name) }}
+  {{- end }}
+{{- end }}
+{{- range .extraVolumes }}
+  {{- if has .name (list "config" "tmp") }}
+    {{- fail (printf "extraVolumes: the chart has a volume named %s; use another name" .name) }}
+  {{- end }}
+{{- end }}
+{{- range .extraVolumeMounts }}
+  {{- if has (clean .mountPath) (list "/etc/compactor" "/tmp") }}
+    {{- fail (printf "extraVolumeMounts: the chart mounts %s; use another path" .mountPath) }}
+  {{- end }}
+{{- end }}
 {{- end }}

@@ -1,3 +1,4 @@
+{{- include "compactor.rejectReserved" .Values }}
 {{- $seen := dict }}
 {{- range .Values.jobs }}
 {{- if hasKey $seen .name }}
@@ -8,7 +9,16 @@
 {{- $processes := int (default 1 .processes) }}
 {{- $args := $job.args }}
 {{- if gt $processes 1 }}
-{{- $args = concat $args (list (printf "--shard=$(JOB_COMPLETION_INDEX)/%d" $processes) "--shard-run-id=$(JOB_NAME)") }}
+{{- include "compactor.requireShardable" . }}
+{{- if semverCompare "<1.29.0-0" $.Capabilities.KubeVersion.Version }}
+{{- fail (printf "job %s: processes requires Kubernetes 1.29 or later" .name) }}
+{{- end }}
+{{- $args = concat $args (list (printf "--shard=$(JOB_COMPLETION_INDEX)/%d" $processes) "--shard-run-id=$(JOB_UID)") }}
+{{- end }}
+{{- $resources := $job.resources | default dict }}
+{{- /* Reserve the scratch space on the node. Kubernetes derives a missing request from the limit. */}}
+{{- if not (or $job.scratch.storageClassName (dig "limits" "ephemeral-storage" "" $resources)) }}
+{{- $resources = merge (deepCopy $resources) (dict "requests" (dict "ephemeral-storage" $job.scratch.size)) }}
 {{- end }}
 {{- $name := printf "%s-%s" (include "compactor.name" $) .name }}
 {{- if gt (len $name) 52 }}
@@ -21,7 +31,7 @@ metadata:
   name: {{ $name }}
   labels:
     {{- include "compactor.labels" $ | nindent 4 }}
-    app.kubernetes.io/component: {{ .name }}
+    app.kubernetes.io/component: {{ .name | quote }}
 spec:
   schedule: {{ $job.schedule | quote }}
   timeZone: {{ $job.timeZone | quote }}
@@ -60,7 +70,10 @@ spec:
         metadata:
           labels:
             {{- include "compactor.selector" $ | nindent 12 }}
-            app.kubernetes.io/component: {{ .name }}
+            app.kubernetes.io/component: {{ .name | quote }}
+            {{- with $.Values.podLabels }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
           {{- with $.Values.podAnnotations }}
           annotations: {{- toYaml . | nindent 12 }}
           {{- end }}
@@ -77,6 +90,7 @@ spec:
             runAsNonRoot: true
             runAsUser: 65532
             runAsGroup: 65532
+            fsGroup: 65532
             seccompProfile:
               type: RuntimeDefault
           containers:
@@ -88,20 +102,30 @@ spec:
                 - name: COMPACTOR_CONFIG
                   value: /etc/compactor/compactor.yaml
                 {{- if gt $processes 1 }}
-                - name: JOB_NAME
+                # A re-created Job may have the same name, but never the same UID.
+                # With a reused run ID, it would find its work already finished.
+                - name: JOB_UID
                   valueFrom:
                     fieldRef:
-                      fieldPath: metadata.labels['batch.kubernetes.io/job-name']
+                      fieldPath: metadata.labels['batch.kubernetes.io/controller-uid']
                 {{- end }}
                 # Keeps each job's metrics separate in the Pushgateway.
                 - name: COMPACTOR_METRICS_JOB
                   value: {{ $name }}
-              {{- with $.Values.existingSecret }}
+                {{- with $.Values.extraEnv }}
+                {{- toYaml . | nindent 16 }}
+                {{- end }}
+              {{- if or $.Values.existingSecret $.Values.extraEnvFrom }}
               envFrom:
+                {{- with $.Values.existingSecret }}
                 - secretRef:
-                    name: {{ . }}
+                    name: {{ . | quote }}
+                {{- end }}
+                {{- with $.Values.extraEnvFrom }}
+                {{- toYaml . | nindent 16 }}
+                {{- end }}
               {{- end }}
-              resources: {{- toYaml $job.resources | nindent 16 }}
+              resources: {{- toYaml $resources | nindent 16 }}
               securityContext:
                 allowPrivilegeEscalation: false
                 readOnlyRootFilesystem: true
@@ -114,12 +138,30 @@ spec:
                 # Sorts that exceed the memory budget spill here.
                 - name: tmp
                   mountPath: /tmp
+                {{- with $.Values.extraVolumeMounts }}
+                {{- toYaml . | nindent 16 }}
+                {{- end }}
           volumes:
             - name: config
               configMap:
                 name: {{ include "compactor.name" $ }}
             - name: tmp
-              emptyDir: {}
+              {{- if $job.scratch.storageClassName }}
+              ephemeral:
+                volumeClaimTemplate:
+                  spec:
+                    accessModes: [ReadWriteOnce]
+                    storageClassName: {{ $job.scratch.storageClassName | quote }}
+                    resources:
+                      requests:
+                        storage: {{ $job.scratch.size }}
+              {{- else }}
+              emptyDir:
+                sizeLimit: {{ $job.scratch.size }}
+              {{- end }}
+            {{- with $.Values.extraVolumes }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
           {{- with $.Values.nodeSelector }}
           nodeSelector: {{- toYaml . | nindent 12 }}
           {{- end }}
