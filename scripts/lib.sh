@@ -33,6 +33,11 @@ trino_v3_version=483
 nessie_version=0.99.0
 java25_version=25.0.1
 
+# The Kubernetes control plane and Helm, which validate the chart.
+kubernetes_version=1.34.3
+etcd_version=3.4.16
+helm_version=4.2.0
+
 # This POM pins the dependencies of Iceberg's reference catalog.
 reference_pom=$root/internal/testenv/reference/pom.xml
 
@@ -51,6 +56,12 @@ golangci_lint=$cache/golangci-lint-$golangci_version/golangci-lint
 gotestsum=$cache/gotestsum-$gotestsum_version/gotestsum
 actionlint=$cache/actionlint-$actionlint_version/actionlint
 hadolint=$cache/hadolint-$hadolint_version/bin/hadolint
+
+kube_apiserver=$cache/kubernetes-server-$kubernetes_version/bin/kube-apiserver
+kube_controller_manager=$cache/kubernetes-server-$kubernetes_version/bin/kube-controller-manager
+kubectl=$cache/kubernetes-client-$kubernetes_version/bin/kubectl
+etcd=$cache/etcd-$etcd_version/bin/etcd
+helm=$cache/kubernetes-helm-$helm_version/bin/helm
 
 # The default state file of scripts/dev-up.sh.
 dev_state=${COMPACTOR_DEV_STATE:-${TMPDIR:-/tmp}/compactor-dev-$(id -u).json}

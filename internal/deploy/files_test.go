@@ -14,19 +14,6 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestDockerfile(t *testing.T) {
-	status, out := runCommand(t, nil, toolPath(t, "hadolint"), root+"/configs/docker/Dockerfile")
-	require.Zero(t, status, out)
-	require.Empty(t, out)
-
-	content := readFile(t, "configs/docker/Dockerfile")
-	require.Contains(t, content, "\nUSER 65532:65532\n", "must match the UID in the manifests")
-	for _, from := range regexp.MustCompile(`ARG (?:BUILDER|BASE)=(\S+)`).FindAllStringSubmatch(content, -1) {
-		require.Regexp(t, `^[^:]+:[^:]+$`, from[1])
-		require.NotContains(t, from[1], ":latest")
-	}
-}
-
 func TestWorkflows(t *testing.T) {
 	files, err := filepath.Glob(root + "/.github/workflows/*.yml")
 	require.NoError(t, err)

@@ -1,66 +1,47 @@
 package deploy
 
 import (
-	"maps"
+	"errors"
+	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	"helm.sh/helm/v4/pkg/chart/common"
-	"helm.sh/helm/v4/pkg/chart/common/util"
-	"helm.sh/helm/v4/pkg/chart/v2/lint"
-	"helm.sh/helm/v4/pkg/chart/v2/loader"
-	"helm.sh/helm/v4/pkg/engine"
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/runtime"
-	"sigs.k8s.io/yaml"
 )
 
 const chart = root + "/configs/helm/compactor"
 
-// parseValues parses Helm values from YAML.
-func parseValues(t *testing.T, content string) map[string]any {
+// tempFile writes content to a temporary file and returns its path.
+func tempFile(t *testing.T, content string) string {
 	t.Helper()
-	out := map[string]any{}
-	require.NoError(t, yaml.Unmarshal([]byte(content), &out))
-	return out
+	path := filepath.Join(t.TempDir(), "file")
+	require.NoError(t, os.WriteFile(path, []byte(content), 0o600))
+	return path
 }
 
 // requiredValues holds the values that every installation must set.
 const requiredValues = "config: {catalog: {type: rest, uri: 'https://lake.example/catalog', warehouse: lake}, claim: {mode: advisory}}\n"
 
-// render is the equivalent of "helm template".
-func render(t *testing.T, release, content string) ([]runtime.Object, error) {
+// render runs "helm template" with the given values.
+func render(t *testing.T, release, values string, flags ...string) ([]runtime.Object, error) {
 	t.Helper()
-	loaded, err := loader.Load(chart)
-	require.NoError(t, err)
-	options := common.ReleaseOptions{Name: release, Namespace: "lake", IsInstall: true, Revision: 1}
-	merged, err := util.ToRenderValues(loaded, parseValues(t, content), options, common.DefaultCapabilities)
-	if err != nil {
-		return nil, err
+	args := append([]string{"template", release, chart, "--namespace=lake", "--values", tempFile(t, values)}, flags...)
+	status, out := runCommand(t, nil, toolPath(t, "helm"), args...)
+	if status != 0 {
+		return nil, errors.New(out)
 	}
-	files, err := engine.Render(loaded, merged)
-	if err != nil {
-		return nil, err
-	}
-
-	var all []runtime.Object
-	for _, name := range slices.Sorted(maps.Keys(files)) {
-		if filepath.Ext(name) == ".yaml" {
-			all = append(all, decodeObjects(t, files[name])...)
-		}
-	}
-	return all, nil
+	return decodeObjects(t, out), nil
 }
 
 func TestChart_Lint(t *testing.T) {
 	for _, content := range []string{"", "existingSecret: ''", "networkPolicy: {enabled: false}"} {
-		result := lint.RunAll(chart, parseValues(t, requiredValues+content), "lake")
-		require.Empty(t, result.Messages)
+		status, out := runCommand(t, nil, toolPath(t, "helm"), "lint", "--strict", chart, "--values", tempFile(t, requiredValues+content))
+		require.Zero(t, status, out)
 	}
 }
 
@@ -77,7 +58,7 @@ func TestChart_Defaults(t *testing.T) {
 	require.Len(t, jobs, 1)
 	require.Equal(t, "compactor-nightly", jobs[0].Name)
 	c := jobs[0].Spec.JobTemplate.Spec.Template.Spec.Containers[0]
-	require.Equal(t, "ghcr.io/OWNER/compactor:0.1.0", c.Image)
+	require.Equal(t, "compactor:0.1.0", c.Image)
 	require.Equal(t, "compactor", c.EnvFrom[0].SecretRef.Name)
 	require.Len(t, ofType[*networkingv1.NetworkPolicy](all), 1)
 }
@@ -98,10 +79,89 @@ func TestChart_Shards(t *testing.T) {
 
 	c := spec.Template.Spec.Containers[0]
 	require.Equal(t, c.Name, *rules[1].OnExitCodes.ContainerName)
-	require.Equal(t, "JOB_NAME", c.Env[1].Name)
+	require.Equal(t, "JOB_UID", c.Env[1].Name)
 	require.Equal(t, corev1.EnvVar{Name: "COMPACTOR_METRICS_JOB", Value: "lake-compactor-orders"}, c.Env[2], "each job needs its own Pushgateway group")
-	args := strings.NewReplacer("$(JOB_COMPLETION_INDEX)", "2", "$(JOB_NAME)", "lake-orders-29694720").Replace(strings.Join(c.Args, "\n"))
+	args := strings.NewReplacer("$(JOB_COMPLETION_INDEX)", "2", "$(JOB_UID)", "0b9c6f4e-52d1-4c3a-9e57-8a1f2d7b6c30").Replace(strings.Join(c.Args, "\n"))
 	requireAccepted(t, strings.Split(args, "\n"), ofType[*corev1.ConfigMap](all)[0].Data["compactor.yaml"])
+}
+
+func TestChart_ProcessesRequiresShardableCommand(t *testing.T) {
+	values := func(args string) string {
+		return requiredValues + "jobs: [{name: big, schedule: '@daily', processes: 2, args: [" + args + "]}]"
+	}
+
+	for _, args := range []string{
+		"rewrite-data-files, a.b",
+		"compact, --verify, a.b",
+		"compact, a.b, --strategy, sort, --shard-timeout=2h",
+		"--log-level, debug, --quiet, compact, a.b",
+	} {
+		_, err := render(t, "lake", values(args))
+		require.NoError(t, err, args)
+	}
+
+	for args, wantErr := range map[string]string{
+		"run, --all":                      "requires the compact command",
+		"expire, compact":                 "requires the compact command",
+		"--table, a.b":                    "requires the compact command",
+		"compact":                         "requires exactly one table",
+		"compact, a.b, a.c":               "requires exactly one table",
+		"compact, --all":                  "cannot be combined with --all",
+		"compact, a.b, --shard=0/2":       "cannot be combined with --shard",
+		"compact, a.b, --spark-remote, x": "cannot be combined with --spark-remote",
+		"compact, a.b, --engine=spark":    "cannot be combined with --engine=spark",
+	} {
+		_, err := render(t, "lake", values(args))
+		require.ErrorContains(t, err, "job big: processes "+wantErr, args)
+	}
+
+	_, err := render(t, "lake", values("compact, a.b"), "--kube-version=1.28.0")
+	require.ErrorContains(t, err, "Kubernetes 1.29")
+}
+
+// customValues uses every way to extend the pods.
+const customValues = requiredValues + `
+existingSecret: ""
+extraEnv: [{name: SSL_CERT_FILE, value: /etc/ca/ca.crt}]
+extraEnvFrom: [{configMapRef: {name: proxy}}]
+extraVolumes: [{name: ca, secret: {secretName: lake-ca}}]
+extraVolumeMounts: [{name: ca, mountPath: /etc/ca}]
+podLabels: {azure.workload.identity/use: "true"}
+podAnnotations: {team: lake}
+serviceAccount: {annotations: {azure.workload.identity/client-id: client}}
+networkPolicy: {extraEgress: [{ports: [{port: 15002}]}]}
+jobs:
+  - {name: orders, schedule: "@daily", args: [compact, a.b], processes: 2, scratch: {size: 1Ti, storageClassName: fast}}
+  - {name: "2", schedule: "@daily", args: [run, --all], scratch: {size: 50Gi}}
+  - {name: limited, schedule: "@daily", args: [run, --all], resources: {limits: {ephemeral-storage: 1Gi}}}
+`
+
+func TestChart_CustomizesPods(t *testing.T) {
+	all, err := render(t, "lake", customValues)
+	require.NoError(t, err)
+	require.Equal(t, "client", ofType[*corev1.ServiceAccount](all)[0].Annotations["azure.workload.identity/client-id"])
+
+	var pods []corev1.PodSpec
+	for _, job := range ofType[*batchv1.CronJob](all) {
+		pod := job.Spec.JobTemplate.Spec.Template
+		c := pod.Spec.Containers[0]
+		require.Equal(t, "true", pod.Labels["azure.workload.identity/use"])
+		require.Equal(t, "lake", pod.Annotations["team"])
+		require.Contains(t, c.Env, corev1.EnvVar{Name: "SSL_CERT_FILE", Value: "/etc/ca/ca.crt"})
+		require.Equal(t, "proxy", c.EnvFrom[0].ConfigMapRef.Name)
+		require.Contains(t, c.VolumeMounts, corev1.VolumeMount{Name: "ca", MountPath: "/etc/ca"})
+		require.Equal(t, "lake-ca", pod.Spec.Volumes[2].Secret.SecretName)
+		pods = append(pods, pod.Spec)
+	}
+
+	provisioned, onNode := pods[0], pods[1]
+	volume := provisioned.Volumes[1].Ephemeral.VolumeClaimTemplate.Spec
+	require.Equal(t, "fast", *volume.StorageClassName)
+	require.Equal(t, "1Ti", volume.Resources.Requests.Storage().String())
+	require.NotContains(t, provisioned.Containers[0].Resources.Requests, corev1.ResourceEphemeralStorage)
+	require.Equal(t, provisioned.SecurityContext.RunAsGroup, provisioned.SecurityContext.FSGroup, "the volume must be writable")
+	require.Equal(t, "50Gi", onNode.Volumes[1].EmptyDir.SizeLimit.String())
+	checkPod(t, onNode)
 }
 
 // A job's settings override the defaults for that job only.
@@ -143,7 +203,14 @@ jobs:
 
 func TestChart_RejectsInvalidValues(t *testing.T) {
 	for content, wantErr := range map[string]string{
-		"jobs: []": "jobs",
+		"jobs: []":                                                                              "jobs",
+		"jobDefaults: {scratch: {size: 10GB}}":                                                  "size",
+		"podLabels: {azure.workload.identity/use: true}":                                        "want string",
+		"podLabels: {app.kubernetes.io/name: other}":                                            "the chart sets app.kubernetes.io/name",
+		"extraEnv: [{name: JOB_UID, value: a}]":                                                 "the chart sets JOB_UID",
+		"extraVolumes: [{name: tmp, emptyDir: {}}]":                                             "volume named tmp",
+		"extraVolumeMounts: [{name: a}]":                                                        "mountPath",
+		"extraVolumeMounts: [{name: a, mountPath: /tmp/}]":                                      "the chart mounts /tmp",
 		"jobs: [{name: a, schedule: never, args: [run]}]":                                       "schedule",
 		"jobs: [{name: A_b, schedule: '@daily', args: [run]}]":                                  "name",
 		"jobs: [{name: a, schedule: '@daily', arg: [run]}]":                                     "arg",

@@ -14,18 +14,25 @@ import (
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/serializer"
-	"k8s.io/client-go/kubernetes/scheme"
 )
 
 // gracePeriodSeconds is the time that compactor may need to exit after SIGTERM. See
 // configs/kubernetes/cronjob.yaml for the breakdown.
 const gracePeriodSeconds = 120
 
+func strictDecoder(t *testing.T) runtime.Decoder {
+	t.Helper()
+	scheme := runtime.NewScheme()
+	groups := runtime.NewSchemeBuilder(batchv1.AddToScheme, corev1.AddToScheme, networkingv1.AddToScheme)
+	require.NoError(t, groups.AddToScheme(scheme))
+	return serializer.NewCodecFactory(scheme, serializer.EnableStrict).UniversalDeserializer()
+}
+
 // decodeObjects decodes a manifest into Kubernetes API types. It fails on unknown or duplicate
 // fields.
 func decodeObjects(t *testing.T, manifest string) []runtime.Object {
 	t.Helper()
-	decoder := serializer.NewCodecFactory(scheme.Scheme, serializer.EnableStrict).UniversalDeserializer()
+	decoder := strictDecoder(t)
 	var out []runtime.Object
 	for _, doc := range strings.Split("\n"+manifest, "\n---\n") {
 		if strings.TrimSpace(doc) == "" {
@@ -66,7 +73,7 @@ func TestKubernetesManifests(t *testing.T) {
 
 func TestDecoder_RejectsUnknownField(t *testing.T) {
 	manifest := strings.Replace(readFile(t, "configs/kubernetes/cronjob.yaml"), "timeZone:", "timezone:", 1)
-	decoder := serializer.NewCodecFactory(scheme.Scheme, serializer.EnableStrict).UniversalDeserializer()
+	decoder := strictDecoder(t)
 	_, _, err := decoder.Decode([]byte(manifest), nil, nil)
 	require.ErrorContains(t, err, `unknown field "spec.timezone"`)
 }
@@ -107,7 +114,7 @@ func checkSchedule(t *testing.T, job *batchv1.CronJob) {
 	require.LessOrEqual(t, len(job.Name), 52, "Kubernetes adds eleven characters to the name")
 }
 
-// checkPod checks a pod's security context, memory limit and termination grace period.
+// checkPod checks a pod's security context, resources and termination grace period.
 func checkPod(t *testing.T, pod corev1.PodSpec) {
 	t.Helper()
 	require.True(t, *pod.SecurityContext.RunAsNonRoot)
@@ -122,6 +129,8 @@ func checkPod(t *testing.T, pod corev1.PodSpec) {
 	require.False(t, *c.SecurityContext.AllowPrivilegeEscalation)
 	require.Equal(t, []corev1.Capability{"ALL"}, c.SecurityContext.Capabilities.Drop)
 	require.GreaterOrEqual(t, c.Resources.Limits.Memory().Value(), int64(512<<20))
+	require.NotNil(t, pod.Volumes[1].EmptyDir.SizeLimit)
+	require.Equal(t, pod.Volumes[1].EmptyDir.SizeLimit.Value(), c.Resources.Requests.StorageEphemeral().Value())
 	for _, e := range c.Env {
 		require.NotContains(t, e.Name, "SECRET", "secrets must come from a Secret")
 		require.NotEqual(t, "GOMEMLIMIT", e.Name, "compactor derives it from the memory limit")
