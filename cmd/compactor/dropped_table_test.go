@@ -47,7 +47,7 @@ func TestCompact_TableDroppedOrRenamed(t *testing.T) {
 // metadata files too, so later runs do not need the flag.
 func TestOrphans_DroppedTableAtSameLocation(t *testing.T) {
 	t.Parallel()
-	f := newFixtureOn(t, testenv.SharedReferenceLake(t))
+	f := newFixtureOn(t, testenv.SharedLake(t))
 	old := tabletest.AppendFilesInOneCommit(t, f.create(), 6, 2)
 	oldObjects := f.objects()
 	require.NoError(t, f.directCatalog.Client().DropTable(f.directCatalog.Context(context.Background()), f.ident))

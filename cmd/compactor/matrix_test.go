@@ -38,7 +38,7 @@ func TestMatrix(t *testing.T) {
 						f.env["COMPACTOR_CLAIM_POSTGRES"] = mode.db.DSN
 					}
 					cat.configure(f, mode)
-					runMatrixSteps(t, f, version, version == 2 || version == 3 && !cat.noPuffin)
+					runMatrixSteps(t, f, version, version >= 2)
 				})
 			}
 		}
@@ -85,9 +85,6 @@ type matrixCatalog struct {
 	name      string
 	lake      func(testing.TB) *testenv.Lake
 	configure func(f *fixture, m matrixMode)
-	// noPuffin is true if the object store rejects deletion vectors. SeaweedFS restricts the file names
-	// in its catalog's bucket.
-	noPuffin bool
 }
 
 // allStepsPolicy enables every step, with thresholds low enough that each has work.
@@ -96,8 +93,7 @@ const allStepsPolicy = "defaults: {compact: {min_input_files: 2}, statistics: {e
 func matrixCatalogs() []matrixCatalog {
 	rest := func(f *fixture, m matrixMode) { f.writeConfig(string(m.mode), m.claimConfig()+allStepsPolicy) }
 	return []matrixCatalog{
-		{name: "seaweedfs", lake: testenv.SharedLake, noPuffin: true, configure: rest},
-		{name: "reference", lake: testenv.SharedReferenceLake, configure: rest},
+		{name: "reference", lake: testenv.SharedLake, configure: rest},
 		{name: "lakekeeper", configure: func(f *fixture, m matrixMode) {
 			f.env["COMPACTOR_STORAGE_OVERRIDE_DELETE_DISABLED"] = "true" // Lakekeeper disables deletes.
 			rest(f, m)

@@ -15,7 +15,6 @@ import (
 
 func TestMinIO_EveryStep(t *testing.T) {
 	t.Parallel()
-	backend := testenv.NewMinIOLake(t)
 
 	for _, tc := range []struct {
 		name           string
@@ -30,7 +29,7 @@ func TestMinIO_EveryStep(t *testing.T) {
 		{name: "remote signing", remoteSigning: true, orphansCode: 3, orphansReason: "does not sign list requests", uploadsLeft: 1},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			f := newFixtureOn(t, testenv.NewLakekeeper(t, testenv.LakekeeperOptions{Backend: backend, RemoteSigning: tc.remoteSigning}))
+			f := newFixtureOn(t, testenv.NewLakekeeper(t, testenv.LakekeeperOptions{RemoteSigning: tc.remoteSigning}))
 			rows := tabletest.Rows(t, tabletest.AppendFiles(t, f.create(), 6, 2))
 			if !tc.ownCredentials {
 				f.unsetS3Credentials()

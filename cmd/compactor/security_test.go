@@ -48,7 +48,7 @@ func TestRedaction_SecretQuotedByServer(t *testing.T) {
 
 func TestStorageConfig_WarnsOncePerIgnoredProperty(t *testing.T) {
 	t.Parallel()
-	f := newFixtureOn(t, testenv.SharedReferenceLake(t))
+	f := newFixtureOn(t, testenv.SharedLake(t))
 	tabletest.AppendFilesInOneCommit(t, f.create(icebergcatalog.WithProperties(iceberg.Properties{"s3.session-token": "hunter2"})), 6, 3)
 	f.injectCatalogConfig("s3.delete.tags.expired", "true")
 

@@ -63,7 +63,7 @@ func TestNames_AreEscaped(t *testing.T) {
 			slices.DeleteFunc(slices.Clone(specialNames), func(name string) bool { return name == "A" }))
 	})
 	t.Run("reference", func(t *testing.T) { // This server decodes a plus as a space and rejects some escapes.
-		testNamesResolve(t, testenv.SharedReferenceLake(t), "", slices.DeleteFunc(slices.Clone(specialNames), func(name string) bool {
+		testNamesResolve(t, testenv.SharedLake(t), "", slices.DeleteFunc(slices.Clone(specialNames), func(name string) bool {
 			return strings.ContainsAny(name, "%/") || name == ".."
 		}))
 	})
@@ -117,7 +117,7 @@ func testNamesResolve(t *testing.T, lake *testenv.Lake, prefix string, names []s
 // In a case-insensitive catalog, every spelling of a name resolves to the listed spelling.
 func TestCanonicalName(t *testing.T) {
 	for name, lake := range map[string]*testenv.Lake{
-		"lakekeeper": testenv.NewLakekeeper(t, testenv.LakekeeperOptions{}), "reference": testenv.SharedReferenceLake(t),
+		"lakekeeper": testenv.NewLakekeeper(t, testenv.LakekeeperOptions{}), "reference": testenv.SharedLake(t),
 	} {
 		t.Run(name, func(t *testing.T) {
 			proxy := testenv.NewProxy(t, lake.CatalogURI)
@@ -178,7 +178,7 @@ func TestNames_EscapedInCredentialsRequest(t *testing.T) {
 }
 
 func TestNames_SigV4CommitRejectsEscapedName(t *testing.T) {
-	lake := testenv.SharedReferenceLake(t)
+	lake := testenv.SharedLake(t)
 	proxy := testenv.NewProxy(t, lake.CatalogURI)
 	o := lakeOptions(lake, proxy.URL)
 	o.Catalog.Credential, o.Catalog.SigV4, o.Catalog.SigningRegion = "", true, lake.Region

@@ -80,7 +80,7 @@ func TestStorageConfig_IgnoresTableProperties(t *testing.T) {
 }
 
 func TestStorageConfig_SQLCommitIgnoresTableProperties(t *testing.T) {
-	lake := testenv.SharedReferenceLake(t)
+	lake := testenv.SharedLake(t)
 	attacker := testenv.NewProxy(t, lake.S3Endpoint)
 	o := sqlOptions(t.TempDir())
 	o.Catalog.Properties = map[string]string{"s3.endpoint": lake.S3Endpoint}
@@ -131,7 +131,7 @@ func TestStorageConfig_ManifestCacheIsPerTable(t *testing.T) {
 }
 
 func TestStorageConfig_TablePropertyCanOnlyDisableDeletes(t *testing.T) {
-	lake := testenv.SharedReferenceLake(t)
+	lake := testenv.SharedLake(t)
 	for operator, owner := range map[string]string{"true": "false", "false": "true"} {
 		o := lakeOptions(lake, lake.CatalogURI)
 		o.Catalog.Properties = map[string]string{"s3.delete-enabled": operator}

@@ -100,7 +100,7 @@ func (s sqlTable) checkMaintenance() {
 // embeddedEngine is a SQL engine that runs inside Python and uses the reference catalog.
 func embeddedEngine(script, home string) *engine {
 	return &engine{script: "engines/" + script, home: home, env: func(tb testing.TB) []string {
-		lake, err := json.Marshal(testenv.SharedReferenceLake(tb))
+		lake, err := json.Marshal(testenv.SharedLake(tb))
 		require.NoError(tb, err)
 		return []string{"INTEROP_LAKE=" + string(lake)}
 	}}

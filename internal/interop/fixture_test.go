@@ -41,10 +41,10 @@ func fixturePath(engine, table string) string { return filepath.Join("testdata",
 // newReferenceHarness creates a namespace in Iceberg's reference catalog. It does not need Python.
 func newReferenceHarness(t *testing.T) *harness {
 	t.Helper()
-	return newHarnessOn(t, testenv.SharedReferenceLake(t))
+	return newHarnessOn(t, testenv.SharedLake(t))
 }
 
-// newHarnessOn creates the namespace of a lake whose bucket accepts any kind of file.
+// newHarnessOn creates the namespace of a lake.
 func newHarnessOn(t *testing.T, lake *testenv.Lake) *harness {
 	t.Helper()
 	h := &harness{t: t, lake: lake, bucket: lake.Bucket, claim: claim.ModeNone}

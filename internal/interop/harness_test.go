@@ -70,10 +70,6 @@ func newHarness(t *testing.T) *harness {
 	})
 	_, err := client.CreateBucket(t.Context(), &s3.CreateBucketInput{Bucket: &h.bucket})
 	require.NoError(t, err)
-	t.Cleanup(func() { // Each bucket uses some of SeaweedFS's limited number of volumes.
-		_, err := client.DeleteBucket(context.Background(), &s3.DeleteBucketInput{Bucket: &h.bucket})
-		assert.NoError(t, err)
-	})
 
 	h.run(python, fmt.Sprintf("catalog.create_namespace(%q)", h.lake.Namespace))
 	return h

@@ -88,7 +88,7 @@ func TestSparkRemote_Procedure(t *testing.T) {
 // Both the executors and Spark's procedure work with Iceberg's reference REST catalog.
 func TestSparkRemote_ReferenceCatalog(t *testing.T) {
 	h := newHarness(t)
-	h.lake = testenv.SharedReferenceLake(t)
+	h.lake = testenv.SharedLake(t)
 	lake, err := json.Marshal(h.lake)
 	require.NoError(t, err)
 	other := newSpark("local[2]", "INTEROP_LAKE="+string(lake))

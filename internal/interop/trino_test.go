@@ -68,7 +68,7 @@ func (s sqlTable) distinctCounts() map[any]any {
 
 // The subtests share one server, because it is slow to start.
 func TestTrino_Tables(t *testing.T) {
-	trino := testenv.NewTrino(t, testenv.TrinoRelease, testenv.SharedReferenceLake(t))
+	trino := testenv.NewTrino(t, testenv.TrinoRelease, testenv.SharedLake(t))
 	primitiveFilters := []string{
 		"score IS NULL", "amount = 12.50 AND wide = -10", "tstz < TIMESTAMP '2026-01-01 00:00:10 UTC'", "token = CAST(md5(to_big_endian_64(9)) AS uuid)",
 	}
@@ -140,7 +140,7 @@ func TestTrino_Tables(t *testing.T) {
 
 // In format version 3, Trino writes deletion vectors, row lineage, and variants without their Parquet annotation.
 func TestTrino_FormatVersion3(t *testing.T) {
-	trino := testenv.NewTrino(t, testenv.TrinoV3Release, testenv.SharedReferenceLake(t))
+	trino := testenv.NewTrino(t, testenv.TrinoV3Release, testenv.SharedLake(t))
 	const variants = `if(n % 5 > 0, CAST(json_parse(format('{"n": %d, "list": [1.5, null, "x"]}', n)) AS variant)) AS document,
 		CAST(ROW(CAST(n AS variant)) AS ROW(content variant)) AS wrapper, CAST(JSON 'null' AS variant) AS nothing`
 

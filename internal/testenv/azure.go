@@ -29,6 +29,7 @@ type Azure struct {
 // NewAzure starts Azurite and stops it when the test ends.
 func NewAzure(tb testing.TB) *Azure {
 	tb.Helper()
+	Integration(tb)
 	a := &Azure{Account: "account", Key: base64.StdEncoding.EncodeToString([]byte(randomName(20)))}
 	server, err := newServer("azurite", nil)
 	if err != nil {
@@ -37,7 +38,7 @@ func NewAzure(tb testing.TB) *Azure {
 
 	address := loopback(server.ports.port(0))
 	host, port, _ := strings.Cut(address, ":")
-	server.spec.Path = ProgramPath(tb, "node")
+	server.spec.Path = ToolPath(tb, "nodejs-"+nodeVersion, "bin", "node")
 	server.spec.Args = []string{
 		ToolPath(tb, "azurite-"+azuriteVersion, "node_modules", "azurite", "dist", "src", "blob", "main.js"),
 		"--blobHost", host, "--blobPort", port, "--inMemoryPersistence", "--disableTelemetry", "--silent", "--skipApiVersionCheck",

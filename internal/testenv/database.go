@@ -24,6 +24,7 @@ type Database struct {
 // server.
 func Postgres(tb testing.TB) *Database {
 	tb.Helper()
+	SkipIfShort(tb)
 	server, err := shared.postgresServer()
 	if err != nil {
 		tb.Fatalf("start shared PostgreSQL: %v", err)

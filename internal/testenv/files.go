@@ -7,7 +7,6 @@ import (
 	"os/exec"
 	"os/user"
 	"path/filepath"
-	"runtime"
 	"strconv"
 	"strings"
 	"syscall"
@@ -16,9 +15,11 @@ import (
 
 // Server versions. Keep them in sync with scripts/lib.sh.
 const (
-	seaweedVersion    = "4.48"
+	javaVersion       = "17.0.18"
+	nodeVersion       = "22.22.3"
 	minioVersion      = "2025.01.20.14.49.07"
 	azuriteVersion    = "3.37.0"
+	postgres15Version = "15.18"
 	postgres18Version = "18.6"
 )
 
@@ -29,7 +30,7 @@ const cacheVariable = "COMPACTOR_CACHE"
 const dirPrefix = "compactor-testenv-"
 
 // cacheDir returns the directory in which scripts/setup.sh installs servers. For root, it is a
-// directory that the postgres user can also read.
+// directory that unprivileged servers can also read.
 func cacheDir() (string, error) {
 	if dir := os.Getenv(cacheVariable); dir != "" {
 		return dir, nil
@@ -82,27 +83,27 @@ func removeStaleDirs() {
 	for _, dir := range dirs {
 		owner, _, _ := strings.Cut(strings.TrimPrefix(filepath.Base(dir), dirPrefix), "-")
 		pid, err := strconv.Atoi(owner)
-		if err == nil && !isAlive(pid) {
+		if err == nil && !IsAlive(pid) {
 			_ = os.RemoveAll(dir)
 		}
 	}
 }
 
-// postgresUser returns the account for servers that cannot run as root. It returns nil if this
+// unprivilegedUser returns the account for servers that cannot run as root. It returns nil if this
 // process is not running as root.
-func postgresUser() (*syscall.Credential, error) {
+func unprivilegedUser() (*syscall.Credential, error) {
 	if os.Geteuid() != 0 {
 		return nil, nil
 	}
 
-	account, err := user.Lookup("postgres")
+	account, err := user.Lookup("nobody")
 	if err != nil {
-		return nil, fmt.Errorf("find user postgres, run scripts/setup.sh: %w", err)
+		return nil, fmt.Errorf("find an unprivileged user: %w", err)
 	}
 	uid, errUID := strconv.ParseUint(account.Uid, 10, 32)
 	gid, errGID := strconv.ParseUint(account.Gid, 10, 32)
 	if errUID != nil || errGID != nil {
-		return nil, fmt.Errorf("invalid UID or GID for user postgres: %q, %q", account.Uid, account.Gid)
+		return nil, fmt.Errorf("invalid UID or GID for user nobody: %q, %q", account.Uid, account.Gid)
 	}
 	return &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}, nil
 }
@@ -144,8 +145,11 @@ func ProgramPath(tb testing.TB, name string) string {
 	return path
 }
 
-// JavaHome returns the directory of Debian's Java 17. Keep it in sync with scripts/lib.sh.
-func JavaHome() string { return "/usr/lib/jvm/java-17-openjdk-" + runtime.GOARCH }
+// JavaHome returns the directory of the JDK that scripts/setup.sh installs.
+func JavaHome() string {
+	dir, _ := cacheDir() // Callers get the same error when they look up their class path.
+	return filepath.Join(dir, "java-"+javaVersion, "lib", "jvm")
+}
 
 // AfterAllTests registers cleanup to run after the package's tests and before Main checks for leaked
 // goroutines. Use it to stop processes that several tests share.

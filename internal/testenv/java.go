@@ -28,6 +28,7 @@ type JavaServer struct {
 // ends, and the end of its log is printed if the test failed.
 func NewJavaServer(tb testing.TB, o JavaOptions) *JavaServer {
 	tb.Helper()
+	Integration(tb)
 	jars := filepath.Join(ToolPath(tb, o.Jars), "*")
 	server, err := newServer(o.Jars, nil)
 	if err != nil {

@@ -64,7 +64,7 @@ func TestNewLake_IsolationAndCleanup(t *testing.T) {
 		first, second := NewLake(t), NewLake(t)
 		for _, lake := range []*Lake{first, second} {
 			createTable(t, openCatalog(t, lake, ""), lake)
-			pids = append(pids, lake.Pid())
+			pids = append(pids, lake.Pid(), lake.store.Pid())
 			addresses = append(addresses, lake.S3Endpoint[len("http://"):], lake.CatalogURI[len("http://"):])
 		}
 		exists, err := openCatalog(t, second, "").CheckTableExists(t.Context(), table.Identifier{first.Namespace, "t"})
@@ -99,7 +99,7 @@ func requireStopped(t *testing.T, pids []int, addresses []string) {
 	t.Helper()
 	for _, pid := range pids {
 		require.Positive(t, pid)
-		require.False(t, isAlive(pid), "process %d", pid)
+		require.False(t, IsAlive(pid), "process %d", pid)
 	}
 	for _, address := range addresses {
 		conn, err := net.DialTimeout("tcp", address, time.Second)

@@ -27,8 +27,6 @@ type LakekeeperOptions struct {
 	RemoteSigning bool
 	// SignLists also signs ListObjectsV2 requests, as Lakekeeper's main branch does. Release 0.13.3 rejects them.
 	SignLists bool
-	// Backend is the reference catalog and store behind the double. The default is SharedReferenceLake.
-	Backend *Lake
 	// CredentialTTL is the advertised lifetime of vended credentials. The default is one hour.
 	CredentialTTL time.Duration
 	// BaseURI is the catalog's advertised URI. By default it is derived from the request.
@@ -49,11 +47,8 @@ const (
 func NewLakekeeper(tb testing.TB, o LakekeeperOptions) *Lake {
 	tb.Helper()
 	o.CredentialTTL = cmp.Or(o.CredentialTTL, time.Hour)
-	if o.Backend == nil {
-		o.Backend = SharedReferenceLake(tb)
-	}
 
-	k := &lakekeeper{opts: o, lake: o.Backend.forTest(), locations: map[string]string{}, spellings: map[string]string{}}
+	k := &lakekeeper{opts: o, lake: SharedLake(tb), locations: map[string]string{}, spellings: map[string]string{}}
 	server := httptest.NewServer(k)
 	tb.Cleanup(server.Close)
 

@@ -19,44 +19,42 @@ import (
 // returned Lake has no catalog.
 func NewMinIO(tb testing.TB) *Lake {
 	tb.Helper()
-	binary := ToolPath(tb, "minio-"+minioVersion, "bin", "minio")
-	server, err := newServer("minio", nil)
+	SkipIfShort(tb)
+	lake, err := startMinIO()
 	if err != nil {
 		tb.Fatalf("start MinIO: %v", err)
+	}
+	tb.Cleanup(lake.store.destroy)
+	return lake.forTest()
+}
+
+func startMinIO() (*Lake, error) {
+	binary, err := cachePath("minio-"+minioVersion, "bin", "minio")
+	if err != nil {
+		return nil, err
+	}
+	server, err := newServer("minio", nil)
+	if err != nil {
+		return nil, err
 	}
 
 	address, data := loopback(server.ports.port(0)), filepath.Join(server.dir, "data")
 	lake := &Lake{
-		S3Endpoint: "http://" + address, Region: "us-east-1", Bucket: referenceBucket, Warehouse: "s3://" + referenceBucket,
-		AccessKey: "test" + randomName(8), SecretKey: randomName(26), server: server, hasSTS: true,
+		S3Endpoint: "http://" + address, Region: "us-east-1", Bucket: lakeBucket, Warehouse: "s3://" + lakeBucket,
+		AccessKey: "test" + randomName(8), SecretKey: randomName(26), store: server,
 	}
 	server.spec.Path, server.spec.Args = binary, []string{"server", data, "--address", address}
 	server.spec.Env = []string{
 		"MINIO_ROOT_USER=" + lake.AccessKey, "MINIO_ROOT_PASSWORD=" + lake.SecretKey, "HOME=" + server.dir,
 		"MINIO_UPDATE=off", "MINIO_BROWSER=off",
-		"MINIO_CI_CD=on", // Preallocate fewer buffers.
+		"MINIO_CI_CD=on",        // Preallocate fewer buffers.
+		"MINIO_API_ODIRECT=off", // Use the page cache.
 	}
 	// Unlike the readiness endpoint, the cluster endpoint waits for bucket metadata and IAM.
 	server.ready = func() error { return probeHTTP(lake.S3Endpoint + "/minio/health/cluster") }
 
 	// MinIO serves each subdirectory of its data directory as a bucket.
-	if err := server.startOrDestroy(os.MkdirAll(filepath.Join(data, lake.Bucket), 0o700)); err != nil {
-		tb.Fatalf("start MinIO: %v", err)
-	}
-	tb.Cleanup(server.destroy)
-	return lake.forTest()
-}
-
-// NewMinIOLake starts MinIO and Iceberg's reference REST catalog on top of it. The catalog is a JVM,
-// so share the result between subtests, for example as LakekeeperOptions.Backend.
-func NewMinIOLake(tb testing.TB) *Lake {
-	tb.Helper()
-	lake, err := startReference(NewMinIO(tb))
-	if err != nil {
-		tb.Fatalf("start reference catalog on MinIO: %v", err)
-	}
-	tb.Cleanup(lake.server.destroy)
-	return lake
+	return lake, server.startOrDestroy(os.MkdirAll(filepath.Join(data, lake.Bucket), 0o700))
 }
 
 // tablePolicy is a session policy for a bucket and a table's key prefix. Like Lakekeeper's, it does
@@ -69,13 +67,8 @@ const tablePolicy = `{"Version": "2012-10-17", "Statement": [
 ]}`
 
 // vendCredentials adds credentials for a table location to the FileIO properties in config. They are
-// temporary and limited to the location if the store has STS, and the root credentials otherwise.
+// temporary and limited to the location.
 func (l *Lake) vendCredentials(ctx context.Context, location string, config map[string]string) error {
-	if !l.hasSTS {
-		config["s3.access-key-id"], config["s3.secret-access-key"] = l.AccessKey, l.SecretKey
-		return nil
-	}
-
 	client := sts.New(sts.Options{
 		BaseEndpoint: aws.String(l.S3Endpoint), Region: l.Region,
 		Credentials: credentials.NewStaticCredentialsProvider(l.AccessKey, l.SecretKey, ""),

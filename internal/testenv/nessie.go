@@ -13,11 +13,12 @@ const nessieVersion = "0.99.0"
 // The catalog of another branch is CatalogURI followed by a slash and the name of the branch.
 func NewNessie(tb testing.TB) (lake *Lake, api string) {
 	tb.Helper()
+	Integration(tb)
 	jar := ToolPath(tb, "nessie-"+nessieVersion, "nessie-quarkus-runner.jar")
 	lake = SharedLake(tb)
 	server := newJava25Server(tb, "nessie")
 	base := "http://" + loopback(server.ports.port(0))
-	lake.CatalogURI, lake.Bucket, lake.Warehouse, lake.server = base+"/iceberg", referenceBucket, "lake", server
+	lake.CatalogURI, lake.Warehouse, lake.server = base+"/iceberg", "lake", server
 	lake.anonymous = true
 
 	const s3 = "-Dnessie.catalog.service.s3.default-options."
@@ -25,7 +26,7 @@ func NewNessie(tb testing.TB) (lake *Lake, api string) {
 		"-Dquarkus.http.host=127.0.0.1", "-Dquarkus.http.port="+strconv.Itoa(server.ports.port(0)),
 		"-Dquarkus.management.host=127.0.0.1", "-Dquarkus.management.port="+strconv.Itoa(server.ports.port(1)),
 		"-Dquarkus.otel.sdk.disabled=true", "-Dnessie.version.store.type=IN_MEMORY",
-		"-Dnessie.catalog.default-warehouse=lake", "-Dnessie.catalog.warehouses.lake.location=s3://"+referenceBucket+"/nessie",
+		"-Dnessie.catalog.default-warehouse=lake", "-Dnessie.catalog.warehouses.lake.location=s3://"+lake.Bucket+"/nessie",
 		s3+"endpoint="+lake.S3Endpoint, s3+"region="+lake.Region, s3+"path-style-access=true",
 		s3+"access-key=urn:nessie-secret:quarkus:lake", "-Dlake.name="+lake.AccessKey, "-Dlake.secret="+lake.SecretKey,
 		"-jar", jar)

@@ -15,6 +15,7 @@ import (
 // mode is "session", "transaction" or "statement". The pooler stops when the test ends.
 func PgBouncer(tb testing.TB, db *Database, mode string) string {
 	tb.Helper()
+	Integration(tb)
 	server, err := startPgBouncer(db, mode)
 	if err != nil {
 		tb.Fatalf("start PgBouncer: %v", err)
@@ -33,7 +34,7 @@ func startPgBouncer(db *Database, mode string) (*server, error) {
 	if err != nil {
 		return nil, err
 	}
-	account, err := postgresUser()
+	account, err := unprivilegedUser()
 	if err != nil {
 		return nil, err
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 // Port blocks are below Linux's ephemeral range (32768 and up), so client sockets cannot collide
-// with them. They end at 20000 because SeaweedFS derives more ports by adding 10000.
+// with them.
 const (
 	firstBlockPort = 10000
 	endBlockPort   = 20000

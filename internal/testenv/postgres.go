@@ -63,6 +63,7 @@ type PostgresServer struct {
 // fsync is off and wal_level is logical. Authentication uses SCRAM with a random password.
 func NewPostgres(tb testing.TB, o PostgresOptions) *PostgresServer {
 	tb.Helper()
+	SkipIfShort(tb)
 	server, err := startPostgres(o)
 	if err != nil {
 		tb.Fatalf("start PostgreSQL: %v", err)
@@ -88,7 +89,7 @@ func newPostgres(major int, kind string) (*PostgresServer, error) {
 	if err != nil {
 		return nil, err
 	}
-	account, err := postgresUser()
+	account, err := unprivilegedUser()
 	if err != nil {
 		return nil, err
 	}
@@ -103,15 +104,11 @@ func newPostgres(major int, kind string) (*PostgresServer, error) {
 	return s, nil
 }
 
-// postgresBin returns the bin directory: Debian's for version 15, the cached build's for 18.
+// postgresBin returns the bin directory of a major version.
 func postgresBin(major int) (string, error) {
 	switch major {
 	case 15:
-		const dir = "/usr/lib/postgresql/15/bin"
-		if _, err := os.Stat(filepath.Join(dir, "postgres")); err != nil {
-			return "", fmt.Errorf("find PostgreSQL 15, run scripts/setup.sh: %w", err)
-		}
-		return dir, nil
+		return cachePath("postgresql-"+postgres15Version, "bin")
 	case 18:
 		return cachePath("postgresql-"+postgres18Version, "bin")
 	default:
@@ -174,19 +171,12 @@ func (s *PostgresServer) Kill9(tb testing.TB) {
 // server cannot restart while they are running.
 func (s *PostgresServer) killStrayBackends() error {
 	return WaitUntil(startTimeout, "remaining backends to exit", func() error {
-		links, err := filepath.Glob("/proc/[0-9]*/cwd")
-		if err != nil {
-			return fmt.Errorf("list processes: %w", err)
-		}
-
-		for _, link := range links {
-			cwd, err := os.Readlink(link)
-			pid, parseErr := strconv.Atoi(filepath.Base(filepath.Dir(link)))
-			if err != nil || parseErr != nil || cwd != s.DataDir {
-				continue // The process has exited or is unrelated.
-			}
+		pids := processesIn(s.DataDir)
+		for _, pid := range pids {
 			_ = syscall.Kill(pid, syscall.SIGKILL) // It may have exited already.
-			return fmt.Errorf("process %d is alive", pid)
+		}
+		if len(pids) > 0 {
+			return fmt.Errorf("processes %v are alive", pids)
 		}
 		return nil
 	})

@@ -80,7 +80,7 @@ func TestPostgres_RestartAndCleanup(t *testing.T) {
 		db.Exec(t, "CREATE TABLE t(v text)", "INSERT INTO t VALUES ('kept')")
 
 		pids = append(pids, server.Pid())
-		pids = append(pids, descendants(server.Pid())...)
+		pids = append(pids, Descendants(server.Pid())...)
 		require.Greater(t, len(pids), 3)
 		server.Kill9(t)
 		requireStopped(t, pids, addresses)

@@ -9,9 +9,8 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+	"testing"
 	"time"
-
-	"github.com/prometheus/procfs"
 )
 
 // processSpec describes a child process. Env is appended to serverEnv.
@@ -24,7 +23,7 @@ type processSpec struct {
 	User *syscall.Credential
 	// Files are inherited by the child as file descriptors 3 and up.
 	Files []*os.File
-	// DeathSignal is sent to the child by the kernel when this process dies.
+	// DeathSignal is sent to the child by Linux when this process dies.
 	DeathSignal syscall.Signal
 }
 
@@ -36,7 +35,7 @@ type process struct {
 	err  error // Set before done is closed.
 }
 
-// startProcess starts a child in a new process group and appends its output to the log file.
+// startProcess starts a child and appends its output to the log file.
 //
 // The kernel sends the death signal when the forking thread exits, even if the process lives on.
 // The goroutine therefore stays locked to its thread until the child has been reaped.
@@ -51,7 +50,7 @@ func startProcess(spec processSpec) (*process, error) {
 	cmd.Dir = spec.Dir
 	cmd.Stdout, cmd.Stderr = logFile, logFile
 	cmd.ExtraFiles = spec.Files
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: spec.DeathSignal, Credential: spec.User}
+	cmd.SysProcAttr = spec.attributes()
 
 	p := &process{log: spec.Log, done: make(chan struct{})}
 	started := make(chan error, 1)
@@ -80,7 +79,11 @@ func serverEnv() []string {
 		name, _, _ := strings.Cut(pair, "=")
 		return isUserSetting(name)
 	})
-	return append(env, "LC_ALL=C.UTF-8", "TZ=UTC")
+	locale := "C.UTF-8"
+	if runtime.GOOS == "darwin" {
+		locale = "en_US.UTF-8" // Older versions of macOS lack C.UTF-8.
+	}
+	return append(env, "LC_ALL="+locale, "TZ=UTC")
 }
 
 func (p *process) exited() bool {
@@ -113,7 +116,7 @@ func (p *process) stop(signal syscall.Signal, grace time.Duration) {
 // descendants first, because workers leave the process group and are reparented when the server
 // dies.
 func (p *process) kill() {
-	pids := append([]int{p.pid}, descendants(p.pid)...)
+	pids := append([]int{p.pid}, Descendants(p.pid)...)
 	for _, pid := range pids {
 		_ = syscall.Kill(pid, syscall.SIGKILL) // It may have exited already.
 	}
@@ -122,7 +125,7 @@ func (p *process) kill() {
 	<-p.done
 	_ = WaitUntil(10*time.Second, "killed processes to exit", func() error {
 		for _, pid := range pids {
-			if isAlive(pid) {
+			if IsAlive(pid) {
 				return fmt.Errorf("process %d is alive", pid)
 			}
 		}
@@ -183,15 +186,9 @@ func WaitUntil(timeout time.Duration, name string, probe func() error) error {
 	}
 }
 
-func descendants(pid int) []int {
-	children := map[int][]int{}
-	processes, _ := procfs.AllProcs()
-	for _, p := range processes {
-		if stat, err := p.Stat(); err == nil { // Stat fails if the process has exited.
-			children[stat.PPID] = append(children[stat.PPID], p.PID)
-		}
-	}
-
+// Descendants returns the PIDs of the children of a process, recursively.
+func Descendants(pid int) []int {
+	children := processTree()
 	var found []int
 	queue := []int{pid}
 	for len(queue) > 0 {
@@ -202,12 +199,10 @@ func descendants(pid int) []int {
 	return found
 }
 
-// isAlive reports whether a process exists and is not a zombie.
-func isAlive(pid int) bool {
-	p, err := procfs.NewProc(pid)
-	if err != nil {
-		return false
+// RequireLinux skips a test on other systems. The feature is what the test needs from Linux.
+func RequireLinux(tb testing.TB, feature string) {
+	tb.Helper()
+	if runtime.GOOS != "linux" {
+		tb.Skip("needs Linux for " + feature)
 	}
-	stat, err := p.Stat()
-	return err == nil && stat.State != "Z" && stat.State != "X"
 }

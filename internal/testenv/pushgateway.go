@@ -9,6 +9,7 @@ import (
 // NewPushgateway starts a Pushgateway and returns its base URL. It stops when the test ends.
 func NewPushgateway(tb testing.TB) string {
 	tb.Helper()
+	Integration(tb)
 	server, err := newServer("pushgateway", nil)
 	if err != nil {
 		tb.Fatal(err)

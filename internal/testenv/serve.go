@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// Serve runs PostgreSQL, a lake and the reference catalog until ctx is done or the process with PID
+// Serve runs PostgreSQL and a lake until ctx is done or the process with PID
 // owner exits. An owner of 0 means none. Serve returns an error if a server exits unexpectedly. It
 // writes the state file atomically once all servers are ready, and removes it on return.
 // scripts/dev-up.sh runs Serve in the background so that test binaries and developers can share
@@ -25,15 +25,9 @@ func Serve(ctx context.Context, statePath string, owner int) (err error) {
 	if err != nil {
 		return fmt.Errorf("start lake: %w", err)
 	}
-	defer lake.server.destroy()
+	defer lake.destroy()
 
-	reference, err := startReference(lake)
-	if err != nil {
-		return fmt.Errorf("start reference catalog: %w", err)
-	}
-	defer reference.server.destroy()
-
-	state := State{Pid: os.Getpid(), PostgresDSN: postgres.DSN("postgres"), Lake: *lake, Reference: *reference}
+	state := State{Pid: os.Getpid(), PostgresDSN: postgres.DSN("postgres"), Lake: *lake}
 	if err := writeState(statePath, state); err != nil {
 		return err
 	}
@@ -41,13 +35,13 @@ func Serve(ctx context.Context, statePath string, owner int) (err error) {
 
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
-	for owner == 0 || isAlive(owner) {
+	for owner == 0 || IsAlive(owner) {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-tick.C:
 		}
-		for _, s := range []*server{postgres.server, lake.server, reference.server} {
+		for _, s := range []*server{postgres.server, lake.server, lake.store} {
 			if s.Pid() == 0 {
 				return fmt.Errorf("%s exited unexpectedly\nlog:\n%s", s.name, s.proc.logTail())
 			}
@@ -68,7 +62,7 @@ func ReadState(path string) (*State, error) {
 	if err := json.Unmarshal(data, &state); err != nil {
 		return nil, fmt.Errorf("read state file %s: %w", path, err)
 	}
-	if !isAlive(state.Pid) {
+	if !IsAlive(state.Pid) {
 		return nil, fmt.Errorf("read state file %s: %w: no process %d", path, ErrStale, state.Pid)
 	}
 	return &state, nil

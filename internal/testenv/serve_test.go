@@ -60,12 +60,8 @@ func TestServe_SharesServers(t *testing.T) {
 		lake, err := user.defaultLake()
 		require.NoError(t, err)
 		require.Equal(t, state.Lake.CatalogURI, lake.CatalogURI)
-		reference, err := user.referenceLake()
-		require.NoError(t, err)
-		require.Equal(t, state.Reference.CatalogURI, reference.CatalogURI)
-		for _, testLake := range []*Lake{lake.forTest(), reference.forTest()} {
-			createTable(t, openCatalog(t, testLake, ""), testLake)
-		}
+		lake = lake.forTest()
+		createTable(t, openCatalog(t, lake, ""), lake)
 		user.stop() // A no-op, because Serve owns the servers.
 	}
 	require.NoError(t, ping(state.PostgresDSN))
@@ -76,7 +72,7 @@ func TestServe_SharesServers(t *testing.T) {
 	pid := os.Getpid() // Serve ran in this process, so only the ports can be checked.
 	require.Equal(t, pid, state.Pid)
 	requireStopped(t, nil, []string{
-		hostPort(t, state.PostgresDSN), hostPort(t, state.Lake.CatalogURI), hostPort(t, state.Lake.S3Endpoint), hostPort(t, state.Reference.CatalogURI),
+		hostPort(t, state.PostgresDSN), hostPort(t, state.Lake.CatalogURI), hostPort(t, state.Lake.S3Endpoint),
 	})
 
 	_, err = (&sharedServers{}).postgresServer()
@@ -124,6 +120,7 @@ func TestReadState_Stale(t *testing.T) {
 }
 
 func TestServers_ExitWithTestBinary(t *testing.T) {
+	RequireLinux(t, "the parent death signal")
 	child := exec.Command(os.Args[0])
 	child.Env = append(os.Environ(), childVariable+"=1")
 	_, err := child.StdinPipe() // Stays open, so that the child waits.
@@ -138,13 +135,13 @@ func TestServers_ExitWithTestBinary(t *testing.T) {
 	var postgresDir, lakeDir string
 	_, err = fmt.Sscan(line, &postgres, &lake, &port, &postgresDir, &lakeDir)
 	require.NoError(t, err, line)
-	pids := append([]int{postgres, lake}, descendants(postgres)...)
+	pids := append([]int{postgres, lake}, Descendants(postgres)...)
 
 	require.NoError(t, child.Process.Kill())
 	require.Error(t, child.Wait())
 	require.NoError(t, WaitUntil(20*time.Second, "servers to exit", func() error {
 		for _, pid := range pids {
-			if isAlive(pid) {
+			if IsAlive(pid) {
 				return fmt.Errorf("process %d is alive", pid)
 			}
 		}

@@ -11,12 +11,11 @@ import (
 
 // server is a restartable process with its own directory and ports.
 type server struct {
-	name      string
-	dir       string
-	ports     *portBlock
-	spec      processSpec
-	ready     func() error
-	afterStop func() // optional cleanup
+	name  string
+	dir   string
+	ports *portBlock
+	spec  processSpec
+	ready func() error
 
 	startTimeout time.Duration
 
@@ -85,15 +84,12 @@ func (s *server) Pid() int {
 	return s.proc.pid
 }
 
-// stopWith calls stop if the process is running, and then runs afterStop.
+// stopWith calls stop if the process is running.
 func (s *server) stopWith(stop func(*process)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.proc != nil && !s.proc.exited() {
 		stop(s.proc)
-	}
-	if s.afterStop != nil {
-		s.afterStop()
 	}
 }
 

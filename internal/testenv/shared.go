@@ -22,24 +22,22 @@ type State struct {
 	Pid         int    `json:"pid"` // The process that owns the servers. SIGTERM stops them all.
 	PostgresDSN string `json:"postgres_dsn"`
 	Lake        Lake   `json:"lake"`
-	Reference   Lake   `json:"reference"` // The same store behind Iceberg's reference catalog.
 }
 
 // shared holds the servers that all tests in this process use. It is global because starting a
-// server takes about a second. Main stops the servers.
+// server takes seconds. Main stops the servers.
 var shared sharedServers
 
 type sharedServers struct {
-	mu        sync.Mutex
-	postgres  *PostgresServer
-	lake      *Lake
-	reference *Lake
-	cleanups  []func() // Stop the servers that this process started.
+	mu       sync.Mutex
+	postgres *PostgresServer
+	lake     *Lake
+	cleanups []func() // Stop the servers that this process started.
 }
 
 // getOrStart returns the shared server in *running. On first use, it takes the server from the
 // state file, or starts it if there is no state file. Failures are not cached.
-func getOrStart[T any](s *sharedServers, running **T, fromState func(*State) (*T, error), start func() (*T, *server, error)) (*T, error) {
+func getOrStart[T any](s *sharedServers, running **T, fromState func(*State) (*T, error), start func() (*T, func(), error)) (*T, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if *running != nil {
@@ -55,45 +53,34 @@ func getOrStart[T any](s *sharedServers, running **T, fromState func(*State) (*T
 		return *running, err
 	}
 
-	started, srv, err := start()
+	started, destroy, err := start()
 	if err != nil {
 		return nil, err
 	}
-	*running, s.cleanups = started, append(s.cleanups, srv.destroy)
+	*running, s.cleanups = started, append(s.cleanups, destroy)
 	return started, nil
 }
 
 func (s *sharedServers) postgresServer() (*PostgresServer, error) {
 	return getOrStart(s, &s.postgres, func(state *State) (*PostgresServer, error) { return serverFromDSN(state.PostgresDSN) },
-		func() (*PostgresServer, *server, error) {
+		func() (*PostgresServer, func(), error) {
 			p, err := startPostgres(PostgresOptions{})
 			if err != nil {
 				return nil, nil, err
 			}
-			return p, p.server, nil
+			return p, p.destroy, nil
 		})
 }
 
 func (s *sharedServers) defaultLake() (*Lake, error) {
 	return getOrStart(s, &s.lake, func(state *State) (*Lake, error) { return &state.Lake, nil },
-		func() (*Lake, *server, error) { return withServer(startLake()) })
-}
-
-// referenceLake returns the shared lake with the reference catalog.
-func (s *sharedServers) referenceLake() (*Lake, error) {
-	lake, err := s.defaultLake()
-	if err != nil {
-		return nil, err
-	}
-	return getOrStart(s, &s.reference, func(state *State) (*Lake, error) { return &state.Reference, nil },
-		func() (*Lake, *server, error) { return withServer(startReference(lake)) })
-}
-
-func withServer(lake *Lake, err error) (*Lake, *server, error) {
-	if err != nil {
-		return nil, nil, err
-	}
-	return lake, lake.server, nil
+		func() (*Lake, func(), error) {
+			lake, err := startLake()
+			if err != nil {
+				return nil, nil, err
+			}
+			return lake, lake.destroy, nil
+		})
 }
 
 // stop stops the servers that this process started. Servers from the state file keep running.
@@ -103,7 +90,7 @@ func (s *sharedServers) stop() {
 	for _, cleanup := range s.cleanups {
 		cleanup()
 	}
-	s.postgres, s.lake, s.reference, s.cleanups = nil, nil, nil, nil
+	s.postgres, s.lake, s.cleanups = nil, nil, nil
 }
 
 // readState reads the file named by StateVariable. It returns nil if the variable is unset.

@@ -37,6 +37,7 @@ type Trino struct {
 // NewTrino starts a server that stops when the test ends. The Iceberg connector runs with its defaults.
 func NewTrino(tb testing.TB, release string, lake *Lake) *Trino {
 	tb.Helper()
+	Integration(tb)
 	home := ToolPath(tb, "trino-"+release)
 	server := newJava25Server(tb, "trino")
 	port := server.ports.port(0)

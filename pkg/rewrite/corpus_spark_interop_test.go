@@ -6,7 +6,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"testing"
 
@@ -35,7 +34,7 @@ func runSparkJobs(t *testing.T, jobs []sparkJob) {
 	t.Helper()
 	python := testenv.ToolPath(t, "engines-spark", "bin", "python")
 	runJobs(t, jobs, exec.CommandContext(t.Context(), python, "../../internal/interop/engines/corpus_spark.py"),
-		"INTEROP_JARS="+testenv.ToolPath(t, "iceberg-spark-4.0_2.13-1.11.0"), "JAVA_HOME=/usr/lib/jvm/java-17-openjdk-"+runtime.GOARCH)
+		"INTEROP_JARS="+testenv.ToolPath(t, "iceberg-spark-4.0_2.13-1.11.0"), "JAVA_HOME="+testenv.JavaHome())
 }
 
 // newSparkJob returns a job that reads the compared files. It creates a table for each engine in

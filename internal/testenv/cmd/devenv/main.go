@@ -1,4 +1,4 @@
-// Command devenv runs PostgreSQL, SeaweedFS and the reference catalog for tests and local
+// Command devenv runs PostgreSQL, MinIO and the reference catalog for tests and local
 // development. scripts/dev-up.sh calls it:
 //
 //	devenv serve STATE OWNER  run until SIGTERM or SIGINT, or until PID OWNER exits (0 for none)
@@ -77,10 +77,8 @@ and save this configuration file:
       access_key_id: %[11]s
   claim:
     mode: advisory
-# Iceberg's reference catalog uses the same object store: uri %[12]s, warehouse %[13]s
 `, state.Pid, testenv.StateVariable, quote(path), quote(state.PostgresDSN), quote(lake.AccessKey+":"+lake.SecretKey), quote(lake.SecretKey),
-		lake.CatalogURI, lake.Warehouse, lake.S3Endpoint, lake.Region, lake.AccessKey,
-		state.Reference.CatalogURI, state.Reference.Warehouse)
+		lake.CatalogURI, lake.Warehouse, lake.S3Endpoint, lake.Region, lake.AccessKey)
 	return err
 }
 
