@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Starts PostgreSQL, an S3 server and Iceberg REST catalogs in the background, unless they are
+# Starts PostgreSQL, MinIO and an Iceberg REST catalog in the background, unless they are
 # already running, and prints their connection settings.
 #
 #   scripts/dev-up.sh [STATE [OWNER]]
@@ -16,14 +16,17 @@ program=$cache/bin/testenv-$(id -u)
 (cd "$root" && go build -o "$program.new" ./internal/testenv/cmd/devenv)
 mv "$program.new" "$program"
 
-state=$(realpath -m "${1:-$dev_state}")
+state=${1:-$dev_state}
+[[ $state == /* ]] || state=$PWD/$state
 if "$program" show "$state" 2>/dev/null; then
 	exit
 fi
 rm -f "$state"
 umask 077
-# setsid keeps the servers running after the terminal closes.
-setsid "$program" serve "$state" "${2:-0}" >"$state.log" 2>&1 </dev/null &
+# Job control gives the servers their own process group, so they outlive Ctrl-C and the terminal.
+set -m
+nohup "$program" serve "$state" "${2:-0}" >"$state.log" 2>&1 </dev/null &
+set +m
 until [ -e "$state" ]; do
 	if ! kill -0 $! 2>/dev/null; then
 		cat "$state.log" >&2

@@ -5,15 +5,20 @@
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 
 # Keep the server versions in sync with internal/testenv/files.go.
-seaweed_version=4.48
+java_version=17.0.18
+node_version=22.22.3
 minio_version=2025.01.20.14.49.07
+postgres15_version=15.18
 postgres18_version=18.6
 azurite_version=3.37.0
+
+maven_version=3.9.16
+shellcheck_version=0.11.0
+rclone_version=1.73.3
 rattler_version=0.28.0
 golangci_version=v2.15.0
 gotestsum_version=v1.13.0
 actionlint_version=v1.7.12
-hadolint_version=2.15.1
 # Release tools. The compiler is pinned for reproducible builds.
 go_version=1.26.8
 cyclonedx_version=v1.10.0
@@ -24,8 +29,6 @@ licenses_version=v2.0.1
 # Keep it in sync with internal/interop/spark_test.go.
 iceberg_version=1.11.0
 spark_scala=4.0_2.13
-# The JVM for Spark and the reference catalog. Keep it in sync with internal/testenv/files.go.
-java_home=/usr/lib/jvm/java-17-openjdk-$(dpkg --print-architecture 2>/dev/null || echo amd64)
 
 # Trino, Nessie and their JVM. Keep them in sync with internal/testenv/trino.go and nessie.go.
 trino_version=476
@@ -41,7 +44,7 @@ helm_version=4.2.0
 # This POM pins the dependencies of Iceberg's reference catalog.
 reference_pom=$root/internal/testenv/reference/pom.xml
 
-# Root's cache must be readable by the postgres user, which runs the cached PostgreSQL build.
+# Root's cache must be readable by the user nobody, which runs PostgreSQL.
 if [ -n "${COMPACTOR_CACHE:-}" ]; then
 	cache=$COMPACTOR_CACHE
 elif [ -n "${XDG_CACHE_HOME:-}" ]; then
@@ -55,7 +58,8 @@ fi
 golangci_lint=$cache/golangci-lint-$golangci_version/golangci-lint
 gotestsum=$cache/gotestsum-$gotestsum_version/gotestsum
 actionlint=$cache/actionlint-$actionlint_version/actionlint
-hadolint=$cache/hadolint-$hadolint_version/bin/hadolint
+shellcheck=$cache/shellcheck-$shellcheck_version/bin/shellcheck
+java_home=$cache/java-$java_version/lib/jvm
 
 kube_apiserver=$cache/kubernetes-server-$kubernetes_version/bin/kube-apiserver
 kube_controller_manager=$cache/kubernetes-server-$kubernetes_version/bin/kube-controller-manager

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Builds compactor and tests it end to end: creates a fragmented table, runs every step, and checks
-# rows, files and exit codes. By default it starts local servers and tests SeaweedFS, then MinIO
+# rows, files and exit codes. By default it starts local servers and tests MinIO
 # with static credentials, vended credentials and remote signing. To use other servers, set:
 #
 #   SMOKE_CATALOG_URI            base URL of the REST catalog

@@ -71,7 +71,7 @@ func TestBenchHold(t *testing.T) {
 
 			data := fixtures[0].load().Location() + "/data"
 			lake := "lake:" + strings.TrimPrefix(data, "s3://")
-			fixtures[0].runBaseline("rclone", "rclone", "copy", "--disable", "copy", "--transfers", "8", "--max-depth", "1", lake, lake+"/rclone")
+			fixtures[0].runBaseline("rclone", testenv.ToolPath(t, "rclone", "bin", "rclone"), "copy", "--disable", "copy", "--transfers", "8", "--max-depth", "1", lake, lake+"/rclone")
 			fixtures[0].runBaseline("DuckDB", testenv.ToolPath(t, "engines-python", "bin", "python"), "-c", duckDBMergeScript,
 				fixtures[0].lake.S3Endpoint, fixtures[0].lake.Region, data, data+"/duckdb/one.parquet")
 

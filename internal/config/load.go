@@ -273,7 +273,10 @@ func (m *merger) collectWarnings() {
 func (m *merger) warnUnknownVariables(warnings *Violations) {
 	// These variables are used by the command line, scripts and tests, or are set by Kubernetes for a
 	// service named compactor.
-	known := []string{envPrefix + "CONFIG", envPrefix + "COMPLETION_TIMEOUT", envPrefix + "TESTENV", envPrefix + "CACHE", envPrefix + "DEV_STATE"}
+	known := []string{
+		envPrefix + "CONFIG", envPrefix + "COMPLETION_TIMEOUT",
+		envPrefix + "TESTENV", envPrefix + "CACHE", envPrefix + "DEV_STATE", envPrefix + "INSTALL_PACKAGES",
+	}
 	ignoredPrefixes := []string{envPrefix + "SERVICE_", envPrefix + "PORT", envPrefix + "TEST_"}
 	for name := range m.known {
 		known = append(known, envName(name))
