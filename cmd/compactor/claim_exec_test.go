@@ -6,6 +6,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/testenv"
 	"compactor/pkg/claim/claimtest"
 )
 
@@ -44,10 +46,9 @@ func (p *process) awaitOutput(want string) {
 // awaitProcessExit waits until a process has exited, whether or not it has been reaped.
 func awaitProcessExit(t *testing.T, pid string) {
 	t.Helper()
-	require.Eventually(t, func() bool {
-		stat, err := os.ReadFile(filepath.Join("/proc", pid, "stat"))
-		return err != nil || strings.Contains(string(stat), ") Z ")
-	}, 10*time.Second, 10*time.Millisecond, "process %s is still running", pid)
+	id, err := strconv.Atoi(pid)
+	require.NoError(t, err)
+	require.Eventually(t, func() bool { return !testenv.IsAlive(id) }, 10*time.Second, 10*time.Millisecond, "process %s is still running", pid)
 }
 
 // acquireWithSQL acquires the claim with plain SQL, as a psql user would.
@@ -142,6 +143,7 @@ func TestClaimExec_CommandKilled(t *testing.T) {
 // Killing compactor must not leave the command running without a claim.
 func TestClaimExec_CompactorKilled(t *testing.T) {
 	t.Parallel()
+	testenv.RequireLinux(t, "the parent death signal")
 	f := newFixture(t)
 	p := f.exec(`echo $$ ready; exec sleep 600`)
 	pid, _, _ := strings.Cut(p.stdout.String(), " ")
@@ -298,6 +300,7 @@ func TestClaimExec_ColdFrontMode(t *testing.T) {
 // In file mode the claim is compatible with flock(1).
 func TestClaimExec_FileMode(t *testing.T) {
 	t.Parallel()
+	testenv.RequireLinux(t, "flock(1)")
 	f := newFixture(t)
 	dir := t.TempDir()
 	f.writeConfig("file", "  dir: "+dir+"\n")

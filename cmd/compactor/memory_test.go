@@ -21,6 +21,7 @@ import (
 
 	"compactor/internal/inspect"
 	"compactor/internal/tabletest"
+	"compactor/internal/testenv"
 )
 
 // buildBinary builds compactor as for a release and returns its path. The test binary is unsuitable
@@ -50,6 +51,7 @@ func (f *fixture) compactPeakRSS(flags ...string) int64 {
 // between fork and exec.
 func (p *process) waitPeakRSS(timeout time.Duration) int64 {
 	p.t.Helper()
+	testenv.RequireLinux(p.t, "/proc")
 	status := fmt.Sprintf("/proc/%d/status", p.cmd.Process.Pid)
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()

@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/tabletest"
+	"compactor/internal/testenv"
 	"compactor/pkg/maintenance"
 	"compactor/pkg/rewrite/plan"
 )
@@ -184,6 +185,7 @@ func TestSort_SpillsToDisk(t *testing.T) {
 // files immediately after creating them.
 func (p *process) waitForSpill(dir string) {
 	p.t.Helper()
+	testenv.RequireLinux(p.t, "/proc")
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
 	deadline := time.After(5 * time.Minute)

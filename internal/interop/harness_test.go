@@ -48,8 +48,7 @@ var buildCompactor = sync.OnceValues(func() (string, error) {
 	return bin, nil
 })
 
-// harness is a test's namespace in the lake, plus a private bucket. The lake's table bucket accepts
-// only Parquet files, whereas the private bucket also accepts Puffin files.
+// harness is a test's namespace in the lake, plus a private bucket for files outside the warehouse.
 type harness struct {
 	t            *testing.T
 	lake         *testenv.Lake

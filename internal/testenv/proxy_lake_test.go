@@ -104,7 +104,7 @@ func TestProxy_RejectsS3Deletes(t *testing.T) {
 	key := lake.Namespace + "/t/data/kept.parquet"
 	_, err := client.PutObject(t.Context(), &s3.PutObjectInput{Bucket: &lake.Bucket, Key: &key, Body: strings.NewReader("x")})
 	require.NoError(t, err)
-	p.Handle(Rule{Match: MethodPath("DELETE", "/analytics/**"), Action: RespondWithoutForward(403, "<Error><Code>AccessDenied</Code></Error>")})
+	p.Handle(Rule{Match: MethodPath("DELETE", "/"+lake.Bucket+"/**"), Action: RespondWithoutForward(403, "<Error><Code>AccessDenied</Code></Error>")})
 	_, err = client.DeleteObject(t.Context(), &s3.DeleteObjectInput{Bucket: &lake.Bucket, Key: &key})
 	require.ErrorContains(t, err, "AccessDenied")
 	_, err = client.HeadObject(t.Context(), &s3.HeadObjectInput{Bucket: &lake.Bucket, Key: &key})

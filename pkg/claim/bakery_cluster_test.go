@@ -4,9 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net/url"
-	"os"
-	"path/filepath"
-	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -175,28 +172,7 @@ func (c *cluster) signal(tb testing.TB, node int, sig syscall.Signal) {
 	tb.Helper()
 	root := c.servers[node].Pid()
 	require.Positive(tb, root, "node %d must be running", node+1) // PID 0 would signal our process group.
-	for _, pid := range append([]int{root}, childPIDs(root)...) {
+	for _, pid := range append([]int{root}, testenv.Descendants(root)...) {
 		_ = syscall.Kill(pid, sig) // A backend may already have exited.
 	}
-}
-
-// childPIDs lists the processes that a postmaster has forked.
-func childPIDs(parent int) []int {
-	var pids []int
-	stats, _ := filepath.Glob("/proc/[0-9]*/stat")
-	for _, path := range stats {
-		data, err := os.ReadFile(path)
-		if err != nil {
-			continue
-		}
-
-		_, rest, _ := strings.Cut(string(data), ") ")
-		fields := strings.Fields(rest)
-		if len(fields) > 1 && fields[1] == strconv.Itoa(parent) {
-			if pid, err := strconv.Atoi(filepath.Base(filepath.Dir(path))); err == nil {
-				pids = append(pids, pid)
-			}
-		}
-	}
-	return pids
 }

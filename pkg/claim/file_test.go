@@ -15,6 +15,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/testenv"
 	"compactor/pkg/claim"
 )
 
@@ -41,6 +42,7 @@ func openFile(t *testing.T, dir, holder string) claim.Claimer {
 }
 
 func TestFile_InteroperatesWithFlock(t *testing.T) {
+	testenv.RequireLinux(t, "flock(1)")
 	old := syscall.Umask(0o077)
 	defer syscall.Umask(old)
 	dir, key := t.TempDir(), keyOf("orders")
