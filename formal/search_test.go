@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"compactor/internal/testenv"
 )
 
 const (
@@ -178,6 +180,7 @@ func lastLine(s string) string {
 const sampleSummary = "State-vector 144 byte, depth reached 107, errors: %\n    26082 states, stored\n"
 
 func TestSearch_Verdicts(t *testing.T) {
+	testenv.Integration(t)
 	c, verifierDirs := configuration{Model: "claims", Switches: []string{"-DPARENT=BEFORE_CLAIM"}}, map[string]string{}
 	require.Equal(t, violated, search(t, c, "NoCatalogConflict", verifierDirs).Verdict)
 	require.Equal(t, holds, search(t, c, "RollbackNoSnapshot", verifierDirs).Verdict)

@@ -78,6 +78,7 @@ func (f *fixture) awaitClaims(n int, entered bool) {
 // A run that loses its claim during the rewrite does not commit, and other nodes can acquire the
 // claim afterward.
 func TestBakery_ClaimLost(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	m := newMesh(t)
 	t.Run("session failures", func(t *testing.T) {

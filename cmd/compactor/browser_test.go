@@ -125,6 +125,7 @@ func screenshot(page context.Context, t *testing.T, path string) {
 // The browser must record requests and console messages and apply the color scheme. Otherwise tests
 // that expect no requests or messages would pass vacuously.
 func TestBrowser_RecordsPageActivity(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	const page = `<!doctype html><style>@media (prefers-color-scheme: dark) { p { color: rgb(1, 2, 3) } }</style><p>here</p>
 		<img src="http://elsewhere.test/picture.png"><script>console.log("said"); undefined.nothing</script>`

@@ -156,6 +156,7 @@ func TestClaimExec_CompactorKilled(t *testing.T) {
 
 // Losing the claim terminates the command and its children, even if they ignore SIGTERM.
 func TestClaimExec_ClaimLost(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	for name, c := range map[string]struct {
 		script     string
@@ -190,6 +191,7 @@ func TestClaimExec_ClaimLost(t *testing.T) {
 
 // claim exec fails if it cannot verify the claim after the command exits, even with exit code 0.
 func TestClaimExec_VerifiesClaimAtExit(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	f := newFixture(t)
 	proxy := f.proxyPostgres()
@@ -299,6 +301,7 @@ func TestClaimExec_ColdFrontMode(t *testing.T) {
 
 // In file mode the claim is compatible with flock(1).
 func TestClaimExec_FileMode(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	testenv.RequireLinux(t, "flock(1)")
 	f := newFixture(t)

@@ -142,6 +142,7 @@ func TestCompact_RoleWithShortTimeouts(t *testing.T) {
 
 // An unusable claim database is detected before any request to the object store or the catalog.
 func TestCompact_UnusableClaimDatabase(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	for name, dsn := range map[string]func(*testing.T, *fixture) string{
 		"standby": func(t *testing.T, _ *fixture) string {

@@ -171,6 +171,7 @@ func waitUntil(t *testing.T, description string, done func() bool) {
 // line, as an operator without superuser privileges would. Some of its steps are defined in
 // claim_mesh_steps_test.go and claim_doctor_test.go.
 func TestClaimCommands_MeshLifecycle(t *testing.T) {
+	testenv.Integration(t)
 	m := newMeshFixture(t)
 	for _, step := range []struct {
 		name string

@@ -23,6 +23,7 @@ import (
 
 // A data file that a scan would split into several tasks is rewritten entirely or not at all.
 func TestCompact_SplitDataFile(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	for _, target := range []string{"480000", "2000000"} {
 		t.Run("target "+target, func(t *testing.T) {
@@ -83,6 +84,7 @@ func incompressibleRows(first, n int) string {
 
 // Files written with an older partition spec are rewritten with the current spec.
 func TestCompact_PartitionEvolution(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	for name, evolve := range map[string]func(*table.UpdateSpec){
 		"identity": func(u *table.UpdateSpec) { u.AddField("p", iceberg.IdentityTransform{}, "p_id") },
@@ -209,6 +211,7 @@ func ruleWithAction(a testenv.Action) func(*fixture) testenv.Rule {
 
 // A no-op acquires no claim, creates no snapshot, exits with 0 and reports a reason.
 func TestCompact_NothingToDo(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	for name, fill := range map[string]func(*testing.T, *table.Table) *table.Table{
 		"no snapshot": func(_ *testing.T, tbl *table.Table) *table.Table { return tbl },

@@ -63,6 +63,7 @@ func TestCompact_SingleRound(t *testing.T) {
 
 // Writers that acquire the claim never conflict with compaction, and can commit between rounds.
 func TestCompact_WritersCommitBetweenRounds(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	f := newFixture(t)
 	tbl := tabletest.AppendFilesInOneCommit(t, f.create(), 300, 10)

@@ -10,10 +10,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/store"
+	"compactor/internal/testenv"
 )
 
 // TestCompletion_Bash runs the generated completion script in a real bash.
 func TestCompletion_Bash(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	store.Register()
 	config, _ := newEmbeddedCatalog(t, "sales.orders", "sales.items", `odd."a.b"`, "hr.people")
@@ -61,6 +63,7 @@ func TestCompletion_Bash(t *testing.T) {
 }
 
 func TestCompletion_Scripts(t *testing.T) {
+	testenv.SkipIfShort(t)
 	t.Parallel()
 	f := &fixture{t: t, env: map[string]string{}}
 	for _, shell := range []string{"bash", "zsh", "fish"} {

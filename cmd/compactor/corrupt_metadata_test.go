@@ -20,6 +20,7 @@ import (
 	"compactor/internal/manifest"
 	"compactor/internal/store"
 	"compactor/internal/tabletest"
+	"compactor/internal/testenv"
 )
 
 // corruptionFixture is a table in a local directory, with an intact backup to restore it from.
@@ -99,6 +100,7 @@ func (d *corruptionFixture) readRows() (rows []string, err error) {
 // Every step must exit cleanly and use bounded memory. If the corrupt table was still readable, its
 // rows must not change. Otherwise, none of its data files may be deleted.
 func TestCorruptMetadata(t *testing.T) {
+	testenv.SkipIfShort(t)
 	d := newCorruptionFixture(t)
 	n := 0
 	checkSampled := func(file string, corrupted []byte, desc string) {

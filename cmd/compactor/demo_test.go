@@ -10,11 +10,14 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"compactor/internal/testenv"
 )
 
 // The demo maintains a real table and suggests commands that work. It never replaces a directory
 // that it did not create.
 func TestDemo(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "demo")
 	invoke := func(args ...string) (int, string) {

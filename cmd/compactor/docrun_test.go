@@ -126,6 +126,7 @@ func (d *docFixture) run(t *testing.T, page string, blocks []docBlock) string {
 
 // TestDocCommands runs the shell examples of each page in order.
 func TestDocCommands(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	d := newDocFixture(t)
 	ran := 0

@@ -205,6 +205,7 @@ func TestDoctor_StorePermissions(t *testing.T) {
 
 // An object store timeout is not reported as a permission error, and the probe is still deleted.
 func TestDoctor_StoreTimeout(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	f := newFixture(t)
 	tabletest.AppendFilesInOneCommit(t, f.create(), 2, 1)

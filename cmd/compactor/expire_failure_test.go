@@ -42,6 +42,7 @@ func TestExpire_SkipsTableWithGCDisabled(t *testing.T) {
 // When the commit response is lost, files are deleted only if the snapshots are known to have
 // expired.
 func TestExpire_LostCommitResponse(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	for name, c := range map[string]struct {
 		rule    func(f *fixture) testenv.Rule

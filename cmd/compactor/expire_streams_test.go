@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/tabletest"
+	"compactor/internal/testenv"
 )
 
 // createStoppedFlinkTable creates a table with three Flink commits and two other commits. It returns the snapshot IDs in order.
@@ -37,6 +38,7 @@ func (f *fixture) createStoppedFlinkTable(properties iceberg.Properties) []int64
 }
 
 func TestExpire_RetainsStoppedStream(t *testing.T) {
+	testenv.SkipIfShort(t)
 	t.Parallel()
 	for name, expire := range map[string]func(*fixture) result{
 		"expire":     func(f *fixture) result { return f.runOnTable("expire") },

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/tabletest"
+	"compactor/internal/testenv"
 	"compactor/pkg/maintenance"
 )
 
@@ -102,6 +103,7 @@ func TestDemo_RejectsDirectoryThatNeedsEscaping(t *testing.T) {
 
 // The demo uses its own directory even if environment variables configure another catalog.
 func TestDemo_IgnoresEnvironment(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	dir := t.TempDir()
 	productionDB := filepath.Join(dir, "production.db")

@@ -16,6 +16,7 @@ import (
 
 	"compactor/internal/store"
 	"compactor/internal/tabletest"
+	"compactor/internal/testenv"
 )
 
 // collectNumbers adds every number in a JSON value to numbers, keyed by its path.
@@ -65,6 +66,7 @@ const pageValuesScript = `Object.fromEntries([...document.querySelectorAll("sect
 // browser. It must make no network requests, log no errors, show exactly the numbers of the JSON
 // report, and fit a phone screen without horizontal scrolling.
 func TestInspectHTML_MatchesJSON(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	f := newFixture(t)
 	f.writeConfig("advisory", "defaults: {orphans: {enabled: true}}\n")

@@ -22,6 +22,7 @@ import (
 	"compactor/internal/inspect"
 	"compactor/internal/store"
 	"compactor/internal/tabletest"
+	"compactor/internal/testenv"
 )
 
 // fileCounts holds the expected statistics of a table, tallied as its files are created.
@@ -83,6 +84,7 @@ func createMetadataOnlyTable(t *testing.T, cat *catalog.Catalog, ident table.Ide
 // Inspecting 100,000 data files in 5,000 partitions uses bounded memory, and the results match an
 // independent count.
 func TestInspect_100000Files(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	store.Register()
 	config, cat := newEmbeddedCatalog(t)

@@ -21,6 +21,7 @@ import (
 
 	"compactor/internal/store"
 	"compactor/internal/tabletest"
+	"compactor/internal/testenv"
 )
 
 // sampleTable creates a table with six small files in an embedded catalog.
@@ -142,6 +143,7 @@ func TestInspectWatch_NarrowTerminal(t *testing.T) {
 // Without a terminal, reports are printed in sequence and include missing tables. SIGINT results in
 // exit code 130.
 func TestInspectWatch_NoTerminal(t *testing.T) {
+	testenv.SkipIfShort(t)
 	t.Parallel()
 	config, _ := sampleTable(t, "watched.other")
 	f := &fixture{t: t, env: map[string]string{}}

@@ -51,6 +51,7 @@ func describeEntries(t *testing.T, tbl *table.Table) []string {
 // Small data manifests and delete manifests are merged per partition spec. Nothing else about the
 // table changes.
 func TestManifests_MergesSmallManifests(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	for _, version := range []string{"2", "3"} {
 		t.Run("format "+version, func(t *testing.T) {

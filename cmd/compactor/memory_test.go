@@ -114,6 +114,7 @@ func requireCompactsWithinMemory(t *testing.T, files int, mib int64, engine stri
 
 // Compacting more data than fits in memory stays within 1.3 times --memory.
 func TestMemory_ManyFiles(t *testing.T) {
+	testenv.Integration(t)
 	for _, engine := range []string{"general", "auto"} {
 		t.Run(engine, func(t *testing.T) { requireCompactsWithinMemory(t, 24, 256, engine) })
 	}
@@ -121,6 +122,7 @@ func TestMemory_ManyFiles(t *testing.T) {
 
 // Rewriting a file with 500 columns stays within 1.3 times --memory.
 func TestMemory_WideFile(t *testing.T) {
+	testenv.Integration(t)
 	f := newFixture(t)
 	sc, fill := wideSchema(500, 5_000)
 	tabletest.Create(f.directCatalog.Context(context.Background()), t, f.directCatalog.Client(), f.ident, sc)

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"compactor/internal/tabletest"
+	"compactor/internal/testenv"
 	"compactor/pkg/claim"
 	"compactor/pkg/maintenance"
 )
@@ -205,6 +206,7 @@ func testMultiTableRun(t *testing.T, tables int) {
 // Three broken tables do not stop maintenance of the others. The most severe failure determines the
 // exit code.
 func TestMultiTable_ContinuesPastBrokenTables(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	testMultiTableRun(t, 40)
 }

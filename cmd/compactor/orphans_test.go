@@ -137,6 +137,7 @@ func trickyName(n int) string {
 
 // Among about 20,000 objects, exactly the orphans are deleted, in batches of 1,000.
 func TestOrphans_20000Objects(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	f := newFixture(t)
 	tbl := tabletest.AppendFiles(t, f.create(), 3, 3)

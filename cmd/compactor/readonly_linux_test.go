@@ -11,11 +11,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/tabletest"
+	"compactor/internal/testenv"
 )
 
 // compactor works as an unprivileged user on a read-only root file system that holds only the
 // binary and its configuration: no /tmp, home directory, /proc, name service or time zone data.
 func TestRun_ReadOnlyRootFileSystem(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	f := newFixture(t)
 	tabletest.AppendFilesInOneCommit(t, f.create(), 20, 5)

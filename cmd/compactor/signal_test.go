@@ -326,6 +326,7 @@ func (c *signalCase) requireConverged(rows []string) {
 // For every signal, state, step and claim mode, no row or referenced file is lost, the next run
 // acquires the claim and finishes the work, and orphan removal deletes any leftovers.
 func TestSignal_InEveryState(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	modes := signalModes(t)
 	var group errgroup.Group

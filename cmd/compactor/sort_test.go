@@ -124,6 +124,7 @@ func TestSort_Flags(t *testing.T) {
 // Sorting more data than fits in memory stays within 1.3 times --memory. No spill files remain
 // after SIGKILL, SIGTERM or a normal exit.
 func TestSort_SpillsToDisk(t *testing.T) {
+	testenv.Integration(t)
 	f := newFixture(t)
 	sc := iceberg.NewSchema(0,
 		iceberg.NestedField{ID: 1, Name: "id", Type: iceberg.PrimitiveTypes.Int64},

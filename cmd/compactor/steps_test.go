@@ -16,6 +16,7 @@ import (
 // No step commits if the object store is unusable. Otherwise, expiration would drop history without
 // deleting any files.
 func TestSteps_NoCommitOnStoreFailure(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	const policy = "defaults: {expire: {enabled: true, older_than: 0s}, orphans: {enabled: true}, compact: {min_input_files: 2}}\n"
 	denied := testenv.Rule{Action: testenv.RespondWithoutForward(http.StatusForbidden, "<Error><Code>AccessDenied</Code></Error>")}

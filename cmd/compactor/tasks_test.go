@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/tabletest"
+	"compactor/internal/testenv"
 	"compactor/pkg/claim"
 	"compactor/pkg/maintenance"
 )
@@ -68,6 +69,7 @@ func TestTasks_PublishIsIdempotent(t *testing.T) {
 }
 
 func TestCompact_Sharded(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	f, _ := newTaskFixture(t)
 	rows := tabletest.Rows(t, f.load())

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/tabletest"
+	"compactor/internal/testenv"
 )
 
 // runWithUlimit runs compactor under a shell ulimit, which requires no privileges.
@@ -25,6 +26,7 @@ func (f *fixture) runWithUlimit(limit string, args ...string) result {
 // The open file limit is raised until compaction succeeds. Each failed run must report the cause,
 // leave the table and the object store unchanged, and release the claim.
 func TestCompact_TooManyOpenFiles(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	f := newFixture(t)
 	rows := tabletest.Rows(t, tabletest.AppendFilesInOneCommit(t, f.create(), 6, 2))
@@ -48,6 +50,7 @@ func TestCompact_TooManyOpenFiles(t *testing.T) {
 // The disk fills up while compactor writes the lock file, a data file, a manifest or the metadata
 // file.
 func TestCompact_DiskFull(t *testing.T) {
+	testenv.SkipIfShort(t)
 	t.Parallel()
 	config, tbl := sampleTable(t)
 	tx := tbl.NewTransaction()

@@ -99,6 +99,7 @@ func TestReport_QuotesTableNames(t *testing.T) {
 
 // Every command escapes control characters in its error messages.
 func TestErrors_EscapeControlCharacters(t *testing.T) {
+	testenv.SkipIfShort(t)
 	t.Parallel()
 	store.Register()
 	config, _ := newEmbeddedCatalog(t, "odd.fine")

@@ -174,6 +174,7 @@ func testCredentialRefresh(t *testing.T, lifetime, delay time.Duration, inStorag
 }
 
 func TestVendedCredentials_Refreshed(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	t.Run("in storage-credentials", func(t *testing.T) {
 		t.Parallel()

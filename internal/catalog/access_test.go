@@ -236,6 +236,7 @@ func TestTLS_CustomCACertificate(t *testing.T) {
 }
 
 func TestTimeout_AppliesWithoutDeadline(t *testing.T) {
+	testenv.Integration(t)
 	testenv.EachCatalog(t, func(t *testing.T, lake *testenv.Lake) {
 		proxy := testenv.NewProxy(t, lake.CatalogURI)
 		o := lakeOptions(lake, proxy.URL)
@@ -308,6 +309,7 @@ func TestVendedCredentials_OutliveFirstContext(t *testing.T) {
 
 // A restart of the catalog server must not fail a run.
 func TestREST_RetriesIdempotentRequests(t *testing.T) {
+	testenv.Integration(t)
 	matchers := map[string]func(*http.Request) bool{
 		"token": testenv.MethodPath(http.MethodPost, "/v1/oauth/tokens"), "load": testenv.MethodPath(http.MethodGet, "/v1/**/namespaces/*/tables/*"),
 	}

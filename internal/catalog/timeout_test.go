@@ -115,6 +115,7 @@ func TestCancelDuringTokenFetch(t *testing.T) {
 // Each call's timeout includes the time that it waits for a token. Otherwise, calls queued for the
 // same token would take several times the timeout.
 func TestTimeout_IncludesTokenWait(t *testing.T) {
+	testenv.Integration(t)
 	testenv.EachCatalog(t, func(t *testing.T, lake *testenv.Lake) {
 		proxy := testenv.NewProxy(t, lake.CatalogURI)
 		proxy.Handle(testenv.Rule{

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/tabletest"
+	"compactor/internal/testenv"
 )
 
 // mustRun runs a command on a table and requires it to succeed.
@@ -44,6 +45,7 @@ func (h *harness) maintainCompletely(table string, flags ...string) {
 
 // The fixtures come from the tests in trino_test.go and batch_test.go.
 func TestFixtures_BatchEngines(t *testing.T) {
+	testenv.Integration(t)
 	for _, name := range []string{
 		"trino/plain", "trino/partitioned", "trino/nested", "trino/variants", "trino/nanoseconds",
 		"clickhouse/plain", "clickhouse/partitioned",
@@ -86,6 +88,7 @@ func (h *harness) patchManifests(table string, oldnew ...string) {
 }
 
 func TestManifests_PartitionFieldIDs(t *testing.T) {
+	testenv.Integration(t)
 	const table, regionID = "partitioned", `"field-id":1000`
 	eu := icebergtable.WithRowFilter(iceberg.EqualTo(iceberg.Reference("region"), "eu"))
 

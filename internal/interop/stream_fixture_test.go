@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/tabletest"
+	"compactor/internal/testenv"
 )
 
 // eventRows reads a stream's table with iceberg-go, as sorted "id:seq" strings.
@@ -61,6 +62,7 @@ func (h *harness) uncommittedFiles(tbl *icebergtable.Table) []string {
 
 // Each fixture is the table of a stream that was killed just before its fourth commit.
 func TestStreamFixtures_StayRestorable(t *testing.T) {
+	testenv.Integration(t)
 	// The snapshots keep the timestamps of the day on which the fixtures were generated.
 	t.Setenv("COMPACTOR_DEFAULTS_EXPIRE_STREAM_MAX_AGE", "36500d")
 

@@ -17,6 +17,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/avro/ocf"
+
+	"compactor/internal/testenv"
 )
 
 // avroFile is a decoded manifest or manifest list that a test can change.
@@ -164,6 +166,7 @@ func (fx *fixture) mustLiveEntries() []string {
 }
 
 func TestReader_NonstandardManifests(t *testing.T) {
+	testenv.Integration(t)
 	for name, edit := range map[string]func(*avroFile){
 		"no partition IDs":            func(f *avroFile) { f.setPartitionIDs(0, 0) },
 		"one partition ID":            func(f *avroFile) { f.setPartitionIDs(1000, 0) },
@@ -208,6 +211,7 @@ func TestReader_NonstandardManifests(t *testing.T) {
 }
 
 func TestReader_ConvertsPartitionValuesOfEachType(t *testing.T) {
+	testenv.SkipIfShort(t)
 	types := iceberg.PrimitiveTypes
 	for typ, values := range map[iceberg.Type][]any{
 		types.Bool: {true, false}, types.Int64: {int64(1<<63 - 1)}, types.Float32: {float32(0.1)}, types.Float64: {0.1},

@@ -42,6 +42,7 @@ func sampleTextfile(t *testing.T) string {
 }
 
 func TestPromtool_CheckMetrics(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	content := sampleTextfile(t)
 	out, err := promtool(t, strings.NewReader(content), "check", "metrics")
@@ -55,6 +56,7 @@ func TestPromtool_CheckMetrics(t *testing.T) {
 
 // The alert rules pass their promtool tests, and each rule fires in at least one of them.
 func TestAlertRules_Fire(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	const dir = "../../configs/prometheus/"
 	out, err := promtool(t, nil, "check", "rules", dir+"alerts.yaml")
@@ -136,6 +138,7 @@ func documentedMetrics(t *testing.T) map[string][]string {
 
 // Every dashboard query uses documented metrics and labels, and returns data for the sample run.
 func TestDashboard_QueriesReturnData(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	labels, d := documentedMetrics(t), readDashboard(t)
 	type expectation struct {

@@ -38,6 +38,7 @@ type settings struct {
 }
 
 func TestSmoke(t *testing.T) {
+	testenv.Integration(t)
 	s := settings{
 		CatalogURI: os.Getenv("SMOKE_CATALOG_URI"), Credential: os.Getenv("SMOKE_CATALOG_CREDENTIAL"), Warehouse: os.Getenv("SMOKE_WAREHOUSE"),
 		S3Endpoint: os.Getenv("SMOKE_S3_ENDPOINT"), S3Region: cmp.Or(os.Getenv("SMOKE_S3_REGION"), "us-east-1"),
@@ -58,6 +59,7 @@ func TestSmoke(t *testing.T) {
 // With soft deletion, Lakekeeper forbids clients to delete files. Without STS, it signs their
 // requests.
 func TestSmoke_Lakekeeper(t *testing.T) {
+	testenv.Integration(t)
 	lake := testenv.NewLakekeeper(t, testenv.LakekeeperOptions{SoftDelete: true, RemoteSigning: true})
 	runSmoke(t, settings{CatalogURI: lake.CatalogURI, Warehouse: lake.Warehouse})
 }

@@ -14,6 +14,7 @@ import (
 	"compactor/internal/rewritetest"
 	"compactor/internal/splice/parquet"
 	"compactor/internal/splice/schema"
+	"compactor/internal/testenv"
 )
 
 // memoryStore is an output that copies ranges of files in memory.
@@ -89,6 +90,7 @@ func indexedFiles(t testing.TB, sc *iceberg.Schema, cell rewritetest.Cell, o Opt
 }
 
 func TestCopy_MatchesSplicedMetadata(t *testing.T) {
+	testenv.Integration(t)
 	sc := rewritetest.CorpusSchema()
 	for _, cell := range corpusCells() {
 		t.Run(cell.String(), func(t *testing.T) {

@@ -20,6 +20,7 @@ import (
 	"compactor/internal/splice/column"
 	"compactor/internal/splice/parquet"
 	"compactor/internal/splice/schema"
+	"compactor/internal/testenv"
 )
 
 func columnOptions() column.Options {
@@ -106,6 +107,7 @@ func bitsOf(a arrow.Array) arrow.Array {
 }
 
 func TestSplice_CorpusRoundTrip(t *testing.T) {
+	testenv.SkipIfShort(t)
 	sc := rewritetest.CorpusSchema()
 	for _, cell := range corpusCells() {
 		for name, small := range map[string]int{"moved": 0, "joined": 1 << 20} {

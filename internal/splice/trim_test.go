@@ -13,6 +13,7 @@ import (
 	"compactor/internal/rewritetest"
 	"compactor/internal/splice/column"
 	"compactor/internal/splice/schema"
+	"compactor/internal/testenv"
 )
 
 // rewriteWithoutRows rewrites a file without the rows for which deleted returns true.
@@ -47,6 +48,7 @@ func atPositions(rows ...int64) func(int64) bool {
 // For every type, encoding and page version, decoding only the pages with deleted rows must give the
 // same result as decoding all pages.
 func TestTrim_DecodesOnlyAffectedPages(t *testing.T) {
+	testenv.Integration(t)
 	const rows = 600
 	type pattern struct {
 		name    string

@@ -69,6 +69,7 @@ func TestCopy_LargeRangesAreServerSide(t *testing.T) {
 
 // When a server-side copy fails, the object is either written correctly or not created.
 func TestCopy_Failures(t *testing.T) {
+	testenv.Integration(t)
 	const internalError = `<?xml version="1.0"?><Error><Code>InternalError</Code><Message>We encountered an internal error.</Message></Error>`
 	const empty = `<?xml version="1.0"?><CopyPartResult><LastModified>2026-01-01T00:00:00Z</LastModified><ETag>"d41d8cd98f00b204e9800998ecf8427e"</ETag></CopyPartResult>`
 	for name, c := range map[string]struct {
@@ -111,6 +112,7 @@ func TestCopy_Failures(t *testing.T) {
 // An object store or proxy may ignore headers that it does not support, such as the range or
 // precondition of a copy.
 func TestCopy_DetectsWrongBytes(t *testing.T) {
+	testenv.Integration(t)
 	const size = 20 * mib
 	lake := testenv.SharedLake(t)
 	for name, c := range map[string]struct {

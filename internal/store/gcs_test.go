@@ -65,6 +65,7 @@ func startFakeGCS(t *testing.T, lake *testenv.Lake) string {
 }
 
 func TestGCS_Conforms(t *testing.T) {
+	testenv.Integration(t)
 	runConformance(t, func(t *testing.T) fixture {
 		lake := testenv.SharedLake(t)
 		s := newStore(t, store.Options{GCS: store.GCSOptions{Endpoint: startFakeGCS(t, lake)}, SmallObject: 2 * mib, PartSize: 5 * mib})

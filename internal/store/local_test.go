@@ -24,6 +24,7 @@ func newStore(t *testing.T, o store.Options) *store.Store {
 }
 
 func TestLocal_Conforms(t *testing.T) {
+	testenv.Integration(t)
 	for form, prefix := range map[string]string{"bare path": "", "file URI": "file://", "short file URI": "file:"} {
 		t.Run(form, func(t *testing.T) {
 			runConformance(t, func(t *testing.T) fixture {

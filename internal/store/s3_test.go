@@ -65,6 +65,7 @@ func newProxiedStore(t *testing.T, change ...func(*store.Options)) (*store.Store
 }
 
 func TestS3_Conforms(t *testing.T) {
+	testenv.Integration(t)
 	for name, change := range map[string]func(*store.Options){
 		"defaults":        func(*store.Options) {},
 		"interop signing": func(o *store.Options) { o.S3.Interop = true },

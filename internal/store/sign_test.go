@@ -16,6 +16,7 @@ import (
 
 // With remote signing, the client has no storage credentials and the catalog signs each request.
 func TestRemoteSigning_Conforms(t *testing.T) {
+	testenv.Integration(t)
 	store.Register()
 	runConformance(t, func(t *testing.T) fixture {
 		lake := testenv.NewLakekeeper(t, testenv.LakekeeperOptions{RemoteSigning: true, SignLists: true})

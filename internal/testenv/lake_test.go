@@ -58,6 +58,7 @@ func TestSharedLake_UniqueNamespace(t *testing.T) {
 }
 
 func TestNewLake_IsolationAndCleanup(t *testing.T) {
+	Integration(t)
 	var pids []int
 	var addresses []string
 	t.Run("tables are isolated", func(t *testing.T) {

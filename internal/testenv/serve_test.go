@@ -41,6 +41,7 @@ func hostPort(t *testing.T, rawURL string) string {
 }
 
 func TestServe_SharesServers(t *testing.T) {
+	Integration(t)
 	path := filepath.Join(t.TempDir(), "servers.json")
 	state, stop, done := startServe(t, path, 0)
 	info, err := os.Stat(path)
@@ -81,6 +82,7 @@ func TestServe_SharesServers(t *testing.T) {
 }
 
 func TestServe_StopsWhenOwnerExits(t *testing.T) {
+	Integration(t)
 	owner := exec.Command("cat")
 	input, err := owner.StdinPipe()
 	require.NoError(t, err)
@@ -94,6 +96,7 @@ func TestServe_StopsWhenOwnerExits(t *testing.T) {
 }
 
 func TestServe_ReportsServerExit(t *testing.T) {
+	Integration(t)
 	state, _, done := startServe(t, filepath.Join(t.TempDir(), "servers.json"), 0)
 	require.NoError(t, syscall.Kill(postmasterPID(t, state), syscall.SIGINT))
 	require.ErrorContains(t, <-done, "PostgreSQL exited unexpectedly")
@@ -109,6 +112,7 @@ func postmasterPID(t *testing.T, state *State) int {
 }
 
 func TestReadState_Stale(t *testing.T) {
+	SkipIfShort(t)
 	path := filepath.Join(t.TempDir(), "servers.json")
 	exited := exec.Command("true")
 	require.NoError(t, exited.Run())
@@ -121,6 +125,7 @@ func TestReadState_Stale(t *testing.T) {
 
 func TestServers_ExitWithTestBinary(t *testing.T) {
 	RequireLinux(t, "the parent death signal")
+	Integration(t)
 	child := exec.Command(os.Args[0])
 	child.Env = append(os.Environ(), childVariable+"=1")
 	_, err := child.StdinPipe() // Stays open, so that the child waits.

@@ -12,6 +12,7 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/testenv"
 	"compactor/pkg/claim"
 )
 
@@ -22,6 +23,7 @@ const controlWindow = 5 * time.Second
 // shows that the scenario can detect the fault. Package bakery tests the database's protections
 // in the same way.
 func TestBakery_NegativeControls(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	c := newCluster(t, 3, 15)
 	for i, control := range []struct {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/testenv"
 	"compactor/pkg/claim"
 )
 
@@ -61,6 +62,7 @@ func faults() []fault {
 
 // The peers continue without a paused node, so its writer must detect the loss before they do.
 func TestBakery_HolderDetectsLossFirst(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	c := newCluster(t, 3, 15)
 	first := open(t, claim.Config{Mode: claim.ModeBakery, DSN: c.dsns()[0], Window: faultWindow})
@@ -77,6 +79,7 @@ func TestBakery_HolderDetectsLossFirst(t *testing.T) {
 // Under each fault, no commit is rejected, unaffected writers make progress, no writer blocks
 // forever, and no rows are left behind.
 func TestBakery_SingleFaults(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	for _, major := range []int{15, 18} {
 		t.Run(fmt.Sprintf("PostgreSQL %d", major), func(t *testing.T) {

@@ -6,10 +6,13 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"compactor/internal/testenv"
 )
 
 // Six writers on three nodes contend for one table, and an occasional commit is slow.
 func TestBakery_NoConflictsUnderLoad(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	for _, major := range []int{15, 18} {
 		t.Run(fmt.Sprintf("PostgreSQL %d", major), func(t *testing.T) {

@@ -7,12 +7,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/testenv"
 	"compactor/pkg/claim"
 )
 
 // The process is paused for a whole window at each clock read of Acquire in turn. Acquire must
 // discard its progress and request the claim again.
 func TestBakery_PauseDuringAcquire(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	const window = 20 * time.Second
 	dbs := bakeryMesh(t, 3, 18)

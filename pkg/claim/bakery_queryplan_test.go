@@ -15,6 +15,7 @@ import (
 // JIT compilation and starting parallel workers each take longer than a whole claim. The server
 // logs every query plan, including those of functions and apply workers, to show neither is used.
 func TestQueries_NoJITOrParallelPlans(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	server := testenv.NewPostgres(t, testenv.PostgresOptions{Settings: map[string]string{
 		"shared_preload_libraries": "auto_explain", "auto_explain.log_min_duration": "0", "auto_explain.log_nested_statements": "on",

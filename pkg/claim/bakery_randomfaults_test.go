@@ -10,10 +10,13 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"compactor/internal/testenv"
 )
 
 // Faults of all kinds are injected at random, two at a time.
 func TestBakery_RandomFaults(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	newCluster(t, 3, 18).runRandomFaults(t, 30*time.Second, faultWindow)
 }

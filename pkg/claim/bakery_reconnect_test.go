@@ -9,11 +9,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/testenv"
 	"compactor/pkg/claim"
 )
 
 // A node loses contact with its peers and regains it while the claim is held.
 func TestBakery_ReconnectDuringClaim(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	c := newCluster(t, 3, 15)
 	t.Run("release before the commit deadline", func(t *testing.T) { c.testEarlyRelease(t, "early_release") })

@@ -14,6 +14,7 @@ import (
 )
 
 func TestBakery_SetupErrors(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	db := bakeryMesh(t, 1, 15)[0]
 	cfg := func(dsn string) claim.Config { return claim.Config{Mode: claim.ModeBakery, DSN: dsn} }
@@ -56,6 +57,7 @@ func TestBakery_WriterRoleSuffices(t *testing.T) {
 
 // Progress reports and the final error name the holder and its node.
 func TestBakery_ReportsBlockingPeer(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	dbs := bakeryMesh(t, 3, 15)
 	holder := open(t, claim.Config{Mode: claim.ModeBakery, DSN: dbs[0].DSN, Holder: "compactor@here 1 run-a"})
@@ -83,6 +85,7 @@ func queryInt(t *testing.T, db *testenv.Database, sql string) (n int) {
 
 // Neither of two nodes is a majority, so only DeadPeerEscape continues without the other node.
 func TestBakery_TwoNodeDeadPeerPolicies(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	server := testenv.NewPostgres(t, testenv.PostgresOptions{})
 	deadServer := testenv.NewPostgres(t, testenv.PostgresOptions{})
@@ -110,6 +113,7 @@ func TestBakery_TwoNodeDeadPeerPolicies(t *testing.T) {
 
 // Two of four nodes are not a majority.
 func TestBakery_EvenSplitBlocksBothHalves(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	c := newCluster(t, 4, 15)
 	for _, a := range []int{0, 1} {
@@ -136,6 +140,7 @@ func TestBakery_EvenSplitBlocksBothHalves(t *testing.T) {
 // The server ends the session of a paused holder, and another writer enters. The first holder
 // must detect the loss before it can commit.
 func TestBakery_PausedHolderLosesClaim(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	dbs := bakeryMesh(t, 3, 15)
 	p := startParticipant(t, participantSpec{Mode: claim.ModeBakery, DSN: dbs[0].DSN, Table: "process"})
@@ -157,6 +162,7 @@ func TestBakery_PausedHolderLosesClaim(t *testing.T) {
 
 // Responses to pokes renew the lease for as long as the claim is held.
 func TestBakery_RenewsLease(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	dbs := bakeryMesh(t, 3, 18)
 	const window = 6 * time.Second

@@ -45,6 +45,7 @@ func bakeryMeshOn(tb testing.TB, server *testenv.PostgresServer, nodes int) []*t
 }
 
 func TestConformance_BakerySingleNode(t *testing.T) {
+	testenv.Integration(t)
 	db := bakeryMesh(t, 1, 15)[0]
 	runConformance(t, bakeryHarness(db))
 }

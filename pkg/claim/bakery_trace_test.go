@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/testenv"
 	"compactor/pkg/claim"
 )
 
@@ -144,6 +145,7 @@ func (s *workload) requireValidTrace(t *testing.T) {
 // time, in ticket order, only justified acks, and no commit under a withdrawn claim. The fault
 // tests check the subset of these properties that holds for disconnected writers.
 func TestBakery_TraceFollowsProtocol(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	dbs := bakeryMesh(t, 3, 18)
 	var dsns []string

@@ -43,6 +43,7 @@ func TestConformance_ColdFrontSingleNode(t *testing.T) {
 }
 
 func TestConformance_ColdFrontMesh(t *testing.T) {
+	testenv.Integration(t)
 	db := testenv.Postgres(t)
 	fake := claimtest.InstallColdFrontMesh(t, db.DSN)
 	runConformance(t, coldFrontHarness(db))

@@ -43,6 +43,7 @@ func openFile(t *testing.T, dir, holder string) claim.Claimer {
 
 func TestFile_InteroperatesWithFlock(t *testing.T) {
 	testenv.RequireLinux(t, "flock(1)")
+	testenv.Integration(t)
 	old := syscall.Umask(0o077)
 	defer syscall.Umask(old)
 	dir, key := t.TempDir(), keyOf("orders")

@@ -8,10 +8,13 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"compactor/internal/testenv"
 )
 
 // An external module can import the package as docs/guides/other-writers.md describes.
 func TestImportFromExternalModule(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	root, err := filepath.Abs(filepath.Join("..", ".."))
 	require.NoError(t, err)

@@ -99,6 +99,7 @@ WHERE datname = current_database() AND backend_type = 'client backend' AND pid <
 
 // The first host in the DSN does not respond, like a machine that has lost power.
 func TestOpen_TriesNextHost(t *testing.T) {
+	testenv.Integration(t)
 	db := testenv.Postgres(t)
 	held := acquire(t, open(t, claim.Config{Mode: claim.ModeAdvisory, DSN: db.DSN, Holder: "holder"}), "orders")
 	silent := testenv.NewTCPProxy(t, address(db.Server))
@@ -127,6 +128,7 @@ func TestOpen_RejectsStandby(t *testing.T) {
 }
 
 func TestOpen_HonorsSSLMode(t *testing.T) {
+	testenv.Integration(t)
 	server := testenv.NewPostgres(t, testenv.PostgresOptions{TLS: true})
 	other := testenv.NewPostgres(t, testenv.PostgresOptions{TLS: true})
 	dsn := server.DSN("postgres")

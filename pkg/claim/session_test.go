@@ -164,6 +164,7 @@ func TestAdvisory_ReportsHoldDuration(t *testing.T) {
 }
 
 func TestSession_OverridesRoleTimeouts(t *testing.T) {
+	testenv.Integration(t)
 	db := testenv.Postgres(t)
 	claimtest.InstallColdFront(t, db.DSN)
 	for _, mode := range []claim.Mode{claim.ModeAdvisory, claim.ModeColdFront} {
@@ -199,6 +200,7 @@ func TestSession_OverridesRoleTimeouts(t *testing.T) {
 }
 
 func TestSession_OverridesTransactionTimeout(t *testing.T) {
+	testenv.Integration(t)
 	server := testenv.NewPostgres(t, testenv.PostgresOptions{Major: 18})
 	db := server.Database(t)
 	claimtest.InstallColdFront(t, db.DSN)
@@ -271,6 +273,7 @@ func TestClaim_ExpiresOnNetworkStall(t *testing.T) {
 // The holder gets its grace period between the end of the claim's context and the next grant. That
 // must hold after a process pause and after a network stall, even if the network recovers.
 func TestClaim_GracePeriod(t *testing.T) {
+	testenv.Integration(t)
 	db := testenv.Postgres(t)
 	claimtest.InstallColdFront(t, db.DSN)
 	other := testenv.Postgres(t)
@@ -316,6 +319,7 @@ func TestClaim_GracePeriod(t *testing.T) {
 
 // A network stall right after the grant is reported as a lost claim, not as a generic failure.
 func TestAcquire_StallAfterGrant(t *testing.T) {
+	testenv.Integration(t)
 	db := testenv.Postgres(t)
 	claimtest.InstallColdFront(t, db.DSN)
 	for mode, statement := range map[claim.Mode]string{claim.ModeColdFront: `set_config\('application_name'`, claim.ModeAdvisory: `JOIN pg_locks l`} {
@@ -358,6 +362,7 @@ func TestAcquire_RetriesSlowStatement(t *testing.T) {
 
 // A waiter's server dies without closing the connection, and the DSN's next host takes over.
 func TestAcquire_RequeuesAfterFailover(t *testing.T) {
+	testenv.Integration(t)
 	for mode, lock := range map[claim.Mode]string{claim.ModeAdvisory: advisoryKeySQL, claim.ModeBakery: bakeryKeySQL} {
 		t.Run(string(mode), func(t *testing.T) {
 			t.Parallel()

@@ -197,6 +197,7 @@ func singleServerHarness(mode claim.Mode, db *testenv.Database) signalHarness {
 }
 
 func TestSignals_AllModes(t *testing.T) {
+	testenv.Integration(t)
 	t.Run("advisory", func(t *testing.T) {
 		db := testenv.Postgres(t)
 		testSignals(t, singleServerHarness(claim.ModeAdvisory, db))

@@ -21,6 +21,7 @@ import (
 	"compactor/internal/manifest"
 	"compactor/internal/store/storetest"
 	"compactor/internal/tabletest"
+	"compactor/internal/testenv"
 	"compactor/pkg/rewrite/plan"
 )
 
@@ -248,6 +249,7 @@ func commitRandomChange(t *testing.T, tbl *table.Table, random *rand.Rand) strin
 // compaction, for every n (every few without the long build tag). The compaction must succeed and
 // preserve the rows that the writer left, including their row IDs.
 func TestConflict_WriteBeforeEveryCall(t *testing.T) {
+	testenv.SkipIfShort(t)
 	for name, c := range map[string]struct {
 		version int
 		sort    string

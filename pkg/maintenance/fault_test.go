@@ -12,6 +12,7 @@ import (
 
 	"compactor/internal/store/storetest"
 	"compactor/internal/tabletest"
+	"compactor/internal/testenv"
 	"compactor/pkg/rewrite"
 	"compactor/pkg/rewrite/plan"
 )
@@ -172,6 +173,7 @@ func compactStep(o CompactOptions) func(context.Context, *fixture, *table.Table)
 // fault. After every run the rows are unchanged, all referenced files exist, and the claim is
 // released. Uncommitted files are deleted or reported, and the next run completes the work.
 func TestSteps_FaultAtEveryCall(t *testing.T) {
+	testenv.Integration(t)
 	for name, step := range faultTestSteps {
 		for i, kind := range []fault{callFails, responseLost, claimLost, runStopped, totalOutage, catalogOutage} {
 			t.Run(name+": "+string(kind), func(t *testing.T) {

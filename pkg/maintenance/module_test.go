@@ -7,10 +7,13 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"compactor/internal/testenv"
 )
 
 // The examples of all public packages must work in a module that cannot import internal packages.
 func TestExamples_RunInAnotherModule(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	root, err := filepath.Abs(filepath.Join("..", ".."))
 	require.NoError(t, err)

@@ -19,6 +19,7 @@ import (
 
 	"compactor/internal/store/storetest"
 	"compactor/internal/tabletest"
+	"compactor/internal/testenv"
 )
 
 // registerMetadata adds a catalog entry for an existing metadata file. iceberg-go's SQL catalog has
@@ -75,6 +76,7 @@ func (f *fixture) requireDeletesRejected(owner *fixture, reason string) {
 }
 
 func TestOwnership_StaleEntryInAnotherCatalog(t *testing.T) {
+	testenv.SkipIfShort(t)
 	t.Parallel()
 	for name, c := range map[string]struct {
 		commits                          int

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/testenv"
 	"compactor/pkg/rewrite/plan"
 )
 
@@ -57,6 +58,7 @@ func matchingFileRatio(files []iceberg.DataFile, id int) float64 {
 }
 
 func TestCluster_UsesAllColumns(t *testing.T) {
+	testenv.Integration(t)
 	for _, strategy := range []string{plan.StrategyZOrder, plan.StrategyHilbert, plan.StrategyAuto} {
 		t.Run(strategy, func(t *testing.T) {
 			e := newRandomTable(t, 12, 4000)

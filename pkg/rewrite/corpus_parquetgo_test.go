@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/rewritetest"
+	"compactor/internal/testenv"
 )
 
 // encodedNode wraps a field of an existing file and overrides its encoding.
@@ -81,6 +82,7 @@ func rewriteWithParquetGo(t *testing.T, cell rewritetest.Cell, raw []byte) []byt
 }
 
 func TestParquetGoFiles_Spliced(t *testing.T) {
+	testenv.Integration(t)
 	for i, cell := range corpusCells() {
 		t.Run(cell.String(), func(t *testing.T) {
 			t.Parallel()

@@ -19,6 +19,7 @@ import (
 
 	"compactor/internal/datafile"
 	"compactor/internal/splice/parquet"
+	"compactor/internal/testenv"
 	"compactor/pkg/rewrite/plan"
 )
 
@@ -252,6 +253,7 @@ func publicFileExceptions() map[string]string {
 }
 
 func TestPublicFiles_SplicedOrFallBack(t *testing.T) {
+	testenv.Integration(t)
 	for name, path := range publicFiles(t) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

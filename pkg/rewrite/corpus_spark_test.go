@@ -12,6 +12,8 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"compactor/internal/testenv"
 )
 
 // sparkCells returns the paths of the files written by Spark, keyed by their writer settings. See
@@ -62,6 +64,7 @@ func expectedSparkOutcome(name string) string {
 }
 
 func TestSparkFiles_SplicedOrFallBack(t *testing.T) {
+	testenv.Integration(t)
 	for name, paths := range sparkCells(t) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -83,6 +86,7 @@ func TestSparkFiles_SplicedOrFallBack(t *testing.T) {
 
 // Plain Spark writes no field IDs, so its columns are resolved through the table's name mapping.
 func TestSparkFiles_NameMapping(t *testing.T) {
+	testenv.SkipIfShort(t)
 	for name, paths := range sparkCells(t) {
 		if !strings.HasPrefix(name, "spark-") || !strings.Contains(name, "-none-") {
 			continue

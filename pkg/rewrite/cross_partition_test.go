@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/testenv"
 	"compactor/pkg/rewrite/plan"
 )
 
@@ -57,6 +58,7 @@ func TestRewrite_SkipsFilesWithCrossPartitionDeletes(t *testing.T) {
 
 // A group's outputs must be in the same partition as its inputs, for every partition value type.
 func TestRewrite_PreservesPartitionValues(t *testing.T) {
+	testenv.Integration(t)
 	bucket, truncate := iceberg.BucketTransform{NumBuckets: 5}, iceberg.TruncateTransform{Width: 4}
 	for id, transforms := range map[int][]iceberg.Transform{
 		1: {bucket, truncate}, 2: {}, 3: {bucket, truncate}, 4: {bucket, truncate}, 7: {bucket, truncate}, 8: {bucket, truncate},

@@ -12,6 +12,7 @@ import (
 
 	"compactor/internal/rewritetest"
 	"compactor/internal/splice/parquet"
+	"compactor/internal/testenv"
 	"compactor/pkg/rewrite/plan"
 )
 
@@ -47,6 +48,7 @@ func newFixedDeltaTable(t *testing.T, cell rewritetest.Cell, props iceberg.Prope
 // arrow-go crashes the process on this encoding, which parquet-mr's version 2 writer uses for
 // high-precision decimals.
 func TestFixedLengthDeltas_Decoded(t *testing.T) {
+	testenv.SkipIfShort(t)
 	for _, version := range []string{"v1", "v2"} {
 		for _, codec := range []string{"zstd", "none"} {
 			for _, nulls := range []string{"none", "some", "all"} {

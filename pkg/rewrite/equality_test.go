@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/manifest"
+	"compactor/internal/testenv"
 	"compactor/pkg/rewrite/plan"
 )
 
@@ -64,6 +65,7 @@ func TestEqualityDeletes_IncompatibleKeyTypes(t *testing.T) {
 }
 
 func TestEqualityDeletes_CompatibleKeyTypes(t *testing.T) {
+	testenv.SkipIfShort(t)
 	for name, c := range map[string]struct {
 		column        iceberg.Type
 		data, deletes arrow.DataType

@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/datafile"
+	"compactor/internal/testenv"
 	"compactor/pkg/rewrite/plan"
 )
 
@@ -132,6 +133,7 @@ func (e *fixture) hiveRows() []string {
 }
 
 func TestPartitionValue_FillsMissingColumn(t *testing.T) {
+	testenv.SkipIfShort(t)
 	for name, change := range specEvolutions {
 		t.Run(name, func(t *testing.T) {
 			e := newFixture(t, partitionedSchema, identitySpecOnP(), nil)
@@ -221,6 +223,7 @@ func TestRewrite_WithoutFieldIDs(t *testing.T) {
 }
 
 func TestPartitionCheck_AllTypes(t *testing.T) {
+	testenv.Integration(t)
 	for _, id := range []int{1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16} {
 		field, ok := wideSchema().FindFieldByID(id)
 		require.True(t, ok)

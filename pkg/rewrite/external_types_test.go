@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/datafile"
+	"compactor/internal/testenv"
 	"compactor/pkg/rewrite/plan"
 )
 
@@ -116,6 +117,7 @@ func rowsWithX(values []string) (rows []string) {
 }
 
 func TestRewrite_ExternalTypesAndEncodings(t *testing.T) {
+	testenv.Integration(t)
 	for name, s := range readableTypes() {
 		for _, engine := range []string{EngineGeneral, EngineSplice} {
 			t.Run(name+" "+engine, func(t *testing.T) {

@@ -20,6 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/datafile"
+	"compactor/internal/testenv"
 	"compactor/pkg/rewrite/plan"
 )
 
@@ -101,6 +102,7 @@ var idVariantSchema = iceberg.NewSchema(0,
 	iceberg.NestedField{ID: 2, Name: "var", Type: iceberg.VariantType{}})
 
 func TestRewrite_JavaShreddedVariants(t *testing.T) {
+	testenv.SkipIfShort(t)
 	dir, good, bad := shreddedCases(t)
 	for _, name := range good {
 		t.Run(name, func(t *testing.T) {

@@ -20,6 +20,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/testenv"
 	"compactor/pkg/rewrite/plan"
 )
 
@@ -144,6 +145,7 @@ func (e *fixture) appendValues(n int, values ...string) {
 
 // The files take a few kilobytes on disk but hundreds of megabytes when decoded.
 func TestMemory_HighlyCompressedValues(t *testing.T) {
+	testenv.Integration(t)
 	for name, c := range map[string]struct {
 		width, batch, repeats int
 		distinct              bool
@@ -173,6 +175,7 @@ func TestMemory_HighlyCompressedValues(t *testing.T) {
 }
 
 func TestMemory_StaysWithinBudget(t *testing.T) {
+	testenv.Integration(t)
 	for name, c := range map[string]struct {
 		columns, rows, files, rowGroup int
 	}{
@@ -192,6 +195,7 @@ func TestMemory_StaysWithinBudget(t *testing.T) {
 
 // Equality delete keys that do not fit in memory are processed in several passes.
 func TestMemory_ManyEqualityDeletes(t *testing.T) {
+	testenv.Integration(t)
 	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
 	const rows = 700_000
 	for i := range 3 {

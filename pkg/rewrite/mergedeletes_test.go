@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/deletefile"
+	"compactor/internal/testenv"
 	"compactor/pkg/rewrite/plan"
 )
 
@@ -156,6 +157,7 @@ func TestRewriteDeletes_ReportsMemoryLimit(t *testing.T) {
 }
 
 func TestRewriteDeletes_MergesPositionDeletes(t *testing.T) {
+	testenv.SkipIfShort(t)
 	for granularity, files := range map[string]int{"partition": 1, "file": 6} {
 		t.Run(granularity, func(t *testing.T) {
 			e := newPositionDeleteTable(t, iceberg.Properties{"write.delete.granularity": granularity})
@@ -212,6 +214,7 @@ func TestRewriteDeletes_ConvertsToVectors(t *testing.T) {
 }
 
 func TestRewriteDeletes_AllPartitionTypes(t *testing.T) {
+	testenv.Integration(t)
 	for _, id := range []int{1, 2, 3, 4, 7, 9, 10, 11, 12, 13, 14, 15, 16} {
 		field, _ := wideSchema().FindFieldByID(id)
 		t.Run(field.Name, func(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/testenv"
 	"compactor/pkg/rewrite/plan"
 )
 
@@ -42,6 +43,7 @@ func (e *fixture) appendNaNPayloads(from, n int, nans ...float64) {
 // NaNs keep their sign and payload, with or without sorting. The second bit pattern may appear in
 // the first batch or after some outputs are complete.
 func TestRewrite_PreservesNaNPayloads(t *testing.T) {
+	testenv.SkipIfShort(t)
 	negative := math.Float64frombits(0xfff8000000000000)
 	variant := iceberg.NestedField{ID: 9, Name: "v", Type: iceberg.VariantType{}}
 	for name, c := range map[string]struct {

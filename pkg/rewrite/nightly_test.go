@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/testenv"
 	"compactor/pkg/rewrite/plan"
 )
 
@@ -105,6 +106,7 @@ func (e *fixture) rewrite(o plan.Options) []Result {
 // None of ten nightly compactions rewrites more than twice the ingested rows, and the overlap depth
 // stays within the limit.
 func TestNightlyCompaction_BoundsWriteAmplification(t *testing.T) {
+	testenv.Integration(t)
 	for name, c := range map[string]struct {
 		o                plan.Options
 		maxAmplification float64 // ratio of rewritten to ingested rows
@@ -167,6 +169,7 @@ func TestOverlap_IgnoredWhenMemoryIsLow(t *testing.T) {
 
 // A fully sorted table is not selected again, regardless of its values or the precision of its bounds.
 func TestSort_Idempotent(t *testing.T) {
+	testenv.Integration(t)
 	for name, props := range map[string]iceberg.Properties{
 		"bounds":           nil,
 		"truncated bounds": {"write.metadata.metrics.default": "truncate(3)"},
@@ -205,6 +208,7 @@ func TestSort_Idempotent(t *testing.T) {
 
 // Sorting a few files per run eventually sorts the whole table.
 func TestSort_ConvergesIncrementally(t *testing.T) {
+	testenv.Integration(t)
 	for name, o := range map[string]plan.Options{
 		"few files":    {SortBy: "pad", MaxFiles: 3},
 		"small groups": {SortBy: "pad", MaxGroupBytes: 256 << 10, MaxOverlapBytes: 384 << 10, RewriteAll: true},

@@ -19,6 +19,7 @@ import (
 
 	"compactor/internal/datafile"
 	"compactor/internal/rowsort"
+	"compactor/internal/testenv"
 	"compactor/pkg/rewrite/plan"
 )
 
@@ -139,6 +140,7 @@ func deref(p *int) int {
 // A table with a sort order is sorted across several outputs, in memory or by spilling to disk. The
 // manifests record the order, and a second run has nothing to do.
 func TestSort_UsesTableOrder(t *testing.T) {
+	testenv.SkipIfShort(t)
 	for name, budget := range map[string]int64{"in memory": 0, "spilled": 40 << 20} {
 		t.Run(name, func(t *testing.T) {
 			e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"write.metadata.metrics.default": "full"})
@@ -180,6 +182,7 @@ func assertDisjointRanges(t *testing.T, outputs []iceberg.DataFile) {
 }
 
 func TestSort_Strategies(t *testing.T) {
+	testenv.SkipIfShort(t)
 	type want struct {
 		order, skipReason string
 		id                int

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/rewritetest"
+	"compactor/internal/testenv"
 	"compactor/pkg/rewrite/plan"
 )
 
@@ -40,6 +41,7 @@ func countPages(t *testing.T, files []iceberg.DataFile) map[string]int {
 }
 
 func TestRewrite_PageVersion(t *testing.T) {
+	testenv.SkipIfShort(t)
 	const v1, v2 = "DATA_PAGE", "DATA_PAGE_V2"
 	for property, want := range map[string]string{"": v1, "v1": v1, "1": v1, "v2": v2, "2": v2} {
 		t.Run("page-version="+property, func(t *testing.T) {

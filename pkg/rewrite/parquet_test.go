@@ -22,6 +22,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/datafile"
+	"compactor/internal/testenv"
 	"compactor/pkg/rewrite/plan"
 )
 
@@ -284,6 +285,7 @@ func countColumnPages(t *testing.T, pf *file.Reader, id int) int {
 
 // Table properties control the codec, compression level, page version and dictionary encoding.
 func TestParquet_WriteProperties(t *testing.T) {
+	testenv.Integration(t)
 	hasDictionary := func(pf *file.Reader, id int) bool {
 		chunk, _ := columnChunk(t, pf, 0, id)
 		return chunk.HasDictionaryPage()

@@ -13,6 +13,7 @@ import (
 
 	"compactor/internal/deletefile"
 	"compactor/internal/manifest"
+	"compactor/internal/testenv"
 	"compactor/pkg/rewrite/plan"
 )
 
@@ -97,6 +98,7 @@ func (e *fixture) replaceVectors(positions ...position) {
 // Another writer commits between the rewrite and its commit. With either engine, and after repeated
 // rebases, the table must have the same rows as without the rewrite.
 func TestRebase_ConcurrentCommits(t *testing.T) {
+	testenv.SkipIfShort(t)
 	const files, rows = 12, 1000
 	type concurrentCommit struct {
 		name string

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/testenv"
 	"compactor/pkg/rewrite/plan"
 )
 
@@ -67,6 +68,7 @@ func TestRequiredFields_PartitionEvolution(t *testing.T) {
 // The input files violate the schema with nulls in required columns. The general engine must fail,
 // because re-encoding would turn each null into a zero value.
 func TestRequiredFields_NullFailsGroup(t *testing.T) {
+	testenv.SkipIfShort(t)
 	for name, row := range map[string]string{
 		"id":      `{"id":null,"m":[],"s":{"b":""}}`,
 		"b":       `{"id":1,"m":[],"s":{"b":null}}`,

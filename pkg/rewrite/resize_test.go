@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/testenv"
 	"compactor/pkg/rewrite/plan"
 )
 
@@ -44,6 +45,7 @@ func (e *fixture) appendSpans(files [][]rowSpan) {
 }
 
 func TestRewrite_ConvergesOnSkewedRows(t *testing.T) {
+	testenv.Integration(t)
 	const target = 64 << 10
 	tiny, wide, huge := rowSpan{rows: 4950}, rowSpan{rows: 50, width: 8000}, rowSpan{rows: 1, width: 3 * target}
 

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/testenv"
 	"compactor/pkg/rewrite/plan"
 )
 
@@ -123,6 +124,7 @@ func TestRewrite_UsesStartingSequenceNumber(t *testing.T) {
 
 // A file that a scan splits into several tasks is rewritten whole or not at all.
 func TestRewrite_FileWithSeveralScanTasks(t *testing.T) {
+	testenv.SkipIfShort(t)
 	for _, target := range []int64{480_000, 2_000_000} {
 		t.Run(fmt.Sprint(target), func(t *testing.T) {
 			e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{
@@ -198,6 +200,7 @@ func TestRewrite_RemovesDeleteFileSharedByGroups(t *testing.T) {
 }
 
 func TestRewrite_MigratesToCurrentSpec(t *testing.T) {
+	testenv.SkipIfShort(t)
 	sc := iceberg.NewSchema(0,
 		iceberg.NestedField{ID: 1, Name: "id", Type: iceberg.PrimitiveTypes.Int64},
 		iceberg.NestedField{ID: 2, Name: "s", Type: iceberg.PrimitiveTypes.String},
@@ -273,6 +276,7 @@ func TestRewrite_MigratesToCurrentSpec(t *testing.T) {
 }
 
 func TestRewrite_AllRowsDeleted(t *testing.T) {
+	testenv.SkipIfShort(t)
 	for _, version := range []string{"2", "3"} {
 		for _, kind := range []string{"equality", "position"} {
 			t.Run(kind+" v"+version, func(t *testing.T) {
@@ -316,6 +320,7 @@ func TestRewrite_AllRowsDeleted(t *testing.T) {
 
 // Twenty files of 0.4 times the target size become eight or nine files.
 func TestRewrite_MeetsTargetSize(t *testing.T) {
+	testenv.Integration(t)
 	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
 	for i := range 20 {
 		e.appendSeries(20_000*i, 20_000)

@@ -13,11 +13,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/rewritetest"
+	"compactor/internal/testenv"
 	"compactor/pkg/rewrite/plan"
 )
 
 // Row groups end at the default target, which suits all readers, unless the table sets a size.
 func TestRowGroups_DefaultSize(t *testing.T) {
+	testenv.Integration(t)
 	const files, rows = 15, rewritetest.EventRows
 	e := newFixture(t, rewritetest.EventSchema(), *iceberg.UnpartitionedSpec, nil)
 	for i := range files {

@@ -13,6 +13,7 @@ import (
 
 	"compactor/internal/deletefile"
 	"compactor/internal/rewritetest"
+	"compactor/internal/testenv"
 	"compactor/pkg/rewrite/plan"
 )
 
@@ -181,6 +182,7 @@ func TestEqualityDeletes_KeepRowsOfSameCommit(t *testing.T) {
 
 // When there are too many equality deletes to recheck for every file, verification samples the files.
 func TestVerify_SamplesManyUpserts(t *testing.T) {
+	testenv.Integration(t)
 	const commits, keys = 24, 3000
 	for name, o := range map[string]plan.Options{"spliced": {}, "sorted": {SortBy: "s", Strategy: plan.StrategySort}} {
 		t.Run(name, func(t *testing.T) {
@@ -212,6 +214,7 @@ func TestVerify_SamplesManyUpserts(t *testing.T) {
 }
 
 func TestSplice_DeletesForAllTypes(t *testing.T) {
+	testenv.SkipIfShort(t)
 	for i, cell := range corpusCells() {
 		if i%3 != 0 {
 			continue

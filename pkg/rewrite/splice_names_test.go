@@ -12,6 +12,7 @@ import (
 
 	"compactor/internal/rewritetest"
 	"compactor/internal/splice/parquet"
+	"compactor/internal/testenv"
 	"compactor/pkg/rewrite/plan"
 )
 
@@ -63,6 +64,7 @@ func (e *fixture) setNameMapping(mapping iceberg.NameMapping) {
 }
 
 func TestSplice_NameMapping(t *testing.T) {
+	testenv.Integration(t)
 	for i, cell := range corpusCells() {
 		if i%5 != 1 { // A sample is enough, since name mapping does not depend on the page format.
 			continue

@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/datafile"
+	"compactor/internal/testenv"
 	"compactor/pkg/rewrite/plan"
 )
 
@@ -83,6 +84,7 @@ func (e *fixture) assertSplicedNaNCounts(missing ...int) Result {
 }
 
 func TestNaNCounts_FromManifests(t *testing.T) {
+	testenv.Integration(t)
 	for name, c := range map[string]struct {
 		files   []nanFile
 		deleted []int64 // positions in the second file

@@ -21,6 +21,7 @@ import (
 	"compactor/internal/rewritetest"
 	"compactor/internal/splice/column"
 	"compactor/internal/splice/parquet"
+	"compactor/internal/testenv"
 	"compactor/pkg/rewrite/plan"
 )
 
@@ -96,6 +97,7 @@ func assertSameMetrics(t *testing.T, want, got []iceberg.DataFile) {
 }
 
 func TestSplice_MatchesGeneralEngine(t *testing.T) {
+	testenv.Integration(t)
 	sc := rewritetest.CorpusSchema()
 	for i, cell := range rewritetest.PairwiseCells() {
 		t.Run(cell.String(), func(t *testing.T) {

@@ -18,6 +18,8 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"compactor/internal/testenv"
 )
 
 // pagedRows is the row count of a file with many pages.
@@ -69,6 +71,7 @@ func (e *fixture) addPagedFile(rows []string, props ...parquet.WriterProperty) {
 // When deletes affect only some pages, rows and metrics match the general engine's. The cases
 // include deleting a column's minimum and maximum, and deleting whole pages.
 func TestSplice_CopiesPagesWithoutDeletes(t *testing.T) {
+	testenv.Integration(t)
 	middle, ends, many, spread := []int64{pagedRows / 2}, []int64{0, pagedRows - 1}, firstPositions(3000), []int64{5, 1023, 1024, 1025, 7000, 11_999}
 	plain := parquet.WithDictionaryDefault(false)
 
@@ -110,6 +113,7 @@ func TestSplice_CopiesPagesWithoutDeletes(t *testing.T) {
 
 // Deleted values must not survive in any output or manifest entry, even in a dictionary or a bound.
 func TestSplice_ErasesDeletedValues(t *testing.T) {
+	testenv.Integration(t)
 	for name, props := range map[string][]parquet.WriterProperty{
 		"dictionaries": {parquet.WithDataPageVersion(parquet.DataPageV2)}, "plain": {parquet.WithDictionaryDefault(false)},
 		"page index": {parquet.WithPageIndexEnabled(true)},

@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/testenv"
 	"compactor/pkg/rewrite/plan"
 )
 
@@ -131,6 +132,7 @@ func checkBounds(t *testing.T, sc *iceberg.Schema, outputs []iceberg.DataFile) {
 
 // Both writers use the same file locations as Iceberg's Java library.
 func TestRewrite_OutputLocations(t *testing.T) {
+	testenv.SkipIfShort(t)
 	const hash, file = `[01]{4}/[01]{4}/[01]{4}/[01]{8}`, `00000-[-0-9a-f]+\.parquet`
 	enabled := iceberg.Properties{"write.object-storage.enabled": "true"}
 	flat := iceberg.Properties{"write.object-storage.enabled": "true", "write.object-storage.partitioned-paths": "false"}

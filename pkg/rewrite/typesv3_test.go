@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/testenv"
 	"compactor/pkg/rewrite/plan"
 )
 
@@ -136,6 +137,7 @@ func v3Types(t *testing.T) map[string]iceberg.Type {
 }
 
 func TestRewrite_V3Types(t *testing.T) {
+	testenv.SkipIfShort(t)
 	id := iceberg.NestedField{ID: 1, Name: "id", Type: iceberg.PrimitiveTypes.Int64}
 	for name, typ := range v3Types(t) {
 		for _, engine := range []string{EngineGeneral, EngineSplice} {
@@ -187,6 +189,7 @@ var nestedSkipReasons = map[string]string{
 }
 
 func TestRewrite_NestedV3Types(t *testing.T) {
+	testenv.SkipIfShort(t)
 	for name, typ := range v3Types(t) {
 		for container, nested := range map[string]iceberg.Type{
 			"struct": &iceberg.StructType{FieldList: []iceberg.NestedField{{ID: 3, Name: "in", Type: typ}, {ID: 4, Name: "n", Type: iceberg.PrimitiveTypes.Int64}}},

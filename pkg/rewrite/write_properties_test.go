@@ -8,10 +8,12 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/testenv"
 	"compactor/pkg/rewrite/plan"
 )
 
 func TestPlan_SkipsInvalidWriteProperties(t *testing.T) {
+	testenv.SkipIfShort(t)
 	for key, values := range map[string][]string{
 		"write.parquet.compression-codec":    {"lz4", "lzo", "", "zip"},
 		"write.parquet.compression-level":    {"fast"},

@@ -8,6 +8,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/stretchr/testify/require"
+
+	"compactor/internal/testenv"
 )
 
 // negativeControl is a negative control for one protection of the protocol. Its scenario must pass on the
@@ -21,6 +23,7 @@ type negativeControl struct {
 }
 
 func TestProtocol_NegativeControls(t *testing.T) {
+	testenv.Integration(t)
 	controls := []negativeControl{
 		{name: "node-local lock", function: "claim(text,text)", original: "PERFORM pg_advisory_lock(bakery._owner_key(p_table));", weakened: "NULL;", propertyHolds: oneWriterPerNode},
 		// Raising the floor blocks on the row that a concurrent ticket draw has locked. That is a

@@ -75,6 +75,7 @@ func TestInstall_ConcurrentOnOneServer(t *testing.T) {
 }
 
 func TestInstall_ResizesLiveMesh(t *testing.T) {
+	testenv.Integration(t)
 	m := newUninstalledMesh(t, 4, 15)
 	all := m.plan.Nodes
 	for n := 1; n <= 4; n++ {
@@ -116,6 +117,7 @@ func TestInstall_ResizesLiveMesh(t *testing.T) {
 
 // A new node reuses the number of a removed node, and therefore the names of its links.
 func TestInstall_ReusesNodeNumber(t *testing.T) {
+	testenv.Integration(t)
 	m := newMesh(t, 2, 18)
 	first, second := m.plan.Nodes[0], m.plan.Nodes[1]
 	m.plan.Nodes = []bakery.Node{first, second}
@@ -132,6 +134,7 @@ func TestInstall_ReusesNodeNumber(t *testing.T) {
 
 // The first removal was interrupted after the members had dropped the node from their peers.
 func TestRemove_Resumes(t *testing.T) {
+	testenv.Integration(t)
 	m := newMesh(t, 3, 18)
 	for i := range 2 {
 		conn := m.session(t, i)
@@ -154,6 +157,7 @@ func TestRemove_Resumes(t *testing.T) {
 
 // The installer's sessions must be able to wait regardless of role and database timeouts.
 func TestRemove_IgnoresDatabaseTimeouts(t *testing.T) {
+	testenv.Integration(t)
 	m := newMesh(t, 3, 18)
 	writer := m.session(t, 2)
 	ticket := acquire(t, writer, "t", "slow writer")
@@ -177,6 +181,7 @@ func TestRemove_IgnoresDatabaseTimeouts(t *testing.T) {
 
 // A database restored from a backup is missing the peers that joined after the backup.
 func TestInstall_RepairsRestoredNode(t *testing.T) {
+	testenv.Integration(t)
 	m := newMesh(t, 3, 18)
 	conn := m.session(t, 0)
 	mustExec(t, conn, "DELETE FROM bakery.peers WHERE name = 'n3'")
@@ -194,6 +199,7 @@ func TestInstall_RepairsRestoredNode(t *testing.T) {
 
 // A promoted standby has no replication slots and lacks the last rows that its peers sent.
 func TestInstall_ResyncsAfterFailover(t *testing.T) {
+	testenv.Integration(t)
 	m := newMesh(t, 3, 18)
 	a, b := m.session(t, 0), m.session(t, 1)
 	mustExec(t, b, "INSERT INTO bakery.registry (table_name, node, relation) VALUES ('x', 2, 'public.x')")
@@ -227,6 +233,7 @@ func TestInstall_ResyncsAfterFailover(t *testing.T) {
 
 // Slots are server-wide, so a second mesh with the same name would take over those of the first.
 func TestInstall_RejectsDuplicateMeshName(t *testing.T) {
+	testenv.Integration(t)
 	m := newMesh(t, 2, 18)
 	other := bakery.Plan{}
 	for i := range 2 {
@@ -306,6 +313,7 @@ func TestInstall_ReportsOmittedMember(t *testing.T) {
 
 // A node whose database was recreated is still a member, but it cannot ack its own rejoin.
 func TestInstall_RejectsRecreatedMember(t *testing.T) {
+	testenv.Integration(t)
 	m := newMesh(t, 3, 18)
 	all := m.plan.Nodes
 	require.NoError(t, bakery.Uninstall(t.Context(), all[2], true))
@@ -350,6 +358,7 @@ func TestInstall_ResumesAfterCrash(t *testing.T) {
 }
 
 func TestInstall_RepairsLostSlot(t *testing.T) {
+	testenv.Integration(t)
 	m := newMesh(t, 3, 15)
 	a, b := m.session(t, 0), m.session(t, 1)
 	// Node 2 is disconnected and its slot is dropped, so it misses the release and keeps a stale row.
@@ -395,6 +404,7 @@ func TestInstall_UpgradesLiveMesh(t *testing.T) {
 }
 
 func TestRemove_DeadNode(t *testing.T) {
+	testenv.Integration(t)
 	m := newMesh(t, 3, 15)
 	conn := m.session(t, 2)
 	dead := acquire(t, conn, "t", "dead")
@@ -410,6 +420,7 @@ func TestRemove_DeadNode(t *testing.T) {
 }
 
 func TestExamine_ReportsProblems(t *testing.T) {
+	testenv.Integration(t)
 	m := newMesh(t, 2, 18)
 	a := m.session(t, 0)
 	mustExec(t, a, "ALTER SUBSCRIPTION bakery_main_1_from_2 SET (synchronous_commit = off, origin = none)")
