@@ -23,14 +23,20 @@ import (
 )
 
 // TestMatrix runs every step on a small table for each combination of format version, catalog and
-// claim mode. It compares the rows after each command.
+// claim mode. It compares the rows after each command. The sample covers every pair of values.
 func TestMatrix(t *testing.T) {
 	t.Parallel()
 	modes := matrixModes(t)
-	for _, cat := range matrixCatalogs() {
-		for _, mode := range modes {
+	for c, cat := range matrixCatalogs() {
+		for m, mode := range modes {
 			for version := 1; version <= 3; version++ {
+				if sampled := version == 1+(c+m)%3; !sampled && !testenv.FullSweeps {
+					continue
+				}
 				t.Run(fmt.Sprintf("%s/%s/v%d", cat.name, mode.name, version), func(t *testing.T) {
+					if mode.mode != claim.ModeBakery {
+						testenv.Integration(t)
+					}
 					t.Parallel()
 					f := newFixtureOn(t, cat.lake(t))
 					f.mode, f.db = mode.mode, mode.db

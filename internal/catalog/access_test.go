@@ -237,6 +237,7 @@ func TestTLS_CustomCACertificate(t *testing.T) {
 
 func TestTimeout_AppliesWithoutDeadline(t *testing.T) {
 	testenv.Integration(t)
+	t.Parallel()
 	testenv.EachCatalog(t, func(t *testing.T, lake *testenv.Lake) {
 		proxy := testenv.NewProxy(t, lake.CatalogURI)
 		o := lakeOptions(lake, proxy.URL)

@@ -116,6 +116,7 @@ func TestCancelDuringTokenFetch(t *testing.T) {
 // same token would take several times the timeout.
 func TestTimeout_IncludesTokenWait(t *testing.T) {
 	testenv.Integration(t)
+	t.Parallel()
 	testenv.EachCatalog(t, func(t *testing.T, lake *testenv.Lake) {
 		proxy := testenv.NewProxy(t, lake.CatalogURI)
 		proxy.Handle(testenv.Rule{

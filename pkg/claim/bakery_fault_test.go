@@ -81,11 +81,15 @@ func TestBakery_HolderDetectsLossFirst(t *testing.T) {
 func TestBakery_SingleFaults(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()
-	for _, major := range []int{15, 18} {
+	for m, major := range []int{15, 18} {
 		t.Run(fmt.Sprintf("PostgreSQL %d", major), func(t *testing.T) {
 			t.Parallel()
 			c := newCluster(t, 3, major)
 			for i, f := range faults() {
+				// The sample runs each fault on one of the two versions.
+				if sampled := i%2 == m; !sampled && !testenv.FullSweeps {
+					continue
+				}
 				t.Run(f.name, func(t *testing.T) {
 					s := c.startWorkload(t, "t"+strconv.Itoa(i), faultWindow, f.delays, f.affected...)
 					f.run(t, s)

@@ -14,7 +14,11 @@ import (
 func TestBakery_NoConflictsUnderLoad(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()
-	for _, major := range []int{15, 18} {
+	majors := []int{18}
+	if testenv.FullSweeps {
+		majors = append(majors, 15)
+	}
+	for _, major := range majors {
 		t.Run(fmt.Sprintf("PostgreSQL %d", major), func(t *testing.T) {
 			t.Parallel()
 			var dsns []string

@@ -100,6 +100,7 @@ WHERE datname = current_database() AND backend_type = 'client backend' AND pid <
 // The first host in the DSN does not respond, like a machine that has lost power.
 func TestOpen_TriesNextHost(t *testing.T) {
 	testenv.Integration(t)
+	t.Parallel()
 	db := testenv.Postgres(t)
 	held := acquire(t, open(t, claim.Config{Mode: claim.ModeAdvisory, DSN: db.DSN, Holder: "holder"}), "orders")
 	silent := testenv.NewTCPProxy(t, address(db.Server))

@@ -320,6 +320,7 @@ func TestClaim_GracePeriod(t *testing.T) {
 // A network stall right after the grant is reported as a lost claim, not as a generic failure.
 func TestAcquire_StallAfterGrant(t *testing.T) {
 	testenv.Integration(t)
+	t.Parallel()
 	db := testenv.Postgres(t)
 	claimtest.InstallColdFront(t, db.DSN)
 	for mode, statement := range map[claim.Mode]string{claim.ModeColdFront: `set_config\('application_name'`, claim.ModeAdvisory: `JOIN pg_locks l`} {

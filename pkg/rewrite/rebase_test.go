@@ -146,6 +146,9 @@ func TestRebase_ConcurrentCommits(t *testing.T) {
 		for _, mode := range modes {
 			for _, o := range commits {
 				t.Run(fmt.Sprintf("version %s, %s, %s", version, mode.name, o.name), func(t *testing.T) {
+					if o.name != "deletes of each kind" || mode.equalityDelete != "" {
+						testenv.Integration(t)
+					}
 					t.Parallel()
 					e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": version})
 					for i := range files {
