@@ -19,6 +19,7 @@ import (
 	"compactor/internal/config"
 	"compactor/internal/store"
 	"compactor/internal/tabletest"
+	"compactor/internal/testenv"
 )
 
 // memoryCase is a memory-intensive table and the commands to run on it, in order.
@@ -110,7 +111,7 @@ func addFileCopies(t *testing.T, tbl *table.Table, fill func(*array.RecordBuilde
 // TestBenchMemory prints the peak resident memory of a release build and its ratio to --memory.
 func TestBenchMemory(t *testing.T) {
 	store.Register()
-	bin := buildBinary(t)
+	bin := testenv.CompactorBinary(t)
 
 	fmt.Println("| Table | Command | `--memory` | Peak | Ratio |\n|---|---|---|---|---|")
 	for i, c := range memoryCases() {

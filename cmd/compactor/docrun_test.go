@@ -46,7 +46,7 @@ func newDocFixture(t *testing.T) *docFixture {
 	store.Register()
 	f.directCatalog = f.openCatalog(lake.CatalogURI)
 	d := &docFixture{fixture: f, server: server, bin: t.TempDir()}
-	require.NoError(t, os.Rename(buildBinary(t), filepath.Join(d.bin, "compactor")))
+	require.NoError(t, os.Rename(testenv.CompactorBinary(t), filepath.Join(d.bin, "compactor")))
 
 	catalog, err := url.Parse(f.catalog.URL)
 	require.NoError(t, err)

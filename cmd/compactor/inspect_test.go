@@ -92,7 +92,7 @@ func TestInspect_100000Files(t *testing.T) {
 	want := createMetadataOnlyTable(t, cat, table.Identifier{"big", "events"}, 5000, 100_000)
 
 	page := filepath.Join(t.TempDir(), "health.html")
-	p := f.startBinary(buildBinary(t), "inspect", "--config", config, "-o", "json", "--memory", "256MiB", "--html", page, "big.events")
+	p := f.startBinary(testenv.CompactorBinary(t), "inspect", "--config", config, "-o", "json", "--memory", "256MiB", "--html", page, "big.events")
 	peak := p.waitPeakRSS(5 * time.Minute)
 	require.Equal(t, 0, p.code, p.stderr)
 	t.Logf("peak %d MiB, user time %s", peak>>20, p.cmd.ProcessState.UserTime())

@@ -5,8 +5,6 @@ import (
 	"crypto/rand"
 	"fmt"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
@@ -24,23 +22,11 @@ import (
 	"compactor/internal/testenv"
 )
 
-// buildBinary builds compactor as for a release and returns its path. The test binary is unsuitable
-// for memory measurements because of the race detector's overhead.
-func buildBinary(t *testing.T) string {
-	t.Helper()
-	bin := filepath.Join(t.TempDir(), "compactor")
-	build := exec.Command("go", "build", "-o", bin, ".")
-	build.Env = append(build.Environ(), "CGO_ENABLED=0")
-	out, err := build.CombinedOutput()
-	require.NoError(t, err, "%s", out)
-	return bin
-}
-
 // compactPeakRSS compacts the table with a release build and returns its peak resident set size in
 // bytes.
 func (f *fixture) compactPeakRSS(flags ...string) int64 {
 	f.t.Helper()
-	p := f.startBinary(buildBinary(f.t), f.compactArgs(flags...)...)
+	p := f.startBinary(testenv.CompactorBinary(f.t), f.compactArgs(flags...)...)
 	peak := p.waitPeakRSS(10 * time.Minute)
 	require.Equal(f.t, 0, p.code, p.stderr)
 	return peak

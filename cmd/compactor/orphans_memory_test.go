@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/tabletest"
+	"compactor/internal/testenv"
 )
 
 // listingProxy is an S3 proxy that lists a million synthetic objects in addition to the table's
@@ -97,7 +98,7 @@ func TestOrphans_MemoryWithMillionObjects(t *testing.T) {
 	server := httptest.NewServer(c)
 	defer server.Close()
 
-	p := f.startBinary(buildBinary(t), "orphans", "--config", f.config, "--output", "json", "--s3-endpoint", server.URL,
+	p := f.startBinary(testenv.CompactorBinary(t), "orphans", "--config", f.config, "--output", "json", "--s3-endpoint", server.URL,
 		"--memory", "400MiB", "--max-hold", "0", "--quiet", f.name())
 	peak := p.waitPeakRSS(10 * time.Minute)
 	r := p.result(time.Second)

@@ -24,7 +24,7 @@ func TestRun_ReadOnlyRootFileSystem(t *testing.T) {
 	rows := tabletest.Rows(t, f.load())
 
 	root := t.TempDir()
-	require.NoError(t, os.Rename(buildBinary(t), filepath.Join(root, "compactor")))
+	require.NoError(t, os.Rename(testenv.CompactorBinary(t), filepath.Join(root, "compactor")))
 	require.NoError(t, os.Mkdir(filepath.Join(root, "etc"), 0o755)) //nolint:gosec // The unprivileged user must be able to read it.
 	config, err := os.ReadFile(f.config)
 	require.NoError(t, err)

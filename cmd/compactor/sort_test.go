@@ -147,7 +147,7 @@ func TestSort_SpillsToDisk(t *testing.T) {
 	dir := t.TempDir()
 	args := f.compactArgs("--memory", "256MiB", "--max-hold", "0", "--temp-dir", dir, "--log-level", "debug")
 	before := f.dataObjects()
-	bin := buildBinary(t)
+	bin := testenv.CompactorBinary(t)
 
 	for _, signal := range []syscall.Signal{syscall.SIGKILL, syscall.SIGTERM} {
 		p := f.startBinary(bin, args...)

@@ -15,6 +15,8 @@ import (
 
 	"github.com/prometheus/procfs"
 	"github.com/stretchr/testify/require"
+
+	"compactor/internal/testenv"
 )
 
 // cost is the resource usage of all processes of a rewrite, including the Spark driver.
@@ -55,8 +57,7 @@ func TestBenchMachines(t *testing.T) {
 		mb = n
 	}
 	rows := mb << 20 / 48
-	_, err := buildCompactor() // Build before timing starts.
-	require.NoError(t, err)
+	testenv.CompactorBinary(t) // Build before timing starts.
 
 	h := newHarness(t)
 	h.spark("t", "CREATE TABLE {t} (id BIGINT, k BIGINT, s STRING, d DOUBLE) USING iceberg",

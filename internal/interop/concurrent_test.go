@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/testenv"
 	"compactor/pkg/claim"
 )
 
@@ -55,8 +56,7 @@ func sqlChanges(e *engine, call string) []change {
 // equal the result of applying the changes in order.
 func (h *harness) compactDuringWrites(table string, rows map[int64]string, changes []change, duration time.Duration) {
 	h.t.Helper()
-	_, err := buildCompactor() // Build before timing starts.
-	require.NoError(h.t, err)
+	testenv.CompactorBinary(h.t) // Build before timing starts.
 
 	stop, stopped := make(chan struct{}), make(chan struct{})
 	var done, foreignCommits int

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/testenv"
 	"compactor/pkg/claim"
 )
 
@@ -21,8 +22,7 @@ import (
 // rows and deletes a row. The work runs on Spark's executors, and on four processes that use the
 // command lines of the Helm chart's Indexed Job.
 func TestDistributed_RewritesGigabyte(t *testing.T) {
-	_, err := buildCompactor() // Build before timing starts.
-	require.NoError(t, err)
+	testenv.CompactorBinary(t) // Build before timing starts.
 
 	h := newHarness(t)
 	h.setClaimMode(claim.ModeBakery)

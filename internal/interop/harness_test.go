@@ -7,9 +7,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 
 	icebergtable "github.com/apache/iceberg-go/table"
@@ -30,23 +28,6 @@ func TestMain(m *testing.M) {
 	store.Register()
 	testenv.Main(m)
 }
-
-// buildCompactor builds the binary once for all tests and returns its path.
-var buildCompactor = sync.OnceValues(func() (string, error) {
-	dir, err := os.MkdirTemp("", "compactor-interop-")
-	if err != nil {
-		return "", err
-	}
-	testenv.AfterAllTests(func() { _ = os.RemoveAll(dir) })
-
-	bin := filepath.Join(dir, "compactor")
-	build := exec.Command("go", "build", "-o", bin, "compactor/cmd/compactor")
-	build.Env = append(build.Environ(), "CGO_ENABLED=0")
-	if out, err := build.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("build: %w\n%s", err, out)
-	}
-	return bin, nil
-})
 
 // harness is a test's namespace in the lake, plus a private bucket for files outside the warehouse.
 type harness struct {
@@ -169,10 +150,7 @@ func (h *harness) compactor(table, command string, flags ...string) (code int, s
 // command returns an unstarted compactor command that is configured for the lake.
 func (h *harness) command(command string, args ...string) *exec.Cmd {
 	h.t.Helper()
-	bin, err := buildCompactor()
-	require.NoError(h.t, err)
-
-	cmd := exec.Command(bin, append([]string{
+	cmd := exec.Command(testenv.CompactorBinary(h.t), append([]string{
 		command, "--claim-mode", string(h.claim), "--catalog-type", "rest", "--catalog-uri", h.lake.CatalogURI,
 		"--warehouse", h.lake.Warehouse, "--s3-endpoint", h.lake.S3Endpoint, "--s3-region", h.lake.Region, "--s3-url-style", "path",
 	}, args...)...)

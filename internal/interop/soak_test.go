@@ -372,8 +372,7 @@ func TestSoak(t *testing.T) {
 	}
 
 	const perSeed = time.Minute
-	_, err := buildCompactor() // Build before timing starts.
-	require.NoError(t, err)
+	testenv.CompactorBinary(t) // Build before timing starts.
 
 	total := map[string]int{}
 	seed, _ := firstSeed(t)

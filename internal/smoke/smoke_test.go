@@ -75,12 +75,7 @@ type job struct {
 // debugging.
 func runSmoke(t *testing.T, s settings) {
 	dir := t.TempDir()
-	j := job{binary: filepath.Join(dir, "compactor"), ident: table.Identifier{"smoke_" + strings.ToLower(rand.Text()[:8]), "events"}}
-	build := exec.CommandContext(t.Context(), "go", "build", "-buildvcs=false", "-ldflags", "-s -w", "-o", j.binary, "compactor/cmd/compactor")
-	build.Env = append(os.Environ(), "CGO_ENABLED=0")
-	out, err := build.CombinedOutput()
-	require.NoError(t, err, "%s", out)
-
+	j := job{binary: testenv.CompactorBinary(t), ident: table.Identifier{"smoke_" + strings.ToLower(rand.Text()[:8]), "events"}}
 	j.env = slices.Concat(os.Environ(), s.writeConfig(t, dir))
 	j.cat = s.openCatalog(t)
 	ctx, name := j.cat.Context(t.Context()), strings.Join(j.ident, ".")
