@@ -102,9 +102,8 @@ interop: ## Test interoperability with real query and streaming engines
 	scripts/test.sh -tags interop,spark,engines -timeout 2h -v ./internal/interop
 	scripts/test.sh -tags interop,spark -run '^TestCorpus' -v ./pkg/rewrite
 
-coldfront: ## Test against ColdFront (COLDFRONT_SOURCE=…/extension/coldfront)
-	@scripts/setup.sh test
-	scripts/test.sh -tags coldfront -run '^TestSignalsOnColdFrontsOwnFunctions$$' -v ./pkg/claim
+coldfront: ## Test claims on existing ColdFront nodes (COLDFRONT_DSNS='URL URL')
+	go test -tags interop,coldfront -count 1 -run '^TestSignals_ColdFrontNodes$$' -v ./pkg/claim
 
 model: ## Model-check the claim protocol with Spin
 	@scripts/setup.sh test

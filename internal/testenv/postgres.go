@@ -132,10 +132,6 @@ func (s *PostgresServer) dsn(user, password, db string) string {
 	return dsn.String()
 }
 
-// Home returns the installation directory. For version 18 it contains the headers and libraries
-// needed to build extensions.
-func (s *PostgresServer) Home() string { return filepath.Dir(s.bin) }
-
 // Start restarts a stopped server with the same port and data, and waits until it is ready.
 func (s *PostgresServer) Start(tb testing.TB) {
 	tb.Helper()

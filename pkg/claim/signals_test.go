@@ -20,6 +20,8 @@ import (
 // signalHarness adapts the signal tests to a claim mode.
 type signalHarness struct {
 	spec participantSpec
+	// tablePrefix starts the name of every table that the tests claim.
+	tablePrefix string
 	// successors are the writers that must acquire the claim afterward, one per node.
 	successors []claim.Config
 	// blockers are the ways to make the participant wait. It is empty if the mode has no exclusion.
@@ -109,7 +111,7 @@ func testSignals(t *testing.T, h signalHarness) {
 			for _, signal := range []syscall.Signal{syscall.SIGTERM, syscall.SIGKILL} {
 				number++
 				caseHarness := h
-				caseHarness.spec.Table = fmt.Sprintf("signals%d", number)
+				caseHarness.spec.Table = fmt.Sprintf("%ssignals%d", h.tablePrefix, number)
 				t.Run(fmt.Sprintf("%s behind %s/%s", m.name, blockerName, signal), func(t *testing.T) {
 					t.Parallel()
 					caseHarness.signalAt(t, m, block, signal)

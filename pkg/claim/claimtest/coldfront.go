@@ -16,11 +16,11 @@ import (
 //go:embed coldfront.sql
 var coldFrontSQL string
 
-// MeshSQL creates stubs of the spock and snowflake objects that ColdFront's functions need on node 1
+// meshSQL creates stubs of the spock and snowflake objects that ColdFront's functions need on node 1
 // of a two-node mesh.
 //
 //go:embed mesh.sql
-var MeshSQL string
+var meshSQL string
 
 // closeTimeout limits how long closing a connection may take.
 const closeTimeout = 30 * time.Second
@@ -55,7 +55,7 @@ func InstallColdFront(tb testing.TB, dsn string) *ColdFront {
 func InstallColdFrontMesh(tb testing.TB, dsn string) *ColdFront {
 	tb.Helper()
 	c := InstallColdFront(tb, dsn)
-	c.Exec(tb, MeshSQL)
+	c.Exec(tb, meshSQL)
 	c.Set(tb, "snowflake.node", "1")
 	c.Set(tb, "coldfront.dblink_self", dsn)
 
