@@ -7,7 +7,7 @@ export CGO_ENABLED := 0
 # The linters already run vet. go test would run it again over all dependencies.
 export GOFLAGS := -vet=off $(GOFLAGS)
 
-.PHONY: help demo build check lint shellcheck deploy-check docs-check docs pictures guards soak audit smoke test test-long interop model coldfront bench bench-claim bench-maintenance bench-memory bench-hold bench-conflict bench-machines bench-cluster bench-nights bench-quiet bench-deletes bench-readers bench-rewrite setup dev-up dev-down clean
+.PHONY: help demo build check lint shellcheck deploy-check docs-check docs pictures guards soak audit smoke test-short test test-integration test-long interop model coldfront bench setup dev-up dev-down clean
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -54,39 +54,52 @@ deploy-check: ## Validate configs/ and the GitHub workflows
 	cd internal/deploy && go test ./...
 
 docs-check: ## Check that the docs are complete and up to date
-	go test ./cmd/compactor -run '^TestDocs|^TestDoc(Blocks|Links|Index)|^TestRunbook'
-	go test ./internal/config -run '^TestReferenceIsCurrent$$'
+	go test -tags interop ./cmd/compactor -run '^TestDocs|^TestDoc(Blocks|Links|Index)|^TestRunbook'
+	go test -tags interop ./internal/config -run '^TestReferenceIsCurrent$$'
 
 pictures: ## Regenerate the README images
 	@scripts/setup.sh test
-	go test -tags pictures ./cmd/compactor -run '^TestPictures$$' -count 1
+	@scripts/setup.sh integration
+	go test -tags pictures,interop ./cmd/compactor -run '^TestPictures$$' -count 1
 
 docs: ## Regenerate the reference documentation
-	go test ./cmd/compactor -run '^TestDocs' -update
-	go test ./internal/config -run '^TestReferenceIsCurrent$$' -update
+	go test -tags interop ./cmd/compactor -run '^TestDocs' -update
+	go test -tags interop ./internal/config -run '^TestReferenceIsCurrent$$' -update
+
+test-short: ## Run the tests that need only Go
+	go test -short ./...
 
 # The slowest packages come first, to keep all CPUs busy until the end.
-test: check model ## Run everything that CI runs: check, model and the tests
-	@scripts/setup.sh interop
-	scripts/test.sh -tags interop ./cmd/compactor ./pkg/rewrite ./pkg/claim ./...
+test_packages := ./cmd/compactor ./pkg/rewrite ./pkg/claim ./pkg/maintenance ./...
+
+test: ## Also test with PostgreSQL, MinIO and a REST catalog (needs no root)
+	@scripts/setup.sh test
+	HIDE_SKIPPED=1 scripts/test.sh $(test_packages)
+
+test-integration: ## Also run the slow tests and those that need more software
+	@scripts/setup.sh integration
+	@scripts/setup.sh model
+	scripts/test.sh -tags interop $(test_packages)
 
 # The race detector slows tests down by up to 5x and recompiles all dependencies.
 test-long: ## Run all tests, including long, Spark and race detector tests
-	@scripts/setup.sh interop
+	@scripts/setup.sh integration
 	@scripts/setup.sh spark
+	@scripts/setup.sh model
 	without_race='^compactor/(cmd|internal/(guards|interop|store)|pkg/(maintenance|rewrite))(/|$$)'; \
 	packages=$$(go list -tags long,interop ./...); \
 	scripts/test.sh -tags long,interop,spark -timeout 3h $$(grep -E "$$without_race" <<<"$$packages") -- \
-		-race -tags long,interop $$(grep -vE "$$without_race" <<<"$$packages") -- -race ./pkg/maintenance
+		-race -tags long,interop $$(grep -vE "$$without_race" <<<"$$packages") -- -race -tags interop ./pkg/maintenance
 
 smoke: ## Test the binary end to end (see scripts/smoke.sh)
 	scripts/smoke.sh
 
 guards: ## Disable each safety check in turn and expect a test to fail
-	GOTESTSUM_FORMAT=standard-verbose scripts/test.sh -tags long -timeout 60m -v ./internal/guards
+	@scripts/setup.sh integration
+	GOTESTSUM_FORMAT=standard-verbose scripts/test.sh -tags long,interop -timeout 60m -v ./internal/guards
 
 soak: ## Run random writers, compactors and faults for SOAK_FOR=10m
-	@scripts/setup.sh interop
+	@scripts/setup.sh integration
 	SOAK_FOR=$${SOAK_FOR:-10m} GOTESTSUM_FORMAT=standard-verbose scripts/test.sh -tags interop -run '^TestSoak$$' -timeout 24h -v ./internal/interop
 
 audit: ## Check for known vulnerabilities and disallowed licenses
@@ -95,7 +108,7 @@ audit: ## Check for known vulnerabilities and disallowed licenses
 		--ignore compactor --log_file=/dev/null --logtostderr=false --stderrthreshold=ERROR --allowed_licenses=Apache-2.0,BSD-2-Clause,BSD-3-Clause,GNU-All-permissive-Copying-License,ISC,MIT,MPL-2.0
 
 interop: ## Test interoperability with real query and streaming engines
-	@scripts/setup.sh interop
+	@scripts/setup.sh integration
 	@scripts/setup.sh spark
 	@scripts/setup.sh engines
 	@scripts/setup.sh streams
@@ -106,58 +119,11 @@ coldfront: ## Test claims on existing ColdFront nodes (COLDFRONT_DSNS='URL URL')
 	go test -tags interop,coldfront -count 1 -run '^TestSignals_ColdFrontNodes$$' -v ./pkg/claim
 
 model: ## Model-check the claim protocol with Spin
-	@scripts/setup.sh test
+	@scripts/setup.sh model
 	go test -tags model -count 1 -timeout 60m -v -run '^TestModel$$' ./formal
 
-bench-claim: ## Measure bakery latency and throughput on 1 and 3 nodes
-	GOTESTSUM_FORMAT=standard-verbose scripts/test.sh -run '^$$' -bench Bakery -benchtime 500x -v ./pkg/claim
-
-bench: ## Run the Go benchmarks
-	GOTESTSUM_FORMAT=standard-verbose scripts/test.sh -run '^$$' -bench . -benchmem -v ./...
-
-bench-rewrite: ## Compare the engines that rewrite data files
-	@scripts/setup.sh interop
-	go test -tags bench ./pkg/rewrite -run '^TestBenchEngines$$' -count 1 -timeout 60m -v
-
-bench-maintenance: ## Compare expiration and orphan removal with iceberg-go
-	GOTESTSUM_FORMAT=standard-verbose scripts/test.sh -tags bench -run '^TestBenchMaintenance$$' -v ./cmd/compactor
-
-bench-memory: ## Measure peak memory use against --memory
-	go test -tags bench ./cmd/compactor -run '^TestBenchMemory$$' -count 1 -timeout 60m -v
-
-bench-hold: ## Measure claim hold times while compacting a 1 GiB table
-	@scripts/setup.sh interop
-	@scripts/setup.sh bench
-	GOTESTSUM_FORMAT=standard-verbose scripts/test.sh -tags bench -run '^TestBenchHold$$' -timeout 60m -v ./cmd/compactor
-
-bench-conflict: ## Compare with iceberg-go and Spark under concurrent writes
-	@scripts/setup.sh interop
-	@scripts/setup.sh spark
-	GOTESTSUM_FORMAT=standard-verbose scripts/test.sh -tags bench,interop,spark -run '^TestBenchConflict$$' -v ./internal/interop
-
-bench-machines: ## Compare sorting on 1, 2 and 4 processes and on Spark
-	@scripts/setup.sh interop
-	@scripts/setup.sh spark
-	GOTESTSUM_FORMAT=standard-verbose scripts/test.sh -tags bench,interop,spark -run '^TestBenchMachines$$' -timeout 60m -v ./internal/interop
-
-bench-cluster: ## Compare data skipping after sorting with Spark and DuckDB
-	@scripts/setup.sh interop
-	@scripts/setup.sh spark
-	go test -tags bench ./pkg/rewrite -run '^TestBenchCluster$$' -count 1 -timeout 3h -v
-
-bench-nights: ## Measure write amplification and quality of nightly sorts
-	go test -tags bench ./pkg/rewrite -run '^TestBenchNights$$' -count 1 -timeout 60m -v
-
-bench-quiet: ## Measure the effect of --min-partition-idle on a streaming table
-	GOTESTSUM_FORMAT=standard-verbose scripts/test.sh -tags bench -run '^TestBenchPartitionIdle$$' -timeout 60m -v ./cmd/compactor
-
-bench-deletes: ## Compare compaction of upsert tables with iceberg-go and DuckDB
-	@scripts/setup.sh interop
-	go test -tags bench ./pkg/rewrite -run '^TestBenchDeletes$$' -count 1 -timeout 60m -v
-
-bench-readers: ## Measure DuckDB and PyArrow read speed on each engine's output
-	@scripts/setup.sh interop
-	go test -tags bench ./pkg/rewrite -run '^TestBenchReaders$$' -count 1 -timeout 60m -v
+bench: ## Run the benchmark NAME=..., or list the benchmarks
+	@scripts/bench.sh "$(NAME)"
 
 setup: ## Install servers and tools without running anything
 	scripts/setup.sh

@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Runs Go tests against shared servers, and always stops the servers afterward. Arguments are passed
 # to go test. Each "--" starts the arguments of another go test run, for packages that need
-# different flags. A single summary covers all runs.
+# different flags. A single summary covers all runs. With HIDE_SKIPPED=1, it counts skipped tests
+# but does not list them.
 set -euo pipefail
 # shellcheck source=scripts/lib.sh
 . "$(dirname "$0")/lib.sh"
@@ -35,4 +36,5 @@ go_tests() {
 	return $failed
 }
 export -f go_tests
-"$gotestsum" --format "${GOTESTSUM_FORMAT:-pkgname-and-test-fails}" --raw-command -- bash -c 'go_tests "$@"' go_tests "$@"
+"$gotestsum" --format "${GOTESTSUM_FORMAT:-pkgname-and-test-fails}" ${HIDE_SKIPPED:+--hide-summary=skipped} \
+	--raw-command -- bash -c 'go_tests "$@"' go_tests "$@"

@@ -1,4 +1,4 @@
-# Runs "make test": all checks, and the tests against real servers.
+# Runs .ci/run: all checks, and the tests against real servers.
 name: ci
 on:
   push:
@@ -12,10 +12,11 @@ concurrency:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    # scripts/setup.sh requires Debian.
+    # The linters and integration tests need Debian packages.
     container: golang:1.26.8-bookworm
     timeout-minutes: 90
     env:
+      COMPACTOR_INSTALL_PACKAGES: "1"
       GOCACHE: /root/.cache/go-build
     steps:
       - uses: actions/checkout@v4

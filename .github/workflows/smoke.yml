@@ -34,6 +34,8 @@ jobs:
     runs-on: ubuntu-24.04
     container: golang:1.26.8-bookworm
     timeout-minutes: 30
+    env:
+      COMPACTOR_INSTALL_PACKAGES: "1"
     steps:
       - uses: actions/checkout@v4
       - name: Trust the checkout

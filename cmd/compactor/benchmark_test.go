@@ -62,7 +62,7 @@ func TestDocs_BenchmarkChart(t *testing.T) {
 		fmt.Fprintf(&b, `<text x="190" y="%d" text-anchor="end">%s</text><rect class="%s" x="200" y="%d" width="%.0f" height="20" rx="3"/><text x="%.0f" y="%d">%.0f MB/s</text>`+"\n",
 			y+20, entry.name, class, y+5, width, 208+width, y+20, entry.speed)
 	}
-	fmt.Fprintf(&b, `<text x="200" y="%d" font-size="12">Compacting 1 MiB files on two cores (make bench-rewrite)</text>`+"\n</svg>\n", 30*len(bars)+20)
+	fmt.Fprintf(&b, `<text x="200" y="%d" font-size="12">Compacting 1 MiB files on two cores (make bench NAME=rewrite)</text>`+"\n</svg>\n", 30*len(bars)+20)
 
 	chartPath := filepath.Join("..", "..", "docs", "images", "benchmark.svg")
 	if *update {

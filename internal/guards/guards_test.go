@@ -189,7 +189,7 @@ func TestGuards_CoveredByTests(t *testing.T) {
 			overlayPath := filepath.Join(t.TempDir(), "overlay.json")
 			require.NoError(t, os.WriteFile(overlayPath, overlay, 0o600))
 
-			test := exec.CommandContext(t.Context(), "go", "test", "-tags", "long", "-vet=off", "-overlay", overlayPath, "-run", g.test, "./"+filepath.Dir(g.file), "./pkg/maintenance")
+			test := exec.CommandContext(t.Context(), "go", "test", "-tags", "long,interop", "-vet=off", "-overlay", overlayPath, "-run", g.test, "./"+filepath.Dir(g.file), "./pkg/maintenance")
 			test.Dir = root
 			out, err := test.CombinedOutput()
 			require.Error(t, err, "no test failed with the guard disabled: %s", out)

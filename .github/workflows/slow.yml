@@ -1,0 +1,25 @@
+# Runs the tests that are too slow for every change: real engines, full sweeps and the race detector.
+name: slow
+on:
+  schedule:
+    - cron: "17 1 * * *"
+  workflow_dispatch:
+permissions:
+  contents: read
+jobs:
+  test:
+    runs-on: ubuntu-24.04
+    container: golang:1.26.8-bookworm
+    timeout-minutes: 300
+    strategy:
+      fail-fast: false
+      matrix:
+        target: [interop, test-long]
+    env:
+      COMPACTOR_INSTALL_PACKAGES: "1"
+    steps:
+      - uses: actions/checkout@v4
+      - name: Trust the checkout
+        run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - name: Test
+        run: make ${{ matrix.target }}
