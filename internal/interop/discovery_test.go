@@ -67,8 +67,7 @@ func (h pyIcebergHome) mustRun(t *testing.T, program string, args ...string) str
 }
 
 func TestDiscovery_WorksWherePyIcebergDoes(t *testing.T) {
-	bin, err := buildCompactor()
-	require.NoError(t, err)
+	bin := testenv.CompactorBinary(t)
 	interpreter := testenv.ToolPath(t, python.home, "bin", "python")
 
 	for name, configure := range map[string]func(*testing.T, *testenv.Lake) pyIcebergHome{
@@ -103,8 +102,7 @@ func TestDiscovery_WorksWherePyIcebergDoes(t *testing.T) {
 }
 
 func TestDiscovery_ErrorsNameTheFix(t *testing.T) {
-	bin, err := buildCompactor()
-	require.NoError(t, err)
+	bin := testenv.CompactorBinary(t)
 	lake := testenv.SharedLake(t)
 	rejecting := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
