@@ -36,7 +36,7 @@ func newDelegationPolicy(o Options) delegationPolicy {
 	s := o.Storage
 	storageProfile := s.S3.Profile != "" && !o.Catalog.SigV4 // With SigV4, the profile may be for the catalog alone.
 	return delegationPolicy{
-		s3:    s.S3.AccessKeyID != "" || storageProfile || o.Catalog.Properties[propAccessKeyID] != "",
+		s3:    s.S3.AccessKeyID != "" || storageProfile || o.Catalog.Properties[propAccessKeyID] != "" || store.RoleARN(o.Catalog.Properties) != "",
 		azure: s.Azure != store.AzureOptions{Endpoint: s.Azure.Endpoint},
 		gcs:   s.GCS.CredentialsFile != "" || s.GCS.NoAuth,
 	}

@@ -26,6 +26,9 @@ func TestDelegation_RequestedOnlyWithoutOwnCredentials(t *testing.T) {
 		"credentials for another store": {func(o *catalog.Options) {
 			o.Storage = store.Options{Azure: store.AzureOptions{ManagedIdentity: true}}
 		}, []string{"vended-credentials"}},
+		"configured role": {func(o *catalog.Options) {
+			o.Storage, o.Catalog.Properties = store.Options{}, map[string]string{"s3.role-arn": "role"}
+		}, nil},
 		"explicit header": {func(o *catalog.Options) {
 			o.Catalog.Properties = map[string]string{"header." + header: "remote-signing"}
 		}, []string{"remote-signing"}},

@@ -41,6 +41,7 @@ type S3Options struct {
 	signer         string       // remote signing endpoint; empty: sign locally
 	unsignedClient *http.Client // if set, requests are sent through this client without a signature
 
+	role       s3Role
 	properties s3Properties
 }
 

@@ -42,6 +42,10 @@ func (o S3Options) withProperties(props map[string]string) (S3Options, error) {
 	setIfEmpty(&o.Region, props[propRegion])
 	setIfEmpty(&o.Region, props[propClientRegion])
 
+	// Vended credentials already belong to a role, and are not allowed to assume another.
+	if isVended := o.AccessKeyID == "" && props[propSessionToken] != ""; !isVended && o.signer == "" {
+		o.role = parseS3Role(props)
+	}
 	if o.AccessKeyID == "" && o.signer == "" && props[propAccessKeyID] != "" {
 		o.AccessKeyID, o.SecretAccessKey = props[propAccessKeyID], props[propSecretKey]
 		o.SessionToken = props[propSessionToken]

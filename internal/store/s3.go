@@ -93,14 +93,22 @@ func newS3Backend(ctx context.Context, o S3Options, s *Store, vended *VendedCred
 	if err != nil {
 		return nil, err
 	}
+	httpClient, err := withProxy(s.http, o.properties.proxyURI)
+	if err != nil {
+		return nil, err
+	}
 
-	customEndpoint := o.Endpoint != "" || cfg.BaseEndpoint != nil
+	// Unlike cfg, an S3 client also knows AWS_ENDPOINT_URL_S3 and the profile's services section.
+	customEndpoint := o.Endpoint != "" || s3.NewFromConfig(cfg).Options().BaseEndpoint != nil
 	lookUpRegion := cfg.Region == "" && !customEndpoint
 	if lookUpRegion && o.signer != "" {
 		return nil, errNoRegion
 	}
 	if cfg.Region == "" {
 		cfg.Region = "us-east-1"
+	}
+	if o.role.arn != "" {
+		cfg.Credentials = o.role.assume(cfg)
 	}
 
 	// Disable the SDK's shared retry quota, which would fail unrelated requests while one prefix is
@@ -121,7 +129,7 @@ func newS3Backend(ctx context.Context, o S3Options, s *Store, vended *VendedCred
 	}
 
 	clock := &serverClock{}
-	client := &rateLimitedClient{http: s.http, limiter: s.limiter, clocks: []*serverClock{clock, &s.clock}}
+	client := &rateLimitedClient{http: httpClient, limiter: s.limiter, clocks: []*serverClock{clock, &s.clock}}
 	if o.unsignedClient != nil {
 		client.http, cfg.Credentials = o.unsignedClient, aws.AnonymousCredentials{}
 	}
@@ -137,7 +145,7 @@ func newS3Backend(ctx context.Context, o S3Options, s *Store, vended *VendedCred
 			so.BaseEndpoint = aws.String(strings.TrimRight(o.Endpoint, "/"))
 		}
 		if lookUpRegion {
-			so.EndpointResolverV2 = &bucketRegionResolver{next: s3.NewDefaultEndpointResolverV2(), client: s.http}
+			so.EndpointResolverV2 = &bucketRegionResolver{next: s3.NewDefaultEndpointResolverV2(), client: httpClient}
 		}
 		o.properties.selectEndpoint(so)
 		so.UsePathStyle = o.URLStyle == StylePath || (o.URLStyle == StyleAuto && customEndpoint)

@@ -28,6 +28,7 @@ type s3Properties struct {
 	tags         string // encoded as a URL query
 	accelerate   bool
 	dualStack    bool
+	proxyURI     string
 }
 
 func parseS3Properties(props map[string]string) (s3Properties, error) {
@@ -45,6 +46,7 @@ func parseS3Properties(props map[string]string) (s3Properties, error) {
 		tags:         strings.ReplaceAll(tags.Encode(), "+", "%20"),
 		accelerate:   isTrue(props[propAcceleration]),
 		dualStack:    isTrue(props[propDualStack]),
+		proxyURI:     props[propProxyURI],
 	}
 	if p.acl != "" && !slices.Contains(p.acl.Values(), p.acl) {
 		return p, fmt.Errorf("invalid catalog property %s=%s: use one of %v", propACL, p.acl, p.acl.Values())

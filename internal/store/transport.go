@@ -32,7 +32,7 @@ func NewTransport(caCert string) (*http.Transport, error) {
 	}
 
 	return &http.Transport{
-		Proxy: http.ProxyFromEnvironment, DialContext: (&net.Dialer{Timeout: connectTimeout, KeepAlive: 30 * time.Second}).DialContext,
+		Proxy: selectProxy, DialContext: (&net.Dialer{Timeout: connectTimeout, KeepAlive: 30 * time.Second}).DialContext,
 		TLSClientConfig: conf, TLSHandshakeTimeout: connectTimeout,
 		MaxIdleConns: 2 * maxIdlePerHost, MaxIdleConnsPerHost: maxIdlePerHost, IdleConnTimeout: 50 * time.Second,
 	}, nil
