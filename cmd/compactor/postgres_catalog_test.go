@@ -67,3 +67,22 @@ func TestPostgresCatalog_MissingUpdatePrivilegeFailsEarly(t *testing.T) {
 	require.Contains(t, r.stdout+r.stderr, "GRANT UPDATE ON public.iceberg_tables TO reader")
 	require.Contains(t, f.compactor("doctor", "--config", f.config, "--output", "json").stdout, "GRANT UPDATE")
 }
+
+func TestPostgresCatalog_PasswordInFlagIsRedacted(t *testing.T) {
+	t.Parallel()
+	f := &fixture{t: t, env: map[string]string{}}
+	for _, uri := range []string{
+		"postgresql+psycopg2://u:hunter2@" + unreachableAddr + "/d",
+		"postgresql://u:a@hunter2#b@" + unreachableAddr + "/d",
+		"jdbc:postgresql://u:hunter2?b@" + unreachableAddr + "/d",
+		"jdbc:postgresql://" + unreachableAddr + "/d?user=u&password=hunter2",
+	} {
+		shown, compacted := f.compactor("config", "show", "--catalog-uri", uri), f.compactor("compact", "--catalog-uri", uri, "a.b")
+		require.Equal(t, 0, shown.code, shown.stderr)
+		require.Contains(t, compacted.stdout+compacted.stderr, "connect to database")
+
+		for _, r := range []result{shown, compacted, f.compactor("doctor", "--catalog-uri", uri)} {
+			require.NotContains(t, r.stdout+r.stderr, "hunter2", uri)
+		}
+	}
+}

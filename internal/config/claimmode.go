@@ -65,10 +65,10 @@ func (m *merger) findClaimSetting() string {
 			return "--" + s.origin.Name + " is set"
 		}
 		if s, ok := m.file.settings[name]; ok && !isModeAuto(name, s.raw) {
-			return name + " is set in " + m.src.Path
+			return name + " is set in " + m.cfg.Path
 		}
 		if slices.Contains(m.file.emptyKeys, name) {
-			return name + " is empty in " + m.src.Path
+			return name + " is empty in " + m.cfg.Path
 		}
 		variables = append(variables, envName(name))
 	}
@@ -87,7 +87,24 @@ func (m *merger) findClaimSetting() string {
 			return name + " is set"
 		}
 	}
+
+	if m.ignoredClaimPath != "" {
+		return "the ignored file " + m.ignoredClaimPath + " configures a claim"
+	}
 	return ""
+}
+
+// configuresClaim reports whether the file asks for a lock.
+func (f *file) configuresClaim() bool {
+	if f.settings[keyClaimMode].raw == modeNone {
+		return false
+	}
+	for name, s := range f.settings {
+		if sectionOf(name) == sectionOf(keyClaimMode) && !isModeAuto(name, s.raw) {
+			return true
+		}
+	}
+	return f.format == FormatColdFront
 }
 
 // isModeAuto reports whether the named key or variable only restates the default claim mode.

@@ -106,6 +106,10 @@ func (m *merger) discoverNative() error {
 
 	// The file's credentials, claim and retention policy were all written for its own catalog.
 	if request, differs := m.requestsOtherCatalog(); differs {
+		// The request may be another address of the same catalog, whose writers rely on the claim.
+		if m.file.configuresClaim() {
+			m.ignoredClaimPath = path
+		}
 		m.useFile("", nil)
 		m.file.warnings.add("", request, "ignoring %s, which describes another catalog; to use it anyway, pass it with -c", path)
 		return nil
@@ -159,12 +163,16 @@ func (m *merger) requestsOtherCatalog() (Origin, bool) {
 		return Origin{}, false
 	}
 	ownURI, ownName := m.file.settings[keyCatalogURI].raw, m.file.settings[keyCatalogName].raw
+	ownType := cmp.Or(m.file.settings[keyCatalogType].raw, inferCatalogType(ownURI))
+	if kind := m.requested(keyCatalogType); kind.raw == catalogGlue && ownType != catalogGlue {
+		return kind.origin, true // The file's URI must not receive requests with AWS credentials.
+	}
 	if uri := m.requested(keyCatalogURI); uri.raw != "" {
 		return uri.origin, !sameURI(uri.raw, ownURI)
 	}
 
 	name := m.requested(keyCatalogName)
-	selectsWithinDatabase := ownName == "" && cmp.Or(m.file.settings[keyCatalogType].raw, inferCatalogType(ownURI)) == catalogSQL
+	selectsWithinDatabase := ownName == "" && ownType == catalogSQL
 	return name.origin, name.raw != "" && !selectsWithinDatabase && !strings.EqualFold(name.raw, cmp.Or(ownName, defaultCatalogName))
 }
 

@@ -118,6 +118,7 @@ func TestDiscovery_KeepsCredentialsFromOtherURIs(t *testing.T) {
 
 		for _, m := range []machine{
 			{files: files, flags: stringMap{keyCatalogURI: "http://b", keyCatalogName: "lake"}},
+			{files: files, flags: stringMap{keyCatalogType: catalogGlue}},
 			{files: files, env: stringMap{"COMPACTOR_CATALOG_URI": "http://a/other"}},
 		} {
 			c := m.mustLoad(t)
@@ -147,7 +148,12 @@ func TestPyIceberg_TranslatesAndRedacts(t *testing.T) {
 		rest + "auth: {type: google, google: {scopes: [a, b]}}":                 {"catalog.properties": "gcp.auth.scopes=a,b, rest.auth.type=google"},
 		rest + "rest.sigv4-enabled: Yes, rest.signing-region: r":                {"catalog.sigv4": "true", "catalog.signing_region": "r"},
 		rest + "adls.account-name: a, adls.account-key: hunter2":                {"storage.azure.account_key": redacted},
-		rest + "s3.endpoint: h, s3.path-style-access: false":                    {"catalog.properties": "s3.endpoint=https://h"},
+		rest + "s3.proxy-uri: 'u:hunter2@p'":                                    {"catalog.properties": "s3.proxy-uri=REDACTED@p"},
+		rest + "token: hunter2, auth: {type: legacyoauth2}":                     {"catalog.token": redacted},
+		rest + "auth: {type: legacyoauth2, legacyoauth2: {credential: 'i:hunter2', auth_url: 'http://t'}}": {
+			"catalog.credential": redacted, "catalog.oauth2_server_uri": "http://t",
+		},
+		rest + "s3.endpoint: h, s3.path-style-access: false": {"catalog.properties": "s3.endpoint=https://h"},
 		rest + "auth: {type: oauth2, oauth2: {client_id: i, client_secret: hunter2, token_url: 'http://t'}}": {
 			"catalog.credential": redacted, "catalog.oauth2_server_uri": "http://t",
 		},
@@ -176,5 +182,30 @@ func TestPyIceberg_Precedence(t *testing.T) {
 	assert.Subset(t, c.Catalog.Properties.Reveal(), stringMap{"s3.access-key-id": "id", "s3.secret-access-key": "new", "a": "b"})
 	assert.Empty(t, c.Storage.S3.AccessKeyID)
 	assert.Empty(t, c.Catalog.Credential)
-	assert.Contains(t, fmt.Sprint(c.Warnings), "s3.role-arn: is not supported")
+	assert.Equal(t, "r", c.Catalog.Properties["s3.role-arn"])
+}
+
+func TestPyIceberg_WarnsAboutIgnoredSettings(t *testing.T) {
+	t.Parallel()
+	const base = "uri: 'http://a', token: t, s3.profile-name: p, rest.signing-region: r, "
+	for _, name := range []string{
+		"s3.anonymous", "s3.signer", "s3.resolve-region", "client.profile-name", "gcs.requester-pays", "adls.account-host",
+		"py-catalog-impl", "auth.basic.username", "rest.sigv4-enabled",
+	} {
+		c := machine{files: pyLake(base + name + ": true")}.mustLoad(t)
+		assert.Contains(t, fmt.Sprint(c.Warnings), name+": ")
+	}
+	assert.Empty(t, machine{files: pyLake(base + "s3.anonymous: false, client.profile-name: p")}.mustLoad(t).Warnings)
+}
+
+func TestDiscovery_OtherURICannotDisableClaim(t *testing.T) {
+	t.Parallel()
+	m := machine{files: stringMap{cwdNativeFile: "catalog: {uri: 'http://a'}\nclaim: {realm: r}"}}
+	require.ErrorContains(t, m.mustLoad(t).ValidateClaim(), "claim.realm is set in "+cwdNativeFile)
+
+	m.flags = stringMap{keyCatalogURI: "http://a:80"}
+	require.ErrorContains(t, m.mustLoad(t).ValidateClaim(), cwdNativeFile+" configures a claim")
+
+	m.flags[keyClaimMode] = modeNone
+	require.NoError(t, m.mustLoad(t).ValidateClaim())
 }

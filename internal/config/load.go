@@ -81,6 +81,8 @@ type merger struct {
 	// inherited holds the values from PyIceberg's configuration, by key. It is nil if that is not in use.
 	inherited           map[string]setting
 	inheritedProperties setting
+	// ignoredClaimPath is a discovered file that configures a claim but describes another catalog.
+	ignoredClaimPath string
 }
 
 // merge assigns every key the value of the highest layer that has one.

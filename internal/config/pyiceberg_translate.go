@@ -8,6 +8,8 @@ import (
 	"strings"
 )
 
+const pyLegacyOAuth2 = "legacyoauth2"
+
 // withValue returns a setting with the same origin and another value.
 func (s setting) withValue(raw string) setting { return setting{raw: raw, origin: s.origin} }
 
@@ -44,7 +46,7 @@ func (m *merger) adoptPyCatalog(c *pyCatalog) {
 	m.inheritedProperties = setting{props: Properties{}, origin: c.name.origin}
 	for _, name := range slices.Sorted(maps.Keys(c.values)) {
 		value := c.values[name]
-		switch advice := unsupportedPyProperty(name); {
+		switch advice := unsupportedPyProperty(name, value); {
 		case value.raw == "" && !strings.HasPrefix(name, "header."):
 		case advice != "":
 			m.file.warnings.add(name, value.origin, "is not supported and is ignored; %s", advice)
@@ -56,15 +58,16 @@ func (m *merger) adoptPyCatalog(c *pyCatalog) {
 
 // adoptPyAuth translates the authentication settings of a REST catalog.
 func (m *merger) adoptPyAuth(c *pyCatalog) {
+	c.flattenLegacyOAuth2()
 	credential, token := c.take("credential"), c.take("token")
 	server, scope := c.take("oauth2-server-uri"), c.take("scope")
 
 	auth := c.take("auth.type")
-	if auth.raw != "" { // An auth block replaces the top-level settings.
+	if auth.raw != "" && auth.raw != pyLegacyOAuth2 { // Other auth blocks replace the top-level settings.
 		credential, token, scope = setting{}, setting{}, setting{}
 	}
 	switch auth.raw {
-	case "", "noop":
+	case "", "noop", pyLegacyOAuth2:
 	case "oauth2":
 		id, secret := c.take("auth.oauth2.client-id", "auth.oauth2.client_id"), c.take("auth.oauth2.client-secret", "auth.oauth2.client_secret")
 		credential = secret.withValue(id.raw + ":" + secret.raw)
@@ -92,6 +95,9 @@ func (m *merger) adoptPyAuth(c *pyCatalog) {
 	switch {
 	case m.isSet("catalog.credential"), m.isSet("catalog.token"):
 	case isPythonTrue(sigV4):
+		if credential.raw != "" || token.raw != "" {
+			m.file.warnings.add("rest.sigv4-enabled", sigV4.origin, "cannot be combined with OAuth2; credential and token are ignored")
+		}
 		c.setDefault("rest.signing-region", c.values["client.region"])
 		m.inherit("catalog.sigv4", sigV4.withValue("true"))
 		m.inherit("catalog.signing_name", c.take("rest.signing-name"))
@@ -100,6 +106,22 @@ func (m *merger) adoptPyAuth(c *pyCatalog) {
 		m.inherit("catalog.credential", credential)
 	default:
 		m.inherit("catalog.token", token)
+	}
+}
+
+// flattenLegacyOAuth2 moves the options of a legacyoauth2 block to their top-level equivalents.
+func (c *pyCatalog) flattenLegacyOAuth2() {
+	if c.values["auth.type"].raw != pyLegacyOAuth2 {
+		return
+	}
+	for option, name := range map[string]string{
+		"credential": "credential", "initial_token": "token", "auth_url": "oauth2-server-uri", "optional_oauth_params.scope": "scope",
+		"optional_oauth_params.audience": "audience", "optional_oauth_params.resource": "resource",
+	} {
+		inFile := "auth." + pyLegacyOAuth2 + "." + option
+		if value := c.take(strings.ReplaceAll(inFile, "_", "-"), inFile); value.raw != "" {
+			c.values[name] = value
+		}
 	}
 }
 
@@ -124,9 +146,12 @@ func (m *merger) adoptPyAWS(c *pyCatalog, kind string) {
 			c.setDefault(service+name, c.values["client."+name])
 		}
 	}
-	m.inherit("storage.s3.profile", c.take("s3.profile-name", "client.profile-name"))
-	if profile := m.inherited["storage.s3.profile"]; profile.raw == "" || profile.raw == c.values["glue.profile-name"].raw {
-		m.inherit("storage.s3.profile", c.take("glue.profile-name"))
+
+	// The first profile applies to all services. One that differs remains and causes a warning.
+	for _, name := range []string{"s3.profile-name", "client.profile-name", "glue.profile-name"} {
+		if profile := m.inherited["storage.s3.profile"]; profile.raw == "" || profile.raw == c.values[name].raw {
+			m.inherit("storage.s3.profile", c.take(name))
+		}
 	}
 
 	if endpoint := c.values["s3.endpoint"]; endpoint.raw != "" && !strings.Contains(endpoint.raw, "://") {
@@ -190,18 +215,32 @@ func (m *merger) mergeInheritedProperties() {
 
 // unsupportedPyProperty returns advice if the property selects an identity or a route that compactor
 // cannot use.
-func unsupportedPyProperty(name string) string {
+func unsupportedPyProperty(name string, value setting) string {
 	switch name {
-	case "s3.role-arn", "client.role-arn":
-		return "configure the role in an AWS profile and set AWS_PROFILE"
-	case "glue.profile-name":
-		return "compactor uses the S3 profile for Glue too"
-	case "s3.proxy-uri":
-		return "set HTTPS_PROXY"
+	case "s3.anonymous", "adls.anon", "gcs.requester-pays":
+		if isPythonTrue(value) {
+			return "give compactor credentials with direct access to the storage"
+		}
+	case "s3.resolve-region":
+		if isPythonTrue(value) {
+			return "set s3.region to the bucket's region"
+		}
+	case "s3.signer":
+		return "set s3.remote-signing-enabled to true, unless the catalog does"
+	case "py-catalog-impl":
+		return "type and uri select the catalog"
+	case "adls.account-host", "adls.blob-storage-authority":
+		return "set storage.azure.endpoint"
+	case "client.profile-name", "glue.profile-name":
+		return "compactor uses the S3 profile for the catalog too"
 	case "adls.client-secret", "adls.token", "adls.credential":
 		return "set AZURE_TENANT_ID, AZURE_CLIENT_ID and AZURE_CLIENT_SECRET"
 	case "ssl.client.cert":
 		return "connect through a proxy that presents the client certificate"
+	}
+
+	if strings.HasPrefix(name, "auth.") {
+		return "compactor reads only the credentials, token URL and scopes of the block that auth.type names"
 	}
 	return ""
 }
@@ -209,7 +248,7 @@ func unsupportedPyProperty(name string) string {
 // isPythonOnly reports whether a property that was not translated has a meaning only in PyIceberg.
 func isPythonOnly(name string) bool {
 	hasPrefix := func(prefix string) bool { return strings.HasPrefix(name, prefix) }
-	return slices.ContainsFunc([]string{"py-", "pyarrow.", "auth.", "ssl.", "hf."}, hasPrefix) || slices.Contains([]string{
+	return slices.ContainsFunc([]string{"py-", "pyarrow.", "ssl.", "hf."}, hasPrefix) || slices.Contains([]string{
 		"echo", "pool_pre_ping", "pool-pre-ping", "init_catalog_tables", "init-catalog-tables", "scan-planning-mode",
 		"s3.retry-strategy-impl", "s3.connect-timeout", "s3.request-timeout",
 	}, name)

@@ -42,8 +42,8 @@ func (s Secret) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
 // URL is a URL whose credentials and query values are redacted in output.
 type URL string
 
-// unescapedPassword matches a SQLAlchemy URL whose password contains a character that ends a URL's host.
-var unescapedPassword = regexp.MustCompile(`^postgres[\w+]*://[^/:]*:[^@]*[?#].*@`)
+// unescapedPassword matches a PostgreSQL URL whose password contains a character that ends a URL's host.
+var unescapedPassword = regexp.MustCompile(`(?i)^(?:jdbc:)?postgres[\w+]*://[^/:]*:.*[?#].*@`)
 
 // String returns the URL with its credentials, query values and fragment redacted.
 func (u URL) String() string {
@@ -100,7 +100,7 @@ func (p Properties) String() string {
 		if isSecretProperty(name) {
 			value = Secret(value).String()
 		}
-		if strings.Contains(value, "://") {
+		if strings.Contains(value, "://") || name == "s3.proxy-uri" {
 			value = URL(value).String()
 		}
 		parts = append(parts, name+"="+value)
