@@ -41,6 +41,9 @@ kubernetes_version=1.34.3
 etcd_version=3.4.16
 helm_version=4.2.0
 
+# The Hive release that supplies the SQL schema. internal/testenv/hive/pom.xml pins the server.
+hive_schema_release=4.0.1
+
 # This POM pins the dependencies of Iceberg's reference catalog.
 reference_pom=$root/internal/testenv/reference/pom.xml
 

@@ -210,6 +210,7 @@ engines_env() {
 
 setup_spark() {
 	require_java
+	setup_hive
 	engines_env engines-spark requirements-spark.txt
 	if [ ! -d "$cache/iceberg-spark-$spark_scala-$iceberg_version" ]; then
 		log "fetching the Iceberg runtime $iceberg_version for Spark"
@@ -296,6 +297,21 @@ setup_kubernetes() {
 # pom_dependencies downloads the dependencies of a POM into the directory given last.
 pom_dependencies() { mvn -q -B -f "$1" dependency:copy-dependencies "-DoutputDirectory=$2"; }
 
+# hive_metastore POM DIR downloads Hive Metastore and its schema for PostgreSQL.
+hive_metastore() {
+	local archive=$2/hive-standalone-metastore-server-bin.tar.gz
+	local schema=apache-hive-metastore-$hive_schema_release-bin/scripts/metastore/upgrade/postgres/hive-schema-4.0.0.postgres.sql
+	pom_dependencies "$1" "$2" &&
+		from_maven "org.apache.hive:hive-standalone-metastore-server:$hive_schema_release:tar.gz:bin" "$2" &&
+		tar -xzOf "$archive" "$schema" >"$2/schema.sql" &&
+		rm "$archive"
+}
+
+setup_hive() {
+	local pom=$root/internal/testenv/hive/pom.xml
+	install_if_changed hive-metastore "$pom" hive_metastore "$pom"
+}
+
 setup_streams() {
 	require_java
 	local engine pom
@@ -339,6 +355,7 @@ setup_integration() {
 
 	setup_test
 	engines_env engines-python requirements-python.txt
+	setup_hive
 	from_conda "nodejs=$node_version" "nodejs-$node_version"
 	if [ ! -d "$cache/azurite-$azurite_version" ]; then
 		log "installing Azurite $azurite_version"

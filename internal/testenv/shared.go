@@ -33,6 +33,10 @@ type sharedServers struct {
 	postgres *PostgresServer
 	lake     *Lake
 	cleanups []func() // Stop the servers that this process started.
+
+	hiveOnce sync.Once
+	hive     *HiveMetastore
+	hiveErr  error
 }
 
 // getOrStart returns the shared server in *running. On first use, it takes the server from the
