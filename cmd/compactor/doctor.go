@@ -375,6 +375,9 @@ func (d *doctorRun) checkTable(ctx context.Context) {
 	if err := tgt.validateProperties(""); err != nil {
 		d.fail(componentCatalog, "table", err, "fix the table properties")
 	}
+	if err := d.session.catalog.CheckAtomicCommits(ctx, ident); err != nil {
+		d.fail(componentCatalog, "commits", err, "check the metastore's log and your permission to alter the table")
+	}
 }
 
 // warnIfUnencrypted warns if credentials would be sent to a remote host over plain HTTP.

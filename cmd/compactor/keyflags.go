@@ -15,7 +15,7 @@ type keyFlag struct{ flag, key, usage string }
 
 func catalogFlags() []keyFlag {
 	return []keyFlag{
-		{"catalog-type", "catalog.type", "catalog `TYPE`: rest, sql or glue"},
+		{"catalog-type", "catalog.type", "catalog `TYPE`: rest, sql, glue or hive"},
 		{"catalog-uri", "catalog.uri", "catalog `URI`"},
 		{"catalog", "catalog.name", "`NAME` of a catalog in PyIceberg's configuration or in a SQL database"},
 		{"warehouse", "catalog.warehouse", "warehouse `NAME` or location"},

@@ -28,7 +28,7 @@ type Catalog struct {
 	readOnly error // see CheckWritable
 
 	transport *transport // REST only
-	metastore metastore  // SQL and Glue only
+	metastore metastore  // all types but REST
 
 	restConfig map[string]string // see mergeCatalogConfig
 	log        zerolog.Logger
@@ -54,7 +54,7 @@ func Open(ctx context.Context, o Options) (*Catalog, error) {
 	}
 	c.store, c.closers = s, []func() error{s.Close}
 
-	open := map[string]func(context.Context, Options) error{TypeREST: c.openREST, TypeSQL: c.openSQL, TypeGlue: c.openGlue}
+	open := map[string]func(context.Context, Options) error{TypeREST: c.openREST, TypeSQL: c.openSQL, TypeGlue: c.openGlue, TypeHive: c.openHive}
 	if err := open[o.Catalog.Type](store.WithStore(ctx, s), o); err != nil {
 		err = trimRequestURL(err, o.Catalog.URI)
 		return nil, errors.Join(fmt.Errorf("open %s catalog %s: %w", o.Catalog.Type, redact.Address(o.Catalog.URI), c.annotateError(ctx, err)), c.Close())
@@ -74,7 +74,7 @@ func (c *Catalog) Store() *store.Store { return c.store }
 func (c *Catalog) Client() icecat.Catalog { return c.client }
 
 // Context returns a context that carries the catalog's store, which iceberg-go needs to create a
-// FileIO. With SQL and Glue, that FileIO is configured by the operator's properties alone.
+// FileIO. Except with REST, that FileIO is configured by the operator's properties alone.
 func (c *Catalog) Context(ctx context.Context) context.Context {
 	if c.settings.Type != TypeREST {
 		ctx = store.WithProperties(ctx, c.settings.clientProperties())

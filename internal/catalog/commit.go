@@ -151,7 +151,7 @@ func classifyLocal(err error) Outcome {
 		strings.HasPrefix(strings.ToLower(err.Error()), "requirement failed") {
 		return Conflict
 	}
-	if errors.Is(err, icecat.ErrNoSuchNamespace) || isSQLiteRejection(err) || isPostgresRejection(err) {
+	if errors.Is(err, icecat.ErrNoSuchNamespace) || isSQLiteRejection(err) || isPostgresRejection(err) || isHiveRejection(err) {
 		return Rejected
 	}
 	return Unknown

@@ -34,8 +34,14 @@ type backend struct {
 
 func TestConformance(t *testing.T) {
 	for name, start := range map[string]func(*testing.T) backend{
-		"REST":          restBackend,
-		"Glue":          glueBackend,
+		"REST": restBackend,
+		"Glue": glueBackend,
+		"Hive": hiveBackend,
+		"Hive without locks": func(t *testing.T) backend {
+			b := hiveBackend(t)
+			b.options.Catalog.Properties = map[string]string{"iceberg.engine.hive.lock-enabled": "false"}
+			return b
+		},
 		"SQLite":        func(t *testing.T) backend { return backend{options: sqlOptions(t.TempDir()), namespace: "n"} },
 		"PostgreSQL V0": func(t *testing.T) backend { return postgresBackend(t, testenv.JDBCCatalog(t, 0).DSN) },
 		"PostgreSQL V1": func(t *testing.T) backend { return postgresBackend(t, testenv.JDBCCatalog(t, 1).DSN) },
@@ -66,6 +72,16 @@ func glueBackend(t *testing.T) backend {
 		Storage: store.Options{S3: store.S3Options{Region: "eu-west-1", AccessKeyID: "k", SecretAccessKey: "s"}},
 	}
 	return httpBackend(o, "n", proxy, func(r *http.Request) bool { return strings.HasSuffix(r.Header.Get("X-Amz-Target"), ".UpdateTable") })
+}
+
+func hiveBackend(t *testing.T) backend {
+	server := testenv.SharedHiveMetastore(t)
+	proxy := newThriftProxy(t, server.Addr)
+	return backend{
+		options: hiveOptions(proxy.uri, t.TempDir()), namespace: server.Namespace,
+		loseRequest:  func() { proxy.handleOnce(hiveAlter, loseThriftRequest) },
+		loseResponse: func() { proxy.handleOnce(hiveAlter, loseThriftResponse) },
+	}
 }
 
 func httpBackend(o catalog.Options, namespace string, proxy *testenv.Proxy, matchCommit func(*http.Request) bool) backend {

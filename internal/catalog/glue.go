@@ -127,7 +127,7 @@ func (m glueMetastore) readPointer(ctx context.Context, ident table.Identifier) 
 		return metadataPointer{}, errors.New("the Glue table has no version ID, so it cannot be updated atomically")
 	}
 
-	swap := func(ctx context.Context, a *commitAttempt, next string) error {
+	swap := func(ctx context.Context, a *commitAttempt, next string, _ table.Metadata) error {
 		// glueClient finds the attempt in the context and marks it as sent.
 		_, err := m.client.UpdateTable(withAttempt(ctx, a), &glue.UpdateTableInput{
 			CatalogId:    m.catalogID,

@@ -11,6 +11,7 @@ import (
 
 	icecat "github.com/apache/iceberg-go/catalog"
 	"github.com/apache/iceberg-go/catalog/rest"
+	icebergio "github.com/apache/iceberg-go/io"
 	"github.com/apache/iceberg-go/table"
 	"github.com/dustin/go-humanize/english"
 
@@ -84,6 +85,8 @@ func (c *Catalog) addHint(err error) error {
 		h.hint = "the catalog denied permission: check the role's privileges"
 	case errors.Is(err, rest.ErrBadRequest):
 		h.hint = "check catalog.warehouse"
+	case errors.Is(err, icebergio.ErrIOSchemeNotFound):
+		h.hint = "HDFS and other Hadoop file systems are not supported: move the table to S3, Azure or Google Cloud Storage, or exclude it"
 	case errors.Is(err, errNoCatalog):
 		h.hint = "check catalog.warehouse, and catalog.uri: it is the part before /v1, often with a path such as /catalog"
 	default:

@@ -117,10 +117,10 @@ func (c *Catalog) Walk(ctx context.Context, include func(namespace table.Identif
 	}
 }
 
-// childNamespaces returns the namespaces directly under ns. Glue has no nested namespaces, and
+// childNamespaces returns the namespaces directly under ns. Glue and Hive have no nested namespaces, and
 // neither does a REST catalog that responds with 400 Bad Request.
 func (c *Catalog) childNamespaces(ctx context.Context, ns table.Identifier) ([]table.Identifier, error) {
-	if c.settings.Type == TypeGlue {
+	if c.settings.Type == TypeGlue || c.settings.Type == TypeHive {
 		return nil, nil
 	}
 

@@ -32,10 +32,11 @@ type metastore interface {
 // metadataPointer is a table's entry in a metastore at the time it was read.
 type metadataPointer struct {
 	location string
-	// swap atomically points the entry at next and changes nothing else, apart from recording the
-	// previous location. If the entry was modified concurrently, the error wraps ErrCommitFailed.
+	// swap atomically points the entry at next, the file that holds meta. It changes nothing else,
+	// apart from the previous location and any summary of meta that the entry keeps.
+	// If the entry was modified concurrently, the error wraps ErrCommitFailed.
 	// It never retries, and marks the attempt as sent before the metastore can receive the request.
-	swap func(ctx context.Context, a *commitAttempt, next string) error
+	swap func(ctx context.Context, a *commitAttempt, next string, meta table.Metadata) error
 }
 
 // commitToMetastore writes the table's next metadata file and swaps the pointer to it.
@@ -85,10 +86,12 @@ func (c *Catalog) commitToMetastore(
 		return nil, "", err
 	}
 
-	if err := pointer.swap(ctx, a, next); err != nil {
+	if err := pointer.swap(ctx, a, next, updated); err != nil {
 		// Only a database's conflict shows that the file is unused. Over HTTP, a proxy that repeats
-		// an accepted request also causes a conflict.
-		if c.settings.Type == TypeSQL && errors.Is(err, table.ErrCommitFailed) {
+		// an accepted request also causes a conflict, as does a Hive Metastore's internal retry.
+		lostInDatabase := c.settings.Type == TypeSQL && errors.Is(err, table.ErrCommitFailed)
+		neverSentToHive := c.settings.Type == TypeHive && !a.sent.Load()
+		if lostInDatabase || neverSentToHive {
 			_ = files.Remove(next) // A leftover file only takes up space.
 		}
 		return nil, "", err

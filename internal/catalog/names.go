@@ -13,7 +13,7 @@ import (
 // IsCaseInsensitive reports whether the catalog ignores case when it looks up an existing table.
 // It returns false if the check fails.
 func (c *Catalog) IsCaseInsensitive(ctx context.Context, ident table.Identifier) bool {
-	if c.settings.Type == TypeGlue {
+	if c.settings.Type == TypeGlue || c.settings.Type == TypeHive {
 		return true
 	}
 	other := alternateCase(ident)
@@ -61,7 +61,7 @@ const listPageSize = 1000
 // it may differ from ident in case. If the table is not listed, CanonicalName returns ident. If the
 // listing fails, it returns ident and the error. It is read-only.
 func (c *Catalog) CanonicalName(ctx context.Context, ident table.Identifier) (table.Identifier, error) {
-	if c.settings.Type == TypeGlue { // Glue stores names in lowercase.
+	if c.settings.Type == TypeGlue || c.settings.Type == TypeHive { // Both store names in lowercase.
 		return mapIdentifier(ident, strings.ToLower), nil
 	}
 	if !c.IsCaseInsensitive(ctx, ident) {

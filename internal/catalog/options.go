@@ -16,6 +16,7 @@ const (
 	TypeREST = "rest"
 	TypeSQL  = "sql"
 	TypeGlue = "glue"
+	TypeHive = "hive"
 )
 
 // DefaultTimeout bounds a request to the catalog that has no deadline of its own.
@@ -27,7 +28,7 @@ const defaultName = "default"
 type Settings struct {
 	Type            string // one of the Type constants; empty means rest
 	Name            string // SQL: the catalog_name of its rows; empty: the only one in the database
-	URI             string // REST: base URL; SQL: SQLite path, SQLAlchemy or JDBC URI; Glue: endpoint, normally empty
+	URI             string // REST: base URL; SQL: SQLite path, SQLAlchemy or JDBC URI; Hive: thrift:// URIs; Glue: endpoint, normally empty
 	Warehouse       string // REST: the server's warehouse; SQL: location of new tables; Glue: that location or a catalog ID
 	Credential      string // REST: id:secret for OAuth2 client credentials
 	Token           string // REST: a static bearer token
@@ -44,7 +45,7 @@ type Settings struct {
 	Properties map[string]string
 }
 
-// clientProperties returns the properties of a SQL or Glue catalog, including the warehouse. For
+// clientProperties returns the properties of a catalog other than REST, including the warehouse. For
 // Glue, a warehouse that is not a URI is a catalog ID, unless a property already sets the ID.
 func (s Settings) clientProperties() map[string]string {
 	props := map[string]string{}

@@ -185,7 +185,7 @@ func (m sqlMetastore) readPointer(ctx context.Context, ident table.Identifier) (
 		return metadataPointer{}, fmt.Errorf("read metadata location: %w", err)
 	}
 
-	swap := func(ctx context.Context, a *commitAttempt, next string) error {
+	swap := func(ctx context.Context, a *commitAttempt, next string, _ table.Metadata) error {
 		ctx, cancel := m.withTimeout(ctx)
 		defer cancel()
 

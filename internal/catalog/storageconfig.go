@@ -80,7 +80,7 @@ func (c *Catalog) loadWithTrustedStorage(ctx context.Context, ident table.Identi
 		return nil, explainFormatVersion(err, body)
 	}
 
-	if c.transport == nil { // SQL and Glue: Context supplies the FileIO properties.
+	if c.transport == nil { // Not REST: Context supplies the FileIO properties.
 		c.warnIgnoredProperties(ident, tbl.Properties(), c.settings.Properties)
 		return tbl, nil
 	}

@@ -57,7 +57,7 @@ type Config struct {
 
 // Catalog configures the Iceberg catalog. See keys.go for the units, defaults and ranges of all settings.
 type Catalog struct {
-	Type            string // rest, sql or glue.
+	Type            string // rest, sql, glue or hive.
 	Name            string
 	URI             URL
 	Warehouse       string

@@ -192,7 +192,7 @@ func inferCatalogType(uri string) string {
 	case "http", "https":
 		return catalogREST
 	case "thrift":
-		return "hive"
+		return catalogHive
 	case "sqlite", "file", "postgres", "postgresql", "jdbc":
 		return catalogSQL
 	}

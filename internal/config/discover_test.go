@@ -97,6 +97,7 @@ func TestDiscovery_SelectsCatalog(t *testing.T) {
 		`there is no catalog "c"`:            {files: files, flags: stringMap{keyCatalogName: "c"}},
 		"PYICEBERG_CATALOG__LAKE__URI":       {files: pyLake("warehouse: w")},
 		"thrift://HOST:PORT":                 {files: pyLake("uri: 'localhost:8181'")},
+		"separated by commas":                {files: pyLake("uri: 'thrift://a:9083,b:9083'")},
 		"entra is not supported":             {files: pyLake("uri: 'http://a', auth: {type: entra}")},
 		"invalid YAML":                       {files: pyLake("[")},
 		"catalog.uri: is required":           {path: "c.yaml", files: stringMap{"c.yaml": "", homePyFile: two + "default-catalog: b"}},

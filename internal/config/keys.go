@@ -7,6 +7,7 @@ const (
 	catalogREST = "rest"
 	catalogSQL  = "sql"
 	catalogGlue = "glue"
+	catalogHive = "hive"
 
 	urlStylePath = "path"
 
@@ -48,7 +49,7 @@ const (
 	keyDisabled = "disabled"
 )
 
-const noCompareAndSwapReason = "iceberg-go commits to it without a compare-and-swap, so two writers could overwrite each other's commit; use rest, sql or glue"
+const noCompareAndSwapReason = "iceberg-go commits to it without a compare-and-swap, so two writers could overwrite each other's commit; use rest, sql, glue or hive"
 
 const minOrphanAgeReason = "a younger file may belong to a write that is still in flight"
 
@@ -63,11 +64,12 @@ func allKeys() []*key {
 
 func catalogKeys() []*key {
 	return []*key{
-		{name: "catalog.type", doc: "Catalog type.", def: catalogREST, defDoc: "inferred from the URI", enum: []string{catalogREST, catalogSQL, catalogGlue},
-			unsupported: map[string]string{"hive": noCompareAndSwapReason, "hadoop": noCompareAndSwapReason}},
+		{name: "catalog.type", doc: "Catalog type.", def: catalogREST, defDoc: "inferred from the URI", enum: []string{catalogREST, catalogSQL, catalogGlue, catalogHive},
+			unsupported: map[string]string{"hadoop": noCompareAndSwapReason}},
 		{name: "catalog.name", doc: "Catalog name. It selects one of PyIceberg's catalogs. A SQL catalog stores its tables under this name.",
 			defDoc: "the default or only catalog"},
-		{name: "catalog.uri", doc: "REST: the base URL, without /v1 (required). SQL: a SQLite file, or a SQLAlchemy or JDBC URI for SQLite or PostgreSQL (required). Glue: an optional endpoint."},
+		{name: "catalog.uri", doc: "REST: the base URL, without /v1 (required). SQL: a SQLite file, or a SQLAlchemy or JDBC URI for SQLite or PostgreSQL (required). " +
+			"Hive: thrift://HOST:PORT, or several separated by commas (required). Glue: an optional endpoint."},
 		{name: "catalog.warehouse", doc: "Warehouse name or location. For Glue, a catalog ID such as a 12-digit account ID; if empty or a location, the credentials' account is used."},
 		{name: "catalog.credential", doc: "OAuth2 client credentials, client_id:client_secret."},
 		{name: "catalog.token", doc: "Static bearer token. It is not refreshed."},

@@ -155,7 +155,7 @@ func TestLoad_MalformedSectionIsNotMissing(t *testing.T) {
 
 func TestLoad_ReportsAllViolations(t *testing.T) {
 	got := loadViolations(t, yamlSource(`catalog:
-  type: hive
+  type: hadoop
   timeout: 1h
   uri: cat:8181
 claim:
@@ -176,7 +176,7 @@ tables:
 `))
 
 	want := []string{
-		"c.yaml:2: catalog.type: hive is not supported: " + noCompareAndSwapReason,
+		"c.yaml:2: catalog.type: hadoop is not supported: " + noCompareAndSwapReason,
 		"c.yaml:3: catalog.timeout: 1h is out of range: 1s to 10m",
 		`c.yaml:6: claim.mode: "bakry" is not one of auto, coldfront, bakery, advisory, file, none; did you mean bakery?`,
 		"c.yaml:7: claim.realm: must not contain a double quote, which delimits the namespace in a lock key",

@@ -32,7 +32,7 @@ func (m *merger) adoptPyCatalog(c *pyCatalog) {
 	if kind != catalogGlue { // Glue's address is glue.endpoint.
 		m.inherit(keyCatalogURI, uri)
 	}
-	if uri.raw == "" && slices.Contains([]string{"", catalogREST, catalogSQL, "hive"}, kind) {
+	if uri.raw == "" && slices.Contains([]string{"", catalogREST, catalogSQL, catalogHive}, kind) {
 		m.violations.add("catalog", c.name.origin, "%s has no uri: add one, or set PYICEBERG_CATALOG__%s__URI",
 			c.name.raw, strings.ToUpper(strings.ReplaceAll(c.name.raw, "-", "_")))
 	}

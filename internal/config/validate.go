@@ -102,6 +102,11 @@ func (c *Config) checkCatalog(v *Violations) {
 		c.require(v, "catalog.uri", address, "the base URL of the catalog, such as http://lakekeeper:8181/catalog")
 	case catalogSQL:
 		c.require(v, "catalog.uri", address, "the SQLite file or PostgreSQL URI of the catalog, such as postgresql://db/iceberg")
+	case catalogHive:
+		c.require(v, "catalog.uri", address, "the value of hive.metastore.uris, such as thrift://metastore:9083")
+		isInvalid := func(uri string) bool { return !strings.HasPrefix(strings.TrimSpace(uri), "thrift://") }
+		c.rejectIf(v, address != "" && slices.ContainsFunc(strings.Split(address, ","), isInvalid),
+			"catalog.uri", "must be thrift://HOST:PORT, or several such URIs separated by commas")
 	case catalogGlue:
 		known := cat.Properties["glue.id"] != "" || regexp.MustCompile(`^$|^\d{12}(:.+)?$|://`).MatchString(cat.Warehouse)
 		c.rejectIf(v, !known, "catalog.warehouse", "is not a Glue catalog ID: use the 12-digit account ID, "+

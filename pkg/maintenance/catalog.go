@@ -15,9 +15,9 @@ import (
 
 // CatalogConfig configures OpenCatalog.
 type CatalogConfig struct {
-	Type      string // "rest" (the default), "sql" (SQLite or PostgreSQL) or "glue"
+	Type      string // "rest" (the default), "sql" (SQLite or PostgreSQL), "glue" or "hive"
 	Name      string // name of a SQL catalog; empty means the only one in the database
-	URI       string // REST base URL, SQLite file path, SQLAlchemy or JDBC URI, or optional Glue endpoint
+	URI       string // REST base URL, SQLite file path, SQLAlchemy or JDBC URI, Hive thrift:// URIs, or optional Glue endpoint
 	Warehouse string // REST warehouse, location of new SQL or Glue tables, or Glue catalog ID
 
 	// Authentication for REST catalogs.
@@ -56,9 +56,9 @@ var (
 // comes from [CatalogClient.Context]. Tables from [CatalogClient.LoadTable] work with any context.
 func OpenCatalog(ctx context.Context, cfg CatalogConfig) (*CatalogClient, error) {
 	switch cfg.Type {
-	case "", catalog.TypeREST, catalog.TypeSQL, catalog.TypeGlue:
+	case "", catalog.TypeREST, catalog.TypeSQL, catalog.TypeGlue, catalog.TypeHive:
 	default:
-		return nil, fmt.Errorf("unsupported catalog type %q; use rest, sql or glue", cfg.Type)
+		return nil, fmt.Errorf("unsupported catalog type %q; use rest, sql, glue or hive", cfg.Type)
 	}
 
 	store.Register()
@@ -77,7 +77,7 @@ func OpenCatalog(ctx context.Context, cfg CatalogConfig) (*CatalogClient, error)
 // Close releases the client's connections. Its tables must not be used afterward.
 func (c *CatalogClient) Close() error { return c.inner.Close() }
 
-// Type returns "rest", "sql" or "glue".
+// Type returns "rest", "sql", "glue" or "hive".
 func (c *CatalogClient) Type() string { return c.inner.Type() }
 
 // LoadTable loads a table's current metadata, without caching. If the table does not exist, the
@@ -88,6 +88,12 @@ func (c *CatalogClient) LoadTable(ctx context.Context, ident table.Identifier) (
 
 // CanCommit returns an error if no commit to tbl can succeed. It sends no request.
 func (c *CatalogClient) CanCommit(tbl *table.Table) error { return c.inner.CanCommit(tbl) }
+
+// CheckAtomicCommits returns an error if the server cannot guarantee a compare-and-swap for the table.
+// It sends requests only to a Hive Metastore, and changes nothing.
+func (c *CatalogClient) CheckAtomicCommits(ctx context.Context, ident table.Identifier) error {
+	return c.inner.CheckAtomicCommits(ctx, ident)
+}
 
 // CommitTable sends one commit request and never retries it. It returns the new metadata and its
 // location. An error does not necessarily mean that the commit was not applied.

@@ -121,7 +121,7 @@ func (c *compaction) planIfDue(ctx context.Context, tbl *table.Table) (due bool,
 	case !c.opts.Thresholds.reached(plan.Live) && len(plan.Malformed) == 0:
 		return false, c.setStatus(StatusNothingToDo, c.opts.Thresholds.describe(plan.Live))
 	}
-	return true, c.checkWritable(tbl)
+	return true, c.checkWritable(ctx, tbl)
 }
 
 // reportPlan copies the plan's totals into the report. It returns the number of delete files that

@@ -116,7 +116,7 @@ func (e *expiration) run(ctx context.Context, tbl *table.Table) error {
 			return err
 		}
 	}
-	if err := e.checkCommittable(tbl); err != nil && !plan.empty() {
+	if err := e.checkCommittable(ctx, tbl); err != nil && !plan.empty() {
 		return err
 	}
 

@@ -35,13 +35,15 @@ type Claimer interface {
 }
 
 // Catalog loads tables and commits to them. CommitTable sends exactly one request. CanCommit returns an
-// error, without sending a request, if no commit to the table can succeed.
+// error, without sending a request, if no commit to the table can succeed. CheckAtomicCommits returns
+// an error if the server cannot guarantee a compare-and-swap.
 //
 // Use [OpenCatalog] to get a Catalog. Other implementations must wrap that one, because steps depend on
 // the FileIO of its tables and on its classification of commit errors.
 type Catalog interface {
 	LoadTable(ctx context.Context, ident table.Identifier) (*table.Table, error)
 	CanCommit(tbl *table.Table) error
+	CheckAtomicCommits(ctx context.Context, ident table.Identifier) error
 	CommitTable(ctx context.Context, ident table.Identifier, reqs []table.Requirement,
 		updates []table.Update) (table.Metadata, string, error)
 }

@@ -94,7 +94,7 @@ func (s *manifestStep) run(ctx context.Context, tbl *table.Table) error {
 	case plan.total < s.opts.MinManifests && plan.malformed == 0:
 		return s.setStatus(StatusNothingToDo, fmt.Sprintf("below the policy threshold of %d manifests (currently %d)", s.opts.MinManifests, plan.total))
 	}
-	if err := s.checkWritable(tbl); err != nil {
+	if err := s.checkWritable(ctx, tbl); err != nil {
 		return err
 	}
 	if s.opts.DryRun {

@@ -114,7 +114,7 @@ func (s *statisticsStep) run(ctx context.Context, tbl *table.Table) (err error) 
 	case s.columnsCurrent && !missing:
 		return s.setStatus(StatusNothingToDo, fmt.Sprintf("snapshot %d already has statistics for %s", s.snapshotID, english.Plural(len(s.fields), "column", "")))
 	}
-	if err := s.checkWritable(tbl); err != nil {
+	if err := s.checkWritable(ctx, tbl); err != nil {
 		return err
 	}
 

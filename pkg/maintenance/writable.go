@@ -1,6 +1,7 @@
 package maintenance
 
 import (
+	"context"
 	"fmt"
 	"strings"
 
@@ -8,17 +9,21 @@ import (
 )
 
 // checkCommittable returns ErrSkipped if the catalog cannot commit to tbl, so that no work is wasted.
-func (m *Maintainer) checkCommittable(tbl *table.Table) error {
+// A catalog without atomic commits is a failure instead.
+func (m *Maintainer) checkCommittable(ctx context.Context, tbl *table.Table) error {
 	if err := m.Catalog.CanCommit(tbl); err != nil {
 		return fmt.Errorf("no commit to %s can succeed: %w: %w", tableName(tbl), err, ErrSkipped)
+	}
+	if err := m.Catalog.CheckAtomicCommits(ctx, tbl.Identifier()); err != nil {
+		return fmt.Errorf("check catalog of %s: %w", tableName(tbl), err)
 	}
 	return nil
 }
 
 // checkWritable returns ErrSkipped if the catalog cannot commit to tbl, or if new files would be
 // written to the wrong directory.
-func (m *Maintainer) checkWritable(tbl *table.Table) error {
-	if err := m.checkCommittable(tbl); err != nil {
+func (m *Maintainer) checkWritable(ctx context.Context, tbl *table.Table) error {
+	if err := m.checkCommittable(ctx, tbl); err != nil {
 		return err
 	}
 	return checkWriteLocations(tbl)

@@ -1,6 +1,8 @@
 package maintenance
 
 import (
+	"context"
+	"errors"
 	"testing"
 
 	"github.com/apache/iceberg-go"
@@ -63,6 +65,27 @@ func TestSteps_SkipUncommittableTable(t *testing.T) {
 		require.Contains(t, rep.Reason, "first.metadata.json", name)
 	}
 
+	require.Zero(t, f.claim.acquired)
+	require.Equal(t, before, f.allFiles())
+}
+
+type nonAtomicCatalog struct{ Catalog }
+
+func (nonAtomicCatalog) CheckAtomicCommits(context.Context, table.Identifier) error {
+	return errors.ErrUnsupported
+}
+
+func TestCompact_FailsBeforeWorkWithoutAtomicCommits(t *testing.T) {
+	f := newFixture(t, fixtureOptions{})
+	f.createWithSnapshots(6)
+	before := f.allFiles()
+	loaded, err := f.cat.LoadTable(t.Context(), f.ident)
+	require.NoError(t, err)
+	f.maintainer.Catalog = nonAtomicCatalog{f.cat}
+
+	_, err = f.maintainer.Compact(t.Context(), loaded, CompactOptions{})
+	require.ErrorIs(t, err, errors.ErrUnsupported)
+	require.NotErrorIs(t, err, ErrSkipped)
 	require.Zero(t, f.claim.acquired)
 	require.Equal(t, before, f.allFiles())
 }
