@@ -78,6 +78,9 @@ func TestDiscovery_WorksWherePyIcebergDoes(t *testing.T) {
 			_, address, _ := strings.Cut(testenv.Postgres(t).DSN, "://")
 			return newPyIcebergHome(t, lake, "postgresql+psycopg2://"+address, "s3://"+lake.Bucket, "")
 		},
+		"Hive": func(t *testing.T, lake *testenv.Lake) pyIcebergHome {
+			return newPyIcebergHome(t, lake, testenv.SharedHiveMetastore(t).URI, "", "")
+		},
 		"REST": func(t *testing.T, lake *testenv.Lake) pyIcebergHome {
 			return newPyIcebergHome(t, lake, lake.CatalogURI, lake.Warehouse, lake.CatalogCredential())
 		},
@@ -112,9 +115,10 @@ func TestDiscovery_ErrorsNameTheFix(t *testing.T) {
 	t.Cleanup(rejecting.Close)
 
 	for fix, tt := range map[string]struct{ uri, catalog string }{
-		"check catalog.uri":           {"http://127.0.0.1:1", "lake"},
-		"check catalog.credential":    {rejecting.URL, "lake"},
-		"--catalog with one of: lake": {lake.CatalogURI, "pond"},
+		"check catalog.uri":            {"http://127.0.0.1:1", "lake"},
+		"value of hive.metastore.uris": {"thrift://", "lake"},
+		"check catalog.credential":     {rejecting.URL, "lake"},
+		"--catalog with one of: lake":  {lake.CatalogURI, "pond"},
 	} {
 		home := newPyIcebergHome(t, lake, tt.uri, lake.Warehouse, "nobody:hunter2")
 		out, err := home.run(bin, "inspect", "--quiet", "--catalog", tt.catalog, "sales.orders")

@@ -22,7 +22,8 @@ var spark = newSpark("local[2]")
 
 func newSpark(master string, env ...string) *engine {
 	return &engine{script: "engines/spark.py", home: "engines-spark", env: func(tb testing.TB) []string {
-		return append(env, "INTEROP_JARS="+testenv.ToolPath(tb, sparkJars), "JAVA_HOME="+testenv.JavaHome(), "SPARK_LOCAL_IP=127.0.0.1", "INTEROP_MASTER="+master)
+		return append(env, "INTEROP_JARS="+testenv.ToolPath(tb, sparkJars), "JAVA_HOME="+testenv.JavaHome(), "SPARK_LOCAL_IP=127.0.0.1", "INTEROP_MASTER="+master,
+			"INTEROP_JDBC="+testenv.ToolPath(tb, "hive-metastore"))
 	}}
 }
 

@@ -22,6 +22,8 @@ settings = {
     "spark.connect.execute.reattachable.senderMaxStreamDuration": "1s",
     "spark.connect.execute.manager.detachedTimeout": "10s", "spark.connect.execute.manager.maintenanceInterval": "1s",
 }
+if "INTEROP_JDBC" in os.environ:  # DriverManager does not find drivers in spark.jars.
+    settings["spark.driver.extraClassPath"] = glob.glob(os.environ["INTEROP_JDBC"] + "/postgresql-*.jar")[0]
 if "INTEROP_TOKEN" in os.environ:
     settings["spark.connect.authenticate.token"] = os.environ["INTEROP_TOKEN"]
 catalog = {
