@@ -118,22 +118,22 @@ func TestOrphans_AbortsUploadsOfKilledRun(t *testing.T) {
 	f := newLargeFileFixture(t)
 	release := make(chan struct{})
 	defer close(release)
-	reached := make(chan struct{}, 100)
+	reached := make(chan string, 100)
 	f.s3.Handle(testenv.Rule{Match: func(r *http.Request) bool {
 		copies := isCopy(r) && !strings.Contains(r.Header.Get("X-Amz-Copy-Source-If-Match"), "0x0")
 		if copies {
-			reached <- struct{}{}
+			reached <- r.URL.Path
 		}
 		return copies
 	}, Action: testenv.BlockUntil(release)})
 
 	p := f.start(f.compactArgs("--min-input-files", "2")...)
-	<-reached
+	key := strings.TrimPrefix(<-reached, "/"+f.lake.Bucket+"/")
 	require.NoError(t, p.cmd.Process.Signal(syscall.SIGKILL))
 	p.result(time.Minute)
 
 	unfinished := func() int {
-		out, err := f.s3Client().ListMultipartUploads(t.Context(), &s3.ListMultipartUploadsInput{Bucket: &f.lake.Bucket, Prefix: new(strings.TrimPrefix(f.load().Location(), "s3://"+f.lake.Bucket+"/"))})
+		out, err := f.s3Client().ListMultipartUploads(t.Context(), &s3.ListMultipartUploadsInput{Bucket: &f.lake.Bucket, Prefix: &key})
 		require.NoError(t, err)
 		return len(out.Uploads)
 	}

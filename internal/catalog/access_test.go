@@ -124,7 +124,7 @@ func TestStorageConfig_PrefersConfiguredCredentials(t *testing.T) {
 }
 
 func TestAuth_SigV4AndStaticToken(t *testing.T) {
-	lake := testenv.SharedLake(t)
+	lake := authenticatingLake(t)
 	ident := createTable(t, open(t, lakeOptions(lake, lake.CatalogURI)), lake.Namespace, "t")
 
 	signed := lakeOptions(lake, lake.CatalogURI)
@@ -151,9 +151,6 @@ func TestAuth_SigV4AndStaticToken(t *testing.T) {
 
 	static.Catalog.Token = "wrong"
 	_, err = catalog.Open(t.Context(), static)
-	if err == nil { // This server does not authenticate configuration requests.
-		_, err = open(t, static).LoadTable(t.Context(), ident)
-	}
 	require.ErrorContains(t, err, "catalog.token")
 }
 

@@ -169,7 +169,7 @@ func TestLoadTable_RequestsAllSnapshots(t *testing.T) {
 }
 
 func TestOpen_ExplainsInvalidSettings(t *testing.T) {
-	lake := testenv.SharedLake(t)
+	lake := authenticatingLake(t)
 	for name, test := range map[string]struct {
 		change func(*catalog.Options)
 		want   string

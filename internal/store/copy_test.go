@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -191,13 +192,32 @@ func TestCopy_RetriesReduceConcurrency(t *testing.T) {
 }
 
 func TestAbortUploads_AbortsAbandonedUploads(t *testing.T) {
-	s, _, root := newProxiedStore(t)
+	s, proxy, root := newProxiedStore(t)
 	f := s.FS(t.Context(), nil)
 	lake, bucket := testenv.SharedLake(t), root[5:len(root)-len("/root")]
+	var listed []byte
 	for _, key := range []string{"root/a b/x.parquet", "root/y", "rooted/z"} {
-		_, err := newS3Client(t, lake).CreateMultipartUpload(t.Context(), &s3.CreateMultipartUploadInput{Bucket: &bucket, Key: &key})
+		upload, err := newS3Client(t, lake).CreateMultipartUpload(t.Context(), &s3.CreateMultipartUploadInput{Bucket: &bucket, Key: &key})
 		require.NoError(t, err)
+		if strings.HasPrefix(key, "root/") {
+			listed = fmt.Appendf(listed, "<Upload><Key>%s</Key><UploadId>%s</UploadId><Initiated>%s</Initiated></Upload>",
+				key, *upload.UploadId, time.Now().Add(-time.Minute).UTC().Format(time.RFC3339))
+		}
 	}
+
+	// Respond like Amazon S3, which lists uploads by prefix. MinIO cannot.
+	proxy.Handle(testenv.Rule{
+		Match: func(r *http.Request) bool {
+			return r.Method == http.MethodDelete || r.URL.Query().Get("prefix") == "root/"
+		},
+		Action: testenv.RewriteResponse(func(status int, header http.Header, body []byte) (int, []byte) {
+			header.Set("Server", "AmazonS3")
+			if status == http.StatusOK {
+				body = fmt.Appendf(nil, "<ListMultipartUploadsResult>%s</ListMultipartUploadsResult>", listed)
+			}
+			return status, body
+		}),
+	})
 
 	recent, err := f.AbortUploads(root, time.Hour, false)
 	require.NoError(t, err)

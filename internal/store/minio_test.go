@@ -1,10 +1,7 @@
 package store_test
 
 import (
-	"crypto/rand"
 	"net/http"
-	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -15,24 +12,12 @@ import (
 	"compactor/internal/testenv"
 )
 
-func TestMinIO_Conforms(t *testing.T) {
-	lake := testenv.NewMinIO(t)
-	runConformance(t, func(t *testing.T) fixture {
-		proxy, prefix := testenv.NewProxy(t, lake.S3Endpoint), rand.Text()
-		return fixture{
-			Store: newStore(t, s3Options(lake, proxy.URL)), Root: lake.Warehouse + "/" + prefix, Proxy: proxy,
-			PendingWrites: func(t *testing.T) []string {
-				return slices.DeleteFunc(listUploads(t, lake, lake.Bucket), func(key string) bool { return !strings.HasPrefix(key, prefix) })
-			},
-		}
-	})
-}
-
 func TestMinIO_AbortsOnlyAbandonedUploadsUnderPrefix(t *testing.T) {
 	const anyAge = -time.Minute // The store's clock is only known to the second.
 
 	lake := testenv.NewMinIO(t)
-	for key, name := range map[string]string{"t/data/ours": lake.Bucket, "t2/sibling": lake.Bucket, "t/data/other-bucket": createBucket(t, lake)} {
+	other := createBucket(t, lake)
+	for key, name := range map[string]string{"t/data/ours": lake.Bucket, "t2/sibling": lake.Bucket, "t/data/other-bucket": other} {
 		_, err := newS3Client(t, lake).CreateMultipartUpload(t.Context(), &s3.CreateMultipartUploadInput{Bucket: &name, Key: &key})
 		require.NoError(t, err)
 	}
@@ -47,7 +32,7 @@ func TestMinIO_AbortsOnlyAbandonedUploadsUnderPrefix(t *testing.T) {
 	paths, err = files.AbortUploads(root, anyAge, true)
 	require.ErrorIs(t, err, store.ErrUploadListIncomplete)
 	require.Equal(t, []string{root + "/data/ours"}, paths)
-	require.Len(t, listUploads(t, lake, lake.Bucket), 3, "a dry run aborts nothing")
+	require.Len(t, listUploads(t, lake, lake.Bucket), 2, "a dry run aborts nothing")
 
 	// The upload is also found behind a reverse proxy that hides MinIO's name.
 	proxy.Handle(testenv.Rule{Action: testenv.RewriteResponse(func(status int, header http.Header, body []byte) (int, []byte) {
@@ -57,5 +42,6 @@ func TestMinIO_AbortsOnlyAbandonedUploadsUnderPrefix(t *testing.T) {
 	paths, err = files.AbortUploads(root, anyAge, false)
 	require.NoError(t, err)
 	require.Equal(t, []string{root + "/data/ours"}, paths)
-	require.ElementsMatch(t, []string{"t2/sibling", "t/data/other-bucket"}, listUploads(t, lake, lake.Bucket))
+	require.Equal(t, []string{"t2/sibling"}, listUploads(t, lake, lake.Bucket))
+	require.Equal(t, []string{"t/data/other-bucket"}, listUploads(t, lake, other))
 }

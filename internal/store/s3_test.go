@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"io/fs"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/aws/aws-sdk-go-v2/service/s3"
+	smithyhttp "github.com/aws/smithy-go/transport/http"
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/store"
@@ -35,8 +37,7 @@ func newS3Client(t *testing.T, lake *testenv.Lake) *s3.Client {
 	return s3.NewFromConfig(cfg, func(o *s3.Options) { o.BaseEndpoint, o.UsePathStyle = &lake.S3Endpoint, true })
 }
 
-// createBucket creates a bucket for the test and returns its name. The lake's table bucket is
-// unsuitable because it accepts only keys that look like table files.
+// createBucket creates a bucket for the test and returns its name.
 func createBucket(t *testing.T, lake *testenv.Lake) string {
 	t.Helper()
 	name := strings.ReplaceAll(lake.Namespace, "_", "-")
@@ -44,10 +45,10 @@ func createBucket(t *testing.T, lake *testenv.Lake) string {
 	_, err := client.CreateBucket(t.Context(), &s3.CreateBucketInput{Bucket: &name})
 	require.NoError(t, err)
 
-	// Each bucket takes one of the shared server's limited volumes. Errors are ignored because a test
-	// may have stopped its own server.
+	// Free the disk space early. Errors are ignored because a test may have stopped its own server.
 	t.Cleanup(func() {
-		_, _ = client.DeleteBucket(context.Background(), &s3.DeleteBucketInput{Bucket: &name}, func(o *s3.Options) { o.RetryMaxAttempts = 1 })
+		_, _ = client.DeleteBucket(context.Background(), &s3.DeleteBucketInput{Bucket: &name},
+			s3.WithAPIOptions(smithyhttp.SetHeaderValue("X-Minio-Force-Delete", "true")), func(o *s3.Options) { o.RetryMaxAttempts = 1 })
 	})
 	return name
 }
@@ -94,13 +95,21 @@ func bytesTransferred(proxy *testenv.Proxy) (sent, received int64) {
 	return sent, received
 }
 
+// listUploads returns the keys that have unfinished uploads. MinIO mixes all buckets unless it is
+// asked for one key.
 func listUploads(t *testing.T, lake *testenv.Lake, bucket string) []string {
 	t.Helper()
-	out, err := newS3Client(t, lake).ListMultipartUploads(t.Context(), &s3.ListMultipartUploadsInput{Bucket: &bucket})
+	client := newS3Client(t, lake)
+	all, err := client.ListMultipartUploads(t.Context(), &s3.ListMultipartUploadsInput{Bucket: &bucket})
 	require.NoError(t, err)
+
 	var keys []string
-	for _, u := range out.Uploads {
-		keys = append(keys, *u.Key)
+	for _, u := range all.Uploads {
+		ours, err := client.ListMultipartUploads(t.Context(), &s3.ListMultipartUploadsInput{Bucket: &bucket, Prefix: u.Key})
+		require.NoError(t, err)
+		if len(ours.Uploads) > 0 && !slices.Contains(keys, *u.Key) {
+			keys = append(keys, *u.Key)
+		}
 	}
 	return keys
 }

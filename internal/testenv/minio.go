@@ -2,6 +2,7 @@ package testenv
 
 import (
 	"context"
+	"encoding/base64"
 	"fmt"
 	"net/http"
 	"os"
@@ -46,6 +47,7 @@ func startMinIO() (*Lake, error) {
 	server.spec.Path, server.spec.Args = binary, []string{"server", data, "--address", address}
 	server.spec.Env = []string{
 		"MINIO_ROOT_USER=" + lake.AccessKey, "MINIO_ROOT_PASSWORD=" + lake.SecretKey, "HOME=" + server.dir,
+		"MINIO_KMS_SECRET_KEY=test:" + base64.StdEncoding.EncodeToString(make([]byte, 32)), // Enables SSE-S3.
 		"MINIO_UPDATE=off", "MINIO_BROWSER=off",
 		"MINIO_CI_CD=on",        // Preallocate fewer buffers.
 		"MINIO_API_ODIRECT=off", // Use the page cache.

@@ -122,8 +122,8 @@ func TestProxy_CountsCatalogRequests(t *testing.T) {
 	p := NewProxy(t, lake.CatalogURI)
 	createTable(t, openCatalog(t, lake, p.URL), lake)
 
-	require.Equal(t, 1, p.Count(RequestMatches("POST", "/v1/*/namespaces")))
-	require.Equal(t, 1, p.Count(RequestMatches("POST", "/v1/*/namespaces/*/tables")))
+	require.Equal(t, 1, p.Count(RequestMatches("POST", "/v1/namespaces")))
+	require.Equal(t, 1, p.Count(RequestMatches("POST", "/v1/namespaces/*/tables")))
 	for _, r := range p.Requests() {
 		require.Less(t, r.Status, 300, "%s %s", r.Method, r.Path)
 	}
