@@ -46,8 +46,8 @@ lint:
 
 shellcheck:
 	@scripts/setup.sh check
-	shellcheck -x .ci/run scripts/*.sh
-	shellcheck -s bash cmd/compactor/completion/compactor.bash
+	. scripts/lib.sh && "$$shellcheck" -x .ci/run scripts/*.sh
+	. scripts/lib.sh && "$$shellcheck" -s bash cmd/compactor/completion/compactor.bash
 
 deploy-check: ## Validate configs/ and the GitHub workflows
 	@scripts/setup.sh check

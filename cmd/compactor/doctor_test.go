@@ -142,7 +142,7 @@ func TestDoctor_UnreachableService(t *testing.T) {
 
 func TestDoctor_InvalidSetting(t *testing.T) {
 	t.Parallel()
-	f := newFixture(t)
+	f := newFixtureOn(t, testenv.AuthenticatingLake(t))
 	tabletest.AppendFilesInOneCommit(t, f.create(), 2, 1)
 	checkWithEnv := func(name, value string, want []string, wantOutput string, args ...string) {
 		t.Helper()
@@ -155,11 +155,6 @@ func TestDoctor_InvalidSetting(t *testing.T) {
 		require.Contains(t, r.stdout, wantOutput)
 		require.NotContains(t, r.stdout, "wrong-secret", "secrets are not shown")
 	}
-
-	f.s3.Handle(testenv.Rule{ // The test object store would create a missing bucket automatically.
-		Match:  testenv.MethodPath("", "/no-such-bucket/**"),
-		Action: testenv.RespondWithoutForward(http.StatusNotFound, `<?xml version="1.0"?><Error><Code>NoSuchBucket</Code><Message>no</Message></Error>`),
-	})
 
 	checkWithEnv("COMPACTOR_STORAGE_S3_SECRET_ACCESS_KEY", "wrong-secret", []string{"store: read: error", "store: list: error"}, "secret key")
 	checkWithEnv("COMPACTOR_CATALOG_CREDENTIAL", f.lake.AccessKey+":wrong-secret", []string{"catalog: connection: error"}, "check catalog.credential")

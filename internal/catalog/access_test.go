@@ -124,7 +124,7 @@ func TestStorageConfig_PrefersConfiguredCredentials(t *testing.T) {
 }
 
 func TestAuth_SigV4AndStaticToken(t *testing.T) {
-	lake := authenticatingLake(t)
+	lake := testenv.AuthenticatingLake(t)
 	ident := createTable(t, open(t, lakeOptions(lake, lake.CatalogURI)), lake.Namespace, "t")
 
 	signed := lakeOptions(lake, lake.CatalogURI)

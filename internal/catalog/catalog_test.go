@@ -169,7 +169,7 @@ func TestLoadTable_RequestsAllSnapshots(t *testing.T) {
 }
 
 func TestOpen_ExplainsInvalidSettings(t *testing.T) {
-	lake := authenticatingLake(t)
+	lake := testenv.AuthenticatingLake(t)
 	for name, test := range map[string]struct {
 		change func(*catalog.Options)
 		want   string

@@ -1,4 +1,4 @@
-package catalog_test
+package testenv
 
 import (
 	"bytes"
@@ -12,37 +12,35 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
-
-	"compactor/internal/testenv"
 )
 
-// authenticatingLake returns the shared lake behind a proxy that checks client secrets, tokens and
+// AuthenticatingLake returns the shared lake behind a proxy that checks client secrets, tokens and
 // SigV4 signatures. The reference catalog issues tokens but checks nothing.
-func authenticatingLake(t *testing.T) *testenv.Lake {
+func AuthenticatingLake(t *testing.T) *Lake {
 	t.Helper()
-	lake := testenv.SharedLake(t)
-	proxy := testenv.NewProxy(t, lake.CatalogURI)
+	lake := SharedLake(t)
+	proxy := NewProxy(t, lake.CatalogURI)
 	lake.CatalogURI = proxy.URL
 	wantsToken := func(r *http.Request) bool { return strings.HasSuffix(r.URL.Path, "/oauth/tokens") }
 
-	proxy.Handle(testenv.Rule{
+	proxy.Handle(Rule{
 		Match: func(r *http.Request) bool {
 			return wantsToken(r) && !bytes.Contains(peekBody(r), []byte(lake.SecretKey))
 		},
-		Action: testenv.RespondWithoutForward(http.StatusUnauthorized, `{"error": "invalid_client"}`),
+		Action: RespondWithoutForward(http.StatusUnauthorized, `{"error": "invalid_client"}`),
 	})
-	proxy.Handle(testenv.Rule{
+	proxy.Handle(Rule{
 		Match: func(r *http.Request) bool {
 			hasToken := r.Header.Get("Authorization") == "Bearer client-credentials-token:sub="+lake.AccessKey
 			return !wantsToken(r) && !hasToken && !hasValidSignature(r, lake)
 		},
-		Action: testenv.RespondWithoutForward(http.StatusUnauthorized, `{"error": {"type": "NotAuthorizedException", "message": "denied", "code": 401}}`),
+		Action: RespondWithoutForward(http.StatusUnauthorized, `{"error": {"type": "NotAuthorizedException", "message": "denied", "code": 401}}`),
 	})
 	return lake
 }
 
 // hasValidSignature signs the request as it was received, and compares the signatures.
-func hasValidSignature(r *http.Request, lake *testenv.Lake) bool {
+func hasValidSignature(r *http.Request, lake *Lake) bool {
 	signedAt, err := time.Parse("20060102T150405Z", r.Header.Get("X-Amz-Date"))
 	if err != nil {
 		return false
