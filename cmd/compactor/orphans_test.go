@@ -201,7 +201,8 @@ func TestOrphans_SchemesAndSlashes(t *testing.T) {
 		f := newFixture(t)
 		tbl := tabletest.AppendFiles(t, f.create(), 2, 2)
 		data := tbl.Location() + "/data/"
-		f.putObjects(data+"a.parquet", data+"n.parquet", data+"/double//slash.parquet", data+"stray.parquet", data+"/stray//double.parquet")
+		// Some stores collapse repeated slashes, so a key can differ from the path in the manifest.
+		f.putObjects(data+"a.parquet", data+"n.parquet", data+"double/slash.parquet", data+"stray.parquet", data+"stray/double.parquet")
 		f.commitPaths("s3a"+strings.TrimPrefix(data, "s3")+"a.parquet", "s3n"+strings.TrimPrefix(data, "s3")+"n.parquet", data+"/double//slash.parquet")
 		f.backdateObjects()
 		before := f.objects()
