@@ -1,5 +1,9 @@
+import jakarta.servlet.http.HttpServletRequest;
+import jakarta.servlet.http.HttpServletResponse;
+import java.io.IOException;
 import java.net.InetSocketAddress;
 import java.util.HashMap;
+import java.util.concurrent.locks.ReentrantReadWriteLock;
 import org.apache.iceberg.jdbc.JdbcCatalog;
 import org.apache.iceberg.rest.RESTCatalogAdapter;
 import org.apache.iceberg.rest.RESTCatalogServlet;
@@ -22,12 +26,36 @@ public class Launcher {
     catalog.initialize("reference", properties);
 
     var context = new ServletContextHandler();
-    context.addServlet(new RESTCatalogServlet(new RESTCatalogAdapter(catalog)), "/*");
+    context.addServlet(new Servlet(new RESTCatalogAdapter(catalog)), "/*");
     context.insertHandler(new CompressionHandler());
 
     var server = new Server(new InetSocketAddress("127.0.0.1", Integer.getInteger("port")));
     server.setHandler(context);
     server.start();
     server.join();
+  }
+
+  /**
+   * Runs each request to /transactions/commit, which DuckDB uses, in isolation. If one races with
+   * another commit, RESTCatalogAdapter drops its changes and still reports success.
+   */
+  static class Servlet extends RESTCatalogServlet {
+    private final ReentrantReadWriteLock commits = new ReentrantReadWriteLock();
+
+    Servlet(RESTCatalogAdapter adapter) {
+      super(adapter);
+    }
+
+    @Override
+    protected void doPost(HttpServletRequest request, HttpServletResponse response) throws IOException {
+      boolean isTransaction = request.getRequestURI().endsWith("/transactions/commit");
+      var lock = isTransaction ? commits.writeLock() : commits.readLock();
+      lock.lock();
+      try {
+        super.doPost(request, response);
+      } finally {
+        lock.unlock();
+      }
+    }
   }
 }
