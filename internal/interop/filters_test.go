@@ -128,6 +128,8 @@ result = len(rows) == 80000 and found == want and all(found)`, h.table("paged"))
 func TestFilters_SortedLayers(t *testing.T) {
 	h := newHarness(t)
 	h.run(python, fmt.Sprintf("filters.paged_table(catalog, %q, 2, 3000)", h.table("layers")))
+	// With the catalog's default of zstd, DuckDB's files would already have the target size.
+	h.run(python, fmt.Sprintf("catalog.load_table(%q).transaction().remove_properties('write.parquet.compression-codec').commit_transaction()", h.table("layers")))
 
 	merged := 0
 	for run := range 6 {

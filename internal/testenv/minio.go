@@ -90,3 +90,9 @@ func (l *Lake) vendCredentials(ctx context.Context, location string, config map[
 	config["s3.session-token"] = aws.ToString(session.Credentials.SessionToken)
 	return nil
 }
+
+// AwaitStoreClock waits until everything written so far is in the past by the store's clock. MinIO
+// reports modification times in milliseconds, but the current time only in whole seconds.
+func AwaitStoreClock() {
+	<-time.After(time.Until(time.Now().Truncate(time.Second).Add(time.Second)))
+}
