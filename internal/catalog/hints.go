@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net"
 	"net/url"
 	"strings"
@@ -57,6 +58,10 @@ func (h *hintError) Unreachable() bool { return h.unreachable }
 
 // addHint wraps err in a hintError if it is a recognized failure.
 func (c *Catalog) addHint(err error) error {
+	if c.isStorageError(err) {
+		return err // The store adds its own hints.
+	}
+
 	var op *net.OpError
 	var dns *net.DNSError
 	// iceberg-go preserves only the message of a failed token request, not the error's type.
@@ -84,7 +89,7 @@ func (c *Catalog) addHint(err error) error {
 	case errors.Is(err, rest.ErrForbidden):
 		h.hint = "the catalog denied permission: check the role's privileges"
 	case errors.Is(err, rest.ErrBadRequest):
-		h.hint = "check catalog.warehouse"
+		h.hint = "check catalog.warehouse, and that catalog.uri is an Iceberg REST catalog and not another service, such as the object store"
 	case errors.Is(err, icebergio.ErrIOSchemeNotFound):
 		h.hint = "HDFS and other Hadoop file systems are not supported: move the table to S3, Azure or Google Cloud Storage, or exclude it"
 	case errors.Is(err, errNoCatalog):
@@ -93,6 +98,14 @@ func (c *Catalog) addHint(err error) error {
 		return err
 	}
 	return h
+}
+
+// isStorageError reports whether err is a failure to connect to the object store. Only a REST catalog
+// loads tables without it.
+func (c *Catalog) isStorageError(err error) bool {
+	file, isFileError := errors.AsType[*fs.PathError](err)
+	_, isNetworkError := errors.AsType[*net.OpError](err)
+	return c.settings.Type != TypeREST && isFileError && isNetworkError && strings.Contains(file.Path, "://")
 }
 
 // unreachableHint returns the hint for a catalog that does not respond. The server at catalog.uri may
@@ -116,6 +129,10 @@ const (
 
 // annotateLoadError is like annotateError, but suggests similar names if the table is missing.
 func (c *Catalog) annotateLoadError(ctx context.Context, ident table.Identifier, err error) error {
+	if c.settings.Type != TypeREST && errors.Is(err, context.DeadlineExceeded) {
+		return fmt.Errorf("%w; loading a table also reads from the object store, so check its endpoint too", c.annotateError(ctx, err))
+	}
+
 	notFound := errors.Is(err, icecat.ErrNoSuchTable) || errors.Is(err, icecat.ErrNoSuchNamespace)
 	if !notFound || len(ident) < 2 {
 		return c.annotateError(ctx, err)

@@ -130,7 +130,7 @@ func TestSQL_FindsCatalogName(t *testing.T) {
 			createTable(t, open(t, named("default", false)), "n", "other")
 			for _, name := range []string{"", "wrong"} {
 				_, err := catalog.Open(t.Context(), named(name, true))
-				require.ErrorContains(t, err, `"default", "prod": set catalog.name`)
+				require.ErrorContains(t, err, `"default", "prod": select one with --catalog NAME`)
 			}
 			require.Equal(t, []table.Identifier{ident}, walkNamespace(t, open(t, named("prod", true)), "n"))
 		})

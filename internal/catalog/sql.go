@@ -33,8 +33,8 @@ func (c *Catalog) openSQL(ctx context.Context, _ Options) error {
 		m.dialect, m.timeout = icesql.Postgres, c.settings.Timeout
 		m.db, err = c.openPostgres(ctx, uri)
 	default:
-		err = errors.New("only SQLite and PostgreSQL databases are supported: set catalog.uri to a sqlite: or postgresql: URI, " +
-			"or to a REST catalog server in front of this database")
+		err = fmt.Errorf("%s is not supported, only SQLite and PostgreSQL are: set catalog.uri to a sqlite: or postgresql: URI, "+
+			"or to a REST catalog server in front of this database", uri.scheme)
 	}
 	if err != nil {
 		return err
@@ -95,6 +95,9 @@ func catalogNames(ctx context.Context, db *sql.DB) ([]string, error) {
 	return names, rows.Err()
 }
 
+// ErrCatalogName means that the settings select none of the catalogs in a SQL database.
+var ErrCatalogName = errors.New("select one with --catalog NAME or catalog.name")
+
 // chooseCatalogName returns the configured name, or else the only existing one. An empty database
 // accepts any name.
 func chooseCatalogName(s Settings, existing []string) (string, error) {
@@ -105,9 +108,9 @@ func chooseCatalogName(s Settings, existing []string) (string, error) {
 	case s.Name == "" && len(existing) == 1:
 		return existing[0], nil
 	case s.Name == "":
-		return "", fmt.Errorf("the database has several catalogs, %s: set catalog.name", listed)
+		return "", fmt.Errorf("the database has several catalogs, %s: %w", listed, ErrCatalogName)
 	case s.MustExist && !slices.Contains(existing, s.Name):
-		return "", fmt.Errorf("no catalog named %q, only %s: set catalog.name", s.Name, listed)
+		return "", fmt.Errorf("no catalog named %q, only %s: %w", s.Name, listed, ErrCatalogName)
 	}
 	return s.Name, nil
 }

@@ -211,7 +211,7 @@ func TestSQL_OpenDoesNotModifyDatabase(t *testing.T) {
 	require.NoError(t, err)
 
 	_, err = open("ours")
-	require.ErrorContains(t, err, `only "theirs": set catalog.name`)
+	require.ErrorContains(t, err, `only "theirs": select one with --catalog NAME`)
 
 	c, err := open("theirs")
 	require.NoError(t, err)

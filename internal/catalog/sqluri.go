@@ -14,6 +14,8 @@ var (
 	sqlScheme = regexp.MustCompile(`(?i)^(jdbc:)?([a-z]\w*)(?:\+\w+)?:`)
 	// sqlQuery matches the start of a URI's parameters. Other question marks belong to a path or a password.
 	sqlQuery = regexp.MustCompile(`\?(?:\w+[=&]|ssl$|$)`)
+	// strayPassword matches a password parameter that a wrong separator made part of another value.
+	strayPassword = regexp.MustCompile(`(?i)(?:password|pwd)\s*=`)
 )
 
 // sqlURI is the address of a SQL catalog's database. It is not parsed with net/url, because
@@ -107,10 +109,23 @@ func (u sqlURI) postgresURL(properties map[string]string) (string, error) {
 		return strings.HasPrefix(name, "keepalives") || name == "tcp_user_timeout"
 	})
 	maps.Copy(parameters, query)
+	if hasStrayPassword(address, parameters) {
+		return "", errors.New("invalid parameters in catalog.uri: begin them with ? and separate them with &")
+	}
 	if len(parameters) > 0 {
 		address += "?" + strings.ReplaceAll(parameters.Encode(), "+", "%20") // libpq takes a plus sign literally.
 	}
 	return "postgres://" + address, nil
+}
+
+// hasStrayPassword reports whether a password is inside a value that the server's errors may quote.
+func hasStrayPassword(address string, parameters url.Values) bool {
+	for name := range parameters {
+		if !strings.HasSuffix(name, "password") && strayPassword.MatchString(parameters.Get(name)) {
+			return true
+		}
+	}
+	return strayPassword.MatchString(address)
 }
 
 var errInvalidPostgresURI = errors.New("invalid PostgreSQL URI: write catalog.uri like postgresql://HOST:5432/DATABASE?sslmode=require, " +

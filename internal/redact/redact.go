@@ -23,7 +23,11 @@ var (
 
 // These patterns apply to a string that is a single address.
 var (
-	userInfo        = regexp.MustCompile(`(?s)^([\w+.:-]+://)[^/].*@|^[^/:]+:[^/]*@`)
+	userInfo = regexp.MustCompile(`(?s)^([\w+.:-]+://)[^/].*@|^[^/:]+:[^/]*@`)
+	// mistypedUserInfo matches credentials after a scheme that is not followed by exactly "://".
+	mistypedUserInfo = regexp.MustCompile(`(?is)^(?:[\w+:;-]+/+[^/:@]+|(?:jdbc:)?postgres[\w+]*:[^/:]+):.*@`)
+	// passwordAsPort matches a PostgreSQL URL that lacks the @ after its password.
+	passwordAsPort  = regexp.MustCompile(`(?i)^((?:jdbc:)?postgres[\w+]*:/+[^/:@\[?]+:)\d*[^\d/,?;@][^@]*$`)
 	parameters      = regexp.MustCompile(`(?s)(://[^/][^?;#]*[?;#]).+`)
 	keywordPassword = regexp.MustCompile(`(?is)((?:password|pwd)\s*=).+`)
 )
@@ -52,6 +56,8 @@ func String(text string) string {
 func Address(address string) string {
 	address = keywordPassword.ReplaceAllString(address, "${1}"+Placeholder)
 	address = userInfo.ReplaceAllString(address, "${1}"+Placeholder+"@")
+	address = mistypedUserInfo.ReplaceAllString(address, Placeholder+"@")
+	address = passwordAsPort.ReplaceAllString(address, "${1}"+Placeholder)
 	return parameters.ReplaceAllString(address, "${1}"+Placeholder)
 }
 
