@@ -96,6 +96,7 @@ func TestAutoClaim_UnreachablePostgres(t *testing.T) {
 	r := f.compact()
 	require.Equal(t, 1, r.code, r.stderr)
 	require.Contains(t, r.stdout+r.stderr, "PGHOST selects the claim database")
+	require.NotRegexp(t, `(\t|\\t|refused; )127\.0\.0\.1:1`, r.stdout+r.stderr, "each attempt is listed once, on one line")
 
 	f.env["COMPACTOR_CLAIM_POSTGRES"] = "host=127.0.0.1 port=1"
 	r = f.compact()

@@ -106,10 +106,29 @@ func (s *pgServer) connect(ctx context.Context) (*pgx.Conn, error) {
 	if err == nil {
 		return conn, nil
 	}
+
+	err = &connectError{err}
 	if hint := setupHint(err); hint != "" {
 		return nil, &SetupError{What: "PostgreSQL rejected the claim connection", Where: s.address, Hint: hint, Err: err}
 	}
 	return nil, fmt.Errorf("connect to PostgreSQL %s: %w", s.address, err)
+}
+
+// connectError prints pgx's list of attempts, one for each address and TLS mode, on one line and
+// without repetition.
+type connectError struct{ err error }
+
+func (e *connectError) Unwrap() error { return e.err }
+
+func (e *connectError) Error() string {
+	lines := strings.Split(e.err.Error(), "\n\t")
+	var attempts []string
+	for _, line := range lines[1:] {
+		if !slices.Contains(attempts, line) {
+			attempts = append(attempts, line)
+		}
+	}
+	return strings.TrimSpace(lines[0] + " " + strings.Join(attempts, "; "))
 }
 
 // setupHint returns the fix for a connection error, or "" if the error may be transient.
