@@ -18,7 +18,7 @@ func MayDelete(props iceberg.Properties) error {
 	// gc.enabled protects files that other tables may share, so any value but true disables deletes.
 	v, set := props[table.GCEnabledKey]
 	if set && !strings.EqualFold(v, "true") {
-		err := fmt.Errorf("table property %s=%s: files of this table may be shared, so nothing was deleted: %w",
+		err := fmt.Errorf("table property %s=%s: files of this table may be shared, so compactor does not delete them: %w",
 			table.GCEnabledKey, v, ErrSkipped)
 		if strings.EqualFold(v, "false") { // Any other value may be a typing mistake.
 			return withLimitation(LimitationGCDisabled, err)
