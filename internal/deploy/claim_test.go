@@ -43,5 +43,6 @@ func TestChart_RequiresClaimMode(t *testing.T) {
 	for _, replacement := range []string{"", ", claim: {realm: lake}", ", claim: {mode: auto}"} {
 		_, err := render(t, "compactor", strings.Replace(requiredValues, ", claim: {mode: advisory}", replacement, 1))
 		require.ErrorContains(t, err, "claim", replacement)
+		require.ErrorContains(t, err, "advisory", replacement)
 	}
 }

@@ -239,3 +239,19 @@ func TestChart_RejectsDuplicateName(t *testing.T) {
 	_, err := render(t, "compactor", requiredValues+"jobs: [{name: a, schedule: '@daily', args: [run, --all]}, {name: a, schedule: '@hourly', args: [run, x.y]}]")
 	require.ErrorContains(t, err, "twice")
 }
+
+func TestChart_RejectsSecrets(t *testing.T) {
+	for _, config := range []string{
+		"catalog: {uri: 'postgresql://u:hush@h/d'}",
+		"catalog: {uri: 'jdbc:postgresql://h/d?password=hush'}",
+		"catalog: {properties: {s3.secret-access-key: hush}}",
+		"catalog: {type: glue}, storage: {s3: {secret_access_key: hush}}",
+	} {
+		_, err := render(t, "compactor", "config: {claim: {mode: none}, "+config+"}")
+		require.ErrorContains(t, err, "contains a secret", config)
+		require.NotContains(t, err.Error(), "hush")
+	}
+
+	_, err := render(t, "compactor", "config: {claim: {mode: none}, catalog: {uri: 'postgresql://u@h:5432/d', token_file: /t}}")
+	require.NoError(t, err)
+}

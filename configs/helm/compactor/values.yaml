@@ -8,7 +8,7 @@ image:
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
-# The configuration for all jobs (see docs/reference/configuration.md). Do not put secrets
+# The configuration for all jobs (see docs/reference/configuration.md). The chart rejects secrets
 # here. The default is empty because Helm would merge it into your values.
 #
 #   config:

@@ -84,3 +84,19 @@ after a flag may be the flag's value or a table. compactor decides those cases a
   {{- end }}
 {{- end }}
 {{- end }}
+
+{{/* Fails if the map .values, found at .path, has a secret that the ConfigMap would expose. */}}
+{{- define "compactor.rejectSecrets" -}}
+{{- range $key, $value := .values }}
+  {{- $path := printf "%s.%s" $.path $key }}
+  {{- if kindIs "map" $value }}
+    {{- include "compactor.rejectSecrets" (dict "path" $path "values" $value) }}
+  {{- else if $value }}
+    {{- $isSecret := regexMatch `(?i)(secret|password|token|credential|authorization|credentials.json|connection.string|(secret|access|account|private|api|json).?key)$|adls\.(sas-token|connection-string)\.` $key }}
+    {{- $containsSecret := regexMatch `(?i):/+[^/:@\s]*:\S+@|(password|token|secret-access-key)\s*=` (toString $value) }}
+    {{- if or $isSecret (and $containsSecret (not (has $key (list "where" "tables")))) }}
+      {{- fail (printf "%s contains a secret, which the ConfigMap would expose; move it to a variable in existingSecret, such as PGPASSWORD, COMPACTOR_STORAGE_S3_SECRET_ACCESS_KEY or COMPACTOR_CATALOG_PROPERTIES" $path) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+{{- end }}

@@ -1,3 +1,7 @@
+{{- if not (.Values.config.claim | default dict).mode }}
+  {{- fail "config.claim.mode is required: choose advisory (one PostgreSQL server), bakery (several), coldfront (ColdFront tables), file (a shared directory) or none (no lock)" }}
+{{- end }}
+{{- include "compactor.rejectSecrets" (dict "path" "config" "values" .Values.config) -}}
 apiVersion: v1
 kind: ConfigMap
 metadata:
