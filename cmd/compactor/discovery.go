@@ -1,11 +1,14 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"os"
 
 	"github.com/rs/zerolog"
 	"github.com/urfave/cli/v2"
+
+	"compactor/internal/catalog"
 )
 
 // workingDirectory returns the directory in which the search for a configuration starts.
@@ -33,8 +36,8 @@ func (s *session) logDiscovery(c *cli.Context) {
 // withConfigSource adds to a connection error where the discovered settings can be corrected.
 func (s *session) withConfigSource(err error) error {
 	switch d := s.cfg.Discovery; {
-	case d.PyIcebergCatalog != "":
-		return fmt.Errorf("%w (using %s, where catalog.KEY is catalog.%s.KEY)", err, d, d.PyIcebergCatalog)
+	case d.PyIcebergCatalog != "" && !d.AcceptsAnyName && errors.Is(err, catalog.ErrCatalogName):
+		return fmt.Errorf("%w (using %s; if that configuration has no catalog of the name you need, rename this one first)", err, d)
 	case len(d.Sources) > 0:
 		return fmt.Errorf("%w (using %s)", err, d)
 	}

@@ -27,7 +27,7 @@ func TestClaimMode_AutoWithoutDatabase(t *testing.T) {
 		"empty secret":   {yaml: "claim: {postgres_file: empty}", wantErr: "the file is empty"},
 		"blank secret":   {yaml: "claim: {postgres_file: blank}", wantErr: "claim.postgres_file is set"},
 		"missing secret": {yaml: "claim: {postgres_file: missing}", wantErr: "does not exist"},
-		"lock flag":      {flags: values{"claim.dir": "/locks"}, wantErr: "--claim-dir is set"},
+		"lock flag":      {flags: values{"claim.dir": "/locks"}, wantErr: "--claim-dir: requires --claim-mode file"},
 		"empty DSN":      {env: values{"COMPACTOR_CLAIM_POSTGRES": ""}, wantErr: "COMPACTOR_CLAIM_POSTGRES is set but empty"},
 		"empty path":     {env: values{"COMPACTOR_CLAIM_POSTGRES_FILE": ""}, wantErr: "COMPACTOR_CLAIM_POSTGRES_FILE is set but empty"},
 		"empty mode":     {env: values{"COMPACTOR_CLAIM_MODE": ""}, wantErr: "COMPACTOR_CLAIM_MODE is set but empty"},

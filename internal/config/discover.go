@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+
+	"compactor/internal/catalog"
 )
 
 const nativeFileName = "compactor.yaml"
@@ -20,8 +22,12 @@ type Discovery struct {
 	Sources []string
 	// PyIcebergCatalog is the name of the selected PyIceberg catalog, if any.
 	PyIcebergCatalog string
+	// AcceptsAnyName is set if PyIceberg's only catalog is a SQL catalog named default. Such an entry
+	// stands for a database, in which --catalog selects a catalog.
+	AcceptsAnyName bool
 
-	searched []string // Paths that were tried.
+	searched         []string // Paths that were tried.
+	skippedPyIceberg bool     // A file was given without --catalog.
 }
 
 // String returns the sources as a phrase.
@@ -41,6 +47,8 @@ func (c *Config) missingCatalogAdvice() string {
 	case len(c.Discovery.searched) > 0:
 		return "\nFound no catalog in:\n  " + strings.Join(c.Discovery.searched, "\n  ") +
 			"\n  PYICEBERG_CATALOG__* variables\nDescribe the catalog in one of these, use -c FILE, or pass --catalog-uri URI."
+	case c.Discovery.skippedPyIceberg:
+		return "; to take the catalog from PyIceberg's configuration, add --catalog NAME"
 	case c.Path == "":
 		return "; no configuration file was given: use -c FILE"
 	}
@@ -74,6 +82,7 @@ func (m *merger) readFiles() error {
 	// A scheduled job that names its file must not fall back to a catalog in the user's home directory.
 	_, selectsCatalog := m.flag(keyCatalogName)
 	fileIsFinal := m.src.Path != "" && !selectsCatalog
+	m.cfg.Discovery.skippedPyIceberg = canDiscover && fileIsFinal && !m.file.hasCatalog()
 	if !canDiscover || fileIsFinal || m.file.hasCatalog() || len(m.violations) > 0 {
 		return nil
 	}
@@ -168,7 +177,7 @@ func (m *merger) requestsOtherCatalog() (Origin, bool) {
 		return kind.origin, true // The file's URI must not receive requests with AWS credentials.
 	}
 	if uri := m.requested(keyCatalogURI); uri.raw != "" {
-		return uri.origin, !sameURI(uri.raw, ownURI)
+		return uri.origin, !m.sameURI(uri.raw, ownURI)
 	}
 
 	name := m.requested(keyCatalogName)
@@ -176,7 +185,9 @@ func (m *merger) requestsOtherCatalog() (Origin, bool) {
 	return name.origin, name.raw != "" && !selectsWithinDatabase && !strings.EqualFold(name.raw, cmp.Or(ownName, defaultCatalogName))
 }
 
-func sameURI(a, b string) bool { return strings.TrimRight(a, "/") == strings.TrimRight(b, "/") }
+func (m *merger) sameURI(a, b string) bool {
+	return catalog.CanonicalURI(a, m.src.WorkDir) == catalog.CanonicalURI(b, m.src.WorkDir)
+}
 
 // inferCatalogType returns the catalog type that a URI implies, or "" if it implies none.
 func inferCatalogType(uri string) string {
@@ -195,6 +206,8 @@ func inferCatalogType(uri string) string {
 		return catalogHive
 	case "sqlite", "file", "postgres", "postgresql", "jdbc":
 		return catalogSQL
+	case "mysql", "mariadb", "mssql", "oracle":
+		return catalogSQL // Opening the catalog reports that the database is not supported.
 	}
 	return ""
 }

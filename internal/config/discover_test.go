@@ -93,7 +93,7 @@ func TestDiscovery_SelectsCatalog(t *testing.T) {
 	}
 
 	for want, m := range map[string]machine{
-		"or use --catalog with one of: a, b": {files: files},
+		"or use --catalog with one of: A, b": {files: files},
 		`there is no catalog "c"`:            {files: files, flags: stringMap{keyCatalogName: "c"}},
 		"PYICEBERG_CATALOG__LAKE__URI":       {files: pyLake("warehouse: w")},
 		"thrift://HOST:PORT":                 {files: pyLake("uri: 'localhost:8181'")},
@@ -131,7 +131,7 @@ func TestDiscovery_KeepsCredentialsFromOtherURIs(t *testing.T) {
 
 func TestDiscovery_InfersSQLCatalog(t *testing.T) {
 	t.Parallel()
-	for _, uri := range []string{"sqlite:////d/c.db", "file:c.db", "c.db", "postgresql+psycopg2://h/d", "jdbc:postgresql://h/d"} {
+	for _, uri := range []string{"sqlite:////d/c.db", "file:c.db", "c.db", "postgresql+psycopg2://h/d", "jdbc:postgresql://h/d", "mysql+pymysql://h/d"} {
 		c := machine{flags: stringMap{keyCatalogURI: uri}}.mustLoad(t).Catalog
 		assert.Equal(t, []string{catalogSQL, "", uri}, []string{c.Type, c.Name, string(c.URI)})
 	}
@@ -204,9 +204,49 @@ func TestDiscovery_OtherURICannotDisableClaim(t *testing.T) {
 	m := machine{files: stringMap{cwdNativeFile: "catalog: {uri: 'http://a'}\nclaim: {realm: r}"}}
 	require.ErrorContains(t, m.mustLoad(t).ValidateClaim(), "claim.realm is set in "+cwdNativeFile)
 
-	m.flags = stringMap{keyCatalogURI: "http://a:80"}
+	m.flags = stringMap{keyCatalogURI: "http://alias-of-a"}
 	require.ErrorContains(t, m.mustLoad(t).ValidateClaim(), cwdNativeFile+" configures a claim")
 
 	m.flags[keyClaimMode] = modeNone
 	require.NoError(t, m.mustLoad(t).ValidateClaim())
+}
+
+func TestDiscovery_EquivalentURIsKeepRealm(t *testing.T) {
+	t.Parallel()
+	for own, spellings := range map[string][]string{
+		"sqlite:///c.db":                {"sqlite:////cwd/c.db", "./c.db", "jdbc:sqlite:/cwd/c.db"},
+		"postgresql+psycopg2://u:p@h/d": {"postgresql://u:p@h/d", "postgres://u@H:5432/d", "jdbc:postgresql://h/d?user=u"},
+		"https://h/c":                   {"https://H:443/c/"},
+	} {
+		m := machine{files: pyLake("warehouse: w, uri: '" + own + "'"), flags: stringMap{keyCatalogName: "lake"}}
+		for _, uri := range spellings {
+			m.flags[keyCatalogURI] = uri
+			assert.Equal(t, "w", m.mustLoad(t).Claim.Realm, uri)
+		}
+
+		m.flags[keyCatalogURI] = own + "2"
+		assert.Contains(t, fmt.Sprint(m.mustLoad(t).Warnings), "differs from catalog lake")
+	}
+}
+
+func TestDiscovery_AcceptsNameInDatabase(t *testing.T) {
+	t.Parallel()
+	for _, variable := range []string{"PYICEBERG_CATALOG__PROD_A__URI", "PYICEBERG_CATALOG__DEFAULT__URI"} {
+		c := machine{env: stringMap{variable: "sqlite:///c.db"}, flags: stringMap{keyCatalogName: "Prod_A"}}.mustLoad(t)
+		assert.Equal(t, "Prod_A", c.Catalog.Name)
+	}
+}
+
+func TestDiscovery_PolicyFileSuggestsCatalogFlag(t *testing.T) {
+	t.Parallel()
+	_, err := machine{path: "c.yaml", files: stringMap{"c.yaml": ""}}.load()
+	require.ErrorContains(t, err, "add --catalog NAME")
+}
+
+func TestDiscovery_WarnsAboutPasswordInNativeFile(t *testing.T) {
+	t.Parallel()
+	const uri = "uri: 'postgresql://u:p@h/d'"
+	c := machine{files: stringMap{cwdNativeFile: "catalog: {" + uri + "}"}}.mustLoad(t)
+	assert.Contains(t, fmt.Sprint(c.Warnings), "contains a password")
+	assert.Empty(t, machine{files: pyLake(uri)}.mustLoad(t).Warnings)
 }

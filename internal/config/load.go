@@ -264,6 +264,9 @@ func (m *merger) collectWarnings() {
 		}
 	}
 	warnIf(c.Catalog.OAuth2ServerURI != "" && c.Catalog.Credential == "", "catalog.oauth2_server_uri", "has no effect without catalog.credential")
+	uriIsInNativeFile := c.Format == FormatNative && c.origins[keyCatalogURI].Kind == FromFile && m.inherited == nil
+	warnIf(uriIsInNativeFile && uriPassword.MatchString(string(c.Catalog.URI)), keyCatalogURI,
+		"contains a password; keep the file private, or use PGPASSWORD or "+envName(keyCatalogURI))
 	warnIf(c.Claim.Mode == modeNone && !c.claimUnconfigured, keyClaimMode, "locking is disabled, so concurrent commits may conflict")
 
 	for _, r := range warnings {

@@ -38,11 +38,10 @@ func (m *merger) discoverPyIceberg() error {
 	violations := py.readFile(path, raw)
 	py.readEnv(m)
 
-	// A catalog's credentials are used only with its own URI and type.
-	uri, kind := m.requested(keyCatalogURI).raw, m.requested(keyCatalogType).raw
-	maps.DeleteFunc(py.catalogs, func(_ string, c *pyCatalog) bool {
-		return uri != "" && !sameURI(uri, c.values["uri"].raw) || kind != "" && kind != c.kind()
-	})
+	only := py.catalogs[defaultCatalogName]
+	m.cfg.Discovery.AcceptsAnyName = len(py.catalogs) == 1 && only != nil && only.kind() == catalogSQL
+
+	m.dropOtherPyCatalogs(py)
 	identified := m.catalogIdentified()
 	if len(violations) > 0 && !identified {
 		m.violations = violations
@@ -62,6 +61,38 @@ func (m *merger) discoverPyIceberg() error {
 	return nil
 }
 
+// dropOtherPyCatalogs removes the catalogs that contradict the requested URI or type, so that their
+// credentials are not sent elsewhere. It warns if one of them was requested by name.
+func (m *merger) dropOtherPyCatalogs(py *pyConfig) {
+	uri, kind := m.requested(keyCatalogURI), m.requested(keyCatalogType)
+	named := py.find(cmp.Or(m.requested(keyCatalogName).raw, m.file.settings[keyCatalogName].raw))
+
+	for key, c := range py.catalogs {
+		var conflict Origin
+		switch {
+		case uri.raw != "" && !m.sameURI(uri.raw, c.values["uri"].raw):
+			conflict = uri.origin
+		case kind.raw != "" && kind.raw != c.kind():
+			conflict = kind.origin
+		default:
+			continue
+		}
+
+		delete(py.catalogs, key)
+		if c == named {
+			m.file.warnings.add("", conflict, "differs from catalog %s in %s, so that catalog's credentials, warehouse and other settings "+
+				"are ignored, which can change the claim realm; to use them, pass only --catalog", c.name.raw, c.sources[0])
+		}
+	}
+}
+
+// find returns the named catalog, or nil. Underscores also match the hyphens that they become in a
+// name taken from a variable.
+func (py *pyConfig) find(name string) *pyCatalog {
+	name = strings.ToLower(name)
+	return cmp.Or(py.catalogs[name], py.catalogs[strings.ReplaceAll(name, "_", "-")])
+}
+
 // selectPyCatalog returns the requested catalog, the default one or the only one. If flags have
 // identified a catalog, it need not be among PyIceberg's.
 func (m *merger) selectPyCatalog(py *pyConfig, identified bool) *pyCatalog {
@@ -69,10 +100,15 @@ func (m *merger) selectPyCatalog(py *pyConfig, identified bool) *pyCatalog {
 	if want.raw == "" {
 		want = m.file.settings[keyCatalogName]
 	}
-	if want.raw == "" && (!identified || py.catalogs[strings.ToLower(py.defaultCatalog.raw)] != nil) {
+	if want.raw == "" && (!identified || m.cfg.Discovery.AcceptsAnyName || py.find(py.defaultCatalog.raw) != nil) {
 		want = py.defaultCatalog
 	}
-	if c := py.catalogs[strings.ToLower(cmp.Or(want.raw, defaultCatalogName))]; c != nil {
+
+	entryName := want.raw
+	if entryName == "" || m.cfg.Discovery.AcceptsAnyName {
+		entryName = defaultCatalogName
+	}
+	if c := py.find(entryName); c != nil {
 		if want.raw != "" {
 			c.name = want // A SQL catalog stores the name as the user spells it.
 		}
@@ -80,16 +116,21 @@ func (m *merger) selectPyCatalog(py *pyConfig, identified bool) *pyCatalog {
 	}
 
 	names := slices.Sorted(maps.Keys(py.catalogs))
+	spellings := make([]string, len(names))
+	for i, name := range names {
+		spellings[i] = py.catalogs[name].name.raw
+	}
+
 	switch {
 	case len(names) == 0, want.raw != "" && identified:
 	case want.raw != "":
 		m.violations.add("", want.origin, "there is no catalog %q in %s; use --catalog with one of: %s",
-			want.raw, py.catalogs[names[0]].sources[0], strings.Join(names, ", "))
+			want.raw, py.catalogs[names[0]].sources[0], strings.Join(spellings, ", "))
 	case len(names) == 1:
 		return py.catalogs[names[0]]
 	case !m.src.CatalogOptional:
 		m.violations.add("", Origin{}, "there are several catalogs in %s; set default-catalog, or use --catalog with one of: %s",
-			py.catalogs[names[0]].sources[0], strings.Join(names, ", "))
+			py.catalogs[names[0]].sources[0], strings.Join(spellings, ", "))
 	}
 	return nil
 }

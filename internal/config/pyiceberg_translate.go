@@ -33,8 +33,11 @@ func (m *merger) adoptPyCatalog(c *pyCatalog) {
 		m.inherit(keyCatalogURI, uri)
 	}
 	if uri.raw == "" && slices.Contains([]string{"", catalogREST, catalogSQL, catalogHive}, kind) {
-		m.violations.add("catalog", c.name.origin, "%s has no uri: add one, or set PYICEBERG_CATALOG__%s__URI",
-			c.name.raw, strings.ToUpper(strings.ReplaceAll(c.name.raw, "-", "_")))
+		advice := "add one"
+		if !strings.Contains(c.name.raw, "_") { // A variable would define another catalog, with a hyphen.
+			advice += ", or set PYICEBERG_CATALOG__" + strings.ToUpper(strings.ReplaceAll(c.name.raw, "-", "_")) + "__URI"
+		}
+		m.violations.add("catalog", c.name.origin, "%s has no uri: %s", c.name.raw, advice)
 	}
 
 	if kind == catalogREST {

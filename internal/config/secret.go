@@ -43,7 +43,13 @@ func (s Secret) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
 type URL string
 
 // unescapedPassword matches a PostgreSQL URL whose password contains a character that ends a URL's host.
-var unescapedPassword = regexp.MustCompile(`(?i)^(?:jdbc:)?postgres[\w+]*://[^/:]*:.*[?#].*@`)
+var unescapedPassword = regexp.MustCompile(`(?i)^(?:jdbc:)?postgres[\w+]*[:/]+[^/:]*:.*[?#].*@`)
+
+// uriPassword matches a password in a URI's user information or parameters.
+var uriPassword = regexp.MustCompile(`(?i)://[^/:@]*:.+@|password=`)
+
+// passwordParameter matches the start of a password among a connection string's parameters.
+var passwordParameter = regexp.MustCompile(`(?i)(?:password|pwd)\s*=`)
 
 // String returns the URL with its credentials, query values and fragment redacted.
 func (u URL) String() string {
@@ -58,7 +64,7 @@ func (u URL) String() string {
 		parsed.User = url.User(urlRedacted)
 		out = parsed.String()
 	}
-	if isConnectionString := !strings.Contains(out, "://") || strings.HasPrefix(out, "jdbc:"); isConnectionString {
+	if isConnectionString := !strings.Contains(out, "://") || strings.HasPrefix(out, "jdbc:"); isConnectionString || passwordParameter.MatchString(out) {
 		out = redact.Address(out)
 	}
 
@@ -117,8 +123,11 @@ func (p Properties) MarshalText() ([]byte, error) { return []byte(p.String()), n
 // DSN is a PostgreSQL or Spark Connect connection string. Its passwords are redacted in output.
 type DSN string
 
-// Reveal returns the connection string with its password.
-func (d DSN) Reveal() string { return string(d) }
+// sqlAlchemyScheme matches a scheme that names a Python driver, such as postgresql+psycopg2.
+var sqlAlchemyScheme = regexp.MustCompile(`^postgres(?:ql)?\+\w+://`)
+
+// Reveal returns the connection string with its password and without a SQLAlchemy driver name.
+func (d DSN) Reveal() string { return sqlAlchemyScheme.ReplaceAllString(string(d), "postgresql://") }
 
 // keywordPair matches one name=value pair in libpq syntax, which allows spaces around "=",
 // single-quoted values and backslash escapes.
@@ -130,8 +139,8 @@ var sparkParameter = regexp.MustCompile(`;[^;=]*=[^;]*`)
 // String returns the connection string with passwords redacted. A string that cannot be parsed is
 // redacted entirely.
 func (d DSN) String() string {
-	if isPostgresURL(string(d)) {
-		return redactURL(string(d))
+	if isPostgresURL(d.Reveal()) {
+		return redactURL(d.Reveal())
 	}
 	if strings.HasPrefix(string(d), "sc://") {
 		return sparkParameter.ReplaceAllStringFunc(string(d), func(parameter string) string {

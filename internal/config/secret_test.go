@@ -256,3 +256,17 @@ func TestSecrets_SparkToken(t *testing.T) {
 		assert.Contains(t, loadViolations(t, yamlSource(minimalYAML+"spark: {remote: \""+invalid+"\"}\n"))[0], "must be a URL such as sc://host:15002", invalid)
 	}
 }
+
+func TestDSN_AcceptsSQLAlchemyScheme(t *testing.T) {
+	s := yamlSource(minimalYAML)
+	s.Env = fakeEnv(map[string]string{"COMPACTOR_CLAIM_POSTGRES": "postgresql+psycopg2://u:hush@h/d"})
+	dsn := mustLoad(t, s).Claim.Postgres
+	assert.Equal(t, "postgresql://u:hush@h/d", dsn.Reveal())
+	assert.Equal(t, "postgresql://u:REDACTED@h/d", dsn.String())
+}
+
+func TestURL_RedactsMistypedURI(t *testing.T) {
+	for _, uri := range []URL{"postgresql:/u:hush@h/d", "postgresql//u:hush@h/d", "postgresql:/u:hush?@h/d", "postgresql://h/d;password=hush"} {
+		assert.NotContains(t, uri.String(), "hush")
+	}
+}

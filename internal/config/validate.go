@@ -27,6 +27,10 @@ func (c *Config) checkClaimBackend() Violations {
 	var v Violations
 	mode := c.Claim.Mode
 	c.rejectIf(&v, mode == modeFile && c.Claim.Dir == "", keyClaimDir, "is required in claim mode file: choose a directory that all writers of the table use")
+	if mode == modeAuto && c.Claim.Dir != "" && c.Claim.Postgres == "" && c.Format != FormatColdFront {
+		c.addViolation(&v, keyClaimDir, "requires --claim-mode file (claim.mode); to lock in PostgreSQL instead, set %s", envName(keyClaimPostgres))
+		return v
+	}
 	if mode != modeFile && mode != modeNone && c.Claim.Postgres == "" {
 		reason := "in claim mode " + mode
 		if c.claimSetting != "" {
