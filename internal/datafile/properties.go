@@ -66,7 +66,6 @@ func parquetProperties(props iceberg.Properties, s fileSizes) ([]parquet.WriterP
 	page := min(int64(props.GetInt(table.ParquetPageSizeBytesKey, defaultPageBytes)),
 		max(minPageBytes, s.groupBytes/(4*max(1, s.columns))))
 	pageRows := min(maxPageRows, int64(props.GetInt(table.ParquetPageRowLimitKey, table.ParquetPageRowLimitDefault)))
-	dictionary := plan.BoolProperty(props, plan.DictEnabledKey, true)
 
 	return []parquet.WriterProperty{
 		parquet.WithMaxRowGroupLength(s.groupRows),
@@ -74,7 +73,6 @@ func parquetProperties(props iceberg.Properties, s fileSizes) ([]parquet.WriterP
 		parquet.WithDataPageVersion(PageVersion(props)),
 		parquet.WithBatchSize(max(minPageRows, min(pageRows, page/max(1, s.widestValueBytes)))),
 		parquet.WithDictionaryPageSizeLimit(int64(props.GetInt(table.ParquetDictSizeBytesKey, table.ParquetDictSizeBytesDefault))),
-		parquet.WithDictionaryDefault(dictionary),
 		parquet.WithCompression(codec),
 		parquet.WithCompressionLevel(props.GetInt(plan.CompressionLevelKey, compress.DefaultCompressionLevel)),
 		parquet.WithPageIndexEnabled(true),
@@ -92,7 +90,7 @@ func rowGroupBytes(props iceberg.Properties) int64 {
 // columnProperties converts per-column table properties to Parquet writer properties. Like other
 // writers, it ignores unknown column names.
 func columnProperties(props iceberg.Properties, sc *iceberg.Schema, leaves map[int]LeafColumn) []parquet.WriterProperty {
-	var out []parquet.WriterProperty
+	out := []parquet.WriterProperty{parquet.WithDictionaryDefault(plan.BoolProperty(props, plan.DictEnabledKey, true))}
 	for _, id := range slices.Sorted(maps.Keys(leaves)) {
 		// Abandon a dictionary that saves no space, regardless of the codec.
 		out = append(out, parquet.WithDictionaryCostFallbackFor(leaves[id].path, true))

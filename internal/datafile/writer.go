@@ -59,6 +59,19 @@ func NewLayout(tbl *table.Table, s plan.Sorting, lineage bool) (*Layout, error) 
 	return l, nil
 }
 
+// SortingColumns returns the part of the sort order that a Parquet footer can record.
+func (l *Layout) SortingColumns() []parquet.SortingColumn { return sortingColumns(l.sorting, l.leaves) }
+
+// ColumnProperties returns the table's dictionary and Bloom filter settings, and the path under
+// which to look up each field ID.
+func (l *Layout) ColumnProperties() (*parquet.WriterProperties, map[int]string) {
+	paths := make(map[int]string, len(l.leaves))
+	for id, leaf := range l.leaves {
+		paths[id] = leaf.path
+	}
+	return parquet.NewWriterProperties(l.columns...), paths
+}
+
 func arrowProperties() pqarrow.ArrowWriterProperties {
 	return pqarrow.NewArrowWriterProperties(pqarrow.WithStoreSchema())
 }
@@ -86,7 +99,7 @@ func (l *Layout) Create(storage iceio.WriteFileIO, path string, groupRows, group
 		return nil, err
 	}
 	props = append(props, l.columns...)
-	props = append(props, parquet.WithSortingColumns(sortingColumns(l.sorting, l.leaves)))
+	props = append(props, parquet.WithSortingColumns(l.SortingColumns()))
 
 	target, err := storage.Create(path)
 	if err != nil {

@@ -25,19 +25,19 @@ func (c *Checker) Check(rec arrow.RecordBatch) (int64, error) {
 		return -1, err
 	}
 
-	for row := range k.ends {
-		key := k.at(row)
+	for row := range k.Ends {
+		key := k.At(row)
 		prev := c.last
 		if row > 0 {
-			prev = k.at(row - 1)
+			prev = k.At(row - 1)
 		}
 		if c.rows+int64(row) > 0 && bytes.Compare(prev, key) > 0 {
 			return c.rows + int64(row), nil
 		}
 	}
 
-	if n := len(k.ends); n > 0 {
-		c.last = append(c.last[:0], k.at(n-1)...)
+	if n := len(k.Ends); n > 0 {
+		c.last = append(c.last[:0], k.At(n-1)...)
 		c.rows += int64(n)
 	}
 	return -1, nil

@@ -110,7 +110,11 @@ func (c *Curve) encoder(rec arrow.RecordBatch) (Encoder, error) {
 			return nil, err
 		}
 	}
+	return c.positionEncoder(encoders), nil
+}
 
+// positionEncoder combines the encoders of the curve's columns.
+func (c *Curve) positionEncoder(encoders []Encoder) Encoder {
 	var value []byte
 	ranks := make([]uint32, len(c.Keys))
 	return func(buf []byte, row int) []byte {
@@ -129,7 +133,7 @@ func (c *Curve) encoder(rec arrow.RecordBatch) (Encoder, error) {
 			hilbertTransform(ranks)
 		}
 		return appendInterleaved(buf, ranks)
-	}, nil
+	}
 }
 
 // appendInterleaved appends the interleaved bits of ranks, most significant first.

@@ -44,29 +44,35 @@ func (k Key) encoder(rec arrow.RecordBatch) (Encoder, error) {
 		return nil, err
 	}
 
-	null := byte(nullLast)
-	if k.NullsFirst {
-		null = nullFirst
-	}
+	null := k.nullMarker()
 	return func(buf []byte, row int) []byte {
 		for _, a := range arrays {
 			if a.IsNull(row) {
 				return append(buf, null)
 			}
 		}
-
-		start := len(buf)
-		buf = value(append(buf, present), row)
-		if len(buf) == start { // The transform returned null.
-			return append(buf, null)
-		}
-		if k.Descending {
-			for i := start + 1; i < len(buf); i++ {
-				buf[i] = ^buf[i]
-			}
-		}
-		return buf
+		return finishValue(value(append(buf, present), row), len(buf), null, k.Descending)
 	}, nil
+}
+
+func (k Key) nullMarker() byte {
+	if k.NullsFirst {
+		return nullFirst
+	}
+	return nullLast
+}
+
+// finishValue applies the sort direction to the value whose marker is at start.
+func finishValue(buf []byte, start int, null byte, descending bool) []byte {
+	if len(buf) == start { // The transform returned null.
+		return append(buf, null)
+	}
+	if descending {
+		for i := start + 1; i < len(buf); i++ {
+			buf[i] = ^buf[i]
+		}
+	}
+	return buf
 }
 
 // nonNullEncoder returns the Encoder for non-null values. If the transform returns null, the Encoder
@@ -217,17 +223,20 @@ func (k Key) transformEncoder(leaf arrow.Array) (Encoder, error) {
 		}
 	}
 
-	return func(buf []byte, row int) []byte {
-		out := k.Transform.Apply(iceberg.Optional[iceberg.Literal]{Val: literal(row), Valid: true})
-		if !out.Valid { // Remove the marker to signal null.
-			return buf[:len(buf)-1]
-		}
-		encoded, err := appendLiteral(buf, out.Val)
-		if err != nil { // Unreachable: the result type was checked above.
-			return buf
-		}
-		return encoded
-	}, nil
+	return func(buf []byte, row int) []byte { return k.appendTransformed(buf, literal(row)) }, nil
+}
+
+// appendTransformed encodes the result of the key's transform, as nonNullEncoder describes.
+func (k Key) appendTransformed(buf []byte, value iceberg.Literal) []byte {
+	out := k.Transform.Apply(iceberg.Optional[iceberg.Literal]{Val: value, Valid: value != nil})
+	if !out.Valid {
+		return buf[:len(buf)-1]
+	}
+	encoded, err := appendLiteral(buf, out.Val)
+	if err != nil { // Unreachable: appendLiteral covers the results of all known transforms.
+		return buf
+	}
+	return encoded
 }
 
 // literalGetter returns a function that reads values as literals, or nil for an unsupported type.

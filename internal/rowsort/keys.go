@@ -1,50 +1,75 @@
 package rowsort
 
 import (
-	"bytes"
-	"cmp"
 	"encoding/binary"
-	"slices"
 
 	"github.com/apache/arrow-go/v18/arrow"
 )
 
-// batchKeys holds the concatenated sort keys of a batch's rows.
-type batchKeys struct {
-	arena []byte
-	ends  []int
+// Keys holds the concatenated sort keys of rows. The zero value is empty.
+type Keys struct {
+	Bytes []byte
+	Ends  []int // end of each row's key in Bytes
 }
 
-func (o Order) encodeKeys(rec arrow.RecordBatch) (batchKeys, error) {
+// Add appends the key of a row.
+func (k *Keys) Add(encode Encoder, row int) {
+	k.Bytes = encode(k.Bytes, row)
+	k.Ends = append(k.Ends, len(k.Bytes))
+}
+
+// AddAll appends the keys of other.
+func (k *Keys) AddAll(other Keys) {
+	for _, end := range other.Ends {
+		k.Ends = append(k.Ends, len(k.Bytes)+end)
+	}
+	k.Bytes = append(k.Bytes, other.Bytes...)
+}
+
+// Reset removes all keys but retains the memory.
+func (k *Keys) Reset() { k.Bytes, k.Ends = k.Bytes[:0], k.Ends[:0] }
+
+// concatenate returns an Encoder that applies the encoders in order.
+func concatenate(encoders []Encoder) Encoder {
+	if len(encoders) == 1 {
+		return encoders[0]
+	}
+	return func(buf []byte, row int) []byte {
+		for _, encode := range encoders {
+			buf = encode(buf, row)
+		}
+		return buf
+	}
+}
+
+func (o Order) encodeKeys(rec arrow.RecordBatch) (Keys, error) {
 	encoders := make([]Encoder, 0, len(o.Keys))
 	for _, k := range o.Keys {
 		enc, err := k.encoder(rec)
 		if err != nil {
-			return batchKeys{}, err
+			return Keys{}, err
 		}
 		encoders = append(encoders, enc)
 	}
 
-	out := batchKeys{ends: make([]int, rec.NumRows())}
-	for row := range out.ends {
-		for _, encode := range encoders {
-			out.arena = encode(out.arena, row)
-		}
-		out.ends[row] = len(out.arena)
+	out, encode := Keys{Ends: make([]int, 0, rec.NumRows())}, concatenate(encoders)
+	for row := range int(rec.NumRows()) {
+		out.Add(encode, row)
 	}
 	return out, nil
 }
 
-func (k batchKeys) at(row int) []byte {
+// At returns the key of a row.
+func (k *Keys) At(row int) []byte {
 	start := 0
 	if row > 0 {
-		start = k.ends[row-1]
+		start = k.Ends[row-1]
 	}
-	return k.arena[start:k.ends[row]]
+	return k.Bytes[start:k.Ends[row]]
 }
 
 // size returns the memory used by the keys, in bytes.
-func (k batchKeys) size() int64 { return int64(cap(k.arena)) + 8*int64(cap(k.ends)) }
+func (k *Keys) size() int64 { return int64(cap(k.Bytes)) + 8*int64(cap(k.Ends)) }
 
 // keyPrefix returns the first eight bytes of a key as an integer, which decides most comparisons.
 func keyPrefix(key []byte) uint64 {
@@ -56,37 +81,12 @@ func keyPrefix(key []byte) uint64 {
 	return binary.BigEndian.Uint64(padded[:])
 }
 
-// sortedIndexes returns the row indexes in key order. The sort is stable.
-func (k batchKeys) sortedIndexes() []int32 {
-	type row struct {
-		prefix uint64
-		index  int32
-	}
-	rows := make([]row, len(k.ends))
-	for i := range rows {
-		rows[i] = row{keyPrefix(k.at(i)), int32(i)}
-	}
-
-	slices.SortFunc(rows, func(a, b row) int {
-		if a.prefix != b.prefix {
-			return cmp.Compare(a.prefix, b.prefix)
-		}
-		return cmp.Or(bytes.Compare(k.at(int(a.index)), k.at(int(b.index))), cmp.Compare(a.index, b.index))
-	})
-
-	out := make([]int32, len(rows))
-	for i, r := range rows {
-		out[i] = r.index
-	}
-	return out
-}
-
 // permute returns a copy of the keys in the order given by rows.
-func (k batchKeys) permute(rows []int32) batchKeys {
-	out := batchKeys{arena: make([]byte, 0, len(k.arena)), ends: make([]int, len(rows))}
+func (k *Keys) permute(rows []uint32) Keys {
+	out := Keys{Bytes: make([]byte, 0, len(k.Bytes)), Ends: make([]int, len(rows))}
 	for i, row := range rows {
-		out.arena = append(out.arena, k.at(int(row))...)
-		out.ends[i] = len(out.arena)
+		out.Bytes = append(out.Bytes, k.At(int(row))...)
+		out.Ends[i] = len(out.Bytes)
 	}
 	return out
 }

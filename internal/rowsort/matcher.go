@@ -73,8 +73,8 @@ func (m *Matcher) FindMismatch(rec arrow.RecordBatch) (int, error) {
 		return -1, err
 	}
 
-	for row := range k.ends {
-		key := k.at(row)
+	for row := range k.Ends {
+		key := k.At(row)
 		if same := bytes.Equal(key, m.want) || m.isFloat && sameFloat(key, m.want); !same {
 			return row, nil
 		}

@@ -63,7 +63,7 @@ func (c *cursor) advance() (bool, error) {
 	if c.batch != nil {
 		c.row++
 	}
-	for c.batch == nil || c.row >= len(c.batch.keys.ends) {
+	for c.batch == nil || c.row >= len(c.batch.keys.Ends) {
 		p, err := c.next()
 		if p == nil || err != nil {
 			return false, err
@@ -74,7 +74,7 @@ func (c *cursor) advance() (bool, error) {
 	return true, nil
 }
 
-func (c *cursor) key() []byte { return c.batch.keys.at(c.row) }
+func (c *cursor) key() []byte { return c.batch.keys.At(c.row) }
 
 // cursorHeap is a min-heap of cursors, ordered by their current keys.
 type cursorHeap []*cursor
@@ -151,7 +151,7 @@ type segment struct {
 	batch      *sortedBatch
 	start, end int
 	width      int64 // average row size in bytes
-	base       int32 // index of the first row in the concatenation of all segments
+	base       uint32 // index of the first row in the concatenation of all segments
 }
 
 type rowRef struct {
@@ -199,10 +199,10 @@ func (m *merger) gather(ctx context.Context) (arrow.RecordBatch, error) {
 
 	first := m.segments[0].batch.rec
 	columns := make([]arrow.Array, 0, first.NumCols())
-	base := int32(0)
+	base := uint32(0)
 	for _, p := range m.segments {
 		p.base = base
-		base += int32(p.end - p.start)
+		base += uint32(p.end - p.start)
 	}
 	for i := range int(first.NumCols()) {
 		joined, err := concatColumn(m.segments, i)
@@ -212,9 +212,9 @@ func (m *merger) gather(ctx context.Context) (arrow.RecordBatch, error) {
 		columns = append(columns, joined)
 	}
 
-	rows := make([]int32, len(m.rows))
+	rows := make([]uint32, len(m.rows))
 	for i, r := range m.rows {
-		rows[i] = r.segment.base + int32(r.row-r.segment.start)
+		rows[i] = r.segment.base + uint32(r.row-r.segment.start)
 	}
 	joined := array.NewRecordBatch(first.Schema(), columns, int64(base))
 	return takeRows(ctx, joined, rows)

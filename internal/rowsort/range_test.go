@@ -85,7 +85,7 @@ func TestRange_FromManifestMetrics(t *testing.T) {
 			within := func(value string) bool {
 				k, err := order.encodeKeys(fromJSON(t, sc, `{"c0":`+value+`,"c1":7}`))
 				require.NoError(t, err)
-				return r.Low <= string(k.at(0)) && string(k.at(0)) <= r.High
+				return r.Low <= string(k.At(0)) && string(k.At(0)) <= r.High
 			}
 			for _, v := range c.in {
 				assert.True(t, within(v), "%s should be in range", v)

@@ -66,7 +66,7 @@ type SpillStats struct {
 // sortedBatch is a sorted batch with the keys of its rows.
 type sortedBatch struct {
 	rec   arrow.RecordBatch
-	keys  batchKeys
+	keys  Keys
 	bytes int64 // size of rec
 }
 
@@ -112,7 +112,7 @@ func (s *Sorter) sortBatch(ctx context.Context, rec arrow.RecordBatch) (sortedBa
 	}
 
 	stored := withSchema(rec, s.storage)
-	rows := k.sortedIndexes()
+	rows := k.SortedRows()
 	// Copy even if the rows are already sorted, because rec may be a slice of a larger batch.
 	taken, err := takeRows(ctx, stored, rows)
 	if err != nil {
@@ -121,10 +121,10 @@ func (s *Sorter) sortBatch(ctx context.Context, rec arrow.RecordBatch) (sortedBa
 	return sortedBatch{rec: taken, keys: k.permute(rows), bytes: batchBytes(taken)}, nil
 }
 
-func takeRows(ctx context.Context, rec arrow.RecordBatch, rows []int32) (arrow.RecordBatch, error) {
-	b := array.NewInt32Builder(memory.DefaultAllocator)
+func takeRows(ctx context.Context, rec arrow.RecordBatch, rows []uint32) (arrow.RecordBatch, error) {
+	b := array.NewUint32Builder(memory.DefaultAllocator)
 	b.AppendValues(rows, nil)
-	indices := b.NewInt32Array()
+	indices := b.NewUint32Array()
 
 	columns := make([]arrow.Array, 0, rec.NumCols())
 	for i, col := range rec.Columns() {

@@ -36,6 +36,7 @@ const (
 	RuleDeletedRows    parquet.Rule = "rows were deleted"
 	RuleRepresentation parquet.Rule = "column representation differs from the output"
 	RuleUnknownBounds  parquet.Rule = "column bounds are unknown"
+	RuleNaNs           parquet.Rule = "NaN values must be counted"
 	RuleNoIndex        parquet.Rule = "page indexes are missing"
 	RuleDictionary     parquet.Rule = "dictionaries take up too much space"
 	RuleUnusedBytes    parquet.Rule = "dropped columns take up too much space"
@@ -80,7 +81,7 @@ type bloomLocation struct {
 // The output's column metadata comes from the footer and the page indexes, which must agree. No
 // pages are read.
 func (rg RowGroup) PrepareCopy(path, version string, o *Options) (RowGroup, error) {
-	if rg.deleted != nil {
+	if !rg.isComplete() {
 		return rg, &parquet.UnsupportedError{Rule: RuleDeletedRows}
 	}
 
@@ -163,7 +164,10 @@ func (rg RowGroup) MatchesSchema(columns *schema.Schema) bool {
 // copiedChunkMetadata returns the output metadata of a chunk without reading its pages.
 func (rg RowGroup) copiedChunkMetadata(c schema.Column, o schema.Origin, opts *Options) (*column.Output, error) {
 	meta := rg.metadata().Columns[c.Source].Meta
-	if !o.IsMovable() || (rg.nullFill(c, o) != nil && !rg.hasNoNulls(c, c.Source)) {
+	if rg.mustCountNaNs(c) {
+		return nil, &parquet.UnsupportedError{Rule: RuleNaNs}
+	}
+	if rg.transform(c, o) != nil {
 		return nil, &parquet.UnsupportedError{Rule: RuleRepresentation}
 	}
 	if opts.Column.Recompress == column.RecompressAll || (opts.Column.Recompress == column.RecompressOtherCodecs && meta.Codec != opts.Column.Codec) {
@@ -182,7 +186,7 @@ func (rg RowGroup) copiedChunkMetadata(c schema.Column, o schema.Origin, opts *O
 	out := &column.Output{
 		Size: meta.TotalCompressed, Uncompressed: meta.TotalUncompressed, DictionarySize: meta.DataPageOffset - meta.Start(),
 		Values: meta.NumValues, Codec: meta.Codec, Encodings: meta.Encodings, Statistics: statistics,
-		NaNs: []column.NaNs{{Values: rg.liveRows - summary.Nulls}},
+		Rows: rg.Rows(), NaNsUnknown: !rg.hasNoNaNs(c),
 	}
 	if err := rg.readIndexes(c.Source, out); err != nil {
 		return nil, err
@@ -241,7 +245,7 @@ func (rg RowGroup) readIndexes(leaf int, out *column.Output) error {
 func (rg RowGroup) locateBloomFilters(extras *parquet.FooterExtras, o *Options) error {
 	plan := rg.plan
 	for i, c := range rg.File.Schema.Columns() {
-		if c.Source < 0 || !o.Bloom[strings.Join(c.Path, ".")] {
+		if c.Source < 0 || o.Fields[c.ID].Bloom == nil {
 			continue
 		}
 		m := &extras.RowGroups[rg.Index].Columns[c.Source].Meta

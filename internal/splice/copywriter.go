@@ -12,7 +12,7 @@ import (
 // CopyRowGroup appends a row group by server-side copy. The row group must come from PrepareCopy
 // and satisfy MatchesSchema. Columns that its file lacks are written at the end of the output.
 func (w *Writer) CopyRowGroup(rg RowGroup) error {
-	origins, err := w.columnOrigins([]RowGroup{rg})
+	origins, err := columnOrigins(w.schema, []RowGroup{rg})
 	if err != nil {
 		return err
 	}
@@ -50,7 +50,7 @@ func (w *Writer) CopyRowGroup(rg RowGroup) error {
 		}
 	}
 
-	w.addRowGroup(g, []RowGroup{rg}, group)
+	w.addRowGroup(g, rg.Rows(), group)
 	return nil
 }
 
@@ -62,7 +62,7 @@ func (w *Writer) collectColumns(rg RowGroup, origins [][]schema.Origin) (group [
 	for i := range w.columns {
 		part := detachedPart{rowGroup: len(w.meta.RowGroups), column: i}
 		if start := rg.columnOffset(i); group[i] == nil {
-			if group[i], err = w.buildChunk(i, []RowGroup{rg}, origins); err != nil {
+			if group[i], err = w.buildChunk(i, []RowGroup{rg}, origins[i]); err != nil {
 				return nil, nil, err
 			}
 		} else if start < plan.to {

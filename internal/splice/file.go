@@ -12,6 +12,7 @@ import (
 
 	"github.com/apache/arrow-go/v18/parquet/metadata"
 
+	"compactor/internal/splice/column"
 	"compactor/internal/splice/parquet"
 	"compactor/internal/splice/schema"
 )
@@ -38,6 +39,7 @@ const (
 
 // File is an open Parquet file. It is safe for concurrent use when its source is.
 type File struct {
+	Path         string // names the file in errors; set by the caller
 	Footer       *parquet.FileMetaData
 	Schema       *schema.Schema
 	src          io.ReaderAt
@@ -45,7 +47,7 @@ type File struct {
 	tail         []byte // otherwise the footer, and the page indexes if they are small
 	size         int64
 	footerOffset int64
-	// arrowFooter lazily parses the footer for arrow-go, which is needed to decode values.
+	// arrowFooter lazily parses the footer for arrow-go, which Values uses.
 	arrowFooter func() (*metadata.FileMetaData, error)
 	extras      func() (*parquet.FooterExtras, error)
 }
@@ -228,7 +230,7 @@ func (f *File) RowGroups() []RowGroup {
 	for i := range f.Footer.RowGroups {
 		rows := f.Footer.RowGroups[i].NumRows
 		if rows > 0 {
-			out = append(out, RowGroup{File: f, Index: i, firstRow: first, liveRows: rows})
+			out = append(out, RowGroup{File: f, Index: i, firstRow: first, selection: column.Selection{To: rows}})
 		}
 		first += rows
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"sync"
 
 	"compactor/internal/splice/column"
 	"compactor/internal/splice/parquet"
@@ -15,24 +16,36 @@ import (
 // maxIndexBytes is the size of the largest column index or offset index that is read.
 const maxIndexBytes = 4 << 20
 
-// RowGroup is a row group of an input file. It is never split across output row groups.
+// RowGroup is a row group of an input file, or a selection of its rows.
 type RowGroup struct {
-	File   *File
-	Index  int
-	loaded []extent // set by Load
+	File  *File
+	Index int
 
-	firstRow int64 // position of the first row in the file
-	deleted  *rowSet
-	liveRows int64
-	lineage  *Lineage
-	nans     *FileNaNs
-	plan     *copyPlan // set by PrepareCopy; nil if the row group is spliced
+	loaded  []extent     // set by Load
+	sources []lazySource // by leaf column; set by Load
+
+	firstRow  int64 // position of the row group in the file
+	selection column.Selection
+	lineage   *Lineage
+	fileNaNs  map[int]int64
+	plan      *copyPlan // set by PrepareCopy; nil if the row group is spliced
+}
+
+// lazySource parses a column chunk once for all parts of a row group.
+type lazySource struct {
+	once   sync.Once
+	source *column.Source
+	err    error
 }
 
 func (rg RowGroup) metadata() *parquet.RowGroup { return &rg.File.Footer.RowGroups[rg.Index] }
 
-// Rows returns the number of rows, excluding deleted rows.
-func (rg RowGroup) Rows() int64 { return rg.liveRows }
+func totalRows(rowGroups []RowGroup) (n int64) {
+	for _, rg := range rowGroups {
+		n += rg.Rows()
+	}
+	return n
+}
 
 // chunks returns the metadata of the column chunks that the output needs.
 func (rg RowGroup) chunks() (out []*parquet.ColumnMetaData) {
@@ -49,7 +62,21 @@ func (rg RowGroup) Bytes() (n int64) {
 	for _, m := range rg.chunks() {
 		n += m.TotalCompressed
 	}
-	return n
+	return rg.prorate(n)
+}
+
+// decodedBytes estimates the memory for the rows as vectors.
+func (rg RowGroup) decodedBytes() (n int64) {
+	for _, c := range rg.File.Schema.Columns() {
+		values, size := rg.metadata().NumRows, int64(0)
+		if c.Source >= 0 {
+			m := rg.metadata().Columns[c.Source].Meta
+			values, size = m.NumValues, max(0, m.TotalUncompressed)
+		}
+		// Delta encodings and row lineage take more memory than file space.
+		n += column.EstimateSize(c.Descriptor, values, max(size, values*int64(c.Descriptor.Width())))
+	}
+	return max(0, rg.prorate(n))
 }
 
 // extent is a contiguous byte range of a file.
@@ -89,7 +116,7 @@ func (rg RowGroup) LoadBytes() (n int64) {
 // Load returns the row group with its bytes in memory. It makes one request per contiguous range
 // and is safe to retry.
 func (rg RowGroup) Load() (RowGroup, error) {
-	rg.loaded = rg.extents()
+	rg.loaded, rg.sources = rg.extents(), make([]lazySource, len(rg.metadata().Columns))
 	for i := range rg.loaded {
 		p := &rg.loaded[i]
 		var err error
@@ -110,59 +137,70 @@ func (rg RowGroup) loadedFrom(off int64) []byte {
 	return nil
 }
 
-// inputs returns the row group's contribution to an output column. A chunk with deleted rows may be
-// split into several inputs.
-func (rg RowGroup) inputs(c schema.Column, o schema.Origin, opts *Options) ([]column.Input, error) {
-	if rg.deleted != nil && o.IsMovable() && (rg.nullFill(c, o) == nil || rg.hasNoNulls(c, o.Source)) {
-		if parts, err := rg.trimmedInputs(c, o.Source, opts); err != nil || len(parts) > 0 {
-			return parts, err
+// columnOrigins returns the origin of each output column in each row group, by column.
+func columnOrigins(output *schema.Schema, rowGroups []RowGroup) ([][]schema.Origin, error) {
+	out := make([][]schema.Origin, len(output.Columns()))
+	for i := range out {
+		out[i] = make([]schema.Origin, len(rowGroups))
+	}
+
+	cache := make(map[*schema.Schema][]schema.Origin)
+	for n, rg := range rowGroups {
+		origins, ok := cache[rg.File.Schema]
+		if !ok {
+			var err error
+			if origins, err = output.Origins(rg.File.Schema); err != nil {
+				return nil, err
+			}
+			cache[rg.File.Schema] = origins
+		}
+		for i, origin := range origins {
+			out[i][n] = origin
 		}
 	}
-	s, err := rg.input(c, o, opts)
-	return []column.Input{s}, err
+	return out, nil
 }
 
-// input returns the row group's contribution to an output column as a single chunk.
-func (rg RowGroup) input(c schema.Column, o schema.Origin, opts *Options) (column.Input, error) {
-	fill := rg.nullFill(c, o)
-	switch {
-	case o.Source < 0 && fill == nil:
-		return column.Input{Rows: rg.liveRows, Summary: parquet.Summary{Nulls: rg.liveRows}}, nil
-	case rg.deleted == nil && o.IsMovable() && (fill == nil || rg.hasNoNulls(c, o.Source)):
-		return rg.verbatimInput(c, o.Source)
-	default:
-		return rg.reencodedInput(c, o, fill, opts)
-	}
-}
-
-// verbatimInput returns the unmodified chunk. It computes statistics if the footer's are unusable.
-func (rg RowGroup) verbatimInput(c schema.Column, leaf int) (column.Input, error) {
-	s := column.Input{Rows: rg.liveRows}
-	chunk, err := rg.parseChunk(c, leaf)
-	if err != nil {
-		return s, err
-	}
-	s.Chunk = chunk
-
-	if s.Summary = rg.summary(c, leaf); rg.hasTrustedBounds(c, leaf) {
-		s.Pages = rg.pageSummaries(c, leaf, chunk)
-	} else {
-		s.Pages = make([]parquet.Summary, len(chunk.Pages))
-		for i := range s.Pages {
-			s.Pages[i].Unknown = true
+// columnInputs returns the contribution of each row group to an output column.
+func columnInputs(c schema.Column, rowGroups []RowGroup, origins []schema.Origin, o column.Options) ([]column.Input, error) {
+	inputs := make([]column.Input, len(rowGroups))
+	for n, rg := range rowGroups {
+		var err error
+		if inputs[n], err = rg.input(c, origins[n], o); err != nil {
+			return nil, fmt.Errorf("%s: %w", rg.File.Path, err)
 		}
 	}
-
-	if s.Summary.Unknown {
-		s.Summary, err = column.ComputeSummary(rg.newArrowReader, rg.Index, leaf)
-	}
-	return s, err
+	return inputs, nil
 }
 
-// parseChunk splits a loaded column chunk into pages.
-func (rg RowGroup) parseChunk(c schema.Column, leaf int) (*parquet.Chunk, error) {
-	meta := rg.metadata().Columns[leaf].Meta
-	return parquet.ParseChunk(rg.loadedFrom(meta.Start())[:meta.TotalCompressed], meta, c.Descriptor)
+func (rg RowGroup) input(c schema.Column, origin schema.Origin, o column.Options) (in column.Input, err error) {
+	in = column.Input{File: rg.File.Path, Rows: rg.selection, Transform: rg.transform(c, origin), Summary: parquet.Summary{Unknown: true}}
+	if origin.Source < 0 {
+		return in, nil
+	}
+	if in.Source, err = rg.source(origin.Source, o); err != nil {
+		return in, err
+	}
+
+	if in.Transform == nil && rg.isComplete() && !rg.mustCountNaNs(c) {
+		in.Summary, in.NoNaNs = rg.summary(c, origin.Source), rg.hasNoNaNs(c)
+		in.Pages = rg.pageSummaries(c, origin.Source, in.Source.Chunk)
+	}
+	return in, nil
+}
+
+// isComplete reports whether all stored rows are selected.
+func (rg RowGroup) isComplete() bool { return rg.Rows() == rg.metadata().NumRows }
+
+// source splits a loaded column chunk into pages.
+func (rg RowGroup) source(leaf int, o column.Options) (*column.Source, error) {
+	lazy := &rg.sources[leaf]
+	lazy.once.Do(func() {
+		meta := rg.metadata().Columns[leaf].Meta
+		raw := rg.loadedFrom(meta.Start())[:meta.TotalCompressed]
+		lazy.source, lazy.err = column.NewSource(raw, meta, rg.File.Schema.Stored(leaf), rg.metadata().NumRows, o)
+	})
+	return lazy.source, lazy.err
 }
 
 // hasTrustedBounds reports whether the footer defines the column's sort order and the file's writer

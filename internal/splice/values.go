@@ -2,6 +2,7 @@ package splice
 
 import (
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 
@@ -37,7 +38,7 @@ func (f *File) Values(c schema.Column, r ReadOptions, visit func(value []byte)) 
 		}
 
 		if f.isDictionaryEncoded(i, c.Source) {
-			err = f.visitDictionary(m, f.sourceDescriptor(c), r, visit)
+			err = f.visitDictionary(m, f.Schema.Stored(c.Source), r, visit)
 		} else {
 			decoded++
 			err = column.VisitValues(func() (*file.Reader, error) { return f.newStreamingReader(r.MaxPageBytes) }, i, c.Source, visit)
@@ -105,25 +106,19 @@ func (f *File) visitDictionary(m *parquet.ColumnMetaData, desc parquet.ColumnDes
 	return column.VisitDictionaryValues(page, desc, r.Pool, visit)
 }
 
-// sourceDescriptor returns the physical type and length that the column has in the file.
-func (f *File) sourceDescriptor(c schema.Column) parquet.ColumnDescriptor {
-	leaf := -1
-	for i := range f.Footer.Schema {
-		el := &f.Footer.Schema[i]
-		if el.Type == nil {
-			continue
-		}
-		if leaf++; leaf == c.Source {
-			return parquet.ColumnDescriptor{Type: *el.Type, TypeLength: int(el.TypeLength)}
-		}
-	}
-	return c.Descriptor
-}
-
 // newStreamingReader returns an arrow-go reader that streams from the file's source.
 func (f *File) newStreamingReader(maxPageBytes int64) (*file.Reader, error) {
 	props := arrowparquet.NewReaderProperties(nil)
 	props.BufferedStreamEnabled, props.BufferSize = true, streamBufferBytes
 	props.MaxCompressedPageSize, props.MaxUncompressedPageSize = maxPageBytes, maxPageBytes
-	return f.newArrowReader(f.src, file.WithReadProps(props))
+
+	footer, err := f.arrowFooter()
+	if err != nil {
+		return nil, fmt.Errorf("%w: read footer: %w", parquet.ErrCorrupt, err)
+	}
+	pf, err := file.NewParquetReader(io.NewSectionReader(f.src, 0, f.size), file.WithReadProps(props), file.WithMetadata(footer))
+	if err != nil {
+		return nil, fmt.Errorf("%w: open file: %w", parquet.ErrCorrupt, err)
+	}
+	return pf, nil
 }

@@ -2,16 +2,13 @@ package splice
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"encoding/binary"
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 
-	arrowparquet "github.com/apache/arrow-go/v18/parquet"
-	"golang.org/x/sync/errgroup"
+	"github.com/apache/iceberg-go"
 
 	"compactor/internal/splice/column"
 	"compactor/internal/splice/parquet"
@@ -31,15 +28,10 @@ type Options struct {
 	Workers int
 	// CreatedBy is the footer's created_by string.
 	CreatedBy string
-	// Reencode holds the writer properties for re-encoded columns.
-	Reencode []arrowparquet.WriterProperty
-	// Bloom is the set of dotted column paths that get a Bloom filter. BloomBytes is the maximum
-	// size of each filter.
-	Bloom      map[string]bool
-	BloomBytes int
-	// TrimBytes is the minimum compressed chunk size for re-encoding only the pages with deleted
-	// rows. Smaller chunks with deleted rows are re-encoded entirely.
-	TrimBytes int64
+	// Fields holds the settings of individual columns, by field ID.
+	Fields map[int]FieldOptions
+	// SortingColumns is recorded for each row group that WriteBatch writes.
+	SortingColumns []parquet.SortingColumn
 	// CopyMode controls which row groups PrepareCopy accepts.
 	CopyMode CopyMode
 	// KeyValues is the footer's key-value metadata.
@@ -48,18 +40,26 @@ type Options struct {
 	BeforeChunk func(path []string, chunk *column.Output)
 }
 
+// FieldOptions holds the settings of one column.
+type FieldOptions struct {
+	// NoDictionary disables dictionary encoding for the pages that are encoded.
+	NoDictionary bool
+	// Bloom, if set, enables a Bloom filter.
+	Bloom *column.BloomOptions
+}
+
 // Writer writes one Parquet file. It is not safe for concurrent use.
 type Writer struct {
-	out     *bufio.Writer
-	off     int64
-	opts    Options
-	schema  *schema.Schema
-	columns []schema.Column
-	hints   []column.Hints // by column
-	meta    parquet.FileMetaData
-	chunks  [][]*column.Output // by row group and column
-	counts  column.Counts
-	nans    nanTotals
+	out      *bufio.Writer
+	off      int64
+	opts     Options
+	schema   *schema.Schema
+	columns  []schema.Column
+	hints    []column.Hints // by column
+	meta     parquet.FileMetaData
+	chunks   [][]*column.Output // by row group and column
+	counts   column.Counts
+	building *columnScheduler
 
 	copier         RangeCopier
 	pendingCopy    fileRange // must be issued before the next write
@@ -70,12 +70,12 @@ type Writer struct {
 // NewWriter returns a Writer that writes a file with schema s to w. CopyRowGroup requires w to
 // implement RangeCopier. The caller must close w.
 func NewWriter(w io.Writer, s *schema.Schema, o Options) *Writer {
-	o.Workers = max(1, o.Workers)
 	out := &Writer{
 		out: bufio.NewWriterSize(w, writeBufferBytes), opts: o, schema: s, columns: s.Columns(),
 		meta: parquet.FileMetaData{Version: formatVersion, Schema: s.Elements(), CreatedBy: o.CreatedBy, KeyValues: o.KeyValues},
 	}
 	out.copier, _ = w.(RangeCopier)
+	out.building = newColumnScheduler(out.columns, o.Workers)
 	out.hints = make([]column.Hints, len(out.columns))
 	for range out.columns {
 		out.meta.ColumnOrders = append(out.meta.ColumnOrders, parquet.TypeDefinedOrder)
@@ -93,109 +93,83 @@ func (w *Writer) Counts() column.Counts { return w.counts }
 // It fails if an input is unsupported or corrupt, or if a write fails. After an error the file must
 // be discarded.
 func (w *Writer) WriteRowGroup(ctx context.Context, rowGroups []RowGroup) error {
-	sources, err := w.columnOrigins(rowGroups)
+	origins, err := columnOrigins(w.schema, rowGroups)
 	if err != nil {
 		return err
 	}
-
-	built := make([]chan *column.Output, len(w.columns))
-	for i := range built {
-		built[i] = make(chan *column.Output, 1)
-	}
-
-	// Build the columns concurrently while another goroutine writes them in schema order.
-	work, ctx := errgroup.WithContext(ctx)
-	work.Go(func() error {
-		builders, ctx := errgroup.WithContext(ctx)
-		builders.SetLimit(w.opts.Workers)
-		for i := range w.columns {
-			builders.Go(func() error {
-				if err := context.Cause(ctx); err != nil {
-					return err
-				}
-				b, err := w.buildChunk(i, rowGroups, sources)
-				built[i] <- b
-				return err
-			})
-		}
-		return builders.Wait()
+	return w.writeColumns(ctx, parquet.RowGroup{}, totalRows(rowGroups), func(i int) (*column.Output, error) {
+		return w.buildChunk(i, rowGroups, origins[i])
 	})
-	work.Go(func() error { return w.writeGroup(ctx, rowGroups, built) })
-	return work.Wait() //nolint:wrapcheck // the goroutines wrap their errors
 }
 
-// columnOrigins returns the origin of each output column, by row group.
-func (w *Writer) columnOrigins(rowGroups []RowGroup) ([][]schema.Origin, error) {
-	out := make([][]schema.Origin, len(rowGroups))
-	cache := make(map[*schema.Schema][]schema.Origin)
-	for i, rg := range rowGroups {
-		origins, ok := cache[rg.File.Schema]
-		if !ok {
-			var err error
-			if origins, err = w.schema.Origins(rg.File.Schema); err != nil {
-				return nil, err
-			}
-			cache[rg.File.Schema] = origins
-		}
-		out[i] = origins
-	}
-	return out, nil
-}
-
-// buildChunk merges output column i of the row groups and adds a Bloom filter if configured.
-func (w *Writer) buildChunk(i int, rowGroups []RowGroup, origins [][]schema.Origin) (*column.Output, error) {
-	c := w.columns[i]
-	inputs := make([]column.Input, 0, len(rowGroups))
-	for n, rg := range rowGroups {
-		parts, err := rg.inputs(c, origins[n][i], &w.opts)
+// WriteBatch writes sorted rows as one row group. After an error the file must be discarded.
+func (w *Writer) WriteBatch(ctx context.Context, batch *Batch) error {
+	return w.writeColumns(ctx, parquet.RowGroup{SortingColumns: w.opts.SortingColumns}, batch.Rows(), func(i int) (*column.Output, error) {
+		chunk, err := column.Encode(batch.Columns[i], &w.hints[i], w.columnOptions(w.columns[i]))
 		if err != nil {
-			return nil, fmt.Errorf("column %v: %w", c.Path, err)
+			return nil, err
 		}
-		inputs = append(inputs, parts...)
-	}
-
-	b, err := column.Build(c.Descriptor, inputs, &w.hints[i], w.opts.Column)
-	if err != nil {
-		return nil, fmt.Errorf("column %v: %w", c.Path, err)
-	}
-
-	if w.opts.Bloom[strings.Join(c.Path, ".")] {
-		chunk := column.FinishedChunk{Descriptor: c.Descriptor, Bytes: bytes.Join(b.Pieces, nil), Meta: chunkMeta(c, b, 0)}
-		if b.Bloom, err = column.BloomFilter(chunk, w.opts.Column.Pool, w.opts.BloomBytes); err != nil {
-			return nil, fmt.Errorf("column %v: %w", c.Path, err)
-		}
-	}
-	return b, nil
+		return chunk, w.addBloomFilter(w.columns[i], chunk)
+	})
 }
 
-// writeGroup writes the column chunks in schema order as they become ready.
-func (w *Writer) writeGroup(ctx context.Context, rowGroups []RowGroup, built []chan *column.Output) error {
+// buildChunk concatenates output column i of the row groups.
+func (w *Writer) buildChunk(i int, rowGroups []RowGroup, origins []schema.Origin) (*column.Output, error) {
+	c := w.columns[i]
+	inputs, err := columnInputs(c, rowGroups, origins, w.opts.Column)
+	if err != nil {
+		return nil, err
+	}
+	chunk, err := column.Build(c.Descriptor, inputs, &w.hints[i], w.columnOptions(c))
+	if err != nil {
+		return nil, err
+	}
+	return chunk, w.addBloomFilter(c, chunk)
+}
+
+func (w *Writer) columnOptions(c schema.Column) column.Options {
+	o := w.opts.Column
+	if w.opts.Fields[c.ID].NoDictionary {
+		o.DictionaryBytes = 0
+	}
+	if c.ID == iceberg.RowIDFieldID { // Row IDs are unique and often consecutive.
+		o.DictionaryBytes, o.Encoding = 0, new(parquet.DeltaBinaryPacked)
+	}
+	return o
+}
+
+func (w *Writer) addBloomFilter(c schema.Column, chunk *column.Output) (err error) {
+	if bloom := w.opts.Fields[c.ID].Bloom; bloom != nil {
+		chunk.Bloom, err = column.BloomFilter(c.Descriptor, chunk, *bloom, w.opts.Column)
+	}
+	return err
+}
+
+// writeColumns builds the chunks of a row group concurrently and writes them in schema order.
+func (w *Writer) writeColumns(ctx context.Context, g parquet.RowGroup, rows int64, build func(column int) (*column.Output, error)) error {
+	group := make([]*column.Output, len(w.columns))
+	if err := w.building.run(ctx, func(i int) (err error) {
+		if group[i], err = build(i); err == nil && group[i].Rows != rows {
+			err = fmt.Errorf("%w: output has %d rows, expected %d", parquet.ErrCorrupt, group[i].Rows, rows)
+		}
+		return err
+	}); err != nil {
+		return err
+	}
+
 	if err := w.write(); err != nil {
 		return err
 	}
-
-	g := parquet.RowGroup{FileOffset: w.off}
-	var group []*column.Output
+	g.FileOffset = w.off
 	for i, c := range w.columns {
-		var b *column.Output
-		select {
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		case b = <-built[i]:
-		}
-		if b == nil {
-			return nil // The goroutine that built the column reports the error.
-		}
-
 		if w.opts.BeforeChunk != nil {
-			w.opts.BeforeChunk(c.Path, b)
+			w.opts.BeforeChunk(c.Path, group[i])
 		}
-		chunk, err := w.writeChunk(c, b)
+		chunk, err := w.writeChunk(c, group[i])
 		if err != nil {
 			return err
 		}
 		g.Columns = append(g.Columns, chunk)
-		group = append(group, b)
 	}
 
 	for i, b := range group {
@@ -203,7 +177,7 @@ func (w *Writer) writeGroup(ctx context.Context, rowGroups []RowGroup, built []c
 			return err
 		}
 	}
-	w.addRowGroup(g, rowGroups, group)
+	w.addRowGroup(g, rows, group)
 	return nil
 }
 
@@ -217,19 +191,15 @@ func (w *Writer) writeBloom(m *parquet.ColumnMetaData, b *column.Output) error {
 	return w.write(b.Bloom)
 }
 
-// addRowGroup records g, which was built from rowGroups, in the footer and the counters.
-func (w *Writer) addRowGroup(g parquet.RowGroup, rowGroups []RowGroup, group []*column.Output) {
-	g.Ordinal = int16(len(w.meta.RowGroups))
-	for _, rg := range rowGroups {
-		g.NumRows += rg.Rows()
-	}
+// addRowGroup records g in the footer and the counters.
+func (w *Writer) addRowGroup(g parquet.RowGroup, rows int64, group []*column.Output) {
+	g.Ordinal, g.NumRows = int16(len(w.meta.RowGroups)), rows
 	for _, b := range group {
 		g.TotalByteSize += b.Uncompressed
 		g.TotalCompressed += b.Size
 		w.counts.Add(b.Counts)
 	}
 
-	w.countNaNs(rowGroups, group)
 	w.meta.RowGroups = append(w.meta.RowGroups, g)
 	w.meta.NumRows += g.NumRows
 	w.chunks = append(w.chunks, group)
@@ -290,7 +260,7 @@ func (w *Writer) write(parts ...[]byte) error {
 }
 
 // writeIndexes writes all column indexes, followed by all offset indexes. If any chunk lacks an
-// offset index because a row spans pages, it writes no indexes at all. Trino and arrow-rs fail if
+// offset index, it writes no indexes at all. Trino and arrow-rs fail if
 // only some are missing.
 func (w *Writer) writeIndexes() error {
 	for _, group := range w.chunks {

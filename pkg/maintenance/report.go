@@ -171,21 +171,15 @@ type EngineStats struct {
 	Groups int    `json:"groups"`
 	Files  int    `json:"files"`
 	Bytes  int64  `json:"bytes"`
-	// The page counters classify input pages by how the splice engine handled them: copied
-	// verbatim (moved), built from a dictionary page already in row order (promoted), remapped to
-	// another dictionary (reindexed), concatenated without decoding values (joined), or
-	// recompressed (transcoded). They are zero for the general engine, which decodes every page.
-	PagesMoved      int64 `json:"pages_moved"`
-	PagesPromoted   int64 `json:"pages_promoted"`
-	PagesReindexed  int64 `json:"pages_reindexed"`
-	PagesJoined     int64 `json:"pages_joined"`
-	PagesTranscoded int64 `json:"pages_transcoded"`
-	// ChunksDecoded counts column chunks that were decoded because of deleted rows, type promotion,
-	// default values or row lineage. The page counters exclude their pages.
-	ChunksDecoded int64 `json:"chunks_decoded"`
-	// PagesTrimmed counts pages that were decoded to drop deleted rows while the rest of their
-	// column chunk was copied.
-	PagesTrimmed int64 `json:"pages_trimmed"`
+	// The page counters classify the splice engine's output pages: copied verbatim (moved), copied
+	// with another codec (recompressed), or built from decoded rows (encoded). They are zero for the
+	// general engine.
+	PagesMoved        int64 `json:"pages_moved"`
+	PagesRecompressed int64 `json:"pages_recompressed"`
+	PagesEncoded      int64 `json:"pages_encoded"`
+	// ChunksConverted counts the column chunks whose pages could not be moved because of schema
+	// evolution, default values or row lineage.
+	ChunksConverted int64 `json:"chunks_converted"`
 	// BytesMoved and BytesEncoded are the compressed sizes of verbatim and newly written pages.
 	BytesMoved   int64 `json:"bytes_moved"`
 	BytesEncoded int64 `json:"bytes_encoded"`
@@ -223,12 +217,9 @@ func (s *StepReport) addEngines(results []rewrite.Result) {
 		u.Files += len(r.Group.Files)
 		u.Bytes += r.BytesIn
 		u.PagesMoved += pages.Moved
-		u.PagesPromoted += pages.Promoted
-		u.PagesReindexed += pages.Reindexed
-		u.PagesJoined += pages.Joined + pages.JoinedFromDictionary
-		u.PagesTranscoded += pages.Transcoded
-		u.ChunksDecoded += pages.ChunksDecoded
-		u.PagesTrimmed += pages.Trimmed
+		u.PagesRecompressed += pages.Recompressed
+		u.PagesEncoded += pages.Encoded
+		u.ChunksConverted += pages.ChunksConverted
 		u.BytesMoved += pages.BytesMoved
 		u.BytesEncoded += pages.BytesEncoded
 		u.BytesCopied += pages.BytesCopied

@@ -262,12 +262,10 @@ func formatEngine(u EngineStats) string {
 			parts = append(parts, textfmt.Count(n, noun)+" "+verb)
 		}
 	}
-	addCount(u.PagesMoved+u.PagesPromoted, "page", "moved")
-	addCount(u.PagesReindexed, "page", "reindexed")
-	addCount(u.PagesJoined, "page", "joined")
-	addCount(u.PagesTranscoded, "page", "recompressed")
-	addCount(u.PagesTrimmed, "page", "decoded to apply deletes")
-	addCount(u.ChunksDecoded, "column chunk", "decoded")
+	addCount(u.PagesMoved, "page", "moved")
+	addCount(u.PagesRecompressed, "page", "recompressed")
+	addCount(u.PagesEncoded, "page", "encoded")
+	addCount(u.ChunksConverted, "column chunk", "converted")
 
 	addBytes := func(n int64, verb string) {
 		if n > 0 {

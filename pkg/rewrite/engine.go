@@ -57,13 +57,10 @@ const (
 const (
 	ruleHook             parquet.Rule = "a BeforeWrite hook is set"
 	ruleDeletes          parquet.Rule = "equality deletes on nested or dropped columns"
-	ruleSort             parquet.Rule = "rows must be sorted"
 	ruleOldSpec          parquet.Rule = "files of an old partition spec"
 	rulePartition        parquet.Rule = "column bounds do not confirm the partition value"
-	ruleLargeRowGroups   parquet.Rule = "row groups too large for the target file size"
 	ruleSkew             parquet.Rule = "row sizes too skewed for outputs of the target size"
-	ruleRowGroupRowLimit parquet.Rule = "row group with more rows than the table allows"
-	ruleMemory           parquet.Rule = "row group exceeds the memory limit"
+	ruleMemory           parquet.Rule = column.RuleMemory
 	ruleRowCountMismatch parquet.Rule = "row count differs from the manifest's"
 	ruleFileSize         parquet.Rule = "size differs from the manifest's"
 	ruleCorrupt          parquet.Rule = "unsupported or corrupt file"
@@ -72,6 +69,7 @@ const (
 // Reasons for not using a server-side copy. Package splice defines more.
 const (
 	ruleSmallRowGroups  parquet.Rule = "row groups are small"
+	ruleLargeRowGroups  parquet.Rule = "row groups too large for the target file size"
 	ruleRowGroupSize    parquet.Rule = "the table sets the size of row groups"
 	ruleCopyUnsupported parquet.Rule = "the object store does not support server-side copies"
 )
@@ -84,9 +82,6 @@ func (r *Rewriter) checkSpliceable(tbl *table.Table, g plan.Group) error {
 	// After partition evolution, the rows of one file may belong to several partitions.
 	if plan.NeedsFanout(tbl, g) {
 		return &parquet.UnsupportedError{Rule: ruleOldSpec, Detail: fmt.Sprintf("spec %d", g.SpecID)}
-	}
-	if len(g.Sorting.Keys) > 0 {
-		return &parquet.UnsupportedError{Rule: ruleSort, Detail: g.SortedBy()}
 	}
 	return nil
 }

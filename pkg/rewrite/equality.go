@@ -99,16 +99,10 @@ func (r *Rewriter) findDroppedRows(ctx context.Context, tbl *table.Table, res *R
 
 // inspectForSplice reads the footers and finds the dropped rows of a group that will be verified.
 // It returns an UnsupportedError if the group needs the general engine.
-func (r *Rewriter) inspectForSplice(ctx context.Context, tbl *table.Table, res *Result) error {
-	inspection, err := datafile.Inspect(ctx, tbl, res.Group.Files, r.reserveInspectionMemory)
-	if err != nil {
+func (r *Rewriter) inspectForSplice(ctx context.Context, tbl *table.Table, res *Result) (err error) {
+	if res.footers, err = r.inspectDecodable(ctx, tbl, res.Group.Files); err != nil {
 		return err
 	}
-	if len(inspection.Skipped) > 0 {
-		return &parquet.UnsupportedError{Rule: ruleCorrupt, Detail: inspection.Skipped[0].Err().Error()}
-	}
-
-	res.footers = inspection.Footers
 	if err := r.findDroppedRows(ctx, tbl, res); err != nil || res.dropped != nil || !hasEqualityDeletes(res.Group) {
 		return err
 	}

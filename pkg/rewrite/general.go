@@ -1,13 +1,10 @@
 package rewrite
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"iter"
-	"os"
-	"slices"
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/iceberg-go/table"
@@ -69,7 +66,7 @@ func (g *generalRun) write(ctx context.Context, res *Result) error {
 	batches = g.checkNaNPatterns(batches)
 	useIcebergGo := g.fanout || datafile.NeedsIcebergGoWriter(g.tbl.Schema()) // iceberg-go may reorder the outputs.
 	if len(g.order.Order.Keys) > 0 {
-		if err := g.computeClusterRanks(ctx); err != nil {
+		if g.order.Order, err = g.rewriter.withClusterRanks(ctx, g.tbl, g.group, g.order.Order, g.footers); err != nil {
 			return err
 		}
 		if !useIcebergGo {
@@ -102,39 +99,6 @@ func (g *generalRun) prepare() (err error) {
 	}
 	rows, bytes := estimateOutput(g.tbl, g.group)
 	g.splitter = newSplitter(g.group.Target(), rows, bytes, g.rowGroupRows(0))
-	return nil
-}
-
-// rankSampleFiles is the number of files sampled to rank the values of clustering columns.
-const rankSampleFiles = 16
-
-// computeClusterRanks samples the clustering columns from files across the group and ranks their values.
-func (g *generalRun) computeClusterRanks(ctx context.Context) error {
-	keys := slices.Clone(g.order.Order.Keys)
-	for i, key := range keys {
-		if key.Curve == nil {
-			continue
-		}
-
-		var files []plan.File
-		var rows int64
-		step := max(1, len(g.group.Files)/rankSampleFiles)
-		for at := step / 2; at < len(g.group.Files); at += step {
-			files = append(files, g.group.Files[at])
-			rows += g.group.Files[at].Data.Count()
-		}
-
-		schema, batches, err := datafile.Read(ctx, g.tbl, files, datafile.ReadOptions{
-			Fields: key.Curve.Fields(), IgnoreDeletes: true, BatchRows: g.batchRows(), BatchBytes: g.budget.BatchBytes, TempDir: g.rewriter.opts.TempDir, Footers: g.footers,
-		})
-		if err == nil {
-			keys[i].Curve, err = key.Curve.WithRanks(rows, schema, batches)
-		}
-		if err != nil {
-			return fmt.Errorf("rank values to cluster by: %w", err)
-		}
-	}
-	g.order.Order.Keys = keys
 	return nil
 }
 
@@ -282,12 +246,7 @@ func (g *generalRun) sortRows(ctx context.Context, in datafile.Rows) datafile.Ro
 			Order: g.order.Order, Memory: g.budget.SortBytes, BatchBytes: g.budget.BatchBytes, BatchRows: g.batchRows(),
 			CreateSpillFile: rowsort.TempFiles(g.rewriter.opts.TempDir),
 		})
-		defer func() {
-			g.logSpilled(s.Spilled())
-			if err := s.Close(); err != nil {
-				g.rewriter.opts.Logger.Warn().Err(err).Str("group", g.group.ID).Msg("failed to delete temporary files")
-			}
-		}()
+		defer g.rewriter.closeSorter(g.group, s)
 
 		for rec, err := range in {
 			if err != nil {
@@ -300,14 +259,14 @@ func (g *generalRun) sortRows(ctx context.Context, in datafile.Rows) datafile.Ro
 				rec = g.permutation.addRowNumbers(rec)
 			}
 			if err := s.Add(ctx, rec); err != nil {
-				yield(nil, g.sortError(err))
+				yield(nil, g.rewriter.sortError(err))
 				return
 			}
 		}
 
 		for rec, err := range s.Rows(ctx) {
 			if err != nil {
-				yield(nil, g.sortError(err))
+				yield(nil, g.rewriter.sortError(err))
 				return
 			}
 			if g.permutation != nil {
@@ -317,21 +276,6 @@ func (g *generalRun) sortRows(ctx context.Context, in datafile.Rows) datafile.Ro
 				return
 			}
 		}
-	}
-}
-
-// errSort marks failures of the sorter, as opposed to failures of an input.
-var errSort = errors.New("sort rows")
-
-func (g *generalRun) sortError(err error) error {
-	dir := g.rewriter.opts.TempDir
-	dir = cmp.Or(dir, os.TempDir())
-	return fmt.Errorf("%w, temporary files in %s (--temp-dir): %w", errSort, dir, err)
-}
-
-func (g *generalRun) logSpilled(s rowsort.SpillStats) {
-	if s.Runs > 0 {
-		g.rewriter.opts.Logger.Debug().Str("group", g.group.ID).Int("runs", s.Runs).Int64("bytes", s.Bytes).Msg("sort spilled to temporary files")
 	}
 }
 

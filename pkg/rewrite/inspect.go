@@ -7,6 +7,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/datafile"
+	"compactor/internal/splice/parquet"
 	"compactor/pkg/rewrite/plan"
 )
 
@@ -46,4 +47,17 @@ func Inspect(ctx context.Context, tbl *table.Table, p *plan.Plan) error {
 // canSpliceUndecodable reports whether g can be spliced although some files cannot be decoded.
 func canSpliceUndecodable(tbl *table.Table, g plan.Group, inspection datafile.Inspection) bool {
 	return inspection.SpliceOnly() && !hasEqualityDeletes(g) && New(Options{}).checkSpliceable(tbl, g) == nil
+}
+
+// inspectDecodable reads the footers of files that the splice engine needs to read through Arrow.
+// If that is impossible, it leaves the group to the general engine, which skips such files.
+func (r *Rewriter) inspectDecodable(ctx context.Context, tbl *table.Table, files []plan.File) (datafile.Footers, error) {
+	inspection, err := datafile.Inspect(ctx, tbl, files, r.reserveInspectionMemory)
+	if err != nil {
+		return nil, err
+	}
+	if len(inspection.Skipped) > 0 {
+		return nil, &parquet.UnsupportedError{Rule: ruleCorrupt, Detail: inspection.Skipped[0].Err().Error()}
+	}
+	return inspection.Footers, nil
 }

@@ -62,9 +62,24 @@ func (p *permutation) addRowNumbers(rec arrow.RecordBatch) arrow.RecordBatch {
 func (p *permutation) recordRowNumbers(rec arrow.RecordBatch) arrow.RecordBatch {
 	last := int(rec.NumCols()) - 1
 	for _, n := range rec.Column(last).(*array.Uint32).Uint32Values() {
-		_, _ = p.buffer.Write(binary.LittleEndian.AppendUint32(p.buffer.AvailableBuffer(), n)) // finish detects errors.
+		p.write(n)
 	}
 	return array.NewRecordBatch(p.schema, rec.Columns()[:last], rec.NumRows())
+}
+
+// record saves the input row numbers of the next output rows. It does nothing if p is nil.
+func (p *permutation) record(numbers []int64) {
+	if p == nil {
+		return
+	}
+	for _, n := range numbers {
+		p.write(uint32(n))
+	}
+	p.rowCount += uint32(len(numbers))
+}
+
+func (p *permutation) write(number uint32) {
+	_, _ = p.buffer.Write(binary.LittleEndian.AppendUint32(p.buffer.AvailableBuffer(), number)) // finish detects errors.
 }
 
 // finish flushes p and returns it, or nil if any write failed.

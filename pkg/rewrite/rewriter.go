@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -52,6 +53,9 @@ type Options struct {
 	// BeforeRowGroup is a fault injection hook for this module's tests. It replaces the input row
 	// groups that are about to be spliced into one.
 	BeforeRowGroup func([]splice.RowGroup) []splice.RowGroup
+	// BeforeSortedBatch is a fault injection hook for this module's tests. It replaces each row
+	// group that the splice engine has sorted, and must not modify its argument.
+	BeforeSortedBatch func(*splice.Batch) *splice.Batch
 	// Recompress makes the splice engine recompress pages whose codec differs from the table's, or
 	// all pages if the table sets a compression level. The general engine always recompresses.
 	Recompress bool
@@ -96,12 +100,16 @@ func (r *Rewriter) Rewrite(ctx context.Context, tbl *table.Table, groups []plan.
 		return nil, err
 	}
 
+	// With fewer groups than workers, each group gets more memory.
+	worker := *r
+	worker.opts.Parallel = max(1, min(r.opts.Parallel, len(groups)))
+
 	results := make([]Result, len(groups))
 	var work errgroup.Group
 	work.SetLimit(r.opts.Parallel)
 	for i, g := range groups {
 		work.Go(func() error {
-			results[i] = r.rewriteGroup(ctx, tbl, g)
+			results[i] = worker.rewriteGroup(ctx, tbl, g)
 			return nil
 		})
 	}
@@ -143,6 +151,9 @@ func (r *Rewriter) rewriteGroup(ctx context.Context, tbl *table.Table, g plan.Gr
 	done, err := r.trySplice(ctx, tbl, rec, &res)
 	if !done && err == nil {
 		err = r.rewriteGeneral(ctx, tbl, rec, &res)
+		if err != nil && res.Engine.Reason == string(ruleCorrupt) && !strings.Contains(err.Error(), res.Engine.Detail) {
+			err = fmt.Errorf("%w (%s)", err, res.Engine.Detail) // The splice engine names the column.
+		}
 	}
 	res.Elapsed = time.Since(start)
 	res.created = rec.Paths()

@@ -11,7 +11,6 @@ import (
 	"runtime"
 	"slices"
 	"strconv"
-	"strings"
 
 	arrowparquet "github.com/apache/arrow-go/v18/parquet"
 	"github.com/apache/arrow-go/v18/parquet/compress"
@@ -25,6 +24,7 @@ import (
 	"compactor/internal/deletefile"
 	"compactor/internal/metadatajson"
 	"compactor/internal/recorder"
+	"compactor/internal/rowsort"
 	"compactor/internal/splice"
 	"compactor/internal/splice/column"
 	"compactor/internal/splice/parquet"
@@ -33,22 +33,11 @@ import (
 )
 
 const (
-	// spliceRowGroupBytes is the maximum compressed size of an output row group.
-	spliceRowGroupBytes = 64 << 20
-	// minSpliceMemory is the smallest budget that the splice engine accepts.
-	minSpliceMemory = 64 << 20
-	// rowGroupsInMemory counts the row group being assembled, its re-encoded parts, and the
-	// prefetched input.
-	rowGroupsInMemory = 3
-	// fetchReserveBytes is room for files that are being fetched.
-	fetchReserveBytes = 3 * maxWholeFetchBytes
 	// spliceCreatedBy is the created_by value of spliced files, versioned separately from compactor.
 	// Java readers reject some DELTA_BYTE_ARRAY pages from any writer with no version or a version
 	// below 1.8 (PARQUET-246). Files written by version 2.0 may have incorrect bounds.
 	spliceCreatedBy = "compactor version 2.1.0 (build splice)"
-	// minTrimBytes is the column chunk size from which only pages with deleted rows are decoded.
-	minTrimBytes = 64 << 10
-	// smallPageBytes is the average page size below which a column's pages are merged. See
+	// smallPageBytes is the compressed size below which pages are merged. See
 	// docs/performance.md for measurements.
 	smallPageBytes = 16 << 10
 )
@@ -64,40 +53,50 @@ type spliceRun struct {
 	storage             iceio.WriteFileIO
 	splitter            *splitter
 	opts                splice.Options
-	rowGroupBytes       int64 // memory limit for one row group
+	memory              spliceMemory
+	order               rowsort.Order // empty for bin-packing
+	permutation         *permutation
+	rowGroupBytes       int64 // limit for an output row group
 	rowLimit            int64
 	autoRowGroups       bool // the table does not configure the row group size
 	reader              *spliceReader
 	useTableNullability bool // columns that are optional in the table are optional in the outputs
 
-	open      *spliceOutput
-	rowGroups []inputRowGroup // inputs of the row group being assembled
-	bytes     int64
-	cost      int64 // bytes of the reader's budget held by rowGroups
-	rows      int64
-	files     int
-	pages     column.Counts
+	open    *spliceOutput
+	pending pendingInputs
+	files   int
+	pages   column.Counts
+}
+
+// pendingInputs holds loaded row groups until there are enough to process.
+type pendingInputs struct {
+	rowGroups   []splice.RowGroup
+	rows, bytes int64
+	cost        int64 // bytes held of the reader's budget
+}
+
+func (p *pendingInputs) add(rg inputRowGroup) {
+	p.rowGroups = append(p.rowGroups, rg.RowGroup)
+	p.rows += rg.Rows()
+	p.bytes += rg.Bytes()
+	p.cost += rg.cost
 }
 
 // spliceGroup splices res.Group and records the outputs in res.
 func (r *Rewriter) spliceGroup(ctx context.Context, tbl *table.Table, rec *recorder.Recorder, res *Result) error {
-	budget := int64(rowGroupsInMemory*spliceRowGroupBytes + fetchReserveBytes)
-	if r.memory != nil {
-		budget = min(budget, r.opts.Memory/int64(r.opts.Parallel))
-		if budget < minSpliceMemory {
-			return &parquet.UnsupportedError{Rule: ruleMemory, Detail: fmt.Sprintf("%d bytes for a group", budget)}
-		}
-		reserved := min(r.opts.Memory, plan.WithGCHeadroom(budget))
-		if err := r.memory.Acquire(ctx, reserved); err != nil {
-			return fmt.Errorf("wait for memory: %w", err)
-		}
-		defer r.memory.Release(reserved)
-		budget = reserved * plan.LivePercent / 100
+	order, err := r.withClusterRanks(ctx, tbl, res.Group, res.Group.Sorting.Order, res.footers)
+	if err != nil {
+		return err
 	}
+	memory, release, err := r.reserveSpliceMemory(ctx, res.Group)
+	if err != nil {
+		return err
+	}
+	defer release()
 
-	run := spliceRun{rewriter: r, tbl: tbl, group: res.Group, recorder: rec, rowGroupBytes: (budget - fetchReserveBytes) / rowGroupsInMemory}
+	run := spliceRun{rewriter: r, tbl: tbl, group: res.Group, recorder: rec, memory: memory, order: order}
 	first := run
-	err := first.run(ctx, res)
+	err = first.run(ctx, res)
 	fallback := fallbackReason(err)
 	if fallback == nil || fallback.Rule != schema.RuleIncompatible || ctx.Err() != nil || rec.Err() != nil {
 		return err
@@ -132,7 +131,7 @@ func (s *spliceRun) prepare(ctx context.Context, dropped map[string]*deletefile.
 	}
 
 	columns := s.tbl.Schema()
-	if s.group.Lineage && s.tbl.Metadata().Version() >= 3 {
+	if s.hasLineage() {
 		columns = iceberg.SchemaWithRowLineage(columns)
 	}
 	if s.schema, err = iceberg.SanitizeColumnNames(columns); err != nil {
@@ -140,12 +139,12 @@ func (s *spliceRun) prepare(ctx context.Context, dropped map[string]*deletefile.
 	}
 
 	props := s.writerTable.Properties()
-	s.rowGroupBytes = min(s.rowGroupBytes, int64(props.GetInt(table.ParquetRowGroupSizeBytesKey, table.ParquetRowGroupSizeBytesDefault)))
+	s.rowGroupBytes = min(spliceRowGroupBytes, int64(props.GetInt(table.ParquetRowGroupSizeBytesKey, table.ParquetRowGroupSizeBytesDefault)))
 	s.rowLimit = int64(props.GetInt(table.ParquetRowGroupLimitKey, table.ParquetRowGroupLimitDefault))
 	s.autoRowGroups = usesAutoRowGroups(s.tbl.Properties())
 
-	s.reader = newSpliceReader(s.storage, &schema.Resolver{Schema: s.schema, NameMapping: s.tbl.Metadata().NameMapping()}, 2*s.rowGroupBytes+fetchReserveBytes)
-	s.reader.check, s.reader.outputSchema = s.checkRowGroup, s.outputSchema
+	s.reader = newSpliceReader(s.storage, &schema.Resolver{Schema: s.schema, NameMapping: s.tbl.Metadata().NameMapping()}, s.memory.reader)
+	s.reader.check, s.reader.isTooCoarse, s.reader.outputSchema = s.checkRowGroup, s.isTooCoarse, s.outputSchema
 	s.reader.ranges = asRangeStorage(s.storage)
 	if s.reader.deleted = dropped; dropped == nil {
 		if s.reader.deleted, err = readDeletedRows(ctx, s.storage, s.group.Files, deletefile.ScanPositions); err != nil {
@@ -158,8 +157,16 @@ func (s *spliceRun) prepare(ctx context.Context, dropped map[string]*deletefile.
 	if err := s.setOptions(); err != nil {
 		return err
 	}
+	if s.isSorted() {
+		s.permutation = newPermutation(ctx, s.rewriter.opts.TempDir, s.group.Rows)
+		return nil
+	}
 	return s.prepareCopies()
 }
+
+func (s *spliceRun) hasLineage() bool { return s.group.Lineage && s.tbl.Metadata().Version() >= 3 }
+
+func (s *spliceRun) isSorted() bool { return len(s.order.Keys) > 0 }
 
 // prepareCopies enables server-side copies if possible. It then moves large files to the front, so
 // that the small files are adjacent and can be merged.
@@ -216,19 +223,25 @@ func (s *spliceRun) setOptions() error {
 		return fmt.Errorf("encode table schema: %w", err)
 	}
 
+	layout, err := datafile.NewLayout(s.writerTable, s.group.Sorting, s.hasLineage())
+	if err != nil {
+		return err
+	}
+
 	pageVersion := datafile.PageVersion(props)
 	level := props.GetInt(plan.CompressionLevelKey, compress.DefaultCompressionLevel)
 	s.opts = splice.Options{
 		Column: column.Options{
-			Pool: parquet.NewCodecPool(parquet.Codec(codec), level), Buffers: &column.Buffers{},
+			Codecs: parquet.NewCodecPool(parquet.Codec(codec), level), Buffers: &column.Buffers{},
 			Codec: parquet.Codec(codec), V2: pageVersion == arrowparquet.DataPageV2,
 			PageBytes:       props.GetInt(table.ParquetPageSizeBytesKey, table.ParquetPageSizeBytesDefault),
+			PageRows:        props.GetInt(table.ParquetPageRowLimitKey, table.ParquetPageRowLimitDefault),
 			DictionaryBytes: props.GetInt(table.ParquetDictSizeBytesKey, table.ParquetDictSizeBytesDefault),
 			SmallPageBytes:  smallPageBytes,
 		},
 		Workers: runtime.GOMAXPROCS(0), CreatedBy: spliceCreatedBy,
-		TrimBytes: minTrimBytes, CopyMode: cmp.Or(s.rewriter.opts.ServerSideCopy, splice.CopyAuto),
-		Bloom: bloomColumns(props), BloomBytes: props.GetInt(table.ParquetBloomFilterMaxBytesKey, table.ParquetBloomFilterMaxBytesDefault),
+		CopyMode:    cmp.Or(s.rewriter.opts.ServerSideCopy, splice.CopyAuto),
+		Fields:      fieldOptions(layout),
 		KeyValues:   []parquet.KeyValue{{Key: "iceberg.schema", Value: string(schema)}},
 		BeforeChunk: s.rewriter.opts.BeforeChunk,
 	}
@@ -240,24 +253,27 @@ func (s *spliceRun) setOptions() error {
 			s.opts.Column.Recompress = column.RecompressAll
 		}
 	}
-	s.opts.Reencode = []arrowparquet.WriterProperty{
-		arrowparquet.WithCompression(codec), arrowparquet.WithCompressionLevel(level),
-		arrowparquet.WithDataPageVersion(pageVersion), arrowparquet.WithDataPageSize(int64(s.opts.Column.PageBytes)),
-		arrowparquet.WithDictionaryPageSizeLimit(int64(s.opts.Column.DictionaryBytes)),
-		arrowparquet.WithPageIndexEnabled(true), // Aligns pages with row boundaries.
+
+	for _, c := range layout.SortingColumns() {
+		s.opts.SortingColumns = append(s.opts.SortingColumns, parquet.SortingColumn{Column: c.ColumnIdx, Descending: c.Descending, NullsFirst: c.NullsFirst})
 	}
 	return nil
 }
 
-// bloomColumns returns whether a Bloom filter is enabled, by Parquet column path.
-func bloomColumns(props iceberg.Properties) map[string]bool {
-	out := make(map[string]bool)
-	for key, value := range props {
-		if name, found := strings.CutPrefix(key, table.ParquetBloomFilterColumnEnabledKeyPrefix+"."); found {
-			out[name] = strings.EqualFold(value, "true")
+// fieldOptions returns the settings of each column, by field ID.
+func fieldOptions(layout *datafile.Layout) map[int]splice.FieldOptions {
+	props, paths := layout.ColumnProperties()
+	fields := make(map[int]splice.FieldOptions, len(paths))
+	for id, path := range paths {
+		field := splice.FieldOptions{NoDictionary: !props.DictionaryEnabledFor(path)}
+		if props.BloomFilterEnabledFor(path) {
+			field.Bloom = &column.BloomOptions{
+				FalsePositiveRate: props.BloomFilterFPPFor(path), Distinct: props.BloomFilterNDVFor(path), MaxBytes: props.MaxBloomFilterBytes(),
+			}
 		}
+		fields[id] = field
 	}
-	return out
+	return fields
 }
 
 // write consumes the input row groups in order and assembles them into row groups and files.
@@ -266,10 +282,12 @@ func (s *spliceRun) write(ctx context.Context, res *Result) error {
 	work, ctx := errgroup.WithContext(ctx)
 	work.Go(func() error { return s.reader.run(ctx, s.group.Files, rowGroups) })
 	work.Go(func() error {
-		for rg := range rowGroups {
-			if err := s.addRowGroup(ctx, rg, res); err != nil {
-				return err
-			}
+		arrange := s.packRowGroups
+		if s.isSorted() {
+			arrange = s.sortRowGroups
+		}
+		if err := arrange(ctx, rowGroups, res); err != nil {
+			return err
 		}
 		if err := context.Cause(ctx); err != nil {
 			return err // The reader failed, or the caller canceled.
@@ -284,20 +302,54 @@ func (s *spliceRun) write(ctx context.Context, res *Result) error {
 		return err //nolint:wrapcheck // The goroutines wrap their errors.
 	}
 
-	res.Engine, res.ordered = Engine{Name: EngineSplice, Pages: s.pages, NotCopied: s.reader.notCopied}, true
+	res.Engine = Engine{Name: EngineSplice, Pages: s.pages, NotCopied: s.reader.notCopied}
+	res.ordered, res.permutation = !s.isSorted(), s.permutation.finish()
 	res.Group.Files = s.group.Files
 	return res.tallyOutputs(s.tbl, s.recorder.Paths(), s.splitter.rowsDone)
 }
 
+// packRowGroups writes the rows in their input order.
+func (s *spliceRun) packRowGroups(ctx context.Context, rowGroups <-chan inputRowGroup, res *Result) error {
+	for rg := range rowGroups {
+		parts := s.splitOversized(rg.RowGroup)
+		for i, part := range parts {
+			in := inputRowGroup{RowGroup: part}
+			if i == len(parts)-1 {
+				in.cost = rg.cost // The bytes stay in memory until the last part is written.
+			}
+			if err := s.addRowGroup(ctx, in, res); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// splitOversized divides a row group that exceeds the table's limits or is too coarse for the
+// target file size.
+func (s *spliceRun) splitOversized(rg splice.RowGroup) []splice.RowGroup {
+	if rg.IsCopy() {
+		return []splice.RowGroup{rg}
+	}
+
+	maxBytes := s.rowGroupBytes
+	if s.isTooCoarse(rg) {
+		maxBytes = max(1, min(maxBytes, s.group.Target().Size/8))
+	}
+	return rg.Split(max(divideRoundingUp(rg.StoredRows(), s.rowLimit), divideRoundingUp(rg.Bytes(), maxBytes)))
+}
+
+// isTooCoarse reports whether keeping a row group whole would make the outputs uneven.
+func (s *spliceRun) isTooCoarse(rg splice.RowGroup) bool {
+	return rg.Bytes() > s.group.Target().Size/2 && s.group.Outputs > 1
+}
+
 // addRowGroup adds an input row group, starting a new output row group or file if necessary.
 func (s *spliceRun) addRowGroup(ctx context.Context, rg inputRowGroup, res *Result) error {
-	if rg.Bytes() > s.group.Target().Size/2 && s.group.Outputs > 1 {
-		return &parquet.UnsupportedError{Rule: ruleLargeRowGroups, Detail: fmt.Sprintf("%d bytes", rg.Bytes())}
-	}
-	exceedsLimit := s.rows+rg.Rows() > s.rowLimit || s.bytes+rg.Bytes() > s.group.Target().Size/2 || s.cost+rg.cost > s.rowGroupBytes
-	reachedTarget := s.autoRowGroups && s.rows >= targetRowGroupRows && s.bytes >= targetRowGroupBytes
-	full := rg.IsCopy() || exceedsLimit || reachedTarget
-	if len(s.rowGroups) > 0 && full {
+	pending, maxBytes := &s.pending, min(s.rowGroupBytes, s.group.Target().Size/2)
+	exceedsLimit := pending.rows+rg.Rows() > s.rowLimit || pending.bytes+rg.Bytes() > maxBytes || pending.cost+rg.cost > s.memory.rowGroup
+	reachedTarget := s.autoRowGroups && pending.rows >= targetRowGroupRows && pending.bytes >= targetRowGroupBytes
+	if rg.IsCopy() || exceedsLimit || reachedTarget {
 		if err := s.flush(ctx); err != nil {
 			return err
 		}
@@ -308,10 +360,8 @@ func (s *spliceRun) addRowGroup(ctx context.Context, rg inputRowGroup, res *Resu
 			return err
 		}
 	}
-	if s.open == nil {
-		if err := s.openOutput(); err != nil {
-			return err
-		}
+	if err := s.openOutput(); err != nil {
+		return err
 	}
 
 	s.splitter.add(rg.Rows())
@@ -324,32 +374,34 @@ func (s *spliceRun) addRowGroup(ctx context.Context, rg inputRowGroup, res *Resu
 		return nil
 	}
 
-	s.rowGroups = append(s.rowGroups, rg)
-	s.rows += rg.Rows()
-	s.bytes += rg.Bytes()
-	s.cost += rg.cost
+	pending.add(rg)
 	return nil
 }
 
-// flush writes the assembled row group and releases the memory of its inputs.
-func (s *spliceRun) flush(ctx context.Context) error {
-	if len(s.rowGroups) == 0 {
-		return nil
+// consumePending passes the pending row groups to use and then releases their memory.
+func (s *spliceRun) consumePending(use func([]splice.RowGroup) error) error {
+	rowGroups := s.pending.rowGroups
+	if hook := s.rewriter.opts.BeforeRowGroup; hook != nil && len(rowGroups) > 0 {
+		rowGroups = hook(rowGroups)
+	}
+	if err := use(rowGroups); err != nil {
+		return err
 	}
 
-	plain := make([]splice.RowGroup, len(s.rowGroups))
-	for i, rg := range s.rowGroups {
-		plain[i] = rg.RowGroup
+	s.reader.memory.Release(s.pending.cost)
+	s.pending = pendingInputs{}
+	return nil
+}
+
+// flush writes the pending row groups as one.
+func (s *spliceRun) flush(ctx context.Context) error {
+	if len(s.pending.rowGroups) == 0 {
+		return nil
 	}
-	if hook := s.rewriter.opts.BeforeRowGroup; hook != nil {
-		plain = hook(plain)
-	}
-	if err := s.open.writer.WriteRowGroup(ctx, plain); err != nil {
+	if err := s.consumePending(func(rowGroups []splice.RowGroup) error { return s.open.writer.WriteRowGroup(ctx, rowGroups) }); err != nil {
 		return fmt.Errorf("output %s: %w", s.open.path, err)
 	}
 
-	s.reader.memory.Release(s.cost)
-	s.rowGroups, s.rows, s.bytes, s.cost = nil, 0, 0, 0
 	s.splitter.observe(s.open.writer.BytesWritten(), 0)
 	s.reportProgress()
 	return nil
@@ -381,8 +433,12 @@ func (s *spliceRun) outputSchema(first *schema.Schema) (*schema.Schema, error) {
 	return first.AsOptional(s.schema)
 }
 
-// openOutput creates the next output file.
+// openOutput creates the next output file, unless one is open.
 func (s *spliceRun) openOutput() error {
+	if s.open != nil {
+		return nil
+	}
+
 	path, err := outputPath(s.tbl, s.group, s.files)
 	if err != nil {
 		return err
@@ -439,10 +495,7 @@ func (s *spliceRun) newDataFile(o *spliceOutput, footer []byte) (iceberg.DataFil
 // checkRowGroup checks, before loading a row group, that it is within the limits. For an identity
 // partition, the column bounds must also show that every row has the file's partition value.
 func (s *spliceRun) checkRowGroup(rg splice.RowGroup, df iceberg.DataFile) error {
-	if rg.Rows() > s.rowLimit && !rg.IsCopy() {
-		return &parquet.UnsupportedError{Rule: ruleRowGroupRowLimit, Detail: fmt.Sprintf("%d rows in %s", rg.Rows(), df.FilePath())}
-	}
-	if rg.LoadBytes() > s.rowGroupBytes && !rg.IsCopy() {
+	if rg.LoadBytes() > s.memory.rowGroup && !rg.IsCopy() {
 		return &parquet.UnsupportedError{Rule: ruleMemory, Detail: fmt.Sprintf("%d bytes in %s", rg.LoadBytes(), df.FilePath())}
 	}
 
@@ -458,7 +511,7 @@ func (s *spliceRun) checkRowGroup(rg splice.RowGroup, df iceberg.DataFile) error
 		sum, desc, found := rg.Bounds(field.SourceID())
 		known := found && !sum.Unknown
 		if want == nil {
-			known = known && sum.Nulls == rg.Rows()
+			known = known && sum.Nulls == rg.StoredRows()
 		} else {
 			known = known && sum.Nulls == 0 && sum.Min != nil && bytes.Equal(sum.Min, sum.Max) && plainEquals(desc, sum.Min, want)
 		}

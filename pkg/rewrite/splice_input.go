@@ -53,6 +53,7 @@ type spliceReader struct {
 	budget      int64
 	memory      *semaphore.Weighted
 	check       func(splice.RowGroup, iceberg.DataFile) error
+	isTooCoarse func(splice.RowGroup) bool
 	deleted     map[string]*deletefile.Bitmap
 
 	copyTarget   string // a sample output path for CanCopy
@@ -244,6 +245,7 @@ func (r *spliceReader) open(f plan.File, cost int64) (rowGroups []inputRowGroup,
 	if input.file, err = r.openInput(input, f.Data.FileSizeBytes(), cost > 0); err != nil {
 		return nil, err
 	}
+	input.file.Path = f.Data.FilePath()
 	r.memory.Release((fetchCopies - 1) * cost)
 	if n := input.file.Footer.NumRows; n != f.Data.Count() {
 		return nil, &parquet.UnsupportedError{Rule: ruleRowCountMismatch, Detail: fmt.Sprintf("%s: %d, not %d", f.Data.FilePath(), n, f.Data.Count())}
@@ -251,9 +253,9 @@ func (r *spliceReader) open(f plan.File, cost int64) (rowGroups []inputRowGroup,
 
 	deleted := r.deleted[f.Data.FilePath()]
 	all := input.file.RowGroups()
-	nans := &splice.FileNaNs{RowGroups: len(all)}
+	var nans map[int]int64
 	if f.Entry != nil {
-		nans.Counts = f.Entry.NaNs
+		nans = f.Entry.NaNs
 	}
 	copied := r.copyOptions != nil && cost == 0
 	if copied {
@@ -265,7 +267,9 @@ func (r *spliceReader) open(f plan.File, cost int64) (rowGroups []inputRowGroup,
 		if deleted != nil && deleted.Count > 0 {
 			rg = rg.WithoutRows(deleted.Contains)
 		}
-		if copied && rg.Rows() > 0 {
+		if copied && r.isTooCoarse(rg) {
+			r.countNotCopied(ruleLargeRowGroups)
+		} else if copied && rg.Rows() > 0 {
 			if rg, err = rg.PrepareCopy(f.Data.FilePath(), version, r.copyOptions); err != nil {
 				reason := fallbackReason(err)
 				if reason == nil {

@@ -72,6 +72,16 @@ func (s *splitter) isFull(next int64) bool {
 	return float64(s.rows)+float64(next)/2 > targetBytes
 }
 
+// rowsLeftInFile estimates how many more rows belong in the open output.
+func (s *splitter) rowsLeftInFile() int64 {
+	left := s.rowsTotal - s.rowsDone
+	outputs := s.target.OutputCount(int64(float64(left) * s.bytesPerRow))
+	return divideRoundingUp(left, max(1, int64(outputs))) - s.rows
+}
+
+// rowsIn estimates how many rows fit in the given compressed size. The result is at least 1.
+func (s *splitter) rowsIn(bytes int64) int64 { return int64(max(1, float64(bytes)/s.bytesPerRow)) }
+
 func (s *splitter) openBytes() int64 {
 	return s.flushedBytes + int64(float64(s.rows-s.flushedRows)*s.bytesPerRow)
 }

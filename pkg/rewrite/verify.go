@@ -17,7 +17,7 @@ import (
 )
 
 // Verify compares the values of each result's inputs, with deletes applied, and its outputs. It
-// hashes every row over all columns and sums the hashes modulo 2^128. For spliced groups, the row
+// hashes every row over all columns and sums the hashes modulo 2^128. For unsorted spliced groups, the row
 // order must match too. Failed results are ignored.
 //
 // The error wraps ErrIntegrity if the checksums differ. Verify writes nothing.
@@ -48,7 +48,7 @@ func (r *Rewriter) verifyGroup(ctx context.Context, tbl *table.Table, res Result
 
 	read, written := res.Group, res.Group
 	written.Files = outputs
-	opts := hashOptions{ordered: res.Engine.Name == EngineSplice, lineage: read.Lineage && tbl.Metadata().Version() >= 3, footers: res.footers}
+	opts := hashOptions{ordered: res.Engine.Name == EngineSplice && len(read.Sorting.Keys) == 0, lineage: read.Lineage && tbl.Metadata().Version() >= 3, footers: res.footers}
 	if opts.footers == nil {
 		footers, err := datafile.InspectAll(ctx, tbl, read.Files, r.reserveInspectionMemory)
 		if err != nil {

@@ -2,8 +2,10 @@ package column
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/apache/arrow-go/v18/arrow/memory"
 	"github.com/apache/arrow-go/v18/parquet/metadata"
@@ -11,53 +13,52 @@ import (
 	"compactor/internal/splice/parquet"
 )
 
-// falsePositiveRate is the target false positive probability of Bloom filters.
-const falsePositiveRate = 0.01
-
-// FinishedChunk is a serialized column chunk with its metadata.
-type FinishedChunk struct {
-	Descriptor parquet.ColumnDescriptor
-	Bytes      []byte
-	Meta       *parquet.ColumnMetaData
+// BloomOptions sizes a Bloom filter.
+type BloomOptions struct {
+	// FalsePositiveRate is the target probability, between 0 and 1.
+	FalsePositiveRate float64
+	// Distinct is the expected number of distinct values. If 0, it is derived from the chunk.
+	Distinct int64
+	// MaxBytes limits the bitset.
+	MaxBytes int64
 }
 
-// BloomFilter returns the serialized header and bitset of a split block Bloom filter for the chunk
-// (parquet-format BloomFilter.md). The bitset is uncompressed and at most maxBytes long. It holds
-// the xxHash of each PLAIN value, without a length prefix. The result is nil for boolean columns.
-//
-// For a fully dictionary-encoded chunk, only the dictionary is hashed. Unused entries merely add
-// false positives.
-func BloomFilter(c FinishedChunk, pool *parquet.CodecPool, maxBytes int) ([]byte, error) {
-	if c.Descriptor.Type == parquet.Boolean {
+// BloomFilter returns the serialized header and bitset of a split block Bloom filter for a chunk
+// (parquet-format BloomFilter.md). The bitset is uncompressed. It holds the xxHash of each PLAIN
+// value, without a length prefix. The result is nil for Boolean columns.
+func BloomFilter(desc parquet.ColumnDescriptor, chunk *Output, bloom BloomOptions, o Options) ([]byte, error) {
+	if desc.Type == parquet.Boolean {
 		return nil, nil
 	}
-
-	d, err := c.dictionary(pool)
+	source, err := NewSource(bytes.Join(chunk.Pieces, nil), &parquet.ColumnMetaData{Codec: chunk.Codec, NumValues: chunk.Values}, desc, chunk.Rows, o)
 	if err != nil {
 		return nil, fmt.Errorf("hash values: %w", err)
 	}
-	values := c.Meta.NumValues
-	if d != nil {
-		values = int64(d.Count)
+
+	distinct := chunk.Values - *chunk.Statistics.NullCount
+	if !slices.ContainsFunc(source.Chunk.Pages, func(p parquet.Page) bool { return !p.Encoding().IsDictionary() }) && source.Chunk.Dictionary != nil {
+		distinct = int64(source.Chunk.Dictionary.Header.Dictionary.NumValues)
 	}
-	distinct := uint32(min(max(1, values), math.MaxUint32))
-	filter := metadata.NewBloomFilterFromNDVAndFPP(distinct, falsePositiveRate, int64(maxBytes), memory.DefaultAllocator)
+	distinct = min(cmp.Or(bloom.Distinct, distinct, 1), math.MaxUint32)
+	filter := metadata.NewBloomFilterFromNDVAndFPP(uint32(distinct), bloom.FalsePositiveRate, bloom.MaxBytes, memory.DefaultAllocator)
 	defer filter.Release()
 
-	add := func(plain []byte) { filter.InsertHash(filter.Hasher().Sum64(plain)) }
-	if d == nil {
-		if err := decode(bytesOpener(wrapInFile(c.Bytes, c.Meta, c.Descriptor)), 0, 0, func(e *batch) error {
-			for i := range e.values {
-				add(e.value(i))
-			}
+	scratch := o.Buffers.get()
+	defer o.Buffers.put(scratch)
+
+	hashedDictionary := false
+	err = scratch.decoder.decodeAll(desc, Input{Source: source, Rows: Selection{To: chunk.Rows}}, o.Codecs, func(page *Vector) error {
+		if page.dictionary != nil && hashedDictionary {
 			return nil
-		}); err != nil {
-			return nil, fmt.Errorf("hash values: %w", err)
 		}
-	} else {
-		for i := range d.Count {
-			add(trimLengthPrefix(d.At(uint32(i)), c.Descriptor))
+		hashedDictionary = hashedDictionary || page.dictionary != nil
+		for i := range uint32(page.values.len()) {
+			filter.InsertHash(filter.Hasher().Sum64(page.values.value(i)))
 		}
+		return nil
+	})
+	if err != nil {
+		return nil, fmt.Errorf("hash values: %w", err)
 	}
 
 	out := bytes.NewBuffer(parquet.AppendBloomFilterHeader(nil, int32(filter.Size())))
@@ -65,26 +66,4 @@ func BloomFilter(c FinishedChunk, pool *parquet.CodecPool, maxBytes int) ([]byte
 		return nil, fmt.Errorf("write Bloom filter: %w", err)
 	}
 	return out.Bytes(), nil
-}
-
-// dictionary returns the chunk's dictionary if all data pages use it, and nil otherwise.
-func (c FinishedChunk) dictionary(pool *parquet.CodecPool) (*dictionaryValues, error) {
-	chunk, err := parquet.ParseChunk(c.Bytes, c.Meta, c.Descriptor)
-	if err != nil || chunk.Dictionary == nil {
-		return nil, err
-	}
-	for i := range chunk.Pages {
-		if !chunk.Pages[i].Encoding().IsDictionary() {
-			return nil, nil
-		}
-	}
-	return parseDictionary(chunk.Dictionary, chunk.Codec, c.Descriptor, pool, nil)
-}
-
-func trimLengthPrefix(plain []byte, desc parquet.ColumnDescriptor) []byte {
-	const length = 4
-	if desc.Type == parquet.ByteArray {
-		return plain[length:]
-	}
-	return plain
 }

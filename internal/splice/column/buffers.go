@@ -2,34 +2,33 @@ package column
 
 import "compactor/internal/splice/parquet"
 
-// Buffers is a pool of scratch memory for Build. The zero value is ready to use. It is safe for
-// concurrent use.
-type Buffers struct{ free parquet.FreeList[buffers] }
+// Buffers is a pool of scratch memory. The zero value is ready to use. It is safe for concurrent
+// use.
+type Buffers struct{ free parquet.FreeList[*buffers] }
 
-// buffers is the scratch memory for building one chunk.
+// buffers is the scratch memory for working on one chunk.
 type buffers struct {
-	pending    pendingPage
-	buf        []byte // decompressed page
-	dictionary []byte // decompressed dictionary
-	packed     []byte // encoded dictionary indices
-	bodyV1     []byte // levels and values of a v1 page, before compression
-	scratch    []byte // compressed page
-	indices    []uint32
-	union      dictionaryUnion
+	decoder    decoder
+	pending    *Vector // decoded rows that are not encoded yet
+	dictionary dictionary
+	page       pageBuffers
+
+	body, compressed []byte // a page before and after compression
 }
 
-func (b *Buffers) get() buffers {
-	if b == nil {
-		return buffers{}
-	}
-	used, _ := b.free.Take()
-	return used
-}
-
-func (b *Buffers) put(used buffers) {
+func (b *Buffers) get() *buffers {
 	if b != nil {
-		used.pending.reset()
-		used.union.Reset()
+		if used, ok := b.free.Take(); ok {
+			return used
+		}
+	}
+	return &buffers{pending: NewVector(parquet.ColumnDescriptor{})}
+}
+
+func (b *Buffers) put(used *buffers) {
+	if b != nil {
+		used.decoder.release()
+		used.pending.Reset()
 		b.free.Put(used)
 	}
 }

@@ -1,353 +1,229 @@
 package column
 
-import (
-	"bytes"
-	"fmt"
-	"hash/crc32"
-	"math"
+import "compactor/internal/splice/parquet"
 
-	"compactor/internal/splice/parquet"
+const (
+	// pendingBytes is the size of decoded rows at which they are encoded.
+	pendingBytes = 8 << 20
+	// maxPendingBytes bounds decoded rows if no page ends at a row boundary.
+	maxPendingBytes = 4 * parquet.MaxPageBytes
+	// minMovedPercent is the part of the input bytes that must be movable for any page to be moved.
+	// A moved page ends dictionary encoding, which is not worth it for a few pages.
+	minMovedPercent = 25
+	// maxMovedDictionaryPercent is the largest part of a chunk that its dictionary may take if it is
+	// moved. A larger dictionary often costs more than it saves.
+	maxMovedDictionaryPercent = 25
 )
 
-// RuleLongBound applies to chunks whose upper bound is too long and cannot be truncated.
-const RuleLongBound parquet.Rule = "upper bound is too long and cannot be truncated"
+// Build concatenates the selected rows of the inputs into one chunk, without modifying the inputs.
+// It moves the pages that are complete and large enough, and encodes the rest. The hints carry
+// decisions over from the column's previous chunks.
+func Build(desc parquet.ColumnDescriptor, inputs []Input, hints *Hints, o Options) (*Output, error) {
+	scratch := o.Buffers.get()
+	defer o.Buffers.put(scratch)
+	scratch.pending.desc, scratch.pending.encoding = desc, parquet.Plain
+	scratch.pending.Reset()
 
-var errLongBound error = &parquet.UnsupportedError{Rule: RuleLongBound}
-
-// builder assembles one output chunk.
-type builder struct {
-	desc       parquet.ColumnDescriptor
-	opts       Options
-	hints      *Hints
-	out        *Output
-	smallPages bool // whether the pages are small enough to coalesce
-
-	merged   *dictionaryUnion // nil if the output has no dictionary
-	remaps   [][]uint32       // by input
-	identity []bool           // by input: whether the remap leaves all indices unchanged
-
-	nanIndices []uint32 // indices of NaNs in the merged dictionary
-	nans       nanCount // for the current input
-
-	buffers
-
-	rows int64
-	// nulls is the null count of a repeated column, derived from its levels. Writers disagree on
-	// whether an empty or null list counts as a null element.
-	nulls int64
-	// rowSpansPages is set if a row crosses a page boundary, which v1 pages allow. Such a chunk
-	// cannot have a page index.
-	rowSpansPages bool
-	atInputStart  bool              // the next page is the first of its input
-	summaries     []parquet.Summary // by output page
-	pageValues    []int
-	pageCounts    map[parquet.PageEncodingStats]int32
-}
-
-// newPageHeader returns a header with the sizes and checksum of body.
-func newPageHeader(kind parquet.PageType, uncompressed int, body ...[]byte) (*parquet.PageHeader, error) {
-	size := 0
-	sum := uint32(0)
-	for _, part := range body {
-		size += len(part)
-		sum = crc32.Update(sum, crc32.IEEETable, part)
-	}
-	if uncompressed > math.MaxInt32 || size > math.MaxInt32 {
-		return nil, &parquet.UnsupportedError{Rule: parquet.RulePageTooLarge, Detail: fmt.Sprintf("%d bytes", max(uncompressed, size))}
-	}
-	return &parquet.PageHeader{Type: kind, Uncompressed: int32(uncompressed), Compressed: int32(size), CRC: &sum}, nil
-}
-
-func (b *builder) appendBytes(parts ...[]byte) {
-	for _, p := range parts {
-		if len(p) > 0 {
-			b.out.Pieces = append(b.out.Pieces, p)
-			b.out.Size += int64(len(p))
+	plan := planMoves(inputs, o)
+	o.Codec = plan.codec
+	chunk := newChunkWriter(desc, o, scratch)
+	b := builder{desc: desc, codecs: o.Codecs, scratch: scratch, chunk: chunk, encoder: newEncoder(chunk, hints)}
+	if plan.dictionary {
+		if err := chunk.moveDictionary(inputs[0].Source.Chunk); err != nil {
+			return nil, inputs[0].annotate(err)
 		}
 	}
+
+	for i, in := range inputs {
+		if err := b.add(in, plan.pages[i]); err != nil {
+			return nil, in.annotate(err)
+		}
+	}
+	if err := b.flush(); err != nil {
+		return nil, err
+	}
+	return b.encoder.finish()
 }
 
-// finishedPage is an encoded and compressed data page.
-type finishedPage struct {
-	kind         parquet.PageType
-	encoding     parquet.Encoding
-	header       []byte
-	body         [][]byte
-	uncompressed int // body size in bytes
-	values, rows int
-	nulls        int // always set for repeated columns
-	summary      parquet.Summary
+// Encode encodes all rows of a vector as one chunk. The hints are as for Build.
+func Encode(v *Vector, hints *Hints, o Options) (*Output, error) {
+	scratch := o.Buffers.get()
+	defer o.Buffers.put(scratch)
+
+	e := newEncoder(newChunkWriter(v.desc, o, scratch), hints)
+	if err := e.encode(v); err != nil {
+		return nil, err
+	}
+	return e.finish()
 }
 
-// buildV2 sets the header and body of a v2 page. The values are already compressed, and size is
-// their uncompressed size.
-func (d *finishedPage) buildV2(rep, def []byte, size int, values []byte) error {
-	d.kind, d.body = parquet.DataPageV2, [][]byte{rep, def, values}
-	d.uncompressed = len(rep) + len(def) + size
-	h, err := newPageHeader(d.kind, d.uncompressed, d.body...)
-	if err != nil {
-		return err
-	}
-	h.DataV2 = &parquet.DataPageHeaderV2{
-		NumValues: int32(d.values), NumNulls: int32(d.nulls), NumRows: int32(d.rows), Encoding: d.encoding,
-		RepetitionLength: int32(len(rep)), DefinitionLength: int32(len(def)),
-	}
-	if size == 0 {
-		h.DataV2.IsCompressed = new(false) // Some codecs cannot decompress empty input.
-	}
-	d.header = h.Append(nil)
-	return nil
+// movePlan lists the pages that bypass decoding and encoding.
+type movePlan struct {
+	pages      [][]bool // by input and page; nil if none of an input's pages is moved
+	dictionary bool     // the only input is moved entirely, with its dictionary
+	codec      parquet.Codec
 }
 
-func (b *builder) appendPage(d finishedPage) {
-	start := b.out.Size
-	b.appendBytes(d.header)
-	b.appendBytes(d.body...)
-	b.out.Locations = append(b.out.Locations, parquet.PageLocation{
-		Offset: start, Size: int32(b.out.Size - start), FirstRow: b.rows,
-	})
+func planMoves(inputs []Input, o Options) movePlan {
+	plan := movePlan{pages: make([][]bool, len(inputs)), codec: o.Codec}
+	plan.dictionary = len(inputs) == 1 && canMoveWithDictionary(inputs[0], o)
 
-	b.out.Uncompressed += int64(len(d.header) + d.uncompressed)
-	b.out.Values += int64(d.values)
-	b.rows += int64(d.rows)
-	b.pageCounts[parquet.PageEncodingStats{Type: d.kind, Encoding: d.encoding}]++
-	if b.desc.MaxRep > 0 {
-		d.summary.Nulls = int64(d.nulls)
-		b.nulls += int64(d.nulls)
+	var selectedBytes, movedBytes int64
+	bytesByCodec := make(map[parquet.Codec]int64)
+	for i, in := range inputs {
+		if in.Source == nil || in.Transform != nil || in.Source.splitsRows() {
+			continue
+		}
+
+		chunk := in.Source.Chunk
+		for n, rows := range in.Source.pageRows {
+			if in.Rows.count(rows.from, rows.to) == 0 {
+				continue
+			}
+			p := &chunk.Pages[n]
+			selectedBytes += int64(len(p.Raw))
+			selfContained := in.Rows.includesAll(rows) && !p.Encoding().IsDictionary()
+			if !plan.dictionary && (!selfContained || isSmall(p, o)) {
+				continue
+			}
+
+			if plan.pages[i] == nil {
+				plan.pages[i] = make([]bool, len(chunk.Pages))
+			}
+			plan.pages[i][n] = true
+			movedBytes += int64(len(p.Raw))
+			bytesByCodec[chunk.Codec] += int64(len(p.Raw))
+		}
+		if o.Recompress == RecompressNone && bytesByCodec[chunk.Codec] > bytesByCodec[plan.codec] {
+			plan.codec = chunk.Codec
+		}
 	}
-	b.summaries = append(b.summaries, d.summary)
-	b.pageValues = append(b.pageValues, d.values)
+
+	if 100*movedBytes < minMovedPercent*selectedBytes {
+		return movePlan{pages: make([][]bool, len(inputs)), codec: o.Codec}
+	}
+	return plan
 }
 
-// addInput appends input i and checks its row count.
-func (b *builder) addInput(i int, in Input) error {
-	before, nulls := b.rows+int64(b.pending.rows), b.nulls+int64(b.pending.nulls)
-	counts := b.out.Counts
-	b.atInputStart = true
-	if in.Chunk == nil {
-		if err := b.addNulls(in); err != nil {
+// isSmall reports whether a page should be merged with its neighbors.
+func isSmall(p *parquet.Page, o Options) bool {
+	return len(p.Raw) < o.SmallPageBytes && p.NumValues() < o.PageRows && int(p.Header.Uncompressed) < o.PageBytes
+}
+
+// canMoveWithDictionary reports whether an input has a dictionary and is a good chunk on its own.
+// A chunk with deleted rows never qualifies, because its dictionary would retain their values.
+func canMoveWithDictionary(in Input, o Options) bool {
+	if !in.isUnchanged() || in.Source.Chunk.Dictionary == nil || in.Source.splitsRows() {
+		return false
+	}
+
+	chunk := in.Source.Chunk
+	size, smallPages, fellBack := len(chunk.Dictionary.Raw), 0, false
+	for n := range chunk.Pages {
+		p := &chunk.Pages[n]
+		if p.Encoding().IsDictionary() && fellBack {
+			return false // See encoder.closeDictionary.
+		}
+		fellBack = !p.Encoding().IsDictionary()
+		size += len(p.Raw)
+		if isSmall(p, o) {
+			smallPages++
+		}
+	}
+	return 2*smallPages <= len(chunk.Pages)+1 && 100*len(chunk.Dictionary.Raw) <= maxMovedDictionaryPercent*size
+}
+
+// builder routes each input page either to the chunk writer or through the decoder and encoder.
+type builder struct {
+	desc    parquet.ColumnDescriptor
+	codecs  *parquet.CodecPool
+	scratch *buffers
+	encoder *encoder
+	chunk   *chunkWriter
+}
+
+// add appends the selected rows of an input. moved marks the pages to move.
+func (b *builder) add(in Input, moved []bool) error {
+	if in.Transform != nil {
+		b.chunk.out.Counts.ChunksConverted++
+	}
+	decoder := &b.scratch.decoder
+	if moved == nil {
+		return decoder.decodeAll(b.desc, in, b.codecs, b.addDecoded)
+	}
+
+	// Stored statistics include deleted rows, and writers disagree on whether an empty list counts
+	// as a null. In those cases a moved page is decoded too, to compute its statistics.
+	trusted := in.isUnchanged() && !in.Summary.Unknown && b.desc.MaxRep == 0
+	unread := in.Summary
+
+	decoder.start(b.desc, in, b.codecs)
+	for n, rows := range in.Source.pageRows {
+		if in.Rows.count(rows.from, rows.to) == 0 {
+			continue
+		}
+		if moved[n] && trusted {
+			if err := b.move(in, n, in.pageSummary(b.desc, n)); err != nil {
+				return err
+			}
+			continue
+		}
+
+		page, err := decoder.decodePage(n)
+		if err != nil {
 			return err
 		}
-	} else if err := b.addPages(i, in); err != nil {
-		return err
-	}
-
-	if in.Decoded || in.Trimmed {
-		b.countDecoded(in, counts)
-	}
-	b.out.Counts.Trimmed += in.PagesTrimmed
-
-	if got := b.rows + int64(b.pending.rows) - before; got != in.Rows {
-		return fmt.Errorf("%w: row count is %d in the pages but %d in the row group", parquet.ErrCorrupt, got, in.Rows)
-	}
-	b.recordNaNs(in)
-	if b.desc.MaxRep > 0 && in.Chunk != nil && !in.IsPart {
-		return b.checkBounds(in, b.nulls+int64(b.pending.nulls)-nulls)
-	}
-	return nil
-}
-
-// countDecoded corrects the counters after a re-encoded input, so that its intermediate pages are
-// not reported as moved.
-func (b *builder) countDecoded(in Input, before Counts) {
-	after := b.out.Counts
-	b.out.Counts = before
-	if in.Decoded {
-		b.out.Counts.ChunksDecoded++
-	}
-	b.out.Counts.BytesEncoded = after.BytesEncoded + after.BytesMoved - before.BytesMoved
-}
-
-// checkBounds checks the input's bounds against the null count derived from its levels. An all-null
-// chunk must have no bounds. Any other chunk must have bounds, unless its values could all be NaN.
-func (b *builder) checkBounds(in Input, nulls int64) error {
-	values := in.numValues()
-	allNull, hasBounds := nulls == values, in.Summary.Min != nil
-	unexpectedBounds := allNull && hasBounds
-	missingBounds := !allNull && !hasBounds && !isFloatingPoint(b.desc)
-	if !in.Summary.Unknown && (unexpectedBounds || missingBounds) {
-		return fmt.Errorf("%w: bounds contradict null count %d and value count %d", parquet.ErrCorrupt, nulls, values)
-	}
-	return nil
-}
-
-// page is an input data page.
-type page struct {
-	*parquet.Page
-	input   Input
-	summary parquet.Summary
-	remap   []uint32 // maps the page's indices to the merged dictionary
-}
-
-func (b *builder) addPages(i int, in Input) error {
-	var dictionary *dictionaryValues
-	for n := range in.Chunk.Pages {
-		p := &page{Page: &in.Chunk.Pages[n], input: in, summary: pageSummary(b.desc, in, n), remap: b.remaps[i]}
-		usesDictionary := p.Encoding().IsDictionary()
-		var err error
-		switch {
-		case p.NumValues() == 0:
-			continue
-		case usesDictionary && b.merged != nil && b.identity[i] && !b.smallPages:
-			if err = b.checkIndices(p); err == nil {
-				err = b.movePage(p)
-			}
-		case usesDictionary && b.merged != nil:
-			err = b.remapIndices(p)
-		case usesDictionary:
-			dictionary, err = b.convertToPlain(p, dictionary)
-		case b.smallPages && b.canCoalesce(p.Page):
-			err = b.coalesce(p)
-		default:
-			b.nans.incomplete = b.nans.incomplete || p.summary.Unknown || p.summary.Nulls < int64(p.NumValues())
-			err = b.movePage(p)
+		if moved[n] {
+			err = b.move(in, n, b.encoder.summarize(page))
+		} else {
+			unread.Nulls -= int64(len(page.slots) - len(b.scratch.page.withoutNulls(page.slots, page.hasNulls)))
+			err = b.addDecoded(page)
 		}
 		if err != nil {
 			return err
 		}
-		b.atInputStart = false
+	}
+
+	if trusted {
+		return b.chunk.recordUnread(unread, in.NoNaNs)
 	}
 	return nil
 }
 
-// pageSummary returns the statistics of page n. A chunk's only page uses the chunk's statistics.
-func pageSummary(desc parquet.ColumnDescriptor, in Input, n int) parquet.Summary {
-	switch {
-	case len(in.Chunk.Pages) == 1 && !in.IsPart:
-		return in.Summary
-	case len(in.Pages) == len(in.Chunk.Pages):
-		return in.Pages[n]
-	default:
-		p := &in.Chunk.Pages[n]
-		return parquet.SummaryOf(desc, p.Statistics(), int64(p.NumValues()))
-	}
-}
-
-// movePage appends a page without decoding its values, recompressing it if necessary. It drops the
-// statistics in the page header. Readers decide by created_by whether to trust them, and the output
-// no longer names the original writer.
-func (b *builder) movePage(p *page) error {
-	rows, nulls, startsRow, err := b.countRows(p)
-	if err != nil {
-		return err
-	}
-	if err := b.recordPageStart(startsRow); err != nil {
-		return err
-	}
-	if !startsRow {
-		b.pending.needsV1 = true
+// move appends page n of an input after all pending rows.
+func (b *builder) move(in Input, n int, summary parquet.Summary) error {
+	// A dictionary would serve only the pending rows, which may be too few to judge the column by.
+	if b.scratch.pending.Entries() < int64(b.chunk.opts.PageRows) {
+		b.encoder.closeDictionary()
 	}
 	if err := b.flush(); err != nil {
 		return err
 	}
+	b.encoder.closeDictionary()
 
-	h, encoding := normalizeHeader(p.Header)
-	d := finishedPage{
-		kind: h.Type, encoding: encoding, uncompressed: int(h.Uncompressed),
-		values: p.NumValues(), rows: rows, nulls: nulls, summary: p.summary,
-	}
-	if !b.canKeepCompression(p.input) {
-		return b.transcode(p, h, d)
-	}
-
-	d.header, d.body = h.Append(nil), [][]byte{p.Body}
-	b.out.Counts.Moved++
-	b.out.Counts.BytesMoved += int64(len(p.Body))
-	b.appendPage(d)
-	return nil
+	chunk, rows := in.Source.Chunk, in.Source.pageRows[n]
+	return b.chunk.movePage(&chunk.Pages[n], chunk.Codec, rows.to-rows.from, summary)
 }
 
-// canKeepCompression reports whether the input's pages can be used without recompression.
-func (b *builder) canKeepCompression(in Input) bool {
-	return in.Chunk.Codec == b.out.Codec && b.opts.Recompress != RecompressAll
-}
-
-// recordPageStart records whether a page starts at a row boundary. An input's first page must.
-func (b *builder) recordPageStart(startsRow bool) error {
-	if startsRow {
+// addDecoded adds a decoded page to the pending rows.
+func (b *builder) addDecoded(page *Vector) error {
+	switch size := b.scratch.pending.Size(); {
+	case len(page.slots) == 0:
 		return nil
+	case size >= pendingBytes && page.startsRow(0):
+		if err := b.flush(); err != nil {
+			return err
+		}
+	case size > maxPendingBytes:
+		return ErrTooLarge
 	}
-	b.rowSpansPages = true
-	if b.atInputStart {
-		return fmt.Errorf("%w: column chunk starts in the middle of a row", parquet.ErrCorrupt)
-	}
+
+	b.scratch.pending.append(page)
 	return nil
 }
 
-// normalizeHeader returns a copy of a data page header without statistics, and its encoding. It
-// replaces the deprecated PLAIN_DICTIONARY with RLE_DICTIONARY.
-func normalizeHeader(old *parquet.PageHeader) (*parquet.PageHeader, parquet.Encoding) {
-	h := *old
-	var encoding *parquet.Encoding
-	if h.Data != nil {
-		h.Data = new(*h.Data)
-		encoding, h.Data.Statistics = &h.Data.Encoding, nil
-	} else {
-		h.DataV2 = new(*h.DataV2)
-		encoding, h.DataV2.Statistics = &h.DataV2.Encoding, nil
-	}
-	if *encoding == parquet.PlainDictionary {
-		*encoding = parquet.RLEDictionary
-	}
-	return &h, *encoding
-}
-
-// transcode recompresses a page with the output codec and appends it with the header h.
-func (b *builder) transcode(p *page, h *parquet.PageHeader, d finishedPage) error {
-	levels, raw, buf, err := p.Decompress(p.input.Chunk.Codec, b.opts.Pool, b.buf)
-	if err != nil {
-		return err
-	}
-	b.buf = buf
-
-	if h.DataV2 != nil {
-		h.DataV2.IsCompressed = nil
-	}
-	body, err := b.compress(raw)
-	if err != nil {
-		return err
-	}
-
-	updated, err := newPageHeader(h.Type, int(h.Uncompressed), levels, body)
-	if err != nil {
-		return err
-	}
-	h.Compressed, h.CRC = updated.Compressed, updated.CRC
-	d.header, d.body = h.Append(nil), [][]byte{levels, body}
-	b.out.Counts.Transcoded++
-	b.appendPage(d)
-	return nil
-}
-
-// countRows counts a page's rows and, for repeated columns, its nulls. Only v1 pages of repeated
-// columns must be decompressed for this.
-func (b *builder) countRows(p *page) (rows, nulls int, startsRow bool, err error) {
-	if b.desc.MaxRep == 0 {
-		return p.NumValues(), 0, true, nil
-	}
-
-	var parts parquet.PageParts
-	if p.IsV2() {
-		parts = p.PartsV2()
-	} else if parts, err = b.splitPage(p); err != nil {
-		return 0, 0, false, err
-	}
-
-	present, err := parquet.CountPresent(p.Page, parts.Def, b.desc)
-	if err != nil {
-		return 0, 0, false, err
-	}
-	rows, startsRow, err = parquet.CountRows(p.Page, parts.Rep, b.desc)
-	return rows, p.NumValues() - present, startsRow, err
-}
-
-// compress compresses plain with the output codec. It returns an exact-size copy, because the
-// result stays in memory until the chunk is written.
-func (b *builder) compress(plain []byte) ([]byte, error) {
-	var err error
-	if b.scratch, err = b.opts.Pool.Encode(b.out.Codec, b.scratch[:0], plain); err != nil {
-		return nil, err
-	}
-	b.out.Counts.BytesEncoded += int64(len(b.scratch))
-	return bytes.Clone(b.scratch), nil
+// flush encodes the pending rows.
+func (b *builder) flush() error {
+	defer b.scratch.pending.Reset()
+	return b.encoder.encode(b.scratch.pending)
 }

@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"math"
 
-	arrowparquet "github.com/apache/arrow-go/v18/parquet"
-
 	"compactor/internal/splice/parquet"
 )
 
@@ -14,9 +12,8 @@ import (
 // a length prefix. The result is valid until the next call.
 type conversion func(plain []byte) ([]byte, error)
 
-// conversionFrom returns the conversion from a physical type, or nil if none is needed.
-func (j *Reencoding) conversionFrom(from parquet.Type) (conversion, error) {
-	to := j.Descriptor
+// newConversion returns the conversion for a type promotion or a differently stored decimal.
+func newConversion(from parquet.Type, to parquet.ColumnDescriptor) (conversion, error) {
 	var out [8]byte
 	decimal := from == parquet.ByteArray || from == parquet.FixedLenByteArray
 	number := decimal || from == parquet.Int32 || from == parquet.Int64
@@ -26,15 +23,6 @@ func (j *Reencoding) conversionFrom(from parquet.Type) (conversion, error) {
 		return func(v []byte) ([]byte, error) { return resizeDecimal(v, to.TypeLength) }, nil
 	case to.Type == parquet.FixedLenByteArray && to.SignedBytes && number:
 		return func(v []byte) ([]byte, error) { return int64ToDecimal(decodePlainInt(v), to.TypeLength) }, nil
-	case from == parquet.FixedLenByteArray && to.Type == parquet.FixedLenByteArray:
-		return func(v []byte) ([]byte, error) {
-			if len(v) != to.TypeLength {
-				return nil, fmt.Errorf("%w: value has length %d, expected %d", parquet.ErrCorrupt, len(v), to.TypeLength)
-			}
-			return v, nil
-		}, nil
-	case from == to.Type:
-		return nil, nil
 	case from == parquet.Float && to.Type == parquet.Double:
 		return func(v []byte) ([]byte, error) {
 			return binary.LittleEndian.AppendUint64(out[:0], math.Float64bits(float64(asFloat32(v)))), nil
@@ -88,13 +76,13 @@ func decimalToInt64(v []byte) (int64, error) {
 }
 
 // int64ToDecimal encodes v as a big-endian two's complement integer of width bytes.
-func int64ToDecimal(v int64, width int) (arrowparquet.FixedLenByteArray, error) {
+func int64ToDecimal(v int64, width int) ([]byte, error) {
 	return resizeDecimal(binary.BigEndian.AppendUint64(nil, uint64(v)), width)
 }
 
 // resizeDecimal sign-extends or shortens a big-endian two's complement integer to width bytes. It
 // fails if the value does not fit.
-func resizeDecimal(v []byte, width int) (arrowparquet.FixedLenByteArray, error) {
+func resizeDecimal(v []byte, width int) ([]byte, error) {
 	if len(v) == 0 {
 		return nil, fmt.Errorf("%w: empty decimal value", parquet.ErrCorrupt)
 	}
@@ -103,7 +91,7 @@ func resizeDecimal(v []byte, width int) (arrowparquet.FixedLenByteArray, error) 
 	if v[0] >= 0x80 {
 		sign = 0xff
 	}
-	out := make(arrowparquet.FixedLenByteArray, width)
+	out := make([]byte, width)
 	for i := range out {
 		out[i] = sign
 	}
@@ -125,10 +113,6 @@ func resizeDecimal(v []byte, width int) (arrowparquet.FixedLenByteArray, error) 
 }
 
 // The following functions decode a single PLAIN value.
-func asBool(v []byte) bool                            { return v[0] != 0 }
-func asInt32(v []byte) int32                          { return int32(binary.LittleEndian.Uint32(v)) }
-func asInt64(v []byte) int64                          { return int64(binary.LittleEndian.Uint64(v)) }
-func asFloat32(v []byte) float32                      { return math.Float32frombits(binary.LittleEndian.Uint32(v)) }
-func asFloat64(v []byte) float64                      { return math.Float64frombits(binary.LittleEndian.Uint64(v)) }
-func asBytes(v []byte) arrowparquet.ByteArray         { return v }
-func asFixed(v []byte) arrowparquet.FixedLenByteArray { return v }
+func asInt32(v []byte) int32     { return int32(binary.LittleEndian.Uint32(v)) }
+func asInt64(v []byte) int64     { return int64(binary.LittleEndian.Uint64(v)) }
+func asFloat32(v []byte) float32 { return math.Float32frombits(binary.LittleEndian.Uint32(v)) }

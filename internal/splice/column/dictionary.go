@@ -1,126 +1,174 @@
 package column
 
 import (
+	"bytes"
 	"encoding/binary"
-	"fmt"
-	"slices"
+	"hash/maphash"
 
 	"compactor/internal/splice/parquet"
 )
 
-// dictionaryValues is a decompressed dictionary page.
-type dictionaryValues struct {
-	Plain   []byte // the values in PLAIN encoding
-	Count   int
-	width   int      // bytes per value, or 0 for variable-length values
-	offsets []uint32 // offsets of variable-length values, followed by the end offset
+const (
+	// A dictionary is used without a trial if its entries are used this many times on average.
+	frequentUses = 16
+	// sampleBytes limits the uncompressed size of the dictionary's sample in a trial.
+	sampleBytes = 64 << 10
+)
+
+// dictionary holds the distinct values of an output chunk, in order of first use. It receives only
+// values that a slot refers to, so deleted rows leave no trace. Values are compared as bytes, which
+// preserves NaN payloads and the sign of zero.
+type dictionary struct {
+	values pool
+	table  numberTable
+	seed   maphash.Seed
+
+	translated []uint32 // by index in the input pool: the dictionary index plus 1, or 0
+	slots      []uint32
 }
 
-// parseDictionary decompresses and checks a dictionary page. The result may use dst's memory.
-func parseDictionary(p *parquet.Page, c parquet.Codec, desc parquet.ColumnDescriptor, pool *parquet.CodecPool, dst []byte) (*dictionaryValues, error) {
-	if p.Header.Uncompressed > parquet.MaxPageBytes {
-		return nil, &parquet.UnsupportedError{Rule: parquet.RulePageTooLarge, Detail: fmt.Sprintf("dictionary of %d bytes", p.Header.Uncompressed)}
-	}
-	raw, err := pool.Decode(c, dst, p.Body, int(p.Header.Uncompressed))
-	if err != nil {
-		return nil, fmt.Errorf("read dictionary: %w", err)
-	}
-
-	d := &dictionaryValues{Plain: raw, Count: int(p.Header.Dictionary.NumValues), width: desc.Width()}
-	if d.width > 0 {
-		if len(raw) != d.Count*d.width {
-			return nil, fmt.Errorf("%w: dictionary entry count %d and width %d do not match page size %d", parquet.ErrCorrupt, d.Count, d.width, len(raw))
-		}
-		return d, nil
-	}
-
-	if desc.Type != parquet.ByteArray || d.Count > len(raw)/4 {
-		return nil, fmt.Errorf("%w: dictionary entry count %d is invalid for page size %d", parquet.ErrCorrupt, d.Count, len(raw))
-	}
-	d.offsets = make([]uint32, 0, d.Count+1)
-	off := 0
-	for range d.Count {
-		d.offsets = append(d.offsets, uint32(off))
-		n, ok := byteArraySize(raw[off:])
-		if !ok {
-			return nil, fmt.Errorf("%w: value extends past the end of the page", parquet.ErrCorrupt)
-		}
-		off += n
-	}
-	if off != len(raw) {
-		return nil, fmt.Errorf("%w: dictionary page has trailing data of length %d", parquet.ErrCorrupt, len(raw)-off)
-	}
-	d.offsets = append(d.offsets, uint32(off))
-	return d, nil
+func (d *dictionary) reset(desc parquet.ColumnDescriptor) {
+	d.values.reset(desc)
+	d.table.reset()
+	d.seed = maphash.MakeSeed()
 }
 
-// byteArraySize returns the size, including the length prefix, of the PLAIN byte array at the start
-// of b. It returns false if b is too short.
-func byteArraySize(b []byte) (int, bool) {
-	if len(b) < 4 || uint64(binary.LittleEndian.Uint32(b)) > uint64(len(b)-4) {
-		return 0, false
+// index returns the rows of v with the dictionary as their pool, valid until the next call. It
+// returns nil once the dictionary exceeds maxBytes.
+func (d *dictionary) index(v *Vector, maxBytes int) *Vector {
+	// Hash each pooled value once, unless v uses only a small part of its pool.
+	translated := d.translated[:0]
+	if v.values.len() <= 2*len(v.slots) {
+		translated = resize(translated, v.values.len())
+		clear(translated)
 	}
-	return 4 + int(binary.LittleEndian.Uint32(b)), true
-}
+	slots := resize(d.slots, len(v.slots))
+	d.translated, d.slots = translated, slots
 
-// At returns entry i in PLAIN encoding. The index must be in range.
-func (d *dictionaryValues) At(i uint32) []byte {
-	if d.width > 0 {
-		return d.Plain[int(i)*d.width : (int(i)+1)*d.width]
-	}
-	return d.Plain[d.offsets[i]:d.offsets[i+1]]
-}
-
-// Check returns an error if any index is out of range.
-func (d *dictionaryValues) Check(indices []uint32) error {
-	for _, i := range indices {
-		if int(i) >= d.Count {
-			return fmt.Errorf("%w: dictionary index %d out of range with length %d", parquet.ErrCorrupt, i, d.Count)
+	for i, slot := range v.slots {
+		cached := int(slot) < len(translated)
+		switch {
+		case cached && translated[slot] != 0:
+			slots[i] = translated[slot] - 1
+		case slot >= nullSlot:
+			slots[i] = slot
+		default:
+			slots[i] = d.lookupOrAdd(v.values.value(slot))
+			if len(d.values.data) > maxBytes {
+				return nil
+			}
+			if cached {
+				translated[slot] = slots[i] + 1
+			}
 		}
 	}
-	return nil
+	return &Vector{desc: v.desc, values: &d.values, slots: slots, rep: v.rep, hasNulls: v.hasNulls}
 }
 
-// Size returns the PLAIN size in bytes of the entries at indices, which must be in range.
-func (d *dictionaryValues) Size(indices []uint32) int {
-	if d.width > 0 {
-		return len(indices) * d.width
+// lookupOrAdd returns the index of a value, adding it if necessary.
+func (d *dictionary) lookupOrAdd(value []byte) uint32 {
+	var key uint64
+	exact := true
+	switch d.values.width {
+	case 4:
+		key = uint64(binary.LittleEndian.Uint32(value))
+	case 8:
+		key = binary.LittleEndian.Uint64(value)
+	default:
+		key, exact = maphash.Bytes(d.seed, value), false
 	}
-	n := 0
-	for _, i := range indices {
-		n += int(d.offsets[i+1] - d.offsets[i])
-	}
-	return n
-}
 
-// Append appends the PLAIN entries at indices, which must be in range, to dst.
-func (d *dictionaryValues) Append(dst []byte, indices []uint32) []byte {
-	at, size := len(dst), d.Size(indices)
-	dst = slices.Grow(dst, size)
-	if d.width != 8 {
-		for _, i := range indices {
-			dst = append(dst, d.At(i)...)
+	for ; ; key++ { // After a hash collision, try the next key.
+		index, known := d.table.lookupOrAdd(key, uint32(d.table.used))
+		if !known {
+			d.values.add(value)
+			return index
 		}
-		return dst
-	}
-
-	dst = dst[:at+size]
-	out := dst[at:]
-	for n, i := range indices {
-		*(*[8]byte)(out[8*n:]) = [8]byte(d.Plain[8*int(i):])
-	}
-	return dst
-}
-
-// isSequential reports whether indices is exactly 0, 1, ..., n-1.
-func isSequential(indices []uint32, n int) bool {
-	if len(indices) != n {
-		return false
-	}
-	for at, i := range indices {
-		if int(i) != at {
-			return false
+		if exact || bytes.Equal(value, d.values.value(index)) {
+			return index
 		}
 	}
-	return true
+}
+
+// tryDictionary returns v in dictionary encoding. It returns nil and closes the dictionary if that
+// is full or takes more space than the alternative encoding.
+func (e *encoder) tryDictionary(v *Vector, alternative parquet.Encoding) (*Vector, error) {
+	if e.dictionaryClosed {
+		return nil, nil
+	}
+
+	// The chunk's first rows decide, unless a recent chunk has.
+	entries := e.dictionary.values.len()
+	use, decided := true, true
+	if entries == 0 {
+		use, decided = e.hints.useDictionary.get()
+	}
+
+	// Rows that share few pooled values are cheap to index, and show that a hint is outdated.
+	var indexed *Vector
+	if use || !decided || frequentUses*v.values.len() <= len(v.slots) {
+		indexed = e.dictionary.index(v, e.opts.DictionaryBytes)
+	}
+
+	switch distinct := e.dictionary.values.len(); {
+	case distinct == 0: // Skipped, or all rows are null.
+		use = false
+	case indexed == nil:
+		use = false
+		if entries == 0 {
+			e.hints.useDictionary.set(false)
+		}
+	case frequentUses*distinct <= len(e.page.withoutNulls(v.slots, v.hasNulls)):
+		use = true
+	case !decided:
+		var err error
+		if use, err = e.dictionaryIsSmaller(indexed, alternative); err != nil {
+			return nil, err
+		}
+		e.hints.useDictionary.set(use)
+	}
+
+	if !use {
+		e.dictionary.values.truncate(entries)
+		e.closeDictionary()
+		return nil, nil
+	}
+	return indexed, nil
+}
+
+// dictionaryIsSmaller compresses samples in both encodings and extrapolates. Uncompressed sizes
+// are misleading: PLAIN integers compress well, and bit-packed indices hardly at all.
+func (e *encoder) dictionaryIsSmaller(indexed *Vector, alternative parquet.Encoding) (bool, error) {
+	entries := indexed.values
+	present := e.page.withoutNulls(indexed.slots, indexed.hasNulls)
+	if entries.len() == len(present) {
+		return false, nil
+	}
+
+	// Sample the last page. The first is not typical, because its indices are mostly consecutive.
+	start := len(present) - 1
+	for size := 0; start > 0 && size < e.opts.PageBytes && len(present)-start < e.opts.PageRows; start-- {
+		size += entries.plainSize(present[start])
+	}
+	sample := present[start:]
+	pages := float64(len(present)) / float64(len(sample))
+	entrySample := entries.data[:min(len(entries.data), sampleBytes)]
+	e.page.values.gather(entries, sample)
+
+	var saved float64
+	for _, part := range []struct {
+		bytes  []byte
+		weight float64
+	}{
+		{e.page.codec.Encode(e.page.values.data, alternative, e.desc), pages},
+		{e.encodeIndices(sample), -pages},
+		{entrySample, -float64(len(entries.data)) / float64(len(entrySample))},
+	} {
+		compressed, err := e.opts.Codecs.Encode(e.opts.Codec, e.chunk.scratch.compressed[:0], part.bytes)
+		if err != nil {
+			return false, err
+		}
+		saved += part.weight * float64(len(compressed))
+	}
+	return saved >= 0, nil
 }

@@ -7,7 +7,7 @@ const decisionReuseCount = 7
 // sampling. Hints affect the output's size but never its correctness. The zero value is ready to
 // use. It is not safe for concurrent use.
 type Hints struct {
-	skipMerge cachedDecision
+	useDictionary cachedDecision
 }
 
 type cachedDecision struct {

@@ -1,6 +1,10 @@
 package column
 
-import "compactor/internal/splice/parquet"
+import (
+	"fmt"
+
+	"compactor/internal/splice/parquet"
+)
 
 // VisitValues calls visit for each non-null value of a column chunk. Values are PLAIN-encoded, without
 // the length prefix of byte arrays, and valid only during the call. An error is a
@@ -15,18 +19,15 @@ func VisitValues(open Opener, rowGroup, column int, visit func(value []byte)) er
 }
 
 // VisitDictionaryValues is like VisitValues but visits the entries of the chunk's dictionary page.
-func VisitDictionaryValues(c *parquet.Chunk, desc parquet.ColumnDescriptor, pool *parquet.CodecPool, visit func(value []byte)) error {
-	d, err := parseDictionary(c.Dictionary, c.Codec, desc, pool, nil)
-	if err != nil {
-		return err
+func VisitDictionaryValues(c *parquet.Chunk, desc parquet.ColumnDescriptor, codecs *parquet.CodecPool, visit func(value []byte)) error {
+	var d decoder
+	d.start(desc, Input{Source: &Source{Chunk: c, desc: desc}}, codecs)
+	if err := d.loadDictionary(); err != nil {
+		return fmt.Errorf("read dictionary: %w", err)
 	}
 
-	length := 0
-	if d.width == 0 {
-		length = 4
-	}
-	for i := range uint32(d.Count) {
-		visit(d.At(i)[length:])
+	for i := range uint32(d.dictionary.len()) {
+		visit(d.dictionary.value(i))
 	}
 	return nil
 }

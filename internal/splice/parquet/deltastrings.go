@@ -1,6 +1,9 @@
 package parquet
 
-import "fmt"
+import (
+	"encoding/binary"
+	"fmt"
+)
 
 // DeltaStrings concatenates delta-encoded byte array streams, which must all have the same
 // encoding. The zero value is empty. After an error its contents are invalid. It is not safe for
@@ -93,13 +96,45 @@ func (s *DeltaStrings) EncodePrefixed(dst []byte) []byte {
 
 // AppendFixed appends the values to dst in PLAIN encoding. They must come from a single call of
 // AppendPrefixed with a positive width.
-func (s *DeltaStrings) AppendFixed(dst []byte) []byte {
-	rest, prev := s.bytes, len(dst)
-	for i, prefix := range s.prefixes {
+func (s *DeltaStrings) AppendFixed(dst []byte) []byte { return s.appendPlain(dst, false) }
+
+// appendPlain appends the complete values to dst, optionally with length prefixes.
+func (s *DeltaStrings) appendPlain(dst []byte, withLengths bool) []byte {
+	rest, previous := s.bytes, len(dst)
+	for i, length := range s.lengths {
+		var prefix int64
+		if len(s.prefixes) > 0 {
+			prefix = s.prefixes[i]
+		}
+		if withLengths {
+			dst = binary.LittleEndian.AppendUint32(dst, uint32(prefix+length))
+		}
+
 		start := len(dst)
-		dst = append(dst, dst[prev:prev+int(prefix)]...)
-		dst = append(dst, rest[:s.lengths[i]]...)
-		rest, prev = rest[s.lengths[i]:], start
+		dst = append(dst, dst[previous:previous+int(prefix)]...)
+		dst = append(dst, rest[:length]...)
+		rest, previous = rest[length:], start
 	}
 	return dst
+}
+
+// setPlain replaces the contents with valid PLAIN byte arrays.
+func (s *DeltaStrings) setPlain(plain []byte, sharePrefixes bool) {
+	s.Reset()
+	s.plainSize = int64(len(plain))
+
+	var previous []byte
+	for len(plain) > 0 {
+		value := plain[plainLengthBytes:][:binary.LittleEndian.Uint32(plain)]
+		plain = plain[plainLengthBytes+len(value):]
+
+		shared := 0
+		if sharePrefixes {
+			for shared < min(len(value), len(previous)) && value[shared] == previous[shared] {
+				shared++
+			}
+			s.prefixes, previous = append(s.prefixes, int64(shared)), value
+		}
+		s.lengths, s.bytes = append(s.lengths, int64(len(value)-shared)), append(s.bytes, value[shared:]...)
+	}
 }

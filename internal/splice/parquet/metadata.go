@@ -236,12 +236,20 @@ type ColumnChunk struct {
 
 // RowGroup is a horizontal slice of a file.
 type RowGroup struct {
-	Columns         []ColumnChunk `thrift:"1"`
-	TotalByteSize   int64         `thrift:"2"`
-	NumRows         int64         `thrift:"3"`
-	FileOffset      int64         `thrift:"5,unread"`
-	TotalCompressed int64         `thrift:"6,unread"`
-	Ordinal         int16         `thrift:"7,unread"`
+	Columns         []ColumnChunk   `thrift:"1"`
+	TotalByteSize   int64           `thrift:"2"`
+	NumRows         int64           `thrift:"3"`
+	SortingColumns  []SortingColumn `thrift:"4,unread if=SortingColumns"`
+	FileOffset      int64           `thrift:"5,unread"`
+	TotalCompressed int64           `thrift:"6,unread"`
+	Ordinal         int16           `thrift:"7,unread"`
+}
+
+// SortingColumn is a key by which the rows of a row group are sorted.
+type SortingColumn struct {
+	Column     int32 `thrift:"1"`
+	Descending bool  `thrift:"2"`
+	NullsFirst bool  `thrift:"3"`
 }
 
 // KeyValue is an entry of the footer's key-value metadata.

@@ -250,7 +250,7 @@ func AppendLevels(dst []byte, parts PageParts, desc ColumnDescriptor) []byte {
 	return dst
 }
 
-// Decompress returns the decompressed body of a data page. For a v2 page it returns the levels
+// Decompress returns the decompressed body of a page. For a v2 page it returns the levels
 // separately; for a v1 page, levels is nil. The results alias the page or next, which is the buffer
 // to pass to the next call.
 func (p *Page) Decompress(c Codec, pool *CodecPool, buf []byte) (levels, plain, next []byte, err error) {

@@ -49,6 +49,11 @@ func SummaryOf(desc ColumnDescriptor, s *Statistics, values int64) Summary {
 	return out
 }
 
+// NewSummary returns a summary without nulls that holds copies of exact, valid bounds.
+func NewSummary(desc ColumnDescriptor, lower, upper []byte) Summary {
+	return Summary{Min: append([]byte{}, normalizeZero(desc, lower, true)...), Max: append([]byte{}, normalizeZero(desc, upper, false)...)}
+}
+
 // MergeSummaries returns the summary of both sets of values combined.
 func MergeSummaries(desc ColumnDescriptor, a, b Summary) Summary {
 	if a.Unknown || b.Unknown {
@@ -132,13 +137,13 @@ func CompareValues(desc ColumnDescriptor, a, b []byte) int {
 		return cmp.Compare(float64At(a), float64At(b))
 	}
 	if desc.SignedBytes {
-		return compareSigned(a, b)
+		return CompareSigned(a, b)
 	}
 	return bytes.Compare(a, b)
 }
 
-// compareSigned orders big-endian two's complement numbers of any length.
-func compareSigned(a, b []byte) int {
+// CompareSigned orders big-endian two's complement numbers of any length.
+func CompareSigned(a, b []byte) int {
 	if negA, negB := a[0] >= 0x80, b[0] >= 0x80; negA != negB {
 		if negA {
 			return -1

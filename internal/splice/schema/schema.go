@@ -65,18 +65,23 @@ type Field struct {
 type Schema struct {
 	Fields []Field
 
-	columns []Column // leaf columns of all fields
-	leaves  int      // number of leaf columns in the file
+	columns []Column                   // leaf columns of all fields
+	stored  []parquet.ColumnDescriptor // leaf columns of the file
 }
 
 // Resolve maps the fields of sc to a file's columns. An error is a parquet.UnsupportedError or
 // wraps parquet.ErrCorrupt.
 func Resolve(sc *iceberg.Schema, footer *parquet.FileMetaData) (*Schema, error) {
-	root, leaves, err := buildTree(footer.Schema)
+	root, _, err := buildTree(footer.Schema)
 	if err != nil {
 		return nil, err
 	}
-	s := &Schema{leaves: leaves}
+	s := &Schema{}
+	for _, field := range root.children {
+		for _, leaf := range field.leaves() {
+			s.stored = append(s.stored, parquet.ColumnDescriptor{Type: *leaf.element.Type, TypeLength: int(leaf.element.TypeLength), MaxDef: leaf.def, MaxRep: leaf.rep})
+		}
+	}
 	if err := s.checkColumnCount(footer); err != nil {
 		return nil, err
 	}
@@ -119,8 +124,8 @@ func (s *Schema) add(f Field) error {
 // checkColumnCount checks that each row group has one chunk per leaf column.
 func (s *Schema) checkColumnCount(footer *parquet.FileMetaData) error {
 	for i := range footer.RowGroups {
-		if n := len(footer.RowGroups[i].Columns); n != s.leaves {
-			return fmt.Errorf("%w: column count is %d in a row group but %d in the schema", parquet.ErrCorrupt, n, s.leaves)
+		if n := len(footer.RowGroups[i].Columns); n != len(s.stored) {
+			return fmt.Errorf("%w: column count is %d in a row group but %d in the schema", parquet.ErrCorrupt, n, len(s.stored))
 		}
 	}
 	return nil
@@ -147,6 +152,9 @@ func checkMissingField(f iceberg.NestedField) error {
 // Columns returns the leaf columns in output order. The caller must not modify them.
 func (s *Schema) Columns() []Column { return s.columns }
 
+// Stored returns the physical type and the levels of a leaf column of the file.
+func (s *Schema) Stored(leaf int) parquet.ColumnDescriptor { return s.stored[leaf] }
+
 // Elements returns the Parquet schema of an output file.
 func (s *Schema) Elements() []parquet.SchemaElement {
 	out := []parquet.SchemaElement{{Name: "table", NumChildren: int32(len(s.Fields))}}
@@ -164,7 +172,7 @@ func (s *Schema) AsOptional(sc *iceberg.Schema) (*Schema, error) {
 		return nil, fmt.Errorf("index schema: %w", err)
 	}
 
-	out := &Schema{leaves: s.leaves}
+	out := &Schema{stored: s.stored}
 	for _, f := range s.Fields {
 		optional := Field{Elements: slices.Clone(f.Elements), Columns: slices.Clone(f.Columns)}
 		for i := range optional.Elements {

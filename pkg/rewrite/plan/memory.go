@@ -133,7 +133,7 @@ type FileMemory struct {
 
 // EstimateFile estimates a file's memory requirements from its manifest entry.
 func EstimateFile(tbl *table.Table, f File) FileMemory {
-	columns, bytes, chunk := CountColumns(tbl.Schema()), f.Data.FileSizeBytes(), largestRowGroup(f.Data)
+	columns, bytes, chunk := CountColumns(tbl.Schema()), f.Data.FileSizeBytes(), LargestRowGroup(f.Data)
 	return FileMemory{
 		Decoded: decodeExpansionFactor * bytes, RowBytes: max(columns*ValueBytes, decodeExpansionFactor*bytes/max(f.Data.Count(), 100)),
 		Chunk: chunk, Pages: min(columns*PageBytes, decodeExpansionFactor*chunk),
@@ -204,9 +204,9 @@ func NeedsFanout(tbl *table.Table, g Group) bool {
 	return g.SpecID != spec.ID() && !spec.IsUnpartitioned()
 }
 
-// largestRowGroup returns the size of a file's largest row group, according to its split offsets.
+// LargestRowGroup returns the size of a file's largest row group, according to its split offsets.
 // A file without offsets counts as one row group.
-func largestRowGroup(df iceberg.DataFile) int64 {
+func LargestRowGroup(df iceberg.DataFile) int64 {
 	offsets := append(df.SplitOffsets(), df.FileSizeBytes())
 	largest := int64(0)
 	for i := 1; i < len(offsets); i++ {

@@ -1,42 +1,29 @@
 package column
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"slices"
 
-	"github.com/apache/arrow-go/v18/arrow/memory"
 	arrowparquet "github.com/apache/arrow-go/v18/parquet"
 	"github.com/apache/arrow-go/v18/parquet/file"
-	"github.com/apache/arrow-go/v18/parquet/metadata"
-	"github.com/apache/arrow-go/v18/parquet/schema"
 	"github.com/parquet-go/bitpack/unsafecast"
 
 	"compactor/internal/splice/parquet"
 )
 
-// levelsPerBatch is the batch size for reads and the approximate batch size for writes.
+// levelsPerBatch is the batch size for reading a column with arrow-go.
 const levelsPerBatch = 4096
 
 // Opener opens a file with arrow-go.
 type Opener func() (*file.Reader, error)
 
-// bytesOpener returns an Opener for a file in memory.
-func bytesOpener(raw []byte) Opener {
-	return func() (*file.Reader, error) { return file.NewParquetReader(bytes.NewReader(raw)) }
-}
-
-// batch holds consecutive decoded levels and values of a chunk.
+// batch holds consecutive decoded values of a chunk.
 type batch struct {
-	column   *schema.Column // the column in the input file
-	def, rep []int16        // all zero if the column has no such levels
-	values   int            // number of non-null values
-	plain    []byte         // the values in PLAIN encoding, each of width bytes
-	width    int
-	arrays   [][]byte // byte arrays, when width is 0
-	// updateStats adds the batch to statistics of the matching physical type.
-	updateStats func(metadata.TypedStatistics)
+	values int    // number of non-null values
+	plain  []byte // the values in PLAIN encoding, each of width bytes
+	width  int
+	arrays [][]byte // byte arrays, when width is 0
 }
 
 // value returns value i in PLAIN encoding, without a length prefix.
@@ -123,7 +110,7 @@ type batchReader[T any] interface {
 
 func decodeBatches[T any](r batchReader[T], visit func(*batch) error) error {
 	values, def, rep := make([]T, levelsPerBatch), make([]int16, levelsPerBatch), make([]int16, levelsPerBatch)
-	e := batch{column: r.Descriptor()}
+	var e batch
 	switch v := any(values).(type) {
 	case []arrowparquet.ByteArray:
 		e.arrays = unsafecast.Slice[[]byte](v)
@@ -132,9 +119,6 @@ func decodeBatches[T any](r batchReader[T], visit func(*batch) error) error {
 	default:
 		e.plain = unsafecast.Slice[byte](values) // Little-endian memory matches PLAIN encoding.
 		e.width = len(e.plain) / len(values)
-	}
-	e.updateStats = func(s metadata.TypedStatistics) {
-		s.(interface{ Update(values []T, nulls int64) }).Update(values[:e.values], int64(len(e.def)-e.values))
 	}
 
 	for r.HasNext() {
@@ -145,7 +129,7 @@ func decodeBatches[T any](r batchReader[T], visit func(*batch) error) error {
 		if err != nil {
 			return fmt.Errorf("%w: read values: %w", parquet.ErrCorrupt, err)
 		}
-		e.def, e.rep, e.values = def[:total], rep[:total], got
+		e.values = got
 		if err := visit(&e); err != nil {
 			return err
 		}
@@ -154,30 +138,4 @@ func decodeBatches[T any](r batchReader[T], visit func(*batch) error) error {
 		return fmt.Errorf("%w: read values: %w", parquet.ErrCorrupt, err)
 	}
 	return nil
-}
-
-// ComputeSummary decodes a column chunk and returns its exact statistics. Use it when the stored
-// statistics are missing or untrusted.
-func ComputeSummary(open Opener, rowGroup, column int) (s parquet.Summary, err error) {
-	defer recoverAsCorrupt(&err)
-	var total metadata.TypedStatistics
-	if err := decode(open, rowGroup, column, func(e *batch) error {
-		if total == nil {
-			total = metadata.NewStatistics(e.column, memory.DefaultAllocator)
-		}
-		e.updateStats(total)
-		return nil
-	}); err != nil || total == nil {
-		return s, err
-	}
-
-	enc, err := total.Encode()
-	if err != nil {
-		return s, fmt.Errorf("encode bounds of column %d: %w", column, err)
-	}
-	s.Nulls = enc.NullCount
-	if total.HasMinMax() {
-		s.Min, s.Max = append([]byte{}, enc.Min...), append([]byte{}, enc.Max...)
-	}
-	return s, nil
 }

@@ -1,0 +1,74 @@
+package rewrite
+
+import (
+	"context"
+	"fmt"
+
+	"compactor/internal/splice/parquet"
+	"compactor/pkg/rewrite/plan"
+)
+
+const (
+	// spliceRowGroupBytes is the maximum compressed size of an output row group.
+	spliceRowGroupBytes = 64 << 20
+	// minSpliceMemory is the smallest budget that the splice engine accepts.
+	minSpliceMemory = 64 << 20
+	// defaultSpliceMemory is a group's budget if the Rewriter has no limit.
+	defaultSpliceMemory = 2 << 30
+	// rowGroupsInMemory counts the row group being assembled, its encoded pages, and the
+	// prefetched input.
+	rowGroupsInMemory = 3
+	// fetchReserveBytes is room for files that are being fetched.
+	fetchReserveBytes = 3 * maxWholeFetchBytes
+)
+
+// spliceMemory divides the memory of a group. All sizes are in bytes.
+type spliceMemory struct {
+	rowGroup int64 // the largest input row group that can be loaded
+	reader   int64 // all loaded inputs
+	sort     int64 // the sorter; 0 if the group is not sorted
+}
+
+// reserveSpliceMemory waits for the memory to splice g. The caller must call release.
+func (r *Rewriter) reserveSpliceMemory(ctx context.Context, g plan.Group) (m spliceMemory, release func(), err error) {
+	var largest int64
+	for _, f := range g.Files {
+		largest = max(largest, plan.LargestRowGroup(f.Data))
+	}
+
+	largest += largest / 8 // Split offsets do not cover columns that are stored out of place.
+
+	live := int64(defaultSpliceMemory)
+	if r.memory != nil {
+		live = r.opts.Memory / int64(r.opts.Parallel)
+	}
+	if live < minSpliceMemory {
+		return m, nil, &parquet.UnsupportedError{Rule: ruleMemory, Detail: fmt.Sprintf("%d bytes for a group", live)}
+	}
+
+	// A sort uses all that it can get without delaying other groups. Bin-packing needs little.
+	sorted := len(g.Sorting.Keys) > 0
+	if sorted {
+		live = max(minSpliceMemory, live*plan.LivePercent/100)
+	} else {
+		live = min(live, rowGroupsInMemory*max(spliceRowGroupBytes, largest)+fetchReserveBytes)
+	}
+
+	release = func() {}
+	if r.memory != nil {
+		reserved := min(r.opts.Memory, plan.WithGCHeadroom(live))
+		if err := r.memory.Acquire(ctx, reserved); err != nil {
+			return m, nil, fmt.Errorf("wait for memory: %w", err)
+		}
+		live, release = reserved*plan.LivePercent/100, func() { r.memory.Release(reserved) }
+	}
+
+	m.rowGroup = (live - fetchReserveBytes) / rowGroupsInMemory
+	m.reader = 2*m.rowGroup + fetchReserveBytes
+	if sorted {
+		m.rowGroup = min(m.rowGroup, largest)
+		m.reader = m.rowGroup + fetchReserveBytes
+		m.sort = live - m.reader
+	}
+	return m, release, nil
+}
