@@ -57,7 +57,7 @@ func WriterTable(tbl *table.Table, storage table.FSysF, group plan.Group, plainF
 }
 
 // addColumnPathProperties copies per-column properties to out, keyed by Parquet path, which is how
-// iceberg-go (v0.7.0) and the splice engine look them up. Paths differ from schema names because
+// iceberg-go (v0.7.0) looks them up. Paths differ from schema names because
 // names are sanitized and lists and maps have extra levels.
 func addColumnPathProperties(tbl *table.Table, out iceberg.Properties, plainFloats bool) error {
 	schema := tbl.Schema()

@@ -274,6 +274,10 @@ func TestCompact_MaxRounds(t *testing.T) {
 // a file's row count differs from its manifest entry.
 type integrityFailingRewriter struct{ *rewrite.Rewriter }
 
+func (s integrityFailingRewriter) RewritePart(ctx context.Context, tbl *table.Table, groups []plan.Group, _ int) ([]rewrite.Result, error) {
+	return s.Rewrite(ctx, tbl, groups)
+}
+
 func (s integrityFailingRewriter) Rewrite(ctx context.Context, tbl *table.Table, groups []plan.Group) ([]rewrite.Result, error) {
 	results, err := s.Rewriter.Rewrite(ctx, tbl, groups)
 	if err == nil {

@@ -52,6 +52,7 @@ type Catalog interface {
 // commit. [rewrite.Rewriter] implements it.
 type Rewriter interface {
 	Rewrite(ctx context.Context, tbl *table.Table, groups []plan.Group) ([]rewrite.Result, error)
+	RewritePart(ctx context.Context, tbl *table.Table, groups []plan.Group, total int) ([]rewrite.Result, error)
 	Check(ctx context.Context, tbl *table.Table, plan *plan.Plan, results []rewrite.Result) (rewrite.CheckResult, error)
 	Rebase(ctx context.Context, tbl *table.Table, head *plan.Plan, checked rewrite.CheckResult, results []rewrite.Result) (rewrite.CheckResult, error)
 }

@@ -19,16 +19,16 @@ import (
 )
 
 // slowRewriter simulates a rewrite that outlasts the storage credentials. It calls after when
-// Rewrite returns.
+// RewritePart returns.
 type slowRewriter struct {
 	Rewriter
 
 	after func()
 }
 
-func (r slowRewriter) Rewrite(ctx context.Context, tbl *table.Table, groups []plan.Group) ([]rewrite.Result, error) {
+func (r slowRewriter) RewritePart(ctx context.Context, tbl *table.Table, groups []plan.Group, total int) ([]rewrite.Result, error) {
 	defer r.after()
-	return r.Rewriter.Rewrite(ctx, tbl, groups)
+	return r.Rewriter.RewritePart(ctx, tbl, groups, total)
 }
 
 func TestCompactShard_OutlastsCredentials(t *testing.T) {

@@ -219,7 +219,7 @@ func (m *Maintainer) Work(ctx context.Context, current *table.Table, tasks []Tas
 			out := TaskResult{Task: t}
 			err := planErr
 			if err == nil {
-				err = m.runTask(ctx, p, &out)
+				err = m.runTask(ctx, p, len(tasks), &out)
 			}
 			if err != nil {
 				out.Error, out.IntegrityFailed = err.Error(), errors.Is(err, rewrite.ErrIntegrity)
@@ -237,12 +237,12 @@ func (m *Maintainer) Work(ctx context.Context, current *table.Table, tasks []Tas
 }
 
 // runTask rewrites the group of out.Task, lists the outputs in a manifest, and completes out.
-func (m *Maintainer) runTask(ctx context.Context, p *taskPlan, out *TaskResult) error {
+func (m *Maintainer) runTask(ctx context.Context, p *taskPlan, taskCount int, out *TaskResult) error {
 	g, err := p.group(out.Task)
 	if err != nil {
 		return err
 	}
-	results, err := m.Rewriter.Rewrite(ctx, p.tbl, []plan.Group{g})
+	results, err := m.Rewriter.RewritePart(ctx, p.tbl, []plan.Group{g}, taskCount)
 	if err != nil {
 		return fmt.Errorf("rewrite %s: %w", g.Name(), err)
 	}

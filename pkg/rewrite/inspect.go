@@ -3,6 +3,7 @@ package rewrite
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/apache/iceberg-go/table"
 
@@ -46,6 +47,12 @@ func Inspect(ctx context.Context, tbl *table.Table, p *plan.Plan) error {
 
 // canSpliceUndecodable reports whether g can be spliced although some files cannot be decoded.
 func canSpliceUndecodable(tbl *table.Table, g plan.Group, inspection datafile.Inspection) bool {
+	// Both engines read the sample through Arrow.
+	for _, sampled := range rankSample(g) {
+		if !slices.ContainsFunc(inspection.Files, func(f plan.File) bool { return f.Data.FilePath() == sampled.Data.FilePath() }) {
+			return false
+		}
+	}
 	return inspection.SpliceOnly() && !hasEqualityDeletes(g) && New(Options{}).checkSpliceable(tbl, g) == nil
 }
 

@@ -96,13 +96,19 @@ func New(o Options) *Rewriter {
 // returns an error only if ctx is canceled or two groups share a file, and then deletes all outputs.
 // It never changes the table, so it can be retried.
 func (r *Rewriter) Rewrite(ctx context.Context, tbl *table.Table, groups []plan.Group) ([]Result, error) {
+	return r.RewritePart(ctx, tbl, groups, len(groups))
+}
+
+// RewritePart is like Rewrite for a caller that divides total groups among concurrent calls. It
+// leaves memory for the other calls.
+func (r *Rewriter) RewritePart(ctx context.Context, tbl *table.Table, groups []plan.Group, total int) ([]Result, error) {
 	if err := checkDisjoint(groups); err != nil {
 		return nil, err
 	}
 
 	// With fewer groups than workers, each group gets more memory.
 	worker := *r
-	worker.opts.Parallel = max(1, min(r.opts.Parallel, len(groups)))
+	worker.opts.Parallel = max(1, min(r.opts.Parallel, total))
 
 	results := make([]Result, len(groups))
 	var work errgroup.Group

@@ -21,15 +21,27 @@ const (
 	rankBatchBytes  = 256 << 10
 )
 
-// withClusterRanks samples the clustering columns of an order from files across the group, and
-// ranks their values. footers may be nil.
-func (r *Rewriter) withClusterRanks(ctx context.Context, tbl *table.Table, g plan.Group, order rowsort.Order, footers datafile.Footers) (rowsort.Order, error) {
-	var files []plan.File
-	var rows int64
+// rankSample returns the files from which g's clustering columns are ranked, or nil if g is not
+// clustered.
+func rankSample(g plan.Group) (files []plan.File) {
+	if !slices.ContainsFunc(g.Sorting.Keys, func(k rowsort.Key) bool { return k.Curve != nil }) {
+		return nil
+	}
+
 	step := max(1, len(g.Files)/rankSampleFiles)
 	for at := step / 2; at < len(g.Files); at += step {
 		files = append(files, g.Files[at])
-		rows += g.Files[at].Data.Count()
+	}
+	return files
+}
+
+// withClusterRanks samples the clustering columns of an order from files across the group, and
+// ranks their values. footers may be nil.
+func (r *Rewriter) withClusterRanks(ctx context.Context, tbl *table.Table, g plan.Group, order rowsort.Order, footers datafile.Footers) (rowsort.Order, error) {
+	files := rankSample(g)
+	var rows int64
+	for _, f := range files {
+		rows += f.Data.Count()
 	}
 
 	keys := slices.Clone(order.Keys)

@@ -66,7 +66,8 @@ func (r *Rewriter) reserveSpliceMemory(ctx context.Context, g plan.Group) (m spl
 	m.rowGroup = (live - fetchReserveBytes) / rowGroupsInMemory
 	m.reader = 2*m.rowGroup + fetchReserveBytes
 	if sorted {
-		m.rowGroup = min(m.rowGroup, largest)
+		// A file that is fetched whole must fit even if its split offsets are wrong.
+		m.rowGroup = min(m.rowGroup, max(largest, maxWholeFetchBytes))
 		m.reader = m.rowGroup + fetchReserveBytes
 		m.sort = live - m.reader
 	}

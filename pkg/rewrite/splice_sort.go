@@ -105,4 +105,5 @@ func (s *spliceRun) writeSorted(ctx context.Context, batch *splice.Batch, res *R
 	return nil
 }
 
-func divideRoundingUp(a, b int64) int64 { return (a + b - 1) / b }
+// divideRoundingUp does not overflow, even if b is a table property set to the largest integer.
+func divideRoundingUp(a, b int64) int64 { return a/b + min(1, a%b) }

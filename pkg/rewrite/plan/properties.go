@@ -82,12 +82,9 @@ var propertyLimits = []propertyLimit{
 	{"write.manifest.compression-level", "", "manifests are compressed at gzip's default level"},
 	{"write.manifest-lists.enabled", "true", "manifest lists are always written"},
 	{"write.parquet.page-version", "v1 1 parquet_1_0 v2 2 parquet_2_0", "the value is invalid; v1 is used"},
-	{"write.parquet.page-row-limit", "20000", "pages are limited by size and may have more rows"},
 	{"write.parquet.row-group-check-min-record-count", "100", effectPerBatchSizeCheck},
 	{"write.parquet.row-group-check-max-record-count", "10000", effectPerBatchSizeCheck},
 	{"write.parquet.stats-enabled.column.", "true", "Parquet statistics are written for every column"},
-	{BloomRatePrefix, "0.01", "the splice engine uses 0.01; use --engine general to apply this value"},
-	{BloomValuesPrefix, "", "the splice engine sizes Bloom filters from the data; use --engine general to apply this value"},
 	{"write.summary.partition-limit", "0", "snapshot summaries have no per-partition entries"},
 }
 
