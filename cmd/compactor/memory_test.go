@@ -68,9 +68,8 @@ func (p *process) waitPeakRSS(timeout time.Duration) int64 {
 	}
 }
 
-// requireCompactsWithinMemory compacts the given number of 16 MiB files with a budget of mib MiB and
-// checks the peak memory use.
-func requireCompactsWithinMemory(t *testing.T, files int, mib int64, engine string) {
+// newBlobFixture returns a table of 16 MiB files, and its row count.
+func newBlobFixture(t *testing.T, files int) (*fixture, int64) {
 	t.Helper()
 	f := newFixture(t)
 	sc := iceberg.NewSchema(0,
@@ -81,20 +80,28 @@ func requireCompactsWithinMemory(t *testing.T, files int, mib int64, engine stri
 
 	const rows = 16 << 10
 	raw := make([]byte, 1<<20)
-	_, err := rand.Read(raw)
-	require.NoError(t, err)
 	tbl := addFiles(t, f.load(), files, func(b *array.RecordBuilder) {
+		_, err := rand.Read(raw)
+		require.NoError(t, err)
 		for i := range rows {
 			b.Field(0).(*array.Int64Builder).Append(int64(i))
 			b.Field(1).(*array.BinaryBuilder).Append(raw[i*63 : i*63+1<<10])
 		}
 	})
 	require.GreaterOrEqual(t, liveBytes(t, tbl), int64(files)*rows<<10)
+	return f, int64(files) * rows
+}
+
+// requireCompactsWithinMemory compacts the given number of 16 MiB files with a budget of mib MiB and
+// checks the peak memory use.
+func requireCompactsWithinMemory(t *testing.T, files int, mib int64, engine string) {
+	t.Helper()
+	f, rows := newBlobFixture(t, files)
 
 	got := f.compactPeakRSS("--memory", fmt.Sprintf("%dMiB", mib), "--max-hold", "0", "--engine", engine)
 	t.Logf("peak %d MiB", got>>20)
 	require.Less(t, got, mib<<20*13/10)
-	require.Equal(t, int64(files*rows), rowCount(t, f.load()))
+	require.Equal(t, rows, rowCount(t, f.load()))
 	require.Less(t, len(tabletest.Files(t, f.load())), files)
 }
 
@@ -104,6 +111,28 @@ func TestMemory_ManyFiles(t *testing.T) {
 	for _, engine := range []string{"general", "auto"} {
 		t.Run(engine, func(t *testing.T) { requireCompactsWithinMemory(t, 24, 256, engine) })
 	}
+}
+
+// The splice engine sorts a group of four times --memory within 1.3 times --memory.
+func TestMemory_LargeSort(t *testing.T) {
+	testenv.Integration(t)
+	const files = 64
+	f, rows := newBlobFixture(t, files)
+
+	args := f.compactArgs("--memory", "256MiB", "--sort-order", "b", "--max-hold", "0", "--max-file-group-size", "2GiB", "--temp-dir", t.TempDir())
+	p := f.startBinary(testenv.CompactorBinary(t), args...)
+	peak := p.waitPeakRSS(10 * time.Minute)
+	r := p.result(time.Minute)
+	require.Equal(t, 0, r.code, r.stderr)
+
+	engines := r.engines(t)
+	require.Len(t, engines, 1)
+	require.Equal(t, "splice", engines[0].Engine, engines[0].Reason)
+	require.Equal(t, 1, engines[0].Groups)
+	require.Equal(t, files, engines[0].Files)
+	t.Logf("peak %d MiB", peak>>20)
+	require.Less(t, peak, int64(256<<20*13/10))
+	require.Equal(t, rows, rowCount(t, f.load()))
 }
 
 // Rewriting a file with 500 columns stays within 1.3 times --memory.

@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/json"
+	"slices"
 	"testing"
 
 	"github.com/apache/arrow-go/v18/parquet/file"
@@ -11,21 +12,19 @@ import (
 	"compactor/pkg/maintenance"
 )
 
-// Both engines respect the table's row group limit. The splice engine cannot split an oversized
-// input row group, so the general engine rewrites that file group and the report gives the reason.
+// Both engines respect the table's row group limit. The splice engine splits an oversized input row
+// group evenly.
 func TestRowGroupLimit_AppliesToBothEngines(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		limit  string
 		engine string
-		reason string
+		flag   string
 		groups []int64
 	}{
-		"whole row groups fit": {limit: "25", engine: "splice", groups: []int64{20, 20, 20}},
-		"input row group exceeds the limit": {
-			limit: "8", engine: "general", reason: "row group with more rows than the table allows",
-			groups: []int64{8, 8, 8, 8, 8, 8, 8, 4},
-		},
+		"whole row groups fit":              {limit: "25", flag: "auto", engine: "splice", groups: []int64{20, 20, 20}},
+		"input row group exceeds the limit": {limit: "8", flag: "auto", engine: "splice", groups: slices.Repeat([]int64{5}, 12)},
+		"general engine":                    {limit: "8", flag: "general", engine: "general", groups: []int64{8, 8, 8, 8, 8, 8, 8, 4}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -39,7 +38,7 @@ func TestRowGroupLimit_AppliesToBothEngines(t *testing.T) {
 			_, err := tx.Commit(t.Context())
 			require.NoError(t, err)
 
-			r := f.compact("--verify")
+			r := f.compact("--verify", "--engine", c.flag)
 			require.Equal(t, 0, r.code, r.stdout+r.stderr)
 			r.step(t) // Validates the report against its schema.
 			after := f.load()
@@ -49,11 +48,10 @@ func TestRowGroupLimit_AppliesToBothEngines(t *testing.T) {
 			use := r.engines(t)
 			require.Len(t, use, 1, r.stdout)
 			require.Equal(t, c.engine, use[0].Engine)
-			require.Equal(t, c.reason, use[0].Reason)
+			require.Empty(t, use[0].Reason)
 			require.Equal(t, 6, use[0].Files)
 			if c.engine == "splice" {
-				pages := use[0].PagesMoved + use[0].PagesPromoted + use[0].PagesReindexed + use[0].PagesJoined + use[0].PagesTranscoded
-				require.EqualValues(t, 12, pages, "a page for each column of each file")
+				require.EqualValues(t, 2*len(c.groups), use[0].PagesEncoded, "a page for each column of each row group")
 				require.Positive(t, use[0].BytesMoved+use[0].BytesEncoded)
 			}
 		})

@@ -25,7 +25,7 @@ func TestReport_Render(t *testing.T) {
 		{
 			Step: StepCompact, Status: StatusDone, Before: TableSize{Files: 1200}, SnapshotAfter: new(int64(987)),
 			Rewritten: Change{FilesIn: 1200, FilesOut: 1, BytesIn: 2048, BytesOut: 1024},
-			Engines:   []EngineStats{{Engine: "splice", Groups: 1, ChunksDecoded: 1}},
+			Engines:   []EngineStats{{Engine: "splice", Groups: 1, ChunksConverted: 1}},
 			Rounds:    []RoundReport{{Committed: true}},
 		},
 		{Step: StepExpire, Status: StatusFailed, Reason: "access denied", Expire: &ExpireReport{Snapshots: []ExpiredSnapshot{{ID: 7}}}},
@@ -43,7 +43,7 @@ func TestReport_Render(t *testing.T) {
 Total: 1,200 files compacted (0s)
 `, render(TextOptions{}))
 
-	for _, detail := range []string{"none -> 987", "splice, 1 group, 1 column chunk decoded\n", "1 round,"} {
+	for _, detail := range []string{"none -> 987", "splice, 1 group, 1 column chunk converted\n", "1 round,"} {
 		assert.Contains(t, render(TextOptions{Verbose: true}), detail)
 	}
 	for line := range strings.SplitSeq(render(TextOptions{Width: 30}), "\n") {

@@ -125,7 +125,7 @@ func rewriteExternalFiles(t *testing.T, name string, paths []string) corpusJob {
 	spliced := rewriteWith(t, tbl, planned, Options{Engine: EngineSplice, Verify: true})[0]
 
 	assert.Equal(t, EngineSplice, spliced.Engine.Name, "%s: %s: %s", name, spliced.Engine.Reason, spliced.Engine.Detail)
-	assert.Zero(t, spliced.Engine.Pages.ChunksDecoded, name)
+	assert.Zero(t, spliced.Engine.Pages.ChunksConverted, name)
 	t.Logf("%s: %+v", name, spliced.Engine.Pages)
 	assert.Equal(t, orderedChecksum(t, tbl, general.Outputs), orderedChecksum(t, tbl, spliced.Outputs), name)
 	assertSameMetrics(t, general.Outputs, spliced.Outputs)

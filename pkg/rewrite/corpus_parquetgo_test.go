@@ -97,7 +97,7 @@ func TestParquetGoFiles_Spliced(t *testing.T) {
 
 			res := e.compareEngines()
 			assert.EqualValues(t, 100, res.RowsOut)
-			assert.Zero(t, res.Engine.Pages.ChunksDecoded, "every page is spliced")
+			assert.Zero(t, res.Engine.Pages.ChunksConverted, "every page is spliced")
 		})
 	}
 }

@@ -219,8 +219,8 @@ func compareEngines(t *testing.T, e *fixture, sc *iceberg.Schema, files ...[]byt
 	t.Logf("pages: %+v", spliced[0].Engine.Pages)
 
 	out.outcome = "spliced"
-	if spliced[0].Engine.Pages.ChunksDecoded > 0 {
-		out.outcome = "spliced, columns decoded"
+	if spliced[0].Engine.Pages.ChunksConverted > 0 {
+		out.outcome = "spliced, columns converted"
 	}
 	return out
 }
@@ -246,7 +246,7 @@ func publicFileExceptions() map[string]string {
 		"nested_structs.rust.parquet": typeMismatch, "file.parquet": typeMismatch, "small.parquet": typeMismatch, "trace.snappy.parquet": typeMismatch,
 		"rle_boolean_encoding.parquet": corrupt, // repetition levels in a flat column
 		// One column must be converted to another physical type.
-		"byte_array_decimal.parquet":   "spliced, columns decoded",
+		"byte_array_decimal.parquet":   "spliced, columns converted",
 		"binary_min_val_exact.parquet": "general: upper bound is too long and cannot be truncated",
 		"alp_extended.zstd.parquet":    "general: unsupported value encoding",
 	}

@@ -68,8 +68,7 @@ func TestFixedLengthDeltas_Decoded(t *testing.T) {
 	}
 }
 
-func TestFixedLengthDeltas_SpliceFallsBack(t *testing.T) {
-	const rule = "re-encoding is unsupported for this value encoding"
+func TestFixedLengthDeltas_Spliced(t *testing.T) {
 	cell := rewritetest.Cell{Version: "v2", Encoding: "prefixed", Codec: "zstd", Nulls: "some"}
 
 	t.Run("deletes", func(t *testing.T) {
@@ -82,7 +81,7 @@ func TestFixedLengthDeltas_SpliceFallsBack(t *testing.T) {
 
 		spliced := rewriteWith(t, tbl, planned, Options{Engine: EngineSplice, Verify: true})[0]
 
-		assert.Equal(t, rule, spliced.Engine.Reason)
+		assert.Equal(t, EngineSplice, spliced.Engine.Name, spliced.Engine)
 		require.Len(t, spliced.Outputs, 1)
 		got := orderedRows(t, tbl, spliced.Outputs, false)
 		require.Len(t, got, 118)
@@ -94,7 +93,7 @@ func TestFixedLengthDeltas_SpliceFallsBack(t *testing.T) {
 	t.Run("Bloom filter", func(t *testing.T) {
 		e := newFixedDeltaTable(t, cell, iceberg.Properties{table.ParquetBloomFilterColumnEnabledKeyPrefix + ".long": "true"})
 		spliced := rewriteWith(t, e.load(), e.plan(plan.Options{MinInputFiles: 2}), Options{Engine: EngineSplice, Verify: true})[0]
-		assert.Equal(t, rule, spliced.Engine.Reason)
+		assert.Equal(t, EngineSplice, spliced.Engine.Name, spliced.Engine)
 	})
 }
 

@@ -25,9 +25,10 @@ import (
 )
 
 const (
-	childDirEnv   = "REWRITE_TEST_CHILD_DIR"
-	childErrorEnv = "REWRITE_TEST_CHILD_ERROR"
-	childMemory   = 96 * mib
+	childDirEnv    = "REWRITE_TEST_CHILD_DIR"
+	childErrorEnv  = "REWRITE_TEST_CHILD_ERROR"
+	childSpliceEnv = "REWRITE_TEST_CHILD_SPLICE"
+	childMemory    = 96 * mib
 )
 
 // TestMemoryChild is the child process of runChild. It does nothing when run directly.
@@ -44,8 +45,14 @@ func TestMemoryChild(t *testing.T) {
 	require.NoError(t, err)
 	require.NotEmpty(t, planned.Groups, planned.Reason)
 
+	// Half of the memory is too little for the splice engine.
+	concurrent := 2
+	if os.Getenv(childSpliceEnv) != "" {
+		concurrent = 1
+	}
+
 	var peak atomic.Uint64
-	r := New(Options{Memory: childMemory, Parallel: 2, Progress: func(Progress) {
+	r := New(Options{Memory: childMemory, Parallel: concurrent, Progress: func(Progress) {
 		for now := runtimeBytes(); ; {
 			if seen := peak.Load(); now <= seen || peak.CompareAndSwap(seen, now) {
 				return
@@ -53,7 +60,7 @@ func TestMemoryChild(t *testing.T) {
 		}
 	}})
 
-	results, err := r.Rewrite(t.Context(), tbl, planned.Groups)
+	results, err := r.RewritePart(t.Context(), tbl, planned.Groups, concurrent)
 	require.NoError(t, err)
 	_, err = r.Check(t.Context(), tbl, planned, results)
 	require.NoError(t, err)
@@ -170,6 +177,9 @@ func TestMemory_HighlyCompressedValues(t *testing.T) {
 			}
 
 			runChild(t, e, childErrorEnv+"="+c.wantErr)
+			if c.wantErr == "" {
+				runChild(t, e, childSpliceEnv+"=1")
+			}
 		})
 	}
 }
@@ -189,6 +199,7 @@ func TestMemory_StaysWithinBudget(t *testing.T) {
 			e.appendFloats(c.columns, c.rows, c.files)
 
 			runChild(t, e)
+			runChild(t, e, childSpliceEnv+"=1")
 		})
 	}
 }

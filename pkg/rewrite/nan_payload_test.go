@@ -52,10 +52,11 @@ func TestRewrite_PreservesNaNPayloads(t *testing.T) {
 		o      plan.Options
 		engine string
 	}{
-		"general": {nanSchema(), nil, plan.Options{}, EngineGeneral},
-		"sorted":  {nanSchema(), iceberg.Properties{"write.parquet.dict-encoding-enabled.column.l.element": "true"}, plan.Options{SortBy: "d, id"}, EngineGeneral},
-		"library": {nanSchema(variant), iceberg.Properties{"format-version": "3"}, plan.Options{}, EngineGeneral},
-		"splice":  {nanSchema(), nil, plan.Options{}, EngineSplice},
+		"general":        {nanSchema(), nil, plan.Options{}, EngineGeneral},
+		"sorted":         {nanSchema(), iceberg.Properties{"write.parquet.dict-encoding-enabled.column.l.element": "true"}, plan.Options{SortBy: "d, id"}, EngineGeneral},
+		"library":        {nanSchema(variant), iceberg.Properties{"format-version": "3"}, plan.Options{}, EngineGeneral},
+		"splice, sorted": {nanSchema(), nil, plan.Options{SortBy: "d, id"}, EngineSplice},
+		"splice":         {nanSchema(), nil, plan.Options{}, EngineSplice},
 	} {
 		t.Run(name, func(t *testing.T) {
 			e := newFixture(t, c.schema, *iceberg.UnpartitionedSpec, c.props)

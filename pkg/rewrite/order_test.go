@@ -115,19 +115,11 @@ func assertSorted(t *testing.T, o compactionResult, sortBy string, id int) {
 			require.EqualValues(t, -1, bad, "first row out of order")
 		}
 
-		assert.Equal(t, "rows must be sorted", spliceFallbackRule(t, o, res))
+		assert.Empty(t, res.Engine.Reason, "unexpected fallback: %s", res.Engine.Detail)
 		for _, df := range res.Outputs {
 			assert.Equal(t, id, deref(df.SortOrderID()), "sort order of %s", df.FilePath())
 		}
 	}
-}
-
-// spliceFallbackRule returns the reason why the splice engine cannot handle the result's group.
-func spliceFallbackRule(t *testing.T, o compactionResult, res Result) string {
-	t.Helper()
-	fallback := fallbackReason(New(Options{}).checkSpliceable(o.tbl, res.Group))
-	require.NotNil(t, fallback)
-	return string(fallback.Rule)
 }
 
 func deref(p *int) int {
@@ -137,18 +129,33 @@ func deref(p *int) int {
 	return *p
 }
 
+// sortCase configures a sort of 12 files.
+type sortCase struct {
+	engine string
+	memory int64
+	rows   int // per file, of about 800 bytes each
+}
+
+var (
+	spilledGeneralSort = sortCase{engine: EngineGeneral, memory: 40 << 20, rows: 600}
+	spilledSpliceSort  = sortCase{engine: EngineSplice, memory: minSpliceMemory, rows: 2000}
+)
+
 // A table with a sort order is sorted across several outputs, in memory or by spilling to disk. The
 // manifests record the order, and a second run has nothing to do.
 func TestSort_UsesTableOrder(t *testing.T) {
 	testenv.SkipIfShort(t)
-	for name, budget := range map[string]int64{"in memory": 0, "spilled": 40 << 20} {
+	for name, c := range map[string]sortCase{
+		"general, in memory": {engine: EngineGeneral}, "general, spilled": spilledGeneralSort,
+		"splice, in memory": {engine: EngineSplice}, "splice, spilled": spilledSpliceSort,
+	} {
 		t.Run(name, func(t *testing.T) {
 			e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"write.metadata.metrics.default": "full"})
 			e.setOrder(stringThenIDOrder()...)
-			if budget == 0 {
+			if c.memory == 0 {
 				e.appendRandom(12, 1500, 1)
 			} else {
-				e.appendPadded(12, 600, 800, 1)
+				e.appendPadded(12, c.rows, 800, 1)
 			}
 			before, _ := e.files()
 			var total int64
@@ -158,9 +165,9 @@ func TestSort_UsesTableOrder(t *testing.T) {
 
 			o := plan.Options{TargetFileSize: total / 3}
 			var log bytes.Buffer
-			done := e.compact(o, Options{Memory: budget, TempDir: t.TempDir(), Engine: EngineGeneral, Logger: zerolog.New(&log)})
+			done := e.compact(o, Options{Memory: c.memory, TempDir: t.TempDir(), Engine: c.engine, Logger: zerolog.New(&log)})
 
-			assert.Equal(t, budget > 0, strings.Contains(log.String(), "temporary files"), log.String())
+			assert.Equal(t, c.memory > 0, strings.Contains(log.String(), "temporary files"), log.String())
 			require.Len(t, done.results, 1)
 			require.Equal(t, "s desc nulls last, id asc nulls first", done.plan.SortedBy())
 			require.Greater(t, len(done.results[0].Outputs), 1)
@@ -229,6 +236,7 @@ func TestSort_Strategies(t *testing.T) {
 				return
 			}
 
+			e.compareEnginesWith(c.o)
 			done := e.compactAndCompare(c.o, Options{})
 			require.Len(t, done.results, 1)
 			if c.want.order != "" {
@@ -298,6 +306,7 @@ func TestSort_DeletesAndRowLineage(t *testing.T) {
 	e.deleteByColumn(1, `{"id":77}`, `{"id":301}`)
 	ids := rowIDs(t, e.load())
 
+	e.compareEngines()
 	done := e.compactAndCompare(plan.Options{}, Options{})
 	require.Len(t, done.results, 1)
 	assertSorted(t, done, "s desc, id", 1)
@@ -372,19 +381,25 @@ func TestVerify_DetectsUnsortedOutputs(t *testing.T) {
 
 // An unusable temporary directory fails the group. The error names the directory, and no files remain.
 func TestSort_UnusableTempDir(t *testing.T) {
-	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
-	e.setOrder(stringThenIDOrder()...)
-	e.appendPadded(12, 600, 800, 6)
-	before := e.filesOnDisk()
-	missing := t.TempDir() + "/missing"
+	testenv.SkipIfShort(t)
+	for _, c := range []sortCase{spilledGeneralSort, spilledSpliceSort} {
+		t.Run(c.engine, func(t *testing.T) {
+			e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+			e.setOrder(stringThenIDOrder()...)
+			e.appendPadded(12, c.rows, 800, 6)
+			before := e.filesOnDisk()
+			missing := t.TempDir() + "/missing"
 
-	results, err := New(Options{Memory: 40 << 20, TempDir: missing}).Rewrite(t.Context(), e.load(), e.plan(plan.Options{Memory: 40 << 20}).Groups)
-	require.NoError(t, err)
-	require.Len(t, results, 1)
-	require.ErrorIs(t, results[0].Err, errSort)
-	require.ErrorContains(t, results[0].Err, missing)
-	require.NotErrorIs(t, results[0].Err, datafile.ErrUnreadable)
-	assert.Equal(t, before, e.filesOnDisk())
+			results, err := New(Options{Engine: c.engine, Memory: c.memory, TempDir: missing}).Rewrite(t.Context(), e.load(), e.plan(plan.Options{Memory: c.memory}).Groups)
+			require.NoError(t, err)
+			require.Len(t, results, 1)
+			require.ErrorIs(t, results[0].Err, errSort)
+			require.ErrorContains(t, results[0].Err, missing)
+			require.NotErrorIs(t, results[0].Err, datafile.ErrUnreadable)
+			assert.Empty(t, results[0].Engine.Reason, "unexpected fallback")
+			assert.Equal(t, before, e.filesOnDisk())
+		})
+	}
 }
 
 // Planned groups are skipped if the sort order changes between rounds.

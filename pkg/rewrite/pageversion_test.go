@@ -87,7 +87,7 @@ func TestRewrite_OneZstdFramePerPage(t *testing.T) {
 	}
 
 	result := rewriteWith(t, e.load(), e.plan(plan.Options{}), Options{})[0]
-	require.Positive(t, result.Engine.Pages.Joined)
+	require.Positive(t, result.Engine.Pages.Encoded)
 	require.Len(t, result.Outputs, 1)
 
 	output, err := os.ReadFile(strings.TrimPrefix(result.Outputs[0].FilePath(), "file://"))

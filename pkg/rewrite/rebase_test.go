@@ -138,6 +138,8 @@ func TestRebase_ConcurrentCommits(t *testing.T) {
 		{name: "general", engine: EngineGeneral},
 		{name: "splice", engine: EngineSplice},
 		{name: "sorted", engine: EngineGeneral, sort: "bucket(5, id), id desc"},
+		{name: "splice, sorted", engine: EngineSplice, sort: "bucket(5, id), id desc"},
+		{name: "splice, sorted, equality deletes before", engine: EngineSplice, sort: "id desc", equalityDelete: `{"id":3}`},
 		{name: "equality deletes before", engine: EngineGeneral, equalityDelete: `{"id":3}`},
 		{name: "sorted, equality deletes before", engine: EngineGeneral, sort: "id desc", equalityDelete: `{"id":3}`},
 	}

@@ -15,22 +15,23 @@ import (
 	"compactor/pkg/rewrite/plan"
 )
 
-// The inputs use Snappy. The compression properties change before the rewrite.
+// The inputs use Snappy. The compression properties change before the rewrite. The first column has
+// small pages, which are always encoded with the table's codec.
 func TestSplice_Recompress(t *testing.T) {
 	testenv.SkipIfShort(t)
 	for name, c := range map[string]struct {
-		props      iceberg.Properties
-		recompress bool
-		codec      string
-		transcoded bool // no page is copied verbatim
+		props        iceberg.Properties
+		recompress   bool
+		codecs       []string
+		recompressed bool // no page is copied verbatim
 	}{
-		"disabled":                   {props: iceberg.Properties{plan.CompressionCodecKey: "zstd"}, codec: "SNAPPY"},
-		"another codec":              {props: iceberg.Properties{plan.CompressionCodecKey: "zstd"}, recompress: true, codec: "ZSTD", transcoded: true},
-		"the same codec":             {recompress: true, codec: "SNAPPY"},
-		"the same codec and a level": {props: iceberg.Properties{plan.CompressionLevelKey: "3"}, recompress: true, codec: "SNAPPY", transcoded: true},
+		"disabled":                   {props: iceberg.Properties{plan.CompressionCodecKey: "zstd"}, codecs: []string{"ZSTD", "SNAPPY"}},
+		"another codec":              {props: iceberg.Properties{plan.CompressionCodecKey: "zstd"}, recompress: true, codecs: []string{"ZSTD"}, recompressed: true},
+		"the same codec":             {recompress: true, codecs: []string{"SNAPPY"}},
+		"the same codec and a level": {props: iceberg.Properties{plan.CompressionLevelKey: "3"}, recompress: true, codecs: []string{"SNAPPY"}, recompressed: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{plan.CompressionCodecKey: "snappy"})
+			e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{plan.CompressionCodecKey: "snappy", plan.DictEnabledKey: "false"})
 			for i := range 6 {
 				e.appendJSON(longStringRows(i)...)
 			}
@@ -46,11 +47,11 @@ func TestSplice_Recompress(t *testing.T) {
 			assert.Equal(t, orderedChecksum(t, tbl, general.Outputs), orderedChecksum(t, tbl, spliced.Outputs))
 			assertSameMetrics(t, general.Outputs, spliced.Outputs)
 			for _, df := range spliced.Outputs {
-				assert.Equal(t, []string{c.codec}, e.codecs(df), "every column")
+				assert.Equal(t, c.codecs, e.codecs(df))
 			}
 			pages := spliced.Engine.Pages
-			assert.Equal(t, c.transcoded, pages.BytesMoved == 0, "%+v", pages)
-			assert.Equal(t, c.transcoded, pages.Transcoded > 0, "%+v", pages)
+			assert.Equal(t, c.recompressed, pages.BytesMoved == 0, "%+v", pages)
+			assert.Equal(t, c.recompressed, pages.Recompressed > 0, "%+v", pages)
 		})
 	}
 }

@@ -69,6 +69,14 @@ func TestRewrite_AllFieldsReplaced(t *testing.T) {
 			assert.EqualValues(t, 6, res[0].RowsOut)
 
 			if c.parent != nil {
+				for skips, order := range []plan.Options{{MinInputFiles: 2, SortBy: "id"}, {MinInputFiles: 2, ClusterBy: "id"}} {
+					planned = e.plan(order)
+					res = rewriteWith(t, tbl, planned, Options{})
+					require.NoError(t, Inspect(t.Context(), tbl, planned))
+					assert.Len(t, planned.Skipped, skips, "only clustering reads files through Arrow")
+					assert.ElementsMatch(t, planned.Skipped, res[0].Skipped)
+				}
+
 				deleted := e.deleteByColumn(1, `{"id":9}`)
 				planned = e.plan(o)
 				res = rewriteWith(t, deleted, planned, Options{})

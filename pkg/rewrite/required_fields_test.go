@@ -85,6 +85,7 @@ func TestRequiredFields_NullFailsGroup(t *testing.T) {
 				e.addFile(externalFile{fields: nullable.Fields(), rows: []string{row}})
 			}
 			disk := e.filesOnDisk()
+			sortPlan := e.plan(plan.Options{MinInputFiles: 2, SortBy: "id"})
 			plan := e.plan(plan.Options{MinInputFiles: 2})
 
 			results, err := New(Options{Engine: EngineGeneral}).Rewrite(t.Context(), e.load(), plan.Groups)
@@ -96,6 +97,9 @@ func TestRequiredFields_NullFailsGroup(t *testing.T) {
 			require.Equal(t, EngineSplice, spliced.Engine.Name, "the splice engine preserves the nulls")
 			inputs := []iceberg.DataFile{plan.Groups[0].Files[0].Data, plan.Groups[0].Files[1].Data}
 			assert.Equal(t, orderedChecksum(t, e.load(), inputs), orderedChecksum(t, e.load(), spliced.Outputs))
+
+			sorted := rewriteWith(t, e.load(), sortPlan, Options{})[0]
+			assert.Equal(t, orderedChecksum(t, e.load(), inputs), orderedChecksum(t, e.load(), sorted.Outputs))
 		})
 	}
 }

@@ -50,7 +50,7 @@ func seriesSchema() *iceberg.Schema {
 	)
 }
 
-func TestSplice_CopiesRowGroupsWithoutDeletes(t *testing.T) {
+func TestSplice_DeletesInSomeRowGroups(t *testing.T) {
 	e := newFixture(t, seriesSchema(), *iceberg.UnpartitionedSpec, nil)
 	e.appendNestedSeries(4)
 	data, _ := e.files()
@@ -65,10 +65,9 @@ func TestSplice_CopiesRowGroupsWithoutDeletes(t *testing.T) {
 
 	res := e.compareEngines()
 	assert.EqualValues(t, 120-2-1-10, res.RowsOut)
-	assert.EqualValues(t, 2*3, res.Engine.Pages.ChunksDecoded, "the columns of two row groups")
 	pages := res.Engine.Pages
-	assert.EqualValues(t, 3*(4*3-1-2), pages.Moved+pages.Reindexed+pages.Promoted+pages.JoinedFromDictionary+pages.Joined+pages.Transcoded,
-		"one page per column of each untouched row group")
+	assert.EqualValues(t, 3, pages.Encoded, "the small pages of each column become one")
+	assert.Zero(t, pages.Moved+pages.ChunksConverted)
 	assert.Positive(t, pages.BytesEncoded)
 }
 
@@ -94,7 +93,7 @@ func TestSplice_DeletionVectorsAndRowLineage(t *testing.T) {
 	e.appendNestedSeries(2) // The compacted file stores its row IDs; these files inherit theirs.
 	res = e.compareEngines()
 	assert.EqualValues(t, 147, res.RowsOut)
-	assert.EqualValues(t, 2*2*3, res.Engine.Pages.ChunksDecoded, "only the lineage columns of the new row groups")
+	assert.EqualValues(t, 2*2*3, res.Engine.Pages.ChunksConverted, "only the lineage columns of the new row groups")
 	assert.Subset(t, orderedRows(t, e.load(), res.Outputs, true), first, "row IDs are preserved")
 }
 
@@ -239,7 +238,7 @@ func TestSplice_DeletesForAllTypes(t *testing.T) {
 
 			res := e.compareEngines()
 			assert.EqualValues(t, 120-len(deleted), res.RowsOut)
-			assert.Equal(t, plan.CountColumns(rewritetest.CorpusSchema()), res.Engine.Pages.ChunksDecoded)
+			assert.Equal(t, plan.CountColumns(rewritetest.CorpusSchema()), res.Engine.Pages.Encoded, "one page per column")
 		})
 	}
 }
@@ -270,4 +269,33 @@ func TestEqualityDeletes_MultiplePasses(t *testing.T) {
 	require.EqualValues(t, 60-len(e.rows()), deleted)
 	require.Equal(t, all[0], all[1])
 	require.Equal(t, all[0], all[2])
+}
+
+// A row group that is larger than an output is split, and its deletes apply to the right parts.
+func TestSplice_SplitsLargeRowGroupWithDeletes(t *testing.T) {
+	testenv.SkipIfShort(t)
+	const rows = 10_000
+	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+	e.appendPadded(1, rows, 200, 1)
+	data, _ := e.files()
+	require.Equal(t, 1, openParquet(t, data[0]).NumRowGroups())
+
+	var deleted []position
+	var want []string
+	for pos, row := range orderedRows(t, e.load(), data, false) {
+		if pos%11 == 0 {
+			deleted = append(deleted, position{data[0].FilePath(), int64(pos)})
+		} else {
+			want = append(want, row)
+		}
+	}
+	e.deletePositions(data[0], deleted...)
+
+	o := plan.Options{TargetFileSize: data[0].FileSizeBytes() / 4}
+	res := e.compact(o, Options{Engine: EngineSplice}).results[0]
+
+	require.Equal(t, EngineSplice, res.Engine.Name, res.Engine)
+	assert.Greater(t, len(res.Outputs), 2)
+	assert.Equal(t, want, orderedRows(t, e.load(), res.Outputs, false))
+	assert.Empty(t, e.plan(o).Groups, "a second run has nothing to do")
 }

@@ -87,7 +87,7 @@ func TestSplice_NameMapping(t *testing.T) {
 
 			res := e.compareEngines()
 			assert.EqualValues(t, 210, res.RowsOut)
-			assert.Zero(t, res.Engine.Pages.ChunksDecoded, "no page is decoded")
+			assert.Zero(t, res.Engine.Pages.ChunksConverted, "no column needs conversion")
 		})
 	}
 }

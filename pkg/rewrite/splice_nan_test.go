@@ -98,11 +98,11 @@ func TestNaNCounts_FromManifests(t *testing.T) {
 		"deletes, no counts":       {files: []nanFile{{}, {omitted: []int{2, 3, 5, 8}}}, deleted: []int64{12, 13}},
 		"deletes, some counts":     {files: []nanFile{{}, {rowGroupRows: 3000, omitted: []int{2, 3}}}, deleted: []int64{12}, missing: []int{2}},
 		"deletes in few pages":     {files: []nanFile{{}, {rows: 12_000, pageBytes: 20 << 10}}, deleted: []int64{1, 2, 9000}},
-		"few pages, no counts":     {files: []nanFile{{}, {rows: 12_000, pageBytes: 20 << 10, omitted: []int{2, 8}}}, deleted: []int64{2}, missing: []int{2, 8}},
-		"row group deleted":        {files: []nanFile{{}, {rowGroupRows: 3000}}, deleted: firstPositions(3000), missing: []int{2, 5}},
-		"counts out of range":      {files: []nanFile{{}, {overrides: map[int]int64{2: 6001, 3: -1}}}, missing: []int{2, 3}},
-		"count exceeds non-nulls":  {files: []nanFile{{}, {overrides: map[int]int64{3: 6000}}}, missing: []int{3}},
-		"count below deleted NaNs": {files: []nanFile{{}, {rowGroupRows: 3000, overrides: map[int]int64{2: 1}}}, deleted: []int64{2, 5, 8}, missing: []int{2}},
+		"few pages, no counts":     {files: []nanFile{{}, {rows: 12_000, pageBytes: 20 << 10, omitted: []int{2, 8}}}, deleted: []int64{2}},
+		"row group deleted":        {files: []nanFile{{}, {rowGroupRows: 3000}}, deleted: firstPositions(3000)},
+		"counts out of range":      {files: []nanFile{{}, {overrides: map[int]int64{2: 6001, 3: -1}}}},
+		"count exceeds non-nulls":  {files: []nanFile{{}, {overrides: map[int]int64{3: 6000}}}},
+		"count below deleted NaNs": {files: []nanFile{{}, {rowGroupRows: 3000, overrides: map[int]int64{2: 1}}}, deleted: []int64{2, 5, 8}},
 		"counted from dictionary":  {files: []nanFile{{dictionary: true, omitted: []int{2, 8}}, {dictionary: true, omitted: []int{2}}}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -145,7 +145,7 @@ func TestNaNCounts_CoalescedPages(t *testing.T) {
 		require.Empty(t, df.NaNValueCounts())
 	}
 
-	assert.Positive(t, e.assertSplicedNaNCounts().Engine.Pages.Joined)
+	assert.Positive(t, e.assertSplicedNaNCounts().Engine.Pages.Encoded)
 }
 
 // firstPositions returns the positions 0 to n-1.
@@ -179,8 +179,8 @@ func TestNaNCounts_SchemaEvolution(t *testing.T) {
 	assert.Equal(t, want, spliced.Outputs[0].NaNValueCounts())
 }
 
-// If a file is split between outputs, their NaN counts are known only for columns without NaNs.
-func TestNaNCounts_UnknownForSplitFile(t *testing.T) {
+// If a file is split between outputs, each output has its own exact NaN counts.
+func TestNaNCounts_SplitFile(t *testing.T) {
 	e := newFixture(t, nanSchema(), *iceberg.UnpartitionedSpec, nil)
 	e.addNaNFile(nanFile{rows: 36000, rowGroupRows: 6000})
 	tbl := e.load()
@@ -190,6 +190,6 @@ func TestNaNCounts_UnknownForSplitFile(t *testing.T) {
 	require.Equal(t, EngineSplice, spliced.Engine.Name, fmt.Sprint(spliced.Engine))
 	require.Greater(t, len(spliced.Outputs), 1)
 	for _, df := range spliced.Outputs {
-		assert.Equal(t, map[int]int64{8: 0}, df.NaNValueCounts())
+		assert.Equal(t, countNaNs(t, tbl, []iceberg.DataFile{df}), df.NaNValueCounts())
 	}
 }

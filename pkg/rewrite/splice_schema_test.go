@@ -24,7 +24,13 @@ import (
 // and metrics. It returns the splice engine's result.
 func (e *fixture) compareEngines() Result {
 	e.t.Helper()
-	tbl, plan := e.load(), e.plan(plan.Options{MinInputFiles: 2})
+	return e.compareEnginesWith(plan.Options{MinInputFiles: 2})
+}
+
+// compareEnginesWith is like compareEngines but takes the options of the plan.
+func (e *fixture) compareEnginesWith(o plan.Options) Result {
+	e.t.Helper()
+	tbl, plan := e.load(), e.plan(o)
 	require.Len(e.t, plan.Groups, 1, plan.Reason)
 
 	general := rewriteWith(e.t, tbl, plan, Options{Engine: EngineGeneral, Verify: true})[0]
@@ -35,6 +41,11 @@ func (e *fixture) compareEngines() Result {
 	assert.Equal(e.t, orderedRows(e.t, tbl, general.Outputs, lineage), orderedRows(e.t, tbl, spliced.Outputs, lineage))
 	assert.Equal(e.t, orderedChecksum(e.t, tbl, general.Outputs), orderedChecksum(e.t, tbl, spliced.Outputs))
 	assertSameMetrics(e.t, general.Outputs, spliced.Outputs)
+	for i, want := range general.Outputs {
+		got := spliced.Outputs[i]
+		assert.Equal(e.t, want.SortOrderID(), got.SortOrderID())
+		assert.Equal(e.t, sortingColumnsOf(openParquet(e.t, want)), sortingColumnsOf(openParquet(e.t, got)))
+	}
 
 	tbl = withCopyingStore(e.t, tbl)
 	copied := rewriteWith(e.t, tbl, plan, Options{Engine: EngineSplice, Verify: true, ServerSideCopy: splice.CopyAlways})[0]
@@ -104,7 +115,7 @@ func TestSplice_DecodesOnlyPromotedColumns(t *testing.T) {
 	e.appendJSON(`{"id":4,"i":9007199254740993,"f":1e300,"d":"123456789012345678901234567890.12","s":"d"}`, `{"id":5}`)
 
 	res := e.compareEngines()
-	assert.EqualValues(t, 6, res.Engine.Pages.ChunksDecoded, "three columns of two files")
+	assert.EqualValues(t, 6, res.Engine.Pages.ChunksConverted, "three columns of two files")
 	assert.EqualValues(t, 5, res.RowsOut)
 }
 
@@ -159,7 +170,7 @@ func TestSplice_MixedPhysicalTypes(t *testing.T) {
 
 	res := e.compareEngines()
 	assert.EqualValues(t, 11, res.RowsOut)
-	assert.EqualValues(t, 4, res.Engine.Pages.ChunksDecoded, "one decimal as integer, two narrow columns, one that is required")
+	assert.EqualValues(t, 4, res.Engine.Pages.ChunksConverted, "one decimal as integer, two narrow columns, one that is required")
 }
 
 // The store copies the files whose physical schema matches the first file's. The other files are

@@ -141,12 +141,8 @@ func TestSplice_ReportsFallbackReason(t *testing.T) {
 		opts   Options
 		rule   string
 	}{
-		"hook": {opts: Options{BeforeWrite: func(rec arrow.RecordBatch) arrow.RecordBatch { return rec }}, rule: "a BeforeWrite hook is set"},
-		"rows": {rule: "row group with more rows than the table allows", change: func(e *fixture) {
-			e.commit(func(tx *table.Transaction) {
-				require.NoError(e.t, tx.SetProperties(iceberg.Properties{"write.parquet.row-group-limit": "8"}))
-			})
-		}},
+		"hook":   {opts: Options{BeforeWrite: func(rec arrow.RecordBatch) arrow.RecordBatch { return rec }}, rule: "a BeforeWrite hook is set"},
+		"memory": {opts: Options{Memory: minSpliceMemory - 1}, rule: string(ruleMemory)},
 		"partition evolution": {rule: "files of an old partition spec", change: func(e *fixture) {
 			e.commit(func(tx *table.Transaction) {
 				require.NoError(e.t, tx.UpdateSpec(true).AddIdentity("bool").Commit())

@@ -53,7 +53,7 @@ func (e *fixture) addPagedSeries(from, n int, props ...parquet.WriterProperty) {
 	e.addPagedFile(rows, props...)
 }
 
-// addPagedFile adds a file of small pages.
+// addPagedFile adds a file whose PLAIN pages are just large enough to be moved.
 func (e *fixture) addPagedFile(rows []string, props ...parquet.WriterProperty) {
 	e.t.Helper()
 	arrowSchema, err := table.SchemaToArrowSchemaWithOptions(e.load().Schema(), table.ArrowSchemaOptions{IncludeFieldIDs: true})
@@ -62,7 +62,7 @@ func (e *fixture) addPagedFile(rows []string, props ...parquet.WriterProperty) {
 	rec := array.NewRecordBatch(arrowSchema, batchJSON(e.t, e.load(), rows...).Columns(), n)
 
 	var raw bytes.Buffer
-	props = append([]parquet.WriterProperty{parquet.WithDataPageSize(8 << 10), parquet.WithBatchSize(100)}, props...)
+	props = append([]parquet.WriterProperty{parquet.WithDataPageSize(smallPageBytes * 5 / 4), parquet.WithBatchSize(100)}, props...)
 	require.NoError(e.t, pqarrow.WriteTable(array.NewTableFromRecords(arrowSchema, []arrow.RecordBatch{rec}), &raw, n,
 		parquet.NewWriterProperties(props...), pqarrow.NewArrowWriterProperties(pqarrow.WithAllocator(memory.DefaultAllocator))))
 	e.addRawFile(raw.Bytes(), n)
@@ -78,11 +78,12 @@ func TestSplice_CopiesPagesWithoutDeletes(t *testing.T) {
 	for name, c := range map[string]struct {
 		props      []parquet.WriterProperty
 		deleteSets [][]int64
+		movable    bool // Dictionary-encoded pages of a chunk with deletes are not.
 	}{
-		"v1":           {[]parquet.WriterProperty{parquet.WithDataPageVersion(parquet.DataPageV1), plain}, [][]int64{middle, ends}},
-		"v2":           {[]parquet.WriterProperty{parquet.WithDataPageVersion(parquet.DataPageV2), plain}, [][]int64{many, spread}},
-		"dictionaries": {[]parquet.WriterProperty{parquet.WithDataPageVersion(parquet.DataPageV2)}, [][]int64{ends, many}},
-		"page index":   {[]parquet.WriterProperty{parquet.WithDataPageVersion(parquet.DataPageV1), parquet.WithPageIndexEnabled(true)}, [][]int64{spread}},
+		"v1":           {[]parquet.WriterProperty{parquet.WithDataPageVersion(parquet.DataPageV1), plain}, [][]int64{middle, ends}, true},
+		"v2":           {[]parquet.WriterProperty{parquet.WithDataPageVersion(parquet.DataPageV2), plain}, [][]int64{many, spread}, true},
+		"dictionaries": {[]parquet.WriterProperty{parquet.WithDataPageVersion(parquet.DataPageV2)}, [][]int64{ends, many}, false},
+		"page index":   {[]parquet.WriterProperty{parquet.WithDataPageVersion(parquet.DataPageV1), parquet.WithPageIndexEnabled(true), plain}, [][]int64{spread}, true},
 	} {
 		for _, positions := range c.deleteSets {
 			t.Run(fmt.Sprintf("%s-%d", name, len(positions)), func(t *testing.T) {
@@ -104,8 +105,10 @@ func TestSplice_CopiesPagesWithoutDeletes(t *testing.T) {
 
 				res := e.compareEngines()
 				assert.EqualValues(t, pagedRows+100-len(positions), res.RowsOut)
-				assert.Positive(t, res.Engine.Pages.Trimmed)
-				assert.Less(t, res.Engine.Pages.ChunksDecoded, int64(7), "only column chunks of the file with deleted rows should be decoded")
+				assert.Positive(t, res.Engine.Pages.Encoded)
+				if c.movable {
+					assert.Positive(t, res.Engine.Pages.Moved)
+				}
 			})
 		}
 	}
@@ -136,7 +139,10 @@ func TestSplice_ErasesDeletedValues(t *testing.T) {
 				e.deletePositions(target, position{target.FilePath(), pagedRows})
 
 				res := e.compareEngines()
-				assert.Positive(t, res.Engine.Pages.Trimmed)
+				assert.Positive(t, res.Engine.Pages.Encoded)
+				if name == "plain" {
+					assert.Positive(t, res.Engine.Pages.Moved)
+				}
 				for _, df := range res.Outputs {
 					raw, err := os.ReadFile(strings.TrimPrefix(df.FilePath(), "file://"))
 					require.NoError(t, err)
