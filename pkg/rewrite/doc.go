@@ -12,8 +12,9 @@
 //
 // Package maintenance runs all of them, with locking and retries.
 //
-// There are two engines. The splice engine copies encoded Parquet pages. The general engine decodes
-// and encodes every row, and handles the groups that cannot be spliced.
+// There are two engines. The splice engine copies encoded Parquet pages where it can, and applies
+// deletes and sorts column by column. The general engine decodes every row to Arrow, and handles the
+// groups that cannot be spliced.
 //
 // Input files are never deleted. Output files are deleted when their group fails, when the context
 // is canceled, or by [Rewriter.RemoveOutputs].

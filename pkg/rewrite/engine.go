@@ -18,7 +18,7 @@ import (
 const (
 	// EngineGeneral decodes, applies deletes and encodes.
 	EngineGeneral = "general"
-	// EngineSplice copies encoded Parquet pages.
+	// EngineSplice copies encoded Parquet pages, and filters or sorts the rest column by column.
 	EngineSplice = "splice"
 	EngineAuto   = "auto"
 )
