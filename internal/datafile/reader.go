@@ -193,10 +193,15 @@ func (f *deleteFilter) apply(ctx context.Context, rec arrow.RecordBatch) (arrow.
 		return nil, fmt.Errorf("%s has more rows than the %d recorded in its manifest", file.FilePath(), file.Count())
 	}
 
-	keep := array.NewBooleanBuilder(memory.DefaultAllocator)
 	deleted := f.deleted[file.FilePath()]
+	if deleted.Count == 0 { // Filtering would copy every column.
+		return rec, nil
+	}
+
+	keep := array.NewBooleanBuilder(memory.DefaultAllocator)
+	keep.Reserve(int(rec.NumRows()))
 	for pos := first; pos < f.next; pos++ {
-		keep.Append(!deleted.Contains(pos))
+		keep.UnsafeAppend(!deleted.Contains(pos))
 	}
 	out, err := compute.FilterRecordBatch(ctx, rec, keep.NewBooleanArray(), compute.DefaultFilterOptions())
 	if err != nil {

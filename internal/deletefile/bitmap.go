@@ -62,10 +62,11 @@ func (b *Bitmap) AddVector(storage iceio.IO, vector iceberg.DataFile) error {
 		return fmt.Errorf("read deletion vector %s: %w", vector.FilePath(), err)
 	}
 
-	for pos := range b.rows {
-		if deleted.Contains(uint64(pos)) {
-			b.Add(pos)
+	for pos := range deleted.Positions() {
+		if pos >= uint64(b.rows) { // Positions ascend, so the rest are out of range too.
+			break
 		}
+		b.Add(int64(pos))
 	}
 	return nil
 }

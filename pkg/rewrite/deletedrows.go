@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/apache/iceberg-go"
@@ -72,8 +73,14 @@ func readDeletedRows(ctx context.Context, storage iceio.IO, files []plan.File, r
 	}
 
 	return out, manifest.ForEach(ctx, slices.Collect(maps.Keys(targets)), func(ctx context.Context, _ int, deletes string) error {
+		// Delete files are sorted by path, so one lookup serves many rows.
+		var lastPath string
+		var rows *target
 		return read(ctx, storage, deletes, func(path string, pos int64) {
-			if rows := targets[deletes][path]; rows != nil {
+			if path != lastPath {
+				lastPath, rows = strings.Clone(path), targets[deletes][path]
+			}
+			if rows != nil {
 				rows.Lock()
 				defer rows.Unlock()
 				rows.Add(pos)
