@@ -39,6 +39,7 @@ func (r *Rewriter) Check(ctx context.Context, tbl *table.Table, planned *plan.Pl
 		return checked, fmt.Errorf("open storage of table: %w", err)
 	}
 
+	var toVerify []Result
 	rewritten := make(map[string]bool)
 	for i := range results {
 		res := &results[i]
@@ -52,6 +53,13 @@ func (r *Rewriter) Check(ctx context.Context, tbl *table.Table, planned *plan.Pl
 			rewritten[f.Data.FilePath()] = true
 		}
 		checked.add(*res)
+		if r.opts.Verify || !res.CountedIndependently {
+			toVerify = append(toVerify, *res)
+		}
+	}
+
+	if err := r.Verify(ctx, tbl, toVerify); err != nil {
+		return checked, err
 	}
 
 	if checked.RowsIn-checked.RowsDeleted != checked.RowsOut {
@@ -92,9 +100,6 @@ func (r *Rewriter) checkGroup(ctx context.Context, c deleteCounter, planned *pla
 
 	res.CountedIndependently = !hasEqualityDeletes(res.Group)
 	res.RowsIn, res.RowsDeleted, res.RowsOut = in, in-out, out
-	if r.opts.Verify || !res.CountedIndependently {
-		return r.Verify(ctx, c.tbl, []Result{*res})
-	}
 	return nil
 }
 

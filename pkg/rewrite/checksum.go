@@ -8,12 +8,8 @@ import (
 	"slices"
 
 	"github.com/apache/arrow-go/v18/arrow"
-	"github.com/apache/arrow-go/v18/arrow/array"
 	"github.com/apache/arrow-go/v18/arrow/extensions"
 	"github.com/apache/arrow-go/v18/parquet/variant"
-	"github.com/zeebo/xxh3"
-
-	"compactor/internal/rowsort"
 )
 
 // checksum is the sum modulo 2^128 of one hash per row. Moving a value to another row changes it.
@@ -24,100 +20,43 @@ type checksum struct {
 	ordered   bool
 }
 
-func (c *checksum) add(h xxh3.Uint128) {
-	if c.ordered {
-		var numbered [24]byte
-		binary.LittleEndian.PutUint64(numbered[:], h.Lo)
-		binary.LittleEndian.PutUint64(numbered[8:], h.Hi)
-		binary.LittleEndian.PutUint64(numbered[16:], uint64(c.rows))
-		h = xxh3.Hash128(numbered[:])
-	}
-	var carry uint64
-	c.low, carry = bits.Add64(c.low, h.Lo, 0)
-	c.high, _ = bits.Add64(c.high, h.Hi, carry)
-	c.rows++
-}
-
 // addBatch hashes every row over all columns.
 func (c *checksum) addBatch(rec arrow.RecordBatch) {
-	hash := rowHasher(rec.Columns(), newEncoder)
-	for row := range int(rec.NumRows()) {
-		c.add(hash(row))
+	hashes := newRowHasher(rec.Columns(), int(rec.NumRows()), newMixer)
+	for row := range hashes.rows {
+		var position uint64
+		if c.ordered {
+			position = uint64(c.rows)
+		}
+		h := hashes.at(row).mix(0, position)
+
+		var carry uint64
+		c.low, carry = bits.Add64(c.low, h.low, 0)
+		c.high, _ = bits.Add64(c.high, h.high, carry)
+		c.rows++
 	}
 }
-
-// newEncoder returns an unambiguous encoder for arr: a null flag, then the value, with a length
-// prefix on all variable-size data.
-func newEncoder(arr arrow.Array) rowsort.Encoder {
-	if a, ok := arr.(*extensions.VariantArray); ok {
-		return variantEncoder(a)
-	}
-	value := valueEncoder(arr)
-	return func(buf []byte, row int) []byte {
-		if arr.IsNull(row) {
-			return append(buf, 0)
-		}
-		return value(append(buf, 1), row)
-	}
-}
-
-func valueEncoder(arr arrow.Array) rowsort.Encoder {
-	switch a := arr.(type) {
-	case array.ExtensionArray:
-		return valueEncoder(a.Storage())
-	case *array.Struct:
-		fields := make([]rowsort.Encoder, a.NumField())
-		for i := range fields {
-			fields[i] = newEncoder(a.Field(i))
-		}
-		return func(buf []byte, row int) []byte {
-			for _, encode := range fields {
-				buf = encode(buf, row)
-			}
-			return buf
-		}
-	case array.ListLike:
-		item := newEncoder(a.ListValues())
-		return func(buf []byte, row int) []byte {
-			start, end := a.ValueOffsets(row)
-			buf = appendLength(buf, int(end-start))
-			for i := start; i < end; i++ {
-				buf = item(buf, int(i))
-			}
-			return buf
-		}
-	}
-	if encode := rowsort.ValueEncoder(arr); encode != nil {
-		return encode
-	}
-	return func(buf []byte, row int) []byte {
-		s := arr.ValueStr(row)
-		return append(appendLength(buf, len(s)), s...)
-	}
-}
-
-func appendLength(buf []byte, n int) []byte { return binary.LittleEndian.AppendUint32(buf, uint32(n)) }
 
 // String returns the sum in hexadecimal, with the row count.
 func (c checksum) String() string {
 	return fmt.Sprintf("%016x%016x over %d rows", c.high, c.low, c.rows)
 }
 
-// variantEncoder encodes variants in a canonical form, because a reader that reassembles a shredded
+// variantMixer mixes variants in a canonical form, because a reader that reassembles a shredded
 // object may store its fields in any order. A variant null is distinct from a SQL null.
-func variantEncoder(a *extensions.VariantArray) rowsort.Encoder {
-	storage := a.Storage()
-	return func(buf []byte, row int) []byte {
-		if storage.IsNull(row) {
-			return append(buf, 0)
-		}
+func variantMixer(a *extensions.VariantArray) mixer {
+	var buf []byte
+	return bytesMixer(func(row int) []byte {
 		v, err := a.Value(row)
 		if err != nil { // No writer produces a value that cannot be reassembled.
-			return append(append(buf, 2), err.Error()...)
+			return append([]byte{'e'}, err.Error()...)
 		}
-		return appendVariant(append(buf, 1), v)
-	}
+		buf = appendVariant(buf[:0], v)
+		return buf
+	})
 }
+
+func appendLength(buf []byte, n int) []byte { return binary.LittleEndian.AppendUint32(buf, uint32(n)) }
 
 // appendVariant appends the canonical form of v, or its raw bytes if it is malformed.
 func appendVariant(buf []byte, v variant.Value) (out []byte) {

@@ -3,20 +3,16 @@ package rewrite
 import (
 	"context"
 	"fmt"
-	"math"
 	"slices"
 	"sync"
 
 	"github.com/apache/arrow-go/v18/arrow"
-	"github.com/apache/arrow-go/v18/arrow/array"
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
-	"github.com/zeebo/xxh3"
 
 	"compactor/internal/datafile"
 	"compactor/internal/deletefile"
 	"compactor/internal/manifest"
-	"compactor/internal/rowsort"
 	"compactor/internal/splice/parquet"
 	"compactor/pkg/rewrite/plan"
 )
@@ -25,7 +21,7 @@ import (
 // highest sequence number it was deleted at.
 type equalityKeySet struct {
 	columns     []int // positions of the fields in a batch
-	maxSequence map[xxh3.Uint128]int64
+	maxSequence map[rowHash]int64
 }
 
 // equalityCounter counts the rows that equality deletes remove from a group.
@@ -125,13 +121,13 @@ func (e *equalityCounter) load(ctx context.Context, d *plan.Entry) error {
 	}
 
 	latest := e.keySetFor(scope, columns)
-	o := datafile.ReadOptions{Fields: names, IgnoreDeletes: true, BatchBytes: e.budget.BatchBytes, BatchRows: deletefile.PositionsPerBatch}
+	o := datafile.ReadOptions{Fields: names, IgnoreDeletes: true, BatchBytes: e.budget.BatchBytes, BatchRows: scanBatchRows}
 	err := forEachBatch(ctx, e.tbl, []plan.File{{Data: d.File, SequenceNumber: d.Sequence}}, o, func(rec arrow.RecordBatch) {
 		e.mu.Lock()
 		defer e.mu.Unlock()
-		keys := rowHasher(rec.Columns(), keyEncoder)
+		keys := newRowHasher(rec.Columns(), int(rec.NumRows()), newKeyMixer)
 		for row := range int(rec.NumRows()) {
-			if key := keys(row); key.Lo%e.passes == e.pass {
+			if key := keys.at(row); e.inPass(key) {
 				latest[key] = max(latest[key], d.Sequence)
 			}
 		}
@@ -142,8 +138,11 @@ func (e *equalityCounter) load(ctx context.Context, d *plan.Entry) error {
 	return nil
 }
 
+// inPass reports whether the current pass handles key.
+func (e *equalityCounter) inPass(key rowHash) bool { return key.low%e.passes == e.pass }
+
 // keySetFor returns the key set for a scope and its equality columns, creating it if necessary.
-func (e *equalityCounter) keySetFor(scope string, columns []int) map[xxh3.Uint128]int64 {
+func (e *equalityCounter) keySetFor(scope string, columns []int) map[rowHash]int64 {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for _, s := range e.sets[scope] {
@@ -152,7 +151,7 @@ func (e *equalityCounter) keySetFor(scope string, columns []int) map[xxh3.Uint12
 		}
 	}
 
-	s := &equalityKeySet{columns: columns, maxSequence: make(map[xxh3.Uint128]int64)}
+	s := &equalityKeySet{columns: columns, maxSequence: make(map[rowHash]int64)}
 	e.sets[scope] = append(e.sets[scope], s)
 	return s.maxSequence
 }
@@ -170,7 +169,7 @@ func (e *equalityCounter) markDeleted(ctx context.Context, f plan.File, deleted 
 	}
 
 	var pos int64
-	o := datafile.ReadOptions{Fields: names, IgnoreDeletes: true, Footers: e.footers, BatchBytes: e.budget.BatchBytes, BatchRows: plan.MaxBatchRows}
+	o := datafile.ReadOptions{Fields: names, IgnoreDeletes: true, Footers: e.footers, BatchBytes: e.budget.BatchBytes, BatchRows: scanBatchRows}
 	err := forEachBatch(ctx, e.tbl, []plan.File{f}, o, func(rec arrow.RecordBatch) {
 		var keyColumns []arrow.Array
 		for i, column := range rec.Columns() {
@@ -179,17 +178,17 @@ func (e *equalityCounter) markDeleted(ctx context.Context, f plan.File, deleted 
 			}
 		}
 
-		keys := make([]func(int) xxh3.Uint128, len(sets))
+		keys := make([]*rowHasher, len(sets))
 		for i, set := range sets {
 			columns := make([]arrow.Array, len(set.columns))
 			for k, c := range set.columns {
 				columns[k] = keyColumns[c]
 			}
-			keys[i] = rowHasher(columns, keyEncoder)
+			keys[i] = newRowHasher(columns, int(rec.NumRows()), newKeyMixer)
 		}
 		for row := range int(rec.NumRows()) {
 			for i, set := range sets {
-				if set.maxSequence[keys[i](row)] > f.SequenceNumber {
+				if key := keys[i].at(row); e.inPass(key) && set.maxSequence[key] > f.SequenceNumber {
 					deleted.Add(pos)
 				}
 			}
@@ -200,42 +199,6 @@ func (e *equalityCounter) markDeleted(ctx context.Context, f plan.File, deleted 
 		err = fmt.Errorf("%w: data file %s has %d rows, but its manifest entry records %d", ErrIntegrity, f.Data.FilePath(), pos, f.Data.Count())
 	}
 	return err
-}
-
-// keyEncoder is like newEncoder, but treats all NaNs as equal, as Iceberg Java does for delete keys.
-func keyEncoder(arr arrow.Array) rowsort.Encoder {
-	encode := newEncoder(arr)
-	var value func(row int) float64
-	switch a := arr.(type) {
-	case *array.Float64:
-		value = a.Value
-	case *array.Float32:
-		value = func(row int) float64 { return float64(a.Value(row)) }
-	default:
-		return encode
-	}
-	return func(buf []byte, row int) []byte {
-		if arr.IsValid(row) && math.IsNaN(value(row)) {
-			return append(buf, 2) // Other values start with 0 or 1.
-		}
-		return encode(buf, row)
-	}
-}
-
-// rowHasher returns a function that hashes one row of columns.
-func rowHasher(columns []arrow.Array, encoder func(arrow.Array) rowsort.Encoder) func(row int) xxh3.Uint128 {
-	encoders := make([]rowsort.Encoder, len(columns))
-	for i, c := range columns {
-		encoders[i] = encoder(c)
-	}
-	var buf []byte
-	return func(row int) xxh3.Uint128 {
-		buf = buf[:0]
-		for _, encode := range encoders {
-			buf = encode(buf, row)
-		}
-		return xxh3.Hash128(buf)
-	}
 }
 
 // hasEqualityDeletes reports whether equality deletes apply to a group.

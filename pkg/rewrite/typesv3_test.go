@@ -244,8 +244,8 @@ func TestChecksum_IgnoresVariantEncoding(t *testing.T) {
 	b.Append(variant.NullValue)
 	arr := b.NewArray()
 	defer arr.Release()
-	encode := newEncoder(arr)
-	assert.NotEqual(t, encode(nil, 0), encode(nil, 1), "a variant null differs from a SQL null")
+	hashes := newRowHasher([]arrow.Array{arr}, arr.Len(), newMixer)
+	assert.NotEqual(t, hashes.at(0), hashes.at(1), "a variant null differs from a SQL null")
 }
 
 // Format version 3 allows promoting date to timestamp, but iceberg-go's scans do not support it.

@@ -16,6 +16,10 @@ import (
 	"compactor/pkg/rewrite/plan"
 )
 
+// scanBatchRows is the batch size for rows that are hashed and then discarded. arrow-go allocates a
+// whole batch for a file's last rows and another to find its end, so large batches are slow on small files.
+const scanBatchRows = 8 << 10
+
 // Verify compares the values of each result's inputs, with deletes applied, and its outputs. It
 // hashes every row over all columns and sums the hashes modulo 2^128. For unsorted spliced groups, the row
 // order must match too. Failed results are ignored.
@@ -39,40 +43,25 @@ func (r *Rewriter) Verify(ctx context.Context, tbl *table.Table, results []Resul
 }
 
 func (r *Rewriter) verifyGroup(ctx context.Context, tbl *table.Table, res Result) error {
-	outputs := make([]plan.File, 0, len(res.Outputs))
-	for _, df := range res.Outputs {
-		outputs = append(outputs, plan.File{
-			Data: df, SequenceNumber: tbl.CurrentSnapshot().SequenceNumber, Applied: deletesForPath(res.Deletes, df.FilePath()),
-		})
+	opts := hashOptions{
+		ordered: res.Engine.Name == EngineSplice && len(res.Group.Sorting.Keys) == 0,
+		lineage: res.Group.Lineage && tbl.Metadata().Version() >= 3,
 	}
 
-	read, written := res.Group, res.Group
-	written.Files = outputs
-	opts := hashOptions{ordered: res.Engine.Name == EngineSplice && len(read.Sorting.Keys) == 0, lineage: read.Lineage && tbl.Metadata().Version() >= 3, footers: res.footers}
-	if opts.footers == nil {
-		footers, err := datafile.InspectAll(ctx, tbl, read.Files, r.reserveInspectionMemory)
-		if err != nil {
-			return err
-		}
-		opts.footers = footers
-	}
-
-	opts.dropped = res.dropped
-	before, err := r.hashGroup(ctx, tbl, read, opts)
-	if err != nil {
+	// Each side reserves its own memory and never waits for the other. They take turns if the
+	// budget is too small for both.
+	var before, after checksum
+	sides, sidesCtx := errgroup.WithContext(ctx)
+	sides.Go(func() (err error) {
+		before, err = r.hashInputs(sidesCtx, tbl, res, opts)
 		return err
-	}
-
-	if spec := tbl.Spec(); written.SpecID == spec.ID() { // Otherwise each partition is sorted separately.
-		opts.order = written.Sorting.Order
-	}
-	opts.dropped = nil
-	if opts.footers, err = datafile.InspectAll(ctx, tbl, outputs, r.reserveInspectionMemory); err != nil {
+	})
+	sides.Go(func() (err error) {
+		after, err = r.hashOutputs(sidesCtx, tbl, res, opts)
 		return err
-	}
-	after, err := r.hashGroup(ctx, tbl, written, opts)
-	if err != nil {
-		return err
+	})
+	if err := sides.Wait(); err != nil {
+		return err //nolint:wrapcheck // wrapped with the group by the caller
 	}
 
 	if before != after {
@@ -81,11 +70,32 @@ func (r *Rewriter) verifyGroup(ctx context.Context, tbl *table.Table, res Result
 	return nil
 }
 
+func (r *Rewriter) hashInputs(ctx context.Context, tbl *table.Table, res Result, opts hashOptions) (checksum, error) {
+	opts.footers, opts.dropped = res.footers, res.dropped
+	return r.hashGroup(ctx, tbl, res.Group, opts)
+}
+
+// hashOutputs also checks that the outputs have the group's sort order.
+func (r *Rewriter) hashOutputs(ctx context.Context, tbl *table.Table, res Result, opts hashOptions) (checksum, error) {
+	written := res.Group
+	written.Files = make([]plan.File, 0, len(res.Outputs))
+	for _, df := range res.Outputs {
+		written.Files = append(written.Files, plan.File{
+			Data: df, SequenceNumber: tbl.CurrentSnapshot().SequenceNumber, Applied: deletesForPath(res.Deletes, df.FilePath()),
+		})
+	}
+
+	if spec := tbl.Spec(); written.SpecID == spec.ID() { // Otherwise each partition is sorted separately.
+		opts.order = written.Sorting.Order
+	}
+	return r.hashGroup(ctx, tbl, written, opts)
+}
+
 // hashOptions specifies what a checksum covers and which sort order the rows must have.
 type hashOptions struct {
 	ordered, lineage bool
 	order            rowsort.Order
-	footers          datafile.Footers
+	footers          datafile.Footers              // nil if the files have not been inspected
 	dropped          map[string]*deletefile.Bitmap // deleted rows found by the rewrite
 }
 
@@ -121,11 +131,19 @@ func trustedDeletes(g plan.Group, opts hashOptions, memory int64) map[string]*de
 
 // hashGroup computes the checksum of a group's rows within its memory budget.
 func (r *Rewriter) hashGroup(ctx context.Context, tbl *table.Table, g plan.Group, opts hashOptions) (checksum, error) {
+	if opts.footers == nil {
+		footers, err := datafile.InspectAll(ctx, tbl, g.Files, r.reserveInspectionMemory)
+		if err != nil {
+			return checksum{}, err
+		}
+		opts.footers = footers
+	}
+
 	sum := checksum{ordered: opts.ordered}
 	order := rowsort.Checker{Order: opts.order}
 	var orderErr error
 	err := r.withReservedMemory(ctx, plan.Estimate(tbl, g, opts.footers.Memory(tbl)), func(budget plan.Budget) error {
-		o := datafile.ReadOptions{BatchRows: plan.MaxBatchRows, BatchBytes: budget.BatchBytes, Lineage: opts.lineage, TempDir: r.opts.TempDir, Footers: opts.footers, Deleted: trustedDeletes(g, opts, budget.KeyBytes)}
+		o := datafile.ReadOptions{BatchRows: scanBatchRows, BatchBytes: budget.BatchBytes, Lineage: opts.lineage, TempDir: r.opts.TempDir, Footers: opts.footers, Deleted: trustedDeletes(g, opts, budget.KeyBytes)}
 		return forEachBatch(ctx, tbl, g.Files, o, func(rec arrow.RecordBatch) {
 			sum.addBatch(rec)
 			if orderErr == nil {
