@@ -26,9 +26,7 @@ func TestBenchNights(t *testing.T) {
 			}},
 			{"--claim-scope commit", func(o *plan.Options) {
 				o.MaxOverlap, o.MaxGroupBytes, o.MaxOverlapBytes = 6, 2*o.TargetFileSize, 7*o.TargetFileSize
-				if o.ClusterBy != "" {
-					o.MaxOverlapBytes = 1 << 40
-				}
+				o.MaxSortBytes = 1 << 40
 			}},
 		} {
 			n, o := newNightlyTable(t), order

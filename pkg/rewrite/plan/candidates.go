@@ -29,7 +29,9 @@ func (p *Plan) buildGroups(tbl *table.Table) error {
 	candidates := 0
 	for _, partition := range partitions {
 		candidates += len(partition.Files)
-		for _, files := range partition.pack() {
+		runs, memoryBound := p.packPartition(tbl, *partition)
+		before := len(p.Groups)
+		for _, files := range runs {
 			g, worthwhile := p.subgroup(partition, files)
 			if !worthwhile {
 				continue
@@ -39,6 +41,10 @@ func (p *Plan) buildGroups(tbl *table.Table) error {
 				continue
 			}
 			p.Groups = append(p.Groups, g)
+		}
+
+		if groups := len(p.Groups) - before; groups > 1 && len(p.sorting.Keys) > 0 {
+			p.SplitSort.add(groups, memoryBound)
 		}
 	}
 
@@ -150,10 +156,10 @@ func (o Options) isOversized(df iceberg.DataFile) bool {
 	return df.FileSizeBytes() > o.MaxFileSize && df.Count() > 1
 }
 
-// pack splits the files, in order, into runs of at most MaxGroupBytes. The runs are balanced to avoid
+// pack splits the files, in order, into runs of at most limit bytes. The runs are balanced to avoid
 // a small remainder: 1.4 times the limit gives two runs of 0.7. A larger file gets its own run.
-func (g Group) pack() (runs [][]File) {
-	limit, total := g.options.groupBytes(g.mergesOverlap()), dataBytes(g.Files)
+func (g Group) pack(limit int64) (runs [][]File) {
+	total := dataBytes(g.Files)
 	bins := max(1, (total+limit-1)/limit)
 	even := (total + bins - 1) / bins
 	from, size := 0, int64(0)

@@ -26,7 +26,7 @@ func (p *Plan) addOverlapping(tbl *table.Table, g *Group, others []File) (separa
 
 	all, _ := g.WithFiles(slices.Concat(g.Files, picked))
 	fits := p.options.memorySkipReason(tbl, all) == ""
-	if _, worthwhile := g.WithFiles(g.Files); worthwhile && (all.Bytes > p.options.groupBytes(true) || !fits) {
+	if _, worthwhile := g.WithFiles(g.Files); worthwhile && (all.Bytes > p.options.overlapBytes() || !fits) {
 		overlapGroup := *g
 		overlapGroup.Files = p.selectOverlapping(nil, others)
 		if p.options.memorySkipReason(tbl, overlapGroup) == "" {
@@ -189,7 +189,7 @@ func smallestRuns(layers []*layer, maxDepth int, eagerBytes int64) (merged []*la
 // selectClusteredRuns selects the files to merge in a clustered table. Manifests do not record
 // positions on the curve, so each commit counts as a run. Runs above half a group are not merged.
 func (p *Plan) selectClusteredRuns(selectedBytes int64, others []File) (picked []File) {
-	limit := p.options.groupBytes(true)
+	limit := p.options.overlapBytes()
 	bytes := make(map[int64]int64)
 	for _, f := range others {
 		bytes[f.SequenceNumber] += f.Data.FileSizeBytes()

@@ -69,6 +69,9 @@ type Options struct {
 	// MaxOverlapBytes, if larger than MaxGroupBytes, replaces it for groups of overlapping files.
 	// The outputs of small groups would overlap again.
 	MaxOverlapBytes int64
+	// MaxSortBytes, if larger than those limits, replaces them for sorted and clustered groups, as far
+	// as Memory allows.
+	MaxSortBytes int64
 	// RewriteAll selects every data file. Repeated runs with it never converge to a no-op.
 	RewriteAll bool
 	// Where restricts the plan to files that may match a condition; see [Where] for the syntax.
@@ -151,13 +154,8 @@ func (o Options) validate() error {
 	return nil
 }
 
-// groupBytes caps the input of a group.
-func (o Options) groupBytes(overlaps bool) int64 {
-	if overlaps {
-		return max(o.MaxGroupBytes, o.MaxOverlapBytes)
-	}
-	return o.MaxGroupBytes
-}
+// overlapBytes caps the input of a group of overlapping files.
+func (o Options) overlapBytes() int64 { return max(o.MaxGroupBytes, o.MaxOverlapBytes, o.MaxSortBytes) }
 
 // Target is the desired output size and its acceptable range, in bytes.
 type Target struct{ Size, Min, Max int64 }

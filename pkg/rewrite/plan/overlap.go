@@ -234,7 +234,7 @@ func (p *Plan) overlapReason(tbl *table.Table) string {
 		fmt.Fprintf(&msg, "; merging %s to reach depth %d needs more memory (--memory)", english.Plural(p.unmergedFiles, "file", ""), allowed)
 	case p.unmergedCommits > 0:
 		fmt.Fprintf(&msg, "; files from %d commits overlap, and merging them needs groups of more than %d bytes: set compact.claim_scope to commit to allow groups up to compact.max_file_group_size",
-			p.unmergedCommits, p.options.groupBytes(true))
+			p.unmergedCommits, p.options.overlapBytes())
 	case p.sorting.Keys[0].Curve != nil:
 		fmt.Fprintf(&msg, "; a clustered table is merged when it has files from more than %s", english.Plural(p.options.MaxOverlap, "commit", ""))
 	case maxDepth <= allowed:

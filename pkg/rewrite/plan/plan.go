@@ -30,6 +30,8 @@ type Plan struct {
 	Malformed map[string]string
 	// Live describes the whole table.
 	Live Totals
+	// SplitSort reports where the limits on group size weaken the sort. Refresh does not set it.
+	SplitSort SplitSort
 
 	// Snapshot has all live files; nil if the table has no snapshot or is skipped.
 	Snapshot *Snapshot
