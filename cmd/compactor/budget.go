@@ -88,7 +88,8 @@ func (s *session) readBudgets(c *cli.Context, env environment) (err error) {
 	if maxDuration <= 0 {
 		return usagef("--max-duration %q: use a positive duration", maxDuration)
 	}
-	s.deadline = s.now().Add(time.Duration(maxDuration))
+	s.maxDuration = time.Duration(maxDuration)
+	s.deadline = s.now().Add(s.maxDuration)
 	return nil
 }
 

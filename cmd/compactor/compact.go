@@ -13,6 +13,7 @@ import (
 
 	"compactor/internal/config"
 	"compactor/internal/progress"
+	"compactor/pkg/claim"
 	"compactor/pkg/maintenance"
 	"compactor/pkg/rewrite/plan"
 )
@@ -93,6 +94,7 @@ func compactOptions(c *cli.Context, tgt target) maintenance.CompactOptions {
 		Plan: compactPlanOptions(c, tgt), DryRun: s.dryRun, ManifestsOnly: tgt.manifestsOnly,
 		RewriteDeletes: p.RewriteDeletes || boolFlag(c, "rewrite-deletes"),
 		MaxHold:        time.Duration(s.cfg.Claim.MaxHold), MaxRounds: s.cfg.Claim.MaxRounds, Unclaimed: p.ClaimScope == claimScopeCommit,
+		NoClaim: claim.Mode(s.cfg.Claim.Mode) == claim.ModeNone, Parallel: s.parallelGroups, Sort: s.sortLimits(p),
 		Thresholds: maintenance.CompactThresholds{SmallFiles: p.WhenSmallFiles, SmallRatio: p.WhenSmallRatio, DeleteRatio: p.WhenDeleteRatio},
 		Rewrite:    maintenance.RewriteSettings{Engine: p.Engine, Recompress: p.Recompress, StoreCopy: p.ServerSideCopy},
 	}
@@ -127,8 +129,10 @@ func compactStep(c *cli.Context) (step, error) {
 		defer bars.done()
 
 		o := compactOptions(c, tgt)
-		tgt.ignoreDeadline, tgt.verify = o.Unclaimed || onSpark || shard != nil, boolFlag(c, "verify")
+		o.Distributed = onSpark || shard != nil
+		tgt.ignoreDeadline, tgt.verify = o.Unclaimed || o.Distributed, boolFlag(c, "verify")
 		if engine == engineSpark {
+			o.Sort = maintenance.SortLimits{} // Spark forms its own groups.
 			options, err := sparkOptions(o.Plan)
 			if err != nil {
 				return maintenance.StepReport{Step: maintenance.StepCompact, Status: maintenance.StatusSkipped, Reason: err.Error()}, err
@@ -162,14 +166,10 @@ func planOptions(p config.Compact, s *session) plan.Options {
 		Strategy: p.Strategy, SortBy: p.SortOrder, ClusterBy: p.ClusterBy, MaxOverlap: p.MaxOverlap, Memory: s.memory, Reserved: reservedMemory(s.parallelGroups),
 	}
 
-	// To bound the time under the claim, cap a group at twice the target size, and a group of
-	// overlapping files at max_overlap+1 times that size. Clustered tables need larger groups over
-	// time, so the second cap is lifted for them when the rewrite does not hold the claim.
+	// Small groups keep rounds short and cores busy. These are the smallest that make progress: twice the
+	// target size, or max_overlap+1 times for overlapping files. Sorted groups grow to sortLimits.
 	if s.cfg.Claim.MaxHold > 0 {
-		o.MaxOverlapBytes = o.MaxGroupBytes
-		if p.ClusterBy == "" || p.ClaimScope != claimScopeCommit {
-			o.MaxOverlapBytes = min(o.MaxGroupBytes, int64(p.MaxOverlap+1)*o.TargetFileSize)
-		}
+		o.MaxOverlapBytes = min(o.MaxGroupBytes, int64(p.MaxOverlap+1)*o.TargetFileSize)
 		o.MaxGroupBytes = min(o.MaxGroupBytes, 2*o.TargetFileSize)
 	}
 	return o

@@ -88,7 +88,7 @@ func executionKeyFlags() []keyFlag {
 	return []keyFlag{
 		{engineFlag, "defaults.compact.engine", "rewrite `ENGINE`: auto copies encoded Parquet pages where possible; general decodes every row; spark calls rewrite_data_files (only with compact --spark-remote)"},
 		{"rewrite-job-order", "defaults.compact.rewrite_job_order", "`ORDER` of file groups: small-files, bytes-asc, bytes-desc, files-asc or files-desc"},
-		{"max-file-group-size", "defaults.compact.max_file_group_size", "read at most `SIZE` per file group; unless --max-hold is 0, groups are also limited to a few times the target size"},
+		{"max-file-group-size", "defaults.compact.max_file_group_size", "read at most `SIZE` per file group; unless --max-hold is 0, groups may be smaller to fit time and disk space"},
 		{"server-side-copy", "defaults.compact.server_side_copy", "`WHEN` to copy unchanged row groups within the object store: auto, always or never"},
 		{"claim-scope", "defaults.compact.claim_scope", "`SCOPE` of the claim: work covers the rewrite and the commit; commit covers only the commit"},
 	}

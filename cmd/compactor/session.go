@@ -33,6 +33,7 @@ type session struct {
 	concise        bool  // the log and the report share a terminal, so errors are not logged as well
 	memory         int64 // budget in bytes; per table after divideBudget
 	tempDir        string
+	maxDuration    time.Duration
 	parallelGroups int // concurrent file groups per table
 	parallelTables int // concurrent tables
 	rateLimit      int

@@ -242,7 +242,7 @@ func compactKeys() []*key {
 			def: "0.3", low: "0.0001", high: "1"},
 		{name: "compact.rewrite_deletes", doc: "Merge the remaining position delete files, or convert them to deletion vectors in format v3.",
 			def: "false"},
-		{name: keyMaxGroupSize, doc: "Maximum input size of a file group. Unless claim.max_hold is 0, groups are also limited to twice the target size, or max_overlap + 1 times for overlapping files.",
+		{name: keyMaxGroupSize, doc: "Maximum input size of a file group. Unless claim.max_hold is 0, bin-packed groups are also limited to twice the target size, and sorted groups by the available time and temporary space.",
 			def: "100GiB", low: "1KiB", high: "1TiB"},
 		{name: "compact.where", doc: "Rewrite only files whose partition and column bounds may match this Spark SQL filter, such as \"day >= '2026-12-01' and region in ('eu', 'us')\" or \"ts >= now() - 3d\".",
 			defDoc: "all files"},

@@ -25,7 +25,13 @@ type CompactOptions struct {
 	// Unclaimed holds the claim only for each round's commit, not for the rewrite. Groups that other
 	// writers change concurrently are rewritten again or skipped.
 	Unclaimed bool
-	DryRun    bool // only plan, without acquiring the claim or writing
+	// NoClaim declares that the Claimer excludes no writer, so a long rewrite delays nobody.
+	NoClaim bool
+	// Distributed makes a dry run plan as Tasks, CompactShard and CompactRemote do.
+	Distributed bool
+	Parallel    int // number of groups that the Rewriter rewrites concurrently
+	Sort        SortLimits
+	DryRun      bool // only plan, without acquiring the claim or writing
 	// ManifestsOnly prevents a dry run from reading Parquet footers. The plan may then include files that
 	// a real run would skip.
 	ManifestsOnly bool
@@ -43,7 +49,7 @@ type CompactOptions struct {
 // ErrSkipped or ErrStopped. The report is valid even with an error and lists the committed rounds.
 // Calling Compact again is safe, because it plans from the table's current state.
 func (m *Maintainer) Compact(ctx context.Context, tbl *table.Table, o CompactOptions) (StepReport, error) {
-	c := &compaction{step: m.newStep(StepCompact, tbl), opts: o, pacer: pacer{maxHold: o.MaxHold}}
+	c := &compaction{step: m.newStep(StepCompact, tbl), opts: o, pacer: newPacer(o)}
 	return c.endCompaction(ctx, c.run(ctx, tbl))
 }
 
@@ -68,6 +74,10 @@ type compaction struct {
 	moreDeletes     bool // delete files remain for another round
 	discardedRounds int  // consecutive rounds that ended in errAllGroupsChanged
 	overlap         *plan.Overlap
+
+	sortRate     throughput
+	sortMeasured bool // sortRate was measured in this step
+	contended    bool // another writer has invalidated a rewritten group
 }
 
 func (c *compaction) run(ctx context.Context, tbl *table.Table) error {
@@ -79,7 +89,7 @@ func (c *compaction) run(ctx context.Context, tbl *table.Table) error {
 		return c.runRounds(ctx)
 	}
 
-	c.rep.Plan = planReport(c.plan, estimateRounds(c.plan.Groups, c.opts.MaxHold))
+	c.rep.Plan = planReport(c.plan, estimateRounds(c.plan.Groups, c.pacer))
 	deletes, _ := c.countDeleteWork(tbl, c.plan)
 	c.rep.Plan.DeleteFiles = deletes
 
@@ -102,6 +112,7 @@ func countClause(format string, n int, noun string) string {
 
 // planIfDue plans the table and reports whether compaction is due. If not, the report has the reason.
 func (c *compaction) planIfDue(ctx context.Context, tbl *table.Table) (due bool, err error) {
+	c.limitSortedGroups(tbl)
 	plan, err := plan.New(ctx, tbl, c.opts.Plan)
 	if err == nil && c.opts.DryRun && !c.opts.ManifestsOnly {
 		err = rewrite.Inspect(ctx, tbl, plan)
@@ -130,6 +141,7 @@ func (c *compaction) reportPlan(tbl *table.Table) int {
 	deletes, tooLarge := c.countDeleteWork(tbl, c.plan)
 	c.reportTableSize(c.plan.Live)
 	c.rep.Groups, c.rep.SortedBy = len(c.plan.Groups), c.plan.SortedBy()
+	c.rep.SortNotes = c.sortNotes()
 	c.rep.Skipped = slices.Concat(c.plan.Skipped, tooLarge)
 	c.overlap = c.plan.Overlap(tbl)
 	c.rep.OverlapBefore = c.overlap.Depths()
@@ -184,6 +196,7 @@ func (c *compaction) planRound(ctx context.Context, tbl *table.Table, n int) err
 	if n == 1 {
 		c.reportPlan(tbl)
 	}
+	c.shrinkSortedGroups()
 	return nil
 }
 

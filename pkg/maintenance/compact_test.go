@@ -249,8 +249,8 @@ func TestPacer_RoundSize(t *testing.T) {
 	require.Equal(t, 3, p.roundSize(groups(300, 300, 300, 300)))
 	require.Equal(t, 1, p.roundSize(groups(5000, 1)), "at least one")
 
-	require.Equal(t, 2, estimateRounds(groups(1, 1), time.Nanosecond))
-	require.Equal(t, 1, estimateRounds(groups(1, 1, 1), 0))
+	require.Equal(t, 2, estimateRounds(groups(1, 1), pacer{maxHold: time.Nanosecond}))
+	require.Equal(t, 1, estimateRounds(groups(1, 1, 1), unlimited))
 }
 
 func TestCompact_MaxRounds(t *testing.T) {

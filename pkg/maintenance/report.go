@@ -115,7 +115,8 @@ type StepReport struct {
 	Before            TableSize          `json:"before"`
 	Groups            int                `json:"groups"`
 	Rewritten         Change             `json:"rewritten"`
-	SortedBy          string             `json:"sorted_by,omitempty"` // the order that rows are written in
+	SortedBy          string             `json:"sorted_by,omitempty"`  // the order that rows are written in
+	SortNotes         []string           `json:"sort_notes,omitempty"` // what weakens or prolongs the sort, and how to avoid it
 	OverlapBefore     []plan.Depth       `json:"overlap_before,omitempty"`
 	OverlapAfter      []plan.Depth       `json:"overlap_after,omitempty"` // overlap of data files in that order
 	Engines           []EngineStats      `json:"engines,omitempty"`

@@ -222,6 +222,9 @@ func writeCompact(line lineFunc, s StepReport) {
 	line("before", "%s, %s, %s", textfmt.Count(s.Before.Files, "file"), formatBytes(s.Before.Bytes), textfmt.Count(s.Before.Rows, "row"))
 	if s.SortedBy != "" && (s.Plan != nil || s.Rewritten.FilesIn > 0) {
 		line("sorted by", "%s", s.SortedBy)
+		for _, note := range s.SortNotes {
+			line("note", "%s", note)
+		}
 		for _, d := range s.OverlapBefore {
 			line("overlap before", "%s", d)
 		}

@@ -37,10 +37,12 @@ func (w *rewriteCommit) prepare(rep *RoundReport) *preparedCommit {
 }
 
 func (w *rewriteCommit) verify(ctx context.Context, tbl *table.Table) (err error) {
-	c := w.compaction
+	c, started := w.compaction, time.Now()
 	if w.rowCheck, err = c.Rewriter.Check(ctx, tbl, c.plan, w.results); err != nil {
 		return fmt.Errorf("check row counts of %s: %w", tableName(tbl), err)
 	}
+
+	c.measureSort(w.results, time.Since(started))
 	return nil
 }
 
@@ -65,6 +67,7 @@ func (w *rewriteCommit) rebase(ctx context.Context, tbl *table.Table) error {
 		}
 		c.Log.Warn().Err(r.Err).Str("table", tableName(tbl)).Str("group", r.Group.ID).Msg("group is left for a later round")
 		w.dropped = append(w.dropped, r)
+		c.contended = true
 	}
 	w.results = valid
 
@@ -76,6 +79,9 @@ func (w *rewriteCommit) rebase(ctx context.Context, tbl *table.Table) error {
 
 func (w *rewriteCommit) stage(ctx context.Context, tbl *table.Table) (table.TableCommit, error) {
 	summary := w.compaction.snapshotSummary(strconv.Itoa(w.round))
+	if c := w.compaction; c.sortMeasured {
+		summary[summarySortThroughput] = strconv.FormatInt(int64(c.sortRate), 10)
+	}
 	return w.manifests.Stage(ctx, tbl, rewrite.Changes(w.results, w.rowCheck), time.Now(), summary)
 }
 

@@ -108,6 +108,7 @@ func (m *Maintainer) Tasks(ctx context.Context, tbl *table.Table, o CompactOptio
 // planTasks returns the tasks that are due. If nothing is due, the report has the reason.
 func (c *compaction) planTasks(ctx context.Context, tbl *table.Table) ([]Task, error) {
 	c.opts.Plan.Now = cmp.Or(c.opts.Plan.Now, time.Now().UTC()) // Workers must replan with the same time.
+	c.opts.Distributed = true
 	due, err := c.planIfDue(ctx, tbl)
 	if !due || err != nil {
 		return nil, err

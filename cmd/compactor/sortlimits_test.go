@@ -1,0 +1,57 @@
+package main
+
+import (
+	"math/rand/v2"
+	"testing"
+
+	"github.com/apache/arrow-go/v18/arrow/array"
+	"github.com/apache/iceberg-go"
+	"github.com/stretchr/testify/require"
+
+	"compactor/internal/tabletest"
+	"compactor/internal/testenv"
+	"compactor/pkg/maintenance"
+)
+
+// A sort of many times the target size leaves no overlap, unless writers cannot wait for it.
+func TestSort_PointLookupReadsOneFile(t *testing.T) {
+	testenv.SkipIfShort(t)
+	t.Parallel()
+	for name, flags := range map[string][]string{
+		"held claim":   nil,
+		"no claim":     {"--max-hold", "1ms", "--claim-mode", "none"},
+		"commit scope": {"--max-hold", "1ms", "--claim-scope", "commit"},
+		"shard":        {"--max-hold", "1ms", "--shard", "0/1", "--shard-run-id", "a"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := newFixture(t)
+			sc := iceberg.NewSchema(0, iceberg.NestedField{ID: 1, Name: "id", Type: iceberg.PrimitiveTypes.Int64})
+			tabletest.Create(f.directCatalog.Context(t.Context()), t, f.directCatalog.Client(), f.ident, sc, props("write.target-file-size-bytes", "131072"))
+			random := rand.New(rand.NewPCG(1, 1))
+			addFiles(t, f.load(), 24, func(b *array.RecordBuilder) {
+				for range 6000 {
+					b.Field(0).(*array.Int64Builder).Append(random.Int64())
+				}
+			})
+
+			r := f.compactor("compact", "--config", f.config, "--sort-order", "id", "--max-hold", "1ms", "--dry-run", f.name())
+			require.Regexp(t, `(?s)1 partition is sorted in up to.*--claim-scope\s+commit`, r.stdout)
+
+			r = f.compact(append([]string{"--sort-order", "id"}, flags...)...)
+			require.Equal(t, 0, r.code, r.stderr)
+			require.NotContains(t, r.stdout, "sort_notes")
+			require.Greater(t, r.step(t).Rewritten.FilesOut, 4)
+
+			again := f.compact("--sort-order", "id").step(t)
+			require.EqualValues(t, maintenance.StatusNothingToDo, again.Status)
+			require.Equal(t, []int{1}, maxDepths(again.OverlapBefore))
+		})
+	}
+}
+
+func TestSortableBytes_RoundsFreeSpace(t *testing.T) {
+	require.EqualValues(t, 16<<30, sortableBytes(64<<30, 1<<30))
+	require.EqualValues(t, 16<<30, sortableBytes(127<<30, 1<<30))
+	require.EqualValues(t, 128<<20, sortableBytes(0, 1<<30), "a sort in memory needs no disk")
+}

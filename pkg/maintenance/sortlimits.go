@@ -1,0 +1,122 @@
+package maintenance
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/apache/iceberg-go/table"
+	"github.com/dustin/go-humanize/english"
+
+	"compactor/pkg/rewrite/plan"
+)
+
+// SortLimits lets sorted groups grow beyond Plan.MaxGroupBytes, because only the outputs of one group
+// have disjoint ranges. Under a claim, CompactOptions.MaxHold limits them too. See ADR 20.
+type SortLimits struct {
+	MaxBytes       int64         // input size of a group; 0 leaves CompactOptions.Plan unchanged
+	SpillBytes     int64         // input that temporary storage allows sorting at once; 0 means no limit
+	MaxDuration    time.Duration // time budget of the run; 0 means no limit
+	BytesPerSecond int64         // known upper bound on the throughput; 0 means none
+}
+
+const (
+	// sortTimeDivisor plans a sort for half of the available time. The rest covers the commit and
+	// variation in throughput.
+	sortTimeDivisor = 2
+	// maxDistributedSortBytes keeps a task to minutes on one core, and spreads a large partition over
+	// the workers, whose disks the planner cannot see.
+	maxDistributedSortBytes = 8 << 30
+)
+
+const claimScopeAdvice = "--claim-scope commit sorts without blocking writers"
+
+// sortLimit is a limit on the size of sorted groups.
+type sortLimit struct {
+	bytes  int64
+	advice string // names the cause and how to avoid it
+}
+
+// blocksWriters reports whether other writers wait while files are rewritten.
+func (o CompactOptions) blocksWriters() bool { return !o.Unclaimed && !o.NoClaim && !o.Distributed }
+
+// hasHoldLimit reports whether a rewrite must end within MaxHold for the sake of other writers.
+func (o CompactOptions) hasHoldLimit() bool { return o.blocksWriters() && o.MaxHold > 0 }
+
+// sortLimit returns the tightest limit at the given throughput.
+func (o CompactOptions) sortLimit(rate throughput) sortLimit {
+	limit := sortLimit{o.Sort.MaxBytes, "raise --max-file-group-size to avoid this"}
+	lower := func(applies bool, bytes int64, advice string) {
+		if applies && bytes < limit.bytes && o.Plan.MaxGroupBytes < o.Sort.MaxBytes {
+			limit = sortLimit{bytes, advice}
+		}
+	}
+
+	lower(o.Distributed, maxDistributedSortBytes,
+		"tasks are kept small to spread the work; --max-hold 0 allows up to --max-file-group-size")
+	lower(!o.Distributed && o.Sort.SpillBytes > 0, o.Sort.SpillBytes,
+		"larger groups need more free space in --temp-dir")
+	lower(o.Sort.MaxDuration > 0, rate.bytesIn(o.Sort.MaxDuration/sortTimeDivisor),
+		"larger groups need a longer --max-duration")
+	lower(o.hasHoldLimit(), rate.bytesIn(o.MaxHold/sortTimeDivisor),
+		fmt.Sprintf("groups are limited by --max-hold %s at an estimated %s; %s", o.MaxHold, rate, claimScopeAdvice))
+	return limit
+}
+
+// limitSortedGroups sets the size of sorted groups in the plan options. Tasks carry these options,
+// so workers reproduce the plan regardless of their own speed and disks.
+func (c *compaction) limitSortedGroups(tbl *table.Table) {
+	c.sortRate = recordedThroughput(tbl.Metadata().Snapshots())
+	if bound := c.opts.Sort.BytesPerSecond; bound > 0 {
+		c.sortRate = min(c.sortRate, throughput(bound))
+	}
+	if c.opts.Sort.MaxBytes > 0 {
+		c.opts.Plan.MaxSortBytes = c.opts.sortLimit(c.sortRate).bytes
+	}
+}
+
+// sortNotes explains where the plan weakens the sort or exceeds MaxHold.
+func (c *compaction) sortNotes() (notes []string) {
+	if c.opts.Sort.MaxBytes == 0 || c.plan.SortedBy() == "" {
+		return nil
+	}
+
+	if split := c.plan.SplitSort; split.Partitions > 0 {
+		advice := c.opts.sortLimit(c.sortRate).advice
+		if split.MemoryBound {
+			advice = "larger groups need more --memory"
+		}
+		notes = append(notes, fmt.Sprintf("%s sorted in up to %d groups, whose outputs may overlap: %s",
+			english.Plural(split.Partitions, "partition is", "partitions are"), split.MaxGroups, advice))
+	}
+
+	tooSlow := func(g plan.Group) bool { return g.Bytes > c.sortRate.bytesIn(c.opts.MaxHold) }
+	if c.opts.hasHoldLimit() && slices.ContainsFunc(c.plan.Groups, tooSlow) {
+		notes = append(notes, fmt.Sprintf("files of this size may take longer than --max-hold %s to sort at an estimated %s; %s",
+			c.opts.MaxHold, c.sortRate, claimScopeAdvice))
+	}
+	return notes
+}
+
+// shrinkSortedGroups splits the remaining groups if they have proved too large. Otherwise a run
+// keeps to the plan that a dry run prints.
+func (c *compaction) shrinkSortedGroups() {
+	var note string
+	switch {
+	case c.opts.Sort.MaxBytes == 0:
+		return
+	case c.contended && c.plan.SplitGroups(0, 0):
+		// One changed file invalidates its whole group, so a busy writer could starve a large one.
+		note = "groups were split because other writers changed their files, so outputs may overlap"
+	case c.opts.hasHoldLimit() && c.plan.SplitGroups(c.sortRate.bytesIn(c.opts.MaxHold), c.opts.sortLimit(c.sortRate).bytes):
+		note = "groups were split to fit --max-hold at the measured throughput, so outputs may overlap; " + claimScopeAdvice
+	default:
+		return
+	}
+
+	_, committed := c.rep.committedTotals()
+	c.rep.Groups = max(c.rep.Groups, committed+len(c.rep.Failed)+len(c.plan.Groups))
+	if !slices.Contains(c.rep.SortNotes, note) {
+		c.rep.SortNotes = append(c.rep.SortNotes, note)
+	}
+}
