@@ -203,16 +203,15 @@ func (rg RowGroup) source(leaf int, o column.Options) (*column.Source, error) {
 	return lazy.source, lazy.err
 }
 
-// hasTrustedBounds reports whether the footer defines the column's sort order and the file's writer
+// hasTrustedBounds reports whether the column's sort order is defined and the file's writer
 // is known to follow it.
 func (rg RowGroup) hasTrustedBounds(c schema.Column, leaf int) bool {
-	footer := rg.File.Footer
-	if leaf >= len(footer.ColumnOrders) || footer.ColumnOrders[leaf] != parquet.TypeDefinedOrder {
+	footer, meta := rg.File.Footer, rg.metadata().Columns[leaf].Meta
+	if !footer.HasOrderedBounds(leaf, meta.Statistics) {
 		return false
 	}
 
-	t := rg.metadata().Columns[leaf].Meta.Type
-	errorProne := t == parquet.Float || t == parquet.Double || c.Descriptor.SignedBytes
+	errorProne := meta.Type == parquet.Float || meta.Type == parquet.Double || c.Descriptor.SignedBytes
 	return !errorProne || parquet.WritesTrustedBounds(footer.CreatedBy)
 }
 

@@ -14,13 +14,37 @@ import (
 // version latest".
 var minTrustedVersions = map[string][2]int{
 	"compactor version ": {2, 1}, "parquet-cpp-arrow version ": {4, 0}, "parquet-go version ": {1, 0},
-	"parquet-mr version ": {}, "parquet-rs version ": {}, "DuckDB version ": {},
+	"parquet-mr version ": {}, "parquet-rs version ": {}, "DuckDB version ": {}, trinoPrefix: {},
+}
+
+const (
+	// trinoPrefix is the created_by prefix of Trino and Athena. Their writer computes bounds with
+	// parquet-mr's comparators, in the type-defined order, but omits column_orders from the footer.
+	trinoPrefix = "parquet-mr-trino version "
+	// maxTrinoExactBytes is safely below the 1 KiB to which Trino truncates bounds. Some versions do
+	// not mark truncated bounds as inexact.
+	maxTrinoExactBytes = 512
+)
+
+// HasOrderedBounds reports whether the statistics of a leaf column are in the type-defined order.
+// Without column_orders, that depends on the writer.
+func (m *FileMetaData) HasOrderedBounds(leaf int, s *Statistics) bool {
+	if len(m.ColumnOrders) > 0 {
+		return leaf < len(m.ColumnOrders) && m.ColumnOrders[leaf] == TypeDefinedOrder
+	}
+	if s == nil || !strings.HasPrefix(m.CreatedBy, trinoPrefix) {
+		return false
+	}
+
+	marksTruncation := s.MinExact != nil && s.MaxExact != nil
+	return marksTruncation || max(len(s.Min), len(s.Max)) <= maxTrinoExactBytes
 }
 
 // WritesTrustedBounds reports whether a writer is known to produce correct bounds for
 // floating-point and byte array decimal columns. Such a writer compares decimals numerically, and
-// either ignores NaN or omits the bounds. Other writers compare with NaN, so their bounds depend on
-// the order of values. parquet.thrift (ColumnOrder) has addressed this only since format 2.6.
+// either ignores NaN, omits the bounds or writes NaN as a bound. Other writers compare with NaN, so
+// their bounds depend on the order of values. parquet.thrift (ColumnOrder) has addressed this only
+// since format 2.6.
 func WritesTrustedBounds(createdBy string) bool {
 	for name, since := range minTrustedVersions {
 		if rest, found := strings.CutPrefix(createdBy, name); found {
