@@ -36,8 +36,9 @@ const (
 	RuleDeletedRows    parquet.Rule = "rows were deleted"
 	RuleRepresentation parquet.Rule = "column representation differs from the output"
 	RuleUnknownBounds  parquet.Rule = "column bounds are unknown"
+	RuleUnknownNulls   parquet.Rule = "nulls in lists and maps must be counted"
 	RuleNaNs           parquet.Rule = "NaN values must be counted"
-	RuleNoIndex        parquet.Rule = "page indexes are missing"
+	RuleInvalidIndex   parquet.Rule = "page indexes are invalid or too large"
 	RuleDictionary     parquet.Rule = "dictionaries take up too much space"
 	RuleUnusedBytes    parquet.Rule = "dropped columns take up too much space"
 	RuleRecompress     parquet.Rule = "pages must be recompressed"
@@ -46,9 +47,11 @@ const (
 )
 
 const (
-	// maxWastePercent limits the size of dictionaries, and separately of dropped columns, relative
-	// to the size of a row group.
+	// maxWastePercent limits the size of dropped columns relative to the size of a row group.
 	maxWastePercent = 10
+	// maxDictionaryPercent does the same for dictionaries. PyArrow starts every column with a
+	// dictionary, so 10% to 15% is normal for a file of tens of megabytes.
+	maxDictionaryPercent = 25
 	// maxGapBytes is the largest gap that is included to join two ranges.
 	maxGapBytes = 1 << 20
 )
@@ -78,8 +81,8 @@ type bloomLocation struct {
 // to the RangeCopier. The row group need not be loaded, but the file's source must be open. A
 // parquet.UnsupportedError gives the reason to splice the row group instead.
 //
-// The output's column metadata comes from the footer and the page indexes, which must agree. No
-// pages are read.
+// The output's column metadata comes from the footer and any page indexes, which must agree. No
+// pages are read. Copying from a file without page indexes leaves the entire output without them.
 func (rg RowGroup) PrepareCopy(path, version string, o *Options) (RowGroup, error) {
 	if !rg.isComplete() {
 		return rg, &parquet.UnsupportedError{Rule: RuleDeletedRows}
@@ -109,6 +112,7 @@ func (rg RowGroup) PrepareCopy(path, version string, o *Options) (RowGroup, erro
 			bytes += out.Size
 			dictionaries += out.DictionarySize
 			out.EncodingStats = extras.RowGroups[rg.Index].Columns[c.Source].Meta.EncodingStats
+			out.Counts = column.Counts{Moved: countDataPages(out), BytesCopied: out.Size}
 		}
 		plan.columns = append(plan.columns, out)
 	}
@@ -117,7 +121,7 @@ func (rg RowGroup) PrepareCopy(path, version string, o *Options) (RowGroup, erro
 	case plan.midpoint(rg.columnOffset(0), bytes) >= plan.to:
 		return rg, &parquet.UnsupportedError{Rule: RuleColumnOrder}
 	case o.CopyMode == CopyAlways:
-	case dictionaries*100 > bytes*maxWastePercent:
+	case dictionaries*100 > bytes*maxDictionaryPercent:
 		return rg, &parquet.UnsupportedError{Rule: RuleDictionary, Detail: fmt.Sprintf("%d of %d bytes", dictionaries, bytes)}
 	case unusedBytes*100 > bytes*maxWastePercent:
 		return rg, &parquet.UnsupportedError{Rule: RuleUnusedBytes, Detail: fmt.Sprintf("%d bytes dropped, %d kept", unusedBytes, bytes)}
@@ -183,61 +187,35 @@ func (rg RowGroup) copiedChunkMetadata(c schema.Column, o schema.Origin, opts *O
 		return nil, &parquet.UnsupportedError{Rule: RuleUnknownBounds}
 	}
 
+	// Unfamiliar writers may not count an empty list as a null.
+	if c.Descriptor.MaxRep > 0 && !parquet.WritesTrustedBounds(rg.File.Footer.CreatedBy) {
+		return nil, &parquet.UnsupportedError{Rule: RuleUnknownNulls}
+	}
+
 	out := &column.Output{
 		Size: meta.TotalCompressed, Uncompressed: meta.TotalUncompressed, DictionarySize: meta.DataPageOffset - meta.Start(),
 		Values: meta.NumValues, Codec: meta.Codec, Encodings: meta.Encodings, Statistics: statistics,
 		Rows: rg.Rows(), NaNsUnknown: !rg.hasNoNaNs(c),
 	}
+	if out.DictionarySize >= out.Size || (c.Descriptor.MaxRep == 0 && out.Values != out.Rows) {
+		return nil, fmt.Errorf("%w: invalid column chunk (%d values in %d rows, data pages at byte %d of %d)",
+			parquet.ErrCorrupt, out.Values, out.Rows, out.DictionarySize, out.Size)
+	}
 	if err := rg.readIndexes(c.Source, out); err != nil {
 		return nil, err
 	}
-	out.Counts = column.Counts{Moved: int64(len(out.Locations)), BytesCopied: out.Size}
 	return out, nil
 }
 
-// readIndexes reads a chunk's column index and offset index into out.
-func (rg RowGroup) readIndexes(leaf int, out *column.Output) error {
-	chunk := &rg.metadata().Columns[leaf]
-	missing := &parquet.UnsupportedError{Rule: RuleNoIndex}
-	read := func(off int64, n int32) ([]byte, error) {
-		if n <= 0 || n > maxIndexBytes || off <= 0 || off > rg.File.footerOffset-int64(n) {
-			return nil, missing
+// countDataPages returns the number of data pages in a copied chunk, or 0 if its writer did not
+// record it.
+func countDataPages(chunk *column.Output) (n int64) {
+	for _, pages := range chunk.EncodingStats {
+		if pages.Type != parquet.DictionaryPage {
+			n += int64(pages.Count)
 		}
-		return rg.File.readRange(off, int64(n))
 	}
-
-	raw, err := read(chunk.ColumnIndexOffset, chunk.ColumnIndexLength)
-	if err != nil {
-		return err
-	}
-	if out.Index, err = parquet.ReadColumnIndex(raw); err != nil {
-		return err
-	}
-	if raw, err = read(chunk.OffsetIndexOffset, chunk.OffsetIndexLength); err != nil {
-		return err
-	}
-	if out.Locations, err = parquet.ReadOffsetIndex(raw); err != nil {
-		return err
-	}
-	if len(out.Locations) != len(out.Index.NullPages) || len(out.Locations) == 0 {
-		return missing
-	}
-
-	// The pages must cover the chunk without gaps. Their offsets become relative to the chunk.
-	start, row := chunk.Meta.Start(), int64(-1)
-	offset := chunk.Meta.DataPageOffset
-	for i := range out.Locations {
-		page := &out.Locations[i]
-		if page.Offset != offset || page.FirstRow <= row || page.Size <= 0 {
-			return fmt.Errorf("%w: page %d in the offset index does not follow the previous page", parquet.ErrCorrupt, i)
-		}
-		offset, row = offset+int64(page.Size), page.FirstRow
-		page.Offset -= start
-	}
-	if offset != start+chunk.Meta.TotalCompressed || out.Locations[0].FirstRow != 0 || row >= rg.metadata().NumRows {
-		return fmt.Errorf("%w: offset index does not match the column chunk", parquet.ErrCorrupt)
-	}
-	return nil
+	return max(n, int64(len(chunk.Locations)))
 }
 
 // locateBloomFilters adds the Bloom filters that the table requires to the copy plan. It extends

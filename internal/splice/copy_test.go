@@ -100,7 +100,7 @@ func TestCopy_MatchesSplicedMetadata(t *testing.T) {
 			files := indexedFiles(t, sc, cell, o)
 			copied, w, skipped := copyAll(t, sc, o, files...)
 			for _, err := range skipped {
-				assert.ErrorContains(t, err, string(RuleNoIndex), "all-NaN pages have no index")
+				assert.ErrorContains(t, err, string(RuleUnknownBounds), "all-NaN chunks have no bounds")
 			}
 
 			if len(skipped) < len(files) {

@@ -56,7 +56,8 @@ type spliceReader struct {
 	isTooCoarse func(splice.RowGroup) bool
 	deleted     map[string]*deletefile.Bitmap
 
-	copyTarget   string // a sample output path for CanCopy
+	copyTarget   string               // a sample output path for CanCopy
+	needsIndexes func() (bool, error) // caches hasIndexedInputs
 	outputSchema func(first *schema.Schema) (*schema.Schema, error)
 	columns      *schema.Schema // the result of outputSchema for the first file
 
@@ -95,6 +96,7 @@ func (r *spliceReader) run(ctx context.Context, files []plan.File, out chan<- in
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	queue := make(chan pendingFetch, prefetchFiles)
+	r.needsIndexes = sync.OnceValues(func() (bool, error) { return r.hasIndexedInputs(files) })
 	go r.fetchAll(ctx, files, queue)
 
 	var firstErr error
@@ -270,7 +272,7 @@ func (r *spliceReader) open(f plan.File, cost int64) (rowGroups []inputRowGroup,
 		if copied && r.isTooCoarse(rg) {
 			r.countNotCopied(ruleLargeRowGroups)
 		} else if copied && rg.Rows() > 0 {
-			if rg, err = rg.PrepareCopy(f.Data.FilePath(), version, r.copyOptions); err != nil {
+			if rg, err = r.prepareCopy(rg, version); err != nil {
 				reason := fallbackReason(err)
 				if reason == nil {
 					return nil, err
