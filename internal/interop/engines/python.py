@@ -10,6 +10,7 @@ from pyiceberg.catalog import load_catalog
 
 import rpc
 import filters
+import midsized
 
 lake = rpc.LAKE
 endpoint = lake["S3Endpoint"].removeprefix("http://")
@@ -82,4 +83,4 @@ def append(table, **columns):
 
 
 rpc.serve(dict(catalog=catalog, pyiceberg=pyiceberg, duck=duck, pa=pa, duck_rows=duck_rows, pyiceberg_rows=pyiceberg_rows, append=append,
-               probes=probes, pyiceberg_ids=pyiceberg_ids, filters=filters))
+               probes=probes, pyiceberg_ids=pyiceberg_ids, filters=filters, midsized=midsized))
