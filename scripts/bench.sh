@@ -1,17 +1,17 @@
 #!/usr/bin/env bash
 # Runs the named benchmark, or lists the benchmarks. docs/performance.md has the results.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+# shellcheck source=scripts/lib.sh
+. "$(dirname "$0")/lib.sh"
+cd "$root"
 
 usage() {
 	cat <<'EOF'
 Usage: make bench NAME=...
 
+  tpch         Compaction of TPC-H data, against DuckDB, Polars, Spark and iceberg-go
   go           All Go microbenchmarks
   claim        Bakery latency and throughput on 1 and 3 nodes
-  rewrite      The engines that rewrite data files
-  readers      DuckDB and PyArrow read speed on the output of each engine
-  deletes      Compaction of upsert tables, against iceberg-go and DuckDB
   cluster      Data skipping after sorting, against Spark and DuckDB
   nights       Write amplification and quality of nightly sorts
   maintenance  Expiration and orphan removal, against iceberg-go
@@ -32,12 +32,29 @@ run() {
 	go test -tags bench,interop,spark -p 1 -count 1 -timeout 3h -v "$@"
 }
 
+# tpch builds the selected Go programs and runs internal/bench/tpch.py.
+tpch() {
+	[ "$(uname)" = Linux ] || die "the tpch benchmark needs Linux"
+	scripts/setup.sh bench
+	scripts/setup.sh spark
+	[ -n "${TPCH_COMPACTOR:-}" ] || make build >&2
+	if [[ ${TPCH_TOOLS:-iceberg-go} == *iceberg-go* ]]; then
+		go build -tags bench -o bin/iceberggo ./internal/bench/iceberggo
+	fi
+
+	export TPCH_DIR=${TPCH_DIR:-$cache/tpch} TPCH_COMPACTOR=${TPCH_COMPACTOR:-bin/compactor} TPCH_ICEBERG_GO=$root/bin/iceberggo
+	export TPCH_ICEBERG_JAR=$cache/iceberg-spark-$spark_scala-$iceberg_version/iceberg-spark-runtime-$spark_scala-$iceberg_version.jar
+
+	# PySpark is large, so it is imported from the environment that the tests use.
+	local packages=("$cache"/engines-spark/lib/python*/site-packages)
+	JAVA_HOME=$java_home SPARK_HOME=${packages[0]}/pyspark PYTHONPATH=${packages[0]} \
+		"$cache/engines-bench/bin/python" -B internal/bench/tpch.py
+}
+
 case ${1:-} in
+tpch) tpch ;;
 go) run 'test' ./... -run '^$' -bench . -benchmem ;;
 claim) run 'test' ./pkg/claim -run '^$' -bench Bakery -benchtime 500x ;;
-rewrite) run 'integration' ./pkg/rewrite -run '^TestBenchEngines$' ;;
-readers) run 'integration' ./pkg/rewrite -run '^TestBenchReaders$' ;;
-deletes) run 'integration' ./pkg/rewrite -run '^TestBenchDeletes$' ;;
 cluster) run 'integration spark' ./pkg/rewrite -run '^TestBenchCluster$' ;;
 nights) run '' ./pkg/rewrite -run '^TestBenchNights$' ;;
 maintenance) run 'test' ./cmd/compactor -run '^TestBenchMaintenance$' ;;

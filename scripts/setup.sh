@@ -10,7 +10,7 @@
 #   scripts/setup.sh spark        Spark with the Iceberg runtime
 #   scripts/setup.sh engines      Trino, Nessie, ClickHouse, Velox, fastparquet and older DuckDB releases
 #   scripts/setup.sh streams      Flink and Kafka Connect with their Iceberg sinks
-#   scripts/setup.sh bench        rclone, the baseline for object copy speed
+#   scripts/setup.sh bench        the TPC-H generator, and the tools that the benchmarks compare with
 #   scripts/setup.sh              test, check, model and integration
 #
 # (*) Also needs system packages. The script asks before it runs apt-get, unless
@@ -372,7 +372,10 @@ integration) setup_integration ;;
 spark) setup_spark ;;
 engines) setup_engines ;;
 streams) setup_streams ;;
-bench) from_conda "rclone=$rclone_version" rclone ;;
+bench)
+	from_conda "rclone=$rclone_version" rclone
+	engines_env engines-bench requirements-bench.txt
+	;;
 all)
 	setup_check
 	setup_model

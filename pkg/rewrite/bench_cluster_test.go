@@ -70,7 +70,7 @@ print("file", target)
 // time and how much of the table an equality filter must read, for each of four columns, after
 // pruning by bounds. The runs are interleaved.
 func TestBenchCluster(t *testing.T) {
-	e, total := benchTable(t, benchSets()[0], intFromEnv(t, "CLUSTER_BENCH_MB", 400))
+	e, total := benchTable(t, intFromEnv(t, "CLUSTER_BENCH_MB", 400))
 	columns := []string{"ts", "price", "lat", "qty"}
 	all := strings.Join(columns, ", ")
 	values := sampleValues(t, e, columns)

@@ -3,12 +3,11 @@
 package rewrite
 
 import (
-	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
+	"slices"
+	"strconv"
 	"testing"
 
 	"github.com/apache/iceberg-go"
@@ -18,48 +17,26 @@ import (
 	"compactor/internal/rewritetest"
 )
 
-// benchSet describes a benchmark table of many small files.
-type benchSet struct {
-	name       string
-	rows       int  // rows per file
-	dictionary bool // use version 1 pages and dictionary encoding for every column
-}
+const benchTargetSize = 128 << 20
 
-// benchSets returns the benchmark tables. REWRITE_BENCH_MB sets the size of each.
-func benchSets() []benchSet {
-	return []benchSet{
-		{name: "1 MiB files", rows: rewritetest.EventRows}, {name: "64 KiB files", rows: 1_150}, {name: "dictionaries", rows: rewritetest.EventRows, dictionary: true},
-	}
-}
-
-// benchTable creates the table for set and returns it with the total size of its files in bytes.
-// If REWRITE_BENCH_TABLES names a directory, the table is cached there between runs.
-func benchTable(t *testing.T, set benchSet, mb int) (*fixture, int) {
+// benchTable creates a table of 1 MiB files, and returns it with the total size of its files in bytes.
+func benchTable(t *testing.T, mb int) (*fixture, int) {
 	t.Helper()
 	dir := t.TempDir()
-	if cacheDir := os.Getenv("REWRITE_BENCH_TABLES"); cacheDir != "" {
-		dir = filepath.Join(cacheDir, fmt.Sprintf("%s %d", set.name, mb))
-		dir = strings.ReplaceAll(dir, " ", "-")
-		if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) {
-			require.NoError(t, err)
-			return openFixture(t, dir), benchBytes(t, dir)
-		}
-		require.NoError(t, os.MkdirAll(dir, 0o755))
-	}
-
 	e := newFixtureIn(t, dir, rewritetest.EventSchema(), *iceberg.UnpartitionedSpec, nil)
 	sc := e.load().Schema()
 	require.NoError(t, os.MkdirAll(benchDataDir(dir), 0o755))
 
 	var files []iceberg.DataFile
-	for seed, total := 0, 0; total < mb*1e6; seed++ {
-		raw, err := rewritetest.EventFile(sc, set.rows, uint64(seed), set.dictionary)
+	total := 0
+	for seed := 0; total < mb*1e6; seed++ {
+		raw, err := rewritetest.EventFile(sc, rewritetest.EventRows, uint64(seed), false)
 		require.NoError(t, err)
 		total += len(raw)
 		path := filepath.Join(benchDataDir(dir), fmt.Sprintf("small-%06d.parquet", seed))
 		require.NoError(t, os.WriteFile(path, raw, 0o644))
 		b, err := iceberg.NewDataFileBuilder(*iceberg.UnpartitionedSpec, iceberg.EntryContentData, "file://"+path, iceberg.ParquetFile,
-			nil, nil, nil, int64(set.rows), int64(len(raw)))
+			nil, nil, nil, int64(rewritetest.EventRows), int64(len(raw)))
 		require.NoError(t, err)
 		files = append(files, b.Build())
 	}
@@ -67,19 +44,27 @@ func benchTable(t *testing.T, set benchSet, mb int) (*fixture, int) {
 	e.commit(func(tx *table.Transaction) {
 		require.NoError(t, tx.AddDataFiles(t.Context(), files, nil, table.WithoutAutoNameMapping()))
 	})
-	return e, benchBytes(t, dir)
+	return e, total
 }
 
 func benchDataDir(dir string) string { return filepath.Join(dir, "t", "data") }
 
-func benchBytes(t *testing.T, dir string) (total int) {
-	t.Helper()
-	entries, err := os.ReadDir(benchDataDir(dir))
-	require.NoError(t, err)
-	for _, entry := range entries {
-		info, err := entry.Info()
-		require.NoError(t, err)
-		total += int(info.Size())
+func median[T any](s []T, value func(i int) float64) float64 {
+	out := make([]float64, len(s))
+	for i := range s {
+		out[i] = value(i)
 	}
-	return total
+	slices.Sort(out)
+	return out[len(out)/2]
+}
+
+func intFromEnv(t *testing.T, name string, def int) int {
+	t.Helper()
+	value := os.Getenv(name)
+	if value == "" {
+		return def
+	}
+	n, err := strconv.Atoi(value)
+	require.NoError(t, err)
+	return n
 }

@@ -1,0 +1,130 @@
+"""Writes and compacts tables with Spark. A single JVM starts on first use."""
+import atexit
+import functools
+import os
+import re
+import shutil
+import tempfile
+import threading
+import time
+import uuid
+from pathlib import Path
+
+
+@functools.cache
+def session():
+    from pyspark.sql import SparkSession
+
+    scratch = tempfile.mkdtemp()
+    atexit.register(shutil.rmtree, scratch, ignore_errors=True)
+    spark = SparkSession.builder.master("local[*]").config(map={
+        "spark.driver.extraClassPath": os.environ["TPCH_ICEBERG_JAR"],
+        "spark.driver.memory": "4g",
+        "spark.driver.bindAddress": "127.0.0.1",
+        "spark.driver.host": "127.0.0.1",
+        "spark.ui.enabled": "false",
+        "spark.ui.showConsoleProgress": "false",
+        "spark.sql.warehouse.dir": scratch,
+        "spark.sql.extensions": "org.apache.iceberg.spark.extensions.IcebergSparkSessionExtensions",
+        # Each source file gets its own task, and so becomes one data file. Iceberg scans ignore this.
+        "spark.sql.files.openCostInBytes": str(128 << 20),
+    }).getOrCreate()
+    spark.sparkContext.setLogLevel("ERROR")
+    return spark
+
+
+def new_catalog(directory):
+    """Returns the name of a new catalog that keeps its tables in the directory."""
+    name = "c" + uuid.uuid4().hex
+    settings = {"": "org.apache.iceberg.spark.SparkCatalog", ".type": "hadoop", ".warehouse": str(directory), ".cache-enabled": "false"}
+    for key, value in settings.items():
+        session().conf.set(f"spark.sql.catalog.{name}{key}", value)
+    return name
+
+
+def load(table):
+    return session()._jvm.org.apache.iceberg.spark.Spark3Util.loadIcebergTable(session()._jsparkSession, table)
+
+
+def metadata_file(table):
+    return load(table).operations().current().metadataFileLocation()
+
+
+def create(table, sources, column="*"):
+    """Creates a table with one data file per source file."""
+    session().read.parquet(*sources).select(column).writeTo(table).using("iceberg").create()
+
+
+def delete(table, condition):
+    """Deletes rows with position deletes."""
+    session().sql(f"ALTER TABLE {table} SET TBLPROPERTIES ('write.delete.mode' = 'merge-on-read')")
+    session().sql(f"DELETE FROM {table} WHERE {condition}")
+
+
+def create_upserts(table, checkpoints, key):
+    """Commits each checkpoint as Flink's upsert mode does: a data file, and equality deletes for all its keys.
+
+    The key must be the first column, and its maximum must grow with each checkpoint.
+    """
+    spark = session()
+    iceberg = spark._jvm.org.apache.iceberg
+    spark.read.parquet(checkpoints[0]).limit(0).writeTo(table).using("iceberg").create()
+    target = load(table)
+    data_directory = Path(target.location().removeprefix("file:")) / "data"
+    data_directory.mkdir(exist_ok=True)
+
+    # Spark cannot write equality deletes, but a data file with only the key column has the same content.
+    def stage(name, column):
+        create(name, checkpoints, column)
+        files = spark.sql(f"SELECT file_path, readable_metrics FROM {name}.files").collect()
+        files.sort(key=lambda file: file.readable_metrics[key].upper_bound)
+        return [shutil.move(file.file_path.removeprefix("file:"), data_directory) for file in files]
+
+    def describe(builder, path):
+        file = target.io().newInputFile(path)
+        metrics = iceberg.parquet.ParquetUtil.fileMetrics(file, iceberg.MetricsConfig.getDefault())
+        return builder.withPath(path).withFileSizeInBytes(os.path.getsize(path)).withMetrics(metrics).build()
+
+    key_ids = spark.sparkContext._gateway.new_array(spark._jvm.int, 1)
+    key_ids[0] = 1
+    for _, rows, keys in zip(checkpoints, stage(table + "_rows", "*"), stage(table + "_keys", key), strict=True):
+        data = describe(iceberg.DataFiles.builder(target.spec()), rows)
+        deletes = describe(iceberg.FileMetadata.deleteFileBuilder(target.spec()).ofEqualityDeletes(key_ids), keys)
+        target.newRowDelta().addRows(data).addDeletes(deletes).commit()
+
+
+def rewrite(metadata, warmup_files, order, scratch, limit):
+    """Runs rewrite_data_files. Returns the new metadata file, CPU seconds, wall seconds and peak memory in bytes."""
+    spark, catalog = session(), new_catalog(scratch)
+    jvm = Path(f"/proc/{spark.sparkContext._gateway.proc.pid}")
+
+    def call(table):
+        sort_order = f"zorder({','.join(order)})" if len(order) > 1 else "".join(order)
+        strategy = f", strategy => 'sort', sort_order => '{sort_order}'" if order else ""
+        spark.sql(f"CALL {catalog}.system.rewrite_data_files(table => '{table}'{strategy})").collect()
+
+    def cpu_seconds():
+        user, system = (jvm / "stat").read_text().split()[13:15]
+        return (int(user) + int(system)) / os.sysconf("SC_CLK_TCK")
+
+    create(f"{catalog}.db.warmup", warmup_files)
+    call("db.warmup")
+    spark.sql(f"CALL {catalog}.system.register_table(table => 'db.t', metadata_file => '{metadata}')").collect()
+    spark._jvm.System.gc()
+    (jvm / "clear_refs").write_text("5")  # Resets the peak memory.
+
+    cpu, start = cpu_seconds(), time.perf_counter()
+    deadline = threading.Timer(limit, spark.sparkContext.cancelAllJobs)
+    deadline.start()
+    try:
+        call("db.t")
+    except Exception as error:
+        if time.perf_counter() - start >= limit:
+            raise TimeoutError from error
+        raise
+    finally:
+        deadline.cancel()
+    cpu, wall = cpu_seconds() - cpu, time.perf_counter() - start
+
+    memory = int(re.search(r"VmHWM:\s*(\d+)", (jvm / "status").read_text())[1]) * 1024
+    return metadata_file(f"{catalog}.db.t"), cpu, wall, memory

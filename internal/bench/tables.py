@@ -1,0 +1,176 @@
+"""Generates and caches the input tables.
+
+NAME.db is a SQLite catalog that holds the input as db.t. NAME.json is the fingerprint of its rows,
+computed from the TPC-H source data. It is written last, and marks the input as complete.
+"""
+import json
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+import duckdb
+import pyarrow
+import pyarrow.parquet
+from pyiceberg.catalog.sql import SqlCatalog
+from pyiceberg.io.pyarrow import _dataframe_to_data_files
+from pyiceberg.manifest import ManifestContent
+from pyiceberg.table import StaticTable
+
+import spark
+
+SCALE = float(os.environ.get("TPCH_SCALE", 1))
+ROOT = Path(os.environ["TPCH_DIR"]).resolve() / f"sf{SCALE:g}"
+
+# A third of TPC-H's customers have no orders, so the last two columns are often null.
+NESTED = """
+    WITH items AS (SELECT l_orderkey AS o_orderkey, list(l ORDER BY l_linenumber) AS lineitems FROM lineitem l GROUP BY ALL),
+    full_orders AS (FROM orders JOIN items USING (o_orderkey)),
+    history AS (
+        SELECT o_custkey AS c_custkey, max(o_orderdate) AS last_orderdate, list(o ORDER BY o_orderkey) AS orders
+        FROM full_orders o GROUP BY ALL)
+    FROM customer LEFT JOIN history USING (c_custkey) ORDER BY c_custkey"""
+
+# Each checkpoint inserts 15,000 orders. A fifth of them are updated within the next ten checkpoints.
+UPSERTS = """
+    WITH inserts AS (SELECT *, (row_number() OVER (ORDER BY o_orderkey) - 1) // 15000 AS batch FROM orders),
+    updates AS (
+        SELECT * REPLACE ('U' AS o_orderstatus, batch + 1 + o_custkey // 5 % 10 AS batch)
+        FROM inserts WHERE o_custkey % 5 = 0)
+    FROM inserts UNION ALL FROM updates WHERE batch <= (SELECT max(batch) FROM inserts)"""
+
+
+def connect():
+    db = duckdb.connect(config={"temp_directory": str(ROOT / "spill")})
+    db.execute("SET enable_progress_bar = false")
+    return db
+
+
+def fingerprint(db, query):
+    """Returns the row count, a sum of row hashes and each column's value count. Row order does not affect them."""
+    return list(db.execute(f"SELECT count(*), sum(hash(hash(*COLUMNS(*)))), count(COLUMNS(*)) FROM ({query})").fetchall()[0])
+
+
+def open_catalog(file):
+    return SqlCatalog("bench", uri=f"sqlite:///{file}")
+
+
+def metadata_file(catalog_file):
+    return open_catalog(catalog_file).load_table("db.t").metadata_location
+
+
+def local_path(location):
+    return "/" + location.removeprefix("file:").lstrip("/")
+
+
+def data_files(metadata):
+    table = StaticTable.from_metadata(metadata)
+    manifests = [m for m in table.current_snapshot().manifests(table.io) if m.content == ManifestContent.DATA]
+    return [local_path(entry.data_file.file_path) for m in manifests for entry in m.fetch_manifest_entry(table.io)]
+
+
+class Input:
+    """A cached input table. The constructor generates it if necessary."""
+
+    def __init__(self, name):
+        # A table with position deletes is a later version of the table without them.
+        self.directory = ROOT / name.removesuffix("-deletes")
+        if not (ROOT / f"{name}.json").exists():
+            generate(self.directory.name)
+
+        self.catalog = ROOT / f"{name}.db"
+        self.fingerprint = json.loads((ROOT / f"{name}.json").read_text())
+        self.metadata = metadata_file(self.catalog)
+        self.files = data_files(self.metadata)
+
+
+def generate(name):
+    print(f"generating {ROOT / name}", file=sys.stderr)
+    (ROOT / f"{name}.json").unlink(missing_ok=True)
+    (ROOT / f"{name}-deletes.json").unlink(missing_ok=True)
+    shutil.rmtree(ROOT / name, ignore_errors=True)
+    (ROOT / name).mkdir(parents=True)
+
+    with open_source() as db, tempfile.TemporaryDirectory(dir=ROOT) as scratch:
+        match name:
+            case "pyiceberg":
+                write_with_pyiceberg(db, name, "FROM lineitem", 30_000)
+            case "tiny":
+                write_with_pyiceberg(db, name, f"FROM lineitem LIMIT {round(3_000_000 * SCALE)}", 1_500)
+            case "spark":
+                write_with_spark(db, name, save(split(db, "FROM lineitem", 11_000), scratch), "l_partkey % 50 = 0")
+            case "nested":
+                write_with_spark(db, name, save(split(db, NESTED, 750), scratch), "c_custkey % 50 = 0")
+            case "upserts":
+                write_upserts(db, name, scratch)
+
+
+def open_source():
+    """Returns a DuckDB connection with views of the TPC-H tables."""
+    names, source = ["customer", "orders", "lineitem"], ROOT / "source"
+    if not source.exists():
+        partial = source.with_suffix(".partial")
+        generator = Path(sys.executable).with_name("tpchgen-cli")
+        subprocess.run([generator, "parquet", "-q", "--overwrite", "-s", str(SCALE), "-T", ",".join(names), "-o", partial], check=True)
+        partial.rename(source)
+
+    db = connect()
+    for name in names:
+        db.execute(f"CREATE VIEW {name} AS FROM '{source}/{name}.parquet'")
+    return db
+
+
+def split(db, query, rows):
+    return (pyarrow.table(batch) for batch in db.sql(query).to_arrow_reader(rows))
+
+
+def save(parts, directory):
+    """Writes each part to a file for Spark to read, and returns the paths."""
+    paths = []
+    for i, part in enumerate(parts):
+        paths.append(f"{directory}/{i}.parquet")
+        pyarrow.parquet.write_table(part, paths[-1], use_dictionary=False)
+    return paths
+
+
+def publish(name, metadata, expected):
+    (ROOT / f"{name}.db").unlink(missing_ok=True)
+    catalog = open_catalog(ROOT / f"{name}.db")
+    catalog.create_namespace("db")
+    catalog.register_table("db.t", metadata)
+    (ROOT / f"{name}.json").write_text(json.dumps(expected))
+
+
+def write_with_pyiceberg(db, name, query, rows_per_file):
+    catalog = open_catalog(":memory:")
+    catalog.create_namespace("db")
+    table = catalog.create_table("db.t", db.sql(query).limit(0).to_arrow_table().schema, location=f"file://{ROOT / name}")
+
+    # This is the writer behind Table.append, without the cost of thousands of commits.
+    with table.transaction() as transaction, transaction.update_snapshot().fast_append() as append:
+        for part in split(db, query, rows_per_file):
+            for file in _dataframe_to_data_files(table.metadata, part, table.io):
+                append.append_data_file(file)
+    publish(name, table.metadata_location, fingerprint(db, query))
+
+
+def write_with_spark(db, name, sources, deleted):
+    table, query = spark.new_catalog(ROOT / name) + ".db.t", f"FROM read_parquet({sources})"
+    spark.create(table, sources)
+    publish(name, spark.metadata_file(table), fingerprint(db, query))
+
+    spark.delete(table, deleted)
+    publish(name + "-deletes", spark.metadata_file(table), fingerprint(db, f"{query} WHERE NOT ({deleted})"))
+
+
+def write_upserts(db, name, scratch):
+    db.execute(f"CREATE TABLE changes AS {UPSERTS}")
+    (last,) = db.execute("SELECT max(batch) FROM changes").fetchall()[0]
+    rows = "SELECT * EXCLUDE (batch) FROM changes"
+    checkpoints = save((db.sql(f"{rows} WHERE batch = {i} ORDER BY o_orderkey").to_arrow_table() for i in range(last + 1)), scratch)
+
+    table = spark.new_catalog(ROOT / name) + ".db.t"
+    spark.create_upserts(table, checkpoints, "o_orderkey")
+    publish(name, spark.metadata_file(table), fingerprint(db, f"{rows} QUALIFY batch = max(batch) OVER (PARTITION BY o_orderkey)"))

@@ -1,0 +1,134 @@
+"""Runs one tool on one input, checks the output and restores the input."""
+import dataclasses
+import json
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+import pyarrow.compute
+import pyarrow.parquet
+
+import spark
+import tables
+
+HERE = Path(__file__).parent
+TIME_LIMIT = float(os.environ.get("TPCH_TIMEOUT", 300))
+
+# These tools merge the data files, and ignore the table's delete files.
+MERGERS = ("DuckDB", "Polars")
+
+
+class WrongResult(Exception):
+    """The tool reported success, but did not do the job."""
+
+
+@dataclasses.dataclass
+class Result:
+    """The measurements of a run, in seconds and bytes."""
+
+    files: list
+    cpu: float
+    wall: float
+    memory: int
+    engine: str = ""
+    size: int = 0
+    scan: float = 0
+
+
+def run(tool, table, order, flags):
+    original = set(table.directory.rglob("*"))
+    for file in table.files:
+        Path(file).read_bytes()  # Every tool starts with the input in the page cache.
+
+    try:
+        with tempfile.TemporaryDirectory(dir=tables.ROOT) as scratch:
+            if tool == "compactor":
+                result = run_compactor(table, order, flags, scratch)
+            elif tool == "iceberg-go":
+                result = run_iceberg_go(table, scratch)
+            elif tool == "Spark":
+                result = run_spark(table, order, scratch)
+            else:
+                result = run_merger(tool, table, order, scratch)
+
+            result.size = sum(map(os.path.getsize, result.files))
+            fingerprint, result.scan = scan(result.files)
+            if tool not in MERGERS:
+                check(table, order, result.files, fingerprint)
+            return result
+    finally:
+        for path in set(table.directory.rglob("*")) - original:
+            if path.is_file():
+                path.unlink()
+
+
+def measure(command, directory):
+    """Runs a command without the user's compactor settings. Returns a Result without files, and the command's output."""
+    env = {name: value for name, value in os.environ.items() if not name.startswith(("COMPACTOR_", "PYICEBERG_"))}
+    launcher = [sys.executable, HERE / "measure.py", str(TIME_LIMIT)]
+    process = subprocess.run(launcher + command, capture_output=True, text=True, cwd=directory, env=env | {"HOME": directory})
+    if process.returncode != 0:
+        raise RuntimeError(process.stderr)
+
+    usage = json.loads(process.stdout)
+    if "timeout" in usage:
+        raise TimeoutError
+    return Result([], usage["cpu"], usage["wall"], usage["memory"]), usage["output"]
+
+
+def run_compactor(table, order, flags, scratch):
+    catalog = shutil.copy(table.catalog, scratch)
+    if order:
+        flags += ("--sort-order" if len(order) == 1 else "--cluster-by", ",".join(order))
+    binary = os.path.abspath(os.environ["TPCH_COMPACTOR"])
+    result, report = measure([binary, "compact", "--catalog-uri", f"sqlite:///{catalog}", "--output", "json", *flags, "db.t"], scratch)
+
+    engines = [engine for step in json.loads(report)["tables"][0]["steps"] for engine in step.get("engines", [])]
+    result.engine = ", ".join(e["engine"] + (f": {e['reason']}" if "reason" in e else "") for e in engines)
+    result.files = tables.data_files(tables.metadata_file(catalog))
+    return result
+
+
+def run_iceberg_go(table, scratch):
+    catalog = shutil.copy(table.catalog, scratch)
+    result, _ = measure([os.environ["TPCH_ICEBERG_GO"], catalog], scratch)
+    result.files = tables.data_files(tables.metadata_file(catalog))
+    return result
+
+
+def run_spark(table, order, scratch):
+    metadata, cpu, wall, memory = spark.rewrite(table.metadata, table.files[:10], order, scratch, TIME_LIMIT)
+    return Result(tables.data_files(metadata), cpu, wall, memory)
+
+
+def run_merger(tool, table, order, scratch):
+    file_list, output = Path(scratch, "files"), f"{scratch}/output.parquet"
+    file_list.write_text("\n".join(table.files))
+    result, times = measure([sys.executable, HERE / "merge.py", tool, file_list, output, *order], scratch)
+    result.cpu, result.wall = map(float, times.split())
+    result.files = [output]
+    return result
+
+
+def scan(files):
+    """Reads and hashes all values with DuckDB. Returns the fingerprint and the wall time."""
+    with tables.connect() as db:
+        start = time.perf_counter()
+        return tables.fingerprint(db, f"FROM read_parquet({files})"), time.perf_counter() - start
+
+
+def check(table, order, files, fingerprint):
+    if remaining := set(files) & set(table.files):
+        raise WrongResult(f"{len(remaining)} input files were not rewritten")
+    if fingerprint != table.fingerprint:
+        raise WrongResult(f"the rows have the fingerprint {fingerprint}, expected {table.fingerprint}")
+
+    if len(order) == 1:
+        for file in files:
+            keys = pyarrow.parquet.read_table(file, columns=list(order))[0].drop_null()
+            if pyarrow.compute.any(pyarrow.compute.less(keys[1:], keys[:-1])).as_py():
+                raise WrongResult(f"{file} is not sorted by {order[0]}")

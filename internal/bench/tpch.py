@@ -1,0 +1,130 @@
+"""Compares compactor with its peers on TPC-H data. Run it with `make bench NAME=tpch`.
+
+docs/performance.md describes the method and the settings.
+"""
+import dataclasses
+import functools
+import os
+import statistics
+import sys
+import traceback
+
+import tables
+import tools
+
+
+@dataclasses.dataclass
+class Job:
+    title: str
+    table: str
+    target: float  # The speedup over the best peer that compactor aims for.
+    order: tuple = ()  # One column sorts; several columns cluster.
+    flags: tuple = ()
+
+
+JOBS = {
+    "spark": Job("Spark's files", "spark", 4),
+    "pyiceberg": Job("PyIceberg's files", "pyiceberg", 1.5),
+    "tiny": Job("Tiny files", "tiny", 1.5),
+    "deletes": Job("Spark's files, 2% deleted", "spark-deletes", 1),
+    "sort": Job("PyIceberg's files, sorted", "pyiceberg", 1.3, ("l_shipdate",)),
+    "cluster": Job("PyIceberg's files, clustered", "pyiceberg", 1, ("l_shipdate", "l_partkey")),
+    "verify": Job("PyIceberg's files, `--verify`", "pyiceberg", 0.7, flags=("--verify",)),
+    "upserts": Job("Flink-style upserts", "upserts", 1),
+    "nested": Job("Nested", "nested", 1.5),
+    "nested-deletes": Job("Nested, 2% deleted", "nested-deletes", 1),
+    "nested-sort": Job("Nested, sorted", "nested", 1.3, ("last_orderdate",)),
+}
+SLOW_TOOLS = ("Spark", "iceberg-go")
+TOOLS = ("compactor", *tools.MERGERS, *SLOW_TOOLS)
+RUNS = int(os.environ.get("TPCH_RUNS", 3))
+
+
+def select(variable, choices):
+    """Returns the choices that an environment variable lists, or all of them if it is unset."""
+    by_name = {choice.lower(): choice for choice in choices}
+    names = (os.environ.get(variable) or ",".join(choices)).lower().split(",")
+    if unknown := set(names) - set(by_name):
+        sys.exit(f"{variable}: unknown {', '.join(unknown)}; choose from {', '.join(by_name)}")
+    return [by_name[name] for name in names]
+
+
+@functools.cache  # Some jobs differ only for compactor, so the peers' results are reused.
+def measure(tool, table, order, flags):
+    """Returns the median Result, or a string that explains why there is none."""
+    if tool == "iceberg-go" and order:
+        return "unsupported"
+
+    try:
+        runs = [tools.run(tool, table, order, flags) for _ in range(1 if tool in SLOW_TOOLS else RUNS)]
+    except TimeoutError:
+        return f"over {tools.TIME_LIMIT:g} s"
+    except Exception as error:
+        traceback.print_exc()
+        return "wrong result" if isinstance(error, tools.WrongResult) else "failed"
+
+    fields = ("cpu", "wall", "memory", "size", "scan")
+    return dataclasses.replace(runs[0], **{field: statistics.median(getattr(run, field) for run in runs) for field in fields})
+
+
+def print_row(*cells):
+    print("| " + " | ".join(cells) + " |", flush=True)
+
+
+def print_header(*cells):
+    print()
+    print_row(*cells)
+    print("|---" * len(cells) + "|", flush=True)
+
+
+def print_details(tool, result):
+    if isinstance(result, str):
+        print_row("", tool, result, *[""] * 5)
+        return
+    print_row("", f"{tool} ({result.engine})" if result.engine else tool, f"{result.cpu:.2f}", f"{result.wall:.2f}",
+              f"{result.memory / 1e6:.0f}", str(len(result.files)), f"{result.size / 1e6:.1f}", f"{result.scan:.2f}")
+
+
+def print_summary(job, results):
+    times = [r if isinstance(r, str) else f"{r.cpu:.1f} / {r.wall:.1f}" for r in results.values()]
+    peers = {tool: r for tool, r in results.items() if isinstance(r, tools.Result)}
+    ours = peers.pop("compactor", None)
+    if not ours or not peers:
+        print_row(job.title, *times, "", "", f"{job.target:g}x", "")
+        return
+
+    cpu = min(peer.cpu for peer in peers.values()) / ours.cpu
+    wall = min(peer.wall for peer in peers.values()) / ours.wall
+    growth = ours.size / min(peer.size for peer in peers.values()) - 1
+    verdict = "met" if min(cpu, wall) >= job.target else "**missed**"
+    print_row(job.title, *times, f"{cpu:.2f}x", f"{wall:.2f}x", f"{job.target:g}x, {verdict}", f"{growth:+.1%}")
+
+
+def main():
+    jobs, selected = [JOBS[name] for name in select("TPCH_JOBS", JOBS)], select("TPCH_TOOLS", TOOLS)
+    inputs = {job.table: tables.Input(job.table) for job in jobs}
+    if RUNS == 0:
+        return
+
+    print(f"Scale factor: {tables.SCALE:g}. Cores: {len(os.sched_getaffinity(0))}. Runs: {RUNS}.")
+    print_header("Job", "Tool", "CPU s", "Wall s", "Peak memory MB", "Files", "Size MB", "DuckDB scan s")
+    finished = []
+    for job in jobs:
+        table, results = inputs[job.table], {}
+        print_row(job.title, "(input)", "", "", "", str(len(table.files)), f"{sum(map(os.path.getsize, table.files)) / 1e6:.1f}", "")
+        for tool in selected:
+            order = job.order[:1] if tool in tools.MERGERS else job.order
+            results[tool] = measure(tool, table, order, job.flags if tool == "compactor" else ())
+            print_details(tool, results[tool])
+        finished.append((job, results))
+
+    print_header("Input and job", *selected, "CPU speedup", "Wall speedup", "Target", "Output size")
+    for job, results in finished:
+        print_summary(job, results)
+
+    if any(isinstance(results.get("compactor"), str) for _, results in finished):
+        sys.exit("compactor did not complete every job")
+
+
+if __name__ == "__main__":
+    main()
