@@ -2,8 +2,10 @@ package main
 
 import (
 	"fmt"
+	"html"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -11,64 +13,82 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestDocs_BenchmarkChart checks that the README's chart shows the throughput, in MB/s, that
-// docs/performance.md reports for 1 MiB files.
+// TestDocs_BenchmarkChart checks that the README's chart shows every job of the TPC-H summary in
+// docs/performance.md.
 func TestDocs_BenchmarkChart(t *testing.T) {
-	raw, err := os.ReadFile(filepath.Join("..", "..", "docs", "performance.md"))
-	require.NoError(t, err)
-	_, rest, found := strings.Cut(string(raw), "\n| 1 MiB files ")
-	require.True(t, found)
-
-	names := map[string]string{"splice": "compactor", "general": "compactor, decoding"}
-	type bar struct {
-		name  string
-		speed float64
-	}
-	var bars []bar
-	for line := range strings.Lines(rest) {
-		cells := strings.Split(line, "|")
-		if len(bars) > 0 && strings.TrimSpace(cells[1]) != "" {
-			break
-		}
-		name := strings.TrimSpace(cells[len(cells)-9])
-		speed, err := strconv.ParseFloat(strings.TrimSpace(cells[len(cells)-8]), 64)
-		require.NoError(t, err, line)
-		if label := names[name]; label != "" {
-			name = label
-		}
-		if name != "cp" { // cp is only a baseline: it does not merge files.
-			bars = append(bars, bar{name, speed})
-		}
-	}
-	require.Len(t, bars, 4)
-
-	var b strings.Builder
-	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 720 %d" font-family="system-ui, sans-serif" font-size="14">
-<title>Compaction throughput in MB/s: 200 MB of 1 MiB files on two cores</title>
-<style>text { fill: #1f2328 } .bar { fill: #8c959f } .ours { fill: #1a7f5a }
-@media (prefers-color-scheme: dark) { text { fill: #e6edf3 } .bar { fill: #6e7681 } .ours { fill: #3fb98a } }</style>
-`, 30*len(bars)+30)
-
-	var maxSpeed float64
-	for _, entry := range bars {
-		maxSpeed = max(maxSpeed, entry.speed)
-	}
-	for i, entry := range bars {
-		class, y := "bar", 30*i
-		if strings.HasPrefix(entry.name, "compactor") {
-			class += " ours"
-		}
-		width := 420 * entry.speed / maxSpeed
-		fmt.Fprintf(&b, `<text x="190" y="%d" text-anchor="end">%s</text><rect class="%s" x="200" y="%d" width="%.0f" height="20" rx="3"/><text x="%.0f" y="%d">%.0f MB/s</text>`+"\n",
-			y+20, entry.name, class, y+5, width, 208+width, y+20, entry.speed)
-	}
-	fmt.Fprintf(&b, `<text x="200" y="%d" font-size="12">Compacting 1 MiB files on two cores (make bench NAME=rewrite)</text>`+"\n</svg>\n", 30*len(bars)+20)
+	chart := drawSpeedups(readSpeedups(t))
 
 	chartPath := filepath.Join("..", "..", "docs", "images", "benchmark.svg")
 	if *update {
-		require.NoError(t, os.WriteFile(chartPath, []byte(b.String()), 0o644))
+		require.NoError(t, os.WriteFile(chartPath, []byte(chart), 0o644))
 	}
 	current, err := os.ReadFile(chartPath)
 	require.NoError(t, err)
-	require.Equal(t, b.String(), string(current), "docs/images/benchmark.svg is out of date: run `make docs`")
+	require.Equal(t, chart, string(current), "docs/images/benchmark.svg is out of date: run `make docs`")
+}
+
+// jobSpeedup is the best peer's time for a job divided by compactor's.
+type jobSpeedup struct {
+	job       string
+	cpu, wall float64
+}
+
+func readSpeedups(t *testing.T) []jobSpeedup {
+	t.Helper()
+	raw, err := os.ReadFile(filepath.Join("..", "..", "docs", "performance.md"))
+	require.NoError(t, err)
+	_, rest, _ := strings.Cut(string(raw), "\n| Input and job")
+	summary, _, _ := strings.Cut(rest, "\n\n")
+	lines := strings.Split(summary, "\n")
+	require.Greater(t, len(lines), 2, "docs/performance.md lacks the summary that `make bench NAME=tpch` prints")
+
+	header := strings.Split(lines[0], " | ")
+	speedups := make([]jobSpeedup, len(lines)-2)
+	for i, line := range lines[2:] {
+		cells := strings.Split(strings.TrimPrefix(line, "| "), " | ")
+		require.Len(t, cells, len(header), line)
+		ratio := func(column string) float64 {
+			require.Contains(t, header, column)
+			value, err := strconv.ParseFloat(strings.TrimSuffix(cells[slices.Index(header, column)], "x"), 64)
+			require.NoError(t, err, line)
+			return value
+		}
+		speedups[i] = jobSpeedup{job: strings.ReplaceAll(cells[0], "`", ""), cpu: ratio("CPU speedup"), wall: ratio("Wall speedup")}
+	}
+	return speedups
+}
+
+// drawSpeedups draws one panel of bars for CPU time and one for wall time, on the same scale.
+func drawSpeedups(speedups []jobSpeedup) string {
+	const top, rowHeight, labelWidth, valueWidth, barWidth = 28, 26, 210, 60, 190
+	bottom, largest := top+rowHeight*len(speedups), 1.0
+
+	var b strings.Builder
+	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 720 %d" font-family="system-ui, sans-serif" font-size="14">
+<title>compactor's speedup over the fastest other tool on TPC-H data</title>
+<style>text { fill: #1f2328 } path { stroke: #1f2328 } .win { fill: #1a7f5a } .loss { fill: #bc4c00 }
+@media (prefers-color-scheme: dark) { text { fill: #e6edf3 } path { stroke: #e6edf3 } .win { fill: #3fb98a } .loss { fill: #f0883e } }</style>
+`, bottom+30)
+	for i, s := range speedups {
+		largest = max(largest, s.cpu, s.wall)
+		fmt.Fprintf(&b, `<text x="%d" y="%d" text-anchor="end">%s</text>`+"\n", labelWidth, top+rowHeight*i+18, html.EscapeString(s.job))
+	}
+
+	for panel, title := range []string{"Speedup in CPU time", "Speedup in wall time"} {
+		left := labelWidth + valueWidth + panel*(valueWidth+barWidth)
+		fmt.Fprintf(&b, `<text x="%d" y="18" font-weight="600">%s</text>`+"\n", left, title)
+		for i, s := range speedups {
+			ratio, class, y := []float64{s.cpu, s.wall}[panel], "win", top+rowHeight*i
+			if ratio < 1 {
+				class = "loss"
+			}
+			fmt.Fprintf(&b, `<text x="%d" y="%d" text-anchor="end">%.2fx</text>`, left-6, y+18, ratio)
+			fmt.Fprintf(&b, `<rect class="%s" x="%d" y="%d" width="%.0f" height="18" rx="3"/>`+"\n", class, left, y+4, barWidth*ratio/largest)
+		}
+		fmt.Fprintf(&b, `<path d="M%.0f %dV%d" stroke-dasharray="3"/>`+"\n", float64(left)+barWidth/largest, top, bottom)
+	}
+
+	const caption = "The dashed line is the fastest other tool for each job. A bar that ends before it means compactor is slower."
+	fmt.Fprintf(&b, `<text x="360" y="%d" text-anchor="middle" font-size="12">%s</text>`+"\n</svg>\n", bottom+22, caption)
+	return b.String()
 }
