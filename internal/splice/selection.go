@@ -6,7 +6,9 @@ import "compactor/internal/splice/column"
 // file, returns true. The result may be empty.
 func (rg RowGroup) WithoutRows(deleted func(pos int64) bool) RowGroup {
 	rows := rg.metadata().NumRows
+	earlier := rg.selection.Deleted
 	rg.selection.Deleted = column.NewRowSet(rows)
+	copy(rg.selection.Deleted, earlier)
 	for row := range rows {
 		if deleted(rg.firstRow + row) {
 			rg.selection.Deleted.Add(row)
@@ -19,7 +21,7 @@ func (rg RowGroup) WithoutRows(deleted func(pos int64) bool) RowGroup {
 // share the loaded bytes. It must not be called on a row group that is prepared for a copy.
 func (rg RowGroup) Split(n int64) []RowGroup {
 	from, to := rg.selection.From, rg.selection.To
-	step := (to - from + n - 1) / n
+	step := (to-from-1)/max(1, n) + 1 // n may derive from corrupt sizes in the footer.
 
 	var parts []RowGroup
 	for ; from < to; from += step {

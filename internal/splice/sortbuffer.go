@@ -122,37 +122,48 @@ func (b *sortBuffer) reset() {
 // the row numbers.
 func (b *sortBuffer) decode(ctx context.Context, o column.Options, inputs func(column int) ([]column.Input, error)) error {
 	// Estimates can be far too low, for example for values with long common prefixes.
-	room := b.limit + 2*b.batchBytes - b.size()
+	var room atomic.Int64 // shared by all columns
+	room.Store(b.limit + 2*b.batchBytes - b.size())
 
 	err := b.decoding.run(ctx, func(i int) error {
 		parts, err := inputs(i)
 		if err != nil {
 			return err
 		}
-		limit := b.vectors[i].Size() + room
 		for _, in := range parts {
-			if err := b.vectors[i].Append(in, o, limit); err != nil {
+			before := b.vectors[i].Size()
+			if err := b.vectors[i].Append(in, o, before+room.Load()); err != nil {
 				return err
 			}
+			room.Add(before - b.vectors[i].Size())
 		}
 		return nil
 	})
 	if err != nil {
 		return err
 	}
-	return b.computeKeys(ctx, b.limit+2*b.batchBytes-b.size())
+	return b.computeKeys(ctx, room.Load())
 }
 
 // computeKeys adds the missing keys, which may take up to maxBytes.
 func (b *sortBuffer) computeKeys(ctx context.Context, maxBytes int64) error {
 	first := len(b.keys.Ends)
 	rows := len(b.numbers) - first
+
+	// Workers share the limit, because long keys may be adjacent. They report in steps to avoid contention.
+	var used atomic.Int64
+	step := maxBytes / int64(8*b.workers)
 	err := forEach(ctx, b.workers, b.workers, func(worker int) error {
 		keys, encode := b.newKeys[worker], b.keyEncoder(b.vectors)
 		keys.Reset()
+		var reported int64
 		for row, end := first+rows*worker/b.workers, first+rows*(worker+1)/b.workers; row < end; row++ {
-			if keys.Add(encode, row); int64(len(keys.Bytes)*b.workers) > maxBytes {
-				return column.ErrTooLarge
+			keys.Add(encode, row)
+			if added := int64(len(keys.Bytes)) - reported; added > step {
+				if used.Add(added) > maxBytes {
+					return column.ErrTooLarge
+				}
+				reported += added
 			}
 		}
 		b.newKeys[worker] = keys

@@ -2,6 +2,7 @@ package column
 
 import (
 	"bytes"
+	"fmt"
 
 	"compactor/internal/splice/parquet"
 )
@@ -74,7 +75,10 @@ func (e *encoder) encode(v *Vector) error {
 	}
 
 	for from := 0; from < len(v.slots); {
-		to := e.pageEnd(v, from, encoding)
+		to, size := e.pageEnd(v, from, encoding)
+		if size-e.opts.PageBytes > maxPendingBytes { // One row can repeat a long dictionary entry.
+			return &parquet.UnsupportedError{Rule: parquet.RulePageTooLarge, Detail: fmt.Sprintf("%d bytes", size)}
+		}
 		if err := e.chunk.writePage(e.encodePage(v, from, to, encoding)); err != nil {
 			return err
 		}
@@ -107,21 +111,23 @@ func (e *encoder) valueEncoding(v *Vector) parquet.Encoding {
 	}
 }
 
-// pageEnd returns the end of the page that starts at a slot. Pages end at row boundaries.
-func (e *encoder) pageEnd(v *Vector, from int, encoding parquet.Encoding) int {
+// pageEnd returns the end of the page that starts at a slot, and the approximate size of its
+// values. Pages end at row boundaries.
+func (e *encoder) pageEnd(v *Vector, from int, encoding parquet.Encoding) (to, size int) {
 	width := v.values.width
 	if encoding.IsDictionary() {
 		width = int(indexBitWidth(v.values.len())+7) / 8
 	}
 	if e.desc.MaxRep == 0 && width > 0 {
-		return min(len(v.slots), from+max(1, min(e.opts.PageRows, e.opts.PageBytes/width, maxPageSlots)))
+		to = min(len(v.slots), from+max(1, min(e.opts.PageRows, e.opts.PageBytes/width, maxPageSlots)))
+		return to, (to - from) * width
 	}
 
-	rows, size := 0, 0
+	rows := 0
 	for i := from; i < len(v.slots); i++ {
 		if v.startsRow(i) {
 			if full := rows >= e.opts.PageRows || size >= e.opts.PageBytes || i-from >= maxPageSlots; full && rows > 0 {
-				return i
+				return i, size
 			}
 			rows++
 		}
@@ -131,7 +137,7 @@ func (e *encoder) pageEnd(v *Vector, from int, encoding parquet.Encoding) int {
 			size += v.values.plainSize(slot)
 		}
 	}
-	return len(v.slots)
+	return len(v.slots), size
 }
 
 // encodePage encodes the slots [from, to). The result is valid until the next call.

@@ -78,21 +78,12 @@ func (v *Vector) Append(in Input, o Options, maxBytes int64) error {
 
 // append copies the slots and values of a decoded page.
 func (v *Vector) append(page *Vector) {
-	base := v.dictionaryStart
-	if page.dictionary == nil || page.dictionary != v.dictionary {
-		base = uint32(v.values.len())
-		v.values.addAll(page.values)
-		v.dictionary, v.dictionaryStart = page.dictionary, base
-	}
-
 	start := len(v.slots)
 	v.slots = slices.Grow(v.slots, len(page.slots))[:start+len(page.slots)]
-	added := v.slots[start:][:len(page.slots)]
-	for i, slot := range page.slots {
-		if slot < nullSlot {
-			slot += base
-		}
-		added[i] = slot
+	if mostlyUnused := page.values.len() > 2*len(page.slots); mostlyUnused && page.dictionary == nil {
+		v.addUsedValues(page, v.slots[start:])
+	} else {
+		v.addPool(page, v.slots[start:])
 	}
 
 	v.rep = append(v.rep, page.rep...)
@@ -105,6 +96,40 @@ func (v *Vector) append(page *Vector) {
 	v.hasNulls = v.hasNulls || page.hasNulls
 	if page.encoding != parquet.Plain {
 		v.encoding = page.encoding
+	}
+}
+
+// addPool copies all values of a page, and sets added to its slots in terms of v.
+func (v *Vector) addPool(page *Vector, added []uint32) {
+	base := v.dictionaryStart
+	if page.dictionary == nil || page.dictionary != v.dictionary {
+		base = uint32(v.values.len())
+		v.values.addAll(page.values)
+	}
+	if page.dictionary != nil { // A page of nulls has none, but the next page may need it again.
+		v.dictionary, v.dictionaryStart = page.dictionary, base
+	}
+
+	added = added[:len(page.slots)]
+	for i, slot := range page.slots {
+		if slot < nullSlot {
+			slot += base
+		}
+		added[i] = slot
+	}
+}
+
+// addUsedValues is like addPool but copies one value per slot. Otherwise each part of a split row
+// group would hold a copy of the entire page.
+func (v *Vector) addUsedValues(page *Vector, added []uint32) {
+	next := uint32(v.values.len())
+	for i, slot := range page.slots {
+		if slot < nullSlot {
+			v.values.add(page.values.value(slot))
+			slot = next
+			next++
+		}
+		added[i] = slot
 	}
 }
 
