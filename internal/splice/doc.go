@@ -1,11 +1,12 @@
-// Package splice merges small Parquet files into large ones without decoding their values. It moves
-// the encoded pages into full-size row groups, which we call splicing.
+// Package splice rewrites Parquet files column by column, without assembling rows. It moves encoded
+// pages into full-size row groups where it can, which we call splicing, and encodes the rest.
 //
-// A File is an input file, a RowGroup is one of its row groups, and a Writer writes an output file.
+// A File is an input file, and a RowGroup is a selection of the rows in one of its row groups. A
+// Writer concatenates row groups into an output file, or writes the batches of a Sorter.
 // The subpackages are:
 //
 //	parquet  the file format: metadata, pages, encodings, statistics, compression
-//	column   merges column chunks, re-encoding them where necessary
+//	column   moves, decodes, arranges and encodes the pages of one column
 //	schema   maps the table's fields to a file's columns
 //
 // # Unsupported input
@@ -16,9 +17,9 @@
 //
 // # Guarantees
 //
-// Row order is preserved. Rows and values are counted from the pages, using the levels of repeated
-// columns, and checked against the input and output footers. Pages with deleted rows, promoted
-// columns and missing columns are re-encoded individually (column.Reencode). Statistics are exact:
-// they are merged from trusted statistics or computed by decoding the column. The values of a moved
-// page are not inspected, so corruption in them is detected only if the page has a checksum.
+// A Writer preserves row order. A Sorter is stable and checks its own output. Rows and values are
+// counted from the pages, using the levels of repeated columns, and checked against the footers.
+// Deleted values remain in no page, dictionary or statistic. Statistics are exact: they are merged
+// from trusted statistics or computed from the values. A moved page may never be decoded, so
+// corruption in its values is reliably detected only if the page has a checksum.
 package splice
