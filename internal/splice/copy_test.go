@@ -172,7 +172,7 @@ func TestCopy_AppendsMissingColumns(t *testing.T) {
 		iceberg.NestedField{ID: 900, Name: "added", Type: iceberg.PrimitiveTypes.String},
 		iceberg.NestedField{ID: 901, Name: "said", Type: iceberg.PrimitiveTypes.Int64, InitialDefault: int64(7), WriteDefault: int64(7)})
 	sc := iceberg.SchemaWithRowLineage(iceberg.NewSchema(0, evolved...))
-	o.Bloom, o.BloomBytes = map[string]bool{"said": true}, 1<<20
+	o.Fields = bloomFilterOn(901)
 	out, w, skipped := copyAll(t, sc, o, files...)
 	require.Empty(t, skipped)
 	assert.Greater(t, w.Counts().BytesCopied, 10*w.Counts().BytesEncoded)
@@ -220,8 +220,7 @@ func TestCopy_AppendsMissingColumns(t *testing.T) {
 
 func TestCopy_KeepsBloomFilters(t *testing.T) {
 	sc := rewritetest.EventSchema()
-	name := sc.Field(0).Name
-	o := Options{Column: columnOptions(), CopyMode: CopyAlways, CreatedBy: "compactor version 2.1.0", Bloom: map[string]bool{name: true}, BloomBytes: 1 << 20}
+	o := Options{Column: columnOptions(), CopyMode: CopyAlways, CreatedBy: "compactor version 2.1.0", Fields: bloomFilterOn(sc.Field(0).ID)}
 	var files [][]byte
 	for _, raw := range eventFiles(t, false, false) {
 		out, _, err := spliceFiles(sc, o, raw)
