@@ -10,8 +10,6 @@ import (
 type Origin struct {
 	// Source is the leaf column to read, -1 for none.
 	Source int
-	// Descriptor describes the column in the input file's Schema.
-	Descriptor parquet.ColumnDescriptor
 	// Levels maps input definition levels to output definition levels. It is nil if they are equal.
 	Levels []int16
 	// Ancestor is the input's Column.Ancestor.
@@ -60,7 +58,7 @@ func (f *Field) origins(o *Field) ([]Origin, error) {
 	for i, c := range o.Columns {
 		to := f.Columns[i].Descriptor
 		origin := Origin{
-			Source: c.Source, Descriptor: c.Descriptor, Ancestor: c.Ancestor,
+			Source: c.Source, Ancestor: c.Ancestor,
 			Converted: c.ConvertFrom != nil || c.Descriptor.Type != to.Type || c.Descriptor.TypeLength != to.TypeLength,
 		}
 		if !identical {
