@@ -1,6 +1,7 @@
 package splice
 
 import (
+	"bytes"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -40,4 +41,14 @@ func withCreatedBy(t *testing.T, raw []byte, createdBy string) []byte {
 	out, err := rewritetest.EditMetadata(raw, func(*parquet.PageHeader) {}, func(m *parquet.FileMetaData) { m.CreatedBy = createdBy })
 	require.NoError(t, err)
 	return out
+}
+
+func TestOpen_TruncatedFile(t *testing.T) {
+	raw := sampleFile(t, rewritetest.Cell{Version: "v1", Encoding: "dictionary", Codec: "snappy", Nulls: "some"}, 1)
+	for n := 0; n < len(raw); n += 1 + n/50 {
+		_, err := OpenBytes(raw[:n:n], &schema.Resolver{Schema: fuzzSchema()})
+		require.Error(t, err, "%d bytes", n)
+	}
+	_, err := OpenBytes(append(bytes.Clone(raw[:len(raw)-4]), "PARE"...), &schema.Resolver{Schema: fuzzSchema()})
+	require.ErrorContains(t, err, string(RuleEncrypted))
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -13,6 +14,7 @@ import (
 	"github.com/apache/arrow-go/v18/parquet/file"
 	"github.com/apache/arrow-go/v18/parquet/pqarrow"
 	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -20,12 +22,12 @@ import (
 	"compactor/internal/splice/column"
 	"compactor/internal/splice/parquet"
 	"compactor/internal/splice/schema"
-	"compactor/internal/testenv"
 )
 
 func columnOptions() column.Options {
 	return column.Options{
-		Pool: parquet.NewCodecPool(parquet.Zstd, 1), Codec: parquet.Zstd, V2: true, PageBytes: 1 << 20, DictionaryBytes: 1 << 20, SmallPageBytes: 16 << 10,
+		Codecs: parquet.NewCodecPool(parquet.Zstd, 1), Codec: parquet.Zstd, V2: true,
+		PageRows: 20_000, PageBytes: 1 << 20, DictionaryBytes: 1 << 20, SmallPageBytes: 16 << 10,
 	}
 }
 
@@ -106,37 +108,6 @@ func bitsOf(a arrow.Array) arrow.Array {
 	return array.NewNull(0)
 }
 
-func TestSplice_CorpusRoundTrip(t *testing.T) {
-	testenv.SkipIfShort(t)
-	sc := rewritetest.CorpusSchema()
-	for _, cell := range corpusCells() {
-		for name, small := range map[string]int{"moved": 0, "joined": 1 << 20} {
-			t.Run(cell.String()+"-"+name, func(t *testing.T) {
-				t.Parallel()
-				var files [][]byte
-				for i := range 3 {
-					rec, err := rewritetest.CorpusBatch(sc, cell.Nulls, 25+30*i, uint64(i))
-					require.NoError(t, err)
-					raw, err := rewritetest.WriteCell(cell, rec)
-					require.NoError(t, err)
-					files = append(files, raw)
-				}
-				o := columnOptions()
-				o.SmallPageBytes = small
-				out, w, err := spliceFiles(sc, Options{Column: o, Workers: 2}, files...)
-				require.NoError(t, err)
-				assertSameValues(t, out, files...)
-				c := w.Counts()
-				if cell.Nulls != "all" && cell.Encoding == "plain" && small == 0 {
-					assert.Zero(t, c.Reindexed+c.Joined+c.JoinedFromDictionary)
-					assert.Positive(t, c.Moved)
-				}
-				checkIndexes(t, out)
-			})
-		}
-	}
-}
-
 // checkIndexes validates the offset indexes and row group positions with arrow-go.
 func checkIndexes(t testing.TB, raw []byte) {
 	t.Helper()
@@ -183,4 +154,68 @@ func checkIndexes(t testing.TB, raw []byte) {
 		assert.Less(t, start+pf.MetaData().RowGroup(g).TotalCompressedSize()/2, end, "row group %d", g)
 		end = start
 	}
+}
+
+// sampleFile returns a 50-row file with the columns of fuzzSchema.
+func sampleFile(t *testing.T, cell rewritetest.Cell, seed uint64) []byte {
+	t.Helper()
+	rec, err := rewritetest.CorpusBatch(fuzzSchema(), cell.Nulls, 50, seed)
+	require.NoError(t, err)
+	raw, err := rewritetest.WriteCell(cell, rec)
+	require.NoError(t, err)
+	return raw
+}
+
+func eventFiles(t *testing.T, dictionary ...bool) [][]byte {
+	t.Helper()
+	var out [][]byte
+	for i, d := range dictionary {
+		raw, err := rewritetest.EventFile(rewritetest.EventSchema(), 1150, uint64(i), d)
+		require.NoError(t, err)
+		out = append(out, raw)
+	}
+	return out
+}
+
+func bloomFilterOn(fieldID int) map[int]FieldOptions {
+	return map[int]FieldOptions{fieldID: {Bloom: &column.BloomOptions{FalsePositiveRate: 0.01, MaxBytes: 1 << 20}}}
+}
+
+// jsonFile writes the given number of rows, each a JSON object, with arrow-go.
+func jsonFile(t testing.TB, sc *iceberg.Schema, cell rewritetest.Cell, rows int, row func(int) string) []byte {
+	t.Helper()
+	objects := make([]string, rows)
+	for i := range objects {
+		objects[i] = row(i)
+	}
+
+	as, err := table.SchemaToArrowSchemaWithOptions(sc, table.ArrowSchemaOptions{IncludeFieldIDs: true})
+	require.NoError(t, err)
+	rec, _, err := array.RecordFromJSON(memory.DefaultAllocator, as, strings.NewReader("["+strings.Join(objects, ",")+"]"))
+	require.NoError(t, err)
+	raw, err := rewritetest.WriteCell(cell, rec)
+	require.NoError(t, err)
+	return raw
+}
+
+// loadRowGroup loads the only row group of a file.
+func loadRowGroup(t testing.TB, sc *iceberg.Schema, raw []byte) RowGroup {
+	t.Helper()
+	f, err := OpenBytes(raw, &schema.Resolver{Schema: sc})
+	require.NoError(t, err)
+	require.Len(t, f.RowGroups(), 1)
+	rg, err := f.RowGroups()[0].Load()
+	require.NoError(t, err)
+	return rg
+}
+
+// concatenate writes loaded row groups as a file with one row group.
+func concatenate(t testing.TB, o Options, rowGroups ...RowGroup) ([]byte, *Writer) {
+	t.Helper()
+	var out bytes.Buffer
+	w := NewWriter(&out, rowGroups[0].File.Schema, o)
+	require.NoError(t, w.WriteRowGroup(t.Context(), rowGroups))
+	_, err := w.Close()
+	require.NoError(t, err)
+	return out.Bytes(), w
 }

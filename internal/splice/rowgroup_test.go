@@ -2,6 +2,7 @@ package splice
 
 import (
 	"bytes"
+	"io"
 	"testing"
 
 	"github.com/apache/arrow-go/v18/arrow/array"
@@ -64,7 +65,7 @@ func TestSplice_RecomputesUntrustedBounds(t *testing.T) {
 				require.NoError(t, err)
 				chunk := f.Footer.RowGroups[0].Columns[0]
 				assert.Equal(t, []byte{0, 0, 100}, chunk.Meta.Statistics.Min, "%s %s", writer, version)
-				assert.Zero(t, chunk.ColumnIndexLength, "bounds of the pages are not known")
+				assertExactStatistics(t, sc, out)
 				assert.Equal(t, pages, dataPages(t, sc, out))
 			}
 		}
@@ -93,4 +94,31 @@ func TestSplice_RejectsMislabeledCompression(t *testing.T) {
 	require.NoError(t, err, "the pages really are uncompressed")
 	_, _, err = spliceFiles(fuzzSchema(), Options{Column: columnOptions()}, mislabeled("zstd", "another"))
 	require.ErrorIs(t, err, parquet.ErrMislabeledCompression)
+}
+
+func TestRowGroup_CorruptionNamesFileAndColumn(t *testing.T) {
+	for name, corrupt := range map[string]func(chunk []byte, m *parquet.ColumnMetaData){
+		"page header":  func(chunk []byte, _ *parquet.ColumnMetaData) { copy(chunk, bytes.Repeat([]byte{0xff}, 16)) },
+		"value count":  func(_ []byte, m *parquet.ColumnMetaData) { m.NumValues++ },
+		"codec":        func(_ []byte, m *parquet.ColumnMetaData) { m.Codec = parquet.Zstd },
+		"value length": func(chunk []byte, _ *parquet.ColumnMetaData) { chunk[len(chunk)-len("abc")-1] = 0x7f },
+	} {
+		t.Run(name, func(t *testing.T) {
+			sc, o := keySchema(), Options{Column: columnOptions(), Workers: 2}
+			raw := jsonFile(t, sc, rewritetest.Cell{Version: "v1", Encoding: "plain", Codec: "none"}, 10, func(int) string { return `{"s":"abc"}` })
+			good, bad := loadRowGroup(t, sc, bytes.Clone(raw)), loadRowGroup(t, sc, raw)
+			good.File.Path, bad.File.Path = "good.parquet", "bad.parquet"
+			m := bad.metadata().Columns[1].Meta
+			corrupt(raw[m.Start():][:m.TotalCompressed], m)
+
+			inputs := []RowGroup{good, bad, good}
+			for _, err := range []error{
+				NewWriter(io.Discard, good.File.Schema, o).WriteRowGroup(t.Context(), inputs),
+				newTestSorter(t, sc, o, tinyMemory, inputs...).Add(t.Context(), inputs),
+			} {
+				require.ErrorIs(t, err, parquet.ErrCorrupt)
+				require.ErrorContains(t, err, "column s: bad.parquet: ")
+			}
+		})
+	}
 }

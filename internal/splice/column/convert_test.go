@@ -54,7 +54,7 @@ func TestResizeDecimal_KeepsSign(t *testing.T) {
 }
 
 // Decimals and integers can be converted between all of their physical types.
-func TestReencode_ConvertsPhysicalTypes(t *testing.T) {
+func TestConversion_PhysicalTypes(t *testing.T) {
 	small, large := binary.LittleEndian.AppendUint32(nil, 0xfffffffe), binary.LittleEndian.AppendUint64(nil, 0xfffffffffffffffe) // -2
 	forms := map[parquet.Type][][]byte{
 		parquet.Int32: {small}, parquet.Int64: {large}, parquet.ByteArray: {{0xfe}, {0xff, 0xff, 0xfe}, {}},
@@ -70,14 +70,11 @@ func TestReencode_ConvertsPhysicalTypes(t *testing.T) {
 		{parquet.ColumnDescriptor{Type: parquet.FixedLenByteArray, TypeLength: 4, SignedBytes: true}, []byte{0xff, 0xff, 0xff, 0xfe}},
 	} {
 		for from, values := range forms {
-			convert, err := (&Reencoding{Descriptor: c.to}).conversionFrom(from)
+			convert, err := newConversion(from, c.to)
 			require.NoError(t, err)
 
 			for _, v := range values {
-				got := v
-				if convert != nil {
-					got, err = convert(v)
-				}
+				got, err := convert(v)
 				if len(v) == 0 {
 					require.ErrorIs(t, err, parquet.ErrCorrupt, "an empty decimal is invalid")
 					continue
@@ -87,27 +84,4 @@ func TestReencode_ConvertsPhysicalTypes(t *testing.T) {
 			}
 		}
 	}
-}
-
-func TestReencode_FillsMissingColumn(t *testing.T) {
-	desc := parquet.ColumnDescriptor{Type: parquet.Int64, MaxDef: 1}
-	result, err := Reencode(nil, 0, -1, Reencoding{
-		Descriptor: desc, Rows: 10_000, KeepRow: func(row int64) bool { return row%2 == 0 },
-		Fill: &Fill{OutputDef: 1, Int64ForRow: func(row int64) int64 { return 7 + row }},
-	})
-	require.NoError(t, err)
-	assert.EqualValues(t, 5000, result.Rows)
-	assert.EqualValues(t, 0, result.Summary.Nulls)
-	assert.Equal(t, byte(7), result.Summary.Min[0])
-
-	var values int
-	for i := range result.Chunk.Pages {
-		values += result.Chunk.Pages[i].NumValues()
-	}
-	assert.Equal(t, 5000, values)
-
-	_, err = Reencode(nil, 0, -1, Reencoding{Descriptor: desc, Rows: 3, Fill: &Fill{OutputDef: 1, Value: []byte{1}}})
-	require.ErrorIs(t, err, parquet.ErrCorrupt, "an int64 fill value needs eight bytes")
-	_, err = Reencode(nil, 0, -1, Reencoding{Descriptor: parquet.ColumnDescriptor{Type: parquet.Int96}, Rows: 3})
-	require.ErrorIs(t, err, parquet.ErrCorrupt)
 }

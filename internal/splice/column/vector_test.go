@@ -1,0 +1,25 @@
+package column
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+)
+
+func TestVector_CopiesDictionaryOnce(t *testing.T) {
+	o := testOptions()
+	o.PageRows = 100
+	want := longs(1000, func(i int) int { return i%3 - 10*(i/100%2) }) // Every other page is null.
+	got := decodeInput(t, want.desc, encodeInput(t, want, o), o)
+	assert.Equal(t, entriesOf(want), entriesOf(got))
+	assert.Equal(t, 3, got.values.len())
+}
+
+func TestVector_CopiesOnlySelectedPartOfPage(t *testing.T) {
+	o, all := testOptions(), longs(1000, func(i int) int { return i - 15 })
+	in := encodeInput(t, all, o)
+	in.Rows = Selection{From: 10, To: 20}
+	got := decodeInput(t, all.desc, in, o)
+	assert.Equal(t, entriesOf(all)[10:20], entriesOf(got))
+	assert.Equal(t, 5, got.values.len())
+}
