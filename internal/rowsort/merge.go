@@ -150,7 +150,7 @@ type merger struct {
 type segment struct {
 	batch      *sortedBatch
 	start, end int
-	width      int64 // average row size in bytes
+	width      int64  // average row size in bytes
 	base       uint32 // index of the first row in the concatenation of all segments
 }
 
