@@ -1,11 +1,9 @@
 package rowsort
 
 import (
-	"bytes"
 	"fmt"
 	"iter"
 	"slices"
-	"sort"
 	"strings"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -31,9 +29,9 @@ const (
 // Curve is a multi-column sort key. Each value is replaced by its rank in a sample, so types and
 // skewed distributions do not matter. Nulls are ranked like any other value.
 type Curve struct {
-	Name       string // ZOrder or Hilbert
-	Keys       []Key
-	boundaries [][][]byte // per column, the smallest value of every rank except the first
+	Name    string // ZOrder or Hilbert
+	Keys    []Key
+	rankers []ranker // by column
 }
 
 // NewCurveOrder returns an order along the named curve through the keys of columns. All rows compare
@@ -84,19 +82,9 @@ func (c *Curve) WithRanks(total int64, schema *arrow.Schema, batches iter.Seq2[a
 		row += int(rec.NumRows())
 	}
 
-	out := &Curve{Name: c.Name, Keys: c.Keys, boundaries: make([][][]byte, len(c.Keys))}
-	for i, values := range samples {
-		slices.SortFunc(values, bytes.Compare)
-		for rank := 1; rank < 1<<rankBits; rank++ {
-			if len(values) == 0 {
-				break
-			}
-			boundary := values[rank*len(values)>>rankBits]
-			last := len(out.boundaries[i]) - 1
-			if bytes.Compare(boundary, values[0]) > 0 && (last < 0 || !bytes.Equal(out.boundaries[i][last], boundary)) {
-				out.boundaries[i] = append(out.boundaries[i], boundary)
-			}
-		}
+	out := &Curve{Name: c.Name, Keys: c.Keys}
+	for _, values := range samples {
+		out.rankers = append(out.rankers, newRanker(values))
 	}
 	return out, nil
 }
@@ -118,15 +106,10 @@ func (c *Curve) positionEncoder(encoders []Encoder) Encoder {
 	var value []byte
 	ranks := make([]uint32, len(c.Keys))
 	return func(buf []byte, row int) []byte {
-		for i, encode := range encoders {
-			ranks[i] = 0
-			if c.boundaries == nil || len(c.boundaries[i]) == 0 {
-				continue
-			}
-			value = encode(value[:0], row)
-			n := sort.Search(len(c.boundaries[i]), func(idx int) bool { return bytes.Compare(c.boundaries[i][idx], value) > 0 })
-			// Scale to the full range so that low-cardinality columns carry equal weight.
-			ranks[i] = uint32(n * (1<<rankBits - 1) / len(c.boundaries[i]))
+		clear(ranks)
+		for i := range c.rankers {
+			value = encoders[i](value[:0], row)
+			ranks[i] = c.rankers[i].rank(value)
 		}
 
 		if c.Name == Hilbert {
@@ -157,28 +140,26 @@ func appendInterleaved(buf []byte, ranks []uint32) []byte {
 // hilbertTransform transforms coordinates in place so that interleaving their bits yields the Hilbert index
 // (Skilling, "Programming the Hilbert curve", 2004).
 func hilbertTransform(x []uint32) {
-	const top = uint32(1) << (rankBits - 1)
-	for q := top; q > 1; q >>= 1 {
-		low := q - 1
-		for i := range x {
-			if x[i]&q != 0 {
-				x[0] ^= low
-			} else {
-				t := (x[0] ^ x[i]) & low
-				x[0] ^= t
-				x[i] ^= t
-			}
+	// The bits are unpredictable, so masks take the place of branches.
+	first, rest := x[0], x[1:]
+	for bit := uint(rankBits - 1); bit > 0; bit-- {
+		low := uint32(1)<<bit - 1
+		first ^= low & -(first >> bit & 1)
+		for i, other := range rest {
+			isSet := -(other >> bit & 1)
+			exchanged := (first ^ other) & low &^ isSet
+			first ^= low&isSet | exchanged
+			rest[i] = other ^ exchanged
 		}
 	}
+	x[0] = first
 
 	for i := 1; i < len(x); i++ {
 		x[i] ^= x[i-1]
 	}
-	var flip uint32
-	for q := top; q > 1; q >>= 1 {
-		if x[len(x)-1]&q != 0 {
-			flip ^= q - 1
-		}
+	flip := x[len(x)-1] >> 1 // Each bit becomes the parity of the bits above it.
+	for shift := 1; shift < rankBits; shift *= 2 {
+		flip ^= flip >> shift
 	}
 	for i := range x {
 		x[i] ^= flip

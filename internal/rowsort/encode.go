@@ -81,7 +81,7 @@ func (k Key) nonNullEncoder(leaf arrow.Array) (Encoder, error) {
 	if !k.IsIdentity() {
 		return k.transformEncoder(leaf)
 	}
-	if enc := ValueEncoder(leaf); enc != nil {
+	if enc := arrowEncoder(leaf); enc != nil {
 		return enc, nil
 	}
 	return nil, fmt.Errorf("sort key %s: values of type %s cannot be compared", k.Name, leaf.DataType())
@@ -98,9 +98,9 @@ func unwrapExtension(a arrow.Array) arrow.Array {
 	}
 }
 
-// ValueEncoder returns an order-preserving Encoder for the non-null values of leaf, or nil if its
+// arrowEncoder returns an order-preserving Encoder for the non-null values of leaf, or nil if its
 // type is not sortable.
-func ValueEncoder(leaf arrow.Array) Encoder {
+func arrowEncoder(leaf arrow.Array) Encoder {
 	switch a := leaf.(type) {
 	case *array.Boolean:
 		return func(buf []byte, row int) []byte { return appendBool(buf, a.Value(row)) }

@@ -71,14 +71,16 @@ func (k *Keys) At(row int) []byte {
 // size returns the memory used by the keys, in bytes.
 func (k *Keys) size() int64 { return int64(cap(k.Bytes)) + 8*int64(cap(k.Ends)) }
 
-// keyPrefix returns the first eight bytes of a key as an integer, which decides most comparisons.
-func keyPrefix(key []byte) uint64 {
+// Prefix returns the first eight bytes of a key as a zero-padded integer, which decides most comparisons.
+func Prefix(key []byte) uint64 {
 	if len(key) >= 8 {
 		return binary.BigEndian.Uint64(key)
 	}
-	var padded [8]byte
-	copy(padded[:], key)
-	return binary.BigEndian.Uint64(padded[:])
+	var prefix uint64
+	for i, b := range key {
+		prefix |= uint64(b) << (56 - 8*i)
+	}
+	return prefix
 }
 
 // permute returns a copy of the keys in the order given by rows.

@@ -70,7 +70,7 @@ func (c *cursor) advance() (bool, error) {
 		}
 		c.batch, c.row = p, 0
 	}
-	c.prefix = keyPrefix(c.key())
+	c.prefix = Prefix(c.key())
 	return true, nil
 }
 

@@ -62,7 +62,7 @@ func (k Key) plainEncoder(c PlainColumn) Encoder {
 	}
 }
 
-// valueEncoder is like ValueEncoder for PLAIN values of a sortable type.
+// valueEncoder is like arrowEncoder for PLAIN values of a sortable type.
 func (c PlainColumn) valueEncoder(t iceberg.Type) func(buf, plain []byte) []byte {
 	switch t.(type) {
 	case iceberg.BooleanType:

@@ -3,7 +3,6 @@ package rowsort
 import (
 	"bytes"
 	"cmp"
-	"encoding/binary"
 	"slices"
 )
 
@@ -52,7 +51,7 @@ func (k *Keys) sortItems(items, scratch []uint64, depth int) {
 	for i, item := range items {
 		rest := k.ofItem(item)[depth:]
 		longest = max(longest, len(rest))
-		items[i] = uint64(firstDigit(rest))<<32 | uint64(uint32(item))
+		items[i] = Prefix(rest)>>32<<32 | uint64(uint32(item))
 	}
 	sortByDigit(items, scratch[:len(items)])
 
@@ -70,28 +69,11 @@ func (k *Keys) sortItems(items, scratch []uint64, depth int) {
 func (k *Keys) commonPrefix(items []uint64, depth int) int {
 	common := k.ofItem(items[0])[depth:]
 	for i := 1; i < len(items) && len(common) > 0; i++ {
-		key := k.ofItem(items[i])[depth:]
-		if bytes.HasPrefix(key, common) {
-			continue
+		if key := k.ofItem(items[i])[depth:]; !bytes.HasPrefix(key, common) {
+			common = sharedPrefix(common, key)
 		}
-		n := 0
-		for n < len(key) && key[n] == common[n] {
-			n++
-		}
-		common = common[:n]
 	}
 	return depth + len(common)
-}
-
-// firstDigit returns the first bytes of a key, padded with zeros.
-func firstDigit(key []byte) (digit uint32) {
-	if len(key) >= digitBytes {
-		return binary.BigEndian.Uint32(key)
-	}
-	for i, b := range key {
-		digit |= uint32(b) << (24 - 8*i)
-	}
-	return digit
 }
 
 // sortByDigit stably sorts items by their upper half, one byte at a time.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"hash/maphash"
+	"slices"
 
 	"compactor/internal/splice/parquet"
 )
@@ -13,6 +14,10 @@ const (
 	frequentUses = 16
 	// sampleBytes limits the uncompressed size of the dictionary's sample in a trial.
 	sampleBytes = 64 << 10
+	// dictionaryAllowance is how much larger a chunk may be with a dictionary, which is faster to
+	// write and to filter.
+	dictionaryAllowance = 1.05
+	gatherBatchSlots    = 1 << 10
 )
 
 // dictionary holds the distinct values of an output chunk, in order of first use. It receives only
@@ -25,6 +30,7 @@ type dictionary struct {
 
 	translated []uint32 // by index in the input pool: the dictionary index plus 1, or 0
 	slots      []uint32
+	batch      pageBuffers
 }
 
 func (d *dictionary) reset(desc parquet.ColumnDescriptor) {
@@ -36,33 +42,79 @@ func (d *dictionary) reset(desc parquet.ColumnDescriptor) {
 // index returns the rows of v with the dictionary as their pool, valid until the next call. It
 // returns nil once the dictionary exceeds maxBytes.
 func (d *dictionary) index(v *Vector, maxBytes int) *Vector {
-	// Hash each pooled value once, unless v uses only a small part of its pool.
-	translated := d.translated[:0]
-	if v.values.len() <= 2*len(v.slots) {
-		translated = resize(translated, v.values.len())
-		clear(translated)
+	d.slots = resize(d.slots, len(v.slots))
+	index := d.indexPooled
+	if 2*v.values.len() > len(v.slots) && v.values.width > 0 {
+		index = d.indexScattered
 	}
-	slots := resize(d.slots, len(v.slots))
-	d.translated, d.slots = translated, slots
+	if !index(v, maxBytes) {
+		return nil
+	}
+	return &Vector{desc: v.desc, values: &d.values, slots: d.slots, rep: v.rep, hasNulls: v.hasNulls}
+}
 
-	for i, slot := range v.slots {
-		cached := int(slot) < len(translated)
+// indexPooled hashes each pooled value only once, unless v uses a small part of its pool.
+func (d *dictionary) indexPooled(v *Vector, maxBytes int) bool {
+	d.translated = d.translated[:0]
+	if v.values.len() <= 4*len(v.slots) {
+		d.translated = resize(d.translated, v.values.len())
+		clear(d.translated)
+	}
+
+	in, out := v.slots, d.slots
+	for {
+		n := translateKnown(out, in, d.translated)
+		if n == len(in) {
+			return true
+		}
+
+		slot := in[n]
+		out[n] = d.lookupOrAdd(v.values.value(slot))
+		if len(d.values.data) > maxBytes {
+			return false
+		}
+		if int(slot) < len(d.translated) {
+			d.translated[slot] = out[n] + 1
+		}
+		in, out = in[n+1:], out[n+1:]
+	}
+}
+
+// translateKnown translates slots up to the first value that is not in the dictionary yet, and
+// returns their number. It is separate because a loop without calls keeps its state in registers.
+func translateKnown(out, in, translated []uint32) int {
+	out = out[:len(in)]
+	for i, slot := range in {
 		switch {
-		case cached && translated[slot] != 0:
-			slots[i] = translated[slot] - 1
+		case int(slot) < len(translated) && translated[slot] != 0:
+			out[i] = translated[slot] - 1
 		case slot >= nullSlot:
-			slots[i] = slot
+			out[i] = slot
 		default:
-			slots[i] = d.lookupOrAdd(v.values.value(slot))
-			if len(d.values.data) > maxBytes {
-				return nil
-			}
-			if cached {
-				translated[slot] = slots[i] + 1
-			}
+			return i
 		}
 	}
-	return &Vector{desc: v.desc, values: &d.values, slots: slots, rep: v.rep, hasNulls: v.hasNulls}
+	return len(in)
+}
+
+// indexScattered hashes the value of every slot. It gathers the values in batches first, which
+// overlaps the cache misses in a large pool.
+func (d *dictionary) indexScattered(v *Vector, maxBytes int) bool {
+	out := d.slots[:0]
+	for batch := range slices.Chunk(v.slots, gatherBatchSlots) {
+		d.batch.values.gather(v.values, d.batch.withoutNulls(batch, v.hasNulls))
+		values, width := d.batch.values.data, v.values.width
+		for _, slot := range batch {
+			if slot < nullSlot {
+				slot, values = d.lookupOrAdd(values[:width]), values[width:]
+			}
+			out = append(out, slot)
+		}
+		if len(d.values.data) > maxBytes {
+			return false
+		}
+	}
+	return true
 }
 
 // lookupOrAdd returns the index of a value, adding it if necessary.
@@ -122,7 +174,7 @@ func (e *encoder) tryDictionary(v *Vector, alternative parquet.Encoding) (*Vecto
 		use = true
 	case !decided:
 		var err error
-		if use, err = e.dictionaryIsSmaller(indexed, alternative); err != nil {
+		if use, err = e.dictionaryPaysOff(indexed, alternative); err != nil {
 			return nil, err
 		}
 		e.hints.useDictionary.set(use)
@@ -136,9 +188,9 @@ func (e *encoder) tryDictionary(v *Vector, alternative parquet.Encoding) (*Vecto
 	return indexed, nil
 }
 
-// dictionaryIsSmaller compresses samples in both encodings and extrapolates. Uncompressed sizes
+// dictionaryPaysOff compresses samples in both encodings and extrapolates. Uncompressed sizes
 // are misleading: PLAIN integers compress well, and bit-packed indices hardly at all.
-func (e *encoder) dictionaryIsSmaller(indexed *Vector, alternative parquet.Encoding) (bool, error) {
+func (e *encoder) dictionaryPaysOff(indexed *Vector, alternative parquet.Encoding) (bool, error) {
 	entries := indexed.values
 	present := e.page.withoutNulls(indexed.slots, indexed.hasNulls)
 	if entries.len() == len(present) {
@@ -160,7 +212,7 @@ func (e *encoder) dictionaryIsSmaller(indexed *Vector, alternative parquet.Encod
 		bytes  []byte
 		weight float64
 	}{
-		{e.page.codec.Encode(e.page.values.data, alternative, e.desc), pages},
+		{e.page.codec.Encode(e.page.values.data, alternative, e.desc), dictionaryAllowance * pages},
 		{e.encodeIndices(sample), -pages},
 		{entrySample, -float64(len(entries.data)) / float64(len(entrySample))},
 	} {

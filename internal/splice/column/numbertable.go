@@ -5,14 +5,18 @@ import (
 	"math/bits"
 )
 
-// minSlots is the initial size of a numberTable. It must be a power of two.
-const minSlots = 1 << 10
+// Sizes of a numberTable. They must be powers of two.
+const (
+	minSlots       = 1 << 9
+	maxSparseSlots = 1 << 15
+)
 
 // numberTable maps numbers to dictionary indices. It uses open addressing and is at most half full.
 // Lookups dominate dictionary merging, and the built-in map takes twice as long. The zero value is
 // empty.
 type numberTable struct {
 	slots []numberSlot
+	spare []numberSlot // memory for the next call of grow
 	used  int
 	seed  uint64
 }
@@ -49,18 +53,19 @@ func (t *numberTable) find(v uint64) *numberSlot {
 	}
 }
 
-func (t *numberTable) reset() {
-	clear(t.slots)
-	t.used = 0
-}
+// reset empties the table. It also shrinks it, so that a small dictionary stays in the CPU's cache.
+func (t *numberTable) reset() { t.slots, t.used = t.slots[:0], 0 }
 
 func (t *numberTable) grow() {
 	old := t.slots
-	if old == nil {
+	if len(old) == 0 {
 		// A random seed prevents a crafted file from forcing hash collisions.
 		t.seed = maphash.Bytes(maphash.MakeSeed(), nil)
 	}
-	t.slots = make([]numberSlot, max(minSlots, 2*len(old)))
+
+	// Small tables are kept sparse, because a collision costs a mispredicted branch.
+	t.slots, t.spare = resize(t.spare, max(minSlots, min(8*len(old), maxSparseSlots), 2*len(old))), old
+	clear(t.slots)
 	for _, s := range old {
 		if s.indexPlusOne > 0 {
 			*t.find(s.number) = s

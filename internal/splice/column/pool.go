@@ -84,9 +84,12 @@ func (p *pool) add(value []byte) {
 func (p *pool) addAll(other *pool) {
 	start := len(p.data)
 	p.data = append(p.data, other.data...)
+
+	offsets := slices.Grow(p.offsets, len(other.offsets)-1)
 	for _, end := range other.offsets[1:] {
-		p.offsets = append(p.offsets, start+end)
+		offsets = append(offsets, start+end)
 	}
+	p.offsets = offsets
 }
 
 // truncate removes all but the first n values.

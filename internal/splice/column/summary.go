@@ -6,6 +6,7 @@ import (
 
 	"github.com/parquet-go/bitpack/unsafecast"
 
+	"compactor/internal/rowsort"
 	"compactor/internal/splice/parquet"
 )
 
@@ -72,16 +73,22 @@ func bounds(desc parquet.ColumnDescriptor, values *pool) (lower, upper []byte) {
 		return numberBounds[float64](values.data)
 	}
 
-	compare := bytes.Compare
-	if desc.SignedBytes {
-		compare = parquet.CompareSigned
+	compare, signBit := bytes.Compare, uint64(0)
+	if desc.SignedBytes { // Decimals in the output have a fixed length.
+		compare, signBit = parquet.CompareSigned, 1<<63
 	}
+
+	// The first bytes rule out most values without a full comparison.
 	lower, upper = values.value(0), values.value(0)
+	lowerPrefix := rowsort.Prefix(lower) ^ signBit
+	upperPrefix := lowerPrefix
 	for i := range uint32(values.len()) {
-		if v := values.value(i); compare(v, lower) < 0 {
-			lower = v
-		} else if compare(v, upper) > 0 {
-			upper = v
+		v := values.value(i)
+		switch p := rowsort.Prefix(v) ^ signBit; {
+		case p <= lowerPrefix && compare(v, lower) < 0:
+			lower, lowerPrefix = v, p
+		case p >= upperPrefix && compare(v, upper) > 0:
+			upper, upperPrefix = v, p
 		}
 	}
 	return lower, upper

@@ -3,6 +3,8 @@ package column
 import (
 	"slices"
 
+	"github.com/parquet-go/bitpack/unsafecast"
+
 	"compactor/internal/splice/parquet"
 )
 
@@ -217,9 +219,11 @@ type Growth struct {
 }
 
 // Reserve returns s with capacity for its final size, unless the next append already fits.
-func Reserve[T any](s []T, g Growth) []T {
+func Reserve[T byte | uint32 | int | int64](s []T, g Growth) []T {
 	if length := float64(len(s)); float64(cap(s)) < length*g.Next {
-		return append(make([]T, 0, int(length*max(g.Next, g.Final))), s...)
+		larger := make([]T, int(length*max(g.Next, g.Final)))
+		adviseHugePages(unsafecast.Slice[byte](larger))
+		return append(larger[:0], s...)
 	}
 	return s
 }

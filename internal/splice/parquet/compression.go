@@ -14,6 +14,9 @@ import (
 // maxZstdWindowBytes is the largest zstd window that the decoder accepts.
 const maxZstdWindowBytes = 128 << 20
 
+// zstdSlackBytes is the spare capacity after a decompressed page.
+const zstdSlackBytes = 64
+
 // CodecPool compresses and decompresses pages, reusing codec state. It is safe for concurrent use.
 type CodecPool struct {
 	codec    Codec
@@ -87,7 +90,10 @@ func (p *CodecPool) decodeZstd(dst, src []byte, size int) ([]byte, error) {
 		}
 	}
 	defer p.decoders.Put(d)
-	return d.DecodeAll(src, resizeBuffer(dst, size)[:0:size]) //nolint:wrapcheck // wrapped by the caller
+
+	// The capacity limits the output. Some slack lets the decoder use its faster, wider copies.
+	limit := size + zstdSlackBytes
+	return d.DecodeAll(src, resizeBuffer(dst, limit)[:0:limit]) //nolint:wrapcheck // wrapped by the caller
 }
 
 // decodeWithArrow decompresses with arrow-go's codecs, some of which panic on corrupt input.
