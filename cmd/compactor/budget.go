@@ -39,9 +39,6 @@ const (
 	tableMemory = 128 << 20
 )
 
-// gcPercent makes garbage collection less frequent while the heap is far below the memory limit.
-const gcPercent = 300
-
 // reservedMemory returns the part of the budget that is unavailable to the rewriter.
 func reservedMemory(parallel int) int64 { return baseMemory + int64(parallel)*storeMemory }
 
@@ -74,9 +71,6 @@ func (s *session) readBudgets(c *cli.Context, env environment) (err error) {
 	}
 	if _, set := env.getenv("GOMEMLIMIT"); !set {
 		debug.SetMemoryLimit(s.memory - baseMemory) // A soft limit for the garbage collector.
-	}
-	if _, set := env.getenv("GOGC"); !set {
-		debug.SetGCPercent(gcPercent)
 	}
 
 	bandwidth, set, err := parseFlag(c, "bandwidth", config.ParseSize)

@@ -29,7 +29,7 @@ type Reader func(ctx context.Context, storage iceio.IO, path string, visit func(
 // ReadPositions is the Reader used to inspect delete files and for the row count check.
 func ReadPositions(ctx context.Context, storage iceio.IO, path string, visit func(path string, pos int64)) error {
 	return withFile(storage, path, func(pf *file.Reader, columns []int) error {
-		fr, err := pqarrow.NewFileReader(pf, pqarrow.ArrowReadProperties{BatchSize: PositionsPerBatch}, memory.DefaultAllocator)
+		fr, err := pqarrow.NewFileReader(pf, pqarrow.ArrowReadProperties{BatchSize: max(1, min(pf.NumRows(), PositionsPerBatch))}, memory.DefaultAllocator)
 		if err != nil {
 			return err //nolint:wrapcheck // wrapped with the path
 		}

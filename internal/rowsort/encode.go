@@ -203,6 +203,10 @@ func appendLiteral(buf []byte, lit iceberg.Literal) ([]byte, error) {
 // transformEncoder returns an Encoder that applies the key's transform. It is slower than an
 // identity key, because iceberg-go's transforms take one boxed value at a time.
 func (k Key) transformEncoder(leaf arrow.Array) (Encoder, error) {
+	if _, isVoid := k.Transform.(iceberg.VoidTransform); isVoid { // It applies to any type.
+		return func(buf []byte, _ int) []byte { return k.appendTransformed(buf, nil) }, nil
+	}
+
 	literal := k.literalGetter(leaf)
 	if literal == nil {
 		return nil, fmt.Errorf("sort key %s: values of type %s cannot be transformed", k.Name, leaf.DataType())

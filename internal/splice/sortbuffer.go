@@ -154,7 +154,7 @@ func (b *sortBuffer) computeKeys(ctx context.Context, maxBytes int64) error {
 	var used atomic.Int64
 	step := maxBytes / int64(8*b.workers)
 	err := forEach(ctx, b.workers, b.workers, func(worker int) error {
-		keys, encode := b.newKeys[worker], b.keyEncoder(b.vectors)
+		keys, encode := b.newKeys[worker], b.keyEncoder(b.order, b.vectors)
 		keys.Reset()
 		var reported int64
 		for row, end := first+rows*worker/b.workers, first+rows*(worker+1)/b.workers; row < end; row++ {
@@ -180,8 +180,8 @@ func (b *sortBuffer) computeKeys(ctx context.Context, maxBytes int64) error {
 }
 
 // keyEncoder returns an Encoder for the sort keys of the rows in vectors.
-func (b *sortBuffer) keyEncoder(vectors []*column.Vector) rowsort.Encoder {
-	return b.order.PlainEncoder(func(fieldID int) rowsort.PlainColumn {
+func (b *sortBuffer) keyEncoder(order rowsort.Order, vectors []*column.Vector) rowsort.Encoder {
+	return order.PlainEncoder(func(fieldID int) rowsort.PlainColumn {
 		i := b.keyColumns[fieldID]
 		return rowsort.PlainColumn{Value: vectors[i].Value, BigEndian: b.columns[i].Descriptor.Type == parquet.FixedLenByteArray}
 	})

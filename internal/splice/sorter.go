@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"compactor/internal/rowsort"
 	"compactor/internal/splice/column"
@@ -111,9 +112,15 @@ func (s *Sorter) addBatch(ctx context.Context, rowGroups []RowGroup, size int64)
 // Sort passes all rows to write, in order, in batches. Before each batch it calls batchRows with
 // the number of rows that are ready, to get the preferred size. Memory may force a smaller batch.
 //
-// Sort checks its own result: it recomputes the keys of each batch, and verifies that every row
-// appears once. Otherwise the error wraps ErrMisordered.
+// Sort checks its own result: it recomputes the keys of each batch, except for a curve, and
+// verifies that every row appears once. Otherwise the error wraps ErrMisordered.
 func (s *Sorter) Sort(ctx context.Context, batchRows func(ready int64) int64, write func(*Batch) error) error {
+	// Files record their sort order, and readers may rely on it. They record no curve.
+	promised := s.sort.Order
+	if i := slices.IndexFunc(promised.Keys, func(k rowsort.Key) bool { return k.Curve != nil }); i >= 0 {
+		promised.Keys = promised.Keys[:i]
+	}
+
 	check := sortCheck{seen: column.NewRowSet(s.rows)}
 	emit := func(rows []uint32) error {
 		for len(rows) > 0 {
@@ -125,7 +132,7 @@ func (s *Sorter) Sort(ctx context.Context, batchRows func(ready int64) int64, wr
 			rows = rows[batch.Rows():]
 
 			checked := make(chan error)
-			go func() { checked <- check.add(batch, s.buffer.keyEncoder(batch.Columns)) }()
+			go func() { checked <- check.add(batch, s.buffer.keyEncoder(promised, batch.Columns)) }()
 			writeErr := write(batch)
 			if err := cmp.Or(<-checked, writeErr); err != nil {
 				return err

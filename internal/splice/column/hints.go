@@ -1,7 +1,7 @@
 package column
 
 // decisionReuseCount is the number of later chunks that reuse a sample-based decision.
-const decisionReuseCount = 7
+const decisionReuseCount = 15
 
 // Hints caches decisions made by sampling a chunk, so that the column's next chunks can skip
 // sampling. Hints affect the output's size but never its correctness. The zero value is ready to
