@@ -49,22 +49,40 @@ def select(variable, choices):
     return [by_name[name] for name in names]
 
 
-@functools.cache  # Some jobs differ only for compactor, so the peers' results are reused.
-def measure(tool, table, order, flags):
-    """Returns the median Result, or a string that explains why there is none."""
+def run_once(tool, table, order, flags):
+    """Returns a Result, or a string that explains why there is none."""
     if tool == "iceberg-go" and order:
         return "unsupported"
 
     try:
-        runs = [tools.run(tool, table, order, flags) for _ in range(1 if tool in SLOW_TOOLS else RUNS)]
+        return tools.run(tool, table, order, flags)
     except TimeoutError:
         return f"over {tools.TIME_LIMIT:g} s"
     except Exception as error:
         traceback.print_exc()
         return "wrong result" if isinstance(error, tools.WrongResult) else "failed"
 
+
+run_cached = functools.cache(run_once)
+
+
+def median(runs):
+    """Returns the median of each measurement, or the first failure."""
+    if failures := [run for run in runs if isinstance(run, str)]:
+        return failures[0]
     fields = ("cpu", "wall", "memory", "size", "scan")
     return dataclasses.replace(runs[0], **{field: statistics.median(getattr(run, field) for run in runs) for field in fields})
+
+
+def measure(job, table, selected):
+    """Returns each tool's median. The tools take turns, so that a slow period of the machine affects all of them."""
+    runs = {tool: [] for tool in selected}
+    for _ in range(RUNS):
+        for tool in selected:
+            run = run_cached if tool in SLOW_TOOLS else run_once
+            order = job.order[:1] if tool in tools.MERGERS else job.order
+            runs[tool].append(run(tool, table, order, job.flags if tool == "compactor" else ()))
+    return {tool: median(results) for tool, results in runs.items()}
 
 
 def print_row(*cells):
@@ -110,12 +128,11 @@ def main():
     print_header("Job", "Tool", "CPU s", "Wall s", "Peak memory MB", "Files", "Size MB", "DuckDB scan s")
     finished = []
     for job in jobs:
-        table, results = inputs[job.table], {}
+        table = inputs[job.table]
         print_row(job.title, "(input)", "", "", "", str(len(table.files)), f"{sum(map(os.path.getsize, table.files)) / 1e6:.1f}", "")
-        for tool in selected:
-            order = job.order[:1] if tool in tools.MERGERS else job.order
-            results[tool] = measure(tool, table, order, job.flags if tool == "compactor" else ())
-            print_details(tool, results[tool])
+        results = measure(job, table, selected)
+        for tool, result in results.items():
+            print_details(tool, result)
         finished.append((job, results))
 
     print_header("Input and job", *selected, "CPU speedup", "Wall speedup", "Target", "Output size")
