@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"math/big"
-	"runtime"
 	"slices"
 	"strconv"
 
@@ -239,7 +238,7 @@ func (s *spliceRun) setOptions() error {
 			DictionaryBytes: props.GetInt(table.ParquetDictSizeBytesKey, table.ParquetDictSizeBytesDefault),
 			SmallPageBytes:  smallPageBytes,
 		},
-		Workers: runtime.GOMAXPROCS(0), CreatedBy: spliceCreatedBy,
+		Workers: s.memory.workers, CreatedBy: spliceCreatedBy,
 		CopyMode:    cmp.Or(s.rewriter.opts.ServerSideCopy, splice.CopyAuto),
 		Fields:      fieldOptions(layout),
 		KeyValues:   []parquet.KeyValue{{Key: "iceberg.schema", Value: string(schema)}},

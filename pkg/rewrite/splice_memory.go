@@ -3,6 +3,7 @@ package rewrite
 import (
 	"context"
 	"fmt"
+	"runtime"
 
 	"compactor/internal/splice/parquet"
 	"compactor/pkg/rewrite/plan"
@@ -18,6 +19,8 @@ const (
 	// rowGroupsInMemory counts the row group being assembled, its encoded pages, and the
 	// prefetched input.
 	rowGroupsInMemory = 3
+	// memoryPerWorker is the part of a budget that justifies one column worker.
+	memoryPerWorker = 24 << 20
 	// fetchReserveBytes is room for files that are being fetched.
 	fetchReserveBytes = 3 * maxWholeFetchBytes
 )
@@ -27,6 +30,7 @@ type spliceMemory struct {
 	rowGroup int64 // the largest input row group that can be loaded
 	reader   int64 // all loaded inputs
 	sort     int64 // the sorter; 0 if the group is not sorted
+	workers  int   // columns that are processed concurrently
 }
 
 // reserveSpliceMemory waits for the memory to splice g. The caller must call release.
@@ -53,6 +57,8 @@ func (r *Rewriter) reserveSpliceMemory(ctx context.Context, g plan.Group) (m spl
 	} else {
 		live = min(live, rowGroupsInMemory*max(spliceRowGroupBytes, largest)+fetchReserveBytes)
 	}
+	// Waiting for other groups is faster than leaving large row groups to the general engine.
+	live = max(live, rowGroupsInMemory*largest+fetchReserveBytes)
 
 	release = func() {}
 	if r.memory != nil {
@@ -62,6 +68,10 @@ func (r *Rewriter) reserveSpliceMemory(ctx context.Context, g plan.Group) (m spl
 		}
 		live, release = reserved*plan.LivePercent/100, func() { r.memory.Release(reserved) }
 	}
+
+	// Concurrent groups already occupy the CPUs, and each worker has its own buffers.
+	cpus := runtime.GOMAXPROCS(0)
+	m.workers = min(cpus, max(2, min(2*cpus/r.opts.Parallel, int(live/memoryPerWorker))))
 
 	m.rowGroup = (live - fetchReserveBytes) / rowGroupsInMemory
 	m.reader = 2*m.rowGroup + fetchReserveBytes
