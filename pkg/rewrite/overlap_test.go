@@ -95,3 +95,19 @@ func TestOverlap_Reasons(t *testing.T) {
 		assert.Regexp(t, regexp.QuoteMeta(c.reason)+"$", p.Reason)
 	}
 }
+
+func TestOverlap_SortsFilesWithoutBoundsOnce(t *testing.T) {
+	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"write.metadata.metrics.default": "counts"})
+	for i := range 3 {
+		e.appendSeries(i, 100)
+	}
+
+	o := plan.Options{SortBy: "id", MaxOverlap: 2, MinFileSize: 1}
+	require.Len(t, e.plan(o).Groups, 1)
+
+	// Sorting each file separately leaves the depth above the limit.
+	require.Len(t, e.rewrite(plan.Options{SortBy: "id", RewriteAll: true, MaxGroupBytes: 1}), 3)
+	p := e.plan(o)
+	assert.Empty(t, p.Groups)
+	assert.Contains(t, p.Reason, "--rewrite-all")
+}

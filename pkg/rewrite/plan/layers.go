@@ -78,7 +78,10 @@ func (p *Plan) selectOverlapping(selected, others []File) []File {
 // outputs would have none either.
 func (p *Plan) canNarrow(f File) bool {
 	id, r := f.Data.SortOrderID(), f.Entry.ranges[0]
-	return !r.Tight && (r.Known || p.sorting.ID != table.UnsortedSortOrderID && (id == nil || *id != p.sorting.ID))
+
+	// Every output has a sort order ID. It is 0 for an order that the table does not define.
+	maybeSorted := id != nil && (*id == p.sorting.ID || p.sorting.ID == table.UnsortedSortOrderID)
+	return !r.Tight && (r.Known || !maybeSorted)
 }
 
 // layer is the range that a data file covers in its partition's sort order.

@@ -239,6 +239,8 @@ func (p *Plan) overlapReason(tbl *table.Table) string {
 		fmt.Fprintf(&msg, "; a clustered table is merged when it has files from more than %s", english.Plural(p.options.MaxOverlap, "commit", ""))
 	case maxDepth <= allowed:
 		fmt.Fprintf(&msg, "; the limit is %d", allowed)
+	case depths[0].Unknown > 0 && p.sorting.ID == table.UnsortedSortOrderID:
+		fmt.Fprintf(&msg, "; the limit is %d, but files without bounds may already be sorted: use --rewrite-all if they are not", allowed)
 	default:
 		fmt.Fprintf(&msg, "; the limit is %d, but sorting again would not reduce the overlap", allowed)
 	}
