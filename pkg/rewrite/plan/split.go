@@ -2,6 +2,7 @@ package plan
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/apache/iceberg-go/table"
 )
@@ -62,7 +63,7 @@ func (p *Plan) SplitGroups(threshold, sortBytes int64) (changed bool) {
 	for _, g := range p.Groups {
 		var parts []Group
 		if g.Bytes > threshold {
-			parts = g.split(sortBytes)
+			parts = p.split(g, sortBytes)
 		}
 
 		if len(parts) == 0 {
@@ -77,14 +78,14 @@ func (p *Plan) SplitGroups(threshold, sortBytes int64) (changed bool) {
 }
 
 // split returns the parts of g that justify a rewrite, or nil if g is small enough.
-func (g Group) split(sortBytes int64) (parts []Group) {
+func (p *Plan) split(g Group, sortBytes int64) (parts []Group) {
 	runs := g.pack(g.sizeLimit(sortBytes))
 	if len(g.Sorting.Keys) == 0 || len(runs) == 1 {
 		return nil
 	}
 
 	for _, files := range runs {
-		if part, worthwhile := g.WithFiles(files); worthwhile {
+		if part, worthwhile := p.subgroup(&g, slices.Clone(files)); worthwhile {
 			part.ID = fmt.Sprintf("%s-%d", g.ID, len(parts)+1)
 			parts = append(parts, part)
 		}

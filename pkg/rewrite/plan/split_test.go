@@ -8,6 +8,8 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
+
+	"compactor/internal/rowsort"
 )
 
 // planSorted plans a sort into files of 1000 bytes.
@@ -47,6 +49,24 @@ func TestPlan_SplitGroups(t *testing.T) {
 	require.NotEqual(t, p.Groups[0].ID, p.Groups[1].ID)
 	require.Equal(t, files, slices.Concat(p.Groups[0].Files, p.Groups[1].Files))
 	require.False(t, p.SplitGroups(0, 20_000))
+}
+
+func TestSplitGroups_OmitsPartsWithoutOverlap(t *testing.T) {
+	tbl := newTestTable(t, *iceberg.UnpartitionedSpec, nil)
+	p := planSorted(t, tbl, dataEntries(t, tbl, slices.Repeat([]int64{200}, 10)...), mib)
+
+	// The first file overlaps all others, which are disjoint.
+	ranges := []rowsort.Range{{Low: "a", High: "z"}, {Low: "b", High: "c"}, {Low: "d", High: "e"}, {Low: "f", High: "g"}}
+	var files []File
+	for i, e := range dataEntries(t, tbl, 1000, 1000, 1000, 1000) {
+		e.ranges = ranges[i : i+1]
+		files = append(files, File{Data: e.File, Entry: e, liveBytes: 1000, overlaps: true})
+	}
+	p.Groups[0], _ = p.Groups[0].WithFiles(files)
+
+	require.True(t, p.SplitGroups(0, 0))
+	require.Len(t, p.Groups, 1)
+	require.Equal(t, files[:2], p.Groups[0].Files)
 }
 
 func TestPackPartition_ShrinksToFitDeletes(t *testing.T) {
