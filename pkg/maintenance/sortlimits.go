@@ -60,6 +60,10 @@ func (o CompactOptions) sortLimit(rate throughput) sortLimit {
 		"larger groups need a longer --max-duration")
 	lower(o.hasHoldLimit(), rate.bytesIn(o.MaxHold/sortTimeDivisor),
 		fmt.Sprintf("groups are limited by --max-hold %s at an estimated %s; %s", o.MaxHold, rate, claimScopeAdvice))
+
+	// A round that outlasts MinOrphanAge cannot commit. Its groups share the bandwidth.
+	share := throughput(o.Sort.BytesPerSecond / int64(max(1, o.Parallel)))
+	lower(o.Sort.BytesPerSecond > 0, share.bytesIn(MinOrphanAge/sortTimeDivisor), "larger groups need more --bandwidth")
 	return limit
 }
 

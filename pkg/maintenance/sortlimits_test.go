@@ -27,6 +27,7 @@ func TestSortLimits_TightestApplies(t *testing.T) {
 		"commit scope": {CompactOptions{Unclaimed: true}, 100 << 30, "--max-file-group-size"},
 		"small disk":   {CompactOptions{Sort: SortLimits{SpillBytes: 70}}, 70, "--temp-dir"},
 		"time budget":  {CompactOptions{NoClaim: true, Sort: SortLimits{MaxDuration: time.Minute}}, 3000, "--max-duration"},
+		"throttled":    {CompactOptions{NoClaim: true, Parallel: 4, Sort: SortLimits{BytesPerSecond: 100}}, 25 * 12 * 3600, "--bandwidth"},
 		"workers":      {CompactOptions{Distributed: true, Sort: SortLimits{SpillBytes: 70}}, 8 << 30, "--max-hold 0"},
 	} {
 		c.opts.MaxHold, c.opts.Sort.MaxBytes = 10*time.Second, 100<<30
