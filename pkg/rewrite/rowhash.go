@@ -3,6 +3,7 @@ package rewrite
 import (
 	"math"
 	"math/bits"
+	"math/rand/v2"
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
@@ -20,6 +21,10 @@ const (
 
 // rowHash is a 128-bit hash of a sequence of values. It is not cryptographic.
 type rowHash struct{ high, low uint64 }
+
+// rowHashSeed starts every row's hash. It differs between processes, so that nobody can craft a key
+// that matches the equality delete of another row.
+var rowHashSeed = rowHash{rand.Uint64(), rand.Uint64()}
 
 // mix appends a 128-bit value to the sequence. It applies three Feistel rounds, which are a
 // permutation, so two sequences that differ in exactly one value never have the same hash.
@@ -58,7 +63,9 @@ func newRowHasher(columns []arrow.Array, rows int, mixerFor func(arrow.Array) mi
 func (h *rowHasher) at(row int) rowHash {
 	if row < h.first || row >= h.first+len(h.block) {
 		h.first, h.block = row, h.block[:min(h.rows-row, hashBlockRows)]
-		clear(h.block)
+		for i := range h.block {
+			h.block[i] = rowHashSeed
+		}
 		for _, mix := range h.columns {
 			mix(h.block, row)
 		}
@@ -194,7 +201,7 @@ func decimalMixer(a *array.Decimal128) mixer {
 func stringMixer(value func(row int) string) mixer {
 	return func(hashes []rowHash, first int) {
 		for i := range hashes {
-			v := xxh3.HashString128(value(first + i))
+			v := xxh3.HashString128Seed(value(first+i), rowHashSeed.low)
 			hashes[i] = hashes[i].mix(v.Hi, v.Lo)
 		}
 	}
@@ -203,7 +210,7 @@ func stringMixer(value func(row int) string) mixer {
 func bytesMixer(value func(row int) []byte) mixer {
 	return func(hashes []rowHash, first int) {
 		for i := range hashes {
-			v := xxh3.Hash128(value(first + i))
+			v := xxh3.Hash128Seed(value(first+i), rowHashSeed.low)
 			hashes[i] = hashes[i].mix(v.Hi, v.Lo)
 		}
 	}
