@@ -17,7 +17,7 @@ import (
 func TestWorkflows(t *testing.T) {
 	files, err := filepath.Glob(root + "/.github/workflows/*.yml")
 	require.NoError(t, err)
-	require.Len(t, files, 3)
+	require.Len(t, files, 4)
 	status, out := runCommand(t, nil, toolPath(t, "actionlint"), append([]string{"-no-color"}, files...)...)
 	require.Zero(t, status, out)
 

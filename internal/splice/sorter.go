@@ -2,7 +2,6 @@ package splice
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -134,7 +133,7 @@ func (s *Sorter) Sort(ctx context.Context, batchRows func(ready int64) int64, wr
 			checked := make(chan error)
 			go func() { checked <- check.add(batch, s.buffer.keyEncoder(promised, batch.Columns)) }()
 			writeErr := write(batch)
-			if err := cmp.Or(<-checked, writeErr); err != nil {
+			if err := errors.Join(<-checked, writeErr); err != nil {
 				return err
 			}
 		}

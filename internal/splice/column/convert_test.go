@@ -33,12 +33,12 @@ func TestResizeDecimal_KeepsSign(t *testing.T) {
 			continue
 		}
 		require.NoError(t, err, "%x", c.in)
-		assert.Equal(t, c.want, []byte(got), "%x", c.in)
+		assert.Equal(t, c.want, got, "%x", c.in)
 	}
 
 	minusTwo, err := int64ToDecimal(-2, 3)
 	require.NoError(t, err)
-	assert.Equal(t, []byte{0xff, 0xff, 0xfe}, []byte(minusTwo))
+	assert.Equal(t, []byte{0xff, 0xff, 0xfe}, minusTwo)
 
 	decoded, err := decimalToInt64(minusTwo)
 	require.NoError(t, err)

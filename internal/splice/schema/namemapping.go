@@ -22,7 +22,7 @@ func ApplyNameMapping(footer *parquet.FileMetaData, names iceberg.NameMapping) e
 		}
 	}
 
-	root, _, err := buildTree(footer.Schema)
+	root, err := buildTree(footer.Schema)
 	if err != nil {
 		return err
 	}

@@ -72,7 +72,7 @@ type Schema struct {
 // Resolve maps the fields of sc to a file's columns. An error is a parquet.UnsupportedError or
 // wraps parquet.ErrCorrupt.
 func Resolve(sc *iceberg.Schema, footer *parquet.FileMetaData) (*Schema, error) {
-	root, _, err := buildTree(footer.Schema)
+	root, err := buildTree(footer.Schema)
 	if err != nil {
 		return nil, err
 	}

@@ -56,28 +56,28 @@ func (n *node) checkChildIDs() error {
 	return nil
 }
 
-// buildTree converts a flattened schema to a tree and returns its root and leaf count. Field IDs
+// buildTree converts a flattened schema to a tree and returns its root. Field IDs
 // must be unique across the entire schema.
-func buildTree(elements []parquet.SchemaElement) (*node, int, error) {
+func buildTree(elements []parquet.SchemaElement) (*node, error) {
 	b := treeBuilder{elements: elements, ids: make(map[int]bool)}
 	if len(elements) == 0 {
-		return nil, 0, fmt.Errorf("%w: empty schema", parquet.ErrCorrupt)
+		return nil, fmt.Errorf("%w: empty schema", parquet.ErrCorrupt)
 	}
 
 	root := &node{element: &elements[0], column: -1}
 	b.pos = 1
 	if err := b.readChildren(root, maxDepth); err != nil {
-		return nil, 0, err
+		return nil, err
 	}
 	if b.pos != len(elements) {
-		return nil, 0, fmt.Errorf("%w: schema has elements outside its root (%d)", parquet.ErrCorrupt, len(elements)-b.pos)
+		return nil, fmt.Errorf("%w: schema has elements outside its root (%d)", parquet.ErrCorrupt, len(elements)-b.pos)
 	}
-	return root, b.leaves, nil
+	return root, nil
 }
 
 // buildSubtree converts the elements of a single field to a tree.
 func buildSubtree(elements []parquet.SchemaElement) (*node, error) {
-	root, _, err := buildTree(append([]parquet.SchemaElement{{NumChildren: 1}}, elements...))
+	root, err := buildTree(append([]parquet.SchemaElement{{NumChildren: 1}}, elements...))
 	if err != nil {
 		return nil, err
 	}
