@@ -216,6 +216,8 @@ func (f *fixture) compactor(args ...string) result { return f.runWithStdin(f.std
 // runWithStdin is like compactor but uses the given standard input.
 func (f *fixture) runWithStdin(stdin string, args ...string) result {
 	f.t.Helper()
+	f.awaitStoreClock(args)
+
 	var stdout, stderr bytes.Buffer
 	err := run(context.Background(), environment{
 		args:   append([]string{"compactor"}, args...),
@@ -227,6 +229,13 @@ func (f *fixture) runWithStdin(stdin string, args ...string) result {
 		fmt.Fprintln(&stderr, "compactor:", err)
 	}
 	return result{code: exitCode(err), stdout: stdout.String(), stderr: stderr.String()}
+}
+
+// awaitStoreClock calls testenv.AwaitStoreClock, unless the table is on the local file system.
+func (f *fixture) awaitStoreClock(args []string) {
+	if f.lake != nil {
+		testenv.AwaitStoreClock(args)
+	}
 }
 
 // compact runs the compact command on the table, with JSON output.

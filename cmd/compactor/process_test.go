@@ -37,6 +37,8 @@ func (f *fixture) startBinary(file string, args ...string) *process {
 // the working directory is the root directory.
 func (f *fixture) startWithAttr(attr *syscall.SysProcAttr, file string, args ...string) *process {
 	f.t.Helper()
+	f.awaitStoreClock(args)
+
 	cmd := exec.Command(file, args...)
 	if attr != nil {
 		cmd.SysProcAttr, cmd.Dir = attr, "/"

@@ -140,7 +140,6 @@ func TestOrphans_AbortsUploadsOfKilledRun(t *testing.T) {
 	require.Equal(t, 1, unfinished())
 	require.Empty(t, f.orphans().orphanStep(t).Orphans.Uploads, "the upload is too recent to abort")
 
-	testenv.AwaitStoreClock()
 	require.Contains(t, f.orphans("--older-than", "0s", "--risk-deleting-files-in-flight", "--dry-run").orphanStep(t).Reason, "1 unfinished upload would be aborted")
 	require.Equal(t, 1, unfinished())
 

@@ -36,7 +36,6 @@ func (h *harness) maintainCompletely(table string, flags ...string) {
 	for name, s := range steps {
 		require.Contains(h.t, []string{"done", "nothing-to-do"}, s.Status, "%s: %s", name, s.Reason)
 	}
-	testenv.AwaitStoreClock()
 	h.mustRun(table, "orphans", "--older-than", "0s", "--risk-deleting-files-in-flight")
 
 	for _, path := range h.objects(location) {
@@ -61,7 +60,6 @@ func TestFixtures_BatchEngines(t *testing.T) {
 
 			// Each of these commands reads the engine's own manifests through another code path.
 			h.mustRun(table, "inspect")
-			testenv.AwaitStoreClock()
 			h.mustRun(table, "orphans", "--older-than", "0s", "--risk-deleting-files-in-flight")
 			h.mustRun(table, "compact", "--dry-run", "--where", "region = 'eu' AND id = 2 AND day >= '2026-01-01'")
 			h.mustRun(table, "manifests", "--where", "id < 20")

@@ -150,6 +150,8 @@ func (h *harness) compactor(table, command string, flags ...string) (code int, s
 // command returns an unstarted compactor command that is configured for the lake.
 func (h *harness) command(command string, args ...string) *exec.Cmd {
 	h.t.Helper()
+	testenv.AwaitStoreClock(args)
+
 	cmd := exec.Command(testenv.CompactorBinary(h.t), append([]string{
 		command, "--claim-mode", string(h.claim), "--catalog-type", "rest", "--catalog-uri", h.lake.CatalogURI,
 		"--warehouse", h.lake.Warehouse, "--s3-endpoint", h.lake.S3Endpoint, "--s3-region", h.lake.Region, "--s3-url-style", "path",

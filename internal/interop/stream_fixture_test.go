@@ -36,7 +36,6 @@ func (h *harness) eventRows(table string) []string {
 // removeOrphansNow runs orphan removal as if the stream had been down for longer than the minimum age.
 func (h *harness) removeOrphansNow(table string, flags ...string) {
 	h.t.Helper()
-	testenv.AwaitStoreClock()
 	code, steps, log := h.compactor(table, "orphans", append(flags, "--older-than", "0s", "--risk-deleting-files-in-flight")...)
 	require.Zero(h.t, code, "%+v\n%s", steps, log)
 }

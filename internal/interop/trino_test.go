@@ -123,7 +123,6 @@ func TestTrino_Tables(t *testing.T) {
 		h.mustRun(s.name, "manifests")
 		h.mustRun(s.name, "compact", "--rewrite-all")
 		h.mustRun(s.name, "expire", "--older-than", "0s")
-		testenv.AwaitStoreClock()
 		h.mustRun(s.name, "orphans", "--older-than", "0s", "--risk-deleting-files-in-flight")
 		require.Len(t, h.load(s.name).Metadata().Snapshots(), 1)
 		require.Len(t, tabletest.Files(t, h.load(s.name)), 1)

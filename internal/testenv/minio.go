@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -91,8 +92,11 @@ func (l *Lake) vendCredentials(ctx context.Context, location string, config map[
 	return nil
 }
 
-// AwaitStoreClock waits until everything written so far is in the past by the store's clock. MinIO
-// reports modification times in milliseconds, but the current time only in whole seconds.
-func AwaitStoreClock() {
-	<-time.After(time.Until(time.Now().Truncate(time.Second).Add(time.Second)))
+// AwaitStoreClock prepares for running compactor with args. If they allow removing recent orphans,
+// it waits until everything written so far is in the past by the store's clock. MinIO reports
+// modification times in milliseconds, but the current time only in whole seconds.
+func AwaitStoreClock(args []string) {
+	if slices.Contains(args, "--risk-deleting-files-in-flight") {
+		<-time.After(time.Until(time.Now().Truncate(time.Second).Add(time.Second)))
+	}
 }
