@@ -68,7 +68,7 @@ func TestLimitation_FailsOnlyExplicitSteps(t *testing.T) {
 		{"gc.enabled", "false", "expire", "gc-disabled", "compact", "done"},
 		{"nessie.commit.id", "1", "orphans", "nessie", "compact", "done"},
 	} {
-		t.Run(c.limitation, func(t *testing.T) {
+		t.Run(c.property+"_"+c.value, func(t *testing.T) {
 			t.Parallel()
 			f, _ := newLimitedTable(t, iceberg.Properties{c.property: c.value})
 			textfile := filepath.Join(t.TempDir(), "compactor.prom")

@@ -42,7 +42,7 @@ func TestUsage_ErrorMessages(t *testing.T) {
 		{"compact --dry-run=maybe a.b", 2, `--dry-run "maybe": use true or false, or omit the value; see compactor compact --help`},
 		{"orphans --catalog-uri http://h --older-than 7 a.b", 2, `--older-than: "7" needs a unit`},
 		{"compact --catalog-uri http://h --engine spark --shard 0/2 --shard-run-id r a.b", 2, "--engine spark requires compact --spark-remote"},
-		{"compact --catalog-uri http://h --engine spark --spark-remote sc://h --shard 0/2 --shard-run-id r a.b", 2, "cannot be combined with --shard"},
+		{"compact --catalog-uri http://h --engine spark --spark-remote sc://h --shard 0/2 --shard-run-id r a.b", 2, "--spark-remote cannot be combined with --shard"},
 		{"expire --catalog-uri http://h --older-than 7 a.b", 2, `--older-than: "7" needs a unit`},
 		{"compact -q a.b", 2, "unknown flag -q"},
 		{"compact a.b -c", 2, "-c needs a value; see compactor compact --help"},

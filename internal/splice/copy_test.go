@@ -126,13 +126,16 @@ func TestCopy_MatchesSplicedMetadata(t *testing.T) {
 
 			_, err := recopied.Close()
 			require.NoError(t, err)
-			assertSameFooter(t, spliced.Bytes(), copied)
+			assertSameStatistics(t, spliced.Bytes(), copied)
+			if len(skipped) == 0 {
+				assertSameLayout(t, copied, files...)
+			}
 		})
 	}
 }
 
-// assertSameFooter compares the column metadata of two files, ignoring offsets.
-func assertSameFooter(t *testing.T, want, got []byte) {
+// assertSameStatistics compares the metadata of two files that does not depend on their encodings.
+func assertSameStatistics(t *testing.T, want, got []byte) {
 	t.Helper()
 	a, b := footerOf(t, want), footerOf(t, got)
 	require.Equal(t, a.Schema, b.Schema)
@@ -143,8 +146,25 @@ func assertSameFooter(t *testing.T, want, got []byte) {
 		for c := range a.RowGroups[i].Columns {
 			x, y := a.RowGroups[i].Columns[c], b.RowGroups[i].Columns[c]
 			assert.Equal(t, x.Meta.Statistics, y.Meta.Statistics, "%v", x.Meta.Path)
-			assert.Equal(t, x.Meta.Encodings, y.Meta.Encodings, "%v", x.Meta.Path)
 			assert.Equal(t, x.Meta.NumValues, y.Meta.NumValues)
+		}
+	}
+}
+
+// assertSameLayout checks that copied chunks have the encodings and sizes of the input chunks.
+func assertSameLayout(t *testing.T, copied []byte, inputs ...[]byte) {
+	t.Helper()
+	var want []parquet.RowGroup
+	for _, raw := range inputs {
+		want = append(want, footerOf(t, raw).RowGroups...)
+	}
+	got := footerOf(t, copied).RowGroups
+	require.Len(t, got, len(want))
+
+	for i := range want {
+		for c, x := range want[i].Columns {
+			y := got[i].Columns[c]
+			assert.ElementsMatch(t, x.Meta.Encodings, y.Meta.Encodings, "%v", x.Meta.Path)
 			assert.Equal(t, x.Meta.TotalCompressed, y.Meta.TotalCompressed)
 			assert.Equal(t, x.Meta.TotalUncompressed, y.Meta.TotalUncompressed)
 			assert.Equal(t, x.ColumnIndexLength, y.ColumnIndexLength, "%v", x.Meta.Path)

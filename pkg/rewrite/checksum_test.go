@@ -42,7 +42,7 @@ var confusableValues = map[arrow.DataType]string{
 	arrow.PrimitiveTypes.Float64:         `null, 0, 0.5, -0.5`,
 	arrow.FixedWidthTypes.Date32:         `null, "1970-01-01", "1970-01-02"`,
 	arrow.FixedWidthTypes.Time64us:       `null, "00:00:00", "00:00:01"`,
-	arrow.FixedWidthTypes.Timestamp_us:   `null, "1970-01-01", "1970-01-02"`,
+	arrow.FixedWidthTypes.Timestamp_us:   `null, 0, 1, 4294967296`,
 	&arrow.Decimal128Type{Precision: 38}: `null, "0", "1", "-1", "18446744073709551616"`,
 	arrow.BinaryTypes.String:             `null, "", "\u0000", "a", "aa", "(null)"`,
 	arrow.BinaryTypes.Binary:             `null, "", "AA==", "AAA="`,

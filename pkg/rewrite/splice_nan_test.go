@@ -100,7 +100,7 @@ func TestNaNCounts_FromManifests(t *testing.T) {
 		"deletes in few pages":     {files: []nanFile{{}, {rows: 12_000, pageBytes: 20 << 10}}, deleted: []int64{1, 2, 9000}},
 		"few pages, no counts":     {files: []nanFile{{}, {rows: 12_000, pageBytes: 20 << 10, omitted: []int{2, 8}}}, deleted: []int64{2}},
 		"row group deleted":        {files: []nanFile{{}, {rowGroupRows: 3000}}, deleted: firstPositions(3000)},
-		"counts out of range":      {files: []nanFile{{}, {overrides: map[int]int64{2: 6001, 3: -1}}}},
+		"counts out of range":      {files: []nanFile{{}, {overrides: map[int]int64{2: 6001, 3: -1}}}, missing: []int{2, 3}},
 		"count exceeds non-nulls":  {files: []nanFile{{}, {overrides: map[int]int64{3: 6000}}}},
 		"count below deleted NaNs": {files: []nanFile{{}, {rowGroupRows: 3000, overrides: map[int]int64{2: 1}}}, deleted: []int64{2, 5, 8}},
 		"counted from dictionary":  {files: []nanFile{{dictionary: true, omitted: []int{2, 8}}, {dictionary: true, omitted: []int{2}}}},

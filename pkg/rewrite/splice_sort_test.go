@@ -83,7 +83,12 @@ func newCorpusTableWithDeletes(t *testing.T, rnd *rand.Rand, version int) *fixtu
 func TestSpliceSort_MatchesGeneralEngine(t *testing.T) {
 	testenv.SkipIfShort(t)
 	strategies := []string{plan.StrategySort, plan.StrategyHilbert, plan.StrategySort, plan.StrategyZOrder}
-	for seed := range 24 {
+	seeds := 2 * len(strategies) // Each strategy with both format versions.
+	if testenv.FullSweeps {
+		seeds *= 3
+	}
+
+	for seed := range seeds {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			if seed >= 4 {
 				testenv.Integration(t)
