@@ -52,21 +52,25 @@ for first in range(0, 30000, 6000):
 		rows           int
 	}{{"velox", "", 30000}, {"velox", "id >= 25000 and name = 'n3'", 500}, {"fastparquet", "", 30000}}
 
-	for _, engine := range []string{"auto", "general"} {
-		t.Run(engine, func(t *testing.T) {
+	for name, flags := range map[string][]string{
+		"auto":    {"--engine", "auto"},
+		"general": {"--engine", "general"},
+		"sorted":  {"--sort-order", "name, id desc"},
+	} {
+		t.Run(name, func(t *testing.T) {
 			h := newHarness(t)
-			h.run(python, fmt.Sprintf(write, h.table(engine)))
+			h.run(python, fmt.Sprintf(write, h.table(name)))
 			want := make([][]string, len(reads))
 			for i, r := range reads {
-				want[i] = h.readDataFiles(engine, r.reader, r.filter)
+				want[i] = h.readDataFiles(name, r.reader, r.filter)
 				require.Equal(t, r.rows, len(want[i]), r)
 			}
 
-			h.mustRun(engine, "compact", "--engine", engine)
-			require.Len(t, tabletest.Files(t, h.load(engine)), 1)
+			h.mustRun(name, "compact", flags...)
+			require.Len(t, tabletest.Files(t, h.load(name)), 1)
 
 			for i, r := range reads {
-				got := h.readDataFiles(engine, r.reader, r.filter)
+				got := h.readDataFiles(name, r.reader, r.filter)
 				require.Equal(t, r.rows, len(got), r)
 				for row := range got {
 					require.Equal(t, want[i][row], got[row], r)
