@@ -43,8 +43,11 @@ func TestServerSideCopy_Flink(t *testing.T) {
 	s := newStreamScenario(t, "flink", "lineitem")
 	job := newFlinkJob(t, s, false, midSizedColumns)
 	s.harness.checkServerSideCopy(midSizedWriter{
-		insert:  func(query string) { callJava(t, job.cluster, "sql", "INSERT INTO "+job.table+" "+query) },
-		value:   func(query string) string { return callJava(t, job.cluster, "sql", query) },
+		insert: func(query string) { callJava(t, job.cluster, "sql", "INSERT INTO "+job.table+" "+query) },
+		value: func(query string) string {
+			// Flink pushes down a decimal literal, which Iceberg refuses to compare with a double.
+			return callJava(t, job.cluster, "sql", strings.ReplaceAll(query, "0.095", "CAST(0.095 AS DOUBLE)"))
+		},
 		indexed: true,
 	})
 }
