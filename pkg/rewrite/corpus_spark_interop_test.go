@@ -95,7 +95,8 @@ func TestCorpus_SparkReadsOutputs(t *testing.T) {
 	for _, cell := range corpusCells() {
 		for _, writer := range []string{"arrow-go", "parquet-go"} {
 			name := writer + "-" + cell.String()
-			jobs = append(jobs, sparkJobForCells(t, name, makeDir(t, t.TempDir(), name), func(raw []byte) []byte {
+			e := newFixtureIn(t, makeDir(t, t.TempDir(), name), sparkCompatibleSchema(), *iceberg.UnpartitionedSpec, nil)
+			jobs = append(jobs, sparkJobForCells(t, name, e, func(raw []byte) []byte {
 				if writer == "parquet-go" {
 					return rewriteWithParquetGo(t, cell, raw)
 				}
@@ -123,7 +124,8 @@ func TestCorpus_SparkReadsMixedEncodings(t *testing.T) {
 					}
 				}
 				name := strings.Join(append(encodings, version, firstNulls), "-")
-				jobs = append(jobs, sparkJobForCells(t, name, makeDir(t, t.TempDir(), name), func(raw []byte) []byte { return raw }, cells...))
+				e := newFixtureIn(t, makeDir(t, t.TempDir(), name), sparkCompatibleSchema(), *iceberg.UnpartitionedSpec, shortPages())
+				jobs = append(jobs, sparkJobForCells(t, name, e, func(raw []byte) []byte { return raw }, cells...))
 			}
 		}
 	}
@@ -139,7 +141,7 @@ func TestCorpus_SparkReadsAddedColumns(t *testing.T) {
 			{"", "dictionary"}, {"", "dictionary", "", "dictionary"}, {"dictionary", "plain", ""}, {"", "plain"}, {"", "plain", "dictionary"},
 		} {
 			name := strings.Join(append(encodings, "lacking"), "-")
-			e := newFixtureIn(t, makeDir(t, t.TempDir(), name, version), sparkCompatibleSchema(), *iceberg.UnpartitionedSpec, nil)
+			e := newFixtureIn(t, makeDir(t, t.TempDir(), name, version), sparkCompatibleSchema(), *iceberg.UnpartitionedSpec, shortPages())
 			all := e.load().Schema()
 			var subset []iceberg.NestedField
 			for i, f := range all.Fields() {
@@ -172,10 +174,15 @@ func TestCorpus_SparkReadsAddedColumns(t *testing.T) {
 	runSparkJobs(t, jobs)
 }
 
+// shortPages returns table properties under which most pages of the corpus count as full. With the
+// defaults, all pages would be encoded again, and no output would mix moved and encoded pages.
+func shortPages() iceberg.Properties {
+	return iceberg.Properties{"write.parquet.page-row-limit": "30"}
+}
+
 // sparkJobForCells writes one file per cell, rewrites the files and returns a job that reads them.
-func sparkJobForCells(t *testing.T, name, dir string, transform func(raw []byte) []byte, cells ...rewritetest.Cell) sparkJob {
+func sparkJobForCells(t *testing.T, name string, e *fixture, transform func(raw []byte) []byte, cells ...rewritetest.Cell) sparkJob {
 	t.Helper()
-	e := newFixtureIn(t, dir, sparkCompatibleSchema(), *iceberg.UnpartitionedSpec, nil)
 	sc := e.load().Schema()
 	var files [][]byte
 	for n, cell := range cells {
@@ -189,7 +196,7 @@ func sparkJobForCells(t *testing.T, name, dir string, transform func(raw []byte)
 	got := compareEngines(t, e, sc, files...)
 	assert.Equal(t, "spliced", got.outcome, name)
 
-	job := got.newSparkJob(t, name, dir, sc)
+	job := got.newSparkJob(t, name, e.dir, sc)
 	job.VectorizedReader = cells[0].Encoding != "split" // Spark has no vectorized reader for it.
 	if cells[0].Encoding == "deltabytes" {
 		job.Inputs = nil // The Java reader rejects parquet-go's writer version (PARQUET-246).
