@@ -160,6 +160,8 @@ mvn() {
 		"$java_home/bin/java" "$options" "$root/scripts/TrustStore.java" "$bundle" "$cache/truststore.jks" || return
 		options+=" -Djavax.net.ssl.trustStore=$cache/truststore.jks"
 	fi
+	# Java ignores HOME, and the account's own home may not exist. MAVEN_OPTS cannot hold spaces.
+	[[ ! -w ${HOME:-} || $HOME == *" "* ]] || options+=" -Duser.home=$HOME"
 	JAVA_HOME=$java_home MAVEN_OPTS="$options ${MAVEN_OPTS:-}" "$cache/java-$java_version/bin/mvn" "$@"
 }
 
