@@ -142,7 +142,7 @@ func isValidInV2(t *testing.T, sc *iceberg.Schema) bool {
 }
 
 // outcomeForFile rewrites a table that holds two copies of a file and describes the outcome.
-func outcomeForFile(t *testing.T, path string) string {
+func outcomeForFile(t *testing.T, path string, props iceberg.Properties) string {
 	t.Helper()
 	raw, err := os.ReadFile(path)
 	require.NoError(t, err)
@@ -159,7 +159,7 @@ func outcomeForFile(t *testing.T, path string) string {
 		return "no valid schema"
 	}
 
-	return compareEngines(t, newFixture(t, sc, *iceberg.UnpartitionedSpec, nil), sc, written, written).outcome
+	return compareEngines(t, newFixture(t, sc, *iceberg.UnpartitionedSpec, props), sc, written, written).outcome
 }
 
 func parquetRowCount(t *testing.T, raw []byte) int64 {
@@ -173,6 +173,13 @@ func parquetRowCount(t *testing.T, raw []byte) int64 {
 type engineComparison struct {
 	outcome                  string
 	inputs, general, spliced []iceberg.DataFile
+	movedPages               bool
+}
+
+// shortPages returns table properties under which most pages of the corpus count as full. With the
+// defaults, all pages would be encoded again, and no output would mix moved and encoded pages.
+func shortPages() iceberg.Properties {
+	return iceberg.Properties{"write.parquet.page-row-limit": "30"}
 }
 
 // compareEngines adds the files to an empty table and rewrites them with both engines. The engines
@@ -218,7 +225,7 @@ func compareEngines(t *testing.T, e *fixture, sc *iceberg.Schema, files ...[]byt
 	assertSameMetrics(t, general[0].Outputs, spliced[0].Outputs)
 	t.Logf("pages: %+v", spliced[0].Engine.Pages)
 
-	out.outcome = "spliced"
+	out.outcome, out.movedPages = "spliced", spliced[0].Engine.Pages.Moved > 0
 	if spliced[0].Engine.Pages.ChunksConverted > 0 {
 		out.outcome = "spliced, columns converted"
 	}
@@ -257,8 +264,11 @@ func TestPublicFiles_SplicedOrFallBack(t *testing.T) {
 	for name, path := range publicFiles(t) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			got := outcomeForFile(t, path)
+			got := outcomeForFile(t, path, nil)
 			t.Logf("%s: %s", name, got)
+			if got == "spliced" {
+				assert.Equal(t, got, outcomeForFile(t, path, shortPages()))
+			}
 
 			want, listed := publicFileExceptions()[filepath.Base(path)]
 			switch {

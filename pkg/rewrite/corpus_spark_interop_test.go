@@ -174,12 +174,6 @@ func TestCorpus_SparkReadsAddedColumns(t *testing.T) {
 	runSparkJobs(t, jobs)
 }
 
-// shortPages returns table properties under which most pages of the corpus count as full. With the
-// defaults, all pages would be encoded again, and no output would mix moved and encoded pages.
-func shortPages() iceberg.Properties {
-	return iceberg.Properties{"write.parquet.page-row-limit": "30"}
-}
-
 // sparkJobForCells writes one file per cell, rewrites the files and returns a job that reads them.
 func sparkJobForCells(t *testing.T, name string, e *fixture, transform func(raw []byte) []byte, cells ...rewritetest.Cell) sparkJob {
 	t.Helper()

@@ -80,6 +80,10 @@ func TestSparkFiles_SplicedOrFallBack(t *testing.T) {
 			got := compareEngines(t, newFixture(t, sc, *iceberg.UnpartitionedSpec, nil), sc, files...)
 			t.Logf("%s: %s", name, got.outcome)
 			assert.Equal(t, expectedSparkOutcome(name), got.outcome)
+
+			got = compareEngines(t, newFixture(t, sc, *iceberg.UnpartitionedSpec, shortPages()), sc, files...)
+			assert.Equal(t, expectedSparkOutcome(name), got.outcome)
+			assert.Equal(t, got.outcome == "spliced", got.movedPages)
 		})
 	}
 }
