@@ -146,6 +146,6 @@ func TestCorpus_PyArrowTestFiles(t *testing.T) {
 	require.NotEmpty(t, found)
 
 	for _, path := range found {
-		assert.Equal(t, "spliced", outcomeForFile(t, path), path)
+		assert.Equal(t, "spliced", outcomeForFile(t, path, shortPages()), path)
 	}
 }
