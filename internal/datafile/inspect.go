@@ -14,7 +14,7 @@ import (
 	iceio "github.com/apache/iceberg-go/io"
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/manifest"
+	"compactor/internal/parallel"
 	"compactor/pkg/rewrite/plan"
 )
 
@@ -92,7 +92,7 @@ func Inspect(ctx context.Context, tbl *table.Table, files []plan.File, reserve r
 	}
 
 	infos, reasons := make([]*footerInfo, len(files)), make([]error, len(files))
-	err = manifest.ForEachLimit(ctx, inspectConcurrency, files, func(ctx context.Context, i int, f plan.File) error {
+	err = parallel.ForEach(ctx, inspectConcurrency, files, func(ctx context.Context, i int, f plan.File) error {
 		inspect := func(limit int64) (*footerInfo, error) { return inspectFile(tbl, storage, f, keys, limit) }
 		limit := int64(unreservedPageBytes)
 		if reserve == nil {

@@ -8,6 +8,8 @@ import (
 	"slices"
 
 	icebergio "github.com/apache/iceberg-go/io"
+
+	"compactor/internal/parallel"
 )
 
 // ErrCorruptPath means that a manifest references a missing file whose path differs in one byte from
@@ -32,7 +34,7 @@ func CheckCorruptPaths(ctx context.Context, storage icebergio.IO, live, unrefere
 		return duplicate
 	})
 
-	return ForEachLimit(ctx, statConcurrency, pairs, func(_ context.Context, _ int, pair [2]string) error {
+	return parallel.ForEach(ctx, statConcurrency, pairs, func(_ context.Context, _ int, pair [2]string) error {
 		found, err := exists(storage, pair[0])
 		if found || err != nil {
 			return err

@@ -14,7 +14,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/datafile"
-	"compactor/internal/manifest"
+	"compactor/internal/parallel"
 	"compactor/internal/rowsort"
 	"compactor/internal/splice"
 	"compactor/internal/splice/parquet"
@@ -118,7 +118,7 @@ func Read(ctx context.Context, tbl *table.Table, files []iceberg.DataFile, field
 	}
 
 	concurrency := int(max(1, min(maxReaders, o.Memory/bytesPerReader)))
-	err = manifest.ForEachLimit(ctx, concurrency, files, func(ctx context.Context, _ int, f iceberg.DataFile) error {
+	err = parallel.ForEach(ctx, concurrency, files, func(ctx context.Context, _ int, f iceberg.DataFile) error {
 		if err := c.countFile(ctx, f); err != nil {
 			return fmt.Errorf("data file %s: %w", f.FilePath(), err)
 		}

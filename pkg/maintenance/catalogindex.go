@@ -11,7 +11,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/google/uuid"
 
-	"compactor/internal/manifest"
+	"compactor/internal/parallel"
 )
 
 const (
@@ -86,7 +86,7 @@ func (m *Maintainer) catalogEntries(ctx context.Context, tbl *table.Table, allNa
 	idents = slices.CompactFunc(idents, slices.Equal)
 
 	entries := make([]*catalogEntry, len(idents))
-	err := manifest.ForEachLimit(ctx, catalogSearchConcurrency, idents, func(ctx context.Context, i int, id table.Identifier) error {
+	err := parallel.ForEach(ctx, catalogSearchConcurrency, idents, func(ctx context.Context, i int, id table.Identifier) error {
 		if entry, cached := index.entries[identString(id)]; cached {
 			entries[i] = entry
 			return nil

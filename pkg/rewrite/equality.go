@@ -12,7 +12,7 @@ import (
 
 	"compactor/internal/datafile"
 	"compactor/internal/deletefile"
-	"compactor/internal/manifest"
+	"compactor/internal/parallel"
 	"compactor/internal/splice/parquet"
 	"compactor/pkg/rewrite/plan"
 )
@@ -57,11 +57,11 @@ func (c deleteCounter) findDeletedRows(ctx context.Context, g plan.Group, budget
 	e.passes = uint64(1 + plan.KeyMemory(deletes)/2/max(1, budget.KeyBytes)) // A key set needs under half of iceberg-go's memory.
 	for ; e.pass < e.passes; e.pass++ {
 		e.sets = make(map[string][]*equalityKeySet)
-		err := manifest.ForEachLimit(ctx, keyReadConcurrency, deletes, func(ctx context.Context, _ int, d *plan.Entry) error { return e.load(ctx, d) })
+		err := parallel.ForEach(ctx, keyReadConcurrency, deletes, func(ctx context.Context, _ int, d *plan.Entry) error { return e.load(ctx, d) })
 		if err != nil {
 			return nil, err
 		}
-		err = manifest.ForEachLimit(ctx, keyReadConcurrency, g.Files, func(ctx context.Context, _ int, f plan.File) error {
+		err = parallel.ForEach(ctx, keyReadConcurrency, g.Files, func(ctx context.Context, _ int, f plan.File) error {
 			return e.markDeleted(ctx, f, deleted[f.Data.FilePath()])
 		})
 		if err != nil {
