@@ -1,6 +1,7 @@
 package maintenance
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -18,6 +19,8 @@ type SortLimits struct {
 	SpillBytes     int64         // input that temporary storage allows sorting at once; 0 means no limit
 	MaxDuration    time.Duration // time budget of the run; 0 means no limit
 	BytesPerSecond int64         // known upper bound on the throughput; 0 means none
+
+	frequentDeletes bool // see hasFrequentDeletes
 }
 
 const (
@@ -27,6 +30,10 @@ const (
 	// maxDistributedSortBytes keeps a task to minutes on one core, and spreads a large partition over
 	// the workers, whose disks the planner cannot see.
 	maxDistributedSortBytes = 8 << 30
+	// frequentDeleteCommits within frequentDeleteWindow suggest that more will follow during a run. One or
+	// two are typical of a batch job that has ended.
+	frequentDeleteCommits = 3
+	frequentDeleteWindow  = time.Hour
 )
 
 const claimScopeAdvice = "--claim-scope commit sorts without blocking writers"
@@ -54,6 +61,8 @@ func (o CompactOptions) sortLimit(rate throughput) sortLimit {
 
 	lower(o.Distributed, maxDistributedSortBytes,
 		"tasks are kept small to spread the work; --max-hold 0 allows up to --max-file-group-size")
+	lower(o.Distributed && o.Sort.frequentDeletes, o.Plan.MaxGroupBytes,
+		"tasks are kept small because other writers often delete rows, which discards a task's work; --max-hold 0 allows up to --max-file-group-size")
 	lower(!o.Distributed && o.Sort.SpillBytes > 0, o.Sort.SpillBytes,
 		"larger groups need more free space in --temp-dir")
 	lower(o.Sort.MaxDuration > 0, rate.bytesIn(o.Sort.MaxDuration/sortTimeDivisor),
@@ -67,9 +76,27 @@ func (o CompactOptions) sortLimit(rate throughput) sortLimit {
 	return limit
 }
 
+// hasFrequentDeletes reports whether other writers are likely to invalidate a group while it is sorted.
+// A distributed run has no second round in which to split that group, so it must start small. Upserts
+// do not count, because their equality deletes also apply to the outputs.
+func hasFrequentDeletes(snapshots []table.Snapshot, now time.Time) bool {
+	commits := 0
+	for _, s := range snapshots {
+		if s.Summary == nil || now.Sub(time.UnixMilli(s.TimestampMs)) > frequentDeleteWindow {
+			continue
+		}
+		deletesRows := s.Summary.Operation == table.OpDelete || s.Summary.Operation == table.OpOverwrite
+		if deletesRows && s.Summary.Properties.GetInt("added-equality-deletes", 0) == 0 {
+			commits++
+		}
+	}
+	return commits >= frequentDeleteCommits
+}
+
 // limitSortedGroups sets the size of sorted groups in the plan options. Tasks carry these options,
-// so workers reproduce the plan regardless of their own speed and disks.
+// so Publish reproduces the plan regardless of its own speed and disks.
 func (c *compaction) limitSortedGroups(tbl *table.Table) {
+	c.opts.Sort.frequentDeletes = hasFrequentDeletes(tbl.Metadata().Snapshots(), cmp.Or(c.opts.Plan.Now, time.Now()))
 	c.sortRate = recordedThroughput(tbl.Metadata().Snapshots())
 	if bound := c.opts.Sort.BytesPerSecond; bound > 0 {
 		c.sortRate = min(c.sortRate, throughput(bound))

@@ -118,7 +118,7 @@ func TestSortLimits_FollowMeasuredThroughput(t *testing.T) {
 	require.Regexp(t, "1 partition is sorted in up to 4 groups.*--claim-scope commit", rep.SortNotes[0])
 	require.Contains(t, rep.SortNotes[1], "longer than --max-hold")
 
-	// Workers hold no claim, and reproduce the group from the task alone.
+	// Workers hold no claim, so the measurement does not limit their groups.
 	tasks, err := f.maintainer.Tasks(t.Context(), f.load(), sortAllOptions(1<<30))
 	require.NoError(t, err)
 	require.Len(t, tasks, 1)
@@ -152,4 +152,20 @@ func TestSortLimits_ShrinkAfterConflict(t *testing.T) {
 	require.Len(t, rep.SortNotes, 1)
 	require.Contains(t, rep.SortNotes[0], "other writers")
 	require.Equal(t, rows, tabletest.Rows(t, f.load()))
+}
+
+func TestSortLimits_FrequentDeletesKeepTasksSmall(t *testing.T) {
+	f := newFixture(t, fixtureOptions{})
+	f.createWithPositionDeletes() // Two data files and three commits that delete rows.
+
+	for idle, want := range map[time.Duration]int{0: 2, 2 * frequentDeleteWindow: 1} {
+		o := sortAllOptions(1 << 30)
+		o.Plan.Now = time.Now().Add(idle)
+		tasks, err := f.maintainer.Tasks(t.Context(), f.load(), o)
+		require.NoError(t, err)
+		require.Len(t, tasks, want)
+	}
+
+	upsert := table.Snapshot{Summary: &table.Summary{Operation: table.OpOverwrite, Properties: iceberg.Properties{"added-equality-deletes": "1"}}}
+	require.False(t, hasFrequentDeletes(slices.Repeat([]table.Snapshot{upsert}, frequentDeleteCommits), time.UnixMilli(0)))
 }
