@@ -9,9 +9,9 @@ import (
 
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
-	"golang.org/x/sync/errgroup"
 
 	"compactor/internal/manifest"
+	"compactor/internal/parallel"
 	"compactor/pkg/rewrite"
 	"compactor/pkg/rewrite/plan"
 )
@@ -22,10 +22,21 @@ import (
 //
 // If a group has several results, the first successful one is used. Results that were already published
 // are ignored. A plan older than MinOrphanAge is skipped, because its outputs may have been removed.
-// Publish returns the same errors as Compact.
+// Publish deletes the file lists of the tasks that succeeded, and returns the same errors as Compact.
 func (m *Maintainer) Publish(ctx context.Context, current *table.Table, results []TaskResult) (StepReport, error) {
 	c := &compaction{step: m.newStep(StepPublish, current)}
-	return c.endCompaction(ctx, c.publish(ctx, current, results))
+	err := c.publish(ctx, current, results)
+
+	if err == nil || errors.Is(err, ErrPartial) {
+		var finished []Task
+		for _, r := range results {
+			if r.Engine != "" { // The caller may run a failed task again.
+				finished = append(finished, r.Task)
+			}
+		}
+		m.removeFileLists(ctx, current, finished)
+	}
+	return c.endCompaction(ctx, err)
 }
 
 // CompactRemote is like Compact, but calls work to run the tasks, typically on other machines. work
@@ -46,6 +57,7 @@ func (c *compaction) runRemote(ctx context.Context, current *table.Table, work f
 	if len(tasks) == 0 {
 		return c.runWithoutTasks(ctx)
 	}
+	defer c.removeFileLists(ctx, current, tasks)
 
 	deadline := tasks[0].Plan.Now.Add(MinOrphanAge - publishMargin)
 	limited, cancel := context.WithDeadlineCause(ctx, deadline, errors.New("timed out because uncommitted outputs could be removed as orphans"))
@@ -209,24 +221,17 @@ func (c *compaction) loadResults(ctx context.Context, current *table.Table, resu
 		}
 
 		c.rep.Skipped = append(c.rep.Skipped, r.Skipped...)
-		if len(r.SkippedPaths) > 0 {
-			g, _ = g.WithFiles(slices.DeleteFunc(slices.Clone(g.Files), func(f plan.File) bool { return slices.Contains(r.SkippedPaths, f.Data.FilePath()) }))
-		}
-		done, groups = append(done, r), append(groups, g)
+		done, groups = append(done, r), append(groups, r.rewrittenPart(g))
 	}
 
 	succeeded = make([]rewrite.Result, len(done))
-	var all errgroup.Group
-	all.SetLimit(resultConcurrency)
-	for i, r := range done {
-		all.Go(func() error {
-			outputs, err := readOutputs(ctx, p.tbl, r)
-			succeeded[i] = rewrite.NewResult(groups[i], outputs, r.Engine, r.Ordered)
-			return err
-		})
-	}
-	if err := all.Wait(); err != nil {
-		return nil, nil, err //nolint:wrapcheck // The error comes from readOutputs.
+	err = parallel.ForEach(ctx, parallel.Requests, done, func(ctx context.Context, i int, r TaskResult) error {
+		outputs, err := readOutputs(ctx, p.tbl, r)
+		succeeded[i] = rewrite.NewResult(groups[i], outputs, r.Engine, r.Ordered)
+		return err
+	})
+	if err != nil {
+		return nil, nil, err
 	}
 
 	c.plan, c.rep.Groups = p.plan, len(seen)

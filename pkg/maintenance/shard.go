@@ -91,6 +91,9 @@ func (c *compaction) runShard(ctx context.Context, tbl *table.Table, s Shard, pa
 		return err
 	}
 	err = c.publish(ctx, tbl, append(own, others...))
+	if final := err == nil || errors.Is(err, ErrPartial) || errors.Is(err, ErrSkipped); final {
+		c.removeFileLists(ctx, tbl, tasks) // After other errors, restarted shards may need them.
+	}
 	if c.rep.Reason == errAlreadyPublished.Error() {
 		c.rep.Reason += fmt.Sprintf("; to compact again, use a run ID other than %s", s.Run)
 	}

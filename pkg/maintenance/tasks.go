@@ -9,12 +9,13 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math/big"
+	"path"
 	"reflect"
 	"slices"
 	"sync"
 	"time"
 
-	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 	"golang.org/x/sync/errgroup"
 
@@ -30,11 +31,8 @@ const StepPublish = "publish"
 // publishMargin is the time reserved for the commit before remote results could be removed as orphans.
 const publishMargin = time.Hour
 
-// resultConcurrency is how many task results are read at once. The work is I/O bound.
-const resultConcurrency = 16
-
-// Task identifies one group of a plan. A worker reproduces the plan from the same metadata file, or from
-// the same snapshot if that file was deleted. A Task contains no credentials.
+// Task identifies one group of a plan. The group's files are listed in the table's metadata directory, so
+// the size of a Task does not depend on them. It contains no credentials, and must not be modified.
 type Task struct {
 	Version  string          `json:"version"` // compactor version
 	Table    []string        `json:"table"`
@@ -43,7 +41,7 @@ type Task struct {
 	Layout   string          `json:"layout"` // digest of the table's UUID, schema, partition spec, sort order and properties
 	Plan     plan.Options    `json:"plan"`
 	Group    string          `json:"group"`
-	Digest   string          `json:"digest"` // digest of the paths of the group's files
+	Digest   string          `json:"digest"` // digest of the group's file list
 	Files    int             `json:"files"`
 	Bytes    int64           `json:"bytes"`
 	Rewrite  RewriteSettings `json:"rewrite"`
@@ -68,7 +66,7 @@ type TaskResult struct {
 	Ordered         bool             `json:"ordered,omitempty"` // the outputs preserve the row order of the inputs
 	Outputs         []OutputManifest `json:"outputs,omitempty"`
 	Skipped         []Skip           `json:"skipped,omitempty"`       // why some of the group's files were not rewritten
-	SkippedPaths    []string         `json:"skipped_paths,omitempty"` // paths of those files
+	SkippedFiles    []byte           `json:"skipped_files,omitempty"` // big-endian bitmap of their indexes in the group
 	Error           string           `json:"error,omitempty"`
 	IntegrityFailed bool             `json:"halt,omitempty"` // Error is a failed integrity check
 	Checksum        string           `json:"sum,omitempty"`  // SHA-256 of the other fields
@@ -83,16 +81,42 @@ func (r TaskResult) computeChecksum() string {
 	return hex.EncodeToString(sum[:])
 }
 
-func groupDigest(g plan.Group) string {
-	sum := sha256.New()
-	for _, f := range g.Files {
-		_, _ = fmt.Fprintln(sum, f.Data.FilePath()) // Writing to a hash cannot fail.
+// skippedFiles returns the value of TaskResult.SkippedFiles for a group of which only a part was rewritten.
+func skippedFiles(planned, rewritten plan.Group) []byte {
+	done := make(map[string]bool, len(rewritten.Files))
+	for _, f := range rewritten.Files {
+		done[f.Data.FilePath()] = true
 	}
-	return hex.EncodeToString(sum.Sum(nil))
+
+	var skipped big.Int
+	for i, f := range planned.Files {
+		if !done[f.Data.FilePath()] {
+			skipped.SetBit(&skipped, i, 1)
+		}
+	}
+	return skipped.Bytes()
 }
 
-// Tasks plans a table as Compact does and returns one task per group. It does not acquire the claim or
-// write anything. It logs skipped files and, if there are no tasks, the reason.
+// rewrittenPart returns the planned group without the files that the worker skipped.
+func (r TaskResult) rewrittenPart(planned plan.Group) plan.Group {
+	if len(r.SkippedFiles) == 0 {
+		return planned
+	}
+
+	var files []plan.File
+	skipped := new(big.Int).SetBytes(r.SkippedFiles)
+	for i, f := range planned.Files {
+		if skipped.Bit(i) == 0 {
+			files = append(files, f)
+		}
+	}
+	part, _ := planned.WithFiles(files)
+	return part
+}
+
+// Tasks plans a table as Compact does and returns one task per group. It does not acquire the claim. It
+// writes a file list for each task, which Publish or orphan removal deletes. It logs skipped files and,
+// if there are no tasks, the reason.
 func (m *Maintainer) Tasks(ctx context.Context, tbl *table.Table, o CompactOptions) ([]Task, error) {
 	c := &compaction{step: m.newStep(StepCompact, tbl), opts: o}
 	tasks, err := c.planTasks(ctx, tbl)
@@ -107,7 +131,7 @@ func (m *Maintainer) Tasks(ctx context.Context, tbl *table.Table, o CompactOptio
 
 // planTasks returns the tasks that are due. If nothing is due, the report has the reason.
 func (c *compaction) planTasks(ctx context.Context, tbl *table.Table) ([]Task, error) {
-	c.opts.Plan.Now = cmp.Or(c.opts.Plan.Now, time.Now().UTC()) // Workers must replan with the same time.
+	c.opts.Plan.Now = cmp.Or(c.opts.Plan.Now, time.Now().UTC()) // Publish must replan with the same time.
 	c.opts.Distributed = true
 	due, err := c.planIfDue(ctx, tbl)
 	if !due || err != nil {
@@ -118,8 +142,11 @@ func (c *compaction) planTasks(ctx context.Context, tbl *table.Table) ([]Task, e
 	for _, g := range c.plan.Groups {
 		out = append(out, Task{
 			Version: c.Version, Table: tbl.Identifier(), Metadata: tbl.MetadataLocation(), Snapshot: tbl.CurrentSnapshot().SnapshotID, Layout: layout, Plan: c.opts.Plan,
-			Group: g.ID, Digest: groupDigest(g), Files: len(g.Files), Bytes: g.Bytes, Rewrite: c.opts.Rewrite,
+			Group: g.ID, Files: len(g.Files), Bytes: g.Bytes, Rewrite: c.opts.Rewrite,
 		})
+	}
+	if err := c.writeFileLists(ctx, tbl, out, c.plan.Groups); err != nil {
+		return nil, err
 	}
 	return out, nil
 }
@@ -144,10 +171,7 @@ type taskPlan struct {
 
 // replan reproduces the plan that t belongs to.
 func (m *Maintainer) replan(ctx context.Context, current *table.Table, t Task) (*taskPlan, error) {
-	if t.Version != m.Version {
-		return nil, fmt.Errorf("%s was planned by version %s, but this is %s; use the same compactor version everywhere: %w", t.Group, t.Version, m.Version, ErrSkipped)
-	}
-	tbl, err := tableOfTask(ctx, current, t)
+	tbl, err := m.tableOfTask(ctx, current, t)
 	if err != nil {
 		return nil, err
 	}
@@ -159,8 +183,12 @@ func (m *Maintainer) replan(ctx context.Context, current *table.Table, t Task) (
 }
 
 // tableOfTask returns the table as it was when t was planned.
-func tableOfTask(ctx context.Context, current *table.Table, t Task) (*table.Table, error) {
-	state, err := readMetadataAt(ctx, current, t.Metadata)
+func (m *Maintainer) tableOfTask(ctx context.Context, current *table.Table, t Task) (*table.Table, error) {
+	if t.Version != m.Version {
+		return nil, fmt.Errorf("%s was planned by version %s, but this is %s; use the same compactor version everywhere: %w", t.Group, t.Version, m.Version, ErrSkipped)
+	}
+
+	state, err := readOwnMetadata(ctx, current, t.Metadata)
 	switch {
 	case err == nil:
 		state, err = catalog.WithColumnDefaults(ctx, table.New(current.Identifier(), state, t.Metadata, current.FS, nil))
@@ -175,6 +203,17 @@ func tableOfTask(ctx context.Context, current *table.Table, t Task) (*table.Tabl
 	return atSnapshot(current, t.Snapshot)
 }
 
+// readOwnMetadata is like readMetadataAt for an untrusted location. A file counts as missing unless it is
+// in the metadata log or next to the current one. Forged metadata could drop a column or redirect outputs.
+func readOwnMetadata(ctx context.Context, current *table.Table, location string) (table.Metadata, error) {
+	dir, _ := path.Split(location)
+	ownDir, _ := path.Split(current.MetadataLocation())
+	if dir != ownDir && !slices.Contains(previousMetadataFiles(current.Metadata()), location) {
+		return nil, fmt.Errorf("find %s among the table's metadata files: %w", location, fs.ErrNotExist)
+	}
+	return readMetadataAt(ctx, current, location)
+}
+
 // layoutDigest returns a digest of the table state, other than the snapshot, that a plan depends on.
 func layoutDigest(tbl *table.Table) string {
 	encoded, _ := json.Marshal([]any{ // Every value can be encoded.
@@ -184,25 +223,34 @@ func layoutDigest(tbl *table.Table) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// group returns the group that t identifies, or ErrSkipped if t does not match the plan.
+// checkSamePlan returns ErrSkipped unless t and origin come from one plan.
+func checkSamePlan(t, origin Task) error {
+	sameTable := slices.Equal(t.Table, origin.Table) && t.Metadata == origin.Metadata && t.Snapshot == origin.Snapshot && t.Layout == origin.Layout
+	if !sameTable || t.Version != origin.Version || !reflect.DeepEqual(t.Plan, origin.Plan) {
+		return fmt.Errorf("%s of %s belongs to a different plan than %s; do not mix the output of separate compactor tasks runs: %w",
+			t.Group, identString(t.Table), origin.Group, ErrSkipped)
+	}
+	return nil
+}
+
+// group returns the group that t identifies, or ErrSkipped if t does not match the plan. The digest
+// shows that the worker was given exactly the files, deletes and counts that the manifests have.
 func (p *taskPlan) group(t Task) (plan.Group, error) {
-	samePlan := t.Version == p.origin.Version && t.Metadata == p.origin.Metadata &&
-		slices.Equal(t.Table, p.origin.Table) && reflect.DeepEqual(t.Plan, p.origin.Plan)
-	if !samePlan {
-		return plan.Group{}, fmt.Errorf("%s of %s belongs to a different plan than %s; do not mix the output of separate compactor tasks runs: %w",
-			t.Group, identString(t.Table), p.origin.Group, ErrSkipped)
+	if err := checkSamePlan(t, p.origin); err != nil {
+		return plan.Group{}, err
 	}
 
-	i := slices.IndexFunc(p.plan.Groups, func(g plan.Group) bool { return g.ID == t.Group })
-	if i < 0 || groupDigest(p.plan.Groups[i]) != t.Digest {
-		return plan.Group{}, fmt.Errorf("%s does not match the plan reproduced from %s; plan the table again: %w", t.Group, t.Metadata, ErrSkipped)
+	if i := slices.IndexFunc(p.plan.Groups, func(g plan.Group) bool { return g.ID == t.Group }); i >= 0 {
+		if digest, err := groupDigest(p.plan.Groups[i]); err != nil || digest == t.Digest {
+			return p.plan.Groups[i], err
+		}
 	}
-	return p.plan.Groups[i], nil
+	return plan.Group{}, fmt.Errorf("%s does not match the plan reproduced from %s; plan the table again: %w", t.Group, t.Metadata, ErrSkipped)
 }
 
 // Work rewrites the groups of tasks, up to parallel at a time. All tasks must belong to one plan. Work
 // does not acquire the claim or commit, so it can safely run anywhere, be killed, or run twice. Outputs
-// that are never published become orphan files.
+// that are never published become orphan files. It reads the tasks' file lists, and no manifests.
 //
 // done is called once per task, never concurrently. A task's failure is reported in its result. Work
 // returns the first error from done, or an error if ctx has ended.
@@ -211,16 +259,16 @@ func (m *Maintainer) Work(ctx context.Context, current *table.Table, tasks []Tas
 		return nil
 	}
 
-	p, planErr := m.replan(ctx, current, tasks[0])
+	planned, tableErr := m.tableOfTask(ctx, current, tasks[0])
 	var mu sync.Mutex
 	var all errgroup.Group
 	all.SetLimit(max(1, parallel))
 	for _, t := range tasks {
 		all.Go(func() error {
 			out := TaskResult{Task: t}
-			err := planErr
+			err := cmp.Or(tableErr, checkSamePlan(t, tasks[0]))
 			if err == nil {
-				err = m.runTask(ctx, p, len(tasks), &out)
+				err = m.runTask(ctx, current, planned, len(tasks), &out)
 			}
 			if err != nil {
 				out.Error, out.IntegrityFailed = err.Error(), errors.Is(err, rewrite.ErrIntegrity)
@@ -238,12 +286,17 @@ func (m *Maintainer) Work(ctx context.Context, current *table.Table, tasks []Tas
 }
 
 // runTask rewrites the group of out.Task, lists the outputs in a manifest, and completes out.
-func (m *Maintainer) runTask(ctx context.Context, p *taskPlan, taskCount int, out *TaskResult) error {
-	g, err := p.group(out.Task)
+func (m *Maintainer) runTask(ctx context.Context, current, planned *table.Table, taskCount int, out *TaskResult) error {
+	lists, err := openFileLists(ctx, current)
 	if err != nil {
 		return err
 	}
-	results, err := m.Rewriter.RewritePart(ctx, p.tbl, []plan.Group{g}, taskCount)
+	g, err := lists.read(planned, out.Task)
+	if err != nil {
+		return err
+	}
+
+	results, err := m.Rewriter.RewritePart(ctx, planned, []plan.Group{g}, taskCount)
 	if err != nil {
 		return fmt.Errorf("rewrite %s: %w", g.Name(), err)
 	}
@@ -252,12 +305,7 @@ func (m *Maintainer) runTask(ctx context.Context, p *taskPlan, taskCount int, ou
 		return res.Err
 	}
 
-	c, err := manifest.Begin(ctx, p.tbl)
-	if err != nil {
-		return fmt.Errorf("write output manifest: %w", err)
-	}
-	spec := p.tbl.Spec()
-	w, err := c.Writer(spec.ID(), iceberg.ManifestContentData, 0)
+	w, err := manifest.NewDetachedWriter(ctx, planned)
 	if err != nil {
 		return fmt.Errorf("write output manifest: %w", err)
 	}
@@ -275,11 +323,7 @@ func (m *Maintainer) runTask(ctx context.Context, p *taskPlan, taskCount int, ou
 		out.Outputs = append(out.Outputs, OutputManifest(file))
 	}
 	out.Engine, out.Ordered, out.Skipped = res.Engine.Name, res.Ordered(), res.Skipped
-	for _, f := range g.Files {
-		if !slices.ContainsFunc(res.Group.Files, func(r plan.File) bool { return r.Data.FilePath() == f.Data.FilePath() }) {
-			out.SkippedPaths = append(out.SkippedPaths, f.Data.FilePath())
-		}
-	}
+	out.SkippedFiles = skippedFiles(g, res.Group)
 	out.Checksum = out.computeChecksum()
 	return nil
 }
