@@ -100,6 +100,7 @@ func (c *Catalog) Close() error {
 // LoadTable loads a table's current metadata from the catalog, never from a cache. The table commits
 // through CommitTable. For a missing table, the error wraps iceberg-go's ErrNoSuchTable and suggests
 // similar names. If ctx is done, LoadTable promptly returns its cause. It is safe to retry.
+// [store.WithReadLimit] limits the size of the metadata for every type of catalog.
 func (c *Catalog) LoadTable(ctx context.Context, ident table.Identifier) (*table.Table, error) {
 	tbl, err := c.loadWithTimeout(ctx, ident)
 	if err != nil {

@@ -10,6 +10,7 @@ import (
 	"github.com/apache/iceberg-go/catalog/rest"
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/parallel"
 	"compactor/internal/tablename"
 )
 
@@ -87,34 +88,73 @@ func (c *Catalog) Walk(ctx context.Context, include func(namespace table.Identif
 
 		seen := map[string]bool{}
 		for len(queue) > 0 {
-			ns := queue[0]
-			queue = queue[1:]
-			key := strings.Join(ns, "\x00")
-			if len(ns) == 0 || seen[key] || !include(ns) {
-				continue
+			var batch []*namespaceListing
+			for ; len(queue) > 0 && len(batch) < ConcurrentLookups; queue = queue[1:] {
+				ns := queue[0]
+				if key := strings.Join(ns, "\x00"); len(ns) > 0 && !seen[key] && include(ns) {
+					seen[key] = true
+					batch = append(batch, &namespaceListing{namespace: ns})
+				}
 			}
-			seen[key] = true
 
-			if ctx.Err() != nil {
-				yield(nil, fmt.Errorf("list tables: %w", context.Cause(ctx)))
+			err := parallel.ForEach(ctx, ConcurrentLookups, batch, func(ctx context.Context, _ int, l *namespaceListing) error {
+				l.read(ctx, c)
+				return context.Cause(ctx)
+			})
+			if err != nil {
+				yield(nil, fmt.Errorf("list tables: %w", err))
 				return
 			}
-			for id, err := range c.ListTables(ctx, ns) {
-				if err != nil {
-					id = ns
-				}
-				if !yield(id, err) {
+
+			for _, l := range batch {
+				if !l.yieldAll(yield) {
 					return
 				}
+				queue = append(queue, l.children...)
 			}
-
-			children, err := c.childNamespaces(ctx, ns)
-			if err != nil && !yield(ns, err) {
-				return
-			}
-			queue = append(queue, children...)
 		}
 	}
+}
+
+// ConcurrentLookups is how many names to list or look up concurrently. Catalogs serve fewer requests
+// than object stores.
+const ConcurrentLookups = parallel.Requests / 4
+
+// namespaceListing holds the contents of a namespace.
+type namespaceListing struct {
+	namespace        table.Identifier
+	tables, children []table.Identifier
+	errs             []error
+}
+
+func (l *namespaceListing) read(ctx context.Context, c *Catalog) {
+	for id, err := range c.ListTables(ctx, l.namespace) {
+		if err != nil {
+			l.errs = append(l.errs, err)
+			break
+		}
+		l.tables = append(l.tables, id)
+	}
+
+	var err error
+	if l.children, err = c.childNamespaces(ctx, l.namespace); err != nil {
+		l.errs = append(l.errs, err)
+	}
+}
+
+// yieldAll yields the tables and then the errors. It returns false as soon as yield does.
+func (l *namespaceListing) yieldAll(yield func(table.Identifier, error) bool) bool {
+	for _, id := range l.tables {
+		if !yield(id, nil) {
+			return false
+		}
+	}
+	for _, err := range l.errs {
+		if !yield(l.namespace, err) {
+			return false
+		}
+	}
+	return true
 }
 
 // childNamespaces returns the namespaces directly under ns. Glue and Hive have no nested namespaces, and

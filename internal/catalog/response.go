@@ -10,6 +10,8 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
+
+	"compactor/internal/store"
 )
 
 // Size limits for error responses, in bytes.
@@ -64,6 +66,20 @@ func (b *boundedBody) Read(p []byte) (int, error) {
 func (b *boundedBody) Close() error {
 	defer b.cancel()
 	return b.ReadCloser.Close() //nolint:wrapcheck // A wrapper passes errors through.
+}
+
+// readWithinLimit reads a response body, subject to [store.WithReadLimit].
+func readWithinLimit(ctx context.Context, body io.Reader) ([]byte, error) {
+	limit, limited := store.ReadLimit(ctx)
+	if limited {
+		body = io.LimitReader(body, limit+1)
+	}
+
+	data, err := io.ReadAll(body)
+	if limited && int64(len(data)) > limit {
+		return nil, store.ErrReadLimit
+	}
+	return data, err //nolint:wrapcheck // The caller adds the context.
 }
 
 // rewriteConfig removes snapshot-loading-mode from the overrides in a /v1/config response, where it

@@ -166,7 +166,8 @@ func (t *transport) newRetryingTransport() *retryablehttp.RoundTripper {
 		},
 		RetryMax: maxAttempts - 1, RetryWaitMin: minBackoff, RetryWaitMax: maxBackoff,
 		CheckRetry: func(ctx context.Context, resp *http.Response, err error) (bool, error) {
-			terminal := errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) || errors.Is(err, errResponseTooLarge)
+			terminal := errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) ||
+				errors.Is(err, errResponseTooLarge) || errors.Is(err, store.ErrReadLimit)
 			neverReached := err != nil && t.server.Load() == nil && !errors.Is(err, io.EOF)
 			if terminal || neverReached {
 				return false, err
@@ -190,7 +191,7 @@ func (t *transport) sendBuffered(req *http.Request) (*http.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	body, err := io.ReadAll(resp.Body)
+	body, err := readWithinLimit(req.Context(), resp.Body)
 	if err = errors.Join(err, resp.Body.Close()); err != nil {
 		return nil, fmt.Errorf("read response: %w", err)
 	}

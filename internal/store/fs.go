@@ -140,16 +140,20 @@ func (f *FS) ReadFile(name string) (data []byte, err error) {
 	}
 	defer func() { err = errors.Join(err, file.Close()) }()
 
+	info, err := file.Stat()
+	if err != nil {
+		return nil, pathError("stat", name, err)
+	}
+	if exceedsReadLimit(f.ctx, name, info.Size()) {
+		return nil, pathError("read", name, ErrReadLimit)
+	}
+
 	if w, ok := file.(interface{ takeCachedContent() ([]byte, bool) }); ok {
 		if data, ok := w.takeCachedContent(); ok {
 			return data, nil
 		}
 	}
 
-	info, err := file.Stat()
-	if err != nil {
-		return nil, pathError("stat", name, err)
-	}
 	data = make([]byte, info.Size())
 	if n, err := file.ReadAt(data, 0); n < len(data) {
 		if err == nil || errors.Is(err, io.EOF) {
