@@ -65,7 +65,7 @@ groups:
         annotations:
           summary: "writers have been committing without the claim for two days ({{ $value }} in the last run)"
       - alert: CompactorFallsBehind
-        # Raise claim.max_rounds, run more often, or process more tables in
+        # Raise --max-duration, run more often, or process more tables in
         # parallel.
         expr: compactor_groups_left + ignoring(status) compactor_tables{status="deferred"} > 0
         for: 98h

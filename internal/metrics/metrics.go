@@ -64,6 +64,9 @@ func Definitions() []Definition {
 		{"compactor_equality_delete_records_left", gauge, nil, "Records in the remaining equality delete files. A record can match any number of rows."},
 		{"compactor_manifests", gauge, []string{"direction"}, "Manifests the last run merged (in) and wrote in their place (out)."},
 		{"compactor_groups_left", gauge, nil, "Planned file groups deferred to the next run."},
+		{"compactor_files_left", gauge, nil, "Data files in the file groups deferred to the next run."},
+		{"compactor_bytes_left", gauge, nil, "Bytes of the data files in the file groups deferred to the next run."},
+		{"compactor_tables_not_reached", gauge, nil, "Tables on which no step started within --max-duration."},
 		{"compactor_snapshots_expired", gauge, nil, "Snapshots the last run expired."},
 		{"compactor_snapshots_left", gauge, nil, "Snapshots that remain after expiration."},
 		{"compactor_deletes", gauge, []string{"result"}, "Files selected by expiration and orphan removal, by result: deleted, failed, or left for the next run."},
@@ -158,6 +161,12 @@ func collect(rep maintenance.Report, lastSuccess time.Time) *collector {
 		c.set(nameLastSuccess, unixSeconds(lastSuccess))
 	}
 
+	left := rep.CountWorkLeft()
+	addToGauge(c, "compactor_groups_left", left.Groups)
+	addToGauge(c, "compactor_files_left", left.Files)
+	addToGauge(c, "compactor_bytes_left", left.Bytes)
+	addToGauge(c, "compactor_tables_not_reached", left.TablesNotReached)
+
 	named := 0
 	for _, t := range rep.Tables {
 		c.gauges["compactor_tables"].WithLabelValues(string(t.Status)).Inc()
@@ -178,7 +187,6 @@ func (c *collector) addStep(s maintenance.StepReport) {
 	addToGauge(c, "compactor_files", s.Rewritten.FilesIn, s.Rewritten.FilesOut)
 	addToGauge(c, "compactor_bytes", s.Rewritten.BytesIn, s.Rewritten.BytesOut)
 	addToGauge(c, "compactor_rows", s.Rewritten.RowsIn, s.Rewritten.RowsOut, s.Rewritten.RowsDeleted)
-	addToGauge(c, "compactor_groups_left", s.GroupsLeft)
 	addToGauge(c, "compactor_delete_files_removed", s.DeletesRemoved)
 	addToGauge(c, "compactor_equality_delete_files_left", s.EqualityFiles)
 	addToGauge(c, "compactor_equality_delete_records_left", s.EqualityKeys)

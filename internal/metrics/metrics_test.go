@@ -31,7 +31,7 @@ func sampleReport(end time.Time, code int) maintenance.Report {
 		Tables: []maintenance.TableReport{
 			{Table: "a.done", Status: maintenance.StatusDone, Steps: []maintenance.StepReport{
 				{
-					Step: "compact", Status: maintenance.StatusDone, Duration: 2 * second, GroupsLeft: 3, SmallFilesLeft: &left, DeletesRemoved: 2, ConcurrentCommits: make([]maintenance.ConcurrentCommit, 3), Rounds: []maintenance.RoundReport{round, round},
+					Step: "compact", Status: maintenance.StatusDone, Duration: 2 * second, GroupsLeft: 3, FilesLeft: 15, BytesLeft: 900, SmallFilesLeft: &left, DeletesRemoved: 2, ConcurrentCommits: make([]maintenance.ConcurrentCommit, 3), Rounds: []maintenance.RoundReport{round, round},
 					Rewritten: maintenance.Change{FilesIn: 10, FilesOut: 1, BytesIn: 1000, BytesOut: 800, RowsIn: 60, RowsDeleted: 10, RowsOut: 50},
 				},
 				{Step: "manifests", Status: maintenance.StatusDone, Manifests: &maintenance.ManifestsReport{Before: 9, After: 5, Rewritten: 6, Created: 2}},
@@ -102,6 +102,7 @@ func TestPublish_Textfile(t *testing.T) {
 		{"compactor_small_files_left", nil, 5}, {"compactor_delete_files_removed", nil, 2},
 		{"compactor_manifests", []string{"in"}, 6}, {"compactor_manifests", []string{"out"}, 2},
 		{"compactor_table_exit_code", []string{""}, 0}, {"compactor_tables", []string{"held"}, 0}, {"compactor_steps", []string{"done", "orphans"}, 0},
+		{"compactor_files_left", nil, 15}, {"compactor_bytes_left", nil, 900},
 		{"compactor_groups_left", nil, 3}, {"compactor_snapshots_expired", nil, 4}, {"compactor_snapshots_left", nil, 2},
 		{"compactor_deletes", []string{"deleted"}, 7}, {"compactor_deletes", []string{"failed"}, 1}, {"compactor_deletes", []string{"left"}, 2},
 		{"compactor_conflicts", nil, 1}, {"compactor_foreign_commits", nil, 3}, {"compactor_claims_lost", nil, 0},

@@ -22,10 +22,16 @@ type CompactOptions struct {
 	Plan      plan.Options
 	MaxHold   time.Duration // approximate limit on how long a round holds the claim; 0 means a single round
 	MaxRounds int           // 0 means no limit
+	// TimeLeft, if not nil, returns the time in which the next round should end, whatever MaxHold is.
+	// Use Maintainer.BeforeRound to end the step.
+	TimeLeft func() time.Duration
+	// RequestsPerSecond is a known limit on object store requests, for sizing rounds. 0 means none.
+	RequestsPerSecond int
 	// Unclaimed holds the claim only for each round's commit, not for the rewrite. Groups that other
 	// writers change concurrently are rewritten again or skipped.
 	Unclaimed bool
 	// NoClaim declares that the Claimer excludes no writer, so a long rewrite delays nobody.
+	// With NoClaim or Unclaimed, rounds last about 20 times MaxHold, and an hour at most.
 	NoClaim bool
 	// Distributed makes a dry run plan as Tasks, CompactShard and CompactRemote do.
 	Distributed bool
@@ -59,6 +65,7 @@ func (c *compaction) endCompaction(ctx context.Context, err error) (StepReport, 
 	if c.overlap != nil && len(c.rep.Engines) > 0 {
 		c.rep.OverlapAfter = c.overlap.Depths()
 	}
+	c.reportWorkLeft()
 	return c.end(ctx, err)
 }
 
@@ -217,7 +224,7 @@ func (c *compaction) rewriteGroups(ctx context.Context, tbl *table.Table, round 
 	}
 
 	for len(c.plan.Groups) > 0 {
-		groups := c.plan.Groups[:c.pacer.roundSize(c.plan.Groups)]
+		groups := c.plan.Groups[:c.pacer.roundSize(c.plan.Groups, c.contended)]
 		rewriteStarted := time.Now()
 		results, err := c.Rewriter.Rewrite(ctx, tbl, groups)
 		if err != nil {
@@ -231,10 +238,10 @@ func (c *compaction) rewriteGroups(ctx context.Context, tbl *table.Table, round 
 		}
 		if len(succeeded) > 0 {
 			work := &rewriteCommit{compaction: c, round: round, results: succeeded}
-			work.afterCommit = func(rep *RoundReport) {
+			work.afterCommit = func(*RoundReport) {
+				c.pacer.observe(groups, rewriteTime, time.Since(started))
 				// Groups that a rebase dropped stay in the plan for a later round.
 				c.plan.RemoveGroups(slices.DeleteFunc(slices.Clone(groups), work.wasDropped))
-				c.pacer.observe(rep.Change.BytesIn, rewriteTime, time.Since(started))
 			}
 			return work, nil
 		}

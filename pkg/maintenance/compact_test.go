@@ -231,28 +231,6 @@ func TestCheckAssertsHead(t *testing.T) {
 	require.ErrorIs(t, checkAssertsHead(nil, &parent), ErrIntegrity)
 }
 
-func TestPacer_RoundSize(t *testing.T) {
-	groups := func(sizes ...int64) (out []plan.Group) {
-		for _, s := range sizes {
-			out = append(out, plan.Group{Bytes: s})
-		}
-		return out
-	}
-
-	unlimited := pacer{}
-	require.Equal(t, 3, unlimited.roundSize(groups(1, 1, 1)), "without a limit, one round takes all groups")
-
-	p := pacer{maxHold: 10 * time.Second}
-	require.Zero(t, p.roundSize(nil))
-	require.Equal(t, 1, p.roundSize(groups(100, 100, 100)), "one group until throughput is measured")
-	p.observe(100, time.Second, 2*time.Second) // At 100 bytes/s with 1 s of overhead, 900 bytes fit.
-	require.Equal(t, 3, p.roundSize(groups(300, 300, 300, 300)))
-	require.Equal(t, 1, p.roundSize(groups(5000, 1)), "at least one")
-
-	require.Equal(t, 2, estimateRounds(groups(1, 1), pacer{maxHold: time.Nanosecond}))
-	require.Equal(t, 1, estimateRounds(groups(1, 1, 1), unlimited))
-}
-
 func TestCompact_MaxRounds(t *testing.T) {
 	f := newFixture(t, fixtureOptions{})
 	tbl := f.createWithFiles(24)
@@ -336,7 +314,10 @@ func TestCompact_FailedGroupsDoNotUseRounds(t *testing.T) {
 	size := tabletest.LargestFileSize(t, f.createWithFiles(24))
 	f.maintainer.Rewriter = &failingRewriter{f.maintainer.Rewriter, 2}
 
-	rep, err := f.compact(CompactOptions{MaxHold: time.Hour, MaxRounds: 1, Plan: plan.Options{TargetFileSize: 4 * size, MaxGroupBytes: 7 * size, MinInputFiles: 2}})
+	rep, err := f.compact(CompactOptions{
+		MaxHold: time.Minute, MaxRounds: 1, RequestsPerSecond: 1, // Groups are tried one at a time.
+		Plan: plan.Options{TargetFileSize: 4 * size, MaxGroupBytes: 7 * size, MinInputFiles: 2},
+	})
 	require.ErrorIs(t, err, ErrPartial)
 	require.Len(t, rep.Failed, 2)
 	require.Equal(t, 1, f.cat.commits)

@@ -1,52 +1,96 @@
 package maintenance
 
 import (
+	"cmp"
+	"math"
 	"time"
 
 	"compactor/pkg/rewrite/plan"
 )
 
-// pacer sizes rounds to fit MaxHold, using the throughput of earlier rounds.
-type pacer struct {
-	maxHold    time.Duration // 0 means no limit
-	parallel   int           // groups that are rewritten concurrently
-	minGroups  int           // groups that a round takes even if they exceed maxHold
-	spillBytes int64         // see SortLimits
+// Costs that stand in for a measurement.
+const (
+	assumedBytesPerSecond = 32 << 20 // two cores sort about 50 MB/s from a local disk
+	assumedFilesPerSecond = 250      // eight concurrent requests of about 30 ms
+	// assumptionMargin is how much slower than assumed a round can be without exceeding a time limit.
+	assumptionMargin = 8
+)
 
-	bytes       int64         // bytes rewritten so far
-	rewriteTime time.Duration // time spent rewriting them
-	overhead    time.Duration // longest time that a round spent loading, planning, verifying and committing
+const (
+	// If no writer waits, commits only save progress. Rounds then last commitIntervalFactor times as
+	// long as MaxHold, up to maxCommitInterval.
+	commitIntervalFactor = 20
+	maxCommitInterval    = time.Hour
+
+	// rewriteTimeDivisor reserves a quarter of a round for the rewrite. If planning and committing take
+	// more than the rest, smaller rounds would not be much shorter, but there would be many more.
+	rewriteTimeDivisor = 4
+)
+
+// workload is the size of a rewrite. Its duration grows with both the bytes and the files.
+type workload struct {
+	bytes int64
+	files int // data and delete files to read, and data files to write
 }
 
-func newPacer(o CompactOptions) pacer {
-	p := pacer{maxHold: o.MaxHold, parallel: o.Parallel, spillBytes: o.Sort.SpillBytes}
-	if !o.blocksWriters() {
-		p.minGroups = o.Parallel // A shorter round would only leave cores idle.
+func (w *workload) add(groups ...plan.Group) {
+	for _, g := range groups {
+		w.bytes += g.Bytes
+		w.files += len(g.Files) + g.Outputs + len(plan.EqualityDeletes(g.Files))
+		for _, f := range g.Files {
+			w.files += len(f.Applied.PositionBased())
+		}
 	}
-	return p
 }
 
-// observe records a finished round. hold is its total duration, which includes rewriteTime.
-func (p *pacer) observe(bytes int64, rewriteTime, hold time.Duration) {
-	p.bytes += bytes
-	p.rewriteTime += rewriteTime
-	p.overhead = max(p.overhead, hold-rewriteTime)
+// pacer sizes rounds to fit MaxHold or the commit interval, and the time that is left.
+type pacer struct {
+	opts     CompactOptions
+	sortRate throughput // assumed or from an earlier run, and at most the bandwidth
+
+	last        workload // the latest committed round
+	lastSeconds float64  // its duration; 0 before the first commit
 }
 
-// roundSize returns how many leading groups the next round should rewrite. Without a limit, that is all
-// of them. Otherwise it is as many as fit at the measured throughput, and at least one or minGroups.
-func (p *pacer) roundSize(groups []plan.Group) int {
-	if p.maxHold == 0 {
+func newPacer(o CompactOptions) pacer { return pacer{opts: o, sortRate: assumedBytesPerSecond} }
+
+// observe records a finished round. total is its duration, which includes rewriteTime.
+func (p *pacer) observe(groups []plan.Group, rewriteTime, total time.Duration) {
+	p.last = workload{}
+	p.last.add(groups...)
+	p.lastSeconds = min(total, rewriteTimeDivisor*rewriteTime).Seconds()
+}
+
+// roundSize returns how many leading groups the next round should rewrite: as many as fit, and at
+// least one. contended means that other writers have invalidated work, which short rounds make less likely.
+func (p *pacer) roundSize(groups []plan.Group, contended bool) int {
+	o := p.opts
+	if o.MaxHold == 0 && o.TimeLeft == nil {
 		return len(groups)
 	}
 
-	n := min(len(groups), max(p.minGroups, p.fitInTime(groups)))
-	return p.fitOnDisk(groups[:n])
+	limit, interval := math.Inf(1), math.Inf(1)
+	switch {
+	case o.MaxHold == 0:
+	case o.blocksWriters() || contended:
+		limit = o.MaxHold.Seconds()
+	default:
+		interval = min(commitIntervalFactor*o.MaxHold.Seconds(), maxCommitInterval.Seconds())
+	}
+	if o.TimeLeft != nil {
+		limit = min(limit, o.TimeLeft().Seconds())
+	}
+
+	n := max(1, p.fitInTime(groups, limit, interval))
+	if !o.blocksWriters() {
+		n = max(n, o.Parallel) // A shorter round would only leave cores idle.
+	}
+	return p.fitOnDisk(groups[:min(n, len(groups))])
 }
 
 // fitOnDisk returns how many leading groups can share the temporary storage, and at least one.
 func (p *pacer) fitOnDisk(groups []plan.Group) int {
-	if p.spillBytes == 0 || p.parallel <= 1 {
+	if p.opts.Sort.SpillBytes == 0 || p.opts.Parallel <= 1 {
 		return len(groups)
 	}
 
@@ -55,48 +99,59 @@ func (p *pacer) fitOnDisk(groups []plan.Group) int {
 		if len(g.Sorting.Keys) > 0 {
 			sum, largest = sum+g.Bytes, max(largest, g.Bytes)
 		}
-		if concurrent := min(sum, largest*int64(p.parallel)); i > 0 && concurrent > p.spillBytes {
+		if concurrent := min(sum, largest*int64(p.opts.Parallel)); i > 0 && concurrent > p.opts.Sort.SpillBytes {
 			return i
 		}
 	}
 	return len(groups)
 }
 
-// fitInTime returns how many leading groups fit into maxHold, and at least one.
-func (p *pacer) fitInTime(groups []plan.Group) int {
-	if p.bytes == 0 || p.rewriteTime <= 0 {
-		return 1
+// fitInTime returns how many leading groups fit into both limit and interval, which are in seconds.
+// Exceeding the interval is harmless, so only the limit needs a margin.
+func (p *pacer) fitInTime(groups []plan.Group, limit, interval float64) int {
+	slowdown := 1.0
+	if assumed := p.assumedSeconds(p.last); assumed > 0 {
+		slowdown = max(1, p.lastSeconds/assumed)
 	}
 
-	perSecond := float64(p.bytes) / p.rewriteTime.Seconds()
-	budget := int64(perSecond * (p.maxHold - p.overhead).Seconds())
-	n, sum := 0, int64(0)
-	for _, g := range groups {
-		sum += g.Bytes
-		if n > 0 && sum > budget {
-			break
+	var w workload
+	for i, g := range groups {
+		w.add(g)
+		fitsAsMeasured := p.measuredSeconds(w) <= min(limit, interval)
+		fitsAsAssumed := p.assumedSeconds(w)*slowdown <= min(limit/assumptionMargin, interval)
+		if !fitsAsMeasured && !fitsAsAssumed {
+			return i
 		}
-		n++
 	}
-	return n
+	return len(groups)
 }
 
-// assumedBytesPerSecond stands in for a measurement. Two cores sort about 50 MB/s from a local disk.
-const assumedBytesPerSecond = 32 << 20
+// measuredSeconds extrapolates from the last round. Whatever a byte and a file cost, a round with at
+// most k times as many of each takes at most k times as long.
+func (p *pacer) measuredSeconds(w workload) float64 {
+	if p.lastSeconds == 0 {
+		return math.Inf(1)
+	}
+	return p.lastSeconds * max(float64(w.bytes)/float64(max(1, p.last.bytes)), float64(w.files)/float64(max(1, p.last.files)))
+}
 
-// estimateRounds returns how many rounds the groups would take at assumedBytesPerSecond.
+// assumedSeconds estimates the duration of a rewrite that resembles no measured round.
+func (p *pacer) assumedSeconds(w workload) float64 {
+	bytesPerSecond := min(assumedBytesPerSecond, p.sortRate)
+	filesPerSecond := min(assumedFilesPerSecond, cmp.Or(p.opts.RequestsPerSecond, assumedFilesPerSecond))
+	return float64(w.bytes)/float64(bytesPerSecond) + float64(w.files)/float64(filesPerSecond)
+}
+
+// estimateRounds returns how many rounds all groups would take at the assumed costs.
 func estimateRounds(groups []plan.Group, p pacer) int {
+	p.opts.TimeLeft = nil
 	rounds := 0
-	for len(groups) > 0 {
-		n := p.roundSize(groups)
-		var bytes int64
-		for _, g := range groups[:n] {
-			bytes += g.Bytes
-		}
-		p.observe(max(bytes, 1), time.Duration(float64(max(bytes, 1))/assumedBytesPerSecond*float64(time.Second))+1, 0)
-		p.overhead = 0
+	for ; len(groups) > 0; rounds++ {
+		n := p.roundSize(groups, false)
+		p.last = workload{}
+		p.last.add(groups[:n]...)
+		p.lastSeconds = p.assumedSeconds(p.last)
 		groups = groups[n:]
-		rounds++
 	}
 	return rounds
 }

@@ -51,7 +51,8 @@ type Report struct {
 	ClaimMode  string        `json:"claim_mode,omitempty"` // the mode in use, never auto; empty in a dry run
 	Error      string        `json:"error,omitempty"`      // set if the run could not start
 	ExitCode   int           `json:"exit_code"`            // the most severe exit code of any table
-	Tables     []TableReport `json:"tables"`               // in processing order
+	Tables     []TableReport `json:"tables"`               // the table with the most bytes in small files comes first
+	WorkLeft   WorkLeft      `json:"work_left"`            // see CountWorkLeft
 }
 
 // TableReport is the result of a run for one table.
@@ -126,6 +127,8 @@ type StepReport struct {
 	EqualityFiles     int                `json:"equality_delete_files_left,omitempty"`
 	EqualityKeys      int64              `json:"equality_delete_records_left,omitempty"`
 	GroupsLeft        int                `json:"groups_left"`
+	FilesLeft         int                `json:"files_left"` // input files of the groups that are left
+	BytesLeft         int64              `json:"bytes_left"`
 	SmallFilesLeft    *int               `json:"small_files_left,omitempty"` // live data files below the minimum size after a compaction
 	Skipped           []Skip             `json:"skipped,omitempty"`
 	Failed            []Skip             `json:"failed,omitempty"`

@@ -35,6 +35,9 @@ func (r Report) Render(w io.Writer, opts TextOptions) error {
 	if len(r.Tables) > 1 {
 		blocks = append(blocks, formatTableSummary(r.Tables, opts.Width))
 	}
+	if left := r.CountWorkLeft().String(); left != "" {
+		blocks = append(blocks, hangingIndent("Left for the next run: ", left, opts.Width))
+	}
 	if total := r.total(); total != "" {
 		blocks = append(blocks, hangingIndent("Total: ", total, opts.Width))
 	}

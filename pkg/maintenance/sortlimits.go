@@ -101,6 +101,7 @@ func (c *compaction) limitSortedGroups(tbl *table.Table) {
 	if bound := c.opts.Sort.BytesPerSecond; bound > 0 {
 		c.sortRate = min(c.sortRate, throughput(bound))
 	}
+	c.pacer.sortRate = c.sortRate
 	if c.opts.Sort.MaxBytes > 0 {
 		c.opts.Plan.MaxSortBytes = c.opts.sortLimit(c.sortRate).bytes
 	}

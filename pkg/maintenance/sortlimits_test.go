@@ -70,9 +70,9 @@ func TestPacer_UsesAllCoresUnlessWritersWait(t *testing.T) {
 		3: {Parallel: 3, Unclaimed: true},
 		6: {Parallel: 8, NoClaim: true},
 	} {
-		o.MaxHold = time.Second
+		o.MaxHold = time.Nanosecond
 		p := newPacer(o)
-		require.Equal(t, want, p.roundSize(slices.Repeat([]plan.Group{sortedGroup(100)}, 6)))
+		require.Equal(t, want, p.roundSize(slices.Repeat([]plan.Group{sortedGroup(100)}, 6), false))
 	}
 }
 
@@ -91,7 +91,8 @@ func (s hourLongRewriter) Rewrite(ctx context.Context, tbl *table.Table, groups 
 func sortAllOptions(maxBytes int64) CompactOptions {
 	return CompactOptions{
 		MaxHold: 15 * time.Second, Sort: SortLimits{MaxBytes: maxBytes},
-		Plan: plan.Options{SortBy: "id", RewriteAll: true, MaxGroupBytes: 1},
+		RequestsPerSecond: 1, // The first round has one group.
+		Plan:              plan.Options{SortBy: "id", RewriteAll: true, MaxGroupBytes: 1},
 	}
 }
 

@@ -56,7 +56,6 @@ func (c *compaction) runUnclaimedRound(ctx context.Context, n int) error {
 		prepared.rebaser, prepared.writtenAt = unclaimedRewrite{work}, writtenAt
 		return prepared, nil
 	})
-	c.pacer.overhead = 0 // The overhead was time spent waiting for the claim, which blocked no writer.
 	if !handedOver {
 		c.deleteUncommitted(ctx, base, written.Paths())
 	}

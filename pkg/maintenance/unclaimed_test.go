@@ -3,6 +3,7 @@ package maintenance
 import (
 	"context"
 	"errors"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -153,6 +154,11 @@ func TestCompact_BeforeRoundStopsStep(t *testing.T) {
 		require.ErrorIs(t, err, errTimeLimit)
 		require.Len(t, rep.Rounds, 1)
 		require.Equal(t, 5, rep.GroupsLeft)
+		require.Equal(t, rep.Before.Bytes-rep.Rewritten.BytesIn, rep.BytesLeft)
+
+		var text strings.Builder
+		require.NoError(t, Report{Tables: []TableReport{{Steps: []StepReport{rep}}, {Status: StatusDeferred, Reason: "no time"}}}.WriteText(&text))
+		require.Regexp(t, `Left for the next run: 5 files \(.*\) in 5 groups to compact, 1 table not reached`, text.String())
 	}
 }
 

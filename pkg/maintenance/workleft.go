@@ -1,0 +1,85 @@
+package maintenance
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"compactor/internal/textfmt"
+)
+
+// WorkLeft is the work that a run leaves for the next run. Groups, Files and Bytes count the planned
+// input of the compactions that were started.
+type WorkLeft struct {
+	Groups           int   `json:"groups"`
+	Files            int   `json:"files"`
+	Bytes            int64 `json:"bytes"`
+	TablesNotReached int   `json:"tables_not_reached"` // deferred before their first step
+}
+
+// CountWorkLeft sums up the work left in the report's tables.
+func (r Report) CountWorkLeft() (left WorkLeft) {
+	for _, t := range r.Tables {
+		if t.Status == StatusDeferred && len(t.Steps) == 0 {
+			left.TablesNotReached++
+		}
+		for _, s := range t.Steps {
+			left.Groups += s.GroupsLeft
+			left.Files += s.FilesLeft
+			left.Bytes += s.BytesLeft
+		}
+	}
+	return left
+}
+
+// String describes the work, or returns "" if there is none.
+func (w WorkLeft) String() string {
+	var parts []string
+	if w.Groups > 0 {
+		parts = append(parts, fmt.Sprintf("%s (%s) in %s to compact", textfmt.Count(w.Files, "file"), formatBytes(w.Bytes), textfmt.Count(w.Groups, "group")))
+	}
+	if w.TablesNotReached > 0 {
+		parts = append(parts, textfmt.Count(w.TablesNotReached, "table")+" not reached")
+	}
+	return strings.Join(parts, ", ")
+}
+
+// reportWorkLeft adds the size of the remaining groups to the report of an unfinished compaction.
+func (c *compaction) reportWorkLeft() {
+	if c.rep.GroupsLeft == 0 {
+		return
+	}
+	for _, g := range c.plan.Groups {
+		c.rep.FilesLeft += len(g.Files)
+		c.rep.BytesLeft += g.Bytes
+	}
+}
+
+// ContinuedBy combines the report of an unfinished compaction with the report of the next compaction
+// of the same table. Completed work adds up. The outcome and the remaining work are those of next,
+// which has planned skipped and failed files again.
+func (s StepReport) ContinuedBy(next StepReport) StepReport {
+	commits, groups := s.committedTotals()
+	if commits > 0 && slices.Contains([]Status{StatusNothingToDo, StatusDeferred}, next.Status) {
+		next.Status = StatusDone
+	}
+	next.Reason = countClause("resumed after %s: ", commits, "commit") + next.Reason
+	next.SnapshotBefore, next.Before, next.OverlapBefore = s.SnapshotBefore, s.Before, s.OverlapBefore
+
+	s.Rounds = slices.Clone(s.Rounds)
+	for _, r := range next.Rounds {
+		s.addRound(r)
+	}
+	next.Rounds, next.Rewritten = s.Rounds, s.Rewritten
+	next.ClaimWait, next.ClaimHold, next.LongestHold = s.ClaimWait, s.ClaimHold, s.LongestHold
+
+	next.Groups += groups
+	next.Duration += s.Duration
+	next.DeletesAdded += s.DeletesAdded
+	next.DeletesRemoved += s.DeletesRemoved
+	next.ManifestsRepaired += s.ManifestsRepaired
+	next.Engines = slices.Concat(s.Engines, next.Engines)
+	next.KeptFiles = slices.Concat(s.KeptFiles, next.KeptFiles)
+	next.ConcurrentCommits = slices.Concat(s.ConcurrentCommits, next.ConcurrentCommits)
+	return next
+}
