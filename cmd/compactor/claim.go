@@ -57,12 +57,18 @@ func (s *session) resolveTableName(ctx context.Context, typed table.Identifier) 
 // canonicalName returns the table name as the catalog lists it, falling back to the name as typed.
 // Two spellings of the same table would otherwise get separate claims and policies.
 func (s *session) canonicalName(ctx context.Context, typed table.Identifier) table.Identifier {
+	ident := s.lookUpName(ctx, typed)
+	s.detectCaseSensitivity(ctx, ident)
+	return ident
+}
+
+// lookUpName is the part of canonicalName that is safe for concurrent use.
+func (s *session) lookUpName(ctx context.Context, typed table.Identifier) table.Identifier {
 	ident, err := s.catalog.CanonicalName(ctx, typed)
 	if err != nil {
 		s.log.Warn().Err(err).Str("table", tablename.String(typed)).
 			Msg("cannot resolve the table's canonical name; using the name as typed for its claim")
 	}
-	s.detectCaseSensitivity(ctx, ident)
 	return ident
 }
 

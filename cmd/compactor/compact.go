@@ -94,7 +94,7 @@ func compactOptions(c *cli.Context, tgt target) maintenance.CompactOptions {
 		Plan: compactPlanOptions(c, tgt), DryRun: s.dryRun, ManifestsOnly: tgt.manifestsOnly,
 		RewriteDeletes: p.RewriteDeletes || boolFlag(c, "rewrite-deletes"),
 		MaxHold:        time.Duration(s.cfg.Claim.MaxHold), MaxRounds: s.cfg.Claim.MaxRounds, Unclaimed: p.ClaimScope == claimScopeCommit,
-		NoClaim: claim.Mode(s.cfg.Claim.Mode) == claim.ModeNone, Parallel: s.parallelGroups, Sort: s.sortLimits(p),
+		NoClaim: claim.Mode(s.cfg.Claim.Mode) == claim.ModeNone, Parallel: s.parallelGroups, Sort: s.sortLimits(p), RequestsPerSecond: s.rateLimit,
 		Thresholds: maintenance.CompactThresholds{SmallFiles: p.WhenSmallFiles, SmallRatio: p.WhenSmallRatio, DeleteRatio: p.WhenDeleteRatio},
 		Rewrite:    maintenance.RewriteSettings{Engine: p.Engine, Recompress: p.Recompress, StoreCopy: p.ServerSideCopy},
 	}
@@ -131,6 +131,13 @@ func compactStep(c *cli.Context) (step, error) {
 		o := compactOptions(c, tgt)
 		o.Distributed = onSpark || shard != nil
 		tgt.ignoreDeadline, tgt.verify = o.Unclaimed || o.Distributed, boolFlag(c, "verify")
+		if o.Plan.RewriteAll || o.Plan.MaxFiles > 0 || o.MaxRounds > 0 {
+			tgt.turn = nil // A resumed compaction would repeat its work or exceed these limits.
+		}
+		if !s.deadline.IsZero() {
+			o.TimeLeft = tgt.timeLeft
+		}
+
 		if engine == engineSpark {
 			o.Sort = maintenance.SortLimits{} // Spark forms its own groups.
 			options, err := sparkOptions(o.Plan)

@@ -18,6 +18,7 @@ import (
 	"compactor/internal/config"
 	"compactor/internal/inspect"
 	"compactor/internal/redact"
+	"compactor/internal/store"
 	"compactor/internal/tablename"
 	"compactor/internal/textfmt"
 	"compactor/internal/version"
@@ -146,11 +147,9 @@ func (i inspector) inspectAll(ctx context.Context) (doc inspection, outcome, err
 		doc.Failed, errs = append(doc.Failed, inspect.Failure{Table: failure.name, Error: redact.String(failure.err.Error())}), append(errs, failure.err)
 	}
 
-	for _, ident := range idents {
-		if ctx.Err() != nil {
-			break
-		}
-		h, err := i.inspectTable(ctx, ident)
+	healths, tableErrs := i.inspectConcurrently(ctx, idents)
+	for n, ident := range idents {
+		h, err := healths[n], tableErrs[n]
 		if err != nil {
 			name := tablename.String(ident)
 			doc.Failed = append(doc.Failed, inspect.Failure{Table: name, Error: strings.TrimPrefix(redact.String(err.Error()), name+": ")})
@@ -201,12 +200,39 @@ func (i inspector) textOptions() inspect.TextOptions {
 	return o
 }
 
-func (i inspector) inspectTable(ctx context.Context, ident table.Identifier) (inspect.Health, error) {
-	tgt, err := i.loadTarget(ctx, ident, false)
-	if err != nil {
-		return inspect.Health{}, err
+// inspectConcurrently returns the health or the error of each table. Tables that are too large for a
+// check are inspected afterward, one at a time.
+func (i inspector) inspectConcurrently(ctx context.Context, idents []table.Identifier) ([]inspect.Health, []error) {
+	healths, errs, done := make([]inspect.Health, len(idents)), make([]error, len(idents)), make([]bool, len(idents))
+	if concurrent, memory := i.checkBudget(len(idents)); concurrent > 1 {
+		forEachTable(concurrent, idents, func(n int, ident table.Identifier) {
+			tgt, err := i.loadForCheck(ctx, ident, false, memory)
+			if err != nil {
+				errs[n], done[n] = err, !errors.Is(err, store.ErrReadLimit)
+			} else if tgt.manifestsFit(ctx, memory) {
+				healths[n], errs[n] = i.inspectTable(ctx, tgt, memory)
+
+				// A skipped estimate of orphans may only have lacked memory.
+				orphans := healths[n].Orphans
+				done[n] = orphans == nil || orphans.Reason == "" || orphans.Limitation != ""
+			}
+		})
 	}
-	if err = i.validateFlags(tgt); err != nil {
+
+	for n, ident := range idents {
+		if done[n] || ctx.Err() != nil {
+			continue
+		}
+		var tgt target
+		if tgt, errs[n] = i.loadTarget(ctx, ident, false); errs[n] == nil {
+			healths[n], errs[n] = i.inspectTable(ctx, tgt, i.memory)
+		}
+	}
+	return healths, errs
+}
+
+func (i inspector) inspectTable(ctx context.Context, tgt target, orphanMemory int64) (inspect.Health, error) {
+	if err := i.validateFlags(tgt); err != nil {
 		return inspect.Health{}, err
 	}
 
@@ -216,7 +242,7 @@ func (i inspector) inspectTable(ctx context.Context, ident table.Identifier) (in
 	}
 	h.Table = tgt.displayName
 	if i.orphans {
-		if h.Orphans, err = i.estimateOrphans(ctx, tgt); err != nil {
+		if h.Orphans, err = i.estimateOrphans(ctx, tgt, orphanMemory); err != nil {
 			return h, fmt.Errorf("%s: estimate orphans: %w", tgt.displayName, err)
 		}
 	}
@@ -293,13 +319,13 @@ func predictOrphansStep(o *inspect.Orphans) (maintenance.StepReport, error) {
 
 // estimateOrphans counts orphan files with a dry run, ignoring the maximum orphan ratio. If the
 // step would skip the table, the result has a reason instead of counts.
-func (i inspector) estimateOrphans(ctx context.Context, tgt target) (*inspect.Orphans, error) {
+func (i inspector) estimateOrphans(ctx context.Context, tgt target, memory int64) (*inspect.Orphans, error) {
 	p := tgt.policy.Orphans
 	m := tgt.maintainer(nil)
 	m.Log = m.Log.Level(zerolog.WarnLevel) // Do not log the estimate as a step.
 	rep, err := m.Orphans(ctx, tgt.table, maintenance.OrphanOptions{
 		OlderThan: time.Duration(p.OlderThan), MaxRatio: 1, OverrideDeleteDisabled: i.cfg.Storage.OverrideDeleteDisabled,
-		Memory: i.memory, DryRun: true, StreamMaxAge: streamMaxAge(tgt.policy.Expire),
+		Memory: memory, DryRun: true, StreamMaxAge: streamMaxAge(tgt.policy.Expire),
 	})
 
 	o := &inspect.Orphans{Age: p.OlderThan.String()}

@@ -41,7 +41,7 @@ func TestMaxDuration_DefersRemainingWork(t *testing.T) {
 
 	size := tabletest.LargestFileSize(t, f.load())
 	r := f.compactor("run", "--config", f.config, "-o", "json", "--max-duration", "1h", "--target-file-size", itoa(10*size), "--min-file-size", itoa(2*size),
-		"--max-concurrent-file-group-rewrites", "1", f.name(), strings.Join(second, "."))
+		"--max-hold", "1ms", "--max-concurrent-file-group-rewrites", "1", f.name(), strings.Join(second, "."))
 	require.Equal(t, 0, r.code, r.stderr)
 
 	doc := r.multiTableReport(t)
@@ -57,6 +57,7 @@ func TestMaxDuration_DefersRemainingWork(t *testing.T) {
 	require.Equal(t, maintenance.StatusDeferred, doc.Tables[0].Status)
 	require.Equal(t, maintenance.StatusDeferred, doc.Tables[1].Status)
 	require.Empty(t, doc.Tables[1].Steps)
+	require.Regexp(t, `"tables_not_reached": ?1\b`, r.stdout)
 	require.Contains(t, doc.Tables[1].Reason, "--max-duration")
 	require.Equal(t, 1, f.commitCount())
 	require.Equal(t, before, tabletest.Rows(t, f.load()))

@@ -2,74 +2,52 @@ package main
 
 import (
 	"cmp"
-	"context"
 	"math/rand/v2"
 	"slices"
-	"strings"
-	"time"
-
-	"github.com/apache/iceberg-go/table"
-	"golang.org/x/sync/errgroup"
 
 	"compactor/pkg/maintenance"
 )
 
-// rankedTable is a table with the values that determine its priority.
-type rankedTable struct {
-	ident table.Identifier
-	maintenance.CompactionBenefit
-	lastCompacted time.Time // zero if compactor has never compacted the table
+// rank records the values that determine the table's priority. They come from snapshot summaries.
+func (r *tableRun) rank(tgt target) {
+	md := tgt.table.Metadata()
+	r.benefit = maintenance.EstimateBenefit(md, int64(tgt.policy.Compact.TargetFileSize))
+	r.lastCompacted = maintenance.LastRun(md, maintenance.StepCompact)
 }
 
-// prioritize sorts tables by their bytes in small files, as estimated from snapshot summaries,
-// largest first. Tables that cannot be loaded go last.
-func (s *session) prioritize(ctx context.Context, idents []table.Identifier) []table.Identifier {
-	all := make([]rankedTable, len(idents))
-	var work errgroup.Group
-	work.SetLimit(8) // Each table costs one catalog request.
-	for i, ident := range idents {
-		all[i].ident = ident
-		work.Go(func() error {
-			if ctx.Err() != nil || s.deadlineReached() {
-				return nil
-			}
-			if tgt, err := s.loadTarget(ctx, ident, false); err == nil { // runTable reports load errors.
-				md := tgt.table.Metadata()
-				all[i].CompactionBenefit = maintenance.EstimateBenefit(md, int64(tgt.policy.Compact.TargetFileSize))
-				all[i].lastCompacted = maintenance.LastRun(md, maintenance.StepCompact)
-			}
-			return nil
-		})
-	}
-	_ = work.Wait() // No goroutine above returns an error.
-
-	slices.SortStableFunc(all, func(a, b rankedTable) int {
-		return cmp.Or(cmp.Compare(b.SmallBytes, a.SmallBytes), cmp.Compare(b.Files, a.Files))
-	})
-	if !s.deadline.IsZero() {
-		all = interleaveOldest(all)
-	}
-
-	out := make([]table.Identifier, len(all))
-	for i, ranked := range all {
-		out[i] = ranked.ident
-	}
-	return out
+// compareNeed orders tables by their bytes in small files, largest first.
+func compareNeed(a, b *tableRun) int {
+	return cmp.Or(cmp.Compare(b.benefit.SmallBytes, a.benefit.SmallBytes), cmp.Compare(b.benefit.Files, a.benefit.Files))
 }
 
-// interleaveOldest gives every second position to the least recently compacted table, breaking
-// ties randomly. This keeps --max-duration from starving low-priority tables.
-func interleaveOldest(all []rankedTable) []rankedTable {
-	oldestFirst := slices.Clone(all)
-	rand.Shuffle(len(oldestFirst), func(i, j int) { oldestFirst[i], oldestFirst[j] = oldestFirst[j], oldestFirst[i] })
-	slices.SortStableFunc(oldestFirst, func(a, b rankedTable) int { return a.lastCompacted.Compare(b.lastCompacted) })
+// fairOrder reorders tables for a run that may not reach them all. It alternates between the neediest
+// table, the least recently compacted table and a random table. The random choice is for steps such as
+// expiration, which leave no record of when they last ran.
+func fairOrder(neediest []*tableRun) []*tableRun {
+	if len(neediest) < 2 {
+		return neediest
+	}
 
-	out, seen := make([]rankedTable, 0, len(all)), map[string]bool{}
-	for i := range all {
-		for _, ranked := range []rankedTable{all[i], oldestFirst[i]} {
-			if key := strings.Join(ranked.ident, "\x00"); !seen[key] {
-				seen[key] = true
-				out = append(out, ranked)
+	shuffled := func() []*tableRun {
+		out := slices.Clone(neediest)
+		rand.Shuffle(len(out), func(i, j int) { out[i], out[j] = out[j], out[i] })
+		return out
+	}
+	oldest := shuffled()
+	slices.SortStableFunc(oldest, func(a, b *tableRun) int { return a.lastCompacted.Compare(b.lastCompacted) })
+	orders := [][]*tableRun{neediest, oldest, shuffled()}
+
+	// A single round can outlast a run, so the table with which the last run ended does not go first.
+	if first := neediest[0]; first == oldest[len(oldest)-1] && !first.lastCompacted.IsZero() {
+		orders[0], orders[1] = oldest, neediest
+	}
+
+	out, seen := make([]*tableRun, 0, len(neediest)), map[*tableRun]bool{}
+	for i := range neediest {
+		for _, order := range orders {
+			if run := order[i]; !seen[run] {
+				seen[run] = true
+				out = append(out, run)
 			}
 		}
 	}

@@ -12,7 +12,6 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/rs/zerolog"
 	"github.com/urfave/cli/v2"
-	"golang.org/x/sync/errgroup"
 
 	"compactor/internal/config"
 	"compactor/internal/progress"
@@ -78,15 +77,17 @@ func validateColumnFlags(c *cli.Context, tgt target) error {
 // target is the table that a step works on.
 type target struct {
 	session        *session
-	table          *table.Table // loaded without a claim, right before the step
-	name           string       // namespace.table, unquoted, as policy globs match it
-	displayName    string       // the name quoted as on the command line
+	table          *table.Table // loaded without a claim; see maxTableAge
+	loadedAt       time.Time
+	name           string // namespace.table, unquoted, as policy globs match it
+	displayName    string // the name quoted as on the command line
 	policy         config.Policy
 	explicit       bool           // the command names the step; see job.explicit
 	manifestsOnly  bool           // plan from manifests without reading data files
 	ignoreDeadline bool           // acquire the claim even after --max-duration, to commit finished work
 	verify         bool           // compare input and output values before each commit
 	task           *progress.Task // may be nil
+	turn           *turn          // nil unless the step is a compaction that can be resumed
 }
 
 // job is a list of steps and the tables to apply them to.
@@ -96,6 +97,10 @@ type job struct {
 	// explicit is true if the command names a single step. The step then runs even if the
 	// policy disables it or it is not yet due, and fails if it does not apply to the table.
 	explicit bool
+	// local is true if no other process takes part, so that idle tables can be left out.
+	local bool
+	// resumed is true if the job continues a compaction, which is then due regardless of the policy.
+	resumed bool
 	// ignoreError, if set, reports whether a table's error should count as success.
 	ignoreError func(maintenance.TableReport) bool
 }
@@ -112,7 +117,8 @@ func tableCommand(env environment, cmd *cli.Command, steps ...stepFactory) *cli.
 		if err != nil {
 			return nil, err
 		}
-		rep, err := runSteps(c, env, job{tables: tables, explicit: len(steps) == 1}, steps)
+		_, onSpark := stringFlag(c, sparkRemoteFlag)
+		rep, err := runSteps(c, env, job{tables: tables, explicit: len(steps) == 1, local: !onSpark && !c.IsSet("shard")}, steps)
 		if rep == nil {
 			return nil, err
 		}
@@ -169,6 +175,7 @@ func runSteps(c *cli.Context, env environment, j job, steps []stepFactory) (*mai
 		}
 	}
 
+	rep.WorkLeft = rep.CountWorkLeft()
 	outcome := mostSevere(errs)
 	rep = finishReport(rep, time.Now(), outcome)
 	s.progress.Close()
@@ -184,40 +191,20 @@ func publishFailure(c *cli.Context, env environment, err error) {
 	}
 }
 
-// runTables runs a job on the tables concurrently, in priority order. It returns one report and
-// one error per table, in that order.
-func (s *session) runTables(ctx context.Context, idents []table.Identifier, j job) ([]maintenance.TableReport, []error) {
-	s.divideBudget(len(idents))
-	if len(idents) > 1 {
-		idents = s.prioritize(ctx, idents)
-	}
+// maxTableAge is how long steps that find no work pass a loaded table on to the next step. That table
+// is used only for planning: every step loads it again before it commits or deletes files.
+const maxTableAge = 30 * time.Second
 
-	reports, errs := make([]maintenance.TableReport, len(idents)), make([]error, len(idents))
-	var workers errgroup.Group
-	workers.SetLimit(s.parallelTables)
-	for i, ident := range idents {
-		workers.Go(func() error {
-			reports[i], errs[i] = s.runTable(ctx, ident, j)
-			if len(idents) > 1 {
-				s.log.Info().Str("table", reports[i].Table).Str("status", string(reports[i].Status)).
-					Int("exit_code", reports[i].ExitCode).Int("tables", len(idents)).Msg("table ended")
-			}
-			return nil
-		})
-	}
-	_ = workers.Wait() // No goroutine above returns an error.
-	return reports, errs
-}
-
-// runTable runs the steps on one table, reloading it before each step. It stops after a conflict,
+// runTable runs the steps on one table and returns their errors. It stops after a conflict,
 // an ambiguous commit, a lost claim, an integrity failure, a signal or an object store failure.
-func (s *session) runTable(ctx context.Context, ident table.Identifier, j job) (maintenance.TableReport, error) {
+func (s *session) runTable(ctx context.Context, ident table.Identifier, j job, compactionTurn *turn) (maintenance.TableReport, []error) {
 	out := maintenance.TableReport{Table: tablename.String(ident), Steps: []maintenance.StepReport{}}
 	var errs []error
 	fail := func(err error) {
 		out.Error, errs = strings.TrimPrefix(err.Error(), out.Table+": "), append(errs, err)
 	}
 
+	var tgt target
 	planned := ""
 	for _, st := range j.steps {
 		if ctx.Err() != nil && len(out.Steps) == 0 {
@@ -236,7 +223,10 @@ func (s *session) runTable(ctx context.Context, ident table.Identifier, j job) (
 			continue
 		}
 
-		tgt, err := s.loadTarget(ctx, ident, j.explicit)
+		var err error
+		if tgt.table == nil || ctx.Err() != nil || s.now().Sub(tgt.loadedAt) > maxTableAge {
+			tgt, err = s.loadTarget(ctx, ident, j.explicit)
+		}
 		if errors.Is(err, icebergcatalog.ErrNoSuchTable) && !j.tables.isNamed(ident) && s.isDropped(ctx, ident) {
 			out.Steps = append(out.Steps, maintenance.StepReport{Step: st.name, Status: maintenance.StatusNothingToDo, Reason: "the table was dropped during the run"})
 			break
@@ -250,10 +240,10 @@ func (s *session) runTable(ctx context.Context, ident table.Identifier, j job) (
 			break
 		}
 
-		if len(out.Steps) == 0 {
+		if len(out.Steps) == 0 && !j.resumed {
 			tgt.warnAboutProperties()
 		}
-		rep, err := tgt.runStep(ctx, st)
+		rep, err := tgt.forStep(st, j, compactionTurn).runStep(ctx, st)
 		if s.dryRun && planned != "" && rep.Status != "" && tgt.skipReason(st.name) == "" {
 			rep.Reason = strings.TrimPrefix(rep.Reason+"; the plan may change after "+planned+" has run", "; ")
 		}
@@ -270,11 +260,24 @@ func (s *session) runTable(ctx context.Context, ident table.Identifier, j job) (
 			out.Reason = "remaining steps not started: the object store failed"
 			break
 		}
+		if err != nil || !foundNoWork(rep) {
+			tgt = target{}
+		}
 	}
 
-	err := mostSevere(errs)
-	out.Close(exitCode(err))
-	return out, err
+	out.Close(exitCode(mostSevere(errs)))
+	return out, errs
+}
+
+// forStep returns the target of one of the job's steps. Only compaction takes turns.
+func (t target) forStep(st step, j job, compactionTurn *turn) target {
+	if st.name == maintenance.StepCompact && j.local {
+		t.turn = compactionTurn
+	}
+	if p := &t.policy.Compact; j.resumed {
+		p.WhenSmallFiles, p.WhenSmallRatio, p.WhenDeleteRatio, p.Interval = 0, 0, 0, 0
+	}
+	return t
 }
 
 // isDropped reports whether the catalog no longer lists a table.
@@ -300,7 +303,7 @@ func isFatalForTable(err error) bool {
 // loadTarget loads a table and resolves its policy. If explicit is true, it clears the settings
 // that decide whether a step is enabled and due.
 func (s *session) loadTarget(ctx context.Context, ident table.Identifier, explicit bool) (target, error) {
-	t := target{session: s, name: strings.Join(ident, "."), displayName: tablename.String(ident), explicit: explicit}
+	t := target{session: s, name: strings.Join(ident, "."), displayName: tablename.String(ident), explicit: explicit, loadedAt: s.now()}
 	var err error
 	if t.table, err = s.catalog.LoadTable(ctx, ident); err != nil {
 		return t, fmt.Errorf("%s: %w", t.displayName, err)

@@ -86,6 +86,7 @@ func TestReportSchema_RejectsInvalidReports(t *testing.T) {
 	schema, err := reportSchema()
 	require.NoError(t, err)
 	const valid = `{"program":"compactor","version":"v","run_id":"r","started_at":"2026-01-02T03:04:05Z","finished_at":"2026-01-02T03:04:05Z","exit_code":0,
+		"work_left":{"groups":0,"files":0,"bytes":0,"tables_not_reached":0},
 		"tables":[{"table":"a.b","status":"done","exit_code":0,"steps":[]}]}`
 	requireValidReport(t, valid)
 

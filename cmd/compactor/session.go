@@ -251,7 +251,7 @@ func (t target) maintainer(onProgress func(rewrite.Progress)) *maintenance.Maint
 
 		Catalog:        s.catalog,
 		Claimer:        claimAdapter{session: s, task: t.task, ignoreDeadline: t.ignoreDeadline},
-		BeforeRound:    s.checkDeadline,
+		BeforeRound:    t.beforeRound,
 		DeleteProgress: func(done, total int) { t.task.SetFiles("deleting", done, total) },
 		Rewriter:       rewrite.New(o),
 		Version:        version.Get().Version,

@@ -10,6 +10,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/urfave/cli/v2"
 
+	"compactor/internal/catalog"
 	"compactor/internal/config"
 	"compactor/internal/tablename"
 	"compactor/pkg/maintenance"
@@ -172,9 +173,9 @@ func (s selection) resolve(ctx context.Context, sess *session) (chosen []table.I
 		}
 	}
 
-	for i, named := range s.idents {
-		s.idents[i] = sess.canonicalName(ctx, named)
-		add(s.idents[i])
+	forEachTable(catalog.ConcurrentLookups, s.idents, func(i int, typed table.Identifier) { s.idents[i] = sess.lookUpName(ctx, typed) })
+	for _, ident := range s.idents {
+		add(ident)
 	}
 
 	globs := s.globs

@@ -47,10 +47,10 @@ func TestSelect_IgnoresExcludedAndDroppedTables(t *testing.T) {
 	first := f.ident
 	for _, name := range []string{"broken", "dropped"} {
 		f.ident = table.Identifier{first[0], name}
-		tabletest.AppendFilesInOneCommit(t, f.create(), 2, 1)
+		tabletest.AppendFilesInOneCommit(t, f.create(), 5, 1)
 	}
 	f.ident = first
-	tabletest.AppendFilesInOneCommit(t, f.create(), 6, 10)
+	tabletest.AppendFilesInOneCommit(t, f.create(), 8, 10)
 
 	forbidden := first[0] + "_closed"
 	require.NoError(t, f.directCatalog.Client().CreateNamespace(f.directCatalog.Context(t.Context()), table.Identifier{forbidden}, nil))
@@ -84,22 +84,23 @@ func TestSelect_IgnoresExcludedAndDroppedTables(t *testing.T) {
 }
 
 // No table starves, however short the maintenance window is.
-func TestInterleaveOldest_PreventsStarvation(t *testing.T) {
+func TestFairOrder_PreventsStarvation(t *testing.T) {
 	t.Parallel()
-	var ranked []rankedTable
-	for i := range 10 {
-		entry := rankedTable{ident: table.Identifier{"ns", fmt.Sprint(i)}}
-		if entry.SmallBytes = int64(10 - i); i < 8 {
-			entry.lastCompacted = time.Unix(int64(100-i), 0)
-		}
-		ranked = append(ranked, entry)
+	var neediest []*tableRun
+	for _, compactedAt := range []int64{3, 4, 5, 1, 2} {
+		neediest = append(neediest, &tableRun{lastCompacted: time.Unix(compactedAt, 0)})
 	}
 
-	order := interleaveOldest(ranked)
-	require.Len(t, order, 10)
-	require.Equal(t, "0", order[0].ident[1], "the table with the most work goes first")
-	require.Contains(t, []string{"8", "9"}, order[1].ident[1], "a table that was never compacted goes second")
-	require.Equal(t, "1", order[2].ident[1])
-	require.Contains(t, []string{"8", "9"}, order[3].ident[1])
-	require.Equal(t, []string{"2", "7"}, []string{order[4].ident[1], order[5].ident[1]}, "the least recently compacted table follows")
+	reached := map[*tableRun]bool{}
+	for range 1000 {
+		order := fairOrder(neediest)
+		require.ElementsMatch(t, neediest, order)
+		require.Same(t, neediest[0], order[0], "the table with the most work goes first")
+		require.Same(t, neediest[3], order[1], "the least recently compacted table goes second")
+		reached[order[2]] = true
+	}
+	require.Len(t, reached, 3, "every other table goes third in some run")
+
+	neediest[0].lastCompacted = time.Unix(6, 0)
+	require.Equal(t, []*tableRun{neediest[3], neediest[0]}, fairOrder(neediest)[:2], "the table that ended the last run goes second")
 }
