@@ -79,6 +79,7 @@ type compaction struct {
 	failure error // error of the first group that failed
 
 	moreDeletes     bool // delete files remain for another round
+	deleteBacklog   int  // partitions that the last delete round left
 	discardedRounds int  // consecutive rounds that ended in errAllGroupsChanged
 	overlap         *plan.Overlap
 

@@ -88,7 +88,10 @@ func (c *compaction) prepareDeleteRound(ctx context.Context, tbl *table.Table, r
 	if change.Empty() && len(plan.Malformed) == 0 {
 		return nil, nil // Nothing to commit.
 	}
-	c.moreDeletes = change.Remaining > 0
+
+	// If writers add deletes as fast as rounds merge them, the rest is left for the next run.
+	shrinking := c.deleteBacklog == 0 || change.Remaining < c.deleteBacklog
+	c.moreDeletes = change.Remaining > 0 && shrinking
 
 	round := strconv.Itoa(rep.Round)
 	return &preparedCommit{
@@ -97,7 +100,7 @@ func (c *compaction) prepareDeleteRound(ctx context.Context, tbl *table.Table, r
 			return manifest.Replace(ctx, tbl, change.Changes(), time.Now(), c.snapshotSummary(round))
 		},
 		onCommit: func(res commitResult) {
-			rep.SnapshotID = &res.snapshotID
+			rep.SnapshotID, c.deleteBacklog = &res.snapshotID, change.Remaining
 			removed := len(change.Unused) + len(change.Merged)
 			c.rep.DeletesRemoved += removed
 			c.rep.DeletesAdded += len(change.Added)

@@ -13,6 +13,10 @@ import (
 // maxDiscardedRounds is how many consecutive rounds may end in errAllGroupsChanged.
 const maxDiscardedRounds = 3
 
+// maxTotalDiscardedRounds limits such rounds over the whole step. Each causes a new plan, which can add
+// work, so a busy writer could otherwise keep the step from ending.
+const maxTotalDiscardedRounds = 20
+
 // errAllGroupsChanged ends a round whose work was entirely invalidated by concurrent commits.
 var errAllGroupsChanged = errors.New("other writers changed every group while it was being rewritten")
 
@@ -67,11 +71,13 @@ func (c *compaction) runUnclaimedRound(ctx context.Context, n int) error {
 	// Rebasing may have emptied the plan. Restore it so that another round runs and replans.
 	c.plan = originalPlan
 	c.discardedRounds++
-	if c.discardedRounds < maxDiscardedRounds {
+	commits, _ := c.rep.committedTotals()
+	total := len(c.rep.Rounds) - commits
+	if c.discardedRounds < maxDiscardedRounds && total < maxTotalDiscardedRounds {
 		return nil
 	}
-	return fmt.Errorf("%w, %d times in a row; set compact.claim_scope to work to hold the claim during the rewrite: %w",
-		err, c.discardedRounds, ErrPartial)
+	return fmt.Errorf("%w, %d times; set compact.claim_scope to work to hold the claim during the rewrite: %w",
+		err, total, ErrPartial)
 }
 
 // unclaimedRewrite is the rebaser for groups that were rewritten and verified without the claim.

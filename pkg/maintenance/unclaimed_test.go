@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/tabletest"
+	"compactor/internal/testenv"
 	"compactor/pkg/rewrite"
 	"compactor/pkg/rewrite/plan"
 )
@@ -179,4 +180,23 @@ func TestCompact_DiscardsOutputsOlderThanOrphanAge(t *testing.T) {
 			require.Subset(t, f.reachableFiles(), f.files(), "no orphan files remain")
 		})
 	}
+}
+
+// With RewriteAll, every new plan selects all files again.
+func TestUnclaimed_EndsWithoutRoundLimit(t *testing.T) {
+	testenv.SkipIfShort(t)
+	f := newFixture(t, fixtureOptions{})
+	f.createWithFiles(2)
+
+	rewriter, rounds := &conflictingRewriter{Rewriter: f.maintainer.Rewriter}, 0
+	f.maintainer.Rewriter = rewriter
+	f.maintainer.BeforeRound = func() error {
+		rounds++
+		require.LessOrEqual(t, rounds, 2*maxTotalDiscardedRounds)
+		rewriter.failures = rounds % 2
+		return nil
+	}
+
+	_, err := f.compact(CompactOptions{Unclaimed: true, MaxHold: time.Nanosecond, Plan: plan.Options{RewriteAll: true, MaxGroupBytes: 1}})
+	require.ErrorIs(t, err, ErrPartial)
 }
