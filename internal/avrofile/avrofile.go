@@ -1,6 +1,6 @@
 // Package avrofile prepares Iceberg's Avro files, such as manifests and manifest lists, for reading.
-// It caches their contents and rewrites the field names that iceberg-go cannot handle. It is
-// independent of where the files are stored.
+// It caches their contents, rewrites the field names that iceberg-go cannot handle and splits them
+// into records. It is independent of where the files are stored.
 package avrofile
 
 import (

@@ -15,6 +15,8 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/google/uuid"
 	"github.com/twmb/avro/ocf"
+
+	"compactor/internal/avrofile"
 )
 
 // Commit builds a snapshot on top of a table's current snapshot. Its Writers may be used
@@ -24,6 +26,7 @@ type Commit struct {
 	meta          table.Metadata
 	parent        *table.Snapshot
 	storage       icebergio.WriteFileIO
+	reader        Reader
 	locations     table.LocationProvider
 	id            int64
 	sequence      int64
@@ -51,6 +54,7 @@ func Begin(ctx context.Context, tbl *table.Table) (*Commit, error) {
 	if c.storage, ok = storage.(icebergio.WriteFileIO); !ok {
 		return nil, errors.New("open storage of table: the storage is read-only")
 	}
+	c.reader = newReader(storage, c.meta)
 	if c.locations, err = tbl.LocationProvider(); err != nil {
 		return nil, fmt.Errorf("find metadata location: %w", err)
 	}
@@ -117,9 +121,10 @@ func (c *Commit) Stage(now time.Time, manifests []File, summary iceberg.Properti
 	}, nil
 }
 
-func valueOrZero[T int | int64](p *T) T {
+func valueOrZero[T any](p *T) T {
 	if p == nil {
-		return 0
+		var zero T
+		return zero
 	}
 	return *p
 }
@@ -148,7 +153,7 @@ func (c *Commit) writeList(snap *table.Snapshot, manifests []File) (err error) {
 		return fmt.Errorf("create: %w", err)
 	}
 	defer func() { err = errors.Join(err, file.Close()) }()
-	out, err := ocf.NewWriter(file, schema, ocf.WithMetadata(header), ocf.WithCodec(ocf.DeflateCodec(-1)))
+	out, err := ocf.NewWriter(file, schema, ocf.WithMetadata(header), ocf.WithCodec(avrofile.DeflateCodec()))
 	if err != nil {
 		return fmt.Errorf("begin: %w", err)
 	}

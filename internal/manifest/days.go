@@ -1,7 +1,6 @@
 package manifest
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 
@@ -65,17 +64,13 @@ func (c *Commit) samplePartition(spec iceberg.PartitionSpec) ([]*avroField, erro
 }
 
 func (c *Commit) storedPartition(spec iceberg.PartitionSpec, path string) ([]*avroField, error) {
-	file, err := c.storage.Open(path)
-	if err != nil {
-		return nil, fmt.Errorf("open: %w", err)
-	}
-	header, _, err := peekHeader(file)
-	if err = errors.Join(err, file.Close()); err != nil {
-		return nil, err
-	}
-	layout, err := parseLayout(header["avro.schema"])
+	header, err := readHeader(c.storage, path)
 	if err != nil {
 		return nil, err
 	}
-	return matchPartition(&spec, layout.partition, header["partition-spec"])
+	layout, err := parseLayout(header.Schema())
+	if err != nil {
+		return nil, err
+	}
+	return matchPartition(&spec, layout.partition, header.Metadata["partition-spec"])
 }

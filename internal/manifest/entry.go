@@ -52,11 +52,12 @@ type pair[T any] struct {
 const blockSize = 64 << 20
 
 func newDataFile(df iceberg.DataFile, partition map[string]any) dataFile {
+	counts, lower, upper := statisticsOf(df)
 	return dataFile{
 		Content: int(df.ContentType()), Path: df.FilePath(), Format: string(df.FileFormat()), Partition: partition,
 		Count: df.Count(), Size: df.FileSizeBytes(), BlockSize: blockSize,
-		ColumnSizes: sortedPairs(df.ColumnSizes()), ValueCounts: sortedPairs(df.ValueCounts()), NullCounts: sortedPairs(df.NullValueCounts()),
-		NaNCounts: sortedPairs(df.NaNValueCounts()), LowerBounds: sortedPairs(df.LowerBoundValues()), UpperBounds: sortedPairs(df.UpperBoundValues()),
+		ColumnSizes: counts[columnSizes], ValueCounts: counts[valueCounts], NullCounts: counts[nullCounts],
+		NaNCounts: counts[nanCounts], LowerBounds: lower, UpperBounds: upper,
 		KeyMetadata: optionalList(df.KeyMetadata()), SplitOffsets: optionalList(df.SplitOffsets()), EqualityIDs: optionalList(df.EqualityFieldIDs()),
 		SortOrder: df.SortOrderID(), FirstRowID: df.FirstRowID(), Referenced: df.ReferencedDataFile(),
 		ContentOffset: df.ContentOffset(), ContentSizeBytes: df.ContentSizeInBytes(),

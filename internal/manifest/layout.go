@@ -94,15 +94,25 @@ func (r Reader) partitioning(m iceberg.ManifestFile) (*iceberg.PartitionSpec, []
 	if r.meta == nil {
 		return nil, nil
 	}
-	spec := r.meta.PartitionSpecByID(int(m.PartitionSpecID()))
-	if spec == nil {
-		return nil, nil
+
+	// The result is cached, because table metadata copies the whole schema on every access.
+	type resolved struct {
+		spec   *iceberg.PartitionSpec
+		fields []field
 	}
-	fields, err := partitionFields(r.meta, *spec)
-	if err != nil {
-		return nil, nil
+	cached, _ := r.specs.Load(m.PartitionSpecID())
+	out, known := cached.(resolved)
+	if known {
+		return out.spec, out.fields
 	}
-	return spec, fields
+
+	if spec := r.meta.PartitionSpecByID(int(m.PartitionSpecID())); spec != nil {
+		if fields, err := partitionFields(r.meta, *spec); err == nil {
+			out = resolved{spec, fields}
+		}
+	}
+	r.specs.Store(m.PartitionSpecID(), out)
+	return out.spec, out.fields
 }
 
 // matchPartition returns the stored field that holds each field of a spec. Only a field with the

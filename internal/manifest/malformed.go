@@ -11,7 +11,6 @@ import (
 	"github.com/apache/iceberg-go"
 	icebergio "github.com/apache/iceberg-go/io"
 	"github.com/apache/iceberg-go/table"
-	"github.com/twmb/avro/ocf"
 )
 
 // FindMalformed returns the manifests that make query engines fail or miss rows, as a map from
@@ -123,7 +122,10 @@ func (r Reader) findNonNullField(ctx context.Context, m iceberg.ManifestFile, fi
 // Avro defaults the scale to 0, but not every reader applies that default.
 func checkDecimalScale(storage icebergio.IO, m iceberg.ManifestFile) (reason string, err error) {
 	var schema any
-	err = readHeader(storage, m, func(in *ocf.Reader) error { return json.Unmarshal([]byte(in.Schema().String()), &schema) })
+	header, err := readHeader(storage, m.FilePath())
+	if err == nil {
+		err = json.Unmarshal(header.Schema(), &schema)
+	}
 	if err != nil {
 		return "", fmt.Errorf("read schema: %w", err)
 	}

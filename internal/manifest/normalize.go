@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"runtime"
 	"slices"
 	"strconv"
 
@@ -14,6 +15,8 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/twmb/avro"
 	"github.com/twmb/avro/ocf"
+
+	"compactor/internal/avrofile"
 )
 
 // iceberg-go rejects or misreads manifests that Iceberg Java accepts and that DuckDB and ClickHouse
@@ -51,11 +54,6 @@ type normalizedFile struct {
 
 func (f normalizedFile) Read(p []byte) (int, error) {
 	return f.converted.Read(p) //nolint:wrapcheck // Callers compare with io.EOF.
-}
-
-// storageFor returns the storage from which iceberg-go reads one manifest.
-func (r Reader) storageFor(m iceberg.ManifestFile) icebergio.IO {
-	return normalizingStorage{IO: r.Storage, convert: func(_ string, in io.Reader) (io.Reader, error) { return r.normalize(m, in) }}
 }
 
 // Scannable returns a view of a table on which iceberg-go's scans of the current snapshot see the
@@ -114,6 +112,10 @@ func (r Reader) hasUsableSummaries(m iceberg.ManifestFile) bool {
 	return true
 }
 
+// listDecoders limits the manifest lists that are decoded at a time. Many are downloaded
+// concurrently, and decoding multiplies their size.
+var listDecoders = make(chan struct{}, runtime.GOMAXPROCS(0))
+
 // readList reads a manifest list.
 func readList(storage icebergio.IO, path string) ([]iceberg.ManifestFile, error) {
 	file, err := storage.Open(path)
@@ -123,6 +125,12 @@ func readList(storage icebergio.IO, path string) ([]iceberg.ManifestFile, error)
 	raw, err := io.ReadAll(file)
 	if err = errors.Join(err, file.Close()); err != nil {
 		return nil, fmt.Errorf("read: %w", err)
+	}
+
+	listDecoders <- struct{}{}
+	defer func() { <-listDecoders }()
+	if manifests, ok := decodeUsualList(raw); ok {
+		return manifests, nil
 	}
 	if manifests, err := iceberg.ReadManifestList(bytes.NewReader(raw)); err == nil {
 		return manifests, nil
@@ -178,21 +186,22 @@ func normalizeList(in io.Reader, adjust func(row object)) (io.Reader, error) {
 // As in Iceberg Java, the manifest list decides whether a manifest holds data files or delete
 // files, whatever its header says. iceberg-go still rejects an entry of the other kind.
 func (r Reader) normalize(m iceberg.ManifestFile, in io.Reader) (io.Reader, error) {
-	header, in, err := peekHeader(in)
+	header, in, err := avrofile.PeekHeader(in)
 	if err != nil {
 		return nil, err
 	}
-	layout, err := parseLayout(header["avro.schema"])
+	layout, err := parseLayout(header.Schema())
 	if err != nil {
 		return nil, err
 	}
-	spec, fields := r.partitioning(m)
-	sources, err := matchPartition(spec, layout.partition, header["partition-spec"])
-	if err != nil {
-		return nil, err
-	}
-	if layout.standard && headerMatchesList(header, m) && isStandardPartition(fields, sources) {
+	if r.isStandard(m, header.Metadata, layout) {
 		return in, nil
+	}
+
+	spec, fields := r.partitioning(m)
+	sources, err := matchPartition(spec, layout.partition, header.Metadata["partition-spec"])
+	if err != nil {
+		return nil, err
 	}
 
 	// Without the types of the spec, the conversion would drop partition values that the caller expects.
@@ -219,6 +228,13 @@ func (r Reader) normalize(m iceberg.ManifestFile, in io.Reader) (io.Reader, erro
 	})
 }
 
+// isStandard reports whether a manifest can be read without a conversion.
+func (r Reader) isStandard(m iceberg.ManifestFile, header map[string][]byte, layout entryLayout) bool {
+	spec, fields := r.partitioning(m)
+	sources, err := matchPartition(spec, layout.partition, header["partition-spec"])
+	return err == nil && layout.standard && headerMatchesList(header, m) && isStandardPartition(fields, sources)
+}
+
 // headerMatchesList reports whether the header of a manifest matches its description in the list.
 func headerMatchesList(header map[string][]byte, m iceberg.ManifestFile) bool {
 	version, err := versionOf(header)
@@ -240,33 +256,6 @@ func versionOf(header map[string][]byte) (int, error) {
 		return 0, fmt.Errorf("unsupported format version %q", value)
 	}
 	return version, nil
-}
-
-// avroHeader is the schema of the metadata that follows the magic bytes of an Avro file.
-var avroHeader = avro.MustParse(`{"type": "map", "values": "bytes"}`)
-
-// peekHeader returns the metadata of an Avro file and a reader of the whole file. It is much
-// cheaper than ocf.NewReader, which compiles the schema.
-func peekHeader(in io.Reader) (map[string][]byte, io.Reader, error) {
-	var start bytes.Buffer
-	for size := int64(16 << 10); ; size *= 4 {
-		n, err := start.ReadFrom(io.LimitReader(in, size))
-		if err != nil {
-			return nil, nil, fmt.Errorf("read Avro header: %w", err)
-		}
-		body, isAvro := bytes.CutPrefix(start.Bytes(), []byte("Obj\x01"))
-		if !isAvro {
-			return nil, nil, errors.New("not an Avro file")
-		}
-
-		var header map[string][]byte
-		if _, err = avroHeader.Decode(body, &header); err == nil {
-			return header, io.MultiReader(&start, in), nil
-		}
-		if n < size {
-			return nil, nil, fmt.Errorf("decode Avro header: %w", err)
-		}
-	}
 }
 
 // transcode copies the records of an Avro file to a file with another schema and header. Fields

@@ -1,6 +1,7 @@
 package manifest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,11 +9,13 @@ import (
 	"iter"
 	"strconv"
 	"sync"
+	"sync/atomic"
 
 	"github.com/apache/iceberg-go"
 	icebergio "github.com/apache/iceberg-go/io"
 	"github.com/apache/iceberg-go/table"
-	"github.com/twmb/avro/ocf"
+
+	"compactor/internal/avrofile"
 )
 
 // Reader reads manifest lists and manifests. By default it yields only live entries and omits
@@ -28,7 +31,8 @@ type Reader struct {
 	// IgnoreMissing treats a missing manifest list or manifest as empty.
 	IgnoreMissing bool
 
-	meta table.Metadata
+	meta  table.Metadata
+	specs *sync.Map // Results of partitioning, by spec ID.
 }
 
 // NewReader returns a Reader for the manifests of tbl.
@@ -37,7 +41,11 @@ func NewReader(ctx context.Context, tbl *table.Table) (Reader, error) {
 	if err != nil {
 		return Reader{}, fmt.Errorf("open storage of table: %w", err)
 	}
-	return Reader{Storage: storage, meta: tbl.Metadata()}, nil
+	return newReader(storage, tbl.Metadata()), nil
+}
+
+func newReader(storage icebergio.IO, meta table.Metadata) Reader {
+	return Reader{Storage: storage, meta: meta, specs: new(sync.Map)}
 }
 
 // PathsOnly returns a Reader for callers that ignore partition values. It also reads manifests
@@ -79,34 +87,27 @@ func readSnapshotManifests(storage icebergio.IO, s table.Snapshot) (_ []iceberg.
 }
 
 // readSpecID returns the partition spec ID in a manifest's header.
-func readSpecID(storage icebergio.IO, m iceberg.ManifestFile) (id int, err error) {
-	err = readHeader(storage, m, func(in *ocf.Reader) error {
-		value := string(in.Metadata()["partition-spec-id"])
-		if value == "" { // Iceberg Java defaults to spec 0.
-			return nil
-		}
-		n, err := strconv.Atoi(value)
-		if err != nil {
-			return fmt.Errorf("read partition spec: %w", err)
-		}
-		id = n
-		return nil
-	})
-	return id, err
+func readSpecID(storage icebergio.IO, m iceberg.ManifestFile) (int, error) {
+	header, err := readHeader(storage, m.FilePath())
+	value := string(header.Metadata["partition-spec-id"])
+	if err != nil || value == "" { // Iceberg Java defaults to spec 0.
+		return 0, err
+	}
+	id, err := strconv.Atoi(value)
+	if err != nil {
+		return 0, fmt.Errorf("read partition spec: %w", err)
+	}
+	return id, nil
 }
 
-// readHeader opens a manifest and calls inspect once its Avro header has been read.
-func readHeader(storage icebergio.IO, m iceberg.ManifestFile, inspect func(*ocf.Reader) error) (err error) {
-	file, err := storage.Open(m.FilePath())
+// readHeader returns the Avro header of a manifest.
+func readHeader(storage icebergio.IO, path string) (avrofile.Header, error) {
+	file, err := storage.Open(path)
 	if err != nil {
-		return fmt.Errorf("open: %w", err)
+		return avrofile.Header{}, fmt.Errorf("open: %w", err)
 	}
-	defer func() { err = errors.Join(err, file.Close()) }()
-	in, err := ocf.NewReader(file)
-	if err != nil {
-		return fmt.Errorf("read header: %w", err)
-	}
-	return errors.Join(inspect(in), in.Close())
+	header, _, err := avrofile.PeekHeader(file)
+	return header, errors.Join(err, file.Close())
 }
 
 // corruptFileError returns the error for a corrupt file. cause is a description or a recovered
@@ -115,11 +116,17 @@ func corruptFileError(cause any) error { return fmt.Errorf("corrupt file: %v", c
 
 // Lists calls visit for each manifest of each snapshot. The calls are serialized but unordered.
 func (r Reader) Lists(ctx context.Context, snapshots []table.Snapshot, visit func(iceberg.ManifestFile)) error {
+	// A snapshot does not record the size of its list, so the largest list so far stands in for it.
+	var largest atomic.Int64
+	unknown := readBudget() / unknownSizeReads
+	size := func(table.Snapshot) int64 { return cmp.Or(largest.Load(), unknown) }
+
 	var mu sync.Mutex
-	return ForEach(ctx, snapshots, func(_ context.Context, _ int, s table.Snapshot) error {
+	return forEachSized(ctx, snapshots, size, func(_ context.Context, _ int, s table.Snapshot) error {
 		manifests, err := r.List(s)
 		mu.Lock()
 		defer mu.Unlock()
+		largest.Store(max(largest.Load(), openFileBytes+listedManifestBytes*int64(len(manifests))))
 		for _, m := range manifests {
 			visit(m)
 		}
@@ -130,15 +137,9 @@ func (r Reader) Lists(ctx context.Context, snapshots []table.Snapshot, visit fun
 // Entries streams the entries of a manifest. The sequence ends after the first error, which either
 // names the manifest or is the cause of ctx's cancellation.
 func (r Reader) Entries(ctx context.Context, m iceberg.ManifestFile) iter.Seq2[iceberg.ManifestEntry, error] {
-	storage := r.storageFor(m)
-	entries := iceberg.EntriesWithProjection(storage, m, !r.Deleted, iceberg.ManifestEntryProjection{IncludePruningStats: r.Bounds})
-	if r.AllFields {
-		entries = m.Entries(storage, !r.Deleted)
-	}
-
 	return func(yield func(iceberg.ManifestEntry, error) bool) {
 		var read [3]int32 // by status
-		for e, err := range guardEntries(entries) {
+		for e, err := range guardEntries(r.decodeEntries(m)) {
 			if err == nil {
 				read[e.Status()]++
 			}

@@ -36,22 +36,19 @@ func Replace(ctx context.Context, tbl *table.Table, changes FileChanges, now tim
 // Replacement stages successive commit attempts and reuses the manifests that earlier attempts
 // wrote. The zero value is ready to use. It is not safe for concurrent use.
 type Replacement struct {
-	version  int                     // Format version. An upgrade assigns row IDs, which prevents reuse.
-	id       int64                   // Snapshot ID, shared by all attempts.
-	filtered map[string]filterResult // Cached results, by path of the source manifest.
-	staged   map[string]bool         // Manifests of the most recently staged snapshot.
+	version  int                      // Format version. An upgrade assigns row IDs, which prevents reuse.
+	id       int64                    // Snapshot ID, shared by all attempts.
+	filtered map[string]*filterResult // Cached results, by path of a source manifest. Nil means unchanged.
+	staged   map[string]bool          // Manifests of the most recently staged snapshot.
 	// changed holds the manifests that were written for added and removed.
 	changed []File
 	added   []AddedFile
 	removed []iceberg.ManifestEntry
 }
 
-// filterResult is the result of filtering a manifest. It is zero if the manifest is unchanged.
-type filterResult struct {
-	rewritten bool
-	files     []File
-	removed   []iceberg.ManifestEntry
-}
+// maxManifestBytes is the size at which a commit starts another manifest. It bounds what a later
+// commit rewrites to remove one file. At twice Iceberg's default target, it splits no manifest of the usual size.
+const maxManifestBytes = 16 << 20
 
 // References reports whether the most recently staged snapshot includes the manifest at path.
 func (r *Replacement) References(path string) bool { return r.staged[path] }
@@ -65,7 +62,7 @@ func (r *Replacement) Stage(ctx context.Context, tbl *table.Table, changes FileC
 
 	// Start over if the table was upgraded or the snapshot ID is now in use.
 	if r.version != c.meta.Version() || c.meta.SnapshotByID(r.id) != nil {
-		*r = Replacement{version: c.meta.Version(), id: c.id, filtered: make(map[string]filterResult)}
+		*r = Replacement{version: c.meta.Version(), id: c.id, filtered: make(map[string]*filterResult)}
 	}
 	c.id = r.id
 
@@ -88,22 +85,20 @@ func (r *Replacement) apply(ctx context.Context, c *Commit, changes FileChanges)
 	if c.parent.SnapshotID != changes.SnapshotID {
 		return nil, nil, fmt.Errorf("replace files of snapshot %d: it is not the table's current snapshot", changes.SnapshotID)
 	}
-	manifests, err := Reader{Storage: c.storage}.List(*c.parent)
+	manifests, err := c.reader.List(*c.parent)
 	if err != nil {
 		return nil, nil, err
 	}
 
-	toRemove := make(map[string]bool)
 	var counter changeCounter
 	for _, df := range changes.Remove {
-		toRemove[fileKey(df)] = true
 		counter.count("removed", df)
 	}
-	kept, removed, err := r.filter(ctx, c, manifests, toRemove)
+	kept, removed, err := r.filter(ctx, c, manifests, changes.Remove)
 	if err == nil && !changes.removesExactly(removed) && len(r.filtered) > 0 {
 		// A cached result may keep a file that this attempt removes. Retry without the cache.
 		clear(r.filtered)
-		kept, removed, err = r.filter(ctx, c, manifests, toRemove)
+		kept, removed, err = r.filter(ctx, c, manifests, changes.Remove)
 	}
 	if err != nil {
 		return nil, nil, err
@@ -152,98 +147,12 @@ func fileKey(df iceberg.DataFile) string {
 	return df.FilePath()
 }
 
-// filter rewrites the manifests that are malformed or contain a file in toRemove. It returns the
-// resulting manifests and the removed entries. Manifests with a cached result are not read again.
-func (r *Replacement) filter(ctx context.Context, c *Commit, manifests []iceberg.ManifestFile, toRemove map[string]bool) (kept []File, removed []iceberg.ManifestEntry, err error) {
-	// Discard cached results that removed a file which this attempt keeps.
-	maps.DeleteFunc(r.filtered, func(_ string, p filterResult) bool {
-		return slices.ContainsFunc(p.removed, func(e iceberg.ManifestEntry) bool { return !toRemove[fileKey(e.DataFile())] })
-	})
-	uncached := slices.DeleteFunc(slices.Clone(manifests), func(m iceberg.ManifestFile) bool {
-		_, known := r.filtered[m.FilePath()]
-		onlyDeletedEntries := m.AddedDataFiles() == 0 && m.ExistingDataFiles() == 0
-		return known || onlyDeletedEntries
-	})
-
-	malformed, err := FindMalformed(ctx, c.tbl, uncached)
-	if err != nil {
-		return nil, nil, err
-	}
-	results := make([]filterResult, len(uncached))
-	err = ForEach(ctx, uncached, func(ctx context.Context, i int, m iceberg.ManifestFile) (err error) {
-		p := &results[i]
-		p.rewritten = malformed[m.FilePath()] != ""
-		if !p.rewritten {
-			p.rewritten, err = c.containsAny(ctx, m, toRemove)
-		}
-		if p.rewritten {
-			p.files, p.removed, err = c.rewrite(ctx, m, toRemove)
-		}
-		return err
-	})
-	if err != nil {
-		return nil, nil, err
-	}
-	for i, m := range uncached {
-		r.filtered[m.FilePath()] = results[i]
-	}
-
-	// Manifests without live entries have no result and are dropped.
-	for _, m := range manifests {
-		switch p, known := r.filtered[m.FilePath()]; {
-		case p.rewritten:
-			kept, removed = append(kept, c.Adopt(p.files)...), append(removed, p.removed...)
-		case known:
-			kept = append(kept, NewFile(m))
-		}
-	}
-	return kept, removed, nil
-}
-
-func (c *Commit) containsAny(ctx context.Context, m iceberg.ManifestFile, files map[string]bool) (bool, error) {
-	if len(files) == 0 {
-		return false, nil
-	}
-	for e, err := range (Reader{Storage: c.storage}).Entries(ctx, m) {
-		if err != nil || files[fileKey(e.DataFile())] {
-			return err == nil, err
-		}
-	}
-	return false, nil
-}
-
-// rewrite copies the live entries of a manifest, except for the files in toRemove. It returns the
-// new manifests and the omitted entries.
-func (c *Commit) rewrite(ctx context.Context, m iceberg.ManifestFile, toRemove map[string]bool) ([]File, []iceberg.ManifestEntry, error) {
-	w, err := c.Writer(int(m.PartitionSpecID()), m.ManifestContent(), 0)
-	if err != nil {
-		return nil, nil, err
-	}
-
-	var removed []iceberg.ManifestEntry
-	for e, err := range (Reader{Storage: c.storage, AllFields: true, meta: c.meta}).Entries(ctx, m) {
-		if err == nil && toRemove[fileKey(e.DataFile())] {
-			removed = append(removed, e)
-			continue
-		}
-		if err == nil {
-			err = w.Keep(e)
-		}
-		if err != nil {
-			_, closeErr := w.Close()
-			return nil, nil, errors.Join(fmt.Errorf("rewrite manifest %s: %w", m.FilePath(), err), closeErr)
-		}
-	}
-	files, err := w.Close()
-	return files, removed, err
-}
-
-// writeChanges writes the ADDED and DELETED entries, with one manifest per partition spec, content
+// writeChanges writes the ADDED and DELETED entries, with separate manifests per partition spec, content
 // type and status.
 func (c *Commit) writeChanges(added []AddedFile, removed []iceberg.ManifestEntry) (out []File, err error) {
 	type kind struct {
-		spec    int32
-		content iceberg.ManifestContent
+		manifestKind
+
 		deleted bool
 	}
 	writers, order := make(map[kind]*Writer), []*Writer(nil)
@@ -255,12 +164,9 @@ func (c *Commit) writeChanges(added []AddedFile, removed []iceberg.ManifestEntry
 	}()
 
 	put := func(df iceberg.DataFile, deleted bool, write func(*Writer) error) (err error) {
-		k := kind{spec: df.SpecID(), deleted: deleted}
-		if df.ContentType() != iceberg.EntryContentData {
-			k.content = iceberg.ManifestContentDeletes
-		}
+		k := kind{kindOfFile(df), deleted}
 		if writers[k] == nil {
-			if writers[k], err = c.Writer(int(k.spec), k.content, 0); err != nil {
+			if writers[k], err = c.Writer(int(k.spec), k.content, maxManifestBytes); err != nil {
 				return err
 			}
 			order = append(order, writers[k])

@@ -21,6 +21,7 @@ type slimFile struct {
 	sortOrderID                       *int
 	firstRowID, offset, contentLength *int64
 	referencedDataFile                *string
+	origin                            *origin // may be nil
 }
 
 // WithoutStatistics returns a copy of df with a canonical file format and no column statistics. A Writer rejects
@@ -31,7 +32,7 @@ func WithoutStatistics(df iceberg.DataFile, partition map[int]any) iceberg.DataF
 		path: df.FilePath(), format: Canonical(df).FileFormat(), partition: partition, count: df.Count(), size: df.FileSizeBytes(),
 		content: df.ContentType(), specID: df.SpecID(), keyMetadata: df.KeyMetadata(), splitOffsets: df.SplitOffsets(), equalityIDs: df.EqualityFieldIDs(),
 		sortOrderID: df.SortOrderID(), firstRowID: df.FirstRowID(), offset: df.ContentOffset(), contentLength: df.ContentSizeInBytes(),
-		referencedDataFile: df.ReferencedDataFile(),
+		referencedDataFile: df.ReferencedDataFile(), origin: originOf(df),
 	}
 }
 

@@ -1,6 +1,7 @@
 package manifest
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -16,6 +17,25 @@ func OpenSnapshot(ctx context.Context, tbl *table.Table, snapshot *table.Snapsho
 	}
 	manifests, err := r.List(*snapshot)
 	return r, manifests, err
+}
+
+// SortByPartition sorts manifests by partition spec, lower partition bounds and sequence number.
+func (r Reader) SortByPartition(manifests []iceberg.ManifestFile) {
+	lowest := make(map[iceberg.ManifestFile][]any, len(manifests))
+	for _, m := range manifests {
+		_, fields := r.partitioning(m)
+		summaries := m.Partitions()
+		for i := range min(len(fields), len(summaries)) {
+			lowest[m] = append(lowest[m], decodeBound(fields[i].typ, summaries[i].LowerBound))
+		}
+	}
+
+	slices.SortStableFunc(manifests, func(a, b iceberg.ManifestFile) int {
+		if c := cmp.Compare(a.PartitionSpecID(), b.PartitionSpecID()); c != 0 {
+			return c
+		}
+		return cmp.Or(slices.CompareFunc(lowest[a], lowest[b], Compare), cmp.Compare(a.MinSequenceNum(), b.MinSequenceNum()))
+	})
 }
 
 // LiveDataFiles returns the live data files of a snapshot in manifest order, without their column

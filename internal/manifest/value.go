@@ -102,8 +102,11 @@ func encodeBound(typ iceberg.Type, v any) []byte {
 }
 
 // Compare orders normalized values of the same type as the specification does. Strings and binary
-// values compare as unsigned bytes, and -0.0 sorts before 0.0.
+// values compare as unsigned bytes, and -0.0 sorts before 0.0. Nulls sort first.
 func Compare(a, b any) int {
+	if a == nil || b == nil {
+		return cmp.Compare(boolToInt(a != nil), boolToInt(b != nil))
+	}
 	switch x := a.(type) {
 	case bool:
 		return cmp.Compare(boolToInt(x), boolToInt(b.(bool)))
@@ -120,18 +123,7 @@ func Compare(a, b any) int {
 }
 
 // CompareValues orders values of a partition field in any Go representation. Nulls sort first.
-func CompareValues(a, b any) int {
-	switch {
-	case a == nil && b == nil:
-		return 0
-	case a == nil:
-		return -1
-	case b == nil:
-		return 1
-	default:
-		return Compare(NormalizeValue(a), NormalizeValue(b))
-	}
-}
+func CompareValues(a, b any) int { return Compare(NormalizeValue(a), NormalizeValue(b)) }
 
 func boolToInt(b bool) int {
 	if b {

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/avro"
 	"github.com/twmb/avro/ocf"
 
+	"compactor/internal/avrofile"
 	"compactor/internal/metadatajson"
 )
 
@@ -102,7 +103,7 @@ func (w *Writer) Remove(e iceberg.ManifestEntry) error {
 }
 
 func (w *Writer) write(e entry, df iceberg.DataFile) error {
-	if _, slim := df.(*slimFile); slim {
+	if lacksStatistics(df) {
 		return fmt.Errorf("write entry of %s: the file was read without its column statistics", df.FilePath())
 	}
 	partition, values, err := encodePartition(w.fields, df.Partition())
@@ -148,7 +149,7 @@ func (w *Writer) startManifest() error {
 		w.stats[i].field = f
 	}
 
-	w.encoder, err = ocf.NewWriter(&w.size, w.schema, ocf.WithMetadata(w.header), ocf.WithCodec(ocf.DeflateCodec(-1)))
+	w.encoder, err = ocf.NewWriter(&w.size, w.schema, ocf.WithMetadata(w.header), ocf.WithCodec(avrofile.DeflateCodec()))
 	if err != nil {
 		w.encoder = nil
 		return errors.Join(fmt.Errorf("begin manifest %s: %w", path, err), file.Close())

@@ -1,0 +1,91 @@
+package avrofile
+
+import (
+	"encoding/binary"
+	"errors"
+)
+
+var (
+	errNumber = errors.New("a number is truncated or out of range")
+	errLength = errors.New("a length exceeds its block")
+	errFlag   = errors.New("invalid union branch")
+)
+
+// Cursor reads values in Avro's binary encoding. After an error, it returns zero values, so a caller
+// checks Err once per record.
+type Cursor struct {
+	data   []byte
+	offset int
+	err    error
+}
+
+// NewCursor returns a Cursor at the start of data.
+func NewCursor(data []byte) Cursor { return Cursor{data: data} }
+
+// Err returns the first error.
+func (c *Cursor) Err() error { return c.err }
+
+// Rest returns the unread bytes.
+func (c *Cursor) Rest() []byte { return c.data[c.offset:] }
+
+func (c *Cursor) fail(err error) {
+	if c.err == nil {
+		c.err, c.offset = err, len(c.data)
+	}
+}
+
+// Long reads a long.
+func (c *Cursor) Long() int64 {
+	zigzag, n := binary.Uvarint(c.Rest())
+	if n <= 0 {
+		c.fail(errNumber)
+		return 0
+	}
+	c.offset += n
+	return int64(zigzag>>1) ^ -int64(zigzag&1)
+}
+
+// Int reads an int.
+func (c *Cursor) Int() int {
+	n := c.Long()
+	if int64(int32(n)) != n {
+		c.fail(errNumber)
+		return 0
+	}
+	return int(n)
+}
+
+// Bytes reads bytes or a string. The result refers to the Cursor's data.
+func (c *Cursor) Bytes() []byte {
+	n := c.length(c.Long())
+	c.offset += n
+	return c.data[c.offset-n : c.offset : c.offset]
+}
+
+// Present reads the branch of a union ["null", T] and reports whether a T follows.
+func (c *Cursor) Present() bool {
+	branch := c.Long()
+	if branch != 0 && branch != 1 {
+		c.fail(errFlag)
+	}
+	return branch == 1
+}
+
+// Items starts the next block of an array and returns its number of items, or 0 at the end of the
+// array. Each item must take at least one byte.
+func (c *Cursor) Items() int {
+	n := c.Long()
+	if n < 0 { // The size of the block follows.
+		n = -n
+		c.length(c.Long())
+	}
+	return c.length(n)
+}
+
+func (c *Cursor) length(n int64) int {
+	if n < 0 || n > int64(len(c.data)-c.offset) {
+		c.fail(errLength)
+		return 0
+	}
+	return int(n)
+}

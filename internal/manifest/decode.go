@@ -1,0 +1,254 @@
+package manifest
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"iter"
+	"math"
+	"slices"
+
+	"github.com/apache/iceberg-go"
+
+	"compactor/internal/avrofile"
+)
+
+// iceberg-go compiles the Avro schema of every file and allocates each statistic of each column.
+// The code in this file decodes the usual forms of manifests and manifest lists without either cost,
+// and leaves all others to iceberg-go. Both must return the same entries.
+
+// errStopped ends the decoding when the caller wants no more entries.
+var errStopped = errors.New("stopped")
+
+// decodeEntries streams the entries of a manifest.
+func (r Reader) decodeEntries(m iceberg.ManifestFile) iter.Seq2[iceberg.ManifestEntry, error] {
+	return func(yield func(iceberg.ManifestEntry, error) bool) {
+		err := r.decodeFile(m, func(e iceberg.ManifestEntry) error {
+			wanted := r.Deleted || e.Status() != iceberg.EntryStatusDELETED
+			if wanted && !yield(e, nil) {
+				return errStopped
+			}
+			return nil
+		})
+		if err != nil && !errors.Is(err, errStopped) {
+			yield(nil, err)
+		}
+	}
+}
+
+func (r Reader) decodeFile(m iceberg.ManifestFile, visit func(iceberg.ManifestEntry) error) (err error) {
+	file, err := r.Storage.Open(m.FilePath())
+	if err != nil {
+		return err //nolint:wrapcheck // Entries adds the context.
+	}
+	defer func() { err = errors.Join(err, file.Close()) }()
+
+	header, in, err := avrofile.PeekHeader(file)
+	if err != nil {
+		return err
+	}
+	format := entryFormatOf(header)
+	if format == nil || !r.isStandard(m, header.Metadata, format.layout) {
+		return r.decodeUnusual(m, in, visit)
+	}
+
+	d := &decoder{
+		reader: r, format: format, manifest: m, nextRowID: m.FirstRowID(),
+		origin: &origin{manifest: m.FilePath()}, manifestSnapshotID: new(m.SnapshotID()), manifestSequence: new(m.SequenceNum()),
+	}
+	if r.meta != nil {
+		d.origin.sequence = r.meta.LastSequenceNumber()
+	}
+	return header.ReadRecords(in, func(data []byte) ([]byte, error) {
+		e, err := d.decode(data)
+		if err != nil {
+			return nil, corruptFileError(err)
+		}
+		return d.Rest(), visit(e)
+	})
+}
+
+// decodeUnusual reads a manifest with iceberg-go.
+//
+//nolint:wrapcheck // Entries adds the context.
+func (r Reader) decodeUnusual(m iceberg.ManifestFile, in io.Reader, visit func(iceberg.ManifestEntry) error) (err error) {
+	if in, err = r.normalize(m, in); err != nil {
+		return err
+	}
+
+	var entries *iceberg.ManifestReader
+	if r.AllFields {
+		entries, err = iceberg.NewManifestReader(m, in)
+	} else {
+		entries, err = iceberg.NewManifestReaderWithProjection(m, in, iceberg.ManifestEntryProjection{IncludePruningStats: r.Bounds})
+	}
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, entries.Close()) }()
+
+	for {
+		e, err := entries.ReadEntry()
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err == nil {
+			err = visit(e)
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// decoder decodes the entries of one manifest, in order.
+type decoder struct {
+	avrofile.Cursor
+	storedEntry
+
+	reader    Reader
+	format    *entryFormat
+	manifest  iceberg.ManifestFile
+	nextRowID *int64 // nil if the manifest has no row IDs
+
+	// Entries share these values.
+	origin                               *origin
+	manifestSnapshotID, manifestSequence *int64
+	fileFormat                           iceberg.FileFormat
+}
+
+// storedEntry is an entry before validation and inheritance.
+type storedEntry struct {
+	status, content                    int
+	snapshotID, sequence, fileSequence *int64
+	file                               *decodedFile
+	metrics                            encodedMetrics // refers to the current block
+}
+
+// decode returns the entry at the start of data.
+func (d *decoder) decode(data []byte) (iceberg.ManifestEntry, error) {
+	file := &decodedFile{ids: d.format.partitionIDs, values: make([]any, len(d.format.partitionIDs)), metrics: &noMetrics}
+	d.Cursor, d.storedEntry = avrofile.NewCursor(data), storedEntry{file: file}
+	for _, step := range d.format.steps {
+		if !step.nullable || d.Present() {
+			step.read(d)
+		}
+	}
+	if err := d.validate(); err != nil {
+		return nil, err
+	}
+
+	file.content, file.specID, file.origin = iceberg.ManifestEntryContent(d.content), d.manifest.PartitionSpecID(), d.origin
+	if file.complete = d.reader.AllFields; !file.complete {
+		d.metrics[columnSizes] = nil
+	}
+	if file.complete || d.reader.Bounds {
+		file.metrics = d.metrics.clone()
+	}
+
+	if err := d.inherit(); err != nil {
+		return nil, err
+	}
+	return iceberg.NewManifestEntry(iceberg.ManifestEntryStatus(d.status), d.snapshotID, d.sequence, d.fileSequence, file), nil
+}
+
+func (d *decoder) validate() error {
+	isData, inDataManifest := d.content == int(iceberg.EntryContentData), d.manifest.ManifestContent() == iceberg.ManifestContentData
+	switch {
+	case d.Err() != nil:
+		return d.Err()
+	case d.status < 0 || d.status > int(iceberg.EntryStatusDELETED):
+		return fmt.Errorf("an entry has invalid status %d", d.status)
+	case d.content < 0 || d.content > int(iceberg.EntryContentEqDeletes):
+		return fmt.Errorf("an entry has invalid content %d", d.content)
+	case isData && !inDataManifest:
+		return errors.New("data file found in delete manifest")
+	case !isData && inDataManifest:
+		return errors.New("delete file found in data manifest")
+	default:
+		return nil
+	}
+}
+
+// inherit fills in what an entry leaves to the manifest list (Iceberg spec, "Sequence Number
+// Inheritance" and "First Row ID Inheritance").
+func (d *decoder) inherit() error {
+	const unassigned = -1
+	status, file := iceberg.ManifestEntryStatus(d.status), d.file
+
+	d.snapshotID = cmp.Or(d.snapshotID, d.manifestSnapshotID)
+	if n := *d.manifestSequence; n == 0 || n != unassigned && status == iceberg.EntryStatusADDED {
+		d.sequence, d.fileSequence = cmp.Or(d.sequence, d.manifestSequence), cmp.Or(d.fileSequence, d.manifestSequence)
+	}
+
+	needsRowID := file.firstRowID == nil && file.content == iceberg.EntryContentData && status != iceberg.EntryStatusDELETED
+	if !needsRowID || d.nextRowID == nil {
+		return nil
+	}
+	first := *d.nextRowID
+	if first < 0 || file.count < 0 || file.count > math.MaxInt64-first {
+		return fmt.Errorf("cannot assign %d row IDs from %d to %s", file.count, first, file.path)
+	}
+	file.firstRowID, d.nextRowID = d.nextRowID, new(first+file.count)
+	return nil
+}
+
+func (d *decoder) readFileFormat() {
+	if name := d.Bytes(); string(name) != string(d.fileFormat) {
+		d.fileFormat = iceberg.FileFormat(name)
+	}
+	d.file.format = d.fileFormat
+}
+
+// skipMap validates a map from field IDs to counts or bounds, and returns its encoding.
+func (d *decoder) skipMap(bounds bool) []byte {
+	start := d.Rest()
+	for n := d.Items(); n > 0; n = d.Items() {
+		for range n {
+			d.Int()
+			if bounds {
+				d.Bytes()
+			} else {
+				d.Long()
+			}
+		}
+	}
+	return start[:len(start)-len(d.Rest())]
+}
+
+func readArray[T any](c *avrofile.Cursor, item func() T) []T {
+	out := []T{}
+	for n := c.Items(); n > 0; n = c.Items() {
+		out = slices.Grow(out, n)
+		for range n {
+			out = append(out, item())
+		}
+	}
+	return out
+}
+
+// decodeUsualList decodes a manifest list of format version 2 or later. It returns false if the
+// list is unusual or corrupt.
+func decodeUsualList(raw []byte) ([]iceberg.ManifestFile, bool) {
+	header, in, err := avrofile.PeekHeader(bytes.NewReader(raw))
+	if err != nil {
+		return nil, false
+	}
+	version, err := versionOf(header.Metadata)
+	newerThanDeclared := version < 3 && bytes.Contains(header.Schema(), []byte(`"first_row_id"`))
+	format := listFormatOf(header)
+	if err != nil || version == 1 || newerThanDeclared || format == nil {
+		return nil, false
+	}
+
+	manifests := []iceberg.ManifestFile{}
+	err = header.ReadRecords(in, func(data []byte) ([]byte, error) {
+		// The builder cannot set a first row ID, but its result has an Avro tag for every field.
+		m := iceberg.NewManifestFile(version, "", 0, 0, 0).Build()
+		manifests = append(manifests, m)
+		return format.Decode(data, m)
+	})
+	return manifests, err == nil
+}

@@ -1,0 +1,184 @@
+package manifest
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"compactor/internal/tabletest"
+)
+
+// sampleManifest is a manifest and its manifest list, as iceberg-go writes them.
+type sampleManifest struct {
+	file, list singleFileIO
+	listed     iceberg.ManifestFile
+}
+
+func newSampleManifest(tb testing.TB, version, files, columns int) sampleManifest {
+	tb.Helper()
+	schema := iceberg.NewSchema(0, iceberg.NestedField{ID: 1, Name: "at", Type: iceberg.PrimitiveTypes.Timestamp},
+		iceberg.NestedField{ID: 2, Name: "p", Type: iceberg.PrimitiveTypes.String})
+	spec := iceberg.NewPartitionSpec(
+		iceberg.PartitionField{SourceIDs: []int{1}, FieldID: 1000, Name: "day", Transform: iceberg.DayTransform{}},
+		iceberg.PartitionField{SourceIDs: []int{2}, FieldID: 1001, Name: "p", Transform: iceberg.IdentityTransform{}})
+
+	random := rand.New(rand.NewPCG(1, 2))
+	counts := func(limit int64) map[int]int64 {
+		out := map[int]int64{}
+		for id := range columns {
+			out[id+1] = random.Int64N(limit)
+		}
+		return out
+	}
+	bounds := func() map[int][]byte {
+		out := map[int][]byte{columns + 1: {}}
+		for id, n := range counts(1 << 24) {
+			out[id] = binary.LittleEndian.AppendUint64(nil, uint64(n))
+		}
+		return out
+	}
+
+	const snapshotID = int64(9)
+	entries := make([]iceberg.ManifestEntry, files)
+	for i := range entries {
+		path := fmt.Sprintf("s3://lake/sales/orders/data/%05d-%x.parquet", i, random.Uint64())
+		partition := map[int]any{1000: iceberg.Date(i / 100), 1001: []any{"a", nil}[i%2]}
+		b, err := iceberg.NewDataFileBuilder(spec, iceberg.EntryContentData, path, iceberg.ParquetFile, partition, nil, nil, 7, 100)
+		require.NoError(tb, err)
+		b.ColumnSizes(counts(1 << 20)).ValueCounts(counts(1000)).NullValueCounts(counts(10)).NaNValueCounts(counts(2))
+		b.LowerBoundValues(bounds()).UpperBoundValues(bounds()).SplitOffsets([]int64{4, 50}).SortOrderID(1)
+
+		entries[i] = iceberg.NewManifestEntry(iceberg.EntryStatusADDED, new(snapshotID), nil, nil, b.Build())
+		if i%4 > 0 {
+			entries[i] = iceberg.NewManifestEntry(iceberg.ManifestEntryStatus(i%3), new(snapshotID), new(int64(2)), new(int64(3)), b.Build())
+		}
+	}
+
+	var file, list bytes.Buffer
+	m, err := iceberg.WriteManifest("m.avro", &file, version, spec, schema, snapshotID, entries)
+	require.NoError(tb, err)
+	require.NoError(tb, iceberg.WriteManifestList(version, &list, snapshotID, nil, new(int64(5)), 1000, []iceberg.ManifestFile{m}))
+	listed, err := iceberg.ReadManifestList(bytes.NewReader(list.Bytes()))
+	require.NoError(tb, err)
+	return sampleManifest{file: file.Bytes(), list: list.Bytes(), listed: listed[0]}
+}
+
+func (s sampleManifest) read(tb testing.TB, r Reader) (out []iceberg.ManifestEntry, _ error) {
+	tb.Helper()
+	r.Storage, r.Deleted = s.file, true
+	for e, err := range r.Entries(tb.Context(), s.listed) {
+		if err != nil {
+			return nil, err
+		}
+		out = append(out, e)
+	}
+	return out, nil
+}
+
+func describeEntries(entries []iceberg.ManifestEntry) (out [][]any) {
+	for _, e := range entries {
+		df := e.DataFile()
+		viaMethods := newDataFile(struct{ iceberg.DataFile }{df}, nil)
+		out = append(out, []any{e.Status(), e.SnapshotID(), e.SequenceNum(), e.FileSequenceNum(), df.SpecID(), df.Partition(), viaMethods})
+	}
+	return out
+}
+
+func TestDecoder_MatchesIcebergGo(t *testing.T) {
+	for version := 1; version <= 3; version++ {
+		s := newSampleManifest(t, version, 200, 20)
+		want, err := iceberg.ReadManifest(s.listed, bytes.NewReader(s.file), false)
+		require.NoError(t, err)
+
+		got, err := s.read(t, Reader{AllFields: true})
+		require.NoError(t, err)
+		require.IsType(t, &decodedFile{}, got[0].DataFile())
+		require.Equal(t, describeEntries(want), describeEntries(got))
+		assert.Equal(t, HashStatistics(want[0].DataFile()), HashStatistics(got[0].DataFile()))
+		assert.NotEqual(t, HashStatistics(want[0].DataFile()), HashStatistics(got[1].DataFile()))
+
+		if version > 1 {
+			listed, ok := decodeUsualList(s.list)
+			require.True(t, ok)
+			assert.Equal(t, NewFile(s.listed), NewFile(listed[0]))
+			assert.Equal(t, version, listed[0].Version())
+		}
+	}
+}
+
+// Whatever the decoder accepts, iceberg-go accepts too and reads in the same way.
+func TestDecoder_CorruptBlocks(t *testing.T) {
+	s := newSampleManifest(t, 3, 2, 1)
+	original := tabletest.DecompressAvro(t, s.file)
+	marker := original[len(original)-16:]
+
+	for offset := bytes.Index(original, marker); offset < len(original); offset++ {
+		s.file = original[:offset]
+		_, err := s.read(t, Reader{})
+		require.Error(t, err, "truncated to %d bytes", offset)
+
+		s.file = slices.Clone(original)
+		s.file[offset] ^= []byte{0x01, 0x04, 0x80}[offset%3]
+		if got, err := s.read(t, Reader{AllFields: true}); err == nil {
+			want, err := iceberg.ReadManifest(s.listed, bytes.NewReader(s.file), false)
+			require.NoError(t, err, "byte %d", offset)
+			require.Equal(t, describeEntries(want), describeEntries(got), "byte %d", offset)
+		}
+	}
+}
+
+func TestDecoder_Allocations(t *testing.T) {
+	const perFile, perEntry = 300, 20
+	for _, files := range []int{1, 200} {
+		s := newSampleManifest(t, 2, files, 50)
+		allocations := testing.AllocsPerRun(5, func() {
+			_, err := s.read(t, Reader{AllFields: true})
+			require.NoError(t, err)
+		})
+		assert.Less(t, int(allocations), perFile+perEntry*files)
+	}
+}
+
+func BenchmarkEntries(b *testing.B) {
+	for _, files := range []int{1, 10_000} {
+		s := newSampleManifest(b, 2, files, 20)
+		run := func(name string, read func() ([]iceberg.ManifestEntry, error)) {
+			b.Run(fmt.Sprintf("files=%d/%s", files, name), func(b *testing.B) {
+				b.ReportAllocs()
+				for b.Loop() {
+					_, err := read()
+					require.NoError(b, err)
+				}
+				b.ReportMetric(float64(b.Elapsed())/float64(b.N*files), "ns/entry")
+			})
+		}
+		run("paths", func() ([]iceberg.ManifestEntry, error) { return s.read(b, Reader{}) })
+		run("all", func() ([]iceberg.ManifestEntry, error) { return s.read(b, Reader{AllFields: true}) })
+		run("iceberg-go", func() ([]iceberg.ManifestEntry, error) {
+			return iceberg.ReadManifest(s.listed, bytes.NewReader(s.file), false)
+		})
+	}
+}
+
+func BenchmarkList(b *testing.B) {
+	s := newSampleManifest(b, 2, 1, 1)
+	for _, n := range []int{1, 20_000} {
+		var list bytes.Buffer
+		require.NoError(b, iceberg.WriteManifestList(2, &list, 9, nil, new(int64(5)), 0, slices.Repeat([]iceberg.ManifestFile{s.listed}, n)))
+		b.Run(fmt.Sprintf("manifests=%d", n), func(b *testing.B) {
+			b.ReportAllocs()
+			for b.Loop() {
+				_, err := Reader{Storage: singleFileIO(list.Bytes())}.List(table.Snapshot{ManifestList: "list.avro"})
+				require.NoError(b, err)
+			}
+		})
+	}
+}

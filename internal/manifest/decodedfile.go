@@ -1,0 +1,162 @@
+package manifest
+
+import (
+	"bytes"
+	"hash/maphash"
+	"slices"
+
+	"github.com/apache/iceberg-go"
+
+	"compactor/internal/avrofile"
+)
+
+// decodedFile is the iceberg.DataFile that a decoder returns. Its column statistics stay encoded
+// until they are needed, which takes a fraction of the time and memory.
+type decodedFile struct {
+	slimFile
+
+	ids      []int // partition field IDs
+	values   []any // partition values
+	metrics  *encodedMetrics
+	complete bool // No statistics were omitted.
+}
+
+// Indexes of encodedMetrics.
+const (
+	columnSizes = iota
+	valueCounts
+	nullCounts
+	nanCounts
+	lowerBounds
+	upperBounds
+	metricKinds
+)
+
+// encodedMetrics holds the validated Avro encoding of each map of statistics, or nil for a null map.
+type encodedMetrics [metricKinds][]byte
+
+var noMetrics encodedMetrics
+
+// clone copies all maps into one allocation.
+func (m *encodedMetrics) clone() *encodedMetrics {
+	var out encodedMetrics
+	all := slices.Concat(m[:]...)
+	for i, encoded := range m {
+		if encoded != nil {
+			out[i], all = all[:len(encoded)], all[len(encoded):]
+		}
+	}
+	return &out
+}
+
+func (m *encodedMetrics) counts(kind int) *[]pair[int64] {
+	if m[kind] == nil {
+		return nil
+	}
+	c := avrofile.NewCursor(m[kind])
+	return new(readArray(&c, func() pair[int64] { return pair[int64]{c.Int(), c.Long()} }))
+}
+
+func (m *encodedMetrics) bounds(kind int) *[]pair[[]byte] {
+	if m[kind] == nil {
+		return nil
+	}
+	c := avrofile.NewCursor(bytes.Clone(m[kind])) // The caller owns the bounds.
+	return new(readArray(&c, func() pair[[]byte] { return pair[[]byte]{c.Int(), c.Bytes()} }))
+}
+
+func toMap[T any](pairs *[]pair[T]) map[int]T {
+	if pairs == nil {
+		return nil
+	}
+	out := make(map[int]T, len(*pairs))
+	for _, p := range *pairs {
+		out[p.Key] = p.Value
+	}
+	return out
+}
+
+func (f *decodedFile) ColumnSizes() map[int]int64       { return toMap(f.metrics.counts(columnSizes)) }
+func (f *decodedFile) ValueCounts() map[int]int64       { return toMap(f.metrics.counts(valueCounts)) }
+func (f *decodedFile) NullValueCounts() map[int]int64   { return toMap(f.metrics.counts(nullCounts)) }
+func (f *decodedFile) NaNValueCounts() map[int]int64    { return toMap(f.metrics.counts(nanCounts)) }
+func (f *decodedFile) LowerBoundValues() map[int][]byte { return toMap(f.metrics.bounds(lowerBounds)) }
+func (f *decodedFile) UpperBoundValues() map[int][]byte { return toMap(f.metrics.bounds(upperBounds)) }
+
+func (f *decodedFile) Partition() map[int]any {
+	if len(f.ids) == 0 {
+		return nil
+	}
+	out := make(map[int]any, len(f.ids))
+	for i, id := range f.ids {
+		out[id] = f.values[i]
+	}
+	return out
+}
+
+// lacksStatistics reports whether df is known to have been read without all of its statistics.
+func lacksStatistics(df iceberg.DataFile) bool {
+	_, slim := df.(*slimFile)
+	f, decoded := df.(*decodedFile)
+	return slim || decoded && !f.complete
+}
+
+// statisticsOf returns the column sizes and the value, null and NaN counts of df, and its lower and
+// upper bounds.
+func statisticsOf(df iceberg.DataFile) (counts [4]*[]pair[int64], lower, upper *[]pair[[]byte]) {
+	if f, decoded := df.(*decodedFile); decoded {
+		for kind := range counts {
+			counts[kind] = f.metrics.counts(kind)
+		}
+		return counts, f.metrics.bounds(lowerBounds), f.metrics.bounds(upperBounds)
+	}
+
+	for kind, m := range []map[int]int64{df.ColumnSizes(), df.ValueCounts(), df.NullValueCounts(), df.NaNValueCounts()} {
+		counts[kind] = sortedPairs(m)
+	}
+	return counts, sortedPairs(df.LowerBoundValues()), sortedPairs(df.UpperBoundValues())
+}
+
+var statisticsSeed = maphash.MakeSeed()
+
+// HashStatistics returns a hash of the column statistics of df, regardless of their order. It is
+// valid only within this process.
+func HashStatistics(df iceberg.DataFile) (sum uint64) {
+	add := func(kind, id int, value uint64) {
+		sum += maphash.Comparable(statisticsSeed, [3]uint64{uint64(kind), uint64(id), value})
+	}
+
+	counts, lower, upper := statisticsOf(df)
+	for kind, pairs := range counts {
+		for _, p := range valueOrZero(pairs) {
+			add(kind, p.Key, uint64(p.Value))
+		}
+	}
+	for _, p := range valueOrZero(lower) {
+		add(lowerBounds, p.Key, maphash.Bytes(statisticsSeed, p.Value))
+	}
+	for _, p := range valueOrZero(upper) {
+		add(upperBounds, p.Key, maphash.Bytes(statisticsSeed, p.Value))
+	}
+	return sum
+}
+
+// EntryBytes estimates the memory of an entry that was read with all fields.
+func EntryBytes(e iceberg.ManifestEntry) int64 {
+	const (
+		decodedEntry  = 768
+		libraryEntry  = 2 << 10
+		libraryColumn = 512 // iceberg-go holds each statistic in both a list and a map.
+	)
+
+	df := e.DataFile()
+	n := len(df.FilePath()) + 8*len(df.SplitOffsets())
+	f, decoded := df.(*decodedFile)
+	if !decoded {
+		return int64(n + libraryEntry + libraryColumn*max(len(df.ColumnSizes()), len(df.ValueCounts()), len(df.LowerBoundValues())))
+	}
+	for _, encoded := range f.metrics {
+		n += len(encoded)
+	}
+	return int64(n + decodedEntry)
+}
