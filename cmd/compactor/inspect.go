@@ -257,7 +257,7 @@ func (t target) health(ctx context.Context, where string, order plan.Options) (i
 	return inspect.Table(ctx, t.table, inspect.Options{
 		TargetFileSize: int64(p.Compact.TargetFileSize), MinFileSize: int64(p.Compact.MinFileSize), MaxFileSize: int64(p.Compact.MaxFileSize),
 		MinInputFiles: p.Compact.MinInputFiles, ManifestSize: int64(p.Manifests.TargetSize), Where: where, Now: t.session.now(),
-		Order: order,
+		Order: order, Memory: t.session.memory,
 	})
 }
 

@@ -135,6 +135,8 @@ type Sort struct {
 	// Overlap measures how many data files overlap in the table's order or the requested order.
 	// With clustering it has one entry per column.
 	Overlap []plan.Depth `json:"overlap,omitempty"`
+	// SampledFiles is the number of data files that Overlap covers, if memory did not suffice for all.
+	SampledFiles int64 `json:"overlap_sampled_files,omitempty"`
 }
 
 // CompactionEstimate predicts the effect of compaction. It assumes that a full scan makes one request per

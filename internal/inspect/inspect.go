@@ -3,7 +3,7 @@
 // writes nothing.
 //
 // Manifests are streamed, so memory use grows with the number of partitions (see maxPartitions)
-// rather than files. Measuring overlap additionally keeps two bounds per file.
+// rather than files. Measuring overlap keeps two bounds per file, so it samples very large tables.
 package inspect
 
 import (
@@ -39,6 +39,8 @@ type Options struct {
 	// Order selects the sort order or clustering in which overlap is measured. The default is the
 	// table's sort order.
 	Order plan.Options
+	// Memory is the memory budget, which limits the files whose overlap is measured. 0 means 1 GiB.
+	Memory int64
 }
 
 const (
@@ -72,7 +74,7 @@ func Table(ctx context.Context, tbl *table.Table, o Options) (Health, error) {
 		}
 	}
 
-	t := &healthCollector{Health: &h, meta: md, opts: o, partitions: map[string]*Partition{}, overlap: plan.NewOverlap(tbl, o.Order)}
+	t := &healthCollector{Health: &h, meta: md, schema: md.CurrentSchema(), opts: o, partitions: map[string]*Partition{}, overlap: plan.NewOverlap(tbl, o.Order)}
 	from := int64(0)
 	for _, to := range []int64{1 << 20, 8 << 20, 32 << 20, 64 << 20, 128 << 20, 256 << 20, 512 << 20, 1 << 30, 0} {
 		h.Sizes = append(h.Sizes, SizeBucket{From: from, To: to})
@@ -115,6 +117,7 @@ func (t *healthCollector) addSnapshot(ctx context.Context, tbl *table.Table) err
 	}
 
 	reader.Bounds = t.overlap != nil
+	t.sample = newOverlapSample(manifests, cmp.Or(t.opts.Memory, 1<<30))
 	specs := make([]*iceberg.PartitionSpec, len(manifests))
 	for i, m := range manifests {
 		t.addManifest(m)
@@ -137,11 +140,13 @@ type healthCollector struct {
 	*Health
 
 	meta       table.Metadata
+	schema     *iceberg.Schema
 	opts       Options
 	matching   map[string]bool // data files that match Where; nil means all
 	mu         sync.Mutex
 	partitions map[string]*Partition
 	overlap    *plan.Overlap // nil without an order
+	sample     *overlapSample
 }
 
 func (t *healthCollector) addManifest(m iceberg.ManifestFile) {
@@ -162,7 +167,7 @@ func (t *healthCollector) addEntry(spec iceberg.PartitionSpec, df iceberg.DataFi
 	}
 	key := ""
 	if df.ContentType() == iceberg.EntryContentData {
-		key = fmt.Sprintf("%d/%s", spec.ID(), plan.PartitionKey(spec, df.Partition()))
+		key = strconv.Itoa(spec.ID()) + "/" + plan.PartitionKey(spec, df.Partition())
 	}
 
 	t.mu.Lock()
@@ -170,7 +175,7 @@ func (t *healthCollector) addEntry(spec iceberg.PartitionSpec, df iceberg.DataFi
 	switch df.ContentType() {
 	case iceberg.EntryContentData:
 		t.addDataFile(key, spec, df)
-		if t.overlap != nil {
+		if t.overlap != nil && t.sample.admit(key) {
 			t.overlap.Add(df)
 		}
 	case iceberg.EntryContentEqDeletes:
@@ -217,7 +222,7 @@ func (t *healthCollector) addDataFile(key string, spec iceberg.PartitionSpec, df
 		return
 	}
 	if p == nil {
-		p = &Partition{Name: plan.PartitionName(spec, t.meta.CurrentSchema(), df)}
+		p = &Partition{Name: plan.PartitionName(spec, t.schema, df)}
 		t.partitions[key] = p
 	}
 	p.Files++
@@ -243,6 +248,9 @@ func (t *healthCollector) finish() {
 		t.Sort.Order = order.String()
 	}
 	t.Sort.Overlap = t.overlap.Depths()
+	if len(t.Sort.Overlap) > 0 && t.sample.files < t.Data.Files {
+		t.Sort.SampledFiles = t.sample.files
+	}
 
 	t.Partitions.Count, t.Partitions.Worst = len(t.partitions), t.worstPartitions()
 	saved := int64(0)

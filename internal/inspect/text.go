@@ -38,6 +38,9 @@ func (h Health) WriteText(w io.Writer, o TextOptions) error {
 	p.addLine("metadata.json", "%s, %s", metadataSize, textfmt.Count(h.Metadata.Previous, "previous version"))
 
 	p.addLine("sort order", "%s", h.Sort.describe(d.Files))
+	if h.Sort.SampledFiles > 0 {
+		p.addLine("overlap", "measured in %d of %d files; raise --memory for more", h.Sort.SampledFiles, h.Data.Files)
+	}
 	for _, overlap := range h.Sort.Overlap {
 		p.addLine("overlap", "%s", overlap)
 		for _, part := range overlap.Deepest {
