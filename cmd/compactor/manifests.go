@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"time"
 
 	"github.com/urfave/cli/v2"
 
@@ -21,6 +22,7 @@ func manifestsStep(*cli.Context) (step, error) {
 		p, s := tgt.policy.Manifests, tgt.session
 		return tgt.maintainer(nil).RewriteManifests(ctx, tgt.table, maintenance.ManifestsOptions{
 			TargetSize: int64(p.TargetSize), Memory: s.memory, DryRun: s.dryRun, MinManifests: p.WhenManifests, Where: p.Where,
+			MaxHold: time.Duration(s.cfg.Claim.MaxHold),
 		})
 	}}, nil
 }

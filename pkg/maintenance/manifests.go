@@ -1,7 +1,6 @@
 package maintenance
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"fmt"
@@ -26,6 +25,8 @@ type ManifestsOptions struct {
 	// Where selects only the manifests that list a data or delete file that may match this filter. See
 	// plan.Where for the syntax. Empty selects all manifests.
 	Where string
+	// MaxHold is about how long one round may hold the claim. 0 means a single round.
+	MaxHold time.Duration
 }
 
 // DefaultManifestSize is Iceberg's default target manifest size, in bytes.
@@ -54,9 +55,9 @@ type ManifestGroup struct {
 }
 
 // RewriteManifests merges the small data and delete manifests of the current snapshot, separately for
-// each partition spec, and clusters their entries by partition. It makes one commit under the claim and
-// does not touch data files. tbl may have been loaded without the claim: it only determines whether
-// there is work.
+// each partition spec, and clusters their entries by partition. Each round makes one commit under the
+// claim. Data files are not touched. tbl may have been loaded without the claim: it only determines
+// whether there is work.
 //
 // Before the commit, the new manifests are read back and their entries are compared with the originals.
 // A mismatch is ErrIntegrity. The error may also wrap ErrClaimHeld, ErrClaimLost, ErrConflict, ErrAmbiguous,
@@ -80,10 +81,16 @@ type manifestStep struct {
 	step
 
 	opts ManifestsOptions
+
+	budget float64 // total mergeCost of the next round
+	// pending holds the paths that the next round may merge, and is nil before the first commit. Later
+	// rounds ignore what other writers have added since, so that the step ends.
+	pending map[string]bool
+	created map[string]int64 // entry counts of the step's manifests that are still in the table, by path
 }
 
 func (s *manifestStep) run(ctx context.Context, tbl *table.Table) error {
-	plan, err := planManifests(ctx, tbl, s.opts)
+	plan, err := planManifests(ctx, tbl, s.opts, nil)
 	if err != nil {
 		return err
 	}
@@ -91,7 +98,7 @@ func (s *manifestStep) run(ctx context.Context, tbl *table.Table) error {
 	switch {
 	case len(plan.groups) == 0:
 		return s.setStatus(StatusNothingToDo, plan.reason)
-	case plan.total < s.opts.MinManifests && plan.malformed == 0:
+	case plan.total < s.opts.MinManifests && len(plan.malformed) == 0:
 		return s.setStatus(StatusNothingToDo, fmt.Sprintf("below the policy threshold of %d manifests (currently %d)", s.opts.MinManifests, plan.total))
 	}
 	if err := s.checkWritable(ctx, tbl); err != nil {
@@ -102,11 +109,14 @@ func (s *manifestStep) run(ctx context.Context, tbl *table.Table) error {
 			english.Plural(s.rep.Manifests.Rewritten, "manifest", ""), s.rep.Manifests.Created)+plan.malformedNote())
 	}
 
-	if err := s.runRound(ctx, 1, s.merge); err != nil || s.rep.Status != "" {
+	if err := s.runRounds(ctx); err != nil || s.rep.Status != "" {
 		return err
 	}
-	return s.setStatus(StatusDone, fmt.Sprintf("%s merged into %d",
-		english.Plural(s.rep.Manifests.Rewritten, "manifest", ""), s.rep.Manifests.Created)+plan.malformedNote())
+	return s.setStatus(StatusDone, s.mergedReason()+plan.malformedNote())
+}
+
+func (s *manifestStep) mergedReason() string {
+	return fmt.Sprintf("%s merged into %d", english.Plural(s.rep.Manifests.Rewritten, "manifest", ""), s.rep.Manifests.Created)
 }
 
 func (s *manifestStep) reportPlan(p manifestPlan) {
@@ -121,15 +131,24 @@ func (s *manifestStep) reportPlan(p manifestPlan) {
 
 // merge is the step's prepareFunc.
 func (s *manifestStep) merge(ctx context.Context, tbl *table.Table, rep *RoundReport) (*preparedCommit, error) {
-	plan, err := planManifests(ctx, tbl, s.opts)
+	plan, err := planManifests(ctx, tbl, s.opts, s.pending)
 	if err != nil {
 		return nil, err
 	}
-	s.reportPlan(plan)
+	if s.pending == nil {
+		s.reportPlan(plan)
+	}
 	if len(plan.groups) == 0 {
-		return nil, s.setStatus(StatusNothingToDo, plan.reason)
+		status, reason := StatusNothingToDo, plan.reason
+		if s.pending != nil {
+			status, reason = StatusDone, s.mergedReason()
+		}
+		s.pending = nil
+		return nil, s.setStatus(status, reason)
 	}
 
+	plan, rest := plan.take(max(s.budget, minRoundCost))
+	round := manifestRoundName(rep.Round)
 	w, err := newManifestRewrite(ctx, tbl, s.opts)
 	if err == nil {
 		err = w.rewrite(ctx, plan)
@@ -139,16 +158,14 @@ func (s *manifestStep) merge(ctx context.Context, tbl *table.Table, rep *RoundRe
 	}
 
 	return &preparedCommit{
-		change:  snapshotChange{round: roundManifests},
+		change:  snapshotChange{round: round},
 		rebaser: w,
 		stage: func(ctx context.Context, tbl *table.Table) (table.TableCommit, error) {
-			return w.stage(ctx, tbl, time.Now(), s.snapshotSummary(roundManifests))
+			return w.stage(ctx, tbl, time.Now(), s.snapshotSummary(round))
 		},
 		onCommit: func(res commitResult) {
 			rep.SnapshotID = &res.snapshotID
-			s.rep.ManifestsRepaired = plan.malformed
-			m := s.rep.Manifests
-			m.Created, m.Entries, m.After = len(w.written), w.inputChecksum.n, m.Before-m.Rewritten+len(w.written)
+			s.recordRound(plan, w, rest)
 		},
 	}, nil
 }
@@ -169,33 +186,35 @@ type manifestPlan struct {
 	total  int
 	reason string // why there is nothing to do
 	// Malformed manifests are rewritten regardless of size. The reason describes one of them.
-	malformed       int
+	malformed       map[string]string
 	malformedReason string
 }
 
 // malformedNote returns a suffix for the step's reason, or "" if no manifest is malformed.
 func (p manifestPlan) malformedNote() string {
-	if p.malformed == 0 {
+	if len(p.malformed) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("; %d malformed: %s", p.malformed, p.malformedReason)
+	return fmt.Sprintf("; %d malformed: %s", len(p.malformed), p.malformedReason)
 }
 
 // planManifests groups the small and malformed manifests of the current snapshot. It opens a manifest
 // only to validate or filter it. Repeated runs converge, because a rewrite leaves at most one manifest
-// per group below the target size.
-func planManifests(ctx context.Context, tbl *table.Table, o ManifestsOptions) (manifestPlan, error) {
+// per group below the target size. If only is not nil, its paths replace the filter in o.
+func planManifests(ctx context.Context, tbl *table.Table, o ManifestsOptions, only map[string]bool) (manifestPlan, error) {
 	snap := tbl.CurrentSnapshot()
 	if snap == nil {
 		return manifestPlan{reason: "the table has no snapshot"}, nil
 	}
-	_, manifests, err := manifest.OpenSnapshot(ctx, tbl, snap)
+	reader, manifests, err := manifest.OpenSnapshot(ctx, tbl, snap)
 	if err != nil {
 		return manifestPlan{}, err
 	}
 
 	plan := manifestPlan{total: len(manifests), reason: fmt.Sprintf("too few small manifests to merge (%d in total)", len(manifests))}
-	if o.Where != "" {
+	if only != nil {
+		manifests = slices.DeleteFunc(manifests, func(m iceberg.ManifestFile) bool { return !only[m.FilePath()] })
+	} else if o.Where != "" {
 		if manifests, err = matchingManifests(ctx, tbl, o.Where, manifests); err != nil {
 			return plan, err
 		}
@@ -206,17 +225,17 @@ func planManifests(ctx context.Context, tbl *table.Table, o ManifestsOptions) (m
 	if err != nil {
 		return manifestPlan{}, fmt.Errorf("check manifests of snapshot %d: %w", snap.SnapshotID, err)
 	}
-	plan.malformed = len(malformed)
+	plan.malformed = malformed
 	for _, path := range slices.Sorted(maps.Keys(malformed)) {
 		plan.malformedReason = malformed[path]
 	}
 
 	var small []iceberg.ManifestFile
-	unwritable := 0
+	writable, unwritable := writableSpecs(tbl.Metadata()), 0
 	for _, m := range manifests {
 		switch {
 		case malformed[m.FilePath()] == "" && float64(m.Length()) >= smallManifestRatio*float64(o.TargetSize):
-		case !isMergeable(tbl, m):
+		case !writable[int(m.PartitionSpecID())] || len(m.KeyMetadata()) > 0:
 			unwritable++
 		default:
 			small = append(small, m)
@@ -225,6 +244,7 @@ func planManifests(ctx context.Context, tbl *table.Table, o ManifestsOptions) (m
 	if unwritable > 0 {
 		plan.reason += fmt.Sprintf("; %d cannot be rewritten", unwritable)
 	}
+	reader.SortByPartition(small)
 	plan.groups = groupManifests(small, malformed, o.TargetSize)
 	return plan, nil
 }
@@ -273,7 +293,6 @@ func groupManifests(small []iceberg.ManifestFile, malformed map[string]string, t
 
 // newManifestGroup returns a group and estimates its number of output manifests from the live entries.
 func newManifestGroup(spec int, content iceberg.ManifestContent, manifests []iceberg.ManifestFile, target int64) ManifestGroup {
-	slices.SortStableFunc(manifests, byLowestPartition)
 	g := ManifestGroup{SpecID: spec, Content: content.String(), Manifests: filePaths(manifests), manifests: manifests, content: content}
 
 	var live float64
@@ -293,21 +312,11 @@ func newManifestGroup(spec int, content iceberg.ManifestContent, manifests []ice
 	return g
 }
 
-// isMergeable reports whether m can be rewritten: it is not encrypted, and its partition spec is
-// supported for writing.
-func isMergeable(tbl *table.Table, m iceberg.ManifestFile) bool {
-	spec := tbl.Metadata().PartitionSpecByID(int(m.PartitionSpecID()))
-	return spec != nil && len(m.KeyMetadata()) == 0 && manifest.UnwritableReason(tbl.Metadata(), *spec) == ""
-}
-
-func byLowestPartition(a, b iceberg.ManifestFile) int {
-	x, y := a.Partitions(), b.Partitions()
-	for i := range min(len(x), len(y)) {
-		if c := bytes.Compare(partitionLowerBound(x[i]), partitionLowerBound(y[i])); c != 0 {
-			return c
-		}
+// writableSpecs returns the IDs of the partition specs for which manifests can be written.
+func writableSpecs(meta table.Metadata) map[int]bool {
+	ids := make(map[int]bool)
+	for _, spec := range meta.PartitionSpecs() {
+		ids[spec.ID()] = manifest.UnwritableReason(meta, spec) == ""
 	}
-	return cmp.Compare(a.MinSequenceNum(), b.MinSequenceNum())
+	return ids
 }
-
-func partitionLowerBound(f iceberg.FieldSummary) []byte { return *cmp.Or(f.LowerBound, new([]byte)) }

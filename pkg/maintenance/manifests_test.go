@@ -76,7 +76,7 @@ func TestRewriteManifests_VerifiesEntries(t *testing.T) {
 	f.createWithSnapshots(4)
 	ctx, tbl := context.Background(), f.load()
 
-	plan, err := planManifests(ctx, tbl, ManifestsOptions{TargetSize: DefaultManifestSize})
+	plan, err := planManifests(ctx, tbl, ManifestsOptions{TargetSize: DefaultManifestSize}, nil)
 	require.NoError(t, err)
 	r, err := newManifestRewrite(ctx, tbl, ManifestsOptions{TargetSize: DefaultManifestSize, Memory: 1 << 30})
 	require.NoError(t, err)

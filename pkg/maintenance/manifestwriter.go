@@ -11,6 +11,7 @@ import (
 	"math/bits"
 	"slices"
 	"strconv"
+	"sync"
 	"time"
 
 	"github.com/apache/iceberg-go"
@@ -19,17 +20,6 @@ import (
 	"compactor/internal/manifest"
 	"compactor/pkg/rewrite/plan"
 )
-
-// Decoded entries take about entryMemoryFactor times the size of the compressed manifest. Each takes at
-// least entryMemory bytes, because entries without statistics compress extremely well.
-const (
-	entryMemoryFactor = 32
-	entryMemory       = 2 << 10
-)
-
-func decodedBytes(m iceberg.ManifestFile) int64 {
-	return max(entryMemoryFactor*m.Length(), entryMemory*(int64(m.AddedDataFiles())+int64(m.ExistingDataFiles())))
-}
 
 // manifestRewrite merges the manifests of one snapshot. It implements rebaser.
 type manifestRewrite struct {
@@ -52,7 +42,7 @@ func newManifestRewrite(ctx context.Context, tbl *table.Table, o ManifestsOption
 	return &manifestRewrite{opts: o, meta: tbl.Metadata(), reader: reader, commit: commit, replaced: map[string]bool{}}, err
 }
 
-// rewrite merges each group, as many manifests at a time as fit in memory.
+// rewrite merges each group, as many entries at a time as fit in memory.
 func (r *manifestRewrite) rewrite(ctx context.Context, plan manifestPlan) error {
 	for _, g := range plan.groups {
 		out, err := r.commit.Writer(g.SpecID, g.content, r.opts.TargetSize)
@@ -69,21 +59,33 @@ func (r *manifestRewrite) rewrite(ctx context.Context, plan manifestPlan) error 
 	return nil
 }
 
+// merge copies the live entries of a group and records them as input. Deleted entries are dropped,
+// because they only describe what an older snapshot removed.
 func (r *manifestRewrite) merge(ctx context.Context, g ManifestGroup, out *manifest.Writer) error {
-	limit := max(r.opts.TargetSize*entryMemoryFactor, r.opts.Memory/2)
-	for batch := range batchesBySize(g.manifests, limit, decodedBytes) {
-		entries, err := r.read(ctx, batch)
-		if err != nil {
-			return err
-		}
-		r.sortEntries(entries, g.SpecID)
-		for _, e := range entries {
-			if err := out.Keep(e); err != nil {
+	// The rest of the memory is for open manifests and for garbage.
+	sorter := &entrySorter{spec: r.meta.PartitionSpecByID(g.SpecID), out: out, limit: r.opts.Memory / 4}
+	checksums := make([]entryChecksum, len(g.manifests))
+	err := manifest.ForEach(ctx, g.manifests, func(ctx context.Context, i int, m iceberg.ManifestFile) error {
+		for e, err := range r.reader.Entries(ctx, m) {
+			if err != nil {
+				return err
+			}
+			checksums[i].add(r.meta, e)
+			if err := sorter.add(ctx, e); err != nil {
 				return err
 			}
 		}
+		return nil
+	})
+	if err != nil {
+		return err
 	}
-	return nil
+
+	for i, m := range g.manifests {
+		r.inputChecksum.merge(checksums[i])
+		r.replaced[m.FilePath()] = true
+	}
+	return sorter.flush(ctx)
 }
 
 // batchesBySize splits list into consecutive batches whose total size is at most limit. An item larger
@@ -107,34 +109,59 @@ func batchesBySize[T any](list []T, limit int64, size func(T) int64) iter.Seq[[]
 	}
 }
 
-// read returns the live entries of manifests and records them as input. Deleted entries are dropped,
-// because they only describe what an older snapshot removed.
-func (r *manifestRewrite) read(ctx context.Context, manifests []iceberg.ManifestFile) ([]iceberg.ManifestEntry, error) {
-	parts, checksums := make([][]iceberg.ManifestEntry, len(manifests)), make([]entryChecksum, len(manifests))
-	err := r.reader.All(ctx, manifests, func(i int, e iceberg.ManifestEntry) {
-		checksums[i].add(r.meta, e)
-		parts[i] = append(parts[i], e)
-	})
-	for i, m := range manifests {
-		r.inputChecksum.merge(checksums[i])
-		r.replaced[m.FilePath()] = true
-	}
-	return slices.Concat(parts...), err
+// entrySorter writes entries in batches that are sorted by partition, sequence number and path.
+type entrySorter struct {
+	spec  *iceberg.PartitionSpec
+	limit int64 // memory of a batch, in bytes
+
+	mu    sync.Mutex
+	out   *manifest.Writer
+	batch []sortableEntry
+	bytes int64
 }
 
-// sortEntries sorts entries by partition, sequence number and path.
-func (r *manifestRewrite) sortEntries(entries []iceberg.ManifestEntry, specID int) {
-	spec := r.meta.PartitionSpecByID(specID)
-	slices.SortStableFunc(entries, func(a, b iceberg.ManifestEntry) int {
-		x, y := a.DataFile().Partition(), b.DataFile().Partition()
-		for i := range spec.NumFields() {
-			id := spec.Field(i).FieldID
-			if c := manifest.CompareValues(x[id], y[id]); c != 0 {
-				return c
-			}
+type sortableEntry struct {
+	entry     iceberg.ManifestEntry
+	partition []any // normalized values
+}
+
+// add adds an entry and writes the batch if it is full. It is safe for concurrent use.
+func (s *entrySorter) add(ctx context.Context, e iceberg.ManifestEntry) error {
+	values, partition := e.DataFile().Partition(), make([]any, 0, s.spec.NumFields())
+	for _, field := range s.spec.Fields() {
+		partition = append(partition, manifest.NormalizeValue(values[field.FieldID]))
+	}
+	size := manifest.EntryBytes(e)
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.batch, s.bytes = append(s.batch, sortableEntry{e, partition}), s.bytes+size
+	if s.bytes < s.limit {
+		return nil
+	}
+	return s.flush(ctx)
+}
+
+func (s *entrySorter) flush(ctx context.Context) error {
+	batch := s.batch
+	s.batch, s.bytes = nil, 0
+	slices.SortFunc(batch, func(a, b sortableEntry) int {
+		if c := slices.CompareFunc(a.partition, b.partition, manifest.Compare); c != 0 {
+			return c
 		}
-		return cmp.Or(cmp.Compare(a.SequenceNum(), b.SequenceNum()), cmp.Compare(a.DataFile().FilePath(), b.DataFile().FilePath()))
+		x, y := a.entry, b.entry
+		return cmp.Or(cmp.Compare(x.SequenceNum(), y.SequenceNum()), cmp.Compare(x.DataFile().FilePath(), y.DataFile().FilePath()))
 	})
+
+	for _, e := range batch {
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		if err := s.out.Keep(e.entry); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // rebase checks that every input manifest is still in the current snapshot. The format version must be
@@ -199,18 +226,20 @@ func (r *manifestRewrite) stage(ctx context.Context, tbl *table.Table, now time.
 
 // verify reads the new manifests back and returns ErrIntegrity if their entries differ from the input.
 func (r *manifestRewrite) verify(ctx context.Context, tbl *table.Table) error {
-	var out entryChecksum
+	manifests, checksums := make([]iceberg.ManifestFile, len(r.written)), make([]entryChecksum, len(r.written))
+	for i, m := range r.written {
+		manifests[i] = m.Manifest(r.meta.Version())
+	}
 	reader := r.reader
 	reader.Deleted = true
-	for _, m := range r.written {
-		for e, err := range reader.Entries(ctx, m.Manifest(r.meta.Version())) {
-			if err != nil {
-				return fmt.Errorf("read back the new manifests of %s: %w", tableName(tbl), err)
-			}
-			out.add(r.meta, e)
-		}
+	if err := reader.All(ctx, manifests, func(i int, e iceberg.ManifestEntry) { checksums[i].add(r.meta, e) }); err != nil {
+		return fmt.Errorf("read back the new manifests of %s: %w", tableName(tbl), err)
 	}
 
+	var out entryChecksum
+	for _, checksum := range checksums {
+		out.merge(checksum)
+	}
 	if out != r.inputChecksum {
 		return fmt.Errorf("the new manifests of %s differ from the originals (entries read: %d, written: %d): %w", tableName(tbl), r.inputChecksum.n, out.n, ErrIntegrity)
 	}
@@ -231,8 +260,7 @@ func (d *entryChecksum) add(meta table.Metadata, e iceberg.ManifestEntry) {
 	partition := plan.PartitionKey(*meta.PartitionSpecByID(int(f.SpecID())), f.Partition())
 	fields := fmt.Sprintln(e.SnapshotID(), e.SequenceNum(), deref(e.FileSequenceNum()),
 		f.ContentType(), f.FilePath(), f.FileFormat(), f.SpecID(), partition, f.Count(), f.FileSizeBytes(),
-		f.ColumnSizes(), f.ValueCounts(), f.NullValueCounts(), f.NaNValueCounts(),
-		f.LowerBoundValues(), f.UpperBoundValues(), string(f.KeyMetadata()), f.SplitOffsets(), f.EqualityFieldIDs(),
+		manifest.HashStatistics(f), string(f.KeyMetadata()), f.SplitOffsets(), f.EqualityFieldIDs(),
 		deref(f.SortOrderID()), deref(f.FirstRowID()), deref(f.ReferencedDataFile()), deref(f.ContentOffset()), deref(f.ContentSizeInBytes()))
 	sum := sha256.Sum256([]byte(fields))
 	d.merge(entryChecksum{hi: binary.BigEndian.Uint64(sum[:8]), lo: binary.BigEndian.Uint64(sum[8:16]), n: 1})

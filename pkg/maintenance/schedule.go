@@ -56,7 +56,7 @@ func LastRun(md table.Metadata, step string) time.Time {
 		if s.Summary == nil || s.Summary.Operation != table.OpReplace || s.Summary.Properties[SummaryRunID] == "" {
 			continue
 		}
-		manifests := s.Summary.Properties[SummaryRound] == roundManifests
+		manifests := strings.HasPrefix(s.Summary.Properties[SummaryRound], roundManifests)
 		if at := time.UnixMilli(s.TimestampMs); (step == StepManifests) == manifests && at.After(last) {
 			last = at
 		}

@@ -1,0 +1,58 @@
+package maintenance
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/apache/iceberg-go"
+	"github.com/stretchr/testify/require"
+
+	"compactor/internal/manifest"
+	"compactor/internal/testenv"
+)
+
+// createWithManifests creates a table with n manifests of one file each. The files do not exist.
+func (f *fixture) createWithManifests(n int) {
+	f.createWithSnapshots(1)
+	t, tbl := f.t, f.load()
+	c, err := manifest.Begin(t.Context(), tbl)
+	require.NoError(t, err)
+	w, err := c.Writer(0, iceberg.ManifestContentData, 1)
+	require.NoError(t, err)
+	for i := range n {
+		path := fmt.Sprintf("%s/data/%d.parquet", tbl.Location(), i)
+		b, err := iceberg.NewDataFileBuilder(tbl.Spec(), iceberg.EntryContentData, path, iceberg.ParquetFile, nil, nil, nil, 7, 100)
+		require.NoError(t, err)
+		require.NoError(t, w.Add(b.Build(), nil))
+	}
+	manifests, err := w.Close()
+	require.NoError(t, err)
+
+	staged, err := c.Stage(time.Now(), manifests, iceberg.Properties{})
+	require.NoError(t, err)
+	direct := f.openCatalog(nil)
+	_, _, err = direct.Client().CommitTable(direct.Context(t.Context()), f.ident, staged.Requirements, staged.Updates)
+	require.NoError(t, err)
+}
+
+func TestRewriteManifests_SeveralRoundsAndBatches(t *testing.T) {
+	testenv.SkipIfShort(t)
+	const n = 200
+	f := newFixture(t, fixtureOptions{})
+	f.createWithManifests(n)
+	before := checksumOf(t, f.load())
+	o := ManifestsOptions{MaxHold: time.Nanosecond, Memory: 64 << 10}
+
+	rep, err := f.rewriteManifests(o)
+	require.NoError(t, err)
+	require.Greater(t, len(rep.Rounds), 1)
+	require.Len(t, rep.Rounds, f.claim.acquired)
+	require.Equal(t, &ManifestsReport{Before: n, After: 1, Rewritten: n, Created: 1, Entries: n, Groups: rep.Manifests.Groups}, rep.Manifests)
+	require.Equal(t, before, checksumOf(t, f.load()))
+	require.NotEqual(t, roundManifests, f.load().CurrentSnapshot().Summary.Properties[SummaryRound])
+
+	rep, err = f.rewriteManifests(o)
+	require.NoError(t, err)
+	require.Equal(t, StatusNothingToDo, rep.Status)
+}
