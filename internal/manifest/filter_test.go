@@ -54,7 +54,7 @@ func TestReplace_ReadsOnlyAffectedManifests(t *testing.T) {
 		needed []int
 	}{
 		"known origin":         {func(*slimFile) {}, []int{2}},
-		"replaced origin":      {func(f *slimFile) { f.origin.manifest = "replaced.avro" }, []int{2, 3}},
+		"replaced origin":      {func(f *slimFile) { SetOrigin(f, File{Path: "replaced.avro"}.Manifest(2), 0) }, []int{2, 3}},
 		"misleading summaries": {func(f *slimFile) { f.origin, f.partition = nil, map[int]any{1000: int64(0)} }, []int{0, 1, 2, 3, 4, 5}},
 	} {
 		t.Run(name, func(t *testing.T) {

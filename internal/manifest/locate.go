@@ -44,6 +44,14 @@ func originOf(df iceberg.DataFile) *origin {
 	}
 }
 
+// SetOrigin records that a file without statistics is listed in m, in a snapshot with the given
+// sequence number. It spares a commit the search for a file that does not come directly from a Reader.
+func SetOrigin(df iceberg.DataFile, m iceberg.ManifestFile, sequence int64) {
+	if f, slim := df.(*slimFile); slim {
+		f.origin = &origin{manifest: m.FilePath(), sequence: sequence}
+	}
+}
+
 // locate returns the paths of the manifests that hold files. A file that was read from one of the
 // manifests needs no search. The others are sought where the partition summaries suggest, and then
 // everywhere else, so incorrect summaries cost only time.
