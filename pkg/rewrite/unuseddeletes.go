@@ -157,7 +157,11 @@ func (d unusedDeleteFinder) checkUnknownPaths(ctx context.Context, removed map[i
 		return err
 	}
 
-	if err = manifest.CheckCorruptPaths(ctx, d.storage, live, unknown); errors.Is(err, manifest.ErrCorruptPath) {
+	check := func(live []string) error { return manifest.CheckCorruptPaths(ctx, d.storage, live, unknown) }
+	if err = check(live); err == nil && len(unknown) > 0 {
+		err = d.plan.VisitOtherSlices(ctx, check)
+	}
+	if errors.Is(err, manifest.ErrCorruptPath) {
 		return fmt.Errorf("%w: delete files that are still needed would be removed: %w", ErrIntegrity, err)
 	}
 	return err

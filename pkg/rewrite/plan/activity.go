@@ -22,24 +22,11 @@ func (p *Plan) isActive(tbl *table.Table, g *Group) bool {
 
 	if p.lastWrite == nil {
 		p.lastWrite = make(map[string]int64)
-		snapshots := tbl.Metadata().Snapshots()
-		slices.SortFunc(snapshots, func(a, b table.Snapshot) int { return cmp.Compare(a.SequenceNumber, b.SequenceNumber) })
-		times := make(map[int64]int64)
-		for _, s := range snapshots {
-			var writtenAt int64 // Compactions do not count as writes.
-			if s.Summary == nil || s.Summary.Operation != table.OpReplace {
-				writtenAt = s.TimestampMs
-			}
-			times[s.SequenceNumber] = max(times[s.SequenceNumber], writtenAt)
-		}
-
+		writtenAt := writeTimes(tbl)
 		for _, e := range p.Snapshot.Data {
-			at, kept := times[e.fileSequence]
-			if !kept {
-				next := sort.Search(len(snapshots), func(i int) bool { return snapshots[i].SequenceNumber > e.fileSequence })
-				if next > 0 && next < len(snapshots) {
-					at = snapshots[next].TimestampMs
-				}
+			at := writtenAt(e.fileSequence)
+			if p.batch != nil { // The partition's newest file may be outside the batch.
+				at = p.batch.partitionOf(e).lastWrite
 			}
 			name := fmt.Sprintf("%d/%s", e.Spec(), e.key)
 			p.lastWrite[name] = max(p.lastWrite[name], at)
@@ -53,4 +40,30 @@ func (p *Plan) isActive(tbl *table.Table, g *Group) bool {
 		small += boolToInt(f.small)
 	}
 	return p.options.Now.Sub(time.UnixMilli(last)) < p.options.MinPartitionIdle && (p.options.ActivePartitionThreshold == 0 || small < p.options.ActivePartitionThreshold)
+}
+
+// writeTimes returns a function that maps a file sequence number to a time in Unix milliseconds.
+func writeTimes(tbl *table.Table) func(fileSequence int64) int64 {
+	snapshots := slices.SortedFunc(slices.Values(tbl.Metadata().Snapshots()), func(a, b table.Snapshot) int {
+		return cmp.Compare(a.SequenceNumber, b.SequenceNumber)
+	})
+	times := make(map[int64]int64)
+	for _, s := range snapshots {
+		var writtenAt int64 // Compactions do not count as writes.
+		if s.Summary == nil || s.Summary.Operation != table.OpReplace {
+			writtenAt = s.TimestampMs
+		}
+		times[s.SequenceNumber] = max(times[s.SequenceNumber], writtenAt)
+	}
+
+	return func(fileSequence int64) int64 {
+		at, kept := times[fileSequence]
+		if !kept {
+			next := sort.Search(len(snapshots), func(i int) bool { return snapshots[i].SequenceNumber > fileSequence })
+			if next > 0 && next < len(snapshots) {
+				at = snapshots[next].TimestampMs
+			}
+		}
+		return at
+	}
 }

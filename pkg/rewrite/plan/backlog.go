@@ -41,26 +41,39 @@ func (p *Plan) hasEqualityBacklog(e *Entry) bool {
 	p.backlog = make(map[*Entry]bool)
 	for scope, deletes := range p.Snapshot.Deletes.byScope {
 		if strings.HasPrefix(scope, equalityScope) {
-			p.markBacklog(oldestFirst(partitions[scope]), oldestFirst(deletes))
+			p.markBacklog(oldestFirst(partitions[scope]), oldestFirst(deletes), p.scopeScale(scope, partitions[scope]))
 		}
 	}
 	return p.backlog[e]
 }
 
+// scopeScale returns how many times more data files a scope has than were loaded. A batch that weighed
+// all deletes of the scope against only its own files would rewrite them far too early.
+func (p *Plan) scopeScale(scope string, loaded []*Entry) int64 {
+	if p.batch == nil || len(loaded) == 0 {
+		return 1
+	}
+	files := p.Live.Files
+	if scope != equalityScope {
+		files = p.batch.partitionOf(loaded[0]).dataFiles
+	}
+	return int64(max(1, files/len(loaded)))
+}
+
 // markBacklog marks the data files of one scope, until the remaining files are below the thresholds.
 // They must also be below them without the files that this run may rewrite for their size. Otherwise
 // the next run would weigh the same deletes against less data and have work again.
-func (p *Plan) markBacklog(data, deletes []*Entry) {
+func (p *Plan) markBacklog(data, deletes []*Entry, scale int64) {
 	newest := deletes[len(deletes)-1].Sequence
 	data = slices.DeleteFunc(data, func(e *Entry) bool { return e.Sequence >= newest })
 
 	for {
-		selected := p.options.selectBacklogFiles(data, deletes)
+		selected := p.options.selectBacklogFiles(data, deletes, scale)
 		if len(selected) == 0 {
 			wellSized := slices.DeleteFunc(slices.Clone(data), func(e *Entry) bool {
 				return p.IsSmall(e.File.FileSizeBytes()) || p.options.isOversized(e.File)
 			})
-			selected = p.options.selectBacklogFiles(wellSized, deletes)
+			selected = p.options.selectBacklogFiles(wellSized, deletes, scale)
 		}
 		if len(selected) == 0 {
 			return
@@ -78,7 +91,7 @@ func (p *Plan) markBacklog(data, deletes []*Entry) {
 // selectBacklogFiles returns the oldest data files whose rewrite brings the remaining equality deletes below
 // the thresholds. Both lists are sorted oldest first. Each delete record is assumed to remove one row,
 // as in an upsert.
-func (o Options) selectBacklogFiles(data, deletes []*Entry) []*Entry {
+func (o Options) selectBacklogFiles(data, deletes []*Entry, scale int64) []*Entry {
 	var rows, bytes, records int64
 	for _, e := range data {
 		rows += e.File.Count()
@@ -93,7 +106,7 @@ func (o Options) selectBacklogFiles(data, deletes []*Entry) []*Entry {
 			records -= deletes[0].File.Count()
 			deletes = deletes[1:]
 		}
-		if Ratio(records, rows) < o.DeleteRatioThreshold && !o.exceedsDefaultLimit(len(deletes), bytes) {
+		if Ratio(records, rows*scale) < o.DeleteRatioThreshold && !o.exceedsDefaultLimit(len(deletes), bytes*scale) {
 			return data[:i]
 		}
 		rows -= e.File.Count()

@@ -75,6 +75,9 @@ func (p *Plan) collectCandidates(tbl *table.Table, skipped *Skips) ([]*Group, er
 	others := make(map[*Group][]File) // candidates only if they overlap
 	var out []*Group
 	for _, e := range p.Snapshot.Data {
+		if e.borrowed {
+			continue
+		}
 		f, selected, err := p.evaluateFile(e)
 		if err != nil {
 			return nil, err
@@ -265,8 +268,12 @@ func (p *Plan) orderGroups() {
 		p.Groups = kept
 	}
 
+	first := 1
+	if p.batch != nil {
+		first += p.batch.firstGroup
+	}
 	for i := range p.Groups {
-		p.Groups[i].ID = fmt.Sprintf("group-%04d", i+1)
+		p.Groups[i].ID = fmt.Sprintf("group-%04d", first+i)
 	}
 }
 
@@ -292,6 +299,8 @@ func (p *Plan) emptyReason(tbl *table.Table, candidates, active int) string {
 		return "the table has no data files"
 	case len(p.Skipped) > 0:
 		return "all candidate files were skipped"
+	case p.batch != nil: // The reasons below would describe only this batch.
+		return fmt.Sprintf("no group is worth rewriting among %d data files", p.Live.Files)
 	case active > 0:
 		return fmt.Sprintf("skipped %s written to in the last %s", english.Plural(active, "active partition", ""), o.MinPartitionIdle)
 	case candidates == 0 && o.Where != "":

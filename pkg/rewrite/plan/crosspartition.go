@@ -17,7 +17,9 @@ import (
 //
 // A delete file is read only if its bounds allow such a reference, and the result is cached.
 func (s *Snapshot) findCrossPartitionDeletes(ctx context.Context, storage iceio.IO, cache *manifestCache) error {
-	s.crossPartitionRefs, s.crossPartitionDeletes = make(map[string]string), make(map[string]bool)
+	if len(s.Deletes.All) == 0 {
+		return nil
+	}
 	scopes := make([]string, len(s.Data))
 	for i, data := range s.Data {
 		scopes[i] = data.Scope()
@@ -32,13 +34,20 @@ func (s *Snapshot) findCrossPartitionDeletes(ctx context.Context, storage iceio.
 			return err
 		}
 		for _, path := range referenced {
-			if data := s.ByPath[path]; data != nil && data.Scope() != e.Scope() && e.Sequence >= data.Sequence {
-				s.crossPartitionRefs[path] = e.Path()
-				s.crossPartitionDeletes[e.Path()] = true
+			if data := s.ByPath[path]; data != nil {
+				s.recordReference(e, data)
 			}
 		}
 	}
 	return nil
+}
+
+// recordReference records that the position delete file e references data, if that crosses partitions.
+func (s *Snapshot) recordReference(e, data *Entry) {
+	if data.Scope() != e.Scope() && e.Sequence >= data.Sequence {
+		s.crossPartitionRefs[data.Path()] = e.Path()
+		s.crossPartitionDeletes[e.Path()] = true
+	}
 }
 
 // mayCrossPartitions reports whether a delete file's bounds include a data file of another partition.
@@ -63,9 +72,11 @@ func (p *Plan) ReferencedFiles(ctx context.Context, storage iceio.IO, e *Entry) 
 
 // referencedFiles returns the sorted data file paths in a position delete file.
 func (c *manifestCache) referencedFiles(ctx context.Context, storage iceio.IO, path string) ([]string, error) {
-	return loadCached(c, c.referenced, path, func() ([]string, error) {
-		seen := make(map[string]bool)
-		err := deletefile.ReadPositions(ctx, storage, path, func(data string, _ int64) { seen[data] = true })
-		return slices.Sorted(maps.Keys(seen)), err
-	})
+	return loadCached(c, c.referenced, path, func() ([]string, error) { return readReferencedFiles(ctx, storage, path) })
+}
+
+func readReferencedFiles(ctx context.Context, storage iceio.IO, path string) ([]string, error) {
+	seen := make(map[string]bool)
+	err := deletefile.ReadPositions(ctx, storage, path, func(data string, _ int64) { seen[data] = true })
+	return slices.Sorted(maps.Keys(seen)), err
 }

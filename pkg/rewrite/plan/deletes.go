@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"sort"
+	"strconv"
 	"strings"
 
 	"github.com/apache/iceberg-go"
@@ -218,7 +219,7 @@ func (a Applied) deletedRows(live map[string]*Entry) (n int64) {
 }
 
 // Scope returns a key that identifies the entry's spec and partition.
-func (e *Entry) Scope() string { return fmt.Sprintf("%d/%s", e.Spec(), e.key) }
+func (e *Entry) Scope() string { return strconv.Itoa(e.Spec()) + "/" + e.key }
 
 // referencedFile returns the only data file that a position delete file references, or "". Equal
 // bounds are trusted only if they match a live data file, because a writer may have truncated them

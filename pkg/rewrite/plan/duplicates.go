@@ -33,11 +33,14 @@ func (s *Snapshot) IsDuplicate(path string) bool { return s.duplicates[path] }
 // the entries that the commit makes obsolete, and the entries that already apply to no data file.
 //
 // A commit removes all entries of a file or none. The entries of a duplicate can have different
-// sequence numbers, so the file stays while any of them is needed.
+// sequence numbers, so the file stays while any of them is needed. So does a delete that may apply to
+// data files outside the batch.
 func (s *Snapshot) RemovableDeletes(obsolete []*Entry) []iceberg.DataFile {
 	unneeded, removable := make(map[*Entry]bool), make(map[string]bool)
 	for _, e := range slices.Concat(obsolete, s.dangling) {
-		unneeded[e], removable[removalKey(e)] = true, true
+		if !s.shared[e] {
+			unneeded[e], removable[removalKey(e)] = true, true
+		}
 	}
 
 	// All entries of a deletion vector reference one data file, so they become obsolete together.

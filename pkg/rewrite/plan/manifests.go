@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -25,6 +26,7 @@ type Entry struct {
 	// lowPath and highPath bound file_path in a position delete file.
 	lowPath, highPath string
 	bounded           bool
+	borrowed          bool // the plan's batch sees the file, but is not responsible for it
 	metricsLoaded     bool // readMetrics has set extraMetrics and NaNs
 	extraMetrics      bool // the file has metrics beyond the default column limit
 	// NaNs holds the NaN counts of a planned data file by field ID. The map may be shared between
@@ -61,11 +63,35 @@ type manifestCache struct {
 	mu         sync.Mutex
 	parsed     map[string][]*Entry
 	referenced map[string][]string // position delete file → the data files it references
-	reads      atomic.Int32        // number of manifests read from storage
+	checked    *checkedManifests
+	reads      atomic.Int32 // number of manifests read from storage
 }
 
 func newManifestCache() *manifestCache {
-	return &manifestCache{parsed: make(map[string][]*Entry), referenced: make(map[string][]string)}
+	return &manifestCache{parsed: make(map[string][]*Entry), referenced: make(map[string][]string), checked: new(checkedManifests)}
+}
+
+// checkedManifests remembers the well-formed manifests of the latest snapshot.
+type checkedManifests struct {
+	mu         sync.Mutex
+	wellFormed map[string]bool // by path
+}
+
+// findMalformed is like manifest.FindMalformed, but does not check a well-formed manifest again.
+func (c *checkedManifests) findMalformed(ctx context.Context, tbl *table.Table, manifests []iceberg.ManifestFile) (map[string]string, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	unchecked := slices.DeleteFunc(slices.Clone(manifests), func(m iceberg.ManifestFile) bool { return c.wellFormed[m.FilePath()] })
+	malformed, err := manifest.FindMalformed(ctx, tbl, unchecked)
+	if err != nil {
+		return nil, err
+	}
+
+	c.wellFormed = make(map[string]bool, len(manifests))
+	for _, m := range manifests {
+		c.wellFormed[m.FilePath()] = malformed[m.FilePath()] == ""
+	}
+	return malformed, nil
 }
 
 // loadCached returns the value for path in one of c's maps, calling read on a miss.
@@ -88,13 +114,18 @@ func loadCached[T any](c *manifestCache, known map[string][]T, path string, read
 
 // keepOnly evicts all but the given manifests.
 func (c *manifestCache) keepOnly(manifests []iceberg.ManifestFile) {
-	listed := make(map[string]bool, len(manifests))
-	for _, m := range manifests {
-		listed[cacheKey(m)] = true
-	}
+	listed := cacheKeys(manifests)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	maps.DeleteFunc(c.parsed, func(key string, _ []*Entry) bool { return !listed[key] })
+}
+
+func cacheKeys(manifests []iceberg.ManifestFile) map[string]bool {
+	keys := make(map[string]bool, len(manifests))
+	for _, m := range manifests {
+		keys[cacheKey(m)] = true
+	}
+	return keys
 }
 
 // cacheKey identifies a manifest and its first row ID. The first commit after an upgrade to format
@@ -106,7 +137,9 @@ func cacheKey(m iceberg.ManifestFile) string {
 	return m.FilePath()
 }
 
-// Snapshot holds the live files of a table snapshot.
+// Snapshot holds the live files of a table snapshot, or of a batch of it. For a batch, ByPath knows
+// about the inputs of its groups and the files passed to [Plan.Watch]. Other files may be live although
+// they are missing, so only RemovableDeletes can tell which delete files a commit may remove.
 type Snapshot struct {
 	Data    []*Entry
 	ByPath  map[string]*Entry
@@ -115,11 +148,14 @@ type Snapshot struct {
 	crossPartitionRefs    map[string]string
 	crossPartitionDeletes map[string]bool // the delete files in crossPartitionRefs
 	// Unused are delete files that apply to no live data file.
-	Unused    []iceberg.DataFile
-	malformed map[string]string // see manifest.FindMalformed
+	Unused []iceberg.DataFile
 
 	duplicates map[string]bool // paths of data files with several live entries
 	dangling   []*Entry        // delete entries that apply to no live data file
+
+	// These are set only for a batch.
+	shared      map[*Entry]bool // deletes that may apply to a data file that is not in Data
+	ineffective map[*Entry]bool // partition-scoped position deletes that reference no file in Data
 }
 
 // loadSnapshot reads the live files of a snapshot, in the order of its manifests.
@@ -144,14 +180,12 @@ func loadSnapshot(ctx context.Context, tbl *table.Table, reader manifest.Reader,
 	if err := snapshot.findCrossPartitionDeletes(ctx, reader.Storage, cache); err != nil {
 		return nil, err
 	}
-	if snapshot.malformed, err = manifest.FindMalformed(ctx, tbl, manifests); err != nil {
-		return nil, err
-	}
 	return snapshot, snapshot.findUnused(tbl)
 }
 
 func newSnapshot(meta table.Metadata, parsed [][]*Entry) (*Snapshot, error) {
 	snapshot := &Snapshot{ByPath: make(map[string]*Entry), duplicates: make(map[string]bool), Deletes: &deleteIndex{byScope: make(map[string][]*Entry)}}
+	snapshot.crossPartitionRefs, snapshot.crossPartitionDeletes = make(map[string]string), make(map[string]bool)
 	var deletes []*Entry
 	for _, entries := range parsed {
 		for _, e := range entries {
@@ -172,31 +206,46 @@ func newSnapshot(meta table.Metadata, parsed [][]*Entry) (*Snapshot, error) {
 	return snapshot, nil
 }
 
-func readManifest(ctx context.Context, tbl *table.Table, reader manifest.Reader, m iceberg.ManifestFile) ([]*Entry, error) {
+func readManifest(ctx context.Context, tbl *table.Table, reader manifest.Reader, m iceberg.ManifestFile) (out []*Entry, err error) {
+	err = visitManifest(ctx, tbl, reader, m, func(e *Entry, _ iceberg.DataFile) error {
+		out = append(out, e)
+		return nil
+	})
+	return out, err
+}
+
+// maxSharedTuples bounds the memory for reading a manifest that spans many partitions.
+const maxSharedTuples = 1024
+
+// visitManifest calls visit with each live entry of m and the file that it was made from.
+func visitManifest(ctx context.Context, tbl *table.Table, reader manifest.Reader, m iceberg.ManifestFile, visit func(*Entry, iceberg.DataFile) error) error {
 	if len(m.KeyMetadata()) > 0 {
-		return nil, fmt.Errorf("read manifest %s: it is encrypted", m.FilePath())
+		return fmt.Errorf("read manifest %s: it is encrypted", m.FilePath())
 	}
 	spec := tbl.Metadata().PartitionSpecByID(int(m.PartitionSpecID()))
 	if spec == nil {
-		return nil, fmt.Errorf("read manifest %s: partition spec %d: not in the table metadata", m.FilePath(), m.PartitionSpecID())
+		return fmt.Errorf("read manifest %s: partition spec %d: not in the table metadata", m.FilePath(), m.PartitionSpecID())
 	}
 
-	reader.Bounds = m.ManifestContent() == iceberg.ManifestContentDeletes
+	hasDeletes := m.ManifestContent() == iceberg.ManifestContentDeletes
+	reader.Bounds = reader.Bounds || hasDeletes
 	type tuple struct {
 		key    string
 		values map[int]any
 	}
 	tuples := make(map[string]tuple)
-	var out []*Entry
 	for me, err := range reader.Entries(ctx, m) {
 		if err != nil {
-			return nil, err
+			return err
 		}
 		df := me.DataFile()
 		values := df.Partition()
 		key := PartitionKey(*spec, values)
 		shared, known := tuples[key]
 		if !known {
+			if len(tuples) == maxSharedTuples {
+				clear(tuples)
+			}
 			shared = tuple{key, values}
 			tuples[key] = shared
 		}
@@ -204,10 +253,12 @@ func readManifest(ctx context.Context, tbl *table.Table, reader manifest.Reader,
 		if sequence := me.FileSequenceNum(); sequence != nil {
 			e.fileSequence = *sequence
 		}
-		if reader.Bounds {
+		if hasDeletes {
 			e.setPathBounds(df)
 		}
-		out = append(out, e)
+		if err := visit(e, df); err != nil {
+			return err
+		}
 	}
-	return out, nil
+	return nil
 }

@@ -14,11 +14,16 @@ import (
 
 // MatchingPaths returns the paths of the data files whose partition and bounds may match the condition.
 func MatchingPaths(ctx context.Context, tbl *table.Table, where iceberg.BooleanExpression) (map[string]bool, error) {
-	return scanPaths(ctx, tbl, where, func(t table.FileScanTask) []iceberg.DataFile { return []iceberg.DataFile{t.File} })
+	return scanPaths(ctx, tbl, where, nil, dataFileOfTask)
 }
 
-func scanPaths(ctx context.Context, tbl *table.Table, where iceberg.BooleanExpression, taskFiles func(table.FileScanTask) []iceberg.DataFile) (map[string]bool, error) {
-	tbl, err := manifest.Scannable(ctx, tbl)
+func dataFileOfTask(t table.FileScanTask) []iceberg.DataFile { return []iceberg.DataFile{t.File} }
+
+// scanPaths plans a scan of the given manifests, or of all manifests if the set is nil.
+func scanPaths(
+	ctx context.Context, tbl *table.Table, where iceberg.BooleanExpression, manifests map[string]bool, taskFiles func(table.FileScanTask) []iceberg.DataFile,
+) (map[string]bool, error) {
+	tbl, err := manifest.ScannablePart(ctx, tbl, manifests)
 	if err != nil {
 		return nil, err
 	}
@@ -80,7 +85,7 @@ func (w promotedColumnVisitor) VisitUnbound(p iceberg.UnboundPredicate) iceberg.
 // MatchingManifests returns the manifests that list a data or delete file that a scan with the
 // condition would read.
 func MatchingManifests(ctx context.Context, tbl *table.Table, where iceberg.BooleanExpression, manifests []iceberg.ManifestFile) ([]iceberg.ManifestFile, error) {
-	files, err := scanPaths(ctx, tbl, where, func(t table.FileScanTask) []iceberg.DataFile {
+	files, err := scanPaths(ctx, tbl, where, nil, func(t table.FileScanTask) []iceberg.DataFile {
 		return slices.Concat([]iceberg.DataFile{t.File}, t.DeleteFiles, t.EqualityDeleteFiles, t.DeletionVectorFiles)
 	})
 	if err != nil {

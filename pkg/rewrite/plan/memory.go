@@ -149,22 +149,6 @@ func (o Options) memorySkipReason(tbl *table.Table, g Group) string {
 	return fmt.Sprintf("needs %d bytes of memory, but the limit is %d; raise --memory", need, o.Memory)
 }
 
-// entryBytes is the memory used per live file during planning.
-const entryBytes = 640
-
-// planSizeSkipReason returns a reason if the manifests' entries do not fit in memory, or "".
-func (o Options) planSizeSkipReason(manifests []iceberg.ManifestFile) string {
-	var files int64
-	for _, m := range manifests {
-		files += int64(max(0, m.AddedDataFiles())) + int64(max(0, m.ExistingDataFiles()))
-	}
-	need := o.Reserved + files*entryBytes
-	if o.Memory == 0 || need <= o.Memory {
-		return ""
-	}
-	return fmt.Sprintf("planning %d files needs %d bytes of memory, but the limit is %d; raise --memory", files, need, o.Memory)
-}
-
 // Estimate returns the memory requirements of g. If sizeOf is nil, it uses EstimateFile.
 func Estimate(tbl *table.Table, g Group, sizeOf func(File) FileMemory) Memory {
 	f := Memory{columns: CountColumns(tbl.Schema()), sorts: len(g.Sorting.Keys) > 0 || NeedsFanout(tbl, g)}

@@ -3,6 +3,7 @@ package plan
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/apache/iceberg-go"
@@ -104,9 +105,14 @@ func (p *Plan) partitionDeletes(tbl *table.Table) []*PartitionDeletes {
 }
 
 // shouldMerge reports whether merging a partition's deletes is safe and useful. It is unsafe if the
-// deletes are unreadable or cross partitions, or if no manifest can be written for the spec.
+// deletes are unreadable or cross partitions or batches, or if no manifest can be written for the spec.
 func (p *Plan) shouldMerge(tbl *table.Table, s *PartitionDeletes, spec iceberg.PartitionSpec) bool {
 	if manifest.UnwritableReason(tbl.Metadata(), spec) != "" {
+		return false
+	}
+	owned := slices.ContainsFunc(s.Deletes, func(e *Entry) bool { return !e.borrowed })
+	shared := slices.ContainsFunc(s.Deletes, func(e *Entry) bool { return p.Snapshot.shared[e] })
+	if !owned || shared {
 		return false
 	}
 	for _, data := range s.Data {

@@ -14,10 +14,8 @@ import (
 // readMetrics records the NaN counts of the planned files, and whether they have metrics beyond the
 // default column limit. Column metrics are slow to decode, so it reads only those files' manifests.
 func (p *Plan) readMetrics(ctx context.Context, tbl *table.Table) error {
-	fields := floatFields(nil, tbl.Schema().Fields())
-	needsNaNs := len(fields) > 0 && len(p.sorting.Keys) == 0 // Sorting decodes and counts all values.
-	beyondLimit := fieldsBeyondMetricsLimit(tbl, p.sorting)
-	if !needsNaNs && len(beyondLimit) == 0 {
+	metrics := newMetricsReader(tbl, p.sorting)
+	if !metrics.needed {
 		return nil
 	}
 
@@ -42,19 +40,36 @@ func (p *Plan) readMetrics(ctx context.Context, tbl *table.Table) error {
 	if err != nil {
 		return err
 	}
-	allZero := make(map[int]int64, len(fields))
-	for _, id := range fields {
-		allZero[id] = 0
-	}
 
 	reader.Bounds = true
 	manifests := slices.Collect(maps.Keys(wanted))
 	return reader.All(ctx, manifests, func(i int, me iceberg.ManifestEntry) {
 		if e := wanted[manifests[i]][me.DataFile().FilePath()]; e != nil {
-			e.NaNs, e.metricsLoaded = nanCounts(me.DataFile(), allZero), true
-			e.extraMetrics = hasMetrics(me.DataFile(), beyondLimit)
+			metrics.read(e, me.DataFile())
 		}
 	})
+}
+
+// metricsReader extracts what a rewrite needs from a file's column metrics.
+type metricsReader struct {
+	needed      bool
+	allZero     map[int]int64
+	beyondLimit []int
+}
+
+func newMetricsReader(tbl *table.Table, sorting Sorting) metricsReader {
+	r := metricsReader{allZero: make(map[int]int64), beyondLimit: fieldsBeyondMetricsLimit(tbl, sorting)}
+	for _, id := range floatFields(nil, tbl.Schema().Fields()) {
+		r.allZero[id] = 0
+	}
+
+	needsNaNs := len(r.allZero) > 0 && len(sorting.Keys) == 0 // Sorting decodes and counts all values.
+	r.needed = needsNaNs || len(r.beyondLimit) > 0
+	return r
+}
+
+func (r metricsReader) read(e *Entry, df iceberg.DataFile) {
+	e.NaNs, e.extraMetrics, e.metricsLoaded = nanCounts(df, r.allZero), hasMetrics(df, r.beyondLimit), true
 }
 
 // nanCounts returns a file's valid NaN counts, or nil if it has no counts. Most files have no NaNs

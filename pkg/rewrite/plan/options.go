@@ -100,6 +100,9 @@ type Options struct {
 	// Reserved is the part of Memory that the caller needs, for example for upload buffers. Give the
 	// Rewriter the remainder.
 	Reserved int64
+	// BatchFiles is the number of data and delete files that Batches plans at once. The default is one
+	// per 8 KiB of Memory.
+	BatchFiles int
 }
 
 // withDefaults fills the zero values from the table and checks the rest.

@@ -179,6 +179,11 @@ func measureDepth(ranges []rowsort.Range) (mean float64, maxDepth, unknown int) 
 	return float64(sum) / float64(2*len(lows)), maxDepth, unknown
 }
 
+// rangesKey identifies the order for which an entry's ranges were computed.
+func (s Sorting) rangesKey(tbl *table.Table) string {
+	return fmt.Sprintf("%s in schema %d", s, tbl.Schema().ID)
+}
+
 // readRanges reads the bounds of the sort columns for all data files. Decoding bounds makes reading a
 // manifest several times slower, so unsorted tables skip it.
 func (p *Plan) readRanges(ctx context.Context, tbl *table.Table) error {
@@ -186,7 +191,7 @@ func (p *Plan) readRanges(ctx context.Context, tbl *table.Table) error {
 		return nil
 	}
 
-	orders, key := p.sorting.overlapOrders(), fmt.Sprintf("%s in schema %d", p.sorting, tbl.Schema().ID)
+	orders, key := p.sorting.overlapOrders(), p.sorting.rangesKey(tbl)
 	var manifests []iceberg.ManifestFile
 	seen := make(map[string]bool)
 	for _, e := range p.Snapshot.Data {
@@ -247,9 +252,10 @@ func (p *Plan) overlapReason(tbl *table.Table) string {
 	return msg.String()
 }
 
-// Overlap returns the overlap of the snapshot's files in the output order, or nil if there is none.
+// Overlap returns the overlap of the snapshot's files in the output order. It returns nil if there is
+// no order, and for a batch, which does not describe the table.
 func (p *Plan) Overlap(tbl *table.Table) *Overlap {
-	if p.Snapshot == nil || len(p.sorting.Keys) == 0 {
+	if p.Snapshot == nil || p.batch != nil || len(p.sorting.Keys) == 0 {
 		return nil
 	}
 	out := &Overlap{meta: tbl.Metadata(), orders: p.sorting.overlapOrders(), files: make(map[string]fileRanges, len(p.Snapshot.Data)), names: make(map[string]string)}

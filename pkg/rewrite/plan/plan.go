@@ -33,7 +33,8 @@ type Plan struct {
 	// SplitSort reports where the limits on group size weaken the sort. Refresh does not set it.
 	SplitSort SplitSort
 
-	// Snapshot has all live files; nil if the table has no snapshot or is skipped.
+	// Snapshot has all live files, or those of the batch if IsBatch is true. It is nil if the table has
+	// no snapshot or is skipped.
 	Snapshot *Snapshot
 
 	specID    int
@@ -41,6 +42,10 @@ type Plan struct {
 	options   Options
 	sorting   Sorting
 	cache     *manifestCache
+
+	maxEntries int                    // if positive, a larger snapshot yields errTooManyEntries
+	batch      *batch                 // nil if the plan covers the whole table
+	manifests  []iceberg.ManifestFile // of the snapshot; set only for a batch
 
 	lastWrite       map[string]int64 // last write to each partition, in Unix milliseconds
 	matching        map[string]bool  // paths selected by Options.Where; nil selects all
@@ -107,7 +112,7 @@ type File struct {
 }
 
 // New reads the manifests of the table's current snapshot and decides what to rewrite. It reads no
-// data and writes nothing.
+// data and writes nothing. It holds all live files in memory; use [Batches] for tables of any size.
 //
 // The plan is deterministic. Files of a partition are ordered by data sequence number, then path.
 // By default, groups are ordered by descending small file count, descending size, then partition.
@@ -117,46 +122,54 @@ type File struct {
 // New returns an error if a manifest cannot be read or the options are invalid. An unsupported table
 // yields a plan with a Reason and no groups. New is safe for concurrent use.
 func New(ctx context.Context, tbl *table.Table, o Options) (*Plan, error) {
-	return newPlan(ctx, tbl, o, newManifestCache())
+	p := &Plan{requested: o, cache: newManifestCache()}
+	if err := p.build(ctx, tbl); err != nil {
+		return nil, err
+	}
+	return p, nil
 }
 
-// Replan is like New, but reuses p's options and cached manifests. It does not modify p.
+// Replan is like New, but reuses p's options, batch and cached manifests. It does not modify p.
 func (p *Plan) Replan(ctx context.Context, tbl *table.Table) (*Plan, error) {
-	return newPlan(ctx, tbl, p.requested, p.cache)
+	next := &Plan{requested: p.requested, cache: p.cache, batch: p.batch}
+	if err := next.build(ctx, tbl); err != nil {
+		return nil, err
+	}
+	return next, nil
 }
 
-func newPlan(ctx context.Context, tbl *table.Table, requested Options, cache *manifestCache) (*Plan, error) {
-	o, err := requested.withDefaults(tbl)
-	if err != nil {
-		return nil, fmt.Errorf("plan table: %w", err)
+// build loads the current snapshot and forms the groups.
+func (p *Plan) build(ctx context.Context, tbl *table.Table) (err error) {
+	if p.options, err = p.requested.withDefaults(tbl); err != nil {
+		return fmt.Errorf("plan table: %w", err)
 	}
-
-	p := &Plan{requested: requested, options: o, cache: cache}
 	if usable, err := p.load(ctx, tbl); err != nil || !usable {
-		return p, err
+		return err
 	}
 
-	if requested.Where != "" {
-		condition, err := Where(requested.Where, tbl.Schema(), o.Now)
+	if where := p.options.Where; where != "" {
+		condition, err := Where(where, tbl.Schema(), p.options.Now)
 		if err != nil {
-			p.skipTable(tbl, fmt.Sprintf("where %q: %v", requested.Where, err))
-			return p, nil
+			p.skipTable(tbl, fmt.Sprintf("where %q: %v", where, err))
+			return nil
 		}
-		if p.matching, err = MatchingPaths(ctx, tbl, condition); err != nil {
-			return nil, fmt.Errorf("plan snapshot %d: %w", p.SnapshotID, err)
+		if p.batch == nil { // A batch owns only matching files.
+			if p.matching, err = MatchingPaths(ctx, tbl, condition); err != nil {
+				return fmt.Errorf("plan snapshot %d: %w", p.SnapshotID, err)
+			}
 		}
 	}
 
 	if err := p.readRanges(ctx, tbl); err != nil {
-		return nil, fmt.Errorf("plan snapshot %d: %w", p.SnapshotID, err)
+		return fmt.Errorf("plan snapshot %d: %w", p.SnapshotID, err)
 	}
 	if err := p.buildGroups(tbl); err != nil {
-		return nil, fmt.Errorf("plan snapshot %d: %w", p.SnapshotID, err)
+		return fmt.Errorf("plan snapshot %d: %w", p.SnapshotID, err)
 	}
 	if err := p.readMetrics(ctx, tbl); err != nil {
-		return nil, fmt.Errorf("plan snapshot %d: %w", p.SnapshotID, err)
+		return fmt.Errorf("plan snapshot %d: %w", p.SnapshotID, err)
 	}
-	return p, nil
+	return nil
 }
 
 // load reads the current snapshot. If the table cannot be rewritten, it sets Reason and returns false.
@@ -174,15 +187,24 @@ func (p *Plan) load(ctx context.Context, tbl *table.Table) (usable bool, err err
 		return false, err
 	}
 
-	if reason := p.options.planSizeSkipReason(manifests); reason != "" {
-		p.skipTable(tbl, reason)
-		return false, nil
+	switch {
+	case p.batch != nil:
+		err = p.loadBatch(ctx, tbl, reader, manifests)
+	case p.maxEntries > 0 && countEntries(manifests...) > p.maxEntries:
+		err = errTooManyEntries
+	default:
+		if p.Snapshot, err = loadSnapshot(ctx, tbl, reader, manifests, p.cache); err == nil {
+			p.Live = computeTotals(p.Snapshot, p.options)
+		}
 	}
-	if p.Snapshot, err = loadSnapshot(ctx, tbl, reader, manifests, p.cache); err != nil {
+	if err == nil {
+		p.Malformed, err = p.cache.checked.findMalformed(ctx, tbl, manifests)
+	}
+	if err != nil {
 		return false, fmt.Errorf("plan snapshot %d: %w", p.SnapshotID, err)
 	}
 
-	p.Unused, p.Malformed, p.Live = p.Snapshot.Unused, p.Snapshot.malformed, computeTotals(p.Snapshot, p.options)
+	p.Unused = p.Snapshot.Unused
 	if p.Reason = tableSkipReason(tbl); p.Reason == "" {
 		p.sorting, p.Reason = resolveSorting(tbl, p.options)
 	}
@@ -208,27 +230,40 @@ func (p *Plan) skipTable(tbl *table.Table, reason string) {
 // IsSmall reports whether a file size is below the plan's minimum.
 func (p *Plan) IsSmall(bytes int64) bool { return bytes < p.options.MinFileSize }
 
-func computeTotals(snapshot *Snapshot, o Options) Totals {
-	t := Totals{Files: len(snapshot.Data), DeleteFiles: len(snapshot.Deletes.All)}
+func computeTotals(snapshot *Snapshot, o Options) (t Totals) {
 	for _, e := range snapshot.Data {
-		size := e.File.FileSizeBytes()
-		t.Bytes += size
-		t.Rows += e.File.Count()
-		if size < o.MinFileSize {
-			t.SmallFiles++
-			t.SmallBytes += size
-		}
+		t.count(e.File, o)
 	}
-
 	for _, e := range snapshot.Deletes.All {
-		if e.File.ContentType() == iceberg.EntryContentPosDeletes {
-			t.DeletedRows += e.File.Count()
-		} else {
-			t.EqualityFiles++
-			t.EqualityRecords += e.File.Count()
-		}
+		t.count(e.File, o)
 	}
 	return t
+}
+
+func (t *Totals) count(df iceberg.DataFile, o Options) {
+	switch size := df.FileSizeBytes(); df.ContentType() {
+	case iceberg.EntryContentData:
+		t.add(Totals{Files: 1, Bytes: size, Rows: df.Count()})
+		if size < o.MinFileSize {
+			t.add(Totals{SmallFiles: 1, SmallBytes: size})
+		}
+	case iceberg.EntryContentPosDeletes:
+		t.add(Totals{DeleteFiles: 1, DeletedRows: df.Count()})
+	default:
+		t.add(Totals{DeleteFiles: 1, EqualityFiles: 1, EqualityRecords: df.Count()})
+	}
+}
+
+func (t *Totals) add(o Totals) {
+	t.Files += o.Files
+	t.SmallFiles += o.SmallFiles
+	t.DeleteFiles += o.DeleteFiles
+	t.Bytes += o.Bytes
+	t.Rows += o.Rows
+	t.SmallBytes += o.SmallBytes
+	t.DeletedRows += o.DeletedRows
+	t.EqualityFiles += o.EqualityFiles
+	t.EqualityRecords += o.EqualityRecords
 }
 
 // ManifestsRead returns the number of manifests read for p and the plans that it derives from.

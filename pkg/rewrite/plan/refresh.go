@@ -10,9 +10,11 @@ import (
 
 // RemoveGroups removes finished groups by ID, so that Refresh does not look for their inputs.
 func (p *Plan) RemoveGroups(done []Group) {
-	p.Groups = slices.DeleteFunc(slices.Clone(p.Groups), func(g Group) bool {
-		return slices.ContainsFunc(done, func(d Group) bool { return d.ID == g.ID })
-	})
+	finished := make(map[string]bool, len(done))
+	for _, g := range done {
+		finished[g.ID] = true
+	}
+	p.Groups = slices.DeleteFunc(slices.Clone(p.Groups), func(g Group) bool { return finished[g.ID] })
 	if len(p.Groups) == 0 && p.Reason == "" {
 		p.Reason = "every planned group is done"
 	}
@@ -25,7 +27,7 @@ func (p *Plan) RemoveGroups(done []Group) {
 // partition spec or sort order changed. Refresh reuses cached manifests and does not modify p. It
 // returns an error if a manifest cannot be read, and can be retried.
 func (p *Plan) Refresh(ctx context.Context, tbl *table.Table) (*Plan, error) {
-	next := &Plan{requested: p.requested, options: p.options, cache: p.cache}
+	next := &Plan{requested: p.requested, options: p.options, cache: p.cache, batch: p.batch}
 	if usable, err := next.load(ctx, tbl); err != nil || !usable {
 		return next, err
 	}

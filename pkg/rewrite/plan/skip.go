@@ -42,6 +42,8 @@ func (p *Plan) fileSkipReason(tbl *table.Table, f File) (Limitation, string) {
 		return LimitationEncryption, "encrypted data file"
 	case p.Snapshot.IsDuplicate(f.Data.FilePath()):
 		return "", reasonDuplicate
+	case f.Entry.borrowed: // Its equality deletes may not be loaded.
+		return "", "the data file belongs to another batch"
 	}
 
 	spec := tbl.Metadata().PartitionSpecByID(f.Entry.Spec())

@@ -39,7 +39,8 @@ func (s *Snapshot) findUnused(tbl *table.Table) error {
 		if spec == nil || manifest.UnwritableReason(tbl.Metadata(), *spec) != "" {
 			continue
 		}
-		if !applies[e] && !s.referencesLiveFile(e) {
+		unused := s.ineffective[e] || !applies[e] && !s.referencesLiveFile(e)
+		if unused && !e.borrowed {
 			s.dangling = append(s.dangling, e)
 		}
 	}
