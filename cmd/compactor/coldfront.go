@@ -214,11 +214,8 @@ func coldFrontCompactLine(s maintenance.StepReport) string {
 	case maintenance.StatusNothingToDo:
 		return "nothing to compact: " + s.Reason
 	case maintenance.StatusPlanned:
-		files, outputs, bytes := 0, 0, int64(0)
-		for _, g := range s.Plan.Groups {
-			files, outputs, bytes = files+len(g.Files), outputs+g.Outputs, bytes+g.Bytes
-		}
-		return fmt.Sprintf("%d group(s), %d small files -> ~%d (%d MiB in)", len(s.Plan.Groups), files, outputs, bytes>>20)
+		t := s.Plan.Total
+		return fmt.Sprintf("%d group(s), %d small files -> ~%d (%d MiB in)", t.Groups, t.Files, t.Outputs, t.Bytes>>20)
 	case maintenance.StatusDone, maintenance.StatusPartial:
 		r := s.Rewritten
 		line := fmt.Sprintf("compacted: %d files -> %d (%d MiB -> %d MiB)", r.FilesIn, r.FilesOut, r.BytesIn>>20, r.BytesOut>>20)

@@ -256,6 +256,7 @@ func (t target) maintainer(onProgress func(rewrite.Progress)) *maintenance.Maint
 		Rewriter:       rewrite.New(o),
 		Version:        version.Get().Version,
 		RunID:          s.runID,
+		TempDir:        s.tempDir,
 		Log:            s.log,
 
 		CatalogIndex: s.catalogIndex,

@@ -144,7 +144,7 @@ func WriteFile(tb testing.TB, tbl *table.Table, rows string) iceberg.DataFile {
 func CommitEqualityDelete(tb testing.TB, tbl *table.Table, keyFile iceberg.DataFile) *table.Table {
 	tb.Helper()
 	b, err := iceberg.NewDataFileBuilder(tbl.Spec(), iceberg.EntryContentEqDeletes, keyFile.FilePath(), iceberg.ParquetFile,
-		nil, nil, nil, keyFile.Count(), keyFile.FileSizeBytes())
+		keyFile.Partition(), nil, nil, keyFile.Count(), keyFile.FileSizeBytes())
 	require.NoError(tb, err)
 
 	tx := tbl.NewTransaction()

@@ -34,13 +34,25 @@ func (m *Maintainer) CompactOnBranch(
 	return c.endCompaction(ctx, c.runOnBranch(ctx, tbl, branch, work))
 }
 
+// branchEntryBytes is the memory per live file for comparing a branch with main.
+const branchEntryBytes = 640
+
 func (c *compaction) runOnBranch(ctx context.Context, tbl *table.Table, branch string, work func(context.Context, string) error) error {
 	due, err := c.planIfDue(ctx, tbl)
+	for due && err == nil && len(c.plan.Groups) == 0 && c.batches.More() {
+		_, err = c.planNextWork(ctx, tbl)
+	}
 	if err != nil {
 		return err
 	}
 	if !due || len(c.plan.Groups) == 0 {
 		return c.runWithoutTasks(ctx)
+	}
+
+	files, o := c.plan.Live.Files+c.plan.Live.DeleteFiles, c.opts.Plan
+	if need := o.Reserved + int64(files)*branchEntryBytes; o.Memory > 0 && need > o.Memory {
+		return fmt.Errorf("checking another engine's rewrite of %d files needs %d bytes of memory, but the limit is %d; "+
+			"raise --memory, or let compactor rewrite the files: %w", files, need, o.Memory, ErrSkipped)
 	}
 
 	if err := work(ctx, c.plan.SortedBy()); err != nil {
@@ -86,7 +98,7 @@ func (c *compaction) publishBranch(ctx context.Context, tbl *table.Table, branch
 	c.rep.Groups = len(results)
 
 	// Asserting the branch's head ensures that removing the branch cannot discard a later commit to it.
-	return c.commitResults(ctx, tbl, base, results, func(prepared *preparedCommit) {
+	err = c.commitResults(ctx, tbl, base, results, func(prepared *preparedCommit) {
 		prepared.change = branchChange{prepared.change.(snapshotChange), branch}
 		stage := prepared.stage
 		prepared.stage = func(ctx context.Context, tbl *table.Table) (table.TableCommit, error) {
@@ -96,6 +108,7 @@ func (c *compaction) publishBranch(ctx context.Context, tbl *table.Table, branch
 			return commit, err
 		}
 	})
+	return c.summarizePublish(err)
 }
 
 // branchChange is a snapshotChange that also removes the published branch.

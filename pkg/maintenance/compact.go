@@ -66,6 +66,7 @@ func (c *compaction) endCompaction(ctx context.Context, err error) (StepReport, 
 		c.rep.OverlapAfter = c.overlap.Depths()
 	}
 	c.reportWorkLeft()
+	c.closeBatches()
 	return c.end(ctx, err)
 }
 
@@ -75,7 +76,10 @@ type compaction struct {
 
 	opts    CompactOptions
 	pacer   pacer
-	plan    *plan.Plan
+	batches *plan.Batches
+	plan    *plan.Plan // of the current batch
+	earlier earlierBatches
+	rounds  int   // rounds finished so far
 	failure error // error of the first group that failed
 
 	moreDeletes     bool // delete files remain for another round
@@ -94,19 +98,24 @@ func (c *compaction) run(ctx context.Context, tbl *table.Table) error {
 	case !due || err != nil:
 		return err
 	case !c.opts.DryRun:
-		return c.runRounds(ctx)
+		return c.runBatches(ctx)
 	}
 
-	c.rep.Plan = planReport(c.plan, estimateRounds(c.plan.Groups, c.pacer))
-	deletes, _ := c.countDeleteWork(tbl, c.plan)
-	c.rep.Plan.DeleteFiles = deletes
-
-	files := 0
-	for _, g := range c.plan.Groups {
-		files += len(g.Files)
+	rep := &PlanReport{SnapshotID: c.plan.SnapshotID}
+	err = c.forEachBatch(ctx, tbl, func() error {
+		deletes, _ := c.countDeleteWork(tbl, c.plan)
+		rep.DeleteFiles += deletes
+		rep.EstimatedRounds += estimateRounds(c.plan.Groups, c.pacer)
+		rep.addGroups(c.plan)
+		return nil
+	})
+	if err != nil {
+		return err
 	}
-	return c.setStatus(StatusPlanned, "would rewrite "+english.Plural(files, "data file", "")+
-		countClause(" and remove or replace %s", deletes, "delete file")+
+
+	c.rep.Plan = rep
+	return c.setStatus(StatusPlanned, "would rewrite "+english.Plural(rep.Total.Files, "data file", "")+
+		countClause(" and remove or replace %s", rep.DeleteFiles, "delete file")+
 		countClause(" and repair %s", len(c.plan.Malformed), "malformed manifest"))
 }
 
@@ -118,24 +127,22 @@ func countClause(format string, n int, noun string) string {
 	return fmt.Sprintf(format, english.Plural(n, noun, ""))
 }
 
-// planIfDue plans the table and reports whether compaction is due. If not, the report has the reason.
+// planIfDue plans up to the first batch with work, and reports whether compaction is due.
+// If not, the report has the reason.
 func (c *compaction) planIfDue(ctx context.Context, tbl *table.Table) (due bool, err error) {
 	c.limitSortedGroups(tbl)
-	plan, err := plan.New(ctx, tbl, c.opts.Plan)
-	if err == nil && c.opts.DryRun && !c.opts.ManifestsOnly {
-		err = rewrite.Inspect(ctx, tbl, plan)
-	}
+	c.startPass(c.opts.Plan)
+	found, err := c.planNextWork(ctx, tbl)
 	if err != nil {
-		return false, fmt.Errorf("plan %s: %w", tableName(tbl), err)
+		return false, err
 	}
 
-	c.plan = plan
-	work := len(plan.Groups) + c.reportPlan(tbl) + len(plan.Malformed)
+	plan := c.plan
 	switch {
-	case work == 0 && len(c.rep.Skipped) > 0:
+	case !found && len(c.rep.Skipped) > 0:
 		c.rep.Reason = c.rep.Skipped[0].String()
 		return false, withLimitation(c.rep.SkipLimitation(), fmt.Errorf("%s: %w", c.rep.Reason, ErrSkipped))
-	case work == 0:
+	case !found:
 		return false, c.setStatus(StatusNothingToDo, plan.Reason)
 	case !c.opts.Thresholds.reached(plan.Live) && len(plan.Malformed) == 0:
 		return false, c.setStatus(StatusNothingToDo, c.opts.Thresholds.describe(plan.Live))
@@ -147,12 +154,17 @@ func (c *compaction) planIfDue(ctx context.Context, tbl *table.Table) (due bool,
 // would be removed or replaced independently of the groups.
 func (c *compaction) reportPlan(tbl *table.Table) int {
 	deletes, tooLarge := c.countDeleteWork(tbl, c.plan)
-	c.reportTableSize(c.plan.Live)
-	c.rep.Groups, c.rep.SortedBy = len(c.plan.Groups), c.plan.SortedBy()
-	c.rep.SortNotes = c.sortNotes()
-	c.rep.Skipped = slices.Concat(c.plan.Skipped, tooLarge)
-	c.overlap = c.plan.Overlap(tbl)
-	c.rep.OverlapBefore = c.overlap.Depths()
+	c.rep.Groups, c.rep.SortedBy = c.earlier.groups+len(c.plan.Groups), c.plan.SortedBy()
+	c.rep.Skipped = slices.Concat(c.earlier.skipped, c.plan.Skipped, tooLarge)
+	if c.earlier.groups == 0 || len(c.rep.SortNotes) == 0 {
+		c.rep.SortNotes = c.sortNotes()
+	}
+
+	if c.earlier.commits == 0 {
+		c.reportTableSize(c.plan.Live)
+		c.overlap = c.plan.Overlap(tbl)
+		c.rep.OverlapBefore = c.overlap.Depths()
+	}
 	return deletes
 }
 
@@ -162,17 +174,20 @@ func (c *compaction) reportTableSize(live plan.Totals) {
 	c.rep.Before = TableSize{Files: live.Files, Bytes: live.Bytes, Rows: live.Rows}
 }
 
-// runRounds runs rounds until the plan is empty, a round fails, or MaxRounds is reached.
+// runRounds runs rounds until the batch is done, a round fails, or MaxRounds is reached.
 func (c *compaction) runRounds(ctx context.Context) error {
-	n := 1
-	for ; len(c.plan.Groups) > 0; n++ {
+	for ; len(c.plan.Groups) > 0; c.rounds++ {
+		n := c.rounds + 1
 		if c.opts.MaxRounds > 0 && n > c.opts.MaxRounds {
 			c.rep.GroupsLeft = len(c.plan.Groups)
-			return c.summarize()
+			return nil
 		}
 		if err := c.startRound(ctx, n, func() error {
 			if c.opts.Unclaimed {
 				return c.runUnclaimedRound(ctx, n)
+			}
+			if err := c.prefetchManifests(ctx); err != nil {
+				return err
 			}
 			return c.runRound(ctx, n, c.prepareRewrite)
 		}); err != nil {
@@ -181,10 +196,7 @@ func (c *compaction) runRounds(ctx context.Context) error {
 		}
 	}
 
-	if err := c.runDeleteRounds(ctx, n); err != nil {
-		return err
-	}
-	return c.summarize()
+	return c.runDeleteRounds(ctx)
 }
 
 // planRound updates the plan for round n. The first round replans, because the table may have changed

@@ -323,13 +323,13 @@ func TestCompact_FailedGroupsDoNotUseRounds(t *testing.T) {
 	require.Equal(t, 1, f.cat.commits)
 }
 
-// A table whose file list would exceed the memory limit is skipped before its manifests are read.
-func TestCompact_SkipsTableAboveMemoryLimit(t *testing.T) {
+// The memory limit applies to groups, and not to the number of files in the table.
+func TestCompact_SkipsGroupAboveMemoryLimit(t *testing.T) {
 	f := newFixture(t, fixtureOptions{})
 	f.createWithFiles(5)
 
 	rep, err := f.compact(CompactOptions{Plan: plan.Options{Memory: 1 << 10}})
 	require.ErrorIs(t, err, ErrSkipped)
 	require.Equal(t, StatusSkipped, rep.Status)
-	require.Contains(t, rep.Reason, "planning 5 files needs 3200 bytes of memory, but the limit is 1024")
+	require.Regexp(t, "^group of 5 files.* bytes of memory, but the limit is 1024", rep.Reason)
 }

@@ -35,16 +35,17 @@ func (s *StepReport) countEqualityDeletes(live plan.Totals, removed []iceberg.Da
 	}
 }
 
-// runDeleteRounds runs rounds, numbered from n, that only change delete files and repair manifests. It
+// runDeleteRounds runs rounds that only change delete files and repair manifests. It
 // checks for work before acquiring the claim.
-func (c *compaction) runDeleteRounds(ctx context.Context, n int) error {
+func (c *compaction) runDeleteRounds(ctx context.Context) error {
 	// Any committed rewrite has already removed unused delete files and repaired the manifests.
-	committed, _ := c.rep.committedTotals()
+	committed := c.commits() - c.earlier.commits
 	if !c.opts.RewriteDeletes && (committed > 0 || len(c.plan.Unused)+len(c.plan.Malformed) == 0) {
 		return nil
 	}
 
-	for c.moreDeletes = true; c.moreDeletes; n++ {
+	for c.moreDeletes = true; c.moreDeletes; c.rounds++ {
+		n := c.rounds + 1
 		tbl, err := c.Catalog.LoadTable(ctx, c.ident)
 		if err != nil {
 			return fmt.Errorf("load %s: %w", identString(c.ident), err)

@@ -66,6 +66,7 @@ type Maintainer struct {
 	Version  string // compactor version, recorded in snapshot summaries and tasks
 	RunID    string // identifies this run's commits; must be unique
 	Log      zerolog.Logger
+	TempDir  string // holds the file list of a table that is planned in batches; empty means os.TempDir
 	// BeforeRound, if not nil, is called before each round of Compact and Orphans. An error ends the step.
 	BeforeRound func() error
 	// DeleteProgress, if not nil, receives the progress of bulk file deletions. It must not block.

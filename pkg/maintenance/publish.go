@@ -20,6 +20,8 @@ import (
 // row counts against the planned snapshot, acquires the claim, and rebases the results onto the head of
 // main. Groups that cannot be rebased are dropped, and their outputs are left for orphan removal.
 //
+// A table that was planned in batches gets one snapshot per batch.
+//
 // If a group has several results, the first successful one is used. Results that were already published
 // are ignored. A plan older than MinOrphanAge is skipped, because its outputs may have been removed.
 // Publish deletes the file lists of the tasks that succeeded, and returns the same errors as Compact.
@@ -82,18 +84,68 @@ func (c *compaction) publish(ctx context.Context, current *table.Table, results 
 	if len(results) == 0 {
 		return c.setStatus(StatusNothingToDo, "no task results were given")
 	}
-	base, succeeded, err := c.loadResults(ctx, current, results)
+	origin := results[0].Task
+	base, err := c.plannedTable(ctx, current, origin)
 	if err != nil {
 		return err
 	}
-	return c.commitResults(ctx, current, base, succeeded, func(prepared *preparedCommit) { prepared.writtenAt = results[0].Plan.Now })
+	if results, err = selectResults(results, origin); err != nil {
+		return err
+	}
+
+	// The reproduced plan skips the same files as the original, and they have been reported.
+	c.closeBatches()
+	c.batches, c.rep.Groups = plan.NewBatches(origin.Plan, c.TempDir), len(results)
+	var outcome error
+	for len(results) > 0 {
+		var succeeded []rewrite.Result
+		if succeeded, results, err = c.loadNextBatch(ctx, base, results); err != nil {
+			return err
+		}
+		if len(succeeded) == 0 {
+			continue
+		}
+		if c.plan.IsBatch() {
+			if current, err = c.reload(ctx); err != nil {
+				return err
+			}
+		}
+
+		err := c.commitResults(ctx, current, base, succeeded, func(prepared *preparedCommit) { prepared.writtenAt = origin.Plan.Now })
+		switch {
+		case errors.Is(err, errAlreadyPublished):
+			outcome = err
+		case errors.Is(err, ErrSkipped) && c.plan.IsBatch(): // The other batches may still be valid.
+			c.rep.Skipped = append(c.rep.Skipped, Skip{Subject: "batch of " + succeeded[0].Group.ID, Reason: err.Error()})
+		case err != nil:
+			return err
+		}
+	}
+	return c.summarizePublish(outcome)
+}
+
+// summarizePublish sets the final status, given the result of commitResults.
+func (c *compaction) summarizePublish(err error) error {
+	published := errors.Is(err, errAlreadyPublished)
+	switch {
+	case err != nil && !published:
+		return err
+	case published && c.commits()+len(c.rep.Failed)+len(c.rep.Skipped) == 0:
+		return c.setStatus(StatusNothingToDo, errAlreadyPublished.Error())
+	default:
+		return c.summarize()
+	}
 }
 
 // commitResults verifies groups that were rewritten elsewhere against base, the table version that they
-// were planned on, and commits them on the head of main. customize adjusts the commit.
+// were planned on, and commits them on the head of main. customize adjusts the commit. It returns
+// errAlreadyPublished if all outputs are live.
 func (c *compaction) commitResults(ctx context.Context, current, base *table.Table, succeeded []rewrite.Result, customize func(*preparedCommit)) error {
 	if len(succeeded) == 0 {
-		return c.summarize()
+		return nil
+	}
+	for _, r := range succeeded {
+		c.plan.Watch(r.Outputs)
 	}
 
 	// Manifests that are read now need not be read again under the claim.
@@ -101,13 +153,12 @@ func (c *compaction) commitResults(ctx context.Context, current, base *table.Tab
 	if err != nil {
 		return fmt.Errorf("plan %s: %w", tableName(current), err)
 	}
-	c.reportTableSize(head.Live)
-	succeeded = slices.DeleteFunc(succeeded, func(r rewrite.Result) bool { return isLive(head, r.Outputs) })
-	switch {
-	case len(succeeded) == 0 && len(c.rep.Failed)+len(c.rep.Skipped) == 0:
-		return c.setStatus(StatusNothingToDo, errAlreadyPublished.Error())
-	case len(succeeded) == 0:
-		return c.summarize()
+	if c.commits() == 0 {
+		c.reportTableSize(head.Live)
+	}
+	succeeded = slices.DeleteFunc(slices.Clone(succeeded), func(r rewrite.Result) bool { return isLive(head, r.Outputs) })
+	if len(succeeded) == 0 {
+		return errAlreadyPublished
 	}
 
 	work := &rewriteCommit{compaction: c, results: succeeded}
@@ -116,7 +167,8 @@ func (c *compaction) commitResults(ctx context.Context, current, base *table.Tab
 		return err
 	}
 
-	err = c.runRound(ctx, 1, func(_ context.Context, tbl *table.Table, rep *RoundReport) (*preparedCommit, error) {
+	c.rounds++
+	err = c.runRound(ctx, c.rounds, func(_ context.Context, tbl *table.Table, rep *RoundReport) (*preparedCommit, error) {
 		if tbl.Metadata().TableUUID() != base.Metadata().TableUUID() {
 			return nil, fmt.Errorf("%s was dropped and recreated after it was planned: %w", tableName(tbl), ErrSkipped)
 		}
@@ -125,16 +177,10 @@ func (c *compaction) commitResults(ctx context.Context, current, base *table.Tab
 		customize(prepared)
 		return prepared, nil
 	})
-	if errors.Is(err, errAlreadyPublished) {
-		return c.setStatus(StatusNothingToDo, errAlreadyPublished.Error())
-	}
-	if err == nil {
-		err = c.runDeleteRounds(ctx, 2)
-	}
 	if err != nil {
 		return err
 	}
-	return c.summarize()
+	return c.runDeleteRounds(ctx)
 }
 
 // publishedRewrite is the rebaser for groups that another process rewrote.
@@ -177,38 +223,60 @@ func isLive(p *plan.Plan, outputs []iceberg.DataFile) bool {
 		!slices.ContainsFunc(outputs, func(df iceberg.DataFile) bool { return p.Snapshot.ByPath[df.FilePath()] == nil })
 }
 
-// loadResults validates task results, reproduces their plan and reads their outputs. It returns the
-// table version that was planned and the groups that succeeded.
-func (c *compaction) loadResults(ctx context.Context, current *table.Table, results []TaskResult) (base *table.Table, succeeded []rewrite.Result, err error) {
-	if !slices.Equal(results[0].Table, current.Identifier()) {
-		return nil, nil, fmt.Errorf("these are results for %s, not for %s: %w", identString(results[0].Table), tableName(current), ErrSkipped)
+// plannedTable returns the table version that a task was planned on, if its result can be published.
+func (c *compaction) plannedTable(ctx context.Context, current *table.Table, t Task) (*table.Table, error) {
+	if !slices.Equal(t.Table, current.Identifier()) {
+		return nil, fmt.Errorf("these are results for %s, not for %s: %w", identString(t.Table), tableName(current), ErrSkipped)
 	}
-	if err := checkUncommittedAge(results[0].Plan.Now); err != nil {
-		return nil, nil, err
+	if err := checkUncommittedAge(t.Plan.Now); err != nil {
+		return nil, err
 	}
-	p, err := c.replan(ctx, current, results[0].Task)
-	if err != nil {
-		return nil, nil, err
-	}
+	return c.tableOfTask(ctx, current, t)
+}
 
-	var done []TaskResult
-	var groups []plan.Group
-	seen := make(map[string]bool)
-
+// selectResults returns one result per group. It runs before the first batch is committed, because a
+// failed integrity check casts doubt on all results.
+func selectResults(results []TaskResult, origin Task) (selected []TaskResult, err error) {
 	// Only the first result of each group is used, so sort successes before failures.
 	slices.SortStableFunc(results, func(a, b TaskResult) int { return cmp.Compare(min(1, len(a.Error)), min(1, len(b.Error))) })
+	seen := make(map[[2]string]bool) // A result with another digest is kept, so that it is rejected later.
 	for _, r := range results {
-		g, err := p.group(r.Task)
-		if err != nil {
-			return nil, nil, err
+		if err := checkSamePlan(r.Task, origin); err != nil {
+			return nil, err
 		}
-		if seen[r.Group] {
+		key := [2]string{r.Group, r.Digest}
+		if seen[key] {
 			continue
 		}
 		if r.IntegrityFailed {
-			return nil, nil, fmt.Errorf("group %s: %s: %w", r.Group, r.Error, ErrIntegrity)
+			return nil, fmt.Errorf("group %s: %s: %w", r.Group, r.Error, ErrIntegrity)
 		}
-		seen[r.Group] = true
+		seen[key], selected = true, append(selected, r)
+	}
+	return selected, nil
+}
+
+// loadNextBatch reproduces the next batch of the plan, validates its results and reads their outputs. It
+// returns the groups that succeeded, and the results that belong to later batches.
+func (c *compaction) loadNextBatch(ctx context.Context, base *table.Table, results []TaskResult) (succeeded []rewrite.Result, later []TaskResult, err error) {
+	if c.plan, err = c.batches.Next(ctx, base); err != nil {
+		return nil, nil, fmt.Errorf("plan %s: %w", tableName(base), err)
+	}
+	groups := make(map[string]plan.Group, len(c.plan.Groups))
+	for _, g := range c.plan.Groups {
+		groups[g.ID] = g
+	}
+
+	var done []TaskResult
+	for _, r := range results {
+		g, planned := groups[r.Group]
+		if !planned {
+			later = append(later, r)
+			continue
+		}
+		if err := r.checkGroup(g); err != nil {
+			return nil, nil, err
+		}
 
 		if r.Engine == "" {
 			reason := cmp.Or(r.Error, "no outputs: the task was not run by compactor work")
@@ -219,23 +287,19 @@ func (c *compaction) loadResults(ctx context.Context, current *table.Table, resu
 		if r.Checksum != r.computeChecksum() {
 			return nil, nil, fmt.Errorf("the result of %s was modified after compactor work wrote it: %w", r.Group, ErrSkipped)
 		}
-
-		c.rep.Skipped = append(c.rep.Skipped, r.Skipped...)
-		done, groups = append(done, r), append(groups, r.rewrittenPart(g))
+		c.rep.Skipped, done = append(c.rep.Skipped, r.Skipped...), append(done, r)
+	}
+	if len(later) > 0 && !c.batches.More() {
+		return nil, nil, later[0].mismatchError()
 	}
 
 	succeeded = make([]rewrite.Result, len(done))
 	err = parallel.ForEach(ctx, parallel.Requests, done, func(ctx context.Context, i int, r TaskResult) error {
-		outputs, err := readOutputs(ctx, p.tbl, r)
-		succeeded[i] = rewrite.NewResult(groups[i], outputs, r.Engine, r.Ordered)
+		outputs, err := readOutputs(ctx, base, r)
+		succeeded[i] = rewrite.NewResult(r.rewrittenPart(groups[r.Group]), outputs, r.Engine, r.Ordered)
 		return err
 	})
-	if err != nil {
-		return nil, nil, err
-	}
-
-	c.plan, c.rep.Groups = p.plan, len(seen)
-	return p.tbl, succeeded, nil
+	return succeeded, later, err
 }
 
 // readOutputs returns the data files in a result's manifests, after checking that they exist.

@@ -127,7 +127,7 @@ type StepReport struct {
 	EqualityFiles     int                `json:"equality_delete_files_left,omitempty"`
 	EqualityKeys      int64              `json:"equality_delete_records_left,omitempty"`
 	GroupsLeft        int                `json:"groups_left"`
-	FilesLeft         int                `json:"files_left"` // input files of the groups that are left
+	FilesLeft         int                `json:"files_left"` // input files of the groups that are left, and files that were not planned
 	BytesLeft         int64              `json:"bytes_left"`
 	SmallFilesLeft    *int               `json:"small_files_left,omitempty"` // live data files below the minimum size after a compaction
 	Skipped           []Skip             `json:"skipped,omitempty"`
@@ -260,8 +260,17 @@ type RoundReport struct {
 type PlanReport struct {
 	SnapshotID      int64       `json:"snapshot"`
 	EstimatedRounds int         `json:"estimated_rounds"`
-	Groups          []GroupPlan `json:"groups"`
+	Total           GroupTotals `json:"total"`
+	Groups          []GroupPlan `json:"groups"`                 // only the first groups if the table is planned in batches
 	DeleteFiles     int         `json:"delete_files,omitempty"` // removed or replaced independently of the groups
+}
+
+// GroupTotals sums up all planned groups.
+type GroupTotals struct {
+	Groups  int   `json:"groups"`
+	Files   int   `json:"files"`
+	Bytes   int64 `json:"bytes"`
+	Outputs int   `json:"expected_outputs"`
 }
 
 // GroupPlan is one planned group.
@@ -323,16 +332,26 @@ func changeOf(results []rewrite.Result) Change {
 	return sum
 }
 
-func planReport(p *plan.Plan, rounds int) *PlanReport {
-	out := &PlanReport{SnapshotID: p.SnapshotID, EstimatedRounds: rounds}
+// maxListedFiles is the number of files after which a report stops listing the groups of batches.
+const maxListedFiles = 10_000
+
+func (r *PlanReport) addGroups(p *plan.Plan) {
 	for _, g := range p.Groups {
+		full := p.IsBatch() && r.Total.Files >= maxListedFiles
+		r.Total.Groups++
+		r.Total.Files += len(g.Files)
+		r.Total.Bytes += g.Bytes
+		r.Total.Outputs += g.Outputs
+		if full {
+			continue
+		}
+
 		gp := GroupPlan{ID: g.ID, SpecID: g.SpecID, Partition: g.Partition, Bytes: g.Bytes, Rows: g.Rows, Outputs: g.Outputs}
 		for _, f := range g.Files {
 			gp.Files = append(gp.Files, f.Data.FilePath())
 		}
-		out.Groups = append(out.Groups, gp)
+		r.Groups = append(r.Groups, gp)
 	}
-	return out
 }
 
 // statusOf maps a step's error to its status. The Claimer must already have translated its errors

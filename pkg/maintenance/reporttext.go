@@ -292,10 +292,13 @@ func writePlan(line lineFunc, p *PlanReport) {
 	if p == nil {
 		return
 	}
-	line("plan", "%s in about %s", textfmt.Count(len(p.Groups), "group"), textfmt.Count(p.EstimatedRounds, "round"))
+	line("plan", "%s in about %s", textfmt.Count(p.Total.Groups, "group"), textfmt.Count(p.EstimatedRounds, "round"))
 	for i, g := range p.Groups {
 		line(fmt.Sprintf("group %d", i+1), "%s: %s, %s, %s -> %s", cmp.Or(g.Partition, "unpartitioned"),
 			textfmt.Count(len(g.Files), "file"), formatBytes(g.Bytes), textfmt.Count(g.Rows, "row"), textfmt.Count(g.Outputs, "file"))
+	}
+	if omitted := p.Total.Groups - len(p.Groups); omitted > 0 {
+		line("not listed", "%s", textfmt.Count(omitted, "group"))
 	}
 }
 

@@ -119,6 +119,7 @@ func (r TaskResult) rewrittenPart(planned plan.Group) plan.Group {
 // if there are no tasks, the reason.
 func (m *Maintainer) Tasks(ctx context.Context, tbl *table.Table, o CompactOptions) ([]Task, error) {
 	c := &compaction{step: m.newStep(StepCompact, tbl), opts: o}
+	defer c.closeBatches()
 	tasks, err := c.planTasks(ctx, tbl)
 	for _, r := range c.rep.Skipped {
 		m.Log.Warn().Str("table", tableName(tbl)).Str("subject", r.Subject).Str("reason", r.Reason).Msg("files skipped")
@@ -138,6 +139,21 @@ func (c *compaction) planTasks(ctx context.Context, tbl *table.Table) ([]Task, e
 		return nil, err
 	}
 
+	tasks := []Task{}
+	err = c.forEachBatch(ctx, tbl, func() error {
+		batch, err := c.batchTasks(ctx, tbl)
+		tasks = append(tasks, batch...)
+		return err
+	})
+	if err != nil {
+		c.removeFileLists(ctx, tbl, tasks)
+		return nil, err
+	}
+	return tasks, nil
+}
+
+// batchTasks returns the tasks of the current batch, and writes their file lists.
+func (c *compaction) batchTasks(ctx context.Context, tbl *table.Table) ([]Task, error) {
 	out, layout := make([]Task, 0, len(c.plan.Groups)), layoutDigest(tbl)
 	for _, g := range c.plan.Groups {
 		out = append(out, Task{
@@ -158,28 +174,14 @@ func (c *compaction) runWithoutTasks(ctx context.Context) error {
 		return nil
 	case c.plan == nil: // Another shard made the plan.
 		return c.setStatus(StatusNothingToDo, "no group of files is worth rewriting")
+	case c.plan.IsBatch(): // The search for groups has passed over the batches with other work.
+		c.startPass(c.opts.Plan)
+		if err := c.finishPass(ctx); err != nil {
+			return err
+		}
+		return c.summarize()
 	}
-	return c.runRounds(ctx)
-}
-
-// taskPlan is a plan that was reproduced from a task.
-type taskPlan struct {
-	origin Task
-	tbl    *table.Table
-	plan   *plan.Plan
-}
-
-// replan reproduces the plan that t belongs to.
-func (m *Maintainer) replan(ctx context.Context, current *table.Table, t Task) (*taskPlan, error) {
-	tbl, err := m.tableOfTask(ctx, current, t)
-	if err != nil {
-		return nil, err
-	}
-	p, err := plan.New(ctx, tbl, t.Plan)
-	if err != nil {
-		return nil, fmt.Errorf("plan %s: %w", tableName(tbl), err)
-	}
-	return &taskPlan{t, tbl, p}, nil
+	return c.runBatches(ctx)
 }
 
 // tableOfTask returns the table as it was when t was planned.
@@ -233,19 +235,17 @@ func checkSamePlan(t, origin Task) error {
 	return nil
 }
 
-// group returns the group that t identifies, or ErrSkipped if t does not match the plan. The digest
-// shows that the worker was given exactly the files, deletes and counts that the manifests have.
-func (p *taskPlan) group(t Task) (plan.Group, error) {
-	if err := checkSamePlan(t, p.origin); err != nil {
-		return plan.Group{}, err
+// checkGroup returns ErrSkipped unless t describes g. The digest shows that the worker was given exactly
+// the files, deletes and counts that the manifests have.
+func (t Task) checkGroup(g plan.Group) error {
+	if digest, err := groupDigest(g); err != nil || digest == t.Digest {
+		return err
 	}
+	return t.mismatchError()
+}
 
-	if i := slices.IndexFunc(p.plan.Groups, func(g plan.Group) bool { return g.ID == t.Group }); i >= 0 {
-		if digest, err := groupDigest(p.plan.Groups[i]); err != nil || digest == t.Digest {
-			return p.plan.Groups[i], err
-		}
-	}
-	return plan.Group{}, fmt.Errorf("%s does not match the plan reproduced from %s; plan the table again: %w", t.Group, t.Metadata, ErrSkipped)
+func (t Task) mismatchError() error {
+	return fmt.Errorf("%s does not match the plan reproduced from %s; plan the table again: %w", t.Group, t.Metadata, ErrSkipped)
 }
 
 // Work rewrites the groups of tasks, up to parallel at a time. All tasks must belong to one plan. Work

@@ -44,11 +44,13 @@ func (w WorkLeft) String() string {
 	return strings.Join(parts, ", ")
 }
 
-// reportWorkLeft adds the size of the remaining groups to the report of an unfinished compaction.
+// reportWorkLeft adds the size of the remaining groups to the report of an unfinished compaction. All
+// files of the batches that were not planned count too.
 func (c *compaction) reportWorkLeft() {
 	if c.rep.GroupsLeft == 0 {
 		return
 	}
+	c.rep.FilesLeft = c.batches.FilesLeft()
 	for _, g := range c.plan.Groups {
 		c.rep.FilesLeft += len(g.Files)
 		c.rep.BytesLeft += g.Bytes
