@@ -15,6 +15,7 @@ import (
 
 	"compactor/internal/datafile"
 	"compactor/internal/parallel"
+	"compactor/internal/readahead"
 	"compactor/internal/rowsort"
 	"compactor/internal/splice"
 	"compactor/internal/splice/parquet"
@@ -27,6 +28,11 @@ const (
 	maxReaders = 8
 	// bytesPerReader is the memory that a reader needs for one page, compressed and decompressed.
 	bytesPerReader = 2 * parquet.MaxPageBytes
+	// maxSmallFileBytes is the size up to which downloading a whole file is cheaper than selecting columns.
+	maxSmallFileBytes = 1 << 20
+	// The read-ahead cache gets a fraction of the memory, up to maxCacheBytes.
+	cacheMemoryDivisor = 8
+	maxCacheBytes      = 64 << 20
 )
 
 // tailStorage opens a file by first fetching its tail, which holds the footer.
@@ -98,6 +104,7 @@ type ReadStats struct {
 type sketchCollector struct {
 	tbl         *table.Table
 	storage     tailStorage
+	cache       *readahead.Cache
 	tempDir     string
 	fields      []iceberg.NestedField
 	schema      *schema.Resolver
@@ -116,6 +123,15 @@ func Read(ctx context.Context, tbl *table.Table, files []iceberg.DataFile, field
 	if err != nil {
 		return nil, ReadStats{}, err
 	}
+
+	var small []readahead.File
+	for _, f := range files {
+		if f.FileSizeBytes() <= maxSmallFileBytes {
+			small = append(small, f)
+		}
+	}
+	c.cache = readahead.New(ctx, tbl.FS, [][]readahead.File{small}, readahead.Options{Bytes: min(maxCacheBytes, o.Memory/cacheMemoryDivisor), Readers: 1})
+	defer c.cache.Stop()
 
 	concurrency := int(max(1, min(maxReaders, o.Memory/bytesPerReader)))
 	err = parallel.ForEach(ctx, concurrency, files, func(ctx context.Context, _ int, f iceberg.DataFile) error {
@@ -175,7 +191,10 @@ func (c *sketchCollector) countFile(ctx context.Context, f iceberg.DataFile) err
 	if f.FileFormat() != iceberg.ParquetFile {
 		return fmt.Errorf("%w: its format is %s", datafile.ErrUnsupported, f.FileFormat())
 	}
-	in, _, err := c.storage.OpenTail(f.FilePath(), f.FileSizeBytes())
+	in, err := c.cache.Open(ctx, f.FilePath(), func(path string) (icebergio.File, error) {
+		in, _, err := c.storage.OpenTail(path, f.FileSizeBytes())
+		return in, err
+	})
 	if err != nil {
 		return fmt.Errorf("open: %w", err)
 	}
