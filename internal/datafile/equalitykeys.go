@@ -10,7 +10,7 @@ import (
 	iceio "github.com/apache/iceberg-go/io"
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/manifest"
+	"compactor/internal/parallel"
 	"compactor/pkg/rewrite/plan"
 )
 
@@ -25,12 +25,12 @@ type keySchema struct {
 }
 
 // readKeySchemas reads the footers of the equality delete files that apply to files.
-func readKeySchemas(ctx context.Context, tbl *table.Table, storage iceio.IO, files []plan.File) (keySchemas, error) {
+func readKeySchemas(ctx context.Context, tbl *table.Table, storage iceio.IO, files []plan.File, concurrency int) (keySchemas, error) {
 	out, deletes := make(keySchemas), plan.EqualityDeletes(files)
 	_, projectable := plan.KeyColumns(tbl.Schema(), deletes)
 
 	var mu sync.Mutex
-	return out, manifest.ForEach(ctx, deletes, func(_ context.Context, _ int, d *plan.Entry) error {
+	return out, parallel.ForEach(ctx, concurrency, deletes, func(_ context.Context, _ int, d *plan.Entry) error {
 		var types map[int]arrow.DataType
 		err := catchPanic(func() (err error) {
 			types, err = readKeyTypes(tbl, storage, d.Path())

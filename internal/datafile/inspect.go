@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// inspectConcurrency is the number of footers read concurrently.
+	// inspectConcurrency is the number of files measured concurrently.
 	inspectConcurrency = 4
 	// maxPrefetchBytes is the size of the largest file that is fetched in a single request instead
 	// of one request per column.
@@ -79,26 +79,26 @@ func (s skippedFile) Err() error {
 
 // Inspect reads the footer of every file. It skips a file if reading it would lose values, for
 // example because its columns cannot be identified. If reserve is nil, Inspect does not estimate
-// memory, which avoids reading dictionaries.
+// memory, which avoids reading dictionaries, and it opens up to parallel.Requests files at a time.
 func Inspect(ctx context.Context, tbl *table.Table, files []plan.File, reserve reserveFunc) (Inspection, error) {
 	out := Inspection{Footers: make(Footers, len(files))}
 	storage, err := tbl.FS(ctx)
 	if err != nil {
 		return out, fmt.Errorf("open table storage: %w", err)
 	}
-	keys, err := readKeySchemas(ctx, tbl, storage, files)
+
+	concurrency, limit := inspectConcurrency, int64(unreservedPageBytes)
+	if reserve == nil {
+		concurrency, limit = parallel.Requests, 0
+	}
+	keys, err := readKeySchemas(ctx, tbl, storage, files, concurrency)
 	if err != nil {
 		return out, err
 	}
 
 	infos, reasons := make([]*footerInfo, len(files)), make([]error, len(files))
-	err = parallel.ForEach(ctx, inspectConcurrency, files, func(ctx context.Context, i int, f plan.File) error {
+	err = parallel.ForEach(ctx, concurrency, files, func(ctx context.Context, i int, f plan.File) error {
 		inspect := func(limit int64) (*footerInfo, error) { return inspectFile(tbl, storage, f, keys, limit) }
-		limit := int64(unreservedPageBytes)
-		if reserve == nil {
-			limit = 0
-		}
-
 		info, err := inspect(limit)
 		if errors.Is(err, errLargePage) {
 			info, err = inspectWithLargePages(ctx, reserve, inspect)

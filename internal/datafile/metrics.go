@@ -34,7 +34,7 @@ func NewDataFile(tbl *table.Table, schema *iceberg.Schema, footer *metadata.File
 }
 
 // CompleteMetrics adds NaN counts, the bounds of struct fields and the sort order ID (0 if unsorted) to a
-// manifest entry from iceberg-go. tbl is the result of WriterTable.
+// manifest entry from iceberg-go. tbl is the result of WriterTables.Get.
 //
 // It also removes bounds that do not cover all rows. arrow-go omits a column chunk's minimum and
 // maximum when either exceeds 4096 bytes, and iceberg-go (v0.7.0) then derives the file's bounds from

@@ -24,7 +24,7 @@ func HasStructs(sc *iceberg.Schema) bool {
 }
 
 // addStructBounds adds the bounds of struct fields to lower and upper. Like Iceberg Java, it skips
-// fields inside lists and maps. tbl is the result of WriterTable.
+// fields inside lists and maps. tbl is the result of WriterTables.Get.
 //
 // iceberg-go (v0.7.0) computes bounds for top-level columns only, so it is given a view of the
 // footer in which every column is at the top level. Struct fields thereby get the same encoding and

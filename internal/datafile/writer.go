@@ -24,7 +24,7 @@ const schemaKey = "iceberg.schema"
 
 // Layout holds the schemas and writer properties shared by the output files of a file group.
 type Layout struct {
-	tbl        *table.Table    // result of WriterTable
+	tbl        *table.Table    // result of WriterTables.Get
 	input      *iceberg.Schema // schema of the input batches
 	stored     *iceberg.Schema // file schema, with sanitized names
 	Arrow      *arrow.Schema   // file schema in Arrow form, with field IDs
@@ -34,7 +34,7 @@ type Layout struct {
 	schemaJSON string
 }
 
-// NewLayout returns the layout for tbl, a result of WriterTable. lineage adds the row lineage columns.
+// NewLayout returns the layout for tbl, a result of WriterTables.Get. lineage adds the row lineage columns.
 func NewLayout(tbl *table.Table, s plan.Sorting, lineage bool) (*Layout, error) {
 	l := &Layout{tbl: tbl, input: tbl.Schema(), sorting: s}
 	if lineage {

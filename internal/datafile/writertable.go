@@ -3,8 +3,10 @@ package datafile
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/apache/arrow-go/v18/parquet"
 	"github.com/apache/arrow-go/v18/parquet/pqarrow"
@@ -16,13 +18,22 @@ import (
 )
 
 // PlaceholderLocation is the placeholder table location given to iceberg-go's writer. The FileIO passed to
-// WriterTable redirects files created under it to the table's data location.
+// WriterTables.Get redirects files created under it to the table's data location.
 const PlaceholderLocation = "library://writes"
 
-// WriterTable returns a view of tbl with its properties adjusted for writing. The view is never
+// WriterTables creates views of one table for writing. It reuses their metadata, because copying it
+// takes time in proportion to the number of snapshots. It is safe for concurrent use. A nil
+// WriterTables reuses nothing.
+type WriterTables struct {
+	mu        sync.Mutex
+	overrides iceberg.Properties // of the latest view
+	metadata  table.Metadata
+}
+
+// Get returns a view of tbl with its properties adjusted for writing. The view is never
 // committed. storage must redirect new files to the table's data location, whatever path the writer
 // chooses. plainFloats disables dictionary encoding for floating-point columns.
-func WriterTable(tbl *table.Table, storage table.FSysF, group plan.Group, plainFloats bool) (*table.Table, error) {
+func (w *WriterTables) Get(tbl *table.Table, storage table.FSysF, group plan.Group, plainFloats bool) (*table.Table, error) {
 	props := tbl.Properties()
 	// iceberg-go spells codecs and parses Booleans differently from Iceberg Java.
 	codec := strings.ReplaceAll(plan.CodecName(props), "_", "")
@@ -42,18 +53,30 @@ func WriterTable(tbl *table.Table, storage table.FSysF, group plan.Group, plainF
 		return nil, err
 	}
 
-	meta, err := manifest.ModifiedMetadata(tbl, func(b *table.MetadataBuilder) error {
-		err := errors.Join(b.SetProperties(overrides), b.SetLoc(PlaceholderLocation), b.RemoveProperties([]string{table.WriteDataPathKey, table.ObjectStoreEnabledKey}))
+	if w == nil {
+		w = &WriterTables{}
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if !maps.Equal(w.overrides, overrides) {
+		meta, err := writerMetadata(tbl, overrides)
+		if err != nil {
+			return nil, err
+		}
+		w.overrides, w.metadata = overrides, meta
+	}
+	return table.New(tbl.Identifier(), w.metadata, tbl.MetadataLocation(), storage, nil), nil
+}
+
+func writerMetadata(tbl *table.Table, overrides iceberg.Properties) (table.Metadata, error) {
+	return manifest.ModifiedMetadata(tbl, func(b *table.MetadataBuilder) error {
+		err := errors.Join(b.SetProperties(maps.Clone(overrides)), b.SetLoc(PlaceholderLocation), b.RemoveProperties([]string{table.WriteDataPathKey, table.ObjectStoreEnabledKey}))
 		if err != nil || tbl.SortOrder().IsUnsorted() {
 			return err
 		}
 		unsorted := table.UnsortedSortOrder // Otherwise the writer would needlessly sort each batch.
 		return errors.Join(b.AddSortOrder(&unsorted), b.SetDefaultSortOrderID(table.UnsortedSortOrderID))
 	})
-	if err != nil {
-		return nil, err
-	}
-	return table.New(tbl.Identifier(), meta, tbl.MetadataLocation(), storage, nil), nil
 }
 
 // addColumnPathProperties copies per-column properties to out, keyed by Parquet path, which is how

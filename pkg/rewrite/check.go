@@ -8,6 +8,7 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/parallel"
 	"compactor/pkg/rewrite/plan"
 )
 
@@ -39,29 +40,28 @@ func (r *Rewriter) Check(ctx context.Context, tbl *table.Table, planned *plan.Pl
 		return checked, fmt.Errorf("open storage of table: %w", err)
 	}
 
-	var toVerify []Result
 	rewritten := make(map[string]bool)
-	for i := range results {
-		res := &results[i]
+	for _, res := range results {
 		if res.Err != nil {
 			continue
 		}
-		if err := r.checkGroup(ctx, deleteCounter{tbl: tbl, storage: storage, footers: res.footers}, planned, res); err != nil {
+		if err := checkInputs(planned, res.Group); err != nil {
 			return checked, fmt.Errorf("check %s: %w", res.Group.Name(), err)
 		}
 		for _, f := range res.Group.Files {
 			rewritten[f.Data.FilePath()] = true
 		}
-		checked.add(*res)
-		if r.opts.Verify || !res.CountedIndependently {
-			toVerify = append(toVerify, *res)
-		}
 	}
 
-	if err := r.Verify(ctx, tbl, toVerify); err != nil {
+	if err := r.checkGroups(ctx, tbl, planned, results); err != nil {
 		return checked, err
 	}
 
+	for _, res := range results {
+		if res.Err == nil {
+			checked.add(res)
+		}
+	}
 	if checked.RowsIn-checked.RowsDeleted != checked.RowsOut {
 		return checked, fmt.Errorf("%w: %d rows in, %d deleted, %d out", ErrIntegrity, checked.RowsIn, checked.RowsDeleted, checked.RowsOut)
 	}
@@ -77,11 +77,42 @@ func (c *CheckResult) add(res Result) {
 	c.RowsOut += res.RowsOut
 }
 
-func (r *Rewriter) checkGroup(ctx context.Context, c deleteCounter, planned *plan.Plan, res *Result) error {
-	if err := checkInputs(planned, res.Group); err != nil {
-		return err
+// checkGroups counts the rows of each group and verifies its values if necessary. It finishes all
+// reads of a group together, while the group's files are cached.
+func (r *Rewriter) checkGroups(ctx context.Context, tbl *table.Table, planned *plan.Plan, results []Result) error {
+	cache := r.newCheckCache(ctx, tbl, results, r.verifies)
+	defer cache.Stop()
+	tbl = withCache(tbl, cache)
+	storage, err := tbl.FS(ctx)
+	if err != nil {
+		return fmt.Errorf("open storage of table: %w", err)
 	}
 
+	return parallel.ForEach(ctx, r.opts.Parallel, results, func(ctx context.Context, i int, _ Result) error {
+		res := &results[i]
+		if res.Err != nil {
+			return nil
+		}
+		if err := r.checkRowCount(ctx, deleteCounter{tbl: tbl, storage: storage, footers: res.footers}, res); err != nil {
+			return fmt.Errorf("check %s: %w", res.Group.Name(), err)
+		}
+
+		// The plan remembers the references, which unusedDeleteFinder would download one by one.
+		for _, d := range positionDeletes(res.Group.Files) {
+			if _, err := planned.ReferencedFiles(ctx, storage, d); err != nil {
+				return err
+			}
+		}
+
+		if !r.verifies(res.Group) {
+			return nil
+		}
+		defer cache.Release(append(dataFiles(res.Group), outputFiles(*res)...)...)
+		return r.verifyGroup(ctx, tbl, *res)
+	})
+}
+
+func (r *Rewriter) checkRowCount(ctx context.Context, c deleteCounter, res *Result) error {
 	var in, out int64
 	for _, f := range res.Group.Files {
 		in += f.Data.Count()

@@ -2,8 +2,6 @@ package rewrite
 
 import (
 	"context"
-	"maps"
-	"slices"
 	"strings"
 	"sync"
 
@@ -13,9 +11,13 @@ import (
 
 	"compactor/internal/datafile"
 	"compactor/internal/deletefile"
-	"compactor/internal/manifest"
+	"compactor/internal/parallel"
 	"compactor/pkg/rewrite/plan"
 )
+
+// deleteReaders is the number of delete files that are decoded concurrently. Each may hold several
+// megabytes, so hiding latency is left to the read-ahead cache.
+const deleteReaders = 8
 
 // deleteCounter counts deleted rows independently of the engines. It uses the manifest's count for
 // deletion vectors, a separate reader for position deletes, and its own filter for equality deletes.
@@ -62,7 +64,7 @@ func readDeletedRows(ctx context.Context, storage iceio.IO, files []plan.File, r
 		out[f.Data.FilePath()] = rows.Bitmap
 	}
 
-	err := manifest.ForEach(ctx, files, func(_ context.Context, _ int, f plan.File) error {
+	err := parallel.ForEach(ctx, deleteReaders, files, func(_ context.Context, _ int, f plan.File) error {
 		if v := f.Applied.Vector; v != nil {
 			return out[f.Data.FilePath()].AddVector(storage, v.File)
 		}
@@ -72,7 +74,9 @@ func readDeletedRows(ctx context.Context, storage iceio.IO, files []plan.File, r
 		return nil, err
 	}
 
-	return out, manifest.ForEach(ctx, slices.Collect(maps.Keys(targets)), func(ctx context.Context, _ int, deletes string) error {
+	return out, parallel.ForEach(ctx, deleteReaders, positionDeletes(files), func(ctx context.Context, _ int, d *plan.Entry) error {
+		deletes := d.Path()
+
 		// Delete files are sorted by path, so one lookup serves many rows.
 		var lastPath string
 		var rows *target
@@ -87,6 +91,20 @@ func readDeletedRows(ctx context.Context, storage iceio.IO, files []plan.File, r
 			}
 		})
 	})
+}
+
+// positionDeletes returns the distinct position delete files that apply to files.
+func positionDeletes(files []plan.File) (deletes []*plan.Entry) {
+	seen := make(map[string]bool)
+	for _, f := range files {
+		for _, d := range f.Applied.Positional {
+			if !seen[d.Path()] {
+				seen[d.Path()] = true
+				deletes = append(deletes, d)
+			}
+		}
+	}
+	return deletes
 }
 
 // deletesForPath returns the position deletes and deletion vectors that may reference path.

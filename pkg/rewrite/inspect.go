@@ -8,6 +8,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/datafile"
+	"compactor/internal/parallel"
 	"compactor/internal/splice/parquet"
 	"compactor/pkg/rewrite/plan"
 )
@@ -18,13 +19,25 @@ import (
 //
 // Inspect writes nothing, and returns an error only if ctx is canceled.
 func Inspect(ctx context.Context, tbl *table.Table, p *plan.Plan) error {
+	footers := newFooterReader(ctx, tbl, p.Groups)
+	defer footers.deletes.Stop()
+
+	inspections, errs := make([]datafile.Inspection, len(p.Groups)), make([]error, len(p.Groups))
+	err := parallel.ForEach(ctx, parallel.Requests, p.Groups, func(ctx context.Context, i int, g plan.Group) error {
+		inspection, err := datafile.Inspect(ctx, footers.wrap(tbl, g), g.Files, nil)
+		if errs[i] = err; len(inspection.Skipped) > 0 {
+			inspections[i] = datafile.Inspection{Files: inspection.Files, Skipped: inspection.Skipped}
+		}
+		return context.Cause(ctx)
+	})
+	if err != nil {
+		return fmt.Errorf("inspect planned files: %w", err)
+	}
+
 	var groups []plan.Group
 	skipped := p.Skipped
-	for _, g := range p.Groups {
-		inspection, err := datafile.Inspect(ctx, tbl, g.Files, nil)
-		switch {
-		case ctx.Err() != nil:
-			return fmt.Errorf("inspect planned files: %w", context.Cause(ctx))
+	for i, g := range p.Groups {
+		switch inspection, err := inspections[i], errs[i]; {
 		case err != nil:
 			skipped = append(skipped, plan.Skip{Subject: g.Name(), Reason: err.Error(), Files: len(g.Files), Bytes: g.Bytes})
 			continue

@@ -9,6 +9,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"golang.org/x/sync/errgroup"
 
+	"compactor/internal/parallel"
 	"compactor/internal/recorder"
 	"compactor/pkg/rewrite/plan"
 )
@@ -66,9 +67,6 @@ func discardOutputs(ctx context.Context, tbl *table.Table, rec *recorder.Recorde
 	return err
 }
 
-// removeConcurrency is the number of files that are deleted concurrently.
-const removeConcurrency = 8
-
 // removeAll deletes files and returns the paths that no longer exist, including any that were already
 // missing. It reopens the storage, because an existing handle is bound to a context that may have ended.
 func removeAll(ctx context.Context, tbl *table.Table, paths []string) ([]string, error) {
@@ -78,7 +76,7 @@ func removeAll(ctx context.Context, tbl *table.Table, paths []string) ([]string,
 	}
 	failed := make([]error, len(paths))
 	var work errgroup.Group
-	work.SetLimit(removeConcurrency)
+	work.SetLimit(parallel.Requests)
 	for i, path := range paths {
 		work.Go(func() error {
 			if err := storage.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {

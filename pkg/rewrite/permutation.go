@@ -87,6 +87,7 @@ func (p *permutation) finish() *permutation {
 	if p == nil || p.buffer.Flush() != nil {
 		return nil
 	}
+	p.buffer, p.schema, p.numberedSchema = nil, nil, nil // A round may hold thousands of permutations.
 	return p
 }
 

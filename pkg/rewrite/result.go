@@ -7,6 +7,7 @@ import (
 
 	"compactor/internal/datafile"
 	"compactor/internal/deletefile"
+	"compactor/internal/readahead"
 	"compactor/pkg/rewrite/plan"
 )
 
@@ -38,7 +39,8 @@ type Result struct {
 	ordered     bool             // the outputs preserve the input row order
 	permutation *permutation     // maps input rows to sorted rows; nil if unknown
 	created     []string         // every path that the group created
-	footers     datafile.Footers // input footers; may be nil for a spliced group
+	footers     datafile.Footers // input footers; nil unless Check needs them
+	cache       *readahead.Cache // inputs of the whole Rewrite call; Check empties it
 	// dropped holds, by input path, all rows omitted from a group that has equality deletes. It is
 	// nil if they could not be determined.
 	dropped map[string]*deletefile.Bitmap

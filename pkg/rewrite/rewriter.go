@@ -7,12 +7,12 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/iceberg-go/table"
 	"github.com/rs/zerolog"
-	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/semaphore"
 
 	"compactor/internal/datafile"
@@ -77,6 +77,11 @@ type Progress struct {
 type Rewriter struct {
 	opts   Options
 	memory *semaphore.Weighted
+
+	// The groups of one call share these, because creating them costs more than a tiny group does.
+	// They are set only in the copy of the Rewriter that the call makes.
+	writerTables *datafile.WriterTables
+	codecs       *sharedCodecs
 }
 
 // New returns a Rewriter.
@@ -109,18 +114,9 @@ func (r *Rewriter) RewritePart(ctx context.Context, tbl *table.Table, groups []p
 	// With fewer groups than workers, each group gets more memory.
 	worker := *r
 	worker.opts.Parallel = max(1, min(r.opts.Parallel, total))
+	worker.writerTables, worker.codecs = &datafile.WriterTables{}, &sharedCodecs{}
 
-	results := make([]Result, len(groups))
-	var work errgroup.Group
-	work.SetLimit(r.opts.Parallel)
-	for i, g := range groups {
-		work.Go(func() error {
-			results[i] = worker.rewriteGroup(ctx, tbl, g)
-			return nil
-		})
-	}
-	_ = work.Wait() // no goroutine above returns an error
-
+	results := worker.rewriteGroups(ctx, tbl, groups)
 	if ctx.Err() == nil {
 		return results, nil
 	}
@@ -147,8 +143,39 @@ func checkDisjoint(groups []plan.Group) error {
 	return nil
 }
 
-// rewriteGroup rewrites a single group and cleans up after a failure.
-func (r *Rewriter) rewriteGroup(ctx context.Context, tbl *table.Table, g plan.Group) Result {
+// rewriteGroups starts the groups in order. A group occupies a worker only while it needs a CPU:
+// its small inputs are downloaded before, and its uploads finish afterward.
+func (r *Rewriter) rewriteGroups(ctx context.Context, tbl *table.Table, groups []plan.Group) []Result {
+	cache := r.newRewriteCache(ctx, tbl, groups)
+	defer cache.Stop()
+	tbl = withCache(tbl, cache)
+	budget := newUploadBudget(r.memoryFor(len(groups)) / uploadMemoryDivisor)
+
+	results := make([]Result, len(groups))
+	workers := make(chan struct{}, r.opts.Parallel)
+	var running sync.WaitGroup
+	for i, g := range groups {
+		workers <- struct{}{}
+		running.Go(func() {
+			res := r.rewriteGroup(ctx, tbl, g, budget, func() { <-workers })
+			if res.Err != nil || !r.verifies(g) { // Check will not read the data files.
+				cache.Release(dataFiles(g)...)
+				res.footers = nil
+			}
+			res.cache = cache
+			results[i] = res
+		})
+	}
+	running.Wait()
+	return results
+}
+
+// rewriteGroup rewrites a single group and cleans up after a failure. It calls releaseWorker once
+// only uploads remain.
+func (r *Rewriter) rewriteGroup(ctx context.Context, tbl *table.Table, g plan.Group, budget uploadBudget, releaseWorker func()) Result {
+	outputs := uploads{budget: budget}
+	tbl = outputs.wrap(ctx, tbl)
+
 	res := Result{Group: g}
 	res.countInputs()
 	start := time.Now()
@@ -160,6 +187,12 @@ func (r *Rewriter) rewriteGroup(ctx context.Context, tbl *table.Table, g plan.Gr
 		if err != nil && res.Engine.Reason == string(ruleCorrupt) && !strings.Contains(err.Error(), res.Engine.Detail) {
 			err = fmt.Errorf("%w (%s)", err, res.Engine.Detail) // The splice engine names the column.
 		}
+	}
+
+	// An upload that is still running could fail, or create its file after the cleanup.
+	releaseWorker()
+	if uploadErr := outputs.wait(); uploadErr != nil {
+		err = errors.Join(err, uploadErr)
 	}
 	res.Elapsed = time.Since(start)
 	res.created = rec.Paths()
@@ -186,7 +219,7 @@ func (r *Rewriter) trySplice(ctx context.Context, tbl *table.Table, rec *recorde
 	}
 
 	err = r.checkSpliceable(tbl, res.Group)
-	if err == nil && (r.opts.Verify || hasEqualityDeletes(res.Group)) { // Check will decode the files.
+	if err == nil && r.verifies(res.Group) { // Check will decode the files.
 		err = r.inspectForSplice(ctx, tbl, res)
 	}
 	if err == nil {
@@ -255,7 +288,7 @@ func (r *Rewriter) writeGroup(ctx context.Context, tbl *table.Table, rec *record
 		return err
 	}
 
-	return r.resize(ctx, generalRun{tbl: tbl, group: res.Group, recorder: rec, plainFloats: plainFloats}, res)
+	return r.resize(ctx, generalRun{rewriter: r, tbl: tbl, group: res.Group, recorder: rec, plainFloats: plainFloats}, res)
 }
 
 // withReservedMemory runs work while holding its part of the memory budget.

@@ -10,6 +10,7 @@ import (
 	"math/big"
 	"slices"
 	"strconv"
+	"sync"
 
 	arrowparquet "github.com/apache/arrow-go/v18/parquet"
 	"github.com/apache/arrow-go/v18/parquet/compress"
@@ -67,11 +68,24 @@ type spliceRun struct {
 	pages   column.Counts
 }
 
+// sharedCodecs holds the compressors for the groups of one table.
+type sharedCodecs struct {
+	once sync.Once
+	pool *parquet.CodecPool
+}
+
+// get returns the pool. All calls must pass the same arguments.
+func (c *sharedCodecs) get(codec parquet.Codec, level int) *parquet.CodecPool {
+	c.once.Do(func() { c.pool = parquet.NewCodecPool(codec, level) })
+	return c.pool
+}
+
 // pendingInputs holds loaded row groups until there are enough to process.
 type pendingInputs struct {
 	rowGroups   []splice.RowGroup
 	rows, bytes int64
 	cost        int64 // bytes held of the reader's budget
+	metadata    int64 // estimated bytes of parsed footers, which exceed the size of tiny files
 }
 
 func (p *pendingInputs) add(rg inputRowGroup) {
@@ -79,6 +93,7 @@ func (p *pendingInputs) add(rg inputRowGroup) {
 	p.rows += rg.Rows()
 	p.bytes += rg.Bytes()
 	p.cost += rg.cost
+	p.metadata += rowGroupMetadataBytes + chunkMetadataBytes*int64(len(rg.File.Footer.RowGroups[0].Columns))
 }
 
 // spliceGroup splices res.Group and records the outputs in res.
@@ -122,7 +137,7 @@ func (s *spliceRun) run(ctx context.Context, res *Result) error {
 // prepare sets up the reader and writer. If dropped is nil, it reads the deleted rows.
 func (s *spliceRun) prepare(ctx context.Context, dropped map[string]*deletefile.Bitmap) error {
 	var err error
-	if s.writerTable, err = datafile.WriterTable(s.tbl, recordingFS(s.tbl, s.recorder), s.group, false); err != nil {
+	if s.writerTable, err = s.rewriter.writerTables.Get(s.tbl, recordingFS(s.tbl, s.recorder), s.group, false); err != nil {
 		return err
 	}
 	if s.storage, err = openRecordingStorage(ctx, s.tbl, s.recorder); err != nil {
@@ -231,7 +246,7 @@ func (s *spliceRun) setOptions() error {
 	level := props.GetInt(plan.CompressionLevelKey, compress.DefaultCompressionLevel)
 	s.opts = splice.Options{
 		Column: column.Options{
-			Codecs: parquet.NewCodecPool(parquet.Codec(codec), level), Buffers: &column.Buffers{},
+			Codecs: s.rewriter.codecs.get(parquet.Codec(codec), level), Buffers: &column.Buffers{},
 			Codec: parquet.Codec(codec), V2: pageVersion == arrowparquet.DataPageV2,
 			PageBytes:       props.GetInt(table.ParquetPageSizeBytesKey, table.ParquetPageSizeBytesDefault),
 			PageRows:        props.GetInt(table.ParquetPageRowLimitKey, table.ParquetPageRowLimitDefault),
@@ -348,7 +363,8 @@ func (s *spliceRun) addRowGroup(ctx context.Context, rg inputRowGroup, res *Resu
 	pending, maxBytes := &s.pending, min(s.rowGroupBytes, s.group.Target().Size/2)
 	exceedsLimit := pending.rows+rg.Rows() > s.rowLimit || pending.bytes+rg.Bytes() > maxBytes || pending.cost+rg.cost > s.memory.rowGroup
 	reachedTarget := s.autoRowGroups && pending.rows >= targetRowGroupRows && pending.bytes >= targetRowGroupBytes
-	if rg.IsCopy() || exceedsLimit || reachedTarget {
+	tooManyFooters := pending.metadata > s.memory.rowGroup
+	if rg.IsCopy() || exceedsLimit || tooManyFooters || reachedTarget {
 		if err := s.flush(ctx); err != nil {
 			return err
 		}

@@ -24,7 +24,8 @@ const (
 	maxWholeFetchBytes = 8 << 20
 	// prefetchFiles is the number of files fetched ahead of the row group being assembled.
 	prefetchFiles = 16
-	// fetchConcurrency is how many files are fetched at once.
+	// fetchConcurrency is how many files are opened and parsed at once. Small remote files are
+	// already in the read-ahead cache by then.
 	fetchConcurrency = 8
 	// fetchCopies counts the copies of a file in memory during a fetch: ours and the storage client's.
 	fetchCopies = 2

@@ -23,6 +23,10 @@ const (
 	memoryPerWorker = 24 << 20
 	// fetchReserveBytes is room for files that are being fetched.
 	fetchReserveBytes = 3 * maxWholeFetchBytes
+	// rowGroupMetadataBytes and chunkMetadataBytes estimate the parsed metadata of an input row group
+	// and of each of its columns.
+	rowGroupMetadataBytes = 2 << 10
+	chunkMetadataBytes    = 512
 )
 
 // spliceMemory divides the memory of a group. All sizes are in bytes.

@@ -14,6 +14,17 @@ import (
 	"compactor/internal/splice"
 )
 
+// withStorage returns a view of tbl whose storage is wrapped, unless it is read-only.
+func withStorage(tbl *table.Table, wrap func(context.Context, iceio.WriteFileIO) iceio.IO) *table.Table {
+	return table.New(tbl.Identifier(), tbl.Metadata(), tbl.MetadataLocation(), func(ctx context.Context) (iceio.IO, error) {
+		storage, err := tbl.FS(ctx)
+		if writable, ok := storage.(iceio.WriteFileIO); ok && err == nil {
+			return wrap(ctx, writable), nil
+		}
+		return storage, err //nolint:wrapcheck // The wrapper passes errors through.
+	}, nil)
+}
+
 // recordingFS returns openRecordingStorage in the form that iceberg-go tables use.
 func recordingFS(tbl *table.Table, rec *recorder.Recorder) table.FSysF {
 	return func(ctx context.Context) (iceio.IO, error) { return openRecordingStorage(ctx, tbl, rec) }
@@ -51,11 +62,18 @@ func (s recordingStorage) Create(name string) (iceio.FileWriter, error) {
 
 // asRangeStorage returns the underlying storage if it supports range operations, and nil otherwise.
 func asRangeStorage(storage iceio.WriteFileIO) rangeStorage {
-	if s, recorded := storage.(recordingStorage); recorded {
-		storage = s.WriteFileIO
+	switch s := storage.(type) {
+	case recordingStorage:
+		return asRangeStorage(s.WriteFileIO)
+	case uploadingStorage:
+		return asRangeStorage(s.WriteFileIO)
+	case cachedStorage:
+		return asRangeStorage(s.WriteFileIO)
+	case rangeStorage:
+		return s
+	default:
+		return nil
 	}
-	r, _ := storage.(rangeStorage)
-	return r
 }
 
 func (s recordingStorage) WriteFile(name string, p []byte) error {

@@ -12,6 +12,7 @@ import (
 	iceio "github.com/apache/iceberg-go/io"
 
 	"compactor/internal/manifest"
+	"compactor/internal/parallel"
 	"compactor/pkg/rewrite/plan"
 )
 
@@ -133,7 +134,7 @@ func (d unusedDeleteFinder) checkUnknownPaths(ctx context.Context, removed map[i
 	}
 
 	var mu sync.Mutex
-	err := manifest.ForEach(ctx, d.plan.Snapshot.Deletes.All, func(ctx context.Context, _ int, e *plan.Entry) error {
+	err := parallel.ForEach(ctx, deleteReaders, d.plan.Snapshot.Deletes.All, func(ctx context.Context, _ int, e *plan.Entry) error {
 		if !removed[e.File] || e.File.ContentType() != iceberg.EntryContentPosDeletes {
 			return nil
 		}

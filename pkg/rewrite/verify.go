@@ -12,6 +12,7 @@ import (
 
 	"compactor/internal/datafile"
 	"compactor/internal/deletefile"
+	"compactor/internal/parallel"
 	"compactor/internal/rowsort"
 	"compactor/pkg/rewrite/plan"
 )
@@ -26,20 +27,16 @@ const scanBatchRows = 8 << 10
 //
 // The error wraps ErrIntegrity if the checksums differ. Verify writes nothing.
 func (r *Rewriter) Verify(ctx context.Context, tbl *table.Table, results []Result) error {
-	work, ctx := errgroup.WithContext(ctx)
-	work.SetLimit(r.opts.Parallel)
-	for _, res := range results {
+	cache := r.newCheckCache(ctx, tbl, results, func(plan.Group) bool { return true })
+	defer cache.Stop()
+	tbl = withCache(tbl, cache)
+
+	return parallel.ForEach(ctx, r.opts.Parallel, results, func(ctx context.Context, _ int, res Result) error {
 		if res.Err != nil {
-			continue
-		}
-		work.Go(func() error {
-			if err := r.verifyGroup(ctx, tbl, res); err != nil {
-				return fmt.Errorf("verify %s: %w", res.Group.Name(), err)
-			}
 			return nil
-		})
-	}
-	return work.Wait() //nolint:wrapcheck // wrapped with the group above
+		}
+		return r.verifyGroup(ctx, tbl, res)
+	})
 }
 
 func (r *Rewriter) verifyGroup(ctx context.Context, tbl *table.Table, res Result) error {
@@ -61,11 +58,11 @@ func (r *Rewriter) verifyGroup(ctx context.Context, tbl *table.Table, res Result
 		return err
 	})
 	if err := sides.Wait(); err != nil {
-		return err //nolint:wrapcheck // wrapped with the group by the caller
+		return fmt.Errorf("verify %s: %w", res.Group.Name(), err)
 	}
 
 	if before != after {
-		return fmt.Errorf("%w: the inputs hash to %s, the outputs to %s", ErrIntegrity, before, after)
+		return fmt.Errorf("verify %s: %w: the inputs hash to %s, the outputs to %s", res.Group.Name(), ErrIntegrity, before, after)
 	}
 	return nil
 }
