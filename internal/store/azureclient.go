@@ -18,8 +18,9 @@ import (
 func (s *Store) azureFactory(_ context.Context, props map[string]string) (Backend, error) {
 	clock, attempts := &serverClock{}, s.opts.S3.MaxAttempts
 	conf := &container.ClientOptions{ClientOptions: azcore.ClientOptions{
-		Transport: &rateLimitedClient{http: s.http, limiter: s.limiter, clocks: []*serverClock{clock, &s.clock}},
-		Retry:     policy.RetryOptions{MaxRetries: cmp.Or(int32(attempts-1), -1)},
+		Transport:       &limitedClient{store: s, http: s.http, clock: clock},
+		Retry:           policy.RetryOptions{MaxRetries: cmp.Or(int32(attempts-1), -1)},
+		PerCallPolicies: []policy.Policy{retryHistoryPolicy{}},
 		// Per-retry policies run after the policy that sets the token.
 		PerRetryPolicies: []policy.Policy{copySourceAuthPolicy{}},
 	}}

@@ -236,12 +236,13 @@ func (w *s3Writer) copyOrUpload(part int32, from sourceRange) error {
 // concurrency slots as the previous attempt, which reduces the load on an overloaded object store.
 func (w *s3Writer) requestCopy(in *s3.UploadPartCopyInput) (types.CompletedPart, error) {
 	noRetries := func(o *s3.Options) { o.Retryer = retry.AddWithMaxAttempts(o.Retryer, 1) }
+	ctx := withRetryHistory(w.ctx)
 	for attempt := 1; ; attempt++ {
 		weight := int64(min(1<<(attempt-1), maxConcurrentCopies))
 		if err := w.backend.copies.slots.Acquire(w.ctx, weight); err != nil {
 			return types.CompletedPart{}, err //nolint:wrapcheck // The caller returns the context's cause.
 		}
-		out, err := w.backend.api.UploadPartCopy(w.ctx, in, noRetries)
+		out, err := w.backend.api.UploadPartCopy(ctx, in, noRetries)
 		w.backend.copies.slots.Release(weight)
 		if err == nil {
 			r := out.CopyPartResult

@@ -33,4 +33,7 @@
 //
 // Store and FS are safe for concurrent use. A file allows concurrent calls to ReadAt, but Read and
 // Seek share one position. A Writer is not safe for concurrent use, except for Abort.
+//
+// A Store limits its requests in flight to MaxRequests, so callers need not coordinate. Open files,
+// idle writers and paused listings do not count toward the limit.
 package store

@@ -280,8 +280,8 @@ func (f *FS) Stat(name string) (fs.FileInfo, error) {
 
 // List yields every object under prefix, recursively. The prefix is treated as a directory: "s3://b/t"
 // and "s3://b/t/" are equivalent, and neither contains "s3://b/t2/x". A missing directory is empty.
-// Paths begin with prefix exactly as given. Iteration stops after an error, or when either ctx or
-// f's context is done.
+// Paths begin with prefix exactly as given, and are in no particular order. Iteration stops after an
+// error, or when either ctx or f's context is done.
 func (f *FS) List(ctx context.Context, prefix string) iter.Seq2[Object, error] {
 	return func(yield func(Object, error) bool) {
 		b, err := f.backend("list", prefix)

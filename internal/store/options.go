@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
+
+	"compactor/internal/parallel"
 )
 
 // Addressing styles of an S3 endpoint.
@@ -32,6 +34,7 @@ type S3Options struct {
 	// MaxAttempts is the maximum number of attempts per request; 0 means 6.
 	MaxAttempts int
 	// StallTimeout is how long a connection may make no progress before it fails; 0 means one minute.
+	// An attempt that can be retried is abandoned sooner.
 	StallTimeout time.Duration
 
 	// sse and sseKey select the server-side encryption and KMS key of new objects. If they are empty,
@@ -78,6 +81,9 @@ type Options struct {
 	// Concurrency is how many parts one writer has in flight; 0 means 3. A writer holds at most
 	// Concurrency+1 parts in memory.
 	Concurrency int
+	// MaxRequests limits the requests in flight to all object stores; 0 means parallel.Requests. The
+	// limit drops while an object store throttles requests. Local files are exempt.
+	MaxRequests int
 	// RequestsPerSecond limits the requests to all object stores, including retries; 0 means no limit.
 	// The burst size is one second's worth. Local files are exempt.
 	RequestsPerSecond int
@@ -113,5 +119,12 @@ func (o Options) withDefaults() Options {
 	o.Concurrency = cmp.Or(o.Concurrency, defaultConcurrency)
 	o.S3.MaxAttempts = cmp.Or(o.S3.MaxAttempts, defaultAttempts)
 	o.S3.StallTimeout = cmp.Or(o.S3.StallTimeout, defaultStallTimeout)
+
+	o.MaxRequests = cmp.Or(o.MaxRequests, parallel.Requests)
+	if o.RequestsPerSecond > 0 {
+		// Requests hold a slot while they wait for the rate limit. A long line would delay a cleanup.
+		const maxWaitSeconds = 4
+		o.MaxRequests = min(o.MaxRequests, maxWaitSeconds*min(o.RequestsPerSecond, o.MaxRequests))
+	}
 	return o
 }

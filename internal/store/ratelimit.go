@@ -2,40 +2,10 @@ package store
 
 import (
 	"context"
-	"fmt"
 	"net"
-	"net/http"
 
 	"golang.org/x/time/rate"
 )
-
-// rateLimitedClient applies the request rate limit to every attempt and records the server's clock.
-type rateLimitedClient struct {
-	http    *http.Client
-	limiter *rate.Limiter
-	clocks  []*serverClock
-}
-
-func (c *rateLimitedClient) Do(req *http.Request) (resp *http.Response, err error) {
-	if err := c.limiter.Wait(req.Context()); err != nil {
-		if cause := context.Cause(req.Context()); cause != nil {
-			err = cause
-		}
-		return nil, fmt.Errorf("wait for the request rate limit: %w", err)
-	}
-
-	if publish := publishRequestFrom(req.Context()); publish != nil {
-		resp, err = publish.send(c.http, req)
-	} else {
-		resp, err = c.http.Do(req)
-	}
-	if err == nil {
-		for _, clock := range c.clocks {
-			clock.observe(resp)
-		}
-	}
-	return resp, redactQuery(err)
-}
 
 // newRequestLimiter returns a request rate limiter, which is unlimited unless perSecond is positive.
 func newRequestLimiter(perSecond int) *rate.Limiter {

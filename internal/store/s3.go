@@ -5,14 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"iter"
 	"strings"
 	"sync/atomic"
 	"time"
 
 	icebergio "github.com/apache/iceberg-go/io"
 	"github.com/aws/aws-sdk-go-v2/aws"
-	"github.com/aws/aws-sdk-go-v2/aws/ratelimit"
 	"github.com/aws/aws-sdk-go-v2/aws/retry"
 	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
 	"github.com/aws/aws-sdk-go-v2/config"
@@ -50,6 +48,7 @@ type s3Backend struct {
 	smallObject int64
 	partSize    int64
 	concurrency int
+	listPages   int // pages in flight per listing
 	backoff     *retry.ExponentialJitterBackoff
 	copies      copySupport
 	equalParts  bool // all parts of an upload except the last must have the same size
@@ -111,15 +110,7 @@ func newS3Backend(ctx context.Context, o S3Options, s *Store, vended *VendedCred
 		cfg.Credentials = o.role.assume(cfg)
 	}
 
-	// Disable the SDK's shared retry quota, which would fail unrelated requests while one prefix is
-	// throttled.
-	cfg.Retryer = func() aws.Retryer {
-		return retry.NewStandard(func(ro *retry.StandardOptions) {
-			ro.MaxAttempts = o.MaxAttempts
-			ro.MaxBackoff = maxBackoff
-			ro.RateLimiter = ratelimit.None
-		})
-	}
+	cfg.Retryer = func() aws.Retryer { return newRetryer(o.MaxAttempts) }
 	if vended != nil {
 		cache, standard := aws.NewCredentialsCache(vended), cfg.Retryer
 		cfg.Credentials = cache
@@ -129,7 +120,7 @@ func newS3Backend(ctx context.Context, o S3Options, s *Store, vended *VendedCred
 	}
 
 	clock := &serverClock{}
-	client := &rateLimitedClient{http: httpClient, limiter: s.limiter, clocks: []*serverClock{clock, &s.clock}}
+	client := &limitedClient{store: s, http: httpClient, clock: clock}
 	if o.unsignedClient != nil {
 		client.http, cfg.Credentials = o.unsignedClient, aws.AnonymousCredentials{}
 	}
@@ -148,6 +139,7 @@ func newS3Backend(ctx context.Context, o S3Options, s *Store, vended *VendedCred
 			so.EndpointResolverV2 = &bucketRegionResolver{next: s3.NewDefaultEndpointResolverV2(), client: httpClient}
 		}
 		o.properties.selectEndpoint(so)
+		so.APIOptions = append(so.APIOptions, addRetryHistory)
 		so.UsePathStyle = o.URLStyle == StylePath || (o.URLStyle == StyleAuto && customEndpoint)
 		// Responses to range requests have no checksum to validate.
 		so.ResponseChecksumValidation = aws.ResponseChecksumValidationWhenRequired
@@ -165,6 +157,7 @@ func (s *Store) newBackend(api s3API, retryer aws.Retryer, o S3Options, clock *s
 	return &s3Backend{
 		api: api, retryer: retryer, opts: o, clock: clock,
 		smallObject: s.opts.SmallObject, partSize: s.opts.PartSize, concurrency: s.opts.Concurrency,
+		listPages:  max(1, s.opts.MaxRequests/requestsPerListPage),
 		backoff:    retry.NewExponentialJitterBackoff(maxBackoff),
 		equalParts: strings.Contains(o.Endpoint, ".r2.cloudflarestorage.com"),
 		copies:     copySupport{slots: semaphore.NewWeighted(maxConcurrentCopies)},
@@ -191,48 +184,6 @@ func (b *s3Backend) Stat(ctx context.Context, path string) (Object, error) {
 		return Object{}, translateError(err)
 	}
 	return Object{Path: path, Size: aws.ToInt64(out.ContentLength), ModTime: aws.ToTime(out.LastModified)}, nil
-}
-
-// List pages through ListObjectsV2 without a delimiter. It omits the directory markers of other
-// tools, which are empty objects whose key ends in a slash.
-func (b *s3Backend) List(ctx context.Context, prefix string) iter.Seq2[Object, error] {
-	return func(yield func(Object, error) bool) {
-		loc, err := parseS3(prefix)
-		if err != nil {
-			yield(Object{}, err)
-			return
-		}
-		key := loc.key
-		if key != "" && !strings.HasSuffix(key, "/") {
-			key += "/"
-		}
-
-		pages := s3.NewListObjectsV2Paginator(b.api, &s3.ListObjectsV2Input{Bucket: &loc.bucket, Prefix: &key},
-			func(po *s3.ListObjectsV2PaginatorOptions) { po.StopOnDuplicateToken = true })
-		for pages.HasMorePages() {
-			if ctx.Err() != nil {
-				yield(Object{}, context.Cause(ctx))
-				return
-			}
-			page, err := pages.NextPage(ctx)
-			if err != nil {
-				yield(Object{}, translateListError(err))
-				return
-			}
-
-			now := b.clock.now()
-			for _, o := range page.Contents {
-				k := aws.ToString(o.Key)
-				if strings.HasSuffix(k, "/") && aws.ToInt64(o.Size) == 0 {
-					continue
-				}
-				obj := Object{Path: loc.root + "/" + k, Size: aws.ToInt64(o.Size), ModTime: aws.ToTime(o.LastModified), ListedAt: now}
-				if !yield(obj, nil) {
-					return
-				}
-			}
-		}
-	}
 }
 
 // waitBeforeRetry sleeps before attempt n+1. It returns early if ctx is done.

@@ -12,12 +12,14 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 	"golang.org/x/sync/errgroup"
+
+	"compactor/internal/parallel"
 )
 
 const (
 	deleteBatchSize      = 1000 // the limit of DeleteObjects
 	maxConcurrentBatches = 4
-	maxConcurrentDeletes = 8 // per batch, if DeleteObjects is unsupported
+	maxConcurrentDeletes = parallel.Requests // per batch, if DeleteObjects is unsupported
 )
 
 // Delete sends concurrent batches of up to 1000 keys. If the endpoint does not support DeleteObjects,

@@ -33,6 +33,7 @@ type byteRange struct {
 // download resumes where it stopped. Requests are conditional on etag, or on the ETag of the first
 // response if etag is empty. An empty object is not an error.
 func (b *s3Backend) fetch(ctx context.Context, loc s3Location, want byteRange, etag string) ([]byte, objectInfo, error) {
+	ctx = withRetryHistory(ctx)
 	r := &download{backend: b, loc: loc, want: want, etag: etag, buf: want.dst}
 	for attempt := 1; ; attempt++ {
 		if ctx.Err() != nil {
@@ -46,6 +47,9 @@ func (b *s3Backend) fetch(ctx context.Context, loc s3Location, want byteRange, e
 		var truncated *truncatedBodyError
 		if !errors.As(err, &truncated) || attempt >= b.opts.MaxAttempts {
 			return nil, r.info, err
+		}
+		if errors.Is(err, errStalled) {
+			continue // The timeout has served as the backoff.
 		}
 		if err := b.waitBeforeRetry(ctx, attempt, err); err != nil {
 			return nil, r.info, err

@@ -30,7 +30,7 @@ func publishRequestFrom(ctx context.Context) *publishRequest {
 }
 
 // send makes one attempt. Closing the response body releases the request's context.
-func (p *publishRequest) send(client *http.Client, req *http.Request) (*http.Response, error) {
+func (p *publishRequest) send(req *http.Request, do func(*http.Request) (*http.Response, error)) (*http.Response, error) {
 	parent := req.Context()
 	if parent.Err() != nil {
 		return nil, context.Cause(parent)
@@ -51,11 +51,11 @@ func (p *publishRequest) send(client *http.Client, req *http.Request) (*http.Res
 		cancel(nil)
 	}
 
-	resp, err := client.Do(req.WithContext(ctx))
+	resp, err := do(req.WithContext(ctx))
 	if err != nil {
 		p.outcomeUnknown.Store(true)
 		cleanup()
-		return nil, err //nolint:wrapcheck // The SDK classifies the HTTP client's error.
+		return nil, err
 	}
 	if resp.StatusCode >= http.StatusInternalServerError {
 		p.outcomeUnknown.Store(true)

@@ -74,7 +74,7 @@ var errNoSigner = errors.New("the catalog requires remote signing (s3.remote-sig
 
 // enableRemoteSigning configures cfg to use sign instead of credentials. Request bodies are not
 // hashed, because the signature does not cover them.
-func enableRemoteSigning(cfg *aws.Config, target string, sign Signer, next *rateLimitedClient) error {
+func enableRemoteSigning(cfg *aws.Config, target string, sign Signer, next *limitedClient) error {
 	if sign == nil {
 		return errNoSigner
 	}
@@ -102,7 +102,7 @@ func (r signingRetryer) IsErrorRetryable(err error) bool {
 // signingClient obtains a remote signature for each request. It sits below the SDK's retry loop, so
 // every attempt is signed separately.
 type signingClient struct {
-	next   *rateLimitedClient
+	next   *limitedClient
 	sign   Signer
 	target string
 	region string

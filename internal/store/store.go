@@ -18,13 +18,15 @@ import (
 type Factory func(ctx context.Context, props map[string]string) (Backend, error)
 
 // Store accesses objects with one set of options. It is safe for concurrent use. All of its FS
-// views share its connections.
+// views share its connections and limits.
 type Store struct {
-	opts    Options
-	http    *http.Client
-	limiter *rate.Limiter
-	clock   serverClock
-	schemes map[string]Factory
+	opts     Options
+	http     *http.Client
+	limiter  *rate.Limiter
+	inFlight *inFlightLimit
+	stalls   *stallPolicy
+	clock    serverClock
+	schemes  map[string]Factory
 
 	avroCache *avrofile.Cache // nil if caching is disabled
 
@@ -43,7 +45,10 @@ func New(o Options) (*Store, error) {
 		return nil, err
 	}
 
-	s := &Store{opts: o, http: client, limiter: newRequestLimiter(o.RequestsPerSecond), s3Backends: map[S3Options]*s3Backend{}}
+	s := &Store{
+		opts: o, http: client, s3Backends: map[S3Options]*s3Backend{},
+		limiter: newRequestLimiter(o.RequestsPerSecond), inFlight: newInFlightLimit(o.MaxRequests), stalls: newStallPolicy(o),
+	}
 	if o.ManifestCacheBytes > 0 {
 		s.avroCache = avrofile.NewCache(o.ManifestCacheBytes)
 	}

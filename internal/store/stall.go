@@ -1,0 +1,126 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptrace"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// firstStallTimeout is how long a first attempt may make no progress on a responsive object store.
+	firstStallTimeout = 2 * time.Second
+	// latencyFactor is the multiple of the usual latency that counts as a stall on a slow object store.
+	latencyFactor = 8
+	// slowOperationFactor extends the timeout of requests that make the object store work.
+	slowOperationFactor = 5
+	// stallBackoffFactor extends the timeout after each stall, in case the request is merely slow.
+	stallBackoffFactor = 4
+
+	// An upload shows no progress while the socket's buffer drains.
+	socketBufferBytes   = 4 << 20
+	drainBytesPerSecond = 512 << 10
+)
+
+var errStalled = errors.New("timeout: the object store made no progress")
+
+// stallPolicy decides how long an attempt may make no progress. Early attempts are abandoned quickly,
+// because a new connection usually succeeds. The last attempt gets the whole StallTimeout, so a short
+// timeout never fails a request.
+type stallPolicy struct {
+	longest       time.Duration
+	maxAttempts   int
+	bandwidthWait time.Duration // how long a connection may wait for its share of the bandwidth
+	latency       atomic.Int64  // moving average of the time until a download starts, in nanoseconds
+}
+
+func newStallPolicy(o Options) *stallPolicy {
+	p := &stallPolicy{longest: o.S3.StallTimeout, maxAttempts: o.S3.MaxAttempts}
+	if o.BytesPerSecond > 0 {
+		// The request and the response each wait for one chunk of every other connection.
+		p.bandwidthWait = transferTime(2*int64(o.MaxRequests)*throttleChunkSize, o.BytesPerSecond)
+	}
+	return p
+}
+
+func transferTime(bytes, perSecond int64) time.Duration {
+	return time.Duration(bytes * int64(time.Second) / perSecond)
+}
+
+// observe adds a sample to the average latency. Losing a concurrent sample is harmless.
+func (p *stallPolicy) observe(latency time.Duration) {
+	const samples = 8
+	average := p.latency.Load()
+	p.latency.Store(average + (int64(latency)-average)/samples)
+}
+
+func (p *stallPolicy) timeout(req *http.Request, history *retryHistory) time.Duration {
+	if history.attempts >= p.maxAttempts {
+		return p.longest
+	}
+
+	timeout := max(firstStallTimeout, latencyFactor*time.Duration(p.latency.Load()))
+	isListing := req.Method == http.MethodGet && !isDownload(req)
+	if isListing || req.Method == http.MethodPost || isCopyRequest(req) {
+		timeout *= slowOperationFactor
+	}
+	timeout += p.bandwidthWait + transferTime(min(req.ContentLength, socketBufferBytes), drainBytesPerSecond)
+
+	for range history.stalled {
+		timeout = min(timeout*stallBackoffFactor, p.longest)
+	}
+	return min(timeout, p.longest)
+}
+
+// watchdog cancels an attempt that makes no progress.
+type watchdog struct {
+	timeout time.Duration
+	timer   *time.Timer
+	ctx     context.Context
+	cancel  context.CancelCauseFunc
+}
+
+// watch returns a copy of req that is canceled if it stalls. The timeout starts once there is a
+// connection, because dialing and fetching a token have their own timeouts and better errors.
+func watch(caller context.Context, req *http.Request, timeout time.Duration) (*http.Request, *watchdog) {
+	w := &watchdog{timeout: timeout}
+	w.ctx, w.cancel = context.WithCancelCause(req.Context())
+	w.timer = time.AfterFunc(timeout, func() {
+		// Only a publishRequest outlives its caller's context, and it keeps its whole grace period.
+		if caller.Err() == nil {
+			w.cancel(fmt.Errorf("%w for %s", errStalled, timeout.Round(time.Millisecond)))
+		}
+	})
+	w.timer.Stop()
+
+	trace := &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { w.extend() }}
+	req = req.WithContext(httptrace.WithClientTrace(w.ctx, trace)) //nolint:contextcheck // It derives from the request's context.
+	if req.Body != nil && req.Body != http.NoBody {
+		req.Body = watchedBody{ReadCloser: req.Body, watchdog: w}
+	}
+	return req, w
+}
+
+func (w *watchdog) extend() { w.timer.Reset(w.timeout) }
+
+// stop ends the attempt and reports whether it had stalled.
+func (w *watchdog) stop() (stalled bool) {
+	w.timer.Stop()
+	w.cancel(nil)
+	return errors.Is(context.Cause(w.ctx), errStalled)
+}
+
+// watchedBody counts every read of a request or response body as progress.
+type watchedBody struct {
+	io.ReadCloser
+	watchdog *watchdog
+}
+
+func (b watchedBody) Read(p []byte) (int, error) {
+	b.watchdog.extend()
+	return b.ReadCloser.Read(p) //nolint:wrapcheck // A wrapper passes errors through.
+}

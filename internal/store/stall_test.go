@@ -1,0 +1,45 @@
+package store
+
+import (
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestWatchdog_CancelsOnlyWithoutProgress(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		req, w := watch(t.Context(), &http.Request{Body: io.NopCloser(strings.NewReader("12345"))}, 2*time.Second)
+		for range 5 {
+			_, err := req.Body.Read(make([]byte, 1))
+			require.NoError(t, err)
+			<-time.After(time.Second) // The time is virtual.
+		}
+		require.NoError(t, req.Context().Err())
+
+		<-req.Context().Done()
+		require.True(t, w.stop())
+	})
+}
+
+func TestStallPolicy_Timeout(t *testing.T) {
+	download := &http.Request{Method: http.MethodGet, Header: http.Header{"Range": {"bytes=0-1"}}}
+	first := &retryHistory{attempts: 1}
+	p := newStallPolicy(Options{}.withDefaults())
+
+	require.Equal(t, 2*time.Second, p.timeout(download, first))
+	require.Equal(t, 8*time.Second, p.timeout(download, &retryHistory{attempts: 2, stalled: 1}))
+	require.Equal(t, time.Minute, p.timeout(download, &retryHistory{attempts: defaultAttempts}))
+	require.Equal(t, 10*time.Second, p.timeout(&http.Request{Method: http.MethodPost}, first))
+	require.Equal(t, 4*time.Second, p.timeout(&http.Request{Method: http.MethodPut, ContentLength: 1 << 20}, first))
+
+	p.observe(5 * time.Second)
+	require.Equal(t, 5*time.Second, p.timeout(download, first), "a slow object store")
+
+	p = newStallPolicy(Options{BytesPerSecond: MinBytesPerSecond}.withDefaults())
+	require.Equal(t, 10*time.Second, p.timeout(download, first), "waiting for bandwidth is not a stall")
+}
