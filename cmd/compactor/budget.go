@@ -14,6 +14,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"compactor/internal/config"
+	"compactor/internal/parallel"
 	"compactor/internal/store"
 	"compactor/pkg/maintenance"
 )
@@ -37,7 +38,12 @@ const (
 	groupMemory = 256 << 20
 	// tableMemory is the minimum budget for each concurrent table.
 	tableMemory = 128 << 20
+	// requestMemory is the minimum budget for each concurrent object store request.
+	requestMemory = 8 << 20
 )
+
+// requestLimit returns how many object store requests the process may have in flight.
+func requestLimit(memory int64) int { return int(min(parallel.Requests, memory/requestMemory)) }
 
 // reservedMemory returns the part of the budget that is unavailable to the rewriter.
 func reservedMemory(parallel int) int64 { return baseMemory + int64(parallel)*storeMemory }
@@ -69,6 +75,7 @@ func (s *session) readBudgets(c *cli.Context, env environment) (err error) {
 	if s.memory, err = memoryBudget(c); err != nil {
 		return err
 	}
+	s.maxRequests = requestLimit(s.memory)
 	if _, set := env.getenv("GOMEMLIMIT"); !set {
 		debug.SetMemoryLimit(s.memory - baseMemory) // A soft limit for the garbage collector.
 	}

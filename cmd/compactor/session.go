@@ -32,6 +32,7 @@ type session struct {
 	log            zerolog.Logger
 	concise        bool  // the log and the report share a terminal, so errors are not logged as well
 	memory         int64 // budget in bytes; per table after divideBudget
+	maxRequests    int   // object store requests in flight, for all tables
 	tempDir        string
 	maxDuration    time.Duration
 	parallelGroups int // concurrent file groups per table
@@ -211,7 +212,7 @@ func (s *session) catalogOptions() catalog.Options {
 
 func (s *session) storeOptions() store.Options {
 	o := store.Options{
-		RequestsPerSecond: s.rateLimit, BytesPerSecond: s.bandwidth, ManifestCacheBytes: manifestMemory,
+		MaxRequests: s.maxRequests, RequestsPerSecond: s.rateLimit, BytesPerSecond: s.bandwidth, ManifestCacheBytes: manifestMemory,
 	}
 	if a := s.cfg.Storage.Azure; a != nil {
 		o.Azure = store.AzureOptions{
