@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -38,19 +39,22 @@ func (f *fixture) pauseInRewrite(forward bool) *pausedRun {
 	if forward {
 		afterResume = testenv.Forward()
 	}
+
+	// The run retries a stalled upload, so every attempt is held until resume.
+	signalUpload := sync.OnceFunc(func() { close(uploading) })
 	f.s3.Handle(testenv.Rule{
 		Match: func(r *http.Request) bool {
 			return r.Method == http.MethodPut && strings.HasSuffix(r.URL.Path, ".parquet")
 		},
-		Before: func(*http.Request) { close(uploading) },
+		Before: func(*http.Request) { signalUpload() },
 		Action: testenv.BlockUntil(gate, afterResume),
-		Times:  1,
 	})
 
 	resumed := false
 	p.resume = func() {
 		if !resumed {
 			resumed = true
+			f.s3.ClearRules()
 			close(gate)
 		}
 	}
