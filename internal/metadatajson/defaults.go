@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"sync"
 
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
@@ -21,13 +22,18 @@ func ResolveDefaults(meta table.Metadata, readDocument func() ([]byte, error)) (
 	schemas := meta.Schemas()
 
 	var hasDefaults, needsDocument bool
+	var fields int
 	for _, schema := range schemas {
 		visitFields(schema.Fields(), func(f *iceberg.NestedField) {
+			fields++
 			hasDefaults = hasDefaults || f.InitialDefault != nil || f.WriteDefault != nil
 			needsDocument = needsDocument || mayBeRounded(f.InitialDefault) || mayBeRounded(f.WriteDefault)
 		})
 	}
 	if !hasDefaults {
+		if fields >= minSharedFields {
+			return resolvedMetadata{meta, sync.OnceValue(meta.Schemas), meta.CurrentSchema()}, nil
+		}
 		return meta, nil
 	}
 
@@ -50,7 +56,10 @@ func ResolveDefaults(meta table.Metadata, readDocument func() ([]byte, error)) (
 			f.InitialDefault, f.WriteDefault = decodeDefault(f.Type, f.InitialDefault), decodeDefault(f.Type, f.WriteDefault)
 		})
 	}
-	return resolvedMetadata{meta, schemas}, nil
+
+	currentID := meta.CurrentSchema().ID
+	current := schemas[slices.IndexFunc(schemas, func(s *iceberg.Schema) bool { return s.ID == currentID })]
+	return resolvedMetadata{meta, func() []*iceberg.Schema { return schemas }, current}, nil
 }
 
 // MarshalSchema encodes a schema with its defaults in the specification's JSON single-value
@@ -100,19 +109,21 @@ func visitType(typ iceberg.Type, visit func(*iceberg.NestedField)) {
 	}
 }
 
-// resolvedMetadata overrides the schemas of table metadata.
+// minSharedFields is the number of fields, over all schemas, from which a table without defaults also
+// gets a resolvedMetadata. iceberg-go copies schemas on every access, and callers access them per file.
+const minSharedFields = 5000
+
+// resolvedMetadata overrides the schemas of table metadata. All callers share the same schemas.
 type resolvedMetadata struct {
 	table.Metadata
 
-	schemas []*iceberg.Schema
+	schemas func() []*iceberg.Schema
+	current *iceberg.Schema
 }
 
-func (m resolvedMetadata) Schemas() []*iceberg.Schema { return slices.Clone(m.schemas) }
+func (m resolvedMetadata) Schemas() []*iceberg.Schema { return slices.Clone(m.schemas()) }
 
-func (m resolvedMetadata) CurrentSchema() *iceberg.Schema {
-	id := m.Metadata.CurrentSchema().ID
-	return m.schemas[slices.IndexFunc(m.schemas, func(s *iceberg.Schema) bool { return s.ID == id })]
-}
+func (m resolvedMetadata) CurrentSchema() *iceberg.Schema { return m.current }
 
 // fieldKey includes the schema because a field's write default can change over time.
 type fieldKey struct{ schemaID, fieldID int }

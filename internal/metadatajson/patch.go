@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/apache/iceberg-go/table"
+	"github.com/go-json-experiment/json/jsontext"
 )
 
 // Patch applies the difference between base and updated to document, and returns the new document.
@@ -91,7 +92,7 @@ func patchObject(originalJSON, beforeJSON, afterJSON []byte, unchanged map[strin
 // files and log entries.
 func patchArray(originalJSON, beforeJSON, afterJSON []byte) ([]byte, error) {
 	var original, before, after []json.RawMessage
-	err := errors.Join(json.Unmarshal(originalJSON, &original), json.Unmarshal(beforeJSON, &before), json.Unmarshal(afterJSON, &after))
+	err := errors.Join(Decode(originalJSON, &original), Decode(beforeJSON, &before), Decode(afterJSON, &after))
 	switch {
 	case err != nil:
 		return nil, err
@@ -124,27 +125,27 @@ type object struct {
 }
 
 func (o *object) parse(data []byte) error {
-	decoder := json.NewDecoder(bytes.NewReader(data))
-	if first, err := decoder.Token(); err != nil || first != json.Delim('{') {
+	decoder := jsontext.NewDecoder(bytes.NewBuffer(data), lenientSyntax())
+	if first, err := decoder.ReadToken(); err != nil || first.Kind() != '{' {
 		return errors.New("expected a JSON object")
 	}
 
 	o.values = map[string][]byte{}
-	for decoder.More() {
-		token, err := decoder.Token()
+	for decoder.PeekKind() != '}' {
+		token, err := decoder.ReadToken()
 		if err != nil {
 			return fmt.Errorf("read member name: %w", err)
 		}
-		name, _ := token.(string) // The decoder accepts only a string here.
+		name := token.String()
 
-		var value json.RawMessage
-		if err := decoder.Decode(&value); err != nil {
+		value, err := decoder.ReadValue()
+		if err != nil {
 			return fmt.Errorf("read member %q: %w", name, err)
 		}
 		if o.values[name] == nil {
 			o.names = append(o.names, name)
 		}
-		o.values[name] = value
+		o.values[name] = value.Clone()
 	}
 	return nil
 }
