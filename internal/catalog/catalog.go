@@ -29,6 +29,7 @@ type Catalog struct {
 
 	transport *transport // REST only
 	metastore metastore  // all types but REST
+	parsed    parsedTables
 
 	restConfig map[string]string // see mergeCatalogConfig
 	log        zerolog.Logger

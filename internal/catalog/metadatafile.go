@@ -20,15 +20,25 @@ func ReadMetadata(storage icebergio.IO, path string) (_ []byte, err error) {
 		}
 	}()
 
-	file, err := storage.Open(path)
+	raw, err := readFile(storage, path)
 	if err != nil {
-		return nil, err //nolint:wrapcheck // The deferred function wraps the error.
-	}
-	raw, err := io.ReadAll(file)
-	if err := errors.Join(err, file.Close()); err != nil {
 		return nil, err
 	}
 	return decompress(raw, maxMetadataBytes)
+}
+
+// readFile prefers ReadFile, which allocates its buffer once.
+func readFile(storage icebergio.IO, path string) ([]byte, error) {
+	if files, ok := storage.(icebergio.ReadFileIO); ok {
+		return files.ReadFile(path) //nolint:wrapcheck // The caller names the file.
+	}
+
+	file, err := storage.Open(path)
+	if err != nil {
+		return nil, err //nolint:wrapcheck // The caller names the file.
+	}
+	raw, err := io.ReadAll(file)
+	return raw, errors.Join(err, file.Close())
 }
 
 // maxMetadataBytes limits the decompressed size of a metadata file.

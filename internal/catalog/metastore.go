@@ -58,7 +58,7 @@ func (c *Catalog) commitToMetastore(
 	if !store.IsLocal(pointer.location) {
 		files = files.WithoutLocalFiles() // write.metadata.path must not move a table to this machine's disk.
 	}
-	document, base, err := readMetadataDocument(files, pointer.location)
+	document, base, err := c.readMetadataDocument(files, a.ident, pointer.location)
 	if err != nil {
 		return nil, "", fmt.Errorf("read metadata file %s: %w", pointer.location, err)
 	}
@@ -121,7 +121,7 @@ func applyUpdates(base table.Metadata, updates []table.Update, location string) 
 }
 
 // readMetadataDocument returns a metadata file both as uncompressed JSON and in parsed form.
-func readMetadataDocument(files *store.FS, location string) ([]byte, table.Metadata, error) {
+func (c *Catalog) readMetadataDocument(files *store.FS, ident table.Identifier, location string) ([]byte, table.Metadata, error) {
 	stored, err := files.ReadFile(location)
 	if err != nil {
 		return nil, nil, err
@@ -130,8 +130,8 @@ func readMetadataDocument(files *store.FS, location string) ([]byte, table.Metad
 	if err != nil {
 		return nil, nil, err
 	}
-	meta, err := table.ParseMetadataBytes(document)
-	return document, meta, err //nolint:wrapcheck // The caller names the file.
+	meta, err := c.parsed.parse(ident, location, document)
+	return document, meta, err
 }
 
 func writeMetadataDocument(files *store.FS, location string, document []byte, codec string) error {

@@ -72,7 +72,7 @@ func mergeCatalogConfig(s Settings, body []byte) (map[string]string, error) {
 func (c *Catalog) loadWithTrustedStorage(ctx context.Context, ident table.Identifier) (*table.Table, error) {
 	var body []byte
 	ctx = withRecordedBody(ctx, &body)
-	tbl, err := c.client.LoadTable(ctx, c.escapeIdentifier(ident))
+	tbl, err := c.loadCurrent(ctx, ident)
 	if err == nil && c.transport != nil && c.transport.delegation.neededFor(tbl.Location()) {
 		tbl, err = c.client.LoadTable(withDelegation(ctx), c.escapeIdentifier(ident))
 	}

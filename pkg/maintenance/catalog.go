@@ -80,7 +80,7 @@ func (c *CatalogClient) Close() error { return c.inner.Close() }
 // Type returns "rest", "sql", "glue" or "hive".
 func (c *CatalogClient) Type() string { return c.inner.Type() }
 
-// LoadTable loads a table's current metadata, without caching. If the table does not exist, the
+// LoadTable loads a table's current metadata. It always asks the catalog. If the table does not exist, the
 // error wraps iceberg-go's catalog.ErrNoSuchTable.
 func (c *CatalogClient) LoadTable(ctx context.Context, ident table.Identifier) (*table.Table, error) {
 	return c.inner.LoadTable(ctx, ident)
