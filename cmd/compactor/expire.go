@@ -62,6 +62,6 @@ func streamMaxAge(p config.Expire) time.Duration {
 	return time.Duration(p.StreamMaxAge)
 }
 
-// bytesPerCleanupCandidate is the memory budgeted for each candidate file during cleanup. It is generous, so
+// bytesPerCleanupCandidate is the memory budgeted for each candidate file during cleanup. It is twice the typical need, so
 // that cleanup stays well below the memory limit.
-const bytesPerCleanupCandidate = 1 << 10
+const bytesPerCleanupCandidate = 192

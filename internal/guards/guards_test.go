@@ -118,9 +118,9 @@ var guards = []struct {
 	},
 	{
 		name:        "data files are kept if their path in a newer manifest may be corrupt",
-		file:        "pkg/maintenance/unreachable.go",
-		snippet:     "err = manifest.CheckCorruptPaths(ctx, s.storage, sameSize, paths)",
-		replacement: "_ = sameSize",
+		file:        "pkg/maintenance/reachability.go",
+		snippet:     "err = manifest.CheckCorruptPaths(ctx, storage, live, paths)",
+		replacement: "_, _ = live, paths",
 		test:        "TestCorruptPath_HaltsExpiration",
 	},
 	{

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"slices"
+	"strconv"
 
 	icebergio "github.com/apache/iceberg-go/io"
 
@@ -22,7 +23,7 @@ var ErrCorruptPath = errors.New("a manifest is corrupt")
 // ErrCorruptPath and names both paths.
 func CheckCorruptPaths(ctx context.Context, storage icebergio.IO, live, unreferenced []string) error {
 	var pairs [][2]string
-	for _, subgroup := range groupPaths(live, unreferenced, func(name string) string { return fmt.Sprint(len(name)) }) {
+	for _, subgroup := range groupPaths(live, unreferenced, func(name string) string { return strconv.Itoa(len(name)) }) {
 		pairs = append(pairs, oneByteApart(subgroup, 0, len(subgroup.live[0]))...)
 	}
 
@@ -34,7 +35,7 @@ func CheckCorruptPaths(ctx context.Context, storage icebergio.IO, live, unrefere
 		return duplicate
 	})
 
-	return parallel.ForEach(ctx, statConcurrency, pairs, func(_ context.Context, _ int, pair [2]string) error {
+	return parallel.ForEach(ctx, parallel.Requests, pairs, func(_ context.Context, _ int, pair [2]string) error {
 		found, err := exists(storage, pair[0])
 		if found || err != nil {
 			return err
@@ -42,9 +43,6 @@ func CheckCorruptPaths(ctx context.Context, storage icebergio.IO, live, unrefere
 		return fmt.Errorf("data file %s does not exist, and its path differs in one byte from %s: %w", pair[0], pair[1], ErrCorruptPath)
 	})
 }
-
-// statConcurrency is the maximum number of concurrent existence checks.
-const statConcurrency = 32
 
 func exists(storage icebergio.IO, path string) (bool, error) {
 	var err error

@@ -154,12 +154,17 @@ func rejectDuplicateRegistration(tbl *table.Table, others []*catalogEntry) error
 
 // rejectSharedDirectory returns ErrSkipped if an orphan is in a listed directory that another table
 // writes to. The listing alone does not reveal a table that stores its metadata elsewhere.
-func rejectSharedDirectory(orphans []candidate, roots []string, others []*catalogEntry) error {
+func rejectSharedDirectory(orphans *fileQueue, roots []string, others []*catalogEntry) error {
 	for _, other := range others {
 		for _, dir := range other.directories {
-			if isUnderAny(dir, roots) && slices.ContainsFunc(orphans, func(c candidate) bool { return isUnderAny(c.Path, []string{dir}) }) {
-				return fmt.Errorf("shared location: table %s also stores files in %s, where they cannot be distinguished from orphans; "+
-					"move one of the tables: %w", other.name, dir, ErrSkipped)
+			if !isUnderAny(dir, roots) {
+				continue
+			}
+			for orphan := range orphans.all {
+				if isUnderAny(orphan.Path, []string{dir}) {
+					return fmt.Errorf("shared location: table %s also stores files in %s, where they cannot be distinguished from orphans; "+
+						"move one of the tables: %w", other.name, dir, ErrSkipped)
+				}
 			}
 		}
 	}

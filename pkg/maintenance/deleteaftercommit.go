@@ -11,7 +11,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/catalog"
-	"compactor/internal/manifest"
+	"compactor/internal/parallel"
 )
 
 // duplicateSearchTimeout limits the catalog search after a commit, which runs under the claim.
@@ -76,7 +76,7 @@ func deleteDroppedVersions(ctx context.Context, base *table.Table, committed tab
 	dropped := slices.DeleteFunc(previousMetadataFiles(base.Metadata()), func(location string) bool {
 		return logged[versionKey(location)] || !isMetadataFile(location) || !inMetadataDirectory(base, location)
 	})
-	return manifest.ForEach(ctx, dropped, func(_ context.Context, _ int, location string) error {
+	return parallel.ForEach(ctx, defaultMetadataReads, dropped, func(_ context.Context, _ int, location string) error {
 		doc, err := readTableIdentity(files, location)
 		if err != nil || doc == nil || !doc.belongsTo(base) {
 			return err

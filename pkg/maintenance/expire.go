@@ -11,7 +11,6 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/dustin/go-humanize/english"
 
-	"compactor/internal/manifest"
 	"compactor/internal/store"
 )
 
@@ -62,7 +61,7 @@ type ExpireOptions struct {
 // but their files remain. Other errors may wrap ErrClaimHeld, ErrClaimLost, ErrConflict,
 // ErrAmbiguous, ErrIntegrity or ErrStopped. The report is valid even on error, and retrying is safe.
 func (m *Maintainer) Expire(ctx context.Context, tbl *table.Table, opts ExpireOptions) (StepReport, error) {
-	e := &expiration{step: m.newStep(StepExpire, tbl), opts: opts}
+	e := &expiration{step: m.newStep(StepExpire, tbl), opts: opts, usage: manifestUsage{specs: map[int]bool{}}}
 	e.rep.Expire = &ExpireReport{}
 	rep, err := e.end(ctx, e.run(ctx, tbl))
 	rep.Reason += e.unsupportedNote + e.protectedNote + e.rep.Expire.StreamNote()
@@ -87,6 +86,9 @@ type expiration struct {
 
 	unresolved    []*metadataVersion // versions that another catalog may use
 	protectedNote string             // appended to the reason if files were kept for them
+
+	usage         manifestUsage
+	preflightScan *reachability // what preflight has read, until the cleanup takes it over
 }
 
 func (e *expiration) run(ctx context.Context, tbl *table.Table) error {
@@ -175,29 +177,31 @@ func (e *expiration) plan(ctx context.Context, tbl *table.Table) (expirationPlan
 	if err := MayDelete(meta.Properties()); err != nil {
 		return expirationPlan{}, err
 	}
-	plan, err := planExpiration(meta, e.opts, time.Now())
+	plan, err := planExpiration(meta, e.opts, e.planningTime())
 	if err != nil {
 		return expirationPlan{}, fmt.Errorf("plan expiration of %s: %w", tableName(tbl), err)
 	}
 
 	if e.opts.CleanExpiredMetadata && plan.skipReason == "" {
-		reader, err := manifest.NewReader(ctx, tbl)
-		if err != nil {
-			return expirationPlan{}, err
-		}
-		kept, specs, hasDeletes := withoutSnapshots(meta.Snapshots(), plan.ids()), map[int]bool{}, false
-		err = reader.Lists(ctx, kept, func(m iceberg.ManifestFile) {
-			specs[int(m.PartitionSpecID())] = true
-			hasDeletes = hasDeletes || m.ManifestContent() == iceberg.ManifestContentDeletes
-		})
-		if err != nil {
+		kept := withoutSnapshots(meta.Snapshots(), plan.ids())
+		if err := e.usage.add(ctx, tbl, kept); err != nil {
 			return expirationPlan{}, fmt.Errorf("find unused metadata of %s: %w", tableName(tbl), err)
 		}
-		plan.schemas, plan.specs = unusedMetadata(meta, kept, specs, hasDeletes)
+		plan.schemas, plan.specs = unusedMetadata(meta, kept, e.usage.specs, e.usage.hasDeletes)
 	}
 
 	e.reportPlan(tbl, plan)
 	return plan, nil
+}
+
+// planningTime returns the time at which ages are measured. It stays at the start of the step unless
+// that noticeably extends the retention period. The plan under the claim then selects the same snapshots
+// as the first plan, and the cleanup can reuse what preflight has read.
+func (e *expiration) planningTime() time.Time {
+	if e.opts.Cutoff.IsZero() && time.Since(e.started) < e.opts.OlderThan/10 {
+		return e.started
+	}
+	return time.Now()
 }
 
 func (e *expiration) reportPlan(tbl *table.Table, plan expirationPlan) {
@@ -243,7 +247,9 @@ func (e *expiration) preflight(ctx context.Context, tbl *table.Table, plan expir
 	}
 	trial := *e
 	trial.opts.DryRun, trial.rep = true, StepReport{Expire: &ExpireReport{}}
-	return trial.dryRun(ctx, tbl, plan, pending)
+	err := trial.dryRun(ctx, tbl, plan, pending)
+	e.preflightScan = trial.preflightScan
+	return err
 }
 
 // commitPlan plans again under the claim and commits. If it returns no error, the returned
@@ -449,11 +455,11 @@ type FileSweep struct {
 	LeftReason    string `json:"left_reason,omitempty"`
 
 	// Outside counts unreachable files outside the table's directories. They are kept and excluded
-	// from the other counts. OutsidePaths lists the first few, or all of them in a dry run.
+	// from the other counts. OutsidePaths lists the first few, or up to 10,000 in a dry run.
 	Outside      int      `json:"outside"`
 	OutsidePaths []string `json:"outside_paths,omitempty"`
 	Failures     []string `json:"failures,omitempty"` // The first few errors.
-	Paths        []string `json:"paths,omitempty"`    // Planned deletes; set only in a dry run.
+	Paths        []string `json:"paths,omitempty"`    // The first 10,000 planned deletes; set only in a dry run.
 }
 
 func (f FileSweep) outsideNote() string {

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
+	"slices"
 	"sort"
 
 	"github.com/apache/iceberg-go/table"
@@ -14,8 +16,10 @@ import (
 // Expiring the tail of a branch leaves such a parent.
 func expiredParents(meta table.Metadata) map[int64]int64 {
 	parents := map[int64]int64{}
-	for _, s := range meta.Snapshots() {
-		if s.ParentSnapshotID != nil && meta.SnapshotByID(*s.ParentSnapshotID) == nil {
+	snapshots := meta.Snapshots()
+	present := setOf(snapshotIDs(snapshots))
+	for _, s := range snapshots {
+		if s.ParentSnapshotID != nil && !present[*s.ParentSnapshotID] {
 			parents[*s.ParentSnapshotID] = s.SnapshotID
 		}
 	}
@@ -34,7 +38,9 @@ func findUnfinishedCleanup(ctx context.Context, tbl *table.Table, ownDirs []obje
 	if err != nil || before == nil {
 		return expiredSet{}, err
 	}
-	if lost := lostRefs(refStateOf(before, ""), refStateOf(tbl.Metadata(), "")); len(lost) > 0 {
+	meta := tbl.Metadata()
+	current := newRefState(meta.Snapshots(), maps.Collect(meta.Refs()), meta.Properties(), tbl.MetadataLocation())
+	if lost := lostRefs(before.refState(), current); len(lost) > 0 {
 		return expiredSet{}, fmt.Errorf("%s %s pointed at snapshot %d when the snapshot expired", lost[0].SnapshotRefType, lost[0].name, lost[0].SnapshotID)
 	}
 	files, err := openStorage(ctx, tbl)
@@ -44,34 +50,38 @@ func findUnfinishedCleanup(ctx context.Context, tbl *table.Table, ownDirs []obje
 
 	// A cleanup deletes the manifest lists of the expired parents last, so they serve as resume
 	// markers. A list outside ownDirs is never deleted and therefore indicates nothing.
+	var markers []string
 	for id := range parents {
-		s := before.SnapshotByID(id)
-		if s == nil || !parsePath(s.ManifestList).isConfinedTo(ownDirs) {
-			continue
-		}
-		found, err := exists(files, s.ManifestList)
-		if err != nil {
-			return expiredSet{}, fmt.Errorf("check the manifest list of snapshot %d: %w", id, err)
-		}
-		if found {
-			set := newExpiredSet(before, expirationPlan{snapshots: withoutSnapshots(before.Snapshots(), snapshotIDs(tbl.Metadata().Snapshots()))})
-			set.resumed = len(set.snapshots)
-			return set, nil
+		if s := before.byID[id]; s != nil && parsePath(s.ManifestList).isConfinedTo(ownDirs) {
+			markers = append(markers, s.ManifestList)
 		}
 	}
-	return expiredSet{}, nil
+	remaining, err := filterExisting(ctx, files, markers)
+	if err != nil || len(remaining) == 0 {
+		return expiredSet{}, err
+	}
+
+	snapshots := withoutSnapshots(before.tableSnapshots(), current.snapshots)
+	set := expiredSet{tableUUID: meta.TableUUID(), snapshots: snapshots, resumed: len(snapshots)}
+	expired := setOf(snapshotIDs(snapshots))
+	for _, s := range slices.Concat(before.Statistics, before.PartitionStatistics) {
+		if expired[s.SnapshotID] {
+			set.stats = append(set.stats, s.Path)
+		}
+	}
+	return set, nil
 }
 
 // metadataBeforeExpiration returns the newest logged version that contains an expired parent, or
 // nil. Exactly the versions since the last expiration have all the children and none of the parents,
 // so a binary search finds the boundary in a few reads.
-func metadataBeforeExpiration(ctx context.Context, tbl *table.Table, parents map[int64]int64) (found table.Metadata, readErr error) {
+func metadataBeforeExpiration(ctx context.Context, tbl *table.Table, parents map[int64]int64) (found *loggedVersion, readErr error) {
 	log := previousMetadataFiles(tbl.Metadata())
 	sort.Search(len(log), func(i int) bool {
 		if readErr != nil {
 			return true
 		}
-		state, err := readMetadataAt(ctx, tbl, log[i])
+		state, err := readLoggedVersion(ctx, tbl, log[i])
 		if errors.Is(err, fs.ErrNotExist) {
 			return false // The oldest metadata files are deleted first.
 		}
@@ -82,8 +92,8 @@ func metadataBeforeExpiration(ctx context.Context, tbl *table.Table, parents map
 
 		hasParent, hasAllChildren := false, true
 		for parent, child := range parents {
-			hasParent = hasParent || state.SnapshotByID(parent) != nil
-			hasAllChildren = hasAllChildren && state.SnapshotByID(child) != nil
+			hasParent = hasParent || state.byID[parent] != nil
+			hasAllChildren = hasAllChildren && state.byID[child] != nil
 		}
 		if hasParent {
 			found = state

@@ -73,23 +73,35 @@ func (p *expirationPlan) retainStreams(branches []branchHistory, maxAge time.Dur
 	expiring := setOf(p.ids())
 	retained := map[int64]bool{}
 	for _, h := range branches {
+		// Every required chain starts at the head, so the longest chain contains the others.
+		longest := 0
+		var expiringDepths []int
+		for depth, s := range h.chain {
+			if expiring[s.SnapshotID] {
+				expiringDepths = append(expiringDepths, depth)
+			}
+		}
+
 		for _, w := range h.writers {
 			until := time.UnixMilli(w.last.TimestampMs).Add(maxAge).UTC()
 			if until.Before(now) {
 				continue
 			}
-			ids := idsAmong(h.requiredChain(w), expiring)
-			if len(ids) == 0 {
+			length := len(h.requiredChain(w))
+			needed, _ := slices.BinarySearch(expiringDepths, length)
+			if needed == 0 {
 				continue
 			}
 
-			for _, id := range ids {
-				retained[id] = true
-			}
+			longest = max(longest, length)
 			p.streams = append(p.streams, RetainedStream{
 				Engine: w.engine, Writer: w.name, Operator: w.operator, Branch: h.name,
-				SnapshotID: w.last.SnapshotID, Snapshots: len(ids), Until: until,
+				SnapshotID: w.last.SnapshotID, Snapshots: needed, Until: until,
 			})
+		}
+
+		for _, s := range h.chain[:longest] {
+			retained[s.SnapshotID] = true
 		}
 	}
 	p.snapshots = slices.DeleteFunc(p.snapshots, func(s table.Snapshot) bool { return retained[s.SnapshotID] })

@@ -3,7 +3,6 @@ package maintenance
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -17,6 +16,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/catalog"
+	"compactor/internal/metadatajson"
 	"compactor/internal/store"
 )
 
@@ -54,7 +54,8 @@ type versionSnapshot struct {
 }
 
 type versionStatistics struct {
-	Path string `json:"statistics-path"`
+	SnapshotID int64  `json:"snapshot-id"`
+	Path       string `json:"statistics-path"`
 }
 
 // readMetadataVersion returns nil if the file does not exist or is not table metadata.
@@ -68,7 +69,7 @@ func readMetadataVersion(files *store.FS, location string) (*metadataVersion, er
 	}
 
 	v := &metadataVersion{tableIdentity: tableIdentity{path: location}}
-	if json.Unmarshal(raw, v) != nil || v.Location == "" {
+	if metadatajson.Decode(raw, v) != nil || v.Location == "" {
 		return nil, nil
 	}
 	return v, nil
@@ -189,24 +190,26 @@ func (l *metadataLineage) allLinked() bool {
 // traceAncestors follows metadata logs back from the current version. It reads only the oldest
 // available file of each log. Files older than sinceMs are requested only if they were listed.
 func (l *metadataLineage) traceAncestors(sinceMs int64) error {
-	listed := make(map[uint64]bool, len(l.unlogged))
+	unlinked := make(map[uint64]bool, len(l.unlogged))
 	for _, c := range l.unlogged {
-		listed[versionKey(c.Path)] = true
+		unlinked[versionKey(c.Path)] = true
 	}
 
 	l.ancestors[versionKey(l.tbl.MetadataLocation())] = true
+	delete(unlinked, versionKey(l.tbl.MetadataLocation()))
 	entries := slices.Collect(l.tbl.Metadata().PreviousFiles())
 	for len(entries) > 0 {
 		var next []string
 		for _, entry := range entries {
 			key := versionKey(entry.MetadataFile)
-			if !l.ancestors[key] && (listed[key] || entry.TimestampMs >= sinceMs) {
+			if !l.ancestors[key] && (unlinked[key] || entry.TimestampMs >= sinceMs) {
 				next = append(next, entry.MetadataFile)
 			}
 			l.ancestors[key] = true
+			delete(unlinked, key)
 			l.oldestLinkedMs = min(l.oldestLinkedMs, entry.TimestampMs)
 		}
-		if l.allLinked() {
+		if len(unlinked) == 0 {
 			break
 		}
 

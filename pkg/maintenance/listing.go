@@ -1,6 +1,7 @@
 package maintenance
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,7 +17,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/dustin/go-humanize/english"
 
-	"compactor/internal/manifest"
+	"compactor/internal/parallel"
 	"compactor/internal/store"
 )
 
@@ -39,8 +40,8 @@ type listing struct {
 	rep               *OrphanReport
 	pending           *pendingCommits
 
-	candidates      []candidate
-	candidateBytes  int64                  // Estimated memory use of candidates.
+	candidates      fileQueue
+	largestMetadata int64                  // Estimated uncompressed size of the largest metadata file.
 	perRoot         []int                  // Number of listed objects per root.
 	referencedLoose []uint64               // Sorted loose hashes of the referenced files.
 	aliases         map[uint64]struct{}    // Loose hashes of references that were listed under another spelling.
@@ -49,8 +50,28 @@ type listing struct {
 	versionHints    []string               // Version hint files.
 }
 
-// candidateOverhead is the size of a candidate in bytes, excluding its path.
-const candidateOverhead = 64
+// metadataCompressionRatio is a high estimate of how well a metadata file compresses.
+const metadataCompressionRatio = 30
+
+// observeMetadataSize updates largestMetadata with a listed metadata file.
+func (l *listing) observeMetadataSize(o store.Object) {
+	size := o.Size
+	isCompressed := filepath.Ext(strings.TrimSuffix(o.Path, ".metadata.json")) != ""
+	if isCompressed {
+		size *= metadataCompressionRatio
+	}
+	l.largestMetadata = max(l.largestMetadata, size)
+}
+
+// metadataReads returns how many metadata files can be read concurrently within the memory limit.
+func (l *listing) metadataReads() int {
+	if l.largestMetadata <= 0 || l.memoryLimit == 0 {
+		return defaultMetadataReads
+	}
+
+	const copies = 4 // the response, the document, its decoded form and garbage
+	return int(max(1, min(l.memoryLimit/copies/l.largestMetadata, parallel.Requests)))
+}
 
 // list lists every root once and retains only the objects that may be orphans.
 func (l *listing) list(ctx context.Context, files *store.FS) error {
@@ -70,6 +91,9 @@ func (l *listing) list(ctx context.Context, files *store.FS) error {
 			l.perRoot[i]++
 			l.rep.Listed++
 			l.rep.ListedBytes += o.Size
+			if isMetadataFile(o.Path) {
+				l.observeMetadataSize(o)
+			}
 			if err := l.classify(root, o); err != nil {
 				return err
 			}
@@ -125,11 +149,10 @@ func (l *listing) classify(root string, o store.Object) error {
 	case !file.oldEnough:
 		l.rep.Kept.TooRecent++
 	default:
-		l.candidates = append(l.candidates, file)
-		l.candidateBytes += int64(len(o.Path)) + candidateOverhead
-		if l.memoryLimit > 0 && l.candidateBytes > l.memoryLimit {
+		l.candidates.add(file.OrphanFile)
+		if l.memoryLimit > 0 && l.candidates.size > l.memoryLimit {
 			return fmt.Errorf("more than %d files look like orphans, which exceeds the memory budget; "+
-				"at least %s are needed: %w", len(l.candidates), formatBytes(candidateMemoryDivisor*l.candidateBytes), ErrSkipped)
+				"at least %s are needed: %w", l.candidates.count, formatBytes(candidateMemoryDivisor*l.candidates.size), ErrSkipped)
 		}
 	}
 	return nil
@@ -168,56 +191,63 @@ func hiddenPartitionPrefixes(meta table.Metadata) []string {
 	return out
 }
 
-// orphans returns the candidates outside otherTrees, sorted by path.
+// orphans returns the candidates outside otherTrees.
 //
 // A reference that was not listed may be another spelling of a candidate's path. If only slashes or
 // escapes differ, the candidate is kept. If the object stores differ, orphans returns ErrSkipped.
-func (l *listing) orphans(otherTrees []string) ([]candidate, error) {
-	missing, live, found := l.refs.missing()
+func (l *listing) orphans(otherTrees []string) (*fileQueue, error) {
+	missing, live, found := l.refs.missing(l.aliases)
 	if live > 0 && found == 0 {
 		return nil, fmt.Errorf("none of the %d live files of the table was found in the listing of %s: "+
 			"the location is wrong or spells paths differently: %w", live, strings.Join(l.roots, ", "), ErrSkipped)
 	}
 
-	var orphans []candidate
-	var storeMismatches []string
-	for _, c := range l.candidates {
+	if len(otherTrees) == 0 && len(missing) == 0 {
+		return &l.candidates, nil
+	}
+
+	var storeMismatches int
+	var examples []string
+	l.candidates.removeFunc(func(c OrphanFile) bool {
 		p := parsePath(c.Path)
 		switch referencedStore, isAlias := lookupLoose(missing, p); {
 		case isUnderAny(c.Path, otherTrees):
 			l.rep.Kept.OtherTables++
 		case !isAlias:
-			orphans = append(orphans, c)
+			return false
 		case referencedStore == p.store:
 			l.rep.Kept.AmbiguousPaths++
 		default:
-			storeMismatches = append(storeMismatches, fmt.Sprintf("%s (referenced in %s)", c.Path, referencedStore))
+			storeMismatches++
+			if len(examples) < maxFailuresShown {
+				examples = append(examples, fmt.Sprintf("%s (referenced in %s)", c.Path, referencedStore))
+			}
 		}
-	}
-	if len(storeMismatches) > 0 {
+		return true
+	})
+	if storeMismatches > 0 {
 		return nil, fmt.Errorf("%s may be live under another name of the object store, so nothing was deleted: %s: %w",
-			english.Plural(len(storeMismatches), "file", ""), joinTruncated(storeMismatches), ErrSkipped)
+			english.Plural(storeMismatches, "file", ""), strings.Join(examples, ", "), ErrSkipped)
 	}
-
-	slices.SortFunc(orphans, func(a, b candidate) int { return strings.Compare(a.Path, b.Path) })
-	return orphans, nil
+	return &l.candidates, nil
 }
 
 // checkLiveFilesExist returns ErrSkipped if the table references missing files. A missing file may
 // indicate a corrupt path, in which case the real file looks like an orphan.
 func (l *listing) checkLiveFilesExist(ctx context.Context, files *store.FS, load func(context.Context) (*table.Table, error)) error {
-	lost := map[pathHash]string{}
+	anyAbsent := false
 	for h, ref := range l.refs.files {
 		_, listedAsAlias := l.aliases[ref.looseHash]
 		expectedInListing := ref.live && ref.underRoot
 		if expectedInListing && !ref.listed && !listedAsAlias {
-			lost[h] = ""
+			l.refs.setAbsent(h, true)
+			anyAbsent = true
 		}
 	}
 
 	// Outside the listed roots, check one live file per directory.
 	var mu sync.Mutex
-	err := manifest.ForEach(ctx, slices.Collect(maps.Values(l.refs.outsideSamples)), func(_ context.Context, _ int, path string) error {
+	err := parallel.ForEach(ctx, parallel.Requests, slices.Collect(maps.Values(l.refs.outsideSamples)), func(_ context.Context, _ int, path string) error {
 		found, err := exists(files, path)
 		if found && l.resolvesIntoRoots(path) {
 			return fmt.Errorf("%s is in a listed directory under another name, so live files look like orphans; nothing was deleted: %w", path, ErrSkipped)
@@ -227,13 +257,14 @@ func (l *listing) checkLiveFilesExist(ctx context.Context, files *store.FS, load
 		}
 		mu.Lock()
 		defer mu.Unlock()
-		lost[parsePath(path).hash()] = ""
+		l.refs.setAbsent(parsePath(path).hash(), true)
+		anyAbsent = true
 		return err
 	})
 	if err != nil {
 		return fmt.Errorf("check live files outside %s: %w", strings.Join(l.roots, ", "), err)
 	}
-	if len(lost) == 0 {
+	if !anyAbsent {
 		return nil
 	}
 
@@ -243,15 +274,22 @@ func (l *listing) checkLiveFilesExist(ctx context.Context, files *store.FS, load
 	if err != nil {
 		return err
 	}
+
+	lost, example := 0, ""
 	currentRefs := newReferences(nil)
-	currentRefs.wanted = lost
+	currentRefs.divert = func(h pathHash, path string, live bool) {
+		if live && l.refs.files[h].absent {
+			l.refs.setAbsent(h, false) // Count each file once.
+			lost++
+			example = min(cmp.Or(example, path), path)
+		}
+	}
 	if err := currentRefs.load(ctx, current); err != nil {
 		return fmt.Errorf("read references of %s after the listing: %w", tableName(current), err)
 	}
-	maps.DeleteFunc(lost, func(_ pathHash, path string) bool { return path == "" })
-	if len(lost) > 0 {
+	if lost > 0 {
 		return fmt.Errorf("the table is missing %s, such as %s; a corrupt path makes a live file look like an orphan, "+
-			"so nothing was deleted: %w", english.Plural(len(lost), "live file", ""), slices.Min(slices.Collect(maps.Values(lost))), ErrSkipped)
+			"so nothing was deleted: %w", english.Plural(lost, "live file", ""), example, ErrSkipped)
 	}
 	return nil
 }

@@ -11,9 +11,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/manifest"
+	"compactor/internal/parallel"
 	"compactor/internal/store"
 )
 
@@ -57,14 +58,19 @@ type refState struct {
 	refs      map[string]namedRef
 }
 
-// refStateOf returns the refState of meta. If the table's maximum ref age is invalid, no ref is
-// considered past its maximum age.
-func refStateOf(meta table.Metadata, location string) *refState {
-	maxAge, err := maxRefAge(meta.Properties())
-	out := &refState{snapshots: snapshotIDs(meta.Snapshots()), refs: map[string]namedRef{}}
-	for refName, ref := range meta.Refs() {
+// newRefState returns the refState of the metadata file at location. If the table's maximum ref age is
+// invalid, no ref is considered past its maximum age.
+func newRefState(snapshots []table.Snapshot, refs map[string]table.SnapshotRef, props iceberg.Properties, location string) *refState {
+	byID := make(map[int64]*table.Snapshot, len(snapshots))
+	for i := range snapshots {
+		byID[snapshots[i].SnapshotID] = &snapshots[i]
+	}
+
+	maxAge, err := maxRefAge(props)
+	out := &refState{snapshots: snapshotIDs(snapshots), refs: map[string]namedRef{}}
+	for refName, ref := range refs {
 		entry := namedRef{SnapshotRef: ref, name: refName, metadataFile: location}
-		if s := meta.SnapshotByID(ref.SnapshotID); s != nil {
+		if s := byID[ref.SnapshotID]; s != nil {
 			entry.manifestList = s.ManifestList
 			entry.pastMaxAge = err == nil && refName != table.MainBranch && ageMillis(*s, time.Now()) > *cmp.Or(ref.MaxRefAgeMs, &maxAge)
 		}
@@ -105,23 +111,30 @@ func lostRefs(states ...*refState) []namedRef {
 }
 
 // refHistory caches ref states by metadata file. Metadata files are immutable, so each is read once.
-type refHistory map[string]*refState
+type refHistory struct {
+	byFile      map[string]*refState
+	concurrency int
+}
+
+func newRefHistory(concurrency int) refHistory {
+	return refHistory{byFile: map[string]*refState{}, concurrency: concurrency}
+}
 
 // states returns the state of each metadata file, in order. The state is nil if the file is missing
 // or belongs to another table.
 func (h refHistory) states(ctx context.Context, tbl *table.Table, locations []string) ([]*refState, error) {
 	states := make([]*refState, len(locations))
-	err := manifest.ForEach(ctx, locations, func(ctx context.Context, i int, location string) error {
-		state, known := h[location]
+	err := parallel.ForEach(ctx, h.concurrency, locations, func(ctx context.Context, i int, location string) error {
+		state, known := h.byFile[location]
 		if !known {
-			meta, err := readMetadataAt(ctx, tbl, location)
+			version, err := readLoggedVersion(ctx, tbl, location)
 			if errors.Is(err, fs.ErrNotExist) || errors.Is(err, errOtherTableMetadata) {
 				return nil // Writers may delete old metadata files.
 			}
 			if err != nil {
 				return err
 			}
-			state = refStateOf(meta, location)
+			state = version.refState()
 		}
 		states[i] = state
 		return nil
@@ -131,7 +144,7 @@ func (h refHistory) states(ctx context.Context, tbl *table.Table, locations []st
 	}
 
 	for i, location := range locations {
-		h[location] = states[i]
+		h.byFile[location] = states[i]
 	}
 	return states, nil
 }
@@ -180,7 +193,7 @@ func refsLostBetween(ctx context.Context, base, after *table.Table) ([]namedRef,
 		return nil, nil // There are no intermediate versions.
 	}
 
-	states, err := refHistory{}.states(ctx, after, append(log[baseIndex:], after.MetadataLocation()))
+	states, err := newRefHistory(defaultMetadataReads).states(ctx, after, append(log[baseIndex:], after.MetadataLocation()))
 	if err != nil || slices.Contains(states, nil) {
 		return nil, errors.Join(errIncompleteHistory, err)
 	}

@@ -85,9 +85,13 @@ type orphanSweep struct {
 	opts    OrphanOptions
 	refs    *references
 	history refHistory
-	orphans []candidate // not yet deleted
+	orphans *fileQueue   // not yet deleted, apart from batch
+	batch   []OrphanFile // the next files to delete
 	planned int
 }
+
+// remaining returns the number of orphans that are not yet deleted.
+func (s *orphanSweep) remaining() int { return len(s.batch) + s.orphans.count }
 
 func (s *orphanSweep) run(ctx context.Context, tbl *table.Table) error {
 	files, err := s.openForDelete(ctx, tbl)
@@ -100,7 +104,7 @@ func (s *orphanSweep) run(ctx context.Context, tbl *table.Table) error {
 
 	s.abortUploads(files)
 	switch {
-	case len(s.orphans) == 0:
+	case s.remaining() == 0:
 		return s.setStatus(StatusNothingToDo, s.withNotes("no orphans found ("+english.Plural(s.rep.Orphans.Listed, "file", "")+" checked)"))
 	case s.opts.DryRun:
 		s.reportFiles()
@@ -111,10 +115,14 @@ func (s *orphanSweep) run(ctx context.Context, tbl *table.Table) error {
 	return s.runRounds(ctx)
 }
 
-// reportFiles lists the planned deletes in the report.
+// reportFiles lists the first planned deletes in the report and logs the others.
 func (s *orphanSweep) reportFiles() {
-	for _, o := range s.orphans {
-		s.rep.Orphans.Files = append(s.rep.Orphans.Files, o.OrphanFile)
+	for o := range s.orphans.all {
+		if rep := s.rep.Orphans; len(rep.Files) < maxPathsShown {
+			rep.Files = append(rep.Files, o)
+		} else {
+			s.logPlannedDelete(o.Path)
+		}
 	}
 }
 
@@ -184,9 +192,10 @@ func (s *orphanSweep) plan(ctx context.Context, tbl *table.Table, files *store.F
 		return err
 	}
 
-	s.planned = len(s.orphans)
+	s.orphans.sortIfShort()
+	s.planned = s.remaining()
 	rep.Found = s.planned
-	for _, o := range s.orphans {
+	for o := range s.orphans.all {
 		rep.FoundBytes += o.Bytes
 	}
 	if s.planned == 0 {
@@ -201,7 +210,7 @@ func (s *orphanSweep) plan(ctx context.Context, tbl *table.Table, files *store.F
 	if err := l.checkLiveFilesExist(ctx, files, s.reload); err != nil {
 		return err
 	}
-	s.history = refHistory{}
+	s.history = newRefHistory(l.metadataReads())
 	return s.history.checkLostRefs(ctx, tbl, files, s.opts.AcceptLostRefs)
 }
 
@@ -210,7 +219,7 @@ func (s *orphanSweep) plan(ctx context.Context, tbl *table.Table, files *store.F
 func (s *orphanSweep) checkOrphanRatio(l *listing) error {
 	maxRatio := cmp.Or(s.opts.MaxRatio, 0.5)
 	orphans := make([]int, len(l.roots))
-	for _, o := range s.orphans {
+	for o := range s.orphans.all {
 		if isMetadataFile(o.Path) {
 			continue // Old metadata files often outnumber all other files of a healthy table.
 		}
@@ -276,24 +285,22 @@ func (s *orphanSweep) withNotes(reason string) string {
 	return reason
 }
 
-// orphanBatchSize is the number of files per delete request, which is the limit of S3's DeleteObjects.
-const orphanBatchSize = 1000
-
 // maxOrphanFailuresShown is the maximum number of failed deletes that a report lists.
 const maxOrphanFailuresShown = 100
 
 // runRounds deletes orphans until none remain, a round fails, or a round or delete limit is reached.
 func (s *orphanSweep) runRounds(ctx context.Context) error {
-	for n := 1; len(s.orphans) > 0 && !s.opts.Deletes.isExhausted(); n++ {
+	s.refs.added = map[uint64]struct{}{}
+	for n := 1; s.remaining() > 0 && !s.opts.Deletes.isExhausted(); n++ {
 		if s.opts.MaxRounds > 0 && n > s.opts.MaxRounds {
 			break
 		}
 		if err := s.startRound(ctx, n, func() error { return s.withClaim(ctx, n, s.deleteRound) }); err != nil {
-			s.rep.Orphans.Left = len(s.orphans)
+			s.rep.Orphans.Left = s.remaining()
 			return err
 		}
 	}
-	s.rep.Orphans.Left = len(s.orphans)
+	s.rep.Orphans.Left = s.remaining()
 	return s.finish()
 }
 
@@ -323,7 +330,7 @@ func (s *orphanSweep) finish() error {
 		reason, english.Plural(rep.Failed, "delete", ""), s.rep.Failed[0].Subject, s.rep.Failed[0].Reason, ErrPartial)
 }
 
-// recheck reloads the table under the claim and drops newly referenced files from the plan. Writers
+// recheck reloads the table under the claim and collects its new references. Writers
 // that use the claim cannot commit until it is released, and their earlier commits are visible here.
 func (s *orphanSweep) recheck(ctx context.Context, rep *RoundReport) (*store.FS, error) {
 	tbl, err := s.reload(ctx)
@@ -341,23 +348,9 @@ func (s *orphanSweep) recheck(ctx context.Context, rep *RoundReport) (*store.FS,
 		return nil, fmt.Errorf("the table moved to %s since its files were listed: %w", tbl.Location(), ErrSkipped)
 	}
 
-	// A new reference protects a file under any spelling of its path.
-	s.refs.added = map[uint64]struct{}{}
 	if err := s.refs.load(ctx, tbl); err != nil {
 		return nil, fmt.Errorf("read references of %s under the claim: %w", tableName(tbl), err)
 	}
-	kept := s.orphans[:0]
-	for _, o := range s.orphans {
-		p := parsePath(o.Path)
-		_, referenced := s.refs.files[p.hash()]
-		if _, isAlias := lookupLoose(s.refs.added, p); referenced || isAlias {
-			s.rep.Orphans.NewlyReferenced++
-			continue
-		}
-		kept = append(kept, o)
-	}
-	s.orphans = kept
-
 	return files, s.history.checkLostRefs(ctx, tbl, files, s.opts.AcceptLostRefs)
 }
 
@@ -377,7 +370,7 @@ func (s *orphanSweep) deleteRound(ctx context.Context, claim Claim, rep *RoundRe
 		return err
 	}
 
-	for len(s.orphans) > 0 && !s.opts.Deletes.isExhausted() {
+	for s.remaining() > 0 && !s.opts.Deletes.isExhausted() {
 		started := time.Now()
 		deadline, err := claim.Verify(ctx)
 		if err != nil {
@@ -396,13 +389,34 @@ func (s *orphanSweep) deleteRound(ctx context.Context, claim Claim, rep *RoundRe
 	return nil
 }
 
+// prepareBatch fills batch and drops the files that were referenced since planning, under any spelling.
+// Checking one batch at a time makes the time under the claim independent of the number of orphans.
+func (s *orphanSweep) prepareBatch() {
+	if len(s.batch) == 0 {
+		s.batch = s.orphans.takeBlock()
+	}
+
+	kept := s.batch[:0]
+	for _, o := range s.batch {
+		p := parsePath(o.Path)
+		_, referenced := s.refs.files[p.hash()]
+		if _, isAlias := lookupLoose(s.refs.added, p); referenced || isAlias {
+			s.rep.Orphans.NewlyReferenced++
+			continue
+		}
+		kept = append(kept, o)
+	}
+	s.batch = kept
+}
+
 // deleteBatch deletes the next batch of orphans. Failed deletes are reported and are not retried in
 // this run.
 func (s *orphanSweep) deleteBatch(ctx context.Context, files *store.FS, deadline time.Time) error {
-	granted := s.opts.Deletes.reserve(min(len(s.orphans), orphanBatchSize))
-	batch := s.orphans[:granted]
+	s.prepareBatch()
+	granted := s.opts.Deletes.reserve(len(s.batch))
+	batch := s.batch[:granted]
 	if len(batch) == 0 {
-		return nil // Another table used the rest of the budget.
+		return nil // The whole batch is referenced now, or another table used the rest of the budget.
 	}
 	paths := make([]string, len(batch))
 	for i, o := range batch {
@@ -430,7 +444,7 @@ func (s *orphanSweep) deleteBatch(ctx context.Context, files *store.FS, deadline
 		return fmt.Errorf("delete orphans of %s: %w", identString(s.ident), context.Cause(ctx))
 	}
 
-	s.orphans = s.orphans[len(batch):]
+	s.batch = s.batch[len(batch):]
 	rep.Failed += len(failures)
 	s.reportDeleteProgress(rep.Deleted+rep.Failed, s.planned-rep.NewlyReferenced)
 	for _, p := range paths {
@@ -440,7 +454,7 @@ func (s *orphanSweep) deleteBatch(ctx context.Context, files *store.FS, deadline
 	}
 
 	// If a whole batch fails, the remaining batches would probably fail too.
-	if len(failures) == len(batch) && len(s.orphans) > 0 {
+	if len(failures) == len(batch) && s.remaining() > 0 {
 		return fmt.Errorf("delete orphans of %s: stopped because a whole batch of %d failed: %w", identString(s.ident), len(batch),
 			withClass(ErrPartial, nil, failures[paths[0]]))
 	}
@@ -465,7 +479,7 @@ type OrphanReport struct {
 	Failed          int          `json:"failed"`
 	Left            int          `json:"left"`                         // deletes that were not attempted
 	Uploads         []string     `json:"unfinished_uploads,omitempty"` // abandoned multipart uploads; aborted except in a dry run
-	Files           []OrphanFile `json:"files,omitempty"`              // planned deletes, in order; set only in a dry run
+	Files           []OrphanFile `json:"files,omitempty"`              // the first 10,000 planned deletes, in order; set only in a dry run
 }
 
 // OrphansKept counts the unreferenced files that were kept, by reason.

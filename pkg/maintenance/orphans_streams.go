@@ -10,7 +10,6 @@ import (
 	"io/fs"
 	"path"
 	"regexp"
-	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -176,15 +175,15 @@ func flinkManifestPaths(data []byte) (paths []string, err error) {
 
 // keepPending removes the files of pending commits from the list of orphans.
 func (s *orphanSweep) keepPending(ctx context.Context, files *store.FS, pending *pendingCommits) error {
-	if len(s.orphans) == 0 {
+	if s.orphans.count == 0 {
 		return nil
 	}
 	if err := pending.resolve(ctx, files, s.rep.Orphans.Roots); err != nil {
 		return fmt.Errorf("find the files that Flink has checkpointed but not committed: %w; nothing was deleted; %s", err, streamOverrideHint)
 	}
 
-	before := len(s.orphans)
-	s.orphans = slices.DeleteFunc(s.orphans, func(c candidate) bool { return pending.files[parsePath(c.Path).hash()] })
-	s.rep.Orphans.Kept.Uncommitted = before - len(s.orphans)
+	if len(pending.files) > 0 {
+		s.rep.Orphans.Kept.Uncommitted = s.orphans.removeFunc(func(f OrphanFile) bool { return pending.files[parsePath(f.Path).hash()] })
+	}
 	return nil
 }

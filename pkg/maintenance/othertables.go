@@ -14,7 +14,8 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/catalog"
-	"compactor/internal/manifest"
+	"compactor/internal/metadatajson"
+	"compactor/internal/parallel"
 	"compactor/internal/store"
 )
 
@@ -119,7 +120,7 @@ func (d *tableIdentity) belongsTo(tbl *table.Table) bool {
 func (l *listing) otherTablesIn(ctx context.Context, files *store.FS, dir string, tbl *table.Table) ([]*tableIdentity, error) {
 	list := slices.SortedFunc(slices.Values(l.metadata[dir]), func(a, b candidate) int { return b.Modified.Compare(a.Modified) })
 	ids := make([]string, len(list))
-	err := manifest.ForEach(ctx, list, func(_ context.Context, i int, c candidate) (err error) {
+	err := parallel.ForEach(ctx, parallel.Requests, list, func(_ context.Context, i int, c candidate) (err error) {
 		ids[i], err = peekTableUUID(files, c.Path)
 		return err
 	})
@@ -137,7 +138,7 @@ func (l *listing) otherTablesIn(ctx context.Context, files *store.FS, dir string
 		seen[id] = true
 	}
 	docs := make([]*tableIdentity, len(unknown))
-	err = manifest.ForEach(ctx, unknown, func(_ context.Context, i int, c candidate) (err error) {
+	err = parallel.ForEach(ctx, l.metadataReads(), unknown, func(_ context.Context, i int, c candidate) (err error) {
 		docs[i], err = readTableIdentity(files, c.Path)
 		return err
 	})
@@ -152,7 +153,7 @@ func (l *listing) otherTablesIn(ctx context.Context, files *store.FS, dir string
 		case !l.isDropped(d.UUID):
 			found = append(found, d)
 		case unknown[i].oldEnough:
-			l.candidates = append(l.candidates, unknown[i])
+			l.candidates.add(unknown[i].OrphanFile)
 			l.rep.Kept.Metadata--
 		}
 	}
@@ -209,7 +210,7 @@ func readTableIdentity(files *store.FS, path string) (*tableIdentity, error) {
 	}
 
 	doc := &tableIdentity{path: path}
-	isJSON := json.Unmarshal(data, doc) == nil
+	isJSON := metadatajson.Decode(data, doc) == nil
 	hasTableFields := doc.UUID != "" || doc.Location != "" || doc.Format != 0
 	if !isJSON || !hasTableFields {
 		return nil, nil

@@ -174,7 +174,7 @@ func (s *orphanSweep) checkOwnership(ctx context.Context, tbl *table.Table, file
 		}
 	}
 	hasOldMetadata := slices.ContainsFunc(versions, func(c candidate) bool { return c.oldEnough })
-	if len(s.orphans) == 0 && !hasOldMetadata {
+	if s.orphans.count == 0 && !hasOldMetadata {
 		return nil
 	}
 
@@ -209,11 +209,10 @@ func (s *orphanSweep) checkOwnership(ctx context.Context, tbl *table.Table, file
 	}
 	for _, c := range lineage.obsolete {
 		if c.oldEnough && inMetadataDirectory(tbl, c.Path) && !l.isHidden(path.Base(c.Path)) {
-			s.orphans = append(s.orphans, c)
+			s.orphans.add(c.OrphanFile)
 			s.rep.Orphans.Kept.Metadata--
 		}
 	}
-	slices.SortFunc(s.orphans, func(a, b candidate) int { return strings.Compare(a.Path, b.Path) })
 	return nil
 }
 
@@ -224,9 +223,8 @@ func (s *orphanSweep) keepUnresolved(ctx context.Context, tbl *table.Table, file
 		return err
 	}
 
-	rep, planned := s.rep.Orphans, len(s.orphans)
-	s.orphans = slices.DeleteFunc(s.orphans, func(c candidate) bool { return protected.contains(c.Path) })
-	rep.Kept.OtherTables += planned - len(s.orphans)
+	rep := s.rep.Orphans
+	rep.Kept.OtherTables += s.orphans.removeFunc(func(f OrphanFile) bool { return protected.contains(f.Path) })
 	for _, v := range versions {
 		rep.Skipped = append(rep.Skipped, Skip{Subject: v.path, Reason: unresolvedReason})
 	}

@@ -24,12 +24,14 @@ type references struct {
 	mu             sync.Mutex
 	files          map[pathHash]reference
 	stores         []string
-	visited        map[pathHash]bool   // Manifest lists and manifests that were already read.
+	visited        map[pathHash]bool   // Metadata files, manifest lists and manifests that were already read.
 	perRoot        map[objectPath]int  // Number of files under each root.
 	outside        map[string]string   // Common directory of the files outside the roots, by object store.
 	outsideSamples map[pathHash]string // One live file per directory outside the roots.
-	wanted         map[pathHash]string // For each key that is a live file, add fills in the path.
 	added          map[uint64]struct{} // If non-nil, collects the loose hashes of newly added files.
+
+	// divert, if non-nil, receives each file instead of the set. Calls are serialized.
+	divert func(h pathHash, path string, live bool)
 }
 
 type reference struct {
@@ -38,6 +40,7 @@ type reference struct {
 	live      bool   // The file must exist: it is a manifest list, manifest, data file or delete file.
 	underRoot bool   // The file is under a listed root.
 	listed    bool   // The listing contained its exact path.
+	absent    bool   // The file is live but was not found; see checkLiveFilesExist.
 }
 
 func newReferences(roots []string) *references {
@@ -59,17 +62,19 @@ const maxOutsideSamples = 1000
 func (r *references) load(ctx context.Context, tbl *table.Table) error {
 	// Use both the catalog's response and the metadata file. A catalog may omit snapshots from its
 	// response, and their files must not look like orphans.
-	metas := []table.Metadata{tbl.Metadata()}
-	if loc := tbl.MetadataLocation(); loc != "" {
-		stored, err := readMetadataAt(ctx, tbl, loc)
+	r.addMetadata(tbl.Metadata())
+	snapshots := tbl.Metadata().Snapshots()
+	loc := tbl.MetadataLocation()
+	if isNew := r.markVisited(loc); isNew && loc != "" {
+		stored, err := readLoggedVersion(ctx, tbl, loc)
 		if errors.Is(err, errOtherTableMetadata) {
 			err = withClass(ErrSkipped, nil, err)
 		}
 		if err != nil {
 			return err
 		}
-		metas = append(metas, stored)
-		r.add(loc, false)
+		r.addVersion(stored)
+		snapshots = append(snapshots, stored.tableSnapshots()...)
 	}
 
 	reader, err := manifest.NewReader(ctx, tbl)
@@ -79,13 +84,11 @@ func (r *references) load(ctx context.Context, tbl *table.Table) error {
 	reader = reader.PathsOnly()
 
 	var lists []table.Snapshot
-	for _, meta := range metas {
-		r.addMetadata(meta)
-		for _, s := range meta.Snapshots() {
-			isNew := r.markVisited(s.ManifestList)
-			if isNew {
-				lists = append(lists, s)
-			}
+	for _, s := range snapshots {
+		isNew := r.markVisited(s.ManifestList)
+		if isNew {
+			r.add(s.ManifestList, true)
+			lists = append(lists, s)
 		}
 	}
 
@@ -113,7 +116,7 @@ func (r *references) load(ctx context.Context, tbl *table.Table) error {
 	return nil
 }
 
-// markVisited records a manifest list or manifest and reports whether it still has to be read. An
+// markVisited records an immutable file and reports whether it still has to be read. An
 // empty path, from a format version 1 snapshot without a manifest list, is always read.
 func (r *references) markVisited(path string) bool {
 	h := parsePath(path).hash()
@@ -132,8 +135,15 @@ func (r *references) addMetadata(meta table.Metadata) {
 	for s := range meta.PartitionStatistics() {
 		r.add(s.StatisticsPath, false)
 	}
-	for _, s := range meta.Snapshots() {
-		r.add(s.ManifestList, true)
+}
+
+func (r *references) addVersion(v *loggedVersion) {
+	r.add(v.path, false)
+	for _, e := range v.Log {
+		r.add(e.MetadataFile, false)
+	}
+	for _, s := range slices.Concat(v.Statistics, v.PartitionStatistics) {
+		r.add(s.Path, false)
 	}
 }
 
@@ -147,6 +157,11 @@ func (r *references) add(path string, live bool) {
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if r.divert != nil {
+		r.divert(h, path, live)
+		return
+	}
+
 	ref, known := r.files[h]
 	becomesLive := live && !ref.live
 	if known && !becomesLive {
@@ -173,9 +188,6 @@ func (r *references) add(path string, live bool) {
 
 	ref.live = live
 	r.files[h] = ref
-	if _, wanted := r.wanted[h]; wanted && live {
-		r.wanted[h] = path
-	}
 	if live && !underRoot && len(r.outsideSamples) < maxOutsideSamples {
 		r.outsideSamples[objectPath{p.store, parentDir(p.key)}.hash()] = path
 	}
@@ -205,12 +217,20 @@ func (r *references) markListed(h pathHash) bool {
 	return referenced
 }
 
-// missing returns the object store of each referenced file that was not listed, by loose hash. It
-// also returns the number of live files under the roots and how many of them were listed.
-func (r *references) missing() (missing map[uint64]string, live, found int) {
+// setAbsent sets whether a referenced file is absent.
+func (r *references) setAbsent(h pathHash, absent bool) {
+	ref := r.files[h]
+	ref.absent = absent
+	r.files[h] = ref
+}
+
+// missing returns the object store of each referenced file that was listed only under one of
+// aliases, by loose hash. It also returns the number of live files under the roots and how many of
+// them were listed.
+func (r *references) missing(aliases map[uint64]struct{}) (missing map[uint64]string, live, found int) {
 	missing = map[uint64]string{}
 	for _, ref := range r.files {
-		if !ref.listed {
+		if _, hasAlias := aliases[ref.looseHash]; hasAlias && !ref.listed {
 			missing[ref.looseHash] = r.stores[ref.store]
 		}
 		if ref.live && ref.underRoot {

@@ -7,14 +7,15 @@ import (
 	"io/fs"
 	"slices"
 
-	"golang.org/x/sync/errgroup"
-
+	"compactor/internal/parallel"
 	"compactor/internal/store"
 )
 
 const (
 	// maxFailuresShown is the maximum number of failed deletes that an expiration report lists.
 	maxFailuresShown = 20
+	// maxPathsShown is the maximum number of paths in each list of a dry run's report.
+	maxPathsShown = 10_000
 	// deleteChunkSize is the number of deletes between cancellation checks and progress logs. The
 	// storage layer splits each chunk into requests.
 	deleteChunkSize = 4000
@@ -29,7 +30,11 @@ func (s *sweep) deleteStage(ctx context.Context, counter *int, paths []string, p
 	s.files.Left += len(paths)
 
 	if !s.execute {
-		s.files.Paths = append(s.files.Paths, paths...)
+		shown := min(len(paths), maxPathsShown-len(s.files.Paths))
+		s.files.Paths = append(s.files.Paths, paths[:shown]...)
+		for _, p := range paths[shown:] {
+			s.logPlannedDelete(p)
+		}
 		return true
 	}
 	if !previousComplete {
@@ -69,15 +74,27 @@ func (s *sweep) deleteStage(ctx context.Context, counter *int, paths []string, p
 	return complete
 }
 
+// logPlannedDelete logs a path that does not fit in the report.
+func (s *step) logPlannedDelete(path string) {
+	if event := s.Log.Debug(); event.Enabled() {
+		event.Str("table", identString(s.ident)).Str("path", path).Msg("delete planned")
+	}
+}
+
 // filterOwned returns the paths in the table's directories and reports the other paths as outside.
 func (s *sweep) filterOwned(paths []string) (own []string) {
+	maxShown := maxPathsShown
+	if s.execute {
+		maxShown = maxFailuresShown
+	}
+
 	for _, p := range paths {
 		if parsePath(p).isConfinedTo(s.ownDirs) && !s.inOtherTable(p) {
 			own = append(own, p)
 			continue
 		}
 		s.files.Outside++
-		if !s.execute || len(s.files.OutsidePaths) < maxFailuresShown {
+		if len(s.files.OutsidePaths) < maxShown {
 			s.files.OutsidePaths = append(s.files.OutsidePaths, p)
 		}
 	}
@@ -120,28 +137,19 @@ func (s *sweep) limitToBudget(ctx context.Context, paths []string) (selected []s
 	return selected, true
 }
 
-const (
-	statChunkSize   = 512 // Existence checks between comparisons with the budget.
-	statConcurrency = 32  // Concurrent existence checks.
-)
+// statChunkSize is the number of existence checks between comparisons with the budget.
+const statChunkSize = 512
 
 // filterExisting returns the paths that exist, in order.
 func filterExisting(ctx context.Context, files *store.FS, paths []string) ([]string, error) {
 	found := make([]bool, len(paths))
-	var group errgroup.Group
-	group.SetLimit(statConcurrency)
-	for i, p := range paths {
-		group.Go(func() (err error) {
-			if ctx.Err() != nil {
-				return context.Cause(ctx)
-			}
-			if found[i], err = exists(files, p); err != nil {
-				return fmt.Errorf("stat %s: %w", p, err)
-			}
-			return nil
-		})
-	}
-	if err := group.Wait(); err != nil {
+	err := parallel.ForEach(ctx, parallel.Requests, paths, func(_ context.Context, i int, p string) (err error) {
+		if found[i], err = exists(files, p); err != nil {
+			return fmt.Errorf("stat %s: %w", p, err)
+		}
+		return nil
+	})
+	if err != nil {
 		return nil, fmt.Errorf("find remaining files: %w", err)
 	}
 

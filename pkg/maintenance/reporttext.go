@@ -416,6 +416,9 @@ func writeOrphans(line lineFunc, r *OrphanReport) {
 	for _, f := range r.Files {
 		line("orphan", "%s (%s, %s)", f.Path, formatBytes(f.Bytes), f.Modified.Format(time.RFC3339))
 	}
+	if len(r.Files) == maxPathsShown && r.Found > maxPathsShown {
+		line("", "and %s more, which the debug log lists", n(r.Found-maxPathsShown))
+	}
 }
 
 func formatVerification(c Change) string {

@@ -5,9 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
-	"sync"
 
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
@@ -183,11 +181,11 @@ func (e *expiration) retainedSnapshots(ctx context.Context, current *table.Table
 	if e.opts.DryRun {
 		return fromCatalog, nil // The simulated version has no metadata file.
 	}
-	stored, err := readMetadataAt(ctx, current, current.MetadataLocation())
+	stored, err := readLoggedVersion(ctx, current, current.MetadataLocation())
 	if err != nil {
 		return nil, err
 	}
-	return slices.Concat(fromCatalog, withoutSnapshots(stored.Snapshots(), snapshotIDs(fromCatalog))), nil
+	return slices.Concat(fromCatalog, withoutSnapshots(stored.tableSnapshots(), snapshotIDs(fromCatalog))), nil
 }
 
 // isResumeMarker reports whether findUnfinishedCleanup checks the manifest list of snap.
@@ -199,18 +197,14 @@ func (s *sweep) isResumeMarker(snap table.Snapshot) bool {
 // run finds and deletes the unreachable files. It stops at the first read error, because a partial
 // view of the table cannot show that a file is unreachable.
 func (s *sweep) run(ctx context.Context) error {
-	// Every retained manifest list must be readable. Its manifests are added to referenced.
-	referenced := s.referencedMetadata()
-	var retained, expiredManifests []iceberg.ManifestFile
-	if err := (manifest.Reader{Storage: s.storage}).Lists(ctx, s.retained, collectUnseen(&retained, referenced)); err != nil {
+	scan, err := s.readManifestLists(ctx)
+	if err != nil {
 		return err
 	}
-
-	// An expired manifest list may be missing: an earlier run deleted it after all of its files.
-	reader := manifest.Reader{Storage: s.storage, IgnoreMissing: true}
-	if err := reader.Lists(ctx, s.snapshots, collectUnseen(&expiredManifests, maps.Clone(referenced))); err != nil {
-		return err
+	if s.opts.DryRun {
+		s.preflightScan = scan
 	}
+	referenced := scan.referenced
 
 	complete := true
 	liveEntries := func(m iceberg.ManifestFile) int64 {
@@ -218,12 +212,20 @@ func (s *sweep) run(ctx context.Context) error {
 	}
 
 	// Each pass reads all retained manifests. Only very large expirations need several passes.
-	for pass := range batchesBySize(expiredManifests, cmp.Or(s.opts.SweepBatch, defaultSweepBatch), liveEntries) {
-		content, err := s.findUnreachable(ctx, pass, retained, referenced)
+	for pass := range batchesBySize(scan.expiredManifests, cmp.Or(s.opts.SweepBatch, defaultSweepBatch), liveEntries) {
+		content, err := scan.unreachableContent(ctx, s.storage, pass)
 		if err != nil {
 			return err
 		}
-		passComplete := s.deleteStage(ctx, &s.files.ContentFiles, content, true)
+
+		passComplete := true
+		for paths := range content {
+			chunkComplete := s.deleteStage(ctx, &s.files.ContentFiles, paths, !s.overBudget)
+			passComplete = passComplete && chunkComplete
+			if ctx.Err() != nil {
+				return fmt.Errorf("delete unreachable files: %w", context.Cause(ctx))
+			}
+		}
 		passComplete = s.deleteStage(ctx, &s.files.Manifests, unreferencedPaths(filePaths(pass), referenced), passComplete)
 		complete = complete && passComplete
 	}
@@ -254,12 +256,15 @@ func (s *sweep) run(ctx context.Context) error {
 }
 
 // defaultSweepBatch is the number of live entries of expired manifests that are examined per pass.
-// It limits a pass to a few hundred MiB of memory.
+// It limits a pass to about 100 MiB of memory.
 const defaultSweepBatch = 1_000_000
 
 // collectUnseen returns a callback that adds each manifest not yet in seen to both out and seen.
 func collectUnseen(out *[]iceberg.ManifestFile, seen map[string]bool) func(iceberg.ManifestFile) {
 	return func(m iceberg.ManifestFile) {
+		if seen[m.FilePath()] {
+			return // Most manifests are in many lists, and most paths equal their key.
+		}
 		if key := objectKey(m.FilePath()); !seen[key] {
 			seen[key] = true
 			*out = append(*out, m)
@@ -285,50 +290,6 @@ func (s *sweep) referencedMetadata() map[string]bool {
 		referenced[objectKey(location)] = true
 	}
 	return referenced
-}
-
-// findUnreachable returns the data and delete files that are live in an expired manifest but in no
-// retained manifest. It returns ErrIntegrity if a retained entry appears to have a corrupt path to such a
-// file (see manifest.CheckCorruptPaths).
-func (s *sweep) findUnreachable(ctx context.Context, expiredManifests, retained []iceberg.ManifestFile, referenced map[string]bool) ([]string, error) {
-	type size struct{ bytes, rows int64 }
-	candidates, sizes := map[string]string{}, map[size]bool{}
-	sizeOf := func(df iceberg.DataFile) size { return size{df.FileSizeBytes(), df.Count()} }
-	var mu sync.Mutex
-	err := manifest.Reader{Storage: s.storage, IgnoreMissing: true}.All(ctx, expiredManifests, func(_ int, e iceberg.ManifestEntry) {
-		path := e.DataFile().FilePath()
-		if key := objectKey(path); !referenced[key] {
-			mu.Lock()
-			defer mu.Unlock()
-			candidates[key], sizes[sizeOf(e.DataFile())] = path, true
-		}
-	})
-	if err != nil || len(candidates) == 0 {
-		return nil, err
-	}
-
-	// Drop every candidate that a retained manifest references. To limit memory, the check for
-	// corrupt paths covers only entries with the size and row count of a candidate.
-	var sameSize []string
-	err = manifest.Reader{Storage: s.storage}.All(ctx, retained, func(_ int, e iceberg.ManifestEntry) {
-		path := e.DataFile().FilePath()
-		key := objectKey(path)
-		mu.Lock()
-		defer mu.Unlock()
-		if candidates[key] == "" && sizes[sizeOf(e.DataFile())] {
-			sameSize = append(sameSize, path)
-		}
-		delete(candidates, key)
-	})
-
-	paths := slices.Sorted(maps.Values(candidates))
-	if err == nil {
-		err = manifest.CheckCorruptPaths(ctx, s.storage, sameSize, paths)
-	}
-	if errors.Is(err, manifest.ErrCorruptPath) {
-		err = fmt.Errorf("expiration would delete a live file: %w: %w", err, ErrIntegrity)
-	}
-	return paths, err
 }
 
 // unreferencedPaths returns the paths that are not in referenced, sorted and without duplicates.

@@ -1,12 +1,39 @@
 package maintenance
 
 import (
+	"context"
 	"slices"
-	"strconv"
 
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/manifest"
 )
+
+// manifestUsage summarizes the manifests of the retained snapshots. It only grows, so the plan under the
+// claim reads only the manifest lists that are new since the first plan.
+type manifestUsage struct {
+	read       snapshotSet
+	specs      map[int]bool
+	hasDeletes bool
+}
+
+func (u *manifestUsage) add(ctx context.Context, tbl *table.Table, snapshots []table.Snapshot) error {
+	reader, err := manifest.NewReader(ctx, tbl)
+	if err != nil {
+		return err
+	}
+
+	// The snapshots count as read only after a success, so that a retry cannot miss a spec.
+	err = reader.Lists(ctx, u.read.missing(snapshots), func(m iceberg.ManifestFile) {
+		u.specs[int(m.PartitionSpecID())] = true
+		u.hasDeletes = u.hasDeletes || m.ManifestContent() == iceberg.ManifestContentDeletes
+	})
+	if err == nil {
+		u.read = newSnapshotSet(snapshots)
+	}
+	return err
+}
 
 // unusedMetadata returns the schemas and partition specs that can be removed. usedSpecs holds the
 // specs of the retained manifests, and hasDeletes is true if any of them is a delete manifest.
@@ -31,7 +58,8 @@ func unusedMetadata(meta table.Metadata, kept []table.Snapshot, usedSpecs map[in
 		}
 	}
 
-	usedSchemas := map[int]bool{meta.CurrentSchema().ID: true}
+	current := meta.CurrentSchema()
+	usedSchemas := map[int]bool{current.ID: true}
 	for _, s := range kept {
 		if s.SchemaID == nil {
 			// A snapshot without a schema ID could use any schema.
@@ -39,8 +67,8 @@ func unusedMetadata(meta table.Metadata, kept []table.Snapshot, usedSpecs map[in
 		}
 		usedSchemas[*s.SchemaID] = true
 	}
-	schemas = unusedSchemas(meta, usedSchemas, func(id int) bool {
-		_, has := meta.CurrentSchema().FindFieldByID(id)
+	schemas = unusedSchemas(meta.Schemas(), usedSchemas, func(id int) bool {
+		_, has := current.FindFieldByID(id)
 		return has || hasDeletes || sources[id]
 	})
 	slices.Sort(specs)
@@ -49,16 +77,18 @@ func unusedMetadata(meta table.Metadata, kept []table.Snapshot, usedSpecs map[in
 
 // unusedSchemas returns the schemas that are neither used nor the only record of a needed column's
 // name or type. Among equivalent schemas, the newest is retained.
-func unusedSchemas(meta table.Metadata, used map[int]bool, needed func(id int) bool) (unused []int) {
+func unusedSchemas(schemas []*iceberg.Schema, used map[int]bool, needed func(id int) bool) (unused []int) {
 	known := map[columnAttribute]int{} // Number of retained schemas with each fact.
-	for _, sc := range meta.Schemas() {
-		for _, attr := range columnAttributes(sc, needed) {
+	var attrs []columnAttribute
+	for _, sc := range schemas {
+		attrs = appendColumnAttributes(attrs[:0], "", sc.Fields(), needed)
+		for _, attr := range attrs {
 			known[attr]++
 		}
 	}
 
-	for _, sc := range meta.Schemas() {
-		attrs := columnAttributes(sc, needed)
+	for _, sc := range schemas {
+		attrs = appendColumnAttributes(attrs[:0], "", sc.Fields(), needed)
 		if used[sc.ID] || slices.ContainsFunc(attrs, func(f columnAttribute) bool { return known[f] == 1 }) {
 			continue
 		}
@@ -77,19 +107,20 @@ type columnAttribute struct {
 	name, typ string
 }
 
-// columnAttributes returns the full names of the needed columns and the types of those that are not nested.
-func columnAttributes(sc *iceberg.Schema, needed func(id int) bool) (out []columnAttribute) {
-	fields, err := sc.FlatFields()
-	if err != nil {
-		return []columnAttribute{{id: -1, name: strconv.Itoa(sc.ID)}} // A unique fact retains the unreadable schema.
-	}
-	for f := range fields {
+// appendColumnAttributes appends the full names of the needed columns and the types of those that are
+// not nested. It avoids a schema's lookup methods, which build and retain an index.
+func appendColumnAttributes(out []columnAttribute, prefix string, fields []iceberg.NestedField, needed func(id int) bool) []columnAttribute {
+	for _, f := range fields {
+		nested, isNested := f.Type.(iceberg.NestedType)
+		if isNested {
+			out = appendColumnAttributes(out, prefix+f.Name+".", nested.Fields(), needed)
+		}
 		if !needed(f.ID) {
 			continue
 		}
-		name, _ := sc.FindColumnName(f.ID)
-		out = append(out, columnAttribute{id: f.ID, name: name})
-		if _, nested := f.Type.(iceberg.NestedType); !nested {
+
+		out = append(out, columnAttribute{id: f.ID, name: prefix + f.Name})
+		if !isNested {
 			out = append(out, columnAttribute{id: f.ID, typ: f.Type.String()})
 		}
 	}
