@@ -9,6 +9,10 @@ import (
 )
 
 const (
+	// A throttled response adds throttlePressure, and any other response removes 1. The limit drops
+	// only at maxPressure, because occasional rejections do not depend on the load.
+	throttlePressure = 4
+	maxPressure      = 4 * throttlePressure
 	// minThrottledLimit keeps one stalled request from blocking all others after throttling.
 	minThrottledLimit = 4
 	// recoveryDelay is how many responses per slot must arrive before a lowered limit rises again.
@@ -48,6 +52,7 @@ type inFlightLimit struct {
 	mu         sync.Mutex
 	limit      int
 	used       int
+	pressure   int
 	untilRaise int // responses until the limit rises
 	waiting    [2][]*slotRequest
 	turn       lane
@@ -92,20 +97,32 @@ func (l *inFlightLimit) release(slots, status int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.used -= slots
+	if status != 0 {
+		l.adjust(isThrottled(status))
+	}
+	l.grant()
+}
+
+// adjust updates the limit after a response. The caller holds mu.
+func (l *inFlightLimit) adjust(throttled bool) {
+	if throttled {
+		l.pressure = min(l.pressure+throttlePressure, maxPressure)
+	} else {
+		l.pressure = max(l.pressure-1, 0)
+	}
 
 	switch {
-	case isThrottled(status):
+	case l.pressure == maxPressure:
 		// The requests that remain in flight are the best estimate of what the object store accepts.
 		l.limit = min(l.limit, max(l.used, minThrottledLimit))
 		l.untilRaise = recoveryDelay * l.limit
-	case status != 0 && l.limit < l.ceiling:
+	case !throttled && l.limit < l.ceiling:
 		l.untilRaise--
 		if l.untilRaise == 0 {
 			l.limit++
 			l.untilRaise = recoveryInterval
 		}
 	}
-	l.grant()
 }
 
 // grant hands free slots to waiting requests. The caller holds mu.

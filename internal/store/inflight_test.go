@@ -34,10 +34,24 @@ func TestInFlightLimit_FollowsThrottling(t *testing.T) {
 	release := mustAcquire(t, l, 64)
 	require.Equal(t, 20, l.used, "a retry takes at most all slots")
 	release(http.StatusTooManyRequests)
+	for range 3 {
+		mustAcquire(t, l, 1)(http.StatusTooManyRequests)
+	}
 	require.Equal(t, minThrottledLimit, l.limit)
 
 	for range 600 {
 		mustAcquire(t, l, 1)(http.StatusOK)
+	}
+	require.Equal(t, 64, l.limit)
+}
+
+func TestInFlightLimit_IgnoresOccasionalThrottling(t *testing.T) {
+	l := newInFlightLimit(64)
+	for range 100 {
+		mustAcquire(t, l, 1)(http.StatusServiceUnavailable)
+		for range 9 {
+			mustAcquire(t, l, 1)(http.StatusOK)
+		}
 	}
 	require.Equal(t, 64, l.limit)
 }
