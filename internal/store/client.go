@@ -79,10 +79,12 @@ func (c *limitedClient) send(caller context.Context, req *http.Request, history 
 	}
 	c.clock.observe(resp)
 	c.store.clock.observe(resp)
+	if resp.StatusCode < http.StatusMultipleChoices {
+		c.store.stalls.observe(req, time.Since(start))
+	}
 
 	resp.Body = &cleanupBody{ReadCloser: watchedBody{ReadCloser: resp.Body, watchdog: watchdog}, cleanup: finish}
 	if isStreamed(req, resp) {
-		c.store.stalls.observe(time.Since(start))
 		return resp, nil
 	}
 

@@ -35,7 +35,9 @@ type stallPolicy struct {
 	longest       time.Duration
 	maxAttempts   int
 	bandwidthWait time.Duration // how long a connection may wait for its share of the bandwidth
-	latency       atomic.Int64  // moving average of the time until a download starts, in nanoseconds
+
+	downloadLatency movingAverage // time until a download starts
+	uploadLatency   movingAverage // time until an upload is confirmed
 }
 
 func newStallPolicy(o Options) *stallPolicy {
@@ -51,19 +53,40 @@ func transferTime(bytes, perSecond int64) time.Duration {
 	return time.Duration(bytes * int64(time.Second) / perSecond)
 }
 
-// observe adds a sample to the average latency. Losing a concurrent sample is harmless.
-func (p *stallPolicy) observe(latency time.Duration) {
+// movingAverage is an average of recent durations. Losing a concurrent sample is harmless.
+type movingAverage struct{ nanoseconds atomic.Int64 }
+
+func (a *movingAverage) value() time.Duration { return time.Duration(a.nanoseconds.Load()) }
+
+func (a *movingAverage) add(sample time.Duration) {
 	const samples = 8
-	average := p.latency.Load()
-	p.latency.Store(average + (int64(latency)-average)/samples)
+	average := a.value()
+	a.nanoseconds.Store(int64(average + (sample-average)/samples))
+}
+
+// observe records the latency of a successful attempt. Uploads have their own average, because an
+// object store or a link may be slow in only one direction.
+func (p *stallPolicy) observe(req *http.Request, latency time.Duration) {
+	switch {
+	case isDownload(req):
+		p.downloadLatency.add(latency)
+	case req.Method == http.MethodPut:
+		p.uploadLatency.add(latency)
+	}
 }
 
 func (p *stallPolicy) timeout(req *http.Request, history *retryHistory) time.Duration {
-	if history.attempts >= p.maxAttempts {
+	// A retry would race with an object store that is still assembling the parts.
+	completesUpload := req.Method == http.MethodPost && req.URL.Query().Has("uploadId")
+	if completesUpload || history.attempts >= p.maxAttempts {
 		return p.longest
 	}
 
-	timeout := max(firstStallTimeout, latencyFactor*time.Duration(p.latency.Load()))
+	latency := p.downloadLatency.value()
+	if req.Method == http.MethodPut {
+		latency = max(latency, p.uploadLatency.value())
+	}
+	timeout := max(firstStallTimeout, latencyFactor*latency)
 	isListing := req.Method == http.MethodGet && !isDownload(req)
 	if isListing || req.Method == http.MethodPost || isCopyRequest(req) {
 		timeout *= slowOperationFactor

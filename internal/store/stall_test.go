@@ -3,6 +3,7 @@ package store
 import (
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -34,10 +35,15 @@ func TestStallPolicy_Timeout(t *testing.T) {
 	require.Equal(t, 2*time.Second, p.timeout(download, first))
 	require.Equal(t, 8*time.Second, p.timeout(download, &retryHistory{attempts: 2, stalled: 1}))
 	require.Equal(t, time.Minute, p.timeout(download, &retryHistory{attempts: defaultAttempts}))
-	require.Equal(t, 10*time.Second, p.timeout(&http.Request{Method: http.MethodPost}, first))
+	require.Equal(t, 10*time.Second, p.timeout(httptest.NewRequest(http.MethodPost, "/key?uploads", nil), first))
+	require.Equal(t, time.Minute, p.timeout(httptest.NewRequest(http.MethodPost, "/key?uploadId=1", nil), first))
 	require.Equal(t, 4*time.Second, p.timeout(&http.Request{Method: http.MethodPut, ContentLength: 1 << 20}, first))
 
-	p.observe(5 * time.Second)
+	upload := &http.Request{Method: http.MethodPut}
+	p.observe(upload, 7*time.Second)
+	require.Equal(t, 7*time.Second, p.timeout(upload, first), "a slow uplink")
+
+	p.observe(download, 5*time.Second)
 	require.Equal(t, 5*time.Second, p.timeout(download, first), "a slow object store")
 
 	p = newStallPolicy(Options{BytesPerSecond: MinBytesPerSecond}.withDefaults())
