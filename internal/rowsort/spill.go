@@ -13,9 +13,11 @@ import (
 
 const spillBufferBytes = 128 << 10
 
-// File is a spill file. It is written sequentially, rewound, and then read.
+// File is a spill file. A sorter writes it sequentially, rewinds it, and then reads it.
 type File interface {
 	io.ReadWriteSeeker
+	io.ReaderAt
+	io.WriterAt
 	io.Closer
 }
 

@@ -70,7 +70,7 @@ func (g *generalRun) write(ctx context.Context, res *Result) error {
 			return err
 		}
 		if !useIcebergGo {
-			g.permutation = newPermutation(ctx, g.rewriter.opts.TempDir, g.group.Rows)
+			g.permutation = g.rewriter.permutations.newPermutation(g.group.Rows)
 		}
 		batches = g.sortRows(ctx, batches)
 	}

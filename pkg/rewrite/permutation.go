@@ -8,6 +8,8 @@ import (
 	"io"
 	"math"
 	"slices"
+	"sync"
+	"sync/atomic"
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
@@ -17,28 +19,51 @@ import (
 	"compactor/internal/rowsort"
 )
 
-// permutation records how sorting moved a group's rows. For each output row, a temporary file holds
-// the input row number as a uint32.
+const rowNumberBytes = 4
+
+// permutationFile is a temporary file with a section for each sorted group of a round. A file per
+// group would exhaust the file descriptors.
+type permutationFile struct {
+	open func() (rowsort.File, error)
+	size atomic.Int64
+}
+
+// newPermutationFile returns a file that is created on first use and deleted when ctx ends.
+func newPermutationFile(ctx context.Context, dir string) *permutationFile {
+	return &permutationFile{open: sync.OnceValues(func() (rowsort.File, error) {
+		file, err := rowsort.TempFiles(dir)()
+		if err == nil {
+			context.AfterFunc(ctx, func() { _ = file.Close() })
+		}
+		return file, err
+	})}
+}
+
+// permutation records how sorting moved a group's rows. For each output row, its section holds the
+// input row number as a uint32.
 type permutation struct {
-	file     rowsort.File
+	section  *io.SectionReader
+	written  int64 // in bytes; exceeds the section if the manifests understate the rows
 	buffer   *bufio.Writer
 	rowCount uint32
 
 	schema, numberedSchema *arrow.Schema // without and with the column of numbers
 }
 
-// newPermutation creates a permutation whose file is deleted when ctx ends. It returns nil if the file
-// cannot be created or rows overflows a uint32. Position deletes then cannot be rebased.
-func newPermutation(ctx context.Context, dir string, rows int64) *permutation {
-	if rows > math.MaxUint32 {
+// newPermutation reserves a section for up to the given number of rows. It returns nil if f is nil, the
+// file cannot be created or rows overflows a uint32. Position deletes then cannot be rebased.
+func (f *permutationFile) newPermutation(rows int64) *permutation {
+	if f == nil || rows < 0 || rows > math.MaxUint32 {
 		return nil
 	}
-	file, err := rowsort.TempFiles(dir)()
+	file, err := f.open()
 	if err != nil {
 		return nil
 	}
-	context.AfterFunc(ctx, func() { _ = file.Close() })
-	return &permutation{file: file, buffer: bufio.NewWriterSize(file, 64<<10)}
+
+	size := rows * rowNumberBytes
+	start := f.size.Add(size) - size
+	return &permutation{section: io.NewSectionReader(file, start, size), buffer: bufio.NewWriterSize(io.NewOffsetWriter(file, start), 64<<10)}
 }
 
 // addRowNumbers appends a column of input row numbers to a batch before sorting.
@@ -79,12 +104,15 @@ func (p *permutation) record(numbers []int64) {
 }
 
 func (p *permutation) write(number uint32) {
+	if p.written += rowNumberBytes; p.written > p.section.Size() {
+		return // The next section belongs to another group.
+	}
 	_, _ = p.buffer.Write(binary.LittleEndian.AppendUint32(p.buffer.AvailableBuffer(), number)) // finish detects errors.
 }
 
 // finish flushes p and returns it, or nil if any write failed.
 func (p *permutation) finish() *permutation {
-	if p == nil || p.buffer.Flush() != nil {
+	if p == nil || p.written > p.section.Size() || p.buffer.Flush() != nil {
 		return nil
 	}
 	p.buffer, p.schema, p.numberedSchema = nil, nil, nil // A round may hold thousands of permutations.
@@ -98,13 +126,13 @@ func (p *permutation) outputRows(numbers []int64) ([]int64, error) {
 		wanted.Add(n)
 	}
 
-	if _, err := p.file.Seek(0, io.SeekStart); err != nil {
+	if _, err := p.section.Seek(0, io.SeekStart); err != nil {
 		return nil, fmt.Errorf("rewind sort permutation: %w", err)
 	}
-	in := bufio.NewReaderSize(p.file, 64<<10)
+	in := bufio.NewReaderSize(p.section, 64<<10)
 	out := make([]int64, 0, len(numbers))
 	for row := range int64(p.rowCount) {
-		var n [4]byte
+		var n [rowNumberBytes]byte
 		if _, err := io.ReadFull(in, n[:]); err != nil {
 			return nil, fmt.Errorf("read sort permutation: %w", err)
 		}

@@ -82,6 +82,7 @@ type Rewriter struct {
 	// They are set only in the copy of the Rewriter that the call makes.
 	writerTables *datafile.WriterTables
 	codecs       *sharedCodecs
+	permutations *permutationFile
 }
 
 // New returns a Rewriter.
@@ -101,11 +102,14 @@ func New(o Options) *Rewriter {
 // returns an error only if ctx is canceled or two groups share a file, and then deletes all outputs.
 // It never changes the table, so it can be retried.
 func (r *Rewriter) Rewrite(ctx context.Context, tbl *table.Table, groups []plan.Group) ([]Result, error) {
-	return r.RewritePart(ctx, tbl, groups, len(groups))
+	round := *r
+	round.permutations = newPermutationFile(ctx, r.opts.TempDir)
+	return round.RewritePart(ctx, tbl, groups, len(groups))
 }
 
 // RewritePart is like Rewrite for a caller that divides total groups among concurrent calls. It
-// leaves memory for the other calls.
+// leaves memory for the other calls. It does not record how sorting moves rows, so position deletes
+// cannot be rebased onto its sorted outputs.
 func (r *Rewriter) RewritePart(ctx context.Context, tbl *table.Table, groups []plan.Group, total int) ([]Result, error) {
 	if err := checkDisjoint(groups); err != nil {
 		return nil, err

@@ -172,7 +172,7 @@ func (s *spliceRun) prepare(ctx context.Context, dropped map[string]*deletefile.
 		return err
 	}
 	if s.isSorted() {
-		s.permutation = newPermutation(ctx, s.rewriter.opts.TempDir, s.group.Rows)
+		s.permutation = s.rewriter.permutations.newPermutation(s.group.Rows)
 		return nil
 	}
 	return s.prepareCopies()
