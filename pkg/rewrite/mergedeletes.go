@@ -15,6 +15,7 @@ import (
 
 	"compactor/internal/datafile"
 	"compactor/internal/deletefile"
+	"compactor/internal/parallel"
 	"compactor/internal/recorder"
 	"compactor/pkg/rewrite/plan"
 )
@@ -101,47 +102,58 @@ func (m *deleteMerger) mergeAll(ctx context.Context, out *DeleteRewrite) error {
 	scopes, _ := m.plan.MergeablePartitions(m.tbl)
 	var bytes int64
 	for i, s := range scopes {
-		if ctx.Err() != nil {
-			return context.Cause(ctx)
-		}
 		if bytes > 0 && bytes+s.Bytes > maxMergeBytes {
-			out.Remaining = len(scopes) - i
-			return nil
+			scopes, out.Remaining = scopes[:i], len(scopes)-i
+			break
 		}
 		bytes += s.Bytes
-		if err := m.mergePartition(ctx, s, out); err != nil {
+	}
+
+	added := make([][]iceberg.DataFile, len(scopes))
+	err := parallel.ForEach(ctx, m.plan.MergeConcurrency(scopes), scopes, func(ctx context.Context, i int, s *plan.PartitionDeletes) (err error) {
+		if added[i], err = m.mergePartition(ctx, s); err != nil {
 			return fmt.Errorf("merge position deletes, starting with %s: %w", s.Deletes[0].Path(), err)
 		}
+		return nil
+	})
+	if err != nil {
+		return err
 	}
+	for i, s := range scopes {
+		out.replace(s.Deletes, added[i])
+	}
+
+	// An unused file is removed as part of the merge, and must not be listed twice.
+	merged := newFileSet(out.Merged)
+	out.Unused = slices.DeleteFunc(slices.Clone(out.Unused), func(df iceberg.DataFile) bool { return merged[df] })
 	return nil
 }
 
-func (m *deleteMerger) mergePartition(ctx context.Context, s *plan.PartitionDeletes, out *DeleteRewrite) error {
+// mergePartition writes and verifies the new delete files of a partition.
+func (m *deleteMerger) mergePartition(ctx context.Context, s *plan.PartitionDeletes) ([]iceberg.DataFile, error) {
 	rows, err := m.readPositions(ctx, s)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	added, err := m.write(ctx, s, rows)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	if err := m.verify(ctx, s, added); err != nil {
-		return err
-	}
+	return added, m.verify(ctx, s, added)
+}
 
+// replace records the merge of one partition.
+func (d *DeleteRewrite) replace(merged []*plan.Entry, added []iceberg.DataFile) {
 	var sequence int64
-	for _, e := range s.Deletes {
+	for _, e := range merged {
 		sequence = max(sequence, e.Sequence)
-		// An unused file is removed as part of the merge, and must not be listed twice.
-		out.Unused = slices.DeleteFunc(slices.Clone(out.Unused), func(df iceberg.DataFile) bool { return df == e.File })
-		out.Merged = append(out.Merged, e.File)
+		d.Merged = append(d.Merged, e.File)
 	}
 	for _, df := range added {
-		out.sequence[df.FilePath()] = sequence
-		out.Added = append(out.Added, df)
-		out.Rows += df.Count()
+		d.sequence[df.FilePath()] = sequence
+		d.Added = append(d.Added, df)
+		d.Rows += df.Count()
 	}
-	return nil
 }
 
 // files returns a partition's data files with their position deletes. It omits files that have a

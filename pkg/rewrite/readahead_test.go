@@ -78,6 +78,10 @@ func (s *remoteStorage) Create(name string) (iceio.FileWriter, error) {
 	return remoteWriter{w, s}, err
 }
 
+func (s *remoteStorage) WriteFile(name string, p []byte) error {
+	return errors.Join(s.puts.wait(), s.WriteFileIO.WriteFile(strings.TrimPrefix(name, remotePrefix), p))
+}
+
 func (s *remoteStorage) Remove(name string) error {
 	return s.WriteFileIO.Remove(strings.TrimPrefix(name, remotePrefix))
 }
@@ -201,4 +205,20 @@ func TestRewrite_CleansUpAfterUploadError(t *testing.T) {
 		assert.Empty(t, results[0].Outputs)
 		assert.Equal(t, before, e.filesOnDisk())
 	}
+}
+
+func TestRewriteDeletes_OverlapsPartitions(t *testing.T) {
+	const partitions = 3
+	e, storage := newRemoteFixture(t, partitions)
+	for _, g := range e.plan(plan.Options{}).Groups {
+		for _, f := range g.Files[:2] {
+			e.deletePositions(f.Data, position{f.Data.FilePath(), 0})
+		}
+	}
+	storage.puts = newBarrier(partitions)
+
+	d := e.rewriteDeletes(true)
+
+	assert.Len(t, d.Merged, 2*partitions)
+	assert.Len(t, d.Added, partitions)
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/manifest"
+	"compactor/internal/parallel"
 )
 
 // CountMergeableDeletes returns the number of position delete files that rewrite.RewriteDeletes would replace,
@@ -54,6 +55,22 @@ func (p *Plan) mergeMemory(s *PartitionDeletes) int64 {
 		dataRows += data.File.Count()
 	}
 	return p.options.Reserved + rows*positionMemory + dataRows/4
+}
+
+// MergeConcurrency returns how many of the partitions can be merged at a time. Together they use at
+// most half of the memory, because the plan and the garbage collector need the rest.
+func (p *Plan) MergeConcurrency(scopes []*PartitionDeletes) int {
+	if p.options.Memory == 0 {
+		return parallel.Requests
+	}
+
+	const readerMemory = 16 << 20 // decoding buffers of one partition
+	var largest int64
+	for _, s := range scopes {
+		largest = max(largest, p.mergeMemory(s)-p.options.Reserved+s.Bytes)
+	}
+	available := (p.options.Memory - p.options.Reserved) / 2
+	return int(max(1, min(parallel.Requests, available/(largest+readerMemory))))
 }
 
 // positionMemory is the memory in bytes per deleted row during a merge.
