@@ -208,7 +208,11 @@ func (s *session) runTable(ctx context.Context, ident table.Identifier, j job, c
 	planned := ""
 	for _, st := range j.steps {
 		if ctx.Err() != nil && len(out.Steps) == 0 {
-			fail(fmt.Errorf("%s was not started: %w", out.Table, context.Cause(ctx)))
+			verb := "started"
+			if j.resumed {
+				verb = "resumed"
+			}
+			fail(fmt.Errorf("%s was not %s: %w", out.Table, verb, context.Cause(ctx)))
 			break
 		}
 		if s.deadlineReached() {

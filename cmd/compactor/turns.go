@@ -154,7 +154,11 @@ func (r *tableRun) addResumed(resumed maintenance.TableReport, errs []error) {
 	case resumed.Error != "":
 		r.report.Error, r.errs = resumed.Error, append(r.errs, errs...)
 	case len(resumed.Steps) > 0:
-		r.report.Steps[0], r.errs[0] = r.report.Steps[0].ContinuedBy(resumed.Steps[0]), mostSevere(errs)
+		r.report.Steps[0] = r.report.Steps[0].ContinuedBy(resumed.Steps[0])
+		if r.report.Steps[0].Status == maintenance.StatusPartial {
+			errs = append(errs, r.errs[0]) // The failures may be those of an earlier turn.
+		}
+		r.errs[0] = mostSevere(errs)
 	}
 	r.report.Close(exitCode(mostSevere(r.errs)))
 }

@@ -3,6 +3,7 @@ package main
 import (
 	"net/http"
 	"path"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -12,6 +13,7 @@ import (
 
 	"compactor/internal/tabletest"
 	"compactor/internal/testenv"
+	"compactor/pkg/maintenance"
 )
 
 // A table that outlasts its turn lets the next table go, and then uses the rest of the time.
@@ -49,6 +51,7 @@ func TestMaxDuration_TablesTakeTurns(t *testing.T) {
 	steps := r.multiTableReport(t).Tables[0].Steps
 	require.Len(t, steps, 1)
 	require.Len(t, steps[0].Rounds, len(commits)-1)
+	require.Equal(t, 2, strings.Count(r.stdout, `"pages_moved"`), "each table has one entry for its engine")
 	require.Zero(t, steps[0].GroupsLeft)
 	require.Equal(t, rows, tabletest.Rows(t, f.load()))
 }
@@ -62,4 +65,23 @@ func TestNextTurn_LeavesTimeForLaterSteps(t *testing.T) {
 	require.Equal(t, minTurn, s.nextTurn(1000, true).ends.Sub(now))
 	require.Equal(t, 30*time.Minute, s.nextTurn(1, true).ends.Sub(now))
 	require.Zero(t, s.nextTurn(2, false))
+}
+
+func TestAddResumed_KeepsFailuresUntilRetried(t *testing.T) {
+	t.Parallel()
+	report := func(s maintenance.StepReport) maintenance.TableReport {
+		return maintenance.TableReport{Steps: []maintenance.StepReport{s}}
+	}
+	run := tableRun{
+		report: report(maintenance.StepReport{Status: maintenance.StatusPartial, Failed: make([]maintenance.Skip, 1)}),
+		errs:   []error{maintenance.ErrPartial},
+	}
+
+	run.addResumed(report(maintenance.StepReport{Status: maintenance.StatusDeferred}), nil)
+	require.Equal(t, 3, run.report.ExitCode)
+	require.Len(t, run.report.Steps[0].Failed, 1)
+
+	run.addResumed(report(maintenance.StepReport{Status: maintenance.StatusDone}), nil)
+	require.Zero(t, run.report.ExitCode)
+	require.Empty(t, run.report.Steps[0].Failed)
 }

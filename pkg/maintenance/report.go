@@ -211,28 +211,39 @@ func (s *StepReport) updateSmallFiles(plan *plan.Plan, results []rewrite.Result)
 // addEngines counts the results of a round by engine and reason.
 func (s *StepReport) addEngines(results []rewrite.Result) {
 	for _, r := range results {
-		i := slices.IndexFunc(s.Engines, func(u EngineStats) bool { return u.Engine == r.Engine.Name && u.Reason == r.Engine.Reason })
-		if i < 0 {
-			i = len(s.Engines)
-			s.Engines = append(s.Engines, EngineStats{Engine: r.Engine.Name, Reason: r.Engine.Reason})
+		pages := r.Engine.Pages
+		s.addEngine(EngineStats{
+			Engine: r.Engine.Name, Reason: r.Engine.Reason, Groups: 1, Files: len(r.Group.Files), Bytes: r.BytesIn,
+			PagesMoved: pages.Moved, PagesRecompressed: pages.Recompressed, PagesEncoded: pages.Encoded, ChunksConverted: pages.ChunksConverted,
+			BytesMoved: pages.BytesMoved, BytesEncoded: pages.BytesEncoded, BytesCopied: pages.BytesCopied, NotCopied: r.Engine.NotCopied,
+		})
+	}
+}
+
+// addEngine adds more to the entry for its engine and reason.
+func (s *StepReport) addEngine(more EngineStats) {
+	i := slices.IndexFunc(s.Engines, func(u EngineStats) bool { return u.Engine == more.Engine && u.Reason == more.Reason })
+	if i < 0 {
+		i = len(s.Engines)
+		s.Engines = append(s.Engines, EngineStats{Engine: more.Engine, Reason: more.Reason})
+	}
+
+	u := &s.Engines[i]
+	u.Groups += more.Groups
+	u.Files += more.Files
+	u.Bytes += more.Bytes
+	u.PagesMoved += more.PagesMoved
+	u.PagesRecompressed += more.PagesRecompressed
+	u.PagesEncoded += more.PagesEncoded
+	u.ChunksConverted += more.ChunksConverted
+	u.BytesMoved += more.BytesMoved
+	u.BytesEncoded += more.BytesEncoded
+	u.BytesCopied += more.BytesCopied
+	for reason, n := range more.NotCopied {
+		if u.NotCopied == nil {
+			u.NotCopied = make(map[string]int)
 		}
-		u, pages := &s.Engines[i], r.Engine.Pages
-		u.Groups++
-		u.Files += len(r.Group.Files)
-		u.Bytes += r.BytesIn
-		u.PagesMoved += pages.Moved
-		u.PagesRecompressed += pages.Recompressed
-		u.PagesEncoded += pages.Encoded
-		u.ChunksConverted += pages.ChunksConverted
-		u.BytesMoved += pages.BytesMoved
-		u.BytesEncoded += pages.BytesEncoded
-		u.BytesCopied += pages.BytesCopied
-		for reason, n := range r.Engine.NotCopied {
-			if u.NotCopied == nil {
-				u.NotCopied = make(map[string]int)
-			}
-			u.NotCopied[reason] += n
-		}
+		u.NotCopied[reason] += n
 	}
 }
 

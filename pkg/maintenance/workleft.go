@@ -61,6 +61,12 @@ func (c *compaction) reportWorkLeft() {
 // of the same table. Completed work adds up. The outcome and the remaining work are those of next,
 // which has planned skipped and failed files again.
 func (s StepReport) ContinuedBy(next StepReport) StepReport {
+	// A compaction that stopped early may not have retried the groups that failed.
+	stoppedEarly := next.Status == StatusDeferred || next.Status == StatusDone && next.FilesLeft > 0
+	if s.Status == StatusPartial && stoppedEarly {
+		next.Status, next.Skipped, next.Failed = StatusPartial, s.Skipped, s.Failed
+	}
+
 	commits, groups := s.committedTotals()
 	if commits > 0 && slices.Contains([]Status{StatusNothingToDo, StatusDeferred}, next.Status) {
 		next.Status = StatusDone
@@ -80,8 +86,13 @@ func (s StepReport) ContinuedBy(next StepReport) StepReport {
 	next.DeletesAdded += s.DeletesAdded
 	next.DeletesRemoved += s.DeletesRemoved
 	next.ManifestsRepaired += s.ManifestsRepaired
-	next.Engines = slices.Concat(s.Engines, next.Engines)
 	next.KeptFiles = slices.Concat(s.KeptFiles, next.KeptFiles)
 	next.ConcurrentCommits = slices.Concat(s.ConcurrentCommits, next.ConcurrentCommits)
+
+	engines := slices.Concat(s.Engines, next.Engines)
+	next.Engines = nil
+	for _, stats := range engines {
+		next.addEngine(stats)
+	}
 	return next
 }
