@@ -175,13 +175,14 @@ func (c *contentCandidates) hasSimilar(file iceberg.DataFile) bool {
 	return false
 }
 
-// pathFingerprints hashes a file's size and row count with the even bytes of its path, and with the
-// odd bytes. One corrupt byte in the path leaves one of the two hashes unchanged.
+// pathFingerprints hashes a file's size with the even bytes of its path, and with the
+// odd bytes. One corrupt byte in the path leaves one of the two hashes unchanged. The row count is
+// left out, because it differs between the deletion vectors of one file.
 func pathFingerprints(file iceberg.DataFile) (fingerprints [2]uint64) {
 	var buf [256]byte
 	path := file.FilePath()
 	for parity := range fingerprints {
-		b := binary.AppendVarint(binary.AppendVarint(buf[:0], file.FileSizeBytes()), file.Count())
+		b := binary.AppendVarint(buf[:0], file.FileSizeBytes())
 		for i := parity; i < len(path); i += 2 {
 			b = append(b, path[i])
 		}
