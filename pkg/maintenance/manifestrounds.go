@@ -54,10 +54,24 @@ func (s *manifestStep) runRounds(ctx context.Context) error {
 }
 
 // take returns the leading part of the plan that costs about budget, and the paths of the other manifests.
-func (p manifestPlan) take(budget float64) (manifestPlan, map[string]bool) {
+//
+// The manifests that earlier rounds created come last. Otherwise, each round could spend its budget on
+// copying the output of the round before it.
+func (p manifestPlan) take(budget float64, created map[string]int64) (manifestPlan, map[string]bool) {
 	var groups []ManifestGroup
 	rest := make(map[string]bool)
 	for _, g := range p.groups {
+		var original, ours []iceberg.ManifestFile
+		for _, m := range g.manifests {
+			if _, isOurs := created[m.FilePath()]; isOurs {
+				ours = append(ours, m)
+			} else {
+				original = append(original, m)
+			}
+		}
+		g.manifests = slices.Concat(original, ours)
+		g.Manifests = filePaths(g.manifests)
+
 		n := 0
 		for n < len(g.manifests) && (budget > 0 || n > 0 && n < minRoundManifests) {
 			budget -= mergeCost(g.manifests[n])

@@ -56,3 +56,15 @@ func TestRewriteManifests_SeveralRoundsAndBatches(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, StatusNothingToDo, rep.Status)
 }
+
+func TestManifestPlan_TakesEarlierOutputsLast(t *testing.T) {
+	manifests := []iceberg.ManifestFile{iceberg.NewManifestFile(2, "output", 5<<20, 0, 1).Build()}
+	for i := range 200 {
+		manifests = append(manifests, iceberg.NewManifestFile(2, fmt.Sprint("input", i), 8<<10, 0, 1).Build())
+	}
+	all := manifestPlan{groups: []ManifestGroup{newManifestGroup(0, iceberg.ManifestContentData, manifests, DefaultManifestSize)}}
+
+	round, rest := all.take(50*mergeCost(manifests[1]), map[string]int64{"output": 1})
+	require.Equal(t, filePaths(manifests[1:51]), round.groups[0].Manifests)
+	require.Contains(t, rest, "output")
+}

@@ -147,7 +147,7 @@ func (s *manifestStep) merge(ctx context.Context, tbl *table.Table, rep *RoundRe
 		return nil, s.setStatus(status, reason)
 	}
 
-	plan, rest := plan.take(max(s.budget, minRoundCost))
+	plan, rest := plan.take(max(s.budget, minRoundCost), s.created)
 	round := manifestRoundName(rep.Round)
 	w, err := newManifestRewrite(ctx, tbl, s.opts)
 	if err == nil {
