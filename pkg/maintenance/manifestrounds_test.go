@@ -68,3 +68,23 @@ func TestManifestPlan_TakesEarlierOutputsLast(t *testing.T) {
 	require.Equal(t, filePaths(manifests[1:51]), round.groups[0].Manifests)
 	require.Contains(t, rest, "output")
 }
+
+func TestRewriteManifests_KeepsOrderAcrossBatches(t *testing.T) {
+	f := newFixture(t, fixtureOptions{})
+	f.createWithManifests(30)
+	paths := func() (out []string) {
+		tbl := f.load()
+		files, err := manifest.LiveDataFiles(t.Context(), tbl, tbl.CurrentSnapshot())
+		require.NoError(t, err)
+		for _, file := range files {
+			out = append(out, file.FilePath())
+		}
+		return out
+	}
+	before := paths()
+
+	rep, err := f.rewriteManifests(ManifestsOptions{Memory: 1 << 10})
+	require.NoError(t, err)
+	require.Equal(t, 1, rep.Manifests.After)
+	require.Equal(t, before, paths())
+}

@@ -59,13 +59,35 @@ func (r *manifestRewrite) rewrite(ctx context.Context, plan manifestPlan) error 
 	return nil
 }
 
-// merge copies the live entries of a group and records them as input. Deleted entries are dropped,
-// because they only describe what an older snapshot removed.
+// merge copies the live entries of a group, clustered by partition.
 func (r *manifestRewrite) merge(ctx context.Context, g ManifestGroup, out *manifest.Writer) error {
 	// The rest of the memory is for open manifests and for garbage.
 	sorter := &entrySorter{spec: r.meta.PartitionSpecByID(g.SpecID), out: out, limit: r.opts.Memory / 4}
-	checksums := make([]entryChecksum, len(g.manifests))
-	err := manifest.ForEach(ctx, g.manifests, func(ctx context.Context, i int, m iceberg.ManifestFile) error {
+
+	// The manifests are in partition order, and concurrent reads interleave their entries. If more than
+	// a batch were read at a time, every output would span the partitions of all open manifests.
+	for adjacent := range batchesBySize(g.manifests, sorter.limit, decodedBytes) {
+		if err := r.read(ctx, adjacent, sorter); err != nil {
+			return err
+		}
+		if err := sorter.flush(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// decodedBytes estimates the memory of a manifest's entries. An error affects only the clustering.
+func decodedBytes(m iceberg.ManifestFile) int64 {
+	const perEntry, compressionRatio = 1 << 10, 4
+	return compressionRatio*m.Length() + perEntry*(int64(m.AddedDataFiles())+int64(m.ExistingDataFiles()))
+}
+
+// read adds the live entries of manifests to sorter and records them as input. Deleted entries are
+// dropped, because they only describe what an older snapshot removed.
+func (r *manifestRewrite) read(ctx context.Context, manifests []iceberg.ManifestFile, sorter *entrySorter) error {
+	checksums := make([]entryChecksum, len(manifests))
+	err := manifest.ForEach(ctx, manifests, func(ctx context.Context, i int, m iceberg.ManifestFile) error {
 		for e, err := range r.reader.Entries(ctx, m) {
 			if err != nil {
 				return err
@@ -81,11 +103,11 @@ func (r *manifestRewrite) merge(ctx context.Context, g ManifestGroup, out *manif
 		return err
 	}
 
-	for i, m := range g.manifests {
+	for i, m := range manifests {
 		r.inputChecksum.merge(checksums[i])
 		r.replaced[m.FilePath()] = true
 	}
-	return sorter.flush(ctx)
+	return nil
 }
 
 // batchesBySize splits list into consecutive batches whose total size is at most limit. An item larger
