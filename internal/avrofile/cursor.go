@@ -47,8 +47,9 @@ func (c *Cursor) Long() int64 {
 
 // Int reads an int.
 func (c *Cursor) Int() int {
+	start := c.offset
 	n := c.Long()
-	if int64(int32(n)) != n {
+	if int64(int32(n)) != n || c.offset-start > binary.MaxVarintLen32 {
 		c.fail(errNumber)
 		return 0
 	}
