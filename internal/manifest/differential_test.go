@@ -140,3 +140,12 @@ func TestDecoder_RejectsOverlongInt(t *testing.T) {
 	c.Int()
 	require.Error(t, c.Err())
 }
+
+// Callers append to the result, as iceberg-go's files allow.
+func TestDecodedFile_CopiesSplitOffsets(t *testing.T) {
+	entries, err := newSampleManifest(t, 2, 1, 1).decode()
+	require.NoError(t, err)
+
+	clear(entries[0].DataFile().SplitOffsets())
+	require.Equal(t, []int64{4, 50}, entries[0].DataFile().SplitOffsets())
+}

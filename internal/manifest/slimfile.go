@@ -2,6 +2,7 @@ package manifest
 
 import (
 	"maps"
+	"slices"
 
 	"github.com/apache/iceberg-go"
 )
@@ -49,9 +50,9 @@ func (f *slimFile) NaNValueCounts() map[int]int64             { return nil }
 func (f *slimFile) DistinctValueCounts() map[int]int64        { return nil }
 func (f *slimFile) LowerBoundValues() map[int][]byte          { return nil }
 func (f *slimFile) UpperBoundValues() map[int][]byte          { return nil }
-func (f *slimFile) KeyMetadata() []byte                       { return f.keyMetadata }
-func (f *slimFile) SplitOffsets() []int64                     { return f.splitOffsets }
-func (f *slimFile) EqualityFieldIDs() []int                   { return f.equalityIDs }
+func (f *slimFile) KeyMetadata() []byte                       { return slices.Clone(f.keyMetadata) }
+func (f *slimFile) SplitOffsets() []int64                     { return slices.Clone(f.splitOffsets) }
+func (f *slimFile) EqualityFieldIDs() []int                   { return slices.Clone(f.equalityIDs) }
 func (f *slimFile) SortOrderID() *int                         { return f.sortOrderID }
 func (f *slimFile) SpecID() int32                             { return f.specID }
 func (f *slimFile) FirstRowID() *int64                        { return f.firstRowID }
