@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
@@ -214,5 +215,23 @@ func TestBatches_PublishCommitsEachBatchOnce(t *testing.T) {
 		require.Equal(t, want, rep.Status)
 		require.Equal(t, 3, f.cat.commits)
 		require.Equal(t, rows, tabletest.Rows(t, f.load()))
+	}
+}
+
+// Publish plans each batch on the old snapshot after refreshing the previous batch on the newest.
+func TestBatches_LaterWritesDoNotChangePlan(t *testing.T) {
+	f := newFixture(t, fixtureOptions{})
+	base, o := f.createWithFiles(6), batchOptions(3).Plan
+	o.MinPartitionIdle, o.Now = time.Hour, time.UnixMilli(base.CurrentSnapshot().TimestampMs).Add(time.Hour)
+	batches := plan.NewBatches(o, t.TempDir())
+	defer func() { require.NoError(t, batches.Close()) }()
+
+	for range 2 {
+		p, err := batches.Next(t.Context(), base)
+		require.NoError(t, err)
+		require.Len(t, p.Groups, 1)
+
+		_, err = p.Refresh(t.Context(), tabletest.AppendFiles(t, f.load(), 2, 1))
+		require.NoError(t, err)
 	}
 }

@@ -26,7 +26,7 @@ func (p *Plan) isActive(tbl *table.Table, g *Group) bool {
 		for _, e := range p.Snapshot.Data {
 			at := writtenAt(e.fileSequence)
 			if p.batch != nil { // The partition's newest file may be outside the batch.
-				at = p.batch.partitionOf(e).lastWrite
+				at = p.batch.lastWrite(e, p.SnapshotID)
 			}
 			name := fmt.Sprintf("%d/%s", e.Spec(), e.key)
 			p.lastWrite[name] = max(p.lastWrite[name], at)

@@ -286,3 +286,12 @@ func (p *Plan) VisitOtherSlices(ctx context.Context, visit func(paths []string) 
 func (b *batch) partitionOf(e *Entry) *partition {
 	return b.index.partitions[b.index.byScope[partitionID{e.Spec(), e.key}]]
 }
+
+// lastWrite returns when the partition of e was last written to. A plan of the surveyed snapshot ignores
+// later snapshots, so that it can be reproduced between the commits of earlier batches.
+func (b *batch) lastWrite(e *Entry, snapshotID int64) int64 {
+	if snapshotID == b.index.surveyedSnapshot {
+		return b.partitionOf(e).lastSurveyedWrite
+	}
+	return b.partitionOf(e).lastWrite
+}

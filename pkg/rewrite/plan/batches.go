@@ -169,6 +169,7 @@ func (s *Batches) survey(ctx context.Context, tbl *table.Table, o Options) error
 		indexed := s.index.manifests[cacheKey(m)]
 		indexed.surveyed, s.blocks = true, append(s.blocks, indexed.blocks...)
 	}
+	s.index.surveyedSnapshot = tbl.CurrentSnapshot().SnapshotID
 	return s.listPartitions(tbl.Metadata().DefaultPartitionSpec())
 }
 
@@ -185,6 +186,7 @@ func (s *Batches) listPartitions(currentSpec int) error {
 	}
 
 	for _, part := range s.index.partitions {
+		part.lastSurveyedWrite = part.lastWrite
 		if hasDeletes := part.entries > part.dataFiles; hasDeletes || part.matchingFiles > 0 {
 			s.pending, s.left = append(s.pending, part), s.left+part.entries
 			s.divided = s.divided || part.entries > s.limit || part.spec != currentSpec

@@ -34,6 +34,8 @@ type index struct {
 	spill   *spillFile
 	options Options
 
+	surveyedSnapshot int64 // its ID; 0 during the survey
+
 	// Values that are derived from column statistics are computed while a manifest is open.
 	metrics   metricsReader
 	orders    []rowsort.Order
@@ -67,7 +69,10 @@ type partition struct {
 	position      uint32 // in index.partitions
 	values        map[int]any
 	unpartitioned bool
-	lastWrite     int64 // in Unix milliseconds
+	valuesFrom    string // path of the manifest that values came from
+
+	// These are in Unix milliseconds. lastWrite includes the snapshots that were indexed after the survey.
+	lastWrite, lastSurveyedWrite int64
 
 	// These count the entries of the surveyed snapshot.
 	entries, dataFiles, positionDeletes, matchingFiles int
@@ -238,11 +243,17 @@ func (x *index) setHeaders(tbl *table.Table, entries []indexedEntry) (unread []*
 func (x *index) partitionOf(tbl *table.Table, e *Entry) *partition {
 	id := partitionID{e.Spec(), e.key}
 	if position, known := x.byScope[id]; known {
-		return x.partitions[position]
+		// The Go types of the values depend on the manifest, and are part of a task's digest. They must
+		// not depend on which manifest happened to be read first.
+		part := x.partitions[position]
+		if from := e.manifest.FilePath(); x.surveyedSnapshot == 0 && from < part.valuesFrom {
+			part.values, part.valuesFrom = e.File.Partition(), from
+		}
+		return part
 	}
 
 	part := &partition{
-		partitionID: id, position: uint32(len(x.partitions)), values: e.File.Partition(),
+		partitionID: id, position: uint32(len(x.partitions)), values: e.File.Partition(), valuesFrom: e.manifest.FilePath(),
 		unpartitioned: tbl.Metadata().PartitionSpecByID(id.spec).IsUnpartitioned(),
 	}
 	x.byScope[id], x.partitions = part.position, append(x.partitions, part)
