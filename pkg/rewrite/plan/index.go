@@ -97,14 +97,14 @@ func newIndex(tbl *table.Table, o Options, dir string) (*index, error) {
 
 // update adds the manifests of a snapshot that the index lacks, and returns their number.
 func (x *index) update(ctx context.Context, tbl *table.Table, reader manifest.Reader, manifests []iceberg.ManifestFile) (int, error) {
-	var data, deletes []iceberg.ManifestFile
+	var data, deletes []bufferedManifest
 	for _, m := range manifests {
 		switch {
 		case x.manifests[cacheKey(m)] != nil:
 		case m.ManifestContent() == iceberg.ManifestContentData:
-			data = append(data, m)
+			data = append(data, bufferedManifest{m})
 		default:
-			deletes = append(deletes, m)
+			deletes = append(deletes, bufferedManifest{m})
 		}
 	}
 	if len(data)+len(deletes) == 0 {
@@ -116,11 +116,19 @@ func (x *index) update(ctx context.Context, tbl *table.Table, reader manifest.Re
 
 	// Data files come first, because their paths decide whether the bounds of deletes can be trusted.
 	x.writtenAt = writeTimes(tbl)
-	add := func(ctx context.Context, _ int, m iceberg.ManifestFile) error { return x.add(ctx, tbl, reader, m) }
+	add := func(ctx context.Context, _ int, m bufferedManifest) error { return x.add(ctx, tbl, reader, m.file) }
 	if err := manifest.ForEach(ctx, data, add); err != nil {
 		return 0, err
 	}
 	return len(data) + len(deletes), manifest.ForEach(ctx, deletes, add)
+}
+
+// bufferedManifest makes manifest.ForEach account for the block of entries that add holds.
+type bufferedManifest struct{ file iceberg.ManifestFile }
+
+// Length returns the bytes needed to index the manifest.
+func (m bufferedManifest) Length() int64 {
+	return m.file.Length() + int64(min(countEntries(m.file), blockEntries))*batchEntryBytes
 }
 
 func (x *index) add(ctx context.Context, tbl *table.Table, reader manifest.Reader, m iceberg.ManifestFile) error {
