@@ -111,7 +111,7 @@ func (t *healthCollector) addSnapshot(ctx context.Context, tbl *table.Table) err
 		if err != nil {
 			return fmt.Errorf("where %q: %w", t.opts.Where, err)
 		}
-		if t.matching, err = plan.MatchingPaths(ctx, tbl, condition); err != nil {
+		if t.matching, err = plan.MatchingFiles(ctx, tbl, condition, manifests); err != nil {
 			return err
 		}
 	}
@@ -142,7 +142,7 @@ type healthCollector struct {
 	meta       table.Metadata
 	schema     *iceberg.Schema
 	opts       Options
-	matching   map[string]bool // data files that match Where; nil means all
+	matching   *plan.PathSet // data files that match Where; nil means all
 	mu         sync.Mutex
 	partitions map[string]*Partition
 	overlap    *plan.Overlap // nil without an order
@@ -162,7 +162,7 @@ func (t *healthCollector) addManifest(m iceberg.ManifestFile) {
 
 // addEntry counts one live file.
 func (t *healthCollector) addEntry(spec iceberg.PartitionSpec, df iceberg.DataFile) {
-	if t.matching != nil && df.ContentType() == iceberg.EntryContentData && !t.matching[df.FilePath()] {
+	if t.matching != nil && df.ContentType() == iceberg.EntryContentData && !t.matching.Contains(df.FilePath()) {
 		return
 	}
 	key := ""

@@ -65,6 +65,15 @@ func Scannable(ctx context.Context, tbl *table.Table) (*table.Table, error) {
 // ScannablePart is like Scannable, but scans skip the manifests whose paths are not in part, unless
 // part is nil or the snapshot has no manifest list.
 func ScannablePart(ctx context.Context, tbl *table.Table, part map[string]bool) (*table.Table, error) {
+	return scannable(ctx, tbl, func(path string, row object) {
+		if part != nil && !part[path] {
+			row["added_files_count"], row["existing_files_count"] = 0, 0
+		}
+	})
+}
+
+// scannable is like Scannable, and lets adjust change each row of the manifest list.
+func scannable(ctx context.Context, tbl *table.Table, adjust func(path string, row object)) (*table.Table, error) {
 	snapshot := tbl.CurrentSnapshot()
 	if snapshot == nil {
 		return tbl, nil
@@ -86,9 +95,7 @@ func ScannablePart(ctx context.Context, tbl *table.Table, part map[string]bool) 
 				if !r.hasUsableSummaries(byPath[path]) {
 					row["partitions"] = nil
 				}
-				if part != nil && !part[path] {
-					row["added_files_count"], row["existing_files_count"] = 0, 0
-				}
+				adjust(path, row)
 			})
 		}
 		if m, isManifest := byPath[path]; isManifest {

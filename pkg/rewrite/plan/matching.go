@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/apache/iceberg-go"
@@ -13,8 +14,72 @@ import (
 )
 
 // MatchingPaths returns the paths of the data files whose partition and bounds may match the condition.
+// It holds the entries of all these files in memory; use MatchingFiles for tables of any size.
 func MatchingPaths(ctx context.Context, tbl *table.Table, where iceberg.BooleanExpression) (map[string]bool, error) {
 	return scanPaths(ctx, tbl, where, nil, dataFileOfTask)
+}
+
+// PathSet is a set that takes 8 bytes per path. Very rarely, it reports a path that was not added.
+type PathSet struct{ sorted []pathHash }
+
+// Contains reports whether path is in the set.
+func (s *PathSet) Contains(path string) bool { return s.containsHash(hashPath(path)) }
+
+func (s *PathSet) containsHash(path pathHash) bool {
+	_, found := slices.BinarySearch(s.sorted, path)
+	return found
+}
+
+// scanChunkEntries is the default number of data files whose column statistics a scan holds at once.
+const scanChunkEntries = 16 << 10
+
+// MatchingFiles is like MatchingPaths for a table of any size, given the manifests of its current snapshot.
+func MatchingFiles(ctx context.Context, tbl *table.Table, where iceberg.BooleanExpression, manifests []iceberg.ManifestFile) (*PathSet, error) {
+	admitted, err := manifest.Prune(ctx, tbl, where, manifests)
+	if err != nil {
+		return nil, err
+	}
+	return scanInChunks(ctx, tbl, where, slices.DeleteFunc(admitted, isDeleteManifest), scanChunkEntries)
+}
+
+func isDeleteManifest(m iceberg.ManifestFile) bool {
+	return m.ManifestContent() == iceberg.ManifestContentDeletes
+}
+
+// scanInChunks returns the files in manifests that a scan would read. It scans about chunkEntries data
+// files at a time, each time with all of the delete manifests.
+func scanInChunks(ctx context.Context, tbl *table.Table, where iceberg.BooleanExpression, manifests []iceberg.ManifestFile, chunkEntries int) (*PathSet, error) {
+	var data []iceberg.ManifestFile
+	deletes := make(map[string]bool)
+	for _, m := range manifests {
+		if isDeleteManifest(m) {
+			deletes[m.FilePath()] = true
+		} else {
+			data = append(data, m)
+		}
+	}
+
+	var hashes []pathHash
+	for len(data) > 0 {
+		chunk := maps.Clone(deletes)
+		for entries := 0; len(data) > 0 && entries <= chunkEntries; data = data[1:] {
+			chunk[data[0].FilePath()], entries = true, entries+countEntries(data[0])
+		}
+
+		paths, err := scanPaths(ctx, tbl, where, chunk, filesOfTask)
+		if err != nil {
+			return nil, err
+		}
+		for path := range paths {
+			hashes = append(hashes, hashPath(path))
+		}
+	}
+	slices.Sort(hashes)
+	return &PathSet{sorted: hashes}, nil
+}
+
+func filesOfTask(t table.FileScanTask) []iceberg.DataFile {
+	return slices.Concat([]iceberg.DataFile{t.File}, t.DeleteFiles, t.EqualityDeleteFiles, t.DeletionVectorFiles)
 }
 
 func dataFileOfTask(t table.FileScanTask) []iceberg.DataFile { return []iceberg.DataFile{t.File} }
@@ -85,24 +150,27 @@ func (w promotedColumnVisitor) VisitUnbound(p iceberg.UnboundPredicate) iceberg.
 // MatchingManifests returns the manifests that list a data or delete file that a scan with the
 // condition would read.
 func MatchingManifests(ctx context.Context, tbl *table.Table, where iceberg.BooleanExpression, manifests []iceberg.ManifestFile) ([]iceberg.ManifestFile, error) {
-	files, err := scanPaths(ctx, tbl, where, nil, func(t table.FileScanTask) []iceberg.DataFile {
-		return slices.Concat([]iceberg.DataFile{t.File}, t.DeleteFiles, t.EqualityDeleteFiles, t.DeletionVectorFiles)
-	})
+	reader, admitted, err := manifest.OpenSnapshot(ctx, tbl, tbl.CurrentSnapshot())
+	if err != nil {
+		return nil, err
+	}
+	if admitted, err = manifest.Prune(ctx, tbl, where, admitted); err != nil {
+		return nil, err
+	}
+	files, err := scanInChunks(ctx, tbl, where, admitted, scanChunkEntries)
 	if err != nil {
 		return nil, err
 	}
 
-	reader, err := manifest.NewReader(ctx, tbl)
-	if err != nil {
-		return nil, err
-	}
+	isAdmitted := cacheKeys(admitted)
+	manifests = slices.DeleteFunc(slices.Clone(manifests), func(m iceberg.ManifestFile) bool { return !isAdmitted[cacheKey(m)] })
 	found := make([]bool, len(manifests))
 	err = manifest.ForEach(ctx, manifests, func(ctx context.Context, i int, m iceberg.ManifestFile) error {
 		for e, err := range reader.Entries(ctx, m) {
 			if err != nil {
 				return err
 			}
-			if found[i] = files[e.DataFile().FilePath()]; found[i] {
+			if found[i] = files.Contains(e.DataFile().FilePath()); found[i] {
 				break
 			}
 		}
