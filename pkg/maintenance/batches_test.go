@@ -47,10 +47,7 @@ func newRandomTable(t *testing.T, seed int) *randomTable {
 	r.deleteKey()
 
 	if seed%3 > 0 {
-		tx := r.load().NewTransaction()
-		require.NoError(t, tx.UpdateSpec(true).AddField("s", iceberg.IdentityTransform{}, "s").Commit())
-		_, err := tx.Commit(t.Context())
-		require.NoError(t, err)
+		r.partitionByS()
 	}
 	r.first = len(r.values)
 	r.appendFiles(6 + r.random.IntN(4))
@@ -233,5 +230,78 @@ func TestBatches_LaterWritesDoNotChangePlan(t *testing.T) {
 
 		_, err = p.Refresh(t.Context(), tabletest.AppendFiles(t, f.load(), 2, 1))
 		require.NoError(t, err)
+	}
+}
+
+// partitionByS adds an identity partition field for column s.
+func (f *fixture) partitionByS() *table.Table {
+	tx := f.load().NewTransaction()
+	require.NoError(f.t, tx.UpdateSpec(true).AddField("s", iceberg.IdentityTransform{}, "s").Commit())
+	_, err := tx.Commit(f.t.Context())
+	require.NoError(f.t, err)
+	return f.load()
+}
+
+// createTwoPartitions creates a table with a manifest per file. Partition a has the IDs 0 to 5, and b has 6 to 11.
+func (f *fixture) createTwoPartitions() *table.Table {
+	f.createTable(f.ident)
+	tbl := f.partitionByS()
+	for i, s := range "aaabbb" {
+		tbl = tabletest.Append(f.t, tbl, fmt.Sprintf(`[{"id":%d,"s":"%c"},{"id":%d,"s":"%c"}]`, 2*i, s, 2*i+1, s))
+	}
+	return f.load()
+}
+
+func TestBatches_WhereDoesNotReadOtherPartitions(t *testing.T) {
+	f := newFixture(t, fixtureOptions{})
+	tbl := f.createTwoPartitions()
+	_, manifests, err := manifest.OpenSnapshot(t.Context(), tbl, tbl.CurrentSnapshot())
+	require.NoError(t, err)
+	condition := iceberg.EqualTo(iceberg.Reference("s"), "a")
+	for _, m := range manifests {
+		if string(*m.Partitions()[0].LowerBound) == "b" {
+			require.NoError(t, os.Remove(strings.TrimPrefix(m.FilePath(), "file://")))
+		}
+	}
+
+	matching, err := plan.MatchingManifests(t.Context(), tbl, condition, manifests)
+	require.NoError(t, err)
+	require.Len(t, matching, 3)
+
+	o := batchOptions(5)
+	o.Plan.Where = "s = 'a'"
+	rep, err := f.compact(o)
+	require.NoError(t, err)
+	require.Equal(t, 3, rep.Rewritten.FilesIn)
+	require.Equal(t, 3, rep.Before.PrunedFiles)
+	require.Nil(t, rep.SmallFilesLeft)
+}
+
+func TestBatches_WhereRemovesOnlyDeletesOfMatchingFiles(t *testing.T) {
+	for name, c := range map[string]struct {
+		key                 string
+		thresholds          CompactThresholds
+		pruned, deletesLeft int
+	}{
+		"equality delete in the other partition":    {key: `[{"id":8,"s":"b"}]`, pruned: 3, deletesLeft: 2},
+		"equality delete in the matching partition": {key: `[{"id":2,"s":"a"}]`, deletesLeft: 1},
+		"threshold": {key: `[{"id":8,"s":"b"}]`, thresholds: CompactThresholds{SmallFiles: 6}, deletesLeft: 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t, fixtureOptions{})
+			tbl := f.createTwoPartitions()
+			for _, id := range []int64{0, 6} {
+				tbl = tabletest.DeleteWhere(t, tbl, iceberg.EqualTo(iceberg.Reference("id"), id))
+			}
+			rows := tabletest.Rows(t, tabletest.CommitEqualityDelete(t, tbl, tabletest.WriteFile(t, tbl, c.key)))
+
+			o := batchOptions(5)
+			o.Plan.Where, o.Thresholds = "s = 'a'", c.thresholds
+			rep, err := f.compact(o)
+			require.NoError(t, err)
+			require.Equal(t, c.pruned, rep.Before.PrunedFiles)
+			require.Len(t, tabletest.DeleteFilePaths(t, f.load()), c.deletesLeft)
+			require.Equal(t, rows, tabletest.Rows(t, f.load()))
+		})
 	}
 }

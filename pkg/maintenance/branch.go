@@ -49,7 +49,7 @@ func (c *compaction) runOnBranch(ctx context.Context, tbl *table.Table, branch s
 		return c.runWithoutTasks(ctx)
 	}
 
-	files, o := c.plan.Live.Files+c.plan.Live.DeleteFiles, c.opts.Plan
+	files, o := c.plan.Live.Files+c.plan.Live.PrunedFiles+c.plan.Live.DeleteFiles, c.opts.Plan
 	if need := o.Reserved + int64(files)*branchEntryBytes; o.Memory > 0 && need > o.Memory {
 		return fmt.Errorf("checking another engine's rewrite of %d files needs %d bytes of memory, but the limit is %d; "+
 			"raise --memory, or let compactor rewrite the files: %w", files, need, o.Memory, ErrSkipped)

@@ -131,6 +131,9 @@ func countClause(format string, n int, noun string) string {
 // If not, the report has the reason.
 func (c *compaction) planIfDue(ctx context.Context, tbl *table.Table) (due bool, err error) {
 	c.limitSortedGroups(tbl)
+	if c.opts.Thresholds != (CompactThresholds{}) { // They apply to the whole table.
+		c.opts.Plan.CountAllFiles = true
+	}
 	c.startPass(c.opts.Plan)
 	found, err := c.planNextWork(ctx, tbl)
 	if err != nil {
@@ -169,9 +172,12 @@ func (c *compaction) reportPlan(tbl *table.Table) int {
 }
 
 func (c *compaction) reportTableSize(live plan.Totals) {
-	c.rep.SmallFilesLeft = &live.SmallFiles
+	c.rep.SmallFilesLeft = nil
+	if live.PrunedFiles == 0 {
+		c.rep.SmallFilesLeft = &live.SmallFiles
+	}
 	c.rep.countEqualityDeletes(live, nil)
-	c.rep.Before = TableSize{Files: live.Files, Bytes: live.Bytes, Rows: live.Rows}
+	c.rep.Before = TableSize{Files: live.Files, Bytes: live.Bytes, Rows: live.Rows, PrunedFiles: live.PrunedFiles}
 }
 
 // runRounds runs rounds until the batch is done, a round fails, or MaxRounds is reached.

@@ -151,6 +151,8 @@ type TableSize struct {
 	Files int   `json:"files"`
 	Bytes int64 `json:"bytes"`
 	Rows  int64 `json:"rows"`
+
+	PrunedFiles int `json:"pruned_files,omitempty"` // further data files, in manifests that a condition ruled out
 }
 
 // Change counts the inputs and outputs of a rewrite.
@@ -196,6 +198,9 @@ type EngineStats struct {
 // updateSmallFiles updates SmallFilesLeft after a round. Outputs can be small too, if a partition
 // holds little data.
 func (s *StepReport) updateSmallFiles(plan *plan.Plan, results []rewrite.Result) {
+	if s.SmallFilesLeft == nil {
+		return
+	}
 	left := *s.SmallFilesLeft
 	for _, r := range results {
 		left -= r.Group.SmallFiles

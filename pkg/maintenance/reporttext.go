@@ -223,6 +223,9 @@ func writeCompact(line lineFunc, s StepReport) {
 	}
 
 	line("before", "%s, %s, %s", textfmt.Count(s.Before.Files, "file"), formatBytes(s.Before.Bytes), textfmt.Count(s.Before.Rows, "row"))
+	if s.Before.PrunedFiles > 0 {
+		line("pruned", "%s in other partitions", textfmt.Count(s.Before.PrunedFiles, "more file"))
+	}
 	if s.SortedBy != "" && (s.Plan != nil || s.Rewritten.FilesIn > 0) {
 		line("sorted by", "%s", s.SortedBy)
 		for _, note := range s.SortNotes {

@@ -13,7 +13,7 @@ import (
 )
 
 // batch is the part of a large table that one plan and its successors see. It is a fixed set of
-// watched paths. In any snapshot, and from whichever manifest or partition, it loads
+// watched paths. In any snapshot, and from whichever partition or unpruned manifest, it loads
 //
 //   - every entry of a watched data file, so it finds duplicates, and a missing file is not live;
 //   - every position delete that references a watched path;
@@ -91,6 +91,8 @@ func (b *batch) owns(h header) bool {
 // shares reports whether a delete may apply to a data file that the batch did not load.
 func (b *batch) shares(h header, outside outsideData) bool {
 	switch {
+	case b.index.mayApplyToPruned(&h):
+		return true
 	case h.kind == kindPositions:
 		return slices.ContainsFunc(h.paths, func(path pathHash) bool { return !b.watches(path) })
 	case h.kind == kindEquality && b.index.partitions[h.partition].unpartitioned:
@@ -164,7 +166,9 @@ func (p *Plan) selectBatch(ctx context.Context, tbl *table.Table, reader manifes
 }
 
 // loadBatch sets Snapshot to the files of the batch, and Live to the totals of the table.
-func (p *Plan) loadBatch(ctx context.Context, tbl *table.Table, reader manifest.Reader, manifests []iceberg.ManifestFile) error {
+func (p *Plan) loadBatch(ctx context.Context, tbl *table.Table, reader manifest.Reader, all []iceberg.ManifestFile) error {
+	manifests := p.batch.index.withoutPruned(all)
+	p.Live.PrunedFiles = countEntries(all...) - countEntries(manifests...)
 	selections, err := p.selectBatch(ctx, tbl, reader, manifests)
 	if err != nil {
 		return err
@@ -246,7 +250,7 @@ func (p *Plan) Prefetch(ctx context.Context, tbl *table.Table) error {
 	}
 	reader, manifests, err := manifest.OpenSnapshot(ctx, tbl, tbl.CurrentSnapshot())
 	if err == nil {
-		_, err = p.selectBatch(ctx, tbl, reader, manifests)
+		_, err = p.selectBatch(ctx, tbl, reader, p.batch.index.withoutPruned(manifests))
 	}
 	return err
 }

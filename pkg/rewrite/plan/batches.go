@@ -61,15 +61,14 @@ type Batches struct {
 	limit   int // entries per batch
 	done    bool
 
-	index    *index       // nil if the table fits
-	blocks   []*block     // of the surveyed snapshot: data files from oldest to newest, then deletes
-	matching []pathHash   // sorted; the data files that may match Options.Where
-	pending  []*partition // partitions that have not been planned completely
-	sliced   int          // entries of pending[0] that earlier batches took
-	left     int          // entries in pending that no batch took
-	checked  *checkedManifests
-	groups   int // groups planned so far
-	divided  bool
+	index   *index       // nil if the table fits
+	blocks  []*block     // of the surveyed snapshot: data files from oldest to newest, then deletes
+	pending []*partition // partitions that have not been planned completely
+	sliced  int          // entries of pending[0] that earlier batches took
+	left    int          // entries in pending that no batch took
+	checked *checkedManifests
+	groups  int // groups planned so far
+	divided bool
 }
 
 // NewBatches returns the batches of the table that is first passed to Next. The survey of a large table
@@ -153,10 +152,10 @@ func (s *Batches) survey(ctx context.Context, tbl *table.Table, o Options) error
 	if s.index, err = newIndex(tbl, o, s.tempDir); err != nil {
 		return err
 	}
-	if _, err := s.index.update(ctx, tbl, reader, manifests); err != nil {
+	if err := s.index.findMatching(ctx, tbl, manifests); err != nil {
 		return err
 	}
-	if err := s.findMatching(ctx, tbl, manifests); err != nil {
+	if manifests, err = s.index.addNeeded(ctx, tbl, reader, manifests); err != nil {
 		return err
 	}
 
@@ -181,57 +180,20 @@ func (s *Batches) listPartitions(currentSpec int) error {
 		part := s.index.partitions[h.partition]
 		part.entries++
 		part.dataFiles += boolToInt(h.kind == kindData)
-		part.matchingFiles += boolToInt(h.kind == kindData && s.matches(h.paths[0]))
+		part.matchingFiles += boolToInt(h.kind == kindData && s.index.matches(h.paths[0]))
 		part.positionDeletes += boolToInt(h.kind == kindPositions)
 	}
 
 	for _, part := range s.index.partitions {
 		part.lastSurveyedWrite = part.lastWrite
-		if hasDeletes := part.entries > part.dataFiles; hasDeletes || part.matchingFiles > 0 {
+		mayRemoveDeletes := part.entries > part.dataFiles && len(s.index.pruned) == 0
+		if mayRemoveDeletes || part.matchingFiles > 0 {
 			s.pending, s.left = append(s.pending, part), s.left+part.entries
 			s.divided = s.divided || part.entries > s.limit || part.spec != currentSpec
 		}
 	}
 	slices.SortFunc(s.pending, func(a, b *partition) int { return cmp.Or(cmp.Compare(a.spec, b.spec), cmp.Compare(a.key, b.key)) })
 	return nil
-}
-
-// findMatching evaluates Options.Where for about a batch of files at a time. It does not read the
-// manifests that their partition summaries rule out.
-func (s *Batches) findMatching(ctx context.Context, tbl *table.Table, manifests []iceberg.ManifestFile) error {
-	if s.options.Where == "" {
-		return nil
-	}
-	condition, err := Where(s.options.Where, tbl.Schema(), s.options.Now)
-	if err != nil {
-		return nil // The first plan reports it, as the reason to skip the table.
-	}
-
-	chunk, entries := make(map[string]bool), 0
-	for i, m := range manifests {
-		if m.ManifestContent() == iceberg.ManifestContentData {
-			chunk[m.FilePath()], entries = true, entries+countEntries(m)
-		}
-		if entries < s.limit/2 && i < len(manifests)-1 {
-			continue
-		}
-
-		paths, err := scanPaths(ctx, tbl, condition, chunk, dataFileOfTask)
-		if err != nil {
-			return err
-		}
-		for path := range paths {
-			s.matching = append(s.matching, hashPath(path))
-		}
-		chunk, entries = make(map[string]bool), 0
-	}
-	slices.Sort(s.matching)
-	return nil
-}
-
-func (s *Batches) matches(path pathHash) bool {
-	_, found := slices.BinarySearch(s.matching, path)
-	return found || s.options.Where == ""
 }
 
 // nextBatch takes as many whole partitions as fit, or a slice of one that does not.
@@ -283,7 +245,7 @@ func (s *Batches) assign(b *batch, skip, count int) (taken int, err error) {
 		var role ownership
 		if h.kind != kindData {
 			role = ownsDeletes
-		} else if s.matches(h.paths[0]) {
+		} else if s.index.matches(h.paths[0]) {
 			role = ownsData
 		}
 		for _, path := range h.paths {

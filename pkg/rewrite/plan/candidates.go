@@ -295,7 +295,7 @@ func (p *Plan) subgroup(g *Group, files []File) (Group, bool) {
 func (p *Plan) emptyReason(tbl *table.Table, candidates, active int) string {
 	o := p.options
 	switch {
-	case p.Live.Files == 0:
+	case p.Live.Files+p.Live.PrunedFiles == 0:
 		return "the table has no data files"
 	case len(p.Skipped) > 0:
 		return "all candidate files were skipped"

@@ -34,7 +34,9 @@ type index struct {
 	spill   *spillFile
 	options Options
 
-	surveyedSnapshot int64 // its ID; 0 during the survey
+	surveyedSnapshot int64           // its ID; 0 during the survey
+	matching         *PathSet        // the surveyed data files that may match Options.Where; nil means all
+	pruned           map[string]bool // paths of the data manifests that are not read
 
 	// Values that are derived from column statistics are computed while a manifest is open.
 	metrics   metricsReader

@@ -65,6 +65,9 @@ type Totals struct {
 	// any number of rows.
 	EqualityFiles   int
 	EqualityRecords int64
+	// PrunedFiles counts the data files in the manifests that Batches did not read because of
+	// Options.Where. The other fields do not include them.
+	PrunedFiles int
 }
 
 // Group is a set of whole files that are rewritten together.
