@@ -305,3 +305,47 @@ func TestBatches_WhereRemovesOnlyDeletesOfMatchingFiles(t *testing.T) {
 		})
 	}
 }
+
+func TestBatches_SkipFilesWithCrossPartitionDeletes(t *testing.T) {
+	f := newFixture(t, fixtureOptions{})
+	tabletest.AppendFiles(t, f.createTable(f.ident), 6, 3)
+	// iceberg-go writes the delete file with the new spec.
+	tx := f.load().NewTransaction()
+	require.NoError(t, tx.UpdateSpec(true).AddField("id", iceberg.BucketTransform{NumBuckets: 2}, "b").Commit())
+	tbl, err := tx.Commit(t.Context())
+	require.NoError(t, err)
+	tbl = tabletest.DeleteWhere(t, tbl, iceberg.IsIn(iceberg.Reference("id"), int64(1), int64(16)))
+	deletes, rows := tabletest.DeleteFilePaths(t, tbl), tabletest.Rows(t, tbl)
+	require.Len(t, deletes, 1)
+
+	o := batchOptions(3)
+	o.RewriteDeletes = true
+	_, err = f.compact(o)
+	require.ErrorIs(t, err, ErrPartial)
+
+	bySpec := make(map[int]int)
+	for _, spec := range tabletest.SpecIDsByPath(t, f.load()) {
+		bySpec[spec]++
+	}
+	require.Equal(t, 2, bySpec[0], "only the files that the delete references keep the old spec")
+	require.Equal(t, deletes, tabletest.DeleteFilePaths(t, f.load()))
+	require.Equal(t, rows, tabletest.Rows(t, f.load()))
+}
+
+func TestBatches_DryRunCountsGroupsThatItDoesNotList(t *testing.T) {
+	f := newFixture(t, fixtureOptions{})
+	tbl := f.createWithFiles(6)
+	batches := plan.NewBatches(batchOptions(3).Plan, t.TempDir())
+	defer func() { require.NoError(t, batches.Close()) }()
+
+	var rep PlanReport
+	rep.Total.Files = maxListedFiles - 1
+	for batches.More() {
+		p, err := batches.Next(t.Context(), tbl)
+		require.NoError(t, err)
+		rep.addGroups(p)
+	}
+	require.Len(t, rep.Groups, 1)
+	require.Equal(t, 2, rep.Total.Groups)
+	require.Equal(t, maxListedFiles+5, rep.Total.Files)
+}

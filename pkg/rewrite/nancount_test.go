@@ -1,6 +1,7 @@
 package rewrite
 
 import (
+	"maps"
 	"math"
 	"testing"
 
@@ -138,4 +139,26 @@ func TestNaNCounts_IgnoreNulls(t *testing.T) {
 
 	c.Add(sc, rec.NewSlice(1, 3))
 	assert.Equal(t, datafile.NaNCounter{5: 2}, c)
+}
+
+func TestNaNCounts_SurviveBatches(t *testing.T) {
+	e := newFixture(t, nanSchema(), *iceberg.UnpartitionedSpec, nil)
+	e.addNaNFile(nanFile{rows: 20})
+	e.addNaNFile(nanFile{from: 1, rows: 2}) // no NaNs
+	e.addNaNFile(nanFile{rows: 20, omitted: []int{2}})
+	e.addNaNFile(nanFile{rows: 20, omitted: []int{2, 3, 5, 8}})
+	o := plan.Options{MinInputFiles: 2, BatchFiles: 2}
+	whole := e.plan(o)
+	batches := plan.NewBatches(o, t.TempDir())
+	defer func() { require.NoError(t, batches.Close()) }()
+
+	for range 2 {
+		p, err := batches.Next(t.Context(), e.load())
+		require.NoError(t, err)
+		require.Len(t, p.Snapshot.Data, 2)
+		for _, got := range p.Snapshot.Data {
+			want := whole.Snapshot.ByPath[got.Path()].NaNs
+			assert.True(t, maps.Equal(want, got.NaNs), "want %v, got %v", want, got.NaNs)
+		}
+	}
 }
