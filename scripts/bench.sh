@@ -10,6 +10,10 @@ usage() {
 Usage: make bench NAME=...
 
   tpch         Compaction of TPC-H data, against DuckDB, Polars, Spark and iceberg-go
+  latency      Small files on S3 with 30 ms of latency, throttling and stalls, against rclone
+  metadata     Tables with up to 5 million manifest entries, against Iceberg Java
+  history      Expiration and orphan removal with many schemas or snapshots
+  files        Compaction of 100,000 files in 5,000 partitions
   go           All Go microbenchmarks
   claim        Bakery latency and throughput on 1 and 3 nodes
   cluster      Data skipping after sorting, against Spark and DuckDB
@@ -51,8 +55,22 @@ tpch() {
 		"$cache/engines-bench/bin/python" -B internal/bench/tpch.py
 }
 
+# scale runs the named script in internal/bench with the settings that harness.py expects.
+scale() {
+	[ "$(uname)" = Linux ] || die "the $1 benchmark needs Linux"
+	scripts/setup.sh test
+	scripts/setup.sh bench
+	[ -n "${BENCH_COMPACTOR:-}" ] || make build >&2
+	go build -tags bench -o bin/benchproxy ./internal/bench/proxy
+
+	export BENCH_DIR=${BENCH_DIR:-$cache/scale} BENCH_COMPACTOR=${BENCH_COMPACTOR:-bin/compactor}
+	PATH=$root/bin:$cache/minio-$minio_version/bin:$cache/rclone/bin:$java_home/bin:$PATH CLASSPATH="$cache/reference-catalog/*" \
+		"$cache/engines-bench/bin/python" -B "internal/bench/$1.py"
+}
+
 case ${1:-} in
 tpch) tpch ;;
+latency | metadata | history | files) scale "$1" ;;
 go) run 'test' ./... -run '^$' -bench . -benchmem ;;
 claim) run 'test' ./pkg/claim -run '^$' -bench Bakery -benchtime 500x ;;
 cluster) run 'integration spark' ./pkg/rewrite -run '^TestBenchCluster$' ;;

@@ -11,6 +11,7 @@ import traceback
 
 import tables
 import tools
+from console import print_header, print_row, select
 
 
 @dataclasses.dataclass
@@ -38,15 +39,6 @@ JOBS = {
 SLOW_TOOLS = ("Spark", "iceberg-go")
 TOOLS = ("compactor", *tools.MERGERS, *SLOW_TOOLS)
 RUNS = int(os.environ.get("TPCH_RUNS", 3))
-
-
-def select(variable, choices):
-    """Returns the choices that an environment variable lists, or all of them if it is unset."""
-    by_name = {choice.lower(): choice for choice in choices}
-    names = (os.environ.get(variable) or ",".join(choices)).lower().split(",")
-    if unknown := set(names) - set(by_name):
-        sys.exit(f"{variable}: unknown {', '.join(unknown)}; choose from {', '.join(by_name)}")
-    return [by_name[name] for name in names]
 
 
 def run_once(tool, table, order, flags):
@@ -83,16 +75,6 @@ def measure(job, table, selected):
             order = job.order[:1] if tool in tools.MERGERS else job.order
             runs[tool].append(run(tool, table, order, job.flags if tool == "compactor" else ()))
     return {tool: median(results) for tool, results in runs.items()}
-
-
-def print_row(*cells):
-    print("| " + " | ".join(cells) + " |", flush=True)
-
-
-def print_header(*cells):
-    print()
-    print_row(*cells)
-    print("|---" * len(cells) + "|", flush=True)
 
 
 def print_details(tool, result):

@@ -1,0 +1,102 @@
+//go:build bench
+
+// Command proxy makes a local S3 server behave like a remote one. It prints its URL, serves until
+// its standard input is closed, and then prints its counters as JSON.
+//
+// It shares the CPUs with the measured program, so unlike testenv's proxy it keeps no request log.
+package main
+
+import (
+	"encoding/json"
+	"flag"
+	"fmt"
+	"io"
+	"log"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"os"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const slowDown = `<Error><Code>SlowDown</Code><Message>Please reduce your request rate.</Message></Error>`
+
+type proxy struct {
+	upstream   http.Handler
+	latency    time.Duration
+	limit      int64
+	stallEvery int64
+
+	requests atomic.Int64
+	faults   atomic.Int64
+	admitted atomic.Int64 // requests in flight that count toward the limit
+	busy     atomic.Int64 // total duration of all requests, in nanoseconds
+}
+
+func main() {
+	var p proxy
+	host := flag.String("upstream", "", "host and port of the S3 server")
+	flag.DurationVar(&p.latency, "latency", 30*time.Millisecond, "delay of each request")
+	flag.Int64Var(&p.limit, "limit", 0, "respond with 503 SlowDown above this many concurrent requests")
+	flag.Int64Var(&p.stallEvery, "stall-every", 0, "never respond to one in this many requests")
+	flag.Parse()
+
+	p.upstream = &httputil.ReverseProxy{
+		// The Host header is signed, so only the URL changes.
+		Rewrite:    func(r *httputil.ProxyRequest) { r.Out.URL.Scheme, r.Out.URL.Host = "http", *host },
+		Transport:  &http.Transport{MaxIdleConnsPerHost: 1024, DisableCompression: true},
+		BufferPool: &bufferPool{},
+		ErrorLog:   log.New(io.Discard, "", 0), // Clients may cancel requests.
+	}
+	server := httptest.NewServer(&p)
+	_, _ = fmt.Fprintln(os.Stdout, server.URL)
+
+	_, _ = io.Copy(io.Discard, os.Stdin)
+	server.Close()
+
+	counters := map[string]any{"requests": p.requests.Load(), "faults": p.faults.Load(), "busy": time.Duration(p.busy.Load()).Seconds()}
+	if err := json.NewEncoder(os.Stdout).Encode(counters); err != nil {
+		log.Fatal(err)
+	}
+}
+
+func (p *proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	start := time.Now()
+	defer func() { p.busy.Add(int64(time.Since(start))) }()
+
+	if n := p.requests.Add(1); p.stallEvery > 0 && n%p.stallEvery == 0 {
+		p.faults.Add(1)
+		_, _ = io.Copy(io.Discard, r.Body) // The server notices a disconnect only after the body is read.
+		<-r.Context().Done()
+		return
+	}
+
+	if n := p.admitted.Add(1); p.limit > 0 && n > p.limit {
+		p.admitted.Add(-1)
+		p.faults.Add(1)
+		_, _ = io.Copy(io.Discard, r.Body)
+		<-time.After(p.latency)
+		http.Error(w, slowDown, http.StatusServiceUnavailable)
+		return
+	}
+	defer p.admitted.Add(-1)
+
+	<-time.After(p.latency)
+	p.upstream.ServeHTTP(w, r)
+}
+
+type buffer [32 << 10]byte
+
+// bufferPool saves an allocation for each response.
+type bufferPool struct{ pool sync.Pool }
+
+func (p *bufferPool) Get() []byte {
+	if b, ok := p.pool.Get().(*buffer); ok {
+		return b[:]
+	}
+	return new(buffer)[:]
+}
+
+func (p *bufferPool) Put(b []byte) { p.pool.Put((*buffer)(b)) }

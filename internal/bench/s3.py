@@ -1,0 +1,82 @@
+"""Serves an input from MinIO, behind a proxy that adds latency and faults.
+
+A generator writes its objects to a staging directory and then calls upload. MinIO's data directory is
+cached as part of the input.
+"""
+import contextlib
+import json
+import os
+import shutil
+import socket
+import subprocess
+import time
+import urllib.request
+
+from pyiceberg.io.pyarrow import PyArrowFileIO
+
+BUCKET = "bench"
+KEY, SECRET, REGION = "benchmark", "benchmark", "us-east-1"
+COLUMNS = ("Requests", "Mean in flight", "Machine CPU")
+RCLONE_COPY = ["rclone", "copy", "--quiet", "--transfers", "64", "--no-check-dest"]
+
+
+def staging(source):
+    return source.directory / "staging"
+
+
+class StagingIO(PyArrowFileIO):
+    """Lets PyIceberg write the bucket's objects to the directory in the property `staging`."""
+
+    def parse_location(self, location, properties=None):
+        return "file", "", location.replace(f"s3://{BUCKET}", self.properties["staging"])
+
+
+def client_env(endpoint):
+    """Returns the settings of compactor and rclone."""
+    return {"AWS_ENDPOINT_URL": endpoint, "AWS_ACCESS_KEY_ID": KEY, "AWS_SECRET_ACCESS_KEY": SECRET, "AWS_REGION": REGION,
+            "RCLONE_S3_ENDPOINT": endpoint, "RCLONE_S3_PROVIDER": "Minio", "RCLONE_S3_ENV_AUTH": "true"}
+
+
+def upload(source):
+    with minio(source) as address:
+        env = client_env(f"http://{address}") | {"PATH": os.environ["PATH"], "HOME": source.directory}
+        subprocess.run([*RCLONE_COPY, "--s3-no-head", staging(source), f":s3:{BUCKET}"], env=env, check=True)
+    shutil.rmtree(staging(source))
+
+
+@contextlib.contextmanager
+def minio(source):
+    """Runs MinIO on the input, connects source.io to it and yields its address."""
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        address = f"127.0.0.1:{listener.getsockname()[1]}"
+    data = source.directory / "minio"
+    (data / BUCKET).mkdir(parents=True, exist_ok=True)
+    env = {"PATH": os.environ["PATH"], "HOME": source.directory, "MINIO_ROOT_USER": KEY, "MINIO_ROOT_PASSWORD": SECRET,
+           "MINIO_UPDATE": "off", "MINIO_BROWSER": "off", "MINIO_API_ODIRECT": "off", "MINIO_SCANNER_SPEED": "slowest", "MINIO_CI_CD": "on"}
+
+    with subprocess.Popen(["minio", "server", "--quiet", "--address", address, data], env=env, stdout=subprocess.DEVNULL) as server:
+        try:
+            await_ready(server, address)
+            source.io = PyArrowFileIO({"s3.endpoint": f"http://{address}", "s3.access-key-id": KEY, "s3.secret-access-key": SECRET, "s3.region": REGION})
+            yield address
+        finally:
+            server.kill()
+
+
+def await_ready(server, address):
+    deadline = time.monotonic() + 60
+    while server.poll() is None and time.monotonic() < deadline:
+        with contextlib.suppress(OSError), urllib.request.urlopen(f"http://{address}/minio/health/cluster", timeout=5):
+            return
+        time.sleep(0.1)
+    raise RuntimeError("MinIO did not start")
+
+
+@contextlib.contextmanager
+def proxy(row, address, *flags):
+    """Routes the row's command through a new proxy, and adds the proxy's counters to the row."""
+    with subprocess.Popen(["benchproxy", "-upstream", address, *flags], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
+        row.env = client_env(process.stdout.readline().strip())
+        yield
+        counters = json.loads(process.communicate()[0])
+    row.cells |= {"Requests": f"{counters['requests']:,}", "Faults": f"{counters['faults']:,}", "Mean in flight": f"{counters['busy'] / row.wall:.1f}"}
