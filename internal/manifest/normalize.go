@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"runtime"
 	"slices"
 	"strconv"
@@ -45,7 +46,7 @@ func (n normalizingStorage) Open(path string) (icebergio.File, error) {
 	return normalizedFile{File: file, converted: converted}, nil
 }
 
-// normalizedFile replaces only Read, because iceberg-go reads Avro files sequentially.
+// normalizedFile does not replace ReadAt or Seek, because iceberg-go reads Avro files sequentially.
 type normalizedFile struct {
 	icebergio.File
 
@@ -55,6 +56,9 @@ type normalizedFile struct {
 func (f normalizedFile) Read(p []byte) (int, error) {
 	return f.converted.Read(p) //nolint:wrapcheck // Callers compare with io.EOF.
 }
+
+// Stat fails, because the Avro reader would take the stored file's size for that of the contents.
+func (normalizedFile) Stat() (fs.FileInfo, error) { return nil, errors.ErrUnsupported }
 
 // Scannable returns a view of a table on which iceberg-go's scans of the current snapshot see the
 // same entries as a Reader. The view cannot write or commit.

@@ -70,7 +70,7 @@ func (r *randomTable) appendFiles(n int) {
 	}
 
 	tx := tbl.NewTransaction()
-	require.NoError(r.t, tx.AddDataFiles(r.t.Context(), files, nil, table.WithoutAutoNameMapping()))
+	require.NoError(r.t, tx.NewRowDelta(nil).AddRows(files...).Commit(r.t.Context()))
 	_, err := tx.Commit(r.t.Context())
 	require.NoError(r.t, err)
 }

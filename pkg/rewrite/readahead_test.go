@@ -113,7 +113,13 @@ func (c remoteCatalog) LoadTable(ctx context.Context, name table.Identifier) (*t
 	if err != nil {
 		return nil, err
 	}
-	return table.New(name, tbl.Metadata(), tbl.MetadataLocation(), func(context.Context) (iceio.IO, error) { return c.storage, nil }, c), nil
+
+	// iceberg-go ignores write.data.path for partitioned tables, so the location must be remote too.
+	meta, err := table.UpdateTableMetadata(tbl.Metadata(), []table.Update{table.NewSetLocationUpdate(remotePrefix + tbl.Location())}, "")
+	if err != nil {
+		return nil, err
+	}
+	return table.New(name, meta, tbl.MetadataLocation(), func(context.Context) (iceio.IO, error) { return c.storage, nil }, c), nil
 }
 
 // newRemoteFixture returns a table with five remote files in each partition. A table with one
@@ -124,7 +130,7 @@ func newRemoteFixture(t *testing.T, partitions int) (*fixture, *remoteStorage) {
 	if partitions > 1 {
 		spec = iceberg.NewPartitionSpec(iceberg.PartitionField{SourceIDs: []int{2}, FieldID: 1000, Name: "s", Transform: iceberg.IdentityTransform{}})
 	}
-	e := newFixtureIn(t, dir, idStringSchema, spec, iceberg.Properties{table.WriteDataPathKey: remotePrefix + dir + "/t/data"})
+	e := newFixtureIn(t, dir, idStringSchema, spec, iceberg.Properties{table.WriteDataPathKey: remotePrefix + dir + "/t/data", table.WriteMetadataPathKey: dir + "/t/metadata"})
 	storage := &remoteStorage{WriteFileIO: iceio.LocalFS{}, opened: map[string]int{}}
 	e.cat = remoteCatalog{e.cat, storage}
 
