@@ -108,6 +108,11 @@ func validateRequirements(reqs []table.Requirement, meta table.Metadata) error {
 	return nil
 }
 
+// ErrInvalidUpdates means that a commit meets its requirements, but its updates do not apply to the
+// table's latest metadata. For example, a commit to another branch has taken its sequence number.
+// A REST catalog responds with status 400 or 409 instead.
+var ErrInvalidUpdates = errors.New("cannot apply updates")
+
 // applyUpdates builds the successor of base, which is stored at location.
 func applyUpdates(base table.Metadata, updates []table.Update, location string) (table.Metadata, error) {
 	updated, err := table.UpdateTableMetadata(base, updates, location)
@@ -115,7 +120,7 @@ func applyUpdates(base table.Metadata, updates []table.Update, location string) 
 		updated, err = table.UpdateTableMetadata(base, append([]table.Update{reuseTimestamp{base}}, updates...), location)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("apply updates: %w", err)
+		return nil, fmt.Errorf("%w: %w", ErrInvalidUpdates, err)
 	}
 	return updated, nil
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -17,6 +16,7 @@ import (
 	"github.com/twmb/avro/ocf"
 
 	"compactor/internal/avrofile"
+	"compactor/internal/branchview"
 )
 
 // Commit builds a snapshot on top of a table's current snapshot. Its Writers may be used
@@ -94,7 +94,7 @@ func (c *Commit) Adopt(written []File) []File {
 }
 
 // Stage writes the manifest list and returns the commit request without sending it. The request
-// adds a replace snapshot to main and preserves the branch's retention settings. The snapshot's
+// adds a replace snapshot to the table's branch and preserves its retention settings. The snapshot's
 // totals are the parent's totals, adjusted by the additions and removals in summary.
 func (c *Commit) Stage(now time.Time, manifests []File, summary iceberg.Properties) (table.TableCommit, error) {
 	schema := c.meta.CurrentSchema().ID
@@ -109,14 +109,14 @@ func (c *Commit) Stage(now time.Time, manifests []File, summary iceberg.Properti
 		return table.TableCommit{}, fmt.Errorf("write manifest list %s: %w", snap.ManifestList, err)
 	}
 
-	main := maps.Collect(c.meta.Refs())[table.MainBranch]
+	branch, ref := branchview.Name(c.tbl), c.meta.Ref()
 	return table.TableCommit{
 		Identifier:   c.tbl.Identifier(),
-		Requirements: []table.Requirement{table.AssertTableUUID(c.meta.TableUUID()), table.AssertRefSnapshotID(table.MainBranch, &c.parent.SnapshotID)},
+		Requirements: []table.Requirement{table.AssertTableUUID(c.meta.TableUUID()), table.AssertRefSnapshotID(branch, &c.parent.SnapshotID)},
 		Updates: []table.Update{
 			table.NewAddSnapshotUpdate(snap),
-			table.NewSetSnapshotRefUpdate(table.MainBranch, c.id, table.BranchRef,
-				valueOrZero(main.MaxRefAgeMs), valueOrZero(main.MaxSnapshotAgeMs), valueOrZero(main.MinSnapshotsToKeep)),
+			table.NewSetSnapshotRefUpdate(branch, c.id, table.BranchRef,
+				valueOrZero(ref.MaxRefAgeMs), valueOrZero(ref.MaxSnapshotAgeMs), valueOrZero(ref.MinSnapshotsToKeep)),
 		},
 	}, nil
 }

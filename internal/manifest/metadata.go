@@ -7,13 +7,15 @@ import (
 
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/branchview"
 )
 
 // ModifiedMetadata applies change to an in-memory copy of a table's metadata. The copy must not be
 // committed. It omits the snapshot log and any metadata log entries that are ahead of the local
-// clock, because iceberg-go v0.7.0 rejects future timestamps.
+// clock, because iceberg-go v0.7.0 rejects future timestamps. The copy of a branch view is on main.
 func ModifiedMetadata(tbl *table.Table, change func(*table.MetadataBuilder) error) (table.Metadata, error) {
-	b, err := table.MetadataBuilderFromBase(truncatedLogs{tbl.Metadata(), time.Now().UnixMilli()}, "")
+	b, err := table.MetadataBuilderFromBase(truncatedLogs{branchview.Main(tbl).Metadata(), time.Now().UnixMilli()}, "")
 	if err != nil {
 		return nil, fmt.Errorf("copy table metadata: %w", err)
 	}

@@ -15,7 +15,8 @@ import (
 )
 
 // PublishBranch commits to main the files that another engine rewrote on a branch, for example with the
-// branch argument of Spark's rewrite_data_files. The same commit removes the branch.
+// branch argument of Spark's rewrite_data_files. The same commit removes the branch. If tbl is a view
+// from [OnBranch], its branch takes the place of main.
 //
 // Row counts are checked against the snapshot of main where the branch started. Partitions that cannot
 // be rebased onto the head of main are omitted. If the branch contains anything other than rewritten
@@ -67,8 +68,10 @@ func (c *compaction) runOnBranch(ctx context.Context, tbl *table.Table, branch s
 func (c *compaction) publishBranch(ctx context.Context, tbl *table.Table, branch string) error {
 	head := tbl.SnapshotByName(branch)
 	switch {
-	case branch == table.MainBranch:
+	case branch == c.branch:
 		return fmt.Errorf("cannot publish %s to itself; name the branch that was rewritten: %w", branch, ErrSkipped)
+	case branch == table.MainBranch:
+		return fmt.Errorf("cannot publish main to %s, because that would remove main: %w", c.branch, ErrSkipped)
 	case head == nil:
 		return fmt.Errorf("%s has no branch %q: %w", tableName(tbl), branch, ErrSkipped)
 	case isTag(tbl, branch):
@@ -80,7 +83,7 @@ func (c *compaction) publishBranch(ctx context.Context, tbl *table.Table, branch
 		return fmt.Errorf("branch %q of %s: %w", branch, tableName(tbl), err)
 	}
 	if branchPoint.SnapshotID == head.SnapshotID {
-		return c.setStatus(StatusNothingToDo, fmt.Sprintf("branch %q has no snapshots ahead of main", branch))
+		return c.setStatus(StatusNothingToDo, fmt.Sprintf("branch %q has no snapshots ahead of %s", branch, c.branch))
 	}
 
 	base, err := atSnapshot(tbl, branchPoint.SnapshotID)
@@ -145,7 +148,7 @@ func findBranchPoint(meta table.Metadata, s table.Snapshot) (table.Snapshot, err
 		}
 		before := parentOf(meta, s)
 		if before == nil {
-			return s, fmt.Errorf("the snapshot of main where the branch started has expired; run the rewrite again: %w", ErrSkipped)
+			return s, fmt.Errorf("the snapshot where the branch started has expired; run the rewrite again: %w", ErrSkipped)
 		}
 		s = *before
 	}

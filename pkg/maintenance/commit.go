@@ -9,13 +9,14 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/branchview"
 	"compactor/internal/catalog"
 	"compactor/internal/recorder"
 )
 
 // commitRequest is a staged commit together with the table version that it is based on.
 type commitRequest struct {
-	base      *table.Table // loaded under the claim; the request asserts its head of main
+	base      *table.Table // loaded under the claim; the request asserts the head of its branch
 	staged    table.TableCommit
 	change    change
 	written   *recorder.Recorder // files that only this commit can reference
@@ -37,7 +38,7 @@ type change interface {
 
 // commitResult is the known outcome of a commit attempt.
 type commitResult struct {
-	snapshotID        int64 // head of main after the commit
+	snapshotID        int64 // head of the branch after the commit
 	confirmedByReload bool  // the response was inconclusive, but the reloaded table contains the commit
 	notApplied        bool  // the commit was not and cannot be applied, so its files may be deleted
 	// current is the table as reloaded under the claim. It is set only if a concurrent commit caused
@@ -53,10 +54,11 @@ type commitResult struct {
 // rejection. The result is valid even with an error: notApplied reports whether files may be deleted.
 func (m *Maintainer) commit(ctx context.Context, claim Claim, req commitRequest) (commitResult, error) {
 	// A bug in staging must not cause an unrelated update or a commit without compare-and-swap.
-	if err := checkUpdates(req.staged.Updates, req.change); err != nil {
+	branch := branchview.Name(req.base)
+	if err := checkUpdates(req.staged.Updates, branch, req.change); err != nil {
 		return commitResult{notApplied: true}, err
 	}
-	if err := checkAssertsHead(req.staged.Requirements, currentHead(req.base)); err != nil {
+	if err := checkAssertsHead(req.staged.Requirements, branch, currentHead(req.base)); err != nil {
 		return commitResult{notApplied: true}, err
 	}
 
@@ -83,7 +85,7 @@ func (m *Maintainer) commit(ctx context.Context, claim Claim, req commitRequest)
 	case catalog.Committed:
 		m.deleteAfterCommit(ctx, req.base, meta)
 		res := commitResult{}
-		if head := meta.CurrentSnapshot(); head != nil {
+		if head := branchview.Metadata(meta, branch).CurrentSnapshot(); head != nil {
 			res.snapshotID = head.SnapshotID
 		}
 		return res, nil
@@ -137,8 +139,9 @@ func checkUncommittedAge(writtenAt time.Time) error {
 		writtenAt.Format(time.RFC3339), MinOrphanAge, ErrSkipped)
 }
 
-// checkUpdates returns ErrIntegrity if c does not allow one of the updates.
-func checkUpdates(updates []table.Update, c change) error {
+// checkUpdates returns ErrIntegrity if c does not allow one of the updates, or if an update moves a ref
+// other than branch.
+func checkUpdates(updates []table.Update, branch string, c change) error {
 	for _, u := range updates {
 		var body struct {
 			Ref string `json:"ref-name"`
@@ -149,13 +152,16 @@ func checkUpdates(updates []table.Update, c change) error {
 		if !c.allows(u.Action(), body.Ref) {
 			return fmt.Errorf("staged commit has the unexpected update %q: %w", u.Action(), ErrIntegrity)
 		}
+		if u.Action() == table.UpdateSetSnapshotRef && body.Ref != branch {
+			return fmt.Errorf("staged commit moves %s instead of %s: %w", body.Ref, branch, ErrIntegrity)
+		}
 	}
 	return nil
 }
 
-// checkAssertsHead returns ErrIntegrity unless reqs assert that main still points to head, the snapshot that
+// checkAssertsHead returns ErrIntegrity unless reqs assert that branch still points to head, the snapshot that
 // was loaded under the claim. A nil head means that the table has no snapshot.
-func checkAssertsHead(reqs []table.Requirement, head *int64) error {
+func checkAssertsHead(reqs []table.Requirement, branch string, head *int64) error {
 	for _, r := range reqs {
 		var body struct {
 			Type       string `json:"type"`
@@ -165,7 +171,7 @@ func checkAssertsHead(reqs []table.Requirement, head *int64) error {
 		if err := decodeAsJSON(r, &body); err != nil {
 			return err
 		}
-		if body.Type != "assert-ref-snapshot-id" || body.Ref != table.MainBranch {
+		if body.Type != "assert-ref-snapshot-id" || body.Ref != branch {
 			continue
 		}
 
@@ -174,7 +180,7 @@ func checkAssertsHead(reqs []table.Requirement, head *int64) error {
 		}
 		return fmt.Errorf("staged commit asserts a parent other than the snapshot loaded under the claim: %w", ErrIntegrity)
 	}
-	return fmt.Errorf("staged commit does not assert the head of main: %w", ErrIntegrity)
+	return fmt.Errorf("staged commit does not assert the head of %s: %w", branch, ErrIntegrity)
 }
 
 // decodeAsJSON round-trips part of a commit request through JSON, to read it as the catalog will.

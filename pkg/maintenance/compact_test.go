@@ -211,24 +211,24 @@ func TestCompact_ReportsHeldClaim(t *testing.T) {
 
 func TestCheckUpdates_SnapshotChange(t *testing.T) {
 	ref := table.NewSetSnapshotRefUpdate("main", 1, table.BranchRef, 0, 0, 0)
-	require.NoError(t, checkUpdates([]table.Update{ref}, snapshotChange{}))
+	require.NoError(t, checkUpdates([]table.Update{ref}, "main", snapshotChange{}))
 	for name, u := range map[string]table.Update{
 		"property":         table.NewSetPropertiesUpdate(iceberg.Properties{"a": "b"}),
 		"location":         table.NewSetLocationUpdate("s3://elsewhere"),
 		"remove snapshots": table.NewRemoveSnapshotsUpdate([]int64{1}, false),
 		"other ref":        table.NewSetSnapshotRefUpdate("audit", 1, table.BranchRef, 0, 0, 0),
 	} {
-		require.ErrorIs(t, checkUpdates([]table.Update{ref, u}, snapshotChange{}), ErrIntegrity, name)
+		require.ErrorIs(t, checkUpdates([]table.Update{ref, u}, "main", snapshotChange{}), ErrIntegrity, name)
 	}
 }
 
 func TestCheckAssertsHead(t *testing.T) {
 	parent, other := int64(1), int64(2)
-	require.NoError(t, checkAssertsHead([]table.Requirement{table.AssertRefSnapshotID("main", &parent)}, &parent))
-	require.ErrorIs(t, checkAssertsHead([]table.Requirement{table.AssertRefSnapshotID("main", &other)}, &parent), ErrIntegrity)
-	require.ErrorIs(t, checkAssertsHead([]table.Requirement{table.AssertRefSnapshotID("main", nil)}, &parent), ErrIntegrity)
-	require.ErrorIs(t, checkAssertsHead([]table.Requirement{table.AssertRefSnapshotID("audit", &parent)}, &parent), ErrIntegrity)
-	require.ErrorIs(t, checkAssertsHead(nil, &parent), ErrIntegrity)
+	require.NoError(t, checkAssertsHead([]table.Requirement{table.AssertRefSnapshotID("main", &parent)}, "main", &parent))
+	require.ErrorIs(t, checkAssertsHead([]table.Requirement{table.AssertRefSnapshotID("main", &other)}, "main", &parent), ErrIntegrity)
+	require.ErrorIs(t, checkAssertsHead([]table.Requirement{table.AssertRefSnapshotID("main", nil)}, "main", &parent), ErrIntegrity)
+	require.ErrorIs(t, checkAssertsHead([]table.Requirement{table.AssertRefSnapshotID("audit", &parent)}, "main", &parent), ErrIntegrity)
+	require.ErrorIs(t, checkAssertsHead(nil, "main", &parent), ErrIntegrity)
 }
 
 func TestCompact_MaxRounds(t *testing.T) {

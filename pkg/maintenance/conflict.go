@@ -14,7 +14,7 @@ type OnConflict string
 
 // Values of OnConflict.
 const (
-	// ConflictRebase rebases the prepared work onto the new head of main. It is the default.
+	// ConflictRebase rebases the prepared work onto the new head of the branch. It is the default.
 	ConflictRebase OnConflict = "rebase"
 	// ConflictFail ends the step with an ErrConflict that identifies the other writer's snapshot.
 	ConflictFail OnConflict = "fail"

@@ -46,9 +46,9 @@ func (c *compaction) runDeleteRounds(ctx context.Context) error {
 
 	for c.moreDeletes = true; c.moreDeletes; c.rounds++ {
 		n := c.rounds + 1
-		tbl, err := c.Catalog.LoadTable(ctx, c.ident)
+		tbl, err := c.reload(ctx)
 		if err != nil {
-			return fmt.Errorf("load %s: %w", identString(c.ident), err)
+			return err
 		}
 		plan, err := c.plan.Replan(ctx, tbl)
 		if err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/dustin/go-humanize/english"
 
+	"compactor/internal/branchview"
 	"compactor/internal/store"
 )
 
@@ -61,6 +62,7 @@ type ExpireOptions struct {
 // but their files remain. Other errors may wrap ErrClaimHeld, ErrClaimLost, ErrConflict,
 // ErrAmbiguous, ErrIntegrity or ErrStopped. The report is valid even on error, and retrying is safe.
 func (m *Maintainer) Expire(ctx context.Context, tbl *table.Table, opts ExpireOptions) (StepReport, error) {
+	tbl = branchview.Main(tbl)
 	e := &expiration{step: m.newStep(StepExpire, tbl), opts: opts, usage: manifestUsage{specs: map[int]bool{}}}
 	e.rep.Expire = &ExpireReport{}
 	rep, err := e.end(ctx, e.run(ctx, tbl))

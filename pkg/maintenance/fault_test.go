@@ -133,6 +133,8 @@ var faultTestSteps = map[string]struct {
 	"manifests": {setup: func(f *fixture) { f.createWithSnapshots(4) }, run: func(ctx context.Context, f *fixture, tbl *table.Table) (StepReport, error) {
 		return f.maintainer.RewriteManifests(ctx, tbl, ManifestsOptions{})
 	}},
+	"compact a branch":      {setup: (*fixture).createWithBranch, run: onAudit(compactStep(CompactOptions{Plan: smallPlanOptions()}))},
+	"manifests of a branch": {setup: (*fixture).createWithBranch, run: onAudit(branchSteps["manifests"])},
 	"statistics": {setup: func(f *fixture) { f.createWithFiles(2) }, run: func(ctx context.Context, f *fixture, tbl *table.Table) (StepReport, error) {
 		return f.maintainer.Statistics(ctx, tbl, StatisticsOptions{})
 	}},
@@ -182,7 +184,7 @@ func TestSteps_FaultAtEveryCall(t *testing.T) {
 					inj := &faultInjector{kind: kind, faultAt: n}
 					inj.fixture = newFixture(t, fixtureOptions{wrap: storetest.New(inj.storeCall).Wrap})
 					step.setup(inj.fixture)
-					rows, before := tabletest.Rows(t, inj.load()), inj.files()
+					rows, before := inj.rowsOfRefs(), inj.files()
 
 					inj.maintainer.Catalog = faultyCatalog{inj.cat, inj}
 					inj.claim.onVerify = func() { _, _ = inj.intercept(false) }
@@ -229,6 +231,6 @@ func TestSteps_FaultAtEveryCall(t *testing.T) {
 func (inj *faultInjector) requireConsistent(n int, rows []string) {
 	inj.t.Helper()
 	require.False(inj.t, inj.claim.held, "call %d: the claim was released", n)
-	require.Equal(inj.t, rows, tabletest.Rows(inj.t, inj.load()), "call %d", n)
+	require.Equal(inj.t, rows, inj.rowsOfRefs(), "call %d", n)
 	require.Subset(inj.t, inj.files(), inj.reachableFiles(), "call %d: a referenced file is missing", n)
 }

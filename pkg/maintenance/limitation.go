@@ -24,13 +24,14 @@ const (
 	LimitationListing         Limitation = "listing"          // the catalog signs no list requests
 	LimitationFileSystem      Limitation = "file-system"      // the table is on HDFS, for example
 	LimitationFormatVersion   Limitation = "format-version"   // the table format is too new
+	LimitationNoBranch        Limitation = "no-branch"        // the table lacks the selected branch
 )
 
 // Limitations returns every Limitation.
 func Limitations() []Limitation {
 	return []Limitation{
 		plan.LimitationFileFormat, plan.LimitationEncryption, plan.LimitationColumnType, LimitationGCDisabled,
-		LimitationNessie, LimitationDeletesDisabled, LimitationListing, LimitationFileSystem, LimitationFormatVersion,
+		LimitationNessie, LimitationDeletesDisabled, LimitationListing, LimitationFileSystem, LimitationFormatVersion, LimitationNoBranch,
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/dustin/go-humanize/english"
 
+	"compactor/internal/branchview"
 	"compactor/internal/store"
 )
 
@@ -71,6 +72,7 @@ type OrphanOptions struct {
 // error wraps ErrSkipped if a safety check failed, and ErrPartial if some deletes failed. Other
 // errors may wrap ErrClaimHeld, ErrClaimLost or ErrStopped. The report is valid even on error.
 func (m *Maintainer) Orphans(ctx context.Context, tbl *table.Table, o OrphanOptions) (StepReport, error) {
+	tbl = branchview.Main(tbl)
 	s := &orphanSweep{step: m.newStep(StepOrphans, tbl), opts: o}
 	s.rep.Orphans = &OrphanReport{}
 	return s.end(ctx, explainUnlistable(s.run(ctx, tbl)))

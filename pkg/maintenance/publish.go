@@ -10,6 +10,7 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/branchview"
 	"compactor/internal/manifest"
 	"compactor/internal/parallel"
 	"compactor/pkg/rewrite"
@@ -18,7 +19,8 @@ import (
 
 // Publish commits the results of Work as one snapshot, holding the claim only for the commit. It checks
 // row counts against the planned snapshot, acquires the claim, and rebases the results onto the head of
-// main. Groups that cannot be rebased are dropped, and their outputs are left for orphan removal.
+// the branch that was planned. Groups that cannot be rebased are dropped, and their outputs are left for
+// orphan removal.
 //
 // A table that was planned in batches gets one snapshot per batch.
 //
@@ -26,6 +28,9 @@ import (
 // are ignored. A plan older than MinOrphanAge is skipped, because its outputs may have been removed.
 // Publish deletes the file lists of the tasks that succeeded, and returns the same errors as Compact.
 func (m *Maintainer) Publish(ctx context.Context, current *table.Table, results []TaskResult) (StepReport, error) {
+	if len(results) > 0 {
+		current = branchview.Table(current, results[0].Branch)
+	}
 	c := &compaction{step: m.newStep(StepPublish, current)}
 	err := c.publish(ctx, current, results)
 
@@ -138,7 +143,7 @@ func (c *compaction) summarizePublish(err error) error {
 }
 
 // commitResults verifies groups that were rewritten elsewhere against base, the table version that they
-// were planned on, and commits them on the head of main. customize adjusts the commit. It returns
+// were planned on, and commits them on the head of the branch. customize adjusts the commit. It returns
 // errAlreadyPublished if all outputs are live.
 func (c *compaction) commitResults(ctx context.Context, current, base *table.Table, succeeded []rewrite.Result, customize func(*preparedCommit)) error {
 	if len(succeeded) == 0 {
@@ -228,7 +233,10 @@ func (c *compaction) plannedTable(ctx context.Context, current *table.Table, t T
 	if !slices.Equal(t.Table, current.Identifier()) {
 		return nil, fmt.Errorf("these are results for %s, not for %s: %w", identString(t.Table), tableName(current), ErrSkipped)
 	}
-	if err := checkUncommittedAge(t.Plan.Now); err != nil {
+	if planned := cmp.Or(t.Branch, table.MainBranch); planned != c.branch {
+		return nil, fmt.Errorf("these are results for branch %s, not for %s: %w", planned, c.branch, ErrSkipped)
+	}
+	if err := cmp.Or(checkBranch(current), checkUncommittedAge(t.Plan.Now)); err != nil {
 		return nil, err
 	}
 	return c.tableOfTask(ctx, current, t)

@@ -108,6 +108,7 @@ func compareSeverity(a, b Status) int {
 // StepReport is the result of one step on one table. Byte counts refer to data files.
 type StepReport struct {
 	Step              string             `json:"step"`
+	Branch            string             `json:"branch,omitempty"` // empty for main
 	Status            Status             `json:"status"`
 	Reason            string             `json:"reason,omitempty"`
 	Limitation        Limitation         `json:"limitation,omitempty"` // set by a run that skipped the step, or some files, without failing

@@ -69,6 +69,9 @@ func formatTable(t TableReport, opts TextOptions) string {
 
 	for _, s := range t.Steps {
 		line(s.Step, "%s", stepSummary(s))
+		if s.Branch != "" {
+			detail("branch", "%s", s.Branch)
+		}
 		// The summary of a manifest merge already states its plan.
 		if opts.Verbose || s.Status == StatusPlanned && s.Manifests == nil {
 			writeDetails(detail, s)

@@ -10,6 +10,7 @@ import (
 
 	icebergcatalog "github.com/apache/iceberg-go/catalog"
 
+	"compactor/internal/branchview"
 	"compactor/internal/catalog"
 )
 
@@ -23,8 +24,9 @@ const (
 // 400 Bad Request for an outdated sequence number or format version. A duplicate of an accepted request
 // gets the same response, so the outcome is unknown if the table cannot be loaded.
 func (m *Maintainer) resolveRejection(ctx context.Context, req commitRequest, rejection error) (commitResult, error) {
-	if response, ok := errors.AsType[*catalog.CommitError](rejection); ok && response.Status == http.StatusBadRequest {
-		current, err := m.Catalog.LoadTable(ctx, req.base.Identifier())
+	response, ok := errors.AsType[*catalog.CommitError](rejection)
+	if ok && response.Status == http.StatusBadRequest || errors.Is(rejection, catalog.ErrInvalidUpdates) {
+		current, err := m.loadLatest(ctx, req.base)
 		if err != nil || current.MetadataLocation() != req.base.MetadataLocation() {
 			return m.resolve(ctx, req, rejection, true)
 		}
@@ -33,7 +35,7 @@ func (m *Maintainer) resolveRejection(ctx context.Context, req commitRequest, re
 }
 
 // resolve determines the outcome of a request after an inconclusive response. It reloads the table
-// until the change appears, main moves so that the request can no longer apply, or ResolveTimeout
+// until the change appears, the branch moves so that the request can no longer apply, or ResolveTimeout
 // passes. It ignores cancellation, because no file may be deleted until the outcome is known.
 //
 // conflict is true if the catalog reported a conflict. That alone is inconclusive: a proxy that resends
@@ -43,7 +45,7 @@ func (m *Maintainer) resolve(ctx context.Context, req commitRequest, cause error
 	defer cancel()
 
 	name, parent, keptFiles := tableName(req.base), headString(req.base), req.change.keptFilesNote()
-	conflictErr := withClass(ErrConflict, nil, cause)
+	branch, conflictErr := branchview.Name(req.base), withClass(ErrConflict, nil, cause)
 	msg := "commit response is inconclusive, reloading the table"
 	if conflict {
 		msg = "the catalog reported a conflict, reloading the table"
@@ -53,7 +55,7 @@ func (m *Maintainer) resolve(ctx context.Context, req commitRequest, cause error
 	for backoff := minResolveBackoff; ; backoff = min(2*backoff, maxResolveBackoff) {
 		var applied bool
 		var id int64
-		current, err := m.Catalog.LoadTable(ctx, req.base.Identifier())
+		current, err := m.loadLatest(ctx, req.base)
 		if err == nil {
 			applied, id, err = req.change.isApplied(ctx, m, req, current)
 		}
@@ -68,22 +70,29 @@ func (m *Maintainer) resolve(ctx context.Context, req commitRequest, cause error
 		case applied:
 			return commitResult{snapshotID: id, confirmedByReload: true}, nil
 
+		case checkBranch(current) != nil:
+			// A dropped branch does not rule out the request, which would apply to a new branch or tag
+			// with the same name and snapshot.
+			if conflict {
+				return commitResult{}, fmt.Errorf("commit %s: rejected by the catalog; %s: %w", name, keptFiles, checkBranch(current))
+			}
+
 		case headString(current) != parent:
 			// The request asserts the old head, so it can never apply.
-			return commitResult{notApplied: true, current: current}, fmt.Errorf("commit %s on snapshot %s: main moved to %s: %w",
-				name, parent, describeSnapshot(current.CurrentSnapshot()), conflictErr)
+			return commitResult{notApplied: true, current: current}, fmt.Errorf("commit %s on snapshot %s: %s moved to %s: %w",
+				name, parent, branch, describeSnapshot(current.CurrentSnapshot()), conflictErr)
 
 		case conflict && current.MetadataLocation() != req.base.MetadataLocation():
 			// A property or another branch changed, and the catalog checks more than the requirements.
 			// The request could still apply, but not in addition to a retry with the same parent.
-			return commitResult{current: current}, fmt.Errorf("commit %s on snapshot %s: the table was modified concurrently, but main did not move; %s: %w",
-				name, parent, keptFiles, conflictErr)
+			return commitResult{current: current}, fmt.Errorf("commit %s on snapshot %s: the table was modified concurrently, but %s did not move; %s: %w",
+				name, parent, branch, keptFiles, conflictErr)
 
 		case conflict && backoff > time.Second:
 			// The table is unchanged after several reloads, so the conflict has some other source.
 			// Waiting for the full timeout would not explain it.
-			return commitResult{}, fmt.Errorf("commit %s: the catalog reported a conflict, but main is still %s; %s: %w",
-				name, parent, keptFiles, conflictErr)
+			return commitResult{}, fmt.Errorf("commit %s: the catalog reported a conflict, but %s is still %s; %s: %w",
+				name, branch, parent, keptFiles, conflictErr)
 		}
 
 		select {

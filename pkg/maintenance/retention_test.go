@@ -153,13 +153,13 @@ func TestCheckUpdates_ExpirationChange(t *testing.T) {
 		table.NewRemoveSnapshotsUpdate([]int64{1}, false), table.NewRemoveSnapshotRefUpdate("v1"), table.NewRemoveStatisticsUpdate(1),
 		table.NewRemovePartitionStatisticsUpdate(1), table.NewRemoveSchemasUpdate([]int{1}), table.NewRemoveSpecUpdate([]int{1}),
 	}
-	require.NoError(t, checkUpdates(ok, expirationChange{}))
+	require.NoError(t, checkUpdates(ok, "main", expirationChange{}))
 
 	for _, u := range []table.Update{
 		table.NewSetPropertiesUpdate(iceberg.Properties{"a": "b"}), table.NewSetSnapshotRefUpdate("main", 1, table.BranchRef, 0, 0, 0),
 		table.NewSetLocationUpdate("x"), table.NewRemovePropertiesUpdate([]string{"a"}),
 	} {
-		require.ErrorIs(t, checkUpdates([]table.Update{u}, expirationChange{}), ErrIntegrity, u.Action())
+		require.ErrorIs(t, checkUpdates([]table.Update{u}, "main", expirationChange{}), ErrIntegrity, u.Action())
 	}
 }
 

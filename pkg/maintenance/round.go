@@ -91,7 +91,7 @@ func (s *step) startRound(ctx context.Context, n int, round func() error) error 
 // prepareAndCommit loads the table, prepares the work and commits it. It deletes the files that are
 // known to be uncommitted, and reports as kept any file that a commit may reference.
 func (s *step) prepareAndCommit(ctx context.Context, state *commitState, prepare prepareFunc) error {
-	// The claim is held, so no writer that uses it can move main between this load and the commit.
+	// The claim is held, so no writer that uses it can move the branch between this load and the commit.
 	tbl, err := s.reload(ctx)
 	if err != nil {
 		return err
@@ -159,8 +159,12 @@ func (s *step) commitWithRebase(ctx context.Context, state *commitState, tbl *ta
 			return commitResult{notApplied: !inDoubt}, err
 		}
 
+		commit := s.commitUnlessStale
+		if isRetry {
+			commit = s.commitWithStatistics
+		}
 		state.retry.start()
-		res, err := s.commitWithStatistics(ctx, state, commitRequest{
+		res, err := commit(ctx, state, commitRequest{
 			base: tbl, staged: staged, change: prepared.change, written: state.written, writtenAt: state.writtenAt,
 		})
 		state.report.Attempts++
@@ -175,10 +179,10 @@ func (s *step) commitWithRebase(ctx context.Context, state *commitState, tbl *ta
 		}
 		s.recordConcurrentCommits(tbl, res.current)
 
-		// Every request asserts the head of main. Once main has moved, no request sent so far can apply.
+		// Every request asserts the branch's head. Once that has moved, no request sent so far can apply.
 		// Until then one still could, but the same assertion keeps it and a retry from both applying.
-		mainMoved := headString(tbl) != headString(res.current)
-		inDoubt = !mainMoved && (inDoubt || !res.notApplied)
+		headMoved := headString(tbl) != headString(res.current)
+		inDoubt = !headMoved && (inDoubt || !res.notApplied)
 		res.notApplied = res.notApplied && !inDoubt
 
 		recreated := tbl.Metadata().TableUUID() != res.current.Metadata().TableUUID()

@@ -8,6 +8,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/dustin/go-humanize/english"
 
+	"compactor/internal/branchview"
 	"compactor/pkg/rewrite/plan"
 )
 
@@ -49,10 +50,10 @@ func ratio(part, whole int64) float64 {
 }
 
 // LastRun returns when compactor last committed step, which is StepCompact or StepManifests, according
-// to the table's retained snapshots. It returns the zero time if there is no such snapshot.
+// to the retained history of the current snapshot. It returns the zero time if there is no such snapshot.
 func LastRun(md table.Metadata, step string) time.Time {
 	var last time.Time
-	for _, s := range md.Snapshots() {
+	for _, s := range branchview.History(md) {
 		if s.Summary == nil || s.Summary.Operation != table.OpReplace || s.Summary.Properties[SummaryRunID] == "" {
 			continue
 		}

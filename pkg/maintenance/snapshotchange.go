@@ -8,17 +8,16 @@ import (
 	"compactor/internal/manifest"
 )
 
-// snapshotChange is a change that adds one snapshot to main. Compaction and manifest rewrites use it.
+// snapshotChange is a change that adds one snapshot to a branch. Compaction and manifest rewrites use it.
 type snapshotChange struct {
 	round string // SummaryRound of the snapshot
 }
 
-func (snapshotChange) allows(action, ref string) bool {
-	return action == table.UpdateAddSnapshot || action == table.UpdateSetStatistics ||
-		action == table.UpdateSetSnapshotRef && ref == table.MainBranch
+func (snapshotChange) allows(action, _ string) bool {
+	return action == table.UpdateAddSnapshot || action == table.UpdateSetStatistics || action == table.UpdateSetSnapshotRef
 }
 
-// precheck does nothing, because a new snapshot depends only on the requirement on main.
+// precheck does nothing, because a new snapshot depends only on the requirement on its branch.
 func (snapshotChange) precheck(context.Context, *Maintainer, *table.Table) error { return nil }
 func (snapshotChange) keptFilesNote() string                                     { return "the files of this round are kept" }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/dustin/go-humanize/english"
 
+	"compactor/internal/branchview"
 	"compactor/pkg/rewrite/plan"
 )
 
@@ -96,7 +97,7 @@ func hasFrequentDeletes(snapshots []table.Snapshot, now time.Time) bool {
 // limitSortedGroups sets the size of sorted groups in the plan options. Tasks carry these options,
 // so Publish reproduces the plan regardless of its own speed and disks.
 func (c *compaction) limitSortedGroups(tbl *table.Table) {
-	c.opts.Sort.frequentDeletes = hasFrequentDeletes(tbl.Metadata().Snapshots(), cmp.Or(c.opts.Plan.Now, time.Now()))
+	c.opts.Sort.frequentDeletes = hasFrequentDeletes(branchview.History(tbl.Metadata()), cmp.Or(c.opts.Plan.Now, time.Now()))
 	c.sortRate = recordedThroughput(tbl.Metadata().Snapshots())
 	if bound := c.opts.Sort.BytesPerSecond; bound > 0 {
 		c.sortRate = min(c.sortRate, throughput(bound))

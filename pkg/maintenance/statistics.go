@@ -16,6 +16,7 @@ import (
 	"github.com/dustin/go-humanize/english"
 	"github.com/google/uuid"
 
+	"compactor/internal/branchview"
 	"compactor/internal/catalog"
 	"compactor/internal/datafile"
 	"compactor/internal/manifest"
@@ -74,6 +75,7 @@ type StatisticsColumn struct {
 // error. Calling Statistics again is safe, and does nothing after a success.
 func (m *Maintainer) Statistics(ctx context.Context, tbl *table.Table, o StatisticsOptions) (StepReport, error) {
 	o.Memory = cmp.Or(o.Memory, 1<<30)
+	tbl = branchview.Main(tbl)
 	s := &statisticsStep{step: m.newStep(StepStatistics, tbl), opts: o}
 	s.rep.Statistics = &StatisticsReport{Columns: []StatisticsColumn{}}
 	return s.end(ctx, s.run(ctx, tbl))

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/branchview"
 )
 
 // step holds the state that all maintenance steps have in common, and runs their rounds.
@@ -15,6 +17,7 @@ type step struct {
 	*Maintainer
 
 	ident   table.Identifier
+	branch  string // the branch that reload presents and that commits extend
 	started time.Time
 	rep     StepReport
 
@@ -22,8 +25,8 @@ type step struct {
 }
 
 func (m *Maintainer) newStep(name string, tbl *table.Table) step {
-	return step{Maintainer: m, ident: tbl.Identifier(), started: time.Now(), rep: StepReport{
-		Step: name, SnapshotBefore: currentHead(tbl), SnapshotAfter: currentHead(tbl),
+	return step{Maintainer: m, ident: tbl.Identifier(), branch: branchview.Name(tbl), started: time.Now(), rep: StepReport{
+		Step: name, Branch: branchview.Label(tbl), SnapshotBefore: currentHead(tbl), SnapshotAfter: currentHead(tbl),
 	}}
 }
 
@@ -91,11 +94,11 @@ func (s *step) withClaim(ctx context.Context, n int, work func(context.Context, 
 	return withClass(ErrClaimLost, context.Cause(claim.Context()), err) //nolint:contextcheck // Only the claim's context has the cause.
 }
 
-// reload loads the table's current metadata from the catalog.
+// reload loads the table's current metadata from the catalog, as a view of the step's branch.
 func (s *step) reload(ctx context.Context) (*table.Table, error) {
 	tbl, err := s.Catalog.LoadTable(ctx, s.ident)
 	if err != nil {
 		return nil, fmt.Errorf("load %s again: %w", identString(s.ident), err)
 	}
-	return tbl, nil
+	return OnBranch(tbl, s.branch)
 }

@@ -11,7 +11,7 @@ import (
 func tableName(tbl *table.Table) string         { return identString(tbl.Identifier()) }
 func identString(ident table.Identifier) string { return tablename.String(ident) }
 
-// headString returns the ID of the head of main, or "empty" if the table has no snapshot.
+// headString returns the ID of the current snapshot, or "empty" if the table has no snapshot.
 func headString(tbl *table.Table) string {
 	if id := currentHead(tbl); id != nil {
 		return fmt.Sprint(*id)
@@ -37,7 +37,7 @@ func describeSnapshot(s *table.Snapshot) string {
 	return out + ")"
 }
 
-// currentHead returns the ID of the head of main, or nil if the table has no snapshot.
+// currentHead returns the ID of the current snapshot, or nil if the table has no snapshot.
 func currentHead(tbl *table.Table) *int64 {
 	if s := tbl.CurrentSnapshot(); s != nil {
 		return &s.SnapshotID

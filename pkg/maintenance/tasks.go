@@ -19,6 +19,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"golang.org/x/sync/errgroup"
 
+	"compactor/internal/branchview"
 	"compactor/internal/catalog"
 	"compactor/internal/manifest"
 	"compactor/pkg/rewrite"
@@ -36,6 +37,7 @@ const publishMargin = time.Hour
 type Task struct {
 	Version  string          `json:"version"` // compactor version
 	Table    []string        `json:"table"`
+	Branch   string          `json:"branch,omitempty"` // empty for main
 	Metadata string          `json:"metadata_file"`
 	Snapshot int64           `json:"snapshot_id"`
 	Layout   string          `json:"layout"` // digest of the table's UUID, schema, partition spec, sort order and properties
@@ -158,7 +160,7 @@ func (c *compaction) batchTasks(ctx context.Context, tbl *table.Table) ([]Task, 
 	for _, g := range c.plan.Groups {
 		out = append(out, Task{
 			Version: c.Version, Table: tbl.Identifier(), Metadata: tbl.MetadataLocation(), Snapshot: tbl.CurrentSnapshot().SnapshotID, Layout: layout, Plan: c.opts.Plan,
-			Group: g.ID, Files: len(g.Files), Bytes: g.Bytes, Rewrite: c.opts.Rewrite,
+			Branch: branchview.Label(tbl), Group: g.ID, Files: len(g.Files), Bytes: g.Bytes, Rewrite: c.opts.Rewrite,
 		})
 	}
 	if err := c.writeFileLists(ctx, tbl, out, c.plan.Groups); err != nil {
@@ -194,7 +196,10 @@ func (m *Maintainer) tableOfTask(ctx context.Context, current *table.Table, t Ta
 	switch {
 	case err == nil:
 		state, err = catalog.WithColumnDefaults(ctx, table.New(current.Identifier(), state, t.Metadata, current.FS, nil))
-		return table.New(current.Identifier(), state, t.Metadata, current.FS, nil), err
+		if err != nil {
+			return nil, err
+		}
+		return OnBranch(table.New(current.Identifier(), state, t.Metadata, current.FS, nil), t.Branch)
 	case !errors.Is(err, fs.ErrNotExist):
 		return nil, err
 	case current.SnapshotByID(t.Snapshot) == nil || layoutDigest(current) != t.Layout:
@@ -228,7 +233,7 @@ func layoutDigest(tbl *table.Table) string {
 // checkSamePlan returns ErrSkipped unless t and origin come from one plan.
 func checkSamePlan(t, origin Task) error {
 	sameTable := slices.Equal(t.Table, origin.Table) && t.Metadata == origin.Metadata && t.Snapshot == origin.Snapshot && t.Layout == origin.Layout
-	if !sameTable || t.Version != origin.Version || !reflect.DeepEqual(t.Plan, origin.Plan) {
+	if !sameTable || t.Branch != origin.Branch || t.Version != origin.Version || !reflect.DeepEqual(t.Plan, origin.Plan) {
 		return fmt.Errorf("%s of %s belongs to a different plan than %s; do not mix the output of separate compactor tasks runs: %w",
 			t.Group, identString(t.Table), origin.Group, ErrSkipped)
 	}

@@ -50,25 +50,25 @@ func (s *step) commitWithBackoff(ctx context.Context, state *commitState, req co
 		state.report.Attempts++
 		res, err = s.commit(ctx, state.claim, req)
 
-		// Until main moves, the throttled request could still be delivered, so its files must stay.
+		// Until the branch moves, the throttled request could still be delivered, so its files must stay.
 		res.notApplied = res.notApplied && res.current != nil
 	}
 	return res, err
 }
 
 // canResend reloads the table and reports whether req is unapplied and its parent is still the head
-// of main. It reports false with an error. Like resolve, it reads even after ctx is canceled.
+// of its branch. It reports false with an error. Like resolve, it reads even after ctx is canceled.
 func (m *Maintainer) canResend(ctx context.Context, req commitRequest) (bool, error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cmp.Or(m.ResolveTimeout, DefaultResolveTimeout))
 	defer cancel()
 
-	current, err := m.Catalog.LoadTable(ctx, req.base.Identifier())
+	current, err := m.loadLatest(ctx, req.base)
 	if err != nil {
-		return false, fmt.Errorf("reload %s: %w", tableName(req.base), err)
+		return false, err
 	}
 	applied, _, err := req.change.isApplied(ctx, m, req, current)
 	if err != nil {
 		return false, err
 	}
-	return !applied && headString(current) == headString(req.base), nil
+	return !applied && checkBranch(current) == nil && headString(current) == headString(req.base), nil
 }

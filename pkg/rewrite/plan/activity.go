@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/branchview"
 )
 
 // isActive reports whether g's partition was written to too recently to be compacted.
@@ -44,7 +46,11 @@ func (p *Plan) isActive(tbl *table.Table, g *Group) bool {
 
 // writeTimes returns a function that maps a file sequence number to a time in Unix milliseconds.
 func writeTimes(tbl *table.Table) func(fileSequence int64) int64 {
-	snapshots := slices.SortedFunc(slices.Values(tbl.Metadata().Snapshots()), func(a, b table.Snapshot) int {
+	snapshots := tbl.Metadata().Snapshots()
+	if tbl.Metadata().Version() == 1 { // Without sequence numbers, writes to other branches would count.
+		snapshots = branchview.History(tbl.Metadata())
+	}
+	snapshots = slices.SortedFunc(slices.Values(snapshots), func(a, b table.Snapshot) int {
 		return cmp.Compare(a.SequenceNumber, b.SequenceNumber)
 	})
 	times := make(map[int64]int64)
