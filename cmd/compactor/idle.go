@@ -42,7 +42,13 @@ func (s *session) loadForCheck(ctx context.Context, ident table.Identifier, expl
 // manifestsFit reports whether a check with the given memory can read the table's manifests. It
 // reads the manifest list, which the steps then find in the store's cache.
 func (t target) manifestsFit(ctx context.Context, memory int64) bool {
-	head := t.table.CurrentSnapshot()
+	if view := t.tableFor(maintenance.StepCompact); view != t.table && !t.snapshotFits(ctx, view.CurrentSnapshot(), memory) {
+		return false
+	}
+	return t.snapshotFits(ctx, t.table.CurrentSnapshot(), memory)
+}
+
+func (t target) snapshotFits(ctx context.Context, head *table.Snapshot, memory int64) bool {
 	if head == nil {
 		return true
 	}
@@ -87,6 +93,7 @@ func (s *session) checkTables(ctx context.Context, runs []*tableRun, j job) {
 
 		run.rank(tgt)
 		if j.local {
+			tgt.named = j.tables.isNamed(run.ident)
 			run.report, run.idle = tgt.checkIdle(ctx, j.steps, memory)
 		}
 	})
@@ -124,7 +131,7 @@ func (t target) checkIdle(ctx context.Context, steps []step, memory int64) (_ ma
 // checkStep plans a step, and reports whether a real run would do nothing and return the same report.
 func (t target) checkStep(ctx context.Context, st step, memory int64) (_ maintenance.StepReport, idle bool) {
 	if reason := t.skipReason(st.name); reason != "" {
-		return maintenance.StepReport{Step: st.name, Status: maintenance.StatusNothingToDo, Reason: reason}, true
+		return t.emptyReport(st.name, maintenance.StatusNothingToDo, reason), true
 	}
 	expires := st.name == maintenance.StepExpire
 	if t.validateProperties(st.name) != nil || !expires && !t.manifestsFit(ctx, memory) {

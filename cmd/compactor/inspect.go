@@ -253,6 +253,11 @@ func (i inspector) inspectTable(ctx context.Context, tgt target, orphanMemory in
 // health inspects the data files that match where, using the size thresholds of the table's policy.
 // order selects the sort order in which file overlap is measured.
 func (t target) health(ctx context.Context, where string, order plan.Options) (inspect.Health, error) {
+	t, err := t.onBranch(maintenance.StepCompact)
+	if err != nil {
+		return inspect.Health{}, branchUsageError(err)
+	}
+
 	p := t.policy
 	return inspect.Table(ctx, t.table, inspect.Options{
 		TargetFileSize: int64(p.Compact.TargetFileSize), MinFileSize: int64(p.Compact.MinFileSize), MaxFileSize: int64(p.Compact.MaxFileSize),

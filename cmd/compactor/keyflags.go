@@ -61,6 +61,7 @@ func compactPolicyFlags() []cli.Flag {
 
 func inputKeyFlags() []keyFlag {
 	return []keyFlag{
+		branchFlag(),
 		{"where", "defaults.compact.where", "rewrite only files that may contain rows matching `FILTER`, such as \"ts >= now() - 3d\""},
 		{"min-file-size", "defaults.compact.min_file_size", "rewrite files smaller than `SIZE`"},
 		{"max-file-size", "defaults.compact.max_file_size", "rewrite files larger than `SIZE`"},
@@ -96,6 +97,7 @@ func executionKeyFlags() []keyFlag {
 
 func manifestsKeyFlags() []keyFlag {
 	return []keyFlag{
+		branchFlag(),
 		{"target-size", "defaults.manifests.target_size", "write manifests of about `SIZE`"},
 		{"where", "defaults.manifests.where", "merge only manifests whose files may contain rows matching `FILTER`"},
 	}

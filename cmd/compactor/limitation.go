@@ -14,6 +14,10 @@ import (
 // runIfApplicable runs a step. Unless the command names the step, a limitation of the table is
 // reported without an error, because it would otherwise fail every scheduled run.
 func (t target) runIfApplicable(ctx context.Context, st step) (maintenance.StepReport, error) {
+	t, err := t.onBranch(st.name)
+	if err != nil {
+		return t.rejectBranch(st.name, err)
+	}
 	if t.explicit {
 		return deferOnMaxDuration(st.run(ctx, t))
 	}

@@ -10,7 +10,7 @@ import (
 
 // rank records the values that determine the table's priority. They come from snapshot summaries.
 func (r *tableRun) rank(tgt target) {
-	md := tgt.table.Metadata()
+	md := tgt.tableFor(maintenance.StepCompact).Metadata()
 	r.benefit = maintenance.EstimateBenefit(md, int64(tgt.policy.Compact.TargetFileSize))
 	r.lastCompacted = maintenance.LastRun(md, maintenance.StepCompact)
 }

@@ -83,6 +83,7 @@ type target struct {
 	displayName    string // the name quoted as on the command line
 	policy         config.Policy
 	explicit       bool           // the command names the step; see job.explicit
+	named          bool           // the command names the table, rather than a glob or --all
 	manifestsOnly  bool           // plan from manifests without reading data files
 	ignoreDeadline bool           // acquire the claim even after --max-duration, to commit finished work
 	verify         bool           // compare input and output values before each commit
@@ -275,6 +276,7 @@ func (s *session) runTable(ctx context.Context, ident table.Identifier, j job, c
 
 // forStep returns the target of one of the job's steps. Only compaction takes turns.
 func (t target) forStep(st step, j job, compactionTurn *turn) target {
+	t.named = j.tables.isNamed(t.table.Identifier())
 	if st.name == maintenance.StepCompact && j.local {
 		t.turn = compactionTurn
 	}
@@ -336,7 +338,7 @@ func (t target) validateProperties(section string) error {
 // runStep runs a step unless it is disabled, is not due, or depends on an invalid table property.
 func (t target) runStep(ctx context.Context, st step) (maintenance.StepReport, error) {
 	if reason := t.skipReason(st.name); reason != "" {
-		return maintenance.StepReport{Step: st.name, Status: maintenance.StatusNothingToDo, Reason: reason}, nil
+		return t.emptyReport(st.name, maintenance.StatusNothingToDo, reason), nil
 	}
 
 	t.task = t.session.progress.StartPhase(t.displayName+" "+st.name, "planning")
@@ -367,7 +369,7 @@ const reasonStepDisabled = "disabled by the policy"
 // skipReason returns the reason why a step is disabled or not due, or "" if it should run. It uses
 // only the configuration and the table metadata.
 func (t target) skipReason(step string) string {
-	p, md := t.policy, t.table.Metadata()
+	p, md := t.policy, t.tableFor(step).Metadata()
 	var enabled bool
 	var interval config.Duration
 	switch step {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"compactor/internal/branchview"
 	"compactor/internal/spark"
 	"compactor/pkg/maintenance"
 	"compactor/pkg/rewrite/plan"
@@ -114,7 +115,7 @@ func (t target) alterTableInSpark(ctx context.Context, change string) error {
 }
 
 // compactWithProcedure runs Spark's rewrite_data_files on a temporary branch, so that only compactor
-// commits to main. If the branch cannot be dropped, it becomes eligible for expiration within two days.
+// commits the result. If the branch cannot be dropped, it becomes eligible for expiration within two days.
 func compactWithProcedure(ctx context.Context, tgt target, o maintenance.CompactOptions, options string) (maintenance.StepReport, error) {
 	if o.Plan.ClusterBy != "" {
 		o.Plan.Strategy = plan.StrategyZOrder
@@ -133,9 +134,14 @@ func compactWithProcedure(ctx context.Context, tgt target, o maintenance.Compact
 
 	return tgt.maintainer(nil).CompactOnBranch(ctx, tgt.table, branch, o, func(ctx context.Context, sortedBy string) error {
 		created = true
+		create := "CREATE BRANCH " + quoteSparkIdentifier(branch)
+		if branchview.Label(tgt.table) != "" { // Spark starts from main by default.
+			create += fmt.Sprintf(" AS OF VERSION %d", tgt.table.CurrentSnapshot().SnapshotID)
+		}
+
 		// A branch's age is measured from its snapshot.
 		age := tgt.session.now().Sub(time.UnixMilli(tgt.table.CurrentSnapshot().TimestampMs))
-		if err := tgt.alterTableInSpark(ctx, fmt.Sprintf("CREATE BRANCH %s RETAIN %d DAYS", quoteSparkIdentifier(branch), int(age.Hours()/24)+2)); err != nil {
+		if err := tgt.alterTableInSpark(ctx, fmt.Sprintf("%s RETAIN %d DAYS", create, int(age.Hours()/24)+2)); err != nil {
 			return err
 		}
 		if ctx.Err() != nil {

@@ -47,6 +47,9 @@ func writeTasks(c *cli.Context, env environment) error {
 	if err != nil {
 		return err
 	}
+	if tgt, err = tgt.onBranch(maintenance.StepCompact); err != nil {
+		return fmt.Errorf("%s: %w", tgt.displayName, branchUsageError(err))
+	}
 
 	tasks, err := tgt.maintainer(nil).Tasks(c.Context, tgt.table, compactOptions(c, tgt))
 	if err != nil {
@@ -148,7 +151,7 @@ func publishCommand(env environment) *cli.Command {
 	return &cli.Command{
 		Name: "publish", ArgsUsage: "TABLE",
 		Flags: append([]cli.Flag{
-			&cli.StringFlag{Name: "branch", Usage: "commit another engine's rewrite from branch `NAME`, then drop the branch"},
+			&cli.StringFlag{Name: "from-branch", Usage: "commit another engine's rewrite from branch `NAME` to main, then drop the branch"},
 			verifyFlag(),
 		}, globalFlags()...),
 		Action: documentAction(env, func(c *cli.Context, env environment) (document, error) {
@@ -161,9 +164,9 @@ func publishCommand(env environment) *cli.Command {
 			}
 
 			var results []maintenance.TaskResult
-			branch := c.String("branch")
-			if c.IsSet("branch") && branch == "" {
-				return nil, emptyFlagError("branch")
+			branch := c.String("from-branch")
+			if c.IsSet("from-branch") && branch == "" {
+				return nil, emptyFlagError("from-branch")
 			}
 			if branch == "" {
 				if results, err = readJSONLines[maintenance.TaskResult](env.stdin, "work"); err != nil {

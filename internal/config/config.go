@@ -149,6 +149,7 @@ type Metrics struct {
 
 // Policy configures the maintenance steps for a table.
 type Policy struct {
+	Branch     string // The branch that Compact and Manifests apply to.
 	Compact    Compact
 	Manifests  Manifests
 	Statistics Statistics

@@ -46,6 +46,7 @@ const (
 	keyClusterBy = "compact.cluster_by"
 
 	keyMatch    = "match"
+	keyBranch   = "branch"
 	keyDisabled = "disabled"
 )
 
@@ -187,7 +188,8 @@ func claimKeys() []*key {
 
 // policyKeys returns the keys of a policy without the "defaults." prefix.
 func policyKeys() []*key {
-	return slices.Concat(compactKeys(), compactThresholdKeys(), manifestsKeys(), statisticsKeys(), expireKeys(), orphansKeys())
+	branch := &key{name: keyBranch, doc: "Branch to compact, inspect and rewrite the manifests of. The other steps ignore it.", def: "main"}
+	return slices.Concat([]*key{branch}, compactKeys(), compactThresholdKeys(), manifestsKeys(), statisticsKeys(), expireKeys(), orphansKeys())
 }
 
 func manifestsKeys() []*key {

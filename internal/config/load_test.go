@@ -70,6 +70,7 @@ func TestLoad_Defaults(t *testing.T) {
 		Timeout: Duration(10 * time.Minute), MaxHold: Duration(15 * time.Second),
 		OnConflict: "rebase", CommitRetryTimeout: Duration(time.Minute)}, c.Claim)
 	assert.Equal(t, Policy{
+		Branch: "main",
 		Compact: Compact{Enabled: true, TargetFileSize: 512 << 20, MinInputFiles: 5, DeleteRatioThreshold: 0.3,
 			MaxFileGroupSize: 100 << 30, Strategy: "auto", Engine: "auto", ServerSideCopy: "auto", ClaimScope: "work", RewriteJobOrder: "small-files", MaxOverlap: 6},
 		Manifests:  Manifests{Enabled: true, TargetSize: 8 << 20},

@@ -84,6 +84,9 @@ func (c *Config) CheckTable(table string, props map[string]string, part string) 
 // appliesTo reports whether key is relevant to part, which is a section, a key, or empty for the
 // whole policy. The "disabled" key applies to every section.
 func appliesTo(part, key string) bool {
+	if key == keyBranch && (part == "compact" || part == "manifests") {
+		return true
+	}
 	return part == "" || key == keyDisabled && !strings.Contains(part, ".") || key == part || strings.HasPrefix(key, part+".")
 }
 

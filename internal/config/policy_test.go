@@ -164,6 +164,7 @@ func TestCheckTable_UnknownPropertyScope(t *testing.T) {
 	c := mustLoad(t, yamlSource(minimalYAML))
 	steps := []string{"compact", "manifests", "statistics", "expire", "orphans"}
 	for name, want := range map[string][]string{
+		"compactor.brnch":                   {"compact", "manifests"},
 		"compactor.retain-last":             {"expire"},
 		"compactor.target-file-size":        {"compact"},
 		"compactor.orphans.zzzzzzzzzzzzzzz": {"orphans"},

@@ -9,6 +9,7 @@ import (
 // Health describes the state of a table. Sizes are in bytes.
 type Health struct {
 	Table          string             `json:"table"`
+	Branch         string             `json:"branch,omitempty"` // empty for main
 	Location       string             `json:"location"`
 	FormatVersion  int                `json:"format_version"`
 	SnapshotID     *int64             `json:"snapshot"`
@@ -25,6 +26,14 @@ type Health struct {
 	Compaction     CompactionEstimate `json:"compaction"`
 	Orphans        *Orphans           `json:"orphans,omitempty"` // nil unless an estimate was requested
 	Steps          []StepPrediction   `json:"steps,omitempty"`
+}
+
+// Title returns the name of the table, and its branch unless that is main.
+func (h Health) Title() string {
+	if h.Branch == "" {
+		return h.Table
+	}
+	return h.Table + " (branch " + h.Branch + ")"
 }
 
 // Data counts live data files.

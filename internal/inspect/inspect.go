@@ -20,6 +20,7 @@ import (
 	iceio "github.com/apache/iceberg-go/io"
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/branchview"
 	"compactor/internal/manifest"
 	"compactor/internal/rowsort"
 	"compactor/pkg/rewrite/plan"
@@ -58,7 +59,7 @@ func Table(ctx context.Context, tbl *table.Table, o Options) (Health, error) {
 	md := tbl.Metadata()
 	h := Health{
 		Location: tbl.Location(), FormatVersion: md.Version(), TargetFileSize: o.TargetFileSize, MinFileSize: o.MinFileSize,
-		Snapshots: summarizeSnapshots(md, o.Now), Metadata: MetadataFile{Location: tbl.MetadataLocation()},
+		Branch: branchview.Label(tbl), Snapshots: summarizeSnapshots(md, o.Now), Metadata: MetadataFile{Location: tbl.MetadataLocation()},
 	}
 	for range md.PreviousFiles() {
 		h.Metadata.Previous++

@@ -29,7 +29,7 @@ type column struct {
 
 func rankingColumns(orphans bool) []column {
 	out := []column{
-		{"TABLE", 0, true, func(h Health) string { return tablename.Escape(h.Table) }},
+		{"TABLE", 0, true, func(h Health) string { return tablename.Escape(h.Title()) }},
 		{"FILES", 2, false, func(h Health) string { return formatCount(h.Data.Files) }},
 		{"SMALL", 3, false, func(h Health) string { return formatCount(h.Data.SmallFiles) }},
 		{"SMALL BYTES", 0, false, func(h Health) string { return formatBytes(h.Data.SmallBytes) }},

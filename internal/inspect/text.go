@@ -72,7 +72,7 @@ func (h Health) WriteText(w io.Writer, o TextOptions) error {
 		}
 		p.rows[len(p.rows)-1].style = rowStyle
 	}
-	return p.write(w, h.Table)
+	return p.write(w, h.Title())
 }
 
 func (d Deletes) describe() string {

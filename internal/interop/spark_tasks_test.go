@@ -104,14 +104,14 @@ func TestPublish_SparkBranch(t *testing.T) {
 				h.spark("t", "INSERT INTO {t} VALUES (100, 'new', 'even')", "DELETE FROM {t} WHERE id = 21")
 				before := h.scan("t", readers, "p = 'even'", "p IS NULL", "id > 12")
 
-				code, steps, log := h.publish("", "--branch", "work")
+				code, steps, log := h.publish("", "--from-branch", "work")
 				require.Zero(t, code, "%+v\n%s", steps, log)
 				require.Equal(t, 1, steps[0].Rewritten.FilesOut, "rows of the other partition were deleted concurrently")
 				assert.Equal(t, before, h.scan("t", readers, "p = 'even'", "p IS NULL", "id > 12"))
 				assert.Nil(t, h.load("t").SnapshotByName("work"), "the branch must be removed after publishing")
 
 				h.spark("t", "ALTER TABLE {t} CREATE BRANCH other", "INSERT INTO {t}.branch_other VALUES (101, 'new', 'even')")
-				code, steps, _ = h.publish("", "--branch", "other")
+				code, steps, _ = h.publish("", "--from-branch", "other")
 				require.Equal(t, 3, code)
 				require.Contains(t, steps[0].Reason, "is not a rewrite")
 			})
