@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"iter"
 	"math/bits"
+	"reflect"
 	"slices"
 	"strconv"
 	"sync"
@@ -27,7 +28,8 @@ type manifestRewrite struct {
 	meta          table.Metadata
 	reader        manifest.Reader
 	commit        *manifest.Commit
-	replaced      map[string]bool // paths of the input manifests
+	replaced      map[string]bool   // paths of the input manifests
+	firstRowIDs   map[string]*int64 // of the input manifests, by path
 	written       []manifest.File
 	inputChecksum entryChecksum // covers their live entries
 }
@@ -39,7 +41,7 @@ func newManifestRewrite(ctx context.Context, tbl *table.Table, o ManifestsOption
 	}
 	reader.AllFields = true
 	commit, err := manifest.Begin(ctx, tbl)
-	return &manifestRewrite{opts: o, meta: tbl.Metadata(), reader: reader, commit: commit, replaced: map[string]bool{}}, err
+	return &manifestRewrite{opts: o, meta: tbl.Metadata(), reader: reader, commit: commit, replaced: map[string]bool{}, firstRowIDs: map[string]*int64{}}, err
 }
 
 // rewrite merges each group, as many entries at a time as fit in memory.
@@ -105,7 +107,7 @@ func (r *manifestRewrite) read(ctx context.Context, manifests []iceberg.Manifest
 
 	for i, m := range manifests {
 		r.inputChecksum.merge(checksums[i])
-		r.replaced[m.FilePath()] = true
+		r.replaced[m.FilePath()], r.firstRowIDs[m.FilePath()] = true, m.FirstRowID()
 	}
 	return nil
 }
@@ -203,7 +205,8 @@ func (r *manifestRewrite) rebase(_ context.Context, tbl *table.Table) error {
 	}
 	present := 0
 	for _, m := range listed {
-		if r.replaced[m.FilePath()] {
+		// After an upgrade, the first commit to each branch assigns row IDs to its manifests.
+		if r.replaced[m.FilePath()] && reflect.DeepEqual(r.firstRowIDs[m.FilePath()], m.FirstRowID()) {
 			present++
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/branchview"
+	"compactor/internal/manifest"
 	"compactor/internal/tabletest"
 	"compactor/internal/testenv"
 	"compactor/pkg/rewrite"
@@ -65,21 +66,21 @@ func (f *fixture) runOnAudit(step string) (StepReport, error) {
 	return onAudit(branchSteps[step])(f.t.Context(), f, f.load())
 }
 
-func (f *fixture) commitRefUpdate(u table.Update) {
-	_, _, err := f.openCatalog(nil).CommitTable(f.t.Context(), f.ident, nil, []table.Update{u})
+func (f *fixture) commitDirectly(updates ...table.Update) {
+	_, _, err := f.openCatalog(nil).CommitTable(f.t.Context(), f.ident, nil, updates)
 	require.NoError(f.t, err)
 }
 
 // pointRef points a ref at the snapshot of another, and clears its retention settings.
 func (f *fixture) pointRef(name string, kind table.RefType, at string) {
-	f.commitRefUpdate(table.NewSetSnapshotRefUpdate(name, f.load().SnapshotByName(at).SnapshotID, kind, 0, 0, 0))
+	f.commitDirectly(table.NewSetSnapshotRefUpdate(name, f.load().SnapshotByName(at).SnapshotID, kind, 0, 0, 0))
 }
 
 func (f *fixture) setAuditRetention() {
-	f.commitRefUpdate(table.NewSetSnapshotRefUpdate(auditBranch, *currentHead(f.loadAudit()), table.BranchRef, 9e9, 8e9, 7))
+	f.commitDirectly(table.NewSetSnapshotRefUpdate(auditBranch, *currentHead(f.loadAudit()), table.BranchRef, 9e9, 8e9, 7))
 }
 
-func (f *fixture) dropAudit() { f.commitRefUpdate(table.NewRemoveSnapshotRefUpdate(auditBranch)) }
+func (f *fixture) dropAudit() { f.commitDirectly(table.NewRemoveSnapshotRefUpdate(auditBranch)) }
 
 // rowsOfRefs returns the name and the rows of each ref.
 func (f *fixture) rowsOfRefs() (rows []string) {
@@ -270,4 +271,40 @@ func TestOnBranch_WritesToMainLeaveItIdle(t *testing.T) {
 	rep, err := f.maintainer.Compact(t.Context(), f.loadAudit(), CompactOptions{Plan: plan.Options{MinInputFiles: 2, MinPartitionIdle: time.Hour}})
 	require.NoError(t, err)
 	require.Equal(t, 2, rep.Rewritten.FilesIn, rep.Reason)
+}
+
+// commitSameManifests adds a snapshot that changes no files.
+func (f *fixture) commitSameManifests(tbl *table.Table) {
+	_, listed, err := manifest.OpenSnapshot(f.t.Context(), tbl, tbl.CurrentSnapshot())
+	require.NoError(f.t, err)
+	var manifests []manifest.File
+	for _, m := range listed {
+		manifests = append(manifests, manifest.NewFile(m))
+	}
+
+	commit, err := manifest.Begin(f.t.Context(), tbl)
+	require.NoError(f.t, err)
+	staged, err := commit.Stage(time.Now(), manifests, map[string]string{})
+	require.NoError(f.t, err)
+	f.commitDirectly(staged.Updates...)
+}
+
+// After an upgrade to format version 3, each branch assigns different row IDs to the same files.
+func TestOnBranch_ReplacedBranchKeepsRowIDs(t *testing.T) {
+	for _, step := range []string{"compact", "manifests"} {
+		f := newFixture(t, fixtureOptions{})
+		f.createWithSnapshots(4)
+		f.commitDirectly(table.NewUpgradeFormatVersionUpdate(3))
+		f.pointRef(auditBranch, table.BranchRef, table.MainBranch)
+		for _, branch := range []string{auditBranch, table.MainBranch} {
+			f.commitSameManifests(branchview.Table(f.load(), branch))
+		}
+		want := tabletest.Rows(t, f.load(), table.WithRowLineage())
+		require.NotEqual(t, want, tabletest.Rows(t, f.loadAudit(), table.WithRowLineage()))
+		f.afterRoundLoads(func() { f.pointRef(auditBranch, table.BranchRef, table.MainBranch) })
+
+		_, err := f.runOnAudit(step)
+		require.NoError(t, err)
+		require.Equal(t, want, tabletest.Rows(t, f.loadAudit(), table.WithRowLineage()), step)
+	}
 }

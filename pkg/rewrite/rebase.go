@@ -171,9 +171,11 @@ func (rb rebaser) checkInput(f plan.File, lineage bool) (plan.Applied, error) {
 		return plan.Applied{}, changedErrorf("data file %s is no longer live", path)
 	}
 
-	// An upgrade to format version 3 assigns row IDs, which the outputs would lose.
+	// An upgrade to format version 3 assigns row IDs, which the outputs would lose. Each branch
+	// assigns its own, so they also change when a branch is replaced with another.
 	hasRowIDs := live.File.FirstRowID() != nil
-	if hasRowIDs != lineage {
+	renumbered := hasRowIDs && f.FirstRowID != nil && *f.FirstRowID != *live.File.FirstRowID()
+	if hasRowIDs != lineage || renumbered {
 		return plan.Applied{}, changedErrorf("data file %s was assigned row IDs", path)
 	}
 
