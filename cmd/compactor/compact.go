@@ -29,7 +29,7 @@ func compactCommand(env environment) *cli.Command {
 func compactFlags() []cli.Flag {
 	return append(compactPolicyFlags(),
 		rewriteAllFlag(),
-		&cli.BoolFlag{Name: "rewrite-deletes", Usage: "also merge the remaining position delete files, or convert them to deletion vectors in format v3", Category: inputCategory},
+		&cli.BoolFlag{Name: "rewrite-deletes", Usage: "also convert equality deletes to position deletes and merge those (deletion vectors in format v3)", Category: inputCategory},
 		verifyFlag(),
 		dryRunFlag(),
 	)

@@ -171,3 +171,11 @@ func TestWriteText_SnapshotAgesAndEstimate(t *testing.T) {
 	require.Contains(t, b.String(), "3 (by age: 1 newer than 1h, 2 older)")
 	require.Regexp(t, `if compacted +files: 100 -> ~10`, b.String())
 }
+
+func TestWriteText_AdvisesConversion(t *testing.T) {
+	for files := range int64(2) {
+		var b strings.Builder
+		require.NoError(t, Health{Deletes: Deletes{EqualityFiles: files}}.WriteText(&b, TextOptions{}))
+		require.Equal(t, files > 0, strings.Contains(b.String(), "--rewrite-deletes"))
+	}
+}

@@ -1,6 +1,7 @@
 package manifest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,6 +31,7 @@ type Commit struct {
 	locations     table.LocationProvider
 	id            int64
 	sequence      int64
+	operation     table.Operation // The default is replace.
 	fileUUID      uuid.UUID
 	manifestCount atomic.Int32
 
@@ -94,7 +96,7 @@ func (c *Commit) Adopt(written []File) []File {
 }
 
 // Stage writes the manifest list and returns the commit request without sending it. The request
-// adds a replace snapshot to the table's branch and preserves its retention settings. The snapshot's
+// adds a snapshot to the table's branch and preserves its retention settings. The snapshot's
 // totals are the parent's totals, adjusted by the additions and removals in summary.
 func (c *Commit) Stage(now time.Time, manifests []File, summary iceberg.Properties) (table.TableCommit, error) {
 	schema := c.meta.CurrentSchema().ID
@@ -103,7 +105,7 @@ func (c *Commit) Stage(now time.Time, manifests []File, summary iceberg.Properti
 		TimestampMs:  max(now.UnixMilli(), c.parent.TimestampMs, c.meta.LastUpdatedMillis()), // Catalogs reject an earlier timestamp.
 		ManifestList: c.locations.NewMetadataLocation(fmt.Sprintf("snap-%d-0-%s.avro", c.id, c.fileUUID)),
 		SchemaID:     &schema,
-		Summary:      &table.Summary{Operation: table.OpReplace, Properties: withTotals(c.parent, summary)},
+		Summary:      &table.Summary{Operation: cmp.Or(c.operation, table.OpReplace), Properties: withTotals(c.parent, summary)},
 	}
 	if err := c.writeList(snap, manifests); err != nil {
 		return table.TableCommit{}, fmt.Errorf("write manifest list %s: %w", snap.ManifestList, err)

@@ -17,6 +17,7 @@ type FileChanges struct {
 	SnapshotID int64              // The snapshot to which the changes apply.
 	Remove     []iceberg.DataFile // Live files of that snapshot, listed once per manifest entry.
 	Add        []AddedFile
+	Operation  table.Operation // The default is replace.
 }
 
 // AddedFile is a new file. Sequence is its data sequence number, or nil to inherit the commit's. Format
@@ -64,7 +65,7 @@ func (r *Replacement) Stage(ctx context.Context, tbl *table.Table, changes FileC
 	if r.version != c.meta.Version() || c.meta.SnapshotByID(r.id) != nil {
 		*r = Replacement{version: c.meta.Version(), id: c.id, filtered: make(map[string]*filterResult)}
 	}
-	c.id = r.id
+	c.id, c.operation = r.id, changes.Operation
 
 	manifests, summary, err := r.apply(ctx, c, changes)
 	if err != nil {

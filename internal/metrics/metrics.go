@@ -60,6 +60,7 @@ func Definitions() []Definition {
 		{"compactor_rows", gauge, []string{"direction"}, "Rows read (in), written (out) and removed by delete files (deleted) in committed compactions."},
 		{"compactor_small_files_left", gauge, nil, "Data files below the minimum size that remain after compaction."},
 		{"compactor_delete_files_removed", gauge, nil, "Obsolete delete files removed by the last run."},
+		{"compactor_equality_delete_files_converted", gauge, nil, "Equality delete files converted to position deletes or deletion vectors."},
 		{"compactor_equality_delete_files_left", gauge, nil, "Equality delete files that remain after compaction."},
 		{"compactor_equality_delete_records_left", gauge, nil, "Records in the remaining equality delete files. A record can match any number of rows."},
 		{"compactor_manifests", gauge, []string{"direction"}, "Manifests the last run merged (in) and wrote in their place (out)."},
@@ -188,6 +189,7 @@ func (c *collector) addStep(s maintenance.StepReport) {
 	addToGauge(c, "compactor_bytes", s.Rewritten.BytesIn, s.Rewritten.BytesOut)
 	addToGauge(c, "compactor_rows", s.Rewritten.RowsIn, s.Rewritten.RowsOut, s.Rewritten.RowsDeleted)
 	addToGauge(c, "compactor_delete_files_removed", s.DeletesRemoved)
+	addToGauge(c, "compactor_equality_delete_files_converted", s.DeletesConverted)
 	addToGauge(c, "compactor_equality_delete_files_left", s.EqualityFiles)
 	addToGauge(c, "compactor_equality_delete_records_left", s.EqualityKeys)
 	addToGauge(c, "compactor_foreign_commits", len(s.ConcurrentCommits))

@@ -41,8 +41,8 @@ type CompactOptions struct {
 	// ManifestsOnly prevents a dry run from reading Parquet footers. The plan may then include files that
 	// a real run would skip.
 	ManifestsOnly bool
-	// RewriteDeletes merges the position deletes that remain after the rewrite into fewer files, or into
-	// deletion vectors in format version 3 and later.
+	// RewriteDeletes converts the equality deletes that remain after the rewrite to position deletes, and
+	// merges those into fewer files. From format version 3, it writes deletion vectors instead.
 	RewriteDeletes bool
 	Thresholds     CompactThresholds // thresholds below which there is nothing to do
 	Rewrite        RewriteSettings   // copied into each Task
@@ -86,6 +86,7 @@ type compaction struct {
 	deleteBacklog   int  // partitions that the last delete round left
 	discardedRounds int  // consecutive rounds that ended in errAllGroupsChanged
 	overlap         *plan.Overlap
+	conversion      conversionState
 
 	sortRate     throughput
 	sortMeasured bool // sortRate was measured in this step
@@ -107,7 +108,7 @@ func (c *compaction) run(ctx context.Context, tbl *table.Table) error {
 		rep.DeleteFiles += deletes
 		rep.EstimatedRounds += estimateRounds(c.plan.Groups, c.pacer)
 		rep.addGroups(c.plan)
-		return nil
+		return c.previewConversion(ctx, tbl, rep)
 	})
 	if err != nil {
 		return err
@@ -115,6 +116,7 @@ func (c *compaction) run(ctx context.Context, tbl *table.Table) error {
 
 	c.rep.Plan = rep
 	return c.setStatus(StatusPlanned, "would rewrite "+english.Plural(rep.Total.Files, "data file", "")+
+		countClause(" and convert %s", rep.EqualityFiles, "equality delete file")+
 		countClause(" and remove or replace %s", rep.DeleteFiles, "delete file")+
 		countClause(" and repair %s", len(c.plan.Malformed), "malformed manifest"))
 }
@@ -134,6 +136,7 @@ func (c *compaction) planIfDue(ctx context.Context, tbl *table.Table) (due bool,
 	if c.opts.Thresholds != (CompactThresholds{}) { // They apply to the whole table.
 		c.opts.Plan.CountAllFiles = true
 	}
+	c.opts.Plan.ConvertDeletes = c.opts.RewriteDeletes && !c.opts.Distributed // Publish converts nothing.
 	c.startPass(c.opts.Plan)
 	found, err := c.planNextWork(ctx, tbl)
 	if err != nil {
@@ -157,8 +160,9 @@ func (c *compaction) planIfDue(ctx context.Context, tbl *table.Table) (due bool,
 // would be removed or replaced independently of the groups.
 func (c *compaction) reportPlan(tbl *table.Table) int {
 	deletes, tooLarge := c.countDeleteWork(tbl, c.plan)
+	conversion := c.plannedConversion(tbl)
 	c.rep.Groups, c.rep.SortedBy = c.earlier.groups+len(c.plan.Groups), c.plan.SortedBy()
-	c.rep.Skipped = slices.Concat(c.earlier.skipped, c.plan.Skipped, tooLarge)
+	c.rep.Skipped = slices.Concat(c.earlier.skipped, c.plan.Skipped, tooLarge, conversion.Skipped)
 	if c.earlier.groups == 0 || len(c.rep.SortNotes) == 0 {
 		c.rep.SortNotes = c.sortNotes()
 	}
@@ -168,7 +172,7 @@ func (c *compaction) reportPlan(tbl *table.Table) int {
 		c.overlap = c.plan.Overlap(tbl)
 		c.rep.OverlapBefore = c.overlap.Depths()
 	}
-	return deletes
+	return deletes + len(conversion.Deletes)
 }
 
 func (c *compaction) reportTableSize(live plan.Totals) {
@@ -342,6 +346,7 @@ func (c *compaction) warnSkipped(r rewrite.Result) {
 
 // summarize sets the final status and reason. It returns an error if anything failed or was skipped.
 func (c *compaction) summarize() error {
+	c.rep.Skipped = append(c.rep.Skipped, c.conversion.skipped...)
 	committed, groups := c.rep.committedTotals()
 	unfinished := len(c.rep.Failed) + len(c.rep.Skipped)
 	c.rep.Status = StatusDone
@@ -350,6 +355,7 @@ func (c *compaction) summarize() error {
 		c.rep.Status, c.rep.Reason = StatusNothingToDo, cmp.Or(c.plan.Reason, "another writer has already done the work")
 	}
 
+	c.rep.Reason += countClause("; %s converted", c.rep.DeletesConverted, "equality delete file")
 	c.rep.Reason += countClause("; %s removed", c.rep.DeletesRemoved, "delete file")
 	if c.rep.DeletesAdded > 0 {
 		c.rep.Reason += fmt.Sprintf(", %d written", c.rep.DeletesAdded)

@@ -38,6 +38,10 @@ func (s *StepReport) countEqualityDeletes(live plan.Totals, removed []iceberg.Da
 // runDeleteRounds runs rounds that only change delete files and repair manifests. It
 // checks for work before acquiring the claim.
 func (c *compaction) runDeleteRounds(ctx context.Context) error {
+	if err := c.runConversionRounds(ctx); err != nil {
+		return err
+	}
+
 	// Any committed rewrite has already removed unused delete files and repaired the manifests.
 	committed := c.commits() - c.earlier.commits
 	if !c.opts.RewriteDeletes && (committed > 0 || len(c.plan.Unused)+len(c.plan.Malformed) == 0) {

@@ -129,7 +129,9 @@ var faultTestSteps = map[string]struct {
 		tbl := f.createWithFiles(3)
 		tabletest.CommitEqualityDelete(f.t, tbl, tabletest.WriteFile(f.t, tbl, tabletest.SequentialRows(2, 2)))
 	}, run: compactStep(CompactOptions{Plan: smallPlanOptions()})},
-	"merge position deletes": {setup: func(f *fixture) { f.createWithPositionDeletes() }, run: compactStep(CompactOptions{RewriteDeletes: true})},
+	"convert to position deletes": {setup: func(f *fixture) { f.createWithEqualityDeletes("2") }, run: compactStep(convertOptions())},
+	"convert to deletion vectors": {setup: func(f *fixture) { f.createWithEqualityDeletes("3") }, run: compactStep(convertOptions())},
+	"merge position deletes":      {setup: func(f *fixture) { f.createWithPositionDeletes() }, run: compactStep(CompactOptions{RewriteDeletes: true})},
 	"manifests": {setup: func(f *fixture) { f.createWithSnapshots(4) }, run: func(ctx context.Context, f *fixture, tbl *table.Table) (StepReport, error) {
 		return f.maintainer.RewriteManifests(ctx, tbl, ManifestsOptions{})
 	}},

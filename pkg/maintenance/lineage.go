@@ -49,7 +49,8 @@ type versionSnapshot struct {
 	ManifestList string   `json:"manifest-list"`
 	Manifests    []string `json:"manifests"` // format v1 allows this instead of a manifest list
 	Summary      struct {
-		Operation string `json:"operation"`
+		Operation  string `json:"operation"`
+		Conversion string `json:"compactor.delete-conversion"` // summaryConversion
 	} `json:"summary"`
 }
 
@@ -88,7 +89,7 @@ func (v *metadataVersion) base() table.MetadataLogEntry {
 func (v *metadataVersion) lastWrite() versionSnapshot {
 	var last versionSnapshot
 	for _, s := range v.Snapshots {
-		if s.Summary.Operation != string(table.OpReplace) && s.TimestampMs >= last.TimestampMs {
+		if s.Summary.Operation != string(table.OpReplace) && s.Summary.Conversion == "" && s.TimestampMs >= last.TimestampMs {
 			last = s
 		}
 	}

@@ -55,6 +55,7 @@ type Rewriter interface {
 	RewritePart(ctx context.Context, tbl *table.Table, groups []plan.Group, total int) ([]rewrite.Result, error)
 	Check(ctx context.Context, tbl *table.Table, plan *plan.Plan, results []rewrite.Result) (rewrite.CheckResult, error)
 	Rebase(ctx context.Context, tbl *table.Table, head *plan.Plan, checked rewrite.CheckResult, results []rewrite.Result) (rewrite.CheckResult, error)
+	ConvertDeletes(ctx context.Context, tbl *table.Table, files []plan.File) (*rewrite.Conversion, error)
 }
 
 // Maintainer runs maintenance steps on tables. It is safe for concurrent use on different tables. Its

@@ -125,6 +125,7 @@ type StepReport struct {
 	DeletesRemoved    int                `json:"delete_files_removed"`
 	ManifestsRepaired int                `json:"manifests_repaired"` // malformed manifests that were rewritten
 	DeletesAdded      int                `json:"delete_files_written,omitempty"`
+	DeletesConverted  int                `json:"equality_delete_files_converted,omitempty"` // included in DeletesRemoved
 	EqualityFiles     int                `json:"equality_delete_files_left,omitempty"`
 	EqualityKeys      int64              `json:"equality_delete_records_left,omitempty"`
 	GroupsLeft        int                `json:"groups_left"`
@@ -280,6 +281,7 @@ type PlanReport struct {
 	Total           GroupTotals `json:"total"`
 	Groups          []GroupPlan `json:"groups"`                 // only the first groups if the table is planned in batches
 	DeleteFiles     int         `json:"delete_files,omitempty"` // removed or replaced independently of the groups
+	EqualityFiles   int         `json:"equality_delete_files_to_convert,omitempty"`
 }
 
 // GroupTotals sums up all planned groups.

@@ -123,9 +123,9 @@ func doneSummary(s StepReport) string {
 	summary := fmt.Sprintf("rewrote %s (%s) into %s (%s)",
 		textfmt.Count(c.FilesIn, "file"), formatBytes(c.BytesIn), textfmt.Count(c.FilesOut, "file"), formatBytes(c.BytesOut))
 
-	// The reason adds information only if work remains or manifests were repaired.
+	// The reason adds information only if work remains, manifests were repaired or deletes were converted.
 	_, committedGroups := s.committedTotals()
-	if committedGroups < s.Groups || s.GroupsLeft > 0 || s.ManifestsRepaired > 0 {
+	if committedGroups < s.Groups || s.GroupsLeft > 0 || s.ManifestsRepaired > 0 || s.DeletesConverted > 0 {
 		summary += "; " + s.Reason
 	}
 	return summary

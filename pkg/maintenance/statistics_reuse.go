@@ -52,10 +52,10 @@ func rowPreservingParent(meta table.Metadata, snap *table.Snapshot) (parent *tab
 	}
 
 	const records = "total-records"
-	switch snap.Summary.Operation {
-	case table.OpAppend:
+	switch {
+	case snap.Summary.Operation == table.OpAppend:
 		return parent, true
-	case table.OpReplace:
+	case preservesRows(snap.Summary):
 		if n := snap.Summary.Properties[records]; n != "" && n == parent.Summary.Properties[records] {
 			return parent, false
 		}

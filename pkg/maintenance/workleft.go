@@ -84,6 +84,7 @@ func (s StepReport) ContinuedBy(next StepReport) StepReport {
 	next.Groups += groups
 	next.Duration += s.Duration
 	next.DeletesAdded += s.DeletesAdded
+	next.DeletesConverted += s.DeletesConverted
 	next.DeletesRemoved += s.DeletesRemoved
 	next.ManifestsRepaired += s.ManifestsRepaired
 	next.KeptFiles = slices.Concat(s.KeptFiles, next.KeptFiles)

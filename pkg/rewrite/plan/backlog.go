@@ -39,6 +39,14 @@ func (p *Plan) hasEqualityBacklog(e *Entry) bool {
 	}
 
 	p.backlog = make(map[*Entry]bool)
+	if p.options.ConvertDeletes && p.topLevelKeys {
+		delete(partitions, equalityScope)
+		for _, data := range partitions {
+			p.markConvertedBacklog(data)
+		}
+		return p.backlog[e]
+	}
+
 	for scope, deletes := range p.Snapshot.Deletes.byScope {
 		if strings.HasPrefix(scope, equalityScope) {
 			p.markBacklog(oldestFirst(partitions[scope]), oldestFirst(deletes), p.scopeScale(scope, partitions[scope]))

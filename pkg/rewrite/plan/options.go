@@ -61,6 +61,9 @@ type Options struct {
 	// cover at least this ratio of its rows, or when equality delete records reach this ratio of all
 	// the rows that they apply to. The default is 0.3. A value above 1 disables the rule.
 	DeleteRatioThreshold float64
+	// ConvertDeletes declares that the caller converts equality deletes; see [Plan.Conversion]. They then
+	// make a file a candidate only through DeleteFileThreshold.
+	ConvertDeletes bool `json:",omitempty"`
 	// MaxGroupBytes limits a group's input size. A larger file gets its own group. Default: 100 GiB.
 	MaxGroupBytes int64
 	// MaxOverlap makes files candidates where more than this many overlap in the sort or clustering
