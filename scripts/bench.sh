@@ -14,6 +14,7 @@ Usage: make bench NAME=...
   metadata     Tables with up to 5 million manifest entries, against Iceberg Java
   history      Expiration and orphan removal with many schemas or snapshots
   files        Compaction of 100,000 files in 5,000 partitions
+  convert      Converting equality deletes, against rewriting the table
   go           All Go microbenchmarks
   claim        Bakery latency and throughput on 1 and 3 nodes
   cluster      Data skipping after sorting, against Spark and DuckDB
@@ -36,7 +37,7 @@ run() {
 	go test -tags bench,interop,spark -p 1 -count 1 -timeout 3h -v "$@"
 }
 
-# tpch builds the selected Go programs and runs internal/bench/tpch.py.
+# tpch builds the selected Go programs and runs the named script of internal/bench.
 tpch() {
 	[ "$(uname)" = Linux ] || die "the tpch benchmark needs Linux"
 	scripts/setup.sh bench
@@ -52,7 +53,7 @@ tpch() {
 	# PySpark is large, so it is imported from the environment that the tests use.
 	local packages=("$cache"/engines-spark/lib/python*/site-packages)
 	JAVA_HOME=$java_home SPARK_HOME=${packages[0]}/pyspark PYTHONPATH=${packages[0]} \
-		"$cache/engines-bench/bin/python" -B internal/bench/tpch.py
+		"$cache/engines-bench/bin/python" -B "internal/bench/$1.py"
 }
 
 # scale runs the named script in internal/bench with the settings that harness.py expects.
@@ -69,8 +70,9 @@ scale() {
 }
 
 case ${1:-} in
-tpch) tpch ;;
 latency | metadata | history | files) scale "$1" ;;
+tpch) tpch tpch ;;
+convert) TPCH_TOOLS=compactor tpch convert ;;
 go) run 'test' ./... -run '^$' -bench . -benchmem ;;
 claim) run 'test' ./pkg/claim -run '^$' -bench Bakery -benchtime 500x ;;
 cluster) run 'integration spark' ./pkg/rewrite -run '^TestBenchCluster$' ;;
