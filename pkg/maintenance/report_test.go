@@ -23,7 +23,7 @@ func TestReport_RowCountVerified(t *testing.T) {
 		rep, err = f.compact(CompactOptions{Plan: smallPlanOptions()})
 		require.NoError(t, err)
 		require.Equal(t, 3, rep.Rewritten.FilesIn)
-		require.Equal(t, !equalityDeletes, rep.Rewritten.RowCountVerified)
+		require.True(t, rep.Rewritten.RowCountVerified)
 	}
 }
 

@@ -24,7 +24,7 @@ type CheckResult struct {
 //
 //  1. Each input is live in the plan's snapshot, with exactly the deletes that were applied.
 //  2. Input rows minus independently counted deleted rows equal output rows.
-//  3. Groups with equality deletes, or all groups with Options.Verify, pass Verify.
+//  3. Groups with nested or dropped equality keys, or all groups with Options.Verify, pass Verify.
 //  4. The total row counts agree.
 //  5. No delete file to be removed applies to a remaining data file.
 //
@@ -80,7 +80,7 @@ func (c *CheckResult) add(res Result) {
 // checkGroups counts the rows of each group and verifies its values if necessary. It finishes all
 // reads of a group together, while the group's files are cached.
 func (r *Rewriter) checkGroups(ctx context.Context, tbl *table.Table, planned *plan.Plan, results []Result) error {
-	cache := r.newCheckCache(ctx, tbl, results, r.verifies)
+	cache := r.newCheckCache(ctx, tbl, results, func(g plan.Group) bool { return r.verifies(tbl, g) })
 	defer cache.Stop()
 	tbl = withCache(tbl, cache)
 	storage, err := tbl.FS(ctx)
@@ -104,10 +104,10 @@ func (r *Rewriter) checkGroups(ctx context.Context, tbl *table.Table, planned *p
 			}
 		}
 
-		if !r.verifies(res.Group) {
+		defer cache.Release(append(dataFiles(res.Group), outputFiles(*res)...)...)
+		if !r.verifies(tbl, res.Group) {
 			return nil
 		}
-		defer cache.Release(append(dataFiles(res.Group), outputFiles(*res)...)...)
 		return r.verifyGroup(ctx, tbl, *res)
 	})
 }
@@ -129,7 +129,7 @@ func (r *Rewriter) checkRowCount(ctx context.Context, c deleteCounter, res *Resu
 		return fmt.Errorf("%w: %d rows in, %d deleted by independent count, %d out", ErrIntegrity, in, deleted, out)
 	}
 
-	res.CountedIndependently = !hasEqualityDeletes(res.Group)
+	res.CountedIndependently = counted
 	res.RowsIn, res.RowsDeleted, res.RowsOut = in, in-out, out
 	return nil
 }
@@ -142,10 +142,19 @@ func (r *Rewriter) countDeleted(ctx context.Context, c deleteCounter, res *Resul
 	if res.dropped == nil {
 		err = r.findDroppedRows(ctx, c.tbl, res)
 	}
+	if err != nil || res.dropped == nil {
+		return 0, false, err
+	}
+
+	// The engine omitted exactly these rows, so they count only once a second implementation agrees.
+	c.footers = res.footers
+	err = r.withReservedMemory(ctx, plan.Estimate(c.tbl, res.Group, res.footers.Memory(c.tbl)), func(budget plan.Budget) error {
+		return c.checkDeletedRows(ctx, res.Group.Files, res.dropped, budget)
+	})
 	for _, rows := range res.dropped {
 		deleted += rows.Count
 	}
-	return deleted, res.dropped != nil, err
+	return deleted, true, err
 }
 
 // checkInputs checks that g's files and deletes match the plan's snapshot.

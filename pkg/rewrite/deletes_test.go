@@ -51,7 +51,7 @@ func TestEqualityDeletes_IgnoreNewerFiles(t *testing.T) {
 	out := e.compactAndCompare(plan.Options{}, Options{})
 
 	assert.EqualValues(t, 3, out.check.RowsDeleted)
-	assert.False(t, out.results[0].CountedIndependently)
+	assert.True(t, out.results[0].CountedIndependently)
 	data, deletes := e.files()
 	assert.Len(t, data, 1)
 	assert.Empty(t, deletes)

@@ -93,7 +93,7 @@ func (r *Rewriter) findDroppedRows(ctx context.Context, tbl *table.Table, res *R
 	})
 }
 
-// inspectForSplice reads the footers and finds the dropped rows of a group that will be verified.
+// inspectForSplice reads the footers and finds the dropped rows of a group that Check will read again.
 // It returns an UnsupportedError if the group needs the general engine.
 func (r *Rewriter) inspectForSplice(ctx context.Context, tbl *table.Table, res *Result) (err error) {
 	if res.footers, err = r.inspectDecodable(ctx, tbl, res.Group.Files); err != nil {

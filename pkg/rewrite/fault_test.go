@@ -69,7 +69,7 @@ func TestVerify_DetectsShiftedColumn(t *testing.T) {
 	}
 }
 
-func TestCheck_VerifiesValuesWithEqualityDeletes(t *testing.T) {
+func TestCheck_EqualityDeletes(t *testing.T) {
 	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
 	for i := range 6 {
 		e.appendSeries(10*i, 10)
@@ -77,18 +77,23 @@ func TestCheck_VerifiesValuesWithEqualityDeletes(t *testing.T) {
 	e.deleteByColumn(1, `{"id":3}`, `{"id":33}`)
 	tbl, planned := e.load(), e.plan(plan.Options{})
 
-	r := New(Options{BeforeWrite: swapHalves(0)})
+	r := New(Options{BeforeWrite: swapHalves(0), Verify: true})
 	results, err := r.Rewrite(t.Context(), tbl, planned.Groups)
 	require.NoError(t, err)
 	_, err = r.Check(t.Context(), tbl, planned, results)
 	require.ErrorIs(t, err, ErrIntegrity)
-	assert.False(t, results[0].CountedIndependently)
 
 	r = New(Options{BeforeWrite: dropRow()})
 	results, err = r.Rewrite(t.Context(), tbl, planned.Groups)
 	require.NoError(t, err)
 	_, err = r.Check(t.Context(), tbl, planned, results)
 	require.ErrorContains(t, err, "60 rows in, 2 deleted by independent count, 57 out")
+
+	// The counts agree if the keys were matched incorrectly in the first place.
+	results[0].dropped[planned.Groups[0].Files[5].Data.FilePath()].Add(0)
+	_, err = r.Check(t.Context(), tbl, planned, results)
+	require.ErrorIs(t, err, ErrIntegrity)
+	require.ErrorContains(t, err, "that an independent check found")
 }
 
 func TestRewrite_BadInputFailsOnlyItsGroup(t *testing.T) {

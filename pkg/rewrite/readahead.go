@@ -27,8 +27,15 @@ func (r *Rewriter) memoryFor(groups int) int64 {
 	return cmp.Or(r.opts.Memory, defaultSpliceMemory) / int64(r.opts.Parallel) * int64(min(groups, r.opts.Parallel))
 }
 
-// verifies reports whether Check compares the values of g.
-func (r *Rewriter) verifies(g plan.Group) bool { return r.opts.Verify || hasEqualityDeletes(g) }
+// rereads reports whether Check reads the data files of g, for their keys or for all values.
+func (r *Rewriter) rereads(g plan.Group) bool { return r.opts.Verify || hasEqualityDeletes(g) }
+
+// verifies reports whether Check compares the values of g. That replaces the row count check if an
+// equality key is nested or dropped.
+func (r *Rewriter) verifies(tbl *table.Table, g plan.Group) bool {
+	_, countable := plan.KeyColumns(tbl.Schema(), plan.EqualityDeletes(g.Files))
+	return r.opts.Verify || !countable
+}
 
 // newRewriteCache returns a cache for the inputs of groups.
 func (r *Rewriter) newRewriteCache(ctx context.Context, tbl *table.Table, groups []plan.Group) *readahead.Cache {
@@ -42,7 +49,7 @@ func (r *Rewriter) newRewriteCache(ctx context.Context, tbl *table.Table, groups
 
 	o := readahead.Options{Bytes: r.memoryFor(len(groups)) / cacheMemoryDivisor, Readers: min(len(groups), r.opts.Parallel)}
 	readsTwice := func(g plan.Group) bool {
-		return r.verifies(g) || r.opts.Engine == EngineGeneral || r.checkSpliceable(tbl, g) != nil || rankSample(g) != nil
+		return r.rereads(g) || r.opts.Engine == EngineGeneral || r.checkSpliceable(tbl, g) != nil || rankSample(g) != nil
 	}
 	if !slices.ContainsFunc(groups, readsTwice) {
 		o.Bytes = min(o.Bytes, int64(o.Readers+1)*singlePassCacheBytes)
@@ -61,6 +68,8 @@ func (r *Rewriter) newCheckCache(ctx context.Context, tbl *table.Table, results 
 		case res.Err != nil:
 		case verifies(g):
 			sequences = append(sequences, equalityDeleteFiles(g), positionDeleteFiles(g), dataFiles(g), outputFiles(res))
+		case hasEqualityDeletes(g):
+			sequences = append(sequences, equalityDeleteFiles(g), positionDeleteFiles(g), dataFiles(g))
 		default: // Deletion vectors are counted without reading them.
 			sequences = append(sequences, entryFiles(positionDeletes(g.Files)))
 		}

@@ -196,7 +196,7 @@ func TestReadAhead_FetchesDeletesOnce(t *testing.T) {
 	require.NoError(t, err)
 
 	assert.EqualValues(t, 4, checked.RowsOut)
-	storage.assertOpenedOnce(t, 7) // Five inputs, the delete file and the output.
+	storage.assertOpenedOnce(t, 6) // Five inputs and the delete file.
 }
 
 func TestRewrite_CleansUpAfterUploadError(t *testing.T) {

@@ -19,8 +19,8 @@ type Result struct {
 	// deletes, and RowsOut the rows in the outputs' metadata.
 	RowsIn, RowsDeleted, RowsOut int64
 	BytesIn, BytesOut            int64
-	// CountedIndependently is set by Check if it counted the deleted rows without reading the inputs.
-	// That is impossible with equality deletes, so Check runs Verify on such groups.
+	// CountedIndependently is set by Check if it counted the deleted rows independently of the engine.
+	// That is impossible with nested or dropped equality keys, so Check runs Verify on such groups.
 	CountedIndependently bool
 	Elapsed              time.Duration
 	// Skipped lists the files that were excluded from the group. If the remaining files do not

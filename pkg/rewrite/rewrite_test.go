@@ -308,7 +308,7 @@ func TestRewrite_AllRowsDeleted(t *testing.T) {
 				out := e.compactAndCompare(plan.Options{}, Options{})
 				require.Len(t, out.results, 1)
 				assert.EqualValues(t, 12, out.check.RowsDeleted)
-				assert.Equal(t, kind != "equality", out.results[0].CountedIndependently)
+				assert.True(t, out.results[0].CountedIndependently)
 				data, deletes := e.files()
 				assert.Empty(t, data)
 				assert.Empty(t, deletes)

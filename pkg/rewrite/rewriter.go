@@ -34,8 +34,8 @@ type Options struct {
 	Memory int64
 	// Parallel is the number of groups rewritten concurrently. Values below 1 mean 1.
 	Parallel int
-	// Verify makes Check compare the values of every group, not only of groups with equality
-	// deletes. Rewrite then skips files that cannot be decoded.
+	// Verify makes Check compare the values of every group. Rewrite then skips files that
+	// cannot be decoded.
 	Verify bool
 	// Progress, when set, is called after every batch, from several goroutines.
 	Progress func(Progress)
@@ -162,7 +162,7 @@ func (r *Rewriter) rewriteGroups(ctx context.Context, tbl *table.Table, groups [
 		workers <- struct{}{}
 		running.Go(func() {
 			res := r.rewriteGroup(ctx, tbl, g, budget, func() { <-workers })
-			if res.Err != nil || !r.verifies(g) { // Check will not read the data files.
+			if res.Err != nil || !r.rereads(g) { // Check will not read the data files.
 				cache.Release(dataFiles(g)...)
 				res.footers = nil
 			}
@@ -223,7 +223,7 @@ func (r *Rewriter) trySplice(ctx context.Context, tbl *table.Table, rec *recorde
 	}
 
 	err = r.checkSpliceable(tbl, res.Group)
-	if err == nil && r.verifies(res.Group) { // Check will decode the files.
+	if err == nil && r.rereads(res.Group) { // Check will decode the files.
 		err = r.inspectForSplice(ctx, tbl, res)
 	}
 	if err == nil {

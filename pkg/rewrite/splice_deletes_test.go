@@ -206,7 +206,7 @@ func TestVerify_SamplesManyUpserts(t *testing.T) {
 			assert.Greater(t, trusted, commits)
 			assert.Less(t, trusted, 2*commits)
 
-			out := e.compactAndCompare(o, Options{})
+			out := e.compactAndCompare(o, Options{Verify: true})
 			assert.EqualValues(t, commits*keys, out.check.RowsDeleted)
 		})
 	}
