@@ -115,7 +115,7 @@ func (s *summaryBuilder) add(v any) {
 func (s *summaryBuilder) build() fieldSummary {
 	out := fieldSummary{Null: s.null, NaN: &s.nan}
 	if s.low != nil {
-		low, high := encodeBound(s.field.typ, s.low), encodeBound(s.field.typ, s.high)
+		low, high := EncodeBound(s.field.typ, s.low), EncodeBound(s.field.typ, s.high)
 		out.Lower, out.Upper = &low, &high
 	}
 	return out

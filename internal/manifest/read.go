@@ -18,6 +18,13 @@ import (
 	"compactor/internal/avrofile"
 )
 
+// ErrCorrupt means that a manifest or manifest list has invalid contents.
+var ErrCorrupt = errors.New("corrupt file")
+
+// ErrWrongCounts means that all entries of a manifest were read, but the manifest list records
+// other counts. It wraps ErrCorrupt.
+var ErrWrongCounts = fmt.Errorf("%w", ErrCorrupt)
+
 // Reader reads manifest lists and manifests. By default it yields only live entries and omits
 // column statistics, which make up most of a manifest.
 //
@@ -59,7 +66,7 @@ func (r Reader) PathsOnly() Reader {
 func (r Reader) List(s table.Snapshot) ([]iceberg.ManifestFile, error) {
 	manifests, err := readSnapshotManifests(r.Storage, s)
 	if err != nil && !r.isIgnorable(err) {
-		return nil, fmt.Errorf("read manifest list %s of snapshot %d: %w", s.ManifestList, s.SnapshotID, err)
+		return nil, fmt.Errorf("read manifest list %s of snapshot %d: %w", s.ManifestList, s.SnapshotID, readError{err})
 	}
 	return manifests, nil
 }
@@ -112,7 +119,17 @@ func readHeader(storage icebergio.IO, path string) (avrofile.Header, error) {
 
 // corruptFileError returns the error for a corrupt file. cause is a description or a recovered
 // panic: iceberg-go does not validate much of its input.
-func corruptFileError(cause any) error { return fmt.Errorf("corrupt file: %v", cause) }
+func corruptFileError(cause any) error { return fmt.Errorf("%w: %v", ErrCorrupt, cause) }
+
+// readError matches ErrCorrupt unless it comes from storage.
+type readError struct{ error }
+
+func (e readError) Unwrap() error { return e.error }
+
+func (e readError) Is(target error) bool {
+	_, fromStorage := errors.AsType[*fs.PathError](e.error)
+	return target == ErrCorrupt && !fromStorage
+}
 
 // Lists calls visit for each manifest of each snapshot. The calls are serialized but unordered.
 func (r Reader) Lists(ctx context.Context, snapshots []table.Snapshot, visit func(iceberg.ManifestFile)) error {
@@ -147,7 +164,7 @@ func (r Reader) Entries(ctx context.Context, m iceberg.ManifestFile) iter.Seq2[i
 			case err != nil && r.isIgnorable(err):
 				return
 			case err != nil:
-				yield(nil, fmt.Errorf("read manifest %s: %w", m.FilePath(), err))
+				yield(nil, fmt.Errorf("read manifest %s: %w", m.FilePath(), readError{err}))
 				return
 			case ctx.Err() != nil:
 				yield(nil, context.Cause(ctx))
@@ -163,8 +180,8 @@ func (r Reader) Entries(ctx context.Context, m iceberg.ManifestFile) iter.Seq2[i
 		wantAdded, wantExisting := m.AddedDataFiles(), m.ExistingDataFiles()
 		hasCounts := wantAdded >= 0 && wantExisting >= 0
 		if hasCounts && (added != wantAdded || existing != wantExisting) {
-			yield(nil, fmt.Errorf("read manifest %s: %w", m.FilePath(), corruptFileError(fmt.Sprintf(
-				"it has %d added and %d existing files, but the manifest list records %d and %d", added, existing, wantAdded, wantExisting))))
+			yield(nil, fmt.Errorf("read manifest %s: %w: it has %d added and %d existing files, but the manifest list records %d and %d",
+				m.FilePath(), ErrWrongCounts, added, existing, wantAdded, wantExisting))
 		}
 	}
 }

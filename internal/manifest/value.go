@@ -78,9 +78,9 @@ func avroValue(typ iceberg.Type, v any) (any, error) {
 	}
 }
 
-// encodeBound returns the single-value serialization (appendix D) of a normalized value. The result is
+// EncodeBound returns the single-value serialization (appendix D) of a normalized value. The result is
 // non-nil even for an empty value, because a missing bound means that there are no values.
-func encodeBound(typ iceberg.Type, v any) []byte {
+func EncodeBound(typ iceberg.Type, v any) []byte {
 	switch typ.(type) {
 	case iceberg.BooleanType:
 		return []byte{byte(boolToInt(v.(bool)))}
