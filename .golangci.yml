@@ -120,8 +120,8 @@ linters:
             - pkg: compactor/internal/config
               desc: maintenance takes options; cmd maps the configuration to them
         internal:
-          # These four packages consume plans or reports, so they are above the public packages that define them.
-          files: ["**/internal/**", "!**/internal/{datafile,inspect,metrics,statistics}/**", "!$test"]
+          # These five packages consume plans or reports, so they are above the public packages that define them.
+          files: ["**/internal/**", "!**/internal/{check,datafile,inspect,metrics,statistics}/**", "!$test"]
           deny:
             - pkg: compactor/pkg
               desc: the public packages depend on internal

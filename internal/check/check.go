@@ -1,0 +1,322 @@
+// Package check finds missing and corrupt files in a table, and metadata that contradicts them. It
+// only reads, and needs no claim. docs/adr/0023-checks-report-only-confirmed-problems.md explains
+// what counts as an error.
+package check
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/manifest"
+	"compactor/internal/store"
+	"compactor/internal/tablename"
+	"compactor/internal/textfmt"
+)
+
+const (
+	defaultMemory = 1 << 30
+	// maxAttempts limits how often a check starts because the head of a ref expired.
+	maxAttempts = 4
+	// memoryPerFinding limits the number of findings. It leaves room for printing them.
+	memoryPerFinding = 32 << 10
+)
+
+// ErrUnknownRef means that the table has no branch or tag named Options.Ref.
+var ErrUnknownRef = errors.New("no such branch or tag")
+
+// Options configures a check.
+type Options struct {
+	// Reload returns the table's latest version from the catalog. It is required.
+	Reload func(context.Context) (*table.Table, error)
+
+	Ref          string  // check only this branch or tag; empty means all
+	AllSnapshots bool    // check every snapshot, not only the heads of refs
+	ReadData     float64 // fraction of the files to read, chosen at random; 1 reads all
+	FindIntact   bool    // search the ancestors of each broken ref for an intact snapshot
+	Memory       int64   // bytes; 0 means 1 GiB
+
+	// Progress, if set, is called concurrently with counts of files.
+	Progress func(activity string, done, total int)
+}
+
+// Table checks a table, which must have been loaded by package catalog. Problems of the table and
+// failed requests for its files are findings. An error means that there is no result.
+func Table(ctx context.Context, tbl *table.Table, o Options) (Report, error) {
+	o.Memory = cmp.Or(o.Memory, defaultMemory)
+	if o.Progress == nil {
+		o.Progress = func(string, int, int) {}
+	}
+
+	contents := newContentReader(o) // Shared, so that a new attempt reads only new files.
+	for attempt := 1; ; attempt++ {
+		c, err := newChecker(ctx, tbl, o, contents)
+		if err != nil {
+			return Report{}, err
+		}
+		rep, newer, err := c.run(ctx)
+		switch {
+		case ctx.Err() != nil:
+			return Report{}, context.Cause(ctx)
+		case newer == nil:
+			return rep, err
+		case attempt == maxAttempts:
+			return Report{}, fmt.Errorf("snapshots expired during each of %d checks; retain snapshots longer, or check while expiration is paused", attempt)
+		}
+		tbl = newer
+	}
+}
+
+// checker checks one version of a table, one snapshot at a time.
+type checker struct {
+	opts      Options
+	tbl       *table.Table
+	snapshots map[int64]*table.Snapshot
+	refs      []Ref                           // main first
+	specs     map[int32]iceberg.PartitionSpec // only the supported specs
+	schema    *iceberg.Schema
+	columns   columnResolver
+
+	files    *store.FS
+	reader   manifest.Reader
+	sizes    *sizeIndex
+	contents *contentReader
+
+	manifests       map[string]*manifestResult // of the previous snapshot, by path
+	brokenManifests map[string]bool
+	verdicts        map[int64]Status
+	totals          Totals
+
+	// These count toward the limits in checkLimits.
+	findings, storeFailures atomic.Int64
+
+	mu         sync.Mutex
+	notChecked map[string]bool
+}
+
+func newChecker(ctx context.Context, tbl *table.Table, o Options, contents *contentReader) (*checker, error) {
+	reader, err := manifest.NewReader(ctx, tbl)
+	if err != nil {
+		return nil, err
+	}
+	files, ok := reader.Storage.(*store.FS)
+	if !ok {
+		return nil, fmt.Errorf("open storage of table: unsupported FileIO %T", reader.Storage)
+	}
+
+	c := &checker{
+		opts: o, tbl: tbl, snapshots: snapshotsByID(tbl), refs: []Ref{}, specs: map[int32]iceberg.PartitionSpec{},
+		schema: tbl.Schema(), columns: newColumnResolver(tbl),
+		files: files, reader: reader, sizes: newSizeIndex(tbl, files, o.Memory), contents: contents,
+		brokenManifests: map[string]bool{}, verdicts: map[int64]Status{}, notChecked: map[string]bool{},
+	}
+	for _, spec := range tbl.Metadata().PartitionSpecs() {
+		if manifest.UnwritableReason(tbl.Metadata(), spec) == "" {
+			c.specs[int32(spec.ID())] = spec
+		}
+	}
+
+	refs := maps.Collect(tbl.Metadata().Refs())
+	for _, name := range slices.Sorted(maps.Keys(refs)) {
+		ref := Ref{Name: name, Type: string(refs[name].SnapshotRefType), SnapshotID: refs[name].SnapshotID}
+		switch {
+		case o.Ref != "" && name != o.Ref:
+		case c.snapshots[ref.SnapshotID] == nil:
+			return nil, fmt.Errorf("ref %q points to the unknown snapshot %d; register an earlier metadata file", name, ref.SnapshotID)
+		case name == table.MainBranch:
+			c.refs = slices.Insert(c.refs, 0, ref)
+		default:
+			c.refs = append(c.refs, ref)
+		}
+	}
+	if len(c.refs) == 0 && o.Ref != "" && o.Ref != table.MainBranch {
+		return nil, fmt.Errorf("%q: %w", o.Ref, ErrUnknownRef)
+	}
+	return c, nil
+}
+
+func snapshotsByID(tbl *table.Table) map[int64]*table.Snapshot {
+	all := tbl.Metadata().Snapshots()
+	out := make(map[int64]*table.Snapshot, len(all))
+	for i := range all {
+		out[all[i].SnapshotID] = &all[i]
+	}
+	return out
+}
+
+// run returns either a report, or a newer version of the table that must be checked instead.
+func (c *checker) run(ctx context.Context) (rep Report, newer *table.Table, err error) {
+	rep = Report{Table: tablename.String(c.tbl.Identifier()), MetadataLocation: c.tbl.MetadataLocation(), Refs: c.refs, Findings: []Finding{}}
+	selected := c.selectSnapshots()
+
+	var background sync.WaitGroup
+	var metadata metadataListing
+	background.Go(func() { metadata = c.listMetadata(ctx) })
+	found, err := c.checkSnapshots(ctx, selected)
+	statistics := c.checkStatistics(ctx, selected)
+	background.Wait()
+	if err != nil {
+		return rep, nil, err
+	}
+
+	// Expiration commits before it deletes files. A snapshot that the catalog still has now was
+	// therefore entitled to all of its files during the check.
+	latest, err := c.opts.Reload(ctx)
+	if err != nil {
+		return rep, nil, fmt.Errorf("reload table: %w", err)
+	}
+	retained := snapshotsByID(latest)
+	if slices.ContainsFunc(c.refs, func(r Ref) bool { return retained[r.SnapshotID] == nil && c.verdicts[r.SnapshotID] != Intact }) {
+		return rep, latest, nil
+	}
+	rep.Findings = append(rep.Findings, c.attribute(found, selected, retained)...)
+	rep.Findings = append(rep.Findings, stillReferenced(statistics, latest)...)
+	rep.Findings = append(rep.Findings, c.checkPointer(metadata, latest)...)
+
+	rep.Status, rep.Checked = statusOf(rep.Findings), c.totals
+	rep.Checked.FilesRead, rep.Checked.BytesRead = c.contents.files.Load(), c.contents.bytes.Load()
+	rep.NotChecked = slices.Sorted(maps.Keys(c.notChecked))
+	for i := range rep.Refs {
+		ref := &rep.Refs[i]
+		ref.Status = c.verdicts[ref.SnapshotID]
+		if ref.Status == Intact || ref.Status == Broken && c.opts.FindIntact {
+			ref.NewestIntact = c.findIntact(ctx, ref.SnapshotID, retained)
+		}
+	}
+
+	slices.SortFunc(rep.Findings, compareFindings)
+	for i, f := range rep.Findings {
+		rep.Findings[i].Fix = rep.fix(f)
+	}
+	return rep, nil, nil
+}
+
+// selectSnapshots returns the snapshots to check, newest first. Neighbors share most manifests.
+func (c *checker) selectSnapshots() []*table.Snapshot {
+	chosen := c.snapshots
+	if !c.opts.AllSnapshots {
+		chosen = map[int64]*table.Snapshot{}
+		for _, ref := range c.refs {
+			chosen[ref.SnapshotID] = c.snapshots[ref.SnapshotID]
+		}
+	}
+
+	if others := len(c.snapshots) - len(chosen); others > 0 {
+		c.skip(textfmt.Count(others, "other snapshot") + " (use --all-snapshots)")
+	}
+	if c.opts.ReadData == 0 {
+		c.skip("the contents of data, delete and statistics files (use --read-data)")
+	} else if c.opts.ReadData < 1 {
+		c.skip("the contents of files outside the random subset")
+	}
+
+	return slices.SortedFunc(maps.Values(chosen), func(a, b *table.Snapshot) int {
+		return cmp.Or(cmp.Compare(b.SequenceNumber, a.SequenceNumber), cmp.Compare(b.TimestampMs, a.TimestampMs), cmp.Compare(b.SnapshotID, a.SnapshotID))
+	})
+}
+
+func (c *checker) checkSnapshots(ctx context.Context, selected []*table.Snapshot) (findingSet, error) {
+	found := findingSet{}
+	for i, list := range c.readLists(ctx, selected) {
+		c.findings.Store(int64(len(found)))
+		findings, err := c.checkSnapshot(ctx, list)
+		if err != nil {
+			return nil, err
+		}
+		found.add(i, findings)
+	}
+	return found, nil
+}
+
+// attribute returns the findings that affect a retained snapshot, with the refs that they affect.
+func (c *checker) attribute(found findingSet, selected []*table.Snapshot, retained map[int64]*table.Snapshot) (out []Finding) {
+	heads := map[int64][]string{}
+	for _, ref := range c.refs {
+		heads[ref.SnapshotID] = append(heads[ref.SnapshotID], ref.Name)
+	}
+
+	for _, f := range found {
+		for i, s := range selected {
+			if f.snapshots.Bit(i) == 1 && retained[s.SnapshotID] != nil {
+				f.Snapshots++
+				f.Refs = append(f.Refs, heads[s.SnapshotID]...)
+			}
+		}
+		if f.Snapshots == 0 {
+			c.skip("snapshots that expired during the check")
+			continue
+		}
+		out = append(out, f.Finding)
+	}
+	return out
+}
+
+// findIntact returns head or its newest intact ancestor. It returns nil if there is none, or if a
+// newer snapshot could not be checked: a rollback would then discard more than necessary.
+func (c *checker) findIntact(ctx context.Context, head int64, retained map[int64]*table.Snapshot) *Snapshot {
+	if c.verdicts[head] == Intact {
+		return c.describeSnapshot(head)
+	}
+
+	candidates := slices.DeleteFunc(slices.Collect(c.ancestry(head)), func(s *table.Snapshot) bool {
+		return retained[s.SnapshotID] == nil || c.verdicts[s.SnapshotID] == Broken
+	})
+	for i, list := range c.readLists(ctx, candidates) {
+		c.opts.Progress("finding an intact snapshot", i, len(candidates))
+		id := list.snapshot.SnapshotID
+		if slices.ContainsFunc(list.manifests, func(m iceberg.ManifestFile) bool { return c.brokenManifests[m.FilePath()] }) {
+			c.verdicts[id] = Broken
+			continue
+		}
+
+		c.findings.Store(0)
+		if _, err := c.checkSnapshot(ctx, list); err != nil || c.verdicts[id] == Incomplete {
+			break
+		}
+		if c.verdicts[id] == Intact {
+			return c.describeSnapshot(id)
+		}
+	}
+	return nil
+}
+
+// ancestry yields a snapshot and its ancestors. It ends even if the parents form a cycle.
+func (c *checker) ancestry(id int64) iter.Seq[*table.Snapshot] {
+	return func(yield func(*table.Snapshot) bool) {
+		s := c.snapshots[id]
+		for range len(c.snapshots) {
+			if s == nil || !yield(s) || s.ParentSnapshotID == nil {
+				return
+			}
+			s = c.snapshots[*s.ParentSnapshotID]
+		}
+	}
+}
+
+// skip records something that the check leaves out by design.
+func (c *checker) skip(what string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.notChecked[what] = true
+}
+
+// checkLimits returns the reason why no further files should be examined, or nil.
+func (c *checker) checkLimits() error {
+	switch {
+	case c.storeFailures.Load() >= maxStoreFailures:
+		return errors.New("stopped early because the object store keeps failing")
+	case c.findings.Load() >= c.opts.Memory/memoryPerFinding:
+		return errors.New("stopped early because there are too many findings; fix them or raise --memory")
+	default:
+		return nil
+	}
+}

@@ -1,0 +1,232 @@
+package check
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+	"github.com/zeebo/xxh3"
+	"golang.org/x/sync/errgroup"
+
+	"compactor/internal/manifest"
+	"compactor/internal/parallel"
+	"compactor/pkg/rewrite/plan"
+)
+
+// liveEntry is a manifest entry and its place.
+type liveEntry struct {
+	Entry
+	file       iceberg.DataFile
+	snapshotID int64
+}
+
+// entries reads a manifest again. It reports a failure as a finding of the manifest.
+func (c *checker) entries(ctx context.Context, m *manifestResult) iter.Seq[liveEntry] {
+	return func(yield func(liveEntry) bool) {
+		reader, storage := c.readerFor(m)
+		reader.Bounds = true
+
+		position := 0
+		for e, err := range reader.Entries(ctx, m.ManifestFile) {
+			if err != nil {
+				if !errors.Is(err, manifest.ErrWrongCounts) {
+					c.report(m, c.failedRead(c.manifestSubject(m), storage, err))
+				}
+				return
+			}
+
+			df := manifest.Canonical(e.DataFile())
+			place := Entry{Manifest: m.FilePath(), Position: position, File: df.FilePath(), Sequence: e.SequenceNum()}
+			if !yield(liveEntry{place, df, e.SnapshotID()}) {
+				return
+			}
+			position++
+		}
+	}
+}
+
+func (c *checker) entrySubject(e liveEntry) Finding {
+	subject := Finding{FileType: DataFile, File: e.File, Rows: new(e.file.Count()), AddedBy: c.describeSnapshot(e.snapshotID), Entries: []Entry{e.Entry}}
+	if table.IsDeletionVector(e.file) {
+		subject.FileType = DeletionVector
+	} else if e.file.ContentType() != iceberg.EntryContentData {
+		subject.FileType = DeleteFile
+	}
+	if spec, supported := c.specs[e.file.SpecID()]; supported {
+		subject.Partition = plan.PartitionName(spec, c.schema, e.file)
+	}
+	return subject
+}
+
+// checkFiles checks the sizes of manifests, and the files that they list. It reads a manifest again
+// only if one of its files needs a request.
+func (c *checker) checkFiles(ctx context.Context, fresh []*manifestResult) error {
+	total := 0
+	for _, m := range fresh {
+		total += len(m.files)
+	}
+	var done atomic.Int64
+	advance := func(n int) { c.opts.Progress("checking", int(done.Add(int64(n))), total) }
+	needsRequest := func(f sizedFile) bool { return c.sizes.lacks(f) || c.contents.selects(f) }
+
+	var requests errgroup.Group
+	requests.SetLimit(parallel.Requests)
+	err := manifest.ForEach(ctx, fresh, func(manifestCtx context.Context, _ int, m *manifestResult) error {
+		files := m.files
+		m.files = nil
+		if m.tally == nil || c.checkLimits() != nil {
+			return nil
+		}
+
+		var err error
+		if m.size, err = c.sizes.sizeOf(m.FilePath(), m.Length()); err != nil {
+			c.report(m, c.failedRequest(c.manifestSubject(m), err))
+		}
+		if !slices.ContainsFunc(files, needsRequest) {
+			advance(len(files))
+			return nil
+		}
+
+		for e := range c.entries(manifestCtx, m) {
+			if c.checkLimits() != nil {
+				break
+			}
+			requests.Go(func() error { // The request outlives manifestCtx.
+				if needsRequest(newSizedFile(e.File, e.file.FileSizeBytes())) {
+					c.report(m, c.checkFile(ctx, e)...)
+				}
+				advance(1)
+				return nil
+			})
+		}
+		return nil
+	})
+
+	err = errors.Join(err, requests.Wait())
+	c.totals.Files += done.Load()
+	return err
+}
+
+func (c *checker) checkFile(ctx context.Context, e liveEntry) []Finding {
+	subject, recorded := c.entrySubject(e), e.file.FileSizeBytes()
+	size, err := c.sizes.sizeOf(e.File, recorded)
+	if err != nil {
+		return []Finding{c.failedRequest(subject, err)}
+	}
+	if size == recorded && !c.contents.selects(newSizedFile(e.File, size)) {
+		return nil
+	}
+
+	// A file of the wrong size is always read. Only its contents tell a wrong entry from a damaged file.
+	findings, readable := c.checkContents(ctx, subject, e.file, size)
+	if size == recorded {
+		return findings
+	}
+	for _, f := range findings {
+		lostRows := f.Kind == WrongRecordCount && *f.Actual < e.file.Count()
+		if f.Kind == Corrupt || lostRows {
+			return []Finding{subject.problem(Corrupt, "it was truncated or overwritten (%d bytes instead of %d): %s", size, recorded, f.Message)}
+		}
+	}
+	subject.Repairable = readable
+	return append(findings, subject.wrongSize(size, recorded))
+}
+
+// identityOf returns a string that must be unique among the live entries of a snapshot. Deletion
+// vectors may share a Puffin file, but not a data file.
+func identityOf(df iceberg.DataFile) string {
+	switch {
+	case df.ContentType() == iceberg.EntryContentData:
+		return df.FilePath()
+	case table.IsDeletionVector(manifest.Canonical(df)) && df.ReferencedDataFile() != nil:
+		return "\x00" + *df.ReferencedDataFile()
+	default:
+		return fmt.Sprint(df.FilePath(), "\x00", df.SpecID(), df.Partition())
+	}
+}
+
+// repeatedIdentities returns the hashes that occur more than once in a snapshot.
+func (c *checker) repeatedIdentities(list manifestList) map[uint64]bool {
+	parts := make([][]uint64, len(list.manifests))
+	for i, m := range list.manifests {
+		parts[i] = c.manifests[m.FilePath()].identities
+	}
+	all := slices.Concat(parts...)
+	slices.Sort(all)
+
+	repeated := map[uint64]bool{}
+	for i := 1; i < len(all); i++ {
+		if all[i] == all[i-1] && !repeated[all[i]] && c.checkLimits() == nil {
+			repeated[all[i]] = true
+			c.findings.Add(1)
+		}
+	}
+	return repeated
+}
+
+// findDuplicates finds the files that a snapshot lists twice, and those with several deletion vectors.
+func (c *checker) findDuplicates(ctx context.Context, list manifestList) (out []Finding) {
+	repeated := c.repeatedIdentities(list)
+	if len(repeated) == 0 {
+		return nil
+	}
+
+	// Hashes only select the candidates. Findings rest on the paths.
+	var mu sync.Mutex
+	groups := map[string][]liveEntry{}
+	err := manifest.ForEach(ctx, list.manifests, func(ctx context.Context, _ int, listed iceberg.ManifestFile) error {
+		m := c.manifests[listed.FilePath()]
+		if !slices.ContainsFunc(m.identities, func(h uint64) bool { return repeated[h] }) {
+			return nil
+		}
+		for e := range c.entries(ctx, m) {
+			if id := identityOf(e.file); repeated[xxh3.HashString(id)] {
+				e.file = manifest.WithoutStatistics(e.file, e.file.Partition())
+				mu.Lock()
+				groups[id] = append(groups[id], e)
+				mu.Unlock()
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return []Finding{list.subject.unchecked(err)}
+	}
+
+	for _, group := range groups {
+		if len(group) > 1 {
+			out = append(out, c.duplicateFinding(group))
+		}
+	}
+	return out
+}
+
+// duplicateFinding attributes a group of entries with the same identity to the newest of them.
+func (c *checker) duplicateFinding(group []liveEntry) Finding {
+	slices.SortFunc(group, func(a, b liveEntry) int {
+		return cmp.Or(cmp.Compare(a.Sequence, b.Sequence), cmp.Compare(a.Manifest, b.Manifest), cmp.Compare(a.Position, b.Position))
+	})
+	newest := group[len(group)-1]
+	subject := c.entrySubject(newest).asRepairable()
+	subject.Entries = nil
+	for _, e := range group {
+		subject.Entries = append(subject.Entries, e.Entry)
+	}
+
+	switch referenced := newest.file.ReferencedDataFile(); {
+	case subject.FileType == DataFile:
+		return subject.problem(Duplicate, "it is listed %d times, so queries can return its rows more than once", len(group))
+	case subject.FileType == DeletionVector && referenced != nil:
+		subject.FileType, subject.File = DataFile, *referenced
+		return subject.problem(MultipleVectors, "it has %d deletion vectors, so queries fail or return deleted rows", len(group))
+	default:
+		return subject.problem(Duplicate, "it is listed %d times", len(group)).asWarning()
+	}
+}

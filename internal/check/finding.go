@@ -1,0 +1,178 @@
+package check
+
+import (
+	"cmp"
+	"fmt"
+	"math/big"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/apache/iceberg-go/table"
+)
+
+// problem returns an error finding about the file that f describes.
+func (f Finding) problem(kind Kind, format string, args ...any) Finding {
+	f.Kind, f.Severity, f.Message = kind, Error, fmt.Sprintf(format, args...)
+	return f
+}
+
+func (f Finding) asWarning() Finding {
+	f.Severity = Warning
+	return f
+}
+
+func (f Finding) asRepairable() Finding {
+	f.Repairable = true
+	return f
+}
+
+func (f Finding) unchecked(err error) Finding {
+	return f.problem(Unchecked, "could not check: %v", err).asWarning()
+}
+
+func (f Finding) wrongSize(actual, recorded int64) Finding {
+	f.Actual = &actual
+	return f.problem(WrongSize, "its size is %d bytes, but the table records %d", actual, recorded)
+}
+
+// describeSnapshot returns what the table still knows about a snapshot.
+func (c *checker) describeSnapshot(id int64) *Snapshot {
+	s := c.snapshots[id]
+	if s == nil {
+		return &Snapshot{ID: id}
+	}
+
+	out := &Snapshot{ID: id, At: new(time.UnixMilli(s.TimestampMs).UTC())}
+	switch {
+	case summaryValue(s, "engine-name") != "":
+		out.Engine = strings.TrimSpace(summaryValue(s, "engine-name") + " " + summaryValue(s, "engine-version"))
+	case summaryValue(s, "flink.job-id") != "":
+		out.Engine = "flink"
+	case summaryValue(s, "spark.app.id") != "":
+		out.Engine = "spark"
+	case summaryValue(s, "trino_query_id") != "":
+		out.Engine = "trino"
+	case summaryValue(s, "kafka.connect.commit-id") != "":
+		out.Engine = "kafka-connect"
+	}
+	return out
+}
+
+func summaryValue(s *table.Snapshot, key string) string {
+	if s.Summary == nil {
+		return ""
+	}
+	return s.Summary.Properties[key]
+}
+
+// findingSet merges the findings that several snapshots or entries have in common.
+type findingSet map[findingKey]*sharedFinding
+
+type findingKey struct {
+	kind                     Kind
+	file, partition, message string
+}
+
+type sharedFinding struct {
+	Finding
+	first     int     // index of the first affected snapshot
+	snapshots big.Int // bit set of the indexes of all affected snapshots
+}
+
+// add records the findings of the snapshot with the given index.
+func (s findingSet) add(index int, findings []Finding) {
+	for _, f := range findings {
+		key := findingKey{f.Kind, f.File, f.Partition, f.Message}
+		shared := s[key]
+		switch {
+		case shared == nil:
+			f.Entries = slices.Clone(f.Entries)
+			shared = &sharedFinding{Finding: f, first: index}
+			s[key] = shared
+		case shared.first == index:
+			shared.Entries = append(shared.Entries, f.Entries...)
+			if shared.Rows != nil && f.Rows != nil {
+				shared.Rows = new(*shared.Rows + *f.Rows)
+			}
+		}
+		shared.snapshots.SetBit(&shared.snapshots, index, 1)
+	}
+}
+
+func compareFindings(a, b Finding) int {
+	return cmp.Or(cmp.Compare(a.Severity, b.Severity), cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.File, b.File), cmp.Compare(a.Message, b.Message))
+}
+
+// fix tells the operator what to do about a finding.
+func (r *Report) fix(f Finding) string {
+	const restore = "restore the file from a backup or an earlier object version"
+	switch {
+	case f.Kind == Unchecked:
+		return "resolve the cause and check again; compactor doctor " + shellQuote(r.Table) + " tests access to the table"
+	case f.Kind == StalePointer:
+		return "if writers use another name or catalog, use that entry; if the catalog lost commits, stop the writers, remove the entry " +
+			fmt.Sprintf("without purging files, and run in Spark: CALL system.register_table(%s, %s)", sqlQuote(r.Table), sqlQuote(f.File))
+	case f.FileType == MetadataFile:
+		return "check the storage endpoint, or " + restore
+	case f.FileType == StatisticsFile:
+		return restore + ", or compute the statistics again, for example in Spark: CALL system.compute_table_stats(" + sqlQuote(r.Table) + ")"
+	}
+
+	i := slices.IndexFunc(r.Refs, func(ref Ref) bool { return ref.Type == string(table.BranchRef) && slices.Contains(f.Refs, ref.Name) })
+	if i < 0 {
+		discard := "drop any tags of the affected snapshots and expire them: compactor expire " + shellQuote(r.Table)
+		if f.Kind == Missing || f.Kind == Corrupt {
+			return restore + ", or " + discard
+		}
+		return discard
+	}
+
+	branch, repair := r.Refs[i], "compactor repair "+shellQuote(r.Table)
+	if branch.Name != table.MainBranch {
+		repair += " --branch " + shellQuote(branch.Name)
+	}
+	switch {
+	case f.Kind == WrongPartition:
+		return "remove the file from the table and insert its rows with a query engine" + r.orRollBack(branch)
+	case !f.Repairable:
+		return restore + r.orRollBack(branch)
+	case f.Kind == Missing:
+		return restore + ", or give up its rows: " + repair + " --drop-missing-files"
+	case f.Kind == Duplicate:
+		return repair + " --drop-duplicate-files"
+	case f.needsData:
+		return repair + " --read-data"
+	default:
+		return repair
+	}
+}
+
+func (r *Report) orRollBack(branch Ref) string {
+	const advice = ", or roll back, which discards later commits; in Spark: "
+	switch {
+	case branch.NewestIntact == nil:
+		return ""
+	case branch.Name == table.MainBranch:
+		return fmt.Sprintf(advice+"CALL system.rollback_to_snapshot(%s, %d); in Trino: ALTER TABLE %s EXECUTE rollback_to_snapshot(%[2]d)",
+			sqlQuote(r.Table), branch.NewestIntact.ID, r.Table)
+	default:
+		return fmt.Sprintf(advice+"ALTER TABLE %s REPLACE BRANCH `%s` AS OF VERSION %d", r.Table, strings.ReplaceAll(branch.Name, "`", "``"), branch.NewestIntact.ID)
+	}
+}
+
+var plainWord = regexp.MustCompile(`^[\w./-]+$`)
+
+// shellQuote makes an untrusted name safe to paste into a shell.
+func shellQuote(s string) string {
+	if plainWord.MatchString(s) {
+		return s
+	}
+	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
+}
+
+// sqlQuote returns a string literal of Spark SQL.
+func sqlQuote(s string) string {
+	return "'" + strings.NewReplacer(`\`, `\\`, "'", `\'`).Replace(s) + "'"
+}

@@ -1,0 +1,36 @@
+package check
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"path"
+	"slices"
+	"strings"
+
+	"compactor/internal/datafile"
+	"compactor/internal/manifest"
+	"compactor/internal/splice/parquet"
+)
+
+// Suggest adds the check command to an error that indicates a missing or corrupt file of the named
+// table. It returns other errors unchanged.
+func Suggest(err error, name string) error {
+	command := "compactor check " + shellQuote(name)
+	switch {
+	case err == nil || strings.Contains(err.Error(), command):
+		return err
+	case errors.Is(err, datafile.ErrUnreadable), errors.Is(err, parquet.ErrCorrupt), errors.Is(err, parquet.ErrChecksum):
+		command += " --read-data"
+	case isMissingTableFile(err), errors.Is(err, manifest.ErrCorrupt), errors.Is(err, manifest.ErrCorruptPath):
+	default:
+		return err
+	}
+	return fmt.Errorf("%w; the table may be broken: run %s", err, command)
+}
+
+// isMissingTableFile excludes other missing paths, such as a temporary directory.
+func isMissingTableFile(err error) bool {
+	failed, ok := errors.AsType[*fs.PathError](err)
+	return ok && errors.Is(failed, fs.ErrNotExist) && slices.Contains([]string{".parquet", ".avro", ".puffin"}, path.Ext(failed.Path))
+}

@@ -1,0 +1,161 @@
+package check
+
+import (
+	"slices"
+	"time"
+)
+
+// Kind identifies a problem.
+type Kind string
+
+// The kinds of findings.
+const (
+	Missing          Kind = "missing"            // The store definitely has no such file. See Stat.
+	Corrupt          Kind = "corrupt"            // The file was read, but is invalid or incomplete.
+	WrongSize        Kind = "wrong-size"         // Sets Finding.Actual.
+	WrongRecordCount Kind = "wrong-record-count" // Sets Finding.Actual.
+	WrongMetrics     Kind = "wrong-metrics"      // Sets Finding.Metrics.
+	WrongPartition   Kind = "wrong-partition"
+	WrongCounts      Kind = "wrong-manifest-counts"
+	WrongSummary     Kind = "wrong-partition-summary"
+	Duplicate        Kind = "duplicate"
+	MultipleVectors  Kind = "multiple-deletion-vectors" // File is the data file, and Entries are the vectors.
+	StalePointer     Kind = "stale-catalog-pointer"     // File is the newer metadata file.
+	Unchecked        Kind = "could-not-check"           // For example, a request was denied or timed out.
+)
+
+// Kinds returns every Kind.
+func Kinds() []Kind {
+	return []Kind{
+		Missing, Corrupt, WrongSize, WrongRecordCount, WrongMetrics, WrongPartition,
+		WrongCounts, WrongSummary, Duplicate, MultipleVectors, StalePointer, Unchecked,
+	}
+}
+
+// Severity is Error if queries or maintenance can fail or return wrong results, and otherwise Warning.
+type Severity string
+
+// The severities of findings.
+const (
+	Error   Severity = "error"
+	Warning Severity = "warning"
+)
+
+// FileType is the role of a file in a table.
+type FileType string
+
+// The types of files.
+const (
+	MetadataFile   FileType = "metadata file"
+	ManifestList   FileType = "manifest list"
+	Manifest       FileType = "manifest"
+	DataFile       FileType = "data file"
+	DeleteFile     FileType = "delete file"
+	DeletionVector FileType = "deletion vector"
+	StatisticsFile FileType = "statistics file"
+)
+
+// Status is the verdict on a table or a snapshot.
+type Status string
+
+// The verdicts.
+const (
+	Intact     Status = "intact"     // There are no errors.
+	Broken     Status = "broken"     // There is at least one error.
+	Incomplete Status = "incomplete" // There are no errors, but some files could not be checked.
+)
+
+// Finding is one problem of one file.
+type Finding struct {
+	Kind      Kind      `json:"kind"`
+	Severity  Severity  `json:"severity"`
+	FileType  FileType  `json:"file_type"`
+	File      string    `json:"file"`
+	Message   string    `json:"message"`
+	Partition string    `json:"partition,omitempty"`
+	Rows      *int64    `json:"rows,omitempty"` // as recorded in the metadata
+	AddedBy   *Snapshot `json:"added_by,omitempty"`
+	Refs      []string  `json:"refs,omitempty"`      // the refs whose heads are affected
+	Snapshots int       `json:"snapshots,omitempty"` // how many of the checked snapshots are affected
+	Fix       string    `json:"fix"`
+
+	// Repairable means that a commit to an affected branch can fix the problem. For Missing and
+	// Duplicate, that commit changes query results.
+	Repairable bool `json:"repairable"`
+	// Entries are the affected entries in the newest affected snapshot. For Duplicate and
+	// MultipleVectors, they are in order of their sequence numbers.
+	Entries []Entry `json:"entries,omitempty"`
+	// Actual is the true size in bytes or the true record count.
+	Actual *int64 `json:"actual,omitempty"`
+	// Metrics holds the true metrics of the columns whose recorded metrics are wrong, by field ID.
+	// They contain values of rows, so reports omit them.
+	Metrics map[int]ColumnMetrics `json:"-"`
+
+	needsData bool // a repair must read data files to find the true values
+}
+
+// Entry identifies a live manifest entry.
+type Entry struct {
+	Manifest string `json:"manifest"`
+	Position int    `json:"position"` // among the manifest's live entries, from 0
+	File     string `json:"file"`
+	Sequence int64  `json:"sequence_number"`
+}
+
+// ColumnMetrics describes the values that a file has in one column.
+type ColumnMetrics struct {
+	Values, Nulls, NaNs int64
+	// Lower and Upper are serialized and not truncated. Both are nil if the column has only nulls and
+	// NaNs, or if a bound is longer than 1 KiB. The entry should then have no bounds.
+	Lower, Upper []byte
+}
+
+// Snapshot describes a snapshot. Only the ID of an expired snapshot is known.
+type Snapshot struct {
+	ID     int64      `json:"snapshot_id"`
+	At     *time.Time `json:"committed_at,omitempty"`
+	Engine string     `json:"engine,omitempty"`
+}
+
+// Ref is the result for the head of a branch or tag.
+type Ref struct {
+	Name       string `json:"name"`
+	Type       string `json:"type"`
+	SnapshotID int64  `json:"snapshot_id"`
+	Status     Status `json:"status"`
+	// NewestIntact is the head or its newest ancestor that passes the same checks, if one was found.
+	NewestIntact *Snapshot `json:"newest_intact,omitempty"`
+}
+
+// Totals counts what was checked. A file counts once for each manifest that lists it.
+type Totals struct {
+	Snapshots int64 `json:"snapshots"`
+	Manifests int64 `json:"manifests"`
+	Files     int64 `json:"files"`
+	FilesRead int64 `json:"files_read"`
+	BytesRead int64 `json:"bytes_read"`
+}
+
+// Report is the result of checking a table.
+type Report struct {
+	Table string `json:"table"`
+	// MetadataLocation is the version that was checked. It is newer than the version passed to Table
+	// if one of that version's heads expired during the check.
+	MetadataLocation string    `json:"metadata_location"`
+	Status           Status    `json:"status"`
+	Checked          Totals    `json:"checked"`
+	Refs             []Ref     `json:"refs"`
+	Findings         []Finding `json:"findings"` // errors first
+	NotChecked       []string  `json:"not_checked,omitempty"`
+}
+
+func statusOf(findings []Finding) Status {
+	switch {
+	case slices.ContainsFunc(findings, func(f Finding) bool { return f.Severity == Error }):
+		return Broken
+	case slices.ContainsFunc(findings, func(f Finding) bool { return f.Kind == Unchecked }):
+		return Incomplete
+	default:
+		return Intact
+	}
+}

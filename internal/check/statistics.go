@@ -1,0 +1,103 @@
+package check
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	icebergio "github.com/apache/iceberg-go/io"
+	"github.com/apache/iceberg-go/puffin"
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/parallel"
+)
+
+// statisticsFile is a table or partition statistics file.
+type statisticsFile struct {
+	path             string
+	size, snapshotID int64
+	isPuffin         bool // and not encrypted
+}
+
+// statisticsOf returns a table's statistics files by snapshot ID.
+func statisticsOf(tbl *table.Table) map[int64][]statisticsFile {
+	out := map[int64][]statisticsFile{}
+	for s := range tbl.Metadata().Statistics() {
+		out[s.SnapshotID] = append(out[s.SnapshotID], statisticsFile{s.StatisticsPath, s.FileSizeInBytes, s.SnapshotID, s.KeyMetadata == nil})
+	}
+	for s := range tbl.Metadata().PartitionStatistics() {
+		out[s.SnapshotID] = append(out[s.SnapshotID], statisticsFile{s.StatisticsPath, s.FileSizeInBytes, s.SnapshotID, false})
+	}
+	return out
+}
+
+// checkStatistics checks the statistics that a planner would use for the selected snapshots: their
+// own, or those of the nearest ancestor that has any.
+func (c *checker) checkStatistics(ctx context.Context, selected []*table.Snapshot) []Finding {
+	all, used, visited := statisticsOf(c.tbl), map[string]statisticsFile{}, map[int64]bool{}
+	for _, start := range selected {
+		for s := range c.ancestry(start.SnapshotID) {
+			for _, f := range all[s.SnapshotID] {
+				used[f.path] = f
+			}
+			if visited[s.SnapshotID] || len(all[s.SnapshotID]) > 0 {
+				break
+			}
+			visited[s.SnapshotID] = true
+		}
+	}
+
+	// ForEach can only be canceled, which Table detects.
+	findings := make([][]Finding, len(used))
+	_ = parallel.ForEach(ctx, parallel.Requests, slices.Collect(maps.Values(used)), func(ctx context.Context, i int, f statisticsFile) error {
+		findings[i] = c.checkStatisticsFile(ctx, f)
+		return nil
+	})
+	return slices.Concat(findings...)
+}
+
+func (c *checker) checkStatisticsFile(ctx context.Context, f statisticsFile) []Finding {
+	subject := Finding{FileType: StatisticsFile, File: f.path, AddedBy: c.describeSnapshot(f.snapshotID)}
+	size, err := c.sizes.sizeOf(f.path, f.size)
+	switch {
+	case err != nil:
+		return []Finding{c.failedRequest(subject, err)}
+	case size != f.size:
+		return []Finding{subject.wrongSize(size, f.size)}
+	case c.opts.ReadData == 0:
+		return nil
+	case !f.isPuffin && !strings.HasSuffix(f.path, ".parquet"):
+		c.skip("the contents of ORC, Avro and encrypted files")
+		return nil
+	}
+
+	findings, _ := c.read(ctx, subject, size, func(file icebergio.File) error {
+		if f.isPuffin {
+			c.skip("the sketches in statistics files")
+			if _, err := puffin.NewReader(file); err != nil {
+				return fmt.Errorf("read footer: %w", err)
+			}
+			return nil
+		}
+
+		scanner, err := c.contents.newScanner(ctx, file, size)
+		if err != nil {
+			return err
+		}
+		return scanner.Scan(func(int, []byte, int64) {})
+	})
+	return findings
+}
+
+// stillReferenced drops the findings about statistics that were replaced or expired during the check.
+func stillReferenced(findings []Finding, latest *table.Table) []Finding {
+	referenced, retained := map[string]bool{}, snapshotsByID(latest)
+	for id, files := range statisticsOf(latest) {
+		for _, f := range files {
+			referenced[f.path] = referenced[f.path] || retained[id] != nil
+		}
+	}
+	return slices.DeleteFunc(findings, func(f Finding) bool { return !referenced[f.File] })
+}

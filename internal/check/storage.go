@@ -1,0 +1,193 @@
+package check
+
+import (
+	"context"
+	"errors"
+	"io"
+	"io/fs"
+	"slices"
+	"strings"
+	"sync"
+
+	icebergio "github.com/apache/iceberg-go/io"
+	"github.com/apache/iceberg-go/table"
+	"github.com/zeebo/xxh3"
+
+	"compactor/internal/parallel"
+	"compactor/internal/store"
+)
+
+const (
+	// minFilesToList is the number of files from which a listing is faster than a request per file.
+	minFilesToList = 2 * parallel.Requests
+	// maxListedPerFile ends a listing that consists mostly of other files.
+	maxListedPerFile = 50
+	// memoryPerIndexedFile gives an index with 32 bytes per file a fifth of the memory.
+	memoryPerIndexedFile = 160
+	// maxStoreFailures is the number of requests that may fail after all retries.
+	maxStoreFailures = 2 * parallel.Requests
+)
+
+// Stat returns the size of a file, bypassing all caches. The error matches fs.ErrNotExist only if
+// the file is definitely missing.
+func Stat(files *store.FS, path string) (int64, error) {
+	info, err := files.Stat(path)
+	if err == nil {
+		return info.Size(), nil
+	}
+	if !errors.Is(err, fs.ErrNotExist) {
+		return 0, err
+	}
+
+	// The response to a HEAD request has no body, so only a GET tells a missing key from a missing bucket.
+	file, _, err := files.OpenTail(path, 1)
+	if err != nil {
+		return 0, err
+	}
+	return 0, errors.Join(errors.New("the object store reports the file as both missing and present"), file.Close())
+}
+
+// failedRequest returns the finding for an error of Stat or of a download.
+func (c *checker) failedRequest(subject Finding, err error) Finding {
+	if errors.Is(err, fs.ErrNotExist) {
+		subject.Repairable = subject.FileType == DataFile // Dropping a delete file would bring rows back.
+		return subject.problem(Missing, "it does not exist")
+	}
+	if !errors.Is(err, fs.ErrPermission) {
+		c.storeFailures.Add(1)
+	}
+	return subject.unchecked(err)
+}
+
+// failedRead returns the finding for a file that could not be decoded.
+func (c *checker) failedRead(subject Finding, storage *watchedStorage, err error) Finding {
+	if storage.err == nil {
+		return subject.problem(Corrupt, "it is unreadable: %v", err)
+	}
+	return c.failedRequest(subject, storage.err)
+}
+
+// watchedStorage remembers a failed request. Decoders do not always wrap the errors of their input,
+// and a timeout must not pass for corruption. It is not safe for concurrent use.
+type watchedStorage struct {
+	icebergio.IO
+	lastPath string
+	err      error
+}
+
+func (s *watchedStorage) Open(path string) (icebergio.File, error) {
+	s.lastPath = path
+	file, err := s.IO.Open(path)
+	if err != nil {
+		s.err = err
+		return nil, s.err
+	}
+	return watchedFile{file, s}, nil
+}
+
+func (s *watchedStorage) observe(n int, err error) (int, error) {
+	if err != nil && err != io.EOF { //nolint:errorlint // A wrapped EOF is a broken connection.
+		s.err = err
+	}
+	return n, err
+}
+
+type watchedFile struct {
+	icebergio.File
+	storage *watchedStorage
+}
+
+func (f watchedFile) Read(p []byte) (int, error) { return f.storage.observe(f.File.Read(p)) }
+
+func (f watchedFile) ReadAt(p []byte, off int64) (int, error) {
+	return f.storage.observe(f.File.ReadAt(p, off))
+}
+
+// sizedFile is the hash of a path, and a size.
+type sizedFile struct {
+	path uint64
+	size int64
+}
+
+func newSizedFile(path string, size int64) sizedFile {
+	if scheme, rest, _ := strings.Cut(path, "://"); scheme == "s3a" || scheme == "s3n" {
+		path = "s3://" + rest
+	}
+	return sizedFile{xxh3.HashString(path), size}
+}
+
+// sizeIndex holds the files that were seen in storage. It can only confirm that a file is as
+// expected, so an incomplete or outdated listing costs requests but causes no finding.
+type sizeIndex struct {
+	files    *store.FS
+	roots    []string // not yet listed
+	capacity int
+
+	mu   sync.Mutex
+	seen map[sizedFile]struct{}
+}
+
+func newSizeIndex(tbl *table.Table, files *store.FS, memory int64) *sizeIndex {
+	props := tbl.Properties()
+	return &sizeIndex{
+		files: files, capacity: int(memory / memoryPerIndexedFile), seen: map[sizedFile]struct{}{},
+		roots: outermost(tbl.Location(), props[table.WriteDataPathKey], props[table.WriteMetadataPathKey]),
+	}
+}
+
+// outermost returns the nonempty directories that are not inside another one.
+func outermost(dirs ...string) (out []string) {
+	for _, dir := range slices.Sorted(slices.Values(dirs)) {
+		dir = strings.TrimRight(dir, "/")
+		if dir != "" && !slices.ContainsFunc(out, func(outer string) bool { return strings.HasPrefix(dir+"/", outer+"/") }) {
+			out = append(out, dir)
+		}
+	}
+	return out
+}
+
+// list lists the table's directories, at most once, if that pays off for the wanted number of files.
+func (x *sizeIndex) list(ctx context.Context, wanted int) {
+	if wanted < minFilesToList {
+		return
+	}
+	for _, root := range x.roots {
+		left := maxListedPerFile * wanted
+		for o, err := range x.files.List(ctx, root) {
+			if left--; err != nil || left < 0 || !x.add(newSizedFile(o.Path, o.Size)) {
+				break
+			}
+		}
+	}
+	x.roots = nil
+}
+
+// add returns false if the index is full.
+func (x *sizeIndex) add(f sizedFile) bool {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if len(x.seen) >= x.capacity {
+		return false
+	}
+	x.seen[f] = struct{}{}
+	return true
+}
+
+func (x *sizeIndex) lacks(f sizedFile) bool {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	_, found := x.seen[f]
+	return !found
+}
+
+// sizeOf is like Stat, but sends no request if the file was seen with the expected size.
+func (x *sizeIndex) sizeOf(path string, expected int64) (int64, error) {
+	if !x.lacks(newSizedFile(path, expected)) {
+		return expected, nil
+	}
+	size, err := Stat(x.files, path)
+	if err == nil {
+		x.add(newSizedFile(path, size))
+	}
+	return size, err
+}
