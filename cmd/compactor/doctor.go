@@ -371,7 +371,8 @@ func (d *doctorRun) checkTable(ctx context.Context) {
 		return
 	}
 	d.table = tgt.table
-	d.add(componentCatalog, "table", checkOK, fmt.Sprintf("%s loaded, format version %d, at %s", tablename.String(d.table.Identifier()), d.table.Metadata().Version(), d.table.Location()), "")
+	d.add(componentCatalog, "table", checkOK, fmt.Sprintf("%s loaded, format version %d, at %s; compactor check verifies its files",
+		tablename.String(d.table.Identifier()), d.table.Metadata().Version(), d.table.Location()), "")
 	if err := tgt.validateProperties(""); err != nil {
 		d.fail(componentCatalog, "table", err, "fix the table properties")
 	}

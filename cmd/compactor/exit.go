@@ -36,6 +36,7 @@ func exitRules() []exitRule {
 		{130, "SIGINT: stopped cleanly", stoppedBy(syscall.SIGINT)},
 		{143, "SIGTERM: stopped cleanly", stoppedBy(syscall.SIGTERM)},
 		{129, "SIGHUP: stopped cleanly", stoppedBy(syscall.SIGHUP)},
+		{6, "broken: check found missing or corrupt files, or wrong metadata", matchesAny(errBrokenTable)},
 		{10, "held: timed out waiting for the claim; the error names the holder", matchesAny(maintenance.ErrClaimHeld, claim.ErrHeld)},
 		{2, "invalid usage or configuration, including PostgreSQL setup (standby, TLS, pooler, grants)", isUsageError},
 		{3, "partial: some tables, steps or file groups were skipped or failed; the rest succeeded", isPartialFailure},
@@ -70,7 +71,7 @@ func withCancelCause(ctx context.Context, err error) error {
 }
 
 // exitCodesBySeverity lists the exit codes from most to least severe.
-var exitCodesBySeverity = [...]int{12, 5, 4, 11, 143, 129, 130, 10, 2, 1, 3, 0}
+var exitCodesBySeverity = [...]int{12, 5, 4, 11, 143, 129, 130, 6, 10, 2, 1, 3, 0}
 
 // mostSevere returns the error that determines the exit code of a run.
 func mostSevere(errs []error) error {

@@ -15,6 +15,7 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/urfave/cli/v2"
 
+	"compactor/internal/check"
 	"compactor/internal/config"
 	"compactor/internal/inspect"
 	"compactor/internal/redact"
@@ -238,7 +239,7 @@ func (i inspector) inspectTable(ctx context.Context, tgt target, orphanMemory in
 
 	h, err := tgt.health(ctx, i.where, i.planOptions(tgt))
 	if err != nil {
-		return h, fmt.Errorf("%s: %w", tgt.displayName, err)
+		return h, fmt.Errorf("%s: %w", tgt.displayName, check.Suggest(err, tgt.displayName))
 	}
 	h.Table = tgt.displayName
 	if i.orphans {

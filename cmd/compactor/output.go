@@ -165,14 +165,16 @@ func isTerminal(stream any) bool {
 
 // publishMetrics exports the metrics of a run. A failure is logged and does not fail the run.
 func (s *session) publishMetrics(ctx context.Context, rep maintenance.Report) {
-	if rep.DryRun {
-		return
+	if !rep.DryRun {
+		s.exportMetrics(ctx, func(ctx context.Context, to metrics.Target) error { return metrics.Publish(ctx, to, rep) })
 	}
+}
 
+func (s *session) exportMetrics(ctx context.Context, publish func(context.Context, metrics.Target) error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 15*time.Second) // Publish even after a signal.
 	defer cancel()
 	cfg := s.cfg.Metrics
-	if err := metrics.Publish(ctx, metrics.Target{Textfile: cfg.Textfile, Pushgateway: string(cfg.Pushgateway), Job: cfg.Job}, rep); err != nil {
+	if err := publish(ctx, metrics.Target{Textfile: cfg.Textfile, Pushgateway: string(cfg.Pushgateway), Job: cfg.Job}); err != nil {
 		s.log.Error().Err(err).Msg("publish metrics")
 	}
 }

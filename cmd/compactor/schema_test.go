@@ -21,6 +21,7 @@ import (
 const (
 	reportSchemaPath = "../../docs/reference/report.schema.json"
 	inspectSchema    = "../../docs/reference/inspect.schema.json"
+	checkSchema      = "../../docs/reference/check.schema.json"
 	doctorSchema     = "../../docs/reference/doctor.schema.json"
 )
 
@@ -32,6 +33,9 @@ func TestDocs_JSONSchemas(t *testing.T) {
 		},
 		inspectSchema: func(w io.Writer) error {
 			return writeSchemaOf(w, "compactor inspect report", inspection{})
+		},
+		checkSchema: func(w io.Writer) error {
+			return writeSchemaOf(w, "compactor check report", checkReport{})
 		},
 		doctorSchema: func(w io.Writer) error {
 			return writeSchemaOf(w, "compactor doctor report", diagnosticReport{})

@@ -75,6 +75,7 @@ func (h Health) WriteText(w io.Writer, o TextOptions) error {
 		}
 		p.rows[len(p.rows)-1].style = rowStyle
 	}
+	p.addLine("integrity", "not checked; use compactor check")
 	return p.write(w, h.Title())
 }
 

@@ -41,7 +41,7 @@ const (
 	nameNotApplicable = "compactor_steps_not_applicable"
 )
 
-// Definitions lists every metric, in the order of the documentation.
+// Definitions lists the metrics of maintenance, in the order of the documentation.
 func Definitions() []Definition {
 	const gauge, histogram = "gauge", "histogram"
 	return []Definition{
@@ -99,11 +99,11 @@ type collector struct {
 	values     map[string][]string
 }
 
-// newCollector registers the metrics and initializes them to 0. A Pushgateway would otherwise keep
+// register registers metrics and initializes them to 0. A Pushgateway would otherwise keep
 // the previous value of a metric that this run does not set.
-func newCollector() *collector {
-	c := &collector{prometheus.NewRegistry(), map[string]*prometheus.GaugeVec{}, map[string]prometheus.Histogram{}, labelValues()}
-	for _, d := range Definitions() {
+func register(definitions []Definition, values map[string][]string) *collector {
+	c := &collector{prometheus.NewRegistry(), map[string]*prometheus.GaugeVec{}, map[string]prometheus.Histogram{}, values}
+	for _, d := range definitions {
 		if d.Type == "histogram" {
 			c.histograms[d.Name] = prometheus.NewHistogram(prometheus.HistogramOpts{Name: d.Name, Help: d.Help, Buckets: prometheus.ExponentialBuckets(0.01, 4, 9)})
 			c.registry.MustRegister(c.histograms[d.Name])
@@ -119,7 +119,12 @@ func newCollector() *collector {
 			g.WithLabelValues(v)
 		}
 	}
+	return c
+}
 
+// newCollector returns the initialized metrics of a maintenance run.
+func newCollector() *collector {
+	c := register(Definitions(), labelValues())
 	for _, step := range c.values["compactor_step_duration_seconds"] {
 		c.set("compactor_steps", 0, step, string(maintenance.StatusDone))
 		for _, limitation := range maintenance.Limitations() {
@@ -240,13 +245,21 @@ type Target struct {
 // textfile is replaced atomically. Both destinations keep the time of the last success after a
 // failed run. Publish is idempotent.
 func Publish(ctx context.Context, target Target, rep maintenance.Report) error {
+	return publish(ctx, target, collect(rep, time.Time{}).registry, func(path string) error { return writeTextfile(path, rep) })
+}
+
+// publish pushes metrics and calls write with the textfile. An existing path must be a regular
+// file, because the rename would destroy a device or a pipe.
+func publish(ctx context.Context, target Target, metrics prometheus.Gatherer, write func(path string) error) error {
 	var errs []error
-	if target.Textfile != "" {
-		errs = append(errs, writeTextfile(target.Textfile, rep))
+	if info, err := os.Stat(target.Textfile); err == nil && !info.Mode().IsRegular() {
+		errs = append(errs, fmt.Errorf("write metrics to %s: not a regular file", target.Textfile))
+	} else if target.Textfile != "" {
+		errs = append(errs, write(target.Textfile))
 	}
 	if target.Pushgateway != "" {
 		client := &http.Client{Timeout: pushTimeout}
-		pusher := push.New(target.Pushgateway, target.Job).Client(client).Gatherer(collect(rep, time.Time{}).registry)
+		pusher := push.New(target.Pushgateway, target.Job).Client(client).Gatherer(metrics)
 		if err := pusher.AddContext(ctx); err != nil {
 			errs = append(errs, fmt.Errorf("push metrics to %s: %w", target.Pushgateway, err))
 		}
@@ -255,18 +268,10 @@ func Publish(ctx context.Context, target Target, rep maintenance.Report) error {
 	return errors.Join(errs...)
 }
 
-// writeTextfile replaces the file, preserving the time of the last success. An existing path must
-// be a regular file, because the rename would destroy a device or a pipe.
+// writeTextfile replaces the file, preserving the time of the last success and the last check.
 func writeTextfile(path string, rep maintenance.Report) error {
-	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
-		return fmt.Errorf("write metrics to %s: not a regular file", path)
-	}
-
-	last, lerr := readLastSuccess(path)
-	if err := prometheus.WriteToTextfile(path, collect(rep, last).registry); err != nil {
-		return errors.Join(lerr, fmt.Errorf("write metrics to %s: %w", path, err))
-	}
-	return lerr
+	last, err := readLastSuccess(path)
+	return errors.Join(err, replaceTextfile(path, collect(rep, last).registry, isCheckMetric))
 }
 
 // readLastSuccess reads the time of the last success from a textfile. It returns zero if there is none.

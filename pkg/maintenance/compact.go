@@ -323,7 +323,7 @@ func (c *compaction) filterSucceeded(results []rewrite.Result) (succeeded []rewr
 			continue
 		}
 
-		entry := Skip{Subject: "group " + r.Group.ID, Reason: r.Err.Error(), Files: len(r.Group.Files), Bytes: r.Group.Bytes}
+		entry := Skip{Subject: "group " + r.Group.ID, Reason: c.suggestCheck(r.Err).Error(), Files: len(r.Group.Files), Bytes: r.Group.Bytes}
 		log := c.Log.Error()
 		if skipped {
 			c.rep.Skipped = append(c.rep.Skipped, entry)

@@ -10,6 +10,8 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/branchview"
+	"compactor/internal/check"
+	"compactor/internal/tablename"
 )
 
 // step holds the state that all maintenance steps have in common, and runs their rounds.
@@ -43,6 +45,9 @@ func (s *step) end(ctx context.Context, err error) (StepReport, error) {
 	}
 
 	if err != nil {
+		if !errors.Is(err, ErrSkipped) {
+			err = s.suggestCheck(err)
+		}
 		s.rep.Status = statusOf(err)
 		keepReason := s.rep.Reason != "" && (errors.Is(err, ErrPartial) || errors.Is(err, ErrSkipped))
 		if !keepReason {
@@ -53,6 +58,9 @@ func (s *step) end(ctx context.Context, err error) (StepReport, error) {
 	s.rep.Duration = Seconds(time.Since(s.started))
 	return s.rep, err
 }
+
+// suggestCheck adds the check command to an error about a missing or corrupt file.
+func (s *step) suggestCheck(err error) error { return check.Suggest(err, tablename.String(s.ident)) }
 
 // isTerminal reports whether err describes the state of the table or its claim. Such an error keeps
 // its class even if the run is also being stopped.

@@ -10,7 +10,7 @@ import (
 // reasonDuplicate explains why a data file with several live manifest entries is skipped. A writer
 // that replays a commit, or an import that runs twice, leaves such entries.
 const reasonDuplicate = "the snapshot lists the data file more than once, so rewriting it could change query results; " +
-	"remove the file from the table and add it once"
+	"run compactor check for details and a fix"
 
 // addData records a live data file entry. Data keeps every entry of a duplicate, because different
 // deletes can apply to each. ByPath keeps the oldest entry, to which the most deletes apply.

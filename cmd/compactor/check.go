@@ -1,0 +1,165 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/apache/iceberg-go/table"
+	"github.com/rs/zerolog"
+	"github.com/urfave/cli/v2"
+
+	"compactor/internal/check"
+	"compactor/internal/inspect"
+	"compactor/internal/metrics"
+	"compactor/internal/redact"
+	"compactor/internal/tablename"
+	"compactor/internal/version"
+	"compactor/pkg/maintenance"
+)
+
+// errBrokenTable means that a check found errors.
+var errBrokenTable = errors.New("the table is broken")
+
+// checkReport is the result of the check command.
+type checkReport struct {
+	Program  string            `json:"program"`
+	Version  string            `json:"version"`
+	At       time.Time         `json:"at"`
+	ExitCode int               `json:"exit_code"`
+	Tables   []check.Report    `json:"tables"`
+	Failed   []inspect.Failure `json:"failed,omitempty"`
+
+	verbose bool
+}
+
+func (r checkReport) WriteText(w io.Writer) error {
+	var sections []string
+	for _, t := range r.Tables {
+		sections = append(sections, t.Text(r.verbose))
+	}
+	for _, f := range r.Failed {
+		sections = append(sections, fmt.Sprintf("%s: could not check: %s\n", f.Table, tablename.EscapeAndJoinLines(f.Error)))
+	}
+	return writeLines(w, strings.Join(sections, "\n"))
+}
+
+func checkCommand(env environment) *cli.Command {
+	return &cli.Command{
+		Name:      "check",
+		ArgsUsage: tableArgsUsage,
+		Flags: slices.Concat([]cli.Flag{
+			&cli.BoolFlag{Name: "all-snapshots", Usage: "check every snapshot, not only the heads of branches and tags"},
+			&cli.BoolFlag{Name: "read-data", Usage: "also read all data and delete files"},
+			&cli.StringFlag{Name: "read-data-subset", Usage: "also read a random `PERCENT` of the files, such as 5%"},
+		}, selectionFlags(), globalFlags()),
+		Action: documentAction(env, runCheck),
+	}
+}
+
+func checkOptions(c *cli.Context) (check.Options, error) {
+	fraction, isSubset, err := parseFlag(c, "read-data-subset", parsePercentage)
+	if boolFlag(c, "read-data") {
+		if isSubset {
+			return check.Options{}, usagef("--read-data cannot be combined with --read-data-subset")
+		}
+		fraction = 1
+	}
+	return check.Options{AllSnapshots: boolFlag(c, "all-snapshots"), ReadData: fraction, FindIntact: true}, err
+}
+
+// parsePercentage converts a value such as 5% to a fraction.
+func parsePercentage(raw string) (float64, error) {
+	number, hasUnit := strings.CutSuffix(raw, "%")
+	if percent, err := strconv.ParseFloat(number, 64); err == nil && hasUnit && percent > 0 && percent <= 100 {
+		return percent / 100, nil
+	}
+	return 0, fmt.Errorf("%q: expected a percentage above 0%% and up to 100%%, such as 5%%", raw)
+}
+
+func runCheck(c *cli.Context, env environment) (document, error) {
+	tables, err := selectTables(c)
+	if err != nil {
+		return nil, err
+	}
+	o, err := checkOptions(c)
+	if err != nil {
+		return nil, err
+	}
+
+	s, err := openSession(c, env, sessionOptions{runsSteps: true, catalog: true})
+	if err != nil {
+		if offline, openErr := openSession(c, env, sessionOptions{logLevel: zerolog.ErrorLevel}); openErr == nil {
+			offline.publishCheckMetrics(c.Context, checkReport{ExitCode: exitCode(withCancelCause(c.Context, err))})
+		}
+		return nil, err
+	}
+	defer s.close()
+
+	idents, listFailures, err := tables.resolve(c.Context, s)
+	if err != nil {
+		s.publishCheckMetrics(c.Context, checkReport{ExitCode: exitCode(withCancelCause(c.Context, err))})
+		return nil, err
+	}
+
+	doc := checkReport{Program: "compactor", Version: version.Get().Version, At: s.started, Tables: []check.Report{}, verbose: boolFlag(c, "verbose")}
+	var errs []error
+	fail := func(name string, err error) {
+		doc.Failed = append(doc.Failed, inspect.Failure{Table: name, Error: redact.String(err.Error())})
+		errs = append(errs, withCancelCause(c.Context, err))
+	}
+	for _, failure := range listFailures {
+		fail(failure.name, failure.err)
+	}
+	for _, ident := range idents {
+		if rep, err := s.checkIntegrity(c.Context, ident, o); err != nil {
+			fail(tablename.String(ident), err)
+		} else {
+			doc.Tables, errs = append(doc.Tables, rep), append(errs, checkOutcome(rep))
+		}
+	}
+
+	outcome := mostSevere(errs)
+	doc.ExitCode = exitCode(outcome)
+	s.publishCheckMetrics(c.Context, doc)
+	return doc, outcome
+}
+
+func (s *session) checkIntegrity(ctx context.Context, ident table.Identifier, o check.Options) (check.Report, error) {
+	task := s.progress.StartPhase(tablename.String(ident)+" check", "loading")
+	defer task.Done()
+
+	o.Memory, o.Progress = s.memory-baseMemory, task.SetFiles
+	o.Reload = func(ctx context.Context) (*table.Table, error) { return s.catalog.LoadTable(ctx, ident) }
+	tbl, err := o.Reload(ctx)
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, table.ErrInvalidMetadata) {
+		err = fmt.Errorf("%w; restore the metadata file, or register the table again with an earlier one", err)
+	}
+	if err != nil {
+		return check.Report{}, err
+	}
+	return check.Table(ctx, tbl, o)
+}
+
+// checkOutcome returns the error that determines the exit code for a report.
+func checkOutcome(rep check.Report) error {
+	switch rep.Status {
+	case check.Broken:
+		return fmt.Errorf("%s: %w", rep.Table, errBrokenTable)
+	case check.Incomplete:
+		return fmt.Errorf("%s: some files could not be checked: %w", rep.Table, maintenance.ErrPartial)
+	default:
+		return nil
+	}
+}
+
+func (s *session) publishCheckMetrics(ctx context.Context, doc checkReport) {
+	run := metrics.CheckRun{Started: s.started, Finished: time.Now(), ExitCode: doc.ExitCode, Tables: doc.Tables, Failed: len(doc.Failed)}
+	s.exportMetrics(ctx, func(ctx context.Context, to metrics.Target) error { return metrics.PublishCheck(ctx, to, run) })
+}

@@ -1,0 +1,62 @@
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"compactor/internal/check/checktest"
+	"compactor/internal/tabletest"
+)
+
+func TestCheck_ReportsMissingFile(t *testing.T) {
+	t.Parallel()
+	config, tbl := sampleTable(t, "watched.empty")
+	textfile := filepath.Join(t.TempDir(), "compactor.prom")
+	f := &fixture{t: t, env: map[string]string{"COMPACTOR_CONFIG": config, "COMPACTOR_METRICS_TEXTFILE": textfile}}
+	requireMetrics := func(lines ...string) {
+		raw, err := os.ReadFile(textfile)
+		require.NoError(t, err)
+		for _, line := range lines {
+			require.Contains(t, string(raw), "\n"+line)
+		}
+	}
+
+	r := f.compactor("check", "--all", "--read-data-subset", "100%")
+	require.Zero(t, r.code, r.stdout+r.stderr)
+	require.Contains(t, r.stdout, "watched.events: intact")
+	require.Regexp(t, `read +6 files`, r.stdout)
+
+	lost := checktest.Open(t, tbl).Remove(tabletest.Files(t, tbl)[0])
+	r = f.compactor("compact", "watched.events")
+	require.Contains(t, r.stdout, "run compactor check watched.events")
+	requireMetrics("compactor_check_exit_code 0", "compactor_run_exit_code ")
+
+	r = f.compactor("check", "-o", "json", "watched.*", "watched.missing")
+	require.Equal(t, 6, r.code, r.stderr)
+	require.Contains(t, r.stdout, lost)
+	requireMatchesSchemaFile(t, checkSchema, r.stdout)
+	requireMetrics("compactor_check_exit_code 6", `compactor_check_findings{kind="missing",severity="error"} 1`, "compactor_run_exit_code ")
+
+	checktest.Open(t, tbl).Truncate(tbl.CurrentSnapshot().ManifestList)
+	require.Contains(t, f.compactor("inspect", "watched.events").stdout, "run compactor check watched.events")
+
+	for _, subset := range []string{"5", "0%", "101%", "NaN%"} {
+		require.Equal(t, 2, f.compactor("check", "--read-data-subset", subset, "watched.events").code, subset)
+	}
+}
+
+// S3 answers a HEAD request with the same 404 for a missing bucket and a missing key.
+func TestCheck_MissingBucketIsNotAMissingFile(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	tabletest.AppendFilesInOneCommit(t, f.create(), 1, 3)
+	victim := checktest.Open(t, f.load())
+	victim.EditEntry(victim.Files(checktest.IsData)[0], func(r checktest.Record) { r["file_path"] = "s3://no-such-bucket/a.parquet" })
+
+	r := f.runOnTable("check")
+	require.Equal(t, 3, r.code, r.stdout)
+	require.Contains(t, r.stdout, `"could-not-check"`)
+}
