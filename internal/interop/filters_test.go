@@ -15,6 +15,7 @@ import (
 func (h *harness) checkFilters(when string, tables ...string) {
 	h.t.Helper()
 	for _, name := range tables {
+		h.mustRun(name, "check", "--read-data") // Older snapshots may have malformed manifests.
 		for engine, call := range map[string]string{
 			"PyIceberg": "list(filters.pyiceberg_filters(catalog.load_table(%q)))", "DuckDB": "filters.duck_filters(duck, 'lake.' + %q)",
 		} {

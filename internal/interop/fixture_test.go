@@ -151,6 +151,7 @@ func (h *harness) loadFixture(engine, table string) []string {
 
 	h.register(table, saved.Metadata)
 	h.dropAtEnd(table)
+	h.requireIntact(table)
 	return saved.Rows
 }
 
@@ -177,9 +178,11 @@ func (h *harness) everyStep(table string, flags ...string) (code int, steps []st
 // runEveryStep is everyStep for a table on which all steps must succeed. It returns the steps by name.
 func (h *harness) runEveryStep(table string, flags ...string) map[string]step {
 	h.t.Helper()
+	h.requireIntact(table)
 	code, steps, log := h.everyStep(table, flags...)
 	require.Zero(h.t, code, "%+v\n%s", steps, log)
 	require.Len(h.t, steps, 5, log)
+	h.requireIntact(table)
 
 	byName := make(map[string]step)
 	for _, s := range steps {

@@ -212,9 +212,11 @@ func (h *harness) maintain(table string, readers []reader, conditions ...string)
 		require.NotEmpty(h.t, s.rows, "the condition must match at least one row: %s", s.where)
 	}
 
+	h.requireIntact(table)
 	code, steps, log := h.compactor(table, "run", "--rewrite-all", "--verify")
 	require.Zero(h.t, code, "%+v\n%s", steps, log)
 	require.Equal(h.t, "done", steps[0].Status, steps[0].Reason)
+	h.requireIntact(table)
 
 	for i, s := range h.scan(table, readers, conditions...) {
 		assert.Equal(h.t, before[i].rows, s.rows, "%s where %q", s.reader.name, s.where)

@@ -71,6 +71,7 @@ func (h *harness) checkRandomTable(t *testing.T, seed uint64) {
 	}
 	code, steps, log := inner.compactor(name, "run", append(pick(rt.r, flags), "--verify")...)
 	require.Zero(t, code, "%+v\n%s", steps, log)
+	inner.mustRun(name, "check", "--read-data") // Older snapshots may have malformed manifests.
 
 	for i, s := range inner.scan(name, []reader{duckDBReader}, conditions...) {
 		assert.Equal(t, before[i].rows, s.rows, "where %q", s.where)

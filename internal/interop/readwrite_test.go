@@ -18,6 +18,7 @@ for i in range(6):
     append(name, id=[10 * i + k for k in range(5)], s=["%%s-%%d" %% ("ä" * 30, i)] * 4 + [None], d=[i - 3] * 5)
 `, h.table("t")))
 
+	h.assertCheckFindsCorruptions("t")
 	steps := h.maintain("t", []reader{pyIcebergReader, duckDBReader}, "id >= 20 AND id < 40", "s IS NULL", "d < '1970-01-01'")
 	assert.Equal(t, 1, steps[0].Rewritten.FilesOut)
 }

@@ -230,6 +230,7 @@ func (s *soak) maintain(r *rand.Rand, stop <-chan struct{}) {
 			{"compact", "--rewrite-all", "--strategy", "sort", "--sort-order", "s"}, {"compact", "--min-input-files", "2", "--on-conflict", "rebase"},
 			{"compact", "--min-input-files", "100", "--rewrite-deletes"}, {"manifests"},
 			{"expire", "--older-than", "3s", "--retain-last", "2"}, {"run", "--min-input-files", "2"}, orphansArgs,
+			{"check", "--read-data", "--all-snapshots"},
 		})
 		s.runCommand(r, args)
 	}
@@ -266,6 +267,7 @@ func (s *soak) runCommand(r *rand.Rand, args []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.outputs = append(s.outputs, output)
+	assert.NotEqual(s.t, exitBroken, code, output)
 	if strings.Contains(output, "panic:") || strings.Contains(output, "fatal error:") {
 		s.crashes = append(s.crashes, output)
 	}
@@ -401,6 +403,7 @@ func TestSoak(t *testing.T) {
 				assert.Zero(t, code, "%v %+v\n%s", args, steps, log)
 			}
 			s.check()
+			s.requireIntact("t")
 			assert.Empty(t, s.crashes)
 
 			for event, n := range s.counts {

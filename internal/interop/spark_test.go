@@ -52,6 +52,7 @@ func TestSpark_PositionDeletes(t *testing.T) {
 			}
 			h.spark("t", "DELETE FROM {t} WHERE id IN (2, 4, 12, 25)", "UPDATE {t} SET s = 'changed' WHERE id = 21")
 
+			h.assertCheckFindsCorruptions("t")
 			h.maintain("t", allReaders(), "id > 12", "s = 'changed'", "p IS NULL", "p = 'even/x'")
 			assert.Empty(t, tabletest.DeleteFilePaths(t, h.load("t")))
 		})
@@ -68,6 +69,7 @@ func TestSpark_DeletionVectorsAndRowLineage(t *testing.T) {
 	h.spark("t", "DELETE FROM {t} WHERE id IN (2, 4, 12)", "UPDATE {t} SET s = 'changed' WHERE id = 21")
 
 	lineage := reader{"Spark with row ids", spark, "spark_rows(%q, %q, '*, _row_id, _last_updated_sequence_number')"}
+	h.assertCheckFindsCorruptions("t")
 	h.maintain("t", []reader{duckDBReader, sparkReader, lineage}, "id > 12", "s = 'changed'")
 	assert.Empty(t, tabletest.DeleteFilePaths(t, h.load("t")))
 
