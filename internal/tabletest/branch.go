@@ -4,7 +4,6 @@ import (
 	"context"
 	"testing"
 
-	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 )
@@ -13,7 +12,7 @@ import (
 func AppendToBranch(tb testing.TB, tbl *table.Table, branch, rows string) *table.Table {
 	tb.Helper()
 	ctx, tx := context.Background(), tbl.NewTransactionOnBranch(branch)
-	require.NoError(tb, tx.AddDataFiles(ctx, []iceberg.DataFile{WriteFile(tb, tbl, rows)}, nil, table.WithoutAutoNameMapping()))
+	require.NoError(tb, tx.NewRowDelta(nil).AddRows(WriteFile(tb, tbl, rows)).Commit(ctx))
 
 	next, err := tx.Commit(ctx)
 	require.NoError(tb, err)

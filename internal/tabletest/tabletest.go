@@ -115,7 +115,7 @@ func AppendFilesInOneCommit(tb testing.TB, tbl *table.Table, files, rows int) *t
 	}
 
 	tx := tbl.NewTransaction()
-	require.NoError(tb, tx.AddDataFiles(ctx, added, nil, table.WithoutAutoNameMapping()))
+	require.NoError(tb, tx.NewRowDelta(nil).AddRows(added...).Commit(ctx)) // AddDataFiles does not assign row IDs.
 	next, err := tx.Commit(ctx)
 	require.NoError(tb, err)
 	return next
