@@ -216,13 +216,7 @@ func (w *conversionCommit) stage(ctx context.Context, tbl *table.Table) (table.T
 }
 
 func (w *conversionCommit) unusedFiles(superseded []string) []string {
-	added := make(map[string]bool)
-	for _, a := range w.changes.Add {
-		added[a.File.FilePath()] = true
-	}
-	return slices.DeleteFunc(slices.Concat(w.written.Paths(), superseded), func(path string) bool {
-		return added[path] || w.manifests.References(path)
-	})
+	return withoutCommitted(slices.Concat(w.written.Paths(), superseded), w.changes, &w.manifests)
 }
 
 func (w *conversionCommit) recordCommit(rep *RoundReport, snapshotID int64) {

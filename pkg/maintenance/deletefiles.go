@@ -3,6 +3,7 @@ package maintenance
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
 
@@ -71,7 +72,7 @@ func (c *compaction) runDeleteRounds(ctx context.Context) error {
 	return nil
 }
 
-// prepareDeleteRound is the prepareFunc of a delete round. A conflict causes it to run again.
+// prepareDeleteRound is the prepareFunc of a delete round.
 func (c *compaction) prepareDeleteRound(ctx context.Context, tbl *table.Table, rep *RoundReport) (*preparedCommit, error) {
 	c.moreDeletes = false
 	plan, err := c.plan.Replan(ctx, tbl)
@@ -94,25 +95,74 @@ func (c *compaction) prepareDeleteRound(ctx context.Context, tbl *table.Table, r
 		return nil, nil // Nothing to commit.
 	}
 
+	w := &deleteCommit{compaction: c, round: strconv.Itoa(rep.Round), written: filePaths(change.Added), head: plan, change: change}
+	return &preparedCommit{
+		change:   snapshotChange{round: w.round},
+		stage:    w.stage,
+		onCommit: func(res commitResult) { w.recordCommit(rep, res.snapshotID) },
+		rebaser:  w,
+	}, nil
+}
+
+// deleteCommit is the work of one delete round. It implements rebaser.
+type deleteCommit struct {
+	compaction *compaction
+	round      string
+	written    []string // new delete files, including those that a rebase has dropped
+
+	head      *plan.Plan // of the snapshot that change applies to
+	change    rewrite.DeleteRewrite
+	manifests manifest.Replacement
+}
+
+// verify does nothing, because rewrite.RewriteDeletes has read the new files back.
+func (*deleteCommit) verify(context.Context, *table.Table) error { return nil }
+
+func (w *deleteCommit) rebase(ctx context.Context, tbl *table.Table) (err error) {
+	if w.head, err = w.head.Refresh(ctx, tbl); err != nil {
+		return fmt.Errorf("plan %s on its new head: %w", tableName(tbl), err)
+	}
+	if w.change, err = w.change.Rebase(ctx, tbl, w.head); err != nil {
+		return fmt.Errorf("rebase delete files of %s: %w", tableName(tbl), err)
+	}
+	if w.change.Empty() && len(w.head.Malformed) == 0 {
+		return fmt.Errorf("another writer has changed the same delete files of %s: %w", tableName(tbl), ErrConflict)
+	}
+	return nil
+}
+
+func (w *deleteCommit) stage(ctx context.Context, tbl *table.Table) (table.TableCommit, error) {
+	return w.manifests.Stage(ctx, tbl, w.change.Changes(), time.Now(), w.compaction.snapshotSummary(w.round))
+}
+
+func (w *deleteCommit) unusedFiles(superseded []string) []string {
+	written := slices.Compact(slices.Concat(w.written, superseded)) // Deletion vectors share files.
+	return withoutCommitted(written, w.change.Changes(), &w.manifests)
+}
+
+// withoutCommitted removes from paths the files that changes add and the manifests that were last staged.
+func withoutCommitted(paths []string, changes rewrite.FileChanges, manifests *manifest.Replacement) []string {
+	added := make(map[string]bool)
+	for _, a := range changes.Add {
+		added[a.File.FilePath()] = true
+	}
+	return slices.DeleteFunc(paths, func(path string) bool { return added[path] || manifests.References(path) })
+}
+
+func (w *deleteCommit) recordCommit(rep *RoundReport, snapshotID int64) {
+	c, change := w.compaction, w.change
+
 	// If writers add deletes as fast as rounds merge them, the rest is left for the next run.
 	shrinking := c.deleteBacklog == 0 || change.Remaining < c.deleteBacklog
-	c.moreDeletes = change.Remaining > 0 && shrinking
+	c.moreDeletes, c.deleteBacklog = change.Remaining > 0 && shrinking, change.Remaining
 
-	round := strconv.Itoa(rep.Round)
-	return &preparedCommit{
-		change: snapshotChange{round: round},
-		stage: func(ctx context.Context, tbl *table.Table) (table.TableCommit, error) {
-			return manifest.Replace(ctx, tbl, change.Changes(), time.Now(), c.snapshotSummary(round))
-		},
-		onCommit: func(res commitResult) {
-			rep.SnapshotID, c.deleteBacklog = &res.snapshotID, change.Remaining
-			removed := len(change.Unused) + len(change.Merged)
-			c.rep.DeletesRemoved += removed
-			c.rep.DeletesAdded += len(change.Added)
-			c.rep.countEqualityDeletes(plan.Live, change.Unused)
-			c.rep.ManifestsRepaired += len(plan.Malformed)
-			c.Log.Info().Str("table", tableName(tbl)).Int("round", rep.Round).Int64("snapshot_id", res.snapshotID).
-				Int("files_in", removed).Int("files_out", len(change.Added)).Msg("delete files committed")
-		},
-	}, nil
+	rep.SnapshotID = &snapshotID
+	removed := len(change.Unused) + len(change.Merged)
+	c.rep.DeletesRemoved += removed
+	c.rep.DeletesAdded += len(change.Added)
+	c.rep.countEqualityDeletes(w.head.Live, change.Unused)
+	c.rep.ManifestsRepaired += len(w.head.Malformed)
+
+	c.Log.Info().Str("table", identString(c.ident)).Int("round", rep.Round).Int64("snapshot_id", snapshotID).
+		Int("files_in", removed).Int("files_out", len(change.Added)).Msg("delete files committed")
 }

@@ -1,12 +1,15 @@
 package maintenance
 
 import (
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/branchview"
 	"compactor/internal/tabletest"
 )
 
@@ -115,4 +118,52 @@ func TestCompact_RemovesMergedDeletesAfterConflict(t *testing.T) {
 	require.NoError(t, err)
 	assert.Equal(t, 1, rep.DeletesAdded)
 	assert.Len(t, tabletest.Rows(t, f.load()), 4)
+}
+
+func TestCompact_RebasesMergedDeletes(t *testing.T) {
+	for name, c := range map[string]struct {
+		write  func(*fixture)
+		reused bool
+	}{
+		"append":          {func(f *fixture) { f.appendToBranch(table.MainBranch, 100) }, true},
+		"other branch":    {func(f *fixture) { f.appendToBranch(auditBranch, 100) }, true},
+		"equality delete": {func(f *fixture) { f.deleteKeys(5, 1) }, true},
+		"position delete": {func(f *fixture) { f.deleteByPosition(5) }, true},
+		"rollback":        {func(f *fixture) { f.rollBackTo(*f.load().CurrentSnapshot().ParentSnapshotID) }, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t, fixtureOptions{})
+			f.createWithPositionDeletes()
+			var rows, files []string
+			f.cat.beforeCommit = func() {
+				f.cat.beforeCommit = nil
+				c.write(f)
+				rows, files = tabletest.Rows(t, f.load()), f.files()
+			}
+
+			rep, err := f.compact(convertOptions())
+			require.NoError(t, err)
+			require.Equal(t, 1, rep.DeletesAdded)
+			require.Equal(t, rows, tabletest.Rows(t, f.load()))
+
+			mergedAgain := slices.ContainsFunc(f.files(), func(path string) bool {
+				return strings.HasSuffix(path, ".parquet") && !slices.Contains(files, path)
+			})
+			require.Equal(t, c.reused, !mergedAgain)
+		})
+	}
+}
+
+// The rollback restores the data files, and with them the need for the delete.
+func TestCompact_KeepsDanglingDeleteAfterRollback(t *testing.T) {
+	f := newFixture(t, fixtureOptions{})
+	f.createWithDanglingDelete()
+	f.cat.beforeCommit = func() {
+		f.cat.beforeCommit = nil
+		f.rollBackTo(branchview.History(f.load().Metadata())[2].SnapshotID)
+	}
+
+	_, err := f.compact(convertOptions())
+	require.NoError(t, err)
+	require.Len(t, tabletest.Rows(t, f.load()), 5)
 }

@@ -37,6 +37,17 @@ type DeleteRewrite struct {
 
 	sequence map[string]int64 // added file → data sequence number
 	created  []string
+
+	version    int // format version of the table
+	snapshot   *plan.Snapshot
+	partitions []mergedPartition
+}
+
+func newDeleteRewrite(tbl *table.Table, planned *plan.Plan) DeleteRewrite {
+	return DeleteRewrite{
+		SnapshotID: planned.SnapshotID, Unused: planned.Unused,
+		sequence: make(map[string]int64), version: tbl.Metadata().Version(), snapshot: planned.Snapshot,
+	}
 }
 
 // Empty reports whether there is nothing to commit.
@@ -62,7 +73,7 @@ func (d DeleteRewrite) Changes() FileChanges {
 // The new files are read back and compared with the old files, and a mismatch wraps ErrIntegrity.
 // On any error or cancellation, the new files are deleted. The table is not changed.
 func RewriteDeletes(ctx context.Context, tbl *table.Table, planned *plan.Plan, merge bool) (DeleteRewrite, error) {
-	out := DeleteRewrite{SnapshotID: planned.SnapshotID, Unused: planned.Unused, sequence: make(map[string]int64)}
+	out := newDeleteRewrite(tbl, planned)
 	if snap := tbl.CurrentSnapshot(); snap == nil || snap.SnapshotID != planned.SnapshotID {
 		return out, fmt.Errorf("rewrite deletes of snapshot %d: it is not the table's current snapshot", planned.SnapshotID)
 	}
@@ -120,13 +131,16 @@ func (m *deleteMerger) mergeAll(ctx context.Context, out *DeleteRewrite) error {
 		return err
 	}
 	for i, s := range scopes {
-		out.replace(s.Deletes, added[i])
+		out.replace(s, added[i])
 	}
-
-	// An unused file is removed as part of the merge, and must not be listed twice.
-	merged := newFileSet(out.Merged)
-	out.Unused = slices.DeleteFunc(slices.Clone(out.Unused), func(df iceberg.DataFile) bool { return merged[df] })
+	out.omitMergedFromUnused()
 	return nil
+}
+
+// omitMergedFromUnused keeps an unused file that is removed as part of a merge from being listed twice.
+func (d *DeleteRewrite) omitMergedFromUnused() {
+	merged := newFileSet(d.Merged)
+	d.Unused = slices.DeleteFunc(slices.Clone(d.Unused), func(df iceberg.DataFile) bool { return merged[df] })
 }
 
 // mergePartition writes and verifies the new delete files of a partition.
@@ -143,9 +157,11 @@ func (m *deleteMerger) mergePartition(ctx context.Context, s *plan.PartitionDele
 }
 
 // replace records the merge of one partition.
-func (d *DeleteRewrite) replace(merged []*plan.Entry, added []iceberg.DataFile) {
+func (d *DeleteRewrite) replace(s *plan.PartitionDeletes, added []iceberg.DataFile) {
+	d.partitions = append(d.partitions, mergedPartition{s, added})
+
 	var sequence int64
-	for _, e := range merged {
+	for _, e := range s.Deletes {
 		sequence = max(sequence, e.Sequence)
 		d.Merged = append(d.Merged, e.File)
 	}

@@ -284,3 +284,27 @@ func TestRewriteDeletes_DetectsMismatch(t *testing.T) {
 		}
 	}
 }
+
+// The merge would add a second deletion vector for the data file.
+func TestRewriteDeletes_RebaseDropsOutdatedVector(t *testing.T) {
+	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+	e.appendSeries(0, 10)
+	e.appendSeries(10, 10)
+	data, _ := e.files()
+	first, second := position{data[0].FilePath(), 1}, position{data[1].FilePath(), 1}
+	e.deletePositions(data[0], first, second)
+	e.commit(func(tx *table.Transaction) { require.NoError(t, tx.UpgradeFormatVersion(3)) })
+	d, err := RewriteDeletes(t.Context(), e.load(), e.plan(plan.Options{}), true)
+	require.NoError(t, err)
+
+	e.appendSeries(20, 1)
+	d, err = d.Rebase(t.Context(), e.load(), e.plan(plan.Options{}))
+	require.NoError(t, err)
+	require.Len(t, d.Added, 2)
+
+	e.commitDeletionVectors(first)
+	d, err = d.Rebase(t.Context(), e.load(), e.plan(plan.Options{}))
+	require.NoError(t, err)
+	require.True(t, d.Empty())
+	require.Equal(t, 1, d.Remaining)
+}
