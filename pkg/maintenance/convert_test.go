@@ -220,3 +220,28 @@ func TestConvert_KeepsDeletesOfUncoveredFiles(t *testing.T) {
 	require.ErrorContains(t, err, data[0])
 	require.Zero(t, f.claim.acquired)
 }
+
+// The branch's deletes were committed as delete snapshots, and those of main as an overwrite.
+func TestConvert_OnBranch(t *testing.T) {
+	for _, version := range []string{"2", "3"} {
+		f := newFixture(t, fixtureOptions{})
+		f.createWithEqualityDeletes(version)
+		f.pointRef(auditBranch, table.BranchRef, table.MainBranch)
+		f.deleteKeys(20, 2)
+		f.editMetadata(func(meta map[string]any) {
+			snapshots := meta["snapshots"].([]any)
+			snapshots[len(snapshots)-1].(map[string]any)["summary"].(map[string]any)["operation"] = "overwrite"
+		})
+		var want []any
+		f.afterRoundLoads(func() {
+			f.appendToBranch(table.MainBranch, 100)
+			want = f.branchInvariants()
+		})
+
+		rep, err := f.maintainer.Compact(t.Context(), f.loadAudit(), convertOptions())
+		require.NoError(t, err)
+		require.Equal(t, []int{1, 0}, []int{rep.DeletesConverted, rep.EqualityFiles})
+		require.Equal(t, want, f.branchInvariants())
+		require.Equal(t, table.OpDelete, f.load().SnapshotByID(*rep.Rounds[0].SnapshotID).Summary.Operation)
+	}
+}

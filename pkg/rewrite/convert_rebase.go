@@ -6,6 +6,7 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/branchview"
 	"compactor/internal/deletefile"
 	"compactor/pkg/rewrite/plan"
 )
@@ -54,21 +55,15 @@ func (c *Conversion) Rebase(ctx context.Context, tbl *table.Table, head *plan.Pl
 // overwrite and delete snapshots. It would commit, and restore the deleted rows. For the same reason,
 // the new files must have the sequence number of their commit.
 //
-// Streaming readers skip each of the two operations only on request, so the choice follows the table's writer.
+// Spark's streaming reader skips each of the two operations only on request. A reader that gets past any
+// such snapshot of the branch also gets past the latest, so its operation is the safest choice.
 func conversionOperation(tbl *table.Table) table.Operation {
-	operation := table.OpOverwrite
-	for _, s := range tbl.Metadata().Snapshots() {
-		if s.Summary == nil || s.Summary.Properties.GetInt64("added-equality-deletes", 0) == 0 {
-			continue
-		}
-		if s.Summary.Operation == table.OpOverwrite {
-			return table.OpOverwrite
-		}
-		if s.Summary.Operation == table.OpDelete {
-			operation = table.OpDelete
+	for _, s := range branchview.History(tbl.Metadata()) {
+		if s.Summary != nil && (s.Summary.Operation == table.OpOverwrite || s.Summary.Operation == table.OpDelete) {
+			return s.Summary.Operation
 		}
 	}
-	return operation
+	return table.OpOverwrite
 }
 
 // rebaseOutputs drops the outputs of removed data files, and replaces outdated deletion vectors.
