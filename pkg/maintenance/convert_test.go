@@ -245,3 +245,48 @@ func TestConvert_OnBranch(t *testing.T) {
 		require.Equal(t, table.OpDelete, f.load().SnapshotByID(*rep.Rounds[0].SnapshotID).Summary.Operation)
 	}
 }
+
+// No data file that the step has surveyed needs the delete, so it looks covered.
+func TestConvert_KeepsDeletesOfPrunedFiles(t *testing.T) {
+	f, o := newFixture(t, fixtureOptions{}), batchOptions(5)
+	f.createTwoPartitions()
+	f.cat.beforeCommit = func() {
+		f.cat.beforeCommit = nil
+		tabletest.CommitEqualityDelete(t, f.load(), tabletest.WriteFile(t, f.load(), `[{"id":8,"s":"b"}]`))
+	}
+
+	o.Plan.Where, o.RewriteDeletes = "s = 'a'", true
+	rep, err := f.compact(o)
+	require.NoError(t, err)
+	require.Equal(t, 3, rep.Before.PrunedFiles)
+	require.Len(t, tabletest.Rows(t, f.load()), 11)
+}
+
+func TestConvert_SkipsDroppedKeyColumn(t *testing.T) {
+	f := newFixture(t, fixtureOptions{})
+	f.createWithFiles(2)
+	f.deleteKeys(1, 1)
+	tx := f.load().NewTransaction()
+	require.NoError(t, tx.UpdateSchema(true, false).DeleteColumn([]string{"id"}).Commit())
+	_, err := tx.Commit(t.Context())
+	require.NoError(t, err)
+
+	_, err = f.compact(convertOptions())
+	require.ErrorIs(t, err, ErrSkipped)
+	require.ErrorContains(t, err, "--delete-file-threshold 1")
+	require.Zero(t, f.claim.acquired)
+}
+
+// Only the conversion reveals the delete ratio of a file. No run rewrites more than its dry run lists.
+func TestConvert_Converges(t *testing.T) {
+	f := newFixture(t, fixtureOptions{})
+	f.createWithEqualityDeletes("3")
+	f.deleteKeys(20, 5)
+
+	for _, want := range []struct{ converted, rewritten, commits int }{{2, 0, 1}, {0, 1, 1}, {0, 0, 0}} {
+		rep, err := f.compact(CompactOptions{RewriteDeletes: true, Plan: plan.Options{MinFileSize: 1}})
+		require.NoError(t, err)
+		require.Equal(t, []int{want.converted, want.rewritten}, []int{rep.DeletesConverted, rep.Rewritten.FilesIn})
+		require.Len(t, rep.Rounds, want.commits)
+	}
+}
