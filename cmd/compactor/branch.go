@@ -52,3 +52,7 @@ func (t target) rejectBranch(step string, err error) (maintenance.StepReport, er
 func branchUsageError(err error) error {
 	return usagef("%s", strings.TrimSuffix(err.Error(), ": "+maintenance.ErrSkipped.Error()))
 }
+
+func lacksBranch(err error) bool {
+	return maintenance.LimitationOf(err) == maintenance.LimitationNoBranch
+}

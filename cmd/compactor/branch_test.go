@@ -66,6 +66,10 @@ func TestBranch_TagOrUnknownName(t *testing.T) {
 	require.Zero(t, r.code, r.stdout+r.stderr)
 	require.Contains(t, r.stdout, `"limitation": "no-branch"`)
 	require.Zero(t, f.commitCount())
+
+	r = f.compactor("inspect", "--config", f.config, "--branch", "staging", f.ident[0]+".*")
+	require.Zero(t, r.code, r.stdout+r.stderr)
+	require.Contains(t, r.stdout, `skipped: the table has no branch "staging"`)
 }
 
 func TestBranch_MainTakesTheSequenceNumber(t *testing.T) {

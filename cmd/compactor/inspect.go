@@ -35,7 +35,14 @@ type inspection struct {
 	ExitCode int               `json:"exit_code"`
 	Tables   []inspect.Health  `json:"tables"`
 	Failed   []inspect.Failure `json:"failed,omitempty"`
+	Skipped  []skippedTable    `json:"skipped,omitempty"`
 	Error    string            `json:"error,omitempty"` // failure to write the HTML report
+}
+
+// skippedTable is a table that --all or a glob selected, but that lacks the branch.
+type skippedTable struct {
+	Table  string `json:"table"`
+	Reason string `json:"reason"`
 }
 
 func inspectCommand(env environment) *cli.Command {
@@ -151,8 +158,12 @@ func (i inspector) inspectAll(ctx context.Context) (doc inspection, outcome, err
 	healths, tableErrs := i.inspectConcurrently(ctx, idents)
 	for n, ident := range idents {
 		h, err := healths[n], tableErrs[n]
+		name := tablename.String(ident)
+		if lacksBranch(err) {
+			doc.Skipped = append(doc.Skipped, skippedTable{Table: name, Reason: branchUsageError(err).Error()})
+			continue
+		}
 		if err != nil {
-			name := tablename.String(ident)
 			doc.Failed = append(doc.Failed, inspect.Failure{Table: name, Error: strings.TrimPrefix(redact.String(err.Error()), name+": ")})
 			errs = append(errs, err)
 			continue
@@ -183,6 +194,9 @@ func (d inspectionText) WriteText(w io.Writer) error {
 		err = d.Tables[0].WriteText(w, d.opts)
 	} else if len(d.Tables) > 1 {
 		err = inspect.WriteRanking(w, d.Tables, d.opts)
+	}
+	for _, s := range d.Skipped {
+		err = errors.Join(err, writeLines(w, fmt.Sprintf("%s: skipped: %s\n", s.Table, tablename.EscapeAndJoinLines(s.Reason))))
 	}
 	for _, f := range d.Failed {
 		err = errors.Join(err, writeLines(w, fmt.Sprintf("%s: %s\n", f.Table, tablename.EscapeAndJoinLines(f.Error))))
@@ -233,6 +247,9 @@ func (i inspector) inspectConcurrently(ctx context.Context, idents []table.Ident
 }
 
 func (i inspector) inspectTable(ctx context.Context, tgt target, orphanMemory int64) (inspect.Health, error) {
+	if _, err := tgt.onBranch(maintenance.StepCompact); lacksBranch(err) && !i.selection.isNamed(tgt.table.Identifier()) {
+		return inspect.Health{}, err // For a named table, health returns a usage error instead.
+	}
 	if err := i.validateFlags(tgt); err != nil {
 		return inspect.Health{}, err
 	}
