@@ -45,6 +45,10 @@ type Options struct {
 	FindIntact   bool    // search the ancestors of each broken ref for an intact snapshot
 	Memory       int64   // bytes; 0 means 1 GiB
 
+	// ForRepair also checks the statistics of all snapshots, because planners fall back to older ones.
+	// It also reads the files of manifests with a wrong row count, because an entry may be at fault.
+	ForRepair bool
+
 	// Progress, if set, is called concurrently with counts of files.
 	Progress func(activity string, done, total int)
 }

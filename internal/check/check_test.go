@@ -153,16 +153,18 @@ func TestTable_DescribesFindingAndIntactSnapshot(t *testing.T) {
 func TestTable_ReportsTrueValues(t *testing.T) {
 	f := newFixture(t, 2)
 	victim, file := f.fileOf("b")
+	_, resized := f.fileOf("a")
+	victim.EditEntry(resized, func(r checktest.Record) { r["file_size_in_bytes"] = int64(9) })
 	victim.EditEntry(file, func(r checktest.Record) {
-		r["file_size_in_bytes"], r["record_count"] = int64(9), int64(1)
+		r["record_count"] = int64(1)
 		r["upper_bounds"] = []any{checktest.Record{"key": int32(2), "value": []byte("x")}}
 	})
 
-	got := f.check(check.Options{}).Findings
+	got := f.check(check.Options{ReadData: 1}).Findings
 	require.Len(t, got, 3)
 	assert.Equal(t, map[int]check.ColumnMetrics{2: {Values: 2, Lower: []byte("x"), Upper: []byte("y")}}, got[0].Metrics)
 	assert.Equal(t, int64(2), *got[1].Actual)
-	assert.Equal(t, file.FileSizeBytes(), *got[2].Actual)
+	assert.Equal(t, resized.FileSizeBytes(), *got[2].Actual)
 }
 
 func TestTable_IgnoresConcurrentExpiration(t *testing.T) {

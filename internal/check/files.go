@@ -44,6 +44,9 @@ func (c *checker) entries(ctx context.Context, m *manifestResult) iter.Seq[liveE
 
 			df := manifest.Canonical(e.DataFile())
 			place := Entry{Manifest: m.FilePath(), Position: position, File: df.FilePath(), Sequence: e.SequenceNum()}
+			if offset := df.ContentOffset(); offset != nil {
+				place.Offset = *offset
+			}
 			if !yield(liveEntry{place, df, e.SnapshotID()}) {
 				return
 			}
@@ -89,7 +92,9 @@ func (c *checker) checkFiles(ctx context.Context, fresh []*manifestResult) error
 		if m.size, err = c.sizes.sizeOf(m.FilePath(), m.Length()); err != nil {
 			c.report(m, c.failedRequest(c.manifestSubject(m), err))
 		}
-		if !slices.ContainsFunc(files, needsRequest) {
+		recorded, actual := c.manifestSubject(m).Rows, m.tally.Counts
+		readAll := c.opts.ForRepair && recorded != nil && *recorded != actual.AddedRows+actual.ExistingRows
+		if !readAll && !slices.ContainsFunc(files, needsRequest) {
 			advance(len(files))
 			return nil
 		}
@@ -99,8 +104,8 @@ func (c *checker) checkFiles(ctx context.Context, fresh []*manifestResult) error
 				break
 			}
 			requests.Go(func() error { // The request outlives manifestCtx.
-				if needsRequest(newSizedFile(e.File, e.file.FileSizeBytes())) {
-					c.report(m, c.checkFile(ctx, e)...)
+				if readAll || needsRequest(newSizedFile(e.File, e.file.FileSizeBytes())) {
+					c.report(m, c.checkFile(ctx, e, readAll)...)
 				}
 				advance(1)
 				return nil
@@ -114,13 +119,13 @@ func (c *checker) checkFiles(ctx context.Context, fresh []*manifestResult) error
 	return err
 }
 
-func (c *checker) checkFile(ctx context.Context, e liveEntry) []Finding {
+func (c *checker) checkFile(ctx context.Context, e liveEntry, read bool) []Finding {
 	subject, recorded := c.entrySubject(e), e.file.FileSizeBytes()
 	size, err := c.sizes.sizeOf(e.File, recorded)
 	if err != nil {
 		return []Finding{c.failedRequest(subject, err)}
 	}
-	if size == recorded && !c.contents.selects(newSizedFile(e.File, size)) {
+	if size == recorded && !read && !c.contents.selects(newSizedFile(e.File, size)) {
 		return nil
 	}
 
@@ -130,8 +135,7 @@ func (c *checker) checkFile(ctx context.Context, e liveEntry) []Finding {
 		return findings
 	}
 	for _, f := range findings {
-		lostRows := f.Kind == WrongRecordCount && *f.Actual < e.file.Count()
-		if f.Kind == Corrupt || lostRows {
+		if f.Severity == Error && f.Kind != Missing {
 			return []Finding{subject.problem(Corrupt, "it was truncated or overwritten (%d bytes instead of %d): %s", size, recorded, f.Message)}
 		}
 	}
@@ -139,9 +143,9 @@ func (c *checker) checkFile(ctx context.Context, e liveEntry) []Finding {
 	return append(findings, subject.wrongSize(size, recorded))
 }
 
-// identityOf returns a string that must be unique among the live entries of a snapshot. Deletion
+// IdentityOf returns a string that must be unique among the live entries of a snapshot. Deletion
 // vectors may share a Puffin file, but not a data file.
-func identityOf(df iceberg.DataFile) string {
+func IdentityOf(df iceberg.DataFile) string {
 	switch {
 	case df.ContentType() == iceberg.EntryContentData:
 		return df.FilePath()
@@ -187,7 +191,7 @@ func (c *checker) findDuplicates(ctx context.Context, list manifestList) (out []
 			return nil
 		}
 		for e := range c.entries(ctx, m) {
-			if id := identityOf(e.file); repeated[xxh3.HashString(id)] {
+			if id := IdentityOf(e.file); repeated[xxh3.HashString(id)] {
 				e.file = manifest.WithoutStatistics(e.file, e.file.Partition())
 				mu.Lock()
 				groups[id] = append(groups[id], e)

@@ -110,34 +110,36 @@ func (r *Report) fix(f Finding) string {
 	const restore = "restore the file from a backup or an earlier object version"
 	switch {
 	case f.Kind == Unchecked:
-		return "resolve the cause and check again; compactor doctor " + shellQuote(r.Table) + " tests access to the table"
+		return "resolve the cause and check again; compactor doctor " + ShellQuote(r.Table) + " tests access to the table"
 	case f.Kind == StalePointer:
 		return "if writers use another name or catalog, use that entry; if the catalog lost commits, stop the writers, remove the entry " +
 			fmt.Sprintf("without purging files, and run in Spark: CALL system.register_table(%s, %s)", sqlQuote(r.Table), sqlQuote(f.File))
 	case f.FileType == MetadataFile:
 		return "check the storage endpoint, or " + restore
 	case f.FileType == StatisticsFile:
-		return restore + ", or compute the statistics again, for example in Spark: CALL system.compute_table_stats(" + sqlQuote(r.Table) + ")"
+		return restore + ", or remove it from the table: compactor repair " + ShellQuote(r.Table)
 	}
 
 	i := slices.IndexFunc(r.Refs, func(ref Ref) bool { return ref.Type == string(table.BranchRef) && slices.Contains(f.Refs, ref.Name) })
 	if i < 0 {
-		discard := "drop any tags of the affected snapshots and expire them: compactor expire " + shellQuote(r.Table)
+		discard := "drop any tags of the affected snapshots and expire them: compactor expire " + ShellQuote(r.Table)
 		if f.Kind == Missing || f.Kind == Corrupt {
 			return restore + ", or " + discard
 		}
 		return discard
 	}
 
-	branch, repair := r.Refs[i], "compactor repair "+shellQuote(r.Table)
+	branch, repair := r.Refs[i], "compactor repair "+ShellQuote(r.Table)
 	if branch.Name != table.MainBranch {
-		repair += " --branch " + shellQuote(branch.Name)
+		repair += " --branch " + ShellQuote(branch.Name)
 	}
 	switch {
 	case f.Kind == WrongPartition:
 		return "remove the file from the table and insert its rows with a query engine" + r.orRollBack(branch)
 	case !f.Repairable:
 		return restore + r.orRollBack(branch)
+	case f.Kind == Missing && f.FileType != DataFile:
+		return restore + ", or let the rows that it deletes return: " + repair + " --drop-missing-delete-files"
 	case f.Kind == Missing:
 		return restore + ", or give up its rows: " + repair + " --drop-missing-files"
 	case f.Kind == Duplicate:
@@ -164,8 +166,8 @@ func (r *Report) orRollBack(branch Ref) string {
 
 var plainWord = regexp.MustCompile(`^[\w./-]+$`)
 
-// shellQuote makes an untrusted name safe to paste into a shell.
-func shellQuote(s string) string {
+// ShellQuote makes an untrusted name safe to paste into a shell.
+func ShellQuote(s string) string {
 	if plainWord.MatchString(s) {
 		return s
 	}

@@ -16,7 +16,7 @@ import (
 // Suggest adds the check command to an error that indicates a missing or corrupt file of the named
 // table. It returns other errors unchanged.
 func Suggest(err error, name string) error {
-	command := "compactor check " + shellQuote(name)
+	command := "compactor check " + ShellQuote(name)
 	switch {
 	case err == nil || strings.Contains(err.Error(), command):
 		return err

@@ -100,6 +100,7 @@ type Entry struct {
 	Position int    `json:"position"` // among the manifest's live entries, from 0
 	File     string `json:"file"`
 	Sequence int64  `json:"sequence_number"`
+	Offset   int64  `json:"content_offset,omitempty"` // of a deletion vector
 }
 
 // ColumnMetrics describes the values that a file has in one column.

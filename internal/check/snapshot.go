@@ -43,7 +43,7 @@ type manifestResult struct {
 	tally      *manifest.Tally // nil if the manifest could not be read
 	size       int64           // 0 if unknown
 	files      []sizedFile     // of live entries; released after checkFiles
-	identities []uint64        // hashes of identityOf, for live entries
+	identities []uint64        // hashes of IdentityOf, for live entries
 
 	mu       sync.Mutex
 	findings []Finding
@@ -196,7 +196,7 @@ func (c *checker) scanManifest(ctx context.Context, m *manifestResult) {
 
 		if df := e.DataFile(); e.Status() != iceberg.EntryStatusDELETED {
 			files = append(files, newSizedFile(df.FilePath(), df.FileSizeBytes()))
-			identities = append(identities, xxh3.HashString(identityOf(df)))
+			identities = append(identities, xxh3.HashString(IdentityOf(df)))
 		}
 	}
 	m.tally, m.files, m.identities = tally, slices.Clone(files), slices.Clone(identities) // Without spare capacity.

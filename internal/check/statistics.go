@@ -36,6 +36,9 @@ func statisticsOf(tbl *table.Table) map[int64][]statisticsFile {
 // checkStatistics checks the statistics that a planner would use for the selected snapshots: their
 // own, or those of the nearest ancestor that has any.
 func (c *checker) checkStatistics(ctx context.Context, selected []*table.Snapshot) []Finding {
+	if c.opts.ForRepair {
+		selected = slices.Collect(maps.Values(c.snapshots))
+	}
 	all, used, visited := statisticsOf(c.tbl), map[string]statisticsFile{}, map[int64]bool{}
 	for _, start := range selected {
 		for s := range c.ancestry(start.SnapshotID) {
@@ -53,6 +56,9 @@ func (c *checker) checkStatistics(ctx context.Context, selected []*table.Snapsho
 	findings := make([][]Finding, len(used))
 	_ = parallel.ForEach(ctx, parallel.Requests, slices.Collect(maps.Values(used)), func(ctx context.Context, i int, f statisticsFile) error {
 		findings[i] = c.checkStatisticsFile(ctx, f)
+		for j, found := range findings[i] {
+			findings[i][j].Repairable = found.Kind != Unchecked
+		}
 		return nil
 	})
 	return slices.Concat(findings...)

@@ -50,7 +50,7 @@ func Stat(files *store.FS, path string) (int64, error) {
 // failedRequest returns the finding for an error of Stat or of a download.
 func (c *checker) failedRequest(subject Finding, err error) Finding {
 	if errors.Is(err, fs.ErrNotExist) {
-		subject.Repairable = subject.FileType == DataFile // Dropping a delete file would bring rows back.
+		subject.Repairable = len(subject.Entries) > 0
 		return subject.problem(Missing, "it does not exist")
 	}
 	if !errors.Is(err, fs.ErrPermission) {

@@ -44,8 +44,8 @@ func Corruptions() []Corruption {
 		{Name: "manifest without its blocks", Kind: check.Corrupt, Inject: onFirst(IsData, dropBlocks)},
 		{Name: "missing data file", Kind: check.Missing, Repairable: true, Inject: onFirst(IsData, remove)},
 		{Name: "truncated data file", Kind: check.Corrupt, Inject: onFirst(IsData, func(t *Table, f File) string { return t.Truncate(f.FilePath()) })},
-		{Name: "missing delete file", Kind: check.Missing, Inject: onFirst(isDelete, remove)},
-		{Name: "missing statistics", Kind: check.Missing, Inject: removeStatistics},
+		{Name: "missing delete file", Kind: check.Missing, Repairable: true, Inject: onFirst(isDelete, remove)},
+		{Name: "missing statistics", Kind: check.Missing, Repairable: true, Inject: removeStatistics},
 		{Name: "wrong data file size", Kind: check.WrongSize, Repairable: true, Inject: onFirst(IsData, increment("file_size_in_bytes"))},
 		{Name: "wrong delete file size", Kind: check.WrongSize, Repairable: true, Inject: onFirst(isDelete, increment("file_size_in_bytes"))},
 		{Name: "wrong manifest length", Kind: check.WrongSize, Repairable: true, Inject: onFirst(IsData, changeLength)},
@@ -210,4 +210,12 @@ func (t *Table) WriteNewerMetadata(versions int) string {
 		location = t.Write(sibling(location, fmt.Sprintf("%d-%s.metadata.json", laterVersion+i, uuid.New())), raw)
 	}
 	return location
+}
+
+// Inject applies the named corruption, which must be applicable, and returns the affected file.
+func (t *Table) Inject(name string) string {
+	all := Corruptions()
+	file := all[slices.IndexFunc(all, func(c Corruption) bool { return c.Name == name })].Inject(t)
+	require.NotEmpty(t.tb, file, name)
+	return file
 }
