@@ -75,6 +75,9 @@ func Begin(ctx context.Context, tbl *table.Table) (*Commit, error) {
 	return c, nil
 }
 
+// SetOperation sets the snapshot's operation.
+func (c *Commit) SetOperation(operation table.Operation) { c.operation = operation }
+
 // createManifest creates the next manifest file and returns its path.
 func (c *Commit) createManifest() (string, icebergio.FileWriter, error) {
 	path := c.locations.NewMetadataLocation(fmt.Sprintf("%s-m%d.avro", c.fileUUID, c.manifestCount.Add(1)-1))
@@ -97,7 +100,8 @@ func (c *Commit) Adopt(written []File) []File {
 
 // Stage writes the manifest list and returns the commit request without sending it. The request
 // adds a snapshot to the table's branch and preserves its retention settings. The snapshot's
-// totals are the parent's totals, adjusted by the additions and removals in summary.
+// totals are the parent's totals, adjusted by the additions and removals in summary, unless summary
+// specifies them.
 func (c *Commit) Stage(now time.Time, manifests []File, summary iceberg.Properties) (table.TableCommit, error) {
 	schema := c.meta.CurrentSchema().ID
 	snap := &table.Snapshot{

@@ -37,6 +37,8 @@ type Reader struct {
 	Deleted   bool // Include DELETED entries.
 	// IgnoreMissing treats a missing manifest list or manifest as empty.
 	IgnoreMissing bool
+	// IgnoreCounts suppresses ErrWrongCounts.
+	IgnoreCounts bool
 
 	meta  table.Metadata
 	specs *sync.Map // Results of partitioning, by spec ID.
@@ -178,7 +180,7 @@ func (r Reader) Entries(ctx context.Context, m iceberg.ManifestFile) iter.Seq2[i
 		// file eligible for deletion. The counts in the manifest list reveal this.
 		added, existing := read[iceberg.EntryStatusADDED], read[iceberg.EntryStatusEXISTING]
 		wantAdded, wantExisting := m.AddedDataFiles(), m.ExistingDataFiles()
-		hasCounts := wantAdded >= 0 && wantExisting >= 0
+		hasCounts := wantAdded >= 0 && wantExisting >= 0 && !r.IgnoreCounts
 		if hasCounts && (added != wantAdded || existing != wantExisting) {
 			yield(nil, fmt.Errorf("read manifest %s: %w: it has %d added and %d existing files, but the manifest list records %d and %d",
 				m.FilePath(), ErrWrongCounts, added, existing, wantAdded, wantExisting))

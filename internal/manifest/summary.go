@@ -60,6 +60,18 @@ func (c *changeCounter) properties() iceberg.Properties {
 	return out
 }
 
+// Summarize returns the summary of a snapshot that adds and removes files.
+func Summarize(added, removed []iceberg.DataFile) iceberg.Properties {
+	var counter changeCounter
+	for _, df := range added {
+		counter.count("added", df)
+	}
+	for _, df := range removed {
+		counter.count("removed", df)
+	}
+	return counter.properties()
+}
+
 // withTotals returns a copy of summary with updated values for the totals that the parent records.
 func withTotals(parent *table.Snapshot, summary iceberg.Properties) iceberg.Properties {
 	out := maps.Clone(summary)
@@ -71,7 +83,7 @@ func withTotals(parent *table.Snapshot, summary iceberg.Properties) iceberg.Prop
 		"data-files": "deleted-data-files", "records": "deleted-records", "delete-files": "removed-delete-files",
 		"files-size": "removed-files-size", "position-deletes": "removed-position-deletes", "equality-deletes": "removed-equality-deletes",
 	} {
-		if before, err := strconv.ParseInt(parent.Summary.Properties["total-"+total], 10, 64); err == nil {
+		if before, err := strconv.ParseInt(parent.Summary.Properties["total-"+total], 10, 64); err == nil && out["total-"+total] == "" {
 			after := before + summary.GetInt64("added-"+total, 0) - summary.GetInt64(removedKey, 0)
 			out["total-"+total] = strconv.FormatInt(max(0, after), 10)
 		}

@@ -1,0 +1,120 @@
+// Package repair turns the findings of a check into a commit request. It never locks, commits or
+// deletes. docs/adr/0025-repairs-edit-manifest-entries.md explains its choices.
+package repair
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/check"
+	"compactor/internal/store"
+)
+
+// Options permits the fixes that change query results.
+type Options struct {
+	DropMissingFiles       bool // remove missing data files, which loses their rows
+	DropMissingDeleteFiles bool // remove missing delete files, which brings deleted rows back
+	DropDuplicateFiles     bool // keep one entry of each file that is listed several times
+	IgnoreVersions         bool // remove missing files even if they can be restored
+	// MaxMissingRatio is the fraction of missing data files above which the repair stops instead of
+	// removing files. 0 means a tenth, or half if at most 10 files are missing.
+	MaxMissingRatio float64
+}
+
+// Report describes a repair.
+type Report struct {
+	Operation string    `json:"operation,omitempty"` // of the snapshot; empty if none is needed
+	Fixes     []Problem `json:"fixes"`
+	Remaining []Problem `json:"remaining"`
+	Notes     []string  `json:"notes,omitempty"`
+
+	// Row counts come from the manifests, so they include rows that were already deleted.
+	MissingRows    int64 `json:"missing_rows_dropped"`
+	DuplicateRows  int64 `json:"duplicate_rows_dropped"`
+	DeletesDropped int64 `json:"delete_records_dropped"` // the rows that they deleted may return
+}
+
+// Problem is a finding of the check, and what the repair or the operator does about it.
+type Problem struct {
+	Kind      check.Kind     `json:"kind"`
+	Severity  check.Severity `json:"severity"`
+	FileType  check.FileType `json:"file_type"`
+	File      string         `json:"file"`
+	Message   string         `json:"message"`
+	Partition string         `json:"partition,omitempty"`
+	Rows      *int64         `json:"rows,omitempty"`
+	Action    string         `json:"action"`
+	Version   *Version       `json:"recoverable_version,omitempty"`
+}
+
+// Planner plans the repair of one branch. It identifies files by path, so the branch may have moved
+// since the check. It is not safe for concurrent use.
+type Planner struct {
+	opts     Options
+	findings []check.Finding
+	suspects map[fileID]bool // the files of findings
+	versions versionIndex
+	scans    map[string]*manifestScan // by path; later plans read only new manifests
+}
+
+// NewPlanner takes the findings for the head of one branch, and looks for recoverable object versions.
+func NewPlanner(ctx context.Context, files *store.FS, findings []check.Finding, o Options) *Planner {
+	p := &Planner{
+		opts: o, findings: findings, suspects: map[fileID]bool{},
+		versions: findVersions(ctx, files, findings), scans: map[string]*manifestScan{},
+	}
+	for _, f := range findings {
+		if f.FileType == check.DataFile {
+			p.suspects[fileID{path: f.File}] = true
+		}
+		for _, e := range f.Entries {
+			p.suspects[fileID{e.File, e.Offset}] = true
+		}
+	}
+	return p
+}
+
+// Plan plans a repair of tbl's current snapshot. It only reads.
+func (p *Planner) Plan(ctx context.Context, tbl *table.Table) (*Plan, error) {
+	if obstacle := findObstacle(p.findings); obstacle != "" || !slices.ContainsFunc(p.findings, func(f check.Finding) bool { return f.Repairable }) {
+		return p.Unchanged(obstacle), nil
+	}
+
+	head, err := p.readSnapshot(ctx, tbl)
+	if err != nil {
+		return nil, fmt.Errorf("plan repair: %w", err)
+	}
+	plan := &Plan{Report: p.newReport(), planner: p, tbl: tbl, head: head, rewrite: map[int]bool{}}
+	plan.decide()
+	if obstacle := plan.checkDrops(); obstacle != "" {
+		return p.Unchanged(obstacle), nil
+	}
+	return plan, nil
+}
+
+// Unchanged returns a plan that fixes nothing.
+func (p *Planner) Unchanged(obstacle string) *Plan {
+	plan := &Plan{Report: p.newReport(), Obstacle: obstacle}
+	for _, f := range p.findings {
+		plan.Remaining = append(plan.Remaining, p.newProblem(f, f.Fix))
+	}
+	return plan
+}
+
+func (p *Planner) newReport() Report {
+	rep := Report{Fixes: []Problem{}, Remaining: []Problem{}}
+	if p.versions.err != nil {
+		rep.Notes = []string{"recoverable versions may exist: " + p.versions.err.Error()}
+	}
+	return rep
+}
+
+func (p *Planner) newProblem(f check.Finding, action string) Problem {
+	return Problem{
+		Kind: f.Kind, Severity: f.Severity, FileType: f.FileType, File: f.File, Message: f.Message,
+		Partition: f.Partition, Rows: f.Rows, Action: action, Version: p.versions.byPath[f.File],
+	}
+}

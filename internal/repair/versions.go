@@ -1,0 +1,68 @@
+package repair
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"compactor/internal/check"
+	"compactor/internal/parallel"
+	"compactor/internal/store"
+)
+
+// Version is an earlier object version of a missing or corrupt file. If only a delete marker is
+// visible, ID is empty and Command lists the versions. Otherwise Command restores the version.
+type Version struct {
+	ID       string     `json:"id,omitempty"`
+	Bytes    int64      `json:"bytes,omitempty"`
+	Modified *time.Time `json:"modified,omitempty"`
+	Command  string     `json:"command"`
+}
+
+type versionIndex struct {
+	byPath map[string]*Version
+	err    error // why the index may be incomplete
+	failed bool  // another attempt could find more
+}
+
+func findVersions(ctx context.Context, files *store.FS, findings []check.Finding) versionIndex {
+	index := versionIndex{byPath: map[string]*Version{}}
+	var mu sync.Mutex
+	err := parallel.ForEach(ctx, parallel.Requests, findings, func(ctx context.Context, _ int, f check.Finding) error {
+		if f.Kind != check.Missing && f.Kind != check.Corrupt {
+			return nil
+		}
+		version, err := files.WithContext(ctx).PreviousVersion(f.File)
+
+		mu.Lock()
+		defer mu.Unlock()
+		if errors.Is(err, store.ErrVersionsUnknown) {
+			index.err = err
+			return nil
+		}
+		if version != nil {
+			index.byPath[f.File] = newVersion(version)
+		}
+		return err
+	})
+	if err != nil {
+		index.err, index.failed = err, true
+	}
+	return index
+}
+
+func newVersion(v *store.Version) *Version {
+	bucket, key := check.ShellQuote(v.Bucket), check.ShellQuote(v.Key)
+	if v.ID == "" {
+		return &Version{Command: fmt.Sprintf("aws s3api list-object-versions --bucket %s --prefix %s", bucket, key)}
+	}
+
+	// The AWS CLI escapes the key. Unlike removing a delete marker, a copy also undoes an overwrite.
+	source := check.ShellQuote(v.Bucket + "/" + v.Key + "?versionId=" + v.ID)
+	return &Version{
+		ID: v.ID, Bytes: v.Size, Modified: &v.ModTime,
+		Command: fmt.Sprintf("aws s3api copy-object --bucket %s --key %s --copy-source %s", bucket, key, source),
+	}
+}
