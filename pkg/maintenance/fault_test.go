@@ -137,6 +137,12 @@ var faultTestSteps = map[string]struct {
 	}},
 	"compact a branch":      {setup: (*fixture).createWithBranch, run: onAudit(compactStep(CompactOptions{Plan: smallPlanOptions()}))},
 	"manifests of a branch": {setup: (*fixture).createWithBranch, run: onAudit(branchSteps["manifests"])},
+	"repair": {setup: func(f *fixture) {
+		f.createWithFiles(2)
+		f.victim().Inject("wrong bounds")
+	}, run: func(ctx context.Context, f *fixture, tbl *table.Table) (StepReport, error) {
+		return f.maintainer.Repair(ctx, tbl, RepairOptions{ReadData: true})
+	}},
 	"statistics": {setup: func(f *fixture) { f.createWithFiles(2) }, run: func(ctx context.Context, f *fixture, tbl *table.Table) (StepReport, error) {
 		return f.maintainer.Statistics(ctx, tbl, StatisticsOptions{})
 	}},

@@ -121,7 +121,8 @@ type contentCandidates struct {
 func candidateKey(path string) uint64 { return parsePath(path).hash().Lo }
 
 func (c *contentCandidates) addExpired(ctx context.Context, storage *store.FS, manifests []iceberg.ManifestFile) error {
-	err := manifest.Reader{Storage: storage, IgnoreMissing: true}.All(ctx, manifests, func(_ int, e iceberg.ManifestEntry) {
+	// The snapshots before a repair must be able to expire. An overlooked entry only keeps its file.
+	err := manifest.Reader{Storage: storage, IgnoreMissing: true, IgnoreCounts: true}.All(ctx, manifests, func(_ int, e iceberg.ManifestEntry) {
 		path := e.DataFile().FilePath()
 		key := candidateKey(path)
 

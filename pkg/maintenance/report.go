@@ -142,6 +142,7 @@ type StepReport struct {
 	Statistics        *StatisticsReport  `json:"statistics,omitempty"`
 	Expire            *ExpireReport      `json:"expire,omitempty"`
 	Orphans           *OrphanReport      `json:"orphans,omitempty"`
+	Repair            *RepairReport      `json:"repair,omitempty"`
 	Duration          Seconds            `json:"duration_seconds"`
 	ClaimWait         Seconds            `json:"claim_wait_seconds"`
 	ClaimHold         Seconds            `json:"claim_hold_seconds"`

@@ -79,6 +79,7 @@ func formatTable(t TableReport, opts TextOptions) string {
 		if opts.Verbose && s.Plan != nil {
 			detail("snapshot", "%d", s.Plan.SnapshotID)
 		}
+		writeRepair(detail, s, opts.Verbose)
 		writeProblems(detail, s)
 	}
 	if t.Error != "" {
@@ -91,7 +92,11 @@ func formatTable(t TableReport, opts TextOptions) string {
 	var b strings.Builder
 	b.WriteString(t.Table + "\n")
 	for i, label := range labels {
-		b.WriteString(hangingIndent(fmt.Sprintf("  %-*s  ", labelWidth, label), values[i], opts.Width))
+		width := opts.Width
+		if strings.TrimSpace(label) == commandLabel {
+			width = 0
+		}
+		b.WriteString(hangingIndent(fmt.Sprintf("  %-*s  ", labelWidth, label), values[i], width))
 	}
 	return b.String()
 }

@@ -54,7 +54,7 @@ func ratio(part, whole int64) float64 {
 func LastRun(md table.Metadata, step string) time.Time {
 	var last time.Time
 	for _, s := range branchview.History(md) {
-		if s.Summary == nil || !preservesRows(s.Summary) || s.Summary.Properties[SummaryRunID] == "" {
+		if s.Summary == nil || !preservesRows(s.Summary) || s.Summary.Properties[SummaryRunID] == "" || s.Summary.Properties[SummaryRound] == StepRepair {
 			continue
 		}
 		manifests := strings.HasPrefix(s.Summary.Properties[SummaryRound], roundManifests)

@@ -23,7 +23,7 @@ type step struct {
 	started time.Time
 	rep     StepReport
 
-	statisticsRejected bool // the catalog rejected a commit with inherited statistics
+	statisticsRejected bool // statistics must not be inherited: the catalog rejected them, or they are broken
 }
 
 func (m *Maintainer) newStep(name string, tbl *table.Table) step {

@@ -1,0 +1,177 @@
+package maintenance
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/branchview"
+	"compactor/internal/check"
+	"compactor/internal/repair"
+)
+
+// StepRepair is the name of Repair's step, and the SummaryRound of its snapshot.
+const StepRepair = "repair"
+
+// ErrBroken means that a table has missing or corrupt files, or wrong metadata.
+var ErrBroken = errors.New("the table is broken")
+
+// RepairDrops permits the fixes that change query results. The zero value permits none.
+type RepairDrops = repair.Options
+
+// RepairReport describes the result of Repair, or its plan in a dry run.
+type RepairReport = repair.Report
+
+// RepairOptions configures Repair.
+type RepairOptions struct {
+	Drops    RepairDrops
+	ReadData bool  // read all files, to correct record counts and column metrics
+	DryRun   bool  // only plan, without acquiring the claim or writing
+	Memory   int64 // memory budget in bytes; 0 means 1 GiB
+	// Progress, if not nil, is called concurrently with counts of files.
+	Progress func(activity string, done, total int)
+}
+
+// Repair checks the head of main, or of a branch from [OnBranch], and fixes what it can in one commit.
+// The check runs without the claim. Under the claim, Repair plans again on the latest snapshot and
+// confirms that the missing files are still missing. It deletes none of the table's files.
+//
+// The error wraps ErrBroken if errors remain, and ErrPartial if files could not be checked. A dry run
+// predicts both. The error may also wrap ErrClaimHeld, ErrClaimLost, ErrConflict, ErrAmbiguous,
+// ErrIntegrity, ErrSkipped or ErrStopped. The report is valid even with an error. Calling Repair again is safe.
+func (m *Maintainer) Repair(ctx context.Context, tbl *table.Table, o RepairOptions) (StepReport, error) {
+	s := &repairStep{step: m.newStep(StepRepair, tbl), opts: o}
+	if err := s.run(ctx, tbl); err != nil {
+		return s.end(ctx, err)
+	}
+
+	outcome := s.conclude()
+	rep, _ := s.end(ctx, nil)
+	return rep, outcome
+}
+
+type repairStep struct {
+	step
+
+	opts    RepairOptions
+	planner *repair.Planner
+	plan    *repair.Plan
+}
+
+func (s *repairStep) run(ctx context.Context, tbl *table.Table) error {
+	o := check.Options{Ref: s.branch, ForRepair: true, FindIntact: true, Memory: s.opts.Memory, Progress: s.opts.Progress}
+	o.Reload = func(ctx context.Context) (*table.Table, error) { return s.Catalog.LoadTable(ctx, s.ident) }
+	if s.opts.ReadData {
+		o.ReadData = 1
+	}
+	checked, err := check.Table(ctx, branchview.Main(tbl), o)
+	if err != nil {
+		return fmt.Errorf("check %s: %w", tableName(tbl), err)
+	}
+
+	// The check may have taken long enough for its snapshot to expire.
+	if tbl, err = s.reload(ctx); err != nil {
+		return err
+	}
+	files, err := openStorage(ctx, tbl)
+	if err != nil {
+		return err
+	}
+	s.planner = repair.NewPlanner(ctx, files, checked.Findings, s.opts.Drops)
+	s.rep.Repair = &s.planner.Unchanged("").Report // A step that fails reports no fixes.
+	if s.plan, err = s.planner.Plan(ctx, tbl); err != nil {
+		return err
+	}
+	if len(s.plan.Fixes) == 0 {
+		return context.Cause(ctx)
+	}
+
+	if err := s.checkWritable(ctx, tbl); err != nil || s.opts.DryRun {
+		return err
+	}
+	return s.runRound(ctx, 1, s.prepare)
+}
+
+// prepare is the step's prepareFunc. It runs again after a conflict.
+func (s *repairStep) prepare(ctx context.Context, tbl *table.Table, rep *RoundReport) (_ *preparedCommit, err error) {
+	if s.plan, err = s.planner.Plan(ctx, tbl); err != nil || len(s.plan.Fixes) == 0 {
+		return nil, err
+	}
+	storage, err := tbl.FS(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("open storage of %s: %w", tableName(tbl), err)
+	}
+	if err := s.plan.Confirm(ctx, storage.(recordingStorage).FS); err != nil {
+		return nil, err
+	}
+
+	staged, err := s.plan.Stage(ctx, time.Now(), s.snapshotSummary(StepRepair))
+	if errors.Is(err, repair.ErrMismatch) {
+		err = withClass(ErrIntegrity, nil, err)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("repair %s: %w", tableName(tbl), err)
+	}
+	if file := nearestStatistics(tbl.Metadata(), currentHead(tbl)); file != nil && slices.Contains(s.plan.Statistics, file.StatisticsPath) {
+		s.statisticsRejected = true
+	}
+
+	return &preparedCommit{
+		change: repairChange{snapshotChange{StepRepair}, s.plan},
+		stage:  func(context.Context, *table.Table) (table.TableCommit, error) { return staged, nil },
+		onCommit: func(res commitResult) {
+			if s.plan.Operation != "" {
+				rep.SnapshotID = &res.snapshotID
+			}
+		},
+	}, nil
+}
+
+// conclude reports the plan, and returns the error for the problems that it leaves.
+func (s *repairStep) conclude() (outcome error) {
+	rep := s.plan.Report
+	s.rep.Repair, s.rep.Reason = &rep, repairReason(s.plan, s.opts)
+
+	switch {
+	case slices.ContainsFunc(rep.Remaining, func(p repair.Problem) bool { return p.Severity == check.Error }):
+		outcome = fmt.Errorf("%s: %w", s.rep.Reason, ErrBroken)
+	case slices.ContainsFunc(rep.Remaining, func(p repair.Problem) bool { return p.Kind == check.Unchecked }):
+		outcome = fmt.Errorf("some files could not be checked: %w", ErrPartial)
+	}
+
+	switch fixes := len(rep.Fixes) > 0; {
+	case fixes && s.opts.DryRun:
+		s.rep.Status = StatusPlanned
+	case fixes && outcome == nil:
+		s.rep.Status = StatusDone
+	case fixes:
+		s.rep.Status = StatusPartial
+	case outcome == nil:
+		s.rep.Status = StatusNothingToDo
+	default:
+		s.rep.Status = StatusSkipped
+	}
+	return outcome
+}
+
+// repairChange is a change that adds a snapshot, removes statistics, or both.
+type repairChange struct {
+	snapshotChange
+
+	plan *repair.Plan
+}
+
+func (c repairChange) allows(action, ref string) bool {
+	return c.snapshotChange.allows(action, ref) || action == table.UpdateRemoveStatistics || action == table.UpdateRemovePartitionStatistics
+}
+
+func (c repairChange) isApplied(ctx context.Context, m *Maintainer, req commitRequest, current *table.Table) (bool, int64, error) {
+	if c.plan.Operation == "" {
+		return len(repair.RemoveStatistics(current, c.plan.Statistics...)) == 0, 0, nil
+	}
+	return c.snapshotChange.isApplied(ctx, m, req, current)
+}
