@@ -24,9 +24,6 @@ import (
 	"compactor/pkg/maintenance"
 )
 
-// errBrokenTable means that a check found errors.
-var errBrokenTable = errors.New("the table is broken")
-
 // checkReport is the result of the check command.
 type checkReport struct {
 	Program  string            `json:"program"`
@@ -151,7 +148,7 @@ func (s *session) checkIntegrity(ctx context.Context, ident table.Identifier, o 
 func checkOutcome(rep check.Report) error {
 	switch rep.Status {
 	case check.Broken:
-		return fmt.Errorf("%s: %w", rep.Table, errBrokenTable)
+		return fmt.Errorf("%s: %w", rep.Table, maintenance.ErrBroken)
 	case check.Incomplete:
 		return fmt.Errorf("%s: some files could not be checked: %w", rep.Table, maintenance.ErrPartial)
 	default:

@@ -36,7 +36,7 @@ func exitRules() []exitRule {
 		{130, "SIGINT: stopped cleanly", stoppedBy(syscall.SIGINT)},
 		{143, "SIGTERM: stopped cleanly", stoppedBy(syscall.SIGTERM)},
 		{129, "SIGHUP: stopped cleanly", stoppedBy(syscall.SIGHUP)},
-		{6, "broken: check found missing or corrupt files, or wrong metadata", matchesAny(errBrokenTable)},
+		{6, "broken: check found, or repair left, missing or corrupt files or wrong metadata", matchesAny(maintenance.ErrBroken)},
 		{10, "held: timed out waiting for the claim; the error names the holder", matchesAny(maintenance.ErrClaimHeld, claim.ErrHeld)},
 		{2, "invalid usage or configuration, including PostgreSQL setup (standby, TLS, pooler, grants)", isUsageError},
 		{3, "partial: some tables, steps or file groups were skipped or failed; the rest succeeded", isPartialFailure},

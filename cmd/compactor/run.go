@@ -223,7 +223,7 @@ func (s *session) runTable(ctx context.Context, ident table.Identifier, j job, c
 			}
 			break
 		}
-		if s.cfg.Disabled(strings.Join(ident, "."), nil) { // Check before loading, which may fail.
+		if st.name != maintenance.StepRepair && s.cfg.Disabled(strings.Join(ident, "."), nil) { // Check before loading, which may fail.
 			out.Steps = append(out.Steps, maintenance.StepReport{Step: st.name, Status: maintenance.StatusNothingToDo, Reason: reasonTableDisabled})
 			continue
 		}
@@ -375,6 +375,8 @@ func (t target) skipReason(step string) string {
 	switch step {
 	case maintenance.StepCompact:
 		enabled, interval = p.Compact.Enabled, p.Compact.Interval
+	case maintenance.StepRepair:
+		return "" // Operators disable the maintenance of a table while they recover it.
 	case maintenance.StepPublish:
 		enabled = true
 	case maintenance.StepManifests:

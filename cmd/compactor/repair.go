@@ -1,0 +1,79 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+
+	"github.com/urfave/cli/v2"
+
+	"compactor/pkg/maintenance"
+)
+
+func repairCommand(env environment) *cli.Command {
+	const drops = "Fixes that change query results:"
+	return &cli.Command{
+		Name: "repair", ArgsUsage: "TABLE",
+		Flags: append([]cli.Flag{
+			dryRunFlag(),
+			&cli.StringFlag{Name: "branch", Usage: "repair branch `NAME`", DefaultText: "main"},
+			&cli.BoolFlag{Name: "read-data", Usage: "read all files, and also correct row counts and bounds"},
+			&cli.BoolFlag{Name: "drop-missing-files", Category: drops, Usage: "remove missing data files; their rows are lost"},
+			&cli.BoolFlag{Name: "drop-missing-delete-files", Category: drops, Usage: "remove missing delete files; deleted rows return"},
+			&cli.BoolFlag{Name: "drop-duplicate-files", Category: drops, Usage: "keep one entry of each file that is listed twice"},
+			&cli.BoolFlag{Name: "ignore-versions", Category: drops, Usage: "drop missing files even if the bucket has earlier versions"},
+			&cli.StringFlag{
+				Name: "max-missing-ratio", Category: drops, DefaultText: "0.1, or 0.5 up to 10 files",
+				Usage: "stop if more than this `RATIO` of the data files are missing",
+			},
+		}, globalFlags()...),
+		Action: documentAction(env, runRepair),
+	}
+}
+
+func runRepair(c *cli.Context, env environment) (document, error) {
+	if c.Args().Len() != 1 || isGlob(c.Args().First()) {
+		return nil, usagef("repair requires the name of exactly one TABLE")
+	}
+	tables, err := selectTables(c)
+	if err != nil {
+		return nil, err
+	}
+
+	rep, err := runSteps(c, env, job{tables: tables, explicit: true}, []stepFactory{repairStep})
+	if rep == nil {
+		return nil, err
+	}
+	return rep, err
+}
+
+// repairStep takes its settings only from flags, so that no policy can drop rows or select another
+// branch than the one in a finding's command.
+func repairStep(c *cli.Context) (step, error) {
+	branch, _ := stringFlag(c, "branch")
+	ratio, _, err := parseFlag(c, "max-missing-ratio", parseMissingRatio)
+	drops := maintenance.RepairDrops{
+		DropMissingFiles: boolFlag(c, "drop-missing-files"), DropMissingDeleteFiles: boolFlag(c, "drop-missing-delete-files"),
+		DropDuplicateFiles: boolFlag(c, "drop-duplicate-files"), IgnoreVersions: boolFlag(c, "ignore-versions"), MaxMissingRatio: ratio,
+	}
+
+	return step{maintenance.StepRepair, func(ctx context.Context, tgt target) (maintenance.StepReport, error) {
+		tbl, err := maintenance.OnBranch(tgt.table, branch)
+		if err != nil {
+			return tgt.rejectBranch(maintenance.StepRepair, err)
+		}
+
+		s := tgt.session
+		tgt.ignoreDeadline = true
+		return tgt.maintainer(nil).Repair(ctx, tbl, maintenance.RepairOptions{
+			Drops: drops, ReadData: boolFlag(c, "read-data"), DryRun: s.dryRun, Memory: s.memory - baseMemory, Progress: tgt.task.SetFiles,
+		})
+	}}, err
+}
+
+func parseMissingRatio(raw string) (float64, error) {
+	if ratio, err := strconv.ParseFloat(raw, 64); err == nil && ratio > 0 && ratio <= 1 {
+		return ratio, nil
+	}
+	return 0, fmt.Errorf("%q: expected a number above 0 and up to 1", raw)
+}
