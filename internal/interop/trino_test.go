@@ -114,6 +114,13 @@ func TestTrino_Tables(t *testing.T) {
 		s.checkMaintenance()
 	})
 
+	t.Run("repaired", func(t *testing.T) {
+		s := newTrinoTable(newReferenceHarness(t), trino, "repaired", trinoPrimitives, "WITH (partitioning = ARRAY['region'])")
+		s.h.requireEngineUsesRepairs(s.name,
+			func() []string { return s.sql("SELECT * FROM {t} WHERE region IN ('eu', 'us')") },
+			func() { s.sql("INSERT INTO {t} (id, region) VALUES (500, 'eu')") })
+	})
+
 	t.Run("planner statistics", func(t *testing.T) {
 		h := newReferenceHarness(t)
 		s := newTrinoTable(h, trino, "analyzed", trinoNested, "")
