@@ -14,6 +14,7 @@ Usage: make bench NAME=...
   metadata     Tables with up to 5 million manifest entries, against Iceberg Java
   history      Expiration and orphan removal with many schemas or snapshots
   files        Compaction of 100,000 files in 5,000 partitions
+  check        Checking 100,000 files on S3, against listing them
   convert      Converting equality deletes, against rewriting the table
   go           All Go microbenchmarks
   claim        Bakery latency and throughput on 1 and 3 nodes
@@ -70,7 +71,7 @@ scale() {
 }
 
 case ${1:-} in
-latency | metadata | history | files) scale "$1" ;;
+latency | metadata | history | files | check) scale "$1" ;;
 tpch) tpch tpch ;;
 convert) TPCH_TOOLS=compactor tpch convert ;;
 go) run 'test' ./... -run '^$' -bench . -benchmem ;;

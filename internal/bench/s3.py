@@ -44,6 +44,15 @@ def upload(source):
     shutil.rmtree(staging(source))
 
 
+def clone(source, original, keys):
+    """Copies a small uploaded object without requests. MinIO stores it in one file that does not contain the key."""
+    bucket = source.directory / "minio" / BUCKET
+    content = (bucket / original / "xl.meta").read_bytes()
+    for key in keys:
+        (bucket / key).mkdir(parents=True)
+        (bucket / key / "xl.meta").write_bytes(content)
+
+
 @contextlib.contextmanager
 def minio(source):
     """Runs MinIO on the input, connects source.io to it and yields its address."""

@@ -168,6 +168,12 @@ class Table:
             count, pieces = variants[i % len(variants)]
             yield self._data_file(partition, count, encode_int(partition).join(pieces))
 
+    def identical_files(self, partitions, size):
+        """Yields a file of exactly the given size for each partition value, without writing it."""
+        encoded = metrics(self.types, 1, size, [1] * len(self.types), [[random_value(kind)] * 2 for kind in self.types])
+        for partition in partitions:
+            yield self._data_file(partition, 1, encoded)
+
     def manifest(self, files, status=ADDED, sequences=None):
         """Writes a manifest for the next commit. Files that it does not add need their sequence numbers."""
         snapshot = long(snapshot_id(self.sequence))
