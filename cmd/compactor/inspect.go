@@ -29,18 +29,18 @@ import (
 
 // inspection is the result of the inspect command.
 type inspection struct {
-	Program  string            `json:"program"`
-	Version  string            `json:"version"`
-	At       time.Time         `json:"at"`
-	ExitCode int               `json:"exit_code"`
-	Tables   []inspect.Health  `json:"tables"`
-	Failed   []inspect.Failure `json:"failed,omitempty"`
-	Skipped  []skippedTable    `json:"skipped,omitempty"`
-	Error    string            `json:"error,omitempty"` // failure to write the HTML report
+	Program  string              `json:"program"`
+	Version  string              `json:"version"`
+	At       time.Time           `json:"at"`
+	ExitCode int                 `json:"exit_code"`
+	Tables   []inspect.Health    `json:"tables"`
+	Failed   []inspect.Failure   `json:"failed,omitempty"`
+	Skipped  []skippedInspection `json:"skipped,omitempty"`
+	Error    string              `json:"error,omitempty"` // failure to write the HTML report
 }
 
-// skippedTable is a table that --all or a glob selected, but that lacks the branch.
-type skippedTable struct {
+// skippedInspection is a table that --all or a glob selected, but that lacks the branch.
+type skippedInspection struct {
 	Table  string `json:"table"`
 	Reason string `json:"reason"`
 }
@@ -160,7 +160,7 @@ func (i inspector) inspectAll(ctx context.Context) (doc inspection, outcome, err
 		h, err := healths[n], tableErrs[n]
 		name := tablename.String(ident)
 		if lacksBranch(err) {
-			doc.Skipped = append(doc.Skipped, skippedTable{Table: name, Reason: branchUsageError(err).Error()})
+			doc.Skipped = append(doc.Skipped, skippedInspection{Table: name, Reason: branchUsageError(err).Error()})
 			continue
 		}
 		if err != nil {
