@@ -78,6 +78,10 @@ func Begin(ctx context.Context, tbl *table.Table) (*Commit, error) {
 // SetOperation sets the snapshot's operation.
 func (c *Commit) SetOperation(operation table.Operation) { c.operation = operation }
 
+// Continue gives c the snapshot ID of an attempt that was not applied, so that c can adopt manifests
+// with ADDED and DELETED entries. Call it before writing anything.
+func (c *Commit) Continue(earlier *Commit) { c.id = earlier.id }
+
 // createManifest creates the next manifest file and returns its path.
 func (c *Commit) createManifest() (string, icebergio.FileWriter, error) {
 	path := c.locations.NewMetadataLocation(fmt.Sprintf("%s-m%d.avro", c.fileUUID, c.manifestCount.Add(1)-1))

@@ -36,6 +36,8 @@ type Plan struct {
 	rewrite map[int]bool    // indexes of manifests
 	merges  [][]*entry      // each holds the deletion vectors of one data file, oldest first
 	fixed   []check.Finding // the findings behind Fixes
+
+	previous, current attempt
 }
 
 // decide fills in the plan. Each stage depends on the entries that the earlier stages kept.

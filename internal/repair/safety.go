@@ -92,8 +92,8 @@ func (p *Plan) keepsRepeatedDeletes(sequences map[int64]bool) bool {
 // Confirm asks the object store again about every missing file and every size that the plan relies
 // on. Call it under the claim.
 func (p *Plan) Confirm(ctx context.Context, files *store.FS) error {
-	return parallel.ForEach(ctx, parallel.Requests, p.fixed, func(ctx context.Context, _ int, f check.Finding) error {
-		if f.Kind != check.Missing && f.Kind != check.WrongSize {
+	err := parallel.ForEach(ctx, parallel.Requests, p.fixed, func(ctx context.Context, _ int, f check.Finding) error {
+		if !needsConfirmation(f) || p.previous.confirmed[f.File] {
 			return nil
 		}
 
@@ -108,4 +108,19 @@ func (p *Plan) Confirm(ctx context.Context, files *store.FS) error {
 			return nil
 		}
 	})
+	if err != nil {
+		return err
+	}
+
+	p.current.confirmed = map[string]bool{}
+	for _, f := range p.fixed {
+		if needsConfirmation(f) {
+			p.current.confirmed[f.File] = true
+		}
+	}
+	return nil
+}
+
+func needsConfirmation(f check.Finding) bool {
+	return f.Kind == check.Missing || f.Kind == check.WrongSize
 }

@@ -43,31 +43,55 @@ func (p *Plan) stageSnapshot(ctx context.Context, now time.Time, properties iceb
 		return table.TableCommit{}, err
 	}
 	commit.SetOperation(table.Operation(p.Operation))
+	if p.previous.commit != nil {
+		commit.Continue(p.previous.commit)
+	}
+	p.current.commit = commit
 
 	vectors, err := p.writeVectors(ctx)
 	if err != nil {
 		return table.TableCommit{}, err
 	}
-	parts := make([][]manifest.File, len(p.head.manifests))
-	err = manifest.ForEach(ctx, p.head.manifests, func(ctx context.Context, i int, m iceberg.ManifestFile) (err error) {
-		f := manifest.NewFile(m)
-		lacksCounts := min(f.AddedFiles, f.ExistingFiles, f.DeletedFiles) < 0 || min(f.AddedRows, f.ExistingRows, f.DeletedRows) < 0
-		if parts[i] = []manifest.File{f}; p.rewrite[i] || lacksCounts {
-			parts[i], err = p.rewriteManifest(ctx, commit, i, vectors)
-		}
-		return err
-	})
+	manifests, err := p.writeManifests(ctx, commit, vectors)
 	if err != nil {
 		return table.TableCommit{}, err
 	}
 
-	manifests := slices.Concat(parts...)
 	summary, expected := p.summarize(slices.Collect(maps.Values(vectors)))
 	if err := p.verify(ctx, manifests, expected); err != nil {
 		return table.TableCommit{}, err
 	}
 	maps.Copy(summary, properties)
 	return commit.Stage(now, manifests, summary)
+}
+
+// writeManifests returns the manifests of the new snapshot.
+func (p *Plan) writeManifests(ctx context.Context, commit *manifest.Commit, vectors map[place]iceberg.DataFile) ([]manifest.File, error) {
+	parts, keys := make([][]manifest.File, len(p.head.manifests)), make([]string, len(p.head.manifests))
+	err := manifest.ForEach(ctx, p.head.manifests, func(ctx context.Context, i int, m iceberg.ManifestFile) (err error) {
+		f := manifest.NewFile(m)
+		lacksCounts := min(f.AddedFiles, f.ExistingFiles, f.DeletedFiles) < 0 || min(f.AddedRows, f.ExistingRows, f.DeletedRows) < 0
+		if !p.rewrite[i] && !lacksCounts {
+			parts[i] = []manifest.File{f}
+			return nil
+		}
+
+		keys[i] = p.manifestKey(i, vectors)
+		if written, found := p.previous.manifests[keys[i]]; found {
+			parts[i] = commit.Adopt(written)
+			return nil
+		}
+		parts[i], err = p.rewriteManifest(ctx, commit, i, vectors)
+		return err
+	})
+
+	p.current.manifests = map[string][]manifest.File{}
+	for i, key := range keys {
+		if key != "" {
+			p.current.manifests[key] = parts[i]
+		}
+	}
+	return slices.Concat(parts...), err
 }
 
 // rewriteManifest applies the plan to a manifest. The result is empty if no entry remains.
@@ -153,14 +177,13 @@ func (p *Plan) verify(ctx context.Context, files []manifest.File, expected total
 	for i, f := range files {
 		manifests[i] = f.Manifest(p.tbl.Metadata().Version())
 	}
-	readBack := Planner{scans: maps.Clone(p.planner.scans)}
-	if err := readBack.scan(ctx, p.tbl, manifests); err != nil {
+	if err := p.planner.scan(ctx, p.tbl, manifests); err != nil {
 		return fmt.Errorf("read back the new manifests: %w", err)
 	}
 
 	var actual totals
 	for _, f := range files {
-		actual.merge(readBack.scans[f.Path].totals)
+		actual.merge(p.planner.scans[f.Path].totals)
 	}
 	if actual != expected {
 		return fmt.Errorf("%w: the totals are %+v instead of %+v", ErrMismatch, actual, expected)

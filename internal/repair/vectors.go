@@ -25,6 +25,9 @@ func (p *Plan) writeVectors(ctx context.Context) (map[place]iceberg.DataFile, er
 
 	merged := make([]iceberg.DataFile, len(p.merges))
 	err = manifest.ForEach(ctx, p.merges, func(ctx context.Context, i int, group []*entry) (err error) {
+		if merged[i] = p.previous.vectors[mergeKey(group)]; merged[i] != nil {
+			return nil
+		}
 		location := locations.NewDataLocation(uuid.NewString() + "-deletes.puffin")
 		if merged[i], err = writeUnion(ctx, storage.(icebergio.WriteFileIO), location, group); err != nil {
 			return fmt.Errorf("merge the deletion vectors of %s: %w", group[0].target, err)
@@ -33,7 +36,9 @@ func (p *Plan) writeVectors(ctx context.Context) (map[place]iceberg.DataFile, er
 	})
 
 	out := make(map[place]iceberg.DataFile, len(merged))
+	p.current.vectors = make(map[string]iceberg.DataFile, len(merged))
 	for i, group := range p.merges {
+		p.current.vectors[mergeKey(group)] = merged[i]
 		out[group[len(group)-1].place] = merged[i]
 	}
 	return out, err

@@ -60,6 +60,7 @@ type repairStep struct {
 	opts    RepairOptions
 	planner *repair.Planner
 	plan    *repair.Plan
+	staged  table.TableCommit // of plan
 }
 
 func (s *repairStep) run(ctx context.Context, tbl *table.Table) error {
@@ -96,33 +97,16 @@ func (s *repairStep) run(ctx context.Context, tbl *table.Table) error {
 	return s.runRound(ctx, 1, s.prepare)
 }
 
-// prepare is the step's prepareFunc. It runs again after a conflict.
+// prepare is the step's prepareFunc. The step is its own rebaser.
 func (s *repairStep) prepare(ctx context.Context, tbl *table.Table, rep *RoundReport) (_ *preparedCommit, err error) {
 	if s.plan, err = s.planner.Plan(ctx, tbl); err != nil || len(s.plan.Fixes) == 0 {
 		return nil, err
 	}
-	storage, err := tbl.FS(ctx)
-	if err != nil {
-		return nil, fmt.Errorf("open storage of %s: %w", tableName(tbl), err)
-	}
-	if err := s.plan.Confirm(ctx, storage.(recordingStorage).FS); err != nil {
-		return nil, err
-	}
-
-	staged, err := s.plan.Stage(ctx, time.Now(), s.snapshotSummary(StepRepair))
-	if errors.Is(err, repair.ErrMismatch) {
-		err = withClass(ErrIntegrity, nil, err)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("repair %s: %w", tableName(tbl), err)
-	}
-	if file := nearestStatistics(tbl.Metadata(), currentHead(tbl)); file != nil && slices.Contains(s.plan.Statistics, file.StatisticsPath) {
-		s.statisticsRejected = true
-	}
 
 	return &preparedCommit{
-		change: repairChange{snapshotChange{StepRepair}, s.plan},
-		stage:  func(context.Context, *table.Table) (table.TableCommit, error) { return staged, nil },
+		change:  repairChange{snapshotChange{StepRepair}, s.plan},
+		stage:   func(context.Context, *table.Table) (table.TableCommit, error) { return s.staged, nil },
+		rebaser: s,
 		onCommit: func(res commitResult) {
 			if s.plan.Operation != "" {
 				rep.SnapshotID = &res.snapshotID
@@ -130,6 +114,44 @@ func (s *repairStep) prepare(ctx context.Context, tbl *table.Table, rep *RoundRe
 		},
 	}, nil
 }
+
+// verify confirms the findings, writes the plan's files and reads them back.
+func (s *repairStep) verify(ctx context.Context, tbl *table.Table) error {
+	storage, err := tbl.FS(ctx)
+	if err != nil {
+		return fmt.Errorf("open storage of %s: %w", tableName(tbl), err)
+	}
+	if err := s.plan.Confirm(ctx, storage.(recordingStorage).FS); err != nil {
+		return err
+	}
+
+	s.staged, err = s.plan.Stage(ctx, time.Now(), s.snapshotSummary(StepRepair))
+	if errors.Is(err, repair.ErrMismatch) {
+		err = withClass(ErrIntegrity, nil, err)
+	}
+	if err != nil {
+		return fmt.Errorf("repair %s: %w", tableName(tbl), err)
+	}
+	if file := nearestStatistics(tbl.Metadata(), currentHead(tbl)); file != nil && slices.Contains(s.plan.Statistics, file.StatisticsPath) {
+		s.statisticsRejected = true
+	}
+	return nil
+}
+
+func (s *repairStep) rebase(ctx context.Context, tbl *table.Table) error {
+	next, err := s.plan.Rebase(ctx, tbl)
+	if err != nil {
+		return err
+	}
+	if len(next.Fixes) == 0 || next.Operation != s.plan.Operation {
+		return fmt.Errorf("another writer changed the files to repair: %w", ErrConflict)
+	}
+
+	s.plan = next
+	return s.verify(ctx, tbl)
+}
+
+func (s *repairStep) unusedFiles(superseded []string) []string { return s.plan.Unused(superseded) }
 
 // conclude reports the plan, and returns the error for the problems that it leaves.
 func (s *repairStep) conclude() (outcome error) {
