@@ -53,18 +53,19 @@ type Problem struct {
 // Planner plans the repair of one branch. It identifies files by path, so the branch may have moved
 // since the check. It is not safe for concurrent use.
 type Planner struct {
-	opts     Options
-	findings []check.Finding
-	suspects map[fileID]bool // the files of findings
-	versions versionIndex
-	scans    map[string]*manifestScan // by path; later plans read only new manifests
+	opts      Options
+	findings  []check.Finding
+	suspects  map[fileID]bool // the files of findings
+	versions  versionIndex
+	emptyDirs map[string]bool
+	scans     map[string]*manifestScan // by path; later plans read only new manifests
 }
 
 // NewPlanner takes the findings for the head of one branch, and looks for recoverable object versions.
 func NewPlanner(ctx context.Context, files *store.FS, findings []check.Finding, o Options) *Planner {
 	p := &Planner{
 		opts: o, findings: findings, suspects: map[fileID]bool{},
-		versions: findVersions(ctx, files, findings), scans: map[string]*manifestScan{},
+		versions: findVersions(ctx, files, findings), emptyDirs: findEmptyDirs(ctx, files, findings), scans: map[string]*manifestScan{},
 	}
 	for _, f := range findings {
 		if f.FileType == check.DataFile {

@@ -59,7 +59,7 @@ func (p *Plan) checkDrops() string {
 	}
 	incomplete := slices.ContainsFunc(p.planner.findings, func(f check.Finding) bool { return f.Kind == check.Unchecked })
 
-	switch {
+	switch unmounted := p.unmountedDir(); {
 	case !drops:
 		return ""
 	case recoverable && !o.IgnoreVersions:
@@ -68,6 +68,8 @@ func (p *Plan) checkDrops() string {
 		return "the search for earlier versions of missing files failed; try again, or use --ignore-versions"
 	case incomplete && limit < 1:
 		return "the check was incomplete, so the number of missing files is unknown; resolve the cause, or use --max-missing-ratio 1"
+	case unmounted != "" && limit < 1:
+		return unmounted + " is empty or missing, which suggests a volume that is not mounted; if its files are really lost, use --max-missing-ratio 1"
 	case ratio > limit:
 		return fmt.Sprintf("%d of %d data files are missing, which suggests a wrong endpoint or an unfinished copy; "+
 			"if they are really lost, use --max-missing-ratio %g", missing, total, math.Ceil(100*ratio)/100)
