@@ -150,6 +150,17 @@ func TestTable_DescribesFindingAndIntactSnapshot(t *testing.T) {
 	assert.Contains(t, f.check(check.Options{}).Findings[0].Fix, fmt.Sprintf("rollback_to_snapshot('ns.t', %d)", f.first))
 }
 
+func TestTable_OverwrittenManifestIsNotRepairable(t *testing.T) {
+	f := newFixture(t, 2)
+	victim, file := f.fileOf("b")
+	victim.EditListRecord(file.Manifest, func(r checktest.Record) { r["manifest_length"], r["added_files_count"] = int64(1000), int32(2) })
+
+	got := f.check(check.Options{}).Findings
+	require.Len(t, got, 1)
+	assert.Equal(t, check.Corrupt, got[0].Kind)
+	assert.False(t, got[0].Repairable)
+}
+
 func TestTable_ReportsTrueValues(t *testing.T) {
 	f := newFixture(t, 2)
 	victim, file := f.fileOf("b")

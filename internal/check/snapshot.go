@@ -237,6 +237,8 @@ func (c *checker) checkListRecord(m iceberg.ManifestFile, result *manifestResult
 	switch {
 	case result.size < recorded.Length && (lost > 0 || !hasCounts):
 		return []Finding{subject.problem(Corrupt, "it is truncated to %d of %d bytes", result.size, recorded.Length)}
+	case result.size > recorded.Length && hasCounts && lost > 0:
+		return []Finding{subject.problem(Corrupt, "it was overwritten: it has %d bytes instead of %d, and lacks entries", result.size, recorded.Length)}
 	case hasCounts && lost != 0 && lost == actual.DeletedFiles-recorded.DeletedFiles:
 		return []Finding{subject.problem(Corrupt, "it and the manifest list disagree on which entries are deleted")}
 	}
