@@ -113,9 +113,11 @@ func (r *Report) fix(f Finding) string {
 		return "resolve the cause and check again; compactor doctor " + ShellQuote(r.Table) + " tests access to the table"
 	case f.Kind == StalePointer:
 		return "if writers use another name or catalog, use that entry; if the catalog lost commits, stop the writers, remove the entry " +
-			fmt.Sprintf("without purging files, and run in Spark: CALL system.register_table(%s, %s)", sqlQuote(r.Table), sqlQuote(f.File))
+			fmt.Sprintf("without purging files, and run in Spark: CALL system.register_table(%s, %s)", sqlQuote(sparkName(r.Table)), sqlQuote(f.File))
 	case f.FileType == MetadataFile:
 		return "check the storage endpoint, or " + restore
+	case f.FileType == StatisticsFile && f.Kind == Corrupt:
+		return restore + ", or remove it from the table: compactor repair " + ShellQuote(r.Table) + " --read-data"
 	case f.FileType == StatisticsFile:
 		return restore + ", or remove it from the table: compactor repair " + ShellQuote(r.Table)
 	}
@@ -158,9 +160,9 @@ func (r *Report) orRollBack(branch Ref) string {
 		return ""
 	case branch.Name == table.MainBranch:
 		return fmt.Sprintf(advice+"CALL system.rollback_to_snapshot(%s, %d); in Trino: ALTER TABLE %s EXECUTE rollback_to_snapshot(%[2]d)",
-			sqlQuote(r.Table), branch.NewestIntact.ID, r.Table)
+			sqlQuote(sparkName(r.Table)), branch.NewestIntact.ID, trinoName(r.Table))
 	default:
-		return fmt.Sprintf(advice+"ALTER TABLE %s REPLACE BRANCH `%s` AS OF VERSION %d", r.Table, strings.ReplaceAll(branch.Name, "`", "``"), branch.NewestIntact.ID)
+		return fmt.Sprintf(advice+"ALTER TABLE %s REPLACE BRANCH %s AS OF VERSION %d", sparkName(r.Table), quoteIdentifier(branch.Name, "`"), branch.NewestIntact.ID)
 	}
 }
 
