@@ -33,7 +33,7 @@ type Header struct {
 // PeekHeader returns the header of an Avro file and a reader of the whole file.
 func PeekHeader(in io.Reader) (Header, io.Reader, error) {
 	var start bytes.Buffer
-	for size := 16 << 10; ; size *= 4 {
+	for size := 8 << 10; ; size *= 4 {
 		start.Grow(size + bytes.MinRead)
 		n, err := start.ReadFrom(io.LimitReader(in, int64(size)))
 		if err != nil {

@@ -83,6 +83,29 @@ func (c *Cursor) Items() int {
 	return c.length(n)
 }
 
+// SkipPairs validates and skips n pairs of an int and a long, or of an int and bytes. Such pairs are
+// most of a manifest.
+func (c *Cursor) SkipPairs(n int, bytesValues bool) {
+	const more, negative = 0x80, 1 // bits of a number's first byte
+
+	for range n {
+		rest := c.Rest()
+		shortKey := len(rest) > 2 && rest[0]&more == 0
+		switch {
+		case shortKey && !bytesValues && rest[1]&rest[2]&more == 0: // The value has one or two bytes.
+			c.offset += 2 + int(rest[1]/more)
+		case shortKey && bytesValues && rest[1]&(more|negative) == 0 && 2+int(rest[1]>>1) <= len(rest):
+			c.offset += 2 + int(rest[1]>>1)
+		case bytesValues:
+			c.Int()
+			c.Bytes()
+		default:
+			c.Int()
+			c.Long()
+		}
+	}
+}
+
 func (c *Cursor) length(n int64) int {
 	if n < 0 || n > int64(len(c.data)-c.offset) {
 		c.fail(errLength)

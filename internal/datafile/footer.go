@@ -39,11 +39,12 @@ type Footers map[string]*footerInfo
 // Memory returns a function that estimates the memory needed to read a file. The function falls
 // back to the manifest entry for files that were not inspected.
 func (f Footers) Memory(tbl *table.Table) func(plan.File) plan.FileMemory {
+	columns := plan.CountColumns(tbl.Schema())
 	return func(file plan.File) plan.FileMemory {
 		if info := f[file.Data.FilePath()]; info != nil {
 			return info.FileMemory
 		}
-		return plan.EstimateFile(tbl, file)
+		return plan.EstimateFile(columns, file)
 	}
 }
 

@@ -119,14 +119,17 @@ func (t *healthCollector) addSnapshot(ctx context.Context, tbl *table.Table) err
 
 	reader.Bounds = t.overlap != nil
 	t.sample = newOverlapSample(manifests, cmp.Or(t.opts.Memory, 1<<30))
-	specs := make([]*iceberg.PartitionSpec, len(manifests))
+	specs := manifest.NewSpecs(t.meta)
+	keys := make([]plan.PartitionKeys, len(manifests))
 	for i, m := range manifests {
 		t.addManifest(m)
-		if specs[i] = t.meta.PartitionSpecByID(int(m.PartitionSpecID())); specs[i] == nil {
+		spec, found := specs[int(m.PartitionSpecID())]
+		if !found {
 			return fmt.Errorf("manifest %s: the table has no partition spec %d", m.FilePath(), m.PartitionSpecID())
 		}
+		keys[i].Spec = spec.PartitionSpec
 	}
-	return reader.All(ctx, manifests, func(i int, e iceberg.ManifestEntry) { t.addEntry(*specs[i], e.DataFile()) })
+	return reader.All(ctx, manifests, func(i int, e iceberg.ManifestEntry) { t.addEntry(&keys[i], e.DataFile()) })
 }
 
 const (
@@ -162,20 +165,20 @@ func (t *healthCollector) addManifest(m iceberg.ManifestFile) {
 }
 
 // addEntry counts one live file.
-func (t *healthCollector) addEntry(spec iceberg.PartitionSpec, df iceberg.DataFile) {
+func (t *healthCollector) addEntry(keys *plan.PartitionKeys, df iceberg.DataFile) {
 	if t.matching != nil && df.ContentType() == iceberg.EntryContentData && !t.matching.Contains(df.FilePath()) {
 		return
 	}
 	key := ""
 	if df.ContentType() == iceberg.EntryContentData {
-		key = strconv.Itoa(spec.ID()) + "/" + plan.PartitionKey(spec, df.Partition())
+		key = strconv.Itoa(keys.Spec.ID()) + "/" + keys.Of(df)
 	}
 
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch df.ContentType() {
 	case iceberg.EntryContentData:
-		t.addDataFile(key, spec, df)
+		t.addDataFile(key, keys.Spec, df)
 		if t.overlap != nil && t.sample.admit(key) {
 			t.overlap.Add(df)
 		}

@@ -206,14 +206,7 @@ func (d *decoder) readFileFormat() {
 func (d *decoder) skipMap(bounds bool) []byte {
 	start := d.Rest()
 	for n := d.Items(); n > 0; n = d.Items() {
-		for range n {
-			d.Int()
-			if bounds {
-				d.Bytes()
-			} else {
-				d.Long()
-			}
-		}
+		d.SkipPairs(n, bounds)
 	}
 	return start[:len(start)-len(d.Rest())]
 }
@@ -231,7 +224,7 @@ func readArray[T any](c *avrofile.Cursor, item func() T) []T {
 
 // decodeUsualList decodes a manifest list of format version 2 or later. It returns false if the
 // list is unusual or corrupt.
-func decodeUsualList(raw []byte) ([]iceberg.ManifestFile, bool) {
+func decodeUsualList(raw []byte, records *listRecords) ([]iceberg.ManifestFile, bool) {
 	header, in, err := avrofile.PeekHeader(bytes.NewReader(raw))
 	if err != nil {
 		return nil, false
@@ -245,10 +238,9 @@ func decodeUsualList(raw []byte) ([]iceberg.ManifestFile, bool) {
 
 	manifests := []iceberg.ManifestFile{}
 	err = header.ReadRecords(in, func(data []byte) ([]byte, error) {
-		// The builder cannot set a first row ID, but its result has an Avro tag for every field.
-		m := iceberg.NewManifestFile(version, "", 0, 0, 0).Build()
+		m, rest, err := records.decode(format, version, data)
 		manifests = append(manifests, m)
-		return format.Decode(data, m)
+		return rest, err
 	})
 	return manifests, err == nil
 }

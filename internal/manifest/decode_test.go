@@ -86,7 +86,7 @@ func (s sampleManifest) read(tb testing.TB, r Reader) (out []iceberg.ManifestEnt
 func describeEntries(entries []iceberg.ManifestEntry) (out [][]any) {
 	for _, e := range entries {
 		df := e.DataFile()
-		viaMethods := newDataFile(struct{ iceberg.DataFile }{df}, nil)
+		viaMethods := newDataFile(df, nil).withStatistics(df)
 		out = append(out, []any{e.Status(), e.SnapshotID(), e.SequenceNum(), e.FileSequenceNum(), df.SpecID(), df.Partition(), viaMethods})
 	}
 	return out
@@ -106,7 +106,7 @@ func TestDecoder_MatchesIcebergGo(t *testing.T) {
 		assert.NotEqual(t, HashStatistics(want[0].DataFile()), HashStatistics(got[1].DataFile()))
 
 		if version > 1 {
-			listed, ok := decodeUsualList(s.list)
+			listed, ok := decodeUsualList(s.list, nil)
 			require.True(t, ok)
 			assert.Equal(t, NewFile(s.listed), NewFile(listed[0]))
 			assert.Equal(t, version, listed[0].Version())
@@ -144,6 +144,58 @@ func TestDecoder_Allocations(t *testing.T) {
 			require.NoError(t, err)
 		})
 		assert.Less(t, int(allocations), perFile+perEntry*files)
+	}
+}
+
+func TestEntryEncoder_CopiesStatistics(t *testing.T) {
+	for version := 1; version <= 3; version++ {
+		entries, err := newSampleManifest(t, version, 1, 100).read(t, Reader{AllFields: true})
+		require.NoError(t, err)
+		df := entries[0].DataFile().(*decodedFile)
+		df.metrics[nullCounts] = nil
+
+		encoder, err := newEntryEncoder(version, nil)
+		require.NoError(t, err)
+		encoded, err := encoder.encode(&entry{File: newDataFile(df, map[string]any{})}, df)
+		require.NoError(t, err)
+
+		var got entry
+		rest, err := encoder.whole.Decode(encoded, &got)
+		require.NoError(t, err)
+		assert.Empty(t, rest)
+		assert.Nil(t, got.File.NullCounts)
+		assert.Equal(t, df.ColumnSizes(), toMap(got.File.ColumnSizes))
+		assert.Equal(t, df.ValueCounts(), toMap(got.File.ValueCounts))
+		assert.Equal(t, df.NaNValueCounts(), toMap(got.File.NaNCounts))
+		assert.Equal(t, df.LowerBoundValues()[100], toMap(got.File.LowerBounds)[100])
+		assert.Equal(t, df.UpperBoundValues()[100], toMap(got.File.UpperBounds)[100])
+		assert.Equal(t, df.SplitOffsets(), *got.File.SplitOffsets)
+	}
+}
+
+func TestListRecords_ReusesOnlyIdenticalRecords(t *testing.T) {
+	// Both lists have a manifest with the same path.
+	a, b, records := newSampleManifest(t, 2, 1, 1), newSampleManifest(t, 2, 5, 1), new(listRecords)
+	first, _ := decodeUsualList(a.list, records)
+	again, _ := decodeUsualList(a.list, records)
+	other, _ := decodeUsualList(b.list, records)
+
+	assert.Same(t, first[0], again[0])
+	assert.Equal(t, NewFile(b.listed), NewFile(other[0]))
+}
+
+func TestDecodedFile_ComparesWithoutMaps(t *testing.T) {
+	entries, err := newSampleManifest(t, 2, 3, 1).read(t, Reader{Bounds: true})
+	require.NoError(t, err)
+	df := entries[0].DataFile()
+
+	assert.False(t, KnownSamePartition(df, entries[1].DataFile()))
+	assert.True(t, KnownSamePartition(df, entries[2].DataFile()))
+
+	n := df.NaNValueCounts()[1]
+	assert.True(t, KnownNaNCounts(df, map[int]int64{1: n}))
+	for _, other := range []map[int]int64{nil, {1: n + 1}, {2: n}, {1: n, 2: 0}} {
+		assert.False(t, KnownNaNCounts(df, other), other)
 	}
 }
 

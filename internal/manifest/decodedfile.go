@@ -3,6 +3,7 @@ package manifest
 import (
 	"bytes"
 	"hash/maphash"
+	"iter"
 	"slices"
 
 	"github.com/apache/iceberg-go"
@@ -94,6 +95,46 @@ func (f *decodedFile) Partition() map[int]any {
 	return out
 }
 
+// KnownSamePartition reports whether two files have the same partition values. It allocates nothing,
+// and returns false if that is not enough to tell.
+func KnownSamePartition(a, b iceberg.DataFile) bool {
+	x, _ := a.(*decodedFile)
+	y, _ := b.(*decodedFile)
+	return x != nil && y != nil && slices.Equal(x.ids, y.ids) && slices.Equal(x.values, y.values)
+}
+
+// KnownNaNCounts reports whether df has NaN counts that equal want. It builds no map, and returns false
+// if it would need one to tell.
+func KnownNaNCounts(df iceberg.DataFile, want map[int]int64) bool {
+	f, decoded := df.(*decodedFile)
+	if !decoded {
+		return false
+	}
+
+	c := avrofile.NewCursor(f.metrics[nanCounts])
+	matches, previous := 0, -1
+	for id := range fieldIDs(&c) {
+		if count, found := want[id]; !found || count != c.Long() || id <= previous {
+			return false
+		}
+		matches, previous = matches+1, id
+	}
+	return matches > 0 && matches == len(want)
+}
+
+// fieldIDs yields the keys of an encoded map of statistics. The caller reads each value from c.
+func fieldIDs(c *avrofile.Cursor) iter.Seq[int] {
+	return func(yield func(int) bool) {
+		for n := c.Items(); n > 0; n = c.Items() {
+			for range n {
+				if !yield(c.Int()) {
+					return
+				}
+			}
+		}
+	}
+}
+
 // lacksStatistics reports whether df is known to have been read without all of its statistics.
 func lacksStatistics(df iceberg.DataFile) bool {
 	_, slim := df.(*slimFile)
@@ -104,13 +145,6 @@ func lacksStatistics(df iceberg.DataFile) bool {
 // statisticsOf returns the column sizes and the value, null and NaN counts of df, and its lower and
 // upper bounds.
 func statisticsOf(df iceberg.DataFile) (counts [4]*[]pair[int64], lower, upper *[]pair[[]byte]) {
-	if f, decoded := df.(*decodedFile); decoded {
-		for kind := range counts {
-			counts[kind] = f.metrics.counts(kind)
-		}
-		return counts, f.metrics.bounds(lowerBounds), f.metrics.bounds(upperBounds)
-	}
-
 	for kind, m := range []map[int]int64{df.ColumnSizes(), df.ValueCounts(), df.NullValueCounts(), df.NaNValueCounts()} {
 		counts[kind] = sortedPairs(m)
 	}
@@ -124,6 +158,20 @@ var statisticsSeed = maphash.MakeSeed()
 func HashStatistics(df iceberg.DataFile) (sum uint64) {
 	add := func(kind, id int, value uint64) {
 		sum += maphash.Comparable(statisticsSeed, [3]uint64{uint64(kind), uint64(id), value})
+	}
+
+	if f, decoded := df.(*decodedFile); decoded {
+		for kind, encoded := range f.metrics {
+			c := avrofile.NewCursor(encoded)
+			for id := range fieldIDs(&c) {
+				if kind < lowerBounds {
+					add(kind, id, uint64(c.Long()))
+				} else {
+					add(kind, id, maphash.Bytes(statisticsSeed, c.Bytes()))
+				}
+			}
+		}
+		return sum
 	}
 
 	counts, lower, upper := statisticsOf(df)

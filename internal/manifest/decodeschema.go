@@ -68,6 +68,7 @@ const (
 )
 
 // partitionReaders read the common types of partition values, by typeName, as iceberg-go represents them.
+// KnownSamePartition compares the results with ==.
 var partitionReaders = map[string]func(d *decoder) any{
 	typeName("int"):         func(d *decoder) any { return int32(d.Int()) },
 	typeName("long"):        func(d *decoder) any { return d.Long() },

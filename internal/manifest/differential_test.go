@@ -37,7 +37,7 @@ func recordedManifests(tb testing.TB, writers string) (samples []sampleManifest)
 		require.NoError(tb, err)
 		for _, location := range lists {
 			list := read(location)
-			manifests, err := readList(list, location)
+			manifests, err := readList(list, location, nil)
 			require.NoError(tb, err)
 			for _, m := range manifests {
 				if !seen[m.FilePath()] {
@@ -89,7 +89,7 @@ func TestDecoder_MatchesIcebergGoOnRecordedTables(t *testing.T) {
 	}
 
 	for _, s := range recordedManifests(t, "*") {
-		if got, usual := decodeUsualList(s.list); usual {
+		if got, usual := decodeUsualList(s.list, nil); usual {
 			want, err := iceberg.ReadManifestList(bytes.NewReader(s.list))
 			require.NoError(t, err)
 			require.Equal(t, want, got)

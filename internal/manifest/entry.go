@@ -51,17 +51,22 @@ type pair[T any] struct {
 // blockSize is the value of block_size_in_bytes, which format version 1 requires.
 const blockSize = 64 << 20
 
+// newDataFile returns the record of df without its column statistics.
 func newDataFile(df iceberg.DataFile, partition map[string]any) dataFile {
-	counts, lower, upper := statisticsOf(df)
 	return dataFile{
 		Content: int(df.ContentType()), Path: df.FilePath(), Format: string(df.FileFormat()), Partition: partition,
 		Count: df.Count(), Size: df.FileSizeBytes(), BlockSize: blockSize,
-		ColumnSizes: counts[columnSizes], ValueCounts: counts[valueCounts], NullCounts: counts[nullCounts],
-		NaNCounts: counts[nanCounts], LowerBounds: lower, UpperBounds: upper,
 		KeyMetadata: optionalList(df.KeyMetadata()), SplitOffsets: optionalList(df.SplitOffsets()), EqualityIDs: optionalList(df.EqualityFieldIDs()),
 		SortOrder: df.SortOrderID(), FirstRowID: df.FirstRowID(), Referenced: df.ReferencedDataFile(),
 		ContentOffset: df.ContentOffset(), ContentSizeBytes: df.ContentSizeInBytes(),
 	}
+}
+
+func (f dataFile) withStatistics(df iceberg.DataFile) dataFile {
+	counts, lower, upper := statisticsOf(df)
+	f.ColumnSizes, f.ValueCounts, f.NullCounts, f.NaNCounts = counts[columnSizes], counts[valueCounts], counts[nullCounts], counts[nanCounts]
+	f.LowerBounds, f.UpperBounds = lower, upper
+	return f
 }
 
 func sortedPairs[T any](m map[int]T) *[]pair[T] {

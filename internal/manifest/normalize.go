@@ -137,7 +137,7 @@ func (r Reader) hasUsableSummaries(m iceberg.ManifestFile) bool {
 var listDecoders = make(chan struct{}, runtime.GOMAXPROCS(0))
 
 // readList reads a manifest list.
-func readList(storage icebergio.IO, path string) ([]iceberg.ManifestFile, error) {
+func readList(storage icebergio.IO, path string, records *listRecords) ([]iceberg.ManifestFile, error) {
 	file, err := storage.Open(path)
 	if err != nil {
 		return nil, fmt.Errorf("open: %w", err)
@@ -149,7 +149,7 @@ func readList(storage icebergio.IO, path string) ([]iceberg.ManifestFile, error)
 
 	listDecoders <- struct{}{}
 	defer func() { <-listDecoders }()
-	if manifests, ok := decodeUsualList(raw); ok {
+	if manifests, ok := decodeUsualList(raw, records); ok {
 		return manifests, nil
 	}
 	if manifests, err := iceberg.ReadManifestList(bytes.NewReader(raw)); err == nil {

@@ -148,7 +148,7 @@ func (fx *fixture) liveEntries() ([]string, error) {
 				if err != nil {
 					return nil, err
 				}
-				file, err := json.Marshal(newDataFile(entry.DataFile(), nil))
+				file, err := json.Marshal(newDataFile(entry.DataFile(), nil).withStatistics(entry.DataFile()))
 				require.NoError(fx.t, err)
 				lines = append(lines, fmt.Sprintf("%d %d %#v %s", entry.SnapshotID(), entry.SequenceNum(), entry.DataFile().Partition(), file))
 			}

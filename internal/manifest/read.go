@@ -40,8 +40,9 @@ type Reader struct {
 	// IgnoreCounts suppresses ErrWrongCounts.
 	IgnoreCounts bool
 
-	meta  table.Metadata
-	specs *sync.Map // Results of partitioning, by spec ID.
+	meta    table.Metadata
+	specs   *sync.Map    // Results of partitioning, by spec ID.
+	records *listRecords // Set only during Lists.
 }
 
 // NewReader returns a Reader for the manifests of tbl.
@@ -66,21 +67,21 @@ func (r Reader) PathsOnly() Reader {
 
 // List returns the manifests of a snapshot.
 func (r Reader) List(s table.Snapshot) ([]iceberg.ManifestFile, error) {
-	manifests, err := readSnapshotManifests(r.Storage, s)
+	manifests, err := readSnapshotManifests(r.Storage, s, r.records)
 	if err != nil && !r.isIgnorable(err) {
 		return nil, fmt.Errorf("read manifest list %s of snapshot %d: %w", s.ManifestList, s.SnapshotID, readError{err})
 	}
 	return manifests, nil
 }
 
-func readSnapshotManifests(storage icebergio.IO, s table.Snapshot) (_ []iceberg.ManifestFile, err error) {
+func readSnapshotManifests(storage icebergio.IO, s table.Snapshot, records *listRecords) (_ []iceberg.ManifestFile, err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = corruptFileError(p)
 		}
 	}()
 	if s.ManifestList != "" {
-		return readList(storage, s.ManifestList)
+		return readList(storage, s.ManifestList, records)
 	}
 
 	// Format version 1 may list manifests in the snapshot. iceberg-go (v0.7.0) assigns them all to spec 0.
@@ -140,6 +141,7 @@ func (r Reader) Lists(ctx context.Context, snapshots []table.Snapshot, visit fun
 	unknown := readBudget() / unknownSizeReads
 	size := func(table.Snapshot) int64 { return cmp.Or(largest.Load(), unknown) }
 
+	r.records = new(listRecords)
 	var mu sync.Mutex
 	return forEachSized(ctx, snapshots, size, func(_ context.Context, _ int, s table.Snapshot) error {
 		manifests, err := r.List(s)

@@ -81,7 +81,12 @@ func entrySchema(version int, fields []field) (*avro.Schema, error) {
 	if err != nil {
 		return nil, err
 	}
-	file := record("r2", version, []column{
+	return entrySchemaOf(version, fileColumns(partition))
+}
+
+// fileColumns returns the fields of data_file. The statistics are in the order of encodedMetrics.
+func fileColumns(partition object) []column {
+	return []column{
 		{id: 134, name: "content", typ: "int", from: 2},
 		{id: 100, name: "file_path", typ: "string"},
 		{id: 101, name: "file_format", typ: "string"},
@@ -103,14 +108,17 @@ func entrySchema(version int, fields []field) (*avro.Schema, error) {
 		{id: 143, name: "referenced_data_file", typ: "string", optional: true, from: 2},
 		{id: 144, name: "content_offset", typ: "long", optional: true, from: 3},
 		{id: 145, name: "content_size_in_bytes", typ: "long", optional: true, from: 3},
-	})
+	}
+}
+
+func entrySchemaOf(version int, file []column) (*avro.Schema, error) {
 	return parse(record("manifest_entry", version, []column{
 		{id: 0, name: "status", typ: "int"},
 		{id: 1, name: "snapshot_id", typ: "long", to: 1},
 		{id: 1, name: "snapshot_id", typ: "long", optional: true, from: 2},
 		{id: 3, name: "sequence_number", typ: "long", optional: true, from: 2},
 		{id: 4, name: "file_sequence_number", typ: "long", optional: true, from: 2},
-		{id: 2, name: "data_file", typ: file},
+		{id: 2, name: "data_file", typ: record("r2", version, file)},
 	}))
 }
 

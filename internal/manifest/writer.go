@@ -9,7 +9,6 @@ import (
 
 	"github.com/apache/iceberg-go"
 	icebergio "github.com/apache/iceberg-go/io"
-	"github.com/twmb/avro"
 	"github.com/twmb/avro/ocf"
 
 	"compactor/internal/avrofile"
@@ -24,7 +23,7 @@ type Writer struct {
 	content     iceberg.ManifestContent
 	targetBytes int64
 	fields      []field
-	schema      *avro.Schema
+	entries     *entryEncoder
 	header      map[string][]byte
 
 	encoder *ocf.Writer
@@ -51,7 +50,7 @@ func (c *Commit) Writer(specID int, content iceberg.ManifestContent, target int6
 	if w.fields, err = c.storedFields(*spec, w.fields); err != nil {
 		return nil, fmt.Errorf("write manifest: %w", err)
 	}
-	if w.schema, err = entrySchema(c.meta.Version(), w.fields); err != nil {
+	if w.entries, err = newEntryEncoder(c.meta.Version(), w.fields); err != nil {
 		return nil, fmt.Errorf("write manifest of partition spec %d: %w", specID, err)
 	}
 	w.header, err = w.buildHeader()
@@ -120,7 +119,11 @@ func (w *Writer) write(e entry, df iceberg.DataFile) error {
 	if e.Status == int(iceberg.EntryStatusADDED) {
 		e.File.FirstRowID = nil // The commit assigns row IDs, even if another branch has the file.
 	}
-	if err := w.encoder.Encode(&e); err != nil {
+	encoded, err := w.entries.encode(&e, df)
+	if err == nil {
+		_, err = w.encoder.Write(encoded)
+	}
+	if err != nil {
 		return fmt.Errorf("write entry of %s: %w", df.FilePath(), err)
 	}
 
@@ -149,7 +152,7 @@ func (w *Writer) startManifest() error {
 		w.stats[i].field = f
 	}
 
-	w.encoder, err = ocf.NewWriter(&w.size, w.schema, ocf.WithMetadata(w.header), ocf.WithCodec(avrofile.DeflateCodec()))
+	w.encoder, err = ocf.NewWriter(&w.size, w.entries.whole, ocf.WithMetadata(w.header), ocf.WithCodec(avrofile.DeflateCodec()))
 	if err != nil {
 		w.encoder = nil
 		return errors.Join(fmt.Errorf("begin manifest %s: %w", path, err), file.Close())

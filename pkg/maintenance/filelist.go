@@ -65,11 +65,13 @@ func (m *Maintainer) writeFileLists(ctx context.Context, current *table.Table, t
 		return err
 	}
 
-	err = parallel.ForEach(ctx, parallel.Requests, groups, func(_ context.Context, i int, g plan.Group) (err error) {
-		if tasks[i].Digest, err = groupDigest(g); err != nil {
-			return err
+	err = parallel.ForEach(ctx, parallel.Requests, groups, func(_ context.Context, i int, g plan.Group) error {
+		list, digest, err := encodeFileList(g)
+		if err != nil {
+			return fmt.Errorf("encode %s: %w", g.Name(), err)
 		}
-		return lists.write(tasks[i], g)
+		tasks[i].Digest = digest
+		return lists.write(tasks[i], list)
 	})
 	if err != nil {
 		m.removeFileLists(ctx, current, tasks)
@@ -77,34 +79,33 @@ func (m *Maintainer) writeFileLists(ctx context.Context, current *table.Table, t
 	return err
 }
 
-func (l fileLists) write(t Task, g plan.Group) error {
-	var file bytes.Buffer
-	err := encodeFileList(&file, g)
-	if err == nil {
-		err = l.storage.WriteFile(l.path(t), file.Bytes())
-	}
-	if err != nil {
+func (l fileLists) write(t Task, list []byte) error {
+	if err := l.storage.WriteFile(l.path(t), list); err != nil {
 		return fmt.Errorf("write file list of %s: %w", t.Group, err)
 	}
 	return nil
 }
 
-func encodeFileList(w io.Writer, g plan.Group) error {
+// encodeFileList returns the list of a group and its groupDigest.
+func encodeFileList(g plan.Group) (list []byte, digest string, err error) {
+	var file, line bytes.Buffer
 	// Many lists are encoded at once, and Snappy needs far less memory than the other codecs.
-	out, err := ocf.NewWriter(w, stringSchema, ocf.WithCodec(ocf.SnappyCodec()))
+	out, err := ocf.NewWriter(&file, stringSchema, ocf.WithCodec(ocf.SnappyCodec()))
 	if err != nil {
-		return fmt.Errorf("write header: %w", err)
+		return nil, "", fmt.Errorf("write header: %w", err)
 	}
 
+	sum := sha256.New()
+	records := json.NewEncoder(io.MultiWriter(sum, &line))
 	err = g.Encode(func(record any) error {
-		encoded, err := json.Marshal(record)
-		if err != nil {
+		line.Reset()
+		if err := records.Encode(record); err != nil {
 			return fmt.Errorf("encode record: %w", err)
 		}
-		text := string(encoded)
-		return out.Encode(&text)
+		return out.Encode(new(line.String()))
 	})
-	return errors.Join(err, out.Close())
+	err = errors.Join(err, out.Close())
+	return file.Bytes(), hex.EncodeToString(sum.Sum(nil)), err
 }
 
 // read returns the group of t. planned is the table version that t was planned on.

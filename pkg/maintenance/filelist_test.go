@@ -121,12 +121,14 @@ func TestFileList_ForgeryIsRejected(t *testing.T) {
 	} {
 		task, g, lists := f.planOneTask(tbl)
 		forge(&g)
-		require.NoError(t, lists.write(task, g))
+		list, _, err := encodeFileList(g)
+		require.NoError(t, err)
+		require.NoError(t, lists.write(task, list))
 		require.Contains(t, f.workOn(tbl, task).Error, "was modified after", name)
 
 		forged := []Task{task}
 		require.NoError(t, f.maintainer.writeFileLists(t.Context(), tbl, forged, []plan.Group{g}))
-		_, err := f.maintainer.Publish(t.Context(), tbl, []TaskResult{f.workOn(tbl, forged[0])})
+		_, err = f.maintainer.Publish(t.Context(), tbl, []TaskResult{f.workOn(tbl, forged[0])})
 		require.ErrorContains(t, err, "does not match the plan", name)
 	}
 	require.Zero(t, f.cat.commits)

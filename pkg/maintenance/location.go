@@ -1,6 +1,7 @@
 package maintenance
 
 import (
+	"cmp"
 	"net/url"
 	"path"
 	"slices"
@@ -34,7 +35,7 @@ func parsePath(location string) objectPath {
 	case "s3", "s3a", "s3n":
 		scheme = "s3"
 	case "file":
-		return parseLocalPath("/" + key)
+		return parseLocalPath(cmp.Or(rest[len(authority):], "/"))
 	case "abfs", "abfss", "wasb", "wasbs":
 		container, host, _ := strings.Cut(authority, "@")
 		account, _, _ := strings.Cut(host, ".")
@@ -45,7 +46,12 @@ func parsePath(location string) objectPath {
 
 // parseLocalPath returns the objectPath of a cleaned local path.
 func parseLocalPath(p string) objectPath {
-	return objectPath{store: localStore, key: strings.TrimPrefix(path.Clean(p), "/")}
+	// These searches are several times faster than path.Clean, and run for every manifest entry.
+	isClean := path.IsAbs(p) && !strings.HasSuffix(p, "/") && !strings.HasSuffix(p, ".") && !strings.Contains(p, "//") && !strings.Contains(p, "./")
+	if !isClean {
+		p = path.Clean(p)
+	}
+	return objectPath{store: localStore, key: strings.TrimPrefix(p, "/")}
 }
 
 // parseDir is like parsePath but removes trailing slashes.

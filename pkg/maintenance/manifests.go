@@ -231,11 +231,11 @@ func planManifests(ctx context.Context, tbl *table.Table, o ManifestsOptions, on
 	}
 
 	var small []iceberg.ManifestFile
-	writable, unwritable := writableSpecs(tbl.Metadata()), 0
+	specs, unwritable := manifest.NewSpecs(tbl.Metadata()), 0
 	for _, m := range manifests {
 		switch {
 		case malformed[m.FilePath()] == "" && float64(m.Length()) >= smallManifestRatio*float64(o.TargetSize):
-		case !writable[int(m.PartitionSpecID())] || len(m.KeyMetadata()) > 0:
+		case specs.UnwritableReason(int(m.PartitionSpecID())) != "" || len(m.KeyMetadata()) > 0:
 			unwritable++
 		default:
 			small = append(small, m)
@@ -310,13 +310,4 @@ func newManifestGroup(spec int, content iceberg.ManifestContent, manifests []ice
 		g.Expected = int(live)/int(target) + 1
 	}
 	return g
-}
-
-// writableSpecs returns the IDs of the partition specs for which manifests can be written.
-func writableSpecs(meta table.Metadata) map[int]bool {
-	ids := make(map[int]bool)
-	for _, spec := range meta.PartitionSpecs() {
-		ids[spec.ID()] = manifest.UnwritableReason(meta, spec) == ""
-	}
-	return ids
 }

@@ -142,7 +142,7 @@ func checksumOf(t *testing.T, tbl *table.Table) entryChecksum {
 	for _, m := range manifests {
 		for e, err := range m.Entries(fio, true) {
 			require.NoError(t, err)
-			d.add(tbl.Metadata(), e)
+			d.add(manifest.NewSpecs(tbl.Metadata()), e)
 		}
 	}
 	return d

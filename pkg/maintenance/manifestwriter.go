@@ -3,7 +3,6 @@ package maintenance
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -17,6 +16,7 @@ import (
 
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
+	"github.com/zeebo/xxh3"
 
 	"compactor/internal/manifest"
 	"compactor/pkg/rewrite/plan"
@@ -26,6 +26,7 @@ import (
 type manifestRewrite struct {
 	opts          ManifestsOptions
 	meta          table.Metadata
+	specs         manifest.Specs
 	reader        manifest.Reader
 	commit        *manifest.Commit
 	replaced      map[string]bool   // paths of the input manifests
@@ -41,7 +42,10 @@ func newManifestRewrite(ctx context.Context, tbl *table.Table, o ManifestsOption
 	}
 	reader.AllFields = true
 	commit, err := manifest.Begin(ctx, tbl)
-	return &manifestRewrite{opts: o, meta: tbl.Metadata(), reader: reader, commit: commit, replaced: map[string]bool{}, firstRowIDs: map[string]*int64{}}, err
+	return &manifestRewrite{
+		opts: o, meta: tbl.Metadata(), specs: manifest.NewSpecs(tbl.Metadata()), reader: reader, commit: commit,
+		replaced: map[string]bool{}, firstRowIDs: map[string]*int64{},
+	}, err
 }
 
 // rewrite merges each group, as many entries at a time as fit in memory.
@@ -94,7 +98,7 @@ func (r *manifestRewrite) read(ctx context.Context, manifests []iceberg.Manifest
 			if err != nil {
 				return err
 			}
-			checksums[i].add(r.meta, e)
+			checksums[i].add(r.specs, e)
 			if err := sorter.add(ctx, e); err != nil {
 				return err
 			}
@@ -257,7 +261,7 @@ func (r *manifestRewrite) verify(ctx context.Context, tbl *table.Table) error {
 	}
 	reader := r.reader
 	reader.Deleted = true
-	if err := reader.All(ctx, manifests, func(i int, e iceberg.ManifestEntry) { checksums[i].add(r.meta, e) }); err != nil {
+	if err := reader.All(ctx, manifests, func(i int, e iceberg.ManifestEntry) { checksums[i].add(r.specs, e) }); err != nil {
 		return fmt.Errorf("read back the new manifests of %s: %w", tableName(tbl), err)
 	}
 
@@ -280,21 +284,55 @@ type entryChecksum struct {
 // add hashes every field of an entry except its status, which a rewrite changes from added to existing,
 // and the deprecated distinct counts. Partition values are hashed independently of their encoding,
 // because type promotion may have changed it.
-func (d *entryChecksum) add(meta table.Metadata, e iceberg.ManifestEntry) {
+func (d *entryChecksum) add(specs manifest.Specs, e iceberg.ManifestEntry) {
 	f := e.DataFile()
-	partition := plan.PartitionKey(*meta.PartitionSpecByID(int(f.SpecID())), f.Partition())
-	fields := fmt.Sprintln(e.SnapshotID(), e.SequenceNum(), deref(e.FileSequenceNum()),
-		f.ContentType(), f.FilePath(), f.FileFormat(), f.SpecID(), partition, f.Count(), f.FileSizeBytes(),
-		manifest.HashStatistics(f), string(f.KeyMetadata()), f.SplitOffsets(), f.EqualityFieldIDs(),
-		deref(f.SortOrderID()), deref(f.FirstRowID()), deref(f.ReferencedDataFile()), deref(f.ContentOffset()), deref(f.ContentSizeInBytes()))
-	sum := sha256.Sum256([]byte(fields))
-	d.merge(entryChecksum{hi: binary.BigEndian.Uint64(sum[:8]), lo: binary.BigEndian.Uint64(sum[8:16]), n: 1})
+	b := make([]byte, 0, 512)
+	b = appendNumbers(b, e.SnapshotID(), e.SequenceNum(), int64(f.ContentType()), int64(f.SpecID()), f.Count(), f.FileSizeBytes())
+	b = binary.LittleEndian.AppendUint64(b, manifest.HashStatistics(f))
+	b = appendNumbers(b, f.SplitOffsets()...)
+	b = appendNumbers(b, f.EqualityFieldIDs()...)
+	b = appendNumbers(b, noneOrOne(f.SortOrderID())...)
+	for _, optional := range []*int64{e.FileSequenceNum(), f.FirstRowID(), f.ContentOffset(), f.ContentSizeInBytes()} {
+		b = appendNumbers(b, noneOrOne(optional)...)
+	}
+
+	partition := plan.PartitionKey(specs[int(f.SpecID())].PartitionSpec, f.Partition())
+	b = appendStrings(b, f.FilePath(), string(f.FileFormat()), partition, string(f.KeyMetadata()))
+	b = appendStrings(b, noneOrOne(f.ReferencedDataFile())...)
+
+	sum := xxh3.Hash128(b)
+	d.merge(entryChecksum{hi: sum.Hi, lo: sum.Lo, n: 1})
 }
 
 func (d *entryChecksum) merge(o entryChecksum) {
 	lo, carry := bits.Add64(d.lo, o.lo, 0)
 	hi, _ := bits.Add64(d.hi, o.hi, carry)
 	d.lo, d.hi, d.n = lo, hi, d.n+o.n
+}
+
+// appendNumbers encodes a list with its length, so that adjacent lists cannot be confused.
+func appendNumbers[T int | int64](b []byte, list ...T) []byte {
+	b = binary.AppendVarint(b, int64(len(list)))
+	for _, n := range list {
+		b = binary.AppendVarint(b, int64(n))
+	}
+	return b
+}
+
+// appendStrings is like appendNumbers for strings.
+func appendStrings(b []byte, list ...string) []byte {
+	b = binary.AppendVarint(b, int64(len(list)))
+	for _, s := range list {
+		b = append(binary.AppendVarint(b, int64(len(s))), s...)
+	}
+	return b
+}
+
+func noneOrOne[T any](p *T) []T {
+	if p == nil {
+		return nil
+	}
+	return []T{*p}
 }
 
 func deref[T any](p *T) any {

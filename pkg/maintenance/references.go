@@ -153,7 +153,7 @@ func (r *references) add(path string, live bool) {
 		return
 	}
 	p := parsePath(path)
-	h, loose, underRoot := p.hash(), looseHash(p.key), slices.ContainsFunc(r.roots, p.isUnder)
+	h := p.hash()
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -168,6 +168,7 @@ func (r *references) add(path string, live bool) {
 		return
 	}
 
+	loose, underRoot := looseHash(p.key), slices.ContainsFunc(r.roots, p.isUnder)
 	if !known {
 		if !slices.Contains(r.stores, p.store) {
 			r.stores = append(r.stores, p.store)

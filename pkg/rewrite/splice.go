@@ -45,8 +45,9 @@ const (
 // spliceRun writes the outputs of one group from the pages of its inputs.
 type spliceRun struct {
 	rewriter            *Rewriter
-	tbl                 *table.Table // the table as loaded
-	writerTable         *table.Table // the table with the writer's properties
+	tbl                 *table.Table    // the table as loaded
+	writerTable         *table.Table    // the table with the writer's properties
+	tableSchema         *iceberg.Schema // of tbl, which copies it on every access
 	schema              *iceberg.Schema
 	group               plan.Group
 	recorder            *recorder.Recorder
@@ -108,7 +109,7 @@ func (r *Rewriter) spliceGroup(ctx context.Context, tbl *table.Table, rec *recor
 	}
 	defer release()
 
-	run := spliceRun{rewriter: r, tbl: tbl, group: res.Group, recorder: rec, memory: memory, order: order}
+	run := spliceRun{rewriter: r, tbl: tbl, tableSchema: tbl.Schema(), group: res.Group, recorder: rec, memory: memory, order: order}
 	first := run
 	err = first.run(ctx, res)
 	fallback := fallbackReason(err)
@@ -144,7 +145,7 @@ func (s *spliceRun) prepare(ctx context.Context, dropped map[string]*deletefile.
 		return err
 	}
 
-	columns := s.tbl.Schema()
+	columns := s.tableSchema
 	if s.hasLineage() {
 		columns = iceberg.SchemaWithRowLineage(columns)
 	}
@@ -232,7 +233,7 @@ func (s *spliceRun) setOptions() error {
 	if err != nil {
 		return err
 	}
-	schema, err := metadatajson.MarshalSchema(s.tbl.Schema())
+	schema, err := metadatajson.MarshalSchema(s.tableSchema)
 	if err != nil {
 		return fmt.Errorf("encode table schema: %w", err)
 	}
@@ -519,7 +520,7 @@ func (s *spliceRun) checkRowGroup(rg splice.RowGroup, df iceberg.DataFile) error
 		return &parquet.UnsupportedError{Rule: ruleOldSpec, Detail: df.FilePath()}
 	}
 	for _, field := range plan.IdentityFields(*spec) {
-		if _, live := s.tbl.Schema().FindFieldByID(field.SourceID()); !live {
+		if _, live := s.tableSchema.FindFieldByID(field.SourceID()); !live {
 			continue
 		}
 		want := df.Partition()[field.FieldID]

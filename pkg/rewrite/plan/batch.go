@@ -118,13 +118,16 @@ func (b *batch) selectFrom(m iceberg.ManifestFile, sequence int64) (*selection, 
 		return needed
 	}
 
+	var blocks [][]indexedEntry
 	for _, block := range b.index.manifests[cacheKey(m)].blocks {
 		entries, err := b.index.readBlock(block, wanted)
 		if err != nil {
 			return nil, err
 		}
-		s.entries = append(s.entries, entries...)
+		blocks = append(blocks, entries)
 	}
+
+	s.entries = slices.Concat(blocks...)
 	for _, e := range s.entries {
 		e.entry.manifest, e.entry.borrowed = m, !b.owns(e.header)
 		manifest.SetOrigin(e.entry.File, m, sequence)

@@ -71,7 +71,12 @@ func boolToInt(b bool) int {
 // set of files that may be rewritten together.
 func (p *Plan) collectCandidates(tbl *table.Table, skipped *Skips) ([]*Group, error) {
 	current, options := tbl.Spec(), p.options // A pointer into the plan would keep all of it in memory.
-	byName := make(map[string]*Group)
+	schema := tbl.Schema()
+	type groupKey struct {
+		partitionID
+		lineage bool
+	}
+	groups := make(map[groupKey]*Group)
 	others := make(map[*Group][]File) // candidates only if they overlap
 	var out []*Group
 	for _, e := range p.Snapshot.Data {
@@ -93,18 +98,17 @@ func (p *Plan) collectCandidates(tbl *table.Table, skipped *Skips) ([]*Group, er
 			continue
 		}
 
-		g := &Group{SpecID: e.Spec(), Lineage: f.FirstRowID != nil, oldSpec: e.Spec() != current.ID(), options: &options, Sorting: p.sorting}
-		if !g.oldSpec {
-			g.key = e.key
+		id, oldSpec := groupKey{partitionID{spec: e.Spec()}, f.FirstRowID != nil}, e.Spec() != current.ID()
+		if !oldSpec {
+			id.key = e.key
 		}
-		name := fmt.Sprintf("%d/%t/%s", g.SpecID, g.Lineage, g.key)
-		if known := byName[name]; known != nil {
-			g = known
-		} else {
-			if !g.oldSpec {
-				g.Partition = PartitionName(current, tbl.Schema(), e.File)
+		g := groups[id]
+		if g == nil {
+			g = &Group{SpecID: id.spec, Lineage: id.lineage, Sorting: p.sorting, key: id.key, oldSpec: oldSpec, options: &options}
+			if !oldSpec {
+				g.Partition = PartitionName(current, schema, e.File)
 			}
-			byName[name] = g
+			groups[id] = g
 			out = append(out, g)
 		}
 		if overlaps {

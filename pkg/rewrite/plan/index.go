@@ -135,7 +135,7 @@ func (m bufferedManifest) Length() int64 {
 
 func (x *index) add(ctx context.Context, tbl *table.Table, reader manifest.Reader, m iceberg.ManifestFile) error {
 	indexed := new(indexedManifest)
-	var pending []indexedEntry
+	pending := make([]indexedEntry, 0, min(max(countEntries(m), 0), blockEntries))
 	flush := func() error {
 		b, err := x.writeBlock(ctx, tbl, reader.Storage, pending)
 		if err != nil {
@@ -199,7 +199,8 @@ func (x *index) writeBlock(ctx context.Context, tbl *table.Table, storage iceio.
 		return nil, err
 	}
 
-	var headers, bodies []byte
+	const typicalHeader, typicalBody = 32, 192 // bytes
+	headers, bodies := make([]byte, 0, typicalHeader*len(entries)), make([]byte, 0, typicalBody*len(entries))
 	for _, e := range entries {
 		start := len(bodies)
 		if bodies, err = x.appendBody(bodies, e.entry); err != nil {

@@ -184,7 +184,12 @@ func loadSnapshot(ctx context.Context, tbl *table.Table, reader manifest.Reader,
 }
 
 func newSnapshot(meta table.Metadata, parsed [][]*Entry) (*Snapshot, error) {
-	snapshot := &Snapshot{ByPath: make(map[string]*Entry), duplicates: make(map[string]bool), Deletes: &deleteIndex{byScope: make(map[string][]*Entry)}}
+	files := 0
+	for _, entries := range parsed {
+		files += len(entries)
+	}
+
+	snapshot := &Snapshot{ByPath: make(map[string]*Entry, files), duplicates: make(map[string]bool), Deletes: &deleteIndex{byScope: make(map[string][]*Entry)}}
 	snapshot.crossPartitionRefs, snapshot.crossPartitionDeletes = make(map[string]string), make(map[string]bool)
 	var deletes []*Entry
 	for _, entries := range parsed {
@@ -233,20 +238,19 @@ func visitManifest(ctx context.Context, tbl *table.Table, reader manifest.Reader
 		key    string
 		values map[int]any
 	}
-	tuples := make(map[string]tuple)
+	keys, tuples := PartitionKeys{Spec: *spec}, make(map[string]tuple)
 	for me, err := range reader.Entries(ctx, m) {
 		if err != nil {
 			return err
 		}
 		df := me.DataFile()
-		values := df.Partition()
-		key := PartitionKey(*spec, values)
+		key := keys.Of(df)
 		shared, known := tuples[key]
 		if !known {
 			if len(tuples) == maxSharedTuples {
 				clear(tuples)
 			}
-			shared = tuple{key, values}
+			shared = tuple{key, df.Partition()}
 			tuples[key] = shared
 		}
 		e := &Entry{File: manifest.WithoutStatistics(df, shared.values), Sequence: max(0, me.SequenceNum()), key: shared.key, manifest: m}

@@ -131,9 +131,10 @@ type FileMemory struct {
 	Encoded          int64 // the largest row group, decompressed
 }
 
-// EstimateFile estimates a file's memory requirements from its manifest entry.
-func EstimateFile(tbl *table.Table, f File) FileMemory {
-	columns, bytes, chunk := CountColumns(tbl.Schema()), f.Data.FileSizeBytes(), LargestRowGroup(f.Data)
+// EstimateFile estimates a file's memory requirements from its manifest entry. columns is the result
+// of CountColumns.
+func EstimateFile(columns int64, f File) FileMemory {
+	bytes, chunk := f.Data.FileSizeBytes(), LargestRowGroup(f.Data)
 	return FileMemory{
 		Decoded: decodeExpansionFactor * bytes, RowBytes: max(columns*ValueBytes, decodeExpansionFactor*bytes/max(f.Data.Count(), 100)),
 		Chunk: chunk, Pages: min(columns*PageBytes, decodeExpansionFactor*chunk),
@@ -151,10 +152,11 @@ func (o Options) memorySkipReason(tbl *table.Table, g Group) string {
 
 // Estimate returns the memory requirements of g. If sizeOf is nil, it uses EstimateFile.
 func Estimate(tbl *table.Table, g Group, sizeOf func(File) FileMemory) Memory {
-	f := Memory{columns: CountColumns(tbl.Schema()), sorts: len(g.Sorting.Keys) > 0 || NeedsFanout(tbl, g)}
+	schema := tbl.Schema()
+	f := Memory{columns: CountColumns(schema), sorts: len(g.Sorting.Keys) > 0 || NeedsFanout(tbl, g)}
 	f.rowWidth = f.columns * ValueBytes
 	if sizeOf == nil {
-		sizeOf = func(f File) FileMemory { return EstimateFile(tbl, f) }
+		sizeOf = func(file File) FileMemory { return EstimateFile(f.columns, file) }
 	}
 
 	seen := make(map[string]bool)
@@ -174,7 +176,7 @@ func Estimate(tbl *table.Table, g Group, sizeOf func(File) FileMemory) Memory {
 	}
 
 	equality := EqualityDeletes(g.Files)
-	if _, projectable := KeyColumns(tbl.Schema(), equality); projectable {
+	if _, projectable := KeyColumns(schema, equality); projectable {
 		f.keys = KeyMemory(equality)
 	} else {
 		f.deletes += KeyMemory(equality)

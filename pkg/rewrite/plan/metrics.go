@@ -75,6 +75,10 @@ func (r metricsReader) read(e *Entry, df iceberg.DataFile) {
 // nanCounts returns a file's valid NaN counts, or nil if it has no counts. Most files have no NaNs
 // and share the map allZero.
 func nanCounts(df iceberg.DataFile, allZero map[int]int64) map[int]int64 {
+	if manifest.KnownNaNCounts(df, allZero) {
+		return allZero
+	}
+
 	counts := df.NaNValueCounts()
 	if len(counts) == 0 {
 		return nil

@@ -6,6 +6,7 @@ import (
 	"math/big"
 	"net/url"
 	"reflect"
+	"strconv"
 	"strings"
 
 	"github.com/apache/arrow-go/v18/arrow/decimal128"
@@ -19,15 +20,17 @@ import (
 // PartitionKey encodes a partition tuple as a map key. Values are typed, so null differs from the
 // string "null". Integers of different widths are equal, to allow for type promotion.
 func PartitionKey(spec iceberg.PartitionSpec, values map[int]any) string {
-	var b strings.Builder
+	key := make([]byte, 0, 64)
 	for _, field := range spec.Fields() {
 		encoded := "n"
 		if v := values[field.FieldID]; v != nil {
 			encoded = ValueKey(v)
 		}
-		fmt.Fprintf(&b, "%d:%d:%s", field.FieldID, len(encoded), encoded)
+		key = append(strconv.AppendInt(key, int64(field.FieldID), 10), ':')
+		key = append(strconv.AppendInt(key, int64(len(encoded)), 10), ':')
+		key = append(key, encoded...)
 	}
-	return b.String()
+	return string(key)
 }
 
 // ValueKey encodes a partition value, prefixed with a letter for its type.
@@ -38,7 +41,7 @@ func ValueKey(v any) string {
 	case bool:
 		return fmt.Sprintf("b%t", p)
 	case int64:
-		return fmt.Sprintf("i%d", p)
+		return "i" + strconv.FormatInt(p, 10)
 	case float64:
 		return fmt.Sprintf("f%x", math.Float64bits(p))
 	case *big.Int:
@@ -96,4 +99,21 @@ func IdentityFields(spec iceberg.PartitionSpec) []iceberg.PartitionField {
 		}
 	}
 	return out
+}
+
+// PartitionKeys computes the PartitionKey of consecutive files of one spec, which often share their
+// partition. It is not safe for concurrent use.
+type PartitionKeys struct {
+	Spec iceberg.PartitionSpec
+
+	previous iceberg.DataFile
+	key      string
+}
+
+// Of returns the key of a file's partition.
+func (k *PartitionKeys) Of(df iceberg.DataFile) string {
+	if !manifest.KnownSamePartition(df, k.previous) {
+		k.previous, k.key = df, PartitionKey(k.Spec, df.Partition())
+	}
+	return k.key
 }

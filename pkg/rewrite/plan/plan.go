@@ -50,6 +50,7 @@ type Plan struct {
 	lastWrite       map[string]int64 // last write to each partition, in Unix milliseconds
 	matching        map[string]bool  // paths selected by Options.Where; nil selects all
 	backlog         map[*Entry]bool  // computed on first use by hasEqualityBacklog
+	specs           manifest.Specs   // computed on first use by fileSkipReason
 	topLevelKeys    bool             // no equality delete has a nested or dropped key column
 	unmergedFiles   int              // overlapping files that do not fit in memory together
 	unmergedCommits int              // overlapping commits of a clustered table that are too large to merge

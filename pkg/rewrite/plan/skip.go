@@ -46,11 +46,10 @@ func (p *Plan) fileSkipReason(tbl *table.Table, f File) (Limitation, string) {
 		return "", "the data file belongs to another batch"
 	}
 
-	spec := tbl.Metadata().PartitionSpecByID(f.Entry.Spec())
-	if spec == nil {
-		return "", fmt.Sprintf("partition spec %d is not in the table metadata", f.Entry.Spec())
+	if p.specs == nil {
+		p.specs = manifest.NewSpecs(tbl.Metadata())
 	}
-	if reason := manifest.UnwritableReason(tbl.Metadata(), *spec); reason != "" { // Removing the file rewrites its manifest.
+	if reason := p.specs.UnwritableReason(f.Entry.Spec()); reason != "" { // Removing the file rewrites its manifest.
 		return "", reason
 	}
 

@@ -34,9 +34,9 @@ func (s *Snapshot) findUnused(tbl *table.Table) error {
 		applies[e] = true
 	}
 
+	specs := manifest.NewSpecs(tbl.Metadata())
 	for _, e := range s.Deletes.All {
-		spec := tbl.Metadata().PartitionSpecByID(e.Spec())
-		if spec == nil || manifest.UnwritableReason(tbl.Metadata(), *spec) != "" {
+		if specs.UnwritableReason(e.Spec()) != "" {
 			continue
 		}
 		unused := s.ineffective[e] || !applies[e] && !s.referencesLiveFile(e)
