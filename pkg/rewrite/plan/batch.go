@@ -22,10 +22,11 @@ import (
 // A delete that may also apply to a file that was not loaded is shared, and is never removed or merged.
 type batch struct {
 	index      *index
-	partitions map[uint32]bool
+	partitions bitSet
 	watched    map[pathHash]ownership
-	sliced     bool // the batch has only a part of its partition
-	firstGroup int  // number of groups in earlier batches
+	filter     bitSet // the filterBit of every watched path
+	sliced     bool   // the batch has only a part of its partition
+	firstGroup int    // number of groups in earlier batches
 
 	// oldestSnapshot is the lowest sequence number that outputs can have.
 	oldestSnapshot int64
@@ -63,7 +64,18 @@ func (o outsideData) addToPartition(partition uint32, sequence int64) {
 	}
 }
 
+// filterBit maps a path into a bitSet of 512 KiB, which fits in a processor's cache.
+func (h pathHash) filterBit() uint32 { return uint32(h % (1 << 22)) }
+
+func (b *batch) watch(path pathHash, role ownership) {
+	b.watched[path] |= role
+	b.filter.add(path.filterBit())
+}
+
 func (b *batch) watches(path pathHash) bool {
+	if !b.filter.has(path.filterBit()) {
+		return false
+	}
 	_, found := b.watched[path]
 	return found
 }
@@ -74,9 +86,9 @@ func (b *batch) needs(h *header) bool {
 		return true
 	case h.kind == kindEquality:
 		// After partition evolution, outputs can belong to any partition.
-		return b.partitions[h.partition] || b.index.partitions[h.partition].unpartitioned || h.sequence > b.oldestSnapshot
+		return b.partitions.has(h.partition) || b.index.partitions[h.partition].unpartitioned || h.sequence > b.oldestSnapshot
 	default:
-		return h.kind == kindUnreadable && b.partitions[h.partition]
+		return h.kind == kindUnreadable && b.partitions.has(h.partition)
 	}
 }
 
@@ -85,7 +97,7 @@ func (b *batch) owns(h header) bool {
 	if h.kind == kindData {
 		role = ownsData
 	}
-	return b.partitions[h.partition] && b.watched[h.paths[0]]&role != 0
+	return b.partitions.has(h.partition) && b.watched[h.paths[0]]&role != 0
 }
 
 // shares reports whether a delete may apply to a data file that the batch did not load.
@@ -97,7 +109,7 @@ func (b *batch) shares(h header, outside outsideData) bool {
 		return slices.ContainsFunc(h.paths, func(path pathHash) bool { return !b.watches(path) })
 	case h.kind == kindEquality && b.index.partitions[h.partition].unpartitioned:
 		return outside.inTable < h.sequence
-	case h.kind == kindEquality && b.partitions[h.partition]:
+	case h.kind == kindEquality && b.partitions.has(h.partition):
 		oldest, found := outside.inPartition[h.partition]
 		return found && oldest < h.sequence
 	default:
@@ -111,7 +123,7 @@ func (b *batch) selectFrom(m iceberg.ManifestFile, sequence int64) (*selection, 
 		needed := b.needs(h)
 		if !needed && h.kind == kindData {
 			s.outside.inTable = min(s.outside.inTable, h.sequence)
-			if b.partitions[h.partition] {
+			if b.partitions.has(h.partition) {
 				s.outside.addToPartition(h.partition, h.sequence)
 			}
 		}
@@ -240,7 +252,8 @@ func (p *Plan) Watch(files []iceberg.DataFile) {
 	}
 	for _, df := range files {
 		if path := hashPath(df.FilePath()); !p.batch.watches(path) {
-			p.batch.watched[path], p.batch.selections = 0, nil
+			p.batch.watch(path, 0)
+			p.batch.selections = nil
 		}
 	}
 }
@@ -265,7 +278,7 @@ func (p *Plan) VisitOtherSlices(ctx context.Context, visit func(paths []string) 
 	if b == nil || !b.sliced {
 		return nil
 	}
-	wanted := func(h *header) bool { return h.kind == kindData && b.partitions[h.partition] && !b.needs(h) }
+	wanted := func(h *header) bool { return h.kind == kindData && b.partitions.has(h.partition) && !b.needs(h) }
 
 	var paths []string
 	for _, m := range p.manifests {

@@ -199,13 +199,13 @@ func (s *Batches) listPartitions(currentSpec int) error {
 // nextBatch takes as many whole partitions as fit, or a slice of one that does not.
 func (s *Batches) nextBatch() (*batch, error) {
 	b := &batch{
-		index: s.index, partitions: make(map[uint32]bool), watched: make(map[pathHash]ownership),
+		index: s.index, watched: make(map[pathHash]ownership),
 		firstGroup: s.groups, oldestSnapshot: math.MaxInt64,
 	}
 
 	entries := 0
 	for len(s.pending) > 0 && entries+s.pending[0].entries <= s.limit {
-		b.partitions[s.pending[0].position] = true
+		b.partitions.add(s.pending[0].position)
 		entries, s.pending = entries+s.pending[0].entries, s.pending[1:]
 	}
 	if entries > 0 || len(s.pending) == 0 {
@@ -220,7 +220,8 @@ func (s *Batches) nextBatch() (*batch, error) {
 		size = max(2, s.limit*part.dataFiles/(part.dataFiles+part.positionDeletes))
 	}
 
-	b.partitions[part.position], b.sliced = true, true
+	b.partitions.add(part.position)
+	b.sliced = true
 	taken, err := s.assign(b, s.sliced, size)
 	if s.sliced += taken; s.sliced == part.entries {
 		s.pending, s.sliced = s.pending[1:], 0
@@ -234,7 +235,7 @@ func (s *Batches) assign(b *batch, skip, count int) (taken int, err error) {
 		if full := taken == count || b.sliced && len(b.watched) >= s.limit; full || err != nil {
 			return taken, err
 		}
-		if !b.partitions[h.partition] {
+		if !b.partitions.has(h.partition) {
 			continue
 		}
 		if skip > 0 {
@@ -249,7 +250,7 @@ func (s *Batches) assign(b *batch, skip, count int) (taken int, err error) {
 			role = ownsData
 		}
 		for _, path := range h.paths {
-			b.watched[path] |= role
+			b.watch(path, role)
 		}
 		taken++
 		s.left--

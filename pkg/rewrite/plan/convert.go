@@ -69,7 +69,7 @@ func (p *Plan) conversionCandidates(tbl *table.Table, c *Coverage, rewritten []G
 	for _, e := range p.Snapshot.Data {
 		applied, _ := p.Snapshot.Deletes.ForFile(e) // An error would have kept the snapshot from loading.
 		covered, attempted := c.files[hashPath(e.Path())]
-		inOtherBatch := e.borrowed && (p.batch.sliced || !p.batch.partitions[p.batch.partitionOf(e).position])
+		inOtherBatch := e.borrowed && (p.batch.sliced || !p.batch.partitions.has(p.batch.partitionOf(e).position))
 		if len(applied.Equality) == 0 || covered || isRewritten[e] || inOtherBatch {
 			continue
 		}

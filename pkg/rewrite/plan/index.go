@@ -201,9 +201,10 @@ func (x *index) writeBlock(ctx context.Context, tbl *table.Table, storage iceio.
 
 	const typicalHeader, typicalBody = 32, 192 // bytes
 	headers, bodies := make([]byte, 0, typicalHeader*len(entries)), make([]byte, 0, typicalBody*len(entries))
+	var scratch body
 	for _, e := range entries {
 		start := len(bodies)
-		if bodies, err = x.appendBody(bodies, e.entry); err != nil {
+		if bodies, err = x.appendBody(bodies, e.entry, &scratch); err != nil {
 			return nil, err
 		}
 		e.body.size = int64(len(bodies) - start)

@@ -119,19 +119,22 @@ func (h *header) advance(in []byte) []byte {
 	return in
 }
 
+var headerBuffers = sync.Pool{New: func() any { return new([]byte) }}
+
 // headers yields the headers of blocks. Each is valid only until the next one.
 func (s *spillFile) headers(blocks ...*block) iter.Seq2[*header, error] {
 	return func(yield func(*header, error) bool) {
-		var buffer []byte
+		buffer := headerBuffers.Get().(*[]byte)
+		defer headerBuffers.Put(buffer)
 		for _, b := range blocks {
 			var err error
-			if buffer, err = s.read(b.headers, buffer); err != nil {
+			if *buffer, err = s.read(b.headers, *buffer); err != nil {
 				yield(nil, err)
 				return
 			}
 
 			h := header{body: extent{offset: b.bodies.offset}}
-			for rest := buffer; len(rest) > 0; {
+			for rest := *buffer; len(rest) > 0; {
 				if rest = h.advance(rest); !yield(&h, nil) {
 					return
 				}
@@ -179,8 +182,9 @@ type bodyRange struct {
 	Tight bool   `avro:"tight"`
 }
 
-func (x *index) appendBody(out []byte, e *Entry) ([]byte, error) {
-	b := body{
+// appendBody encodes e. It overwrites b, which saves an allocation.
+func (x *index) appendBody(out []byte, e *Entry, b *body) ([]byte, error) {
+	*b = body{
 		File: manifest.NewSlimRecord(e.File), FileSequence: e.fileSequence,
 		Bounded: e.bounded, LowPath: []byte(e.lowPath), HighPath: []byte(e.highPath),
 		MetricsLoaded: e.metricsLoaded, ExtraMetrics: e.extraMetrics, NoNaNs: e.NaNs != nil && maps.Equal(e.NaNs, x.metrics.allZero),
@@ -194,13 +198,14 @@ func (x *index) appendBody(out []byte, e *Entry) ([]byte, error) {
 		b.Ranges = append(b.Ranges, bodyRange{[]byte(r.Low), []byte(r.High), r.Known, r.Tight})
 	}
 
-	out, err := bodySchema.AppendEncode(out, &b)
+	out, err := bodySchema.AppendEncode(out, b)
 	return out, spillError(err)
 }
 
-func (x *index) decodeEntry(h header, in []byte) (*Entry, error) {
-	var b body
-	if _, err := bodySchema.Decode(in, &b); err != nil {
+// decodeEntry is the inverse of appendBody.
+func (x *index) decodeEntry(h header, in []byte, b *body) (*Entry, error) {
+	*b = body{}
+	if _, err := bodySchema.Decode(in, b); err != nil {
 		return nil, spillError(err)
 	}
 
@@ -254,8 +259,9 @@ func (x *index) readBlock(b *block, wanted func(*header) bool) ([]indexedEntry, 
 	if err != nil {
 		return nil, err
 	}
+	var scratch body
 	for i, e := range out {
-		if out[i].entry, err = x.decodeEntry(e.header, bodies[e.body.offset-first.offset:]); err != nil {
+		if out[i].entry, err = x.decodeEntry(e.header, bodies[e.body.offset-first.offset:], &scratch); err != nil {
 			return nil, err
 		}
 	}
