@@ -134,7 +134,7 @@ func s3Keys() []*key {
 			standardEnv: []string{"AWS_CA_BUNDLE"}},
 		{name: "storage.s3.gcs_interop", doc: "Sign requests for Google's S3-compatible API: leave Accept-Encoding unsigned and send checksums only when required.",
 			defDoc: "true for Google endpoints"},
-		{name: "storage.s3.max_retries", doc: "Maximum number of retries per request.", def: "4", low: "0", high: "20"},
+		{name: "storage.s3.max_retries", doc: "Maximum number of retries per request. Unless it is 0, throttled requests are retried for about a minute.", def: "4", low: "0", high: "20"},
 	}
 }
 

@@ -29,6 +29,11 @@ func (c *limitedClient) Do(req *http.Request) (*http.Response, error) {
 		return nil, fmt.Errorf("wait for the limit on concurrent requests: %w", err)
 	}
 
+	if c.store.opts.Lifetime.Err() != nil {
+		release(0)
+		return nil, shutdownError{}
+	}
+
 	// The rate limit comes second. Otherwise requests could pass it, queue up, and leave in a burst.
 	if err := c.store.limiter.Wait(ctx); err != nil {
 		release(0)
@@ -48,6 +53,7 @@ func (c *limitedClient) Do(req *http.Request) (*http.Response, error) {
 
 	if isThrottled(resp.StatusCode) {
 		history.throttled++
+		c.store.throttleWarning.record(c.store.opts.Log, req, "the object store is throttling requests")
 	}
 	if !isStreamed(req, resp) {
 		release(resp.StatusCode)
@@ -65,9 +71,12 @@ func (c *limitedClient) Do(req *http.Request) (*http.Response, error) {
 func (c *limitedClient) send(caller context.Context, req *http.Request, history *retryHistory) (*http.Response, error) {
 	history.attempts++
 	req, watchdog := watch(caller, req, c.store.stalls.timeout(req, history))
+	unregister := context.AfterFunc(c.store.opts.Lifetime, func() { watchdog.cancel(shutdownError{}) }) //nolint:contextcheck // It applies in addition to the request's context.
 	finish := sync.OnceFunc(func() {
+		unregister()
 		if watchdog.stop() {
 			history.stalled++
+			c.store.stallWarning.record(c.store.opts.Log, req, "requests to the object store are stalling")
 		}
 	})
 
@@ -77,13 +86,14 @@ func (c *limitedClient) send(caller context.Context, req *http.Request, history 
 		finish()
 		return nil, err //nolint:wrapcheck // The SDK classifies the HTTP client's error.
 	}
+	watchdog.extend()
 	c.clock.observe(resp)
 	c.store.clock.observe(resp)
 	if resp.StatusCode < http.StatusMultipleChoices {
 		c.store.stalls.observe(req, time.Since(start))
 	}
 
-	resp.Body = &cleanupBody{ReadCloser: watchedBody{ReadCloser: resp.Body, watchdog: watchdog}, cleanup: finish}
+	resp.Body = &cleanupBody{ReadCloser: &watchedBody{ReadCloser: resp.Body, watchdog: watchdog}, cleanup: finish}
 	if isStreamed(req, resp) {
 		return resp, nil
 	}

@@ -2,10 +2,12 @@ package store
 
 import (
 	"cmp"
+	"context"
 	"net/http"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
+	"github.com/rs/zerolog"
 
 	"compactor/internal/parallel"
 )
@@ -101,6 +103,14 @@ type Options struct {
 	// Sign signs S3 requests if the catalog requires remote signing (s3.remote-signing-enabled) and
 	// S3 has no credentials. If Sign is nil, that combination is an error.
 	Sign Signer
+	// RetryThrottled retries a throttled S3 or Google Cloud Storage request for about a minute, beyond
+	// S3.MaxAttempts, unless that is 1. The regular backoff of Azure's SDK is already that long.
+	RetryThrottled bool
+	// Lifetime, if set, bounds all requests to object stores. When it ends, they fail and are not retried,
+	// even if they belong to a cleanup that ignores cancellation.
+	Lifetime context.Context
+	// Log receives warnings about stalled and throttled requests. The zero value discards them.
+	Log zerolog.Logger
 }
 
 const (
@@ -119,6 +129,10 @@ func (o Options) withDefaults() Options {
 	o.Concurrency = cmp.Or(o.Concurrency, defaultConcurrency)
 	o.S3.MaxAttempts = cmp.Or(o.S3.MaxAttempts, defaultAttempts)
 	o.S3.StallTimeout = cmp.Or(o.S3.StallTimeout, defaultStallTimeout)
+
+	if o.Lifetime == nil {
+		o.Lifetime = context.Background()
+	}
 
 	o.MaxRequests = cmp.Or(o.MaxRequests, parallel.Requests)
 	if o.RequestsPerSecond > 0 {

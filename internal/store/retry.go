@@ -16,20 +16,38 @@ import (
 // limit on requests in flight has already reduced the load.
 const quickRetries = 2
 
+// throttledAttempts take about a minute, because most backoffs average half of maxBackoff.
+const throttledAttempts = 20
+
 // newRetryer returns the SDK's standard retryer without its shared quota, which would fail unrelated
 // requests while one prefix is throttled.
-func newRetryer(maxAttempts int) aws.Retryer {
-	return quickRetryer{retry.NewStandard(func(o *retry.StandardOptions) {
+func newRetryer(maxAttempts int, retryThrottled bool) aws.Retryer {
+	standard := retry.NewStandard(func(o *retry.StandardOptions) {
 		o.MaxAttempts = maxAttempts
+		if retryThrottled && maxAttempts > 1 {
+			o.MaxAttempts = max(maxAttempts, throttledAttempts)
+		}
+		o.Retryables = append(o.Retryables, retry.RetryableHTTPStatusCode{Codes: map[int]struct{}{http.StatusTooManyRequests: {}}})
 		o.MaxBackoff = maxBackoff
 		o.RateLimiter = ratelimit.None
-	})}
+	})
+	return throttleRetryer{RetryerV2: standard, maxAttempts: maxAttempts}
 }
 
-type quickRetryer struct{ aws.RetryerV2 }
+// throttleRetryer reserves the attempts beyond maxAttempts for throttled requests.
+type throttleRetryer struct {
+	aws.RetryerV2
+	maxAttempts int
+}
 
-// RetryDelay hides the cause of the first failures, so the SDK waits milliseconds instead of seconds.
-func (r quickRetryer) RetryDelay(attempt int, err error) (time.Duration, error) {
+// RetryDelay returns the backoff after a failed attempt, or an error if it was the last attempt.
+func (r throttleRetryer) RetryDelay(attempt int, err error) (time.Duration, error) {
+	// The status decides, because the response to a HEAD request has no error code.
+	if attempt >= r.maxAttempts && !isThrottled(httpStatus(err)) {
+		return 0, &retry.MaxAttemptsError{Attempt: attempt, Err: err}
+	}
+
+	// Without the cause of the failure, the SDK waits milliseconds instead of seconds.
 	if attempt <= quickRetries {
 		err = nil
 	}
@@ -82,3 +100,14 @@ type retryHistoryPolicy struct{}
 func (retryHistoryPolicy) Do(req *policy.Request) (*http.Response, error) {
 	return req.WithContext(withRetryHistory(req.Raw().Context())).Next() //nolint:wrapcheck // A policy passes errors through.
 }
+
+// shutdownError is the error of a request that outlasts Options.Lifetime.
+type shutdownError struct{}
+
+func (shutdownError) Error() string { return "the time allowed for shutdown has run out" }
+
+// CanceledError keeps the AWS SDK from retrying.
+func (shutdownError) CanceledError() bool { return true }
+
+// NonRetriable keeps the Azure SDK from retrying.
+func (shutdownError) NonRetriable() {}

@@ -110,7 +110,7 @@ func newS3Backend(ctx context.Context, o S3Options, s *Store, vended *VendedCred
 		cfg.Credentials = o.role.assume(cfg)
 	}
 
-	cfg.Retryer = func() aws.Retryer { return newRetryer(o.MaxAttempts) }
+	cfg.Retryer = func() aws.Retryer { return newRetryer(o.MaxAttempts, s.opts.RetryThrottled) }
 	if vended != nil {
 		cache, standard := aws.NewCredentialsCache(vended), cfg.Retryer
 		cfg.Credentials = cache

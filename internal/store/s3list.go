@@ -17,7 +17,8 @@ import (
 // A page takes more than a megabyte while it is decoded.
 const requestsPerListPage = 4
 
-var errListOrder = errors.New("the object store listed keys out of order, so the listing may be incomplete")
+var errListOrder = errors.New("the object store listed keys out of order, so the listing may be incomplete; " +
+	"check any proxy in front of the object store, or use --rate-limit 1 to list sequentially")
 
 // List pages through ListObjectsV2 without a delimiter. It splits a large location into key ranges
 // and lists them concurrently. It omits the directory markers of other tools, which are empty objects

@@ -21,12 +21,16 @@ const (
 	// stallBackoffFactor extends the timeout after each stall, in case the request is merely slow.
 	stallBackoffFactor = 4
 
+	// minProgressPerSecond is the rate in bytes below which a transfer counts as stalled. It lets 64
+	// requests share a link of 256 kbit/s, which is far below MinBytesPerSecond.
+	minProgressPerSecond = 512
+
 	// An upload shows no progress while the socket's buffer drains.
 	socketBufferBytes   = 4 << 20
 	drainBytesPerSecond = 512 << 10
 )
 
-var errStalled = errors.New("timeout: the object store made no progress")
+var errStalled = errors.New("timeout: the object store made little or no progress")
 
 // stallPolicy decides how long an attempt may make no progress. Early attempts are abandoned quickly,
 // because a new connection usually succeeds. The last attempt gets the whole StallTimeout, so a short
@@ -123,7 +127,7 @@ func watch(caller context.Context, req *http.Request, timeout time.Duration) (*h
 	trace := &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { w.extend() }}
 	req = req.WithContext(httptrace.WithClientTrace(w.ctx, trace)) //nolint:contextcheck // It derives from the request's context.
 	if req.Body != nil && req.Body != http.NoBody {
-		req.Body = watchedBody{ReadCloser: req.Body, watchdog: w}
+		req.Body = &watchedBody{ReadCloser: req.Body, watchdog: w}
 	}
 	return req, w
 }
@@ -137,13 +141,19 @@ func (w *watchdog) stop() (stalled bool) {
 	return errors.Is(context.Cause(w.ctx), errStalled)
 }
 
-// watchedBody counts every read of a request or response body as progress.
+// watchedBody extends the timeout whenever enough of a request or response body has been transferred.
 type watchedBody struct {
 	io.ReadCloser
 	watchdog *watchdog
+	progress int64 // bytes since the last extension
 }
 
-func (b watchedBody) Read(p []byte) (int, error) {
-	b.watchdog.extend()
-	return b.ReadCloser.Read(p) //nolint:wrapcheck // A wrapper passes errors through.
+func (b *watchedBody) Read(p []byte) (int, error) {
+	n, err := b.ReadCloser.Read(p)
+	b.progress += int64(n)
+	if errors.Is(err, io.EOF) || transferTime(b.progress, minProgressPerSecond) >= b.watchdog.timeout {
+		b.progress = 0
+		b.watchdog.extend()
+	}
+	return n, err //nolint:wrapcheck // A wrapper passes errors through.
 }

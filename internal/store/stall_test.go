@@ -14,9 +14,9 @@ import (
 
 func TestWatchdog_CancelsOnlyWithoutProgress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		req, w := watch(t.Context(), &http.Request{Body: io.NopCloser(strings.NewReader("12345"))}, 2*time.Second)
+		req, w := watch(t.Context(), &http.Request{Body: io.NopCloser(strings.NewReader(strings.Repeat("x", 5<<10)))}, 2*time.Second)
 		for range 5 {
-			_, err := req.Body.Read(make([]byte, 1))
+			_, err := req.Body.Read(make([]byte, 1<<10))
 			require.NoError(t, err)
 			<-time.After(time.Second) // The time is virtual.
 		}
@@ -25,6 +25,21 @@ func TestWatchdog_CancelsOnlyWithoutProgress(t *testing.T) {
 		<-req.Context().Done()
 		require.True(t, w.stop())
 	})
+}
+
+func TestWatchdog_NegligibleProgressIsStall(t *testing.T) {
+	for bytesPerSecond, stalls := range map[int]bool{1: true, 100: true, 600: false} {
+		synctest.Test(t, func(t *testing.T) {
+			req, w := watch(t.Context(), &http.Request{Body: io.NopCloser(strings.NewReader(strings.Repeat("x", 1<<20)))}, time.Minute)
+			w.extend()
+			for range 300 {
+				_, err := req.Body.Read(make([]byte, bytesPerSecond))
+				require.NoError(t, err)
+				<-time.After(time.Second) // The time is virtual.
+			}
+			require.Equal(t, stalls, w.stop(), "%d bytes per second", bytesPerSecond)
+		})
+	}
 }
 
 func TestStallPolicy_Timeout(t *testing.T) {

@@ -28,6 +28,8 @@ type Store struct {
 	clock    serverClock
 	schemes  map[string]Factory
 
+	stallWarning, throttleWarning requestWarning
+
 	avroCache *avrofile.Cache // nil if caching is disabled
 
 	mu         sync.Mutex
