@@ -46,7 +46,7 @@ func Definitions() []Definition {
 	const gauge, histogram = "gauge", "histogram"
 	return []Definition{
 		{"compactor_last_run_timestamp_seconds", gauge, nil, "When the last run ended, Unix time."},
-		{nameLastSuccess, gauge, nil, "When the last run with exit code 0 ended, Unix time. A failed run keeps the value."},
+		{nameLastSuccess, gauge, nil, "When the last run with exit code 0 ended, Unix time. A run that fails or defers all of its work keeps the value."},
 		{"compactor_run_duration_seconds", gauge, nil, "How long the last run took."},
 		{"compactor_run_exit_code", gauge, nil, "Exit code of the last run."},
 		{"compactor_build_info", gauge, []string{"version"}, "Always 1, labeled with the compactor version."},
@@ -64,10 +64,10 @@ func Definitions() []Definition {
 		{"compactor_equality_delete_files_left", gauge, nil, "Equality delete files that remain after compaction."},
 		{"compactor_equality_delete_records_left", gauge, nil, "Records in the remaining equality delete files. A record can match any number of rows."},
 		{"compactor_manifests", gauge, []string{"direction"}, "Manifests the last run merged (in) and wrote in their place (out)."},
-		{"compactor_groups_left", gauge, nil, "Planned file groups deferred to the next run."},
+		{"compactor_groups_left", gauge, nil, "Planned file groups that were deferred, failed or had no task result."},
 		{"compactor_files_left", gauge, nil, "Data files in the file groups deferred to the next run."},
 		{"compactor_bytes_left", gauge, nil, "Bytes of the data files in the file groups deferred to the next run."},
-		{"compactor_tables_not_reached", gauge, nil, "Tables on which no step started within --max-duration."},
+		{"compactor_tables_not_reached", gauge, nil, "Tables on which no step started before --max-duration or a signal."},
 		{"compactor_snapshots_expired", gauge, nil, "Snapshots the last run expired."},
 		{"compactor_snapshots_left", gauge, nil, "Snapshots that remain after expiration."},
 		{"compactor_deletes", gauge, []string{"result"}, "Files selected by expiration and orphan removal, by result: deleted, failed, or left for the next run."},
@@ -151,6 +151,20 @@ func addToGauge[N int | int64](c *collector, name string, numbers ...N) {
 
 func unixSeconds(t time.Time) float64 { return float64(t.UnixMilli()) / 1000 }
 
+// deferredAllWork reports whether a run deferred work without having done any.
+func deferredAllWork(rep maintenance.Report) bool {
+	deferred := false
+	for _, t := range rep.Tables {
+		deferred = deferred || t.Status == maintenance.StatusDeferred
+		for _, s := range t.Steps {
+			if s.Status == maintenance.StatusDone {
+				return false
+			}
+		}
+	}
+	return deferred
+}
+
 // collect computes the metrics of a report. lastSuccess is the end of the previous successful run,
 // or zero if unknown.
 func collect(rep maintenance.Report, lastSuccess time.Time) *collector {
@@ -160,7 +174,7 @@ func collect(rep maintenance.Report, lastSuccess time.Time) *collector {
 	c.set("compactor_run_exit_code", float64(rep.ExitCode))
 	c.set("compactor_build_info", 1, rep.Version)
 
-	if rep.ExitCode == 0 {
+	if rep.ExitCode == 0 && !deferredAllWork(rep) {
 		lastSuccess = rep.FinishedAt
 	}
 	if !lastSuccess.IsZero() {

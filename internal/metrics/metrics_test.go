@@ -250,3 +250,15 @@ func TestAlertRules_UseDefinedMetrics(t *testing.T) {
 	}
 	require.Len(t, seen, 11)
 }
+
+func TestPublish_DeferringAllWorkIsNoSuccess(t *testing.T) {
+	t.Parallel()
+	to := Target{Textfile: filepath.Join(t.TempDir(), "compactor.prom")}
+	rep := maintenance.Report{FinishedAt: time.Now(), Tables: []maintenance.TableReport{{Status: maintenance.StatusDeferred}}}
+	require.NoError(t, Publish(t.Context(), to, rep))
+	require.NotContains(t, readFile(t, to.Textfile), nameLastSuccess)
+
+	rep.Tables[0].Steps = []maintenance.StepReport{{Step: maintenance.StepCompact, Status: maintenance.StatusDone}}
+	require.NoError(t, Publish(t.Context(), to, rep))
+	require.Contains(t, readFile(t, to.Textfile), nameLastSuccess)
+}

@@ -82,6 +82,9 @@ type compaction struct {
 	rounds  int   // rounds finished so far
 	failure error // error of the first group that failed
 
+	left           map[string]WorkLeft // by group ID; see leaveGroup
+	missingResults int                 // groups that still need rewriting, but for which Publish got no result
+
 	moreDeletes     bool // delete files remain for another round
 	deleteBacklog   int  // partitions that the last delete round left
 	discardedRounds int  // consecutive rounds that ended in errAllGroupsChanged
@@ -331,6 +334,7 @@ func (c *compaction) filterSucceeded(results []rewrite.Result) (succeeded []rewr
 		} else {
 			c.rep.Failed = append(c.rep.Failed, entry)
 			c.failure = cmp.Or(c.failure, r.Err)
+			c.leaveGroup(r.Group)
 		}
 		log.Err(r.Err).Str("table", identString(c.ident)).Str("group", r.Group.ID).Msg("group was not rewritten")
 	}
@@ -362,6 +366,7 @@ func (c *compaction) summarize() error {
 	}
 	c.rep.Reason += countClause("; %s repaired", c.rep.ManifestsRepaired, "malformed manifest")
 	c.rep.Reason += countClause("; %s left after max_rounds "+strconv.Itoa(c.opts.MaxRounds), c.rep.GroupsLeft, "group")
+	c.rep.Reason += c.missingResultsClause()
 	if unfinished > 0 {
 		c.rep.Reason += fmt.Sprintf("; %d skipped or failed", unfinished)
 	}

@@ -22,7 +22,8 @@ import (
 // the branch that was planned. Groups that cannot be rebased are dropped, and their outputs are left for
 // orphan removal.
 //
-// A table that was planned in batches gets one snapshot per batch.
+// A table that was planned in batches gets one snapshot per batch. Groups without a result are reported
+// as left. That is not an error, because results may be published in parts.
 //
 // If a group has several results, the first successful one is used. Results that were already published
 // are ignored. A plan older than MinOrphanAge is skipped, because its outputs may have been removed.
@@ -102,9 +103,13 @@ func (c *compaction) publish(ctx context.Context, current *table.Table, results 
 	c.closeBatches()
 	c.batches, c.rep.Groups = plan.NewBatches(origin.Plan, c.TempDir), len(results)
 	var outcome error
-	for len(results) > 0 {
+	for c.batches.More() {
+		given := results
 		var succeeded []rewrite.Result
 		if succeeded, results, err = c.loadNextBatch(ctx, base, results); err != nil {
+			return err
+		}
+		if err := c.leaveGroupsWithoutResult(ctx, current, given); err != nil {
 			return err
 		}
 		if len(succeeded) == 0 {
@@ -136,7 +141,7 @@ func (c *compaction) summarizePublish(err error) error {
 	case err != nil && !published:
 		return err
 	case published && c.commits()+len(c.rep.Failed)+len(c.rep.Skipped) == 0:
-		return c.setStatus(StatusNothingToDo, errAlreadyPublished.Error())
+		return c.setStatus(StatusNothingToDo, errAlreadyPublished.Error()+c.missingResultsClause())
 	default:
 		return c.summarize()
 	}
@@ -290,6 +295,7 @@ func (c *compaction) loadNextBatch(ctx context.Context, base *table.Table, resul
 			reason := cmp.Or(r.Error, "no outputs: the task was not run by compactor work")
 			c.rep.Failed = append(c.rep.Failed, Skip{Subject: "group " + r.Group, Reason: reason, Files: r.Files, Bytes: r.Bytes})
 			c.failure = errors.New(reason)
+			c.leaveGroup(g)
 			continue
 		}
 		if r.Checksum != r.computeChecksum() {

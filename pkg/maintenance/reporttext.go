@@ -26,11 +26,19 @@ type TextOptions struct {
 func (r Report) WriteText(w io.Writer) error { return r.Render(w, TextOptions{}) }
 
 // Render writes one line per step of each table, followed by a total. Skipped and failed files are
-// always listed, and so is the plan of a dry run.
+// always listed, and so is the plan of a dry run. Among several tables, an idle table gets a single line.
 func (r Report) Render(w io.Writer, opts TextOptions) error {
 	var blocks []string
+	var idle strings.Builder
 	for _, t := range r.Tables {
-		blocks = append(blocks, formatTable(t, opts))
+		if len(r.Tables) > 1 && !opts.Verbose && isIdle(t) {
+			idle.WriteString(formatIdleTable(t, opts.Width))
+		} else {
+			blocks = append(blocks, formatTable(t, opts))
+		}
+	}
+	if idle.Len() > 0 {
+		blocks = append(blocks, idle.String())
 	}
 	if len(r.Tables) > 1 {
 		blocks = append(blocks, formatTableSummary(r.Tables, opts.Width))
@@ -56,6 +64,35 @@ func hangingIndent(prefix, s string, width int) string {
 	// Redact first, because a line break could split a secret.
 	lines := textfmt.Wrap(tablename.EscapeAndJoinLines(redact.String(s)), width-len(prefix))
 	return prefix + strings.Join(lines, "\n"+strings.Repeat(" ", len(prefix))) + "\n"
+}
+
+// isIdle reports whether a table had nothing to do and nothing that needs attention.
+func isIdle(t TableReport) bool {
+	idle := t.Status == StatusNothingToDo && len(t.Steps) > 0
+	for _, s := range t.Steps {
+		writeProblems(func(string, string, ...any) { idle = false }, s)
+		if s.Repair != nil || s.Expire != nil && s.Expire.Skipped != "" {
+			return false
+		}
+	}
+	return idle
+}
+
+// formatIdleTable includes the reason if all steps have the same, as in a disabled table.
+func formatIdleTable(t TableReport, width int) string {
+	summary := stepSummary(t.Steps[0])
+	if slices.ContainsFunc(t.Steps, func(s StepReport) bool { return s.Reason != t.Steps[0].Reason }) {
+		summary = "nothing to do"
+	}
+	return hangingIndent(t.Table+"  ", summary, width)
+}
+
+// briefReason returns the step's reason without the error of its first failure, which is listed separately.
+func (s StepReport) briefReason() string {
+	if len(s.Failed) == 0 {
+		return s.Reason
+	}
+	return strings.TrimSuffix(s.Reason, ": "+s.Failed[0].Reason)
 }
 
 func formatTable(t TableReport, opts TextOptions) string {
@@ -114,7 +151,7 @@ func stepSummary(s StepReport) string {
 		}
 		return "nothing to do: " + s.Reason
 	default:
-		return fmt.Sprintf("%s: %s", s.Status, s.Reason)
+		return fmt.Sprintf("%s: %s", s.Status, s.briefReason())
 	}
 }
 
@@ -453,7 +490,7 @@ func formatSnapshotID(id *int64) string {
 func (t *TableReport) statusReason() string {
 	for _, s := range t.Steps {
 		if s.Status == t.Status && !s.isNotApplicable() {
-			return s.Step + ": " + s.Reason
+			return s.Step + ": " + s.briefReason()
 		}
 	}
 	return cmp.Or(t.Error, t.Reason)

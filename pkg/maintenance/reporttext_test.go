@@ -68,3 +68,22 @@ func TestFormatFileKinds_OmitsZeroCounts(t *testing.T) {
 	t.Parallel()
 	require.Equal(t, "2 manifests, 1 manifest list", formatFileKinds(FileSweep{Manifests: 2, ManifestLists: 1}))
 }
+
+func TestReport_OmitsRepetition(t *testing.T) {
+	idle := []StepReport{{Status: StatusNothingToDo, Reason: "no small files"}, {Status: StatusNothingToDo, Reason: "no old snapshots"}}
+	report := Report{Tables: []TableReport{
+		{Table: "db.a", Status: StatusNothingToDo, Steps: idle},
+		{Table: "db.b", Status: StatusNothingToDo, Steps: idle},
+		{Table: "db.c", Status: StatusFailed, ExitCode: 1, Steps: []StepReport{
+			{Status: StatusFailed, Reason: "1 skipped or failed: disk full", Failed: []Skip{{Subject: "group 1", Reason: "disk full"}}},
+		}},
+	}}
+
+	var text, verbose strings.Builder
+	require.NoError(t, report.WriteText(&text))
+	assert.Contains(t, text.String(), "db.a  nothing to do\ndb.b  nothing to do\n")
+	assert.Equal(t, 1, strings.Count(text.String(), "disk full"))
+
+	require.NoError(t, report.Render(&verbose, TextOptions{Verbose: true}))
+	assert.Contains(t, verbose.String(), "no old snapshots")
+}

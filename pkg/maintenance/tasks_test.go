@@ -152,6 +152,7 @@ func TestCompactRemote_CommitsPartialResults(t *testing.T) {
 		}
 		require.ErrorIs(t, err, ErrPartial)
 		require.Len(t, rep.Failed, rep.Groups-1)
+		require.Equal(t, rep.Groups-1, rep.GroupsLeft)
 		require.Equal(t, lost.Error(), rep.Failed[0].Reason)
 	}
 	require.Equal(t, rows, tabletest.Rows(t, f.load()))

@@ -1,11 +1,15 @@
 package maintenance
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
 
+	"github.com/apache/iceberg-go/table"
+
 	"compactor/internal/textfmt"
+	"compactor/pkg/rewrite/plan"
 )
 
 // WorkLeft is the work that a run leaves for the next run. Groups, Files and Bytes count the planned
@@ -14,13 +18,13 @@ type WorkLeft struct {
 	Groups           int   `json:"groups"`
 	Files            int   `json:"files"`
 	Bytes            int64 `json:"bytes"`
-	TablesNotReached int   `json:"tables_not_reached"` // deferred before their first step
+	TablesNotReached int   `json:"tables_not_reached"` // deferred or stopped before their first step
 }
 
 // CountWorkLeft sums up the work left in the report's tables.
 func (r Report) CountWorkLeft() (left WorkLeft) {
 	for _, t := range r.Tables {
-		if t.Status == StatusDeferred && len(t.Steps) == 0 {
+		if (t.Status == StatusDeferred || t.Status == StatusStopped) && len(t.Steps) == 0 {
 			left.TablesNotReached++
 		}
 		for _, s := range t.Steps {
@@ -44,15 +48,56 @@ func (w WorkLeft) String() string {
 	return strings.Join(parts, ", ")
 }
 
-// reportWorkLeft adds the size of the remaining groups to the report of an unfinished compaction. All
+// leaveGroup records that g is left for the next run. A group counts only once.
+func (c *compaction) leaveGroup(g plan.Group) {
+	if c.left == nil {
+		c.left = map[string]WorkLeft{}
+	}
+	c.left[g.ID] = WorkLeft{Files: len(g.Files), Bytes: g.Bytes}
+}
+
+// leaveGroupsWithoutResult records the groups of the current batch that are missing from results.
+func (c *compaction) leaveGroupsWithoutResult(ctx context.Context, current *table.Table, results []TaskResult) error {
+	hasResult := make(map[string]bool, len(results))
+	for _, r := range results {
+		hasResult[r.Group] = true
+	}
+	if !slices.ContainsFunc(c.plan.Groups, func(g plan.Group) bool { return !hasResult[g.ID] }) {
+		return nil
+	}
+
+	// Refreshing drops the groups that an earlier Publish has committed.
+	head, err := c.plan.Refresh(ctx, current)
+	if err != nil {
+		return fmt.Errorf("plan %s: %w", tableName(current), err)
+	}
+	for _, g := range head.Groups {
+		if !hasResult[g.ID] {
+			c.leaveGroup(g)
+			c.missingResults++
+			c.rep.Groups++
+		}
+	}
+	return nil
+}
+
+func (c *compaction) missingResultsClause() string {
+	return countClause("; no result was given for %s", c.missingResults, "group")
+}
+
+// reportWorkLeft adds the failed and remaining groups to the report. If the compaction stopped early, all
 // files of the batches that were not planned count too.
 func (c *compaction) reportWorkLeft() {
-	if c.rep.GroupsLeft == 0 {
-		return
+	if stoppedEarly := c.rep.GroupsLeft > 0; stoppedEarly {
+		c.rep.FilesLeft = c.batches.FilesLeft()
+		for _, g := range c.plan.Groups {
+			c.leaveGroup(g)
+		}
 	}
-	c.rep.FilesLeft = c.batches.FilesLeft()
-	for _, g := range c.plan.Groups {
-		c.rep.FilesLeft += len(g.Files)
+
+	c.rep.GroupsLeft = len(c.left)
+	for _, g := range c.left {
+		c.rep.FilesLeft += g.Files
 		c.rep.BytesLeft += g.Bytes
 	}
 }
