@@ -319,7 +319,7 @@ func (d *doctorRun) checkCatalog(ctx context.Context) {
 
 	s := d.session
 	o := s.catalogOptions()
-	o.Storage.S3.MaxAttempts = doctorAttempts
+	o.Storage.S3.MaxAttempts, o.Storage.RetryThrottled = doctorAttempts, false
 	if err := s.openCatalog(ctx, o); err != nil {
 		d.fail(componentCatalog, "connection", err, "check catalog.uri, catalog.warehouse and the catalog's own log")
 		return

@@ -19,7 +19,7 @@ func (d *doctorRun) checkStorage(ctx context.Context) {
 
 	if d.store == nil { // Without a catalog, open the object store from the configuration.
 		o := d.session.storeOptions()
-		o.S3.MaxAttempts = doctorAttempts
+		o.S3.MaxAttempts, o.RetryThrottled = doctorAttempts, false
 		opened, err := store.New(o)
 		if err != nil {
 			d.fail(componentStore, "settings", &usageError{err}, "fix the storage section of the configuration")

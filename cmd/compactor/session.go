@@ -50,6 +50,10 @@ type session struct {
 	claimLossGrace time.Duration
 
 	catalogIndex *maintenance.CatalogIndex
+
+	// The results of watchShutdown; nil for commands that run no steps.
+	lifetime    context.Context
+	endLifetime func()
 }
 
 // sessionOptions selects what openSession sets up in addition to the configuration.
@@ -68,6 +72,9 @@ type sessionOptions struct {
 func openSession(c *cli.Context, env environment, opts sessionOptions) (*session, error) {
 	s := &session{runID: uuid.NewString(), started: time.Now().UTC(), dryRun: boolFlag(c, "dry-run"), now: env.clock(), env: env}
 	err := s.configure(c, opts)
+	if err == nil && opts.runsSteps && !c.IsSet("watch") { // A signal is the normal way to end --watch.
+		s.lifetime, s.endLifetime = watchShutdown(c.Context, s.log)
+	}
 	if err == nil && s.cfg.ClaimUnconfigured() {
 		err = checkRunsWithoutClaim(c, opts)
 	}
@@ -213,6 +220,7 @@ func (s *session) catalogOptions() catalog.Options {
 func (s *session) storeOptions() store.Options {
 	o := store.Options{
 		MaxRequests: s.maxRequests, RequestsPerSecond: s.rateLimit, BytesPerSecond: s.bandwidth, ManifestCacheBytes: manifestMemory,
+		RetryThrottled: true, Lifetime: s.lifetime, Log: s.log,
 	}
 	if a := s.cfg.Storage.Azure; a != nil {
 		o.Azure = store.AzureOptions{
@@ -265,6 +273,9 @@ func (t target) maintainer(onProgress func(rewrite.Progress)) *maintenance.Maint
 }
 
 func (s *session) close() {
+	if s.endLifetime != nil {
+		s.endLifetime()
+	}
 	if s.progress != nil {
 		s.progress.Close()
 	}

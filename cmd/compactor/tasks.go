@@ -68,6 +68,26 @@ func writeJSONLines[T any](w io.Writer, lines []T) error {
 	return nil
 }
 
+// awaitJSONLines is like readJSONLines, but returns as soon as ctx ends.
+func awaitJSONLines[T any](ctx context.Context, r io.Reader, producer string) ([]T, error) {
+	var lines []T
+	done := make(chan error, 1)
+	go func() { // Without input, this goroutine blocks until the process exits.
+		var err error
+		lines, err = readJSONLines[T](r, producer)
+		done <- err
+	}()
+
+	select {
+	case err := <-done:
+		if ctx.Err() == nil { // Ctrl-C also stops the producer, which ends the input early.
+			return lines, err
+		}
+	case <-ctx.Done():
+	}
+	return nil, fmt.Errorf("read standard input: %w", context.Cause(ctx))
+}
+
 // readJSONLines decodes one value per line. Errors name producer, the command that writes the lines.
 func readJSONLines[T any](r io.Reader, producer string) ([]T, error) {
 	var out []T
@@ -98,7 +118,7 @@ func workCommand(env environment) *cli.Command {
 }
 
 func runTasks(c *cli.Context, env environment) error {
-	tasks, err := readJSONLines[maintenance.Task](env.stdin, "tasks")
+	tasks, err := awaitJSONLines[maintenance.Task](c.Context, env.stdin, "tasks")
 	if err != nil {
 		return err
 	}
@@ -169,7 +189,7 @@ func publishCommand(env environment) *cli.Command {
 				return nil, emptyFlagError("from-branch")
 			}
 			if branch == "" {
-				if results, err = readJSONLines[maintenance.TaskResult](env.stdin, "work"); err != nil {
+				if results, err = awaitJSONLines[maintenance.TaskResult](c.Context, env.stdin, "work"); err != nil {
 					return nil, err
 				}
 			}
