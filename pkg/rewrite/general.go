@@ -1,6 +1,7 @@
 package rewrite
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -305,12 +306,7 @@ func (g *generalRun) annotateError(ctx context.Context, o datafile.ReadOptions, 
 		return cause
 	}
 
-	for _, f := range g.group.Files {
-		if err := forEachBatch(ctx, g.tbl, []plan.File{f}, o, func(arrow.RecordBatch) {}); err != nil {
-			return fmt.Errorf("data file %s: %w", f.Data.FilePath(), datafile.WrapReadError(err))
-		}
-	}
-	return cause
+	return cmp.Or(findUnreadable(ctx, g.tbl, g.group.Files, o), cause)
 }
 
 // checkNaNPatterns disables floating-point dictionaries if a column has NaNs with different bit patterns.

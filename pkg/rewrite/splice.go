@@ -415,6 +415,9 @@ func (s *spliceRun) flush(ctx context.Context) error {
 		return nil
 	}
 	if err := s.consumePending(func(rowGroups []splice.RowGroup) error { return s.open.writer.WriteRowGroup(ctx, rowGroups) }); err != nil {
+		if errors.Is(err, parquet.ErrCorrupt) || errors.Is(err, parquet.ErrChecksum) {
+			return err // An input is at fault, and the output is about to be deleted.
+		}
 		return fmt.Errorf("output %s: %w", s.open.path, err)
 	}
 

@@ -1,6 +1,7 @@
 package rewrite
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -47,17 +48,17 @@ func (r *Rewriter) verifyGroup(ctx context.Context, tbl *table.Table, res Result
 
 	// Each side reserves its own memory and never waits for the other. They take turns if the
 	// budget is too small for both.
-	var before, after checksum
+	var before checksum
 	sides, sidesCtx := errgroup.WithContext(ctx)
 	sides.Go(func() (err error) {
 		before, err = r.hashInputs(sidesCtx, tbl, res, opts)
 		return err
 	})
-	sides.Go(func() (err error) {
-		after, err = r.hashOutputs(sidesCtx, tbl, res, opts)
-		return err
-	})
-	if err := sides.Wait(); err != nil {
+
+	// Moved pages carry an input's damage into the outputs. The input is the file to repair, so its
+	// error takes precedence, and a failure of the outputs does not cancel reading it.
+	after, outputErr := r.hashOutputs(sidesCtx, tbl, res, opts)
+	if err := cmp.Or(sides.Wait(), outputErr); err != nil {
 		return fmt.Errorf("verify %s: %w", res.Group.Name(), err)
 	}
 
@@ -141,14 +142,28 @@ func (r *Rewriter) hashGroup(ctx context.Context, tbl *table.Table, g plan.Group
 	var orderErr error
 	err := r.withReservedMemory(ctx, plan.Estimate(tbl, g, opts.footers.Memory(tbl)), func(budget plan.Budget) error {
 		o := datafile.ReadOptions{BatchRows: scanBatchRows, BatchBytes: budget.BatchBytes, Lineage: opts.lineage, TempDir: r.opts.TempDir, Footers: opts.footers, Deleted: trustedDeletes(g, opts, budget.KeyBytes)}
-		return forEachBatch(ctx, tbl, g.Files, o, func(rec arrow.RecordBatch) {
+		err := forEachBatch(ctx, tbl, g.Files, o, func(rec arrow.RecordBatch) {
 			sum.addBatch(rec)
 			if orderErr == nil {
 				orderErr = checkOrder(&order, rec)
 			}
 		})
+		if err != nil && ctx.Err() == nil && !datafile.IsStorageError(err) {
+			return cmp.Or(findUnreadable(ctx, tbl, g.Files, o), err)
+		}
+		return err
 	})
 	return sum, errors.Join(err, orderErr)
+}
+
+// findUnreadable reads files one at a time, and returns an error that names the first that fails.
+func findUnreadable(ctx context.Context, tbl *table.Table, files []plan.File, o datafile.ReadOptions) error {
+	for _, f := range files {
+		if err := forEachBatch(ctx, tbl, []plan.File{f}, o, func(arrow.RecordBatch) {}); err != nil {
+			return fmt.Errorf("data file %s: %w", f.Data.FilePath(), datafile.WrapReadError(err))
+		}
+	}
+	return nil
 }
 
 // forEachBatch reads files and calls visit for each batch.

@@ -1,6 +1,10 @@
 package column
 
-import "compactor/internal/splice/parquet"
+import (
+	"fmt"
+
+	"compactor/internal/splice/parquet"
+)
 
 const (
 	// pendingBytes is the size of decoded rows at which they are encoded.
@@ -163,6 +167,9 @@ func (b *builder) add(in Input, moved []bool) error {
 			continue
 		}
 		if moved[n] && trusted {
+			if err := b.chunk.checkUnread(&in.Source.Chunk.Pages[n], in.Source.Chunk.Codec); err != nil {
+				return fmt.Errorf("page %d: %w", n, err)
+			}
 			if err := b.move(in, n, in.pageSummary(b.desc, n)); err != nil {
 				return err
 			}

@@ -84,6 +84,16 @@ func (w *chunkWriter) keepsCompression(codec parquet.Codec) bool {
 	return codec == w.out.Codec && w.opts.Recompress != RecompressAll
 }
 
+// checkUnread checks that a page that is moved without being decoded decompresses to its declared
+// size. Otherwise one damaged input would make a whole output unreadable. A page with a checksum has
+// been checked already, and recompressing a page checks it too.
+func (w *chunkWriter) checkUnread(p *parquet.Page, codec parquet.Codec) (err error) {
+	if p.Header.CRC == nil && w.keepsCompression(codec) {
+		_, _, w.scratch.body, err = p.Decompress(codec, w.opts.Codecs, w.scratch.body)
+	}
+	return err
+}
+
 // moveBody returns the body of p in the output's codec. It updates h if the body changes.
 func (w *chunkWriter) moveBody(p *parquet.Page, codec parquet.Codec, h *parquet.PageHeader) (body []byte, err error) {
 	if w.keepsCompression(codec) {
@@ -151,6 +161,10 @@ func (w *chunkWriter) writeDictionary(values *pool) error {
 
 // moveDictionary uses the dictionary page of an input chunk.
 func (w *chunkWriter) moveDictionary(chunk *parquet.Chunk) error {
+	if err := w.checkUnread(chunk.Dictionary, chunk.Codec); err != nil {
+		return fmt.Errorf("read dictionary: %w", err)
+	}
+
 	h := *chunk.Dictionary.Header
 	body, err := w.moveBody(chunk.Dictionary, chunk.Codec, &h)
 	if err != nil {
