@@ -93,13 +93,7 @@ func (n *NaNPatterns) Observe(values arrow.Array) bool {
 			}
 		}
 	case array.ListLike:
-		if a.Len() == 0 {
-			return false
-		}
-		start, _ := a.ValueOffsets(0)
-		_, end := a.ValueOffsets(a.Len() - 1)
-		elements := array.NewSlice(a.ListValues(), start, end)
-		return n.Child(0).Observe(elements)
+		return n.Child(0).Observe(listElements(a))
 	}
 	return false
 }

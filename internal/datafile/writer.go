@@ -84,7 +84,10 @@ type Writer struct {
 	counter       *manifest.CountingWriter // also hides Close from arrow-go, which would discard its error
 	writer        *pqarrow.FileWriter
 	rowGroupBytes int64 // target row group size
+	rowGroupRows  int64 // row limit of a row group
+	rows          int64 // rows written
 	nans          NaNCounter
+	nanChunks     nanChunks
 }
 
 // Create starts a file whose row groups have at most groupRows rows and about groupBytes bytes.
@@ -105,7 +108,10 @@ func (l *Layout) Create(storage iceio.WriteFileIO, path string, groupRows, group
 	if err != nil {
 		return nil, fmt.Errorf("create output file: %w", err)
 	}
-	out := &Writer{layout: l, path: path, target: target, counter: &manifest.CountingWriter{Writer: target}, rowGroupBytes: sizes.groupBytes, nans: make(NaNCounter)}
+	out := &Writer{
+		layout: l, path: path, target: target, counter: &manifest.CountingWriter{Writer: target},
+		rowGroupBytes: sizes.groupBytes, rowGroupRows: groupRows, nans: make(NaNCounter), nanChunks: make(nanChunks),
+	}
 	err = catchPanic(func() error {
 		out.writer, err = pqarrow.NewFileWriter(l.Arrow, out.counter, parquet.NewWriterProperties(props...), arrowProperties())
 		if err != nil {
@@ -151,6 +157,9 @@ func (w *Writer) append(rec arrow.RecordBatch) error {
 			return err //nolint:wrapcheck // wrapped by the caller
 		}
 	}
+
+	w.findNaNChunks(rec)
+	w.rows += rec.NumRows()
 	return w.writer.WriteBuffered(rec) //nolint:wrapcheck // wrapped by the caller
 }
 
@@ -164,8 +173,10 @@ func (w *Writer) Close(partition map[int]any) (iceberg.DataFile, error) {
 		if err := w.writer.Close(); err != nil {
 			return err //nolint:wrapcheck // wrapped below
 		}
-		footer, err = w.writer.FileMetadata()
-		return err //nolint:wrapcheck // wrapped below
+		if footer, err = w.writer.FileMetadata(); err != nil {
+			return err //nolint:wrapcheck // wrapped below
+		}
+		return w.nanChunks.replaceFooter(w.counter, footer)
 	})
 	if err = errors.Join(err, w.target.Close()); err != nil {
 		return nil, fmt.Errorf("close output file %s: %w", w.path, err)

@@ -30,7 +30,7 @@ func needsNaNCount(c schema.Column) bool {
 	return c.Descriptor.MaxRep == 0 && (c.Descriptor.Type == parquet.Float || c.Descriptor.Type == parquet.Double)
 }
 
-// NaNs returns the output's NaN counts by field ID. It omits a column if pages were moved from a
+// NaNs returns the output's NaN counts by field ID. It omits a column if it was copied server-side from a
 // file whose count is unknown.
 func (w *Writer) NaNs() map[int]int64 {
 	counts := make(map[int]int64)
@@ -44,4 +44,18 @@ func (w *Writer) NaNs() map[int]int64 {
 		}
 	}
 	return counts
+}
+
+// removeNaNBounds removes the bounds of chunks with NaNs from the footer, and reports whether there
+// were any. Bounds exclude NaN, but readers such as PyArrow and DuckDB assume that they cover all values.
+func (w *Writer) removeNaNBounds() (removed bool) {
+	for i, group := range w.chunks {
+		for c, chunk := range group {
+			if chunk.NaNs > 0 {
+				w.meta.RowGroups[i].Columns[c].Meta.Statistics = &parquet.Statistics{NullCount: chunk.Statistics.NullCount}
+				removed = true
+			}
+		}
+	}
+	return removed
 }

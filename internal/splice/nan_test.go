@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/assert"
 )
 
-func TestNaNs_ExactOrOmitted(t *testing.T) {
+func TestNaNs_AreCounted(t *testing.T) {
 	sc := iceberg.NewSchema(0, iceberg.NestedField{ID: 1, Name: "f", Type: iceberg.PrimitiveTypes.Float64})
 	o := Options{Column: columnOptions(), CreatedBy: "compactor version 2.1.0"}
 	o.Column.DictionaryBytes = 0
@@ -18,7 +18,7 @@ func TestNaNs_ExactOrOmitted(t *testing.T) {
 	o.Column.SmallPageBytes = 0
 	rg := loadRowGroup(t, sc, raw)
 	_, w = concatenate(t, o, rg)
-	assert.Empty(t, w.NaNs(), "the page was moved unread")
+	assert.Equal(t, map[int]int64{1: 10}, w.NaNs(), "moved pages are counted")
 
 	_, w = concatenate(t, o, rg.WithNaNs(map[int]int64{1: 25}))
 	assert.Equal(t, map[int]int64{1: 10}, w.NaNs(), "the file's count may include other row groups")

@@ -147,13 +147,15 @@ func assertExactStatistics(t testing.TB, sc *iceberg.Schema, raw []byte) {
 	for _, rg := range f.RowGroups() {
 		for leaf, c := range f.Schema.Columns() {
 			rows, chunk := all[rg.firstRow:][:rg.Rows()], rg.metadata().Columns[leaf]
-			want, _ := summarizeRows(rows, leaf, c.Descriptor)
+			want, nans := summarizeRows(rows, leaf, c.Descriptor)
+			if nans > 0 {
+				want.Min, want.Max = nil, nil
+			}
 			got := chunk.Meta.Statistics
 			require.Equal(t, want, parquet.Summary{Nulls: *got.NullCount, Min: got.Min, Max: got.Max}, "%v", c.Path)
 
-			if chunk.ColumnIndexLength == 0 {
-				_, nans := summarizeRows(rows, leaf, c.Descriptor)
-				require.Positive(t, nans, "%v: only a page of NaNs prevents a column index", c.Path)
+			require.Equal(t, nans > 0, chunk.ColumnIndexLength == 0, "%v: only NaNs prevent a column index", c.Path)
+			if nans > 0 {
 				continue
 			}
 			index, err := parquet.ReadColumnIndex(raw[chunk.ColumnIndexOffset:][:chunk.ColumnIndexLength])

@@ -182,8 +182,8 @@ func (rg RowGroup) input(c schema.Column, origin schema.Origin, o column.Options
 		return in, err
 	}
 
-	if in.Transform == nil && rg.isComplete() && !rg.mustCountNaNs(c) {
-		in.Summary, in.NoNaNs = rg.summary(c, origin.Source), rg.hasNoNaNs(c)
+	if in.Transform == nil && rg.isComplete() && (!needsNaNCount(c) || rg.hasNoNaNs(c)) {
+		in.Summary = rg.summary(c, origin.Source)
 		in.Pages = rg.pageSummaries(c, origin.Source, in.Source.Chunk)
 	}
 	return in, nil

@@ -291,8 +291,9 @@ func (w *Writer) writeIndexes() error {
 	return nil
 }
 
-// Close writes the page indexes and the footer, and returns the serialized footer. Afterward,
-// BytesWritten returns the final file size.
+// Close writes the page indexes and the footer, and returns the serialized footer for computing
+// metrics. Unlike the file's, it has bounds for chunks with NaNs. Afterward, BytesWritten returns the
+// final file size.
 func (w *Writer) Close() ([]byte, error) {
 	if err := w.writeDeferred(); err != nil {
 		return nil, err
@@ -301,12 +302,16 @@ func (w *Writer) Close() ([]byte, error) {
 		return nil, err
 	}
 
-	footer := w.meta.Append(nil)
+	withBounds := w.meta.Append(nil)
+	footer := withBounds
+	if w.removeNaNBounds() {
+		footer = w.meta.Append(nil)
+	}
 	if err := w.write(footer, binary.LittleEndian.AppendUint32(nil, uint32(len(footer))), []byte(magic)); err != nil {
 		return nil, err
 	}
 	if err := w.out.Flush(); err != nil {
 		return nil, fmt.Errorf("write output: %w", err)
 	}
-	return footer, nil
+	return withBounds, nil
 }

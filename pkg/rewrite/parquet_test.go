@@ -188,15 +188,19 @@ func TestParquet_PageIndex(t *testing.T) {
 					require.NoError(t, err)
 					offsets, err := index.GetOffsetIndex(ordinal)
 					require.NoError(t, err)
-					require.NotNil(t, columns, "column index of field %d", id)
 					pages := offsets.GetPageLocations()
 					require.NotEmpty(t, pages)
+					assert.Zero(t, pages[0].FirstRowIndex)
+					if id == 3 {
+						require.Nil(t, columns, "a chunk with NaNs has no column index")
+						continue
+					}
+					require.NotNil(t, columns, "column index of field %d", id)
 					require.Len(t, columns.GetMinValues(), len(pages))
 
 					stats, err := chunk.Statistics()
 					require.NoError(t, err)
 					assert.Equal(t, stats.NullCount(), sum(columns.GetNullCounts()), "nulls of field %d", id)
-					assert.Zero(t, pages[0].FirstRowIndex)
 					if id == 1 {
 						assertIDPages(t, columns, pages, first, rows)
 					}

@@ -71,14 +71,11 @@ func (e *fixture) addNaNFile(f nanFile) {
 }
 
 // assertSplicedNaNCounts rewrites the table with both engines and checks the spliced output's NaN
-// counts. The fields listed in missing must have no count.
-func (e *fixture) assertSplicedNaNCounts(missing ...int) Result {
+// counts.
+func (e *fixture) assertSplicedNaNCounts() Result {
 	e.t.Helper()
 	res := e.compareEngines()
 	want := countNaNs(e.t, e.load(), res.Outputs)
-	for _, id := range missing {
-		delete(want, id)
-	}
 	assert.Equal(e.t, want, res.Outputs[0].NaNValueCounts())
 	return res
 }
@@ -88,19 +85,18 @@ func TestNaNCounts_FromManifests(t *testing.T) {
 	for name, c := range map[string]struct {
 		files   []nanFile
 		deleted []int64 // positions in the second file
-		missing []int
 	}{
 		"all counts present":       {files: []nanFile{{}, {}}},
-		"two counts missing":       {files: []nanFile{{}, {omitted: []int{2, 8}}}, missing: []int{2, 8}},
+		"two counts missing":       {files: []nanFile{{}, {omitted: []int{2, 8}}}},
 		"row groups":               {files: []nanFile{{}, {rowGroupRows: 3000}}},
 		"deletes":                  {files: []nanFile{{}, {}}, deleted: []int64{0, 1, 2, 12, 5999}},
 		"deletes, row groups":      {files: []nanFile{{}, {rowGroupRows: 3000}}, deleted: []int64{12, 13}},
 		"deletes, no counts":       {files: []nanFile{{}, {omitted: []int{2, 3, 5, 8}}}, deleted: []int64{12, 13}},
-		"deletes, some counts":     {files: []nanFile{{}, {rowGroupRows: 3000, omitted: []int{2, 3}}}, deleted: []int64{12}, missing: []int{2}},
+		"deletes, some counts":     {files: []nanFile{{}, {rowGroupRows: 3000, omitted: []int{2, 3}}}, deleted: []int64{12}},
 		"deletes in few pages":     {files: []nanFile{{}, {rows: 12_000, pageBytes: 20 << 10}}, deleted: []int64{1, 2, 9000}},
 		"few pages, no counts":     {files: []nanFile{{}, {rows: 12_000, pageBytes: 20 << 10, omitted: []int{2, 8}}}, deleted: []int64{2}},
 		"row group deleted":        {files: []nanFile{{}, {rowGroupRows: 3000}}, deleted: firstPositions(3000)},
-		"counts out of range":      {files: []nanFile{{}, {overrides: map[int]int64{2: 6001, 3: -1}}}, missing: []int{2, 3}},
+		"counts out of range":      {files: []nanFile{{}, {overrides: map[int]int64{2: 6001, 3: -1}}}},
 		"count exceeds non-nulls":  {files: []nanFile{{}, {overrides: map[int]int64{3: 6000}}}},
 		"count below deleted NaNs": {files: []nanFile{{}, {rowGroupRows: 3000, overrides: map[int]int64{2: 1}}}, deleted: []int64{2, 5, 8}},
 		"counted from dictionary":  {files: []nanFile{{dictionary: true, omitted: []int{2, 8}}, {dictionary: true, omitted: []int{2}}}},
@@ -130,7 +126,7 @@ func TestNaNCounts_FromManifests(t *testing.T) {
 				e.deletePositions(target, positions...)
 			}
 
-			e.assertSplicedNaNCounts(c.missing...)
+			e.assertSplicedNaNCounts()
 		})
 	}
 }

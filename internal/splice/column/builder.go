@@ -192,7 +192,7 @@ func (b *builder) add(in Input, moved []bool) error {
 	}
 
 	if trusted {
-		return b.chunk.recordUnread(unread, in.NoNaNs)
+		return b.chunk.recordUnread(unread)
 	}
 	return nil
 }

@@ -195,14 +195,11 @@ func (w *chunkWriter) record(summary parquet.Summary, nans int64) {
 }
 
 // recordUnread adds the stored statistics of pages that were moved without being decoded.
-func (w *chunkWriter) recordUnread(summary parquet.Summary, noNaNs bool) error {
+func (w *chunkWriter) recordUnread(summary parquet.Summary) error {
 	if summary.Nulls < 0 {
 		return fmt.Errorf("%w: the pages have more nulls than the column statistics", parquet.ErrCorrupt)
 	}
 	w.record(summary, 0)
-
-	allNull := summary.Min == nil
-	w.out.NaNsUnknown = w.out.NaNsUnknown || (!noNaNs && !allNull)
 	return nil
 }
 
@@ -212,7 +209,9 @@ func (w *chunkWriter) finish() (*Output, error) {
 	if w.out.Statistics, ok = w.summary.ChunkStatistics(w.desc); !ok {
 		return nil, &parquet.UnsupportedError{Rule: RuleLongBound}
 	}
-	w.out.Index = parquet.NewColumnIndex(w.desc, w.pageSummaries, w.pageValues)
+	if w.out.NaNs == 0 { // Readers would skip pages by bounds that do not cover their NaNs.
+		w.out.Index = parquet.NewColumnIndex(w.desc, w.pageSummaries, w.pageValues)
+	}
 	w.out.Encodings, w.out.EncodingStats = w.encodings()
 	return w.out, nil
 }

@@ -86,9 +86,9 @@ type Output struct {
 	EncodingStats  []parquet.PageEncodingStats
 	Statistics     *parquet.Statistics
 	Locations      []parquet.PageLocation // the offset index
-	Index          *parquet.ColumnIndex   // nil if any page's bounds are unknown
+	Index          *parquet.ColumnIndex   // nil if any page's bounds are unknown, or there are NaNs
 	Bloom          []byte                 // serialized Bloom filter, set by the file writer
-	// NaNs counts the NaN values, unless NaNsUnknown is set because pages were moved unread.
+	// NaNs counts the NaN values, unless NaNsUnknown is set because the chunk was copied server-side.
 	NaNs        int64
 	NaNsUnknown bool
 	Counts      Counts

@@ -17,12 +17,11 @@ type Input struct {
 	// Transform is nil if the pages are valid in the output as they are.
 	Transform *Transform
 
-	// Summary holds the statistics of the entire chunk. If it is unknown, they are computed.
+	// Summary holds the statistics of the entire chunk. If it is unknown, they are computed. It must
+	// be unknown if the chunk may have NaNs.
 	Summary parquet.Summary
 	// Pages holds the statistics of each data page, if available.
 	Pages []parquet.Summary
-	// NoNaNs indicates that the chunk is known to have no NaNs.
-	NoNaNs bool
 }
 
 // isUnchanged reports whether the output takes the entire chunk as it is.
