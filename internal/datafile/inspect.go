@@ -42,8 +42,15 @@ type largePageError struct {
 func (e *largePageError) Error() string { return "column " + e.column + ": " + errLargePage.Error() }
 func (e *largePageError) Unwrap() error { return errLargePage }
 
-// reserveFunc reserves memory. It returns the number of bytes and a function that releases them.
-type reserveFunc func(ctx context.Context) (bytes int64, release func(), err error)
+// Reservation is memory for inspecting a file with large pages.
+type Reservation struct {
+	Bytes   int64
+	Advice  string // how to get more
+	Release func()
+}
+
+// reserveFunc waits for memory. The caller must release it.
+type reserveFunc func(ctx context.Context) (Reservation, error)
 
 // Inspection is the result of Inspect.
 type Inspection struct {
@@ -140,16 +147,16 @@ func InspectAll(ctx context.Context, tbl *table.Table, files []plan.File, reserv
 // inspectWithLargePages reserves memory and inspects a file again with a higher page size limit. The limit
 // is half the reservation, because a page is held both compressed and decompressed.
 func inspectWithLargePages(ctx context.Context, reserve reserveFunc, inspect func(limit int64) (*footerInfo, error)) (*footerInfo, error) {
-	reserved, release, err := reserve(ctx)
+	reserved, err := reserve(ctx)
 	if err != nil {
 		return nil, err
 	}
-	defer release()
+	defer reserved.Release()
 
-	info, err := inspect(max(unreservedPageBytes, reserved/2))
+	info, err := inspect(max(unreservedPageBytes, reserved.Bytes/2))
 	if large, ok := errors.AsType[*largePageError](err); ok {
-		return nil, fmt.Errorf("a page of column %s needs up to %d bytes of memory, but each file group has %d: "+
-			"raise --memory or lower --max-concurrent-file-group-rewrites", large.column, 2*large.maxBytes, reserved)
+		return nil, fmt.Errorf("a page of column %s needs up to %d bytes of memory, but the file group has %d: %s",
+			large.column, 2*large.maxBytes, reserved.Bytes, reserved.Advice)
 	}
 	return info, err
 }

@@ -54,8 +54,7 @@ func (c *Curve) Fields() []string {
 // WithRanks returns a copy of c with ranks computed from batches, a representative sample of total
 // rows. The batches need only the columns returned by Fields.
 func (c *Curve) WithRanks(total int64, schema *arrow.Schema, batches iter.Seq2[arrow.RecordBatch, error]) (*Curve, error) {
-	stride := max(1, int(total/sampleRows))
-	samples := make([][][]byte, len(c.Keys))
+	samples := slices.Repeat([]columnSample{{stride: max(1, int(total/sampleRows))}}, len(c.Keys))
 	sampled := slices.Clone(c.Keys)
 	for i, k := range sampled {
 		idx := schema.FieldIndices(k.column)
@@ -65,7 +64,6 @@ func (c *Curve) WithRanks(total int64, schema *arrow.Schema, batches iter.Seq2[a
 		sampled[i].path = append([]int{idx[0]}, k.path[1:]...)
 	}
 
-	row := 0
 	for rec, err := range batches {
 		if err != nil {
 			return nil, err
@@ -75,16 +73,13 @@ func (c *Curve) WithRanks(total int64, schema *arrow.Schema, batches iter.Seq2[a
 			if err != nil {
 				return nil, err
 			}
-			for idx := (stride - row%stride) % stride; idx < int(rec.NumRows()); idx += stride {
-				samples[i] = append(samples[i], encode(nil, idx))
-			}
+			samples[i].add(encode, int(rec.NumRows()))
 		}
-		row += int(rec.NumRows())
 	}
 
 	out := &Curve{Name: c.Name, Keys: c.Keys}
-	for _, values := range samples {
-		out.rankers = append(out.rankers, newRanker(values))
+	for _, sample := range samples {
+		out.rankers = append(out.rankers, newRanker(sample.values))
 	}
 	return out, nil
 }

@@ -199,6 +199,9 @@ func (rg RowGroup) source(leaf int, o column.Options) (*column.Source, error) {
 		meta := rg.metadata().Columns[leaf].Meta
 		raw := rg.loadedFrom(meta.Start())[:meta.TotalCompressed]
 		lazy.source, lazy.err = column.NewSource(raw, meta, rg.File.Schema.Stored(leaf), rg.metadata().NumRows, o)
+		if lazy.err == nil {
+			lazy.err = lazy.source.CheckPageSizes(o)
+		}
 	})
 	return lazy.source, lazy.err
 }

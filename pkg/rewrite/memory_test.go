@@ -220,3 +220,14 @@ func TestMemory_ManyEqualityDeletes(t *testing.T) {
 
 	require.Contains(t, runChild(t, e), " 3 rows")
 }
+
+func TestMemory_PageTooLargeForBothEngines(t *testing.T) {
+	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+	e.appendValues(1, strings.Repeat("a", 24*mib))
+
+	r := New(Options{Memory: minSpliceMemory, Parallel: 4})
+	results, err := r.Rewrite(t.Context(), e.load(), e.plan(plan.Options{RewriteAll: true}).Groups)
+	require.NoError(t, err)
+	require.Error(t, results[0].Err)
+	assert.Regexp(t, "raise --memory$", results[0].Err.Error(), "the only group already has all the memory")
+}

@@ -316,15 +316,20 @@ func (r *Rewriter) withReservedMemory(ctx context.Context, need plan.Memory, wor
 
 // reserveInspectionMemory reserves one group's memory budget. It is needed only to inspect a file with an
 // unusually large dictionary.
-func (r *Rewriter) reserveInspectionMemory(ctx context.Context) (int64, func(), error) {
+func (r *Rewriter) reserveInspectionMemory(ctx context.Context) (datafile.Reservation, error) {
 	if r.memory == nil {
-		return math.MaxInt64, func() {}, nil
+		return datafile.Reservation{Bytes: math.MaxInt64, Release: func() {}}, nil
 	}
 	bytes := max(1, r.opts.Memory/int64(r.opts.Parallel))
 	if err := r.memory.Acquire(ctx, bytes); err != nil {
-		return 0, nil, fmt.Errorf("wait for memory: %w", err)
+		return datafile.Reservation{}, fmt.Errorf("wait for memory: %w", err)
 	}
-	return bytes * plan.LivePercent / 100, func() { r.memory.Release(bytes) }, nil
+
+	advice := "raise --memory"
+	if r.opts.Parallel > 1 {
+		advice += " or lower --max-concurrent-file-group-rewrites"
+	}
+	return datafile.Reservation{Bytes: bytes * plan.LivePercent / 100, Advice: advice, Release: func() { r.memory.Release(bytes) }}, nil
 }
 
 func (r *Rewriter) logResult(ctx context.Context, tbl *table.Table, res Result) {

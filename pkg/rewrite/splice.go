@@ -252,7 +252,7 @@ func (s *spliceRun) setOptions() error {
 			PageBytes:       props.GetInt(table.ParquetPageSizeBytesKey, table.ParquetPageSizeBytesDefault),
 			PageRows:        props.GetInt(table.ParquetPageRowLimitKey, table.ParquetPageRowLimitDefault),
 			DictionaryBytes: props.GetInt(table.ParquetDictSizeBytesKey, table.ParquetDictSizeBytesDefault),
-			SmallPageBytes:  smallPageBytes,
+			SmallPageBytes:  smallPageBytes, MaxInputPageBytes: s.memory.page,
 		},
 		Workers: s.memory.workers, CreatedBy: spliceCreatedBy,
 		CopyMode:    cmp.Or(s.rewriter.opts.ServerSideCopy, splice.CopyAuto),

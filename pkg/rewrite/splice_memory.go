@@ -21,6 +21,8 @@ const (
 	rowGroupsInMemory = 3
 	// memoryPerWorker is the part of a budget that justifies one column worker.
 	memoryPerWorker = 24 << 20
+	// pageCopies counts a worker's copies of a page: decompressed, as pending rows, and being encoded.
+	pageCopies = 3
 	// fetchReserveBytes is room for files that are being fetched.
 	fetchReserveBytes = 3 * maxWholeFetchBytes
 	// rowGroupMetadataBytes and chunkMetadataBytes estimate the parsed metadata of an input row group
@@ -32,6 +34,7 @@ const (
 // spliceMemory divides the memory of a group. All sizes are in bytes.
 type spliceMemory struct {
 	rowGroup int64 // the largest input row group that can be loaded
+	page     int64 // the largest input page, decompressed
 	reader   int64 // all loaded inputs
 	sort     int64 // the sorter; 0 if the group is not sorted
 	workers  int   // columns that are processed concurrently
@@ -54,10 +57,12 @@ func (r *Rewriter) reserveSpliceMemory(ctx context.Context, g plan.Group) (m spl
 		return m, nil, &parquet.UnsupportedError{Rule: ruleMemory, Detail: fmt.Sprintf("%d bytes for a group", live)}
 	}
 
+	share := live * plan.LivePercent / 100
+
 	// A sort uses all that it can get without delaying other groups. Bin-packing needs little.
 	sorted := len(g.Sorting.Keys) > 0
 	if sorted {
-		live = max(minSpliceMemory, live*plan.LivePercent/100)
+		live = max(minSpliceMemory, share)
 	} else {
 		live = min(live, rowGroupsInMemory*max(spliceRowGroupBytes, largest)+fetchReserveBytes)
 	}
@@ -76,6 +81,7 @@ func (r *Rewriter) reserveSpliceMemory(ctx context.Context, g plan.Group) (m spl
 	// Concurrent groups already occupy the CPUs, and each worker has its own buffers.
 	cpus := runtime.GOMAXPROCS(0)
 	m.workers = min(cpus, max(2, min(2*cpus/r.opts.Parallel, int(live/memoryPerWorker))))
+	m.page = max(live, share) / int64(pageCopies*m.workers)
 
 	m.rowGroup = (live - fetchReserveBytes) / rowGroupsInMemory
 	m.reader = 2*m.rowGroup + fetchReserveBytes

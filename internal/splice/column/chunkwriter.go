@@ -144,7 +144,7 @@ func (w *chunkWriter) appendPage(p *parquet.Page, rows int64, summary parquet.Su
 	w.out.Rows += rows
 
 	w.pageCounts[parquet.PageEncodingStats{Type: p.Header.Type, Encoding: p.Encoding()}]++
-	w.pageSummaries = append(w.pageSummaries, summary)
+	w.pageSummaries = append(w.pageSummaries, summary.ForIndex(w.desc))
 	w.pageValues = append(w.pageValues, p.NumValues())
 }
 

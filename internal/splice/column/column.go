@@ -23,6 +23,8 @@ type Options struct {
 	// SmallPageBytes is the compressed size below which a page is merged with its neighbors instead
 	// of being moved.
 	SmallPageBytes int
+	// MaxInputPageBytes limits the uncompressed size of a page in an input file. 0 means no limit.
+	MaxInputPageBytes int64
 
 	// The remaining options apply only to the pages that are encoded.
 

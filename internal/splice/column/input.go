@@ -124,3 +124,20 @@ func (s *Source) countRows(p *parquet.Page, o Options) (rows int, startsRow bool
 func (s *Source) splitsRows() bool {
 	return slices.ContainsFunc(s.pageRows, func(r rowRange) bool { return r.continued })
 }
+
+// CheckPageSizes returns an error if a page exceeds Options.MaxInputPageBytes. Neither manifests nor
+// footers reveal such a page.
+func (s *Source) CheckPageSizes(o Options) error {
+	var largest int32
+	if s.Chunk.Dictionary != nil {
+		largest = s.Chunk.Dictionary.Header.Uncompressed
+	}
+	for _, p := range s.Chunk.Pages {
+		largest = max(largest, p.Header.Uncompressed)
+	}
+
+	if o.MaxInputPageBytes > 0 && int64(largest) > o.MaxInputPageBytes {
+		return &parquet.UnsupportedError{Rule: RuleMemory, Detail: fmt.Sprintf("a page of %d bytes", largest)}
+	}
+	return nil
+}

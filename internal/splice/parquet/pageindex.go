@@ -1,6 +1,9 @@
 package parquet
 
-import "fmt"
+import (
+	"bytes"
+	"fmt"
+)
 
 // PageLocation is an entry of the offset index.
 type PageLocation struct {
@@ -51,6 +54,16 @@ func ReadColumnIndex(b []byte) (*ColumnIndex, error) {
 
 // Append appends the serialized index to b.
 func (c *ColumnIndex) Append(b []byte) []byte { return appendThrift(columnIndexCodec, b, c) }
+
+// ForIndex returns a summary that is valid only for NewColumnIndex and does not retain long bounds.
+// The exact bounds of pages with one long value each are twice as large as the decoded chunk.
+func (s Summary) ForIndex(desc ColumnDescriptor) Summary {
+	const keep = truncatedBoundBytes + 1 // The extra byte shows that a bound must be truncated.
+	if desc.Type == ByteArray && !desc.SignedBytes && max(len(s.Min), len(s.Max)) > keep {
+		s.Min, s.Max = bytes.Clone(s.Min[:min(len(s.Min), keep)]), bytes.Clone(s.Max[:min(len(s.Max), keep)])
+	}
+	return s
+}
 
 // NewColumnIndex builds a column index from each page's summary and value count. It returns nil if
 // a summary is unknown or cannot be represented, as for an all-NaN page.
