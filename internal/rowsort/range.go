@@ -100,6 +100,15 @@ func (k Key) bounds(df iceberg.DataFile, truncateLen int) (first, last []byte, s
 	return first, null, false
 }
 
+// TruncatedPrefix returns the lower bound of df if both bounds are truncations of that one prefix.
+func (k Key) TruncatedPrefix(df iceberg.DataFile, truncateLen int) (string, bool) {
+	if !k.IsIdentity() {
+		return "", false
+	}
+	low, high := df.LowerBoundValues()[k.FieldID], df.UpperBoundValues()[k.FieldID]
+	return string(low), isTruncatedSuccessor(k.decodeBound(low), k.decodeBound(high), truncateLen)
+}
+
 func (k Key) isFloat() bool {
 	return k.source == iceberg.Type(iceberg.Float32Type{}) || k.source == iceberg.Type(iceberg.Float64Type{})
 }

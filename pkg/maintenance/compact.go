@@ -295,6 +295,9 @@ func (c *compaction) recordResults(results []rewrite.Result) {
 		for _, f := range r.Outputs {
 			c.overlap.Add(f)
 		}
+		for _, note := range c.overlap.TruncationNotes(r.Outputs) {
+			c.addSortNote(note)
+		}
 	}
 }
 

@@ -149,6 +149,10 @@ func (c *compaction) shrinkSortedGroups() {
 
 	_, committed := c.rep.committedTotals()
 	c.rep.Groups = max(c.rep.Groups, committed+len(c.rep.Failed)+len(c.plan.Groups))
+	c.addSortNote(note)
+}
+
+func (c *compaction) addSortNote(note string) {
 	if !slices.Contains(c.rep.SortNotes, note) {
 		c.rep.SortNotes = append(c.rep.SortNotes, note)
 	}
