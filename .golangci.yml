@@ -36,6 +36,7 @@ linters:
       ignore-package-globs: ["compactor/*"]
       extra-ignore-sigs:
         - context.Cause(
+        - cmp.Or[
     depguard:
       rules:
         claim:

@@ -206,14 +206,9 @@ func (s *session) runTable(ctx context.Context, ident table.Identifier, j job, c
 	}
 
 	var tgt target
-	planned := ""
 	for _, st := range j.steps {
 		if ctx.Err() != nil && len(out.Steps) == 0 {
-			verb := "started"
-			if j.resumed {
-				verb = "resumed"
-			}
-			fail(fmt.Errorf("%s was not %s: %w", out.Table, verb, context.Cause(ctx)))
+			fail(j.notStartedError(ctx, out.Table))
 			break
 		}
 		if s.deadlineReached() {
@@ -249,11 +244,8 @@ func (s *session) runTable(ctx context.Context, ident table.Identifier, j job, c
 			tgt.warnAboutProperties()
 		}
 		rep, err := tgt.forStep(st, j, compactionTurn).runStep(ctx, st)
-		if s.dryRun && planned != "" && rep.Status != "" && tgt.skipReason(st.name) == "" {
-			rep.Reason = strings.TrimPrefix(rep.Reason+"; the plan may change after "+planned+" has run", "; ")
-		}
-		if rep.Status == maintenance.StatusPlanned && planned == "" {
-			planned = st.name
+		if s.dryRun && rep.Status != "" && tgt.skipReason(st.name) == "" {
+			rep.Reason = withPlanCaveat(rep.Reason, out.Steps)
 		}
 
 		err = withCancelCause(ctx, err)
@@ -272,6 +264,25 @@ func (s *session) runTable(ctx context.Context, ident table.Identifier, j job, c
 
 	out.Close(exitCode(mostSevere(errs)))
 	return out, errs
+}
+
+// notStartedError returns the error of a table whose turn came after ctx had ended.
+func (j job) notStartedError(ctx context.Context, name string) error {
+	verb := "started"
+	if j.resumed {
+		verb = "resumed"
+	}
+	return fmt.Errorf("%s was not %s: %w", name, verb, context.Cause(ctx))
+}
+
+// withPlanCaveat extends the reason of a dry run's step if an earlier step would change the table.
+func withPlanCaveat(reason string, earlier []maintenance.StepReport) string {
+	for _, rep := range earlier {
+		if rep.Status == maintenance.StatusPlanned {
+			return strings.TrimPrefix(reason+"; the plan may change after "+rep.Step+" has run", "; ")
+		}
+	}
+	return reason
 }
 
 // forStep returns the target of one of the job's steps. Only compaction takes turns.

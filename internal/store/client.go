@@ -62,7 +62,7 @@ func (c *limitedClient) Do(req *http.Request) (*http.Response, error) {
 
 	// If an SDK drops the response without closing it, the watchdog's cancellation frees the slot.
 	free := sync.OnceFunc(func() { release(resp.StatusCode) })
-	context.AfterFunc(resp.Request.Context(), free)
+	context.AfterFunc(resp.Request.Context(), free) //nolint:contextcheck // It derives from the request's context.
 	resp.Body = &cleanupBody{ReadCloser: resp.Body, cleanup: free}
 	return resp, nil
 }

@@ -41,7 +41,8 @@ func (f *fixture) requireRepaired(o RepairOptions, rows []string) *RepairReport 
 	require.NoError(f.t, err)
 	require.Subset(f.t, f.files(), before)
 
-	checked, err := check.Table(f.t.Context(), f.load(), check.Options{ReadData: 1, Reload: func(context.Context) (*table.Table, error) { return f.load(), nil }})
+	tbl := f.load()
+	checked, err := check.Table(f.t.Context(), tbl, check.Options{ReadData: 1, Reload: func(context.Context) (*table.Table, error) { return tbl, nil }})
 	require.NoError(f.t, err)
 	require.Empty(f.t, checked.Findings)
 	require.Equal(f.t, rows, tabletest.Rows(f.t, f.load()))

@@ -2,6 +2,7 @@ package rewrite
 
 import (
 	"context"
+	"slices"
 
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
@@ -96,7 +97,7 @@ func (c *Conversion) rebaseOutputs(ctx context.Context, tbl *table.Table, head *
 
 	merged, err := c.mergeVectors(ctx, tbl, outdated)
 	if err == nil {
-		c.outputs = append(valid, merged...)
+		c.outputs = slices.Concat(valid, merged)
 	}
 	return err
 }
