@@ -55,18 +55,21 @@ func (b *Bitmap) Positions() []int64 {
 	return out
 }
 
-// AddVector adds the rows of a deletion vector.
-func (b *Bitmap) AddVector(storage iceio.IO, vector iceberg.DataFile) error {
-	deleted, err := dv.ReadDV(storage, vector)
+// AddVectors adds the rows of vectors[i] to bitmaps[i]. The vectors must be in the same Puffin file.
+// Its footer describes every vector, so reading them one at a time would take quadratic time.
+func AddVectors(storage iceio.IO, vectors []iceberg.DataFile, bitmaps ...*Bitmap) error {
+	deleted, err := dv.ReadDVs(storage, vectors)
 	if err != nil {
-		return fmt.Errorf("read deletion vector %s: %w", vector.FilePath(), err)
+		return fmt.Errorf("read deletion vector %s: %w", vectors[0].FilePath(), err)
 	}
 
-	for pos := range deleted.Positions() {
-		if pos >= uint64(b.rows) { // Positions ascend, so the rest are out of range too.
-			break
+	for i, b := range bitmaps {
+		for pos := range deleted[i].Positions() {
+			if pos >= uint64(b.rows) { // Positions ascend, so the rest are out of range too.
+				break
+			}
+			b.Add(int64(pos))
 		}
-		b.Add(int64(pos))
 	}
 	return nil
 }

@@ -114,7 +114,7 @@ func (c *Conversion) mergeVectors(ctx context.Context, tbl *table.Table, files [
 	}
 	for _, o := range c.outputs {
 		if rows := deleted[o.file.Data.FilePath()]; rows != nil {
-			if err := rows.AddVector(w.storage, o.deletes); err != nil {
+			if err := deletefile.AddVectors(w.storage, []iceberg.DataFile{o.deletes}, rows); err != nil {
 				return nil, err
 			}
 		}

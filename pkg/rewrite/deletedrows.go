@@ -64,13 +64,7 @@ func readDeletedRows(ctx context.Context, storage iceio.IO, files []plan.File, r
 		out[f.Data.FilePath()] = rows.Bitmap
 	}
 
-	err := parallel.ForEach(ctx, deleteReaders, files, func(_ context.Context, _ int, f plan.File) error {
-		if v := f.Applied.Vector; v != nil {
-			return out[f.Data.FilePath()].AddVector(storage, v.File)
-		}
-		return nil
-	})
-	if err != nil {
+	if err := readVectors(ctx, storage, files, out); err != nil {
 		return nil, err
 	}
 
@@ -90,6 +84,27 @@ func readDeletedRows(ctx context.Context, storage iceio.IO, files []plan.File, r
 				rows.Add(pos)
 			}
 		})
+	})
+}
+
+// readVectors adds the deletion vectors of files to deleted. It opens each Puffin file once.
+func readVectors(ctx context.Context, storage iceio.IO, files []plan.File, deleted map[string]*deletefile.Bitmap) error {
+	var paths []string
+	vectors, bitmaps := make(map[string][]iceberg.DataFile), make(map[string][]*deletefile.Bitmap)
+	for _, f := range files {
+		if f.Applied.Vector == nil {
+			continue
+		}
+		path := f.Applied.Vector.Path()
+		if vectors[path] == nil {
+			paths = append(paths, path)
+		}
+		vectors[path] = append(vectors[path], f.Applied.Vector.File)
+		bitmaps[path] = append(bitmaps[path], deleted[f.Data.FilePath()])
+	}
+
+	return parallel.ForEach(ctx, deleteReaders, paths, func(_ context.Context, _ int, path string) error {
+		return deletefile.AddVectors(storage, vectors[path], bitmaps[path]...)
 	})
 }
 
