@@ -53,6 +53,7 @@ func checkCommand(env environment) *cli.Command {
 		ArgsUsage: tableArgsUsage,
 		Flags: slices.Concat([]cli.Flag{
 			&cli.BoolFlag{Name: "all-snapshots", Usage: "check every snapshot, not only the heads of branches and tags"},
+			&cli.StringFlag{Name: "branch", Usage: "check only branch or tag `NAME`"},
 			&cli.BoolFlag{Name: "read-data", Usage: "also read all data and delete files"},
 			&cli.StringFlag{Name: "read-data-subset", Usage: "also read a random `PERCENT` of the files, such as 5%"},
 		}, selectionFlags(), globalFlags()),
@@ -68,7 +69,12 @@ func checkOptions(c *cli.Context) (check.Options, error) {
 		}
 		fraction = 1
 	}
-	return check.Options{AllSnapshots: boolFlag(c, "all-snapshots"), ReadData: fraction, FindIntact: true}, err
+
+	branch, _ := stringFlag(c, "branch")
+	if branch != "" && boolFlag(c, "all-snapshots") {
+		return check.Options{}, usagef("--branch cannot be combined with --all-snapshots")
+	}
+	return check.Options{Ref: branch, AllSnapshots: boolFlag(c, "all-snapshots"), ReadData: fraction, FindIntact: true}, err
 }
 
 // parsePercentage converts a value such as 5% to a fraction.
@@ -141,7 +147,12 @@ func (s *session) checkIntegrity(ctx context.Context, ident table.Identifier, o 
 	if err != nil {
 		return check.Report{}, err
 	}
-	return check.Table(ctx, tbl, o)
+
+	rep, err := check.Table(ctx, tbl, o)
+	if errors.Is(err, check.ErrUnknownRef) {
+		err = usagef("--branch %v", err)
+	}
+	return rep, err
 }
 
 // checkOutcome returns the error that determines the exit code for a report.

@@ -60,3 +60,15 @@ func TestCheck_MissingBucketIsNotAMissingFile(t *testing.T) {
 	require.Equal(t, 3, r.code, r.stdout)
 	require.Contains(t, r.stdout, `"could-not-check"`)
 }
+
+func TestCheck_Branch(t *testing.T) {
+	t.Parallel()
+	config, tbl := sampleTable(t)
+	tbl = tabletest.AppendToBranch(t, tbl, "audit", tabletest.SequentialRows(100, 1))
+	checktest.Open(t, tbl).Remove(tbl.SnapshotByName("audit").ManifestList)
+
+	f := &fixture{t: t, env: map[string]string{"COMPACTOR_CONFIG": config}}
+	for branch, code := range map[string]int{"main": 0, "audit": 6, "unknown": 2} {
+		require.Equal(t, code, f.compactor("check", "--branch", branch, "watched.events").code, branch)
+	}
+}

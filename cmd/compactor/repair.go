@@ -21,7 +21,7 @@ func repairCommand(env environment) *cli.Command {
 			&cli.BoolFlag{Name: "drop-missing-files", Category: drops, Usage: "remove missing data files; their rows are lost"},
 			&cli.BoolFlag{Name: "drop-missing-delete-files", Category: drops, Usage: "remove missing delete files; deleted rows return"},
 			&cli.BoolFlag{Name: "drop-duplicate-files", Category: drops, Usage: "keep one entry of each file that is listed twice"},
-			&cli.BoolFlag{Name: "ignore-versions", Category: drops, Usage: "drop missing files even if the bucket has earlier versions"},
+			&cli.BoolFlag{Name: "ignore-versions", Category: drops, Usage: "proceed even if the bucket has earlier versions of files"},
 			&cli.StringFlag{
 				Name: "max-missing-ratio", Category: drops, DefaultText: "0.1, or 0.5 up to 10 files",
 				Usage: "stop if more than this `RATIO` of the data files are missing",

@@ -61,7 +61,9 @@ func TestRepair_VersionedBucket(t *testing.T) {
 	victim := checktest.Open(t, f.load())
 
 	for _, corruption := range []string{"missing data file", "truncated data file", "missing manifest"} {
-		victim.Inject(corruption)
+		if file := victim.Inject(corruption); corruption == "truncated data file" {
+			victim.Truncate(file) // The previous version is now damaged too.
+		}
 		r := f.runOnTable("repair", "--drop-missing-files")
 		require.Equal(t, 6, r.code, r.stdout)
 		args := regexp.MustCompile(`copy-object --bucket (\S+) --key (\S+) --copy-source '(\S+)'`).FindStringSubmatch(r.stdout)
@@ -72,6 +74,15 @@ func TestRepair_VersionedBucket(t *testing.T) {
 		require.Equal(t, rows, tabletest.Rows(t, f.load()), corruption)
 	}
 
+	// The first file has earlier versions by now.
+	victim = checktest.Open(t, f.load())
+	victim.Inject("wrong bounds")
+	blocked := f.runOnTable("repair", "--read-data")
+	require.Equal(t, 6, blocked.code, blocked.stdout)
+	require.Contains(t, blocked.stdout, "copy-object")
+	require.Zero(t, f.runOnTable("repair", "--read-data", "--ignore-versions", "--dry-run").code)
+	victim.Restore()
+
 	f.s3.Handle(testenv.Rule{
 		Match:  func(r *http.Request) bool { return r.URL.Query().Has("versions") },
 		Action: testenv.RespondWithoutForward(http.StatusForbidden, "<Error><Code>AccessDenied</Code></Error>"),
@@ -80,6 +91,7 @@ func TestRepair_VersionedBucket(t *testing.T) {
 	r := f.runOnTable("repair", "--drop-missing-files")
 	require.Equal(t, 6, r.code, r.stdout)
 	require.Contains(t, r.stdout, "list-object-versions")
+	require.Contains(t, r.stdout, "--drop-missing-files --ignore-versions")
 	require.Zero(t, f.commitCount())
 	require.Equal(t, "done", f.runOnTable("repair", "--drop-missing-files", "--ignore-versions").step(t).Status)
 

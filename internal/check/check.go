@@ -92,6 +92,7 @@ type checker struct {
 
 	files    *store.FS
 	reader   manifest.Reader
+	auditor  *manifest.Auditor
 	sizes    *sizeIndex
 	contents *contentReader
 
@@ -119,7 +120,7 @@ func newChecker(ctx context.Context, tbl *table.Table, o Options, contents *cont
 
 	c := &checker{
 		opts: o, tbl: tbl, snapshots: snapshotsByID(tbl), refs: []Ref{}, specs: map[int32]iceberg.PartitionSpec{},
-		schema: tbl.Schema(), columns: newColumnResolver(tbl),
+		schema: tbl.Schema(), columns: newColumnResolver(tbl), auditor: manifest.NewAuditor(files, tbl.Metadata()),
 		files: files, reader: reader, sizes: newSizeIndex(tbl, files, o.Memory), contents: contents,
 		brokenManifests: map[string]bool{}, verdicts: map[int64]Status{}, notChecked: map[string]bool{},
 	}

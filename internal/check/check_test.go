@@ -115,7 +115,8 @@ func TestTable_FindsEveryCorruption(t *testing.T) {
 				require.Equal(t, check.Broken, rep.Status, rep.Text(true))
 				for _, got := range rep.Findings {
 					assert.Equal(t, []any{c.Kind, file, c.Repairable}, []any{got.Kind, got.File, got.Repairable}, got.Message)
-					assert.Equal(t, c.Repairable, strings.Contains(got.Fix, "compactor repair ns.t"), got.Fix)
+					droppable := c.Kind == check.Corrupt && len(got.Entries) > 0
+					assert.Equal(t, c.Repairable || droppable, strings.Contains(got.Fix, "compactor repair ns.t"), got.Fix)
 				}
 			})
 		}

@@ -58,18 +58,31 @@ func (r columnResolver) mappedID(path []string) int {
 	return field.ID()
 }
 
+func hasFieldIDs(leaves []splice.Leaf) bool {
+	return slices.ContainsFunc(leaves, func(l splice.Leaf) bool { return l.Element.FieldID != nil })
+}
+
+// fieldIDs returns the field ID of each leaf, or -1.
+func (r columnResolver) fieldIDs(leaves []splice.Leaf) []int {
+	ids, hasIDs := make([]int, len(leaves)), hasFieldIDs(leaves)
+	for i, leaf := range leaves {
+		switch {
+		case leaf.Element.FieldID != nil:
+			ids[i] = int(*leaf.Element.FieldID)
+		case hasIDs:
+			ids[i] = -1
+		default:
+			ids[i] = r.mappedID(leaf.Path)
+		}
+	}
+	return ids
+}
+
 // newColumns returns a column for each leaf, or nil for a leaf whose values are not compared.
 func (c *checker) newColumns(leaves []splice.Leaf, df iceberg.DataFile) []*column {
-	hasIDs := slices.ContainsFunc(leaves, func(l splice.Leaf) bool { return l.Element.FieldID != nil })
-	out := make([]*column, len(leaves))
+	ids, out := c.columns.fieldIDs(leaves), make([]*column, len(leaves))
 	for i, leaf := range leaves {
-		id := -1
-		if leaf.Element.FieldID != nil {
-			id = int(*leaf.Element.FieldID)
-		} else if !hasIDs {
-			id = c.columns.mappedID(leaf.Path)
-		}
-
+		id := ids[i]
 		switch field, known := c.columns.fields[id]; {
 		case !known || leaf.Descriptor.MaxRep > 0:
 			c.skip("the metrics of lists, maps, variants and columns outside the current schema")
@@ -210,6 +223,7 @@ func compareMetrics(subject Finding, df iceberg.DataFile, columns []*column, row
 		switch {
 		case !col.isWithin(lower, upper):
 			wrong, hidesRows = append(wrong, "bounds for column "+col.field.Name), true
+			subject.maybeOverwritten = subject.maybeOverwritten || col.suggestsOverwrite(lower, upper)
 		case col.nested: // Writers disagree on how to count the fields of a null struct.
 			continue
 		case differs(values, rows) || differs(nulls, actual.Nulls) || differs(nans, actual.NaNs):
@@ -224,6 +238,8 @@ func compareMetrics(subject Finding, df iceberg.DataFile, columns []*column, row
 	switch subject = subject.asRepairable(); {
 	case len(wrong) == 0:
 		return nil
+	case subject.maybeOverwritten:
+		return []Finding{subject.problem(WrongMetrics, "it may have been overwritten, and its original rows lost: the manifest has entirely different %s", strings.Join(wrong, " and "))}
 	case hidesRows:
 		return []Finding{subject.problem(WrongMetrics, "the manifest has wrong %s, so queries can return wrong results", strings.Join(wrong, " and "))}
 	default:

@@ -199,6 +199,10 @@ func (c *checker) scanParquet(ctx context.Context, file io.ReaderAt, size int64,
 		return 0, nil, err
 	}
 
+	if err := c.requireColumns(scanner.Leaves, df, size != df.FileSizeBytes()); err != nil {
+		return 0, nil, err
+	}
+
 	columns := c.newColumns(scanner.Leaves, df)
 	err = scanner.Scan(func(leaf int, value []byte, count int64) {
 		if col := columns[leaf]; col != nil {

@@ -17,6 +17,7 @@ import (
 
 	"compactor/internal/manifest"
 	"compactor/internal/parallel"
+	"compactor/internal/store"
 	"compactor/pkg/rewrite/plan"
 )
 
@@ -57,6 +58,7 @@ func (c *checker) entries(ctx context.Context, m *manifestResult) iter.Seq[liveE
 
 func (c *checker) entrySubject(e liveEntry) Finding {
 	subject := Finding{FileType: DataFile, File: e.File, Rows: new(e.file.Count()), AddedBy: c.describeSnapshot(e.snapshotID), Entries: []Entry{e.Entry}}
+	subject.RecordedSize = e.file.FileSizeBytes()
 	if table.IsDeletionVector(e.file) {
 		subject.FileType = DeletionVector
 	} else if e.file.ContentType() != iceberg.EntryContentData {
@@ -148,7 +150,8 @@ func (c *checker) checkFile(ctx context.Context, e liveEntry, read bool) []Findi
 func IdentityOf(df iceberg.DataFile) string {
 	switch {
 	case df.ContentType() == iceberg.EntryContentData:
-		return df.FilePath()
+		root, key := store.SplitLocation(df.FilePath())
+		return root + "/" + key
 	case table.IsDeletionVector(manifest.Canonical(df)) && df.ReferencedDataFile() != nil:
 		return "\x00" + *df.ReferencedDataFile()
 	default:
@@ -225,6 +228,9 @@ func (c *checker) duplicateFinding(group []liveEntry) Finding {
 	}
 
 	switch referenced := newest.file.ReferencedDataFile(); {
+	case subject.FileType == DataFile && slices.ContainsFunc(group, func(e liveEntry) bool { return e.File != newest.File }):
+		return subject.problem(Duplicate, "it is listed %d times under different spellings, so queries can return its rows more than once; "+
+			"after the repair, expire the earlier snapshots only with compactor, because other engines would delete the file", len(group))
 	case subject.FileType == DataFile:
 		return subject.problem(Duplicate, "it is listed %d times, so queries can return its rows more than once", len(group))
 	case subject.FileType == DeletionVector && referenced != nil:

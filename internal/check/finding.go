@@ -114,6 +114,8 @@ func (r *Report) fix(f Finding) string {
 	case f.Kind == StalePointer:
 		return "if writers use another name or catalog, use that entry; if the catalog lost commits, stop the writers, remove the entry " +
 			fmt.Sprintf("without purging files, and run in Spark: CALL system.register_table(%s, %s)", sqlQuote(sparkName(r.Table)), sqlQuote(f.File))
+	case f.Kind == WrongTotals && f.Severity == Warning:
+		return "if rows are missing, roll back before snapshots expire; otherwise no action is needed"
 	case f.FileType == MetadataFile:
 		return "check the storage endpoint, or " + restore
 	case f.FileType == StatisticsFile && f.Kind == Corrupt:
@@ -138,6 +140,12 @@ func (r *Report) fix(f Finding) string {
 	switch {
 	case f.Kind == WrongPartition:
 		return "remove the file from the table and insert its rows with a query engine" + r.orRollBack(branch)
+	case f.Kind == WrongTotals:
+		return "copy the lost rows from an earlier snapshot" + r.orRollBack(branch)
+	case f.Kind == Corrupt && f.FileType == DataFile:
+		return restore + ", or move it away and give up its rows (" + repair + " --drop-missing-files)" + r.orRollBack(branch)
+	case f.Kind == Corrupt && len(f.Entries) > 0:
+		return restore + ", or move it away and let the rows that it deletes return (" + repair + " --drop-missing-delete-files)" + r.orRollBack(branch)
 	case !f.Repairable:
 		return restore + r.orRollBack(branch)
 	case f.Kind == Missing && f.FileType != DataFile:
@@ -146,6 +154,8 @@ func (r *Report) fix(f Finding) string {
 		return restore + ", or give up its rows: " + repair + " --drop-missing-files"
 	case f.Kind == Duplicate:
 		return repair + " --drop-duplicate-files"
+	case f.maybeOverwritten:
+		return restore + ", or accept its current rows: " + repair + " --read-data"
 	case f.needsData:
 		return repair + " --read-data"
 	default:
@@ -159,7 +169,8 @@ func (r *Report) orRollBack(branch Ref) string {
 	case branch.NewestIntact == nil:
 		return ""
 	case branch.Name == table.MainBranch:
-		return fmt.Sprintf(advice+"CALL system.rollback_to_snapshot(%s, %d); in Trino: ALTER TABLE %s EXECUTE rollback_to_snapshot(%[2]d)",
+		return fmt.Sprintf(advice+"CALL system.rollback_to_snapshot(%s, %d); in Trino: ALTER TABLE %s EXECUTE rollback_to_snapshot(%[2]d)"+
+			"; in PyIceberg: table.manage_snapshots().rollback_to_snapshot(%[2]d).commit()",
 			sqlQuote(sparkName(r.Table)), branch.NewestIntact.ID, trinoName(r.Table))
 	default:
 		return fmt.Sprintf(advice+"ALTER TABLE %s REPLACE BRANCH %s AS OF VERSION %d", sparkName(r.Table), quoteIdentifier(branch.Name, "`"), branch.NewestIntact.ID)

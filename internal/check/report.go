@@ -18,6 +18,7 @@ const (
 	WrongPartition   Kind = "wrong-partition"
 	WrongCounts      Kind = "wrong-manifest-counts"
 	WrongSummary     Kind = "wrong-partition-summary"
+	WrongTotals      Kind = "wrong-snapshot-totals"
 	Duplicate        Kind = "duplicate"
 	MultipleVectors  Kind = "multiple-deletion-vectors" // File is the data file, and Entries are the vectors.
 	StalePointer     Kind = "stale-catalog-pointer"     // File is the newer metadata file.
@@ -28,7 +29,7 @@ const (
 func Kinds() []Kind {
 	return []Kind{
 		Missing, Corrupt, WrongSize, WrongRecordCount, WrongMetrics, WrongPartition,
-		WrongCounts, WrongSummary, Duplicate, MultipleVectors, StalePointer, Unchecked,
+		WrongCounts, WrongSummary, WrongTotals, Duplicate, MultipleVectors, StalePointer, Unchecked,
 	}
 }
 
@@ -90,8 +91,11 @@ type Finding struct {
 	// Metrics holds the true metrics of the columns whose recorded metrics are wrong, by field ID.
 	// They contain values of rows, so reports omit them.
 	Metrics map[int]ColumnMetrics `json:"-"`
+	// RecordedSize is the file's size according to the table, or 0.
+	RecordedSize int64 `json:"-"`
 
-	needsData bool // a repair must read data files to find the true values
+	maybeOverwritten bool // the file may be at fault instead of its entry
+	needsData        bool // a repair must read data files to find the true values
 }
 
 // Entry identifies a live manifest entry.

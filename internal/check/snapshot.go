@@ -101,7 +101,7 @@ func (c *checker) readList(s *table.Snapshot, encrypted bool) manifestList {
 		return failed(c.failedRead(subject, storage, err))
 	}
 
-	// An Avro file that ends after its header is valid. Totals are too unreliable for a closer comparison.
+	// An Avro file that ends after its header is valid.
 	if len(manifests) == 0 && subject.Rows != nil && *subject.Rows > 0 {
 		return failed(subject.problem(Corrupt, "it is empty, but the snapshot's summary records rows"))
 	}
@@ -134,6 +134,10 @@ func (c *checker) checkSnapshot(ctx context.Context, list manifestList) ([]Findi
 	findings := slices.Concat(list.findings, c.findDuplicates(ctx, list))
 	for _, m := range list.manifests {
 		findings = append(findings, c.checkListRecord(m, results[m.FilePath()])...)
+	}
+	miscounted := slices.ContainsFunc(findings, func(f Finding) bool { return f.Kind == WrongCounts && f.Severity == Error })
+	if len(list.findings) == 0 && !miscounted {
+		findings = append(findings, c.auditList(list)...)
 	}
 	for _, path := range slices.Sorted(maps.Keys(results)) {
 		findings = append(findings, results[path].findings...)
@@ -213,7 +217,7 @@ func (c *checker) readerFor(m iceberg.ManifestFile) (manifest.Reader, *watchedSt
 }
 
 func (c *checker) manifestSubject(m iceberg.ManifestFile) Finding {
-	subject := Finding{FileType: Manifest, File: m.FilePath(), AddedBy: c.describeSnapshot(m.SnapshotID())}
+	subject := Finding{FileType: Manifest, File: m.FilePath(), RecordedSize: m.Length(), AddedBy: c.describeSnapshot(m.SnapshotID())}
 	if m.AddedDataFiles() >= 0 && m.AddedRows() >= 0 && m.ExistingRows() >= 0 {
 		subject.Rows = new(m.AddedRows() + m.ExistingRows())
 	}

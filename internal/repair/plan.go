@@ -63,7 +63,7 @@ func (p *Plan) decide() {
 		switch action, applies := p.resolve(f); {
 		case !applies:
 		case action == "":
-			p.Remaining = append(p.Remaining, p.planner.newProblem(f, f.Fix))
+			p.Remaining = append(p.Remaining, p.planner.newProblem(f, p.planner.advice(f)))
 		default:
 			p.Fixes, p.fixed = append(p.Fixes, p.planner.newProblem(f, action)), append(p.fixed, f)
 		}
@@ -159,6 +159,11 @@ func (p *Plan) dropDuplicates(group []*entry) {
 	for _, e := range group {
 		if e != keep {
 			p.remove(e, removedDuplicate)
+		}
+		if path := e.file.FilePath(); path != keep.file.FilePath() { // Position deletes apply to only one spelling.
+			for _, deletes := range p.head.byTarget[path] {
+				p.remove(deletes, removedDangling)
+			}
 		}
 	}
 }

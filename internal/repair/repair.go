@@ -3,6 +3,7 @@
 package repair
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -18,7 +19,7 @@ type Options struct {
 	DropMissingFiles       bool // remove missing data files, which loses their rows
 	DropMissingDeleteFiles bool // remove missing delete files, which brings deleted rows back
 	DropDuplicateFiles     bool // keep one entry of each file that is listed several times
-	IgnoreVersions         bool // remove missing files even if they can be restored
+	IgnoreVersions         bool // remove missing files and accept overwritten ones even if they can be restored
 	// MaxMissingRatio is the fraction of missing data files above which the repair stops instead of
 	// removing files. 0 means a tenth, or half if at most 10 files are missing.
 	MaxMissingRatio float64
@@ -90,7 +91,7 @@ func (p *Planner) Plan(ctx context.Context, tbl *table.Table) (*Plan, error) {
 	}
 	plan := &Plan{Report: p.newReport(), planner: p, tbl: tbl, head: head, rewrite: map[int]bool{}}
 	plan.decide()
-	if obstacle := plan.checkDrops(); obstacle != "" {
+	if obstacle := cmp.Or(plan.checkDrops(), plan.checkCorrections()); obstacle != "" {
 		return p.Unchanged(obstacle), nil
 	}
 	return plan, nil
@@ -100,7 +101,7 @@ func (p *Planner) Plan(ctx context.Context, tbl *table.Table) (*Plan, error) {
 func (p *Planner) Unchanged(obstacle string) *Plan {
 	plan := &Plan{Report: p.newReport(), Obstacle: obstacle}
 	for _, f := range p.findings {
-		plan.Remaining = append(plan.Remaining, p.newProblem(f, f.Fix))
+		plan.Remaining = append(plan.Remaining, p.newProblem(f, p.advice(f)))
 	}
 	return plan
 }

@@ -30,7 +30,7 @@ func findObstacle(findings []check.Finding) string {
 		case f.Kind == check.StalePointer && f.Severity == check.Error:
 			return "the catalog points to outdated metadata, so a commit would fork the table's history"
 		case f.FileType == check.Manifest && !f.Repairable, f.FileType == check.ManifestList && f.Severity == check.Error:
-			return fmt.Sprintf("a %s cannot be read, so the table's files are unknown", f.FileType)
+			return fmt.Sprintf("a %s cannot be read or is incomplete, so the table's files are unknown", f.FileType)
 		}
 	}
 	return ""

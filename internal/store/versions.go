@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,8 +28,9 @@ type Version struct {
 	ModTime     time.Time
 }
 
-// PreviousVersion returns the newest noncurrent version of an object, or nil if it has none.
-func (f *FS) PreviousVersion(name string) (*Version, error) {
+// PreviousVersion returns the newest noncurrent version of an object, or nil if it has none. It
+// prefers versions of the given size, unless that is 0.
+func (f *FS) PreviousVersion(name string, size int64) (*Version, error) {
 	const op = "list versions of"
 	b, err := f.backend(op, name)
 	if err != nil || IsLocal(name) {
@@ -39,11 +41,11 @@ func (f *FS) PreviousVersion(name string) (*Version, error) {
 	if !ok || !isS3(schemeOf(name)) {
 		return nil, fmt.Errorf("%w on this object store", ErrVersionsUnknown)
 	}
-	version, err := backend.previousVersion(f.ctx, name)
+	version, err := backend.previousVersion(f.ctx, name, size)
 	return version, pathError(op, name, err)
 }
 
-func (b *s3Backend) previousVersion(ctx context.Context, path string) (*Version, error) {
+func (b *s3Backend) previousVersion(ctx context.Context, path string, size int64) (*Version, error) {
 	loc, err := parseS3(path)
 	if err != nil {
 		return nil, err
@@ -63,12 +65,18 @@ func (b *s3Backend) previousVersion(ctx context.Context, path string) (*Version,
 		return nil, err
 	}
 
+	var newest *Version
 	for _, v := range page.Versions {
-		if aws.ToString(v.Key) == loc.key && !aws.ToBool(v.IsLatest) {
-			return &Version{Bucket: loc.bucket, Key: loc.key, ID: aws.ToString(v.VersionId), Size: aws.ToInt64(v.Size), ModTime: aws.ToTime(v.LastModified)}, nil
+		if aws.ToString(v.Key) != loc.key || aws.ToBool(v.IsLatest) {
+			continue
 		}
+		version := &Version{Bucket: loc.bucket, Key: loc.key, ID: aws.ToString(v.VersionId), Size: aws.ToInt64(v.Size), ModTime: aws.ToTime(v.LastModified)}
+		if size == 0 || version.Size == size {
+			return version, nil
+		}
+		newest = cmp.Or(newest, version)
 	}
-	return nil, nil
+	return newest, nil
 }
 
 // findDeleteMarker needs only permission to read. Vended credentials rarely allow listing versions.

@@ -358,6 +358,9 @@ func (c *compaction) summarize() error {
 	unfinished := len(c.rep.Failed) + len(c.rep.Skipped)
 	c.rep.Status = StatusDone
 	c.rep.Reason = countOfTotal(groups, c.rep.Groups, "group") + " rewritten in " + english.Plural(committed, "commit", "")
+	if c.rep.Groups == 0 && committed > 0 {
+		c.rep.Reason = english.Plural(committed, "commit", "")
+	}
 	if committed+unfinished == 0 {
 		c.rep.Status, c.rep.Reason = StatusNothingToDo, cmp.Or(c.plan.Reason, "another writer has already done the work")
 	}

@@ -81,6 +81,7 @@ func TestConvert_ReplacesEqualityDeletes(t *testing.T) {
 		o.DryRun, o.MaxRounds = false, 1
 		rep, err = f.compact(o)
 		require.NoError(t, err)
+		require.Regexp(t, "^1 commit; 1 equality delete file converted", rep.Reason)
 		require.Equal(t, []int{1, 0}, []int{rep.DeletesConverted, rep.EqualityFiles})
 		require.ElementsMatch(t, data, tabletest.Files(t, f.load()))
 		require.Equal(t, rows, tabletest.Rows(t, f.load()))

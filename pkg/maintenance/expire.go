@@ -221,6 +221,12 @@ func (e *expiration) reportPlan(tbl *table.Table, plan expirationPlan) {
 }
 
 func (e *expiration) dryRun(ctx context.Context, tbl *table.Table, plan expirationPlan, pending expiredSet) error {
+	if !e.opts.KeepFiles && !plan.empty() {
+		if err := auditHeads(ctx, tbl, plan); err != nil {
+			return err
+		}
+	}
+
 	e.rep.Status = StatusPlanned
 	e.rep.Expire.Resumed = len(pending.snapshots)
 	e.rep.Reason = "would expire " + countOfTotal(len(plan.snapshots), len(tbl.Metadata().Snapshots()), "snapshot")

@@ -1,14 +1,14 @@
 package maintenance
 
 import (
-	"cmp"
 	"net/url"
-	"path"
 	"slices"
 	"strings"
 
 	"github.com/apache/iceberg-go/table"
 	"github.com/zeebo/xxh3"
+
+	"compactor/internal/store"
 )
 
 // pathHash identifies an object in 16 bytes. A collision can only cause an orphan to be kept.
@@ -22,36 +22,11 @@ type objectPath struct {
 	key   string // Has no leading slash.
 }
 
-const localStore = "file://"
+const localStore = store.LocalRoot
 
-func parsePath(location string) objectPath {
-	scheme, rest, found := strings.Cut(location, "://")
-	if !found {
-		return parseLocalPath(strings.TrimPrefix(location, "file:"))
-	}
-
-	authority, key, _ := strings.Cut(rest, "/")
-	switch scheme = strings.ToLower(scheme); scheme {
-	case "s3", "s3a", "s3n":
-		scheme = "s3"
-	case "file":
-		return parseLocalPath(cmp.Or(rest[len(authority):], "/"))
-	case "abfs", "abfss", "wasb", "wasbs":
-		container, host, _ := strings.Cut(authority, "@")
-		account, _, _ := strings.Cut(host, ".")
-		scheme, authority = "abfs", container+"@"+account
-	}
-	return objectPath{store: scheme + "://" + authority, key: key}
-}
-
-// parseLocalPath returns the objectPath of a cleaned local path.
-func parseLocalPath(p string) objectPath {
-	// These searches are several times faster than path.Clean, and run for every manifest entry.
-	isClean := path.IsAbs(p) && !strings.HasSuffix(p, "/") && !strings.HasSuffix(p, ".") && !strings.Contains(p, "//") && !strings.Contains(p, "./")
-	if !isClean {
-		p = path.Clean(p)
-	}
-	return objectPath{store: localStore, key: strings.TrimPrefix(p, "/")}
+func parsePath(location string) (p objectPath) {
+	p.store, p.key = store.SplitLocation(location)
+	return p
 }
 
 // parseDir is like parsePath but removes trailing slashes.

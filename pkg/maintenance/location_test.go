@@ -10,6 +10,6 @@ import (
 
 func TestParseLocalPath_MatchesClean(t *testing.T) {
 	for _, p := range []string{"", ".", "/", "a", "/a/b.avro", "/a/", "//a", "/a/./b", "/a/../b", "/a/.", "/a/..", "/../a", "/a./.b"} {
-		assert.Equal(t, strings.TrimPrefix(path.Clean(p), "/"), parseLocalPath(p).key, p)
+		assert.Equal(t, strings.TrimPrefix(path.Clean(p), "/"), parsePath(p).key, p)
 	}
 }

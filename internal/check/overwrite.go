@@ -1,0 +1,87 @@
+package check
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/apache/iceberg-go"
+
+	"compactor/internal/deletefile"
+	"compactor/internal/manifest"
+	"compactor/internal/splice"
+)
+
+// auditList compares a readable manifest list with its snapshot.
+func (c *checker) auditList(list manifestList) []Finding {
+	const short = "it has only %s that the snapshot's summary records"
+	switch audit, err := c.auditor.Audit(list.snapshot, list.manifests); {
+	case err != nil:
+		return []Finding{list.subject.unchecked(err)}
+	case audit.Damage != "" && audit.DamagedID == list.snapshot.SnapshotID:
+		return []Finding{list.subject.problem(Corrupt, "it %s", audit.Damage)}
+	case audit.Damage != "":
+		return []Finding{list.subject.problem(WrongTotals, short+": the list of its ancestor %d %s", audit.Shortfall, audit.DamagedID, audit.Damage)}
+	case audit.Shortfall != "":
+		return []Finding{list.subject.problem(WrongTotals, short+"; either files were lost, or a writer such as DuckDB miscounted", audit.Shortfall).asWarning()}
+	default:
+		return nil
+	}
+}
+
+// requireColumns returns an error if a file lacks a column that its entry shows it once had.
+func (c *checker) requireColumns(leaves []splice.Leaf, df iceberg.DataFile, wrongSize bool) error {
+	// Iceberg Java can read a file without field IDs by position, so that alone is not damage.
+	if !hasFieldIDs(leaves) && !wrongSize {
+		return nil
+	}
+	ids := c.columns.fieldIDs(leaves)
+	if !slices.ContainsFunc(ids, func(id int) bool { return id >= 0 }) {
+		return errors.New("it has no field IDs, and the table has no name mapping for its columns")
+	}
+
+	var required []int
+	switch content := df.ContentType(); {
+	case content == iceberg.EntryContentEqDeletes:
+		required = df.EqualityFieldIDs()
+	case content == iceberg.EntryContentPosDeletes && wrongSize:
+		required = []int{deletefile.FilePathFieldID, deletefile.PosFieldID}
+	case content == iceberg.EntryContentData:
+		values, nulls, lower := df.ValueCounts(), df.NullValueCounts(), df.LowerBoundValues()
+		for _, id := range slices.Sorted(maps.Keys(c.columns.fields)) {
+			hasValues := values[id] > max(nulls[id], 0) || lower[id] != nil
+			if hasValues && (wrongSize || len(c.partitionsOf(df, id)) == 0) { // Files may omit partition columns.
+				required = append(required, id)
+			}
+		}
+	}
+
+	for _, id := range required {
+		field := c.columns.fields[id]
+		switch field.Type.(type) {
+		case nil, iceberg.NestedType, iceberg.VariantType, iceberg.UnknownType: // Dropped, or not stored as a leaf.
+		default:
+			if !slices.Contains(ids, id) {
+				return fmt.Errorf("it lacks column %s, which it has according to the manifest", field.Name)
+			}
+		}
+	}
+	return nil
+}
+
+// suggestsOverwrite reports whether bounds that exclude values seem to describe other rows: they
+// exclude all values, or are integers, which writers record exactly, and match at neither end.
+func (c *column) suggestsOverwrite(lowerBounds, upperBounds map[int][]byte) bool {
+	typ, lower, upper := c.field.Type, lowerBounds[c.field.ID], upperBounds[c.field.ID]
+	first, last := manifest.DecodeBound(typ, lower), manifest.DecodeBound(typ, upper)
+	if lower == nil || upper == nil || first == nil || last == nil {
+		return false
+	}
+
+	least, greatest := c.normalize(c.min), c.normalize(c.max)
+	if _, isInteger := least.(int64); isInteger {
+		return first != least && last != greatest
+	}
+	return !manifest.IsLowerBound(typ, lower, greatest) || !manifest.IsUpperBound(typ, upper, least)
+}

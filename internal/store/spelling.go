@@ -1,0 +1,42 @@
+package store
+
+import (
+	"cmp"
+	"path"
+	"strings"
+)
+
+// LocalRoot is the root that SplitLocation returns for local paths.
+const LocalRoot = "file://"
+
+// SplitLocation returns a root, such as s3://bucket, and a key. Both are equal for equivalent
+// spellings of a location.
+func SplitLocation(location string) (root, key string) {
+	scheme, rest, found := strings.Cut(location, "://")
+	if !found {
+		return splitLocalPath(strings.TrimPrefix(location, "file:"))
+	}
+
+	authority, key, _ := strings.Cut(rest, "/")
+	switch scheme = strings.ToLower(scheme); scheme {
+	case "s3", "s3a", "s3n":
+		scheme = "s3"
+	case "file":
+		return splitLocalPath(cmp.Or(rest[len(authority):], "/"))
+	case "abfs", "abfss", "wasb", "wasbs":
+		container, host, _ := strings.Cut(authority, "@")
+		account, _, _ := strings.Cut(host, ".")
+		scheme, authority = "abfs", container+"@"+account
+	}
+	return scheme + "://" + authority, key
+}
+
+// splitLocalPath splits a cleaned local path.
+func splitLocalPath(p string) (root, key string) {
+	// These searches are several times faster than path.Clean, and run for every manifest entry.
+	isClean := path.IsAbs(p) && !strings.HasSuffix(p, "/") && !strings.HasSuffix(p, ".") && !strings.Contains(p, "//") && !strings.Contains(p, "./")
+	if !isClean {
+		p = path.Clean(p)
+	}
+	return LocalRoot, strings.TrimPrefix(p, "/")
+}
