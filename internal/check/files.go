@@ -229,8 +229,10 @@ func (c *checker) duplicateFinding(group []liveEntry) Finding {
 
 	switch referenced := newest.file.ReferencedDataFile(); {
 	case subject.FileType == DataFile && slices.ContainsFunc(group, func(e liveEntry) bool { return e.File != newest.File }):
-		return subject.problem(Duplicate, "it is listed %d times under different spellings, so queries can return its rows more than once; "+
-			"after the repair, expire the earlier snapshots only with compactor, because other engines would delete the file", len(group))
+		// If one spelling were dropped, an engine that compares paths as strings would delete the live
+		// file when it expires snapshots.
+		subject.Repairable = false
+		return subject.problem(Duplicate, "it is listed %d times under different spellings, so queries can return its rows more than once", len(group))
 	case subject.FileType == DataFile:
 		return subject.problem(Duplicate, "it is listed %d times, so queries can return its rows more than once", len(group))
 	case subject.FileType == DeletionVector && referenced != nil:

@@ -146,6 +146,8 @@ func (r *Report) fix(f Finding) string {
 		return restore + ", or move it away and give up its rows (" + repair + " --drop-missing-files)" + r.orRollBack(branch)
 	case f.Kind == Corrupt && len(f.Entries) > 0:
 		return restore + ", or move it away and let the rows that it deletes return (" + repair + " --drop-missing-delete-files)" + r.orRollBack(branch)
+	case f.Kind == Duplicate && !f.Repairable:
+		return "overwrite the partition with the correct rows in a query engine, which removes all entries of the file"
 	case !f.Repairable:
 		return restore + r.orRollBack(branch)
 	case f.Kind == Missing && f.FileType != DataFile:

@@ -149,6 +149,10 @@ func (p *Plan) forEachGroup(kind check.Kind, fileType check.FileType, fix func(g
 // entries, so the upsert's own entry must stay too.
 func (p *Plan) dropDuplicates(group []*entry) {
 	keep := group[0]
+	if slices.ContainsFunc(group, func(e *entry) bool { return e.file.FilePath() != keep.file.FilePath() }) {
+		return // Another engine's expiration would delete the live file by its dropped spelling.
+	}
+
 	for _, e := range group {
 		isUpsert := isData(e) && p.head.equality[e.sequence] > 0
 		if e.sequence > keep.sequence && (isUpsert || e.file.ContentType() == iceberg.EntryContentPosDeletes) {
@@ -159,11 +163,6 @@ func (p *Plan) dropDuplicates(group []*entry) {
 	for _, e := range group {
 		if e != keep {
 			p.remove(e, removedDuplicate)
-		}
-		if path := e.file.FilePath(); path != keep.file.FilePath() { // Position deletes apply to only one spelling.
-			for _, deletes := range p.head.byTarget[path] {
-				p.remove(deletes, removedDangling)
-			}
 		}
 	}
 }

@@ -85,13 +85,15 @@ func TestRepair_WarnsOfOverwrite(t *testing.T) {
 	require.Contains(t, f.requireRepaired(RepairOptions{ReadData: true}, rows).Fixes[0].Message, "may have been overwritten")
 }
 
-func TestRepair_DuplicateWithAnotherSpelling(t *testing.T) {
+func TestRepair_LeavesDuplicateWithAnotherSpelling(t *testing.T) {
 	f := newFixture(t, fixtureOptions{})
-	rows, victim := f.createForRepair("1"), f.victim()
+	f.createForRepair("1")
+	victim := f.victim()
 	file := victim.Files(checktest.IsData)[0]
 	victim.CopyEntry(file, checktest.Record{"file_path": strings.TrimPrefix(file.FilePath(), "file://")})
 
-	require.Contains(t, f.requireRepaired(dropDuplicates, rows).Fixes[0].Message, "spellings")
-	f.cleanUpAfterRepair()
-	f.requireRepaired(RepairOptions{}, rows)
+	rep, err := f.repair(dropDuplicates)
+	require.ErrorIs(t, err, ErrBroken)
+	require.Empty(t, rep.Repair.Fixes)
+	require.Contains(t, rep.Repair.Remaining[0].Message, "spellings")
 }
