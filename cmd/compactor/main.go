@@ -1,5 +1,5 @@
 // Command compactor maintains Apache Iceberg tables. It compacts data files, rewrites manifests,
-// computes statistics, expires snapshots and removes orphan files.
+// computes statistics, expires snapshots and removes orphan files. It also checks and repairs tables.
 package main
 
 import (

@@ -131,7 +131,7 @@ func (c *checker) checkFile(ctx context.Context, e liveEntry, read bool) []Findi
 		return nil
 	}
 
-	// A file of the wrong size is always read. Only its contents tell a wrong entry from a damaged file.
+	// A file of the wrong size is always read. Only its contents tell a wrong entry from a corrupt file.
 	findings, readable := c.checkContents(ctx, subject, e.file, size)
 	if size == recorded {
 		return findings

@@ -32,7 +32,7 @@ func (c *checker) auditList(list manifestList) []Finding {
 
 // requireColumns returns an error if a file lacks a column that its entry shows it once had.
 func (c *checker) requireColumns(leaves []splice.Leaf, df iceberg.DataFile, wrongSize bool) error {
-	// Iceberg Java can read a file without field IDs by position, so that alone is not damage.
+	// Iceberg Java can read a file without field IDs by position, so that alone is not corruption.
 	if !hasFieldIDs(leaves) && !wrongSize {
 		return nil
 	}

@@ -235,7 +235,7 @@ func (c *checker) checkListRecord(m iceberg.ManifestFile, result *manifestResult
 	}
 
 	// A manifest stays readable if it is cut between blocks, or if a status byte changes. Adjusting the
-	// manifest list would then make the damage permanent.
+	// manifest list would then make the loss permanent.
 	hasCounts := recorded.AddedFiles >= 0 && recorded.ExistingFiles >= 0
 	lost := recorded.AddedFiles + recorded.ExistingFiles - actual.AddedFiles - actual.ExistingFiles
 	switch {

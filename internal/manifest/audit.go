@@ -19,7 +19,7 @@ type ListAudit struct {
 	// Shortfall describes what the list lacks according to the summary's totals. It proves nothing by
 	// itself, because DuckDB 1.5 records totals that are too high.
 	Shortfall string
-	// Damage, if set, is the proof that files were lost in the snapshot DamagedID, which may be an ancestor.
+	// Damage, if set, is the evidence that files were lost in the snapshot DamagedID, which may be an ancestor.
 	Damage    string
 	DamagedID int64
 }
@@ -64,7 +64,7 @@ func (a *Auditor) Audit(s *table.Snapshot, manifests []iceberg.ManifestFile) (au
 	return audit, nil
 }
 
-// damageOf looks for proof in the list itself.
+// damageOf looks for evidence in the list itself.
 func (a *Auditor) damageOf(list listTotals) (string, error) {
 	lacksAdded := !list.hasOwn && max(list.recorded("added-data-files"), list.recorded("added-delete-files")) > 0
 	if lacksAdded && list.isEmpty {

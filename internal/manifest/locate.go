@@ -26,7 +26,7 @@ func kindOfFile(df iceberg.DataFile) manifestKind {
 	return manifestKind{df.SpecID(), iceberg.ManifestContentDeletes}
 }
 
-// origin says where and when a file's entry was read.
+// origin records where and when a file's entry was read.
 type origin struct {
 	manifest string
 	sequence int64 // the table's last sequence number at the time, or 0 if it is unknown

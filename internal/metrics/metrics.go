@@ -1,9 +1,9 @@
-// Package metrics converts a run report to Prometheus metrics and exports them to a node exporter
-// textfile or a Pushgateway.
+// Package metrics converts the report of a run or a check to Prometheus metrics and exports them to a
+// node exporter textfile or a Pushgateway.
 //
 // The process has exited by the time it is scraped, so the metrics are gauges and histograms of the
-// last run rather than counters. To bound cardinality, only compactor_table_exit_code has a table
-// label, and only for a limited number of failed tables.
+// last run rather than counters. To bound cardinality, only compactor_table_exit_code and
+// compactor_check_table_broken have a table label, and only for a limited number of tables.
 package metrics
 
 import (

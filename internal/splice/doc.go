@@ -3,7 +3,7 @@
 //
 // A File is an input file, and a RowGroup is a selection of the rows in one of its row groups. A
 // Writer concatenates row groups into an output file, or writes the batches of a Sorter.
-// The subpackages are:
+// A Scanner decodes a file's pages to check them. The subpackages are:
 //
 //	parquet  the file format: metadata, pages, encodings, statistics, compression
 //	column   moves, decodes, arranges and encodes the pages of one column

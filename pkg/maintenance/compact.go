@@ -49,7 +49,9 @@ type CompactOptions struct {
 }
 
 // Compact rewrites a table's small data files in rounds. Each round acquires the claim and makes one
-// commit to main. tbl may have been loaded without the claim: it only determines whether there is work.
+// commit to main, or to a branch from [OnBranch].
+//
+// tbl may have been loaded without the claim: it only determines whether there is work.
 //
 // The error may wrap ErrClaimHeld, ErrClaimLost, ErrConflict, ErrAmbiguous, ErrIntegrity, ErrPartial,
 // ErrSkipped or ErrStopped. The report is valid even with an error and lists the committed rounds.

@@ -1,6 +1,7 @@
 // Package maintenance maintains Apache Iceberg tables. It compacts data files, rewrites manifests,
 // expires snapshots, removes orphan files and computes statistics. Each of these operations is called a
 // step. To run one, connect with [OpenCatalog], load a table, and pass it to a [Maintainer] from [New].
+// [Maintainer.Repair] fixes a table that has missing files or wrong metadata.
 //
 // # Claims and rounds
 //
@@ -8,7 +9,7 @@
 // through [Claimer]. A step commits in rounds, and each round does the following:
 //
 //  1. Acquire the claim.
-//  2. Load the table. The head of main becomes the parent of the commit.
+//  2. Load the table. The head of main, or of a branch from [OnBranch], becomes the parent of the commit.
 //  3. Plan, write the new files, and check them.
 //  4. Verify that the claim is still held.
 //  5. Commit with a compare-and-swap. If another writer committed first, rebase and retry.

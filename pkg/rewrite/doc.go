@@ -16,6 +16,8 @@
 // deletes and sorts column by column. The general engine decodes every row to Arrow, and handles the
 // groups that cannot be spliced.
 //
+// [Rewriter.ConvertDeletes] turns equality deletes into position deletes without rewriting data files.
+//
 // Input files are never deleted. Output files are deleted when their group fails, when the context
 // is canceled, or by [Rewriter.RemoveOutputs].
 //

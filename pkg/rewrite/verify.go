@@ -55,7 +55,7 @@ func (r *Rewriter) verifyGroup(ctx context.Context, tbl *table.Table, res Result
 		return err
 	})
 
-	// Moved pages carry an input's damage into the outputs. The input is the file to repair, so its
+	// Moved pages carry an input's corruption into the outputs. The input is the file to repair, so its
 	// error takes precedence, and a failure of the outputs does not cancel reading it.
 	after, outputErr := r.hashOutputs(sidesCtx, tbl, res, opts)
 	if err := cmp.Or(sides.Wait(), outputErr); err != nil {

@@ -85,7 +85,7 @@ func (w *chunkWriter) keepsCompression(codec parquet.Codec) bool {
 }
 
 // checkUnread checks that a page that is moved without being decoded decompresses to its declared
-// size. Otherwise one damaged input would make a whole output unreadable. A page with a checksum has
+// size. Otherwise one corrupt input would make a whole output unreadable. A page with a checksum has
 // been checked already, and recompressing a page checks it too.
 func (w *chunkWriter) checkUnread(p *parquet.Page, codec parquet.Codec) (err error) {
 	if p.Header.CRC == nil && w.keepsCompression(codec) {
