@@ -19,10 +19,10 @@ func (c *checker) auditList(list manifestList) []Finding {
 	switch audit, err := c.auditor.Audit(list.snapshot, list.manifests); {
 	case err != nil:
 		return []Finding{list.subject.unchecked(err)}
-	case audit.Damage != "" && audit.DamagedID == list.snapshot.SnapshotID:
-		return []Finding{list.subject.problem(Corrupt, "it %s", audit.Damage)}
-	case audit.Damage != "":
-		return []Finding{list.subject.problem(WrongTotals, short+": the list of its ancestor %d %s", audit.Shortfall, audit.DamagedID, audit.Damage)}
+	case audit.Corruption != "" && audit.CorruptID == list.snapshot.SnapshotID:
+		return []Finding{list.subject.problem(Corrupt, "it %s", audit.Corruption)}
+	case audit.Corruption != "":
+		return []Finding{list.subject.problem(WrongTotals, short+": the list of its ancestor %d %s", audit.Shortfall, audit.CorruptID, audit.Corruption)}
 	case audit.Shortfall != "":
 		return []Finding{list.subject.problem(WrongTotals, short+"; either files were lost, or a writer such as DuckDB miscounted", audit.Shortfall).asWarning()}
 	default:

@@ -19,9 +19,9 @@ type ListAudit struct {
 	// Shortfall describes what the list lacks according to the summary's totals. It proves nothing by
 	// itself, because DuckDB 1.5 records totals that are too high.
 	Shortfall string
-	// Damage, if set, is the evidence that files were lost in the snapshot DamagedID, which may be an ancestor.
-	Damage    string
-	DamagedID int64
+	// Corruption, if set, is the evidence that files were lost in the snapshot CorruptID, which may be an ancestor.
+	Corruption string
+	CorruptID  int64
 }
 
 // Auditor finds manifest lists that are valid Avro files, but were overwritten or cut between blocks.
@@ -45,8 +45,8 @@ func (a *Auditor) Audit(s *table.Snapshot, manifests []iceberg.ManifestFile) (au
 	audit.Shortfall = list.shortfall()
 
 	for i := 0; i <= maxAuditedAncestors && list.snapshot != nil; i++ {
-		audit.DamagedID = list.snapshot.SnapshotID
-		if audit.Damage, err = a.damageOf(list); err != nil || audit.Damage != "" || list.shortfall() == "" {
+		audit.CorruptID = list.snapshot.SnapshotID
+		if audit.Corruption, err = a.corruptionOf(list); err != nil || audit.Corruption != "" || list.shortfall() == "" {
 			return audit, err
 		}
 
@@ -56,7 +56,7 @@ func (a *Auditor) Audit(s *table.Snapshot, manifests []iceberg.ManifestFile) (au
 		}
 		isAppend := list.snapshot.Summary.Operation == table.OpAppend && list.recorded("added-data-files") > 0
 		if isAppend && parent.snapshot != nil && list.dataFiles <= parent.dataFiles {
-			audit.Damage = "lacks data files, although the snapshot only appended to its parent"
+			audit.Corruption = "lacks data files, although the snapshot only appended to its parent"
 			break
 		}
 		list = parent
@@ -64,8 +64,8 @@ func (a *Auditor) Audit(s *table.Snapshot, manifests []iceberg.ManifestFile) (au
 	return audit, nil
 }
 
-// damageOf looks for evidence in the list itself.
-func (a *Auditor) damageOf(list listTotals) (string, error) {
+// corruptionOf looks for evidence in the list itself.
+func (a *Auditor) corruptionOf(list listTotals) (string, error) {
 	lacksAdded := !list.hasOwn && max(list.recorded("added-data-files"), list.recorded("added-delete-files")) > 0
 	if lacksAdded && list.isEmpty {
 		return "is empty, although the snapshot added files", nil

@@ -32,9 +32,9 @@ func auditHeads(ctx context.Context, tbl *table.Table, plan expirationPlan) erro
 		if err != nil {
 			return err
 		}
-		if audit.Damage != "" {
+		if audit.Corruption != "" {
 			return fmt.Errorf("expiration could delete files that %s has lost: the manifest list of snapshot %d %s; run compactor check %s: %w",
-				name, audit.DamagedID, audit.Damage, check.ShellQuote(tableName(tbl)), ErrIntegrity)
+				name, audit.CorruptID, audit.Corruption, check.ShellQuote(tableName(tbl)), ErrIntegrity)
 		}
 	}
 	return nil
