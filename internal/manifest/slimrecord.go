@@ -53,17 +53,9 @@ func NewSlimRecord(df iceberg.DataFile) SlimRecord {
 func (r SlimRecord) File(partition map[int]any) iceberg.DataFile {
 	return &slimFile{
 		content: iceberg.ManifestEntryContent(r.Content), specID: r.SpecID, path: r.Path, format: iceberg.FileFormat(r.Format),
-		partition: partition, count: r.Count, size: r.Size, keyMetadata: listOrNil(r.KeyMetadata),
-		splitOffsets: listOrNil(r.SplitOffsets), equalityIDs: listOrNil(r.EqualityIDs),
+		partition: partition, count: r.Count, size: r.Size, keyMetadata: valueOrZero(r.KeyMetadata),
+		splitOffsets: valueOrZero(r.SplitOffsets), equalityIDs: valueOrZero(r.EqualityIDs),
 		sortOrderID: r.SortOrderID, firstRowID: r.FirstRowID, referencedDataFile: r.Referenced,
 		offset: r.ContentOffset, contentLength: r.ContentSize,
 	}
-}
-
-// listOrNil is the inverse of optionalList.
-func listOrNil[T any](list *[]T) []T {
-	if list == nil {
-		return nil
-	}
-	return *list
 }
