@@ -88,7 +88,7 @@ func (d *corruptionFixture) readRows() (rows []string, err error) {
 	}
 	if err == nil {
 		// Like Iceberg Java, the reader tolerates a wrong header in a manifest.
-		tbl, err = manifest.Scannable(context.Background(), tbl)
+		tbl, err = manifest.Scannable(context.Background(), tbl, nil)
 	}
 	if err != nil {
 		return nil, err

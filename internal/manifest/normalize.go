@@ -62,13 +62,10 @@ func (normalizedFile) Stat() (fs.FileInfo, error) { return nil, errors.ErrUnsupp
 
 // Scannable returns a view of a table on which iceberg-go's scans of the current snapshot see the
 // same entries as a Reader. The view cannot write or commit.
-func Scannable(ctx context.Context, tbl *table.Table) (*table.Table, error) {
-	return ScannablePart(ctx, tbl, nil)
-}
-
-// ScannablePart is like Scannable, but scans skip the manifests whose paths are not in part, unless
-// part is nil or the snapshot has no manifest list.
-func ScannablePart(ctx context.Context, tbl *table.Table, part map[string]bool) (*table.Table, error) {
+//
+// Scans skip the manifests whose paths are not in part, unless part is nil or the snapshot has no
+// manifest list.
+func Scannable(ctx context.Context, tbl *table.Table, part map[string]bool) (*table.Table, error) {
 	return scannable(ctx, tbl, func(path string, row object) {
 		if part != nil && !part[path] {
 			row["added_files_count"], row["existing_files_count"] = 0, 0

@@ -88,7 +88,7 @@ func dataFileOfTask(t table.FileScanTask) []iceberg.DataFile { return []iceberg.
 func scanPaths(
 	ctx context.Context, tbl *table.Table, where iceberg.BooleanExpression, manifests map[string]bool, taskFiles func(table.FileScanTask) []iceberg.DataFile,
 ) (map[string]bool, error) {
-	tbl, err := manifest.ScannablePart(ctx, tbl, manifests)
+	tbl, err := manifest.Scannable(ctx, tbl, manifests)
 	if err != nil {
 		return nil, err
 	}
