@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"strconv"
+	"strings"
 
 	"github.com/apache/iceberg-go"
 	icebergio "github.com/apache/iceberg-go/io"
@@ -85,7 +86,11 @@ func (a *Auditor) corruptionOf(list listTotals) (string, error) {
 		}
 		a.owners[s.SnapshotID] = string(header.Metadata["snapshot-id"])
 	}
-	if owner, err := strconv.ParseInt(a.owners[s.SnapshotID], 10, 64); err == nil && owner != s.SnapshotID {
+
+	// A list that is named after the snapshot in its header is shared, not overwritten.
+	owner, parseErr := strconv.ParseInt(a.owners[s.SnapshotID], 10, 64)
+	isShared := strings.Contains(s.ManifestList, fmt.Sprintf("/snap-%d-", owner))
+	if parseErr == nil && owner != s.SnapshotID && !isShared {
 		return fmt.Sprintf("was overwritten with the list of snapshot %d", owner), nil
 	}
 	return "", nil
