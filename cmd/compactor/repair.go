@@ -3,10 +3,10 @@ package main
 import (
 	"context"
 	"fmt"
-	"strconv"
 
 	"github.com/urfave/cli/v2"
 
+	"compactor/internal/config"
 	"compactor/pkg/maintenance"
 )
 
@@ -72,8 +72,8 @@ func repairStep(c *cli.Context) (step, error) {
 }
 
 func parseMissingRatio(raw string) (float64, error) {
-	if ratio, err := strconv.ParseFloat(raw, 64); err == nil && ratio > 0 && ratio <= 1 {
+	if ratio, err := config.ParseRatio(raw); err == nil && ratio > 0 && ratio <= 1 {
 		return ratio, nil
 	}
-	return 0, fmt.Errorf("%q: expected a number above 0 and up to 1", raw)
+	return 0, fmt.Errorf("%q: expected a number above 0 and up to 1, or a percentage", raw)
 }

@@ -19,7 +19,7 @@ func parseInto(ptr any, raw string) error {
 	case *int:
 		*p, err = parseInt(raw)
 	case *float64:
-		*p, err = parseRatio(raw)
+		*p, err = ParseRatio(raw)
 	case *Size:
 		*p, err = ParseSize(raw)
 	case *Duration:
@@ -50,8 +50,8 @@ func parseInt(raw string) (int, error) {
 	return n, nil
 }
 
-// parseRatio parses a fraction or a percentage, such as 0.3 or 30%.
-func parseRatio(raw string) (float64, error) {
+// ParseRatio parses a fraction or a percentage, such as 0.3 or 30%.
+func ParseRatio(raw string) (float64, error) {
 	number, percent := strings.CutSuffix(strings.TrimSpace(raw), "%")
 	f, err := strconv.ParseFloat(strings.TrimSpace(number), 64)
 	if err != nil || f != f {
