@@ -14,32 +14,32 @@ import (
 	"compactor/pkg/maintenance"
 )
 
-// A check finds out whether a table is idle, which means that no step has work. It only reads metadata
-// and mostly waits for the network, so checks run concurrently regardless of --parallel. They divide
-// the memory evenly. Half of a check's part is for the table metadata and half for the manifests.
+// A precheck finds out whether a table is idle, which means that no step has work. It only reads metadata
+// and mostly waits for the network, so prechecks run concurrently regardless of --parallel. They divide
+// the memory evenly. Half of a precheck's part is for the table metadata and half for the manifests.
 const (
-	maxConcurrentChecks = parallel.Requests / 2
-	minCheckMemory      = 32 << 20
+	maxConcurrentPrechecks = parallel.Requests / 2
+	minPrecheckMemory      = 32 << 20
 
-	metadataExpansion  = 8 // memory per byte of table metadata
-	manifestExpansion  = 4 // memory per byte of a manifest
-	checkBytesPerEntry = 1 << 10
+	metadataExpansion     = 8 // memory per byte of table metadata
+	manifestExpansion     = 4 // memory per byte of a manifest
+	precheckBytesPerEntry = 1 << 10
 )
 
-// checkBudget returns how many of the tables to check concurrently, and the memory of each check.
-func (s *session) checkBudget(tables int) (concurrent int, memory int64) {
+// precheckBudget returns how many of the tables to check concurrently, and the memory of each precheck.
+func (s *session) precheckBudget(tables int) (concurrent int, memory int64) {
 	available := (s.memory - baseMemory) * int64(s.parallelTables)
-	concurrent = max(1, min(tables, maxConcurrentChecks, int(available/minCheckMemory)))
+	concurrent = max(1, min(tables, maxConcurrentPrechecks, int(available/minPrecheckMemory)))
 	return concurrent, available / int64(concurrent)
 }
 
-// loadForCheck is like loadTarget, but fails with store.ErrReadLimit if the table metadata is too large
-// for a check with the given memory.
-func (s *session) loadForCheck(ctx context.Context, ident table.Identifier, explicit bool, memory int64) (target, error) {
+// loadForPrecheck is like loadTarget, but fails with store.ErrReadLimit if the table metadata is too large
+// for a precheck with the given memory.
+func (s *session) loadForPrecheck(ctx context.Context, ident table.Identifier, explicit bool, memory int64) (target, error) {
 	return s.loadTarget(store.WithReadLimit(ctx, memory/2/metadataExpansion), ident, explicit)
 }
 
-// manifestsFit reports whether a check with the given memory can read the table's manifests. It
+// manifestsFit reports whether a precheck with the given memory can read the table's manifests. It
 // reads the manifest list, which the steps then find in the store's cache.
 func (t target) manifestsFit(ctx context.Context, memory int64) bool {
 	if view := t.tableFor(maintenance.StepCompact); view != t.table && !t.snapshotFits(ctx, view.CurrentSnapshot(), memory) {
@@ -57,7 +57,7 @@ func (t target) snapshotFits(ctx context.Context, head *table.Snapshot, memory i
 	var need int64
 	for _, s := range t.table.Metadata().Snapshots() {
 		if s.Summary != nil {
-			need += max(0, s.Summary.Properties.GetInt64("deleted-data-files", 0)) * checkBytesPerEntry
+			need += max(0, s.Summary.Properties.GetInt64("deleted-data-files", 0)) * precheckBytesPerEntry
 		}
 	}
 
@@ -68,24 +68,24 @@ func (t target) snapshotFits(ctx context.Context, head *table.Snapshot, memory i
 	manifests, err := reader.List(*head)
 	for _, m := range manifests {
 		entries := int64(max(0, m.AddedDataFiles())) + int64(max(0, m.ExistingDataFiles()))
-		need += entries*checkBytesPerEntry + m.Length()*manifestExpansion
+		need += entries*precheckBytesPerEntry + m.Length()*manifestExpansion
 	}
 	return err == nil && need <= memory/2
 }
 
-// checkTables ranks the tables and completes the reports of the idle ones. It keeps no table, so work
+// precheckTables ranks the tables and completes the reports of the idle ones. It keeps no table, so work
 // always starts from a new load. It ignores errors, which recur when the table's turn comes.
-func (s *session) checkTables(ctx context.Context, runs []*tableRun, j job) {
+func (s *session) precheckTables(ctx context.Context, runs []*tableRun, j job) {
 	// At least half of --max-duration remains for the work.
 	outOfTime := func() bool { return !s.deadline.IsZero() && s.deadline.Sub(s.now()) < s.maxDuration/2 }
 
-	concurrent, memory := s.checkBudget(len(runs))
+	concurrent, memory := s.precheckBudget(len(runs))
 	tooLarge := make([]bool, len(runs))
 	forEachTable(concurrent, runs, func(i int, run *tableRun) {
 		if ctx.Err() != nil || outOfTime() || s.cfg.Disabled(strings.Join(run.ident, "."), nil) {
 			return
 		}
-		tgt, err := s.loadForCheck(ctx, run.ident, j.explicit, memory)
+		tgt, err := s.loadForPrecheck(ctx, run.ident, j.explicit, memory)
 		if err != nil {
 			tooLarge[i] = errors.Is(err, store.ErrReadLimit)
 			return
@@ -94,7 +94,7 @@ func (s *session) checkTables(ctx context.Context, runs []*tableRun, j job) {
 		run.rank(tgt)
 		if j.local {
 			tgt.named = j.tables.isNamed(run.ident)
-			run.report, run.idle = tgt.checkIdle(ctx, j.steps, memory)
+			run.report, run.idle = tgt.precheckIdle(ctx, j.steps, memory)
 		}
 	})
 
@@ -108,15 +108,15 @@ func (s *session) checkTables(ctx context.Context, runs []*tableRun, j job) {
 	})
 }
 
-// checkIdle returns the table's report if a dry run shows that no step has work. A table that is too
-// large for the check does not count as idle.
-func (t target) checkIdle(ctx context.Context, steps []step, memory int64) (_ maintenance.TableReport, idle bool) {
+// precheckIdle returns the table's report if a dry run shows that no step has work. A table that is too
+// large for the precheck does not count as idle.
+func (t target) precheckIdle(ctx context.Context, steps []step, memory int64) (_ maintenance.TableReport, idle bool) {
 	task := t.session.progress.StartPhase(t.displayName, "checking")
 	defer task.Done()
 
 	out := maintenance.TableReport{Table: t.displayName}
 	for _, st := range steps {
-		rep, idle := t.checkStep(ctx, st, memory)
+		rep, idle := t.precheckStep(ctx, st, memory)
 		if !idle {
 			return maintenance.TableReport{}, false
 		}
@@ -128,8 +128,8 @@ func (t target) checkIdle(ctx context.Context, steps []step, memory int64) (_ ma
 	return out, true
 }
 
-// checkStep plans a step, and reports whether a real run would do nothing and return the same report.
-func (t target) checkStep(ctx context.Context, st step, memory int64) (_ maintenance.StepReport, idle bool) {
+// precheckStep plans a step, and reports whether a real run would do nothing and return the same report.
+func (t target) precheckStep(ctx context.Context, st step, memory int64) (_ maintenance.StepReport, idle bool) {
 	if reason := t.skipReason(st.name); reason != "" {
 		return t.emptyReport(st.name, maintenance.StatusNothingToDo, reason), true
 	}

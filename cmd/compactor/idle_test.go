@@ -69,17 +69,17 @@ func TestIdle_LargeTablesDoNotFitACheck(t *testing.T) {
 	tabletest.AppendFilesInOneCommit(t, f.create(), 3, 1)
 
 	tgt := target{table: f.load()}
-	require.True(t, tgt.manifestsFit(t.Context(), minCheckMemory))
-	require.False(t, tgt.manifestsFit(t.Context(), 3*checkBytesPerEntry))
+	require.True(t, tgt.manifestsFit(t.Context(), minPrecheckMemory))
+	require.False(t, tgt.manifestsFit(t.Context(), 3*precheckBytesPerEntry))
 
-	_, err := (&session{catalog: f.directCatalog, now: time.Now}).loadForCheck(t.Context(), f.ident, false, 1<<10)
+	_, err := (&session{catalog: f.directCatalog, now: time.Now}).loadForPrecheck(t.Context(), f.ident, false, 1<<10)
 	require.ErrorIs(t, err, store.ErrReadLimit)
 
 	_, embedded := newEmbeddedCatalog(t, "a.b")
-	_, err = (&session{catalog: embedded, now: time.Now}).loadForCheck(t.Context(), table.Identifier{"a", "b"}, false, 1<<10)
+	_, err = (&session{catalog: embedded, now: time.Now}).loadForPrecheck(t.Context(), table.Identifier{"a", "b"}, false, 1<<10)
 	require.ErrorIs(t, err, store.ErrReadLimit)
 
-	concurrent, memory := (&session{memory: minMemory, parallelTables: 1}).checkBudget(1000)
-	require.EqualValues(t, minCheckMemory, memory)
+	concurrent, memory := (&session{memory: minMemory, parallelTables: 1}).precheckBudget(1000)
+	require.EqualValues(t, minPrecheckMemory, memory)
 	require.EqualValues(t, minMemory, baseMemory+int64(concurrent)*memory)
 }

@@ -219,9 +219,9 @@ func (i inspector) textOptions() inspect.TextOptions {
 // check are inspected afterward, one at a time.
 func (i inspector) inspectConcurrently(ctx context.Context, idents []table.Identifier) ([]inspect.Health, []error) {
 	healths, errs, done := make([]inspect.Health, len(idents)), make([]error, len(idents)), make([]bool, len(idents))
-	if concurrent, memory := i.checkBudget(len(idents)); concurrent > 1 {
+	if concurrent, memory := i.precheckBudget(len(idents)); concurrent > 1 {
 		forEachTable(concurrent, idents, func(n int, ident table.Identifier) {
-			tgt, err := i.loadForCheck(ctx, ident, false, memory)
+			tgt, err := i.loadForPrecheck(ctx, ident, false, memory)
 			if err != nil {
 				errs[n], done[n] = err, !errors.Is(err, store.ErrReadLimit)
 			} else if tgt.manifestsFit(ctx, memory) {

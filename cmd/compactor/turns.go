@@ -18,7 +18,7 @@ type tableRun struct {
 	benefit       maintenance.CompactionBenefit
 	lastCompacted time.Time // zero if compactor has never compacted the table
 
-	idle   bool // see checkTables
+	idle   bool // see precheckTables
 	turn   turn // the latest turn
 	report maintenance.TableReport
 	errs   []error // one for each step that ran, then any error of the table itself
@@ -97,7 +97,7 @@ func (s *session) runTables(ctx context.Context, idents []table.Identifier, j jo
 
 	s.divideBudget(len(runs))
 	if len(runs) > 1 {
-		s.checkTables(ctx, runs, j)
+		s.precheckTables(ctx, runs, j)
 		slices.SortStableFunc(runs, compareNeed)
 	}
 
