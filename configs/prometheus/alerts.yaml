@@ -11,6 +11,11 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "compactor exited with code {{ $value }}: read its report before the next run"
+      - alert: CompactorFoundBrokenTable
+        expr: compactor_check_table_broken == 1
+        labels: {severity: page}
+        annotations:
+          summary: "table {{ $labels.table }} is broken: run compactor check for the fixes"
       - alert: CompactorDidNotRun
         expr: time() - compactor_last_run_timestamp_seconds > 129600
         labels: {severity: ticket}

@@ -118,3 +118,14 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket}
             exp_annotations: {summary: "compactor has reported no metrics for more than a day"}
+  - name: broken table
+    interval: 10m
+    input_series:
+      - {series: compactor_check_table_broken, values: "0x12"}
+      - {series: 'compactor_check_table_broken{table="a.b"}', values: "1x12"}
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: CompactorFoundBrokenTable
+        exp_alerts:
+          - exp_labels: {severity: page, table: a.b}
+            exp_annotations: {summary: "table a.b is broken: run compactor check for the fixes"}
