@@ -83,7 +83,9 @@ func TestSparkFiles_SplicedOrFallBack(t *testing.T) {
 
 			got = compareEngines(t, newFixture(t, sc, *iceberg.UnpartitionedSpec, shortPages()), sc, files...)
 			assert.Equal(t, expectedSparkOutcome(name), got.outcome)
-			assert.Equal(t, got.outcome == "spliced", got.movedPages)
+			if !strings.HasSuffix(name, "-groups") { // The pages of tiny row groups are merged.
+				assert.Equal(t, got.outcome == "spliced", got.movedPages)
+			}
 		})
 	}
 }
