@@ -220,7 +220,7 @@ func TestAlertRules_UseDefinedMetrics(t *testing.T) {
 	require.NoError(t, dec.Decode(&doc))
 
 	labels := map[string][]string{}
-	for _, d := range Definitions() {
+	for _, d := range append(Definitions(), CheckDefinitions()...) {
 		labels[d.Name] = d.Labels
 		if d.Type == "histogram" {
 			labels[d.Name+"_bucket"] = []string{"le"}

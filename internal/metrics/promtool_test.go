@@ -132,7 +132,7 @@ func documentedMetrics(t *testing.T) map[string][]string {
 			out[row[1]+"_bucket"], out[row[1]+"_sum"], out[row[1]+"_count"] = append(labels, "le"), labels, labels
 		}
 	}
-	require.Len(t, Definitions(), len(out)-3*2, "all metrics are documented, with three extra series per histogram")
+	require.Len(t, append(Definitions(), CheckDefinitions()...), len(out)-3*2, "all metrics are documented, with three extra series per histogram")
 	return out
 }
 
