@@ -132,8 +132,12 @@ func (r *Report) fix(f Finding) string {
 		}
 		return discard
 	}
+	return r.fixOnBranch(f, r.Refs[i], restore)
+}
 
-	branch, repair := r.Refs[i], "compactor repair "+ShellQuote(r.Table)
+// fixOnBranch returns the fix for a finding in the head of a branch. restore is the advice to restore the file.
+func (r *Report) fixOnBranch(f Finding, branch Ref, restore string) string {
+	repair := "compactor repair " + ShellQuote(r.Table)
 	if branch.Name != table.MainBranch {
 		repair += " --branch " + ShellQuote(branch.Name)
 	}
