@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs the servers and tools that the checks and tests need into a cache outside the checkout
-# (see scripts/lib.sh), skipping any that are already installed. It needs Go and one of micromamba,
-# mamba, conda or Python with pip.
+# (see scripts/lib.sh), skipping any that are already installed. It needs Go, and Python or a conda
+# client (micromamba, mamba or conda). On Debian and Ubuntu, it offers to install Python.
 #
 #   scripts/setup.sh test         PostgreSQL, MinIO, Java, the reference catalog and the test runner
 #   scripts/setup.sh check        linters (*)
@@ -100,14 +100,29 @@ install_cached() {
 # go_tool PACKAGE DIR builds a Go command into DIR.
 go_tool() { env -u GOFLAGS GOBIN="$2" CGO_ENABLED=0 go install "$1"; }
 
+# find_pip DIR sets the array pip to a command that runs pip, and may use DIR to get one. Debian and
+# Ubuntu ship Python without pip and venv, but any user can unpack their package with pip's wheel.
+find_pip() {
+	command -v python3 || return
+	if python3 -m pip --version; then
+		pip=(python3 -m pip)
+	elif python3 -m venv "$1/venv"; then
+		pip=("$1/venv/bin/python" -m pip)
+	elif (cd "$1" && apt-get download python3-pip-whl && dpkg-deb --extract python3-pip-whl_*.deb debian); then
+		pip=(python3 "$(echo "$1"/debian/usr/share/python-wheels/pip-*.whl)/pip")
+	else
+		return 1
+	fi
+} >/dev/null 2>&1
+
 # from_pypi PACKAGE DIR unpacks a wheel into DIR. PEP 668 does not restrict pip's --target.
 from_pypi() {
-	local python=python3
-	if ! python3 -m pip --version >/dev/null 2>&1; then
-		python3 -m venv "$2/venv" || return
-		python=$2/venv/bin/python
+	local pip
+	if ! find_pip "$2"; then
+		(install_packages python3-pip) || return
+		pip=(python3 -m pip)
 	fi
-	PIP_ROOT_USER_ACTION=ignore "$python" -m pip install --quiet --disable-pip-version-check --only-binary :all: --target "$2" "$1"
+	PIP_ROOT_USER_ACTION=ignore "${pip[@]}" install --quiet --disable-pip-version-check --only-binary :all: --target "$2" "$1"
 }
 
 # conda_create DIR PACKAGE... creates an environment. Without a conda client, it uses py-rattler.
