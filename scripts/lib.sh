@@ -19,7 +19,7 @@ rattler_version=0.28.0
 golangci_version=v2.15.0
 gotestsum_version=v1.13.0
 actionlint_version=v1.7.12
-# Release tools. The compiler is pinned for reproducible builds.
+# Release tools. The compiler is pinned for reproducible builds; go.mod has only the minimum version.
 go_version=1.26.8
 cyclonedx_version=v1.10.0
 govulncheck_version=v1.11.0

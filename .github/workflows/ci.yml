@@ -4,6 +4,7 @@ on:
   push:
     branches: [main]
   pull_request:
+  workflow_call:
 permissions:
   contents: read
 concurrency:
@@ -13,7 +14,9 @@ jobs:
   test:
     runs-on: ubuntu-24.04
     # The linters and integration tests need Debian packages.
-    container: golang:1.26.8-bookworm
+    container:
+      image: golang:1.26.8-bookworm
+      options: --init --shm-size 1g # The tests kill processes, and run many PostgreSQL servers.
     timeout-minutes: 90
     env:
       COMPACTOR_INSTALL_PACKAGES: "1"

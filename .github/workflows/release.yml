@@ -1,5 +1,5 @@
 # Publishes a release for a tag such as v1.2.3: archives with checksums and SBOMs, and a container
-# image for amd64 and arm64.
+# image for amd64 and arm64. Nothing is published until the tests and the audit have passed.
 name: release
 on:
   push:
@@ -9,7 +9,12 @@ permissions:
 env:
   IMAGE: ghcr.io/${{ github.repository }}
 jobs:
+  ci:
+    uses: ./.github/workflows/ci.yml
+  smoke: # Includes the audit.
+    uses: ./.github/workflows/smoke.yml
   binaries:
+    needs: [ci, smoke]
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     permissions:
@@ -22,9 +27,7 @@ jobs:
           fetch-depth: 0
       - uses: actions/setup-go@v5
         with:
-          go-version-file: go.mod
-      - name: Check vulnerabilities and licenses
-        run: make audit
+          go-version: "1.26.8"
       - name: Build
         run: scripts/release.sh dist
       - uses: actions/attest-build-provenance@v2
@@ -36,6 +39,7 @@ jobs:
           TAG: ${{ github.ref_name }}
         run: gh release create "$TAG" --verify-tag --generate-notes dist/*
   image:
+    needs: [ci, smoke]
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     permissions:

@@ -9,7 +9,9 @@ permissions:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    container: golang:1.26.8-bookworm
+    container:
+      image: golang:1.26.8-bookworm
+      options: --init --shm-size 1g # The tests kill processes, and run many PostgreSQL servers.
     timeout-minutes: 300
     strategy:
       fail-fast: false

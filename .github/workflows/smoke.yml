@@ -4,6 +4,7 @@ on:
   push:
     branches: [main]
   pull_request:
+  workflow_call:
   schedule:
     - cron: "41 4 * * *"
 permissions:
@@ -32,7 +33,9 @@ jobs:
         run: docker compose logs --tail 200
   local-servers:
     runs-on: ubuntu-24.04
-    container: golang:1.26.8-bookworm
+    container:
+      image: golang:1.26.8-bookworm
+      options: --init --shm-size 1g # The tests kill processes, and run many PostgreSQL servers.
     timeout-minutes: 30
     env:
       COMPACTOR_INSTALL_PACKAGES: "1"
@@ -49,6 +52,6 @@ jobs:
       - uses: actions/checkout@v4
       - uses: actions/setup-go@v5
         with:
-          go-version-file: go.mod
+          go-version: "1.26.8"
       - name: Check vulnerabilities and licenses
         run: make audit

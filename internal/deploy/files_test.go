@@ -12,6 +12,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/cli"
 	"github.com/robfig/cron/v3"
 	"github.com/stretchr/testify/require"
+	"sigs.k8s.io/yaml"
 )
 
 func TestWorkflows(t *testing.T) {
@@ -30,6 +31,48 @@ func TestWorkflows(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestWorkflows_UseTheReleaseCompiler(t *testing.T) {
+	want := regexp.MustCompile(`(?m)^go_version=(.*)`).FindStringSubmatch(readFile(t, "scripts/lib.sh"))[1]
+	selectsGo := regexp.MustCompile(`(?:golang:|go-version(?:-file)?: "?)([\w.]+)`)
+
+	for _, file := range []string{
+		".github/workflows/ci.yml", ".github/workflows/release.yml", ".github/workflows/slow.yml", ".github/workflows/smoke.yml",
+		"configs/compose/lakekeeper-minio.yaml", "configs/docker/Dockerfile",
+	} {
+		matches := selectsGo.FindAllStringSubmatch(readFile(t, file), -1)
+		require.NotEmpty(t, matches, file)
+		for _, match := range matches {
+			require.Equal(t, want, match[1], file)
+		}
+	}
+}
+
+func TestRelease_WaitsForTestsAndAudit(t *testing.T) {
+	var release struct {
+		Jobs map[string]struct {
+			Uses  string
+			Needs []string
+		}
+	}
+	require.NoError(t, yaml.Unmarshal([]byte(readFile(t, ".github/workflows/release.yml")), &release))
+
+	publishers := 0
+	for name, job := range release.Jobs {
+		if job.Uses != "" {
+			continue
+		}
+		publishers++
+		var prerequisites string
+		for _, needed := range job.Needs {
+			prerequisites += readFile(t, release.Jobs[needed].Uses)
+		}
+		for _, command := range []string{".ci/run", "make smoke", "make audit"} {
+			require.Contains(t, prerequisites, "run: "+command, name)
+		}
+	}
+	require.NotZero(t, publishers)
 }
 
 func TestCompose(t *testing.T) {
