@@ -3,6 +3,7 @@ package testenv
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
@@ -38,6 +39,7 @@ const (
 	LakekeeperPrefix    = "00000000-0000-4000-8000-000000000001"
 	lakekeeperWarehouse = "lake"
 	lakekeeperPageSize  = 100
+	delegationHeader    = "X-Iceberg-Access-Delegation"
 )
 
 // NewLakekeeper starts a test double of Lakekeeper 0.13.3 in front of the reference catalog, which
@@ -189,7 +191,7 @@ func (k *lakekeeper) baseURI(r *http.Request) string {
 }
 
 func (k *lakekeeper) handleConfig(r *http.Request) (int, any, *apiError) {
-	if warehouse := r.URL.Query().Get("warehouse"); warehouse != lakekeeperWarehouse {
+	if warehouse := r.URL.Query().Get("warehouse"); !strings.EqualFold(warehouse, lakekeeperWarehouse) {
 		return 0, nil, &apiError{http.StatusNotFound, "NoSuchWarehouseException", "Warehouse " + warehouse + " not found"}
 	}
 
@@ -351,6 +353,7 @@ func (k *lakekeeper) handleTable(r *http.Request, namespace, rest []string, body
 	path := namespacePath(namespace) + "/tables/" + encodeName(rest[0])
 	switch {
 	case len(rest) == 2 && rest[1] == "credentials":
+		r.Header.Del(delegationHeader) // This endpoint ignores client-managed.
 		status, response, apiErr := k.forwardLoad(r, path, nil)
 		if doc, ok := response.(document); ok && doc["storage-credentials"] != nil {
 			response = document{"storage-credentials": doc["storage-credentials"]}
@@ -368,9 +371,45 @@ func (k *lakekeeper) handleTable(r *http.Request, namespace, rest []string, body
 			return 0, nil, &apiError{http.StatusBadRequest, "TableIdentifierMismatch", "Table identifier in path does not match the one in the request body"}
 		}
 		delete(request, "identifier")
-		return k.commit(r, path, request)
+		before := k.load(r, path)
+		status, response, apiErr := k.commit(r, path, request)
+		return status, response, cmp.Or(apiErr, k.deleteUnloggedMetadata(r.Context(), before, response))
 	}
 	return k.forward(r, path, body)
+}
+
+// load returns the backend's response for the table at path. The commit that follows reports errors.
+func (k *lakekeeper) load(r *http.Request, path string) any {
+	request := r.Clone(r.Context())
+	request.Method = http.MethodGet
+	_, response, _ := k.forward(request, path, nil)
+	return response
+}
+
+// deleteUnloggedMetadata deletes the metadata files that left the metadata log between two responses.
+// Lakekeeper does that unless the table disables it.
+func (k *lakekeeper) deleteUnloggedMetadata(ctx context.Context, before, after any) *apiError {
+	type logEntry struct {
+		File string `json:"metadata-file"`
+	}
+	var old, current struct {
+		Properties map[string]string `json:"properties"`
+		Log        []logEntry        `json:"metadata-log"`
+	}
+	committed := decodeField(before, "metadata", &old) && decodeField(after, "metadata", &current)
+	if !committed || current.Properties["write.metadata.delete-after-commit.enabled"] == "false" {
+		return nil
+	}
+
+	for _, entry := range old.Log {
+		if slices.Contains(current.Log, entry) {
+			continue
+		}
+		if err := k.lake.deleteObject(ctx, entry.File); err != nil {
+			return &apiError{http.StatusInternalServerError, "InternalServerError", err.Error()}
+		}
+	}
+	return nil
 }
 
 func (k *lakekeeper) handleRename(r *http.Request, body []byte) (int, any, *apiError) {
@@ -405,13 +444,15 @@ func (k *lakekeeper) forwardLoad(r *http.Request, path string, body []byte) (int
 		"s3.endpoint": k.lake.S3Endpoint, "s3.region": k.lake.Region, "client.region": k.lake.Region, "s3.path-style-access": "true",
 	}
 	doc := response.(document) //nolint:forcetypeassert // decodeField checked the type.
-	if k.opts.RemoteSigning {
+	switch {
+	case r.Header.Get(delegationHeader) == "client-managed": // Omitting the header is not enough.
+	case k.opts.RemoteSigning:
 		config["s3.remote-signing-enabled"] = "true"
 		for _, prefix := range []string{"s3.", ""} {
 			config[prefix+"signer.uri"] = k.baseURI(r) + "/"
 			config[prefix+"signer.endpoint"] = "v1/signer/" + LakekeeperPrefix + "/tabular-id/" + metadata.UUID + "/v1/aws/s3/sign"
 		}
-	} else {
+	default:
 		if err := k.lake.vendCredentials(r.Context(), metadata.Location, config); err != nil {
 			return 0, nil, &apiError{http.StatusInternalServerError, "InternalServerError", err.Error()}
 		}

@@ -59,12 +59,8 @@ func (k *lakekeeper) dropReplacements(r *http.Request, path string, request docu
 
 // storedStatistics loads the table at path and returns the entries of a metadata field.
 func (k *lakekeeper) storedStatistics(r *http.Request, path, field string) []document {
-	load := r.Clone(r.Context())
-	load.Method = http.MethodGet
-	_, response, _ := k.forward(load, path, nil) // The commit itself reports a missing table.
-
 	var metadata document
-	if !decodeField(response, "metadata", &metadata) {
+	if !decodeField(k.load(r, path), "metadata", &metadata) {
 		return nil
 	}
 	return documentList(metadata, field)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/credentials"
+	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/sts"
 )
 
@@ -89,6 +90,20 @@ func (l *Lake) vendCredentials(ctx context.Context, location string, config map[
 	config["s3.access-key-id"] = aws.ToString(session.Credentials.AccessKeyId)
 	config["s3.secret-access-key"] = aws.ToString(session.Credentials.SecretAccessKey)
 	config["s3.session-token"] = aws.ToString(session.Credentials.SessionToken)
+	return nil
+}
+
+// deleteObject deletes the object at an s3:// location in the lake's bucket.
+func (l *Lake) deleteObject(ctx context.Context, location string) error {
+	client := s3.New(s3.Options{
+		BaseEndpoint: aws.String(l.S3Endpoint), Region: l.Region, UsePathStyle: true,
+		Credentials: credentials.NewStaticCredentialsProvider(l.AccessKey, l.SecretKey, ""),
+		HTTPClient:  &http.Client{Timeout: time.Minute, Transport: &http.Transport{DisableKeepAlives: true}},
+	})
+	key := strings.TrimPrefix(location, "s3://"+l.Bucket+"/")
+	if _, err := client.DeleteObject(ctx, &s3.DeleteObjectInput{Bucket: &l.Bucket, Key: &key}); err != nil {
+		return fmt.Errorf("delete %s: %w", location, err)
+	}
 	return nil
 }
 
