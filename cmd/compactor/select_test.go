@@ -133,7 +133,7 @@ func TestSelect_CaseInsensitiveCatalog(t *testing.T) {
 	require.NoError(t, err)
 	for _, match := range spellings {
 		writeTextFile(t, config, string(content)+"tables: [{match: "+match+", disabled: true}]\n")
-		for _, spelling := range append(spellings, "sales.*") {
+		for _, spelling := range append(spellings, "sales.*", "SALES.*", "*.ord?RS") {
 			r := f.compactor("expire", "--config", config, "-o", "json", spelling)
 			require.Equal(t, reasonTableDisabled, r.step(t).Reason, "%s for %s: %s", spelling, match, r.stderr)
 		}
@@ -141,6 +141,16 @@ func TestSelect_CaseInsensitiveCatalog(t *testing.T) {
 
 	r = f.compactor("expire", "--config", config, "--exclude", "Sales.Orders", "sales.*")
 	require.Contains(t, r.stderr, "--exclude leaves no table")
+}
+
+func TestSelect_GlobsKeepCaseIfCatalogDoes(t *testing.T) {
+	t.Parallel()
+	store.Register()
+	config, cat := newEmbeddedCatalog(t)
+	tabletest.Create(cat.Context(t.Context()), t, cat.Client(), table.Identifier{"sales", "Orders"}, tabletest.Schema())
+
+	r := (&fixture{t: t}).compactor("expire", "--config", config, "SALES.*")
+	require.Contains(t, r.stderr, "matches no table")
 }
 
 func TestSelect_EmptyCatalogIsError(t *testing.T) {

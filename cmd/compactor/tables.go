@@ -200,7 +200,8 @@ func (s selection) resolve(ctx context.Context, sess *session) (chosen []table.I
 				failures = append(failures, listFailure{tablename.String(ident) + ".*", err})
 				continue
 			}
-			if slices.ContainsFunc(globs, func(glob string) bool { return config.MatchTable(glob, strings.Join(ident, ".")) }) {
+			sess.detectCaseSensitivity(ctx, ident, globs...)
+			if slices.ContainsFunc(globs, func(glob string) bool { return sess.cfg.Matches(glob, strings.Join(ident, ".")) }) {
 				add(ident)
 			}
 		}
@@ -255,13 +256,14 @@ func (s selection) excludes(ns table.Identifier) bool {
 	})
 }
 
-// canMatchWithin reports whether any glob could match a table in ns or a nested namespace.
+// canMatchWithin reports whether any glob could match a table in ns or a nested namespace. It ignores
+// case, as the catalog may.
 func canMatchWithin(globs []string, ns table.Identifier) bool {
-	name := strings.Join(ns, ".") + "."
+	name := strings.ToLower(strings.Join(ns, ".")) + "."
 	for _, glob := range globs {
-		literal := glob
-		if i := strings.IndexAny(glob, globChars+`\"`); i >= 0 {
-			literal = glob[:i]
+		literal := strings.ToLower(glob)
+		if i := strings.IndexAny(literal, globChars+`\"`); i >= 0 {
+			literal = literal[:i]
 		}
 		if strings.HasPrefix(name, literal) || strings.HasPrefix(literal, name) {
 			return true
