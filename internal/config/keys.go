@@ -83,11 +83,12 @@ func catalogKeys() []*key {
 			def: "false"},
 		{name: "catalog.signing_name", doc: "Service name in the signature: s3tables, glue, execute-api.", defDoc: "execute-api"},
 		{name: "catalog.signing_region", doc: "Region in the signature; also the region of a Glue catalog.", standardEnv: awsRegionNames(),
-			useStandardEnv: func(c *Config) bool { return c.Catalog.SigV4 || c.Catalog.Type == catalogGlue },
+			useStandardEnv: hasAWSCatalog,
 			defDoc:         "storage.s3.region, then the AWS SDK's default"},
 		{name: "catalog.timeout", doc: "Timeout for each catalog request, including fetching a token.",
 			def: "60s", low: "1s", high: "10m"},
-		{name: "catalog.ca_cert", doc: "PEM file with the certificate authority of the catalog.", defDoc: "system certificates"},
+		{name: "catalog.ca_cert", doc: "PEM file with the certificate authority of the catalog. AWS_CA_BUNDLE applies only to Glue and with sigv4.",
+			defDoc: "system certificates", standardEnv: []string{"AWS_CA_BUNDLE"}, useStandardEnv: hasAWSCatalog},
 	}
 }
 
@@ -113,6 +114,8 @@ func metricsKeys() []*key {
 			def: "compactor"},
 	}
 }
+
+func hasAWSCatalog(c *Config) bool { return c.Catalog.SigV4 || c.Catalog.Type == catalogGlue }
 
 // awsRegionNames returns the AWS region variables in the AWS SDK's order of precedence.
 func awsRegionNames() []string { return []string{"AWS_REGION", "AWS_DEFAULT_REGION"} }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"net/http"
+	"os"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
@@ -29,7 +30,7 @@ type S3Options struct {
 	SessionToken    string // requires AccessKeyID
 	Profile         string // a profile of the shared AWS configuration
 	URLStyle        string // one of the Style constants
-	CACert          string // PEM file with certificates to trust in addition to the system's
+	CACert          string // PEM file with certificates to trust in addition to the system's; empty: AWS_CA_BUNDLE
 	// Interop enables compatibility with Google's S3 interoperability API and similar services. The
 	// Accept-Encoding header is not signed, and checksums are sent only when required.
 	Interop bool
@@ -129,6 +130,12 @@ func (o Options) withDefaults() Options {
 	o.Concurrency = cmp.Or(o.Concurrency, defaultConcurrency)
 	o.S3.MaxAttempts = cmp.Or(o.S3.MaxAttempts, defaultAttempts)
 	o.S3.StallTimeout = cmp.Or(o.S3.StallTimeout, defaultStallTimeout)
+
+	// If the file is missing, the AWS SDK reports it, and only for tables on S3.
+	bundle := os.Getenv("AWS_CA_BUNDLE")
+	if _, err := os.Stat(bundle); err == nil && o.S3.CACert == "" {
+		o.S3.CACert = bundle
+	}
 
 	if o.Lifetime == nil {
 		o.Lifetime = context.Background()
