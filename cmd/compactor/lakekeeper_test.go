@@ -1,11 +1,23 @@
 package main
 
 import (
+	"bytes"
 	"encoding/json"
+	"encoding/pem"
 	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"os"
+	"path/filepath"
 	"slices"
+	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
 
+	"github.com/apache/iceberg-go"
+	icebergcatalog "github.com/apache/iceberg-go/catalog"
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/tabletest"
@@ -63,6 +75,104 @@ func TestRemoteSigning_OrphansAndDoctorExplainListing(t *testing.T) {
 		require.Contains(t, message, "does not sign list requests")
 		require.Contains(t, message, "storage.s3")
 	}
+}
+
+func TestLakekeeper_OperatorCredentialsWin(t *testing.T) {
+	t.Parallel()
+	const header = "X-Iceberg-Access-Delegation"
+	for name, test := range map[string]struct {
+		signs      bool
+		stripped   bool   // The catalog never sees the header, so it delegates anyway.
+		profile    string // storage.s3.profile
+		properties string // catalog.properties
+	}{
+		"profile":                           {profile: "default"},
+		"profile, vended anyway":            {profile: "default", stripped: true},
+		"profile, signed anyway":            {profile: "default", stripped: true, signs: true},
+		"default chain":                     {properties: header + `: ""`},
+		"default chain with client-managed": {properties: header + ": client-managed", stripped: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := newFixtureOn(t, testenv.NewLakekeeper(t, testenv.LakekeeperOptions{RemoteSigning: test.signs}))
+			tabletest.AppendFiles(t, f.create(), 2, 2)
+			f.unsetS3Credentials()
+			f.env["COMPACTOR_STORAGE_S3_PROFILE"] = test.profile
+			f.env["AWS_SHARED_CREDENTIALS_FILE"] = filepath.Join(t.TempDir(), "credentials")
+			writeTextFile(t, f.env["AWS_SHARED_CREDENTIALS_FILE"],
+				"[default]\naws_access_key_id="+f.lake.AccessKey+"\naws_secret_access_key="+f.lake.SecretKey+"\n")
+			if test.properties != "" {
+				content, err := os.ReadFile(f.config)
+				require.NoError(t, err)
+				writeTextFile(t, f.config, strings.Replace(string(content), "catalog:\n", "catalog:\n  properties: {header."+test.properties+"}\n", 1))
+			}
+
+			var sent atomic.Value
+			f.catalog.Handle(testenv.Rule{Action: testenv.Forward(), Match: func(r *http.Request) bool {
+				if strings.HasSuffix(r.URL.Path, "/tables/events") {
+					sent.Store(r.Header.Get(header))
+				}
+				if test.stripped {
+					r.Header.Del(header)
+				}
+				return false
+			}})
+
+			r := f.start(f.compactArgs("--min-input-files", "2")...).result(time.Minute)
+			require.Zero(t, r.code, r.stdout+r.stderr)
+			require.NotEmpty(t, f.s3.Requests())
+			for _, request := range f.s3.Requests() {
+				require.Contains(t, request.Header.Get("Authorization"), "Credential="+f.lake.AccessKey+"/")
+			}
+			require.Zero(t, f.catalog.Count(func(r testenv.Request) bool { return strings.Contains(r.Path, "/signer/") }))
+			require.Equal(t, "client-managed", sent.Load())
+		})
+	}
+}
+
+// Lakekeeper deletes the metadata files that leave the log, so maintenance must not need them.
+func TestLakekeeper_ShortMetadataLog(t *testing.T) {
+	t.Parallel()
+	f := newFixtureOn(t, testenv.NewLakekeeper(t, testenv.LakekeeperOptions{}))
+	created := f.create(icebergcatalog.WithProperties(iceberg.Properties{"write.metadata.previous-versions-max": "1"}))
+	rows := tabletest.Rows(t, tabletest.AppendFiles(t, created, 6, 2))
+	require.NotContains(t, f.objects(), created.MetadataLocation())
+	f.writeConfig(string(f.mode), "defaults: {expire: {enabled: true, older_than: 0s}, orphans: {enabled: true}}")
+
+	for _, command := range []string{"run", "check"} {
+		r := f.runOnTable(command)
+		require.Zero(t, r.code, r.stdout+r.stderr)
+	}
+	require.Len(t, tabletest.Files(t, f.load()), 1)
+	require.Equal(t, rows, tabletest.Rows(t, f.load()))
+}
+
+func TestLakekeeper_CABundleWithoutConfigurationFile(t *testing.T) {
+	t.Parallel()
+	f := newFixtureOn(t, testenv.NewLakekeeper(t, testenv.LakekeeperOptions{}))
+	tabletest.AppendFiles(t, f.create(), 2, 2)
+
+	target, err := url.Parse(f.lake.S3Endpoint)
+	require.NoError(t, err)
+	secure := httptest.NewTLSServer(httputil.NewSingleHostReverseProxy(target))
+	t.Cleanup(secure.Close)
+	f.catalog.Handle(testenv.Rule{
+		Match: testenv.MethodPath(http.MethodGet, "/v1/**/tables/events"),
+		Action: testenv.RewriteResponse(func(status int, h http.Header, body []byte) (int, []byte) {
+			h.Del("Content-Length")
+			return status, bytes.ReplaceAll(body, []byte(f.lake.S3Endpoint), []byte(secure.URL))
+		}),
+	})
+
+	f.env = map[string]string{"COMPACTOR_CATALOG_WAREHOUSE": f.lake.Warehouse, "AWS_CA_BUNDLE": filepath.Join(t.TempDir(), "ca.pem")}
+	writeTextFile(t, f.env["AWS_CA_BUNDLE"], string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: secure.Certificate().Raw})))
+	args := []string{"check", "--catalog-uri", f.catalog.URL, f.name()}
+	r := f.start(args...).result(time.Minute)
+	require.Zero(t, r.code, r.stdout+r.stderr)
+
+	f.env["AWS_CA_BUNDLE"] = ""
+	r = f.start(args...).result(time.Minute)
+	require.Contains(t, r.stdout+r.stderr, "certificate")
 }
 
 func TestStatistics_ReplacedOnEveryCatalog(t *testing.T) {

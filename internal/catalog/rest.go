@@ -45,6 +45,9 @@ func (c *Catalog) openREST(ctx context.Context, o Options) error {
 	}
 	c.client = inner // Assigning before the error check could store a typed nil.
 	c.restConfig, err = mergeCatalogConfig(o.Catalog, config)
+	if isLakekeeper(c.restConfig) {
+		transport.delegation.decline = clientManaged
+	}
 	return err
 }
 

@@ -105,7 +105,7 @@ func (c *Catalog) trustedFileIO(tbl *table.Table, config map[string]string) func
 		// iceberg-go calls the catalog's credentials endpoint when a refresh is due. Only that response
 		// is used; the FileIO that iceberg-go builds is discarded.
 		var body []byte
-		if _, err := tbl.FS(withRecordedBody(ctx, &body)); err != nil {
+		if _, err := tbl.FS(withRecordedBody(withDelegation(ctx), &body)); err != nil {
 			return nil, fmt.Errorf("create FileIO: %w", err)
 		}
 		var response storageResponse
@@ -123,6 +123,7 @@ func (c *Catalog) trustedFileIO(tbl *table.Table, config map[string]string) func
 		mu.Lock()
 		defer mu.Unlock()
 		maps.Copy(config, refreshed)
+		c.transport.delegation.discardDelegated(config, c.settings.Properties)
 		return c.store.FS(ctx, config), nil
 	}
 }
@@ -134,7 +135,8 @@ type storageResponse struct {
 }
 
 // tableStorageConfig returns the FileIO properties for a REST load response: the catalog's configuration,
-// overridden by the response's config, overridden by its storage credentials.
+// overridden by the response's config, overridden by its storage credentials. The operator's
+// credentials take precedence over all of these.
 func (c *Catalog) tableStorageConfig(tbl *table.Table, body []byte) (map[string]string, error) {
 	var response storageResponse
 	if err := json.Unmarshal(body, &response); err != nil {
@@ -154,6 +156,7 @@ func (c *Catalog) tableStorageConfig(tbl *table.Table, body []byte) (map[string]
 		}
 	}
 	maps.Copy(config, credentials)
+	c.transport.delegation.discardDelegated(config, c.settings.Properties)
 
 	// A table's owner may forbid deletes, as with gc.enabled, but never allow them.
 	if value := untrusted[propDeleteEnabled]; strings.EqualFold(value, "false") {

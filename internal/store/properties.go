@@ -2,6 +2,7 @@ package store
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -30,6 +31,16 @@ const (
 	propAzureToken      = "adls.sas-token."              // followed by the account
 	propAzureExpiresAt  = "adls.sas-token-expires-at-ms" // optionally followed by a dot and the account
 )
+
+// IsCredentialProperty reports whether a FileIO property holds credentials or selects how requests
+// are authenticated.
+func IsCredentialProperty(name string) bool {
+	return slices.ContainsFunc([]string{
+		propAccessKeyID, propSecretKey, propSessionToken, propRemoteSigning,
+		"adls.sas-token", "adls.connection-string.", "adls.auth.", "adls.client-id",
+		propGoogleToken, "gcs.no-auth",
+	}, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
+}
 
 // withProperties returns o with its empty fields filled from FileIO properties. The operator's
 // credentials take precedence over remote signing, which takes precedence over vended credentials.
