@@ -9,6 +9,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"compactor/internal/tablename"
+	"compactor/pkg/claim"
 )
 
 func claimCommand(env environment) *cli.Command {
@@ -42,16 +43,26 @@ const (
 	namesAsTyped     = "command line"
 )
 
-// resolveTableName checks that the table exists and returns its canonical name and the source of
-// that name. Without a catalog it returns the name as typed.
-func (s *session) resolveTableName(ctx context.Context, typed table.Identifier) (ident table.Identifier, source string, err error) {
+// claimedTable is the table that a claim subcommand refers to.
+type claimedTable struct {
+	name      string // quoted as on the command line
+	key       claim.Key
+	namesFrom string
+}
+
+// resolveClaimedTable checks that the table exists and looks up its canonical name and its UUID.
+// Without a catalog it uses the name as typed.
+func (s *session) resolveClaimedTable(ctx context.Context, typed table.Identifier) (claimedTable, error) {
 	if s.catalog == nil {
-		return typed, namesAsTyped, nil
+		return claimedTable{name: tablename.String(typed), key: s.claimKey(typed, nil), namesFrom: namesAsTyped}, nil
 	}
-	if _, err := s.catalog.LoadTable(ctx, typed); err != nil {
-		return nil, "", fmt.Errorf("%s: %w (use --%s to skip the catalog lookup)", tablename.String(typed), err, noCatalogFlag)
+
+	tbl, err := s.catalog.LoadTable(ctx, typed)
+	if err != nil {
+		return claimedTable{}, fmt.Errorf("%s: %w (use --%s to skip the catalog lookup)", tablename.String(typed), err, noCatalogFlag)
 	}
-	return s.canonicalName(ctx, typed), namesFromCatalog, nil
+	ident := s.canonicalName(ctx, typed)
+	return claimedTable{name: tablename.String(ident), key: s.claimKey(ident, tbl), namesFrom: namesFromCatalog}, nil
 }
 
 // canonicalName returns the table name as the catalog lists it, falling back to the name as typed.

@@ -16,7 +16,6 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"compactor/internal/config"
-	"compactor/internal/tablename"
 	"compactor/pkg/claim"
 )
 
@@ -127,16 +126,16 @@ func claimExec(ctx context.Context, c *cli.Context, env environment) error {
 	defer s.close()
 	cmd.Env = append(cmd.Environ(), s.childEnv()...)
 
-	ident, _, err := s.resolveTableName(ctx, typed)
+	tbl, err := s.resolveClaimedTable(ctx, typed)
 	if err != nil {
 		return err
 	}
 
 	// A signal cancels the wait. Once the claim is held, signals are forwarded to the command.
 	waitCtx, detach := withDetach(ctx)
-	held, err := s.acquire(waitCtx, ident, nil, false)
+	held, err := s.acquire(waitCtx, tbl.key, nil, false)
 	if err != nil {
-		return fmt.Errorf("%s: %w", tablename.String(ident), err)
+		return fmt.Errorf("%s: %w", tbl.name, err)
 	}
 	defer func() {
 		// A failed release is only a warning, because closing the session also releases the claim.

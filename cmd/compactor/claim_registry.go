@@ -10,7 +10,6 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"compactor/internal/tablename"
 	"compactor/pkg/claim/bakery"
 )
 
@@ -52,14 +51,14 @@ func claimAdopt(c *cli.Context, env environment) (document, error) {
 	}
 	defer s.close()
 
-	ident, _, err := s.resolveTableName(c.Context, idents[0])
+	tbl, err := s.resolveClaimedTable(c.Context, idents[0])
 	if err != nil {
 		return nil, err
 	}
-	out := adoptReport{Table: tablename.String(ident), Key: s.claimKey(ident).String()}
+	out := adoptReport{Table: tbl.name, Key: tbl.key.String()}
 	out.Relation = cmp.Or(c.String("relation"), out.Table)
 
-	held, err := s.acquire(c.Context, ident, nil, false)
+	held, err := s.acquire(c.Context, tbl.key, nil, false)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", out.Table, err)
 	}

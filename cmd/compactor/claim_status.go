@@ -10,7 +10,6 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"compactor/internal/tablename"
 	"compactor/pkg/claim"
 	"compactor/pkg/maintenance"
 )
@@ -59,15 +58,15 @@ func claimStatus(c *cli.Context, env environment) (document, error) {
 
 	rep := statusReport{}
 	for _, typed := range idents {
-		ident, source, err := s.resolveTableName(c.Context, typed)
+		tbl, err := s.resolveClaimedTable(c.Context, typed)
 		if err != nil {
 			return nil, err
 		}
-		st, err := s.claimer.Status(c.Context, s.claimKey(ident))
+		st, err := s.claimer.Status(c.Context, tbl.key)
 		if err != nil {
-			return nil, fmt.Errorf("%s: %w", tablename.String(ident), err)
+			return nil, fmt.Errorf("%s: %w", tbl.name, err)
 		}
-		rep.Tables = append(rep.Tables, newTableStatus(tablename.String(ident), source, st))
+		rep.Tables = append(rep.Tables, newTableStatus(tbl.name, tbl.namesFrom, st))
 	}
 	return rep, nil
 }

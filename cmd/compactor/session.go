@@ -259,7 +259,7 @@ func (t target) maintainer(onProgress func(rewrite.Progress)) *maintenance.Maint
 		OnConflict: maintenance.OnConflict(claims.OnConflict), CommitRetryTimeout: time.Duration(claims.CommitRetryTimeout),
 
 		Catalog:        s.catalog,
-		Claimer:        claimAdapter{session: s, task: t.task, ignoreDeadline: t.ignoreDeadline},
+		Claimer:        claimAdapter{session: s, table: t.table, task: t.task, ignoreDeadline: t.ignoreDeadline},
 		BeforeRound:    t.beforeRound,
 		DeleteProgress: func(done, total int) { t.task.SetFiles("deleting", done, total) },
 		Rewriter:       rewrite.New(o),

@@ -8,6 +8,7 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/catalog"
 	"compactor/internal/progress"
 	"compactor/internal/tablename"
 	"compactor/pkg/claim"
@@ -17,6 +18,7 @@ import (
 // claimAdapter implements maintenance.Claimer and enforces --max-duration.
 type claimAdapter struct {
 	session        *session
+	table          *table.Table
 	task           *progress.Task // may be nil
 	ignoreDeadline bool           // see target
 }
@@ -25,7 +27,7 @@ func (a claimAdapter) Acquire(ctx context.Context, ident table.Identifier) (main
 	if err := a.session.checkDeadline(); err != nil && !a.ignoreDeadline {
 		return nil, err
 	}
-	held, err := a.session.acquire(ctx, ident, a.task, a.ignoreDeadline)
+	held, err := a.session.acquire(ctx, a.session.claimKey(ident, a.table), a.task, a.ignoreDeadline)
 	if err != nil {
 		return nil, err
 	}
@@ -34,8 +36,7 @@ func (a claimAdapter) Acquire(ctx context.Context, ident table.Identifier) (main
 
 // acquire waits for a table's claim. On timeout it returns maintenance.ErrClaimHeld, or errMaxDuration
 // if --max-duration cut the wait short.
-func (s *session) acquire(ctx context.Context, ident table.Identifier, task *progress.Task, ignoreDeadline bool) (heldClaim, error) {
-	key := s.claimKey(ident)
+func (s *session) acquire(ctx context.Context, key claim.Key, task *progress.Task, ignoreDeadline bool) (heldClaim, error) {
 	log := s.log.With().Str("claim_key", key.String()).Logger()
 	timeout, shortened := s.claimTimeout(ignoreDeadline)
 
@@ -73,9 +74,14 @@ func (s *session) acquire(ctx context.Context, ident table.Identifier, task *pro
 	return heldClaim{held}, err
 }
 
-// claimKey returns a table's claim key. If there is a catalog, ident must use its spelling.
-func (s *session) claimKey(ident table.Identifier) claim.Key {
-	return claim.Key{Realm: s.cfg.Claim.Realm, Namespace: ident[:len(ident)-1], Table: ident[len(ident)-1]}
+// claimKey returns a table's claim key. If there is a catalog, ident must use its spelling. Otherwise
+// tbl is nil.
+func (s *session) claimKey(ident table.Identifier, tbl *table.Table) claim.Key {
+	key := claim.Key{Realm: s.cfg.Claim.Realm, Namespace: ident[:len(ident)-1], Table: ident[len(ident)-1]}
+	if tbl != nil {
+		key.UUID = catalog.IdentityOf(tbl).UUID()
+	}
+	return key
 }
 
 // heldClaim translates claim.ErrLost to maintenance.ErrClaimLost.

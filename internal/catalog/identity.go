@@ -23,6 +23,14 @@ func IdentityOf(tbl *table.Table) Identity {
 	return Identity{uuid: tbl.Metadata().TableUUID(), location: tbl.Location()}
 }
 
+// UUID returns the table's UUID. For a version 1 table without one, it derives one from the location.
+func (id Identity) UUID() string {
+	if id.uuid == uuid.Nil {
+		return uuid.NewSHA1(uuid.NameSpaceURL, []byte(id.location)).String()
+	}
+	return id.uuid.String()
+}
+
 // Verify returns an error wrapping ErrTableReplaced unless reloaded is a version of the same table.
 // Every reload by name must call it.
 func (id Identity) Verify(reloaded *table.Table) error {

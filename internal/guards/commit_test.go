@@ -82,4 +82,12 @@ var commitGuards = []guard{
 		replacement: "if true || !requiresTLS || ",
 		test:        "TestREST_RejectsDowngradeToHTTP",
 	},
+	{
+		name:        "processes that name a table differently exclude each other",
+		file:        "cmd/compactor/session_claim.go",
+		snippet:     "key.UUID = catalog.IdentityOf(tbl).UUID()",
+		replacement: "_ = catalog.IdentityOf(tbl)",
+		test:        "TestClaimKey_PyIcebergAndOwnConfiguration",
+		pkg:         "./cmd/compactor",
+	},
 }

@@ -2,6 +2,7 @@ package claim
 
 import (
 	"context"
+	"errors"
 	"time"
 )
 
@@ -76,6 +77,8 @@ type Claim struct {
 	cancel     context.CancelCauseFunc
 	keeper     *keeper
 	untrack    func(*Claim)
+	// onUUID is the second claim of a key with a UUID, or nil; see uuidClaimer.
+	onUUID *Claim
 }
 
 // Context returns a child of the context passed to Acquire. It is also canceled when the claim is
@@ -92,16 +95,32 @@ func (c *Claim) Context() context.Context { return c.ctx }
 // If ctx is done first, it returns a wrapped context.Cause(ctx); the claim is unaffected, and
 // Verify may be called again.
 func (c *Claim) Verify(ctx context.Context) (time.Time, error) {
-	return c.keeper.verify(ctx)
+	deadline, err := c.keeper.verify(ctx)
+	if err != nil || c.onUUID == nil {
+		return deadline, err
+	}
+
+	other, err := c.onUUID.Verify(ctx)
+	if err != nil || other.Before(deadline) {
+		return other, err
+	}
+	return deadline, nil
 }
 
 // Release releases the claim and cancels its context. It ignores the cancellation of ctx, and is
-// bounded by Timing.Release. It is safe to call on a claim that is already released or lost.
+// bounded by Timing.Release, or twice that if the key has a UUID.
+// It is safe to call on a claim that is already released or lost.
 //
 // An error means that PostgreSQL did not confirm the release. The connection is then closed, and
 // the server frees the table no later than the end of the lease.
 func (c *Claim) Release(ctx context.Context) error {
-	err := c.keeper.release(ctx)
+	// Release the UUID first, so that the next holder of the name finds it free.
+	var err error
+	if c.onUUID != nil {
+		err = c.onUUID.Release(ctx)
+	}
+
+	err = errors.Join(err, c.keeper.release(ctx))
 	c.cancel(errReleased)
 	c.untrack(c)
 	return err

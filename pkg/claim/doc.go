@@ -98,6 +98,12 @@
 // whichever is installed, and advisory on plain PostgreSQL. It fails if both are installed or an
 // installation is unusable. It requires a DSN and never selects ModeNone.
 //
+// # Keys
+//
+// A key names a table by realm, namespace and name. If it also has the table's UUID, Acquire takes a
+// second claim on the UUID, with a connection of its own. Writers that spell the name differently
+// then still exclude each other. ColdFront mode needs no second claim.
+//
 // # Other languages
 //
 // Any program with a direct PostgreSQL connection can acquire the same claims. The table is

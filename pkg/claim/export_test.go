@@ -11,5 +11,5 @@ func WithoutProtection(tb testing.TB, c Claimer, name string) {
 	if !known {
 		tb.Fatalf("unknown protection %q", name)
 	}
-	c.(validatingClaimer).Claimer.(*bakeryClaimer).disabled = off
+	c.(validatingClaimer).Claimer.(uuidClaimer).Claimer.(*bakeryClaimer).disabled = off
 }

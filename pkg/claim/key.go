@@ -15,8 +15,9 @@ import (
 // the first part of every reference it locks.
 const DefaultCatalogAlias = "ice"
 
-// Key identifies the Iceberg table to claim. Two writers exclude each other only if their keys are
-// equal as strings, so use the names that the catalog returns rather than user input.
+// Key identifies the Iceberg table to claim. Two writers exclude each other if their keys are equal
+// as strings or have the same UUID. Other writers may know only the string, so use the names that the
+// catalog returns rather than user input.
 type Key struct {
 	// Realm distinguishes tables with the same name in different warehouses that share one
 	// PostgreSQL database. It must not contain a double quote.
@@ -25,6 +26,8 @@ type Key struct {
 	Namespace []string
 	// Table is the unqualified table name.
 	Table string
+	// UUID is the table-uuid from the table's metadata. It is optional and not part of String.
+	UUID string
 }
 
 // String returns the string that is locked: the realm followed by the quoted, dot-separated
@@ -32,6 +35,11 @@ type Key struct {
 // distinct strings, because the realm has no quotes and quotes in names are doubled.
 func (k Key) String() string {
 	return k.Realm + k.quoted()
+}
+
+// byUUID returns the key that stands for the table's UUID, such as uuid:"table"."9c12…".
+func (k Key) byUUID() Key {
+	return Key{Realm: "uuid:", Namespace: []string{"table"}, Table: strings.ToLower(k.UUID)}
 }
 
 // ColdFront returns the reference ColdFront locks for this table: the catalog alias
@@ -58,7 +66,7 @@ func (k Key) Validate() error {
 			problems = append(problems, errors.New("a namespace level is empty"))
 		}
 	}
-	if name := k.Realm + strings.Join(k.Namespace, ".") + k.Table; strings.ContainsRune(name, 0) || !utf8.ValidString(name) {
+	if name := k.Realm + strings.Join(k.Namespace, ".") + k.Table + k.UUID; strings.ContainsRune(name, 0) || !utf8.ValidString(name) {
 		problems = append(problems, fmt.Errorf("name %q contains a NUL byte or invalid UTF-8", name))
 	}
 

@@ -28,6 +28,9 @@ func Open(ctx context.Context, cfg Config) (Claimer, error) {
 	if err != nil {
 		return nil, err
 	}
+	if mode := c.Mode(); mode != ModeColdFront && mode != ModeNone { // A ColdFront key has no realm to differ in.
+		c = uuidClaimer{Claimer: c, log: cfg.Logger}
+	}
 	return validatingClaimer{c}, nil
 }
 
