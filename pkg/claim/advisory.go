@@ -38,15 +38,22 @@ func openAdvisory(ctx context.Context, cfg Config) (Claimer, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := server.checkPooler(info); err != nil {
+	if err := errors.Join(server.checkPooler(info), server.checkPlain(info)); err != nil {
 		return nil, err
 	}
-
-	if info.hasColdFront || info.hasBakery {
-		cfg.Logger.Warn().Str("postgres", server.address).
-			Msg("ColdFront or the bakery is installed, but the claim mode is advisory; all writers must use the same mode")
-	}
 	return &advisoryClaimer{server: server}, nil
+}
+
+// checkPlain rejects advisory locks in a database where mode auto selects another lock.
+func (s *pgServer) checkPlain(info serverInfo) error {
+	if !info.hasColdFront && !info.hasBakery {
+		return nil
+	}
+	return &SetupError{
+		What:  "an advisory lock would not exclude the writers that use ColdFront or the bakery, which is installed",
+		Where: s.address,
+		Hint:  "start again with claim.mode set to auto, or take advisory locks in another database",
+	}
 }
 
 func (a *advisoryClaimer) Mode() Mode { return ModeAdvisory }
@@ -91,6 +98,12 @@ func (a *advisoryClaimer) attempt(ctx context.Context, key Key, opts waitOptions
 func (a *advisoryClaimer) lock(ctx context.Context, conn *pgx.Conn, key Key, opts waitOptions) (int64, error) {
 	info, err := a.server.prepareSession(ctx, conn)
 	if err != nil {
+		return 0, err
+	}
+	if err := a.server.checkPlain(info); err != nil { // The bakery may have been installed since Open.
+		return 0, err
+	}
+	if err := a.server.awaitFormerHolders(ctx, conn, key, opts); err != nil {
 		return 0, err
 	}
 

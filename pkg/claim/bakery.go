@@ -15,22 +15,19 @@ import (
 // DeadPeer is the policy for an unresponsive node in bakery mode.
 type DeadPeer string
 
-// Dead peer policies. All writers of a mesh should use the same policy.
+// Dead peer policies. DeadPeerQuorum and DeadPeerWait can be mixed safely.
 const (
-	// DeadPeerQuorum skips a node whose heartbeat has not advanced for Config.Window, provided that
+	// DeadPeerQuorum skips a node whose heartbeat has not advanced for a window, provided that
 	// this node is in contact with a majority and no node of that majority can reach it. In a
 	// two-node mesh the surviving node is not a majority, so it waits.
 	DeadPeerQuorum DeadPeer = "quorum"
 	// DeadPeerWait waits until the node comes back or is removed from the mesh.
 	DeadPeerWait DeadPeer = "wait"
-	// DeadPeerEscape skips the node after Config.Window, even without a majority. Use it only if the
+	// DeadPeerEscape skips the node after a window, even without a majority. Use it only if the
 	// node is known to be down. In a network partition both sides may hold the claim, and only the
 	// catalog's compare-and-swap protects the table.
 	DeadPeerEscape DeadPeer = "escape"
 )
-
-// defaultWindow is the default for Config.Window.
-const defaultWindow = 20 * time.Second
 
 // bakeryClaimer implements ModeBakery. A session-level advisory lock orders the writers of one node.
 // The claim itself is a row that replicates to the peers, which acknowledge it.
@@ -61,11 +58,6 @@ const (
 
 // openBakery checks the server, the connection, the schema and the grants.
 func openBakery(ctx context.Context, cfg Config) (Claimer, error) {
-	// A successful check is valid for half a window. Neither the server nor the client may time
-	// out sooner, because that would free the table while a commit may be in flight.
-	cfg.Timing.Probe = probeInterval(cfg.Window)
-	cfg.Timing.Lease, cfg.Timing.Verify = max(cfg.Timing.Lease, cfg.Window/2), max(cfg.Timing.Verify, cfg.Window/2)
-
 	server, info, err := probeServer(ctx, cfg)
 	if err != nil {
 		return nil, err
@@ -74,24 +66,69 @@ func openBakery(ctx context.Context, cfg Config) (Claimer, error) {
 		return nil, err
 	}
 	if !info.hasBakery {
-		return nil, &SetupError{What: "schema bakery is not installed", Where: server.address, Hint: "run: compactor claim install"}
+		return nil, server.bakeryMissingError(nil)
 	}
 
-	b := &bakeryClaimer{server: server, contacts: newPeerTracker(cfg.Now), pool: &bakeryPool{server: server, maxIdle: cfg.Timing.Lease / 3}}
 	conn, err := server.connect(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer server.close(ctx, conn)
-
 	if err := server.checkGrants(ctx, conn, writerRole, claimFunctions()); err != nil {
 		return nil, err
 	}
+
+	window, err := server.readWindow(ctx, conn)
+	if err != nil {
+		return nil, err
+	}
+	if cfg.Window != 0 && cfg.Window.Truncate(time.Microsecond) != window {
+		return nil, &SetupError{What: fmt.Sprintf("claim.window is %s, but the mesh's window is %s", cfg.Window, window), Where: server.address,
+			Hint: "remove claim.window, or change the mesh's window with compactor claim install"}
+	}
+
+	// A successful check is valid for half a window. Neither the server nor the client may time
+	// out sooner, because that would free the table while a commit may be in flight.
+	cfg.Window, cfg.Timing.Probe = window, probeInterval(window)
+	cfg.Timing.Lease, cfg.Timing.Verify = max(cfg.Timing.Lease, window/2), max(cfg.Timing.Verify, window/2)
+	if server, err = newServer(cfg); err != nil {
+		return nil, err
+	}
+	if cfg.DeadPeer == DeadPeerEscape {
+		cfg.Logger.Warn().Msg("claim.dead_peer is escape: in a network partition, this process and another writer may both hold a claim")
+	}
+
+	b := &bakeryClaimer{server: server, contacts: newPeerTracker(cfg.Now), pool: &bakeryPool{server: server, maxIdle: cfg.Timing.Lease / 3}}
 	if err := b.prepare(ctx, conn); err != nil {
 		return nil, err
 	}
 	return b, b.sweep(ctx, conn)
 }
+
+func (s *pgServer) bakeryMissingError(cause error) error {
+	return &SetupError{What: "schema bakery is not installed", Where: s.address, Err: cause,
+		Hint: "check that the DSN names the database of a node, or run: compactor claim install"}
+}
+
+// readWindow returns the mesh's window. It fails if the node accepts no claims.
+func (s *pgServer) readWindow(ctx context.Context, conn *pgx.Conn) (time.Duration, error) {
+	var active bool
+	var micros *int64
+	err := conn.QueryRow(ctx, "SELECT n.state = 'active', "+windowMicrosSQL+" FROM bakery.node() n").Scan(&active, &micros)
+	switch {
+	case errors.Is(err, pgx.ErrNoRows), err == nil && !active:
+		return 0, &SetupError{What: "this database is not an active node of a mesh", Where: s.address,
+			Hint: "connect to a member of the mesh, or run: compactor claim install"}
+	case err != nil:
+		return 0, s.classifyBakery(fmt.Errorf("read node at PostgreSQL %s: %w", s.address, err))
+	case micros == nil:
+		return 0, &SetupError{What: "a change of the mesh's window is unfinished", Where: s.address, Hint: "run: compactor claim install"}
+	}
+	return time.Duration(*micros) * time.Microsecond, nil
+}
+
+// windowMicrosSQL reads the window from bakery.node() n as a number, which IntervalStyle cannot affect.
+const windowMicrosSQL = "(extract(epoch FROM n.claim_window) * 1000000)::bigint"
 
 func probeInterval(window time.Duration) time.Duration { return min(500*time.Millisecond, window/20) }
 
@@ -164,16 +201,6 @@ func (b *bakeryClaimer) prepare(ctx context.Context, conn *pgx.Conn) error {
 	if _, err := conn.PgConn().Exec(ctx, setupSQL).ReadAll(); err != nil {
 		return fmt.Errorf("prepare session at PostgreSQL %s: %w", b.server.address, err)
 	}
-
-	var state string
-	err := conn.QueryRow(ctx, "SELECT n.state FROM bakery.node() n").Scan(&state)
-	if errors.Is(err, pgx.ErrNoRows) || (err == nil && state != "active") {
-		return &SetupError{What: "this database is not an active node of a mesh", Where: b.server.address,
-			Hint: "run: compactor claim install"}
-	}
-	if err != nil {
-		return b.classify(fmt.Errorf("read node at PostgreSQL %s: %w", b.server.address, err))
-	}
 	return nil
 }
 
@@ -193,8 +220,8 @@ func (s *pgServer) classifyBakery(err error) error {
 	switch {
 	case pgErr.Code == "42501": // insufficient_privilege
 		return setup("the role may not acquire claims", "GRANT "+writerRole+" TO "+pgx.Identifier{s.connConfig.User}.Sanitize())
-	case pgErr.Code == "42883" || pgErr.Code == "3F000": // undefined_function, invalid_schema_name
-		return setup("schema bakery is incomplete", "run: compactor claim install")
+	case pgErr.Code == "42883" || pgErr.Code == "42703" || pgErr.Code == "3F000": // undefined function, column or schema
+		return setup("schema bakery is incomplete or outdated", "run: compactor claim install")
 	case strings.HasPrefix(pgErr.Code, "BK"):
 		return setup(strings.TrimPrefix(pgErr.Message, "bakery: "), pgErr.Hint)
 	}
@@ -224,6 +251,12 @@ func (b *bakeryClaimer) openSession(ctx context.Context, key Key, opts waitOptio
 	}
 	s := newBakerySession(b, conn, key, opts)
 	err = b.prepare(ctx, conn)
+	if err == nil {
+		_, err = b.server.readWindow(ctx, conn) // A removed node would wait for its peers until the timeout.
+	}
+	if err == nil {
+		err = b.server.awaitFormerHolders(ctx, conn, key, opts)
+	}
 	if err == nil {
 		_, err = s.refresh(ctx, 0, false)
 	}

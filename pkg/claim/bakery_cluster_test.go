@@ -27,9 +27,9 @@ type cluster struct {
 
 // newCluster starts n servers, installs a mesh on them, routes each subscription through its own
 // proxy and enables tracing.
-func newCluster(tb testing.TB, n, major int) *cluster {
+func newCluster(tb testing.TB, n, major int, window time.Duration) *cluster {
 	tb.Helper()
-	c := &cluster{}
+	c := &cluster{plan: bakery.Plan{Window: window}}
 	for i := range n {
 		s := testenv.NewPostgres(tb, testenv.PostgresOptions{Major: major, Settings: map[string]string{"log_min_messages": "log"}})
 		c.servers = append(c.servers, s)
@@ -131,11 +131,11 @@ func (c *cluster) heal() {
 
 // requireEmpty acquires and releases a claim on each node to clean up after faults. It then waits
 // until no node has claim or ack rows.
-func (c *cluster) requireEmpty(tb testing.TB, key claim.Key, window time.Duration) {
+func (c *cluster) requireEmpty(tb testing.TB, key claim.Key) {
 	tb.Helper()
 	for _, dsn := range c.dsns() {
 		ctx, cancel := context.WithTimeout(context.Background(), livenessTimeout)
-		claimer, err := claim.Open(ctx, claim.Config{Mode: claim.ModeBakery, DSN: dsn, Window: window})
+		claimer, err := claim.Open(ctx, claim.Config{Mode: claim.ModeBakery, DSN: dsn})
 		require.NoError(tb, err)
 		held, err := claimer.Acquire(ctx, key, claim.AcquireOptions{})
 		require.NoError(tb, err)

@@ -25,7 +25,7 @@ const controlWindow = 5 * time.Second
 func TestBakery_NegativeControls(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()
-	c := newCluster(t, 3, 15)
+	c := newCluster(t, 3, 15, controlWindow)
 	for i, control := range []struct {
 		name string
 

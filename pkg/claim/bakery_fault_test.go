@@ -64,7 +64,7 @@ func faults() []fault {
 func TestBakery_HolderDetectsLossFirst(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()
-	c := newCluster(t, 3, 15)
+	c := newCluster(t, 3, 15, faultWindow)
 	first := open(t, claim.Config{Mode: claim.ModeBakery, DSN: c.dsns()[0], Window: faultWindow})
 	next := open(t, claim.Config{Mode: claim.ModeBakery, DSN: c.dsns()[1], Window: faultWindow})
 	held := acquire(t, first, "orders")
@@ -84,7 +84,7 @@ func TestBakery_SingleFaults(t *testing.T) {
 	for m, major := range []int{15, 18} {
 		t.Run(fmt.Sprintf("PostgreSQL %d", major), func(t *testing.T) {
 			t.Parallel()
-			c := newCluster(t, 3, major)
+			c := newCluster(t, 3, major, faultWindow)
 			for i, f := range faults() {
 				// The sample runs each fault on one of the two versions.
 				if sampled := i%2 == m; !sampled && !testenv.FullSweeps {

@@ -21,7 +21,7 @@ func TestBakery_SingleFaultsLong(t *testing.T) {
 	for _, major := range []int{15, 18} {
 		t.Run(fmt.Sprintf("PostgreSQL %d", major), func(t *testing.T) {
 			t.Parallel()
-			c := newCluster(t, 3, major)
+			c := newCluster(t, 3, major, productionWindow)
 			full := []fault{{name: "client paused for a minute", run: pauseHolderProcess(30 * time.Second), delays: hold(2 * time.Millisecond)}}
 			for _, duration := range []time.Duration{10 * time.Second, 30 * time.Second} {
 				for name, p := range map[string]writerDelays{"short holds": hold(2 * time.Millisecond), "long holds": hold(6 * time.Second)} {
@@ -56,5 +56,5 @@ func sustainedFaultFor(inject injector, duration time.Duration) func(t *testing.
 
 func TestBakery_RandomFaultsLong(t *testing.T) {
 	t.Parallel()
-	newCluster(t, 3, 15).runRandomFaults(t, 10*time.Minute, faultWindow)
+	newCluster(t, 3, 15, faultWindow).runRandomFaults(t, 10*time.Minute, faultWindow)
 }

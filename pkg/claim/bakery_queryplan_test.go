@@ -35,9 +35,9 @@ func TestQueries_NoJITOrParallelPlans(t *testing.T) {
 
 	sql := dbs[1].Conn(t)
 	var ticket int64
-	require.NoError(t, sql.QueryRow(t.Context(), "CALL bakery.acquire('plain', 'SQL')").Scan(&ticket))
+	require.NoError(t, sql.QueryRow(t.Context(), "CALL bakery.acquire('lake\"s\".\"plain\"', 'SQL')").Scan(&ticket))
 
-	_, err := sql.Exec(t.Context(), "SELECT bakery.keep($1), bakery.release('plain', $1)", ticket)
+	_, err := sql.Exec(t.Context(), "SELECT bakery.keep($1), bakery.release('lake\"s\".\"plain\"', $1)", ticket)
 	require.NoError(t, err)
 	log, err := os.ReadFile(server.LogPath())
 	require.NoError(t, err)

@@ -18,7 +18,7 @@ import (
 func TestBakery_RandomFaults(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()
-	newCluster(t, 3, 18).runRandomFaults(t, 30*time.Second, faultWindow)
+	newCluster(t, 3, 18, faultWindow).runRandomFaults(t, 30*time.Second, faultWindow)
 }
 
 // faultScheduler injects random faults into a workload, at most one per server at a time.

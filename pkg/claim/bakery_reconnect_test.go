@@ -17,7 +17,7 @@ import (
 func TestBakery_ReconnectDuringClaim(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()
-	c := newCluster(t, 3, 15)
+	c := newCluster(t, 3, 15, controlWindow)
 	t.Run("release before the commit deadline", func(t *testing.T) { c.testEarlyRelease(t, "early_release") })
 	t.Run("isolated waiter reconnects", func(t *testing.T) { c.testWaiterReconnects(t, "reconnect") })
 }

@@ -212,10 +212,20 @@ func (s *bakerySession) insertClaim(ctx context.Context) error {
 	sent := s.server.cfg.Now()
 	clear(s.sent)
 	clear(s.acked)
-	err := s.queryValue(ctx, "insert claim", &s.ticket, "SELECT bakery.claim($1::text, $2::text)", s.key.String(), s.server.holder)
-	if err != nil {
-		return err
+
+	// The window cannot change while the claim exists, so it is read after the insert.
+	const insertSQL = "SELECT bakery.claim($1::text, $2::text), (SELECT " + windowMicrosSQL + " FROM bakery.node() n)"
+	ctx, cancel := s.statementContext(ctx)
+	defer cancel()
+	var micros int64
+	if err := s.conn.QueryRow(ctx, insertSQL, s.key.String(), s.server.holder).Scan(&s.ticket, &micros); err != nil {
+		return fmt.Errorf("insert claim: %w", err)
 	}
+	if window := time.Duration(micros) * time.Microsecond; window != s.server.cfg.Window {
+		return &SetupError{What: fmt.Sprintf("the mesh's window changed from %s to %s", s.server.cfg.Window, window), Where: s.server.address,
+			Hint: "restart this process"}
+	}
+
 	s.sent[0], s.lastPoke = sent, sent
 	return nil
 }

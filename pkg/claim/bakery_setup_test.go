@@ -11,6 +11,7 @@ import (
 	"compactor/internal/testenv"
 	"compactor/pkg/claim"
 	"compactor/pkg/claim/bakery"
+	"compactor/pkg/claim/claimtest"
 )
 
 func TestBakery_SetupErrors(t *testing.T) {
@@ -20,7 +21,7 @@ func TestBakery_SetupErrors(t *testing.T) {
 	cfg := func(dsn string) claim.Config { return claim.Config{Mode: claim.ModeBakery, DSN: dsn} }
 	require.ErrorContains(t, requireSetupError(t, cfg(db.Role(t, "nobody"))), "GRANT bakery_writer TO")
 	require.ErrorContains(t, requireSetupError(t, cfg(testenv.PgBouncer(t, db, "transaction"))), "pooler")
-	require.ErrorContains(t, requireSetupError(t, claim.Config{Mode: claim.ModeBakery, DSN: db.DSN, Window: time.Millisecond, DeadPeer: "bogus"}), `"bogus"`)
+	require.ErrorContains(t, requireSetupError(t, claim.Config{Mode: claim.ModeBakery, DSN: db.DSN, DeadPeer: "bogus"}), `"bogus"`)
 	db.Exec(t, "REVOKE pg_read_all_stats FROM bakery_owner")
 	require.ErrorContains(t, requireSetupError(t, cfg(db.DSN)), "GRANT pg_read_all_stats TO bakery_owner")
 	db.Exec(t, "GRANT pg_read_all_stats TO bakery_owner", "UPDATE bakery.self SET state = 'leaving'")
@@ -89,7 +90,7 @@ func TestBakery_TwoNodeDeadPeerPolicies(t *testing.T) {
 	t.Parallel()
 	server := testenv.NewPostgres(t, testenv.PostgresOptions{})
 	deadServer := testenv.NewPostgres(t, testenv.PostgresOptions{})
-	plan := bakery.Plan{Nodes: []bakery.Node{{Name: "n1", DSN: server.DSN("postgres")}, {Name: "n2", DSN: deadServer.DSN("postgres")}}}
+	plan := bakery.Plan{Window: 2 * time.Second, Nodes: []bakery.Node{{Name: "n1", DSN: server.DSN("postgres")}, {Name: "n2", DSN: deadServer.DSN("postgres")}}}
 	_, err := bakery.Install(t.Context(), plan)
 	require.NoError(t, err)
 	deadServer.Kill9(t)
@@ -111,11 +112,26 @@ func TestBakery_TwoNodeDeadPeerPolicies(t *testing.T) {
 	require.NoError(t, acquireWithPolicy(claim.DeadPeerEscape, livenessTimeout), "the escape policy skips the dead peer")
 }
 
+// A process that has read the former window must not acquire a claim with it.
+func TestBakery_RejectsChangedWindow(t *testing.T) {
+	db := testenv.Postgres(t)
+	claimtest.InstallBakery(t, db.DSN)
+	cfg := claim.Config{Mode: claim.ModeBakery, DSN: db.DSN}
+	earlier := open(t, cfg)
+	setWindow(t, time.Minute, db)
+
+	_, err := earlier.Acquire(t.Context(), keyOf("orders"), claim.AcquireOptions{})
+	require.ErrorContains(t, err, "the mesh's window changed from 20s to 1m0s")
+	deadline, err := acquire(t, open(t, cfg), "orders").Verify(t.Context())
+	require.NoError(t, err)
+	require.WithinDuration(t, time.Now().Add(30*time.Second), deadline, 5*time.Second)
+}
+
 // Two of four nodes are not a majority.
 func TestBakery_EvenSplitBlocksBothHalves(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()
-	c := newCluster(t, 4, 15)
+	c := newCluster(t, 4, 15, 3*time.Second)
 	for _, a := range []int{0, 1} {
 		for _, b := range []int{2, 3} {
 			c.partition(a, b)
@@ -124,7 +140,7 @@ func TestBakery_EvenSplitBlocksBothHalves(t *testing.T) {
 
 	results := make(chan error, 2)
 	for _, node := range []int{0, 2} {
-		claimer := open(t, claim.Config{Mode: claim.ModeBakery, DSN: c.plan.Nodes[node].DSN, Window: 2 * time.Second})
+		claimer := open(t, claim.Config{Mode: claim.ModeBakery, DSN: c.plan.Nodes[node].DSN})
 		go func() {
 			_, err := claimer.Acquire(context.WithoutCancel(t.Context()), keyOf("split"), claim.AcquireOptions{Timeout: 8 * time.Second})
 			results <- err
@@ -134,7 +150,7 @@ func TestBakery_EvenSplitBlocksBothHalves(t *testing.T) {
 	require.ErrorIs(t, <-results, claim.ErrHeld)
 
 	c.heal()
-	c.requireEmpty(t, keyOf("split"), 4*time.Second)
+	c.requireEmpty(t, keyOf("split"))
 }
 
 // The server ends the session of a paused holder, and another writer enters. The first holder
@@ -143,6 +159,7 @@ func TestBakery_PausedHolderLosesClaim(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()
 	dbs := bakeryMesh(t, 3, 15)
+	setWindow(t, participantWindow, dbs...)
 	p := startParticipant(t, participantSpec{Mode: claim.ModeBakery, DSN: dbs[0].DSN, Table: "process"})
 	p.expect(t, "held")
 	require.NoError(t, p.cmd.Process.Signal(syscall.SIGSTOP))
@@ -166,6 +183,7 @@ func TestBakery_RenewsLease(t *testing.T) {
 	t.Parallel()
 	dbs := bakeryMesh(t, 3, 18)
 	const window = 6 * time.Second
+	setWindow(t, window, dbs...)
 	holder := open(t, claim.Config{Mode: claim.ModeBakery, DSN: dbs[0].DSN, Window: window})
 	waiter := open(t, claim.Config{Mode: claim.ModeBakery, DSN: dbs[1].DSN, Window: window})
 	held, err := holder.Acquire(t.Context(), keyOf("long"), claim.AcquireOptions{})

@@ -23,6 +23,17 @@ func bakeryMesh(tb testing.TB, nodes, major int) []*testenv.Database {
 	return bakeryMeshOn(tb, testenv.NewPostgres(tb, testenv.PostgresOptions{Major: major}), nodes)
 }
 
+// setWindow changes the window of an idle mesh, whose nodes must be named n1, n2 and so on.
+func setWindow(tb testing.TB, window time.Duration, dbs ...*testenv.Database) {
+	tb.Helper()
+	plan := bakery.Plan{Window: window}
+	for i, db := range dbs {
+		plan.Nodes = append(plan.Nodes, bakery.Node{Name: fmt.Sprintf("n%d", i+1), DSN: db.DSN})
+	}
+	_, err := bakery.Install(tb.Context(), plan)
+	require.NoError(tb, err)
+}
+
 // bakeryMeshOn is like bakeryMesh but uses an existing server.
 func bakeryMeshOn(tb testing.TB, server *testenv.PostgresServer, nodes int) []*testenv.Database {
 	tb.Helper()
@@ -61,11 +72,11 @@ func TestConformance_BakeryMesh(t *testing.T) {
 func bakeryHarness(db *testenv.Database) harness {
 	return harness{
 		Config: func(_ testing.TB, holder string) claim.Config {
-			return claim.Config{Mode: claim.ModeBakery, DSN: db.DSN, Holder: holder, Window: 10 * time.Second}
+			return claim.Config{Mode: claim.ModeBakery, DSN: db.DSN, Holder: holder}
 		},
 		Revoke:         func(tb testing.TB, c *claim.Claim) { terminateLockHolder(tb, db, bakeryKeySQL, c.Reference()) },
 		QueueLength:    func(tb testing.TB, key claim.Key) int { return countLockers(tb, db, bakeryKeySQL, key.String()) },
-		VerifyValidity: 5 * time.Second,
+		VerifyValidity: 10 * time.Second,
 	}
 }
 

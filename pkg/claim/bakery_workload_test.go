@@ -98,7 +98,7 @@ func (s *workload) stopAndCheck(t *testing.T) {
 	}
 
 	expectedRejections := s.catalog.requireSerialized(t)
-	s.requireEmpty(t, s.key, s.window)
+	s.requireEmpty(t, s.key)
 	s.requireValidTrace(t)
 	t.Logf("%d commits, %d rejected because the claim was lost in flight; the fault lasted %s", s.catalog.commitCount(), expectedRejections, faultEnd.Sub(s.faultStart).Round(time.Millisecond))
 	if len(s.unaffectedNodes()) > 0 {

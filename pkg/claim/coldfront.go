@@ -126,6 +126,10 @@ func (c *coldFrontClaimer) Acquire(ctx context.Context, key Key, opts AcquireOpt
 	if err != nil {
 		return nil, acquireError(ctx, key, err)
 	}
+	if err := c.server.awaitFormerHolders(ctx, conn, key, waitOptions{AcquireOptions: opts, started: started}); err != nil {
+		c.server.close(ctx, conn)
+		return nil, acquireError(ctx, key, err)
+	}
 
 	held, err := c.enter(ctx, conn, key, waitOptions{AcquireOptions: opts, started: started})
 	if err != nil {

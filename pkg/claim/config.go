@@ -49,9 +49,9 @@ type Config struct {
 	Logger zerolog.Logger
 	// DeadPeer is the policy for unresponsive nodes in bakery mode. The default is DeadPeerQuorum.
 	DeadPeer DeadPeer
-	// Window is how long a peer must be silent before bakery mode may skip it. The lease, and thus
-	// the time allowed for a commit, is half of it. The default is 20s and the minimum is 1s. All
-	// writers of a mesh must use the same value.
+	// Window is the window that the mesh is expected to have in bakery mode; Open fails if it has
+	// another. Zero accepts any. The window is how long a peer must be silent before it may be
+	// skipped. The lease, and thus the time allowed for a commit, is half of it.
 	Window time.Duration
 	// Timing overrides timeouts and intervals. Zero fields use their defaults.
 	Timing Timing
@@ -63,7 +63,7 @@ type Config struct {
 // Timing holds a claim's timeouts and intervals. The defaults suit production use.
 type Timing struct {
 	// Lease is how long the server keeps the claim of an idle client; default 30s. It must be at
-	// least twice Probe. Bakery mode raises it to at least half of Config.Window.
+	// least twice Probe. Bakery mode raises it to at least half of the window.
 	Lease time.Duration
 	// Probe is the interval between lease renewals; default 5s.
 	Probe time.Duration
@@ -77,7 +77,7 @@ type Timing struct {
 	Release time.Duration
 	// Grace is how long work may continue after the claim is lost; default 0. Other writers stay
 	// blocked during that time, unless the session was terminated externally. The maximum is half
-	// of Lease, or half of Config.Window in bakery mode.
+	// of Lease, or half of the window in bakery mode.
 	Grace time.Duration
 	// Monitor is how often a waiter looks up the current holder; default 1s.
 	Monitor time.Duration
@@ -101,7 +101,7 @@ func (t Timing) withDefaults() Timing {
 
 func (c Config) withDefaults() Config {
 	c.Timing = c.Timing.withDefaults()
-	c.Pooler, c.DeadPeer, c.Window = cmp.Or(c.Pooler, PoolerReject), cmp.Or(c.DeadPeer, DeadPeerQuorum), cmp.Or(c.Window, defaultWindow)
+	c.Pooler, c.DeadPeer = cmp.Or(c.Pooler, PoolerReject), cmp.Or(c.DeadPeer, DeadPeerQuorum)
 	if c.Now == nil {
 		c.Now = time.Now
 	}
@@ -143,9 +143,6 @@ func (c Config) validate() error {
 	}
 	if c.DeadPeer != DeadPeerQuorum && c.DeadPeer != DeadPeerWait && c.DeadPeer != DeadPeerEscape {
 		add("claim dead_peer %q is not one of quorum, wait, escape", string(c.DeadPeer))
-	}
-	if c.Window < time.Second {
-		add("claim window %s is shorter than 1s", c.Window)
 	}
 	if t := c.Timing; t.Probe <= 0 || t.Lease < 2*t.Probe {
 		add("claim lease %s is shorter than two probes of %s", t.Lease, t.Probe)

@@ -67,6 +67,8 @@
 //	connection is reset            lost immediately           immediately
 //	session is terminated          lost immediately           immediately
 //	PostgreSQL restarts            lost immediately           immediately
+//	standby is promoted            lost within one lease of   one lease after the promotion
+//	                               the old primary's failure
 //	waiter is killed               -                          it leaves the queue within 5s; on a
 //	                                                          ColdFront mesh, when its turn comes
 //	waiter is paused               -                          one lease after its turn comes
@@ -89,14 +91,15 @@
 // [ModeBakery] runs a variant of Lamport's bakery algorithm on a mesh of plain PostgreSQL nodes. A
 // writer first queues for a node-local lock. It then inserts a row with a numbered ticket, which
 // replicates to the peers. The peers acknowledge claims in ticket order. The claim is granted when
-// each peer has acknowledged it or is known to be dead. The lease is half of Config.Window: a writer
+// each peer has acknowledged it or is known to be dead. The lease is half of the mesh's window: a writer
 // that has no contact with a majority for that long loses its claim. Package
 // [compactor/pkg/claim/bakery] installs the schema and defines the protocol's terms.
 //
 // [ModeAdvisory] takes a session-level advisory lock on one PostgreSQL server. [ModeFile] locks a
 // local file with flock(2). [ModeNone] takes no lock. [ModeAuto] selects coldfront or bakery,
-// whichever is installed, and advisory on plain PostgreSQL. It fails if both are installed or an
-// installation is unusable. It requires a DSN and never selects ModeNone.
+// whichever is installed, and advisory on plain PostgreSQL. It fails if both are installed, if an
+// installation is unusable or in another database of the server, or if the database was removed from
+// a mesh. It requires a DSN and never selects ModeNone.
 //
 // # Keys
 //

@@ -110,6 +110,17 @@ func (e *SetupError) Error() string {
 // Unwrap returns the underlying error.
 func (e *SetupError) Unwrap() error { return e.Err }
 
+// GraceError is the cause of the *SetupError for a Timing.Grace that is too long.
+type GraceError struct {
+	// Max is the longest valid grace period.
+	Max time.Duration
+}
+
+// Error names the limit.
+func (e *GraceError) Error() string {
+	return fmt.Sprintf("a lost claim blocks the next writer for only %s", e.Max)
+}
+
 // roundDuration rounds d for display.
 func roundDuration(d time.Duration) time.Duration {
 	if d >= time.Second {

@@ -20,7 +20,7 @@ const DefaultCatalogAlias = "ice"
 // catalog returns rather than user input.
 type Key struct {
 	// Realm distinguishes tables with the same name in different warehouses that share one
-	// PostgreSQL database. It must not contain a double quote.
+	// PostgreSQL database. It must not contain a double quote. Bakery mode requires it.
 	Realm string
 	// Namespace holds the namespace levels, outermost first. It must not be empty.
 	Namespace []string

@@ -37,7 +37,7 @@ func OpenMesh(ctx context.Context, cfg Config) (*Mesh, error) {
 	}
 	switch {
 	case !info.hasBakery:
-		return nil, &SetupError{What: "schema bakery is not installed", Where: server.address, Hint: "run: compactor claim install", Err: ErrNoMesh}
+		return nil, server.bakeryMissingError(ErrNoMesh)
 	case info.hasColdFront && cfg.Mode == ModeAuto:
 		return nil, &SetupError{What: "both ColdFront and the bakery schema are installed", Where: server.address,
 			Hint: "set claim.mode to bakery to select the bakery", Err: ErrNoMesh}

@@ -50,7 +50,7 @@ func TestOpen_NeverFallsBack(t *testing.T) {
 }
 
 func TestOpen_AutoSelectsAdvisory(t *testing.T) {
-	db := testenv.Postgres(t)
+	db := testenv.NewPostgres(t, testenv.PostgresOptions{}).Database(t) // Other tests install the bakery on the shared server.
 	auto := open(t, claim.Config{Mode: claim.ModeAuto, DSN: db.DSN})
 	require.Equal(t, claim.ModeAdvisory, auto.Mode())
 
@@ -63,7 +63,7 @@ func TestOpen_AutoSelectsAdvisory(t *testing.T) {
 
 // A role without permissions must not mistake the database for plain PostgreSQL.
 func TestOpen_AutoRejectsUnusableInstallation(t *testing.T) {
-	db := testenv.Postgres(t)
+	db := testenv.NewPostgres(t, testenv.PostgresOptions{}).Database(t)
 	cfg := claim.Config{Mode: claim.ModeAuto, DSN: db.Role(t, "unprivileged")}
 
 	for schema, wantErr := range map[string]string{"bakery": "bakery", "coldfront": "no claim function", "spock": "other Spock nodes"} {
@@ -74,16 +74,49 @@ func TestOpen_AutoRejectsUnusableInstallation(t *testing.T) {
 	require.Equal(t, claim.ModeAdvisory, open(t, cfg).Mode())
 }
 
-func TestOpen_AdvisoryWarnsAboutInstalledMode(t *testing.T) {
-	db := testenv.Postgres(t)
-	var logged bytes.Buffer
-	cfg := claim.Config{Mode: claim.ModeAdvisory, DSN: db.DSN, Logger: zerolog.New(zerolog.SyncWriter(&logged))}
-	open(t, cfg)
-	require.Empty(t, logged.String())
+func TestOpen_AdvisoryRejectsInstalledMode(t *testing.T) {
+	for _, mode := range []claim.Mode{claim.ModeColdFront, claim.ModeBakery} {
+		db := testenv.Postgres(t)
+		cfg := claim.Config{Mode: claim.ModeAdvisory, DSN: db.DSN}
+		earlier := open(t, cfg)
 
-	claimtest.InstallColdFront(t, db.DSN)
-	open(t, cfg)
-	require.Contains(t, logged.String(), "all writers must use the same mode")
+		installMode(t, db, mode)
+		require.ErrorContains(t, requireSetupError(t, cfg), "an advisory lock would not exclude")
+		_, err := earlier.Acquire(t.Context(), keyOf("orders"), claim.AcquireOptions{})
+		require.ErrorContains(t, err, "an advisory lock would not exclude")
+	}
+}
+
+// A role without permissions detects an installation in another database of the server.
+func TestOpen_AutoRejectsOtherDatabase(t *testing.T) {
+	t.Parallel()
+	server := testenv.NewPostgres(t, testenv.PostgresOptions{})
+	installed, plain := server.Database(t), server.Database(t)
+	named := plain.Role(t, "unprivileged")
+	inDefault := strings.Replace(named, "/"+plain.Name, "/postgres", 1)
+	requireRejected := func(t *testing.T, dsn, want string) {
+		t.Helper()
+		err := requireSetupError(t, claim.Config{Mode: claim.ModeAuto, DSN: dsn})
+		require.ErrorContains(t, err, want)
+		require.Contains(t, err.Hint, "set claim.mode to advisory")
+		open(t, claim.Config{Mode: claim.ModeAdvisory, DSN: dsn})
+	}
+
+	t.Run("bakery", func(t *testing.T) {
+		claimtest.InstallBakery(t, installed.DSN)
+		for _, dsn := range []string{named, inDefault, server.DSN("")} {
+			requireRejected(t, dsn, "the bakery is in database "+installed.Name)
+		}
+	})
+	for _, dsn := range []string{named, inDefault, installed.DSN} {
+		require.Equal(t, claim.ModeAdvisory, open(t, claim.Config{Mode: claim.ModeAuto, DSN: dsn}).Mode(), "the only node was uninstalled")
+	}
+
+	installed.Exec(t, "CREATE SCHEMA coldfront", "CREATE FUNCTION coldfront._claim_iceberg_external(text) RETURNS void LANGUAGE sql AS ''")
+	requireRejected(t, inDefault, "ColdFront is set up for database "+installed.Name)
+	requireRejected(t, withParam(t, named, "coldfront.warehouse", "lake"), "ColdFront is set up on this server")
+	installed.Exec(t, "ALTER DATABASE "+installed.Name+" SET coldfront.warehouse = 'lake'")
+	requireRejected(t, named, "ColdFront is set up for database "+installed.Name)
 }
 
 func TestOpen_KeepsNoConnection(t *testing.T) {

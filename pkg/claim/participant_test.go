@@ -25,7 +25,7 @@ const participantEnv = "CLAIM_TEST_PARTICIPANT"
 // participantName is the holder name of a participant.
 const participantName = "participant"
 
-// participantWindow is the window in bakery mode. All writers of a mesh must use the same value.
+// participantWindow is the window in bakery mode.
 const participantWindow = 4 * time.Second
 
 // participantSpec configures a participant subprocess.

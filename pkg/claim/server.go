@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
+	"time"
 	"unicode/utf8"
 
 	"github.com/jackc/pgx/v5"
@@ -27,12 +29,15 @@ const (
 	transactionTimeoutVersion = 170000
 )
 
-// pgServer opens connections to the PostgreSQL server that holds the claims. It is immutable.
+// pgServer opens connections to the PostgreSQL server that holds the claims. It is safe for
+// concurrent use.
 type pgServer struct {
 	cfg        Config
 	connConfig *pgx.ConnConfig
 	address    string
 	holder     string
+	// promotionSeen is when this process first found a promotion of unknown age, or nil.
+	promotionSeen atomic.Pointer[time.Time]
 }
 
 // serverInfo describes the server and the privileges of one connection.
@@ -84,18 +89,18 @@ func newServer(cfg Config) (*pgServer, error) {
 }
 
 // checkGrace rejects a grace period longer than the time for which a lost claim can be retained.
-// ModeAuto is checked after it has been resolved.
+// ModeAuto is checked after it has been resolved, and ModeBakery once the window is known.
 func (c Config) checkGrace() error {
 	maxGrace := c.Timing.Lease / 2
 	if c.Mode == ModeBakery {
 		maxGrace = c.Window / 2
 	}
-	if c.Mode == ModeAuto || c.Timing.Grace <= maxGrace {
+	if c.Mode == ModeAuto || maxGrace == 0 || c.Timing.Grace <= maxGrace {
 		return nil
 	}
 	return &SetupError{
-		What: fmt.Sprintf("grace period of %s is too long: a lost claim blocks the next writer for only %s", c.Timing.Grace, maxGrace),
-		Hint: "shorten it (claim exec --grace), or in bakery mode raise claim.window",
+		What: fmt.Sprintf("grace period of %s is too long", c.Timing.Grace), Err: &GraceError{Max: maxGrace},
+		Hint: "shorten it (claim exec --grace), or in bakery mode raise the mesh's window",
 	}
 }
 

@@ -199,16 +199,26 @@ func TestSession_OverridesRoleTimeouts(t *testing.T) {
 	}
 }
 
+// installMode installs what a claim mode needs on one node.
+func installMode(t *testing.T, db *testenv.Database, mode claim.Mode) {
+	t.Helper()
+	if mode == claim.ModeColdFront {
+		claimtest.InstallColdFront(t, db.DSN)
+	}
+	if mode == claim.ModeBakery {
+		claimtest.InstallBakery(t, db.DSN)
+	}
+}
+
 func TestSession_OverridesTransactionTimeout(t *testing.T) {
 	testenv.Integration(t)
 	server := testenv.NewPostgres(t, testenv.PostgresOptions{Major: 18})
-	db := server.Database(t)
-	claimtest.InstallColdFront(t, db.DSN)
-	claimtest.InstallBakery(t, db.DSN)
-	db.Exec(t, "ALTER DATABASE "+db.Name+" SET transaction_timeout = '1s'")
 
 	for _, mode := range []claim.Mode{claim.ModeColdFront, claim.ModeAdvisory, claim.ModeBakery} {
 		t.Run(string(mode), func(t *testing.T) {
+			db := server.Database(t)
+			installMode(t, db, mode)
+			db.Exec(t, "ALTER DATABASE "+db.Name+" SET transaction_timeout = '1s'")
 			held := acquire(t, open(t, claim.Config{Mode: mode, DSN: db.DSN}), "orders")
 			next := make(chan error, 1)
 			waiter := open(t, claim.Config{Mode: mode, DSN: db.DSN})
@@ -280,8 +290,9 @@ func TestClaim_GracePeriod(t *testing.T) {
 	claimtest.InstallBakery(t, other.DSN)
 	timing := fastTiming()
 	timing.Lease, timing.Grace = 10*time.Second, 5*time.Second
+	setWindow(t, timing.Lease, other)
 
-	for mode, dsn := range map[claim.Mode]string{claim.ModeAdvisory: db.DSN, claim.ModeColdFront: db.DSN, claim.ModeBakery: other.DSN} {
+	for mode, dsn := range map[claim.Mode]string{claim.ModeAdvisory: testenv.Postgres(t).DSN, claim.ModeColdFront: db.DSN, claim.ModeBakery: other.DSN} {
 		for _, paused := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s, paused: %t", mode, paused), func(t *testing.T) {
 				t.Parallel()
@@ -338,6 +349,7 @@ func TestAcquire_StallAfterGrant(t *testing.T) {
 func TestAcquire_RetriesSlowStatement(t *testing.T) {
 	db := testenv.Postgres(t)
 	claimtest.InstallBakery(t, db.DSN)
+	setWindow(t, 2*time.Second, db)
 	for _, statement := range []string{"claim", "enter"} {
 		t.Run(statement, func(t *testing.T) {
 			proxy := testenv.NewTCPProxy(t, address(db.Server))
@@ -368,7 +380,7 @@ func TestAcquire_RequeuesAfterFailover(t *testing.T) {
 		t.Run(string(mode), func(t *testing.T) {
 			t.Parallel()
 			db := testenv.Postgres(t)
-			claimtest.InstallBakery(t, db.DSN)
+			installMode(t, db, mode)
 			old := testenv.NewTCPProxy(t, address(db.Server))
 			timing := fastTiming()
 			timing.Lease, timing.Connect = time.Minute, 2*time.Second
@@ -419,6 +431,7 @@ func TestRelease_TimesOutOnNetworkStall(t *testing.T) {
 func TestRelease_TimesOutWithLongWindow(t *testing.T) {
 	db := testenv.Postgres(t)
 	claimtest.InstallBakery(t, db.DSN)
+	setWindow(t, 2*time.Minute, db)
 	proxy := testenv.NewTCPProxy(t, address(db.Server))
 	cfg := claim.Config{Mode: claim.ModeBakery, DSN: withAddress(t, db.DSN, proxy.Addr), Window: 2 * time.Minute, Timing: claim.Timing{Release: time.Second}}
 	held := acquire(t, open(t, cfg), "orders")

@@ -224,6 +224,7 @@ func TestSignals_AllModes(t *testing.T) {
 	})
 	t.Run("bakery on three nodes", func(t *testing.T) {
 		dbs := bakeryMesh(t, 3, 15)
+		setWindow(t, participantWindow, dbs...)
 		h := singleServerHarness(claim.ModeBakery, dbs[0])
 		h.successors = append(h.successors, configFor(claim.ModeBakery, dbs[1]))
 		h.blockers["node 2"] = claimBlocker(configFor(claim.ModeBakery, dbs[1]))

@@ -44,10 +44,10 @@ func TestProtocol_NegativeControls(t *testing.T) {
 	forEachVersion(t, func(t *testing.T, m *mesh) {
 		for _, c := range controls {
 			t.Run(c.name, func(t *testing.T) {
-				require.True(t, c.propertyHolds(t, m, c.name+", intact"), "the scenario must pass with the protection")
+				require.True(t, c.propertyHolds(t, m, keyOf(c.name+", intact")), "the scenario must pass with the protection")
 				restore := m.weaken(t, c)
 				defer restore()
-				require.False(t, c.propertyHolds(t, m, c.name+", weakened"), "the scenario must fail without the protection")
+				require.False(t, c.propertyHolds(t, m, keyOf(c.name+", weakened")), "the scenario must fail without the protection")
 			})
 		}
 	})

@@ -30,6 +30,11 @@
 // after every member has reached the version that includes it. Consecutive versions differ by one
 // node, so their majorities overlap.
 //
+// # Window
+//
+// The window is how long a node must be silent before it may be skipped. Every node stores the same
+// value, and writers read it from their node. [Install] changes it only while no node has a claim.
+//
 // # Failure
 //
 // [Install] is idempotent and resumes after any error or crash. It changes nothing until every node

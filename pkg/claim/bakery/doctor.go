@@ -33,6 +33,7 @@ type examination struct {
 	*member
 	thresholds Thresholds
 	findings   []Finding
+	silent     map[string]bool // The peers that did not respond, by name.
 }
 
 func (e *examination) add(s Severity, code, remedy, format string, args ...any) {
@@ -58,7 +59,7 @@ func Examine(ctx context.Context, n Node, l Thresholds) ([]Finding, error) {
 	}
 	defer m.close(ctx)
 
-	e := &examination{member: m, thresholds: l.withDefaults()}
+	e := &examination{member: m, thresholds: l.withDefaults(), silent: map[string]bool{}}
 	if !m.installed || !m.joined {
 		e.add(Error, "not_installed", "compactor claim install", "the database is not a node of a mesh")
 		return e.findings, nil
@@ -76,7 +77,8 @@ func Examine(ctx context.Context, n Node, l Thresholds) ([]Finding, error) {
 		return nil, fmt.Errorf("prepare session on node %s: %w", m.Name, err)
 	}
 
-	steps := []func(context.Context) error{e.checkBasics, e.checkServerSettings, e.checkPublication, e.checkSubscriptions, e.checkSlots, e.checkOrphans, e.checkPeers}
+	// The links are checked after the peers, whose responses show whether a link works now.
+	steps := []func(context.Context) error{e.checkBasics, e.checkServerSettings, e.checkPublication, e.checkOrphans, e.checkPeers, e.checkSubscriptions, e.checkSlots}
 	for _, step := range steps {
 		if err := step(ctx); err != nil {
 			return e.findings, err
@@ -117,6 +119,9 @@ SELECT pg_backend_pid(), pg_has_role('bakery_owner', 'pg_read_all_stats', 'USAGE
 	}
 	if e.state != stateActive {
 		e.add(Error, "state", "run compactor claim install again, or finish the removal.", "the node is %s and takes no claims", e.state)
+	}
+	if e.window == 0 {
+		e.add(Error, "window", "compactor claim install", "a change of the window is unfinished, so the node takes no claims")
 	}
 	return nil
 }
@@ -170,6 +175,12 @@ func (e *examination) checkPeers(ctx context.Context) error {
 		return nil
 	}
 
+	var heartbeats string
+	err := e.queryRow(ctx, "read heartbeats", []any{&heartbeats}, "SELECT jsonb_object_agg(w.name, w.heartbeat)::text FROM bakery.waiting(0) w")
+	if err != nil {
+		return err
+	}
+
 	var id int64
 	sent := time.Now()
 	if err := e.queryRow(ctx, "contact peers", []any{&id}, "SELECT bakery.hello('bakery.doctor')"); err != nil {
@@ -185,32 +196,40 @@ func (e *examination) checkPeers(ctx context.Context) error {
 	})
 	slack := time.Since(sent)
 
-	err := e.checkResponses(ctx, id, slack)
+	err = e.checkResponses(ctx, id, slack, heartbeats)
 	if cleanupErr := e.exec(ctx, "delete the request to the peers", "SELECT bakery.goodbye()"); err == nil {
 		err = cleanupErr
 	}
 	return err
 }
 
-func (e *examination) checkResponses(ctx context.Context, id int64, slack time.Duration) error {
+// checkResponses evaluates the responses to a hello. heartbeats is a JSON object with each peer's
+// heartbeat before the hello.
+func (e *examination) checkResponses(ctx context.Context, id int64, slack time.Duration, heartbeats string) error {
 	rows, err := e.conn.Query(ctx, `
-SELECT w.name, w.poke IS NOT NULL, coalesce(w.membership, 0), coalesce(w.schema_version, 0),
+SELECT w.name, w.poke IS NOT NULL, coalesce(w.heartbeat <> $2::jsonb ->> w.name AND w.heartbeat NOT LIKE '%/none/%', false),
+       coalesce(w.membership, 0), coalesce(w.schema_version, 0),
        coalesce(extract(epoch FROM w.answered_at - clock_timestamp()), 0)::float8, (SELECT max(version) FROM bakery.migrations)
-  FROM bakery.waiting($1) w`, id)
+  FROM bakery.waiting($1) w`, id, heartbeats)
 	if err != nil {
 		return fmt.Errorf("read responses on node %s: %w", e.Name, err)
 	}
 
 	var name string
-	var responded bool
+	var responded, alive bool
 	var membership int64
 	var schema, localSchema int
 	var ahead float64
-	_, err = pgx.ForEachRow(rows, []any{&name, &responded, &membership, &schema, &ahead, &localSchema}, func() error {
+	_, err = pgx.ForEachRow(rows, []any{&name, &responded, &alive, &membership, &schema, &ahead, &localSchema}, func() error {
 		skew := time.Duration(ahead * float64(time.Second))
 		switch {
 		case !responded:
+			e.silent[name] = true
 			e.add(Error, "no_response", "check that node and both replication links to it.", "node %s did not respond within %s", name, e.thresholds.ResponseTime)
+			if alive {
+				e.add(Error, "one_way", failoverRemedy, "node %s receives this node's rows but sends none, as after its failover to a standby or a restore; "+
+					"it cannot be skipped, so writers on all nodes wait", name)
+			}
 			return nil
 		case membership != e.membership:
 			e.add(Error, "membership", "run compactor claim install (or the removal) again.", "node %s has membership version %d, this node %d", name, membership, e.membership)
@@ -283,8 +302,9 @@ func (e *examination) checkSubscription(ctx context.Context, peer, name string) 
 	case !s.ready:
 		e.add(Error, "subscription_copying", "wait, and read this server's log.", "the subscription to node %s has not copied every table", peer)
 	}
-	if s.errors > 0 {
-		e.add(Warning, "subscription_errors", "read this server's log; then SELECT pg_stat_reset_subscription_stats(oid) FROM pg_subscription WHERE subname = '"+name+"';",
+	// The counter never decreases, and every restart of the peer increments it.
+	if s.errors > 0 && e.silent[peer] {
+		e.add(Warning, "subscription_errors", "read this server's log.",
 			"the subscription to node %s has failed %s", peer, english.Plural(int(s.errors), "time", ""))
 	}
 
@@ -307,6 +327,9 @@ func originSQL(version int) string {
 	return "NULL::text"
 }
 
+// failoverRemedy restores the links of a promoted standby or a restored backup.
+const failoverRemedy = "compactor claim install, with every node listed at its current address"
+
 // checkSlots checks the replication slot for each peer.
 func (e *examination) checkSlots(ctx context.Context) error {
 	for _, peer := range slices.Sorted(maps.Keys(e.peers)) {
@@ -318,7 +341,8 @@ SELECT s.active, s.wal_status = 'lost' OR coalesce(to_jsonb(s) ->> 'invalidation
        coalesce(pg_wal_lsn_diff(pg_current_wal_lsn(), s.restart_lsn), 0)::bigint
   FROM pg_replication_slots s WHERE s.slot_name = $1`, slot).Scan(&active, &lost, &retained)
 		if errors.Is(err, pgx.ErrNoRows) {
-			e.add(Error, "slot_missing", "compactor claim install", "there is no replication slot for node %s", name)
+			e.add(Error, "slot_missing", failoverRemedy, "there is no replication slot for node %s, as after a failover to a standby or a restore; "+
+				"writers on all nodes may wait until this is repaired", name)
 			continue
 		}
 		if err != nil {

@@ -1,10 +1,12 @@
 package bakery
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/rs/zerolog"
 )
@@ -15,6 +17,10 @@ type Report struct {
 	Advice []Finding
 	// Upgraded lists the nodes whose schema changed. Added lists the new members, in order.
 	Upgraded, Added []string
+	// Changed lists what Install repaired or changed on the existing members, other than the schema.
+	Changed []Change
+	// Window is the mesh's window after Install.
+	Window time.Duration
 	// Membership is the resulting membership version of every node.
 	Membership int64
 }
@@ -28,7 +34,8 @@ type installer struct {
 }
 
 // Install joins the plan's nodes into one mesh. As needed, it creates the mesh, adds nodes, upgrades
-// the schema node by node and repairs links. Writers can keep acquiring claims while it runs.
+// the schema node by node and repairs links. Writers can keep acquiring claims while it runs, unless
+// it changes the window.
 //
 // It returns a *CheckError if a node fails a check, and ErrInvalidPlan if the plan omits a member. Nothing
 // is changed in either case. After any other error or cancellation, completed steps remain and the
@@ -40,6 +47,9 @@ func Install(ctx context.Context, plan Plan) (*Report, error) {
 	}
 	defer in.close(ctx)
 
+	if err := in.lock(ctx); err != nil {
+		return nil, err
+	}
 	if err := in.check(ctx); err != nil {
 		return nil, err
 	}
@@ -82,6 +92,31 @@ func (in *installer) close(ctx context.Context) {
 	}
 }
 
+// lock excludes other runs of Install until the sessions close, so that they cannot write different
+// windows. The membership claim cannot do that, because it needs working links and a window.
+func (in *installer) lock(ctx context.Context) error {
+	active, _ := in.splitActive()
+	if len(active) == 0 {
+		return nil
+	}
+
+	first := slices.MinFunc(active, func(a, b *member) int { return cmp.Compare(a.id, b.id) })
+	err := poll(ctx, in.Timeout, "another installation has finished", func(ctx context.Context) (locked bool, err error) {
+		err = first.queryRow(ctx, "lock the installation", []any{&locked}, "SELECT pg_try_advisory_lock(hashtextextended('bakery install', 0))")
+		return locked, err
+	})
+	if err != nil {
+		return err
+	}
+
+	for _, m := range in.members {
+		if err := m.reload(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // check runs the preflight checks on every node.
 func (in *installer) check(ctx context.Context) error {
 	var failed []Finding
@@ -109,7 +144,10 @@ func (in *installer) check(ctx context.Context) error {
 	if len(failed) > 0 {
 		return &CheckError{Findings: failed}
 	}
-	return in.checkMembers()
+	if err := in.checkMembers(); err != nil {
+		return err
+	}
+	return in.checkWindow(ctx)
 }
 
 // checkMembers compares the plan with the current membership.
@@ -187,14 +225,13 @@ func (in *installer) upgrade(ctx context.Context) error {
 
 // join creates the mesh if necessary, repairs the links between members and adds the new nodes.
 func (in *installer) join(ctx context.Context) error {
-	if !slices.ContainsFunc(in.members, func(m *member) bool { return m.state == stateActive }) {
-		if err := in.createMesh(ctx, in.members[0]); err != nil {
+	active, joining := in.splitActive()
+	if len(active) == 0 {
+		active, joining = joining[:1:1], joining[1:]
+		if err := in.createMesh(ctx, active[0]); err != nil {
 			return err
 		}
-	}
-
-	active, joining := in.splitActive()
-	if err := in.repair(ctx, active); err != nil {
+	} else if err := in.repair(ctx, active); err != nil {
 		return err
 	}
 
@@ -225,7 +262,7 @@ func (in *installer) createMesh(ctx context.Context, m *member) error {
 	if err := m.publish(ctx); err != nil {
 		return err
 	}
-	if err := m.exec(ctx, "activate", "UPDATE bakery.self SET state = 'active'"); err != nil {
+	if err := m.exec(ctx, "activate", "UPDATE bakery.self SET state = 'active', claim_window = $1", in.Window); err != nil {
 		return err
 	}
 

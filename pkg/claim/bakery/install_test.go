@@ -50,8 +50,9 @@ func requireHealthy(tb testing.TB, n bakery.Node) {
 }
 
 // requireUsable acquires and releases a claim on each node in turn.
-func (m *mesh) requireUsable(tb testing.TB, table string) {
+func (m *mesh) requireUsable(tb testing.TB, name string) {
 	tb.Helper()
+	table := keyOf(name)
 	for i := range m.plan.Nodes {
 		conn := m.session(tb, i)
 		ticket := acquire(tb, conn, table, m.plan.Nodes[i].Name)
@@ -104,7 +105,7 @@ func TestInstall_ResizesLiveMesh(t *testing.T) {
 	require.Equal(t, 1, queryValue[int](t, first, "SELECT node FROM bakery.registry WHERE table_name = 'x'"), "registrations of a removed node are inherited")
 
 	leavingConn := open(t, all[3].DSN)
-	_, err = leavingConn.Exec(t.Context(), "SELECT bakery.claim('x', 'leaver')")
+	_, err = leavingConn.Exec(t.Context(), `SELECT bakery.claim('lake"s"."x"', 'leaver')`)
 	require.ErrorContains(t, err, "leaving")
 	require.NoError(t, bakery.Uninstall(t.Context(), all[3], false))
 
@@ -160,7 +161,7 @@ func TestRemove_IgnoresDatabaseTimeouts(t *testing.T) {
 	testenv.Integration(t)
 	m := newMesh(t, 3, 18)
 	writer := m.session(t, 2)
-	ticket := acquire(t, writer, "t", "slow writer")
+	ticket := acquire(t, writer, keyOf("t"), "slow writer")
 	for _, name := range []string{"idle_session_timeout", "statement_timeout", "lock_timeout", "transaction_timeout"} {
 		for _, db := range m.dbs {
 			db.Exec(t, "ALTER DATABASE "+db.Name+" SET "+name+" = '1s'")
@@ -175,7 +176,7 @@ func TestRemove_IgnoresDatabaseTimeouts(t *testing.T) {
 	eventually(t, "the node is leaving", func() bool { return queryValue[string](t, writer, "SELECT state FROM bakery.self") == "leaving" })
 
 	mustExec(t, writer, "SELECT pg_sleep(2)")
-	mustExec(t, writer, "SELECT bakery.release('t', $1)", ticket)
+	mustExec(t, writer, `SELECT bakery.release('lake"s"."t"', $1)`, ticket)
 	require.NoError(t, <-removed)
 }
 
@@ -220,7 +221,7 @@ func TestInstall_ResyncsAfterFailover(t *testing.T) {
 
 	changes, _, err := bakery.Preview(t.Context(), m.plan)
 	require.NoError(t, err)
-	require.Equal(t, bakery.Change{Node: "n1", Text: "recreate the link from node n2 and copy its rows, because this node has lost its slots"}, changes[0])
+	require.Equal(t, bakery.Change{Node: "n1", Text: "recreate the link from node n2 and copy its rows, because this node lost its slots in a failover or restore"}, changes[0])
 
 	_, err = bakery.Install(t.Context(), m.plan)
 	require.NoError(t, err)
@@ -347,7 +348,7 @@ func TestInstall_ResumesAfterCrash(t *testing.T) {
 	_, _, err = bakery.Migrate(t.Context(), conn, steps)
 	require.NoError(t, err)
 	mustExec(t, conn, "INSERT INTO bakery.self (mesh, node, name, state, membership) VALUES ('main', 2, 'n2', 'joining', 2)")
-	_, err = conn.Exec(t.Context(), "SELECT bakery.claim('t', 'too early')")
+	_, err = conn.Exec(t.Context(), `SELECT bakery.claim('lake"s"."t"', 'too early')`)
 	require.ErrorContains(t, err, "joining")
 
 	m.plan.Nodes = both
@@ -362,7 +363,7 @@ func TestInstall_RepairsLostSlot(t *testing.T) {
 	m := newMesh(t, 3, 15)
 	a, b := m.session(t, 0), m.session(t, 1)
 	// Node 2 is disconnected and its slot is dropped, so it misses the release and keeps a stale row.
-	held := acquire(t, a, "stale", "a")
+	held := acquire(t, a, keyOf("stale"), "a")
 	eventually(t, "node 2 has received the claim", func() bool { return queryValue[int](t, b, "SELECT count(*)::int FROM bakery.claims") == 1 })
 
 	mustExec(t, b, "ALTER SUBSCRIPTION bakery_main_2_from_1 DISABLE")
@@ -371,7 +372,7 @@ func TestInstall_RepairsLostSlot(t *testing.T) {
 		return err == nil
 	})
 
-	mustExec(t, a, "SELECT bakery.release('stale', $1)", held)
+	mustExec(t, a, `SELECT bakery.release('lake"s"."stale"', $1)`, held)
 	require.Subset(t, findingCodes(t, m.plan.Nodes[0]), []string{"slot_missing", "no_response"})
 	require.Subset(t, findingCodes(t, m.plan.Nodes[1]), []string{"subscription_disabled"})
 
@@ -386,7 +387,7 @@ func TestInstall_RepairsLostSlot(t *testing.T) {
 func TestInstall_UpgradesLiveMesh(t *testing.T) {
 	m := newMesh(t, 2, 18)
 	holder := m.session(t, 0)
-	held := acquire(t, holder, "t", "holder")
+	held := acquire(t, holder, keyOf("t"), "holder")
 	steps, err := bakery.Migrations()
 	require.NoError(t, err)
 	next := m.plan
@@ -396,7 +397,7 @@ func TestInstall_UpgradesLiveMesh(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, []string{"n1", "n2"}, report.Upgraded)
 	require.True(t, queryValue[bool](t, holder, "SELECT bakery.holding($1)", held), "the claim survives the upgrade")
-	require.True(t, queryValue[bool](t, holder, "SELECT bakery.release('t', $1)", held))
+	require.True(t, queryValue[bool](t, holder, `SELECT bakery.release('lake"s"."t"', $1)`, held))
 	m.requireUsable(t, "t")
 
 	_, err = bakery.Install(t.Context(), m.plan)
@@ -407,7 +408,7 @@ func TestRemove_DeadNode(t *testing.T) {
 	testenv.Integration(t)
 	m := newMesh(t, 3, 15)
 	conn := m.session(t, 2)
-	dead := acquire(t, conn, "t", "dead")
+	dead := acquire(t, conn, keyOf("t"), "dead")
 	eventually(t, "node 1 has received the claim", func() bool {
 		return queryValue[bool](t, m.session(t, 0), "SELECT EXISTS (SELECT FROM bakery.claims WHERE ticket = $1)", dead)
 	})
@@ -427,9 +428,9 @@ func TestExamine_ReportsProblems(t *testing.T) {
 	mustExec(t, a, "ALTER PUBLICATION bakery SET (publish = 'insert, update, delete, truncate')")
 	mustExec(t, a, "REVOKE pg_read_all_stats FROM bakery_owner")
 	conn := m.session(t, 0)
-	mustExec(t, a, "INSERT INTO bakery.claims (node, ticket, table_name, pid, holder) VALUES (1, 1, 't', 1, 'nobody')")
+	mustExec(t, a, `INSERT INTO bakery.claims (node, ticket, table_name, pid, holder) VALUES (1, 1, 'lake"s"."t"', 1, 'nobody')`)
 	mustExec(t, a, "INSERT INTO bakery.acks VALUES (1, 2, 99)")
-	_, err := conn.Exec(t.Context(), "SELECT bakery.claim('t', 'x')")
+	_, err := conn.Exec(t.Context(), `SELECT bakery.claim('lake"s"."t"', 'x')`)
 	require.ErrorContains(t, err, "heartbeats")
 
 	_, err = bakery.Examine(t.Context(), m.plan.Nodes[0], bakery.Thresholds{})

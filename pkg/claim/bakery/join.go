@@ -54,7 +54,8 @@ func (in *installer) addNode(ctx context.Context, members []*member, joining *me
 			return fmt.Errorf("node %s has membership version %d, not %d", m.Name, m.membership, version)
 		}
 	}
-	if err := joining.exec(ctx, "activate", "UPDATE bakery.self SET state = 'active', membership = $1", version); err != nil {
+	err = joining.exec(ctx, "activate", "UPDATE bakery.self SET state = 'active', membership = $1, claim_window = $2", version, in.Window)
+	if err != nil {
 		return err
 	}
 	in.log.Info().Str("node", joining.Name).Int64("membership", version).Msg("node added")
@@ -157,7 +158,7 @@ func (in *installer) claimMembership(ctx context.Context, through *member) (func
 
 	var ticket int64
 	err = session.queryRow(ctx, "claim the membership", []any{&ticket}, fmt.Sprintf(
-		"CALL bakery.acquire('%s', 'compactor claim install', NULL, interval '%d ms', interval '1 hour')",
+		"CALL bakery.acquire('%s', 'compactor claim install', NULL, interval '%d ms')",
 		membershipTable, in.Timeout.Milliseconds()))
 	if err != nil {
 		session.close(ctx)

@@ -24,6 +24,7 @@ type member struct {
 	memberName string // The name stored in bakery.self.
 	membership int64  // Membership version.
 	peers      map[int]string
+	window     time.Duration // Zero while the window is being changed.
 }
 
 // Node states, as stored in bakery.self.
@@ -79,8 +80,11 @@ func (m *member) reload(ctx context.Context) error {
 		return nil
 	}
 
-	err = m.conn.QueryRow(ctx, "SELECT mesh, node, name, state, membership FROM bakery.self").
-		Scan(&m.mesh, &m.id, &m.memberName, &m.state, &m.membership)
+	// A schema without claim_window gets the default when it is migrated.
+	err = m.conn.QueryRow(ctx, `SELECT mesh, node, name, state, membership,
+       CASE WHEN to_jsonb(s) ? 'claim_window' THEN coalesce(to_jsonb(s) ->> 'claim_window', '0')::interval ELSE $1 END
+  FROM bakery.self s`, defaultWindow).
+		Scan(&m.mesh, &m.id, &m.memberName, &m.state, &m.membership, &m.window)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return nil
 	}

@@ -117,6 +117,9 @@ func waitUntil(tb testing.TB, limit time.Duration, what string, done func() bool
 	}
 }
 
+// keyOf returns a well-formed key.
+func keyOf(table string) string { return `lake"s"."` + table + `"` }
+
 // acquire inserts a claim, polls until it enters, and returns its ticket.
 func acquire(tb testing.TB, conn *pgx.Conn, table, holder string) int64 {
 	tb.Helper()

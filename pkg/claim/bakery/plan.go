@@ -30,6 +30,9 @@ type Plan struct {
 	Mesh string
 	// Nodes lists all nodes of the mesh, including the current members.
 	Nodes []Node
+	// Window is how long a node must be silent before writers may skip it. Their leases last half as
+	// long. The minimum is 1s. Zero keeps the mesh's window, or selects 20s for a new mesh.
+	Window time.Duration
 	// Timeout bounds each wait for a node or for the membership claim; default 1m.
 	Timeout time.Duration
 	// Logger receives one entry per change. The zero value logs nothing.
@@ -58,6 +61,7 @@ func (p Plan) withDefaults() (Plan, error) {
 		}
 		p.Migrations = steps
 	}
+	p.Window = p.Window.Truncate(time.Microsecond) // The precision of an interval.
 	p.Nodes = slices.Clone(p.Nodes)
 	for i := range p.Nodes {
 		p.Nodes[i].PeerDSN = cmp.Or(p.Nodes[i].PeerDSN, p.Nodes[i].DSN)
@@ -71,6 +75,9 @@ func (p Plan) validate() error {
 	add := func(format string, args ...any) { problems = append(problems, fmt.Errorf(format, args...)) }
 	if !meshName.MatchString(p.Mesh) {
 		add("mesh name %q is not 1 to 20 lower-case letters, digits and underscores", p.Mesh)
+	}
+	if p.Window != 0 && p.Window < time.Second {
+		add("window %s is shorter than 1s", p.Window)
 	}
 	if len(p.Nodes) == 0 {
 		add("a mesh needs at least one node")

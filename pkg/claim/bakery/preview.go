@@ -8,7 +8,7 @@ import (
 	"github.com/dustin/go-humanize/english"
 )
 
-// Change describes one action that Install, Remove or Uninstall would take.
+// Change describes one action of Install or Remove.
 type Change struct {
 	Node string `json:"node"`
 	Text string `json:"text"`
@@ -112,6 +112,9 @@ func (p *previewer) previewJoin(ctx context.Context) error {
 // previewRepair mirrors installer.repair.
 func (p *previewer) previewRepair(ctx context.Context, members []*member) error {
 	for _, m := range members {
+		if m.window != p.Window {
+			p.add(m, "set the window to %s", p.Window)
+		}
 		if exists, valid, err := m.publicationState(ctx); err != nil {
 			return err
 		} else if !exists {
@@ -153,7 +156,7 @@ func (l link) preview(ctx context.Context) (string, error) {
 	}
 
 	if l.recreate {
-		return fmt.Sprintf("recreate the link from node %s and copy its rows, because this node has lost its slots", l.from.Name), nil
+		return fmt.Sprintf("recreate the link from node %s and copy its rows, because this node lost its slots in a failover or restore", l.from.Name), nil
 	}
 	if slot != slotHealthy || !sub.exists {
 		return fmt.Sprintf("recreate the link from node %s and copy its rows (slot %s, subscription exists: %t)", l.from.Name, slot, sub.exists), nil
@@ -177,8 +180,11 @@ func (l link) preview(ctx context.Context) (string, error) {
 		fixes = append(fixes, "new connection string")
 	}
 
-	if len(fixes) == 0 {
+	if len(fixes) == 0 && sub.running {
 		return "", nil
+	}
+	if len(fixes) == 0 { // Only a superuser can tell whether the connection string is the cause.
+		return fmt.Sprintf("set the connection string of the subscription to node %s, which is not running", l.from.Name), nil
 	}
 	return fmt.Sprintf("alter the subscription to node %s: %s", l.from.Name, strings.Join(fixes, ", ")), nil
 }

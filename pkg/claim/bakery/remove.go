@@ -216,6 +216,9 @@ var ErrStillMember = errors.New("the node is still a member of a multi-node mesh
 //
 // It returns ErrStillMember if the node has peers, unless force is set. After a forced uninstall, the
 // peers wait for the node's acks until it is removed from the mesh.
+//
+// If the node had peers, the mesh may live on. Uninstall then leaves the empty schema bakery_removed,
+// which keeps claim mode auto from selecting an advisory lock that the mesh's writers do not take.
 func Uninstall(ctx context.Context, n Node, force bool) error {
 	m, err := connect(ctx, n)
 	if err != nil {
@@ -241,7 +244,13 @@ func Uninstall(ctx context.Context, n Node, force bool) error {
 	if err := m.exec(ctx, "drop publication", "DROP PUBLICATION IF EXISTS bakery"); err != nil {
 		return err
 	}
-	return m.exec(ctx, "drop schema", "DROP SCHEMA bakery CASCADE")
+
+	sql := "DROP SCHEMA bakery CASCADE"
+	if len(m.peers) > 0 { // Statements that are sent together run in one transaction.
+		sql += `; CREATE SCHEMA bakery_removed AUTHORIZATION bakery_owner;
+COMMENT ON SCHEMA bakery_removed IS 'This database was a bakery node. Drop this schema once no writer uses that mesh.'`
+	}
+	return m.exec(ctx, "drop schema", sql)
 }
 
 // splitLeaving returns the named node, or nil if it is not in the plan, and the remaining nodes.

@@ -21,8 +21,19 @@ func findMissingPeers(members []*member) (pairs []missingPeer) {
 	return pairs
 }
 
-// repair restores the members' peer lists, publications and links.
+// repair restores the members' window, peer lists, publications and links, and reports the changes.
 func (in *installer) repair(ctx context.Context, members []*member) error {
+	planned := &previewer{installer: in}
+	if err := planned.previewRepair(ctx, members); err != nil {
+		return err
+	}
+	in.report.Changed = planned.changes
+
+	// The window comes first: a restored node may have an old one, and takes claims once it is linked.
+	if err := in.changeWindow(ctx, members); err != nil {
+		return err
+	}
+
 	for _, pair := range findMissingPeers(members) {
 		if err := in.admitPeer(ctx, pair.node, pair.peer, max(pair.node.membership, pair.peer.membership)); err != nil {
 			return err

@@ -34,4 +34,5 @@ BEGIN
   END IF;
 END
 $$;
+DROP SCHEMA IF EXISTS bakery_removed; -- Left by the uninstallation of a former member.
 CREATE SCHEMA IF NOT EXISTS bakery AUTHORIZATION bakery_owner;

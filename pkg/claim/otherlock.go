@@ -1,0 +1,101 @@
+package claim
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+)
+
+// otherLockSQL reads catalogs that every role can see and that cover the whole server. pg_shdepend
+// lists the functions of bakery_owner in all databases.
+const otherLockSQL = `
+SELECT EXISTS (SELECT FROM pg_namespace WHERE nspname = 'bakery_removed'),
+       (SELECT string_agg(d.datname, ', ' ORDER BY d.datname) FROM pg_database d WHERE d.oid IN (
+          SELECT dbid FROM pg_shdepend WHERE refclassid = 'pg_authid'::regclass AND refobjid = to_regrole('bakery_owner')
+             AND classid = 'pg_proc'::regclass AND deptype = 'o')),
+       (SELECT string_agg(d.datname, ', ' ORDER BY d.datname) FROM pg_database d WHERE d.oid IN (
+          SELECT setdatabase FROM pg_db_role_setting, unnest(setconfig) AS line WHERE line LIKE 'coldfront.%')),
+       current_database(),
+       ARRAY(SELECT datname::text FROM pg_database WHERE datallowconn AND NOT datistemplate AND datname <> current_database()
+                AND has_database_privilege(oid, 'CONNECT') ORDER BY 1)`
+
+// checkNoOtherLock returns a *SetupError if a database without ColdFront or the bakery seems to have
+// been chosen by mistake, because the other writers would not take an advisory lock in it.
+func (s *pgServer) checkNoOtherLock(ctx context.Context) error {
+	var (
+		removed, coldFrontSettings bool
+		bakeryIn, coldFrontIn      *string
+		current                    string
+		others                     []string
+	)
+	err := s.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) (err error) {
+		if err = conn.QueryRow(ctx, otherLockSQL).Scan(&removed, &bakeryIn, &coldFrontIn, &current, &others); err == nil {
+			coldFrontSettings, err = hasColdFrontSettings(ctx, conn)
+		}
+		if err != nil {
+			return fmt.Errorf("look for ColdFront and the bakery at PostgreSQL %s: %w", s.address, err)
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+
+	// Connecting to every database is too slow and noisy for a DSN that names its database on purpose.
+	if isDefault := s.connConfig.Database == "" || current == "postgres"; isDefault && bakeryIn == nil && coldFrontIn == nil {
+		coldFrontIn = s.findColdFront(ctx, others)
+	}
+
+	const optIn = ", or set claim.mode to advisory if all writers of the tables use this database"
+	elsewhere := func(where string) error {
+		return &SetupError{What: fmt.Sprintf("%s, but is not installed in database %s", where, current), Where: s.address,
+			Hint: "name the database that the other writers use in the DSN" + optIn}
+	}
+	switch {
+	case removed:
+		return &SetupError{What: "this database was removed from a bakery mesh, whose writers take no advisory lock", Where: s.address,
+			Hint: "connect to a member of the mesh; if the mesh no longer exists, run DROP SCHEMA bakery_removed" + optIn}
+	case bakeryIn != nil:
+		return elsewhere("the bakery is in database " + *bakeryIn)
+	case coldFrontIn != nil:
+		return elsewhere("ColdFront is set up for database " + *coldFrontIn)
+	case coldFrontSettings:
+		return elsewhere("ColdFront is set up on this server")
+	}
+	return nil
+}
+
+// hasColdFrontSettings reports whether the server's configuration sets up ColdFront. Only a loaded
+// extension can hide a setting from a role.
+func hasColdFrontSettings(ctx context.Context, conn *pgx.Conn) (found bool, err error) {
+	err = conn.QueryRow(ctx, `SELECT concat(current_setting('coldfront.warehouse', true), current_setting('coldfront.lakekeeper_endpoint', true)) <> ''`).
+		Scan(&found)
+	if pgErr, ok := errors.AsType[*pgconn.PgError](err); ok && pgErr.Code == "42501" {
+		return true, nil
+	}
+	return found, err //nolint:wrapcheck // The caller names the server.
+}
+
+// findColdFront returns the first of the databases that has ColdFront's claim function, or nil. It
+// skips the databases that it cannot inspect within Timing.Connect in total.
+func (s *pgServer) findColdFront(ctx context.Context, databases []string) *string {
+	ctx, cancel := context.WithTimeout(ctx, s.cfg.Timing.Connect)
+	defer cancel()
+
+	for _, name := range databases {
+		other := &pgServer{cfg: s.cfg, connConfig: s.connConfig.Copy(), address: s.address}
+		other.connConfig.Database = name
+		var info serverInfo
+		err := other.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) (err error) {
+			info, err = other.inspect(ctx, conn)
+			return err
+		})
+		if err == nil && info.hasColdFront {
+			return &name
+		}
+	}
+	return nil
+}
