@@ -19,9 +19,14 @@ type testMesh []*testenv.Database
 
 func newMesh(t *testing.T) testMesh {
 	t.Helper()
+	return newMeshWithWindow(t, 0)
+}
+
+func newMeshWithWindow(t *testing.T, window time.Duration) testMesh {
+	t.Helper()
 	server := testenv.NewPostgres(t, testenv.PostgresOptions{Major: 18})
 	var nodes testMesh
-	var plan bakery.Plan
+	plan := bakery.Plan{Window: window}
 	for i := range 3 {
 		db := server.Database(t)
 		nodes = append(nodes, db)
@@ -104,14 +109,13 @@ func TestBakery_ClaimLost(t *testing.T) {
 		}
 	})
 
-	t.Run("network partition", func(t *testing.T) { m.testNetworkPartition(t) })
+	t.Run("network partition", func(t *testing.T) { newMeshWithWindow(t, 4*time.Second).testNetworkPartition(t) })
 }
 
 // testNetworkPartition stops replication to and from compactor's node. The claim is lost after half
-// of claim.window.
+// of the mesh's window.
 func (m testMesh) testNetworkPartition(t *testing.T) {
 	f := m.newFixture(t)
-	f.writeConfig(string(f.mode), "  window: 4s\n")
 	p := f.pauseInRewrite(false)
 	f.awaitClaims(1, true)
 

@@ -80,7 +80,7 @@ func meshFaults() []meshFault {
 				0: {"INSERT INTO bakery.hellos (node, id, table_name, pid) VALUES (1, -1000000, 'x', 1)"},
 			},
 			repair: map[int][]string{
-				1: {"ALTER TABLE bakery.hellos DROP CONSTRAINT broken", "SELECT pg_stat_reset_subscription_stats(oid) FROM pg_subscription WHERE subname = 'bakery_main_2_from_1'"},
+				1: {"ALTER TABLE bakery.hellos DROP CONSTRAINT broken"},
 				0: {"DELETE FROM bakery.hellos WHERE id = -1000000"},
 			},
 		},

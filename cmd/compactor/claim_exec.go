@@ -15,7 +15,6 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/urfave/cli/v2"
 
-	"compactor/internal/config"
 	"compactor/pkg/claim"
 )
 
@@ -39,7 +38,7 @@ func claimExecCommand(env environment) *cli.Command {
 		UsageText: "compactor claim exec [flags] TABLE -- COMMAND [argument...]",
 		Flags: append([]cli.Flag{
 			&cli.IntFlag{Name: "conflict-exit-code", Value: 1, Category: category, Usage: "exit with `STATUS` if --claim-timeout expires"},
-			&cli.DurationFlag{Name: graceFlag, Value: 5 * time.Second, Category: category, Usage: "if the claim is lost, wait `DURATION` between SIGTERM and SIGKILL; the default is shorter if claim.window is under 12s"},
+			&cli.DurationFlag{Name: graceFlag, Value: 5 * time.Second, Category: category, Usage: "if the claim is lost, wait `DURATION` between SIGTERM and SIGKILL; the default is shorter if the bakery's window is under 12s"},
 		}, claimFlagSet()...),
 		OnUsageError: func(c *cli.Context, err error, sub bool) error { return asExecFailure(onUsageError(c, err, sub)) },
 		Action: func(c *cli.Context) error {
@@ -172,13 +171,10 @@ func claimExec(ctx context.Context, c *cli.Context, env environment) error {
 
 // claimLossGracePeriod returns how long the command may keep running after the claim is lost: the grace
 // period plus killAllowance. It returns 0 for subcommands without a --grace flag.
-func claimLossGracePeriod(c *cli.Context, claim config.Claim) time.Duration {
+func claimLossGracePeriod(c *cli.Context) time.Duration {
 	grace, ok := c.Value(graceFlag).(time.Duration)
 	if !ok {
 		return 0
-	}
-	if !c.IsSet(graceFlag) {
-		grace = min(grace, max(0, time.Duration(claim.Window)/2-killAllowance))
 	}
 	return grace + killAllowance
 }

@@ -35,17 +35,18 @@ type installReport struct {
 	Mesh       string           `json:"mesh"`
 	DryRun     bool             `json:"dry_run"`
 	Membership int64            `json:"membership,omitempty"`
+	Window     float64          `json:"window_seconds,omitempty"`
 	Added      []string         `json:"added"`
 	Upgraded   []string         `json:"upgraded"`
 	Removed    string           `json:"removed,omitempty"`
-	Changes    []bakery.Change  `json:"changes,omitempty"` // dry run only
+	Changes    []bakery.Change  `json:"changes,omitempty"` // the repairs; in a dry run, every change
 	Advice     []bakery.Finding `json:"advice"`
 }
 
 // claimInstall installs or upgrades a mesh, or removes a node. It changes nothing until every node
 // has passed every check. After a crash or an error, rerunning the command resumes the work.
 func claimInstall(s *session, c *cli.Context) (document, error) {
-	plan := bakery.Plan{Mesh: c.String("mesh"), Timeout: c.Duration("timeout"), Logger: s.log}
+	plan := bakery.Plan{Mesh: c.String("mesh"), Window: time.Duration(s.cfg.Claim.Window), Timeout: c.Duration("timeout"), Logger: s.log}
 	var err error
 	if plan.Nodes, err = s.parseNodes(c, ""); err != nil {
 		return nil, err
@@ -82,7 +83,8 @@ func (r *installReport) install(ctx context.Context, plan bakery.Plan) error {
 	r.Added = append(r.Added, result.Added...)
 	r.Upgraded = append(r.Upgraded, result.Upgraded...)
 	r.Advice = append(r.Advice, result.Advice...)
-	r.Membership = result.Membership
+	r.Changes = append(r.Changes, result.Changed...)
+	r.Membership, r.Window = result.Membership, result.Window.Seconds()
 	return nil
 }
 
@@ -120,6 +122,9 @@ func (r installReport) WriteText(w io.Writer) error {
 	if r.Membership > 0 {
 		line("membership", "version %d", r.Membership)
 	}
+	if r.Window > 0 {
+		line("window", "%s", time.Duration(r.Window*float64(time.Second)))
+	}
 	if len(r.Added) > 0 {
 		line(verb+"added", "%s", strings.Join(r.Added, ", "))
 	}
@@ -130,13 +135,16 @@ func (r installReport) WriteText(w io.Writer) error {
 		line(verb+"removed", "%s; run compactor claim uninstall on it before it is used again", r.Removed)
 	}
 
+	if !r.DryRun && len(r.Changes) > 0 {
+		line("nodes", "repaired or changed as follows")
+	}
 	for _, change := range r.Changes {
 		line("node %s", "%s", change.Node, change.Text)
 	}
 	if r.DryRun && len(r.Changes) == 0 {
 		line("changes", "none")
 	}
-	if !r.DryRun && r.Removed == "" && len(r.Added)+len(r.Upgraded) == 0 {
+	if !r.DryRun && r.Removed == "" && len(r.Added)+len(r.Upgraded)+len(r.Changes) == 0 {
 		line("nodes", "all up to date")
 	}
 	for _, f := range r.Advice {

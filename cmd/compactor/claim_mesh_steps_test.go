@@ -26,7 +26,7 @@ func testWriterGrants(t *testing.T, m *meshFixture) {
 		"bakery.status(text)": {"claim", "list"}, "bakery.registered()": {"claim", "registry"},
 		"bakery.register(bigint,text)": {"claim", "adopt", "--no-catalog", "s.t"},
 		// Only plain SQL writers call these routines. They get PostgreSQL's own permission error.
-		"bakery.keep(bigint,interval)": nil, "bakery.acquire(text,text,bigint,interval,interval)": nil,
+		"bakery.keep(bigint)": nil, "bakery.acquire(text,text,bigint,interval)": nil,
 	}
 
 	var granted []string

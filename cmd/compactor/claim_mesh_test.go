@@ -315,12 +315,13 @@ func testInstallIdempotent(t *testing.T, m *meshFixture) {
 func testInstallRepairs(t *testing.T, m *meshFixture) {
 	m.execSQL(1, "ALTER SUBSCRIPTION bakery_main_2_from_1 SET (synchronous_commit = off, origin = none)")
 	m.execSQL(2, "ALTER PUBLICATION bakery DROP TABLE bakery.registry")
-	require.Equal(t, []bakery.Change{
+	repairs := []bakery.Change{
 		{Node: "n3", Text: "update publication bakery"},
 		{Node: "n2", Text: "alter the subscription to node n1: synchronous_commit = local, origin = any"},
-	}, m.install(3, "--dry-run").Changes)
+	}
+	require.Equal(t, repairs, m.install(3, "--dry-run").Changes)
 
-	m.install(3)
-	require.Empty(t, m.install(3, "--dry-run").Changes)
+	require.Equal(t, repairs, m.install(3).Changes)
 	m.awaitHealthy()
+	require.Empty(t, m.install(3, "--dry-run").Changes)
 }

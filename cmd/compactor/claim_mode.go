@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/urfave/cli/v2"
@@ -18,6 +19,10 @@ func (s *session) openClaim(ctx context.Context) error {
 		return &usageError{s.explainAmbientClaim(err)}
 	}
 	claimer, err := claim.Open(ctx, s.claimConfig())
+	if tooLong, ok := errors.AsType[*claim.GraceError](err); ok && s.graceIsDefault {
+		s.claimLossGrace = tooLong.Max
+		claimer, err = claim.Open(ctx, s.claimConfig())
+	}
 	if err != nil {
 		return fmt.Errorf("open claim: %w", s.explainAmbientClaim(err))
 	}

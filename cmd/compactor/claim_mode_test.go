@@ -107,13 +107,17 @@ func TestAutoClaim_UnreachablePostgres(t *testing.T) {
 
 func TestAutoClaim_PlainPostgres(t *testing.T) {
 	t.Parallel()
-	db := testenv.Postgres(t)
+	db := testenv.NewPostgres(t, testenv.PostgresOptions{}).Database(t) // Other tests install the bakery on the shared server.
 	f := newAutoFixture(t)
 	f.env["COMPACTOR_CLAIM_POSTGRES"] = db.DSN
 
 	requireDoneInMode(t, f.compact(), "advisory")
 	_, r := f.doctor(f.name())
 	require.Contains(t, r.stdout, "auto chose advisory")
+
+	r = f.compact("--claim-dir", t.TempDir())
+	require.Equal(t, 2, r.code, r.stderr)
+	require.Contains(t, r.stdout+r.stderr, "conflicts with the PostgreSQL connection settings")
 
 	f.env["COMPACTOR_CLAIM_DEAD_PEER"] = "wait"
 	r = f.compact()
@@ -123,7 +127,7 @@ func TestAutoClaim_PlainPostgres(t *testing.T) {
 
 func TestAutoClaim_ColdFrontFileWithoutExtension(t *testing.T) {
 	t.Parallel()
-	db := testenv.Postgres(t)
+	db := testenv.NewPostgres(t, testenv.PostgresOptions{}).Database(t)
 	file := filepath.Join(t.TempDir(), "coldfront.yaml")
 	writeTextFile(t, file, "iceberg: {warehouse: lake, lakekeeper_endpoint: 'http://127.0.0.1:1'}\n")
 

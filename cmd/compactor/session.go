@@ -48,6 +48,7 @@ type session struct {
 	catalog        *catalog.Catalog
 	// claimLossGrace is how long work may continue after its claim is lost.
 	claimLossGrace time.Duration
+	graceIsDefault bool // claimLossGrace may be shortened to fit the mesh's window
 
 	catalogIndex *maintenance.CatalogIndex
 
@@ -152,7 +153,7 @@ func (s *session) configure(c *cli.Context, opts sessionOptions) error {
 	if opts.runsSteps {
 		err = s.readBudgets(c, env)
 	}
-	s.claimLossGrace = claimLossGracePeriod(c, s.cfg.Claim)
+	s.claimLossGrace, s.graceIsDefault = claimLossGracePeriod(c), !c.IsSet(graceFlag)
 	s.log.Debug().Str("config", s.cfg.Path).Int64("memory", s.memory).Int("parallel", s.parallelGroups).Msg("start")
 	return err
 }

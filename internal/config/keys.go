@@ -176,8 +176,9 @@ func claimKeys() []*key {
 		{name: "claim.pooler", doc: "Whether to reject a connection pooler or allow it. Use session only if the pooler is in session mode.",
 			def: "reject", enum: []string{"reject", "session"}},
 		{name: "claim.dead_peer", doc: "Bakery mode: policy for skipping an unresponsive peer.", def: "quorum", enum: []string{"quorum", "wait", "escape"}},
-		{name: "claim.window", doc: "Bakery mode: time without a heartbeat after which a peer may be skipped. The lease and the commit timeout are half of this value.",
-			def: "20s", low: "2s", high: "10m"},
+		{name: "claim.window", doc: "Bakery mode: time without a heartbeat after which a peer may be skipped. The lease and the commit timeout are half of this value. " +
+			"claim install stores it in the mesh, and other commands reject a different value. A new mesh has 20s.",
+			def: "0", low: "2s", high: "10m", zeroDoc: "use the mesh's window"},
 		{name: "claim.timeout", doc: "How long to wait for a claim.", def: "10m", low: "1ms", high: "7d", zeroDoc: "wait forever"},
 		{name: "claim.max_hold", doc: "How long to hold the claim before releasing it to waiting writers. A compaction that blocks no writer commits at 20 times this interval.",
 			def: "15s", low: "1ms", high: "1d",

@@ -66,7 +66,7 @@ func TestLoad_Defaults(t *testing.T) {
 	assert.Equal(t, "rest", c.Catalog.Type)
 	assert.Equal(t, Duration(time.Minute), c.Catalog.Timeout)
 	assert.Equal(t, Storage{}, c.Storage)
-	assert.Equal(t, Claim{Mode: "none", Realm: "lake", Pooler: "reject", DeadPeer: "quorum", Window: Duration(20 * time.Second),
+	assert.Equal(t, Claim{Mode: "none", Realm: "lake", Pooler: "reject", DeadPeer: "quorum",
 		Timeout: Duration(10 * time.Minute), MaxHold: Duration(15 * time.Second),
 		OnConflict: "rebase", CommitRetryTimeout: Duration(time.Minute)}, c.Claim)
 	assert.Equal(t, Policy{

@@ -31,6 +31,8 @@ func (c *Config) checkClaimBackend() Violations {
 		c.addViolation(&v, keyClaimDir, "requires --claim-mode file (claim.mode); to lock in PostgreSQL instead, set %s", envName(keyClaimPostgres))
 		return v
 	}
+	c.rejectIf(&v, mode == modeAuto && c.Claim.Dir != "" && c.Claim.Postgres != "", keyClaimDir,
+		"conflicts with the PostgreSQL connection settings: set claim.mode to the mode that the other writers use")
 	if mode != modeFile && mode != modeNone && c.Claim.Postgres == "" {
 		reason := "in claim mode " + mode
 		if c.claimSetting != "" {
