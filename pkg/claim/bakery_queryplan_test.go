@@ -21,9 +21,10 @@ func TestQueries_NoJITOrParallelPlans(t *testing.T) {
 		"shared_preload_libraries": "auto_explain", "auto_explain.log_min_duration": "0", "auto_explain.log_nested_statements": "on",
 	}})
 	dbs := bakeryMeshOn(t, server, 3)
-	for _, mode := range []claim.Mode{claim.ModeBakery, claim.ModeAdvisory} {
-		held := acquire(t, open(t, configFor(mode, dbs[0])), "orders")
-		waiter := open(t, configFor(mode, dbs[0]))
+	setWindow(t, participantWindow, dbs...)
+	for mode, db := range map[claim.Mode]*testenv.Database{claim.ModeBakery: dbs[0], claim.ModeAdvisory: server.Database(t)} {
+		held := acquire(t, open(t, configFor(mode, db)), "orders")
+		waiter := open(t, configFor(mode, db))
 		_, err := waiter.Acquire(t.Context(), keyOf("orders"), claim.AcquireOptions{Timeout: time.Second})
 		require.ErrorIs(t, err, claim.ErrHeld)
 
@@ -35,9 +36,9 @@ func TestQueries_NoJITOrParallelPlans(t *testing.T) {
 
 	sql := dbs[1].Conn(t)
 	var ticket int64
-	require.NoError(t, sql.QueryRow(t.Context(), "CALL bakery.acquire('lake\"s\".\"plain\"', 'SQL')").Scan(&ticket))
+	require.NoError(t, sql.QueryRow(t.Context(), `CALL bakery.acquire('lake"s"."plain"', 'SQL')`).Scan(&ticket))
 
-	_, err := sql.Exec(t.Context(), "SELECT bakery.keep($1), bakery.release('lake\"s\".\"plain\"', $1)", ticket)
+	_, err := sql.Exec(t.Context(), `SELECT bakery.keep($1), bakery.release('lake"s"."plain"', $1)`, ticket)
 	require.NoError(t, err)
 	log, err := os.ReadFile(server.LogPath())
 	require.NoError(t, err)

@@ -165,11 +165,12 @@ func TestAdvisory_ReportsHoldDuration(t *testing.T) {
 
 func TestSession_OverridesRoleTimeouts(t *testing.T) {
 	testenv.Integration(t)
-	db := testenv.Postgres(t)
-	claimtest.InstallColdFront(t, db.DSN)
 	for _, mode := range []claim.Mode{claim.ModeAdvisory, claim.ModeColdFront} {
 		t.Run(string(mode), func(t *testing.T) {
-			dsn := db.Role(t, "short_timeouts", "USAGE ON SCHEMA coldfront")
+			db := testenv.Postgres(t)
+			installMode(t, db, mode)
+			grants := map[claim.Mode][]string{claim.ModeColdFront: {"USAGE ON SCHEMA coldfront"}}
+			dsn := db.Role(t, "short_timeouts", grants[mode]...)
 			u, err := url.Parse(dsn)
 			require.NoError(t, err)
 
@@ -255,10 +256,10 @@ func TestSession_OverridesTCPUserTimeout(t *testing.T) {
 }
 
 func TestClaim_ExpiresOnNetworkStall(t *testing.T) {
-	db := testenv.Postgres(t)
-	claimtest.InstallColdFront(t, db.DSN)
 	for _, mode := range []claim.Mode{claim.ModeAdvisory, claim.ModeColdFront} {
 		t.Run(string(mode), func(t *testing.T) {
+			db := testenv.Postgres(t)
+			installMode(t, db, mode)
 			proxy := testenv.NewTCPProxy(t, address(db.Server))
 			victim := open(t, claim.Config{Mode: mode, DSN: withAddress(t, db.DSN, proxy.Addr), Timing: fastTiming()})
 			successor := open(t, claim.Config{Mode: mode, DSN: db.DSN, Timing: fastTiming()})
@@ -332,9 +333,9 @@ func TestClaim_GracePeriod(t *testing.T) {
 func TestAcquire_StallAfterGrant(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()
-	db := testenv.Postgres(t)
-	claimtest.InstallColdFront(t, db.DSN)
 	for mode, statement := range map[claim.Mode]string{claim.ModeColdFront: `set_config\('application_name'`, claim.ModeAdvisory: `JOIN pg_locks l`} {
+		db := testenv.Postgres(t)
+		installMode(t, db, mode)
 		proxy := testenv.NewTCPProxy(t, address(db.Server))
 		c := open(t, claim.Config{Mode: mode, DSN: withAddress(t, db.DSN, proxy.Addr), Timing: fastTiming()})
 		stalled := proxy.StallAt(regexp.MustCompile(statement))
