@@ -117,7 +117,6 @@ func (a *advisoryClaimer) lock(ctx context.Context, conn *pgx.Conn, key Key, opt
 		state.missing = err == nil && !state.queued && holder != info.pid
 		return state, err
 	}
-	w.cancelWait = w.cancelStatement
 
 	return info.pid, w.run(ctx)
 }

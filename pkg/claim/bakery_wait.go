@@ -66,7 +66,6 @@ func (s *bakerySession) lock(ctx context.Context) error {
 		}
 		return state, nil
 	}
-	w.cancelWait = w.cancelStatement
 
 	return w.run(ctx)
 }

@@ -132,7 +132,7 @@ func (c *Claim) Key() Key { return c.key }
 // Mode returns the mode in which the claim was acquired.
 func (c *Claim) Mode() Mode { return c.mode }
 
-// Reference returns the string that is locked: Key.String, or Key.ColdFront in coldfront mode.
+// Reference returns the string that is locked: Key.String, or ColdFront's reference in coldfront mode.
 func (c *Claim) Reference() string { return c.reference }
 
 // Ticket identifies this grant. It is the ticket number on a mesh, and otherwise the PID of the

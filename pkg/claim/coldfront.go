@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -14,23 +16,9 @@ const (
 	// coldFrontLockKey is the key of ColdFront's node-local lock on a table, with or without a mesh.
 	coldFrontLockKey = `hashtext('coldfront_iceberg:' || $1::text)::bigint`
 
-	// coldFrontQueueSQL takes the node-local lock before ColdFront's claim function does, and then
-	// disables the server's check for disconnected clients. On a mesh, the function commits a claim
-	// row long before it arranges the release. A session that ended in between would leave a row
-	// that blocks every writer on every node. Without the check, the wait outlives a dead client,
-	// and the claim is released as soon as it is granted.
-	coldFrontQueueSQL = `SELECT pg_advisory_xact_lock(` + coldFrontLockKey + `); SET LOCAL client_connection_check_interval = 0;`
-
-	// coldFrontReapSQL removes stale claim rows of this node, such as those of canceled writers. This
-	// is safe under the node-local lock: its holder is the node's only writer, and ColdFront removes
-	// a live row before it releases that lock.
-	coldFrontReapSQL = `SELECT coldfront._release_iceberg_lock(ticket) FROM coldfront.claims
- WHERE iceberg_table = $1::text AND snowflake.get_node(ticket) = current_setting('snowflake.node')::int;`
-
+	// coldFrontAcquireSQL waits for the claim. It is safe to interrupt: on a mesh the claim row may
+	// remain, but ColdFront removes it as soon as another writer needs the table.
 	coldFrontAcquireSQL = `SELECT coldfront._claim_iceberg_external($1::text)`
-
-	// coldFrontCleanupSQL removes our row if ColdFront's release failed, which only logs a warning.
-	coldFrontCleanupSQL = `SELECT coldfront._release_iceberg_lock(ticket) FROM coldfront.claims WHERE ticket = $1::bigint`
 
 	// coldFrontGrantTimeSQL publishes the grant time to waiters.
 	coldFrontGrantTimeSQL = `SELECT set_config('application_name', $1::text || ' +' || extract(epoch FROM clock_timestamp())::bigint, true)`
@@ -40,18 +28,25 @@ const (
 	coldFrontTicketSQL = `SELECT coalesce(max(ticket), 0) FROM coldfront.claims
  WHERE iceberg_table = $1::text AND snowflake.get_node(ticket) = current_setting('snowflake.node')::int`
 
-	// coldFrontHeldMeshSQL checks for the claim row by its exact ticket.
-	coldFrontHeldMeshSQL = `SELECT pg_backend_pid()::bigint = $3::bigint
-   AND EXISTS (SELECT FROM coldfront.claims WHERE ticket = $2::bigint AND iceberg_table = $1::text)`
+	// coldFrontHeldMeshSQL checks for the claim rows by their exact tickets.
+	coldFrontHeldMeshSQL = `SELECT pg_backend_pid()::bigint = $2::bigint
+   AND (SELECT count(*) FROM coldfront.claims WHERE ticket = ANY ($1::bigint[])) = cardinality($1::bigint[])`
 
 	// coldFrontSameSessionSQL is the fallback for roles that cannot read the claims. It checks that
 	// this is still the session that acquired the claim.
 	coldFrontSameSessionSQL = `SELECT pg_backend_pid()::bigint = $1::bigint`
 
+	// coldFrontHeldSingleSQL checks one lock. All locks of the transaction are released together.
 	coldFrontHeldSingleSQL = `SELECT pg_backend_pid()::bigint = $2::bigint AND EXISTS (
 	SELECT FROM (SELECT ` + coldFrontLockKey + ` AS h) AS k JOIN pg_locks l
 	    ON l.locktype = 'advisory' AND l.objsubid = 1 AND l.granted AND l.pid = pg_backend_pid()
 	   AND l.classid = ((k.h >> 32) & 4294967295)::oid AND l.objid = (k.h & 4294967295)::oid)`
+)
+
+// PostgreSQL error codes.
+const (
+	insufficientPrivilege = "42501"
+	raiseException        = "P0001"
 )
 
 // coldFrontClaimer implements ModeColdFront. A claim is tied to a transaction, and is released
@@ -69,9 +64,11 @@ func openColdFront(ctx context.Context, cfg Config) (Claimer, error) {
 	}
 
 	var info serverInfo
-	var m coldFrontMesh
 	err = server.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
-		info, m, err = server.checkColdFront(ctx, conn)
+		if info, _, err = server.checkColdFront(ctx, conn); err != nil {
+			return err
+		}
+		_, err = server.registeredReferences(ctx, conn)
 		return err
 	})
 	if err != nil {
@@ -80,9 +77,6 @@ func openColdFront(ctx context.Context, cfg Config) (Claimer, error) {
 
 	if info.pooled {
 		server.cfg.Logger.Warn().Str("postgres", server.address).Msg("connection pooler detected; claims require session or transaction pooling")
-	}
-	if reason := m.missingCancelPrivileges(); reason != "" {
-		server.cfg.Logger.Warn().Str("reason", reason).Msg("waiting for a claim cannot be canceled")
 	}
 	return &coldFrontClaimer{server: server}, nil
 }
@@ -98,6 +92,12 @@ func (s *pgServer) checkColdFront(ctx context.Context, conn *pgx.Conn) (serverIn
 	}
 
 	m, err := s.inspectMesh(ctx, conn)
+	if err == nil && m.enabled && m.beta {
+		err = &SetupError{
+			What: "the mesh runs a ColdFront beta, in which an interrupted wait for a claim blocks every writer", Where: s.address,
+			Hint: "upgrade ColdFront to 1.0 or newer",
+		}
+	}
 	return info, m, err
 }
 
@@ -107,20 +107,37 @@ func (s *pgServer) checkColdFrontGrants(info serverInfo) error {
 	case !info.hasColdFront:
 		return &SetupError{What: "the ColdFront extension is not installed", Where: s.address, Hint: "connect to the database that has it, or choose another claim mode"}
 	case !info.canUseColdFront:
-		return &SetupError{What: "the role may not use schema coldfront", Where: s.address, Hint: "GRANT USAGE ON SCHEMA coldfront TO " + pgx.Identifier{s.connConfig.User}.Sanitize()}
+		return &SetupError{What: "the role may not use schema coldfront", Where: s.address, Hint: s.grantSQL(coldFrontUsage)}
 	case !info.canCallColdFront:
-		return &SetupError{What: "the role may not call coldfront._claim_iceberg_external", Where: s.address, Hint: "GRANT EXECUTE ON FUNCTION coldfront._claim_iceberg_external(text) TO " + pgx.Identifier{s.connConfig.User}.Sanitize()}
+		return &SetupError{What: "the role may not call coldfront._claim_iceberg_external", Where: s.address, Hint: s.grantSQL("EXECUTE ON FUNCTION coldfront._claim_iceberg_external(text)")}
 	}
 	return nil
+}
+
+// coldFrontUsage is the privilege that every use of ColdFront's tables and functions requires.
+const coldFrontUsage = "USAGE ON SCHEMA coldfront"
+
+// grantSQL returns the statements that grant privileges to the connection's role.
+func (s *pgServer) grantSQL(privileges ...string) string {
+	var statements []string
+	for _, privilege := range privileges {
+		statements = append(statements, "GRANT "+privilege+" TO "+pgx.Identifier{s.connConfig.User}.Sanitize())
+	}
+	return strings.Join(statements, "; ")
+}
+
+// queryError describes a failed query. If permission was denied, it returns a *SetupError that names
+// the privileges that the query requires.
+func (s *pgServer) queryError(err error, action string, privileges ...string) error {
+	if pgErr, ok := errors.AsType[*pgconn.PgError](err); ok && pgErr.Code == insufficientPrivilege {
+		return &SetupError{What: "the role may not " + action, Where: s.address, Hint: s.grantSQL(privileges...), Err: err}
+	}
+	return fmt.Errorf("%s at PostgreSQL %s: %w", action, s.address, err)
 }
 
 func (c *coldFrontClaimer) Mode() Mode { return ModeColdFront }
 
 func (c *coldFrontClaimer) Acquire(ctx context.Context, key Key, opts AcquireOptions) (*Claim, error) {
-	if len(key.Namespace) != 1 {
-		return nil, &SetupError{What: fmt.Sprintf("table %s has a nested namespace", key), Hint: "ColdFront supports only single-level namespaces; use another claim mode for this table"}
-	}
-
 	started := c.server.cfg.Now()
 	conn, err := c.server.connect(ctx)
 	if err != nil {
@@ -132,6 +149,9 @@ func (c *coldFrontClaimer) Acquire(ctx context.Context, key Key, opts AcquireOpt
 	}
 
 	held, err := c.enter(ctx, conn, key, waitOptions{AcquireOptions: opts, started: started})
+	if len(held.refs) > 0 && errors.Is(err, context.DeadlineExceeded) { // The claim was granted but may have expired.
+		err = &LostError{Key: key, Reason: err.Error()}
+	}
 	if err != nil {
 		// Rolling back releases a claim that was granted just as the wait was canceled.
 		c.server.discard(ctx, conn, "ROLLBACK")
@@ -139,36 +159,27 @@ func (c *coldFrontClaimer) Acquire(ctx context.Context, key Key, opts AcquireOpt
 	}
 
 	return c.adopt(ctx, c.server.cfg, grant{
-		key: key, mode: ModeColdFront, reference: held.ref, ticket: held.id(),
+		key: key, mode: ModeColdFront, reference: held.refs[0], ticket: held.id(),
 		started: started, lease: held.lease(c.server, conn), expires: true, term: c.server.cfg.Timing.Lease - c.server.cfg.Timing.Grace,
 	})
 }
 
 // coldFrontClaim identifies a claim that was requested from ColdFront.
 type coldFrontClaim struct {
-	ref    string
+	// refs lists the references that were granted. A table usually has one.
+	refs   []string
 	pid    int64
 	onMesh bool
-	// canReap is true on a mesh if the role may remove this node's claim rows.
-	canReap bool
-	ticket  int64
+	// tickets holds the ticket of each reference, if this is a mesh and the role may read them.
+	tickets []int64
 }
 
-// id returns the ticket, or the backend PID if there is no ticket.
+// id returns the first ticket, or the backend PID if there is no ticket.
 func (c coldFrontClaim) id() string {
-	if c.ticket != 0 {
-		return strconv.FormatInt(c.ticket, 10)
+	if len(c.tickets) > 0 {
+		return strconv.FormatInt(c.tickets[0], 10)
 	}
 	return strconv.FormatInt(c.pid, 10)
-}
-
-// acquireSQL returns the statements that wait for the claim. They are sent as one query, so that a
-// cancel request cannot be lost between them.
-func (c coldFrontClaim) acquireSQL() string {
-	if c.canReap {
-		return coldFrontQueueSQL + coldFrontReapSQL + coldFrontAcquireSQL
-	}
-	return coldFrontQueueSQL + coldFrontAcquireSQL
 }
 
 // lease returns the claim's lease. Its COMMIT writes nothing: it only ends the transaction, which
@@ -176,23 +187,20 @@ func (c coldFrontClaim) acquireSQL() string {
 func (c coldFrontClaim) lease(server *pgServer, conn *pgx.Conn) *pgLease {
 	l := &pgLease{server: server, conn: conn, inTransaction: true, releaseSQL: "COMMIT"}
 	switch {
-	case c.onMesh && c.ticket != 0:
-		l.heldSQL, l.heldArgs = coldFrontHeldMeshSQL, []any{c.ref, c.ticket, c.pid}
-		if c.canReap {
-			l.releaseSQL, l.releaseArgs = "COMMIT;"+coldFrontCleanupSQL, []any{c.ticket}
-		}
+	case len(c.tickets) > 0:
+		l.heldSQL, l.heldArgs = coldFrontHeldMeshSQL, []any{c.tickets, c.pid}
 	case c.onMesh:
 		l.heldSQL, l.heldArgs = coldFrontSameSessionSQL, []any{c.pid}
 	default:
-		l.heldSQL, l.heldArgs = coldFrontHeldSingleSQL, []any{c.ref, c.pid}
+		l.heldSQL, l.heldArgs = coldFrontHeldSingleSQL, []any{c.refs[0], c.pid}
 	}
 	return l
 }
 
-// enter opens the transaction, waits for the claim in it, and reads the ticket.
+// enter opens the transaction, waits for the claim in it, and reads the tickets.
 func (c *coldFrontClaimer) enter(ctx context.Context, conn *pgx.Conn, key Key, opts waitOptions) (coldFrontClaim, error) {
 	s := c.server
-	held := coldFrontClaim{ref: key.ColdFront("")}
+	var held coldFrontClaim
 	if err := s.begin(ctx, conn); err != nil {
 		return held, err
 	}
@@ -203,52 +211,59 @@ func (c *coldFrontClaimer) enter(ctx context.Context, conn *pgx.Conn, key Key, o
 	if err != nil {
 		return held, err
 	}
-	held.pid, held.onMesh, held.canReap = info.pid, m.enabled, m.enabled && m.missingCancelPrivileges() == ""
+	held.pid, held.onMesh = info.pid, m.enabled
 
-	w := c.newWait(conn, key, opts, held)
-	if m.enabled {
-		w.cancelWait = (&meshCanceler{wait: w, mesh: m, held: held}).cancelWait
-	}
-	if err := w.run(ctx); err != nil {
-		return held, s.classifyColdFront(err)
-	}
+	// Read the registry again after each wait, because the previous holder may have registered the table.
+	for {
+		refs, err := s.coldFrontReferences(ctx, conn, key)
+		if err != nil {
+			return held, err
+		}
+		refs = slices.DeleteFunc(refs, func(ref string) bool { return slices.Contains(held.refs, ref) })
+		if len(refs) == 0 {
+			break
+		}
 
-	held, err = c.recordGrant(ctx, conn, m, held)
-	if errors.Is(err, context.DeadlineExceeded) { // The claim was granted but may have expired.
-		err = &LostError{Key: key, Reason: err.Error()}
+		w := &pgWait{server: s, key: key, conn: conn, opts: opts.AcquireOptions, started: opts.started}
+		if err := c.wait(ctx, w, held, refs[0]); err != nil {
+			return held, s.classifyColdFront(err)
+		}
+		held.refs = append(held.refs, refs[0])
 	}
-	return held, err
+	return c.recordGrant(ctx, conn, m, held)
 }
 
-func (c *coldFrontClaimer) newWait(conn *pgx.Conn, key Key, opts waitOptions, held coldFrontClaim) *pgWait {
-	w := &pgWait{server: c.server, key: key, conn: conn, opts: opts.AcquireOptions, started: opts.started}
+// wait blocks until ColdFront grants the claim on one reference.
+func (c *coldFrontClaimer) wait(ctx context.Context, w *pgWait, held coldFrontClaim, ref string) error {
 	w.block = func(ctx context.Context) error {
-		_, err := conn.Exec(ctx, held.acquireSQL(), held.ref)
+		_, err := w.conn.Exec(ctx, coldFrontAcquireSQL, ref)
 		return err //nolint:wrapcheck // pgWait names the key.
 	}
 	w.observe = func(ctx context.Context, sideConn *pgx.Conn) (waitState, error) {
-		return c.observeWait(ctx, sideConn, held)
+		return c.observeWait(ctx, sideConn, held, ref)
 	}
-	w.cancelWait = w.cancelStatement
-	return w
+	return w.run(ctx)
 }
 
-// recordGrant publishes the grant time and reads the ticket of a newly granted claim.
+// recordGrant publishes the grant time and reads the tickets of a newly granted claim.
 func (c *coldFrontClaimer) recordGrant(ctx context.Context, conn *pgx.Conn, m coldFrontMesh, held coldFrontClaim) (coldFrontClaim, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.server.cfg.Timing.Verify)
 	defer cancel()
 	if _, err := conn.Exec(ctx, coldFrontGrantTimeSQL, c.server.holder); err != nil {
-		return held, fmt.Errorf("record grant time of claim %s: %w", held.ref, err)
+		return held, fmt.Errorf("record grant time of claim %s: %w", held.refs[0], err)
 	}
 
 	if !m.enabled || !m.canReadClaims {
 		return held, nil
 	}
-	if err := conn.QueryRow(ctx, coldFrontTicketSQL, held.ref).Scan(&held.ticket); err != nil {
-		return held, fmt.Errorf("read ticket of claim %s: %w", held.ref, err)
-	}
-	if held.ticket == 0 {
-		return held, fmt.Errorf("read ticket of claim %s: ColdFront granted it but lists no claim for this node", held.ref)
+	held.tickets = make([]int64, len(held.refs))
+	for i, ref := range held.refs {
+		if err := conn.QueryRow(ctx, coldFrontTicketSQL, ref).Scan(&held.tickets[i]); err != nil {
+			return held, fmt.Errorf("read ticket of claim %s: %w", ref, err)
+		}
+		if held.tickets[i] == 0 {
+			return held, fmt.Errorf("read ticket of claim %s: ColdFront granted it but lists no claim for this node", ref)
+		}
 	}
 	return held, nil
 }
@@ -256,9 +271,9 @@ func (c *coldFrontClaimer) recordGrant(ctx context.Context, conn *pgx.Conn, m co
 // begin opens the claim's transaction. All settings are transaction-local, so they work through a
 // pooler and do not leak to the session's next user.
 //
-// Timeouts are disabled, because interrupting ColdFront's function would leave its row behind (see
-// coldFrontQueueSQL). The idle timeout cannot fire during the call. READ COMMITTED is required: a
-// stricter level would never see the peers' acks, and would pin a snapshot for the whole claim.
+// The role's timeouts are disabled, because the caller limits the wait. The idle timeout cannot fire
+// during the call. READ COMMITTED is required: a stricter level would never see the peers' acks, and
+// would pin a snapshot for the whole claim.
 func (s *pgServer) begin(ctx context.Context, conn *pgx.Conn) error {
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.Timing.Connect)
 	defer cancel()
@@ -275,10 +290,15 @@ SET LOCAL client_connection_check_interval = %d;
 	return nil
 }
 
-// classifyColdFront converts a permission error inside ColdFront's function into a *SetupError.
+// classifyColdFront returns a *SetupError if ColdFront's function lacks a permission or rejects the
+// server's settings.
 func (s *pgServer) classifyColdFront(err error) error {
-	if pgErr, ok := errors.AsType[*pgconn.PgError](err); ok && pgErr.Code == "42501" {
+	pgErr, ok := errors.AsType[*pgconn.PgError](err)
+	switch {
+	case ok && pgErr.Code == insufficientPrivilege:
 		return &SetupError{What: "ColdFront's claim function lacks a required privilege", Where: s.address, Hint: "grant that privilege to the role", Err: err}
+	case ok && pgErr.Code == raiseException:
+		return &SetupError{What: "ColdFront rejected the claim", Where: s.address, Hint: pgErr.Hint, Err: err}
 	}
 	return err
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"strconv"
-	"strings"
 
 	"github.com/jackc/pgx/v5"
 )
@@ -17,13 +16,16 @@ type coldFrontMesh struct {
 	hasSpock, canListNodes bool
 	// canReadClaims is true if the role may read the claims and map tickets to nodes.
 	canReadClaims bool
-	// canRemoveClaims is true if the role may call coldfront._release_iceberg_lock.
-	canRemoveClaims bool
+	// beta is true for versions before 1.0.
+	beta bool
 }
 
+// coldFrontBetaSQL detects a beta by the function with which its writers removed abandoned claims.
+const coldFrontBetaSQL = `EXISTS (SELECT FROM pg_proc p JOIN pg_namespace n ON n.oid = p.pronamespace
+                WHERE n.nspname = 'coldfront' AND p.proname = '_release_iceberg_lock')`
+
 const meshSQL = `
-SELECT coalesce(current_setting('snowflake.node', true), '') <> ''
-       AND coalesce(current_setting('coldfront.dblink_self', true), '') <> '',
+SELECT coldfront._bakery_armed() IS TRUE,
        EXISTS (SELECT FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
                 WHERE n.nspname = 'spock' AND c.relname = 'node'),
        EXISTS (SELECT FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
@@ -35,25 +37,23 @@ SELECT coalesce(current_setting('snowflake.node', true), '') <> ''
        AND EXISTS (SELECT FROM pg_proc p JOIN pg_namespace n ON n.oid = p.pronamespace
                 WHERE n.nspname = 'snowflake' AND p.proname = 'get_node'
                   AND has_schema_privilege(n.oid, 'USAGE') AND has_function_privilege(p.oid, 'EXECUTE')),
-       EXISTS (SELECT FROM pg_proc p JOIN pg_namespace n ON n.oid = p.pronamespace
-                WHERE n.nspname = 'coldfront' AND p.proname = '_release_iceberg_lock'
-                  AND has_schema_privilege(n.oid, 'USAGE') AND has_function_privilege(p.oid, 'EXECUTE'))`
+       ` + coldFrontBetaSQL
 
-// inspectMesh reads the session's mesh settings. It fails if a multi-node mesh lacks a setting,
-// because ColdFront would then silently lock only this node while others commit concurrently.
+// inspectMesh reads the session's mesh settings. It fails if a Spock node lacks a setting. ColdFront
+// would then reject every claim, and a beta would silently lock only this node.
 func (s *pgServer) inspectMesh(ctx context.Context, conn *pgx.Conn) (coldFrontMesh, error) {
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.Timing.Connect)
 	defer cancel()
 
 	var m coldFrontMesh
-	if err := conn.QueryRow(ctx, meshSQL).Scan(&m.enabled, &m.hasSpock, &m.canListNodes, &m.canReadClaims, &m.canRemoveClaims); err != nil {
-		return m, fmt.Errorf("inspect ColdFront at PostgreSQL %s: %w", s.address, err)
+	if err := conn.QueryRow(ctx, meshSQL).Scan(&m.enabled, &m.hasSpock, &m.canListNodes, &m.canReadClaims, &m.beta); err != nil {
+		return m, s.queryError(err, "call coldfront._bakery_armed", "EXECUTE ON FUNCTION coldfront._bakery_armed()")
 	}
 	if m.enabled || !m.hasSpock {
 		return m, nil
 	}
 
-	const fix = "set snowflake.node and coldfront.dblink_self for the database or the role"
+	const fix = "set snowflake.node and coldfront.loopback_dsn in postgresql.conf, which requires ColdFront 1.0 or newer"
 	if !m.canListNodes {
 		return m, &SetupError{What: "spock is installed, ColdFront's mesh settings are empty, and the role may not read spock.node", Where: s.address, Hint: fix + ", or grant USAGE on schema spock and SELECT on spock.node"}
 	}
@@ -61,31 +61,15 @@ func (s *pgServer) inspectMesh(ctx context.Context, conn *pgx.Conn) (coldFrontMe
 	if err := conn.QueryRow(ctx, "SELECT count(*) FROM spock.node").Scan(&nodes); err != nil {
 		return m, fmt.Errorf("count nodes of the mesh at PostgreSQL %s: %w", s.address, err)
 	}
-	if nodes > 1 {
-		return m, &SetupError{What: fmt.Sprintf("the mesh has %d nodes but ColdFront would lock only this node", nodes), Where: s.address, Hint: fix}
+	if nodes > 1 || nodes == 1 && !m.beta {
+		return m, &SetupError{What: "the server is a Spock node, but ColdFront's mesh settings are empty", Where: s.address, Hint: fix}
 	}
 	return m, nil
 }
 
-// missingCancelPrivileges describes the privileges that the role lacks to cancel a wait safely. It returns ""
-// if none are missing.
-func (m coldFrontMesh) missingCancelPrivileges() string {
-	var missing []string
-	if !m.canReadClaims {
-		missing = append(missing, "SELECT on coldfront.claims and EXECUTE on snowflake.get_node")
-	}
-	if !m.canRemoveClaims {
-		missing = append(missing, "EXECUTE on coldfront._release_iceberg_lock")
-	}
-	if !m.enabled || len(missing) == 0 {
-		return ""
-	}
-	return "the role lacks " + strings.Join(missing, " and ") + ", so canceling the wait would leave a claim that blocks every writer"
-}
-
 // observeWait reads the node-local queue and, if the role may, the claims of the other nodes.
-func (c *coldFrontClaimer) observeWait(ctx context.Context, sideConn *pgx.Conn, held coldFrontClaim) (waitState, error) {
-	state, holder, err := c.server.observeLock(ctx, sideConn, coldFrontLockKey, held.ref, held.pid)
+func (c *coldFrontClaimer) observeWait(ctx context.Context, sideConn *pgx.Conn, held coldFrontClaim, ref string) (waitState, error) {
+	state, holder, err := c.server.observeLock(ctx, sideConn, coldFrontLockKey, ref, held.pid)
 	if err != nil || holder != held.pid {
 		return state, err
 	}
@@ -96,11 +80,11 @@ func (c *coldFrontClaimer) observeWait(ctx context.Context, sideConn *pgx.Conn, 
 	// This session holds the node-local lock, so it is waiting for other nodes.
 	state = waitState{queued: true}
 	var ticket int64
-	if err := sideConn.QueryRow(ctx, coldFrontTicketSQL, held.ref).Scan(&ticket); err != nil {
+	if err := sideConn.QueryRow(ctx, coldFrontTicketSQL, ref).Scan(&ticket); err != nil {
 		state.Detail = "waiting for other nodes; the role may not read coldfront.claims"
 		return state, nil //nolint:nilerr // Detail reports the failure.
 	}
-	return describeMeshWait(ctx, sideConn, held.ref, ticket, state), nil
+	return describeMeshWait(ctx, sideConn, ref, ticket, state), nil
 }
 
 const (

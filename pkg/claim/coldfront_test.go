@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/url"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -20,9 +19,14 @@ import (
 	"compactor/pkg/claim/claimtest"
 )
 
-// meshGrants returns the privileges needed to acquire a claim on a mesh and to cancel a wait.
+// writerGrants returns the privileges needed to acquire a claim.
+func writerGrants() []string {
+	return []string{"USAGE ON SCHEMA coldfront", "SELECT ON TABLE coldfront.tiered_views"}
+}
+
+// meshGrants adds the privileges needed to read the claims of a mesh.
 func meshGrants() []string {
-	return []string{"USAGE ON SCHEMA coldfront", "USAGE ON SCHEMA snowflake", "USAGE ON SCHEMA spock", "SELECT ON TABLE coldfront.claims"}
+	return append(writerGrants(), "USAGE ON SCHEMA snowflake", "USAGE ON SCHEMA spock", "SELECT ON TABLE coldfront.claims")
 }
 
 func TestColdFront_SingleNodeLockKey(t *testing.T) {
@@ -66,7 +70,10 @@ func TestColdFront_ReportsMissingGrants(t *testing.T) {
 		require.Contains(t, err.Hint, "GRANT USAGE ON SCHEMA coldfront")
 	}
 
-	dsn := db.Role(t, "schema_user", "USAGE ON SCHEMA coldfront")
+	noRegistry := claim.Config{Mode: claim.ModeColdFront, DSN: db.Role(t, "schema_user", "USAGE ON SCHEMA coldfront")}
+	require.Contains(t, requireSetupError(t, noRegistry).Hint, `GRANT SELECT ON coldfront.tiered_views TO "schema_user`)
+
+	dsn := db.Role(t, "writer", writerGrants()...)
 	c := open(t, claim.Config{Mode: claim.ModeColdFront, DSN: dsn})
 	require.NoError(t, acquire(t, c, "orders").Release(context.Background()), "no superuser needed")
 
@@ -74,29 +81,36 @@ func TestColdFront_ReportsMissingGrants(t *testing.T) {
 	_, err := c.Acquire(context.Background(), keyOf("orders"), claim.AcquireOptions{Timeout: waitTimeout})
 	var setup *claim.SetupError
 	require.ErrorAs(t, err, &setup)
-	require.ErrorContains(t, err, "_bakery_armed", "the error includes the server's message")
+	require.ErrorContains(t, err, "GRANT EXECUTE ON FUNCTION coldfront._bakery_armed()")
 
 	db.Exec(t, "REVOKE EXECUTE ON FUNCTION coldfront._claim_iceberg_external(text) FROM PUBLIC")
-	require.Contains(t, requireSetupError(t, claim.Config{Mode: claim.ModeColdFront, DSN: dsn}).Hint, "GRANT EXECUTE")
+	require.Contains(t, requireSetupError(t, claim.Config{Mode: claim.ModeColdFront, DSN: dsn}).Hint, "GRANT EXECUTE ON FUNCTION coldfront._claim_iceberg_external")
 }
 
-func TestColdFront_RejectsNestedNamespaces(t *testing.T) {
+func TestColdFront_RejectsBetaMesh(t *testing.T) {
 	db := testenv.Postgres(t)
-	claimtest.InstallColdFront(t, db.DSN)
-	c := open(t, claim.Config{Mode: claim.ModeColdFront, DSN: db.DSN})
-	_, err := c.Acquire(context.Background(), claim.Key{Namespace: []string{"a", "b"}, Table: "t"}, claim.AcquireOptions{})
-	var setup *claim.SetupError
-	require.ErrorAs(t, err, &setup)
+	fake := claimtest.InstallColdFrontMesh(t, db.DSN)
+	fake.Downgrade(t)
+	cfg := claim.Config{Mode: claim.ModeAuto, DSN: db.DSN}
+	require.Contains(t, requireSetupError(t, cfg).Hint, "upgrade ColdFront to 1.0")
+
+	fake.Set(t, "snowflake.node", "")
+	require.ErrorContains(t, requireSetupError(t, cfg), "Spock node")
+
+	db.Exec(t, "DELETE FROM spock.node WHERE node_id = 2")
+	c := open(t, cfg)
+	db.Exec(t, "DROP SCHEMA spock CASCADE")
+	require.NoError(t, acquire(t, c, "orders").Release(context.Background()), "a single node is supported")
 }
 
 func TestColdFront_RejectsLocalLockOnMesh(t *testing.T) {
-	for _, name := range []string{"snowflake.node", "coldfront.dblink_self"} {
+	for _, name := range []string{"snowflake.node", "coldfront.loopback_dsn"} {
 		t.Run(name, func(t *testing.T) {
 			db := testenv.Postgres(t)
 			fake := claimtest.InstallColdFrontMesh(t, db.DSN)
 			c := open(t, claim.Config{Mode: claim.ModeColdFront, DSN: db.DSN})
 			fake.Set(t, name, "")
-			require.ErrorContains(t, requireSetupError(t, claim.Config{Mode: claim.ModeColdFront, DSN: db.DSN}), "2 nodes")
+			require.ErrorContains(t, requireSetupError(t, claim.Config{Mode: claim.ModeColdFront, DSN: db.DSN}), "coldfront.loopback_dsn")
 
 			_, err := c.Acquire(context.Background(), keyOf("orders"), claim.AcquireOptions{Timeout: waitTimeout})
 			var setup *claim.SetupError
@@ -106,42 +120,14 @@ func TestColdFront_RejectsLocalLockOnMesh(t *testing.T) {
 			require.ErrorContains(t, requireSetupError(t, claim.Config{Mode: claim.ModeColdFront, DSN: unprivileged}), "may not read spock.node")
 
 			db.Exec(t, "DELETE FROM spock.node WHERE node_id = 2")
-			require.NoError(t, acquire(t, c, "orders").Release(context.Background()), "a single node needs no mesh settings")
+			require.ErrorContains(t, requireSetupError(t, claim.Config{Mode: claim.ModeColdFront, DSN: db.DSN}), "Spock node")
+
+			db.Exec(t, "DELETE FROM spock.node")
+			_, err = c.Acquire(context.Background(), keyOf("orders"), claim.AcquireOptions{Timeout: waitTimeout})
+			require.ErrorAs(t, err, &setup, "ColdFront's own rejection is a setup error too")
+			require.Equal(t, "Set them.", setup.Hint)
 		})
 	}
-}
-
-// ColdFront's own claims do not remove the row that a canceled wait leaves behind. Ours do.
-func TestColdFront_RemovesOrphanedClaims(t *testing.T) {
-	db := testenv.Postgres(t)
-	fake := claimtest.InstallColdFrontMesh(t, db.DSN)
-	ref := keyOf("orders").ColdFront("")
-	fake.ClaimOnPeer(t, ref)
-	wait := func() {
-		conn, before, ended := db.Conn(t), len(fake.Claims(t, ref)), make(chan error, 1)
-		go func() {
-			_, err := conn.Exec(context.Background(), "SELECT coldfront._claim_iceberg_external($1)", ref)
-			ended <- err
-		}()
-		eventually(t, "the waiter's row exists", func() bool { return len(fake.Claims(t, ref)) > before })
-
-		db.Exec(t, fmt.Sprintf("SELECT pg_cancel_backend(%d)", conn.PgConn().PID()))
-		require.ErrorContains(t, <-ended, "canceling statement")
-	}
-	wait()
-	fake.ReleaseOnPeer(t, ref)
-	remaining := fake.Claims(t, ref)
-	require.Len(t, remaining, 1)
-
-	wait()
-	require.Len(t, fake.Claims(t, ref), 2, "the table stays blocked and each attempt leaves another row")
-
-	c := open(t, claim.Config{Mode: claim.ModeColdFront, DSN: db.DSN})
-	require.Contains(t, statusOf(t, c, "orders").Notes[0], fmt.Sprintf("SELECT coldfront._release_iceberg_lock(%d)", remaining[0]))
-	held := acquire(t, c, "orders")
-	require.Equal(t, []int64{ticket(t, held)}, fake.Claims(t, ref))
-	require.NoError(t, held.Release(context.Background()))
-	require.Empty(t, fake.Claims(t, ref))
 }
 
 func TestColdFront_CancelsPeerWait(t *testing.T) {
@@ -159,7 +145,6 @@ func TestColdFront_CancelsPeerWait(t *testing.T) {
 		require.ErrorAs(t, err, &held)
 		require.Contains(t, held.Holder, fmt.Sprintf("node 2 (ticket %d)", peer))
 		require.Contains(t, held.Detail, "n2")
-		require.Equal(t, []int64{peer}, fake.Claims(t, ref), "only the peer's claim remains")
 		require.Zero(t, countLockers(t, db, coldFrontKeySQL, ref))
 	})
 
@@ -168,11 +153,14 @@ func TestColdFront_CancelsPeerWait(t *testing.T) {
 		ctx, cancel := context.WithCancelCause(context.Background())
 		_, err := c.Acquire(ctx, key, claim.AcquireOptions{OnWait: func(claim.Waiting) { cancel(stop) }})
 		require.ErrorIs(t, err, stop)
-		require.Equal(t, []int64{peer}, fake.Claims(t, ref))
 		require.Zero(t, countLockers(t, db, coldFrontKeySQL, ref))
 	})
 
 	fake.ReleaseOnPeer(t, ref)
+	status := statusOf(t, c, "orders")
+	require.Nil(t, status.Holder)
+	require.Contains(t, status.Notes[0], "ColdFront removes it")
+
 	held := acquire(t, c, "orders")
 	require.Equal(t, []int64{ticket(t, held)}, fake.Claims(t, ref))
 	require.NoError(t, held.Release(context.Background()))
@@ -203,7 +191,7 @@ func TestColdFront_CancelsNodeLockWait(t *testing.T) {
 
 // Concurrent writers cancel after random delays, so that cancellation hits every stage of the
 // claim function.
-func TestColdFront_RandomCancelLeavesNoClaims(t *testing.T) {
+func TestColdFront_RandomCancelBlocksNoWriter(t *testing.T) {
 	db := testenv.Postgres(t)
 	fake := claimtest.InstallColdFrontMesh(t, db.DSN)
 	ref := keyOf("orders").ColdFront("")
@@ -231,62 +219,35 @@ func TestColdFront_RandomCancelLeavesNoClaims(t *testing.T) {
 	}
 
 	wg.Wait()
-	eventually(t, "no claim is left", func() bool { return len(fake.Claims(t, ref)) == 0 })
 	require.NoError(t, acquire(t, open(t, claim.Config{Mode: claim.ModeColdFront, DSN: db.DSN}), "orders").Release(context.Background()))
+	eventually(t, "no claim is left", func() bool { return len(fake.Claims(t, ref)) == 0 })
 }
 
-func TestColdFront_WaitsWithoutCancelPrivilege(t *testing.T) {
+// A role that cannot read the claims can still cancel its wait, and does not block the peer.
+func TestColdFront_CancelsWithMinimalGrants(t *testing.T) {
 	db := testenv.Postgres(t)
 	fake := claimtest.InstallColdFrontMesh(t, db.DSN)
-	key := keyOf("orders")
-	ref := key.ColdFront("")
-	db.Exec(t, "REVOKE EXECUTE ON FUNCTION coldfront._release_iceberg_lock(bigint) FROM PUBLIC")
-	dsn := db.Role(t, "cannot_cancel", "USAGE ON SCHEMA coldfront", "USAGE ON SCHEMA snowflake")
+	ref := keyOf("orders").ColdFront("")
 	var logged bytes.Buffer
-	c := open(t, claim.Config{Mode: claim.ModeColdFront, DSN: dsn, Logger: zerolog.New(zerolog.SyncWriter(&logged)), Timing: fastTiming()})
-	require.Contains(t, logged.String(), "coldfront._release_iceberg_lock")
-
-	// watchForReason returns options, and a channel that is closed when OnWait reports the reason.
-	watchForReason := func(timeout time.Duration) (claim.AcquireOptions, <-chan struct{}) {
-		reported := make(chan struct{})
-		var once sync.Once
-		return claim.AcquireOptions{Timeout: timeout, OnWait: func(w claim.Waiting) {
-			if strings.Contains(w.Detail, "_release_iceberg_lock") {
-				once.Do(func() { close(reported) })
-			}
-		}}, reported
-	}
-
-	t.Run("after a timeout the late grant is used", func(t *testing.T) {
-		fake.ClaimOnPeer(t, ref)
-		o, reported := watchForReason(200 * time.Millisecond)
-		go func() {
-			<-reported
-			fake.ReleaseOnPeer(t, ref)
-		}()
-
-		held, err := c.Acquire(context.Background(), key, o)
-		require.NoError(t, err)
-		require.Len(t, fake.Claims(t, ref), 1)
-
-		_, err = held.Verify(context.Background())
-		require.NoError(t, err)
-		require.NoError(t, held.Release(context.Background()))
+	c := open(t, claim.Config{
+		Mode: claim.ModeColdFront, DSN: db.Role(t, "writer", writerGrants()...), Timing: fastTiming(),
+		Logger: zerolog.New(zerolog.SyncWriter(&logged)).Level(zerolog.WarnLevel),
 	})
-	t.Run("after SIGTERM the late grant is released", func(t *testing.T) {
-		fake.ClaimOnPeer(t, ref)
-		o, reported := watchForReason(0)
-		ctx, cancel := context.WithTimeout(context.Background(), 200*time.Millisecond)
-		defer cancel()
-		go func() {
-			<-reported
-			fake.ReleaseOnPeer(t, ref)
-		}()
 
-		_, err := c.Acquire(ctx, key, o)
-		require.ErrorIs(t, err, context.DeadlineExceeded)
-		eventually(t, "no claim is left", func() bool { return len(fake.Claims(t, ref)) == 0 })
-	})
+	fake.ClaimOnPeer(t, ref)
+	_, err := c.Acquire(context.Background(), keyOf("orders"), claim.AcquireOptions{Timeout: 200 * time.Millisecond})
+	require.ErrorIs(t, err, claim.ErrHeld)
+	fake.ReleaseOnPeer(t, ref)
+
+	next := fake.ClaimOnPeer(t, ref)
+	require.Equal(t, []int64{next}, fake.Claims(t, ref))
+	fake.ReleaseOnPeer(t, ref)
+
+	held := acquire(t, c, "orders")
+	_, err = held.Verify(context.Background())
+	require.NoError(t, err)
+	require.NoError(t, held.Release(context.Background()))
+	require.Empty(t, logged.String())
 }
 
 func TestColdFront_VerifyChecksTicket(t *testing.T) {

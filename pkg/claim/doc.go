@@ -69,8 +69,7 @@
 //	PostgreSQL restarts            lost immediately           immediately
 //	standby is promoted            lost within one lease of   one lease after the promotion
 //	                               the old primary's failure
-//	waiter is killed               -                          it leaves the queue within 5s; on a
-//	                                                          ColdFront mesh, when its turn comes
+//	waiter is killed               -                          it leaves the queue within 5s
 //	waiter is paused               -                          one lease after its turn comes
 //	parent context is canceled     cancellation; still held   on Release
 //	PostgreSQL is unreachable      Acquire fails              -
@@ -85,8 +84,10 @@
 // to each other.
 //
 // [ModeColdFront] shares the lock of ColdFront, a PostgreSQL extension that writes Iceberg tables.
-// It calls ColdFront's claim function in a transaction that stays open while the claim is held. On
-// a mesh, ColdFront commits a claim row before it waits, so canceling a wait also removes that row.
+// It calls ColdFront's claim function in a transaction that stays open while the claim is held. It
+// claims every reference in coldfront.tiered_views that names the table, ignoring quotes and case.
+// On a mesh, a canceled wait may leave a claim row, which ColdFront removes when the table is next
+// claimed. Betas of ColdFront do not remove that row, so they are supported only without a mesh.
 //
 // [ModeBakery] runs a variant of Lamport's bakery algorithm on a mesh of plain PostgreSQL nodes. A
 // writer first queues for a node-local lock. It then inserts a row with a numbered ticket, which
@@ -123,7 +124,8 @@
 //	SELECT bakery.keep(ticket);    -- every few seconds and before the commit
 //	SELECT bakery.release('analytics"sales"."orders"', ticket);
 //
-// In coldfront mode, where the table is identified by [Key.ColdFront]:
+// In coldfront mode, where the table is identified by its iceberg_table in coldfront.tiered_views, or
+// by [Key.ColdFront] if it is not registered there:
 //
 //	BEGIN;
 //	SELECT coldfront._claim_iceberg_external('"ice"."sales"."orders"');

@@ -42,7 +42,7 @@ func (k Key) byUUID() Key {
 	return Key{Realm: "uuid:", Namespace: []string{"table"}, Table: strings.ToLower(k.UUID)}
 }
 
-// ColdFront returns the reference ColdFront locks for this table: the catalog alias
+// ColdFront returns the reference that is claimed if ColdFront has not registered the table: the alias
 // (DefaultCatalogAlias when empty), the namespace and the table, each quoted, for example
 // "ice"."public"."events". It omits the realm, because a ColdFront database serves one warehouse.
 func (k Key) ColdFront(alias string) string {

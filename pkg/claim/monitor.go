@@ -28,10 +28,9 @@ type monitor struct {
 	// missingSince is when our session was first found missing, or zero.
 	missingSince time.Time
 
-	mu          sync.Mutex
-	state       waitState
-	extraDetail string
-	firstSeen   map[string]time.Time
+	mu        sync.Mutex
+	state     waitState
+	firstSeen map[string]time.Time
 }
 
 func startMonitor(ctx context.Context, w *pgWait, abortWait context.CancelCauseFunc) *monitor {
@@ -45,13 +44,6 @@ func startMonitor(ctx context.Context, w *pgWait, abortWait context.CancelCauseF
 func (m *monitor) stop() {
 	m.cancel()
 	<-m.ended
-}
-
-// setNote appends a note to all later progress reports.
-func (m *monitor) setNote(note string) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.extraDetail = note
 }
 
 // latest returns the most recent state, polling once if there is none yet.
@@ -160,9 +152,6 @@ func (m *monitor) report(ctx context.Context, state waitState) {
 	state = m.withObservedAge(state)
 	m.mu.Lock()
 	m.state = state
-	if m.extraDetail != "" {
-		state.Detail = strings.TrimPrefix(state.Detail+"; "+m.extraDetail, "; ")
-	}
 	m.mu.Unlock()
 
 	if m.wait.opts.OnWait != nil {

@@ -228,10 +228,10 @@ func TestColdFront_TransactionPooler(t *testing.T) {
 	_, err := held.Verify(context.Background())
 	require.NoError(t, err)
 	other := keyOf("other").ColdFront("")
-	peer := fake.ClaimOnPeer(t, other)
+	fake.ClaimOnPeer(t, other)
 	_, err = c.Acquire(context.Background(), keyOf("other"), claim.AcquireOptions{Timeout: 300 * time.Millisecond})
 	require.ErrorIs(t, err, claim.ErrHeld)
-	require.Equal(t, []int64{peer}, fake.Claims(t, other), "canceling through the pooler leaves no claim")
+	require.Zero(t, countLockers(t, db, coldFrontKeySQL, other), "the pooler forwards the cancel request")
 	require.NoError(t, held.Release(context.Background()))
 	require.NoError(t, acquire(t, c, "orders").Release(context.Background()))
 

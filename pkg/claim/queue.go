@@ -28,10 +28,6 @@ type pgWait struct {
 	block func(ctx context.Context) error
 	// observe reads the state of the wait over the monitoring connection.
 	observe func(ctx context.Context, conn *pgx.Conn) (waitState, error)
-	// cancelWait interrupts the blocked statement without leaving anything behind, and calls join to
-	// wait for it to end. If interrupting is unsafe, it leaves the statement running and returns the
-	// reason. It is then called again later.
-	cancelWait func(ctx context.Context, waitForStatementExit func() error) (blocker string)
 }
 
 // waitState is a wait as seen from the monitoring connection.
@@ -58,7 +54,8 @@ func (state waitState) heldError(key Key, waited time.Duration) error {
 // run blocks until the claim is granted. After an error the caller must discard the session,
 // because a grant may have raced with the cancellation.
 func (w *pgWait) run(ctx context.Context) error {
-	// Detach the statement from ctx. Only cancelWait knows how to interrupt it safely.
+	// Detach the statement from ctx. On cancellation pgx would only close the connection, and the
+	// session would stay in the queue until the server noticed.
 	blockCtx, abortWait := context.WithCancelCause(context.WithoutCancel(ctx))
 	abort := func() { abortWait(nil) }
 	defer abort()
@@ -84,7 +81,8 @@ func (w *pgWait) run(ctx context.Context) error {
 	if ctx.Err() == nil {
 		found = mon.latest(ctx)
 	}
-	return w.giveUp(ctx, mon, done, abort, found)
+	w.cancelStatement(ctx, done, abort)
+	return w.giveUpError(ctx, found)
 }
 
 // await waits for the statement. It sets gaveUp if the timeout expires or ctx is done first.
@@ -102,35 +100,6 @@ func (w *pgWait) await(ctx context.Context, done <-chan error) (gaveUp bool, err
 		return true, nil
 	case <-timeout:
 		return true, nil
-	}
-}
-
-// giveUp cancels the wait. While that is unsafe, it keeps waiting and retries periodically.
-func (w *pgWait) giveUp(ctx context.Context, mon *monitor, done <-chan error, abort func(), found waitState) error {
-	retry := time.NewTicker(w.server.cfg.Timing.Monitor)
-	defer retry.Stop()
-
-	lastBlocker := ""
-	for {
-		blocker := w.cancelWait(ctx, func() error { return w.waitForStatementExit(done, abort) })
-		if blocker == "" {
-			return w.giveUpError(ctx, found)
-		}
-		if blocker != lastBlocker {
-			lastBlocker = blocker
-			mon.setNote(blocker)
-			w.server.cfg.Logger.Warn().Str("table", w.key.String()).Str("reason", blocker).Msg("cannot cancel the wait for the claim; still waiting")
-		}
-
-		select {
-		case err := <-done:
-			// Accept a grant that arrives after the timeout, but not after cancellation.
-			if err == nil && ctx.Err() != nil {
-				return w.giveUpError(ctx, found)
-			}
-			return w.wrapError(err)
-		case <-retry.C:
-		}
 	}
 }
 
@@ -163,17 +132,16 @@ func (w *pgWait) giveUpError(ctx context.Context, state waitState) error {
 	return state.heldError(w.key, w.server.cfg.Now().Sub(w.started))
 }
 
-// cancelStatement implements cancelWait for advisory locks, where a canceled wait needs no cleanup.
-func (w *pgWait) cancelStatement(ctx context.Context, join func() error) (blocker string) {
+// cancelStatement interrupts the blocked statement and waits for it to end.
+func (w *pgWait) cancelStatement(ctx context.Context, done <-chan error, abort func()) {
 	ctx, stop := context.WithTimeout(context.WithoutCancel(ctx), w.server.cfg.Timing.Connect)
 	defer stop()
 
-	// If the cancel request is lost, join times out and closes the connection.
+	// If the cancel request is lost, waitForStatementExit times out and closes the connection.
 	if err := w.conn.PgConn().CancelRequest(ctx); err != nil {
 		w.server.cfg.Logger.Debug().Err(err).Msg("cancel request did not arrive")
 	}
-	if err := join(); err != nil {
+	if err := w.waitForStatementExit(done, abort); err != nil {
 		w.server.cfg.Logger.Debug().Err(err).Str("table", w.key.String()).Msg("wait for the claim ended")
 	}
-	return ""
 }

@@ -169,7 +169,7 @@ func TestSession_OverridesRoleTimeouts(t *testing.T) {
 		t.Run(string(mode), func(t *testing.T) {
 			db := testenv.Postgres(t)
 			installMode(t, db, mode)
-			grants := map[claim.Mode][]string{claim.ModeColdFront: {"USAGE ON SCHEMA coldfront"}}
+			grants := map[claim.Mode][]string{claim.ModeColdFront: writerGrants()}
 			dsn := db.Role(t, "short_timeouts", grants[mode]...)
 			u, err := url.Parse(dsn)
 			require.NoError(t, err)

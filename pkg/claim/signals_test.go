@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/url"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -153,12 +154,16 @@ func (h signalHarness) signalAt(t *testing.T, m lifecycleStage, block blocker, s
 		require.NoError(t, err)
 	}
 
-	if h.countRemainingClaims != nil {
-		eventually(t, "all claims are removed without another writer's help", func() bool { return h.countRemainingClaims(t, key) == 0 })
+	noClaimRemains := func() bool { return h.countRemainingClaims == nil || h.countRemainingClaims(t, key) == 0 }
+	if !m.startsBlocked {
+		eventually(t, "a holder's claim is removed without another writer's help", noClaimRemains)
 	}
-	for _, cfg := range h.successors {
+
+	// Other nodes go first. A writer on the same node would remove a waiter's abandoned row for them.
+	for _, cfg := range slices.Backward(h.successors) {
 		require.NoError(t, acquire(t, open(t, cfg), key.Table).Release(context.Background()))
 	}
+	eventually(t, "no claim remains", noClaimRemains)
 }
 
 // waitForConnectionCheck waits until the server has checked its busy sessions for disconnected

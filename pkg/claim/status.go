@@ -121,27 +121,43 @@ func (a *advisoryClaimer) Status(ctx context.Context, key Key) (Status, error) {
 }
 
 // Status reads the node-local queue. On a mesh it adds the other nodes' claims, if they have
-// replicated to this node and the role may read them.
-func (c *coldFrontClaimer) Status(ctx context.Context, key Key) (Status, error) {
-	s := Status{Key: key, Mode: ModeColdFront, Reference: key.ColdFront("")}
-	err := c.server.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
-		if err := c.server.readContenders(ctx, conn, coldFrontLockKey, &s); err != nil {
-			return err
-		}
+// replicated to this node and the role may read them. If the table has several references, it
+// describes the first that is claimed.
+func (c *coldFrontClaimer) Status(ctx context.Context, key Key) (s Status, err error) {
+	err = c.server.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
 		m, err := c.server.inspectMesh(ctx, conn)
 		if err != nil {
 			return err
 		}
-		switch {
-		case !m.enabled:
-		case !m.canReadClaims:
-			s.Notes = append(s.Notes, "only this node's queue is shown: the role may not read coldfront.claims")
-		default:
-			return c.addMeshClaims(ctx, conn, &s)
+		refs, err := c.server.coldFrontReferences(ctx, conn, key)
+		if err != nil {
+			return err
+		}
+
+		for _, ref := range refs {
+			s = Status{Key: key, Mode: ModeColdFront, Reference: ref}
+			if len(refs) > 1 {
+				s.Notes = append(s.Notes, "ColdFront has several references for this table: "+strings.Join(refs, ", "))
+			}
+			if err := c.readStatus(ctx, conn, m, &s); err != nil || s.Holder != nil {
+				return err
+			}
 		}
 		return nil
 	})
 	return s, err
+}
+
+// readStatus adds the holder and the waiters of s.Reference to s.
+func (c *coldFrontClaimer) readStatus(ctx context.Context, conn *pgx.Conn, m coldFrontMesh, s *Status) error {
+	if err := c.server.readContenders(ctx, conn, coldFrontLockKey, s); err != nil || !m.enabled {
+		return err
+	}
+	if !m.canReadClaims {
+		s.Notes = append(s.Notes, "only this node's queue is shown: the role may not read coldfront.claims")
+		return nil
+	}
+	return c.addMeshClaims(ctx, conn, s)
 }
 
 // coldFrontClaimsSQL lists a table's claims in ticket order, with the node of each claim and whether
@@ -177,7 +193,7 @@ func (c *coldFrontClaimer) addMeshClaims(ctx context.Context, conn *pgx.Conn, s 
 			continue
 		}
 		if local == nil {
-			s.Notes = append(s.Notes, "ticket "+p.Ticket+" of this node no longer has a session and blocks every writer of the table; the next claim that compactor takes on this node removes it, as does: SELECT coldfront._release_iceberg_lock("+p.Ticket+")")
+			s.Notes = append(s.Notes, "ticket "+p.Ticket+" of this node no longer has a session; ColdFront removes it when the table is next claimed")
 			continue
 		}
 		local.Node, local.Ticket = p.Node, p.Ticket

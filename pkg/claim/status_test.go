@@ -87,7 +87,7 @@ func TestStatus_ColdFrontMesh(t *testing.T) {
 	require.NoError(t, <-got)
 
 	// Missing privileges are reported in a note.
-	unprivileged := open(t, claim.Config{Mode: claim.ModeColdFront, DSN: db.Role(t, "unprivileged", "USAGE ON SCHEMA coldfront", "USAGE ON SCHEMA spock")})
+	unprivileged := open(t, claim.Config{Mode: claim.ModeColdFront, DSN: db.Role(t, "unprivileged", writerGrants()...)})
 	require.Contains(t, statusOf(t, unprivileged, "orders").Notes[0], "may not read coldfront.claims")
 }
 

@@ -25,7 +25,7 @@ var meshSQL string
 // closeTimeout limits how long closing a connection may take.
 const closeTimeout = 30 * time.Second
 
-// ColdFront is a database with a fake ColdFront extension. It is either a single node, or node 1 of
+// ColdFront is a database with a fake ColdFront 1.0 extension. It is either a single node, or node 1 of
 // a mesh with a simulated node 2. Its methods fail the test on error.
 type ColdFront struct {
 	dsn string
@@ -57,7 +57,7 @@ func InstallColdFrontMesh(tb testing.TB, dsn string) *ColdFront {
 	c := InstallColdFront(tb, dsn)
 	c.Exec(tb, meshSQL)
 	c.Set(tb, "snowflake.node", "1")
-	c.Set(tb, "coldfront.dblink_self", dsn)
+	c.Set(tb, "coldfront.loopback_dsn", dsn)
 
 	listener := c.connect(tb)
 	if _, err := listener.Exec(c.ctx, "LISTEN double_claim"); err != nil {
@@ -100,15 +100,35 @@ func (c *ColdFront) Exec(tb testing.TB, sql string) {
 	}
 }
 
+// Downgrade makes the fake identify itself as a beta of ColdFront.
+func (c *ColdFront) Downgrade(tb testing.TB) {
+	tb.Helper()
+	c.Exec(tb, `CREATE FUNCTION coldfront._release_iceberg_lock(bigint) RETURNS void LANGUAGE sql AS '';
+ALTER TABLE coldfront.tiered_views DROP COLUMN is_writable`)
+}
+
+// Register records that the view schema.name reads and writes the Iceberg table ref.
+func (c *ColdFront) Register(tb testing.TB, schema, name, ref string) {
+	tb.Helper()
+	conn := c.connect(tb)
+	defer closeConn(conn)
+	if _, err := conn.Exec(c.ctx, "INSERT INTO coldfront.tiered_views VALUES ($1, $2, $3)", schema, name, ref); err != nil {
+		tb.Fatalf("register %s: %v", ref, err)
+	}
+}
+
 // ClaimOnPeer inserts a claim for a writer on node 2 and returns its ticket. That writer holds the
-// table unless node 1 has an earlier claim.
+// table unless node 1 has an earlier claim. Its arrival removes node 1's abandoned claims on the table.
 func (c *ColdFront) ClaimOnPeer(tb testing.TB, ref string) int64 {
 	tb.Helper()
 	conn := c.connect(tb)
 	defer closeConn(conn)
 
 	var ticket int64
-	err := conn.QueryRow(c.ctx, "INSERT INTO coldfront.claims SELECT $1, snowflake.mint(2) RETURNING ticket", ref).Scan(&ticket)
+	err := conn.QueryRow(c.ctx, `WITH abandoned AS (
+	DELETE FROM coldfront.claims WHERE iceberg_table = $1 AND snowflake.get_node(ticket) = 1
+	   AND pg_try_advisory_xact_lock(hashtext('coldfront_iceberg:' || $1)))
+INSERT INTO coldfront.claims SELECT $1, snowflake.mint(2) RETURNING ticket`, ref).Scan(&ticket)
 	if err != nil {
 		tb.Fatalf("insert claim of node 2: %v", err)
 	}

@@ -1,14 +1,34 @@
--- A fake of the ColdFront functions that an external committer calls. It preserves
+-- A fake of the parts of ColdFront 1.0 that an external committer uses. It preserves
 -- the behavior that a caller can observe:
 --   * Each table has a node-local, transaction-scoped lock with ColdFront's exact key.
 --   * On a mesh, a second session writes the claim row, so the row commits
 --     immediately and outlives a canceled statement.
 --   * The wait for peers has no timeout. Node 2 acks only if it has no earlier claim.
 --   * The release is scheduled only when the claim function returns, so a session
---     that ends earlier leaves its row behind.
---   * Later claims remove such a row only after a server restart. Until then it
---     blocks every writer of the table on every node.
+--     that ends earlier leaves its row behind. No function removes a row on request.
+--   * The next claim on the table, from either node, removes such a row.
+--   * A Spock node without the mesh settings rejects claims.
 CREATE SCHEMA coldfront;
+
+CREATE TABLE coldfront.tiered_views (
+    schema_name   text    NOT NULL,
+    relname       text    NOT NULL,
+    iceberg_table text    NOT NULL UNIQUE,
+    is_writable   boolean NOT NULL DEFAULT true,
+    PRIMARY KEY (schema_name, relname)
+);
+CREATE TABLE coldfront.storage_secret (
+    name              text    PRIMARY KEY DEFAULT 'cf_storage',
+    storage_type      text    NOT NULL DEFAULT 's3' CHECK (storage_type IN ('s3', 'azure')),
+    key_id            text,
+    secret            text,
+    endpoint          text,
+    region            text    NOT NULL DEFAULT 'us-east-1',
+    url_style         text    NOT NULL DEFAULT 'path',
+    use_ssl           boolean NOT NULL DEFAULT false,
+    connection_string text,
+    vended            boolean NOT NULL DEFAULT false
+);
 
 CREATE TABLE coldfront.claims (
     iceberg_table text NOT NULL,
@@ -29,7 +49,7 @@ CREATE TABLE coldfront.deferred_acks (
 
 CREATE FUNCTION coldfront._bakery_armed() RETURNS boolean LANGUAGE sql STABLE AS $$
     SELECT coalesce(current_setting('snowflake.node', true), '') <> ''
-       AND coalesce(current_setting('coldfront.dblink_self', true), '') <> ''
+       AND coalesce(current_setting('coldfront.loopback_dsn', true), '') <> ''
 $$;
 
 -- Runs and commits a statement in a separate session.
@@ -37,7 +57,7 @@ CREATE FUNCTION coldfront._double_aside(p_sql text) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog AS $$
 BEGIN
     IF NOT 'double_aside' = ANY (coalesce(public.dblink_get_connections(), '{}')) THEN
-        PERFORM public.dblink_connect('double_aside', current_setting('coldfront.dblink_self'));
+        PERFORM public.dblink_connect('double_aside', current_setting('coldfront.loopback_dsn'));
     END IF;
     PERFORM public.dblink_exec('double_aside', p_sql);
 END $$;
@@ -47,18 +67,15 @@ CREATE FUNCTION coldfront._claim_iceberg_lock(p_iceberg_table text) RETURNS bigi
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog AS $$
 DECLARE
     v_node   int := current_setting('snowflake.node')::int;
-    v_gate   int := hashtext('coldfront_claim:' || p_iceberg_table);
     v_ticket bigint;
 BEGIN
     PERFORM pg_advisory_xact_lock(hashtext('coldfront_iceberg:' || p_iceberg_table));
     PERFORM coldfront._double_aside(format(
-        'DELETE FROM coldfront.claims WHERE snowflake.get_node(ticket) = %s'
-        ' AND snowflake.get_epoch(ticket) < extract(epoch FROM pg_postmaster_start_time())', v_node));
-    PERFORM pg_advisory_lock(v_gate);
+        'DELETE FROM coldfront.claims WHERE snowflake.get_node(ticket) = %s AND iceberg_table = %L',
+        v_node, p_iceberg_table));
     v_ticket := snowflake.nextval();
     PERFORM coldfront._double_aside(format(
         'INSERT INTO coldfront.claims VALUES (%L, %s)', p_iceberg_table, v_ticket));
-    PERFORM pg_advisory_unlock(v_gate);
     WHILE EXISTS (SELECT FROM coldfront.claims c
                    WHERE c.iceberg_table = p_iceberg_table AND c.ticket < v_ticket
                      AND snowflake.get_node(c.ticket) = v_node)
@@ -70,12 +87,6 @@ BEGIN
         PERFORM pg_sleep(0.005);
     END LOOP;
     RETURN v_ticket;
-END $$;
-
-CREATE FUNCTION coldfront._release_iceberg_lock(p_ticket bigint) RETURNS void
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog AS $$
-BEGIN
-    PERFORM coldfront._double_aside(format('DELETE FROM coldfront.claims WHERE ticket = %s', p_ticket));
 END $$;
 
 -- The extension's callback runs when the transaction commits or aborts. Plain SQL
@@ -97,6 +108,8 @@ BEGIN
     END IF;
     IF coldfront._bakery_armed() THEN
         PERFORM coldfront._enqueue_release(coldfront._claim_iceberg_lock(p_iceberg_table));
+    ELSIF EXISTS (SELECT FROM pg_namespace WHERE nspname = 'spock') THEN
+        RAISE EXCEPTION 'the mesh settings are missing' USING HINT = 'Set them.';
     ELSE
         PERFORM pg_advisory_xact_lock(hashtext('coldfront_iceberg:' || p_iceberg_table));
     END IF;

@@ -20,6 +20,3 @@ $$;
 CREATE FUNCTION snowflake.get_node(p_ticket bigint) RETURNS int LANGUAGE sql IMMUTABLE AS $$
     SELECT (p_ticket & 1023)::int
 $$;
-CREATE FUNCTION snowflake.get_epoch(p_ticket bigint) RETURNS numeric LANGUAGE sql IMMUTABLE AS $$
-    SELECT (p_ticket >> 22) / 1000.0
-$$;

@@ -1,0 +1,65 @@
+package claim
+
+import (
+	"context"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+)
+
+// referencePart matches one quoted or unquoted part of a reference such as ice.public."Events".
+var referencePart = regexp.MustCompile(`"(?:[^"]|"")*"|[^".]+`)
+
+// parseReference returns the table that a ColdFront reference names. It drops the catalog alias. The
+// result is false if the reference has fewer than three parts.
+func parseReference(ref string) (Key, bool) {
+	parts := referencePart.FindAllString(ref, -1)
+	if len(parts) < 3 {
+		return Key{}, false
+	}
+	for i, part := range parts {
+		if part[0] == '"' {
+			parts[i] = strings.ReplaceAll(part[1:len(part)-1], `""`, `"`)
+		}
+	}
+	return Key{Namespace: parts[1 : len(parts)-1], Table: parts[len(parts)-1]}, true
+}
+
+// coldFrontReferences returns the strings that ColdFront's writers claim for a table, in the order in
+// which to claim them. For a table that is not registered, it returns the string under which ColdFront
+// would register it.
+//
+// ColdFront locks the string as it is stored, but DuckDB and Lakekeeper ignore the case of names, so
+// several strings can name one table. A false match only causes a wait for another table's writer.
+func (s *pgServer) coldFrontReferences(ctx context.Context, conn *pgx.Conn, key Key) ([]string, error) {
+	refs, err := s.registeredReferences(ctx, conn)
+	if err != nil {
+		return nil, err
+	}
+
+	refs = slices.DeleteFunc(refs, func(ref string) bool {
+		named, ok := parseReference(ref)
+		sameNamespace := strings.EqualFold(strings.Join(named.Namespace, "."), strings.Join(key.Namespace, "."))
+		return !ok || !sameNamespace || !strings.EqualFold(named.Table, key.Table)
+	})
+	if len(refs) == 0 {
+		return []string{key.ColdFront("")}, nil
+	}
+	slices.Sort(refs)
+	return slices.Compact(refs), nil
+}
+
+// registeredReferences returns the references of all tables that ColdFront has registered.
+func (s *pgServer) registeredReferences(ctx context.Context, conn *pgx.Conn) ([]string, error) {
+	ctx, cancel := context.WithTimeout(ctx, s.cfg.Timing.Connect)
+	defer cancel()
+
+	var refs []string
+	err := conn.QueryRow(ctx, "SELECT ARRAY(SELECT iceberg_table::text FROM coldfront.tiered_views WHERE iceberg_table IS NOT NULL)").Scan(&refs)
+	if err != nil {
+		return nil, s.queryError(err, "read coldfront.tiered_views", "SELECT ON coldfront.tiered_views")
+	}
+	return refs, nil
+}
