@@ -3,7 +3,10 @@
 #
 #   compactor run --config configs/coldfront.yaml public.measurements
 #
-# compactor then uses ColdFront's table lock (claim mode coldfront). Set other
+# ColdFront 1.0 needs no file, because --dsn reads these settings from the
+# server. A file that disagrees with the server is rejected.
+#
+# compactor uses ColdFront's table lock (claim mode coldfront). Set other
 # options through the environment, for example COMPACTOR_CLAIM_TIMEOUT=5m.
 
 postgres:

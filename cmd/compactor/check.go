@@ -98,7 +98,7 @@ func runCheck(c *cli.Context, env environment) (document, error) {
 
 	s, err := openSession(c, env, sessionOptions{runsSteps: true, catalog: true})
 	if err != nil {
-		if offline, openErr := openSession(c, env, sessionOptions{logLevel: zerolog.ErrorLevel}); openErr == nil {
+		if offline, openErr := openSession(c, env, sessionOptions{logLevel: zerolog.ErrorLevel, catalogOptional: true}); openErr == nil {
 			offline.publishCheckMetrics(c.Context, checkReport{ExitCode: exitCode(withCancelCause(c.Context, err))})
 		}
 		return nil, err

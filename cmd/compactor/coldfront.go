@@ -11,14 +11,13 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/urfave/cli/v2"
 
-	"compactor/internal/config"
 	"compactor/internal/redact"
 	"compactor/internal/tablename"
 	"compactor/pkg/maintenance"
 )
 
-// The flags of ColdFront's compactor. Its command line has no subcommand: it takes one table, a
-// deployment file, and a flag for each step other than compaction.
+// The flags of ColdFront's compactor. Its command line has no subcommand: it takes one table,
+// and a flag for each step other than compaction.
 const (
 	coldFrontTableFlag   = "table"
 	coldFrontTargetFlag  = "target-size-mb"
@@ -31,7 +30,7 @@ const (
 	// coldFrontDefaultSchema is the schema of an unqualified table name.
 	coldFrontDefaultSchema = "public"
 	// coldFrontUsage is appended to the error for a missing flag.
-	coldFrontUsage = "usage: compactor --config FILE --table [SCHEMA.]NAME [--target-size-mb N] [--dry-run]" +
+	coldFrontUsage = "usage: compactor --table [SCHEMA.]NAME [--dsn DSN] [--target-size-mb N] [--dry-run]" +
 		" [--expire-snapshots] [--orphans]; or use a command, see compactor --help"
 )
 
@@ -39,7 +38,7 @@ func coldFrontFlags() []cli.Flag {
 	const category = "Flags:"
 	flags := []cli.Flag{
 		&cli.StringFlag{Name: coldFrontTableFlag, Usage: "maintain `[SCHEMA.]NAME`; a bare name is in schema public, and the schema is the Iceberg namespace", Category: category},
-		&cli.IntFlag{Name: coldFrontTargetFlag, Usage: "write files of about `N` MiB", DefaultText: "128", Category: category},
+		&cli.IntFlag{Name: coldFrontTargetFlag, Usage: "write files of about `N` MiB", DefaultText: "512", Category: category},
 		&cli.BoolFlag{Name: coldFrontExpireFlag, Usage: "expire old snapshots and delete unreachable files", Category: category},
 		&cli.BoolFlag{Name: coldFrontKeepFlag, Usage: "with --expire-snapshots, expire metadata only and leave the files to --orphans", Category: category},
 		&cli.BoolFlag{Name: coldFrontOrphansFlag, Usage: "delete files under the table's location that no snapshot references", Category: category},
@@ -106,14 +105,12 @@ func rejectColdFrontFlags(c *cli.Context) error {
 
 // isColdFrontInvocation reports whether a command line without a command is ColdFront's.
 func isColdFrontInvocation(c *cli.Context) bool {
-	return flagContext(c, "config") != nil || slices.ContainsFunc(coldFrontFlags(), func(f cli.Flag) bool { return flagContext(c, f.Names()[0]) != nil })
+	return flagContext(c, "config") != nil || flagContext(c, dsnFlag) != nil ||
+		slices.ContainsFunc(coldFrontFlags(), func(f cli.Flag) bool { return flagContext(c, f.Names()[0]) != nil })
 }
 
 // parseColdFront returns the requested table and steps.
 func parseColdFront(c *cli.Context) (ident table.Identifier, steps []stepFactory, err error) {
-	if path, _ := stringFlag(c, "config"); path == "" {
-		return nil, nil, usagef("--config is missing: specify the ColdFront deployment file\n%s", coldFrontUsage)
-	}
 	name, _ := stringFlag(c, coldFrontTableFlag)
 	if name == "" {
 		return nil, nil, usagef("--table is missing\n%s", coldFrontUsage)
@@ -144,15 +141,8 @@ func runColdFront(c *cli.Context, env environment) (document, error) {
 	if err != nil {
 		return nil, err
 	}
-	cfg, err := loadConfig(c, env, false)
-	if err != nil {
-		return nil, err
-	}
-	if cfg.Format != config.FormatColdFront {
-		return nil, usagef("%s is not a ColdFront deployment file; a native configuration file needs a command, such as: compactor run --config %[1]s TABLE", cfg.Path)
-	}
 
-	rep, err := runSteps(c, env, job{tables: selection{idents: []table.Identifier{ident}}, explicit: true, ignoreError: skippedOnlyForSortKey}, steps)
+	rep, err := runSteps(c, env, job{tables: selection{idents: []table.Identifier{ident}}, explicit: true, coldFront: true, ignoreError: skippedOnlyForSortKey}, steps)
 	if rep == nil {
 		return nil, err
 	}

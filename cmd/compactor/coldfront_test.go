@@ -25,9 +25,17 @@ import (
 // a catalog served under /catalog like Lakekeeper, and a table name in the public schema.
 func newColdFrontFixture(t *testing.T) *fixture {
 	t.Helper()
+	f, _ := newColdFrontNode(t, claimtest.InstallColdFront)
+	return f
+}
+
+// newColdFrontNode is like newColdFrontFixture, and also returns the extension. The server's settings
+// agree with the deployment file.
+func newColdFrontNode(t *testing.T, install func(testing.TB, string) *claimtest.ColdFront) (*fixture, *claimtest.ColdFront) {
+	t.Helper()
 	f := newFixture(t)
 	f.ident = table.Identifier{"public", "t_" + f.lake.Namespace}
-	claimtest.InstallColdFront(t, f.db.DSN)
+	fake := install(t, f.db.DSN)
 
 	catalog, err := url.Parse(f.catalog.URL)
 	require.NoError(t, err)
@@ -36,6 +44,8 @@ func newColdFrontFixture(t *testing.T) *fixture {
 
 	s3, err := url.Parse(f.s3.URL)
 	require.NoError(t, err)
+	fake.Configure(t, lakekeeper.URL+"/catalog", f.lake.Warehouse,
+		claimtest.S3{Endpoint: s3.Host, Region: f.lake.Region, KeyID: f.lake.AccessKey, Secret: f.lake.SecretKey})
 	content := fmt.Sprintf(`postgres:
   dsn: %q
 iceberg:
@@ -59,7 +69,7 @@ archiver:
 
 	// Unlike an unauthenticated Lakekeeper, the test catalog requires credentials.
 	f.env = map[string]string{"COMPACTOR_CATALOG_CREDENTIAL": f.lake.AccessKey + ":" + f.lake.SecretKey}
-	return f
+	return f, fake
 }
 
 // unqualifiedName returns the table name without its namespace.
@@ -97,7 +107,7 @@ func TestColdFrontCLI_Compact(t *testing.T) {
 	require.Equal(t, 0, r.code, r.stdout+r.stderr)
 	require.NotEmpty(t, r.grep(`compacted: 12 files -> 1 \(0 MiB -> 0 MiB\)\n`), r.stdout)
 	after := f.load()
-	require.Len(t, tabletest.Files(t, after), 1, "the 128 MiB default must override the table property")
+	require.Len(t, tabletest.Files(t, after), 1, "the 512 MiB default must override the table property")
 	require.Equal(t, rows, tabletest.Rows(t, after))
 	require.Equal(t, 1, f.commitCount())
 
@@ -165,11 +175,12 @@ func TestColdFrontCLI_UsageErrors(t *testing.T) {
 		args       []string
 		wantOutput string
 	}{
-		"no config":             {[]string{"--table", f.unqualifiedName()}, "--config is missing"},
-		"empty config":          {[]string{"--config", "", "--table", f.unqualifiedName()}, "--config is missing"},
-		"no table":              {[]string{"--config", f.config}, "--table is missing\nusage: compactor --config FILE --table"},
+		"empty config":          {[]string{"--config", "", "--table", f.unqualifiedName()}, "--config has an empty value"},
+		"empty DSN":             {[]string{"--dsn", "", "--table", f.unqualifiedName()}, "--dsn has an empty value"},
+		"only a DSN":            {[]string{"--dsn", f.db.DSN}, "--table is missing"},
+		"no table":              {[]string{"--config", f.config}, "--table is missing\nusage: compactor --table"},
 		"empty table":           {[]string{"--config", f.config, "--table="}, "--table is missing"},
-		"no config or table":    {[]string{"--dry-run"}, "--config is missing"},
+		"no config or table":    {[]string{"--dry-run"}, "--table is missing"},
 		"config not found":      {[]string{"--config", f.config + "x", "--table", f.unqualifiedName()}, "no such file"},
 		"native config format":  {[]string{"--config", nativeConfig, "--table", f.unqualifiedName()}, "not a ColdFront deployment file"},
 		"empty name":            {[]string{"--config", f.config, "--table", "a."}, "empty name"},

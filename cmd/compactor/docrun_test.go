@@ -22,6 +22,7 @@ import (
 	"compactor/internal/store"
 	"compactor/internal/tabletest"
 	"compactor/internal/testenv"
+	"compactor/pkg/claim/claimtest"
 )
 
 // docFixture is the environment that the documentation's examples assume. It uses dedicated servers,
@@ -30,7 +31,8 @@ type docFixture struct {
 	*fixture
 	server *testenv.PostgresServer
 	bin    string // directory that contains a release build of compactor
-	deploy string // contents of ColdFront's deployment file
+
+	coldFrontDSN string
 }
 
 func newDocFixture(t *testing.T) *docFixture {
@@ -52,8 +54,11 @@ func newDocFixture(t *testing.T) *docFixture {
 	require.NoError(t, err)
 	lakekeeper := httptest.NewServer(http.StripPrefix("/catalog", httputil.NewSingleHostReverseProxy(catalog)))
 	t.Cleanup(lakekeeper.Close)
-	d.deploy = fmt.Sprintf("postgres: {dsn: %q}\niceberg: {warehouse: %q, lakekeeper_endpoint: %s}\ns3: {endpoint: %s, region: %s, access_key: %q, secret_key: %q, use_ssl: false}\n",
-		server.DSN("claims"), lake.Warehouse, lakekeeper.URL, strings.TrimPrefix(f.s3.URL, "http://"), lake.Region, lake.AccessKey, lake.SecretKey)
+
+	node := server.Database(t)
+	d.coldFrontDSN = node.DSN
+	claimtest.InstallColdFront(t, node.DSN).Configure(t, lakekeeper.URL, lake.Warehouse,
+		claimtest.S3{Endpoint: strings.TrimPrefix(f.s3.URL, "http://"), Region: lake.Region, KeyID: lake.AccessKey, Secret: lake.SecretKey})
 	return d
 }
 
@@ -95,13 +100,14 @@ func (d *docFixture) environ() []string {
 		"COMPACTOR_STORAGE_S3_ACCESS_KEY_ID="+d.lake.AccessKey,
 		"COMPACTOR_STORAGE_S3_SECRET_ACCESS_KEY="+d.lake.SecretKey,
 		"COMPACTOR_CLAIM_POSTGRES="+d.server.DSN("claims"),
+		"COLDFRONT_DSN="+d.coldFrontDSN,
 		"ADMIN_DSN="+d.server.DSN("postgres"),
 		fmt.Sprintf("ROLE_DSN=postgres://compactor:change-me@127.0.0.1:%d/claims", d.server.Port),
 	)
 }
 
 // run executes a page's blocks verbatim in one shell and returns the output. The working directory
-// contains the deploy.yaml and compactor.yaml that the examples refer to.
+// contains the compactor.yaml that the examples refer to.
 func (d *docFixture) run(t *testing.T, page string, blocks []docBlock) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -110,7 +116,6 @@ func (d *docFixture) run(t *testing.T, page string, blocks []docBlock) string {
 		script += fmt.Sprintf("echo '== %s'\n%s\n", b.position(), b.body)
 	}
 
-	require.NoError(t, os.WriteFile(filepath.Join(dir, "deploy.yaml"), []byte(d.deploy), 0o600))
 	if page != "docs/getting-started.md" { // That page creates its own compactor.yaml.
 		content := fmt.Sprintf("catalog: {type: rest, uri: %q, warehouse: %q}\nstorage: {s3: {endpoint: %q, region: %s, url_style: path}}\nclaim: {mode: advisory}\n",
 			d.catalog.URL, d.lake.Warehouse, d.s3.URL, d.lake.Region)

@@ -14,6 +14,7 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/urfave/cli/v2"
 
+	"compactor/internal/config"
 	"compactor/internal/redact"
 	"compactor/internal/store"
 	"compactor/internal/tablename"
@@ -133,7 +134,16 @@ func (d *doctorRun) parseArgs(c *cli.Context) (err error) {
 // checkConfig loads the configuration and reports whether it is valid.
 func (d *doctorRun) checkConfig(c *cli.Context, env environment) bool {
 	const part = "configuration"
-	s, err := openSession(c, env, sessionOptions{logLevel: zerolog.Disabled}) // Warnings appear in the report instead.
+	ctx, cancel := d.withTimeout(c.Context)
+	defer cancel()
+	limited := *c
+	limited.Context = ctx
+
+	s, err := openSession(&limited, env, sessionOptions{logLevel: zerolog.Disabled}) // Warnings appear in the report instead.
+	if _, ok := errors.AsType[*config.ServerError](err); ok {
+		d.failPostgres(part, "ColdFront", err)
+		return false
+	}
 	if err != nil {
 		d.add(part, "values", checkError, err.Error(), "fix the configuration; \"compactor config validate\" lists all problems")
 		return false
@@ -233,29 +243,37 @@ func (d *doctorRun) checkClaim(ctx context.Context) {
 	s := d.session
 	configured := claim.Mode(s.cfg.Claim.Mode)
 	err := s.openClaim(ctx)
-	var setup *claim.SetupError
 	switch {
-	case errors.As(err, &setup):
-		withoutHint := *setup
-		withoutHint.Hint = ""
-		d.add(componentClaim, "mode "+string(configured), checkError, withoutHint.Error(), setup.Hint)
-	case err != nil && isUsageError(err):
-		d.add(componentClaim, "mode "+string(configured), checkError, err.Error(), "check the claim settings and the grants of the PostgreSQL role")
 	case err != nil:
-		d.fail(componentClaim, "mode "+string(configured), err, "check that PostgreSQL is running and reachable: the host and port in claim.postgres, the firewall, and pg_hba.conf")
+		d.failPostgres(componentClaim, "mode "+string(configured), err)
 	case s.cfg.ClaimUnconfigured():
 		d.add(componentClaim, "mode auto", checkOK, noClaimMessage, "")
 	default:
 		d.reportMode(configured, s.claimer.Mode())
 	}
 
-	if err != nil && setup == nil || s.cfg.Claim.Postgres == "" {
+	if _, isSetup := errors.AsType[*claim.SetupError](err); err != nil && !isSetup || s.cfg.Claim.Postgres == "" {
 		return
 	}
 	switch configured {
 	case claim.ModeFile, claim.ModeNone:
 	default:
 		d.checkPostgres(ctx)
+	}
+}
+
+// failPostgres records an error from the claim backend or ColdFront's server.
+func (d *doctorRun) failPostgres(component, name string, err error) {
+	var setup *claim.SetupError
+	switch {
+	case errors.As(err, &setup):
+		withoutHint := *setup
+		withoutHint.Hint = ""
+		d.add(component, name, checkError, withoutHint.Error(), setup.Hint)
+	case isUsageError(err):
+		d.add(component, name, checkError, err.Error(), "check the claim settings and the grants of the PostgreSQL role")
+	default:
+		d.fail(component, name, err, "check that PostgreSQL is running and reachable: the host and port in claim.postgres, the firewall, and pg_hba.conf")
 	}
 }
 

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"slices"
 
 	"github.com/urfave/cli/v2"
@@ -15,6 +16,7 @@ func globalFlags() []cli.Flag {
 	const logging, resources = "Logging:", "Resources:"
 	return slices.Concat([]cli.Flag{
 		&cli.StringFlag{Name: "config", Aliases: []string{"c"}, Usage: "configuration `FILE`", DefaultText: "$COMPACTOR_CONFIG, compactor.yaml or PyIceberg's configuration"},
+		&cli.StringFlag{Name: dsnFlag, Category: "Catalog and storage:", Usage: "read the catalog and the object store from the ColdFront server at `DSN`, and acquire claims there", DefaultText: "PGHOST and related variables, if no catalog is configured"},
 		outputFlag(),
 		&cli.BoolFlag{Name: "verbose", Aliases: []string{"v"}, Usage: "show engine counters, IDs and info logs"},
 		&cli.BoolFlag{Name: "quiet", Usage: "hide progress and log only warnings and errors"},
@@ -82,7 +84,7 @@ func parseFlag[T any](c *cli.Context, name string, parse func(string) (T, error)
 }
 
 // loadConfig loads the configuration and applies the flags to it.
-func loadConfig(c *cli.Context, env environment, catalogOptional bool) (*config.Config, error) {
+func loadConfig(c *cli.Context, env environment, opts sessionOptions) (*config.Config, error) {
 	path, set := stringFlag(c, "config")
 	switch {
 	case !set:
@@ -106,15 +108,24 @@ func loadConfig(c *cli.Context, env environment, catalogOptional bool) (*config.
 		return nil, err
 	}
 
+	dsn, set := stringFlag(c, dsnFlag)
+	if set && dsn == "" {
+		return nil, emptyFlagError(dsnFlag)
+	}
+
 	cfg, err := config.Load(config.Source{
+		DSN: dsn, RequireColdFront: opts.coldFront, ReadColdFront: coldFrontReader(c.Context, opts),
 		Path: path, WorkDir: env.workDir, Env: env.getenv, Environ: env.environ,
-		Flags: values, FlagNames: names, CatalogOptional: catalogOptional,
+		Flags: values, FlagNames: names, CatalogOptional: opts.catalogOptional,
 		Validators: map[string]func(string) error{
 			"compact.where": plan.CheckWhere, "manifests.where": plan.CheckWhere,
 			"compact.sort_order": rowsort.CheckSyntax, "compact.cluster_by": rowsort.CheckSyntax,
 			"statistics.columns": func(raw string) error { _, err := rowsort.ParseNames(raw); return err },
 		},
 	})
+	if server, ok := errors.AsType[*config.ServerError](err); ok {
+		return nil, server
+	}
 	if err != nil {
 		return nil, &usageError{err}
 	}

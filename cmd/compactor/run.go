@@ -102,6 +102,8 @@ type job struct {
 	local bool
 	// resumed is true if the job continues a compaction, which is then due regardless of the policy.
 	resumed bool
+	// coldFront is true for ColdFront's command line, which names one table or view of a ColdFront server.
+	coldFront bool
 	// ignoreError, if set, reports whether a table's error should count as success.
 	ignoreError func(maintenance.TableReport) bool
 }
@@ -136,7 +138,7 @@ func runSteps(c *cli.Context, env environment, j job, steps []stepFactory) (*mai
 		return nil, err
 	}
 
-	s, err := openSession(c, env, sessionOptions{runsSteps: true, claim: !boolFlag(c, "dry-run"), catalog: true})
+	s, err := openSession(c, env, sessionOptions{runsSteps: true, claim: !boolFlag(c, "dry-run"), catalog: true, coldFront: j.coldFront})
 	if err != nil {
 		publishFailure(c, env, withCancelCause(c.Context, err))
 		return nil, err
@@ -154,6 +156,9 @@ func runSteps(c *cli.Context, env environment, j job, steps []stepFactory) (*mai
 		}
 	}
 
+	if j.coldFront {
+		j.tables.idents[0] = s.resolveColdFrontView(c.Context, j.tables.idents[0])
+	}
 	idents, listFailures, err := j.tables.resolve(c.Context, s)
 	if err != nil {
 		err = withCancelCause(c.Context, err)
@@ -187,7 +192,7 @@ func runSteps(c *cli.Context, env environment, j job, steps []stepFactory) (*mai
 // publishFailure publishes metrics for a run that could not open its session. It does nothing if
 // the configuration is unreadable.
 func publishFailure(c *cli.Context, env environment, err error) {
-	if s, openErr := openSession(c, env, sessionOptions{logLevel: zerolog.ErrorLevel}); openErr == nil && !s.dryRun {
+	if s, openErr := openSession(c, env, sessionOptions{logLevel: zerolog.ErrorLevel, catalogOptional: true}); openErr == nil && !s.dryRun {
 		s.publishMetrics(c.Context, finishReport(newReport(s.now()), s.now(), err))
 	}
 }

@@ -66,6 +66,7 @@ type sessionOptions struct {
 	catalogOptional bool          // without a catalog, use table names as given
 	logLevel        zerolog.Level // minimum log level, unless --log-level is set
 	claimRequired   bool          // fail if no claim is configured
+	coldFront       bool          // take the catalog from ColdFront
 }
 
 // openSession loads the configuration and connects. It checks the claim backend first, so that a
@@ -139,7 +140,7 @@ func (s *session) configure(c *cli.Context, opts sessionOptions) error {
 		s.progress = progress.New(progress.Options{Quiet: quiet, Log: s.log})
 	}
 
-	if s.cfg, err = loadConfig(c, env, opts.catalogOptional); err != nil {
+	if s.cfg, err = loadConfig(c, env, opts); err != nil {
 		return err
 	}
 	if shard, err := parseShard(c); err == nil && shard != nil && shard.Index > 0 {

@@ -63,7 +63,7 @@ func (r *reader) readColdFront(root *yaml.Node, f *file) {
 			r.readColdFrontSection(section, v, found, f)
 		}
 	})
-	r.translateColdFront(found, f)
+	r.translateColdFront(found, f, Origin{Kind: FromFile, Path: r.path})
 }
 
 func (r *reader) readColdFrontSection(section string, v *yaml.Node, found map[string]setting, f *file) {
@@ -97,8 +97,9 @@ func (r *reader) readColdFrontSection(section string, v *yaml.Node, found map[st
 	})
 }
 
-// translateColdFront converts ColdFront's settings to native settings and adds the values that the format implies.
-func (r *reader) translateColdFront(found map[string]setting, f *file) {
+// translateColdFront converts ColdFront's settings to native settings and adds the values that they
+// imply, with the given origin.
+func (r *reader) translateColdFront(found map[string]setting, f *file, implied Origin) {
 	for _, name := range slices.Sorted(maps.Keys(found)) {
 		if nativeKey := coldFrontKeys()[name]; nativeKey != "" {
 			f.settings[nativeKey] = found[name]
@@ -109,12 +110,10 @@ func (r *reader) translateColdFront(found map[string]setting, f *file) {
 	for name, raw := range coldFrontDefaults() {
 		f.implied[name] = setting{raw: raw, origin: Origin{Name: "from ColdFront"}}
 	}
-	setImplied := func(name, raw string) {
-		f.implied[name] = setting{raw: raw, origin: Origin{Kind: FromFile, Name: name, Path: r.path}}
-	}
+	setImplied := func(name, raw string) { f.implied[name] = setting{raw: raw, origin: implied} }
 	setImplied(keyClaimMode, modeColdFront)
 	setImplied("storage.override_delete_disabled", "true")
-	setImplied("defaults."+keyTargetFileSize, "128MiB")
+	setImplied("defaults."+keyTargetFileSize, "512MiB")
 
 	if s, ok := f.settings["catalog.uri"]; ok {
 		s.raw = lakekeeperURI(s.raw)

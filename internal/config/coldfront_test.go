@@ -50,7 +50,7 @@ func TestColdFront_PolicyDefaults(t *testing.T) {
 	props := map[string]string{"write.target-file-size-bytes": "1048576", "history.expire.max-snapshot-age-ms": "86400000"}
 
 	p := c.PolicyFor("public.events", props)
-	assert.Equal(t, "128MiB", p.Compact.TargetFileSize.String(), "the table property is ignored, as in ColdFront's CLI")
+	assert.Equal(t, "512MiB", p.Compact.TargetFileSize.String(), "the table property is ignored, as in ColdFront's CLI")
 	assert.Equal(t, 5, p.Compact.DeleteFileThreshold)
 	assert.Equal(t, "1d", p.Expire.OlderThan.String(), "the table property overrides the default age")
 	assert.Equal(t, "7d", c.PolicyFor("public.events", nil).Expire.OlderThan.String())

@@ -5,9 +5,11 @@
 // archiver. It is recognized by its sections, and keys for other ColdFront programs are ignored.
 //
 // Without a path, Load searches for compactor.yaml and then for PyIceberg's configuration.
+// If that yields no catalog, it reads the settings of a ColdFront server.
 //
 // Each value has an Origin. In order of precedence, values come from flags, the environment, the
-// file, table properties and defaults. Secrets are never flags. In the native format they come from
+// file, ColdFront's server, table properties and defaults. Secrets are never flags, except for a
+// password in --dsn. In the native format they come from
 // the environment or from a file named by a key that ends in _file. Their types redact them when
 // printed, so a Config is safe to log.
 //

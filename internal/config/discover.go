@@ -28,6 +28,7 @@ type Discovery struct {
 
 	searched         []string // Paths that were tried.
 	skippedPyIceberg bool     // A file was given without --catalog.
+	fromColdFront    bool     // The catalog is that of a ColdFront server.
 }
 
 // String returns the sources as a phrase.
@@ -35,7 +36,7 @@ func (d Discovery) String() string { return strings.Join(d.Sources, " and ") }
 
 // Summary says which configuration is in use.
 func (c *Config) Summary() string {
-	if c.Discovery.PyIcebergCatalog != "" {
+	if c.Discovery.PyIcebergCatalog != "" || c.Discovery.fromColdFront {
 		return c.Discovery.String()
 	}
 	return fmt.Sprintf("%s (%s format)", cmp.Or(c.Path, "environment and flags"), c.Format)
@@ -46,7 +47,7 @@ func (c *Config) missingCatalogAdvice() string {
 	switch {
 	case len(c.Discovery.searched) > 0:
 		return "\nFound no catalog in:\n  " + strings.Join(c.Discovery.searched, "\n  ") +
-			"\n  PYICEBERG_CATALOG__* variables\nDescribe the catalog in one of these, use -c FILE, or pass --catalog-uri URI."
+			"\n  PYICEBERG_CATALOG__* variables\nDescribe the catalog in one of these, use -c FILE, or pass --catalog-uri URI. For ColdFront, pass --dsn DSN."
 	case c.Discovery.skippedPyIceberg:
 		return "; to take the catalog from PyIceberg's configuration, add --catalog NAME"
 	case c.Path == "":
@@ -80,9 +81,15 @@ func (m *merger) readFiles() error {
 	}
 
 	// A scheduled job that names its file must not fall back to a catalog in the user's home directory.
-	_, selectsCatalog := m.flag(keyCatalogName)
+	name, selectsCatalog := m.flag(keyCatalogName)
 	fileIsFinal := m.src.Path != "" && !selectsCatalog
 	m.cfg.Discovery.skippedPyIceberg = canDiscover && fileIsFinal && !m.file.hasCatalog()
+	if m.src.requiresColdFront() {
+		if selectsCatalog {
+			m.violations.add(keyCatalogName, name.origin, "cannot be combined with ColdFront's catalog")
+		}
+		return nil
+	}
 	if !canDiscover || fileIsFinal || m.file.hasCatalog() || len(m.violations) > 0 {
 		return nil
 	}
@@ -140,7 +147,7 @@ func (m *merger) readFirst(name string, dirs ...string) (string, []byte, error) 
 		raw, err := m.src.ReadFile(path)
 		switch {
 		case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ENOTDIR), errors.Is(err, syscall.EISDIR):
-		case errors.Is(err, fs.ErrPermission) && m.catalogIdentified():
+		case errors.Is(err, fs.ErrPermission) && (m.catalogIdentified() || m.src.requiresColdFront()):
 			m.file.warnings.add("", Origin{}, "ignoring a configuration path: %v", err)
 		case err != nil:
 			return "", nil, fmt.Errorf("%w; make the file readable, or use -c FILE", err)
@@ -170,6 +177,9 @@ func (m *merger) catalogIdentified() bool {
 func (m *merger) requestsOtherCatalog() (Origin, bool) {
 	if !m.file.hasCatalog() {
 		return Origin{}, false
+	}
+	if m.src.requiresColdFront() && m.file.format == FormatNative {
+		return Origin{}, true
 	}
 	ownURI, ownName := m.file.settings[keyCatalogURI].raw, m.file.settings[keyCatalogName].raw
 	ownType := cmp.Or(m.file.settings[keyCatalogType].raw, inferCatalogType(ownURI))

@@ -14,7 +14,7 @@ func isAWSCredential(name string) bool {
 
 // useAWSEnvCredentials reports whether the credentials come from the AWS_ variables. To avoid mixing
 // credentials from different sources, both the ID and the secret must be set there, and no source of
-// higher precedence may set either. A ColdFront file takes precedence over these variables.
+// higher precedence may set either.
 func (m *merger) useAWSEnvCredentials() bool {
 	if m.inherited != nil {
 		return false // PyIceberg's properties come first. The AWS SDK falls back to the variables.
@@ -25,11 +25,17 @@ func (m *merger) useAWSEnvCredentials() bool {
 		}
 	}
 	for _, name := range []string{keyS3AccessKeyID, keyS3SecretKey} {
-		if l := m.explicit[name]; l != nil && (l.origin.Kind > FromFile || m.file.format == FormatColdFront) {
+		if l := m.explicit[name]; l != nil && m.overridesStandardEnv(l) {
 			return false
 		}
 	}
 	return true
+}
+
+// overridesStandardEnv reports whether a value takes precedence over conventional variables such as
+// AWS_REGION. Only a native file's values do not.
+func (m *merger) overridesStandardEnv(l *layer) bool {
+	return l.origin.Kind != FromFile || m.file.format == FormatColdFront
 }
 
 // standardEnv returns the key's value from a conventional variable such as AWS_REGION.

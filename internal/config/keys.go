@@ -22,6 +22,8 @@ const (
 	keyCatalogName = "catalog.name"
 	keyCatalogURI  = "catalog.uri"
 
+	keyCatalogWarehouse = "catalog.warehouse"
+
 	keyS3Endpoint     = "storage.s3.endpoint"
 	keyS3Region       = "storage.s3.region"
 	keyS3AccessKeyID  = "storage.s3.access_key_id"

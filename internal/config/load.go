@@ -34,12 +34,21 @@ type Source struct {
 	Validators map[string]func(string) error
 	// ReadFile reads the configuration file and the files with secrets; nil means os.ReadFile.
 	ReadFile func(string) ([]byte, error)
+
+	// DSN is the value of --dsn. It sets claim.postgres and implies RequireColdFront. It may contain a
+	// password, as it may for ColdFront's programs.
+	DSN string
+	// RequireColdFront takes the catalog from ColdFront instead of searching for one.
+	RequireColdFront bool
+	// ReadColdFront reads a server's ColdFront settings. Nil means that no server is read.
+	ReadColdFront func(DSN) (ColdFrontServer, error)
 }
 
-// Load reads, merges and validates a configuration. It makes no network requests.
+// Load reads, merges and validates a configuration. It uses the network only through
+// Source.ReadColdFront.
 //
 // If the configuration is invalid, the error is a Violations and the returned Config is suitable only
-// for printing. If the file cannot be read, the Config is nil.
+// for printing. If the file cannot be read, the Config is nil. So it is after a *ServerError.
 func Load(src Source) (*Config, error) {
 	if src.Env == nil {
 		src.Env = func(string) (string, bool) { return "", false }
@@ -59,7 +68,11 @@ func Load(src Source) (*Config, error) {
 	}
 
 	m.checkFlags()
-	m.merge()
+	m.merge([]*key{m.known[keyClaimPostgres]})
+	if err := m.readColdFrontServer(); err != nil {
+		return nil, err
+	}
+	m.merge(slices.DeleteFunc(allKeys(), func(k *key) bool { return k.name == keyClaimPostgres }))
 	m.mergeTables()
 	m.cfg.deriveCatalog()
 	m.deriveDefaults()
@@ -85,9 +98,8 @@ type merger struct {
 	ignoredClaimPath string
 }
 
-// merge assigns every key the value of the highest layer that has one.
-func (m *merger) merge() {
-	keys := allKeys()
+// merge assigns each key the value of the highest layer that has one.
+func (m *merger) merge(keys []*key) {
 	for _, k := range keys {
 		if first := m.topLayer(k); first != nil {
 			m.explicit[k.name], m.file.sections[sectionOf(k.name)] = first, true
@@ -134,6 +146,9 @@ func (m *merger) topLayer(k *key) (first *layer) {
 }
 
 func (m *merger) flag(name string) (setting, bool) {
+	if name == keyClaimPostgres && m.src.DSN != "" {
+		return setting{raw: m.src.DSN, origin: Origin{Kind: FromFlag, Name: "dsn"}}, true
+	}
 	raw := m.src.Flags[name]
 	flagName := cmp.Or(m.src.FlagNames[name], strings.NewReplacer(".", "-", "_", "-").Replace(strings.TrimPrefix(name, "defaults.")))
 	return setting{raw: raw, origin: Origin{Kind: FromFlag, Name: flagName}}, raw != ""
@@ -148,11 +163,10 @@ func (m *merger) env(name string) (setting, bool) {
 func (m *merger) effectiveSetting(k *key, useAWSEnv bool) setting {
 	given := m.explicit[k.name]
 	std, hasStd := m.standardEnv(k, useAWSEnv)
-	stdFirst := m.file.format == FormatNative
 	switch {
 	case useAWSEnv && isAWSCredential(k.name):
 		return std
-	case given != nil && (!hasStd || given.origin.Kind > FromFile || !stdFirst):
+	case given != nil && (!hasStd || m.overridesStandardEnv(given)):
 		return m.readLayer(k, *given)
 	case m.inherited[k.name].raw != "":
 		return m.inherited[k.name]

@@ -10,6 +10,7 @@ type OriginKind int
 const (
 	FromDefault OriginKind = iota
 	FromTableProperty
+	FromServer
 	FromFile
 	FromEnvironment
 	FromFlag
@@ -18,7 +19,7 @@ const (
 // Origin describes where a value came from.
 type Origin struct {
 	Kind OriginKind
-	// Name is the flag, variable, table property, or key as written in the file. For a default, it
+	// Name is the flag, variable, table property, server setting, or key as written in the file. For a default, it
 	// may explain how the value was derived.
 	Name string
 	// Path and Line give the position in the file. Line is 0 if the file format implies the value.
@@ -39,6 +40,11 @@ func (o Origin) String() string {
 			return fmt.Sprintf("implied by the format of %s", o.Path)
 		}
 		return fmt.Sprintf("file %s:%d", o.Path, o.Line)
+	case FromServer:
+		if o.Name == "" {
+			return "implied by ColdFront"
+		}
+		return "server " + o.Name
 	case FromTableProperty:
 		return "table property " + o.Name
 	default:

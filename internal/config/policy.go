@@ -102,7 +102,7 @@ func (c *Config) resolve(table string, props map[string]string) (Policy, map[str
 		switch {
 		case o.Kind == FromEnvironment && owner.retainsMore(k, p):
 			o = Origin{} // A variable applies to the whole catalog, so it yields like any default.
-		case o.Kind == FromFlag, o.Kind == FromFile && c.Format == FormatColdFront: // That format fixes its settings.
+		case o.Kind == FromFlag, o.Kind == FromServer, o.Kind == FromFile && c.Format == FormatColdFront: // ColdFront fixes its settings.
 			delete(owner.Set, k.name)
 			invalid = slices.DeleteFunc(invalid, func(v Violation) bool { return v.Key == k.name })
 		}

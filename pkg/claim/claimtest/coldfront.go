@@ -117,6 +117,24 @@ func (c *ColdFront) Register(tb testing.TB, schema, name, ref string) {
 	}
 }
 
+// Configure sets the catalog and the object store.
+func (c *ColdFront) Configure(tb testing.TB, catalogURI, warehouse string, s3 S3) {
+	tb.Helper()
+	c.Set(tb, "coldfront.lakekeeper_endpoint", catalogURI)
+	c.Set(tb, "coldfront.warehouse", warehouse)
+
+	conn := c.connect(tb)
+	defer closeConn(conn)
+	_, err := conn.Exec(c.ctx, "INSERT INTO coldfront.storage_secret (endpoint, region, key_id, secret) VALUES ($1, $2, $3, $4)",
+		s3.Endpoint, s3.Region, s3.KeyID, s3.Secret)
+	if err != nil {
+		tb.Fatalf("store the storage secret: %v", err)
+	}
+}
+
+// S3 is an object store with static credentials. Endpoint is a host and port.
+type S3 struct{ Endpoint, Region, KeyID, Secret string }
+
 // ClaimOnPeer inserts a claim for a writer on node 2 and returns its ticket. That writer holds the
 // table unless node 1 has an earlier claim. Its arrival removes node 1's abandoned claims on the table.
 func (c *ColdFront) ClaimOnPeer(tb testing.TB, ref string) int64 {

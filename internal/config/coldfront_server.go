@@ -1,0 +1,226 @@
+package config
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// ColdFrontServer holds the settings that ColdFront keeps in PostgreSQL.
+// See docs/adr/0026-coldfront-server-configuration.md.
+type ColdFrontServer struct {
+	// Address names the server in messages.
+	Address string
+	// Installed is false if the database does not have ColdFront.
+	Installed bool
+	// Beta is true before ColdFront 1.0, when a deployment file could differ from the server.
+	Beta bool
+
+	LakekeeperEndpoint, Warehouse string
+
+	// At most one store is set. Both are nil if the catalog vends credentials.
+	S3    *ColdFrontS3
+	Azure *Azure
+	// StoreErr is the reason why the store is unknown.
+	StoreErr error
+}
+
+// ColdFrontS3 is an S3 store as ColdFront describes it.
+type ColdFrontS3 struct {
+	Endpoint, Region, URLStyle string // Endpoint is a host and port.
+	UseSSL                     bool
+	KeyID                      string
+	Secret                     Secret
+}
+
+// ServerError is a failure to read ColdFront's settings. The configuration itself may be valid.
+type ServerError struct{ Err error }
+
+func (e *ServerError) Error() string { return e.Err.Error() }
+func (e *ServerError) Unwrap() error { return e.Err }
+
+// defaultDSN connects as psql does without arguments.
+const defaultDSN = "postgresql://"
+
+// requiresColdFront reports whether the command line selects a ColdFront server's catalog.
+func (s Source) requiresColdFront() bool { return s.RequireColdFront || s.DSN != "" }
+
+// configured returns a key's value from a flag, a COMPACTOR_ variable or the file, without reading
+// secret files.
+func (m *merger) configured(name string) string {
+	return strings.TrimSpace(cmp.Or(m.requested(name).raw, m.file.settings[name].raw))
+}
+
+// coldFrontDSN returns the server whose ColdFront settings apply. It is empty if there is none.
+func (m *merger) coldFrontDSN() setting {
+	dsn := setting{raw: string(m.cfg.Claim.Postgres), origin: m.cfg.origins[keyClaimPostgres]}
+	fromEnv, _ := m.postgresFromEnv()
+	mode := cmp.Or(m.configured(keyClaimMode), modeAuto)
+	hasRealm := cmp.Or(m.configured(keyClaimRealm), m.configured(keyCatalogWarehouse), m.configured(keyCatalogName)) != ""
+
+	switch {
+	case m.file.format == FormatColdFront && m.file.settings[keyCatalogURI].raw != "" && mode != modeNone:
+		return dsn // The file is only compared with the server.
+	case m.src.requiresColdFront():
+		return firstSetting(dsn, fromEnv, setting{raw: defaultDSN, origin: Origin{Name: "as in psql"}})
+	case m.catalogIdentified(), m.file.settings[keyCatalogURI].raw != "", m.configured(keyCatalogType) == catalogGlue, m.inherited != nil:
+		return setting{}
+	case m.src.CatalogOptional && mode == modeAuto && !hasRealm: // Only ColdFront's claim needs no realm.
+		return dsn
+	case !m.src.CatalogOptional && (mode == modeAuto || mode == modeColdFront):
+		return firstSetting(dsn, fromEnv)
+	}
+	return setting{}
+}
+
+// firstSetting returns the first setting that has a value.
+func firstSetting(settings ...setting) setting {
+	for _, s := range settings {
+		if s.raw != "" {
+			return s
+		}
+	}
+	return setting{}
+}
+
+// readColdFrontServer adds the server's catalog and store below the file's settings, if they apply.
+// claim.postgres must have been merged.
+func (m *merger) readColdFrontServer() error {
+	if m.src.requiresColdFront() && m.file.format == FormatNative && m.file.hasCatalog() {
+		m.violations.add("", Origin{}, "%s is not a ColdFront deployment file and describes its own catalog; to use that catalog, "+
+			"run a command without --dsn, such as: compactor run --config %[1]s TABLE", m.cfg.Path)
+	}
+	dsn := m.coldFrontDSN()
+	if dsn.raw == "" || m.src.ReadColdFront == nil {
+		return nil
+	}
+	if len(m.violations) > 0 || checkDSN(DSN(dsn.raw)) != nil {
+		if m.src.requiresColdFront() && m.file.format == FormatNative {
+			m.cfg.unparsed = append(m.cfg.unparsed, sectionOf(keyCatalogURI))
+		}
+		return nil
+	}
+
+	server, err := m.src.ReadColdFront(DSN(dsn.raw))
+	fileHasCatalog := m.file.settings[keyCatalogURI].raw != ""
+	switch {
+	case fileHasCatalog && (err != nil || !server.Installed || server.Beta):
+		return nil // The file is enough for a dry run. Other runs report the error when they open the claim.
+	case err != nil && !m.src.requiresColdFront():
+		return &ServerError{fmt.Errorf("no catalog is configured, and the search for ColdFront's catalog failed: %w", err)}
+	case err != nil:
+		return &ServerError{err}
+	case !server.Installed && m.src.requiresColdFront():
+		m.violations.add("", dsn.origin, "the ColdFront extension is not installed at %s; connect to the database that has it, "+
+			"or run a command with a configured catalog and set %s", server.Address, envName(keyClaimPostgres))
+		m.cfg.unparsed = append(m.cfg.unparsed, sectionOf(keyCatalogURI))
+		return nil
+	case !server.Installed:
+		return nil
+	case server.StoreErr != nil && !m.src.CatalogOptional && !m.hasStoreCredentials():
+		return &ServerError{server.StoreErr}
+	}
+
+	if !fileHasCatalog {
+		m.cfg.Discovery.fromColdFront = true
+		m.cfg.Discovery.Sources = append(m.cfg.Discovery.Sources, "ColdFront's settings at "+server.Address)
+	}
+	m.set(m.known[keyClaimPostgres], dsn)
+	m.adoptColdFrontServer(server)
+	return nil
+}
+
+// adoptColdFrontServer fills the keys that the file does not set.
+func (m *merger) adoptColdFrontServer(server ColdFrontServer) {
+	translated := server.translate()
+	if m.file.format == FormatColdFront {
+		m.compareWithServer(translated.settings, server)
+	}
+
+	// Credentials are used as a set, and only one object store can be configured.
+	ownCredentials := m.hasStoreCredentials()
+	otherStore := m.configuresSection("storage.azure") || m.configuresSection("storage.gcs")
+	for name, s := range translated.settings {
+		_, inFile := m.file.settings[name]
+		replaced := isStoreCredential(name) && ownCredentials || strings.HasPrefix(name, "storage.") && otherStore
+		if !inFile && !replaced {
+			m.file.settings[name] = s
+		}
+	}
+
+	maps.Copy(translated.implied, m.file.implied)
+	m.file.implied = translated.implied
+
+	for _, required := range [][2]string{{keyCatalogURI, "coldfront.lakekeeper_endpoint"}, {keyCatalogWarehouse, "coldfront.warehouse"}} {
+		if m.configured(required[0]) == "" && !m.src.CatalogOptional {
+			m.violations.add(required[1], Origin{}, "is not set at %s; set it in postgresql.conf", server.Address)
+			m.cfg.unparsed = append(m.cfg.unparsed, required[0])
+		}
+	}
+}
+
+// translate converts the server's settings as it would those of a deployment file.
+func (s ColdFrontServer) translate() *file {
+	found := map[string]setting{}
+	add := func(name, raw, source string) {
+		if raw != "" {
+			found[name] = setting{raw: raw, origin: Origin{Kind: FromServer, Name: source}}
+		}
+	}
+
+	const row = "coldfront.storage_secret"
+	add("iceberg.lakekeeper_endpoint", s.LakekeeperEndpoint, "coldfront.lakekeeper_endpoint")
+	add("iceberg.warehouse", s.Warehouse, "coldfront.warehouse")
+	if s.Azure != nil {
+		add("azure.connection_string", s.Azure.ConnectionString.Reveal(), row)
+	}
+	if s3 := s.S3; s3 != nil {
+		add("s3.endpoint", s3.Endpoint, row)
+		add("s3.region", s3.Region, row)
+		add("s3.url_style", s3.URLStyle, row)
+		add("s3.access_key", s3.KeyID, row)
+		add("s3.secret_key", s3.Secret.Reveal(), row)
+		add("s3.use_ssl", strconv.FormatBool(s3.UseSSL), row)
+	}
+
+	// The only possible violation is an endpoint whose scheme contradicts use_ssl. The scheme then applies.
+	f := &file{settings: map[string]setting{}}
+	new(reader).translateColdFront(found, f, Origin{Kind: FromServer})
+	return f
+}
+
+// compareWithServer rejects the values of a deployment file that ColdFront's writers do not use. The
+// messages quote no value, because some are secret.
+func (m *merger) compareWithServer(actual map[string]setting, server ColdFrontServer) {
+	for _, name := range slices.Sorted(maps.Keys(m.file.settings)) {
+		own, theirs := m.file.settings[name], actual[name]
+		absenceMatters := isStoreCredential(name) && server.StoreErr == nil || name == keyS3Endpoint && server.S3 != nil
+		if strings.TrimSpace(own.raw) != strings.TrimSpace(theirs.raw) && (theirs.raw != "" || absenceMatters) {
+			m.violations.add(keyAsWritten(name, own.origin), own.origin, "differs from %s at %s; correct the file, or use --dsn instead of the file",
+				cmp.Or(theirs.origin.Name, "coldfront.storage_secret"), server.Address)
+		}
+	}
+}
+
+func isStoreCredential(name string) bool {
+	return isAWSCredential(name) || name == "storage.azure.connection_string"
+}
+
+// hasStoreCredentials reports whether the operator has chosen credentials for an object store.
+func (m *merger) hasStoreCredentials() bool {
+	return m.configured(keyS3AccessKeyID) != "" || m.configured("storage.s3.profile") != "" ||
+		m.configuresSection("storage.azure") || m.configuresSection("storage.gcs")
+}
+
+// configuresSection reports whether a flag, a COMPACTOR_ variable or the file sets a key of the section.
+func (m *merger) configuresSection(section string) bool {
+	for name := range m.known {
+		if sectionOf(name) == section && m.configured(name) != "" {
+			return true
+		}
+	}
+	return false
+}
