@@ -8,6 +8,7 @@ import (
 
 	icebergcatalog "github.com/apache/iceberg-go/catalog"
 	"github.com/apache/iceberg-go/table"
+	"github.com/urfave/cli/v2"
 
 	"compactor/internal/config"
 	"compactor/internal/tablename"
@@ -16,6 +17,13 @@ import (
 
 // dsnFlag names a ColdFront server. Every command accepts it.
 const dsnFlag = "dsn"
+
+func coldFrontDSNFlag(category string) cli.Flag {
+	return &cli.StringFlag{
+		Name: dsnFlag, Category: category, DefaultText: "PGHOST and related variables, if no catalog is configured",
+		Usage: "read the catalog and the object store from the ColdFront server at `DSN`, and acquire claims there",
+	}
+}
 
 // coldFrontReader returns a function that reads a server's ColdFront settings, or nil if the command
 // has no use for a catalog.

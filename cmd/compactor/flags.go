@@ -16,7 +16,7 @@ func globalFlags() []cli.Flag {
 	const logging, resources = "Logging:", "Resources:"
 	return slices.Concat([]cli.Flag{
 		&cli.StringFlag{Name: "config", Aliases: []string{"c"}, Usage: "configuration `FILE`", DefaultText: "$COMPACTOR_CONFIG, compactor.yaml or PyIceberg's configuration"},
-		&cli.StringFlag{Name: dsnFlag, Category: "Catalog and storage:", Usage: "read the catalog and the object store from the ColdFront server at `DSN`, and acquire claims there", DefaultText: "PGHOST and related variables, if no catalog is configured"},
+		coldFrontDSNFlag("Catalog and storage:"),
 		outputFlag(),
 		&cli.BoolFlag{Name: "verbose", Aliases: []string{"v"}, Usage: "show engine counters, IDs and info logs"},
 		&cli.BoolFlag{Name: "quiet", Usage: "hide progress and log only warnings and errors"},

@@ -108,7 +108,7 @@ func (p *helpPage) writeTopic(topic string) {
 	case "flags":
 		p.writeFlags(globalFlags())
 	case "coldfront":
-		p.writeFlags(coldFrontFlags())
+		p.writeFlags(slices.Insert(coldFrontFlags(), 1, coldFrontDSNFlag("Flags:")))
 	case "exit-codes":
 		p.add("", "Exit codes:")
 		for row := range strings.Lines(formatExitCodes()) {
