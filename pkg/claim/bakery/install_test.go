@@ -156,6 +156,39 @@ func TestRemove_Resumes(t *testing.T) {
 	m.requireUsable(t, "t")
 }
 
+func TestRemove_WaitsForClaimBeingInserted(t *testing.T) {
+	testenv.Integration(t)
+	m := newMesh(t, 2, 18)
+	writer, queued, observer := m.session(t, 1), m.session(t, 1), m.session(t, 1)
+	isBlocked := func(lockType string) func() bool {
+		return func() bool {
+			return queryValue[bool](t, observer, "SELECT EXISTS (SELECT FROM pg_locks WHERE locktype = $1 AND NOT granted)", lockType)
+		}
+	}
+
+	mustExec(t, writer, "BEGIN")
+	ticket := insertClaim(t, writer, keyOf("t"), "uncommitted")
+	rejected, removed := make(chan error, 1), make(chan error, 1)
+	go func() {
+		_, err := queued.Exec(t.Context(), "SELECT bakery.claim($1)", keyOf("t"))
+		rejected <- err
+	}()
+	eventually(t, "the second writer is queued", isBlocked("advisory"))
+
+	go func() {
+		_, err := bakery.Remove(t.Context(), m.plan, "n2")
+		removed <- err
+	}()
+	eventually(t, "the removal waits for the insert", isBlocked("relation"))
+	require.Equal(t, "active", queryValue[string](t, observer, "SELECT state FROM bakery.self"))
+	mustExec(t, writer, "COMMIT")
+	eventually(t, "the node is leaving", func() bool { return queryValue[string](t, observer, "SELECT state FROM bakery.self") == "leaving" })
+
+	mustExec(t, writer, "SELECT bakery.release($1, $2)", keyOf("t"), ticket)
+	require.ErrorContains(t, <-rejected, "does not accept claims")
+	require.NoError(t, <-removed)
+}
+
 // The installer's sessions must be able to wait regardless of role and database timeouts.
 func TestRemove_IgnoresDatabaseTimeouts(t *testing.T) {
 	testenv.Integration(t)

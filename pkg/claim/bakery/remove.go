@@ -152,7 +152,9 @@ func (in *installer) removeNode(ctx context.Context, remaining []*member, leavin
 
 // drain makes the leaving node reject new claims and waits for its existing claims to end.
 func (in *installer) drain(ctx context.Context, leaving *member) error {
-	if err := leaving.exec(ctx, "stop claims", "UPDATE bakery.self SET state = 'leaving'"); err != nil {
+	// The table lock waits for a claim that is being inserted, which the count below would miss.
+	const stopSQL = "DO $$ BEGIN LOCK bakery.claims IN SHARE MODE; UPDATE bakery.self SET state = 'leaving'; END $$"
+	if err := leaving.exec(ctx, "stop claims", stopSQL); err != nil {
 		return err
 	}
 	return poll(ctx, in.Timeout, "node "+leaving.Name+" has no claim", func(ctx context.Context) (bool, error) {

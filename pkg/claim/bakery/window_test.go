@@ -90,6 +90,7 @@ func TestFunctions_RejectMalformedKeys(t *testing.T) {
 	for _, key := range []string{
 		"", "sales.orders", `lake"orders"`, `lake"sales".orders`, `lake.sales."orders"`, `lake."sales"."orders"`, `"sales"."orders"`,
 		`"lake"."sales"."orders"`, `lake"sales"."orders" `, "lake\"sales\".\"orders\"\n", `lake""."orders"`, `lake"sales"."or"ders"`, `lake"sales.orders"`,
+		` lake"sales"."orders"`, `lake "sales"."orders"`, `iceberg:lake"sales"."orders"`,
 	} {
 		for _, call := range calls {
 			_, err := conn.Exec(t.Context(), call, key)

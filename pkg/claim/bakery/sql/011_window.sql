@@ -5,17 +5,27 @@
 -- values in a mesh are equal.
 ALTER TABLE bakery.self ADD COLUMN claim_window interval DEFAULT '20 s' CHECK (claim_window >= '1 s');
 
--- The installer locks bakery.claims while it clears the window. This trigger runs after the insert
--- has its own lock, so either the installer sees the claim or the claim sees the cleared window.
-CREATE FUNCTION bakery._require_window() RETURNS trigger LANGUAGE plpgsql VOLATILE AS $$
+CREATE FUNCTION bakery._require_accepting() RETURNS void LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+  v_self bakery.self := (SELECT s FROM bakery.self s);
 BEGIN
-  IF (SELECT s.claim_window IS NULL FROM bakery.self s) THEN
+  IF v_self.state <> 'active' THEN
+    RAISE EXCEPTION 'bakery: this node is % and does not accept claims', v_self.state USING ERRCODE = 'BK004';
+  ELSIF v_self.claim_window IS NULL THEN
     RAISE EXCEPTION 'bakery: a change of the window is unfinished' USING ERRCODE = 'BK010', HINT = 'Run: compactor claim install.';
   END IF;
+END
+$$;
+
+-- The installer locks bakery.claims while it stops a node's claims. This trigger runs after the insert
+-- has its own lock, so either the installer sees the claim or the claim sees the installer's change.
+CREATE FUNCTION bakery._before_claim() RETURNS trigger LANGUAGE plpgsql VOLATILE AS $$
+BEGIN
+  PERFORM bakery._require_accepting();
   RETURN NEW;
 END
 $$;
-CREATE TRIGGER require_window BEFORE INSERT ON bakery.claims FOR EACH ROW EXECUTE FUNCTION bakery._require_window();
+CREATE TRIGGER before_claim BEFORE INSERT ON bakery.claims FOR EACH ROW EXECUTE FUNCTION bakery._before_claim();
 
 DROP FUNCTION bakery.node(), bakery.keep(bigint, interval);
 DROP PROCEDURE bakery.acquire(text, text, bigint, interval, interval);
@@ -128,5 +138,5 @@ BEGIN
 END
 $$;
 
-REVOKE ALL ON ROUTINE bakery._require_window, bakery.node, bakery.keep, bakery.acquire FROM PUBLIC;
+REVOKE ALL ON ROUTINE bakery._require_accepting, bakery._before_claim, bakery.node, bakery.keep, bakery.acquire FROM PUBLIC;
 GRANT EXECUTE ON ROUTINE bakery.node, bakery.keep, bakery.acquire TO bakery_writer;

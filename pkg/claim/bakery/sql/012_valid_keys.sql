@@ -2,10 +2,11 @@
 -- bakery.acquire calls bakery.lock first.
 
 -- Raises an error unless the key is a realm followed by at least two quoted names, or is reserved
--- by compactor. A realm that ends in a word and a dot is taken for an unquoted name.
+-- by compactor. These realms are taken for mistakes: a word and a dot at the end, which suggest an
+-- unquoted name; surrounding spaces; and the prefix of an advisory lock's key.
 CREATE FUNCTION bakery._check_key(p_table text) RETURNS void LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
-  IF p_table ~ '^[^"]+"([^"]|"")+"([.]"([^"]|"")+")+$' AND p_table !~ '^[^"]*[[:alnum:]_][.]"'
+  IF p_table ~ '^[^"]+"([^"]|"")+"([.]"([^"]|"")+")+$' AND p_table !~ '^([^"]*([[:alnum:]_][.]|[[:space:]])"|[[:space:]]|iceberg:)'
      OR p_table IN ('bakery.membership', 'bakery.doctor') THEN
     RETURN;
   END IF;
@@ -31,13 +32,10 @@ CREATE OR REPLACE FUNCTION bakery.claim(p_table text, p_holder text DEFAULT '') 
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
 DECLARE
   v_me integer := bakery._require_ready();
-  v_state text := (SELECT state FROM bakery.self);
   v_ticket bigint;
 BEGIN
   PERFORM bakery._check_key(p_table);
-  IF v_state <> 'active' THEN
-    RAISE EXCEPTION 'bakery: this node is % and does not accept claims', v_state USING ERRCODE = 'BK004';
-  END IF;
+  PERFORM bakery._require_accepting(); -- Fail before taking a lock that would outlive the error.
   IF NOT bakery._owns(p_table) THEN
     PERFORM pg_advisory_lock(bakery._owner_key(p_table));
   ELSIF EXISTS (SELECT FROM bakery.claims WHERE table_name = p_table AND node = v_me AND pid = pg_backend_pid()
