@@ -199,8 +199,13 @@ func (in *installer) checkSameMesh(m *member) []error {
 		_, isPeer := other.peers[m.id]
 		isActive := other.joined && other.state == stateActive
 		unrelated := other != m && !known && !isPeer
-		if isActive && unrelated {
+		// A node that lacks a peer because it was restored from a backup has the older version instead.
+		wasRemoved := isPeer && !known && m.membership > other.membership
+		switch {
+		case isActive && unrelated:
 			problems = append(problems, fmt.Errorf("nodes %s and %s are members of two meshes; uninstall one of them first", m.Name, other.Name))
+		case isActive && wasRemoved:
+			problems = append(problems, fmt.Errorf("node %s has removed node %s; finish that removal, and run compactor claim uninstall --force on %[2]s before adding it again", m.Name, other.Name))
 		}
 	}
 	return problems

@@ -451,6 +451,11 @@ func TestRemove_DeadNode(t *testing.T) {
 	require.NoError(t, err)
 	m.requireUsable(t, "t")
 	m.requireEmpty(t)
+
+	// The node comes back and still considers itself a member.
+	m.plan.Nodes = all
+	_, err = bakery.Install(t.Context(), m.plan)
+	require.ErrorContains(t, err, "has removed node n3")
 }
 
 func TestExamine_ReportsProblems(t *testing.T) {
