@@ -120,6 +120,7 @@ func TestLakekeeper_OperatorCredentialsWin(t *testing.T) {
 
 			r := f.start(f.compactArgs("--min-input-files", "2")...).result(time.Minute)
 			require.Zero(t, r.code, r.stdout+r.stderr)
+			require.NotContains(t, r.stderr, "looks like a secret")
 			require.NotEmpty(t, f.s3.Requests())
 			for _, request := range f.s3.Requests() {
 				require.Contains(t, request.Header.Get("Authorization"), "Credential="+f.lake.AccessKey+"/")

@@ -248,6 +248,9 @@ func hasPassword(u *url.URL) bool {
 // because a server can use any header for authentication.
 func isSecretProperty(name string) bool {
 	n := strings.ToLower(name)
+	if n == "header.x-iceberg-access-delegation" {
+		return false
+	}
 	return isSecretName(name) || strings.HasPrefix(n, "header.") || strings.Contains(n, ".header.")
 }
 
