@@ -98,6 +98,7 @@ func TestColdFrontServer_VendedCredentials(t *testing.T) {
 	vendor, endpoint := newCredentialVendor(f, time.Hour, 0, false)
 	f.env["COMPACTOR_CATALOG_PROPERTIES"] = "s3.endpoint=" + endpoint
 	f.env["AWS_ACCESS_KEY_ID"], f.env["AWS_SECRET_ACCESS_KEY"] = "another", "program"
+	f.env["COMPACTOR_STORAGE_S3_REGION"] = f.lake.Region // A storage section must not activate the AWS variables.
 
 	r := f.start("--dsn", f.db.DSN, "--table", f.name()).result(time.Minute)
 	require.Equal(t, 0, r.code, r.stderr)
@@ -106,6 +107,26 @@ func TestColdFrontServer_VendedCredentials(t *testing.T) {
 	defer vendor.mu.Unlock()
 	require.NotEmpty(t, vendor.used)
 	require.Zero(t, vendor.rejected)
+}
+
+func TestColdFrontServer_RejectsOtherClaimModes(t *testing.T) {
+	t.Parallel()
+	f, _ := newColdFrontNode(t, claimtest.InstallColdFront)
+	f.create()
+	policy := filepath.Join(t.TempDir(), "compactor.yaml")
+
+	for _, section := range []string{"{mode: file, dir: '" + t.TempDir() + "'}", "{mode: none}"} {
+		writeTextFile(t, policy, "claim: "+section)
+		for _, args := range [][]string{{"--table", f.name()}, {"run", f.name()}, {"claim", "status", f.name()}} {
+			args = append([]string{"--dsn", f.db.DSN, "--config", policy}, args...)
+			r := f.start(args...).result(time.Minute)
+			require.Equal(t, 2, r.code, args)
+			require.Contains(t, r.stderr, "would not exclude ColdFront's writers")
+		}
+
+		r := f.compactor("run", "--dsn", f.db.DSN, "--config", policy, "--claim-mode", "coldfront", f.name())
+		require.Zero(t, r.code, r.stderr)
+	}
 }
 
 func TestColdFrontServer_Errors(t *testing.T) {

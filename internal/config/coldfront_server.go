@@ -128,9 +128,22 @@ func (m *merger) readColdFrontServer() error {
 		m.cfg.Discovery.fromColdFront = true
 		m.cfg.Discovery.Sources = append(m.cfg.Discovery.Sources, "ColdFront's settings at "+server.Address)
 	}
+	m.rejectOtherClaimMode()
 	m.set(m.known[keyClaimPostgres], dsn)
 	m.adoptColdFrontServer(server)
 	return nil
+}
+
+// rejectOtherClaimMode rejects a lock that ColdFront's writers do not take. A file may be meant for
+// other tables, so only a flag or a variable can disable the claim.
+func (m *merger) rejectOtherClaimMode() {
+	mode := firstSetting(m.requested(keyClaimMode), m.file.settings[keyClaimMode])
+	switch raw := strings.TrimSpace(mode.raw); {
+	case raw == "", raw == modeAuto, raw == modeColdFront:
+	case raw == modeNone && mode.origin.Kind != FromFile:
+	default:
+		m.violations.add(keyClaimMode, mode.origin, "is %s, which would not exclude ColdFront's writers; remove it, or pass --claim-mode coldfront", raw)
+	}
 }
 
 // adoptColdFrontServer fills the keys that the file does not set.
@@ -211,7 +224,7 @@ func isStoreCredential(name string) bool {
 
 // hasStoreCredentials reports whether the operator has chosen credentials for an object store.
 func (m *merger) hasStoreCredentials() bool {
-	return m.configured(keyS3AccessKeyID) != "" || m.configured("storage.s3.profile") != "" ||
+	return m.configured(keyS3AccessKeyID) != "" || m.configured(keyS3Profile) != "" ||
 		m.configuresSection("storage.azure") || m.configuresSection("storage.gcs")
 }
 

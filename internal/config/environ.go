@@ -46,6 +46,9 @@ func (m *merger) standardEnv(k *key, useAWSEnv bool) (setting, bool) {
 	if m.inherited != nil && (k.name == keyS3Endpoint || k.name == keyS3Region) {
 		return setting{}, false // See useAWSEnvCredentials.
 	}
+	if m.cfg.Discovery.fromColdFront && (isAWSCredential(k.name) || k.name == keyS3Profile) {
+		return setting{}, false // The server supplies the credentials, or declares that the catalog does.
+	}
 	if isAWSCredential(k.name) && !useAWSEnv || k.useStandardEnv != nil && !k.useStandardEnv(m.cfg) {
 		return setting{}, false
 	}

@@ -29,6 +29,7 @@ const (
 	keyS3AccessKeyID  = "storage.s3.access_key_id"
 	keyS3SecretKey    = "storage.s3.secret_access_key"
 	keyS3SessionToken = "storage.s3.session_token"
+	keyS3Profile      = "storage.s3.profile"
 
 	keyClaimMode     = "claim.mode"
 	keyClaimRealm    = "claim.realm"
@@ -133,7 +134,7 @@ func s3Keys() []*key {
 			standardEnv: []string{"AWS_ACCESS_KEY_ID"}},
 		{name: keyS3SecretKey, doc: "Secret access key.", standardEnv: []string{"AWS_SECRET_ACCESS_KEY"}},
 		{name: keyS3SessionToken, doc: "Session token for temporary credentials.", standardEnv: []string{"AWS_SESSION_TOKEN"}},
-		{name: "storage.s3.profile", doc: "Profile in the AWS configuration files.", standardEnv: []string{"AWS_PROFILE"}},
+		{name: keyS3Profile, doc: "Profile in the AWS configuration files.", standardEnv: []string{"AWS_PROFILE"}},
 		{name: "storage.s3.url_style", doc: "Path-style or virtual-hosted-style addressing.", enum: []string{urlStylePath, "vhost"},
 			defDoc: "path with an endpoint, otherwise vhost"},
 		{name: "storage.s3.ca_cert", doc: "PEM file with the certificate authority of the store.", defDoc: "system certificates",

@@ -242,7 +242,12 @@ func (c *coldFrontClaimer) wait(ctx context.Context, w *pgWait, held coldFrontCl
 	w.observe = func(ctx context.Context, sideConn *pgx.Conn) (waitState, error) {
 		return c.observeWait(ctx, sideConn, held, ref)
 	}
-	return w.run(ctx)
+
+	err := w.run(ctx)
+	if timeout, ok := errors.AsType[*HeldError](err); ok {
+		timeout.Reference = ref
+	}
+	return err
 }
 
 // recordGrant publishes the grant time and reads the tickets of a newly granted claim.

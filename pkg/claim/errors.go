@@ -1,6 +1,7 @@
 package claim
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -32,6 +33,8 @@ var (
 // HeldError reports that the claim was not granted in time. It matches ErrHeld.
 type HeldError struct {
 	Key Key
+	// Reference is the string that is locked, if that is not Key.String.
+	Reference string
 	// Holder is the holder's self-reported name, or empty if unknown.
 	Holder string
 	// HeldFor is how long the claim has been held, or zero if unknown. It is a lower bound if the
@@ -46,7 +49,7 @@ type HeldError struct {
 // Error names the table, the holder and both durations.
 func (e *HeldError) Error() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "acquire claim %s: not granted within %s", e.Key, roundDuration(e.Waited))
+	fmt.Fprintf(&b, "acquire claim %s: not granted within %s", cmp.Or(e.Reference, e.Key.String()), roundDuration(e.Waited))
 	switch {
 	case e.Holder == "":
 		b.WriteString(", holder unknown")

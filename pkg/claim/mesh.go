@@ -36,6 +36,9 @@ func OpenMesh(ctx context.Context, cfg Config) (*Mesh, error) {
 		return nil, err
 	}
 	switch {
+	case !info.hasBakery && info.hasColdFront:
+		return nil, &SetupError{What: "this database uses ColdFront instead of the bakery", Where: server.address,
+			Hint: "run compactor claim status TABLE to see a table's claim", Err: ErrNoMesh}
 	case !info.hasBakery:
 		return nil, server.bakeryMissingError(ErrNoMesh)
 	case info.hasColdFront && cfg.Mode == ModeAuto:
