@@ -85,13 +85,14 @@ func TestClaimExec_NeverBypassesMesh(t *testing.T) {
 	m := newMesh(t)
 	execWithClaim(t, m[0].DSN, "echo ready; exec sleep 600").awaitOutput("ready")
 
-	execWithClaim(t, m[0].Server.DSN(""), "true").requireExit(125, "the bakery is in database")
+	execWithClaim(t, m[0].Server.DSN(""), "true").requireExit(125, "the bakery is or was in database")
 	execWithClaim(t, m[0].DSN, "true", "COMPACTOR_CLAIM_MODE=advisory").requireExit(125, "an advisory lock would not exclude")
 
 	administer(t, m.dsns(), nil, "install", "--remove", "n3").requireExit(0, "removed")
 	execWithClaim(t, m[2].DSN, "true").requireExit(125, "not an active node")
 	startWithClaim(t, m[2].DSN, nil, "claim", "uninstall", "--yes").requireExit(0, "uninstalled")
 	execWithClaim(t, m[2].Role(t, "app"), "true").requireExit(125, "this database was removed from a bakery mesh")
+	execWithClaim(t, m[2].Server.DSN(""), "true").requireExit(125, m[2].Name)
 	execWithClaim(t, m[2].DSN, "true", "COMPACTOR_CLAIM_MODE=advisory").requireExit(0, "")
 }
 

@@ -24,11 +24,18 @@ func (f *fixture) withEnv(env map[string]string) *fixture {
 	return &other
 }
 
+// holdClaim starts a process that looks up the table and holds its claim until it receives SIGUSR1.
+func (f *fixture) holdClaim() *process {
+	f.t.Helper()
+	holder := f.startWithAttr(&syscall.SysProcAttr{Setsid: true}, os.Args[0], "claim", "exec", f.name(), "--", "sh", "-c", waitForUSR1Script)
+	holder.awaitOutput("ready")
+	return holder
+}
+
 // requireOneLock checks that a process of the first fixture excludes those of the second.
 func requireOneLock(t *testing.T, first, second *fixture) {
 	t.Helper()
-	holder := first.startWithAttr(&syscall.SysProcAttr{Setsid: true}, os.Args[0], "claim", "exec", first.name(), "--", "sh", "-c", waitForUSR1Script)
-	holder.awaitOutput("ready")
+	holder := first.holdClaim()
 	compact := []string{"compact", "--min-input-files", "2", second.name()}
 
 	r := second.start(slices.Insert(slices.Clone(compact), 1, "--claim-timeout", "1500ms")...).result(time.Minute)
@@ -69,6 +76,23 @@ func TestClaimKey_PyIcebergAndOwnConfiguration(t *testing.T) {
 			requireOneLock(t, own, pyiceberg)
 		})
 	}
+}
+
+func TestAutoClaim_SameTableInTwoDatabases(t *testing.T) {
+	t.Parallel()
+	server := testenv.NewPostgres(t, testenv.PostgresOptions{})
+	f := newAutoFixture(t)
+	first := f.withEnv(map[string]string{"COMPACTOR_CLAIM_POSTGRES": server.Database(t).DSN})
+	second := f.withEnv(map[string]string{"COMPACTOR_CLAIM_POSTGRES": server.Database(t).DSN})
+	holder := first.holdClaim()
+
+	r := second.start("compact", f.name()).result(time.Minute)
+	require.Equal(t, 2, r.code, r.stdout+r.stderr)
+	require.Contains(t, r.stderr, "holds this table's claim in database")
+
+	require.NoError(t, holder.cmd.Process.Signal(syscall.SIGUSR1))
+	require.Zero(t, holder.wait(time.Minute), holder.stderr)
+	require.Zero(t, second.start("compact", f.name()).wait(time.Minute))
 }
 
 func TestClaimKey_WarehouseSpellingsOnTwoNodes(t *testing.T) {

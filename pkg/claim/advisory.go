@@ -31,9 +31,13 @@ SELECT set_config('application_name', $2::text || ' +' || extract(epoch FROM clo
 type advisoryClaimer struct {
 	claimSet
 	server *pgServer
+	// automatic is true if ModeAuto selected this mode, so the database may be a mistake.
+	automatic bool
 }
 
 func openAdvisory(ctx context.Context, cfg Config) (Claimer, error) {
+	automatic := cfg.Mode == ModeAuto
+	cfg.Mode = ModeAdvisory
 	server, info, err := probeServer(ctx, cfg)
 	if err != nil {
 		return nil, err
@@ -41,7 +45,7 @@ func openAdvisory(ctx context.Context, cfg Config) (Claimer, error) {
 	if err := errors.Join(server.checkPooler(info), server.checkPlain(info)); err != nil {
 		return nil, err
 	}
-	return &advisoryClaimer{server: server}, nil
+	return &advisoryClaimer{server: server, automatic: automatic}, nil
 }
 
 // checkPlain rejects advisory locks in a database where mode auto selects another lock.
@@ -77,6 +81,9 @@ func (a *advisoryClaimer) attempt(ctx context.Context, key Key, opts waitOptions
 	}
 
 	pid, err := a.lock(ctx, conn, key, opts)
+	if err == nil && a.automatic && key.Realm == uuidRealm { // Unrelated tables may have equal names.
+		err = a.server.checkNotHeldElsewhere(ctx, conn, key)
+	}
 	if err != nil {
 		// The lock may have been granted just as the wait was canceled.
 		a.server.discard(ctx, conn, "SELECT pg_advisory_unlock_all()")

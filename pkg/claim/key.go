@@ -15,6 +15,9 @@ import (
 // the first part of every reference it locks.
 const DefaultCatalogAlias = "ice"
 
+// uuidRealm is the realm of the keys that stand for a UUID.
+const uuidRealm = "uuid:"
+
 // Key identifies the Iceberg table to claim. Two writers exclude each other if their keys are equal
 // as strings or have the same UUID. Other writers may know only the string, so use the names that the
 // catalog returns rather than user input.
@@ -39,7 +42,7 @@ func (k Key) String() string {
 
 // byUUID returns the key that stands for the table's UUID, such as uuid:"table"."9c12…".
 func (k Key) byUUID() Key {
-	return Key{Realm: "uuid:", Namespace: []string{"table"}, Table: strings.ToLower(k.UUID)}
+	return Key{Realm: uuidRealm, Namespace: []string{"table"}, Table: strings.ToLower(k.UUID)}
 }
 
 // ColdFront returns the reference that is claimed if ColdFront has not registered the table: the alias

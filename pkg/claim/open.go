@@ -73,6 +73,5 @@ func openAuto(ctx context.Context, cfg Config) (Claimer, error) {
 	if err := server.checkNoOtherLock(ctx); err != nil {
 		return nil, err
 	}
-	cfg.Mode = ModeAdvisory
 	return openAdvisory(ctx, cfg)
 }

@@ -105,7 +105,7 @@ func TestOpen_AutoRejectsOtherDatabase(t *testing.T) {
 	t.Run("bakery", func(t *testing.T) {
 		claimtest.InstallBakery(t, installed.DSN)
 		for _, dsn := range []string{named, inDefault, server.DSN("")} {
-			requireRejected(t, dsn, "the bakery is in database "+installed.Name)
+			requireRejected(t, dsn, "the bakery is or was in database "+installed.Name)
 		}
 	})
 	for _, dsn := range []string{named, inDefault, installed.DSN} {

@@ -10,12 +10,12 @@ import (
 )
 
 // otherLockSQL reads catalogs that every role can see and that cover the whole server. pg_shdepend
-// lists the functions of bakery_owner in all databases.
+// lists the functions and schemas of bakery_owner in all databases.
 const otherLockSQL = `
 SELECT EXISTS (SELECT FROM pg_namespace WHERE nspname = 'bakery_removed'),
        (SELECT string_agg(d.datname, ', ' ORDER BY d.datname) FROM pg_database d WHERE d.oid IN (
           SELECT dbid FROM pg_shdepend WHERE refclassid = 'pg_authid'::regclass AND refobjid = to_regrole('bakery_owner')
-             AND classid = 'pg_proc'::regclass AND deptype = 'o')),
+             AND classid IN ('pg_proc'::regclass, 'pg_namespace'::regclass) AND deptype = 'o')),
        (SELECT string_agg(d.datname, ', ' ORDER BY d.datname) FROM pg_database d WHERE d.oid IN (
           SELECT setdatabase FROM pg_db_role_setting, unnest(setconfig) AS line WHERE line LIKE 'coldfront.%')),
        current_database(),
@@ -59,13 +59,38 @@ func (s *pgServer) checkNoOtherLock(ctx context.Context) error {
 		return &SetupError{What: "this database was removed from a bakery mesh, whose writers take no advisory lock", Where: s.address,
 			Hint: "connect to a member of the mesh; if the mesh no longer exists, run DROP SCHEMA bakery_removed" + optIn}
 	case bakeryIn != nil:
-		return elsewhere("the bakery is in database " + *bakeryIn)
+		return elsewhere("the bakery is or was in database " + *bakeryIn)
 	case coldFrontIn != nil:
 		return elsewhere("ColdFront is set up for database " + *coldFrontIn)
 	case coldFrontSettings:
 		return elsewhere("ColdFront is set up on this server")
 	}
 	return nil
+}
+
+// heldElsewhereSQL returns the other databases in which the same advisory lock is held.
+const heldElsewhereSQL = `
+SELECT string_agg(d.datname, ', ') FROM (SELECT ` + advisoryKey + ` AS h) AS k
+  JOIN pg_locks l ON l.locktype = 'advisory' AND l.objsubid = 1 AND l.granted
+   AND l.classid = ((k.h >> 32) & 4294967295)::oid AND l.objid = (k.h & 4294967295)::oid
+  JOIN pg_database d ON d.oid = l.database AND d.datname <> current_database()`
+
+// checkNotHeldElsewhere returns a *SetupError if a table's UUID is also claimed in another database of
+// the server, as when one DSN omits the database name. Each process checks after it has its own lock,
+// so at least one of two finds the other.
+func (s *pgServer) checkNotHeldElsewhere(ctx context.Context, conn *pgx.Conn, key Key) error {
+	ctx, cancel := context.WithTimeout(ctx, s.cfg.Timing.Verify)
+	defer cancel()
+
+	var databases *string
+	if err := conn.QueryRow(ctx, heldElsewhereSQL, key.String()).Scan(&databases); err != nil {
+		return fmt.Errorf("look for claims in other databases at PostgreSQL %s: %w", s.address, err)
+	}
+	if databases == nil {
+		return nil
+	}
+	return &SetupError{What: "another writer holds this table's claim in database " + *databases, Where: s.address,
+		Hint: "name the same database in every DSN, or set claim.mode to advisory if that writer's table is a copy"}
 }
 
 // hasColdFrontSettings reports whether the server's configuration sets up ColdFront. Only a loaded
