@@ -49,7 +49,7 @@ func coldFrontReader(ctx context.Context, opts sessionOptions) func(config.DSN) 
 				KeyID: st.KeyID, Secret: config.Secret(st.Secret),
 			}
 		}
-		return server, err //nolint:wrapcheck // The error names the server and the action.
+		return server, err
 	}
 }
 

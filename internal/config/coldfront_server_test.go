@@ -25,9 +25,9 @@ func onServer(s Source, server ColdFrontServer) Source {
 
 func TestColdFrontServer_WhenItIsRead(t *testing.T) {
 	const ownURI, serverURI = "http://own", "http://lk:8181/catalog"
-	pyIceberg := stringMap{"/work/.pyiceberg.yaml": "catalog: {default: {uri: '" + ownURI + "'}}"}
-	native := stringMap{"/work/compactor.yaml": "catalog: {uri: '" + ownURI + "'}"}
-	policy := stringMap{"/work/compactor.yaml": "claim: {max_hold: 5s}"}
+	pyIceberg := stringMap{"/project/.pyiceberg.yaml": "catalog: {default: {uri: '" + ownURI + "'}}"}
+	native := stringMap{"/project/compactor.yaml": "catalog: {uri: '" + ownURI + "'}"}
+	policy := stringMap{"/project/compactor.yaml": "claim: {max_hold: 5s}"}
 	host := stringMap{"PGHOST": "db"}
 
 	for name, c := range map[string]struct {
@@ -53,7 +53,7 @@ func TestColdFrontServer_WhenItIsRead(t *testing.T) {
 		"claim with a realm":       {src: Source{CatalogOptional: true, Flags: stringMap{keyClaimRealm: "r"}}, env: host},
 	} {
 		var read DSN
-		c.src.WorkDir, c.src.Env, c.src.ReadFile = "/work", fakeEnv(c.env), fakeFiles(c.files)
+		c.src.WorkDir, c.src.Env, c.src.ReadFile = "/project", fakeEnv(c.env), fakeFiles(c.files)
 		c.src.ReadColdFront = func(dsn DSN) (ColdFrontServer, error) { read = dsn; return coldFrontNode(), nil }
 
 		cfg, err := Load(c.src)

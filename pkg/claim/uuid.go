@@ -34,7 +34,7 @@ func (u uuidClaimer) Acquire(ctx context.Context, key Key, opts AcquireOptions) 
 	}
 
 	// The second claim's context descends from the first, so it ends if either claim is lost.
-	onUUID, err := u.acquireUUID(onName, opts) //nolint:contextcheck // The claim's context is a child of ctx.
+	onUUID, err := u.acquireUUID(onName, opts)
 	if err != nil {
 		return nil, errors.Join(err, onName.Release(ctx))
 	}
