@@ -30,7 +30,7 @@ import (
 type docFixture struct {
 	*fixture
 	server *testenv.PostgresServer
-	bin    string // directory that contains a release build of compactor
+	bin    string // directory that contains psql and a release build of compactor
 
 	coldFrontDSN string
 }
@@ -49,13 +49,14 @@ func newDocFixture(t *testing.T) *docFixture {
 	f.directCatalog = f.openCatalog(lake.CatalogURI)
 	d := &docFixture{fixture: f, server: server, bin: t.TempDir()}
 	require.NoError(t, os.Rename(testenv.CompactorBinary(t), filepath.Join(d.bin, "compactor")))
+	require.NoError(t, os.Symlink(server.Psql(), filepath.Join(d.bin, "psql")))
 
 	catalog, err := url.Parse(f.catalog.URL)
 	require.NoError(t, err)
 	lakekeeper := httptest.NewServer(http.StripPrefix("/catalog", httputil.NewSingleHostReverseProxy(catalog)))
 	t.Cleanup(lakekeeper.Close)
 
-	node := server.Database(t)
+	node := testenv.NewPostgres(t, testenv.PostgresOptions{}).Database(t) // On server, it would make mode auto fail.
 	d.coldFrontDSN = node.DSN
 	claimtest.InstallColdFront(t, node.DSN).Configure(t, lakekeeper.URL, lake.Warehouse,
 		claimtest.S3{Endpoint: strings.TrimPrefix(f.s3.URL, "http://"), Region: lake.Region, KeyID: lake.AccessKey, Secret: lake.SecretKey})

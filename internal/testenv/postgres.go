@@ -181,6 +181,9 @@ func (s *PostgresServer) killStrayBackends() error {
 // LogPath returns the path of the server's log.
 func (s *PostgresServer) LogPath() string { return s.spec.Log }
 
+// Psql returns the path of the server's own psql, so that tests need none on the system.
+func (s *PostgresServer) Psql() string { return filepath.Join(s.bin, "psql") }
+
 func ping(dsn string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
