@@ -175,7 +175,7 @@ linters:
       - path: _test\.go
         linters: [funlen, wrapcheck, unparam, gocritic]
         # Tests may be long, and they report errors instead of wrapping them.
-      - path: internal/testenv/
+      - path: internal/testing/testenv/
         linters: [wrapcheck]
         # Errors in the test harness get their context from t.Fatalf.
       - path: cmd/compactor/main\.go

@@ -42,7 +42,7 @@ check: lint shellcheck deploy-check docs-check ## Run the linters and check scri
 lint:
 	@scripts/setup.sh check
 	. scripts/lib.sh && GOGC=400 "$$golangci_lint" run --build-tags interop,spark,engines,coldfront,model --allow-parallel-runners ./...
-	. scripts/lib.sh && cd internal/deploy && "$$golangci_lint" run --allow-parallel-runners ./...
+	. scripts/lib.sh && cd internal/testing/deploy && "$$golangci_lint" run --allow-parallel-runners ./...
 
 shellcheck:
 	@scripts/setup.sh check
@@ -51,7 +51,7 @@ shellcheck:
 
 deploy-check: ## Validate configs/ and the GitHub workflows
 	@scripts/setup.sh check
-	cd internal/deploy && go test ./...
+	cd internal/testing/deploy && go test ./...
 
 docs-check: ## Check that the docs are complete and up to date
 	go test -tags interop ./cmd/compactor -run '^TestDocs|^TestDoc(Blocks|Links|Index)|^TestRunbook'
@@ -96,11 +96,11 @@ smoke: ## Test the binary end to end (see scripts/smoke.sh)
 
 guards: ## Disable each safety check in turn and expect a test to fail
 	@scripts/setup.sh integration
-	GOTESTSUM_FORMAT=standard-verbose scripts/test.sh -tags long,interop -timeout 60m -v ./internal/guards
+	GOTESTSUM_FORMAT=standard-verbose scripts/test.sh -tags long,interop -timeout 60m -v ./internal/testing/guards
 
 soak: ## Run random writers, compactors and faults for SOAK_FOR=10m
 	@scripts/setup.sh integration
-	SOAK_FOR=$${SOAK_FOR:-10m} GOTESTSUM_FORMAT=standard-verbose scripts/test.sh -tags interop -run '^TestSoak$$' -timeout 24h -v ./internal/interop
+	SOAK_FOR=$${SOAK_FOR:-10m} GOTESTSUM_FORMAT=standard-verbose scripts/test.sh -tags interop -run '^TestSoak$$' -timeout 24h -v ./internal/testing/interop
 
 # The result depends on the standard library, so the audit uses the compiler of a release.
 audit: ## Check for known vulnerabilities and disallowed licenses
@@ -113,7 +113,7 @@ interop: ## Test interoperability with real query and streaming engines
 	@scripts/setup.sh spark
 	@scripts/setup.sh engines
 	@scripts/setup.sh streams
-	scripts/test.sh -tags interop,spark,engines -timeout 2h -v ./internal/interop
+	scripts/test.sh -tags interop,spark,engines -timeout 2h -v ./internal/testing/interop
 	scripts/test.sh -tags interop,spark -run '^TestCorpus' -v ./pkg/rewrite
 
 coldfront: ## Test claims on existing ColdFront nodes (COLDFRONT_DSNS='URL URL')

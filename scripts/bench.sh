@@ -38,14 +38,14 @@ run() {
 	go test -tags bench,interop,spark -p 1 -count 1 -timeout 3h -v "$@"
 }
 
-# tpch builds the selected Go programs and runs the named script of internal/bench.
+# tpch builds the selected Go programs and runs the named script of internal/testing/bench.
 tpch() {
 	[ "$(uname)" = Linux ] || die "the tpch benchmark needs Linux"
 	scripts/setup.sh bench
 	scripts/setup.sh spark
 	[ -n "${TPCH_COMPACTOR:-}" ] || make build >&2
 	if [[ ${TPCH_TOOLS:-iceberg-go} == *iceberg-go* ]]; then
-		go build -tags bench -o bin/iceberggo ./internal/bench/iceberggo
+		go build -tags bench -o bin/iceberggo ./internal/testing/bench/iceberggo
 	fi
 
 	export TPCH_DIR=${TPCH_DIR:-$cache/tpch} TPCH_COMPACTOR=${TPCH_COMPACTOR:-bin/compactor} TPCH_ICEBERG_GO=$root/bin/iceberggo
@@ -54,20 +54,20 @@ tpch() {
 	# PySpark is large, so it is imported from the environment that the tests use.
 	local packages=("$cache"/engines-spark/lib/python*/site-packages)
 	JAVA_HOME=$java_home SPARK_HOME=${packages[0]}/pyspark PYTHONPATH=${packages[0]} \
-		"$cache/engines-bench/bin/python" -B "internal/bench/$1.py"
+		"$cache/engines-bench/bin/python" -B "internal/testing/bench/$1.py"
 }
 
-# scale runs the named script in internal/bench with the settings that harness.py expects.
+# scale runs the named script in internal/testing/bench with the settings that harness.py expects.
 scale() {
 	[ "$(uname)" = Linux ] || die "the $1 benchmark needs Linux"
 	scripts/setup.sh test
 	scripts/setup.sh bench
 	[ -n "${BENCH_COMPACTOR:-}" ] || make build >&2
-	go build -tags bench -o bin/benchproxy ./internal/bench/proxy
+	go build -tags bench -o bin/benchproxy ./internal/testing/bench/proxy
 
 	export BENCH_DIR=${BENCH_DIR:-$cache/scale} BENCH_COMPACTOR=${BENCH_COMPACTOR:-bin/compactor}
 	PATH=$root/bin:$cache/minio-$minio_version/bin:$cache/rclone/bin:$java_home/bin:$PATH CLASSPATH="$cache/reference-catalog/*" \
-		"$cache/engines-bench/bin/python" -B "internal/bench/$1.py"
+		"$cache/engines-bench/bin/python" -B "internal/testing/bench/$1.py"
 }
 
 case ${1:-} in
@@ -82,8 +82,8 @@ maintenance) run 'test' ./cmd/compactor -run '^TestBenchMaintenance$' ;;
 memory) run 'test' ./cmd/compactor -run '^TestBenchMemory$' ;;
 hold) run 'test integration bench' ./cmd/compactor -run '^TestBenchHold$' ;;
 quiet) run 'test' ./cmd/compactor -run '^TestBenchPartitionIdle$' ;;
-conflict) run 'test integration spark' ./internal/interop -run '^TestBenchConflict$' ;;
-machines) run 'test integration spark' ./internal/interop -run '^TestBenchMachines$' ;;
+conflict) run 'test integration spark' ./internal/testing/interop -run '^TestBenchConflict$' ;;
+machines) run 'test integration spark' ./internal/testing/interop -run '^TestBenchMachines$' ;;
 "") usage ;;
 *)
 	echo "unknown benchmark: $1" >&2

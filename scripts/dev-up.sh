@@ -13,7 +13,7 @@ set -euo pipefail
 mkdir -p "$cache/bin"
 # Build and rename, so that a running binary is not overwritten.
 program=$cache/bin/testenv-$(id -u)
-(cd "$root" && go build -o "$program.new" ./internal/testenv/cmd/devenv)
+(cd "$root" && go build -o "$program.new" ./internal/testing/testenv/cmd/devenv)
 mv "$program.new" "$program"
 
 state=${1:-$dev_state}

@@ -4,7 +4,7 @@
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 
-# Keep the server versions in sync with internal/testenv/files.go.
+# Keep the server versions in sync with internal/testing/testenv/files.go.
 java_version=17.0.18
 node_version=22.22.3
 minio_version=2025.01.20.14.49.07
@@ -25,12 +25,12 @@ cyclonedx_version=v1.10.0
 govulncheck_version=v1.11.0
 licenses_version=v2.0.1
 
-# The Iceberg runtime for the PySpark version in internal/interop/engines/requirements-spark.txt.
-# Keep it in sync with internal/interop/spark_test.go.
+# The Iceberg runtime for the PySpark version in internal/testing/interop/engines/requirements-spark.txt.
+# Keep it in sync with internal/testing/interop/spark_test.go.
 iceberg_version=1.11.0
 spark_scala=4.0_2.13
 
-# Trino, Nessie and their JVM. Keep them in sync with internal/testenv/trino.go and nessie.go.
+# Trino, Nessie and their JVM. Keep them in sync with internal/testing/testenv/trino.go and nessie.go.
 trino_version=476
 trino_v3_version=483
 nessie_version=0.99.0
@@ -41,11 +41,11 @@ kubernetes_version=1.34.3
 etcd_version=3.4.16
 helm_version=4.2.0
 
-# The Hive release that supplies the SQL schema. internal/testenv/hive/pom.xml pins the server.
+# The Hive release that supplies the SQL schema. internal/testing/testenv/hive/pom.xml pins the server.
 hive_schema_release=4.0.1
 
 # This POM pins the dependencies of Iceberg's reference catalog.
-reference_pom=$root/internal/testenv/reference/pom.xml
+reference_pom=$root/internal/testing/testenv/reference/pom.xml
 
 # Root's cache must be readable by the user nobody, which runs PostgreSQL.
 if [ -n "${COMPACTOR_CACHE:-}" ]; then

@@ -184,7 +184,7 @@ mvn() {
 # works but its entry point scripts do not.
 python_env() {
 	python3 -m venv "$2" &&
-		"$2/bin/python" -m pip install --quiet --disable-pip-version-check -r "$root/internal/interop/engines/$1"
+		"$2/bin/python" -m pip install --quiet --disable-pip-version-check -r "$root/internal/testing/interop/engines/$1"
 }
 
 # azurite DIR installs Azurite without its development dependencies.
@@ -222,7 +222,7 @@ engines_env() {
 	if ! python3 -c 'import ensurepip, venv' 2>/dev/null; then
 		install_packages python3-venv
 	fi
-	install_if_changed "$1" "$root/internal/interop/engines/$2" python_env "$2"
+	install_if_changed "$1" "$root/internal/testing/interop/engines/$2" python_env "$2"
 }
 
 setup_spark() {
@@ -250,7 +250,7 @@ trino() {
 
 # trino_module copies a module of the newer Trino, with its libraries, into the directory given last.
 trino_module() {
-	mvn -q -B -f "$root/internal/testenv/trino/pom.xml" dependency:copy-dependencies -DincludeScope=runtime -Dmdep.prependGroupId \
+	mvn -q -B -f "$root/internal/testing/testenv/trino/pom.xml" dependency:copy-dependencies -DincludeScope=runtime -Dmdep.prependGroupId \
 		"-Dtrino.version=$trino_v3_version" "-Dtrino.module=$1" "-DoutputDirectory=$2"
 }
 
@@ -302,7 +302,7 @@ setup_check() {
 	fi
 }
 
-# setup_kubernetes installs Helm and, on Linux, the control plane for the tests in internal/deploy.
+# setup_kubernetes installs Helm and, on Linux, the control plane for the tests in internal/testing/deploy.
 setup_kubernetes() {
 	from_conda "kubernetes-helm=$helm_version" "kubernetes-helm-$helm_version"
 	[ "$(uname)" = Linux ] || return 0
@@ -325,7 +325,7 @@ hive_metastore() {
 }
 
 setup_hive() {
-	local pom=$root/internal/testenv/hive/pom.xml
+	local pom=$root/internal/testing/testenv/hive/pom.xml
 	install_if_changed hive-metastore "$pom" hive_metastore "$pom"
 }
 
@@ -333,7 +333,7 @@ setup_streams() {
 	require_java
 	local engine pom
 	for engine in flink kafkaconnect; do
-		pom=$root/internal/interop/engines/$engine/pom.xml
+		pom=$root/internal/testing/interop/engines/$engine/pom.xml
 		install_if_changed "$engine" "$pom" pom_dependencies "$pom"
 	done
 }

@@ -22,4 +22,4 @@ if [ -z "${SMOKE_CATALOG_URI:-}" ]; then
 fi
 cd "$root"
 # Disable VCS stamping, which fails if another user owns the checkout.
-GOFLAGS=-buildvcs=false go test -count 1 -timeout 30m -tags long,interop -v -run "$tests" ./internal/smoke
+GOFLAGS=-buildvcs=false go test -count 1 -timeout 30m -tags long,interop -v -run "$tests" ./internal/testing/smoke

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/store"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/testenv"
 )
 
 // newAzureFixture returns a fixture on Azure storage, where every object is listed as ten days old.

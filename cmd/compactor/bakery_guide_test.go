@@ -11,7 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/testenv"
+	"compactor/internal/testing/testenv"
 )
 
 // bakeryGuide runs the blocks of the bakery guide on three new servers.

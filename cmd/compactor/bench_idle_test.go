@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/catalog"
-	"compactor/internal/tabletest"
+	"compactor/internal/testing/tabletest"
 )
 
 // TestBenchPartitionIdle measures the effect of --min-partition-idle. It compacts a table every second while

@@ -18,8 +18,8 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/config"
 	"compactor/internal/store"
-	"compactor/internal/tabletest"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/tabletest"
+	"compactor/internal/testing/testenv"
 )
 
 // memoryCase is a memory-intensive table and the commands to run on it, in order.

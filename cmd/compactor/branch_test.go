@@ -8,8 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/branchview"
-	"compactor/internal/tabletest"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/tabletest"
+	"compactor/internal/testing/testenv"
 )
 
 // createAuditBranch creates a table with five files on the branch "audit", and no snapshot on main.

@@ -20,7 +20,7 @@ import (
 	"github.com/chromedp/chromedp"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/testenv"
+	"compactor/internal/testing/testenv"
 )
 
 // browser is a headless Chromium instance owned by one test. All its network traffic goes to a proxy

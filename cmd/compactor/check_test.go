@@ -7,8 +7,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/check/checktest"
-	"compactor/internal/tabletest"
+	"compactor/internal/testing/checktest"
+	"compactor/internal/testing/tabletest"
 )
 
 func TestCheck_ReportsMissingFile(t *testing.T) {

@@ -13,8 +13,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/tabletest"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/tabletest"
+	"compactor/internal/testing/testenv"
 )
 
 // pausedRun is a compactor process that is blocked during a rewrite. Its data file upload gets no

@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/store"
-	"compactor/internal/tabletest"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/tabletest"
+	"compactor/internal/testing/testenv"
 )
 
 // newAutoFixture returns a local table with small files, and a configuration without claim settings.

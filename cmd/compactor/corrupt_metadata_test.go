@@ -19,8 +19,8 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/manifest"
 	"compactor/internal/store"
-	"compactor/internal/tabletest"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/tabletest"
+	"compactor/internal/testing/testenv"
 )
 
 // corruptionFixture is a table in a local directory, with an intact backup to restore it from.

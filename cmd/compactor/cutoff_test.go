@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/store"
-	"compactor/internal/tabletest"
+	"compactor/internal/testing/tabletest"
 )
 
 func TestParseCutoff(t *testing.T) {

@@ -10,8 +10,8 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/tabletest"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/tabletest"
+	"compactor/internal/testing/testenv"
 )
 
 // createStoppedFlinkTable creates a table with three Flink commits and two other commits. It returns the snapshot IDs in order.

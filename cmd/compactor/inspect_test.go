@@ -21,8 +21,8 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/inspect"
 	"compactor/internal/store"
-	"compactor/internal/tabletest"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/tabletest"
+	"compactor/internal/testing/testenv"
 )
 
 // fileCounts holds the expected statistics of a table, tallied as its files are created.

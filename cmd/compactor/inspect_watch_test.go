@@ -20,8 +20,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"compactor/internal/store"
-	"compactor/internal/tabletest"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/tabletest"
+	"compactor/internal/testing/testenv"
 )
 
 // sampleTable creates a table with six small files in an embedded catalog.

@@ -10,7 +10,7 @@ import (
 
 	"compactor/internal/splice"
 	"compactor/internal/splice/column"
-	"compactor/internal/tabletest"
+	"compactor/internal/testing/tabletest"
 	"compactor/pkg/rewrite"
 )
 

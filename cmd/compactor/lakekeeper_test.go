@@ -20,8 +20,8 @@ import (
 	icebergcatalog "github.com/apache/iceberg-go/catalog"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/tabletest"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/tabletest"
+	"compactor/internal/testing/testenv"
 )
 
 // newRemoteSigningFixture returns a fixture with a compacted table. Its catalog does not sign list

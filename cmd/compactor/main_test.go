@@ -9,7 +9,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"compactor/internal/testenv"
+	"compactor/internal/testing/testenv"
 )
 
 // runMainEnv names the environment variable that makes the test binary run as compactor. It lets

@@ -16,8 +16,8 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/store"
-	"compactor/internal/tabletest"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/tabletest"
+	"compactor/internal/testing/testenv"
 	"compactor/pkg/claim"
 	"compactor/pkg/claim/claimtest"
 )

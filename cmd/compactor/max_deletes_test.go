@@ -8,7 +8,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/tabletest"
+	"compactor/internal/testing/tabletest"
 )
 
 // With --max-deletes, each expiration resumes the previous cleanup, and no more snapshots expire

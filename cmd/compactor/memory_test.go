@@ -18,8 +18,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/inspect"
-	"compactor/internal/tabletest"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/tabletest"
+	"compactor/internal/testing/testenv"
 )
 
 // compactPeakRSS compacts the table with a release build and returns its peak resident set size in

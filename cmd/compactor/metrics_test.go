@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/tabletest"
+	"compactor/internal/testing/tabletest"
 )
 
 // Every run except a dry run writes the metrics file, even if PostgreSQL is unreachable.

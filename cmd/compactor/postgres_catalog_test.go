@@ -10,8 +10,8 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/store"
-	"compactor/internal/tabletest"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/tabletest"
+	"compactor/internal/testing/testenv"
 )
 
 // newPostgresCatalogFixture returns a fragmented local table in a JDBC catalog. The configuration

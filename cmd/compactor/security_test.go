@@ -9,8 +9,8 @@ import (
 	icebergcatalog "github.com/apache/iceberg-go/catalog"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/tabletest"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/tabletest"
+	"compactor/internal/testing/testenv"
 )
 
 func TestRedaction_CatalogURI(t *testing.T) {

@@ -16,7 +16,7 @@ import (
 	"github.com/uptrace/bun/driver/sqliteshim"
 
 	"compactor/internal/store"
-	"compactor/internal/tabletest"
+	"compactor/internal/testing/tabletest"
 )
 
 func itoa[N int | int64](n N) string { return strconv.FormatInt(int64(n), 10) }

@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/tabletest"
+	"compactor/internal/testing/tabletest"
 )
 
 func TestEqualityDeletes_ReportedAndCompactedByDefault(t *testing.T) {

@@ -17,8 +17,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/store"
-	"compactor/internal/tabletest"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/tabletest"
+	"compactor/internal/testing/testenv"
 	"compactor/pkg/claim"
 )
 

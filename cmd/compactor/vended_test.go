@@ -18,8 +18,8 @@ import (
 	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/tabletest"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/tabletest"
+	"compactor/internal/testing/testenv"
 )
 
 // credentialVendor makes the catalog vend short-lived S3 credentials, and validates them in a proxy

@@ -21,7 +21,7 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/store"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/testenv"
 )
 
 // vendProperties makes proxy return the FileIO properties props in every load-table response. They

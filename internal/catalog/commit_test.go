@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/catalog"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/testenv"
 )
 
 const commitPath = "/v1/**/namespaces/*/tables/*"

@@ -18,7 +18,7 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/store"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/testenv"
 )
 
 // backend is a running catalog for one conformance check.

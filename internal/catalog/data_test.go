@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/catalog"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/testenv"
 )
 
 // appendRows appends one data file of n rows, with consecutive IDs starting at first.

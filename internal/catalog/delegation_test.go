@@ -7,7 +7,7 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/store"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/testenv"
 )
 
 func TestDelegation_RequestedOnlyWithoutOwnCredentials(t *testing.T) {

@@ -17,7 +17,7 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/store"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/testenv"
 )
 
 // terminateTLS returns the settings of an https proxy in front of target.

@@ -22,7 +22,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/catalog"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/testenv"
 )
 
 func hiveOptions(uri, dir string) catalog.Options {

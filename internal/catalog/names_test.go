@@ -17,7 +17,7 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/store"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/testenv"
 )
 
 // specialNames contains names that need escaping, and the names that incorrect escaping would turn

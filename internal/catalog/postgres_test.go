@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/catalog"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/testenv"
 )
 
 func postgresOptions(t *testing.T, uri string) catalog.Options {

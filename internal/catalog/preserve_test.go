@@ -18,7 +18,7 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/store"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/testenv"
 )
 
 // fieldsWithDefaults are schema fields that do not survive a round trip through iceberg-go.

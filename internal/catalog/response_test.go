@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/testenv"
+	"compactor/internal/testing/testenv"
 )
 
 // LoadTable must return a table or an error, using bounded memory, when the response is truncated,

@@ -11,7 +11,7 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/store"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/testenv"
 )
 
 func isSignRequest(r testenv.Request) bool { return strings.HasSuffix(r.Path, "/aws/s3/sign") }

@@ -19,7 +19,7 @@ import (
 	"github.com/uptrace/bun/driver/sqliteshim"
 
 	"compactor/internal/store"
-	"compactor/internal/store/storetest"
+	"compactor/internal/testing/storetest"
 )
 
 // openSQLite opens the database at path with the given pragma instead of the catalog's pragmas.

@@ -14,8 +14,8 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/store"
-	"compactor/internal/tabletest"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/tabletest"
+	"compactor/internal/testing/testenv"
 )
 
 func setOwnerProperties(t *testing.T, c *catalog.Catalog, ident table.Identifier, props iceberg.Properties) error {

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/catalog"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/testenv"
 )
 
 // signalError is a typed cancellation cause, like the one that a signal produces.

@@ -15,10 +15,10 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/check"
-	"compactor/internal/check/checktest"
 	"compactor/internal/store"
-	"compactor/internal/store/storetest"
-	"compactor/internal/tabletest"
+	"compactor/internal/testing/checktest"
+	"compactor/internal/testing/storetest"
+	"compactor/internal/testing/tabletest"
 )
 
 // fixture is a local table that is partitioned by p. It has two snapshots of one file each.

@@ -6,8 +6,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/rewritetest"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/rewritetest"
+	"compactor/internal/testing/testenv"
 )
 
 // Every encoding of the same rows yields the same values.

@@ -20,7 +20,7 @@ import (
 // recordedManifests returns the manifests of the recorded tables whose writers match a pattern.
 func recordedManifests(tb testing.TB, writers string) (samples []sampleManifest) {
 	tb.Helper()
-	archives, err := filepath.Glob(filepath.Join("..", "interop", "testdata", writers, "*.zip"))
+	archives, err := filepath.Glob(filepath.Join("..", "testing", "interop", "testdata", writers, "*.zip"))
 	require.NoError(tb, err)
 
 	seen := map[string]bool{}

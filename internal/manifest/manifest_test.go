@@ -18,7 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 	_ "github.com/uptrace/bun/driver/sqliteshim"
 
-	"compactor/internal/tabletest"
+	"compactor/internal/testing/tabletest"
 )
 
 // fixture is a table with an id column and two partition columns of a given type. Its first

@@ -18,7 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/avro/ocf"
 
-	"compactor/internal/testenv"
+	"compactor/internal/testing/testenv"
 )
 
 // avroFile is a decoded manifest or manifest list that a test can change.

@@ -19,7 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.yaml.in/yaml/v3"
 
-	"compactor/internal/testenv"
+	"compactor/internal/testing/testenv"
 )
 
 // promtool runs Prometheus's promtool and returns its combined output.

@@ -11,7 +11,7 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/rewritetest"
+	"compactor/internal/testing/rewritetest"
 )
 
 // storedType is a sortable type and its size in Parquet, which is 0 for byte arrays.

@@ -10,9 +10,9 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/rewritetest"
 	"compactor/internal/splice/parquet"
 	"compactor/internal/splice/schema"
+	"compactor/internal/testing/rewritetest"
 )
 
 // Leaf columns of rewritetest.EventSchema.

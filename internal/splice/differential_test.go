@@ -9,10 +9,10 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/rewritetest"
 	"compactor/internal/splice/column"
 	"compactor/internal/splice/parquet"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/rewritetest"
+	"compactor/internal/testing/testenv"
 )
 
 func pick[T any](r *rand.Rand, choices ...T) T { return choices[r.IntN(len(choices))] }

@@ -6,9 +6,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/rewritetest"
 	"compactor/internal/splice/parquet"
 	"compactor/internal/splice/schema"
+	"compactor/internal/testing/rewritetest"
 )
 
 func TestOpen_RejectsCrossPagePrefixes(t *testing.T) {

@@ -6,8 +6,8 @@ import (
 
 	"github.com/apache/iceberg-go"
 
-	"compactor/internal/rewritetest"
 	"compactor/internal/splice/schema"
+	"compactor/internal/testing/rewritetest"
 )
 
 // fuzzSchema returns a small schema, which keeps fuzz iterations fast.

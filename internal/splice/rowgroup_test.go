@@ -13,9 +13,9 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/rewritetest"
 	"compactor/internal/splice/parquet"
 	"compactor/internal/splice/schema"
+	"compactor/internal/testing/rewritetest"
 )
 
 // legacyArrowCreatedBy is the created_by value of Arrow C++ before 3.0.

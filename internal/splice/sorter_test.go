@@ -13,11 +13,11 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/rewritetest"
 	"compactor/internal/rowsort"
 	"compactor/internal/splice/column"
 	"compactor/internal/splice/parquet"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/rewritetest"
+	"compactor/internal/testing/testenv"
 )
 
 // tinyMemory makes a sort of keySchema spill every few thousand rows.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/rewritetest"
+	"compactor/internal/testing/rewritetest"
 )
 
 // BenchmarkSplice measures splicing small files, with pages either moved or coalesced.

@@ -18,10 +18,10 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/rewritetest"
 	"compactor/internal/splice/column"
 	"compactor/internal/splice/parquet"
 	"compactor/internal/splice/schema"
+	"compactor/internal/testing/rewritetest"
 )
 
 func columnOptions() column.Options {

@@ -11,11 +11,11 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/rewritetest"
 	"compactor/internal/splice/column"
 	"compactor/internal/splice/parquet"
 	"compactor/internal/splice/schema"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/rewritetest"
+	"compactor/internal/testing/testenv"
 )
 
 func TestWriter_CorpusRoundTrip(t *testing.T) {

@@ -25,10 +25,10 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/datafile"
-	"compactor/internal/rewritetest"
 	spliceparquet "compactor/internal/splice/parquet"
 	"compactor/internal/store"
-	"compactor/internal/tabletest"
+	"compactor/internal/testing/rewritetest"
+	"compactor/internal/testing/tabletest"
 )
 
 func TestMain(m *testing.M) {

@@ -13,7 +13,7 @@ import (
 
 	"compactor/internal/parallel"
 	"compactor/internal/store"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/testenv"
 )
 
 func TestClient_ViewsShareLimitAndConnections(t *testing.T) {

@@ -16,7 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/store"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/testenv"
 )
 
 // fixture describes a store under test.

@@ -18,7 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/store"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/testenv"
 )
 
 func isCopy(r *http.Request) bool { return r.Header.Get("X-Amz-Copy-Source") != "" }

@@ -24,7 +24,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/store"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/testenv"
 )
 
 // startFakeGCS starts a proxy for the S3 server and returns its URL. Like Google Cloud Storage,

@@ -12,7 +12,7 @@ import (
 
 	"compactor/internal/parallel"
 	"compactor/internal/store"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/testenv"
 )
 
 func TestMinIO_AbortsOnlyAbandonedUploadsUnderPrefix(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/store"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/testenv"
 )
 
 func TestRetry_OnlyThrottlingExceedsMaxAttempts(t *testing.T) {

@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/store"
-	"compactor/internal/store/storetest"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/storetest"
+	"compactor/internal/testing/testenv"
 )
 
 func TestS3_RetriesServerErrors(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/testenv"
+	"compactor/internal/testing/testenv"
 )
 
 func TestS3Read_SmallObjectTakesOneRequest(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/store"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/testenv"
 )
 
 // isPublishRequest reports whether r makes an object visible: a single PUT or the completion of a

@@ -11,7 +11,7 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/store"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/testenv"
 )
 
 // With remote signing, the client has no storage credentials and the catalog signs each request.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/testenv"
+	"compactor/internal/testing/testenv"
 	"compactor/pkg/claim"
 	"compactor/pkg/claim/bakery"
 	"compactor/pkg/claim/claimtest"

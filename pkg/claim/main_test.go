@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"compactor/internal/testenv"
+	"compactor/internal/testing/testenv"
 	"compactor/pkg/claim"
 )
 

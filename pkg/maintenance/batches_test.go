@@ -14,8 +14,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/manifest"
-	"compactor/internal/tabletest"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/tabletest"
+	"compactor/internal/testing/testenv"
 	"compactor/pkg/rewrite/plan"
 )
 

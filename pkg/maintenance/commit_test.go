@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/catalog"
-	"compactor/internal/tabletest"
+	"compactor/internal/testing/tabletest"
 	"compactor/pkg/rewrite/plan"
 )
 

@@ -19,9 +19,9 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/manifest"
-	"compactor/internal/store/storetest"
-	"compactor/internal/tabletest"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/storetest"
+	"compactor/internal/testing/tabletest"
+	"compactor/internal/testing/testenv"
 	"compactor/pkg/rewrite/plan"
 )
 

@@ -6,7 +6,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/tabletest"
+	"compactor/internal/testing/tabletest"
 )
 
 func TestDeleteAfterCommit_KeepsMetadataOfDuplicateRegistration(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/branchview"
-	"compactor/internal/tabletest"
+	"compactor/internal/testing/tabletest"
 )
 
 // createWithDanglingDelete creates a table with one data file and a position delete for a file that

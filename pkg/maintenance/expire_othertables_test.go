@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/store"
-	"compactor/internal/store/storetest"
-	"compactor/internal/tabletest"
+	"compactor/internal/testing/storetest"
+	"compactor/internal/testing/tabletest"
 )
 
 func TestExpire_KeepsFilesOfOtherTable(t *testing.T) {

@@ -18,8 +18,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/catalog"
-	"compactor/internal/store/storetest"
-	"compactor/internal/tabletest"
+	"compactor/internal/testing/storetest"
+	"compactor/internal/testing/tabletest"
 	"compactor/pkg/rewrite/plan"
 )
 

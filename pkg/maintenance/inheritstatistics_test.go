@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/catalog"
-	"compactor/internal/tabletest"
+	"compactor/internal/testing/tabletest"
 )
 
 // analyzeHead computes statistics and returns the distinct counts of the current snapshot.

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/manifest"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/testenv"
 )
 
 // createWithManifests creates a table with n manifests of one file each. The files do not exist.

@@ -14,7 +14,7 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/manifest"
-	"compactor/internal/tabletest"
+	"compactor/internal/testing/tabletest"
 )
 
 func (f *fixture) rewriteManifests(o ManifestsOptions) (StepReport, error) {

@@ -13,8 +13,8 @@ import (
 
 	"compactor/internal/branchview"
 	"compactor/internal/manifest"
-	"compactor/internal/tabletest"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/tabletest"
+	"compactor/internal/testing/testenv"
 	"compactor/pkg/rewrite"
 	"compactor/pkg/rewrite/plan"
 )

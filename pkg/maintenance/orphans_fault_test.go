@@ -13,8 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/store"
-	"compactor/internal/store/storetest"
-	"compactor/internal/tabletest"
+	"compactor/internal/testing/storetest"
+	"compactor/internal/testing/tabletest"
 )
 
 // Deletes that the object store rejects are reported, and the next run retries them.

@@ -9,8 +9,8 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/store/storetest"
-	"compactor/internal/tabletest"
+	"compactor/internal/testing/storetest"
+	"compactor/internal/testing/tabletest"
 )
 
 // A live file may appear to be missing because its path is corrupt. Nothing is deleted until the

@@ -11,8 +11,8 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/store/storetest"
-	"compactor/internal/tabletest"
+	"compactor/internal/testing/storetest"
+	"compactor/internal/testing/tabletest"
 )
 
 func TestOrphans_DeletesOnlyOrphans(t *testing.T) {

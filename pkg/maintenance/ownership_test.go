@@ -20,9 +20,9 @@ import (
 	"github.com/uptrace/bun/driver/sqliteshim"
 
 	"compactor/internal/check"
-	"compactor/internal/store/storetest"
-	"compactor/internal/tabletest"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/storetest"
+	"compactor/internal/testing/tabletest"
+	"compactor/internal/testing/testenv"
 	"compactor/pkg/rewrite/plan"
 )
 

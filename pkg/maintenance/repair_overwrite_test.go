@@ -13,8 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/check"
-	"compactor/internal/check/checktest"
-	"compactor/internal/tabletest"
+	"compactor/internal/testing/checktest"
+	"compactor/internal/testing/tabletest"
 )
 
 func TestExpire_StopsIfHeadLostManifests(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/manifest"
-	"compactor/internal/tabletest"
+	"compactor/internal/testing/tabletest"
 )
 
 // A retry that repeated the work would never catch up with a frequent writer.

@@ -12,11 +12,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/check"
-	"compactor/internal/check/checktest"
 	"compactor/internal/manifest"
-	"compactor/internal/store/storetest"
-	"compactor/internal/tabletest"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/checktest"
+	"compactor/internal/testing/storetest"
+	"compactor/internal/testing/tabletest"
+	"compactor/internal/testing/testenv"
 )
 
 var (

@@ -5,7 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/tabletest"
+	"compactor/internal/testing/tabletest"
 )
 
 func TestReport_RowCountVerified(t *testing.T) {

@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/catalog"
-	"compactor/internal/tabletest"
+	"compactor/internal/testing/tabletest"
 )
 
 // A catalog reports a conflict if it checks commit requirements against a dropped table. The

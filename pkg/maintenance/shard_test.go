@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/store"
-	"compactor/internal/tabletest"
+	"compactor/internal/testing/tabletest"
 	"compactor/pkg/rewrite"
 	"compactor/pkg/rewrite/plan"
 )

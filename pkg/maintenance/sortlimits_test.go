@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/rowsort"
-	"compactor/internal/tabletest"
+	"compactor/internal/testing/tabletest"
 	"compactor/pkg/rewrite"
 	"compactor/pkg/rewrite/plan"
 )

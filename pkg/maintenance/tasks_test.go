@@ -14,7 +14,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/tabletest"
+	"compactor/internal/testing/tabletest"
 	"compactor/pkg/rewrite/plan"
 )
 

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/catalog"
-	"compactor/internal/tabletest"
+	"compactor/internal/testing/tabletest"
 )
 
 func tooManyRequests(retryAfter time.Duration) error {

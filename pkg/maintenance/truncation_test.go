@@ -8,7 +8,7 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/tabletest"
+	"compactor/internal/testing/tabletest"
 	"compactor/pkg/rewrite/plan"
 )
 

@@ -21,7 +21,7 @@ import (
 	"compactor/internal/splice"
 	"compactor/internal/splice/parquet"
 	"compactor/internal/splice/schema"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/testenv"
 	"compactor/pkg/rewrite/plan"
 )
 

@@ -14,7 +14,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/rewritetest"
+	"compactor/internal/testing/rewritetest"
 )
 
 const benchTargetSize = 128 << 20

@@ -17,9 +17,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/datafile"
-	"compactor/internal/rewritetest"
 	"compactor/internal/splice/parquet"
-	"compactor/internal/tabletest"
+	"compactor/internal/testing/rewritetest"
+	"compactor/internal/testing/tabletest"
 	"compactor/pkg/rewrite/plan"
 )
 

@@ -17,8 +17,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/rewritetest"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/rewritetest"
+	"compactor/internal/testing/testenv"
 	"compactor/pkg/rewrite/plan"
 )
 
@@ -38,7 +38,7 @@ type corpusJob struct {
 
 func runCorpus(t *testing.T, jobs []corpusJob) {
 	t.Helper()
-	runJobs(t, jobs, exec.CommandContext(t.Context(), testenv.ToolPath(t, "engines-python", "bin", "python"), "../../internal/interop/engines/corpus.py"))
+	runJobs(t, jobs, exec.CommandContext(t.Context(), testenv.ToolPath(t, "engines-python", "bin", "python"), "../../internal/testing/interop/engines/corpus.py"))
 }
 
 // runJobs sends the jobs to cmd, which prints a JSON list of problems. The list must be empty.

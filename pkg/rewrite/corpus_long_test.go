@@ -2,6 +2,6 @@
 
 package rewrite
 
-import "compactor/internal/rewritetest"
+import "compactor/internal/testing/rewritetest"
 
 func corpusCells() []rewritetest.Cell { return rewritetest.Cells() }

@@ -11,8 +11,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/rewritetest"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/rewritetest"
+	"compactor/internal/testing/testenv"
 )
 
 // encodedNode wraps a field of an existing file and overrides its encoding.

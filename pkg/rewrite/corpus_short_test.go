@@ -2,7 +2,7 @@
 
 package rewrite
 
-import "compactor/internal/rewritetest"
+import "compactor/internal/testing/rewritetest"
 
 // corpusCells returns one cell per page version and encoding, with varying codecs and null
 // patterns. With the build tag "long", it returns all combinations.

@@ -14,8 +14,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/rewritetest"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/rewritetest"
+	"compactor/internal/testing/testenv"
 )
 
 // sparkJob is a request for Spark to read files, both directly and through Iceberg tables.
@@ -33,7 +33,7 @@ type sparkJob struct {
 func runSparkJobs(t *testing.T, jobs []sparkJob) {
 	t.Helper()
 	python := testenv.ToolPath(t, "engines-spark", "bin", "python")
-	runJobs(t, jobs, exec.CommandContext(t.Context(), python, "../../internal/interop/engines/corpus_spark.py"),
+	runJobs(t, jobs, exec.CommandContext(t.Context(), python, "../../internal/testing/interop/engines/corpus_spark.py"),
 		"INTEROP_JARS="+testenv.ToolPath(t, "iceberg-spark-4.0_2.13-1.11.0"), "JAVA_HOME="+testenv.JavaHome())
 }
 

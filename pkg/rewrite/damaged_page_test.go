@@ -18,8 +18,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/manifest"
-	"compactor/internal/rewritetest"
 	spliceparquet "compactor/internal/splice/parquet"
+	"compactor/internal/testing/rewritetest"
 	"compactor/pkg/rewrite/plan"
 )
 

@@ -14,7 +14,7 @@ import (
 
 	"compactor/internal/datafile"
 	"compactor/internal/manifest"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/testenv"
 	"compactor/pkg/rewrite/plan"
 )
 

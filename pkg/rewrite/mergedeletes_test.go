@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/deletefile"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/testenv"
 	"compactor/pkg/rewrite/plan"
 )
 

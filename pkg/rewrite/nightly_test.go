@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/testenv"
+	"compactor/internal/testing/testenv"
 	"compactor/pkg/rewrite/plan"
 )
 

@@ -19,7 +19,7 @@ import (
 
 	"compactor/internal/datafile"
 	"compactor/internal/rowsort"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/testenv"
 	"compactor/pkg/rewrite/plan"
 )
 

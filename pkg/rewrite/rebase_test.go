@@ -13,7 +13,7 @@ import (
 
 	"compactor/internal/deletefile"
 	"compactor/internal/manifest"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/testenv"
 	"compactor/pkg/rewrite/plan"
 )
 

@@ -13,8 +13,8 @@ import (
 
 	"compactor/internal/datafile"
 	"compactor/internal/deletefile"
-	"compactor/internal/rewritetest"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/rewritetest"
+	"compactor/internal/testing/testenv"
 	"compactor/pkg/rewrite/plan"
 )
 

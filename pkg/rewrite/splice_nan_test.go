@@ -17,7 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/datafile"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/testenv"
 	"compactor/pkg/rewrite/plan"
 )
 

@@ -13,10 +13,10 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/rewritetest"
 	"compactor/internal/splice"
 	"compactor/internal/splice/column"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/rewritetest"
+	"compactor/internal/testing/testenv"
 	"compactor/pkg/rewrite/plan"
 )
 

@@ -18,10 +18,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/datafile"
-	"compactor/internal/rewritetest"
 	"compactor/internal/splice/column"
 	"compactor/internal/splice/parquet"
-	"compactor/internal/testenv"
+	"compactor/internal/testing/rewritetest"
+	"compactor/internal/testing/testenv"
 	"compactor/pkg/rewrite/plan"
 )
 

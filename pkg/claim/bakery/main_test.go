@@ -3,7 +3,7 @@ package bakery_test
 import (
 	"testing"
 
-	"compactor/internal/testenv"
+	"compactor/internal/testing/testenv"
 )
 
 func TestMain(m *testing.M) { testenv.Main(m) }

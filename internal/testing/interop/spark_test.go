@@ -1,0 +1,169 @@
+//go:build interop && spark
+
+package interop
+
+import (
+	"fmt"
+	"io/fs"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"compactor/internal/testing/tabletest"
+	"compactor/internal/testing/testenv"
+)
+
+// sparkJars is a directory in the tool cache. Keep the versions in sync with scripts/lib.sh.
+const sparkJars = "iceberg-spark-4.0_2.13-1.11.0"
+
+// spark is the Spark session that the tests share.
+var spark = newSpark("local[2]")
+
+func newSpark(master string, env ...string) *engine {
+	return &engine{script: "engines/spark.py", home: "engines-spark", env: func(tb testing.TB) []string {
+		return append(env, "INTEROP_JARS="+testenv.ToolPath(tb, sparkJars), "JAVA_HOME="+testenv.JavaHome(), "SPARK_LOCAL_IP=127.0.0.1", "INTEROP_MASTER="+master,
+			"INTEROP_JDBC="+testenv.ToolPath(tb, "hive-metastore"))
+	}}
+}
+
+var sparkReader = reader{"Spark", spark, "spark_rows(%q, %q)"}
+
+// spark runs statements in Spark. {t} stands for the table.
+func (h *harness) spark(table string, statements ...string) {
+	h.t.Helper()
+	for _, s := range statements {
+		s = strings.ReplaceAll(s, "{t}", "lake."+h.table(table))
+		h.run(spark, fmt.Sprintf("sql(%q)", s))
+	}
+}
+
+// allReaders returns the readers for tables that all three engines support.
+func allReaders() []reader { return []reader{duckDBReader, pyIcebergReader, sparkReader} }
+
+func TestSpark_PositionDeletes(t *testing.T) {
+	for _, granularity := range []string{"file", "partition"} {
+		t.Run(granularity, func(t *testing.T) {
+			h := newHarness(t)
+			h.spark("t", fmt.Sprintf(`CREATE TABLE {t} (id BIGINT, s STRING, p STRING) USING iceberg PARTITIONED BY (p) TBLPROPERTIES
+				('format-version'='2', 'write.delete.mode'='merge-on-read', 'write.update.mode'='merge-on-read', 'write.delete.granularity'='%s')`, granularity))
+			for i := range 3 {
+				h.spark("t", fmt.Sprintf("INSERT INTO {t} SELECT id, concat('s', id), if(id %% 2 = 0, 'even/x', null) FROM range(%d, %d)", 10*i, 10*i+10))
+			}
+			h.spark("t", "DELETE FROM {t} WHERE id IN (2, 4, 12, 25)", "UPDATE {t} SET s = 'changed' WHERE id = 21")
+
+			h.assertCheckFindsCorruptions("t")
+			h.maintain("t", allReaders(), "id > 12", "s = 'changed'", "p IS NULL", "p = 'even/x'")
+			assert.Empty(t, tabletest.DeleteFilePaths(t, h.load("t")))
+		})
+	}
+}
+
+func TestSpark_DeletionVectorsAndRowLineage(t *testing.T) {
+	h := newHarness(t)
+	h.spark("t", fmt.Sprintf(`CREATE TABLE {t} (id BIGINT, s STRING) USING iceberg TBLPROPERTIES
+		('format-version'='3', 'write.delete.mode'='merge-on-read', 'write.update.mode'='merge-on-read', 'write.data.path'='%s')`, h.dataPath("t")))
+	for i := range 3 {
+		h.spark("t", fmt.Sprintf("INSERT INTO {t} SELECT id, concat('s', id) FROM range(%d, %d)", 10*i, 10*i+10))
+	}
+	h.spark("t", "DELETE FROM {t} WHERE id IN (2, 4, 12)", "UPDATE {t} SET s = 'changed' WHERE id = 21")
+
+	lineage := reader{"Spark with row ids", spark, "spark_rows(%q, %q, '*, _row_id, _last_updated_sequence_number')"}
+	h.assertCheckFindsCorruptions("t")
+	h.maintain("t", []reader{duckDBReader, sparkReader, lineage}, "id > 12", "s = 'changed'")
+	assert.Empty(t, tabletest.DeleteFilePaths(t, h.load("t")))
+
+	h.spark("t", "DELETE FROM {t} WHERE id = 5", "INSERT INTO {t} VALUES (100, 'after')")
+	h.maintain("t", []reader{duckDBReader, sparkReader, lineage}, "id = 100", "id BETWEEN 4 AND 6")
+}
+
+// Spark and DuckDB find the same rows and row IDs after a server-side copy. The test covers page
+// indexes and Bloom filters at new offsets, columns that were renamed, dropped or added in first
+// position, and a separate read task for each row group.
+func TestSpark_CopiedRowGroups(t *testing.T) {
+	t.Setenv("COMPACTOR_DEFAULTS_COMPACT_SERVER_SIDE_COPY", "always")
+	h := newHarness(t)
+	h.spark("t", `CREATE TABLE {t} (id BIGINT, s STRING, gone INT, st STRUCT<x: DECIMAL(9,2)>) USING iceberg TBLPROPERTIES
+		('format-version'='3', 'read.split.target-size'='1', 'read.split.open-file-cost'='1', 'write.parquet.page-row-limit'='500',
+		 'write.parquet.bloom-filter-enabled.column.text'='true', 'write.parquet.bloom-filter-enabled.column.s'='true')`)
+	for i := range 3 {
+		h.spark("t", fmt.Sprintf(`INSERT INTO {t} SELECT id, if(id %% 11 = 0, null, concat('s', id * 7919 %% 12000)), 7, if(id %% 3 = 0, null, named_struct('x', -id / 4))
+			FROM range(%d, %d, 1, 1)`, 4000*i, 4000*i+4000))
+	}
+	h.spark("t", "ALTER TABLE {t} DROP COLUMN gone", "ALTER TABLE {t} ADD COLUMN gone STRING FIRST", "ALTER TABLE {t} RENAME COLUMN s TO text")
+
+	lineage := reader{"Spark with row ids", spark, "spark_rows(%q, %q, '*, _row_id, _last_updated_sequence_number')"}
+	steps := h.maintain("t", []reader{duckDBReader, sparkReader, lineage}, "id BETWEEN 3990 AND 4010", "text = 's77'", "text IS NULL AND id < 200", "text > 's9990'",
+		"st.x = -2999.75", "gone IS NULL AND id > 11990")
+
+	require.Len(t, steps[0].Engines, 1)
+	assert.Positive(t, steps[0].Engines[0].Copied)
+	assert.Empty(t, steps[0].Engines[0].NotCopied)
+}
+
+// Spark and DuckDB find the same rows using the page indexes, Bloom filters, bounds and NaN counts
+// of sorted files.
+func TestSpark_SortedTable(t *testing.T) {
+	h := newHarness(t)
+	h.spark("t", `CREATE TABLE {t} (id BIGINT, s STRING, d DOUBLE, st STRUCT<x: FLOAT, tags: ARRAY<STRING>>) USING iceberg TBLPROPERTIES
+		('write.parquet.page-size-bytes'='4096', 'write.parquet.row-group-limit'='3000', 'write.parquet.page-row-limit'='100',
+		 'write.parquet.bloom-filter-enabled.column.s'='true', 'write.parquet.bloom-filter-enabled.column.st.tags.element'='true')`,
+		"ALTER TABLE {t} WRITE LOCALLY ORDERED BY s DESC NULLS LAST, bucket(4, id), d")
+	for i := range 3 {
+		h.spark("t", fmt.Sprintf(`INSERT INTO {t} SELECT id, if(id %% 11 = 0, null, concat('s', id * 7919 %% 5000)),
+			if(id %% 5 = 0, double('NaN'), id / 4), if(id %% 3 = 0, null, named_struct('x', if(id %% 7 = 0, float('NaN'), float(id)), 'tags', array('a', concat('t', id))))
+			FROM range(%d, %d)`, 4000*i, 4000*i+4000))
+	}
+
+	steps := h.maintain("t", []reader{duckDBReader, sparkReader}, "id BETWEEN 3990 AND 4010", "s = 's77'", "s IS NULL AND id < 200", "s > 's4990'",
+		"isnan(d) AND id < 100", "d < 3", "isnan(st.x) AND id > 11000", "NOT isnan(d) AND s = 's1234'")
+
+	assert.Equal(t, 1, steps[0].Rewritten.FilesOut)
+	tasks, err := h.load("t").Scan().PlanFiles(t.Context())
+	require.NoError(t, err)
+	require.Len(t, tasks, 1)
+	require.NotNil(t, tasks[0].File.SortOrderID())
+	assert.Equal(t, 1, *tasks[0].File.SortOrderID())
+	assert.Equal(t, map[int]int64{3: 2400, 5: 1143}, tasks[0].File.NaNValueCounts())
+}
+
+// The second conversion replaces one of the two vectors in the first conversion's Puffin file.
+func TestSpark_ExpirationKeepsSharedPuffinFile(t *testing.T) {
+	h := newHarness(t)
+	h.spark("t", "CREATE TABLE {t} (id BIGINT, s STRING) USING iceberg TBLPROPERTIES ('format-version'='3')")
+	for i := range 2 {
+		h.spark("t", fmt.Sprintf("INSERT INTO {t} SELECT id, 's' FROM range(%d, %d, 1, 1)", 10*i, 10*i+10))
+	}
+	compact := func(args ...string) {
+		code, _, log := h.compactor("t", "compact", args...)
+		require.Zero(t, code, log)
+	}
+	expireAfterInsert := func() {
+		h.spark("t", "REFRESH TABLE {t}", "INSERT INTO {t} VALUES (100, 'new')")
+		h.run(spark, fmt.Sprintf(expireInJava, h.table("t")))
+	}
+
+	for _, keys := range []string{tabletest.SequentialRows(9, 2), tabletest.SequentialRows(0, 1)} {
+		tbl := h.load("t")
+		tabletest.CommitEqualityDelete(t, tbl, tabletest.WriteFile(t, tbl, keys))
+		compact("--rewrite-deletes", "--min-file-size", "1")
+	}
+	puffinFiles := tabletest.DeleteFilePaths(t, h.load("t"))
+	expireAfterInsert()
+	h.requireIntact("t")
+	rows, err := sparkReader.rows(t, h.table("t"), "")
+	require.NoError(t, err)
+	require.Len(t, rows, 20-3+1)
+
+	// Java still finds the files once their last vectors are gone.
+	compact("--rewrite-all")
+	expireAfterInsert()
+	storage, err := h.load("t").FS(t.Context())
+	require.NoError(t, err)
+	require.Len(t, puffinFiles, 2)
+	for _, path := range puffinFiles {
+		_, err := storage.Open(path)
+		require.ErrorIs(t, err, fs.ErrNotExist)
+	}
+}

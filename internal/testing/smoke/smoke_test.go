@@ -1,0 +1,297 @@
+// Package smoke tests the compactor binary end to end. It creates a fragmented table in a new
+// namespace, runs every maintenance step, and checks rows, files and exit codes. It uses local test
+// servers unless the environment variables listed in scripts/smoke.sh select others.
+package smoke
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+	"github.com/stretchr/testify/require"
+	"go.yaml.in/yaml/v3"
+
+	"compactor/internal/catalog"
+	"compactor/internal/demo"
+	"compactor/internal/store"
+	"compactor/internal/testing/testenv"
+)
+
+func TestMain(m *testing.M) { testenv.Main(m) }
+
+// settings holds the addresses and credentials of the servers.
+type settings struct {
+	CatalogURI, Credential, Warehouse          string
+	S3Endpoint, S3Region, AccessKey, SecretKey string // Empty keys select vended credentials.
+	Postgres                                   string // Empty selects file locks.
+}
+
+func TestSmoke(t *testing.T) {
+	testenv.Integration(t)
+	s := settings{
+		CatalogURI: os.Getenv("SMOKE_CATALOG_URI"), Credential: os.Getenv("SMOKE_CATALOG_CREDENTIAL"), Warehouse: os.Getenv("SMOKE_WAREHOUSE"),
+		S3Endpoint: os.Getenv("SMOKE_S3_ENDPOINT"), S3Region: cmp.Or(os.Getenv("SMOKE_S3_REGION"), "us-east-1"),
+		AccessKey: os.Getenv("SMOKE_S3_ACCESS_KEY_ID"), SecretKey: os.Getenv("SMOKE_S3_SECRET_ACCESS_KEY"),
+		Postgres: os.Getenv("SMOKE_POSTGRES"),
+	}
+	if s.CatalogURI == "" {
+		lake := testenv.SharedLake(t)
+		s = settings{
+			CatalogURI: lake.CatalogURI, Credential: lake.AccessKey + ":" + lake.SecretKey, Warehouse: lake.Warehouse,
+			S3Endpoint: lake.S3Endpoint, S3Region: lake.Region, AccessKey: lake.AccessKey, SecretKey: lake.SecretKey,
+			Postgres: testenv.Postgres(t).DSN,
+		}
+	}
+	runSmoke(t, s)
+}
+
+// With soft deletion, Lakekeeper forbids clients to delete files. Without STS, it signs their
+// requests.
+func TestSmoke_Lakekeeper(t *testing.T) {
+	testenv.Integration(t)
+	lake := testenv.NewLakekeeper(t, testenv.LakekeeperOptions{SoftDelete: true, RemoteSigning: true})
+	runSmoke(t, settings{CatalogURI: lake.CatalogURI, Warehouse: lake.Warehouse})
+}
+
+type job struct {
+	binary string
+	env    []string
+	cat    *catalog.Catalog
+	ident  table.Identifier
+}
+
+// runSmoke creates a table, runs every step and drops the table. On failure, the table is kept for
+// debugging.
+func runSmoke(t *testing.T, s settings) {
+	dir := t.TempDir()
+	j := job{binary: testenv.CompactorBinary(t), ident: table.Identifier{"smoke_" + strings.ToLower(rand.Text()[:8]), "events"}}
+	j.env = slices.Concat(os.Environ(), s.writeConfig(t, dir))
+	j.cat = s.openCatalog(t)
+	ctx, name := j.cat.Context(t.Context()), strings.Join(j.ident, ".")
+	t.Logf("creating %s", name)
+	require.NoError(t, demo.Build(ctx, j.cat.Client(), j.ident))
+	before := j.loadState(t)
+	require.Equal(t, []int{500, 3, 21, 197938}, []int{len(before.data), len(before.deletes), before.snapshots, int(before.rows.Rows)})
+
+	j.run(t, 0, "config", "validate")
+	j.run(t, 0, "inspect", name)
+	j.run(t, 0, "run", "--dry-run", name)
+	j.run(t, 0, "claim", "status", name)
+	j.run(t, 10, "claim", "exec", name, "--", j.binary, "compact", "--claim-timeout", "1s", name)
+	require.Equal(t, before.table.MetadataLocation(), j.loadState(t).table.MetadataLocation(), "the table must be unchanged")
+
+	// The first run compacts the table, and the second is a no-op.
+	requireReport(t, j.run(t, 0, "run", "--output", "json", name), "done", demo.Files)
+	after := j.loadState(t)
+	require.Len(t, after.data, len(demo.Regions()))
+	require.Empty(t, after.deletes)
+	require.Equal(t, []any{before.rows, before.tagged}, []any{after.rows, after.tagged})
+	requireReport(t, j.run(t, 0, "run", "--output", "json", name), "nothing-to-do", 0)
+
+	// Expiration removes the older snapshots and their files, except those that the tag references.
+	j.run(t, 0, "expire", "--older-than", "0s", name)
+	after = j.loadState(t)
+	require.Equal(t, 2, after.snapshots)
+	require.Equal(t, []any{before.rows, before.tagged}, []any{after.rows, after.tagged})
+	for _, path := range before.data {
+		require.Equal(t, slices.Contains(after.tagged, path), exists(t, after.table, path), path)
+	}
+
+	j.run(t, 0, "manifests", name)
+	j.replaceStatistics(t, name, after.table)
+	j.removeOrphans(t, name, after.table)
+	j.run(t, 0, "compact", name)
+	require.Equal(t, before.rows, j.loadState(t).rows)
+
+	require.NoError(t, j.cat.Client().DropTable(ctx, j.ident))
+	require.NoError(t, j.cat.Client().DropNamespace(ctx, j.ident[:1]))
+}
+
+// replaceStatistics computes statistics for one column and then for all, and checks what the catalog stored.
+func (j job) replaceStatistics(t *testing.T, name string, tbl *table.Table) {
+	t.Helper()
+	j.run(t, 0, "statistics", "--partitions=false", "--columns", tbl.Schema().Field(0).Name, name)
+	j.run(t, 0, "statistics", "--partitions=false", name)
+
+	tbl, err := j.cat.LoadTable(t.Context(), j.ident)
+	require.NoError(t, err)
+	stored := slices.Collect(tbl.Metadata().Statistics())
+	require.Len(t, stored, 1)
+	require.Greater(t, len(stored[0].BlobMetadata), 1)
+}
+
+// removeOrphans expects orphans to succeed, or to explain itself if the catalog signs no list requests.
+func (j job) removeOrphans(t *testing.T, name string, tbl *table.Table) {
+	t.Helper()
+	fio, err := tbl.FS(t.Context())
+	require.NoError(t, err)
+
+	for _, err := range fio.(*store.FS).List(t.Context(), tbl.Location()) {
+		if errors.As(err, new(*store.SignError)) {
+			require.Contains(t, string(j.run(t, 3, "orphans", "--output", "json", name)), "does not sign list requests")
+			return
+		}
+		require.NoError(t, err)
+	}
+	j.run(t, 0, "orphans", name)
+}
+
+// writeConfig writes a configuration file and returns environment variables for its path and
+// secrets.
+func (s settings) writeConfig(t *testing.T, dir string) []string {
+	type section = map[string]any
+	storage := section{"override_delete_disabled": true} // Safe because the test owns the table.
+	if s.AccessKey != "" {
+		s3 := section{"region": s.S3Region, "access_key_id": s.AccessKey}
+		if s.S3Endpoint != "" {
+			s3["endpoint"], s3["url_style"] = s.S3Endpoint, "path"
+		}
+		storage["s3"] = s3
+	}
+
+	claim := section{"mode": "advisory"}
+	if s.Postgres == "" {
+		claim = section{"mode": "file", "dir": t.TempDir(), "realm": "smoke"}
+	}
+
+	raw, err := yaml.Marshal(section{
+		"catalog": section{"type": "rest", "uri": s.CatalogURI, "warehouse": s.Warehouse}, "storage": storage, "claim": claim,
+	})
+	require.NoError(t, err)
+	path := filepath.Join(dir, "compactor.yaml")
+	require.NoError(t, os.WriteFile(path, raw, 0o600))
+
+	env := []string{"COMPACTOR_CONFIG=" + path}
+	for name, value := range map[string]string{
+		"COMPACTOR_CATALOG_CREDENTIAL": s.Credential, "COMPACTOR_STORAGE_S3_SECRET_ACCESS_KEY": s.SecretKey, "COMPACTOR_CLAIM_POSTGRES": s.Postgres,
+	} {
+		if value != "" {
+			env = append(env, name+"="+value)
+		}
+	}
+	return env
+}
+
+func (s settings) openCatalog(t *testing.T) *catalog.Catalog {
+	var o store.Options
+	if s.AccessKey != "" {
+		o.S3 = store.S3Options{Endpoint: s.S3Endpoint, Region: s.S3Region, AccessKeyID: s.AccessKey, SecretAccessKey: s.SecretKey}
+		if s.S3Endpoint != "" {
+			o.S3.URLStyle = store.StylePath
+		}
+	}
+
+	store.Register()
+	cat, err := catalog.Open(t.Context(), catalog.Options{
+		Catalog: catalog.Settings{Type: "rest", Name: "smoke", URI: s.CatalogURI, Warehouse: s.Warehouse, Credential: s.Credential}, Storage: o,
+	})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, cat.Close()) })
+	return cat
+}
+
+// run runs compactor, checks its exit code and returns its standard output.
+func (j job) run(t *testing.T, want int, args ...string) []byte {
+	t.Helper()
+	t.Logf("compactor %s", strings.Join(args, " "))
+	cmd := exec.CommandContext(t.Context(), j.binary, args...)
+	var stdout, stderr bytes.Buffer
+	cmd.Env, cmd.Stdout, cmd.Stderr = j.env, &stdout, &stderr
+
+	var exit *exec.ExitError
+	if err := cmd.Run(); err != nil && !errors.As(err, &exit) {
+		t.Fatal(err)
+	}
+	require.Equal(t, want, cmd.ProcessState.ExitCode(), "%s%s", &stdout, &stderr)
+	return stdout.Bytes()
+}
+
+// requireReport checks the compaction step's status and input file count in a JSON report.
+func requireReport(t *testing.T, output []byte, status string, files int) {
+	t.Helper()
+	var doc struct {
+		Tables []struct {
+			Steps []struct {
+				Status    string `json:"status"`
+				Rewritten struct {
+					FilesIn int `json:"files_in"`
+				} `json:"rewritten"`
+			} `json:"steps"`
+		} `json:"tables"`
+	}
+	require.NoError(t, json.Unmarshal(output, &doc))
+
+	require.Len(t, doc.Tables, 1)
+	require.NotEmpty(t, doc.Tables[0].Steps)
+	require.Equal(t, status, doc.Tables[0].Steps[0].Status)
+	require.Equal(t, files, doc.Tables[0].Steps[0].Rewritten.FilesIn)
+}
+
+// tableState describes a table as read by iceberg-go.
+type tableState struct {
+	table     *table.Table
+	rows      demo.Fingerprint
+	data      []string // data files of the current snapshot
+	deletes   []string // its delete files
+	tagged    []string // data files of the tagged snapshot
+	snapshots int
+}
+
+func (j job) loadState(t *testing.T) tableState {
+	t.Helper()
+	tbl, err := j.cat.LoadTable(t.Context(), j.ident)
+	require.NoError(t, err)
+	s := tableState{table: tbl, snapshots: len(tbl.Metadata().Snapshots())}
+	s.rows, err = demo.ComputeFingerprint(t.Context(), tbl)
+	require.NoError(t, err)
+	s.data, s.deletes = snapshotFiles(t, tbl, tbl.CurrentSnapshot())
+	s.tagged, _ = snapshotFiles(t, tbl, tbl.SnapshotByName(demo.Tag))
+	t.Logf("%d data files, %d delete files, %d snapshots, %s", len(s.data), len(s.deletes), s.snapshots, s.rows)
+	return s
+}
+
+func snapshotFiles(t *testing.T, tbl *table.Table, snapshot *table.Snapshot) (data, deletes []string) {
+	t.Helper()
+	require.NotNil(t, snapshot)
+	fio, err := tbl.FS(t.Context())
+	require.NoError(t, err)
+	manifests, err := snapshot.Manifests(fio)
+	require.NoError(t, err)
+
+	for _, m := range manifests {
+		for entry, err := range m.Entries(fio, true) {
+			require.NoError(t, err)
+			if m.ManifestContent() == iceberg.ManifestContentData {
+				data = append(data, entry.DataFile().FilePath())
+			} else {
+				deletes = append(deletes, entry.DataFile().FilePath())
+			}
+		}
+	}
+	slices.Sort(data)
+	return data, deletes
+}
+
+func exists(t *testing.T, tbl *table.Table, path string) bool {
+	t.Helper()
+	fio, err := tbl.FS(t.Context())
+	require.NoError(t, err)
+	f, err := fio.Open(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return false
+	}
+	require.NoError(t, err)
+	require.NoError(t, f.Close())
+	return true
+}
