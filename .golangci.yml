@@ -66,34 +66,34 @@ linters:
               desc: rewrite depends on plan
             - pkg: compactor/internal/datafile
               desc: planning reads only manifests, never data files
-            - pkg: compactor/internal/splice
+            - pkg: compactor/internal/parquet/splice
               desc: a plan does not depend on the engine
         datafile:
           files: ["**/internal/datafile/**", "!$test"]
           deny:
             - pkg: compactor/pkg/rewrite$
               desc: rewrite depends on datafile
-            - pkg: compactor/internal/splice$
+            - pkg: compactor/internal/parquet/splice$
               desc: row-level I/O must not depend on the splice engine
-            - pkg: compactor/internal/splice/column
+            - pkg: compactor/internal/parquet/column
               desc: splice/parquet is the only shared part of the splice engine
-            - pkg: compactor/internal/splice/schema
+            - pkg: compactor/internal/parquet/schema
               desc: splice/parquet is the only shared part of the splice engine
         deletefile:
-          files: ["**/internal/deletefile/**", "**/internal/rowsort/**", "!$test"]
+          files: ["**/internal/deletefile/**", "**/internal/parquet/rowsort/**", "!$test"]
           deny:
             - pkg: compactor/pkg/rewrite
               desc: the planner and the rewriter depend on these packages
             - pkg: compactor/internal/datafile
               desc: the engines depend on these packages
-            - pkg: compactor/internal/splice$
+            - pkg: compactor/internal/parquet/splice$
               desc: the engines depend on these packages
-            - pkg: compactor/internal/splice/column
+            - pkg: compactor/internal/parquet/column
               desc: splice/parquet is the only shared part of the splice engine
-            - pkg: compactor/internal/splice/schema
+            - pkg: compactor/internal/parquet/schema
               desc: splice/parquet is the only shared part of the splice engine
         splice:
-          files: ["**/internal/splice/**", "!$test"]
+          files: ["**/internal/parquet/splice/**", "!$test"]
           deny:
             - pkg: compactor/pkg/rewrite$
               desc: rewrite depends on the splice engine
@@ -102,16 +102,16 @@ linters:
             - pkg: compactor/internal/datafile
               desc: the splice engine works on pages, not rows
         splice-parts:
-          files: ["**/internal/splice/column/**", "**/internal/splice/schema/**", "!$test"]
+          files: ["**/internal/parquet/column/**", "**/internal/parquet/schema/**", "!$test"]
           deny:
-            - pkg: compactor/internal/splice$
+            - pkg: compactor/internal/parquet/splice$
               desc: the splice engine depends on these packages
-            - pkg: compactor/internal/splice/column
+            - pkg: compactor/internal/parquet/column
               desc: schema mapping must not depend on page copying
-            - pkg: compactor/internal/splice/schema
+            - pkg: compactor/internal/parquet/schema
               desc: column chunks depend only on Parquet descriptors, not on Iceberg fields
         splice-parquet:
-          files: ["**/internal/splice/parquet/**", "!$test"]
+          files: ["**/internal/parquet/**", "!$test"]
           deny:
             - pkg: compactor
               desc: this package implements only the Parquet format and must stay standalone

@@ -7,7 +7,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"compactor/internal/config"
-	"compactor/internal/rowsort"
+	"compactor/internal/parquet/rowsort"
 	"compactor/pkg/rewrite/plan"
 )
 

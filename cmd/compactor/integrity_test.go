@@ -8,8 +8,8 @@ import (
 	icebergcatalog "github.com/apache/iceberg-go/catalog"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/splice"
-	"compactor/internal/splice/column"
+	"compactor/internal/parquet/column"
+	"compactor/internal/parquet/splice"
 	"compactor/internal/testing/tabletest"
 	"compactor/pkg/rewrite"
 )

@@ -14,8 +14,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"compactor/internal/config"
+	"compactor/internal/parquet/rowsort"
 	"compactor/internal/progress"
-	"compactor/internal/rowsort"
 	"compactor/internal/statistics"
 	"compactor/internal/store"
 	"compactor/internal/tablename"

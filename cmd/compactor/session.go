@@ -13,8 +13,8 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/config"
+	"compactor/internal/parquet/splice"
 	"compactor/internal/progress"
-	"compactor/internal/splice"
 	"compactor/internal/store"
 	"compactor/internal/version"
 	"compactor/pkg/claim"

@@ -12,8 +12,8 @@ import (
 
 	"compactor/internal/deletefile"
 	"compactor/internal/manifest"
-	"compactor/internal/splice"
-	"compactor/internal/splice/parquet"
+	"compactor/internal/parquet"
+	"compactor/internal/parquet/splice"
 )
 
 // maxBoundBytes is the size of the longest bound that a finding holds.

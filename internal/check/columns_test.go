@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/assert"
 
 	"compactor/internal/manifest"
-	"compactor/internal/splice/parquet"
+	"compactor/internal/parquet"
 )
 
 func TestColumn_Bounds(t *testing.T) {

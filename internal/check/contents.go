@@ -21,8 +21,8 @@ import (
 
 	"compactor/internal/manifest"
 	"compactor/internal/parallel"
-	"compactor/internal/splice"
-	"compactor/internal/splice/parquet"
+	"compactor/internal/parquet"
+	"compactor/internal/parquet/splice"
 	"compactor/pkg/rewrite/plan"
 )
 

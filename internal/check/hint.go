@@ -10,7 +10,7 @@ import (
 
 	"compactor/internal/datafile"
 	"compactor/internal/manifest"
-	"compactor/internal/splice/parquet"
+	"compactor/internal/parquet"
 )
 
 // Suggest adds the check command to an error that indicates a missing or corrupt file of the named

@@ -10,7 +10,7 @@ import (
 
 	"compactor/internal/deletefile"
 	"compactor/internal/manifest"
-	"compactor/internal/splice"
+	"compactor/internal/parquet/splice"
 )
 
 // auditList compares a readable manifest list with its snapshot.

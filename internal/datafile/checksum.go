@@ -7,7 +7,7 @@ import (
 	"github.com/apache/arrow-go/v18/parquet/file"
 	iceio "github.com/apache/iceberg-go/io"
 
-	"compactor/internal/splice/parquet"
+	"compactor/internal/parquet"
 )
 
 // verifyingStorage is a FileIO that verifies the page checksums of the Parquet files that it opens.

@@ -19,7 +19,7 @@ import (
 	iceio "github.com/apache/iceberg-go/io"
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/splice/parquet"
+	"compactor/internal/parquet"
 	"compactor/pkg/rewrite/plan"
 )
 

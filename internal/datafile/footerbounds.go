@@ -14,7 +14,7 @@ import (
 	"github.com/apache/arrow-go/v18/parquet/schema"
 	"github.com/apache/iceberg-go"
 
-	"compactor/internal/splice/parquet"
+	"compactor/internal/parquet"
 )
 
 // nanChunks is the set of a file's column chunks that have NaNs. Parquet bounds exclude NaN, but

@@ -19,7 +19,7 @@ import (
 	"github.com/apache/iceberg-go"
 	iceio "github.com/apache/iceberg-go/io"
 
-	"compactor/internal/rowsort"
+	"compactor/internal/parquet/rowsort"
 )
 
 // BoundsGuard keeps wrong bounds out of the files that iceberg-go writes, as a Writer does for its own

@@ -11,7 +11,7 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
-	spliceparquet "compactor/internal/splice/parquet"
+	spliceparquet "compactor/internal/parquet"
 )
 
 // Output holds the attributes of a written file that its footer does not record.

@@ -8,7 +8,7 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/rowsort"
+	"compactor/internal/parquet/rowsort"
 )
 
 // errWrongPartition means that a row does not belong to its file's partition.

@@ -10,7 +10,7 @@ import (
 	"github.com/apache/arrow-go/v18/parquet/compress"
 	"github.com/apache/arrow-go/v18/parquet/schema"
 
-	"compactor/internal/splice/parquet"
+	"compactor/internal/parquet"
 )
 
 // reencoder re-encodes columns page by page. Levels and dictionary-encoded data pages are unchanged.

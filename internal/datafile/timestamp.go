@@ -12,7 +12,7 @@ import (
 	"github.com/apache/arrow-go/v18/parquet/schema"
 	"github.com/apache/iceberg-go"
 
-	"compactor/internal/splice/parquet"
+	"compactor/internal/parquet"
 )
 
 const (

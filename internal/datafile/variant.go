@@ -9,7 +9,7 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/splice/parquet"
+	"compactor/internal/parquet"
 )
 
 // unannotatedVariants returns the field IDs of the groups below parent that hold a variant column

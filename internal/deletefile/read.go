@@ -13,7 +13,7 @@ import (
 	"github.com/apache/arrow-go/v18/parquet/pqarrow"
 	iceio "github.com/apache/iceberg-go/io"
 
-	spliceparquet "compactor/internal/splice/parquet"
+	spliceparquet "compactor/internal/parquet"
 )
 
 // FilePathFieldID is the reserved field ID of file_path in position delete files.

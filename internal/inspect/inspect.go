@@ -22,7 +22,7 @@ import (
 
 	"compactor/internal/branchview"
 	"compactor/internal/manifest"
-	"compactor/internal/rowsort"
+	"compactor/internal/parquet/rowsort"
 	"compactor/pkg/rewrite/plan"
 )
 

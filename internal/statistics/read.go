@@ -15,11 +15,11 @@ import (
 
 	"compactor/internal/datafile"
 	"compactor/internal/parallel"
+	"compactor/internal/parquet"
+	"compactor/internal/parquet/rowsort"
+	"compactor/internal/parquet/schema"
+	"compactor/internal/parquet/splice"
 	"compactor/internal/readahead"
-	"compactor/internal/rowsort"
-	"compactor/internal/splice"
-	"compactor/internal/splice/parquet"
-	"compactor/internal/splice/schema"
 	"compactor/pkg/rewrite/plan"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/apache/iceberg-go"
 
-	"compactor/internal/splice/parquet"
+	"compactor/internal/parquet"
 )
 
 // serializer returns a function that converts PLAIN-encoded values to the single-value serialization

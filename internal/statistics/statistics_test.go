@@ -25,7 +25,7 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/datafile"
-	spliceparquet "compactor/internal/splice/parquet"
+	spliceparquet "compactor/internal/parquet"
 	"compactor/internal/store"
 	"compactor/internal/testing/rewritetest"
 	"compactor/internal/testing/tabletest"

@@ -5,7 +5,7 @@ import (
 
 	"github.com/stretchr/testify/assert"
 
-	"compactor/internal/splice/column"
+	"compactor/internal/parquet/column"
 	"compactor/pkg/rewrite"
 	"compactor/pkg/rewrite/plan"
 )

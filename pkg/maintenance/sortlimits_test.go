@@ -10,7 +10,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/rowsort"
+	"compactor/internal/parquet/rowsort"
 	"compactor/internal/testing/tabletest"
 	"compactor/pkg/rewrite"
 	"compactor/pkg/rewrite/plan"

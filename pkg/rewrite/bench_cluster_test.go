@@ -18,9 +18,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/datafile"
-	"compactor/internal/splice"
-	"compactor/internal/splice/parquet"
-	"compactor/internal/splice/schema"
+	"compactor/internal/parquet"
+	"compactor/internal/parquet/schema"
+	"compactor/internal/parquet/splice"
 	"compactor/internal/testing/testenv"
 	"compactor/pkg/rewrite/plan"
 )

@@ -17,7 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/datafile"
-	"compactor/internal/splice/parquet"
+	"compactor/internal/parquet"
 	"compactor/internal/testing/rewritetest"
 	"compactor/internal/testing/tabletest"
 	"compactor/pkg/rewrite/plan"

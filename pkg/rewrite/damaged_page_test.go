@@ -18,7 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/manifest"
-	spliceparquet "compactor/internal/splice/parquet"
+	spliceparquet "compactor/internal/parquet"
 	"compactor/internal/testing/rewritetest"
 	"compactor/pkg/rewrite/plan"
 )

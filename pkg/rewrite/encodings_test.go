@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/splice/parquet"
+	"compactor/internal/parquet"
 	"compactor/internal/testing/rewritetest"
 	"compactor/internal/testing/testenv"
 	"compactor/pkg/rewrite/plan"

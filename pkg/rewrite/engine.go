@@ -7,9 +7,9 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/splice"
-	"compactor/internal/splice/column"
-	"compactor/internal/splice/parquet"
+	"compactor/internal/parquet"
+	"compactor/internal/parquet/column"
+	"compactor/internal/parquet/splice"
 	"compactor/pkg/rewrite/plan"
 )
 

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/splice/parquet"
+	"compactor/internal/parquet"
 )
 
 func TestFallbackReason_CorruptFile(t *testing.T) {

@@ -11,8 +11,8 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/datafile"
+	"compactor/internal/parquet/rowsort"
 	"compactor/internal/recorder"
-	"compactor/internal/rowsort"
 	"compactor/pkg/rewrite/plan"
 )
 

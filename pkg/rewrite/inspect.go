@@ -9,7 +9,7 @@ import (
 
 	"compactor/internal/datafile"
 	"compactor/internal/parallel"
-	"compactor/internal/splice/parquet"
+	"compactor/internal/parquet"
 	"compactor/pkg/rewrite/plan"
 )
 

@@ -18,7 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/datafile"
-	"compactor/internal/rowsort"
+	"compactor/internal/parquet/rowsort"
 	"compactor/internal/testing/testenv"
 	"compactor/pkg/rewrite/plan"
 )

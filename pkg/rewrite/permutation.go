@@ -16,7 +16,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 
 	"compactor/internal/deletefile"
-	"compactor/internal/rowsort"
+	"compactor/internal/parquet/rowsort"
 )
 
 const rowNumberBytes = 4

@@ -13,8 +13,8 @@ import (
 
 	"compactor/internal/datafile"
 	"compactor/internal/deletefile"
-	"compactor/internal/rowsort"
-	"compactor/internal/splice/parquet"
+	"compactor/internal/parquet"
+	"compactor/internal/parquet/rowsort"
 	"compactor/pkg/rewrite/plan"
 )
 

@@ -16,9 +16,9 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"compactor/internal/datafile"
+	"compactor/internal/parquet/column"
+	"compactor/internal/parquet/splice"
 	"compactor/internal/recorder"
-	"compactor/internal/splice"
-	"compactor/internal/splice/column"
 	"compactor/internal/tablename"
 	"compactor/pkg/rewrite/plan"
 )

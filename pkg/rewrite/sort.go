@@ -11,7 +11,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/datafile"
-	"compactor/internal/rowsort"
+	"compactor/internal/parquet/rowsort"
 	"compactor/pkg/rewrite/plan"
 )
 

@@ -23,12 +23,12 @@ import (
 	"compactor/internal/datafile"
 	"compactor/internal/deletefile"
 	"compactor/internal/metadatajson"
+	"compactor/internal/parquet"
+	"compactor/internal/parquet/column"
+	"compactor/internal/parquet/rowsort"
+	"compactor/internal/parquet/schema"
+	"compactor/internal/parquet/splice"
 	"compactor/internal/recorder"
-	"compactor/internal/rowsort"
-	"compactor/internal/splice"
-	"compactor/internal/splice/column"
-	"compactor/internal/splice/parquet"
-	"compactor/internal/splice/schema"
 	"compactor/pkg/rewrite/plan"
 )
 

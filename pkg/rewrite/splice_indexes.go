@@ -9,8 +9,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"compactor/internal/splice"
-	"compactor/internal/splice/parquet"
+	"compactor/internal/parquet"
+	"compactor/internal/parquet/splice"
 	"compactor/pkg/rewrite/plan"
 )
 

@@ -13,9 +13,9 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"compactor/internal/deletefile"
-	"compactor/internal/splice"
-	"compactor/internal/splice/parquet"
-	"compactor/internal/splice/schema"
+	"compactor/internal/parquet"
+	"compactor/internal/parquet/schema"
+	"compactor/internal/parquet/splice"
 	"compactor/pkg/rewrite/plan"
 )
 

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"runtime"
 
-	"compactor/internal/splice/parquet"
+	"compactor/internal/parquet"
 	"compactor/pkg/rewrite/plan"
 )
 

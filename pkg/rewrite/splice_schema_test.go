@@ -14,8 +14,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/datafile"
-	"compactor/internal/splice"
-	"compactor/internal/splice/schema"
+	"compactor/internal/parquet/schema"
+	"compactor/internal/parquet/splice"
 	"compactor/internal/store"
 	"compactor/pkg/rewrite/plan"
 )

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 
-	"compactor/internal/rowsort"
-	"compactor/internal/splice"
+	"compactor/internal/parquet/rowsort"
+	"compactor/internal/parquet/splice"
 )
 
 // The sorter receives small row groups in batches, so that its workers have enough to do. A batch

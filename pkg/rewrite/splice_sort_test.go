@@ -13,8 +13,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/splice"
-	"compactor/internal/splice/column"
+	"compactor/internal/parquet/column"
+	"compactor/internal/parquet/splice"
 	"compactor/internal/testing/rewritetest"
 	"compactor/internal/testing/testenv"
 	"compactor/pkg/rewrite/plan"

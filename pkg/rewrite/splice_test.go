@@ -18,8 +18,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/datafile"
-	"compactor/internal/splice/column"
-	"compactor/internal/splice/parquet"
+	"compactor/internal/parquet"
+	"compactor/internal/parquet/column"
 	"compactor/internal/testing/rewritetest"
 	"compactor/internal/testing/testenv"
 	"compactor/pkg/rewrite/plan"

@@ -10,8 +10,8 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/datafile"
+	"compactor/internal/parquet/splice"
 	"compactor/internal/recorder"
-	"compactor/internal/splice"
 )
 
 // withStorage returns a view of tbl whose storage is wrapped, unless it is read-only.

@@ -12,8 +12,8 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"compactor/internal/parallel"
+	"compactor/internal/parquet/splice"
 	"compactor/internal/readahead"
-	"compactor/internal/splice"
 )
 
 // maxUploadBytes is the memory that the upload of a large file holds in part buffers.

@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/splice/parquet"
+	"compactor/internal/parquet"
 	"compactor/pkg/rewrite/plan"
 )
 

@@ -14,7 +14,7 @@ import (
 	"compactor/internal/datafile"
 	"compactor/internal/deletefile"
 	"compactor/internal/parallel"
-	"compactor/internal/rowsort"
+	"compactor/internal/parquet/rowsort"
 	"compactor/pkg/rewrite/plan"
 )
 

@@ -94,7 +94,7 @@ var rewriteGuards = []guard{
 	},
 	{
 		name:        "decoded pages match their checksums",
-		file:        "internal/splice/parquet/checksum.go",
+		file:        "internal/parquet/checksum.go",
 		snippet:     "if c.header.CRC != nil && c.sum != *c.header.CRC {",
 		replacement: "if false {",
 		test:        "TestRewrite_VerifiesPageChecksums",
@@ -118,7 +118,7 @@ var rewriteGuards = []guard{
 	},
 	{
 		name:        "a bound is marked as exact only if that is known",
-		file:        "internal/splice/parquet/statistics.go",
+		file:        "internal/parquet/statistics.go",
 		snippet:     "out.MaybeTruncated = desc.Type",
 		replacement: "out.MaybeTruncated = false && desc.Type",
 		test:        "TestBounds_ExactOnlyIfKnown",
@@ -126,7 +126,7 @@ var rewriteGuards = []guard{
 	},
 	{
 		name:        "UUID bounds that Iceberg Java misreads are omitted",
-		file:        "internal/splice/parquet/statistics.go",
+		file:        "internal/parquet/statistics.go",
 		snippet:     "if len(lower) != size || len(upper) != size {",
 		replacement: "if true {",
 		test:        "TestBounds_OmittedForUUIDsOfBothSigns",

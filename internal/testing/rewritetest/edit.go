@@ -3,7 +3,7 @@ package rewritetest
 import (
 	"encoding/binary"
 
-	"compactor/internal/splice/parquet"
+	"compactor/internal/parquet"
 )
 
 // EditMetadata returns a copy of a Parquet file with editPage applied to every page header and

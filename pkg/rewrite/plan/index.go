@@ -17,7 +17,7 @@ import (
 
 	"compactor/internal/manifest"
 	"compactor/internal/parallel"
-	"compactor/internal/rowsort"
+	"compactor/internal/parquet/rowsort"
 )
 
 // pathHash stands for a file's path. After a collision, a batch loads the entries of both paths.

@@ -13,7 +13,7 @@ import (
 
 	"compactor/internal/deletefile"
 	"compactor/internal/manifest"
-	"compactor/internal/rowsort"
+	"compactor/internal/parquet/rowsort"
 )
 
 // Entry is one live file of a snapshot as its manifest describes it, without the column statistics,

@@ -8,7 +8,7 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/rowsort"
+	"compactor/internal/parquet/rowsort"
 )
 
 // Values of Options.Strategy.

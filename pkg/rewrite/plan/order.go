@@ -7,7 +7,7 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/rowsort"
+	"compactor/internal/parquet/rowsort"
 )
 
 // Sorting is the sort order of a group's rows. It spans all outputs, so each output begins where the

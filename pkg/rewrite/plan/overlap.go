@@ -13,7 +13,7 @@ import (
 	"github.com/dustin/go-humanize/english"
 
 	"compactor/internal/manifest"
-	"compactor/internal/rowsort"
+	"compactor/internal/parquet/rowsort"
 )
 
 // Depth measures how much data files overlap in a sort order. The depth at a value is the number of

@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/avro"
 
 	"compactor/internal/manifest"
-	"compactor/internal/rowsort"
+	"compactor/internal/parquet/rowsort"
 )
 
 // spillFile is an append-only temporary file. It is safe for concurrent use.

@@ -9,7 +9,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/rowsort"
+	"compactor/internal/parquet/rowsort"
 )
 
 // planSorted plans a sort into files of 1000 bytes.

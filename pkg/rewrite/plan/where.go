@@ -13,7 +13,7 @@ import (
 	"github.com/alecthomas/participle/v2/lexer"
 	"github.com/apache/iceberg-go"
 
-	"compactor/internal/rowsort"
+	"compactor/internal/parquet/rowsort"
 )
 
 // The grammar of conditions is the subset of Spark SQL that Iceberg can use for scan planning.

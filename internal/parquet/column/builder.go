@@ -1,0 +1,236 @@
+package column
+
+import (
+	"fmt"
+
+	"compactor/internal/parquet"
+)
+
+const (
+	// pendingBytes is the size of decoded rows at which they are encoded.
+	pendingBytes = 8 << 20
+	// maxPendingBytes bounds decoded rows if no page ends at a row boundary.
+	maxPendingBytes = 4 * parquet.MaxPageBytes
+	// minMovedPercent is the part of the input bytes that must be movable for any page to be moved.
+	// A moved page ends dictionary encoding, which is not worth it for a few pages.
+	minMovedPercent = 25
+	// maxMovedDictionaryPercent is the largest part of a chunk that its dictionary may take if it is
+	// moved. A larger dictionary often costs more than it saves.
+	maxMovedDictionaryPercent = 25
+)
+
+// Build concatenates the selected rows of the inputs into one chunk, without modifying the inputs.
+// It moves the pages that are complete and large enough, and encodes the rest. The hints carry
+// decisions over from the column's previous chunks.
+func Build(desc parquet.ColumnDescriptor, inputs []Input, hints *Hints, o Options) (*Output, error) {
+	scratch := o.Buffers.get()
+	defer o.Buffers.put(scratch)
+	scratch.pending.desc, scratch.pending.encoding = desc, parquet.Plain
+	scratch.pending.Reset()
+
+	plan := planMoves(inputs, o)
+	o.Codec = plan.codec
+	chunk := newChunkWriter(desc, o, scratch)
+	b := builder{desc: desc, codecs: o.Codecs, scratch: scratch, chunk: chunk, encoder: newEncoder(chunk, hints)}
+	if plan.dictionary {
+		if err := chunk.moveDictionary(inputs[0].Source.Chunk); err != nil {
+			return nil, inputs[0].annotate(err)
+		}
+	}
+
+	for i, in := range inputs {
+		if err := b.add(in, plan.pages[i]); err != nil {
+			return nil, in.annotate(err)
+		}
+	}
+	if err := b.flush(); err != nil {
+		return nil, err
+	}
+	return b.encoder.finish()
+}
+
+// Encode encodes all rows of a vector as one chunk. The hints are as for Build.
+func Encode(v *Vector, hints *Hints, o Options) (*Output, error) {
+	scratch := o.Buffers.get()
+	defer o.Buffers.put(scratch)
+
+	e := newEncoder(newChunkWriter(v.desc, o, scratch), hints)
+	if err := e.encode(v); err != nil {
+		return nil, err
+	}
+	return e.finish()
+}
+
+// movePlan lists the pages that bypass decoding and encoding.
+type movePlan struct {
+	pages      [][]bool // by input and page; nil if none of an input's pages is moved
+	dictionary bool     // the only input is moved entirely, with its dictionary
+	codec      parquet.Codec
+}
+
+func planMoves(inputs []Input, o Options) movePlan {
+	plan := movePlan{pages: make([][]bool, len(inputs)), codec: o.Codec}
+	plan.dictionary = len(inputs) == 1 && canMoveWithDictionary(inputs[0], o)
+
+	var selectedBytes, movedBytes int64
+	bytesByCodec := make(map[parquet.Codec]int64)
+	for i, in := range inputs {
+		if in.Source == nil || in.Transform != nil || in.Source.splitsRows() {
+			continue
+		}
+
+		chunk := in.Source.Chunk
+		for n, rows := range in.Source.pageRows {
+			if in.Rows.count(rows.from, rows.to) == 0 {
+				continue
+			}
+			p := &chunk.Pages[n]
+			selectedBytes += int64(len(p.Raw))
+			selfContained := in.Rows.includesAll(rows) && !p.Encoding().IsDictionary()
+			if !plan.dictionary && (!selfContained || isSmall(p, o)) {
+				continue
+			}
+
+			if plan.pages[i] == nil {
+				plan.pages[i] = make([]bool, len(chunk.Pages))
+			}
+			plan.pages[i][n] = true
+			movedBytes += int64(len(p.Raw))
+			bytesByCodec[chunk.Codec] += int64(len(p.Raw))
+		}
+		if o.Recompress == RecompressNone && bytesByCodec[chunk.Codec] > bytesByCodec[plan.codec] {
+			plan.codec = chunk.Codec
+		}
+	}
+
+	if 100*movedBytes < minMovedPercent*selectedBytes {
+		return movePlan{pages: make([][]bool, len(inputs)), codec: o.Codec}
+	}
+	return plan
+}
+
+// isSmall reports whether a page should be merged with its neighbors.
+func isSmall(p *parquet.Page, o Options) bool {
+	return len(p.Raw) < o.SmallPageBytes && p.NumValues() < o.PageRows && int(p.Header.Uncompressed) < o.PageBytes
+}
+
+// canMoveWithDictionary reports whether an input has a dictionary and is a good chunk on its own.
+// A chunk with deleted rows never qualifies, because its dictionary would retain their values.
+func canMoveWithDictionary(in Input, o Options) bool {
+	if !in.isUnchanged() || in.Source.Chunk.Dictionary == nil || in.Source.splitsRows() {
+		return false
+	}
+
+	chunk := in.Source.Chunk
+	size, smallPages, fellBack := len(chunk.Dictionary.Raw), 0, false
+	for n := range chunk.Pages {
+		p := &chunk.Pages[n]
+		if p.Encoding().IsDictionary() && fellBack {
+			return false // See encoder.closeDictionary.
+		}
+		fellBack = !p.Encoding().IsDictionary()
+		size += len(p.Raw)
+		if isSmall(p, o) {
+			smallPages++
+		}
+	}
+	return 2*smallPages <= len(chunk.Pages)+1 && 100*len(chunk.Dictionary.Raw) <= maxMovedDictionaryPercent*size
+}
+
+// builder routes each input page either to the chunk writer or through the decoder and encoder.
+type builder struct {
+	desc    parquet.ColumnDescriptor
+	codecs  *parquet.CodecPool
+	scratch *buffers
+	encoder *encoder
+	chunk   *chunkWriter
+}
+
+// add appends the selected rows of an input. moved marks the pages to move.
+func (b *builder) add(in Input, moved []bool) error {
+	if in.Transform != nil {
+		b.chunk.out.Counts.ChunksConverted++
+	}
+	decoder := &b.scratch.decoder
+	if moved == nil {
+		return decoder.decodeAll(b.desc, in, b.codecs, b.addDecoded)
+	}
+
+	// Stored statistics include deleted rows, and writers disagree on whether an empty list counts
+	// as a null. In those cases a moved page is decoded too, to compute its statistics.
+	trusted := in.isUnchanged() && !in.Summary.Unknown && b.desc.MaxRep == 0
+	unread := in.Summary
+
+	decoder.start(b.desc, in, b.codecs)
+	for n, rows := range in.Source.pageRows {
+		if in.Rows.count(rows.from, rows.to) == 0 {
+			continue
+		}
+		if moved[n] && trusted {
+			if err := b.chunk.checkUnread(&in.Source.Chunk.Pages[n], in.Source.Chunk.Codec); err != nil {
+				return fmt.Errorf("page %d: %w", n, err)
+			}
+			if err := b.move(in, n, in.pageSummary(b.desc, n)); err != nil {
+				return err
+			}
+			continue
+		}
+
+		page, err := decoder.decodePage(n)
+		if err != nil {
+			return err
+		}
+		if moved[n] {
+			err = b.move(in, n, b.encoder.summarize(page))
+		} else {
+			unread.Nulls -= int64(len(page.slots) - len(b.scratch.page.withoutNulls(page.slots, page.hasNulls)))
+			err = b.addDecoded(page)
+		}
+		if err != nil {
+			return err
+		}
+	}
+
+	if trusted {
+		return b.chunk.recordUnread(unread)
+	}
+	return nil
+}
+
+// move appends page n of an input after all pending rows.
+func (b *builder) move(in Input, n int, summary parquet.Summary) error {
+	// A dictionary would serve only the pending rows, which may be too few to judge the column by.
+	if b.scratch.pending.Entries() < int64(b.chunk.opts.PageRows) {
+		b.encoder.closeDictionary()
+	}
+	if err := b.flush(); err != nil {
+		return err
+	}
+	b.encoder.closeDictionary()
+
+	chunk, rows := in.Source.Chunk, in.Source.pageRows[n]
+	return b.chunk.movePage(&chunk.Pages[n], chunk.Codec, rows.to-rows.from, summary)
+}
+
+// addDecoded adds a decoded page to the pending rows.
+func (b *builder) addDecoded(page *Vector) error {
+	switch size := b.scratch.pending.Size(); {
+	case len(page.slots) == 0:
+		return nil
+	case size >= pendingBytes && page.startsRow(0):
+		if err := b.flush(); err != nil {
+			return err
+		}
+	case size > maxPendingBytes:
+		return ErrTooLarge
+	}
+
+	b.scratch.pending.append(page)
+	return nil
+}
+
+// flush encodes the pending rows.
+func (b *builder) flush() error {
+	defer b.scratch.pending.Reset()
+	return b.encoder.encode(b.scratch.pending)
+}

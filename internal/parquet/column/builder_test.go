@@ -1,0 +1,71 @@
+package column
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"compactor/internal/parquet"
+)
+
+func TestBuild_MovesOnlyGoodPages(t *testing.T) {
+	desc, o := optional(parquet.Int64), testOptions()
+	o.Codec, o.PageRows = parquet.Uncompressed, 1000
+	full, small := encodeInput(t, longs(1000, func(i int) int { return i }), o), encodeInput(t, longs(500, func(i int) int { return i }), o)
+	indexed := encodeInput(t, longs(2000, func(i int) int { return i % 3 }), o)
+	partial := indexed
+	partial.Rows.To = 1000
+
+	for name, c := range map[string]struct {
+		inputs         []Input
+		moved, encoded int64
+	}{
+		"full and small pages":       {[]Input{small, full, small, small}, 1, 2},
+		"too few full pages":         {append(slices.Repeat([]Input{small}, 10), full), 0, 6},
+		"whole dictionary chunk":     {[]Input{indexed}, 2, 0},
+		"part of a dictionary chunk": {[]Input{partial}, 0, 1},
+		"two dictionaries":           {[]Input{indexed, indexed}, 0, 4},
+	} {
+		out, err := Build(desc, c.inputs, &Hints{}, o)
+		require.NoError(t, err)
+		assert.Equal(t, c.moved, out.Counts.Moved, name)
+		assert.Equal(t, c.encoded, out.Counts.Encoded, name)
+
+		var want []entry
+		for _, in := range c.inputs {
+			want = append(want, entriesOf(decodeInput(t, desc, in, o))...)
+		}
+		assert.Equal(t, want, entriesOf(decodeInput(t, desc, asInput(t, desc, out, o), o)), name)
+	}
+}
+
+// BenchmarkBuild measures encoding a column while dropping every tenth row.
+func BenchmarkBuild(b *testing.B) {
+	const rows = 100_000
+	texts := make([]entry, rows)
+	for i := range texts {
+		texts[i] = entry{def: 1, value: fmt.Sprint("value ", i%1000)}
+	}
+
+	for name, v := range map[string]*Vector{
+		"repeated": longs(rows, func(i int) int { return i * 7 % 10_000 }),
+		"unique":   longs(rows, func(i int) int { return i }),
+		"string":   vectorOf(optional(parquet.ByteArray), texts),
+	} {
+		b.Run(name, func(b *testing.B) {
+			o := testOptions()
+			in := encodeInput(b, v, o)
+			in.Rows.Deleted = NewRowSet(rows)
+			for row := int64(0); row < rows; row += 10 {
+				in.Rows.Deleted.Add(row)
+			}
+			for b.Loop() {
+				_, err := Build(v.desc, []Input{in}, &Hints{}, o)
+				require.NoError(b, err)
+			}
+		})
+	}
+}

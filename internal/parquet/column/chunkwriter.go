@@ -1,0 +1,257 @@
+package column
+
+import (
+	"bytes"
+	"fmt"
+	"hash/crc32"
+	"math"
+	"slices"
+
+	"compactor/internal/parquet"
+)
+
+// chunkWriter compresses and collects the pages of an output chunk, and builds its metadata.
+type chunkWriter struct {
+	desc    parquet.ColumnDescriptor
+	opts    Options
+	scratch *buffers
+	out     *Output
+
+	summary       parquet.Summary
+	pageSummaries []parquet.Summary
+	pageValues    []int
+	pageCounts    map[parquet.PageEncodingStats]int32
+}
+
+func newChunkWriter(desc parquet.ColumnDescriptor, o Options, scratch *buffers) *chunkWriter {
+	return &chunkWriter{desc: desc, opts: o, scratch: scratch, out: &Output{Codec: o.Codec}, pageCounts: make(map[parquet.PageEncodingStats]int32)}
+}
+
+// encodedPage is a data page before compression.
+type encodedPage struct {
+	parts        parquet.PageParts
+	encoding     parquet.Encoding
+	values, rows int
+	summary      parquet.Summary
+}
+
+// writePage compresses and appends a data page.
+func (w *chunkWriter) writePage(p encodedPage) error {
+	h := &parquet.PageHeader{Type: parquet.DataPage}
+	var levels, plain []byte
+	if w.opts.V2 {
+		h.Type, h.DataV2 = parquet.DataPageV2, &parquet.DataPageHeaderV2{
+			NumValues: int32(p.values), NumNulls: int32(p.summary.Nulls), NumRows: int32(p.rows), Encoding: p.encoding,
+			RepetitionLength: int32(len(p.parts.Rep)), DefinitionLength: int32(len(p.parts.Def)),
+		}
+		levels, plain = slices.Concat(p.parts.Rep, p.parts.Def), p.parts.Values
+	} else {
+		// A v1 page compresses its levels together with its values.
+		h.Data = &parquet.DataPageHeader{NumValues: int32(p.values), Encoding: p.encoding, Definition: parquet.RLE, Repetition: parquet.RLE}
+		w.scratch.body = append(parquet.AppendLevels(w.scratch.body[:0], p.parts, w.desc), p.parts.Values...)
+		plain = w.scratch.body
+	}
+
+	body, err := w.compress(h, levels, plain)
+	if err != nil {
+		return err
+	}
+	w.out.Counts.Encoded++
+	w.appendPage(&parquet.Page{Header: h, Body: body}, int64(p.rows), p.summary)
+	return nil
+}
+
+// movePage appends a data page without encoding it again. It drops the statistics in the page
+// header. Readers decide by created_by whether to trust them, and the output no longer names the
+// original writer.
+func (w *chunkWriter) movePage(p *parquet.Page, codec parquet.Codec, rows int64, summary parquet.Summary) error {
+	h := normalizeHeader(p.Header)
+	body, err := w.moveBody(p, codec, h)
+	if err != nil {
+		return err
+	}
+
+	if w.keepsCompression(codec) {
+		w.out.Counts.Moved++
+	} else {
+		w.out.Counts.Recompressed++
+	}
+	w.appendPage(&parquet.Page{Header: h, Body: body}, rows, summary)
+	return nil
+}
+
+func (w *chunkWriter) keepsCompression(codec parquet.Codec) bool {
+	return codec == w.out.Codec && w.opts.Recompress != RecompressAll
+}
+
+// checkUnread checks that a page that is moved without being decoded decompresses to its declared
+// size. Otherwise one corrupt input would make a whole output unreadable. A page with a checksum has
+// been checked already, and recompressing a page checks it too.
+func (w *chunkWriter) checkUnread(p *parquet.Page, codec parquet.Codec) (err error) {
+	if p.Header.CRC == nil && w.keepsCompression(codec) {
+		_, _, w.scratch.body, err = p.Decompress(codec, w.opts.Codecs, w.scratch.body)
+	}
+	return err
+}
+
+// moveBody returns the body of p in the output's codec. It updates h if the body changes.
+func (w *chunkWriter) moveBody(p *parquet.Page, codec parquet.Codec, h *parquet.PageHeader) (body []byte, err error) {
+	if w.keepsCompression(codec) {
+		w.out.Counts.BytesMoved += int64(len(p.Body))
+		return p.Body, nil
+	}
+
+	var levels, plain []byte
+	if levels, plain, w.scratch.body, err = p.Decompress(codec, w.opts.Codecs, w.scratch.body); err != nil {
+		return nil, err
+	}
+	return w.compress(h, levels, plain)
+}
+
+// compress returns the levels followed by plain in the output's codec, and sets the sizes and the
+// checksum in h. The result has no spare capacity, because it is held until the chunk is written.
+func (w *chunkWriter) compress(h *parquet.PageHeader, levels, plain []byte) (body []byte, err error) {
+	codec := w.out.Codec
+	if h.DataV2 != nil {
+		h.DataV2.IsCompressed = nil
+		if len(plain) == 0 { // Some codecs cannot decompress empty input.
+			h.DataV2.IsCompressed, codec = new(false), parquet.Uncompressed
+		}
+	}
+	if body, err = w.opts.Codecs.Encode(codec, append(w.scratch.compressed[:0], levels...), plain); err != nil {
+		return nil, err
+	}
+	w.scratch.compressed = body
+
+	size := len(levels) + len(plain)
+	if largest := max(size, len(body)); largest > math.MaxInt32 {
+		return nil, &parquet.UnsupportedError{Rule: parquet.RulePageTooLarge, Detail: fmt.Sprintf("%d bytes", largest)}
+	}
+	h.Uncompressed, h.Compressed, h.CRC = int32(size), int32(len(body)), new(crc32.ChecksumIEEE(body))
+	w.out.Counts.BytesEncoded += int64(len(body))
+	return bytes.Clone(body), nil
+}
+
+func (w *chunkWriter) appendPage(p *parquet.Page, rows int64, summary parquet.Summary) {
+	header := p.Header.Append(nil)
+	size := len(header) + len(p.Body)
+	w.out.Pieces = append(w.out.Pieces, header, p.Body)
+	w.out.Locations = append(w.out.Locations, parquet.PageLocation{Offset: w.out.Size, Size: int32(size), FirstRow: w.out.Rows})
+
+	w.out.Size += int64(size)
+	w.out.Uncompressed += int64(len(header)) + int64(p.Header.Uncompressed)
+	w.out.Values += int64(p.NumValues())
+	w.out.Rows += rows
+
+	w.pageCounts[parquet.PageEncodingStats{Type: p.Header.Type, Encoding: p.Encoding()}]++
+	w.pageSummaries = append(w.pageSummaries, summary.ForIndex(w.desc))
+	w.pageValues = append(w.pageValues, p.NumValues())
+}
+
+// writeDictionary compresses the dictionary page and inserts it before the data pages.
+func (w *chunkWriter) writeDictionary(values *pool) error {
+	h := &parquet.PageHeader{Type: parquet.DictionaryPage}
+	body, err := w.compress(h, nil, values.data)
+	if err != nil {
+		return err
+	}
+	w.prependDictionary(h, body, int32(values.len()))
+	return nil
+}
+
+// moveDictionary uses the dictionary page of an input chunk.
+func (w *chunkWriter) moveDictionary(chunk *parquet.Chunk) error {
+	if err := w.checkUnread(chunk.Dictionary, chunk.Codec); err != nil {
+		return fmt.Errorf("read dictionary: %w", err)
+	}
+
+	h := *chunk.Dictionary.Header
+	body, err := w.moveBody(chunk.Dictionary, chunk.Codec, &h)
+	if err != nil {
+		return err
+	}
+	w.prependDictionary(&h, body, h.Dictionary.NumValues)
+	return nil
+}
+
+func (w *chunkWriter) prependDictionary(h *parquet.PageHeader, body []byte, entries int32) {
+	h.Dictionary = &parquet.DictionaryPageHeader{NumValues: entries, Encoding: parquet.Plain}
+	header := h.Append(nil)
+	w.out.Pieces = slices.Insert(w.out.Pieces, 0, header, body)
+	w.pageCounts[parquet.PageEncodingStats{Type: parquet.DictionaryPage, Encoding: parquet.Plain}]++
+
+	w.out.DictionarySize = int64(len(header) + len(body))
+	w.out.Size += w.out.DictionarySize
+	w.out.Uncompressed += int64(len(header)) + int64(h.Uncompressed)
+	for i := range w.out.Locations {
+		w.out.Locations[i].Offset += w.out.DictionarySize
+	}
+}
+
+// record adds the computed statistics of a page to the chunk's.
+func (w *chunkWriter) record(summary parquet.Summary, nans int64) {
+	w.summary = parquet.MergeSummaries(w.desc, w.summary, summary)
+	w.out.NaNs += nans
+}
+
+// recordUnread adds the stored statistics of pages that were moved without being decoded.
+func (w *chunkWriter) recordUnread(summary parquet.Summary) error {
+	if summary.Nulls < 0 {
+		return fmt.Errorf("%w: the pages have more nulls than the column statistics", parquet.ErrCorrupt)
+	}
+	w.record(summary, 0)
+	return nil
+}
+
+// finish completes the chunk's metadata.
+func (w *chunkWriter) finish() (*Output, error) {
+	var ok bool
+	if w.out.Statistics, ok = w.summary.ChunkStatistics(w.desc); !ok {
+		return nil, &parquet.UnsupportedError{Rule: RuleLongBound}
+	}
+	if w.out.NaNs == 0 { // Readers would skip pages by bounds that do not cover their NaNs.
+		w.out.Index = parquet.NewColumnIndex(w.desc, w.pageSummaries, w.pageValues)
+	}
+	w.out.Encodings, w.out.EncodingStats = w.encodings()
+	return w.out, nil
+}
+
+// normalizeHeader returns a copy of a data page header without statistics. It
+// replaces the deprecated PLAIN_DICTIONARY with RLE_DICTIONARY.
+func normalizeHeader(old *parquet.PageHeader) *parquet.PageHeader {
+	h := *old
+	var encoding *parquet.Encoding
+	if h.Data != nil {
+		h.Data = new(*h.Data)
+		encoding, h.Data.Statistics = &h.Data.Encoding, nil
+	} else {
+		h.DataV2 = new(*h.DataV2)
+		encoding, h.DataV2.Statistics = &h.DataV2.Encoding, nil
+	}
+	if *encoding == parquet.PlainDictionary {
+		*encoding = parquet.RLEDictionary
+	}
+	return &h
+}
+
+// encodings returns the encodings in use, including RLE for levels, and their page counts. The
+// order is deterministic.
+func (w *chunkWriter) encodings() (list []parquet.Encoding, stats []parquet.PageEncodingStats) {
+	for _, kind := range []parquet.PageType{parquet.DictionaryPage, parquet.DataPage, parquet.DataPageV2} {
+		for e := parquet.Plain; e <= parquet.ByteStreamSplit; e++ {
+			used := parquet.PageEncodingStats{Type: kind, Encoding: e}
+			if used.Count = w.pageCounts[used]; used.Count == 0 {
+				continue
+			}
+			stats = append(stats, used)
+			if !slices.Contains(list, e) {
+				list = append(list, e)
+			}
+		}
+	}
+
+	if !slices.Contains(list, parquet.RLE) {
+		list = append(list, parquet.RLE)
+	}
+	return list, stats
+}

@@ -1,0 +1,97 @@
+package column
+
+import "compactor/internal/parquet"
+
+// Reasons why a column is unsupported.
+const (
+	RuleLongBound parquet.Rule = "upper bound is too long and cannot be truncated"
+	RuleMemory    parquet.Rule = "row group exceeds the memory limit"
+)
+
+// ErrTooLarge means that decoded rows need more memory than is available.
+var ErrTooLarge error = &parquet.UnsupportedError{Rule: RuleMemory}
+
+// Options configures how a chunk is written.
+type Options struct {
+	Codecs *parquet.CodecPool
+	// Buffers, if set, reuses scratch memory across chunks.
+	Buffers *Buffers
+	// Codec is the output codec, unless moved pages have another.
+	Codec parquet.Codec
+	// Recompress selects the moved pages to recompress.
+	Recompress Recompression
+	// SmallPageBytes is the compressed size below which a page is merged with its neighbors instead
+	// of being moved.
+	SmallPageBytes int
+	// MaxInputPageBytes limits the uncompressed size of a page in an input file. 0 means no limit.
+	MaxInputPageBytes int64
+
+	// The remaining options apply only to the pages that are encoded.
+
+	// V2 selects data page v2.
+	V2 bool
+	// PageBytes limits the PLAIN size of a page's values, and PageRows its rows. A page holds at
+	// least one row.
+	PageBytes, PageRows int
+	// DictionaryBytes is the maximum uncompressed size of a dictionary. 0 disables dictionaries.
+	DictionaryBytes int
+	// Encoding is used for pages without a dictionary. If nil, it is the inputs' encoding.
+	Encoding *parquet.Encoding
+}
+
+// Recompression selects which moved pages are recompressed.
+type Recompression int
+
+const (
+	// RecompressNone keeps the codec that accounts for the most moved bytes.
+	RecompressNone Recompression = iota
+	// RecompressOtherCodecs recompresses pages whose codec differs from Options.Codec.
+	RecompressOtherCodecs
+	// RecompressAll recompresses every page, since pages do not record their compression level.
+	RecompressAll
+)
+
+// Counts records how the data pages of the output were produced.
+type Counts struct {
+	Moved        int64 // pages copied verbatim
+	Recompressed int64 // pages copied with another codec or compression level
+	Encoded      int64 // pages built from decoded rows
+	// ChunksConverted counts the input chunks that needed a Transform. Sorting does not count them.
+	ChunksConverted int64
+	BytesMoved      int64 // compressed bytes copied verbatim
+	BytesEncoded    int64 // compressed bytes that were newly produced
+	BytesCopied     int64 // compressed bytes copied server-side
+}
+
+// Add adds o to c.
+func (c *Counts) Add(o Counts) {
+	c.Moved += o.Moved
+	c.Recompressed += o.Recompressed
+	c.Encoded += o.Encoded
+	c.ChunksConverted += o.ChunksConverted
+	c.BytesMoved += o.BytesMoved
+	c.BytesEncoded += o.BytesEncoded
+	c.BytesCopied += o.BytesCopied
+}
+
+// Output is a finished chunk. Offsets are relative to its first byte.
+type Output struct {
+	// Pieces holds the chunk's bytes, in order. Moved pages alias the inputs.
+	Pieces         [][]byte
+	Size           int64
+	Uncompressed   int64
+	DictionarySize int64 // size of the dictionary page, or 0
+	Rows           int64
+	Values         int64 // including nulls and empty lists
+	Codec          parquet.Codec
+	Encodings      []parquet.Encoding
+	EncodingStats  []parquet.PageEncodingStats
+	Statistics     *parquet.Statistics
+	Locations      []parquet.PageLocation // the offset index
+	Index          *parquet.ColumnIndex   // nil if any page's bounds are unknown, or there are NaNs
+	Bloom          []byte                 // serialized Bloom filter, set by the file writer
+	// NaNs counts the NaN values, unless NaNsUnknown is set because the chunk was copied server-side.
+	NaNs        int64
+	NaNsUnknown bool
+	Counts      Counts
+}

@@ -1,0 +1,91 @@
+package column
+
+import (
+	"math/rand/v2"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"compactor/internal/parquet"
+)
+
+func TestDictionary_KeepsFirstIndexUntilReset(t *testing.T) {
+	const n = 5000 // enough to grow the hash table several times
+	var d dictionary
+	for width, typ := range map[int]parquet.Type{4: parquet.Int32, 8: parquet.Int64, 3: parquet.ByteArray} {
+		d.reset(optional(typ))
+		for i := range 2 * n {
+			value := []byte(plainLong(i % n << 3))[:width]
+			require.EqualValues(t, i%n, d.lookupOrAdd(value))
+			require.Equal(t, value, d.values.value(uint32(i%n)))
+		}
+		assert.Equal(t, n, d.values.len())
+	}
+}
+
+func TestDictionary_ChosenByCompressedSize(t *testing.T) {
+	r := rand.New(rand.NewPCG(1, 2))
+	random := make([]int, 4096)
+	for i := range random {
+		random[i] = r.Int()
+	}
+	pairs := longs(8192, func(i int) int { return random[i/2] })
+
+	for name, c := range map[string]struct {
+		v     *Vector
+		codec parquet.Codec
+		want  bool
+	}{
+		"few values":                     {longs(8192, func(int) int { return random[r.IntN(10)] }), parquet.Zstd, true},
+		"unique values":                  {longs(4096, func(i int) int { return random[i] }), parquet.Zstd, false},
+		"scattered repeats":              {longs(40_000, func(int) int { return random[r.IntN(4096)] }), parquet.Zstd, true},
+		"adjacent repeats":               {pairs, parquet.Zstd, false},
+		"adjacent repeats, uncompressed": {pairs, parquet.Uncompressed, true},
+	} {
+		o := testOptions()
+		o.Codec = c.codec
+		assert.Equal(t, c.want, encodeInput(t, c.v, o).Source.Chunk.Dictionary != nil, name)
+	}
+}
+
+func TestDictionary_ReusesDecision(t *testing.T) {
+	o, hints := testOptions(), &Hints{}
+	usesDictionary := func(v *Vector) bool {
+		out, err := Encode(v, hints, o)
+		require.NoError(t, err)
+		return out.DictionarySize > 0
+	}
+	unique, repeated := longs(1000, func(i int) int { return i }), longs(1000, func(i int) int { return i % 3 })
+
+	require.False(t, usesDictionary(unique))
+	for range decisionReuseCount {
+		assert.False(t, usesDictionary(repeated))
+	}
+	assert.True(t, usesDictionary(repeated), "the decision has expired")
+
+	require.False(t, usesDictionary(unique))
+	assert.True(t, usesDictionary(decodeInput(t, repeated.desc, encodeInput(t, repeated, o), o)), "a small input dictionary overrides the decision")
+}
+
+func TestDictionary_StaysClosedAfterOverflow(t *testing.T) {
+	o := testOptions()
+	o.DictionaryBytes = 100
+	unique, repeated := longs(100, func(i int) int { return i }), longs(100, func(i int) int { return i % 3 })
+	e := newEncoder(newChunkWriter(unique.desc, o, o.Buffers.get()), &Hints{})
+
+	var want []entry
+	for _, v := range []*Vector{repeated, longs(100, func(i int) int { return i % 9 }), unique, repeated} {
+		require.NoError(t, e.encode(v))
+		want = append(want, entriesOf(v)...)
+	}
+	out, err := e.finish()
+	require.NoError(t, err)
+
+	in := asInput(t, unique.desc, out, o)
+	assert.Equal(t, want, entriesOf(decodeInput(t, unique.desc, in, o)))
+	assert.EqualValues(t, 9, in.Source.Chunk.Dictionary.Header.Dictionary.NumValues)
+	for n, p := range in.Source.Chunk.Pages {
+		assert.Equal(t, n < 2, p.Encoding().IsDictionary(), "page %d", n)
+	}
+}

@@ -1,0 +1,235 @@
+package column
+
+import (
+	"slices"
+
+	"github.com/parquet-go/bitpack/unsafecast"
+
+	"compactor/internal/parquet"
+)
+
+// nullSlot marks a slot that has no value. The slot's other bits hold its definition level.
+const nullSlot = 1 << 31
+
+// Sizes in memory, in bytes.
+const (
+	slotBytes   = 4
+	offsetBytes = 8
+)
+
+// Vector holds rows of one leaf column. It has a slot for each pair of Parquet levels, which is
+// either an index into a pool of values or a null. The pool may hold duplicate and unused values,
+// so dropping and reordering rows touches only the slots, whatever the column's type.
+//
+// Methods that do not modify a Vector may be called concurrently.
+type Vector struct {
+	desc     parquet.ColumnDescriptor
+	values   *pool
+	slots    []uint32
+	hasNulls bool // false guarantees that no slot is null
+
+	// Only repeated columns have repetition levels. In other columns, each slot is a row.
+	rep       []byte
+	rowStarts []uint32 // first slot of each row; maintained by append
+
+	// encoding is the encoding that the inputs used in place of PLAIN, if any. The output keeps it.
+	encoding parquet.Encoding
+
+	// The pages of a chunk share a dictionary, which append copies into the pool only once.
+	dictionary      *parquet.Page
+	dictionaryStart uint32
+}
+
+// NewVector returns an empty vector for a column.
+func NewVector(desc parquet.ColumnDescriptor) *Vector {
+	v := &Vector{desc: desc, values: &pool{}}
+	v.Reset()
+	return v
+}
+
+// Reset removes all rows but retains the memory. It invalidates the results of Take.
+func (v *Vector) Reset() {
+	v.values.reset(v.desc)
+	v.slots, v.rep, v.rowStarts = v.slots[:0], v.rep[:0], v.rowStarts[:0]
+	v.hasNulls, v.dictionary = false, nil
+}
+
+// Release is like Reset but frees the memory.
+func (v *Vector) Release() {
+	*v.values, v.slots, v.rep, v.rowStarts = pool{}, nil, nil, nil
+	v.Reset()
+}
+
+// Append decodes the selected rows of an input and appends them. It returns ErrTooLarge as soon as
+// Size exceeds maxBytes. After an error the vector must be discarded.
+func (v *Vector) Append(in Input, o Options, maxBytes int64) error {
+	scratch := o.Buffers.get()
+	defer o.Buffers.put(scratch)
+
+	// Do not keep the input's bytes reachable.
+	defer func() { v.dictionary = nil }()
+
+	return in.annotate(scratch.decoder.decodeAll(v.desc, in, o.Codecs, func(page *Vector) error {
+		v.append(page)
+		if v.Size() > maxBytes || v.Entries() >= nullSlot {
+			return ErrTooLarge
+		}
+		return nil
+	}))
+}
+
+// append copies the slots and values of a decoded page.
+func (v *Vector) append(page *Vector) {
+	start := len(v.slots)
+	v.slots = slices.Grow(v.slots, len(page.slots))[:start+len(page.slots)]
+	if mostlyUnused := page.values.len() > 2*len(page.slots); mostlyUnused && page.dictionary == nil {
+		v.addUsedValues(page, v.slots[start:])
+	} else {
+		v.addPool(page, v.slots[start:])
+	}
+
+	v.rep = append(v.rep, page.rep...)
+	for i, level := range page.rep {
+		if level == 0 {
+			v.rowStarts = append(v.rowStarts, uint32(start+i))
+		}
+	}
+
+	v.hasNulls = v.hasNulls || page.hasNulls
+	if page.encoding != parquet.Plain {
+		v.encoding = page.encoding
+	}
+}
+
+// addPool copies all values of a page, and sets added to its slots in terms of v.
+func (v *Vector) addPool(page *Vector, added []uint32) {
+	base := v.dictionaryStart
+	if page.dictionary == nil || page.dictionary != v.dictionary {
+		base = uint32(v.values.len())
+		v.values.addAll(page.values)
+	}
+	if page.dictionary != nil { // A page of nulls has none, but the next page may need it again.
+		v.dictionary, v.dictionaryStart = page.dictionary, base
+	}
+
+	added = added[:len(page.slots)]
+	for i, slot := range page.slots {
+		if slot < nullSlot {
+			slot += base
+		}
+		added[i] = slot
+	}
+}
+
+// addUsedValues is like addPool but copies one value per slot. Otherwise each part of a split row
+// group would hold a copy of the entire page.
+func (v *Vector) addUsedValues(page *Vector, added []uint32) {
+	next := uint32(v.values.len())
+	for i, slot := range page.slots {
+		if slot < nullSlot {
+			v.values.add(page.values.value(slot))
+			slot = next
+			next++
+		}
+		added[i] = slot
+	}
+}
+
+// Take sets dst to the given rows of v, in that order, reusing its memory. dst shares the values of
+// v, so it may only be read, encoded or passed to Take as dst again.
+func (v *Vector) Take(dst *Vector, rows []uint32) {
+	*dst = Vector{desc: v.desc, values: v.values, hasNulls: v.hasNulls, encoding: v.encoding, slots: dst.slots[:0], rep: dst.rep[:0]}
+	if v.desc.MaxRep == 0 {
+		dst.slots = resize(dst.slots, len(rows))
+		gather(dst.slots, v.slots, rows)
+		return
+	}
+
+	for _, row := range rows {
+		from, to := v.rowStarts[row], uint32(len(v.slots))
+		if int(row)+1 < len(v.rowStarts) {
+			to = v.rowStarts[row+1]
+		}
+		dst.slots = append(dst.slots, v.slots[from:to]...)
+		dst.rep = append(dst.rep, v.rep[from:to]...)
+	}
+}
+
+// Value returns a row of a non-repeated column in PLAIN encoding, without a length prefix. It
+// returns false for a null.
+func (v *Vector) Value(row int) ([]byte, bool) {
+	slot := v.slots[row]
+	if slot >= nullSlot {
+		return nil, false
+	}
+	return v.values.value(slot), true
+}
+
+// startsRow reports whether a slot is the first of its row.
+func (v *Vector) startsRow(slot int) bool { return len(v.rep) == 0 || v.rep[slot] == 0 }
+
+// MaxEntries is the value of Entries at which a caller should stop appending. It leaves ample room
+// below the limit of a slot.
+const MaxEntries = nullSlot / 2
+
+// Entries returns the number of slots or of pooled values, whichever is larger.
+func (v *Vector) Entries() int64 { return int64(max(len(v.slots), v.values.len())) }
+
+// Size returns the bytes that the rows occupy in memory.
+func (v *Vector) Size() int64 {
+	return int64(slotBytes*(len(v.slots)+len(v.rowStarts)) + len(v.rep) + len(v.values.data) + offsetBytes*len(v.values.offsets))
+}
+
+// Capacity returns the bytes that are allocated for rows.
+func (v *Vector) Capacity() int64 {
+	return int64(slotBytes*(cap(v.slots)+cap(v.rowStarts)) + cap(v.rep) + cap(v.values.data) + offsetBytes*cap(v.values.offsets))
+}
+
+// ExpandedSize returns the bytes that the rows would occupy if each slot had its own value.
+func (v *Vector) ExpandedSize() int64 {
+	size := len(v.slots) * v.values.width
+	if v.values.width == 0 {
+		for _, slot := range v.slots {
+			if slot < nullSlot {
+				size += v.values.offsets[slot+1] - v.values.offsets[slot]
+			}
+		}
+	}
+	return EstimateSize(v.desc, int64(len(v.slots)), int64(size))
+}
+
+// EstimateSize estimates Vector.Size for a chunk from its value count and uncompressed size. The
+// result can be too low for delta encodings.
+func EstimateSize(desc parquet.ColumnDescriptor, values, uncompressed int64) int64 {
+	perValue := int64(slotBytes)
+	if desc.MaxRep > 0 {
+		perValue += 1 + slotBytes
+	}
+	if desc.Type == parquet.ByteArray {
+		perValue += offsetBytes
+	}
+	return uncompressed + values*perValue
+}
+
+// Growth forecasts the size of a buffer, relative to its current length. Allocating a large buffer
+// once avoids the copies and the garbage of repeated appends.
+type Growth struct {
+	Next  float64 // after the next append
+	Final float64 // after the last append
+}
+
+// Reserve returns s with capacity for its final size, unless the next append already fits.
+func Reserve[T byte | uint32 | int | int64](s []T, g Growth) []T {
+	if length := float64(len(s)); float64(cap(s)) < length*g.Next {
+		larger := make([]T, int(length*max(g.Next, g.Final)))
+		adviseHugePages(unsafecast.Slice[byte](larger))
+		return append(larger[:0], s...)
+	}
+	return s
+}
+
+// Reserve applies the function Reserve to the vector's buffers.
+func (v *Vector) Reserve(g Growth) {
+	v.slots, v.rep, v.rowStarts = Reserve(v.slots, g), Reserve(v.rep, g), Reserve(v.rowStarts, g)
+	v.values.data, v.values.offsets = Reserve(v.values.data, g), Reserve(v.values.offsets, g)
+}

@@ -1,0 +1,243 @@
+package splice
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"compactor/internal/parquet"
+	"compactor/internal/parquet/column"
+	"compactor/internal/parquet/schema"
+)
+
+// RangeCopier is an output that supports server-side copy: the object store appends ranges of other
+// files without sending the bytes through compactor.
+type RangeCopier interface {
+	// CopyRange appends n bytes, starting at off, of the given version of the file at path.
+	CopyRange(path, version string, off, n int64) error
+}
+
+// CopyMode selects which eligible row groups are copied server-side.
+type CopyMode string
+
+// Server-side copy modes.
+const (
+	// CopyAuto copies a row group unless splicing would improve it.
+	CopyAuto CopyMode = "auto"
+	// CopyAlways also copies small row groups and row groups with oversized dictionaries.
+	CopyAlways CopyMode = "always"
+	// CopyNever disables server-side copy.
+	CopyNever CopyMode = "never"
+)
+
+// Reasons why a row group is spliced instead of copied server-side.
+const (
+	RuleDeletedRows    parquet.Rule = "rows were deleted"
+	RuleRepresentation parquet.Rule = "column representation differs from the output"
+	RuleUnknownBounds  parquet.Rule = "column bounds are unknown"
+	RuleUnknownNulls   parquet.Rule = "nulls in lists and maps must be counted"
+	RuleNaNs           parquet.Rule = "NaN values must be counted"
+	RuleInvalidIndex   parquet.Rule = "page indexes are invalid or too large"
+	RuleDictionary     parquet.Rule = "dictionaries take up too much space"
+	RuleUnusedBytes    parquet.Rule = "dropped columns take up too much space"
+	RuleRecompress     parquet.Rule = "pages must be recompressed"
+	RuleNoBloom        parquet.Rule = "Bloom filter is missing"
+	RuleColumnOrder    parquet.Rule = "first column is stored after the others"
+)
+
+const (
+	// maxWastePercent limits the size of dropped columns relative to the size of a row group.
+	maxWastePercent = 10
+	// maxDictionaryPercent does the same for dictionaries. PyArrow starts every column with a
+	// dictionary, so 10% to 15% is normal for a file of tens of megabytes.
+	maxDictionaryPercent = 25
+	// maxGapBytes is the largest gap that is included to join two ranges.
+	maxGapBytes = 1 << 20
+)
+
+// fileRange is a byte range in a specific version of a file.
+type fileRange struct {
+	path, version string
+	from, to      int64
+}
+
+// copyPlan describes the server-side copy of a row group. The range is the row group's first
+// extent. Columns and Bloom filters outside it are copied to the end of the output.
+type copyPlan struct {
+	fileRange
+	columns []*column.Output // by output column; nil if the file lacks the column
+	blooms  []bloomLocation  // in file order
+}
+
+// bloomLocation locates the Bloom filter of an output column.
+type bloomLocation struct {
+	column int
+	off    int64 // offset in the input file
+	size   int32
+}
+
+// PrepareCopy returns the row group prepared for Writer.CopyRowGroup, which passes path and version
+// to the RangeCopier. The row group need not be loaded, but the file's source must be open. A
+// parquet.UnsupportedError gives the reason to splice the row group instead.
+//
+// The output's column metadata comes from the footer and any page indexes, which must agree. No
+// pages are read. Copying from a file without page indexes leaves the entire output without them.
+func (rg RowGroup) PrepareCopy(path, version string, o *Options) (RowGroup, error) {
+	if !rg.isComplete() {
+		return rg, &parquet.UnsupportedError{Rule: RuleDeletedRows}
+	}
+
+	origins, err := rg.File.Schema.Origins(rg.File.Schema)
+	if err != nil {
+		return rg, err
+	}
+	extras, err := rg.File.extras()
+	if err != nil {
+		return rg, err
+	}
+	parts := rg.extents()
+	if len(parts) == 0 {
+		return rg, &parquet.UnsupportedError{Rule: RuleUnusedBytes}
+	}
+
+	plan := &copyPlan{fileRange: fileRange{path, version, parts[0].from, parts[0].to}}
+	var bytes, dictionaries int64
+	for i, c := range rg.File.Schema.Columns() {
+		var out *column.Output
+		if c.Source >= 0 {
+			if out, err = rg.copiedChunkMetadata(c, origins[i], o); err != nil {
+				return rg, fmt.Errorf("column %v: %w", c.Path, err)
+			}
+			bytes += out.Size
+			dictionaries += out.DictionarySize
+			out.EncodingStats = extras.RowGroups[rg.Index].Columns[c.Source].Meta.EncodingStats
+			out.Counts = column.Counts{Moved: countDataPages(out), BytesCopied: out.Size}
+		}
+		plan.columns = append(plan.columns, out)
+	}
+
+	switch unusedBytes := rg.LoadBytes() - bytes; {
+	case plan.midpoint(rg.columnOffset(0), bytes) >= plan.to:
+		return rg, &parquet.UnsupportedError{Rule: RuleColumnOrder}
+	case o.CopyMode == CopyAlways:
+	case dictionaries*100 > bytes*maxDictionaryPercent:
+		return rg, &parquet.UnsupportedError{Rule: RuleDictionary, Detail: fmt.Sprintf("%d of %d bytes", dictionaries, bytes)}
+	case unusedBytes*100 > bytes*maxWastePercent:
+		return rg, &parquet.UnsupportedError{Rule: RuleUnusedBytes, Detail: fmt.Sprintf("%d bytes dropped, %d kept", unusedBytes, bytes)}
+	}
+
+	rg.plan = plan
+	return rg, rg.locateBloomFilters(extras, o)
+}
+
+// columnOffset returns the input file offset of an output column, or 0 if the file lacks it.
+func (rg RowGroup) columnOffset(column int) int64 {
+	if c := rg.File.Schema.Columns()[column]; c.Source >= 0 {
+		return rg.metadata().Columns[c.Source].Meta.Start()
+	}
+	return 0
+}
+
+// midpoint returns the offset by which parquet-mr, and therefore Spark, assigns a row group to a
+// split: the start of its first column plus half its size. These readers skip the row group if the
+// offset is outside the file. A detached first column is written before the other columns, so it
+// counts as the start of the range.
+func (plan *copyPlan) midpoint(first, size int64) int64 {
+	if first < plan.from || first >= plan.to {
+		first = plan.from
+	}
+	return first + size/2
+}
+
+// IsCopy reports whether the row group is prepared for server-side copy.
+func (rg RowGroup) IsCopy() bool { return rg.plan != nil }
+
+// WithoutCopy returns the row group as it was before PrepareCopy.
+func (rg RowGroup) WithoutCopy() RowGroup {
+	rg.plan = nil
+	return rg
+}
+
+// MatchesSchema reports whether the row group's chunks are valid in the output schema unchanged.
+func (rg RowGroup) MatchesSchema(columns *schema.Schema) bool {
+	origins, err := columns.Origins(rg.File.Schema)
+	return err == nil && !slices.ContainsFunc(origins, func(o schema.Origin) bool { return o.Source >= 0 && !o.IsMovable() })
+}
+
+// copiedChunkMetadata returns the output metadata of a chunk without reading its pages.
+func (rg RowGroup) copiedChunkMetadata(c schema.Column, o schema.Origin, opts *Options) (*column.Output, error) {
+	meta := rg.metadata().Columns[c.Source].Meta
+	if rg.mustCountNaNs(c) {
+		return nil, &parquet.UnsupportedError{Rule: RuleNaNs}
+	}
+	if rg.transform(c, o) != nil {
+		return nil, &parquet.UnsupportedError{Rule: RuleRepresentation}
+	}
+	if opts.Column.Recompress == column.RecompressAll || (opts.Column.Recompress == column.RecompressOtherCodecs && meta.Codec != opts.Column.Codec) {
+		return nil, &parquet.UnsupportedError{Rule: RuleRecompress}
+	}
+
+	summary := rg.summary(c, c.Source)
+	if summary.Unknown {
+		return nil, &parquet.UnsupportedError{Rule: RuleUnknownBounds}
+	}
+	statistics, ok := summary.ChunkStatistics(c.Descriptor)
+	if !ok {
+		return nil, &parquet.UnsupportedError{Rule: RuleUnknownBounds}
+	}
+
+	// Unfamiliar writers may not count an empty list as a null.
+	if c.Descriptor.MaxRep > 0 && !parquet.WritesTrustedBounds(rg.File.Footer.CreatedBy) {
+		return nil, &parquet.UnsupportedError{Rule: RuleUnknownNulls}
+	}
+
+	out := &column.Output{
+		Size: meta.TotalCompressed, Uncompressed: meta.TotalUncompressed, DictionarySize: meta.DataPageOffset - meta.Start(),
+		Values: meta.NumValues, Codec: meta.Codec, Encodings: meta.Encodings, Statistics: statistics,
+		Rows: rg.Rows(), NaNsUnknown: !rg.hasNoNaNs(c),
+	}
+	if out.DictionarySize >= out.Size || (c.Descriptor.MaxRep == 0 && out.Values != out.Rows) {
+		return nil, fmt.Errorf("%w: invalid column chunk (%d values in %d rows, data pages at byte %d of %d)",
+			parquet.ErrCorrupt, out.Values, out.Rows, out.DictionarySize, out.Size)
+	}
+	if err := rg.readIndexes(c.Source, out); err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+// countDataPages returns the number of data pages in a copied chunk, or 0 if its writer did not
+// record it.
+func countDataPages(chunk *column.Output) (n int64) {
+	for _, pages := range chunk.EncodingStats {
+		if pages.Type != parquet.DictionaryPage {
+			n += int64(pages.Count)
+		}
+	}
+	return max(n, int64(len(chunk.Locations)))
+}
+
+// locateBloomFilters adds the Bloom filters that the table requires to the copy plan. It extends
+// the copied range over filters that closely follow the pages.
+func (rg RowGroup) locateBloomFilters(extras *parquet.FooterExtras, o *Options) error {
+	plan := rg.plan
+	for i, c := range rg.File.Schema.Columns() {
+		if c.Source < 0 || o.Fields[c.ID].Bloom == nil {
+			continue
+		}
+		m := &extras.RowGroups[rg.Index].Columns[c.Source].Meta
+		if m.BloomOffset <= 0 || m.BloomLength <= 0 || m.BloomOffset > rg.File.footerOffset-int64(m.BloomLength) {
+			return &parquet.UnsupportedError{Rule: RuleNoBloom, Detail: strings.Join(c.Path, ".")}
+		}
+		plan.blooms = append(plan.blooms, bloomLocation{i, m.BloomOffset, m.BloomLength})
+	}
+
+	slices.SortFunc(plan.blooms, func(a, b bloomLocation) int { return cmp.Compare(a.off, b.off) })
+	for _, b := range plan.blooms {
+		if b.off >= plan.to && b.off-plan.to <= rg.maxGap() {
+			plan.to = b.off + int64(b.size)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,273 @@
+package splice
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/apache/arrow-go/v18/parquet/metadata"
+
+	"compactor/internal/parquet"
+	"compactor/internal/parquet/column"
+	"compactor/internal/parquet/schema"
+)
+
+// Reasons why a file cannot be spliced.
+const (
+	RuleEncrypted    parquet.Rule = "encrypted file"
+	RuleExternalData parquet.Rule = "column data in another file"
+	RuleFooter       parquet.Rule = "footer too large"
+	RuleCodec        parquet.Rule = "unsupported compression codec"
+)
+
+const (
+	magic          = "PAR1"
+	magicEncrypted = "PARE"
+	tailBytes      = 8
+	// initialReadBytes is the size of the first read from the end of a file.
+	initialReadBytes = 64 << 10
+	// maxCachedIndexBytes limits the page indexes that are kept in memory per file.
+	maxCachedIndexBytes = 1 << 20
+	// maxFooterBytes is the size of the largest supported footer.
+	maxFooterBytes = 32 << 20
+)
+
+// File is an open Parquet file. It is safe for concurrent use when its source is.
+type File struct {
+	Path         string // names the file in errors; set by the caller
+	Footer       *parquet.FileMetaData
+	Schema       *schema.Schema
+	src          io.ReaderAt
+	data         []byte // the entire file, if opened with OpenBytes
+	tail         []byte // otherwise the footer, and the page indexes if they are small
+	size         int64
+	footerOffset int64
+	// arrowFooter lazily parses the footer for arrow-go, which Values uses.
+	arrowFooter func() (*metadata.FileMetaData, error)
+	verified    func() *parquet.ChecksumReader // src for arrow-go; requires a valid arrowFooter
+	extras      func() (*parquet.FooterExtras, error)
+}
+
+// OpenBytes is like OpenFile for a file in memory. The File aliases raw, which must not be
+// modified.
+func OpenBytes(raw []byte, resolver *schema.Resolver) (*File, error) {
+	return open(&File{data: raw, size: int64(len(raw))}, resolver)
+}
+
+// OpenFile reads the footer and resolves the table's fields in the file. The caller must keep src
+// open until the last row group is loaded. An error is a parquet.UnsupportedError, wraps
+// parquet.ErrCorrupt, or comes from src.
+func OpenFile(src io.ReaderAt, size int64, resolver *schema.Resolver) (*File, error) {
+	f, err := open(&File{src: src, size: size}, resolver)
+	if err != nil {
+		return nil, err
+	}
+	return f, f.cacheTail()
+}
+
+func open(f *File, resolver *schema.Resolver) (*File, error) {
+	raw, err := f.readFooter()
+	if err != nil {
+		return nil, err
+	}
+	if f.Footer, err = parquet.ReadFooter(raw); err != nil {
+		return nil, err
+	}
+	f.arrowFooter = sync.OnceValues(func() (*metadata.FileMetaData, error) { return metadata.NewFileMetaData(raw, nil) })
+	f.verified = sync.OnceValue(func() *parquet.ChecksumReader {
+		footer, _ := f.arrowFooter()
+		return parquet.NewChecksumReader(io.NewSectionReader(f.src, 0, f.size), footer)
+	})
+	f.extras = sync.OnceValues(func() (*parquet.FooterExtras, error) { return parquet.ReadFooterExtras(raw) })
+
+	if f.Footer.Encryption != nil {
+		return nil, &parquet.UnsupportedError{Rule: RuleEncrypted}
+	}
+	if f.Schema, err = resolver.Resolve(f.Footer); err != nil {
+		return nil, err
+	}
+	if err := f.validate(); err != nil {
+		return nil, err
+	}
+
+	src := f.src
+	if f.data != nil {
+		src = bytes.NewReader(f.data)
+	}
+	mislabeled, err := f.Footer.MislabelsCompression(src)
+	if err == nil && mislabeled {
+		err = &parquet.UnsupportedError{Rule: parquet.RuleMislabeledCompression}
+	}
+	return f, err
+}
+
+// cacheTail reads the bytes that are still needed after the source is closed: the footer and the
+// page indexes that precede it.
+func (f *File) cacheTail() (err error) {
+	start := int64(len(magic))
+	for i := range f.Footer.RowGroups {
+		for c := range f.Footer.RowGroups[i].Columns {
+			m := f.Footer.RowGroups[i].Columns[c].Meta
+			start = max(start, m.Start()+m.TotalCompressed)
+		}
+	}
+
+	if f.footerOffset-start > maxCachedIndexBytes {
+		start = f.footerOffset
+	}
+	start = min(start, f.size-min(f.size, initialReadBytes))
+	f.tail, err = f.readRange(start, f.size-start)
+	return err
+}
+
+// readFooter returns the serialized footer (parquet-format README.md, File format).
+func (f *File) readFooter() ([]byte, error) {
+	n := min(f.size, initialReadBytes)
+	if n < int64(len(magic)+tailBytes) {
+		return nil, fmt.Errorf("%w: file is too short (size %d)", parquet.ErrCorrupt, f.size)
+	}
+	end, err := f.readRange(f.size-n, n)
+	if err != nil {
+		return nil, err
+	}
+
+	tail := end[n-tailBytes:]
+	switch string(tail[4:]) {
+	case magic:
+	case magicEncrypted:
+		return nil, &parquet.UnsupportedError{Rule: RuleEncrypted}
+	default:
+		return nil, fmt.Errorf("%w: missing magic number at end of file", parquet.ErrCorrupt)
+	}
+
+	length := int64(binary.LittleEndian.Uint32(tail))
+	switch {
+	case length > f.size-int64(len(magic)+tailBytes):
+		return nil, fmt.Errorf("%w: footer length %d does not fit file size %d", parquet.ErrCorrupt, length, f.size)
+	case length > maxFooterBytes:
+		return nil, &parquet.UnsupportedError{Rule: RuleFooter, Detail: fmt.Sprintf("%d bytes", length)}
+	}
+
+	f.footerOffset = f.size - tailBytes - length
+	if length <= n-tailBytes {
+		return end[n-tailBytes-length : n-tailBytes], nil
+	}
+	return f.readRange(f.footerOffset, length)
+}
+
+// readRange returns n bytes at off, from memory if possible. The caller must check the bounds.
+func (f *File) readRange(off, n int64) ([]byte, error) {
+	if f.data != nil {
+		return f.data[off : off+n : off+n], nil
+	}
+	if at := off - (f.size - int64(len(f.tail))); at >= 0 && at+n <= int64(len(f.tail)) {
+		return f.tail[at : at+n : at+n], nil
+	}
+
+	b := make([]byte, n)
+	if got, err := f.src.ReadAt(b, off); int64(got) < n {
+		return nil, fmt.Errorf("read %d bytes at %d: %w", n, off, errors.Join(err, io.ErrUnexpectedEOF))
+	}
+	return b, nil
+}
+
+// validate checks that the footer is consistent with itself and with the file size.
+func (f *File) validate() error {
+	var rows int64
+	for i := range f.Footer.RowGroups {
+		g := &f.Footer.RowGroups[i]
+		if g.NumRows < 0 {
+			return fmt.Errorf("%w: negative row count %d in a row group", parquet.ErrCorrupt, g.NumRows)
+		}
+		rows += g.NumRows
+
+		for c := range g.Columns {
+			if err := f.checkChunk(&g.Columns[c]); err != nil {
+				return fmt.Errorf("column %d of row group %d: %w", c, i, err)
+			}
+		}
+		for _, c := range f.Schema.Columns() {
+			if t, known := c.SourceType(); known && g.Columns[c.Source].Meta.Type != t {
+				return fmt.Errorf("%w: physical type of column %d differs from the file schema", parquet.ErrCorrupt, c.Source)
+			}
+		}
+		if err := f.checkPrefixes(g); err != nil {
+			return err
+		}
+	}
+
+	if rows != f.Footer.NumRows {
+		return fmt.Errorf("%w: row count is %d in the row groups but %d in the footer", parquet.ErrCorrupt, rows, f.Footer.NumRows)
+	}
+	return nil
+}
+
+func (f *File) checkChunk(c *parquet.ColumnChunk) error {
+	switch {
+	case c.Encryption != nil || c.EncryptedMeta != nil:
+		return &parquet.UnsupportedError{Rule: RuleEncrypted}
+	case c.FilePath != "":
+		return &parquet.UnsupportedError{Rule: RuleExternalData}
+	case c.Meta == nil:
+		return fmt.Errorf("%w: missing column metadata", parquet.ErrCorrupt)
+	case !parquet.IsSupportedCodec(c.Meta.Codec):
+		return &parquet.UnsupportedError{Rule: RuleCodec, Detail: fmt.Sprintf("%d", c.Meta.Codec)}
+	}
+
+	start := c.Meta.Start()
+	inBounds := start >= int64(len(magic)) && start <= f.footerOffset && c.Meta.TotalCompressed <= f.footerOffset-start
+	if !inBounds || c.Meta.TotalCompressed < 0 || c.Meta.NumValues < 0 {
+		return fmt.Errorf("%w: invalid column chunk (value count %d, size %d, offset %d)",
+			parquet.ErrCorrupt, c.Meta.NumValues, c.Meta.TotalCompressed, start)
+	}
+	return nil
+}
+
+// RowGroups returns the file's non-empty row groups.
+func (f *File) RowGroups() []RowGroup {
+	var out []RowGroup
+	var first int64
+	for i := range f.Footer.RowGroups {
+		rows := f.Footer.RowGroups[i].NumRows
+		if rows > 0 {
+			out = append(out, RowGroup{File: f, Index: i, firstRow: first, selection: column.Selection{To: rows}})
+		}
+		first += rows
+	}
+	return out
+}
+
+// RuleCrossPagePrefixes applies to DELTA_BYTE_ARRAY values that may refer to the previous page.
+const RuleCrossPagePrefixes parquet.Rule = "DELTA_BYTE_ARRAY prefixes may cross pages (PARQUET-246)"
+
+// writesCrossPagePrefixes reports whether a writer encodes the first value of a page relative to
+// the last value of the previous page, as parquet-mr did before 1.8 (PARQUET-246). Readers detect
+// such files by created_by, which splicing would replace.
+func writesCrossPagePrefixes(createdBy string) bool {
+	if !strings.HasPrefix(createdBy, "parquet-mr") {
+		return false
+	}
+	var major, minor int
+	if n, _ := fmt.Sscanf(createdBy, "parquet-mr version %d.%d", &major, &minor); n < 2 {
+		return true
+	}
+	return major < 1 || (major == 1 && minor < 8)
+}
+
+// checkPrefixes returns an UnsupportedError if an output column is affected by PARQUET-246.
+func (f *File) checkPrefixes(g *parquet.RowGroup) error {
+	if !writesCrossPagePrefixes(f.Footer.CreatedBy) {
+		return nil
+	}
+	for _, c := range f.Schema.Columns() {
+		if c.Source >= 0 && slices.Contains(g.Columns[c.Source].Meta.Encodings, parquet.DeltaByteArray) {
+			return &parquet.UnsupportedError{Rule: RuleCrossPagePrefixes, Detail: strings.Join(c.Path, ".")}
+		}
+	}
+	return nil
+}

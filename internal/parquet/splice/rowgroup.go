@@ -1,0 +1,297 @@
+package splice
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"sync"
+
+	"compactor/internal/parquet"
+	"compactor/internal/parquet/column"
+	"compactor/internal/parquet/schema"
+)
+
+// maxIndexBytes is the size of the largest column index or offset index that is read.
+const maxIndexBytes = 4 << 20
+
+// RowGroup is a row group of an input file, or a selection of its rows.
+type RowGroup struct {
+	File  *File
+	Index int
+
+	loaded  []extent     // set by Load
+	sources []lazySource // by leaf column; set by Load
+
+	firstRow  int64 // position of the row group in the file
+	selection column.Selection
+	lineage   *Lineage
+	fileNaNs  map[int]int64
+	plan      *copyPlan // set by PrepareCopy; nil if the row group is spliced
+}
+
+// lazySource parses a column chunk once for all parts of a row group.
+type lazySource struct {
+	once   sync.Once
+	source *column.Source
+	err    error
+}
+
+func (rg RowGroup) metadata() *parquet.RowGroup { return &rg.File.Footer.RowGroups[rg.Index] }
+
+func totalRows(rowGroups []RowGroup) (n int64) {
+	for _, rg := range rowGroups {
+		n += rg.Rows()
+	}
+	return n
+}
+
+// chunks returns the metadata of the column chunks that the output needs.
+func (rg RowGroup) chunks() (out []*parquet.ColumnMetaData) {
+	for _, c := range rg.File.Schema.Columns() {
+		if c.Source >= 0 {
+			out = append(out, rg.metadata().Columns[c.Source].Meta)
+		}
+	}
+	return out
+}
+
+// Bytes returns the compressed size of the column chunks that the output needs.
+func (rg RowGroup) Bytes() (n int64) {
+	for _, m := range rg.chunks() {
+		n += m.TotalCompressed
+	}
+	return rg.prorate(n)
+}
+
+// decodedBytes estimates the memory for the rows as vectors.
+func (rg RowGroup) decodedBytes() (n int64) {
+	for _, c := range rg.File.Schema.Columns() {
+		values, size := rg.metadata().NumRows, int64(0)
+		if c.Source >= 0 {
+			m := rg.metadata().Columns[c.Source].Meta
+			values, size = m.NumValues, max(0, m.TotalUncompressed)
+		}
+		// Delta encodings and row lineage take more memory than file space.
+		n += column.EstimateSize(c.Descriptor, values, max(size, values*int64(c.Descriptor.Width())))
+	}
+	return max(0, rg.prorate(n))
+}
+
+// extent is a contiguous byte range of a file.
+type extent struct {
+	from, to int64
+	raw      []byte // set by Load
+}
+
+// extents returns the byte ranges of the needed column chunks, in file order. There is usually a
+// single range, but columns that CopyRowGroup added are stored at the end of the file.
+func (rg RowGroup) extents() (out []extent) {
+	chunks, gap := rg.chunks(), rg.maxGap()
+	slices.SortFunc(chunks, func(a, b *parquet.ColumnMetaData) int { return cmp.Compare(a.Start(), b.Start()) })
+	for _, m := range chunks {
+		end := m.Start() + m.TotalCompressed
+		if last := len(out) - 1; last >= 0 && m.Start()-out[last].to <= gap {
+			out[last].to = max(out[last].to, end)
+		} else {
+			out = append(out, extent{from: m.Start(), to: end})
+		}
+	}
+	return out
+}
+
+// maxGap returns how many unneeded bytes may be included to join two ranges. The limit scales with
+// the row group's size. Otherwise each small row group could pull in most of the file.
+func (rg RowGroup) maxGap() int64 { return min(maxGapBytes, rg.Bytes()*maxWastePercent/100) }
+
+// LoadBytes returns the number of bytes that Load reads into memory.
+func (rg RowGroup) LoadBytes() (n int64) {
+	for _, p := range rg.extents() {
+		n += p.to - p.from
+	}
+	return n
+}
+
+// Load returns the row group with its bytes in memory. It makes one request per contiguous range
+// and is safe to retry.
+func (rg RowGroup) Load() (RowGroup, error) {
+	rg.loaded, rg.sources = rg.extents(), make([]lazySource, len(rg.metadata().Columns))
+	for i := range rg.loaded {
+		p := &rg.loaded[i]
+		var err error
+		if p.raw, err = rg.File.readRange(p.from, p.to-p.from); err != nil {
+			return rg, err
+		}
+	}
+	return rg, nil
+}
+
+// loadedFrom returns the loaded bytes from off to the end of that extent, or nil.
+func (rg RowGroup) loadedFrom(off int64) []byte {
+	for _, p := range rg.loaded {
+		if off >= p.from && off < p.to {
+			return p.raw[off-p.from:]
+		}
+	}
+	return nil
+}
+
+// columnOrigins returns the origin of each output column in each row group, by column.
+func columnOrigins(output *schema.Schema, rowGroups []RowGroup) ([][]schema.Origin, error) {
+	out := make([][]schema.Origin, len(output.Columns()))
+	for i := range out {
+		out[i] = make([]schema.Origin, len(rowGroups))
+	}
+
+	cache := make(map[*schema.Schema][]schema.Origin)
+	for n, rg := range rowGroups {
+		origins, ok := cache[rg.File.Schema]
+		if !ok {
+			var err error
+			if origins, err = output.Origins(rg.File.Schema); err != nil {
+				return nil, err
+			}
+			cache[rg.File.Schema] = origins
+		}
+		for i, origin := range origins {
+			out[i][n] = origin
+		}
+	}
+	return out, nil
+}
+
+// columnInputs returns the contribution of each row group to an output column.
+func columnInputs(c schema.Column, rowGroups []RowGroup, origins []schema.Origin, o column.Options) ([]column.Input, error) {
+	inputs := make([]column.Input, len(rowGroups))
+	for n, rg := range rowGroups {
+		var err error
+		if inputs[n], err = rg.input(c, origins[n], o); err != nil {
+			return nil, fmt.Errorf("%s: %w", rg.File.Path, err)
+		}
+	}
+	return inputs, nil
+}
+
+func (rg RowGroup) input(c schema.Column, origin schema.Origin, o column.Options) (in column.Input, err error) {
+	in = column.Input{File: rg.File.Path, Rows: rg.selection, Transform: rg.transform(c, origin), Summary: parquet.Summary{Unknown: true}}
+	if origin.Source < 0 {
+		return in, nil
+	}
+	if in.Source, err = rg.source(origin.Source, o); err != nil {
+		return in, err
+	}
+
+	if in.Transform == nil && rg.isComplete() && (!needsNaNCount(c) || rg.hasNoNaNs(c)) {
+		in.Summary = rg.summary(c, origin.Source)
+		in.Pages = rg.pageSummaries(c, origin.Source, in.Source.Chunk)
+	}
+	return in, nil
+}
+
+// isComplete reports whether all stored rows are selected.
+func (rg RowGroup) isComplete() bool { return rg.Rows() == rg.metadata().NumRows }
+
+// source splits a loaded column chunk into pages.
+func (rg RowGroup) source(leaf int, o column.Options) (*column.Source, error) {
+	lazy := &rg.sources[leaf]
+	lazy.once.Do(func() {
+		meta := rg.metadata().Columns[leaf].Meta
+		raw := rg.loadedFrom(meta.Start())[:meta.TotalCompressed]
+		lazy.source, lazy.err = column.NewSource(raw, meta, rg.File.Schema.Stored(leaf), rg.metadata().NumRows, o)
+		if lazy.err == nil {
+			lazy.err = lazy.source.CheckPageSizes(o)
+		}
+	})
+	return lazy.source, lazy.err
+}
+
+// hasTrustedBounds reports whether the column's sort order is defined and the file's writer
+// is known to follow it.
+func (rg RowGroup) hasTrustedBounds(c schema.Column, leaf int) bool {
+	footer, meta := rg.File.Footer, rg.metadata().Columns[leaf].Meta
+	if !footer.HasOrderedBounds(leaf, meta.Statistics) {
+		return false
+	}
+
+	errorProne := meta.Type == parquet.Float || meta.Type == parquet.Double || c.Descriptor.SignedBytes
+	return !errorProne || parquet.WritesTrustedBounds(footer.CreatedBy)
+}
+
+// summary returns the column's footer statistics, or an unknown summary if they are not trusted.
+func (rg RowGroup) summary(c schema.Column, leaf int) parquet.Summary {
+	if !rg.hasTrustedBounds(c, leaf) {
+		return parquet.Summary{Unknown: true}
+	}
+	meta := rg.metadata().Columns[leaf].Meta
+	return parquet.SummaryOf(c.Descriptor, meta.Statistics, meta.NumValues)
+}
+
+// pageSummaries returns per-page statistics from the column index. The index is optional, so an
+// invalid index is treated as missing and yields nil.
+func (rg RowGroup) pageSummaries(c schema.Column, leaf int, chunk *parquet.Chunk) []parquet.Summary {
+	cc := &rg.metadata().Columns[leaf]
+	off, n := cc.ColumnIndexOffset, int64(cc.ColumnIndexLength)
+	if len(chunk.Pages) < 2 || n <= 0 || n > maxIndexBytes || off < 0 || off > rg.File.footerOffset-n {
+		return nil
+	}
+
+	raw := make([]byte, n)
+	if _, err := rg.ReadAt(raw, off); err != nil {
+		return nil
+	}
+	index, err := parquet.ReadColumnIndex(raw)
+	if err != nil || len(index.NullPages) != len(chunk.Pages) || index.NullCounts == nil {
+		return nil
+	}
+
+	out := make([]parquet.Summary, len(chunk.Pages))
+	for i := range out {
+		st := &parquet.Statistics{NullCount: &index.NullCounts[i], Min: index.Min[i], Max: index.Max[i]}
+		if index.NullPages[i] {
+			st.Min, st.Max = nil, nil
+		}
+		out[i] = parquet.SummaryOf(c.Descriptor, st, int64(chunk.Pages[i].NumValues()))
+	}
+	return out
+}
+
+// ReadAt implements io.ReaderAt over the parts of the file that are in memory.
+func (rg RowGroup) ReadAt(p []byte, off int64) (int, error) {
+	raw := rg.loadedFrom(off)
+	if tail := off - (rg.File.size - int64(len(rg.File.tail))); rg.File.data != nil {
+		raw = rg.File.data[min(off, rg.File.size):]
+	} else if tail >= 0 {
+		raw = rg.File.tail[min(tail, int64(len(rg.File.tail))):]
+	}
+	if len(raw) == 0 {
+		return 0, fmt.Errorf("read at %d: %w", off, errNotLoaded)
+	}
+
+	n := copy(p, raw)
+	if n < len(p) {
+		return n, io.EOF
+	}
+	return n, nil
+}
+
+var errNotLoaded = errors.New("byte range is not loaded")
+
+// Bounds returns the footer statistics of a top-level column, which include deleted rows. The
+// summary is Unknown if they are missing or untrusted. Bounds returns false if the field is nested
+// or not in the table's schema.
+func (rg RowGroup) Bounds(fieldID int) (parquet.Summary, parquet.ColumnDescriptor, bool) {
+	for _, c := range rg.File.Schema.Columns() {
+		if c.ID != fieldID || len(c.Path) != 1 {
+			continue
+		}
+		switch {
+		case c.Source < 0:
+			return parquet.Summary{Nulls: rg.metadata().NumRows}, c.Descriptor, true
+		case c.ConvertFrom != nil:
+			return parquet.Summary{Unknown: true}, c.Descriptor, true
+		}
+		return rg.summary(c, c.Source), c.Descriptor, true
+	}
+	return parquet.Summary{}, parquet.ColumnDescriptor{}, false
+}

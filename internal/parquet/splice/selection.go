@@ -1,0 +1,45 @@
+package splice
+
+import "compactor/internal/parquet/column"
+
+// WithoutRows returns the row group without the rows for which deleted, given the position in the
+// file, returns true. The result may be empty.
+func (rg RowGroup) WithoutRows(deleted func(pos int64) bool) RowGroup {
+	rows := rg.metadata().NumRows
+	earlier := rg.selection.Deleted
+	rg.selection.Deleted = column.NewRowSet(rows)
+	copy(rg.selection.Deleted, earlier)
+	for row := range rows {
+		if deleted(rg.firstRow + row) {
+			rg.selection.Deleted.Add(row)
+		}
+	}
+	return rg
+}
+
+// Split divides a loaded row group into at most n consecutive parts, none of them empty. The parts
+// share the loaded bytes. It must not be called on a row group that is prepared for a copy.
+func (rg RowGroup) Split(n int64) []RowGroup {
+	from, to := rg.selection.From, rg.selection.To
+	step := (to-from-1)/max(1, n) + 1 // n may derive from corrupt sizes in the footer.
+
+	var parts []RowGroup
+	for ; from < to; from += step {
+		rg.selection.From, rg.selection.To = from, min(to, from+step)
+		if rg.Rows() > 0 {
+			parts = append(parts, rg)
+		}
+	}
+	return parts
+}
+
+// Rows returns the number of rows, excluding deleted rows.
+func (rg RowGroup) Rows() int64 { return rg.selection.Len() }
+
+// StoredRows returns the number of rows, including deleted rows.
+func (rg RowGroup) StoredRows() int64 { return rg.selection.To - rg.selection.From }
+
+// prorate scales a size of the entire row group to this part of it.
+func (rg RowGroup) prorate(size int64) int64 {
+	return int64(float64(rg.StoredRows()) / float64(rg.metadata().NumRows) * float64(size))
+}

@@ -1,0 +1,220 @@
+package splice
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"sync/atomic"
+
+	"compactor/internal/parquet"
+	"compactor/internal/parquet/column"
+	"compactor/internal/parquet/rowsort"
+	"compactor/internal/parquet/schema"
+)
+
+const (
+	// rowOverheadBytes is the memory per row for its number and for sorting, excluding its key.
+	rowOverheadBytes = 8 + rowsort.SortBytesPerRow
+	// spareCapacity allows for later rows being somewhat larger than forecast.
+	spareCapacity = 1.1
+)
+
+// sortBuffer holds decoded rows and their sort keys in memory.
+type sortBuffer struct {
+	columns    []schema.Column
+	order      rowsort.Order
+	keyColumns map[int]int // column number by field ID
+	workers    int
+	limit      int64 // bytes of buffered rows
+	batchBytes int64
+
+	vectors []*column.Vector
+	numbers []int64 // input position of each row
+	keys    rowsort.Keys
+
+	decoding, taking *columnScheduler
+	newKeys          []rowsort.Keys // by worker
+	batch            Batch
+	batchRowBytes    int64 // average size of the rows that take returned last
+}
+
+func newSortBuffer(columns []schema.Column, o SortOptions, workers int) (*sortBuffer, error) {
+	b := &sortBuffer{
+		columns: columns, order: o.Order, keyColumns: make(map[int]int), workers: workers,
+		limit: o.Memory / 100 * bufferPercent, batchBytes: max(1, min(o.Memory/100*batchPercent, maxBatchBytes)),
+		decoding: newColumnScheduler(columns, workers), taking: newColumnScheduler(columns, workers), newKeys: make([]rowsort.Keys, workers),
+	}
+	for _, id := range o.Order.FieldIDs() {
+		i := slices.IndexFunc(columns, func(c schema.Column) bool { return c.ID == id && c.Descriptor.MaxRep == 0 })
+		if i < 0 {
+			return nil, &parquet.UnsupportedError{Rule: schema.RuleType, Detail: fmt.Sprintf("sort key with field ID %d", id)}
+		}
+		b.keyColumns[id] = i
+	}
+
+	for _, c := range columns {
+		b.vectors = append(b.vectors, column.NewVector(c.Descriptor))
+		b.batch.Columns = append(b.batch.Columns, column.NewVector(c.Descriptor))
+	}
+	return b, nil
+}
+
+func (b *sortBuffer) rows() int64 { return int64(len(b.numbers)) }
+
+// size returns the bytes that are needed to hold and sort the rows.
+func (b *sortBuffer) size() int64 {
+	size := b.rows()*rowOverheadBytes + int64(len(b.keys.Bytes))
+	for _, v := range b.vectors {
+		size += v.Size()
+	}
+	return size
+}
+
+// estimate returns the approximate growth of size from a row group.
+func (b *sortBuffer) estimate(rg RowGroup) int64 {
+	keyBytes := int64(len(b.keys.Bytes)) / max(1, b.rows())
+	return rg.decodedBytes() + rg.Rows()*(rowOverheadBytes+keyBytes)
+}
+
+// fits reports whether more bytes can be added. An empty buffer accepts any amount.
+func (b *sortBuffer) fits(bytes int64) bool {
+	full := func(v *column.Vector) bool { return v.Entries() > column.MaxEntries }
+	return b.rows() == 0 || (b.size()+bytes <= b.limit && !slices.ContainsFunc(b.vectors, full))
+}
+
+// reserve allocates memory for the next rows and for as many of the remaining rows as will fit,
+// assuming that they resemble the buffered rows.
+func (b *sortBuffer) reserve(next, remaining int64) {
+	rows := float64(b.rows())
+	if rows == 0 {
+		return
+	}
+
+	final := min(1+float64(remaining)/rows, float64(b.limit)/float64(b.size()))
+	growth := column.Growth{Next: min(final, 1+float64(next)/rows), Final: spareCapacity * final}
+	for _, v := range b.vectors {
+		v.Reserve(growth)
+	}
+	b.numbers = column.Reserve(b.numbers, growth)
+	b.keys.Bytes, b.keys.Ends = column.Reserve(b.keys.Bytes, growth), column.Reserve(b.keys.Ends, growth)
+}
+
+// reset removes all rows. It keeps their memory, unless columns took turns being large.
+func (b *sortBuffer) reset() {
+	capacity := int64(cap(b.numbers)*rowOverheadBytes + cap(b.keys.Bytes))
+	for _, v := range b.vectors {
+		capacity += v.Capacity()
+		v.Reset()
+	}
+	b.numbers = b.numbers[:0]
+	b.keys.Reset()
+
+	if capacity > b.limit+b.limit/4 {
+		for _, v := range b.vectors {
+			v.Release()
+		}
+		b.numbers, b.keys = nil, rowsort.Keys{}
+	}
+}
+
+// decode appends each column's inputs and computes the new keys. The caller has already appended
+// the row numbers.
+func (b *sortBuffer) decode(ctx context.Context, o column.Options, inputs func(column int) ([]column.Input, error)) error {
+	// Estimates can be far too low, for example for values with long common prefixes.
+	var room atomic.Int64 // shared by all columns
+	room.Store(b.limit + 2*b.batchBytes - b.size())
+
+	err := b.decoding.run(ctx, func(i int) error {
+		parts, err := inputs(i)
+		if err != nil {
+			return err
+		}
+		for _, in := range parts {
+			before := b.vectors[i].Size()
+			if err := b.vectors[i].Append(in, o, before+room.Load()); err != nil {
+				return err
+			}
+			room.Add(before - b.vectors[i].Size())
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return b.computeKeys(ctx, room.Load())
+}
+
+// computeKeys adds the missing keys, which may take up to maxBytes.
+func (b *sortBuffer) computeKeys(ctx context.Context, maxBytes int64) error {
+	first := len(b.keys.Ends)
+	rows := len(b.numbers) - first
+
+	// Workers share the limit, because long keys may be adjacent. They report in steps to avoid contention.
+	var used atomic.Int64
+	step := maxBytes / int64(8*b.workers)
+	err := forEach(ctx, b.workers, b.workers, func(worker int) error {
+		keys, encode := b.newKeys[worker], b.keyEncoder(b.order, b.vectors)
+		keys.Reset()
+		var reported int64
+		for row, end := first+rows*worker/b.workers, first+rows*(worker+1)/b.workers; row < end; row++ {
+			keys.Add(encode, row)
+			if added := int64(len(keys.Bytes)) - reported; added > step {
+				if used.Add(added) > maxBytes {
+					return column.ErrTooLarge
+				}
+				reported += added
+			}
+		}
+		b.newKeys[worker] = keys
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+
+	for _, keys := range b.newKeys {
+		b.keys.AddAll(keys)
+	}
+	return nil
+}
+
+// keyEncoder returns an Encoder for the sort keys of the rows in vectors.
+func (b *sortBuffer) keyEncoder(order rowsort.Order, vectors []*column.Vector) rowsort.Encoder {
+	return order.PlainEncoder(func(fieldID int) rowsort.PlainColumn {
+		i := b.keyColumns[fieldID]
+		return rowsort.PlainColumn{Value: vectors[i].Value, BigEndian: b.columns[i].Descriptor.Type == parquet.FixedLenByteArray}
+	})
+}
+
+// take returns as many of the given rows as fit in maxBytes, starting with the first and including
+// at least that one. The result is valid until the next call.
+func (b *sortBuffer) take(ctx context.Context, rows []uint32, maxBytes int64) (*Batch, error) {
+	rowBytes := cmp.Or(b.batchRowBytes, b.size()/b.rows())
+	for {
+		// Aim below the limit, so that similar rows fit at the first attempt.
+		if int64(len(rows))*rowBytes > maxBytes {
+			rows = rows[:max(1, maxBytes/rowBytes*9/10)]
+		}
+
+		var size atomic.Int64
+		if err := b.taking.run(ctx, func(i int) error {
+			b.vectors[i].Take(b.batch.Columns[i], rows)
+			size.Add(b.batch.Columns[i].ExpandedSize())
+			return nil
+		}); err != nil {
+			return nil, err
+		}
+
+		rowBytes = size.Load()/int64(len(rows)) + rowOverheadBytes
+		if len(rows) == 1 || int64(len(rows))*rowBytes <= maxBytes {
+			break
+		}
+	}
+
+	b.batchRowBytes, b.batch.InputRows = rowBytes, b.batch.InputRows[:0]
+	for _, row := range rows {
+		b.batch.InputRows = append(b.batch.InputRows, b.numbers[row])
+	}
+	return &b.batch, nil
+}

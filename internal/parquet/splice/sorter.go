@@ -1,0 +1,203 @@
+package splice
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"compactor/internal/parquet/column"
+	"compactor/internal/parquet/rowsort"
+	"compactor/internal/parquet/schema"
+)
+
+// ErrMisordered reports that sorting lost, repeated or misplaced a row.
+var ErrMisordered = errors.New("sorted rows are inconsistent")
+
+const (
+	// bufferPercent is the part of a sort's memory that buffers rows. The rest is for spare
+	// capacity, the rows being decoded or encoded, and the index of spilled blocks.
+	bufferPercent = 70
+	// batchPercent is the part that the rows being decoded or encoded may take.
+	batchPercent = 10
+	// maxBatchBytes limits these rows however much memory there is.
+	maxBatchBytes = 256 << 20
+)
+
+// SortOptions configures a Sorter.
+type SortOptions struct {
+	Order rowsort.Order
+	// Rows is the expected number of rows. It only guides allocation.
+	Rows int64
+	// Memory is the budget in bytes, including the encoding of a Batch but not loaded inputs.
+	Memory int64
+	// CreateSpillFile is called at most once, when the rows exceed the budget.
+	CreateSpillFile func() (rowsort.File, error)
+}
+
+// Sorter is a stable sort of row groups. It computes a permutation from the key columns and applies
+// it to the slots of each column, so it never assembles rows or expands dictionaries. Rows that do
+// not fit in memory are spilled as sorted runs and merged.
+//
+// A Sorter is not safe for concurrent use. After an error, only Close may be called.
+type Sorter struct {
+	schema *schema.Schema
+	opts   Options
+	sort   SortOptions
+	buffer *sortBuffer
+	spill  *spillFile // nil while all rows fit
+	rows   int64
+}
+
+// NewSorter returns a Sorter for rows with the output schema s. The caller must close it.
+func NewSorter(s *schema.Schema, o Options, sort SortOptions) (*Sorter, error) {
+	buffer, err := newSortBuffer(s.Columns(), sort, max(1, o.Workers))
+	if err != nil {
+		return nil, err
+	}
+	return &Sorter{schema: s, opts: o, sort: sort, buffer: buffer}, nil
+}
+
+// Rows returns the number of rows added so far.
+func (s *Sorter) Rows() int64 { return s.rows }
+
+// Add decodes loaded row groups. It keeps no reference to them. Errors are as for
+// Writer.WriteRowGroup, or wrap ErrSpill.
+func (s *Sorter) Add(ctx context.Context, rowGroups []RowGroup) error {
+	var batch []RowGroup
+	var size int64
+	for _, rg := range rowGroups {
+		for _, part := range rg.Split(1 + s.buffer.estimate(rg)/s.buffer.batchBytes) {
+			partSize := s.buffer.estimate(part)
+			if size+partSize > s.buffer.batchBytes {
+				if err := s.addBatch(ctx, batch, size); err != nil {
+					return err
+				}
+				batch, size = nil, 0
+			}
+			batch, size = append(batch, part), size+partSize
+		}
+	}
+	return s.addBatch(ctx, batch, size)
+}
+
+// addBatch buffers row groups of the given estimated size, after spilling if they would not fit.
+func (s *Sorter) addBatch(ctx context.Context, rowGroups []RowGroup, size int64) error {
+	if len(rowGroups) == 0 {
+		return nil
+	}
+	origins, err := columnOrigins(s.schema, rowGroups)
+	if err != nil {
+		return err
+	}
+	if !s.buffer.fits(size) {
+		if err := s.spillRun(ctx); err != nil {
+			return err
+		}
+	}
+
+	rows := totalRows(rowGroups)
+	s.buffer.reserve(rows, s.sort.Rows-s.rows)
+	for range rows {
+		s.buffer.numbers = append(s.buffer.numbers, s.rows)
+		s.rows++
+	}
+	return s.buffer.decode(ctx, s.opts.Column, func(i int) ([]column.Input, error) {
+		return columnInputs(s.schema.Columns()[i], rowGroups, origins[i], s.opts.Column)
+	})
+}
+
+// Sort passes all rows to write, in order, in batches. Before each batch it calls batchRows with
+// the number of rows that are ready, to get the preferred size. Memory may force a smaller batch.
+//
+// Sort checks its own result: it recomputes the keys of each batch, except for a curve, and
+// verifies that every row appears once. Otherwise the error wraps ErrMisordered.
+func (s *Sorter) Sort(ctx context.Context, batchRows func(ready int64) int64, write func(*Batch) error) error {
+	// Files record their sort order, and readers may rely on it. They record no curve.
+	promised := s.sort.Order
+	if i := slices.IndexFunc(promised.Keys, func(k rowsort.Key) bool { return k.Curve != nil }); i >= 0 {
+		promised.Keys = promised.Keys[:i]
+	}
+
+	check := sortCheck{seen: column.NewRowSet(s.rows)}
+	emit := func(rows []uint32) error {
+		for len(rows) > 0 {
+			n := min(max(1, batchRows(int64(len(rows)))), int64(len(rows)))
+			batch, err := s.buffer.take(ctx, rows[:n], s.buffer.batchBytes)
+			if err != nil {
+				return err
+			}
+			rows = rows[batch.Rows():]
+
+			checked := make(chan error)
+			go func() { checked <- check.add(batch, s.buffer.keyEncoder(promised, batch.Columns)) }()
+			writeErr := write(batch)
+			if err := errors.Join(<-checked, writeErr); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+
+	var err error
+	if s.spill == nil {
+		err = emit(s.buffer.keys.SortedRows())
+	} else if err = s.spillRun(ctx); err == nil {
+		err = s.merge(ctx, emit)
+	}
+	if err == nil && check.rows != s.rows {
+		err = fmt.Errorf("%w: %d rows in, %d rows out", ErrMisordered, s.rows, check.rows)
+	}
+	return err
+}
+
+// Spilled returns how much was written to the spill file.
+func (s *Sorter) Spilled() rowsort.SpillStats {
+	if s.spill == nil {
+		return rowsort.SpillStats{}
+	}
+	return rowsort.SpillStats{Runs: s.spill.runs, Bytes: s.spill.size}
+}
+
+// Close deletes the spill file, if any.
+func (s *Sorter) Close() error {
+	if s.spill == nil {
+		return nil
+	}
+	return spillError(s.spill.file.Close())
+}
+
+// Batch holds consecutive rows of a sort's output. It is valid only during the call that receives
+// it, and must not be modified.
+type Batch struct {
+	Columns []*column.Vector
+	// InputRows holds the position of each row among the rows that were added.
+	InputRows []int64
+}
+
+// Rows returns the number of rows.
+func (b *Batch) Rows() int64 { return int64(len(b.InputRows)) }
+
+// sortCheck verifies the output of a sort.
+type sortCheck struct {
+	seen          column.RowSet
+	rows          int64
+	key, previous []byte
+}
+
+func (c *sortCheck) add(batch *Batch, encodeKey rowsort.Encoder) error {
+	for i, number := range batch.InputRows {
+		if c.seen.Has(number) {
+			return fmt.Errorf("%w: input row %d appears twice", ErrMisordered, number)
+		}
+		c.seen.Add(number)
+
+		c.previous, c.key = c.key, encodeKey(c.previous[:0], i)
+		if bytes.Compare(c.previous, c.key) > 0 {
+			return fmt.Errorf("%w: row %d of the outputs is out of order", ErrMisordered, c.rows)
+		}
+		c.rows++
+	}
+	return nil
+}
