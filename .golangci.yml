@@ -80,7 +80,7 @@ linters:
             - pkg: compactor/internal/parquet/schema
               desc: splice/parquet is the only shared part of the splice engine
         deletefile:
-          files: ["**/internal/deletefile/**", "**/internal/parquet/rowsort/**", "!$test"]
+          files: ["**/internal/iceberg/deletefile/**", "**/internal/parquet/rowsort/**", "!$test"]
           deny:
             - pkg: compactor/pkg/rewrite
               desc: the planner and the rewriter depend on these packages

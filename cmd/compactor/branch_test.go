@@ -7,7 +7,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/branchview"
+	"compactor/internal/iceberg/branchview"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 )

@@ -16,10 +16,10 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"compactor/internal/check"
+	"compactor/internal/iceberg/tablename"
 	"compactor/internal/inspect"
 	"compactor/internal/metrics"
 	"compactor/internal/redact"
-	"compactor/internal/tablename"
 	"compactor/internal/version"
 	"compactor/pkg/maintenance"
 )

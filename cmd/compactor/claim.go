@@ -8,7 +8,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/urfave/cli/v2"
 
-	"compactor/internal/tablename"
+	"compactor/internal/iceberg/tablename"
 	"compactor/pkg/claim"
 )
 

@@ -11,8 +11,8 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/urfave/cli/v2"
 
+	"compactor/internal/iceberg/tablename"
 	"compactor/internal/redact"
-	"compactor/internal/tablename"
 	"compactor/pkg/maintenance"
 )
 

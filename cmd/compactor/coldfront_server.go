@@ -11,7 +11,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"compactor/internal/config"
-	"compactor/internal/tablename"
+	"compactor/internal/iceberg/tablename"
 	"compactor/pkg/claim"
 )
 

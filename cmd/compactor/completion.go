@@ -13,7 +13,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"compactor/internal/config"
-	"compactor/internal/tablename"
+	"compactor/internal/iceberg/tablename"
 )
 
 // completionTimeout limits how long completion waits for the catalog to list tables. The variable

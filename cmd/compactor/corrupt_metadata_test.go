@@ -17,7 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/catalog"
-	"compactor/internal/manifest"
+	"compactor/internal/iceberg/manifest"
 	"compactor/internal/store"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"

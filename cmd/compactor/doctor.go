@@ -15,9 +15,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"compactor/internal/config"
+	"compactor/internal/iceberg/tablename"
 	"compactor/internal/redact"
 	"compactor/internal/store"
-	"compactor/internal/tablename"
 	"compactor/internal/textfmt"
 	"compactor/internal/version"
 	"compactor/pkg/claim"

@@ -8,7 +8,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/rs/zerolog"
 
-	"compactor/internal/manifest"
+	"compactor/internal/iceberg/manifest"
 	"compactor/internal/parallel"
 	"compactor/internal/store"
 	"compactor/pkg/maintenance"

@@ -17,10 +17,10 @@ import (
 
 	"compactor/internal/check"
 	"compactor/internal/config"
+	"compactor/internal/iceberg/tablename"
 	"compactor/internal/inspect"
 	"compactor/internal/redact"
 	"compactor/internal/store"
-	"compactor/internal/tablename"
 	"compactor/internal/textfmt"
 	"compactor/internal/version"
 	"compactor/pkg/maintenance"

@@ -8,8 +8,8 @@ import (
 	"io"
 	"time"
 
+	"compactor/internal/iceberg/tablename"
 	"compactor/internal/redact"
-	"compactor/internal/tablename"
 )
 
 // clearScreen clears a terminal and its scrollback, and moves the cursor to the top.

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"os"
 
-	"compactor/internal/tablename"
+	"compactor/internal/iceberg/tablename"
 )
 
 func main() {

@@ -14,11 +14,11 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"compactor/internal/config"
+	"compactor/internal/iceberg/tablename"
 	"compactor/internal/parquet/rowsort"
 	"compactor/internal/progress"
 	"compactor/internal/statistics"
 	"compactor/internal/store"
-	"compactor/internal/tablename"
 	"compactor/internal/textfmt"
 	"compactor/pkg/maintenance"
 	"compactor/pkg/rewrite/plan"

@@ -9,8 +9,8 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/catalog"
+	"compactor/internal/iceberg/tablename"
 	"compactor/internal/progress"
-	"compactor/internal/tablename"
 	"compactor/pkg/claim"
 	"compactor/pkg/maintenance"
 )

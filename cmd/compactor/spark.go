@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"compactor/internal/branchview"
+	"compactor/internal/iceberg/branchview"
 	"compactor/internal/spark"
 	"compactor/pkg/maintenance"
 	"compactor/pkg/rewrite/plan"

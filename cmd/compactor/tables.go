@@ -12,7 +12,7 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/config"
-	"compactor/internal/tablename"
+	"compactor/internal/iceberg/tablename"
 	"compactor/pkg/maintenance"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"compactor/internal/tablename"
+	"compactor/internal/iceberg/tablename"
 )
 
 // onUsageError rewrites a flag parsing error for users. urfave/cli's messages mention Go

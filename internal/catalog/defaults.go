@@ -7,7 +7,7 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/metadatajson"
+	"compactor/internal/iceberg/metadatajson"
 )
 
 // WithColumnDefaults returns the metadata of a table that was loaded from its metadata file, with exact,

@@ -16,8 +16,8 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/dustin/go-humanize/english"
 
+	"compactor/internal/iceberg/tablename"
 	"compactor/internal/redact"
-	"compactor/internal/tablename"
 )
 
 // annotateError adds a hint to err and redacts secrets. If ctx is done, the result also wraps its

@@ -18,7 +18,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/klauspost/compress/zstd"
 
-	"compactor/internal/metadatajson"
+	"compactor/internal/iceberg/metadatajson"
 	"compactor/internal/store"
 )
 

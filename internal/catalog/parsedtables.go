@@ -8,7 +8,7 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/tablename"
+	"compactor/internal/iceberg/tablename"
 )
 
 // From either of these sizes, parsing a metadata file takes longer than an extra request to a metastore.

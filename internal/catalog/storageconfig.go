@@ -15,8 +15,8 @@ import (
 	icebergio "github.com/apache/iceberg-go/io"
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/iceberg/tablename"
 	"compactor/internal/store"
-	"compactor/internal/tablename"
 )
 
 // iceberg-go merges table properties into the configuration of a table's FileIO, which would let the

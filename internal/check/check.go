@@ -16,11 +16,11 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/branchview"
 	"compactor/internal/catalog"
-	"compactor/internal/manifest"
+	"compactor/internal/iceberg/branchview"
+	"compactor/internal/iceberg/manifest"
+	"compactor/internal/iceberg/tablename"
 	"compactor/internal/store"
-	"compactor/internal/tablename"
 	"compactor/internal/textfmt"
 )
 

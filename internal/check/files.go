@@ -15,7 +15,7 @@ import (
 	"github.com/zeebo/xxh3"
 	"golang.org/x/sync/errgroup"
 
-	"compactor/internal/manifest"
+	"compactor/internal/iceberg/manifest"
 	"compactor/internal/parallel"
 	"compactor/internal/store"
 	"compactor/pkg/rewrite/plan"

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"compactor/internal/datafile"
-	"compactor/internal/manifest"
+	"compactor/internal/iceberg/manifest"
 	"compactor/internal/parquet"
 )
 

@@ -8,8 +8,8 @@ import (
 
 	"github.com/apache/iceberg-go"
 
-	"compactor/internal/deletefile"
-	"compactor/internal/manifest"
+	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/iceberg/manifest"
 	"compactor/internal/parquet/splice"
 )
 

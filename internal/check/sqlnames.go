@@ -4,7 +4,7 @@ import (
 	"regexp"
 	"strings"
 
-	"compactor/internal/tablename"
+	"compactor/internal/iceberg/tablename"
 )
 
 var plainIdentifier = regexp.MustCompile(`^[A-Za-z_]\w*$`)

@@ -12,7 +12,7 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/metadatajson"
+	"compactor/internal/iceberg/metadatajson"
 )
 
 // fileSchema is the schema of a Parquet file, resolved to Iceberg fields.

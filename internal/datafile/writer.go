@@ -14,8 +14,8 @@ import (
 	iceio "github.com/apache/iceberg-go/io"
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/manifest"
-	"compactor/internal/metadatajson"
+	"compactor/internal/iceberg/manifest"
+	"compactor/internal/iceberg/metadatajson"
 	"compactor/pkg/rewrite/plan"
 )
 

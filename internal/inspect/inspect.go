@@ -20,8 +20,8 @@ import (
 	iceio "github.com/apache/iceberg-go/io"
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/branchview"
-	"compactor/internal/manifest"
+	"compactor/internal/iceberg/branchview"
+	"compactor/internal/iceberg/manifest"
 	"compactor/internal/parquet/rowsort"
 	"compactor/pkg/rewrite/plan"
 )

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"compactor/internal/tablename"
+	"compactor/internal/iceberg/tablename"
 )
 
 // Ranked returns a copy of tables sorted by bytes in small files, largest first.

@@ -9,7 +9,7 @@ import (
 	"github.com/apache/iceberg-go"
 
 	"compactor/internal/check"
-	"compactor/internal/deletefile"
+	"compactor/internal/iceberg/deletefile"
 )
 
 // correction holds the true values of an entry's wrong fields.

@@ -9,8 +9,8 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/check"
-	"compactor/internal/deletefile"
-	"compactor/internal/manifest"
+	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/iceberg/manifest"
 )
 
 // fileID identifies a file, or a deletion vector in a Puffin file.

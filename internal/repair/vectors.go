@@ -9,7 +9,7 @@ import (
 	"github.com/apache/iceberg-go/table/dv"
 	"github.com/google/uuid"
 
-	"compactor/internal/manifest"
+	"compactor/internal/iceberg/manifest"
 )
 
 // writeVectors writes the merged deletion vectors. Each takes the place of its newest input.

@@ -18,7 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/catalog"
-	"compactor/internal/manifest"
+	"compactor/internal/iceberg/manifest"
 	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"

@@ -13,7 +13,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/datafile"
-	"compactor/internal/manifest"
+	"compactor/internal/iceberg/manifest"
 	"compactor/internal/recorder"
 	"compactor/pkg/rewrite"
 	"compactor/pkg/rewrite/plan"

@@ -9,7 +9,7 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/branchview"
+	"compactor/internal/iceberg/branchview"
 )
 
 // Flink's ConvertEqualityDeletes task (Iceberg 1.12) replays the snapshots of a staging branch, one by

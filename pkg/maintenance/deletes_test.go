@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/branchview"
+	"compactor/internal/iceberg/branchview"
 	"compactor/internal/testing/tabletest"
 )
 

@@ -7,7 +7,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/check"
-	"compactor/internal/manifest"
+	"compactor/internal/iceberg/manifest"
 )
 
 // auditHeads returns ErrIntegrity if a ref that outlives plan has provably lost manifests. Only older

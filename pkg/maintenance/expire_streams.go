@@ -9,7 +9,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/dustin/go-humanize/english"
 
-	"compactor/internal/manifest"
+	"compactor/internal/iceberg/manifest"
 )
 
 const streamOverrideHint = "to override, lower expire.stream_max_age (--stream-max-age; 0s disables the protection)"

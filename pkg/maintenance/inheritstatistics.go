@@ -9,8 +9,8 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/branchview"
 	"compactor/internal/catalog"
+	"compactor/internal/iceberg/branchview"
 )
 
 // summaryStaleStatistics is the snapshot summary key that names an inherited Puffin file which was

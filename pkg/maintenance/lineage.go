@@ -16,7 +16,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/catalog"
-	"compactor/internal/metadatajson"
+	"compactor/internal/iceberg/metadatajson"
 	"compactor/internal/store"
 )
 

@@ -8,7 +8,7 @@ import (
 	"github.com/google/uuid"
 
 	"compactor/internal/catalog"
-	"compactor/internal/metadatajson"
+	"compactor/internal/iceberg/metadatajson"
 )
 
 // defaultMetadataReads is how many metadata files of unknown size are read concurrently. Each can

@@ -9,7 +9,7 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/branchview"
+	"compactor/internal/iceberg/branchview"
 )
 
 // OnBranch returns a view of tbl whose current snapshot is the head of the named branch. An empty name

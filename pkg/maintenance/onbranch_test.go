@@ -11,8 +11,8 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/branchview"
-	"compactor/internal/manifest"
+	"compactor/internal/iceberg/branchview"
+	"compactor/internal/iceberg/manifest"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 	"compactor/pkg/rewrite"

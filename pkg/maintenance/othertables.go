@@ -14,7 +14,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/catalog"
-	"compactor/internal/metadatajson"
+	"compactor/internal/iceberg/metadatajson"
 	"compactor/internal/parallel"
 	"compactor/internal/store"
 )

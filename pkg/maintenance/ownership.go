@@ -19,7 +19,7 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/check"
-	"compactor/internal/manifest"
+	"compactor/internal/iceberg/manifest"
 	"compactor/internal/store"
 )
 

@@ -9,8 +9,8 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/branchview"
 	"compactor/internal/check"
+	"compactor/internal/iceberg/branchview"
 	"compactor/internal/repair"
 )
 

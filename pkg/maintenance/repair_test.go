@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/check"
-	"compactor/internal/manifest"
+	"compactor/internal/iceberg/manifest"
 	"compactor/internal/testing/checktest"
 	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"

@@ -11,8 +11,8 @@ import (
 
 	"github.com/dustin/go-humanize"
 
+	"compactor/internal/iceberg/tablename"
 	"compactor/internal/redact"
-	"compactor/internal/tablename"
 	"compactor/internal/textfmt"
 )
 

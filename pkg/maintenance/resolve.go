@@ -10,8 +10,8 @@ import (
 
 	icebergcatalog "github.com/apache/iceberg-go/catalog"
 
-	"compactor/internal/branchview"
 	"compactor/internal/catalog"
+	"compactor/internal/iceberg/branchview"
 )
 
 // Bounds of the exponential backoff between reloads in resolve.

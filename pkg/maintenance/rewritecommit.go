@@ -9,7 +9,7 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/manifest"
+	"compactor/internal/iceberg/manifest"
 	"compactor/pkg/rewrite"
 	"compactor/pkg/rewrite/plan"
 )

@@ -5,7 +5,7 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/manifest"
+	"compactor/internal/iceberg/manifest"
 )
 
 // snapshotChange is a change that adds one snapshot to a branch. Compaction and manifest rewrites use it.

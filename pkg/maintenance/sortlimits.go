@@ -9,7 +9,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/dustin/go-humanize/english"
 
-	"compactor/internal/branchview"
+	"compactor/internal/iceberg/branchview"
 	"compactor/pkg/rewrite/plan"
 )
 

@@ -16,10 +16,10 @@ import (
 	"github.com/dustin/go-humanize/english"
 	"github.com/google/uuid"
 
-	"compactor/internal/branchview"
 	"compactor/internal/catalog"
 	"compactor/internal/datafile"
-	"compactor/internal/manifest"
+	"compactor/internal/iceberg/branchview"
+	"compactor/internal/iceberg/manifest"
 	"compactor/internal/statistics"
 )
 

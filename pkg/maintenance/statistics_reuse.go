@@ -12,8 +12,8 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/branchview"
-	"compactor/internal/manifest"
+	"compactor/internal/iceberg/branchview"
+	"compactor/internal/iceberg/manifest"
 	"compactor/internal/statistics"
 )
 

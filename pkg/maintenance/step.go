@@ -8,10 +8,10 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/branchview"
 	"compactor/internal/catalog"
 	"compactor/internal/check"
-	"compactor/internal/tablename"
+	"compactor/internal/iceberg/branchview"
+	"compactor/internal/iceberg/tablename"
 )
 
 // step holds the state that all maintenance steps have in common, and runs their rounds.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/branchview"
+	"compactor/internal/iceberg/branchview"
 	"compactor/pkg/rewrite/plan"
 )
 

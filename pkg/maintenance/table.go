@@ -5,7 +5,7 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/tablename"
+	"compactor/internal/iceberg/tablename"
 )
 
 func tableName(tbl *table.Table) string         { return identString(tbl.Identifier()) }

@@ -19,9 +19,9 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"golang.org/x/sync/errgroup"
 
-	"compactor/internal/branchview"
 	"compactor/internal/catalog"
-	"compactor/internal/manifest"
+	"compactor/internal/iceberg/branchview"
+	"compactor/internal/iceberg/manifest"
 	"compactor/pkg/rewrite"
 	"compactor/pkg/rewrite/plan"
 )

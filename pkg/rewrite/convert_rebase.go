@@ -7,8 +7,8 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/branchview"
-	"compactor/internal/deletefile"
+	"compactor/internal/iceberg/branchview"
+	"compactor/internal/iceberg/deletefile"
 	"compactor/pkg/rewrite/plan"
 )
 

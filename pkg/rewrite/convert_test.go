@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/datafile"
-	"compactor/internal/deletefile"
+	"compactor/internal/iceberg/deletefile"
 	"compactor/pkg/rewrite/plan"
 )
 

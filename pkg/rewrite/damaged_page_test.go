@@ -17,7 +17,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/manifest"
+	"compactor/internal/iceberg/manifest"
 	spliceparquet "compactor/internal/parquet"
 	"compactor/internal/testing/rewritetest"
 	"compactor/pkg/rewrite/plan"

@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/datafile"
-	"compactor/internal/manifest"
+	"compactor/internal/iceberg/manifest"
 	"compactor/internal/testing/testenv"
 	"compactor/pkg/rewrite/plan"
 )

@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/manifest"
+	"compactor/internal/iceberg/manifest"
 	"compactor/internal/testing/testenv"
 	"compactor/pkg/rewrite/plan"
 )

@@ -12,7 +12,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"compactor/internal/datafile"
-	"compactor/internal/deletefile"
+	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/parallel"
 	"compactor/pkg/rewrite/plan"
 )

@@ -25,7 +25,7 @@ import (
 	"github.com/zeebo/xxh3"
 	"go.uber.org/goleak"
 
-	"compactor/internal/manifest"
+	"compactor/internal/iceberg/manifest"
 	"compactor/pkg/rewrite/plan"
 )
 

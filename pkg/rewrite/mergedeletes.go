@@ -14,7 +14,7 @@ import (
 	"github.com/google/uuid"
 
 	"compactor/internal/datafile"
-	"compactor/internal/deletefile"
+	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/parallel"
 	"compactor/internal/recorder"
 	"compactor/pkg/rewrite/plan"

@@ -8,7 +8,7 @@ import (
 
 	iceio "github.com/apache/iceberg-go/io"
 
-	"compactor/internal/deletefile"
+	"compactor/internal/iceberg/deletefile"
 	"compactor/pkg/rewrite/plan"
 )
 

@@ -11,8 +11,8 @@ import (
 	"github.com/apache/iceberg-go/table/dv"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/deletefile"
-	"compactor/internal/manifest"
+	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/iceberg/manifest"
 	"compactor/internal/testing/testenv"
 	"compactor/pkg/rewrite/plan"
 )

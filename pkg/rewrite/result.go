@@ -6,7 +6,7 @@ import (
 	"github.com/apache/iceberg-go"
 
 	"compactor/internal/datafile"
-	"compactor/internal/deletefile"
+	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/readahead"
 	"compactor/pkg/rewrite/plan"
 )

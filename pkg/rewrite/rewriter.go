@@ -16,10 +16,10 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"compactor/internal/datafile"
+	"compactor/internal/iceberg/tablename"
 	"compactor/internal/parquet/column"
 	"compactor/internal/parquet/splice"
 	"compactor/internal/recorder"
-	"compactor/internal/tablename"
 	"compactor/pkg/rewrite/plan"
 )
 

@@ -21,8 +21,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"compactor/internal/datafile"
-	"compactor/internal/deletefile"
-	"compactor/internal/metadatajson"
+	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/iceberg/metadatajson"
 	"compactor/internal/parquet"
 	"compactor/internal/parquet/column"
 	"compactor/internal/parquet/rowsort"

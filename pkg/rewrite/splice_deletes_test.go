@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/datafile"
-	"compactor/internal/deletefile"
+	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/testing/rewritetest"
 	"compactor/internal/testing/testenv"
 	"compactor/pkg/rewrite/plan"

@@ -12,7 +12,7 @@ import (
 	iceio "github.com/apache/iceberg-go/io"
 	"golang.org/x/sync/semaphore"
 
-	"compactor/internal/deletefile"
+	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/parquet"
 	"compactor/internal/parquet/schema"
 	"compactor/internal/parquet/splice"

@@ -11,7 +11,7 @@ import (
 	"github.com/apache/iceberg-go"
 	iceio "github.com/apache/iceberg-go/io"
 
-	"compactor/internal/manifest"
+	"compactor/internal/iceberg/manifest"
 	"compactor/internal/parallel"
 	"compactor/pkg/rewrite/plan"
 )

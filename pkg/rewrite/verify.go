@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"compactor/internal/datafile"
-	"compactor/internal/deletefile"
+	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/parallel"
 	"compactor/internal/parquet/rowsort"
 	"compactor/pkg/rewrite/plan"

@@ -24,8 +24,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/avro/ocf"
 
-	"compactor/internal/avrofile"
-	"compactor/internal/manifest"
+	"compactor/internal/iceberg/avrofile"
+	"compactor/internal/iceberg/manifest"
 	"compactor/internal/store"
 )
 

@@ -17,7 +17,7 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/check"
-	"compactor/internal/manifest"
+	"compactor/internal/iceberg/manifest"
 )
 
 // Corruption is one way to break a table, and the error finding that it must cause.

@@ -69,7 +69,7 @@ var commitGuards = []guard{
 	},
 	{
 		name:        "a Puffin file with live vectors gets no DELETED entry",
-		file:        "internal/manifest/puffin.go",
+		file:        "internal/iceberg/manifest/puffin.go",
 		snippet:     "c.deadPuffins[id] = n == 0",
 		replacement: "c.deadPuffins[id] = n >= 0",
 		test:        "TestCommit_MarksPuffinFileDeletedWithLastVector",

@@ -35,7 +35,7 @@ var rewriteGuards = []guard{
 	},
 	{
 		name:        "a manifest's file counts match the manifest list",
-		file:        "internal/manifest/read.go",
+		file:        "internal/iceberg/manifest/read.go",
 		snippet:     "if hasCounts && (added",
 		replacement: "if false && hasCounts && (added",
 		test:        "TestReader_ChecksFileCounts",

@@ -17,7 +17,7 @@ import (
 	icebergtable "github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/manifest"
+	"compactor/internal/iceberg/manifest"
 )
 
 // upsert commits rows and deletes older rows that have the same id in the same partition.

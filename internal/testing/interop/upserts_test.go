@@ -19,8 +19,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/catalog"
-	"compactor/internal/deletefile"
-	"compactor/internal/manifest"
+	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/iceberg/manifest"
 	"compactor/internal/testing/tabletest"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/branchview"
+	"compactor/internal/iceberg/branchview"
 )
 
 // isActive reports whether g's partition was written to too recently to be compacted.

@@ -6,8 +6,8 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/branchview"
-	"compactor/internal/manifest"
+	"compactor/internal/iceberg/branchview"
+	"compactor/internal/iceberg/manifest"
 )
 
 // Coverage tracks a conversion of equality deletes across commits and batches. A data file is covered

@@ -7,7 +7,7 @@ import (
 
 	iceio "github.com/apache/iceberg-go/io"
 
-	"compactor/internal/deletefile"
+	"compactor/internal/iceberg/deletefile"
 )
 
 // findCrossPartitionDeletes records the data files referenced by a position delete file of another partition.

@@ -9,7 +9,7 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/manifest"
+	"compactor/internal/iceberg/manifest"
 )
 
 // groupRecord starts an encoded group. An entryRecord for each delete file follows, and then a

@@ -10,7 +10,7 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/manifest"
+	"compactor/internal/iceberg/manifest"
 )
 
 // keyBounds describes a key column of a file. The zero value overlaps everything.

@@ -11,8 +11,8 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/deletefile"
-	"compactor/internal/manifest"
+	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/iceberg/manifest"
 	"compactor/internal/parquet/rowsort"
 )
 

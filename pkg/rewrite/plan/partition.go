@@ -13,8 +13,8 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/manifest"
-	"compactor/internal/tablename"
+	"compactor/internal/iceberg/manifest"
+	"compactor/internal/iceberg/tablename"
 )
 
 // PartitionKey encodes a partition tuple as a map key. Values are typed, so null differs from the

@@ -7,7 +7,7 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/manifest"
+	"compactor/internal/iceberg/manifest"
 )
 
 // findMatching evaluates Options.Where, and prunes the data manifests that their partition summaries

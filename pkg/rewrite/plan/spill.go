@@ -11,7 +11,7 @@ import (
 
 	"github.com/twmb/avro"
 
-	"compactor/internal/manifest"
+	"compactor/internal/iceberg/manifest"
 	"compactor/internal/parquet/rowsort"
 )
 

@@ -16,8 +16,8 @@ import (
 	"github.com/google/uuid"
 	"github.com/twmb/avro/ocf"
 
-	"compactor/internal/avrofile"
-	"compactor/internal/branchview"
+	"compactor/internal/iceberg/avrofile"
+	"compactor/internal/iceberg/branchview"
 )
 
 // Commit builds a snapshot on top of a table's current snapshot. Its Writers may be used

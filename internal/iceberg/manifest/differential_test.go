@@ -14,13 +14,13 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/avro"
 
-	"compactor/internal/avrofile"
+	"compactor/internal/iceberg/avrofile"
 )
 
 // recordedManifests returns the manifests of the recorded tables whose writers match a pattern.
 func recordedManifests(tb testing.TB, writers string) (samples []sampleManifest) {
 	tb.Helper()
-	archives, err := filepath.Glob(filepath.Join("..", "testing", "interop", "testdata", writers, "*.zip"))
+	archives, err := filepath.Glob(filepath.Join("..", "..", "testing", "interop", "testdata", writers, "*.zip"))
 	require.NoError(tb, err)
 
 	seen := map[string]bool{}

@@ -17,7 +17,7 @@ import (
 	"github.com/twmb/avro"
 	"github.com/twmb/avro/ocf"
 
-	"compactor/internal/avrofile"
+	"compactor/internal/iceberg/avrofile"
 )
 
 // iceberg-go rejects or misreads manifests that Iceberg Java accepts and that DuckDB and ClickHouse

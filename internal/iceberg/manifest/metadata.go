@@ -8,7 +8,7 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/branchview"
+	"compactor/internal/iceberg/branchview"
 )
 
 // ModifiedMetadata applies change to an in-memory copy of a table's metadata. The copy must not be

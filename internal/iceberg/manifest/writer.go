@@ -11,8 +11,8 @@ import (
 	icebergio "github.com/apache/iceberg-go/io"
 	"github.com/twmb/avro/ocf"
 
-	"compactor/internal/avrofile"
-	"compactor/internal/metadatajson"
+	"compactor/internal/iceberg/avrofile"
+	"compactor/internal/iceberg/metadatajson"
 )
 
 // Writer writes manifests for one partition spec and content type. It creates each manifest on the
