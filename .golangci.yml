@@ -46,12 +46,12 @@ linters:
               desc: claim is a standalone library and must not depend on Iceberg
             - pkg: compactor/internal
               desc: claim is a standalone library
-            - pkg: compactor/pkg/rewrite
+            - pkg: compactor/internal/engine
               desc: claim is a standalone library
             - pkg: compactor/pkg/maintenance
               desc: claim is a standalone library
         rewrite:
-          files: ["**/pkg/rewrite/**", "**/internal/{manifest,datafile,deletefile,rowsort,splice}/**", "!$test"]
+          files: ["**/internal/engine/**", "**/internal/{manifest,datafile,deletefile,rowsort,splice}/**", "!$test"]
           deny:
             - pkg: github.com/jackc/pgx
               desc: rewriting must not depend on PostgreSQL
@@ -60,18 +60,18 @@ linters:
             - pkg: compactor/pkg/maintenance
               desc: maintenance depends on rewrite
         plan:
-          files: ["**/pkg/rewrite/plan/**", "!$test"]
+          files: ["**/internal/planner/**", "!$test"]
           deny:
-            - pkg: compactor/pkg/rewrite$
+            - pkg: compactor/internal/engine$
               desc: rewrite depends on plan
-            - pkg: compactor/internal/datafile
+            - pkg: compactor/internal/engine/datafile
               desc: planning reads only manifests, never data files
             - pkg: compactor/internal/parquet/splice
               desc: a plan does not depend on the engine
         datafile:
-          files: ["**/internal/datafile/**", "!$test"]
+          files: ["**/internal/engine/datafile/**", "!$test"]
           deny:
-            - pkg: compactor/pkg/rewrite$
+            - pkg: compactor/internal/engine$
               desc: rewrite depends on datafile
             - pkg: compactor/internal/parquet/splice$
               desc: row-level I/O must not depend on the splice engine
@@ -82,9 +82,9 @@ linters:
         deletefile:
           files: ["**/internal/iceberg/deletefile/**", "**/internal/parquet/rowsort/**", "!$test"]
           deny:
-            - pkg: compactor/pkg/rewrite
+            - pkg: compactor/internal/engine
               desc: the planner and the rewriter depend on these packages
-            - pkg: compactor/internal/datafile
+            - pkg: compactor/internal/engine/datafile
               desc: the engines depend on these packages
             - pkg: compactor/internal/parquet/splice$
               desc: the engines depend on these packages
@@ -95,11 +95,11 @@ linters:
         splice:
           files: ["**/internal/parquet/splice/**", "!$test"]
           deny:
-            - pkg: compactor/pkg/rewrite$
+            - pkg: compactor/internal/engine$
               desc: rewrite depends on the splice engine
-            - pkg: compactor/pkg/rewrite/plan
+            - pkg: compactor/internal/planner
               desc: the splice engine must not depend on how its input is selected
-            - pkg: compactor/internal/datafile
+            - pkg: compactor/internal/engine/datafile
               desc: the splice engine works on pages, not rows
         splice-parts:
           files: ["**/internal/parquet/column/**", "**/internal/parquet/schema/**", "!$test"]

@@ -70,7 +70,7 @@ test-short: ## Run the tests that need only Go
 	go test -short ./...
 
 # The slowest packages come first, to keep all CPUs busy until the end.
-test_packages := ./cmd/compactor ./pkg/rewrite ./pkg/claim ./pkg/maintenance ./...
+test_packages := ./cmd/compactor ./internal/engine ./pkg/claim ./pkg/maintenance ./...
 
 test: ## Also test with PostgreSQL, MinIO and a REST catalog (needs no root)
 	@scripts/setup.sh test
@@ -114,7 +114,7 @@ interop: ## Test interoperability with real query and streaming engines
 	@scripts/setup.sh engines
 	@scripts/setup.sh streams
 	scripts/test.sh -tags interop,spark,engines -timeout 2h -v ./internal/testing/interop
-	scripts/test.sh -tags interop,spark -run '^TestCorpus' -v ./pkg/rewrite
+	scripts/test.sh -tags interop,spark -run '^TestCorpus' -v ./internal/engine
 
 coldfront: ## Test claims on existing ColdFront nodes (COLDFRONT_DSNS='URL URL')
 	go test -tags interop,coldfront -count 1 -run '^TestSignals_ColdFrontNodes$$' -v ./pkg/claim

@@ -9,10 +9,10 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"compactor/internal/engine"
 	"compactor/internal/redact"
 	"compactor/internal/store"
 	"compactor/internal/version"
-	"compactor/pkg/rewrite"
 )
 
 // environment holds the process's arguments, variables and streams, so that tests can replace them.
@@ -27,7 +27,7 @@ type environment struct {
 	now     func() time.Time // clock for --max-duration; nil means time.Now
 
 	// rewriteHook, if set, modifies the rewrite options. Tests use it to inject faults.
-	rewriteHook func(*rewrite.Options)
+	rewriteHook func(*engine.Options)
 }
 
 func (e environment) clock() func() time.Time {

@@ -18,11 +18,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/engine"
 	"compactor/internal/testing/rewritetest"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 	"compactor/pkg/claim"
-	"compactor/pkg/rewrite"
 )
 
 // benchRunTimeout limits a single compactor run. It allows for tables of many GiB.
@@ -60,7 +60,7 @@ func TestBenchHold(t *testing.T) {
 		{"half of each", slices.Concat(slices.Repeat([]int{32}, mb/64), slices.Repeat([]int{1}, mb/2))},
 	} {
 		t.Run(set.name, func(t *testing.T) {
-			runs := []claimHoldCase{{"general", rewrite.EngineGeneral, "never"}, {"splice", rewrite.EngineSplice, "never"}, {"splice, copied", rewrite.EngineSplice, "auto"}}
+			runs := []claimHoldCase{{"general", engine.EngineGeneral, "never"}, {"splice", engine.EngineSplice, "never"}, {"splice, copied", engine.EngineSplice, "auto"}}
 			fixtures := make([]*fixture, len(runs))
 			for i := range runs {
 				fixtures[i] = newFixture(t)
@@ -140,11 +140,11 @@ func (f *fixture) measureClaimHold(run claimHoldCase, files int) string {
 	f.t.Helper()
 	stop := f.contendForClaim()
 	started := time.Now()
-	engine := run.engine
-	if engine == rewrite.EngineSplice {
-		engine = rewrite.EngineAuto
+	engineName := run.engine
+	if engineName == engine.EngineSplice {
+		engineName = engine.EngineAuto
 	}
-	p := f.start(f.compactArgs("--engine", engine, "--server-side-copy", run.serverSideCopy, "--s3-endpoint", f.lake.S3Endpoint, "--catalog-uri", f.lake.CatalogURI)...)
+	p := f.start(f.compactArgs("--engine", engineName, "--server-side-copy", run.serverSideCopy, "--s3-endpoint", f.lake.S3Endpoint, "--catalog-uri", f.lake.CatalogURI)...)
 	r := p.result(benchRunTimeout)
 	total, waits := time.Since(started), stop()
 

@@ -12,10 +12,10 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"compactor/internal/config"
+	"compactor/internal/planner"
 	"compactor/internal/progress"
 	"compactor/pkg/claim"
 	"compactor/pkg/maintenance"
-	"compactor/pkg/rewrite/plan"
 )
 
 func compactCommand(env environment) *cli.Command {
@@ -82,7 +82,7 @@ func parseShard(c *cli.Context) (*maintenance.Shard, error) {
 }
 
 // compactPlanOptions returns the planner options from the table's policy and the flags.
-func compactPlanOptions(c *cli.Context, tgt target) plan.Options {
+func compactPlanOptions(c *cli.Context, tgt target) planner.Options {
 	o := planOptions(tgt.policy, tgt.session)
 	o.RewriteAll = boolFlag(c, "rewrite-all")
 	return o
@@ -117,9 +117,9 @@ func compactStep(c *cli.Context) (step, error) {
 		return step{}, usagef("--spark-command requires --spark-remote")
 	case onSpark && shard != nil:
 		return step{}, usagef("--spark-remote cannot be combined with --shard: Spark distributes the file groups")
-	case hasSortOrder && strategy == plan.StrategyBinpack:
+	case hasSortOrder && strategy == planner.StrategyBinpack:
 		return step{}, usagef("--sort-order %q cannot be combined with --strategy binpack, which does not reorder rows", sortBy)
-	case hasClusterBy && (hasSortOrder || strategy == plan.StrategyBinpack || strategy == plan.StrategySort):
+	case hasClusterBy && (hasSortOrder || strategy == planner.StrategyBinpack || strategy == planner.StrategySort):
 		return step{}, usagef("--cluster-by %q cannot be combined with --sort-order, --strategy binpack or --strategy sort", clusterBy)
 	}
 
@@ -164,9 +164,9 @@ func compactStep(c *cli.Context) (step, error) {
 const claimScopeCommit = "commit"
 
 // planOptions converts a policy to planner options.
-func planOptions(policy config.Policy, s *session) plan.Options {
+func planOptions(policy config.Policy, s *session) planner.Options {
 	p := policy.Compact
-	o := plan.Options{
+	o := planner.Options{
 		TargetFileSize: int64(p.TargetFileSize), MinFileSize: int64(p.MinFileSize), MaxFileSize: int64(p.MaxFileSize),
 		MinInputFiles: p.MinInputFiles, DeleteFileThreshold: p.DeleteFileThreshold,
 		DeleteRatioThreshold: p.DeleteRatioThreshold, MaxGroupBytes: int64(p.MaxFileGroupSize),

@@ -7,10 +7,10 @@ import (
 	"slices"
 	"syscall"
 
+	"compactor/internal/engine"
 	"compactor/pkg/claim"
 	"compactor/pkg/claim/bakery"
 	"compactor/pkg/maintenance"
-	"compactor/pkg/rewrite"
 )
 
 // exitRule maps a class of errors to an exit code. The first matching rule wins.
@@ -29,7 +29,7 @@ func matchesAny(targets ...error) func(error) bool {
 // exitRules defines the exit codes. The help and the command reference are generated from it.
 func exitRules() []exitRule {
 	return []exitRule{
-		{12, "halt: an integrity check failed and nothing was committed; investigate before retrying", matchesAny(maintenance.ErrIntegrity, rewrite.ErrIntegrity)},
+		{12, "halt: an integrity check failed and nothing was committed; investigate before retrying", matchesAny(maintenance.ErrIntegrity, engine.ErrIntegrity)},
 		{5, "ambiguous: the outcome of a commit is unknown; no files were deleted", matchesAny(maintenance.ErrAmbiguous)},
 		{4, "conflict: a writer without the claim committed first, and retries ran out or are disabled", matchesAny(maintenance.ErrConflict)},
 		{11, "lost: the claim was lost; the current round was not committed", matchesAny(maintenance.ErrClaimLost, claim.ErrLost)},

@@ -21,13 +21,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/catalog"
+	"compactor/internal/engine"
+	"compactor/internal/planner"
 	"compactor/internal/store"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 	"compactor/pkg/claim"
 	"compactor/pkg/maintenance"
-	"compactor/pkg/rewrite"
-	"compactor/pkg/rewrite/plan"
 )
 
 // fixture is a table on a real S3 server and REST catalog, with claims in a real PostgreSQL server.
@@ -46,7 +46,7 @@ type fixture struct {
 	mode          claim.Mode
 	now           func() time.Time // nil means the real clock
 	// rewriteHook injects faults into the rewrite of data files.
-	rewriteHook func(*rewrite.Options)
+	rewriteHook func(*engine.Options)
 }
 
 func newFixture(t *testing.T) *fixture {
@@ -202,8 +202,8 @@ type stepDoc struct {
 		Attempts int     `json:"commit_attempts"`
 		Window   float64 `json:"commit_window_seconds"`
 	} `json:"rounds"`
-	OverlapBefore []plan.Depth                 `json:"overlap_before"`
-	OverlapAfter  []plan.Depth                 `json:"overlap_after"`
+	OverlapBefore []planner.Depth              `json:"overlap_before"`
+	OverlapAfter  []planner.Depth              `json:"overlap_after"`
 	Plan          *maintenance.PlanReport      `json:"plan"`
 	Expire        *maintenance.ExpireReport    `json:"expire"`
 	Manifests     *maintenance.ManifestsReport `json:"manifests"`

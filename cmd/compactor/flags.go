@@ -8,7 +8,7 @@ import (
 
 	"compactor/internal/config"
 	"compactor/internal/parquet/rowsort"
-	"compactor/pkg/rewrite/plan"
+	"compactor/internal/planner"
 )
 
 // globalFlags returns the flags that may appear before or after the command.
@@ -118,7 +118,7 @@ func loadConfig(c *cli.Context, env environment, opts sessionOptions) (*config.C
 		Path: path, WorkDir: env.workDir, Env: env.getenv, Environ: env.environ,
 		Flags: values, FlagNames: names, CatalogOptional: opts.catalogOptional,
 		Validators: map[string]func(string) error{
-			"compact.where": plan.CheckWhere, "manifests.where": plan.CheckWhere,
+			"compact.where": planner.CheckWhere, "manifests.where": planner.CheckWhere,
 			"compact.sort_order": rowsort.CheckSyntax, "compact.cluster_by": rowsort.CheckSyntax,
 			"statistics.columns": func(raw string) error { _, err := rowsort.ParseNames(raw); return err },
 		},

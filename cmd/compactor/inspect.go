@@ -19,12 +19,12 @@ import (
 	"compactor/internal/config"
 	"compactor/internal/iceberg/tablename"
 	"compactor/internal/inspect"
+	"compactor/internal/planner"
 	"compactor/internal/redact"
 	"compactor/internal/store"
 	"compactor/internal/textfmt"
 	"compactor/internal/version"
 	"compactor/pkg/maintenance"
-	"compactor/pkg/rewrite/plan"
 )
 
 // inspection is the result of the inspect command.
@@ -71,7 +71,7 @@ type inspector struct {
 	htmlPath      string // path of the HTML report, if any
 	orphans       bool
 	where         string // filter on data files, if any
-	planOptions   func(target) plan.Options
+	planOptions   func(target) planner.Options
 	validateFlags func(target) error // rejects flags that are invalid for the table
 	interval      time.Duration
 }
@@ -86,7 +86,7 @@ func newInspector(c *cli.Context) (i inspector, err error) {
 
 	i.orphans, i.interval = boolFlag(c, "estimate-orphans"), defaultInterval
 	i.where, _ = stringFlag(c, "where")
-	i.planOptions = func(tgt target) plan.Options { return compactPlanOptions(c, tgt) }
+	i.planOptions = func(tgt target) planner.Options { return compactPlanOptions(c, tgt) }
 	i.validateFlags = func(tgt target) error {
 		violations, _ := errors.AsType[config.Violations](tgt.validateProperties(maintenance.StepCompact))
 		if index := slices.IndexFunc(violations, func(v config.Violation) bool { return v.Origin.Kind == config.FromFlag }); index >= 0 {
@@ -270,7 +270,7 @@ func (i inspector) inspectTable(ctx context.Context, tgt target, orphanMemory in
 
 // health inspects the data files that match where, using the size thresholds of the table's policy.
 // order selects the sort order in which file overlap is measured.
-func (t target) health(ctx context.Context, where string, order plan.Options) (inspect.Health, error) {
+func (t target) health(ctx context.Context, where string, order planner.Options) (inspect.Health, error) {
 	t, err := t.onBranch(maintenance.StepCompact)
 	if err != nil {
 		return inspect.Health{}, branchUsageError(err)

@@ -8,10 +8,10 @@ import (
 	icebergcatalog "github.com/apache/iceberg-go/catalog"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/engine"
 	"compactor/internal/parquet/column"
 	"compactor/internal/parquet/splice"
 	"compactor/internal/testing/tabletest"
-	"compactor/pkg/rewrite"
 )
 
 // --verify detects reordered pages, and the row count check detects a dropped row. Both exit with
@@ -20,10 +20,10 @@ func TestSplice_DetectsCorruptOutput(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		flags []string
-		hook  func(*rewrite.Options)
+		hook  func(*engine.Options)
 	}{
-		"two pages of a column swapped": {flags: []string{"--verify"}, hook: func(o *rewrite.Options) { o.BeforeChunk = swapPages }},
-		"one row dropped":               {hook: func(o *rewrite.Options) { o.BeforeRowGroup = dropFirstRowGroup }},
+		"two pages of a column swapped": {flags: []string{"--verify"}, hook: func(o *engine.Options) { o.BeforeChunk = swapPages }},
+		"one row dropped":               {hook: func(o *engine.Options) { o.BeforeRowGroup = dropFirstRowGroup }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

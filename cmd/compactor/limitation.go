@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"compactor/internal/planner"
 	"compactor/pkg/maintenance"
-	"compactor/pkg/rewrite/plan"
 )
 
 // runIfApplicable runs a step. Unless the command names the step, a limitation of the table is
@@ -23,7 +23,7 @@ func (t target) runIfApplicable(ctx context.Context, st step) (maintenance.StepR
 	}
 
 	// Every step reads manifests, and encrypted manifests would look corrupt.
-	if limitation, reason := plan.TableLimitation(t.table); limitation == plan.LimitationEncryption {
+	if limitation, reason := planner.TableLimitation(t.table); limitation == planner.LimitationEncryption {
 		return maintenance.StepReport{Step: st.name, Status: maintenance.StatusSkipped, Reason: reason, Limitation: limitation}, nil
 	}
 

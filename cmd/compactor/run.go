@@ -16,12 +16,12 @@ import (
 	"compactor/internal/config"
 	"compactor/internal/iceberg/tablename"
 	"compactor/internal/parquet/rowsort"
+	"compactor/internal/planner"
 	"compactor/internal/progress"
 	"compactor/internal/statistics"
 	"compactor/internal/store"
 	"compactor/internal/textfmt"
 	"compactor/pkg/maintenance"
-	"compactor/pkg/rewrite/plan"
 )
 
 // step is a maintenance operation that can be applied to any table.
@@ -61,7 +61,7 @@ func validateColumnFlags(c *cli.Context, tgt target) error {
 		name string
 		read func(string) error
 	}{
-		{"where", func(value string) error { _, err := plan.Where(value, sc, tgt.session.now()); return err }},
+		{"where", func(value string) error { _, err := planner.Where(value, sc, tgt.session.now()); return err }},
 		{"sort-order", order}, {"cluster-by", order},
 		{"columns", func(value string) error { _, err := statistics.Columns(sc, value); return err }},
 	} {

@@ -13,13 +13,13 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/config"
+	"compactor/internal/engine"
 	"compactor/internal/parquet/splice"
 	"compactor/internal/progress"
 	"compactor/internal/store"
 	"compactor/internal/version"
 	"compactor/pkg/claim"
 	"compactor/pkg/maintenance"
-	"compactor/pkg/rewrite"
 )
 
 // session holds the configuration and the open connections of one invocation.
@@ -245,9 +245,9 @@ func (s *session) storeOptions() store.Options {
 
 // maintainer returns a Maintainer for the table. If onProgress is not nil, it receives the progress
 // of each file group.
-func (t target) maintainer(onProgress func(rewrite.Progress)) *maintenance.Maintainer {
+func (t target) maintainer(onProgress func(engine.Progress)) *maintenance.Maintainer {
 	s := t.session
-	o := rewrite.Options{
+	o := engine.Options{
 		Memory: s.memory - reservedMemory(s.parallelGroups), Parallel: s.parallelGroups, Progress: onProgress,
 		Engine: t.policy.Compact.Engine, Recompress: t.policy.Compact.Recompress,
 		ServerSideCopy: splice.CopyMode(t.policy.Compact.ServerSideCopy), Logger: s.log, TempDir: s.tempDir, Verify: t.verify,
@@ -264,7 +264,7 @@ func (t target) maintainer(onProgress func(rewrite.Progress)) *maintenance.Maint
 		Claimer:        claimAdapter{session: s, table: t.table, task: t.task, ignoreDeadline: t.ignoreDeadline},
 		BeforeRound:    t.beforeRound,
 		DeleteProgress: func(done, total int) { t.task.SetFiles("deleting", done, total) },
-		Rewriter:       rewrite.New(o),
+		Rewriter:       engine.New(o),
 		Version:        version.Get().Version,
 		RunID:          s.runID,
 		TempDir:        s.tempDir,

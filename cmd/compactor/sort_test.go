@@ -18,10 +18,10 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/planner"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 	"compactor/pkg/maintenance"
-	"compactor/pkg/rewrite/plan"
 )
 
 func idDescending(t *testing.T) table.SortOrder {
@@ -77,7 +77,7 @@ func TestSort_UsesTableSortOrder(t *testing.T) {
 	require.Equal(t, 1, len(tabletest.Files(t, f.load())))
 }
 
-func maxDepths(list []plan.Depth) (maxima []int) {
+func maxDepths(list []planner.Depth) (maxima []int) {
 	for _, d := range list {
 		maxima = append(maxima, d.Max)
 	}

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"compactor/internal/iceberg/branchview"
+	"compactor/internal/planner"
 	"compactor/internal/spark"
 	"compactor/pkg/maintenance"
-	"compactor/pkg/rewrite/plan"
 )
 
 const (
@@ -118,7 +118,7 @@ func (t target) alterTableInSpark(ctx context.Context, change string) error {
 // commits the result. If the branch cannot be dropped, it becomes eligible for expiration within two days.
 func compactWithProcedure(ctx context.Context, tgt target, o maintenance.CompactOptions, options string) (maintenance.StepReport, error) {
 	if o.Plan.ClusterBy != "" {
-		o.Plan.Strategy = plan.StrategyZOrder
+		o.Plan.Strategy = planner.StrategyZOrder
 	}
 
 	branch, created := "compactor-"+tgt.session.runID, false
@@ -164,8 +164,8 @@ func compactWithProcedure(ctx context.Context, tgt target, o maintenance.Compact
 }
 
 // sparkOptions converts planner options to the options map of rewrite_data_files.
-func sparkOptions(o plan.Options) (string, error) {
-	if o.Strategy == plan.StrategyHilbert || o.MinPartitionIdle > 0 {
+func sparkOptions(o planner.Options) (string, error) {
+	if o.Strategy == planner.StrategyHilbert || o.MinPartitionIdle > 0 {
 		return "", fmt.Errorf("--engine spark supports neither strategy hilbert nor min_partition_idle: %w", maintenance.ErrSkipped)
 	}
 
@@ -181,7 +181,7 @@ func sparkOptions(o plan.Options) (string, error) {
 	if o.DeleteRatioThreshold > 0 {
 		options = append(options, "'delete-ratio-threshold'", quoteSparkString(strconv.FormatFloat(o.DeleteRatioThreshold, 'g', -1, 64)))
 	}
-	if o.JobOrder != "" && o.JobOrder != plan.OrderSmallFiles {
+	if o.JobOrder != "" && o.JobOrder != planner.OrderSmallFiles {
 		options = append(options, "'rewrite-job-order'", quoteSparkString(o.JobOrder))
 	}
 	return strings.Join(options, ", "), nil

@@ -17,8 +17,8 @@ import (
 
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/parallel"
+	"compactor/internal/planner"
 	"compactor/internal/store"
-	"compactor/pkg/rewrite/plan"
 )
 
 // liveEntry is a manifest entry and its place.
@@ -65,7 +65,7 @@ func (c *checker) entrySubject(e liveEntry) Finding {
 		subject.FileType = DeleteFile
 	}
 	if spec, supported := c.specs[e.file.SpecID()]; supported {
-		subject.Partition = plan.PartitionName(spec, c.schema, e.file)
+		subject.Partition = planner.PartitionName(spec, c.schema, e.file)
 	}
 	return subject
 }

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"compactor/internal/datafile"
+	"compactor/internal/engine/datafile"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/parquet"
 )

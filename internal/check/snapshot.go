@@ -18,7 +18,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"compactor/internal/iceberg/manifest"
-	"compactor/pkg/rewrite/plan"
+	"compactor/internal/planner"
 )
 
 const (
@@ -59,12 +59,12 @@ func (c *checker) report(m *manifestResult, findings ...Finding) {
 // readLists yields the index and the manifest list of each snapshot, in order.
 func (c *checker) readLists(ctx context.Context, snapshots []*table.Snapshot) iter.Seq2[int, manifestList] {
 	return func(yield func(int, manifestList) bool) {
-		limitation, _ := plan.TableLimitation(c.tbl)
+		limitation, _ := planner.TableLimitation(c.tbl)
 		for first := 0; first < len(snapshots) && ctx.Err() == nil; first += listsAhead {
 			lists := make([]manifestList, min(listsAhead, len(snapshots)-first))
 			var reads sync.WaitGroup
 			for i := range lists {
-				reads.Go(func() { lists[i] = c.readList(snapshots[first+i], limitation == plan.LimitationEncryption) })
+				reads.Go(func() { lists[i] = c.readList(snapshots[first+i], limitation == planner.LimitationEncryption) })
 			}
 			reads.Wait()
 

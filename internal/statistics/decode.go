@@ -12,8 +12,8 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/datafile"
-	"compactor/pkg/rewrite/plan"
+	"compactor/internal/engine/datafile"
+	"compactor/internal/planner"
 )
 
 const (
@@ -28,7 +28,7 @@ func (c *sketchCollector) decodeAndCount(ctx context.Context, f iceberg.DataFile
 	if err != nil {
 		return fmt.Errorf("convert schema to arrow: %w", err)
 	}
-	files := []plan.File{{Data: f}}
+	files := []planner.File{{Data: f}}
 	footers, err := datafile.InspectAll(ctx, c.tbl, files, nil)
 	if err != nil {
 		return err

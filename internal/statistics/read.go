@@ -13,14 +13,14 @@ import (
 	icebergio "github.com/apache/iceberg-go/io"
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/datafile"
+	"compactor/internal/engine/datafile"
 	"compactor/internal/parallel"
 	"compactor/internal/parquet"
 	"compactor/internal/parquet/rowsort"
 	"compactor/internal/parquet/schema"
 	"compactor/internal/parquet/splice"
+	"compactor/internal/planner"
 	"compactor/internal/readahead"
-	"compactor/pkg/rewrite/plan"
 )
 
 const (
@@ -216,9 +216,9 @@ func (c *sketchCollector) countFile(ctx context.Context, f iceberg.DataFile) err
 func (c *sketchCollector) resolverFor(f iceberg.DataFile) *schema.Resolver {
 	fields := slices.Clone(c.fields)
 	if spec := c.tbl.Metadata().PartitionSpecByID(int(f.SpecID())); spec != nil {
-		for _, partitionField := range plan.IdentityFields(*spec) {
+		for _, partitionField := range planner.IdentityFields(*spec) {
 			value := f.Partition()[partitionField.FieldID]
-			if d, ok := plan.DecimalOf(value); ok {
+			if d, ok := planner.DecimalOf(value); ok {
 				value = iceberg.Decimal{Val: d}
 			}
 			i := slices.IndexFunc(fields, func(field iceberg.NestedField) bool { return field.ID == partitionField.SourceID() })

@@ -24,7 +24,7 @@ import (
 	"go.uber.org/goleak"
 
 	"compactor/internal/catalog"
-	"compactor/internal/datafile"
+	"compactor/internal/engine/datafile"
 	spliceparquet "compactor/internal/parquet"
 	"compactor/internal/store"
 	"compactor/internal/testing/rewritetest"

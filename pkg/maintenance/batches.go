@@ -6,8 +6,8 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/pkg/rewrite"
-	"compactor/pkg/rewrite/plan"
+	"compactor/internal/engine"
+	"compactor/internal/planner"
 )
 
 // maxPasses bounds how often one step surveys a table to which writers keep adding work.
@@ -25,9 +25,9 @@ func (c *compaction) commits() int {
 }
 
 // startPass begins a pass over all batches of the table. It will find the skipped files again.
-func (c *compaction) startPass(o plan.Options) {
+func (c *compaction) startPass(o planner.Options) {
 	c.closeBatches()
-	c.batches, c.rep.Skipped = plan.NewBatches(o, c.TempDir), nil
+	c.batches, c.rep.Skipped = planner.NewBatches(o, c.TempDir), nil
 }
 
 func (c *compaction) closeBatches() {
@@ -46,7 +46,7 @@ func (c *compaction) planNextWork(ctx context.Context, tbl *table.Table) (found 
 	for !found && c.batches.More() {
 		next, err := c.batches.Next(ctx, tbl)
 		if err == nil && c.opts.DryRun && !c.opts.ManifestsOnly {
-			err = rewrite.Inspect(ctx, tbl, next)
+			err = engine.Inspect(ctx, tbl, next)
 		}
 		if err != nil {
 			return false, fmt.Errorf("plan %s: %w", tableName(tbl), err)

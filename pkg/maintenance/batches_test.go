@@ -14,13 +14,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/planner"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
-	"compactor/pkg/rewrite/plan"
 )
 
 func batchOptions(files int) CompactOptions {
-	return CompactOptions{Plan: plan.Options{MinInputFiles: 2, BatchFiles: files}}
+	return CompactOptions{Plan: planner.Options{MinInputFiles: 2, BatchFiles: files}}
 }
 
 // randomTable writes a history that depends only on its seed. File n holds the IDs 4n to 4n+3, and each
@@ -178,7 +178,7 @@ func TestBatches_DryRunCoversAllBatches(t *testing.T) {
 func TestBatches_ReadEachManifestOnce(t *testing.T) {
 	f := newFixture(t, fixtureOptions{})
 	tbl := f.createWithFiles(9)
-	batches := plan.NewBatches(plan.Options{MinInputFiles: 2, BatchFiles: 3, SortBy: "id"}, t.TempDir())
+	batches := planner.NewBatches(planner.Options{MinInputFiles: 2, BatchFiles: 3, SortBy: "id"}, t.TempDir())
 	defer func() { require.NoError(t, batches.Close()) }()
 
 	for i := range 3 {
@@ -220,7 +220,7 @@ func TestBatches_LaterWritesDoNotChangePlan(t *testing.T) {
 	f := newFixture(t, fixtureOptions{})
 	base, o := f.createWithFiles(6), batchOptions(3).Plan
 	o.MinPartitionIdle, o.Now = time.Hour, time.UnixMilli(base.CurrentSnapshot().TimestampMs).Add(time.Hour)
-	batches := plan.NewBatches(o, t.TempDir())
+	batches := planner.NewBatches(o, t.TempDir())
 	defer func() { require.NoError(t, batches.Close()) }()
 
 	for range 2 {
@@ -264,7 +264,7 @@ func TestBatches_WhereDoesNotReadOtherPartitions(t *testing.T) {
 		}
 	}
 
-	matching, err := plan.MatchingManifests(t.Context(), tbl, condition, manifests)
+	matching, err := planner.MatchingManifests(t.Context(), tbl, condition, manifests)
 	require.NoError(t, err)
 	require.Len(t, matching, 3)
 
@@ -335,7 +335,7 @@ func TestBatches_SkipFilesWithCrossPartitionDeletes(t *testing.T) {
 func TestBatches_DryRunCountsGroupsThatItDoesNotList(t *testing.T) {
 	f := newFixture(t, fixtureOptions{})
 	tbl := f.createWithFiles(6)
-	batches := plan.NewBatches(batchOptions(3).Plan, t.TempDir())
+	batches := planner.NewBatches(batchOptions(3).Plan, t.TempDir())
 	defer func() { require.NoError(t, batches.Close()) }()
 
 	var rep PlanReport

@@ -9,10 +9,10 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/engine"
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/iceberg/manifest"
-	"compactor/pkg/rewrite"
-	"compactor/pkg/rewrite/plan"
+	"compactor/internal/planner"
 )
 
 // PublishBranch commits to main the files that another engine rewrote on a branch, for example with the
@@ -167,10 +167,10 @@ func atSnapshot(tbl *table.Table, id int64) (*table.Table, error) {
 
 // diffRewrites compares the branch with its starting point, and returns the removed and added data files
 // of each partition as a rewrite result.
-func (c *compaction) diffRewrites(ctx context.Context, base, branchTable *table.Table) ([]rewrite.Result, error) {
+func (c *compaction) diffRewrites(ctx context.Context, base, branchTable *table.Table) ([]engine.Result, error) {
 	// The other engine has chosen the outputs' specs, so each previous spec must be a single group.
-	all := plan.Options{RewriteAll: true, Strategy: plan.StrategyBinpack, MaxGroupBytes: math.MaxInt64, StreamMaxAge: -1}
-	before, err := plan.New(ctx, base, all)
+	all := planner.Options{RewriteAll: true, Strategy: planner.StrategyBinpack, MaxGroupBytes: math.MaxInt64, StreamMaxAge: -1}
+	before, err := planner.New(ctx, base, all)
 	if err != nil {
 		return nil, fmt.Errorf("plan the branch's starting snapshot: %w", err)
 	}
@@ -183,7 +183,7 @@ func (c *compaction) diffRewrites(ctx context.Context, base, branchTable *table.
 	}
 
 	for _, e := range after.Snapshot.Deletes.All {
-		if !slices.ContainsFunc(before.Snapshot.Deletes.All, func(b *plan.Entry) bool { return b.Path() == e.Path() }) {
+		if !slices.ContainsFunc(before.Snapshot.Deletes.All, func(b *planner.Entry) bool { return b.Path() == e.Path() }) {
 			return nil, fmt.Errorf("found a new delete file, %s, but only rewritten data files can be published: %w", e.Path(), ErrSkipped)
 		}
 	}
@@ -196,7 +196,7 @@ func (c *compaction) diffRewrites(ctx context.Context, base, branchTable *table.
 	outputs := make(map[string][]iceberg.DataFile) // by partition
 	partition := func(df iceberg.DataFile) string {
 		if spec := branchTable.Spec(); int(df.SpecID()) == spec.ID() {
-			return plan.PartitionKey(spec, df.Partition())
+			return planner.PartitionKey(spec, df.Partition())
 		}
 		return "old partition spec"
 	}
@@ -207,21 +207,21 @@ func (c *compaction) diffRewrites(ctx context.Context, base, branchTable *table.
 	}
 
 	// The inputs are the files that are no longer live on the branch.
-	var results []rewrite.Result
+	var results []engine.Result
 	for _, g := range before.Groups {
-		g, nonEmpty := g.WithFiles(slices.DeleteFunc(slices.Clone(g.Files), func(f plan.File) bool { return after.Snapshot.ByPath[f.Data.FilePath()] != nil }))
+		g, nonEmpty := g.WithFiles(slices.DeleteFunc(slices.Clone(g.Files), func(f planner.File) bool { return after.Snapshot.ByPath[f.Data.FilePath()] != nil }))
 		if !nonEmpty {
 			continue
 		}
 		key := partition(g.Files[0].Data)
-		results = append(results, rewrite.NewResult(g, outputs[key], branchTable.CurrentSnapshot().Summary.Properties["engine-name"], false))
+		results = append(results, engine.NewResult(g, outputs[key], branchTable.CurrentSnapshot().Summary.Properties["engine-name"], false))
 		delete(outputs, key)
 	}
 
 	// Outputs without inputs mean that rows moved between partitions, so their counts cannot be checked.
 	for _, files := range outputs {
 		return nil, fmt.Errorf("partition %s has new files that replace none of its files; use compactor compact for this table: %w",
-			plan.PartitionName(branchTable.Spec(), branchTable.Schema(), files[0]), ErrSkipped)
+			planner.PartitionName(branchTable.Spec(), branchTable.Schema(), files[0]), ErrSkipped)
 	}
 	c.plan = before
 	return results, nil

@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/catalog"
+	"compactor/internal/planner"
 	"compactor/internal/testing/tabletest"
-	"compactor/pkg/rewrite/plan"
 )
 
 // Published results are rebased after each conflict.
@@ -84,7 +84,7 @@ func TestCommit_RetryTimeoutStartsAtFirstAttempt(t *testing.T) {
 		}})
 		f.createWithFiles(6)
 		f.injectAppends(1)
-		_, err := f.compact(CompactOptions{Plan: plan.Options{SortBy: "id"}})
+		_, err := f.compact(CompactOptions{Plan: planner.Options{SortBy: "id"}})
 		require.NoError(t, err)
 		require.Equal(t, 2, f.cat.commits)
 	})

@@ -12,14 +12,14 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/dustin/go-humanize/english"
 
-	"compactor/internal/datafile"
-	"compactor/pkg/rewrite"
-	"compactor/pkg/rewrite/plan"
+	"compactor/internal/engine"
+	"compactor/internal/engine/datafile"
+	"compactor/internal/planner"
 )
 
 // CompactOptions configures a compaction.
 type CompactOptions struct {
-	Plan      plan.Options
+	Plan      planner.Options
 	MaxHold   time.Duration // approximate limit on how long a round holds the claim; 0 means a single round
 	MaxRounds int           // 0 means no limit
 	// TimeLeft, if not nil, returns the time in which the next round should end, whatever MaxHold is.
@@ -78,8 +78,8 @@ type compaction struct {
 
 	opts    CompactOptions
 	pacer   pacer
-	batches *plan.Batches
-	plan    *plan.Plan // of the current batch
+	batches *planner.Batches
+	plan    *planner.Plan // of the current batch
 	earlier earlierBatches
 	rounds  int   // rounds finished so far
 	failure error // error of the first group that failed
@@ -90,7 +90,7 @@ type compaction struct {
 	moreDeletes     bool // delete files remain for another round
 	deleteBacklog   int  // partitions that the last delete round left
 	discardedRounds int  // consecutive rounds that ended in errAllGroupsChanged
-	overlap         *plan.Overlap
+	overlap         *planner.Overlap
 	conversion      conversionState
 
 	sortRate     throughput
@@ -185,7 +185,7 @@ func (c *compaction) reportPlan(tbl *table.Table) int {
 	return deletes + len(conversion.Deletes)
 }
 
-func (c *compaction) reportTableSize(live plan.Totals) {
+func (c *compaction) reportTableSize(live planner.Totals) {
 	c.rep.SmallFilesLeft = nil
 	if live.PrunedFiles == 0 {
 		c.rep.SmallFilesLeft = &live.SmallFiles
@@ -289,7 +289,7 @@ func (c *compaction) rewriteGroups(ctx context.Context, tbl *table.Table, round 
 }
 
 // recordResults adds committed groups to the step's engine, small file and overlap statistics.
-func (c *compaction) recordResults(results []rewrite.Result) {
+func (c *compaction) recordResults(results []engine.Result) {
 	c.rep.addEngines(results)
 	c.rep.updateSmallFiles(c.plan, results)
 	if c.overlap == nil {
@@ -318,7 +318,7 @@ func filePaths[F interface{ FilePath() string }](files []F) []string {
 
 // filterSucceeded returns the groups that were rewritten, and adds failed and skipped groups to the
 // report. If any group failed an integrity check it returns an error, and nothing may be committed.
-func (c *compaction) filterSucceeded(results []rewrite.Result) (succeeded []rewrite.Result, integrityErr error) {
+func (c *compaction) filterSucceeded(results []engine.Result) (succeeded []engine.Result, integrityErr error) {
 	for _, r := range results {
 		c.rep.Skipped = append(c.rep.Skipped, r.Skipped...)
 		c.rep.KeptFiles = append(c.rep.KeptFiles, r.Orphans...)
@@ -328,7 +328,7 @@ func (c *compaction) filterSucceeded(results []rewrite.Result) (succeeded []rewr
 			continue
 		}
 
-		if errors.Is(r.Err, rewrite.ErrIntegrity) && integrityErr == nil {
+		if errors.Is(r.Err, engine.ErrIntegrity) && integrityErr == nil {
 			integrityErr = fmt.Errorf("group %s: %w", r.Group.ID, r.Err)
 		}
 		skipped := errors.Is(r.Err, datafile.ErrUnsupported)
@@ -351,7 +351,7 @@ func (c *compaction) filterSucceeded(results []rewrite.Result) (succeeded []rewr
 	return succeeded, integrityErr
 }
 
-func (c *compaction) warnSkipped(r rewrite.Result) {
+func (c *compaction) warnSkipped(r engine.Result) {
 	for _, entry := range r.Skipped {
 		c.Log.Warn().Str("table", identString(c.ident)).Str("group", r.Group.ID).Str("subject", entry.Subject).Str("reason", entry.Reason).
 			Int("files", entry.Files).Msg("files skipped")

@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"compactor/pkg/rewrite/plan"
+	"compactor/internal/planner"
 )
 
 // addFileWithoutFieldIDs commits a data file whose columns have no field IDs.
@@ -89,7 +89,7 @@ func TestCompact_GroupTooSmallAfterSkipping(t *testing.T) {
 	before := f.files()
 
 	for _, dry := range []bool{true, false} {
-		rep, err := f.compact(CompactOptions{Plan: plan.Options{MinInputFiles: 2}, DryRun: dry})
+		rep, err := f.compact(CompactOptions{Plan: planner.Options{MinInputFiles: 2}, DryRun: dry})
 		require.Error(t, err)
 		require.Len(t, rep.Skipped, 1)
 		assert.Equal(t, 1, rep.Skipped[0].Files)

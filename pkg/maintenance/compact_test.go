@@ -15,9 +15,9 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/engine"
+	"compactor/internal/planner"
 	"compactor/internal/testing/tabletest"
-	"compactor/pkg/rewrite"
-	"compactor/pkg/rewrite/plan"
 )
 
 // requireUnchanged checks that the table and its files are unchanged and the claim is released.
@@ -76,7 +76,7 @@ func TestCompact_StopsWhenClaimIsLost(t *testing.T) {
 		return b
 	}})
 	f.createWithFiles(6)
-	_, err := f.compact(CompactOptions{Plan: plan.Options{RewriteAll: true, MaxGroupBytes: 1}})
+	_, err := f.compact(CompactOptions{Plan: planner.Options{RewriteAll: true, MaxGroupBytes: 1}})
 	require.ErrorIs(t, err, ErrClaimLost)
 	require.Equal(t, 1, batches)
 }
@@ -121,13 +121,13 @@ func TestCompact_DetectsCorruptOutput(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f := newFixture(t, fixtureOptions{beforeWrite: c.hook})
 			if c.verify {
-				f.maintainer.Rewriter = rewrite.New(rewrite.Options{BeforeWrite: c.hook, Verify: true})
+				f.maintainer.Rewriter = engine.New(engine.Options{BeforeWrite: c.hook, Verify: true})
 			}
 			before := f.createWithFiles(6)
 			files := f.files()
 
 			rep, err := f.compact(CompactOptions{})
-			require.ErrorIs(t, err, rewrite.ErrIntegrity)
+			require.ErrorIs(t, err, engine.ErrIntegrity)
 			require.Equal(t, StatusHalt, rep.Status)
 			require.Zero(t, f.cat.commits)
 			f.requireUnchanged(before, files)
@@ -236,7 +236,7 @@ func TestCompact_MaxRounds(t *testing.T) {
 	tbl := f.createWithFiles(24)
 	before := tabletest.Rows(t, tbl)
 	size := tabletest.LargestFileSize(t, tbl)
-	o := CompactOptions{MaxHold: time.Nanosecond, MaxRounds: 2, Plan: plan.Options{TargetFileSize: 4 * size, MaxGroupBytes: 7 * size, MinInputFiles: 2}}
+	o := CompactOptions{MaxHold: time.Nanosecond, MaxRounds: 2, Plan: planner.Options{TargetFileSize: 4 * size, MaxGroupBytes: 7 * size, MinInputFiles: 2}}
 
 	rep, err := f.compact(o)
 	require.NoError(t, err)
@@ -250,17 +250,17 @@ func TestCompact_MaxRounds(t *testing.T) {
 
 // integrityFailingRewriter reports an integrity failure for the first group, as an engine does when
 // a file's row count differs from its manifest entry.
-type integrityFailingRewriter struct{ *rewrite.Rewriter }
+type integrityFailingRewriter struct{ *engine.Rewriter }
 
-func (s integrityFailingRewriter) RewritePart(ctx context.Context, tbl *table.Table, groups []plan.Group, _ int) ([]rewrite.Result, error) {
+func (s integrityFailingRewriter) RewritePart(ctx context.Context, tbl *table.Table, groups []planner.Group, _ int) ([]engine.Result, error) {
 	return s.Rewrite(ctx, tbl, groups)
 }
 
-func (s integrityFailingRewriter) Rewrite(ctx context.Context, tbl *table.Table, groups []plan.Group) ([]rewrite.Result, error) {
+func (s integrityFailingRewriter) Rewrite(ctx context.Context, tbl *table.Table, groups []planner.Group) ([]engine.Result, error) {
 	results, err := s.Rewriter.Rewrite(ctx, tbl, groups)
 	if err == nil {
 		_, err = s.RemoveOutputs(ctx, tbl, results[:1])
-		results[0].Outputs, results[0].Err = nil, fmt.Errorf("expected 29 rows, read 30: %w", rewrite.ErrIntegrity)
+		results[0].Outputs, results[0].Err = nil, fmt.Errorf("expected 29 rows, read 30: %w", engine.ErrIntegrity)
 	}
 	return results, err
 }
@@ -269,11 +269,11 @@ func TestCompact_IntegrityFailureHaltsRound(t *testing.T) {
 	f := newFixture(t, fixtureOptions{})
 	before := f.createWithFiles(24)
 	files, size := f.files(), tabletest.LargestFileSize(t, before)
-	f.maintainer.Rewriter = integrityFailingRewriter{f.maintainer.Rewriter.(*rewrite.Rewriter)}
+	f.maintainer.Rewriter = integrityFailingRewriter{f.maintainer.Rewriter.(*engine.Rewriter)}
 
-	rep, err := f.compact(CompactOptions{Plan: plan.Options{TargetFileSize: 4 * size, MaxGroupBytes: 7 * size, MinInputFiles: 2}})
+	rep, err := f.compact(CompactOptions{Plan: planner.Options{TargetFileSize: 4 * size, MaxGroupBytes: 7 * size, MinInputFiles: 2}})
 	require.Greater(t, rep.Groups, 1)
-	require.ErrorIs(t, err, rewrite.ErrIntegrity)
+	require.ErrorIs(t, err, engine.ErrIntegrity)
 	require.Equal(t, StatusHalt, rep.Status)
 	require.Zero(t, f.cat.commits, "the other groups are not committed either")
 	f.requireUnchanged(before, files)
@@ -284,7 +284,7 @@ func TestPublish_IntegrityFailureHalts(t *testing.T) {
 	f := newFixture(t, fixtureOptions{})
 	tbl := f.createWithFiles(8)
 	rows := tabletest.Rows(t, tbl)
-	f.maintainer.Rewriter = integrityFailingRewriter{f.maintainer.Rewriter.(*rewrite.Rewriter)}
+	f.maintainer.Rewriter = integrityFailingRewriter{f.maintainer.Rewriter.(*engine.Rewriter)}
 
 	rep, err := f.maintainer.Publish(t.Context(), tbl, f.runTasks(tbl))
 	require.ErrorIs(t, err, ErrIntegrity)
@@ -300,11 +300,11 @@ type failingRewriter struct {
 	groups int // number of groups left to fail
 }
 
-func (b *failingRewriter) Rewrite(ctx context.Context, tbl *table.Table, groups []plan.Group) ([]rewrite.Result, error) {
+func (b *failingRewriter) Rewrite(ctx context.Context, tbl *table.Table, groups []planner.Group) ([]engine.Result, error) {
 	if b.groups--; b.groups < 0 {
 		return b.Rewriter.Rewrite(ctx, tbl, groups)
 	}
-	return []rewrite.Result{{Group: groups[0], Err: fs.ErrNotExist}}, nil
+	return []engine.Result{{Group: groups[0], Err: fs.ErrNotExist}}, nil
 }
 
 // Groups that always fail may be planned first in every run. They must not count toward MaxRounds,
@@ -316,7 +316,7 @@ func TestCompact_FailedGroupsDoNotUseRounds(t *testing.T) {
 
 	rep, err := f.compact(CompactOptions{
 		MaxHold: time.Minute, MaxRounds: 1, RequestsPerSecond: 1, // Groups are tried one at a time.
-		Plan: plan.Options{TargetFileSize: 4 * size, MaxGroupBytes: 7 * size, MinInputFiles: 2},
+		Plan: planner.Options{TargetFileSize: 4 * size, MaxGroupBytes: 7 * size, MinInputFiles: 2},
 	})
 	require.ErrorIs(t, err, ErrPartial)
 	require.Len(t, rep.Failed, 2)
@@ -328,7 +328,7 @@ func TestCompact_SkipsGroupAboveMemoryLimit(t *testing.T) {
 	f := newFixture(t, fixtureOptions{})
 	f.createWithFiles(5)
 
-	rep, err := f.compact(CompactOptions{Plan: plan.Options{Memory: 1 << 10}})
+	rep, err := f.compact(CompactOptions{Plan: planner.Options{Memory: 1 << 10}})
 	require.ErrorIs(t, err, ErrSkipped)
 	require.Equal(t, StatusSkipped, rep.Status)
 	require.Regexp(t, "^group of 5 files.* bytes of memory, but the limit is 1024", rep.Reason)

@@ -19,10 +19,10 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/planner"
 	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
-	"compactor/pkg/rewrite/plan"
 )
 
 // injectAppends makes a concurrent writer append a row before each of the next commit attempts.
@@ -96,7 +96,7 @@ func TestConflict_RemapsDeletesOfSortedRows(t *testing.T) {
 		}
 	}
 
-	rep, err := f.compact(CompactOptions{Plan: plan.Options{SortBy: "id desc", MinInputFiles: 2}})
+	rep, err := f.compact(CompactOptions{Plan: planner.Options{SortBy: "id desc", MinInputFiles: 2}})
 	require.NoError(t, err)
 	require.Equal(t, []int{6, 6, 1}, []int{f.cat.commits, rep.Rewritten.FilesIn, len(rep.Rounds)}, "the six files were rewritten once")
 
@@ -291,7 +291,7 @@ func TestConflict_WriteBeforeEveryCall(t *testing.T) {
 				f.cat.beforeCommit, f.cat.beforeLoad = beforeCall, beforeCall
 				armed = true
 
-				rep, err := f.compact(CompactOptions{Plan: plan.Options{SortBy: c.sort}})
+				rep, err := f.compact(CompactOptions{Plan: planner.Options{SortBy: c.sort}})
 				armed = false
 				if change == "" {
 					require.Greater(t, n, 30, "the test covered too few calls")
@@ -363,7 +363,7 @@ func TestConflict_KeepsDeletesOfOtherPartition(t *testing.T) {
 		tabletest.DeleteWhere(t, f.load(), iceberg.EqualTo(iceberg.Reference("id"), int64(1)))
 	}
 
-	rep, err := f.compact(CompactOptions{Plan: plan.Options{RewriteAll: true}})
+	rep, err := f.compact(CompactOptions{Plan: planner.Options{RewriteAll: true}})
 	require.ErrorIs(t, err, ErrPartial, rep.Reason)
 	require.NotEmpty(t, rep.Skipped)
 	require.NotEmpty(t, tabletest.DeleteFilePaths(t, f.load()), "the delete is still there")

@@ -12,11 +12,11 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/datafile"
+	"compactor/internal/engine"
+	"compactor/internal/engine/datafile"
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/planner"
 	"compactor/internal/recorder"
-	"compactor/pkg/rewrite"
-	"compactor/pkg/rewrite/plan"
 )
 
 // summaryConversion marks the snapshot of a conversion, which changes no rows despite its operation.
@@ -29,15 +29,15 @@ func preservesRows(s *table.Summary) bool {
 
 // conversionState is the progress of a step in converting equality deletes, over all of its batches.
 type conversionState struct {
-	covered plan.Coverage
+	covered planner.Coverage
 	skipped []Skip          // files whose footers rule out a conversion
 	planned map[string]bool // paths of the equality deletes that a dry run would convert
 }
 
 // plannedConversion returns the conversion that will remain after the plan's groups are rewritten.
-func (c *compaction) plannedConversion(tbl *table.Table) plan.Conversion {
+func (c *compaction) plannedConversion(tbl *table.Table) planner.Conversion {
 	if !c.opts.RewriteDeletes {
-		return plan.Conversion{}
+		return planner.Conversion{}
 	}
 	return c.plan.Conversion(tbl, &c.conversion.covered, c.plan.Groups)
 }
@@ -56,7 +56,7 @@ func (c *compaction) previewConversion(ctx context.Context, tbl *table.Table, re
 		}
 		c.rep.Skipped = append(c.rep.Skipped, inspection.SkipReasons()...)
 		c.conversion.covered.Advance(tbl)
-		c.conversion.covered.Exclude(slices.DeleteFunc(planned.Files, func(f plan.File) bool { return inspection.Footers[f.Data.FilePath()] != nil }))
+		c.conversion.covered.Exclude(slices.DeleteFunc(planned.Files, func(f planner.File) bool { return inspection.Footers[f.Data.FilePath()] != nil }))
 		planned = c.plannedConversion(tbl)
 	}
 
@@ -99,7 +99,7 @@ func (c *compaction) runConversionRounds(ctx context.Context) error {
 		w := &conversionCommit{compaction: c, round: c.rounds + 1, base: tbl, head: base, written: recorder.New(), writtenAt: wallClockNow()}
 		switch err := c.startRound(ctx, w.round, func() error { return w.run(ctx, files) }); {
 		case err == nil:
-		case !errors.Is(err, rewrite.ErrChanged):
+		case !errors.Is(err, engine.ErrChanged):
 			return err
 		case discarded == maxDiscardedRounds:
 			return fmt.Errorf("%w; run compact again to convert the remaining equality deletes: %w", err, ErrPartial)
@@ -116,19 +116,19 @@ type conversionCommit struct {
 	compaction *compaction
 	round      int
 	base       *table.Table // the version that is converted
-	conversion *rewrite.Conversion
+	conversion *engine.Conversion
 
 	written    *recorder.Recorder // files written before the claim was acquired
 	writtenAt  time.Time
 	handedOver bool // runRound owns those files, because only it knows whether they are safe to delete
 
-	head      *plan.Plan // of the snapshot that changes apply to
-	changes   rewrite.FileChanges
+	head      *planner.Plan // of the snapshot that changes apply to
+	changes   engine.FileChanges
 	manifests manifest.Replacement
 }
 
 // run converts files without the claim, and acquires it only if there is something to commit.
-func (w *conversionCommit) run(ctx context.Context, files []plan.File) (err error) {
+func (w *conversionCommit) run(ctx context.Context, files []planner.File) (err error) {
 	c := w.compaction
 	defer func() {
 		if !w.handedOver {
@@ -167,7 +167,7 @@ var errNothingConverted = errors.New("no delete files to change")
 
 func (w *conversionCommit) prepare(ctx context.Context, tbl *table.Table, rep *RoundReport) (*preparedCommit, error) {
 	if w.handedOver {
-		return nil, rewrite.ErrChanged // The failed commit has already cleaned up the files.
+		return nil, engine.ErrChanged // The failed commit has already cleaned up the files.
 	}
 	files, err := tbl.FS(ctx)
 	if err != nil {

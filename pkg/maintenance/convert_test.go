@@ -11,16 +11,16 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/engine"
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/planner"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
-	"compactor/pkg/rewrite"
-	"compactor/pkg/rewrite/plan"
 )
 
 // convertOptions returns options under which no data file is too small or has too many deletes.
 func convertOptions() CompactOptions {
-	return CompactOptions{RewriteDeletes: true, Plan: plan.Options{MinFileSize: 1, DeleteRatioThreshold: 2}}
+	return CompactOptions{RewriteDeletes: true, Plan: planner.Options{MinFileSize: 1, DeleteRatioThreshold: 2}}
 }
 
 func (f *fixture) deleteKeys(first, n int) {
@@ -42,8 +42,8 @@ func (f *fixture) createWithEqualityDeletes(version string) {
 }
 
 // currentPlan fails if a data file has two deletion vectors.
-func (f *fixture) currentPlan() *plan.Plan {
-	p, err := plan.New(f.t.Context(), f.load(), plan.Options{})
+func (f *fixture) currentPlan() *planner.Plan {
+	p, err := planner.New(f.t.Context(), f.load(), planner.Options{})
 	require.NoError(f.t, err)
 	return p
 }
@@ -62,7 +62,7 @@ type hookedConverter struct {
 	before func()
 }
 
-func (h hookedConverter) ConvertDeletes(ctx context.Context, tbl *table.Table, files []plan.File) (*rewrite.Conversion, error) {
+func (h hookedConverter) ConvertDeletes(ctx context.Context, tbl *table.Table, files []planner.File) (*engine.Conversion, error) {
 	h.before()
 	return h.Rewriter.ConvertDeletes(ctx, tbl, files)
 }
@@ -97,7 +97,7 @@ func TestConvert_ReplacesEqualityDeletes(t *testing.T) {
 func TestConvert_ReplacesBacklogRule(t *testing.T) {
 	f := newFixture(t, fixtureOptions{})
 	f.createWithFiles(3)
-	o := CompactOptions{RewriteDeletes: true, Plan: plan.Options{MinFileSize: 1}}
+	o := CompactOptions{RewriteDeletes: true, Plan: planner.Options{MinFileSize: 1}}
 
 	f.deleteKeys(1, 4)
 	rep, err := f.compact(o)
@@ -114,7 +114,7 @@ func TestConvert_ReplacesBacklogRule(t *testing.T) {
 // rewriteWithoutDeletes replaces the file with IDs 10 to 19 like a compaction that started before the deletes.
 func (f *fixture) rewriteWithoutDeletes() {
 	tbl, p := f.load(), f.currentPlan()
-	paths, err := plan.MatchingPaths(f.t.Context(), tbl, iceberg.EqualTo(iceberg.Reference("id"), int64(15)))
+	paths, err := planner.MatchingPaths(f.t.Context(), tbl, iceberg.EqualTo(iceberg.Reference("id"), int64(15)))
 	require.NoError(f.t, err)
 	require.Len(f.t, paths, 1)
 
@@ -124,7 +124,7 @@ func (f *fixture) rewriteWithoutDeletes() {
 		changes.Remove = append(changes.Remove, old.File)
 		changes.Add = append(changes.Add, manifest.AddedFile{File: tabletest.WriteFile(f.t, tbl, tabletest.SequentialRows(10, 10)), Sequence: &old.Sequence})
 	}
-	commit, err := rewrite.Stage(f.t.Context(), tbl, changes, nil)
+	commit, err := engine.Stage(f.t.Context(), tbl, changes, nil)
 	require.NoError(f.t, err)
 	_, _, err = f.cat.Catalog.CommitTable(f.t.Context(), f.ident, commit.Requirements, commit.Updates)
 	require.NoError(f.t, err)
@@ -286,7 +286,7 @@ func TestConvert_Converges(t *testing.T) {
 	f.deleteKeys(20, 5)
 
 	for _, want := range []struct{ converted, rewritten, commits int }{{2, 0, 1}, {0, 1, 1}, {0, 0, 0}} {
-		rep, err := f.compact(CompactOptions{RewriteDeletes: true, Plan: plan.Options{MinFileSize: 1}})
+		rep, err := f.compact(CompactOptions{RewriteDeletes: true, Plan: planner.Options{MinFileSize: 1}})
 		require.NoError(t, err)
 		require.Equal(t, []int{want.converted, want.rewritten}, []int{rep.DeletesConverted, rep.Rewritten.FilesIn})
 		require.Len(t, rep.Rounds, want.commits)

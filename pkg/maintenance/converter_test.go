@@ -8,8 +8,8 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/planner"
 	"compactor/internal/testing/tabletest"
-	"compactor/pkg/rewrite/plan"
 )
 
 func TestCompact_SkipsStagingBranch(t *testing.T) {
@@ -35,8 +35,8 @@ func TestCompact_SkipsStagingBranch(t *testing.T) {
 	require.ErrorContains(t, err, "staging branch")
 	require.Equal(t, position, staging().CurrentSnapshot().SnapshotID)
 
-	require.Equal(t, StatusDone, f.rewriteAll(plan.Options{}).Status, "the target branch")
-	rep, err := f.maintainer.Compact(t.Context(), staging(), CompactOptions{Plan: plan.Options{RewriteAll: true, StreamMaxAge: -1}})
+	require.Equal(t, StatusDone, f.rewriteAll(planner.Options{}).Status, "the target branch")
+	rep, err := f.maintainer.Compact(t.Context(), staging(), CompactOptions{Plan: planner.Options{RewriteAll: true, StreamMaxAge: -1}})
 	require.NoError(t, err)
 	require.Equal(t, StatusDone, rep.Status)
 }

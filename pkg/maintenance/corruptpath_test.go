@@ -11,8 +11,8 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/engine"
 	"compactor/internal/testing/tabletest"
-	"compactor/pkg/rewrite"
 )
 
 // corruptPath flips a bit of a data file's path in the manifests of the current snapshot. The
@@ -63,7 +63,7 @@ func TestCorruptPath_KeepsDeleteFiles(t *testing.T) {
 				}
 
 				rep, err := f.compact(o)
-				require.ErrorIs(t, err, rewrite.ErrIntegrity)
+				require.ErrorIs(t, err, engine.ErrIntegrity)
 				require.Equal(t, StatusHalt, rep.Status)
 				require.Contains(t, rep.Reason, "its path differs in one byte from")
 

@@ -14,8 +14,8 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/engine"
 	"compactor/internal/testing/tabletest"
-	"compactor/pkg/rewrite"
 )
 
 // The metadata encodes these defaults as the specification requires, which differs from how
@@ -36,9 +36,9 @@ func TestCompact_WritesSpecEncodedDefaults(t *testing.T) {
 		{p.String, "2024-01-02", "2024-01-02"},
 	}
 
-	for _, engine := range []string{rewrite.EngineSplice, rewrite.EngineGeneral} {
+	for _, engineName := range []string{engine.EngineSplice, engine.EngineGeneral} {
 		f := newFixture(t, fixtureOptions{})
-		f.maintainer.Rewriter = rewrite.New(rewrite.Options{Parallel: 1, Engine: engine, Verify: true})
+		f.maintainer.Rewriter = engine.New(engine.Options{Parallel: 1, Engine: engineName, Verify: true})
 		f.createTable(f.ident, withProps(table.PropertyFormatVersion, "3"))
 		tabletest.Append(t, f.load(), tabletest.SequentialRows(0, 2))
 		tabletest.Append(t, f.load(), tabletest.SequentialRows(2, 2))
@@ -64,7 +64,7 @@ func TestCompact_WritesSpecEncodedDefaults(t *testing.T) {
 		})
 
 		rep, err := f.compact(CompactOptions{Plan: smallPlanOptions()})
-		require.NoError(t, err, engine)
+		require.NoError(t, err, engineName)
 		require.Equal(t, StatusDone, rep.Status, rep.Reason)
 
 		files := tabletest.Files(t, f.load())
@@ -76,7 +76,7 @@ func TestCompact_WritesSpecEncodedDefaults(t *testing.T) {
 		for i, d := range defaults {
 			indices := stored.Schema().FieldIndices(fmt.Sprint("d", i))
 			require.Len(t, indices, 1)
-			require.Equal(t, d.want, stored.Column(indices[0]).Data().Chunk(0).ValueStr(0), "%s %s", engine, d.typ)
+			require.Equal(t, d.want, stored.Column(indices[0]).Data().Chunk(0).ValueStr(0), "%s %s", engineName, d.typ)
 		}
 	}
 }
@@ -107,11 +107,11 @@ func TestCompact_WritesExactDefaults(t *testing.T) {
 		{`"decimal(9, 2)"`, `"-14.20"`, "-14.2"},
 	}
 	for version := 1; version <= 3; version++ {
-		for _, engine := range []string{rewrite.EngineSplice, rewrite.EngineGeneral} {
-			t.Run(fmt.Sprintf("v%d %s", version, engine), func(t *testing.T) {
+		for _, engineName := range []string{engine.EngineSplice, engine.EngineGeneral} {
+			t.Run(fmt.Sprintf("v%d %s", version, engineName), func(t *testing.T) {
 				t.Parallel()
 				f := newFixture(t, fixtureOptions{})
-				f.maintainer.Rewriter = rewrite.New(rewrite.Options{Parallel: 1, Engine: engine, Verify: true})
+				f.maintainer.Rewriter = engine.New(engine.Options{Parallel: 1, Engine: engineName, Verify: true})
 				tabletest.AppendFiles(t, f.createTable(f.ident, withProps(table.PropertyFormatVersion, fmt.Sprint(version))), 2, 2)
 				for i, column := range columns {
 					f.addDefaultColumn(10+i, column.typ, column.value)

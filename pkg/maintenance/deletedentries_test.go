@@ -12,8 +12,8 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/planner"
 	"compactor/internal/testing/tabletest"
-	"compactor/pkg/rewrite/plan"
 )
 
 // pathsByStatus returns the paths of the head's live and DELETED entries, as iceberg-go reads them.
@@ -46,7 +46,7 @@ func TestCommit_MarksPuffinFileDeletedWithLastVector(t *testing.T) {
 			return err
 		},
 		"compaction": func(f *fixture) error {
-			_, err := f.compact(CompactOptions{Plan: plan.Options{RewriteAll: true, Where: "id < 10"}})
+			_, err := f.compact(CompactOptions{Plan: planner.Options{RewriteAll: true, Where: "id < 10"}})
 			return err
 		},
 	} {
@@ -66,7 +66,7 @@ func TestCommit_MarksPuffinFileDeletedWithLastVector(t *testing.T) {
 			require.Contains(t, live, shared)
 			require.NotContains(t, deleted, shared)
 
-			_, err = f.compact(CompactOptions{Plan: plan.Options{RewriteAll: true}})
+			_, err = f.compact(CompactOptions{Plan: planner.Options{RewriteAll: true}})
 			require.NoError(t, err)
 			live, deleted = f.pathsByStatus()
 			require.NotContains(t, live, shared)
@@ -126,7 +126,7 @@ func TestErasure_LeavesNoValue(t *testing.T) {
 			require.NotEmpty(t, f.filesWith(secret))
 
 			for range passes {
-				_, err = f.compact(CompactOptions{Plan: plan.Options{RewriteAll: true}})
+				_, err = f.compact(CompactOptions{Plan: planner.Options{RewriteAll: true}})
 				require.NoError(t, err)
 				_, err = f.expire(ExpireOptions{RetainLast: 1})
 				require.NoError(t, err)

@@ -10,15 +10,15 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/engine"
 	"compactor/internal/iceberg/manifest"
-	"compactor/pkg/rewrite"
-	"compactor/pkg/rewrite/plan"
+	"compactor/internal/planner"
 )
 
 // countDeleteWork counts the delete files to remove or replace independently of the groups: files that
 // apply to no data file and, with RewriteDeletes, position delete files that can be merged. tooLarge
 // lists the partitions whose position deletes do not fit in memory.
-func (c *compaction) countDeleteWork(tbl *table.Table, plan *plan.Plan) (files int, tooLarge []plan.Skip) {
+func (c *compaction) countDeleteWork(tbl *table.Table, plan *planner.Plan) (files int, tooLarge []planner.Skip) {
 	if c.opts.RewriteDeletes {
 		files, tooLarge = plan.CountMergeableDeletes(tbl)
 	}
@@ -26,7 +26,7 @@ func (c *compaction) countDeleteWork(tbl *table.Table, plan *plan.Plan) (files i
 }
 
 // countEqualityDeletes records the equality deletes that remain in live after subtracting removed.
-func (s *StepReport) countEqualityDeletes(live plan.Totals, removed []iceberg.DataFile) {
+func (s *StepReport) countEqualityDeletes(live planner.Totals, removed []iceberg.DataFile) {
 	s.EqualityFiles, s.EqualityKeys = live.EqualityFiles, live.EqualityRecords
 	for _, df := range removed {
 		if df.ContentType() == iceberg.EntryContentEqDeletes {
@@ -87,7 +87,7 @@ func (c *compaction) prepareDeleteRound(ctx context.Context, tbl *table.Table, r
 		return nil, nil // Nothing to commit.
 	}
 
-	change, err := rewrite.RewriteDeletes(ctx, tbl, plan, c.opts.RewriteDeletes)
+	change, err := engine.RewriteDeletes(ctx, tbl, plan, c.opts.RewriteDeletes)
 	if err != nil {
 		return nil, fmt.Errorf("change delete files of %s: %w", tableName(tbl), err)
 	}
@@ -110,8 +110,8 @@ type deleteCommit struct {
 	round      string
 	written    []string // new delete files, including those that a rebase has dropped
 
-	head      *plan.Plan // of the snapshot that change applies to
-	change    rewrite.DeleteRewrite
+	head      *planner.Plan // of the snapshot that change applies to
+	change    engine.DeleteRewrite
 	manifests manifest.Replacement
 }
 
@@ -141,7 +141,7 @@ func (w *deleteCommit) unusedFiles(superseded []string) []string {
 }
 
 // withoutCommitted removes from paths the files that changes add and the manifests that were last staged.
-func withoutCommitted(paths []string, changes rewrite.FileChanges, manifests *manifest.Replacement) []string {
+func withoutCommitted(paths []string, changes engine.FileChanges, manifests *manifest.Replacement) []string {
 	added := make(map[string]bool)
 	for _, a := range changes.Add {
 		added[a.File.FilePath()] = true

@@ -18,9 +18,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/catalog"
+	"compactor/internal/planner"
 	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
-	"compactor/pkg/rewrite/plan"
 )
 
 // createExpirable creates a table with n snapshots: n-1 appends and a compaction that replaces all
@@ -145,7 +145,7 @@ func TestExpire_KeepsSchemaWithOldTypesAndNames(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, []int{1}, rep.Expire.Schemas, "schema 0 has the old name and the old type")
 
-	rep, err = f.compact(CompactOptions{Plan: plan.Options{MinInputFiles: 2, Where: "id > 100"}})
+	rep, err = f.compact(CompactOptions{Plan: planner.Options{MinInputFiles: 2, Where: "id > 100"}})
 	require.NoError(t, err)
 	require.Equal(t, StatusDone, rep.Status, rep.Reason)
 	require.Equal(t, rows, tabletest.Rows(t, f.load()))

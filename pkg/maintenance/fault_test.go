@@ -10,11 +10,11 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/engine"
+	"compactor/internal/planner"
 	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
-	"compactor/pkg/rewrite"
-	"compactor/pkg/rewrite/plan"
 )
 
 // fault is a failure injected at one of a step's calls to the object store, catalog or claim.
@@ -121,9 +121,9 @@ var faultTestSteps = map[string]struct {
 	"compact without the claim": {setup: func(f *fixture) { f.createWithFiles(4) }, run: compactStep(CompactOptions{Plan: smallPlanOptions(), Unclaimed: true})},
 	"compact with the general engine": {setup: func(f *fixture) {
 		f.createWithFiles(4)
-		f.maintainer.Rewriter = rewrite.New(rewrite.Options{Engine: rewrite.EngineGeneral, Verify: true})
+		f.maintainer.Rewriter = engine.New(engine.Options{Engine: engine.EngineGeneral, Verify: true})
 	}, run: compactStep(CompactOptions{Plan: smallPlanOptions()})},
-	"compact and sort":     {setup: func(f *fixture) { f.createWithFiles(4) }, run: compactStep(CompactOptions{Plan: plan.Options{MinInputFiles: 2, SortBy: "id desc"}})},
+	"compact and sort":     {setup: func(f *fixture) { f.createWithFiles(4) }, run: compactStep(CompactOptions{Plan: planner.Options{MinInputFiles: 2, SortBy: "id desc"}})},
 	"compact with deletes": {setup: func(f *fixture) { f.createWithPositionDeletes() }, run: compactStep(CompactOptions{Plan: smallPlanOptions()})},
 	"compact upserts": {setup: func(f *fixture) {
 		tbl := f.createWithFiles(3)

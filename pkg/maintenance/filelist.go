@@ -16,8 +16,8 @@ import (
 	"github.com/twmb/avro/ocf"
 
 	"compactor/internal/parallel"
+	"compactor/internal/planner"
 	"compactor/internal/store"
-	"compactor/pkg/rewrite/plan"
 )
 
 // fileListCleanupTimeout bounds the removal of file lists, which continues after a cancellation.
@@ -49,7 +49,7 @@ func (l fileLists) path(t Task) string {
 
 // groupDigest returns a digest of everything that a worker is told about a group. The worker compares
 // it with what it read, and Publish compares it with the table.
-func groupDigest(g plan.Group) (string, error) {
+func groupDigest(g planner.Group) (string, error) {
 	sum := sha256.New()
 	if err := g.Encode(json.NewEncoder(sum).Encode); err != nil {
 		return "", fmt.Errorf("encode %s: %w", g.Name(), err)
@@ -59,13 +59,13 @@ func groupDigest(g plan.Group) (string, error) {
 
 // writeFileLists stores groups[i] as the list of tasks[i], and sets the task's digest. If it fails, it
 // removes the lists again.
-func (m *Maintainer) writeFileLists(ctx context.Context, current *table.Table, tasks []Task, groups []plan.Group) error {
+func (m *Maintainer) writeFileLists(ctx context.Context, current *table.Table, tasks []Task, groups []planner.Group) error {
 	lists, err := openFileLists(ctx, current)
 	if err != nil {
 		return err
 	}
 
-	err = parallel.ForEach(ctx, parallel.Requests, groups, func(_ context.Context, i int, g plan.Group) error {
+	err = parallel.ForEach(ctx, parallel.Requests, groups, func(_ context.Context, i int, g planner.Group) error {
 		list, digest, err := encodeFileList(g)
 		if err != nil {
 			return fmt.Errorf("encode %s: %w", g.Name(), err)
@@ -87,7 +87,7 @@ func (l fileLists) write(t Task, list []byte) error {
 }
 
 // encodeFileList returns the list of a group and its groupDigest.
-func encodeFileList(g plan.Group) (list []byte, digest string, err error) {
+func encodeFileList(g planner.Group) (list []byte, digest string, err error) {
 	var file, line bytes.Buffer
 	// Many lists are encoded at once, and Snappy needs far less memory than the other codecs.
 	out, err := ocf.NewWriter(&file, stringSchema, ocf.WithCodec(ocf.SnappyCodec()))
@@ -109,38 +109,38 @@ func encodeFileList(g plan.Group) (list []byte, digest string, err error) {
 }
 
 // read returns the group of t. planned is the table version that t was planned on.
-func (l fileLists) read(planned *table.Table, t Task) (plan.Group, error) {
+func (l fileLists) read(planned *table.Table, t Task) (planner.Group, error) {
 	path := l.path(t)
 	file, err := l.storage.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return plan.Group{}, fmt.Errorf("%s has no file list, because its run has ended or the task was modified; plan the table again: %w", t.Group, err)
+		return planner.Group{}, fmt.Errorf("%s has no file list, because its run has ended or the task was modified; plan the table again: %w", t.Group, err)
 	}
 	if err != nil {
-		return plan.Group{}, fmt.Errorf("read file list of %s: %w", t.Group, err)
+		return planner.Group{}, fmt.Errorf("read file list of %s: %w", t.Group, err)
 	}
 
 	g, err := decodeFileList(file, planned, t.Plan)
 	if err = errors.Join(err, file.Close()); err != nil {
-		return plan.Group{}, fmt.Errorf("read file list %s: %w", path, err)
+		return planner.Group{}, fmt.Errorf("read file list %s: %w", path, err)
 	}
 
 	digest, err := groupDigest(g)
 	if err != nil {
-		return plan.Group{}, err
+		return planner.Group{}, err
 	}
 	if digest != t.Digest {
-		return plan.Group{}, fmt.Errorf("file list %s was modified after %s was planned; plan the table again", path, t.Group)
+		return planner.Group{}, fmt.Errorf("file list %s was modified after %s was planned; plan the table again", path, t.Group)
 	}
 	return g, nil
 }
 
-func decodeFileList(r io.Reader, planned *table.Table, o plan.Options) (plan.Group, error) {
+func decodeFileList(r io.Reader, planned *table.Table, o planner.Options) (planner.Group, error) {
 	in, err := ocf.NewReader(r)
 	if err != nil {
-		return plan.Group{}, fmt.Errorf("read header: %w", err)
+		return planner.Group{}, fmt.Errorf("read header: %w", err)
 	}
 
-	g, err := plan.DecodeGroup(planned, o, func(record any) error {
+	g, err := planner.DecodeGroup(planned, o, func(record any) error {
 		var text string
 		if err := in.Decode(&text); err != nil {
 			return fmt.Errorf("read record: %w", err)

@@ -15,10 +15,10 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/planner"
 	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
-	"compactor/pkg/rewrite/plan"
 )
 
 func (f *fixture) storedFileLists() []string {
@@ -26,7 +26,7 @@ func (f *fixture) storedFileLists() []string {
 }
 
 // planOneTask returns the only task of tbl and the group in its file list.
-func (f *fixture) planOneTask(tbl *table.Table) (Task, plan.Group, fileLists) {
+func (f *fixture) planOneTask(tbl *table.Table) (Task, planner.Group, fileLists) {
 	f.t.Helper()
 	tasks, err := f.maintainer.Tasks(f.t.Context(), tbl, CompactOptions{Plan: smallPlanOptions()})
 	require.NoError(f.t, err)
@@ -96,12 +96,12 @@ func TestWork_ReadsNoManifests(t *testing.T) {
 	}
 }
 
-func withPathAndCount(t *testing.T, tbl *table.Table, f plan.File, path string, count int64) plan.File {
+func withPathAndCount(t *testing.T, tbl *table.Table, f planner.File, path string, count int64) planner.File {
 	t.Helper()
 	b, err := iceberg.NewDataFileBuilder(tbl.Spec(), iceberg.EntryContentData, path, iceberg.ParquetFile, nil, nil, nil, count, f.Data.FileSizeBytes())
 	require.NoError(t, err)
 	f.Data = b.Build()
-	f.Entry = plan.NewEntry(tbl, f.Data, f.SequenceNumber)
+	f.Entry = planner.NewEntry(tbl, f.Data, f.SequenceNumber)
 	return f
 }
 
@@ -112,12 +112,14 @@ func TestFileList_ForgeryIsRejected(t *testing.T) {
 	tbl := f.load()
 	foreign := tabletest.WriteFile(t, tbl, tabletest.SequentialRows(100, 3)).FilePath()
 
-	for name, forge := range map[string]func(g *plan.Group){
-		"missing delete": func(g *plan.Group) { g.Files[0].Applied = plan.Applied{} },
-		"missing file":   func(g *plan.Group) { g.Files = g.Files[1:] },
-		"other order":    func(g *plan.Group) { slices.Reverse(g.Files) },
-		"wrong count":    func(g *plan.Group) { g.Files[0] = withPathAndCount(t, tbl, g.Files[0], g.Files[0].Data.FilePath(), 4) },
-		"foreign path":   func(g *plan.Group) { g.Files[0] = withPathAndCount(t, tbl, g.Files[0], foreign, 3) },
+	for name, forge := range map[string]func(g *planner.Group){
+		"missing delete": func(g *planner.Group) { g.Files[0].Applied = planner.Applied{} },
+		"missing file":   func(g *planner.Group) { g.Files = g.Files[1:] },
+		"other order":    func(g *planner.Group) { slices.Reverse(g.Files) },
+		"wrong count": func(g *planner.Group) {
+			g.Files[0] = withPathAndCount(t, tbl, g.Files[0], g.Files[0].Data.FilePath(), 4)
+		},
+		"foreign path": func(g *planner.Group) { g.Files[0] = withPathAndCount(t, tbl, g.Files[0], foreign, 3) },
 	} {
 		task, g, lists := f.planOneTask(tbl)
 		forge(&g)
@@ -127,7 +129,7 @@ func TestFileList_ForgeryIsRejected(t *testing.T) {
 		require.Contains(t, f.workOn(tbl, task).Error, "was modified after", name)
 
 		forged := []Task{task}
-		require.NoError(t, f.maintainer.writeFileLists(t.Context(), tbl, forged, []plan.Group{g}))
+		require.NoError(t, f.maintainer.writeFileLists(t.Context(), tbl, forged, []planner.Group{g}))
 		_, err = f.maintainer.Publish(t.Context(), tbl, []TaskResult{f.workOn(tbl, forged[0])})
 		require.ErrorContains(t, err, "does not match the plan", name)
 	}
@@ -175,7 +177,7 @@ func TestFileList_KeepsMessagesSmall(t *testing.T) {
 	}
 
 	tasks := []Task{task}
-	require.NoError(t, f.maintainer.writeFileLists(t.Context(), tbl, tasks, []plan.Group{g}))
+	require.NoError(t, f.maintainer.writeFileLists(t.Context(), tbl, tasks, []planner.Group{g}))
 	read, err := lists.read(tbl, tasks[0])
 	require.NoError(t, err)
 	require.EqualValues(t, 3*files, read.Rows)
@@ -219,7 +221,7 @@ func TestFileList_RemovedWhenRunEnds(t *testing.T) {
 func TestPublish_FailedTaskCanRunAgain(t *testing.T) {
 	f := newFixture(t, fixtureOptions{})
 	tbl := f.createWithFiles(2)
-	tasks, err := f.maintainer.Tasks(t.Context(), tbl, CompactOptions{Plan: plan.Options{RewriteAll: true, MaxGroupBytes: 1}})
+	tasks, err := f.maintainer.Tasks(t.Context(), tbl, CompactOptions{Plan: planner.Options{RewriteAll: true, MaxGroupBytes: 1}})
 	require.NoError(t, err)
 
 	_, err = f.maintainer.Publish(t.Context(), tbl, []TaskResult{f.workOn(tbl, tasks[0]), {Task: tasks[1], Error: "disk full"}})

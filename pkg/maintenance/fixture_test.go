@@ -23,10 +23,10 @@ import (
 	"go.uber.org/goleak"
 
 	"compactor/internal/catalog"
+	"compactor/internal/engine"
+	"compactor/internal/planner"
 	"compactor/internal/store"
 	"compactor/internal/testing/tabletest"
-	"compactor/pkg/rewrite"
-	"compactor/pkg/rewrite/plan"
 )
 
 func TestMain(m *testing.M) {
@@ -61,7 +61,7 @@ func newFixture(t *testing.T, o fixtureOptions) *fixture {
 	f.cat = &hookedCatalog{Catalog: f.openCatalog(o.wrap)}
 	f.maintainer = &Maintainer{
 		Catalog: f.cat, Claimer: f.claim,
-		Rewriter: rewrite.New(rewrite.Options{Parallel: 1, BeforeWrite: o.beforeWrite, Verify: o.verify}),
+		Rewriter: engine.New(engine.Options{Parallel: 1, BeforeWrite: o.beforeWrite, Verify: o.verify}),
 		Version:  "test", RunID: t.Name(), Log: zerolog.Nop(),
 		ResolveTimeout: time.Second, commitWait: time.Millisecond,
 	}
@@ -119,7 +119,7 @@ func (f *fixture) editMetadata(change func(map[string]any)) {
 }
 
 // smallPlanOptions returns options that compact as few as two files.
-func smallPlanOptions() plan.Options { return plan.Options{MinInputFiles: 2} }
+func smallPlanOptions() planner.Options { return planner.Options{MinInputFiles: 2} }
 
 func (f *fixture) compact(o CompactOptions) (StepReport, error) {
 	f.t.Helper()

@@ -9,12 +9,12 @@ import (
 	icebergio "github.com/apache/iceberg-go/io"
 
 	"compactor/internal/catalog"
-	"compactor/pkg/rewrite/plan"
+	"compactor/internal/planner"
 )
 
 // Limitation names a lasting trait of a healthy table that rules out a step. Unlike a failed safety
 // check, it needs no attention, so a caller that maintains a whole catalog can ignore the error.
-type Limitation = plan.Limitation
+type Limitation = planner.Limitation
 
 // Limitations in addition to those of package plan.
 const (
@@ -32,7 +32,7 @@ const (
 // Limitations returns every Limitation.
 func Limitations() []Limitation {
 	return []Limitation{
-		plan.LimitationFileFormat, plan.LimitationEncryption, plan.LimitationColumnType, LimitationGCDisabled,
+		planner.LimitationFileFormat, planner.LimitationEncryption, planner.LimitationColumnType, LimitationGCDisabled,
 		LimitationNessie, LimitationDeletesDisabled, LimitationListing, LimitationFileSystem, LimitationFormatVersion, LimitationNoBranch,
 		LimitationExternal, LimitationStagingBranch,
 	}
@@ -67,7 +67,7 @@ func (s StepReport) SkipLimitation() Limitation {
 // checkFileLimitations returns ErrSkipped if a limitation prevents reading any of the data files.
 func checkFileLimitations(files []iceberg.DataFile) error {
 	for _, f := range files {
-		if limitation := plan.FileLimitation(f); limitation != "" {
+		if limitation := planner.FileLimitation(f); limitation != "" {
 			return withLimitation(limitation, fmt.Errorf("%s data file %s: only unencrypted Parquet files can be read: %w", f.FileFormat(), f.FilePath(), ErrSkipped))
 		}
 	}

@@ -6,8 +6,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 
+	"compactor/internal/planner"
 	"compactor/internal/store"
-	"compactor/pkg/rewrite/plan"
 )
 
 func TestLimitation_NeverHidesAnotherProblem(t *testing.T) {
@@ -17,8 +17,8 @@ func TestLimitation_NeverHidesAnotherProblem(t *testing.T) {
 		assert.Empty(t, LimitationOf(err), err)
 	}
 
-	orc, corrupt := Skip{Limitation: plan.LimitationFileFormat}, Skip{Reason: "corrupt"}
-	assert.Equal(t, plan.LimitationFileFormat, StepReport{Skipped: []Skip{orc}}.SkipLimitation())
+	orc, corrupt := Skip{Limitation: planner.LimitationFileFormat}, Skip{Reason: "corrupt"}
+	assert.Equal(t, planner.LimitationFileFormat, StepReport{Skipped: []Skip{orc}}.SkipLimitation())
 	assert.Empty(t, StepReport{Skipped: []Skip{orc, corrupt}}.SkipLimitation())
 	assert.Empty(t, StepReport{Skipped: []Skip{orc}, Failed: []Skip{corrupt}}.SkipLimitation())
 }

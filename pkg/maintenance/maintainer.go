@@ -9,9 +9,9 @@ import (
 	"github.com/google/uuid"
 	"github.com/rs/zerolog"
 
+	"compactor/internal/engine"
+	"compactor/internal/planner"
 	"compactor/internal/version"
-	"compactor/pkg/rewrite"
-	"compactor/pkg/rewrite/plan"
 )
 
 // Claim is a held lock on a table, which excludes every other writer that uses the same lock.
@@ -51,11 +51,11 @@ type Catalog interface {
 // Rewriter merges groups of data files into larger files and checks their row counts. It does not
 // commit. [rewrite.Rewriter] implements it.
 type Rewriter interface {
-	Rewrite(ctx context.Context, tbl *table.Table, groups []plan.Group) ([]rewrite.Result, error)
-	RewritePart(ctx context.Context, tbl *table.Table, groups []plan.Group, total int) ([]rewrite.Result, error)
-	Check(ctx context.Context, tbl *table.Table, plan *plan.Plan, results []rewrite.Result) (rewrite.CheckResult, error)
-	Rebase(ctx context.Context, tbl *table.Table, head *plan.Plan, checked rewrite.CheckResult, results []rewrite.Result) (rewrite.CheckResult, error)
-	ConvertDeletes(ctx context.Context, tbl *table.Table, files []plan.File) (*rewrite.Conversion, error)
+	Rewrite(ctx context.Context, tbl *table.Table, groups []planner.Group) ([]engine.Result, error)
+	RewritePart(ctx context.Context, tbl *table.Table, groups []planner.Group, total int) ([]engine.Result, error)
+	Check(ctx context.Context, tbl *table.Table, plan *planner.Plan, results []engine.Result) (engine.CheckResult, error)
+	Rebase(ctx context.Context, tbl *table.Table, head *planner.Plan, checked engine.CheckResult, results []engine.Result) (engine.CheckResult, error)
+	ConvertDeletes(ctx context.Context, tbl *table.Table, files []planner.File) (*engine.Conversion, error)
 }
 
 // Maintainer runs maintenance steps on tables. It is safe for concurrent use on different tables. Its
@@ -104,7 +104,7 @@ func New(cat Catalog, claimer Claimer) *Maintainer {
 	return &Maintainer{
 		Catalog:  cat,
 		Claimer:  claimer,
-		Rewriter: rewrite.New(rewrite.Options{}),
+		Rewriter: engine.New(engine.Options{}),
 		Version:  version.Get().Version,
 		RunID:    uuid.NewString(),
 		Log:      zerolog.Nop(),

@@ -13,7 +13,7 @@ import (
 	"github.com/dustin/go-humanize/english"
 
 	"compactor/internal/iceberg/manifest"
-	"compactor/pkg/rewrite/plan"
+	"compactor/internal/planner"
 )
 
 // ManifestsOptions configures RewriteManifests.
@@ -250,11 +250,11 @@ func planManifests(ctx context.Context, tbl *table.Table, o ManifestsOptions, on
 }
 
 func matchingManifests(ctx context.Context, tbl *table.Table, where string, manifests []iceberg.ManifestFile) ([]iceberg.ManifestFile, error) {
-	condition, err := plan.Where(where, tbl.Schema(), time.Now())
+	condition, err := planner.Where(where, tbl.Schema(), time.Now())
 	if err != nil {
 		return nil, fmt.Errorf("where %q: %w: %w", where, err, ErrSkipped)
 	}
-	if manifests, err = plan.MatchingManifests(ctx, tbl, condition, manifests); err != nil {
+	if manifests, err = planner.MatchingManifests(ctx, tbl, condition, manifests); err != nil {
 		return nil, fmt.Errorf("choose manifests: %w", err)
 	}
 	return manifests, nil

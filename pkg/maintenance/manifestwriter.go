@@ -19,7 +19,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"compactor/internal/iceberg/manifest"
-	"compactor/pkg/rewrite/plan"
+	"compactor/internal/planner"
 )
 
 // manifestRewrite merges the manifests of one snapshot. It implements rebaser.
@@ -296,7 +296,7 @@ func (d *entryChecksum) add(specs manifest.Specs, e iceberg.ManifestEntry) {
 		b = appendNumbers(b, noneOrOne(optional)...)
 	}
 
-	partition := plan.PartitionKey(specs[int(f.SpecID())].PartitionSpec, f.Partition())
+	partition := planner.PartitionKey(specs[int(f.SpecID())].PartitionSpec, f.Partition())
 	b = appendStrings(b, f.FilePath(), string(f.FileFormat()), partition, string(f.KeyMetadata()))
 	b = appendStrings(b, noneOrOne(f.ReferencedDataFile())...)
 

@@ -11,12 +11,12 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/engine"
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/planner"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
-	"compactor/pkg/rewrite"
-	"compactor/pkg/rewrite/plan"
 )
 
 const auditBranch = "audit"
@@ -27,10 +27,10 @@ type branchStep = func(context.Context, *fixture, *table.Table) (StepReport, err
 var branchSteps = map[string]branchStep{
 	"compact":   compactStep(CompactOptions{Plan: smallPlanOptions()}),
 	"unclaimed": compactStep(CompactOptions{Plan: smallPlanOptions(), Unclaimed: true}),
-	"filtered":  compactStep(CompactOptions{Plan: plan.Options{MinInputFiles: 2, Where: "id >= 100"}}),
-	"deletes":   compactStep(CompactOptions{Plan: plan.Options{MinInputFiles: 100, DeleteRatioThreshold: 1}, RewriteDeletes: true}),
+	"filtered":  compactStep(CompactOptions{Plan: planner.Options{MinInputFiles: 2, Where: "id >= 100"}}),
+	"deletes":   compactStep(CompactOptions{Plan: planner.Options{MinInputFiles: 100, DeleteRatioThreshold: 1}, RewriteDeletes: true}),
 	"general engine": func(ctx context.Context, f *fixture, tbl *table.Table) (StepReport, error) {
-		f.maintainer.Rewriter = rewrite.New(rewrite.Options{Engine: rewrite.EngineGeneral, Verify: true})
+		f.maintainer.Rewriter = engine.New(engine.Options{Engine: engine.EngineGeneral, Verify: true})
 		return f.maintainer.Compact(ctx, tbl, CompactOptions{Plan: smallPlanOptions()})
 	},
 	"manifests": func(ctx context.Context, f *fixture, tbl *table.Table) (StepReport, error) {
@@ -268,7 +268,7 @@ func TestOnBranch_WritesToMainLeaveItIdle(t *testing.T) {
 	})
 	f.appendToBranch(table.MainBranch, 20)
 
-	rep, err := f.maintainer.Compact(t.Context(), f.loadAudit(), CompactOptions{Plan: plan.Options{MinInputFiles: 2, MinPartitionIdle: time.Hour}})
+	rep, err := f.maintainer.Compact(t.Context(), f.loadAudit(), CompactOptions{Plan: planner.Options{MinInputFiles: 2, MinPartitionIdle: time.Hour}})
 	require.NoError(t, err)
 	require.Equal(t, 2, rep.Rewritten.FilesIn, rep.Reason)
 }

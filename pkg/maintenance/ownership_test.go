@@ -20,10 +20,10 @@ import (
 	"github.com/uptrace/bun/driver/sqliteshim"
 
 	"compactor/internal/check"
+	"compactor/internal/planner"
 	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
-	"compactor/pkg/rewrite/plan"
 )
 
 // registerMetadata adds a catalog entry for an existing metadata file. iceberg-go's SQL catalog has
@@ -208,7 +208,7 @@ func TestOwnership_CostBeforeCommit(t *testing.T) {
 	}).Wrap})
 	current = tabletest.AppendFiles(t, f.createTable(f.ident, withProps("write.metadata.previous-versions-max", "1")), 6, 2).MetadataLocation()
 
-	rep, err := f.compact(CompactOptions{Plan: plan.Options{MinInputFiles: 100}})
+	rep, err := f.compact(CompactOptions{Plan: planner.Options{MinInputFiles: 100}})
 	require.NoError(t, err)
 	require.Equal(t, StatusNothingToDo, rep.Status)
 	require.Zero(t, listings.Load(), "a no-op does not pay for the check")

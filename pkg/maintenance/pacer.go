@@ -5,7 +5,7 @@ import (
 	"math"
 	"time"
 
-	"compactor/pkg/rewrite/plan"
+	"compactor/internal/planner"
 )
 
 // Costs that stand in for a measurement.
@@ -33,10 +33,10 @@ type workload struct {
 	files int // data and delete files to read, and data files to write
 }
 
-func (w *workload) add(groups ...plan.Group) {
+func (w *workload) add(groups ...planner.Group) {
 	for _, g := range groups {
 		w.bytes += g.Bytes
-		w.files += len(g.Files) + g.Outputs + len(plan.EqualityDeletes(g.Files))
+		w.files += len(g.Files) + g.Outputs + len(planner.EqualityDeletes(g.Files))
 		for _, f := range g.Files {
 			w.files += len(f.Applied.PositionBased())
 		}
@@ -55,7 +55,7 @@ type pacer struct {
 func newPacer(o CompactOptions) pacer { return pacer{opts: o, sortRate: assumedBytesPerSecond} }
 
 // observe records a finished round. total is its duration, which includes rewriteTime.
-func (p *pacer) observe(groups []plan.Group, rewriteTime, total time.Duration) {
+func (p *pacer) observe(groups []planner.Group, rewriteTime, total time.Duration) {
 	p.last = workload{}
 	p.last.add(groups...)
 	p.lastSeconds = min(total, rewriteTimeDivisor*rewriteTime).Seconds()
@@ -63,7 +63,7 @@ func (p *pacer) observe(groups []plan.Group, rewriteTime, total time.Duration) {
 
 // roundSize returns how many leading groups the next round should rewrite: as many as fit, and at
 // least one. contended means that other writers have invalidated work, which short rounds make less likely.
-func (p *pacer) roundSize(groups []plan.Group, contended bool) int {
+func (p *pacer) roundSize(groups []planner.Group, contended bool) int {
 	o := p.opts
 	if o.MaxHold == 0 && o.TimeLeft == nil {
 		return len(groups)
@@ -89,7 +89,7 @@ func (p *pacer) roundSize(groups []plan.Group, contended bool) int {
 }
 
 // fitOnDisk returns how many leading groups can share the temporary storage, and at least one.
-func (p *pacer) fitOnDisk(groups []plan.Group) int {
+func (p *pacer) fitOnDisk(groups []planner.Group) int {
 	if p.opts.Sort.SpillBytes == 0 || p.opts.Parallel <= 1 {
 		return len(groups)
 	}
@@ -108,7 +108,7 @@ func (p *pacer) fitOnDisk(groups []plan.Group) int {
 
 // fitInTime returns how many leading groups fit into both limit and interval, which are in seconds.
 // Exceeding the interval is harmless, so only the limit needs a margin.
-func (p *pacer) fitInTime(groups []plan.Group, limit, interval float64) int {
+func (p *pacer) fitInTime(groups []planner.Group, limit, interval float64) int {
 	slowdown := 1.0
 	if assumed := p.assumedSeconds(p.last); assumed > 0 {
 		slowdown = max(1, p.lastSeconds/assumed)
@@ -143,7 +143,7 @@ func (p *pacer) assumedSeconds(w workload) float64 {
 }
 
 // estimateRounds returns how many rounds all groups would take at the assumed costs.
-func estimateRounds(groups []plan.Group, p pacer) int {
+func estimateRounds(groups []planner.Group, p pacer) int {
 	p.opts.TimeLeft = nil
 	rounds := 0
 	for ; len(groups) > 0; rounds++ {

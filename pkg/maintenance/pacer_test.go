@@ -7,11 +7,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"compactor/pkg/rewrite/plan"
+	"compactor/internal/planner"
 )
 
-func uniformGroups(groups, filesPerGroup int, fileSize int64) []plan.Group {
-	return slices.Repeat([]plan.Group{{Files: make([]plan.File, filesPerGroup), Bytes: int64(filesPerGroup) * fileSize, Outputs: 1}}, groups)
+func uniformGroups(groups, filesPerGroup int, fileSize int64) []planner.Group {
+	return slices.Repeat([]planner.Group{{Files: make([]planner.File, filesPerGroup), Bytes: int64(filesPerGroup) * fileSize, Outputs: 1}}, groups)
 }
 
 func TestPacer_SimulatedRounds(t *testing.T) {
@@ -22,7 +22,7 @@ func TestPacer_SimulatedRounds(t *testing.T) {
 
 	for name, c := range map[string]struct {
 		opts              CompactOptions
-		groups            []plan.Group
+		groups            []planner.Group
 		perFile, overhead time.Duration
 		contended         bool
 		maxRounds         int

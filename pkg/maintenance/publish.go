@@ -10,11 +10,11 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/engine"
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/parallel"
-	"compactor/pkg/rewrite"
-	"compactor/pkg/rewrite/plan"
+	"compactor/internal/planner"
 )
 
 // Publish commits the results of Work as one snapshot, holding the claim only for the commit. It checks
@@ -101,11 +101,11 @@ func (c *compaction) publish(ctx context.Context, current *table.Table, results 
 
 	// The reproduced plan skips the same files as the original, and they have been reported.
 	c.closeBatches()
-	c.batches, c.rep.Groups = plan.NewBatches(origin.Plan, c.TempDir), len(results)
+	c.batches, c.rep.Groups = planner.NewBatches(origin.Plan, c.TempDir), len(results)
 	var outcome error
 	for c.batches.More() {
 		given := results
-		var succeeded []rewrite.Result
+		var succeeded []engine.Result
 		if succeeded, results, err = c.loadNextBatch(ctx, base, results); err != nil {
 			return err
 		}
@@ -150,7 +150,7 @@ func (c *compaction) summarizePublish(err error) error {
 // commitResults verifies groups that were rewritten elsewhere against base, the table version that they
 // were planned on, and commits them on the head of the branch. customize adjusts the commit. It returns
 // errAlreadyPublished if all outputs are live.
-func (c *compaction) commitResults(ctx context.Context, current, base *table.Table, succeeded []rewrite.Result, customize func(*preparedCommit)) error {
+func (c *compaction) commitResults(ctx context.Context, current, base *table.Table, succeeded []engine.Result, customize func(*preparedCommit)) error {
 	if len(succeeded) == 0 {
 		return nil
 	}
@@ -166,7 +166,7 @@ func (c *compaction) commitResults(ctx context.Context, current, base *table.Tab
 	if c.commits() == 0 {
 		c.reportTableSize(head.Live)
 	}
-	succeeded = slices.DeleteFunc(slices.Clone(succeeded), func(r rewrite.Result) bool { return isLive(head, r.Outputs) })
+	succeeded = slices.DeleteFunc(slices.Clone(succeeded), func(r engine.Result) bool { return isLive(head, r.Outputs) })
 	if len(succeeded) == 0 {
 		return errAlreadyPublished
 	}
@@ -193,7 +193,7 @@ func (c *compaction) commitResults(ctx context.Context, current, base *table.Tab
 // publishedRewrite is the rebaser for groups that another process rewrote.
 type publishedRewrite struct {
 	work      *rewriteCommit
-	submitted []rewrite.Result // all groups, including any that a rebase drops
+	submitted []engine.Result // all groups, including any that a rebase drops
 }
 
 // verify rebases the groups onto the table that was loaded under the claim. It never returns
@@ -225,7 +225,7 @@ func (p publishedRewrite) unusedFiles(superseded []string) []string {
 var errAlreadyPublished = errors.New("all results were already published")
 
 // isLive reports whether the plan's snapshot already contains all outputs of a group.
-func isLive(p *plan.Plan, outputs []iceberg.DataFile) bool {
+func isLive(p *planner.Plan, outputs []iceberg.DataFile) bool {
 	return p.Snapshot != nil && len(outputs) > 0 &&
 		!slices.ContainsFunc(outputs, func(df iceberg.DataFile) bool { return p.Snapshot.ByPath[df.FilePath()] == nil })
 }
@@ -268,11 +268,11 @@ func selectResults(results []TaskResult, origin Task) (selected []TaskResult, er
 
 // loadNextBatch reproduces the next batch of the plan, validates its results and reads their outputs. It
 // returns the groups that succeeded, and the results that belong to later batches.
-func (c *compaction) loadNextBatch(ctx context.Context, base *table.Table, results []TaskResult) (succeeded []rewrite.Result, later []TaskResult, err error) {
+func (c *compaction) loadNextBatch(ctx context.Context, base *table.Table, results []TaskResult) (succeeded []engine.Result, later []TaskResult, err error) {
 	if c.plan, err = c.batches.Next(ctx, base); err != nil {
 		return nil, nil, fmt.Errorf("plan %s: %w", tableName(base), err)
 	}
-	groups := make(map[string]plan.Group, len(c.plan.Groups))
+	groups := make(map[string]planner.Group, len(c.plan.Groups))
 	for _, g := range c.plan.Groups {
 		groups[g.ID] = g
 	}
@@ -304,10 +304,10 @@ func (c *compaction) loadNextBatch(ctx context.Context, base *table.Table, resul
 		return nil, nil, later[0].mismatchError()
 	}
 
-	succeeded = make([]rewrite.Result, len(done))
+	succeeded = make([]engine.Result, len(done))
 	err = parallel.ForEach(ctx, parallel.Requests, done, func(ctx context.Context, i int, r TaskResult) error {
 		outputs, err := readOutputs(ctx, base, r)
-		succeeded[i] = rewrite.NewResult(r.rewrittenPart(groups[r.Group]), outputs, r.Engine, r.Ordered)
+		succeeded[i] = engine.NewResult(r.rewrittenPart(groups[r.Group]), outputs, r.Engine, r.Ordered)
 		return err
 	})
 	return succeeded, later, err

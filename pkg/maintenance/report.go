@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"time"
 
-	"compactor/pkg/rewrite"
-	"compactor/pkg/rewrite/plan"
+	"compactor/internal/engine"
+	"compactor/internal/planner"
 )
 
 // Status is the outcome of a step or a table.
@@ -119,8 +119,8 @@ type StepReport struct {
 	Rewritten         Change             `json:"rewritten"`
 	SortedBy          string             `json:"sorted_by,omitempty"`  // the order that rows are written in
 	SortNotes         []string           `json:"sort_notes,omitempty"` // what weakens or prolongs the sort, and how to avoid it
-	OverlapBefore     []plan.Depth       `json:"overlap_before,omitempty"`
-	OverlapAfter      []plan.Depth       `json:"overlap_after,omitempty"` // overlap of data files in that order
+	OverlapBefore     []planner.Depth    `json:"overlap_before,omitempty"`
+	OverlapAfter      []planner.Depth    `json:"overlap_after,omitempty"` // overlap of data files in that order
 	Engines           []EngineStats      `json:"engines,omitempty"`
 	DeletesRemoved    int                `json:"delete_files_removed"`
 	ManifestsRepaired int                `json:"manifests_repaired"` // malformed manifests that were rewritten
@@ -201,7 +201,7 @@ type EngineStats struct {
 
 // updateSmallFiles updates SmallFilesLeft after a round. Outputs can be small too, if a partition
 // holds little data.
-func (s *StepReport) updateSmallFiles(plan *plan.Plan, results []rewrite.Result) {
+func (s *StepReport) updateSmallFiles(plan *planner.Plan, results []engine.Result) {
 	if s.SmallFilesLeft == nil {
 		return
 	}
@@ -218,7 +218,7 @@ func (s *StepReport) updateSmallFiles(plan *plan.Plan, results []rewrite.Result)
 }
 
 // addEngines counts the results of a round by engine and reason.
-func (s *StepReport) addEngines(results []rewrite.Result) {
+func (s *StepReport) addEngines(results []engine.Result) {
 	for _, r := range results {
 		pages := r.Engine.Pages
 		s.addEngine(EngineStats{
@@ -257,7 +257,7 @@ func (s *StepReport) addEngine(more EngineStats) {
 }
 
 // Skip identifies files that were skipped or failed, with the reason.
-type Skip = plan.Skip
+type Skip = planner.Skip
 
 // RoundReport describes one round: a single acquisition of the claim and the commit made under it.
 type RoundReport struct {
@@ -340,7 +340,7 @@ func (c *Change) add(o Change) {
 	c.RowsOut += o.RowsOut
 }
 
-func changeOf(results []rewrite.Result) Change {
+func changeOf(results []engine.Result) Change {
 	var sum Change
 	for _, r := range results {
 		sum.add(Change{
@@ -356,7 +356,7 @@ func changeOf(results []rewrite.Result) Change {
 // maxListedFiles is the number of files after which a report stops listing the groups of batches.
 const maxListedFiles = 10_000
 
-func (r *PlanReport) addGroups(p *plan.Plan) {
+func (r *PlanReport) addGroups(p *planner.Plan) {
 	for _, g := range p.Groups {
 		full := p.IsBatch() && r.Total.Files >= maxListedFiles
 		r.Total.Groups++
@@ -385,7 +385,7 @@ func statusOf(err error) Status {
 		class  error
 		status Status
 	}{
-		{ErrIntegrity, StatusHalt}, {rewrite.ErrIntegrity, StatusHalt}, {ErrAmbiguous, StatusAmbiguous}, {ErrConflict, StatusConflict},
+		{ErrIntegrity, StatusHalt}, {engine.ErrIntegrity, StatusHalt}, {ErrAmbiguous, StatusAmbiguous}, {ErrConflict, StatusConflict},
 		{ErrClaimLost, StatusLost}, {ErrClaimHeld, StatusHeld}, {ErrStopped, StatusStopped}, {ErrSkipped, StatusSkipped},
 		{ErrPartial, StatusPartial},
 	} {

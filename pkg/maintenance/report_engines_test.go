@@ -5,28 +5,28 @@ import (
 
 	"github.com/stretchr/testify/assert"
 
+	"compactor/internal/engine"
 	"compactor/internal/parquet/column"
-	"compactor/pkg/rewrite"
-	"compactor/pkg/rewrite/plan"
+	"compactor/internal/planner"
 )
 
 func TestReport_GroupsEnginesByReason(t *testing.T) {
-	spliced := func(pages column.Counts, files int) rewrite.Result {
-		return rewrite.Result{
-			Group: plan.Group{Files: make([]plan.File, files)}, BytesIn: int64(100 * files),
-			Engine: rewrite.Engine{Name: rewrite.EngineSplice, Pages: pages, NotCopied: map[string]int{"rows were deleted": 1}},
+	spliced := func(pages column.Counts, files int) engine.Result {
+		return engine.Result{
+			Group: planner.Group{Files: make([]planner.File, files)}, BytesIn: int64(100 * files),
+			Engine: engine.Engine{Name: engine.EngineSplice, Pages: pages, NotCopied: map[string]int{"rows were deleted": 1}},
 		}
 	}
-	general := func(reason string) rewrite.Result {
-		return rewrite.Result{Group: plan.Group{Files: make([]plan.File, 3)}, BytesIn: 70, Engine: rewrite.Engine{Name: rewrite.EngineGeneral, Reason: reason}}
+	general := func(reason string) engine.Result {
+		return engine.Result{Group: planner.Group{Files: make([]planner.File, 3)}, BytesIn: 70, Engine: engine.Engine{Name: engine.EngineGeneral, Reason: reason}}
 	}
 
 	var step StepReport
-	step.addEngines([]rewrite.Result{
+	step.addEngines([]engine.Result{
 		spliced(column.Counts{Moved: 1000, Recompressed: 6, Encoded: 54, ChunksConverted: 7, BytesMoved: 3 << 20, BytesEncoded: 1 << 20, BytesCopied: 9 << 20}, 10),
 		general("files of an old partition spec"),
 	})
-	step.addEngines([]rewrite.Result{
+	step.addEngines([]engine.Result{
 		general("unsupported or corrupt file"), spliced(column.Counts{Moved: 1, BytesMoved: 1 << 20}, 2), general("files of an old partition spec"), general(""),
 	})
 

@@ -9,20 +9,20 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/engine"
 	"compactor/internal/iceberg/manifest"
-	"compactor/pkg/rewrite"
-	"compactor/pkg/rewrite/plan"
+	"compactor/internal/planner"
 )
 
 // rewriteCommit is a set of rewritten groups that are waiting to be committed. It implements rebaser.
 type rewriteCommit struct {
 	compaction  *compaction
 	round       int                // recorded in the snapshot summary; 0 for published results
-	results     []rewrite.Result   // groups to commit
+	results     []engine.Result    // groups to commit
 	afterCommit func(*RoundReport) // may be nil
 
-	dropped   []rewrite.Result     // groups that concurrent commits invalidated
-	rowCheck  rewrite.CheckResult  // from the latest verify or rebase
+	dropped   []engine.Result      // groups that concurrent commits invalidated
+	rowCheck  engine.CheckResult   // from the latest verify or rebase
 	manifests manifest.Replacement // reuses manifests across commit attempts
 }
 
@@ -59,7 +59,7 @@ func (w *rewriteCommit) rebase(ctx context.Context, tbl *table.Table) error {
 
 	// Rebase sets Err on each result that is no longer valid. Groups share no data files, so the rest
 	// can still be committed.
-	var valid []rewrite.Result
+	var valid []engine.Result
 	for _, r := range w.results {
 		if r.Err == nil {
 			valid = append(valid, r)
@@ -87,7 +87,7 @@ func (w *rewriteCommit) stage(ctx context.Context, tbl *table.Table) (table.Tabl
 	if c := w.compaction; c.sortMeasured {
 		summary[summarySortThroughput] = strconv.FormatInt(int64(c.sortRate), 10)
 	}
-	return w.manifests.Stage(ctx, tbl, rewrite.Changes(w.results, w.rowCheck), time.Now(), summary)
+	return w.manifests.Stage(ctx, tbl, engine.Changes(w.results, w.rowCheck), time.Now(), summary)
 }
 
 func (w *rewriteCommit) unusedFiles(superseded []string) []string {
@@ -102,11 +102,11 @@ func (w *rewriteCommit) unusedFiles(superseded []string) []string {
 // for an earlier attempt.
 func (w *rewriteCommit) reuses(path string) bool {
 	return w.manifests.References(path) ||
-		slices.ContainsFunc(w.results, func(r rewrite.Result) bool { return slices.Contains(filePaths(r.Deletes), path) })
+		slices.ContainsFunc(w.results, func(r engine.Result) bool { return slices.Contains(filePaths(r.Deletes), path) })
 }
 
-func (w *rewriteCommit) wasDropped(g plan.Group) bool {
-	return slices.ContainsFunc(w.dropped, func(r rewrite.Result) bool { return r.Group.ID == g.ID })
+func (w *rewriteCommit) wasDropped(g planner.Group) bool {
+	return slices.ContainsFunc(w.dropped, func(r engine.Result) bool { return r.Group.ID == g.ID })
 }
 
 // recordCommit adds the committed groups to the reports of the round and the step.

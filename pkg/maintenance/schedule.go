@@ -9,7 +9,7 @@ import (
 	"github.com/dustin/go-humanize/english"
 
 	"compactor/internal/iceberg/branchview"
-	"compactor/pkg/rewrite/plan"
+	"compactor/internal/planner"
 )
 
 // CompactThresholds determines when compaction is due. Reaching any threshold is enough, and a zero
@@ -20,7 +20,7 @@ type CompactThresholds struct {
 	DeleteRatio float64 // ratio of delete records of all kinds to rows
 }
 
-func (t CompactThresholds) reached(live plan.Totals) bool {
+func (t CompactThresholds) reached(live planner.Totals) bool {
 	return t == CompactThresholds{} ||
 		t.SmallFiles > 0 && live.SmallFiles >= t.SmallFiles ||
 		t.SmallRatio > 0 && ratio(live.SmallBytes, live.Bytes) >= t.SmallRatio ||
@@ -28,7 +28,7 @@ func (t CompactThresholds) reached(live plan.Totals) bool {
 }
 
 // describe lists the thresholds with the table's current values.
-func (t CompactThresholds) describe(live plan.Totals) string {
+func (t CompactThresholds) describe(live planner.Totals) string {
 	var parts []string
 	if t.SmallFiles > 0 {
 		parts = append(parts, fmt.Sprintf("%s (currently %d)", english.Plural(t.SmallFiles, "small file", ""), live.SmallFiles))

@@ -7,12 +7,12 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
-	"compactor/pkg/rewrite/plan"
+	"compactor/internal/planner"
 )
 
 func TestCompactThresholds_AnyThresholdSuffices(t *testing.T) {
 	t.Parallel()
-	live := plan.Totals{Files: 10, SmallFiles: 4, Bytes: 1000, SmallBytes: 100, Rows: 200, DeletedRows: 20}
+	live := planner.Totals{Files: 10, SmallFiles: 4, Bytes: 1000, SmallBytes: 100, Rows: 200, DeletedRows: 20}
 
 	for _, c := range []struct {
 		thresholds CompactThresholds
@@ -33,7 +33,7 @@ func TestCompactThresholds_AnyThresholdSuffices(t *testing.T) {
 
 	require.Equal(t, "below the policy threshold of 5 small files (currently 4) or 50% of bytes in small files (currently 10%) "+
 		"or 20% of rows deleted (currently 10%)", CompactThresholds{5, 0.5, 0.2}.describe(live))
-	require.False(t, CompactThresholds{SmallRatio: 0.1}.reached(plan.Totals{}))
+	require.False(t, CompactThresholds{SmallRatio: 0.1}.reached(planner.Totals{}))
 }
 
 // metadataWithSummary returns metadata with one snapshot whose summary is props, or with no

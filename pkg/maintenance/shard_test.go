@@ -12,10 +12,10 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/engine"
+	"compactor/internal/planner"
 	"compactor/internal/store"
 	"compactor/internal/testing/tabletest"
-	"compactor/pkg/rewrite"
-	"compactor/pkg/rewrite/plan"
 )
 
 // slowRewriter simulates a rewrite that outlasts the storage credentials. It calls after when
@@ -26,7 +26,7 @@ type slowRewriter struct {
 	after func()
 }
 
-func (r slowRewriter) RewritePart(ctx context.Context, tbl *table.Table, groups []plan.Group, total int) ([]rewrite.Result, error) {
+func (r slowRewriter) RewritePart(ctx context.Context, tbl *table.Table, groups []planner.Group, total int) ([]engine.Result, error) {
 	defer r.after()
 	return r.Rewriter.RewritePart(ctx, tbl, groups, total)
 }

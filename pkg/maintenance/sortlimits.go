@@ -10,7 +10,7 @@ import (
 	"github.com/dustin/go-humanize/english"
 
 	"compactor/internal/iceberg/branchview"
-	"compactor/pkg/rewrite/plan"
+	"compactor/internal/planner"
 )
 
 // SortLimits lets sorted groups grow beyond Plan.MaxGroupBytes, because only the outputs of one group
@@ -123,7 +123,7 @@ func (c *compaction) sortNotes() (notes []string) {
 			english.Plural(split.Partitions, "partition is", "partitions are"), split.MaxGroups, advice))
 	}
 
-	tooSlow := func(g plan.Group) bool { return g.Bytes > c.sortRate.bytesIn(c.opts.MaxHold) }
+	tooSlow := func(g planner.Group) bool { return g.Bytes > c.sortRate.bytesIn(c.opts.MaxHold) }
 	if c.opts.hasHoldLimit() && slices.ContainsFunc(c.plan.Groups, tooSlow) {
 		notes = append(notes, fmt.Sprintf("files of this size may take longer than --max-hold %s to sort at an estimated %s; %s",
 			c.opts.MaxHold, c.sortRate, claimScopeAdvice))

@@ -10,10 +10,10 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/engine"
 	"compactor/internal/parquet/rowsort"
+	"compactor/internal/planner"
 	"compactor/internal/testing/tabletest"
-	"compactor/pkg/rewrite"
-	"compactor/pkg/rewrite/plan"
 )
 
 func TestSortLimits_TightestApplies(t *testing.T) {
@@ -47,14 +47,14 @@ func TestRecordedThroughput_UsesLatestValidValue(t *testing.T) {
 	require.Equal(t, maxThroughput, recordedThroughput([]table.Snapshot{at(1, "9000000000000000000")}))
 }
 
-func sortedGroup(bytes int64) plan.Group {
-	return plan.Group{Bytes: bytes, Sorting: plan.Sorting{Order: rowsort.Order{Keys: make([]rowsort.Key, 1)}}}
+func sortedGroup(bytes int64) planner.Group {
+	return planner.Group{Bytes: bytes, Sorting: planner.Sorting{Order: rowsort.Order{Keys: make([]rowsort.Key, 1)}}}
 }
 
 func TestMeasureSort_ShortSortOnlyRaisesEstimate(t *testing.T) {
 	c := compaction{opts: CompactOptions{MaxHold: time.Minute, Sort: SortLimits{MaxBytes: 1}}, sortRate: 100}
 	measure := func(bytes int64, checkTime time.Duration) throughput {
-		c.measureSort([]rewrite.Result{{Group: sortedGroup(bytes), Elapsed: time.Second}}, checkTime)
+		c.measureSort([]engine.Result{{Group: sortedGroup(bytes), Elapsed: time.Second}}, checkTime)
 		return c.sortRate
 	}
 
@@ -72,14 +72,14 @@ func TestPacer_UsesAllCoresUnlessWritersWait(t *testing.T) {
 	} {
 		o.MaxHold = time.Nanosecond
 		p := newPacer(o)
-		require.Equal(t, want, p.roundSize(slices.Repeat([]plan.Group{sortedGroup(100)}, 6), false))
+		require.Equal(t, want, p.roundSize(slices.Repeat([]planner.Group{sortedGroup(100)}, 6), false))
 	}
 }
 
 // hourLongRewriter reports that every group took an hour.
 type hourLongRewriter struct{ Rewriter }
 
-func (s hourLongRewriter) Rewrite(ctx context.Context, tbl *table.Table, groups []plan.Group) ([]rewrite.Result, error) {
+func (s hourLongRewriter) Rewrite(ctx context.Context, tbl *table.Table, groups []planner.Group) ([]engine.Result, error) {
 	results, err := s.Rewriter.Rewrite(ctx, tbl, groups)
 	for i := range results {
 		results[i].Elapsed = time.Hour
@@ -92,7 +92,7 @@ func sortAllOptions(maxBytes int64) CompactOptions {
 	return CompactOptions{
 		MaxHold: 15 * time.Second, Sort: SortLimits{MaxBytes: maxBytes},
 		RequestsPerSecond: 1, // The first round has one group.
-		Plan:              plan.Options{SortBy: "id", RewriteAll: true, MaxGroupBytes: 1},
+		Plan:              planner.Options{SortBy: "id", RewriteAll: true, MaxGroupBytes: 1},
 	}
 }
 
@@ -141,7 +141,7 @@ func TestSortLimits_ShrinkAfterConflict(t *testing.T) {
 			return
 		}
 		replaced = true
-		_, err := New(f.openCatalog(nil), newFakeClaim()).Compact(t.Context(), f.load(), CompactOptions{Plan: plan.Options{RewriteAll: true, MaxFiles: 1}})
+		_, err := New(f.openCatalog(nil), newFakeClaim()).Compact(t.Context(), f.load(), CompactOptions{Plan: planner.Options{RewriteAll: true, MaxFiles: 1}})
 		require.NoError(t, err)
 	}
 

@@ -17,7 +17,7 @@ import (
 	"github.com/google/uuid"
 
 	"compactor/internal/catalog"
-	"compactor/internal/datafile"
+	"compactor/internal/engine/datafile"
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/statistics"

@@ -18,8 +18,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/catalog"
+	"compactor/internal/planner"
 	"compactor/internal/testing/tabletest"
-	"compactor/pkg/rewrite/plan"
 )
 
 // createPartitioned creates an empty table that is partitioned by column p.
@@ -90,7 +90,7 @@ func TestPartitionStatistics_TrackTableChanges(t *testing.T) {
 				require.Equal(t, `{"p":"b"} 0 3 2 1`, f.partitionRows()[2])
 			}
 
-			_, err = f.compact(CompactOptions{Plan: plan.Options{RewriteAll: true}})
+			_, err = f.compact(CompactOptions{Plan: planner.Options{RewriteAll: true}})
 			require.NoError(t, err)
 
 			rep, err = f.computeStatistics(StatisticsOptions{Columns: "id"})

@@ -16,8 +16,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/catalog"
+	"compactor/internal/planner"
 	"compactor/internal/testing/tabletest"
-	"compactor/pkg/rewrite/plan"
 )
 
 func (f *fixture) computeStatistics(o StatisticsOptions) (StepReport, error) {
@@ -88,7 +88,7 @@ func TestStatistics_TrackTableChanges(t *testing.T) {
 	f.requireStatisticsMatchFiles()
 
 	tabletest.DeleteWhere(t, f.load(), iceberg.EqualTo(iceberg.Reference("s"), "new"))
-	_, err = f.compact(CompactOptions{Plan: plan.Options{RewriteAll: true}})
+	_, err = f.compact(CompactOptions{Plan: planner.Options{RewriteAll: true}})
 	require.NoError(t, err)
 
 	rep, err = f.computeStatistics(StatisticsOptions{})
@@ -112,7 +112,7 @@ func TestStatistics_RecomputedAfterDeletesApplied(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, map[int32]string{1: "12", 2: "12"}, f.distinctCounts(rep.SnapshotAfter), "delete files are ignored")
 
-	_, err = f.compact(CompactOptions{Plan: plan.Options{RewriteAll: true}})
+	_, err = f.compact(CompactOptions{Plan: planner.Options{RewriteAll: true}})
 	require.NoError(t, err)
 
 	rep, err = f.computeStatistics(StatisticsOptions{})

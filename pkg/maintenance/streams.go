@@ -11,11 +11,11 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/iceberg/branchview"
-	"compactor/pkg/rewrite/plan"
+	"compactor/internal/planner"
 )
 
 // DefaultStreamMaxAge is how long a streaming writer may stay stopped and still be restored.
-const DefaultStreamMaxAge = plan.DefaultStreamMaxAge
+const DefaultStreamMaxAge = planner.DefaultStreamMaxAge
 
 // Snapshot summary keys in which Iceberg's streaming sinks record their progress.
 const (

@@ -20,10 +20,10 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"compactor/internal/catalog"
+	"compactor/internal/engine"
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/iceberg/manifest"
-	"compactor/pkg/rewrite"
-	"compactor/pkg/rewrite/plan"
+	"compactor/internal/planner"
 )
 
 // StepPublish is the name of the step that commits the results of Work.
@@ -41,7 +41,7 @@ type Task struct {
 	Metadata string          `json:"metadata_file"`
 	Snapshot int64           `json:"snapshot_id"`
 	Layout   string          `json:"layout"` // digest of the table's UUID, schema, partition spec, sort order and properties
-	Plan     plan.Options    `json:"plan"`
+	Plan     planner.Options `json:"plan"`
 	Group    string          `json:"group"`
 	Digest   string          `json:"digest"` // digest of the group's file list
 	Files    int             `json:"files"`
@@ -84,7 +84,7 @@ func (r TaskResult) computeChecksum() string {
 }
 
 // skippedFiles returns the value of TaskResult.SkippedFiles for a group of which only a part was rewritten.
-func skippedFiles(planned, rewritten plan.Group) []byte {
+func skippedFiles(planned, rewritten planner.Group) []byte {
 	done := make(map[string]bool, len(rewritten.Files))
 	for _, f := range rewritten.Files {
 		done[f.Data.FilePath()] = true
@@ -100,12 +100,12 @@ func skippedFiles(planned, rewritten plan.Group) []byte {
 }
 
 // rewrittenPart returns the planned group without the files that the worker skipped.
-func (r TaskResult) rewrittenPart(planned plan.Group) plan.Group {
+func (r TaskResult) rewrittenPart(planned planner.Group) planner.Group {
 	if len(r.SkippedFiles) == 0 {
 		return planned
 	}
 
-	var files []plan.File
+	var files []planner.File
 	skipped := new(big.Int).SetBytes(r.SkippedFiles)
 	for i, f := range planned.Files {
 		if skipped.Bit(i) == 0 {
@@ -242,7 +242,7 @@ func checkSamePlan(t, origin Task) error {
 
 // checkGroup returns ErrSkipped unless t describes g. The digest shows that the worker was given exactly
 // the files, deletes and counts that the manifests have.
-func (t Task) checkGroup(g plan.Group) error {
+func (t Task) checkGroup(g planner.Group) error {
 	if digest, err := groupDigest(g); err != nil || digest == t.Digest {
 		return err
 	}
@@ -276,7 +276,7 @@ func (m *Maintainer) Work(ctx context.Context, current *table.Table, tasks []Tas
 				err = m.runTask(ctx, current, planned, len(tasks), &out)
 			}
 			if err != nil {
-				out.Error, out.IntegrityFailed = err.Error(), errors.Is(err, rewrite.ErrIntegrity)
+				out.Error, out.IntegrityFailed = err.Error(), errors.Is(err, engine.ErrIntegrity)
 			}
 			mu.Lock()
 			defer mu.Unlock()
@@ -301,7 +301,7 @@ func (m *Maintainer) runTask(ctx context.Context, current, planned *table.Table,
 		return err
 	}
 
-	results, err := m.Rewriter.RewritePart(ctx, planned, []plan.Group{g}, taskCount)
+	results, err := m.Rewriter.RewritePart(ctx, planned, []planner.Group{g}, taskCount)
 	if err != nil {
 		return fmt.Errorf("rewrite %s: %w", g.Name(), err)
 	}

@@ -14,8 +14,8 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/planner"
 	"compactor/internal/testing/tabletest"
-	"compactor/pkg/rewrite/plan"
 )
 
 // runTasks plans and runs all compaction tasks of tbl and returns their unpublished results.
@@ -110,7 +110,7 @@ func TestPublish_ConcurrentDuplicate(t *testing.T) {
 func TestPublish_OutputsOfWrongGroup(t *testing.T) {
 	f := newFixture(t, fixtureOptions{})
 	tbl := f.createWithFiles(8)
-	o := CompactOptions{Plan: plan.Options{RewriteAll: true, TargetFileSize: 1 << 10, MaxGroupBytes: 2 << 10}}
+	o := CompactOptions{Plan: planner.Options{RewriteAll: true, TargetFileSize: 1 << 10, MaxGroupBytes: 2 << 10}}
 
 	tasks, err := f.maintainer.Tasks(t.Context(), tbl, o)
 	require.NoError(t, err)
@@ -136,7 +136,7 @@ func TestCompactRemote_CommitsPartialResults(t *testing.T) {
 	rows, lost := tabletest.Rows(t, tbl), errors.New("workers disconnected")
 
 	for _, completed := range []int{0, 1} {
-		rep, err := f.maintainer.CompactRemote(t.Context(), tbl, CompactOptions{Plan: plan.Options{RewriteAll: true, TargetFileSize: 1 << 10, MaxGroupBytes: 2 << 10}},
+		rep, err := f.maintainer.CompactRemote(t.Context(), tbl, CompactOptions{Plan: planner.Options{RewriteAll: true, TargetFileSize: 1 << 10, MaxGroupBytes: 2 << 10}},
 			func(ctx context.Context, tasks []Task) (results []TaskResult, err error) {
 				require.Greater(t, len(tasks), 1)
 				err = f.maintainer.Work(ctx, tbl, tasks[:completed], 1, func(r TaskResult) error {
@@ -174,7 +174,7 @@ func TestCompactRemote_CallsWorkersOnlyWhenNeeded(t *testing.T) {
 	tbl = f.load()
 	rows, before := tabletest.Rows(t, tbl), len(tabletest.DeleteFilePaths(t, tbl))
 
-	rep, err = f.maintainer.CompactRemote(t.Context(), tbl, CompactOptions{Plan: plan.Options{MinInputFiles: 100}, RewriteDeletes: true}, noWorkers)
+	rep, err = f.maintainer.CompactRemote(t.Context(), tbl, CompactOptions{Plan: planner.Options{MinInputFiles: 100}, RewriteDeletes: true}, noWorkers)
 	require.NoError(t, err)
 	require.Equal(t, StatusDone, rep.Status, rep.Reason)
 	require.Less(t, len(tabletest.DeleteFilePaths(t, f.load())), before)
@@ -191,7 +191,7 @@ func TestCompactRemote_MergesRemainingDeletes(t *testing.T) {
 	rows := tabletest.Rows(t, tbl)
 
 	rep, err := f.maintainer.CompactRemote(t.Context(), tbl, CompactOptions{
-		Plan: plan.Options{RewriteAll: true, TargetFileSize: 1 << 10, MaxGroupBytes: 2 << 10}, RewriteDeletes: true,
+		Plan: planner.Options{RewriteAll: true, TargetFileSize: 1 << 10, MaxGroupBytes: 2 << 10}, RewriteDeletes: true,
 	}, func(ctx context.Context, tasks []Task) (results []TaskResult, err error) {
 		return results, f.maintainer.Work(ctx, tbl, tasks[:1], 1, func(r TaskResult) error {
 			results = append(results, r)

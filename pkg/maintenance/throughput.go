@@ -6,8 +6,8 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/pkg/rewrite"
-	"compactor/pkg/rewrite/plan"
+	"compactor/internal/engine"
+	"compactor/internal/planner"
 )
 
 // summarySortThroughput is the snapshot summary key that passes a measurement on to later runs.
@@ -40,8 +40,8 @@ func recordedThroughput(snapshots []table.Snapshot) throughput {
 
 // measureSort updates the throughput from the largest of a round's groups, including its share of
 // the time spent checking them. The round's total would overstate how fast a single group is sorted.
-func (c *compaction) measureSort(results []rewrite.Result, checkTime time.Duration) {
-	var largest rewrite.Result
+func (c *compaction) measureSort(results []engine.Result, checkTime time.Duration) {
+	var largest engine.Result
 	var total int64
 	for _, r := range results {
 		total += r.Group.Bytes
@@ -55,7 +55,7 @@ func (c *compaction) measureSort(results []rewrite.Result, checkTime time.Durati
 		return
 	}
 
-	elapsed := largest.Elapsed + time.Duration(float64(checkTime)*plan.Ratio(largest.Group.Bytes, total))
+	elapsed := largest.Elapsed + time.Duration(float64(checkTime)*planner.Ratio(largest.Group.Bytes, total))
 	rate := throughput(float64(largest.Group.Bytes) / elapsed.Seconds())
 
 	// Latency dominates a short sort, which therefore gives only a lower bound.

@@ -8,8 +8,8 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/planner"
 	"compactor/internal/testing/tabletest"
-	"compactor/pkg/rewrite/plan"
 )
 
 func TestSortNotes_NameTruncatedColumn(t *testing.T) {
@@ -25,7 +25,7 @@ func TestSortNotes_NameTruncatedColumn(t *testing.T) {
 	}
 	size := tabletest.LargestFileSize(t, tabletest.Append(t, f.load(), "["+strings.Join(rows, ",")+"]"))
 
-	notes := func(o plan.Options) string {
+	notes := func(o planner.Options) string {
 		o.RewriteAll, o.TargetFileSize = true, size/4
 		opts := sortAllOptions(1 << 30)
 		opts.Plan = o
@@ -33,7 +33,7 @@ func TestSortNotes_NameTruncatedColumn(t *testing.T) {
 		require.NoError(t, err)
 		return strings.Join(rep.SortNotes, "\n")
 	}
-	require.Contains(t, notes(plan.Options{SortBy: "url"}), "write.metadata.metrics.column.url")
-	require.Contains(t, notes(plan.Options{ClusterBy: "email,url"}), "write.metadata.metrics.column.url")
-	require.NotContains(t, notes(plan.Options{SortBy: "email,url"}), "truncate")
+	require.Contains(t, notes(planner.Options{SortBy: "url"}), "write.metadata.metrics.column.url")
+	require.Contains(t, notes(planner.Options{ClusterBy: "email,url"}), "write.metadata.metrics.column.url")
+	require.NotContains(t, notes(planner.Options{SortBy: "email,url"}), "truncate")
 }

@@ -13,10 +13,10 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/engine"
+	"compactor/internal/planner"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
-	"compactor/pkg/rewrite"
-	"compactor/pkg/rewrite/plan"
 )
 
 // contendedClaimer lets another writer change the table before each acquisition of the claim.
@@ -56,7 +56,7 @@ func TestUnclaimed_ConcurrentChanges(t *testing.T) {
 			tabletest.DeleteWhere(f.t, f.load(), byID(1))
 			return nil
 		}, rows: before - 1, claims: 1, files: 1},
-		"a row is deleted during a sort": {opts: CompactOptions{Plan: plan.Options{SortBy: "id desc", MinInputFiles: 2}}, change: func(f *fixture, _ int) error {
+		"a row is deleted during a sort": {opts: CompactOptions{Plan: planner.Options{SortBy: "id desc", MinInputFiles: 2}}, change: func(f *fixture, _ int) error {
 			tabletest.DeleteWhere(f.t, f.load(), byID(1))
 			return nil
 		}, rows: before - 1, claims: 1, files: 1},
@@ -111,15 +111,15 @@ type conflictingRewriter struct {
 	failures int // number of calls left to fail
 }
 
-func (b *conflictingRewriter) Rebase(ctx context.Context, tbl *table.Table, head *plan.Plan, checked rewrite.CheckResult, results []rewrite.Result) (rewrite.CheckResult, error) {
+func (b *conflictingRewriter) Rebase(ctx context.Context, tbl *table.Table, head *planner.Plan, checked engine.CheckResult, results []engine.Result) (engine.CheckResult, error) {
 	if b.failures--; b.failures < 0 {
 		return b.Rewriter.Rebase(ctx, tbl, head, checked, results)
 	}
 
 	for i := range results {
-		results[i].Err = rewrite.ErrChanged
+		results[i].Err = engine.ErrChanged
 	}
-	return rewrite.CheckResult{}, nil
+	return engine.CheckResult{}, nil
 }
 
 // A group that another writer changed is rewritten again, a limited number of times.
@@ -149,7 +149,7 @@ func TestCompact_BeforeRoundStopsStep(t *testing.T) {
 			}
 			return nil
 		}
-		opts := CompactOptions{Plan: plan.Options{MinInputFiles: 2, MaxGroupBytes: 1, RewriteAll: true}, MaxHold: time.Nanosecond, Unclaimed: unclaimed}
+		opts := CompactOptions{Plan: planner.Options{MinInputFiles: 2, MaxGroupBytes: 1, RewriteAll: true}, MaxHold: time.Nanosecond, Unclaimed: unclaimed}
 
 		rep, err := f.maintainer.Compact(t.Context(), f.load(), opts)
 		require.ErrorIs(t, err, errTimeLimit)
@@ -174,7 +174,7 @@ func TestCompact_DiscardsOutputsOlderThanOrphanAge(t *testing.T) {
 			}})
 			f.createWithFiles(6)
 
-			rep, err := f.compact(CompactOptions{Plan: plan.Options{SortBy: "id"}, Unclaimed: unclaimed})
+			rep, err := f.compact(CompactOptions{Plan: planner.Options{SortBy: "id"}, Unclaimed: unclaimed})
 			require.ErrorIs(t, err, ErrSkipped, "%+v", rep)
 			require.Len(t, tabletest.Files(t, f.load()), 6)
 			require.Subset(t, f.reachableFiles(), f.files(), "no orphan files remain")
@@ -197,7 +197,7 @@ func TestUnclaimed_EndsWithoutRoundLimit(t *testing.T) {
 		return nil
 	}
 
-	_, err := f.compact(CompactOptions{Unclaimed: true, MaxHold: time.Nanosecond, Plan: plan.Options{RewriteAll: true, MaxGroupBytes: 1}})
+	_, err := f.compact(CompactOptions{Unclaimed: true, MaxHold: time.Nanosecond, Plan: planner.Options{RewriteAll: true, MaxGroupBytes: 1}})
 	require.ErrorIs(t, err, ErrPartial)
 }
 
@@ -208,7 +208,7 @@ type contextRecorder struct {
 	contexts []context.Context
 }
 
-func (r *contextRecorder) Rewrite(ctx context.Context, tbl *table.Table, groups []plan.Group) ([]rewrite.Result, error) {
+func (r *contextRecorder) Rewrite(ctx context.Context, tbl *table.Table, groups []planner.Group) ([]engine.Result, error) {
 	r.contexts = append(r.contexts, ctx)
 	return r.Rewriter.Rewrite(ctx, tbl, groups)
 }
@@ -220,7 +220,7 @@ func TestUnclaimed_ReleasesTemporaryFileAfterRound(t *testing.T) {
 	rewriter := &contextRecorder{Rewriter: f.maintainer.Rewriter}
 	f.maintainer.Rewriter = rewriter
 
-	_, err := f.maintainer.Compact(t.Context(), f.load(), CompactOptions{Unclaimed: true, Plan: plan.Options{SortBy: "id desc", MinInputFiles: 2}})
+	_, err := f.maintainer.Compact(t.Context(), f.load(), CompactOptions{Unclaimed: true, Plan: planner.Options{SortBy: "id desc", MinInputFiles: 2}})
 	require.NoError(t, err)
 	require.Len(t, rewriter.contexts, 1)
 	require.Error(t, rewriter.contexts[0].Err())

@@ -11,9 +11,9 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/engine"
+	"compactor/internal/planner"
 	"compactor/internal/testing/tabletest"
-	"compactor/pkg/rewrite"
-	"compactor/pkg/rewrite/plan"
 )
 
 // upsertJob writes with the partition spec that the table had when the job started.
@@ -61,7 +61,7 @@ func (f *fixture) requireDataSpecs(want ...int) {
 	require.Equal(f.t, want, slices.Compact(slices.Sorted(maps.Values(tabletest.SpecIDsByPath(f.t, f.load())))))
 }
 
-func (f *fixture) rewriteAll(o plan.Options) StepReport {
+func (f *fixture) rewriteAll(o planner.Options) StepReport {
 	f.t.Helper()
 	o.RewriteAll = true
 	rep, err := f.compact(CompactOptions{Plan: o})
@@ -77,18 +77,18 @@ func TestUpsertSpec_FilesStayInTheirSpec(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		before  func(f *fixture) // runs before the partition evolution
-		options plan.Options
+		options planner.Options
 		engine  string
 		tasks   bool
 	}{
 		"splice engine":  {},
-		"general engine": {engine: rewrite.EngineGeneral},
-		"sorted":         {options: plan.Options{SortBy: "id DESC"}},
-		"batches":        {options: plan.Options{BatchFiles: 4}},
+		"general engine": {engine: engine.EngineGeneral},
+		"sorted":         {options: planner.Options{SortBy: "id DESC"}},
+		"batches":        {options: planner.Options{BatchFiles: 4}},
 		"tasks":          {tasks: true},
 		"deletes were compacted and expired": {before: func(f *fixture) {
 			for range 2 {
-				f.rewriteAll(plan.Options{})
+				f.rewriteAll(planner.Options{})
 				expireAll(f)
 			}
 		}},
@@ -105,7 +105,7 @@ func TestUpsertSpec_FilesStayInTheirSpec(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newFixture(t, fixtureOptions{})
-			f.maintainer.Rewriter = rewrite.New(rewrite.Options{Engine: c.engine, Verify: true})
+			f.maintainer.Rewriter = engine.New(engine.Options{Engine: c.engine, Verify: true})
 			job := f.startUpsertJob()
 			if c.before != nil {
 				c.before(f)
@@ -137,11 +137,11 @@ func TestUpsertSpec_FilesMoveOnceTheJobIsGone(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		then    func(f *fixture, old upsertJob)
-		options plan.Options
+		options planner.Options
 		want    []int
 	}{
-		"idle for too long": {options: plan.Options{Now: time.Now().Add(31 * day)}, want: []int{2}},
-		"override":          {options: plan.Options{StreamMaxAge: -1}, want: []int{2}},
+		"idle for too long": {options: planner.Options{Now: time.Now().Add(31 * day)}, want: []int{2}},
+		"override":          {options: planner.Options{StreamMaxAge: -1}, want: []int{2}},
 		"restarted":         {then: func(f *fixture, _ upsertJob) { restarted(f).upsert(8) }, want: []int{2}},
 		"jobs interleave": {want: []int{1, 2}, then: func(f *fixture, old upsertJob) {
 			restarted(f).upsert(8)
@@ -161,7 +161,7 @@ func TestUpsertSpec_FilesMoveOnceTheJobIsGone(t *testing.T) {
 			f := newFixture(t, fixtureOptions{verify: true})
 			job := f.startUpsertJob()
 			f.evolveSpec()
-			f.rewriteAll(plan.Options{})
+			f.rewriteAll(planner.Options{})
 			if c.then != nil {
 				c.then(f, job)
 			}
@@ -202,6 +202,6 @@ func TestUpsertSpec_FlinkJobWithoutUpdatesYet(t *testing.T) {
 	require.NoError(t, err)
 
 	f.evolveSpec()
-	f.rewriteAll(plan.Options{})
+	f.rewriteAll(planner.Options{})
 	f.requireDataSpecs(1)
 }

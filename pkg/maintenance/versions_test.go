@@ -13,9 +13,9 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/engine"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
-	"compactor/pkg/rewrite"
 )
 
 // Every step works on each format version, including upgraded tables that still have older
@@ -71,9 +71,9 @@ func TestSteps_AllFormatVersions(t *testing.T) {
 			}
 
 			checkStep("manifests", func() (StepReport, error) { return f.rewriteManifests(ManifestsOptions{}) })
-			for _, engine := range []string{rewrite.EngineSplice, rewrite.EngineGeneral} {
-				f.maintainer.Rewriter = rewrite.New(rewrite.Options{Parallel: 1, Engine: engine, Verify: true})
-				checkStep("compact with "+engine, func() (StepReport, error) {
+			for _, engineName := range []string{engine.EngineSplice, engine.EngineGeneral} {
+				f.maintainer.Rewriter = engine.New(engine.Options{Parallel: 1, Engine: engineName, Verify: true})
+				checkStep("compact with "+engineName, func() (StepReport, error) {
 					return f.compact(CompactOptions{Plan: smallPlanOptions(), RewriteDeletes: true})
 				})
 				appendFiles()
@@ -136,9 +136,9 @@ func TestCompact_DoesNotRepairSkippedTable(t *testing.T) {
 
 // The last commit has a timestamp in the future because of clock skew between machines.
 func TestSteps_ClockBehindLastCommit(t *testing.T) {
-	for version, engine := range map[int]string{1: rewrite.EngineSplice, 2: rewrite.EngineGeneral, 3: rewrite.EngineSplice} {
+	for version, engineName := range map[int]string{1: engine.EngineSplice, 2: engine.EngineGeneral, 3: engine.EngineSplice} {
 		f := newFixture(t, fixtureOptions{})
-		f.maintainer.Rewriter = rewrite.New(rewrite.Options{Parallel: 1, Engine: engine})
+		f.maintainer.Rewriter = engine.New(engine.Options{Parallel: 1, Engine: engineName})
 		tbl := tabletest.AppendFiles(t, f.createTable(f.ident, withProps(table.PropertyFormatVersion, fmt.Sprint(version))), 6, 3)
 		rows := tabletest.Rows(t, tbl)
 

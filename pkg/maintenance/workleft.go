@@ -8,8 +8,8 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/planner"
 	"compactor/internal/textfmt"
-	"compactor/pkg/rewrite/plan"
 )
 
 // WorkLeft is the work that a run leaves for the next run. Groups, Files and Bytes count the planned
@@ -49,7 +49,7 @@ func (w WorkLeft) String() string {
 }
 
 // leaveGroup records that g is left for the next run. A group counts only once.
-func (c *compaction) leaveGroup(g plan.Group) {
+func (c *compaction) leaveGroup(g planner.Group) {
 	if c.left == nil {
 		c.left = map[string]WorkLeft{}
 	}
@@ -62,7 +62,7 @@ func (c *compaction) leaveGroupsWithoutResult(ctx context.Context, current *tabl
 	for _, r := range results {
 		hasResult[r.Group] = true
 	}
-	if !slices.ContainsFunc(c.plan.Groups, func(g plan.Group) bool { return !hasResult[g.ID] }) {
+	if !slices.ContainsFunc(c.plan.Groups, func(g planner.Group) bool { return !hasResult[g.ID] }) {
 		return nil
 	}
 

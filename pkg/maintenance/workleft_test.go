@@ -7,11 +7,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"compactor/pkg/rewrite/plan"
+	"compactor/internal/planner"
 )
 
 func TestWorkLeft_MissingResults(t *testing.T) {
-	for _, o := range []CompactOptions{batchOptions(3), {Plan: plan.Options{RewriteAll: true, TargetFileSize: 1 << 10, MaxGroupBytes: 2 << 10}}} {
+	for _, o := range []CompactOptions{batchOptions(3), {Plan: planner.Options{RewriteAll: true, TargetFileSize: 1 << 10, MaxGroupBytes: 2 << 10}}} {
 		f := newFixture(t, fixtureOptions{})
 		tbl := f.createWithFiles(6)
 		tasks, err := f.maintainer.Tasks(t.Context(), tbl, o)

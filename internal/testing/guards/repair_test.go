@@ -69,14 +69,14 @@ var repairGuards = []guard{
 	},
 	{
 		name:        "converted deletes are read back",
-		file:        "pkg/rewrite/convert.go",
+		file:        "internal/engine/convert.go",
 		snippet:     "if !rows.Equal(deleted[path]) {",
 		replacement: "if !rows.Equal(deleted[path]) && false {",
 		test:        "TestConvertDeletes_DetectsWrongRow",
 	},
 	{
 		name:        "an equality delete stays while an unconverted data file needs it",
-		file:        "pkg/rewrite/plan/coverage.go",
+		file:        "internal/planner/coverage.go",
 		snippet:     "return uncovered.needs(tbl.Metadata(), d) }",
 		replacement: "return false }",
 		test:        "TestConvert_ConcurrentCommits/compaction",
@@ -84,7 +84,7 @@ var repairGuards = []guard{
 	},
 	{
 		name:        "a conversion starts over after a rollback",
-		file:        "pkg/rewrite/plan/coverage.go",
+		file:        "internal/planner/coverage.go",
 		snippet:     "if !c.HoldsIn(tbl) {",
 		replacement: "if c.files == nil {",
 		test:        "TestConvert_RollbackBetweenBatches",
@@ -92,7 +92,7 @@ var repairGuards = []guard{
 	},
 	{
 		name:        "a conversion merges a concurrent deletion vector",
-		file:        "pkg/rewrite/convert_rebase.go",
+		file:        "internal/engine/convert_rebase.go",
 		snippet:     "if table.IsDeletionVector(o.deletes) && !sameDeletes(current, o.file.Applied) {",
 		replacement: "if false {",
 		test:        "TestConvert_ConcurrentCommits/position",
@@ -100,7 +100,7 @@ var repairGuards = []guard{
 	},
 	{
 		name:        "a conversion is not committed as a replace",
-		file:        "pkg/rewrite/convert_rebase.go",
+		file:        "internal/engine/convert_rebase.go",
 		snippet:     "Operation: conversionOperation(tbl)}",
 		replacement: "Operation: table.OpReplace}",
 		test:        "TestConvert_ReplacesEqualityDeletes",

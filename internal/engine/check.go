@@ -1,0 +1,196 @@
+package engine
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/parallel"
+	"compactor/internal/planner"
+)
+
+// CheckResult holds the totals of a successful row count check, and the snapshot they are valid for.
+type CheckResult struct {
+	SnapshotID, SequenceNumber   int64
+	RowsIn, RowsDeleted, RowsOut int64
+	// UnusedDeletes are the delete files that apply to no data file after the commit.
+	UnusedDeletes []iceberg.DataFile
+}
+
+// Check runs the checks that must pass before results are committed. It ignores failed results.
+//
+//  1. Each input is live in the plan's snapshot, with exactly the deletes that were applied.
+//  2. Input rows minus independently counted deleted rows equal output rows.
+//  3. With Options.Verify, each group passes Verify.
+//  4. No delete file to be removed applies to a remaining data file.
+//
+// It sets CountedIndependently on the results. If a check fails, the error wraps ErrIntegrity and
+// nothing may be committed. Any other error is inconclusive, and the call can be retried.
+func (r *Rewriter) Check(ctx context.Context, tbl *table.Table, planned *planner.Plan, results []Result) (CheckResult, error) {
+	checked := CheckResult{SnapshotID: planned.SnapshotID, SequenceNumber: planned.SequenceNumber}
+	if snap := tbl.CurrentSnapshot(); snap == nil || snap.SnapshotID != planned.SnapshotID {
+		return checked, fmt.Errorf("check snapshot %d: it is not the table's current snapshot", planned.SnapshotID)
+	}
+	storage, err := tbl.FS(ctx)
+	if err != nil {
+		return checked, fmt.Errorf("open storage of table: %w", err)
+	}
+
+	rewritten := make(map[string]bool)
+	for _, res := range results {
+		if res.Err != nil {
+			continue
+		}
+		if err := checkInputs(planned, res.Group); err != nil {
+			return checked, fmt.Errorf("check %s: %w", res.Group.Name(), err)
+		}
+		for _, f := range res.Group.Files {
+			rewritten[f.Data.FilePath()] = true
+		}
+	}
+
+	if err := r.checkGroups(ctx, tbl, planned, results); err != nil {
+		return checked, err
+	}
+
+	for _, res := range results {
+		if res.Err == nil {
+			checked.add(res)
+		}
+	}
+
+	unused := unusedDeleteFinder{plan: planned, rewritten: rewritten, storage: storage, outputSequence: checked.SequenceNumber}
+	checked.UnusedDeletes, err = unused.find(ctx)
+	return checked, err
+}
+
+func (c *CheckResult) add(res Result) {
+	c.RowsIn += res.RowsIn
+	c.RowsDeleted += res.RowsDeleted
+	c.RowsOut += res.RowsOut
+}
+
+// checkGroups counts the rows of each group and verifies its values if necessary. It finishes all
+// reads of a group together, while the group's files are cached.
+func (r *Rewriter) checkGroups(ctx context.Context, tbl *table.Table, planned *planner.Plan, results []Result) error {
+	cache := r.newCheckCache(ctx, tbl, results, r.opts.Verify)
+	defer cache.Stop()
+	tbl = withCache(tbl, cache)
+	storage, err := tbl.FS(ctx)
+	if err != nil {
+		return fmt.Errorf("open storage of table: %w", err)
+	}
+
+	return parallel.ForEach(ctx, r.opts.Parallel, results, func(ctx context.Context, i int, _ Result) error {
+		res := &results[i]
+		if res.Err != nil {
+			return nil
+		}
+		if err := r.checkRowCount(ctx, deleteCounter{tbl: tbl, storage: storage, footers: res.footers}, res); err != nil {
+			return fmt.Errorf("check %s: %w", res.Group.Name(), err)
+		}
+
+		// The plan remembers the references, which unusedDeleteFinder would download one by one.
+		for _, d := range positionDeletes(res.Group.Files) {
+			if _, err := planned.ReferencedFiles(ctx, storage, d); err != nil {
+				return err
+			}
+		}
+
+		defer cache.Release(append(dataFiles(res.Group), outputFiles(*res)...)...)
+		if !r.opts.Verify {
+			return nil
+		}
+		return r.verifyGroup(ctx, tbl, *res)
+	})
+}
+
+func (r *Rewriter) checkRowCount(ctx context.Context, c deleteCounter, res *Result) error {
+	var in, out int64
+	for _, f := range res.Group.Files {
+		in += f.Data.Count()
+	}
+	for _, df := range res.Outputs {
+		out += df.Count()
+	}
+
+	deleted, err := r.countDeleted(ctx, c, res)
+	if err != nil {
+		return err
+	}
+	if in-deleted != out {
+		return fmt.Errorf("%w: %d rows in, %d deleted by independent count, %d out", ErrIntegrity, in, deleted, out)
+	}
+
+	res.CountedIndependently = true
+	res.RowsIn, res.RowsDeleted, res.RowsOut = in, in-out, out
+	return nil
+}
+
+func (r *Rewriter) countDeleted(ctx context.Context, c deleteCounter, res *Result) (deleted int64, err error) {
+	if !hasEqualityDeletes(res.Group) {
+		return c.countPositionDeletes(ctx, res.Group)
+	}
+	if err := r.findDroppedRows(ctx, c.tbl, res); err != nil {
+		return 0, err
+	}
+
+	// The engine omitted exactly these rows, so they count only once a second implementation agrees.
+	c.footers = res.footers
+	err = r.withReservedMemory(ctx, planner.Estimate(c.tbl, res.Group, res.footers.Memory(c.tbl)), func(budget planner.Budget) error {
+		return c.checkDeletedRows(ctx, res.Group.Files, res.dropped, budget)
+	})
+	for _, rows := range res.dropped {
+		deleted += rows.Count
+	}
+	return deleted, err
+}
+
+// checkInputs checks that g's files and deletes match the plan's snapshot.
+func checkInputs(planned *planner.Plan, g planner.Group) error {
+	for _, f := range g.Files {
+		path := f.Data.FilePath()
+		live, ok := planned.Snapshot.ByPath[path]
+		if !ok || live.Sequence != f.SequenceNumber {
+			return fmt.Errorf("%w: data file %s is not live in snapshot %d", ErrIntegrity, path, planned.SnapshotID)
+		}
+		if planned.Snapshot.IsDuplicate(path) {
+			return fmt.Errorf("%w: snapshot %d lists data file %s more than once", ErrIntegrity, planned.SnapshotID, path)
+		}
+
+		current, err := planned.Snapshot.Deletes.ForFile(live)
+		if err != nil {
+			return err
+		}
+		if !sameDeletes(current, f.Applied) {
+			return fmt.Errorf("%w: data file %s was read with deletes that differ from snapshot %d", ErrIntegrity, path, planned.SnapshotID)
+		}
+	}
+	return nil
+}
+
+// sameDeletes reports whether a and b hold the same delete files. Successive plans share entries,
+// so comparing pointers usually suffices.
+func sameDeletes(a, b planner.Applied) bool {
+	if a.Vector == b.Vector && slices.Equal(a.Positional, b.Positional) && slices.Equal(a.Equality, b.Equality) {
+		return true
+	}
+	return slices.Equal(deleteKeys(planner.Files(a.Entries())), deleteKeys(planner.Files(b.Entries())))
+}
+
+// deleteKeys returns a sorted list with one key per delete file. Deletion vectors can share a path.
+func deleteKeys(files []iceberg.DataFile) []string {
+	out := make([]string, 0, len(files))
+	for _, df := range files {
+		name := df.FilePath()
+		if ref, offset := df.ReferencedDataFile(), df.ContentOffset(); ref != nil && offset != nil {
+			name = fmt.Sprintf("%s@%d for %s", name, *offset, *ref)
+		}
+		out = append(out, name)
+	}
+	slices.Sort(out)
+	return out
+}

@@ -1,0 +1,265 @@
+package engine
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/apache/iceberg-go"
+	iceio "github.com/apache/iceberg-go/io"
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/engine/datafile"
+	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/parallel"
+	"compactor/internal/planner"
+)
+
+const (
+	// Without Options.Verify, keys are matched a second time for about minRecheckedRows of each
+	// partition, and for at least one in maxRecheckStride files.
+	minRecheckedRows = 1 << 20
+	maxRecheckStride = 8
+	// positionsPerWrite is the number of positions that are collected before they are written.
+	positionsPerWrite = 1 << 19
+)
+
+// Conversion holds uncommitted position deletes or deletion vectors for the rows that equality deletes
+// remove. It is not safe for concurrent use.
+type Conversion struct {
+	// Covered are the data files that do not need their equality deletes after the commit.
+	Covered []planner.File
+	// Unread are the other data files. Skipped has the reasons for unsupported files, and Failed the errors.
+	Unread  []planner.File
+	Skipped []planner.Skip
+	Failed  []error
+
+	version int // format version of the table
+	outputs []convertedFile
+}
+
+// convertedFile is a data file with a new delete file, which it may share with other data files.
+type convertedFile struct {
+	file    planner.File
+	deletes iceberg.DataFile
+}
+
+// ConvertDeletes finds the rows that equality deletes remove from files, the result of
+// [plan.Plan.NextConversion], and writes deletes for their positions. It reads only key columns.
+//
+// All new deletes are read back, and the keys of a sample of the files are matched a second time.
+// With Options.Verify, the sample has all files, and column bounds rule out none. A mismatch wraps
+// ErrIntegrity. The table is not changed. The caller must track the files that are created through the
+// table's FileIO, and delete those that it does not commit.
+func (r *Rewriter) ConvertDeletes(ctx context.Context, tbl *table.Table, files []planner.File) (_ *Conversion, err error) {
+	matching := files
+	if !r.opts.Verify {
+		if matching, err = planner.MayMatchEqualityDeletes(ctx, tbl, files); err != nil {
+			return nil, err
+		}
+	}
+	partitions := splitByPartition(matching)
+	out := &Conversion{version: tbl.Metadata().Version()}
+
+	worker := *r // With fewer partitions than workers, each partition gets more memory.
+	worker.opts.Parallel = max(1, min(r.opts.Parallel, len(partitions)))
+	cache := worker.newRewriteCache(ctx, tbl, partitions)
+	defer cache.Stop()
+
+	var mu sync.Mutex
+	unread := make(map[*planner.Entry]bool)
+	err = parallel.ForEach(ctx, worker.opts.Parallel, partitions, func(ctx context.Context, _ int, g planner.Group) error {
+		defer cache.Release(dataFiles(g)...)
+		part, err := worker.convertPartition(ctx, withCache(tbl, cache), g.Files)
+		if errors.Is(err, ErrIntegrity) || ctx.Err() != nil {
+			return errors.Join(err, context.Cause(ctx))
+		}
+
+		mu.Lock()
+		defer mu.Unlock()
+		for _, f := range g.Files {
+			unread[f.Entry] = true
+		}
+		if err != nil {
+			out.Failed = append(out.Failed, err)
+			return nil
+		}
+		for _, f := range part.Covered {
+			unread[f.Entry] = false
+		}
+		out.Skipped, out.outputs = append(out.Skipped, part.Skipped...), append(out.outputs, part.outputs...)
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	for _, f := range files {
+		if unread[f.Entry] {
+			out.Unread = append(out.Unread, f)
+		} else {
+			out.Covered = append(out.Covered, f)
+		}
+	}
+	return out, nil
+}
+
+// splitByPartition groups consecutive files of the same partition.
+func splitByPartition(files []planner.File) (groups []planner.Group) {
+	for i, f := range files {
+		if i == 0 || f.Entry.Scope() != files[i-1].Entry.Scope() {
+			groups = append(groups, planner.Group{})
+		}
+		last := &groups[len(groups)-1]
+		last.Files = append(last.Files, f)
+	}
+	return groups
+}
+
+func (r *Rewriter) convertPartition(ctx context.Context, tbl *table.Table, files []planner.File) (Conversion, error) {
+	w, err := newConversionWriter(ctx, tbl)
+	if err != nil {
+		return Conversion{}, err
+	}
+	inspection, err := datafile.Inspect(ctx, tbl, files, nil) // Measuring memory would read every column.
+	if err != nil {
+		return Conversion{}, err
+	}
+	files = inspection.Files
+
+	out := Conversion{Covered: files, Skipped: inspection.SkipReasons()}
+	err = r.withReservedMemory(ctx, conversionMemory(tbl, files), func(budget planner.Budget) error {
+		counter := deleteCounter{tbl: tbl, storage: w.storage, footers: inspection.Footers}
+		deleted, err := counter.findDeletedRows(ctx, planner.Group{Files: files}, budget)
+		if err != nil {
+			return err
+		}
+		if err := counter.checkDeletedRows(ctx, r.recheckSample(files), deleted, budget); err != nil {
+			return err
+		}
+		out.outputs, err = w.write(ctx, files, deleted)
+		return err
+	})
+	return out, err
+}
+
+// conversionMemory omits position deletes, because they are streamed into bitmaps that the plan limits.
+func conversionMemory(tbl *table.Table, files []planner.File) planner.Memory {
+	g := planner.Group{SpecID: tbl.Metadata().DefaultPartitionSpec(), Files: slices.Clone(files)}
+	for i := range g.Files {
+		g.Files[i].Applied.Positional = nil
+	}
+	return planner.Estimate(tbl, g, nil)
+}
+
+// recheckSample returns evenly spaced files. It includes the oldest, to which all deletes apply.
+func (r *Rewriter) recheckSample(files []planner.File) (sample []planner.File) {
+	if r.opts.Verify {
+		return files
+	}
+
+	var rows int64
+	for _, f := range files {
+		rows += f.Data.Count()
+	}
+	for chunk := range slices.Chunk(files, int(min(maxRecheckStride, 1+rows/minRecheckedRows))) {
+		sample = append(sample, chunk[0])
+	}
+	return sample
+}
+
+// conversionWriter writes the delete files of a conversion.
+type conversionWriter struct {
+	tbl     *table.Table
+	storage iceio.WriteFileIO
+	vectors bool
+}
+
+func newConversionWriter(ctx context.Context, tbl *table.Table) (conversionWriter, error) {
+	files, err := tbl.FS(ctx)
+	if err != nil {
+		return conversionWriter{}, fmt.Errorf("open storage of table: %w", err)
+	}
+	storage, ok := files.(iceio.WriteFileIO)
+	if !ok {
+		return conversionWriter{}, errors.New("open storage of table: it is read-only")
+	}
+	return conversionWriter{tbl: tbl, storage: storage, vectors: tbl.Metadata().Version() >= 3}, nil
+}
+
+// write extends the position deletes of files, which share a partition, to all rows in deleted.
+func (w conversionWriter) write(ctx context.Context, files []planner.File, deleted map[string]*deletefile.Bitmap) (outputs []convertedFile, err error) {
+	existing, err := readDeletedRows(ctx, w.storage, files, deletefile.ScanPositions)
+	if err != nil {
+		return nil, err
+	}
+	files = slices.DeleteFunc(slices.Clone(files), func(f planner.File) bool {
+		return existing[f.Data.FilePath()].Equal(deleted[f.Data.FilePath()])
+	})
+
+	rows, count := make(deletefile.Positions), 0
+	for i, f := range files {
+		// A deletion vector supersedes the existing deletes, whereas a position delete file adds to them.
+		path := f.Data.FilePath()
+		if rows[path] = deleted[path].Positions(); !w.vectors {
+			rows[path] = slices.DeleteFunc(rows[path], existing[path].Contains)
+		}
+		if count += cap(rows[path]); count < positionsPerWrite && i < len(files)-1 {
+			continue
+		}
+
+		written, err := w.flush(ctx, files[len(outputs):i+1], rows)
+		if err != nil {
+			return nil, err
+		}
+		outputs, rows, count = append(outputs, written...), make(deletefile.Positions), 0
+	}
+	return outputs, w.readBack(ctx, outputs, deleted)
+}
+
+// flush writes rows, and returns one element for each of files.
+func (w conversionWriter) flush(ctx context.Context, files []planner.File, rows deletefile.Positions) ([]convertedFile, error) {
+	first := files[0].Entry
+	partition := &planner.PartitionDeletes{Spec: *w.tbl.Metadata().PartitionSpecByID(first.Spec()), Data: []*planner.Entry{first}}
+	added, err := (&deleteMerger{tbl: w.tbl, storage: w.storage}).write(ctx, partition, rows)
+	if err != nil {
+		return nil, err
+	}
+
+	fileScoped := make(map[string]int) // A partition-scoped file is the only one, at index 0.
+	for i, df := range added {
+		if ref := df.ReferencedDataFile(); ref != nil {
+			fileScoped[*ref] = i
+		}
+	}
+	outputs := make([]convertedFile, len(files))
+	for i, f := range files {
+		outputs[i] = convertedFile{f, added[fileScoped[f.Data.FilePath()]]}
+	}
+	return outputs, nil
+}
+
+// readBack checks that a reader finds exactly the deleted rows without the equality deletes.
+func (w conversionWriter) readBack(ctx context.Context, outputs []convertedFile, deleted map[string]*deletefile.Bitmap) error {
+	files := make([]planner.File, len(outputs))
+	for i, o := range outputs {
+		applied := deletesForPath([]iceberg.DataFile{o.deletes}, o.file.Data.FilePath())
+		if applied.Vector == nil {
+			applied.Positional = append(applied.Positional, o.file.Applied.Positional...)
+		}
+		files[i] = planner.File{Data: o.file.Data, Applied: applied}
+	}
+
+	written, err := readDeletedRows(ctx, w.storage, files, deletefile.ReadPositions)
+	if err != nil {
+		return err
+	}
+	for path, rows := range written {
+		if !rows.Equal(deleted[path]) {
+			return fmt.Errorf("%w: the new deletes of data file %s differ from its equality deletes", ErrIntegrity, path)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,284 @@
+package engine
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/apache/arrow-go/v18/parquet/file"
+	"github.com/apache/arrow-go/v18/parquet/pqarrow"
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"compactor/internal/engine/datafile"
+	"compactor/internal/parquet"
+	"compactor/internal/planner"
+	"compactor/internal/testing/testenv"
+)
+
+// publicFiles returns the paths of the Parquet files that ship with the Go dependencies, keyed by
+// module name and relative path.
+func publicFiles(t *testing.T) map[string]string {
+	t.Helper()
+	out := make(map[string]string)
+	for _, module := range []string{"github.com/parquet-go/parquet-go", "github.com/apache/arrow-go/v18", "github.com/apache/iceberg-go"} {
+		dir, err := exec.CommandContext(t.Context(), "go", "list", "-m", "-f", "{{.Dir}}", module).Output()
+		require.NoError(t, err)
+		root := strings.TrimSpace(string(dir))
+		require.NoError(t, filepath.WalkDir(root, func(path string, _ os.DirEntry, err error) error {
+			if err == nil && strings.HasSuffix(path, ".parquet") {
+				out[filepath.Base(module)+strings.TrimPrefix(path, root)] = path
+			}
+			return err
+		}))
+	}
+	require.Greater(t, len(out), 50)
+	return out
+}
+
+// idAssigner assigns the field IDs that a new table would give to the columns.
+type idAssigner struct {
+	elements []parquet.SchemaElement
+	children [][]int
+	last     int32
+}
+
+func (n *idAssigner) indexChildren(index int) (end int) {
+	end = index + 1
+	for range n.elements[index].NumChildren {
+		n.children[index] = append(n.children[index], end)
+		end = n.indexChildren(end)
+	}
+	return end
+}
+
+func (n *idAssigner) assign(index int) {
+	n.last++
+	id := n.last
+	n.elements[index].FieldID = &id
+}
+
+func (n *idAssigner) assignChildren(index int) {
+	inner := n.children[index]
+	kind := n.elements[index].Logical.Kind
+	if c := n.elements[index].Converted; c != nil && (*c == parquet.ConvertedMap || *c == parquet.ConvertedMapKeyValue) {
+		kind = parquet.LogicalMap
+	} else if c != nil && *c == parquet.ConvertedList {
+		kind = parquet.LogicalList
+	}
+	if (kind == parquet.LogicalList || kind == parquet.LogicalMap) && len(inner) == 1 && len(n.children[inner[0]]) > 0 {
+		inner = n.children[inner[0]]
+	}
+
+	for _, i := range inner {
+		n.assign(i)
+		if kind != parquet.LogicalMap {
+			n.assignChildren(i)
+		}
+	}
+	for _, i := range inner {
+		if kind == parquet.LogicalMap {
+			n.assignChildren(i)
+		}
+	}
+}
+
+// withFieldIDs rewrites a file's footer so that every column has a field ID, as if the file had
+// been written for a table. It returns the new file and the table's schema. Pages are unchanged.
+func withFieldIDs(raw []byte) ([]byte, *iceberg.Schema, error) {
+	end := len(raw) - 8
+	start := end - int(binary.LittleEndian.Uint32(raw[end:]))
+	footer, err := parquet.ReadFooter(raw[start:end])
+	if err != nil {
+		return nil, nil, err
+	}
+
+	for i := range footer.Schema {
+		e := &footer.Schema[i]
+		e.FieldID = nil
+		if e.Converted != nil && *e.Converted == parquet.ConvertedDecimal {
+			e.Logical = parquet.LogicalType{Kind: parquet.LogicalDecimal, Precision: e.Precision, Scale: e.Scale}
+		}
+	}
+	n := idAssigner{elements: footer.Schema, children: make([][]int, len(footer.Schema))}
+	n.indexChildren(0)
+	n.assignChildren(0)
+
+	written := footer.Append(append([]byte(nil), raw[:start]...))
+	written = binary.LittleEndian.AppendUint32(written, uint32(len(written)-start))
+	written = append(written, "PAR1"...)
+
+	pf, err := file.NewParquetReader(bytes.NewReader(written))
+	if err != nil {
+		return nil, nil, err
+	}
+	sc, err := pqarrow.FromParquet(pf.MetaData().Schema, nil, pf.MetaData().KeyValueMetadata())
+	if err != nil {
+		return nil, nil, err
+	}
+	tableSchema, err := table.ArrowSchemaToIceberg(sc, false, nil)
+	return written, tableSchema, err
+}
+
+// isValidInV2 reports whether format version 2 supports all types in the schema.
+func isValidInV2(t *testing.T, sc *iceberg.Schema) bool {
+	t.Helper()
+	fields, err := iceberg.IndexByID(sc)
+	require.NoError(t, err)
+	for _, f := range fields {
+		switch f.Type.(type) {
+		case iceberg.TimestampNsType, iceberg.TimestampTzNsType, iceberg.VariantType, iceberg.UnknownType:
+			return false
+		}
+	}
+	return true
+}
+
+// outcomeForFile rewrites a table that holds two copies of a file and describes the outcome.
+func outcomeForFile(t *testing.T, path string, props iceberg.Properties) string {
+	t.Helper()
+	raw, err := os.ReadFile(path)
+	require.NoError(t, err)
+
+	written, sc, err := withFieldIDs(raw)
+	if err != nil {
+		t.Log(err)
+		return "no valid schema"
+	}
+	if parquetRowCount(t, written) == 0 {
+		return "no rows"
+	}
+	if !isValidInV2(t, sc) {
+		return "no valid schema"
+	}
+
+	return compareEngines(t, newFixture(t, sc, *iceberg.UnpartitionedSpec, props), sc, written, written).outcome
+}
+
+func parquetRowCount(t *testing.T, raw []byte) int64 {
+	t.Helper()
+	pf, err := file.NewParquetReader(bytes.NewReader(raw))
+	require.NoError(t, err)
+	return pf.NumRows()
+}
+
+// engineComparison holds the outcome, inputs and outputs of a rewrite with both engines.
+type engineComparison struct {
+	outcome                  string
+	inputs, general, spliced []iceberg.DataFile
+	movedPages               bool
+}
+
+// shortPages returns table properties under which most pages of the corpus count as full. With the
+// defaults, all pages would be encoded again, and no output would mix moved and encoded pages.
+func shortPages() iceberg.Properties {
+	return iceberg.Properties{"write.parquet.page-row-limit": "30"}
+}
+
+// compareEngines adds the files to an empty table and rewrites them with both engines. The engines
+// must either both fail or write the same rows.
+func compareEngines(t *testing.T, e *fixture, sc *iceberg.Schema, files ...[]byte) (out engineComparison) {
+	t.Helper()
+	require.True(t, sc.Equals(e.load().Schema()), "%s\n%s", sc, e.load().Schema())
+	for _, raw := range files {
+		e.addRawFile(raw, parquetRowCount(t, raw))
+	}
+	tbl, planned := e.load(), e.plan(planner.Options{MinInputFiles: 2})
+	if len(planned.Groups) == 0 {
+		return engineComparison{outcome: "skipped table"}
+	}
+
+	general, err := New(Options{Engine: EngineGeneral}).Rewrite(t.Context(), tbl, planned.Groups)
+	require.NoError(t, err)
+	spliced, err := New(Options{Engine: EngineSplice}).Rewrite(t.Context(), tbl, planned.Groups)
+	require.NoError(t, err)
+	if errors.Is(general[0].Err, datafile.ErrUnsupported) || spliced[0].Err != nil {
+		require.Error(t, general[0].Err, "both engines must fail on the same files")
+		require.Error(t, spliced[0].Err, "both engines must fail on the same files")
+		return engineComparison{outcome: "unreadable"}
+	}
+
+	var inputs []iceberg.DataFile
+	for _, f := range planned.Groups[0].Files {
+		inputs = append(inputs, f.Data)
+	}
+	if general[0].Err == nil {
+		assert.Equal(t, orderedChecksum(t, tbl, inputs), orderedChecksum(t, tbl, general[0].Outputs))
+	}
+
+	out = engineComparison{inputs: inputs, general: general[0].Outputs, spliced: spliced[0].Outputs}
+	if spliced[0].Engine.Name == EngineGeneral {
+		t.Log(spliced[0].Engine.Detail)
+		out.outcome = "general: " + spliced[0].Engine.Reason
+		return out
+	}
+
+	assert.Equal(t, orderedChecksum(t, tbl, inputs), orderedChecksum(t, tbl, spliced[0].Outputs))
+	require.NoError(t, general[0].Err)
+	assertSameMetrics(t, general[0].Outputs, spliced[0].Outputs)
+	t.Logf("pages: %+v", spliced[0].Engine.Pages)
+
+	out.outcome, out.movedPages = "spliced", spliced[0].Engine.Pages.Moved > 0
+	if spliced[0].Engine.Pages.ChunksConverted > 0 {
+		out.outcome = "spliced, columns converted"
+	}
+	return out
+}
+
+// publicFileExceptions returns the expected outcome for each file that is not fully spliced.
+func publicFileExceptions() map[string]string {
+	const typeMismatch, corrupt = "general: Parquet type does not match the Iceberg type", "general: unsupported or corrupt file"
+	return map[string]string{
+		// Format version 2 has no nanosecond timestamps, unknown type or unannotated lists.
+		"alltypes_dictionary.parquet": "no valid schema", "alltypes_plain.parquet": "no valid schema", "alltypes_plain.snappy.parquet": "no valid schema",
+		"alltypes_tiny_pages.parquet": "no valid schema", "alltypes_tiny_pages_plain.parquet": "no valid schema",
+		"cluster_test_table_2.snappy.parquet": "no valid schema", "issue368.parquet": "no valid schema", "null_columns.parquet": "no valid schema",
+		"null_list.parquet": "no valid schema", "repeated_no_annotation.parquet": "no valid schema",
+		"flba12_timestamp.parquet": "no valid schema", "legacy-encrypted-footer.parquet": "no valid schema",
+		"empty.parquet": "no rows", "zero_columns.parquet": "no rows", "column_chunk_key_value_metadata.parquet": "no rows",
+		// Neither engine can read these files.
+		"negative_page_size.parquet": "unreadable", "num_values_exceeds_data.parquet": "unreadable",
+		"negative_row_group_num_rows.parquet": "unreadable", "legacy-plaintext-footer.parquet": "unreadable", // encrypted columns
+		// LZ4 with Hadoop framing, which Parquet has deprecated.
+		"hadoop_lz4_compressed.parquet": "unreadable", "hadoop_lz4_compressed_larger.parquet": "unreadable", "non_hadoop_lz4_compressed.parquet": "unreadable",
+		// Values would have to be converted.
+		"cluster_test_table_1.snappy.parquet": typeMismatch, "dms_test_table_LOAD00000001.parquet": typeMismatch, "issue229.parquet": typeMismatch,
+		"nested_structs.rust.parquet": typeMismatch, "file.parquet": typeMismatch, "small.parquet": typeMismatch, "trace.snappy.parquet": typeMismatch,
+		"rle_boolean_encoding.parquet": corrupt, // repetition levels in a flat column
+		// One column must be converted to another physical type.
+		"byte_array_decimal.parquet":   "spliced, columns converted",
+		"binary_min_val_exact.parquet": "general: upper bound is too long and cannot be truncated",
+		"alp_extended.zstd.parquet":    "general: unsupported value encoding",
+	}
+}
+
+func TestPublicFiles_SplicedOrFallBack(t *testing.T) {
+	testenv.Integration(t)
+	for name, path := range publicFiles(t) {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			got := outcomeForFile(t, path, nil)
+			t.Logf("%s: %s", name, got)
+			if got == "spliced" {
+				assert.Equal(t, got, outcomeForFile(t, path, shortPages()))
+			}
+
+			want, listed := publicFileExceptions()[filepath.Base(path)]
+			switch {
+			case strings.Contains(path, "/geo/") || strings.Contains(path, "/shredded_variant/"):
+				assert.NotEqual(t, "spliced", got, "the splice engine does not support these types")
+			case listed:
+				assert.Equal(t, want, got)
+			default:
+				assert.Equal(t, "spliced", got)
+			}
+		})
+	}
+}

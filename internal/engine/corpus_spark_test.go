@@ -1,0 +1,117 @@
+package engine
+
+import (
+	"bytes"
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"compactor/internal/testing/testenv"
+)
+
+// sparkCells returns the paths of the files written by Spark, keyed by their writer settings. See
+// testdata/spark/README.md for the naming scheme.
+func sparkCells(t *testing.T) map[string][]string {
+	t.Helper()
+	paths, err := filepath.Glob("testdata/spark/*.parquet")
+	require.NoError(t, err)
+
+	cells := make(map[string][]string)
+	for _, path := range paths {
+		name := strings.TrimSuffix(filepath.Base(path), ".parquet")
+		name = name[:strings.LastIndex(name, "-")]
+		cells[name] = append(cells[name], path)
+	}
+	require.Len(t, cells, 56)
+	return cells
+}
+
+// loadSparkFile returns a file with new field IDs, and the matching table schema. Plain Spark
+// writes no field IDs, and the IDs that Iceberg wrote belong to a different table.
+func loadSparkFile(t *testing.T, path string) ([]byte, *iceberg.Schema) {
+	t.Helper()
+	raw, err := os.ReadFile(path)
+	require.NoError(t, err)
+	written, sc, err := withFieldIDs(raw)
+	require.NoError(t, err)
+
+	schemaJSON, err := json.Marshal(sc)
+	require.NoError(t, err)
+	micros := &iceberg.Schema{}
+	// INT96 maps to nanoseconds, but Spark's timestamps have microsecond precision.
+	require.NoError(t, json.Unmarshal(bytes.ReplaceAll(schemaJSON, []byte("_ns\""), []byte("\"")), micros))
+	return written, micros
+}
+
+// expectedSparkOutcome returns the outcome that compareEngines should report for the named cell.
+func expectedSparkOutcome(name string) string {
+	const typeMismatch = "general: Parquet type does not match the Iceberg type"
+	switch {
+	case strings.HasSuffix(name, "-int96"), strings.HasSuffix(name, "-millis"):
+		return typeMismatch
+	case strings.Contains(name, "-lz4-"): // the deprecated codec with Hadoop framing
+		return "unreadable"
+	default:
+		return "spliced"
+	}
+}
+
+func TestSparkFiles_SplicedOrFallBack(t *testing.T) {
+	testenv.Integration(t)
+	for name, paths := range sparkCells(t) {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			var files [][]byte
+			var sc *iceberg.Schema
+			for _, path := range paths {
+				raw, fileSchema := loadSparkFile(t, path)
+				require.True(t, sc == nil || sc.Equals(fileSchema), path)
+				files, sc = append(files, raw), fileSchema
+			}
+			require.Len(t, files, 2)
+
+			got := compareEngines(t, newFixture(t, sc, *iceberg.UnpartitionedSpec, nil), sc, files...)
+			t.Logf("%s: %s", name, got.outcome)
+			assert.Equal(t, expectedSparkOutcome(name), got.outcome)
+
+			got = compareEngines(t, newFixture(t, sc, *iceberg.UnpartitionedSpec, shortPages()), sc, files...)
+			assert.Equal(t, expectedSparkOutcome(name), got.outcome)
+			if !strings.HasSuffix(name, "-groups") { // The pages of tiny row groups are merged.
+				assert.Equal(t, got.outcome == "spliced", got.movedPages)
+			}
+		})
+	}
+}
+
+// Plain Spark writes no field IDs, so its columns are resolved through the table's name mapping.
+func TestSparkFiles_NameMapping(t *testing.T) {
+	testenv.SkipIfShort(t)
+	for name, paths := range sparkCells(t) {
+		if !strings.HasPrefix(name, "spark-") || !strings.Contains(name, "-none-") {
+			continue
+		}
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			var files [][]byte
+			var sc *iceberg.Schema
+			for _, path := range paths {
+				raw, err := os.ReadFile(path)
+				require.NoError(t, err)
+				_, sc = loadSparkFile(t, path)
+				files = append(files, raw)
+			}
+			mapping, err := json.Marshal(sc.NameMapping())
+			require.NoError(t, err)
+			e := newFixture(t, sc, *iceberg.UnpartitionedSpec, iceberg.Properties{table.DefaultNameMappingKey: string(mapping)})
+
+			assert.Equal(t, "spliced", compareEngines(t, e, sc, files...).outcome)
+		})
+	}
+}

@@ -1,0 +1,147 @@
+package engine
+
+import (
+	"bytes"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"testing"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+	"github.com/apache/arrow-go/v18/arrow/memory"
+	"github.com/apache/arrow-go/v18/parquet"
+	"github.com/apache/arrow-go/v18/parquet/compress"
+	"github.com/apache/arrow-go/v18/parquet/pqarrow"
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+	"github.com/stretchr/testify/require"
+
+	"compactor/internal/iceberg/manifest"
+	spliceparquet "compactor/internal/parquet"
+	"compactor/internal/planner"
+	"compactor/internal/testing/rewritetest"
+)
+
+// movableFile returns an idStringSchema file without checksums, whose pages are large enough to move.
+func movableFile(t *testing.T, codec compress.Compression, dictionary bool) (raw []byte, rows int64) {
+	t.Helper()
+	sc, err := table.SchemaToArrowSchemaWithOptions(idStringSchema, table.ArrowSchemaOptions{IncludeFieldIDs: true})
+	require.NoError(t, err)
+	b, random := array.NewRecordBuilder(memory.DefaultAllocator, sc), rand.New(rand.NewPCG(1, 1))
+	for i := range int64(table.ParquetPageRowLimitDefault) {
+		b.Field(0).(*array.Int64Builder).Append(i)
+		b.Field(1).(*array.StringBuilder).Append(fmt.Sprint("value", random.IntN(10)))
+	}
+	rec := b.NewRecordBatch()
+
+	var out bytes.Buffer
+	props := parquet.NewWriterProperties(parquet.WithCompressionFor("s", codec), parquet.WithDictionaryFor("s", dictionary))
+	require.NoError(t, pqarrow.WriteTable(array.NewTableFromRecords(sc, []arrow.RecordBatch{rec}), &out, rec.NumRows(), props, pqarrow.DefaultWriterProps()))
+	return out.Bytes(), rec.NumRows()
+}
+
+func TestRewrite_RejectsDamagedPageWithoutChecksum(t *testing.T) {
+	const zstdMagic = "\x28\xb5\x2f\xfd"
+	for name, dictionary := range map[string]bool{"data page": false, "dictionary page": true} {
+		t.Run(name, func(t *testing.T) {
+			e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+			raw, rows := movableFile(t, compress.Codecs.Zstd, dictionary)
+			e.addRawFile(bytes.Replace(raw, []byte(zstdMagic), []byte("junk"), 1), rows)
+			groups := e.plan(planner.Options{RewriteAll: true}).Groups
+
+			results, err := New(Options{}).Rewrite(t.Context(), e.load(), groups)
+			require.NoError(t, err)
+			require.ErrorContains(t, results[0].Err, "column s: "+groups[0].Files[0].Data.FilePath())
+			require.NotContains(t, results[0].Err.Error(), "output file:")
+		})
+	}
+}
+
+func TestVerify_NamesDamagedInput(t *testing.T) {
+	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+	raw, rows := movableFile(t, compress.Codecs.Uncompressed, false)
+	e.addRawFile(raw, rows)
+	damaged := e.writeRawFile(bytes.Replace(raw, []byte("\x06\x00\x00\x00value"), []byte("\xff\xff\xff\x7fvalue"), 1), rows)
+	e.commit(func(tx *table.Transaction) {
+		require.NoError(t, tx.AddDataFiles(t.Context(), []iceberg.DataFile{damaged}, nil, table.WithoutAutoNameMapping()))
+	})
+	e.addRawFile(raw, rows)
+
+	results := rewriteWith(t, e.load(), e.plan(planner.Options{RewriteAll: true}), Options{})
+	require.ErrorContains(t, New(Options{}).Verify(t.Context(), e.load(), results), "data file "+damaged.FilePath())
+}
+
+// withWrongChecksum returns a Parquet file with one row per row group, whose last page does not match
+// its checksum. All values still decode.
+func (e *fixture) withWrongChecksum(fields []arrow.Field, rows ...string) externalFile {
+	e.t.Helper()
+	f := externalFile{fields: fields, rows: rows, rowGroupRows: 1, props: []parquet.WriterProperty{parquet.WithDictionaryDefault(false)}}
+	path, _, _ := e.writeExternalFile(f)
+	raw, err := os.ReadFile(path)
+	require.NoError(e.t, err)
+
+	pages := len(fields) * len(rows)
+	f.raw, err = rewritetest.EditMetadata(raw, func(h *spliceparquet.PageHeader) {
+		if pages--; pages == 0 {
+			h.CRC = new(uint32(1))
+		}
+	}, func(*spliceparquet.FileMetaData) {})
+	require.NoError(e.t, err)
+	return f
+}
+
+// addCorruptPositionDeletes deletes the first rows of the data file at path.
+func (e *fixture) addCorruptPositionDeletes(path string) {
+	e.t.Helper()
+	row := func(pos int) string { return fmt.Sprintf(`{"file_path":%q,"pos":%d}`, path, pos) }
+	name, count, size := e.writeExternalFile(e.withWrongChecksum(table.PositionalDeleteArrowSchema.Fields(), row(0), row(1)))
+	tbl := e.load()
+	b, err := iceberg.NewDataFileBuilder(tbl.Spec(), iceberg.EntryContentPosDeletes, "file://"+name, iceberg.ParquetFile, nil, nil, nil, count, size)
+	require.NoError(e.t, err)
+	e.commitChanges(tbl, manifest.FileChanges{SnapshotID: tbl.CurrentSnapshot().SnapshotID, Add: []manifest.AddedFile{{File: b.Build()}}})
+}
+
+func TestRewrite_VerifiesPageChecksums(t *testing.T) {
+	ids := []arrow.Field{arrowField(1, "id", arrow.PrimitiveTypes.Int64)}
+	for name, corrupt := range map[string]func(*fixture){
+		"data file":        func(e *fixture) { e.addFile(e.withWrongChecksum(ids, `{"id":1}`, `{"id":2}`)) },
+		"equality deletes": func(e *fixture) { e.addEqualityDeletes(e.withWrongChecksum(ids, `{"id":1}`, `{"id":2}`)) },
+		"position deletes": func(e *fixture) {
+			data, _ := e.files()
+			e.addCorruptPositionDeletes(data[0].FilePath())
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+			e.appendSeries(0, 10)
+			corrupt(e)
+			for _, engine := range []string{EngineSplice, EngineGeneral} {
+				results, err := New(Options{Engine: engine}).Rewrite(t.Context(), e.load(), e.plan(planner.Options{RewriteAll: true}).Groups)
+				require.NoError(t, err)
+				require.ErrorIs(t, results[0].Err, spliceparquet.ErrChecksum, engine)
+				require.ErrorContains(t, results[0].Err, "foreign-", "the error names the file")
+			}
+
+			e.deleteByColumn(1, `{"id":2}`)
+			tbl := e.load()
+			conversion, err := New(Options{}).ConvertDeletes(t.Context(), tbl, e.plan(planner.Options{}).NextConversion(tbl, new(planner.Coverage)))
+			require.NoError(t, err)
+			require.Len(t, conversion.Failed, 1)
+			require.ErrorIs(t, conversion.Failed[0], spliceparquet.ErrChecksum)
+		})
+	}
+}
+
+func TestRebase_VerifiesPageChecksums(t *testing.T) {
+	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+	e.appendSeries(0, 10)
+	pending := e.beginRewrite(Options{}, planner.Options{})
+	e.addCorruptPositionDeletes(pending.results[0].Group.Files[0].Data.FilePath())
+
+	head, err := pending.plan.Refresh(t.Context(), e.load())
+	if err == nil {
+		_, err = pending.rewriter.Rebase(t.Context(), e.load(), head, pending.check, pending.results)
+	}
+	require.ErrorIs(t, err, spliceparquet.ErrChecksum)
+}

@@ -1,0 +1,137 @@
+package engine
+
+import (
+	"context"
+	"strings"
+	"sync"
+
+	"github.com/apache/iceberg-go"
+	iceio "github.com/apache/iceberg-go/io"
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/engine/datafile"
+	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/parallel"
+	"compactor/internal/planner"
+)
+
+// deleteReaders is the number of delete files that are decoded concurrently. Each may hold several
+// megabytes, so hiding latency is left to the read-ahead cache.
+const deleteReaders = 8
+
+// deleteCounter counts deleted rows independently of the engines. It uses the manifest's count for
+// deletion vectors, a separate reader for position deletes, and its own filter for equality deletes.
+type deleteCounter struct {
+	tbl     *table.Table
+	storage iceio.IO
+	footers datafile.Footers
+}
+
+// countPositionDeletes counts the deleted rows of a group that has no equality deletes.
+func (c deleteCounter) countPositionDeletes(ctx context.Context, g planner.Group) (deleted int64, err error) {
+	var others []planner.File
+	for _, f := range g.Files {
+		if v := f.Applied.Vector; v != nil {
+			deleted += v.File.Count()
+		} else {
+			others = append(others, f)
+		}
+	}
+
+	rows, err := readDeletedRows(ctx, c.storage, others, deletefile.ReadPositions)
+	for _, m := range rows {
+		deleted += m.Count
+	}
+	return deleted, err
+}
+
+// readDeletedRows returns the rows that position deletes and deletion vectors remove, by data file.
+func readDeletedRows(ctx context.Context, storage iceio.IO, files []planner.File, read deletefile.Reader) (map[string]*deletefile.Bitmap, error) {
+	type target struct {
+		sync.Mutex
+		*deletefile.Bitmap
+	}
+	out := make(map[string]*deletefile.Bitmap)
+	targets := make(map[string]map[string]*target) // delete file → the data files it applies to
+	for _, f := range files {
+		rows := &target{Bitmap: deletefile.NewBitmap(f.Data.Count())}
+		for _, d := range f.Applied.Positional {
+			if targets[d.Path()] == nil {
+				targets[d.Path()] = make(map[string]*target)
+			}
+			targets[d.Path()][f.Data.FilePath()] = rows
+		}
+		out[f.Data.FilePath()] = rows.Bitmap
+	}
+
+	if err := readVectors(ctx, storage, files, out); err != nil {
+		return nil, err
+	}
+
+	return out, parallel.ForEach(ctx, deleteReaders, positionDeletes(files), func(ctx context.Context, _ int, d *planner.Entry) error {
+		deletes := d.Path()
+
+		// Delete files are sorted by path, so one lookup serves many rows.
+		var lastPath string
+		var rows *target
+		return read(ctx, storage, deletes, func(path string, pos int64) {
+			if path != lastPath {
+				lastPath, rows = strings.Clone(path), targets[deletes][path]
+			}
+			if rows != nil {
+				rows.Lock()
+				defer rows.Unlock()
+				rows.Add(pos)
+			}
+		})
+	})
+}
+
+// readVectors adds the deletion vectors of files to deleted. It opens each Puffin file once.
+func readVectors(ctx context.Context, storage iceio.IO, files []planner.File, deleted map[string]*deletefile.Bitmap) error {
+	var paths []string
+	vectors, bitmaps := make(map[string][]iceberg.DataFile), make(map[string][]*deletefile.Bitmap)
+	for _, f := range files {
+		if f.Applied.Vector == nil {
+			continue
+		}
+		path := f.Applied.Vector.Path()
+		if vectors[path] == nil {
+			paths = append(paths, path)
+		}
+		vectors[path] = append(vectors[path], f.Applied.Vector.File)
+		bitmaps[path] = append(bitmaps[path], deleted[f.Data.FilePath()])
+	}
+
+	return parallel.ForEach(ctx, deleteReaders, paths, func(_ context.Context, _ int, path string) error {
+		return deletefile.AddVectors(storage, vectors[path], bitmaps[path]...)
+	})
+}
+
+// positionDeletes returns the distinct position delete files that apply to files.
+func positionDeletes(files []planner.File) (deletes []*planner.Entry) {
+	seen := make(map[string]bool)
+	for _, f := range files {
+		for _, d := range f.Applied.Positional {
+			if !seen[d.Path()] {
+				seen[d.Path()] = true
+				deletes = append(deletes, d)
+			}
+		}
+	}
+	return deletes
+}
+
+// deletesForPath returns the position deletes and deletion vectors that may reference path.
+func deletesForPath(deletes []iceberg.DataFile, path string) (out planner.Applied) {
+	for _, d := range deletes {
+		switch ref := d.ReferencedDataFile(); {
+		case ref != nil && *ref != path:
+		case table.IsDeletionVector(d):
+			out.Vector = &planner.Entry{File: d}
+		default:
+			out.Positional = append(out.Positional, &planner.Entry{File: d})
+		}
+	}
+	return out
+}

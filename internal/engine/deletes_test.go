@@ -1,0 +1,228 @@
+package engine
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"compactor/internal/iceberg/manifest"
+	"compactor/internal/planner"
+)
+
+func TestPositionDeletes_CountedOnce(t *testing.T) {
+	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+	for i := range 6 {
+		e.appendSeries(10*i, 10)
+	}
+	data, _ := e.files()
+
+	// Delete one row twice, a row past the end of a file, and a row of a missing file.
+	e.deletePositions(data[0], position{data[0].FilePath(), 3}, position{data[0].FilePath(), 4}, position{data[1].FilePath(), 9})
+	e.deletePositions(data[0], position{data[0].FilePath(), 3}, position{data[2].FilePath(), 10}, position{"file:///gone.parquet", 0})
+	require.Len(t, e.rows(), 57)
+
+	out := e.compactAndCompare(planner.Options{}, Options{})
+
+	assert.EqualValues(t, 3, out.check.RowsDeleted)
+	assert.True(t, out.results[0].CountedIndependently)
+	assert.Len(t, out.check.UnusedDeletes, 2)
+	_, deletes := e.files()
+	assert.Empty(t, deletes)
+}
+
+func TestEqualityDeletes_IgnoreNewerFiles(t *testing.T) {
+	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+	for i := range 3 {
+		e.appendSeries(i, 1)
+	}
+	e.deleteByColumn(1, `{"id":0}`, `{"id":1}`, `{"id":7}`)
+	e.appendSeries(0, 2) // Insert IDs 0 and 1 again.
+	e.deleteByColumn(1, `{"id":1}`)
+	e.appendSeries(1, 1)
+	require.Len(t, e.rows(), 3)
+
+	out := e.compactAndCompare(planner.Options{}, Options{})
+
+	assert.EqualValues(t, 3, out.check.RowsDeleted)
+	assert.True(t, out.results[0].CountedIndependently)
+	data, deletes := e.files()
+	assert.Len(t, data, 1)
+	assert.Empty(t, deletes)
+}
+
+func TestEqualityDeletes_KeptForOlderFile(t *testing.T) {
+	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+	e.appendSeries(0, 3000)
+	for i := range 5 {
+		e.appendSeries(3000+i, 1)
+	}
+	e.deleteByColumn(1, `{"id":7}`, `{"id":3001}`)
+	big, _ := e.files()
+	slices.SortFunc(big, func(a, b iceberg.DataFile) int { return int(b.Count() - a.Count()) })
+
+	out := e.compactAndCompare(planner.Options{TargetFileSize: big[0].FileSizeBytes()}, Options{})
+	require.Len(t, out.results, 1)
+	assert.Len(t, out.results[0].Group.Files, 5)
+	assert.Empty(t, out.check.UnusedDeletes)
+	_, deletes := e.files()
+	assert.Len(t, deletes, 1)
+
+	out = e.compactAndCompare(planner.Options{RewriteAll: true}, Options{})
+	assert.Len(t, out.check.UnusedDeletes, 1)
+}
+
+func TestRewrite_MixedDeleteTypes(t *testing.T) {
+	for _, version := range []string{"2", "3"} {
+		t.Run("v"+version, func(t *testing.T) {
+			spec := iceberg.NewPartitionSpec(iceberg.PartitionField{SourceIDs: []int{2}, FieldID: 1000, Name: "s", Transform: iceberg.IdentityTransform{}})
+			e := newFixture(t, idStringSchema, spec, iceberg.Properties{"format-version": version})
+			for i := range 6 {
+				e.appendJSON(fmt.Sprintf(`{"id":%d,"s":"a"}`, 4*i), fmt.Sprintf(`{"id":%d,"s":"b"}`, 4*i+1),
+					fmt.Sprintf(`{"id":%d,"s":"a"}`, 4*i+2), fmt.Sprintf(`{"id":%d,"s":null}`, 4*i+3))
+			}
+
+			data, _ := e.files()
+			if version == "2" {
+				e.deletePositions(data[0], position{data[0].FilePath(), 0})
+			} else {
+				e.commitDeletionVectors(position{data[0].FilePath(), 0}, position{data[4].FilePath(), 0})
+			}
+			e.commit(func(tx *table.Transaction) {
+				require.NoError(t, tx.CommitEqualityDeletes(t.Context(), []int{1, 2}, func(yield func(arrow.RecordBatch, error) bool) {
+					yield(batchJSON(t, e.load(), `{"id":0,"s":"a"}`, `{"id":2,"s":"a"}`, `{"id":5,"s":"b"}`, `{"id":9,"s":"zzz"}`, `{"id":7,"s":null}`), nil)
+				}, nil))
+			})
+			before := len(e.rows())
+			require.Less(t, before, 22)
+
+			out := e.compactAndCompare(planner.Options{}, Options{Parallel: 2})
+
+			assert.Len(t, out.results, 3)
+			data, deletes := e.files()
+			assert.Len(t, data, 3)
+			assert.Empty(t, deletes, "including the delete file of partition zzz, which has no data")
+			assert.EqualValues(t, 24-before, out.check.RowsDeleted)
+		})
+	}
+}
+
+func TestRewrite_DeleteThresholds(t *testing.T) {
+	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": "3"})
+	e.appendSeries(0, 10)
+	data, _ := e.files()
+	o := planner.Options{TargetFileSize: data[0].FileSizeBytes()}
+
+	e.commitDeletionVectors(position{data[0].FilePath(), 0}, position{data[0].FilePath(), 1})
+	assert.Empty(t, e.plan(o).Groups, "two deleted rows out of ten are below the ratio threshold")
+
+	planned := e.plan(planner.Options{TargetFileSize: o.TargetFileSize, DeleteFileThreshold: 1})
+	require.Len(t, planned.Groups, 1)
+	assert.Equal(t, "too many deletes in 1 of 1 file", planned.Groups[0].Reason)
+
+	o.DeleteRatioThreshold = 0.2
+	out := e.compactAndCompare(o, Options{})
+	assert.EqualValues(t, 2, out.check.RowsDeleted)
+	_, deletes := e.files()
+	assert.Empty(t, deletes)
+}
+
+func TestRewrite_PreservesRowLineage(t *testing.T) {
+	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": "3"})
+	for i := range 6 {
+		e.appendSeries(10*i, 10)
+	}
+	data, _ := e.files()
+	e.commitDeletionVectors(position{data[2].FilePath(), 5})
+
+	lineage := func() []string {
+		tbl := e.load()
+		var out []string
+		_, batches, err := tbl.Scan(table.WithRowLineage()).ToArrowRecords(t.Context())
+		require.NoError(t, err)
+		for rec, err := range batches {
+			require.NoError(t, err)
+			for i := range int(rec.NumRows()) {
+				line := ""
+				for c, col := range rec.Columns() {
+					line += rec.ColumnName(c) + "=" + col.ValueStr(i) + " "
+				}
+				out = append(out, line)
+			}
+			rec.Release()
+		}
+		slices.Sort(out)
+		return out
+	}
+
+	before := lineage()
+	require.Len(t, before, 59)
+	require.Contains(t, before[0], "_row_id=")
+
+	e.compactAndCompare(planner.Options{}, Options{})
+	assert.Equal(t, before, lineage())
+
+	e.appendSeries(100, 1)
+	e.compactAndCompare(planner.Options{RewriteAll: true}, Options{})
+	assert.Subset(t, lineage(), before)
+}
+
+func TestCheck_DetectsConcurrentDelete(t *testing.T) {
+	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+	for i := range 5 {
+		e.appendSeries(10*i, 10)
+	}
+	planned := e.plan(planner.Options{})
+	r := New(Options{})
+	results, err := r.Rewrite(t.Context(), e.load(), planned.Groups)
+	require.NoError(t, err)
+
+	data, _ := e.files()
+	e.deletePositions(data[0], position{data[0].FilePath(), 0})
+	_, err = r.Check(t.Context(), e.load(), planned, results)
+	require.ErrorContains(t, err, "it is not the table's current snapshot")
+
+	newer, err := planned.Refresh(t.Context(), e.load())
+	require.NoError(t, err)
+	_, err = r.Check(t.Context(), e.load(), newer, results)
+	require.ErrorIs(t, err, ErrIntegrity)
+	require.ErrorContains(t, err, "was read with deletes that differ")
+
+	// The check also fails once the inputs are no longer live.
+	e.compact(planner.Options{}, Options{})
+	newest, err := planned.Refresh(t.Context(), e.load())
+	require.NoError(t, err)
+	_, err = r.Check(t.Context(), e.load(), newest, results)
+	require.ErrorContains(t, err, "is not live in snapshot")
+	_, err = manifest.Replace(t.Context(), e.load(), Changes(results, CheckResult{SnapshotID: planned.SnapshotID}), time.Now(), nil)
+	require.ErrorContains(t, err, "it is not the table's current snapshot")
+}
+
+func TestUnusedDeletes_FindAndCheckAgree(t *testing.T) {
+	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+	for i := range 3 {
+		e.appendSeries(10*i, 10)
+	}
+	data, _ := e.files()
+	e.deletePositions(data[0], position{data[0].FilePath(), 0}, position{data[1].FilePath(), 0})
+	tbl, planned := e.load(), e.plan(planner.Options{})
+	fs, err := tbl.FS(t.Context())
+	require.NoError(t, err)
+
+	d := unusedDeleteFinder{plan: planned, storage: fs, rewritten: map[string]bool{data[0].FilePath(): true}}
+	unused, err := d.find(t.Context())
+	require.NoError(t, err)
+	assert.Empty(t, unused)
+	require.ErrorIs(t, d.check(t.Context(), []iceberg.DataFile{planned.Snapshot.Deletes.All[0].File}), ErrIntegrity)
+
+	d.rewritten[data[1].FilePath()] = true
+	unused, err = d.find(t.Context())
+	require.NoError(t, err)
+	assert.Len(t, unused, 1)
+}

@@ -1,0 +1,35 @@
+// Package engine compacts the data files of an Apache Iceberg table and checks the result.
+//
+// It neither locks the table nor commits. The caller loads the table and runs these steps:
+//
+//  1. [plan.New] reads the manifests and divides the files to rewrite into groups.
+//  2. [Rewriter.Rewrite] reads each group with its deletes applied and writes new files. The table
+//     does not reference them yet, so a crash leaves only orphan files.
+//  3. [Rewriter.Check] checks row counts, optionally compares values, and finds the delete files
+//     that become obsolete.
+//  4. [Rewriter.Rebase] moves the results to a newer snapshot, if another writer has committed.
+//  5. [Stage] writes the manifests for the [Changes] and returns the request for the catalog.
+//
+// Package maintenance runs all of them, with locking and retries.
+//
+// There are two engines. The splice engine copies encoded Parquet pages where it can, and applies
+// deletes and sorts column by column. The general engine decodes every row to Arrow, and handles the
+// groups that cannot be spliced.
+//
+// [Rewriter.ConvertDeletes] turns equality deletes into position deletes without rewriting data files.
+//
+// Input files are never deleted. Output files are deleted when their group fails, when the context
+// is canceled, or by [Rewriter.RemoveOutputs].
+//
+// # Convergence
+//
+// The plan for a table that was just compacted is empty, for three reasons. Output sizes are within
+// [MinFileSize, MaxFileSize] whenever the total allows it. A group is planned only if it makes
+// progress: fewer files, fewer oversized files, deletes applied, or a move to the current partition
+// spec. A remainder below MinFileSize is skipped until more small files arrive.
+//
+// # Errors
+//
+// [ErrIntegrity] reports a row count or checksum mismatch, which needs investigation. After any
+// other error the table is unchanged and the call can be retried.
+package engine

@@ -1,0 +1,139 @@
+package engine
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/apache/arrow-go/v18/arrow/array"
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"compactor/internal/parquet"
+	"compactor/internal/planner"
+	"compactor/internal/testing/rewritetest"
+	"compactor/internal/testing/testenv"
+)
+
+// fixedLengthSchema returns a schema with top-level and nested fixed-length columns.
+func fixedLengthSchema() *iceberg.Schema {
+	long := iceberg.DecimalTypeOf(38, 10)
+	return iceberg.NewSchema(0,
+		iceberg.NestedField{ID: 1, Name: "id", Type: iceberg.PrimitiveTypes.Int64},
+		iceberg.NestedField{ID: 2, Name: "long", Type: long},
+		iceberg.NestedField{ID: 3, Name: "list", Type: &iceberg.ListType{ElementID: 6, Element: iceberg.PrimitiveTypes.UUID}},
+		iceberg.NestedField{ID: 4, Name: "map", Type: &iceberg.MapType{KeyID: 7, KeyType: iceberg.PrimitiveTypes.String, ValueID: 8, ValueType: long}},
+		iceberg.NestedField{ID: 5, Name: "five", Type: iceberg.FixedTypeOf(5)})
+}
+
+// newFixedDeltaTable returns a table of two files whose fixed-length columns use DELTA_BYTE_ARRAY.
+func newFixedDeltaTable(t *testing.T, cell rewritetest.Cell, props iceberg.Properties) *fixture {
+	t.Helper()
+	e := newFixture(t, fixedLengthSchema(), *iceberg.UnpartitionedSpec, props)
+	for n := range 2 {
+		rec, err := rewritetest.CorpusBatch(e.load().Schema(), cell.Nulls, 60, uint64(n))
+		require.NoError(t, err)
+		raw, err := rewritetest.WriteCell(rewritetest.Cell{Version: "v1", Encoding: "plain", Codec: "none"}, rec)
+		require.NoError(t, err)
+		e.addRawFile(rewriteWithParquetGo(t, cell, raw), rec.NumRows())
+
+		plain := e.writeRawFile(raw, rec.NumRows())
+		written, _ := e.files()
+		assert.Equal(t, orderedRows(t, e.load(), []iceberg.DataFile{plain}, false), orderedRows(t, e.load(), written[:1], false))
+	}
+	return e
+}
+
+// arrow-go crashes the process on this encoding, which parquet-mr's version 2 writer uses for
+// high-precision decimals.
+func TestFixedLengthDeltas_Decoded(t *testing.T) {
+	testenv.SkipIfShort(t)
+	for _, version := range []string{"v1", "v2"} {
+		for _, codec := range []string{"zstd", "none"} {
+			for _, nulls := range []string{"none", "some", "all"} {
+				cell := rewritetest.Cell{Version: version, Encoding: "prefixed", Codec: codec, Nulls: nulls}
+				t.Run(cell.String(), func(t *testing.T) {
+					t.Parallel()
+					e := newFixedDeltaTable(t, cell, nil)
+					tbl, planned := e.load(), e.plan(planner.Options{MinInputFiles: 2})
+					want := orderedRows(t, tbl, []iceberg.DataFile{planned.Groups[0].Files[0].Data, planned.Groups[0].Files[1].Data}, false)
+					require.Len(t, want, 120)
+
+					general := rewriteWith(t, tbl, planned, Options{Engine: EngineGeneral, Verify: true})[0]
+					assert.Equal(t, want, orderedRows(t, tbl, general.Outputs, false))
+				})
+			}
+		}
+	}
+}
+
+func TestFixedLengthDeltas_Spliced(t *testing.T) {
+	cell := rewritetest.Cell{Version: "v2", Encoding: "prefixed", Codec: "zstd", Nulls: "some"}
+
+	t.Run("deletes", func(t *testing.T) {
+		e := newFixedDeltaTable(t, cell, nil)
+		files, _ := e.files()
+		want := orderedRows(t, e.load(), files[:1], false)
+		e.deletePositions(files[0], position{files[0].FilePath(), 3}, position{files[0].FilePath(), 59})
+		want = slices.Concat(want[:3], want[4:59])
+		tbl, planned := e.load(), e.plan(planner.Options{MinInputFiles: 2})
+
+		spliced := rewriteWith(t, tbl, planned, Options{Engine: EngineSplice, Verify: true})[0]
+
+		assert.Equal(t, EngineSplice, spliced.Engine.Name, spliced.Engine)
+		require.Len(t, spliced.Outputs, 1)
+		got := orderedRows(t, tbl, spliced.Outputs, false)
+		require.Len(t, got, 118)
+		for _, row := range want {
+			assert.Contains(t, got, row)
+		}
+	})
+
+	t.Run("Bloom filter", func(t *testing.T) {
+		e := newFixedDeltaTable(t, cell, iceberg.Properties{table.ParquetBloomFilterColumnEnabledKeyPrefix + ".long": "true"})
+		spliced := rewriteWith(t, e.load(), e.plan(planner.Options{MinInputFiles: 2}), Options{Engine: EngineSplice, Verify: true})[0]
+		assert.Equal(t, EngineSplice, spliced.Engine.Name, spliced.Engine)
+	})
+}
+
+func TestFixedLengthDeltas_InEqualityDeletes(t *testing.T) {
+	e := newFixture(t, iceberg.NewSchema(0, iceberg.NestedField{ID: 1, Name: "x", Type: iceberg.DecimalTypeOf(38, 10)}), *iceberg.UnpartitionedSpec, nil)
+	rec, err := rewritetest.CorpusBatch(e.load().Schema(), "none", 5, 1)
+	require.NoError(t, err)
+	raw, err := rewritetest.WriteCell(rewritetest.Cell{Version: "v1", Encoding: "plain", Codec: "none"}, rec)
+	require.NoError(t, err)
+	for range 6 {
+		e.addRawFile(raw, 5)
+	}
+
+	deletes := e.writeRawFile(rewriteWithParquetGo(t, rewritetest.Cell{Version: "v2", Encoding: "prefixed", Codec: "none"}, raw), 5)
+	b, err := iceberg.NewDataFileBuilder(e.load().Spec(), iceberg.EntryContentEqDeletes, deletes.FilePath(), iceberg.ParquetFile, nil, nil, nil, 5, deletes.FileSizeBytes())
+	require.NoError(t, err)
+	b.EqualityFieldIDs([]int{1})
+	e.commit(func(tx *table.Transaction) {
+		require.NoError(t, tx.NewRowDelta(nil).AddDeletes(b.Build()).Commit(t.Context()))
+	})
+
+	out := e.compact(planner.Options{}, Options{Verify: true})
+	assert.EqualValues(t, 30, out.check.RowsDeleted)
+}
+
+// When a compressed page is marked as uncompressed, iceberg-go reads the compressed bytes as
+// values. It reports no error if there are enough bytes.
+func TestRewrite_SkipsMislabeledCompression(t *testing.T) {
+	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+	withIDs, err := table.SchemaToArrowSchemaWithOptions(idStringSchema, table.ArrowSchemaOptions{IncludeFieldIDs: true})
+	require.NoError(t, err)
+	rec := array.NewRecordBatch(withIDs, batchJSON(t, e.load(), `{"id":1,"s":"a"}`, `{"id":2,"s":"b"}`).Columns(), 2)
+	raw, err := rewritetest.WriteCell(rewritetest.Cell{Version: "v2", Encoding: "plain", Codec: "snappy"}, rec)
+	require.NoError(t, err)
+	raw, err = rewritetest.EditMetadata(raw, func(h *parquet.PageHeader) { h.DataV2.IsCompressed = new(false) },
+		func(m *parquet.FileMetaData) { m.CreatedBy = "parquet-cpp version 1.5.1-SNAPSHOT" })
+	require.NoError(t, err)
+	for range 6 {
+		e.addRawFile(raw, 2)
+	}
+
+	e.requireGroupSkipped("compressed pages marked as uncompressed")
+}

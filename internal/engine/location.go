@@ -1,0 +1,61 @@
+package engine
+
+import (
+	"cmp"
+	"fmt"
+	"path"
+	"strings"
+
+	"github.com/apache/iceberg-go/table"
+	"github.com/google/uuid"
+	"github.com/twmb/murmur3"
+
+	"compactor/internal/planner"
+)
+
+// outputPath returns a unique path for the nth output of g, in its partition's directory.
+func outputPath(tbl *table.Table, g planner.Group, n int) (string, error) {
+	id, err := uuid.NewRandom()
+	if err != nil {
+		return "", fmt.Errorf("generate output file name: %w", err)
+	}
+
+	dir := ""
+	if spec := tbl.Spec(); g.SpecID == spec.ID() {
+		dir = planner.PartitionPath(spec, tbl.Schema(), g.Files[0].Data)
+	}
+	return dataPath(tbl, path.Join(dir, fmt.Sprintf("00000-%d-%s-%05d.parquet", n, id, 1))), nil
+}
+
+// dataPath returns the location of a new data file. name includes the partition path, if any.
+//
+// It follows Iceberg Java 1.11. With write.object-storage.enabled, a hash precedes the partition to
+// spread requests across prefixes. If the data directory is outside the table location, the last two
+// elements of that location follow the hash.
+func dataPath(tbl *table.Table, name string) string {
+	props, location := tbl.Properties(), strings.TrimRight(tbl.Location(), "/")
+	hashed, legacyPath := planner.BoolProperty(props, table.ObjectStoreEnabledKey, table.ObjectStoreEnabledDefault), ""
+	if hashed {
+		legacyPath = props["write.object-storage.path"]
+	}
+	root := strings.TrimRight(cmp.Or(props[table.WriteDataPathKey], legacyPath, props["write.folder-storage.path"], location+"/data"), "/")
+	if !hashed {
+		return root + "/" + name
+	}
+
+	separator := "/"
+	if !planner.BoolProperty(props, table.WriteObjectStorePartitionedPathsKey, table.WriteObjectStorePartitionedPathsDefault) {
+		name, separator = path.Base(name), "-"
+	}
+	if !strings.HasPrefix(root, location) {
+		parent, base := path.Split(location)
+		separator = "/" + path.Join(path.Base(parent), base) + "/"
+	}
+	return root + "/" + entropyPrefix(name) + separator + name
+}
+
+// entropyPrefix formats the low 20 bits of name's hash as path elements of 4, 4, 4 and 8 binary digits.
+func entropyPrefix(name string) string {
+	bits := fmt.Sprintf("%020b", murmur3.StringSum32(name)&(1<<20-1))
+	return bits[:4] + "/" + bits[4:8] + "/" + bits[8:12] + "/" + bits[12:]
+}

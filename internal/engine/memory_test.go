@@ -1,0 +1,233 @@
+package engine
+
+import (
+	"bytes"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"runtime/debug"
+	"runtime/metrics"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"compactor/internal/planner"
+	"compactor/internal/testing/testenv"
+)
+
+const (
+	childDirEnv    = "REWRITE_TEST_CHILD_DIR"
+	childErrorEnv  = "REWRITE_TEST_CHILD_ERROR"
+	childSpliceEnv = "REWRITE_TEST_CHILD_SPLICE"
+	childMemory    = 96 * mib
+)
+
+// TestMemoryChild is the child process of runChild. It does nothing when run directly.
+func TestMemoryChild(t *testing.T) {
+	dir := os.Getenv(childDirEnv)
+	if dir == "" {
+		return
+	}
+
+	debug.SetMemoryLimit(childMemory)
+	tbl := openFixture(t, dir).load()
+	o := planner.Options{Memory: childMemory, TargetFileSize: 256 * mib, MaxGroupBytes: 44 * mib, RewriteAll: true}
+	planned, err := planner.New(t.Context(), tbl, o)
+	require.NoError(t, err)
+	require.NotEmpty(t, planned.Groups, planned.Reason)
+
+	// Half of the memory is too little for the splice engine.
+	concurrent := 2
+	if os.Getenv(childSpliceEnv) != "" {
+		concurrent = 1
+	}
+
+	var peak atomic.Uint64
+	r := New(Options{Memory: childMemory, Parallel: concurrent, Progress: func(Progress) {
+		for now := runtimeBytes(); ; {
+			if seen := peak.Load(); now <= seen || peak.CompareAndSwap(seen, now) {
+				return
+			}
+		}
+	}})
+
+	results, err := r.RewritePart(t.Context(), tbl, planned.Groups, concurrent)
+	require.NoError(t, err)
+	_, err = r.Check(t.Context(), tbl, planned, results)
+	require.NoError(t, err)
+	require.NoError(t, r.Verify(t.Context(), tbl, results))
+
+	for _, res := range results {
+		if reason := os.Getenv(childErrorEnv); reason != "" {
+			require.ErrorContains(t, res.Err, reason)
+			t.Log("output skipped")
+			continue
+		}
+		require.NoError(t, res.Err)
+		for _, df := range res.Outputs {
+			t.Logf("output %d bytes, %d rows", df.FileSizeBytes(), df.Count())
+		}
+	}
+	_, err = r.RemoveOutputs(t.Context(), tbl, results)
+	require.NoError(t, err)
+
+	t.Logf("peak %d MiB of %d MiB", peak.Load()/mib, childMemory/mib)
+	assert.Less(t, peak.Load(), uint64(childMemory*13/10))
+}
+
+// runtimeBytes returns the memory that the Go runtime holds. Unlike the resident set size, it
+// excludes the race detector's overhead.
+func runtimeBytes() uint64 {
+	sample := []metrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}}
+	metrics.Read(sample)
+	return sample[0].Value.Uint64() - sample[1].Value.Uint64()
+}
+
+// floatSchema returns a schema with n double columns.
+func floatSchema(n int) *iceberg.Schema {
+	fields := make([]iceberg.NestedField, n)
+	for i := range fields {
+		fields[i] = iceberg.NestedField{ID: i + 1, Name: fmt.Sprintf("c%d", i), Type: iceberg.PrimitiveTypes.Float64}
+	}
+	return iceberg.NewSchema(0, fields...)
+}
+
+// appendFloats appends several identical files of random numbers, which do not compress.
+func (e *fixture) appendFloats(columns, rows, files int) {
+	e.t.Helper()
+	b := e.newRecordBuilder()
+	defer b.Release()
+	for c := range columns {
+		for range rows {
+			b.Field(c).(*array.Float64Builder).Append(rand.Float64())
+		}
+	}
+	rec := b.NewRecordBatch()
+	defer rec.Release()
+
+	for range files {
+		e.appendBatch(rec)
+	}
+}
+
+// runChild rewrites the table in a child process that checks its own memory use, and returns the
+// child's output.
+func runChild(t *testing.T, e *fixture, env ...string) string {
+	t.Helper()
+	child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestMemoryChild$", "-test.count=1", "-test.v")
+	child.Env = append(append(os.Environ(), childDirEnv+"="+e.dir), env...)
+	out, err := child.CombinedOutput()
+	require.NoError(t, err, string(out))
+	require.True(t, bytes.Contains(out, []byte("output ")), string(out))
+	t.Log(string(out))
+	return string(out)
+}
+
+// appendValues appends one file that repeats the given strings n times.
+func (e *fixture) appendValues(n int, values ...string) {
+	e.t.Helper()
+	b := e.newRecordBuilder()
+	defer b.Release()
+	for i, v := range values {
+		b.Field(0).(*array.Int64Builder).Append(int64(i))
+		b.Field(1).(*array.StringBuilder).Append(v)
+	}
+	rec := b.NewRecordBatch()
+	defer rec.Release()
+
+	rdr, err := array.NewRecordReader(b.Schema(), slices.Repeat([]arrow.RecordBatch{rec}, n))
+	require.NoError(e.t, err)
+	defer rdr.Release()
+	e.commit(func(tx *table.Transaction) { require.NoError(e.t, tx.Append(e.t.Context(), rdr, nil)) })
+}
+
+// The files take a few kilobytes on disk but hundreds of megabytes when decoded.
+func TestMemory_HighlyCompressedValues(t *testing.T) {
+	testenv.Integration(t)
+	for name, c := range map[string]struct {
+		width, batch, repeats int
+		distinct              bool
+		wantErr               string
+	}{
+		"120 MB of a repeated 4 kB string":   {width: 4000, batch: 1000, repeats: 30},
+		"100 MB of a repeated 100 kB string": {width: 100_000, batch: 50, repeats: 20},
+		"1 MB strings":                       {width: 1_000_000, batch: 2, repeats: 3, distinct: true},
+		"20 MB strings":                      {width: 20_000_000, batch: 2, repeats: 2, distinct: true, wantErr: "a page of column s needs up to "},
+	} {
+		t.Run(name, func(t *testing.T) {
+			e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+			values := make([]string, c.batch)
+			for i := range values {
+				values[i] = strings.Repeat("a", c.width)
+				if c.distinct {
+					values[i] = fmt.Sprint(i) + values[i]
+				}
+			}
+			for range 3 {
+				e.appendValues(c.repeats, values...)
+			}
+
+			runChild(t, e, childErrorEnv+"="+c.wantErr)
+			if c.wantErr == "" {
+				runChild(t, e, childSpliceEnv+"=1")
+			}
+		})
+	}
+}
+
+func TestMemory_StaysWithinBudget(t *testing.T) {
+	testenv.Integration(t)
+	for name, c := range map[string]struct {
+		columns, rows, files, rowGroup int
+	}{
+		"eighty MiB in sixteen files": {columns: 16, rows: 40_000, files: 16, rowGroup: 1 << 20},
+		"one file of 500 columns":     {columns: 500, rows: 2_000, files: 1, rowGroup: 250},
+	} {
+		t.Run(name, func(t *testing.T) {
+			e := newFixture(t, floatSchema(c.columns), *iceberg.UnpartitionedSpec, iceberg.Properties{
+				"write.parquet.row-group-limit": fmt.Sprint(c.rowGroup),
+			})
+			e.appendFloats(c.columns, c.rows, c.files)
+
+			runChild(t, e)
+			runChild(t, e, childSpliceEnv+"=1")
+		})
+	}
+}
+
+// Equality delete keys that do not fit in memory are processed in several passes.
+func TestMemory_ManyEqualityDeletes(t *testing.T) {
+	testenv.Integration(t)
+	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+	const rows = 700_000
+	for i := range 3 {
+		e.appendSeries(i*rows, rows)
+		keys := make([]string, rows-1)
+		for k := range keys {
+			keys[k] = fmt.Sprintf(`{"id":%d}`, i*rows+k)
+		}
+		e.deleteByColumn(1, keys...)
+	}
+
+	require.Contains(t, runChild(t, e), " 3 rows")
+}
+
+func TestMemory_PageTooLargeForBothEngines(t *testing.T) {
+	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+	e.appendValues(1, strings.Repeat("a", 24*mib))
+
+	r := New(Options{Memory: minSpliceMemory, Parallel: 4})
+	results, err := r.Rewrite(t.Context(), e.load(), e.plan(planner.Options{RewriteAll: true}).Groups)
+	require.NoError(t, err)
+	require.Error(t, results[0].Err)
+	assert.Regexp(t, "raise --memory$", results[0].Err.Error(), "the only group already has all the memory")
+}

@@ -1,0 +1,338 @@
+package engine
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/apache/iceberg-go"
+	iceio "github.com/apache/iceberg-go/io"
+	"github.com/apache/iceberg-go/table"
+	"github.com/apache/iceberg-go/table/dv"
+	"github.com/google/uuid"
+
+	"compactor/internal/engine/datafile"
+	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/parallel"
+	"compactor/internal/planner"
+	"compactor/internal/recorder"
+)
+
+// maxMergeBytes is how many bytes of position deletes are merged in one change.
+const maxMergeBytes = 256 << 20
+
+// DeleteRewrite is a change to delete files only. It preserves the set of deleted rows.
+type DeleteRewrite struct {
+	SnapshotID int64
+	// Unused are delete files that applied to no data file.
+	Unused []iceberg.DataFile
+	// Merged were replaced by Added.
+	Merged, Added []iceberg.DataFile
+	// Rows is the number of rows that the merged files delete.
+	Rows int64
+	// Remaining is the number of partitions deferred to a later call.
+	Remaining int
+
+	sequence map[string]int64 // added file → data sequence number
+	created  []string
+
+	version    int // format version of the table
+	snapshot   *planner.Snapshot
+	partitions []mergedPartition
+}
+
+func newDeleteRewrite(tbl *table.Table, planned *planner.Plan) DeleteRewrite {
+	return DeleteRewrite{
+		SnapshotID: planned.SnapshotID, Unused: planned.Unused,
+		sequence: make(map[string]int64), version: tbl.Metadata().Version(), snapshot: planned.Snapshot,
+	}
+}
+
+// Empty reports whether there is nothing to commit.
+func (d DeleteRewrite) Empty() bool { return len(d.Unused)+len(d.Merged) == 0 }
+
+// Changes returns the file changes that commit d. A new file gets the highest data sequence number of
+// the files it replaces. That is safe because it references only data files that they applied to.
+func (d DeleteRewrite) Changes() FileChanges {
+	changes := FileChanges{SnapshotID: d.SnapshotID}
+	changes.Remove = append(append(changes.Remove, d.Unused...), d.Merged...)
+	for _, df := range d.Added {
+		sequence := d.sequence[df.FilePath()]
+		changes.Add = append(changes.Add, AddedFile{File: df, Sequence: &sequence})
+	}
+	return changes
+}
+
+// RewriteDeletes prepares the removal of delete files that apply to no data file. If merge is set, it
+// also merges position deletes into one file per partition, one file per data file if
+// write.delete.granularity is "file", or deletion vectors from format version 3. Records for data
+// files or rows that do not exist are dropped.
+//
+// The new files are read back and compared with the old files, and a mismatch wraps ErrIntegrity.
+// On any error or cancellation, the new files are deleted. The table is not changed.
+func RewriteDeletes(ctx context.Context, tbl *table.Table, planned *planner.Plan, merge bool) (DeleteRewrite, error) {
+	out := newDeleteRewrite(tbl, planned)
+	if snap := tbl.CurrentSnapshot(); snap == nil || snap.SnapshotID != planned.SnapshotID {
+		return out, fmt.Errorf("rewrite deletes of snapshot %d: it is not the table's current snapshot", planned.SnapshotID)
+	}
+
+	rec := recorder.New()
+	storage, err := openRecordingStorage(ctx, tbl, rec)
+	if err != nil {
+		return out, err
+	}
+
+	unused := unusedDeleteFinder{plan: planned, storage: storage}
+	if err := unused.check(ctx, out.Unused); err != nil || !merge {
+		return out, err
+	}
+
+	m := &deleteMerger{tbl: tbl, plan: planned, storage: storage}
+	err = m.mergeAll(ctx, &out)
+	if err == nil { // The merge dropped records for unknown paths.
+		err = unused.checkUnknownPaths(ctx, newFileSet(out.Merged))
+	}
+	if out.created = rec.Paths(); err != nil {
+		_, removeErr := removeAll(ctx, tbl, out.created)
+		return out, errors.Join(err, removeErr)
+	}
+	return out, nil
+}
+
+// deleteMerger rewrites the position deletes of partitions.
+type deleteMerger struct {
+	tbl     *table.Table
+	plan    *planner.Plan
+	storage iceio.WriteFileIO
+}
+
+// mergeAll merges partitions until it reaches maxMergeBytes.
+func (m *deleteMerger) mergeAll(ctx context.Context, out *DeleteRewrite) error {
+	scopes, _ := m.plan.MergeablePartitions(m.tbl)
+	var bytes int64
+	for i, s := range scopes {
+		if bytes > 0 && bytes+s.Bytes > maxMergeBytes {
+			scopes, out.Remaining = scopes[:i], len(scopes)-i
+			break
+		}
+		bytes += s.Bytes
+	}
+
+	added := make([][]iceberg.DataFile, len(scopes))
+	err := parallel.ForEach(ctx, m.plan.MergeConcurrency(scopes), scopes, func(ctx context.Context, i int, s *planner.PartitionDeletes) (err error) {
+		if added[i], err = m.mergePartition(ctx, s); err != nil {
+			return fmt.Errorf("merge position deletes, starting with %s: %w", s.Deletes[0].Path(), err)
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	for i, s := range scopes {
+		out.replace(s, added[i])
+	}
+	out.omitMergedFromUnused()
+	return nil
+}
+
+// omitMergedFromUnused keeps an unused file that is removed as part of a merge from being listed twice.
+func (d *DeleteRewrite) omitMergedFromUnused() {
+	merged := newFileSet(d.Merged)
+	d.Unused = slices.DeleteFunc(slices.Clone(d.Unused), func(df iceberg.DataFile) bool { return merged[df] })
+}
+
+// mergePartition writes and verifies the new delete files of a partition.
+func (m *deleteMerger) mergePartition(ctx context.Context, s *planner.PartitionDeletes) ([]iceberg.DataFile, error) {
+	rows, err := m.readPositions(ctx, s)
+	if err != nil {
+		return nil, err
+	}
+	added, err := m.write(ctx, s, rows)
+	if err != nil {
+		return nil, err
+	}
+	return added, m.verify(ctx, s, added)
+}
+
+// replace records the merge of one partition.
+func (d *DeleteRewrite) replace(s *planner.PartitionDeletes, added []iceberg.DataFile) {
+	d.partitions = append(d.partitions, mergedPartition{s, added})
+
+	var sequence int64
+	for _, e := range s.Deletes {
+		sequence = max(sequence, e.Sequence)
+		d.Merged = append(d.Merged, e.File)
+	}
+	for _, df := range added {
+		d.sequence[df.FilePath()] = sequence
+		d.Added = append(d.Added, df)
+		d.Rows += df.Count()
+	}
+}
+
+// files returns a partition's data files with their position deletes. It omits files that have a
+// deletion vector, which supersedes position deletes.
+func (m *deleteMerger) files(s *planner.PartitionDeletes) ([]planner.File, error) {
+	var out []planner.File
+	for _, data := range s.Data {
+		applied, err := m.plan.Snapshot.Deletes.ForFile(data)
+		if err != nil {
+			return nil, err
+		}
+		if applied.Vector == nil {
+			out = append(out, planner.File{Data: data.File, Applied: applied})
+		}
+	}
+	return out, nil
+}
+
+// readPositions returns a partition's deleted rows, ignoring rows and files that do not exist.
+func (m *deleteMerger) readPositions(ctx context.Context, s *planner.PartitionDeletes) (deletefile.Positions, error) {
+	files, err := m.files(s)
+	if err != nil {
+		return nil, err
+	}
+	deleted, err := readDeletedRows(ctx, m.storage, files, deletefile.ScanPositions)
+	if err != nil {
+		return nil, err
+	}
+
+	out := make(deletefile.Positions)
+	for path, rows := range deleted {
+		if rows.Count > 0 {
+			out[path] = rows.Positions()
+		}
+	}
+	return out, nil
+}
+
+// verify reads a partition's old and new deletes and checks that they delete the same rows.
+func (m *deleteMerger) verify(ctx context.Context, s *planner.PartitionDeletes, added []iceberg.DataFile) error {
+	files, err := m.files(s)
+	if err != nil {
+		return err
+	}
+	before, err := readDeletedRows(ctx, m.storage, files, deletefile.ReadPositions)
+	if err != nil {
+		return err
+	}
+
+	for i := range files {
+		files[i].Applied = deletesForPath(added, files[i].Data.FilePath())
+	}
+	after, err := readDeletedRows(ctx, m.storage, files, deletefile.ReadPositions)
+	if err != nil {
+		return err
+	}
+
+	var entries, rows int64
+	for _, df := range added {
+		entries += df.Count()
+	}
+	for path, old := range before {
+		if !old.Equal(after[path]) {
+			return fmt.Errorf("%w: the new deletes of data file %s differ from the old deletes", ErrIntegrity, path)
+		}
+		rows += old.Count
+	}
+	if rows != entries {
+		return fmt.Errorf("%w: the new deletes have %d entries for %d rows", ErrIntegrity, entries, rows)
+	}
+	return nil
+}
+
+// write puts the rows into as few files as the format version and the table's properties allow.
+func (m *deleteMerger) write(ctx context.Context, s *planner.PartitionDeletes, rows deletefile.Positions) ([]iceberg.DataFile, error) {
+	paths := slices.Sorted(maps.Keys(rows))
+	switch {
+	case len(paths) == 0:
+		return nil, nil
+	case m.tbl.Metadata().Version() >= 3:
+		return m.writeVectors(ctx, s, rows, paths)
+	case !planner.HasFileGranularity(m.tbl):
+		df, err := m.writeParquet(s, rows, paths)
+		return []iceberg.DataFile{df}, err
+	}
+
+	var out []iceberg.DataFile
+	for _, path := range paths {
+		df, err := m.writeParquet(s, rows, []string{path})
+		if err != nil {
+			return nil, err
+		}
+		out = append(out, df)
+	}
+	return out, nil
+}
+
+// newPath returns a unique path in the table's data directory.
+func (m *deleteMerger) newPath(name string) string { return dataPath(m.tbl, uuid.NewString()+name) }
+
+func (m *deleteMerger) writeVectors(ctx context.Context, s *planner.PartitionDeletes, rows deletefile.Positions, paths []string) ([]iceberg.DataFile, error) {
+	w := dv.NewDVWriter(m.storage, func(int32) *iceberg.PartitionSpec { return &s.Spec })
+	partition := s.Data[0].File.Partition()
+	for _, path := range paths {
+		if err := w.Add(path, rows[path], int32(s.Spec.ID()), partition); err != nil {
+			return nil, fmt.Errorf("add deletion vector of %s: %w", path, err)
+		}
+	}
+
+	location := m.newPath("-deletes.puffin")
+	vectors, err := w.Flush(ctx, location)
+	if err != nil {
+		return nil, fmt.Errorf("write deletion vectors %s: %w", location, err)
+	}
+
+	var out []iceberg.DataFile
+	for _, v := range vectors {
+		b, err := m.newFileBuilder(s, location, iceberg.PuffinFile, v.Count(), v.FileSizeBytes())
+		if err != nil {
+			return nil, err
+		}
+		out = append(out, b.ReferencedDataFile(*v.ReferencedDataFile()).ContentOffset(*v.ContentOffset()).
+			ContentSizeInBytes(*v.ContentSizeInBytes()).Build())
+	}
+	return out, nil
+}
+
+// newFileBuilder starts the manifest entry for a delete file of the partition.
+func (m *deleteMerger) newFileBuilder(s *planner.PartitionDeletes, path string, format iceberg.FileFormat, count, size int64) (*iceberg.DataFileBuilder, error) {
+	b, err := iceberg.NewDataFileBuilder(s.Spec, iceberg.EntryContentPosDeletes, path, format, s.Data[0].File.Partition(),
+		nil, nil, count, size)
+	if err != nil {
+		return nil, fmt.Errorf("describe delete file %s: %w", path, err)
+	}
+	return b, nil
+}
+
+// writeParquet writes one position delete file for paths, sorted by path and position as the
+// specification requires.
+func (m *deleteMerger) writeParquet(s *planner.PartitionDeletes, rows deletefile.Positions, paths []string) (iceberg.DataFile, error) {
+	location := m.newPath("-deletes.parquet")
+	props, err := datafile.DeleteFileProperties(m.tbl.Properties())
+	if err != nil {
+		return nil, err
+	}
+	raw, count, err := deletefile.EncodePositions(rows, paths, props...)
+	if err != nil {
+		return nil, fmt.Errorf("encode position deletes %s: %w", location, err)
+	}
+	if err := m.storage.WriteFile(location, raw); err != nil {
+		return nil, fmt.Errorf("write position deletes %s: %w", location, err)
+	}
+
+	b, err := m.newFileBuilder(s, location, iceberg.ParquetFile, count, int64(len(raw)))
+	if err != nil {
+		return nil, err
+	}
+	if len(paths) == 1 {
+		b.ReferencedDataFile(paths[0])
+	}
+	low, high := paths[0], paths[len(paths)-1]
+	return b.ValueCounts(map[int]int64{deletefile.FilePathFieldID: count, deletefile.PosFieldID: count}).
+		NullValueCounts(map[int]int64{deletefile.FilePathFieldID: 0, deletefile.PosFieldID: 0}).
+		LowerBoundValues(map[int][]byte{deletefile.FilePathFieldID: []byte(low)}).
+		UpperBoundValues(map[int][]byte{deletefile.FilePathFieldID: []byte(high)}).Build(), nil
+}

@@ -1,0 +1,425 @@
+package engine
+
+import (
+	"bytes"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+	"github.com/apache/arrow-go/v18/arrow/memory"
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+	"github.com/rs/zerolog"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"compactor/internal/engine/datafile"
+	"compactor/internal/parquet/rowsort"
+	"compactor/internal/planner"
+	"compactor/internal/testing/testenv"
+)
+
+// setOrder sets the table's sort order.
+func (e *fixture) setOrder(fields ...table.SortField) *table.Table {
+	e.t.Helper()
+	order, err := table.NewSortOrder(1, fields)
+	require.NoError(e.t, err)
+	return e.commit(func(tx *table.Transaction) { require.NoError(e.t, tx.ReplaceSortOrder(order)) })
+}
+
+func stringThenIDOrder() []table.SortField {
+	return []table.SortField{
+		{SourceIDs: []int{2}, Transform: iceberg.IdentityTransform{}, Direction: table.SortDESC, NullOrder: table.NullsLast},
+		{SourceIDs: []int{1}, Transform: iceberg.IdentityTransform{}, Direction: table.SortASC, NullOrder: table.NullsFirst},
+	}
+}
+
+// ascending returns ascending, nulls-last sort fields, as ColdFront uses.
+func ascending(ids ...int) []table.SortField {
+	var fields []table.SortField
+	for _, id := range ids {
+		fields = append(fields, table.SortField{
+			SourceIDs: []int{id}, Transform: iceberg.IdentityTransform{}, Direction: table.SortASC, NullOrder: table.NullsLast,
+		})
+	}
+	return fields
+}
+
+// appendRandom appends files of unsorted idStringSchema rows, with some null and duplicate strings.
+func (e *fixture) appendRandom(files, rows int, seed uint64) {
+	e.t.Helper()
+	e.appendPadded(files, rows, 0, seed)
+}
+
+// appendPadded is like appendRandom but adds padding bytes to each string.
+func (e *fixture) appendPadded(files, rows, padding int, seed uint64) {
+	e.t.Helper()
+	r := rand.New(rand.NewPCG(seed, 9))
+	pad := func() string {
+		letters := make([]byte, 0, padding+16)
+		for len(letters) < padding {
+			letters = strconv.AppendUint(letters, r.Uint64(), 36)
+		}
+		return string(letters[:padding])
+	}
+	sc, err := table.SchemaToArrowSchemaWithOptions(idStringSchema, table.ArrowSchemaOptions{})
+	require.NoError(e.t, err)
+
+	for f := range files {
+		b := array.NewRecordBuilder(memory.DefaultAllocator, sc)
+		for i := range rows {
+			b.Field(0).(*array.Int64Builder).Append(int64(f*rows + i))
+			if column := b.Field(1).(*array.StringBuilder); r.IntN(10) == 0 {
+				column.AppendNull()
+			} else {
+				column.Append(strconv.FormatInt(int64(r.IntN(files*rows/2+1)), 36) + "\x00ä" + pad())
+			}
+		}
+		e.appendBatch(b.NewRecordBatch())
+		b.Release()
+	}
+}
+
+// readInFileOrder returns the rows of the outputs in stored order.
+func readInFileOrder(t *testing.T, tbl *table.Table, outputs []iceberg.DataFile) (rows []string, batches []arrow.RecordBatch) {
+	t.Helper()
+	for _, df := range outputs {
+		files := []planner.File{{Data: df, SequenceNumber: tbl.CurrentSnapshot().SequenceNumber}}
+		require.NoError(t, forEachBatch(t.Context(), tbl, files, datafile.ReadOptions{BatchRows: 1000, BatchBytes: 1 << 20}, func(rec arrow.RecordBatch) {
+			rec.Retain()
+			batches = append(batches, rec)
+			rows = append(rows, recordRows(rec)...)
+		}))
+	}
+	return rows, batches
+}
+
+// assertSorted checks that each result's outputs are sorted by sortBy, within and across files, and
+// have the given sort order ID.
+func assertSorted(t *testing.T, o compactionResult, sortBy string, id int) {
+	t.Helper()
+	order, err := rowsort.Parse(sortBy, o.tbl.Schema())
+	require.NoError(t, err)
+	require.NotEmpty(t, o.results)
+
+	for _, res := range o.results {
+		_, batches := readInFileOrder(t, o.tbl, res.Outputs)
+		checker := rowsort.Checker{Order: order}
+		for _, b := range batches {
+			bad, err := checker.Check(b)
+			require.NoError(t, err)
+			require.EqualValues(t, -1, bad, "first row out of order")
+		}
+
+		assert.Empty(t, res.Engine.Reason, "unexpected fallback: %s", res.Engine.Detail)
+		for _, df := range res.Outputs {
+			assert.Equal(t, id, deref(df.SortOrderID()), "sort order of %s", df.FilePath())
+		}
+	}
+}
+
+func deref(p *int) int {
+	if p == nil {
+		return 0
+	}
+	return *p
+}
+
+// sortCase configures a sort of 12 files.
+type sortCase struct {
+	engine string
+	memory int64
+	rows   int // per file, of about 800 bytes each
+}
+
+var (
+	spilledGeneralSort = sortCase{engine: EngineGeneral, memory: 40 << 20, rows: 600}
+	spilledSpliceSort  = sortCase{engine: EngineSplice, memory: minSpliceMemory, rows: 2000}
+)
+
+// A table with a sort order is sorted across several outputs, in memory or by spilling to disk. The
+// manifests record the order, and a second run has nothing to do.
+func TestSort_UsesTableOrder(t *testing.T) {
+	testenv.SkipIfShort(t)
+	for name, c := range map[string]sortCase{
+		"general, in memory": {engine: EngineGeneral}, "general, spilled": spilledGeneralSort,
+		"splice, in memory": {engine: EngineSplice}, "splice, spilled": spilledSpliceSort,
+	} {
+		t.Run(name, func(t *testing.T) {
+			e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"write.metadata.metrics.default": "full"})
+			e.setOrder(stringThenIDOrder()...)
+			if c.memory == 0 {
+				e.appendRandom(12, 1500, 1)
+			} else {
+				e.appendPadded(12, c.rows, 800, 1)
+			}
+			before, _ := e.files()
+			var total int64
+			for _, df := range before {
+				total += df.FileSizeBytes()
+			}
+
+			o := planner.Options{TargetFileSize: total / 3}
+			var log bytes.Buffer
+			done := e.compact(o, Options{Memory: c.memory, TempDir: t.TempDir(), Engine: c.engine, Logger: zerolog.New(&log)})
+
+			assert.Equal(t, c.memory > 0, strings.Contains(log.String(), "temporary files"), log.String())
+			require.Len(t, done.results, 1)
+			require.Equal(t, "s desc nulls last, id asc nulls first", done.plan.SortedBy())
+			require.Greater(t, len(done.results[0].Outputs), 1)
+			assertSorted(t, done, "s desc, id", 1)
+			assertDisjointRanges(t, done.results[0].Outputs)
+			assert.Empty(t, e.plan(o).Groups, "a second run has nothing to do")
+		})
+	}
+}
+
+// assertDisjointRanges checks that the outputs' bounds on the string column do not overlap. The
+// column must be sorted in descending order and have untruncated bounds.
+func assertDisjointRanges(t *testing.T, outputs []iceberg.DataFile) {
+	t.Helper()
+	for i := 1; i < len(outputs); i++ {
+		high, low := outputs[i-1].LowerBoundValues()[2], outputs[i].UpperBoundValues()[2]
+		assert.GreaterOrEqual(t, string(high), string(low), "output %d ends before output %d begins", i-1, i)
+	}
+}
+
+func TestSort_Strategies(t *testing.T) {
+	testenv.SkipIfShort(t)
+	type want struct {
+		order, skipReason string
+		id                int
+	}
+	key := iceberg.Properties{"coldfront.sort-key": "s, id"}
+	for name, c := range map[string]struct {
+		props      iceberg.Properties
+		tableOrder []table.SortField
+		o          planner.Options
+		want       want
+	}{
+		"no order":                          {want: want{}},
+		"no order, sort":                    {o: planner.Options{Strategy: "sort"}, want: want{skipReason: "no sort order"}},
+		"no order, sort by":                 {o: planner.Options{SortBy: "bucket(4, id) desc, s"}, want: want{order: "bucket(4, id) desc nulls last, s asc nulls first"}},
+		"table order":                       {tableOrder: stringThenIDOrder(), want: want{order: "s desc nulls last, id asc nulls first", id: 1}},
+		"table order, binpack":              {tableOrder: stringThenIDOrder(), o: planner.Options{Strategy: "binpack"}},
+		"table order, different sort by":    {tableOrder: stringThenIDOrder(), o: planner.Options{SortBy: "id desc"}, want: want{order: "id desc nulls last"}},
+		"table order, identical sort by":    {tableOrder: stringThenIDOrder(), o: planner.Options{Strategy: "sort", SortBy: "s desc, id"}, want: want{order: "s desc nulls last, id asc nulls first", id: 1}},
+		"table order, sort by a prefix":     {tableOrder: stringThenIDOrder(), o: planner.Options{SortBy: "s desc"}, want: want{order: "s desc nulls last"}},
+		"invalid sort by":                   {o: planner.Options{SortBy: "s down"}, want: want{skipReason: `sort by "s down"`}},
+		"ColdFront":                         {props: key, want: want{order: "s asc nulls last, id asc nulls last"}},
+		"ColdFront, table order":            {props: key, tableOrder: stringThenIDOrder(), want: want{order: "s asc nulls last, id asc nulls last"}},
+		"ColdFront, binpack":                {props: key, o: planner.Options{Strategy: "binpack"}, want: want{skipReason: "would lose that order"}},
+		"ColdFront, different sort by":      {props: key, o: planner.Options{SortBy: "s"}, want: want{skipReason: "would lose that order"}},
+		"ColdFront, identical sort by":      {props: key, o: planner.Options{SortBy: "s nulls last, id nulls last"}, want: want{order: "s asc nulls last, id asc nulls last"}},
+		"ColdFront, no such column":         {props: iceberg.Properties{"coldfront.sort-key": "s desc"}, want: want{skipReason: `no column "s desc"`}},
+		"ColdFront, later column dropped":   {props: iceberg.Properties{"coldfront.sort-key": "s,gone,id"}, want: want{order: "s asc nulls last"}},
+		"ColdFront, key equals table order": {props: key, tableOrder: ascending(2, 1), want: want{order: "s asc nulls last, id asc nulls last", id: 1}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, c.props)
+			if c.tableOrder != nil {
+				e.setOrder(c.tableOrder...)
+			}
+			e.appendRandom(5, 40, 2)
+
+			plan := e.plan(c.o)
+			require.Equal(t, c.want.order, plan.SortedBy())
+			if c.want.skipReason != "" {
+				require.Empty(t, plan.Groups)
+				require.Len(t, plan.Skipped, 1)
+				assert.Contains(t, plan.Skipped[0].Reason, c.want.skipReason)
+				assert.Equal(t, 5, plan.Skipped[0].Files)
+				return
+			}
+
+			e.compareEnginesWith(c.o)
+			done := e.compactAndCompare(c.o, Options{})
+			require.Len(t, done.results, 1)
+			if c.want.order != "" {
+				assertSorted(t, done, c.want.order, c.want.id)
+				return
+			}
+			for _, df := range done.results[0].Outputs {
+				assert.Zero(t, deref(df.SortOrderID()))
+			}
+		})
+	}
+}
+
+// The coldfront.sort-key property holds unquoted column names. They still resolve after a column is
+// renamed.
+func TestSort_ColdFrontKeySurvivesRename(t *testing.T) {
+	const odd = `my "odd" key desc`
+	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"coldfront.sort-key": odd + ",id"})
+	e.appendRandom(5, 40, 2)
+
+	for _, names := range [][2]string{{"s", odd}, {odd, "plain"}} {
+		e.commit(func(tx *table.Transaction) {
+			require.NoError(t, tx.UpdateSchema(true, false).RenameColumn([]string{names[0]}, names[1]).Commit())
+		})
+		require.Equal(t, "`"+names[1]+"` asc nulls last, id asc nulls last", strings.Replace(e.plan(planner.Options{}).SortedBy(), "plain", "`plain`", 1))
+	}
+
+	assertSorted(t, e.compactAndCompare(planner.Options{}, Options{}), "plain nulls last, id nulls last", 0)
+}
+
+// After partition evolution, rows are sorted within each output partition.
+func TestSort_PartitionEvolution(t *testing.T) {
+	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+	e.appendRandom(6, 300, 3)
+	e.commit(func(tx *table.Transaction) {
+		require.NoError(t, tx.UpdateSpec(true).AddField("id", iceberg.BucketTransform{NumBuckets: 3}, "b").Commit())
+	})
+	e.setOrder(stringThenIDOrder()...)
+
+	done := e.compactAndCompare(planner.Options{}, Options{})
+	require.Len(t, done.results, 1)
+	require.Len(t, done.results[0].Outputs, 3)
+
+	order, err := rowsort.FromTable(done.tbl.SortOrder(), done.tbl.Schema())
+	require.NoError(t, err)
+	for _, df := range done.results[0].Outputs {
+		_, batches := readInFileOrder(t, done.tbl, []iceberg.DataFile{df})
+		checker := rowsort.Checker{Order: order}
+		for _, b := range batches {
+			bad, err := checker.Check(b)
+			require.NoError(t, err)
+			require.EqualValues(t, -1, bad)
+		}
+		assert.Equal(t, 1, deref(df.SortOrderID()))
+	}
+}
+
+// Deletes are applied before sorting, and rows keep their row IDs.
+func TestSort_DeletesAndRowLineage(t *testing.T) {
+	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": "3"})
+	e.setOrder(stringThenIDOrder()...)
+	e.appendRandom(6, 100, 4)
+	data, _ := e.files()
+	for i, df := range data {
+		e.commitDeletionVectors(position{df.FilePath(), int64(i)}, position{df.FilePath(), 50})
+	}
+	e.deleteByColumn(1, `{"id":77}`, `{"id":301}`)
+	ids := rowIDs(t, e.load())
+
+	e.compareEngines()
+	done := e.compactAndCompare(planner.Options{}, Options{})
+	require.Len(t, done.results, 1)
+	assertSorted(t, done, "s desc, id", 1)
+	assert.Equal(t, ids, rowIDs(t, e.load()))
+	assert.EqualValues(t, 14, done.results[0].RowsDeleted)
+}
+
+// rowIDs maps each value of the id column to its row ID.
+func rowIDs(t *testing.T, tbl *table.Table) map[int64]int64 {
+	t.Helper()
+	out := make(map[int64]int64)
+	_, batches, err := tbl.Scan(table.WithRowLineage()).ToArrowRecords(t.Context())
+	require.NoError(t, err)
+	for rec, err := range batches {
+		require.NoError(t, err)
+		column := rec.Schema().FieldIndices(iceberg.RowIDColumnName)[0]
+		for row := range int(rec.NumRows()) {
+			out[rec.Column(0).(*array.Int64).Value(row)] = rec.Column(column).(*array.Int64).Value(row)
+		}
+		rec.Release()
+	}
+	return out
+}
+
+// The writer checks the order independently of the sorter and fails the group on a violation.
+func TestSort_DetectsUnsortedRows(t *testing.T) {
+	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+	e.setOrder(stringThenIDOrder()...)
+	e.appendRandom(5, 50, 5)
+	tbl, plan := e.load(), e.plan(planner.Options{})
+	before := e.filesOnDisk()
+
+	results, err := New(Options{BeforeWrite: func(rec arrow.RecordBatch) arrow.RecordBatch {
+		defer rec.Release()
+		last, rest := rec.NewSlice(rec.NumRows()-1, rec.NumRows()), rec.NewSlice(0, rec.NumRows()-1)
+		columns := make([]arrow.Array, rec.NumCols())
+		for i := range columns {
+			joined, err := array.Concatenate([]arrow.Array{last.Column(i), rest.Column(i)}, memory.DefaultAllocator)
+			require.NoError(t, err)
+			columns[i] = joined
+		}
+		return array.NewRecordBatch(rec.Schema(), columns, rec.NumRows())
+	}}).Rewrite(t.Context(), tbl, plan.Groups)
+
+	require.NoError(t, err)
+	require.ErrorIs(t, results[0].Err, ErrIntegrity)
+	require.ErrorContains(t, results[0].Err, "row 1 of the outputs is out of order")
+	assert.Equal(t, before, e.filesOnDisk(), "outputs are removed")
+}
+
+// Verify checks the order across outputs as well as within them.
+func TestVerify_DetectsUnsortedOutputs(t *testing.T) {
+	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+	e.setOrder(stringThenIDOrder()...)
+	e.appendRandom(12, 3000, 8)
+	before, _ := e.files()
+	var total int64
+	for _, df := range before {
+		total += df.FileSizeBytes()
+	}
+
+	tbl, r := e.load(), New(Options{})
+	results, err := r.Rewrite(t.Context(), tbl, e.plan(planner.Options{TargetFileSize: total / 3}).Groups)
+	require.NoError(t, err)
+	require.NoError(t, results[0].Err)
+	require.NoError(t, r.Verify(t.Context(), tbl, results))
+	require.Greater(t, len(results[0].Outputs), 1)
+
+	slices.Reverse(results[0].Outputs)
+	require.ErrorIs(t, r.Verify(t.Context(), tbl, results), ErrIntegrity)
+}
+
+// An unusable temporary directory fails the group. The error names the directory, and no files remain.
+func TestSort_UnusableTempDir(t *testing.T) {
+	testenv.SkipIfShort(t)
+	for _, c := range []sortCase{spilledGeneralSort, spilledSpliceSort} {
+		t.Run(c.engine, func(t *testing.T) {
+			e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+			e.setOrder(stringThenIDOrder()...)
+			e.appendPadded(12, c.rows, 800, 6)
+			before := e.filesOnDisk()
+			missing := t.TempDir() + "/missing"
+
+			results, err := New(Options{Engine: c.engine, Memory: c.memory, TempDir: missing}).Rewrite(t.Context(), e.load(), e.plan(planner.Options{Memory: c.memory}).Groups)
+			require.NoError(t, err)
+			require.Len(t, results, 1)
+			require.ErrorIs(t, results[0].Err, errSort)
+			require.ErrorContains(t, results[0].Err, missing)
+			require.NotErrorIs(t, results[0].Err, datafile.ErrUnreadable)
+			assert.Empty(t, results[0].Engine.Reason, "unexpected fallback")
+			assert.Equal(t, before, e.filesOnDisk())
+		})
+	}
+}
+
+// Planned groups are skipped if the sort order changes between rounds.
+func TestRefresh_SortOrderChanged(t *testing.T) {
+	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+	e.appendRandom(5, 10, 7)
+	plan := e.plan(planner.Options{})
+	require.Len(t, plan.Groups, 1)
+
+	same, err := plan.Refresh(t.Context(), e.load())
+	require.NoError(t, err)
+	require.Len(t, same.Groups, 1)
+
+	tbl := e.setOrder(stringThenIDOrder()...)
+	next, err := plan.Refresh(t.Context(), tbl)
+	require.NoError(t, err)
+	require.Empty(t, next.Groups)
+	assert.Contains(t, next.Skipped[0].Reason, "sort order has changed")
+
+	replanned, err := plan.Replan(t.Context(), tbl)
+	require.NoError(t, err)
+	assert.Equal(t, "s desc nulls last, id asc nulls first", replanned.SortedBy())
+}

@@ -1,0 +1,148 @@
+package engine
+
+import (
+	"bufio"
+	"context"
+	"encoding/binary"
+	"fmt"
+	"io"
+	"math"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+	"github.com/apache/arrow-go/v18/arrow/memory"
+
+	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/parquet/rowsort"
+)
+
+const rowNumberBytes = 4
+
+// permutationFile is a temporary file with a section for each sorted group of a round. A file per
+// group would exhaust the file descriptors.
+type permutationFile struct {
+	open func() (rowsort.File, error)
+	size atomic.Int64
+}
+
+// newPermutationFile returns a file that is created on first use and deleted when ctx ends.
+func newPermutationFile(ctx context.Context, dir string) *permutationFile {
+	return &permutationFile{open: sync.OnceValues(func() (rowsort.File, error) {
+		file, err := rowsort.TempFiles(dir)()
+		if err == nil {
+			context.AfterFunc(ctx, func() { _ = file.Close() })
+		}
+		return file, err
+	})}
+}
+
+// permutation records how sorting moved a group's rows. For each output row, its section holds the
+// input row number as a uint32.
+type permutation struct {
+	section  *io.SectionReader
+	written  int64 // in bytes; exceeds the section if the manifests understate the rows
+	buffer   *bufio.Writer
+	rowCount uint32
+
+	schema, numberedSchema *arrow.Schema // without and with the column of numbers
+}
+
+// newPermutation reserves a section for up to the given number of rows. It returns nil if f is nil, the
+// file cannot be created or rows overflows a uint32. Position deletes then cannot be rebased.
+func (f *permutationFile) newPermutation(rows int64) *permutation {
+	if f == nil || rows < 0 || rows > math.MaxUint32 {
+		return nil
+	}
+	file, err := f.open()
+	if err != nil {
+		return nil
+	}
+
+	size := rows * rowNumberBytes
+	start := f.size.Add(size) - size
+	return &permutation{section: io.NewSectionReader(file, start, size), buffer: bufio.NewWriterSize(io.NewOffsetWriter(file, start), 64<<10)}
+}
+
+// addRowNumbers appends a column of input row numbers to a batch before sorting.
+func (p *permutation) addRowNumbers(rec arrow.RecordBatch) arrow.RecordBatch {
+	if p.schema == nil {
+		p.schema = rec.Schema()
+		metadata := p.schema.Metadata()
+		p.numberedSchema = arrow.NewSchema(append(slices.Clone(p.schema.Fields()), arrow.Field{Type: arrow.PrimitiveTypes.Uint32}), &metadata)
+	}
+
+	numbers := array.NewUint32Builder(memory.DefaultAllocator)
+	numbers.Reserve(int(rec.NumRows()))
+	for range rec.NumRows() {
+		numbers.UnsafeAppend(p.rowCount)
+		p.rowCount++
+	}
+	return array.NewRecordBatch(p.numberedSchema, append(slices.Clone(rec.Columns()), numbers.NewArray()), rec.NumRows())
+}
+
+// recordRowNumbers saves the row number column of a sorted batch and removes it from the batch.
+func (p *permutation) recordRowNumbers(rec arrow.RecordBatch) arrow.RecordBatch {
+	last := int(rec.NumCols()) - 1
+	for _, n := range rec.Column(last).(*array.Uint32).Uint32Values() {
+		p.write(n)
+	}
+	return array.NewRecordBatch(p.schema, rec.Columns()[:last], rec.NumRows())
+}
+
+// record saves the input row numbers of the next output rows. It does nothing if p is nil.
+func (p *permutation) record(numbers []int64) {
+	if p == nil {
+		return
+	}
+	for _, n := range numbers {
+		p.write(uint32(n))
+	}
+	p.rowCount += uint32(len(numbers))
+}
+
+func (p *permutation) write(number uint32) {
+	if p.written += rowNumberBytes; p.written > p.section.Size() {
+		return // The next section belongs to another group.
+	}
+	_, _ = p.buffer.Write(binary.LittleEndian.AppendUint32(p.buffer.AvailableBuffer(), number)) // finish detects errors.
+}
+
+// finish flushes p and returns it, or nil if any write failed.
+func (p *permutation) finish() *permutation {
+	if p == nil || p.written > p.section.Size() || p.buffer.Flush() != nil {
+		return nil
+	}
+	p.buffer, p.schema, p.numberedSchema = nil, nil, nil // A round may hold thousands of permutations.
+	return p
+}
+
+// outputRows maps input row numbers to output row numbers, which it returns in ascending order.
+func (p *permutation) outputRows(numbers []int64) ([]int64, error) {
+	wanted := deletefile.NewBitmap(int64(p.rowCount))
+	for _, n := range numbers {
+		wanted.Add(n)
+	}
+
+	if _, err := p.section.Seek(0, io.SeekStart); err != nil {
+		return nil, fmt.Errorf("rewind sort permutation: %w", err)
+	}
+	in := bufio.NewReaderSize(p.section, 64<<10)
+	out := make([]int64, 0, len(numbers))
+	for row := range int64(p.rowCount) {
+		var n [rowNumberBytes]byte
+		if _, err := io.ReadFull(in, n[:]); err != nil {
+			return nil, fmt.Errorf("read sort permutation: %w", err)
+		}
+		if wanted.Contains(int64(binary.LittleEndian.Uint32(n[:]))) {
+			out = append(out, row)
+		}
+	}
+
+	if len(out) != len(numbers) {
+		return nil, fmt.Errorf("%w: found %d of %d deleted rows in the sort permutation", ErrIntegrity, len(out), len(numbers))
+	}
+	return out, nil
+}

@@ -1,0 +1,123 @@
+package engine
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	iceio "github.com/apache/iceberg-go/io"
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/planner"
+	"compactor/internal/readahead"
+)
+
+// Cached inputs and background uploads use about half of the headroom that groups leave for the
+// garbage collector (see plan.LivePercent). They reserve nothing, so they cannot block a group that
+// needs the whole budget.
+const (
+	cacheMemoryDivisor  = 8
+	uploadMemoryDivisor = 32
+	// singlePassCacheBytes is the cache size per concurrent group if data files are read only once.
+	singlePassCacheBytes = 32 << 20
+)
+
+// memoryFor returns the part of the budget that belongs to a call with the given number of groups.
+func (r *Rewriter) memoryFor(groups int) int64 {
+	return cmp.Or(r.opts.Memory, defaultSpliceMemory) / int64(r.opts.Parallel) * int64(min(groups, r.opts.Parallel))
+}
+
+// rereads reports whether Check reads the data files of g, for their keys or for all values.
+func (r *Rewriter) rereads(g planner.Group) bool { return r.opts.Verify || hasEqualityDeletes(g) }
+
+// newRewriteCache returns a cache for the inputs of groups.
+func (r *Rewriter) newRewriteCache(ctx context.Context, tbl *table.Table, groups []planner.Group) *readahead.Cache {
+	var sequences [][]readahead.File
+	for _, g := range groups {
+		sequences = append(sequences, equalityDeleteFiles(g), positionDeleteFiles(g))
+		if r.opts.ServerSideCopy != CopyAlways { // Otherwise even small files may need no download.
+			sequences = append(sequences, dataFiles(g))
+		}
+	}
+
+	o := readahead.Options{Bytes: r.memoryFor(len(groups)) / cacheMemoryDivisor, Readers: min(len(groups), r.opts.Parallel)}
+	readsTwice := func(g planner.Group) bool {
+		return r.rereads(g) || r.opts.Engine == EngineGeneral || r.checkSpliceable(tbl, g) != nil || rankSample(g) != nil
+	}
+	if !slices.ContainsFunc(groups, readsTwice) {
+		o.Bytes = min(o.Bytes, int64(o.Readers+1)*singlePassCacheBytes)
+	}
+	return readahead.New(ctx, tbl.FS, sequences, o)
+}
+
+// newCheckCache returns a cache for the files that are read to check results. It takes over the
+// inputs that Rewrite has cached. Outputs always come from the object store.
+func (r *Rewriter) newCheckCache(ctx context.Context, tbl *table.Table, results []Result, verify bool) *readahead.Cache {
+	o := readahead.Options{Bytes: r.memoryFor(len(results)) / cacheMemoryDivisor, Readers: min(len(results), r.opts.Parallel)}
+	var sequences [][]readahead.File
+	for _, res := range results {
+		o.Previous = cmp.Or(o.Previous, res.cache)
+		switch g := res.Group; {
+		case res.Err != nil:
+		case verify:
+			sequences = append(sequences, equalityDeleteFiles(g), positionDeleteFiles(g), dataFiles(g), outputFiles(res))
+		case hasEqualityDeletes(g):
+			sequences = append(sequences, equalityDeleteFiles(g), positionDeleteFiles(g), dataFiles(g))
+		default: // Deletion vectors are counted without reading them.
+			sequences = append(sequences, entryFiles(positionDeletes(g.Files)))
+		}
+	}
+	return readahead.New(ctx, tbl.FS, sequences, o)
+}
+
+func dataFiles(g planner.Group) (files []readahead.File) {
+	for _, f := range g.Files {
+		files = append(files, f.Data)
+	}
+	return files
+}
+
+func outputFiles(res Result) (files []readahead.File) {
+	for _, df := range res.Outputs {
+		files = append(files, df)
+	}
+	return files
+}
+
+func equalityDeleteFiles(g planner.Group) []readahead.File {
+	return entryFiles(planner.EqualityDeletes(g.Files))
+}
+
+// positionDeleteFiles returns the files that readDeletedRows reads, in the same order.
+func positionDeleteFiles(g planner.Group) (files []readahead.File) {
+	for _, f := range g.Files {
+		if v := f.Applied.Vector; v != nil {
+			files = append(files, v.File)
+		}
+	}
+	return append(files, entryFiles(positionDeletes(g.Files))...)
+}
+
+func entryFiles(entries []*planner.Entry) (files []readahead.File) {
+	for _, e := range entries {
+		files = append(files, e.File)
+	}
+	return files
+}
+
+// withCache returns a view of tbl that reads through cache.
+func withCache(tbl *table.Table, cache *readahead.Cache) *table.Table {
+	return withStorage(tbl, func(ctx context.Context, storage iceio.WriteFileIO) iceio.IO {
+		return cachedStorage{storage, ctx, cache}
+	})
+}
+
+type cachedStorage struct {
+	iceio.WriteFileIO
+	ctx   context.Context
+	cache *readahead.Cache
+}
+
+func (s cachedStorage) Open(name string) (iceio.File, error) {
+	return s.cache.Open(s.ctx, name, s.WriteFileIO.Open)
+}

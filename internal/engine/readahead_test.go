@@ -1,0 +1,230 @@
+package engine
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/catalog"
+	iceio "github.com/apache/iceberg-go/io"
+	"github.com/apache/iceberg-go/table"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"compactor/internal/parallel"
+	"compactor/internal/planner"
+)
+
+const remotePrefix = "s3://bucket"
+
+// barrier holds requests until enough of them are in flight. A nil barrier holds nothing.
+type barrier struct {
+	missing atomic.Int64
+	full    chan struct{}
+}
+
+func newBarrier(requests int64) *barrier {
+	b := &barrier{full: make(chan struct{})}
+	b.missing.Store(requests)
+	return b
+}
+
+func (b *barrier) wait() error {
+	if b == nil {
+		return nil
+	}
+	if b.missing.Add(-1) == 0 {
+		close(b.full)
+	}
+	select {
+	case <-b.full:
+		return nil
+	case <-time.After(20 * time.Second):
+		return errors.New("too few requests in flight")
+	}
+}
+
+// remoteStorage serves local files under remotePrefix, and counts, holds or fails their requests.
+type remoteStorage struct {
+	iceio.WriteFileIO
+	gets, puts *barrier
+	putErr     error
+
+	mu     sync.Mutex
+	opened map[string]int
+}
+
+func (s *remoteStorage) Open(name string) (iceio.File, error) {
+	path, remote := strings.CutPrefix(name, remotePrefix)
+	if remote {
+		s.mu.Lock()
+		s.opened[name]++
+		s.mu.Unlock()
+		if err := s.gets.wait(); err != nil {
+			return nil, err
+		}
+	}
+	return s.WriteFileIO.Open(path)
+}
+
+func (s *remoteStorage) Create(name string) (iceio.FileWriter, error) {
+	w, err := s.WriteFileIO.Create(strings.TrimPrefix(name, remotePrefix))
+	return remoteWriter{w, s}, err
+}
+
+func (s *remoteStorage) WriteFile(name string, p []byte) error {
+	return errors.Join(s.puts.wait(), s.WriteFileIO.WriteFile(strings.TrimPrefix(name, remotePrefix), p))
+}
+
+func (s *remoteStorage) Remove(name string) error {
+	return s.WriteFileIO.Remove(strings.TrimPrefix(name, remotePrefix))
+}
+
+func (s *remoteStorage) assertOpenedOnce(t *testing.T, files int) {
+	t.Helper()
+	assert.Len(t, s.opened, files)
+	for path, n := range s.opened {
+		assert.Equal(t, 1, n, path)
+	}
+}
+
+type remoteWriter struct {
+	iceio.FileWriter
+	storage *remoteStorage
+}
+
+func (w remoteWriter) Close() error {
+	return errors.Join(w.storage.puts.wait(), w.FileWriter.Close(), w.storage.putErr)
+}
+
+type remoteCatalog struct {
+	catalog.Catalog
+	storage *remoteStorage
+}
+
+func (c remoteCatalog) LoadTable(ctx context.Context, name table.Identifier) (*table.Table, error) {
+	tbl, err := c.Catalog.LoadTable(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+
+	// iceberg-go ignores write.data.path for partitioned tables, so the location must be remote too.
+	meta, err := table.UpdateTableMetadata(tbl.Metadata(), []table.Update{table.NewSetLocationUpdate(remotePrefix + tbl.Location())}, "")
+	if err != nil {
+		return nil, err
+	}
+	return table.New(name, meta, tbl.MetadataLocation(), func(context.Context) (iceio.IO, error) { return c.storage, nil }, c), nil
+}
+
+// newRemoteFixture returns a table with five remote files in each partition. A table with one
+// partition is unpartitioned.
+func newRemoteFixture(t *testing.T, partitions int) (*fixture, *remoteStorage) {
+	t.Helper()
+	dir, spec := t.TempDir(), *iceberg.UnpartitionedSpec
+	if partitions > 1 {
+		spec = iceberg.NewPartitionSpec(iceberg.PartitionField{SourceIDs: []int{2}, FieldID: 1000, Name: "s", Transform: iceberg.IdentityTransform{}})
+	}
+	e := newFixtureIn(t, dir, idStringSchema, spec, iceberg.Properties{table.WriteDataPathKey: remotePrefix + dir + "/t/data", table.WriteMetadataPathKey: dir + "/t/metadata"})
+	storage := &remoteStorage{WriteFileIO: iceio.LocalFS{}, opened: map[string]int{}}
+	e.cat = remoteCatalog{e.cat, storage}
+
+	for id := range 5 {
+		var rows []string
+		for p := range partitions {
+			rows = append(rows, fmt.Sprintf(`{"id":%d,"s":"p%d"}`, id, p))
+		}
+		e.appendJSON(rows...)
+	}
+	clear(storage.opened)
+	return e, storage
+}
+
+func TestReadAhead_OverlapsRequestsOfGroups(t *testing.T) {
+	const groups = 14
+	e, storage := newRemoteFixture(t, groups)
+	for name, c := range map[string]struct{ engine, sortBy string }{
+		"splice":  {engine: EngineSplice},
+		"sorted":  {engine: EngineSplice, sortBy: "id desc"},
+		"general": {engine: EngineGeneral},
+	} {
+		t.Run(name, func(t *testing.T) {
+			tbl, planned := e.load(), e.plan(planner.Options{SortBy: c.sortBy})
+			r := New(Options{Engine: c.engine, Verify: true})
+			clear(storage.opened)
+
+			storage.gets, storage.puts = newBarrier(parallel.Requests), newBarrier(groups)
+			results, err := r.Rewrite(t.Context(), tbl, planned.Groups)
+			require.NoError(t, err)
+			for _, res := range results {
+				require.NoError(t, res.Err)
+			}
+
+			storage.gets = newBarrier(groups) // The outputs are read back.
+			checked, err := r.Check(t.Context(), tbl, planned, results)
+			require.NoError(t, err)
+			assert.EqualValues(t, 5*groups, checked.RowsOut)
+			storage.assertOpenedOnce(t, 6*groups)
+		})
+	}
+
+	t.Run("dry run", func(t *testing.T) {
+		planned := e.plan(planner.Options{})
+		clear(storage.opened)
+		storage.gets = newBarrier(parallel.Requests)
+
+		require.NoError(t, Inspect(t.Context(), e.load(), planned))
+		assert.Empty(t, planned.Skipped)
+		storage.assertOpenedOnce(t, 5*groups)
+	})
+}
+
+func TestReadAhead_FetchesDeletesOnce(t *testing.T) {
+	e, storage := newRemoteFixture(t, 1)
+	e.deleteByColumn(1, `{"id":3}`)
+	tbl, planned, r := e.load(), e.plan(planner.Options{}), New(Options{})
+	clear(storage.opened)
+
+	results, err := r.Rewrite(t.Context(), tbl, planned.Groups)
+	require.NoError(t, err)
+	checked, err := r.Check(t.Context(), tbl, planned, results)
+	require.NoError(t, err)
+
+	assert.EqualValues(t, 4, checked.RowsOut)
+	storage.assertOpenedOnce(t, 6) // Five inputs and the delete file.
+}
+
+func TestRewrite_CleansUpAfterUploadError(t *testing.T) {
+	e, storage := newRemoteFixture(t, 1)
+	before := e.filesOnDisk()
+	storage.putErr = errStorageFull
+
+	for _, engine := range []string{EngineSplice, EngineGeneral} {
+		results, err := New(Options{Engine: engine}).Rewrite(t.Context(), e.load(), e.plan(planner.Options{}).Groups)
+		require.NoError(t, err)
+		require.ErrorIs(t, results[0].Err, errStorageFull)
+		assert.Empty(t, results[0].Outputs)
+		assert.Equal(t, before, e.filesOnDisk())
+	}
+}
+
+func TestRewriteDeletes_OverlapsPartitions(t *testing.T) {
+	const partitions = 3
+	e, storage := newRemoteFixture(t, partitions)
+	for _, g := range e.plan(planner.Options{}).Groups {
+		for _, f := range g.Files[:2] {
+			e.deletePositions(f.Data, position{f.Data.FilePath(), 0})
+		}
+	}
+	storage.puts = newBarrier(partitions)
+
+	d := e.rewriteDeletes(true)
+
+	assert.Len(t, d.Merged, 2*partitions)
+	assert.Len(t, d.Added, partitions)
+}

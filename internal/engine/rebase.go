@@ -1,0 +1,305 @@
+package engine
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/apache/iceberg-go"
+	iceio "github.com/apache/iceberg-go/io"
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/planner"
+)
+
+// ErrChanged reports that another writer changed a group's files in a way that cannot be rebased.
+// The group must be planned again. It is wrapped by [Result.Err].
+var ErrChanged = errors.New("another writer changed the input files concurrently")
+
+// Rebase moves finished results to a newer snapshot, so that a concurrent commit does not waste the
+// work. checked is the result of Check, and head is a plan of the newer snapshot.
+//
+//   - New data files do not affect the results.
+//   - New equality deletes apply to the outputs as they did to the inputs, because the outputs keep
+//     the data sequence number of the snapshot that was read. The exception is a dropped key column.
+//   - New position deletes and deletion vectors are translated to output positions. Rebase writes
+//     them, reads them back, and stores them in Result.Deletes, replacing any from an earlier call.
+//   - If an input was removed, a delete was undone, or the output position of a row is unknown, the
+//     result's Err wraps ErrChanged. The caller must remove that result's outputs.
+//
+// With Options.Verify, groups that get new deletes are verified again. The call can be retried
+// unless the error wraps ErrIntegrity.
+func (r *Rewriter) Rebase(ctx context.Context, tbl *table.Table, head *planner.Plan, checked CheckResult, results []Result) (CheckResult, error) {
+	rebased := CheckResult{SnapshotID: head.SnapshotID, SequenceNumber: checked.SequenceNumber}
+	storage, err := tbl.FS(ctx)
+	if err != nil {
+		return rebased, fmt.Errorf("open storage of table: %w", err)
+	}
+
+	unused := unusedDeleteFinder{plan: head, rewritten: make(map[string]bool), storage: storage, outputSequence: rebased.SequenceNumber}
+	rb := rebaser{head: head, sequence: rebased.SequenceNumber, tbl: tbl, schema: tbl.Schema(), storage: storage}
+	for i := range results {
+		res := &results[i]
+		if res.Err != nil {
+			continue
+		}
+
+		err := rb.rebase(ctx, r, res)
+		if errors.Is(err, ErrChanged) {
+			res.Err = err
+			continue
+		}
+		if err != nil {
+			return rebased, fmt.Errorf("rebase %s: %w", res.Group.Name(), err)
+		}
+
+		rebased.add(*res)
+		for _, f := range res.Group.Files {
+			unused.rewritten[f.Data.FilePath()] = true
+		}
+	}
+
+	if head.Snapshot == nil {
+		return rebased, nil
+	}
+	// The new snapshot has different files, so the obsolete deletes must be determined again.
+	rebased.UnusedDeletes, err = unused.find(ctx)
+	return rebased, err
+}
+
+// rebaser rebases a single result.
+type rebaser struct {
+	tbl      *table.Table
+	schema   *iceberg.Schema // of tbl, which copies it on every access
+	storage  iceio.IO
+	head     *planner.Plan
+	sequence int64 // data sequence number of the outputs
+}
+
+func changedErrorf(format string, args ...any) error {
+	return fmt.Errorf("%w: %s", ErrChanged, fmt.Sprintf(format, args...))
+}
+
+// rebase validates res against the new snapshot and updates res.Deletes.
+func (rb rebaser) rebase(ctx context.Context, r *Rewriter, res *Result) error {
+	if rb.head.Snapshot == nil {
+		return changedErrorf("the table can no longer be rewritten: %s", rb.head.Reason)
+	}
+
+	current, positionDeletesChanged, err := rb.refreshInputs(res)
+	if err != nil {
+		return err
+	}
+	if !positionDeletesChanged {
+		// The outputs already omit every deleted row. Deletes from an earlier rebase no longer apply.
+		res.Deletes, res.deletedAtRebase = nil, nil
+		return nil
+	}
+
+	// Translating a position requires knowing which rows were written, and in which order.
+	orderKnown := res.ordered || res.permutation != nil
+	droppedRowsKnown := !hasEqualityDeletes(current) || res.dropped != nil
+	if !orderKnown || !droppedRowsKnown {
+		return changedErrorf("rows were deleted, and their positions in the outputs are unknown")
+	}
+
+	deleted, updated, err := rb.readDeletions(ctx, res, current)
+	if err != nil {
+		return err
+	}
+	if !updated {
+		return nil // The deletes from the previous rebase are still correct.
+	}
+
+	positions, err := res.outputPositions(deleted)
+	if err != nil {
+		return err
+	}
+
+	// The positions cover every delete since the inputs were read, so they replace earlier files.
+	res.Deletes = nil
+	if len(positions) > 0 {
+		if res.Deletes, err = rb.writeDeletes(ctx, res.Outputs, positions); err != nil {
+			return fmt.Errorf("write deletes for the outputs: %w", err)
+		}
+		if r.opts.Verify {
+			if err := r.Verify(ctx, rb.tbl, []Result{res.withInputs(current, deleted)}); err != nil {
+				return err
+			}
+		}
+	}
+
+	// Record the new state last, so that a retry after an error repeats the work.
+	res.deletedAtRebase = deleted
+	return nil
+}
+
+// refreshInputs validates every input against the new snapshot. It returns a copy of the group with
+// that snapshot's position deletes, and reports whether they differ from the deletes that were read.
+// New equality deletes are not included, because they apply to the outputs directly.
+func (rb rebaser) refreshInputs(res *Result) (current planner.Group, differ bool, err error) {
+	current = res.Group
+	current.Files = slices.Clone(current.Files)
+
+	for i, f := range res.Group.Files {
+		applied, err := rb.checkInput(f, res.Group.Lineage)
+		if err != nil {
+			return current, false, err
+		}
+		if err := rb.checkEqualityDeletes(f, applied.Equality, res.Outputs); err != nil {
+			return current, false, err
+		}
+
+		before := planner.Applied{Vector: f.Applied.Vector, Positional: f.Applied.Positional}
+		after := planner.Applied{Vector: applied.Vector, Positional: applied.Positional}
+		differ = differ || !sameDeletes(before, after)
+
+		after.Equality = f.Applied.Equality
+		current.Files[i].Applied = after
+	}
+	return current, differ, nil
+}
+
+// checkInput checks that f can still be replaced, and returns the deletes that now apply to it.
+func (rb rebaser) checkInput(f planner.File, lineage bool) (planner.Applied, error) {
+	// A file that was removed and added again has a new sequence number and different deletes.
+	path := f.Data.FilePath()
+	live := rb.head.Snapshot.ByPath[path]
+	if live == nil || live.Sequence != f.SequenceNumber {
+		return planner.Applied{}, changedErrorf("data file %s is no longer live", path)
+	}
+
+	// An upgrade to format version 3 assigns row IDs, which the outputs would lose. Each branch
+	// assigns its own, so they also change when a branch is replaced with another.
+	hasRowIDs := live.File.FirstRowID() != nil
+	renumbered := hasRowIDs && f.FirstRowID != nil && *f.FirstRowID != *live.File.FirstRowID()
+	if hasRowIDs != lineage || renumbered {
+		return planner.Applied{}, changedErrorf("data file %s was assigned row IDs", path)
+	}
+
+	reason, err := rb.head.SkipReason(rb.tbl, live)
+	if reason != "" || err != nil {
+		return planner.Applied{}, errors.Join(err, changedErrorf("%s", reason))
+	}
+	return rb.head.Snapshot.Deletes.ForFile(live)
+}
+
+// checkEqualityDeletes checks that replacing f with outputs preserves the effect of current, the
+// equality deletes that apply to f in the new snapshot.
+func (rb rebaser) checkEqualityDeletes(f planner.File, current []*planner.Entry, outputs []iceberg.DataFile) error {
+	path := f.Data.FilePath()
+	added, existing := splitBySequence(current, rb.sequence)
+
+	// Deletes up to the outputs' sequence number will not apply to the outputs, so they must be
+	// exactly the deletes that the rewrite applied.
+	_, applied := splitBySequence(f.Applied.Equality, rb.sequence)
+	if !slices.Equal(existing, applied) {
+		return changedErrorf("the equality deletes of data file %s changed after it was read", path)
+	}
+
+	// The outputs lack dropped columns, by which a writer with an older schema can still delete.
+	for _, d := range current {
+		if d.Sequence > rb.sequence && slices.ContainsFunc(d.File.EqualityFieldIDs(), rb.isDropped) {
+			return changedErrorf("new equality deletes of data file %s have a key column that was dropped", path)
+		}
+	}
+
+	// Later deletes must apply equally to input and outputs. Partition evolution can break that.
+	for _, df := range outputs {
+		if spec := f.Data.SpecID(); df.SpecID() != spec && rb.head.UpsertsUse(int(spec)) {
+			return changedErrorf("an upsert job uses partition spec %d, so the rows of data file %s must stay in it", spec, path)
+		}
+		outputDeletes, err := rb.head.Snapshot.Deletes.ForFile(planner.NewEntry(rb.tbl, df, rb.sequence))
+		if err != nil {
+			return err
+		}
+		addedToOutput, _ := splitBySequence(outputDeletes.Equality, rb.sequence)
+		if !slices.Equal(addedToOutput, added) {
+			return changedErrorf("new equality deletes apply differently to data file %s and to its replacement", path)
+		}
+	}
+	return nil
+}
+
+func (rb rebaser) isDropped(fieldID int) bool {
+	_, live := rb.schema.FindTypeByID(fieldID)
+	return !live
+}
+
+// readDeletions returns the input rows that are now deleted by position, and reports whether their
+// delete files changed since the previous rebase. On first use it also sets res.deletedAtRead.
+func (rb rebaser) readDeletions(ctx context.Context, res *Result, current planner.Group) (deletions, bool, error) {
+	if res.deletedAtRead == nil {
+		original := make(deletions)
+		if _, err := original.update(ctx, rb.storage, res.Group.Files); err != nil {
+			return nil, false, changedErrorf("the original delete files can no longer be read: %v", err)
+		}
+		res.deletedAtRead = original
+	}
+
+	deleted := maps.Clone(res.deletedAtRebase)
+	if deleted == nil {
+		deleted = maps.Clone(res.deletedAtRead)
+	}
+	updated, err := deleted.update(ctx, rb.storage, current.Files)
+	return deleted, updated, err
+}
+
+// withInputs returns a copy of res whose inputs have the new snapshot's deletes, for Verify.
+func (res Result) withInputs(current planner.Group, deleted deletions) Result {
+	res.Group, res.dropped = current, maps.Clone(res.dropped)
+	for path, rows := range res.dropped {
+		res.dropped[path] = rows.Union(deleted[path].rows)
+	}
+	return res
+}
+
+// splitBySequence returns the sorted paths of the deletes above sequence, and of the remainder.
+func splitBySequence(deletes []*planner.Entry, sequence int64) (above, below []string) {
+	for _, e := range deletes {
+		if e.Sequence > sequence {
+			above = append(above, e.Path())
+		} else {
+			below = append(below, e.Path())
+		}
+	}
+	slices.Sort(above)
+	slices.Sort(below)
+	return above, below
+}
+
+// writeDeletes writes delete files for rows of the outputs, and checks them by reading them back.
+func (rb rebaser) writeDeletes(ctx context.Context, outputs []iceberg.DataFile, rows deletefile.Positions) ([]iceberg.DataFile, error) {
+	storage, ok := rb.storage.(iceio.WriteFileIO)
+	if !ok {
+		return nil, errors.New("open storage of table: it is read-only")
+	}
+
+	partition := &planner.PartitionDeletes{Spec: *rb.tbl.Metadata().PartitionSpecByID(int(outputs[0].SpecID()))}
+	for _, df := range outputs { // All outputs belong to one partition.
+		partition.Data = append(partition.Data, planner.NewEntry(rb.tbl, df, rb.sequence))
+	}
+	merge := &deleteMerger{tbl: rb.tbl, storage: storage}
+	added, err := merge.write(ctx, partition, rows)
+	if err != nil {
+		return nil, err
+	}
+
+	var files []planner.File
+	for _, df := range outputs {
+		files = append(files, planner.File{Data: df, Applied: deletesForPath(added, df.FilePath())})
+	}
+	written, err := readDeletedRows(ctx, storage, files, deletefile.ReadPositions)
+	if err != nil {
+		return nil, err
+	}
+	for path, deleted := range written {
+		if !slices.Equal(rows[path], deleted.Positions()) {
+			return nil, fmt.Errorf("%w: the new deletes for %s read back differently than written", ErrIntegrity, path)
+		}
+	}
+	return added, nil
+}

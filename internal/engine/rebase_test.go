@@ -1,0 +1,317 @@
+package engine
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/apache/iceberg-go"
+	iceio "github.com/apache/iceberg-go/io"
+	"github.com/apache/iceberg-go/table"
+	"github.com/apache/iceberg-go/table/dv"
+	"github.com/stretchr/testify/require"
+
+	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/iceberg/manifest"
+	"compactor/internal/planner"
+	"compactor/internal/testing/testenv"
+)
+
+// pendingRewrite is a rewrite that has passed the row count check but is not yet committed.
+type pendingRewrite struct {
+	*fixture
+
+	rewriter *Rewriter
+	plan     *planner.Plan
+	results  []Result
+	check    CheckResult
+}
+
+// beginRewrite rewrites all files without committing.
+func (e *fixture) beginRewrite(o Options, p planner.Options) *pendingRewrite {
+	e.t.Helper()
+	tbl := e.load()
+	p.RewriteAll = true
+	pending := &pendingRewrite{fixture: e, rewriter: New(o), plan: e.plan(p)}
+
+	var err error
+	pending.results, err = pending.rewriter.Rewrite(e.t.Context(), tbl, pending.plan.Groups)
+	require.NoError(e.t, err)
+	pending.check, err = pending.rewriter.Check(e.t.Context(), tbl, pending.plan, pending.results)
+	require.NoError(e.t, err)
+	return pending
+}
+
+// rebase rebases the results onto the table's current snapshot.
+func (pending *pendingRewrite) rebase() {
+	pending.t.Helper()
+	tbl := pending.load()
+	head, err := pending.plan.Refresh(pending.t.Context(), tbl)
+	require.NoError(pending.t, err)
+	pending.check, err = pending.rewriter.Rebase(pending.t.Context(), tbl, head, pending.check, pending.results)
+	require.NoError(pending.t, err)
+}
+
+// replaceVectors deletes rows as a format version 3 writer does. Each new deletion vector includes
+// and replaces the data file's previous vector.
+func (e *fixture) replaceVectors(positions ...position) {
+	e.t.Helper()
+	tbl := e.load()
+	fs, err := tbl.FS(e.t.Context())
+	require.NoError(e.t, err)
+
+	changes := manifest.FileChanges{SnapshotID: tbl.CurrentSnapshot().SnapshotID}
+	rows := map[string][]int64{}
+	for _, p := range positions {
+		rows[p.path] = append(rows[p.path], p.pos)
+	}
+
+	_, old := e.files()
+	for _, df := range old {
+		if ref := df.ReferencedDataFile(); ref != nil && rows[*ref] != nil {
+			bitmap, err := dv.ReadDV(fs, df)
+			require.NoError(e.t, err)
+			for pos := range int64(1000) {
+				if bitmap.Contains(uint64(pos)) {
+					rows[*ref] = append(rows[*ref], pos)
+				}
+			}
+			changes.Remove = append(changes.Remove, df)
+		}
+	}
+
+	spec := tbl.Spec()
+	w := dv.NewDVWriter(fs.(iceio.WriteFileIO), func(int32) *iceberg.PartitionSpec { return &spec })
+	for path, positions := range rows {
+		slices.Sort(positions)
+		require.NoError(e.t, w.Add(path, positions, 0, nil))
+	}
+	vectors, err := w.Flush(e.t.Context(), fmt.Sprintf("%s/data/dv-%d.puffin", tbl.Location(), len(e.filesOnDisk())))
+	require.NoError(e.t, err)
+
+	for _, df := range vectors {
+		changes.Add = append(changes.Add, manifest.AddedFile{File: df})
+	}
+	e.commitChanges(tbl, changes)
+}
+
+// Another writer commits between the rewrite and its commit. With either engine, and after repeated
+// rebases, the table must have the same rows as without the rewrite.
+func TestRebase_ConcurrentCommits(t *testing.T) {
+	testenv.SkipIfShort(t)
+	const files, rows = 12, 1000
+	type concurrentCommit struct {
+		name string
+		do   func(e *fixture, data []iceberg.DataFile)
+	}
+	deleteRows := func(positions ...[2]int64) func(e *fixture, data []iceberg.DataFile) {
+		return func(e *fixture, data []iceberg.DataFile) {
+			var all []position
+			for _, filePos := range positions {
+				all = append(all, position{data[filePos[0]].FilePath(), filePos[1]})
+			}
+			if e.load().Metadata().Version() >= 3 {
+				e.replaceVectors(all...)
+			} else {
+				e.deletePositions(data[0], all...)
+			}
+		}
+	}
+
+	commits := []concurrentCommit{
+		{"append", func(e *fixture, _ []iceberg.DataFile) { e.appendSeries(files*rows, 10) }},
+		{"first and last rows", deleteRows([2]int64{0, 0}, [2]int64{files - 1, rows - 1}, [2]int64{2, 0}, [2]int64{2, rows - 1})},
+		{"rows next to a deleted row", deleteRows([2]int64{1, 6}, [2]int64{1, 8})},
+		{"equality deletes and reinsert", func(e *fixture, _ []iceberg.DataFile) {
+			e.deleteByColumn(1, `{"id":17}`, `{"id":4001}`)
+			e.appendSeries(17, 1)
+		}},
+		{"deletes of each kind", func(e *fixture, data []iceberg.DataFile) {
+			deleteRows([2]int64{3, 77})(e, data)
+			e.deleteByColumn(1, `{"id":5}`)
+			e.appendSeries(files*rows, 3)
+			deleteRows([2]int64{4, rows - 1}, [2]int64{5, 0})(e, data)
+		}},
+	}
+
+	modes := []struct{ name, engine, sort, equalityDelete string }{
+		{name: "general", engine: EngineGeneral},
+		{name: "splice", engine: EngineSplice},
+		{name: "sorted", engine: EngineGeneral, sort: "bucket(5, id), id desc"},
+		{name: "splice, sorted", engine: EngineSplice, sort: "bucket(5, id), id desc"},
+		{name: "splice, sorted, equality deletes before", engine: EngineSplice, sort: "id desc", equalityDelete: `{"id":3}`},
+		{name: "equality deletes before", engine: EngineGeneral, equalityDelete: `{"id":3}`},
+		{name: "sorted, equality deletes before", engine: EngineGeneral, sort: "id desc", equalityDelete: `{"id":3}`},
+	}
+
+	for _, version := range []string{"2", "3"} {
+		for _, mode := range modes {
+			for _, o := range commits {
+				t.Run(fmt.Sprintf("version %s, %s, %s", version, mode.name, o.name), func(t *testing.T) {
+					if o.name != "deletes of each kind" || mode.equalityDelete != "" {
+						testenv.Integration(t)
+					}
+					t.Parallel()
+					e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": version})
+					for i := range files {
+						e.appendSeries(i*rows, rows)
+					}
+					data, _ := e.files()
+					deleteRows([2]int64{1, 7}, [2]int64{3, 0})(e, data)
+					if mode.equalityDelete != "" {
+						e.deleteByColumn(1, mode.equalityDelete)
+					}
+
+					pending := e.beginRewrite(Options{Engine: mode.engine, Verify: true}, planner.Options{TargetFileSize: 16_000, SortBy: mode.sort})
+					require.Len(t, pending.results, 1)
+					require.NoError(t, pending.results[0].Err)
+					require.Equal(t, mode.engine, pending.results[0].Engine.Name, pending.results[0].Engine.Detail)
+					require.Greater(t, len(pending.results[0].Outputs), 2)
+
+					o.do(e, data)
+					pending.rebase()
+					e.appendSeries(100_000, 5)
+					pending.rebase()
+					require.NoError(t, pending.results[0].Err)
+
+					want := e.rows()
+					e.commitChanges(e.load(), Changes(pending.results, pending.check))
+					require.Equal(t, want, e.rows())
+					head := e.plan(planner.Options{})
+					require.Empty(t, head.Unused, "no delete file is left behind")
+				})
+			}
+		}
+	}
+}
+
+// All rows are already deleted, so there are no outputs. Another writer then deletes a row again.
+func TestRebase_AlreadyDeletedRows(t *testing.T) {
+	t.Parallel()
+	for _, mode := range []planner.Options{{}, {SortBy: "id"}} {
+		for _, engine := range []string{EngineGeneral, EngineSplice} {
+			e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+			e.appendSeries(0, 2)
+			data, _ := e.files()
+			all := []position{{data[0].FilePath(), 0}, {data[0].FilePath(), 1}}
+			e.deletePositions(data[0], all...)
+
+			pending := e.beginRewrite(Options{Engine: engine}, mode)
+			require.Len(t, pending.results, 1)
+			require.Empty(t, pending.results[0].Outputs)
+
+			e.deletePositions(data[0], all[1])
+			pending.rebase()
+			require.NoError(t, pending.results[0].Err)
+
+			e.commitChanges(e.load(), Changes(pending.results, pending.check))
+			require.Empty(t, e.rows())
+		}
+	}
+}
+
+// Verify detects a rebased delete that is missing or off by one row.
+func TestVerify_DetectsWrongRebasedDeletes(t *testing.T) {
+	t.Parallel()
+	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+	for i := range 4 {
+		e.appendSeries(i*100, 100)
+	}
+	data, _ := e.files()
+
+	pending := e.beginRewrite(Options{}, planner.Options{})
+	e.deletePositions(data[0], position{data[1].FilePath(), 50})
+	pending.rebase()
+
+	res, tbl := pending.results[0], e.load()
+	require.NoError(t, res.Err)
+	head, err := pending.plan.Refresh(t.Context(), tbl)
+	require.NoError(t, err)
+	res.Group = head.Groups[0]
+	require.NoError(t, pending.rewriter.Verify(t.Context(), tbl, []Result{res}))
+
+	storage, err := tbl.FS(t.Context())
+	require.NoError(t, err)
+	rows, err := readDeletedRows(t.Context(), storage, []planner.File{{Data: res.Outputs[0], Applied: deletesForPath(res.Deletes, res.Outputs[0].FilePath())}}, deletefile.ReadPositions)
+	require.NoError(t, err)
+	positions := rows[res.Outputs[0].FilePath()].Positions()
+	require.Len(t, positions, 1)
+
+	m := rebaser{head: head, sequence: pending.check.SequenceNumber, tbl: tbl, storage: storage}
+	res.Deletes, err = m.writeDeletes(t.Context(), res.Outputs, deletefile.Positions{res.Outputs[0].FilePath(): {positions[0] + 1}})
+	require.NoError(t, err)
+	require.ErrorIs(t, pending.rewriter.Verify(t.Context(), tbl, []Result{res}), ErrIntegrity)
+
+	res.Deletes = nil
+	require.ErrorIs(t, pending.rewriter.Verify(t.Context(), tbl, []Result{res}), ErrIntegrity)
+}
+
+// A group that cannot be rebased fails with ErrChanged, and the other groups are committed.
+func TestRebase_DropsConflictingGroups(t *testing.T) {
+	t.Parallel()
+	spec := iceberg.NewPartitionSpec(iceberg.PartitionField{SourceIDs: []int{2}, FieldID: 1000, Name: "s", Transform: iceberg.IdentityTransform{}})
+	for name, c := range map[string]struct {
+		before, concurrent func(e *fixture, data []iceberg.DataFile)
+		wantErr            string
+	}{
+		"input file removed": {wantErr: "no longer live", concurrent: func(e *fixture, data []iceberg.DataFile) {
+			e.commit(func(tx *table.Transaction) {
+				require.NoError(e.t, tx.ReplaceDataFiles(e.t.Context(), []string{data[0].FilePath()}, nil, nil))
+			})
+		}},
+		"partition evolution": {
+			before: func(e *fixture, _ []iceberg.DataFile) {
+				e.commit(func(tx *table.Transaction) {
+					require.NoError(e.t, tx.UpdateSpec(true).AddField("id", iceberg.BucketTransform{NumBuckets: 2}, "b").Commit())
+				})
+			},
+			concurrent: func(e *fixture, data []iceberg.DataFile) { e.deletePositions(data[0], position{data[0].FilePath(), 0}) },
+			wantErr:    "positions in the outputs are unknown",
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			e := newFixture(t, idStringSchema, spec, nil)
+			for i := range 4 {
+				e.appendJSON(fmt.Sprintf(`{"id":%d,"s":"a"}`, 2*i+1), fmt.Sprintf(`{"id":%d,"s":"a"}`, 2*i+2), fmt.Sprintf(`{"id":%d,"s":"b"}`, 100+i))
+			}
+			all, _ := e.files()
+			var data []iceberg.DataFile // files of partition a, oldest first
+			for _, df := range all {
+				if df.Partition()[1000] == "a" {
+					data = append([]iceberg.DataFile{df}, data...)
+				}
+			}
+			if c.before != nil {
+				c.before(e, data)
+			}
+
+			tbl := e.load()
+			pending := &pendingRewrite{fixture: e, rewriter: New(Options{}), plan: e.plan(planner.Options{RewriteAll: true})}
+			var err error
+			pending.results, err = pending.rewriter.Rewrite(t.Context(), tbl, pending.plan.Groups)
+			require.NoError(t, err)
+			pending.check, err = pending.rewriter.Check(t.Context(), tbl, pending.plan, pending.results)
+			require.NoError(t, err)
+
+			c.concurrent(e, data)
+			pending.rebase()
+
+			want := e.rows()
+			var rebased int
+			for _, res := range pending.results {
+				if slices.ContainsFunc(res.Group.Files, func(f planner.File) bool { return f.Data.FilePath() == data[0].FilePath() }) {
+					require.ErrorIs(t, res.Err, ErrChanged)
+					require.ErrorContains(t, res.Err, c.wantErr)
+				} else {
+					require.NoError(t, res.Err)
+					rebased++
+				}
+			}
+			require.Equal(t, len(pending.results)-1, rebased)
+
+			e.commitChanges(e.load(), Changes(pending.results, pending.check))
+			require.Equal(t, want, e.rows())
+		})
+	}
+}

@@ -1,0 +1,87 @@
+package engine
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"testing"
+
+	"github.com/apache/arrow-go/v18/parquet/file"
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"compactor/internal/planner"
+	"compactor/internal/testing/testenv"
+)
+
+// The inputs use Snappy. The compression properties change before the rewrite. The first column has
+// small pages, which are always encoded with the table's codec.
+func TestSplice_Recompress(t *testing.T) {
+	testenv.SkipIfShort(t)
+	for name, c := range map[string]struct {
+		props        iceberg.Properties
+		recompress   bool
+		codecs       []string
+		recompressed bool // no page is copied verbatim
+	}{
+		"disabled":                   {props: iceberg.Properties{planner.CompressionCodecKey: "zstd"}, codecs: []string{"ZSTD", "SNAPPY"}},
+		"another codec":              {props: iceberg.Properties{planner.CompressionCodecKey: "zstd"}, recompress: true, codecs: []string{"ZSTD"}, recompressed: true},
+		"the same codec":             {recompress: true, codecs: []string{"SNAPPY"}},
+		"the same codec and a level": {props: iceberg.Properties{planner.CompressionLevelKey: "3"}, recompress: true, codecs: []string{"SNAPPY"}, recompressed: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{planner.CompressionCodecKey: "snappy", planner.DictEnabledKey: "false"})
+			for i := range 6 {
+				e.appendJSON(longStringRows(i)...)
+			}
+			if c.props != nil {
+				e.commit(func(tx *table.Transaction) { require.NoError(t, tx.SetProperties(c.props)) })
+			}
+
+			tbl, plan := e.load(), e.plan(planner.Options{})
+			general := rewriteWith(t, tbl, plan, Options{Engine: EngineGeneral})[0]
+			spliced := rewriteWith(t, tbl, plan, Options{Recompress: c.recompress, Verify: true})[0]
+
+			require.Equal(t, EngineSplice, spliced.Engine.Name, spliced.Engine.Reason)
+			assert.Equal(t, orderedChecksum(t, tbl, general.Outputs), orderedChecksum(t, tbl, spliced.Outputs))
+			assertSameMetrics(t, general.Outputs, spliced.Outputs)
+			for _, df := range spliced.Outputs {
+				assert.Equal(t, c.codecs, e.codecs(df))
+			}
+			pages := spliced.Engine.Pages
+			assert.Equal(t, c.recompressed, pages.BytesMoved == 0, "%+v", pages)
+			assert.Equal(t, c.recompressed, pages.Recompressed > 0, "%+v", pages)
+		})
+	}
+}
+
+// longStringRows returns rows whose strings fill a page that is too large to be coalesced.
+func longStringRows(seed int) (rows []string) {
+	rnd := rand.New(rand.NewPCG(uint64(seed), 1))
+	for i := range 500 {
+		rows = append(rows, fmt.Sprintf(`{"id":%d,"s":"%016x%016x%016x%016x"}`, 500*seed+i, rnd.Uint64(), rnd.Uint64(), rnd.Uint64(), rnd.Uint64()))
+	}
+	return rows
+}
+
+// codecs returns the distinct compression codecs that a file uses.
+func (e *fixture) codecs(df iceberg.DataFile) (names []string) {
+	e.t.Helper()
+	r, err := file.OpenParquetFile(df.FilePath()[len("file://"):], false)
+	require.NoError(e.t, err)
+	defer func() { require.NoError(e.t, r.Close()) }()
+
+	seen := make(map[string]bool)
+	for g := range r.NumRowGroups() {
+		for c := range r.MetaData().RowGroup(g).NumColumns() {
+			chunk, err := r.MetaData().RowGroup(g).ColumnChunk(c)
+			require.NoError(e.t, err)
+			if name := chunk.Compression().String(); !seen[name] {
+				seen[name] = true
+				names = append(names, name)
+			}
+		}
+	}
+	return names
+}

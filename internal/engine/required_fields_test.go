@@ -1,0 +1,131 @@
+package engine
+
+import (
+	"testing"
+
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"compactor/internal/planner"
+	"compactor/internal/testing/testenv"
+)
+
+// requiredFieldsSchema returns a schema whose nested fields are all required.
+func requiredFieldsSchema() *iceberg.Schema {
+	p := iceberg.PrimitiveTypes
+	inner := &iceberg.StructType{FieldList: []iceberg.NestedField{
+		{ID: 7, Name: "a", Type: p.Int64, Required: true},
+		{ID: 8, Name: "l", Type: &iceberg.ListType{ElementID: 9, Element: p.String, ElementRequired: true}, Required: true},
+	}}
+	return iceberg.NewSchema(0,
+		iceberg.NestedField{ID: 1, Name: "id", Type: p.Int64, Required: true},
+		iceberg.NestedField{ID: 2, Name: "m", Type: &iceberg.MapType{KeyID: 3, KeyType: p.String, ValueID: 4, ValueType: inner, ValueRequired: true}},
+		iceberg.NestedField{ID: 5, Name: "s", Type: &iceberg.StructType{FieldList: []iceberg.NestedField{{ID: 6, Name: "b", Type: p.String, Required: true}}}},
+	)
+}
+
+func TestRequiredFields_Nested(t *testing.T) {
+	for _, engine := range []string{EngineGeneral, EngineSplice} {
+		t.Run(engine, func(t *testing.T) {
+			e := newFixture(t, requiredFieldsSchema(), *iceberg.UnpartitionedSpec, nil)
+			want := e.addFileTwice()
+
+			out := e.compactAndCompare(planner.Options{MinInputFiles: 2}, Options{Engine: engine})
+			require.Len(t, out.results, 1)
+			assert.Equal(t, want, e.rows())
+			assertExactMetrics(t, e.load(), out.results[0].Outputs)
+		})
+	}
+}
+
+// addFileTwice adds the same file twice and returns the rows of both.
+func (e *fixture) addFileTwice() []string {
+	rows := []string{
+		`{"id":1,"m":[{"key":"k","value":{"a":1,"l":["x","y"]}},{"key":"j","value":{"a":2,"l":[]}}],"s":{"b":"v"}}`,
+		`{"id":2,"m":null,"s":null}`, `{"id":3,"m":[],"s":{"b":""}}`,
+	}
+	sc, err := table.SchemaToArrowSchemaWithOptions(e.load().Schema(), table.ArrowSchemaOptions{IncludeFieldIDs: true})
+	require.NoError(e.t, err)
+	for range 2 {
+		e.addFile(externalFile{fields: sc.Fields(), rows: rows})
+	}
+	return e.expectedRows(2, rows...)
+}
+
+func TestRequiredFields_PartitionEvolution(t *testing.T) {
+	e := newFixture(t, requiredFieldsSchema(), *iceberg.UnpartitionedSpec, nil)
+	want := e.addFileTwice()
+	e.commit(func(tx *table.Transaction) {
+		require.NoError(t, tx.UpdateSpec(true).AddField("id", iceberg.BucketTransform{NumBuckets: 2}, "b").Commit())
+	})
+
+	e.compact(planner.Options{MinInputFiles: 2}, Options{})
+	assert.Equal(t, want, e.rows())
+}
+
+// The input files violate the schema with nulls in required columns. The general engine must fail,
+// because re-encoding would turn each null into a zero value.
+func TestRequiredFields_NullFailsGroup(t *testing.T) {
+	testenv.SkipIfShort(t)
+	for name, row := range map[string]string{
+		"id":      `{"id":null,"m":[],"s":{"b":""}}`,
+		"b":       `{"id":1,"m":[],"s":{"b":null}}`,
+		"a":       `{"id":1,"m":[{"key":"k","value":{"a":null,"l":[]}}],"s":null}`,
+		"l":       `{"id":1,"m":[{"key":"k","value":{"a":1,"l":null}}],"s":null}`,
+		"element": `{"id":1,"m":[{"key":"k","value":{"a":1,"l":["x",null]}}],"s":null}`,
+		"value":   `{"id":1,"m":[{"key":"k","value":null}],"s":null}`,
+	} {
+		t.Run(name, func(t *testing.T) {
+			e := newFixture(t, requiredFieldsSchema(), *iceberg.UnpartitionedSpec, nil)
+			nullable, err := table.SchemaToArrowSchemaWithOptions(withOptionalFields(e.load().Schema()), table.ArrowSchemaOptions{IncludeFieldIDs: true})
+			require.NoError(t, err)
+			for range 2 {
+				e.addFile(externalFile{fields: nullable.Fields(), rows: []string{row}})
+			}
+			disk := e.filesOnDisk()
+			sortPlan := e.plan(planner.Options{MinInputFiles: 2, SortBy: "id"})
+			plan := e.plan(planner.Options{MinInputFiles: 2})
+
+			results, err := New(Options{Engine: EngineGeneral}).Rewrite(t.Context(), e.load(), plan.Groups)
+			require.NoError(t, err)
+			require.ErrorContains(t, results[0].Err, "no value in a required column "+name)
+			assert.Equal(t, disk, e.filesOnDisk())
+
+			spliced := rewriteWith(t, e.load(), plan, Options{Engine: EngineSplice})[0]
+			require.Equal(t, EngineSplice, spliced.Engine.Name, "the splice engine preserves the nulls")
+			inputs := []iceberg.DataFile{plan.Groups[0].Files[0].Data, plan.Groups[0].Files[1].Data}
+			assert.Equal(t, orderedChecksum(t, e.load(), inputs), orderedChecksum(t, e.load(), spliced.Outputs))
+
+			sorted := rewriteWith(t, e.load(), sortPlan, Options{})[0]
+			assert.Equal(t, orderedChecksum(t, e.load(), inputs), orderedChecksum(t, e.load(), sorted.Outputs))
+		})
+	}
+}
+
+// withOptionalFields returns a copy of sc in which every field is optional.
+func withOptionalFields(sc *iceberg.Schema) *iceberg.Schema {
+	var loosen func(iceberg.Type) iceberg.Type
+	fields := func(in []iceberg.NestedField) (out []iceberg.NestedField) {
+		for _, f := range in {
+			f.Required, f.Type = false, loosen(f.Type)
+			out = append(out, f)
+		}
+		return out
+	}
+	loosen = func(typ iceberg.Type) iceberg.Type {
+		switch typ := typ.(type) {
+		case *iceberg.StructType:
+			return &iceberg.StructType{FieldList: fields(typ.FieldList)}
+		case *iceberg.ListType:
+			return &iceberg.ListType{ElementID: typ.ElementID, Element: loosen(typ.Element)}
+		case *iceberg.MapType:
+			return &iceberg.MapType{KeyID: typ.KeyID, KeyType: typ.KeyType, ValueID: typ.ValueID, ValueType: loosen(typ.ValueType)}
+		default:
+			return typ
+		}
+	}
+
+	return iceberg.NewSchema(0, fields(sc.Fields())...)
+}

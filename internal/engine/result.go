@@ -1,0 +1,72 @@
+package engine
+
+import (
+	"time"
+
+	"github.com/apache/iceberg-go"
+
+	"compactor/internal/engine/datafile"
+	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/planner"
+	"compactor/internal/readahead"
+)
+
+// Result is the outcome of rewriting one group.
+type Result struct {
+	Group   planner.Group
+	Outputs []iceberg.DataFile
+	// RowsIn counts the input rows, RowsDeleted the rows that the engine dropped because of
+	// deletes, and RowsOut the rows in the outputs' metadata.
+	RowsIn, RowsDeleted, RowsOut int64
+	BytesIn, BytesOut            int64
+	// CountedIndependently is set by Check once it has counted the deleted rows independently of the engine.
+	CountedIndependently bool
+	Elapsed              time.Duration
+	// Skipped lists the files that were excluded from the group. If the remaining files do not
+	// justify a rewrite, Err is set.
+	Skipped []planner.Skip
+	// Err is set if the group failed. Rewrite then deletes the outputs, and lists in Orphans any that
+	// it could not delete.
+	Err     error
+	Orphans []string
+	// Engine describes how the outputs were written.
+	Engine Engine
+
+	// Deletes are the delete files that Rebase wrote for rows that were deleted concurrently.
+	Deletes []iceberg.DataFile
+
+	ordered     bool             // the outputs preserve the input row order
+	permutation *permutation     // maps input rows to sorted rows; nil if unknown
+	created     []string         // every path that the group created
+	footers     datafile.Footers // input footers; nil unless Check needs them
+	cache       *readahead.Cache // inputs of the whole Rewrite call; Check empties it
+	// dropped holds, by input path, all rows omitted from a group that has equality deletes. It is
+	// nil for a group that another process rewrote, until Check has run.
+	dropped map[string]*deletefile.Bitmap
+	// deletedAtRead and deletedAtRebase hold the input rows that were deleted by position when the
+	// inputs were read, and as of the last rebase.
+	deletedAtRead, deletedAtRebase deletions
+}
+
+// NewResult returns the result of a group that another process rewrote. ordered specifies whether
+// the outputs preserve the input row order. RemoveOutputs does not delete these outputs.
+func NewResult(g planner.Group, outputs []iceberg.DataFile, engine string, ordered bool) Result {
+	res := Result{Group: g, Outputs: outputs, Engine: Engine{Name: engine}, ordered: ordered}
+	res.countInputs()
+	for _, df := range outputs {
+		res.BytesOut += df.FileSizeBytes()
+	}
+	return res
+}
+
+// Ordered reports whether the outputs preserve the input row order.
+func (res Result) Ordered() bool { return res.ordered }
+
+// countInputs sets RowsIn and BytesIn from the group's files.
+func (res *Result) countInputs() {
+	res.RowsIn, res.BytesIn = 0, 0
+	for _, f := range res.Group.Files {
+		res.RowsIn += f.Data.Count()
+		res.BytesIn += f.Data.FileSizeBytes()
+	}
+}

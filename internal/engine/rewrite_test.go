@@ -1,0 +1,339 @@
+package engine
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"compactor/internal/planner"
+	"compactor/internal/testing/testenv"
+)
+
+// compactionResult holds the results of a complete compaction.
+type compactionResult struct {
+	plan    *planner.Plan
+	results []Result
+	check   CheckResult
+	tbl     *table.Table
+}
+
+// compact plans, rewrites, checks row counts, verifies and commits.
+func (e *fixture) compact(o planner.Options, ro Options) compactionResult {
+	e.t.Helper()
+	tbl := e.load()
+	plan := e.plan(o)
+	if ro.Engine == "" {
+		e.trySplice(tbl, plan, ro)
+	}
+
+	r := New(ro)
+	results, err := r.Rewrite(e.t.Context(), tbl, plan.Groups)
+	require.NoError(e.t, err)
+	for _, res := range results {
+		require.NoError(e.t, res.Err)
+	}
+
+	check, err := r.Check(e.t.Context(), tbl, plan, results)
+	require.NoError(e.t, err)
+	require.NoError(e.t, r.Verify(e.t.Context(), tbl, results))
+
+	if len(results) == 0 {
+		return compactionResult{plan, results, check, tbl}
+	}
+	return compactionResult{plan, results, check, e.commitChanges(tbl, Changes(results, check))}
+}
+
+// trySplice runs the plan with the splice engine, checks and verifies the groups that were spliced,
+// and removes all outputs.
+func (e *fixture) trySplice(tbl *table.Table, plan *planner.Plan, ro Options) {
+	e.t.Helper()
+	ro.Engine = EngineSplice
+	r := New(ro)
+	results, err := r.Rewrite(e.t.Context(), tbl, plan.Groups)
+	require.NoError(e.t, err)
+
+	var spliced []Result
+	for _, res := range results {
+		require.NoError(e.t, res.Err)
+		if res.Engine.Name == EngineSplice {
+			spliced = append(spliced, res)
+		} else {
+			require.NotEmpty(e.t, res.Engine.Reason)
+		}
+	}
+
+	_, err = r.Check(e.t.Context(), tbl, plan, spliced)
+	require.NoError(e.t, err)
+	require.NoError(e.t, r.Verify(e.t.Context(), tbl, spliced))
+
+	_, err = r.RemoveOutputs(e.t.Context(), tbl, results)
+	require.NoError(e.t, err)
+}
+
+// compactAndCompare compacts the table and checks that its rows are unchanged.
+func (e *fixture) compactAndCompare(o planner.Options, ro Options) compactionResult {
+	e.t.Helper()
+	before := e.rows()
+	out := e.compact(o, ro)
+	require.Equal(e.t, before, e.rows())
+	return out
+}
+
+func TestRewrite_MergesSmallFiles(t *testing.T) {
+	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+	for i := range 8 {
+		e.appendSeries(10*i, 10)
+	}
+
+	out := e.compactAndCompare(planner.Options{}, Options{Parallel: 2, Engine: EngineGeneral})
+	data, deletes := e.files()
+	assert.Len(t, data, 1)
+	assert.Empty(t, deletes)
+	assert.EqualValues(t, 80, data[0].Count())
+
+	require.Len(t, out.results, 1)
+	res := out.results[0]
+	assert.EqualValues(t, []int64{80, 0, 80}, []int64{res.RowsIn, res.RowsDeleted, res.RowsOut})
+	assert.True(t, res.CountedIndependently)
+	assert.Equal(t, Engine{Name: EngineGeneral}, res.Engine)
+
+	snap := out.tbl.CurrentSnapshot()
+	assert.Equal(t, table.OpReplace, snap.Summary.Operation)
+	assert.Equal(t, out.plan.SnapshotID, *snap.ParentSnapshotID)
+	assert.Equal(t, "test", snap.Summary.Properties["compactor.run-id"])
+	assert.Empty(t, e.plan(planner.Options{}).Groups, "a compacted table has nothing to do")
+}
+
+func TestRewrite_UsesStartingSequenceNumber(t *testing.T) {
+	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+	for i := range 5 {
+		e.appendSeries(10*i, 10)
+	}
+	start := e.load().CurrentSnapshot().SequenceNumber
+
+	e.compact(planner.Options{}, Options{})
+	p := e.plan(planner.Options{})
+	require.Len(t, p.Snapshot.Data, 1)
+	assert.Equal(t, start, p.Snapshot.Data[0].Sequence)
+	assert.Equal(t, start+1, e.load().CurrentSnapshot().SequenceNumber)
+}
+
+// A file that a scan splits into several tasks is rewritten whole or not at all.
+func TestRewrite_FileWithSeveralScanTasks(t *testing.T) {
+	testenv.SkipIfShort(t)
+	for _, target := range []int64{480_000, 2_000_000} {
+		t.Run(fmt.Sprint(target), func(t *testing.T) {
+			e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{
+				"write.parquet.row-group-limit": "10000", "read.split.target-size": "200000",
+			})
+			e.appendSeries(0, 50_000)
+			for i := range 4 {
+				e.appendSeries(50_000+10*i, 10)
+			}
+			tasks, err := e.load().Scan().PlanFiles(t.Context())
+			require.NoError(t, err)
+			require.Greater(t, len(tasks), 5, "the scan splits the large file")
+
+			e.compactAndCompare(planner.Options{TargetFileSize: target, MinInputFiles: 2}, Options{})
+			require.Len(t, e.rows(), 50_040)
+		})
+	}
+}
+
+func TestRewrite_KeepsSharedDeleteFile(t *testing.T) {
+	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+	for i := range 5 {
+		e.appendSeries(2*i, 2)
+	}
+	e.appendSeries(10, 4000)
+
+	data, _ := e.files()
+	var positions []position
+	small := false
+	for _, df := range data {
+		if df.Count() == 4000 || !small {
+			positions = append(positions, position{df.FilePath(), 0})
+			small = small || df.Count() == 2
+		}
+	}
+	require.Len(t, positions, 2)
+	e.deletePositions(data[0], positions...)
+	require.Len(t, e.rows(), 4008)
+
+	// The large file has the target size, so only the small files are rewritten.
+	target := int64(0)
+	for _, df := range data {
+		target = max(target, df.FileSizeBytes())
+	}
+	out := e.compactAndCompare(planner.Options{TargetFileSize: target}, Options{})
+	require.Len(t, out.results, 1)
+	assert.Empty(t, out.check.UnusedDeletes)
+	_, deletes := e.files()
+	assert.Len(t, deletes, 1, "the delete file is still needed")
+
+	// Rewriting the large file as well removes the delete file.
+	out = e.compactAndCompare(planner.Options{RewriteAll: true}, Options{})
+	assert.Len(t, out.check.UnusedDeletes, 1)
+	_, deletes = e.files()
+	assert.Empty(t, deletes)
+}
+
+func TestRewrite_RemovesDeleteFileSharedByGroups(t *testing.T) {
+	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+	for i := range 5 {
+		e.appendSeries(2*i, 2)
+	}
+	e.appendSeries(10, 20_000)
+	data, _ := e.files()
+	e.deletePositions(data[0], position{data[0].FilePath(), 0}, position{data[5].FilePath(), 1})
+	require.Len(t, e.rows(), 20_008)
+
+	out := e.compactAndCompare(planner.Options{TargetFileSize: 40_000, MinInputFiles: 5, MaxGroupBytes: 80_000}, Options{})
+	require.Greater(t, len(out.results), 1, "the delete file's data files are in two groups")
+	assert.Len(t, out.check.UnusedDeletes, 1)
+	_, deletes := e.files()
+	assert.Empty(t, deletes)
+}
+
+func TestRewrite_MigratesToCurrentSpec(t *testing.T) {
+	testenv.SkipIfShort(t)
+	sc := iceberg.NewSchema(0,
+		iceberg.NestedField{ID: 1, Name: "id", Type: iceberg.PrimitiveTypes.Int64},
+		iceberg.NestedField{ID: 2, Name: "s", Type: iceberg.PrimitiveTypes.String},
+		iceberg.NestedField{ID: 3, Name: "p", Type: iceberg.PrimitiveTypes.String},
+	)
+	evolve := map[string]func(u *table.UpdateSpec) *table.UpdateSpec{
+		"identity": func(u *table.UpdateSpec) *table.UpdateSpec { return u.AddField("p", iceberg.IdentityTransform{}, "p") },
+		"bucket": func(u *table.UpdateSpec) *table.UpdateSpec {
+			return u.AddField("id", iceberg.BucketTransform{NumBuckets: 16}, "b")
+		},
+		"truncate": func(u *table.UpdateSpec) *table.UpdateSpec {
+			return u.AddField("s", iceberg.TruncateTransform{Width: 2}, "tr")
+		},
+		"void": func(u *table.UpdateSpec) *table.UpdateSpec { return u.AddField("s", iceberg.VoidTransform{}, "v") },
+	}
+
+	fill := func(e *fixture) {
+		for i := range 6 {
+			e.appendJSON(fmt.Sprintf(`{"id":%d,"s":"x%d","p":"a"}`, 4*i, i), fmt.Sprintf(`{"id":%d,"s":"y%d","p":"b"}`, 4*i+1, i),
+				fmt.Sprintf(`{"id":%d,"s":"z%d","p":"a"}`, 4*i+2, i), fmt.Sprintf(`{"id":%d,"s":null,"p":"b"}`, 4*i+3))
+		}
+	}
+	check := func(t *testing.T, e *fixture, inputs int) {
+		t.Helper()
+		out := e.compactAndCompare(planner.Options{}, Options{})
+		require.NotEmpty(t, out.results)
+		data, _ := e.files()
+		assert.Less(t, len(data), inputs+20)
+		spec := e.load().Spec()
+		for _, df := range data {
+			assert.EqualValues(t, spec.ID(), df.SpecID())
+		}
+		e.compactAndCompare(planner.Options{}, Options{})
+		assert.Empty(t, e.plan(planner.Options{}).Groups)
+	}
+
+	for name, change := range evolve {
+		t.Run(name, func(t *testing.T) {
+			e := newFixture(t, sc, *iceberg.UnpartitionedSpec, nil)
+			fill(e)
+			e.commit(func(tx *table.Transaction) { require.NoError(t, change(tx.UpdateSpec(true)).Commit()) })
+			check(t, e, 6)
+		})
+	}
+
+	t.Run("unpartitioning", func(t *testing.T) {
+		e := newFixture(t, sc, iceberg.NewPartitionSpec(iceberg.PartitionField{
+			SourceIDs: []int{3}, FieldID: 1000, Name: "p", Transform: iceberg.IdentityTransform{},
+		}), nil)
+		fill(e)
+		e.commit(func(tx *table.Transaction) { require.NoError(t, tx.UpdateSpec(true).RemoveField("p").Commit()) })
+		check(t, e, 12)
+		data, _ := e.files()
+		assert.Len(t, data, 1)
+	})
+
+	t.Run("null and the string null", func(t *testing.T) {
+		e := newFixture(t, sc, *iceberg.UnpartitionedSpec, nil)
+		for i := range 6 {
+			e.appendJSON(fmt.Sprintf(`{"id":%d,"s":"x","p":"null"}`, i), fmt.Sprintf(`{"id":%d,"s":"x","p":null}`, 10+i))
+		}
+		e.commit(func(tx *table.Transaction) { require.NoError(t, evolve["identity"](tx.UpdateSpec(true)).Commit()) })
+
+		e.compactAndCompare(planner.Options{}, Options{})
+		var partitions []any
+		data, _ := e.files()
+		for _, df := range data {
+			partitions = append(partitions, df.Partition()[1000])
+			assert.EqualValues(t, 6, df.Count())
+		}
+		assert.ElementsMatch(t, []any{"null", nil}, partitions)
+	})
+}
+
+func TestRewrite_AllRowsDeleted(t *testing.T) {
+	testenv.SkipIfShort(t)
+	for _, version := range []string{"2", "3"} {
+		for _, kind := range []string{"equality", "position"} {
+			t.Run(kind+" v"+version, func(t *testing.T) {
+				if version == "3" && kind == "position" {
+					kind = "vector"
+				}
+				e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": version})
+				var keys []string
+				for i := range 6 {
+					e.appendSeries(2*i, 2)
+					keys = append(keys, fmt.Sprintf(`{"id":%d}`, 2*i), fmt.Sprintf(`{"id":%d}`, 2*i+1))
+				}
+
+				data, _ := e.files()
+				var positions []position
+				for _, df := range data {
+					positions = append(positions, position{df.FilePath(), 0}, position{df.FilePath(), 1})
+				}
+				switch kind {
+				case "equality":
+					e.deleteByColumn(1, keys...)
+				case "position":
+					e.deletePositions(data[0], positions...)
+				default:
+					e.commitDeletionVectors(positions...)
+				}
+				require.Empty(t, e.rows())
+
+				out := e.compactAndCompare(planner.Options{}, Options{})
+				require.Len(t, out.results, 1)
+				assert.EqualValues(t, 12, out.check.RowsDeleted)
+				assert.True(t, out.results[0].CountedIndependently)
+				data, deletes := e.files()
+				assert.Empty(t, data)
+				assert.Empty(t, deletes)
+				assert.Empty(t, e.plan(planner.Options{}).Groups)
+			})
+		}
+	}
+}
+
+// Twenty files of 0.4 times the target size become eight or nine files.
+func TestRewrite_MeetsTargetSize(t *testing.T) {
+	testenv.Integration(t)
+	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+	for i := range 20 {
+		e.appendSeries(20_000*i, 20_000)
+	}
+	data, _ := e.files()
+	target := data[0].FileSizeBytes() * 10 / 4
+
+	out := e.compactAndCompare(planner.Options{TargetFileSize: target}, Options{})
+	require.Len(t, out.results, 1)
+	data, _ = e.files()
+	assert.Contains(t, []int{8, 9}, len(data))
+	for _, df := range data {
+		assert.InDelta(t, float64(target), float64(df.FileSizeBytes()), 0.25*float64(target))
+	}
+	assert.Empty(t, e.plan(planner.Options{TargetFileSize: target}).Groups)
+}

@@ -1,0 +1,306 @@
+package engine
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"compactor/internal/engine/datafile"
+	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/planner"
+	"compactor/internal/testing/rewritetest"
+	"compactor/internal/testing/testenv"
+)
+
+// appendNestedSeries appends n seriesSchema files of 30 rows each, in row groups of 10.
+func (e *fixture) appendNestedSeries(n int) {
+	e.t.Helper()
+	list := arrow.ListOfField(arrowField(4, "element", arrow.BinaryTypes.String))
+	for i := range n {
+		var rows []string
+		for k := range 30 {
+			rows = append(rows, []string{
+				fmt.Sprintf(`{"id":%d,"s":"s%d","l":["a%d",null,"b"]}`, 100*i+k, k%7, k),
+				fmt.Sprintf(`{"id":%d,"s":null,"l":[]}`, 100*i+k),
+				fmt.Sprintf(`{"id":%d,"s":"t","l":null}`, 100*i+k),
+			}[k%3])
+		}
+
+		if e.load().Metadata().Version() >= 3 {
+			e.appendJSON(rows...)
+			continue
+		}
+		e.addFile(externalFile{
+			fields: []arrow.Field{arrowField(1, "id", arrow.PrimitiveTypes.Int64), arrowField(2, "s", arrow.BinaryTypes.String), arrowField(3, "l", list)},
+			rows:   rows, rowGroupRows: 10,
+		})
+	}
+}
+
+func seriesSchema() *iceberg.Schema {
+	return iceberg.NewSchema(0,
+		iceberg.NestedField{ID: 1, Name: "id", Type: iceberg.PrimitiveTypes.Int64},
+		iceberg.NestedField{ID: 2, Name: "s", Type: iceberg.PrimitiveTypes.String},
+		iceberg.NestedField{ID: 3, Name: "l", Type: &iceberg.ListType{ElementID: 4, Element: iceberg.PrimitiveTypes.String}},
+	)
+}
+
+func TestSplice_DeletesInSomeRowGroups(t *testing.T) {
+	e := newFixture(t, seriesSchema(), *iceberg.UnpartitionedSpec, nil)
+	e.appendNestedSeries(4)
+	data, _ := e.files()
+	path := func(i int) string { return data[i].FilePath() }
+	e.deletePositions(data[0], position{path(0), 0}, position{path(0), 9}, position{path(2), 29})
+	var second []position
+	for pos := range int64(10) { // the whole second row group
+		second = append(second, position{path(1), 10 + pos})
+	}
+	// Also delete a position out of range, a duplicate, and a row of an unknown file.
+	e.deletePositions(data[1], append(second, position{path(1), 30}, position{path(0), 0}, position{"file:///elsewhere", 3})...)
+
+	res := e.compareEngines()
+	assert.EqualValues(t, 120-2-1-10, res.RowsOut)
+	pages := res.Engine.Pages
+	assert.EqualValues(t, 3, pages.Encoded, "the small pages of each column become one")
+	assert.Zero(t, pages.Moved+pages.ChunksConverted)
+	assert.Positive(t, pages.BytesEncoded)
+}
+
+func TestSplice_DeletionVectorsAndRowLineage(t *testing.T) {
+	e := newFixture(t, seriesSchema(), *iceberg.UnpartitionedSpec, iceberg.Properties{
+		"format-version": "3", table.ParquetRowGroupLimitKey: "10",
+	})
+	e.appendNestedSeries(3)
+	data, _ := e.files()
+	for _, df := range data {
+		require.NotNil(t, df.FirstRowID())
+	}
+	e.commitDeletionVectors(position{data[0].FilePath(), 3}, position{data[0].FilePath(), 25}, position{data[1].FilePath(), 29})
+
+	res := e.compareEngines()
+	assert.EqualValues(t, 87, res.RowsOut)
+	first := orderedRows(t, e.load(), res.Outputs, true)
+
+	out := e.compact(planner.Options{MinInputFiles: 2}, Options{Engine: EngineSplice, Verify: true})
+	require.Equal(t, EngineSplice, out.results[0].Engine.Name)
+	assert.Equal(t, first, orderedRows(t, e.load(), out.results[0].Outputs, true))
+
+	e.appendNestedSeries(2) // The compacted file stores its row IDs; these files inherit theirs.
+	res = e.compareEngines()
+	assert.EqualValues(t, 147, res.RowsOut)
+	assert.EqualValues(t, 2*2*3, res.Engine.Pages.ChunksConverted, "only the lineage columns of the new row groups")
+	assert.Subset(t, orderedRows(t, e.load(), res.Outputs, true), first, "row IDs are preserved")
+}
+
+func TestSplice_FullyDeletedFiles(t *testing.T) {
+	e := newFixture(t, seriesSchema(), *iceberg.UnpartitionedSpec, nil)
+	e.appendNestedSeries(2)
+	data, _ := e.files()
+	var all []position
+	for pos := range int64(30) {
+		all = append(all, position{data[0].FilePath(), pos})
+	}
+	e.deletePositions(data[0], all...)
+	assert.EqualValues(t, 30, e.compareEngines().RowsOut)
+
+	for i := range all {
+		all[i].path = data[1].FilePath()
+	}
+	e.deletePositions(data[1], all...)
+	assert.Empty(t, e.compareEngines().Outputs)
+}
+
+func TestSplice_DeletesInFlatTable(t *testing.T) {
+	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{table.ParquetPageVersionKey: "1"})
+	for i := range 3 {
+		e.appendSeries(5000*i, 5000)
+	}
+	data, _ := e.files()
+	var deleted []position
+	for pos := int64(0); pos < 5000; pos += 3 {
+		deleted = append(deleted, position{data[1].FilePath(), pos})
+	}
+	e.deletePositions(data[1], deleted...)
+
+	res := e.compareEngines()
+	assert.EqualValues(t, 15000-len(deleted), res.RowsOut)
+}
+
+// The splice engine applies each equality delete only to the files written before it.
+func TestSplice_EqualityDeletes(t *testing.T) {
+	for _, version := range []string{"2", "3"} {
+		t.Run("v"+version, func(t *testing.T) {
+			e := newFixture(t, seriesSchema(), *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": version})
+			e.appendNestedSeries(2)
+			e.deleteByColumn(1, `{"id":3}`, `{"id":129}`, `{"id":1000}`)
+			e.deleteByColumn(2, `{"s":"s0"}`, `{"s":null}`)
+			e.appendNestedSeries(2) // reinserts the same rows
+			e.deleteByColumns([]int{1, 2}, `{"id":6,"s":"s6"}`, `{"id":102,"s":"s2"}`, `{"id":4,"s":null}`)
+			e.appendJSON(`{"id":6,"s":"s6","l":null}`)
+
+			assert.Len(t, e.compareEngines().Outputs, 1)
+			out := e.compactAndCompare(planner.Options{MinInputFiles: 2}, Options{Engine: EngineSplice})
+			require.Equal(t, EngineSplice, out.results[0].Engine.Name, out.results[0].Engine.Reason)
+			_, deletes := e.files()
+			assert.Empty(t, deletes)
+		})
+	}
+}
+
+// An upsert deletes a key from older files and reinserts it in the same commit.
+func TestEqualityDeletes_KeepRowsOfSameCommit(t *testing.T) {
+	id, str := arrowField(1, "id", arrow.PrimitiveTypes.Int64), arrowField(2, "s", arrow.BinaryTypes.String)
+	for _, engine := range []string{EngineSplice, EngineGeneral} {
+		t.Run(engine, func(t *testing.T) {
+			e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+			e.appendSeries(0, 10)
+			build := func(content iceberg.ManifestEntryContent, f externalFile) *iceberg.DataFileBuilder {
+				path, count, size := e.writeExternalFile(f)
+				b, err := iceberg.NewDataFileBuilder(e.load().Spec(), content, "file://"+path, iceberg.ParquetFile, nil, nil, nil, count, size)
+				require.NoError(t, err)
+				return b
+			}
+			row := build(iceberg.EntryContentData, externalFile{fields: []arrow.Field{id, str}, rows: []string{`{"id":3,"s":"new"}`}})
+			key := build(iceberg.EntryContentEqDeletes, externalFile{fields: []arrow.Field{id}, rows: []string{`{"id":3}`}}).EqualityFieldIDs([]int{1})
+			e.commit(func(tx *table.Transaction) {
+				require.NoError(t, tx.NewRowDelta(nil).AddRows(row.Build()).AddDeletes(key.Build()).Commit(t.Context()))
+			})
+
+			out := e.compactAndCompare(planner.Options{RewriteAll: true}, Options{Engine: engine})
+			require.Equal(t, engine, out.results[0].Engine.Name)
+			require.EqualValues(t, 1, out.check.RowsDeleted)
+			require.Contains(t, strings.Join(e.rows(), "\n"), "s=new")
+		})
+	}
+}
+
+// When there are too many equality deletes to recheck for every file, verification samples the files.
+func TestVerify_SamplesManyUpserts(t *testing.T) {
+	testenv.Integration(t)
+	const commits, keys = 24, 3000
+	for name, o := range map[string]planner.Options{"spliced": {}, "sorted": {SortBy: "s", Strategy: planner.StrategySort}} {
+		t.Run(name, func(t *testing.T) {
+			e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+			for i := range commits {
+				e.appendSeries(keys*i/2, keys)
+				var deleted []string
+				for k := range keys {
+					deleted = append(deleted, fmt.Sprintf(`{"id":%d}`, keys*i/2+k))
+				}
+				e.deleteByColumn(1, deleted...)
+				e.appendSeries(keys*i/2, keys/2)
+			}
+
+			p := e.plan(o)
+			require.Len(t, p.Groups, 1)
+			dropped := make(map[string]*deletefile.Bitmap)
+			for _, f := range p.Groups[0].Files {
+				dropped[f.Data.FilePath()] = deletefile.NewBitmap(f.Data.Count())
+			}
+			footers, err := datafile.InspectAll(t.Context(), e.load(), p.Groups[0].Files, nil)
+			require.NoError(t, err)
+			trusted := len(trustedDeletes(p.Groups[0], hashOptions{dropped: dropped, footers: footers}, 1<<40))
+			assert.Greater(t, trusted, commits)
+			assert.Less(t, trusted, 2*commits)
+
+			out := e.compactAndCompare(o, Options{Verify: true})
+			assert.EqualValues(t, commits*keys, out.check.RowsDeleted)
+		})
+	}
+}
+
+func TestSplice_DeletesForAllTypes(t *testing.T) {
+	testenv.SkipIfShort(t)
+	for i, cell := range corpusCells() {
+		if i%3 != 0 {
+			continue
+		}
+		t.Run(cell.String(), func(t *testing.T) {
+			t.Parallel()
+			e := newFixture(t, rewritetest.CorpusSchema(), *iceberg.UnpartitionedSpec, nil)
+			for n := range 2 {
+				rec, err := rewritetest.CorpusBatch(e.load().Schema(), cell.Nulls, 60, uint64(100*i+n))
+				require.NoError(t, err)
+				raw, err := rewritetest.WriteCell(cell, rec)
+				require.NoError(t, err)
+				e.addRawFile(raw, rec.NumRows())
+			}
+
+			data, _ := e.files()
+			var deleted []position
+			for pos := int64(i % 2); pos < 60; pos += 1 + pos%4 {
+				deleted = append(deleted, position{data[1].FilePath(), pos})
+			}
+			e.deletePositions(data[1], deleted...)
+
+			res := e.compareEngines()
+			assert.EqualValues(t, 120-len(deleted), res.RowsOut)
+			assert.Equal(t, planner.CountColumns(rewritetest.CorpusSchema()), res.Engine.Pages.Encoded, "one page per column")
+		})
+	}
+}
+
+// Keys that exceed the memory budget are processed in several passes, with the same result.
+func TestEqualityDeletes_MultiplePasses(t *testing.T) {
+	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+	for i := range 3 {
+		e.appendSeries(10*i, 20)
+		e.deleteByColumn(1, fmt.Sprintf(`{"id":%d}`, 10*i+3), fmt.Sprintf(`{"id":%d}`, 10*i+14), `{"id":0}`)
+		e.deleteByColumns([]int{1, 2}, fmt.Sprintf(`{"id":%d,"s":"nothing"}`, 10*i+4))
+	}
+	g, tbl := e.plan(planner.Options{RewriteAll: true}).Groups[0], e.load()
+	storage, err := tbl.FS(t.Context())
+	require.NoError(t, err)
+	footers, err := datafile.InspectAll(t.Context(), tbl, g.Files, nil)
+	require.NoError(t, err)
+
+	var all []map[string]*deletefile.Bitmap
+	for _, memory := range []int64{1 << 30, 200, 64} {
+		found, err := deleteCounter{tbl: tbl, storage: storage, footers: footers}.findDeletedRows(t.Context(), g, planner.Budget{KeyBytes: memory, BatchBytes: 1 << 20})
+		require.NoError(t, err)
+		all = append(all, found)
+	}
+
+	var deleted int64
+	for _, rows := range all[0] {
+		deleted += rows.Count
+	}
+	require.EqualValues(t, 60-len(e.rows()), deleted)
+	require.Equal(t, all[0], all[1])
+	require.Equal(t, all[0], all[2])
+}
+
+// A row group that is larger than an output is split, and its deletes apply to the right parts.
+func TestSplice_SplitsLargeRowGroupWithDeletes(t *testing.T) {
+	testenv.SkipIfShort(t)
+	const rows = 10_000
+	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+	e.appendPadded(1, rows, 200, 1)
+	data, _ := e.files()
+	require.Equal(t, 1, openParquet(t, data[0]).NumRowGroups())
+
+	var deleted []position
+	var want []string
+	for pos, row := range orderedRows(t, e.load(), data, false) {
+		if pos%11 == 0 {
+			deleted = append(deleted, position{data[0].FilePath(), int64(pos)})
+		} else {
+			want = append(want, row)
+		}
+	}
+	e.deletePositions(data[0], deleted...)
+
+	o := planner.Options{TargetFileSize: data[0].FileSizeBytes() / 4}
+	res := e.compact(o, Options{Engine: EngineSplice}).results[0]
+
+	require.Equal(t, EngineSplice, res.Engine.Name, res.Engine)
+	assert.Greater(t, len(res.Outputs), 2)
+	assert.Equal(t, want, orderedRows(t, e.load(), res.Outputs, false))
+	assert.Empty(t, e.plan(o).Groups, "a second run has nothing to do")
+}

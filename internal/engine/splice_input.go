@@ -1,0 +1,376 @@
+package engine
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"sync"
+
+	"github.com/apache/iceberg-go"
+	iceio "github.com/apache/iceberg-go/io"
+	"golang.org/x/sync/semaphore"
+
+	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/parquet"
+	"compactor/internal/parquet/schema"
+	"compactor/internal/parquet/splice"
+	"compactor/internal/planner"
+)
+
+const (
+	// maxWholeFetchBytes is the size up to which a file is fetched in one request.
+	maxWholeFetchBytes = 8 << 20
+	// prefetchFiles is the number of files fetched ahead of the row group being assembled.
+	prefetchFiles = 16
+	// fetchConcurrency is how many files are opened and parsed at once. Small remote files are
+	// already in the read-ahead cache by then.
+	fetchConcurrency = 8
+	// fetchCopies counts the copies of a file in memory during a fetch: ours and the storage client's.
+	fetchCopies = 2
+)
+
+// inputRowGroup is a loaded row group of an input.
+type inputRowGroup struct {
+	splice.RowGroup
+	input *spliceInput
+	cost  int64 // bytes it holds of the reader's budget
+}
+
+// spliceInput is an open input file. It is closed once its row groups are in memory.
+type spliceInput struct {
+	data   iceberg.DataFile
+	file   *splice.File
+	source iceio.File // nil once it is closed
+}
+
+// spliceReader prefetches the files of a group in order, within a memory budget.
+type spliceReader struct {
+	storage     iceio.IO
+	ranges      rangeStorage    // nil if unsupported
+	copyOptions *splice.Options // output options; nil disables server-side copies
+	resolver    *schema.Resolver
+	budget      int64
+	memory      *semaphore.Weighted
+	check       func(splice.RowGroup, iceberg.DataFile) error
+	isTooCoarse func(splice.RowGroup) bool
+	deleted     map[string]*deletefile.Bitmap
+
+	copyTarget   string               // a sample output path for CanCopy
+	needsIndexes func() (bool, error) // caches hasIndexedInputs
+	outputSchema func(first *schema.Schema) (*schema.Schema, error)
+	columns      *schema.Schema // the result of outputSchema for the first file
+
+	mu        sync.Mutex
+	notCopied map[string]int // large files, by reason
+}
+
+// rangeStorage is storage that supports tail reads and server-side copies of byte ranges.
+type rangeStorage interface {
+	// OpenTail opens a file of a known size. It returns its version for CopyRange.
+	OpenTail(path string, size int64) (iceio.File, string, error)
+	// CanCopy returns nil if a server-side copy between the paths is possible.
+	CanCopy(from, to string) error
+}
+
+func newSpliceReader(storage iceio.IO, fields *schema.Resolver, budget int64) *spliceReader {
+	return &spliceReader{storage: storage, resolver: fields, budget: budget, memory: semaphore.NewWeighted(budget)}
+}
+
+// fetchResult holds the row groups of a fetched file, or an error.
+type fetchResult struct {
+	rowGroups []inputRowGroup
+	err       error
+}
+
+// pendingFetch is a file that is being fetched.
+type pendingFetch struct {
+	result   chan fetchResult
+	consumed chan struct{} // closed once its row groups are consumed
+}
+
+// run sends the row groups of files to out, in order. The receiver must release each row group's
+// cost from r.memory.
+func (r *spliceReader) run(ctx context.Context, files []planner.File, out chan<- inputRowGroup) error {
+	defer close(out)
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	queue := make(chan pendingFetch, prefetchFiles)
+	r.needsIndexes = sync.OnceValues(func() (bool, error) { return r.hasIndexedInputs(files) })
+	go r.fetchAll(ctx, files, queue)
+
+	var firstErr error
+	for next := range queue {
+		got := <-next.result
+		firstErr = cmp.Or(firstErr, got.err)
+		if firstErr == nil {
+			got.rowGroups, firstErr = r.send(ctx, got.rowGroups, out)
+		}
+		if firstErr != nil {
+			cancel(firstErr)
+		}
+		closeAll(got)
+		close(next.consumed)
+	}
+
+	if firstErr == nil {
+		firstErr = context.Cause(ctx)
+	}
+	return firstErr
+}
+
+// fetchAll fetches several files at once and queues them in order.
+func (r *spliceReader) fetchAll(ctx context.Context, files []planner.File, queue chan<- pendingFetch) {
+	defer close(queue)
+	fetchers := semaphore.NewWeighted(fetchConcurrency)
+	var large chan struct{} // closed once the row groups of the last large file are consumed
+	for _, f := range files {
+		// Acquire memory in file order. Otherwise a later file could hold memory that an earlier
+		// file is waiting for, and deadlock.
+		cost := r.fetchCost(f)
+		if cost > 0 && large != nil {
+			// A large file acquires memory per row group, so wait until it has finished.
+			select {
+			case <-large:
+			case <-ctx.Done():
+				return
+			}
+			large = nil
+		}
+		if r.memory.Acquire(ctx, fetchCopies*cost) != nil || fetchers.Acquire(ctx, 1) != nil {
+			return
+		}
+
+		next := pendingFetch{make(chan fetchResult, 1), make(chan struct{})}
+		go func() {
+			defer fetchers.Release(1)
+			rowGroups, err := r.open(f, cost)
+			next.result <- fetchResult{rowGroups, err}
+		}()
+		select {
+		case queue <- next:
+		case <-ctx.Done():
+			closeAll(<-next.result)
+			return
+		}
+		if cost == 0 {
+			large = next.consumed
+		}
+	}
+}
+
+// send loads row groups and sends them to out. On error it returns the unsent row groups.
+func (r *spliceReader) send(ctx context.Context, rowGroups []inputRowGroup, out chan<- inputRowGroup) ([]inputRowGroup, error) {
+	for len(rowGroups) > 0 {
+		rg := rowGroups[0]
+		if err := r.matchSchema(&rg); err != nil {
+			return rowGroups, err
+		}
+		if !rg.IsCopy() {
+			if rg.input.source != nil {
+				rg.cost = min(rg.LoadBytes(), r.budget)
+				if err := r.memory.Acquire(ctx, rg.cost); err != nil {
+					return rowGroups, context.Cause(ctx)
+				}
+			}
+			loaded, err := rg.Load()
+			if err != nil {
+				return rowGroups, err
+			}
+			rg.RowGroup = loaded
+		}
+
+		if len(rowGroups) == 1 {
+			if err := rg.input.close(); err != nil {
+				return rowGroups, err
+			}
+		}
+		select {
+		case out <- rg:
+			rowGroups = rowGroups[1:]
+		case <-ctx.Done():
+			return rowGroups, context.Cause(ctx)
+		}
+	}
+	return nil, nil
+}
+
+// matchSchema derives the output schema from the first row group. It switches a row group with a
+// different schema from a server-side copy to splicing.
+func (r *spliceReader) matchSchema(rg *inputRowGroup) (err error) {
+	if r.columns == nil {
+		if r.columns, err = r.outputSchema(rg.File.Schema); err != nil {
+			return err
+		}
+	}
+	if !rg.IsCopy() || rg.MatchesSchema(r.columns) {
+		return nil
+	}
+	r.countNotCopied(schema.RuleIncompatible)
+	rg.RowGroup = rg.WithoutCopy()
+	return r.check(rg.RowGroup, rg.input.data)
+}
+
+func closeAll(f fetchResult) {
+	for _, rg := range f.rowGroups {
+		_ = rg.input.close() // reading has failed already
+	}
+}
+
+// fetchCost returns the size of a file that is fetched whole, or 0 if it is read by row group.
+func (r *spliceReader) fetchCost(f planner.File) int64 {
+	if size := f.Data.FileSizeBytes(); size <= maxWholeFetchBytes && (r.copyOptions == nil || r.copyOptions.CopyMode != splice.CopyAlways) {
+		return size
+	}
+	return 0
+}
+
+// open reads the footer, and all of a small file.
+func (r *spliceReader) open(f planner.File, cost int64) (rowGroups []inputRowGroup, err error) {
+	defer func() {
+		if err != nil {
+			err = fmt.Errorf("%s: %w", f.Data.FilePath(), err)
+		}
+	}()
+
+	in, version, err := r.openSource(f, cost)
+	if err != nil {
+		return nil, err
+	}
+	input := &spliceInput{data: f.Data, source: in}
+	defer func() {
+		if len(rowGroups) == 0 {
+			err = errors.Join(err, input.close())
+		}
+	}()
+
+	if input.file, err = r.openInput(input, f.Data.FileSizeBytes(), cost > 0); err != nil {
+		return nil, err
+	}
+	input.file.Path = f.Data.FilePath()
+	r.memory.Release((fetchCopies - 1) * cost)
+	if n := input.file.Footer.NumRows; n != f.Data.Count() {
+		return nil, &parquet.UnsupportedError{Rule: ruleRowCountMismatch, Detail: fmt.Sprintf("%s: %d, not %d", f.Data.FilePath(), n, f.Data.Count())}
+	}
+
+	deleted := r.deleted[f.Data.FilePath()]
+	all := input.file.RowGroups()
+	var nans map[int]int64
+	if f.Entry != nil {
+		nans = f.Entry.NaNs
+	}
+	copied := r.copyOptions != nil && cost == 0
+	if copied {
+		copied = r.allowCopy(f, len(all))
+	}
+
+	for _, rg := range all {
+		rg = rg.WithLineage(splice.Lineage{FirstRowID: f.FirstRowID, Sequence: f.SequenceNumber}).WithNaNs(nans)
+		if deleted != nil && deleted.Count > 0 {
+			rg = rg.WithoutRows(deleted.Contains)
+		}
+		if copied && r.isTooCoarse(rg) {
+			r.countNotCopied(ruleLargeRowGroups)
+		} else if copied && rg.Rows() > 0 {
+			if rg, err = r.prepareCopy(rg, version); err != nil {
+				reason := fallbackReason(err)
+				if reason == nil {
+					return nil, err
+				}
+				r.countNotCopied(reason.Rule)
+			}
+		}
+		if err := r.check(rg, f.Data); err != nil {
+			return nil, err
+		}
+		if rg.Rows() > 0 {
+			rowGroups = append(rowGroups, inputRowGroup{RowGroup: rg, input: input})
+		}
+	}
+
+	if len(rowGroups) > 0 {
+		rowGroups[0].cost = cost
+	} else {
+		r.memory.Release(cost)
+	}
+	return rowGroups, nil
+}
+
+// openSource opens a file. For a large file it fetches the tail first.
+func (r *spliceReader) openSource(f planner.File, cost int64) (in iceio.File, version string, err error) {
+	if cost == 0 && r.ranges != nil {
+		return r.ranges.OpenTail(f.Data.FilePath(), f.Data.FileSizeBytes())
+	}
+	in, err = r.storage.Open(f.Data.FilePath())
+	return in, "", err //nolint:wrapcheck // The caller adds the path.
+}
+
+// countNotCopied records why a server-side copy was not used.
+func (r *spliceReader) countNotCopied(reason parquet.Rule) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.notCopied == nil {
+		r.notCopied = make(map[string]int)
+	}
+	r.notCopied[string(reason)]++
+}
+
+// allowCopy reports whether a large file may be copied server-side. If not, it records the reason.
+func (r *spliceReader) allowCopy(f planner.File, rowGroups int) bool {
+	switch {
+	case r.ranges.CanCopy(f.Data.FilePath(), r.copyTarget) != nil:
+		r.countNotCopied(ruleCopyUnsupported)
+	case r.copyOptions.CopyMode != splice.CopyAlways && hasSmallRowGroups(f, rowGroups):
+		r.countNotCopied(ruleSmallRowGroups)
+	default:
+		return true
+	}
+	return false
+}
+
+// hasSmallRowGroups reports whether a file's n row groups average less than half the preferred
+// size. The last row group is not counted.
+func hasSmallRowGroups(f planner.File, n int) bool {
+	full := int64(max(1, n-1))
+	return 2*f.Data.Count() < targetRowGroupRows*full || 2*f.Data.FileSizeBytes() < targetRowGroupBytes*full
+}
+
+// openInput checks the file size and parses the footer. If whole is set, it reads the entire file
+// into memory and closes it.
+func (r *spliceReader) openInput(i *spliceInput, size int64, whole bool) (*splice.File, error) {
+	end, err := i.source.Seek(0, io.SeekEnd)
+	if err != nil {
+		return nil, fmt.Errorf("find end of file: %w", err)
+	}
+	if end != size {
+		return nil, &parquet.UnsupportedError{Rule: ruleFileSize, Detail: fmt.Sprintf("%d bytes, not %d", end, size)}
+	}
+	if _, err := i.source.Seek(0, io.SeekStart); err != nil {
+		return nil, fmt.Errorf("rewind file: %w", err)
+	}
+
+	if !whole {
+		return splice.OpenFile(i.source, size, r.resolver)
+	}
+	raw := make([]byte, size)
+	if _, err := io.ReadFull(i.source, raw); err != nil {
+		return nil, fmt.Errorf("read file: %w", err)
+	}
+	if err := i.close(); err != nil {
+		return nil, err
+	}
+	return splice.OpenBytes(raw, r.resolver)
+}
+
+func (i *spliceInput) close() error {
+	if i.source == nil {
+		return nil
+	}
+	in := i.source
+	i.source = nil
+	if err := in.Close(); err != nil {
+		return fmt.Errorf("close file: %w", err)
+	}
+	return nil
+}

@@ -1,0 +1,188 @@
+package engine
+
+import (
+	"encoding/binary"
+	"encoding/json"
+	"testing"
+
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"compactor/internal/parquet"
+	"compactor/internal/planner"
+	"compactor/internal/testing/rewritetest"
+	"compactor/internal/testing/testenv"
+)
+
+// editFooter returns a copy of a Parquet file with a modified footer and the same pages.
+func editFooter(t *testing.T, raw []byte, change func(*parquet.FileMetaData)) []byte {
+	t.Helper()
+	end := len(raw) - 8
+	start := end - int(binary.LittleEndian.Uint32(raw[end:]))
+	footer, err := parquet.ReadFooter(raw[start:end])
+	require.NoError(t, err)
+
+	change(footer)
+	out := footer.Append(append([]byte(nil), raw[:start]...))
+	return append(binary.LittleEndian.AppendUint32(out, uint32(len(out)-start)), "PAR1"...)
+}
+
+// withoutIDs returns a copy of a Parquet file without field IDs, as a non-Iceberg writer would
+// produce. It renames columns according to names.
+func withoutIDs(t *testing.T, raw []byte, names map[string]string) []byte {
+	t.Helper()
+	return editFooter(t, raw, func(footer *parquet.FileMetaData) {
+		footer.KeyValues = nil // The embedded Arrow schema also has the IDs.
+		for i := range footer.Schema {
+			e := &footer.Schema[i]
+			if e.FieldID = nil; names[e.Name] != "" {
+				e.Name = names[e.Name]
+			}
+		}
+		for _, g := range footer.RowGroups {
+			for _, c := range g.Columns {
+				for i, part := range c.Meta.Path {
+					if names[part] != "" {
+						c.Meta.Path[i] = names[part]
+					}
+				}
+			}
+		}
+	})
+}
+
+// setNameMapping sets the table's name mapping.
+func (e *fixture) setNameMapping(mapping iceberg.NameMapping) {
+	e.t.Helper()
+	encoded, err := json.Marshal(mapping)
+	require.NoError(e.t, err)
+	e.commit(func(tx *table.Transaction) {
+		require.NoError(e.t, tx.SetProperties(iceberg.Properties{table.DefaultNameMappingKey: string(encoded)}))
+	})
+}
+
+func TestSplice_NameMapping(t *testing.T) {
+	testenv.Integration(t)
+	for i, cell := range corpusCells() {
+		if i%5 != 1 { // A sample is enough, since name mapping does not depend on the page format.
+			continue
+		}
+		t.Run(cell.String(), func(t *testing.T) {
+			t.Parallel()
+			e := newFixture(t, rewritetest.CorpusSchema(), *iceberg.UnpartitionedSpec, nil)
+			sc := e.load().Schema()
+			e.setNameMapping(sc.NameMapping())
+			for n := range 3 {
+				rec, err := rewritetest.CorpusBatch(sc, cell.Nulls, 30+40*n, uint64(10*i+n))
+				require.NoError(t, err)
+				raw, err := rewritetest.WriteCell(cell, rec)
+				require.NoError(t, err)
+				if n != 1 { // Mix files with and without IDs.
+					raw = withoutIDs(t, raw, map[string]string{"list": "bag", "element": "item", "key_value": "map"})
+				}
+				e.addRawFile(raw, rec.NumRows())
+			}
+
+			res := e.compareEngines()
+			assert.EqualValues(t, 210, res.RowsOut)
+			assert.Zero(t, res.Engine.Pages.ChunksConverted, "no column needs conversion")
+		})
+	}
+}
+
+// schemaWithNames returns a schema with a struct column, using the given field names.
+func schemaWithNames(id, st, a string, extra ...iceberg.NestedField) *iceberg.Schema {
+	p := iceberg.PrimitiveTypes
+	return iceberg.NewSchema(0, append([]iceberg.NestedField{
+		{ID: 1, Name: id, Type: p.Int64},
+		{ID: 2, Name: st, Type: &iceberg.StructType{FieldList: []iceberg.NestedField{
+			{ID: 3, Name: a, Type: p.String}, {ID: 4, Name: "l", Type: &iceberg.ListType{ElementID: 5, Element: p.Int32}},
+		}}},
+	}, extra...)...)
+}
+
+func mappedField(id int, names []string, fields ...iceberg.MappedField) iceberg.MappedField {
+	return iceberg.MappedField{FieldID: &id, Names: names, Fields: fields}
+}
+
+// addWithoutIDs adds a file that has the given schema but no field IDs.
+func (e *fixture) addWithoutIDs(sc *iceberg.Schema, rows int) {
+	e.t.Helper()
+	rec, err := rewritetest.CorpusBatch(sc, "some", rows, uint64(rows))
+	require.NoError(e.t, err)
+	raw, err := rewritetest.WriteCell(rewritetest.Cell{Version: "v2", Encoding: "plain", Codec: "zstd"}, rec)
+	require.NoError(e.t, err)
+	e.addRawFile(withoutIDs(e.t, raw, nil), rec.NumRows())
+}
+
+func mappingWithAliases(extra ...iceberg.MappedField) iceberg.NameMapping {
+	return append(iceberg.NameMapping{
+		mappedField(1, []string{"id", "number"}),
+		mappedField(2, []string{"st", "group"}, mappedField(3, []string{"a", "text"}), mappedField(4, []string{"l"}, mappedField(5, []string{"element"}))),
+	}, extra...)
+}
+
+func TestSplice_NameMappingRenamedColumns(t *testing.T) {
+	extra := iceberg.NestedField{ID: 6, Name: "added", Type: iceberg.PrimitiveTypes.String}
+	dropped := iceberg.NestedField{ID: 7, Name: "gone", Type: iceberg.PrimitiveTypes.Int32}
+	current := schemaWithNames("number", "group", "text", extra)
+	e := newFixture(t, current, *iceberg.UnpartitionedSpec, nil)
+	require.True(t, current.Equals(e.load().Schema()), e.load().Schema())
+	e.setNameMapping(mappingWithAliases(mappedField(6, []string{"added"}), mappedField(7, []string{"gone"})))
+	e.addWithoutIDs(schemaWithNames("id", "st", "a"), 30)
+	e.addWithoutIDs(schemaWithNames("number", "group", "text"), 40)
+	e.addWithoutIDs(schemaWithNames("id", "group", "a", extra), 50)
+	e.addWithoutIDs(schemaWithNames("number", "st", "text", dropped, extra), 60)
+	before := e.rows()
+	assert.Len(t, before, 180)
+
+	res := e.compareEngines()
+	assert.EqualValues(t, 180, res.RowsOut)
+	values, nulls := res.Outputs[0].ValueCounts(), res.Outputs[0].NullValueCounts()
+	for _, id := range []int{1, 3, 6} {
+		assert.EqualValues(t, 180, values[id], id)
+		assert.Less(t, nulls[id], int64(160), id)
+	}
+	assert.GreaterOrEqual(t, nulls[6], int64(70), "two files lack the column")
+
+	e.compact(planner.Options{MinInputFiles: 2}, Options{Engine: EngineSplice, Verify: true})
+	assert.Equal(t, before, e.rows())
+
+	e.commit(func(tx *table.Transaction) {
+		require.NoError(t, tx.SetProperties(iceberg.Properties{table.DefaultNameMappingKey: "[]"}))
+	})
+	assert.Equal(t, before, e.rows(), "the output has field IDs")
+}
+
+func TestSplice_InvalidNameMapping(t *testing.T) {
+	extra := iceberg.NestedField{ID: 6, Name: "added", Type: iceberg.PrimitiveTypes.String}
+	for name, mapping := range map[string]iceberg.NameMapping{
+		"unmapped column":         mappingWithAliases(),
+		"two columns with one ID": mappingWithAliases(mappedField(1, []string{"added"})),
+		"column without an ID":    mappingWithAliases(iceberg.MappedField{Names: []string{"added"}}),
+		"unmapped list element": {
+			mappedField(1, []string{"id"}), mappedField(2, []string{"st"}, mappedField(3, []string{"a"}), mappedField(4, []string{"l"})), mappedField(6, []string{"added"}),
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			e := newFixture(t, schemaWithNames("id", "st", "a", extra), *iceberg.UnpartitionedSpec, nil)
+			e.setNameMapping(mapping)
+			for n := range 3 {
+				e.addWithoutIDs(schemaWithNames("id", "st", "a", extra), 10+n)
+			}
+			disk := e.filesOnDisk()
+			plan := e.plan(planner.Options{MinInputFiles: 2})
+			require.Len(t, plan.Groups, 1, plan.Reason)
+
+			results, err := New(Options{Engine: EngineSplice}).Rewrite(t.Context(), e.load(), plan.Groups)
+			require.NoError(t, err)
+			require.Error(t, results[0].Err)
+			require.NotErrorIs(t, results[0].Err, ErrIntegrity)
+			assert.Equal(t, EngineGeneral, results[0].Engine.Name)
+			t.Log(results[0].Err)
+			assert.Equal(t, disk, e.filesOnDisk())
+		})
+	}
+}

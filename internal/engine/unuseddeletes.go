@@ -1,0 +1,169 @@
+package engine
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+	"sync"
+
+	"github.com/apache/iceberg-go"
+	iceio "github.com/apache/iceberg-go/io"
+
+	"compactor/internal/iceberg/manifest"
+	"compactor/internal/parallel"
+	"compactor/internal/planner"
+)
+
+// unusedDeleteFinder finds the delete files that a rewrite makes obsolete.
+type unusedDeleteFinder struct {
+	plan           *planner.Plan
+	rewritten      map[string]bool // data files that were rewritten
+	outputSequence int64           // data sequence number of the outputs
+	storage        iceio.IO
+}
+
+// find returns the deletes that applied only to rewritten files, or to no file at all. No existing
+// position delete references an output, so the outputs need only the equality deletes above their
+// data sequence number.
+//
+// A partition-scoped position delete file formally applies to the whole partition. find reads it and
+// keeps it if it references any remaining data file, because removing it would restore rows.
+func (d unusedDeleteFinder) find(ctx context.Context) ([]iceberg.DataFile, error) {
+	touched, needed := make(map[*planner.Entry]bool), make(map[*planner.Entry]bool)
+	snapshot := d.plan.Snapshot
+	var replaced, remaining planner.EqualitySet
+	for _, data := range snapshot.Data {
+		applied, err := snapshot.Deletes.ForFile(data)
+		if err != nil {
+			return nil, err
+		}
+		if d.rewritten[data.Path()] {
+			replaced.Add(applied)
+		} else {
+			remaining.Add(applied)
+		}
+		for _, e := range applied.PositionBased() {
+			if d.rewritten[data.Path()] {
+				touched[e] = true
+			} else if !e.PartitionWide(snapshot.ByPath) {
+				needed[e] = true
+			}
+		}
+	}
+
+	for _, e := range replaced.All() {
+		touched[e], needed[e] = true, e.Sequence > d.outputSequence
+	}
+	for _, e := range remaining.All() {
+		needed[e] = true
+	}
+
+	var obsolete []*planner.Entry
+	for _, e := range snapshot.Deletes.All {
+		if !touched[e] || needed[e] {
+			continue
+		}
+		referenced, err := d.plan.ReferencedFiles(ctx, d.storage, e)
+		if err != nil {
+			return nil, err
+		}
+		if !slices.ContainsFunc(referenced, func(path string) bool { return snapshot.ByPath[path] != nil && !d.rewritten[path] }) {
+			obsolete = append(obsolete, e)
+		}
+	}
+
+	unused := snapshot.RemovableDeletes(obsolete)
+	return unused, d.check(ctx, unused)
+}
+
+// check cross-checks find: no delete in unused may apply to a remaining data file.
+func (d unusedDeleteFinder) check(ctx context.Context, unused []iceberg.DataFile) error {
+	removed := newFileSet(unused)
+	snapshot := d.plan.Snapshot
+	var remaining planner.EqualitySet
+	for _, data := range snapshot.Data {
+		if d.rewritten[data.Path()] {
+			continue
+		}
+		applied, err := snapshot.Deletes.ForFile(data)
+		if err != nil {
+			return err
+		}
+		remaining.Add(applied)
+		for _, e := range applied.PositionBased() {
+			if !removed[e.File] {
+				continue
+			}
+			referenced, err := d.plan.ReferencedFiles(ctx, d.storage, e)
+			if err != nil {
+				return err
+			}
+			if _, needs := slices.BinarySearch(referenced, data.Path()); needs || !e.PartitionWide(snapshot.ByPath) {
+				return fmt.Errorf("%w: delete file %s would be removed, but data file %s needs it", ErrIntegrity, e.Path(), data.Path())
+			}
+		}
+	}
+
+	for _, e := range remaining.All() {
+		if removed[e.File] {
+			return fmt.Errorf("%w: equality deletes %s would be removed, but still apply to live data files", ErrIntegrity, e.Path())
+		}
+	}
+	return d.checkUnknownPaths(ctx, removed)
+}
+
+func newFileSet(files []iceberg.DataFile) map[iceberg.DataFile]bool {
+	set := make(map[iceberg.DataFile]bool, len(files))
+	for _, df := range files {
+		set[df] = true
+	}
+	return set
+}
+
+// checkUnknownPaths examines paths in the removed deletes that match no live data file. If a live
+// file has a nearly identical path and does not exist, its manifest entry is probably corrupt and the
+// deletes are still needed.
+func (d unusedDeleteFinder) checkUnknownPaths(ctx context.Context, removed map[iceberg.DataFile]bool) error {
+	var live, unknown []string
+	for _, data := range d.plan.Snapshot.Data {
+		if !d.rewritten[data.Path()] {
+			live = append(live, data.Path())
+		}
+	}
+
+	var mu sync.Mutex
+	err := parallel.ForEach(ctx, deleteReaders, d.plan.Snapshot.Deletes.All, func(ctx context.Context, _ int, e *planner.Entry) error {
+		if !removed[e.File] || e.File.ContentType() != iceberg.EntryContentPosDeletes {
+			return nil
+		}
+		referenced, err := d.plan.ReferencedFiles(ctx, d.storage, e)
+		if err != nil && !errors.Is(err, fs.ErrNotExist) { // A missing file deletes nothing.
+			return err
+		}
+		if ref := e.File.ReferencedDataFile(); ref != nil {
+			referenced = []string{*ref}
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		for _, path := range referenced {
+			if d.plan.Snapshot.ByPath[path] == nil {
+				unknown = append(unknown, path)
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+
+	check := func(live []string) error { return manifest.CheckCorruptPaths(ctx, d.storage, live, unknown) }
+	if err = check(live); err == nil && len(unknown) > 0 {
+		err = d.plan.VisitOtherSlices(ctx, check)
+	}
+	if errors.Is(err, manifest.ErrCorruptPath) {
+		return fmt.Errorf("%w: delete files that are still needed would be removed: %w", ErrIntegrity, err)
+	}
+	return err
+}

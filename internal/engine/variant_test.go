@@ -1,0 +1,77 @@
+package engine
+
+import (
+	"encoding/binary"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"github.com/apache/arrow-go/v18/arrow/array"
+	"github.com/apache/arrow-go/v18/arrow/extensions"
+	"github.com/apache/arrow-go/v18/parquet/variant"
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"compactor/internal/parquet"
+	"compactor/internal/planner"
+)
+
+// stripVariantAnnotation copies a Parquet file, turning its column "var" into a plain group.
+func stripVariantAnnotation(t *testing.T, path string) string {
+	t.Helper()
+	raw, err := os.ReadFile(path)
+	require.NoError(t, err)
+	end := len(raw) - 8
+	start := end - int(binary.LittleEndian.Uint32(raw[end:]))
+	footer, err := parquet.ReadFooter(raw[start:end])
+	require.NoError(t, err)
+
+	group := &footer.Schema[slices.IndexFunc(footer.Schema, func(e parquet.SchemaElement) bool { return e.Name == "var" })]
+	require.NotZero(t, group.Logical)
+	group.Logical = parquet.LogicalType{}
+
+	encoded := footer.Append(nil)
+	encoded = binary.LittleEndian.AppendUint32(encoded, uint32(len(encoded)))
+	stripped := filepath.Join(t.TempDir(), "unannotated.parquet")
+	require.NoError(t, os.WriteFile(stripped, slices.Concat(raw[:start], encoded, []byte("PAR1")), 0o600))
+	return stripped
+}
+
+func TestRewrite_VariantsWithoutAnnotation(t *testing.T) {
+	dir, cases, _ := shreddedCases(t)
+	for _, name := range cases[:4] {
+		t.Run(name, func(t *testing.T) {
+			path := filepath.Join(dir, name+".parquet")
+			annotated := newFixture(t, idVariantSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": "3"})
+			annotated.addInPlace(path)
+			e := newFixture(t, idVariantSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": "3"})
+			e.addInPlace(stripVariantAnnotation(t, path))
+
+			e.compact(planner.Options{RewriteAll: true}, Options{})
+
+			assert.Equal(t, annotated.readVariants(), e.readVariants())
+		})
+	}
+}
+
+// iceberg-go shreds variants after the last point at which their empty strings and NaNs could be seen.
+func TestBounds_OmittedForShreddedVariants(t *testing.T) {
+	e := newFixture(t, idVariantSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": "3", table.ParquetShredVariantsKey: "true"})
+	b := e.newRecordBuilder()
+	defer b.Release()
+	value, err := variant.ParseJSON(`{"s":"m"}`, false)
+	require.NoError(t, err)
+	b.Field(0).(*array.Int32Builder).Append(1)
+	b.Field(1).(*extensions.VariantBuilder).Append(value)
+	e.appendBatch(b.NewRecordBatch())
+
+	df := rewriteWith(t, e.load(), e.plan(planner.Options{RewriteAll: true}), Options{Verify: true})[0].Outputs[0]
+
+	const shreddedString = 4 // after id, metadata, value and the value of s
+	assert.Equal(t, [][2][]byte{{nil, nil}}, footerBounds(t, df, shreddedString))
+	assert.Contains(t, df.LowerBoundValues(), 1)
+	assert.NotContains(t, df.LowerBoundValues(), 2)
+}

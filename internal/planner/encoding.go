@@ -1,0 +1,312 @@
+package planner
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"reflect"
+
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/iceberg/manifest"
+)
+
+// groupRecord starts an encoded group. An entryRecord for each delete file follows, and then a
+// fileRecord for each data file. Records refer to a delete file by its index.
+type groupRecord struct {
+	ID             string
+	Partition      []byte // JSON would alter a string that is not UTF-8
+	Deletes, Files int
+	KeepsSpec      bool `json:",omitempty"`
+	// Equality holds the lists of which each file's equality deletes are a suffix. Repeating them for
+	// every file would take quadratic space, and EqualitySet relies on the sharing.
+	Equality [][]int `json:",omitempty"`
+}
+
+// entryRecord holds the fields of an Entry that a rewrite uses.
+type entryRecord struct {
+	Content              iceberg.ManifestEntryContent
+	Path                 string
+	Format               iceberg.FileFormat
+	Spec                 int
+	Rows, Size, Sequence int64
+
+	Partition      map[int]valueRecord `json:",omitempty"`
+	SplitOffsets   []int64             `json:",omitempty"`
+	EqualityIDs    []int               `json:",omitempty"`
+	SortOrder      *int                `json:",omitempty"`
+	FirstRowID     *int64              `json:",omitempty"`
+	Referenced     *string             `json:",omitempty"`
+	Offset, Length *int64              `json:",omitempty"`
+	NaNs           map[int]int64       `json:",omitzero"`
+	ExtraMetrics   bool                `json:",omitempty"`
+}
+
+// fileRecord is an encoded File.
+type fileRecord struct {
+	Entry     entryRecord
+	LiveBytes int64
+
+	PositionBased                          []int `json:",omitempty"`
+	EqualityList, EqualityCount            int   `json:",omitempty"`
+	Small, Large, TooManyDeletes, Overlaps bool  `json:",omitempty"`
+}
+
+// Encode calls emit with a series of records, from which DecodeGroup restores the group without
+// reading manifests. The records are meant for encoding/json, and only for the same version of this
+// package. Planning a snapshot again gives the same records.
+func (g Group) Encode(emit func(record any) error) error {
+	deletes := numberDeletes(g.Files)
+	header := groupRecord{
+		ID: g.ID, Partition: []byte(g.Partition), Deletes: len(deletes.entries), Files: len(g.Files), KeepsSpec: g.keepsSpec, Equality: deletes.lists,
+	}
+	if err := emit(header); err != nil {
+		return err
+	}
+
+	for _, e := range deletes.entries {
+		entry, err := encodeEntry(e)
+		if err != nil {
+			return err
+		}
+		if err := emit(entry); err != nil {
+			return err
+		}
+	}
+
+	for _, f := range g.Files {
+		entry, err := encodeEntry(f.Entry)
+		if err != nil {
+			return err
+		}
+		record := fileRecord{
+			Entry: entry, LiveBytes: f.liveBytes, PositionBased: deletes.indexes(f.Applied.PositionBased()),
+			Small: f.small, Large: f.large, TooManyDeletes: f.tooManyDeletes, Overlaps: f.overlaps,
+		}
+		if n := len(f.Applied.Equality); n > 0 {
+			record.EqualityList, record.EqualityCount = deletes.listIndex[&f.Applied.Equality[n-1]], n
+		}
+		if err := emit(record); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// numberedDeletes numbers a group's delete files and lists of equality deletes in order of first use.
+type numberedDeletes struct {
+	entries   []*Entry
+	index     map[*Entry]int
+	lists     [][]int
+	listIndex map[**Entry]int // keyed like EqualitySet
+}
+
+func numberDeletes(files []File) *numberedDeletes {
+	d := &numberedDeletes{index: make(map[*Entry]int), listIndex: make(map[**Entry]int)}
+	var equality EqualitySet
+	for _, f := range files {
+		equality.Add(f.Applied)
+	}
+
+	for _, f := range files {
+		d.indexes(f.Applied.PositionBased())
+		if len(f.Applied.Equality) == 0 {
+			continue
+		}
+		end := &f.Applied.Equality[len(f.Applied.Equality)-1]
+		if _, known := d.listIndex[end]; !known {
+			d.listIndex[end] = len(d.lists)
+			d.lists = append(d.lists, d.indexes(equality.longest[end]))
+		}
+	}
+	return d
+}
+
+// indexes returns the index of each entry, and assigns one if it has none yet.
+func (d *numberedDeletes) indexes(entries []*Entry) []int {
+	out := make([]int, len(entries))
+	for i, e := range entries {
+		if _, known := d.index[e]; !known {
+			d.index[e] = len(d.entries)
+			d.entries = append(d.entries, e)
+		}
+		out[i] = d.index[e]
+	}
+	return out
+}
+
+func encodeEntry(e *Entry) (entryRecord, error) {
+	df := e.File
+	partition, err := encodePartition(df.Partition())
+	if err != nil {
+		return entryRecord{}, fmt.Errorf("encode entry of %s: %w", e.Path(), err)
+	}
+	return entryRecord{
+		Content: df.ContentType(), Path: e.Path(), Format: df.FileFormat(), Spec: e.Spec(),
+		Rows: df.Count(), Size: df.FileSizeBytes(), Sequence: e.Sequence, Partition: partition,
+		SplitOffsets: df.SplitOffsets(), EqualityIDs: df.EqualityFieldIDs(), SortOrder: df.SortOrderID(), FirstRowID: df.FirstRowID(),
+		Referenced: df.ReferencedDataFile(), Offset: df.ContentOffset(), Length: df.ContentSizeInBytes(),
+		NaNs: e.NaNs, ExtraMetrics: e.extraMetrics,
+	}, nil
+}
+
+// DecodeGroup restores a group from the records of Group.Encode. next must decode the following record
+// into its argument. tbl and o must be those of the group's plan.
+//
+// The group can be rewritten, but it belongs to no Plan. DecodeGroup reads nothing from storage, so it
+// cannot tell whether the records agree with the table.
+func DecodeGroup(tbl *table.Table, o Options, next func(record any) error) (Group, error) {
+	o, err := o.withDefaults(tbl)
+	if err != nil {
+		return Group{}, err
+	}
+	sorting, reason := resolveSorting(tbl, o)
+	if reason != "" {
+		return Group{}, errors.New(reason)
+	}
+
+	var header groupRecord
+	if err := next(&header); err != nil {
+		return Group{}, err
+	}
+	if header.Files < 1 {
+		return Group{}, errors.New("the group has no files")
+	}
+
+	d := groupDecoder{tbl: tbl, next: next}
+	if err := d.readDeletes(header); err != nil {
+		return Group{}, err
+	}
+	var files []File // The count is not trusted with an allocation.
+	for len(files) < header.Files {
+		f, err := d.readFile()
+		if err != nil {
+			return Group{}, fmt.Errorf("data file %d of %d: %w", len(files)+1, header.Files, err)
+		}
+		files = append(files, f)
+	}
+
+	first, spec := files[0].Entry, tbl.Spec()
+	g := Group{ID: header.ID, SpecID: first.Spec(), Lineage: files[0].FirstRowID != nil, Sorting: sorting, keepsSpec: header.KeepsSpec, options: &o}
+	g.oldSpec = first.Spec() != spec.ID() && !g.keepsSpec
+	if !g.oldSpec {
+		g.key, g.Partition = first.key, string(header.Partition)
+	}
+	g, _ = g.WithFiles(files)
+	return g, nil
+}
+
+// groupDecoder reads the records that follow a groupRecord.
+type groupDecoder struct {
+	tbl      *table.Table
+	next     func(record any) error
+	deletes  []*Entry
+	equality [][]*Entry
+
+	// Consecutive entries share equal maps, which would otherwise be most of their memory.
+	previous  entryRecord
+	partition map[int]any
+}
+
+func (d *groupDecoder) readDeletes(header groupRecord) error {
+	for i := range header.Deletes {
+		var record entryRecord
+		if err := d.next(&record); err != nil {
+			return fmt.Errorf("delete file %d of %d: %w", i+1, header.Deletes, err)
+		}
+		e, err := d.entry(record)
+		if err != nil {
+			return fmt.Errorf("delete file %d of %d: %w", i+1, header.Deletes, err)
+		}
+		d.deletes = append(d.deletes, e)
+	}
+
+	for _, indexes := range header.Equality {
+		list, err := d.deletesAt(indexes)
+		if err != nil {
+			return err
+		}
+		d.equality = append(d.equality, list)
+	}
+	return nil
+}
+
+func (d *groupDecoder) deletesAt(indexes []int) (out []*Entry, err error) {
+	for _, i := range indexes {
+		if i < 0 || i >= len(d.deletes) {
+			return nil, fmt.Errorf("there is no delete file with index %d", i)
+		}
+		out = append(out, d.deletes[i])
+	}
+	return out, nil
+}
+
+func (d *groupDecoder) readFile() (File, error) {
+	var r fileRecord
+	if err := d.next(&r); err != nil {
+		return File{}, err
+	}
+	e, err := d.entry(r.Entry)
+	if err != nil {
+		return File{}, err
+	}
+	positions, err := d.deletesAt(r.PositionBased)
+	if err != nil {
+		return File{}, err
+	}
+
+	applied := Applied{Positional: positions}
+	if len(positions) == 1 && table.IsDeletionVector(positions[0].File) {
+		applied = Applied{Vector: positions[0]}
+	}
+	if i, n := r.EqualityList, r.EqualityCount; n > 0 {
+		if i < 0 || i >= len(d.equality) || n > len(d.equality[i]) {
+			return File{}, fmt.Errorf("there are no %d equality deletes in list %d", n, i)
+		}
+		applied.Equality = d.equality[i][len(d.equality[i])-n:]
+	}
+
+	return File{
+		Data: e.File, SequenceNumber: e.Sequence, FirstRowID: e.File.FirstRowID(), Entry: e, Applied: applied,
+		liveBytes: r.LiveBytes, small: r.Small, large: r.Large, tooManyDeletes: r.TooManyDeletes, overlaps: r.Overlaps,
+	}, nil
+}
+
+func (d *groupDecoder) entry(r entryRecord) (e *Entry, err error) {
+	spec := d.tbl.Metadata().PartitionSpecByID(r.Spec)
+	if spec == nil {
+		return nil, fmt.Errorf("partition spec %d is not in the table metadata", r.Spec)
+	}
+
+	if d.partition == nil || !reflect.DeepEqual(r.Partition, d.previous.Partition) {
+		if d.partition, err = decodePartition(r.Partition); err != nil {
+			return nil, err
+		}
+	}
+	if len(r.NaNs) > 0 && maps.Equal(r.NaNs, d.previous.NaNs) {
+		r.NaNs = d.previous.NaNs
+	}
+	d.previous = r
+
+	b, err := iceberg.NewDataFileBuilder(*spec, r.Content, r.Path, r.Format, nil, nil, nil, r.Rows, r.Size)
+	if err != nil {
+		return nil, fmt.Errorf("decode entry of %s: %w", r.Path, err)
+	}
+	b.SplitOffsets(r.SplitOffsets).EqualityFieldIDs(r.EqualityIDs)
+	setOptional(b.SortOrderID, r.SortOrder)
+	setOptional(b.FirstRowID, r.FirstRowID)
+	setOptional(b.ReferencedDataFile, r.Referenced)
+	setOptional(b.ContentOffset, r.Offset)
+	setOptional(b.ContentSizeInBytes, r.Length)
+
+	e = NewEntry(d.tbl, manifest.WithoutStatistics(b.Build(), d.partition), r.Sequence)
+	e.NaNs, e.extraMetrics = r.NaNs, r.ExtraMetrics
+	return e, nil
+}
+
+func setOptional[T any](set func(T) *iceberg.DataFileBuilder, value *T) {
+	if value != nil {
+		set(*value)
+	}
+}

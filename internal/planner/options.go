@@ -1,0 +1,192 @@
+package planner
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/parquet/rowsort"
+)
+
+// Values of Options.Strategy.
+const (
+	// StrategyAuto sorts if the table has a sort order, and bin-packs otherwise.
+	StrategyAuto = "auto"
+	// StrategyBinpack keeps rows in the order of the input files.
+	StrategyBinpack = "binpack"
+	// StrategySort sorts, and skips a table that has no sort order.
+	StrategySort = "sort"
+	// StrategyZOrder and StrategyHilbert cluster by the columns of ClusterBy.
+	StrategyZOrder  = rowsort.ZOrder
+	StrategyHilbert = rowsort.Hilbert
+)
+
+// Values of Options.JobOrder.
+const (
+	// OrderSmallFiles starts with the groups that have the most small files.
+	OrderSmallFiles = "small-files"
+	OrderBytesAsc   = "bytes-asc"
+	OrderBytesDesc  = "bytes-desc"
+	OrderFilesAsc   = "files-asc"
+	OrderFilesDesc  = "files-desc"
+)
+
+// Defaults of Options.
+const (
+	defaultMinInputFiles        = 5
+	defaultDeleteRatioThreshold = 0.3
+	defaultMaxGroupBytes        = 100 << 30
+	minFileSizePercent          = 75
+	maxFileSizePercent          = 180
+)
+
+// Options selects the files to rewrite. A zero field uses its default.
+type Options struct {
+	// TargetFileSize is the desired output size in bytes. The default is the table's
+	// write.target-file-size-bytes, or 512 MiB.
+	TargetFileSize int64
+	// MinFileSize is the size in bytes below which a file is a candidate. Default: 75% of the target.
+	MinFileSize int64
+	// MaxFileSize is the size in bytes above which a file is a candidate. Default: 180% of the target.
+	MaxFileSize int64
+	// MinInputFiles is the number of candidates that justifies a group of any size. Default: 5.
+	MinInputFiles int
+	// DeleteFileThreshold makes a file with at least this many delete files a candidate. 0 allows one
+	// delete file per 4 MiB of the data that they apply to, at least 20 and at most 1000.
+	DeleteFileThreshold int
+	// DeleteRatioThreshold makes a file a candidate when file-scoped deletes and deletion vectors
+	// cover at least this ratio of its rows, or when equality delete records reach this ratio of all
+	// the rows that they apply to. The default is 0.3. A value above 1 disables the rule.
+	DeleteRatioThreshold float64
+	// ConvertDeletes declares that the caller converts equality deletes; see [Plan.Conversion]. They then
+	// make a file a candidate only through DeleteFileThreshold.
+	ConvertDeletes bool `json:",omitempty"`
+	// MaxGroupBytes limits a group's input size. A larger file gets its own group. Default: 100 GiB.
+	MaxGroupBytes int64
+	// MaxOverlap makes files candidates where more than this many overlap in the sort or clustering
+	// order; see Depth. At least two files per sort column are allowed. 0 disables the rule.
+	MaxOverlap int
+	// MaxOverlapBytes, if larger than MaxGroupBytes, replaces it for groups of overlapping files.
+	// The outputs of small groups would overlap again.
+	MaxOverlapBytes int64
+	// MaxSortBytes, if larger than those limits, replaces them for sorted and clustered groups, as far
+	// as Memory allows.
+	MaxSortBytes int64
+	// RewriteAll selects every data file. Repeated runs with it never converge to a no-op.
+	RewriteAll bool
+	// Where restricts the plan to files that may match a condition; see [Where] for the syntax.
+	Where string
+	// Now is the reference time for Where and MinPartitionIdle. The default is the current time.
+	Now time.Time
+	// MinPartitionIdle skips partitions written to within this duration, unless they have at least
+	// ActivePartitionThreshold small files. Snapshot timestamps decide, and compactions do not count
+	// as writes. 0 disables either rule.
+	MinPartitionIdle         time.Duration
+	ActivePartitionThreshold int
+	// StreamMaxAge is how long after an upsert with a previous partition spec the files of that spec stay
+	// in it. The default is DefaultStreamMaxAge. A negative value always rewrites into the current spec.
+	StreamMaxAge time.Duration `json:",omitempty"`
+	// MaxFiles bounds the data files that are read, over all groups. 0 sets no limit.
+	MaxFiles int
+	// JobOrder is the execution order of groups. The default is OrderSmallFiles.
+	JobOrder string
+	// Strategy determines the order of the output rows. The default is StrategyAuto.
+	Strategy string
+	// SortBy overrides the table's sort order, for example "day, id DESC NULLS LAST". It cannot be
+	// combined with StrategyBinpack.
+	SortBy string
+	// ClusterBy is a comma-separated list of clustering columns. With it, StrategyAuto means
+	// StrategyHilbert.
+	ClusterBy string
+	// Memory is the limit in bytes for one group, or 0 for no limit. Groups that need more are skipped.
+	Memory int64
+	// Reserved is the part of Memory that the caller needs, for example for upload buffers. Give the
+	// Rewriter the remainder.
+	Reserved int64
+	// BatchFiles is the number of data and delete files that Batches plans at once. The default is one
+	// per 8 KiB of Memory.
+	BatchFiles int
+	// CountAllFiles makes Batches also read the manifests that Where rules out, to complete Plan.Live.
+	CountAllFiles bool
+}
+
+// withDefaults fills the zero values from the table and checks the rest.
+func (o Options) withDefaults(tbl *table.Table) (Options, error) {
+	if o.TargetFileSize == 0 {
+		o.TargetFileSize = int64(tbl.Properties().GetInt(
+			table.WriteTargetFileSizeBytesKey, table.WriteTargetFileSizeBytesDefault))
+		if o.TargetFileSize < 1 { // unwritableReason reports the invalid property.
+			o.TargetFileSize = table.WriteTargetFileSizeBytesDefault
+		}
+	}
+	if o.Now.IsZero() {
+		o.Now = time.Now()
+	}
+	o.MinFileSize = cmp.Or(o.MinFileSize, o.TargetFileSize*minFileSizePercent/100)
+	o.MaxFileSize = cmp.Or(o.MaxFileSize, o.TargetFileSize*maxFileSizePercent/100)
+	o.MinInputFiles = cmp.Or(o.MinInputFiles, defaultMinInputFiles)
+	o.DeleteRatioThreshold = cmp.Or(o.DeleteRatioThreshold, defaultDeleteRatioThreshold)
+	o.MaxGroupBytes = cmp.Or(o.MaxGroupBytes, defaultMaxGroupBytes)
+	o.StreamMaxAge = cmp.Or(o.StreamMaxAge, DefaultStreamMaxAge)
+	return o, o.validate()
+}
+
+func (o Options) validate() error {
+	switch {
+	case o.TargetFileSize < 1:
+		return fmt.Errorf("target file size %d: must be at least 1 byte", o.TargetFileSize)
+	case o.MinFileSize < 0 || o.MinFileSize > o.TargetFileSize:
+		return fmt.Errorf("minimum file size %d: must be between 0 and the target %d", o.MinFileSize, o.TargetFileSize)
+	case o.MaxFileSize < o.TargetFileSize:
+		return fmt.Errorf("maximum file size %d: must not be below the target %d", o.MaxFileSize, o.TargetFileSize)
+	case o.MinInputFiles < 1:
+		return fmt.Errorf("minimum input files %d: must be at least 1", o.MinInputFiles)
+	case o.DeleteFileThreshold < 0:
+		return fmt.Errorf("delete file threshold %d: must not be negative", o.DeleteFileThreshold)
+	case o.MaxOverlap < 0 || o.MaxOverlapBytes < 0:
+		return fmt.Errorf("maximum overlap %d and maximum overlap bytes %d: must not be negative", o.MaxOverlap, o.MaxOverlapBytes)
+	case o.DeleteRatioThreshold < 0:
+		return fmt.Errorf("delete ratio threshold %g: must not be negative", o.DeleteRatioThreshold)
+	case !slices.Contains([]string{"", StrategyAuto, StrategyBinpack, StrategySort, StrategyZOrder, StrategyHilbert}, o.Strategy):
+		return fmt.Errorf("strategy %q: must be %s, %s, %s, %s or %s", o.Strategy, StrategyAuto, StrategyBinpack, StrategySort, StrategyZOrder, StrategyHilbert)
+	case o.ClusterBy != "" && (o.SortBy != "" || o.Strategy == StrategySort || o.Strategy == StrategyBinpack):
+		return fmt.Errorf("cluster by %q: cannot be combined with a sort order or with strategy %s", o.ClusterBy, StrategyBinpack)
+	case o.SortBy != "" && o.Strategy == StrategyBinpack:
+		return fmt.Errorf("sort by %q: cannot be combined with strategy %s", o.SortBy, StrategyBinpack)
+	case o.MinPartitionIdle < 0 || o.ActivePartitionThreshold < 0 || o.MaxFiles < 0:
+		return fmt.Errorf("minimum partition idle time %s, active partition threshold %d and maximum files to rewrite %d: must not be negative", o.MinPartitionIdle, o.ActivePartitionThreshold, o.MaxFiles)
+	case !slices.Contains([]string{"", OrderSmallFiles, OrderBytesAsc, OrderBytesDesc, OrderFilesAsc, OrderFilesDesc}, o.JobOrder):
+		return fmt.Errorf("rewrite job order %q: must be %s, %s, %s, %s or %s", o.JobOrder, OrderSmallFiles, OrderBytesAsc, OrderBytesDesc, OrderFilesAsc, OrderFilesDesc)
+	case o.MaxGroupBytes < 1 || o.Memory < 0 || o.Reserved < 0:
+		return fmt.Errorf("group bytes %d and memory %d: must be positive", o.MaxGroupBytes, o.Memory)
+	}
+	return nil
+}
+
+// overlapBytes caps the input of a group of overlapping files.
+func (o Options) overlapBytes() int64 { return max(o.MaxGroupBytes, o.MaxOverlapBytes, o.MaxSortBytes) }
+
+// Target is the desired output size and its acceptable range, in bytes.
+type Target struct{ Size, Min, Max int64 }
+
+// Target returns the desired size of the group's outputs.
+func (g Group) Target() Target {
+	return Target{Size: g.options.TargetFileSize, Min: g.options.MinFileSize, Max: g.options.MaxFileSize}
+}
+
+// OutputCount returns the number of files to write for live bytes, such that the average size is in range
+// and closest to the target. It depends only on the total, so replanning gives the same count. The
+// margins allow for estimation error, because a file just below the minimum is a candidate again.
+func (t Target) OutputCount(live int64) int {
+	if live <= 0 {
+		return 0
+	}
+	n := max(1, (live+t.Size/2)/t.Size)
+	if n > 1 && live/n < t.Min+t.Size/20 && live/(n-1) <= t.Max-t.Size/20 {
+		n--
+	}
+	return int(n)
+}

@@ -1,0 +1,298 @@
+package planner
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"testing"
+
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"compactor/internal/parquet/rowsort"
+)
+
+const mib = 1 << 20
+
+var idStringSchema = iceberg.NewSchema(0,
+	iceberg.NestedField{ID: 1, Name: "id", Type: iceberg.PrimitiveTypes.Int64},
+	iceberg.NestedField{ID: 2, Name: "s", Type: iceberg.PrimitiveTypes.String},
+)
+
+// newTestTable returns a table without storage, for planning over synthetic entries.
+func newTestTable(t *testing.T, spec iceberg.PartitionSpec, props iceberg.Properties) *table.Table {
+	t.Helper()
+	meta, err := table.NewMetadata(idStringSchema, &spec, table.UnsortedSortOrder, "file:///nowhere", props)
+	require.NoError(t, err)
+	return table.New(table.Identifier{"db", "t"}, meta, "", nil, nil)
+}
+
+func dataEntry(t *testing.T, tbl *table.Table, name string, size, seq int64) *Entry {
+	t.Helper()
+	spec := tbl.Spec()
+	values := map[int]any{}
+	for _, f := range spec.Fields() {
+		values[f.FieldID] = "x"
+	}
+
+	b, err := iceberg.NewDataFileBuilder(spec, iceberg.EntryContentData, name, iceberg.ParquetFile, values, nil, nil, 1000, size)
+	require.NoError(t, err)
+	return &Entry{File: b.Build(), Sequence: seq, key: PartitionKey(spec, values)}
+}
+
+func planEntries(t *testing.T, tbl *table.Table, entries []*Entry, o Options) *Plan {
+	t.Helper()
+	o, err := o.withDefaults(tbl)
+	require.NoError(t, err)
+	set, err := newSnapshot(tbl.Metadata(), [][]*Entry{entries})
+	require.NoError(t, err)
+
+	p := &Plan{options: o, Snapshot: set, Live: computeTotals(set, o)}
+	require.NoError(t, p.buildGroups(tbl))
+	return p
+}
+
+func dataEntries(t *testing.T, tbl *table.Table, sizes ...int64) []*Entry {
+	t.Helper()
+	var out []*Entry
+	for i, size := range sizes {
+		out = append(out, dataEntry(t, tbl, fmt.Sprintf("in-%03d", i), size, int64(i)))
+	}
+	return out
+}
+
+// simulateRewrite replaces the inputs of every group with equally sized outputs.
+func simulateRewrite(t *testing.T, tbl *table.Table, p *Plan, round int) []*Entry {
+	t.Helper()
+	replaced := make(map[string]bool)
+	var next []*Entry
+	for _, g := range p.Groups {
+		for _, f := range g.Files {
+			replaced[f.Data.FilePath()] = true
+		}
+		for i := range g.Outputs {
+			name := fmt.Sprintf("out-%d-%s-%d", round, g.ID, i)
+			next = append(next, dataEntry(t, tbl, name, g.Bytes/int64(g.Outputs), 1000))
+		}
+	}
+
+	for _, e := range p.Snapshot.Data {
+		if !replaced[e.Path()] {
+			next = append(next, e)
+		}
+	}
+	return next
+}
+
+func TestPlan_Converges(t *testing.T) {
+	tbl := newTestTable(t, *iceberg.UnpartitionedSpec, nil)
+	seed := rand.Uint64()
+	t.Logf("seed %d", seed)
+	random := rand.New(rand.NewPCG(seed, 1))
+
+	for range 500 {
+		var sizes []int64
+		for range 1 + random.IntN(60) {
+			sizes = append(sizes, 1+random.Int64N([]int64{10, 300, 1200, 3000}[random.IntN(4)]))
+		}
+
+		o := Options{TargetFileSize: 512}
+		first := planEntries(t, tbl, dataEntries(t, tbl, sizes...), o)
+		second := planEntries(t, tbl, simulateRewrite(t, tbl, first, 1), o)
+		assert.Empty(t, second.Groups, "sizes %v", sizes)
+
+		// With small groups or a narrow size range, outputs may be selected again, but planning
+		// must still converge.
+		o.MaxGroupBytes = 1024
+		o.MinFileSize, o.MaxFileSize = 384+random.Int64N(128), 513+random.Int64N(400)
+		entries := dataEntries(t, tbl, sizes...)
+		for round := 0; ; round++ {
+			p := planEntries(t, tbl, entries, o)
+			if len(p.Groups) == 0 {
+				assert.NotEmpty(t, p.Reason)
+				break
+			}
+			require.Less(t, round, 6, "no fixed point for %v", sizes)
+			entries = simulateRewrite(t, tbl, p, round)
+		}
+	}
+}
+
+func TestPlan_SizeRules(t *testing.T) {
+	tbl := newTestTable(t, *iceberg.UnpartitionedSpec, iceberg.Properties{"write.target-file-size-bytes": "1000"})
+	repeat := func(n int, size int64) []int64 {
+		var out []int64
+		for range n {
+			out = append(out, size)
+		}
+		return out
+	}
+	cases := []struct {
+		name    string
+		sizes   []int64
+		options Options
+		groups  int
+		outputs int
+	}{
+		{"files of the right size", repeat(30, 900), Options{}, 0, 0},
+		{"too few small files", repeat(4, 100), Options{}, 0, 0},
+		{"enough small files", repeat(5, 100), Options{}, 1, 1},
+		{"two files above one target", repeat(2, 700), Options{}, 1, 1},
+		{"a single small file", repeat(1, 100), Options{MinInputFiles: 1}, 0, 0},
+		{"one file above the maximum", repeat(1, 1900), Options{}, 1, 2},
+		{"twenty files of 0.4 target", repeat(20, 400), Options{}, 1, 8},
+		{"twenty files in capped groups", repeat(20, 400), Options{MaxGroupBytes: 2000}, 4, 8},
+		{"one and a half targets stay one file", repeat(5, 300), Options{}, 1, 1},
+		{"seven files with a cap of five", repeat(7, 400), Options{MaxGroupBytes: 2000}, 2, 2},
+		{"no split fits the size range", repeat(1, 1400), Options{MinFileSize: 900, MaxFileSize: 1100}, 0, 0},
+		{"rewrite all", repeat(2, 900), Options{RewriteAll: true}, 1, 2},
+	}
+
+	for _, c := range cases {
+		t.Run(c.name, func(t *testing.T) {
+			p := planEntries(t, tbl, dataEntries(t, tbl, c.sizes...), c.options)
+
+			outputs := 0
+			for _, g := range p.Groups {
+				outputs += g.Outputs
+				assert.NotEmpty(t, g.Reason)
+			}
+			assert.Len(t, p.Groups, c.groups)
+			assert.Equal(t, c.outputs, outputs)
+			assert.Equal(t, c.groups == 0, p.Reason != "", p.Reason)
+		})
+	}
+}
+
+// The partition with the most small files comes first, regardless of the order of the entries.
+func TestPlan_DeterministicOrder(t *testing.T) {
+	spec := iceberg.NewPartitionSpec(iceberg.PartitionField{SourceIDs: []int{2}, FieldID: 1000, Name: "s", Transform: iceberg.IdentityTransform{}})
+	tbl := newTestTable(t, spec, nil)
+	var entries []*Entry
+	for i := range 40 {
+		value := any([]string{"a", "b", "c"}[min(2, i/8)])
+		e := dataEntry(t, tbl, fmt.Sprintf("f-%02d", i), mib, int64(i))
+		b, err := iceberg.NewDataFileBuilder(spec, iceberg.EntryContentData, e.Path(), iceberg.ParquetFile,
+			map[int]any{1000: value}, nil, nil, 10, mib)
+		require.NoError(t, err)
+		entries = append(entries, &Entry{File: b.Build(), Sequence: e.Sequence, key: PartitionKey(spec, map[int]any{1000: value})})
+	}
+
+	first := planEntries(t, tbl, entries, Options{})
+	require.Len(t, first.Groups, 3)
+	assert.Equal(t, "s=c", first.Groups[0].Partition)
+	assert.Equal(t, []string{"s=a", "s=b"}, []string{first.Groups[1].Partition, first.Groups[2].Partition})
+
+	rand.Shuffle(len(entries), func(i, j int) { entries[i], entries[j] = entries[j], entries[i] })
+	shuffled := planEntries(t, tbl, entries, Options{})
+	assert.Equal(t, describePlan(first), describePlan(shuffled))
+}
+
+// describePlan renders a plan's groups as strings, so that plans can be compared by value.
+func describePlan(p *Plan) []string {
+	var out []string
+	for _, g := range p.Groups {
+		out = append(out, fmt.Sprint(g.ID, g.SpecID, g.Partition, g.Bytes, g.Rows, g.Outputs, g.Reason))
+		for _, f := range g.Files {
+			line := fmt.Sprint(" ", f.Data.FilePath(), f.SequenceNumber)
+			for _, d := range Files(f.Applied.Entries()) {
+				line += " -" + d.FilePath()
+			}
+			out = append(out, line)
+		}
+	}
+	return out
+}
+
+func TestPartitionKey_DistinguishesTypes(t *testing.T) {
+	spec := iceberg.NewPartitionSpec(iceberg.PartitionField{SourceIDs: []int{2}, FieldID: 1000, Name: "s", Transform: iceberg.IdentityTransform{}})
+
+	keys := make(map[string]any)
+	for _, v := range []any{nil, "<nil>", "null", "n", "", "1", int64(1), 1.0, true, []byte("1")} {
+		key := PartitionKey(spec, map[int]any{1000: v})
+		assert.NotContains(t, keys, key, "%v", v)
+		keys[key] = v
+	}
+
+	assert.Equal(t, PartitionKey(spec, map[int]any{1000: int32(7)}), PartitionKey(spec, map[int]any{1000: int64(7)}),
+		"type promotion must not change the partition key")
+}
+
+func TestPlan_SkipsGroupOverMemoryLimit(t *testing.T) {
+	tbl := newTestTable(t, *iceberg.UnpartitionedSpec, nil)
+	p := planEntries(t, tbl, dataEntries(t, tbl, 100*mib, 100*mib, 100*mib, 100*mib, 200*mib), Options{Memory: 64 * mib})
+
+	assert.Empty(t, p.Groups)
+	require.Len(t, p.Skipped, 1)
+	assert.Equal(t, 5, p.Skipped[0].Files)
+	assert.Contains(t, p.Skipped[0].Reason, "bytes of memory, but the limit is 67108864")
+}
+
+func TestPlan_SkipsOnlyUnreadableFiles(t *testing.T) {
+	tbl := newTestTable(t, *iceberg.UnpartitionedSpec, nil)
+	entries := dataEntries(t, tbl, 1, 1, 1, 1, 1, 1)
+	b, err := iceberg.NewDataFileBuilder(*iceberg.UnpartitionedSpec, iceberg.EntryContentData, "x.orc", iceberg.OrcFile, nil, nil, nil, 1, 7)
+	require.NoError(t, err)
+
+	p := planEntries(t, tbl, append(entries, &Entry{File: b.Build()}), Options{})
+	require.Len(t, p.Groups, 1)
+	assert.Len(t, p.Groups[0].Files, 6)
+	require.Len(t, p.Skipped, 1)
+	assert.Equal(t, Skip{Subject: "file x.orc", Reason: "ORC data files cannot be read", Limitation: LimitationFileFormat, Files: 1, Bytes: 7}, p.Skipped[0])
+}
+
+// A group's minimum memory includes the sort buffer.
+func TestEstimate_SortBuffer(t *testing.T) {
+	tbl := newTestTable(t, *iceberg.UnpartitionedSpec, nil)
+	g := Group{Bytes: 10 * mib}
+	plain := Estimate(tbl, g, nil)
+	g.Sorting.Keys = make([]rowsort.Key, 1)
+	sorted := Estimate(tbl, g, nil)
+
+	assert.EqualValues(t, WithGCHeadroom(minSortBytes), sorted.Minimum()-plain.Minimum())
+	for _, budget := range []int64{64 * mib, 256 * mib, 4096 * mib} {
+		a := sorted.Allocate(budget)
+		assert.LessOrEqual(t, a.Total, budget+1, "%d", budget)
+		assert.GreaterOrEqual(t, a.SortBytes, int64(minSortBytes))
+		assert.LessOrEqual(t, a.SortBytes, budget/2)
+	}
+	assert.Zero(t, plain.Allocate(256*mib).SortBytes)
+}
+
+func TestPlan_SkipsUnknownTransform(t *testing.T) {
+	transform, err := iceberg.ParseTransform("zorder")
+	require.NoError(t, err)
+	spec := iceberg.NewPartitionSpec(iceberg.PartitionField{SourceIDs: []int{2}, FieldID: 1000, Name: "p", Transform: transform})
+	assert.Contains(t, tableSkipReason(newTestTable(t, spec, nil)), "uses an unsupported transform")
+}
+
+func TestPlan_GroupsByRowLineage(t *testing.T) {
+	tbl := newTestTable(t, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": "3"})
+	entries := dataEntries(t, tbl, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1)
+	for i := range 6 {
+		b, err := iceberg.NewDataFileBuilder(*iceberg.UnpartitionedSpec, iceberg.EntryContentData, entries[2*i].Path(),
+			iceberg.ParquetFile, nil, nil, nil, 1, 1)
+		require.NoError(t, err)
+		entries[2*i].File = b.FirstRowID(int64(i)).Build()
+	}
+
+	p := planEntries(t, tbl, entries, Options{})
+	require.Len(t, p.Groups, 2)
+	for _, g := range p.Groups {
+		for _, f := range g.Files {
+			assert.Equal(t, g.Lineage, f.FirstRowID != nil)
+		}
+	}
+}
+
+func TestNew_InvalidOptions(t *testing.T) {
+	tbl := newTestTable(t, *iceberg.UnpartitionedSpec, nil)
+	for wantErr, o := range map[string]Options{
+		"strategy \"spiral\"":     {Strategy: "spiral"},
+		"cannot be combined with": {Strategy: "binpack", SortBy: "id"},
+	} {
+		_, err := New(t.Context(), tbl, o)
+		assert.ErrorContains(t, err, wantErr)
+	}
+}

@@ -1,0 +1,104 @@
+package planner
+
+import (
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+	"github.com/stretchr/testify/require"
+
+	"compactor/internal/parquet/rowsort"
+)
+
+// planSorted plans a sort into files of 1000 bytes.
+func planSorted(t *testing.T, tbl *table.Table, entries []*Entry, sortBytes int64) *Plan {
+	t.Helper()
+	p := planEntries(t, tbl, entries, Options{SortBy: "id", TargetFileSize: 1000, MaxGroupBytes: 2000, MaxSortBytes: sortBytes})
+
+	p.Groups = nil // planEntries ignores the sort order.
+	p.sorting, _ = resolveSorting(tbl, p.options)
+	require.NoError(t, p.buildGroups(tbl))
+	return p
+}
+
+func TestPlan_MaxSortBytes(t *testing.T) {
+	tbl := newTestTable(t, *iceberg.UnpartitionedSpec, nil)
+	entries := dataEntries(t, tbl, slices.Repeat([]int64{200}, 200)...)
+
+	whole := planSorted(t, tbl, entries, mib)
+	require.Len(t, whole.Groups, 1)
+	require.Zero(t, whole.SplitSort)
+	require.Equal(t, SplitSort{Partitions: 1, MaxGroups: 4}, planSorted(t, tbl, entries, 10_000).SplitSort)
+	require.Len(t, planSorted(t, tbl, entries, 1).Groups, 20, "MaxGroupBytes is the minimum")
+
+	packed := planEntries(t, tbl, entries, Options{TargetFileSize: 1000, MaxGroupBytes: 2000, MaxSortBytes: mib})
+	require.Len(t, packed.Groups, 20)
+	require.Zero(t, packed.SplitSort)
+}
+
+func TestPlan_SplitGroups(t *testing.T) {
+	tbl := newTestTable(t, *iceberg.UnpartitionedSpec, nil)
+	p := planSorted(t, tbl, dataEntries(t, tbl, slices.Repeat([]int64{200}, 200)...), mib)
+	files := p.Groups[0].Files
+
+	require.False(t, p.SplitGroups(40_000, 20_000))
+	require.True(t, p.SplitGroups(39_999, 20_000))
+	require.Len(t, p.Groups, 2)
+	require.NotEqual(t, p.Groups[0].ID, p.Groups[1].ID)
+	require.Equal(t, files, slices.Concat(p.Groups[0].Files, p.Groups[1].Files))
+	require.False(t, p.SplitGroups(0, 20_000))
+}
+
+func TestSplitGroups_OmitsPartsWithoutOverlap(t *testing.T) {
+	tbl := newTestTable(t, *iceberg.UnpartitionedSpec, nil)
+	p := planSorted(t, tbl, dataEntries(t, tbl, slices.Repeat([]int64{200}, 10)...), mib)
+
+	// The first file overlaps all others, which are disjoint.
+	ranges := []rowsort.Range{{Low: "a", High: "z"}, {Low: "b", High: "c"}, {Low: "d", High: "e"}, {Low: "f", High: "g"}}
+	var files []File
+	for i, e := range dataEntries(t, tbl, 1000, 1000, 1000, 1000) {
+		e.ranges = ranges[i : i+1]
+		files = append(files, File{Data: e.File, Entry: e, liveBytes: 1000, overlaps: true})
+	}
+	p.Groups[0], _ = p.Groups[0].WithFiles(files)
+
+	require.True(t, p.SplitGroups(0, 0))
+	require.Len(t, p.Groups, 1)
+	require.Equal(t, files[:2], p.Groups[0].Files)
+}
+
+func TestPackPartition_ShrinksToFitDeletes(t *testing.T) {
+	tbl := newTestTable(t, *iceberg.UnpartitionedSpec, nil)
+	p := planSorted(t, tbl, dataEntries(t, tbl, slices.Repeat([]int64{200}, 200)...), mib)
+	g := p.Groups[0]
+	for i, f := range g.Files {
+		g.Files[i].Applied.Positional = []*Entry{dataEntry(t, tbl, f.Entry.Path()+"-deletes", 100, 1000)}
+	}
+	p.options.Memory = Estimate(tbl, g, nil).Minimum() - 1
+
+	runs, memoryBound := p.packPartition(tbl, g)
+	require.Len(t, runs, 2)
+	require.True(t, memoryBound)
+}
+
+func TestPlan_ConvergesAsSortLimitVaries(t *testing.T) {
+	tbl := newTestTable(t, *iceberg.UnpartitionedSpec, nil)
+	random := rand.New(rand.NewPCG(1, 1))
+
+	for range 30 {
+		sizes := make([]int64, 60)
+		for i := range sizes {
+			sizes[i] = 1 + random.Int64N(3000)
+		}
+
+		entries, rewrites := dataEntries(t, tbl, sizes...), 0
+		for run := range 20 {
+			p := planSorted(t, tbl, entries, 1000<<random.IntN(8))
+			rewrites += boolToInt(len(p.Groups) > 0)
+			entries = simulateRewrite(t, tbl, p, run)
+		}
+		require.LessOrEqual(t, rewrites, 6, "sizes %v", sizes)
+	}
+}
