@@ -40,9 +40,9 @@ func TestBranch_Commands(t *testing.T) {
 	require.Len(t, f.auditFiles(), 1)
 	require.Nil(t, f.load().CurrentSnapshot())
 
-	f.writeConfig(string(f.mode), "tables:\n  - match: '*'\n    branch: audit\n    compact: {interval: 1h}\n")
-	require.Contains(t, f.runOnTable("run").steps(t)[0].Reason, "not due")
-	require.NotContains(t, f.runOnTable("run", "--branch", "main").steps(t)[0].Reason, "not due")
+	f.writeConfig(string(f.mode), "tables:\n  - match: '*'\n    branch: audit\n")
+	require.Contains(t, f.runOnTable("run").stdout, `"branch": "audit"`)
+	require.NotContains(t, f.runOnTable("run", "--branch", "main").stdout, `"branch": "audit"`)
 }
 
 func TestBranch_TagOrUnknownName(t *testing.T) {

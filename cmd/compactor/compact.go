@@ -95,8 +95,7 @@ func compactOptions(c *cli.Context, tgt target) maintenance.CompactOptions {
 		RewriteDeletes: p.RewriteDeletes || boolFlag(c, "rewrite-deletes"),
 		MaxHold:        time.Duration(s.cfg.Claim.MaxHold), MaxRounds: s.cfg.Claim.MaxRounds, Unclaimed: p.ClaimScope == claimScopeCommit,
 		NoClaim: claim.Mode(s.cfg.Claim.Mode) == claim.ModeNone, Parallel: s.parallelGroups, Sort: s.sortLimits(p), RequestsPerSecond: s.rateLimit,
-		Thresholds: maintenance.CompactThresholds{SmallFiles: p.WhenSmallFiles, SmallRatio: p.WhenSmallRatio, DeleteRatio: p.WhenDeleteRatio},
-		Rewrite:    maintenance.RewriteSettings{Engine: p.Engine, Recompress: p.Recompress, StoreCopy: p.ServerSideCopy},
+		Rewrite: maintenance.RewriteSettings{Engine: p.Engine, Recompress: p.Recompress, StoreCopy: p.ServerSideCopy},
 	}
 }
 
@@ -110,7 +109,6 @@ func compactStep(c *cli.Context) (step, error) {
 	sortBy, hasSortOrder := stringFlag(c, "sort-order")
 	clusterBy, hasClusterBy := stringFlag(c, "cluster-by")
 	_, onSpark := stringFlag(c, sparkRemoteFlag)
-	engine, _ := stringFlag(c, engineFlag)
 	_, command := stringFlag(c, "spark-command")
 	switch {
 	case command && !onSpark:
@@ -136,17 +134,6 @@ func compactStep(c *cli.Context) (step, error) {
 		}
 		if !s.deadline.IsZero() {
 			o.TimeLeft = tgt.timeLeft
-		}
-
-		if engine == engineSpark {
-			o.Sort = maintenance.SortLimits{} // Spark forms its own groups.
-			options, err := sparkOptions(o.Plan)
-			if err != nil {
-				return maintenance.StepReport{Step: maintenance.StepCompact, Status: maintenance.StatusSkipped, Reason: err.Error()}, err
-			}
-			if !s.dryRun {
-				return compactWithProcedure(ctx, tgt, o, options)
-			}
 		}
 
 		switch {

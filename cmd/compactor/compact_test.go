@@ -249,7 +249,7 @@ func TestCompact_UsageErrors(t *testing.T) {
 		{}, {"compcat"}, {"compact"}, {"compact", "events"}, {"compact", "a..b"}, {"compact", `"a.b`},
 		{"compact", "--no-such-flag", "a.b"}, {"compact", "a.b", "--no-such-flag"},
 		{"compact", "--target-file-size", "12XB", "a.b"}, {"compact", "--output", "xml", "a.b"},
-		{"compact", "--on-conflict", "retry", "a.b"}, {"compact", "--memory", "1MiB", "a.b"},
+		{"compact", "--claim-mode", "retry", "a.b"}, {"compact", "--memory", "1MiB", "a.b"},
 		{"compact", "--shard-timeout", "1s", "a.b"}, {"compact", "--spark-command", "x", "a.b"},
 		{"compact", "--config", "/does/not/exist.yaml", "a.b"}, {"config"}, {"config", "shwo"},
 	} {

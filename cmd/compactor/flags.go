@@ -134,9 +134,6 @@ func loadConfig(c *cli.Context, env environment, opts sessionOptions) (*config.C
 	if useSpark && cfg.Spark.Remote == "" {
 		return nil, usagef("--spark-remote configured: no address is configured; set spark.remote, or use --spark-remote sc://host:15002")
 	}
-	if engine, _ := stringFlag(c, engineFlag); engine == engineSpark && !useSpark {
-		return nil, usagef("--engine spark requires compact --spark-remote")
-	}
 	return cfg, nil
 }
 
@@ -146,8 +143,6 @@ func isKeyValue(flag, value string) bool {
 	switch flag {
 	case sparkRemoteFlag:
 		return value != configuredRemote
-	case engineFlag:
-		return value != engineSpark
 	case olderThanFlag:
 		return !looksLikeTimestamp(value)
 	default:

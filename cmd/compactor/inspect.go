@@ -52,28 +52,22 @@ func inspectCommand(env environment) *cli.Command {
 		Flags: slices.Concat([]cli.Flag{
 			&cli.StringFlag{Name: "html", Usage: "also write a self-contained HTML report to `FILE`"},
 			&cli.BoolFlag{Name: "estimate-orphans", Usage: "list each table's location and count orphan files"},
-			&cli.BoolFlag{Name: "watch", Usage: "refresh the report until interrupted"},
-			&cli.StringFlag{Name: "interval", Usage: "with --watch, wait `DURATION` between refreshes", DefaultText: "10s; at least 1s"},
 		}, compactPolicyFlags(), selectionFlags(), globalFlags()),
 		Action: documentAction(env, inspectTables),
 	}
 }
 
-const defaultInterval, minInterval = 10 * time.Second, time.Second
-
-// inspector inspects the selected tables, once or periodically.
+// inspector inspects the selected tables.
 type inspector struct {
 	*session
 
 	selection     selection
 	steps         []step
-	format        string
 	htmlPath      string // path of the HTML report, if any
 	orphans       bool
 	where         string // filter on data files, if any
 	planOptions   func(target) planner.Options
 	validateFlags func(target) error // rejects flags that are invalid for the table
-	interval      time.Duration
 }
 
 func newInspector(c *cli.Context) (i inspector, err error) {
@@ -84,7 +78,7 @@ func newInspector(c *cli.Context) (i inspector, err error) {
 		return i, err
 	}
 
-	i.orphans, i.interval = boolFlag(c, "estimate-orphans"), defaultInterval
+	i.orphans = boolFlag(c, "estimate-orphans")
 	i.where, _ = stringFlag(c, "where")
 	i.planOptions = func(tgt target) planner.Options { return compactPlanOptions(c, tgt) }
 	i.validateFlags = func(tgt target) error {
@@ -93,20 +87,6 @@ func newInspector(c *cli.Context) (i inspector, err error) {
 			return usagef("%v", violations[index])
 		}
 		return validateColumnFlags(c, tgt)
-	}
-	i.format, _ = outputFormat(c) // documentAction has validated it.
-
-	interval, set, err := parseFlag(c, "interval", config.ParseDuration)
-	switch {
-	case !set:
-	case !boolFlag(c, "watch"):
-		return i, usagef("--interval requires --watch")
-	case err != nil:
-		return i, err
-	case time.Duration(interval) < minInterval:
-		return i, usagef("--interval %s: must be at least %s", interval, minInterval)
-	default:
-		i.interval = time.Duration(interval)
 	}
 
 	if name, set := stringFlag(c, "html"); set {
@@ -126,10 +106,6 @@ func inspectTables(c *cli.Context, env environment) (document, error) {
 	defer i.close()
 
 	i.dryRun = true
-	if boolFlag(c, "watch") {
-		return nil, i.watch(c.Context)
-	}
-
 	doc, outcome, err := i.inspectAll(c.Context)
 	if err != nil {
 		return nil, err

@@ -34,7 +34,6 @@ func claimFlags() []keyFlag {
 		{"claim-timeout", "claim.timeout", "wait at most `DURATION` for the claim; 0 waits forever"},
 		{"max-hold", "claim.max_hold", "release the claim to waiting writers after about `DURATION`; 0 holds it for the whole step"},
 		{"max-rounds", "claim.max_rounds", "acquire the claim at most `N` times per step"},
-		{"on-conflict", "claim.on_conflict", "`ACTION` when another writer commits concurrently: rebase or fail"},
 		{"commit-retry-timeout", "claim.commit_retry_timeout", "stop retrying a conflicting commit after `DURATION`"},
 	}
 }
@@ -88,7 +87,7 @@ func layoutKeyFlags() []keyFlag {
 
 func executionKeyFlags() []keyFlag {
 	return []keyFlag{
-		{engineFlag, "defaults.compact.engine", "rewrite `ENGINE`: auto copies encoded Parquet pages where possible; general decodes every row; spark calls rewrite_data_files (only with compact --spark-remote)"},
+		{"engine", "defaults.compact.engine", "rewrite `ENGINE`: auto copies encoded Parquet pages where possible; general decodes every row"},
 		{"rewrite-job-order", "defaults.compact.rewrite_job_order", "`ORDER` of file groups: small-files, bytes-asc, bytes-desc, files-asc or files-desc"},
 		{"max-file-group-size", "defaults.compact.max_file_group_size", "read at most `SIZE` per file group; unless --max-hold is 0, groups may be smaller to fit time and disk space"},
 		{"server-side-copy", "defaults.compact.server_side_copy", "`WHEN` to copy unchanged row groups within the object store: auto, always or never"},

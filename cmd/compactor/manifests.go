@@ -21,7 +21,7 @@ func manifestsStep(*cli.Context) (step, error) {
 	return step{maintenance.StepManifests, func(ctx context.Context, tgt target) (maintenance.StepReport, error) {
 		p, s := tgt.policy.Manifests, tgt.session
 		return tgt.maintainer(nil).RewriteManifests(ctx, tgt.table, maintenance.ManifestsOptions{
-			TargetSize: int64(p.TargetSize), Memory: s.memory, DryRun: s.dryRun, MinManifests: p.WhenManifests, Where: p.Where,
+			TargetSize: int64(p.TargetSize), Memory: s.memory, DryRun: s.dryRun, Where: p.Where,
 			MaxHold: time.Duration(s.cfg.Claim.MaxHold),
 		})
 	}}, nil

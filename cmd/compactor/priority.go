@@ -12,7 +12,7 @@ import (
 func (r *tableRun) rank(tgt target) {
 	md := tgt.tableFor(maintenance.StepCompact).Metadata()
 	r.benefit = maintenance.EstimateBenefit(md, int64(tgt.policy.Compact.TargetFileSize))
-	r.lastCompacted = maintenance.LastRun(md, maintenance.StepCompact)
+	r.lastCompacted = maintenance.LastCompaction(md)
 }
 
 // compareNeed orders tables by their bytes in small files, largest first.

@@ -96,11 +96,11 @@ type job struct {
 	tables selection
 	steps  []step
 	// explicit is true if the command names a single step. The step then runs even if the
-	// policy disables it or it is not yet due, and fails if it does not apply to the table.
+	// policy disables it, and fails if it does not apply to the table.
 	explicit bool
 	// local is true if no other process takes part, so that idle tables can be left out.
 	local bool
-	// resumed is true if the job continues a compaction, which is then due regardless of the policy.
+	// resumed is true if the job continues a compaction.
 	resumed bool
 	// coldFront is true for ColdFront's command line, which names one table or view of a ColdFront server.
 	coldFront bool
@@ -296,9 +296,6 @@ func (t target) forStep(st step, j job, compactionTurn *turn) target {
 	if st.name == maintenance.StepCompact && j.local {
 		t.turn = compactionTurn
 	}
-	if p := &t.policy.Compact; j.resumed {
-		p.WhenSmallFiles, p.WhenSmallRatio, p.WhenDeleteRatio, p.Interval = 0, 0, 0, 0
-	}
 	return t
 }
 
@@ -322,8 +319,7 @@ func isFatalForTable(err error) bool {
 	return false
 }
 
-// loadTarget loads a table and resolves its policy. If explicit is true, it clears the settings
-// that decide whether a step is enabled and due.
+// loadTarget loads a table and resolves its policy. If explicit is true, it enables every step.
 func (s *session) loadTarget(ctx context.Context, ident table.Identifier, explicit bool) (target, error) {
 	t := target{session: s, name: strings.Join(ident, "."), displayName: tablename.String(ident), explicit: explicit, loadedAt: s.now()}
 	var err error
@@ -334,9 +330,6 @@ func (s *session) loadTarget(ctx context.Context, ident table.Identifier, explic
 	p := s.cfg.PolicyFor(t.name, t.table.Properties())
 	if explicit {
 		p.Compact.Enabled, p.Manifests.Enabled, p.Statistics.Enabled, p.Expire.Enabled, p.Orphans.Enabled = true, true, true, true, true
-		p.Compact.WhenSmallFiles, p.Compact.WhenSmallRatio, p.Compact.WhenDeleteRatio = 0, 0, 0
-		p.Compact.Interval, p.Manifests.Interval = 0, 0
-		p.Manifests.WhenManifests, p.Expire.WhenSnapshots = 0, 0
 	}
 	t.policy = p
 	return t, nil
@@ -351,7 +344,7 @@ func (t target) validateProperties(section string) error {
 	return nil
 }
 
-// runStep runs a step unless it is disabled, is not due, or depends on an invalid table property.
+// runStep runs a step unless it is disabled or depends on an invalid table property.
 func (t target) runStep(ctx context.Context, st step) (maintenance.StepReport, error) {
 	if reason := t.skipReason(st.name); reason != "" {
 		return t.emptyReport(st.name, maintenance.StatusNothingToDo, reason), nil
@@ -382,21 +375,20 @@ const reasonTableDisabled = "table disabled by the configuration or the compacto
 
 const reasonStepDisabled = "disabled by the policy"
 
-// skipReason returns the reason why a step is disabled or not due, or "" if it should run. It uses
+// skipReason returns the reason why a step is disabled, or "" if it should run. It uses
 // only the configuration and the table metadata.
 func (t target) skipReason(step string) string {
-	p, md := t.policy, t.tableFor(step).Metadata()
+	p := t.policy
 	var enabled bool
-	var interval config.Duration
 	switch step {
 	case maintenance.StepCompact:
-		enabled, interval = p.Compact.Enabled, p.Compact.Interval
+		enabled = p.Compact.Enabled
 	case maintenance.StepRepair:
 		return "" // Operators disable the maintenance of a table while they recover it.
 	case maintenance.StepPublish:
 		enabled = true
 	case maintenance.StepManifests:
-		enabled, interval = p.Manifests.Enabled, p.Manifests.Interval
+		enabled = p.Manifests.Enabled
 	case maintenance.StepStatistics:
 		enabled = p.Statistics.Enabled
 	case maintenance.StepExpire:
@@ -405,16 +397,11 @@ func (t target) skipReason(step string) string {
 		enabled = p.Orphans.Enabled
 	}
 
-	last := maintenance.LastRun(md, step)
 	switch {
 	case t.session.cfg.Disabled(t.name, t.table.Properties()):
 		return reasonTableDisabled
 	case !enabled && t.validateProperties(step+".enabled") == nil:
 		return reasonStepDisabled
-	case step == maintenance.StepExpire && len(md.Snapshots()) < p.Expire.WhenSnapshots:
-		return fmt.Sprintf("not due until the table has %d snapshots (it has %d)", p.Expire.WhenSnapshots, len(md.Snapshots()))
-	case interval != 0 && !last.IsZero() && t.session.now().Sub(last) < time.Duration(interval):
-		return fmt.Sprintf("not due: runs every %s, last ran at %s", time.Duration(interval), last.UTC().Format(time.RFC3339))
 	}
 	return ""
 }

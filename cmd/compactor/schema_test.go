@@ -133,7 +133,7 @@ func TestInspect_JSONMatchesSchema(t *testing.T) {
 	require.NoError(t, err)
 	require.Error(t, schema.Validate(doc), "an empty table object is invalid")
 
-	r := f.compactor("inspect", "--config", config, "-o", "json", "--interval", "5s", "watched.events")
+	r := f.compactor("inspect", "--config", config, "-o", "json", "--html", "", "watched.events")
 	require.Equal(t, 2, r.code)
 	requireValidReport(t, r.stdout)
 }

@@ -74,7 +74,7 @@ type sessionOptions struct {
 func openSession(c *cli.Context, env environment, opts sessionOptions) (*session, error) {
 	s := &session{runID: uuid.NewString(), started: time.Now().UTC(), dryRun: boolFlag(c, "dry-run"), now: env.clock(), env: env}
 	err := s.configure(c, opts)
-	if err == nil && opts.runsSteps && !c.IsSet("watch") { // A signal is the normal way to end --watch.
+	if err == nil && opts.runsSteps {
 		s.lifetime, s.endLifetime = watchShutdown(c.Context, s.log)
 	}
 	if err == nil && s.cfg.ClaimUnconfigured() {
@@ -256,9 +256,8 @@ func (t target) maintainer(onProgress func(engine.Progress)) *maintenance.Mainta
 		s.env.rewriteHook(&o)
 	}
 
-	claims := s.cfg.Claim
 	return &maintenance.Maintainer{
-		OnConflict: maintenance.OnConflict(claims.OnConflict), CommitRetryTimeout: time.Duration(claims.CommitRetryTimeout),
+		CommitRetryTimeout: time.Duration(s.cfg.Claim.CommitRetryTimeout),
 
 		Catalog:        s.catalog,
 		Claimer:        claimAdapter{session: s, table: t.table, task: t.task, ignoreDeadline: t.ignoreDeadline},

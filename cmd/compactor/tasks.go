@@ -170,10 +170,7 @@ func (s *session) runBatch(ctx context.Context, batch []maintenance.Task, done f
 func publishCommand(env environment) *cli.Command {
 	return &cli.Command{
 		Name: "publish", ArgsUsage: "TABLE",
-		Flags: slices.Concat([]cli.Flag{
-			&cli.StringFlag{Name: "from-branch", Usage: "commit another engine's rewrite from branch `NAME` to main, then drop the branch"},
-			verifyFlag(),
-		}, buildFlags(externalKeyFlags(), ""), globalFlags()),
+		Flags: slices.Concat([]cli.Flag{verifyFlag()}, buildFlags(externalKeyFlags(), ""), globalFlags()),
 		Action: documentAction(env, func(c *cli.Context, env environment) (document, error) {
 			if c.Args().Len() != 1 {
 				return nil, usagef("publish requires exactly one TABLE, got %d", c.Args().Len())
@@ -183,23 +180,14 @@ func publishCommand(env environment) *cli.Command {
 				return nil, err
 			}
 
-			var results []maintenance.TaskResult
-			branch := c.String("from-branch")
-			if c.IsSet("from-branch") && branch == "" {
-				return nil, emptyFlagError("from-branch")
-			}
-			if branch == "" {
-				if results, err = awaitJSONLines[maintenance.TaskResult](c.Context, env.stdin, "work"); err != nil {
-					return nil, err
-				}
+			results, err := awaitJSONLines[maintenance.TaskResult](c.Context, env.stdin, "work")
+			if err != nil {
+				return nil, err
 			}
 
 			rep, err := runSteps(c, env, job{tables: tables, explicit: true}, []stepFactory{func(c *cli.Context) (step, error) {
 				return step{maintenance.StepPublish, func(ctx context.Context, tgt target) (maintenance.StepReport, error) {
 					tgt.verify = boolFlag(c, "verify")
-					if branch != "" {
-						return tgt.maintainer(nil).PublishBranch(ctx, tgt.table, branch)
-					}
 					return tgt.maintainer(nil).Publish(ctx, tgt.table, results)
 				}}, nil
 			}})

@@ -54,7 +54,7 @@ func (m *merger) resolveClaimMode() {
 // values and misspelled variables count, because they are typical of a broken deployment.
 func (m *merger) findClaimSetting() string {
 	// These flags shape the rounds and commits of a run, with or without a lock.
-	roundFlags := []string{"claim.max_hold", "claim.max_rounds", "claim.on_conflict", "claim.commit_retry_timeout"}
+	roundFlags := []string{"claim.max_hold", "claim.max_rounds", "claim.commit_retry_timeout"}
 	variables := postgresServerVariables()
 
 	for _, name := range slices.Sorted(maps.Keys(m.known)) {

@@ -17,7 +17,7 @@ func TestClaimMode_AutoWithoutDatabase(t *testing.T) {
 	}{
 		"no settings":     {},
 		"explicit auto":   {yaml: "claim: {mode: auto}", env: values{"COMPACTOR_CLAIM_MODE": "auto"}, flags: values{"claim.mode": "auto"}},
-		"round flags":     {flags: values{"claim.max_rounds": "3", "claim.on_conflict": "fail"}},
+		"round flags":     {flags: values{"claim.max_rounds": "3", "claim.commit_retry_timeout": "5s"}},
 		"login variables": {env: values{"PGUSER": "me", "PGPASSWORD": "hush"}},
 
 		"named mode":     {yaml: "claim: {mode: advisory}", wantErr: "is required in claim mode advisory"},

@@ -129,7 +129,6 @@ type Claim struct {
 	MaxHold   Duration // Zero holds the claim for the whole step.
 	MaxRounds int
 
-	OnConflict         string // rebase or fail.
 	CommitRetryTimeout Duration
 }
 
@@ -139,7 +138,6 @@ type Spark struct {
 	Token   Secret
 	Command string   // Runs "compactor work" on the executors.
 	Timeout Duration // Per file group.
-	Catalog string   // Name of the Iceberg catalog in the Spark session.
 }
 
 // Metrics configures where metrics are exported after a run.
@@ -184,21 +182,13 @@ type Compact struct {
 	Recompress               bool
 	ServerSideCopy           string
 	ClaimScope               string // work or commit.
-
-	// Thresholds for the run command. Zero disables a threshold.
-	WhenSmallFiles  int
-	WhenSmallRatio  float64 // Fraction of bytes in small files.
-	WhenDeleteRatio float64 // Ratio of delete records to rows.
-	Interval        Duration
 }
 
 // Manifests configures the manifest rewrite.
 type Manifests struct {
-	Enabled       bool
-	TargetSize    Size
-	Where         string // Empty: all manifests.
-	WhenManifests int    // Minimum manifest count for the run command.
-	Interval      Duration
+	Enabled    bool
+	TargetSize Size
+	Where      string // Empty: all manifests.
 }
 
 // Statistics configures table and partition statistics.
@@ -218,7 +208,6 @@ type Expire struct {
 	KeepFiles            bool
 	Locations            string // Comma-separated external locations in which files may be deleted.
 	CleanExpiredMetadata bool
-	WhenSnapshots        int // Minimum snapshot count for the run command.
 }
 
 // LocationList returns Locations as a list.

@@ -104,7 +104,6 @@ func sparkKeys() []*key {
 			def: "compactor work --memory 1GiB"},
 		{name: "spark.timeout", doc: "Timeout for rewriting one file group on an executor. A group that times out is left unchanged.",
 			def: "1h", low: "1s", high: "23h"},
-		{name: "spark.catalog", doc: "Name of the Iceberg catalog in Spark, for --engine spark.", def: "spark_catalog"},
 	}
 }
 
@@ -188,8 +187,6 @@ func claimKeys() []*key {
 			zeroDoc: "hold for the whole step"},
 		{name: "claim.max_rounds", doc: "Maximum number of times that a step acquires the claim. Remaining work is reported.",
 			def: "0", low: "1", high: "100000", zeroDoc: "no limit"},
-		{name: "claim.on_conflict", def: "rebase", enum: []string{"rebase", "fail"},
-			doc: "Action when another writer commits concurrently: rebase applies the finished work to the new snapshot, and fail ends the step."},
 		{name: "claim.commit_retry_timeout", doc: "How long to retry a conflicting or throttled commit.", def: "1m", low: "1ms", high: "1d"},
 	}
 }
@@ -199,7 +196,7 @@ func policyKeys() []*key {
 	branch := &key{name: keyBranch, doc: "Branch to compact, inspect and rewrite the manifests of. The other steps ignore it.", def: "main"}
 	external := &key{name: keyExternal, def: "false", doc: "Maintain a table although its location holds a Delta Lake, Hudi or Paimon table, " +
 		"or a version-hint.text file. If that system is still in use, it can lose data."}
-	return slices.Concat([]*key{branch, external}, compactKeys(), compactThresholdKeys(), manifestsKeys(), statisticsKeys(), expireKeys(), orphansKeys())
+	return slices.Concat([]*key{branch, external}, compactKeys(), manifestsKeys(), statisticsKeys(), expireKeys(), orphansKeys())
 }
 
 func manifestsKeys() []*key {
@@ -209,11 +206,6 @@ func manifestsKeys() []*key {
 			properties: []string{"commit.manifest.target-size-bytes"}},
 		{name: "manifests.where", doc: "Merge only manifests whose files may contain rows matching this filter. The syntax is that of compact.where.",
 			defDoc: "all manifests"},
-		{name: "manifests.when_manifests", doc: "Minimum number of manifests for compactor run to rewrite them.",
-			def: "0", low: "1", high: "10000000",
-			zeroDoc: "disabled"},
-		{name: "manifests.interval", doc: "Minimum time between manifest rewrites in compactor run.", def: "0", low: "1s", high: "3650d",
-			zeroDoc: "disabled"},
 	}
 }
 
@@ -284,23 +276,6 @@ func compactKeys() []*key {
 	}
 }
 
-// compactThresholdKeys returns the keys that determine when the run command compacts a table.
-func compactThresholdKeys() []*key {
-	return []*key{
-		{name: "compact.when_small_files", doc: "In compactor run, compact when at least this many files are below the minimum size.",
-			def: "0", low: "1", high: "100000000",
-			zeroDoc: "disabled"},
-		{name: "compact.when_small_ratio", doc: "In compactor run, compact when files below the minimum size hold at least this ratio of the bytes.",
-			def: "0", low: "0.0001", high: "1",
-			zeroDoc: "disabled"},
-		{name: "compact.when_delete_ratio", doc: "In compactor run, compact when the records of all delete files, including equality deletes, reach this ratio of the rows.",
-			def: "0", low: "0.0001", high: "1",
-			zeroDoc: "disabled"},
-		{name: "compact.interval", doc: "Minimum time between compactions in compactor run.", def: "0", low: "1s", high: "3650d",
-			zeroDoc: "disabled"},
-	}
-}
-
 func expireKeys() []*key {
 	return []*key{
 		{name: "expire.enabled", doc: "Expire snapshots in compactor run.", def: "false"},
@@ -320,8 +295,5 @@ func expireKeys() []*key {
 		{name: "expire.locations", doc: "External locations, such as \"s3://landing/orders, s3://old/orders\", in which the files of expired snapshots may be deleted.",
 			defDoc: "external files are kept and reported", operatorOnly: true, validate: func(raw string) error { _, err := ParseLocations(raw); return err }},
 		{name: "expire.clean_expired_metadata", doc: "Also remove unused schemas and partition specs.", def: "false"},
-		{name: "expire.when_snapshots", doc: "Minimum number of snapshots for compactor run to expire any.",
-			def: "0", low: "1", high: "10000000",
-			zeroDoc: "disabled"},
 	}
 }

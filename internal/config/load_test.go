@@ -68,7 +68,7 @@ func TestLoad_Defaults(t *testing.T) {
 	assert.Equal(t, Storage{}, c.Storage)
 	assert.Equal(t, Claim{Mode: "none", Realm: "lake", Pooler: "reject", DeadPeer: "quorum",
 		Timeout: Duration(10 * time.Minute), MaxHold: Duration(15 * time.Second),
-		OnConflict: "rebase", CommitRetryTimeout: Duration(time.Minute)}, c.Claim)
+		CommitRetryTimeout: Duration(time.Minute)}, c.Claim)
 	assert.Equal(t, Policy{
 		Branch: "main",
 		Compact: Compact{Enabled: true, TargetFileSize: 512 << 20, MinInputFiles: 5, DeleteRatioThreshold: 0.3,

@@ -109,8 +109,6 @@ type Options struct {
 	// BatchFiles is the number of data and delete files that Batches plans at once. The default is one
 	// per 8 KiB of Memory.
 	BatchFiles int
-	// CountAllFiles makes Batches also read the manifests that Where rules out, to complete Plan.Live.
-	CountAllFiles bool
 }
 
 // withDefaults fills the zero values from the table and checks the rest.

@@ -27,7 +27,7 @@ func (x *index) findMatching(ctx context.Context, tbl *table.Table, manifests []
 	if err != nil {
 		return err
 	}
-	if x.matching, err = scanInChunks(ctx, tbl, condition, admitted, o.batchFiles()/2); err != nil || o.CountAllFiles {
+	if x.matching, err = scanInChunks(ctx, tbl, condition, admitted, o.batchFiles()/2); err != nil {
 		return err
 	}
 

@@ -114,7 +114,7 @@ func (q *query) appendRows(batch []byte) error {
 	}
 	defer reader.Release()
 
-	for reader.Next() && reader.Schema().NumFields() > 0 { // Some statements return no columns.
+	for reader.Next() && reader.Schema().NumFields() > 0 {
 		column := reader.RecordBatch().Column(0)
 		for i := range column.Len() {
 			q.rows = append(q.rows, column.ValueStr(i))

@@ -280,12 +280,10 @@ func TestBatches_WhereDoesNotReadOtherPartitions(t *testing.T) {
 func TestBatches_WhereRemovesOnlyDeletesOfMatchingFiles(t *testing.T) {
 	for name, c := range map[string]struct {
 		key                 string
-		thresholds          CompactThresholds
 		pruned, deletesLeft int
 	}{
 		"equality delete in the other partition":    {key: `[{"id":8,"s":"b"}]`, pruned: 3, deletesLeft: 2},
 		"equality delete in the matching partition": {key: `[{"id":2,"s":"a"}]`, deletesLeft: 1},
-		"threshold": {key: `[{"id":8,"s":"b"}]`, thresholds: CompactThresholds{SmallFiles: 6}, deletesLeft: 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newFixture(t, fixtureOptions{})
@@ -296,7 +294,7 @@ func TestBatches_WhereRemovesOnlyDeletesOfMatchingFiles(t *testing.T) {
 			rows := tabletest.Rows(t, tabletest.CommitEqualityDelete(t, tbl, tabletest.WriteFile(t, tbl, c.key)))
 
 			o := batchOptions(5)
-			o.Plan.Where, o.Thresholds = "s = 'a'", c.thresholds
+			o.Plan.Where = "s = 'a'"
 			rep, err := f.compact(o)
 			require.NoError(t, err)
 			require.Equal(t, c.pruned, rep.Before.PrunedFiles)

@@ -44,8 +44,7 @@ type CompactOptions struct {
 	// RewriteDeletes converts the equality deletes that remain after the rewrite to position deletes, and
 	// merges those into fewer files. From format version 3, it writes deletion vectors instead.
 	RewriteDeletes bool
-	Thresholds     CompactThresholds // thresholds below which there is nothing to do
-	Rewrite        RewriteSettings   // copied into each Task
+	Rewrite        RewriteSettings // copied into each Task
 }
 
 // Compact rewrites a table's small data files in rounds. Each round acquires the claim and makes one
@@ -142,9 +141,6 @@ func (c *compaction) planIfDue(ctx context.Context, tbl *table.Table) (due bool,
 	}
 
 	c.limitSortedGroups(tbl)
-	if c.opts.Thresholds != (CompactThresholds{}) { // They apply to the whole table.
-		c.opts.Plan.CountAllFiles = true
-	}
 	c.opts.Plan.ConvertDeletes = c.opts.RewriteDeletes && !c.opts.Distributed // Publish converts nothing.
 	c.startPass(c.opts.Plan)
 	found, err := c.planNextWork(ctx, tbl)
@@ -152,15 +148,12 @@ func (c *compaction) planIfDue(ctx context.Context, tbl *table.Table) (due bool,
 		return false, err
 	}
 
-	plan := c.plan
 	switch {
 	case !found && len(c.rep.Skipped) > 0:
 		c.rep.Reason = c.rep.Skipped[0].String()
 		return false, withLimitation(c.rep.SkipLimitation(), fmt.Errorf("%s: %w", c.rep.Reason, ErrSkipped))
 	case !found:
-		return false, c.setStatus(StatusNothingToDo, plan.Reason)
-	case !c.opts.Thresholds.reached(plan.Live) && len(plan.Malformed) == 0:
-		return false, c.setStatus(StatusNothingToDo, c.opts.Thresholds.describe(plan.Live))
+		return false, c.setStatus(StatusNothingToDo, c.plan.Reason)
 	}
 	return true, c.checkWritable(ctx, tbl)
 }

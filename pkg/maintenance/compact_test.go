@@ -179,9 +179,9 @@ func TestCompact_PanicReleasesClaim(t *testing.T) {
 	require.False(t, f.claim.held)
 }
 
-func TestCompact_ConflictFail(t *testing.T) {
+func TestCompact_ConflictAfterRetryTimeout(t *testing.T) {
 	f := newFixture(t, fixtureOptions{})
-	f.maintainer.OnConflict = ConflictFail
+	f.maintainer.CommitRetryTimeout = time.Nanosecond
 	tbl := f.createWithFiles(6)
 	direct := f.load()
 	tx := direct.NewTransaction()

@@ -9,17 +9,6 @@ import (
 	"github.com/apache/iceberg-go/table"
 )
 
-// OnConflict selects what a round does when a writer that does not use the claim commits first.
-type OnConflict string
-
-// Values of OnConflict.
-const (
-	// ConflictRebase rebases the prepared work onto the new head of the branch. It is the default.
-	ConflictRebase OnConflict = "rebase"
-	// ConflictFail ends the step with an ErrConflict that identifies the other writer's snapshot.
-	ConflictFail OnConflict = "fail"
-)
-
 // DefaultCommitRetryTimeout is the default for Maintainer.CommitRetryTimeout.
 const DefaultCommitRetryTimeout = time.Minute
 
@@ -32,7 +21,6 @@ const (
 
 // conflictRetry limits and paces the commit attempts of one round.
 type conflictRetry struct {
-	policy      OnConflict
 	maxAttempts int
 	timeout     time.Duration
 
@@ -43,7 +31,6 @@ type conflictRetry struct {
 
 func (m *Maintainer) newConflictRetry() *conflictRetry {
 	return &conflictRetry{
-		policy:      m.OnConflict,
 		maxAttempts: cmp.Or(m.maxAttempts, maxCommitAttempts),
 		timeout:     cmp.Or(m.CommitRetryTimeout, DefaultCommitRetryTimeout),
 	}
@@ -60,7 +47,7 @@ func (r *conflictRetry) start() {
 func (r *conflictRetry) wait(ctx context.Context) bool {
 	r.conflicts++
 	exhausted := r.conflicts >= r.maxAttempts || !time.Now().Before(r.deadline)
-	if r.policy == ConflictFail || r.inDoubt || exhausted {
+	if r.inDoubt || exhausted {
 		return false
 	}
 

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/assert"
@@ -98,7 +99,7 @@ func TestCompact_MergesPositionDeletes(t *testing.T) {
 
 func TestCompact_RemovesMergedDeletesAfterConflict(t *testing.T) {
 	f := newFixture(t, fixtureOptions{})
-	f.maintainer.OnConflict = ConflictFail
+	f.maintainer.CommitRetryTimeout = time.Nanosecond
 	f.createWithPositionDeletes()
 	before := f.files()
 	f.cat.beforeCommit = func() {

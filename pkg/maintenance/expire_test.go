@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/apache/iceberg-go"
 	icebergcatalog "github.com/apache/iceberg-go/catalog"
@@ -81,7 +82,7 @@ func (f *fixture) reachableFiles() []string {
 // sent.
 func TestExpire_DetectsConcurrentTag(t *testing.T) {
 	f := newFixture(t, fixtureOptions{})
-	f.maintainer.OnConflict = ConflictFail
+	f.maintainer.CommitRetryTimeout = time.Nanosecond
 	tbl := f.createExpirable(4)
 	files := f.files()
 	loads := 0

@@ -73,8 +73,6 @@ type Maintainer struct {
 	// DeleteProgress, if not nil, receives the progress of bulk file deletions. It must not block.
 	DeleteProgress func(done, total int)
 
-	// OnConflict selects the response to a commit conflict. Empty means ConflictRebase.
-	OnConflict OnConflict
 	// CommitRetryTimeout limits how long a round retries a conflicting or throttled commit, measured from
 	// the first attempt. Zero means DefaultCommitRetryTimeout. A round makes at most 100 attempts.
 	CommitRetryTimeout time.Duration

@@ -18,10 +18,9 @@ import (
 
 // ManifestsOptions configures RewriteManifests.
 type ManifestsOptions struct {
-	TargetSize   int64 // target manifest size in bytes; 0 means DefaultManifestSize
-	Memory       int64 // memory budget in bytes for a batch of entries; 0 means 1 GiB
-	DryRun       bool  // only plan, without acquiring the claim or writing
-	MinManifests int   // minimum number of manifests for the step to run; 0 means no minimum
+	TargetSize int64 // target manifest size in bytes; 0 means DefaultManifestSize
+	Memory     int64 // memory budget in bytes for a batch of entries; 0 means 1 GiB
+	DryRun     bool  // only plan, without acquiring the claim or writing
 	// Where selects only the manifests that list a data or delete file that may match this filter. See
 	// plan.Where for the syntax. Empty selects all manifests.
 	Where string
@@ -95,11 +94,8 @@ func (s *manifestStep) run(ctx context.Context, tbl *table.Table) error {
 		return err
 	}
 	s.reportPlan(plan)
-	switch {
-	case len(plan.groups) == 0:
+	if len(plan.groups) == 0 {
 		return s.setStatus(StatusNothingToDo, plan.reason)
-	case plan.total < s.opts.MinManifests && len(plan.malformed) == 0:
-		return s.setStatus(StatusNothingToDo, fmt.Sprintf("below the policy threshold of %d manifests (currently %d)", s.opts.MinManifests, plan.total))
 	}
 	if err := s.checkWritable(ctx, tbl); err != nil {
 		return err

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/apache/iceberg-go"
 	icebergcatalog "github.com/apache/iceberg-go/catalog"
@@ -35,9 +36,9 @@ func (f *fixture) createWithSnapshots(n int) []string {
 	return tabletest.Rows(f.t, tabletest.AppendFiles(f.t, f.load(), n, 3))
 }
 
-func TestRewriteManifests_ConflictFail(t *testing.T) {
+func TestRewriteManifests_ConflictAfterRetryTimeout(t *testing.T) {
 	f := newFixture(t, fixtureOptions{})
-	f.maintainer.OnConflict = ConflictFail
+	f.maintainer.CommitRetryTimeout = time.Nanosecond
 	f.createWithSnapshots(4)
 	files := f.files()
 	f.cat.beforeCommit = func() { tabletest.Append(t, f.load(), `[{"id":999,"s":"foreign"}]`) }

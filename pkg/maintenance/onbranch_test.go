@@ -127,8 +127,8 @@ func TestOnBranch_ChangesOnlyTheBranch(t *testing.T) {
 			require.Equal(t, currentHead(f.loadAudit()), rep.SnapshotAfter)
 			require.Equal(t, want, f.branchInvariants())
 
-			require.NotZero(t, LastRun(f.loadAudit().Metadata(), rep.Step))
-			require.Zero(t, LastRun(f.load().Metadata(), rep.Step))
+			require.Equal(t, rep.Step == StepManifests, LastCompaction(f.loadAudit().Metadata()).IsZero())
+			require.Zero(t, LastCompaction(f.load().Metadata()))
 		})
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
@@ -121,7 +122,7 @@ func (c *compaction) publish(ctx context.Context, current *table.Table, results 
 			}
 		}
 
-		err := c.commitResults(ctx, current, base, succeeded, func(prepared *preparedCommit) { prepared.writtenAt = origin.Plan.Now })
+		err := c.commitResults(ctx, current, base, succeeded, origin.Plan.Now)
 		switch {
 		case errors.Is(err, errAlreadyPublished):
 			outcome = err
@@ -148,9 +149,9 @@ func (c *compaction) summarizePublish(err error) error {
 }
 
 // commitResults verifies groups that were rewritten elsewhere against base, the table version that they
-// were planned on, and commits them on the head of the branch. customize adjusts the commit. It returns
-// errAlreadyPublished if all outputs are live.
-func (c *compaction) commitResults(ctx context.Context, current, base *table.Table, succeeded []engine.Result, customize func(*preparedCommit)) error {
+// were planned on, and commits them on the head of the branch. No output is older than plannedAt.
+// It returns errAlreadyPublished if all outputs are live.
+func (c *compaction) commitResults(ctx context.Context, current, base *table.Table, succeeded []engine.Result, plannedAt time.Time) error {
 	if len(succeeded) == 0 {
 		return nil
 	}
@@ -180,8 +181,7 @@ func (c *compaction) commitResults(ctx context.Context, current, base *table.Tab
 	c.rounds++
 	err = c.runRound(ctx, c.rounds, func(_ context.Context, _ *table.Table, rep *RoundReport) (*preparedCommit, error) {
 		prepared := work.prepare(rep)
-		prepared.rebaser = published
-		customize(prepared)
+		prepared.rebaser, prepared.writtenAt = published, plannedAt
 		return prepared, nil
 	})
 	if err != nil {
@@ -363,4 +363,15 @@ func readDataFiles(ctx context.Context, tbl *table.Table, manifests []iceberg.Ma
 		}
 	}
 	return out, nil
+}
+
+// atSnapshot returns an in-memory copy of tbl whose main branch points to the given snapshot.
+func atSnapshot(tbl *table.Table, id int64) (*table.Table, error) {
+	meta, err := manifest.ModifiedMetadata(tbl, func(b *table.MetadataBuilder) error {
+		return b.SetSnapshotRef(table.MainBranch, id, table.BranchRef)
+	})
+	if err != nil {
+		return nil, fmt.Errorf("read snapshot %d of %s: %w", id, tableName(tbl), err)
+	}
+	return table.New(tbl.Identifier(), meta, tbl.MetadataLocation(), tbl.FS, nil), nil
 }

@@ -118,7 +118,7 @@ func TestRepair_EveryCorruption(t *testing.T) {
 				tbl := f.load()
 				require.Equal(t, operation, tbl.CurrentSnapshot().Summary.Operation)
 				require.Equal(t, "9", tbl.CurrentSnapshot().Summary.Properties["total-records"])
-				require.Zero(t, LastRun(tbl.Metadata(), StepCompact))
+				require.Zero(t, LastCompaction(tbl.Metadata()))
 				live, deleted := f.pathsByStatus()
 				for _, path := range deleted {
 					require.NotContains(t, live, path, "Iceberg Java's expiration would delete the file")

@@ -220,8 +220,6 @@ func TestAncestry_EndsInCycle(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, []int64{1}, plan.ids())
 
-	_, err = findBranchPoint(meta, *meta.SnapshotByID(5))
-	require.ErrorIs(t, err, ErrSkipped)
 	require.Nil(t, new(statisticsStep).findReusable(meta, meta.CurrentSnapshot()))
 	require.False(t, statisticsAreCurrent(meta, table.StatisticsFile{SnapshotID: 5}, meta.CurrentSnapshot()))
 }

@@ -1,64 +1,25 @@
 package maintenance
 
 import (
-	"fmt"
 	"strings"
 	"time"
 
 	"github.com/apache/iceberg-go/table"
-	"github.com/dustin/go-humanize/english"
 
 	"compactor/internal/iceberg/branchview"
-	"compactor/internal/planner"
 )
 
-// CompactThresholds determines when compaction is due. Reaching any threshold is enough, and a zero
-// threshold is disabled. If all are disabled, compaction is always due.
-type CompactThresholds struct {
-	SmallFiles  int     // number of files below the minimum size
-	SmallRatio  float64 // fraction of the table's bytes that are in those files
-	DeleteRatio float64 // ratio of delete records of all kinds to rows
-}
-
-func (t CompactThresholds) reached(live planner.Totals) bool {
-	return t == CompactThresholds{} ||
-		t.SmallFiles > 0 && live.SmallFiles >= t.SmallFiles ||
-		t.SmallRatio > 0 && ratio(live.SmallBytes, live.Bytes) >= t.SmallRatio ||
-		t.DeleteRatio > 0 && ratio(live.DeletedRows+live.EqualityRecords, live.Rows) >= t.DeleteRatio
-}
-
-// describe lists the thresholds with the table's current values.
-func (t CompactThresholds) describe(live planner.Totals) string {
-	var parts []string
-	if t.SmallFiles > 0 {
-		parts = append(parts, fmt.Sprintf("%s (currently %d)", english.Plural(t.SmallFiles, "small file", ""), live.SmallFiles))
-	}
-	if t.SmallRatio > 0 {
-		parts = append(parts, fmt.Sprintf("%.3g%% of bytes in small files (currently %.3g%%)", 100*t.SmallRatio, 100*ratio(live.SmallBytes, live.Bytes)))
-	}
-	if t.DeleteRatio > 0 {
-		parts = append(parts, fmt.Sprintf("%.3g%% of rows deleted (currently %.3g%%)", 100*t.DeleteRatio, 100*ratio(live.DeletedRows+live.EqualityRecords, live.Rows)))
-	}
-	return "below the policy threshold of " + strings.Join(parts, " or ")
-}
-
-func ratio(part, whole int64) float64 {
-	if whole <= 0 {
-		return 0
-	}
-	return float64(part) / float64(whole)
-}
-
-// LastRun returns when compactor last committed step, which is StepCompact or StepManifests, according
-// to the retained history of the current snapshot. It returns the zero time if there is no such snapshot.
-func LastRun(md table.Metadata, step string) time.Time {
+// LastCompaction returns when compactor last committed a compaction, according to the retained history of
+// the current snapshot. It returns the zero time if there is no such snapshot.
+func LastCompaction(md table.Metadata) time.Time {
 	var last time.Time
 	for _, s := range branchview.History(md) {
-		if s.Summary == nil || !preservesRows(s.Summary) || s.Summary.Properties[SummaryRunID] == "" || s.Summary.Properties[SummaryRound] == StepRepair {
+		if s.Summary == nil || !preservesRows(s.Summary) || s.Summary.Properties[SummaryRunID] == "" {
 			continue
 		}
-		manifests := strings.HasPrefix(s.Summary.Properties[SummaryRound], roundManifests)
-		if at := time.UnixMilli(s.TimestampMs); (step == StepManifests) == manifests && at.After(last) {
+		round := s.Summary.Properties[SummaryRound]
+		isCompaction := round != StepRepair && !strings.HasPrefix(round, roundManifests)
+		if at := time.UnixMilli(s.TimestampMs); isCompaction && at.After(last) {
 			last = at
 		}
 	}

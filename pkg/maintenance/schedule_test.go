@@ -6,35 +6,7 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
-
-	"compactor/internal/planner"
 )
-
-func TestCompactThresholds_AnyThresholdSuffices(t *testing.T) {
-	t.Parallel()
-	live := planner.Totals{Files: 10, SmallFiles: 4, Bytes: 1000, SmallBytes: 100, Rows: 200, DeletedRows: 20}
-
-	for _, c := range []struct {
-		thresholds CompactThresholds
-		want       bool
-	}{
-		{CompactThresholds{}, true},
-		{CompactThresholds{SmallFiles: 4}, true},
-		{CompactThresholds{SmallFiles: 5}, false},
-		{CompactThresholds{SmallRatio: 0.1}, true},
-		{CompactThresholds{SmallRatio: 0.11}, false},
-		{CompactThresholds{DeleteRatio: 0.1}, true},
-		{CompactThresholds{DeleteRatio: 0.11}, false},
-		{CompactThresholds{SmallFiles: 5, SmallRatio: 0.5, DeleteRatio: 0.1}, true},
-		{CompactThresholds{SmallFiles: 5, SmallRatio: 0.5, DeleteRatio: 0.5}, false},
-	} {
-		require.Equal(t, c.want, c.thresholds.reached(live), "%+v", c.thresholds)
-	}
-
-	require.Equal(t, "below the policy threshold of 5 small files (currently 4) or 50% of bytes in small files (currently 10%) "+
-		"or 20% of rows deleted (currently 10%)", CompactThresholds{5, 0.5, 0.2}.describe(live))
-	require.False(t, CompactThresholds{SmallRatio: 0.1}.reached(planner.Totals{}))
-}
 
 // metadataWithSummary returns metadata with one snapshot whose summary is props, or with no
 // snapshot if props is nil.

@@ -3,14 +3,12 @@ package maintenance
 import (
 	"context"
 	"errors"
-	"fmt"
 	"os"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/apache/iceberg-go"
-	icebergcatalog "github.com/apache/iceberg-go/catalog"
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
@@ -158,16 +156,16 @@ func TestCompactRemote_CommitsPartialResults(t *testing.T) {
 	require.Equal(t, rows, tabletest.Rows(t, f.load()))
 }
 
-// Workers are not called for a table below the policy thresholds, or just to merge delete files.
+// Workers are not called for a table without work, or just to merge delete files.
 func TestCompactRemote_CallsWorkersOnlyWhenNeeded(t *testing.T) {
 	f := newFixture(t, fixtureOptions{})
 	tbl := f.createWithFiles(4)
 	noWorkers := func(context.Context, []Task) ([]TaskResult, error) { return nil, errors.New("no workers available") }
 
-	rep, err := f.maintainer.CompactRemote(t.Context(), tbl, CompactOptions{Plan: smallPlanOptions(), Thresholds: CompactThresholds{SmallFiles: 5}}, noWorkers)
+	rep, err := f.maintainer.CompactRemote(t.Context(), tbl, CompactOptions{}, noWorkers)
 	require.NoError(t, err)
 	require.Equal(t, StatusNothingToDo, rep.Status)
-	require.Contains(t, rep.Reason, "threshold of 5 small files (currently 4)")
+	require.Contains(t, rep.Reason, "5 or more")
 
 	f = newFixture(t, fixtureOptions{})
 	f.createWithPositionDeletes()
@@ -201,32 +199,5 @@ func TestCompactRemote_MergesRemainingDeletes(t *testing.T) {
 	require.ErrorIs(t, err, ErrPartial)
 	require.Equal(t, 2, f.cat.commits, rep.Reason)
 	require.Less(t, len(tabletest.DeleteFilePaths(t, f.load())), 4)
-	require.Equal(t, rows, tabletest.Rows(t, f.load()))
-}
-
-// A rewrite on a branch is published to main with one group per partition. A null value and the
-// string "null" are different partitions.
-func TestPublishBranch_GroupsByPartition(t *testing.T) {
-	f := newFixture(t, fixtureOptions{})
-	spec := iceberg.NewPartitionSpec(iceberg.PartitionField{SourceIDs: []int{2}, FieldID: 1000, Name: "s", Transform: iceberg.IdentityTransform{}})
-	tbl := f.createTable(f.ident, icebergcatalog.WithPartitionSpec(&spec))
-	for i := range 5 {
-		tbl = tabletest.Append(t, tbl, fmt.Sprintf(`[{"id":%d}]`, 2*i))
-		tbl = tabletest.Append(t, tbl, fmt.Sprintf(`[{"id":%d,"s":"null"}]`, 2*i+1))
-	}
-	rows, before := tabletest.Rows(t, tbl), tbl.CurrentSnapshot().SnapshotID
-	_, err := f.compact(CompactOptions{})
-	require.NoError(t, err)
-	f.commitUpdates(table.NewSetSnapshotRefUpdate("spark", f.load().CurrentSnapshot().SnapshotID, table.BranchRef, 0, 0, 0),
-		table.NewSetSnapshotRefUpdate(table.MainBranch, before, table.BranchRef, 0, 0, 0))
-
-	rep, err := f.maintainer.PublishBranch(t.Context(), f.load(), "spark")
-	require.NoError(t, err)
-	require.Equal(t, 2, rep.Groups)
-
-	var out strings.Builder
-	require.NoError(t, Report{Tables: []TableReport{{Steps: []StepReport{rep}}}}.Render(&out, TextOptions{Verbose: true}))
-	require.Contains(t, out.String(), fmt.Sprintf("%d -> ", before), "a rollback needs the previous snapshot ID")
-	require.Len(t, tabletest.Files(t, f.load()), 2)
 	require.Equal(t, rows, tabletest.Rows(t, f.load()))
 }

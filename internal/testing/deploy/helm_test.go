@@ -109,7 +109,6 @@ func TestChart_ProcessesRequiresShardableCommand(t *testing.T) {
 		"compact, --all":                  "cannot be combined with --all",
 		"compact, a.b, --shard=0/2":       "cannot be combined with --shard",
 		"compact, a.b, --spark-remote, x": "cannot be combined with --spark-remote",
-		"compact, a.b, --engine=spark":    "cannot be combined with --engine=spark",
 	} {
 		_, err := render(t, "lake", values(args))
 		require.ErrorContains(t, err, "job big: processes "+wantErr, args)
@@ -174,7 +173,7 @@ networkPolicy: {enabled: false}
 config:
   catalog: {type: rest, uri: "https://lake.example/catalog", warehouse: lake}
   claim: {mode: advisory}
-  defaults: {compact: {target_file_size: 64MiB, when_small_files: 12000000}}
+  defaults: {compact: {target_file_size: 64MiB, max_files_to_rewrite: 12000000}}
 jobs:
   - {name: hourly, schedule: "@hourly", args: [compact, "stream.*"], resources: {limits: {memory: 4Gi}}, timeZone: Europe/Berlin}
   - {name: weekly, schedule: "0 3 * * 0", args: [orphans, --all], suspend: true}
@@ -185,7 +184,7 @@ jobs:
 	require.Empty(t, ofType[*corev1.ServiceAccount](all))
 	require.Empty(t, ofType[*networkingv1.NetworkPolicy](all))
 	require.Contains(t, ofType[*corev1.ConfigMap](all)[0].Data["compactor.yaml"], "target_file_size: 64MiB")
-	require.Contains(t, ofType[*corev1.ConfigMap](all)[0].Data["compactor.yaml"], "when_small_files: 12000000", "large numbers must not use scientific notation")
+	require.Contains(t, ofType[*corev1.ConfigMap](all)[0].Data["compactor.yaml"], "max_files_to_rewrite: 12000000", "large numbers must not use scientific notation")
 
 	jobs := ofType[*batchv1.CronJob](all)
 	require.Len(t, jobs, 2)

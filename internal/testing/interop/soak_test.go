@@ -227,7 +227,7 @@ func (s *soak) maintain(r *rand.Rand, stop <-chan struct{}) {
 		}
 		args := pick(r, [][]string{
 			{"compact", "--min-input-files", "2"}, {"compact", "--min-input-files", "2", "--engine", "general", "--verify"},
-			{"compact", "--rewrite-all", "--strategy", "sort", "--sort-order", "s"}, {"compact", "--min-input-files", "2", "--on-conflict", "rebase"},
+			{"compact", "--rewrite-all", "--strategy", "sort", "--sort-order", "s"}, {"compact", "--min-input-files", "2"},
 			{"compact", "--min-input-files", "100", "--rewrite-deletes"}, {"manifests"},
 			{"expire", "--older-than", "3s", "--retain-last", "2"}, {"run", "--min-input-files", "2"}, orphansArgs,
 			{"check", "--read-data", "--all-snapshots"},

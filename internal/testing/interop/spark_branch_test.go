@@ -30,14 +30,12 @@ func TestSpark_MaintainedBranch(t *testing.T) {
 		{"manifests"},
 		{"compact", "--rewrite-all", "--verify"},
 		append([]string{"compact", "--rewrite-all"}, h.executorFlags("")...),
-		{"compact", "--rewrite-all", "--engine", "spark", "--spark-remote", "sc://" + connectAddress(t, spark)},
 	} {
 		h.spark("t", fmt.Sprintf("INSERT INTO {t}.branch_audit VALUES (%d, 'new', 'even', 1)", 100+i),
 			fmt.Sprintf("DELETE FROM {t}.branch_audit WHERE id = %d", 5+i))
 		before := read("t.branch_audit", lineage)
 
 		cmd := h.command(args[0], append(args[1:], "--branch", "audit", "--output", "json", h.table("t"))...)
-		cmd.Env = append(cmd.Env, "COMPACTOR_SPARK_CATALOG=lake")
 		code, steps, log := h.runJSON(cmd)
 		require.Zero(t, code, "%v: %+v\n%s", args, steps, log)
 

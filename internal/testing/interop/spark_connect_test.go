@@ -54,38 +54,7 @@ func TestSparkRemote_ConcurrentWriters(t *testing.T) {
 	}
 }
 
-// Spark's rewrite_data_files procedure works on a branch, and only compactor commits to main.
-func TestSparkRemote_Procedure(t *testing.T) {
-	for version, mode := range map[string]claim.Mode{"1": claim.ModeAdvisory, "2": claim.ModeBakery, "3": claim.ModeColdFront} {
-		for variant, flags := range map[string][]string{
-			"binpack": nil, "sorted": {"--sort-order", "s desc, id"}, "clustered": {"--cluster-by", "id, s"}, "filtered": {"--where", "p = 'even'"},
-		} {
-			t.Run("version "+version+" "+variant, func(t *testing.T) {
-				h := newHarness(t)
-				h.setClaimMode(mode)
-				h.createPartitionedTable(version)
-				readers, conditions := allReaders(), []string{"p = 'even'", "p IS NULL", "id > 12"}
-				before, snapshotsBefore := h.scan("t", readers, conditions...), len(h.load("t").Metadata().Snapshots())
-
-				cmd := h.command("compact", append(flags, "--spark-remote", "sc://"+connectAddress(t, spark), "--engine", "spark", "--min-input-files", "2", "--output", "json", h.table("t"))...)
-				cmd.Env = append(cmd.Env, "COMPACTOR_SPARK_CATALOG=lake")
-				code, steps, log := h.runJSON(cmd)
-
-				require.Zero(t, code, "%+v\n%s", steps, log)
-				assert.Equal(t, "compact", steps[0].Step)
-				assert.Equal(t, map[bool]int{true: 1, false: 2}[variant == "filtered"], steps[0].Rewritten.FilesOut, "%+v\n%s", steps, log)
-				assert.Equal(t, before, h.scan("t", readers, conditions...))
-				meta := h.load("t").Metadata()
-				assert.Greater(t, len(meta.Snapshots()), snapshotsBefore)
-				for name := range meta.Refs() {
-					assert.Equal(t, "main", name)
-				}
-			})
-		}
-	}
-}
-
-// Both the executors and Spark's procedure work with Iceberg's reference REST catalog.
+// The executors work with Iceberg's reference REST catalog.
 func TestSparkRemote_ReferenceCatalog(t *testing.T) {
 	h := newHarness(t)
 	h.lake = testenv.SharedLake(t)
@@ -98,39 +67,33 @@ func TestSparkRemote_ReferenceCatalog(t *testing.T) {
 	}
 	eval(fmt.Sprintf("sql('CREATE NAMESPACE lake.%s')", h.lake.Namespace), nil)
 
-	for method, flags := range map[string][]string{
-		"executors": {"--spark-command", shellCommand(h.command("work"))}, "procedure": {"--engine", "spark"},
+	table := h.table("t")
+	for _, statement := range []string{
+		"CREATE TABLE lake.%s (id BIGINT, s STRING) USING iceberg PARTITIONED BY (truncate(1, s)) TBLPROPERTIES ('write.delete.mode'='merge-on-read')",
+		"INSERT INTO lake.%s VALUES (1, ''), (2, 'é')", "INSERT INTO lake.%s VALUES (3, null), (4, 'é')", "INSERT INTO lake.%s VALUES (5, ''), (6, null)",
+		"DELETE FROM lake.%s WHERE id = 4",
 	} {
-		t.Run(method, func(t *testing.T) {
-			table := h.table(method)
-			for _, statement := range []string{
-				"CREATE TABLE lake.%s (id BIGINT, s STRING) USING iceberg PARTITIONED BY (truncate(1, s)) TBLPROPERTIES ('write.delete.mode'='merge-on-read')",
-				"INSERT INTO lake.%s VALUES (1, ''), (2, 'é')", "INSERT INTO lake.%s VALUES (3, null), (4, 'é')", "INSERT INTO lake.%s VALUES (5, ''), (6, null)",
-				"DELETE FROM lake.%s WHERE id = 4",
-			} {
-				eval(fmt.Sprintf("sql(%q)", fmt.Sprintf(statement, table)), nil)
-			}
-
-			scan := func() (out [][]string) {
-				for _, where := range []string{"", "s = ''", "s = 'é'", "s IS NULL", "id > 3"} {
-					var rows []string
-					eval(fmt.Sprintf("result = spark_rows(%q, %q)", table, where), &rows)
-					require.NotEmpty(t, rows)
-					out = append(out, rows)
-				}
-				return out
-			}
-			before := scan()
-
-			cmd := h.command("compact", append(flags, "--spark-remote", "sc://"+connectAddress(t, other), "--min-input-files", "2", "--output", "json", table)...)
-			cmd.Env = append(cmd.Env, "COMPACTOR_SPARK_CATALOG=lake")
-			code, steps, log := h.runJSON(cmd)
-
-			require.Zero(t, code, "%+v\n%s", steps, log)
-			require.Equal(t, 2, steps[0].Rewritten.FilesOut, "%+v\n%s", steps, log)
-			require.Equal(t, before, scan())
-		})
+		eval(fmt.Sprintf("sql(%q)", fmt.Sprintf(statement, table)), nil)
 	}
+
+	scan := func() (out [][]string) {
+		for _, where := range []string{"", "s = ''", "s = 'é'", "s IS NULL", "id > 3"} {
+			var rows []string
+			eval(fmt.Sprintf("result = spark_rows(%q, %q)", table, where), &rows)
+			require.NotEmpty(t, rows)
+			out = append(out, rows)
+		}
+		return out
+	}
+	before := scan()
+
+	cmd := h.command("compact", "--spark-remote", "sc://"+connectAddress(t, other), "--spark-command", shellCommand(h.command("work")),
+		"--min-input-files", "2", "--output", "json", table)
+	code, steps, log := h.runJSON(cmd)
+
+	require.Zero(t, code, "%+v\n%s", steps, log)
+	require.Equal(t, 2, steps[0].Rewritten.FilesOut, "%+v\n%s", steps, log)
+	require.Equal(t, before, scan())
 }
 
 // When the executors fail, the table is unchanged and the report gives the reason.

@@ -31,13 +31,6 @@ func (h *harness) createPartitionedTable(version string) {
 	h.spark("t", "DELETE FROM {t} WHERE id IN (2, 4, 12, 25)")
 }
 
-func (h *harness) publish(input string, flags ...string) (code int, steps []step, log string) {
-	h.t.Helper()
-	cmd := h.command("publish", append(flags, "--verify", "--output", "json", h.table("t"))...)
-	cmd.Stdin = strings.NewReader(input)
-	return h.runJSON(cmd)
-}
-
 // shellCommand returns cmd as a shell command line, including its COMPACTOR_* environment variables.
 func shellCommand(cmd *exec.Cmd) string {
 	settings := slices.DeleteFunc(cmd.Env, func(s string) bool { return !strings.HasPrefix(s, "COMPACTOR_") })
@@ -80,41 +73,4 @@ func TestSparkRemote_ExecutorKilled(t *testing.T) {
 	require.Zero(t, code, "%+v\n%s", steps, log)
 	require.Equal(t, 2, steps[0].Rewritten.FilesOut)
 	assert.Equal(t, before, h.scan("t", allReaders(), "p = 'even'"))
-}
-
-// Spark rewrites files on a branch while main advances. compactor publishes the groups that are
-// still valid.
-func TestPublish_SparkBranch(t *testing.T) {
-	lineage := reader{"Spark with row ids", spark, "spark_rows(%q, %q, '*, _row_id')"}
-	for _, version := range []string{"1", "2", "3"} {
-		for strategy, arguments := range map[string]string{
-			"binpack": "", "sort": ", strategy => 'sort', sort_order => 's DESC'", "zorder": ", strategy => 'sort', sort_order => 'zorder(id, s)'",
-		} {
-			t.Run("version "+version+" "+strategy, func(t *testing.T) {
-				h := newHarness(t)
-				h.createPartitionedTable(version)
-				readers := allReaders()
-				if version == "3" {
-					readers = append(readers, lineage)
-				}
-
-				h.spark("t", "ALTER TABLE {t} CREATE BRANCH work")
-				h.run(spark, fmt.Sprintf("sql(%q)", "CALL lake.system.rewrite_data_files(table => '"+h.table("t")+
-					"', branch => 'work', options => map('rewrite-all', 'true')"+arguments+")"))
-				h.spark("t", "INSERT INTO {t} VALUES (100, 'new', 'even')", "DELETE FROM {t} WHERE id = 21")
-				before := h.scan("t", readers, "p = 'even'", "p IS NULL", "id > 12")
-
-				code, steps, log := h.publish("", "--from-branch", "work")
-				require.Zero(t, code, "%+v\n%s", steps, log)
-				require.Equal(t, 1, steps[0].Rewritten.FilesOut, "rows of the other partition were deleted concurrently")
-				assert.Equal(t, before, h.scan("t", readers, "p = 'even'", "p IS NULL", "id > 12"))
-				assert.Nil(t, h.load("t").SnapshotByName("work"), "the branch must be removed after publishing")
-
-				h.spark("t", "ALTER TABLE {t} CREATE BRANCH other", "INSERT INTO {t}.branch_other VALUES (101, 'new', 'even')")
-				code, steps, _ = h.publish("", "--from-branch", "other")
-				require.Equal(t, 3, code)
-				require.Contains(t, steps[0].Reason, "is not a rewrite")
-			})
-		}
-	}
 }

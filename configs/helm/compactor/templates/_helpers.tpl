@@ -55,7 +55,7 @@ after a flag may be the flag's value or a table. compactor decides those cases a
 {{- if not (has $command $shardable) }}
   {{- fail (printf "job %s: processes requires the compact command; remove processes or use args: [compact, TABLE]" .name) }}
 {{- end }}
-{{- with regexFind " --(all|shard|shard-run-id|spark-remote|engine[= ]spark)[= ]" (printf " %s " (join " " .args)) }}
+{{- with regexFind " --(all|shard|shard-run-id|spark-remote)[= ]" (printf " %s " (join " " .args)) }}
   {{- fail (printf "job %s: processes cannot be combined with %s; remove one of them" $.name (trimAll "= " .)) }}
 {{- end }}
 {{- if or (not $hasOperand) (gt $tables 1) }}
