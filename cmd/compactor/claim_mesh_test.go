@@ -179,7 +179,7 @@ func TestClaimCommands_MeshLifecycle(t *testing.T) {
 	}{
 		{"install reports missing permissions", testInstallPermissions},
 		{"a dry run changes nothing", testInstallDryRun},
-		{"install upgrades and adds nodes while a claim is held", testInstallUpgrade},
+		{"install adds nodes while a claim is held", testInstallAddsNodes},
 		{"a second run changes nothing", testInstallIdempotent},
 		{"install repairs altered replication settings", testInstallRepairs},
 		{"the writer's grants are all needed", testWriterGrants},
@@ -246,7 +246,7 @@ func testInstallDryRun(t *testing.T, m *meshFixture) {
 	}
 	steps, err := bakery.Migrations()
 	require.NoError(t, err)
-	schema := fmt.Sprintf("create the roles bakery_owner and bakery_writer where they are missing, and schema bakery (version %d)", len(steps))
+	schema := fmt.Sprintf("create the roles bakery_owner and bakery_writer where they are missing, and schema bakery (version %d)", steps[len(steps)-1].Version)
 	require.Equal(t, []string{
 		"n1: " + schema, "n2: " + schema, "n3: " + schema,
 		"n1: create mesh main with this node, publish its rows",
@@ -262,19 +262,16 @@ func testInstallDryRun(t *testing.T, m *meshFixture) {
 	}
 }
 
-// testInstallUpgrade starts from a single node with an older schema version and a held claim.
-func testInstallUpgrade(t *testing.T, m *meshFixture) {
-	steps, err := bakery.Migrations()
-	require.NoError(t, err)
-	_, err = bakery.Install(t.Context(), bakery.Plan{Nodes: []bakery.Node{{Name: "n1", DSN: dsnForRole(t, m.dbs[0].DSN, installerRole)}}, Migrations: steps[:len(steps)-1]})
+// testInstallAddsNodes starts from a single node with a held claim.
+func testInstallAddsNodes(t *testing.T, m *meshFixture) {
+	_, err := bakery.Install(t.Context(), bakery.Plan{Nodes: []bakery.Node{{Name: "n1", DSN: dsnForRole(t, m.dbs[0].DSN, installerRole)}}})
 	require.NoError(t, err)
 	session, ticket := m.acquire(0, `lake"s"."old"`, "old writer")
 
 	planned := m.install(3, "--dry-run")
-	require.Contains(t, planned.Changes, bakery.Change{Node: "n1", Text: fmt.Sprintf("migrate schema bakery from version %d to %d", len(steps)-1, len(steps))})
 
 	doc := m.install(3)
-	require.Equal(t, []string{"n1", "n2", "n3"}, doc.Upgraded)
+	require.Equal(t, []string{"n2", "n3"}, doc.Upgraded)
 	require.Equal(t, []string{"n2", "n3"}, doc.Added)
 	require.EqualValues(t, 3, doc.Membership)
 	require.Equal(t, planned.Added, doc.Added, "the result must match the dry run")
@@ -283,7 +280,7 @@ func testInstallUpgrade(t *testing.T, m *meshFixture) {
 
 	var holding bool
 	require.NoError(t, session.QueryRow(t.Context(), "SELECT bakery.holding($1)", ticket).Scan(&holding))
-	require.True(t, holding, "the claim must survive the upgrade and the new nodes")
+	require.True(t, holding, "the claim must survive the new nodes")
 	blocked := m.runOn(2, "", "claim", "exec", "--no-catalog", "--claim-timeout", "1s", "--conflict-exit-code", "75", "s.old", "--", "true")
 	require.Equal(t, 75, blocked.code, blocked.stderr)
 	require.Contains(t, blocked.stderr, "old writer")

@@ -114,8 +114,8 @@ SELECT pg_backend_pid(), pg_has_role('bakery_owner', 'pg_read_all_stats', 'USAGE
 	if !execute {
 		e.add(Error, "grant", "GRANT bakery_writer TO "+role+";", "role %s may not acquire claims", role)
 	}
-	if version != len(steps) {
-		e.add(Warning, "schema_version", "compactor claim install", "the schema has version %d, this compactor supports version %d", version, len(steps))
+	if version != latestVersion(steps) {
+		e.add(Warning, "schema_version", "compactor claim install", "the schema has version %d, this compactor supports version %d", version, latestVersion(steps))
 	}
 	if e.state != stateActive {
 		e.add(Error, "state", "run compactor claim install again, or finish the removal.", "the node is %s and takes no claims", e.state)

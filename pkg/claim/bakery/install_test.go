@@ -423,9 +423,13 @@ func TestInstall_UpgradesLiveMesh(t *testing.T) {
 	held := acquire(t, holder, keyOf("t"), "holder")
 	steps, err := bakery.Migrations()
 	require.NoError(t, err)
-	next := m.plan
-	next.Migrations = append(steps, bakery.Migration{Version: len(steps) + 1, Name: "remark",
+	current, next := steps[len(steps)-1].Version, m.plan
+	next.Migrations = append(steps, bakery.Migration{Version: current + 1, Name: "remark",
 		SQL: "ALTER TABLE bakery.claims ADD COLUMN remark text NOT NULL DEFAULT ''"})
+
+	changes, _, err := bakery.Preview(t.Context(), next)
+	require.NoError(t, err)
+	require.Contains(t, changes, bakery.Change{Node: "n1", Text: fmt.Sprintf("migrate schema bakery from version %d to %d", current, current+1)})
 	report, err := bakery.Install(t.Context(), next)
 	require.NoError(t, err)
 	require.Equal(t, []string{"n1", "n2"}, report.Upgraded)
@@ -435,6 +439,11 @@ func TestInstall_UpgradesLiveMesh(t *testing.T) {
 
 	_, err = bakery.Install(t.Context(), m.plan)
 	require.ErrorIs(t, err, bakery.ErrNewerSchema)
+
+	mustExec(t, open(t, m.plan.Nodes[0].DSN), "UPDATE bakery.migrations SET version = version - $1", current-1)
+	_, err = bakery.Install(t.Context(), m.plan)
+	require.ErrorContains(t, err, "schema version 2 is from a development build")
+	mustExec(t, open(t, m.plan.Nodes[0].DSN), "UPDATE bakery.migrations SET version = version + $1", current-1)
 }
 
 func TestRemove_DeadNode(t *testing.T) {

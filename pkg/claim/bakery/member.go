@@ -25,6 +25,8 @@ type member struct {
 	membership int64  // Membership version.
 	peers      map[int]string
 	window     time.Duration // Zero while the window is being changed.
+
+	schemaVersion int // Zero if the schema is not installed.
 }
 
 // Node states, as stored in bakery.self.
@@ -75,15 +77,19 @@ func (m *member) reload(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("read version of node %s: %w", m.Name, err)
 	}
-	m.joined, m.peers = false, map[int]string{}
+	m.schemaVersion, m.joined, m.peers = 0, false, map[int]string{}
 	if !m.installed {
 		return nil
 	}
 
-	// A schema without claim_window gets the default when it is migrated.
-	err = m.conn.QueryRow(ctx, `SELECT mesh, node, name, state, membership,
-       CASE WHEN to_jsonb(s) ? 'claim_window' THEN coalesce(to_jsonb(s) ->> 'claim_window', '0')::interval ELSE $1 END
-  FROM bakery.self s`, defaultWindow).
+	if err := m.queryRow(ctx, "read schema version", []any{&m.schemaVersion}, "SELECT coalesce(max(version), 0) FROM bakery.migrations"); err != nil {
+		return err
+	}
+	if err := checkNotObsolete(m.schemaVersion); err != nil {
+		return fmt.Errorf("node %s: %w", m.Name, err)
+	}
+
+	err = m.conn.QueryRow(ctx, "SELECT mesh, node, name, state, membership, coalesce(claim_window, '0') FROM bakery.self").
 		Scan(&m.mesh, &m.id, &m.memberName, &m.state, &m.membership, &m.window)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return nil

@@ -13,25 +13,37 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-//go:embed sql/*.sql
+//go:embed sql
 var sqlFiles embed.FS
 
-// Migration is one schema change. Migrations are numbered consecutively from 1 and never change once
-// released.
+// baseVersion is the version that sql/schema installs. Lower versions were used by development builds,
+// and are not reused so that such a database can never appear to be current.
+const baseVersion = 12
+
+// Migration is one schema change. Migrations are numbered consecutively and never change once released.
 type Migration struct {
 	Version int
 	Name    string
 	SQL     string
 }
 
-// Migrations returns the embedded migrations in order.
+// Migrations returns the embedded migrations in order. The first creates the schema. Each later one is a
+// file sql/VERSION_NAME.sql.
 func Migrations() ([]Migration, error) {
+	base := Migration{Version: baseVersion, Name: "schema"}
+	for _, part := range []string{"tables", "internals", "writers", "peers", "registry", "plain_sql", "grants"} {
+		sql, err := sqlFiles.ReadFile("sql/schema/" + part + ".sql")
+		if err != nil {
+			return nil, fmt.Errorf("read schema: %w", err)
+		}
+		base.SQL += string(sql)
+	}
+
 	names, err := fs.Glob(sqlFiles, "sql/[0-9]*.sql")
 	if err != nil {
 		return nil, fmt.Errorf("list migrations: %w", err)
 	}
-
-	steps := make([]Migration, 0, len(names))
+	steps := []Migration{base}
 	for _, name := range names {
 		sql, err := sqlFiles.ReadFile(name)
 		if err != nil {
@@ -39,16 +51,42 @@ func Migrations() ([]Migration, error) {
 		}
 		number, title, _ := strings.Cut(strings.TrimSuffix(path.Base(name), ".sql"), "_")
 		version, err := strconv.Atoi(number)
-		if err != nil || version != len(steps)+1 {
-			return nil, fmt.Errorf("read migration %s: its number is not %d", name, len(steps)+1)
+		if next := latestVersion(steps) + 1; err != nil || version != next {
+			return nil, fmt.Errorf("read migration %s: its number is not %d", name, next)
 		}
 		steps = append(steps, Migration{Version: version, Name: title, SQL: string(sql)})
 	}
 	return steps, nil
 }
 
+// latestVersion returns the schema version that steps lead to.
+func latestVersion(steps []Migration) int {
+	if len(steps) == 0 {
+		return 0
+	}
+	return steps[len(steps)-1].Version
+}
+
 // ErrNewerSchema means that the schema was installed by a newer version of compactor.
 var ErrNewerSchema = errors.New("the schema was installed by a newer compactor")
+
+// checkUpgradable returns an error if steps cannot be applied to a schema of the given version.
+// Version 0 means that there is no schema.
+func checkUpgradable(version int, steps []Migration) error {
+	if latest := latestVersion(steps); version > latest {
+		return fmt.Errorf("schema version %d, this compactor supports version %d: %w", version, latest, ErrNewerSchema)
+	}
+	return checkNotObsolete(version)
+}
+
+// checkNotObsolete returns an error if a schema version precedes the first migration.
+func checkNotObsolete(version int) error {
+	if version > 0 && version < baseVersion {
+		return fmt.Errorf("schema version %d is from a development build and cannot be upgraded; "+
+			"remove the node with that build, then install it again", version)
+	}
+	return nil
+}
 
 // Migrate creates the roles and applies the pending steps in one transaction. It returns the schema
 // versions before and after. It is idempotent and safe to run concurrently. Open claims stay valid,
@@ -87,11 +125,14 @@ CREATE TABLE IF NOT EXISTS bakery.migrations (
 	if err := tx.QueryRow(ctx, "SELECT coalesce(max(version), 0) FROM bakery.migrations").Scan(&from); err != nil {
 		return 0, 0, fmt.Errorf("read schema version: %w", err)
 	}
-	if from > len(steps) {
-		return 0, 0, fmt.Errorf("schema version %d, this compactor supports version %d: %w", from, len(steps), ErrNewerSchema)
+	if err := checkUpgradable(from, steps); err != nil {
+		return 0, 0, err
 	}
 
-	for _, step := range steps[from:] {
+	for _, step := range steps {
+		if step.Version <= from {
+			continue
+		}
 		if err := execScript(ctx, tx, step.SQL); err != nil {
 			return 0, 0, fmt.Errorf("run migration %d %s: %w", step.Version, step.Name, err)
 		}
@@ -100,7 +141,7 @@ CREATE TABLE IF NOT EXISTS bakery.migrations (
 			return 0, 0, fmt.Errorf("record migration %d %s: %w", step.Version, step.Name, err)
 		}
 	}
-	return from, len(steps), nil
+	return from, latestVersion(steps), nil
 }
 
 // execScript runs multiple statements, which requires the simple protocol.

@@ -28,7 +28,7 @@ func Preview(ctx context.Context, plan Plan) ([]Change, *Report, error) {
 	}
 
 	p := &previewer{installer: in}
-	if err := p.previewUpgrade(ctx); err != nil {
+	if err := p.previewUpgrade(); err != nil {
 		return nil, nil, err
 	}
 	if err := p.previewJoin(ctx); err != nil {
@@ -47,34 +47,23 @@ func (p *previewer) add(m *member, format string, args ...any) {
 	p.changes = append(p.changes, Change{Node: m.Name, Text: fmt.Sprintf(format, args...)})
 }
 
-func (p *previewer) previewUpgrade(ctx context.Context) error {
+func (p *previewer) previewUpgrade() error {
 	for _, m := range p.members {
-		from, err := m.schemaVersion(ctx)
-		if err != nil {
-			return err
+		from, to := m.schemaVersion, latestVersion(p.Migrations)
+		if err := checkUpgradable(from, p.Migrations); err != nil {
+			return fmt.Errorf("node %s: %w", m.Name, err)
 		}
 		switch {
-		case from > len(p.Migrations):
-			return fmt.Errorf("node %s: schema version %d, this compactor supports version %d: %w", m.Name, from, len(p.Migrations), ErrNewerSchema)
 		case from == 0:
-			p.add(m, "create the roles bakery_owner and bakery_writer where they are missing, and schema bakery (version %d)", len(p.Migrations))
-		case from < len(p.Migrations):
-			p.add(m, "migrate schema bakery from version %d to %d", from, len(p.Migrations))
+			p.add(m, "create the roles bakery_owner and bakery_writer where they are missing, and schema bakery (version %d)", to)
+		case from < to:
+			p.add(m, "migrate schema bakery from version %d to %d", from, to)
 		default:
 			continue
 		}
 		p.report.Upgraded = append(p.report.Upgraded, m.Name)
 	}
 	return nil
-}
-
-// schemaVersion returns the installed schema version, or 0 if there is no schema.
-func (m *member) schemaVersion(ctx context.Context) (version int, err error) {
-	if !m.installed {
-		return 0, nil
-	}
-	err = m.queryRow(ctx, "read schema version", []any{&version}, "SELECT coalesce(max(version), 0) FROM bakery.migrations")
-	return version, err
 }
 
 // previewJoin mirrors installer.join.

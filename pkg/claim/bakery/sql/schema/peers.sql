@@ -49,7 +49,7 @@ END
 $$;
 
 CREATE FUNCTION bakery._apply_claim() RETURNS trigger
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '200ms' AS $$
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '200ms' SET jit = off AS $$
 DECLARE
   v_me integer := bakery._me();
   v_claim bakery.claims;
@@ -94,7 +94,7 @@ END
 $$;
 
 CREATE FUNCTION bakery._apply_hello() RETURNS trigger
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '200ms' AS $$
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '200ms' SET jit = off AS $$
 DECLARE
   v_me integer := bakery._me();
 BEGIN
@@ -110,7 +110,7 @@ END
 $$;
 
 CREATE FUNCTION bakery._apply_ack() RETURNS trigger
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
 DECLARE
   v_me integer := bakery._me();
 BEGIN
@@ -125,7 +125,7 @@ END
 $$;
 
 CREATE FUNCTION bakery._apply_answer() RETURNS trigger
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
 DECLARE
   v_me integer := bakery._me();
 BEGIN
@@ -143,7 +143,7 @@ END
 $$;
 
 CREATE FUNCTION bakery._apply_registry() RETURNS trigger
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
 BEGIN
   PERFORM bakery._received(NEW.node);
   RETURN NULL;
@@ -154,7 +154,7 @@ $$;
 -- be both copied and streamed, or retained by a node that was offline. The skipped insert fires no
 -- AFTER trigger, so the next poke does that work.
 CREATE FUNCTION bakery._skip_known() RETURNS trigger
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
 DECLARE
   v_known boolean;
 BEGIN

@@ -3,14 +3,19 @@
 -- so row filters work with the default replica identity.
 
 -- The local node. membership is the version of its member list.
+--
+-- A node is skipped after one claim_window, which is safe only if its writers' leases are derived
+-- from the same value. It is NULL while the installer changes it, and the node then accepts no claim.
+-- All other values in a mesh are equal.
 CREATE TABLE bakery.self (
-  only_row   boolean PRIMARY KEY DEFAULT true CHECK (only_row),
-  mesh       text NOT NULL,
-  node       integer NOT NULL CHECK (node BETWEEN 1 AND 1023),
-  name       text NOT NULL,
-  state      text NOT NULL CHECK (state IN ('joining', 'active', 'leaving')),
-  membership bigint NOT NULL,
-  tracing    boolean NOT NULL DEFAULT false
+  only_row     boolean PRIMARY KEY DEFAULT true CHECK (only_row),
+  mesh         text NOT NULL,
+  node         integer NOT NULL CHECK (node BETWEEN 1 AND 1023),
+  name         text NOT NULL,
+  state        text NOT NULL CHECK (state IN ('joining', 'active', 'leaving')),
+  membership   bigint NOT NULL,
+  tracing      boolean NOT NULL DEFAULT false,
+  claim_window interval DEFAULT '20 s' CHECK (claim_window >= '1 s')
 );
 
 -- The other registered nodes. slot is the replication slot on this node that feeds the peer.

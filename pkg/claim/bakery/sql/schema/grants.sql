@@ -7,6 +7,6 @@ GRANT EXECUTE ON FUNCTION
   bakery.lock(text), bakery.claim(text, text), bakery.hello(text), bakery.goodbye(), bakery.waiting(bigint), bakery.poke(bigint),
   bakery.enter(bigint, integer[], text[]), bakery.holding(bigint), bakery.withdraw(bigint), bakery.release(text, bigint),
   bakery.register(bigint, text), bakery.registered(), bakery.sweep(), bakery.status(text), bakery.local_owner(text), bakery.node(),
-  bakery.keep(bigint, interval)
+  bakery.keep(bigint)
 TO bakery_writer;
-GRANT EXECUTE ON PROCEDURE bakery.acquire(text, text, bigint, interval, interval) TO bakery_writer;
+GRANT EXECUTE ON PROCEDURE bakery.acquire(text, text, bigint, interval) TO bakery_writer;

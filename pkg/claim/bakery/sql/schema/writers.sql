@@ -1,10 +1,16 @@
 -- The writer API. Call each function as a single statement outside a transaction block, on one
 -- dedicated session. Close the session after any error: its node-local lock survives a rollback.
+--
+-- Every SECURITY DEFINER function of the schema disables JIT. PostgreSQL estimates thousands of rows
+-- for the statistics views and compiles the queries that read them. That takes seconds per call, and
+-- a claim makes dozens of calls. On the functions, the setting also covers plain SQL writers and
+-- apply workers.
 
 -- Acquires the table's node-local lock, with no timeout. Does nothing if this session holds it.
 CREATE FUNCTION bakery.lock(p_table text) RETURNS void
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
 BEGIN
+  PERFORM bakery._check_key(p_table);
   PERFORM bakery._require_ready();
   IF NOT bakery._owns(p_table) THEN
     PERFORM pg_advisory_lock(bakery._owner_key(p_table));
@@ -13,20 +19,20 @@ END
 $$;
 
 -- Acquires the node-local lock, deletes the claims of dead local writers, and inserts a claim with a
--- new ticket, all in one transaction. Returns the ticket.
+-- new ticket, all in one transaction. Returns the ticket. A dead writer's claim is deleted even if
+-- this session reuses its PID, as can happen after a server restart.
 CREATE FUNCTION bakery.claim(p_table text, p_holder text DEFAULT '') RETURNS bigint
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
 DECLARE
   v_me integer := bakery._require_ready();
-  v_state text := (SELECT state FROM bakery.self);
   v_ticket bigint;
 BEGIN
-  IF v_state <> 'active' THEN
-    RAISE EXCEPTION 'bakery: this node is % and does not accept claims', v_state USING ERRCODE = 'BK004';
-  END IF;
+  PERFORM bakery._check_key(p_table);
+  PERFORM bakery._require_accepting(); -- Fail before taking a lock that would outlive the error.
   IF NOT bakery._owns(p_table) THEN
     PERFORM pg_advisory_lock(bakery._owner_key(p_table));
-  ELSIF EXISTS (SELECT FROM bakery.claims WHERE table_name = p_table AND node = v_me AND pid = pg_backend_pid()) THEN
+  ELSIF EXISTS (SELECT FROM bakery.claims WHERE table_name = p_table AND node = v_me AND pid = pg_backend_pid()
+                   AND claimed_at >= (SELECT a.backend_start FROM pg_stat_get_activity(pg_backend_pid()) a)) THEN
     RAISE EXCEPTION 'bakery: this session already has a claim on %', p_table USING ERRCODE = 'BK003';
   END IF;
   PERFORM pg_advisory_xact_lock(bakery._gate_key(p_table));
@@ -50,11 +56,12 @@ $$;
 -- local floor, and a majority covers every ticket that has ever entered. bakery.claim deletes the
 -- request.
 CREATE FUNCTION bakery.hello(p_table text) RETURNS bigint
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
 DECLARE
   v_me integer := bakery._require_ready();
   v_id bigint := -nextval('bakery.hello_ids');
 BEGIN
+  PERFORM bakery._check_key(p_table);
   DELETE FROM bakery.hellos WHERE node = v_me AND pid = pg_backend_pid();
   INSERT INTO bakery.hellos (node, id, table_name, pid) VALUES (v_me, v_id, p_table, pg_backend_pid());
   RETURN v_id;
@@ -63,7 +70,7 @@ $$;
 
 -- Deletes this session's hello request, if any.
 CREATE FUNCTION bakery.goodbye() RETURNS void
-LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
   DELETE FROM bakery.hellos WHERE node = bakery._me() AND pid = pg_backend_pid()
 $$;
 
@@ -72,7 +79,7 @@ $$;
 CREATE FUNCTION bakery.waiting(p_about bigint)
 RETURNS TABLE (node integer, name text, acked boolean, heartbeat text, poke bigint, reach jsonb, membership bigint,
                schema_version integer, answered_at timestamptz, behind_ticket bigint, behind_holder text, behind_since timestamptz)
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
 BEGIN
   RETURN QUERY
   SELECT p.node, p.name,
@@ -95,7 +102,7 @@ $$;
 -- Updates the claim so that peers reevaluate it and respond. Returns the poke's sequence number, or
 -- NULL if the claim no longer exists.
 CREATE FUNCTION bakery.poke(p_ticket bigint) RETURNS bigint
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
 DECLARE
   v_me integer := bakery._require_ready();
   v_poke bigint;
@@ -110,7 +117,7 @@ $$;
 -- skipped only if its heartbeat still equals the value the caller observed. Returns false if the
 -- claim must keep waiting or no longer exists.
 CREATE FUNCTION bakery.enter(p_ticket bigint, p_skip integer[] DEFAULT '{}', p_heartbeats text[] DEFAULT '{}') RETURNS boolean
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
 DECLARE
   v_me integer := bakery._require_ready();
   v_table text := (SELECT table_name FROM bakery.claims WHERE node = v_me AND ticket = p_ticket);
@@ -137,7 +144,7 @@ $$;
 
 -- Reports whether this session still holds the claim.
 CREATE FUNCTION bakery.holding(p_ticket bigint) RETURNS boolean
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
 BEGIN
   RETURN EXISTS (SELECT FROM bakery.claims
                   WHERE node = bakery._me() AND ticket = p_ticket AND pid = pg_backend_pid() AND entered_at IS NOT NULL);
@@ -147,7 +154,7 @@ $$;
 -- Deletes the claim and acks the claims waiting for it, in one transaction. The session keeps the
 -- node-local lock, so it stays ahead of other local writers.
 CREATE FUNCTION bakery.withdraw(p_ticket bigint) RETURNS boolean
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
 DECLARE
   v_me integer := bakery._require_ready();
   v_table text := (SELECT table_name FROM bakery.claims WHERE node = v_me AND ticket = p_ticket);
@@ -169,11 +176,12 @@ $$;
 -- Withdraws the claim and releases the node-local lock. The gate is held until the transaction ends,
 -- so the lock's next owner sees the deletion. Returns false if the claim no longer existed.
 CREATE FUNCTION bakery.release(p_table text, p_ticket bigint) RETURNS boolean
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
 DECLARE
   v_me integer := bakery._require_ready();
   v_deleted boolean;
 BEGIN
+  PERFORM bakery._check_key(p_table);
   PERFORM pg_advisory_xact_lock(bakery._gate_key(p_table));
   DELETE FROM bakery.claims WHERE node = v_me AND ticket = p_ticket AND table_name = p_table AND pid = pg_backend_pid();
   v_deleted := FOUND;

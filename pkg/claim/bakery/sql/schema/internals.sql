@@ -89,6 +89,46 @@ BEGIN
 END
 $$;
 
+-- Raises an error unless this node accepts new claims.
+CREATE FUNCTION bakery._require_accepting() RETURNS void LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+  v_self bakery.self := (SELECT s FROM bakery.self s);
+BEGIN
+  IF v_self.state <> 'active' THEN
+    RAISE EXCEPTION 'bakery: this node is % and does not accept claims', v_self.state USING ERRCODE = 'BK004';
+  ELSIF v_self.claim_window IS NULL THEN
+    RAISE EXCEPTION 'bakery: a change of the window is unfinished' USING ERRCODE = 'BK010', HINT = 'Run: compactor claim install.';
+  END IF;
+END
+$$;
+
+-- The installer locks bakery.claims while it stops a node's claims. This trigger runs after the insert
+-- has its own lock, so either the installer sees the claim or the claim sees the installer's change.
+CREATE FUNCTION bakery._before_claim() RETURNS trigger LANGUAGE plpgsql VOLATILE AS $$
+BEGIN
+  PERFORM bakery._require_accepting();
+  RETURN NEW;
+END
+$$;
+CREATE TRIGGER before_claim BEFORE INSERT ON bakery.claims FOR EACH ROW EXECUTE FUNCTION bakery._before_claim();
+
+-- Every function that takes a key rejects a malformed one, which would exclude no other writer.
+--
+-- Raises an error unless the key is a realm followed by at least two quoted names, or is reserved
+-- by compactor. These realms are taken for mistakes: a word and a dot at the end, which suggest an
+-- unquoted name; surrounding spaces; and the prefix of an advisory lock's key.
+CREATE FUNCTION bakery._check_key(p_table text) RETURNS void LANGUAGE plpgsql VOLATILE AS $$
+BEGIN
+  IF p_table ~ '^[^"]+"([^"]|"")+"([.]"([^"]|"")+")+$' AND p_table !~ '^([^"]*([[:alnum:]_][.]|[[:space:]])"|[[:space:]]|iceberg:)'
+     OR p_table IN ('bakery.membership', 'bakery.doctor') THEN
+    RETURN;
+  END IF;
+  RAISE EXCEPTION 'bakery: malformed key %', quote_nullable(p_table) USING ERRCODE = 'BK011',
+    HINT = 'Write the realm, then the namespace and the table in double quotes, as in lake"sales"."orders". '
+           'compactor claim status TABLE prints the key.';
+END
+$$;
+
 -- Returns each peer's heartbeat, which combines the number of rows applied from it with the latest
 -- feedback from its apply worker. Compare heartbeats only for equality, because reply_time uses the
 -- peer's clock. The walsender is looked up by slot, because application_name can be overridden. The

@@ -7,7 +7,7 @@
 -- The row lock blocks the claim's release until this transaction ends. The registry row therefore
 -- replicates before the acks sent by the release, and the next holder always sees it.
 CREATE FUNCTION bakery.register(p_ticket bigint, p_relation text) RETURNS boolean
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
 DECLARE
   v_me integer := bakery._require_ready();
   v_table text;
@@ -33,7 +33,7 @@ $$;
 -- Returns the registrations from all nodes, ordered by table.
 CREATE FUNCTION bakery.registered()
 RETURNS TABLE (table_name text, relation text, node integer, node_name text, registered_at timestamptz)
-LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
   SELECT r.table_name, r.relation, r.node, coalesce(m.name, 'node ' || r.node), r.registered_at
     FROM bakery.registry r
     LEFT JOIN (SELECT s.node, s.name FROM bakery.self s UNION ALL SELECT p.node, p.name FROM bakery.peers p) m ON m.node = r.node
@@ -44,7 +44,7 @@ $$;
 -- hellos of dead sessions, and claims of nonmember nodes (strangers). Returns the count of each kind.
 -- It is safe to call at any time from any session.
 CREATE FUNCTION bakery.sweep() RETURNS TABLE (claims bigint, acks bigint, answers bigint, hellos bigint, strangers bigint)
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
 DECLARE
   v_me integer := bakery._require_ready();
   v_count bigint;
@@ -87,7 +87,8 @@ $$;
 CREATE FUNCTION bakery.status(p_table text DEFAULT NULL)
 RETURNS TABLE (table_name text, ticket bigint, node integer, node_name text, state text, holder text, pid integer,
                claimed_at timestamptz, entered_at timestamptz, orphan boolean, missing text[], away text[])
-LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
+  SELECT bakery._check_key(p_table) WHERE p_table IS NOT NULL;
   WITH members AS (
     SELECT s.node, s.name, NULL::name AS slot FROM bakery.self s UNION ALL SELECT p.node, p.name, p.slot FROM bakery.peers p)
   SELECT c.table_name, c.ticket, c.node, coalesce(m.name, 'node ' || c.node),
@@ -108,7 +109,8 @@ $$;
 
 -- Returns the holder of the table's node-local lock, so that a blocked writer can report it.
 CREATE FUNCTION bakery.local_owner(p_table text) RETURNS TABLE (pid integer, holder text, ticket bigint, since timestamptz, entered boolean)
-LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
+  SELECT bakery._check_key(p_table);
   SELECT o.pid, coalesce(c.holder, s.application_name), c.ticket, coalesce(c.entered_at, c.claimed_at, s.query_start),
          c.entered_at IS NOT NULL
     FROM (SELECT bakery._owner_pid(p_table) AS pid) o
@@ -117,11 +119,12 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
    WHERE o.pid IS NOT NULL
 $$;
 
--- Returns the local node's state and peer count, for client checks and claim doctor.
+-- Returns the local node's state, peer count and window, for client checks and claim doctor.
 CREATE FUNCTION bakery.node() RETURNS TABLE (mesh text, node integer, name text, state text, membership bigint, schema_version integer,
-                                             peers integer)
-LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
-  SELECT s.mesh, s.node, s.name, s.state, s.membership, bakery._schema_version(), (SELECT count(*)::integer FROM bakery.peers)
+                                             peers integer, claim_window interval)
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
+  SELECT s.mesh, s.node, s.name, s.state, s.membership, bakery._schema_version(), (SELECT count(*)::integer FROM bakery.peers),
+         s.claim_window
     FROM bakery.self s
 $$;
 
@@ -129,7 +132,7 @@ $$;
 -- which compactor runs every second. A commit already in flight is protected only by the catalog's
 -- compare-and-swap. Requires bakery_owner.
 CREATE FUNCTION bakery.release_force(p_ticket bigint) RETURNS boolean
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
 DECLARE
   v_me integer := bakery._require_ready();
   v_table text := (SELECT table_name FROM bakery.claims WHERE node = v_me AND ticket = p_ticket);

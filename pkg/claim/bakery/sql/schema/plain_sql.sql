@@ -1,45 +1,10 @@
--- Stores the window in the mesh. A node is skipped after one window, which is safe only if its
--- writers' leases are derived from the same value.
---
--- claim_window is NULL while the installer changes it, and the node then accepts no claim. All other
--- values in a mesh are equal.
-ALTER TABLE bakery.self ADD COLUMN claim_window interval DEFAULT '20 s' CHECK (claim_window >= '1 s');
+-- Claims for writers that use plain SQL. These writers never skip a peer, so they wait while any
+-- node is offline. Their lease uses the local server's clock and is renewed only by bakery.keep.
 
-CREATE FUNCTION bakery._require_accepting() RETURNS void LANGUAGE plpgsql VOLATILE AS $$
-DECLARE
-  v_self bakery.self := (SELECT s FROM bakery.self s);
-BEGIN
-  IF v_self.state <> 'active' THEN
-    RAISE EXCEPTION 'bakery: this node is % and does not accept claims', v_self.state USING ERRCODE = 'BK004';
-  ELSIF v_self.claim_window IS NULL THEN
-    RAISE EXCEPTION 'bakery: a change of the window is unfinished' USING ERRCODE = 'BK010', HINT = 'Run: compactor claim install.';
-  END IF;
-END
-$$;
-
--- The installer locks bakery.claims while it stops a node's claims. This trigger runs after the insert
--- has its own lock, so either the installer sees the claim or the claim sees the installer's change.
-CREATE FUNCTION bakery._before_claim() RETURNS trigger LANGUAGE plpgsql VOLATILE AS $$
-BEGIN
-  PERFORM bakery._require_accepting();
-  RETURN NEW;
-END
-$$;
-CREATE TRIGGER before_claim BEFORE INSERT ON bakery.claims FOR EACH ROW EXECUTE FUNCTION bakery._before_claim();
-
-DROP FUNCTION bakery.node(), bakery.keep(bigint, interval);
-DROP PROCEDURE bakery.acquire(text, text, bigint, interval, interval);
-
--- Returns the local node's state, peer count and window, for client checks and claim doctor.
-CREATE FUNCTION bakery.node() RETURNS TABLE (mesh text, node integer, name text, state text, membership bigint, schema_version integer,
-                                             peers integer, claim_window interval)
-LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
-  SELECT s.mesh, s.node, s.name, s.state, s.membership, bakery._schema_version(), (SELECT count(*)::integer FROM bakery.peers),
-         s.claim_window
-    FROM bakery.self s
-$$;
-
--- bakery.keep and bakery.acquire no longer take a window.
+-- Renews the lease. Reports whether the claim still exists and a majority of nodes responded within
+-- half a window, and pokes the peers for the next call. An expired claim is withdrawn permanently.
+-- Call it at least every quarter window, and immediately before the commit, which must then finish
+-- within half a window.
 CREATE FUNCTION bakery.keep(p_ticket bigint) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
 DECLARE
@@ -84,6 +49,12 @@ BEGIN
 END
 $$;
 
+-- Waits until the claim is acquired and returns its ticket. On timeout it removes the claim and
+-- raises an error. It commits internally, so call it outside a transaction block. A procedure that
+-- commits cannot be SECURITY DEFINER, so it runs as the caller and schema-qualifies every function.
+--
+-- The timeout also covers the node-local lock. Peers then get at least one second to respond, so a
+-- free table is granted even if the lock is acquired just before the deadline.
 CREATE PROCEDURE bakery.acquire(p_table text, p_holder text, INOUT p_ticket bigint DEFAULT NULL, p_timeout interval DEFAULT '10 min')
 LANGUAGE plpgsql AS $$
 DECLARE
@@ -137,6 +108,3 @@ BEGIN
   END LOOP;
 END
 $$;
-
-REVOKE ALL ON ROUTINE bakery._require_accepting, bakery._before_claim, bakery.node, bakery.keep, bakery.acquire FROM PUBLIC;
-GRANT EXECUTE ON ROUTINE bakery.node, bakery.keep, bakery.acquire TO bakery_writer;
