@@ -8,23 +8,13 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// advisoryKey derives the lock key from the table key in plain SQL, so any writer can compute it.
-const advisoryKey = `hashtextextended('iceberg:' || $1::text, 0)`
-
 const (
 	// advisoryLockSQL waits for the lock. It then appends the grant time, by the server's clock, to
 	// application_name, where waiters can read it.
-	advisoryLockSQL = `WITH granted AS MATERIALIZED (SELECT pg_advisory_lock(` + advisoryKey + `))
+	advisoryLockSQL = `WITH granted AS MATERIALIZED (SELECT pg_advisory_lock(` + string(advisoryKey) + `))
 SELECT set_config('application_name', $2::text || ' +' || extract(epoch FROM clock_timestamp())::bigint, false) FROM granted`
 
-	// advisoryHeldSQL reports whether this is the backend that was granted the lock and still holds
-	// it. It returns false if a pooler has switched sessions.
-	advisoryHeldSQL = `SELECT pg_backend_pid()::bigint = $2::bigint AND EXISTS (
-	SELECT FROM (SELECT ` + advisoryKey + ` AS h) AS k JOIN pg_locks l
-	    ON l.locktype = 'advisory' AND l.objsubid = 1 AND l.granted AND l.pid = pg_backend_pid()
-	   AND l.classid = ((k.h >> 32) & 4294967295)::oid AND l.objid = (k.h & 4294967295)::oid)`
-
-	advisoryUnlockSQL = `SELECT pg_advisory_unlock(` + advisoryKey + `)`
+	advisoryUnlockSQL = `SELECT pg_advisory_unlock(` + string(advisoryKey) + `)`
 )
 
 // advisoryClaimer implements ModeAdvisory with a session-level advisory lock.
@@ -92,7 +82,7 @@ func (a *advisoryClaimer) attempt(ctx context.Context, key Key, opts waitOptions
 
 	l := &pgLease{
 		server: a.server, conn: conn,
-		heldSQL: advisoryHeldSQL, heldArgs: []any{key.String(), pid},
+		heldSQL: advisoryKey.heldSQL(), heldArgs: []any{key.String(), pid},
 		releaseSQL: advisoryUnlockSQL, releaseArgs: []any{key.String()},
 	}
 	return a.adopt(ctx, a.server.cfg, grant{

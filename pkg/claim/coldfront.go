@@ -13,9 +13,6 @@ import (
 )
 
 const (
-	// coldFrontLockKey is the key of ColdFront's node-local lock on a table, with or without a mesh.
-	coldFrontLockKey = `hashtext('coldfront_iceberg:' || $1::text)::bigint`
-
 	// coldFrontAcquireSQL waits for the claim. It is safe to interrupt: on a mesh the claim row may
 	// remain, but ColdFront removes it as soon as another writer needs the table.
 	coldFrontAcquireSQL = `SELECT coldfront._claim_iceberg_external($1::text)`
@@ -35,12 +32,6 @@ const (
 	// coldFrontSameSessionSQL is the fallback for roles that cannot read the claims. It checks that
 	// this is still the session that acquired the claim.
 	coldFrontSameSessionSQL = `SELECT pg_backend_pid()::bigint = $1::bigint`
-
-	// coldFrontHeldSingleSQL checks one lock. All locks of the transaction are released together.
-	coldFrontHeldSingleSQL = `SELECT pg_backend_pid()::bigint = $2::bigint AND EXISTS (
-	SELECT FROM (SELECT ` + coldFrontLockKey + ` AS h) AS k JOIN pg_locks l
-	    ON l.locktype = 'advisory' AND l.objsubid = 1 AND l.granted AND l.pid = pg_backend_pid()
-	   AND l.classid = ((k.h >> 32) & 4294967295)::oid AND l.objid = (k.h & 4294967295)::oid)`
 )
 
 // PostgreSQL error codes.
@@ -191,8 +182,8 @@ func (c coldFrontClaim) lease(server *pgServer, conn *pgx.Conn) *pgLease {
 		l.heldSQL, l.heldArgs = coldFrontHeldMeshSQL, []any{c.tickets, c.pid}
 	case c.onMesh:
 		l.heldSQL, l.heldArgs = coldFrontSameSessionSQL, []any{c.pid}
-	default:
-		l.heldSQL, l.heldArgs = coldFrontHeldSingleSQL, []any{c.refs[0], c.pid}
+	default: // All locks of the transaction are released together, so one is enough to check.
+		l.heldSQL, l.heldArgs = coldFrontLockKey.heldSQL(), []any{c.refs[0], c.pid}
 	}
 	return l
 }

@@ -194,7 +194,7 @@ func parseApplicationName(app string, now int64) (name string, since time.Durati
 }
 
 // observeLock returns the wait state of backend pid for a lock, and the PID of the lock's holder.
-func (s *pgServer) observeLock(ctx context.Context, conn *pgx.Conn, lock, ref string, pid int64) (state waitState, holder int64, err error) {
+func (s *pgServer) observeLock(ctx context.Context, conn *pgx.Conn, lock lockKey, ref string, pid int64) (state waitState, holder int64, err error) {
 	found := Status{Reference: ref}
 	if err := s.readContenders(ctx, conn, lock, &found); err != nil {
 		return state, 0, err

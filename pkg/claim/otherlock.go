@@ -68,13 +68,6 @@ func (s *pgServer) checkNoOtherLock(ctx context.Context) error {
 	return nil
 }
 
-// heldElsewhereSQL returns the other databases in which the same advisory lock is held.
-const heldElsewhereSQL = `
-SELECT string_agg(d.datname, ', ') FROM (SELECT ` + advisoryKey + ` AS h) AS k
-  JOIN pg_locks l ON l.locktype = 'advisory' AND l.objsubid = 1 AND l.granted
-   AND l.classid = ((k.h >> 32) & 4294967295)::oid AND l.objid = (k.h & 4294967295)::oid
-  JOIN pg_database d ON d.oid = l.database AND d.datname <> current_database()`
-
 // checkNotHeldElsewhere returns a *SetupError if a table's UUID is also claimed in another database of
 // the server, as when one DSN omits the database name. Each process checks after it has its own lock,
 // so at least one of two finds the other.
@@ -82,6 +75,8 @@ func (s *pgServer) checkNotHeldElsewhere(ctx context.Context, conn *pgx.Conn, ke
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.Timing.Verify)
 	defer cancel()
 
+	heldElsewhereSQL := `SELECT string_agg(d.datname, ', ') FROM ` + advisoryKey.locksInAnyDatabase() + `
+  JOIN pg_database d ON d.oid = l.database WHERE l.granted AND d.datname <> current_database()`
 	var databases *string
 	if err := conn.QueryRow(ctx, heldElsewhereSQL, key.String()).Scan(&databases); err != nil {
 		return fmt.Errorf("look for claims in other databases at PostgreSQL %s: %w", s.address, err)

@@ -60,26 +60,23 @@ type MissingAck struct {
 }
 
 // contendersSQL returns a query for the holder and then the waiters of an advisory lock, in queue
-// order. keyExpr computes the 64-bit lock key from $1. Values hidden from the role are left empty.
+// order. Values hidden from the role are left empty.
 //
 // An idle session cannot take a lock. Its idle time is therefore a lower bound on the hold time of
 // a holder that does not publish its grant time.
-func contendersSQL(keyExpr string) string {
+func contendersSQL(key lockKey) string {
 	return `SELECT l.pid::bigint, l.granted, coalesce(a.application_name, ''), coalesce(a.usename::text, ''),
        extract(epoch FROM clock_timestamp())::bigint,
        coalesce(extract(epoch FROM clock_timestamp() - CASE WHEN a.state LIKE 'idle%' THEN a.state_change END), 0)::float8,
        coalesce(extract(epoch FROM clock_timestamp() - l.waitstart), 0)::float8
-  FROM (SELECT ` + keyExpr + ` AS h) AS k
-  JOIN pg_locks l ON l.locktype = 'advisory' AND l.objsubid = 1
-   AND l.database = (SELECT oid FROM pg_database WHERE datname = current_database())
-   AND l.classid = ((k.h >> 32) & 4294967295)::oid AND l.objid = (k.h & 4294967295)::oid
+  FROM ` + key.locks() + `
   LEFT JOIN pg_stat_activity a ON a.pid = l.pid
  ORDER BY l.granted DESC, l.waitstart NULLS LAST, l.pid`
 }
 
 // readContenders adds the holder and the waiters of a lock to status.
-func (s *pgServer) readContenders(ctx context.Context, conn *pgx.Conn, keyExpr string, status *Status) error {
-	rows, err := conn.Query(ctx, contendersSQL(keyExpr), status.Reference)
+func (s *pgServer) readContenders(ctx context.Context, conn *pgx.Conn, key lockKey, status *Status) error {
+	rows, err := conn.Query(ctx, contendersSQL(key), status.Reference)
 	if err != nil {
 		return fmt.Errorf("list holder and waiters of claim %s at PostgreSQL %s: %w", status.Reference, s.address, err)
 	}
@@ -351,9 +348,6 @@ func (s *Status) add(c schema.Claim) {
 		s.Waiters = append(s.Waiters, p)
 	}
 }
-
-// bakeryOwnerKey is the key of the node-local lock, as the schema computes it.
-const bakeryOwnerKey = `hashtextextended('bakery owner ' || $1::text, 0)`
 
 // addLocalWaiters adds the writers that are queued for the node-local lock and have no ticket yet.
 func (s *pgServer) addLocalWaiters(ctx context.Context, conn *pgx.Conn, status *Status) error {
