@@ -52,6 +52,11 @@ func (s *pgServer) checkPlain(info serverInfo) error {
 
 func (a *advisoryClaimer) Mode() Mode { return ModeAdvisory }
 
+func (a *advisoryClaimer) Close() error {
+	defer a.server.observers.close()
+	return a.claimSet.Close()
+}
+
 func (a *advisoryClaimer) Acquire(ctx context.Context, key Key, opts AcquireOptions) (*Claim, error) {
 	started := a.server.cfg.Now()
 	// If the server loses the session, for example in a failover, queue again with a new session.
@@ -88,6 +93,9 @@ func (a *advisoryClaimer) attempt(ctx context.Context, key Key, opts waitOptions
 	return a.adopt(ctx, a.server.cfg, grant{
 		key: key, mode: ModeAdvisory, reference: key.String(), ticket: strconv.FormatInt(pid, 10),
 		started: opts.started, lease: l, expires: true, term: a.server.cfg.Timing.Lease - a.server.cfg.Timing.Grace,
+		contended: a.server.checkOnObserver(func(ctx context.Context, observer *pgx.Conn) (bool, error) {
+			return a.server.isLockContended(ctx, observer, advisoryKey, key.String(), pid)
+		}),
 	})
 }
 

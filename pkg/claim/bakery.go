@@ -35,7 +35,8 @@ type bakeryClaimer struct {
 	claimSet
 	server   *pgServer
 	contacts *peerTracker
-	pool     *bakeryPool
+	// pool keeps the sessions of released claims, for much less than the server's idle session timeout.
+	pool *sessionPool
 	// disabled is set only by tests, to demonstrate that each protection is necessary.
 	disabled protection
 }
@@ -98,7 +99,7 @@ func openBakery(ctx context.Context, cfg Config) (Claimer, error) {
 		cfg.Logger.Warn().Msg("claim.dead_peer is escape: in a network partition, this process and another writer may both hold a claim")
 	}
 
-	b := &bakeryClaimer{server: server, contacts: newPeerTracker(cfg.Now), pool: &bakeryPool{server: server, maxIdle: cfg.Timing.Lease / 3}}
+	b := &bakeryClaimer{server: server, contacts: newPeerTracker(cfg.Now), pool: &sessionPool{server: server, maxIdle: cfg.Timing.Lease / 3}}
 	if err := b.prepare(ctx, conn); err != nil {
 		return nil, err
 	}
@@ -186,7 +187,7 @@ func (b *bakeryClaimer) attempt(ctx, waitCtx context.Context, key Key, opts wait
 
 	return b.adopt(ctx, b.server.cfg, grant{
 		key: key, mode: ModeBakery, reference: key.String(), ticket: strconv.FormatInt(s.ticket, 10),
-		started: opts.started, lease: s, expires: true, term: b.server.cfg.Window / 2,
+		started: opts.started, lease: s, expires: true, term: b.server.cfg.Window / 2, contended: s.contentionCheck(),
 	})
 }
 
@@ -232,6 +233,7 @@ func (s *pgServer) classifyBakery(err error) error {
 func (b *bakeryClaimer) Close() error {
 	err := b.claimSet.Close()
 	b.pool.close()
+	b.server.observers.close()
 	return err
 }
 

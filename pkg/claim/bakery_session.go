@@ -276,6 +276,25 @@ func (s *bakerySession) check(ctx context.Context) error {
 	return nil
 }
 
+// contentionCheck looks for waiters in the node-local queue, and in the claims of the other nodes. It
+// copies what it needs, because the session belongs to the keeper from now on.
+func (s *bakerySession) contentionCheck() contentionCheck {
+	server, contacts := s.server, s.contacts
+	ref, ticket, pid, peers := s.key.String(), s.ticket, s.pid, s.nodes()
+
+	return server.checkOnObserver(func(ctx context.Context, conn *pgx.Conn) (bool, error) {
+		// A peer's response to a poke replicates after its earlier claims. Without a recent response, a
+		// waiter on that peer may not be visible here.
+		if len(contacts.inContact(peers, server.cfg.Window/4)) < len(peers) {
+			return true, nil
+		}
+		if contended, err := server.isLockContended(ctx, conn, bakeryOwnerKey, ref, pid); contended {
+			return true, err
+		}
+		return server.hasOtherTicket(ctx, conn, "SELECT EXISTS (SELECT FROM bakery.status($1::text) WHERE ticket <> $2::bigint)", ref, ticket)
+	})
+}
+
 // idle implements lease.
 func (s *bakerySession) idle(ctx context.Context) error {
 	return (&pgLease{server: s.server, conn: s.conn}).idle(ctx)

@@ -3,6 +3,7 @@ package claim
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 )
 
@@ -76,6 +77,7 @@ type Claim struct {
 	ctx        context.Context
 	cancel     context.CancelCauseFunc
 	keeper     *keeper
+	contended  contentionCheck
 	untrack    func(*Claim)
 	// onUUID is the second claim of a key with a UUID, or nil; see uuidClaimer.
 	onUUID *Claim
@@ -105,6 +107,29 @@ func (c *Claim) Verify(ctx context.Context) (time.Time, error) {
 		return other, err
 	}
 	return deadline, nil
+}
+
+// Contended reports whether another writer may be waiting for the claim. It returns false only on
+// evidence that nobody waits, and always in mode none. If the mode cannot tell, it returns true, along
+// with the error if there was one.
+//
+// A writer counts while it is queued. Between two attempts with a try-lock or a short lock_timeout, it
+// is not queued and cannot be seen.
+//
+// Contended returns within three seconds, and is cheap enough to call several times a second. It uses a
+// connection of its own, so neither a failure nor the cancellation of ctx affects the claim.
+func (c *Claim) Contended(ctx context.Context) (bool, error) {
+	ctx, cancel := context.WithTimeout(ctx, contentionTimeout)
+	defer cancel()
+
+	contended, err := c.contended(ctx)
+	switch {
+	case err != nil:
+		return true, fmt.Errorf("look for writers waiting for claim %s: %w", c.key, err)
+	case contended || c.onUUID == nil:
+		return contended, nil
+	}
+	return c.onUUID.Contended(ctx)
 }
 
 // Release releases the claim and cancels its context. It ignores the cancellation of ctx, and is

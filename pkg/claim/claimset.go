@@ -43,6 +43,7 @@ type grant struct {
 	ticket    string
 	started   time.Time
 	lease     lease
+	contended contentionCheck
 	expires   bool
 	term      time.Duration
 }
@@ -54,7 +55,7 @@ func (r *claimSet) adopt(ctx context.Context, cfg Config, g grant) (*Claim, erro
 	c := &Claim{
 		key: g.key, mode: g.mode, reference: g.reference, ticket: g.ticket,
 		waited: now.Sub(g.started), acquiredAt: now,
-		ctx: workCtx, cancel: cancel, untrack: r.untrack,
+		ctx: workCtx, cancel: cancel, contended: g.contended, untrack: r.untrack,
 	}
 
 	k, err := startKeeper(ctx, keeperConfig{

@@ -29,6 +29,9 @@ const (
 	coldFrontHeldMeshSQL = `SELECT pg_backend_pid()::bigint = $2::bigint
    AND (SELECT count(*) FROM coldfront.claims WHERE ticket = ANY ($1::bigint[])) = cardinality($1::bigint[])`
 
+	// coldFrontOtherTicketSQL reports whether any of the references $1 has a claim besides the tickets $2.
+	coldFrontOtherTicketSQL = `SELECT EXISTS (SELECT FROM coldfront.claims WHERE iceberg_table = ANY ($1::text[]) AND ticket <> ALL ($2::bigint[]))`
+
 	// coldFrontSameSessionSQL is the fallback for roles that cannot read the claims. It checks that
 	// this is still the session that acquired the claim.
 	coldFrontSameSessionSQL = `SELECT pg_backend_pid()::bigint = $1::bigint`
@@ -128,6 +131,11 @@ func (s *pgServer) queryError(err error, action string, privileges ...string) er
 
 func (c *coldFrontClaimer) Mode() Mode { return ModeColdFront }
 
+func (c *coldFrontClaimer) Close() error {
+	defer c.server.observers.close()
+	return c.claimSet.Close()
+}
+
 func (c *coldFrontClaimer) Acquire(ctx context.Context, key Key, opts AcquireOptions) (*Claim, error) {
 	started := c.server.cfg.Now()
 	conn, err := c.server.connect(ctx)
@@ -152,6 +160,7 @@ func (c *coldFrontClaimer) Acquire(ctx context.Context, key Key, opts AcquireOpt
 	return c.adopt(ctx, c.server.cfg, grant{
 		key: key, mode: ModeColdFront, reference: held.refs[0], ticket: held.id(),
 		started: started, lease: held.lease(c.server, conn), expires: true, term: c.server.cfg.Timing.Lease - c.server.cfg.Timing.Grace,
+		contended: held.contentionCheck(c.server),
 	})
 }
 
@@ -186,6 +195,25 @@ func (c coldFrontClaim) lease(server *pgServer, conn *pgx.Conn) *pgLease {
 		l.heldSQL, l.heldArgs = coldFrontLockKey.heldSQL(), []any{c.refs[0], c.pid}
 	}
 	return l
+}
+
+// contentionCheck looks for waiters in the node-local queue of each reference, and in the mesh's claims.
+func (c coldFrontClaim) contentionCheck(server *pgServer) contentionCheck {
+	if c.onMesh && len(c.tickets) == 0 { // The role cannot see the waiters on other nodes.
+		return func(context.Context) (bool, error) { return true, nil }
+	}
+
+	return server.checkOnObserver(func(ctx context.Context, conn *pgx.Conn) (bool, error) {
+		for _, ref := range c.refs {
+			if contended, err := server.isLockContended(ctx, conn, coldFrontLockKey, ref, c.pid); contended {
+				return true, err
+			}
+		}
+		if !c.onMesh {
+			return false, nil
+		}
+		return server.hasOtherTicket(ctx, conn, coldFrontOtherTicketSQL, c.refs, c.tickets)
+	})
 }
 
 // enter opens the transaction, waits for the claim in it, and reads the tickets.

@@ -9,6 +9,8 @@
 //  3. Call [Claim.Verify], and commit before the deadline that it returns.
 //  4. Call [Claim.Release] on every exit path, after the commit has returned.
 //
+// A writer with long work can poll [Claim.Contended], and release the claim early if another waits.
+//
 // The claim is cooperative and can be lost. It does not replace the catalog's compare-and-swap,
 // which keeps the table consistent in every case.
 //
@@ -132,5 +134,10 @@
 //	-- load the table, write, commit to the catalog
 //	COMMIT;
 //
-// In file mode, run flock(1) on HASH.lock, where HASH is the key's SHA-256 in hexadecimal.
+// In file mode, where HASH is the key's SHA-256 in hexadecimal:
+//
+//	flock HASH.queue flock HASH.lock COMMAND
+//
+// Always wait with a blocking call, as above. A writer that polls with a try-lock, or omits the queue
+// file, is still excluded. But it has no place in the queue, and the holder cannot tell that it waits.
 package claim

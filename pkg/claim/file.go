@@ -24,7 +24,8 @@ const minPollInterval, maxPollInterval = 10 * time.Millisecond, 30 * time.Millis
 // locks the queue file, so a holder that releases and reacquires cannot overtake it.
 //
 // Waiters poll, because a blocking flock cannot be canceled. As a result, only the first waiter's
-// position is guaranteed. Programs that use only the lock file bypass the queue.
+// position is guaranteed. Programs that use only the lock file bypass the queue, and the
+// holder does not see them.
 type fileClaimer struct {
 	claimSet
 	cfg Config
@@ -69,6 +70,7 @@ func (f *fileClaimer) Acquire(ctx context.Context, key Key, opts AcquireOptions)
 	return f.adopt(ctx, f.cfg, grant{
 		key: key, mode: ModeFile, reference: key.String(), started: w.started,
 		lease: &fileLease{file: locked}, term: f.cfg.Timing.FileCAS,
+		contended: func(context.Context) (bool, error) { return isLocked(queue) },
 	})
 }
 

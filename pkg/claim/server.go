@@ -36,6 +36,8 @@ type pgServer struct {
 	connConfig *pgx.ConnConfig
 	address    string
 	holder     string
+	// observers keeps the connections over which holders look for waiters.
+	observers *sessionPool
 	// promotionSeen is when this process first found a promotion of unknown age, or nil.
 	promotionSeen atomic.Pointer[time.Time]
 }
@@ -76,6 +78,7 @@ func newServer(cfg Config) (*pgServer, error) {
 	}
 
 	s := &pgServer{cfg: cfg, connConfig: conf}
+	s.observers = &sessionPool{server: s, maxIdle: observerMaxIdle}
 	hosts := []string{fmt.Sprintf("%s:%d", conf.Host, conf.Port)}
 	for _, fallback := range conf.Fallbacks { // Additional hosts, and the same hosts without TLS.
 		if host := fmt.Sprintf("%s:%d", fallback.Host, fallback.Port); !slices.Contains(hosts, host) {

@@ -41,9 +41,12 @@ func runConformance(t *testing.T, h harness) {
 		t.Run("a lost claim cancels its context with the cause", h.testLossCancelsContext)
 	}
 
+	t.Run("a claim without waiters is not contended", h.testUncontended)
+
 	if h.NoExclusion {
 		return
 	}
+	t.Run("a holder sees a waiter, and then queues behind it", h.testContended)
 	t.Run("at most one participant holds a key", h.testExclusion)
 	t.Run("different keys are independent", h.testIndependentKeys)
 	t.Run("only equal keys conflict", h.testKeyEquality)

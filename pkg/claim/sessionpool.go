@@ -8,11 +8,11 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// bakeryPool briefly keeps the sessions of released claims, because connecting costs more than
-// acquiring. Pooled sessions hold no lock or claim. It is safe for concurrent use.
-type bakeryPool struct {
+// sessionPool briefly keeps idle sessions, because connecting costs more than using them. Pooled
+// sessions hold no lock or claim. It is safe for concurrent use.
+type sessionPool struct {
 	server *pgServer
-	// maxIdle is how long a session is kept. It is well below the server's idle session timeout.
+	// maxIdle is how long a session is kept.
 	maxIdle time.Duration
 
 	mu     sync.Mutex
@@ -27,7 +27,7 @@ type idleSession struct {
 }
 
 // get removes and returns the most recently used session, or nil if the pool is empty.
-func (p *bakeryPool) get() *pgx.Conn {
+func (p *sessionPool) get() *pgx.Conn {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if len(p.idle) == 0 {
@@ -40,7 +40,7 @@ func (p *bakeryPool) get() *pgx.Conn {
 }
 
 // put returns a session to the pool, or closes it if it cannot be reused.
-func (p *bakeryPool) put(ctx context.Context, conn *pgx.Conn) {
+func (p *sessionPool) put(ctx context.Context, conn *pgx.Conn) {
 	p.mu.Lock()
 	reusable := !p.closed && !conn.IsClosed() && conn.PgConn().TxStatus() == 'I'
 	if !reusable {
@@ -56,7 +56,7 @@ func (p *bakeryPool) put(ctx context.Context, conn *pgx.Conn) {
 }
 
 // expire closes the sessions that have been idle for maxIdle.
-func (p *bakeryPool) expire() {
+func (p *sessionPool) expire() {
 	p.mu.Lock()
 	now := p.server.cfg.Now()
 	var old []idleSession
@@ -75,7 +75,7 @@ func (p *bakeryPool) expire() {
 }
 
 // close closes all pooled sessions, and makes put close any that are returned later.
-func (p *bakeryPool) close() {
+func (p *sessionPool) close() {
 	p.mu.Lock()
 	idle := p.idle
 	p.idle, p.closed = nil, true

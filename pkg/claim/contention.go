@@ -1,0 +1,52 @@
+package claim
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+)
+
+const (
+	// contentionTimeout bounds Claim.Contended, including the time to connect.
+	contentionTimeout = 3 * time.Second
+	// observerMaxIdle is how long the connection that Claim.Contended uses stays open between calls.
+	observerMaxIdle = 5 * time.Second
+)
+
+// contentionCheck implements Claim.Contended for one grant. It is safe for concurrent use, and never
+// touches the lease: a canceled or failed query would end the claim's session or transaction.
+type contentionCheck func(ctx context.Context) (bool, error)
+
+// checkOnObserver returns a contentionCheck that runs query on a connection that holds no claim.
+func (s *pgServer) checkOnObserver(query func(context.Context, *pgx.Conn) (bool, error)) contentionCheck {
+	return func(ctx context.Context) (contended bool, err error) {
+		conn := s.observers.get()
+		if conn == nil {
+			if conn, err = s.connect(ctx); err != nil {
+				return true, err
+			}
+		}
+		defer s.observers.put(ctx, conn)
+		return query(ctx, conn)
+	}
+}
+
+// isLockContended reports whether a session waits for the advisory lock that backend pid holds. It also
+// returns true if conn does not see that holder, because the DSN may have led to another server.
+func (s *pgServer) isLockContended(ctx context.Context, conn *pgx.Conn, key lockKey, ref string, pid int64) (bool, error) {
+	found := Status{Reference: ref}
+	if err := s.readContenders(ctx, conn, key, &found); err != nil {
+		return true, err
+	}
+	return found.Holder == nil || found.Holder.PID != pid || len(found.Waiters) > 0, nil
+}
+
+// hasOtherTicket runs a query that reports whether another claim on a table has replicated to this node.
+func (s *pgServer) hasOtherTicket(ctx context.Context, conn *pgx.Conn, sql string, args ...any) (found bool, err error) {
+	if err := conn.QueryRow(ctx, sql, args...).Scan(&found); err != nil {
+		return true, fmt.Errorf("list claims of other nodes at PostgreSQL %s: %w", s.address, err)
+	}
+	return found, nil
+}
