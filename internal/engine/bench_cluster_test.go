@@ -22,6 +22,7 @@ import (
 	"compactor/internal/parquet/schema"
 	"compactor/internal/parquet/splice"
 	"compactor/internal/planner"
+	"compactor/internal/tableio"
 	"compactor/internal/testing/testenv"
 )
 
@@ -131,7 +132,7 @@ func timeRewrite(t *testing.T, e *fixture, o planner.Options) (seconds float64, 
 	require.Len(t, p.Groups, 1, p.Reason)
 
 	started := time.Now()
-	results, err := New(Options{TempDir: t.TempDir()}).Rewrite(t.Context(), e.load(), p.Groups)
+	results, err := New(Options{TempDir: t.TempDir()}).Rewrite(t.Context(), e.load(), tableio.New(), p.Groups)
 	require.NoError(t, err)
 	require.NoError(t, results[0].Err)
 	seconds = time.Since(started).Seconds()
@@ -171,11 +172,11 @@ func sampleValues(t *testing.T, e *fixture, columns []string) [][][]byte {
 	out := make([][][]byte, len(columns))
 	for fileIndex := 0; fileIndex < len(data); fileIndex += max(1, len(data)/50) {
 		file := []planner.File{{Data: data[fileIndex]}}
-		footers, err := datafile.InspectAll(t.Context(), e.load(), file, New(Options{}).reserveInspectionMemory)
+		footers, err := datafile.InspectAll(t.Context(), datafile.NewSource(e.load()), file, New(Options{}).reserveInspectionMemory)
 		require.NoError(t, err)
 
 		sampled := false
-		require.NoError(t, forEachBatch(t.Context(), e.load(), file, datafile.ReadOptions{BatchRows: 1000, BatchBytes: 8 << 20, Footers: footers}, func(rec arrow.RecordBatch) {
+		require.NoError(t, forEachBatch(t.Context(), datafile.NewSource(e.load()), file, datafile.ReadOptions{BatchRows: 1000, BatchBytes: 8 << 20, Footers: footers}, func(rec arrow.RecordBatch) {
 			for i, name := range columns {
 				if sampled {
 					return

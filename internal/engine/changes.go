@@ -2,7 +2,6 @@ package engine
 
 import (
 	"context"
-	"time"
 
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
@@ -48,5 +47,5 @@ func Changes(results []Result, checked CheckResult) FileChanges {
 // If the catalog reports a conflict, reload the table, call [plan.Plan.Refresh] and
 // [Rewriter.Rebase], and stage again. If the outcome of a commit is unknown, do not delete any file.
 func Stage(ctx context.Context, tbl *table.Table, changes FileChanges, summary iceberg.Properties) (table.TableCommit, error) {
-	return manifest.Replace(ctx, tbl, changes, time.Now(), summary)
+	return manifest.Replace(ctx, tbl, changes, summary)
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/engine/datafile"
 	"compactor/internal/parallel"
 	"compactor/internal/planner"
 )
@@ -78,10 +79,10 @@ func (c *CheckResult) add(res Result) {
 func (r *Rewriter) checkGroups(ctx context.Context, tbl *table.Table, planned *planner.Plan, results []Result) error {
 	cache := r.newCheckCache(ctx, tbl, results, r.opts.Verify)
 	defer cache.Stop()
-	tbl = withCache(tbl, cache)
-	storage, err := tbl.FS(ctx)
+	src := datafile.NewSource(tbl).WithCache(cache)
+	storage, err := src.Open(ctx)
 	if err != nil {
-		return fmt.Errorf("open storage of table: %w", err)
+		return err
 	}
 
 	return parallel.ForEach(ctx, r.opts.Parallel, results, func(ctx context.Context, i int, _ Result) error {
@@ -89,7 +90,7 @@ func (r *Rewriter) checkGroups(ctx context.Context, tbl *table.Table, planned *p
 		if res.Err != nil {
 			return nil
 		}
-		if err := r.checkRowCount(ctx, deleteCounter{tbl: tbl, storage: storage, footers: res.footers}, res); err != nil {
+		if err := r.checkRowCount(ctx, deleteCounter{src: src, storage: storage, footers: res.footers}, res); err != nil {
 			return fmt.Errorf("check %s: %w", res.Group.Name(), err)
 		}
 
@@ -104,7 +105,7 @@ func (r *Rewriter) checkGroups(ctx context.Context, tbl *table.Table, planned *p
 		if !r.opts.Verify {
 			return nil
 		}
-		return r.verifyGroup(ctx, tbl, *res)
+		return r.verifyGroup(ctx, src, *res)
 	})
 }
 
@@ -134,13 +135,13 @@ func (r *Rewriter) countDeleted(ctx context.Context, c deleteCounter, res *Resul
 	if !hasEqualityDeletes(res.Group) {
 		return c.countPositionDeletes(ctx, res.Group)
 	}
-	if err := r.findDroppedRows(ctx, c.tbl, res); err != nil {
+	if err := r.findDroppedRows(ctx, c.src, res); err != nil {
 		return 0, err
 	}
 
 	// The engine omitted exactly these rows, so they count only once a second implementation agrees.
 	c.footers = res.footers
-	err = r.withReservedMemory(ctx, planner.Estimate(c.tbl, res.Group, res.footers.Memory(c.tbl)), func(budget planner.Budget) error {
+	err = r.withReservedMemory(ctx, planner.Estimate(c.src.Table, res.Group, res.footers.Memory(c.src.Table)), func(budget planner.Budget) error {
 		return c.checkDeletedRows(ctx, res.Group.Files, res.dropped, budget)
 	})
 	for _, rows := range res.dropped {

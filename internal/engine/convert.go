@@ -15,6 +15,7 @@ import (
 	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/parallel"
 	"compactor/internal/planner"
+	"compactor/internal/tableio"
 )
 
 const (
@@ -46,17 +47,17 @@ type convertedFile struct {
 	deletes iceberg.DataFile
 }
 
-// ConvertDeletes finds the rows that equality deletes remove from files, the result of
+// ConvertDeletes finds the rows that equality deletes remove from inputs, the result of
 // [plan.Plan.NextConversion], and writes deletes for their positions. It reads only key columns.
 //
 // All new deletes are read back, and the keys of a sample of the files are matched a second time.
 // With Options.Verify, the sample has all files, and column bounds rule out none. A mismatch wraps
-// ErrIntegrity. The table is not changed. The caller must track the files that are created through the
-// table's FileIO, and delete those that it does not commit.
-func (r *Rewriter) ConvertDeletes(ctx context.Context, tbl *table.Table, files []planner.File) (_ *Conversion, err error) {
-	matching := files
+// ErrIntegrity. The table is not changed. The caller must delete the files that are created
+// through files and that it does not commit.
+func (r *Rewriter) ConvertDeletes(ctx context.Context, tbl *table.Table, files *tableio.Files, inputs []planner.File) (_ *Conversion, err error) {
+	matching := inputs
 	if !r.opts.Verify {
-		if matching, err = planner.MayMatchEqualityDeletes(ctx, tbl, files); err != nil {
+		if matching, err = planner.MayMatchEqualityDeletes(ctx, tbl, inputs); err != nil {
 			return nil, err
 		}
 	}
@@ -72,7 +73,7 @@ func (r *Rewriter) ConvertDeletes(ctx context.Context, tbl *table.Table, files [
 	unread := make(map[*planner.Entry]bool)
 	err = parallel.ForEach(ctx, worker.opts.Parallel, partitions, func(ctx context.Context, _ int, g planner.Group) error {
 		defer cache.Release(dataFiles(g)...)
-		part, err := worker.convertPartition(ctx, withCache(tbl, cache), g.Files)
+		part, err := worker.convertPartition(ctx, tbl, files.WithCache(cache), g.Files)
 		if errors.Is(err, ErrIntegrity) || ctx.Err() != nil {
 			return errors.Join(err, context.Cause(ctx))
 		}
@@ -96,7 +97,7 @@ func (r *Rewriter) ConvertDeletes(ctx context.Context, tbl *table.Table, files [
 		return nil, err
 	}
 
-	for _, f := range files {
+	for _, f := range inputs {
 		if unread[f.Entry] {
 			out.Unread = append(out.Unread, f)
 		} else {
@@ -118,28 +119,29 @@ func splitByPartition(files []planner.File) (groups []planner.Group) {
 	return groups
 }
 
-func (r *Rewriter) convertPartition(ctx context.Context, tbl *table.Table, files []planner.File) (Conversion, error) {
-	w, err := newConversionWriter(ctx, tbl)
+func (r *Rewriter) convertPartition(ctx context.Context, tbl *table.Table, files *tableio.Files, inputs []planner.File) (Conversion, error) {
+	w, err := newConversionWriter(ctx, tbl, files)
 	if err != nil {
 		return Conversion{}, err
 	}
-	inspection, err := datafile.Inspect(ctx, tbl, files, nil) // Measuring memory would read every column.
+	src := datafile.Source{Table: tbl, Files: files}
+	inspection, err := datafile.Inspect(ctx, src, inputs, nil) // Measuring memory would read every column.
 	if err != nil {
 		return Conversion{}, err
 	}
-	files = inspection.Files
+	inputs = inspection.Files
 
-	out := Conversion{Covered: files, Skipped: inspection.SkipReasons()}
-	err = r.withReservedMemory(ctx, conversionMemory(tbl, files), func(budget planner.Budget) error {
-		counter := deleteCounter{tbl: tbl, storage: w.storage, footers: inspection.Footers}
-		deleted, err := counter.findDeletedRows(ctx, planner.Group{Files: files}, budget)
+	out := Conversion{Covered: inputs, Skipped: inspection.SkipReasons()}
+	err = r.withReservedMemory(ctx, conversionMemory(tbl, inputs), func(budget planner.Budget) error {
+		counter := deleteCounter{src: src, storage: w.storage, footers: inspection.Footers}
+		deleted, err := counter.findDeletedRows(ctx, planner.Group{Files: inputs}, budget)
 		if err != nil {
 			return err
 		}
-		if err := counter.checkDeletedRows(ctx, r.recheckSample(files), deleted, budget); err != nil {
+		if err := counter.checkDeletedRows(ctx, r.recheckSample(inputs), deleted, budget); err != nil {
 			return err
 		}
-		out.outputs, err = w.write(ctx, files, deleted)
+		out.outputs, err = w.write(ctx, inputs, deleted)
 		return err
 	})
 	return out, err
@@ -177,14 +179,10 @@ type conversionWriter struct {
 	vectors bool
 }
 
-func newConversionWriter(ctx context.Context, tbl *table.Table) (conversionWriter, error) {
-	files, err := tbl.FS(ctx)
+func newConversionWriter(ctx context.Context, tbl *table.Table, files *tableio.Files) (conversionWriter, error) {
+	storage, err := files.Open(ctx, tbl)
 	if err != nil {
-		return conversionWriter{}, fmt.Errorf("open storage of table: %w", err)
-	}
-	storage, ok := files.(iceio.WriteFileIO)
-	if !ok {
-		return conversionWriter{}, errors.New("open storage of table: it is read-only")
+		return conversionWriter{}, err
 	}
 	return conversionWriter{tbl: tbl, storage: storage, vectors: tbl.Metadata().Version() >= 3}, nil
 }

@@ -10,6 +10,7 @@ import (
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/planner"
+	"compactor/internal/tableio"
 )
 
 // Rebase returns the changes that commit c on head, a plan of the current snapshot of tbl. They remove
@@ -20,7 +21,7 @@ import (
 //   - A deletion vector that another writer has added is merged into the new vector.
 //   - The deletes of a removed data file are dropped. Its replacement keeps the equality deletes it needs.
 //   - After a rollback or a format upgrade, the error wraps ErrChanged.
-func (c *Conversion) Rebase(ctx context.Context, tbl *table.Table, head *planner.Plan, covered *planner.Coverage) (FileChanges, error) {
+func (c *Conversion) Rebase(ctx context.Context, tbl *table.Table, files *tableio.Files, head *planner.Plan, covered *planner.Coverage) (FileChanges, error) {
 	switch {
 	case head.Snapshot == nil:
 		return FileChanges{}, changedErrorf("the table can no longer be rewritten: %s", head.Reason)
@@ -29,7 +30,7 @@ func (c *Conversion) Rebase(ctx context.Context, tbl *table.Table, head *planner
 	case tbl.Metadata().Version() != c.version:
 		return FileChanges{}, changedErrorf("the table's format version has changed")
 	}
-	if err := c.rebaseOutputs(ctx, tbl, head); err != nil {
+	if err := c.rebaseOutputs(ctx, tbl, files, head); err != nil {
 		return FileChanges{}, err
 	}
 
@@ -68,7 +69,7 @@ func conversionOperation(tbl *table.Table) table.Operation {
 }
 
 // rebaseOutputs drops the outputs of removed data files, and replaces outdated deletion vectors.
-func (c *Conversion) rebaseOutputs(ctx context.Context, tbl *table.Table, head *planner.Plan) error {
+func (c *Conversion) rebaseOutputs(ctx context.Context, tbl *table.Table, files *tableio.Files, head *planner.Plan) error {
 	var valid []convertedFile
 	var outdated []planner.File
 	for _, o := range c.outputs {
@@ -95,7 +96,7 @@ func (c *Conversion) rebaseOutputs(ctx context.Context, tbl *table.Table, head *
 		}
 	}
 
-	merged, err := c.mergeVectors(ctx, tbl, outdated)
+	merged, err := c.mergeVectors(ctx, tbl, files, outdated)
 	if err == nil {
 		c.outputs = slices.Concat(valid, merged)
 	}
@@ -103,12 +104,12 @@ func (c *Conversion) rebaseOutputs(ctx context.Context, tbl *table.Table, head *
 }
 
 // mergeVectors writes the union of each file's current deletes and the vector that c has for it.
-func (c *Conversion) mergeVectors(ctx context.Context, tbl *table.Table, files []planner.File) (outputs []convertedFile, err error) {
-	w, err := newConversionWriter(ctx, tbl)
+func (c *Conversion) mergeVectors(ctx context.Context, tbl *table.Table, files *tableio.Files, inputs []planner.File) (outputs []convertedFile, err error) {
+	w, err := newConversionWriter(ctx, tbl, files)
 	if err != nil {
 		return nil, err
 	}
-	deleted, err := readDeletedRows(ctx, w.storage, files, deletefile.ReadPositions)
+	deleted, err := readDeletedRows(ctx, w.storage, inputs, deletefile.ReadPositions)
 	if err != nil {
 		return nil, err
 	}
@@ -120,7 +121,7 @@ func (c *Conversion) mergeVectors(ctx context.Context, tbl *table.Table, files [
 		}
 	}
 
-	for _, partition := range splitByPartition(files) {
+	for _, partition := range splitByPartition(inputs) {
 		written, err := w.write(ctx, partition.Files, deleted)
 		if err != nil {
 			return nil, err

@@ -9,6 +9,7 @@ import (
 	"compactor/internal/engine/datafile"
 	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/planner"
+	"compactor/internal/tableio"
 )
 
 func TestConvertDeletes_PrunesByKeyBounds(t *testing.T) {
@@ -25,7 +26,7 @@ func TestConvertDeletes_PrunesByKeyBounds(t *testing.T) {
 	require.Equal(t, files[1:], matching)
 
 	for _, verify := range []bool{false, true} {
-		c, err := New(Options{Verify: verify}).ConvertDeletes(t.Context(), e.load(), files)
+		c, err := New(Options{Verify: verify}).ConvertDeletes(t.Context(), e.load(), tableio.New(), files)
 		require.NoError(t, err)
 		require.Len(t, c.Covered, 3)
 		require.Len(t, c.outputs, 2)
@@ -43,13 +44,13 @@ func TestConvertDeletes_DetectsWrongRow(t *testing.T) {
 		rows.Add(pos)
 		return map[string]*deletefile.Bitmap{files[0].Data.FilePath(): rows}
 	}
-	w, err := newConversionWriter(ctx, tbl)
+	w, err := newConversionWriter(ctx, tbl, tableio.New())
 	require.NoError(t, err)
 
-	footers, err := datafile.InspectAll(ctx, tbl, files, nil)
+	footers, err := datafile.InspectAll(ctx, datafile.NewSource(tbl), files, nil)
 	require.NoError(t, err)
 
-	counter, threePasses := deleteCounter{tbl: tbl, storage: w.storage, footers: footers}, planner.Budget{KeyBytes: checkedKeyBytes, BatchBytes: 1 << 20}
+	counter, threePasses := deleteCounter{src: datafile.NewSource(tbl), storage: w.storage, footers: footers}, planner.Budget{KeyBytes: checkedKeyBytes, BatchBytes: 1 << 20}
 	require.NoError(t, counter.checkDeletedRows(ctx, files, row(3), threePasses))
 	require.ErrorIs(t, counter.checkDeletedRows(ctx, files, row(4), threePasses), ErrIntegrity)
 

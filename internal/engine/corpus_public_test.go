@@ -20,6 +20,7 @@ import (
 	"compactor/internal/engine/datafile"
 	"compactor/internal/parquet"
 	"compactor/internal/planner"
+	"compactor/internal/tableio"
 	"compactor/internal/testing/testenv"
 )
 
@@ -195,9 +196,9 @@ func compareEngines(t *testing.T, e *fixture, sc *iceberg.Schema, files ...[]byt
 		return engineComparison{outcome: "skipped table"}
 	}
 
-	general, err := New(Options{Engine: EngineGeneral}).Rewrite(t.Context(), tbl, planned.Groups)
+	general, err := New(Options{Engine: EngineGeneral}).Rewrite(t.Context(), tbl, tableio.New(), planned.Groups)
 	require.NoError(t, err)
-	spliced, err := New(Options{Engine: EngineSplice}).Rewrite(t.Context(), tbl, planned.Groups)
+	spliced, err := New(Options{Engine: EngineSplice}).Rewrite(t.Context(), tbl, tableio.New(), planned.Groups)
 	require.NoError(t, err)
 	if errors.Is(general[0].Err, datafile.ErrUnsupported) || spliced[0].Err != nil {
 		require.Error(t, general[0].Err, "both engines must fail on the same files")

@@ -20,6 +20,7 @@ import (
 	"compactor/internal/iceberg/manifest"
 	spliceparquet "compactor/internal/parquet"
 	"compactor/internal/planner"
+	"compactor/internal/tableio"
 	"compactor/internal/testing/rewritetest"
 )
 
@@ -50,7 +51,7 @@ func TestRewrite_RejectsDamagedPageWithoutChecksum(t *testing.T) {
 			e.addRawFile(bytes.Replace(raw, []byte(zstdMagic), []byte("junk"), 1), rows)
 			groups := e.plan(planner.Options{RewriteAll: true}).Groups
 
-			results, err := New(Options{}).Rewrite(t.Context(), e.load(), groups)
+			results, err := New(Options{}).Rewrite(t.Context(), e.load(), tableio.New(), groups)
 			require.NoError(t, err)
 			require.ErrorContains(t, results[0].Err, "column s: "+groups[0].Files[0].Data.FilePath())
 			require.NotContains(t, results[0].Err.Error(), "output file:")
@@ -117,7 +118,7 @@ func TestRewrite_VerifiesPageChecksums(t *testing.T) {
 			e.appendSeries(0, 10)
 			corrupt(e)
 			for _, engine := range []string{EngineSplice, EngineGeneral} {
-				results, err := New(Options{Engine: engine}).Rewrite(t.Context(), e.load(), e.plan(planner.Options{RewriteAll: true}).Groups)
+				results, err := New(Options{Engine: engine}).Rewrite(t.Context(), e.load(), tableio.New(), e.plan(planner.Options{RewriteAll: true}).Groups)
 				require.NoError(t, err)
 				require.ErrorIs(t, results[0].Err, spliceparquet.ErrChecksum, engine)
 				require.ErrorContains(t, results[0].Err, "foreign-", "the error names the file")
@@ -125,7 +126,7 @@ func TestRewrite_VerifiesPageChecksums(t *testing.T) {
 
 			e.deleteByColumn(1, `{"id":2}`)
 			tbl := e.load()
-			conversion, err := New(Options{}).ConvertDeletes(t.Context(), tbl, e.plan(planner.Options{}).NextConversion(tbl, new(planner.Coverage)))
+			conversion, err := New(Options{}).ConvertDeletes(t.Context(), tbl, tableio.New(), e.plan(planner.Options{}).NextConversion(tbl, new(planner.Coverage)))
 			require.NoError(t, err)
 			require.Len(t, conversion.Failed, 1)
 			require.ErrorIs(t, conversion.Failed[0], spliceparquet.ErrChecksum)
@@ -141,7 +142,7 @@ func TestRebase_VerifiesPageChecksums(t *testing.T) {
 
 	head, err := pending.plan.Refresh(t.Context(), e.load())
 	if err == nil {
-		_, err = pending.rewriter.Rebase(t.Context(), e.load(), head, pending.check, pending.results)
+		_, err = pending.rewriter.Rebase(t.Context(), e.load(), tableio.New(), head, pending.check, pending.results)
 	}
 	require.ErrorIs(t, err, spliceparquet.ErrChecksum)
 }

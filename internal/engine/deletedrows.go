@@ -22,7 +22,7 @@ const deleteReaders = 8
 // deleteCounter counts deleted rows independently of the engines. It uses the manifest's count for
 // deletion vectors, a separate reader for position deletes, and its own filter for equality deletes.
 type deleteCounter struct {
-	tbl     *table.Table
+	src     datafile.Source
 	storage iceio.IO
 	footers datafile.Footers
 }

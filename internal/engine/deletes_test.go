@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/iceberg-go"
@@ -14,6 +13,7 @@ import (
 
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/planner"
+	"compactor/internal/tableio"
 )
 
 func TestPositionDeletes_CountedOnce(t *testing.T) {
@@ -180,7 +180,7 @@ func TestCheck_DetectsConcurrentDelete(t *testing.T) {
 	}
 	planned := e.plan(planner.Options{})
 	r := New(Options{})
-	results, err := r.Rewrite(t.Context(), e.load(), planned.Groups)
+	results, err := r.Rewrite(t.Context(), e.load(), tableio.New(), planned.Groups)
 	require.NoError(t, err)
 
 	data, _ := e.files()
@@ -200,7 +200,7 @@ func TestCheck_DetectsConcurrentDelete(t *testing.T) {
 	require.NoError(t, err)
 	_, err = r.Check(t.Context(), e.load(), newest, results)
 	require.ErrorContains(t, err, "is not live in snapshot")
-	_, err = manifest.Replace(t.Context(), e.load(), Changes(results, CheckResult{SnapshotID: planned.SnapshotID}), time.Now(), nil)
+	_, err = manifest.Replace(t.Context(), e.load(), Changes(results, CheckResult{SnapshotID: planned.SnapshotID}), nil)
 	require.ErrorContains(t, err, "it is not the table's current snapshot")
 }
 

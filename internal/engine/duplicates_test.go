@@ -2,7 +2,6 @@ package engine
 
 import (
 	"testing"
-	"time"
 
 	"github.com/apache/iceberg-go"
 	"github.com/stretchr/testify/assert"
@@ -10,6 +9,7 @@ import (
 
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/planner"
+	"compactor/internal/tableio"
 )
 
 // replayCommit adds entries for files that are already live, in one new manifest.
@@ -67,10 +67,10 @@ func TestDuplicateDataFile_AddedDuringRewrite(t *testing.T) {
 	_, err = u.rewriter.Check(t.Context(), tbl, head, u.results)
 	require.ErrorIs(t, err, ErrIntegrity)
 
-	_, err = manifest.Replace(t.Context(), tbl, Changes(u.results, CheckResult{SnapshotID: head.SnapshotID}), time.Now(), nil)
+	_, err = manifest.Replace(t.Context(), tbl, Changes(u.results, CheckResult{SnapshotID: head.SnapshotID}), nil)
 	require.ErrorContains(t, err, "files to remove (6) do not match the live entries (7)")
 
-	_, err = u.rewriter.Rebase(t.Context(), tbl, head, u.check, u.results)
+	_, err = u.rewriter.Rebase(t.Context(), tbl, tableio.New(), head, u.check, u.results)
 	require.NoError(t, err)
 	require.ErrorIs(t, u.results[0].Err, ErrChanged)
 }

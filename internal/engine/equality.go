@@ -7,8 +7,6 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/apache/iceberg-go/table"
-
 	"compactor/internal/engine/datafile"
 	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/parallel"
@@ -65,40 +63,40 @@ func (c deleteCounter) findDeletedRows(ctx context.Context, g planner.Group, bud
 }
 
 // findDroppedRows sets res.dropped for a group that has equality deletes, unless it is set already.
-func (r *Rewriter) findDroppedRows(ctx context.Context, tbl *table.Table, res *Result) error {
+func (r *Rewriter) findDroppedRows(ctx context.Context, src datafile.Source, res *Result) error {
 	if res.dropped != nil || !hasEqualityDeletes(res.Group) {
 		return nil
 	}
 
-	storage, err := tbl.FS(ctx)
+	storage, err := src.Open(ctx)
 	if err != nil {
-		return fmt.Errorf("open storage of table: %w", err)
+		return err
 	}
 	if res.footers == nil { // Another process rewrote the group.
-		if res.footers, err = datafile.InspectAll(ctx, tbl, res.Group.Files, r.reserveInspectionMemory); err != nil {
+		if res.footers, err = datafile.InspectAll(ctx, src, res.Group.Files, r.reserveInspectionMemory); err != nil {
 			return err
 		}
 	}
 
-	return r.withReservedMemory(ctx, planner.Estimate(tbl, res.Group, res.footers.Memory(tbl)), func(budget planner.Budget) (err error) {
-		res.dropped, err = deleteCounter{tbl: tbl, storage: storage, footers: res.footers}.findDeletedRows(ctx, res.Group, budget)
+	return r.withReservedMemory(ctx, planner.Estimate(src.Table, res.Group, res.footers.Memory(src.Table)), func(budget planner.Budget) (err error) {
+		res.dropped, err = deleteCounter{src: src, storage: storage, footers: res.footers}.findDeletedRows(ctx, res.Group, budget)
 		return err
 	})
 }
 
 // inspectForSplice reads the footers and finds the dropped rows of a group that Check will read again.
 // It returns an UnsupportedError if the group needs the general engine.
-func (r *Rewriter) inspectForSplice(ctx context.Context, tbl *table.Table, res *Result) (err error) {
-	if res.footers, err = r.inspectDecodable(ctx, tbl, res.Group.Files); err != nil {
+func (r *Rewriter) inspectForSplice(ctx context.Context, src datafile.Source, res *Result) (err error) {
+	if res.footers, err = r.inspectDecodable(ctx, src, res.Group.Files); err != nil {
 		return err
 	}
-	return r.findDroppedRows(ctx, tbl, res)
+	return r.findDroppedRows(ctx, src, res)
 }
 
 // load reads the keys of a delete file.
 func (e *equalityCounter) load(ctx context.Context, d *planner.Entry) error {
 	scope := d.Scope()
-	if spec := e.tbl.Metadata().PartitionSpecByID(d.Spec()); spec != nil && spec.IsUnpartitioned() {
+	if spec := e.src.Table.Metadata().PartitionSpecByID(d.Spec()); spec != nil && spec.IsUnpartitioned() {
 		scope = ""
 	}
 
@@ -126,7 +124,7 @@ func (e *equalityCounter) load(ctx context.Context, d *planner.Entry) error {
 // readKeys calls visit for each batch of the columns of f that have the given field IDs.
 func (c deleteCounter) readKeys(ctx context.Context, f planner.File, ids []int, budget planner.Budget, visit func([]datafile.KeyColumn)) error {
 	o := datafile.ReadOptions{Footers: c.footers, BatchBytes: budget.BatchBytes, BatchRows: scanBatchRows}
-	return datafile.ReadKeys(ctx, c.tbl, f, ids, o, visit)
+	return datafile.ReadKeys(ctx, c.src, f, ids, o, visit)
 }
 
 // nullLevel returns a mask for the outermost level at which a nested key is null, or 0 if there is none.

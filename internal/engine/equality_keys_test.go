@@ -15,6 +15,7 @@ import (
 	"compactor/internal/engine/datafile"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/planner"
+	"compactor/internal/tableio"
 	"compactor/internal/testing/testenv"
 )
 
@@ -45,7 +46,7 @@ func (e *fixture) requireSurvivors(want ...int64) {
 	ctx, tbl := e.t.Context(), e.load()
 	idsOf := func(files []planner.File) (ids []int64) {
 		o := datafile.ReadOptions{Fields: []string{"id"}, BatchRows: scanBatchRows}
-		require.NoError(e.t, forEachBatch(ctx, tbl, files, o, func(rec arrow.RecordBatch) {
+		require.NoError(e.t, forEachBatch(ctx, datafile.NewSource(tbl), files, o, func(rec arrow.RecordBatch) {
 			ids = append(ids, rec.Column(0).(*array.Int64).Int64Values()...)
 		}))
 		return ids
@@ -56,7 +57,7 @@ func (e *fixture) requireSurvivors(want ...int64) {
 		assert.Equal(e.t, want, idsOf([]planner.File{{Data: res.Outputs[0]}}), engine)
 	}
 
-	conversion, err := New(Options{}).ConvertDeletes(ctx, tbl, e.plan(planner.Options{}).NextConversion(tbl, new(planner.Coverage)))
+	conversion, err := New(Options{}).ConvertDeletes(ctx, tbl, tableio.New(), e.plan(planner.Options{}).NextConversion(tbl, new(planner.Coverage)))
 	require.NoError(e.t, err)
 	require.Len(e.t, conversion.outputs, 1)
 	data, deletes := conversion.outputs[0].file.Data, []iceberg.DataFile{conversion.outputs[0].deletes}
@@ -207,7 +208,7 @@ func TestEqualityDeletes_SkipUncertainKeys(t *testing.T) {
 			e := newNestedKeyFixture(t, `{"id":10,"k":1,"s":{"b":1}}`, `{"id":20}`)
 			e.commitKeys(c.deletes, c.id)
 
-			results, err := New(Options{}).Rewrite(t.Context(), e.load(), e.plan(planner.Options{RewriteAll: true}).Groups)
+			results, err := New(Options{}).Rewrite(t.Context(), e.load(), tableio.New(), e.plan(planner.Options{RewriteAll: true}).Groups)
 			require.NoError(t, err)
 			require.ErrorIs(t, results[0].Err, datafile.ErrUnsupported)
 			require.ErrorContains(t, results[0].Err, reason)

@@ -17,6 +17,7 @@ import (
 
 	"compactor/internal/engine"
 	"compactor/internal/planner"
+	"compactor/internal/tableio"
 )
 
 // This example compacts a table and commits the result.
@@ -29,7 +30,7 @@ func Example() {
 	panicOnError(err)
 
 	rewriter := engine.New(engine.Options{Verify: true})
-	results, err := rewriter.Rewrite(ctx, tbl, planned.Groups)
+	results, err := rewriter.Rewrite(ctx, tbl, tableio.New(), planned.Groups)
 	panicOnError(err)
 	for _, res := range results {
 		panicOnError(res.Err) // Each group can fail on its own.
@@ -82,7 +83,7 @@ func ExampleRewriter_Rebase() {
 	planned, err := planner.New(ctx, tbl, planner.Options{})
 	panicOnError(err)
 	rewriter := engine.New(engine.Options{})
-	results, err := rewriter.Rewrite(ctx, tbl, planned.Groups)
+	results, err := rewriter.Rewrite(ctx, tbl, tableio.New(), planned.Groups)
 	panicOnError(err)
 	checked, err := rewriter.Check(ctx, tbl, planned, results)
 	panicOnError(err)
@@ -91,7 +92,7 @@ func ExampleRewriter_Rebase() {
 
 	head, err := planned.Refresh(ctx, tbl)
 	panicOnError(err)
-	checked, err = rewriter.Rebase(ctx, tbl, head, checked, results)
+	checked, err = rewriter.Rebase(ctx, tbl, tableio.New(), head, checked, results)
 	panicOnError(err)
 	for _, res := range results {
 		panicOnError(res.Err) // ErrChanged would mean that the group must be planned again.

@@ -19,6 +19,7 @@ import (
 
 	"compactor/internal/engine/datafile"
 	"compactor/internal/planner"
+	"compactor/internal/tableio"
 	"compactor/internal/testing/testenv"
 )
 
@@ -86,7 +87,7 @@ func (e *fixture) requireGroupFails(reasons ...string) {
 	planned := e.plan(planner.Options{})
 	require.Len(e.t, planned.Groups, 1, planned.Reason)
 
-	results, err := New(Options{}).Rewrite(e.t.Context(), e.load(), planned.Groups)
+	results, err := New(Options{}).Rewrite(e.t.Context(), e.load(), tableio.New(), planned.Groups)
 	require.NoError(e.t, err)
 
 	require.Error(e.t, results[0].Err)
@@ -195,7 +196,7 @@ func TestRewrite_WithoutFieldIDs(t *testing.T) {
 		}
 		planned := e.plan(planner.Options{})
 
-		results, err := New(Options{}).Rewrite(t.Context(), e.load(), planned.Groups)
+		results, err := New(Options{}).Rewrite(t.Context(), e.load(), tableio.New(), planned.Groups)
 		require.NoError(t, err)
 		require.ErrorContains(t, results[0].Err, "have no field IDs and the table has no name mapping")
 		assert.Len(t, e.filesOnDisk(), 6)

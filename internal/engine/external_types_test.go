@@ -13,6 +13,7 @@ import (
 
 	"compactor/internal/engine/datafile"
 	"compactor/internal/planner"
+	"compactor/internal/tableio"
 	"compactor/internal/testing/testenv"
 )
 
@@ -144,7 +145,7 @@ func TestRewrite_SkipsUnconvertibleTypes(t *testing.T) {
 			e := s.newTable(t)
 			e.requireGroupSkipped("foreign-")
 
-			results, err := New(Options{Engine: EngineSplice}).Rewrite(t.Context(), e.load(), e.plan(planner.Options{}).Groups)
+			results, err := New(Options{Engine: EngineSplice}).Rewrite(t.Context(), e.load(), tableio.New(), e.plan(planner.Options{}).Groups)
 			require.NoError(t, err)
 			require.ErrorIs(t, results[0].Err, datafile.ErrUnsupported, "the splice engine falls back to the general engine")
 		})
@@ -159,7 +160,7 @@ func (e *fixture) requireGroupSkipped(reasons ...string) {
 	planned := e.plan(planner.Options{})
 	require.Len(e.t, planned.Groups, 1, planned.Reason)
 
-	results, err := New(Options{}).Rewrite(e.t.Context(), e.load(), planned.Groups)
+	results, err := New(Options{}).Rewrite(e.t.Context(), e.load(), tableio.New(), planned.Groups)
 	require.NoError(e.t, err)
 	require.ErrorIs(e.t, results[0].Err, datafile.ErrUnsupported)
 

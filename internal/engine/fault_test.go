@@ -17,7 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/planner"
-	"compactor/internal/recorder"
+	"compactor/internal/tableio"
 )
 
 // tenFileTable returns a table with ten files of ten rows each, and its plan.
@@ -33,7 +33,7 @@ func tenFileTable(t *testing.T) (*fixture, *table.Table, *planner.Plan) {
 func TestCheck_DetectsDroppedRow(t *testing.T) {
 	e, tbl, planned := tenFileTable(t)
 	r := New(Options{BeforeWrite: dropRow()})
-	results, err := r.Rewrite(t.Context(), tbl, planned.Groups)
+	results, err := r.Rewrite(t.Context(), tbl, tableio.New(), planned.Groups)
 	require.NoError(t, err)
 	require.NoError(t, results[0].Err, "the engine assumes that the row was deleted")
 
@@ -55,7 +55,7 @@ func TestVerify_DetectsShiftedColumn(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			_, tbl, planned := tenFileTable(t)
 			r := New(Options{BeforeWrite: hook})
-			results, err := r.Rewrite(t.Context(), tbl, planned.Groups)
+			results, err := r.Rewrite(t.Context(), tbl, tableio.New(), planned.Groups)
 			require.NoError(t, err)
 
 			_, err = r.Check(t.Context(), tbl, planned, results)
@@ -78,13 +78,13 @@ func TestCheck_EqualityDeletes(t *testing.T) {
 	tbl, planned := e.load(), e.plan(planner.Options{})
 
 	r := New(Options{BeforeWrite: swapHalves(0), Verify: true})
-	results, err := r.Rewrite(t.Context(), tbl, planned.Groups)
+	results, err := r.Rewrite(t.Context(), tbl, tableio.New(), planned.Groups)
 	require.NoError(t, err)
 	_, err = r.Check(t.Context(), tbl, planned, results)
 	require.ErrorIs(t, err, ErrIntegrity)
 
 	r = New(Options{BeforeWrite: dropRow()})
-	results, err = r.Rewrite(t.Context(), tbl, planned.Groups)
+	results, err = r.Rewrite(t.Context(), tbl, tableio.New(), planned.Groups)
 	require.NoError(t, err)
 	_, err = r.Check(t.Context(), tbl, planned, results)
 	require.ErrorContains(t, err, "60 rows in, 2 deleted by independent count, 57 out")
@@ -132,7 +132,7 @@ func TestRewrite_BadInputFailsOnlyItsGroup(t *testing.T) {
 			require.NoError(t, corrupt(strings.TrimPrefix(badPath, "file://")))
 			onDisk := e.filesOnDisk()
 
-			results, err := New(Options{Parallel: 2}).Rewrite(t.Context(), tbl, planned.Groups)
+			results, err := New(Options{Parallel: 2}).Rewrite(t.Context(), tbl, tableio.New(), planned.Groups)
 			require.NoError(t, err)
 
 			for _, res := range results {
@@ -165,7 +165,7 @@ func TestRewrite_CleansUpAfterCancel(t *testing.T) {
 	ctx, cancel := context.WithCancelCause(t.Context())
 	r := New(Options{Progress: func(Progress) { cancel(cause) }})
 
-	results, err := r.Rewrite(ctx, tbl, planned.Groups)
+	results, err := r.Rewrite(ctx, tbl, tableio.New(), planned.Groups)
 
 	require.ErrorIs(t, err, cause)
 	assert.Empty(t, results)
@@ -217,7 +217,7 @@ func failEachWrite(t *testing.T, e *fixture, engine string, minWrites int) {
 		}, nil)
 
 		r := New(Options{Engine: engine})
-		results, err := r.Rewrite(t.Context(), broken, planned.Groups)
+		results, err := r.Rewrite(t.Context(), broken, tableio.New(), planned.Groups)
 		require.NoError(t, err)
 		if results[0].Err == nil {
 			require.Equal(t, engine, results[0].Engine.Name)
@@ -236,22 +236,24 @@ func failEachWrite(t *testing.T, e *fixture, engine string, minWrites int) {
 
 func TestTallyOutputs_DetectsUnreportedFile(t *testing.T) {
 	_, tbl, planned := tenFileTable(t)
-	rec := recorder.New()
-	run := &generalRun{rewriter: New(Options{}), tbl: tbl, group: planned.Groups[0], recorder: rec, budget: planner.Memory{}.Allocate(0)}
+	files := tableio.New()
+	run := &generalRun{rewriter: New(Options{}), tbl: tbl, group: planned.Groups[0], files: files, budget: planner.Memory{}.Allocate(0)}
 	res := Result{Group: run.group, RowsIn: 100}
 	require.NoError(t, run.write(t.Context(), &res))
 
-	rec.Add(filepath.Join(tbl.Location(), "data", "stray.parquet"))
-	require.ErrorContains(t, (&Result{Group: run.group, RowsIn: 100, Outputs: res.Outputs}).tallyOutputs(tbl, rec.Paths(), run.rows), "did not report")
-	require.ErrorIs(t, (&Result{Group: run.group, RowsIn: 100, Outputs: res.Outputs}).tallyOutputs(tbl, rec.Paths(), run.rows-1), ErrIntegrity)
+	storage, err := files.Open(t.Context(), tbl)
+	require.NoError(t, err)
+	require.NoError(t, storage.WriteFile(filepath.Join(tbl.Location(), "data", "stray.parquet"), nil))
+	require.ErrorContains(t, (&Result{Group: run.group, RowsIn: 100, Outputs: res.Outputs}).tallyOutputs(tbl, files.Created(), run.rows), "did not report")
+	require.ErrorIs(t, (&Result{Group: run.group, RowsIn: 100, Outputs: res.Outputs}).tallyOutputs(tbl, files.Created(), run.rows-1), ErrIntegrity)
 
-	for _, path := range rec.Paths()[:1] {
+	for _, path := range files.Created()[:1] {
 		require.NoError(t, os.Remove(strings.TrimPrefix(path, "file://")))
 	}
 }
 
 func TestRewrite_RequiresDisjointGroups(t *testing.T) {
 	_, tbl, planned := tenFileTable(t)
-	_, err := New(Options{}).Rewrite(t.Context(), tbl, []planner.Group{planned.Groups[0], planned.Groups[0]})
+	_, err := New(Options{}).Rewrite(t.Context(), tbl, tableio.New(), []planner.Group{planned.Groups[0], planned.Groups[0]})
 	require.ErrorIs(t, err, ErrIntegrity)
 }

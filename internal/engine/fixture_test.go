@@ -9,7 +9,6 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
@@ -99,7 +98,7 @@ func (e *fixture) commit(apply func(tx *table.Transaction)) *table.Table {
 // commitChanges commits the file changes on top of tbl's current snapshot and reloads the table.
 func (e *fixture) commitChanges(tbl *table.Table, changes manifest.FileChanges) *table.Table {
 	e.t.Helper()
-	staged, err := manifest.Replace(e.t.Context(), tbl, changes, time.Now(), iceberg.Properties{"compactor.run-id": "test"})
+	staged, err := manifest.Replace(e.t.Context(), tbl, changes, iceberg.Properties{"compactor.run-id": "test"})
 	require.NoError(e.t, err)
 	_, _, err = e.cat.CommitTable(e.t.Context(), e.name, staged.Requirements, staged.Updates)
 	require.NoError(e.t, err)

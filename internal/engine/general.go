@@ -13,7 +13,7 @@ import (
 	"compactor/internal/engine/datafile"
 	"compactor/internal/parquet/rowsort"
 	"compactor/internal/planner"
-	"compactor/internal/recorder"
+	"compactor/internal/tableio"
 )
 
 // writerQueueSize is how many batches wait for the writer.
@@ -26,7 +26,7 @@ type generalRun struct {
 	tbl      *table.Table
 	group    planner.Group
 	footers  datafile.Footers
-	recorder *recorder.Recorder
+	files    *tableio.Files
 	budget   planner.Budget
 
 	writerTable *table.Table // the table as the writer sees it
@@ -39,7 +39,7 @@ type generalRun struct {
 	rowsRead    int64           // rows passed to the sorter
 	layout      *datafile.Layout
 	open        *datafile.Writer // nil if iceberg-go writes the output
-	files       int
+	outputs     int
 	fanout      bool
 	done        bool
 	rows        int64
@@ -58,7 +58,7 @@ func (g *generalRun) write(ctx context.Context, res *Result) error {
 		BatchRows: g.batchRows(), BatchBytes: g.budget.BatchBytes, Lineage: g.group.Lineage && g.tbl.Metadata().Version() >= 3,
 		TempDir: g.rewriter.opts.TempDir, Footers: g.footers, Deleted: res.dropped,
 	}
-	schema, batches, err := datafile.Read(ctx, g.tbl, g.group.Files, ro)
+	schema, batches, err := datafile.Read(ctx, g.source(), g.group.Files, ro)
 	if err != nil {
 		return err
 	}
@@ -67,7 +67,7 @@ func (g *generalRun) write(ctx context.Context, res *Result) error {
 	batches = g.checkNaNPatterns(batches)
 	useIcebergGo := g.fanout || datafile.NeedsIcebergGoWriter(g.tbl.Schema()) // iceberg-go may reorder the outputs.
 	if len(g.order.Order.Keys) > 0 {
-		if g.order.Order, err = g.rewriter.withClusterRanks(ctx, g.tbl, g.group, g.order.Order, g.footers); err != nil {
+		if g.order.Order, err = g.rewriter.withClusterRanks(ctx, g.source(), g.group, g.order.Order, g.footers); err != nil {
 			return err
 		}
 		if !useIcebergGo {
@@ -86,8 +86,10 @@ func (g *generalRun) write(ctx context.Context, res *Result) error {
 	}
 
 	res.ordered, res.permutation = len(g.order.Order.Keys) == 0 && !useIcebergGo, g.permutation.finish()
-	return res.tallyOutputs(g.tbl, g.recorder.Paths(), g.rows)
+	return res.tallyOutputs(g.tbl, g.files.Started(), g.rows)
 }
+
+func (g *generalRun) source() datafile.Source { return datafile.Source{Table: g.tbl, Files: g.files} }
 
 // prepare chooses the order of the rows, the writer and its view of the table.
 func (g *generalRun) prepare() (err error) {
@@ -95,7 +97,7 @@ func (g *generalRun) prepare() (err error) {
 	if g.order.Order, err = g.group.WriteOrder(g.tbl); err != nil {
 		return err
 	}
-	if g.writerTable, err = g.rewriter.writerTables.Get(g.tbl, recordingFS(g.tbl, g.recorder), g.group, g.plainFloats); err != nil {
+	if g.writerTable, err = g.rewriter.writerTables.Get(g.tbl, g.group, g.plainFloats); err != nil {
 		return err
 	}
 	rows, bytes := estimateOutput(g.tbl, g.group)
@@ -138,7 +140,7 @@ func (g *generalRun) writeOutput(ctx context.Context, lineage bool, res *Result)
 	}
 
 	g.splitter.groupRows = g.rowGroupRows(max(datafile.AverageRowBytes(first), g.maxDistinctRowBytes()))
-	startBytes := g.recorder.Bytes()
+	startBytes := g.files.BytesWritten()
 	write := g.writeFile
 	if g.fanout || datafile.NeedsIcebergGoWriter(g.tbl.Schema()) {
 		write = g.writeWithIcebergGo
@@ -149,7 +151,7 @@ func (g *generalRun) writeOutput(ctx context.Context, lineage bool, res *Result)
 	}
 
 	res.Outputs = append(res.Outputs, added...)
-	g.splitter.finishFile(g.recorder.Bytes() - startBytes)
+	g.splitter.finishFile(g.files.BytesWritten() - startBytes)
 	return nil
 }
 
@@ -167,7 +169,7 @@ func (g *generalRun) outputBatches(startBytes int64) iter.Seq2[arrow.RecordBatch
 				return
 			}
 			if !g.fanout {
-				g.splitter.observe(g.recorder.Bytes()-startBytes, g.flushedRows())
+				g.splitter.observe(g.files.BytesWritten()-startBytes, g.flushedRows())
 				if g.splitter.isFull(rec.NumRows()) {
 					return
 				}
@@ -299,14 +301,14 @@ func (g *generalRun) annotateError(ctx context.Context, o datafile.ReadOptions, 
 	if ctx.Err() != nil || errors.Is(cause, ErrIntegrity) || errors.Is(cause, errSort) || errors.Is(cause, errMixedNaNs) {
 		return cause
 	}
-	if writeErr := g.recorder.Err(); writeErr != nil {
+	if writeErr := g.files.WriteErr(); writeErr != nil {
 		return fmt.Errorf("%w; %w", cause, writeErr)
 	}
 	if datafile.IsStorageError(cause) {
 		return cause
 	}
 
-	return cmp.Or(findUnreadable(ctx, g.tbl, g.group.Files, o), cause)
+	return cmp.Or(findUnreadable(ctx, g.source(), g.group.Files, o), cause)
 }
 
 // checkNaNPatterns disables floating-point dictionaries if a column has NaNs with different bit patterns.
@@ -325,7 +327,7 @@ func (g *generalRun) checkNaNPatterns(in datafile.Rows) datafile.Rows {
 				if g.plainFloats = true; g.rows > 0 {
 					err = errMixedNaNs
 				} else {
-					g.writerTable, err = g.rewriter.writerTables.Get(g.tbl, recordingFS(g.tbl, g.recorder), g.group, true)
+					g.writerTable, err = g.rewriter.writerTables.Get(g.tbl, g.group, true)
 				}
 			}
 			if !yield(rec, err) || err != nil {

@@ -8,11 +8,11 @@ import (
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/iceberg-go"
-	iceio "github.com/apache/iceberg-go/io"
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/engine/datafile"
 	"compactor/internal/planner"
+	"compactor/internal/tableio"
 )
 
 // writeFile writes batches to one output until it is full.
@@ -23,15 +23,15 @@ func (g *generalRun) writeFile(ctx context.Context, lineage bool, startBytes int
 		}
 	}
 
-	storage, err := openRecordingStorage(ctx, g.tbl, g.recorder)
+	storage, err := g.files.Open(ctx, g.tbl)
 	if err != nil {
 		return nil, err
 	}
-	path, err := outputPath(g.tbl, g.group, g.files)
+	path, err := outputPath(g.tbl, g.group, g.outputs)
 	if err != nil {
 		return nil, err
 	}
-	g.files++
+	g.outputs++
 
 	file, err := g.layout.Create(storage, path, g.splitter.groupRows, g.group.Target().Size/4, g.pending)
 	if err != nil {
@@ -94,7 +94,11 @@ func (g *generalRun) writeWithIcebergGo(ctx context.Context, lineage bool, start
 	if guard.Partitions, err = (planner.Group{SpecID: g.group.SpecID}).WriteOrder(g.tbl); err != nil {
 		return nil, err
 	}
-	guarded := withStorage(g.writerTable, func(_ context.Context, storage iceio.WriteFileIO) iceio.IO { return guard.Storage(storage) })
+	storage, err := g.files.Open(ctx, g.tbl)
+	if err != nil {
+		return nil, err
+	}
+	guarded := tableio.ForIcebergGo(g.writerTable, guard.Storage(redirectedStorage{storage, g.tbl}))
 
 	var added []iceberg.DataFile
 	for df, err := range table.WriteRecords(ctx, guarded, schema, guard.Rows(ctx, batches), opts...) {

@@ -21,6 +21,7 @@ import (
 
 	"compactor/internal/engine/datafile"
 	"compactor/internal/planner"
+	"compactor/internal/tableio"
 	"compactor/internal/testing/testenv"
 )
 
@@ -139,7 +140,7 @@ func TestRewrite_JavaShreddedVariants(t *testing.T) {
 			e := newFixture(t, idVariantSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": "3"})
 			e.addInPlace(filepath.Join(dir, name+".parquet"))
 
-			results, err := New(Options{Engine: EngineGeneral}).Rewrite(t.Context(), e.load(), e.plan(planner.Options{RewriteAll: true}).Groups)
+			results, err := New(Options{Engine: EngineGeneral}).Rewrite(t.Context(), e.load(), tableio.New(), e.plan(planner.Options{RewriteAll: true}).Groups)
 			require.NoError(t, err)
 			require.Error(t, results[0].Err)
 			assert.Empty(t, e.filesOnDisk())
@@ -161,7 +162,7 @@ func TestRewrite_SkipsExternalGeometries(t *testing.T) {
 			e.addInPlace(filepath.Join(dir, name+".parquet"))
 			planned := e.plan(planner.Options{RewriteAll: true})
 
-			results, err := New(Options{}).Rewrite(t.Context(), e.load(), planned.Groups)
+			results, err := New(Options{}).Rewrite(t.Context(), e.load(), tableio.New(), planned.Groups)
 			require.NoError(t, err)
 			require.ErrorIs(t, results[0].Err, datafile.ErrUnsupported)
 			require.ErrorContains(t, results[0].Err, "column geometry is stored as binary")

@@ -19,12 +19,12 @@ import (
 //
 // Inspect writes nothing, and returns an error only if ctx is canceled.
 func Inspect(ctx context.Context, tbl *table.Table, p *planner.Plan) error {
-	footers := newFooterReader(ctx, tbl, p.Groups)
-	defer footers.deletes.Stop()
+	src, cache := newFooterSource(ctx, tbl, p.Groups)
+	defer cache.Stop()
 
 	inspections, errs := make([]datafile.Inspection, len(p.Groups)), make([]error, len(p.Groups))
 	err := parallel.ForEach(ctx, parallel.Requests, p.Groups, func(ctx context.Context, i int, g planner.Group) error {
-		inspection, err := datafile.Inspect(ctx, footers.wrap(tbl, g), g.Files, nil)
+		inspection, err := datafile.Inspect(ctx, src, g.Files, nil)
 		if errs[i] = err; len(inspection.Skipped) > 0 {
 			inspections[i] = datafile.Inspection{Files: inspection.Files, Skipped: inspection.Skipped}
 		}
@@ -71,8 +71,8 @@ func canSpliceUndecodable(tbl *table.Table, g planner.Group, inspection datafile
 
 // inspectDecodable reads the footers of files that the splice engine needs to read through Arrow.
 // If that is impossible, it leaves the group to the general engine, which skips such files.
-func (r *Rewriter) inspectDecodable(ctx context.Context, tbl *table.Table, files []planner.File) (datafile.Footers, error) {
-	inspection, err := datafile.Inspect(ctx, tbl, files, r.reserveInspectionMemory)
+func (r *Rewriter) inspectDecodable(ctx context.Context, src datafile.Source, files []planner.File) (datafile.Footers, error) {
+	inspection, err := datafile.Inspect(ctx, src, files, r.reserveInspectionMemory)
 	if err != nil {
 		return nil, err
 	}

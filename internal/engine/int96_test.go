@@ -19,6 +19,7 @@ import (
 
 	"compactor/internal/engine/datafile"
 	"compactor/internal/planner"
+	"compactor/internal/tableio"
 )
 
 const (
@@ -140,7 +141,7 @@ func (e *fixture) requireUnsupportedValue(reason string) {
 	e.t.Helper()
 	disk, dir := e.filesOnDisk(), e.t.TempDir()
 
-	results, err := New(Options{TempDir: dir}).Rewrite(e.t.Context(), e.load(), e.plan(planner.Options{MinInputFiles: 2}).Groups)
+	results, err := New(Options{TempDir: dir}).Rewrite(e.t.Context(), e.load(), tableio.New(), e.plan(planner.Options{MinInputFiles: 2}).Groups)
 	require.NoError(e.t, err)
 
 	require.ErrorIs(e.t, results[0].Err, datafile.ErrUnsupported)
@@ -217,7 +218,7 @@ func TestInt96_EqualityDeletesInRemoteResult(t *testing.T) {
 	}
 	e.deleteByColumn(1, `{"x":"1970-01-01 00:00:00"}`)
 	tbl, p, r := e.load(), e.plan(planner.Options{MinInputFiles: 2}), New(Options{})
-	results, err := r.Rewrite(t.Context(), tbl, p.Groups)
+	results, err := r.Rewrite(t.Context(), tbl, tableio.New(), p.Groups)
 	require.NoError(t, err)
 	require.NoError(t, results[0].Err)
 

@@ -21,6 +21,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/planner"
+	"compactor/internal/tableio"
 	"compactor/internal/testing/testenv"
 )
 
@@ -60,7 +61,7 @@ func TestMemoryChild(t *testing.T) {
 		}
 	}})
 
-	results, err := r.RewritePart(t.Context(), tbl, planned.Groups, concurrent)
+	results, err := r.RewritePart(t.Context(), tbl, tableio.New(), planned.Groups, concurrent)
 	require.NoError(t, err)
 	_, err = r.Check(t.Context(), tbl, planned, results)
 	require.NoError(t, err)
@@ -226,7 +227,7 @@ func TestMemory_PageTooLargeForBothEngines(t *testing.T) {
 	e.appendValues(1, strings.Repeat("a", 24*mib))
 
 	r := New(Options{Memory: minSpliceMemory, Parallel: 4})
-	results, err := r.Rewrite(t.Context(), e.load(), e.plan(planner.Options{RewriteAll: true}).Groups)
+	results, err := r.Rewrite(t.Context(), e.load(), tableio.New(), e.plan(planner.Options{RewriteAll: true}).Groups)
 	require.NoError(t, err)
 	require.Error(t, results[0].Err)
 	assert.Regexp(t, "raise --memory$", results[0].Err.Error(), "the only group already has all the memory")

@@ -17,7 +17,7 @@ import (
 	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/parallel"
 	"compactor/internal/planner"
-	"compactor/internal/recorder"
+	"compactor/internal/tableio"
 )
 
 // maxMergeBytes is how many bytes of position deletes are merged in one change.
@@ -72,14 +72,14 @@ func (d DeleteRewrite) Changes() FileChanges {
 //
 // The new files are read back and compared with the old files, and a mismatch wraps ErrIntegrity.
 // On any error or cancellation, the new files are deleted. The table is not changed.
-func RewriteDeletes(ctx context.Context, tbl *table.Table, planned *planner.Plan, merge bool) (DeleteRewrite, error) {
+func RewriteDeletes(ctx context.Context, tbl *table.Table, files *tableio.Files, planned *planner.Plan, merge bool) (DeleteRewrite, error) {
 	out := newDeleteRewrite(tbl, planned)
 	if snap := tbl.CurrentSnapshot(); snap == nil || snap.SnapshotID != planned.SnapshotID {
 		return out, fmt.Errorf("rewrite deletes of snapshot %d: it is not the table's current snapshot", planned.SnapshotID)
 	}
 
-	rec := recorder.New()
-	storage, err := openRecordingStorage(ctx, tbl, rec)
+	files = files.Part(tableio.UploadBudget{})
+	storage, err := files.Open(ctx, tbl)
 	if err != nil {
 		return out, err
 	}
@@ -94,8 +94,8 @@ func RewriteDeletes(ctx context.Context, tbl *table.Table, planned *planner.Plan
 	if err == nil { // The merge dropped records for unknown paths.
 		err = unused.checkUnknownPaths(ctx, newFileSet(out.Merged))
 	}
-	if out.created = rec.Paths(); err != nil {
-		_, removeErr := removeAll(ctx, tbl, out.created)
+	if out.created = files.Created(); err != nil {
+		_, removeErr := files.Remove(ctx, tbl, out.created)
 		return out, errors.Join(err, removeErr)
 	}
 	return out, nil

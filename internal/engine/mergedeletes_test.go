@@ -12,6 +12,7 @@ import (
 
 	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/planner"
+	"compactor/internal/tableio"
 	"compactor/internal/testing/testenv"
 )
 
@@ -21,7 +22,7 @@ func (e *fixture) rewriteDeletes(merge bool) DeleteRewrite {
 	before, disk := e.rows(), len(e.filesOnDisk())
 	tbl := e.load()
 
-	d, err := RewriteDeletes(e.t.Context(), tbl, e.plan(planner.Options{}), merge)
+	d, err := RewriteDeletes(e.t.Context(), tbl, tableio.New(), e.plan(planner.Options{}), merge)
 	require.NoError(e.t, err)
 	assert.Len(e.t, e.filesOnDisk(), disk+len(d.created))
 	if !d.Empty() {
@@ -151,7 +152,7 @@ func TestRewriteDeletes_ReportsMemoryLimit(t *testing.T) {
 	assert.Equal(t, 8, tooLarge[0].Files)
 	assert.Regexp(t, `merging its position deletes needs \d+ bytes of memory, but the limit is 16384`, tooLarge[0].Reason)
 
-	d, err := RewriteDeletes(t.Context(), e.load(), p, true)
+	d, err := RewriteDeletes(t.Context(), e.load(), tableio.New(), p, true)
 	require.NoError(t, err)
 	assert.True(t, d.Empty())
 }
@@ -294,7 +295,7 @@ func TestRewriteDeletes_RebaseDropsOutdatedVector(t *testing.T) {
 	first, second := position{data[0].FilePath(), 1}, position{data[1].FilePath(), 1}
 	e.deletePositions(data[0], first, second)
 	e.commit(func(tx *table.Transaction) { require.NoError(t, tx.UpgradeFormatVersion(3)) })
-	d, err := RewriteDeletes(t.Context(), e.load(), e.plan(planner.Options{}), true)
+	d, err := RewriteDeletes(t.Context(), e.load(), tableio.New(), e.plan(planner.Options{}), true)
 	require.NoError(t, err)
 
 	e.appendSeries(20, 1)

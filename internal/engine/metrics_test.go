@@ -34,7 +34,7 @@ func assertExactMetrics(t *testing.T, tbl *table.Table, outputs []iceberg.DataFi
 	for _, df := range outputs {
 		columns := make(map[int]*columnStats)
 		files := []planner.File{{Data: df, SequenceNumber: tbl.CurrentSnapshot().SequenceNumber}}
-		require.NoError(t, forEachBatch(t.Context(), tbl, files, datafile.ReadOptions{BatchRows: 1000, BatchBytes: 1 << 20}, func(rec arrow.RecordBatch) {
+		require.NoError(t, forEachBatch(t.Context(), datafile.NewSource(tbl), files, datafile.ReadOptions{BatchRows: 1000, BatchBytes: 1 << 20}, func(rec arrow.RecordBatch) {
 			for i, field := range tbl.Schema().Fields() {
 				collectStats(columns, field, rec.Column(i), nil)
 			}

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/planner"
+	"compactor/internal/tableio"
 	"compactor/internal/testing/testenv"
 )
 
@@ -90,7 +91,7 @@ func (n *nightlyTable) loadAndCompact(o planner.Options, rows int) (out nightlyS
 func (e *fixture) rewrite(o planner.Options) []Result {
 	e.t.Helper()
 	tbl, p, r := e.load(), e.plan(o), New(Options{})
-	results, err := r.Rewrite(e.t.Context(), tbl, p.Groups)
+	results, err := r.Rewrite(e.t.Context(), tbl, tableio.New(), p.Groups)
 	require.NoError(e.t, err)
 	for _, res := range results {
 		require.NoError(e.t, res.Err)

@@ -20,6 +20,7 @@ import (
 	"compactor/internal/engine/datafile"
 	"compactor/internal/parquet/rowsort"
 	"compactor/internal/planner"
+	"compactor/internal/tableio"
 	"compactor/internal/testing/testenv"
 )
 
@@ -89,7 +90,7 @@ func readInFileOrder(t *testing.T, tbl *table.Table, outputs []iceberg.DataFile)
 	t.Helper()
 	for _, df := range outputs {
 		files := []planner.File{{Data: df, SequenceNumber: tbl.CurrentSnapshot().SequenceNumber}}
-		require.NoError(t, forEachBatch(t.Context(), tbl, files, datafile.ReadOptions{BatchRows: 1000, BatchBytes: 1 << 20}, func(rec arrow.RecordBatch) {
+		require.NoError(t, forEachBatch(t.Context(), datafile.NewSource(tbl), files, datafile.ReadOptions{BatchRows: 1000, BatchBytes: 1 << 20}, func(rec arrow.RecordBatch) {
 			rec.Retain()
 			batches = append(batches, rec)
 			rows = append(rows, recordRows(rec)...)
@@ -349,7 +350,7 @@ func TestSort_DetectsUnsortedRows(t *testing.T) {
 			columns[i] = joined
 		}
 		return array.NewRecordBatch(rec.Schema(), columns, rec.NumRows())
-	}}).Rewrite(t.Context(), tbl, plan.Groups)
+	}}).Rewrite(t.Context(), tbl, tableio.New(), plan.Groups)
 
 	require.NoError(t, err)
 	require.ErrorIs(t, results[0].Err, ErrIntegrity)
@@ -369,7 +370,7 @@ func TestVerify_DetectsUnsortedOutputs(t *testing.T) {
 	}
 
 	tbl, r := e.load(), New(Options{})
-	results, err := r.Rewrite(t.Context(), tbl, e.plan(planner.Options{TargetFileSize: total / 3}).Groups)
+	results, err := r.Rewrite(t.Context(), tbl, tableio.New(), e.plan(planner.Options{TargetFileSize: total / 3}).Groups)
 	require.NoError(t, err)
 	require.NoError(t, results[0].Err)
 	require.NoError(t, r.Verify(t.Context(), tbl, results))
@@ -390,7 +391,7 @@ func TestSort_UnusableTempDir(t *testing.T) {
 			before := e.filesOnDisk()
 			missing := t.TempDir() + "/missing"
 
-			results, err := New(Options{Engine: c.engine, Memory: c.memory, TempDir: missing}).Rewrite(t.Context(), e.load(), e.plan(planner.Options{Memory: c.memory}).Groups)
+			results, err := New(Options{Engine: c.engine, Memory: c.memory, TempDir: missing}).Rewrite(t.Context(), e.load(), tableio.New(), e.plan(planner.Options{Memory: c.memory}).Groups)
 			require.NoError(t, err)
 			require.Len(t, results, 1)
 			require.ErrorIs(t, results[0].Err, errSort)

@@ -2,7 +2,6 @@ package engine
 
 import (
 	"bufio"
-	"context"
 	"encoding/binary"
 	"fmt"
 	"io"
@@ -17,6 +16,7 @@ import (
 
 	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/parquet/rowsort"
+	"compactor/internal/tableio"
 )
 
 const rowNumberBytes = 4
@@ -28,12 +28,12 @@ type permutationFile struct {
 	size atomic.Int64
 }
 
-// newPermutationFile returns a file that is created on first use and deleted when ctx ends.
-func newPermutationFile(ctx context.Context, dir string) *permutationFile {
+// newPermutationFile returns a file that is created on first use and deleted when files is closed.
+func newPermutationFile(files *tableio.Files, dir string) *permutationFile {
 	return &permutationFile{open: sync.OnceValues(func() (rowsort.File, error) {
 		file, err := rowsort.TempFiles(dir)()
 		if err == nil {
-			context.AfterFunc(ctx, func() { _ = file.Close() })
+			files.KeepUntilClose(file)
 		}
 		return file, err
 	})}

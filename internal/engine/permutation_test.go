@@ -4,12 +4,14 @@ import (
 	"os"
 	"testing"
 
+	"compactor/internal/tableio"
+
 	"github.com/stretchr/testify/require"
 )
 
 func TestPermutationFile_KeepsGroupsApart(t *testing.T) {
 	dir := t.TempDir()
-	file := newPermutationFile(t.Context(), dir)
+	file := newPermutationFile(tableio.New(), dir)
 	first := file.newPermutation(3)
 	require.NoError(t, os.Remove(dir)) // No other file can be created.
 	understated, last := file.newPermutation(1), file.newPermutation(3)

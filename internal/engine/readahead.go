@@ -5,11 +5,12 @@ import (
 	"context"
 	"slices"
 
-	iceio "github.com/apache/iceberg-go/io"
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/engine/datafile"
+	"compactor/internal/parallel"
 	"compactor/internal/planner"
-	"compactor/internal/readahead"
+	"compactor/internal/tableio"
 )
 
 // Cached inputs and background uploads use about half of the headroom that groups leave for the
@@ -31,8 +32,8 @@ func (r *Rewriter) memoryFor(groups int) int64 {
 func (r *Rewriter) rereads(g planner.Group) bool { return r.opts.Verify || hasEqualityDeletes(g) }
 
 // newRewriteCache returns a cache for the inputs of groups.
-func (r *Rewriter) newRewriteCache(ctx context.Context, tbl *table.Table, groups []planner.Group) *readahead.Cache {
-	var sequences [][]readahead.File
+func (r *Rewriter) newRewriteCache(ctx context.Context, tbl *table.Table, groups []planner.Group) *tableio.Cache {
+	var sequences [][]tableio.File
 	for _, g := range groups {
 		sequences = append(sequences, equalityDeleteFiles(g), positionDeleteFiles(g))
 		if r.opts.ServerSideCopy != CopyAlways { // Otherwise even small files may need no download.
@@ -40,21 +41,21 @@ func (r *Rewriter) newRewriteCache(ctx context.Context, tbl *table.Table, groups
 		}
 	}
 
-	o := readahead.Options{Bytes: r.memoryFor(len(groups)) / cacheMemoryDivisor, Readers: min(len(groups), r.opts.Parallel)}
+	o := tableio.CacheOptions{Bytes: r.memoryFor(len(groups)) / cacheMemoryDivisor, Readers: min(len(groups), r.opts.Parallel)}
 	readsTwice := func(g planner.Group) bool {
 		return r.rereads(g) || r.opts.Engine == EngineGeneral || r.checkSpliceable(tbl, g) != nil || rankSample(g) != nil
 	}
 	if !slices.ContainsFunc(groups, readsTwice) {
 		o.Bytes = min(o.Bytes, int64(o.Readers+1)*singlePassCacheBytes)
 	}
-	return readahead.New(ctx, tbl.FS, sequences, o)
+	return tableio.NewCache(ctx, tbl.FS, sequences, o)
 }
 
 // newCheckCache returns a cache for the files that are read to check results. It takes over the
 // inputs that Rewrite has cached. Outputs always come from the object store.
-func (r *Rewriter) newCheckCache(ctx context.Context, tbl *table.Table, results []Result, verify bool) *readahead.Cache {
-	o := readahead.Options{Bytes: r.memoryFor(len(results)) / cacheMemoryDivisor, Readers: min(len(results), r.opts.Parallel)}
-	var sequences [][]readahead.File
+func (r *Rewriter) newCheckCache(ctx context.Context, tbl *table.Table, results []Result, verify bool) *tableio.Cache {
+	o := tableio.CacheOptions{Bytes: r.memoryFor(len(results)) / cacheMemoryDivisor, Readers: min(len(results), r.opts.Parallel)}
+	var sequences [][]tableio.File
 	for _, res := range results {
 		o.Previous = cmp.Or(o.Previous, res.cache)
 		switch g := res.Group; {
@@ -67,29 +68,29 @@ func (r *Rewriter) newCheckCache(ctx context.Context, tbl *table.Table, results 
 			sequences = append(sequences, entryFiles(positionDeletes(g.Files)))
 		}
 	}
-	return readahead.New(ctx, tbl.FS, sequences, o)
+	return tableio.NewCache(ctx, tbl.FS, sequences, o)
 }
 
-func dataFiles(g planner.Group) (files []readahead.File) {
+func dataFiles(g planner.Group) (files []tableio.File) {
 	for _, f := range g.Files {
 		files = append(files, f.Data)
 	}
 	return files
 }
 
-func outputFiles(res Result) (files []readahead.File) {
+func outputFiles(res Result) (files []tableio.File) {
 	for _, df := range res.Outputs {
 		files = append(files, df)
 	}
 	return files
 }
 
-func equalityDeleteFiles(g planner.Group) []readahead.File {
+func equalityDeleteFiles(g planner.Group) []tableio.File {
 	return entryFiles(planner.EqualityDeletes(g.Files))
 }
 
 // positionDeleteFiles returns the files that readDeletedRows reads, in the same order.
-func positionDeleteFiles(g planner.Group) (files []readahead.File) {
+func positionDeleteFiles(g planner.Group) (files []tableio.File) {
 	for _, f := range g.Files {
 		if v := f.Applied.Vector; v != nil {
 			files = append(files, v.File)
@@ -98,26 +99,21 @@ func positionDeleteFiles(g planner.Group) (files []readahead.File) {
 	return append(files, entryFiles(positionDeletes(g.Files))...)
 }
 
-func entryFiles(entries []*planner.Entry) (files []readahead.File) {
+func entryFiles(entries []*planner.Entry) (files []tableio.File) {
 	for _, e := range entries {
 		files = append(files, e.File)
 	}
 	return files
 }
 
-// withCache returns a view of tbl that reads through cache.
-func withCache(tbl *table.Table, cache *readahead.Cache) *table.Table {
-	return withStorage(tbl, func(ctx context.Context, storage iceio.WriteFileIO) iceio.IO {
-		return cachedStorage{storage, ctx, cache}
-	})
-}
-
-type cachedStorage struct {
-	iceio.WriteFileIO
-	ctx   context.Context
-	cache *readahead.Cache
-}
-
-func (s cachedStorage) Open(name string) (iceio.File, error) {
-	return s.cache.Open(s.ctx, name, s.WriteFileIO.Open)
+// newFooterSource returns a source for the footers of groups in a dry run. The caller must stop the cache.
+func newFooterSource(ctx context.Context, tbl *table.Table, groups []planner.Group) (datafile.Source, *tableio.Cache) {
+	var all []tableio.File
+	var deletes [][]tableio.File // Groups may share them.
+	for _, g := range groups {
+		all = append(append(all, dataFiles(g)...), equalityDeleteFiles(g)...)
+		deletes = append(deletes, equalityDeleteFiles(g))
+	}
+	cache := tableio.NewCache(ctx, tbl.FS, deletes, tableio.CacheOptions{Bytes: singlePassCacheBytes, Readers: parallel.Requests})
+	return datafile.Source{Table: tbl, Files: tableio.New().WithCache(cache).ForFooters(all)}, cache
 }

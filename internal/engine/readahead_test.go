@@ -19,6 +19,7 @@ import (
 
 	"compactor/internal/parallel"
 	"compactor/internal/planner"
+	"compactor/internal/tableio"
 )
 
 const remotePrefix = "s3://bucket"
@@ -159,7 +160,7 @@ func TestReadAhead_OverlapsRequestsOfGroups(t *testing.T) {
 			clear(storage.opened)
 
 			storage.gets, storage.puts = newBarrier(parallel.Requests), newBarrier(groups)
-			results, err := r.Rewrite(t.Context(), tbl, planned.Groups)
+			results, err := r.Rewrite(t.Context(), tbl, tableio.New(), planned.Groups)
 			require.NoError(t, err)
 			for _, res := range results {
 				require.NoError(t, res.Err)
@@ -190,7 +191,7 @@ func TestReadAhead_FetchesDeletesOnce(t *testing.T) {
 	tbl, planned, r := e.load(), e.plan(planner.Options{}), New(Options{})
 	clear(storage.opened)
 
-	results, err := r.Rewrite(t.Context(), tbl, planned.Groups)
+	results, err := r.Rewrite(t.Context(), tbl, tableio.New(), planned.Groups)
 	require.NoError(t, err)
 	checked, err := r.Check(t.Context(), tbl, planned, results)
 	require.NoError(t, err)
@@ -205,7 +206,7 @@ func TestRewrite_CleansUpAfterUploadError(t *testing.T) {
 	storage.putErr = errStorageFull
 
 	for _, engine := range []string{EngineSplice, EngineGeneral} {
-		results, err := New(Options{Engine: engine}).Rewrite(t.Context(), e.load(), e.plan(planner.Options{}).Groups)
+		results, err := New(Options{Engine: engine}).Rewrite(t.Context(), e.load(), tableio.New(), e.plan(planner.Options{}).Groups)
 		require.NoError(t, err)
 		require.ErrorIs(t, results[0].Err, errStorageFull)
 		assert.Empty(t, results[0].Outputs)

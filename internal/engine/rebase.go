@@ -13,6 +13,7 @@ import (
 
 	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/planner"
+	"compactor/internal/tableio"
 )
 
 // ErrChanged reports that another writer changed a group's files in a way that cannot be rebased.
@@ -32,11 +33,13 @@ var ErrChanged = errors.New("another writer changed the input files concurrently
 //
 // With Options.Verify, groups that get new deletes are verified again. The call can be retried
 // unless the error wraps ErrIntegrity.
-func (r *Rewriter) Rebase(ctx context.Context, tbl *table.Table, head *planner.Plan, checked CheckResult, results []Result) (CheckResult, error) {
+//
+//nolint:revive // Each of the six parameters is a separate input.
+func (r *Rewriter) Rebase(ctx context.Context, tbl *table.Table, files *tableio.Files, head *planner.Plan, checked CheckResult, results []Result) (CheckResult, error) {
 	rebased := CheckResult{SnapshotID: head.SnapshotID, SequenceNumber: checked.SequenceNumber}
-	storage, err := tbl.FS(ctx)
+	storage, err := files.Open(ctx, tbl)
 	if err != nil {
-		return rebased, fmt.Errorf("open storage of table: %w", err)
+		return rebased, err
 	}
 
 	unused := unusedDeleteFinder{plan: head, rewritten: make(map[string]bool), storage: storage, outputSequence: rebased.SequenceNumber}
@@ -74,7 +77,7 @@ func (r *Rewriter) Rebase(ctx context.Context, tbl *table.Table, head *planner.P
 type rebaser struct {
 	tbl      *table.Table
 	schema   *iceberg.Schema // of tbl, which copies it on every access
-	storage  iceio.IO
+	storage  iceio.WriteFileIO
 	head     *planner.Plan
 	sequence int64 // data sequence number of the outputs
 }
@@ -273,16 +276,11 @@ func splitBySequence(deletes []*planner.Entry, sequence int64) (above, below []s
 
 // writeDeletes writes delete files for rows of the outputs, and checks them by reading them back.
 func (rb rebaser) writeDeletes(ctx context.Context, outputs []iceberg.DataFile, rows deletefile.Positions) ([]iceberg.DataFile, error) {
-	storage, ok := rb.storage.(iceio.WriteFileIO)
-	if !ok {
-		return nil, errors.New("open storage of table: it is read-only")
-	}
-
 	partition := &planner.PartitionDeletes{Spec: *rb.tbl.Metadata().PartitionSpecByID(int(outputs[0].SpecID()))}
 	for _, df := range outputs { // All outputs belong to one partition.
 		partition.Data = append(partition.Data, planner.NewEntry(rb.tbl, df, rb.sequence))
 	}
-	merge := &deleteMerger{tbl: rb.tbl, storage: storage}
+	merge := &deleteMerger{tbl: rb.tbl, storage: rb.storage}
 	added, err := merge.write(ctx, partition, rows)
 	if err != nil {
 		return nil, err
@@ -292,7 +290,7 @@ func (rb rebaser) writeDeletes(ctx context.Context, outputs []iceberg.DataFile, 
 	for _, df := range outputs {
 		files = append(files, planner.File{Data: df, Applied: deletesForPath(added, df.FilePath())})
 	}
-	written, err := readDeletedRows(ctx, storage, files, deletefile.ReadPositions)
+	written, err := readDeletedRows(ctx, rb.storage, files, deletefile.ReadPositions)
 	if err != nil {
 		return nil, err
 	}

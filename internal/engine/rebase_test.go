@@ -14,6 +14,7 @@ import (
 	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/planner"
+	"compactor/internal/tableio"
 	"compactor/internal/testing/testenv"
 )
 
@@ -35,7 +36,7 @@ func (e *fixture) beginRewrite(o Options, p planner.Options) *pendingRewrite {
 	pending := &pendingRewrite{fixture: e, rewriter: New(o), plan: e.plan(p)}
 
 	var err error
-	pending.results, err = pending.rewriter.Rewrite(e.t.Context(), tbl, pending.plan.Groups)
+	pending.results, err = pending.rewriter.Rewrite(e.t.Context(), tbl, tableio.New(), pending.plan.Groups)
 	require.NoError(e.t, err)
 	pending.check, err = pending.rewriter.Check(e.t.Context(), tbl, pending.plan, pending.results)
 	require.NoError(e.t, err)
@@ -48,7 +49,7 @@ func (pending *pendingRewrite) rebase() {
 	tbl := pending.load()
 	head, err := pending.plan.Refresh(pending.t.Context(), tbl)
 	require.NoError(pending.t, err)
-	pending.check, err = pending.rewriter.Rebase(pending.t.Context(), tbl, head, pending.check, pending.results)
+	pending.check, err = pending.rewriter.Rebase(pending.t.Context(), tbl, tableio.New(), head, pending.check, pending.results)
 	require.NoError(pending.t, err)
 }
 
@@ -237,7 +238,7 @@ func TestVerify_DetectsWrongRebasedDeletes(t *testing.T) {
 	positions := rows[res.Outputs[0].FilePath()].Positions()
 	require.Len(t, positions, 1)
 
-	m := rebaser{head: head, sequence: pending.check.SequenceNumber, tbl: tbl, storage: storage}
+	m := rebaser{head: head, sequence: pending.check.SequenceNumber, tbl: tbl, storage: storage.(iceio.WriteFileIO)}
 	res.Deletes, err = m.writeDeletes(t.Context(), res.Outputs, deletefile.Positions{res.Outputs[0].FilePath(): {positions[0] + 1}})
 	require.NoError(t, err)
 	require.ErrorIs(t, pending.rewriter.Verify(t.Context(), tbl, []Result{res}), ErrIntegrity)
@@ -289,7 +290,7 @@ func TestRebase_DropsConflictingGroups(t *testing.T) {
 			tbl := e.load()
 			pending := &pendingRewrite{fixture: e, rewriter: New(Options{}), plan: e.plan(planner.Options{RewriteAll: true})}
 			var err error
-			pending.results, err = pending.rewriter.Rewrite(t.Context(), tbl, pending.plan.Groups)
+			pending.results, err = pending.rewriter.Rewrite(t.Context(), tbl, tableio.New(), pending.plan.Groups)
 			require.NoError(t, err)
 			pending.check, err = pending.rewriter.Check(t.Context(), tbl, pending.plan, pending.results)
 			require.NoError(t, err)

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/planner"
+	"compactor/internal/tableio"
 	"compactor/internal/testing/testenv"
 )
 
@@ -32,7 +33,7 @@ func TestRefresh_Incremental(t *testing.T) {
 
 	// The first group is committed. Another writer then appends and deletes rows.
 	r := New(Options{})
-	results, err := r.Rewrite(t.Context(), e.load(), plan.Groups[:1])
+	results, err := r.Rewrite(t.Context(), e.load(), tableio.New(), plan.Groups[:1])
 	require.NoError(t, err)
 	check, err := r.Check(t.Context(), e.load(), plan, results)
 	require.NoError(t, err)
@@ -59,7 +60,7 @@ func TestRefresh_Incremental(t *testing.T) {
 	require.NoError(t, err)
 	assert.Equal(t, readsAfterRefresh, next.ManifestsRead())
 
-	results, err = r.Rewrite(t.Context(), e.load(), next.Groups)
+	results, err = r.Rewrite(t.Context(), e.load(), tableio.New(), next.Groups)
 	require.NoError(t, err)
 	check, err = r.Check(t.Context(), e.load(), next, results)
 	require.NoError(t, err)
@@ -121,7 +122,7 @@ func TestRefresh_KeepsOverlappingFiles(t *testing.T) {
 	for _, p := range []*planner.Plan{planned, refreshed} {
 		require.Len(t, p.Groups, 1, p.Reason)
 		require.Len(t, p.Groups[0].Files, 5)
-		results, err := New(Options{}).Rewrite(t.Context(), e.load(), p.Groups)
+		results, err := New(Options{}).Rewrite(t.Context(), e.load(), tableio.New(), p.Groups)
 		require.NoError(t, err)
 		require.NoError(t, results[0].Err)
 		require.Len(t, results[0].Skipped, 1)

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/planner"
+	"compactor/internal/tableio"
 	"compactor/internal/testing/testenv"
 )
 
@@ -88,7 +89,7 @@ func TestRequiredFields_NullFailsGroup(t *testing.T) {
 			sortPlan := e.plan(planner.Options{MinInputFiles: 2, SortBy: "id"})
 			plan := e.plan(planner.Options{MinInputFiles: 2})
 
-			results, err := New(Options{Engine: EngineGeneral}).Rewrite(t.Context(), e.load(), plan.Groups)
+			results, err := New(Options{Engine: EngineGeneral}).Rewrite(t.Context(), e.load(), tableio.New(), plan.Groups)
 			require.NoError(t, err)
 			require.ErrorContains(t, results[0].Err, "no value in a required column "+name)
 			assert.Equal(t, disk, e.filesOnDisk())

@@ -63,7 +63,7 @@ func (r *Rewriter) resize(ctx context.Context, template generalRun, res *Result)
 	}
 
 	var err error
-	if template.footers, err = datafile.InspectAll(ctx, tbl, written.Files, r.reserveInspectionMemory); err != nil {
+	if template.footers, err = datafile.InspectAll(ctx, template.source(), written.Files, r.reserveInspectionMemory); err != nil {
 		return err
 	}
 	need := planner.Estimate(tbl, written, template.footers.Memory(tbl))
@@ -86,16 +86,16 @@ func (r *Rewriter) resize(ctx context.Context, template generalRun, res *Result)
 		return fmt.Errorf("resize outputs: %w", err)
 	}
 
-	unused := slices.DeleteFunc(template.recorder.Paths(), func(path string) bool {
+	unused := slices.DeleteFunc(template.files.Started(), func(path string) bool {
 		return slices.ContainsFunc(res.Outputs, func(df iceberg.DataFile) bool { return df.FilePath() == path })
 	})
-	if err := discardOutputs(ctx, tbl, template.recorder, unused...); err != nil {
+	if _, err := template.files.Remove(ctx, tbl, unused); err != nil {
 		return err
 	}
 
 	rows := res.RowsOut
 	res.RowsOut, res.BytesOut = 0, 0
-	return res.tallyOutputs(tbl, template.recorder.Paths(), rows)
+	return res.tallyOutputs(tbl, template.files.Started(), rows)
 }
 
 // resizer cuts the rows of a sequence of files into new files, from front to back.
@@ -208,7 +208,7 @@ func (z *resizer) fileWithNextRows(ctx context.Context, rows int64) (iceberg.Dat
 		BatchRows: run.batchRows(), BatchBytes: run.budget.BatchBytes, Lineage: run.group.Lineage && run.tbl.Metadata().Version() >= 3,
 		TempDir: run.rewriter.opts.TempDir, Footers: run.footers, Deleted: excluded,
 	}
-	schema, batches, err := datafile.Read(ctx, run.tbl, files, o)
+	schema, batches, err := datafile.Read(ctx, run.source(), files, o)
 	if err != nil {
 		return nil, err
 	}

@@ -8,7 +8,7 @@ import (
 	"compactor/internal/engine/datafile"
 	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/planner"
-	"compactor/internal/readahead"
+	"compactor/internal/tableio"
 )
 
 // Result is the outcome of rewriting one group.
@@ -38,8 +38,9 @@ type Result struct {
 	ordered     bool             // the outputs preserve the input row order
 	permutation *permutation     // maps input rows to sorted rows; nil if unknown
 	created     []string         // every path that the group created
+	files       *tableio.Files   // of the whole Rewrite call; nil for a group that another process rewrote
 	footers     datafile.Footers // input footers; nil unless Check needs them
-	cache       *readahead.Cache // inputs of the whole Rewrite call; Check empties it
+	cache       *tableio.Cache   // inputs of the whole Rewrite call; Check empties it
 	// dropped holds, by input path, all rows omitted from a group that has equality deletes. It is
 	// nil for a group that another process rewrote, until Check has run.
 	dropped map[string]*deletefile.Bitmap

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/planner"
+	"compactor/internal/tableio"
 	"compactor/internal/testing/testenv"
 )
 
@@ -31,7 +32,7 @@ func (e *fixture) compact(o planner.Options, ro Options) compactionResult {
 	}
 
 	r := New(ro)
-	results, err := r.Rewrite(e.t.Context(), tbl, plan.Groups)
+	results, err := r.Rewrite(e.t.Context(), tbl, tableio.New(), plan.Groups)
 	require.NoError(e.t, err)
 	for _, res := range results {
 		require.NoError(e.t, res.Err)
@@ -53,7 +54,7 @@ func (e *fixture) trySplice(tbl *table.Table, plan *planner.Plan, ro Options) {
 	e.t.Helper()
 	ro.Engine = EngineSplice
 	r := New(ro)
-	results, err := r.Rewrite(e.t.Context(), tbl, plan.Groups)
+	results, err := r.Rewrite(e.t.Context(), tbl, tableio.New(), plan.Groups)
 	require.NoError(e.t, err)
 
 	var spliced []Result

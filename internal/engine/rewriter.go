@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -20,7 +19,7 @@ import (
 	"compactor/internal/parquet/column"
 	"compactor/internal/parquet/splice"
 	"compactor/internal/planner"
-	"compactor/internal/recorder"
+	"compactor/internal/tableio"
 )
 
 // ErrIntegrity reports that the output rows differ from the input rows. The caller must not commit,
@@ -102,17 +101,17 @@ func New(o Options) *Rewriter {
 // returns an error only if ctx is canceled or two groups share a file, and then deletes all outputs.
 // It never changes the table, so it can be retried.
 //
-// Sorted results hold a temporary file for Rebase until ctx ends, so cancel ctx after the commit.
-func (r *Rewriter) Rewrite(ctx context.Context, tbl *table.Table, groups []planner.Group) ([]Result, error) {
+// The outputs are created through files. Sorted results can be rebased until files is closed.
+func (r *Rewriter) Rewrite(ctx context.Context, tbl *table.Table, files *tableio.Files, groups []planner.Group) ([]Result, error) {
 	round := *r
-	round.permutations = newPermutationFile(ctx, r.opts.TempDir)
-	return round.RewritePart(ctx, tbl, groups, len(groups))
+	round.permutations = newPermutationFile(files, r.opts.TempDir)
+	return round.RewritePart(ctx, tbl, files, groups, len(groups))
 }
 
 // RewritePart is like Rewrite for a caller that divides total groups among concurrent calls. It
 // leaves memory for the other calls. It does not record how sorting moves rows, so position deletes
 // cannot be rebased onto its sorted outputs.
-func (r *Rewriter) RewritePart(ctx context.Context, tbl *table.Table, groups []planner.Group, total int) ([]Result, error) {
+func (r *Rewriter) RewritePart(ctx context.Context, tbl *table.Table, files *tableio.Files, groups []planner.Group, total int) ([]Result, error) {
 	if err := checkDisjoint(groups); err != nil {
 		return nil, err
 	}
@@ -122,7 +121,7 @@ func (r *Rewriter) RewritePart(ctx context.Context, tbl *table.Table, groups []p
 	worker.opts.Parallel = max(1, min(r.opts.Parallel, total))
 	worker.writerTables, worker.codecs = &datafile.WriterTables{}, &sharedCodecs{}
 
-	results := worker.rewriteGroups(ctx, tbl, groups)
+	results := worker.rewriteGroups(ctx, tbl, files, groups)
 	if ctx.Err() == nil {
 		return results, nil
 	}
@@ -151,11 +150,11 @@ func checkDisjoint(groups []planner.Group) error {
 
 // rewriteGroups starts the groups in order. A group occupies a worker only while it needs a CPU:
 // its small inputs are downloaded before, and its uploads finish afterward.
-func (r *Rewriter) rewriteGroups(ctx context.Context, tbl *table.Table, groups []planner.Group) []Result {
+func (r *Rewriter) rewriteGroups(ctx context.Context, tbl *table.Table, files *tableio.Files, groups []planner.Group) []Result {
 	cache := r.newRewriteCache(ctx, tbl, groups)
 	defer cache.Stop()
-	tbl = withCache(tbl, cache)
-	budget := newUploadBudget(r.memoryFor(len(groups)) / uploadMemoryDivisor)
+	files = files.WithCache(cache)
+	budget := tableio.NewUploadBudget(r.memoryFor(len(groups)) / uploadMemoryDivisor)
 
 	results := make([]Result, len(groups))
 	workers := make(chan struct{}, r.opts.Parallel)
@@ -163,12 +162,12 @@ func (r *Rewriter) rewriteGroups(ctx context.Context, tbl *table.Table, groups [
 	for i, g := range groups {
 		workers <- struct{}{}
 		running.Go(func() {
-			res := r.rewriteGroup(ctx, tbl, g, budget, func() { <-workers })
+			res := r.rewriteGroup(ctx, tbl, files.Part(budget).InBackground(ctx), g, func() { <-workers })
 			if res.Err != nil || !r.rereads(g) { // Check will not read the data files.
 				cache.Release(dataFiles(g)...)
 				res.footers = nil
 			}
-			res.cache = cache
+			res.files, res.cache = files, cache
 			results[i] = res
 		})
 	}
@@ -178,18 +177,15 @@ func (r *Rewriter) rewriteGroups(ctx context.Context, tbl *table.Table, groups [
 
 // rewriteGroup rewrites a single group and cleans up after a failure. It calls releaseWorker once
 // only uploads remain.
-func (r *Rewriter) rewriteGroup(ctx context.Context, tbl *table.Table, g planner.Group, budget uploadBudget, releaseWorker func()) Result {
-	outputs := uploads{budget: budget}
-	tbl = outputs.wrap(ctx, g.OutputTable(tbl))
-
+func (r *Rewriter) rewriteGroup(ctx context.Context, tbl *table.Table, files *tableio.Files, g planner.Group, releaseWorker func()) Result {
+	tbl = g.OutputTable(tbl)
 	res := Result{Group: g}
 	res.countInputs()
 	start := time.Now()
 
-	rec := recorder.New()
-	done, err := r.trySplice(ctx, tbl, rec, &res)
+	done, err := r.trySplice(ctx, tbl, files, &res)
 	if !done && err == nil {
-		err = r.rewriteGeneral(ctx, tbl, rec, &res)
+		err = r.rewriteGeneral(ctx, tbl, files, &res)
 		if err != nil && res.Engine.Reason == string(ruleCorrupt) && !strings.Contains(err.Error(), res.Engine.Detail) {
 			err = fmt.Errorf("%w (%s)", err, res.Engine.Detail) // The splice engine names the column.
 		}
@@ -197,17 +193,17 @@ func (r *Rewriter) rewriteGroup(ctx context.Context, tbl *table.Table, g planner
 
 	// An upload that is still running could fail, or create its file after the cleanup.
 	releaseWorker()
-	if uploadErr := outputs.wait(); uploadErr != nil {
+	if uploadErr := files.Flush(); uploadErr != nil {
 		err = errors.Join(err, uploadErr)
 	}
 	res.Elapsed = time.Since(start)
-	res.created = rec.Paths()
+	res.created = files.Created()
 
 	if err != nil {
 		res.Err = fmt.Errorf("rewrite %s: %w", g.Name(), err)
-		if removed, removeErr := removeAll(ctx, tbl, res.created); removeErr != nil {
+		if _, removeErr := files.Remove(ctx, tbl, res.created); removeErr != nil {
 			res.Err = errors.Join(res.Err, removeErr)
-			res.Orphans = slices.DeleteFunc(slices.Clone(res.created), func(path string) bool { return slices.Contains(removed, path) })
+			res.Orphans = files.Created()
 		}
 		res.Outputs, res.RowsOut, res.BytesOut = nil, 0, 0
 	}
@@ -218,7 +214,7 @@ func (r *Rewriter) rewriteGroup(ctx context.Context, tbl *table.Table, g planner
 
 // trySplice splices the group if possible. Otherwise it deletes any partial output and records the
 // reason, so that the general engine can start over.
-func (r *Rewriter) trySplice(ctx context.Context, tbl *table.Table, rec *recorder.Recorder, res *Result) (done bool, err error) {
+func (r *Rewriter) trySplice(ctx context.Context, tbl *table.Table, files *tableio.Files, res *Result) (done bool, err error) {
 	res.Engine = Engine{Name: EngineGeneral}
 	if r.opts.Engine == EngineGeneral {
 		return false, nil
@@ -226,10 +222,10 @@ func (r *Rewriter) trySplice(ctx context.Context, tbl *table.Table, rec *recorde
 
 	err = r.checkSpliceable(tbl, res.Group)
 	if err == nil && r.rereads(res.Group) { // Check will decode the files.
-		err = r.inspectForSplice(ctx, tbl, res)
+		err = r.inspectForSplice(ctx, datafile.Source{Table: tbl, Files: files}, res)
 	}
 	if err == nil {
-		err = r.spliceGroup(ctx, tbl, rec, res)
+		err = r.spliceGroup(ctx, tbl, files, res)
 	}
 	if err == nil {
 		if err = checkSplicedSizes(tbl, res); err == nil {
@@ -238,20 +234,21 @@ func (r *Rewriter) trySplice(ctx context.Context, tbl *table.Table, rec *recorde
 	}
 
 	fallback := fallbackReason(err)
-	if fallback == nil || ctx.Err() != nil || rec.Err() != nil {
+	if fallback == nil || ctx.Err() != nil || files.WriteErr() != nil {
 		return false, err
 	}
 	res.Engine = Engine{Name: EngineGeneral, Reason: string(fallback.Rule), Detail: fallback.Detail}
-	return false, resetOutputs(ctx, tbl, rec, res)
+	return false, resetOutputs(ctx, tbl, files, res)
 }
 
 // rewriteGeneral rewrites the group with the general engine.
-func (r *Rewriter) rewriteGeneral(ctx context.Context, tbl *table.Table, rec *recorder.Recorder, res *Result) error {
+func (r *Rewriter) rewriteGeneral(ctx context.Context, tbl *table.Table, files *tableio.Files, res *Result) error {
 	if res.dropped != nil { // trySplice already inspected the files.
-		return r.writeGroup(ctx, tbl, rec, res)
+		return r.writeGroup(ctx, tbl, files, res)
 	}
 
-	inspection, err := datafile.Inspect(ctx, tbl, res.Group.Files, r.reserveInspectionMemory)
+	src := datafile.Source{Table: tbl, Files: files}
+	inspection, err := datafile.Inspect(ctx, src, res.Group.Files, r.reserveInspectionMemory)
 	if err != nil {
 		return err
 	}
@@ -266,17 +263,17 @@ func (r *Rewriter) rewriteGeneral(ctx context.Context, tbl *table.Table, rec *re
 		res.countInputs()
 	}
 
-	if err := r.findDroppedRows(ctx, tbl, res); err != nil {
+	if err := r.findDroppedRows(ctx, src, res); err != nil {
 		return err
 	}
-	return r.writeGroup(ctx, tbl, rec, res)
+	return r.writeGroup(ctx, tbl, files, res)
 }
 
 // writeGroup writes the outputs of res.Group and records them in res.
-func (r *Rewriter) writeGroup(ctx context.Context, tbl *table.Table, rec *recorder.Recorder, res *Result) error {
+func (r *Rewriter) writeGroup(ctx context.Context, tbl *table.Table, files *tableio.Files, res *Result) error {
 	var plainFloats bool
 	err := r.withReservedMemory(ctx, planner.Estimate(tbl, res.Group, res.footers.Memory(tbl)).WithoutKeys(), func(budget planner.Budget) error {
-		run := generalRun{rewriter: r, tbl: tbl, group: res.Group, footers: res.footers, recorder: rec, budget: budget}
+		run := generalRun{rewriter: r, tbl: tbl, group: res.Group, footers: res.footers, files: files, budget: budget}
 		first := run
 		err := first.write(ctx, res)
 		plainFloats = first.plainFloats
@@ -284,7 +281,7 @@ func (r *Rewriter) writeGroup(ctx context.Context, tbl *table.Table, rec *record
 			return err
 		}
 
-		if err := resetOutputs(ctx, tbl, rec, res); err != nil {
+		if err := resetOutputs(ctx, tbl, files, res); err != nil {
 			return err
 		}
 		run.plainFloats = true
@@ -294,7 +291,7 @@ func (r *Rewriter) writeGroup(ctx context.Context, tbl *table.Table, rec *record
 		return err
 	}
 
-	return r.resize(ctx, generalRun{rewriter: r, tbl: tbl, group: res.Group, recorder: rec, plainFloats: plainFloats}, res)
+	return r.resize(ctx, generalRun{rewriter: r, tbl: tbl, group: res.Group, files: files, plainFloats: plainFloats}, res)
 }
 
 // withReservedMemory runs work while holding its part of the memory budget.
@@ -354,12 +351,18 @@ func (r *Rewriter) logResult(ctx context.Context, tbl *table.Table, res Result) 
 // RemoveOutputs deletes every file created for results and returns the deleted paths, including any
 // that were already missing. It is idempotent and works even if ctx is canceled. It must not be
 // called once a commit may have applied.
-func (r *Rewriter) RemoveOutputs(ctx context.Context, tbl *table.Table, results []Result) ([]string, error) {
-	var created []string
+func (r *Rewriter) RemoveOutputs(ctx context.Context, tbl *table.Table, results []Result) (removed []string, err error) {
+	created := make(map[*tableio.Files][]string)
 	for _, res := range results {
-		created = append(created, res.created...)
+		if res.files != nil {
+			created[res.files] = append(created[res.files], res.created...)
+		}
 	}
-	return removeAll(ctx, tbl, created)
+	for files, paths := range created {
+		deleted, removeErr := files.Remove(ctx, tbl, paths)
+		removed, err = append(removed, deleted...), errors.Join(err, removeErr)
+	}
+	return removed, err
 }
 
 // reportProgress reports how many rows of a group are done.

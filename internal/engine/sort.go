@@ -8,8 +8,6 @@ import (
 	"os"
 	"slices"
 
-	"github.com/apache/iceberg-go/table"
-
 	"compactor/internal/engine/datafile"
 	"compactor/internal/parquet/rowsort"
 	"compactor/internal/planner"
@@ -37,7 +35,7 @@ func rankSample(g planner.Group) (files []planner.File) {
 
 // withClusterRanks samples the clustering columns of an order from files across the group, and
 // ranks their values. footers may be nil.
-func (r *Rewriter) withClusterRanks(ctx context.Context, tbl *table.Table, g planner.Group, order rowsort.Order, footers datafile.Footers) (rowsort.Order, error) {
+func (r *Rewriter) withClusterRanks(ctx context.Context, src datafile.Source, g planner.Group, order rowsort.Order, footers datafile.Footers) (rowsort.Order, error) {
 	files := rankSample(g)
 	var rows int64
 	for _, f := range files {
@@ -51,12 +49,12 @@ func (r *Rewriter) withClusterRanks(ctx context.Context, tbl *table.Table, g pla
 		}
 		if footers == nil {
 			var err error
-			if footers, err = r.inspectDecodable(ctx, tbl, files); err != nil {
+			if footers, err = r.inspectDecodable(ctx, src, files); err != nil {
 				return order, err
 			}
 		}
 
-		schema, batches, err := datafile.Read(ctx, tbl, files, datafile.ReadOptions{
+		schema, batches, err := datafile.Read(ctx, src, files, datafile.ReadOptions{
 			Fields: key.Curve.Fields(), IgnoreDeletes: true, BatchRows: planner.MaxBatchRows, BatchBytes: rankBatchBytes, TempDir: r.opts.TempDir, Footers: footers,
 		})
 		if err == nil {

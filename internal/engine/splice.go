@@ -29,7 +29,7 @@ import (
 	"compactor/internal/parquet/schema"
 	"compactor/internal/parquet/splice"
 	"compactor/internal/planner"
-	"compactor/internal/recorder"
+	"compactor/internal/tableio"
 )
 
 const (
@@ -50,8 +50,8 @@ type spliceRun struct {
 	tableSchema         *iceberg.Schema // of tbl, which copies it on every access
 	schema              *iceberg.Schema
 	group               planner.Group
-	recorder            *recorder.Recorder
-	storage             iceio.WriteFileIO
+	files               *tableio.Files
+	storage             *tableio.Storage
 	splitter            *splitter
 	opts                splice.Options
 	memory              spliceMemory
@@ -65,7 +65,7 @@ type spliceRun struct {
 
 	open    *spliceOutput
 	pending pendingInputs
-	files   int
+	outputs int
 	pages   column.Counts
 }
 
@@ -98,8 +98,8 @@ func (p *pendingInputs) add(rg inputRowGroup) {
 }
 
 // spliceGroup splices res.Group and records the outputs in res.
-func (r *Rewriter) spliceGroup(ctx context.Context, tbl *table.Table, rec *recorder.Recorder, res *Result) error {
-	order, err := r.withClusterRanks(ctx, tbl, res.Group, res.Group.Sorting.Order, res.footers)
+func (r *Rewriter) spliceGroup(ctx context.Context, tbl *table.Table, files *tableio.Files, res *Result) error {
+	order, err := r.withClusterRanks(ctx, datafile.Source{Table: tbl, Files: files}, res.Group, res.Group.Sorting.Order, res.footers)
 	if err != nil {
 		return err
 	}
@@ -109,17 +109,17 @@ func (r *Rewriter) spliceGroup(ctx context.Context, tbl *table.Table, rec *recor
 	}
 	defer release()
 
-	run := spliceRun{rewriter: r, tbl: tbl, tableSchema: tbl.Schema(), group: res.Group, recorder: rec, memory: memory, order: order}
+	run := spliceRun{rewriter: r, tbl: tbl, tableSchema: tbl.Schema(), group: res.Group, files: files, memory: memory, order: order}
 	first := run
 	err = first.run(ctx, res)
 	fallback := fallbackReason(err)
-	if fallback == nil || fallback.Rule != schema.RuleIncompatible || ctx.Err() != nil || rec.Err() != nil {
+	if fallback == nil || fallback.Rule != schema.RuleIncompatible || ctx.Err() != nil || files.WriteErr() != nil {
 		return err
 	}
 
 	// The files disagree, for example on whether a column is required. Retry with the table's
 	// nullability, which fits all of them.
-	if err := resetOutputs(ctx, tbl, rec, res); err != nil {
+	if err := resetOutputs(ctx, tbl, files, res); err != nil {
 		return err
 	}
 	run.useTableNullability = true
@@ -138,10 +138,10 @@ func (s *spliceRun) run(ctx context.Context, res *Result) error {
 // prepare sets up the reader and writer. If dropped is nil, it reads the deleted rows.
 func (s *spliceRun) prepare(ctx context.Context, dropped map[string]*deletefile.Bitmap) error {
 	var err error
-	if s.writerTable, err = s.rewriter.writerTables.Get(s.tbl, recordingFS(s.tbl, s.recorder), s.group, false); err != nil {
+	if s.writerTable, err = s.rewriter.writerTables.Get(s.tbl, s.group, false); err != nil {
 		return err
 	}
-	if s.storage, err = openRecordingStorage(ctx, s.tbl, s.recorder); err != nil {
+	if s.storage, err = s.files.Open(ctx, s.tbl); err != nil {
 		return err
 	}
 
@@ -160,7 +160,7 @@ func (s *spliceRun) prepare(ctx context.Context, dropped map[string]*deletefile.
 
 	s.reader = newSpliceReader(s.storage, &schema.Resolver{Schema: s.schema, NameMapping: s.tbl.Metadata().NameMapping()}, s.memory.reader)
 	s.reader.check, s.reader.isTooCoarse, s.reader.outputSchema = s.checkRowGroup, s.isTooCoarse, s.outputSchema
-	s.reader.ranges = asRangeStorage(s.storage)
+	s.reader.ranges = s.storage.Ranges()
 	if s.reader.deleted = dropped; dropped == nil {
 		if s.reader.deleted, err = readDeletedRows(ctx, s.storage, s.group.Files, deletefile.ScanPositions); err != nil {
 			return err
@@ -317,7 +317,7 @@ func (s *spliceRun) write(ctx context.Context, res *Result) error {
 	res.Engine = Engine{Name: EngineSplice, Pages: s.pages, NotCopied: s.reader.notCopied}
 	res.ordered, res.permutation = !s.isSorted(), s.permutation.finish()
 	res.Group.Files = s.group.Files
-	return res.tallyOutputs(s.tbl, s.recorder.Paths(), s.splitter.rowsDone)
+	return res.tallyOutputs(s.tbl, s.files.Started(), s.splitter.rowsDone)
 }
 
 // packRowGroups writes the rows in their input order.
@@ -455,11 +455,11 @@ func (s *spliceRun) openOutput() error {
 		return nil
 	}
 
-	path, err := outputPath(s.tbl, s.group, s.files)
+	path, err := outputPath(s.tbl, s.group, s.outputs)
 	if err != nil {
 		return err
 	}
-	s.files++
+	s.outputs++
 	file, err := s.storage.Create(path)
 	if err != nil {
 		return err //nolint:wrapcheck // The error includes the path.

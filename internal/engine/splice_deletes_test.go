@@ -203,7 +203,7 @@ func TestVerify_SamplesManyUpserts(t *testing.T) {
 			for _, f := range p.Groups[0].Files {
 				dropped[f.Data.FilePath()] = deletefile.NewBitmap(f.Data.Count())
 			}
-			footers, err := datafile.InspectAll(t.Context(), e.load(), p.Groups[0].Files, nil)
+			footers, err := datafile.InspectAll(t.Context(), datafile.NewSource(e.load()), p.Groups[0].Files, nil)
 			require.NoError(t, err)
 			trusted := len(trustedDeletes(p.Groups[0], hashOptions{dropped: dropped, footers: footers}, 1<<40))
 			assert.Greater(t, trusted, commits)
@@ -257,12 +257,12 @@ func TestEqualityDeletes_MultiplePasses(t *testing.T) {
 	g, tbl := e.plan(planner.Options{RewriteAll: true}).Groups[0], e.load()
 	storage, err := tbl.FS(t.Context())
 	require.NoError(t, err)
-	footers, err := datafile.InspectAll(t.Context(), tbl, g.Files, nil)
+	footers, err := datafile.InspectAll(t.Context(), datafile.NewSource(tbl), g.Files, nil)
 	require.NoError(t, err)
 
 	var all []map[string]*deletefile.Bitmap
 	for _, memory := range []int64{1 << 30, 200, 64} {
-		found, err := deleteCounter{tbl: tbl, storage: storage, footers: footers}.findDeletedRows(t.Context(), g, planner.Budget{KeyBytes: memory, BatchBytes: 1 << 20})
+		found, err := deleteCounter{src: datafile.NewSource(tbl), storage: storage, footers: footers}.findDeletedRows(t.Context(), g, planner.Budget{KeyBytes: memory, BatchBytes: 1 << 20})
 		require.NoError(t, err)
 		all = append(all, found)
 	}

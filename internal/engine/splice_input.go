@@ -17,6 +17,7 @@ import (
 	"compactor/internal/parquet/schema"
 	"compactor/internal/parquet/splice"
 	"compactor/internal/planner"
+	"compactor/internal/tableio"
 )
 
 const (
@@ -48,7 +49,7 @@ type spliceInput struct {
 // spliceReader prefetches the files of a group in order, within a memory budget.
 type spliceReader struct {
 	storage     iceio.IO
-	ranges      rangeStorage    // nil if unsupported
+	ranges      tableio.Ranges  // nil if unsupported
 	copyOptions *splice.Options // output options; nil disables server-side copies
 	resolver    *schema.Resolver
 	budget      int64
@@ -64,14 +65,6 @@ type spliceReader struct {
 
 	mu        sync.Mutex
 	notCopied map[string]int // large files, by reason
-}
-
-// rangeStorage is storage that supports tail reads and server-side copies of byte ranges.
-type rangeStorage interface {
-	// OpenTail opens a file of a known size. It returns its version for CopyRange.
-	OpenTail(path string, size int64) (iceio.File, string, error)
-	// CanCopy returns nil if a server-side copy between the paths is possible.
-	CanCopy(from, to string) error
 }
 
 func newSpliceReader(storage iceio.IO, fields *schema.Resolver, budget int64) *spliceReader {

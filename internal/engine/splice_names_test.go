@@ -12,6 +12,7 @@ import (
 
 	"compactor/internal/parquet"
 	"compactor/internal/planner"
+	"compactor/internal/tableio"
 	"compactor/internal/testing/rewritetest"
 	"compactor/internal/testing/testenv"
 )
@@ -176,7 +177,7 @@ func TestSplice_InvalidNameMapping(t *testing.T) {
 			plan := e.plan(planner.Options{MinInputFiles: 2})
 			require.Len(t, plan.Groups, 1, plan.Reason)
 
-			results, err := New(Options{Engine: EngineSplice}).Rewrite(t.Context(), e.load(), plan.Groups)
+			results, err := New(Options{Engine: EngineSplice}).Rewrite(t.Context(), e.load(), tableio.New(), plan.Groups)
 			require.NoError(t, err)
 			require.Error(t, results[0].Err)
 			require.NotErrorIs(t, results[0].Err, ErrIntegrity)

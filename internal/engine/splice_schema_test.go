@@ -72,11 +72,11 @@ func orderedRows(t *testing.T, tbl *table.Table, files []iceberg.DataFile, linea
 	for _, df := range files {
 		in = append(in, planner.File{Data: df})
 	}
-	footers, err := datafile.InspectAll(t.Context(), tbl, in, New(Options{}).reserveInspectionMemory)
+	footers, err := datafile.InspectAll(t.Context(), datafile.NewSource(tbl), in, New(Options{}).reserveInspectionMemory)
 	require.NoError(t, err)
 
 	o := datafile.ReadOptions{BatchRows: 1000, BatchBytes: 8 << 20, Footers: footers, Lineage: lineage}
-	require.NoError(t, forEachBatch(t.Context(), tbl, in, o, func(rec arrow.RecordBatch) { rows = append(rows, recordRows(rec)...) }))
+	require.NoError(t, forEachBatch(t.Context(), datafile.NewSource(tbl), in, o, func(rec arrow.RecordBatch) { rows = append(rows, recordRows(rec)...) }))
 	return rows
 }
 

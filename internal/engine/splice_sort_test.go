@@ -16,6 +16,7 @@ import (
 	"compactor/internal/parquet/column"
 	"compactor/internal/parquet/splice"
 	"compactor/internal/planner"
+	"compactor/internal/tableio"
 	"compactor/internal/testing/rewritetest"
 	"compactor/internal/testing/testenv"
 )
@@ -194,7 +195,7 @@ func TestSpliceSort_SharesMemoryBetweenCalls(t *testing.T) {
 			return batch
 		}
 
-		_, err := r.RewritePart(t.Context(), e.load(), e.plan(planner.Options{SortBy: "id"}).Groups, groups)
+		_, err := r.RewritePart(t.Context(), e.load(), tableio.New(), e.plan(planner.Options{SortBy: "id"}).Groups, groups)
 		require.NoError(t, err)
 		assert.Equal(t, []bool{want}, halfFree, "%d groups", groups)
 	}

@@ -21,6 +21,7 @@ import (
 	"compactor/internal/parquet"
 	"compactor/internal/parquet/column"
 	"compactor/internal/planner"
+	"compactor/internal/tableio"
 	"compactor/internal/testing/rewritetest"
 	"compactor/internal/testing/testenv"
 )
@@ -51,7 +52,7 @@ func (e *fixture) writeRawFile(raw []byte, rows int64) iceberg.DataFile {
 func rewriteWith(t *testing.T, tbl *table.Table, plan *planner.Plan, o Options) []Result {
 	t.Helper()
 	r := New(o)
-	results, err := r.Rewrite(t.Context(), tbl, plan.Groups)
+	results, err := r.Rewrite(t.Context(), tbl, tableio.New(), plan.Groups)
 	require.NoError(t, err)
 	for _, res := range results {
 		require.NoError(t, res.Err)
@@ -69,11 +70,11 @@ func orderedChecksum(t *testing.T, tbl *table.Table, files []iceberg.DataFile) c
 	for _, df := range files {
 		in = append(in, planner.File{Data: df})
 	}
-	footers, err := datafile.InspectAll(t.Context(), tbl, in, New(Options{}).reserveInspectionMemory)
+	footers, err := datafile.InspectAll(t.Context(), datafile.NewSource(tbl), in, New(Options{}).reserveInspectionMemory)
 	require.NoError(t, err)
 
 	sum := checksum{ordered: true}
-	require.NoError(t, forEachBatch(t.Context(), tbl, in, datafile.ReadOptions{BatchRows: 1000, BatchBytes: 8 << 20, Footers: footers},
+	require.NoError(t, forEachBatch(t.Context(), datafile.NewSource(tbl), in, datafile.ReadOptions{BatchRows: 1000, BatchBytes: 8 << 20, Footers: footers},
 		func(rec arrow.RecordBatch) { sum.addBatch(rec) }))
 	return sum
 }
@@ -227,7 +228,7 @@ func TestVerify_DetectsSwappedPages(t *testing.T) {
 			tbl, plan := e.load(), e.plan(planner.Options{})
 			var swapped atomic.Int64
 			r := New(Options{BeforeChunk: swapPages(t, "id", &swapped), Engine: EngineSplice})
-			results, err := r.Rewrite(t.Context(), tbl, plan.Groups)
+			results, err := r.Rewrite(t.Context(), tbl, tableio.New(), plan.Groups)
 			require.NoError(t, err)
 			require.NoError(t, results[0].Err)
 			require.Equal(t, EngineSplice, results[0].Engine.Name, results[0].Engine)

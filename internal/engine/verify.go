@@ -30,23 +30,23 @@ const scanBatchRows = 8 << 10
 func (r *Rewriter) Verify(ctx context.Context, tbl *table.Table, results []Result) error {
 	cache := r.newCheckCache(ctx, tbl, results, true)
 	defer cache.Stop()
-	tbl = withCache(tbl, cache)
+	src := datafile.NewSource(tbl).WithCache(cache)
 
 	return parallel.ForEach(ctx, r.opts.Parallel, results, func(ctx context.Context, _ int, res Result) error {
 		if res.Err != nil {
 			return nil
 		}
-		return r.verifyGroup(ctx, tbl, res)
+		return r.verifyGroup(ctx, src, res)
 	})
 }
 
-func (r *Rewriter) verifyGroup(ctx context.Context, tbl *table.Table, res Result) error {
+func (r *Rewriter) verifyGroup(ctx context.Context, src datafile.Source, res Result) error {
 	opts := hashOptions{
 		ordered: res.Engine.Name == EngineSplice && len(res.Group.Sorting.Keys) == 0,
-		lineage: res.Group.Lineage && tbl.Metadata().Version() >= 3,
+		lineage: res.Group.Lineage && src.Table.Metadata().Version() >= 3,
 	}
 
-	if err := r.findDroppedRows(ctx, tbl, &res); err != nil {
+	if err := r.findDroppedRows(ctx, src, &res); err != nil {
 		return fmt.Errorf("verify %s: %w", res.Group.Name(), err)
 	}
 
@@ -55,13 +55,13 @@ func (r *Rewriter) verifyGroup(ctx context.Context, tbl *table.Table, res Result
 	var before checksum
 	sides, sidesCtx := errgroup.WithContext(ctx)
 	sides.Go(func() (err error) {
-		before, err = r.hashInputs(sidesCtx, tbl, res, opts)
+		before, err = r.hashInputs(sidesCtx, src, res, opts)
 		return err
 	})
 
 	// Moved pages carry an input's corruption into the outputs. The input is the file to repair, so its
 	// error takes precedence, and a failure of the outputs does not cancel reading it.
-	after, outputErr := r.hashOutputs(sidesCtx, tbl, res, opts)
+	after, outputErr := r.hashOutputs(sidesCtx, src, res, opts)
 	if err := cmp.Or(sides.Wait(), outputErr); err != nil {
 		return fmt.Errorf("verify %s: %w", res.Group.Name(), err)
 	}
@@ -72,25 +72,25 @@ func (r *Rewriter) verifyGroup(ctx context.Context, tbl *table.Table, res Result
 	return nil
 }
 
-func (r *Rewriter) hashInputs(ctx context.Context, tbl *table.Table, res Result, opts hashOptions) (checksum, error) {
+func (r *Rewriter) hashInputs(ctx context.Context, src datafile.Source, res Result, opts hashOptions) (checksum, error) {
 	opts.footers, opts.dropped = res.footers, res.dropped
-	return r.hashGroup(ctx, tbl, res.Group, opts)
+	return r.hashGroup(ctx, src, res.Group, opts)
 }
 
 // hashOutputs also checks that the outputs have the group's sort order.
-func (r *Rewriter) hashOutputs(ctx context.Context, tbl *table.Table, res Result, opts hashOptions) (checksum, error) {
+func (r *Rewriter) hashOutputs(ctx context.Context, src datafile.Source, res Result, opts hashOptions) (checksum, error) {
 	written := res.Group
 	written.Files = make([]planner.File, 0, len(res.Outputs))
 	for _, df := range res.Outputs {
 		written.Files = append(written.Files, planner.File{
-			Data: df, SequenceNumber: tbl.CurrentSnapshot().SequenceNumber, Applied: deletesForPath(res.Deletes, df.FilePath()),
+			Data: df, SequenceNumber: src.Table.CurrentSnapshot().SequenceNumber, Applied: deletesForPath(res.Deletes, df.FilePath()),
 		})
 	}
 
-	if spec := written.OutputTable(tbl).Spec(); written.SpecID == spec.ID() { // Otherwise each partition is sorted separately.
+	if spec := written.OutputTable(src.Table).Spec(); written.SpecID == spec.ID() { // Otherwise each partition is sorted separately.
 		opts.order = written.Sorting.Order
 	}
-	return r.hashGroup(ctx, tbl, written, opts)
+	return r.hashGroup(ctx, src, written, opts)
 }
 
 // hashOptions specifies what a checksum covers and which sort order the rows must have.
@@ -132,9 +132,9 @@ func trustedDeletes(g planner.Group, opts hashOptions, memory int64) map[string]
 }
 
 // hashGroup computes the checksum of a group's rows within its memory budget.
-func (r *Rewriter) hashGroup(ctx context.Context, tbl *table.Table, g planner.Group, opts hashOptions) (checksum, error) {
+func (r *Rewriter) hashGroup(ctx context.Context, src datafile.Source, g planner.Group, opts hashOptions) (checksum, error) {
 	if opts.footers == nil {
-		footers, err := datafile.InspectAll(ctx, tbl, g.Files, r.reserveInspectionMemory)
+		footers, err := datafile.InspectAll(ctx, src, g.Files, r.reserveInspectionMemory)
 		if err != nil {
 			return checksum{}, err
 		}
@@ -144,16 +144,16 @@ func (r *Rewriter) hashGroup(ctx context.Context, tbl *table.Table, g planner.Gr
 	sum := checksum{ordered: opts.ordered}
 	order := rowsort.Checker{Order: opts.order}
 	var orderErr error
-	err := r.withReservedMemory(ctx, planner.Estimate(tbl, g, opts.footers.Memory(tbl)), func(budget planner.Budget) error {
+	err := r.withReservedMemory(ctx, planner.Estimate(src.Table, g, opts.footers.Memory(src.Table)), func(budget planner.Budget) error {
 		o := datafile.ReadOptions{BatchRows: scanBatchRows, BatchBytes: budget.BatchBytes, Lineage: opts.lineage, TempDir: r.opts.TempDir, Footers: opts.footers, Deleted: trustedDeletes(g, opts, budget.KeyBytes)}
-		err := forEachBatch(ctx, tbl, g.Files, o, func(rec arrow.RecordBatch) {
+		err := forEachBatch(ctx, src, g.Files, o, func(rec arrow.RecordBatch) {
 			sum.addBatch(rec)
 			if orderErr == nil {
 				orderErr = checkOrder(&order, rec)
 			}
 		})
 		if err != nil && ctx.Err() == nil && !datafile.IsStorageError(err) {
-			return cmp.Or(findUnreadable(ctx, tbl, g.Files, o), err)
+			return cmp.Or(findUnreadable(ctx, src, g.Files, o), err)
 		}
 		return err
 	})
@@ -161,9 +161,9 @@ func (r *Rewriter) hashGroup(ctx context.Context, tbl *table.Table, g planner.Gr
 }
 
 // findUnreadable reads files one at a time, and returns an error that names the first that fails.
-func findUnreadable(ctx context.Context, tbl *table.Table, files []planner.File, o datafile.ReadOptions) error {
+func findUnreadable(ctx context.Context, src datafile.Source, files []planner.File, o datafile.ReadOptions) error {
 	for _, f := range files {
-		if err := forEachBatch(ctx, tbl, []planner.File{f}, o, func(arrow.RecordBatch) {}); err != nil {
+		if err := forEachBatch(ctx, src, []planner.File{f}, o, func(arrow.RecordBatch) {}); err != nil {
 			return fmt.Errorf("data file %s: %w", f.Data.FilePath(), datafile.WrapReadError(err))
 		}
 	}
@@ -171,8 +171,8 @@ func findUnreadable(ctx context.Context, tbl *table.Table, files []planner.File,
 }
 
 // forEachBatch reads files and calls visit for each batch.
-func forEachBatch(ctx context.Context, tbl *table.Table, files []planner.File, o datafile.ReadOptions, visit func(arrow.RecordBatch)) error {
-	_, batches, err := datafile.Read(ctx, tbl, files, o)
+func forEachBatch(ctx context.Context, src datafile.Source, files []planner.File, o datafile.ReadOptions, visit func(arrow.RecordBatch)) error {
+	_, batches, err := datafile.Read(ctx, src, files, o)
 	if err != nil {
 		return err
 	}

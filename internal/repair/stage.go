@@ -14,15 +14,16 @@ import (
 
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/tableio"
 )
 
 // ErrMismatch means that the files written for a repair differ from its plan.
 var ErrMismatch = errors.New("the written files do not match the plan")
 
 // Stage writes the plan's files and returns the commit request. properties go into the snapshot summary.
-func (p *Plan) Stage(ctx context.Context, now time.Time, properties iceberg.Properties) (request table.TableCommit, err error) {
+func (p *Plan) Stage(ctx context.Context, files *tableio.Files, now time.Time, properties iceberg.Properties) (request table.TableCommit, err error) {
 	if p.Operation != "" {
-		request, err = p.stageSnapshot(ctx, now, properties)
+		request, err = p.stageSnapshot(ctx, files, now, properties)
 	} else {
 		var head *int64
 		if s := p.tbl.CurrentSnapshot(); s != nil {
@@ -37,8 +38,8 @@ func (p *Plan) Stage(ctx context.Context, now time.Time, properties iceberg.Prop
 	return request, err
 }
 
-func (p *Plan) stageSnapshot(ctx context.Context, now time.Time, properties iceberg.Properties) (table.TableCommit, error) {
-	commit, err := manifest.Begin(ctx, p.tbl)
+func (p *Plan) stageSnapshot(ctx context.Context, files *tableio.Files, now time.Time, properties iceberg.Properties) (table.TableCommit, error) {
+	commit, err := manifest.Begin(ctx, p.tbl, files)
 	if err != nil {
 		return table.TableCommit{}, err
 	}
@@ -48,7 +49,7 @@ func (p *Plan) stageSnapshot(ctx context.Context, now time.Time, properties iceb
 	}
 	p.current.commit = commit
 
-	vectors, err := p.writeVectors(ctx)
+	vectors, err := p.writeVectors(ctx, files)
 	if err != nil {
 		return table.TableCommit{}, err
 	}

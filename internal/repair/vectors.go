@@ -10,13 +10,14 @@ import (
 	"github.com/google/uuid"
 
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/tableio"
 )
 
 // writeVectors writes the merged deletion vectors. Each takes the place of its newest input.
-func (p *Plan) writeVectors(ctx context.Context) (map[place]iceberg.DataFile, error) {
-	storage, err := p.tbl.FS(ctx)
+func (p *Plan) writeVectors(ctx context.Context, files *tableio.Files) (map[place]iceberg.DataFile, error) {
+	storage, err := files.Open(ctx, p.tbl)
 	if err != nil {
-		return nil, fmt.Errorf("open storage of table: %w", err)
+		return nil, err
 	}
 	locations, err := p.tbl.LocationProvider()
 	if err != nil {
@@ -29,7 +30,7 @@ func (p *Plan) writeVectors(ctx context.Context) (map[place]iceberg.DataFile, er
 			return nil
 		}
 		location := locations.NewDataLocation(uuid.NewString() + "-deletes.puffin")
-		if merged[i], err = writeUnion(ctx, storage.(icebergio.WriteFileIO), location, group); err != nil {
+		if merged[i], err = writeUnion(ctx, storage, location, group); err != nil {
 			return fmt.Errorf("merge the deletion vectors of %s: %w", group[0].target, err)
 		}
 		return nil

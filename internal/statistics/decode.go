@@ -29,7 +29,7 @@ func (c *sketchCollector) decodeAndCount(ctx context.Context, f iceberg.DataFile
 		return fmt.Errorf("convert schema to arrow: %w", err)
 	}
 	files := []planner.File{{Data: f}}
-	footers, err := datafile.InspectAll(ctx, c.tbl, files, nil)
+	footers, err := datafile.InspectAll(ctx, datafile.NewSource(c.tbl), files, nil)
 	if err != nil {
 		return err
 	}
@@ -38,7 +38,7 @@ func (c *sketchCollector) decodeAndCount(ctx context.Context, f iceberg.DataFile
 	for _, field := range c.fields {
 		o.Fields = append(o.Fields, field.Name)
 	}
-	_, batches, err := datafile.Read(ctx, c.tbl, files, o)
+	_, batches, err := datafile.Read(ctx, datafile.NewSource(c.tbl), files, o)
 	if err != nil {
 		return err
 	}

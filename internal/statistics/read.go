@@ -20,7 +20,7 @@ import (
 	"compactor/internal/parquet/schema"
 	"compactor/internal/parquet/splice"
 	"compactor/internal/planner"
-	"compactor/internal/readahead"
+	"compactor/internal/tableio"
 )
 
 const (
@@ -104,7 +104,7 @@ type ReadStats struct {
 type sketchCollector struct {
 	tbl         *table.Table
 	storage     tailStorage
-	cache       *readahead.Cache
+	cache       *tableio.Cache
 	tempDir     string
 	fields      []iceberg.NestedField
 	schema      *schema.Resolver
@@ -124,13 +124,13 @@ func Read(ctx context.Context, tbl *table.Table, files []iceberg.DataFile, field
 		return nil, ReadStats{}, err
 	}
 
-	var small []readahead.File
+	var small []tableio.File
 	for _, f := range files {
 		if f.FileSizeBytes() <= maxSmallFileBytes {
 			small = append(small, f)
 		}
 	}
-	c.cache = readahead.New(ctx, tbl.FS, [][]readahead.File{small}, readahead.Options{Bytes: min(maxCacheBytes, o.Memory/cacheMemoryDivisor), Readers: 1})
+	c.cache = tableio.NewCache(ctx, tbl.FS, [][]tableio.File{small}, tableio.CacheOptions{Bytes: min(maxCacheBytes, o.Memory/cacheMemoryDivisor), Readers: 1})
 	defer c.cache.Stop()
 
 	concurrency := int(max(1, min(maxReaders, o.Memory/bytesPerReader)))

@@ -11,7 +11,7 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/iceberg/branchview"
-	"compactor/internal/recorder"
+	"compactor/internal/tableio"
 )
 
 // commitRequest is a staged commit together with the table version that it is based on.
@@ -19,8 +19,8 @@ type commitRequest struct {
 	base      *table.Table // loaded under the claim; the request asserts the head of its branch
 	staged    table.TableCommit
 	change    change
-	written   *recorder.Recorder // files that only this commit can reference
-	writtenAt time.Time          // wall clock time before the first of them was written
+	written   *tableio.Files // files that only this commit can reference
+	writtenAt time.Time      // wall clock time before the first of them was written
 }
 
 // change describes a kind of commit: the updates it may contain, and how to detect that it was applied.

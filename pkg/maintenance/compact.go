@@ -252,7 +252,7 @@ func (c *compaction) rewriteGroups(ctx context.Context, tbl *table.Table, round 
 	for len(c.plan.Groups) > 0 {
 		groups := c.plan.Groups[:c.pacer.roundSize(c.plan.Groups, c.contended)]
 		rewriteStarted := time.Now()
-		results, err := c.Rewriter.Rewrite(ctx, tbl, groups)
+		results, err := c.Rewriter.Rewrite(ctx, tbl, c.files, groups)
 		if err != nil {
 			return nil, fmt.Errorf("rewrite %s of %s: %w", english.Plural(len(groups), "group", ""), tableName(tbl), err)
 		}

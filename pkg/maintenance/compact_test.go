@@ -17,6 +17,7 @@ import (
 
 	"compactor/internal/engine"
 	"compactor/internal/planner"
+	"compactor/internal/tableio"
 	"compactor/internal/testing/tabletest"
 )
 
@@ -252,12 +253,12 @@ func TestCompact_MaxRounds(t *testing.T) {
 // a file's row count differs from its manifest entry.
 type integrityFailingRewriter struct{ *engine.Rewriter }
 
-func (s integrityFailingRewriter) RewritePart(ctx context.Context, tbl *table.Table, groups []planner.Group, _ int) ([]engine.Result, error) {
-	return s.Rewrite(ctx, tbl, groups)
+func (s integrityFailingRewriter) RewritePart(ctx context.Context, tbl *table.Table, files *tableio.Files, groups []planner.Group, _ int) ([]engine.Result, error) {
+	return s.Rewrite(ctx, tbl, files, groups)
 }
 
-func (s integrityFailingRewriter) Rewrite(ctx context.Context, tbl *table.Table, groups []planner.Group) ([]engine.Result, error) {
-	results, err := s.Rewriter.Rewrite(ctx, tbl, groups)
+func (s integrityFailingRewriter) Rewrite(ctx context.Context, tbl *table.Table, files *tableio.Files, groups []planner.Group) ([]engine.Result, error) {
+	results, err := s.Rewriter.Rewrite(ctx, tbl, files, groups)
 	if err == nil {
 		_, err = s.RemoveOutputs(ctx, tbl, results[:1])
 		results[0].Outputs, results[0].Err = nil, fmt.Errorf("expected 29 rows, read 30: %w", engine.ErrIntegrity)
@@ -300,9 +301,9 @@ type failingRewriter struct {
 	groups int // number of groups left to fail
 }
 
-func (b *failingRewriter) Rewrite(ctx context.Context, tbl *table.Table, groups []planner.Group) ([]engine.Result, error) {
+func (b *failingRewriter) Rewrite(ctx context.Context, tbl *table.Table, files *tableio.Files, groups []planner.Group) ([]engine.Result, error) {
 	if b.groups--; b.groups < 0 {
-		return b.Rewriter.Rewrite(ctx, tbl, groups)
+		return b.Rewriter.Rewrite(ctx, tbl, files, groups)
 	}
 	return []engine.Result{{Group: groups[0], Err: fs.ErrNotExist}}, nil
 }

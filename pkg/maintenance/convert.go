@@ -16,7 +16,7 @@ import (
 	"compactor/internal/engine/datafile"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/planner"
-	"compactor/internal/recorder"
+	"compactor/internal/tableio"
 )
 
 // summaryConversion marks the snapshot of a conversion, which changes no rows despite its operation.
@@ -50,7 +50,7 @@ func (c *compaction) previewConversion(ctx context.Context, tbl *table.Table, re
 	}
 
 	if !c.opts.ManifestsOnly {
-		inspection, err := datafile.Inspect(ctx, tbl, planned.Files, nil)
+		inspection, err := datafile.Inspect(ctx, datafile.NewSource(tbl), planned.Files, nil)
 		if err != nil {
 			return fmt.Errorf("plan the conversion of equality deletes of %s: %w", tableName(tbl), err)
 		}
@@ -96,7 +96,7 @@ func (c *compaction) runConversionRounds(ctx context.Context) error {
 			}
 		}
 
-		w := &conversionCommit{compaction: c, round: c.rounds + 1, base: tbl, head: base, written: recorder.New(), writtenAt: wallClockNow()}
+		w := &conversionCommit{compaction: c, round: c.rounds + 1, base: tbl, head: base, written: tableio.New(), writtenAt: wallClockNow()}
 		switch err := c.startRound(ctx, w.round, func() error { return w.run(ctx, files) }); {
 		case err == nil:
 		case !errors.Is(err, engine.ErrChanged):
@@ -118,7 +118,7 @@ type conversionCommit struct {
 	base       *table.Table // the version that is converted
 	conversion *engine.Conversion
 
-	written    *recorder.Recorder // files written before the claim was acquired
+	written    *tableio.Files // files written before the claim was acquired
 	writtenAt  time.Time
 	handedOver bool // runRound owns those files, because only it knows whether they are safe to delete
 
@@ -132,11 +132,11 @@ func (w *conversionCommit) run(ctx context.Context, files []planner.File) (err e
 	c := w.compaction
 	defer func() {
 		if !w.handedOver {
-			c.deleteUncommitted(ctx, w.base, w.written.Paths())
+			c.deleteUncommitted(ctx, w.base, w.written.Created())
 		}
 	}()
 
-	if w.conversion, err = c.Rewriter.ConvertDeletes(ctx, withRecorder(w.base, w.written), files); err != nil {
+	if w.conversion, err = c.Rewriter.ConvertDeletes(ctx, w.base, w.written, files); err != nil {
 		return fmt.Errorf("convert equality deletes of %s: %w", tableName(w.base), err)
 	}
 	c.conversion.covered.Exclude(w.conversion.Unread)
@@ -151,7 +151,8 @@ func (w *conversionCommit) run(ctx context.Context, files []planner.File) (err e
 	if err != nil {
 		return err
 	}
-	if err = w.rebase(ctx, withRecorder(tbl, w.written)); err == nil {
+	c.files = w.written
+	if err = w.rebase(ctx, tbl); err == nil {
 		c.rounds++
 		err = c.runRound(ctx, w.round, w.prepare)
 	}
@@ -165,15 +166,11 @@ func (w *conversionCommit) run(ctx context.Context, files []planner.File) (err e
 // errNothingConverted ends a round whose data files need no new deletes and free no equality deletes.
 var errNothingConverted = errors.New("no delete files to change")
 
-func (w *conversionCommit) prepare(ctx context.Context, tbl *table.Table, rep *RoundReport) (*preparedCommit, error) {
+func (w *conversionCommit) prepare(_ context.Context, _ *table.Table, rep *RoundReport) (*preparedCommit, error) {
 	if w.handedOver {
 		return nil, engine.ErrChanged // The failed commit has already cleaned up the files.
 	}
-	files, err := tbl.FS(ctx)
-	if err != nil {
-		return nil, fmt.Errorf("open storage of %s: %w", tableName(tbl), err)
-	}
-	files.(recordingStorage).rec.Add(w.written.Paths()...)
+	w.compaction.files.Adopt(w.written)
 	w.handedOver = true
 
 	return &preparedCommit{
@@ -194,7 +191,7 @@ func (w *conversionCommit) rebase(ctx context.Context, tbl *table.Table) (err er
 	if w.head, err = w.head.Refresh(ctx, tbl); err != nil {
 		return fmt.Errorf("plan %s on its new head: %w", tableName(tbl), err)
 	}
-	if w.changes, err = w.conversion.Rebase(ctx, tbl, w.head, &w.compaction.conversion.covered); err != nil {
+	if w.changes, err = w.conversion.Rebase(ctx, tbl, w.compaction.files, w.head, &w.compaction.conversion.covered); err != nil {
 		return fmt.Errorf("rebase converted deletes of %s: %w", tableName(tbl), err)
 	}
 
@@ -209,11 +206,11 @@ func (w *conversionCommit) rebase(ctx context.Context, tbl *table.Table) (err er
 func (w *conversionCommit) stage(ctx context.Context, tbl *table.Table) (table.TableCommit, error) {
 	summary := w.compaction.snapshotSummary(strconv.Itoa(w.round))
 	summary[summaryConversion] = "true"
-	return w.manifests.Stage(ctx, tbl, w.changes, time.Now(), summary)
+	return w.manifests.Stage(ctx, tbl, w.compaction.files.InBackground(ctx), w.changes, summary)
 }
 
 func (w *conversionCommit) unusedFiles(superseded []string) []string {
-	return withoutCommitted(slices.Concat(w.written.Paths(), superseded), w.changes, &w.manifests)
+	return withoutCommitted(slices.Concat(w.written.Created(), superseded), w.changes, &w.manifests)
 }
 
 func (w *conversionCommit) recordCommit(rep *RoundReport, snapshotID int64) {

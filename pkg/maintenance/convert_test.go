@@ -14,6 +14,7 @@ import (
 	"compactor/internal/engine"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/planner"
+	"compactor/internal/tableio"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 )
@@ -62,9 +63,9 @@ type hookedConverter struct {
 	before func()
 }
 
-func (h hookedConverter) ConvertDeletes(ctx context.Context, tbl *table.Table, files []planner.File) (*engine.Conversion, error) {
+func (h hookedConverter) ConvertDeletes(ctx context.Context, tbl *table.Table, files *tableio.Files, inputs []planner.File) (*engine.Conversion, error) {
 	h.before()
-	return h.Rewriter.ConvertDeletes(ctx, tbl, files)
+	return h.Rewriter.ConvertDeletes(ctx, tbl, files, inputs)
 }
 
 func TestConvert_ReplacesEqualityDeletes(t *testing.T) {

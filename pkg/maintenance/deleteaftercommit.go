@@ -2,7 +2,6 @@ package maintenance
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -11,6 +10,7 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/parallel"
+	"compactor/internal/tableio"
 )
 
 // duplicateSearchTimeout limits the catalog search after a commit, which runs under the claim.
@@ -51,17 +51,11 @@ func (m *Maintainer) deleteAfterCommit(ctx context.Context, base *table.Table, c
 }
 
 // deleteDroppedVersions deletes the files that are in the metadata log of base but not of committed.
-// base must be the table loaded for the current round, whose FileIO is a recordingStorage.
 func deleteDroppedVersions(ctx context.Context, base *table.Table, committed table.Metadata) error {
-	storage, err := base.FS(ctx)
+	files, err := tableio.Open(ctx, base)
 	if err != nil {
-		return fmt.Errorf("open storage: %w", err)
+		return err
 	}
-	recorded, ok := storage.(recordingStorage)
-	if !ok {
-		return fmt.Errorf("open storage: unexpected type %T", storage)
-	}
-	files := recorded.FS
 	if files.DeletesDisabled() {
 		return nil
 	}

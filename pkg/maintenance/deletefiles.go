@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"time"
 
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
@@ -87,7 +86,7 @@ func (c *compaction) prepareDeleteRound(ctx context.Context, tbl *table.Table, r
 		return nil, nil // Nothing to commit.
 	}
 
-	change, err := engine.RewriteDeletes(ctx, tbl, plan, c.opts.RewriteDeletes)
+	change, err := engine.RewriteDeletes(ctx, tbl, c.files, plan, c.opts.RewriteDeletes)
 	if err != nil {
 		return nil, fmt.Errorf("change delete files of %s: %w", tableName(tbl), err)
 	}
@@ -132,7 +131,7 @@ func (w *deleteCommit) rebase(ctx context.Context, tbl *table.Table) (err error)
 }
 
 func (w *deleteCommit) stage(ctx context.Context, tbl *table.Table) (table.TableCommit, error) {
-	return w.manifests.Stage(ctx, tbl, w.change.Changes(), time.Now(), w.compaction.snapshotSummary(w.round))
+	return w.manifests.Stage(ctx, tbl, w.compaction.files.InBackground(ctx), w.change.Changes(), w.compaction.snapshotSummary(w.round))
 }
 
 func (w *deleteCommit) unusedFiles(superseded []string) []string {

@@ -13,6 +13,7 @@ import (
 
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/store"
+	"compactor/internal/tableio"
 )
 
 // ExpireOptions configures [Maintainer.Expire]. The retention settings of a branch or tag take
@@ -359,7 +360,7 @@ func (c expirationChange) isApplied(_ context.Context, _ *Maintainer, _ commitRe
 // It returns none if deletes are disabled. Errors are only logged, because leftover files are
 // harmless.
 func (e *expiration) pendingCleanup(ctx context.Context, tbl *table.Table) expiredSet {
-	files, err := openStorage(ctx, tbl)
+	files, err := tableio.Open(ctx, tbl)
 	disabledByCatalog := err == nil && e.deletesForbidden(files)
 	if e.opts.KeepFiles || disabledByCatalog {
 		return expiredSet{}

@@ -16,6 +16,7 @@ import (
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/parallel"
 	"compactor/internal/store"
+	"compactor/internal/tableio"
 )
 
 // confirmOutputsExist returns ErrIntegrity if a live file is missing or truncated, and the commit that
@@ -42,7 +43,7 @@ func confirmOutputsExist(ctx context.Context, tbl *table.Table, expiring []table
 		}
 	}
 
-	files, err := openStorage(ctx, tbl)
+	files, err := tableio.Open(ctx, tbl)
 	if err != nil {
 		return err
 	}

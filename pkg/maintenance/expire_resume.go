@@ -9,6 +9,8 @@ import (
 	"slices"
 	"sort"
 
+	"compactor/internal/tableio"
+
 	"github.com/apache/iceberg-go/table"
 )
 
@@ -43,7 +45,7 @@ func findUnfinishedCleanup(ctx context.Context, tbl *table.Table, ownDirs []obje
 	if lost := lostRefs(before.refState(), current); len(lost) > 0 {
 		return expiredSet{}, fmt.Errorf("%s %s pointed at snapshot %d when the snapshot expired", lost[0].SnapshotRefType, lost[0].name, lost[0].SnapshotID)
 	}
-	files, err := openStorage(ctx, tbl)
+	files, err := tableio.Open(ctx, tbl)
 	if err != nil {
 		return expiredSet{}, err
 	}

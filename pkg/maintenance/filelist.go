@@ -18,6 +18,7 @@ import (
 	"compactor/internal/parallel"
 	"compactor/internal/planner"
 	"compactor/internal/store"
+	"compactor/internal/tableio"
 )
 
 // fileListCleanupTimeout bounds the removal of file lists, which continues after a cancellation.
@@ -37,7 +38,7 @@ func openFileLists(ctx context.Context, current *table.Table) (fileLists, error)
 	if err != nil {
 		return fileLists{}, fmt.Errorf("find metadata location of %s: %w", tableName(current), err)
 	}
-	storage, err := openStorage(ctx, current)
+	storage, err := tableio.Open(ctx, current)
 	return fileLists{storage, locations}, err
 }
 

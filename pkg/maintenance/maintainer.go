@@ -11,6 +11,7 @@ import (
 
 	"compactor/internal/engine"
 	"compactor/internal/planner"
+	"compactor/internal/tableio"
 	"compactor/internal/version"
 )
 
@@ -51,11 +52,11 @@ type Catalog interface {
 // Rewriter merges groups of data files into larger files and checks their row counts. It does not
 // commit. [rewrite.Rewriter] implements it.
 type Rewriter interface {
-	Rewrite(ctx context.Context, tbl *table.Table, groups []planner.Group) ([]engine.Result, error)
-	RewritePart(ctx context.Context, tbl *table.Table, groups []planner.Group, total int) ([]engine.Result, error)
+	Rewrite(ctx context.Context, tbl *table.Table, files *tableio.Files, groups []planner.Group) ([]engine.Result, error)
+	RewritePart(ctx context.Context, tbl *table.Table, files *tableio.Files, groups []planner.Group, total int) ([]engine.Result, error)
 	Check(ctx context.Context, tbl *table.Table, plan *planner.Plan, results []engine.Result) (engine.CheckResult, error)
-	Rebase(ctx context.Context, tbl *table.Table, head *planner.Plan, checked engine.CheckResult, results []engine.Result) (engine.CheckResult, error)
-	ConvertDeletes(ctx context.Context, tbl *table.Table, files []planner.File) (*engine.Conversion, error)
+	Rebase(ctx context.Context, tbl *table.Table, files *tableio.Files, head *planner.Plan, checked engine.CheckResult, results []engine.Result) (engine.CheckResult, error)
+	ConvertDeletes(ctx context.Context, tbl *table.Table, files *tableio.Files, inputs []planner.File) (*engine.Conversion, error)
 }
 
 // Maintainer runs maintenance steps on tables. It is safe for concurrent use on different tables. Its

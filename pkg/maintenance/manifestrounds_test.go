@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/tableio"
 	"compactor/internal/testing/testenv"
 )
 
@@ -16,7 +17,7 @@ import (
 func (f *fixture) createWithManifests(n int) {
 	f.createWithSnapshots(1)
 	t, tbl := f.t, f.load()
-	c, err := manifest.Begin(t.Context(), tbl)
+	c, err := manifest.Begin(t.Context(), tbl, tableio.New())
 	require.NoError(t, err)
 	w, err := c.Writer(0, iceberg.ManifestContentData, 1)
 	require.NoError(t, err)

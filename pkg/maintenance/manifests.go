@@ -145,7 +145,7 @@ func (s *manifestStep) merge(ctx context.Context, tbl *table.Table, rep *RoundRe
 
 	plan, rest := plan.take(max(s.budget, minRoundCost), s.created)
 	round := manifestRoundName(rep.Round)
-	w, err := newManifestRewrite(ctx, tbl, s.opts)
+	w, err := newManifestRewrite(ctx, tbl, s.files, s.opts)
 	if err == nil {
 		err = w.rewrite(ctx, plan)
 	}
@@ -157,7 +157,7 @@ func (s *manifestStep) merge(ctx context.Context, tbl *table.Table, rep *RoundRe
 		change:  snapshotChange{round: round},
 		rebaser: w,
 		stage: func(ctx context.Context, tbl *table.Table) (table.TableCommit, error) {
-			return w.stage(ctx, tbl, time.Now(), s.snapshotSummary(round))
+			return w.stage(ctx, tbl, s.files.InBackground(ctx), time.Now(), s.snapshotSummary(round))
 		},
 		onCommit: func(res commitResult) {
 			rep.SnapshotID = &res.snapshotID

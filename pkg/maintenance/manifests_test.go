@@ -15,6 +15,7 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/tableio"
 	"compactor/internal/testing/tabletest"
 )
 
@@ -79,7 +80,7 @@ func TestRewriteManifests_VerifiesEntries(t *testing.T) {
 
 	plan, err := planManifests(ctx, tbl, ManifestsOptions{TargetSize: DefaultManifestSize}, nil)
 	require.NoError(t, err)
-	r, err := newManifestRewrite(ctx, tbl, ManifestsOptions{TargetSize: DefaultManifestSize, Memory: 1 << 30})
+	r, err := newManifestRewrite(ctx, tbl, tableio.New(), ManifestsOptions{TargetSize: DefaultManifestSize, Memory: 1 << 30})
 	require.NoError(t, err)
 	require.NoError(t, r.rewrite(ctx, plan))
 	require.NoError(t, r.verify(ctx, tbl))

@@ -20,6 +20,7 @@ import (
 
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/planner"
+	"compactor/internal/tableio"
 )
 
 // manifestRewrite merges the manifests of one snapshot. It implements rebaser.
@@ -35,13 +36,13 @@ type manifestRewrite struct {
 	inputChecksum entryChecksum // covers their live entries
 }
 
-func newManifestRewrite(ctx context.Context, tbl *table.Table, o ManifestsOptions) (*manifestRewrite, error) {
+func newManifestRewrite(ctx context.Context, tbl *table.Table, files *tableio.Files, o ManifestsOptions) (*manifestRewrite, error) {
 	reader, err := manifest.NewReader(ctx, tbl)
 	if err != nil {
 		return nil, err
 	}
 	reader.AllFields = true
-	commit, err := manifest.Begin(ctx, tbl)
+	commit, err := manifest.Begin(ctx, tbl, files)
 	return &manifestRewrite{
 		opts: o, meta: tbl.Metadata(), specs: manifest.NewSpecs(tbl.Metadata()), reader: reader, commit: commit,
 		replaced: map[string]bool{}, firstRowIDs: map[string]*int64{},
@@ -225,8 +226,8 @@ func (*manifestRewrite) unusedFiles(superseded []string) []string { return super
 
 // stage writes a manifest list in which the new manifests replace the inputs, and builds the commit
 // request. The set of live files does not change.
-func (r *manifestRewrite) stage(ctx context.Context, tbl *table.Table, now time.Time, summary iceberg.Properties) (table.TableCommit, error) {
-	commit, err := manifest.Begin(ctx, tbl)
+func (r *manifestRewrite) stage(ctx context.Context, tbl *table.Table, files *tableio.Files, now time.Time, summary iceberg.Properties) (table.TableCommit, error) {
+	commit, err := manifest.Begin(ctx, tbl, files)
 	if err != nil {
 		return table.TableCommit{}, err
 	}

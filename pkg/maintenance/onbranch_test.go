@@ -15,6 +15,7 @@ import (
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/planner"
+	"compactor/internal/tableio"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 )
@@ -282,7 +283,7 @@ func (f *fixture) commitSameManifests(tbl *table.Table) {
 		manifests = append(manifests, manifest.NewFile(m))
 	}
 
-	commit, err := manifest.Begin(f.t.Context(), tbl)
+	commit, err := manifest.Begin(f.t.Context(), tbl, tableio.New())
 	require.NoError(f.t, err)
 	staged, err := commit.Stage(f.t.Context(), time.Now(), manifests, map[string]string{})
 	require.NoError(f.t, err)

@@ -12,6 +12,7 @@ import (
 
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/store"
+	"compactor/internal/tableio"
 )
 
 // StepOrphans names the step that removes unreferenced files.
@@ -141,7 +142,7 @@ func (s *orphanSweep) openForDelete(ctx context.Context, tbl *table.Table) (*sto
 		return nil, fmt.Errorf("orphans younger than %s are not removed, because they may belong to a write that is not yet committed "+
 			"(requested age: %s): %w", MinOrphanAge, s.opts.OlderThan, ErrSkipped)
 	}
-	files, err := openStorage(ctx, tbl)
+	files, err := tableio.Open(ctx, tbl)
 	if err == nil && files.DeletesDisabled() && !s.opts.OverrideDeleteDisabled {
 		return nil, withLimitation(LimitationDeletesDisabled, fmt.Errorf("the catalog sends s3.delete-enabled=false and does not delete orphans itself; "+
 			"to delete them, set storage.override_delete_disabled (--override-delete-disabled true): %w", ErrSkipped))

@@ -21,6 +21,7 @@ import (
 	"compactor/internal/check"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/store"
+	"compactor/internal/tableio"
 )
 
 const (
@@ -108,7 +109,7 @@ type owners struct {
 //
 // Before a commit alone, it costs a few requests regardless of the size of the table and the catalog.
 func (s *step) checkOwnership(ctx context.Context, tbl *table.Table, c ownershipCheck) (owners, error) {
-	files, err := openStorage(ctx, tbl)
+	files, err := tableio.Open(ctx, tbl)
 	if err != nil {
 		return owners{}, err
 	}
@@ -307,7 +308,7 @@ func (s *step) rejectStaleEntry(ctx context.Context, l *metadataLineage, commits
 // confirmOwnership checks ownership before an expiration, and records the versions whose files the
 // cleanup must keep.
 func (e *expiration) confirmOwnership(ctx context.Context, tbl *table.Table) error {
-	files, err := openStorage(ctx, tbl)
+	files, err := tableio.Open(ctx, tbl)
 	if err != nil {
 		return err
 	}

@@ -16,6 +16,7 @@ import (
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/parallel"
 	"compactor/internal/planner"
+	"compactor/internal/tableio"
 )
 
 // Publish commits the results of Work as one snapshot, holding the claim only for the commit. It checks
@@ -331,7 +332,7 @@ func readOutputs(ctx context.Context, tbl *table.Table, r TaskResult) ([]iceberg
 
 // checkOutputsExist returns an error if an output was deleted or does not have its recorded size.
 func checkOutputsExist(ctx context.Context, tbl *table.Table, outputs []iceberg.DataFile) error {
-	files, err := openStorage(ctx, tbl)
+	files, err := tableio.Open(ctx, tbl)
 	if err != nil {
 		return err
 	}

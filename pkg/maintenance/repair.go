@@ -12,6 +12,7 @@ import (
 	"compactor/internal/check"
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/repair"
+	"compactor/internal/tableio"
 )
 
 // StepRepair is the name of Repair's step, and the SummaryRound of its snapshot.
@@ -78,7 +79,7 @@ func (s *repairStep) run(ctx context.Context, tbl *table.Table) error {
 	if tbl, err = s.reload(ctx); err != nil {
 		return err
 	}
-	files, err := openStorage(ctx, tbl)
+	files, err := tableio.Open(ctx, tbl)
 	if err != nil {
 		return err
 	}
@@ -117,15 +118,15 @@ func (s *repairStep) prepare(ctx context.Context, tbl *table.Table, rep *RoundRe
 
 // verify confirms the findings, writes the plan's files and reads them back.
 func (s *repairStep) verify(ctx context.Context, tbl *table.Table) error {
-	storage, err := tbl.FS(ctx)
+	storage, err := tableio.Open(ctx, tbl)
 	if err != nil {
-		return fmt.Errorf("open storage of %s: %w", tableName(tbl), err)
+		return err
 	}
-	if err := s.plan.Confirm(ctx, storage.(recordingStorage).FS); err != nil {
+	if err := s.plan.Confirm(ctx, storage); err != nil {
 		return err
 	}
 
-	s.staged, err = s.plan.Stage(ctx, time.Now(), s.snapshotSummary(StepRepair))
+	s.staged, err = s.plan.Stage(ctx, s.files, time.Now(), s.snapshotSummary(StepRepair))
 	if errors.Is(err, repair.ErrMismatch) {
 		err = withClass(ErrIntegrity, nil, err)
 	}

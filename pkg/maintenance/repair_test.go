@@ -84,7 +84,7 @@ func (f *fixture) commitUnchecked(remove []iceberg.DataFile, add ...iceberg.Data
 	for _, df := range add {
 		changes.Add = append(changes.Add, manifest.AddedFile{File: df})
 	}
-	staged, err := manifest.Replace(f.t.Context(), tbl, changes, wallClockNow(), nil)
+	staged, err := manifest.Replace(f.t.Context(), tbl, changes, nil)
 	require.NoError(f.t, err)
 	f.commitDirectly(staged.Updates...)
 }

@@ -52,7 +52,7 @@ func (w *rewriteCommit) rebase(ctx context.Context, tbl *table.Table) error {
 	if err != nil {
 		return fmt.Errorf("plan %s on its new head: %w", tableName(tbl), err)
 	}
-	if w.rowCheck, err = c.Rewriter.Rebase(ctx, tbl, head, w.rowCheck, w.results); err != nil {
+	if w.rowCheck, err = c.Rewriter.Rebase(ctx, tbl, c.files, head, w.rowCheck, w.results); err != nil {
 		return fmt.Errorf("rebase rewrite of %s: %w", tableName(tbl), err)
 	}
 	c.plan = head
@@ -87,7 +87,7 @@ func (w *rewriteCommit) stage(ctx context.Context, tbl *table.Table) (table.Tabl
 	if c := w.compaction; c.sortMeasured {
 		summary[summarySortThroughput] = strconv.FormatInt(int64(c.sortRate), 10)
 	}
-	return w.manifests.Stage(ctx, tbl, engine.Changes(w.results, w.rowCheck), time.Now(), summary)
+	return w.manifests.Stage(ctx, tbl, w.compaction.files.InBackground(ctx), engine.Changes(w.results, w.rowCheck), summary)
 }
 
 func (w *rewriteCommit) unusedFiles(superseded []string) []string {

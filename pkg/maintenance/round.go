@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/apache/iceberg-go/table"
+	"compactor/internal/tableio"
 
-	"compactor/internal/recorder"
+	"github.com/apache/iceberg-go/table"
 )
 
 // prepareFunc plans a round on tbl, which was loaded under the claim, and writes the round's files.
@@ -46,9 +46,9 @@ type commitState struct {
 	report *RoundReport
 	retry  *conflictRetry
 
-	written    *recorder.Recorder // all files written for the commit
-	writtenAt  time.Time          // wall clock time before the first of them was written
-	superseded []string           // files written for failed attempts
+	written    *tableio.Files // all files written for the commit
+	writtenAt  time.Time      // wall clock time before the first of them was written
+	superseded []string       // files written for failed attempts
 }
 
 // runRound acquires the claim, makes at most one commit, and releases the claim. After a conflict
@@ -57,8 +57,10 @@ func (s *step) runRound(ctx context.Context, n int, prepare prepareFunc) error {
 	return s.withClaim(ctx, n, func(ctx context.Context, claim Claim, rep *RoundReport) error {
 		retry := s.newConflictRetry()
 		for {
-			state := &commitState{claim: claim, report: rep, retry: retry, written: recorder.New()}
+			state := &commitState{claim: claim, report: rep, retry: retry, written: tableio.New()}
+			s.files = state.written
 			err := s.prepareAndCommit(ctx, state, prepare)
+			state.written.Close()
 			if !errors.Is(err, ErrConflict) {
 				return err
 			}
@@ -103,14 +105,13 @@ func (s *step) prepareAndCommit(ctx context.Context, state *commitState, prepare
 	}
 
 	started := wallClockNow()
-	recorded := withRecorder(tbl, state.written)
-	prepared, err := prepare(ctx, recorded, rep)
+	prepared, err := prepare(ctx, tbl, rep)
 	if err == nil && prepared != nil {
 		// A writer that bypasses the catalog causes no conflict, and may have committed during the work.
 		err = s.checkCommitOwnership(ctx, tbl)
 	}
 	if err != nil {
-		s.deleteUncommitted(ctx, tbl, state.written.Paths())
+		s.deleteUncommitted(ctx, tbl, state.written.Created())
 		return err
 	}
 	if prepared == nil {
@@ -121,12 +122,12 @@ func (s *step) prepareAndCommit(ctx context.Context, state *commitState, prepare
 		state.writtenAt = prepared.writtenAt
 	}
 
-	res, err := s.commitWithRebase(ctx, state, recorded, prepared)
+	res, err := s.commitWithRebase(ctx, state, tbl, prepared)
 	if err != nil {
 		if res.notApplied {
-			s.deleteUncommitted(ctx, tbl, state.written.Paths())
+			s.deleteUncommitted(ctx, tbl, state.written.Created())
 		} else {
-			s.rep.KeptFiles = append(s.rep.KeptFiles, state.written.Paths()...)
+			s.rep.KeptFiles = append(s.rep.KeptFiles, state.written.Created()...)
 		}
 		return err
 	}
@@ -157,7 +158,7 @@ func (s *step) commitWithRebase(ctx context.Context, state *commitState, tbl *ta
 	inDoubt := false // the catalog could still apply a request that was already sent
 
 	for isRetry := false; ; isRetry = true {
-		filesBefore := len(state.written.Paths())
+		filesBefore := len(state.written.Created())
 		staged, err := prepared.checkAndStage(ctx, tbl, isRetry)
 		if err != nil {
 			return commitResult{notApplied: !inDoubt}, err
@@ -198,7 +199,7 @@ func (s *step) commitWithRebase(ctx context.Context, state *commitState, tbl *ta
 		}
 
 		// This attempt's files are deleted only after the commit, because a later attempt may reuse them.
-		state.superseded = append(state.superseded, state.written.Paths()[filesBefore:]...)
+		state.superseded = append(state.superseded, state.written.Created()[filesBefore:]...)
 
 		// The table was just loaded to resolve the conflict. After a backoff, that copy is likely stale.
 		loadedAt, tbl = time.Now(), res.current
@@ -207,7 +208,6 @@ func (s *step) commitWithRebase(ctx context.Context, state *commitState, tbl *ta
 				return commitResult{notApplied: !inDoubt}, err
 			}
 		}
-		tbl = withRecorder(tbl, state.written)
 		state.report.Parent = currentHead(tbl)
 	}
 }
@@ -224,7 +224,7 @@ func (p *preparedCommit) checkAndStage(ctx context.Context, tbl *table.Table, is
 		}
 	}
 
-	staged, err := p.stage(ctx, withBackgroundUploads(tbl))
+	staged, err := p.stage(ctx, tbl)
 	if err != nil {
 		return table.TableCommit{}, fmt.Errorf("stage commit of %s: %w", tableName(tbl), err)
 	}
@@ -239,7 +239,7 @@ func (s *step) deleteUncommitted(ctx context.Context, tbl *table.Table, paths []
 
 	ctx, cancel := cleanupContext(ctx)
 	defer cancel()
-	files, err := openStorage(ctx, tbl)
+	files, err := tableio.Open(ctx, tbl)
 	if err == nil {
 		_, err = files.DeleteFiles(ctx, paths)
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/avro/ocf"
 
 	"compactor/internal/store"
+	"compactor/internal/tableio"
 )
 
 // Shard identifies one process of a sharded compaction. The processes communicate only through files in
@@ -157,7 +158,7 @@ var stringSchema = avro.MustParse(`"string"`)
 func (s shardFiles) path(name string) string { return s.prefix + name + ".avro" }
 
 func (s shardFiles) write(ctx context.Context, name string, v any) error {
-	files, err := openStorage(ctx, s.table)
+	files, err := tableio.Open(ctx, s.table)
 	if err != nil {
 		return err
 	}
@@ -185,7 +186,7 @@ func encodeAvroString(w io.Writer, payload string) error {
 }
 
 func (s shardFiles) read(ctx context.Context, name string, into any) error {
-	files, err := openStorage(ctx, s.table)
+	files, err := tableio.Open(ctx, s.table)
 	if err != nil {
 		return err
 	}

@@ -15,6 +15,7 @@ import (
 	"compactor/internal/engine"
 	"compactor/internal/planner"
 	"compactor/internal/store"
+	"compactor/internal/tableio"
 	"compactor/internal/testing/tabletest"
 )
 
@@ -26,9 +27,9 @@ type slowRewriter struct {
 	after func()
 }
 
-func (r slowRewriter) RewritePart(ctx context.Context, tbl *table.Table, groups []planner.Group, total int) ([]engine.Result, error) {
+func (r slowRewriter) RewritePart(ctx context.Context, tbl *table.Table, files *tableio.Files, groups []planner.Group, total int) ([]engine.Result, error) {
 	defer r.after()
-	return r.Rewriter.RewritePart(ctx, tbl, groups, total)
+	return r.Rewriter.RewritePart(ctx, tbl, files, groups, total)
 }
 
 func TestCompactShard_OutlastsCredentials(t *testing.T) {
@@ -37,7 +38,7 @@ func TestCompactShard_OutlastsCredentials(t *testing.T) {
 	tbl := f.load()
 	token, expireToken := context.WithCancel(t.Context())
 	wrapped := table.New(f.ident, tbl.Metadata(), tbl.MetadataLocation(), func(ctx context.Context) (icebergio.IO, error) {
-		files, err := openStorage(ctx, tbl)
+		files, err := tableio.Open(ctx, tbl)
 		if err == nil && token.Err() == nil {
 			files = files.WithContext(token)
 		}

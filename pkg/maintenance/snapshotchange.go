@@ -74,7 +74,7 @@ func findWrittenFiles(ctx context.Context, req commitRequest, current *table.Tab
 		}
 	}
 
-	for _, path := range req.written.Paths() {
+	for _, path := range req.written.Created() {
 		written[path] = true
 	}
 	for _, s := range detached {

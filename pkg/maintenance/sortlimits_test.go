@@ -13,6 +13,7 @@ import (
 	"compactor/internal/engine"
 	"compactor/internal/parquet/rowsort"
 	"compactor/internal/planner"
+	"compactor/internal/tableio"
 	"compactor/internal/testing/tabletest"
 )
 
@@ -79,8 +80,8 @@ func TestPacer_UsesAllCoresUnlessWritersWait(t *testing.T) {
 // hourLongRewriter reports that every group took an hour.
 type hourLongRewriter struct{ Rewriter }
 
-func (s hourLongRewriter) Rewrite(ctx context.Context, tbl *table.Table, groups []planner.Group) ([]engine.Result, error) {
-	results, err := s.Rewriter.Rewrite(ctx, tbl, groups)
+func (s hourLongRewriter) Rewrite(ctx context.Context, tbl *table.Table, files *tableio.Files, groups []planner.Group) ([]engine.Result, error) {
+	results, err := s.Rewriter.Rewrite(ctx, tbl, files, groups)
 	for i := range results {
 		results[i].Elapsed = time.Hour
 	}

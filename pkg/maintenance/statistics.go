@@ -11,7 +11,6 @@ import (
 	"strings"
 
 	"github.com/apache/iceberg-go"
-	icebergio "github.com/apache/iceberg-go/io"
 	"github.com/apache/iceberg-go/table"
 	"github.com/dustin/go-humanize/english"
 	"github.com/google/uuid"
@@ -284,14 +283,14 @@ func (s *statisticsStep) write(ctx context.Context, tbl *table.Table, _ *RoundRe
 	if err != nil {
 		return nil, fmt.Errorf("find metadata location: %w", err)
 	}
-	storage, err := tbl.FS(ctx)
+	storage, err := s.files.Open(ctx, tbl)
 	if err != nil {
-		return nil, fmt.Errorf("open storage of table: %w", err)
+		return nil, err
 	}
 	var path string
 	store := func(file string, content []byte) error {
 		path = locations.NewMetadataLocation(file)
-		if err := storage.(icebergio.WriteFileIO).WriteFile(path, content); err != nil { //nolint:forcetypeassert // It is a recordingStorage.
+		if err := storage.WriteFile(path, content); err != nil {
 			return fmt.Errorf("write statistics: %w", err)
 		}
 		return nil

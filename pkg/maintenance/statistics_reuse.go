@@ -15,6 +15,7 @@ import (
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/statistics"
+	"compactor/internal/tableio"
 )
 
 // reusableStatistics are existing statistics that new statistics can build on.
@@ -98,7 +99,7 @@ func (s *statisticsStep) loadSketches(ctx context.Context, tbl *table.Table, pre
 	if previous == nil {
 		return nil, nil
 	}
-	storage, err := openStorage(ctx, tbl)
+	storage, err := tableio.Open(ctx, tbl)
 	if err != nil {
 		return nil, err
 	}

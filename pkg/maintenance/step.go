@@ -12,6 +12,7 @@ import (
 	"compactor/internal/check"
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/iceberg/tablename"
+	"compactor/internal/tableio"
 )
 
 // step holds the state that all maintenance steps have in common, and runs their rounds.
@@ -24,8 +25,9 @@ type step struct {
 	started  time.Time
 	rep      StepReport
 
-	managerChecked     bool // checkOwnership has found no other system that manages the table
-	statisticsRejected bool // statistics must not be inherited: the catalog rejected them, or they are broken
+	managerChecked     bool           // checkOwnership has found no other system that manages the table
+	statisticsRejected bool           // statistics must not be inherited: the catalog rejected them, or they are broken
+	files              *tableio.Files // of the current round
 }
 
 func (m *Maintainer) newStep(name string, tbl *table.Table) step {

@@ -24,6 +24,7 @@ import (
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/planner"
+	"compactor/internal/tableio"
 )
 
 // StepPublish is the name of the step that commits the results of Work.
@@ -301,7 +302,9 @@ func (m *Maintainer) runTask(ctx context.Context, current, planned *table.Table,
 		return err
 	}
 
-	results, err := m.Rewriter.RewritePart(ctx, planned, []planner.Group{g}, taskCount)
+	files := tableio.New()
+	defer files.Close()
+	results, err := m.Rewriter.RewritePart(ctx, planned, files, []planner.Group{g}, taskCount)
 	if err != nil {
 		return fmt.Errorf("rewrite %s: %w", g.Name(), err)
 	}
@@ -310,7 +313,7 @@ func (m *Maintainer) runTask(ctx context.Context, current, planned *table.Table,
 		return res.Err
 	}
 
-	w, err := manifest.NewDetachedWriter(ctx, g.OutputTable(planned))
+	w, err := manifest.NewDetachedWriter(ctx, g.OutputTable(planned), files)
 	if err != nil {
 		return fmt.Errorf("write output manifest: %w", err)
 	}

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/apache/iceberg-go/table"
+	"compactor/internal/tableio"
 
-	"compactor/internal/recorder"
+	"github.com/apache/iceberg-go/table"
 )
 
 // maxDiscardedRounds is how many consecutive rounds may end in errAllGroupsChanged.
@@ -23,39 +23,31 @@ var errAllGroupsChanged = errors.New("other writers changed every group while it
 // runUnclaimedRound rewrites and verifies the next groups without the claim, and acquires it only for
 // the commit. If no group can be rebased, the next round makes a new plan.
 func (c *compaction) runUnclaimedRound(ctx context.Context, n int) error {
-	// The rewriter keeps a temporary file for rebasing until its context ends. In other rounds, releasing
-	// the claim ends it.
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-
 	base, err := c.reload(ctx)
 	if err != nil {
 		return err
 	}
 
-	written, writtenAt := recorder.New(), wallClockNow()
-	recorded := withRecorder(base, written)
-	work, err := c.rewriteGroups(ctx, recorded, n)
+	written, writtenAt := tableio.New(), wallClockNow()
+	defer written.Close()
+	c.files = written
+	work, err := c.rewriteGroups(ctx, base, n)
 	if err == nil && work != nil {
-		err = work.verify(ctx, recorded)
+		err = work.verify(ctx, base)
 	}
 	if err != nil || work == nil {
-		c.deleteUncommitted(ctx, base, written.Paths())
+		c.deleteUncommitted(ctx, base, written.Created())
 		return err
 	}
 
 	originalPlan, handedOver := c.plan, false
-	err = c.runRound(ctx, n, func(ctx context.Context, tbl *table.Table, rep *RoundReport) (*preparedCommit, error) {
+	err = c.runRound(ctx, n, func(_ context.Context, _ *table.Table, rep *RoundReport) (*preparedCommit, error) {
 		if handedOver {
 			return nil, errAllGroupsChanged // The failed commit has already cleaned up the files.
 		}
 
 		// From here on the round owns the files, because only it knows whether they are safe to delete.
-		files, err := tbl.FS(ctx)
-		if err != nil {
-			return nil, fmt.Errorf("open storage of %s: %w", tableName(tbl), err)
-		}
-		files.(recordingStorage).rec.Add(written.Paths()...)
+		c.files.Adopt(written)
 		handedOver = true
 
 		prepared := work.prepare(rep)
@@ -63,7 +55,7 @@ func (c *compaction) runUnclaimedRound(ctx context.Context, n int) error {
 		return prepared, nil
 	})
 	if !handedOver {
-		c.deleteUncommitted(ctx, base, written.Paths())
+		c.deleteUncommitted(ctx, base, written.Created())
 	}
 	if !errors.Is(err, errAllGroupsChanged) {
 		c.discardedRounds = 0

@@ -3,6 +3,7 @@ package maintenance
 import (
 	"context"
 	"errors"
+	"os"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -15,6 +16,7 @@ import (
 
 	"compactor/internal/engine"
 	"compactor/internal/planner"
+	"compactor/internal/tableio"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 )
@@ -111,9 +113,9 @@ type conflictingRewriter struct {
 	failures int // number of calls left to fail
 }
 
-func (b *conflictingRewriter) Rebase(ctx context.Context, tbl *table.Table, head *planner.Plan, checked engine.CheckResult, results []engine.Result) (engine.CheckResult, error) {
+func (b *conflictingRewriter) Rebase(ctx context.Context, tbl *table.Table, files *tableio.Files, head *planner.Plan, checked engine.CheckResult, results []engine.Result) (engine.CheckResult, error) {
 	if b.failures--; b.failures < 0 {
-		return b.Rewriter.Rebase(ctx, tbl, head, checked, results)
+		return b.Rewriter.Rebase(ctx, tbl, files, head, checked, results)
 	}
 
 	for i := range results {
@@ -201,27 +203,32 @@ func TestUnclaimed_EndsWithoutRoundLimit(t *testing.T) {
 	require.ErrorIs(t, err, ErrPartial)
 }
 
-// contextRecorder remembers the context of each rewrite.
-type contextRecorder struct {
+// temporaryFileRewriter opens a temporary file for each rewrite, as a sort does.
+type temporaryFileRewriter struct {
 	Rewriter
 
-	contexts []context.Context
+	dir    string
+	opened []*os.File
 }
 
-func (r *contextRecorder) Rewrite(ctx context.Context, tbl *table.Table, groups []planner.Group) ([]engine.Result, error) {
-	r.contexts = append(r.contexts, ctx)
-	return r.Rewriter.Rewrite(ctx, tbl, groups)
+func (r *temporaryFileRewriter) Rewrite(ctx context.Context, tbl *table.Table, files *tableio.Files, groups []planner.Group) ([]engine.Result, error) {
+	file, err := os.CreateTemp(r.dir, "")
+	if err != nil {
+		return nil, err
+	}
+	files.KeepUntilClose(file)
+	r.opened = append(r.opened, file)
+	return r.Rewriter.Rewrite(ctx, tbl, files, groups)
 }
 
-// A sorted rewrite holds a temporary file until its context ends.
 func TestUnclaimed_ReleasesTemporaryFileAfterRound(t *testing.T) {
 	f := newFixture(t, fixtureOptions{})
 	f.createWithFiles(2)
-	rewriter := &contextRecorder{Rewriter: f.maintainer.Rewriter}
+	rewriter := &temporaryFileRewriter{Rewriter: f.maintainer.Rewriter, dir: t.TempDir()}
 	f.maintainer.Rewriter = rewriter
 
 	_, err := f.maintainer.Compact(t.Context(), f.load(), CompactOptions{Unclaimed: true, Plan: planner.Options{SortBy: "id desc", MinInputFiles: 2}})
 	require.NoError(t, err)
-	require.Len(t, rewriter.contexts, 1)
-	require.Error(t, rewriter.contexts[0].Err())
+	require.Len(t, rewriter.opened, 1)
+	require.ErrorIs(t, rewriter.opened[0].Close(), os.ErrClosed)
 }

@@ -12,6 +12,7 @@ import (
 
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/store"
+	"compactor/internal/tableio"
 )
 
 // expiredSet holds snapshots that were removed from a table but whose files may still exist.
@@ -133,7 +134,7 @@ func (e *expiration) sweep(ctx context.Context, current *table.Table, expired ex
 			return fmt.Errorf("expired snapshot %d is in the table again, so nothing was deleted", s.SnapshotID)
 		}
 	}
-	storage, err := openStorage(ctx, current)
+	storage, err := tableio.Open(ctx, current)
 	if err != nil {
 		return err
 	}

@@ -10,20 +10,10 @@ import (
 	"compactor/internal/parquet"
 )
 
-// verifyingStorage is a FileIO that verifies the page checksums of the Parquet files that it opens.
-type verifyingStorage struct {
-	iceio.IO
-	vectors map[string]bool // paths of Puffin files, whose reader verifies their checksums
-}
-
-func (s verifyingStorage) Open(name string) (iceio.File, error) {
-	in, err := s.IO.Open(name)
-	if err != nil || s.vectors[name] {
-		return in, err //nolint:wrapcheck // a transparent decorator
-	}
-
+// verifyPages returns a view of a Parquet file that verifies its page checksums. It takes ownership of in.
+func verifyPages(in iceio.File, name string) (iceio.File, error) {
 	out := verifiedFile{File: in, name: name}
-	err = catchPanic(func() error {
+	err := catchPanic(func() error {
 		pf, err := file.NewParquetReader(in)
 		if err == nil {
 			out.pages = parquet.NewChecksumReader(in, pf.MetaData())

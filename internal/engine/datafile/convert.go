@@ -2,7 +2,6 @@ package datafile
 
 import (
 	"bytes"
-	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -17,53 +16,52 @@ import (
 	"github.com/apache/arrow-go/v18/parquet/metadata"
 	"github.com/apache/arrow-go/v18/parquet/schema"
 	iceio "github.com/apache/iceberg-go/io"
-	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/parquet"
 	"compactor/internal/planner"
 )
 
-// withReaderStorage returns a view of tbl whose FileIO verifies page checksums, and converts the columns
-// that iceberg-go cannot read. Rows, row order and file paths are unchanged, so deletes still apply. A file
-// is converted each time it is opened, and the converted columns are kept in a temporary file.
-func withReaderStorage(tbl *table.Table, files []planner.File, o ReadOptions) *table.Table {
-	byPath, vectors := make(map[string]conversions), make(map[string]bool)
+// scanInputs describes how the files of a scan must be prepared for iceberg-go's reader.
+type scanInputs struct {
+	conversions map[string]conversions // by path
+	vectors     map[string]bool        // paths of Puffin files, whose reader verifies their checksums
+	tempDir     string
+}
+
+func newScanInputs(files []planner.File, o ReadOptions) scanInputs {
+	inputs := scanInputs{conversions: make(map[string]conversions), vectors: make(map[string]bool), tempDir: o.TempDir}
 	for _, f := range files {
 		if c := o.Footers.conversionsFor(f); c.needed() {
-			byPath[f.Data.FilePath()] = c
+			inputs.conversions[f.Data.FilePath()] = c
 		}
 		if v := f.Applied.Vector; v != nil {
-			vectors[v.Path()] = true
+			inputs.vectors[v.Path()] = true
 		}
 	}
-
-	open := func(ctx context.Context) (iceio.IO, error) {
-		storage, err := tbl.FS(ctx)
-		if err != nil {
-			return nil, fmt.Errorf("open table storage: %w", err)
-		}
-		return convertingStorage{IO: verifyingStorage{storage, vectors}, columns: byPath, dir: o.TempDir}, nil
-	}
-	return table.New(tbl.Identifier(), tbl.Metadata(), tbl.MetadataLocation(), open, nil)
+	return inputs
 }
 
-// convertingStorage is a FileIO that converts the columns of selected files on Open.
-type convertingStorage struct {
+// scanStorage is the FileIO of iceberg-go's reader. It verifies page checksums, and converts the columns
+// that iceberg-go cannot read. Rows, row order and file paths are unchanged, so deletes still apply. A file
+// is converted each time it is opened, and the converted columns are kept in a temporary file.
+type scanStorage struct {
 	iceio.IO
-	columns map[string]conversions
-	dir     string
+	inputs scanInputs
 }
 
-func (s convertingStorage) Open(name string) (iceio.File, error) {
+func (s scanStorage) Open(name string) (iceio.File, error) {
 	in, err := s.IO.Open(name)
-	columns := s.columns[name]
+	if err == nil && !s.inputs.vectors[name] {
+		in, err = verifyPages(in, name)
+	}
+	columns := s.inputs.conversions[name]
 	if err != nil || !columns.needed() {
 		return in, err //nolint:wrapcheck // a transparent decorator
 	}
 
 	var out *convertedFile
 	err = catchPanic(func() (err error) {
-		out, err = newConvertedFile(in, columns, s.dir)
+		out, err = newConvertedFile(in, columns, s.inputs.tempDir)
 		return err
 	})
 	if err != nil {

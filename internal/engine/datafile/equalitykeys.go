@@ -37,17 +37,17 @@ type deleteKeys struct {
 
 // inspectEqualityDeletes reads the footers of the equality deletes that apply to files, and adds
 // them to footers.
-func inspectEqualityDeletes(ctx context.Context, tbl *table.Table, files []planner.File, concurrency int, footers Footers) (equalityKeys, error) {
+func inspectEqualityDeletes(ctx context.Context, src Source, files []planner.File, concurrency int, footers Footers) (equalityKeys, error) {
 	out, deletes := equalityKeys{deletes: make(map[*planner.Entry]*deleteKeys)}, planner.EqualityDeletes(files)
 	if len(deletes) == 0 {
 		return out, nil
 	}
-	storage, err := tbl.FS(ctx)
+	storage, err := src.Open(ctx)
 	if err != nil {
-		return out, fmt.Errorf("open table storage: %w", err)
+		return out, err
 	}
-	out.view = withSchema(tbl, schemaWithKeys(tbl, deletes))
-	out.hasDropped = !slices.EqualFunc(out.view.Schema().Fields(), tbl.Schema().Fields(), func(a, b iceberg.NestedField) bool {
+	out.view = withSchema(src.Table, schemaWithKeys(src.Table, deletes))
+	out.hasDropped = !slices.EqualFunc(out.view.Schema().Fields(), src.Table.Schema().Fields(), func(a, b iceberg.NestedField) bool {
 		return a.Type.Equals(b.Type)
 	})
 

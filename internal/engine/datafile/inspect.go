@@ -87,25 +87,25 @@ func (s skippedFile) Err() error {
 // Inspect reads the footer of every file. It skips a file if reading it would lose values, for
 // example because its columns cannot be identified. If reserve is nil, Inspect does not estimate
 // memory, which avoids reading dictionaries, and it opens up to parallel.Requests files at a time.
-func Inspect(ctx context.Context, tbl *table.Table, files []planner.File, reserve reserveFunc) (Inspection, error) {
+func Inspect(ctx context.Context, src Source, files []planner.File, reserve reserveFunc) (Inspection, error) {
 	out := Inspection{Footers: make(Footers, len(files))}
-	storage, err := tbl.FS(ctx)
+	storage, err := src.Open(ctx)
 	if err != nil {
-		return out, fmt.Errorf("open table storage: %w", err)
+		return out, err
 	}
 
 	concurrency, limit := inspectConcurrency, int64(unreservedPageBytes)
 	if reserve == nil {
 		concurrency, limit = parallel.Requests, 0
 	}
-	keys, err := inspectEqualityDeletes(ctx, tbl, files, concurrency, out.Footers)
+	keys, err := inspectEqualityDeletes(ctx, src, files, concurrency, out.Footers)
 	if err != nil {
 		return out, err
 	}
 
 	infos, reasons := make([]*footerInfo, len(files)), make([]error, len(files))
 	err = parallel.ForEach(ctx, concurrency, files, func(ctx context.Context, i int, f planner.File) error {
-		inspect := func(limit int64) (*footerInfo, error) { return inspectFile(tbl, storage, f, keys, limit) }
+		inspect := func(limit int64) (*footerInfo, error) { return inspectFile(src.Table, storage, f, keys, limit) }
 		info, err := inspect(limit)
 		if errors.Is(err, errLargePage) {
 			info, err = inspectWithLargePages(ctx, reserve, inspect)
@@ -136,8 +136,8 @@ func Inspect(ctx context.Context, tbl *table.Table, files []planner.File, reserv
 }
 
 // InspectAll is like Inspect but returns an error if any file would be skipped.
-func InspectAll(ctx context.Context, tbl *table.Table, files []planner.File, reserve reserveFunc) (Footers, error) {
-	inspection, err := Inspect(ctx, tbl, files, reserve)
+func InspectAll(ctx context.Context, src Source, files []planner.File, reserve reserveFunc) (Footers, error) {
+	inspection, err := Inspect(ctx, src, files, reserve)
 	if err == nil && len(inspection.Skipped) > 0 {
 		err = inspection.Skipped[0].Err()
 	}

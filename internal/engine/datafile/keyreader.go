@@ -38,7 +38,7 @@ type keyLayout struct {
 // its identity partition value, its initial default or null ("Column Projection" in the specification).
 //
 // No deletes are applied. o.Footers must come from inspecting the data files and their deletes.
-func ReadKeys(ctx context.Context, tbl *table.Table, f planner.File, ids []int, o ReadOptions, visit func([]KeyColumn)) error { //nolint:revive // Read's parameters, the keys and a callback.
+func ReadKeys(ctx context.Context, src Source, f planner.File, ids []int, o ReadOptions, visit func([]KeyColumn)) error { //nolint:revive // Read's parameters, the keys and a callback.
 	path := f.Data.FilePath()
 	info := o.Footers[path]
 	if info == nil || info.keys == nil {
@@ -57,7 +57,8 @@ func ReadKeys(ctx context.Context, tbl *table.Table, f planner.File, ids []int, 
 		}
 	}
 
-	_, batches, err := Read(ctx, withSchema(tbl, layout.schema), []planner.File{f}, o)
+	src.Table = withSchema(src.Table, layout.schema)
+	_, batches, err := Read(ctx, src, []planner.File{f}, o)
 	if err != nil {
 		return err
 	}

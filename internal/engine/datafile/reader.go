@@ -14,6 +14,7 @@ import (
 
 	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/planner"
+	"compactor/internal/tableio"
 )
 
 // readAheadFiles is the number of small files decoded concurrently.
@@ -38,17 +39,18 @@ type ReadOptions struct {
 // Read returns the schema and rows of files, in order. The caller owns the batches. Files with a
 // small decoded size are read concurrently. A large file is streamed by itself, because the scanner
 // could otherwise buffer all of its batches while waiting for an earlier file.
-func Read(ctx context.Context, tbl *table.Table, files []planner.File, o ReadOptions) (*arrow.Schema, iter.Seq2[arrow.RecordBatch, error], error) {
+func Read(ctx context.Context, src Source, files []planner.File, o ReadOptions) (*arrow.Schema, iter.Seq2[arrow.RecordBatch, error], error) {
+	tbl := src.Table
 	schema, err := rowSchema(tbl, o)
 	if err != nil {
 		return nil, nil, err
 	}
 
 	runs := splitIntoScanGroups(tbl, files, o)
-	tbl = withReaderStorage(tbl, files, o)
+	inputs := newScanInputs(files, o)
 	rows := func(yield func(arrow.RecordBatch, error) bool) {
 		for _, run := range runs {
-			_, batches, err := newScan(tbl, o, run).ReadTasks(ctx, scanTasks(run.files, o))
+			batches, err := startScan(ctx, src, inputs, run, o)
 			if err != nil {
 				yield(nil, fmt.Errorf("read files starting at %s: %w", run.files[0].Data.FilePath(), err))
 				return
@@ -82,6 +84,17 @@ func Read(ctx context.Context, tbl *table.Table, files []planner.File, o ReadOpt
 		}
 	}
 	return schema, rows, nil
+}
+
+// startScan hands the files of run to iceberg-go's reader.
+func startScan(ctx context.Context, src Source, inputs scanInputs, run scanGroup, o ReadOptions) (Rows, error) {
+	storage, err := src.Open(ctx)
+	if err != nil {
+		return nil, err
+	}
+	tbl := tableio.ForIcebergGo(src.Table, scanStorage{storage, inputs})
+	_, batches, err := newScan(tbl, o, run).ReadTasks(ctx, scanTasks(run.files, o))
+	return batches, err //nolint:wrapcheck // Read adds the file.
 }
 
 func newScan(tbl *table.Table, o ReadOptions, run scanGroup) *table.Scan {

@@ -17,8 +17,8 @@ import (
 	"compactor/internal/planner"
 )
 
-// PlaceholderLocation is the placeholder table location given to iceberg-go's writer. The FileIO passed to
-// WriterTables.Get redirects files created under it to the table's data location.
+// PlaceholderLocation is the placeholder table location given to iceberg-go's writer. Its storage
+// must redirect files created under it to the table's data location.
 const PlaceholderLocation = "library://writes"
 
 // WriterTables creates views of one table for writing. It reuses their metadata, because copying it
@@ -31,9 +31,8 @@ type WriterTables struct {
 }
 
 // Get returns a view of tbl with its properties adjusted for writing. The view is never
-// committed. storage must redirect new files to the table's data location, whatever path the writer
-// chooses. plainFloats disables dictionary encoding for floating-point columns.
-func (w *WriterTables) Get(tbl *table.Table, storage table.FSysF, group planner.Group, plainFloats bool) (*table.Table, error) {
+// committed and has no storage. plainFloats disables dictionary encoding for floating-point columns.
+func (w *WriterTables) Get(tbl *table.Table, group planner.Group, plainFloats bool) (*table.Table, error) {
 	props := tbl.Properties()
 	// iceberg-go spells codecs and parses Booleans differently from Iceberg Java.
 	codec := strings.ReplaceAll(planner.CodecName(props), "_", "")
@@ -65,7 +64,7 @@ func (w *WriterTables) Get(tbl *table.Table, storage table.FSysF, group planner.
 		}
 		w.overrides, w.metadata = overrides, meta
 	}
-	return table.New(tbl.Identifier(), w.metadata, tbl.MetadataLocation(), storage, nil), nil
+	return table.New(tbl.Identifier(), w.metadata, tbl.MetadataLocation(), nil, nil), nil
 }
 
 func writerMetadata(tbl *table.Table, overrides iceberg.Properties) (table.Metadata, error) {

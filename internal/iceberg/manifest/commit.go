@@ -18,6 +18,7 @@ import (
 
 	"compactor/internal/iceberg/avrofile"
 	"compactor/internal/iceberg/branchview"
+	"compactor/internal/tableio"
 )
 
 // Commit builds a snapshot on top of a table's current snapshot. Its Writers may be used
@@ -26,7 +27,7 @@ type Commit struct {
 	tbl           *table.Table
 	meta          table.Metadata
 	parent        *table.Snapshot
-	storage       icebergio.WriteFileIO
+	storage       *tableio.Storage
 	reader        Reader
 	locations     table.LocationProvider
 	id            int64
@@ -43,9 +44,8 @@ type Commit struct {
 }
 
 // Begin starts a commit without writing anything. It fails if the table has no snapshot. A Commit
-// does not track the files that it writes through the table's FileIO, so a caller that abandons the
-// commit must delete them.
-func Begin(ctx context.Context, tbl *table.Table) (*Commit, error) {
+// writes through files. A caller that abandons the commit must delete the created files.
+func Begin(ctx context.Context, tbl *table.Table, files *tableio.Files) (*Commit, error) {
 	c := &Commit{
 		tbl: tbl, meta: tbl.Metadata(), parent: tbl.CurrentSnapshot(), fileUUID: uuid.New(),
 		vectors: map[string][]puffinID{}, samples: map[int][]*avroField{},
@@ -54,15 +54,11 @@ func Begin(ctx context.Context, tbl *table.Table) (*Commit, error) {
 		return nil, errors.New("begin snapshot: the table has no current snapshot")
 	}
 
-	storage, err := tbl.FS(ctx)
-	if err != nil {
-		return nil, fmt.Errorf("open storage of table: %w", err)
+	var err error
+	if c.storage, err = files.Open(ctx, tbl); err != nil {
+		return nil, err
 	}
-	var ok bool
-	if c.storage, ok = storage.(icebergio.WriteFileIO); !ok {
-		return nil, errors.New("open storage of table: the storage is read-only")
-	}
-	c.reader = newReader(storage, c.meta)
+	c.reader = newReader(c.storage, c.meta)
 	if c.locations, err = tbl.LocationProvider(); err != nil {
 		return nil, fmt.Errorf("find metadata location: %w", err)
 	}

@@ -3,6 +3,8 @@ package manifest
 import (
 	"context"
 
+	"compactor/internal/tableio"
+
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 )
@@ -10,8 +12,8 @@ import (
 // NewDetachedWriter returns a Writer for one data manifest of the table's current spec, which passes
 // entries to another process and must not be added to a snapshot. It reads nothing from storage,
 // because the manifest need not resemble those of the table.
-func NewDetachedWriter(ctx context.Context, tbl *table.Table) (*Writer, error) {
-	c, err := Begin(ctx, tbl)
+func NewDetachedWriter(ctx context.Context, tbl *table.Table, files *tableio.Files) (*Writer, error) {
+	c, err := Begin(ctx, tbl, files)
 	if err != nil {
 		return nil, err
 	}

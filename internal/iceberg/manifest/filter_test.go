@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"compactor/internal/tableio"
+
 	"github.com/apache/iceberg-go"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -18,7 +20,7 @@ import (
 func (fx *fixture) replaceManifests(n int) (manifests []File, files []iceberg.DataFile) {
 	t, tbl := fx.t, fx.load()
 	spec := tbl.Spec()
-	c, err := Begin(t.Context(), tbl)
+	c, err := Begin(t.Context(), tbl, tableio.New())
 	require.NoError(t, err)
 	w, err := c.Writer(spec.ID(), iceberg.ManifestContentData, 0)
 	require.NoError(t, err)
@@ -84,13 +86,13 @@ func TestReplacement_MergesSmallManifests(t *testing.T) {
 
 	var r Replacement
 	changes := FileChanges{SnapshotID: fx.load().CurrentSnapshot().SnapshotID, Remove: remove}
-	_, err := r.Stage(t.Context(), fx.load(), changes, time.Now(), nil)
+	_, err := r.Stage(t.Context(), fx.load(), tableio.New(), changes, nil)
 	require.NoError(t, err)
 	assert.Len(t, r.staged, 8, "seven merged manifests and one with the deleted entries")
 
 	fx.commitChanges(FileChanges{Remove: files[3:4]})
 	changes.SnapshotID = fx.load().CurrentSnapshot().SnapshotID
-	staged, err := r.Stage(t.Context(), fx.load(), changes, time.Now(), nil)
+	staged, err := r.Stage(t.Context(), fx.load(), tableio.New(), changes, nil)
 	require.NoError(t, err)
 	_, _, err = fx.cat.CommitTable(t.Context(), fx.name, staged.Requirements, staged.Updates)
 	require.NoError(t, err)

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"compactor/internal/tableio"
+
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 )
@@ -30,8 +32,8 @@ type AddedFile struct {
 // Replace writes the manifests and the manifest list of a snapshot that applies changes and has
 // properties in its summary. It returns the commit request without sending it. If Replace fails or
 // the request is never sent, the written files are orphans.
-func Replace(ctx context.Context, tbl *table.Table, changes FileChanges, now time.Time, properties iceberg.Properties) (table.TableCommit, error) {
-	return new(Replacement).Stage(ctx, tbl, changes, now, properties)
+func Replace(ctx context.Context, tbl *table.Table, changes FileChanges, properties iceberg.Properties) (table.TableCommit, error) {
+	return new(Replacement).Stage(ctx, tbl, tableio.New(), changes, properties)
 }
 
 // Replacement stages successive commit attempts and reuses the manifests that earlier attempts
@@ -55,9 +57,9 @@ const maxManifestBytes = 16 << 20
 // References reports whether the most recently staged snapshot includes the manifest at path.
 func (r *Replacement) References(path string) bool { return r.staged[path] }
 
-// Stage is like Replace but reuses the manifests of earlier calls where possible.
-func (r *Replacement) Stage(ctx context.Context, tbl *table.Table, changes FileChanges, now time.Time, properties iceberg.Properties) (table.TableCommit, error) {
-	c, err := Begin(ctx, tbl)
+// Stage is like Replace, but writes through files and reuses the manifests of earlier calls where possible.
+func (r *Replacement) Stage(ctx context.Context, tbl *table.Table, files *tableio.Files, changes FileChanges, properties iceberg.Properties) (table.TableCommit, error) {
+	c, err := Begin(ctx, tbl, files)
 	if err != nil {
 		return table.TableCommit{}, err
 	}
@@ -77,7 +79,7 @@ func (r *Replacement) Stage(ctx context.Context, tbl *table.Table, changes FileC
 		r.staged[m.Path] = true
 	}
 	maps.Copy(summary, properties)
-	return c.Stage(ctx, now, manifests, summary)
+	return c.Stage(ctx, time.Now(), manifests, summary)
 }
 
 // apply writes the manifests for changes and returns all manifests of the new snapshot and its

@@ -49,7 +49,7 @@ var commitGuards = []guard{
 	{
 		name:        "the files of a failed round are deleted",
 		file:        "pkg/maintenance/round.go",
-		snippet:     "s.deleteUncommitted(ctx, tbl, state.written.Paths())\n\t\t} else {",
+		snippet:     "s.deleteUncommitted(ctx, tbl, state.written.Created())\n\t\t} else {",
 		replacement: "} else {",
 		test:        "TestSteps_FaultAtEveryCall/compact:",
 	},

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
@@ -48,7 +47,7 @@ func (h *harness) upsert(name, rows string) {
 	for _, df := range files {
 		added.Add = append(added.Add, manifest.AddedFile{File: df})
 	}
-	commit, err := manifest.Replace(ctx, tbl, added, time.Now(), nil)
+	commit, err := manifest.Replace(ctx, tbl, added, nil)
 	require.NoError(h.t, err)
 	_, _, err = h.catalog().CommitTable(ctx, tbl.Identifier(), commit.Requirements, commit.Updates)
 	require.NoError(h.t, err)

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
@@ -44,7 +43,7 @@ func checkpoint(h *harness, name string, rows ...string) error {
 	}
 	for cat := h.catalog(); ; tbl = h.load(name) {
 		added.SnapshotID = tbl.CurrentSnapshot().SnapshotID
-		commit, err := manifest.Replace(ctx, tbl, added, time.Now(), iceberg.Properties{"flink.job-id": "upserts"})
+		commit, err := manifest.Replace(ctx, tbl, added, iceberg.Properties{"flink.job-id": "upserts"})
 		require.NoError(h.t, err)
 		if _, _, err = cat.CommitTable(ctx, tbl.Identifier(), commit.Requirements, commit.Updates); catalog.Classify(err) != catalog.Conflict {
 			return err

@@ -1,9 +1,4 @@
-// Package readahead hides the latency of an object store from code that reads many small files.
-//
-// A Cache knows the order in which files will be read. Opening a file starts the download of the
-// files that follow it, as an operating system does with the blocks of a file. The order is only a
-// hint: readers may skip files or make several passes, and they never wait for space in the cache.
-package readahead
+package tableio
 
 import (
 	"bytes"
@@ -12,12 +7,12 @@ import (
 	"errors"
 	"io"
 	"io/fs"
-	"strings"
 	"sync"
 
 	iceio "github.com/apache/iceberg-go/io"
 
 	"compactor/internal/parallel"
+	"compactor/internal/store"
 )
 
 const (
@@ -40,17 +35,23 @@ type File interface {
 	FileSizeBytes() int64
 }
 
-// Options configures a Cache.
-type Options struct {
+// CacheOptions configures a Cache.
+type CacheOptions struct {
 	// Bytes limits the size of the cached files, including those being downloaded.
 	Bytes int64
 	// Readers is the number of sequences that are read concurrently.
 	Readers int
-	// Previous is a stopped cache, or nil. New takes the files that it needs and empties it.
+	// Previous is a stopped cache, or nil. NewCache takes the files that it needs and empties it.
 	Previous *Cache
 }
 
-// Cache holds small remote files in memory. It is safe for concurrent use.
+// Cache hides the latency of an object store from code that reads many small files. It is safe for
+// concurrent use.
+//
+// It knows the order in which files will be read. Opening a file starts the download of the files that
+// follow it, as an operating system does with the blocks of a file. The order is only a hint: readers may
+// skip files or make several passes, and they never wait for space in the cache. Local files are left to
+// the operating system's cache.
 type Cache struct {
 	ctx       context.Context
 	cancel    context.CancelFunc
@@ -106,15 +107,9 @@ func (e *entry) moveTo(q *queue) {
 	}
 }
 
-// IsRemote reports whether path is in an object store. The operating system caches local files.
-func IsRemote(path string) bool {
-	scheme, _, found := strings.Cut(path, "://")
-	return found && !strings.EqualFold(scheme, "file")
-}
-
-// New returns a cache for sequences of files. Each sequence is expected to be read from front to
+// NewCache returns a cache for sequences of files. Each sequence is expected to be read from front to
 // back, and to be started after the sequences before it. The caller must call Stop.
-func New(ctx context.Context, open func(context.Context) (iceio.IO, error), sequences [][]File, o Options) *Cache {
+func NewCache(ctx context.Context, open func(context.Context) (iceio.IO, error), sequences [][]File, o CacheOptions) *Cache {
 	ctx, cancel := context.WithCancel(ctx)
 	c := &Cache{
 		ctx: ctx, cancel: cancel, storage: sync.OnceValues(func() (iceio.IO, error) { return open(ctx) }),
@@ -127,7 +122,7 @@ func New(ctx context.Context, open func(context.Context) (iceio.IO, error), sequ
 		for _, f := range files {
 			path, size := f.FilePath(), f.FileSizeBytes()
 			small := size > 0 && size <= min(maxFileBytes, c.window/minWindowFiles)
-			if small && IsRemote(path) && c.byPath[path] == nil {
+			if small && !store.IsLocal(path) && c.byPath[path] == nil {
 				e := &entry{path: path, size: size, index: len(c.order), sequence: sequence}
 				c.order, c.byPath[path] = append(c.order, e), e
 			}
@@ -156,7 +151,7 @@ func (c *Cache) takeFrom(previous *Cache) {
 	previous.order, previous.byPath = nil, nil
 }
 
-// Stop cancels the downloads and waits for them. The files remain available to Options.Previous.
+// Stop cancels the downloads and waits for them. The files remain available to CacheOptions.Previous.
 func (c *Cache) Stop() {
 	c.mu.Lock()
 	c.cancel() // Under the lock, so that no download starts after it.

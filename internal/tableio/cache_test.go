@@ -1,4 +1,4 @@
-package readahead
+package tableio
 
 import (
 	"context"
@@ -43,7 +43,7 @@ func newFixture(t *testing.T) *fixture {
 	}
 
 	open := func(context.Context) (iceio.IO, error) { return f, nil }
-	f.cache = New(t.Context(), open, [][]File{f.files}, Options{Bytes: 40 * fileBytes, Readers: 1})
+	f.cache = NewCache(t.Context(), open, [][]File{f.files}, CacheOptions{Bytes: 40 * fileBytes, Readers: 1})
 	t.Cleanup(f.cache.Stop)
 	return f
 }
