@@ -10,6 +10,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"compactor/internal/engine"
+	"compactor/internal/outcome"
 	"compactor/internal/redact"
 	"compactor/internal/store"
 	"compactor/internal/version"
@@ -58,7 +59,7 @@ func run(ctx context.Context, env environment) error {
 		return nil
 	}
 
-	err = redact.Error(withCancelCause(ctx, err))
+	err = redact.Error(outcome.WithCancelCause(ctx, err))
 	if !wasReported(err) && l.wantsJSON() {
 		return errors.Join(err, writeFailure(env.stdout, err))
 	}
@@ -116,7 +117,7 @@ func setUpCommand(c *cli.Command) {
 	if c.ArgsUsage == noArguments {
 		c.Before = func(c *cli.Context) error {
 			if c.Args().Present() {
-				return usagef("%s takes no arguments, but was given %q; see %[1]s --help", c.Command.HelpName, c.Args().First())
+				return outcome.Usagef("%s takes no arguments, but was given %q; see %[1]s --help", c.Command.HelpName, c.Args().First())
 			}
 			return nil
 		}
@@ -139,5 +140,5 @@ func runWithoutCommand(c *cli.Context, env environment) error {
 	if err := writeHelp(env.stdout, c.App, nil); err != nil {
 		return err
 	}
-	return usagef("no command given")
+	return outcome.Usagef("no command given")
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/iceberg/branchview"
+	"compactor/internal/outcome"
 	"compactor/pkg/maintenance"
 )
 
@@ -23,7 +24,7 @@ func (t target) tableFor(step string) *table.Table {
 }
 
 // emptyReport returns the report of a step that did not start.
-func (t target) emptyReport(step string, status maintenance.Status, reason string) maintenance.StepReport {
+func (t target) emptyReport(step string, status outcome.Status, reason string) maintenance.StepReport {
 	return maintenance.StepReport{Step: step, Branch: branchview.Label(t.tableFor(step)), Status: status, Reason: reason}
 }
 
@@ -39,20 +40,20 @@ func (t target) onBranch(step string) (target, error) {
 // rejectBranch reports an error from onBranch. A run over many tables skips those that lack the branch.
 // If the command names the table or the step, the name of the branch is more likely a mistake.
 func (t target) rejectBranch(step string, err error) (maintenance.StepReport, error) {
-	rep := t.emptyReport(step, maintenance.StatusFailed, branchUsageError(err).Error())
+	rep := t.emptyReport(step, outcome.Failed, branchUsageError(err).Error())
 	limitation := maintenance.LimitationOf(err)
 	if t.explicit || t.named || limitation == "" {
 		return rep, branchUsageError(err)
 	}
 
-	rep.Status, rep.Limitation = maintenance.StatusSkipped, limitation
+	rep.Status, rep.Limitation = outcome.Skipped, limitation
 	return rep, nil
 }
 
 func branchUsageError(err error) error {
-	return usagef("%s", strings.TrimSuffix(err.Error(), ": "+maintenance.ErrSkipped.Error()))
+	return outcome.Usagef("%s", strings.TrimSuffix(err.Error(), ": "+outcome.ErrSkipped.Error()))
 }
 
 func lacksBranch(err error) bool {
-	return maintenance.LimitationOf(err) == maintenance.LimitationNoBranch
+	return maintenance.LimitationOf(err) == outcome.LimitationNoBranch
 }

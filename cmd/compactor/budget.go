@@ -14,6 +14,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"compactor/internal/config"
+	"compactor/internal/outcome"
 	"compactor/internal/parallel"
 	"compactor/internal/store"
 	"compactor/pkg/maintenance"
@@ -57,7 +58,7 @@ func limitParallelism(memory int64, parallel int) int {
 func (s *session) readBudgets(c *cli.Context, env environment) (err error) {
 	for _, name := range []string{"parallel", "max-concurrent-file-group-rewrites", "rate-limit", "max-deletes"} {
 		if flagContext(c, name) != nil && intFlag(c, name) < 1 {
-			return usagef("--%s %d: use 1 or more", name, intFlag(c, name))
+			return outcome.Usagef("--%s %d: use 1 or more", name, intFlag(c, name))
 		}
 	}
 
@@ -85,7 +86,7 @@ func (s *session) readBudgets(c *cli.Context, env environment) (err error) {
 		return err
 	}
 	if s.bandwidth = int64(bandwidth); set && s.bandwidth < store.MinBytesPerSecond {
-		return usagef("--bandwidth %q: use 1MiB or more", bandwidth)
+		return outcome.Usagef("--bandwidth %q: use 1MiB or more", bandwidth)
 
 	}
 	maxDuration, set, err := parseFlag(c, "max-duration", config.ParseDuration)
@@ -93,7 +94,7 @@ func (s *session) readBudgets(c *cli.Context, env environment) (err error) {
 		return err
 	}
 	if maxDuration <= 0 {
-		return usagef("--max-duration %q: use a positive duration", maxDuration)
+		return outcome.Usagef("--max-duration %q: use a positive duration", maxDuration)
 	}
 	s.maxDuration = time.Duration(maxDuration)
 	s.deadline = s.now().Add(s.maxDuration)
@@ -105,7 +106,7 @@ func (s *session) readBudgets(c *cli.Context, env environment) (err error) {
 func memoryBudget(c *cli.Context) (int64, error) {
 	n, set, err := parseFlag(c, "memory", config.ParseSize)
 	if err == nil && set && n < minMemory {
-		err = usagef("--memory %q: at least 256MiB is required", n)
+		err = outcome.Usagef("--memory %q: at least 256MiB is required", n)
 	}
 	if err != nil || set {
 		return int64(n), err
@@ -181,9 +182,9 @@ func tempDir(c *cli.Context, env environment) (string, error) {
 	info, err := os.Stat(dir)
 	switch {
 	case err != nil:
-		return "", usagef("--temp-dir %q: %w", dir, err)
+		return "", outcome.Usagef("--temp-dir %q: %w", dir, err)
 	case !info.IsDir():
-		return "", usagef("--temp-dir %q: not a directory", dir)
+		return "", outcome.Usagef("--temp-dir %q: not a directory", dir)
 	}
 	return dir, nil
 }

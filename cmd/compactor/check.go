@@ -19,9 +19,9 @@ import (
 	"compactor/internal/iceberg/tablename"
 	"compactor/internal/inspect"
 	"compactor/internal/metrics"
+	"compactor/internal/outcome"
 	"compactor/internal/redact"
 	"compactor/internal/version"
-	"compactor/pkg/maintenance"
 )
 
 // checkReport is the result of the check command.
@@ -65,14 +65,14 @@ func checkOptions(c *cli.Context) (check.Options, error) {
 	fraction, isSubset, err := parseFlag(c, "read-data-subset", parsePercentage)
 	if boolFlag(c, "read-data") {
 		if isSubset {
-			return check.Options{}, usagef("--read-data cannot be combined with --read-data-subset")
+			return check.Options{}, outcome.Usagef("--read-data cannot be combined with --read-data-subset")
 		}
 		fraction = 1
 	}
 
 	branch, _ := stringFlag(c, "branch")
 	if branch != "" && boolFlag(c, "all-snapshots") {
-		return check.Options{}, usagef("--branch cannot be combined with --all-snapshots")
+		return check.Options{}, outcome.Usagef("--branch cannot be combined with --all-snapshots")
 	}
 	return check.Options{Ref: branch, AllSnapshots: boolFlag(c, "all-snapshots"), ReadData: fraction, FindIntact: true}, err
 }
@@ -99,7 +99,7 @@ func runCheck(c *cli.Context, env environment) (document, error) {
 	s, err := openSession(c, env, sessionOptions{runsSteps: true, catalog: true})
 	if err != nil {
 		if offline, openErr := openSession(c, env, sessionOptions{logLevel: zerolog.ErrorLevel, catalogOptional: true}); openErr == nil {
-			offline.publishCheckMetrics(c.Context, checkReport{ExitCode: exitCode(withCancelCause(c.Context, err))})
+			offline.publishCheckMetrics(c.Context, checkReport{ExitCode: exitCode(outcome.WithCancelCause(c.Context, err))})
 		}
 		return nil, err
 	}
@@ -107,7 +107,7 @@ func runCheck(c *cli.Context, env environment) (document, error) {
 
 	idents, listFailures, err := tables.resolve(c.Context, s)
 	if err != nil {
-		s.publishCheckMetrics(c.Context, checkReport{ExitCode: exitCode(withCancelCause(c.Context, err))})
+		s.publishCheckMetrics(c.Context, checkReport{ExitCode: exitCode(outcome.WithCancelCause(c.Context, err))})
 		return nil, err
 	}
 
@@ -115,7 +115,7 @@ func runCheck(c *cli.Context, env environment) (document, error) {
 	var errs []error
 	fail := func(name string, err error) {
 		doc.Failed = append(doc.Failed, inspect.Failure{Table: name, Error: redact.String(err.Error())})
-		errs = append(errs, withCancelCause(c.Context, err))
+		errs = append(errs, outcome.WithCancelCause(c.Context, err))
 	}
 	for _, failure := range listFailures {
 		fail(failure.name, failure.err)
@@ -128,10 +128,10 @@ func runCheck(c *cli.Context, env environment) (document, error) {
 		}
 	}
 
-	outcome := mostSevere(errs)
-	doc.ExitCode = exitCode(outcome)
+	worst := outcome.MostSevere(errs...)
+	doc.ExitCode = exitCode(worst)
 	s.publishCheckMetrics(c.Context, doc)
-	return doc, outcome
+	return doc, worst
 }
 
 func (s *session) checkIntegrity(ctx context.Context, ident table.Identifier, o check.Options) (check.Report, error) {
@@ -150,7 +150,7 @@ func (s *session) checkIntegrity(ctx context.Context, ident table.Identifier, o 
 
 	rep, err := check.Table(ctx, tbl, o)
 	if errors.Is(err, check.ErrUnknownRef) {
-		err = usagef("--branch %v", err)
+		err = outcome.Usagef("--branch %v", err)
 	}
 	return rep, err
 }
@@ -159,9 +159,9 @@ func (s *session) checkIntegrity(ctx context.Context, ident table.Identifier, o 
 func checkOutcome(rep check.Report) error {
 	switch rep.Status {
 	case check.Broken:
-		return fmt.Errorf("%s: %w", rep.Table, maintenance.ErrBroken)
+		return fmt.Errorf("%s: %w", rep.Table, outcome.ErrBroken)
 	case check.Incomplete:
-		return fmt.Errorf("%s: some files could not be checked: %w", rep.Table, maintenance.ErrPartial)
+		return fmt.Errorf("%s: some files could not be checked: %w", rep.Table, outcome.ErrPartial)
 	default:
 		return nil
 	}

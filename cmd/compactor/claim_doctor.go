@@ -13,6 +13,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"compactor/internal/config"
+	"compactor/internal/outcome"
 	"compactor/pkg/claim/bakery"
 )
 
@@ -51,6 +52,14 @@ func (e *findingsError) Error() string {
 	return fmt.Sprintf("doctor found %s and %s", english.Plural(e.errors, "error", ""), english.Plural(e.warnings, "warning", ""))
 }
 
+// Unwrap returns the class of the findings. Warnings alone are a partial success.
+func (e *findingsError) Unwrap() error {
+	if e.errors > 0 {
+		return outcome.ErrUsage
+	}
+	return outcome.ErrPartial
+}
+
 func claimDoctor(s *session, c *cli.Context) (document, error) {
 	limits, err := doctorLimits(c)
 	if err != nil {
@@ -62,9 +71,9 @@ func claimDoctor(s *session, c *cli.Context) (document, error) {
 	}
 
 	rep := checkNodes(c.Context, nodes, limits)
-	outcome := rep.outcome()
-	rep.Healthy = outcome == nil
-	return rep, outcome
+	worst := rep.outcome()
+	rep.Healthy = worst == nil
+	return rep, worst
 }
 
 // checkNodes checks the nodes concurrently, because an unreachable node is slow to time out.
@@ -89,12 +98,12 @@ func checkNodes(ctx context.Context, nodes []bakery.Node, limits bakery.Threshol
 func doctorLimits(c *cli.Context) (l bakery.Thresholds, err error) {
 	size, err := config.ParseSize(c.String("max-retained"))
 	if err != nil || size <= 0 {
-		return l, usagef("--max-retained %q: use a size such as 1GiB", c.String("max-retained"))
+		return l, outcome.Usagef("--max-retained %q: use a size such as 1GiB", c.String("max-retained"))
 	}
 
 	l = bakery.Thresholds{RetainedWAL: int64(size), ClockSkew: c.Duration("max-skew"), ResponseTime: c.Duration("timeout")}
 	if l.ClockSkew <= 0 || l.ResponseTime <= 0 {
-		return l, usagef("--max-skew and --timeout: use more than 0s")
+		return l, outcome.Usagef("--max-skew and --timeout: use more than 0s")
 	}
 	return l, nil
 }
@@ -106,7 +115,7 @@ func (r claimDoctorReport) outcome() error {
 	var found findingsError
 	for _, n := range r.Nodes {
 		if n.err != nil {
-			errs = append(errs, n.err)
+			errs = append(errs, classifyClaimError(n.err))
 		}
 		for _, f := range n.Findings {
 			if f.Severity == bakery.Error {
@@ -120,7 +129,7 @@ func (r claimDoctorReport) outcome() error {
 	if found.errors+found.warnings > 0 {
 		errs = append(errs, &found)
 	}
-	return mostSevere(errs)
+	return outcome.MostSevere(errs...)
 }
 
 func (r claimDoctorReport) WriteText(w io.Writer) error {

@@ -15,6 +15,7 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/urfave/cli/v2"
 
+	"compactor/internal/outcome"
 	"compactor/pkg/claim"
 )
 
@@ -70,7 +71,7 @@ func (s *exitCodeError) Unwrap() error { return s.err }
 // caused by a signal.
 func asExecFailure(err error) error {
 	var status *exitCodeError
-	var sigErr *signalError
+	var sigErr outcome.Signal
 	if err == nil || errors.As(err, &status) || errors.As(err, &sigErr) {
 		return err
 	}
@@ -81,16 +82,16 @@ func asExecFailure(err error) error {
 func parseExec(c *cli.Context, env environment) (ident table.Identifier, cmd *exec.Cmd, err error) {
 	args := c.Args().Slice()
 	if len(args) < 3 || args[1] != "--" {
-		return nil, nil, usagef("usage: compactor claim exec TABLE -- COMMAND [argument...]")
+		return nil, nil, outcome.Usagef("usage: compactor claim exec TABLE -- COMMAND [argument...]")
 	}
 	if ident, err = parseSingleTable(args[0]); err != nil {
 		return nil, nil, err
 	}
 	if code := c.Int("conflict-exit-code"); code < 0 || code > 255 {
-		return nil, nil, usagef("--conflict-exit-code %d: use 0 to 255", code)
+		return nil, nil, outcome.Usagef("--conflict-exit-code %d: use 0 to 255", code)
 	}
 	if grace := c.Duration(graceFlag); grace < 0 {
-		return nil, nil, usagef("--grace %s: use 0s or more", grace)
+		return nil, nil, outcome.Usagef("--grace %s: use 0s or more", grace)
 	}
 
 	path, err := exec.LookPath(args[2])

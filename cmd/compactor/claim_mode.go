@@ -7,6 +7,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"compactor/internal/outcome"
 	"compactor/pkg/claim"
 )
 
@@ -16,7 +17,7 @@ const noClaimMessage = "no claim is configured: relying on the catalog's compare
 // openClaim connects to the claim backend. It acquires no claim.
 func (s *session) openClaim(ctx context.Context) error {
 	if err := s.cfg.ValidateClaim(); err != nil {
-		return &usageError{s.explainAmbientClaim(err)}
+		return outcome.Mark(outcome.ErrUsage, s.explainAmbientClaim(err))
 	}
 	claimer, err := claim.Open(ctx, s.claimConfig())
 	if tooLong, ok := errors.AsType[*claim.GraceError](err); ok && s.graceIsDefault {
@@ -61,12 +62,12 @@ func (s *session) warnIfClaimUnconfigured() {
 func checkRunsWithoutClaim(c *cli.Context, opts sessionOptions) error {
 	switch {
 	case opts.mesh:
-		return usagef("no claim is configured: set claim.postgres to the connection string of a bakery node")
+		return outcome.Usagef("no claim is configured: set claim.postgres to the connection string of a bakery node")
 	case opts.claimRequired:
-		return usagef("no claim is configured: set claim.postgres, or use --claim-mode file with --claim-dir")
+		return outcome.Usagef("no claim is configured: set claim.postgres, or use --claim-mode file with --claim-dir")
 	case opts.claim && boolFlag(c, riskFlag):
 		// Without a minimum age, only the claim protects the files of a write in progress.
-		return usagef("--%s: no claim is configured, so nothing protects a write in progress; "+
+		return outcome.Usagef("--%s: no claim is configured, so nothing protects a write in progress; "+
 			"configure the claim that the writers use, or stop them and add --claim-mode none", riskFlag)
 	}
 	return nil

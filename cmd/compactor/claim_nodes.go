@@ -12,6 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"compactor/internal/config"
+	"compactor/internal/outcome"
 	"compactor/pkg/claim/bakery"
 )
 
@@ -47,15 +48,15 @@ func parseNodeFlag(c *cli.Context, env environment, flag string) (nodes []bakery
 		name, source, found := strings.Cut(value, "=")
 		if !found || name == "" || source == "" {
 			// Do not echo the value: it may be a bare connection string with a password.
-			return nil, usagef("--%s: expected NAME=DSN, NAME=@FILE or NAME=env:VARIABLE", flag)
+			return nil, outcome.Usagef("--%s: expected NAME=DSN, NAME=@FILE or NAME=env:VARIABLE", flag)
 		}
 		if nodeIndex(nodes, name) >= 0 {
-			return nil, usagef("--%s %s is given twice", flag, name)
+			return nil, outcome.Usagef("--%s %s is given twice", flag, name)
 		}
 
 		dsn, err := resolveDSN(env, source)
 		if err != nil {
-			return nil, usagef("--%s %s: %w", flag, name, err)
+			return nil, outcome.Usagef("--%s %s: %w", flag, name, err)
 		}
 		nodes = append(nodes, bakery.Node{Name: name, DSN: dsn})
 	}
@@ -79,16 +80,16 @@ func resolveDSN(env environment, source string) (string, error) {
 		dsn = strings.TrimSpace(string(value))
 	case strings.HasPrefix(source, "env:"):
 		if dsn, _ = env.getenv(source[len("env:"):]); dsn == "" {
-			return "", usagef("the connection string is empty: set the environment variable %s", source[len("env:"):])
+			return "", outcome.Usagef("the connection string is empty: set the environment variable %s", source[len("env:"):])
 		}
 	case config.DSN(source).HasPassword():
-		return "", usagef("a password on the command line can be read by every user of the machine: use NAME=@FILE, NAME=env:VARIABLE or a password file (PGPASSFILE)")
+		return "", outcome.Usagef("a password on the command line can be read by every user of the machine: use NAME=@FILE, NAME=env:VARIABLE or a password file (PGPASSFILE)")
 	default:
 		dsn = source
 	}
 
 	if dsn == "" {
-		return "", usagef("the connection string is empty")
+		return "", outcome.Usagef("the connection string is empty")
 	}
 	return dsn, nil
 }
@@ -97,7 +98,7 @@ func resolveDSN(env environment, source string) (string, error) {
 func (s *session) localNode(name string) (bakery.Node, error) {
 	dsn := s.cfg.Claim.Postgres
 	if dsn == "" {
-		return bakery.Node{}, usagef("claim.postgres is not set: set it to the local node's connection string")
+		return bakery.Node{}, outcome.Usagef("claim.postgres is not set: set it to the local node's connection string")
 	}
 	return bakery.Node{Name: name, DSN: dsn.Reveal()}, nil
 }
@@ -110,7 +111,7 @@ func (s *session) parseNodes(c *cli.Context, defaultName string) ([]bakery.Node,
 		return nil, err
 	}
 	if self.Name == "" {
-		return nil, usagef("--node is missing: name the node that claim.postgres connects to")
+		return nil, outcome.Usagef("--node is missing: name the node that claim.postgres connects to")
 	}
 
 	peers, err := parseNodeFlag(c, s.env, "peer")
@@ -126,7 +127,7 @@ func (s *session) parseNodes(c *cli.Context, defaultName string) ([]bakery.Node,
 	for _, link := range links {
 		i := nodeIndex(nodes, link.Name)
 		if i < 0 {
-			return nil, usagef("--link %s: no --node or --peer has this name", link.Name)
+			return nil, outcome.Usagef("--link %s: no --node or --peer has this name", link.Name)
 		}
 		nodes[i].PeerDSN = link.DSN
 	}
@@ -147,7 +148,7 @@ func checkPeerAddresses(nodes []bakery.Node) error {
 
 	for _, n := range nodes {
 		if loopback, _ := isLocalDSN(cmp.Or(n.PeerDSN, n.DSN)); loopback && hasRemoteNode {
-			return usagef("the other nodes cannot reach node %s at a local address; use --link %s=DSN", n.Name, n.Name)
+			return outcome.Usagef("the other nodes cannot reach node %s at a local address; use --link %s=DSN", n.Name, n.Name)
 		}
 	}
 	return nil

@@ -10,6 +10,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"compactor/internal/outcome"
 	"compactor/pkg/claim/bakery"
 )
 
@@ -40,7 +41,7 @@ func claimAdopt(c *cli.Context, env environment) (document, error) {
 		return nil, err
 	}
 	if len(idents) > 1 {
-		return nil, usagef("claim adopt takes one TABLE, not %d", len(idents))
+		return nil, outcome.Usagef("claim adopt takes one TABLE, not %d", len(idents))
 	}
 
 	opts := claimSessionOptions()

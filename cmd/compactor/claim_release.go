@@ -8,6 +8,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"compactor/internal/outcome"
 	"compactor/pkg/claim/bakery"
 )
 
@@ -52,9 +53,9 @@ func claimRelease(c *cli.Context, env environment) (document, error) {
 	case err != nil:
 		return nil, fmt.Errorf("find ticket %d: %w", ticket, err)
 	case found == nil:
-		return nil, usagef("no claim has ticket %d; run compactor claim list to see the current tickets", ticket)
+		return nil, outcome.Usagef("no claim has ticket %d; run compactor claim list to see the current tickets", ticket)
 	case !onLocalNode:
-		return nil, usagef("ticket %d belongs to node %s: release it there", ticket, found.Node)
+		return nil, outcome.Usagef("ticket %d belongs to node %s: release it there", ticket, found.Node)
 	}
 
 	if err := s.confirm(c, releaseRisk(*found)); err != nil {
@@ -71,14 +72,14 @@ func claimRelease(c *cli.Context, env environment) (document, error) {
 
 func parseTicket(c *cli.Context) (int64, error) {
 	if c.Args().Len() != 1 {
-		return 0, usagef("usage: compactor claim release --force TICKET")
+		return 0, outcome.Usagef("usage: compactor claim release --force TICKET")
 	}
 	ticket, err := strconv.ParseInt(c.Args().First(), 10, 64)
 	if err != nil || ticket <= 0 {
-		return 0, usagef("invalid ticket %q; run compactor claim list to see the current tickets", c.Args().First())
+		return 0, outcome.Usagef("invalid ticket %q; run compactor claim list to see the current tickets", c.Args().First())
 	}
 	if !c.Bool("force") {
-		return 0, usagef("releasing another session's claim requires --force")
+		return 0, outcome.Usagef("releasing another session's claim requires --force")
 	}
 	return ticket, nil
 }

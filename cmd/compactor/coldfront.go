@@ -12,6 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"compactor/internal/iceberg/tablename"
+	"compactor/internal/outcome"
 	"compactor/internal/redact"
 	"compactor/pkg/maintenance"
 )
@@ -97,7 +98,7 @@ func rejectColdFrontFlags(c *cli.Context) error {
 	for _, f := range coldFrontFlags() {
 		name := f.Names()[0]
 		if flagContext(c, name) != nil && name != "dry-run" {
-			return usagef("--%s belongs to ColdFront's command line, which has no COMMAND; found %q", name, c.Args().First())
+			return outcome.Usagef("--%s belongs to ColdFront's command line, which has no COMMAND; found %q", name, c.Args().First())
 		}
 	}
 	return nil
@@ -113,7 +114,7 @@ func isColdFrontInvocation(c *cli.Context) bool {
 func parseColdFront(c *cli.Context) (ident table.Identifier, steps []stepFactory, err error) {
 	name, _ := stringFlag(c, coldFrontTableFlag)
 	if name == "" {
-		return nil, nil, usagef("--table is missing\n%s", coldFrontUsage)
+		return nil, nil, outcome.Usagef("--table is missing\n%s", coldFrontUsage)
 	}
 
 	// Only the first dot is a separator. The table name may contain any character.
@@ -122,7 +123,7 @@ func parseColdFront(c *cli.Context) (ident table.Identifier, steps []stepFactory
 		schema, unqualified = coldFrontDefaultSchema, name
 	}
 	if schema == "" || unqualified == "" {
-		return nil, nil, usagef("--table %q has an empty name; write [schema.]name", name)
+		return nil, nil, outcome.Usagef("--table %q has an empty name; write [schema.]name", name)
 	}
 
 	steps = []stepFactory{compactStep}
@@ -161,8 +162,8 @@ func skippedOnlyForSortKey(t maintenance.TableReport) bool {
 	unsortable := false
 	for _, s := range t.Steps {
 		switch s.Status {
-		case maintenance.StatusDone, maintenance.StatusNothingToDo, maintenance.StatusPlanned:
-		case maintenance.StatusSkipped:
+		case outcome.Done, outcome.NothingToDo, outcome.Planned:
+		case outcome.Skipped:
 			if !strings.Contains(s.Reason, coldFrontSortKey) {
 				return false
 			}
@@ -201,15 +202,15 @@ func writeColdFrontReport(w io.Writer, t maintenance.TableReport) error {
 
 func coldFrontCompactLine(s maintenance.StepReport) string {
 	switch s.Status {
-	case maintenance.StatusNothingToDo:
+	case outcome.NothingToDo:
 		return "nothing to compact: " + s.Reason
-	case maintenance.StatusPlanned:
+	case outcome.Planned:
 		t := s.Plan.Total
 		return fmt.Sprintf("%d group(s), %d small files -> ~%d (%d MiB in)", t.Groups, t.Files, t.Outputs, t.Bytes>>20)
-	case maintenance.StatusDone, maintenance.StatusPartial:
+	case outcome.Done, outcome.Partial:
 		r := s.Rewritten
 		line := fmt.Sprintf("compacted: %d files -> %d (%d MiB -> %d MiB)", r.FilesIn, r.FilesOut, r.BytesIn>>20, r.BytesOut>>20)
-		if s.Status == maintenance.StatusPartial {
+		if s.Status == outcome.Partial {
 			line += "; the rest was NOT compacted: " + s.Reason
 		}
 		return line
@@ -225,11 +226,11 @@ func coldFrontExpireLine(s maintenance.StepReport) string {
 		return "NOT expired: " + s.Reason
 	}
 	switch s.Status {
-	case maintenance.StatusNothingToDo:
+	case outcome.NothingToDo:
 		return fmt.Sprintf("%d snapshot(s), none to expire: %s", e.Retained, s.Reason)
-	case maintenance.StatusPlanned:
+	case outcome.Planned:
 		return fmt.Sprintf("%d snapshot(s); would expire %d and retain %d", len(e.Snapshots)+e.Retained, len(e.Snapshots), e.Retained) + e.StreamNote()
-	case maintenance.StatusDone, maintenance.StatusPartial:
+	case outcome.Done, outcome.Partial:
 		return fmt.Sprintf("expired %d snapshot(s), retained %d; %d file(s) deleted, %d failed, %d left",
 			len(e.Snapshots), e.Retained, e.Files.Deleted, e.Files.Failed, e.Files.Left) + e.StreamNote()
 	default:
@@ -240,11 +241,11 @@ func coldFrontExpireLine(s maintenance.StepReport) string {
 func coldFrontOrphansLine(s maintenance.StepReport) string {
 	o := s.Orphans
 	switch s.Status {
-	case maintenance.StatusNothingToDo:
+	case outcome.NothingToDo:
 		return "0 orphan file(s): " + s.Reason
-	case maintenance.StatusPlanned:
+	case outcome.Planned:
 		return fmt.Sprintf("%d orphan file(s) would be deleted", o.Found)
-	case maintenance.StatusDone, maintenance.StatusPartial:
+	case outcome.Done, outcome.Partial:
 		return fmt.Sprintf("deleted %d orphan file(s), %d failed, %d left", o.Deleted, o.Failed, o.Left)
 	default:
 		return "orphans NOT deleted: " + s.Reason

@@ -12,6 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"compactor/internal/config"
+	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/progress"
 	"compactor/pkg/claim"
@@ -59,7 +60,7 @@ var shardRunIDPattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]*$`)
 func parseShard(c *cli.Context) (*maintenance.Shard, error) {
 	if !c.IsSet("shard") && !c.IsSet("shard-run-id") {
 		if c.IsSet("shard-timeout") {
-			return nil, usagef("--shard-timeout requires --shard")
+			return nil, outcome.Usagef("--shard-timeout requires --shard")
 		}
 		return nil, nil
 	}
@@ -72,11 +73,11 @@ func parseShard(c *cli.Context) (*maintenance.Shard, error) {
 
 	switch {
 	case errors.Join(errs[:]...) != nil || s.Index < 0 || s.Index >= s.Count:
-		return nil, usagef("--shard %q: expected I/N, such as 0/4 to 3/4 for four processes", c.String("shard"))
+		return nil, outcome.Usagef("--shard %q: expected I/N, such as 0/4 to 3/4 for four processes", c.String("shard"))
 	case !shardRunIDPattern.MatchString(s.Run):
-		return nil, usagef("--shard-run-id %q: use letters, digits, '.', '_' and '-', and the same ID for all shards", s.Run)
+		return nil, outcome.Usagef("--shard-run-id %q: use letters, digits, '.', '_' and '-', and the same ID for all shards", s.Run)
 	case c.Args().Len() != 1:
-		return nil, usagef("--shard requires exactly one TABLE, got %d", c.Args().Len())
+		return nil, outcome.Usagef("--shard requires exactly one TABLE, got %d", c.Args().Len())
 	}
 	return &s, nil
 }
@@ -112,13 +113,13 @@ func compactStep(c *cli.Context) (step, error) {
 	_, command := stringFlag(c, "spark-command")
 	switch {
 	case command && !onSpark:
-		return step{}, usagef("--spark-command requires --spark-remote")
+		return step{}, outcome.Usagef("--spark-command requires --spark-remote")
 	case onSpark && shard != nil:
-		return step{}, usagef("--spark-remote cannot be combined with --shard: Spark distributes the file groups")
+		return step{}, outcome.Usagef("--spark-remote cannot be combined with --shard: Spark distributes the file groups")
 	case hasSortOrder && strategy == planner.StrategyBinpack:
-		return step{}, usagef("--sort-order %q cannot be combined with --strategy binpack, which does not reorder rows", sortBy)
+		return step{}, outcome.Usagef("--sort-order %q cannot be combined with --strategy binpack, which does not reorder rows", sortBy)
 	case hasClusterBy && (hasSortOrder || strategy == planner.StrategyBinpack || strategy == planner.StrategySort):
-		return step{}, usagef("--cluster-by %q cannot be combined with --sort-order, --strategy binpack or --strategy sort", clusterBy)
+		return step{}, outcome.Usagef("--cluster-by %q cannot be combined with --sort-order, --strategy binpack or --strategy sort", clusterBy)
 	}
 
 	return step{maintenance.StepCompact, func(ctx context.Context, tgt target) (maintenance.StepReport, error) {

@@ -14,6 +14,7 @@ import (
 
 	"compactor/internal/config"
 	"compactor/internal/iceberg/tablename"
+	"compactor/internal/outcome"
 )
 
 // completionTimeout limits how long completion waits for the catalog to list tables. The variable
@@ -33,7 +34,7 @@ func completionCommand(env environment) *cli.Command {
 		Action: func(c *cli.Context) error {
 			script, err := completionScripts.ReadFile("completion/compactor." + c.Args().First())
 			if err != nil || c.Args().Len() != 1 {
-				return usagef("specify one shell: bash, zsh or fish")
+				return outcome.Usagef("specify one shell: bash, zsh or fish")
 			}
 			if _, err := env.stdout.Write(script); err != nil {
 				return fmt.Errorf("write completion script: %w", err)

@@ -9,6 +9,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"compactor/internal/config"
+	"compactor/internal/outcome"
 )
 
 func configCommand(env environment) *cli.Command {
@@ -59,7 +60,7 @@ func validateConfig(c *cli.Context, env environment) (document, error) {
 	defer s.close()
 
 	if err := s.cfg.ValidateClaim(); err != nil {
-		return nil, &usageError{err}
+		return nil, outcome.Mark(outcome.ErrUsage, err)
 	}
 	s.warnIfClaimUnconfigured()
 	return validationResult{Valid: true, Format: s.cfg.Format, Path: s.cfg.Path, Discovered: s.cfg.Discovery.String()}, nil

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/urfave/cli/v2"
+
+	"compactor/internal/outcome"
 )
 
 func yesFlag() cli.Flag {
@@ -20,7 +22,7 @@ func (s *session) confirm(c *cli.Context, risk string) error {
 		return nil
 	}
 	if !isTerminal(s.env.stdin) {
-		return usagef("%s\nNothing was done: confirmation requires a terminal; use --yes to proceed", risk)
+		return outcome.Usagef("%s\nNothing was done: confirmation requires a terminal; use --yes to proceed", risk)
 	}
 
 	if _, err := fmt.Fprintf(s.env.stderr, "%s\nType yes to continue: ", risk); err != nil {
@@ -36,7 +38,7 @@ func (s *session) confirm(c *cli.Context, risk string) error {
 	select {
 	case response := <-input:
 		if response != "yes" {
-			return usagef("nothing was done: the action was not confirmed")
+			return outcome.Usagef("nothing was done: the action was not confirmed")
 		}
 		return nil
 	case <-c.Done():

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/urfave/cli/v2"
+
+	"compactor/internal/outcome"
 )
 
 // olderThanFlag takes a duration or a timestamp.
@@ -27,7 +29,7 @@ func cutoffFlag(c *cli.Context, now time.Time) (time.Time, error) {
 
 	cutoff, err := parseCutoff(value, now)
 	if err != nil {
-		return time.Time{}, usagef("--%s %q: %w", olderThanFlag, value, err)
+		return time.Time{}, outcome.Usagef("--%s %q: %w", olderThanFlag, value, err)
 	}
 	return cutoff, nil
 }

@@ -21,7 +21,7 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/demo"
 	"compactor/internal/inspect"
-	"compactor/pkg/maintenance"
+	"compactor/internal/outcome"
 )
 
 func demoCommand(env environment) *cli.Command {
@@ -102,7 +102,7 @@ func runDemo(ctx context.Context, env environment, dir string) error {
 		return err
 	}
 	if before.rows != after.rows {
-		return fmt.Errorf("rows differ: before %s, after %s: %w", before.rows, after.rows, maintenance.ErrIntegrity)
+		return fmt.Errorf("rows differ: before %s, after %s: %w", before.rows, after.rows, outcome.ErrIntegrity)
 	}
 	printf("\nAll %s rows are unchanged: the checksums of two full scans match.", humanize.Comma(after.rows.Rows))
 	printf("\nTry next:")
@@ -214,16 +214,16 @@ func prepareDemoDir(dir string) (abs string, unlock func(), err error) {
 		return "", nil, fmt.Errorf("resolve directory %s: %w", dir, err)
 	}
 	if escaped := (&url.URL{Path: abs}).EscapedPath(); escaped != abs {
-		return "", nil, usagef("--dir %s: table files would be written to %s; choose a path without spaces or other characters that URLs escape", dir, escaped)
+		return "", nil, outcome.Usagef("--dir %s: table files would be written to %s; choose a path without spaces or other characters that URLs escape", dir, escaped)
 	}
 
 	entries, err := os.ReadDir(abs)
 	marked := slices.ContainsFunc(entries, func(e os.DirEntry) bool { return e.Name() == demoMarker })
 	switch {
 	case len(entries) > 0 && !marked:
-		return "", nil, usagef("directory %s is not empty and was not created by the demo; choose another with --dir", dir)
+		return "", nil, outcome.Usagef("directory %s is not empty and was not created by the demo; choose another with --dir", dir)
 	case err != nil && !errors.Is(err, os.ErrNotExist):
-		return "", nil, usagef("directory %s: %w; choose another with --dir", dir, err)
+		return "", nil, outcome.Usagef("directory %s: %w; choose another with --dir", dir, err)
 	}
 
 	if err := os.MkdirAll(abs, 0o750); err != nil {
@@ -249,7 +249,7 @@ func lockDemo(dir string) (unlock func(), err error) {
 	if err := syscall.Flock(int(marker.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
 		unlock()
 		if errors.Is(err, syscall.EWOULDBLOCK) {
-			return nil, usagef("another demo is running in directory %s; wait for it to finish, or choose another with --dir", dir)
+			return nil, outcome.Usagef("another demo is running in directory %s; wait for it to finish, or choose another with --dir", dir)
 		}
 		return nil, fmt.Errorf("lock directory %s: %w", dir, err)
 	}

@@ -16,6 +16,7 @@ import (
 
 	"compactor/internal/config"
 	"compactor/internal/iceberg/tablename"
+	"compactor/internal/outcome"
 	"compactor/internal/redact"
 	"compactor/internal/store"
 	"compactor/internal/textfmt"
@@ -102,17 +103,17 @@ func runDoctor(c *cli.Context, env environment) (document, error) {
 		return nil, fmt.Errorf("run checks: %w", context.Cause(c.Context))
 	}
 
-	outcome := d.rep.outcome()
-	d.rep.Healthy, d.rep.ExitCode = outcome == nil, exitCode(outcome)
-	return d.rep, outcome
+	worst := d.rep.outcome()
+	d.rep.Healthy, d.rep.ExitCode = worst == nil, exitCode(worst)
+	return d.rep, worst
 }
 
 func (d *doctorRun) parseArgs(c *cli.Context) (err error) {
 	if d.timeout <= 0 || d.maxSkew <= 0 {
-		return usagef("--max-skew and --timeout: use more than 0s")
+		return outcome.Usagef("--max-skew and --timeout: use more than 0s")
 	}
 	if c.Args().Len() > 1 {
-		return usagef("doctor accepts only one TABLE; remove %q", c.Args().Slice()[1])
+		return outcome.Usagef("doctor accepts only one TABLE; remove %q", c.Args().Slice()[1])
 	}
 	if c.Args().Present() {
 		if d.ident, err = parseSingleTable(c.Args().First()); err != nil {
@@ -124,9 +125,9 @@ func (d *doctorRun) parseArgs(c *cli.Context) (err error) {
 	case !c.IsSet("probe") || strings.Contains(d.probe, "://"):
 		return nil
 	case d.probe != probeTable:
-		return usagef("--probe %q: use a URI such as s3://bucket/probe, or \"table\"", d.probe)
+		return outcome.Usagef("--probe %q: use a URI such as s3://bucket/probe, or \"table\"", d.probe)
 	case d.ident == nil:
-		return usagef("--probe table needs a TABLE argument: the test object is written to that table's location")
+		return outcome.Usagef("--probe table needs a TABLE argument: the test object is written to that table's location")
 	}
 	return nil
 }
@@ -171,10 +172,9 @@ type hintedError interface {
 // fail records a failed check. remedy is used unless err provides its own.
 func (d *doctorRun) fail(component, name string, err error, remedy string) {
 	v, message := checkFailed, err.Error()
-	var usage *usageError
 	var hint hintedError
 	switch {
-	case errors.As(err, &usage):
+	case errors.Is(err, outcome.ErrUsage):
 		v = checkError
 	case errors.As(err, &hint) && hint.Hint() != "":
 		if !hint.Unreachable() {
@@ -270,7 +270,7 @@ func (d *doctorRun) failPostgres(component, name string, err error) {
 		withoutHint := *setup
 		withoutHint.Hint = ""
 		d.add(component, name, checkError, withoutHint.Error(), setup.Hint)
-	case isUsageError(err):
+	case errors.Is(classifyClaimError(err), outcome.ErrUsage):
 		d.add(component, name, checkError, err.Error(), "check the claim settings and the grants of the PostgreSQL role")
 	default:
 		d.fail(component, name, err, "check that PostgreSQL is running and reachable: the host and port in claim.postgres, the firewall, and pg_hba.conf")

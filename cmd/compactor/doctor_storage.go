@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"compactor/internal/outcome"
 	"compactor/internal/store"
 )
 
@@ -22,7 +23,7 @@ func (d *doctorRun) checkStorage(ctx context.Context) {
 		o.S3.MaxAttempts, o.RetryThrottled = doctorAttempts, false
 		opened, err := store.New(o)
 		if err != nil {
-			d.fail(componentStore, "settings", &usageError{err}, "fix the storage section of the configuration")
+			d.fail(componentStore, "settings", outcome.Mark(outcome.ErrUsage, err), "fix the storage section of the configuration")
 			return
 		}
 		defer func() { _ = opened.Close() }() // A close error does not affect the checks.

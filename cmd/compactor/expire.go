@@ -8,6 +8,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"compactor/internal/config"
+	"compactor/internal/outcome"
 	"compactor/pkg/maintenance"
 )
 
@@ -29,13 +30,13 @@ func expireStep(c *cli.Context) (step, error) {
 	ids := c.Int64Slice("snapshot-id")
 	for _, other := range []string{olderThanFlag, "retain-last"} {
 		if len(ids) > 0 && flagContext(c, other) != nil {
-			return step{}, usagef("--snapshot-id cannot be combined with --%s", other)
+			return step{}, outcome.Usagef("--snapshot-id cannot be combined with --%s", other)
 		}
 	}
 
 	locations, err := config.ParseLocations(strings.Join(c.StringSlice("location"), ","))
 	if err != nil {
-		return step{}, usagef("--location: %w", err)
+		return step{}, outcome.Usagef("--location: %w", err)
 	}
 	cutoff, err := cutoffFlag(c, time.Now())
 	if err != nil {

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"os"
 	"path/filepath"
 	"syscall"
@@ -12,9 +11,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/outcome"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
-	"compactor/pkg/maintenance"
 )
 
 // With --output json, stdout is a single JSON document for every kind of failure.
@@ -76,7 +75,7 @@ func TestSignal_DuringStartup(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)
 	ctx, cancel := context.WithCancelCause(context.Background())
-	cancel(&signalError{syscall.SIGTERM})
+	cancel(outcome.Signal(syscall.SIGTERM))
 
 	var stdout bytes.Buffer
 	err := run(ctx, environment{
@@ -123,15 +122,4 @@ func TestDemo_IgnoresEnvironment(t *testing.T) {
 	_, err = os.Stat(productionDB)
 	require.ErrorIs(t, err, os.ErrNotExist)
 	require.Contains(t, out.String(), "--config '"+filepath.Join(dir, "demo&co", "compactor.yaml")+"'", "printed commands are quoted for the shell")
-}
-
-func TestExitCode_MostSevereErrorWins(t *testing.T) {
-	t.Parallel()
-	partial, integrity, held := maintenance.ErrPartial, maintenance.ErrIntegrity, maintenance.ErrClaimHeld
-	plain := errors.New("unreachable")
-
-	require.NoError(t, mostSevere([]error{nil, nil}))
-	require.Equal(t, 1, exitCode(mostSevere([]error{partial, plain, nil})))
-	require.Equal(t, 10, exitCode(mostSevere([]error{partial, held, plain})))
-	require.Equal(t, 12, exitCode(mostSevere([]error{held, integrity, maintenance.ErrAmbiguous})))
 }

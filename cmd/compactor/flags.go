@@ -7,6 +7,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"compactor/internal/config"
+	"compactor/internal/outcome"
 	"compactor/internal/parquet/rowsort"
 	"compactor/internal/planner"
 )
@@ -78,7 +79,7 @@ func parseFlag[T any](c *cli.Context, name string, parse func(string) (T, error)
 		return value, false, nil
 	}
 	if value, err = parse(raw); err != nil {
-		return value, true, usagef("--%s: %w", name, err)
+		return value, true, outcome.Usagef("--%s: %w", name, err)
 	}
 	return value, true, nil
 }
@@ -90,7 +91,7 @@ func loadConfig(c *cli.Context, env environment, opts sessionOptions) (*config.C
 	case !set:
 		path, _ = env.getenv("COMPACTOR_CONFIG")
 	case path == "":
-		return nil, usagef("--config has an empty value; specify a file or omit the flag")
+		return nil, outcome.Usagef("--config has an empty value; specify a file or omit the flag")
 	}
 
 	values, names := map[string]string{}, map[string]string{}
@@ -127,12 +128,12 @@ func loadConfig(c *cli.Context, env environment, opts sessionOptions) (*config.C
 		return nil, server
 	}
 	if err != nil {
-		return nil, &usageError{err}
+		return nil, outcome.Mark(outcome.ErrUsage, err)
 	}
 
 	_, useSpark := stringFlag(c, sparkRemoteFlag)
 	if useSpark && cfg.Spark.Remote == "" {
-		return nil, usagef("--spark-remote configured: no address is configured; set spark.remote, or use --spark-remote sc://host:15002")
+		return nil, outcome.Usagef("--spark-remote configured: no address is configured; set spark.remote, or use --spark-remote sc://host:15002")
 	}
 	return cfg, nil
 }

@@ -10,6 +10,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"github.com/urfave/cli/v2"
+
+	"compactor/internal/outcome"
 )
 
 // mustRunCLI runs compactor with an empty environment and returns its standard output.
@@ -79,8 +81,8 @@ func TestHelp_DefaultsAndExitCodes(t *testing.T) {
 		"compact": {"512MiB", "75%", "180%", "(default: 5)", "0.3", "rewrite-data-files", "-n, --dry-run"},
 		"flags":   {"10m", "15s", "-c, --config FILE", "-v, --verbose", "--log-format"},
 	}
-	for _, rule := range exitRules() {
-		want["exit-codes"] = append(want["exit-codes"], fmt.Sprintf(" %d %s", rule.code, rule.meaning))
+	for _, rule := range outcome.ExitCodes() {
+		want["exit-codes"] = append(want["exit-codes"], fmt.Sprintf(" %d %s", rule.ExitCode, rule.Meaning))
 	}
 
 	for name, phrases := range want {

@@ -9,6 +9,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/outcome"
 	"compactor/internal/parallel"
 	"compactor/internal/store"
 	"compactor/pkg/maintenance"
@@ -124,14 +125,14 @@ func (t target) precheckIdle(ctx context.Context, steps []step, memory int64) (_
 	}
 
 	t.warnAboutProperties()
-	out.Close(0)
+	out.Close(nil)
 	return out, true
 }
 
 // precheckStep plans a step, and reports whether a real run would do nothing and return the same report.
 func (t target) precheckStep(ctx context.Context, st step, memory int64) (_ maintenance.StepReport, idle bool) {
 	if reason := t.skipReason(st.name); reason != "" {
-		return t.emptyReport(st.name, maintenance.StatusNothingToDo, reason), true
+		return t.emptyReport(st.name, outcome.NothingToDo, reason), true
 	}
 	expires := st.name == maintenance.StepExpire
 	if t.validateProperties(st.name) != nil || !expires && !t.manifestsFit(ctx, memory) {
@@ -158,6 +159,6 @@ func (t target) precheckStep(ctx context.Context, st step, memory int64) (_ main
 func foundNoWork(rep maintenance.StepReport) bool {
 	abortsUploads := rep.Orphans != nil && len(rep.Orphans.Uploads) > 0
 	warns := rep.Expire != nil && rep.Expire.Skipped != ""
-	unchanged := rep.Status == maintenance.StatusNothingToDo || rep.Status == maintenance.StatusSkipped
+	unchanged := rep.Status == outcome.NothingToDo || rep.Status == outcome.Skipped
 	return unchanged && len(rep.Rounds) == 0 && !abortsUploads && !warns
 }

@@ -19,6 +19,7 @@ import (
 	"compactor/internal/config"
 	"compactor/internal/iceberg/tablename"
 	"compactor/internal/inspect"
+	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/redact"
 	"compactor/internal/store"
@@ -84,7 +85,7 @@ func newInspector(c *cli.Context) (i inspector, err error) {
 	i.validateFlags = func(tgt target) error {
 		violations, _ := errors.AsType[config.Violations](tgt.validateProperties(maintenance.StepCompact))
 		if index := slices.IndexFunc(violations, func(v config.Violation) bool { return v.Origin.Kind == config.FromFlag }); index >= 0 {
-			return usagef("%v", violations[index])
+			return outcome.Usagef("%v", violations[index])
 		}
 		return validateColumnFlags(c, tgt)
 	}
@@ -106,20 +107,20 @@ func inspectTables(c *cli.Context, env environment) (document, error) {
 	defer i.close()
 
 	i.dryRun = true
-	doc, outcome, err := i.inspectAll(c.Context)
+	doc, worst, err := i.inspectAll(c.Context)
 	if err != nil {
 		return nil, err
 	}
 	if err := i.writeHTML(doc); err != nil {
-		doc.Error, doc.ExitCode = err.Error(), exitCode(mostSevere([]error{outcome, err}))
-		return i.document(doc), jsonOnlyError{errors.Join(outcome, err)}
+		doc.Error, doc.ExitCode = err.Error(), exitCode(outcome.MostSevere(worst, err))
+		return i.document(doc), jsonOnlyError{errors.Join(worst, err)}
 	}
-	return i.document(doc), outcome
+	return i.document(doc), worst
 }
 
 // inspectAll inspects every selected table. outcome is the most severe per-table error. If err is
 // not nil, there is no result to print.
-func (i inspector) inspectAll(ctx context.Context) (doc inspection, outcome, err error) {
+func (i inspector) inspectAll(ctx context.Context) (doc inspection, worst, err error) {
 	idents, listFailures, err := i.selection.resolve(ctx, i.session)
 	if err != nil {
 		return doc, nil, err
@@ -150,9 +151,9 @@ func (i inspector) inspectAll(ctx context.Context) (doc inspection, outcome, err
 	if ctx.Err() != nil {
 		return doc, nil, context.Cause(ctx) // Errors caused by cancellation are not table failures.
 	}
-	outcome = mostSevere(errs)
-	doc.ExitCode = exitCode(outcome)
-	return doc, outcome, nil
+	worst = outcome.MostSevere(errs...)
+	doc.ExitCode = exitCode(worst)
+	return doc, worst, nil
 }
 
 // document attaches the terminal's text options to an inspection.
@@ -269,7 +270,7 @@ func (i inspector) predictSteps(ctx context.Context, tgt target, orphans *inspec
 		v.Disabled = v.Reason == reasonTableDisabled || v.Reason == reasonStepDisabled
 		if v.Reason == "" {
 			rep, err := tgt.predictStep(ctx, st, orphans)
-			v.Due, v.Fails, v.Reason = err == nil && rep.Status == maintenance.StatusPlanned, err != nil, tablename.EscapeAndJoinLines(rep.Reason)
+			v.Due, v.Fails, v.Reason = err == nil && rep.Status == outcome.Planned, err != nil, tablename.EscapeAndJoinLines(rep.Reason)
 			if err != nil {
 				v.Reason = tablename.EscapeAndJoinLines(cmp.Or(rep.Reason, err.Error()))
 			}
@@ -299,18 +300,18 @@ func (t target) predictStep(ctx context.Context, st step, orphans *inspect.Orpha
 
 // predictOrphansStep predicts the orphans step from an estimate, which may be nil.
 func predictOrphansStep(o *inspect.Orphans) (maintenance.StepReport, error) {
-	rep := maintenance.StepReport{Status: maintenance.StatusNothingToDo}
+	rep := maintenance.StepReport{Status: outcome.NothingToDo}
 	switch {
 	case o == nil:
-		rep.Status, rep.Reason = maintenance.StatusPlanned, "not checked; use --estimate-orphans to count orphan files"
+		rep.Status, rep.Reason = outcome.Planned, "not checked; use --estimate-orphans to count orphan files"
 	case o.Limitation != "":
-		rep.Status, rep.Reason = maintenance.StatusSkipped, o.Reason
+		rep.Status, rep.Reason = outcome.Skipped, o.Reason
 	case o.Reason != "":
 		return rep, errors.New(o.Reason)
 	default:
 		rep.Reason = fmt.Sprintf("%s older than %s (%s)", textfmt.Count(o.Files, "unreferenced file"), o.Age, humanize.IBytes(uint64(max(o.Bytes, 0))))
 		if o.Files > 0 {
-			rep.Status = maintenance.StatusPlanned
+			rep.Status = outcome.Planned
 		}
 	}
 	return rep, nil
@@ -329,7 +330,7 @@ func (i inspector) estimateOrphans(ctx context.Context, tgt target, memory int64
 
 	o := &inspect.Orphans{Age: p.OlderThan.String()}
 	switch {
-	case errors.Is(err, maintenance.ErrSkipped):
+	case errors.Is(err, outcome.ErrSkipped):
 		o.Reason, o.Limitation = err.Error(), string(maintenance.LimitationOf(err))
 		return o, nil
 	case err != nil:

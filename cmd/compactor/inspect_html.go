@@ -11,13 +11,14 @@ import (
 	"path/filepath"
 
 	"compactor/internal/inspect"
+	"compactor/internal/outcome"
 )
 
 // resolveHTMLPath resolves symbolic links in the --html argument and checks that its directory exists.
 // An existing path must be a regular file, because the rename would destroy a device or a pipe.
 func resolveHTMLPath(name string) (string, error) {
 	if name == "" {
-		return "", usagef("--html has an empty value; name a file")
+		return "", outcome.Usagef("--html has an empty value; name a file")
 	}
 
 	path, err := filepath.EvalSymlinks(name)
@@ -25,23 +26,23 @@ func resolveHTMLPath(name string) (string, error) {
 		path, err = name, nil
 	}
 	if err != nil {
-		return "", usagef("--html: %w", err)
+		return "", outcome.Usagef("--html: %w", err)
 	}
 
 	switch info, err := os.Stat(path); {
 	case errors.Is(err, fs.ErrNotExist):
 	case err != nil:
-		return "", usagef("--html: %w", err)
+		return "", outcome.Usagef("--html: %w", err)
 	case !info.Mode().IsRegular():
-		return "", usagef("--html %s: not a regular file", name)
+		return "", outcome.Usagef("--html %s: not a regular file", name)
 	}
 
 	dir, err := os.Stat(filepath.Dir(path))
 	switch {
 	case err != nil:
-		return "", usagef("--html: %w", err)
+		return "", outcome.Usagef("--html: %w", err)
 	case !dir.IsDir():
-		return "", usagef("--html %s: %s is not a directory", name, filepath.Dir(path))
+		return "", outcome.Usagef("--html %s: %s is not a directory", name, filepath.Dir(path))
 	}
 	return path, nil
 }

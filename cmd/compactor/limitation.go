@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/pkg/maintenance"
 )
@@ -23,8 +24,8 @@ func (t target) runIfApplicable(ctx context.Context, st step) (maintenance.StepR
 	}
 
 	// Every step reads manifests, and encrypted manifests would look corrupt.
-	if limitation, reason := planner.TableLimitation(t.table); limitation == planner.LimitationEncryption {
-		return maintenance.StepReport{Step: st.name, Status: maintenance.StatusSkipped, Reason: reason, Limitation: limitation}, nil
+	if limitation, reason := planner.TableLimitation(t.table); limitation == outcome.LimitationEncryption {
+		return maintenance.StepReport{Step: st.name, Status: outcome.Skipped, Reason: reason, Limitation: limitation}, nil
 	}
 
 	rep, err := st.run(ctx, t)
@@ -40,17 +41,17 @@ func (t target) runIfApplicable(ctx context.Context, st step) (maintenance.StepR
 
 	switch {
 	case slices.ContainsFunc(rep.Rounds, func(r maintenance.RoundReport) bool { return r.Committed }):
-		rep.Status = maintenance.StatusDone // The limitation applies only to some of the table's files.
+		rep.Status = outcome.Done // The limitation applies only to some of the table's files.
 	case outOfTime:
-		rep.Status = maintenance.StatusDeferred
+		rep.Status = outcome.Deferred
 	default:
-		rep.Status = maintenance.StatusSkipped
+		rep.Status = outcome.Skipped
 	}
 
-	if rep.Limitation == maintenance.LimitationFileSystem { // iceberg-go's message is about its scheme registry.
+	if rep.Limitation == outcome.LimitationFileSystem { // iceberg-go's message is about its scheme registry.
 		rep.Reason = "the table is on an unsupported file system: " + t.table.MetadataLocation()
 	}
-	rep.Reason = cmp.Or(rep.Reason, strings.TrimSuffix(err.Error(), ": "+maintenance.ErrSkipped.Error()))
+	rep.Reason = cmp.Or(rep.Reason, strings.TrimSuffix(err.Error(), ": "+outcome.ErrSkipped.Error()))
 	return rep, nil
 }
 
@@ -60,5 +61,5 @@ func (j job) skipUnloadable(st step, loadErr error) (rep maintenance.StepReport,
 	if j.explicit || limitation == "" {
 		return rep, false
 	}
-	return maintenance.StepReport{Step: st.name, Status: maintenance.StatusSkipped, Reason: loadErr.Error(), Limitation: limitation}, true
+	return maintenance.StepReport{Step: st.name, Status: outcome.Skipped, Reason: loadErr.Error(), Limitation: limitation}, true
 }

@@ -14,10 +14,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/catalog"
+	"compactor/internal/outcome"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 	"compactor/pkg/claim"
-	"compactor/pkg/maintenance"
 )
 
 // After --max-duration, the current round finishes and no new round or table starts. The remaining
@@ -54,8 +54,8 @@ func TestMaxDuration_DefersRemainingWork(t *testing.T) {
 	require.NotNil(t, compact.Rounds[0].Snapshot)
 	require.Positive(t, compact.GroupsLeft)
 	require.Contains(t, compact.Reason, "--max-duration")
-	require.Equal(t, maintenance.StatusDeferred, doc.Tables[0].Status)
-	require.Equal(t, maintenance.StatusDeferred, doc.Tables[1].Status)
+	require.Equal(t, outcome.Deferred, doc.Tables[0].Status)
+	require.Equal(t, outcome.Deferred, doc.Tables[1].Status)
 	require.Empty(t, doc.Tables[1].Steps)
 	require.Regexp(t, `"tables_not_reached": ?1\b`, r.stdout)
 	require.Contains(t, doc.Tables[1].Reason, "--max-duration")

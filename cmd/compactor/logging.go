@@ -8,6 +8,7 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/urfave/cli/v2"
 
+	"compactor/internal/outcome"
 	"compactor/internal/redact"
 )
 
@@ -21,7 +22,7 @@ func newLogger(c *cli.Context, env environment, out io.Writer, minLevel zerolog.
 	if v, ok := stringFlag(c, "log-level"); ok {
 		requested, err := zerolog.ParseLevel(v)
 		if err != nil || !slices.Contains([]string{"debug", "info", "warn", "error"}, v) {
-			return zerolog.Nop(), usagef("--log-level %q: use debug, info, warn or error", v)
+			return zerolog.Nop(), outcome.Usagef("--log-level %q: use debug, info, warn or error", v)
 		}
 		level = requested
 	}
@@ -40,7 +41,7 @@ func newLogger(c *cli.Context, env environment, out io.Writer, minLevel zerolog.
 		}
 		out = console
 	case !slices.Contains([]string{"", "auto", "json"}, format):
-		return zerolog.Nop(), usagef("--log-format %q: use auto, console or json", format)
+		return zerolog.Nop(), outcome.Usagef("--log-format %q: use auto, console or json", format)
 	}
 
 	// Tables log concurrently, so writes must be serialized.

@@ -14,10 +14,10 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
 
+	"compactor/internal/outcome"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 	"compactor/pkg/claim"
-	"compactor/pkg/maintenance"
 )
 
 // filesPerTable is the initial number of small files in each table of a multiTableFixture.
@@ -85,12 +85,12 @@ func (f *multiTableFixture) glob() string { return f.lake.Namespace + "*" }
 type multiTableDoc struct {
 	ExitCode int `json:"exit_code"`
 	Tables   []struct {
-		Table    string             `json:"table"`
-		Status   maintenance.Status `json:"status"`
-		ExitCode int                `json:"exit_code"`
-		Error    string             `json:"error"`
-		Reason   string             `json:"reason"`
-		Steps    []stepDoc          `json:"steps"`
+		Table    string         `json:"table"`
+		Status   outcome.Status `json:"status"`
+		ExitCode int            `json:"exit_code"`
+		Error    string         `json:"error"`
+		Reason   string         `json:"reason"`
+		Steps    []stepDoc      `json:"steps"`
 	} `json:"tables"`
 }
 

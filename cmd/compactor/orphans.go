@@ -9,6 +9,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"compactor/internal/config"
+	"compactor/internal/outcome"
 	"compactor/pkg/maintenance"
 )
 
@@ -41,7 +42,7 @@ func orphansStep(c *cli.Context) (step, error) {
 	}
 	for _, id := range o.DroppedTables {
 		if _, err := uuid.Parse(id); err != nil {
-			return step{}, usagef("--dropped-table %q: the table's UUID is needed, not its name", id)
+			return step{}, outcome.Usagef("--dropped-table %q: the table's UUID is needed, not its name", id)
 		}
 	}
 
@@ -59,7 +60,7 @@ func orphansStep(c *cli.Context) (step, error) {
 	}
 	if hasAge && time.Duration(age) < maintenance.MinOrphanAge && !o.RiskInFlight {
 		raw, _ := stringFlag(c, olderThanFlag)
-		return step{}, usagef("--older-than %s: a file younger than %gh may belong to a write that is not yet committed; "+
+		return step{}, outcome.Usagef("--older-than %s: a file younger than %gh may belong to a write that is not yet committed; "+
 			"use --%s to override", raw, maintenance.MinOrphanAge.Hours(), riskFlag)
 	}
 

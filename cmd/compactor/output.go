@@ -15,6 +15,7 @@ import (
 	"golang.org/x/term"
 
 	"compactor/internal/metrics"
+	"compactor/internal/outcome"
 	"compactor/internal/redact"
 	"compactor/internal/version"
 	"compactor/pkg/maintenance"
@@ -31,7 +32,7 @@ func outputFormat(c *cli.Context) (string, error) {
 		return outputText, nil
 	}
 	if v != outputText && v != outputJSON {
-		return "", usagef("--output %q: use text or json", v)
+		return "", outcome.Usagef("--output %q: use text or json", v)
 	}
 	return v, nil
 }
@@ -48,15 +49,15 @@ func documentAction(env environment, produce func(*cli.Context, environment) (do
 			return err
 		}
 
-		doc, outcome := produce(c, env)
+		doc, failure := produce(c, env)
 		if doc == nil {
-			return outcome
+			return failure
 		}
 
 		if format == outputText {
 			doc = formatForTerminal(c, env, doc)
 		}
-		return printResult(env.stdout, format, doc, outcome)
+		return printResult(env.stdout, format, doc, failure)
 	}
 }
 
@@ -103,14 +104,14 @@ type jsonOnlyError struct{ error }
 func (e jsonOnlyError) Unwrap() error { return e.error }
 
 // printResult writes doc and returns outcome, marked as reported if doc includes it.
-func printResult(w io.Writer, format string, doc document, outcome error) error {
+func printResult(w io.Writer, format string, doc document, failure error) error {
 	if err := writeDocument(w, format, doc); err != nil {
-		return errors.Join(outcome, err) // The outcome still determines the exit code.
+		return errors.Join(failure, err) // The outcome still determines the exit code.
 	}
-	if jsonOnly := (jsonOnlyError{}); outcome == nil || format != outputJSON && errors.As(outcome, &jsonOnly) {
-		return outcome
+	if jsonOnly := (jsonOnlyError{}); failure == nil || format != outputJSON && errors.As(failure, &jsonOnly) {
+		return failure
 	}
-	return &reportedError{outcome}
+	return &reportedError{failure}
 }
 
 func writeDocument(w io.Writer, format string, doc document) error {
@@ -186,7 +187,7 @@ func newReport(started time.Time) maintenance.Report {
 }
 
 // finishReport returns rep with its finish time and exit code set.
-func finishReport(rep maintenance.Report, at time.Time, outcome error) maintenance.Report {
-	rep.FinishedAt, rep.ExitCode = at.UTC(), exitCode(outcome)
+func finishReport(rep maintenance.Report, at time.Time, failure error) maintenance.Report {
+	rep.FinishedAt, rep.ExitCode = at.UTC(), exitCode(failure)
 	return rep
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"compactor/internal/config"
+	"compactor/internal/outcome"
 	"compactor/pkg/maintenance"
 )
 
@@ -34,7 +35,7 @@ func repairCommand(env environment) *cli.Command {
 
 func runRepair(c *cli.Context, env environment) (document, error) {
 	if c.Args().Len() != 1 || isGlob(c.Args().First()) {
-		return nil, usagef("repair requires the name of exactly one TABLE")
+		return nil, outcome.Usagef("repair requires the name of exactly one TABLE")
 	}
 	tables, err := selectTables(c)
 	if err != nil {

@@ -15,6 +15,7 @@ import (
 
 	"compactor/internal/config"
 	"compactor/internal/iceberg/tablename"
+	"compactor/internal/outcome"
 	"compactor/internal/parquet/rowsort"
 	"compactor/internal/planner"
 	"compactor/internal/progress"
@@ -46,7 +47,7 @@ func newSteps(c *cli.Context, factories ...stepFactory) ([]step, error) {
 	first := out[0].run // Flags that name columns apply to the command's first step.
 	out[0].run = func(ctx context.Context, tgt target) (maintenance.StepReport, error) {
 		if err := validateColumnFlags(c, tgt); err != nil {
-			return maintenance.StepReport{Step: out[0].name, Status: maintenance.StatusSkipped, Reason: err.Error()}, err
+			return maintenance.StepReport{Step: out[0].name, Status: outcome.Skipped, Reason: err.Error()}, err
 		}
 		return first(ctx, tgt)
 	}
@@ -67,7 +68,7 @@ func validateColumnFlags(c *cli.Context, tgt target) error {
 	} {
 		if value, set := stringFlag(c, f.name); set {
 			if err := f.read(value); err != nil {
-				return usagef("--%s %q: %w", f.name, value, err)
+				return outcome.Usagef("--%s %q: %w", f.name, value, err)
 			}
 		}
 	}
@@ -140,7 +141,7 @@ func runSteps(c *cli.Context, env environment, j job, steps []stepFactory) (*mai
 
 	s, err := openSession(c, env, sessionOptions{runsSteps: true, claim: !boolFlag(c, "dry-run"), catalog: true, coldFront: j.coldFront})
 	if err != nil {
-		publishFailure(c, env, withCancelCause(c.Context, err))
+		publishFailure(c, env, outcome.WithCancelCause(c.Context, err))
 		return nil, err
 	}
 	defer s.close()
@@ -161,7 +162,7 @@ func runSteps(c *cli.Context, env environment, j job, steps []stepFactory) (*mai
 	}
 	idents, listFailures, err := j.tables.resolve(c.Context, s)
 	if err != nil {
-		err = withCancelCause(c.Context, err)
+		err = outcome.WithCancelCause(c.Context, err)
 		s.publishMetrics(c.Context, finishReport(rep, s.now(), err))
 		return nil, err
 	}
@@ -182,11 +183,11 @@ func runSteps(c *cli.Context, env environment, j job, steps []stepFactory) (*mai
 	}
 
 	rep.WorkLeft = rep.CountWorkLeft()
-	outcome := mostSevere(errs)
-	rep = finishReport(rep, time.Now(), outcome)
+	worst := outcome.MostSevere(errs...)
+	rep = finishReport(rep, time.Now(), worst)
 	s.progress.Close()
 	s.publishMetrics(c.Context, rep)
-	return &rep, outcome
+	return &rep, worst
 }
 
 // publishFailure publishes metrics for a run that could not open its session. It does nothing if
@@ -224,7 +225,7 @@ func (s *session) runTable(ctx context.Context, ident table.Identifier, j job, c
 			break
 		}
 		if st.name != maintenance.StepRepair && s.cfg.Disabled(strings.Join(ident, "."), nil) { // Check before loading, which may fail.
-			out.Steps = append(out.Steps, maintenance.StepReport{Step: st.name, Status: maintenance.StatusNothingToDo, Reason: reasonTableDisabled})
+			out.Steps = append(out.Steps, maintenance.StepReport{Step: st.name, Status: outcome.NothingToDo, Reason: reasonTableDisabled})
 			continue
 		}
 
@@ -233,14 +234,14 @@ func (s *session) runTable(ctx context.Context, ident table.Identifier, j job, c
 			tgt, err = s.loadTarget(ctx, ident, j.explicit)
 		}
 		if errors.Is(err, icebergcatalog.ErrNoSuchTable) && !j.tables.isNamed(ident) && s.isDropped(ctx, ident) {
-			out.Steps = append(out.Steps, maintenance.StepReport{Step: st.name, Status: maintenance.StatusNothingToDo, Reason: "the table was dropped during the run"})
+			out.Steps = append(out.Steps, maintenance.StepReport{Step: st.name, Status: outcome.NothingToDo, Reason: "the table was dropped during the run"})
 			break
 		}
 		if rep, skipped := j.skipUnloadable(st, err); skipped {
 			out.Steps = append(out.Steps, rep)
 			break
 		}
-		if err = withCancelCause(ctx, err); err != nil {
+		if err = outcome.WithCancelCause(ctx, err); err != nil {
 			fail(err)
 			break
 		}
@@ -253,9 +254,9 @@ func (s *session) runTable(ctx context.Context, ident table.Identifier, j job, c
 			rep.Reason = withPlanCaveat(rep.Reason, out.Steps)
 		}
 
-		err = withCancelCause(ctx, err)
+		err = outcome.WithCancelCause(ctx, err)
 		out.Steps, errs = append(out.Steps, rep), append(errs, err)
-		if isFatalForTable(err) {
+		if outcome.EndsTable(err) {
 			break
 		}
 		if store.IsStoreWideError(err) {
@@ -267,7 +268,7 @@ func (s *session) runTable(ctx context.Context, ident table.Identifier, j job, c
 		}
 	}
 
-	out.Close(exitCode(mostSevere(errs)))
+	out.Close(outcome.MostSevere(errs...))
 	return out, errs
 }
 
@@ -283,7 +284,7 @@ func (j job) notStartedError(ctx context.Context, name string) error {
 // withPlanCaveat extends the reason of a dry run's step if an earlier step would change the table.
 func withPlanCaveat(reason string, earlier []maintenance.StepReport) string {
 	for _, rep := range earlier {
-		if rep.Status == maintenance.StatusPlanned {
+		if rep.Status == outcome.Planned {
 			return strings.TrimPrefix(reason+"; the plan may change after "+rep.Step+" has run", "; ")
 		}
 	}
@@ -310,15 +311,6 @@ func (s *session) isDropped(ctx context.Context, ident table.Identifier) bool {
 	return true
 }
 
-// isFatalForTable reports whether err rules out further steps on the table. See exitRules for the codes.
-func isFatalForTable(err error) bool {
-	switch exitCode(err) {
-	case 4, 5, 11, 12, 129, 130, 143:
-		return true
-	}
-	return false
-}
-
 // loadTarget loads a table and resolves its policy. If explicit is true, it enables every step.
 func (s *session) loadTarget(ctx context.Context, ident table.Identifier, explicit bool) (target, error) {
 	t := target{session: s, name: strings.Join(ident, "."), displayName: tablename.String(ident), explicit: explicit, loadedAt: s.now()}
@@ -339,7 +331,7 @@ func (s *session) loadTarget(ctx context.Context, ident table.Identifier, explic
 // See [config.Config.CheckTable].
 func (t target) validateProperties(section string) error {
 	if err := t.session.cfg.CheckTable(t.name, t.table.Properties(), section); err != nil {
-		return &usageError{err}
+		return outcome.Mark(outcome.ErrUsage, err)
 	}
 	return nil
 }
@@ -347,13 +339,13 @@ func (t target) validateProperties(section string) error {
 // runStep runs a step unless it is disabled or depends on an invalid table property.
 func (t target) runStep(ctx context.Context, st step) (maintenance.StepReport, error) {
 	if reason := t.skipReason(st.name); reason != "" {
-		return t.emptyReport(st.name, maintenance.StatusNothingToDo, reason), nil
+		return t.emptyReport(st.name, outcome.NothingToDo, reason), nil
 	}
 
 	t.task = t.session.progress.StartPhase(t.displayName+" "+st.name, "planning")
 	defer t.task.Done()
 	err := t.validateProperties(st.name)
-	rep := maintenance.StepReport{Step: st.name, Status: maintenance.StatusFailed}
+	rep := maintenance.StepReport{Step: st.name, Status: outcome.Failed}
 	if err == nil {
 		rep, err = t.runIfApplicable(ctx, st)
 	} else {
@@ -416,15 +408,15 @@ func deferOnMaxDuration(rep maintenance.StepReport, err error) (maintenance.Step
 		return rep, err
 	}
 
-	rep.Status, rep.Reason = maintenance.StatusDeferred, err.Error()
+	rep.Status, rep.Reason = outcome.Deferred, err.Error()
 	if len(rep.Rounds) > 0 {
-		rep.Status = maintenance.StatusDone
+		rep.Status = outcome.Done
 		rep.Reason = fmt.Sprintf("completed %s and deferred the rest: %v", textfmt.Count(len(rep.Rounds), "round"), errMaxDuration)
 	}
 	if unfinished := len(rep.Skipped) + len(rep.Failed); unfinished > 0 {
-		rep.Status = maintenance.StatusPartial
+		rep.Status = outcome.Partial
 		rep.Reason += fmt.Sprintf("; %d skipped or failed", unfinished)
-		return rep, fmt.Errorf("%s: %w", rep.Reason, maintenance.ErrPartial)
+		return rep, fmt.Errorf("%s: %w", rep.Reason, outcome.ErrPartial)
 	}
 	return rep, nil
 }

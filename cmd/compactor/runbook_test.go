@@ -16,6 +16,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"compactor/internal/outcome"
 )
 
 const runbook = "docs/guides/troubleshooting.md"
@@ -24,11 +26,8 @@ const runbook = "docs/guides/troubleshooting.md"
 func TestRunbook_IsComplete(t *testing.T) {
 	t.Parallel()
 	content := readPage(t, runbook)
-	for _, r := range exitRules() {
-		require.Contains(t, content, fmt.Sprintf("\n### %d\n", r.code))
-	}
-	for _, code := range exitCodesBySeverity {
-		require.Contains(t, content, fmt.Sprintf("\n### %d\n", code))
+	for _, r := range outcome.ExitCodes() {
+		require.Contains(t, content, fmt.Sprintf("\n### %d\n", r.ExitCode))
 	}
 
 	messages := errorMessages(t)

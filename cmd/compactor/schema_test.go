@@ -15,6 +15,7 @@ import (
 	"github.com/santhosh-tekuri/jsonschema/v6"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/outcome"
 	"compactor/pkg/maintenance"
 )
 
@@ -162,8 +163,8 @@ func schemaOf(t reflect.Type) map[string]any {
 		return map[string]any{"type": "string", "format": "date-time"}
 	case reflect.TypeFor[maintenance.Seconds]():
 		return map[string]any{"type": "number", "minimum": 0}
-	case reflect.TypeFor[maintenance.Status]():
-		return map[string]any{"enum": maintenance.Statuses()}
+	case reflect.TypeFor[outcome.Status]():
+		return map[string]any{"enum": outcome.Statuses()}
 	}
 
 	switch t.Kind() {

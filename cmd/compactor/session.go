@@ -14,6 +14,7 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/config"
 	"compactor/internal/engine"
+	"compactor/internal/outcome"
 	"compactor/internal/parquet/splice"
 	"compactor/internal/progress"
 	"compactor/internal/store"
@@ -161,7 +162,7 @@ func (s *session) configure(c *cli.Context, opts sessionOptions) error {
 
 func (s *session) openMesh(ctx context.Context) error {
 	if err := s.cfg.ValidateClaimBackend(); err != nil {
-		return &usageError{err}
+		return outcome.Mark(outcome.ErrUsage, err)
 	}
 	mesh, err := claim.OpenMesh(ctx, s.claimConfig())
 	if err != nil {

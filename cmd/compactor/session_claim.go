@@ -10,6 +10,7 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/iceberg/tablename"
+	"compactor/internal/outcome"
 	"compactor/internal/progress"
 	"compactor/pkg/claim"
 	"compactor/pkg/maintenance"
@@ -34,7 +35,7 @@ func (a claimAdapter) Acquire(ctx context.Context, ident table.Identifier) (main
 	return held, nil
 }
 
-// acquire waits for a table's claim. On timeout it returns maintenance.ErrClaimHeld, or errMaxDuration
+// acquire waits for a table's claim. On timeout it returns outcome.ErrClaimHeld, or errMaxDuration
 // if --max-duration cut the wait short.
 func (s *session) acquire(ctx context.Context, key claim.Key, task *progress.Task, ignoreDeadline bool) (heldClaim, error) {
 	log := s.log.With().Str("claim_key", key.String()).Logger()
@@ -63,11 +64,11 @@ func (s *session) acquire(ctx context.Context, key claim.Key, task *progress.Tas
 	case errors.Is(err, claim.ErrHeld) && shortened:
 		err = fmt.Errorf("%w: %w", errMaxDuration, err)
 	case errors.Is(err, claim.ErrHeld):
-		err = fmt.Errorf("%w: %w", maintenance.ErrClaimHeld, err)
+		err = fmt.Errorf("%w: %w", outcome.ErrClaimHeld, err)
 	case errors.Is(err, claim.ErrLost):
-		err = fmt.Errorf("%w: %w", maintenance.ErrClaimLost, err)
+		err = fmt.Errorf("%w: %w", outcome.ErrClaimLost, err)
 	case err != nil:
-		err = fmt.Errorf("acquire claim: %w", err)
+		err = fmt.Errorf("acquire claim: %w", classifyClaimError(err))
 	default:
 		log.Debug().Str("ticket", held.Ticket()).Dur("waited", held.Waited()).Msg("claim acquired")
 	}
@@ -84,14 +85,14 @@ func (s *session) claimKey(ident table.Identifier, tbl *table.Table) claim.Key {
 	return key
 }
 
-// heldClaim translates claim.ErrLost to maintenance.ErrClaimLost.
+// heldClaim translates claim.ErrLost to outcome.ErrClaimLost.
 type heldClaim struct{ *claim.Claim }
 
 func (h heldClaim) Verify(ctx context.Context) (time.Time, error) {
 	deadline, err := h.Claim.Verify(ctx)
 	switch {
 	case errors.Is(err, claim.ErrLost):
-		return time.Time{}, fmt.Errorf("%w: %w", maintenance.ErrClaimLost, err)
+		return time.Time{}, fmt.Errorf("%w: %w", outcome.ErrClaimLost, err)
 	case err != nil:
 		return time.Time{}, fmt.Errorf("verify claim: %w", err)
 	}

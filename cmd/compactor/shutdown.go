@@ -3,9 +3,12 @@ package main
 import (
 	"context"
 	"errors"
+	"syscall"
 	"time"
 
 	"github.com/rs/zerolog"
+
+	"compactor/internal/outcome"
 )
 
 // shutdownTimeout bounds all object store requests after a signal, because the timeouts of individual
@@ -24,12 +27,12 @@ func watchShutdown(ctx context.Context, log zerolog.Logger) (lifetime context.Co
 		case <-ctx.Done():
 		case <-lifetime.Done():
 		}
-		received, ok := errors.AsType[*signalError](context.Cause(ctx))
+		received, ok := errors.AsType[outcome.Signal](context.Cause(ctx))
 		if !ok {
 			return
 		}
 
-		log.Warn().Stringer("signal", received.signal).Msg("stopping; a second signal skips the cleanup")
+		log.Warn().Stringer("signal", syscall.Signal(received)).Msg("stopping; a second signal skips the cleanup")
 		select {
 		case <-time.After(shutdownTimeout):
 			log.Warn().Msg("cleanup timed out; a later orphans run deletes the remaining files")

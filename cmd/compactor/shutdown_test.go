@@ -11,6 +11,8 @@ import (
 
 	"github.com/rs/zerolog"
 	"github.com/stretchr/testify/require"
+
+	"compactor/internal/outcome"
 )
 
 func TestShutdown_LogsSignalAndBoundsCleanup(t *testing.T) {
@@ -22,7 +24,7 @@ func TestShutdown_LogsSignalAndBoundsCleanup(t *testing.T) {
 		<-time.After(time.Hour) // The time is virtual.
 
 		signaled := time.Now()
-		cancel(&signalError{syscall.SIGTERM})
+		cancel(outcome.Signal(syscall.SIGTERM))
 		<-lifetime.Done()
 		require.Equal(t, shutdownTimeout, time.Since(signaled))
 		require.Contains(t, log.String(), `"signal":"terminated"`)
@@ -35,7 +37,7 @@ func TestShutdown_InterruptsStandardInput(t *testing.T) {
 		stdin, producer := io.Pipe()
 		go func() {
 			_, _ = io.WriteString(producer, "{") // It returns once the command is reading.
-			cancel(&signalError{syscall.SIGTERM})
+			cancel(outcome.Signal(syscall.SIGTERM))
 		}()
 
 		err := run(ctx, environment{

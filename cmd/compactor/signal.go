@@ -2,19 +2,15 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"os"
 	"os/signal"
 	"syscall"
+
+	"compactor/internal/outcome"
 )
 
-// signalError is the cancellation cause of a context that a signal canceled.
-type signalError struct{ signal syscall.Signal }
-
-func (e *signalError) Error() string { return fmt.Sprintf("received %s", e.signal) }
-
-// signalContext returns a context that the first SIGINT, SIGTERM or SIGHUP cancels with a
-// *signalError. A second signal terminates the process immediately.
+// signalContext returns a context that the first SIGINT, SIGTERM or SIGHUP cancels with an
+// outcome.Signal. A second signal terminates the process immediately.
 //
 // SIGHUP stays ignored under nohup. SIGQUIT keeps its default behavior: the process dumps its
 // goroutines and exits, which closes its connections and releases any claim.
@@ -35,7 +31,7 @@ func signalContext(parent context.Context) (context.Context, func()) {
 		case s := <-signals:
 			signal.Stop(signals)
 			if sig, ok := s.(syscall.Signal); ok {
-				cancel(&signalError{sig})
+				cancel(outcome.Signal(sig))
 			}
 		case <-ctx.Done():
 		}

@@ -19,10 +19,10 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
 
+	"compactor/internal/outcome"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 	"compactor/pkg/claim"
-	"compactor/pkg/maintenance"
 )
 
 // signalStep is a maintenance step to interrupt, with a setup function that gives it work.
@@ -316,7 +316,7 @@ func (c *signalCase) requireConverged(rows []string) {
 	for _, command := range []string{c.step.args[0], "orphans"} {
 		r := c.runOnTable(command)
 		require.Zero(t, r.code, r.stdout+r.stderr)
-		require.True(t, command == "orphans" || r.step(t).Status == string(maintenance.StatusNothingToDo), r.stdout)
+		require.True(t, command == "orphans" || r.step(t).Status == string(outcome.NothingToDo), r.stdout)
 	}
 
 	require.Equal(t, rows, tabletest.Rows(t, c.load()))

@@ -18,10 +18,10 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
-	"compactor/pkg/maintenance"
 )
 
 func idDescending(t *testing.T) table.SortOrder {
@@ -73,7 +73,7 @@ func TestSort_UsesTableSortOrder(t *testing.T) {
 
 	r = f.compact()
 	require.Equal(t, 0, r.code, r.stderr)
-	require.EqualValues(t, maintenance.StatusNothingToDo, r.step(t).Status)
+	require.EqualValues(t, outcome.NothingToDo, r.step(t).Status)
 	require.Equal(t, 1, len(tabletest.Files(t, f.load())))
 }
 

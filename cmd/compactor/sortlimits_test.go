@@ -8,9 +8,9 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/outcome"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
-	"compactor/pkg/maintenance"
 )
 
 // A sort of many times the target size leaves no overlap, unless writers cannot wait for it.
@@ -44,7 +44,7 @@ func TestSort_PointLookupReadsOneFile(t *testing.T) {
 			require.Greater(t, r.step(t).Rewritten.FilesOut, 4)
 
 			again := f.compact("--sort-order", "id").step(t)
-			require.EqualValues(t, maintenance.StatusNothingToDo, again.Status)
+			require.EqualValues(t, outcome.NothingToDo, again.Status)
 			require.Equal(t, []int{1}, maxDepths(again.OverlapBefore))
 		})
 	}

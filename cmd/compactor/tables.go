@@ -13,6 +13,7 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/config"
 	"compactor/internal/iceberg/tablename"
+	"compactor/internal/outcome"
 	"compactor/pkg/maintenance"
 )
 
@@ -23,7 +24,7 @@ var errNoTable = errors.New("no TABLE given; name it as namespace.table")
 
 func parseTableArgs(c *cli.Context) ([]table.Identifier, error) {
 	if !c.Args().Present() {
-		return nil, &usageError{errNoTable}
+		return nil, outcome.Mark(outcome.ErrUsage, errNoTable)
 	}
 	var out []table.Identifier
 	for _, arg := range c.Args().Slice() {
@@ -42,7 +43,7 @@ func parseTable(arg string) ([]string, error) {
 		return nil, err
 	}
 	if len(parts) < 2 {
-		return nil, usagef("TABLE %q has no namespace; write namespace.table", arg)
+		return nil, outcome.Usagef("TABLE %q has no namespace; write namespace.table", arg)
 	}
 	return parts, nil
 }
@@ -50,7 +51,7 @@ func parseTable(arg string) ([]string, error) {
 // parseSingleTable is like parseTable but rejects globs.
 func parseSingleTable(arg string) ([]string, error) {
 	if isGlob(arg) {
-		return nil, usagef("TABLE %q is a glob, which this command does not accept; use namespace.table, and double-quote names that contain *, ? or [", arg)
+		return nil, outcome.Usagef("TABLE %q is a glob, which this command does not accept; use namespace.table, and double-quote names that contain *, ? or [", arg)
 	}
 	return parseTable(arg)
 }
@@ -58,7 +59,7 @@ func parseSingleTable(arg string) ([]string, error) {
 func splitTable(arg string) ([]string, error) {
 	parts, err := tablename.Parse(arg)
 	if err != nil {
-		return nil, usagef("TABLE %q: %w", arg, err)
+		return nil, outcome.Usagef("TABLE %q: %w", arg, err)
 	}
 	return parts, nil
 }
@@ -97,7 +98,7 @@ func selectTables(c *cli.Context) (selection, error) {
 	for _, arg := range c.StringSlice("exclude") {
 		glob, err := parseGlob(arg)
 		if err != nil {
-			return s, usagef("--exclude: %w", err)
+			return s, outcome.Usagef("--exclude: %w", err)
 		}
 		s.exclude, s.matched[glob] = append(s.exclude, glob), false
 	}
@@ -105,9 +106,9 @@ func selectTables(c *cli.Context) (selection, error) {
 	args := c.Args().Slice()
 	switch {
 	case s.all && len(args) > 0:
-		return s, usagef("--all cannot be combined with a table name; remove %q or --all", args[0])
+		return s, outcome.Usagef("--all cannot be combined with a table name; remove %q or --all", args[0])
 	case !s.all && len(args) == 0:
-		return s, usagef("%w, or use a glob or --all", errNoTable)
+		return s, outcome.Usagef("%w, or use a glob or --all", errNoTable)
 	}
 
 	for _, arg := range args {
@@ -144,7 +145,7 @@ func parseGlob(arg string) (string, error) {
 		return "", err
 	}
 	if err := config.CheckGlob(arg); err != nil {
-		return "", usagef("TABLE %q is not a glob: %w", arg, err)
+		return "", outcome.Usagef("TABLE %q is not a glob: %w", arg, err)
 	}
 	return arg, nil
 }
@@ -212,13 +213,13 @@ func (s selection) resolve(ctx context.Context, sess *session) (chosen []table.I
 		switch {
 		case len(failures) > 0 || s.matched[glob]:
 		case s.all:
-			return nil, nil, usagef("--all: the catalog has no tables; check catalog.uri and catalog.warehouse")
+			return nil, nil, outcome.Usagef("--all: the catalog has no tables; check catalog.uri and catalog.warehouse")
 		default:
-			return nil, nil, usagef("TABLE %q matches no table", glob)
+			return nil, nil, outcome.Usagef("TABLE %q matches no table", glob)
 		}
 	}
 	if len(chosen) == 0 && len(failures) == 0 {
-		return nil, nil, usagef("--exclude leaves no table")
+		return nil, nil, outcome.Usagef("--exclude leaves no table")
 	}
 	return chosen, failures, nil
 }
@@ -274,9 +275,9 @@ func canMatchWithin(globs []string, ns table.Identifier) bool {
 
 // report returns the report entry and the error for the namespace.
 func (f listFailure) report(ctx context.Context) (maintenance.TableReport, error) {
-	err := withCancelCause(ctx, fmt.Errorf("list tables: %w", f.err))
+	err := outcome.WithCancelCause(ctx, fmt.Errorf("list tables: %w", f.err))
 	out := maintenance.TableReport{Table: f.name, Steps: []maintenance.StepReport{}, Error: err.Error()}
-	out.Close(exitCode(err))
+	out.Close(err)
 	return out, err
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/dustin/go-humanize/english"
 	"github.com/urfave/cli/v2"
 
+	"compactor/internal/outcome"
 	"compactor/internal/progress"
 	"compactor/internal/redact"
 	"compactor/pkg/maintenance"
@@ -27,7 +28,7 @@ func tasksCommand(env environment) *cli.Command {
 
 func writeTasks(c *cli.Context, env environment) error {
 	if c.Args().Len() != 1 {
-		return usagef("tasks requires exactly one TABLE, got %d", c.Args().Len())
+		return outcome.Usagef("tasks requires exactly one TABLE, got %d", c.Args().Len())
 	}
 	ident, err := parseSingleTable(c.Args().First())
 	if err != nil {
@@ -100,10 +101,10 @@ func readJSONLines[T any](r io.Reader, producer string) ([]T, error) {
 			return out, nil
 		}
 		if err != nil {
-			return nil, usagef("standard input, line %d: %v; expected the output of compactor %s", len(out)+1, err, producer)
+			return nil, outcome.Usagef("standard input, line %d: %v; expected the output of compactor %s", len(out)+1, err, producer)
 		}
 		if reflect.ValueOf(value).IsZero() {
-			return nil, usagef("standard input, line %d is empty; expected the output of compactor %s", len(out)+1, producer)
+			return nil, outcome.Usagef("standard input, line %d is empty; expected the output of compactor %s", len(out)+1, producer)
 		}
 		out = append(out, value)
 	}
@@ -149,7 +150,7 @@ func runTasks(c *cli.Context, env environment) error {
 	}
 
 	if err == nil && failed > 0 {
-		err = fmt.Errorf("%s failed: %w", english.Plural(failed, "task", ""), maintenance.ErrPartial)
+		err = fmt.Errorf("%s failed: %w", english.Plural(failed, "task", ""), outcome.ErrPartial)
 	}
 	return err
 }
@@ -173,7 +174,7 @@ func publishCommand(env environment) *cli.Command {
 		Flags: slices.Concat([]cli.Flag{verifyFlag()}, buildFlags(externalKeyFlags(), ""), globalFlags()),
 		Action: documentAction(env, func(c *cli.Context, env environment) (document, error) {
 			if c.Args().Len() != 1 {
-				return nil, usagef("publish requires exactly one TABLE, got %d", c.Args().Len())
+				return nil, outcome.Usagef("publish requires exactly one TABLE, got %d", c.Args().Len())
 			}
 			tables, err := selectTables(c)
 			if err != nil {

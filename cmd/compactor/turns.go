@@ -9,6 +9,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"golang.org/x/sync/errgroup"
 
+	"compactor/internal/outcome"
 	"compactor/pkg/maintenance"
 )
 
@@ -121,7 +122,7 @@ func (s *session) runTables(ctx context.Context, idents []table.Identifier, j jo
 
 	reports, errs = make([]maintenance.TableReport, len(runs)), make([]error, len(runs))
 	for i, run := range runs {
-		reports[i], errs[i] = run.report, mostSevere(run.errs)
+		reports[i], errs[i] = run.report, outcome.MostSevere(run.errs...)
 	}
 	return reports, errs
 }
@@ -134,7 +135,7 @@ func (s *session) resumeCompactions(ctx context.Context, queue []*tableRun, j jo
 
 	for pass := 2; len(queue) > 0; pass++ {
 		queue = slices.DeleteFunc(queue, func(run *tableRun) bool {
-			return !run.turn.yielded || slices.ContainsFunc(run.errs, isFatalForTable)
+			return !run.turn.yielded || slices.ContainsFunc(run.errs, outcome.EndsTable)
 		})
 
 		// The run ID and the round number identify a commit, and each compaction counts rounds from 1.
@@ -155,10 +156,10 @@ func (r *tableRun) addResumed(resumed maintenance.TableReport, errs []error) {
 		r.report.Error, r.errs = resumed.Error, append(r.errs, errs...)
 	case len(resumed.Steps) > 0:
 		r.report.Steps[0] = r.report.Steps[0].ContinuedBy(resumed.Steps[0])
-		if r.report.Steps[0].Status == maintenance.StatusPartial {
+		if r.report.Steps[0].Status == outcome.Partial {
 			errs = append(errs, r.errs[0]) // The failures may be those of an earlier turn.
 		}
-		r.errs[0] = mostSevere(errs)
+		r.errs[0] = outcome.MostSevere(errs...)
 	}
-	r.report.Close(exitCode(mostSevere(r.errs)))
+	r.report.Close(outcome.MostSevere(r.errs...))
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/outcome"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 	"compactor/pkg/maintenance"
@@ -73,15 +74,15 @@ func TestAddResumed_KeepsFailuresUntilRetried(t *testing.T) {
 		return maintenance.TableReport{Steps: []maintenance.StepReport{s}}
 	}
 	run := tableRun{
-		report: report(maintenance.StepReport{Status: maintenance.StatusPartial, Failed: make([]maintenance.Skip, 1)}),
-		errs:   []error{maintenance.ErrPartial},
+		report: report(maintenance.StepReport{Status: outcome.Partial, Failed: make([]maintenance.Skip, 1)}),
+		errs:   []error{outcome.ErrPartial},
 	}
 
-	run.addResumed(report(maintenance.StepReport{Status: maintenance.StatusDeferred}), nil)
+	run.addResumed(report(maintenance.StepReport{Status: outcome.Deferred}), nil)
 	require.Equal(t, 3, run.report.ExitCode)
 	require.Len(t, run.report.Steps[0].Failed, 1)
 
-	run.addResumed(report(maintenance.StepReport{Status: maintenance.StatusDone}), nil)
+	run.addResumed(report(maintenance.StepReport{Status: outcome.Done}), nil)
 	require.Zero(t, run.report.ExitCode)
 	require.Empty(t, run.report.Steps[0].Failed)
 }

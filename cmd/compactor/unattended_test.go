@@ -11,9 +11,9 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/outcome"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
-	"compactor/pkg/maintenance"
 )
 
 // Work in progress when --max-duration passes is committed. Otherwise, the next run would have to
@@ -34,7 +34,7 @@ func TestMaxDuration_CommitsFinishedWork(t *testing.T) {
 
 		r := f.runOnTable(args[0], append(args[1:], "--max-duration", "1h")...)
 		require.Zero(t, r.code, r.stderr)
-		require.Equal(t, string(maintenance.StatusDone), r.step(t).Status, r.stdout)
+		require.Equal(t, string(outcome.Done), r.step(t).Status, r.stdout)
 		require.Equal(t, 1, f.commitCount())
 		require.True(t, f.isClaimFree())
 	}

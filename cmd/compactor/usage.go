@@ -10,6 +10,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"compactor/internal/iceberg/tablename"
+	"compactor/internal/outcome"
 )
 
 // onUsageError rewrites a flag parsing error for users. urfave/cli's messages mention Go
@@ -20,7 +21,7 @@ func onUsageError(c *cli.Context, err error, _ bool) error {
 		command, flags = c.Command.HelpName, c.Command.Flags
 	}
 	errorf := func(format string, args ...any) error {
-		return usagef("%s; see %s --help", fmt.Sprintf(format, args...), command)
+		return outcome.Usagef("%s; see %s --help", fmt.Sprintf(format, args...), command)
 	}
 
 	message := err.Error()
@@ -58,7 +59,7 @@ func requireSubcommand(c *cli.Context) error {
 	for _, sub := range c.Command.Subcommands {
 		names = append(names, sub.Name)
 	}
-	return usagef("missing subcommand (%s); see %s --help", strings.Join(names, ", "), c.Command.HelpName)
+	return outcome.Usagef("missing subcommand (%s); see %s --help", strings.Join(names, ", "), c.Command.HelpName)
 }
 
 // unknownCommandError returns the error for a word that is not a subcommand of parent.
@@ -72,11 +73,11 @@ func unknownCommandError(parent, word string, cmds []*cli.Command) error {
 	if n := tablename.Nearest(word, names); n != "" {
 		hint = fmt.Sprintf(" (did you mean %s?)", n)
 	}
-	return usagef("unknown command %q%s; see %s --help", word, hint, parent)
+	return outcome.Usagef("unknown command %q%s; see %s --help", word, hint, parent)
 }
 
 func emptyFlagError(name string) error {
-	return usagef("--%s has an empty value; omit the flag to use the default", name)
+	return outcome.Usagef("--%s has an empty value; omit the flag to use the default", name)
 }
 
 // valueHint describes the values that the named flag accepts.

@@ -18,6 +18,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/outcome"
 	"compactor/internal/planner"
 )
 
@@ -64,7 +65,7 @@ func (c *checker) readLists(ctx context.Context, snapshots []*table.Snapshot) it
 			lists := make([]manifestList, min(listsAhead, len(snapshots)-first))
 			var reads sync.WaitGroup
 			for i := range lists {
-				reads.Go(func() { lists[i] = c.readList(snapshots[first+i], limitation == planner.LimitationEncryption) })
+				reads.Go(func() { lists[i] = c.readList(snapshots[first+i], limitation == outcome.LimitationEncryption) })
 			}
 			reads.Wait()
 

@@ -9,6 +9,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/engine/datafile"
+	"compactor/internal/outcome"
 	"compactor/internal/parallel"
 	"compactor/internal/planner"
 )
@@ -28,7 +29,7 @@ type CheckResult struct {
 //  3. With Options.Verify, each group passes Verify.
 //  4. No delete file to be removed applies to a remaining data file.
 //
-// It sets CountedIndependently on the results. If a check fails, the error wraps ErrIntegrity and
+// It sets CountedIndependently on the results. If a check fails, the error wraps outcome.ErrIntegrity and
 // nothing may be committed. Any other error is inconclusive, and the call can be retried.
 func (r *Rewriter) Check(ctx context.Context, tbl *table.Table, planned *planner.Plan, results []Result) (CheckResult, error) {
 	checked := CheckResult{SnapshotID: planned.SnapshotID, SequenceNumber: planned.SequenceNumber}
@@ -123,7 +124,7 @@ func (r *Rewriter) checkRowCount(ctx context.Context, c deleteCounter, res *Resu
 		return err
 	}
 	if in-deleted != out {
-		return fmt.Errorf("%w: %d rows in, %d deleted by independent count, %d out", ErrIntegrity, in, deleted, out)
+		return fmt.Errorf("%w: %d rows in, %d deleted by independent count, %d out", outcome.ErrIntegrity, in, deleted, out)
 	}
 
 	res.CountedIndependently = true
@@ -156,10 +157,10 @@ func checkInputs(planned *planner.Plan, g planner.Group) error {
 		path := f.Data.FilePath()
 		live, ok := planned.Snapshot.ByPath[path]
 		if !ok || live.Sequence != f.SequenceNumber {
-			return fmt.Errorf("%w: data file %s is not live in snapshot %d", ErrIntegrity, path, planned.SnapshotID)
+			return fmt.Errorf("%w: data file %s is not live in snapshot %d", outcome.ErrIntegrity, path, planned.SnapshotID)
 		}
 		if planned.Snapshot.IsDuplicate(path) {
-			return fmt.Errorf("%w: snapshot %d lists data file %s more than once", ErrIntegrity, planned.SnapshotID, path)
+			return fmt.Errorf("%w: snapshot %d lists data file %s more than once", outcome.ErrIntegrity, planned.SnapshotID, path)
 		}
 
 		current, err := planned.Snapshot.Deletes.ForFile(live)
@@ -167,7 +168,7 @@ func checkInputs(planned *planner.Plan, g planner.Group) error {
 			return err
 		}
 		if !sameDeletes(current, f.Applied) {
-			return fmt.Errorf("%w: data file %s was read with deletes that differ from snapshot %d", ErrIntegrity, path, planned.SnapshotID)
+			return fmt.Errorf("%w: data file %s was read with deletes that differ from snapshot %d", outcome.ErrIntegrity, path, planned.SnapshotID)
 		}
 	}
 	return nil

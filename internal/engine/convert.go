@@ -13,6 +13,7 @@ import (
 
 	"compactor/internal/engine/datafile"
 	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/outcome"
 	"compactor/internal/parallel"
 	"compactor/internal/planner"
 	"compactor/internal/tableio"
@@ -74,7 +75,7 @@ func (r *Rewriter) ConvertDeletes(ctx context.Context, tbl *table.Table, files *
 	err = parallel.ForEach(ctx, worker.opts.Parallel, partitions, func(ctx context.Context, _ int, g planner.Group) error {
 		defer cache.Release(dataFiles(g)...)
 		part, err := worker.convertPartition(ctx, tbl, files.WithCache(cache), g.Files)
-		if errors.Is(err, ErrIntegrity) || ctx.Err() != nil {
+		if errors.Is(err, outcome.ErrIntegrity) || ctx.Err() != nil {
 			return errors.Join(err, context.Cause(ctx))
 		}
 
@@ -256,7 +257,7 @@ func (w conversionWriter) readBack(ctx context.Context, outputs []convertedFile,
 	}
 	for path, rows := range written {
 		if !rows.Equal(deleted[path]) {
-			return fmt.Errorf("%w: the new deletes of data file %s differ from its equality deletes", ErrIntegrity, path)
+			return fmt.Errorf("%w: the new deletes of data file %s differ from its equality deletes", outcome.ErrIntegrity, path)
 		}
 	}
 	return nil

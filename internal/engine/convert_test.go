@@ -8,6 +8,7 @@ import (
 
 	"compactor/internal/engine/datafile"
 	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/tableio"
 )
@@ -52,9 +53,9 @@ func TestConvertDeletes_DetectsWrongRow(t *testing.T) {
 
 	counter, threePasses := deleteCounter{src: datafile.NewSource(tbl), storage: w.storage, footers: footers}, planner.Budget{KeyBytes: checkedKeyBytes, BatchBytes: 1 << 20}
 	require.NoError(t, counter.checkDeletedRows(ctx, files, row(3), threePasses))
-	require.ErrorIs(t, counter.checkDeletedRows(ctx, files, row(4), threePasses), ErrIntegrity)
+	require.ErrorIs(t, counter.checkDeletedRows(ctx, files, row(4), threePasses), outcome.ErrIntegrity)
 
 	outputs, err := w.write(ctx, files, row(4))
 	require.NoError(t, err)
-	require.ErrorIs(t, w.readBack(ctx, outputs, row(3)), ErrIntegrity)
+	require.ErrorIs(t, w.readBack(ctx, outputs, row(3)), outcome.ErrIntegrity)
 }

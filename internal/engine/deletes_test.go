@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/tableio"
 )
@@ -191,7 +192,7 @@ func TestCheck_DetectsConcurrentDelete(t *testing.T) {
 	newer, err := planned.Refresh(t.Context(), e.load())
 	require.NoError(t, err)
 	_, err = r.Check(t.Context(), e.load(), newer, results)
-	require.ErrorIs(t, err, ErrIntegrity)
+	require.ErrorIs(t, err, outcome.ErrIntegrity)
 	require.ErrorContains(t, err, "was read with deletes that differ")
 
 	// The check also fails once the inputs are no longer live.
@@ -219,7 +220,7 @@ func TestUnusedDeletes_FindAndCheckAgree(t *testing.T) {
 	unused, err := d.find(t.Context())
 	require.NoError(t, err)
 	assert.Empty(t, unused)
-	require.ErrorIs(t, d.check(t.Context(), []iceberg.DataFile{planned.Snapshot.Deletes.All[0].File}), ErrIntegrity)
+	require.ErrorIs(t, d.check(t.Context(), []iceberg.DataFile{planned.Snapshot.Deletes.All[0].File}), outcome.ErrIntegrity)
 
 	d.rewritten[data[1].FilePath()] = true
 	unused, err = d.find(t.Context())

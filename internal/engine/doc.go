@@ -30,6 +30,6 @@
 //
 // # Errors
 //
-// [ErrIntegrity] reports a row count or checksum mismatch, which needs investigation. After any
+// [outcome.ErrIntegrity] reports a row count or checksum mismatch, which needs investigation. After any
 // other error the table is unchanged and the call can be retried.
 package engine

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/tableio"
 )
@@ -65,7 +66,7 @@ func TestDuplicateDataFile_AddedDuringRewrite(t *testing.T) {
 	require.NoError(t, err)
 
 	_, err = u.rewriter.Check(t.Context(), tbl, head, u.results)
-	require.ErrorIs(t, err, ErrIntegrity)
+	require.ErrorIs(t, err, outcome.ErrIntegrity)
 
 	_, err = manifest.Replace(t.Context(), tbl, Changes(u.results, CheckResult{SnapshotID: head.SnapshotID}), nil)
 	require.ErrorContains(t, err, "files to remove (6) do not match the live entries (7)")

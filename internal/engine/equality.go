@@ -9,6 +9,7 @@ import (
 
 	"compactor/internal/engine/datafile"
 	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/outcome"
 	"compactor/internal/parallel"
 	"compactor/internal/planner"
 )
@@ -192,7 +193,7 @@ func (e *equalityCounter) markDeleted(ctx context.Context, f planner.File, delet
 		case ambiguous != nil:
 			return fmt.Errorf("data file %s: %w", path, ambiguous)
 		case pos != f.Data.Count():
-			return fmt.Errorf("%w: data file %s has %d rows, but its manifest entry records %d", ErrIntegrity, path, pos, f.Data.Count())
+			return fmt.Errorf("%w: data file %s has %d rows, but its manifest entry records %d", outcome.ErrIntegrity, path, pos, f.Data.Count())
 		}
 	}
 	return nil

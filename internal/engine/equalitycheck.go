@@ -13,6 +13,7 @@ import (
 
 	"compactor/internal/engine/datafile"
 	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/outcome"
 	"compactor/internal/parallel"
 	"compactor/internal/planner"
 )
@@ -29,7 +30,7 @@ type equalityChecker struct {
 	deleted map[string]*deletefile.Bitmap
 }
 
-// checkDeletedRows finds the deleted rows of files again. Its error wraps ErrIntegrity if they differ
+// checkDeletedRows finds the deleted rows of files again. Its error wraps outcome.ErrIntegrity if they differ
 // from found, the result of findDeletedRows.
 func (c deleteCounter) checkDeletedRows(ctx context.Context, files []planner.File, found map[string]*deletefile.Bitmap, budget planner.Budget) error {
 	deleted, err := readDeletedRows(ctx, c.storage, files, deletefile.ScanPositions)
@@ -52,7 +53,7 @@ func (c deleteCounter) checkDeletedRows(ctx context.Context, files []planner.Fil
 	for path, rows := range deleted {
 		if !rows.Equal(found[path]) {
 			return fmt.Errorf("%w: the %d deleted rows of data file %s differ from the %d that an independent check found",
-				ErrIntegrity, found[path].Count, path, rows.Count)
+				outcome.ErrIntegrity, found[path].Count, path, rows.Count)
 		}
 	}
 	return nil

@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/engine/datafile"
+	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/tableio"
 	"compactor/internal/testing/testenv"
@@ -91,7 +92,7 @@ func (e *fixture) requireGroupFails(reasons ...string) {
 	require.NoError(e.t, err)
 
 	require.Error(e.t, results[0].Err)
-	assert.NotErrorIs(e.t, results[0].Err, ErrIntegrity)
+	assert.NotErrorIs(e.t, results[0].Err, outcome.ErrIntegrity)
 	for _, reason := range reasons {
 		require.ErrorContains(e.t, results[0].Err, reason)
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/tableio"
 )
@@ -38,7 +39,7 @@ func TestCheck_DetectsDroppedRow(t *testing.T) {
 	require.NoError(t, results[0].Err, "the engine assumes that the row was deleted")
 
 	_, err = r.Check(t.Context(), tbl, planned, results)
-	require.ErrorIs(t, err, ErrIntegrity)
+	require.ErrorIs(t, err, outcome.ErrIntegrity)
 	require.ErrorContains(t, err, "100 rows in, 0 deleted by independent count, 99 out")
 
 	removed, err := r.RemoveOutputs(t.Context(), tbl, results)
@@ -60,11 +61,11 @@ func TestVerify_DetectsShiftedColumn(t *testing.T) {
 
 			_, err = r.Check(t.Context(), tbl, planned, results)
 			require.NoError(t, err, "the row counts match")
-			require.ErrorIs(t, r.Verify(t.Context(), tbl, results), ErrIntegrity)
+			require.ErrorIs(t, r.Verify(t.Context(), tbl, results), outcome.ErrIntegrity)
 
 			verifying := New(Options{Verify: true})
 			_, err = verifying.Check(t.Context(), tbl, planned, results)
-			require.ErrorIs(t, err, ErrIntegrity)
+			require.ErrorIs(t, err, outcome.ErrIntegrity)
 		})
 	}
 }
@@ -81,7 +82,7 @@ func TestCheck_EqualityDeletes(t *testing.T) {
 	results, err := r.Rewrite(t.Context(), tbl, tableio.New(), planned.Groups)
 	require.NoError(t, err)
 	_, err = r.Check(t.Context(), tbl, planned, results)
-	require.ErrorIs(t, err, ErrIntegrity)
+	require.ErrorIs(t, err, outcome.ErrIntegrity)
 
 	r = New(Options{BeforeWrite: dropRow()})
 	results, err = r.Rewrite(t.Context(), tbl, tableio.New(), planned.Groups)
@@ -92,7 +93,7 @@ func TestCheck_EqualityDeletes(t *testing.T) {
 	// The counts agree if the keys were matched incorrectly in the first place.
 	results[0].dropped[planned.Groups[0].Files[5].Data.FilePath()].Add(0)
 	_, err = r.Check(t.Context(), tbl, planned, results)
-	require.ErrorIs(t, err, ErrIntegrity)
+	require.ErrorIs(t, err, outcome.ErrIntegrity)
 	require.ErrorContains(t, err, "that an independent check found")
 }
 
@@ -245,7 +246,7 @@ func TestTallyOutputs_DetectsUnreportedFile(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, storage.WriteFile(filepath.Join(tbl.Location(), "data", "stray.parquet"), nil))
 	require.ErrorContains(t, (&Result{Group: run.group, RowsIn: 100, Outputs: res.Outputs}).tallyOutputs(tbl, files.Created(), run.rows), "did not report")
-	require.ErrorIs(t, (&Result{Group: run.group, RowsIn: 100, Outputs: res.Outputs}).tallyOutputs(tbl, files.Created(), run.rows-1), ErrIntegrity)
+	require.ErrorIs(t, (&Result{Group: run.group, RowsIn: 100, Outputs: res.Outputs}).tallyOutputs(tbl, files.Created(), run.rows-1), outcome.ErrIntegrity)
 
 	for _, path := range files.Created()[:1] {
 		require.NoError(t, os.Remove(strings.TrimPrefix(path, "file://")))
@@ -255,5 +256,5 @@ func TestTallyOutputs_DetectsUnreportedFile(t *testing.T) {
 func TestRewrite_RequiresDisjointGroups(t *testing.T) {
 	_, tbl, planned := tenFileTable(t)
 	_, err := New(Options{}).Rewrite(t.Context(), tbl, tableio.New(), []planner.Group{planned.Groups[0], planned.Groups[0]})
-	require.ErrorIs(t, err, ErrIntegrity)
+	require.ErrorIs(t, err, outcome.ErrIntegrity)
 }

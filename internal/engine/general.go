@@ -11,6 +11,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/engine/datafile"
+	"compactor/internal/outcome"
 	"compactor/internal/parquet/rowsort"
 	"compactor/internal/planner"
 	"compactor/internal/tableio"
@@ -289,7 +290,7 @@ func checkOrder(c *rowsort.Checker, rec arrow.RecordBatch) error {
 		return fmt.Errorf("check order of rows: %w", err)
 	}
 	if row >= 0 {
-		return fmt.Errorf("%w: row %d of the outputs is out of order %s", ErrIntegrity, row, c.Order)
+		return fmt.Errorf("%w: row %d of the outputs is out of order %s", outcome.ErrIntegrity, row, c.Order)
 	}
 	return nil
 }
@@ -298,7 +299,7 @@ func checkOrder(c *rowsort.Checker, rec arrow.RecordBatch) error {
 // A decoding error may not, because files are decoded concurrently, so each input is read again until
 // one fails. That is slow, but the group has already failed.
 func (g *generalRun) annotateError(ctx context.Context, o datafile.ReadOptions, cause error) error {
-	if ctx.Err() != nil || errors.Is(cause, ErrIntegrity) || errors.Is(cause, errSort) || errors.Is(cause, errMixedNaNs) {
+	if ctx.Err() != nil || errors.Is(cause, outcome.ErrIntegrity) || errors.Is(cause, errSort) || errors.Is(cause, errMixedNaNs) {
 		return cause
 	}
 	if writeErr := g.files.WriteErr(); writeErr != nil {

@@ -15,6 +15,7 @@ import (
 
 	"compactor/internal/engine/datafile"
 	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/outcome"
 	"compactor/internal/parallel"
 	"compactor/internal/planner"
 	"compactor/internal/tableio"
@@ -70,7 +71,7 @@ func (d DeleteRewrite) Changes() FileChanges {
 // write.delete.granularity is "file", or deletion vectors from format version 3. Records for data
 // files or rows that do not exist are dropped.
 //
-// The new files are read back and compared with the old files, and a mismatch wraps ErrIntegrity.
+// The new files are read back and compared with the old files, and a mismatch wraps outcome.ErrIntegrity.
 // On any error or cancellation, the new files are deleted. The table is not changed.
 func RewriteDeletes(ctx context.Context, tbl *table.Table, files *tableio.Files, planned *planner.Plan, merge bool) (DeleteRewrite, error) {
 	out := newDeleteRewrite(tbl, planned)
@@ -233,12 +234,12 @@ func (m *deleteMerger) verify(ctx context.Context, s *planner.PartitionDeletes, 
 	}
 	for path, old := range before {
 		if !old.Equal(after[path]) {
-			return fmt.Errorf("%w: the new deletes of data file %s differ from the old deletes", ErrIntegrity, path)
+			return fmt.Errorf("%w: the new deletes of data file %s differ from the old deletes", outcome.ErrIntegrity, path)
 		}
 		rows += old.Count
 	}
 	if rows != entries {
-		return fmt.Errorf("%w: the new deletes have %d entries for %d rows", ErrIntegrity, entries, rows)
+		return fmt.Errorf("%w: the new deletes have %d entries for %d rows", outcome.ErrIntegrity, entries, rows)
 	}
 	return nil
 }

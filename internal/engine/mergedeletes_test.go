@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/tableio"
 	"compactor/internal/testing/testenv"
@@ -281,7 +282,7 @@ func TestRewriteDeletes_DetectsMismatch(t *testing.T) {
 			}
 			added, err := m.write(t.Context(), scopes[0], changed)
 			require.NoError(t, err)
-			require.ErrorIs(t, m.verify(t.Context(), scopes[0], added), ErrIntegrity, name)
+			require.ErrorIs(t, m.verify(t.Context(), scopes[0], added), outcome.ErrIntegrity, name)
 		}
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/engine/datafile"
+	"compactor/internal/outcome"
 	"compactor/internal/parquet/rowsort"
 	"compactor/internal/planner"
 	"compactor/internal/tableio"
@@ -353,7 +354,7 @@ func TestSort_DetectsUnsortedRows(t *testing.T) {
 	}}).Rewrite(t.Context(), tbl, tableio.New(), plan.Groups)
 
 	require.NoError(t, err)
-	require.ErrorIs(t, results[0].Err, ErrIntegrity)
+	require.ErrorIs(t, results[0].Err, outcome.ErrIntegrity)
 	require.ErrorContains(t, results[0].Err, "row 1 of the outputs is out of order")
 	assert.Equal(t, before, e.filesOnDisk(), "outputs are removed")
 }
@@ -377,7 +378,7 @@ func TestVerify_DetectsUnsortedOutputs(t *testing.T) {
 	require.Greater(t, len(results[0].Outputs), 1)
 
 	slices.Reverse(results[0].Outputs)
-	require.ErrorIs(t, r.Verify(t.Context(), tbl, results), ErrIntegrity)
+	require.ErrorIs(t, r.Verify(t.Context(), tbl, results), outcome.ErrIntegrity)
 }
 
 // An unusable temporary directory fails the group. The error names the directory, and no files remain.

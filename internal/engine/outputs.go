@@ -6,6 +6,7 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/tableio"
 )
@@ -29,13 +30,13 @@ func (res *Result) tallyOutputs(tbl *table.Table, created []string, read int64) 
 		res.RowsOut += df.Count()
 		res.BytesOut += df.FileSizeBytes()
 		if !planner.NeedsFanout(tbl, res.Group) && planner.PartitionKey(spec, df.Partition()) != want {
-			return fmt.Errorf("%w: output %s is not in the partition of its inputs, %s", ErrIntegrity, df.FilePath(), res.Group.Partition)
+			return fmt.Errorf("%w: output %s is not in the partition of its inputs, %s", outcome.ErrIntegrity, df.FilePath(), res.Group.Partition)
 		}
 	}
 
 	res.RowsDeleted = res.RowsIn - read
 	if res.RowsOut != read || res.RowsDeleted < 0 {
-		return fmt.Errorf("%w: %d rows in the inputs, %d read, %d written", ErrIntegrity, res.RowsIn, read, res.RowsOut)
+		return fmt.Errorf("%w: %d rows in the inputs, %d read, %d written", outcome.ErrIntegrity, res.RowsIn, read, res.RowsOut)
 	}
 
 	for _, path := range created {

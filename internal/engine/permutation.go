@@ -15,6 +15,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 
 	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/outcome"
 	"compactor/internal/parquet/rowsort"
 	"compactor/internal/tableio"
 )
@@ -142,7 +143,7 @@ func (p *permutation) outputRows(numbers []int64) ([]int64, error) {
 	}
 
 	if len(out) != len(numbers) {
-		return nil, fmt.Errorf("%w: found %d of %d deleted rows in the sort permutation", ErrIntegrity, len(out), len(numbers))
+		return nil, fmt.Errorf("%w: found %d of %d deleted rows in the sort permutation", outcome.ErrIntegrity, len(out), len(numbers))
 	}
 	return out, nil
 }

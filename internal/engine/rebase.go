@@ -12,6 +12,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/tableio"
 )
@@ -296,7 +297,7 @@ func (rb rebaser) writeDeletes(ctx context.Context, outputs []iceberg.DataFile, 
 	}
 	for path, deleted := range written {
 		if !slices.Equal(rows[path], deleted.Positions()) {
-			return nil, fmt.Errorf("%w: the new deletes for %s read back differently than written", ErrIntegrity, path)
+			return nil, fmt.Errorf("%w: the new deletes for %s read back differently than written", outcome.ErrIntegrity, path)
 		}
 	}
 	return added, nil

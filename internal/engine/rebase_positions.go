@@ -9,6 +9,7 @@ import (
 	iceio "github.com/apache/iceberg-go/io"
 
 	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/outcome"
 	"compactor/internal/planner"
 )
 
@@ -97,7 +98,7 @@ func (res *Result) newlyDeletedRows(current deletions) ([]int64, error) {
 	want := newDeletes - alreadyDropped
 	if int64(len(numbers)) != want || written != res.RowsOut {
 		return nil, fmt.Errorf("%w: found %d of %d concurrently deleted rows; the output row count is %d, expected %d",
-			ErrIntegrity, len(numbers), want, res.RowsOut, written)
+			outcome.ErrIntegrity, len(numbers), want, res.RowsOut, written)
 	}
 	return numbers, nil
 }

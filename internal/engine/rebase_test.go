@@ -13,6 +13,7 @@ import (
 
 	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/tableio"
 	"compactor/internal/testing/testenv"
@@ -241,10 +242,10 @@ func TestVerify_DetectsWrongRebasedDeletes(t *testing.T) {
 	m := rebaser{head: head, sequence: pending.check.SequenceNumber, tbl: tbl, storage: storage.(iceio.WriteFileIO)}
 	res.Deletes, err = m.writeDeletes(t.Context(), res.Outputs, deletefile.Positions{res.Outputs[0].FilePath(): {positions[0] + 1}})
 	require.NoError(t, err)
-	require.ErrorIs(t, pending.rewriter.Verify(t.Context(), tbl, []Result{res}), ErrIntegrity)
+	require.ErrorIs(t, pending.rewriter.Verify(t.Context(), tbl, []Result{res}), outcome.ErrIntegrity)
 
 	res.Deletes = nil
-	require.ErrorIs(t, pending.rewriter.Verify(t.Context(), tbl, []Result{res}), ErrIntegrity)
+	require.ErrorIs(t, pending.rewriter.Verify(t.Context(), tbl, []Result{res}), outcome.ErrIntegrity)
 }
 
 // A group that cannot be rebased fails with ErrChanged, and the other groups are committed.

@@ -13,6 +13,7 @@ import (
 
 	"compactor/internal/engine/datafile"
 	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/outcome"
 	"compactor/internal/parquet"
 	"compactor/internal/parquet/rowsort"
 	"compactor/internal/planner"
@@ -224,7 +225,7 @@ func (z *resizer) fileWithNextRows(ctx context.Context, rows int64) (iceberg.Dat
 		return nil, err
 	}
 	if len(trial.Outputs) != 1 || trial.Outputs[0].Count() != rows {
-		return nil, fmt.Errorf("%w: expected one file of %d rows, wrote %d rows to %d files", ErrIntegrity, rows, run.rows, len(trial.Outputs))
+		return nil, fmt.Errorf("%w: expected one file of %d rows, wrote %d rows to %d files", outcome.ErrIntegrity, rows, run.rows, len(trial.Outputs))
 	}
 	return trial.Outputs[0], nil
 }

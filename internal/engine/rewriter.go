@@ -16,15 +16,12 @@ import (
 
 	"compactor/internal/engine/datafile"
 	"compactor/internal/iceberg/tablename"
+	"compactor/internal/outcome"
 	"compactor/internal/parquet/column"
 	"compactor/internal/parquet/splice"
 	"compactor/internal/planner"
 	"compactor/internal/tableio"
 )
-
-// ErrIntegrity reports that the output rows differ from the input rows. The caller must not commit,
-// and should not retry, because a retry would hide the fault.
-var ErrIntegrity = errors.New("integrity check failed")
 
 // Options configures a Rewriter. The zero value rewrites one group at a time, with no memory limit.
 type Options struct {
@@ -140,7 +137,7 @@ func checkDisjoint(groups []planner.Group) error {
 		for _, f := range g.Files {
 			path := f.Data.FilePath()
 			if first, duplicate := owner[path]; duplicate {
-				return fmt.Errorf("%w: data file %s is in groups %s and %s", ErrIntegrity, path, first, g.ID)
+				return fmt.Errorf("%w: data file %s is in groups %s and %s", outcome.ErrIntegrity, path, first, g.ID)
 			}
 			owner[path] = g.ID
 		}

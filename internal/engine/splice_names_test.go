@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/outcome"
 	"compactor/internal/parquet"
 	"compactor/internal/planner"
 	"compactor/internal/tableio"
@@ -180,7 +181,7 @@ func TestSplice_InvalidNameMapping(t *testing.T) {
 			results, err := New(Options{Engine: EngineSplice}).Rewrite(t.Context(), e.load(), tableio.New(), plan.Groups)
 			require.NoError(t, err)
 			require.Error(t, results[0].Err)
-			require.NotErrorIs(t, results[0].Err, ErrIntegrity)
+			require.NotErrorIs(t, results[0].Err, outcome.ErrIntegrity)
 			assert.Equal(t, EngineGeneral, results[0].Engine.Name)
 			t.Log(results[0].Err)
 			assert.Equal(t, disk, e.filesOnDisk())

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"compactor/internal/outcome"
 	"compactor/internal/parquet/rowsort"
 	"compactor/internal/parquet/splice"
 )
@@ -39,7 +40,7 @@ func (s *spliceRun) sortRowGroups(ctx context.Context, rowGroups <-chan inputRow
 
 	switch {
 	case errors.Is(err, splice.ErrMisordered):
-		return fmt.Errorf("%w: %w", ErrIntegrity, err)
+		return fmt.Errorf("%w: %w", outcome.ErrIntegrity, err)
 	case errors.Is(err, splice.ErrSpill):
 		return s.rewriter.sortError(err)
 	default:

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/outcome"
 	"compactor/internal/parquet/column"
 	"compactor/internal/parquet/splice"
 	"compactor/internal/planner"
@@ -140,7 +141,7 @@ func TestVerify_DetectsMisalignedSortedColumn(t *testing.T) {
 	require.Equal(t, EngineSplice, results[0].Engine.Name, results[0].Engine)
 
 	_, err := New(Options{Verify: true}).Check(t.Context(), tbl, planned, results)
-	require.ErrorIs(t, err, ErrIntegrity)
+	require.ErrorIs(t, err, outcome.ErrIntegrity)
 }
 
 // The page index narrows a lookup of the sort key to one page of each column.

@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/engine/datafile"
+	"compactor/internal/outcome"
 	"compactor/internal/parquet"
 	"compactor/internal/parquet/column"
 	"compactor/internal/planner"
@@ -236,7 +237,7 @@ func TestVerify_DetectsSwappedPages(t *testing.T) {
 			_, err = r.Check(t.Context(), tbl, plan, results)
 			require.NoError(t, err, "swapping pages does not change row counts")
 			require.Positive(t, swapped.Load())
-			require.ErrorIs(t, r.Verify(t.Context(), tbl, results), ErrIntegrity)
+			require.ErrorIs(t, r.Verify(t.Context(), tbl, results), outcome.ErrIntegrity)
 		})
 	}
 }

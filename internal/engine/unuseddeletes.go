@@ -12,6 +12,7 @@ import (
 	iceio "github.com/apache/iceberg-go/io"
 
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/outcome"
 	"compactor/internal/parallel"
 	"compactor/internal/planner"
 )
@@ -101,14 +102,14 @@ func (d unusedDeleteFinder) check(ctx context.Context, unused []iceberg.DataFile
 				return err
 			}
 			if _, needs := slices.BinarySearch(referenced, data.Path()); needs || !e.PartitionWide(snapshot.ByPath) {
-				return fmt.Errorf("%w: delete file %s would be removed, but data file %s needs it", ErrIntegrity, e.Path(), data.Path())
+				return fmt.Errorf("%w: delete file %s would be removed, but data file %s needs it", outcome.ErrIntegrity, e.Path(), data.Path())
 			}
 		}
 	}
 
 	for _, e := range remaining.All() {
 		if removed[e.File] {
-			return fmt.Errorf("%w: equality deletes %s would be removed, but still apply to live data files", ErrIntegrity, e.Path())
+			return fmt.Errorf("%w: equality deletes %s would be removed, but still apply to live data files", outcome.ErrIntegrity, e.Path())
 		}
 	}
 	return d.checkUnknownPaths(ctx, removed)
@@ -163,7 +164,7 @@ func (d unusedDeleteFinder) checkUnknownPaths(ctx context.Context, removed map[i
 		err = d.plan.VisitOtherSlices(ctx, check)
 	}
 	if errors.Is(err, manifest.ErrCorruptPath) {
-		return fmt.Errorf("%w: delete files that are still needed would be removed: %w", ErrIntegrity, err)
+		return fmt.Errorf("%w: delete files that are still needed would be removed: %w", outcome.ErrIntegrity, err)
 	}
 	return err
 }

@@ -13,6 +13,7 @@ import (
 
 	"compactor/internal/engine/datafile"
 	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/outcome"
 	"compactor/internal/parallel"
 	"compactor/internal/parquet/rowsort"
 	"compactor/internal/planner"
@@ -26,7 +27,7 @@ const scanBatchRows = 8 << 10
 // hashes every row over all columns and sums the hashes modulo 2^128. For unsorted spliced groups, the row
 // order must match too. Failed results are ignored.
 //
-// The error wraps ErrIntegrity if the checksums differ. Verify writes nothing.
+// The error wraps outcome.ErrIntegrity if the checksums differ. Verify writes nothing.
 func (r *Rewriter) Verify(ctx context.Context, tbl *table.Table, results []Result) error {
 	cache := r.newCheckCache(ctx, tbl, results, true)
 	defer cache.Stop()
@@ -67,7 +68,7 @@ func (r *Rewriter) verifyGroup(ctx context.Context, src datafile.Source, res Res
 	}
 
 	if before != after {
-		return fmt.Errorf("verify %s: %w: the inputs hash to %s, the outputs to %s", res.Group.Name(), ErrIntegrity, before, after)
+		return fmt.Errorf("verify %s: %w: the inputs hash to %s, the outputs to %s", res.Group.Name(), outcome.ErrIntegrity, before, after)
 	}
 	return nil
 }

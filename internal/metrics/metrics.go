@@ -20,6 +20,7 @@ import (
 	"github.com/prometheus/common/expfmt"
 	"github.com/prometheus/common/model"
 
+	"compactor/internal/outcome"
 	"compactor/pkg/maintenance"
 )
 
@@ -86,7 +87,7 @@ func labelValues() map[string][]string {
 		"compactor_manifests": {"in", "out"}, "compactor_deletes": {"deleted", "failed", "left"}, nameTableExitCode: {""},
 		"compactor_step_duration_seconds": {maintenance.StepCompact, maintenance.StepManifests, maintenance.StepStatistics, maintenance.StepExpire, maintenance.StepOrphans},
 	}
-	for _, status := range maintenance.Statuses() {
+	for _, status := range outcome.Statuses() {
 		out["compactor_tables"] = append(out["compactor_tables"], string(status))
 	}
 	return out
@@ -126,8 +127,8 @@ func register(definitions []Definition, values map[string][]string) *collector {
 func newCollector() *collector {
 	c := register(Definitions(), labelValues())
 	for _, step := range c.values["compactor_step_duration_seconds"] {
-		c.set("compactor_steps", 0, step, string(maintenance.StatusDone))
-		for _, limitation := range maintenance.Limitations() {
+		c.set("compactor_steps", 0, step, string(outcome.Done))
+		for _, limitation := range outcome.Limitations() {
 			c.set(nameNotApplicable, 0, step, string(limitation))
 		}
 	}
@@ -155,9 +156,9 @@ func unixSeconds(t time.Time) float64 { return float64(t.UnixMilli()) / 1000 }
 func deferredAllWork(rep maintenance.Report) bool {
 	deferred := false
 	for _, t := range rep.Tables {
-		deferred = deferred || t.Status == maintenance.StatusDeferred
+		deferred = deferred || t.Status == outcome.Deferred
 		for _, s := range t.Steps {
-			if s.Status == maintenance.StatusDone {
+			if s.Status == outcome.Done {
 				return false
 			}
 		}
@@ -219,11 +220,11 @@ func (c *collector) addStep(s maintenance.StepReport) {
 	if s.SmallFilesLeft != nil {
 		addToGauge(c, "compactor_small_files_left", *s.SmallFilesLeft)
 	}
-	if m := s.Manifests; m != nil && s.Status == maintenance.StatusDone {
+	if m := s.Manifests; m != nil && s.Status == outcome.Done {
 		addToGauge(c, "compactor_manifests", m.Rewritten, m.Created)
 	}
 	if e := s.Expire; e != nil {
-		if s.Status == maintenance.StatusDone || s.Status == maintenance.StatusPartial {
+		if s.Status == outcome.Done || s.Status == outcome.Partial {
 			addToGauge(c, "compactor_snapshots_expired", len(e.Snapshots))
 		}
 		addToGauge(c, "compactor_snapshots_left", e.Retained)
@@ -234,9 +235,9 @@ func (c *collector) addStep(s maintenance.StepReport) {
 	}
 
 	switch s.Status {
-	case maintenance.StatusConflict:
+	case outcome.Conflict:
 		addToGauge(c, "compactor_conflicts", 1)
-	case maintenance.StatusLost:
+	case outcome.Lost:
 		addToGauge(c, "compactor_claims_lost", 1)
 	}
 	for _, r := range s.Rounds {

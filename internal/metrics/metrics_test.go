@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.yaml.in/yaml/v3"
 
+	"compactor/internal/outcome"
 	"compactor/pkg/maintenance"
 )
 
@@ -29,17 +30,17 @@ func sampleReport(end time.Time, code int) maintenance.Report {
 	rep := maintenance.Report{
 		Version: "v1", StartedAt: end.Add(-time.Minute), FinishedAt: end, ExitCode: code,
 		Tables: []maintenance.TableReport{
-			{Table: "a.done", Status: maintenance.StatusDone, Steps: []maintenance.StepReport{
+			{Table: "a.done", Status: outcome.Done, Steps: []maintenance.StepReport{
 				{
-					Step: "compact", Status: maintenance.StatusDone, Duration: 2 * second, GroupsLeft: 3, FilesLeft: 15, BytesLeft: 900, SmallFilesLeft: &left, DeletesRemoved: 2, ConcurrentCommits: make([]maintenance.ConcurrentCommit, 3), Rounds: []maintenance.RoundReport{round, round},
+					Step: "compact", Status: outcome.Done, Duration: 2 * second, GroupsLeft: 3, FilesLeft: 15, BytesLeft: 900, SmallFilesLeft: &left, DeletesRemoved: 2, ConcurrentCommits: make([]maintenance.ConcurrentCommit, 3), Rounds: []maintenance.RoundReport{round, round},
 					Rewritten: maintenance.Change{FilesIn: 10, FilesOut: 1, BytesIn: 1000, BytesOut: 800, RowsIn: 60, RowsDeleted: 10, RowsOut: 50},
 				},
-				{Step: "manifests", Status: maintenance.StatusDone, Manifests: &maintenance.ManifestsReport{Before: 9, After: 5, Rewritten: 6, Created: 2}},
-				{Step: "expire", Status: maintenance.StatusPartial, Duration: second, Expire: &maintenance.ExpireReport{
+				{Step: "manifests", Status: outcome.Done, Manifests: &maintenance.ManifestsReport{Before: 9, After: 5, Rewritten: 6, Created: 2}},
+				{Step: "expire", Status: outcome.Partial, Duration: second, Expire: &maintenance.ExpireReport{
 					Snapshots: make([]maintenance.ExpiredSnapshot, 4), Retained: 2, Files: maintenance.FileSweep{Deleted: 7, Failed: 1, Left: 2},
 				}},
 			}},
-			{Table: "a.bad", Status: maintenance.StatusConflict, ExitCode: 4, Steps: []maintenance.StepReport{{Step: "compact", Status: maintenance.StatusConflict}}},
+			{Table: "a.bad", Status: outcome.Conflict, ExitCode: 4, Steps: []maintenance.StepReport{{Step: "compact", Status: outcome.Conflict}}},
 		},
 	}
 	return rep
@@ -262,11 +263,11 @@ func TestAlertRules_UseDefinedMetrics(t *testing.T) {
 func TestPublish_DeferringAllWorkIsNoSuccess(t *testing.T) {
 	t.Parallel()
 	to := Target{Textfile: filepath.Join(t.TempDir(), "compactor.prom")}
-	rep := maintenance.Report{FinishedAt: time.Now(), Tables: []maintenance.TableReport{{Status: maintenance.StatusDeferred}}}
+	rep := maintenance.Report{FinishedAt: time.Now(), Tables: []maintenance.TableReport{{Status: outcome.Deferred}}}
 	require.NoError(t, Publish(t.Context(), to, rep))
 	require.NotContains(t, readFile(t, to.Textfile), nameLastSuccess)
 
-	rep.Tables[0].Steps = []maintenance.StepReport{{Step: maintenance.StepCompact, Status: maintenance.StatusDone}}
+	rep.Tables[0].Steps = []maintenance.StepReport{{Step: maintenance.StepCompact, Status: outcome.Done}}
 	require.NoError(t, Publish(t.Context(), to, rep))
 	require.Contains(t, readFile(t, to.Textfile), nameLastSuccess)
 }

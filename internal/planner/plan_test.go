@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/outcome"
 	"compactor/internal/parquet/rowsort"
 )
 
@@ -239,7 +240,7 @@ func TestPlan_SkipsOnlyUnreadableFiles(t *testing.T) {
 	require.Len(t, p.Groups, 1)
 	assert.Len(t, p.Groups[0].Files, 6)
 	require.Len(t, p.Skipped, 1)
-	assert.Equal(t, Skip{Subject: "file x.orc", Reason: "ORC data files cannot be read", Limitation: LimitationFileFormat, Files: 1, Bytes: 7}, p.Skipped[0])
+	assert.Equal(t, Skip{Subject: "file x.orc", Reason: "ORC data files cannot be read", Limitation: outcome.LimitationFileFormat, Files: 1, Bytes: 7}, p.Skipped[0])
 }
 
 // A group's minimum memory includes the sort buffer.

@@ -13,6 +13,7 @@ import (
 	"github.com/dustin/go-humanize/english"
 
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/outcome"
 )
 
 // tableSkipReason returns why no file of the table can be rewritten, or "".
@@ -34,12 +35,12 @@ func hasEncryptionKeys(meta table.Metadata) bool {
 }
 
 // fileSkipReason returns why f cannot be rewritten, or "", and the limitation behind that, if any.
-func (p *Plan) fileSkipReason(tbl *table.Table, f File) (Limitation, string) {
+func (p *Plan) fileSkipReason(tbl *table.Table, f File) (outcome.Limitation, string) {
 	switch {
 	case !isParquet(f.Data):
 		return FileLimitation(f.Data), fmt.Sprintf("%s data files cannot be read", f.Data.FileFormat())
 	case len(f.Data.KeyMetadata()) > 0:
-		return LimitationEncryption, "encrypted data file"
+		return outcome.LimitationEncryption, "encrypted data file"
 	case p.Snapshot.IsDuplicate(f.Data.FilePath()):
 		return "", reasonDuplicate
 	case f.Entry.borrowed: // Its equality deletes may not be loaded.
@@ -61,7 +62,7 @@ func (p *Plan) fileSkipReason(tbl *table.Table, f File) (Limitation, string) {
 			return FileLimitation(d.File), fmt.Sprintf("%s delete files cannot be read", d.File.FileFormat())
 		}
 		if len(d.File.KeyMetadata()) > 0 {
-			return LimitationEncryption, "encrypted delete file"
+			return outcome.LimitationEncryption, "encrypted delete file"
 		}
 	}
 	return "", ""
@@ -73,7 +74,7 @@ type Skips []Skip
 // AddFile records a skipped file.
 func (s *Skips) AddFile(df iceberg.DataFile, reason string) { s.addFile(df, "", reason) }
 
-func (s *Skips) addFile(df iceberg.DataFile, limitation Limitation, reason string) {
+func (s *Skips) addFile(df iceberg.DataFile, limitation outcome.Limitation, reason string) {
 	i := slices.IndexFunc(*s, func(known Skip) bool { return known.Reason == reason })
 	if i < 0 {
 		i = len(*s)
@@ -184,11 +185,11 @@ func findNestedVariant(sc *iceberg.Schema) string {
 
 // Skip describes a table, group or set of files that is deliberately not rewritten.
 type Skip struct {
-	Subject    string     `json:"subject"`
-	Reason     string     `json:"reason"`
-	Limitation Limitation `json:"limitation,omitempty"`
-	Files      int        `json:"files,omitempty"`
-	Bytes      int64      `json:"bytes,omitempty"`
+	Subject    string             `json:"subject"`
+	Reason     string             `json:"reason"`
+	Limitation outcome.Limitation `json:"limitation,omitempty"`
+	Files      int                `json:"files,omitempty"`
+	Bytes      int64              `json:"bytes,omitempty"`
 }
 
 // wholeTable is the Skip.Subject of a skipped table.

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
@@ -115,7 +116,7 @@ func TestBatches_MatchOnePlan(t *testing.T) {
 			require.Equal(t, tabletest.Rows(t, whole.load()), tabletest.Rows(t, batched.load()))
 			rep, err := batched.compact(o)
 			require.NoError(t, err)
-			require.Equal(t, StatusNothingToDo, rep.Status)
+			require.Equal(t, outcome.NothingToDo, rep.Status)
 		})
 	}
 }
@@ -152,7 +153,7 @@ func TestBatches_SkipDuplicateInAnotherBatch(t *testing.T) {
 	rows := tabletest.Rows(t, tbl)
 
 	_, err = f.compact(batchOptions(4))
-	require.ErrorIs(t, err, ErrPartial)
+	require.ErrorIs(t, err, outcome.ErrPartial)
 	require.Equal(t, 2, strings.Count(fmt.Sprint(tabletest.Files(t, f.load())), duplicate.FilePath()))
 	require.Equal(t, rows, tabletest.Rows(t, f.load()))
 }
@@ -206,7 +207,7 @@ func TestBatches_PublishCommitsEachBatchOnce(t *testing.T) {
 	}))
 	rows := tabletest.Rows(t, tabletest.CommitSharedPositionDelete(t, f.load(), []int64{0, 7, 14, 21}))
 
-	for _, want := range []Status{StatusDone, StatusNothingToDo} {
+	for _, want := range []outcome.Status{outcome.Done, outcome.NothingToDo} {
 		rep, err := f.maintainer.Publish(t.Context(), f.load(), results)
 		require.NoError(t, err)
 		require.Equal(t, want, rep.Status)
@@ -319,7 +320,7 @@ func TestBatches_SkipFilesWithCrossPartitionDeletes(t *testing.T) {
 	o := batchOptions(3)
 	o.RewriteDeletes = true
 	_, err = f.compact(o)
-	require.ErrorIs(t, err, ErrPartial)
+	require.ErrorIs(t, err, outcome.ErrPartial)
 
 	bySpec := make(map[int]int)
 	for _, spec := range tabletest.SpecIDsByPath(t, f.load()) {

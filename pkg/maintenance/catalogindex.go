@@ -15,6 +15,7 @@ import (
 	"github.com/google/uuid"
 
 	"compactor/internal/catalog"
+	"compactor/internal/outcome"
 	"compactor/internal/parallel"
 	"compactor/internal/store"
 )
@@ -93,7 +94,7 @@ func (m *Maintainer) catalogEntries(ctx context.Context, tbl *table.Table, allNa
 	}
 	if err != nil { // The error is not wrapped, because its class says nothing about tbl.
 		return nil, fmt.Errorf("cannot rule out that another table uses the files of %s, so none was deleted; "+
-			"run the command again, and fix or drop the other table if it keeps failing: %s", tableName(tbl), oneLine(err))
+			"run the command again, and fix or drop the other table if it keeps failing: %s", tableName(tbl), outcome.OneLine(err))
 	}
 	return entries, nil
 }
@@ -202,7 +203,7 @@ func rejectDuplicateRegistration(tbl *table.Table, others []*catalogEntry) error
 		}
 		if slices.ContainsFunc(slices.Concat(other.directories, other.metadataDirs), func(dir string) bool { return isUnderAny(dir, ownDirs) }) {
 			return fmt.Errorf("%s is also registered as %s (uuid %s), and deleting files through one name would corrupt the other table; "+
-				"remove the stale name from the catalog without purging its files: %w", own.name, other.name, own.uuid, ErrSkipped)
+				"remove the stale name from the catalog without purging its files: %w", own.name, other.name, own.uuid, outcome.ErrSkipped)
 		}
 	}
 	return nil
@@ -219,7 +220,7 @@ func rejectSharedDirectory(orphans *fileQueue, roots []string, others []*catalog
 			for orphan := range orphans.all {
 				if store.IsInDirectory(orphan.Path, dir) {
 					return fmt.Errorf("shared location: table %s also stores files in %s, where they cannot be distinguished from orphans; "+
-						"give that table another directory, and then move its files with compact --rewrite-all and expire before you remove orphans: %w", other.name, dir, ErrSkipped)
+						"give that table another directory, and then move its files with compact --rewrite-all and expire before you remove orphans: %w", other.name, dir, outcome.ErrSkipped)
 				}
 			}
 		}

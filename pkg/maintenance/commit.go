@@ -11,6 +11,7 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/iceberg/branchview"
+	"compactor/internal/outcome"
 	"compactor/internal/tableio"
 )
 
@@ -136,7 +137,7 @@ func checkUncommittedAge(writtenAt time.Time) error {
 		return nil
 	}
 	return fmt.Errorf("uncommitted files written at %s are older than %s and may have been removed as orphans; run the command again: %w",
-		writtenAt.Format(time.RFC3339), MinOrphanAge, ErrSkipped)
+		writtenAt.Format(time.RFC3339), MinOrphanAge, outcome.ErrSkipped)
 }
 
 // checkUpdates returns ErrIntegrity if c does not allow one of the updates, or if an update moves a ref
@@ -150,10 +151,10 @@ func checkUpdates(updates []table.Update, branch string, c change) error {
 			return err
 		}
 		if !c.allows(u.Action(), body.Ref) {
-			return fmt.Errorf("staged commit has the unexpected update %q: %w", u.Action(), ErrIntegrity)
+			return fmt.Errorf("staged commit has the unexpected update %q: %w", u.Action(), outcome.ErrIntegrity)
 		}
 		if u.Action() == table.UpdateSetSnapshotRef && body.Ref != branch {
-			return fmt.Errorf("staged commit moves %s instead of %s: %w", body.Ref, branch, ErrIntegrity)
+			return fmt.Errorf("staged commit moves %s instead of %s: %w", body.Ref, branch, outcome.ErrIntegrity)
 		}
 	}
 	return nil
@@ -178,9 +179,9 @@ func checkAssertsHead(reqs []table.Requirement, branch string, head *int64) erro
 		if deref(head) == deref(body.SnapshotID) {
 			return nil
 		}
-		return fmt.Errorf("staged commit asserts a parent other than the snapshot loaded under the claim: %w", ErrIntegrity)
+		return fmt.Errorf("staged commit asserts a parent other than the snapshot loaded under the claim: %w", outcome.ErrIntegrity)
 	}
-	return fmt.Errorf("staged commit does not assert the head of %s: %w", branch, ErrIntegrity)
+	return fmt.Errorf("staged commit does not assert the head of %s: %w", branch, outcome.ErrIntegrity)
 }
 
 // decodeAsJSON round-trips part of a commit request through JSON, to read it as the catalog will.

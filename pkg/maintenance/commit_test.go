@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/catalog"
+	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/testing/tabletest"
 )
@@ -65,11 +66,11 @@ func TestCommit_KeepsFilesOfPendingAttempt(t *testing.T) {
 		_, err := tx.Commit(t.Context())
 		require.NoError(t, err)
 		f.cat.nextCommitErr = &catalog.CommitError{Outcome: catalog.Conflict, Status: http.StatusConflict, Sent: true, Err: errors.New("the table has changed")}
-		f.claim.verifyErr = ErrClaimLost
+		f.claim.verifyErr = outcome.ErrClaimLost
 	}
 
 	rep, err := f.compact(CompactOptions{})
-	require.ErrorIs(t, err, ErrClaimLost)
+	require.ErrorIs(t, err, outcome.ErrClaimLost)
 	require.Equal(t, 1, f.cat.commits)
 	require.NotEmpty(t, rep.KeptFiles)
 	require.Len(t, f.files(), before+len(rep.KeptFiles))

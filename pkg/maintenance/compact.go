@@ -14,6 +14,7 @@ import (
 
 	"compactor/internal/engine"
 	"compactor/internal/engine/datafile"
+	"compactor/internal/outcome"
 	"compactor/internal/planner"
 )
 
@@ -119,7 +120,7 @@ func (c *compaction) run(ctx context.Context, tbl *table.Table) error {
 	}
 
 	c.rep.Plan = rep
-	return c.setStatus(StatusPlanned, "would rewrite "+english.Plural(rep.Total.Files, "data file", "")+
+	return c.setStatus(outcome.Planned, "would rewrite "+english.Plural(rep.Total.Files, "data file", "")+
 		countClause(" and convert %s", rep.EqualityFiles, "equality delete file")+
 		countClause(" and remove or replace %s", rep.DeleteFiles, "delete file")+
 		countClause(" and repair %s", len(c.plan.Malformed), "malformed manifest"))
@@ -151,9 +152,9 @@ func (c *compaction) planIfDue(ctx context.Context, tbl *table.Table) (due bool,
 	switch {
 	case !found && len(c.rep.Skipped) > 0:
 		c.rep.Reason = c.rep.Skipped[0].String()
-		return false, withLimitation(c.rep.SkipLimitation(), fmt.Errorf("%s: %w", c.rep.Reason, ErrSkipped))
+		return false, outcome.WithLimitation(c.rep.SkipLimitation(), fmt.Errorf("%s: %w", c.rep.Reason, outcome.ErrSkipped))
 	case !found:
-		return false, c.setStatus(StatusNothingToDo, c.plan.Reason)
+		return false, c.setStatus(outcome.NothingToDo, c.plan.Reason)
 	}
 	return true, c.checkWritable(ctx, tbl)
 }
@@ -321,7 +322,7 @@ func (c *compaction) filterSucceeded(results []engine.Result) (succeeded []engin
 			continue
 		}
 
-		if errors.Is(r.Err, engine.ErrIntegrity) && integrityErr == nil {
+		if errors.Is(r.Err, outcome.ErrIntegrity) && integrityErr == nil {
 			integrityErr = fmt.Errorf("group %s: %w", r.Group.ID, r.Err)
 		}
 		skipped := errors.Is(r.Err, datafile.ErrUnsupported)
@@ -356,13 +357,13 @@ func (c *compaction) summarize() error {
 	c.rep.Skipped = append(c.rep.Skipped, c.conversion.skipped...)
 	committed, groups := c.rep.committedTotals()
 	unfinished := len(c.rep.Failed) + len(c.rep.Skipped)
-	c.rep.Status = StatusDone
+	c.rep.Status = outcome.Done
 	c.rep.Reason = countOfTotal(groups, c.rep.Groups, "group") + " rewritten in " + english.Plural(committed, "commit", "")
 	if c.rep.Groups == 0 && committed > 0 {
 		c.rep.Reason = english.Plural(committed, "commit", "")
 	}
 	if committed+unfinished == 0 {
-		c.rep.Status, c.rep.Reason = StatusNothingToDo, cmp.Or(c.plan.Reason, "another writer has already done the work")
+		c.rep.Status, c.rep.Reason = outcome.NothingToDo, cmp.Or(c.plan.Reason, "another writer has already done the work")
 	}
 
 	c.rep.Reason += countClause("; %s converted", c.rep.DeletesConverted, "equality delete file")
@@ -383,7 +384,7 @@ func (c *compaction) summarize() error {
 	case committed == 0 && len(c.rep.Skipped) == 0:
 		return fmt.Errorf("%s: %w", c.rep.Reason, c.failure)
 	default:
-		return withLimitation(c.rep.SkipLimitation(), fmt.Errorf("%s: %w", c.rep.Reason, ErrPartial))
+		return outcome.WithLimitation(c.rep.SkipLimitation(), fmt.Errorf("%s: %w", c.rep.Reason, outcome.ErrPartial))
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/outcome"
 	"compactor/internal/planner"
 )
 
@@ -64,7 +65,7 @@ func TestCompact_DryRunReportsSkippedFiles(t *testing.T) {
 			assert.Len(t, rep.Plan.Groups[0].Files, 6)
 			assert.Equal(t, before, f.files())
 		} else {
-			require.ErrorIs(t, err, ErrPartial)
+			require.ErrorIs(t, err, outcome.ErrPartial)
 			assert.Equal(t, 6, rep.Rewritten.FilesIn)
 		}
 		require.Len(t, rep.Skipped, 1)

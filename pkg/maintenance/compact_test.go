@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/engine"
+	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/tableio"
 	"compactor/internal/testing/tabletest"
@@ -37,7 +38,7 @@ func TestCompact_SetsNoProperties(t *testing.T) {
 
 	rep, err := f.compact(CompactOptions{})
 	require.NoError(t, err)
-	require.Equal(t, StatusDone, rep.Status)
+	require.Equal(t, outcome.Done, rep.Status)
 	require.Empty(t, f.load().Properties(), "the name mapping that iceberg-go adds is dropped")
 	require.Equal(t, 1, f.cat.commits)
 }
@@ -46,7 +47,7 @@ func TestCompact_ClaimLostBeforeCommit(t *testing.T) {
 	for name, loseClaim := range map[string]func(*fixture){
 		"context canceled": func(f *fixture) { f.claim.cancel(errors.New("connection closed")) },
 		"verification fails": func(f *fixture) {
-			f.claim.verifyErr = ErrClaimLost
+			f.claim.verifyErr = outcome.ErrClaimLost
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -59,8 +60,8 @@ func TestCompact_ClaimLostBeforeCommit(t *testing.T) {
 			files = f.files()
 
 			rep, err := f.compact(CompactOptions{})
-			require.ErrorIs(t, err, ErrClaimLost)
-			require.Equal(t, StatusLost, rep.Status)
+			require.ErrorIs(t, err, outcome.ErrClaimLost)
+			require.Equal(t, outcome.Lost, rep.Status)
 			require.Zero(t, f.cat.commits)
 			f.requireUnchanged(before, files)
 		})
@@ -78,7 +79,7 @@ func TestCompact_StopsWhenClaimIsLost(t *testing.T) {
 	}})
 	f.createWithFiles(6)
 	_, err := f.compact(CompactOptions{Plan: planner.Options{RewriteAll: true, MaxGroupBytes: 1}})
-	require.ErrorIs(t, err, ErrClaimLost)
+	require.ErrorIs(t, err, outcome.ErrClaimLost)
 	require.Equal(t, 1, batches)
 }
 
@@ -88,11 +89,11 @@ func TestCompact_TimeoutAfterClaimLoss(t *testing.T) {
 	f.createWithFiles(6)
 	f.maintainer.Catalog = timeoutCatalog{f.maintainer.Catalog, f.claim}
 
-	for _, verify := range []error{nil, ErrClaimLost} {
+	for _, verify := range []error{nil, outcome.ErrClaimLost} {
 		f.claim.verifyErr = verify
 		_, err := f.compact(CompactOptions{})
 		require.ErrorIs(t, err, context.DeadlineExceeded)
-		require.Equal(t, verify != nil, errors.Is(err, ErrClaimLost))
+		require.Equal(t, verify != nil, errors.Is(err, outcome.ErrClaimLost))
 	}
 }
 
@@ -128,8 +129,8 @@ func TestCompact_DetectsCorruptOutput(t *testing.T) {
 			files := f.files()
 
 			rep, err := f.compact(CompactOptions{})
-			require.ErrorIs(t, err, engine.ErrIntegrity)
-			require.Equal(t, StatusHalt, rep.Status)
+			require.ErrorIs(t, err, outcome.ErrIntegrity)
+			require.Equal(t, outcome.Halt, rep.Status)
 			require.Zero(t, f.cat.commits)
 			f.requireUnchanged(before, files)
 		})
@@ -192,8 +193,8 @@ func TestCompact_ConflictAfterRetryTimeout(t *testing.T) {
 
 	f.cat.beforeCommit = func() { tabletest.Append(t, f.load(), `[{"id":999,"s":"foreign"}]`) }
 	rep, err := f.compact(CompactOptions{})
-	require.ErrorIs(t, err, ErrConflict)
-	require.Equal(t, StatusConflict, rep.Status)
+	require.ErrorIs(t, err, outcome.ErrConflict)
+	require.Equal(t, outcome.Conflict, rep.Status)
 	require.Contains(t, rep.Reason, "operation append", "the reason identifies the concurrent snapshot")
 	require.Equal(t, 1, f.cat.commits, "commit.retry.* properties are ignored")
 	require.Len(t, tabletest.Files(t, f.load()), 7)
@@ -206,8 +207,8 @@ func TestCompact_ReportsHeldClaim(t *testing.T) {
 	f.claim.held = true
 
 	rep, err := f.compact(CompactOptions{})
-	require.ErrorIs(t, err, ErrClaimHeld)
-	require.Equal(t, StatusHeld, rep.Status)
+	require.ErrorIs(t, err, outcome.ErrClaimHeld)
+	require.Equal(t, outcome.Held, rep.Status)
 }
 
 func TestCheckUpdates_SnapshotChange(t *testing.T) {
@@ -219,17 +220,17 @@ func TestCheckUpdates_SnapshotChange(t *testing.T) {
 		"remove snapshots": table.NewRemoveSnapshotsUpdate([]int64{1}, false),
 		"other ref":        table.NewSetSnapshotRefUpdate("audit", 1, table.BranchRef, 0, 0, 0),
 	} {
-		require.ErrorIs(t, checkUpdates([]table.Update{ref, u}, "main", snapshotChange{}), ErrIntegrity, name)
+		require.ErrorIs(t, checkUpdates([]table.Update{ref, u}, "main", snapshotChange{}), outcome.ErrIntegrity, name)
 	}
 }
 
 func TestCheckAssertsHead(t *testing.T) {
 	parent, other := int64(1), int64(2)
 	require.NoError(t, checkAssertsHead([]table.Requirement{table.AssertRefSnapshotID("main", &parent)}, "main", &parent))
-	require.ErrorIs(t, checkAssertsHead([]table.Requirement{table.AssertRefSnapshotID("main", &other)}, "main", &parent), ErrIntegrity)
-	require.ErrorIs(t, checkAssertsHead([]table.Requirement{table.AssertRefSnapshotID("main", nil)}, "main", &parent), ErrIntegrity)
-	require.ErrorIs(t, checkAssertsHead([]table.Requirement{table.AssertRefSnapshotID("audit", &parent)}, "main", &parent), ErrIntegrity)
-	require.ErrorIs(t, checkAssertsHead(nil, "main", &parent), ErrIntegrity)
+	require.ErrorIs(t, checkAssertsHead([]table.Requirement{table.AssertRefSnapshotID("main", &other)}, "main", &parent), outcome.ErrIntegrity)
+	require.ErrorIs(t, checkAssertsHead([]table.Requirement{table.AssertRefSnapshotID("main", nil)}, "main", &parent), outcome.ErrIntegrity)
+	require.ErrorIs(t, checkAssertsHead([]table.Requirement{table.AssertRefSnapshotID("audit", &parent)}, "main", &parent), outcome.ErrIntegrity)
+	require.ErrorIs(t, checkAssertsHead(nil, "main", &parent), outcome.ErrIntegrity)
 }
 
 func TestCompact_MaxRounds(t *testing.T) {
@@ -241,7 +242,7 @@ func TestCompact_MaxRounds(t *testing.T) {
 
 	rep, err := f.compact(o)
 	require.NoError(t, err)
-	require.Equal(t, StatusDone, rep.Status)
+	require.Equal(t, outcome.Done, rep.Status)
 	require.Len(t, rep.Rounds, 2)
 	require.Positive(t, rep.GroupsLeft)
 	require.Equal(t, rep.Groups, rep.GroupsLeft+2)
@@ -261,7 +262,7 @@ func (s integrityFailingRewriter) Rewrite(ctx context.Context, tbl *table.Table,
 	results, err := s.Rewriter.Rewrite(ctx, tbl, files, groups)
 	if err == nil {
 		_, err = s.RemoveOutputs(ctx, tbl, results[:1])
-		results[0].Outputs, results[0].Err = nil, fmt.Errorf("expected 29 rows, read 30: %w", engine.ErrIntegrity)
+		results[0].Outputs, results[0].Err = nil, fmt.Errorf("expected 29 rows, read 30: %w", outcome.ErrIntegrity)
 	}
 	return results, err
 }
@@ -274,8 +275,8 @@ func TestCompact_IntegrityFailureHaltsRound(t *testing.T) {
 
 	rep, err := f.compact(CompactOptions{Plan: planner.Options{TargetFileSize: 4 * size, MaxGroupBytes: 7 * size, MinInputFiles: 2}})
 	require.Greater(t, rep.Groups, 1)
-	require.ErrorIs(t, err, engine.ErrIntegrity)
-	require.Equal(t, StatusHalt, rep.Status)
+	require.ErrorIs(t, err, outcome.ErrIntegrity)
+	require.Equal(t, outcome.Halt, rep.Status)
 	require.Zero(t, f.cat.commits, "the other groups are not committed either")
 	f.requireUnchanged(before, files)
 }
@@ -288,8 +289,8 @@ func TestPublish_IntegrityFailureHalts(t *testing.T) {
 	f.maintainer.Rewriter = integrityFailingRewriter{f.maintainer.Rewriter.(*engine.Rewriter)}
 
 	rep, err := f.maintainer.Publish(t.Context(), tbl, f.runTasks(tbl))
-	require.ErrorIs(t, err, ErrIntegrity)
-	require.Equal(t, StatusHalt, rep.Status)
+	require.ErrorIs(t, err, outcome.ErrIntegrity)
+	require.Equal(t, outcome.Halt, rep.Status)
 	require.Zero(t, f.cat.commits)
 	require.Equal(t, rows, tabletest.Rows(t, f.load()))
 }
@@ -319,7 +320,7 @@ func TestCompact_FailedGroupsDoNotUseRounds(t *testing.T) {
 		MaxHold: time.Minute, MaxRounds: 1, RequestsPerSecond: 1, // Groups are tried one at a time.
 		Plan: planner.Options{TargetFileSize: 4 * size, MaxGroupBytes: 7 * size, MinInputFiles: 2},
 	})
-	require.ErrorIs(t, err, ErrPartial)
+	require.ErrorIs(t, err, outcome.ErrPartial)
 	require.Len(t, rep.Failed, 2)
 	require.Equal(t, 1, f.cat.commits)
 }
@@ -330,7 +331,7 @@ func TestCompact_SkipsGroupAboveMemoryLimit(t *testing.T) {
 	f.createWithFiles(5)
 
 	rep, err := f.compact(CompactOptions{Plan: planner.Options{Memory: 1 << 10}})
-	require.ErrorIs(t, err, ErrSkipped)
-	require.Equal(t, StatusSkipped, rep.Status)
+	require.ErrorIs(t, err, outcome.ErrSkipped)
+	require.Equal(t, outcome.Skipped, rep.Status)
 	require.Regexp(t, "^group of 5 files.* bytes of memory, but the limit is 1024", rep.Reason)
 }

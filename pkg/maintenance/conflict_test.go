@@ -19,6 +19,7 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
@@ -65,7 +66,7 @@ func TestConflict_RebasesOverAppends(t *testing.T) {
 			f.injectAppends(conflicts)
 			rep, err := c.run(f)
 			require.NoError(t, err)
-			require.Equal(t, StatusDone, rep.Status, rep.Reason)
+			require.Equal(t, outcome.Done, rep.Status, rep.Reason)
 			require.Len(t, rep.ConcurrentCommits, conflicts)
 			require.Equal(t, []int{1, conflicts + 1, conflicts + 1}, []int{f.claim.acquired, f.cat.commits, rep.Rounds[0].Attempts})
 
@@ -165,8 +166,8 @@ func TestConflict_AttemptsAreBounded(t *testing.T) {
 	f.injectAppends(1000)
 
 	rep, err := f.compact(CompactOptions{})
-	require.ErrorIs(t, err, ErrConflict)
-	require.Equal(t, StatusConflict, rep.Status)
+	require.ErrorIs(t, err, outcome.ErrConflict)
+	require.Equal(t, outcome.Conflict, rep.Status)
 	require.Equal(t, []int{4, 4}, []int{f.cat.commits, len(rep.ConcurrentCommits)})
 	require.Empty(t, rep.KeptFiles)
 	require.Len(t, tabletest.Files(t, f.load()), 6+4)
@@ -299,7 +300,7 @@ func TestConflict_WriteBeforeEveryCall(t *testing.T) {
 				}
 
 				require.NoError(t, err, "call %d: %s", n, change)
-				require.Equal(t, StatusDone, rep.Status, "call %d: %s", n, change)
+				require.Equal(t, outcome.Done, rep.Status, "call %d: %s", n, change)
 				require.Equal(t, want, tabletest.Rows(t, f.load(), c.rows...), "call %d: %s", n, change)
 				require.Empty(t, rep.KeptFiles, "call %d: %s", n, change)
 				require.Equal(t, f.reachableFiles(), f.files(), "call %d: %s: no orphan files remain", n, change)
@@ -344,7 +345,7 @@ func TestConflict_KeepsRowIDsAfterUpgrade(t *testing.T) {
 
 	rep, err := f.rewriteManifests(ManifestsOptions{})
 	require.NoError(t, err)
-	require.Equal(t, StatusDone, rep.Status)
+	require.Equal(t, outcome.Done, rep.Status)
 	require.Equal(t, ids, firstRowIDs(t, f.load()))
 }
 
@@ -364,7 +365,7 @@ func TestConflict_KeepsDeletesOfOtherPartition(t *testing.T) {
 	}
 
 	rep, err := f.compact(CompactOptions{Plan: planner.Options{RewriteAll: true}})
-	require.ErrorIs(t, err, ErrPartial, rep.Reason)
+	require.ErrorIs(t, err, outcome.ErrPartial, rep.Reason)
 	require.NotEmpty(t, rep.Skipped)
 	require.NotEmpty(t, tabletest.DeleteFilePaths(t, f.load()), "the delete is still there")
 }

@@ -15,6 +15,7 @@ import (
 	"compactor/internal/engine"
 	"compactor/internal/engine/datafile"
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/tableio"
 )
@@ -102,7 +103,7 @@ func (c *compaction) runConversionRounds(ctx context.Context) error {
 		case !errors.Is(err, engine.ErrChanged):
 			return err
 		case discarded == maxDiscardedRounds:
-			return fmt.Errorf("%w; run compact again to convert the remaining equality deletes: %w", err, ErrPartial)
+			return fmt.Errorf("%w; run compact again to convert the remaining equality deletes: %w", err, outcome.ErrPartial)
 		default:
 			c.Log.Warn().Err(err).Str("table", tableName(tbl)).Msg("converting equality deletes again")
 			discarded, more = discarded+1, true

@@ -13,6 +13,7 @@ import (
 
 	"compactor/internal/engine"
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/tableio"
 	"compactor/internal/testing/tabletest"
@@ -183,7 +184,7 @@ func TestConvert_Batches(t *testing.T) {
 
 			rep, err = r.compact(o)
 			require.NoError(t, err)
-			require.Equal(t, StatusNothingToDo, rep.Status)
+			require.Equal(t, outcome.NothingToDo, rep.Status)
 		})
 	}
 }
@@ -215,7 +216,7 @@ func TestConvert_KeepsDeletesOfUncoveredFiles(t *testing.T) {
 	o.Plan.Where = "id < 3"
 	rep, err := f.compact(o)
 	require.NoError(t, err)
-	require.Equal(t, StatusNothingToDo, rep.Status)
+	require.Equal(t, outcome.NothingToDo, rep.Status)
 
 	require.NoError(t, os.Truncate(strings.TrimPrefix(data[0], "file://"), 10))
 	_, err = f.compact(convertOptions())

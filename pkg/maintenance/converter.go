@@ -10,6 +10,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/iceberg/branchview"
+	"compactor/internal/outcome"
 )
 
 // Flink's ConvertEqualityDeletes task (Iceberg 1.12) replays the snapshots of a staging branch, one by
@@ -63,8 +64,8 @@ func checkNotStaging(tbl *table.Table, maxAge time.Duration) error {
 	for _, h := range branchHistories(tbl.Metadata()) {
 		isRead := slices.ContainsFunc(h.writers, func(w *streamWriter) bool { return w.isStaging && w.last.TimestampMs >= activeSince })
 		if isRead && h.name == branchview.Name(tbl) {
-			return withLimitation(LimitationStagingBranch, fmt.Errorf("%s is the staging branch of Flink's ConvertEqualityDeletes task, which a compaction "+
-				"would stop permanently; compact the task's target branch instead, or run compact with --stream-max-age 0s if the task is retired: %w", h.name, ErrSkipped))
+			return outcome.WithLimitation(outcome.LimitationStagingBranch, fmt.Errorf("%s is the staging branch of Flink's ConvertEqualityDeletes task, which a compaction "+
+				"would stop permanently; compact the task's target branch instead, or run compact with --stream-max-age 0s if the task is retired: %w", h.name, outcome.ErrSkipped))
 		}
 	}
 	return nil

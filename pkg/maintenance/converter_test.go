@@ -8,6 +8,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/testing/tabletest"
 )
@@ -30,13 +31,13 @@ func TestCompact_SkipsStagingBranch(t *testing.T) {
 	require.NoError(t, err)
 
 	_, err = f.maintainer.Compact(t.Context(), staging(), CompactOptions{Plan: smallPlanOptions(), DryRun: true})
-	require.Equal(t, LimitationStagingBranch, LimitationOf(err))
+	require.Equal(t, outcome.LimitationStagingBranch, LimitationOf(err))
 	_, err = f.maintainer.Publish(t.Context(), staging(), results)
 	require.ErrorContains(t, err, "staging branch")
 	require.Equal(t, position, staging().CurrentSnapshot().SnapshotID)
 
-	require.Equal(t, StatusDone, f.rewriteAll(planner.Options{}).Status, "the target branch")
+	require.Equal(t, outcome.Done, f.rewriteAll(planner.Options{}).Status, "the target branch")
 	rep, err := f.maintainer.Compact(t.Context(), staging(), CompactOptions{Plan: planner.Options{RewriteAll: true, StreamMaxAge: -1}})
 	require.NoError(t, err)
-	require.Equal(t, StatusDone, rep.Status)
+	require.Equal(t, outcome.Done, rep.Status)
 }

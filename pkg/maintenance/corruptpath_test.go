@@ -11,7 +11,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/engine"
+	"compactor/internal/outcome"
 	"compactor/internal/testing/tabletest"
 )
 
@@ -63,8 +63,8 @@ func TestCorruptPath_KeepsDeleteFiles(t *testing.T) {
 				}
 
 				rep, err := f.compact(o)
-				require.ErrorIs(t, err, engine.ErrIntegrity)
-				require.Equal(t, StatusHalt, rep.Status)
+				require.ErrorIs(t, err, outcome.ErrIntegrity)
+				require.Equal(t, outcome.Halt, rep.Status)
 				require.Contains(t, rep.Reason, "its path differs in one byte from")
 
 				_, err = f.compact(CompactOptions{Plan: smallPlanOptions()})
@@ -94,7 +94,7 @@ func TestCorruptPath_HaltsExpiration(t *testing.T) {
 
 	for _, dry := range []bool{true, false} {
 		rep, err := f.expire(ExpireOptions{DryRun: dry})
-		require.ErrorIs(t, err, ErrIntegrity)
+		require.ErrorIs(t, err, outcome.ErrIntegrity)
 		require.Contains(t, rep.Reason, "its path differs in one byte from")
 	}
 

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/engine"
+	"compactor/internal/outcome"
 	"compactor/internal/testing/tabletest"
 )
 
@@ -65,7 +66,7 @@ func TestCompact_WritesSpecEncodedDefaults(t *testing.T) {
 
 		rep, err := f.compact(CompactOptions{Plan: smallPlanOptions()})
 		require.NoError(t, err, engineName)
-		require.Equal(t, StatusDone, rep.Status, rep.Reason)
+		require.Equal(t, outcome.Done, rep.Status, rep.Reason)
 
 		files := tabletest.Files(t, f.load())
 		require.Len(t, files, 1)
@@ -119,7 +120,7 @@ func TestCompact_WritesExactDefaults(t *testing.T) {
 
 				rep, err := f.compact(CompactOptions{Plan: smallPlanOptions()})
 				require.NoError(t, err)
-				require.Equal(t, StatusDone, rep.Status, rep.Reason)
+				require.Equal(t, outcome.Done, rep.Status, rep.Reason)
 
 				read := func(location string) []byte {
 					content, err := os.ReadFile(strings.TrimPrefix(location, "file://"))

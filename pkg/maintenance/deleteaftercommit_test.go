@@ -6,6 +6,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/outcome"
 	"compactor/internal/testing/tabletest"
 )
 
@@ -19,6 +20,6 @@ func TestDeleteAfterCommit_KeepsMetadataOfDuplicateRegistration(t *testing.T) {
 
 	rep, err := f.compact(CompactOptions{Plan: smallPlanOptions()})
 	require.NoError(t, err)
-	require.Equal(t, StatusDone, rep.Status)
+	require.Equal(t, outcome.Done, rep.Status)
 	f.requireDeleted(before)
 }

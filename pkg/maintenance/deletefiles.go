@@ -11,6 +11,7 @@ import (
 
 	"compactor/internal/engine"
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/outcome"
 	"compactor/internal/planner"
 )
 
@@ -125,7 +126,7 @@ func (w *deleteCommit) rebase(ctx context.Context, tbl *table.Table) (err error)
 		return fmt.Errorf("rebase delete files of %s: %w", tableName(tbl), err)
 	}
 	if w.change.Empty() && len(w.head.Malformed) == 0 {
-		return fmt.Errorf("another writer has changed the same delete files of %s: %w", tableName(tbl), ErrConflict)
+		return fmt.Errorf("another writer has changed the same delete files of %s: %w", tableName(tbl), outcome.ErrConflict)
 	}
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/iceberg/branchview"
+	"compactor/internal/outcome"
 	"compactor/internal/testing/tabletest"
 )
 
@@ -43,14 +44,14 @@ func TestCompact_RemovesDanglingDeletes(t *testing.T) {
 
 	rep, err := f.compact(CompactOptions{DryRun: true})
 	require.NoError(t, err)
-	assert.Equal(t, StatusPlanned, rep.Status)
+	assert.Equal(t, outcome.Planned, rep.Status)
 	assert.Equal(t, 1, rep.Plan.DeleteFiles)
 	assert.Equal(t, "would rewrite 0 data files and remove or replace 1 delete file", rep.Reason)
 	require.Zero(t, f.claim.acquired)
 
 	rep, err = f.compact(CompactOptions{})
 	require.NoError(t, err)
-	assert.Equal(t, StatusDone, rep.Status)
+	assert.Equal(t, outcome.Done, rep.Status)
 	assert.Equal(t, 1, rep.DeletesRemoved)
 	assert.Zero(t, rep.Rewritten.FilesIn)
 	assert.Equal(t, 1, f.claim.acquired)
@@ -62,7 +63,7 @@ func TestCompact_RemovesDanglingDeletes(t *testing.T) {
 
 	rep, err = f.compact(CompactOptions{})
 	require.NoError(t, err)
-	assert.Equal(t, StatusNothingToDo, rep.Status)
+	assert.Equal(t, outcome.NothingToDo, rep.Status)
 	assert.Equal(t, 1, f.claim.acquired)
 }
 
@@ -82,11 +83,11 @@ func TestCompact_MergesPositionDeletes(t *testing.T) {
 
 	rep, err := f.compact(CompactOptions{})
 	require.NoError(t, err)
-	require.Equal(t, StatusNothingToDo, rep.Status, "RewriteDeletes is not set")
+	require.Equal(t, outcome.NothingToDo, rep.Status, "RewriteDeletes is not set")
 
 	rep, err = f.compact(CompactOptions{RewriteDeletes: true})
 	require.NoError(t, err)
-	assert.Equal(t, StatusDone, rep.Status)
+	assert.Equal(t, outcome.Done, rep.Status)
 	assert.Equal(t, []int{3, 1}, []int{rep.DeletesRemoved, rep.DeletesAdded})
 	assert.Len(t, tabletest.DeleteFilePaths(t, f.load()), 1)
 	assert.Equal(t, data, tabletest.Files(t, f.load()))
@@ -94,7 +95,7 @@ func TestCompact_MergesPositionDeletes(t *testing.T) {
 
 	rep, err = f.compact(CompactOptions{RewriteDeletes: true})
 	require.NoError(t, err)
-	assert.Equal(t, StatusNothingToDo, rep.Status)
+	assert.Equal(t, outcome.NothingToDo, rep.Status)
 }
 
 func TestCompact_RemovesMergedDeletesAfterConflict(t *testing.T) {
@@ -108,8 +109,8 @@ func TestCompact_RemovesMergedDeletesAfterConflict(t *testing.T) {
 	}
 
 	rep, err := f.compact(CompactOptions{RewriteDeletes: true})
-	require.ErrorIs(t, err, ErrConflict)
-	assert.Equal(t, StatusConflict, rep.Status)
+	require.ErrorIs(t, err, outcome.ErrConflict)
+	assert.Equal(t, outcome.Conflict, rep.Status)
 	assert.Empty(t, rep.KeptFiles)
 	assert.Subset(t, f.files(), before)
 	assert.Len(t, f.files(), len(before)+3, "only the other writer's data file, manifest and manifest list are new")

@@ -13,6 +13,7 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/outcome"
 	"compactor/pkg/claim"
 	"compactor/pkg/maintenance"
 )
@@ -91,9 +92,9 @@ func (c tableClaim) Verify(ctx context.Context) (time.Time, error) {
 func translateClaimError(err error) error {
 	switch {
 	case errors.Is(err, claim.ErrHeld):
-		return fmt.Errorf("%w: %w", maintenance.ErrClaimHeld, err)
+		return fmt.Errorf("%w: %w", outcome.ErrClaimHeld, err)
 	case errors.Is(err, claim.ErrLost):
-		return fmt.Errorf("%w: %w", maintenance.ErrClaimLost, err)
+		return fmt.Errorf("%w: %w", outcome.ErrClaimLost, err)
 	}
 	return err
 }

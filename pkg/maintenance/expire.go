@@ -12,6 +12,7 @@ import (
 	"github.com/dustin/go-humanize/english"
 
 	"compactor/internal/iceberg/branchview"
+	"compactor/internal/outcome"
 	"compactor/internal/store"
 	"compactor/internal/tableio"
 )
@@ -71,7 +72,7 @@ func (m *Maintainer) Expire(ctx context.Context, tbl *table.Table, opts ExpireOp
 
 	// A step that failed without committing expired nothing. If the outcome is unknown, the report
 	// keeps the plan, so that the operator can see what may have expired.
-	failed := err != nil && rep.Status != StatusAmbiguous
+	failed := err != nil && rep.Status != outcome.Ambiguous
 	if commits, _ := rep.committedTotals(); commits == 0 && failed && !opts.DryRun {
 		details := rep.Expire
 		details.Retained += len(details.Snapshots)
@@ -106,9 +107,9 @@ func (e *expiration) run(ctx context.Context, tbl *table.Table) error {
 	pending := e.pendingCleanup(ctx, tbl)
 	if plan.empty() && pending.empty() {
 		if plan.skipReason != "" || len(plan.streams) > 0 {
-			return e.setStatus(StatusNothingToDo, "no snapshot can expire")
+			return e.setStatus(outcome.NothingToDo, "no snapshot can expire")
 		}
-		return e.setStatus(StatusNothingToDo, "no snapshot is old enough to expire")
+		return e.setStatus(outcome.NothingToDo, "no snapshot is old enough to expire")
 	}
 
 	// Check for shared files before the commit, because expiring snapshots cannot be undone.
@@ -166,13 +167,13 @@ func (e *expiration) run(ctx context.Context, tbl *table.Table) error {
 func (e *expiration) reportNoSnapshots() error {
 	switch details := e.rep.Expire; {
 	case len(details.Refs)+len(details.Schemas)+len(details.Specs) > 0:
-		return e.setStatus(StatusDone, fmt.Sprintf("no snapshot expired; %s, %s and %s removed",
+		return e.setStatus(outcome.Done, fmt.Sprintf("no snapshot expired; %s, %s and %s removed",
 			english.Plural(len(details.Refs), "branch or tag", "branches and tags"),
 			english.Plural(len(details.Schemas), "schema", ""), english.Plural(len(details.Specs), "spec", "")))
 	case e.unsupportedNote != "":
-		return e.setStatus(StatusNothingToDo, "no snapshot expired")
+		return e.setStatus(outcome.NothingToDo, "no snapshot expired")
 	}
-	return e.setStatus(StatusNothingToDo, "another writer expired the snapshots concurrently")
+	return e.setStatus(outcome.NothingToDo, "another writer expired the snapshots concurrently")
 }
 
 // plan selects the snapshots and metadata to remove and records them in the report. It reads
@@ -230,7 +231,7 @@ func (e *expiration) dryRun(ctx context.Context, tbl *table.Table, plan expirati
 		}
 	}
 
-	e.rep.Status = StatusPlanned
+	e.rep.Status = outcome.Planned
 	e.rep.Expire.Resumed = len(pending.snapshots)
 	e.rep.Reason = "would expire " + countOfTotal(len(plan.snapshots), len(tbl.Metadata().Snapshots()), "snapshot")
 	if e.opts.KeepFiles {
@@ -309,10 +310,10 @@ func (e *expiration) verifyNoLostRefs(ctx context.Context, base *table.Table) er
 	switch {
 	case err != nil:
 		e.rep.Reason = fmt.Sprintf("%s expired, but no file was deleted: %v", english.Plural(len(e.rep.Expire.Snapshots), "snapshot", ""), err)
-		return fmt.Errorf("%s: %w", e.rep.Reason, withClass(ErrPartial, nil, err))
+		return fmt.Errorf("%s: %w", e.rep.Reason, outcome.WithClass(outcome.ErrPartial, nil, err))
 	case len(lost) > 0:
 		return fmt.Errorf("expire %s: %s %s was set to snapshot %d while that snapshot was being expired, and is lost; no file was deleted: %w",
-			tableName(base), lost[0].SnapshotRefType, lost[0].name, lost[0].SnapshotID, ErrConflict)
+			tableName(base), lost[0].SnapshotRefType, lost[0].name, lost[0].SnapshotID, outcome.ErrConflict)
 	default:
 		return nil
 	}
@@ -337,7 +338,7 @@ func (c expirationChange) precheck(ctx context.Context, m *Maintainer, base *tab
 		return fmt.Errorf("load refs: %w", err)
 	}
 	if difference := describeRefChange(base.Metadata(), current.Metadata()); difference != "" {
-		return fmt.Errorf("%s, although the claim is held; nothing was expired: %w", difference, ErrConflict)
+		return fmt.Errorf("%s, although the claim is held; nothing was expired: %w", difference, outcome.ErrConflict)
 	}
 	return nil
 }
@@ -383,7 +384,7 @@ func (e *expiration) finishPendingCleanup(ctx context.Context, tbl *table.Table,
 
 	e.reportPlan(tbl, expirationPlan{})
 	if limit, _ := e.opts.Deletes.maxDeletes(); budgetExhausted {
-		return false, e.setStatus(StatusDeferred, fmt.Sprintf("the run has reached its delete limit (--max-deletes %d)", limit))
+		return false, e.setStatus(outcome.Deferred, fmt.Sprintf("the run has reached its delete limit (--max-deletes %d)", limit))
 	}
 	if err := e.cleanUp(ctx, pending); err != nil {
 		return false, err
@@ -397,7 +398,7 @@ func (e *expiration) deletesForbidden(files *store.FS) bool {
 
 // cleanUp deletes the files that only the expired snapshots reference and completes the report.
 func (e *expiration) cleanUp(ctx context.Context, expired expiredSet) error {
-	e.rep.Status = StatusDone
+	e.rep.Status = outcome.Done
 	e.rep.Reason = english.Plural(len(e.rep.Expire.Snapshots), "snapshot", "") + " expired"
 	e.rep.Expire.Resumed += expired.resumed
 	if e.opts.KeepFiles {
@@ -419,7 +420,7 @@ func (e *expiration) cleanUp(ctx context.Context, expired expiredSet) error {
 	if err != nil {
 		e.rep.Reason += fmt.Sprintf(", %s deleted: %v; the next expiration resumes the cleanup",
 			countOfTotal(files.Deleted, files.Planned, "unreachable file"), err)
-		return fmt.Errorf("%s: %w", e.rep.Reason, withClass(ErrPartial, nil, err))
+		return fmt.Errorf("%s: %w", e.rep.Reason, outcome.WithClass(outcome.ErrPartial, nil, err))
 	}
 	e.rep.Reason += fmt.Sprintf(", %s deleted", english.Plural(files.Deleted, "unreachable file", ""))
 	if files.LeftReason != "" {

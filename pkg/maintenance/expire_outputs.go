@@ -14,6 +14,7 @@ import (
 
 	"compactor/internal/check"
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/outcome"
 	"compactor/internal/parallel"
 	"compactor/internal/store"
 	"compactor/internal/tableio"
@@ -65,7 +66,7 @@ func confirmOutputsExist(ctx context.Context, tbl *table.Table, expiring []table
 			return nil
 		}
 		return fmt.Errorf("the live file %s is %s, and expiration would delete the files that it replaced, which may hold the only copy of its rows; "+
-			"run compactor check %s: %w", path, problem, check.ShellQuote(tableName(tbl)), ErrIntegrity)
+			"run compactor check %s: %w", path, problem, check.ShellQuote(tableName(tbl)), outcome.ErrIntegrity)
 	})
 }
 

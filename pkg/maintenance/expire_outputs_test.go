@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/outcome"
 	"compactor/internal/testing/tabletest"
 )
 
@@ -30,7 +31,7 @@ func TestExpire_KeepsInputsOfLostOutput(t *testing.T) {
 			tabletest.AppendFiles(f.t, f.load(), 3, 2)
 			rep, err := f.maintainer.RewriteManifests(f.t.Context(), f.load(), ManifestsOptions{})
 			require.NoError(f.t, err)
-			require.Equal(f.t, StatusDone, rep.Status)
+			require.Equal(f.t, outcome.Done, rep.Status)
 		}},
 		"an earlier expiration left its files": {problem: "missing", after: func(f *fixture) {
 			tabletest.AppendFiles(f.t, f.load(), 1, 2)
@@ -55,7 +56,7 @@ func TestExpire_KeepsInputsOfLostOutput(t *testing.T) {
 
 			for _, dryRun := range []bool{true, false} {
 				rep, err := f.expire(ExpireOptions{RetainLast: 1, DryRun: dryRun})
-				require.ErrorIs(t, err, ErrIntegrity)
+				require.ErrorIs(t, err, outcome.ErrIntegrity)
 				require.ErrorContains(t, err, output+" is "+c.problem)
 				require.Empty(t, rep.Expire.Snapshots)
 			}

@@ -10,6 +10,7 @@ import (
 	"github.com/dustin/go-humanize/english"
 
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/outcome"
 )
 
 const streamOverrideHint = "to override, lower expire.stream_max_age (--stream-max-age; 0s disables the protection)"
@@ -59,7 +60,7 @@ func protectStreams(meta table.Metadata, plan expirationPlan, o ExpireOptions, n
 			"(\"Cannot determine history\") once any snapshot of the branch has expired; if the job is retired or you have confirmed that its Iceberg version is not affected, "+
 			"override with expire.allow_flink_v3_upsert (--allow-flink-v3-upsert)", h.name)
 		if named {
-			return expirationPlan{}, fmt.Errorf("%s: %w", reason, ErrSkipped)
+			return expirationPlan{}, fmt.Errorf("%s: %w", reason, outcome.ErrSkipped)
 		}
 		return expirationPlan{skipReason: reason}, nil
 	}
@@ -69,7 +70,7 @@ func protectStreams(meta table.Metadata, plan expirationPlan, o ExpireOptions, n
 	}
 	if named && len(plan.streams) > 0 {
 		return expirationPlan{}, fmt.Errorf("restoring %s requires %d of the named snapshots; %s: %w",
-			plan.streams[0], plan.streams[0].Snapshots, streamOverrideHint, ErrSkipped)
+			plan.streams[0], plan.streams[0].Snapshots, streamOverrideHint, outcome.ErrSkipped)
 	}
 	return plan, nil
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/catalog"
+	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
@@ -96,8 +97,8 @@ func TestExpire_DetectsConcurrentTag(t *testing.T) {
 	}
 
 	rep, err := f.expire(ExpireOptions{})
-	require.ErrorIs(t, err, ErrConflict)
-	require.Equal(t, StatusConflict, rep.Status)
+	require.ErrorIs(t, err, outcome.ErrConflict)
+	require.Equal(t, outcome.Conflict, rep.Status)
 	require.Contains(t, rep.Reason, "tag late")
 	require.Zero(t, f.cat.commits)
 	require.Equal(t, files, f.files())
@@ -108,11 +109,11 @@ func TestExpire_ClaimLostBeforeCommit(t *testing.T) {
 	f := newFixture(t, fixtureOptions{})
 	before := f.createExpirable(4)
 	files := f.files()
-	f.claim.verifyErr = ErrClaimLost
+	f.claim.verifyErr = outcome.ErrClaimLost
 
 	rep, err := f.expire(ExpireOptions{})
-	require.ErrorIs(t, err, ErrClaimLost)
-	require.Equal(t, StatusLost, rep.Status)
+	require.ErrorIs(t, err, outcome.ErrClaimLost)
+	require.Equal(t, outcome.Lost, rep.Status)
 	require.Zero(t, f.cat.commits)
 	f.requireUnchanged(before, files)
 }
@@ -148,7 +149,7 @@ func TestExpire_KeepsSchemaWithOldTypesAndNames(t *testing.T) {
 
 	rep, err = f.compact(CompactOptions{Plan: planner.Options{MinInputFiles: 2, Where: "id > 100"}})
 	require.NoError(t, err)
-	require.Equal(t, StatusDone, rep.Status, rep.Reason)
+	require.Equal(t, outcome.Done, rep.Status, rep.Reason)
 	require.Equal(t, rows, tabletest.Rows(t, f.load()))
 }
 
@@ -162,7 +163,7 @@ func TestExpire_CatalogRejectsSchemaRemoval(t *testing.T) {
 	require.NoError(t, err)
 	tabletest.Append(t, f.load(), `[{"id":102,"s":"c","q":null}]`)
 
-	for _, want := range []Status{StatusDone, StatusNothingToDo} {
+	for _, want := range []outcome.Status{outcome.Done, outcome.NothingToDo} {
 		f.cat.nextCommitErr = &catalog.CommitError{Outcome: catalog.Rejected, Status: http.StatusBadRequest, Sent: true, Err: errors.New("unknown action")}
 		rep, err := f.expire(ExpireOptions{RetainLast: 1, CleanExpiredMetadata: true})
 		require.NoError(t, err)
@@ -196,7 +197,7 @@ func TestExpire_KeepsFilesWhenHistoryIsUnknown(t *testing.T) {
 	}
 
 	rep, err := f.expire(ExpireOptions{})
-	require.ErrorIs(t, err, ErrPartial)
+	require.ErrorIs(t, err, outcome.ErrPartial)
 	require.Contains(t, rep.Reason, "no file was deleted")
 	require.Subset(t, f.files(), files)
 	require.Len(t, f.load().Metadata().Snapshots(), 1)
@@ -219,8 +220,8 @@ func TestExpire_ResumesAfterFailedDeletes(t *testing.T) {
 	armed.Store(true)
 
 	rep, err := f.expire(ExpireOptions{})
-	require.ErrorIs(t, err, ErrPartial)
-	require.Equal(t, StatusPartial, rep.Status)
+	require.ErrorIs(t, err, outcome.ErrPartial)
+	require.Equal(t, outcome.Partial, rep.Status)
 	first := rep.Expire.Files
 	require.Equal(t, 7, first.Deleted)
 	require.Equal(t, 3, first.Failed)
@@ -230,7 +231,7 @@ func TestExpire_ResumesAfterFailedDeletes(t *testing.T) {
 	armed.Store(false)
 	rep, err = f.expire(ExpireOptions{})
 	require.NoError(t, err)
-	require.Equal(t, StatusDone, rep.Status)
+	require.Equal(t, outcome.Done, rep.Status)
 	require.Equal(t, 10, rep.Expire.Resumed)
 	require.Equal(t, f.reachableFiles(), f.files())
 	require.Equal(t, rows, tabletest.Rows(t, f.load()))
@@ -263,8 +264,8 @@ func TestExpire_CanceledWhileDeleting(t *testing.T) {
 	require.NoError(t, err)
 
 	rep, err := f.maintainer.Expire(ctx, tbl, ExpireOptions{})
-	require.ErrorIs(t, err, ErrStopped)
-	require.Equal(t, StatusStopped, rep.Status)
+	require.ErrorIs(t, err, outcome.ErrStopped)
+	require.Equal(t, outcome.Stopped, rep.Status)
 	require.Contains(t, rep.Reason, "terminated")
 	require.NotContains(t, rep.Reason, "\n")
 	require.Subset(t, f.files(), f.reachableFiles())
@@ -407,7 +408,7 @@ func TestExpire_AfterLocationChange(t *testing.T) {
 	for _, dry := range []bool{true, false} {
 		rep, err = f.expire(ExpireOptions{DryRun: dry})
 		require.NoError(t, err)
-		require.Equal(t, StatusNothingToDo, rep.Status, rep.Reason)
+		require.Equal(t, outcome.NothingToDo, rep.Status, rep.Reason)
 	}
 	require.Equal(t, files, f.files())
 

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/engine"
+	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
@@ -212,13 +213,13 @@ func TestSteps_FaultAtEveryCall(t *testing.T) {
 					inj.requireConsistent(n, rows)
 					if calls < n {
 						require.NoError(t, err)
-						require.Equal(t, StatusDone, rep.Status, rep.Reason)
+						require.Equal(t, outcome.Done, rep.Status, rep.Reason)
 						require.Greater(t, calls, 10, "the test covered too few calls")
 						t.Logf("%d calls, %d runs with a fault", calls, (n-1)/faultStride)
 						return
 					}
 
-					if !step.mayLeaveOrphans && rep.Status != StatusAmbiguous {
+					if !step.mayLeaveOrphans && rep.Status != outcome.Ambiguous {
 						known := slices.Concat(before, inj.reachableFiles())
 						left := slices.DeleteFunc(inj.files(), func(p string) bool { return slices.Contains(known, p) || slices.Contains(rep.KeptFiles, "file://"+p) })
 						require.Empty(t, left, "call %d: %s left unreported files (%v)", n, rep.Status, err)
@@ -227,7 +228,7 @@ func TestSteps_FaultAtEveryCall(t *testing.T) {
 					ctx = t.Context()
 					rep, err = run()
 					require.NoError(t, err, "call %d: the next run", n)
-					require.Contains(t, []Status{StatusDone, StatusNothingToDo}, rep.Status, "call %d: the next run", n)
+					require.Contains(t, []outcome.Status{outcome.Done, outcome.NothingToDo}, rep.Status, "call %d: the next run", n)
 					inj.requireConsistent(n, rows)
 				}
 			})

@@ -15,6 +15,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
@@ -225,7 +226,7 @@ func TestPublish_FailedTaskCanRunAgain(t *testing.T) {
 	require.NoError(t, err)
 
 	_, err = f.maintainer.Publish(t.Context(), tbl, []TaskResult{f.workOn(tbl, tasks[0]), {Task: tasks[1], Error: "disk full"}})
-	require.ErrorIs(t, err, ErrPartial)
+	require.ErrorIs(t, err, outcome.ErrPartial)
 
 	tbl = f.load()
 	_, err = f.maintainer.Publish(t.Context(), tbl, []TaskResult{f.workOn(tbl, tasks[1])})

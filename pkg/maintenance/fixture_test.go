@@ -24,6 +24,7 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/engine"
+	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/store"
 	"compactor/internal/testing/tabletest"
@@ -212,7 +213,7 @@ func (c *fakeClaim) Acquire(ctx context.Context, _ table.Identifier) (Claim, err
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.held {
-		return nil, ErrClaimHeld
+		return nil, outcome.ErrClaimHeld
 	}
 
 	c.ctx, c.cancel = context.WithCancelCause(ctx)
@@ -228,7 +229,7 @@ func (c *fakeClaim) Verify(context.Context) (time.Time, error) {
 		c.onVerify()
 	}
 	if c.ctx.Err() != nil {
-		return time.Time{}, ErrClaimLost
+		return time.Time{}, outcome.ErrClaimLost
 	}
 	return time.Now().Add(10 * time.Second), c.verifyErr
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/catalog"
+	"compactor/internal/outcome"
 	"compactor/internal/testing/tabletest"
 )
 
@@ -75,11 +76,11 @@ func TestInheritedStatistics_CurrentCountsAreNotRecomputed(t *testing.T) {
 
 	rep, err := f.compact(CompactOptions{Plan: smallPlanOptions()})
 	require.NoError(t, err)
-	require.Equal(t, StatusDone, rep.Status)
+	require.Equal(t, outcome.Done, rep.Status)
 
 	rep, err = f.computeStatistics(StatisticsOptions{})
 	require.NoError(t, err)
-	require.Equal(t, StatusNothingToDo, rep.Status)
+	require.Equal(t, outcome.NothingToDo, rep.Status)
 }
 
 func TestInheritedStatistics_StaleCountsAreRecomputed(t *testing.T) {
@@ -99,7 +100,7 @@ func TestInheritedStatistics_StaleCountsAreRecomputed(t *testing.T) {
 	require.Equal(t, map[int32]string{1: "10", 2: "10"}, f.analyzeHead())
 	rep, err := f.computeStatistics(StatisticsOptions{})
 	require.NoError(t, err)
-	require.Equal(t, StatusNothingToDo, rep.Status)
+	require.Equal(t, outcome.NothingToDo, rep.Status)
 }
 
 func TestInheritedStatistics_RejectedUpdateStillCompacts(t *testing.T) {
@@ -132,6 +133,6 @@ func TestInheritedStatistics_ConcurrentlyRemovedAreNotRestored(t *testing.T) {
 
 	rep, err := f.compact(CompactOptions{Plan: smallPlanOptions()})
 	require.NoError(t, err)
-	require.Equal(t, StatusDone, rep.Status)
+	require.Equal(t, outcome.Done, rep.Status)
 	require.Empty(t, slices.Collect(f.load().Metadata().Statistics()))
 }

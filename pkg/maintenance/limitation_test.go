@@ -6,27 +6,27 @@ import (
 
 	"github.com/stretchr/testify/assert"
 
-	"compactor/internal/planner"
+	"compactor/internal/outcome"
 	"compactor/internal/store"
 )
 
 func TestLimitation_NeverHidesAnotherProblem(t *testing.T) {
 	unlistable := explainUnlistable(store.ErrListNotSigned)
-	assert.Equal(t, LimitationListing, LimitationOf(unlistable))
-	for _, err := range []error{ErrSkipped, ErrPartial, explainUnlistable(fs.ErrPermission), withClass(ErrClaimLost, nil, unlistable)} {
+	assert.Equal(t, outcome.LimitationListing, LimitationOf(unlistable))
+	for _, err := range []error{outcome.ErrSkipped, outcome.ErrPartial, explainUnlistable(fs.ErrPermission), outcome.WithClass(outcome.ErrClaimLost, nil, unlistable)} {
 		assert.Empty(t, LimitationOf(err), err)
 	}
 
-	orc, corrupt := Skip{Limitation: planner.LimitationFileFormat}, Skip{Reason: "corrupt"}
-	assert.Equal(t, planner.LimitationFileFormat, StepReport{Skipped: []Skip{orc}}.SkipLimitation())
+	orc, corrupt := Skip{Limitation: outcome.LimitationFileFormat}, Skip{Reason: "corrupt"}
+	assert.Equal(t, outcome.LimitationFileFormat, StepReport{Skipped: []Skip{orc}}.SkipLimitation())
 	assert.Empty(t, StepReport{Skipped: []Skip{orc, corrupt}}.SkipLimitation())
 	assert.Empty(t, StepReport{Skipped: []Skip{orc}, Failed: []Skip{corrupt}}.SkipLimitation())
 }
 
 func TestLimitation_TableStatusFollowsOtherSteps(t *testing.T) {
-	for other, want := range map[Status]Status{StatusDone: StatusDone, StatusDeferred: StatusDeferred, StatusNothingToDo: StatusSkipped} {
-		rep := TableReport{Steps: []StepReport{{Status: other}, {Status: StatusSkipped, Limitation: LimitationNessie}}}
-		rep.Close(0)
+	for other, want := range map[outcome.Status]outcome.Status{outcome.Done: outcome.Done, outcome.Deferred: outcome.Deferred, outcome.NothingToDo: outcome.Skipped} {
+		rep := TableReport{Steps: []StepReport{{Status: other}, {Status: outcome.Skipped, Limitation: outcome.LimitationNessie}}}
+		rep.Close(nil)
 		assert.Equal(t, want, rep.Status)
 	}
 }

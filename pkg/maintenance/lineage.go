@@ -17,6 +17,7 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/iceberg/metadatajson"
+	"compactor/internal/outcome"
 	"compactor/internal/store"
 )
 
@@ -402,5 +403,5 @@ func (l *metadataLineage) divergedError(v *metadataVersion) error {
 	return fmt.Errorf("the catalog entry of %s is stale or shares its files with another table: it points to %s, but storage has commits "+
 		"that were made through another name or catalog (%s); maintain the table through the entry that its writers use, or, "+
 		"to discard those commits, move their metadata files out of the table's location: %w",
-		tableName(l.tbl), l.tbl.MetadataLocation(), joinTruncated(diverged), ErrSkipped)
+		tableName(l.tbl), l.tbl.MetadataLocation(), joinTruncated(diverged), outcome.ErrSkipped)
 }

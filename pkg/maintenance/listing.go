@@ -17,6 +17,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/dustin/go-humanize/english"
 
+	"compactor/internal/outcome"
 	"compactor/internal/parallel"
 	"compactor/internal/store"
 )
@@ -152,7 +153,7 @@ func (l *listing) classify(root string, o store.Object) error {
 		l.candidates.add(file.OrphanFile)
 		if l.memoryLimit > 0 && l.candidates.size > l.memoryLimit {
 			return fmt.Errorf("more than %d files look like orphans, which exceeds the memory budget; "+
-				"at least %s are needed: %w", l.candidates.count, formatBytes(candidateMemoryDivisor*l.candidates.size), ErrSkipped)
+				"at least %s are needed: %w", l.candidates.count, formatBytes(candidateMemoryDivisor*l.candidates.size), outcome.ErrSkipped)
 		}
 	}
 	return nil
@@ -199,7 +200,7 @@ func (l *listing) orphans(otherTrees []string) (*fileQueue, error) {
 	missing, live, found := l.refs.missing(l.aliases)
 	if live > 0 && found == 0 {
 		return nil, fmt.Errorf("none of the %d live files of the table was found in the listing of %s: "+
-			"the location is wrong or spells paths differently: %w", live, strings.Join(l.roots, ", "), ErrSkipped)
+			"the location is wrong or spells paths differently: %w", live, strings.Join(l.roots, ", "), outcome.ErrSkipped)
 	}
 
 	if len(otherTrees) == 0 && len(missing) == 0 {
@@ -227,7 +228,7 @@ func (l *listing) orphans(otherTrees []string) (*fileQueue, error) {
 	})
 	if storeMismatches > 0 {
 		return nil, fmt.Errorf("%s may be live under another name of the object store, so nothing was deleted: %s: %w",
-			english.Plural(storeMismatches, "file", ""), strings.Join(examples, ", "), ErrSkipped)
+			english.Plural(storeMismatches, "file", ""), strings.Join(examples, ", "), outcome.ErrSkipped)
 	}
 	return &l.candidates, nil
 }
@@ -250,7 +251,7 @@ func (l *listing) checkLiveFilesExist(ctx context.Context, files *store.FS, load
 	err := parallel.ForEach(ctx, parallel.Requests, slices.Collect(maps.Values(l.refs.outsideSamples)), func(_ context.Context, _ int, path string) error {
 		found, err := exists(files, path)
 		if found && l.resolvesIntoRoots(path) {
-			return fmt.Errorf("%s is in a listed directory under another name, so live files look like orphans; nothing was deleted: %w", path, ErrSkipped)
+			return fmt.Errorf("%s is in a listed directory under another name, so live files look like orphans; nothing was deleted: %w", path, outcome.ErrSkipped)
 		}
 		if found || errors.Is(err, fs.ErrPermission) { // The credentials need not cover every location of the table.
 			return nil
@@ -289,7 +290,7 @@ func (l *listing) checkLiveFilesExist(ctx context.Context, files *store.FS, load
 	}
 	if lost > 0 {
 		return fmt.Errorf("the table is missing %s, such as %s; a corrupt path makes a live file look like an orphan, "+
-			"so nothing was deleted: %w", english.Plural(lost, "live file", ""), example, ErrSkipped)
+			"so nothing was deleted: %w", english.Plural(lost, "live file", ""), example, outcome.ErrSkipped)
 	}
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/outcome"
 	"compactor/internal/tableio"
 	"compactor/internal/testing/testenv"
 )
@@ -55,7 +56,7 @@ func TestRewriteManifests_SeveralRoundsAndBatches(t *testing.T) {
 
 	rep, err = f.rewriteManifests(o)
 	require.NoError(t, err)
-	require.Equal(t, StatusNothingToDo, rep.Status)
+	require.Equal(t, outcome.NothingToDo, rep.Status)
 }
 
 func TestManifestPlan_TakesEarlierOutputsLast(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 	"github.com/dustin/go-humanize/english"
 
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/outcome"
 	"compactor/internal/planner"
 )
 
@@ -69,7 +70,7 @@ func (m *Maintainer) RewriteManifests(ctx context.Context, tbl *table.Table, o M
 	rep, err := s.end(ctx, s.run(ctx, tbl))
 
 	// The counts come from the plan. Except in a dry run, they apply only if it was committed.
-	if commits, _ := rep.committedTotals(); commits == 0 && rep.Status != StatusPlanned {
+	if commits, _ := rep.committedTotals(); commits == 0 && rep.Status != outcome.Planned {
 		counts := rep.Manifests
 		counts.After, counts.Rewritten, counts.Created = counts.Before, 0, 0
 	}
@@ -95,20 +96,20 @@ func (s *manifestStep) run(ctx context.Context, tbl *table.Table) error {
 	}
 	s.reportPlan(plan)
 	if len(plan.groups) == 0 {
-		return s.setStatus(StatusNothingToDo, plan.reason)
+		return s.setStatus(outcome.NothingToDo, plan.reason)
 	}
 	if err := s.checkWritable(ctx, tbl); err != nil {
 		return err
 	}
 	if s.opts.DryRun {
-		return s.setStatus(StatusPlanned, fmt.Sprintf("would merge %s into about %d",
+		return s.setStatus(outcome.Planned, fmt.Sprintf("would merge %s into about %d",
 			english.Plural(s.rep.Manifests.Rewritten, "manifest", ""), s.rep.Manifests.Created)+plan.malformedNote())
 	}
 
 	if err := s.runRounds(ctx); err != nil || s.rep.Status != "" {
 		return err
 	}
-	return s.setStatus(StatusDone, s.mergedReason()+plan.malformedNote())
+	return s.setStatus(outcome.Done, s.mergedReason()+plan.malformedNote())
 }
 
 func (s *manifestStep) mergedReason() string {
@@ -135,9 +136,9 @@ func (s *manifestStep) merge(ctx context.Context, tbl *table.Table, rep *RoundRe
 		s.reportPlan(plan)
 	}
 	if len(plan.groups) == 0 {
-		status, reason := StatusNothingToDo, plan.reason
+		status, reason := outcome.NothingToDo, plan.reason
 		if s.pending != nil {
-			status, reason = StatusDone, s.mergedReason()
+			status, reason = outcome.Done, s.mergedReason()
 		}
 		s.pending = nil
 		return nil, s.setStatus(status, reason)
@@ -248,7 +249,7 @@ func planManifests(ctx context.Context, tbl *table.Table, o ManifestsOptions, on
 func matchingManifests(ctx context.Context, tbl *table.Table, where string, manifests []iceberg.ManifestFile) ([]iceberg.ManifestFile, error) {
 	condition, err := planner.Where(where, tbl.Schema(), time.Now())
 	if err != nil {
-		return nil, fmt.Errorf("where %q: %w: %w", where, err, ErrSkipped)
+		return nil, fmt.Errorf("where %q: %w: %w", where, err, outcome.ErrSkipped)
 	}
 	if manifests, err = planner.MatchingManifests(ctx, tbl, condition, manifests); err != nil {
 		return nil, fmt.Errorf("choose manifests: %w", err)

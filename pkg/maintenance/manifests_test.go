@@ -15,6 +15,7 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/outcome"
 	"compactor/internal/tableio"
 	"compactor/internal/testing/tabletest"
 )
@@ -45,8 +46,8 @@ func TestRewriteManifests_ConflictAfterRetryTimeout(t *testing.T) {
 	f.cat.beforeCommit = func() { tabletest.Append(t, f.load(), `[{"id":999,"s":"foreign"}]`) }
 
 	rep, err := f.rewriteManifests(ManifestsOptions{})
-	require.ErrorIs(t, err, ErrConflict)
-	require.Equal(t, StatusConflict, rep.Status)
+	require.ErrorIs(t, err, outcome.ErrConflict)
+	require.Equal(t, outcome.Conflict, rep.Status)
 	require.Len(t, f.files(), len(files)+3, "only the other writer's data file, manifest and manifest list are new")
 	require.Len(t, tabletest.Rows(t, f.load()), 13)
 }
@@ -87,10 +88,10 @@ func TestRewriteManifests_VerifiesEntries(t *testing.T) {
 
 	complete := r.written
 	r.written = nil
-	require.ErrorIs(t, r.verify(ctx, tbl), ErrIntegrity, "a manifest is missing")
+	require.ErrorIs(t, r.verify(ctx, tbl), outcome.ErrIntegrity, "a manifest is missing")
 
 	r.written = slices.Concat(complete, complete)
-	require.ErrorIs(t, r.verify(ctx, tbl), ErrIntegrity, "a manifest is duplicated")
+	require.ErrorIs(t, r.verify(ctx, tbl), outcome.ErrIntegrity, "a manifest is duplicated")
 }
 
 func TestCompareValues_Ordering(t *testing.T) {
@@ -162,7 +163,7 @@ func TestRewriteManifests_Where(t *testing.T) {
 	}
 	rows := tabletest.Rows(t, f.load())
 	_, err := f.rewriteManifests(ManifestsOptions{Where: "nope = 1"})
-	require.ErrorIs(t, err, ErrSkipped)
+	require.ErrorIs(t, err, outcome.ErrSkipped)
 	require.ErrorContains(t, err, "no column nope")
 
 	for _, c := range []struct {

@@ -19,6 +19,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/tableio"
 )
@@ -197,11 +198,11 @@ func (s *entrySorter) flush(ctx context.Context) error {
 // unchanged too, because an upgrade assigns row IDs to the files in existing manifests.
 func (r *manifestRewrite) rebase(_ context.Context, tbl *table.Table) error {
 	if version := tbl.Metadata().Version(); version != r.meta.Version() {
-		return fmt.Errorf("the table was upgraded to format version %d: %w", version, ErrConflict)
+		return fmt.Errorf("the table was upgraded to format version %d: %w", version, outcome.ErrConflict)
 	}
 	head := tbl.CurrentSnapshot()
 	if head == nil {
-		return fmt.Errorf("the table no longer has a snapshot: %w", ErrConflict)
+		return fmt.Errorf("the table no longer has a snapshot: %w", outcome.ErrConflict)
 	}
 
 	listed, err := r.reader.List(*head)
@@ -216,7 +217,7 @@ func (r *manifestRewrite) rebase(_ context.Context, tbl *table.Table) error {
 		}
 	}
 	if present < len(r.replaced) {
-		return fmt.Errorf("%d of %d merged manifests were changed by other writers: %w", len(r.replaced)-present, len(r.replaced), ErrConflict)
+		return fmt.Errorf("%d of %d merged manifests were changed by other writers: %w", len(r.replaced)-present, len(r.replaced), outcome.ErrConflict)
 	}
 	return nil
 }
@@ -271,7 +272,7 @@ func (r *manifestRewrite) verify(ctx context.Context, tbl *table.Table) error {
 		out.merge(checksum)
 	}
 	if out != r.inputChecksum {
-		return fmt.Errorf("the new manifests of %s differ from the originals (entries read: %d, written: %d): %w", tableName(tbl), r.inputChecksum.n, out.n, ErrIntegrity)
+		return fmt.Errorf("the new manifests of %s differ from the originals (entries read: %d, written: %d): %w", tableName(tbl), r.inputChecksum.n, out.n, outcome.ErrIntegrity)
 	}
 	return nil
 }

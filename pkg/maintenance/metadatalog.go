@@ -14,6 +14,7 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/outcome"
 	"compactor/internal/parallel"
 	"compactor/internal/store"
 )
@@ -169,7 +170,7 @@ func (h refHistory) checkLostRefs(ctx context.Context, tbl *table.Table, files *
 		if recoverable {
 			return fmt.Errorf("%s %s was lost because its snapshot %d expired while it was being created, and its files are now unreferenced; "+
 				"to recover the data, read the table from %s; to delete the files, pass --accept-lost-ref %s: %w",
-				ref.SnapshotRefType, ref.name, ref.SnapshotID, ref.metadataFile, ref.name, ErrSkipped)
+				ref.SnapshotRefType, ref.name, ref.SnapshotID, ref.metadataFile, ref.name, outcome.ErrSkipped)
 		}
 	}
 	return nil

@@ -10,6 +10,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/iceberg/branchview"
+	"compactor/internal/outcome"
 )
 
 // OnBranch returns a view of tbl whose current snapshot is the head of the named branch. An empty name
@@ -33,9 +34,9 @@ func checkBranch(view *table.Table) error {
 	case name == table.MainBranch || kind == table.BranchRef:
 		return nil
 	case kind == table.TagRef:
-		return fmt.Errorf("%q is a tag, not a branch (branches: %s): %w", name, listBranches(meta), ErrSkipped)
+		return fmt.Errorf("%q is a tag, not a branch (branches: %s): %w", name, listBranches(meta), outcome.ErrSkipped)
 	default:
-		return withLimitation(LimitationNoBranch, fmt.Errorf("the table has no branch %q (branches: %s): %w", name, listBranches(meta), ErrSkipped))
+		return outcome.WithLimitation(outcome.LimitationNoBranch, fmt.Errorf("the table has no branch %q (branches: %s): %w", name, listBranches(meta), outcome.ErrSkipped))
 	}
 }
 
@@ -74,7 +75,7 @@ func (s *step) commitUnlessStale(ctx context.Context, state *commitState, req co
 	before, after := req.base.Metadata(), current.Metadata()
 	if ref := before.Ref(); !ref.Equals(after.Ref()) || before.LastSequenceNumber() != after.LastSequenceNumber() {
 		return commitResult{notApplied: true, current: current}, fmt.Errorf("commit %s on snapshot %s: the table was modified concurrently, and %s is at %s: %w",
-			tableName(current), headString(req.base), s.branch, describeSnapshot(current.CurrentSnapshot()), ErrConflict)
+			tableName(current), headString(req.base), s.branch, describeSnapshot(current.CurrentSnapshot()), outcome.ErrConflict)
 	}
 	return s.commitWithStatistics(ctx, state, req)
 }

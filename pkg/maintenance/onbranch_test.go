@@ -14,6 +14,7 @@ import (
 	"compactor/internal/engine"
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/tableio"
 	"compactor/internal/testing/tabletest"
@@ -122,7 +123,7 @@ func TestOnBranch_ChangesOnlyTheBranch(t *testing.T) {
 
 			rep, err := f.runOnAudit(name)
 			require.NoError(t, err)
-			require.Equal(t, StatusDone, rep.Status, rep.Reason)
+			require.Equal(t, outcome.Done, rep.Status, rep.Reason)
 			require.Equal(t, auditBranch, rep.Branch)
 			require.Equal(t, parent, f.loadAudit().CurrentSnapshot().ParentSnapshotID)
 			require.Equal(t, currentHead(f.loadAudit()), rep.SnapshotAfter)
@@ -194,7 +195,7 @@ func TestOnBranch_BranchDisappears(t *testing.T) {
 		f.afterRoundLoads(func() { change(f) })
 
 		_, err := f.runOnAudit("compact")
-		require.ErrorIs(t, err, ErrSkipped)
+		require.ErrorIs(t, err, outcome.ErrSkipped)
 		require.ErrorContains(t, err, message)
 		require.Zero(t, f.cat.commits)
 		require.Equal(t, files, f.files())
@@ -210,15 +211,15 @@ func TestOnBranch_ResolvesOutcome(t *testing.T) {
 		want   error
 	}{
 		"response lost": {func(f *fixture) { f.cat.replaceCommitErr = func(error) error { return lost } }, nil},
-		"dropped":       {(*fixture).dropAudit, ErrSkipped},
+		"dropped":       {(*fixture).dropAudit, outcome.ErrSkipped},
 		"request lost, dropped": {func(f *fixture) {
 			f.dropAudit()
 			f.cat.nextCommitErr = lost
-		}, ErrAmbiguous},
+		}, outcome.ErrAmbiguous},
 		"request lost, main moved": {func(f *fixture) {
 			f.pointRef(table.MainBranch, table.BranchRef, auditBranch)
 			f.cat.nextCommitErr = lost
-		}, ErrAmbiguous},
+		}, outcome.ErrAmbiguous},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newFixture(t, fixtureOptions{})

@@ -11,6 +11,7 @@ import (
 	"github.com/dustin/go-humanize/english"
 
 	"compactor/internal/iceberg/branchview"
+	"compactor/internal/outcome"
 	"compactor/internal/store"
 	"compactor/internal/tableio"
 )
@@ -111,12 +112,12 @@ func (s *orphanSweep) run(ctx context.Context, tbl *table.Table) error {
 	s.abortUploads(files)
 	switch {
 	case s.remaining() == 0:
-		return s.setStatus(StatusNothingToDo, s.withNotes("no orphans found ("+english.Plural(s.rep.Orphans.Listed, "file", "")+" checked)"))
+		return s.setStatus(outcome.NothingToDo, s.withNotes("no orphans found ("+english.Plural(s.rep.Orphans.Listed, "file", "")+" checked)"))
 	case s.opts.DryRun:
 		s.reportFiles()
 		reason := fmt.Sprintf("would delete %s among %s%s",
 			english.Plural(s.planned, "orphan", ""), english.Plural(s.rep.Orphans.Listed, "file", ""), s.opts.Deletes.limitNote(s.planned))
-		return s.setStatus(StatusPlanned, s.withNotes(reason))
+		return s.setStatus(outcome.Planned, s.withNotes(reason))
 	}
 	return s.runRounds(ctx)
 }
@@ -140,12 +141,12 @@ func (s *orphanSweep) openForDelete(ctx context.Context, tbl *table.Table) (*sto
 	}
 	if s.opts.OlderThan < MinOrphanAge && !s.opts.RiskInFlight {
 		return nil, fmt.Errorf("orphans younger than %s are not removed, because they may belong to a write that is not yet committed "+
-			"(requested age: %s): %w", MinOrphanAge, s.opts.OlderThan, ErrSkipped)
+			"(requested age: %s): %w", MinOrphanAge, s.opts.OlderThan, outcome.ErrSkipped)
 	}
 	files, err := tableio.Open(ctx, tbl)
 	if err == nil && files.DeletesDisabled() && !s.opts.OverrideDeleteDisabled {
-		return nil, withLimitation(LimitationDeletesDisabled, fmt.Errorf("the catalog sends s3.delete-enabled=false and does not delete orphans itself; "+
-			"to delete them, set storage.override_delete_disabled (--override-delete-disabled true): %w", ErrSkipped))
+		return nil, outcome.WithLimitation(outcome.LimitationDeletesDisabled, fmt.Errorf("the catalog sends s3.delete-enabled=false and does not delete orphans itself; "+
+			"to delete them, set storage.override_delete_disabled (--override-delete-disabled true): %w", outcome.ErrSkipped))
 	}
 	return files, err
 }
@@ -244,7 +245,7 @@ func (s *orphanSweep) checkOrphanRatio(l *listing) error {
 				advice = "a real run would delete nothing; review the listed files"
 			}
 			return fmt.Errorf("%d of %d files in %s look like orphans, which exceeds the ratio limit of %g: "+
-				"%s, and raise --max-orphan-ratio if they can be deleted: %w", n, l.perRoot[i], l.roots[i], maxRatio, advice, ErrSkipped)
+				"%s, and raise --max-orphan-ratio if they can be deleted: %w", n, l.perRoot[i], l.roots[i], maxRatio, advice, outcome.ErrSkipped)
 		}
 	}
 	return nil
@@ -317,12 +318,12 @@ func (s *orphanSweep) runRounds(ctx context.Context) error {
 
 func (s *orphanSweep) finish() error {
 	rep := s.rep.Orphans
-	s.rep.Status = StatusDone
+	s.rep.Status = outcome.Done
 	remaining := fmt.Sprintf("; %d left after max_rounds %d", rep.Left, s.opts.MaxRounds)
 	if limit, _ := s.opts.Deletes.maxDeletes(); s.opts.Deletes.isExhausted() {
 		remaining = fmt.Sprintf("; %d left for the next run (--max-deletes %d)", rep.Left, limit)
 		if rep.Left > 0 && len(s.rep.Rounds) == 0 {
-			s.rep.Status = StatusDeferred
+			s.rep.Status = outcome.Deferred
 		}
 	}
 
@@ -338,7 +339,7 @@ func (s *orphanSweep) finish() error {
 		return nil
 	}
 	return fmt.Errorf("%s; %s failed, starting with %s: %s: %w",
-		reason, english.Plural(rep.Failed, "delete", ""), s.rep.Failed[0].Subject, s.rep.Failed[0].Reason, ErrPartial)
+		reason, english.Plural(rep.Failed, "delete", ""), s.rep.Failed[0].Subject, s.rep.Failed[0].Reason, outcome.ErrPartial)
 }
 
 // recheck reloads the table under the claim and collects its new references. Writers
@@ -356,7 +357,7 @@ func (s *orphanSweep) recheck(ctx context.Context, rep *RoundReport) (*store.FS,
 		return nil, err
 	}
 	if parseDir(tbl.Location()) != s.refs.roots[0] {
-		return nil, fmt.Errorf("the table moved to %s since its files were listed: %w", tbl.Location(), ErrSkipped)
+		return nil, fmt.Errorf("the table moved to %s since its files were listed: %w", tbl.Location(), outcome.ErrSkipped)
 	}
 
 	if err := s.refs.load(ctx, tbl); err != nil {
@@ -468,7 +469,7 @@ func (s *orphanSweep) deleteBatch(ctx context.Context, files *store.FS, deadline
 	// If a whole batch fails, the remaining batches would probably fail too.
 	if len(failures) == len(batch) && s.remaining() > 0 {
 		return fmt.Errorf("delete orphans of %s: stopped because a whole batch of %d failed: %w", identString(s.ident), len(batch),
-			withClass(ErrPartial, nil, failures[paths[0]]))
+			outcome.WithClass(outcome.ErrPartial, nil, failures[paths[0]]))
 	}
 	return nil
 }

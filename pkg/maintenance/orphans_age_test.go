@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/outcome"
 	"compactor/internal/store"
 )
 
@@ -25,14 +26,14 @@ func TestOrphans_KeepsInFlightFiles(t *testing.T) {
 
 	for _, age := range []time.Duration{time.Nanosecond, time.Hour, 23 * time.Hour} {
 		rep, err := f.removeOrphans(OrphanOptions{OlderThan: age})
-		require.ErrorIs(t, err, ErrSkipped)
+		require.ErrorIs(t, err, outcome.ErrSkipped)
 		require.Contains(t, rep.Reason, "24h")
 		f.requireDeleted(before)
 	}
 
 	rep, err := f.removeOrphans(OrphanOptions{OlderThan: 72 * time.Hour})
 	require.NoError(t, err)
-	require.Equal(t, StatusNothingToDo, rep.Status)
+	require.Equal(t, outcome.NothingToDo, rep.Status)
 	require.Equal(t, 4, rep.Orphans.Kept.TooRecent)
 	f.requireDeleted(before)
 

@@ -12,6 +12,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/outcome"
 	"compactor/internal/store"
 	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
@@ -35,8 +36,8 @@ func TestOrphans_DeleteDenied(t *testing.T) {
 			before := f.allFiles()
 
 			rep, err := f.removeOrphans(OrphanOptions{})
-			require.ErrorIs(t, err, ErrPartial)
-			require.Equal(t, StatusPartial, rep.Status)
+			require.ErrorIs(t, err, outcome.ErrPartial)
+			require.Equal(t, outcome.Partial, rep.Status)
 			require.Equal(t, []int{10, 10 - denied, denied, 0},
 				[]int{rep.Orphans.Found, rep.Orphans.Deleted, rep.Orphans.Failed, rep.Orphans.Left})
 			require.Len(t, rep.Failed, denied)
@@ -122,7 +123,7 @@ func TestOrphans_KeepsFileCommittedAfterListing(t *testing.T) {
 func TestOrphans_StopsWhenClaimIsLost(t *testing.T) {
 	for name, loseClaim := range map[string]func(*fixture){
 		"context canceled":   func(f *fixture) { f.claim.cancel(errors.New("connection closed")) },
-		"verification fails": func(f *fixture) { f.claim.verifyErr = ErrClaimLost },
+		"verification fails": func(f *fixture) { f.claim.verifyErr = outcome.ErrClaimLost },
 		"while deleting":     nil,
 		"claim not acquired": nil,
 	} {
@@ -142,9 +143,9 @@ func TestOrphans_StopsWhenClaimIsLost(t *testing.T) {
 			if loseClaim != nil {
 				f.maintainer.Claimer = hookedClaimer{fakeClaim: f.claim, after: func() { loseClaim(f) }}
 			}
-			want := ErrClaimLost
+			want := outcome.ErrClaimLost
 			if name == "claim not acquired" {
-				want = ErrClaimHeld
+				want = outcome.ErrClaimHeld
 				f.claim.held = true
 			}
 

@@ -11,6 +11,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/outcome"
 	"compactor/internal/testing/tabletest"
 )
 
@@ -25,8 +26,8 @@ func TestOrphans_GCDisabled(t *testing.T) {
 			before := f.allFiles()
 
 			rep, err := f.removeOrphans(OrphanOptions{DryRun: dry})
-			require.ErrorIs(t, err, ErrSkipped)
-			require.Equal(t, StatusSkipped, rep.Status)
+			require.ErrorIs(t, err, outcome.ErrSkipped)
+			require.Equal(t, outcome.Skipped, rep.Status)
 			require.Contains(t, rep.Reason, "gc.enabled")
 			f.requireDeleted(before)
 			require.Zero(t, f.claim.acquired)
@@ -79,8 +80,8 @@ func TestOrphans_InvalidLocations(t *testing.T) {
 		"file://" + f.dir, "file:///", "/", "s3://bucket", "s3://bucket/other", filepath.Dir(strings.TrimPrefix(tbl.Location(), "file://")),
 	} {
 		rep, err := f.removeOrphans(OrphanOptions{Locations: []string{l}})
-		require.ErrorIs(t, err, ErrSkipped, l)
-		require.Equal(t, StatusSkipped, rep.Status, l)
+		require.ErrorIs(t, err, outcome.ErrSkipped, l)
+		require.Equal(t, outcome.Skipped, rep.Status, l)
 		f.requireDeleted(before)
 	}
 }
@@ -115,7 +116,7 @@ func TestOrphans_NestedTables(t *testing.T) {
 		before := f.allFiles()
 
 		rep, err := f.removeOrphans(OrphanOptions{})
-		require.ErrorIs(t, err, ErrSkipped)
+		require.ErrorIs(t, err, outcome.ErrSkipped)
 		require.Contains(t, rep.Reason, "shared location")
 		require.Contains(t, rep.Reason, b.Metadata().TableUUID().String())
 		f.requireDeleted(before)
@@ -173,7 +174,7 @@ func TestCleanup_KeepsFilesOfOtherTableFormats(t *testing.T) {
 		f.writeOrphan(tbl.Location(), log, tenDays)
 		before = f.allFiles()
 		_, err = f.removeOrphans(OrphanOptions{})
-		require.ErrorIs(t, err, ErrSkipped)
+		require.ErrorIs(t, err, outcome.ErrSkipped)
 		f.requireDeleted(before)
 
 		f.maintainer.AllowExternallyManaged = true
@@ -195,7 +196,7 @@ func TestOrphans_KeepsFilesBehindSymlink(t *testing.T) {
 	before := f.allFiles()
 
 	rep, err := f.removeOrphans(OrphanOptions{})
-	require.ErrorIs(t, err, ErrSkipped)
+	require.ErrorIs(t, err, outcome.ErrSkipped)
 	require.Contains(t, rep.Reason, "under another name")
 	f.requireDeleted(before)
 }
@@ -220,7 +221,7 @@ func TestCompact_WritesToDataPath(t *testing.T) {
 
 			rep, err := f.compact(CompactOptions{})
 			require.NoError(t, err)
-			require.Equal(t, StatusDone, rep.Status)
+			require.Equal(t, outcome.Done, rep.Status)
 			for _, path := range tabletest.Files(t, f.load()) {
 				require.True(t, parsePath(path).isUnder(parseDir(elsewhere)), path)
 			}

@@ -8,6 +8,8 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
+
+	"compactor/internal/outcome"
 )
 
 // commitUpdates commits updates directly, bypassing the Maintainer and the catalog hooks.
@@ -102,7 +104,7 @@ func TestOrphans_KeepsFilesOfLostTag(t *testing.T) {
 
 			rep, err := f.removeOrphans(OrphanOptions{AcceptLostRefs: c.accept})
 			if c.wantSkip {
-				require.ErrorIs(t, err, ErrSkipped)
+				require.ErrorIs(t, err, outcome.ErrSkipped)
 				require.Contains(t, rep.Reason, "tag audit")
 				f.requireDeleted(before)
 				require.Equal(t, claims, f.claim.acquired, "the loss is detected before the claim is acquired")
@@ -110,7 +112,7 @@ func TestOrphans_KeepsFilesOfLostTag(t *testing.T) {
 			}
 
 			require.NoError(t, err)
-			require.Equal(t, StatusDone, rep.Status)
+			require.Equal(t, outcome.Done, rep.Status)
 			require.NoFileExists(t, orphan)
 			require.NoFileExists(t, strings.TrimPrefix(target.list, "file://"))
 		})
@@ -132,7 +134,7 @@ func TestOrphans_TagLostWhileWaitingForClaim(t *testing.T) {
 	}}
 
 	rep, err := f.removeOrphans(OrphanOptions{})
-	require.ErrorIs(t, err, ErrSkipped)
+	require.ErrorIs(t, err, outcome.ErrSkipped)
 	require.Contains(t, rep.Reason, "tag audit")
 	f.requireDeleted(before)
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/outcome"
 	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 )
@@ -32,7 +33,7 @@ func TestOrphans_SkipsTableWithMissingFiles(t *testing.T) {
 			before := f.allFiles()
 
 			rep, err := f.removeOrphans(OrphanOptions{})
-			require.ErrorIs(t, err, ErrSkipped)
+			require.ErrorIs(t, err, outcome.ErrSkipped)
 			require.Contains(t, rep.Reason, lost)
 			f.requireDeleted(before)
 
@@ -68,6 +69,6 @@ func TestOrphans_ConcurrentExpiration(t *testing.T) {
 	rep, err := f.removeOrphans(OrphanOptions{})
 	require.NoError(t, err)
 	require.Nil(t, expire)
-	require.Equal(t, StatusDone, rep.Status)
+	require.Equal(t, outcome.Done, rep.Status)
 	require.NoFileExists(t, orphan)
 }

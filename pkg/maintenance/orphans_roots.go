@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/outcome"
 )
 
 // orphanRoots returns the directories to list, which are the table's location and extra. It also
@@ -14,7 +16,7 @@ import (
 func orphanRoots(tbl *table.Table, extra []string) (roots, unlisted []string, err error) {
 	location := strings.TrimRight(tbl.Location(), "/")
 	if location == "" {
-		return nil, nil, fmt.Errorf("the table has no location: %w", ErrSkipped)
+		return nil, nil, fmt.Errorf("the table has no location: %w", outcome.ErrSkipped)
 	}
 
 	roots = []string{location}
@@ -22,13 +24,13 @@ func orphanRoots(tbl *table.Table, extra []string) (roots, unlisted []string, er
 		e = strings.TrimRight(e, "/")
 		isStoreRoot := parsePath(e).key == "" && parseDir(e) != parseDir(location)
 		if e == "" || isStoreRoot {
-			return nil, nil, fmt.Errorf("location %q is a whole store, not a directory of the table: %w", e, ErrSkipped)
+			return nil, nil, fmt.Errorf("location %q is a whole store, not a directory of the table: %w", e, outcome.ErrSkipped)
 		}
 		if isUnderAny(e, roots) {
 			continue
 		}
 		if containsAnyDir(e, roots) {
-			return nil, nil, fmt.Errorf("location %q is a parent of the table's own directory: %w", e, ErrSkipped)
+			return nil, nil, fmt.Errorf("location %q is a parent of the table's own directory: %w", e, outcome.ErrSkipped)
 		}
 		roots = append(roots, e)
 	}
@@ -51,7 +53,7 @@ func (r *references) checkExtraLocations(tbl *table.Table, extra []string) error
 			continue
 		}
 		if containsAnyDir(e, declared) || r.perRoot[parseDir(e)] == 0 {
-			return fmt.Errorf("location %q is not a directory of this table; specify one of its write paths or a directory that holds its files: %w", e, ErrSkipped)
+			return fmt.Errorf("location %q is not a directory of this table; specify one of its write paths or a directory that holds its files: %w", e, outcome.ErrSkipped)
 		}
 	}
 	return nil

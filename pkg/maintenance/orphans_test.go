@@ -11,6 +11,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/outcome"
 	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 )
@@ -41,7 +42,7 @@ func TestOrphans_DeletesOnlyOrphans(t *testing.T) {
 
 	dry, err := f.removeOrphans(OrphanOptions{DryRun: true})
 	require.NoError(t, err)
-	require.Equal(t, StatusPlanned, dry.Status)
+	require.Equal(t, outcome.Planned, dry.Status)
 	f.requireDeleted(before)
 	require.Zero(t, f.claim.acquired, "a dry run does not acquire the claim")
 	planned := make([]string, 0, len(dry.Orphans.Files))
@@ -54,7 +55,7 @@ func TestOrphans_DeletesOnlyOrphans(t *testing.T) {
 
 	rep, err := f.removeOrphans(OrphanOptions{})
 	require.NoError(t, err)
-	require.Equal(t, StatusDone, rep.Status)
+	require.Equal(t, outcome.Done, rep.Status)
 	f.requireDeleted(before, orphans...)
 	require.Equal(t, len(orphans), rep.Orphans.Deleted)
 	require.EqualValues(t, len(orphans)*len("stray"), rep.Orphans.Bytes)
@@ -64,7 +65,7 @@ func TestOrphans_DeletesOnlyOrphans(t *testing.T) {
 
 	again, err := f.removeOrphans(OrphanOptions{})
 	require.NoError(t, err)
-	require.Equal(t, StatusNothingToDo, again.Status)
+	require.Equal(t, outcome.NothingToDo, again.Status)
 	require.Equal(t, 1, f.claim.acquired, "the claim is not acquired when there are no orphans")
 }
 
@@ -89,7 +90,7 @@ func TestOrphans_KeepsFilesOfAllSnapshots(t *testing.T) {
 
 	rep, err := f.removeOrphans(OrphanOptions{})
 	require.NoError(t, err)
-	require.Equal(t, StatusNothingToDo, rep.Status)
+	require.Equal(t, outcome.NothingToDo, rep.Status)
 	f.requireDeleted(files)
 }
 
@@ -129,7 +130,7 @@ func TestOrphans_RatioLimit(t *testing.T) {
 	before := f.allFiles()
 
 	rep, err = f.removeOrphans(OrphanOptions{})
-	require.ErrorIs(t, err, ErrSkipped)
+	require.ErrorIs(t, err, outcome.ErrSkipped)
 	require.Contains(t, rep.Reason, "exceeds the ratio limit")
 	f.requireDeleted(before)
 
@@ -150,7 +151,7 @@ func TestOrphans_RatioLimitPerDirectory(t *testing.T) {
 	before := f.allFiles()
 
 	rep, err := f.removeOrphans(OrphanOptions{Locations: []string{other}})
-	require.ErrorIs(t, err, ErrSkipped)
+	require.ErrorIs(t, err, outcome.ErrSkipped)
 	require.Contains(t, rep.Reason, "100 of 100 files in "+other)
 	f.requireDeleted(before)
 }
@@ -189,7 +190,7 @@ func TestOrphans_MemoryBudget(t *testing.T) {
 	}
 
 	rep, err := f.removeOrphans(OrphanOptions{Memory: 4000})
-	require.ErrorIs(t, err, ErrSkipped)
+	require.ErrorIs(t, err, outcome.ErrSkipped)
 	require.Contains(t, rep.Reason, "memory budget")
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/outcome"
 	"compactor/internal/parallel"
 	"compactor/internal/store"
 )
@@ -86,6 +87,6 @@ func rejectOtherFormats(ctx context.Context, tbl *table.Table, files *store.FS) 
 	if i < 0 {
 		return nil
 	}
-	return withLimitation(LimitationExternal, fmt.Errorf("%s also holds a %[2]s table, which may need the same files; maintain it with %[2]s, "+
-		"or, if it is no longer used, remove its metadata or %[3]s: %[4]w", location, otherFormats[i].name, externalOverrideHint, ErrSkipped))
+	return outcome.WithLimitation(outcome.LimitationExternal, fmt.Errorf("%s also holds a %[2]s table, which may need the same files; maintain it with %[2]s, "+
+		"or, if it is no longer used, remove its metadata or %[3]s: %[4]w", location, otherFormats[i].name, externalOverrideHint, outcome.ErrSkipped))
 }

@@ -15,6 +15,7 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/iceberg/metadatajson"
+	"compactor/internal/outcome"
 	"compactor/internal/parallel"
 	"compactor/internal/store"
 )
@@ -69,7 +70,7 @@ func (l *listing) excludeOtherTableDirs(tbl *table.Table, d *tableIdentity, othe
 		case containsTable || containsRoot:
 			return nil, fmt.Errorf("shared location: %s also belongs to another table (uuid %s, location %s, metadata %s), "+
 				"whose files cannot be distinguished from orphans of %s; if that table was permanently dropped, and not just renamed, pass --dropped-table %s to delete its files: %w",
-				t, d.UUID, d.Location, d.path, tableName(tbl), d.UUID, ErrSkipped)
+				t, d.UUID, d.Location, d.path, tableName(tbl), d.UUID, outcome.ErrSkipped)
 		case !inside:
 			continue
 		}

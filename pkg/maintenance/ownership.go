@@ -20,6 +20,7 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/check"
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/outcome"
 	"compactor/internal/store"
 	"compactor/internal/tableio"
 )
@@ -49,8 +50,8 @@ func rejectNessie(props iceberg.Properties) error {
 	if _, managed := props[nessieCommitKey]; !managed {
 		return nil
 	}
-	return withLimitation(LimitationNessie, fmt.Errorf("the table is managed by Nessie (table property %s), where other branches and tags may use its files; "+
-		"use Nessie GC (nessie-gc) to delete files, regardless of %s: %w", nessieCommitKey, table.GCEnabledKey, ErrSkipped))
+	return outcome.WithLimitation(outcome.LimitationNessie, fmt.Errorf("the table is managed by Nessie (table property %s), where other branches and tags may use its files; "+
+		"use Nessie GC (nessie-gc) to delete files, regardless of %s: %w", nessieCommitKey, table.GCEnabledKey, outcome.ErrSkipped))
 }
 
 // metadataDirectories returns the directories in which a table's writers store metadata files.
@@ -167,7 +168,7 @@ func rejectCopy(tbl *table.Table, files *store.FS, deletes bool) error {
 	isOutside := func(file string) bool { return check.MetadataIsOutsideLocation(file, tbl.Location(), tbl.Properties()) }
 	copyError := func(file string) error {
 		return fmt.Errorf("the metadata file %s is outside the location of %s, %s, so the table seems to be a copy that still uses the files of the original; %s: %w",
-			file, tableName(tbl), tbl.Location(), check.CopyFix, ErrSkipped)
+			file, tableName(tbl), tbl.Location(), check.CopyFix, outcome.ErrSkipped)
 	}
 	if isOutside(tbl.MetadataLocation()) {
 		return copyError(tbl.MetadataLocation())
@@ -302,7 +303,7 @@ func (s *step) rejectStaleEntry(ctx context.Context, l *metadataLineage, commits
 	return fmt.Errorf("the catalog entry of %s may be stale: it points to %s, but storage has the newer metadata file %s; "+
 		"if writers use another name, another catalog or no catalog, maintain the table there or register the newer file; "+
 		"if the file is from a failed commit, delete it or wait for the table's next commit: %w",
-		tableName(l.tbl), l.tbl.MetadataLocation(), newer.path, ErrSkipped)
+		tableName(l.tbl), l.tbl.MetadataLocation(), newer.path, outcome.ErrSkipped)
 }
 
 // confirmOwnership checks ownership before an expiration, and records the versions whose files the

@@ -20,6 +20,7 @@ import (
 	"github.com/uptrace/bun/driver/sqliteshim"
 
 	"compactor/internal/check"
+	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
@@ -74,11 +75,11 @@ func (f *fixture) requireDeletesRejected(owner *fixture, reason string) {
 	before := owner.allFiles()
 
 	_, err := f.removeOrphans(OrphanOptions{})
-	require.ErrorIs(f.t, err, ErrSkipped)
+	require.ErrorIs(f.t, err, outcome.ErrSkipped)
 	require.ErrorContains(f.t, err, reason)
 
 	_, err = f.expire(ExpireOptions{RetainLast: 1})
-	require.ErrorIs(f.t, err, ErrSkipped)
+	require.ErrorIs(f.t, err, outcome.ErrSkipped)
 	require.ErrorContains(f.t, err, reason)
 
 	require.Equal(f.t, before, owner.allFiles())
@@ -103,7 +104,7 @@ func (f *fixture) requireCommitsRejected(owner *fixture, reason string) {
 		},
 	} {
 		_, err := run(f.load())
-		require.ErrorIs(f.t, err, ErrSkipped, name)
+		require.ErrorIs(f.t, err, outcome.ErrSkipped, name)
 		require.ErrorContains(f.t, err, reason, name)
 	}
 	require.Equal(f.t, before, owner.allFiles())
@@ -174,7 +175,7 @@ func TestOwnership_WaitsForCommitInFlight(t *testing.T) {
 
 	rep, err := f.compact(CompactOptions{Plan: smallPlanOptions()})
 	require.NoError(t, err)
-	require.Equal(t, StatusDone, rep.Status)
+	require.Equal(t, outcome.Done, rep.Status)
 	require.Equal(t, tabletest.Rows(t, written), tabletest.Rows(t, f.load()))
 }
 
@@ -190,7 +191,7 @@ func TestOwnership_OwnFailedCommitsDoNotBlock(t *testing.T) {
 		f.pointEntry(f.ident, base)
 		rep, err := f.compact(CompactOptions{Plan: smallPlanOptions()})
 		require.NoError(t, err)
-		require.Equal(t, StatusDone, rep.Status)
+		require.Equal(t, outcome.Done, rep.Status)
 	}
 }
 
@@ -210,7 +211,7 @@ func TestOwnership_CostBeforeCommit(t *testing.T) {
 
 	rep, err := f.compact(CompactOptions{Plan: planner.Options{MinInputFiles: 100}})
 	require.NoError(t, err)
-	require.Equal(t, StatusNothingToDo, rep.Status)
+	require.Equal(t, outcome.NothingToDo, rep.Status)
 	require.Zero(t, listings.Load(), "a no-op does not pay for the check")
 
 	_, err = f.compact(CompactOptions{DryRun: true})
@@ -251,7 +252,7 @@ func TestOwnership_OtherFormats(t *testing.T) {
 			f.requireCommitsRejected(f, format)
 
 			_, err := f.compact(CompactOptions{Plan: smallPlanOptions()})
-			require.Equal(t, LimitationExternal, LimitationOf(err))
+			require.Equal(t, outcome.LimitationExternal, LimitationOf(err))
 
 			f.maintainer.AllowExternallyManaged = true
 			f.requireMaintained()
@@ -265,7 +266,7 @@ func (f *fixture) requireMaintained() {
 	rows := tabletest.Rows(f.t, f.load())
 	rep, err := f.compact(CompactOptions{Plan: smallPlanOptions()})
 	require.NoError(f.t, err)
-	require.Equal(f.t, StatusDone, rep.Status)
+	require.Equal(f.t, outcome.Done, rep.Status)
 	rep, err = f.expire(ExpireOptions{RetainLast: 1})
 	require.NoError(f.t, err)
 	require.Positive(f.t, rep.Expire.Files.Deleted)
@@ -438,7 +439,7 @@ func TestOwnership_AnotherTableWritesIntoTheLocation(t *testing.T) {
 			before := f.allFiles()
 
 			_, err := f.removeOrphans(OrphanOptions{})
-			require.ErrorIs(t, err, ErrSkipped)
+			require.ErrorIs(t, err, outcome.ErrSkipped)
 			require.ErrorContains(t, err, identString(guest))
 			f.requireDeleted(before)
 		})
@@ -452,7 +453,7 @@ func TestOwnership_AnotherTableWritesThroughSymlink(t *testing.T) {
 	f.ageAllFiles()
 
 	_, err := f.removeOrphans(OrphanOptions{})
-	require.ErrorIs(t, err, ErrSkipped)
+	require.ErrorIs(t, err, outcome.ErrSkipped)
 	require.ErrorContains(t, err, "other.guest")
 }
 
@@ -598,7 +599,7 @@ func TestOrphans_DryRunAboveRatioLimitListsFiles(t *testing.T) {
 	before := f.allFiles()
 
 	rep, err := f.removeOrphans(OrphanOptions{DryRun: true})
-	require.ErrorIs(t, err, ErrSkipped)
+	require.ErrorIs(t, err, outcome.ErrSkipped)
 	require.Len(t, rep.Orphans.Files, 100)
 	require.Contains(t, rep.Reason, "--max-orphan-ratio")
 	require.NotRegexp(t, "dry.run", rep.Reason)
@@ -623,7 +624,7 @@ func TestDeleteAfterCommit_FollowsTableProperties(t *testing.T) {
 
 			rep, err := f.compact(CompactOptions{Plan: smallPlanOptions()})
 			require.NoError(t, err)
-			require.Equal(t, StatusDone, rep.Status)
+			require.Equal(t, outcome.Done, rep.Status)
 			f.requireDeleted(before, logged[:c.deleted]...)
 		})
 	}

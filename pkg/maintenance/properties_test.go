@@ -10,6 +10,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/outcome"
 	"compactor/internal/testing/tabletest"
 )
 
@@ -38,7 +39,7 @@ func TestTableProperties_DeleteFileCodec(t *testing.T) {
 }
 
 func TestTableProperties_GCEnabledIsParsedLikeJava(t *testing.T) {
-	require.ErrorIs(t, MayDelete(iceberg.Properties{"gc.enabled": "1"}), ErrSkipped)
-	require.ErrorIs(t, MayDelete(iceberg.Properties{"gc.enabled": "t"}), ErrSkipped)
+	require.ErrorIs(t, MayDelete(iceberg.Properties{"gc.enabled": "1"}), outcome.ErrSkipped)
+	require.ErrorIs(t, MayDelete(iceberg.Properties{"gc.enabled": "t"}), outcome.ErrSkipped)
 	require.NoError(t, MayDelete(iceberg.Properties{"gc.enabled": "tRUE"}))
 }

@@ -14,6 +14,7 @@ import (
 	"compactor/internal/engine"
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/outcome"
 	"compactor/internal/parallel"
 	"compactor/internal/planner"
 	"compactor/internal/tableio"
@@ -37,7 +38,7 @@ func (m *Maintainer) Publish(ctx context.Context, current *table.Table, results 
 	c := &compaction{step: m.newStep(StepPublish, current)}
 	err := c.publish(ctx, current, results)
 
-	if err == nil || errors.Is(err, ErrPartial) {
+	if err == nil || errors.Is(err, outcome.ErrPartial) {
 		var finished []Task
 		for _, r := range results {
 			if r.Engine != "" { // The caller may run a failed task again.
@@ -90,7 +91,7 @@ func (c *compaction) runRemote(ctx context.Context, current *table.Table, work f
 
 func (c *compaction) publish(ctx context.Context, current *table.Table, results []TaskResult) error {
 	if len(results) == 0 {
-		return c.setStatus(StatusNothingToDo, "no task results were given")
+		return c.setStatus(outcome.NothingToDo, "no task results were given")
 	}
 	origin := results[0].Task
 	base, err := c.plannedTable(ctx, current, origin)
@@ -104,7 +105,7 @@ func (c *compaction) publish(ctx context.Context, current *table.Table, results 
 	// The reproduced plan skips the same files as the original, and they have been reported.
 	c.closeBatches()
 	c.batches, c.rep.Groups = planner.NewBatches(origin.Plan, c.TempDir), len(results)
-	var outcome error
+	var published error
 	for c.batches.More() {
 		given := results
 		var succeeded []engine.Result
@@ -126,14 +127,14 @@ func (c *compaction) publish(ctx context.Context, current *table.Table, results 
 		err := c.commitResults(ctx, current, base, succeeded, origin.Plan.Now)
 		switch {
 		case errors.Is(err, errAlreadyPublished):
-			outcome = err
-		case errors.Is(err, ErrSkipped) && c.plan.IsBatch(): // The other batches may still be valid.
+			published = err
+		case errors.Is(err, outcome.ErrSkipped) && c.plan.IsBatch(): // The other batches may still be valid.
 			c.rep.Skipped = append(c.rep.Skipped, Skip{Subject: "batch of " + succeeded[0].Group.ID, Reason: err.Error()})
 		case err != nil:
 			return err
 		}
 	}
-	return c.summarizePublish(outcome)
+	return c.summarizePublish(published)
 }
 
 // summarizePublish sets the final status, given the result of commitResults.
@@ -143,7 +144,7 @@ func (c *compaction) summarizePublish(err error) error {
 	case err != nil && !published:
 		return err
 	case published && c.commits()+len(c.rep.Failed)+len(c.rep.Skipped) == 0:
-		return c.setStatus(StatusNothingToDo, errAlreadyPublished.Error()+c.missingResultsClause())
+		return c.setStatus(outcome.NothingToDo, errAlreadyPublished.Error()+c.missingResultsClause())
 	default:
 		return c.summarize()
 	}
@@ -201,14 +202,14 @@ type publishedRewrite struct {
 // ErrConflict, because this process cannot prepare the work again.
 func (p publishedRewrite) verify(ctx context.Context, tbl *table.Table) error {
 	err := p.rebase(ctx, tbl)
-	if !errors.Is(err, ErrConflict) {
+	if !errors.Is(err, outcome.ErrConflict) {
 		return err
 	}
 
 	// No group is left. That is expected if a concurrent Publish committed the same results.
 	for _, r := range p.submitted {
 		if !isLive(p.work.compaction.plan, r.Outputs) {
-			return fmt.Errorf("%s: %w", err.Error(), ErrSkipped)
+			return fmt.Errorf("%s: %w", err.Error(), outcome.ErrSkipped)
 		}
 	}
 	return errAlreadyPublished
@@ -234,10 +235,10 @@ func isLive(p *planner.Plan, outputs []iceberg.DataFile) bool {
 // plannedTable returns the table version that a task was planned on, if its result can be published.
 func (c *compaction) plannedTable(ctx context.Context, current *table.Table, t Task) (*table.Table, error) {
 	if !slices.Equal(t.Table, current.Identifier()) {
-		return nil, fmt.Errorf("these are results for %s, not for %s: %w", identString(t.Table), tableName(current), ErrSkipped)
+		return nil, fmt.Errorf("these are results for %s, not for %s: %w", identString(t.Table), tableName(current), outcome.ErrSkipped)
 	}
 	if planned := cmp.Or(t.Branch, table.MainBranch); planned != c.branch {
-		return nil, fmt.Errorf("these are results for branch %s, not for %s: %w", planned, c.branch, ErrSkipped)
+		return nil, fmt.Errorf("these are results for branch %s, not for %s: %w", planned, c.branch, outcome.ErrSkipped)
 	}
 	if err := cmp.Or(checkBranch(current), checkUncommittedAge(t.Plan.Now)); err != nil {
 		return nil, err
@@ -260,7 +261,7 @@ func selectResults(results []TaskResult, origin Task) (selected []TaskResult, er
 			continue
 		}
 		if r.IntegrityFailed {
-			return nil, fmt.Errorf("group %s: %s: %w", r.Group, r.Error, ErrIntegrity)
+			return nil, fmt.Errorf("group %s: %s: %w", r.Group, r.Error, outcome.ErrIntegrity)
 		}
 		seen[key], selected = true, append(selected, r)
 	}
@@ -297,7 +298,7 @@ func (c *compaction) loadNextBatch(ctx context.Context, base *table.Table, resul
 			continue
 		}
 		if r.Checksum != r.computeChecksum() {
-			return nil, nil, fmt.Errorf("the result of %s was modified after compactor work wrote it: %w", r.Group, ErrSkipped)
+			return nil, nil, fmt.Errorf("the result of %s was modified after compactor work wrote it: %w", r.Group, outcome.ErrSkipped)
 		}
 		c.rep.Skipped, done = append(c.rep.Skipped, r.Skipped...), append(done, r)
 	}
@@ -342,7 +343,7 @@ func checkOutputsExist(ctx context.Context, tbl *table.Table, outputs []iceberg.
 			return fmt.Errorf("check output: %w", err)
 		}
 		if info.Size() != df.FileSizeBytes() {
-			return fmt.Errorf("output %s has %d bytes, not %d: %w", df.FilePath(), info.Size(), df.FileSizeBytes(), ErrIntegrity)
+			return fmt.Errorf("output %s has %d bytes, not %d: %w", df.FilePath(), info.Size(), df.FileSizeBytes(), outcome.ErrIntegrity)
 		}
 	}
 	return nil

@@ -15,6 +15,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/outcome"
 	"compactor/internal/store"
 )
 
@@ -98,7 +99,7 @@ func (r *reachability) unreachableContent(ctx context.Context, storage *store.FS
 		for paths := range chunks {
 			err = manifest.CheckCorruptPaths(ctx, storage, live, paths)
 			if errors.Is(err, manifest.ErrCorruptPath) {
-				err = fmt.Errorf("expiration would delete a live file: %w: %w", err, ErrIntegrity)
+				err = fmt.Errorf("expiration would delete a live file: %w: %w", err, outcome.ErrIntegrity)
 			}
 			if err != nil {
 				return nil, err

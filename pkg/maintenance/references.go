@@ -12,6 +12,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/outcome"
 )
 
 // references is the set of files that a table references: metadata files, statistics files,
@@ -68,7 +69,7 @@ func (r *references) load(ctx context.Context, tbl *table.Table) error {
 	if isNew := r.markVisited(loc); isNew && loc != "" {
 		stored, err := readLoggedVersion(ctx, tbl, loc)
 		if errors.Is(err, errOtherTableMetadata) {
-			err = withClass(ErrSkipped, nil, err)
+			err = outcome.WithClass(outcome.ErrSkipped, nil, err)
 		}
 		if err != nil {
 			return err

@@ -11,15 +11,13 @@ import (
 
 	"compactor/internal/check"
 	"compactor/internal/iceberg/branchview"
+	"compactor/internal/outcome"
 	"compactor/internal/repair"
 	"compactor/internal/tableio"
 )
 
 // StepRepair is the name of Repair's step, and the SummaryRound of its snapshot.
 const StepRepair = "repair"
-
-// ErrBroken means that a table has missing or corrupt files, or wrong metadata.
-var ErrBroken = errors.New("the table is broken")
 
 // RepairDrops permits the fixes that change query results. The zero value permits none.
 type RepairDrops = repair.Options
@@ -50,9 +48,9 @@ func (m *Maintainer) Repair(ctx context.Context, tbl *table.Table, o RepairOptio
 		return s.end(ctx, err)
 	}
 
-	outcome := s.conclude()
+	remaining := s.conclude()
 	rep, _ := s.end(ctx, nil)
-	return rep, outcome
+	return rep, remaining
 }
 
 type repairStep struct {
@@ -128,7 +126,7 @@ func (s *repairStep) verify(ctx context.Context, tbl *table.Table) error {
 
 	s.staged, err = s.plan.Stage(ctx, s.files, time.Now(), s.snapshotSummary(StepRepair))
 	if errors.Is(err, repair.ErrMismatch) {
-		err = withClass(ErrIntegrity, nil, err)
+		err = outcome.WithClass(outcome.ErrIntegrity, nil, err)
 	}
 	if err != nil {
 		return fmt.Errorf("repair %s: %w", tableName(tbl), err)
@@ -145,7 +143,7 @@ func (s *repairStep) rebase(ctx context.Context, tbl *table.Table) error {
 		return err
 	}
 	if len(next.Fixes) == 0 || next.Operation != s.plan.Operation {
-		return fmt.Errorf("another writer changed the files to repair: %w", ErrConflict)
+		return fmt.Errorf("another writer changed the files to repair: %w", outcome.ErrConflict)
 	}
 
 	s.plan = next
@@ -155,30 +153,30 @@ func (s *repairStep) rebase(ctx context.Context, tbl *table.Table) error {
 func (s *repairStep) unusedFiles(superseded []string) []string { return s.plan.Unused(superseded) }
 
 // conclude reports the plan, and returns the error for the problems that it leaves.
-func (s *repairStep) conclude() (outcome error) {
+func (s *repairStep) conclude() (remaining error) {
 	rep := s.plan.Report
 	s.rep.Repair, s.rep.Reason = &rep, repairReason(s.plan, s.opts)
 
 	switch {
 	case slices.ContainsFunc(rep.Remaining, func(p repair.Problem) bool { return p.Severity == check.Error }):
-		outcome = fmt.Errorf("%s: %w", s.rep.Reason, ErrBroken)
+		remaining = fmt.Errorf("%s: %w", s.rep.Reason, outcome.ErrBroken)
 	case slices.ContainsFunc(rep.Remaining, func(p repair.Problem) bool { return p.Kind == check.Unchecked }):
-		outcome = fmt.Errorf("some files could not be checked: %w", ErrPartial)
+		remaining = fmt.Errorf("some files could not be checked: %w", outcome.ErrPartial)
 	}
 
 	switch fixes := len(rep.Fixes) > 0; {
 	case fixes && s.opts.DryRun:
-		s.rep.Status = StatusPlanned
-	case fixes && outcome == nil:
-		s.rep.Status = StatusDone
+		s.rep.Status = outcome.Planned
+	case fixes && remaining == nil:
+		s.rep.Status = outcome.Done
 	case fixes:
-		s.rep.Status = StatusPartial
-	case outcome == nil:
-		s.rep.Status = StatusNothingToDo
+		s.rep.Status = outcome.Partial
+	case remaining == nil:
+		s.rep.Status = outcome.NothingToDo
 	default:
-		s.rep.Status = StatusSkipped
+		s.rep.Status = outcome.Skipped
 	}
-	return outcome
+	return remaining
 }
 
 // repairChange is a change that adds a snapshot, removes statistics, or both.

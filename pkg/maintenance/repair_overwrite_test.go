@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/check"
+	"compactor/internal/outcome"
 	"compactor/internal/testing/checktest"
 	"compactor/internal/testing/tabletest"
 )
@@ -30,13 +31,13 @@ func TestExpire_StopsIfHeadLostManifests(t *testing.T) {
 
 		for _, kind := range []check.Kind{check.Corrupt, check.WrongTotals} {
 			rep, err := f.repair(dropAll)
-			require.ErrorIs(t, err, ErrBroken, proof)
+			require.ErrorIs(t, err, outcome.ErrBroken, proof)
 			require.Equal(t, kind, rep.Repair.Remaining[0].Kind)
 			require.Contains(t, rep.Repair.Remaining[0].Action, "in PyIceberg")
 
 			before := f.files()
 			_, err = f.expire(ExpireOptions{})
-			require.ErrorIs(t, err, ErrIntegrity)
+			require.ErrorIs(t, err, outcome.ErrIntegrity)
 			require.ErrorContains(t, err, proof)
 			require.Equal(t, before, f.files())
 			tabletest.Append(t, f.load(), tabletest.SequentialRows(60, 1))
@@ -69,7 +70,7 @@ func TestRepair_LeavesFileWithOtherColumns(t *testing.T) {
 		}
 
 		rep, err := f.repair(RepairOptions{})
-		require.ErrorIs(t, err, ErrBroken)
+		require.ErrorIs(t, err, outcome.ErrBroken)
 		require.Len(t, rep.Repair.Remaining, 2)
 		for _, p := range rep.Repair.Remaining {
 			require.Contains(t, p.Message, message)
@@ -93,7 +94,7 @@ func TestRepair_LeavesDuplicateWithAnotherSpelling(t *testing.T) {
 	victim.CopyEntry(file, checktest.Record{"file_path": strings.TrimPrefix(file.FilePath(), "file://")})
 
 	rep, err := f.repair(dropDuplicates)
-	require.ErrorIs(t, err, ErrBroken)
+	require.ErrorIs(t, err, outcome.ErrBroken)
 	require.Empty(t, rep.Repair.Fixes)
 	require.Contains(t, rep.Repair.Remaining[0].Message, "spellings")
 }

@@ -13,6 +13,7 @@ import (
 
 	"compactor/internal/check"
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/outcome"
 	"compactor/internal/testing/checktest"
 	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
@@ -54,7 +55,7 @@ func (f *fixture) requireStaysBroken(o RepairOptions, reason string) {
 	f.t.Helper()
 	acquired := f.claim.acquired
 	rep, err := f.repair(o)
-	require.ErrorIs(f.t, err, ErrBroken)
+	require.ErrorIs(f.t, err, outcome.ErrBroken)
 	require.Contains(f.t, rep.Reason, reason)
 	require.Equal(f.t, acquired, f.claim.acquired)
 }
@@ -201,7 +202,7 @@ func TestRepair_ConfirmsUnderTheClaim(t *testing.T) {
 	require.ErrorIs(t, err, fs.ErrPermission)
 	require.Empty(t, rep.Repair.Fixes)
 	_, err = f.repair(dropMissing)
-	require.ErrorIs(t, err, ErrPartial)
+	require.ErrorIs(t, err, outcome.ErrPartial)
 
 	denied = tabletest.DeleteFilePaths(t, f.load())[0]
 	f.requireStaysBroken(dropMissing, "the check was incomplete")
@@ -280,8 +281,8 @@ func TestRepair_RepeatedUpsert(t *testing.T) {
 		f.commitUnchecked(nil, data, keys)
 
 		rep, err := f.repair(dropMissing)
-		require.ErrorIs(t, err, ErrBroken)
-		require.Equal(t, StatusPartial, rep.Status)
+		require.ErrorIs(t, err, outcome.ErrBroken)
+		require.Equal(t, outcome.Partial, rep.Status)
 		require.Equal(t, []string{keys.FilePath()}, tabletest.DeleteFilePaths(t, f.load()))
 		require.Equal(t, "overwrite", f.requireRepaired(dropAll, rows).Operation)
 	})

@@ -3,6 +3,7 @@ package maintenance
 import (
 	"time"
 
+	"compactor/internal/outcome"
 	"compactor/internal/repair"
 	"compactor/internal/textfmt"
 )
@@ -48,7 +49,7 @@ func writeRepair(line lineFunc, s StepReport, verbose bool) {
 	}
 
 	fixed := "fixed"
-	if s.Status == StatusPlanned {
+	if s.Status == outcome.Planned {
 		fixed = "would fix"
 	}
 	writeRepairProblems(line, fixed, s.Repair.Fixes, verbose)
@@ -56,7 +57,7 @@ func writeRepair(line lineFunc, s StepReport, verbose bool) {
 	for _, note := range s.Repair.Notes {
 		line("note", "%s", note)
 	}
-	if s.Repair.Operation != "" && s.Status != StatusPlanned {
+	if s.Repair.Operation != "" && s.Status != outcome.Planned {
 		line("snapshot", "%s -> %s (%s)", formatSnapshotID(s.Rounds[0].Parent), formatSnapshotID(s.SnapshotAfter), s.Repair.Operation)
 	}
 }

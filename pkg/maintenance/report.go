@@ -2,34 +2,13 @@ package maintenance
 
 import (
 	"cmp"
-	"errors"
 	"slices"
 	"strconv"
 	"time"
 
 	"compactor/internal/engine"
+	"compactor/internal/outcome"
 	"compactor/internal/planner"
-)
-
-// Status is the outcome of a step or a table.
-type Status string
-
-// Status values. After a conflict, an ambiguous commit, a lost claim or an integrity failure,
-// a run does no further work on the table.
-const (
-	StatusDone        Status = "done"
-	StatusNothingToDo Status = "nothing-to-do"
-	StatusPlanned     Status = "planned" // dry run
-	StatusPartial     Status = "partial"
-	StatusSkipped     Status = "skipped" // unsupported or unsafe on this table
-	StatusFailed      Status = "failed"
-	StatusConflict    Status = "conflict"
-	StatusAmbiguous   Status = "ambiguous" // the commit outcome is unknown
-	StatusHeld        Status = "held"      // timed out waiting for the claim
-	StatusLost        Status = "lost"      // the claim was lost
-	StatusHalt        Status = "halt"      // an integrity check failed
-	StatusStopped     Status = "stopped"
-	StatusDeferred    Status = "deferred" // left for the next run; not a failure
 )
 
 // Step names.
@@ -57,61 +36,47 @@ type Report struct {
 
 // TableReport is the result of a run for one table.
 type TableReport struct {
-	Table    string       `json:"table"`
-	Status   Status       `json:"status"` // the most severe step status; set by Close
-	ExitCode int          `json:"exit_code"`
-	Steps    []StepReport `json:"steps"`
-	Error    string       `json:"error,omitempty"`  // set when no step could start
-	Reason   string       `json:"reason,omitempty"` // why the remaining steps were not started
+	Table    string         `json:"table"`
+	Status   outcome.Status `json:"status"` // the most severe step status; set by Close
+	ExitCode int            `json:"exit_code"`
+	Steps    []StepReport   `json:"steps"`
+	Error    string         `json:"error,omitempty"`  // set when no step could start
+	Reason   string         `json:"reason,omitempty"` // why the remaining steps were not started
 }
 
-// Statuses returns all statuses from most to least severe.
-func Statuses() []Status {
-	return []Status{
-		StatusHalt, StatusAmbiguous, StatusConflict, StatusLost, StatusStopped, StatusHeld, StatusFailed,
-		StatusSkipped, StatusPartial, StatusDeferred, StatusPlanned, StatusDone, StatusNothingToDo,
-	}
-}
-
-// signalExitCodeBase is added to a signal's number to form its exit code.
-const signalExitCodeBase = 128
-
-// Close records the table's exit code and sets its status to the most severe status of its steps.
+// Close records the exit code of err, the table's most severe error, and sets its status to the most severe status of its steps.
 // A step that does not apply to the table counts only if the other steps had nothing to do.
-func (t *TableReport) Close(exitCode int) {
-	all := []Status{StatusNothingToDo}
+func (t *TableReport) Close(err error) {
+	class := outcome.Of(err)
+	all := []outcome.Status{outcome.NothingToDo}
 	for _, s := range t.Steps {
 		if !s.isNotApplicable() {
-			all = append(all, cmp.Or(s.Status, StatusNothingToDo))
+			all = append(all, cmp.Or(s.Status, outcome.NothingToDo))
 		}
 	}
 	switch {
 	case t.Error == "":
-	case exitCode > signalExitCodeBase:
-		all = append(all, StatusStopped)
+	case class.Status == outcome.Stopped:
+		all = append(all, outcome.Stopped)
 	default:
-		all = append(all, StatusFailed)
+		all = append(all, outcome.Failed)
 	}
 	if t.Reason != "" {
-		all = append(all, StatusDeferred)
+		all = append(all, outcome.Deferred)
 	}
-	t.ExitCode, t.Status = exitCode, slices.MinFunc(all, compareSeverity)
-	if t.Status == StatusNothingToDo && slices.ContainsFunc(t.Steps, StepReport.isNotApplicable) {
-		t.Status = StatusSkipped
+	t.ExitCode, t.Status = class.ExitCode, slices.MinFunc(all, outcome.Compare)
+	if t.Status == outcome.NothingToDo && slices.ContainsFunc(t.Steps, StepReport.isNotApplicable) {
+		t.Status = outcome.Skipped
 	}
-}
-
-func compareSeverity(a, b Status) int {
-	return cmp.Compare(slices.Index(Statuses(), a), slices.Index(Statuses(), b))
 }
 
 // StepReport is the result of one step on one table. Byte counts refer to data files.
 type StepReport struct {
 	Step              string             `json:"step"`
 	Branch            string             `json:"branch,omitempty"` // empty for main
-	Status            Status             `json:"status"`
+	Status            outcome.Status     `json:"status"`
 	Reason            string             `json:"reason,omitempty"`
-	Limitation        Limitation         `json:"limitation,omitempty"` // set by a run that skipped the step, or some files, without failing
+	Limitation        outcome.Limitation `json:"limitation,omitempty"` // set by a run that skipped the step, or some files, without failing
 	SnapshotBefore    *int64             `json:"snapshot_before"`
 	SnapshotAfter     *int64             `json:"snapshot_after"`
 	Before            TableSize          `json:"before"`
@@ -373,25 +338,4 @@ func (r *PlanReport) addGroups(p *planner.Plan) {
 		}
 		r.Groups = append(r.Groups, gp)
 	}
-}
-
-// statusOf maps a step's error to its status. The Claimer must already have translated its errors
-// to ErrClaimLost and ErrClaimHeld.
-func statusOf(err error) Status {
-	if err == nil {
-		return StatusDone
-	}
-	for _, rule := range []struct {
-		class  error
-		status Status
-	}{
-		{ErrIntegrity, StatusHalt}, {engine.ErrIntegrity, StatusHalt}, {ErrAmbiguous, StatusAmbiguous}, {ErrConflict, StatusConflict},
-		{ErrClaimLost, StatusLost}, {ErrClaimHeld, StatusHeld}, {ErrStopped, StatusStopped}, {ErrSkipped, StatusSkipped},
-		{ErrPartial, StatusPartial},
-	} {
-		if errors.Is(err, rule.class) {
-			return rule.status
-		}
-	}
-	return StatusFailed
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/outcome"
 	"compactor/internal/testing/tabletest"
 )
 
@@ -33,13 +34,13 @@ func TestReport_OmitsUncommittedWork(t *testing.T) {
 	f.claim.held = true
 
 	rep, err := f.maintainer.RewriteManifests(t.Context(), f.load(), ManifestsOptions{})
-	require.ErrorIs(t, err, ErrClaimHeld)
+	require.ErrorIs(t, err, outcome.ErrClaimHeld)
 	require.Equal(t, 4, rep.Manifests.After)
 	require.Zero(t, rep.Manifests.Rewritten)
 	require.Zero(t, rep.Manifests.Created)
 
 	rep, err = f.expire(ExpireOptions{RetainLast: 1})
-	require.ErrorIs(t, err, ErrClaimHeld)
+	require.ErrorIs(t, err, outcome.ErrClaimHeld)
 	require.Equal(t, 4, rep.Expire.Retained)
 	require.Empty(t, rep.Expire.Snapshots)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"compactor/internal/iceberg/tablename"
+	"compactor/internal/outcome"
 	"compactor/internal/redact"
 	"compactor/internal/textfmt"
 )
@@ -68,7 +69,7 @@ func hangingIndent(prefix, s string, width int) string {
 
 // isIdle reports whether a table had nothing to do and nothing that needs attention.
 func isIdle(t TableReport) bool {
-	idle := t.Status == StatusNothingToDo && len(t.Steps) > 0
+	idle := t.Status == outcome.NothingToDo && len(t.Steps) > 0
 	for _, s := range t.Steps {
 		writeProblems(func(string, string, ...any) { idle = false }, s)
 		if s.Repair != nil || s.Expire != nil && s.Expire.Skipped != "" {
@@ -110,7 +111,7 @@ func formatTable(t TableReport, opts TextOptions) string {
 			detail("branch", "%s", s.Branch)
 		}
 		// The summary of a manifest merge already states its plan.
-		if opts.Verbose || s.Status == StatusPlanned && s.Manifests == nil {
+		if opts.Verbose || s.Status == outcome.Planned && s.Manifests == nil {
 			writeDetails(detail, s)
 		}
 		if opts.Verbose && s.Plan != nil {
@@ -141,11 +142,11 @@ func formatTable(t TableReport, opts TextOptions) string {
 // stepSummary describes a step in one line. The status is omitted if the reason implies it.
 func stepSummary(s StepReport) string {
 	switch s.Status {
-	case StatusDone:
+	case outcome.Done:
 		return doneSummary(s)
-	case StatusPlanned:
+	case outcome.Planned:
 		return s.Reason
-	case StatusNothingToDo:
+	case outcome.NothingToDo:
 		if strings.HasPrefix(s.Reason, "no") || strings.Contains(s.Reason, "disabled") {
 			return s.Reason
 		}
@@ -292,7 +293,7 @@ func writeCompact(line lineFunc, s StepReport) {
 		if !strings.Contains(stepSummary(s), s.Reason) {
 			line("groups", "%s", s.Reason)
 		}
-		if s.Status != StatusDone {
+		if s.Status != outcome.Done {
 			line("rewritten", "%s, %s -> %s, %s", textfmt.Count(c.FilesIn, "file"), formatBytes(c.BytesIn),
 				textfmt.Count(c.FilesOut, "file"), formatBytes(c.BytesOut))
 		}
@@ -388,7 +389,7 @@ func writeExpire(line lineFunc, s StepReport) {
 	}
 	if f := e.Files; f.Planned > 0 {
 		line("files", "%s unreachable: %s", humanize.Comma(int64(f.Planned)), formatFileKinds(f))
-		if s.Status != StatusPlanned {
+		if s.Status != outcome.Planned {
 			line("deleted", "%d (%d failed, %d deferred)", f.Deleted, f.Failed, f.Left)
 		}
 	}
@@ -502,20 +503,20 @@ func (t *TableReport) statusReason() string {
 // formatTableSummary counts the tables by status and lists the tables that need attention, most
 // severe first, each with its exit code.
 func formatTableSummary(tables []TableReport, width int) string {
-	counts := map[Status]int{}
+	counts := map[outcome.Status]int{}
 	var unfinished []TableReport
 	for _, t := range tables {
 		counts[t.Status]++
-		if t.ExitCode != 0 || t.Status == StatusDeferred {
+		if t.ExitCode != 0 || t.Status == outcome.Deferred {
 			unfinished = append(unfinished, t)
 		}
 	}
-	slices.SortStableFunc(unfinished, func(a, b TableReport) int { return compareSeverity(a.Status, b.Status) })
+	slices.SortStableFunc(unfinished, func(a, b TableReport) int { return outcome.Compare(a.Status, b.Status) })
 
 	var parts []string
-	for _, s := range slices.Backward(Statuses()) {
+	for _, s := range slices.Backward(outcome.Statuses()) {
 		label := string(s)
-		if s == StatusNothingToDo {
+		if s == outcome.NothingToDo {
 			label = "with nothing to do"
 		}
 		if counts[s] > 0 {

@@ -6,13 +6,15 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"compactor/internal/outcome"
 )
 
 func TestReport_ExpiredOnlyAfterCommit(t *testing.T) {
 	for committed, verb := range map[bool]string{false: "expires", true: "expired"} {
 		var text strings.Builder
 		require.NoError(t, Report{Tables: []TableReport{{Table: "db.events", Steps: []StepReport{{
-			Step: "expire", Status: StatusFailed,
+			Step: "expire", Status: outcome.Failed,
 			Expire: &ExpireReport{Snapshots: []ExpiredSnapshot{{ID: 7}}},
 			Rounds: []RoundReport{{Committed: committed}},
 		}}}}}.Render(&text, TextOptions{Verbose: true}))
@@ -23,12 +25,12 @@ func TestReport_ExpiredOnlyAfterCommit(t *testing.T) {
 func TestReport_Render(t *testing.T) {
 	report := Report{Tables: []TableReport{{Table: "db.events", Steps: []StepReport{
 		{
-			Step: StepCompact, Status: StatusDone, Before: TableSize{Files: 1200}, SnapshotAfter: new(int64(987)),
+			Step: StepCompact, Status: outcome.Done, Before: TableSize{Files: 1200}, SnapshotAfter: new(int64(987)),
 			Rewritten: Change{FilesIn: 1200, FilesOut: 1, BytesIn: 2048, BytesOut: 1024},
 			Engines:   []EngineStats{{Engine: "splice", Groups: 1, ChunksConverted: 1}},
 			Rounds:    []RoundReport{{Committed: true}},
 		},
-		{Step: StepExpire, Status: StatusFailed, Reason: "access denied", Expire: &ExpireReport{Snapshots: []ExpiredSnapshot{{ID: 7}}}},
+		{Step: StepExpire, Status: outcome.Failed, Reason: "access denied", Expire: &ExpireReport{Snapshots: []ExpiredSnapshot{{ID: 7}}}},
 	}}}}
 	render := func(opts TextOptions) string {
 		var b strings.Builder
@@ -54,8 +56,8 @@ Total: 1,200 files compacted (0s)
 func TestFormatTable_DryRunDetailsNeedVerbose(t *testing.T) {
 	t.Parallel()
 	report := TableReport{Steps: []StepReport{
-		{Step: StepCompact, Status: StatusPlanned, Plan: &PlanReport{SnapshotID: 987}},
-		{Step: StepManifests, Status: StatusPlanned, Manifests: &ManifestsReport{Before: 8, After: 1}},
+		{Step: StepCompact, Status: outcome.Planned, Plan: &PlanReport{SnapshotID: 987}},
+		{Step: StepManifests, Status: outcome.Planned, Manifests: &ManifestsReport{Before: 8, After: 1}},
 	}}
 
 	for _, detail := range []string{"987", "8 -> 1"} {
@@ -70,12 +72,12 @@ func TestFormatFileKinds_OmitsZeroCounts(t *testing.T) {
 }
 
 func TestReport_OmitsRepetition(t *testing.T) {
-	idle := []StepReport{{Status: StatusNothingToDo, Reason: "no small files"}, {Status: StatusNothingToDo, Reason: "no old snapshots"}}
+	idle := []StepReport{{Status: outcome.NothingToDo, Reason: "no small files"}, {Status: outcome.NothingToDo, Reason: "no old snapshots"}}
 	report := Report{Tables: []TableReport{
-		{Table: "db.a", Status: StatusNothingToDo, Steps: idle},
-		{Table: "db.b", Status: StatusNothingToDo, Steps: idle},
-		{Table: "db.c", Status: StatusFailed, ExitCode: 1, Steps: []StepReport{
-			{Status: StatusFailed, Reason: "1 skipped or failed: disk full", Failed: []Skip{{Subject: "group 1", Reason: "disk full"}}},
+		{Table: "db.a", Status: outcome.NothingToDo, Steps: idle},
+		{Table: "db.b", Status: outcome.NothingToDo, Steps: idle},
+		{Table: "db.c", Status: outcome.Failed, ExitCode: 1, Steps: []StepReport{
+			{Status: outcome.Failed, Reason: "1 skipped or failed: disk full", Failed: []Skip{{Subject: "group 1", Reason: "disk full"}}},
 		}},
 	}}
 

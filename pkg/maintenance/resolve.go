@@ -12,6 +12,7 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/iceberg/branchview"
+	"compactor/internal/outcome"
 )
 
 // Bounds of the exponential backoff between reloads in resolve.
@@ -45,7 +46,7 @@ func (m *Maintainer) resolve(ctx context.Context, req commitRequest, cause error
 	defer cancel()
 
 	name, parent, keptFiles := tableName(req.base), headString(req.base), req.change.keptFilesNote()
-	branch, conflictErr := branchview.Name(req.base), withClass(ErrConflict, nil, cause)
+	branch, conflictErr := branchview.Name(req.base), outcome.WithClass(outcome.ErrConflict, nil, cause)
 	msg := "commit response is inconclusive, reloading the table"
 	if conflict {
 		msg = "the catalog reported a conflict, reloading the table"
@@ -66,7 +67,7 @@ func (m *Maintainer) resolve(ctx context.Context, req commitRequest, cause error
 
 		case errors.Is(err, catalog.ErrTableReplaced):
 			// The original table may have been renamed after the commit, and cannot be found by name.
-			return commitResult{}, fmt.Errorf("commit %s: %w; %s: %w; %s", name, ErrAmbiguous, keptFiles, cause, skipReason(err))
+			return commitResult{}, fmt.Errorf("commit %s: %w; %s: %w; %s", name, outcome.ErrAmbiguous, keptFiles, cause, outcome.Message(err))
 
 		case err != nil:
 		// The table could not be read, so the outcome is still unknown.
@@ -101,7 +102,7 @@ func (m *Maintainer) resolve(ctx context.Context, req commitRequest, cause error
 
 		select {
 		case <-ctx.Done():
-			return commitResult{}, fmt.Errorf("commit %s: %w; %s: %w", name, ErrAmbiguous, keptFiles, withClass(cause, nil, err))
+			return commitResult{}, fmt.Errorf("commit %s: %w; %s: %w", name, outcome.ErrAmbiguous, keptFiles, outcome.WithClass(cause, nil, err))
 		case <-time.After(backoff):
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/catalog"
+	"compactor/internal/outcome"
 	"compactor/internal/testing/tabletest"
 )
 
@@ -30,8 +31,8 @@ func TestResolve_DroppedTable(t *testing.T) {
 
 	_, err := f.compact(CompactOptions{})
 	require.Equal(t, catalog.Conflict, catalog.Classify(err))
-	require.NotErrorIs(t, err, ErrAmbiguous)
-	require.NotErrorIs(t, err, ErrConflict, "the error must not blame a concurrent writer")
+	require.NotErrorIs(t, err, outcome.ErrAmbiguous)
+	require.NotErrorIs(t, err, outcome.ErrConflict, "the error must not blame a concurrent writer")
 	require.ErrorContains(t, err, "the table no longer exists")
 	require.NotContains(t, log.String(), "inconclusive")
 }
@@ -84,8 +85,8 @@ func TestResolve_TableReplacedAfterCommit(t *testing.T) {
 			f.cat.replaceCommitErr = func(error) error { return response }
 
 			rep, err := f.compact(CompactOptions{})
-			require.ErrorIs(t, err, ErrAmbiguous)
-			require.Equal(t, StatusAmbiguous, rep.Status)
+			require.ErrorIs(t, err, outcome.ErrAmbiguous)
+			require.Equal(t, outcome.Ambiguous, rep.Status)
 			require.Contains(t, rep.Reason, "another table")
 			require.Equal(t, 1, f.cat.commits)
 
@@ -105,7 +106,7 @@ func TestResolve_TableReplacedBeforeExpiration(t *testing.T) {
 	f.cat.nextCommitErr = &catalog.CommitError{Outcome: catalog.Unknown, Sent: true, Err: errors.New("the connection ended")}
 
 	_, err := f.expire(ExpireOptions{RetainLast: 1})
-	require.ErrorIs(t, err, ErrAmbiguous)
+	require.ErrorIs(t, err, outcome.ErrAmbiguous)
 	f.requireDeleted(before)
 }
 
@@ -125,7 +126,7 @@ func TestReload_TableReplacedBeforeTheClaim(t *testing.T) {
 
 			_, err := run(f)
 			require.ErrorIs(t, err, catalog.ErrTableReplaced)
-			require.ErrorIs(t, err, ErrSkipped)
+			require.ErrorIs(t, err, outcome.ErrSkipped)
 			require.Zero(t, f.cat.commits)
 			f.requireDeleted(before)
 		})

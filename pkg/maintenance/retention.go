@@ -12,6 +12,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/iceberg/branchview"
+	"compactor/internal/outcome"
 )
 
 const propMaxRefAge = table.MaxRefAgeMsKey
@@ -85,7 +86,7 @@ func planByAge(meta table.Metadata, o ExpireOptions, now time.Time) (expirationP
 		head := meta.SnapshotByID(ref.SnapshotID)
 		if head == nil {
 			return expirationPlan{}, fmt.Errorf("ref %s points at snapshot %d, which the table does not have: %w",
-				refName, ref.SnapshotID, ErrSkipped)
+				refName, ref.SnapshotID, outcome.ErrSkipped)
 		}
 		pastMaxAge := ageMillis(*head, now) > *cmp.Or(ref.MaxRefAgeMs, &maxRefAge)
 		if refName != table.MainBranch && pastMaxAge {
@@ -158,11 +159,11 @@ func planByID(meta table.Metadata, ids []int64) (expirationPlan, error) {
 	for _, id := range slices.Compact(slices.Sorted(slices.Values(ids))) {
 		s := meta.SnapshotByID(id)
 		if s == nil {
-			return expirationPlan{}, fmt.Errorf("snapshot %d is not in the table: %w", id, ErrSkipped)
+			return expirationPlan{}, fmt.Errorf("snapshot %d is not in the table: %w", id, outcome.ErrSkipped)
 		}
 		for refName, ref := range meta.Refs() {
 			if ref.SnapshotID == id {
-				return expirationPlan{}, fmt.Errorf("snapshot %d is referenced by %s %s: %w", id, ref.SnapshotRefType, refName, ErrSkipped)
+				return expirationPlan{}, fmt.Errorf("snapshot %d is referenced by %s %s: %w", id, ref.SnapshotRefType, refName, outcome.ErrSkipped)
 			}
 		}
 		plan.snapshots = append(plan.snapshots, *s)
@@ -190,7 +191,7 @@ func maxRefAge(props iceberg.Properties) (int64, error) {
 		}
 		n, err := strconv.ParseInt(value, 10, 64)
 		if err != nil || n <= 0 {
-			return 0, fmt.Errorf("table property %s=%q is not a number of milliseconds: %w", key, value, ErrSkipped)
+			return 0, fmt.Errorf("table property %s=%q is not a number of milliseconds: %w", key, value, outcome.ErrSkipped)
 		}
 		return n, nil
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/outcome"
 	"compactor/internal/testing/tabletest"
 )
 
@@ -138,11 +139,11 @@ func TestPlanExpiration_InvalidInput(t *testing.T) {
 		"invalid property":        {props: iceberg.Properties{propMaxRefAge: "a week"}, wantErr: propMaxRefAge},
 	} {
 		_, err := planExpiration(snapshotsAt(t, now, 3, nil, refs, c.props), c.o, now)
-		require.ErrorIs(t, err, ErrSkipped, name)
+		require.ErrorIs(t, err, outcome.ErrSkipped, name)
 		require.ErrorContains(t, err, c.wantErr, name)
 	}
 
-	require.ErrorIs(t, MayDelete(iceberg.Properties{table.GCEnabledKey: "off"}), ErrSkipped)
+	require.ErrorIs(t, MayDelete(iceberg.Properties{table.GCEnabledKey: "off"}), outcome.ErrSkipped)
 	require.NoError(t, MayDelete(iceberg.Properties{table.GCEnabledKey: "TRUE"}))
 	require.NoError(t, MayDelete(nil))
 }
@@ -159,7 +160,7 @@ func TestCheckUpdates_ExpirationChange(t *testing.T) {
 		table.NewSetPropertiesUpdate(iceberg.Properties{"a": "b"}), table.NewSetSnapshotRefUpdate("main", 1, table.BranchRef, 0, 0, 0),
 		table.NewSetLocationUpdate("x"), table.NewRemovePropertiesUpdate([]string{"a"}),
 	} {
-		require.ErrorIs(t, checkUpdates([]table.Update{u}, "main", expirationChange{}), ErrIntegrity, u.Action())
+		require.ErrorIs(t, checkUpdates([]table.Update{u}, "main", expirationChange{}), outcome.ErrIntegrity, u.Action())
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"compactor/internal/engine"
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/outcome"
 	"compactor/internal/planner"
 )
 
@@ -72,7 +73,7 @@ func (w *rewriteCommit) rebase(ctx context.Context, tbl *table.Table) error {
 	w.results = valid
 
 	if len(valid) == 0 {
-		return fmt.Errorf("every group was changed by other writers: %w", ErrConflict)
+		return fmt.Errorf("every group was changed by other writers: %w", outcome.ErrConflict)
 	}
 	return nil
 }

@@ -6,9 +6,10 @@ import (
 	"fmt"
 	"time"
 
-	"compactor/internal/tableio"
-
 	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/outcome"
+	"compactor/internal/tableio"
 )
 
 // prepareFunc plans a round on tbl, which was loaded under the claim, and writes the round's files.
@@ -61,7 +62,7 @@ func (s *step) runRound(ctx context.Context, n int, prepare prepareFunc) error {
 			s.files = state.written
 			err := s.prepareAndCommit(ctx, state, prepare)
 			state.written.Close()
-			if !errors.Is(err, ErrConflict) {
+			if !errors.Is(err, outcome.ErrConflict) {
 				return err
 			}
 

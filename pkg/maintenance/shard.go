@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/avro"
 	"github.com/twmb/avro/ocf"
 
+	"compactor/internal/outcome"
 	"compactor/internal/store"
 	"compactor/internal/tableio"
 )
@@ -46,7 +47,7 @@ func (c *compaction) runShard(ctx context.Context, tbl *table.Table, s Shard, pa
 	plan := shardPlan{Count: s.Count}
 	if err := files.read(ctx, "tasks", &plan); s.Index == 0 && isNotWrittenYet(err) {
 		plan.Tasks, err = c.planTasks(ctx, tbl)
-		if err == nil || errors.Is(err, ErrSkipped) { // An empty plan lets the other shards exit.
+		if err == nil || errors.Is(err, outcome.ErrSkipped) { // An empty plan lets the other shards exit.
 			err = errors.Join(err, files.write(ctx, "tasks", plan))
 		}
 		if err != nil {
@@ -56,7 +57,7 @@ func (c *compaction) runShard(ctx context.Context, tbl *table.Table, s Shard, pa
 		return err
 	}
 	if plan.Count != s.Count {
-		return fmt.Errorf("run %s was planned for %s, not %d: %w", s.Run, english.Plural(plan.Count, "shard", ""), s.Count, ErrSkipped)
+		return fmt.Errorf("run %s was planned for %s, not %d: %w", s.Run, english.Plural(plan.Count, "shard", ""), s.Count, outcome.ErrSkipped)
 	}
 	tasks := plan.Tasks
 	if len(tasks) == 0 {
@@ -92,7 +93,7 @@ func (c *compaction) runShard(ctx context.Context, tbl *table.Table, s Shard, pa
 		return err
 	}
 	err = c.publish(ctx, tbl, append(own, others...))
-	if final := err == nil || errors.Is(err, ErrPartial) || errors.Is(err, ErrSkipped); final {
+	if final := err == nil || errors.Is(err, outcome.ErrPartial) || errors.Is(err, outcome.ErrSkipped); final {
 		c.removeFileLists(ctx, tbl, tasks) // After other errors, restarted shards may need them.
 	}
 	if c.rep.Reason == errAlreadyPublished.Error() {
@@ -135,10 +136,10 @@ func (c *compaction) summarizeShard(own []TaskResult, total int) error {
 		}
 	}
 
-	c.rep.Groups, c.rep.Status = total, StatusDone
+	c.rep.Groups, c.rep.Status = total, outcome.Done
 	c.rep.Reason = countOfTotal(len(own)-failed, total, "group") + " rewritten; shard 0 publishes the results"
 	if failed > 0 {
-		return fmt.Errorf("%s failed: %w", countOfTotal(failed, len(own), "group"), ErrPartial)
+		return fmt.Errorf("%s failed: %w", countOfTotal(failed, len(own), "group"), outcome.ErrPartial)
 	}
 	return nil
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/engine"
+	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/store"
 	"compactor/internal/tableio"
@@ -48,7 +49,7 @@ func TestCompactShard_OutlastsCredentials(t *testing.T) {
 
 	rep, err := f.maintainer.CompactShard(t.Context(), wrapped, CompactOptions{Plan: smallPlanOptions()}, Shard{Run: "r", Count: 1}, 1)
 	require.NoError(t, err)
-	require.Equal(t, StatusDone, rep.Status)
+	require.Equal(t, outcome.Done, rep.Status)
 	require.Equal(t, rows, tabletest.Rows(t, f.load()))
 }
 

@@ -6,6 +6,8 @@ import (
 
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/outcome"
 )
 
 // MayDelete returns an error wrapping ErrSkipped if a table's properties forbid deleting its files.
@@ -18,9 +20,9 @@ func MayDelete(props iceberg.Properties) error {
 	v, set := props[table.GCEnabledKey]
 	if set && !strings.EqualFold(v, "true") {
 		err := fmt.Errorf("table property %s=%s: files of this table may be shared, so compactor does not delete them: %w",
-			table.GCEnabledKey, v, ErrSkipped)
+			table.GCEnabledKey, v, outcome.ErrSkipped)
 		if strings.EqualFold(v, "false") { // Any other value may be a typing mistake.
-			return withLimitation(LimitationGCDisabled, err)
+			return outcome.WithLimitation(outcome.LimitationGCDisabled, err)
 		}
 		return err
 	}

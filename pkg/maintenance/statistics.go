@@ -19,6 +19,7 @@ import (
 	"compactor/internal/engine/datafile"
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/outcome"
 	"compactor/internal/statistics"
 )
 
@@ -97,11 +98,11 @@ type statisticsStep struct {
 func (s *statisticsStep) run(ctx context.Context, tbl *table.Table) (err error) {
 	snap := tbl.CurrentSnapshot()
 	if snap == nil {
-		return s.setStatus(StatusNothingToDo, "the table has no snapshot")
+		return s.setStatus(outcome.NothingToDo, "the table has no snapshot")
 	}
 	if s.fields, err = statistics.Columns(tbl.Schema(), s.opts.Columns); err != nil {
 		s.rep.Reason = err.Error()
-		return fmt.Errorf("%w: %w", err, ErrSkipped)
+		return fmt.Errorf("%w: %w", err, outcome.ErrSkipped)
 	}
 
 	s.snapshotID, s.file.SnapshotID = snap.SnapshotID, snap.SnapshotID
@@ -111,9 +112,9 @@ func (s *statisticsStep) run(ctx context.Context, tbl *table.Table) (err error) 
 	missing := s.needsPartitionStatistics(tbl.Metadata())
 	switch {
 	case len(s.fields) == 0 && !missing:
-		return s.setStatus(StatusNothingToDo, "no column has a type that supports distinct value counts")
+		return s.setStatus(outcome.NothingToDo, "no column has a type that supports distinct value counts")
 	case s.columnsCurrent && !missing:
-		return s.setStatus(StatusNothingToDo, fmt.Sprintf("snapshot %d already has statistics for %s", s.snapshotID, english.Plural(len(s.fields), "column", "")))
+		return s.setStatus(outcome.NothingToDo, fmt.Sprintf("snapshot %d already has statistics for %s", s.snapshotID, english.Plural(len(s.fields), "column", "")))
 	}
 	if err := s.checkWritable(ctx, tbl); err != nil {
 		return err
@@ -133,7 +134,7 @@ func (s *statisticsStep) run(ctx context.Context, tbl *table.Table) (err error) 
 
 	if s.opts.DryRun {
 		s.reportColumns()
-		return s.setStatus(StatusPlanned, "would "+strings.Join(s.plannedActions, " and "))
+		return s.setStatus(outcome.Planned, "would "+strings.Join(s.plannedActions, " and "))
 	}
 	return s.commitAll(ctx)
 }
@@ -183,14 +184,14 @@ func (s *statisticsStep) commitAll(ctx context.Context) error {
 	if s.partitionSkipReason != "" {
 		done += "; " + s.partitionSkipReason
 	}
-	return s.setStatus(StatusDone, done)
+	return s.setStatus(outcome.Done, done)
 }
 
 // skipPartitionStatistics drops the partition statistics. If they were the only work, it sets StatusNothingToDo.
 func (s *statisticsStep) skipPartitionStatistics(component string, err error) error {
 	s.partitionFile, s.partitionSkipReason = nil, fmt.Sprintf("the %s does not accept partition statistics: %v", component, err)
 	if s.columnsCurrent {
-		return s.setStatus(StatusNothingToDo, s.partitionSkipReason)
+		return s.setStatus(outcome.NothingToDo, s.partitionSkipReason)
 	}
 	return nil
 }
@@ -250,7 +251,7 @@ func (s *statisticsStep) computeColumnStatistics(ctx context.Context, tbl *table
 	columns, counts, err := statistics.Read(ctx, tbl, files, s.fields, statistics.Options{InitialSketches: sketches, Memory: s.opts.Memory, TempDir: s.opts.TempDir, Progress: s.opts.Progress})
 	if err != nil {
 		if errors.Is(err, datafile.ErrUnsupported) {
-			err = withClass(ErrSkipped, nil, err)
+			err = outcome.WithClass(outcome.ErrSkipped, nil, err)
 		}
 		return fmt.Errorf("count distinct values of %s: %w", tableName(tbl), err)
 	}
@@ -276,7 +277,7 @@ func (s *statisticsStep) reportColumns() {
 // write is the step's prepareFunc. It stores the statistics files under the claim.
 func (s *statisticsStep) write(ctx context.Context, tbl *table.Table, _ *RoundReport) (*preparedCommit, error) {
 	if tbl.Metadata().SnapshotByID(s.snapshotID) == nil {
-		return nil, s.setStatus(StatusDeferred, fmt.Sprintf("snapshot %d expired while its statistics were computed", s.snapshotID))
+		return nil, s.setStatus(outcome.Deferred, fmt.Sprintf("snapshot %d expired while its statistics were computed", s.snapshotID))
 	}
 
 	locations, err := tbl.LocationProvider()
@@ -331,7 +332,7 @@ func (statisticsRebaser) verify(context.Context, *table.Table) error { return ni
 
 func (r statisticsRebaser) rebase(_ context.Context, tbl *table.Table) error {
 	if tbl.Metadata().SnapshotByID(r.snapshotID) == nil {
-		return fmt.Errorf("snapshot %d has expired: %w", r.snapshotID, ErrConflict)
+		return fmt.Errorf("snapshot %d has expired: %w", r.snapshotID, outcome.ErrConflict)
 	}
 	return nil
 }

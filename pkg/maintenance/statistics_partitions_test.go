@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/catalog"
+	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/testing/tabletest"
 )
@@ -80,13 +81,13 @@ func TestPartitionStatistics_TrackTableChanges(t *testing.T) {
 
 			rep, err = f.computeStatistics(StatisticsOptions{})
 			require.NoError(t, err)
-			require.Equal(t, StatusNothingToDo, rep.Status)
+			require.Equal(t, outcome.NothingToDo, rep.Status)
 
 			if version > 1 {
 				tabletest.DeleteWhere(t, f.load(), iceberg.EqualTo(iceberg.Reference("id"), int64(1)))
 				rep, err = f.computeStatistics(StatisticsOptions{})
 				require.NoError(t, err)
-				require.Equal(t, StatusDone, rep.Status)
+				require.Equal(t, outcome.Done, rep.Status)
 				require.Equal(t, `{"p":"b"} 0 3 2 1`, f.partitionRows()[2])
 			}
 
@@ -121,7 +122,7 @@ func TestPartitionStatistics_RejectedByCatalog(t *testing.T) {
 
 	rep, err := f.computeStatistics(StatisticsOptions{})
 	require.NoError(t, err)
-	require.Equal(t, StatusDone, rep.Status)
+	require.Equal(t, outcome.Done, rep.Status)
 	require.Contains(t, rep.Reason, "the catalog does not accept partition statistics")
 	require.NotEmpty(t, f.distinctCounts(rep.SnapshotAfter))
 	require.Empty(t, f.partitionRows())
@@ -132,7 +133,7 @@ func TestPartitionStatistics_RejectedByCatalog(t *testing.T) {
 	f.cat.nextCommitErr = rejection
 	rep, err = f.computeStatistics(StatisticsOptions{})
 	require.NoError(t, err)
-	require.Equal(t, StatusNothingToDo, rep.Status)
+	require.Equal(t, outcome.NothingToDo, rep.Status)
 
 	rep, err = f.computeStatistics(StatisticsOptions{NoPartitions: true})
 	require.NoError(t, err)

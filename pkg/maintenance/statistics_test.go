@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/catalog"
+	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/testing/tabletest"
 )
@@ -56,7 +57,7 @@ func TestStatistics_TrackTableChanges(t *testing.T) {
 
 	rep, err = f.computeStatistics(StatisticsOptions{})
 	require.NoError(t, err)
-	require.Equal(t, StatusDone, rep.Status)
+	require.Equal(t, outcome.Done, rep.Status)
 	require.Equal(t, 4, rep.Statistics.Files)
 	require.Equal(t, rep.SnapshotBefore, rep.SnapshotAfter, "no snapshot is created")
 	require.Equal(t, map[int32]string{1: "12", 2: "12"}, f.distinctCounts(rep.SnapshotAfter))
@@ -64,7 +65,7 @@ func TestStatistics_TrackTableChanges(t *testing.T) {
 
 	rep, err = f.computeStatistics(StatisticsOptions{})
 	require.NoError(t, err)
-	require.Equal(t, StatusNothingToDo, rep.Status)
+	require.Equal(t, outcome.NothingToDo, rep.Status)
 
 	// The catalog rejects inherited statistics, which leaves them to the statistics step.
 	before := *rep.SnapshotAfter
@@ -74,7 +75,7 @@ func TestStatistics_TrackTableChanges(t *testing.T) {
 
 	rep, err = f.computeStatistics(StatisticsOptions{})
 	require.NoError(t, err)
-	require.Equal(t, StatusDone, rep.Status)
+	require.Equal(t, outcome.Done, rep.Status)
 	require.Equal(t, before, *rep.Statistics.ReusedFrom)
 	require.Zero(t, rep.Statistics.Files)
 	require.Equal(t, map[int32]string{1: "12", 2: "12"}, f.distinctCounts(rep.SnapshotAfter))
@@ -167,7 +168,7 @@ func TestStatistics_SelectedColumns(t *testing.T) {
 	f := newFixture(t, fixtureOptions{})
 	f.createWithFiles(2)
 	_, err := f.computeStatistics(StatisticsOptions{Columns: "s, absent"})
-	require.ErrorIs(t, err, ErrSkipped)
+	require.ErrorIs(t, err, outcome.ErrSkipped)
 	require.ErrorContains(t, err, `no column absent`)
 
 	rep, err := f.computeStatistics(StatisticsOptions{Columns: "s"})
@@ -176,7 +177,7 @@ func TestStatistics_SelectedColumns(t *testing.T) {
 
 	rep, err = f.computeStatistics(StatisticsOptions{Columns: "id"})
 	require.NoError(t, err)
-	require.Equal(t, StatusDone, rep.Status, "column id had no statistics yet")
+	require.Equal(t, outcome.Done, rep.Status, "column id had no statistics yet")
 	require.Len(t, f.distinctCounts(rep.SnapshotAfter), 2)
 }
 
@@ -198,11 +199,11 @@ func TestStatistics_UnusableSketches(t *testing.T) {
 
 	rep, err := f.computeStatistics(StatisticsOptions{})
 	require.NoError(t, err)
-	require.Equal(t, StatusDone, rep.Status, "the column type changed")
+	require.Equal(t, outcome.Done, rep.Status, "the column type changed")
 
 	rep, err = f.computeStatistics(StatisticsOptions{})
 	require.NoError(t, err)
-	require.Equal(t, StatusNothingToDo, rep.Status, "the snapshot's schema is still the old one")
+	require.Equal(t, outcome.NothingToDo, rep.Status, "the snapshot's schema is still the old one")
 
 	tabletest.Append(t, f.load(), `[{"n":1},{"n":3}]`)
 	rep, err = f.computeStatistics(StatisticsOptions{})

@@ -6,6 +6,8 @@ import (
 	"fmt"
 
 	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/outcome"
 )
 
 // verifyStored reloads the table to check that the catalog stored the committed statistics. It
@@ -22,21 +24,21 @@ func (s *statisticsStep) verifyStored(ctx context.Context) error {
 		tbl, err = s.reload(ctx)
 	}
 	if err != nil {
-		return s.setStatus(StatusDone, "statistics were committed but not verified: "+oneLine(err))
+		return s.setStatus(outcome.Done, "statistics were committed but not verified: "+outcome.OneLine(err))
 	}
 
 	id := s.file.SnapshotID
 	switch stored := storedStatisticsPath(tbl, id); {
 	case tbl.SnapshotByID(id) == nil:
-		return s.setStatus(StatusDeferred, fmt.Sprintf("snapshot %d expired while its statistics were committed", id))
+		return s.setStatus(outcome.Deferred, fmt.Sprintf("snapshot %d expired while its statistics were committed", id))
 	case s.columnsCurrent, stored == s.file.StatisticsPath:
 		return s.verifyPartitionStatisticsStored(tbl)
 	case stored == "", stored == s.replacedPath:
 		s.rep.Statistics.Path = ""
 		return fmt.Errorf("the catalog accepted the statistics of snapshot %d but did not store them; "+
-			"upgrade the catalog, or set statistics.enabled to false: %w", id, ErrSkipped)
+			"upgrade the catalog, or set statistics.enabled to false: %w", id, outcome.ErrSkipped)
 	default:
-		return s.setStatus(StatusDeferred, fmt.Sprintf("another writer set the statistics of snapshot %d concurrently", id))
+		return s.setStatus(outcome.Deferred, fmt.Sprintf("another writer set the statistics of snapshot %d concurrently", id))
 	}
 }
 

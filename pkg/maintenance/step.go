@@ -12,6 +12,7 @@ import (
 	"compactor/internal/check"
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/iceberg/tablename"
+	"compactor/internal/outcome"
 	"compactor/internal/tableio"
 )
 
@@ -37,25 +38,25 @@ func (m *Maintainer) newStep(name string, tbl *table.Table) step {
 }
 
 // setStatus sets the step's status and reason. It always returns nil, for use in return statements.
-func (s *step) setStatus(status Status, reason string) error {
+func (s *step) setStatus(status outcome.Status, reason string) error {
 	s.rep.Status, s.rep.Reason = status, reason
 	return nil
 }
 
 // end completes and returns the report. If ctx has ended, it classifies err as ErrStopped.
 func (s *step) end(ctx context.Context, err error) (StepReport, error) {
-	if err != nil && ctx.Err() != nil && !isTerminal(err) {
-		err = withClass(ErrStopped, context.Cause(ctx), err)
+	if err != nil && ctx.Err() != nil && !outcome.IsTerminal(err) {
+		err = outcome.WithClass(outcome.ErrStopped, context.Cause(ctx), err)
 	}
 
 	if err != nil {
-		if !errors.Is(err, ErrSkipped) {
+		if !errors.Is(err, outcome.ErrSkipped) {
 			err = s.suggestCheck(err)
 		}
-		s.rep.Status = statusOf(err)
-		keepReason := s.rep.Reason != "" && (errors.Is(err, ErrPartial) || errors.Is(err, ErrSkipped))
+		s.rep.Status = outcome.Of(err).Status
+		keepReason := s.rep.Reason != "" && (errors.Is(err, outcome.ErrPartial) || errors.Is(err, outcome.ErrSkipped))
 		if !keepReason {
-			s.rep.Reason = skipReason(err)
+			s.rep.Reason = outcome.Message(err)
 		}
 	}
 
@@ -65,16 +66,6 @@ func (s *step) end(ctx context.Context, err error) (StepReport, error) {
 
 // suggestCheck adds the check command to an error about a missing or corrupt file.
 func (s *step) suggestCheck(err error) error { return check.Suggest(err, tablename.String(s.ident)) }
-
-// isTerminal reports whether err describes the state of the table or its claim. Such an error keeps
-// its class even if the run is also being stopped.
-func isTerminal(err error) bool {
-	switch statusOf(err) {
-	case StatusAmbiguous, StatusConflict, StatusHalt, StatusLost:
-		return true
-	}
-	return false
-}
 
 // withClaim acquires the table's claim, calls work as round n, and releases the claim, even after a
 // panic. The context passed to work is canceled if the claim is lost.
@@ -95,15 +86,15 @@ func (s *step) withClaim(ctx context.Context, n int, work func(context.Context, 
 	}()
 
 	err = work(claim.Context(), claim, &rep) //nolint:contextcheck // The claim's context is a child of ctx.
-	if err == nil || ctx.Err() != nil || isTerminal(err) {
+	if err == nil || ctx.Err() != nil || outcome.IsTerminal(err) {
 		return err
 	}
 
 	// A process that was paused may see a request time out before the claim's context is canceled.
-	if _, verifyErr := claim.Verify(ctx); !errors.Is(verifyErr, ErrClaimLost) {
+	if _, verifyErr := claim.Verify(ctx); !errors.Is(verifyErr, outcome.ErrClaimLost) {
 		return err
 	}
-	return withClass(ErrClaimLost, context.Cause(claim.Context()), err) //nolint:contextcheck // Only the claim's context has the cause.
+	return outcome.WithClass(outcome.ErrClaimLost, context.Cause(claim.Context()), err) //nolint:contextcheck // Only the claim's context has the cause.
 }
 
 // reload loads the table's current metadata from the catalog, as a view of the step's branch.
@@ -132,7 +123,7 @@ func (m *Maintainer) loadSameTable(ctx context.Context, ident table.Identifier, 
 		return nil, fmt.Errorf("reload %s: %w", identString(ident), err)
 	}
 	if err := want.Verify(tbl); err != nil {
-		return nil, fmt.Errorf("%s was dropped or renamed during the run: %w: %w", identString(ident), err, ErrSkipped)
+		return nil, fmt.Errorf("%s was dropped or renamed during the run: %w: %w", identString(ident), err, outcome.ErrSkipped)
 	}
 	return tbl, nil
 }

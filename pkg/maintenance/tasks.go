@@ -20,9 +20,9 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"compactor/internal/catalog"
-	"compactor/internal/engine"
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/tableio"
 )
@@ -176,7 +176,7 @@ func (c *compaction) runWithoutTasks(ctx context.Context) error {
 	case c.rep.Status != "":
 		return nil
 	case c.plan == nil: // Another shard made the plan.
-		return c.setStatus(StatusNothingToDo, "no group of files is worth rewriting")
+		return c.setStatus(outcome.NothingToDo, "no group of files is worth rewriting")
 	case c.plan.IsBatch(): // The search for groups has passed over the batches with other work.
 		c.startPass(c.opts.Plan)
 		if err := c.finishPass(ctx); err != nil {
@@ -190,7 +190,7 @@ func (c *compaction) runWithoutTasks(ctx context.Context) error {
 // tableOfTask returns the table as it was when t was planned.
 func (m *Maintainer) tableOfTask(ctx context.Context, current *table.Table, t Task) (*table.Table, error) {
 	if t.Version != m.Version {
-		return nil, fmt.Errorf("%s was planned by version %s, but this is %s; use the same compactor version everywhere: %w", t.Group, t.Version, m.Version, ErrSkipped)
+		return nil, fmt.Errorf("%s was planned by version %s, but this is %s; use the same compactor version everywhere: %w", t.Group, t.Version, m.Version, outcome.ErrSkipped)
 	}
 
 	state, err := readOwnMetadata(ctx, current, t.Metadata)
@@ -204,7 +204,7 @@ func (m *Maintainer) tableOfTask(ctx context.Context, current *table.Table, t Ta
 	case !errors.Is(err, fs.ErrNotExist):
 		return nil, err
 	case current.SnapshotByID(t.Snapshot) == nil || layoutDigest(current) != t.Layout:
-		return nil, fmt.Errorf("%s has changed too much since it was planned: plan it again: %w: %w", tableName(current), err, ErrSkipped)
+		return nil, fmt.Errorf("%s has changed too much since it was planned: plan it again: %w: %w", tableName(current), err, outcome.ErrSkipped)
 	}
 
 	// Many tables keep only their last 100 metadata files. The snapshot is enough to reproduce the plan.
@@ -236,7 +236,7 @@ func checkSamePlan(t, origin Task) error {
 	sameTable := slices.Equal(t.Table, origin.Table) && t.Metadata == origin.Metadata && t.Snapshot == origin.Snapshot && t.Layout == origin.Layout
 	if !sameTable || t.Branch != origin.Branch || t.Version != origin.Version || !reflect.DeepEqual(t.Plan, origin.Plan) {
 		return fmt.Errorf("%s of %s belongs to a different plan than %s; do not mix the output of separate compactor tasks runs: %w",
-			t.Group, identString(t.Table), origin.Group, ErrSkipped)
+			t.Group, identString(t.Table), origin.Group, outcome.ErrSkipped)
 	}
 	return nil
 }
@@ -251,7 +251,7 @@ func (t Task) checkGroup(g planner.Group) error {
 }
 
 func (t Task) mismatchError() error {
-	return fmt.Errorf("%s does not match the plan reproduced from %s; plan the table again: %w", t.Group, t.Metadata, ErrSkipped)
+	return fmt.Errorf("%s does not match the plan reproduced from %s; plan the table again: %w", t.Group, t.Metadata, outcome.ErrSkipped)
 }
 
 // Work rewrites the groups of tasks, up to parallel at a time. All tasks must belong to one plan. Work
@@ -277,7 +277,7 @@ func (m *Maintainer) Work(ctx context.Context, current *table.Table, tasks []Tas
 				err = m.runTask(ctx, current, planned, len(tasks), &out)
 			}
 			if err != nil {
-				out.Error, out.IntegrityFailed = err.Error(), errors.Is(err, engine.ErrIntegrity)
+				out.Error, out.IntegrityFailed = err.Error(), errors.Is(err, outcome.ErrIntegrity)
 			}
 			mu.Lock()
 			defer mu.Unlock()

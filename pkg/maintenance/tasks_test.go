@@ -12,6 +12,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/testing/tabletest"
 )
@@ -58,13 +59,13 @@ func TestPublish_PlanMetadataDeleted(t *testing.T) {
 
 	f.commitUpdates(table.NewSetPropertiesUpdate(iceberg.Properties{table.WriteDataPathKey: tbl.Location() + "/elsewhere"}))
 	rep, err := f.maintainer.Publish(t.Context(), f.load(), results)
-	require.ErrorIs(t, err, ErrSkipped, "the changed property could change the plan")
+	require.ErrorIs(t, err, outcome.ErrSkipped, "the changed property could change the plan")
 	require.Contains(t, rep.Reason, "plan it again")
 	f.commitUpdates(table.NewRemovePropertiesUpdate([]string{table.WriteDataPathKey}))
 
 	rep, err = f.maintainer.Publish(t.Context(), f.load(), results)
 	require.NoError(t, err)
-	require.Equal(t, StatusDone, rep.Status)
+	require.Equal(t, outcome.Done, rep.Status)
 	require.Equal(t, rows, tabletest.Rows(t, f.load()))
 }
 
@@ -75,7 +76,7 @@ func TestPublish_ClaimLost(t *testing.T) {
 	rows := tabletest.Rows(t, tbl)
 	results := f.runTasks(tbl)
 
-	for commits, lost := range []error{ErrClaimLost, nil} {
+	for commits, lost := range []error{outcome.ErrClaimLost, nil} {
 		f.claim.verifyErr = lost
 		_, err := f.maintainer.Publish(t.Context(), tbl, results)
 		require.ErrorIs(t, err, lost)
@@ -93,12 +94,12 @@ func TestPublish_ConcurrentDuplicate(t *testing.T) {
 	f.maintainer.Claimer = hookedClaimer{fakeClaim: f.claim, before: func() {
 		rep, err := first.Publish(t.Context(), tbl, results)
 		require.NoError(t, err)
-		require.Equal(t, StatusDone, rep.Status)
+		require.Equal(t, outcome.Done, rep.Status)
 	}}
 
 	rep, err := f.maintainer.Publish(t.Context(), tbl, results)
 	require.NoError(t, err)
-	require.Equal(t, StatusNothingToDo, rep.Status)
+	require.Equal(t, outcome.NothingToDo, rep.Status)
 	require.Equal(t, "all results were already published", rep.Reason)
 	require.Equal(t, 1, f.cat.commits)
 	require.Equal(t, rows, tabletest.Rows(t, f.load()))
@@ -121,7 +122,7 @@ func TestPublish_OutputsOfWrongGroup(t *testing.T) {
 	results[0].Outputs = results[1].Outputs
 	for n := range 2 {
 		_, err = f.maintainer.Publish(t.Context(), tbl, slices.Clone(results[:n+1]))
-		require.ErrorIs(t, err, ErrSkipped)
+		require.ErrorIs(t, err, outcome.ErrSkipped)
 	}
 	require.Zero(t, f.cat.commits)
 }
@@ -148,7 +149,7 @@ func TestCompactRemote_CommitsPartialResults(t *testing.T) {
 			require.ErrorIs(t, err, lost)
 			continue
 		}
-		require.ErrorIs(t, err, ErrPartial)
+		require.ErrorIs(t, err, outcome.ErrPartial)
 		require.Len(t, rep.Failed, rep.Groups-1)
 		require.Equal(t, rep.Groups-1, rep.GroupsLeft)
 		require.Equal(t, lost.Error(), rep.Failed[0].Reason)
@@ -164,7 +165,7 @@ func TestCompactRemote_CallsWorkersOnlyWhenNeeded(t *testing.T) {
 
 	rep, err := f.maintainer.CompactRemote(t.Context(), tbl, CompactOptions{}, noWorkers)
 	require.NoError(t, err)
-	require.Equal(t, StatusNothingToDo, rep.Status)
+	require.Equal(t, outcome.NothingToDo, rep.Status)
 	require.Contains(t, rep.Reason, "5 or more")
 
 	f = newFixture(t, fixtureOptions{})
@@ -174,7 +175,7 @@ func TestCompactRemote_CallsWorkersOnlyWhenNeeded(t *testing.T) {
 
 	rep, err = f.maintainer.CompactRemote(t.Context(), tbl, CompactOptions{Plan: planner.Options{MinInputFiles: 100}, RewriteDeletes: true}, noWorkers)
 	require.NoError(t, err)
-	require.Equal(t, StatusDone, rep.Status, rep.Reason)
+	require.Equal(t, outcome.Done, rep.Status, rep.Reason)
 	require.Less(t, len(tabletest.DeleteFilePaths(t, f.load())), before)
 	require.Equal(t, rows, tabletest.Rows(t, f.load()))
 }
@@ -196,7 +197,7 @@ func TestCompactRemote_MergesRemainingDeletes(t *testing.T) {
 			return nil
 		})
 	})
-	require.ErrorIs(t, err, ErrPartial)
+	require.ErrorIs(t, err, outcome.ErrPartial)
 	require.Equal(t, 2, f.cat.commits, rep.Reason)
 	require.Less(t, len(tabletest.DeleteFilePaths(t, f.load())), 4)
 	require.Equal(t, rows, tabletest.Rows(t, f.load()))

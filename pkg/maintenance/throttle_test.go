@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/catalog"
+	"compactor/internal/outcome"
 	"compactor/internal/testing/tabletest"
 )
 
@@ -49,13 +50,13 @@ func TestThrottle_RebasesWhenMainMoved(t *testing.T) {
 func TestThrottle_KeepsFilesWhenGivingUp(t *testing.T) {
 	for name, test := range map[string]struct {
 		onCommit func(*fixture)
-		want     Status
+		want     outcome.Status
 		commits  int
 	}{
-		"always throttled": {func(f *fixture) { f.cat.nextCommitErr = tooManyRequests(0) }, StatusFailed, 3},
-		"long Retry-After": {func(f *fixture) { f.cat.nextCommitErr = tooManyRequests(time.Hour) }, StatusFailed, 1},
-		"claim lost":       {func(f *fixture) { f.cat.nextCommitErr, f.claim.verifyErr = tooManyRequests(0), ErrClaimLost }, StatusLost, 1},
-		"table unreadable": {func(f *fixture) { f.cat.nextCommitErr, f.cat.failingLoads = tooManyRequests(0), 1000 }, StatusAmbiguous, 1},
+		"always throttled": {func(f *fixture) { f.cat.nextCommitErr = tooManyRequests(0) }, outcome.Failed, 3},
+		"long Retry-After": {func(f *fixture) { f.cat.nextCommitErr = tooManyRequests(time.Hour) }, outcome.Failed, 1},
+		"claim lost":       {func(f *fixture) { f.cat.nextCommitErr, f.claim.verifyErr = tooManyRequests(0), outcome.ErrClaimLost }, outcome.Lost, 1},
+		"table unreadable": {func(f *fixture) { f.cat.nextCommitErr, f.cat.failingLoads = tooManyRequests(0), 1000 }, outcome.Ambiguous, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

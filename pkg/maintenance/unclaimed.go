@@ -5,9 +5,10 @@ import (
 	"errors"
 	"fmt"
 
-	"compactor/internal/tableio"
-
 	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/outcome"
+	"compactor/internal/tableio"
 )
 
 // maxDiscardedRounds is how many consecutive rounds may end in errAllGroupsChanged.
@@ -71,7 +72,7 @@ func (c *compaction) runUnclaimedRound(ctx context.Context, n int) error {
 		return nil
 	}
 	return fmt.Errorf("%w, %d times; set compact.claim_scope to work to hold the claim during the rewrite: %w",
-		err, total, ErrPartial)
+		err, total, outcome.ErrPartial)
 }
 
 // unclaimedRewrite is the rebaser for groups that were rewritten and verified without the claim.
@@ -85,7 +86,7 @@ func (u unclaimedRewrite) verify(ctx context.Context, tbl *table.Table) error {
 // rebase hides ErrConflict, which would make runRound prepare the work again under the claim.
 func (u unclaimedRewrite) rebase(ctx context.Context, tbl *table.Table) error {
 	err := u.work.rebase(ctx, tbl)
-	if errors.Is(err, ErrConflict) {
+	if errors.Is(err, outcome.ErrConflict) {
 		return errAllGroupsChanged
 	}
 	return err

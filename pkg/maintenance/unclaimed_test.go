@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/engine"
+	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/tableio"
 	"compactor/internal/testing/tabletest"
@@ -86,7 +87,7 @@ func TestUnclaimed_ConcurrentChanges(t *testing.T) {
 			_, err := other.Expire(f.t.Context(), f.load(), ExpireOptions{})
 			return err
 		}, rows: before + 1, claims: 1, files: 2},
-		"the claim is not granted": {change: func(*fixture, int) error { return ErrClaimHeld }, err: ErrClaimHeld, rows: before, claims: 1, files: 6},
+		"the claim is not granted": {change: func(*fixture, int) error { return outcome.ErrClaimHeld }, err: outcome.ErrClaimHeld, rows: before, claims: 1, files: 6},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -126,7 +127,7 @@ func (b *conflictingRewriter) Rebase(ctx context.Context, tbl *table.Table, file
 
 // A group that another writer changed is rewritten again, a limited number of times.
 func TestUnclaimed_RetriesAreBounded(t *testing.T) {
-	for times, want := range map[int]error{2: nil, 3: ErrPartial} {
+	for times, want := range map[int]error{2: nil, 3: outcome.ErrPartial} {
 		f := newFixture(t, fixtureOptions{})
 		f.createWithFiles(6)
 		f.maintainer.Rewriter = &conflictingRewriter{f.maintainer.Rewriter, times}
@@ -160,7 +161,7 @@ func TestCompact_BeforeRoundStopsStep(t *testing.T) {
 		require.Equal(t, rep.Before.Bytes-rep.Rewritten.BytesIn, rep.BytesLeft)
 
 		var text strings.Builder
-		require.NoError(t, Report{Tables: []TableReport{{Steps: []StepReport{rep}}, {Status: StatusDeferred, Reason: "no time"}}}.WriteText(&text))
+		require.NoError(t, Report{Tables: []TableReport{{Steps: []StepReport{rep}}, {Status: outcome.Deferred, Reason: "no time"}}}.WriteText(&text))
 		require.Regexp(t, `Left for the next run: 5 files \(.*\) in 5 groups to compact, 1 table not reached`, text.String())
 	}
 }
@@ -177,7 +178,7 @@ func TestCompact_DiscardsOutputsOlderThanOrphanAge(t *testing.T) {
 			f.createWithFiles(6)
 
 			rep, err := f.compact(CompactOptions{Plan: planner.Options{SortBy: "id"}, Unclaimed: unclaimed})
-			require.ErrorIs(t, err, ErrSkipped, "%+v", rep)
+			require.ErrorIs(t, err, outcome.ErrSkipped, "%+v", rep)
 			require.Len(t, tabletest.Files(t, f.load()), 6)
 			require.Subset(t, f.reachableFiles(), f.files(), "no orphan files remain")
 		})
@@ -200,7 +201,7 @@ func TestUnclaimed_EndsWithoutRoundLimit(t *testing.T) {
 	}
 
 	_, err := f.compact(CompactOptions{Unclaimed: true, MaxHold: time.Nanosecond, Plan: planner.Options{RewriteAll: true, MaxGroupBytes: 1}})
-	require.ErrorIs(t, err, ErrPartial)
+	require.ErrorIs(t, err, outcome.ErrPartial)
 }
 
 // temporaryFileRewriter opens a temporary file for each rewrite, as a sort does.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 
+	"compactor/internal/outcome"
 	"compactor/internal/store"
 )
 
@@ -14,7 +15,7 @@ func explainUnlistable(err error) error {
 	if !errors.Is(err, store.ErrListNotSigned) {
 		return err
 	}
-	return withLimitation(LimitationListing, fmt.Errorf("orphan removal needs to list the table's files: %w: %w", err, ErrSkipped))
+	return outcome.WithLimitation(outcome.LimitationListing, fmt.Errorf("orphan removal needs to list the table's files: %w: %w", err, outcome.ErrSkipped))
 }
 
 // describeUploadError formats an error of store.FS.AbortUploads for the report.
@@ -25,5 +26,5 @@ func describeUploadError(err error) string {
 	case errors.Is(err, fs.ErrPermission), errors.Is(err, store.ErrListNotSigned):
 		return "unfinished uploads may remain: no permission to list or abort them (s3:ListBucketMultipartUploads, s3:AbortMultipartUpload)"
 	}
-	return "unfinished uploads may remain: " + oneLine(err)
+	return "unfinished uploads may remain: " + outcome.OneLine(err)
 }

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"compactor/internal/outcome"
 	"compactor/internal/store"
 )
 
@@ -90,8 +91,8 @@ func (l *metadataLineage) rejectVersionHint(deletes bool) error {
 	case err != nil:
 		return err
 	case current == nil || !current.hasForeignChange(hinted):
-		return withLimitation(LimitationExternal, fmt.Errorf("readers and writers without a catalog find this table through %s, "+
-			"which compactor does not update; %s: %w", hint, advice, ErrSkipped))
+		return outcome.WithLimitation(outcome.LimitationExternal, fmt.Errorf("readers and writers without a catalog find this table through %s, "+
+			"which compactor does not update; %s: %w", hint, advice, outcome.ErrSkipped))
 	case !deletes:
 		return nil
 	}
@@ -100,5 +101,5 @@ func (l *metadataLineage) rejectVersionHint(deletes bool) error {
 	if err != nil || !readable {
 		return err
 	}
-	return fmt.Errorf("%s leads readers to the old version %s, whose files would be deleted; %s: %w", hint, path.Base(hinted.path), advice, ErrSkipped)
+	return fmt.Errorf("%s leads readers to the old version %s, whose files would be deleted; %s: %w", hint, path.Base(hinted.path), advice, outcome.ErrSkipped)
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/engine"
+	"compactor/internal/outcome"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 )
@@ -55,14 +56,14 @@ func TestSteps_AllFormatVersions(t *testing.T) {
 
 					rep, err := f.compact(CompactOptions{Plan: smallPlanOptions()})
 					require.NoError(t, err)
-					require.Equal(t, StatusDone, rep.Status, rep.Reason)
+					require.Equal(t, outcome.Done, rep.Status, rep.Reason)
 				}
 				appendFiles()
 			}
 
 			checkStep := func(name string, step func() (StepReport, error)) {
 				rows := tabletest.Rows(t, f.load())
-				for _, want := range []Status{StatusDone, StatusNothingToDo} {
+				for _, want := range []outcome.Status{outcome.Done, outcome.NothingToDo} {
 					rep, err := step()
 					require.NoError(t, err, name)
 					require.Equal(t, want, rep.Status, "%s: %s", name, rep.Reason)
@@ -122,7 +123,7 @@ func TestCompact_DoesNotRepairSkippedTable(t *testing.T) {
 	f.commitUpdates(table.NewSetPropertiesUpdate(iceberg.Properties{"encryption.key-id": "k"}))
 
 	rep, err := f.compact(CompactOptions{})
-	require.ErrorIs(t, err, ErrSkipped, rep.Reason)
+	require.ErrorIs(t, err, outcome.ErrSkipped, rep.Reason)
 
 	f.commitUpdates(table.NewRemovePropertiesUpdate([]string{"encryption.key-id"}))
 	plan, err := f.compact(CompactOptions{DryRun: true})
@@ -131,7 +132,7 @@ func TestCompact_DoesNotRepairSkippedTable(t *testing.T) {
 
 	rep, err = f.compact(CompactOptions{})
 	require.NoError(t, err)
-	require.Equal(t, []any{StatusDone, 1}, []any{rep.Status, rep.ManifestsRepaired}, rep.Reason)
+	require.Equal(t, []any{outcome.Done, 1}, []any{rep.Status, rep.ManifestsRepaired}, rep.Reason)
 }
 
 // The last commit has a timestamp in the future because of clock skew between machines.
@@ -155,21 +156,21 @@ func TestSteps_ClockBehindLastCommit(t *testing.T) {
 
 		rep, err := f.expire(ExpireOptions{RetainLast: 1, DryRun: true})
 		require.NoError(t, err)
-		require.Equal(t, StatusPlanned, rep.Status, rep.Reason)
+		require.Equal(t, outcome.Planned, rep.Status, rep.Reason)
 
 		rep, err = f.compact(CompactOptions{})
 		require.NoError(t, err)
-		require.Equal(t, StatusDone, rep.Status, rep.Reason)
+		require.Equal(t, outcome.Done, rep.Status, rep.Reason)
 		require.Equal(t, rows, tabletest.Rows(t, f.load()))
 
 		before := f.load().Metadata()
 		rep, err = f.computeStatistics(StatisticsOptions{})
 		require.NoError(t, err)
-		require.Equal(t, StatusDone, rep.Status, rep.Reason)
+		require.Equal(t, outcome.Done, rep.Status, rep.Reason)
 
 		rep, err = f.expire(ExpireOptions{RetainLast: 1})
 		require.NoError(t, err)
-		require.Equal(t, StatusDone, rep.Status, rep.Reason)
+		require.Equal(t, outcome.Done, rep.Status, rep.Reason)
 
 		after := f.load().Metadata()
 		all := before.Snapshots()

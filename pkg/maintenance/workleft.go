@@ -8,6 +8,7 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/textfmt"
 )
@@ -24,7 +25,7 @@ type WorkLeft struct {
 // CountWorkLeft sums up the work left in the report's tables.
 func (r Report) CountWorkLeft() (left WorkLeft) {
 	for _, t := range r.Tables {
-		if (t.Status == StatusDeferred || t.Status == StatusStopped) && len(t.Steps) == 0 {
+		if (t.Status == outcome.Deferred || t.Status == outcome.Stopped) && len(t.Steps) == 0 {
 			left.TablesNotReached++
 		}
 		for _, s := range t.Steps {
@@ -107,14 +108,14 @@ func (c *compaction) reportWorkLeft() {
 // which has planned skipped and failed files again.
 func (s StepReport) ContinuedBy(next StepReport) StepReport {
 	// A compaction that stopped early may not have retried the groups that failed.
-	stoppedEarly := next.Status == StatusDeferred || next.Status == StatusDone && next.FilesLeft > 0
-	if s.Status == StatusPartial && stoppedEarly {
-		next.Status, next.Skipped, next.Failed = StatusPartial, s.Skipped, s.Failed
+	stoppedEarly := next.Status == outcome.Deferred || next.Status == outcome.Done && next.FilesLeft > 0
+	if s.Status == outcome.Partial && stoppedEarly {
+		next.Status, next.Skipped, next.Failed = outcome.Partial, s.Skipped, s.Failed
 	}
 
 	commits, groups := s.committedTotals()
-	if commits > 0 && slices.Contains([]Status{StatusNothingToDo, StatusDeferred}, next.Status) {
-		next.Status = StatusDone
+	if commits > 0 && slices.Contains([]outcome.Status{outcome.NothingToDo, outcome.Deferred}, next.Status) {
+		next.Status = outcome.Done
 	}
 	next.Reason = countClause("resumed after %s: ", commits, "commit") + next.Reason
 	next.SnapshotBefore, next.Before, next.OverlapBefore = s.SnapshotBefore, s.Before, s.OverlapBefore

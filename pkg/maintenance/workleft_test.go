@@ -3,10 +3,12 @@ package maintenance
 import (
 	"os"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/outcome"
 	"compactor/internal/planner"
 )
 
@@ -44,6 +46,6 @@ func TestWorkLeft_FailedGroup(t *testing.T) {
 
 func TestWorkLeft_StoppedTable(t *testing.T) {
 	stopped := TableReport{Error: "db.events was not started: received interrupt"}
-	stopped.Close(130)
+	stopped.Close(outcome.Signal(syscall.SIGINT))
 	require.Equal(t, WorkLeft{TablesNotReached: 1}, Report{Tables: []TableReport{stopped}}.CountWorkLeft())
 }

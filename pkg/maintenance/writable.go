@@ -6,13 +6,15 @@ import (
 	"strings"
 
 	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/outcome"
 )
 
 // checkCommittable returns ErrSkipped if the catalog cannot commit to tbl, so that no work is wasted.
 // A catalog without atomic commits is a failure instead.
 func (m *Maintainer) checkCommittable(ctx context.Context, tbl *table.Table) error {
 	if err := m.Catalog.CanCommit(tbl); err != nil {
-		return fmt.Errorf("no commit to %s can succeed: %w: %w", tableName(tbl), err, ErrSkipped)
+		return fmt.Errorf("no commit to %s can succeed: %w: %w", tableName(tbl), err, outcome.ErrSkipped)
 	}
 	if err := m.Catalog.CheckAtomicCommits(ctx, tbl.Identifier()); err != nil {
 		return fmt.Errorf("check catalog of %s: %w", tableName(tbl), err)
@@ -39,7 +41,7 @@ func (s *step) checkWritable(ctx context.Context, tbl *table.Table) error {
 func checkWriteLocations(tbl *table.Table) error {
 	locations, err := tbl.LocationProvider()
 	if err != nil {
-		return fmt.Errorf("location %q of %s: %w: %w", tbl.Location(), tableName(tbl), err, ErrSkipped)
+		return fmt.Errorf("location %q of %s: %w: %w", tbl.Location(), tableName(tbl), err, outcome.ErrSkipped)
 	}
 
 	for _, f := range []struct{ property, dir, file string }{
@@ -53,7 +55,7 @@ func checkWriteLocations(tbl *table.Table) error {
 		root = strings.TrimRight(root, "/") + "/"
 		if len(f.file) < len(root) || !strings.EqualFold(f.file[:len(root)], root) {
 			return fmt.Errorf("new files for %s would be written to %s, which is a different directory; set the table property %s to a directory "+
-				"that only this table uses, without spaces, double slashes or characters that need URL escaping: %w", root, f.file, f.property, ErrSkipped)
+				"that only this table uses, without spaces, double slashes or characters that need URL escaping: %w", root, f.file, f.property, outcome.ErrSkipped)
 		}
 	}
 	return nil

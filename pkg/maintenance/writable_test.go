@@ -9,6 +9,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/outcome"
 	"compactor/internal/testing/tabletest"
 )
 
@@ -29,12 +30,12 @@ func TestCheckWriteLocations(t *testing.T) {
 
 	for _, location := range []string{"s3://b//n/t", "s3://b/n/a b", "s3://b/n/t#1", "s3://b/n/t?1", "s3://b/n/ä", "file:///w/a b"} {
 		err := check(location, nil)
-		require.ErrorIs(t, err, ErrSkipped, location)
+		require.ErrorIs(t, err, outcome.ErrSkipped, location)
 		require.NoError(t, check(location, iceberg.Properties{table.WriteDataPathKey: "s3://b/data/t/", table.WriteMetadataPathKey: "s3://b/meta/t"}),
 			"%s: setting the suggested properties fixes the error", location)
 	}
 
-	require.ErrorIs(t, check("s3://b/n/%zz", nil), ErrSkipped, "iceberg-go cannot parse the location")
+	require.ErrorIs(t, check("s3://b/n/%zz", nil), outcome.ErrSkipped, "iceberg-go cannot parse the location")
 	require.ErrorContains(t, check("s3://b/n/t", iceberg.Properties{table.WriteDataPathKey: "s3://b/d d"}), table.WriteDataPathKey)
 	require.ErrorContains(t, check("s3://b/n/t", iceberg.Properties{table.WriteMetadataPathKey: "s3://b/d d"}), table.WriteMetadataPathKey)
 }
@@ -61,7 +62,7 @@ func TestSteps_SkipUncommittableTable(t *testing.T) {
 		},
 	} {
 		rep, err := run()
-		require.ErrorIs(t, err, ErrSkipped, name)
+		require.ErrorIs(t, err, outcome.ErrSkipped, name)
 		require.Contains(t, rep.Reason, "first.metadata.json", name)
 	}
 
@@ -85,7 +86,7 @@ func TestCompact_FailsBeforeWorkWithoutAtomicCommits(t *testing.T) {
 
 	_, err = f.maintainer.Compact(t.Context(), loaded, CompactOptions{})
 	require.ErrorIs(t, err, errors.ErrUnsupported)
-	require.NotErrorIs(t, err, ErrSkipped)
+	require.NotErrorIs(t, err, outcome.ErrSkipped)
 	require.Zero(t, f.claim.acquired)
 	require.Equal(t, before, f.allFiles())
 }
@@ -98,13 +99,13 @@ func TestSteps_SkipLocationThatNeedsEscaping(t *testing.T) {
 
 	for _, dry := range []bool{true, false} {
 		rep, err := f.compact(CompactOptions{DryRun: dry})
-		require.ErrorIs(t, err, ErrSkipped)
-		require.Equal(t, StatusSkipped, rep.Status)
+		require.ErrorIs(t, err, outcome.ErrSkipped)
+		require.Equal(t, outcome.Skipped, rep.Status)
 		require.Contains(t, rep.Reason, "d%20d")
 
 		rep, err = f.rewriteManifests(ManifestsOptions{DryRun: dry})
-		require.ErrorIs(t, err, ErrSkipped)
-		require.Equal(t, StatusSkipped, rep.Status)
+		require.ErrorIs(t, err, outcome.ErrSkipped)
+		require.Equal(t, outcome.Skipped, rep.Status)
 	}
 
 	require.Equal(t, before, f.allFiles())

@@ -1,0 +1,55 @@
+package outcome
+
+import "errors"
+
+// Limitation names a lasting trait of a healthy table that rules out some maintenance. Unlike a failed
+// safety check, it needs no attention, so a run over a whole catalog does not fail because of it. It is
+// empty for a problem that an operator should fix. The values are stable, for use in reports and metrics.
+type Limitation string
+
+// Limitation values.
+const (
+	LimitationFileFormat      Limitation = "file-format" // ORC or Avro
+	LimitationEncryption      Limitation = "encryption"
+	LimitationColumnType      Limitation = "column-type"        // a variant inside a list or map
+	LimitationGCDisabled      Limitation = "gc-disabled"        // gc.enabled=false
+	LimitationNessie          Limitation = "nessie"             // only Nessie GC may delete files
+	LimitationDeletesDisabled Limitation = "deletes-disabled"   // s3.delete-enabled=false
+	LimitationListing         Limitation = "listing"            // the catalog signs no list requests
+	LimitationFileSystem      Limitation = "file-system"        // the table is on HDFS, for example
+	LimitationFormatVersion   Limitation = "format-version"     // the table format is too new
+	LimitationNoBranch        Limitation = "no-branch"          // the table lacks the selected branch
+	LimitationExternal        Limitation = "externally-managed" // another system manages the table
+	LimitationStagingBranch   Limitation = "staging-branch"     // Flink converts the equality deletes of the branch
+)
+
+// Limitations returns every Limitation.
+func Limitations() []Limitation {
+	return []Limitation{
+		LimitationFileFormat, LimitationEncryption, LimitationColumnType, LimitationGCDisabled, LimitationNessie,
+		LimitationDeletesDisabled, LimitationListing, LimitationFileSystem, LimitationFormatVersion, LimitationNoBranch,
+		LimitationExternal, LimitationStagingBranch,
+	}
+}
+
+type limitationError struct {
+	limitation Limitation
+	err        error
+}
+
+func (e *limitationError) Error() string { return e.err.Error() }
+func (e *limitationError) Unwrap() error { return e.err }
+
+// WithLimitation attributes err to a limitation, which may be empty.
+func WithLimitation(limitation Limitation, err error) error {
+	return &limitationError{limitation: limitation, err: err}
+}
+
+// LimitationOf returns the limitation that is the only cause of ErrSkipped or ErrPartial, or "".
+func LimitationOf(err error) Limitation {
+	limited, isLimited := errors.AsType[*limitationError](err)
+	if status := Of(err).Status; isLimited && (status == Skipped || status == Partial) {
+		return limited.limitation
+	}
+	return ""
+}
