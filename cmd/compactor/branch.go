@@ -7,6 +7,7 @@ import (
 
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/outcome"
+	"compactor/internal/result"
 	"compactor/pkg/maintenance"
 )
 
@@ -17,15 +18,15 @@ func branchFlag() keyFlag {
 // tableFor returns the table as a step sees it: on the policy's branch if the step follows that
 // setting, and otherwise on main. The branch may not exist.
 func (t target) tableFor(step string) *table.Table {
-	if step == maintenance.StepCompact || step == maintenance.StepManifests {
+	if step == result.StepCompact || step == result.StepManifests {
 		return branchview.Table(t.table, t.policy.Branch)
 	}
 	return branchview.Main(t.table)
 }
 
 // emptyReport returns the report of a step that did not start.
-func (t target) emptyReport(step string, status outcome.Status, reason string) maintenance.StepReport {
-	return maintenance.StepReport{Step: step, Branch: branchview.Label(t.tableFor(step)), Status: status, Reason: reason}
+func (t target) emptyReport(step string, status outcome.Status, reason string) result.Step {
+	return result.Step{Step: step, Branch: branchview.Label(t.tableFor(step)), Status: status, Reason: reason}
 }
 
 // onBranch returns the target with the table that a step sees. It fails if the branch does not exist.
@@ -39,7 +40,7 @@ func (t target) onBranch(step string) (target, error) {
 
 // rejectBranch reports an error from onBranch. A run over many tables skips those that lack the branch.
 // If the command names the table or the step, the name of the branch is more likely a mistake.
-func (t target) rejectBranch(step string, err error) (maintenance.StepReport, error) {
+func (t target) rejectBranch(step string, err error) (result.Step, error) {
 	rep := t.emptyReport(step, outcome.Failed, branchUsageError(err).Error())
 	limitation := maintenance.LimitationOf(err)
 	if t.explicit || t.named || limitation == "" {

@@ -68,23 +68,23 @@ func claimInstall(s *session, c *cli.Context) (document, error) {
 }
 
 func (r *installReport) install(ctx context.Context, plan bakery.Plan) error {
-	var result *bakery.Report
+	var execution *bakery.Report
 	var err error
 	if r.DryRun {
-		r.Changes, result, err = bakery.Preview(ctx, plan)
+		r.Changes, execution, err = bakery.Preview(ctx, plan)
 	} else {
-		result, err = bakery.Install(ctx, plan)
+		execution, err = bakery.Install(ctx, plan)
 	}
 	if err != nil {
 		return err
 	}
 
 	// Appending keeps empty lists non-nil, so that they are never null in JSON.
-	r.Added = append(r.Added, result.Added...)
-	r.Upgraded = append(r.Upgraded, result.Upgraded...)
-	r.Advice = append(r.Advice, result.Advice...)
-	r.Changes = append(r.Changes, result.Changed...)
-	r.Membership, r.Window = result.Membership, result.Window.Seconds()
+	r.Added = append(r.Added, execution.Added...)
+	r.Upgraded = append(r.Upgraded, execution.Upgraded...)
+	r.Advice = append(r.Advice, execution.Advice...)
+	r.Changes = append(r.Changes, execution.Changed...)
+	r.Membership, r.Window = execution.Membership, execution.Window.Seconds()
 	return nil
 }
 
@@ -105,11 +105,11 @@ func (r *installReport) remove(s *session, c *cli.Context, plan bakery.Plan) err
 		}
 	}
 
-	result, err := bakery.Remove(c.Context, plan, name)
+	execution, err := bakery.Remove(c.Context, plan, name)
 	if err != nil {
 		return err
 	}
-	r.Membership = result.Membership
+	r.Membership = execution.Membership
 	return nil
 }
 

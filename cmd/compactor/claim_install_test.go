@@ -12,7 +12,7 @@ import (
 )
 
 // runWithEnv runs compactor in-process with only the given environment variables.
-func runWithEnv(t *testing.T, env map[string]string, args ...string) result {
+func runWithEnv(t *testing.T, env map[string]string, args ...string) execution {
 	t.Helper()
 	var stdout, stderr lockedBuffer
 	err := run(t.Context(), environment{
@@ -25,7 +25,7 @@ func runWithEnv(t *testing.T, env map[string]string, args ...string) result {
 	if err != nil {
 		errOutput += err.Error()
 	}
-	return result{code: exitCode(err), stdout: stdout.String(), stderr: errOutput}
+	return execution{code: exitCode(err), stdout: stdout.String(), stderr: errOutput}
 }
 
 // On PostgreSQL 15, claim install reports missing permissions and wrong settings on all nodes, with

@@ -66,7 +66,7 @@ func dsnForRole(t *testing.T, dsn, role string) string {
 }
 
 // runOn runs compactor connected to a node as role, or as superuser if role is empty.
-func (m *meshFixture) runOn(node int, role string, args ...string) result {
+func (m *meshFixture) runOn(node int, role string, args ...string) execution {
 	m.t.Helper()
 	dsn := m.dbs[node].DSN
 	if role != "" {
@@ -76,7 +76,7 @@ func (m *meshFixture) runOn(node int, role string, args ...string) result {
 }
 
 // runWithDSN runs compactor with claim.postgres set to dsn.
-func (m *meshFixture) runWithDSN(dsn string, args ...string) result {
+func (m *meshFixture) runWithDSN(dsn string, args ...string) execution {
 	m.t.Helper()
 	var stdout, stderr bytes.Buffer
 	err := run(context.Background(), environment{
@@ -99,7 +99,7 @@ func (m *meshFixture) runWithDSN(dsn string, args ...string) result {
 	if err != nil && !wasReported(err) {
 		fmt.Fprintln(&stderr, "compactor:", err)
 	}
-	r := result{code: exitCode(err), stdout: stdout.String(), stderr: stderr.String()}
+	r := execution{code: exitCode(err), stdout: stdout.String(), stderr: stderr.String()}
 	m.output.WriteString(r.stdout + r.stderr)
 	return r
 }

@@ -28,7 +28,7 @@ func newAutoFixture(t *testing.T) *fixture {
 }
 
 // requireDoneInMode checks that the only step did its work in the given claim mode.
-func requireDoneInMode(t *testing.T, r result, mode string) {
+func requireDoneInMode(t *testing.T, r execution, mode string) {
 	t.Helper()
 	require.Equal(t, 0, r.code, r.stderr)
 	require.Equal(t, "done", r.step(t).Status)

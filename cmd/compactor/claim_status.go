@@ -10,8 +10,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"compactor/internal/result"
 	"compactor/pkg/claim"
-	"compactor/pkg/maintenance"
 )
 
 func claimStatusCommand(env environment) *cli.Command {
@@ -41,7 +41,7 @@ type tableStatus struct {
 type claimantStatus struct {
 	claim.Contender
 
-	Elapsed maintenance.Seconds `json:"seconds"` // 0 if unknown
+	Elapsed result.Seconds `json:"seconds"` // 0 if unknown
 }
 
 func claimStatus(c *cli.Context, env environment) (document, error) {
@@ -77,7 +77,7 @@ func newTableStatus(name, source string, st claim.Status) tableStatus {
 		Waiters: []claimantStatus{}, Notes: st.Notes,
 	}
 
-	toStatus := func(p claim.Contender) claimantStatus { return claimantStatus{p, maintenance.Seconds(p.Duration)} }
+	toStatus := func(p claim.Contender) claimantStatus { return claimantStatus{p, result.Seconds(p.Duration)} }
 	if st.Holder != nil {
 		holder := toStatus(*st.Holder)
 		out.Holder = &holder

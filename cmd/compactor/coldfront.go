@@ -14,7 +14,8 @@ import (
 	"compactor/internal/iceberg/tablename"
 	"compactor/internal/outcome"
 	"compactor/internal/redact"
-	"compactor/pkg/maintenance"
+	"compactor/internal/report"
+	"compactor/internal/result"
 )
 
 // The flags of ColdFront's compactor. Its command line has no subcommand: it takes one table,
@@ -150,15 +151,15 @@ func runColdFront(c *cli.Context, env environment) (document, error) {
 
 	for _, t := range rep.Tables {
 		if writeErr := writeColdFrontReport(redact.Writer(env.stderr), t); writeErr != nil {
-			return rep, errors.Join(err, writeErr)
+			return runDocument{rep}, errors.Join(err, writeErr)
 		}
 	}
-	return rep, err
+	return runDocument{rep}, err
 }
 
 // skippedOnlyForSortKey reports whether the table's only problem was an unsupported sort key.
 // ColdFront reports that case and exits with 0.
-func skippedOnlyForSortKey(t maintenance.TableReport) bool {
+func skippedOnlyForSortKey(t result.Table) bool {
 	unsortable := false
 	for _, s := range t.Steps {
 		switch s.Status {
@@ -177,18 +178,18 @@ func skippedOnlyForSortKey(t maintenance.TableReport) bool {
 
 // writeColdFrontReport writes one line per step. It keeps the wording of ColdFront's compactor, which
 // existing scripts match.
-func writeColdFrontReport(w io.Writer, t maintenance.TableReport) error {
+func writeColdFrontReport(w io.Writer, t result.Table) error {
 	var lines []string
 	if t.Error != "" {
 		lines = append(lines, t.Error)
 	}
 	for _, s := range t.Steps {
 		switch s.Step {
-		case maintenance.StepCompact:
+		case result.StepCompact:
 			lines = append(lines, coldFrontCompactLine(s))
-		case maintenance.StepExpire:
+		case result.StepExpire:
 			lines = append(lines, coldFrontExpireLine(s))
-		case maintenance.StepOrphans:
+		case result.StepOrphans:
 			lines = append(lines, coldFrontOrphansLine(s))
 		}
 	}
@@ -200,7 +201,7 @@ func writeColdFrontReport(w io.Writer, t maintenance.TableReport) error {
 	return writeLines(w, text)
 }
 
-func coldFrontCompactLine(s maintenance.StepReport) string {
+func coldFrontCompactLine(s result.Step) string {
 	switch s.Status {
 	case outcome.NothingToDo:
 		return "nothing to compact: " + s.Reason
@@ -220,7 +221,7 @@ func coldFrontCompactLine(s maintenance.StepReport) string {
 }
 
 // coldFrontExpireLine describes an expiration. In a dry run it starts with the snapshot count.
-func coldFrontExpireLine(s maintenance.StepReport) string {
+func coldFrontExpireLine(s result.Step) string {
 	e := s.Expire
 	if e == nil { // The table is disabled.
 		return "NOT expired: " + s.Reason
@@ -229,16 +230,16 @@ func coldFrontExpireLine(s maintenance.StepReport) string {
 	case outcome.NothingToDo:
 		return fmt.Sprintf("%d snapshot(s), none to expire: %s", e.Retained, s.Reason)
 	case outcome.Planned:
-		return fmt.Sprintf("%d snapshot(s); would expire %d and retain %d", len(e.Snapshots)+e.Retained, len(e.Snapshots), e.Retained) + e.StreamNote()
+		return fmt.Sprintf("%d snapshot(s); would expire %d and retain %d", len(e.Snapshots)+e.Retained, len(e.Snapshots), e.Retained) + report.StreamNote(e)
 	case outcome.Done, outcome.Partial:
 		return fmt.Sprintf("expired %d snapshot(s), retained %d; %d file(s) deleted, %d failed, %d left",
-			len(e.Snapshots), e.Retained, e.Files.Deleted, e.Files.Failed, e.Files.Left) + e.StreamNote()
+			len(e.Snapshots), e.Retained, e.Files.Deleted, e.Files.Failed, e.Files.Left) + report.StreamNote(e)
 	default:
 		return "NOT expired: " + s.Reason
 	}
 }
 
-func coldFrontOrphansLine(s maintenance.StepReport) string {
+func coldFrontOrphansLine(s result.Step) string {
 	o := s.Orphans
 	switch s.Status {
 	case outcome.NothingToDo:

@@ -62,7 +62,7 @@ func TestColdFrontServer_EveryCommandHidesSecrets(t *testing.T) {
 	require.NoError(t, err)
 	password, _ := u.User.Password()
 
-	run := func(secret string, args ...string) result {
+	run := func(secret string, args ...string) execution {
 		t.Helper()
 		r := f.compactor(append([]string{"--dsn", dsn, "--log-level", "debug", "--verbose"}, args...)...)
 		require.NotContains(t, r.stdout+r.stderr, secret, args)

@@ -77,7 +77,7 @@ func (f *fixture) unqualifiedName() string { return f.ident[1] }
 
 // grep returns the first match of pattern in stderr, or "". ColdFront's compactor writes all its
 // output to stderr, so that is what existing scripts parse.
-func (r result) grep(pattern string) string {
+func (r execution) grep(pattern string) string {
 	return regexp.MustCompile(pattern).FindString(r.stderr)
 }
 
@@ -245,7 +245,7 @@ func TestColdFrontCLI_Orphans(t *testing.T) {
 	live := slices.DeleteFunc(f.objects(), func(o string) bool { return slices.Contains(orphans, o) })
 	f.backdateObjects()
 
-	run := func(flags ...string) result {
+	run := func(flags ...string) execution {
 		return f.compactor(append([]string{"--config", f.config, "--table", f.unqualifiedName()}, flags...)...)
 	}
 
@@ -311,7 +311,7 @@ func TestColdFrontCLI_Expire(t *testing.T) {
 		tbl = tabletest.Append(t, tbl, tabletest.SequentialRows(10*i, 10))
 	}
 	rows := tabletest.Rows(t, tbl)
-	run := func(flags ...string) result {
+	run := func(flags ...string) execution {
 		t.Helper()
 		r := f.compactor(append([]string{"--config", f.config, "--table", f.unqualifiedName()}, flags...)...)
 		require.Equal(t, 0, r.code, r.stdout+r.stderr)

@@ -15,6 +15,7 @@ import (
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/progress"
+	"compactor/internal/result"
 	"compactor/pkg/claim"
 	"compactor/pkg/maintenance"
 )
@@ -122,7 +123,7 @@ func compactStep(c *cli.Context) (step, error) {
 		return step{}, outcome.Usagef("--cluster-by %q cannot be combined with --sort-order, --strategy binpack or --strategy sort", clusterBy)
 	}
 
-	return step{maintenance.StepCompact, func(ctx context.Context, tgt target) (maintenance.StepReport, error) {
+	return step{result.StepCompact, func(ctx context.Context, tgt target) (result.Step, error) {
 		s := tgt.session
 		bars := &groupProgress{sink: s.progress, table: tgt.displayName, open: map[string]*progress.Task{}}
 		defer bars.done()

@@ -21,7 +21,7 @@ import (
 const unreachableAddr = "127.0.0.1:1"
 
 // doctor runs the doctor command and returns its validated JSON report and the raw result.
-func (f *fixture) doctor(args ...string) (diagnosticReport, result) {
+func (f *fixture) doctor(args ...string) (diagnosticReport, execution) {
 	f.t.Helper()
 	for _, defaultFlag := range [][]string{{"--timeout", "2m"}, {"--max-skew", "1m"}} {
 		if !slices.Contains(args, defaultFlag[0]) {

@@ -27,7 +27,7 @@ func (f *fixture) withoutPostgres() (start func()) {
 
 // dryRun runs a command with --dry-run. It checks that the command sent only read requests to the
 // object store and the catalog, and that the table's objects and metadata are unchanged.
-func (f *fixture) dryRun(command string, flags ...string) result {
+func (f *fixture) dryRun(command string, flags ...string) execution {
 	f.t.Helper()
 	objects, location := f.objects(), f.load().MetadataLocation()
 	f.s3.ResetRequests()

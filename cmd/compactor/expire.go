@@ -9,6 +9,7 @@ import (
 
 	"compactor/internal/config"
 	"compactor/internal/outcome"
+	"compactor/internal/result"
 	"compactor/pkg/maintenance"
 )
 
@@ -43,7 +44,7 @@ func expireStep(c *cli.Context) (step, error) {
 		return step{}, err
 	}
 
-	return step{maintenance.StepExpire, func(ctx context.Context, tgt target) (maintenance.StepReport, error) {
+	return step{result.StepExpire, func(ctx context.Context, tgt target) (result.Step, error) {
 		p, s := tgt.policy.Expire, tgt.session
 		rep, err := tgt.maintainer(nil).Expire(ctx, tgt.table, maintenance.ExpireOptions{
 			OlderThan: time.Duration(p.OlderThan), Cutoff: cutoff, RetainLast: p.RetainLast, SnapshotIDs: ids,
@@ -57,7 +58,7 @@ func expireStep(c *cli.Context) (step, error) {
 			tgt.policy.Expire.OlderThan = config.Duration(time.Since(cutoff).Truncate(time.Second))
 		}
 		if len(ids) == 0 {
-			rep.Notes = append(rep.Notes, tgt.shortenedRetention(maintenance.StepExpire)...)
+			rep.Notes = append(rep.Notes, tgt.shortenedRetention(result.StepExpire)...)
 		}
 		return rep, err
 	}}, nil

@@ -40,11 +40,13 @@ func (f *fixture) createStoppedFlinkTable(properties iceberg.Properties) []int64
 func TestExpire_RetainsStoppedStream(t *testing.T) {
 	testenv.SkipIfShort(t)
 	t.Parallel()
-	for name, expire := range map[string]func(*fixture) result{
-		"expire":     func(f *fixture) result { return f.runOnTable("expire") },
-		"keep files": func(f *fixture) result { return f.compactor("expire", "--config", f.config, "--keep-files", f.name()) },
-		"run":        func(f *fixture) result { return f.runOnTable("run") },
-		"ColdFront": func(f *fixture) result {
+	for name, expire := range map[string]func(*fixture) execution{
+		"expire": func(f *fixture) execution { return f.runOnTable("expire") },
+		"keep files": func(f *fixture) execution {
+			return f.compactor("expire", "--config", f.config, "--keep-files", f.name())
+		},
+		"run": func(f *fixture) execution { return f.runOnTable("run") },
+		"ColdFront": func(f *fixture) execution {
 			return f.compactor("--config", f.config, "--table", f.name(), "--expire-snapshots", "--expire-older-than", "0s")
 		},
 	} {

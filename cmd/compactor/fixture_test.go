@@ -23,11 +23,11 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/engine"
 	"compactor/internal/planner"
+	"compactor/internal/result"
 	"compactor/internal/store"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 	"compactor/pkg/claim"
-	"compactor/pkg/maintenance"
 )
 
 // fixture is a table on a real S3 server and REST catalog, with claims in a real PostgreSQL server.
@@ -150,13 +150,13 @@ func (f *fixture) load() *table.Table {
 	return tbl
 }
 
-// result holds the exit code and output of a compactor run.
-type result struct {
+// execution holds the exit code and output of a compactor run.
+type execution struct {
 	code           int
 	stdout, stderr string
 }
 
-func (r result) step(t *testing.T) stepDoc {
+func (r execution) step(t *testing.T) stepDoc {
 	t.Helper()
 	steps := r.steps(t)
 	require.Len(t, steps, 1)
@@ -164,7 +164,7 @@ func (r result) step(t *testing.T) stepDoc {
 }
 
 // steps validates the JSON report and returns the steps of its only table.
-func (r result) steps(t *testing.T) []stepDoc {
+func (r execution) steps(t *testing.T) []stepDoc {
 	t.Helper()
 	var doc struct {
 		Tables []struct {
@@ -192,8 +192,8 @@ type stepDoc struct {
 		RowsIn   int64 `json:"rows_in"`
 		RowsOut  int64 `json:"rows_out"`
 	} `json:"rewritten"`
-	Failed  []maintenance.Skip `json:"failed"`
-	Skipped []maintenance.Skip `json:"skipped"`
+	Failed  []planner.Skip `json:"failed"`
+	Skipped []planner.Skip `json:"skipped"`
 	Rounds  []struct {
 		Parent   *int64 `json:"parent_snapshot"`
 		Snapshot *int64 `json:"snapshot"`
@@ -202,19 +202,19 @@ type stepDoc struct {
 		Attempts int     `json:"commit_attempts"`
 		Window   float64 `json:"commit_window_seconds"`
 	} `json:"rounds"`
-	OverlapBefore []planner.Depth              `json:"overlap_before"`
-	OverlapAfter  []planner.Depth              `json:"overlap_after"`
-	Plan          *maintenance.PlanReport      `json:"plan"`
-	Expire        *maintenance.ExpireReport    `json:"expire"`
-	Manifests     *maintenance.ManifestsReport `json:"manifests"`
-	Orphans       *maintenance.OrphanReport    `json:"orphans"`
+	OverlapBefore []planner.Depth   `json:"overlap_before"`
+	OverlapAfter  []planner.Depth   `json:"overlap_after"`
+	Plan          *result.Plan      `json:"plan"`
+	Expire        *result.Expire    `json:"expire"`
+	Manifests     *result.Manifests `json:"manifests"`
+	Orphans       *result.Orphans   `json:"orphans"`
 }
 
 // compactor runs the command line in this process.
-func (f *fixture) compactor(args ...string) result { return f.runWithStdin(f.stdin, args...) }
+func (f *fixture) compactor(args ...string) execution { return f.runWithStdin(f.stdin, args...) }
 
 // runWithStdin is like compactor but uses the given standard input.
-func (f *fixture) runWithStdin(stdin string, args ...string) result {
+func (f *fixture) runWithStdin(stdin string, args ...string) execution {
 	f.t.Helper()
 	f.awaitStoreClock(args)
 
@@ -228,7 +228,7 @@ func (f *fixture) runWithStdin(stdin string, args ...string) result {
 	if err != nil && !wasReported(err) {
 		fmt.Fprintln(&stderr, "compactor:", err)
 	}
-	return result{code: exitCode(err), stdout: stdout.String(), stderr: stderr.String()}
+	return execution{code: exitCode(err), stdout: stdout.String(), stderr: stderr.String()}
 }
 
 // awaitStoreClock calls testenv.AwaitStoreClock, unless the table is on the local file system.
@@ -239,13 +239,13 @@ func (f *fixture) awaitStoreClock(args []string) {
 }
 
 // compact runs the compact command on the table, with JSON output.
-func (f *fixture) compact(flags ...string) result {
+func (f *fixture) compact(flags ...string) execution {
 	f.t.Helper()
 	return f.compactor(f.compactArgs(flags...)...)
 }
 
 // runOnTable runs a command on the table, with JSON output.
-func (f *fixture) runOnTable(command string, flags ...string) result {
+func (f *fixture) runOnTable(command string, flags ...string) execution {
 	f.t.Helper()
 	return f.compactor(f.args(command, flags...)...)
 }

@@ -11,8 +11,8 @@ import (
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
 	"compactor/internal/parallel"
+	"compactor/internal/result"
 	"compactor/internal/store"
-	"compactor/pkg/maintenance"
 )
 
 // A precheck finds out whether a table is idle, which means that no step has work. It only reads metadata
@@ -43,7 +43,7 @@ func (s *session) loadForPrecheck(ctx context.Context, ident table.Identifier, e
 // manifestsFit reports whether a precheck with the given memory can read the table's manifests. It
 // reads the manifest list, which the steps then find in the store's cache.
 func (t target) manifestsFit(ctx context.Context, memory int64) bool {
-	if view := t.tableFor(maintenance.StepCompact); view != t.table && !t.snapshotFits(ctx, view.CurrentSnapshot(), memory) {
+	if view := t.tableFor(result.StepCompact); view != t.table && !t.snapshotFits(ctx, view.CurrentSnapshot(), memory) {
 		return false
 	}
 	return t.snapshotFits(ctx, t.table.CurrentSnapshot(), memory)
@@ -111,15 +111,15 @@ func (s *session) precheckTables(ctx context.Context, runs []*tableRun, j job) {
 
 // precheckIdle returns the table's report if a dry run shows that no step has work. A table that is too
 // large for the precheck does not count as idle.
-func (t target) precheckIdle(ctx context.Context, steps []step, memory int64) (_ maintenance.TableReport, idle bool) {
+func (t target) precheckIdle(ctx context.Context, steps []step, memory int64) (_ result.Table, idle bool) {
 	task := t.session.progress.StartPhase(t.displayName, "checking")
 	defer task.Done()
 
-	out := maintenance.TableReport{Table: t.displayName}
+	out := result.Table{Table: t.displayName}
 	for _, st := range steps {
 		rep, idle := t.precheckStep(ctx, st, memory)
 		if !idle {
-			return maintenance.TableReport{}, false
+			return result.Table{}, false
 		}
 		out.Steps = append(out.Steps, rep)
 	}
@@ -130,19 +130,19 @@ func (t target) precheckIdle(ctx context.Context, steps []step, memory int64) (_
 }
 
 // precheckStep plans a step, and reports whether a real run would do nothing and return the same report.
-func (t target) precheckStep(ctx context.Context, st step, memory int64) (_ maintenance.StepReport, idle bool) {
+func (t target) precheckStep(ctx context.Context, st step, memory int64) (_ result.Step, idle bool) {
 	if reason := t.skipReason(st.name); reason != "" {
 		return t.emptyReport(st.name, outcome.NothingToDo, reason), true
 	}
-	expires := st.name == maintenance.StepExpire
+	expires := st.name == result.StepExpire
 	if t.validateProperties(st.name) != nil || !expires && !t.manifestsFit(ctx, memory) {
-		return maintenance.StepReport{}, false
+		return result.Step{}, false
 	}
 
 	dry := *t.session
 	dry.dryRun, dry.log = true, dry.log.Level(max(dry.log.GetLevel(), zerolog.WarnLevel))
 	t.session, t.manifestsOnly = &dry, true
-	if expires || st.name == maintenance.StepOrphans {
+	if expires || st.name == result.StepOrphans {
 		dry.memory = memory // The other steps need the real budget, because it affects their plans.
 	}
 
@@ -156,7 +156,7 @@ func (t target) precheckStep(ctx context.Context, st step, memory int64) (_ main
 }
 
 // foundNoWork reports whether a successful step found nothing to change or to warn about.
-func foundNoWork(rep maintenance.StepReport) bool {
+func foundNoWork(rep result.Step) bool {
 	abortsUploads := rep.Orphans != nil && len(rep.Orphans.Uploads) > 0
 	warns := rep.Expire != nil && rep.Expire.Skipped != ""
 	unchanged := rep.Status == outcome.NothingToDo || rep.Status == outcome.Skipped

@@ -22,6 +22,7 @@ import (
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/redact"
+	"compactor/internal/result"
 	"compactor/internal/store"
 	"compactor/internal/textfmt"
 	"compactor/internal/version"
@@ -83,7 +84,7 @@ func newInspector(c *cli.Context) (i inspector, err error) {
 	i.where, _ = stringFlag(c, "where")
 	i.planOptions = func(tgt target) planner.Options { return compactPlanOptions(c, tgt) }
 	i.validateFlags = func(tgt target) error {
-		violations, _ := errors.AsType[config.Violations](tgt.validateProperties(maintenance.StepCompact))
+		violations, _ := errors.AsType[config.Violations](tgt.validateProperties(result.StepCompact))
 		if index := slices.IndexFunc(violations, func(v config.Violation) bool { return v.Origin.Kind == config.FromFlag }); index >= 0 {
 			return outcome.Usagef("%v", violations[index])
 		}
@@ -224,7 +225,7 @@ func (i inspector) inspectConcurrently(ctx context.Context, idents []table.Ident
 }
 
 func (i inspector) inspectTable(ctx context.Context, tgt target, orphanMemory int64) (inspect.Health, error) {
-	if _, err := tgt.onBranch(maintenance.StepCompact); lacksBranch(err) && !i.selection.isNamed(tgt.table.Identifier()) {
+	if _, err := tgt.onBranch(result.StepCompact); lacksBranch(err) && !i.selection.isNamed(tgt.table.Identifier()) {
 		return inspect.Health{}, err // For a named table, health returns a usage error instead.
 	}
 	if err := i.validateFlags(tgt); err != nil {
@@ -248,7 +249,7 @@ func (i inspector) inspectTable(ctx context.Context, tgt target, orphanMemory in
 // health inspects the data files that match where, using the size thresholds of the table's policy.
 // order selects the sort order in which file overlap is measured.
 func (t target) health(ctx context.Context, where string, order planner.Options) (inspect.Health, error) {
-	t, err := t.onBranch(maintenance.StepCompact)
+	t, err := t.onBranch(result.StepCompact)
 	if err != nil {
 		return inspect.Health{}, branchUsageError(err)
 	}
@@ -280,18 +281,18 @@ func (i inspector) predictSteps(ctx context.Context, tgt target, orphans *inspec
 	return out
 }
 
-func (t target) predictStep(ctx context.Context, st step, orphans *inspect.Orphans) (maintenance.StepReport, error) {
+func (t target) predictStep(ctx context.Context, st step, orphans *inspect.Orphans) (result.Step, error) {
 	err := t.validateProperties(st.name)
 	switch {
 	case err != nil:
-		return maintenance.StepReport{}, err
-	case st.name != maintenance.StepOrphans:
+		return result.Step{}, err
+	case st.name != result.StepOrphans:
 		return t.runIfApplicable(ctx, st)
 	}
 
-	st.run = func(context.Context, target) (maintenance.StepReport, error) {
+	st.run = func(context.Context, target) (result.Step, error) {
 		if err := maintenance.MayDelete(t.table.Properties()); err != nil {
-			return maintenance.StepReport{}, err
+			return result.Step{}, err
 		}
 		return predictOrphansStep(orphans)
 	}
@@ -299,8 +300,8 @@ func (t target) predictStep(ctx context.Context, st step, orphans *inspect.Orpha
 }
 
 // predictOrphansStep predicts the orphans step from an estimate, which may be nil.
-func predictOrphansStep(o *inspect.Orphans) (maintenance.StepReport, error) {
-	rep := maintenance.StepReport{Status: outcome.NothingToDo}
+func predictOrphansStep(o *inspect.Orphans) (result.Step, error) {
+	rep := result.Step{Status: outcome.NothingToDo}
 	switch {
 	case o == nil:
 		rep.Status, rep.Reason = outcome.Planned, "not checked; use --estimate-orphans to count orphan files"

@@ -7,7 +7,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"compactor/internal/config"
-	"compactor/pkg/maintenance"
+	"compactor/internal/result"
 )
 
 // keyFlag is a flag that sets a configuration key. The key defines its default and valid values.
@@ -145,13 +145,13 @@ func externalKeyFlags() []keyFlag {
 // commands.
 func stepKeyFlags(command string) []keyFlag {
 	switch command {
-	case maintenance.StepExpire:
+	case result.StepExpire:
 		return expireKeyFlags()
-	case maintenance.StepManifests:
+	case result.StepManifests:
 		return manifestsKeyFlags()
-	case maintenance.StepStatistics:
+	case result.StepStatistics:
 		return statisticsKeyFlags()
-	case maintenance.StepOrphans:
+	case result.StepOrphans:
 		return orphanKeyFlags()
 	default:
 		return slices.Concat(compactKeyFlags(), sparkFlags(), []keyFlag{overrideDeleteDisabledFlag()}) // run has the override flag.

@@ -9,12 +9,13 @@ import (
 
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
+	"compactor/internal/result"
 	"compactor/pkg/maintenance"
 )
 
 // runIfApplicable runs a step. Unless the command names the step, a limitation of the table is
 // reported without an error, because it would otherwise fail every scheduled run.
-func (t target) runIfApplicable(ctx context.Context, st step) (maintenance.StepReport, error) {
+func (t target) runIfApplicable(ctx context.Context, st step) (result.Step, error) {
 	t, err := t.onBranch(st.name)
 	if err != nil {
 		return t.rejectBranch(st.name, err)
@@ -25,7 +26,7 @@ func (t target) runIfApplicable(ctx context.Context, st step) (maintenance.StepR
 
 	// Every step reads manifests, and encrypted manifests would look corrupt.
 	if limitation, reason := planner.TableLimitation(t.table); limitation == outcome.LimitationEncryption {
-		return maintenance.StepReport{Step: st.name, Status: outcome.Skipped, Reason: reason, Limitation: limitation}, nil
+		return result.Step{Step: st.name, Status: outcome.Skipped, Reason: reason, Limitation: limitation}, nil
 	}
 
 	rep, err := st.run(ctx, t)
@@ -40,7 +41,7 @@ func (t target) runIfApplicable(ctx context.Context, st step) (maintenance.StepR
 	}
 
 	switch {
-	case slices.ContainsFunc(rep.Rounds, func(r maintenance.RoundReport) bool { return r.Committed }):
+	case slices.ContainsFunc(rep.Rounds, func(r result.Round) bool { return r.Committed }):
 		rep.Status = outcome.Done // The limitation applies only to some of the table's files.
 	case outOfTime:
 		rep.Status = outcome.Deferred
@@ -56,10 +57,10 @@ func (t target) runIfApplicable(ctx context.Context, st step) (maintenance.StepR
 }
 
 // skipUnloadable reports a step as skipped if a limitation caused loadErr and the job permits that.
-func (j job) skipUnloadable(st step, loadErr error) (rep maintenance.StepReport, skipped bool) {
+func (j job) skipUnloadable(st step, loadErr error) (rep result.Step, skipped bool) {
 	limitation := maintenance.LimitationOf(loadErr)
 	if j.explicit || limitation == "" {
 		return rep, false
 	}
-	return maintenance.StepReport{Step: st.name, Status: outcome.Skipped, Reason: loadErr.Error(), Limitation: limitation}, true
+	return result.Step{Step: st.name, Status: outcome.Skipped, Reason: loadErr.Error(), Limitation: limitation}, true
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"compactor/internal/result"
 	"compactor/pkg/maintenance"
 )
 
@@ -18,7 +19,7 @@ func manifestsCommand(env environment) *cli.Command {
 }
 
 func manifestsStep(*cli.Context) (step, error) {
-	return step{maintenance.StepManifests, func(ctx context.Context, tgt target) (maintenance.StepReport, error) {
+	return step{result.StepManifests, func(ctx context.Context, tgt target) (result.Step, error) {
 		p, s := tgt.policy.Manifests, tgt.session
 		return tgt.maintainer(nil).RewriteManifests(ctx, tgt.table, maintenance.ManifestsOptions{
 			TargetSize: int64(p.TargetSize), Memory: s.memory, DryRun: s.dryRun, Where: p.Where,

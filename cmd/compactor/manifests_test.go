@@ -160,7 +160,7 @@ func TestManifests_TargetSize(t *testing.T) {
 }
 
 // run executes compact, manifests, statistics, expire and orphans in that order. Each step sees the
-// result of the previous step.
+// execution of the previous step.
 func TestRun_ExecutesStepsInOrder(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)

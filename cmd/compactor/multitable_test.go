@@ -94,7 +94,7 @@ type multiTableDoc struct {
 	} `json:"tables"`
 }
 
-func (r result) multiTableReport(t *testing.T) multiTableDoc {
+func (r execution) multiTableReport(t *testing.T) multiTableDoc {
 	t.Helper()
 	var doc multiTableDoc
 	require.NoError(t, json.Unmarshal([]byte(r.stdout), &doc), "stdout: %s\nstderr: %s", r.stdout, r.stderr)
@@ -146,7 +146,7 @@ func testMultiTableRun(t *testing.T, tables int) {
 	f := newMultiTableFixture(t, tables)
 	f.deleteMetadata(missingTable)
 	release := f.holdClaim(heldTable)
-	run := func(extraArgs ...string) (result, multiTableDoc) {
+	run := func(extraArgs ...string) (execution, multiTableDoc) {
 		t.Helper()
 		args := []string{"run", "--config", f.config, "-o", "json", "--parallel", "4", "--memory", "1GiB", f.glob()}
 		r := f.compactor(append(args, extraArgs...)...)

@@ -10,6 +10,7 @@ import (
 
 	"compactor/internal/config"
 	"compactor/internal/outcome"
+	"compactor/internal/result"
 	"compactor/pkg/maintenance"
 )
 
@@ -64,7 +65,7 @@ func orphansStep(c *cli.Context) (step, error) {
 			"use --%s to override", raw, maintenance.MinOrphanAge.Hours(), riskFlag)
 	}
 
-	return step{maintenance.StepOrphans, func(ctx context.Context, tgt target) (maintenance.StepReport, error) {
+	return step{result.StepOrphans, func(ctx context.Context, tgt target) (result.Step, error) {
 		s, p, o := tgt.session, tgt.policy.Orphans, o
 		if hasAge {
 			p.OlderThan = age
@@ -77,7 +78,7 @@ func orphansStep(c *cli.Context) (step, error) {
 		rep, err := tgt.maintainer(nil).Orphans(ctx, tgt.table, o)
 
 		tgt.policy.Orphans = p
-		rep.Notes = append(rep.Notes, tgt.shortenedRetention(maintenance.StepOrphans)...)
+		rep.Notes = append(rep.Notes, tgt.shortenedRetention(result.StepOrphans)...)
 		return rep, err
 	}}, nil
 }

@@ -21,27 +21,28 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
 
+	"compactor/internal/planner"
+	"compactor/internal/result"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 	"compactor/pkg/claim"
-	"compactor/pkg/maintenance"
 )
 
 // orphans runs the orphans command on the table, with JSON output.
-func (f *fixture) orphans(flags ...string) result {
+func (f *fixture) orphans(flags ...string) execution {
 	f.t.Helper()
 	return f.compactor(slices.Concat([]string{"orphans", "--config", f.config, "--output", "json"}, flags, []string{f.name()})...)
 }
 
 // orphanDoc holds the fields of the orphans step's JSON report that tests check.
 type orphanDoc struct {
-	Status  string                    `json:"status"`
-	Reason  string                    `json:"reason"`
-	Orphans *maintenance.OrphanReport `json:"orphans"`
-	Failed  []maintenance.Skip        `json:"failed"`
+	Status  string          `json:"status"`
+	Reason  string          `json:"reason"`
+	Orphans *result.Orphans `json:"orphans"`
+	Failed  []planner.Skip  `json:"failed"`
 }
 
-func (r result) orphanStep(t *testing.T) orphanDoc {
+func (r execution) orphanStep(t *testing.T) orphanDoc {
 	t.Helper()
 	var doc struct {
 		Tables []struct {

@@ -17,8 +17,9 @@ import (
 	"compactor/internal/metrics"
 	"compactor/internal/outcome"
 	"compactor/internal/redact"
+	"compactor/internal/report"
+	"compactor/internal/result"
 	"compactor/internal/version"
-	"compactor/pkg/maintenance"
 )
 
 const (
@@ -61,6 +62,13 @@ func documentAction(env environment, produce func(*cli.Context, environment) (do
 	}
 }
 
+// runDocument is the report of a command that runs steps.
+type runDocument struct{ *result.Run }
+
+func (d runDocument) WriteText(w io.Writer) error {
+	return report.Write(w, *d.Run, report.TextOptions{})
+}
+
 // textFunc adapts a function to the document interface.
 type textFunc func(io.Writer) error
 
@@ -69,12 +77,12 @@ func (f textFunc) WriteText(w io.Writer) error { return f(w) }
 // formatForTerminal applies --verbose and the terminal width to the documents that support them.
 func formatForTerminal(c *cli.Context, env environment, doc document) document {
 	width := terminalWidth(env.stdout)
-	switch report := doc.(type) {
-	case *maintenance.Report:
-		opts := maintenance.TextOptions{Verbose: boolFlag(c, "verbose"), Width: width}
-		return textFunc(func(w io.Writer) error { return report.Render(w, opts) })
+	switch doc := doc.(type) {
+	case runDocument:
+		opts := report.TextOptions{Verbose: boolFlag(c, "verbose"), Width: width}
+		return textFunc(func(w io.Writer) error { return report.Write(w, *doc.Run, opts) })
 	case diagnosticReport:
-		return textFunc(func(w io.Writer) error { return report.render(w, width) })
+		return textFunc(func(w io.Writer) error { return doc.render(w, width) })
 	}
 	return doc
 }
@@ -165,7 +173,7 @@ func isTerminal(stream any) bool {
 }
 
 // publishMetrics exports the metrics of a run. A failure is logged and does not fail the run.
-func (s *session) publishMetrics(ctx context.Context, rep maintenance.Report) {
+func (s *session) publishMetrics(ctx context.Context, rep result.Run) {
 	if !rep.DryRun {
 		s.exportMetrics(ctx, func(ctx context.Context, to metrics.Target) error { return metrics.Publish(ctx, to, rep) })
 	}
@@ -180,14 +188,14 @@ func (s *session) exportMetrics(ctx context.Context, publish func(context.Contex
 	}
 }
 
-func newReport(started time.Time) maintenance.Report {
-	return maintenance.Report{
-		Program: "compactor", Version: version.Get().Version, StartedAt: started.UTC(), Tables: []maintenance.TableReport{},
+func newReport(started time.Time) result.Run {
+	return result.Run{
+		Program: "compactor", Version: version.Get().Version, StartedAt: started.UTC(), Tables: []result.Table{},
 	}
 }
 
 // finishReport returns rep with its finish time and exit code set.
-func finishReport(rep maintenance.Report, at time.Time, failure error) maintenance.Report {
+func finishReport(rep result.Run, at time.Time, failure error) result.Run {
 	rep.FinishedAt, rep.ExitCode = at.UTC(), exitCode(failure)
 	return rep
 }

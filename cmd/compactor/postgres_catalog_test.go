@@ -58,7 +58,7 @@ func TestPostgresCatalog_MissingUpdatePrivilegeFailsEarly(t *testing.T) {
 	f := newPostgresCatalogFixture(t)
 	f.env["COMPACTOR_CATALOG_URI"] = f.db.Role(t, "reader", "SELECT ON iceberg_tables, iceberg_namespace_properties")
 
-	for _, r := range []result{f.runOnTable("inspect"), f.compact("--dry-run")} {
+	for _, r := range []execution{f.runOnTable("inspect"), f.compact("--dry-run")} {
 		require.Equal(t, 0, r.code, r.stdout+r.stderr)
 	}
 
@@ -81,7 +81,7 @@ func TestPostgresCatalog_PasswordInFlagIsRedacted(t *testing.T) {
 		require.Equal(t, 0, shown.code, shown.stderr)
 		require.Contains(t, compacted.stdout+compacted.stderr, "connect to database")
 
-		for _, r := range []result{shown, compacted, f.compactor("doctor", "--catalog-uri", uri)} {
+		for _, r := range []execution{shown, compacted, f.compactor("doctor", "--catalog-uri", uri)} {
 			require.NotContains(t, r.stdout+r.stderr, "hunter2", uri)
 		}
 	}

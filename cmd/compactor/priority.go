@@ -5,12 +5,13 @@ import (
 	"math/rand/v2"
 	"slices"
 
+	"compactor/internal/result"
 	"compactor/pkg/maintenance"
 )
 
 // rank records the values that determine the table's priority. They come from snapshot summaries.
 func (r *tableRun) rank(tgt target) {
-	md := tgt.tableFor(maintenance.StepCompact).Metadata()
+	md := tgt.tableFor(result.StepCompact).Metadata()
 	r.benefit = maintenance.EstimateBenefit(md, int64(tgt.policy.Compact.TargetFileSize))
 	r.lastCompacted = maintenance.LastCompaction(md)
 }

@@ -83,9 +83,9 @@ func (p *process) wait(timeout time.Duration) int {
 	}
 }
 
-func (p *process) result(timeout time.Duration) result {
+func (p *process) result(timeout time.Duration) execution {
 	code := p.wait(timeout)
-	return result{code: code, stdout: p.stdout.String(), stderr: p.stderr.String()}
+	return execution{code: code, stdout: p.stdout.String(), stderr: p.stderr.String()}
 }
 
 type lockedBuffer struct {

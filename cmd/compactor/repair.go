@@ -9,6 +9,7 @@ import (
 
 	"compactor/internal/config"
 	"compactor/internal/outcome"
+	"compactor/internal/result"
 	"compactor/pkg/maintenance"
 )
 
@@ -46,7 +47,7 @@ func runRepair(c *cli.Context, env environment) (document, error) {
 	if rep == nil {
 		return nil, err
 	}
-	return rep, err
+	return runDocument{rep}, err
 }
 
 // repairStep takes its settings only from flags, so that no policy can drop rows or select another
@@ -59,10 +60,10 @@ func repairStep(c *cli.Context) (step, error) {
 		DropDuplicateFiles: boolFlag(c, "drop-duplicate-files"), IgnoreVersions: boolFlag(c, "ignore-versions"), MaxMissingRatio: ratio,
 	}
 
-	return step{maintenance.StepRepair, func(ctx context.Context, tgt target) (maintenance.StepReport, error) {
+	return step{result.StepRepair, func(ctx context.Context, tgt target) (result.Step, error) {
 		tbl, err := maintenance.OnBranch(tgt.table, branch)
 		if err != nil {
-			return tgt.rejectBranch(maintenance.StepRepair, err)
+			return tgt.rejectBranch(result.StepRepair, err)
 		}
 
 		s := tgt.session

@@ -19,16 +19,16 @@ import (
 	"compactor/internal/parquet/rowsort"
 	"compactor/internal/planner"
 	"compactor/internal/progress"
+	"compactor/internal/result"
 	"compactor/internal/statistics"
 	"compactor/internal/store"
 	"compactor/internal/textfmt"
-	"compactor/pkg/maintenance"
 )
 
 // step is a maintenance operation that can be applied to any table.
 type step struct {
 	name string
-	run  func(ctx context.Context, tgt target) (maintenance.StepReport, error)
+	run  func(ctx context.Context, tgt target) (result.Step, error)
 }
 
 // stepFactory builds a step from the command line.
@@ -45,9 +45,9 @@ func newSteps(c *cli.Context, factories ...stepFactory) ([]step, error) {
 	}
 
 	first := out[0].run // Flags that name columns apply to the command's first step.
-	out[0].run = func(ctx context.Context, tgt target) (maintenance.StepReport, error) {
+	out[0].run = func(ctx context.Context, tgt target) (result.Step, error) {
 		if err := validateColumnFlags(c, tgt); err != nil {
-			return maintenance.StepReport{Step: out[0].name, Status: outcome.Skipped, Reason: err.Error()}, err
+			return result.Step{Step: out[0].name, Status: outcome.Skipped, Reason: err.Error()}, err
 		}
 		return first(ctx, tgt)
 	}
@@ -106,7 +106,7 @@ type job struct {
 	// coldFront is true for ColdFront's command line, which names one table or view of a ColdFront server.
 	coldFront bool
 	// ignoreError, if set, reports whether a table's error should count as success.
-	ignoreError func(maintenance.TableReport) bool
+	ignoreError func(result.Table) bool
 }
 
 // tableCommand adds the flags and the action that apply steps to the selected tables.
@@ -126,14 +126,14 @@ func tableCommand(env environment, cmd *cli.Command, steps ...stepFactory) *cli.
 		if rep == nil {
 			return nil, err
 		}
-		return rep, err
+		return runDocument{rep}, err
 	})
 	return cmd
 }
 
 // runSteps applies the steps to every selected table, continuing after a table fails. It returns
 // the report and its most severe error. The report is nil if the run could not start.
-func runSteps(c *cli.Context, env environment, j job, steps []stepFactory) (*maintenance.Report, error) {
+func runSteps(c *cli.Context, env environment, j job, steps []stepFactory) (*result.Run, error) {
 	var err error
 	if j.steps, err = newSteps(c, steps...); err != nil {
 		return nil, err
@@ -204,8 +204,8 @@ const maxTableAge = 30 * time.Second
 
 // runTable runs the steps on one table and returns their errors. It stops after a conflict,
 // an ambiguous commit, a lost claim, an integrity failure, a signal or an object store failure.
-func (s *session) runTable(ctx context.Context, ident table.Identifier, j job, compactionTurn *turn) (maintenance.TableReport, []error) {
-	out := maintenance.TableReport{Table: tablename.String(ident), Steps: []maintenance.StepReport{}}
+func (s *session) runTable(ctx context.Context, ident table.Identifier, j job, compactionTurn *turn) (result.Table, []error) {
+	out := result.Table{Table: tablename.String(ident), Steps: []result.Step{}}
 	var errs []error
 	fail := func(err error) {
 		out.Error, errs = strings.TrimPrefix(err.Error(), out.Table+": "), append(errs, err)
@@ -224,8 +224,8 @@ func (s *session) runTable(ctx context.Context, ident table.Identifier, j job, c
 			}
 			break
 		}
-		if st.name != maintenance.StepRepair && s.cfg.Disabled(strings.Join(ident, "."), nil) { // Check before loading, which may fail.
-			out.Steps = append(out.Steps, maintenance.StepReport{Step: st.name, Status: outcome.NothingToDo, Reason: reasonTableDisabled})
+		if st.name != result.StepRepair && s.cfg.Disabled(strings.Join(ident, "."), nil) { // Check before loading, which may fail.
+			out.Steps = append(out.Steps, result.Step{Step: st.name, Status: outcome.NothingToDo, Reason: reasonTableDisabled})
 			continue
 		}
 
@@ -234,7 +234,7 @@ func (s *session) runTable(ctx context.Context, ident table.Identifier, j job, c
 			tgt, err = s.loadTarget(ctx, ident, j.explicit)
 		}
 		if errors.Is(err, icebergcatalog.ErrNoSuchTable) && !j.tables.isNamed(ident) && s.isDropped(ctx, ident) {
-			out.Steps = append(out.Steps, maintenance.StepReport{Step: st.name, Status: outcome.NothingToDo, Reason: "the table was dropped during the run"})
+			out.Steps = append(out.Steps, result.Step{Step: st.name, Status: outcome.NothingToDo, Reason: "the table was dropped during the run"})
 			break
 		}
 		if rep, skipped := j.skipUnloadable(st, err); skipped {
@@ -282,7 +282,7 @@ func (j job) notStartedError(ctx context.Context, name string) error {
 }
 
 // withPlanCaveat extends the reason of a dry run's step if an earlier step would change the table.
-func withPlanCaveat(reason string, earlier []maintenance.StepReport) string {
+func withPlanCaveat(reason string, earlier []result.Step) string {
 	for _, rep := range earlier {
 		if rep.Status == outcome.Planned {
 			return strings.TrimPrefix(reason+"; the plan may change after "+rep.Step+" has run", "; ")
@@ -294,7 +294,7 @@ func withPlanCaveat(reason string, earlier []maintenance.StepReport) string {
 // forStep returns the target of one of the job's steps. Only compaction takes turns.
 func (t target) forStep(st step, j job, compactionTurn *turn) target {
 	t.named = j.tables.isNamed(t.table.Identifier())
-	if st.name == maintenance.StepCompact && j.local {
+	if st.name == result.StepCompact && j.local {
 		t.turn = compactionTurn
 	}
 	return t
@@ -337,7 +337,7 @@ func (t target) validateProperties(section string) error {
 }
 
 // runStep runs a step unless it is disabled or depends on an invalid table property.
-func (t target) runStep(ctx context.Context, st step) (maintenance.StepReport, error) {
+func (t target) runStep(ctx context.Context, st step) (result.Step, error) {
 	if reason := t.skipReason(st.name); reason != "" {
 		return t.emptyReport(st.name, outcome.NothingToDo, reason), nil
 	}
@@ -345,7 +345,7 @@ func (t target) runStep(ctx context.Context, st step) (maintenance.StepReport, e
 	t.task = t.session.progress.StartPhase(t.displayName+" "+st.name, "planning")
 	defer t.task.Done()
 	err := t.validateProperties(st.name)
-	rep := maintenance.StepReport{Step: st.name, Status: outcome.Failed}
+	rep := result.Step{Step: st.name, Status: outcome.Failed}
 	if err == nil {
 		rep, err = t.runIfApplicable(ctx, st)
 	} else {
@@ -373,19 +373,19 @@ func (t target) skipReason(step string) string {
 	p := t.policy
 	var enabled bool
 	switch step {
-	case maintenance.StepCompact:
+	case result.StepCompact:
 		enabled = p.Compact.Enabled
-	case maintenance.StepRepair:
+	case result.StepRepair:
 		return "" // Operators disable the maintenance of a table while they recover it.
-	case maintenance.StepPublish:
+	case result.StepPublish:
 		enabled = true
-	case maintenance.StepManifests:
+	case result.StepManifests:
 		enabled = p.Manifests.Enabled
-	case maintenance.StepStatistics:
+	case result.StepStatistics:
 		enabled = p.Statistics.Enabled
-	case maintenance.StepExpire:
+	case result.StepExpire:
 		enabled = p.Expire.Enabled
-	case maintenance.StepOrphans:
+	case result.StepOrphans:
 		enabled = p.Orphans.Enabled
 	}
 
@@ -403,7 +403,7 @@ var errMaxDuration = errors.New("--max-duration was reached")
 
 // deferOnMaxDuration converts errMaxDuration into a successful result, because reaching --max-duration is
 // not a failure. Committed rounds and skipped or failed groups are still reported.
-func deferOnMaxDuration(rep maintenance.StepReport, err error) (maintenance.StepReport, error) {
+func deferOnMaxDuration(rep result.Step, err error) (result.Step, error) {
 	if !errors.Is(err, errMaxDuration) {
 		return rep, err
 	}

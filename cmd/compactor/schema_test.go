@@ -16,7 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/outcome"
-	"compactor/pkg/maintenance"
+	"compactor/internal/result"
 )
 
 const (
@@ -30,7 +30,7 @@ const (
 func TestDocs_JSONSchemas(t *testing.T) {
 	for path, write := range map[string]func(io.Writer) error{
 		reportSchemaPath: func(w io.Writer) error {
-			return writeSchemaOf(w, "compactor run report", maintenance.Report{})
+			return writeSchemaOf(w, "compactor run report", result.Run{})
 		},
 		inspectSchema: func(w io.Writer) error {
 			return writeSchemaOf(w, "compactor inspect report", inspection{})
@@ -161,7 +161,7 @@ func schemaOf(t reflect.Type) map[string]any {
 	switch t {
 	case reflect.TypeFor[time.Time]():
 		return map[string]any{"type": "string", "format": "date-time"}
-	case reflect.TypeFor[maintenance.Seconds]():
+	case reflect.TypeFor[result.Seconds]():
 		return map[string]any{"type": "number", "minimum": 0}
 	case reflect.TypeFor[outcome.Status]():
 		return map[string]any{"enum": outcome.Statuses()}

@@ -41,7 +41,7 @@ func TestSort_UsesTableSortOrder(t *testing.T) {
 	tbl := tabletest.AppendFilesInOneCommit(t, f.create(icebergcatalog.WithSortOrder(idDescending(t))), 6, 10)
 	tabletest.AppendFilesInOneCommit(t, tbl, 6, 10)
 	rows := tabletest.Rows(t, f.load())
-	sortedBy := func(r result) string {
+	sortedBy := func(r execution) string {
 		var doc struct {
 			Tables []struct {
 				Steps []struct {

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"compactor/internal/result"
 	"compactor/internal/spark"
 	"compactor/pkg/maintenance"
 )
@@ -50,7 +51,7 @@ AS tasks(i, task))`, quoteSparkString(command+workerCommandSuffix), len(tasks), 
 
 // compactOnExecutors runs "compactor work" on Spark's executors and commits the results. Groups
 // without a result are left unchanged.
-func compactOnExecutors(ctx context.Context, tgt target, o maintenance.CompactOptions) (maintenance.StepReport, error) {
+func compactOnExecutors(ctx context.Context, tgt target, o maintenance.CompactOptions) (result.Step, error) {
 	cfg := tgt.session.cfg.Spark
 	for _, pair := range tgt.session.childEnv() {
 		cfg.Command = "export " + shellQuote(pair) + "; " + cfg.Command

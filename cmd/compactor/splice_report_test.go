@@ -8,8 +8,8 @@ import (
 	"github.com/apache/arrow-go/v18/parquet/file"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/result"
 	"compactor/internal/testing/tabletest"
-	"compactor/pkg/maintenance"
 )
 
 // Both engines respect the table's row group limit. The splice engine splits an oversized input row
@@ -58,12 +58,12 @@ func TestRowGroupLimit_AppliesToBothEngines(t *testing.T) {
 	}
 }
 
-func (r result) engines(t *testing.T) []maintenance.EngineStats {
+func (r execution) engines(t *testing.T) []result.EngineStats {
 	t.Helper()
 	var doc struct {
 		Tables []struct {
 			Steps []struct {
-				Engines []maintenance.EngineStats `json:"engines"`
+				Engines []result.EngineStats `json:"engines"`
 			} `json:"steps"`
 		} `json:"tables"`
 	}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"compactor/internal/result"
 	"compactor/pkg/maintenance"
 )
 
@@ -17,7 +18,7 @@ func statisticsCommand(env environment) *cli.Command {
 }
 
 func statisticsStep(*cli.Context) (step, error) {
-	return step{maintenance.StepStatistics, func(ctx context.Context, tgt target) (maintenance.StepReport, error) {
+	return step{result.StepStatistics, func(ctx context.Context, tgt target) (result.Step, error) {
 		s := tgt.session
 		tgt.ignoreDeadline = true
 		return tgt.maintainer(nil).Statistics(ctx, tgt.table, maintenance.StatisticsOptions{

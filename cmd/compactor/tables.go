@@ -14,7 +14,7 @@ import (
 	"compactor/internal/config"
 	"compactor/internal/iceberg/tablename"
 	"compactor/internal/outcome"
-	"compactor/pkg/maintenance"
+	"compactor/internal/result"
 )
 
 // globChars make a TABLE argument a glob when they appear outside double quotes.
@@ -274,9 +274,9 @@ func canMatchWithin(globs []string, ns table.Identifier) bool {
 }
 
 // report returns the report entry and the error for the namespace.
-func (f listFailure) report(ctx context.Context) (maintenance.TableReport, error) {
+func (f listFailure) report(ctx context.Context) (result.Table, error) {
 	err := outcome.WithCancelCause(ctx, fmt.Errorf("list tables: %w", f.err))
-	out := maintenance.TableReport{Table: f.name, Steps: []maintenance.StepReport{}, Error: err.Error()}
+	out := result.Table{Table: f.name, Steps: []result.Step{}, Error: err.Error()}
 	out.Close(err)
 	return out, err
 }

@@ -15,6 +15,7 @@ import (
 	"compactor/internal/outcome"
 	"compactor/internal/progress"
 	"compactor/internal/redact"
+	"compactor/internal/result"
 	"compactor/pkg/maintenance"
 )
 
@@ -43,12 +44,12 @@ func writeTasks(c *cli.Context, env environment) error {
 
 	tgt, err := s.loadTarget(c.Context, s.canonicalName(c.Context, ident), true)
 	if err == nil {
-		err = tgt.validateProperties(maintenance.StepCompact)
+		err = tgt.validateProperties(result.StepCompact)
 	}
 	if err != nil {
 		return err
 	}
-	if tgt, err = tgt.onBranch(maintenance.StepCompact); err != nil {
+	if tgt, err = tgt.onBranch(result.StepCompact); err != nil {
 		return fmt.Errorf("%s: %w", tgt.displayName, branchUsageError(err))
 	}
 
@@ -187,7 +188,7 @@ func publishCommand(env environment) *cli.Command {
 			}
 
 			rep, err := runSteps(c, env, job{tables: tables, explicit: true}, []stepFactory{func(c *cli.Context) (step, error) {
-				return step{maintenance.StepPublish, func(ctx context.Context, tgt target) (maintenance.StepReport, error) {
+				return step{result.StepPublish, func(ctx context.Context, tgt target) (result.Step, error) {
 					tgt.verify = boolFlag(c, "verify")
 					return tgt.maintainer(nil).Publish(ctx, tgt.table, results)
 				}}, nil
@@ -195,7 +196,7 @@ func publishCommand(env environment) *cli.Command {
 			if rep == nil {
 				return nil, err
 			}
-			return rep, err
+			return runDocument{rep}, err
 		}),
 	}
 }

@@ -32,11 +32,11 @@ func newTaskFixture(t *testing.T) (f *fixture, tasks string) {
 	return f, r.stdout
 }
 
-func (f *fixture) runWorker(tasks string) result {
+func (f *fixture) runWorker(tasks string) execution {
 	return f.runWithStdin(tasks, "work", "--config", f.config)
 }
 
-func (f *fixture) publishResults(results string, flags ...string) result {
+func (f *fixture) publishResults(results string, flags ...string) execution {
 	return f.runWithStdin(results, append([]string{"publish", "--config", f.config, "--output", "json", f.name()}, flags...)...)
 }
 
@@ -73,7 +73,7 @@ func TestCompact_Sharded(t *testing.T) {
 	t.Parallel()
 	f, _ := newTaskFixture(t)
 	rows := tabletest.Rows(t, f.load())
-	runShard := func(i int, runID, timeout string) result {
+	runShard := func(i int, runID, timeout string) execution {
 		return f.runOnTable("compact", "--rewrite-all", "--target-file-size", "1KiB", "--max-file-group-size", "2KiB",
 			"--shard", fmt.Sprintf("%d/3", i), "--shard-run-id", runID, "--shard-timeout", timeout)
 	}
@@ -85,7 +85,7 @@ func TestCompact_Sharded(t *testing.T) {
 	require.NoFileExists(t, textfile, "only shard 0 writes metrics")
 
 	var wg sync.WaitGroup
-	results := make([]result, 3)
+	results := make([]execution, 3)
 	for i := range results {
 		wg.Go(func() { results[i] = runShard(i, "one", "20s") })
 	}
@@ -127,7 +127,7 @@ func TestClaimScope_Commit(t *testing.T) {
 	held, err := f.openClaimer().Acquire(t.Context(), f.claimKey(), claim.AcquireOptions{})
 	require.NoError(t, err)
 
-	done := make(chan result, 1)
+	done := make(chan execution, 1)
 	go func() { done <- f.runOnTable("compact", "--cluster-by", "id", "--claim-scope", "commit") }()
 	require.Eventually(t, func() bool { return len(f.dataObjects()) > before }, time.Minute, 10*time.Millisecond, "the rewrite proceeds without the claim")
 	require.Len(t, tabletest.Files(t, f.load()), 8)

@@ -10,6 +10,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"compactor/internal/outcome"
+	"compactor/internal/report"
+	"compactor/internal/result"
 	"compactor/pkg/maintenance"
 )
 
@@ -21,7 +23,7 @@ type tableRun struct {
 
 	idle   bool // see precheckTables
 	turn   turn // the latest turn
-	report maintenance.TableReport
+	report result.Table
 	errs   []error // one for each step that ran, then any error of the table itself
 }
 
@@ -90,7 +92,7 @@ func forEachTable[T any](limit int, tables []T, do func(int, T)) {
 }
 
 // runTables runs a job on the tables. It returns one report and one error per table, neediest first.
-func (s *session) runTables(ctx context.Context, idents []table.Identifier, j job) (reports []maintenance.TableReport, errs []error) {
+func (s *session) runTables(ctx context.Context, idents []table.Identifier, j job) (reports []result.Table, errs []error) {
 	runs := make([]*tableRun, len(idents))
 	for i, ident := range idents {
 		runs[i] = &tableRun{ident: ident}
@@ -120,7 +122,7 @@ func (s *session) runTables(ctx context.Context, idents []table.Identifier, j jo
 	})
 	s.resumeCompactions(ctx, queue, j)
 
-	reports, errs = make([]maintenance.TableReport, len(runs)), make([]error, len(runs))
+	reports, errs = make([]result.Table, len(runs)), make([]error, len(runs))
 	for i, run := range runs {
 		reports[i], errs[i] = run.report, outcome.MostSevere(run.errs...)
 	}
@@ -150,12 +152,14 @@ func (s *session) resumeCompactions(ctx context.Context, queue []*tableRun, j jo
 }
 
 // addResumed adds the result of a resumed compaction to the table's result.
-func (r *tableRun) addResumed(resumed maintenance.TableReport, errs []error) {
+func (r *tableRun) addResumed(resumed result.Table, errs []error) {
 	switch {
 	case resumed.Error != "":
 		r.report.Error, r.errs = resumed.Error, append(r.errs, errs...)
 	case len(resumed.Steps) > 0:
-		r.report.Steps[0] = r.report.Steps[0].ContinuedBy(resumed.Steps[0])
+		first, next := r.report.Steps[0], resumed.Steps[0]
+		next.Reason = report.ResumedAfter(first) + next.Reason
+		r.report.Steps[0] = first.ContinuedBy(next)
 		if r.report.Steps[0].Status == outcome.Partial {
 			errs = append(errs, r.errs[0]) // The failures may be those of an earlier turn.
 		}

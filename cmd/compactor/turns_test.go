@@ -12,9 +12,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/outcome"
+	"compactor/internal/planner"
+	"compactor/internal/result"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
-	"compactor/pkg/maintenance"
 )
 
 // A table that outlasts its turn lets the next table go, and then uses the rest of the time.
@@ -70,19 +71,19 @@ func TestNextTurn_LeavesTimeForLaterSteps(t *testing.T) {
 
 func TestAddResumed_KeepsFailuresUntilRetried(t *testing.T) {
 	t.Parallel()
-	report := func(s maintenance.StepReport) maintenance.TableReport {
-		return maintenance.TableReport{Steps: []maintenance.StepReport{s}}
+	report := func(s result.Step) result.Table {
+		return result.Table{Steps: []result.Step{s}}
 	}
 	run := tableRun{
-		report: report(maintenance.StepReport{Status: outcome.Partial, Failed: make([]maintenance.Skip, 1)}),
+		report: report(result.Step{Status: outcome.Partial, Failed: make([]planner.Skip, 1)}),
 		errs:   []error{outcome.ErrPartial},
 	}
 
-	run.addResumed(report(maintenance.StepReport{Status: outcome.Deferred}), nil)
+	run.addResumed(report(result.Step{Status: outcome.Deferred}), nil)
 	require.Equal(t, 3, run.report.ExitCode)
 	require.Len(t, run.report.Steps[0].Failed, 1)
 
-	run.addResumed(report(maintenance.StepReport{Status: outcome.Done}), nil)
+	run.addResumed(report(result.Step{Status: outcome.Done}), nil)
 	require.Zero(t, run.report.ExitCode)
 	require.Empty(t, run.report.Steps[0].Failed)
 }

@@ -17,7 +17,7 @@ import (
 )
 
 // runWithUlimit runs compactor under a shell ulimit, which requires no privileges.
-func (f *fixture) runWithUlimit(limit string, args ...string) result {
+func (f *fixture) runWithUlimit(limit string, args ...string) execution {
 	f.t.Helper()
 	script := "ulimit " + limit + ` && exec "$0" "$@"`
 	return f.startBinary("sh", append([]string{"-c", script, os.Args[0]}, args...)...).result(2 * time.Minute)

@@ -21,7 +21,7 @@ import (
 	"github.com/prometheus/common/model"
 
 	"compactor/internal/outcome"
-	"compactor/pkg/maintenance"
+	"compactor/internal/result"
 )
 
 // maxTables limits the number of values of the table label.
@@ -85,7 +85,7 @@ func labelValues() map[string][]string {
 	out := map[string][]string{
 		"compactor_files": {"in", "out"}, "compactor_bytes": {"in", "out"}, "compactor_rows": {"in", "out", "deleted"},
 		"compactor_manifests": {"in", "out"}, "compactor_deletes": {"deleted", "failed", "left"}, nameTableExitCode: {""},
-		"compactor_step_duration_seconds": {maintenance.StepCompact, maintenance.StepManifests, maintenance.StepStatistics, maintenance.StepExpire, maintenance.StepOrphans},
+		"compactor_step_duration_seconds": {result.StepCompact, result.StepManifests, result.StepStatistics, result.StepExpire, result.StepOrphans},
 	}
 	for _, status := range outcome.Statuses() {
 		out["compactor_tables"] = append(out["compactor_tables"], string(status))
@@ -153,7 +153,7 @@ func addToGauge[N int | int64](c *collector, name string, numbers ...N) {
 func unixSeconds(t time.Time) float64 { return float64(t.UnixMilli()) / 1000 }
 
 // deferredAllWork reports whether a run deferred work without having done any.
-func deferredAllWork(rep maintenance.Report) bool {
+func deferredAllWork(rep result.Run) bool {
 	deferred := false
 	for _, t := range rep.Tables {
 		deferred = deferred || t.Status == outcome.Deferred
@@ -168,7 +168,7 @@ func deferredAllWork(rep maintenance.Report) bool {
 
 // collect computes the metrics of a report. lastSuccess is the end of the previous successful run,
 // or zero if unknown.
-func collect(rep maintenance.Report, lastSuccess time.Time) *collector {
+func collect(rep result.Run, lastSuccess time.Time) *collector {
 	c := newCollector()
 	c.set("compactor_last_run_timestamp_seconds", unixSeconds(rep.FinishedAt))
 	c.set("compactor_run_duration_seconds", rep.FinishedAt.Sub(rep.StartedAt).Seconds())
@@ -202,7 +202,7 @@ func collect(rep maintenance.Report, lastSuccess time.Time) *collector {
 	return c
 }
 
-func (c *collector) addStep(s maintenance.StepReport) {
+func (c *collector) addStep(s result.Step) {
 	c.gauges["compactor_steps"].WithLabelValues(s.Step, string(s.Status)).Inc()
 	c.gauges["compactor_step_duration_seconds"].WithLabelValues(s.Step).Add(time.Duration(s.Duration).Seconds())
 	addToGauge(c, "compactor_files", s.Rewritten.FilesIn, s.Rewritten.FilesOut)
@@ -259,7 +259,7 @@ type Target struct {
 // Publish exports a report's metrics to every destination and returns the joined errors. The
 // textfile is replaced atomically. Both destinations keep the time of the last success after a
 // failed run. Publish is idempotent.
-func Publish(ctx context.Context, target Target, rep maintenance.Report) error {
+func Publish(ctx context.Context, target Target, rep result.Run) error {
 	return publish(ctx, target, collect(rep, time.Time{}).registry, func(path string) error { return writeTextfile(path, rep) })
 }
 
@@ -284,7 +284,7 @@ func publish(ctx context.Context, target Target, metrics prometheus.Gatherer, wr
 }
 
 // writeTextfile replaces the file, preserving the time of the last success and the last check.
-func writeTextfile(path string, rep maintenance.Report) error {
+func writeTextfile(path string, rep result.Run) error {
 	last, err := readLastSuccess(path)
 	return errors.Join(err, replaceTextfile(path, collect(rep, last).registry, isCheckMetric))
 }

@@ -20,27 +20,27 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"compactor/internal/outcome"
-	"compactor/pkg/maintenance"
+	"compactor/internal/result"
 )
 
-func sampleReport(end time.Time, code int) maintenance.Report {
-	second := maintenance.Seconds(time.Second)
-	round := maintenance.RoundReport{ClaimWait: second / 2, ClaimHold: 3 * second}
+func sampleReport(end time.Time, code int) result.Run {
+	second := result.Seconds(time.Second)
+	round := result.Round{ClaimWait: second / 2, ClaimHold: 3 * second}
 	left := 5
-	rep := maintenance.Report{
+	rep := result.Run{
 		Version: "v1", StartedAt: end.Add(-time.Minute), FinishedAt: end, ExitCode: code,
-		Tables: []maintenance.TableReport{
-			{Table: "a.done", Status: outcome.Done, Steps: []maintenance.StepReport{
+		Tables: []result.Table{
+			{Table: "a.done", Status: outcome.Done, Steps: []result.Step{
 				{
-					Step: "compact", Status: outcome.Done, Duration: 2 * second, GroupsLeft: 3, FilesLeft: 15, BytesLeft: 900, SmallFilesLeft: &left, DeletesRemoved: 2, ConcurrentCommits: make([]maintenance.ConcurrentCommit, 3), Rounds: []maintenance.RoundReport{round, round},
-					Rewritten: maintenance.Change{FilesIn: 10, FilesOut: 1, BytesIn: 1000, BytesOut: 800, RowsIn: 60, RowsDeleted: 10, RowsOut: 50},
+					Step: "compact", Status: outcome.Done, Duration: 2 * second, GroupsLeft: 3, FilesLeft: 15, BytesLeft: 900, SmallFilesLeft: &left, DeletesRemoved: 2, ConcurrentCommits: make([]result.ConcurrentCommit, 3), Rounds: []result.Round{round, round},
+					Rewritten: result.Change{FilesIn: 10, FilesOut: 1, BytesIn: 1000, BytesOut: 800, RowsIn: 60, RowsDeleted: 10, RowsOut: 50},
 				},
-				{Step: "manifests", Status: outcome.Done, Manifests: &maintenance.ManifestsReport{Before: 9, After: 5, Rewritten: 6, Created: 2}},
-				{Step: "expire", Status: outcome.Partial, Duration: second, Expire: &maintenance.ExpireReport{
-					Snapshots: make([]maintenance.ExpiredSnapshot, 4), Retained: 2, Files: maintenance.FileSweep{Deleted: 7, Failed: 1, Left: 2},
+				{Step: "manifests", Status: outcome.Done, Manifests: &result.Manifests{Before: 9, After: 5, Rewritten: 6, Created: 2}},
+				{Step: "expire", Status: outcome.Partial, Duration: second, Expire: &result.Expire{
+					Snapshots: make([]result.ExpiredSnapshot, 4), Retained: 2, Files: result.FileSweep{Deleted: 7, Failed: 1, Left: 2},
 				}},
 			}},
-			{Table: "a.bad", Status: outcome.Conflict, ExitCode: 4, Steps: []maintenance.StepReport{{Step: "compact", Status: outcome.Conflict}}},
+			{Table: "a.bad", Status: outcome.Conflict, ExitCode: 4, Steps: []result.Step{{Step: "compact", Status: outcome.Conflict}}},
 		},
 	}
 	return rep
@@ -173,9 +173,9 @@ func TestPublish_Pushgateway(t *testing.T) {
 
 func TestCollect_LimitsTableLabels(t *testing.T) {
 	t.Parallel()
-	rep := maintenance.Report{}
+	rep := result.Run{}
 	for i := range 3 * maxTables {
-		rep.Tables = append(rep.Tables, maintenance.TableReport{Table: strings.Repeat("x", i+1), ExitCode: 1})
+		rep.Tables = append(rep.Tables, result.Table{Table: strings.Repeat("x", i+1), ExitCode: 1})
 	}
 
 	families, err := collect(rep, time.Time{}).registry.Gather()
@@ -263,11 +263,11 @@ func TestAlertRules_UseDefinedMetrics(t *testing.T) {
 func TestPublish_DeferringAllWorkIsNoSuccess(t *testing.T) {
 	t.Parallel()
 	to := Target{Textfile: filepath.Join(t.TempDir(), "compactor.prom")}
-	rep := maintenance.Report{FinishedAt: time.Now(), Tables: []maintenance.TableReport{{Status: outcome.Deferred}}}
+	rep := result.Run{FinishedAt: time.Now(), Tables: []result.Table{{Status: outcome.Deferred}}}
 	require.NoError(t, Publish(t.Context(), to, rep))
 	require.NotContains(t, readFile(t, to.Textfile), nameLastSuccess)
 
-	rep.Tables[0].Steps = []maintenance.StepReport{{Step: maintenance.StepCompact, Status: outcome.Done}}
+	rep.Tables[0].Steps = []result.Step{{Step: result.StepCompact, Status: outcome.Done}}
 	require.NoError(t, Publish(t.Context(), to, rep))
 	require.Contains(t, readFile(t, to.Textfile), nameLastSuccess)
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/check"
+	"compactor/internal/result"
 )
 
 // removal is the reason why an entry is removed, in the words of the report.
@@ -23,7 +24,7 @@ const (
 
 // Plan is the repair of one version of a table.
 type Plan struct {
-	Report
+	result.Repair
 
 	// Obstacle, if set, explains why nothing may be committed.
 	Obstacle string

@@ -11,6 +11,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/check"
+	"compactor/internal/result"
 	"compactor/internal/store"
 )
 
@@ -23,32 +24,6 @@ type Options struct {
 	// MaxMissingRatio is the fraction of missing data files above which the repair stops instead of
 	// removing files. 0 means a tenth, or half if at most 10 files are missing.
 	MaxMissingRatio float64
-}
-
-// Report describes a repair.
-type Report struct {
-	Operation string    `json:"operation,omitempty"` // of the snapshot; empty if none is needed
-	Fixes     []Problem `json:"fixes"`
-	Remaining []Problem `json:"remaining"`
-	Notes     []string  `json:"notes,omitempty"`
-
-	// Row counts come from the manifests, so they include rows that were already deleted.
-	MissingRows    int64 `json:"missing_rows_dropped"`
-	DuplicateRows  int64 `json:"duplicate_rows_dropped"`
-	DeletesDropped int64 `json:"delete_records_dropped"` // the rows that they deleted may return
-}
-
-// Problem is a finding of the check, and what the repair or the operator does about it.
-type Problem struct {
-	Kind      check.Kind     `json:"kind"`
-	Severity  check.Severity `json:"severity"`
-	FileType  check.FileType `json:"file_type"`
-	File      string         `json:"file"`
-	Message   string         `json:"message"`
-	Partition string         `json:"partition,omitempty"`
-	Rows      *int64         `json:"rows,omitempty"`
-	Action    string         `json:"action"`
-	Version   *Version       `json:"recoverable_version,omitempty"`
 }
 
 // Planner plans the repair of one branch. It identifies files by path, so the branch may have moved
@@ -89,7 +64,7 @@ func (p *Planner) Plan(ctx context.Context, tbl *table.Table) (*Plan, error) {
 	if err != nil {
 		return nil, fmt.Errorf("plan repair: %w", err)
 	}
-	plan := &Plan{Report: p.newReport(), planner: p, tbl: tbl, head: head, rewrite: map[int]bool{}}
+	plan := &Plan{Repair: p.newReport(), planner: p, tbl: tbl, head: head, rewrite: map[int]bool{}}
 	plan.decide()
 	if obstacle := cmp.Or(plan.checkDrops(), plan.checkCorrections()); obstacle != "" {
 		return p.Unchanged(obstacle), nil
@@ -99,24 +74,24 @@ func (p *Planner) Plan(ctx context.Context, tbl *table.Table) (*Plan, error) {
 
 // Unchanged returns a plan that fixes nothing.
 func (p *Planner) Unchanged(obstacle string) *Plan {
-	plan := &Plan{Report: p.newReport(), Obstacle: obstacle}
+	plan := &Plan{Repair: p.newReport(), Obstacle: obstacle}
 	for _, f := range p.findings {
 		plan.Remaining = append(plan.Remaining, p.newProblem(f, p.advice(f)))
 	}
 	return plan
 }
 
-func (p *Planner) newReport() Report {
-	rep := Report{Fixes: []Problem{}, Remaining: []Problem{}}
+func (p *Planner) newReport() result.Repair {
+	rep := result.Repair{Fixes: []result.Problem{}, Remaining: []result.Problem{}}
 	if p.versions.err != nil {
 		rep.Notes = []string{"recoverable versions may exist: " + p.versions.err.Error()}
 	}
 	return rep
 }
 
-func (p *Planner) newProblem(f check.Finding, action string) Problem {
-	return Problem{
-		Kind: f.Kind, Severity: f.Severity, FileType: f.FileType, File: f.File, Message: f.Message,
+func (p *Planner) newProblem(f check.Finding, action string) result.Problem {
+	return result.Problem{
+		Kind: string(f.Kind), Severity: string(f.Severity), FileType: string(f.FileType), File: f.File, Message: f.Message,
 		Partition: f.Partition, Rows: f.Rows, Action: action, Version: p.versions.byPath[f.File],
 	}
 }

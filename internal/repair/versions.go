@@ -5,30 +5,21 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"time"
 
 	"compactor/internal/check"
 	"compactor/internal/parallel"
+	"compactor/internal/result"
 	"compactor/internal/store"
 )
 
-// Version is an earlier object version of a missing or corrupt file. If only a delete marker is
-// visible, ID is empty and Command lists the versions. Otherwise Command restores the version.
-type Version struct {
-	ID       string     `json:"id,omitempty"`
-	Bytes    int64      `json:"bytes,omitempty"`
-	Modified *time.Time `json:"modified,omitempty"`
-	Command  string     `json:"command"`
-}
-
 type versionIndex struct {
-	byPath map[string]*Version
+	byPath map[string]*result.ObjectVersion
 	err    error // why the index may be incomplete
 	failed bool  // another attempt could find more
 }
 
 func findVersions(ctx context.Context, files *store.FS, findings []check.Finding) versionIndex {
-	index := versionIndex{byPath: map[string]*Version{}}
+	index := versionIndex{byPath: map[string]*result.ObjectVersion{}}
 	var mu sync.Mutex
 	err := parallel.ForEach(ctx, parallel.Requests, findings, func(ctx context.Context, _ int, f check.Finding) error {
 		if f.Kind != check.Missing && f.Kind != check.Corrupt && !contradictsRows(f) {
@@ -83,15 +74,15 @@ func (p *Planner) advice(f check.Finding) string {
 	return f.Fix
 }
 
-func newVersion(v *store.Version) *Version {
+func newVersion(v *store.Version) *result.ObjectVersion {
 	bucket, key := check.ShellQuote(v.Bucket), check.ShellQuote(v.Key)
 	if v.ID == "" {
-		return &Version{Command: fmt.Sprintf("aws s3api list-object-versions --bucket %s --prefix %s", bucket, key)}
+		return &result.ObjectVersion{Command: fmt.Sprintf("aws s3api list-object-versions --bucket %s --prefix %s", bucket, key)}
 	}
 
 	// The AWS CLI escapes the key. Unlike removing a delete marker, a copy also undoes an overwrite.
 	source := check.ShellQuote(v.Bucket + "/" + v.Key + "?versionId=" + v.ID)
-	return &Version{
+	return &result.ObjectVersion{
 		ID: v.ID, Bytes: v.Size, Modified: &v.ModTime,
 		Command: fmt.Sprintf("aws s3api copy-object --bucket %s --key %s --copy-source %s", bucket, key, source),
 	}

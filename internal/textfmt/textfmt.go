@@ -38,3 +38,6 @@ func Wrap(s string, width int) []string {
 	}
 	return lines
 }
+
+// Bytes formats a size in binary units, as in "1.5 MiB".
+func Bytes(n int64) string { return humanize.IBytes(uint64(max(n, 0))) }

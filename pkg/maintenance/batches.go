@@ -16,11 +16,11 @@ const maxPasses = 8
 // earlierBatches is what the report held when the current batch was planned.
 type earlierBatches struct {
 	groups, commits int
-	skipped         []Skip
+	skipped         []planner.Skip
 }
 
 func (c *compaction) commits() int {
-	commits, _ := c.rep.committedTotals()
+	commits, _ := c.rep.Committed()
 	return commits
 }
 

@@ -16,6 +16,7 @@ import (
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
+	"compactor/internal/result"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 )
@@ -337,12 +338,12 @@ func TestBatches_DryRunCountsGroupsThatItDoesNotList(t *testing.T) {
 	batches := planner.NewBatches(batchOptions(3).Plan, t.TempDir())
 	defer func() { require.NoError(t, batches.Close()) }()
 
-	var rep PlanReport
+	var rep result.Plan
 	rep.Total.Files = maxListedFiles - 1
 	for batches.More() {
 		p, err := batches.Next(t.Context(), tbl)
 		require.NoError(t, err)
-		rep.addGroups(p)
+		addGroups(&rep, p)
 	}
 	require.Len(t, rep.Groups, 1)
 	require.Equal(t, 2, rep.Total.Groups)

@@ -16,6 +16,7 @@ import (
 	"compactor/internal/engine/datafile"
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
+	"compactor/internal/result"
 )
 
 // CompactOptions configures a compaction.
@@ -56,13 +57,13 @@ type CompactOptions struct {
 // The error may wrap ErrClaimHeld, ErrClaimLost, ErrConflict, ErrAmbiguous, ErrIntegrity, ErrPartial,
 // ErrSkipped or ErrStopped. The report is valid even with an error and lists the committed rounds.
 // Calling Compact again is safe, because it plans from the table's current state.
-func (m *Maintainer) Compact(ctx context.Context, tbl *table.Table, o CompactOptions) (StepReport, error) {
-	c := &compaction{step: m.newStep(StepCompact, tbl), opts: o, pacer: newPacer(o)}
+func (m *Maintainer) Compact(ctx context.Context, tbl *table.Table, o CompactOptions) (result.Step, error) {
+	c := &compaction{step: m.newStep(result.StepCompact, tbl), opts: o, pacer: newPacer(o)}
 	return c.endCompaction(ctx, c.run(ctx, tbl))
 }
 
 // endCompaction completes and returns the step's report.
-func (c *compaction) endCompaction(ctx context.Context, err error) (StepReport, error) {
+func (c *compaction) endCompaction(ctx context.Context, err error) (result.Step, error) {
 	// Engines is set only after a commit. The claim has been released, so this delays no writer.
 	if c.overlap != nil && len(c.rep.Engines) > 0 {
 		c.rep.OverlapAfter = c.overlap.Depths()
@@ -84,8 +85,8 @@ type compaction struct {
 	rounds  int   // rounds finished so far
 	failure error // error of the first group that failed
 
-	left           map[string]WorkLeft // by group ID; see leaveGroup
-	missingResults int                 // groups that still need rewriting, but for which Publish got no result
+	left           map[string]result.WorkLeft // by group ID; see leaveGroup
+	missingResults int                        // groups that still need rewriting, but for which Publish got no result
 
 	moreDeletes     bool // delete files remain for another round
 	deleteBacklog   int  // partitions that the last delete round left
@@ -107,12 +108,12 @@ func (c *compaction) run(ctx context.Context, tbl *table.Table) error {
 		return c.runBatches(ctx)
 	}
 
-	rep := &PlanReport{SnapshotID: c.plan.SnapshotID}
+	rep := &result.Plan{SnapshotID: c.plan.SnapshotID}
 	err = c.forEachBatch(ctx, tbl, func() error {
 		deletes, _ := c.countDeleteWork(tbl, c.plan)
 		rep.DeleteFiles += deletes
 		rep.EstimatedRounds += estimateRounds(c.plan.Groups, c.pacer)
-		rep.addGroups(c.plan)
+		addGroups(rep, c.plan)
 		return c.previewConversion(ctx, tbl, rep)
 	})
 	if err != nil {
@@ -184,8 +185,8 @@ func (c *compaction) reportTableSize(live planner.Totals) {
 	if live.PrunedFiles == 0 {
 		c.rep.SmallFilesLeft = &live.SmallFiles
 	}
-	c.rep.countEqualityDeletes(live, nil)
-	c.rep.Before = TableSize{Files: live.Files, Bytes: live.Bytes, Rows: live.Rows, PrunedFiles: live.PrunedFiles}
+	countEqualityDeletes(&c.rep, live, nil)
+	c.rep.Before = result.TableSize{Files: live.Files, Bytes: live.Bytes, Rows: live.Rows, PrunedFiles: live.PrunedFiles}
 }
 
 // runRounds runs rounds until the batch is done, a round fails, or MaxRounds is reached.
@@ -235,7 +236,7 @@ func (c *compaction) planRound(ctx context.Context, tbl *table.Table, n int) err
 }
 
 // prepareRewrite is the prepareFunc of a round that rewrites data files under the claim.
-func (c *compaction) prepareRewrite(ctx context.Context, tbl *table.Table, rep *RoundReport) (*preparedCommit, error) {
+func (c *compaction) prepareRewrite(ctx context.Context, tbl *table.Table, rep *result.Round) (*preparedCommit, error) {
 	work, err := c.rewriteGroups(ctx, tbl, rep.Round)
 	if err != nil || work == nil {
 		return nil, err
@@ -265,7 +266,7 @@ func (c *compaction) rewriteGroups(ctx context.Context, tbl *table.Table, round 
 		}
 		if len(succeeded) > 0 {
 			work := &rewriteCommit{compaction: c, round: round, results: succeeded}
-			work.afterCommit = func(*RoundReport) {
+			work.afterCommit = func(*result.Round) {
 				c.pacer.observe(groups, rewriteTime, time.Since(started))
 				// Groups that a rebase dropped stay in the plan for a later round.
 				c.plan.RemoveGroups(slices.DeleteFunc(slices.Clone(groups), work.wasDropped))
@@ -284,8 +285,8 @@ func (c *compaction) rewriteGroups(ctx context.Context, tbl *table.Table, round 
 
 // recordResults adds committed groups to the step's engine, small file and overlap statistics.
 func (c *compaction) recordResults(results []engine.Result) {
-	c.rep.addEngines(results)
-	c.rep.updateSmallFiles(c.plan, results)
+	addEngines(&c.rep, results)
+	updateSmallFiles(&c.rep, c.plan, results)
 	if c.overlap == nil {
 		return
 	}
@@ -330,7 +331,7 @@ func (c *compaction) filterSucceeded(results []engine.Result) (succeeded []engin
 			continue
 		}
 
-		entry := Skip{Subject: "group " + r.Group.ID, Reason: c.suggestCheck(r.Err).Error(), Files: len(r.Group.Files), Bytes: r.Group.Bytes}
+		entry := planner.Skip{Subject: "group " + r.Group.ID, Reason: c.suggestCheck(r.Err).Error(), Files: len(r.Group.Files), Bytes: r.Group.Bytes}
 		log := c.Log.Error()
 		if skipped {
 			c.rep.Skipped = append(c.rep.Skipped, entry)
@@ -355,7 +356,7 @@ func (c *compaction) warnSkipped(r engine.Result) {
 // summarize sets the final status and reason. It returns an error if anything failed or was skipped.
 func (c *compaction) summarize() error {
 	c.rep.Skipped = append(c.rep.Skipped, c.conversion.skipped...)
-	committed, groups := c.rep.committedTotals()
+	committed, groups := c.rep.Committed()
 	unfinished := len(c.rep.Failed) + len(c.rep.Skipped)
 	c.rep.Status = outcome.Done
 	c.rep.Reason = countOfTotal(groups, c.rep.Groups, "group") + " rewritten in " + english.Plural(committed, "commit", "")
@@ -386,14 +387,4 @@ func (c *compaction) summarize() error {
 	default:
 		return outcome.WithLimitation(c.rep.SkipLimitation(), fmt.Errorf("%s: %w", c.rep.Reason, outcome.ErrPartial))
 	}
-}
-
-// committedTotals returns the number of committed rounds and the total number of groups in them.
-func (s StepReport) committedTotals() (rounds, groups int) {
-	for _, r := range s.Rounds {
-		if r.Committed {
-			rounds, groups = rounds+1, groups+r.Groups
-		}
-	}
-	return rounds, groups
 }

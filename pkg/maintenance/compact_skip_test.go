@@ -56,7 +56,7 @@ func TestCompact_DryRunReportsSkippedFiles(t *testing.T) {
 	f.addFileWithoutFieldIDs()
 	before := f.files()
 
-	var skipped [2][]Skip
+	var skipped [2][]planner.Skip
 	for i, dry := range []bool{true, false} {
 		rep, err := f.compact(CompactOptions{Plan: smallPlanOptions(), DryRun: dry})
 		if dry {

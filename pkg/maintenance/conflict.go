@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/result"
 )
 
 // DefaultCommitRetryTimeout is the default for Maintainer.CommitRetryTimeout.
@@ -65,20 +67,13 @@ func (r *conflictRetry) wait(ctx context.Context) bool {
 // needsBackoff reports whether the retry after the latest conflict is delayed.
 func (r *conflictRetry) needsBackoff() bool { return r.conflicts > immediateRetries }
 
-// ConcurrentCommit is a snapshot that another writer committed while a round held the claim.
-type ConcurrentCommit struct {
-	SnapshotID int64  `json:"snapshot"`
-	Operation  string `json:"operation,omitempty"`
-	Engine     string `json:"engine,omitempty"` // empty if the snapshot summary does not identify it
-}
-
 // recordConcurrentCommits reports and logs the snapshots that are in current but not in before.
 func (s *step) recordConcurrentCommits(before, current *table.Table) {
 	for _, snap := range current.Metadata().Snapshots() {
 		if before.Metadata().SnapshotByID(snap.SnapshotID) != nil {
 			continue
 		}
-		commit := ConcurrentCommit{SnapshotID: snap.SnapshotID}
+		commit := result.ConcurrentCommit{SnapshotID: snap.SnapshotID}
 		if snap.Summary != nil {
 			commit.Operation, commit.Engine = string(snap.Summary.Operation), engineOf(snap.Summary.Properties)
 		}

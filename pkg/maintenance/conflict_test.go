@@ -21,6 +21,7 @@ import (
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
+	"compactor/internal/result"
 	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
@@ -51,12 +52,12 @@ func TestConflict_RebasesOverAppends(t *testing.T) {
 	const conflicts = 5
 	for name, c := range map[string]struct {
 		setup func(f *fixture)
-		run   func(f *fixture) (StepReport, error)
+		run   func(f *fixture) (result.Step, error)
 	}{
-		"compact":         {func(f *fixture) { f.createWithFiles(6) }, func(f *fixture) (StepReport, error) { return f.compact(CompactOptions{}) }},
-		"rewrite deletes": {func(f *fixture) { f.createWithPositionDeletes() }, func(f *fixture) (StepReport, error) { return f.compact(CompactOptions{RewriteDeletes: true}) }},
-		"manifests":       {func(f *fixture) { f.createWithSnapshots(4) }, func(f *fixture) (StepReport, error) { return f.rewriteManifests(ManifestsOptions{}) }},
-		"expire":          {func(f *fixture) { f.createExpirable(4) }, func(f *fixture) (StepReport, error) { return f.expire(ExpireOptions{}) }},
+		"compact":         {func(f *fixture) { f.createWithFiles(6) }, func(f *fixture) (result.Step, error) { return f.compact(CompactOptions{}) }},
+		"rewrite deletes": {func(f *fixture) { f.createWithPositionDeletes() }, func(f *fixture) (result.Step, error) { return f.compact(CompactOptions{RewriteDeletes: true}) }},
+		"manifests":       {func(f *fixture) { f.createWithSnapshots(4) }, func(f *fixture) (result.Step, error) { return f.rewriteManifests(ManifestsOptions{}) }},
+		"expire":          {func(f *fixture) { f.createExpirable(4) }, func(f *fixture) (result.Step, error) { return f.expire(ExpireOptions{}) }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newFixture(t, fixtureOptions{})

@@ -17,6 +17,7 @@ import (
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
+	"compactor/internal/result"
 	"compactor/internal/tableio"
 )
 
@@ -31,7 +32,7 @@ func preservesRows(s *table.Summary) bool {
 // conversionState is the progress of a step in converting equality deletes, over all of its batches.
 type conversionState struct {
 	covered planner.Coverage
-	skipped []Skip          // files whose footers rule out a conversion
+	skipped []planner.Skip  // files whose footers rule out a conversion
 	planned map[string]bool // paths of the equality deletes that a dry run would convert
 }
 
@@ -44,7 +45,7 @@ func (c *compaction) plannedConversion(tbl *table.Table) planner.Conversion {
 }
 
 // previewConversion adds the conversion of the current batch to the report of a dry run.
-func (c *compaction) previewConversion(ctx context.Context, tbl *table.Table, rep *PlanReport) error {
+func (c *compaction) previewConversion(ctx context.Context, tbl *table.Table, rep *result.Plan) error {
 	planned := c.plannedConversion(tbl)
 	if len(planned.Files) == 0 {
 		return nil
@@ -143,7 +144,7 @@ func (w *conversionCommit) run(ctx context.Context, files []planner.File) (err e
 	c.conversion.covered.Exclude(w.conversion.Unread)
 	c.conversion.skipped = append(c.conversion.skipped, w.conversion.Skipped...)
 	for _, err := range w.conversion.Failed {
-		c.rep.Failed = append(c.rep.Failed, Skip{Subject: "conversion of equality deletes", Reason: err.Error()})
+		c.rep.Failed = append(c.rep.Failed, planner.Skip{Subject: "conversion of equality deletes", Reason: err.Error()})
 		c.failure = cmp.Or(c.failure, err)
 	}
 
@@ -167,7 +168,7 @@ func (w *conversionCommit) run(ctx context.Context, files []planner.File) (err e
 // errNothingConverted ends a round whose data files need no new deletes and free no equality deletes.
 var errNothingConverted = errors.New("no delete files to change")
 
-func (w *conversionCommit) prepare(_ context.Context, _ *table.Table, rep *RoundReport) (*preparedCommit, error) {
+func (w *conversionCommit) prepare(_ context.Context, _ *table.Table, rep *result.Round) (*preparedCommit, error) {
 	if w.handedOver {
 		return nil, engine.ErrChanged // The failed commit has already cleaned up the files.
 	}
@@ -214,7 +215,7 @@ func (w *conversionCommit) unusedFiles(superseded []string) []string {
 	return withoutCommitted(slices.Concat(w.written.Created(), superseded), w.changes, &w.manifests)
 }
 
-func (w *conversionCommit) recordCommit(rep *RoundReport, snapshotID int64) {
+func (w *conversionCommit) recordCommit(rep *result.Round, snapshotID int64) {
 	c, removed := w.compaction, w.changes.Remove
 	c.conversion.covered.Add(snapshotID, w.conversion.Covered)
 
@@ -226,7 +227,7 @@ func (w *conversionCommit) recordCommit(rep *RoundReport, snapshotID int64) {
 	}
 	c.rep.DeletesRemoved += len(removed)
 	c.rep.DeletesAdded += len(w.changes.Add)
-	c.rep.countEqualityDeletes(w.head.Live, removed)
+	countEqualityDeletes(&c.rep, w.head.Live, removed)
 	c.rep.ManifestsRepaired += len(w.head.Malformed)
 
 	c.Log.Info().Str("table", identString(c.ident)).Int("round", w.round).Int64("snapshot_id", snapshotID).

@@ -11,6 +11,7 @@ import (
 
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/outcome"
+	"compactor/internal/result"
 )
 
 // Flink's ConvertEqualityDeletes task (Iceberg 1.12) replays the snapshots of a staging branch, one by
@@ -23,7 +24,7 @@ const converterKey = "equality-convert-staging-snapshot"
 // branch that has the position counts, unless the converter works within its target branch.
 func addConverterSources(histories []branchHistory) {
 	for t, target := range histories {
-		i := slices.IndexFunc(target.writers, func(w *streamWriter) bool { return w.engine == streamConverter && !w.isSource })
+		i := slices.IndexFunc(target.writers, func(w *streamWriter) bool { return w.engine == result.StreamConverter && !w.isSource })
 		if i < 0 {
 			continue
 		}
@@ -36,7 +37,7 @@ func addConverterSources(histories []branchHistory) {
 		inPlace := target.depthOf(position) >= 0
 		for s := range histories {
 			if source, depth := &histories[s], histories[s].depthOf(position); depth >= 0 && (s == t || !inPlace) {
-				id := streamID{engine: streamConverter, name: converterKey}
+				id := streamID{engine: result.StreamConverter, name: converterKey}
 				source.writers = append(source.writers, &streamWriter{streamID: id, last: last, depths: []int{depth}, isSource: true, isStaging: !inPlace})
 			}
 		}

@@ -13,6 +13,7 @@ import (
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
+	"compactor/internal/result"
 )
 
 // countDeleteWork counts the delete files to remove or replace independently of the groups: files that
@@ -26,7 +27,7 @@ func (c *compaction) countDeleteWork(tbl *table.Table, plan *planner.Plan) (file
 }
 
 // countEqualityDeletes records the equality deletes that remain in live after subtracting removed.
-func (s *StepReport) countEqualityDeletes(live planner.Totals, removed []iceberg.DataFile) {
+func countEqualityDeletes(s *result.Step, live planner.Totals, removed []iceberg.DataFile) {
 	s.EqualityFiles, s.EqualityKeys = live.EqualityFiles, live.EqualityRecords
 	for _, df := range removed {
 		if df.ContentType() == iceberg.EntryContentEqDeletes {
@@ -73,7 +74,7 @@ func (c *compaction) runDeleteRounds(ctx context.Context) error {
 }
 
 // prepareDeleteRound is the prepareFunc of a delete round.
-func (c *compaction) prepareDeleteRound(ctx context.Context, tbl *table.Table, rep *RoundReport) (*preparedCommit, error) {
+func (c *compaction) prepareDeleteRound(ctx context.Context, tbl *table.Table, rep *result.Round) (*preparedCommit, error) {
 	c.moreDeletes = false
 	plan, err := c.plan.Replan(ctx, tbl)
 	if err != nil {
@@ -149,7 +150,7 @@ func withoutCommitted(paths []string, changes engine.FileChanges, manifests *man
 	return slices.DeleteFunc(paths, func(path string) bool { return added[path] || manifests.References(path) })
 }
 
-func (w *deleteCommit) recordCommit(rep *RoundReport, snapshotID int64) {
+func (w *deleteCommit) recordCommit(rep *result.Round, snapshotID int64) {
 	c, change := w.compaction, w.change
 
 	// If writers add deletes as fast as rounds merge them, the rest is left for the next run.
@@ -160,7 +161,7 @@ func (w *deleteCommit) recordCommit(rep *RoundReport, snapshotID int64) {
 	removed := len(change.Unused) + len(change.Merged)
 	c.rep.DeletesRemoved += removed
 	c.rep.DeletesAdded += len(change.Added)
-	c.rep.countEqualityDeletes(w.head.Live, change.Unused)
+	countEqualityDeletes(&c.rep, w.head.Live, change.Unused)
 	c.rep.ManifestsRepaired += len(w.head.Malformed)
 
 	c.Log.Info().Str("table", identString(c.ident)).Int("round", rep.Round).Int64("snapshot_id", snapshotID).

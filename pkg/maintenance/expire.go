@@ -13,6 +13,8 @@ import (
 
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/outcome"
+	"compactor/internal/report"
+	"compactor/internal/result"
 	"compactor/internal/store"
 	"compactor/internal/tableio"
 )
@@ -63,17 +65,17 @@ type ExpireOptions struct {
 // another catalog entry, or a requested snapshot is in use. It wraps ErrPartial if snapshots expired
 // but their files remain. Other errors may wrap ErrClaimHeld, ErrClaimLost, ErrConflict,
 // ErrAmbiguous, ErrIntegrity or ErrStopped. The report is valid even on error, and retrying is safe.
-func (m *Maintainer) Expire(ctx context.Context, tbl *table.Table, opts ExpireOptions) (StepReport, error) {
+func (m *Maintainer) Expire(ctx context.Context, tbl *table.Table, opts ExpireOptions) (result.Step, error) {
 	tbl = branchview.Main(tbl)
-	e := &expiration{step: m.newStep(StepExpire, tbl), opts: opts, usage: manifestUsage{specs: map[int]bool{}}}
-	e.rep.Expire = &ExpireReport{}
+	e := &expiration{step: m.newStep(result.StepExpire, tbl), opts: opts, usage: manifestUsage{specs: map[int]bool{}}}
+	e.rep.Expire = &result.Expire{}
 	rep, err := e.end(ctx, e.run(ctx, tbl))
-	rep.Reason += e.unsupportedNote + e.protectedNote + e.rep.Expire.StreamNote()
+	rep.Reason += e.unsupportedNote + e.protectedNote + report.StreamNote(e.rep.Expire)
 
 	// A step that failed without committing expired nothing. If the outcome is unknown, the report
 	// keeps the plan, so that the operator can see what may have expired.
 	failed := err != nil && rep.Status != outcome.Ambiguous
-	if commits, _ := rep.committedTotals(); commits == 0 && failed && !opts.DryRun {
+	if commits, _ := rep.Committed(); commits == 0 && failed && !opts.DryRun {
 		details := rep.Expire
 		details.Retained += len(details.Snapshots)
 		details.Snapshots, details.Refs, details.Schemas, details.Specs = details.Snapshots[:0], details.Refs[:0], details.Schemas[:0], details.Specs[:0]
@@ -212,9 +214,9 @@ func (e *expiration) planningTime() time.Time {
 
 func (e *expiration) reportPlan(tbl *table.Table, plan expirationPlan) {
 	rep := e.rep.Expire
-	rep.Snapshots = make([]ExpiredSnapshot, len(plan.snapshots))
+	rep.Snapshots = make([]result.ExpiredSnapshot, len(plan.snapshots))
 	for i, s := range plan.snapshots {
-		rep.Snapshots[i] = ExpiredSnapshot{ID: s.SnapshotID, Committed: time.UnixMilli(s.TimestampMs).UTC()}
+		rep.Snapshots[i] = result.ExpiredSnapshot{ID: s.SnapshotID, Committed: time.UnixMilli(s.TimestampMs).UTC()}
 		if s.Summary != nil {
 			rep.Snapshots[i].Operation = string(s.Summary.Operation)
 		}
@@ -247,7 +249,7 @@ func (e *expiration) dryRun(ctx context.Context, tbl *table.Table, plan expirati
 		return fmt.Errorf("find unreachable files of %s: %w", tableName(tbl), err)
 	}
 	planned := e.rep.Expire.Files.Planned
-	e.rep.Reason += " and delete " + english.Plural(planned, "file", "") + e.opts.Deletes.limitNote(planned) + e.rep.Expire.Files.outsideNote()
+	e.rep.Reason += " and delete " + english.Plural(planned, "file", "") + e.opts.Deletes.limitNote(planned) + outsideNote(e.rep.Expire.Files)
 	return nil
 }
 
@@ -258,7 +260,7 @@ func (e *expiration) preflight(ctx context.Context, tbl *table.Table, plan expir
 		return nil
 	}
 	trial := *e
-	trial.opts.DryRun, trial.rep = true, StepReport{Expire: &ExpireReport{}}
+	trial.opts.DryRun, trial.rep = true, result.Step{Expire: &result.Expire{}}
 	err := trial.dryRun(ctx, tbl, plan, pending)
 	e.preflightScan = trial.preflightScan
 	return err
@@ -269,7 +271,7 @@ func (e *expiration) preflight(ctx context.Context, tbl *table.Table, plan expir
 func (e *expiration) commitPlan(ctx context.Context) (expiredSet, error) {
 	var base *table.Table // The table before the commit; nil until a commit succeeds.
 	var plan expirationPlan
-	expire := func(ctx context.Context, tbl *table.Table, _ *RoundReport) (_ *preparedCommit, err error) {
+	expire := func(ctx context.Context, tbl *table.Table, _ *result.Round) (_ *preparedCommit, err error) {
 		plan, err = e.plan(ctx, tbl)
 		if err != nil || plan.empty() {
 			return nil, err
@@ -428,53 +430,13 @@ func (e *expiration) cleanUp(ctx context.Context, expired expiredSet) error {
 		e.Log.Warn().Str("table", tableName(current)).Int("files", files.Left).Str("reason", files.LeftReason).Msg("some unreachable files were not deleted")
 	}
 	if files.Outside > 0 {
-		e.rep.Reason += files.outsideNote()
+		e.rep.Reason += outsideNote(files)
 		e.Log.Warn().Str("table", tableName(current)).Int("files", files.Outside).Strs("paths", files.OutsidePaths).Msg("keeping files outside the table's directories")
 	}
 	return nil
 }
 
-// ExpireReport describes what an expiration removed, or would remove in a dry run.
-type ExpireReport struct {
-	Snapshots []ExpiredSnapshot `json:"snapshots"`
-	Retained  int               `json:"snapshots_retained"`
-	Refs      []string          `json:"refs_removed,omitempty"`
-	Schemas   []int             `json:"schemas_removed,omitempty"`
-	Specs     []int             `json:"specs_removed,omitempty"`
-	Resumed   int               `json:"snapshots_resumed,omitempty"` // Previously expired snapshots whose cleanup was resumed.
-	Files     FileSweep         `json:"files"`
-	Streams   []RetainedStream  `json:"retained_for_streams,omitempty"`
-	Skipped   string            `json:"skip_reason,omitempty"`
-}
-
-// ExpiredSnapshot identifies an expired snapshot.
-type ExpiredSnapshot struct {
-	ID        int64     `json:"id"`
-	Committed time.Time `json:"committed"`
-	Operation string    `json:"operation,omitempty"`
-}
-
-// FileSweep counts the unreachable files that an expiration found and deleted.
-type FileSweep struct {
-	Planned       int    `json:"planned"`
-	Deleted       int    `json:"deleted"`
-	Failed        int    `json:"failed"`
-	Left          int    `json:"left"` // Deletes that were not attempted.
-	ContentFiles  int    `json:"content_files"`
-	Manifests     int    `json:"manifests"`
-	ManifestLists int    `json:"manifest_lists"`
-	Statistics    int    `json:"statistics_files"`
-	LeftReason    string `json:"left_reason,omitempty"`
-
-	// Outside counts unreachable files outside the table's directories. They are kept and excluded
-	// from the other counts. OutsidePaths lists the first few, or up to 10,000 in a dry run.
-	Outside      int      `json:"outside"`
-	OutsidePaths []string `json:"outside_paths,omitempty"`
-	Failures     []string `json:"failures,omitempty"` // The first few errors.
-	Paths        []string `json:"paths,omitempty"`    // The first 10,000 planned deletes; set only in a dry run.
-}
-
-func (f FileSweep) outsideNote() string {
+func outsideNote(f result.FileSweep) string {
 	if f.Outside == 0 {
 		return ""
 	}

@@ -7,35 +7,13 @@ import (
 	"time"
 
 	"github.com/apache/iceberg-go/table"
-	"github.com/dustin/go-humanize/english"
 
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
+	"compactor/internal/result"
 )
 
 const streamOverrideHint = "to override, lower expire.stream_max_age (--stream-max-age; 0s disables the protection)"
-
-// RetainedStream is a streaming writer for which snapshots were retained that would otherwise have expired.
-type RetainedStream struct {
-	Engine     string    `json:"engine"`             // Flink, Flink converter, Kafka Connect, Spark or unknown.
-	Writer     string    `json:"writer"`             // Job ID, control topic and consumer group, query ID, or else summary keys.
-	Operator   string    `json:"operator,omitempty"` // Flink operator ID.
-	Branch     string    `json:"branch"`
-	SnapshotID int64     `json:"snapshot_id"` // The writer's last commit, or the last snapshot that a converter read.
-	Snapshots  int       `json:"snapshots"`   // Several writers can need the same snapshot.
-	Until      time.Time `json:"until"`       // When the protection ends unless the writer commits again.
-}
-
-// String identifies the writer and its last commit.
-func (r RetainedStream) String() string {
-	switch r.Engine {
-	case streamUnknown:
-		return fmt.Sprintf("the writer of summary key %s (last commit: snapshot %d on branch %s)", r.Writer, r.SnapshotID, r.Branch)
-	case streamConverter:
-		return fmt.Sprintf("Flink's ConvertEqualityDeletes task (position: snapshot %d on branch %s)", r.SnapshotID, r.Branch)
-	}
-	return fmt.Sprintf("%s writer %s (last commit: snapshot %d on branch %s)", r.Engine, r.Writer, r.SnapshotID, r.Branch)
-}
 
 // protectStreams removes from a plan the snapshots that streaming writers need. If the operator
 // named such a snapshot explicitly, it returns ErrSkipped instead of expiring only the others.
@@ -103,7 +81,7 @@ func (p *expirationPlan) retainStreams(branches []branchHistory, maxAge time.Dur
 			}
 
 			longest = max(longest, length)
-			p.streams = append(p.streams, RetainedStream{
+			p.streams = append(p.streams, result.RetainedStream{
 				Engine: w.engine, Writer: w.name, Operator: w.operator, Branch: h.name,
 				SnapshotID: h.chain[w.depths[0]].SnapshotID, Snapshots: needed, Until: until,
 			})
@@ -144,7 +122,7 @@ func (h branchHistory) hasFlinkV3Upserts(meta table.Metadata, activeSince time.T
 	upserts := manifest.HasPrimaryKey(meta)
 	active := false
 	for _, w := range h.writers {
-		if w.engine == streamFlink {
+		if w.engine == result.StreamFlink {
 			active = active || w.last.TimestampMs >= activeSince.UnixMilli()
 			upserts = upserts || slices.ContainsFunc(w.depths, func(depth int) bool { return addsDeleteFiles(h.chain[depth].Summary) })
 		}
@@ -155,19 +133,4 @@ func (h branchHistory) hasFlinkV3Upserts(meta table.Metadata, activeSince time.T
 func addsDeleteFiles(summary *table.Summary) bool {
 	counters := []string{"added-delete-files", "added-equality-delete-files", "added-dvs"}
 	return slices.ContainsFunc(counters, func(key string) bool { return summary.Properties.GetInt(key, 0) > 0 })
-}
-
-// StreamNote explains in one line what was retained for streaming writers and how to override it.
-// The note starts with "; " so that it can be appended to a summary. It is empty if nothing was retained.
-func (r *ExpireReport) StreamNote() string {
-	switch {
-	case r.Skipped != "":
-		return "; expiration skipped: " + r.Skipped
-	case len(r.Streams) == 1:
-		return fmt.Sprintf("; retained %s to restore %s; %s", english.Plural(r.Streams[0].Snapshots, "snapshot", ""), r.Streams[0], streamOverrideHint)
-	case len(r.Streams) > 1:
-		return fmt.Sprintf("; retained snapshots to restore %s and %d more; %s", r.Streams[0], len(r.Streams)-1, streamOverrideHint)
-	default:
-		return ""
-	}
 }

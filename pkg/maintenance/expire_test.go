@@ -21,6 +21,7 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
+	"compactor/internal/result"
 	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 )
@@ -38,11 +39,11 @@ func (f *fixture) createExpirable(n int) *table.Table {
 	return f.load()
 }
 
-func (f *fixture) expire(o ExpireOptions) (StepReport, error) {
+func (f *fixture) expire(o ExpireOptions) (result.Step, error) {
 	f.t.Helper()
 	tbl, err := f.cat.LoadTable(context.Background(), f.ident)
 	if err != nil {
-		return StepReport{}, err
+		return result.Step{}, err
 	}
 	return f.maintainer.Expire(context.Background(), tbl, o)
 }

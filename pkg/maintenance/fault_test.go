@@ -13,6 +13,7 @@ import (
 	"compactor/internal/engine"
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
+	"compactor/internal/result"
 	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
@@ -114,7 +115,7 @@ func (c faultyCatalog) CommitTable(ctx context.Context, ident table.Identifier, 
 // faultTestSteps lists the steps under test. Each setup creates a table that needs the step.
 var faultTestSteps = map[string]struct {
 	setup func(f *fixture)
-	run   func(ctx context.Context, f *fixture, tbl *table.Table) (StepReport, error)
+	run   func(ctx context.Context, f *fixture, tbl *table.Table) (result.Step, error)
 	// mayLeaveOrphans allows the step to leave unreferenced files that it does not report.
 	mayLeaveOrphans bool
 }{
@@ -133,7 +134,7 @@ var faultTestSteps = map[string]struct {
 	"convert to position deletes": {setup: func(f *fixture) { f.createWithEqualityDeletes("2") }, run: compactStep(convertOptions())},
 	"convert to deletion vectors": {setup: func(f *fixture) { f.createWithEqualityDeletes("3") }, run: compactStep(convertOptions())},
 	"merge position deletes":      {setup: func(f *fixture) { f.createWithPositionDeletes() }, run: compactStep(CompactOptions{RewriteDeletes: true})},
-	"manifests": {setup: func(f *fixture) { f.createWithSnapshots(4) }, run: func(ctx context.Context, f *fixture, tbl *table.Table) (StepReport, error) {
+	"manifests": {setup: func(f *fixture) { f.createWithSnapshots(4) }, run: func(ctx context.Context, f *fixture, tbl *table.Table) (result.Step, error) {
 		return f.maintainer.RewriteManifests(ctx, tbl, ManifestsOptions{})
 	}},
 	"compact a branch":      {setup: (*fixture).createWithBranch, run: onAudit(compactStep(CompactOptions{Plan: smallPlanOptions()}))},
@@ -141,13 +142,13 @@ var faultTestSteps = map[string]struct {
 	"repair": {setup: func(f *fixture) {
 		f.createWithFiles(2)
 		f.victim().Inject("wrong bounds")
-	}, run: func(ctx context.Context, f *fixture, tbl *table.Table) (StepReport, error) {
+	}, run: func(ctx context.Context, f *fixture, tbl *table.Table) (result.Step, error) {
 		return f.maintainer.Repair(ctx, tbl, RepairOptions{ReadData: true})
 	}},
-	"statistics": {setup: func(f *fixture) { f.createWithFiles(2) }, run: func(ctx context.Context, f *fixture, tbl *table.Table) (StepReport, error) {
+	"statistics": {setup: func(f *fixture) { f.createWithFiles(2) }, run: func(ctx context.Context, f *fixture, tbl *table.Table) (result.Step, error) {
 		return f.maintainer.Statistics(ctx, tbl, StatisticsOptions{})
 	}},
-	"expire": {setup: func(f *fixture) { f.createExpirable(4) }, run: func(ctx context.Context, f *fixture, tbl *table.Table) (StepReport, error) {
+	"expire": {setup: func(f *fixture) { f.createExpirable(4) }, run: func(ctx context.Context, f *fixture, tbl *table.Table) (result.Step, error) {
 		return f.maintainer.Expire(ctx, tbl, ExpireOptions{})
 	}},
 	"orphans": {setup: func(f *fixture) {
@@ -155,27 +156,27 @@ var faultTestSteps = map[string]struct {
 		for _, name := range []string{"data/a.parquet", "data/b.parquet", "metadata/c.avro"} {
 			f.writeOrphan(tbl.Location(), name, tenDays)
 		}
-	}, run: func(ctx context.Context, f *fixture, tbl *table.Table) (StepReport, error) {
+	}, run: func(ctx context.Context, f *fixture, tbl *table.Table) (result.Step, error) {
 		return f.maintainer.Orphans(ctx, tbl, OrphanOptions{OlderThan: MinOrphanAge})
 	}, mayLeaveOrphans: true},
-	"tasks, work, publish": {setup: func(f *fixture) { f.createWithPositionDeletes() }, run: func(ctx context.Context, f *fixture, tbl *table.Table) (StepReport, error) {
+	"tasks, work, publish": {setup: func(f *fixture) { f.createWithPositionDeletes() }, run: func(ctx context.Context, f *fixture, tbl *table.Table) (result.Step, error) {
 		tasks, err := f.maintainer.Tasks(ctx, tbl, CompactOptions{Plan: smallPlanOptions()})
 		if err != nil {
-			return StepReport{}, err
+			return result.Step{}, err
 		}
 		var results []TaskResult
 		if err := f.maintainer.Work(ctx, tbl, tasks, 1, func(r TaskResult) error {
 			results = append(results, r)
 			return nil
 		}); err != nil {
-			return StepReport{}, err
+			return result.Step{}, err
 		}
 		return f.maintainer.Publish(ctx, tbl, results)
 	}, mayLeaveOrphans: true},
 }
 
-func compactStep(o CompactOptions) func(context.Context, *fixture, *table.Table) (StepReport, error) {
-	return func(ctx context.Context, f *fixture, tbl *table.Table) (StepReport, error) {
+func compactStep(o CompactOptions) func(context.Context, *fixture, *table.Table) (result.Step, error) {
+	return func(ctx context.Context, f *fixture, tbl *table.Table) (result.Step, error) {
 		return f.maintainer.Compact(ctx, tbl, o)
 	}
 }
@@ -199,7 +200,7 @@ func TestSteps_FaultAtEveryCall(t *testing.T) {
 					inj.claim.onVerify = func() { _, _ = inj.intercept(false) }
 					ctx, stop := context.WithCancelCause(t.Context())
 					inj.stop = stop
-					run := func() (rep StepReport, err error) {
+					run := func() (rep result.Step, err error) {
 						tbl, err := inj.maintainer.Catalog.LoadTable(ctx, inj.ident)
 						if err == nil {
 							rep, err = step.run(ctx, inj.fixture, tbl)

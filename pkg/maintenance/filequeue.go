@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/klauspost/compress/zstd"
+
+	"compactor/internal/result"
 )
 
 const (
@@ -28,13 +30,13 @@ type fileQueue struct {
 	count int
 	size  int64 // approximate memory use in bytes
 
-	blocks  [][]byte     // of fileBlockSize files each
-	tail    []OrphanFile // the files after the last block
+	blocks  [][]byte            // of fileBlockSize files each
+	tail    []result.OrphanFile // the files after the last block
 	encoder *zstd.Encoder
 }
 
 // unpackedSize returns the memory that files take outside a block.
-func unpackedSize(files ...OrphanFile) (size int64) {
+func unpackedSize(files ...result.OrphanFile) (size int64) {
 	const overhead = 64
 	for _, f := range files {
 		size += int64(len(f.Path)) + overhead
@@ -42,7 +44,7 @@ func unpackedSize(files ...OrphanFile) (size int64) {
 	return size
 }
 
-func (q *fileQueue) add(f OrphanFile) {
+func (q *fileQueue) add(f result.OrphanFile) {
 	q.tail = append(q.tail, f)
 	q.count++
 	q.size += unpackedSize(f)
@@ -56,7 +58,7 @@ func (q *fileQueue) add(f OrphanFile) {
 }
 
 // takeBlock removes and returns the first fileBlockSize files, or all files if there are fewer.
-func (q *fileQueue) takeBlock() []OrphanFile {
+func (q *fileQueue) takeBlock() []result.OrphanFile {
 	if len(q.blocks) == 0 {
 		files := q.tail
 		*q = fileQueue{}
@@ -72,7 +74,7 @@ func (q *fileQueue) takeBlock() []OrphanFile {
 }
 
 // all yields the files in order.
-func (q *fileQueue) all(yield func(OrphanFile) bool) {
+func (q *fileQueue) all(yield func(result.OrphanFile) bool) {
 	for _, block := range q.blocks {
 		for _, f := range unpackFiles(block) {
 			if !yield(f) {
@@ -105,7 +107,7 @@ func (q *fileQueue) pathChunks(include func(path string) bool) iter.Seq[[]string
 }
 
 // removeFunc calls remove once for each file, removes the files that it selects, and returns their number.
-func (q *fileQueue) removeFunc(remove func(OrphanFile) bool) int {
+func (q *fileQueue) removeFunc(remove func(result.OrphanFile) bool) int {
 	var kept fileQueue
 	before := q.count
 	for q.count > 0 {
@@ -123,7 +125,7 @@ func (q *fileQueue) sortIfShort() {
 		return
 	}
 
-	files := slices.SortedFunc(q.all, func(a, b OrphanFile) int { return strings.Compare(a.Path, b.Path) })
+	files := slices.SortedFunc(q.all, func(a, b result.OrphanFile) int { return strings.Compare(a.Path, b.Path) })
 	*q = fileQueue{}
 	for _, f := range files {
 		q.add(f)
@@ -131,7 +133,7 @@ func (q *fileQueue) sortIfShort() {
 }
 
 // pack compresses each file as four varints followed by its path.
-func (q *fileQueue) pack(files []OrphanFile) []byte {
+func (q *fileQueue) pack(files []result.OrphanFile) []byte {
 	raw := make([]byte, 0, unpackedSize(files...))
 	for _, f := range files {
 		for _, n := range [...]int64{f.Bytes, f.Modified.Unix(), int64(f.Modified.Nanosecond()), int64(len(f.Path))} {
@@ -147,7 +149,7 @@ func (q *fileQueue) pack(files []OrphanFile) []byte {
 	return bytes.Clone(q.encoder.EncodeAll(raw, nil)) // The copy has no spare capacity.
 }
 
-func unpackFiles(block []byte) []OrphanFile {
+func unpackFiles(block []byte) []result.OrphanFile {
 	decoder, _ := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1)) // Only invalid options cause an error.
 	defer decoder.Close()
 	raw, err := decoder.DecodeAll(block, nil)
@@ -160,10 +162,10 @@ func unpackFiles(block []byte) []OrphanFile {
 		raw = raw[width:]
 		return n
 	}
-	files := make([]OrphanFile, fileBlockSize)
+	files := make([]result.OrphanFile, fileBlockSize)
 	for i := range files {
 		size, seconds, nanoseconds, length := next(), next(), next(), next()
-		files[i] = OrphanFile{Path: string(raw[:length]), Bytes: size, Modified: time.Unix(seconds, nanoseconds).UTC()}
+		files[i] = result.OrphanFile{Path: string(raw[:length]), Bytes: size, Modified: time.Unix(seconds, nanoseconds).UTC()}
 		raw = raw[length:]
 	}
 	return files

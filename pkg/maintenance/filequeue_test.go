@@ -8,14 +8,16 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
+
+	"compactor/internal/result"
 )
 
 // newFileQueue returns n files with names like Spark's, as a queue and as a slice.
-func newFileQueue(n int) (*fileQueue, []OrphanFile) {
-	queue, files := &fileQueue{}, make([]OrphanFile, n)
+func newFileQueue(n int) (*fileQueue, []result.OrphanFile) {
+	queue, files := &fileQueue{}, make([]result.OrphanFile, n)
 	for i := range files {
 		id := uuid.NewSHA1(uuid.Nil, fmt.Append(nil, i))
-		files[i] = OrphanFile{
+		files[i] = result.OrphanFile{
 			Path:  fmt.Sprintf("s3://lake/warehouse/analytics.db/events/data/day=%d/00000-0-%s-0-00001.parquet", i/100, id),
 			Bytes: int64(i), Modified: time.Unix(1_700_000_000+int64(i), 5).UTC(),
 		}
@@ -29,7 +31,7 @@ func TestFileQueue_BehavesLikeSlice(t *testing.T) {
 		queue, want := newFileQueue(n)
 		require.Equal(t, want, slices.Collect(queue.all))
 
-		isOdd := func(f OrphanFile) bool { return f.Bytes%2 == 1 }
+		isOdd := func(f result.OrphanFile) bool { return f.Bytes%2 == 1 }
 		require.Equal(t, n/2, queue.removeFunc(isOdd))
 		for block := range slices.Chunk(slices.DeleteFunc(want, isOdd), fileBlockSize) {
 			require.Equal(t, block, queue.takeBlock())

@@ -26,6 +26,7 @@ import (
 	"compactor/internal/engine"
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
+	"compactor/internal/result"
 	"compactor/internal/store"
 	"compactor/internal/testing/tabletest"
 )
@@ -122,11 +123,11 @@ func (f *fixture) editMetadata(change func(map[string]any)) {
 // smallPlanOptions returns options that compact as few as two files.
 func smallPlanOptions() planner.Options { return planner.Options{MinInputFiles: 2} }
 
-func (f *fixture) compact(o CompactOptions) (StepReport, error) {
+func (f *fixture) compact(o CompactOptions) (result.Step, error) {
 	f.t.Helper()
 	tbl, err := f.cat.LoadTable(context.Background(), f.ident)
 	if err != nil {
-		return StepReport{}, err
+		return result.Step{}, err
 	}
 	return f.maintainer.Compact(context.Background(), tbl, o)
 }
@@ -310,7 +311,7 @@ func (f *fixture) ageAllFiles() {
 	}
 }
 
-func (f *fixture) removeOrphans(o OrphanOptions) (StepReport, error) {
+func (f *fixture) removeOrphans(o OrphanOptions) (result.Step, error) {
 	f.t.Helper()
 	if o.OlderThan == 0 && !o.RiskInFlight {
 		o.OlderThan = 72 * time.Hour

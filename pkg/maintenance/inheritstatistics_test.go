@@ -12,6 +12,7 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/outcome"
+	"compactor/internal/result"
 	"compactor/internal/testing/tabletest"
 )
 
@@ -27,14 +28,14 @@ func (f *fixture) analyzeHead() map[int32]string {
 }
 
 func TestInheritedStatistics_SurviveCleanup(t *testing.T) {
-	for name, replace := range map[string]func(*fixture) (StepReport, error){
-		"compact":   func(f *fixture) (StepReport, error) { return f.compact(CompactOptions{Plan: smallPlanOptions()}) },
-		"manifests": func(f *fixture) (StepReport, error) { return f.rewriteManifests(ManifestsOptions{}) },
-		"deletes":   func(f *fixture) (StepReport, error) { return f.compact(CompactOptions{RewriteDeletes: true}) },
-		"publish": func(f *fixture) (StepReport, error) {
+	for name, replace := range map[string]func(*fixture) (result.Step, error){
+		"compact":   func(f *fixture) (result.Step, error) { return f.compact(CompactOptions{Plan: smallPlanOptions()}) },
+		"manifests": func(f *fixture) (result.Step, error) { return f.rewriteManifests(ManifestsOptions{}) },
+		"deletes":   func(f *fixture) (result.Step, error) { return f.compact(CompactOptions{RewriteDeletes: true}) },
+		"publish": func(f *fixture) (result.Step, error) {
 			return f.maintainer.Publish(f.t.Context(), f.load(), f.runTasks(f.load()))
 		},
-		"rebased": func(f *fixture) (StepReport, error) {
+		"rebased": func(f *fixture) (result.Step, error) {
 			f.cat.beforeCommit = func() {
 				f.cat.beforeCommit = nil
 				f.cat.commits-- // This request conflicts.

@@ -3,7 +3,6 @@ package maintenance
 import (
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/apache/iceberg-go"
 	icebergio "github.com/apache/iceberg-go/io"
@@ -26,16 +25,6 @@ func LimitationOf(err error) outcome.Limitation {
 	return outcome.LimitationOf(err)
 }
 
-// SkipLimitation returns the limitation of the first skipped file, provided that nothing failed and
-// every skip has a limitation. Otherwise it returns "".
-func (s StepReport) SkipLimitation() outcome.Limitation {
-	needsAttention := len(s.Failed) > 0 || slices.ContainsFunc(s.Skipped, func(skip Skip) bool { return skip.Limitation == "" })
-	if needsAttention || len(s.Skipped) == 0 {
-		return ""
-	}
-	return s.Skipped[0].Limitation
-}
-
 // checkFileLimitations returns ErrSkipped if a limitation prevents reading any of the data files.
 func checkFileLimitations(files []iceberg.DataFile) error {
 	for _, f := range files {
@@ -45,6 +34,3 @@ func checkFileLimitations(files []iceberg.DataFile) error {
 	}
 	return nil
 }
-
-// isNotApplicable reports whether a limitation ruled out the whole step.
-func (s StepReport) isNotApplicable() bool { return s.Status == outcome.Skipped && s.Limitation != "" }

@@ -7,6 +7,8 @@ import (
 	"github.com/stretchr/testify/assert"
 
 	"compactor/internal/outcome"
+	"compactor/internal/planner"
+	"compactor/internal/result"
 	"compactor/internal/store"
 )
 
@@ -17,15 +19,15 @@ func TestLimitation_NeverHidesAnotherProblem(t *testing.T) {
 		assert.Empty(t, LimitationOf(err), err)
 	}
 
-	orc, corrupt := Skip{Limitation: outcome.LimitationFileFormat}, Skip{Reason: "corrupt"}
-	assert.Equal(t, outcome.LimitationFileFormat, StepReport{Skipped: []Skip{orc}}.SkipLimitation())
-	assert.Empty(t, StepReport{Skipped: []Skip{orc, corrupt}}.SkipLimitation())
-	assert.Empty(t, StepReport{Skipped: []Skip{orc}, Failed: []Skip{corrupt}}.SkipLimitation())
+	orc, corrupt := planner.Skip{Limitation: outcome.LimitationFileFormat}, planner.Skip{Reason: "corrupt"}
+	assert.Equal(t, outcome.LimitationFileFormat, result.Step{Skipped: []planner.Skip{orc}}.SkipLimitation())
+	assert.Empty(t, result.Step{Skipped: []planner.Skip{orc, corrupt}}.SkipLimitation())
+	assert.Empty(t, result.Step{Skipped: []planner.Skip{orc}, Failed: []planner.Skip{corrupt}}.SkipLimitation())
 }
 
 func TestLimitation_TableStatusFollowsOtherSteps(t *testing.T) {
 	for other, want := range map[outcome.Status]outcome.Status{outcome.Done: outcome.Done, outcome.Deferred: outcome.Deferred, outcome.NothingToDo: outcome.Skipped} {
-		rep := TableReport{Steps: []StepReport{{Status: other}, {Status: outcome.Skipped, Limitation: outcome.LimitationNessie}}}
+		rep := result.Table{Steps: []result.Step{{Status: other}, {Status: outcome.Skipped, Limitation: outcome.LimitationNessie}}}
 		rep.Close(nil)
 		assert.Equal(t, want, rep.Status)
 	}

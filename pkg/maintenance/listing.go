@@ -19,12 +19,14 @@ import (
 
 	"compactor/internal/outcome"
 	"compactor/internal/parallel"
+	"compactor/internal/result"
 	"compactor/internal/store"
+	"compactor/internal/textfmt"
 )
 
 // candidate is a listed object that nothing references.
 type candidate struct {
-	OrphanFile
+	result.OrphanFile
 
 	oldEnough bool // The object has reached the minimum age for an orphan.
 }
@@ -38,7 +40,7 @@ type listing struct {
 	memoryLimit       int64     // Maximum bytes for candidates; 0 means no limit.
 	partitionPrefixes []string  // Result of hiddenPartitionPrefixes.
 	droppedUUIDs      []string  // UUIDs of dropped tables whose files may be deleted.
-	rep               *OrphanReport
+	rep               *result.Orphans
 	pending           *pendingCommits
 
 	candidates      fileQueue
@@ -133,7 +135,7 @@ func (l *listing) classify(root string, o store.Object) error {
 	hasAge := !o.ModTime.IsZero() && !o.ListedAt.IsZero()
 	beforeCutoff := l.cutoff.IsZero() || o.ModTime.Before(l.cutoff)
 	old := hasAge && o.ListedAt.Sub(o.ModTime) >= l.minAge && beforeCutoff
-	file := candidate{OrphanFile: OrphanFile{Path: o.Path, Bytes: o.Size, Modified: o.ModTime.UTC()}, oldEnough: old}
+	file := candidate{OrphanFile: result.OrphanFile{Path: o.Path, Bytes: o.Size, Modified: o.ModTime.UTC()}, oldEnough: old}
 	switch {
 	case isMetadataFile(base):
 		l.metadata[parentDir(o.Path)] = append(l.metadata[parentDir(o.Path)], file)
@@ -153,7 +155,7 @@ func (l *listing) classify(root string, o store.Object) error {
 		l.candidates.add(file.OrphanFile)
 		if l.memoryLimit > 0 && l.candidates.size > l.memoryLimit {
 			return fmt.Errorf("more than %d files look like orphans, which exceeds the memory budget; "+
-				"at least %s are needed: %w", l.candidates.count, formatBytes(candidateMemoryDivisor*l.candidates.size), outcome.ErrSkipped)
+				"at least %s are needed: %w", l.candidates.count, textfmt.Bytes(candidateMemoryDivisor*l.candidates.size), outcome.ErrSkipped)
 		}
 	}
 	return nil
@@ -209,7 +211,7 @@ func (l *listing) orphans(otherTrees []string) (*fileQueue, error) {
 
 	var storeMismatches int
 	var examples []string
-	l.candidates.removeFunc(func(c OrphanFile) bool {
+	l.candidates.removeFunc(func(c result.OrphanFile) bool {
 		p := parsePath(c.Path)
 		switch referencedStore, isAlias := lookupLoose(missing, p); {
 		case isUnderAny(c.Path, otherTrees):

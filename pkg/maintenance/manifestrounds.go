@@ -58,7 +58,7 @@ func (s *manifestStep) runRounds(ctx context.Context) error {
 // The manifests that earlier rounds created come last. Otherwise, each round could spend its budget on
 // copying the output of the round before it.
 func (p manifestPlan) take(budget float64, created map[string]int64) (manifestPlan, map[string]bool) {
-	var groups []ManifestGroup
+	var groups []manifestGroup
 	rest := make(map[string]bool)
 	for _, g := range p.groups {
 		var original, ours []iceberg.ManifestFile

@@ -10,6 +10,7 @@ import (
 
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
+	"compactor/internal/result"
 	"compactor/internal/tableio"
 	"compactor/internal/testing/testenv"
 )
@@ -50,7 +51,7 @@ func TestRewriteManifests_SeveralRoundsAndBatches(t *testing.T) {
 	require.NoError(t, err)
 	require.Greater(t, len(rep.Rounds), 1)
 	require.Len(t, rep.Rounds, f.claim.acquired)
-	require.Equal(t, &ManifestsReport{Before: n, After: 1, Rewritten: n, Created: 1, Entries: n, Groups: rep.Manifests.Groups}, rep.Manifests)
+	require.Equal(t, &result.Manifests{Before: n, After: 1, Rewritten: n, Created: 1, Entries: n, Groups: rep.Manifests.Groups}, rep.Manifests)
 	require.Equal(t, before, checksumOf(t, f.load()))
 	require.NotEqual(t, roundManifests, f.load().CurrentSnapshot().Summary.Properties[SummaryRound])
 
@@ -64,7 +65,7 @@ func TestManifestPlan_TakesEarlierOutputsLast(t *testing.T) {
 	for i := range 200 {
 		manifests = append(manifests, iceberg.NewManifestFile(2, fmt.Sprint("input", i), 8<<10, 0, 1).Build())
 	}
-	all := manifestPlan{groups: []ManifestGroup{newManifestGroup(0, iceberg.ManifestContentData, manifests, DefaultManifestSize)}}
+	all := manifestPlan{groups: []manifestGroup{newManifestGroup(0, iceberg.ManifestContentData, manifests, DefaultManifestSize)}}
 
 	round, rest := all.take(50*mergeCost(manifests[1]), map[string]int64{"output": 1})
 	require.Equal(t, filePaths(manifests[1:51]), round.groups[0].Manifests)

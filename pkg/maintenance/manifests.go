@@ -15,6 +15,7 @@ import (
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
+	"compactor/internal/result"
 )
 
 // ManifestsOptions configures RewriteManifests.
@@ -32,24 +33,9 @@ type ManifestsOptions struct {
 // DefaultManifestSize is Iceberg's default target manifest size, in bytes.
 const DefaultManifestSize = 8 << 20
 
-// ManifestsReport describes the result of RewriteManifests, or its plan in a dry run.
-type ManifestsReport struct {
-	Before    int             `json:"manifests_before"`
-	After     int             `json:"manifests_after"`
-	Rewritten int             `json:"manifests_rewritten"`
-	Created   int             `json:"manifests_created"`
-	Entries   int64           `json:"entries"` // live entries moved
-	Groups    []ManifestGroup `json:"groups,omitempty"`
-}
-
-// ManifestGroup is a set of manifests to merge. They have the same partition spec and content type.
-type ManifestGroup struct {
-	SpecID    int      `json:"spec_id"`
-	Content   string   `json:"content"` // data or deletes
-	Manifests []string `json:"manifests"`
-	Bytes     int64    `json:"bytes"`
-	Expected  int      `json:"expected_manifests"`
-
+// manifestGroup is a set of manifests to merge. They have the same partition spec and content type.
+type manifestGroup struct {
+	result.ManifestGroup
 	manifests []iceberg.ManifestFile // sorted by lower partition bound
 	content   iceberg.ManifestContent
 }
@@ -63,14 +49,14 @@ type ManifestGroup struct {
 // A mismatch is ErrIntegrity. The error may also wrap ErrClaimHeld, ErrClaimLost, ErrConflict, ErrAmbiguous,
 // ErrSkipped or ErrStopped. The report is valid even with an error. Calling RewriteManifests again is
 // safe, and does nothing after a success.
-func (m *Maintainer) RewriteManifests(ctx context.Context, tbl *table.Table, o ManifestsOptions) (StepReport, error) {
+func (m *Maintainer) RewriteManifests(ctx context.Context, tbl *table.Table, o ManifestsOptions) (result.Step, error) {
 	o.TargetSize, o.Memory = cmp.Or(o.TargetSize, DefaultManifestSize), cmp.Or(o.Memory, 1<<30)
-	s := &manifestStep{step: m.newStep(StepManifests, tbl), opts: o}
-	s.rep.Manifests = &ManifestsReport{}
+	s := &manifestStep{step: m.newStep(result.StepManifests, tbl), opts: o}
+	s.rep.Manifests = &result.Manifests{}
 	rep, err := s.end(ctx, s.run(ctx, tbl))
 
 	// The counts come from the plan. Except in a dry run, they apply only if it was committed.
-	if commits, _ := rep.committedTotals(); commits == 0 && rep.Status != outcome.Planned {
+	if commits, _ := rep.Committed(); commits == 0 && rep.Status != outcome.Planned {
 		counts := rep.Manifests
 		counts.After, counts.Rewritten, counts.Created = counts.Before, 0, 0
 	}
@@ -117,8 +103,9 @@ func (s *manifestStep) mergedReason() string {
 }
 
 func (s *manifestStep) reportPlan(p manifestPlan) {
-	rep := &ManifestsReport{Before: p.total, After: p.total, Groups: p.groups}
+	rep := &result.Manifests{Before: p.total, After: p.total}
 	for _, g := range p.groups {
+		rep.Groups = append(rep.Groups, g.ManifestGroup)
 		rep.Rewritten += len(g.Manifests)
 		rep.Created += g.Expected
 	}
@@ -127,7 +114,7 @@ func (s *manifestStep) reportPlan(p manifestPlan) {
 }
 
 // merge is the step's prepareFunc.
-func (s *manifestStep) merge(ctx context.Context, tbl *table.Table, rep *RoundReport) (*preparedCommit, error) {
+func (s *manifestStep) merge(ctx context.Context, tbl *table.Table, rep *result.Round) (*preparedCommit, error) {
 	plan, err := planManifests(ctx, tbl, s.opts, s.pending)
 	if err != nil {
 		return nil, err
@@ -179,7 +166,7 @@ const (
 )
 
 type manifestPlan struct {
-	groups []ManifestGroup
+	groups []manifestGroup
 	total  int
 	reason string // why there is nothing to do
 	// Malformed manifests are rewritten regardless of size. The reason describes one of them.
@@ -259,7 +246,7 @@ func matchingManifests(ctx context.Context, tbl *table.Table, where string, mani
 
 // groupManifests groups manifests by partition spec and content type. If merging a group would not
 // eliminate enough manifests, only its malformed manifests are rewritten.
-func groupManifests(small []iceberg.ManifestFile, malformed map[string]string, target int64) []ManifestGroup {
+func groupManifests(small []iceberg.ManifestFile, malformed map[string]string, target int64) []manifestGroup {
 	type kind struct {
 		spec    int
 		content iceberg.ManifestContent
@@ -270,7 +257,7 @@ func groupManifests(small []iceberg.ManifestFile, malformed map[string]string, t
 		byKind[k] = append(byKind[k], m)
 	}
 
-	var groups []ManifestGroup
+	var groups []manifestGroup
 	for k, list := range byKind {
 		g := newManifestGroup(k.spec, k.content, list, target)
 		if len(list)-g.Expected < minManifestsSaved {
@@ -282,15 +269,15 @@ func groupManifests(small []iceberg.ManifestFile, malformed map[string]string, t
 		}
 	}
 
-	slices.SortFunc(groups, func(a, b ManifestGroup) int {
+	slices.SortFunc(groups, func(a, b manifestGroup) int {
 		return cmp.Or(cmp.Compare(a.content, b.content), cmp.Compare(a.SpecID, b.SpecID))
 	})
 	return groups
 }
 
 // newManifestGroup returns a group and estimates its number of output manifests from the live entries.
-func newManifestGroup(spec int, content iceberg.ManifestContent, manifests []iceberg.ManifestFile, target int64) ManifestGroup {
-	g := ManifestGroup{SpecID: spec, Content: content.String(), Manifests: filePaths(manifests), manifests: manifests, content: content}
+func newManifestGroup(spec int, content iceberg.ManifestContent, manifests []iceberg.ManifestFile, target int64) manifestGroup {
+	g := manifestGroup{result.ManifestGroup{SpecID: spec, Content: content.String(), Manifests: filePaths(manifests)}, manifests, content}
 
 	var live float64
 	for _, m := range g.manifests {

@@ -16,15 +16,16 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
+	"compactor/internal/result"
 	"compactor/internal/tableio"
 	"compactor/internal/testing/tabletest"
 )
 
-func (f *fixture) rewriteManifests(o ManifestsOptions) (StepReport, error) {
+func (f *fixture) rewriteManifests(o ManifestsOptions) (result.Step, error) {
 	f.t.Helper()
 	tbl, err := f.cat.LoadTable(context.Background(), f.ident)
 	if err != nil {
-		return StepReport{}, err
+		return result.Step{}, err
 	}
 	return f.maintainer.RewriteManifests(context.Background(), tbl, o)
 }

@@ -68,7 +68,7 @@ func (r *manifestRewrite) rewrite(ctx context.Context, plan manifestPlan) error 
 }
 
 // merge copies the live entries of a group, clustered by partition.
-func (r *manifestRewrite) merge(ctx context.Context, g ManifestGroup, out *manifest.Writer) error {
+func (r *manifestRewrite) merge(ctx context.Context, g manifestGroup, out *manifest.Writer) error {
 	// The rest of the memory is for open manifests and for garbage.
 	sorter := &entrySorter{spec: r.meta.PartitionSpecByID(g.SpecID), out: out, limit: r.opts.Memory / 4}
 

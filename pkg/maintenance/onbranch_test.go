@@ -16,6 +16,7 @@ import (
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
+	"compactor/internal/result"
 	"compactor/internal/tableio"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
@@ -23,7 +24,7 @@ import (
 
 const auditBranch = "audit"
 
-type branchStep = func(context.Context, *fixture, *table.Table) (StepReport, error)
+type branchStep = func(context.Context, *fixture, *table.Table) (result.Step, error)
 
 // branchSteps lists the ways to commit to a branch. Each has work after createWithBranch.
 var branchSteps = map[string]branchStep{
@@ -31,20 +32,20 @@ var branchSteps = map[string]branchStep{
 	"unclaimed": compactStep(CompactOptions{Plan: smallPlanOptions(), Unclaimed: true}),
 	"filtered":  compactStep(CompactOptions{Plan: planner.Options{MinInputFiles: 2, Where: "id >= 100"}}),
 	"deletes":   compactStep(CompactOptions{Plan: planner.Options{MinInputFiles: 100, DeleteRatioThreshold: 1}, RewriteDeletes: true}),
-	"general engine": func(ctx context.Context, f *fixture, tbl *table.Table) (StepReport, error) {
+	"general engine": func(ctx context.Context, f *fixture, tbl *table.Table) (result.Step, error) {
 		f.maintainer.Rewriter = engine.New(engine.Options{Engine: engine.EngineGeneral, Verify: true})
 		return f.maintainer.Compact(ctx, tbl, CompactOptions{Plan: smallPlanOptions()})
 	},
-	"manifests": func(ctx context.Context, f *fixture, tbl *table.Table) (StepReport, error) {
+	"manifests": func(ctx context.Context, f *fixture, tbl *table.Table) (result.Step, error) {
 		return f.maintainer.RewriteManifests(ctx, tbl, ManifestsOptions{})
 	},
-	"shard": func(ctx context.Context, f *fixture, tbl *table.Table) (StepReport, error) {
+	"shard": func(ctx context.Context, f *fixture, tbl *table.Table) (result.Step, error) {
 		return f.maintainer.CompactShard(ctx, tbl, CompactOptions{Plan: smallPlanOptions()}, Shard{Run: "run", Count: 1}, 1)
 	},
 }
 
 func onAudit(run branchStep) branchStep {
-	return func(ctx context.Context, f *fixture, tbl *table.Table) (StepReport, error) {
+	return func(ctx context.Context, f *fixture, tbl *table.Table) (result.Step, error) {
 		view, err := OnBranch(tbl, auditBranch)
 		require.NoError(f.t, err)
 		return run(ctx, f, view)
@@ -64,7 +65,7 @@ func (f *fixture) appendToBranch(branch string, firstID int) {
 
 func (f *fixture) loadAudit() *table.Table { return branchview.Table(f.load(), auditBranch) }
 
-func (f *fixture) runOnAudit(step string) (StepReport, error) {
+func (f *fixture) runOnAudit(step string) (result.Step, error) {
 	return onAudit(branchSteps[step])(f.t.Context(), f, f.load())
 }
 
@@ -129,7 +130,7 @@ func TestOnBranch_ChangesOnlyTheBranch(t *testing.T) {
 			require.Equal(t, currentHead(f.loadAudit()), rep.SnapshotAfter)
 			require.Equal(t, want, f.branchInvariants())
 
-			require.Equal(t, rep.Step == StepManifests, LastCompaction(f.loadAudit().Metadata()).IsZero())
+			require.Equal(t, rep.Step == result.StepManifests, LastCompaction(f.loadAudit().Metadata()).IsZero())
 			require.Zero(t, LastCompaction(f.load().Metadata()))
 		})
 	}

@@ -12,12 +12,11 @@ import (
 
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/outcome"
+	"compactor/internal/planner"
+	"compactor/internal/result"
 	"compactor/internal/store"
 	"compactor/internal/tableio"
 )
-
-// StepOrphans names the step that removes unreferenced files.
-const StepOrphans = "orphans"
 
 // MinOrphanAge is the lowest OrphanOptions.OlderThan that is accepted without RiskInFlight. Younger
 // files may belong to a write that has not been committed yet.
@@ -76,10 +75,10 @@ type OrphanOptions struct {
 // A crash can leave orphans but never loses a live file, and the next call continues the work. The
 // error wraps ErrSkipped if a safety check failed, and ErrPartial if some deletes failed. Other
 // errors may wrap ErrClaimHeld, ErrClaimLost or ErrStopped. The report is valid even on error.
-func (m *Maintainer) Orphans(ctx context.Context, tbl *table.Table, o OrphanOptions) (StepReport, error) {
+func (m *Maintainer) Orphans(ctx context.Context, tbl *table.Table, o OrphanOptions) (result.Step, error) {
 	tbl = branchview.Main(tbl)
-	s := &orphanSweep{step: m.newStep(StepOrphans, tbl), opts: o}
-	s.rep.Orphans = &OrphanReport{}
+	s := &orphanSweep{step: m.newStep(result.StepOrphans, tbl), opts: o}
+	s.rep.Orphans = &result.Orphans{}
 	return s.end(ctx, explainUnlistable(s.run(ctx, tbl)))
 }
 
@@ -92,8 +91,8 @@ type orphanSweep struct {
 	opts    OrphanOptions
 	refs    *references
 	history refHistory
-	orphans *fileQueue   // not yet deleted, apart from batch
-	batch   []OrphanFile // the next files to delete
+	orphans *fileQueue          // not yet deleted, apart from batch
+	batch   []result.OrphanFile // the next files to delete
 	planned int
 }
 
@@ -125,7 +124,7 @@ func (s *orphanSweep) run(ctx context.Context, tbl *table.Table) error {
 // reportFiles lists the first planned deletes in the report and logs the others.
 func (s *orphanSweep) reportFiles() {
 	for o := range s.orphans.all {
-		if rep := s.rep.Orphans; len(rep.Files) < maxPathsShown {
+		if rep := s.rep.Orphans; len(rep.Files) < result.MaxPaths {
 			rep.Files = append(rep.Files, o)
 		} else {
 			s.logPlannedDelete(o.Path)
@@ -344,7 +343,7 @@ func (s *orphanSweep) finish() error {
 
 // recheck reloads the table under the claim and collects its new references. Writers
 // that use the claim cannot commit until it is released, and their earlier commits are visible here.
-func (s *orphanSweep) recheck(ctx context.Context, rep *RoundReport) (*store.FS, error) {
+func (s *orphanSweep) recheck(ctx context.Context, rep *result.Round) (*store.FS, error) {
 	tbl, err := s.reload(ctx)
 	if err != nil {
 		return nil, err
@@ -376,7 +375,7 @@ func (s *orphanSweep) recheck(ctx context.Context, rep *RoundReport) (*store.FS,
 //   - neither a version hint nor hidden;
 //   - a kind of file that Iceberg writes, unless IncludeOtherFiles is set; and
 //   - older than the minimum age, by the object store's clock at the time of the listing.
-func (s *orphanSweep) deleteRound(ctx context.Context, claim Claim, rep *RoundReport) error {
+func (s *orphanSweep) deleteRound(ctx context.Context, claim Claim, rep *result.Round) error {
 	heldSince := time.Now()
 	files, err := s.recheck(ctx, rep)
 	if err != nil {
@@ -462,7 +461,7 @@ func (s *orphanSweep) deleteBatch(ctx context.Context, files *store.FS, deadline
 	s.reportDeleteProgress(rep.Deleted+rep.Failed, s.planned-rep.NewlyReferenced)
 	for _, p := range paths {
 		if failures[p] != nil && len(s.rep.Failed) < maxOrphanFailuresShown {
-			s.rep.Failed = append(s.rep.Failed, Skip{Subject: p, Reason: failures[p].Error(), Files: 1})
+			s.rep.Failed = append(s.rep.Failed, planner.Skip{Subject: p, Reason: failures[p].Error(), Files: 1})
 		}
 	}
 
@@ -472,47 +471,4 @@ func (s *orphanSweep) deleteBatch(ctx context.Context, files *store.FS, deadline
 			outcome.WithClass(outcome.ErrPartial, nil, failures[paths[0]]))
 	}
 	return nil
-}
-
-// OrphanReport describes the results of orphan removal.
-type OrphanReport struct {
-	Roots           []string     `json:"roots"`              // directories that were listed
-	Unlisted        []string     `json:"unlisted,omitempty"` // directories of the table that were not listed
-	Skipped         []Skip       `json:"skipped,omitempty"`  // trees of other tables, and metadata files that another catalog may use
-	References      int          `json:"references"`         // files that the table references
-	Listed          int          `json:"listed"`
-	ListedBytes     int64        `json:"listed_bytes"`
-	Referenced      int          `json:"referenced"` // listed files that the table references
-	Kept            OrphansKept  `json:"kept"`
-	OtherFile       string       `json:"other_file,omitempty"` // an example of Kept.OtherFiles
-	Found           int          `json:"found"`
-	FoundBytes      int64        `json:"found_bytes"`
-	NewlyReferenced int          `json:"newly_referenced"` // kept because a concurrent commit referenced them
-	Deleted         int          `json:"deleted"`
-	Bytes           int64        `json:"deleted_bytes"`
-	Failed          int          `json:"failed"`
-	Left            int          `json:"left"`                         // deletes that were not attempted
-	Uploads         []string     `json:"unfinished_uploads,omitempty"` // abandoned multipart uploads; aborted except in a dry run
-	Files           []OrphanFile `json:"files,omitempty"`              // the first 10,000 planned deletes, in order; set only in a dry run
-}
-
-// OrphansKept counts the unreferenced files that were kept, by reason.
-type OrphansKept struct {
-	TooRecent      int `json:"too_recent"`
-	UnknownAge     int `json:"unknown_age"`
-	Hidden         int `json:"hidden"`
-	Metadata       int `json:"metadata"` // metadata.json files and version hints
-	OtherTables    int `json:"other_tables"`
-	OtherFiles     int `json:"other_files"`     // not a kind of file that Iceberg writes
-	AmbiguousPaths int `json:"ambiguous_paths"` // spelled like a live file that was not found
-
-	// Uncommitted counts the files that a streaming writer may still commit.
-	Uncommitted int `json:"uncommitted,omitempty"`
-}
-
-// OrphanFile is one planned delete.
-type OrphanFile struct {
-	Path     string    `json:"path"`
-	Bytes    int64     `json:"bytes"`
-	Modified time.Time `json:"modified"` // by the store's clock
 }

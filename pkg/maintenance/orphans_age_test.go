@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/outcome"
+	"compactor/internal/result"
 	"compactor/internal/store"
 )
 
@@ -66,12 +67,12 @@ func (b listEditingBackend) List(ctx context.Context, prefix, namePrefix string)
 func TestOrphans_AgeUsesStoreClock(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(*store.Object)
-		kept   OrphansKept
+		kept   result.OrphansKept
 	}{
-		"no modification time":                {func(o *store.Object) { o.ModTime = time.Time{} }, OrphansKept{UnknownAge: 1}},
-		"no listing time":                     {func(o *store.Object) { o.ListedAt = time.Time{} }, OrphansKept{UnknownAge: 1}},
-		"a clock nine and a half days behind": {func(o *store.Object) { o.ListedAt = o.ListedAt.Add(-228 * time.Hour) }, OrphansKept{TooRecent: 1}},
-		"written in the future":               {func(o *store.Object) { o.ModTime = o.ListedAt.Add(time.Hour) }, OrphansKept{TooRecent: 1}},
+		"no modification time":                {func(o *store.Object) { o.ModTime = time.Time{} }, result.OrphansKept{UnknownAge: 1}},
+		"no listing time":                     {func(o *store.Object) { o.ListedAt = time.Time{} }, result.OrphansKept{UnknownAge: 1}},
+		"a clock nine and a half days behind": {func(o *store.Object) { o.ListedAt = o.ListedAt.Add(-228 * time.Hour) }, result.OrphansKept{TooRecent: 1}},
+		"written in the future":               {func(o *store.Object) { o.ModTime = o.ListedAt.Add(time.Hour) }, result.OrphansKept{TooRecent: 1}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newFixture(t, fixtureOptions{wrap: func(b store.Backend) store.Backend { return listEditingBackend{b, c.change} }})

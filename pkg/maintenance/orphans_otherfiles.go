@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/result"
 )
 
 // icebergExtensions are the extensions of data, delete, manifest and statistics files.
@@ -22,7 +24,7 @@ func (s *orphanSweep) keepOtherFiles(tbl *table.Table) {
 	rep := s.rep.Orphans
 	location := rep.Roots[0]
 	writeDirs := slices.Concat([]string{location + "/data", location + "/metadata"}, configuredWritePaths(tbl), s.opts.Locations)
-	rep.Kept.OtherFiles = s.orphans.removeFunc(func(f OrphanFile) bool {
+	rep.Kept.OtherFiles = s.orphans.removeFunc(func(f result.OrphanFile) bool {
 		// A migrated table has its files directly in the location, or in partition directories.
 		topDir, _, isNested := strings.Cut(strings.TrimPrefix(f.Path, location+"/"), "/")
 		inWriteDir := !isNested || strings.Contains(topDir, "=") || isUnderAny(f.Path, writeDirs)

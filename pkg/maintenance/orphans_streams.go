@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/avro/ocf"
 
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/result"
 	"compactor/internal/store"
 )
 
@@ -53,11 +54,11 @@ func newPendingCommits(tbl *table.Table, maxAge time.Duration) *pendingCommits {
 	for _, h := range branchHistories(tbl.Metadata()) {
 		for _, w := range h.writers {
 			switch w.engine {
-			case streamFlink:
+			case result.StreamFlink:
 				if known, ok := p.flinkCheckpoints[w.streamID]; !ok || w.checkpoint() < known {
 					p.flinkCheckpoints[w.streamID] = w.checkpoint()
 				}
-			case streamConnect:
+			case result.StreamConnect:
 				if committed := time.UnixMilli(w.last.TimestampMs); p.connectCommittedAt.IsZero() || committed.Before(p.connectCommittedAt) {
 					p.connectCommittedAt = committed
 				}
@@ -91,7 +92,7 @@ func (p *pendingCommits) isUncommittedManifest(base string) bool {
 		return false
 	}
 
-	committed, ok := p.flinkCheckpoints[streamID{engine: streamFlink, name: match[1], operator: match[2]}]
+	committed, ok := p.flinkCheckpoints[streamID{engine: result.StreamFlink, name: match[1], operator: match[2]}]
 	checkpoint, err := strconv.ParseInt(match[3], 10, 64)
 	return !ok || err != nil || checkpoint > committed
 }
@@ -183,7 +184,7 @@ func (s *orphanSweep) keepPending(ctx context.Context, files *store.FS, pending 
 	}
 
 	if len(pending.files) > 0 {
-		s.rep.Orphans.Kept.Uncommitted = s.orphans.removeFunc(func(f OrphanFile) bool { return pending.files[parsePath(f.Path).hash()] })
+		s.rep.Orphans.Kept.Uncommitted = s.orphans.removeFunc(func(f result.OrphanFile) bool { return pending.files[parsePath(f.Path).hash()] })
 	}
 	return nil
 }

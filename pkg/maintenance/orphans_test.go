@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/outcome"
+	"compactor/internal/result"
 	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 )
@@ -51,7 +52,7 @@ func TestOrphans_DeletesOnlyOrphans(t *testing.T) {
 		require.EqualValues(t, len("stray"), file.Bytes)
 	}
 	require.ElementsMatch(t, orphans, planned)
-	require.Equal(t, OrphansKept{TooRecent: 1, Hidden: 3, Metadata: 4}, dry.Orphans.Kept)
+	require.Equal(t, result.OrphansKept{TooRecent: 1, Hidden: 3, Metadata: 4}, dry.Orphans.Kept)
 
 	rep, err := f.removeOrphans(OrphanOptions{})
 	require.NoError(t, err)

@@ -17,6 +17,7 @@ import (
 	"compactor/internal/iceberg/metadatajson"
 	"compactor/internal/outcome"
 	"compactor/internal/parallel"
+	"compactor/internal/planner"
 	"compactor/internal/store"
 )
 
@@ -53,7 +54,7 @@ func (l *listing) findOtherTables(ctx context.Context, files *store.FS, tbl *tab
 	for _, dir := range slices.Sorted(maps.Keys(l.otherFormats)) {
 		if !isUnderAny(tbl.Location(), []string{dir}) && !isUnderAny(dir, trees) {
 			trees = append(trees, dir)
-			l.rep.Skipped = append(l.rep.Skipped, Skip{Subject: dir, Reason: "it holds a " + l.otherFormats[dir] + " table"})
+			l.rep.Skipped = append(l.rep.Skipped, planner.Skip{Subject: dir, Reason: "it holds a " + l.otherFormats[dir] + " table"})
 		}
 	}
 	return trees, nil
@@ -76,7 +77,7 @@ func (l *listing) excludeOtherTableDirs(tbl *table.Table, d *tableIdentity, othe
 		}
 		trees = append(trees, t)
 		reason := fmt.Sprintf("it holds another table (uuid %s, metadata %s)", d.UUID, d.path)
-		l.rep.Skipped = append(l.rep.Skipped, Skip{Subject: t, Reason: reason})
+		l.rep.Skipped = append(l.rep.Skipped, planner.Skip{Subject: t, Reason: reason})
 	}
 	return trees, nil
 }

@@ -21,6 +21,8 @@ import (
 	"compactor/internal/check"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
+	"compactor/internal/planner"
+	"compactor/internal/result"
 	"compactor/internal/store"
 	"compactor/internal/tableio"
 )
@@ -256,7 +258,7 @@ func (s *step) listMetadata(ctx context.Context, tbl *table.Table, files *store.
 				case err != nil:
 					return nil, err
 				case isMetadataFile(o.Path) && check.VersionOf(o.Path) >= minVersion:
-					found = append(found, candidate{OrphanFile: OrphanFile{Path: o.Path, Modified: o.ModTime}})
+					found = append(found, candidate{OrphanFile: result.OrphanFile{Path: o.Path, Modified: o.ModTime}})
 				}
 			}
 		}
@@ -363,9 +365,9 @@ func (s *orphanSweep) keepUnresolved(ctx context.Context, tbl *table.Table, file
 	}
 
 	rep := s.rep.Orphans
-	rep.Kept.OtherTables += s.orphans.removeFunc(func(f OrphanFile) bool { return protected.contains(f.Path) })
+	rep.Kept.OtherTables += s.orphans.removeFunc(func(f result.OrphanFile) bool { return protected.contains(f.Path) })
 	for _, v := range versions {
-		rep.Skipped = append(rep.Skipped, Skip{Subject: v.path, Reason: unresolvedReason})
+		rep.Skipped = append(rep.Skipped, planner.Skip{Subject: v.path, Reason: unresolvedReason})
 	}
 	return nil
 }

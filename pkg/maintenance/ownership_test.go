@@ -22,6 +22,7 @@ import (
 	"compactor/internal/check"
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
+	"compactor/internal/result"
 	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
@@ -90,16 +91,16 @@ func (f *fixture) requireDeletesRejected(owner *fixture, reason string) {
 func (f *fixture) requireCommitsRejected(owner *fixture, reason string) {
 	f.t.Helper()
 	ctx, m, before := f.t.Context(), f.maintainer, owner.allFiles()
-	for name, run := range map[string]func(*table.Table) (StepReport, error){
-		"compact": func(tbl *table.Table) (StepReport, error) {
+	for name, run := range map[string]func(*table.Table) (result.Step, error){
+		"compact": func(tbl *table.Table) (result.Step, error) {
 			return m.Compact(ctx, tbl, CompactOptions{Plan: smallPlanOptions()})
 		},
-		"dry run": func(tbl *table.Table) (StepReport, error) {
+		"dry run": func(tbl *table.Table) (result.Step, error) {
 			return m.Compact(ctx, tbl, CompactOptions{Plan: smallPlanOptions(), DryRun: true})
 		},
-		"manifests":  func(tbl *table.Table) (StepReport, error) { return m.RewriteManifests(ctx, tbl, ManifestsOptions{}) },
-		"statistics": func(tbl *table.Table) (StepReport, error) { return m.Statistics(ctx, tbl, StatisticsOptions{}) },
-		"expire": func(tbl *table.Table) (StepReport, error) {
+		"manifests":  func(tbl *table.Table) (result.Step, error) { return m.RewriteManifests(ctx, tbl, ManifestsOptions{}) },
+		"statistics": func(tbl *table.Table) (result.Step, error) { return m.Statistics(ctx, tbl, StatisticsOptions{}) },
+		"expire": func(tbl *table.Table) (result.Step, error) {
 			return m.Expire(ctx, tbl, ExpireOptions{RetainLast: 1, KeepFiles: true})
 		},
 	} {

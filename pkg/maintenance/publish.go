@@ -17,6 +17,7 @@ import (
 	"compactor/internal/outcome"
 	"compactor/internal/parallel"
 	"compactor/internal/planner"
+	"compactor/internal/result"
 	"compactor/internal/tableio"
 )
 
@@ -31,11 +32,11 @@ import (
 // If a group has several results, the first successful one is used. Results that were already published
 // are ignored. A plan older than MinOrphanAge is skipped, because its outputs may have been removed.
 // Publish deletes the file lists of the tasks that succeeded, and returns the same errors as Compact.
-func (m *Maintainer) Publish(ctx context.Context, current *table.Table, results []TaskResult) (StepReport, error) {
+func (m *Maintainer) Publish(ctx context.Context, current *table.Table, results []TaskResult) (result.Step, error) {
 	if len(results) > 0 {
 		current = branchview.Table(current, results[0].Branch)
 	}
-	c := &compaction{step: m.newStep(StepPublish, current)}
+	c := &compaction{step: m.newStep(result.StepPublish, current)}
 	err := c.publish(ctx, current, results)
 
 	if err == nil || errors.Is(err, outcome.ErrPartial) {
@@ -55,8 +56,8 @@ func (m *Maintainer) Publish(ctx context.Context, current *table.Table, results 
 // a result are reported as failed. The context of work ends before results become too old to publish.
 func (m *Maintainer) CompactRemote(
 	ctx context.Context, current *table.Table, o CompactOptions, work func(context.Context, []Task) ([]TaskResult, error),
-) (StepReport, error) {
-	c := &compaction{step: m.newStep(StepCompact, current), opts: o}
+) (result.Step, error) {
+	c := &compaction{step: m.newStep(result.StepCompact, current), opts: o}
 	return c.endCompaction(ctx, c.runRemote(ctx, current, work))
 }
 
@@ -129,7 +130,7 @@ func (c *compaction) publish(ctx context.Context, current *table.Table, results 
 		case errors.Is(err, errAlreadyPublished):
 			published = err
 		case errors.Is(err, outcome.ErrSkipped) && c.plan.IsBatch(): // The other batches may still be valid.
-			c.rep.Skipped = append(c.rep.Skipped, Skip{Subject: "batch of " + succeeded[0].Group.ID, Reason: err.Error()})
+			c.rep.Skipped = append(c.rep.Skipped, planner.Skip{Subject: "batch of " + succeeded[0].Group.ID, Reason: err.Error()})
 		case err != nil:
 			return err
 		}
@@ -181,7 +182,7 @@ func (c *compaction) commitResults(ctx context.Context, current, base *table.Tab
 	}
 
 	c.rounds++
-	err = c.runRound(ctx, c.rounds, func(_ context.Context, _ *table.Table, rep *RoundReport) (*preparedCommit, error) {
+	err = c.runRound(ctx, c.rounds, func(_ context.Context, _ *table.Table, rep *result.Round) (*preparedCommit, error) {
 		prepared := work.prepare(rep)
 		prepared.rebaser, prepared.writtenAt = published, plannedAt
 		return prepared, nil
@@ -292,7 +293,7 @@ func (c *compaction) loadNextBatch(ctx context.Context, base *table.Table, resul
 
 		if r.Engine == "" {
 			reason := cmp.Or(r.Error, "no outputs: the task was not run by compactor work")
-			c.rep.Failed = append(c.rep.Failed, Skip{Subject: "group " + r.Group, Reason: reason, Files: r.Files, Bytes: r.Bytes})
+			c.rep.Failed = append(c.rep.Failed, planner.Skip{Subject: "group " + r.Group, Reason: reason, Files: r.Files, Bytes: r.Bytes})
 			c.failure = errors.New(reason)
 			c.leaveGroup(g)
 			continue

@@ -16,6 +16,7 @@ import (
 
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
+	"compactor/internal/result"
 	"compactor/internal/store"
 )
 
@@ -131,7 +132,7 @@ func (c *contentCandidates) addExpired(ctx context.Context, storage *store.FS, m
 		defer c.mu.Unlock()
 		if !c.unreachable[key] {
 			c.unreachable[key] = true
-			c.files.add(OrphanFile{Path: path})
+			c.files.add(result.OrphanFile{Path: path})
 			fingerprints := pathFingerprints(e.DataFile())
 			c.fingerprints = append(c.fingerprints, fingerprints[:]...)
 		}
@@ -158,7 +159,7 @@ func (c *contentCandidates) markRetained(ctx context.Context, storage *store.FS,
 			c.unreachable[key] = false
 		} else if c.hasSimilar(e.DataFile()) {
 			c.unreachable[key] = false // Other manifests need not add it again.
-			similar.add(OrphanFile{Path: path})
+			similar.add(result.OrphanFile{Path: path})
 		}
 	})
 	if err != nil {

@@ -8,14 +8,13 @@ import (
 	"slices"
 
 	"compactor/internal/parallel"
+	"compactor/internal/result"
 	"compactor/internal/store"
 )
 
 const (
 	// maxFailuresShown is the maximum number of failed deletes that an expiration report lists.
 	maxFailuresShown = 20
-	// maxPathsShown is the maximum number of paths in each list of a dry run's report.
-	maxPathsShown = 10_000
 	// deleteChunkSize is the number of deletes between cancellation checks and progress logs. The
 	// storage layer splits each chunk into requests.
 	deleteChunkSize = 4000
@@ -30,7 +29,7 @@ func (s *sweep) deleteStage(ctx context.Context, counter *int, paths []string, p
 	s.files.Left += len(paths)
 
 	if !s.execute {
-		shown := min(len(paths), maxPathsShown-len(s.files.Paths))
+		shown := min(len(paths), result.MaxPaths-len(s.files.Paths))
 		s.files.Paths = append(s.files.Paths, paths[:shown]...)
 		for _, p := range paths[shown:] {
 			s.logPlannedDelete(p)
@@ -83,7 +82,7 @@ func (s *step) logPlannedDelete(path string) {
 
 // filterOwned returns the paths in the table's directories and reports the other paths as outside.
 func (s *sweep) filterOwned(paths []string) (own []string) {
-	maxShown := maxPathsShown
+	maxShown := result.MaxPaths
 	if s.execute {
 		maxShown = maxFailuresShown
 	}

@@ -13,17 +13,12 @@ import (
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/outcome"
 	"compactor/internal/repair"
+	"compactor/internal/result"
 	"compactor/internal/tableio"
 )
 
-// StepRepair is the name of Repair's step, and the SummaryRound of its snapshot.
-const StepRepair = "repair"
-
 // RepairDrops permits the fixes that change query results. The zero value permits none.
 type RepairDrops = repair.Options
-
-// RepairReport describes the result of Repair, or its plan in a dry run.
-type RepairReport = repair.Report
 
 // RepairOptions configures Repair.
 type RepairOptions struct {
@@ -42,8 +37,8 @@ type RepairOptions struct {
 // The error wraps ErrBroken if errors remain, and ErrPartial if files could not be checked. A dry run
 // predicts both. The error may also wrap ErrClaimHeld, ErrClaimLost, ErrConflict, ErrAmbiguous,
 // ErrIntegrity, ErrSkipped or ErrStopped. The report is valid even with an error. Calling Repair again is safe.
-func (m *Maintainer) Repair(ctx context.Context, tbl *table.Table, o RepairOptions) (StepReport, error) {
-	s := &repairStep{step: m.newStep(StepRepair, tbl), opts: o}
+func (m *Maintainer) Repair(ctx context.Context, tbl *table.Table, o RepairOptions) (result.Step, error) {
+	s := &repairStep{step: m.newStep(result.StepRepair, tbl), opts: o}
 	if err := s.run(ctx, tbl); err != nil {
 		return s.end(ctx, err)
 	}
@@ -82,7 +77,7 @@ func (s *repairStep) run(ctx context.Context, tbl *table.Table) error {
 		return err
 	}
 	s.planner = repair.NewPlanner(ctx, files, checked.Findings, s.opts.Drops)
-	s.rep.Repair = &s.planner.Unchanged("").Report // A step that fails reports no fixes.
+	s.rep.Repair = &s.planner.Unchanged("").Repair // A step that fails reports no fixes.
 	if s.plan, err = s.planner.Plan(ctx, tbl); err != nil {
 		return err
 	}
@@ -97,13 +92,13 @@ func (s *repairStep) run(ctx context.Context, tbl *table.Table) error {
 }
 
 // prepare is the step's prepareFunc. The step is its own rebaser.
-func (s *repairStep) prepare(ctx context.Context, tbl *table.Table, rep *RoundReport) (_ *preparedCommit, err error) {
+func (s *repairStep) prepare(ctx context.Context, tbl *table.Table, rep *result.Round) (_ *preparedCommit, err error) {
 	if s.plan, err = s.planner.Plan(ctx, tbl); err != nil || len(s.plan.Fixes) == 0 {
 		return nil, err
 	}
 
 	return &preparedCommit{
-		change:  repairChange{snapshotChange{StepRepair}, s.plan},
+		change:  repairChange{snapshotChange{result.StepRepair}, s.plan},
 		stage:   func(context.Context, *table.Table) (table.TableCommit, error) { return s.staged, nil },
 		rebaser: s,
 		onCommit: func(res commitResult) {
@@ -124,7 +119,7 @@ func (s *repairStep) verify(ctx context.Context, tbl *table.Table) error {
 		return err
 	}
 
-	s.staged, err = s.plan.Stage(ctx, s.files, time.Now(), s.snapshotSummary(StepRepair))
+	s.staged, err = s.plan.Stage(ctx, s.files, time.Now(), s.snapshotSummary(result.StepRepair))
 	if errors.Is(err, repair.ErrMismatch) {
 		err = outcome.WithClass(outcome.ErrIntegrity, nil, err)
 	}
@@ -154,13 +149,13 @@ func (s *repairStep) unusedFiles(superseded []string) []string { return s.plan.U
 
 // conclude reports the plan, and returns the error for the problems that it leaves.
 func (s *repairStep) conclude() (remaining error) {
-	rep := s.plan.Report
+	rep := s.plan.Repair
 	s.rep.Repair, s.rep.Reason = &rep, repairReason(s.plan, s.opts)
 
 	switch {
-	case slices.ContainsFunc(rep.Remaining, func(p repair.Problem) bool { return p.Severity == check.Error }):
+	case slices.ContainsFunc(rep.Remaining, func(p result.Problem) bool { return p.Severity == string(check.Error) }):
 		remaining = fmt.Errorf("%s: %w", s.rep.Reason, outcome.ErrBroken)
-	case slices.ContainsFunc(rep.Remaining, func(p repair.Problem) bool { return p.Kind == check.Unchecked }):
+	case slices.ContainsFunc(rep.Remaining, func(p result.Problem) bool { return p.Kind == string(check.Unchecked) }):
 		remaining = fmt.Errorf("some files could not be checked: %w", outcome.ErrPartial)
 	}
 

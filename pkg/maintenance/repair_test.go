@@ -14,6 +14,7 @@ import (
 	"compactor/internal/check"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
+	"compactor/internal/result"
 	"compactor/internal/testing/checktest"
 	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
@@ -28,14 +29,14 @@ var (
 
 func (f *fixture) victim() *checktest.Table { return checktest.Open(f.t, f.load()) }
 
-func (f *fixture) repair(o RepairOptions) (StepReport, error) {
+func (f *fixture) repair(o RepairOptions) (result.Step, error) {
 	tbl, err := f.cat.LoadTable(f.t.Context(), f.ident)
 	require.NoError(f.t, err)
 	return f.maintainer.Repair(f.t.Context(), tbl, o)
 }
 
 // requireRepaired repairs the table, and requires a clean check and the given rows.
-func (f *fixture) requireRepaired(o RepairOptions, rows []string) *RepairReport {
+func (f *fixture) requireRepaired(o RepairOptions, rows []string) *result.Repair {
 	f.t.Helper()
 	before := f.files()
 	rep, err := f.repair(o)

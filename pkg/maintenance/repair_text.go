@@ -1,9 +1,6 @@
 package maintenance
 
 import (
-	"time"
-
-	"compactor/internal/outcome"
 	"compactor/internal/repair"
 	"compactor/internal/textfmt"
 )
@@ -41,53 +38,4 @@ func repairReason(p *repair.Plan, o RepairOptions) string {
 		reason += "; " + textfmt.Count(len(p.Remaining), "problem") + " left"
 	}
 	return reason
-}
-
-func writeRepair(line lineFunc, s StepReport, verbose bool) {
-	if s.Repair == nil {
-		return
-	}
-
-	fixed := "fixed"
-	if s.Status == outcome.Planned {
-		fixed = "would fix"
-	}
-	writeRepairProblems(line, fixed, s.Repair.Fixes, verbose)
-	writeRepairProblems(line, "left", s.Repair.Remaining, verbose)
-	for _, note := range s.Repair.Notes {
-		line("note", "%s", note)
-	}
-	if s.Repair.Operation != "" && s.Status != outcome.Planned {
-		line("snapshot", "%s -> %s (%s)", formatSnapshotID(s.Rounds[0].Parent), formatSnapshotID(s.SnapshotAfter), s.Repair.Operation)
-	}
-}
-
-// commandLabel marks a line that is not wrapped, so that it can be pasted into a shell.
-const commandLabel = "command"
-
-func writeRepairProblems(line lineFunc, label string, problems []repair.Problem, verbose bool) {
-	for i, p := range problems {
-		if i == maxListLines && !verbose {
-			line("", "and %d more (use --verbose)", len(problems)-i)
-			break
-		}
-
-		line(label, "%s %s", p.FileType, p.File)
-		line("  problem", "%s", p.Message)
-		if p.Rows != nil && p.Partition != "" {
-			line("  affects", "%s in partition %s", textfmt.Count(*p.Rows, "row"), p.Partition)
-		} else if p.Rows != nil {
-			line("  affects", "%s", textfmt.Count(*p.Rows, "row"))
-		}
-
-		if v := p.Version; v != nil {
-			if v.ID == "" {
-				line("  recoverable", "probably: it has a delete marker, but listing its versions requires s3:ListBucketVersions")
-			} else {
-				line("  recoverable", "version %s (%s, %s)", v.ID, formatBytes(v.Bytes), v.Modified.Format(time.RFC3339))
-			}
-			line("  "+commandLabel, "%s", v.Command)
-		}
-		line("  fix", "%s", p.Action)
-	}
 }

@@ -15,6 +15,7 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/outcome"
+	"compactor/internal/result"
 	"compactor/internal/testing/tabletest"
 )
 
@@ -111,9 +112,9 @@ func TestResolve_TableReplacedBeforeExpiration(t *testing.T) {
 }
 
 func TestReload_TableReplacedBeforeTheClaim(t *testing.T) {
-	for name, run := range map[string]func(*fixture) (StepReport, error){
-		"compact": func(f *fixture) (StepReport, error) { return f.compact(CompactOptions{Plan: smallPlanOptions()}) },
-		"orphans": func(f *fixture) (StepReport, error) { return f.removeOrphans(OrphanOptions{}) },
+	for name, run := range map[string]func(*fixture) (result.Step, error){
+		"compact": func(f *fixture) (result.Step, error) { return f.compact(CompactOptions{Plan: smallPlanOptions()}) },
+		"orphans": func(f *fixture) (result.Step, error) { return f.removeOrphans(OrphanOptions{}) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newFixture(t, fixtureOptions{})

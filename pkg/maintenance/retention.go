@@ -13,6 +13,7 @@ import (
 
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/outcome"
+	"compactor/internal/result"
 )
 
 const propMaxRefAge = table.MaxRefAgeMsKey
@@ -23,7 +24,7 @@ type expirationPlan struct {
 	refs       []string         // sorted
 	schemas    []int
 	specs      []int
-	streams    []RetainedStream
+	streams    []result.RetainedStream
 	skipReason string // Why expiration is skipped altogether.
 }
 

@@ -13,14 +13,15 @@ import (
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
+	"compactor/internal/result"
 )
 
 // rewriteCommit is a set of rewritten groups that are waiting to be committed. It implements rebaser.
 type rewriteCommit struct {
 	compaction  *compaction
-	round       int                // recorded in the snapshot summary; 0 for published results
-	results     []engine.Result    // groups to commit
-	afterCommit func(*RoundReport) // may be nil
+	round       int                 // recorded in the snapshot summary; 0 for published results
+	results     []engine.Result     // groups to commit
+	afterCommit func(*result.Round) // may be nil
 
 	dropped   []engine.Result      // groups that concurrent commits invalidated
 	rowCheck  engine.CheckResult   // from the latest verify or rebase
@@ -28,7 +29,7 @@ type rewriteCommit struct {
 }
 
 // prepare returns the commit of the groups. Its outcome is recorded in rep.
-func (w *rewriteCommit) prepare(rep *RoundReport) *preparedCommit {
+func (w *rewriteCommit) prepare(rep *result.Round) *preparedCommit {
 	return &preparedCommit{
 		change:   snapshotChange{round: strconv.Itoa(w.round)},
 		stage:    w.stage,
@@ -111,12 +112,12 @@ func (w *rewriteCommit) wasDropped(g planner.Group) bool {
 }
 
 // recordCommit adds the committed groups to the reports of the round and the step.
-func (w *rewriteCommit) recordCommit(rep *RoundReport, snapshotID int64) {
+func (w *rewriteCommit) recordCommit(rep *result.Round, snapshotID int64) {
 	c := w.compaction
 	rep.Groups, rep.Change, rep.SnapshotID = len(w.results), changeOf(w.results), &snapshotID
 	c.recordResults(w.results)
 	c.rep.DeletesRemoved += len(w.rowCheck.UnusedDeletes)
-	c.rep.countEqualityDeletes(c.plan.Live, w.rowCheck.UnusedDeletes)
+	countEqualityDeletes(&c.rep, c.plan.Live, w.rowCheck.UnusedDeletes)
 	c.rep.ManifestsRepaired += len(c.plan.Malformed)
 
 	c.Log.Info().Str("table", identString(c.ident)).Int("round", w.round).Int64("snapshot_id", snapshotID).

@@ -9,12 +9,13 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/outcome"
+	"compactor/internal/result"
 	"compactor/internal/tableio"
 )
 
 // prepareFunc plans a round on tbl, which was loaded under the claim, and writes the round's files.
 // It returns nil if there is nothing to commit.
-type prepareFunc func(ctx context.Context, tbl *table.Table, rep *RoundReport) (*preparedCommit, error)
+type prepareFunc func(ctx context.Context, tbl *table.Table, rep *result.Round) (*preparedCommit, error)
 
 // preparedCommit is work whose files are written but not yet committed.
 type preparedCommit struct {
@@ -44,7 +45,7 @@ type rebaser interface {
 // commitState holds the state shared by the attempts to commit one preparedCommit.
 type commitState struct {
 	claim  Claim
-	report *RoundReport
+	report *result.Round
 	retry  *conflictRetry
 
 	written    *tableio.Files // all files written for the commit
@@ -55,7 +56,7 @@ type commitState struct {
 // runRound acquires the claim, makes at most one commit, and releases the claim. After a conflict
 // that rebasing cannot resolve, it prepares the work again, within the retry limits.
 func (s *step) runRound(ctx context.Context, n int, prepare prepareFunc) error {
-	return s.withClaim(ctx, n, func(ctx context.Context, claim Claim, rep *RoundReport) error {
+	return s.withClaim(ctx, n, func(ctx context.Context, claim Claim, rep *result.Round) error {
 		retry := s.newConflictRetry()
 		for {
 			state := &commitState{claim: claim, report: rep, retry: retry, written: tableio.New()}
@@ -174,7 +175,7 @@ func (s *step) commitWithRebase(ctx context.Context, state *commitState, tbl *ta
 			base: tbl, staged: staged, change: prepared.change, written: state.written, writtenAt: state.writtenAt,
 		})
 		state.report.Attempts++
-		state.report.CommitWindow = Seconds(time.Since(loadedAt))
+		state.report.CommitWindow = result.Seconds(time.Since(loadedAt))
 
 		// Only a concurrent commit that is visible in the table justifies a rebase. Any other result,
 		// including success, is final.

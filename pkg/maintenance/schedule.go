@@ -7,6 +7,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/iceberg/branchview"
+	"compactor/internal/result"
 )
 
 // LastCompaction returns when compactor last committed a compaction, according to the retained history of
@@ -18,7 +19,7 @@ func LastCompaction(md table.Metadata) time.Time {
 			continue
 		}
 		round := s.Summary.Properties[SummaryRound]
-		isCompaction := round != StepRepair && !strings.HasPrefix(round, roundManifests)
+		isCompaction := round != result.StepRepair && !strings.HasPrefix(round, roundManifests)
 		if at := time.UnixMilli(s.TimestampMs); isCompaction && at.After(last) {
 			last = at
 		}

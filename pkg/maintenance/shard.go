@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/avro/ocf"
 
 	"compactor/internal/outcome"
+	"compactor/internal/result"
 	"compactor/internal/store"
 	"compactor/internal/tableio"
 )
@@ -35,8 +36,8 @@ const shardPollInterval = 2 * time.Second
 // groups, up to parallel at a time. Shard 0 then commits all results, holding the claim only for the
 // commit. A shard can safely be restarted. The groups of a shard that times out are left for the next
 // compaction, and the error wraps ErrPartial.
-func (m *Maintainer) CompactShard(ctx context.Context, tbl *table.Table, o CompactOptions, s Shard, parallel int) (StepReport, error) {
-	c := &compaction{step: m.newStep(StepCompact, tbl), opts: o}
+func (m *Maintainer) CompactShard(ctx context.Context, tbl *table.Table, o CompactOptions, s Shard, parallel int) (result.Step, error) {
+	c := &compaction{step: m.newStep(result.StepCompact, tbl), opts: o}
 	return c.endCompaction(ctx, c.runShard(ctx, tbl, s, parallel))
 }
 

@@ -147,7 +147,7 @@ func (c *compaction) shrinkSortedGroups() {
 		return
 	}
 
-	_, committed := c.rep.committedTotals()
+	_, committed := c.rep.Committed()
 	c.rep.Groups = max(c.rep.Groups, committed+len(c.rep.Failed)+len(c.plan.Groups))
 	c.addSortNote(note)
 }

@@ -20,6 +20,7 @@ import (
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
+	"compactor/internal/result"
 	"compactor/internal/statistics"
 )
 
@@ -33,27 +34,6 @@ type StatisticsOptions struct {
 	TempDir      string // directory for columns that need conversion; empty means the system default
 	// Progress, if not nil, receives the number of data files read so far. It must not block.
 	Progress func(done, total int)
-}
-
-// StatisticsReport describes the result of Statistics, or its plan in a dry run.
-type StatisticsReport struct {
-	// ReusedFrom is an ancestor snapshot whose statistics were reused because all its rows are still
-	// present. Files then counts only the files added after it.
-	ReusedFrom *int64 `json:"source_snapshot,omitempty"`
-	Path       string `json:"path,omitempty"`
-	// Partitions counts the rows of the partition statistics that were written to PartitionPath.
-	Partitions    int                `json:"partitions,omitempty"`
-	PartitionPath string             `json:"partition_path,omitempty"`
-	Columns       []StatisticsColumn `json:"columns"`
-	Files         int                `json:"files_read"`
-	ChunksDecoded int                `json:"column_chunks_decoded"` // for other chunks, only the dictionary was read
-}
-
-// StatisticsColumn is a column's estimated number of distinct values. Distinct is nil if a dry run would
-// have to compute it.
-type StatisticsColumn struct {
-	Name     string `json:"name"`
-	Distinct *int64 `json:"distinct_values"`
 }
 
 // Statistics computes the number of distinct values per column and the file and record counts per
@@ -73,11 +53,11 @@ type StatisticsColumn struct {
 // The error wraps ErrSkipped for an unknown column or an unsupported data file. It may also wrap
 // ErrClaimHeld, ErrClaimLost, ErrConflict, ErrAmbiguous or ErrStopped. The report is valid even with an
 // error. Calling Statistics again is safe, and does nothing after a success.
-func (m *Maintainer) Statistics(ctx context.Context, tbl *table.Table, o StatisticsOptions) (StepReport, error) {
+func (m *Maintainer) Statistics(ctx context.Context, tbl *table.Table, o StatisticsOptions) (result.Step, error) {
 	o.Memory = cmp.Or(o.Memory, 1<<30)
 	tbl = branchview.Main(tbl)
-	s := &statisticsStep{step: m.newStep(StepStatistics, tbl), opts: o}
-	s.rep.Statistics = &StatisticsReport{Columns: []StatisticsColumn{}}
+	s := &statisticsStep{step: m.newStep(result.StepStatistics, tbl), opts: o}
+	s.rep.Statistics = &result.Statistics{Columns: []result.StatisticsColumn{}}
 	return s.end(ctx, s.run(ctx, tbl))
 }
 
@@ -262,7 +242,7 @@ func (s *statisticsStep) computeColumnStatistics(ctx context.Context, tbl *table
 
 func (s *statisticsStep) reportColumns() {
 	rep := s.rep.Statistics
-	rep.Path, rep.Columns = s.file.StatisticsPath, make([]StatisticsColumn, len(s.fields))
+	rep.Path, rep.Columns = s.file.StatisticsPath, make([]result.StatisticsColumn, len(s.fields))
 	for i, f := range s.fields {
 		rep.Columns[i].Name = f.Name
 		if n, counted := statistics.Distinct(s.file.StatisticsFile, f.ID); counted {
@@ -275,7 +255,7 @@ func (s *statisticsStep) reportColumns() {
 }
 
 // write is the step's prepareFunc. It stores the statistics files under the claim.
-func (s *statisticsStep) write(ctx context.Context, tbl *table.Table, _ *RoundReport) (*preparedCommit, error) {
+func (s *statisticsStep) write(ctx context.Context, tbl *table.Table, _ *result.Round) (*preparedCommit, error) {
 	if tbl.Metadata().SnapshotByID(s.snapshotID) == nil {
 		return nil, s.setStatus(outcome.Deferred, fmt.Sprintf("snapshot %d expired while its statistics were computed", s.snapshotID))
 	}

@@ -18,14 +18,15 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
+	"compactor/internal/result"
 	"compactor/internal/testing/tabletest"
 )
 
-func (f *fixture) computeStatistics(o StatisticsOptions) (StepReport, error) {
+func (f *fixture) computeStatistics(o StatisticsOptions) (result.Step, error) {
 	f.t.Helper()
 	tbl, err := f.cat.LoadTable(context.Background(), f.ident)
 	if err != nil {
-		return StepReport{}, err
+		return result.Step{}, err
 	}
 	return f.maintainer.Statistics(context.Background(), tbl, o)
 }

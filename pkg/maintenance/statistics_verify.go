@@ -8,6 +8,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/outcome"
+	"compactor/internal/result"
 )
 
 // verifyStored reloads the table to check that the catalog stored the committed statistics. It
@@ -63,7 +64,7 @@ func (s *statisticsStep) hasReplacedFile(tbl *table.Table) bool {
 func (s *statisticsStep) removeThenSet(ctx context.Context) error {
 	id := s.file.SnapshotID
 
-	err := s.runRound(ctx, len(s.rep.Rounds)+1, func(_ context.Context, tbl *table.Table, _ *RoundReport) (*preparedCommit, error) {
+	err := s.runRound(ctx, len(s.rep.Rounds)+1, func(_ context.Context, tbl *table.Table, _ *result.Round) (*preparedCommit, error) {
 		if !s.hasReplacedFile(tbl) {
 			return nil, nil
 		}
@@ -73,7 +74,7 @@ func (s *statisticsStep) removeThenSet(ctx context.Context) error {
 		return err
 	}
 
-	return s.runRound(ctx, len(s.rep.Rounds)+1, func(_ context.Context, tbl *table.Table, _ *RoundReport) (*preparedCommit, error) {
+	return s.runRound(ctx, len(s.rep.Rounds)+1, func(_ context.Context, tbl *table.Table, _ *result.Round) (*preparedCommit, error) {
 		if tbl.SnapshotByID(id) == nil || storedStatisticsPath(tbl, id) != "" {
 			return nil, nil
 		}

@@ -13,6 +13,7 @@ import (
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/iceberg/tablename"
 	"compactor/internal/outcome"
+	"compactor/internal/result"
 	"compactor/internal/tableio"
 )
 
@@ -24,7 +25,7 @@ type step struct {
 	identity catalog.Identity
 	branch   string // the branch that reload presents and that commits extend
 	started  time.Time
-	rep      StepReport
+	rep      result.Step
 
 	managerChecked     bool           // checkOwnership has found no other system that manages the table
 	statisticsRejected bool           // statistics must not be inherited: the catalog rejected them, or they are broken
@@ -32,7 +33,7 @@ type step struct {
 }
 
 func (m *Maintainer) newStep(name string, tbl *table.Table) step {
-	return step{Maintainer: m, ident: tbl.Identifier(), identity: catalog.IdentityOf(tbl), branch: branchview.Name(tbl), started: time.Now(), rep: StepReport{
+	return step{Maintainer: m, ident: tbl.Identifier(), identity: catalog.IdentityOf(tbl), branch: branchview.Name(tbl), started: time.Now(), rep: result.Step{
 		Step: name, Branch: branchview.Label(tbl), SnapshotBefore: currentHead(tbl), SnapshotAfter: currentHead(tbl),
 	}}
 }
@@ -44,7 +45,7 @@ func (s *step) setStatus(status outcome.Status, reason string) error {
 }
 
 // end completes and returns the report. If ctx has ended, it classifies err as ErrStopped.
-func (s *step) end(ctx context.Context, err error) (StepReport, error) {
+func (s *step) end(ctx context.Context, err error) (result.Step, error) {
 	if err != nil && ctx.Err() != nil && !outcome.IsTerminal(err) {
 		err = outcome.WithClass(outcome.ErrStopped, context.Cause(ctx), err)
 	}
@@ -60,7 +61,7 @@ func (s *step) end(ctx context.Context, err error) (StepReport, error) {
 		}
 	}
 
-	s.rep.Duration = Seconds(time.Since(s.started))
+	s.rep.Duration = result.Seconds(time.Since(s.started))
 	return s.rep, err
 }
 
@@ -69,20 +70,20 @@ func (s *step) suggestCheck(err error) error { return check.Suggest(err, tablena
 
 // withClaim acquires the table's claim, calls work as round n, and releases the claim, even after a
 // panic. The context passed to work is canceled if the claim is lost.
-func (s *step) withClaim(ctx context.Context, n int, work func(context.Context, Claim, *RoundReport) error) error {
+func (s *step) withClaim(ctx context.Context, n int, work func(context.Context, Claim, *result.Round) error) error {
 	claim, err := s.Claimer.Acquire(ctx, s.ident)
 	if err != nil {
 		return fmt.Errorf("claim %s: %w", identString(s.ident), err)
 	}
 
-	rep := RoundReport{Round: n, ClaimWait: Seconds(claim.Waited())}
+	rep := result.Round{Round: n, ClaimWait: result.Seconds(claim.Waited())}
 	held := time.Now()
 	defer func() {
 		if rerr := claim.Release(ctx); rerr != nil {
 			s.Log.Warn().Err(rerr).Str("table", identString(s.ident)).Msg("cannot release the claim")
 		}
-		rep.ClaimHold = Seconds(time.Since(held))
-		s.rep.addRound(rep)
+		rep.ClaimHold = result.Seconds(time.Since(held))
+		s.rep.AddRound(rep)
 	}()
 
 	err = work(claim.Context(), claim, &rep) //nolint:contextcheck // The claim's context is a child of ctx.

@@ -12,6 +12,7 @@ import (
 
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/planner"
+	"compactor/internal/result"
 )
 
 // DefaultStreamMaxAge is how long a streaming writer may stay stopped and still be restored.
@@ -25,15 +26,6 @@ const (
 	connectOffsetsKey  = "kafka.connect.offsets." // Followed by the control topic and the consumer group.
 	sparkQueryKey      = "spark.sql.streaming.queryId"
 	sparkEpochKey      = "spark.sql.streaming.epochId"
-)
-
-// Streaming engines, as reports name them.
-const (
-	streamFlink     = "Flink"
-	streamConnect   = "Kafka Connect"
-	streamSpark     = "Spark"
-	streamConverter = "Flink converter"
-	streamUnknown   = "unknown"
 )
 
 // Checkpoint IDs that Flink batch jobs commit.
@@ -113,13 +105,13 @@ func streamIDs(s *table.Snapshot, seenKeys map[string]bool) []streamID {
 	for key := range summary {
 		switch {
 		case key == flinkCheckpointKey:
-			ids = append(ids, streamID{engine: streamFlink, name: summary[flinkJobKey], operator: summary[flinkOperatorKey]})
+			ids = append(ids, streamID{engine: result.StreamFlink, name: summary[flinkJobKey], operator: summary[flinkOperatorKey]})
 		case key == sparkEpochKey:
-			ids = append(ids, streamID{engine: streamSpark, name: summary[sparkQueryKey]})
+			ids = append(ids, streamID{engine: result.StreamSpark, name: summary[sparkQueryKey]})
 		case strings.HasPrefix(key, connectOffsetsKey):
-			ids = append(ids, streamID{engine: streamConnect, name: strings.TrimPrefix(key, connectOffsetsKey)})
+			ids = append(ids, streamID{engine: result.StreamConnect, name: strings.TrimPrefix(key, connectOffsetsKey)})
 		case key == converterKey:
-			ids = append(ids, streamID{engine: streamConverter, name: key})
+			ids = append(ids, streamID{engine: result.StreamConverter, name: key})
 		case !isHarmlessKey(key) && !seenKeys[key]:
 			unknown, seenKeys[key] = append(unknown, key), true
 		}
@@ -127,7 +119,7 @@ func streamIDs(s *table.Snapshot, seenKeys map[string]bool) []streamID {
 
 	if len(unknown) > 0 {
 		slices.Sort(unknown)
-		ids = append(ids, streamID{engine: streamUnknown, name: strings.Join(unknown, ", ")})
+		ids = append(ids, streamID{engine: result.StreamUnknown, name: strings.Join(unknown, ", ")})
 	}
 	slices.SortFunc(ids, func(a, b streamID) int { return cmp.Or(cmp.Compare(a.engine, b.engine), cmp.Compare(a.name, b.name)) })
 	return ids
@@ -149,7 +141,7 @@ func (w *streamWriter) checkpoint() int64 {
 // operator IDs too, so a job is superseded only by a job that started after its last commit.
 func (h branchHistory) requiredChain(w *streamWriter) []*table.Snapshot {
 	depth := w.depths[0]
-	if w.engine != streamFlink {
+	if w.engine != result.StreamFlink {
 		return h.chain[:depth+1]
 	}
 	if w.checkpoint() == flinkEndOfInput {
@@ -158,7 +150,7 @@ func (h branchHistory) requiredChain(w *streamWriter) []*table.Snapshot {
 
 	var successor, concurrent bool
 	for _, other := range h.writers {
-		sameOperator := other != w && other.engine == streamFlink && other.operator == w.operator
+		sameOperator := other != w && other.engine == result.StreamFlink && other.operator == w.operator
 		if !sameOperator || other.mayBeBackfillFor(w) {
 			continue
 		}

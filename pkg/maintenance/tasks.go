@@ -24,11 +24,9 @@ import (
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
+	"compactor/internal/result"
 	"compactor/internal/tableio"
 )
-
-// StepPublish is the name of the step that commits the results of Work.
-const StepPublish = "publish"
 
 // publishMargin is the time reserved for the commit before remote results could be removed as orphans.
 const publishMargin = time.Hour
@@ -68,7 +66,7 @@ type TaskResult struct {
 	Engine          string           `json:"engine,omitempty"`
 	Ordered         bool             `json:"ordered,omitempty"` // the outputs preserve the row order of the inputs
 	Outputs         []OutputManifest `json:"outputs,omitempty"`
-	Skipped         []Skip           `json:"skipped,omitempty"`       // why some of the group's files were not rewritten
+	Skipped         []planner.Skip   `json:"skipped,omitempty"`       // why some of the group's files were not rewritten
 	SkippedFiles    []byte           `json:"skipped_files,omitempty"` // big-endian bitmap of their indexes in the group
 	Error           string           `json:"error,omitempty"`
 	IntegrityFailed bool             `json:"halt,omitempty"` // Error is a failed integrity check
@@ -121,7 +119,7 @@ func (r TaskResult) rewrittenPart(planned planner.Group) planner.Group {
 // writes a file list for each task, which Publish or orphan removal deletes. It logs skipped files and,
 // if there are no tasks, the reason.
 func (m *Maintainer) Tasks(ctx context.Context, tbl *table.Table, o CompactOptions) ([]Task, error) {
-	c := &compaction{step: m.newStep(StepCompact, tbl), opts: o}
+	c := &compaction{step: m.newStep(result.StepCompact, tbl), opts: o}
 	defer c.closeBatches()
 	tasks, err := c.planTasks(ctx, tbl)
 	for _, r := range c.rep.Skipped {

@@ -8,6 +8,7 @@ import (
 
 	"compactor/internal/engine"
 	"compactor/internal/planner"
+	"compactor/internal/textfmt"
 )
 
 // summarySortThroughput is the snapshot summary key that passes a measurement on to later runs.
@@ -22,7 +23,7 @@ const maxThroughput throughput = 256 << 20
 func (t throughput) bytesIn(d time.Duration) int64 { return int64(float64(t) * d.Seconds()) }
 
 // String returns the throughput with its unit.
-func (t throughput) String() string { return formatBytes(int64(t)) + "/s" }
+func (t throughput) String() string { return textfmt.Bytes(int64(t)) + "/s" }
 
 // recordedThroughput returns the latest measurement in snapshots, or assumedBytesPerSecond.
 func recordedThroughput(snapshots []table.Snapshot) throughput {

@@ -8,6 +8,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/outcome"
+	"compactor/internal/result"
 	"compactor/internal/tableio"
 )
 
@@ -42,7 +43,7 @@ func (c *compaction) runUnclaimedRound(ctx context.Context, n int) error {
 	}
 
 	originalPlan, handedOver := c.plan, false
-	err = c.runRound(ctx, n, func(_ context.Context, _ *table.Table, rep *RoundReport) (*preparedCommit, error) {
+	err = c.runRound(ctx, n, func(_ context.Context, _ *table.Table, rep *result.Round) (*preparedCommit, error) {
 		if handedOver {
 			return nil, errAllGroupsChanged // The failed commit has already cleaned up the files.
 		}
@@ -66,7 +67,7 @@ func (c *compaction) runUnclaimedRound(ctx context.Context, n int) error {
 	// Rebasing may have emptied the plan. Restore it so that another round runs and replans.
 	c.plan = originalPlan
 	c.discardedRounds++
-	commits, _ := c.rep.committedTotals()
+	commits, _ := c.rep.Committed()
 	total := len(c.rep.Rounds) - commits
 	if c.discardedRounds < maxDiscardedRounds && total < maxTotalDiscardedRounds {
 		return nil

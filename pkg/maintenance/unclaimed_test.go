@@ -17,6 +17,8 @@ import (
 	"compactor/internal/engine"
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
+	"compactor/internal/report"
+	"compactor/internal/result"
 	"compactor/internal/tableio"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
@@ -161,7 +163,7 @@ func TestCompact_BeforeRoundStopsStep(t *testing.T) {
 		require.Equal(t, rep.Before.Bytes-rep.Rewritten.BytesIn, rep.BytesLeft)
 
 		var text strings.Builder
-		require.NoError(t, Report{Tables: []TableReport{{Steps: []StepReport{rep}}, {Status: outcome.Deferred, Reason: "no time"}}}.WriteText(&text))
+		require.NoError(t, report.Write(&text, result.Run{Tables: []result.Table{{Steps: []result.Step{rep}}, {Status: outcome.Deferred, Reason: "no time"}}}, report.TextOptions{}))
 		require.Regexp(t, `Left for the next run: 5 files \(.*\) in 5 groups to compact, 1 table not reached`, text.String())
 	}
 }

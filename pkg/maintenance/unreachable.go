@@ -11,6 +11,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/result"
 	"compactor/internal/store"
 	"compactor/internal/tableio"
 )
@@ -110,7 +111,7 @@ type sweep struct {
 	parents    map[int64]int64  // result of expiredParents
 	overBudget bool             // the delete budget ran out
 	execute    bool             // if false, files are only counted and listed
-	files      *FileSweep
+	files      *result.FileSweep
 
 	protected      protectedFiles  // referenced by an unresolved version
 	otherTableDirs map[string]bool // cache of isOtherTableMetadataDir

@@ -13,6 +13,7 @@ import (
 
 	"compactor/internal/engine"
 	"compactor/internal/planner"
+	"compactor/internal/result"
 	"compactor/internal/testing/tabletest"
 )
 
@@ -61,7 +62,7 @@ func (f *fixture) requireDataSpecs(want ...int) {
 	require.Equal(f.t, want, slices.Compact(slices.Sorted(maps.Values(tabletest.SpecIDsByPath(f.t, f.load())))))
 }
 
-func (f *fixture) rewriteAll(o planner.Options) StepReport {
+func (f *fixture) rewriteAll(o planner.Options) result.Step {
 	f.t.Helper()
 	o.RewriteAll = true
 	rep, err := f.compact(CompactOptions{Plan: o})

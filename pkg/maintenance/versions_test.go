@@ -15,6 +15,7 @@ import (
 
 	"compactor/internal/engine"
 	"compactor/internal/outcome"
+	"compactor/internal/result"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 )
@@ -61,7 +62,7 @@ func TestSteps_AllFormatVersions(t *testing.T) {
 				appendFiles()
 			}
 
-			checkStep := func(name string, step func() (StepReport, error)) {
+			checkStep := func(name string, step func() (result.Step, error)) {
 				rows := tabletest.Rows(t, f.load())
 				for _, want := range []outcome.Status{outcome.Done, outcome.NothingToDo} {
 					rep, err := step()
@@ -71,18 +72,18 @@ func TestSteps_AllFormatVersions(t *testing.T) {
 				}
 			}
 
-			checkStep("manifests", func() (StepReport, error) { return f.rewriteManifests(ManifestsOptions{}) })
+			checkStep("manifests", func() (result.Step, error) { return f.rewriteManifests(ManifestsOptions{}) })
 			for _, engineName := range []string{engine.EngineSplice, engine.EngineGeneral} {
 				f.maintainer.Rewriter = engine.New(engine.Options{Parallel: 1, Engine: engineName, Verify: true})
-				checkStep("compact with "+engineName, func() (StepReport, error) {
+				checkStep("compact with "+engineName, func() (result.Step, error) {
 					return f.compact(CompactOptions{Plan: smallPlanOptions(), RewriteDeletes: true})
 				})
 				appendFiles()
 			}
-			checkStep("manifests after compact", func() (StepReport, error) { return f.rewriteManifests(ManifestsOptions{}) })
-			checkStep("expire", func() (StepReport, error) { return f.expire(ExpireOptions{RetainLast: 1}) })
+			checkStep("manifests after compact", func() (result.Step, error) { return f.rewriteManifests(ManifestsOptions{}) })
+			checkStep("expire", func() (result.Step, error) { return f.expire(ExpireOptions{RetainLast: 1}) })
 			f.writeOrphan(f.load().Location(), "data/stray.parquet", tenDays)
-			checkStep("orphans", func() (StepReport, error) { return f.removeOrphans(OrphanOptions{}) })
+			checkStep("orphans", func() (result.Step, error) { return f.removeOrphans(OrphanOptions{}) })
 			appendFiles()
 		})
 	}

@@ -10,6 +10,7 @@ import (
 
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
+	"compactor/internal/result"
 )
 
 func TestWorkLeft_MissingResults(t *testing.T) {
@@ -45,7 +46,7 @@ func TestWorkLeft_FailedGroup(t *testing.T) {
 }
 
 func TestWorkLeft_StoppedTable(t *testing.T) {
-	stopped := TableReport{Error: "db.events was not started: received interrupt"}
+	stopped := result.Table{Error: "db.events was not started: received interrupt"}
 	stopped.Close(outcome.Signal(syscall.SIGINT))
-	require.Equal(t, WorkLeft{TablesNotReached: 1}, Report{Tables: []TableReport{stopped}}.CountWorkLeft())
+	require.Equal(t, result.WorkLeft{TablesNotReached: 1}, result.Run{Tables: []result.Table{stopped}}.CountWorkLeft())
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/outcome"
+	"compactor/internal/result"
 	"compactor/internal/testing/tabletest"
 )
 
@@ -51,13 +52,13 @@ func TestSteps_SkipUncommittableTable(t *testing.T) {
 	loaded, err := f.cat.LoadTable(t.Context(), f.ident)
 	require.NoError(t, err)
 
-	for name, run := range map[string]func() (StepReport, error){
-		StepCompact: func() (StepReport, error) { return f.maintainer.Compact(t.Context(), loaded, CompactOptions{}) },
-		StepManifests: func() (StepReport, error) {
+	for name, run := range map[string]func() (result.Step, error){
+		result.StepCompact: func() (result.Step, error) { return f.maintainer.Compact(t.Context(), loaded, CompactOptions{}) },
+		result.StepManifests: func() (result.Step, error) {
 			return f.maintainer.RewriteManifests(t.Context(), loaded, ManifestsOptions{})
 		},
-		StepStatistics: func() (StepReport, error) { return f.maintainer.Statistics(t.Context(), loaded, StatisticsOptions{}) },
-		StepExpire: func() (StepReport, error) {
+		result.StepStatistics: func() (result.Step, error) { return f.maintainer.Statistics(t.Context(), loaded, StatisticsOptions{}) },
+		result.StepExpire: func() (result.Step, error) {
 			return f.maintainer.Expire(t.Context(), loaded, ExpireOptions{RetainLast: 1})
 		},
 	} {

@@ -1,0 +1,131 @@
+package report
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/dustin/go-humanize"
+	"github.com/dustin/go-humanize/english"
+
+	"compactor/internal/outcome"
+	"compactor/internal/result"
+	"compactor/internal/textfmt"
+)
+
+func writeCompact(line lineFunc, s result.Step) {
+	if s.Plan == nil && s.Before.Files == 0 {
+		return // The step ended before planning.
+	}
+
+	line("before", "%s, %s, %s", textfmt.Count(s.Before.Files, "file"), textfmt.Bytes(s.Before.Bytes), textfmt.Count(s.Before.Rows, "row"))
+	if s.Before.PrunedFiles > 0 {
+		line("pruned", "%s in other partitions", textfmt.Count(s.Before.PrunedFiles, "more file"))
+	}
+	if s.SortedBy != "" && (s.Plan != nil || s.Rewritten.FilesIn > 0) {
+		line("sorted by", "%s", s.SortedBy)
+		for _, note := range s.SortNotes {
+			line("note", "%s", note)
+		}
+		for _, d := range s.OverlapBefore {
+			line("overlap before", "%s", d)
+		}
+		for _, d := range s.OverlapAfter {
+			line("overlap after", "%s", d)
+		}
+	}
+
+	if s.Rewritten.FilesIn > 0 {
+		c := s.Rewritten
+		if !strings.Contains(stepSummary(s), s.Reason) {
+			line("groups", "%s", s.Reason)
+		}
+		if s.Status != outcome.Done {
+			line("rewritten", "%s, %s -> %s, %s", textfmt.Count(c.FilesIn, "file"), textfmt.Bytes(c.BytesIn),
+				textfmt.Count(c.FilesOut, "file"), textfmt.Bytes(c.BytesOut))
+		}
+		line("rows", "%s in - %s deleted = %s out%s", humanize.Comma(c.RowsIn), humanize.Comma(c.RowsDeleted),
+			humanize.Comma(c.RowsOut), formatVerification(c))
+		for _, u := range s.Engines {
+			line("engine", "%s", formatEngine(u))
+		}
+		line("snapshot", "%s -> %s", formatSnapshotID(s.SnapshotBefore), formatSnapshotID(s.SnapshotAfter))
+		writeClaim(line, s)
+	}
+	writePlan(line, s.Plan)
+}
+
+// formatEngine lists an engine's nonzero counters, or the reason why splicing was not possible.
+func formatEngine(u result.EngineStats) string {
+	parts := []string{u.Engine, textfmt.Count(u.Groups, "group")}
+	if u.Reason != "" {
+		parts = append(parts, "not spliced: "+u.Reason)
+	}
+
+	addCount := func(n int64, noun, verb string) {
+		if n > 0 {
+			parts = append(parts, textfmt.Count(n, noun)+" "+verb)
+		}
+	}
+	addCount(u.PagesMoved, "page", "moved")
+	addCount(u.PagesRecompressed, "page", "recompressed")
+	addCount(u.PagesEncoded, "page", "encoded")
+	addCount(u.ChunksConverted, "column chunk", "converted")
+
+	addBytes := func(n int64, verb string) {
+		if n > 0 {
+			parts = append(parts, textfmt.Bytes(n)+" "+verb)
+		}
+	}
+	addBytes(u.BytesMoved, "moved")
+	addBytes(u.BytesEncoded, "encoded")
+	addBytes(u.BytesCopied, "copied server-side")
+
+	for _, reason := range slices.Sorted(maps.Keys(u.NotCopied)) {
+		parts = append(parts, "no server-side copy: "+reason)
+	}
+	return strings.Join(parts, ", ")
+}
+
+func writePlan(line lineFunc, p *result.Plan) {
+	if p == nil {
+		return
+	}
+	line("plan", "%s in about %s", textfmt.Count(p.Total.Groups, "group"), textfmt.Count(p.EstimatedRounds, "round"))
+	for i, g := range p.Groups {
+		line(fmt.Sprintf("group %d", i+1), "%s: %s, %s, %s -> %s", cmp.Or(g.Partition, "unpartitioned"),
+			textfmt.Count(len(g.Files), "file"), textfmt.Bytes(g.Bytes), textfmt.Count(g.Rows, "row"), textfmt.Count(g.Outputs, "file"))
+	}
+	if omitted := p.Total.Groups - len(p.Groups); omitted > 0 {
+		line("not listed", "%s", textfmt.Count(omitted, "group"))
+	}
+}
+
+func formatVerification(c result.Change) string {
+	if c.RowCountVerified {
+		return ", verified"
+	}
+	return ", verified by re-reading (equality deletes)"
+}
+
+// describeWorkLeft describes the work, or returns "" if there is none.
+func describeWorkLeft(w result.WorkLeft) string {
+	var parts []string
+	if w.Groups > 0 {
+		parts = append(parts, fmt.Sprintf("%s (%s) in %s to compact", textfmt.Count(w.Files, "file"), textfmt.Bytes(w.Bytes), textfmt.Count(w.Groups, "group")))
+	}
+	if w.TablesNotReached > 0 {
+		parts = append(parts, textfmt.Count(w.TablesNotReached, "table")+" not reached")
+	}
+	return strings.Join(parts, ", ")
+}
+
+// ResumedAfter returns the start of the reason of a compaction that continues an earlier one.
+func ResumedAfter(earlier result.Step) string {
+	if commits, _ := earlier.Committed(); commits > 0 {
+		return "resumed after " + english.Plural(commits, "commit", "") + ": "
+	}
+	return ""
+}

@@ -1,0 +1,58 @@
+package report
+
+import (
+	"time"
+
+	"compactor/internal/outcome"
+	"compactor/internal/result"
+	"compactor/internal/textfmt"
+)
+
+func writeRepair(line lineFunc, s result.Step, verbose bool) {
+	if s.Repair == nil {
+		return
+	}
+
+	fixed := "fixed"
+	if s.Status == outcome.Planned {
+		fixed = "would fix"
+	}
+	writeRepairProblems(line, fixed, s.Repair.Fixes, verbose)
+	writeRepairProblems(line, "left", s.Repair.Remaining, verbose)
+	for _, note := range s.Repair.Notes {
+		line("note", "%s", note)
+	}
+	if s.Repair.Operation != "" && s.Status != outcome.Planned {
+		line("snapshot", "%s -> %s (%s)", formatSnapshotID(s.Rounds[0].Parent), formatSnapshotID(s.SnapshotAfter), s.Repair.Operation)
+	}
+}
+
+// commandLabel marks a line that is not wrapped, so that it can be pasted into a shell.
+const commandLabel = "command"
+
+func writeRepairProblems(line lineFunc, label string, problems []result.Problem, verbose bool) {
+	for i, p := range problems {
+		if i == maxListLines && !verbose {
+			line("", "and %d more (use --verbose)", len(problems)-i)
+			break
+		}
+
+		line(label, "%s %s", p.FileType, p.File)
+		line("  problem", "%s", p.Message)
+		if p.Rows != nil && p.Partition != "" {
+			line("  affects", "%s in partition %s", textfmt.Count(*p.Rows, "row"), p.Partition)
+		} else if p.Rows != nil {
+			line("  affects", "%s", textfmt.Count(*p.Rows, "row"))
+		}
+
+		if v := p.Version; v != nil {
+			if v.ID == "" {
+				line("  recoverable", "probably: it has a delete marker, but listing its versions requires s3:ListBucketVersions")
+			} else {
+				line("  recoverable", "version %s (%s, %s)", v.ID, textfmt.Bytes(v.Bytes), v.Modified.Format(time.RFC3339))
+			}
+			line("  "+commandLabel, "%s", v.Command)
+		}
+		line("  fix", "%s", p.Action)
+	}
+}

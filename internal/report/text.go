@@ -1,0 +1,327 @@
+// Package report turns structured results into text: the reason of each step, and the report of a run.
+package report
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"compactor/internal/iceberg/tablename"
+	"compactor/internal/outcome"
+	"compactor/internal/planner"
+	"compactor/internal/redact"
+	"compactor/internal/result"
+	"compactor/internal/textfmt"
+)
+
+// TextOptions controls the human-readable form of a report.
+type TextOptions struct {
+	Verbose bool // include engine counters, snapshot IDs and claim timings
+	Width   int  // wrap lines at this many columns; 0 disables wrapping
+}
+
+// Write writes one line per step of each table, followed by a total. Skipped and failed files are
+// always listed, and so is the plan of a dry run. Among several tables, an idle table gets a single line.
+func Write(w io.Writer, r result.Run, opts TextOptions) error {
+	var blocks []string
+	var idle strings.Builder
+	for _, t := range r.Tables {
+		if len(r.Tables) > 1 && !opts.Verbose && isIdle(t) {
+			idle.WriteString(formatIdleTable(t, opts.Width))
+		} else {
+			blocks = append(blocks, formatTable(t, opts))
+		}
+	}
+	if idle.Len() > 0 {
+		blocks = append(blocks, idle.String())
+	}
+	if len(r.Tables) > 1 {
+		blocks = append(blocks, formatTableSummary(r.Tables, opts.Width))
+	}
+	if left := describeWorkLeft(r.CountWorkLeft()); left != "" {
+		blocks = append(blocks, hangingIndent("Left for the next run: ", left, opts.Width))
+	}
+	if total := total(r); total != "" {
+		blocks = append(blocks, hangingIndent("Total: ", total, opts.Width))
+	}
+
+	if _, err := io.WriteString(w, strings.Join(blocks, "\n")); err != nil {
+		return fmt.Errorf("write report: %w", err)
+	}
+	return nil
+}
+
+// lineFunc adds a labeled line to a table's report.
+type lineFunc func(label, format string, args ...any)
+
+// hangingIndent returns prefix followed by s, with continuation lines aligned after the prefix.
+func hangingIndent(prefix, s string, width int) string {
+	// Redact first, because a line break could split a secret.
+	lines := textfmt.Wrap(tablename.EscapeAndJoinLines(redact.String(s)), width-len(prefix))
+	return prefix + strings.Join(lines, "\n"+strings.Repeat(" ", len(prefix))) + "\n"
+}
+
+// isIdle reports whether a table had nothing to do and nothing that needs attention.
+func isIdle(t result.Table) bool {
+	idle := t.Status == outcome.NothingToDo && len(t.Steps) > 0
+	for _, s := range t.Steps {
+		writeProblems(func(string, string, ...any) { idle = false }, s)
+		if s.Repair != nil || s.Expire != nil && s.Expire.Skipped != "" {
+			return false
+		}
+	}
+	return idle
+}
+
+// formatIdleTable includes the reason if all steps have the same, as in a disabled table.
+func formatIdleTable(t result.Table, width int) string {
+	summary := stepSummary(t.Steps[0])
+	if slices.ContainsFunc(t.Steps, func(s result.Step) bool { return s.Reason != t.Steps[0].Reason }) {
+		summary = "nothing to do"
+	}
+	return hangingIndent(t.Table+"  ", summary, width)
+}
+
+// briefReason returns the step's reason without the error of its first failure, which is listed separately.
+func briefReason(s result.Step) string {
+	if len(s.Failed) == 0 {
+		return s.Reason
+	}
+	return strings.TrimSuffix(s.Reason, ": "+s.Failed[0].Reason)
+}
+
+func formatTable(t result.Table, opts TextOptions) string {
+	var labels, values []string
+	labelWidth := 0
+	line := func(label, format string, args ...any) {
+		labels, values = append(labels, label), append(values, fmt.Sprintf(format, args...))
+		labelWidth = max(labelWidth, len(label))
+	}
+	detail := func(label, format string, args ...any) { line("  "+label, format, args...) }
+
+	for _, s := range t.Steps {
+		line(s.Step, "%s", stepSummary(s))
+		if s.Branch != "" {
+			detail("branch", "%s", s.Branch)
+		}
+		// The summary of a manifest merge already states its plan.
+		if opts.Verbose || s.Status == outcome.Planned && s.Manifests == nil {
+			writeDetails(detail, s)
+		}
+		if opts.Verbose && s.Plan != nil {
+			detail("snapshot", "%d", s.Plan.SnapshotID)
+		}
+		writeRepair(detail, s, opts.Verbose)
+		writeProblems(detail, s)
+	}
+	if t.Error != "" {
+		line("error", "%s", t.Error)
+	}
+	if t.Reason != "" {
+		line("deferred", "%s", t.Reason)
+	}
+
+	var b strings.Builder
+	b.WriteString(t.Table + "\n")
+	for i, label := range labels {
+		width := opts.Width
+		if strings.TrimSpace(label) == commandLabel {
+			width = 0
+		}
+		b.WriteString(hangingIndent(fmt.Sprintf("  %-*s  ", labelWidth, label), values[i], width))
+	}
+	return b.String()
+}
+
+// stepSummary describes a step in one line. The status is omitted if the reason implies it.
+func stepSummary(s result.Step) string {
+	switch s.Status {
+	case outcome.Done:
+		return doneSummary(s)
+	case outcome.Planned:
+		return s.Reason
+	case outcome.NothingToDo:
+		if strings.HasPrefix(s.Reason, "no") || strings.Contains(s.Reason, "disabled") {
+			return s.Reason
+		}
+		return "nothing to do: " + s.Reason
+	default:
+		return fmt.Sprintf("%s: %s", s.Status, briefReason(s))
+	}
+}
+
+// doneSummary describes a successful step. A compaction is described by its effect on data files.
+func doneSummary(s result.Step) string {
+	c := s.Rewritten
+	if c.FilesIn == 0 {
+		return s.Reason
+	}
+
+	summary := fmt.Sprintf("rewrote %s (%s) into %s (%s)",
+		textfmt.Count(c.FilesIn, "file"), textfmt.Bytes(c.BytesIn), textfmt.Count(c.FilesOut, "file"), textfmt.Bytes(c.BytesOut))
+
+	// The reason adds information only if work remains, manifests were repaired or deletes were converted.
+	_, committedGroups := s.Committed()
+	if committedGroups < s.Groups || s.GroupsLeft > 0 || s.ManifestsRepaired > 0 || s.DeletesConverted > 0 {
+		summary += "; " + s.Reason
+	}
+	return summary
+}
+
+// total sums up the changes to all tables. It returns "" for a failed run without confirmed
+// changes, because a failed commit may still have been applied.
+func total(r result.Run) string {
+	if r.DryRun {
+		return "no changes (dry run)"
+	}
+
+	var rewritten, expired, deleted, commits int
+	for _, t := range r.Tables {
+		for _, s := range t.Steps {
+			committed, _ := s.Committed()
+			commits += committed
+			rewritten += s.Rewritten.FilesIn
+			if s.Expire != nil {
+				deleted += s.Expire.Files.Deleted
+				if committed > 0 {
+					expired += len(s.Expire.Snapshots)
+				}
+			}
+			if s.Orphans != nil {
+				deleted += s.Orphans.Deleted
+			}
+		}
+	}
+
+	var parts []string
+	add := func(n int, noun, verb string) {
+		if n > 0 {
+			parts = append(parts, textfmt.Count(n, noun)+" "+verb)
+		}
+	}
+	add(rewritten, "file", "compacted")
+	add(expired, "snapshot", "expired")
+	add(deleted, "file", "deleted")
+	if len(parts) == 0 {
+		add(commits, "commit", "made")
+	}
+	if len(parts) == 0 && r.ExitCode != 0 {
+		return ""
+	}
+	return fmt.Sprintf("%s (%s)", cmp.Or(strings.Join(parts, ", "), "nothing committed"), formatDuration(result.Seconds(r.FinishedAt.Sub(r.StartedAt))))
+}
+
+// writeDetails writes a step's plan, counters and IDs.
+func writeDetails(line lineFunc, s result.Step) {
+	switch {
+	case s.Expire != nil:
+		writeExpire(line, s)
+	case s.Manifests != nil:
+		writeManifests(line, s)
+	case s.Statistics != nil:
+		writeStatistics(line, s)
+	case s.Orphans != nil:
+		writeOrphans(line, s.Orphans)
+	case s.Step == result.StepCompact, s.Step == result.StepPublish:
+		writeCompact(line, s)
+	}
+}
+
+// writeProblems lists everything that a step skipped, retained or failed to process.
+func writeProblems(line lineFunc, s result.Step) {
+	// A step that was skipped entirely uses its first skipped entry as its reason.
+	if len(s.Skipped) != 1 || s.Skipped[0].String() != s.Reason {
+		writeSkips(line, "skipped", s.Skipped)
+	}
+	writeSkips(line, "failed", s.Failed)
+	for _, note := range s.Notes {
+		line("note", "%s", note)
+	}
+	for _, path := range s.KeptFiles {
+		line("kept", "%s", path)
+	}
+
+	if s.Orphans != nil {
+		writeSkips(line, "skipped", s.Orphans.Skipped)
+	}
+	if e := s.Expire; e != nil {
+		for _, stream := range e.Streams[:min(maxListLines, len(e.Streams))] {
+			line("retained", "%s until %s for %s", textfmt.Count(stream.Snapshots, "snapshot"), stream.Until.Format(time.RFC3339), stream)
+		}
+		for _, failure := range e.Files.Failures {
+			line("failed", "%s", failure)
+		}
+	}
+}
+
+func writeSkips(line lineFunc, label string, list []planner.Skip) {
+	for _, r := range list {
+		line(label, "%s", r)
+	}
+}
+
+func writeClaim(line lineFunc, s result.Step) {
+	line("claim", "%s, waited %s, held %s, longest %s", textfmt.Count(len(s.Rounds), "round"),
+		formatDuration(s.ClaimWait), formatDuration(s.ClaimHold), formatDuration(s.LongestHold))
+	line("took", "%s", formatDuration(s.Duration))
+}
+
+// maxListLines limits the length of lists in the text report. The JSON report is complete.
+const maxListLines = 20
+
+func formatDuration(s result.Seconds) string {
+	return time.Duration(s).Round(time.Millisecond).String()
+}
+
+func formatSnapshotID(id *int64) string {
+	if id == nil {
+		return "none"
+	}
+	return fmt.Sprint(*id)
+}
+
+// statusReason returns the reason for the table's status.
+func statusReason(t result.Table) string {
+	for _, s := range t.Steps {
+		if s.Status == t.Status && !s.IsNotApplicable() {
+			return s.Step + ": " + briefReason(s)
+		}
+	}
+	return cmp.Or(t.Error, t.Reason)
+}
+
+// formatTableSummary counts the tables by status and lists the tables that need attention, most
+// severe first, each with its exit code.
+func formatTableSummary(tables []result.Table, width int) string {
+	counts := map[outcome.Status]int{}
+	var unfinished []result.Table
+	for _, t := range tables {
+		counts[t.Status]++
+		if t.ExitCode != 0 || t.Status == outcome.Deferred {
+			unfinished = append(unfinished, t)
+		}
+	}
+	slices.SortStableFunc(unfinished, func(a, b result.Table) int { return outcome.Compare(a.Status, b.Status) })
+
+	var parts []string
+	for _, s := range slices.Backward(outcome.Statuses()) {
+		label := string(s)
+		if s == outcome.NothingToDo {
+			label = "with nothing to do"
+		}
+		if counts[s] > 0 {
+			parts = append(parts, fmt.Sprintf("%d %s", counts[s], label))
+		}
+	}
+
+	var b strings.Builder
+	b.WriteString(hangingIndent(textfmt.Count(len(tables), "table")+": ", strings.Join(parts, ", "), width))
+	for _, t := range unfinished {
+		entry := fmt.Sprintf("%s (exit code %d): %s", t.Table, t.ExitCode, statusReason(t))
+		b.WriteString(hangingIndent(fmt.Sprintf("  %-9s  ", t.Status), entry, width))
+	}
+	return b.String()
+}

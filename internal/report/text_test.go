@@ -1,0 +1,121 @@
+package report
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"compactor/internal/outcome"
+	"compactor/internal/planner"
+	"compactor/internal/result"
+)
+
+func TestReport_ExpiredOnlyAfterCommit(t *testing.T) {
+	for committed, verb := range map[bool]string{false: "expires", true: "expired"} {
+		var text strings.Builder
+		require.NoError(t, Write(&text, result.Run{Tables: []result.Table{{Table: "db.events", Steps: []result.Step{{
+			Step: "expire", Status: outcome.Failed,
+			Expire: &result.Expire{Snapshots: []result.ExpiredSnapshot{{ID: 7}}},
+			Rounds: []result.Round{{Committed: committed}},
+		}}}}}, TextOptions{Verbose: true}))
+		assert.Regexp(t, `(?m)^    `+verb+` +snapshot 7 `, text.String())
+	}
+}
+
+func TestReport_Render(t *testing.T) {
+	report := result.Run{Tables: []result.Table{{Table: "db.events", Steps: []result.Step{
+		{
+			Step: result.StepCompact, Status: outcome.Done, Before: result.TableSize{Files: 1200}, SnapshotAfter: new(int64(987)),
+			Rewritten: result.Change{FilesIn: 1200, FilesOut: 1, BytesIn: 2048, BytesOut: 1024},
+			Engines:   []result.EngineStats{{Engine: "splice", Groups: 1, ChunksConverted: 1}},
+			Rounds:    []result.Round{{Committed: true}},
+		},
+		{Step: result.StepExpire, Status: outcome.Failed, Reason: "access denied", Expire: &result.Expire{Snapshots: []result.ExpiredSnapshot{{ID: 7}}}},
+	}}}}
+	render := func(opts TextOptions) string {
+		var b strings.Builder
+		require.NoError(t, Write(&b, report, opts))
+		return b.String()
+	}
+
+	assert.Equal(t, `db.events
+  compact  rewrote 1,200 files (2.0 KiB) into 1 file (1.0 KiB)
+  expire   failed: access denied
+
+Total: 1,200 files compacted (0s)
+`, render(TextOptions{}))
+
+	for _, detail := range []string{"none -> 987", "splice, 1 group, 1 column chunk converted\n", "1 round,"} {
+		assert.Contains(t, render(TextOptions{Verbose: true}), detail)
+	}
+	for line := range strings.SplitSeq(render(TextOptions{Width: 30}), "\n") {
+		assert.LessOrEqual(t, len(line), 30, line)
+	}
+}
+
+func TestFormatTable_DryRunDetailsNeedVerbose(t *testing.T) {
+	t.Parallel()
+	report := result.Table{Steps: []result.Step{
+		{Step: result.StepCompact, Status: outcome.Planned, Plan: &result.Plan{SnapshotID: 987}},
+		{Step: result.StepManifests, Status: outcome.Planned, Manifests: &result.Manifests{Before: 8, After: 1}},
+	}}
+
+	for _, detail := range []string{"987", "8 -> 1"} {
+		require.NotContains(t, formatTable(report, TextOptions{}), detail)
+		require.Contains(t, formatTable(report, TextOptions{Verbose: true}), detail)
+	}
+}
+
+func TestFormatFileKinds_OmitsZeroCounts(t *testing.T) {
+	t.Parallel()
+	require.Equal(t, "2 manifests, 1 manifest list", formatFileKinds(result.FileSweep{Manifests: 2, ManifestLists: 1}))
+}
+
+func TestReport_OmitsRepetition(t *testing.T) {
+	idle := []result.Step{{Status: outcome.NothingToDo, Reason: "no small files"}, {Status: outcome.NothingToDo, Reason: "no old snapshots"}}
+	report := result.Run{Tables: []result.Table{
+		{Table: "db.a", Status: outcome.NothingToDo, Steps: idle},
+		{Table: "db.b", Status: outcome.NothingToDo, Steps: idle},
+		{Table: "db.c", Status: outcome.Failed, ExitCode: 1, Steps: []result.Step{
+			{Status: outcome.Failed, Reason: "1 skipped or failed: disk full", Failed: []planner.Skip{{Subject: "group 1", Reason: "disk full"}}},
+		}},
+	}}
+
+	var text, verbose strings.Builder
+	require.NoError(t, Write(&text, report, TextOptions{}))
+	assert.Contains(t, text.String(), "db.a  nothing to do\ndb.b  nothing to do\n")
+	assert.Equal(t, 1, strings.Count(text.String(), "disk full"))
+
+	require.NoError(t, Write(&verbose, report, TextOptions{Verbose: true}))
+	assert.Contains(t, verbose.String(), "no old snapshots")
+}
+
+func TestFormatEngine_OmitsZeroCounts(t *testing.T) {
+	engines := []result.EngineStats{
+		{
+			Engine: "splice", Groups: 2, Files: 12, Bytes: 1200,
+			PagesMoved: 1001, PagesRecompressed: 6, PagesEncoded: 54, ChunksConverted: 7,
+			BytesMoved: 4 << 20, BytesEncoded: 1 << 20, BytesCopied: 9 << 20, NotCopied: map[string]int{"rows were deleted": 2},
+		},
+		{Engine: "general", Reason: "files of an old partition spec", Groups: 2, Files: 6, Bytes: 140},
+		{Engine: "general", Reason: "unsupported or corrupt file", Groups: 1, Files: 3, Bytes: 70},
+		{Engine: "general", Groups: 1, Files: 3, Bytes: 70},
+	}
+
+	var lines []string
+	for _, u := range engines {
+		lines = append(lines, formatEngine(u))
+	}
+	assert.Equal(t, []string{
+		"splice, 2 groups, 1,001 pages moved, 6 pages recompressed, " +
+			"54 pages encoded, 7 column chunks converted, 4.0 MiB moved, 1.0 MiB encoded, " +
+			"9.0 MiB copied server-side, no server-side copy: rows were deleted",
+		"general, 2 groups, not spliced: files of an old partition spec",
+		"general, 1 group, not spliced: unsupported or corrupt file",
+		"general, 1 group",
+	}, lines)
+	assert.Equal(t, "splice, 1 group, 2 column chunks converted, 10 B encoded",
+		formatEngine(result.EngineStats{Engine: "splice", Groups: 1, ChunksConverted: 2, BytesEncoded: 10}))
+}

@@ -1,0 +1,77 @@
+package result
+
+import (
+	"fmt"
+	"time"
+)
+
+// Expire describes what an expiration removed, or would remove in a dry run.
+type Expire struct {
+	Snapshots []ExpiredSnapshot `json:"snapshots"`
+	Retained  int               `json:"snapshots_retained"`
+	Refs      []string          `json:"refs_removed,omitempty"`
+	Schemas   []int             `json:"schemas_removed,omitempty"`
+	Specs     []int             `json:"specs_removed,omitempty"`
+	Resumed   int               `json:"snapshots_resumed,omitempty"` // Previously expired snapshots whose cleanup was resumed.
+	Files     FileSweep         `json:"files"`
+	Streams   []RetainedStream  `json:"retained_for_streams,omitempty"`
+	Skipped   string            `json:"skip_reason,omitempty"`
+}
+
+// ExpiredSnapshot identifies an expired snapshot.
+type ExpiredSnapshot struct {
+	ID        int64     `json:"id"`
+	Committed time.Time `json:"committed"`
+	Operation string    `json:"operation,omitempty"`
+}
+
+// FileSweep counts the unreachable files that an expiration found and deleted.
+type FileSweep struct {
+	Planned       int    `json:"planned"`
+	Deleted       int    `json:"deleted"`
+	Failed        int    `json:"failed"`
+	Left          int    `json:"left"` // Deletes that were not attempted.
+	ContentFiles  int    `json:"content_files"`
+	Manifests     int    `json:"manifests"`
+	ManifestLists int    `json:"manifest_lists"`
+	Statistics    int    `json:"statistics_files"`
+	LeftReason    string `json:"left_reason,omitempty"`
+
+	// Outside counts unreachable files outside the table's directories. They are kept and excluded
+	// from the other counts. OutsidePaths lists the first few, or up to 10,000 in a dry run.
+	Outside      int      `json:"outside"`
+	OutsidePaths []string `json:"outside_paths,omitempty"`
+	Failures     []string `json:"failures,omitempty"` // The first few errors.
+	Paths        []string `json:"paths,omitempty"`    // The first 10,000 planned deletes; set only in a dry run.
+}
+
+// RetainedStream is a streaming writer for which snapshots were retained that would otherwise have expired.
+type RetainedStream struct {
+	Engine     string    `json:"engine"`             // Flink, Flink converter, Kafka Connect, Spark or unknown.
+	Writer     string    `json:"writer"`             // Job ID, control topic and consumer group, query ID, or else summary keys.
+	Operator   string    `json:"operator,omitempty"` // Flink operator ID.
+	Branch     string    `json:"branch"`
+	SnapshotID int64     `json:"snapshot_id"` // The writer's last commit, or the last snapshot that a converter read.
+	Snapshots  int       `json:"snapshots"`   // Several writers can need the same snapshot.
+	Until      time.Time `json:"until"`       // When the protection ends unless the writer commits again.
+}
+
+// String identifies the writer and its last commit.
+func (r RetainedStream) String() string {
+	switch r.Engine {
+	case StreamUnknown:
+		return fmt.Sprintf("the writer of summary key %s (last commit: snapshot %d on branch %s)", r.Writer, r.SnapshotID, r.Branch)
+	case StreamConverter:
+		return fmt.Sprintf("Flink's ConvertEqualityDeletes task (position: snapshot %d on branch %s)", r.SnapshotID, r.Branch)
+	}
+	return fmt.Sprintf("%s writer %s (last commit: snapshot %d on branch %s)", r.Engine, r.Writer, r.SnapshotID, r.Branch)
+}
+
+// Streaming engines, as reports name them.
+const (
+	StreamFlink     = "Flink"
+	StreamConnect   = "Kafka Connect"
+	StreamSpark     = "Spark"
+	StreamConverter = "Flink converter"
+	StreamUnknown   = "unknown"
+)

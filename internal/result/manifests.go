@@ -1,0 +1,20 @@
+package result
+
+// Manifests describes the result of RewriteManifests, or its plan in a dry run.
+type Manifests struct {
+	Before    int             `json:"manifests_before"`
+	After     int             `json:"manifests_after"`
+	Rewritten int             `json:"manifests_rewritten"`
+	Created   int             `json:"manifests_created"`
+	Entries   int64           `json:"entries"` // live entries moved
+	Groups    []ManifestGroup `json:"groups,omitempty"`
+}
+
+// ManifestGroup is a set of manifests to merge. They have the same partition spec and content type.
+type ManifestGroup struct {
+	SpecID    int      `json:"spec_id"`
+	Content   string   `json:"content"` // data or deletes
+	Manifests []string `json:"manifests"`
+	Bytes     int64    `json:"bytes"`
+	Expected  int      `json:"expected_manifests"`
+}

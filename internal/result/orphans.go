@@ -1,0 +1,50 @@
+package result
+
+import (
+	"time"
+
+	"compactor/internal/planner"
+)
+
+// Orphans describes the results of orphan removal.
+type Orphans struct {
+	Roots           []string       `json:"roots"`              // directories that were listed
+	Unlisted        []string       `json:"unlisted,omitempty"` // directories of the table that were not listed
+	Skipped         []planner.Skip `json:"skipped,omitempty"`  // trees of other tables, and metadata files that another catalog may use
+	References      int            `json:"references"`         // files that the table references
+	Listed          int            `json:"listed"`
+	ListedBytes     int64          `json:"listed_bytes"`
+	Referenced      int            `json:"referenced"` // listed files that the table references
+	Kept            OrphansKept    `json:"kept"`
+	OtherFile       string         `json:"other_file,omitempty"` // an example of Kept.OtherFiles
+	Found           int            `json:"found"`
+	FoundBytes      int64          `json:"found_bytes"`
+	NewlyReferenced int            `json:"newly_referenced"` // kept because a concurrent commit referenced them
+	Deleted         int            `json:"deleted"`
+	Bytes           int64          `json:"deleted_bytes"`
+	Failed          int            `json:"failed"`
+	Left            int            `json:"left"`                         // deletes that were not attempted
+	Uploads         []string       `json:"unfinished_uploads,omitempty"` // abandoned multipart uploads; aborted except in a dry run
+	Files           []OrphanFile   `json:"files,omitempty"`              // the first 10,000 planned deletes, in order; set only in a dry run
+}
+
+// OrphansKept counts the unreferenced files that were kept, by reason.
+type OrphansKept struct {
+	TooRecent      int `json:"too_recent"`
+	UnknownAge     int `json:"unknown_age"`
+	Hidden         int `json:"hidden"`
+	Metadata       int `json:"metadata"` // metadata.json files and version hints
+	OtherTables    int `json:"other_tables"`
+	OtherFiles     int `json:"other_files"`     // not a kind of file that Iceberg writes
+	AmbiguousPaths int `json:"ambiguous_paths"` // spelled like a live file that was not found
+
+	// Uncommitted counts the files that a streaming writer may still commit.
+	Uncommitted int `json:"uncommitted,omitempty"`
+}
+
+// OrphanFile is one planned delete.
+type OrphanFile struct {
+	Path     string    `json:"path"`
+	Bytes    int64     `json:"bytes"`
+	Modified time.Time `json:"modified"` // by the store's clock
+}

@@ -1,0 +1,87 @@
+// Package result defines what steps and runs return: a status, a reason [Code] and counts. The types
+// are also the JSON report, whose schema is docs/reference/report.schema.json. Package report turns
+// them into text.
+package result
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"compactor/internal/outcome"
+)
+
+// Run is the result of a run.
+type Run struct {
+	Program    string    `json:"program"`
+	Version    string    `json:"version"`
+	RunID      string    `json:"run_id"`
+	StartedAt  time.Time `json:"started_at"`
+	FinishedAt time.Time `json:"finished_at"`
+	DryRun     bool      `json:"dry_run,omitempty"`
+	ClaimMode  string    `json:"claim_mode,omitempty"` // the mode in use, never auto; empty in a dry run
+	Error      string    `json:"error,omitempty"`      // set if the run could not start
+	ExitCode   int       `json:"exit_code"`            // the most severe exit code of any table
+	Tables     []Table   `json:"tables"`               // the table with the most bytes in small files comes first
+	WorkLeft   WorkLeft  `json:"work_left"`            // see CountWorkLeft
+}
+
+// Table is the result of a run for one table.
+type Table struct {
+	Table    string         `json:"table"`
+	Status   outcome.Status `json:"status"` // the most severe step status; set by Close
+	ExitCode int            `json:"exit_code"`
+	Steps    []Step         `json:"steps"`
+	Error    string         `json:"error,omitempty"`  // set when no step could start
+	Reason   string         `json:"reason,omitempty"` // why the remaining steps were not started
+}
+
+// Close records the exit code of err, the table's most severe error, and sets its status to the most severe status of its steps.
+// A step that does not apply to the table counts only if the other steps had nothing to do.
+func (t *Table) Close(err error) {
+	class := outcome.Of(err)
+	all := []outcome.Status{outcome.NothingToDo}
+	for _, s := range t.Steps {
+		if !s.IsNotApplicable() {
+			all = append(all, cmp.Or(s.Status, outcome.NothingToDo))
+		}
+	}
+	switch {
+	case t.Error == "":
+	case class.Status == outcome.Stopped:
+		all = append(all, outcome.Stopped)
+	default:
+		all = append(all, outcome.Failed)
+	}
+	if t.Reason != "" {
+		all = append(all, outcome.Deferred)
+	}
+	t.ExitCode, t.Status = class.ExitCode, slices.MinFunc(all, outcome.Compare)
+	if t.Status == outcome.NothingToDo && slices.ContainsFunc(t.Steps, Step.IsNotApplicable) {
+		t.Status = outcome.Skipped
+	}
+}
+
+// WorkLeft is the work that a run leaves for the next run. Groups, Files and Bytes count the planned
+// input of the compactions that were started.
+type WorkLeft struct {
+	Groups           int   `json:"groups"`
+	Files            int   `json:"files"`
+	Bytes            int64 `json:"bytes"`
+	TablesNotReached int   `json:"tables_not_reached"` // deferred or stopped before their first step
+}
+
+// CountWorkLeft sums up the work left in the report's tables.
+func (r Run) CountWorkLeft() (left WorkLeft) {
+	for _, t := range r.Tables {
+		if (t.Status == outcome.Deferred || t.Status == outcome.Stopped) && len(t.Steps) == 0 {
+			left.TablesNotReached++
+		}
+		for _, s := range t.Steps {
+			left.Groups += s.GroupsLeft
+			left.Files += s.FilesLeft
+			left.Bytes += s.BytesLeft
+		}
+	}
+	return left
+}

@@ -1,0 +1,176 @@
+package result
+
+import (
+	"slices"
+	"strconv"
+	"time"
+
+	"compactor/internal/outcome"
+	"compactor/internal/planner"
+)
+
+// Step names.
+const (
+	StepCompact    = "compact"
+	StepPublish    = "publish" // commits the results of distributed compaction
+	StepManifests  = "manifests"
+	StepStatistics = "statistics"
+	StepExpire     = "expire"
+	StepOrphans    = "orphans"
+	StepRepair     = "repair"
+)
+
+// MaxPaths is the maximum number of paths in each list of a dry run.
+const MaxPaths = 10_000
+
+// Step is the result of one step on one table. Byte counts refer to data files.
+type Step struct {
+	Step              string             `json:"step"`
+	Branch            string             `json:"branch,omitempty"` // empty for main
+	Status            outcome.Status     `json:"status"`
+	Reason            string             `json:"reason,omitempty"`
+	Limitation        outcome.Limitation `json:"limitation,omitempty"` // set by a run that skipped the step, or some files, without failing
+	SnapshotBefore    *int64             `json:"snapshot_before"`
+	SnapshotAfter     *int64             `json:"snapshot_after"`
+	Before            TableSize          `json:"before"`
+	Groups            int                `json:"groups"`
+	Rewritten         Change             `json:"rewritten"`
+	SortedBy          string             `json:"sorted_by,omitempty"`  // the order that rows are written in
+	SortNotes         []string           `json:"sort_notes,omitempty"` // what weakens or prolongs the sort, and how to avoid it
+	OverlapBefore     []planner.Depth    `json:"overlap_before,omitempty"`
+	OverlapAfter      []planner.Depth    `json:"overlap_after,omitempty"` // overlap of data files in that order
+	Engines           []EngineStats      `json:"engines,omitempty"`
+	DeletesRemoved    int                `json:"delete_files_removed"`
+	ManifestsRepaired int                `json:"manifests_repaired"` // malformed manifests that were rewritten
+	DeletesAdded      int                `json:"delete_files_written,omitempty"`
+	DeletesConverted  int                `json:"equality_delete_files_converted,omitempty"` // included in DeletesRemoved
+	EqualityFiles     int                `json:"equality_delete_files_left,omitempty"`
+	EqualityKeys      int64              `json:"equality_delete_records_left,omitempty"`
+	GroupsLeft        int                `json:"groups_left"`
+	FilesLeft         int                `json:"files_left"` // input files of the groups that are left, and files that were not planned
+	BytesLeft         int64              `json:"bytes_left"`
+	SmallFilesLeft    *int               `json:"small_files_left,omitempty"` // live data files below the minimum size after a compaction
+	Notes             []string           `json:"notes,omitempty"`            // decisions that the operator may not expect
+	Skipped           []planner.Skip     `json:"skipped,omitempty"`
+	Failed            []planner.Skip     `json:"failed,omitempty"`
+	Rounds            []Round            `json:"rounds,omitempty"`
+	ConcurrentCommits []ConcurrentCommit `json:"foreign_commits,omitempty"`
+	KeptFiles         []string           `json:"kept_files,omitempty"` // uncommitted files that are unsafe to delete
+	Plan              *Plan              `json:"plan,omitempty"`       // dry run
+	Manifests         *Manifests         `json:"manifests,omitempty"`
+	Statistics        *Statistics        `json:"statistics,omitempty"`
+	Expire            *Expire            `json:"expire,omitempty"`
+	Orphans           *Orphans           `json:"orphans,omitempty"`
+	Repair            *Repair            `json:"repair,omitempty"`
+	Duration          Seconds            `json:"duration_seconds"`
+	ClaimWait         Seconds            `json:"claim_wait_seconds"`
+	ClaimHold         Seconds            `json:"claim_hold_seconds"`
+	LongestHold       Seconds            `json:"claim_longest_hold_seconds"`
+}
+
+// AddRound adds a round's claim times and changes to the step's totals.
+func (s *Step) AddRound(r Round) {
+	s.Rounds = append(s.Rounds, r)
+	s.ClaimWait += r.ClaimWait
+	s.ClaimHold += r.ClaimHold
+	s.LongestHold = max(s.LongestHold, r.ClaimHold)
+	if r.SnapshotID != nil {
+		s.Rewritten.Add(r.Change)
+		s.SnapshotAfter = r.SnapshotID
+	}
+}
+
+// Committed returns the number of committed rounds and the total number of groups in them.
+func (s Step) Committed() (rounds, groups int) {
+	for _, r := range s.Rounds {
+		if r.Committed {
+			rounds, groups = rounds+1, groups+r.Groups
+		}
+	}
+	return rounds, groups
+}
+
+// SkipLimitation returns the limitation of the first skipped file, provided that nothing failed and
+// every skip has a limitation. Otherwise it returns "".
+func (s Step) SkipLimitation() outcome.Limitation {
+	needsAttention := len(s.Failed) > 0 || slices.ContainsFunc(s.Skipped, func(skip planner.Skip) bool { return skip.Limitation == "" })
+	if needsAttention || len(s.Skipped) == 0 {
+		return ""
+	}
+	return s.Skipped[0].Limitation
+}
+
+// IsNotApplicable reports whether a limitation ruled out the whole step.
+func (s Step) IsNotApplicable() bool { return s.Status == outcome.Skipped && s.Limitation != "" }
+
+// ContinuedBy combines the report of an unfinished compaction with the report of the next compaction
+// of the same table. Completed work adds up. The outcome and the remaining work are those of next,
+// which has planned skipped and failed files again.
+func (s Step) ContinuedBy(next Step) Step {
+	// A compaction that stopped early may not have retried the groups that failed.
+	stoppedEarly := next.Status == outcome.Deferred || next.Status == outcome.Done && next.FilesLeft > 0
+	if s.Status == outcome.Partial && stoppedEarly {
+		next.Status, next.Skipped, next.Failed = outcome.Partial, s.Skipped, s.Failed
+	}
+
+	commits, groups := s.Committed()
+	if commits > 0 && slices.Contains([]outcome.Status{outcome.NothingToDo, outcome.Deferred}, next.Status) {
+		next.Status = outcome.Done
+	}
+	next.SnapshotBefore, next.Before, next.OverlapBefore = s.SnapshotBefore, s.Before, s.OverlapBefore
+
+	s.Rounds = slices.Clone(s.Rounds)
+	for _, r := range next.Rounds {
+		s.AddRound(r)
+	}
+	next.Rounds, next.Rewritten = s.Rounds, s.Rewritten
+	next.ClaimWait, next.ClaimHold, next.LongestHold = s.ClaimWait, s.ClaimHold, s.LongestHold
+
+	next.Groups += groups
+	next.Duration += s.Duration
+	next.DeletesAdded += s.DeletesAdded
+	next.DeletesConverted += s.DeletesConverted
+	next.DeletesRemoved += s.DeletesRemoved
+	next.ManifestsRepaired += s.ManifestsRepaired
+	next.KeptFiles = slices.Concat(s.KeptFiles, next.KeptFiles)
+	next.ConcurrentCommits = slices.Concat(s.ConcurrentCommits, next.ConcurrentCommits)
+
+	engines := slices.Concat(s.Engines, next.Engines)
+	next.Engines = nil
+	for _, stats := range engines {
+		next.AddEngine(stats)
+	}
+	return next
+}
+
+// Round describes one round: a single acquisition of the claim and the commit made under it.
+type Round struct {
+	Round             int     `json:"round"`
+	Groups            int     `json:"groups"`
+	Parent            *int64  `json:"parent_snapshot"`
+	SnapshotID        *int64  `json:"snapshot"` // nil if no snapshot was created
+	Committed         bool    `json:"committed"`
+	Change            Change  `json:"rewritten"`
+	ClaimWait         Seconds `json:"claim_wait_seconds"`
+	ClaimHold         Seconds `json:"claim_hold_seconds"`
+	ConfirmedByReload bool    `json:"confirmed_by_reload,omitempty"` // the response was ambiguous, but a reload showed the commit
+	// Attempts counts commit requests, including retries after conflicts. CommitWindow is the time from
+	// loading the table to the response of the last attempt.
+	Attempts     int     `json:"commit_attempts"`
+	CommitWindow Seconds `json:"commit_window_seconds"`
+}
+
+// ConcurrentCommit is a snapshot that another writer committed while a round held the claim.
+type ConcurrentCommit struct {
+	SnapshotID int64  `json:"snapshot"`
+	Operation  string `json:"operation,omitempty"`
+	Engine     string `json:"engine,omitempty"` // empty if the snapshot summary does not identify it
+}
+
+// Seconds is a duration that is marshaled to JSON in seconds.
+type Seconds time.Duration
+
+// MarshalJSON writes seconds with millisecond precision.
+func (s Seconds) MarshalJSON() ([]byte, error) {
+	return strconv.AppendFloat(nil, time.Duration(s).Seconds(), 'f', 3, 64), nil
+}
