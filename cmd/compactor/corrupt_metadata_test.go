@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/catalog"
+	"compactor/internal/catalog/registry"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/store"
 	"compactor/internal/testing/tabletest"
@@ -68,8 +69,8 @@ func (d *corruptionFixture) readRows() (rows []string, err error) {
 		}
 	}()
 
-	cat, err := catalog.Open(context.Background(), catalog.Options{Catalog: catalog.Settings{
-		Type: catalog.TypeSQL, URI: filepath.Join(d.dir, "catalog.db"), Warehouse: "file://" + d.dir + "/lake",
+	cat, err := registry.Open(context.Background(), catalog.Options{Catalog: catalog.Settings{
+		Type: "sql", URI: filepath.Join(d.dir, "catalog.db"), Warehouse: "file://" + d.dir + "/lake",
 	}})
 	require.NoError(d.t, err)
 	defer func() { require.NoError(d.t, cat.Close()) }()

@@ -19,6 +19,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"compactor/internal/catalog"
+	"compactor/internal/catalog/registry"
+	"compactor/internal/catalog/sql"
 	"compactor/internal/demo"
 	"compactor/internal/inspect"
 	"compactor/internal/outcome"
@@ -139,7 +141,7 @@ func createDemoCatalog(ctx context.Context, path string) error {
 	if err := os.WriteFile(path, nil, 0o600); err != nil {
 		return fmt.Errorf("create database: %w", err)
 	}
-	created, err := catalog.Open(ctx, catalog.Options{Catalog: catalog.Settings{Type: catalog.TypeSQL, URI: path}})
+	created, err := registry.Open(ctx, catalog.Options{Catalog: catalog.Settings{Type: sql.Name, URI: path}})
 	if err != nil {
 		return err
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/urfave/cli/v2"
 
-	"compactor/internal/catalog"
+	"compactor/internal/catalog/sql"
 )
 
 // workingDirectory returns the directory in which the search for a configuration starts.
@@ -36,7 +36,7 @@ func (s *session) logDiscovery(c *cli.Context) {
 // withConfigSource adds to a connection error where the discovered settings can be corrected.
 func (s *session) withConfigSource(err error) error {
 	switch d := s.cfg.Discovery; {
-	case d.PyIcebergCatalog != "" && !d.AcceptsAnyName && errors.Is(err, catalog.ErrCatalogName):
+	case d.PyIcebergCatalog != "" && !d.AcceptsAnyName && errors.Is(err, sql.ErrCatalogName):
 		return fmt.Errorf("%w (using %s; if that configuration has no catalog of the name you need, rename this one first)", err, d)
 	case len(d.Sources) > 0:
 		return fmt.Errorf("%w (using %s)", err, d)

@@ -21,6 +21,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/catalog"
+	"compactor/internal/catalog/registry"
 	"compactor/internal/engine"
 	"compactor/internal/planner"
 	"compactor/internal/result"
@@ -86,7 +87,7 @@ func (f *fixture) openCatalog(uri string) *catalog.Catalog {
 // openCatalogWithS3 opens the catalog at uri with the given S3 endpoint.
 func (f *fixture) openCatalogWithS3(uri, s3Endpoint string) *catalog.Catalog {
 	f.t.Helper()
-	opened, err := catalog.Open(context.Background(), catalog.Options{
+	opened, err := registry.Open(context.Background(), catalog.Options{
 		Catalog: catalog.Settings{
 			Type: "rest", Name: "test", URI: uri, Warehouse: f.lake.Warehouse,
 			Credential: f.lake.AccessKey + ":" + f.lake.SecretKey,

@@ -4,8 +4,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/dustin/go-humanize/english"
 	"github.com/urfave/cli/v2"
 
+	"compactor/internal/catalog/registry"
 	"compactor/internal/config"
 	"compactor/internal/result"
 )
@@ -15,7 +17,7 @@ type keyFlag struct{ flag, key, usage string }
 
 func catalogFlags() []keyFlag {
 	return []keyFlag{
-		{"catalog-type", "catalog.type", "catalog `TYPE`: rest, sql, glue or hive"},
+		{"catalog-type", "catalog.type", "catalog `TYPE`: " + english.WordSeries(registry.Names(), "or")},
 		{"catalog-uri", "catalog.uri", "catalog `URI`"},
 		{"catalog", "catalog.name", "`NAME` of a catalog in PyIceberg's configuration or in a SQL database"},
 		{"warehouse", "catalog.warehouse", "warehouse `NAME` or location"},

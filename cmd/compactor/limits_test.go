@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/catalog"
+	"compactor/internal/catalog/registry"
 	"compactor/internal/outcome"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
@@ -179,8 +180,8 @@ func newEmbeddedCatalog(t *testing.T, tables ...string) (config string, cat *cat
 	writeTextFile(t, f.config, "catalog: {type: sql, uri: "+filepath.Join(dir, "catalog.db")+", warehouse: 'file://"+dir+"/lake'}\n"+
 		"claim: {mode: file, dir: "+dir+"}\n")
 
-	cat, err := catalog.Open(t.Context(), catalog.Options{Catalog: catalog.Settings{
-		Type: catalog.TypeSQL, URI: filepath.Join(dir, "catalog.db"), Warehouse: "file://" + dir + "/lake",
+	cat, err := registry.Open(t.Context(), catalog.Options{Catalog: catalog.Settings{
+		Type: "sql", URI: filepath.Join(dir, "catalog.db"), Warehouse: "file://" + dir + "/lake",
 	}})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, cat.Close()) })

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/catalog"
+	"compactor/internal/catalog/registry"
 	"compactor/internal/store"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
@@ -115,7 +116,7 @@ func matrixCatalogs() []matrixCatalog {
 func (f *fixture) useEmbeddedCatalog(dir, warehouse string, storage store.Options, extraConfig string) {
 	f.t.Helper()
 	s := catalog.Settings{Type: "sql", Name: "test", URI: "sqlite:" + filepath.Join(dir, "catalog.db"), Warehouse: warehouse}
-	opened, err := catalog.Open(context.Background(), catalog.Options{Catalog: s, Storage: storage})
+	opened, err := registry.Open(context.Background(), catalog.Options{Catalog: s, Storage: storage})
 	require.NoError(f.t, err)
 	f.t.Cleanup(func() { require.NoError(f.t, opened.Close()) })
 	f.directCatalog = opened

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/catalog"
+	"compactor/internal/catalog/registry"
 	"compactor/internal/store"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
@@ -26,8 +27,8 @@ func newPostgresCatalogFixture(t *testing.T) *fixture {
 
 	store.Register()
 	var err error
-	f.directCatalog, err = catalog.Open(t.Context(), catalog.Options{Catalog: catalog.Settings{
-		Type: catalog.TypeSQL, Name: "prod", URI: f.db.DSN, Warehouse: "file://" + t.TempDir(),
+	f.directCatalog, err = registry.Open(t.Context(), catalog.Options{Catalog: catalog.Settings{
+		Type: "sql", Name: "prod", URI: f.db.DSN, Warehouse: "file://" + t.TempDir(),
 	}})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, f.directCatalog.Close()) })

@@ -12,6 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"compactor/internal/catalog"
+	"compactor/internal/catalog/registry"
 	"compactor/internal/config"
 	"compactor/internal/engine"
 	"compactor/internal/outcome"
@@ -173,7 +174,7 @@ func (s *session) openMesh(ctx context.Context) error {
 }
 
 func (s *session) openCatalog(ctx context.Context, o catalog.Options) error {
-	cat, err := catalog.Open(ctx, o)
+	cat, err := registry.Open(ctx, o)
 	if err != nil {
 		return s.withConfigSource(err)
 	}

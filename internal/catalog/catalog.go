@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"strings"
 	"sync"
 	"time"
@@ -21,50 +22,58 @@ import (
 
 // Catalog is an open catalog together with the store that serves its tables.
 type Catalog struct {
+	kind     Type
 	settings Settings
-	client   icecat.Catalog
+	backend  Backend
 	store    *store.Store
-	closers  []func() error
-	readOnly error // see CheckWritable
 
-	transport *transport // REST only
-	metastore metastore  // all types but REST
-	parsed    parsedTables
-
-	restConfig map[string]string // see mergeCatalogConfig
-	log        zerolog.Logger
-	warned     sync.Map // properties that warnIgnoredProperties has logged
+	log    zerolog.Logger
+	warned sync.Map // properties that warnIgnoredProperties has logged
 }
 
 var _ table.CatalogIO = (*Catalog)(nil)
 
-// Open connects to a catalog. store.Register must be called first. Errors include a hint for the
-// operator where possible.
-func Open(ctx context.Context, o Options) (*Catalog, error) {
-	o.Catalog.Type = cmp.Or(o.Catalog.Type, TypeREST)
-	if o.Catalog.Type != TypeSQL { // openSQL finds the name in the database.
-		o.Catalog.Name = cmp.Or(o.Catalog.Name, defaultName)
-	}
+// Open connects to a catalog of the given type. store.Register must be called first. Errors include a
+// hint for the operator where possible.
+func Open(ctx context.Context, kind Type, o Options) (*Catalog, error) {
 	o.Catalog.Timeout = cmp.Or(o.Catalog.Timeout, DefaultTimeout)
-	c := &Catalog{settings: o.Catalog, log: o.Log}
+	c := &Catalog{kind: kind, settings: o.Catalog, backend: kind.New(o), log: o.Log}
 
-	o.Storage.Sign = c.sign
-	s, err := store.New(o.Storage)
-	if err != nil {
+	o.Storage.Sign = func(context.Context, string, []byte) ([]byte, string, error) { return nil, "", ErrCannotSign }
+	if signer, ok := c.backend.(Signer); ok {
+		o.Storage.Sign = signer.Sign
+	}
+	var err error
+	if c.store, err = store.New(o.Storage); err != nil {
 		return nil, fmt.Errorf("open store: %w", err)
 	}
-	c.store, c.closers = s, []func() error{s.Close}
 
-	open := map[string]func(context.Context, Options) error{TypeREST: c.openREST, TypeSQL: c.openSQL, TypeGlue: c.openGlue, TypeHive: c.openHive}
-	if err := open[o.Catalog.Type](store.WithStore(ctx, s), o); err != nil {
-		err = trimRequestURL(err, o.Catalog.URI)
-		return nil, errors.Join(fmt.Errorf("open %s catalog %s: %w", o.Catalog.Type, redact.Address(o.Catalog.URI), c.annotateError(ctx, err)), c.Close())
+	if err := c.backend.Connect(store.WithStore(ctx, c.store), c.store); err != nil {
+		return nil, errors.Join(fmt.Errorf("open %s catalog %s: %w", kind.Name, redact.Address(o.Catalog.URI), c.annotateError(ctx, err)),
+			c.backend.Close(), c.store.Close())
 	}
 	return c, nil
 }
 
-// Type returns the catalog's type, one of the Type constants.
-func (c *Catalog) Type() string { return c.settings.Type }
+// ErrCannotSign means that a table needs remote signing, which its catalog does not provide.
+var ErrCannotSign error = &store.SignError{
+	Status: http.StatusNotImplemented, Err: errors.New("remote signing requires a REST catalog with token authentication"),
+}
+
+// Type returns the name of the catalog's type.
+func (c *Catalog) Type() string { return c.kind.Name }
+
+// IsMetastore reports whether this process, rather than a server, reads and writes metadata files.
+func (c *Catalog) IsMetastore() bool { return c.backend.IsMetastore() }
+
+// Server describes the server that sent the latest response. It returns false before the first
+// response, and for catalogs other than REST.
+func (c *Catalog) Server() (Server, bool) {
+	if describer, ok := c.backend.(ServerDescriber); ok {
+		return describer.Server()
+	}
+	return Server{}, false
+}
 
 // Store returns the catalog's object store, for diagnostics and for paths outside any loaded table.
 func (c *Catalog) Store() *store.Store { return c.store }
@@ -72,28 +81,22 @@ func (c *Catalog) Store() *store.Store { return c.store }
 // Client returns the underlying iceberg-go catalog, for creating namespaces and tables. Its methods
 // need a context from Context. Use CommitTable to commit and LoadTable to load existing tables: a
 // REST table that the client loads would trust its own table properties.
-func (c *Catalog) Client() icecat.Catalog { return c.client }
+func (c *Catalog) Client() icecat.Catalog { return c.backend.Client() }
 
 // Context returns a context that carries the catalog's store, which iceberg-go needs to create a
 // FileIO. Except with REST, that FileIO is configured by the operator's properties alone.
 func (c *Catalog) Context(ctx context.Context) context.Context {
-	if c.settings.Type != TypeREST {
-		ctx = store.WithProperties(ctx, c.settings.clientProperties())
-	}
-	return store.WithStore(ctx, c.store)
+	return store.WithStore(c.backend.Context(ctx), c.store)
 }
 
 // Close releases the catalog's connections. Its tables must not be used afterward.
 func (c *Catalog) Close() error {
-	var errs []error
-	if closer, ok := c.client.(icecat.Closer); ok {
-		errs = append(errs, closer.Close())
+	var err error
+	if closer, ok := c.Client().(icecat.Closer); ok {
+		err = closer.Close()
 	}
-	for _, f := range c.closers {
-		errs = append(errs, f())
-	}
-	if err := errors.Join(errs...); err != nil {
-		return fmt.Errorf("close catalog %s: %w", c.settings.Name, err)
+	if err := errors.Join(err, c.backend.Close(), c.store.Close()); err != nil {
+		return fmt.Errorf("close catalog %s: %w", cmp.Or(c.settings.Name, DefaultName), err)
 	}
 	return nil
 }
@@ -110,7 +113,7 @@ func (c *Catalog) LoadTable(ctx context.Context, ident table.Identifier) (*table
 
 	files := &fileIOFactory{catalog: c, ident: ident, sem: semaphore.NewWeighted(1), loaded: tbl, loadedAt: time.Now(), allowLocal: c.isOnThisMachine(ctx, tbl)}
 	tbl = table.New(ident, tbl.Metadata(), tbl.MetadataLocation(), files.fs, c)
-	if c.settings.Type == TypeREST {
+	if !c.IsMetastore() {
 		return tbl, nil // The column defaults were resolved from the catalog's response.
 	}
 
@@ -125,9 +128,12 @@ func (c *Catalog) LoadTable(ctx context.Context, ident table.Identifier) (*table
 func (c *Catalog) loadWithTimeout(ctx context.Context, ident table.Identifier) (*table.Table, error) {
 	ctx, cancel := c.withTimeout(ctx)
 	defer cancel()
-	return runCancelable(ctx, func() (*table.Table, error) {
+	return RunCancelable(ctx, func() (*table.Table, error) {
 		var file string
-		tbl, err := c.loadWithTrustedStorage(store.WithLocationRecorder(c.Context(ctx), &file), ident)
+		tbl, storageConfig, err := c.backend.LoadTable(store.WithLocationRecorder(c.Context(ctx), &file), ident)
+		if err == nil {
+			c.warnIgnoredProperties(ctx, ident, tbl.Properties(), storageConfig)
+		}
 		err = c.explainFileFormatVersion(ctx, err, file)
 		if err != nil && file != "" && !strings.Contains(err.Error(), file) {
 			err = fmt.Errorf("%s: %w", file, err)

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/catalog"
+	"compactor/internal/testing/catalogtest"
 	"compactor/internal/testing/testenv"
 )
 
@@ -59,12 +60,12 @@ func readRows(t *testing.T, tbl *table.Table) []string {
 func TestCatalog_RowsRoundTrip(t *testing.T) {
 	testenv.EachCatalog(t, func(t *testing.T, lake *testenv.Lake) {
 		proxy := testenv.NewProxy(t, lake.S3Endpoint)
-		remote := lakeOptions(lake, lake.CatalogURI)
+		remote := catalogtest.LakeOptions(lake, lake.CatalogURI)
 		remote.Storage.S3.Endpoint = proxy.URL
-		for name, o := range map[string]catalog.Options{"rest": remote, "sqlite": sqlOptions(t.TempDir())} {
+		for name, o := range map[string]catalog.Options{"rest": remote, "sqlite": catalogtest.SQLOptions(t.TempDir())} {
 			t.Run(name, func(t *testing.T) {
-				c := open(t, o)
-				tbl := load(t, c, createTable(t, c, lake.Namespace, "rows"))
+				c := catalogtest.Open(t, o)
+				tbl := catalogtest.Load(t, c, catalogtest.CreateTable(t, c, lake.Namespace, "rows"))
 				var want []string
 				for file := range 5 {
 					tbl = appendRows(t, tbl, file*10, 10)
@@ -74,7 +75,7 @@ func TestCatalog_RowsRoundTrip(t *testing.T) {
 				}
 				slices.Sort(want)
 
-				tbl = load(t, c, tbl.Identifier())
+				tbl = catalogtest.Load(t, c, tbl.Identifier())
 				require.Len(t, tbl.Metadata().Snapshots(), 5)
 				proxy.ResetRequests()
 				require.Equal(t, want, readRows(t, tbl))

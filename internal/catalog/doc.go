@@ -1,6 +1,7 @@
 // Package catalog opens Iceberg catalogs, loads tables and commits with well-defined outcomes.
 //
-// REST, SQL (SQLite, PostgreSQL), Glue and Hive catalogs are supported. Hadoop catalogs are not:
+// This package holds what all catalog types share, and the [Backend] interface that each implements in a
+// subpackage. Package registry lists the types and opens one by name. Hadoop catalogs are unsupported:
 // without an atomic compare-and-swap, one commit could silently overwrite another.
 //
 // # Loading tables
@@ -24,7 +25,7 @@
 // forwarded. The caller resolves an unknown outcome by reloading the table. CommitError.Throttled
 // reports whether the catalog asked for a retry.
 //
-// For SQL, Glue and Hive, this package writes the metadata file. Everything that the updates do
+// For SQL, Glue and Hive, package metastore writes the metadata file. Everything that the updates do
 // not change is preserved exactly, both in that file and in the catalog's entry for the table.
 //
 // # Concurrency

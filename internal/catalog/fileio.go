@@ -91,7 +91,7 @@ func (f *fileIOFactory) open(ctx context.Context) (*store.FS, error) {
 	callCtx, cancel := f.catalog.withTimeout(ctx)
 	defer cancel()
 	loaded := f.loaded // An abandoned call may keep running after the lock is released.
-	io, err := runCancelable(callCtx, func() (icebergio.IO, error) { return loaded.FS(f.catalog.Context(ctx)) }, nil)
+	io, err := RunCancelable(callCtx, func() (icebergio.IO, error) { return loaded.FS(f.catalog.Context(ctx)) }, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -109,4 +109,18 @@ func (f *fileIOFactory) lock(ctx context.Context) error {
 		return fmt.Errorf("open files of table %s: %w", tablename.String(f.ident), context.Cause(ctx))
 	}
 	return nil
+}
+
+// isOnThisMachine reports whether a table's metadata file is on this machine. Only such a table may refer to local files.
+func (c *Catalog) isOnThisMachine(ctx context.Context, tbl *table.Table) bool {
+	if !store.IsLocal(tbl.MetadataLocation()) {
+		return false
+	}
+	if c.IsMetastore() {
+		return true // This process has just read the file.
+	}
+
+	// The table's owner may have made the server write the file to the server's own disk.
+	_, err := c.store.FS(ctx, nil).Stat(tbl.MetadataLocation())
+	return err == nil
 }

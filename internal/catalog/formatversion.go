@@ -7,6 +7,8 @@ import (
 	"fmt"
 
 	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/iceberg/metadatafile"
 )
 
 // ErrNewerFormatVersion means that a table's format version is too new to be loaded.
@@ -14,9 +16,9 @@ var ErrNewerFormatVersion = errors.New("unsupported table format version")
 
 const maxFormatVersion = 3
 
-// explainFormatVersion replaces loadErr if document, a metadata file or a REST load response, has a
+// ExplainFormatVersion replaces loadErr if document, a metadata file or a REST load response, has a
 // newer format version. iceberg-go returns the same error for that as for corrupt metadata.
-func explainFormatVersion(loadErr error, document []byte) error {
+func ExplainFormatVersion(loadErr error, document []byte) error {
 	var parsed struct {
 		Version  int `json:"format-version"`
 		Metadata struct {
@@ -31,14 +33,14 @@ func explainFormatVersion(loadErr error, document []byte) error {
 	return loadErr
 }
 
-// explainFileFormatVersion is explainFormatVersion for the metadata file at path, which may be empty.
+// explainFileFormatVersion is ExplainFormatVersion for the metadata file at path, which may be empty.
 func (c *Catalog) explainFileFormatVersion(ctx context.Context, loadErr error, path string) error {
 	if path == "" || !errors.Is(loadErr, table.ErrInvalidMetadataFormatVersion) {
 		return loadErr
 	}
-	document, err := ReadMetadata(c.store.FS(ctx, c.settings.Properties), path)
+	document, err := metadatafile.Read(c.store.FS(ctx, c.settings.Properties), path)
 	if err != nil {
 		return errors.Join(loadErr, err)
 	}
-	return explainFormatVersion(loadErr, document)
+	return ExplainFormatVersion(loadErr, document)
 }

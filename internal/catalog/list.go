@@ -36,7 +36,7 @@ func (c *Catalog) ListTables(ctx context.Context, namespace table.Identifier) it
 		names := make(chan result)
 		go func() {
 			defer close(names)
-			for id, err := range c.client.ListTables(c.Context(listCtx), namespace) {
+			for id, err := range c.Client().ListTables(c.Context(listCtx), namespace) {
 				select {
 				case names <- result{id, err}:
 				case <-listCtx.Done():
@@ -74,7 +74,7 @@ func (c *Catalog) ListTables(ctx context.Context, namespace table.Identifier) it
 func (c *Catalog) ListNamespaces(ctx context.Context, parent table.Identifier) ([]table.Identifier, error) {
 	callCtx, cancel := c.withTimeout(ctx)
 	defer cancel()
-	all, err := runCancelable(callCtx, func() ([]table.Identifier, error) { return c.client.ListNamespaces(c.Context(callCtx), parent) }, nil)
+	all, err := RunCancelable(callCtx, func() ([]table.Identifier, error) { return c.Client().ListNamespaces(c.Context(callCtx), parent) }, nil)
 	if err != nil {
 		return nil, fmt.Errorf("list namespaces: %w", c.annotateError(ctx, err))
 	}
@@ -164,10 +164,10 @@ func (l *namespaceListing) yieldAll(yield func(table.Identifier, error) bool) bo
 	return true
 }
 
-// childNamespaces returns the namespaces directly under ns. Glue and Hive have no nested namespaces, and
-// neither does a REST catalog that responds with 400 Bad Request.
+// childNamespaces returns the namespaces directly under ns. A REST catalog without nested namespaces
+// responds with 400 Bad Request.
 func (c *Catalog) childNamespaces(ctx context.Context, ns table.Identifier) ([]table.Identifier, error) {
-	if c.settings.Type == TypeGlue || c.settings.Type == TypeHive {
+	if c.kind.FlatLowercaseNames {
 		return nil, nil
 	}
 

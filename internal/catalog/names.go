@@ -6,14 +6,13 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/apache/iceberg-go/catalog/rest"
 	"github.com/apache/iceberg-go/table"
 )
 
 // IsCaseInsensitive reports whether the catalog ignores case when it looks up an existing table.
 // It returns false if the check fails.
 func (c *Catalog) IsCaseInsensitive(ctx context.Context, ident table.Identifier) bool {
-	if c.settings.Type == TypeGlue || c.settings.Type == TypeHive {
+	if c.kind.FlatLowercaseNames {
 		return true
 	}
 	other := alternateCase(ident)
@@ -23,7 +22,7 @@ func (c *Catalog) IsCaseInsensitive(ctx context.Context, ident table.Identifier)
 
 	ctx, cancel := c.withTimeout(ctx)
 	defer cancel()
-	exists, err := runCancelable(ctx, func() (bool, error) { return c.client.CheckTableExists(c.Context(ctx), c.escapeIdentifier(other)) }, nil)
+	exists, err := RunCancelable(ctx, func() (bool, error) { return c.backend.TableExists(c.Context(ctx), other) }, nil)
 	return exists && err == nil
 }
 
@@ -54,6 +53,11 @@ func mapIdentifier(ident table.Identifier, change func(string) string) table.Ide
 	return out
 }
 
+// pagedClient is an iceberg-go catalog that lists names in pages.
+type pagedClient interface {
+	SetPageSize(ctx context.Context, size int) context.Context
+}
+
 // listPageSize is the number of names requested per page. iceberg-go's default is 20.
 const listPageSize = 1000
 
@@ -61,13 +65,13 @@ const listPageSize = 1000
 // it may differ from ident in case. If the table is not listed, CanonicalName returns ident. If the
 // listing fails, it returns ident and the error. It is read-only.
 func (c *Catalog) CanonicalName(ctx context.Context, ident table.Identifier) (table.Identifier, error) {
-	if c.settings.Type == TypeGlue || c.settings.Type == TypeHive { // Both store names in lowercase.
+	if c.kind.FlatLowercaseNames {
 		return mapIdentifier(ident, strings.ToLower), nil
 	}
 	if !c.IsCaseInsensitive(ctx, ident) {
 		return ident, nil
 	}
-	if client, ok := c.client.(*rest.Catalog); ok {
+	if client, ok := c.Client().(pagedClient); ok {
 		ctx = client.SetPageSize(ctx, listPageSize)
 	}
 

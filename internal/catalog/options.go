@@ -1,32 +1,22 @@
 package catalog
 
 import (
-	"maps"
-	"strings"
 	"time"
 
-	"github.com/apache/iceberg-go/catalog/glue"
 	"github.com/rs/zerolog"
 
 	"compactor/internal/store"
 )
 
-// Supported catalog types. Other types lack an atomic compare-and-swap.
-const (
-	TypeREST = "rest"
-	TypeSQL  = "sql"
-	TypeGlue = "glue"
-	TypeHive = "hive"
-)
-
 // DefaultTimeout bounds a request to the catalog that has no deadline of its own.
 const DefaultTimeout = time.Minute
 
-const defaultName = "default"
+// DefaultName is the name of a catalog that the operator has not named.
+const DefaultName = "default"
 
 // Settings identifies a catalog and how to connect to it. The caller validates the values.
 type Settings struct {
-	Type            string // one of the Type constants; empty means rest
+	Type            string // a Type.Name; empty means rest
 	Name            string // SQL: the catalog_name of its rows; empty: the only one in the database
 	URI             string // REST: base URL; SQL: SQLite path, SQLAlchemy or JDBC URI; Hive: thrift:// URIs; Glue: endpoint, normally empty
 	Warehouse       string // REST: the server's warehouse; SQL: location of new tables; Glue: that location or a catalog ID
@@ -43,21 +33,6 @@ type Settings struct {
 	Timeout time.Duration
 	// Properties are passed to the catalog client and to the store.
 	Properties map[string]string
-}
-
-// clientProperties returns the properties of a catalog other than REST, including the warehouse. For
-// Glue, a warehouse that is not a URI is a catalog ID, unless a property already sets the ID.
-func (s Settings) clientProperties() map[string]string {
-	props := map[string]string{}
-	maps.Copy(props, s.Properties)
-	switch {
-	case s.Warehouse == "":
-	case s.Type != TypeGlue || strings.Contains(s.Warehouse, "://"):
-		props["warehouse"] = s.Warehouse
-	case props[glue.CatalogIdKey] == "":
-		props[glue.CatalogIdKey] = s.Warehouse
-	}
-	return props
 }
 
 // Options configures Open.

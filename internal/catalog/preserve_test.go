@@ -18,6 +18,7 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/store"
+	"compactor/internal/testing/catalogtest"
 	"compactor/internal/testing/testenv"
 )
 
@@ -75,8 +76,8 @@ func requireExactDefaults(t *testing.T, schema *iceberg.Schema) {
 func TestCommitTable_PreservesMetadata(t *testing.T) {
 	for version := 1; version <= 3; version++ {
 		t.Run(fmt.Sprint("v", version), func(t *testing.T) {
-			c := open(t, sqlOptions(t.TempDir()))
-			tbl := load(t, c, createTable(t, c, "dotted.namespace", "t"))
+			c := catalogtest.Open(t, catalogtest.SQLOptions(t.TempDir()))
+			tbl := catalogtest.Load(t, c, catalogtest.CreateTable(t, c, "dotted.namespace", "t"))
 			original := otherEngineMetadata(version, tbl.Location())
 			require.NoError(t, os.WriteFile(strings.TrimPrefix(tbl.MetadataLocation(), "file://"), original, 0o600))
 
@@ -98,7 +99,7 @@ func TestCommitTable_PreservesMetadata(t *testing.T) {
 			}
 			require.Equal(t, want, got)
 
-			reloaded := load(t, c, tbl.Identifier())
+			reloaded := catalogtest.Load(t, c, tbl.Identifier())
 			require.Equal(t, location, reloaded.MetadataLocation())
 			requireExactDefaults(t, reloaded.Schema())
 		})
@@ -106,8 +107,8 @@ func TestCommitTable_PreservesMetadata(t *testing.T) {
 }
 
 func TestCommitTable_PreservesGlueTable(t *testing.T) {
-	source := open(t, sqlOptions(t.TempDir()))
-	tbl := load(t, source, createTable(t, source, "n", "t"))
+	source := catalogtest.Open(t, catalogtest.SQLOptions(t.TempDir()))
+	tbl := catalogtest.Load(t, source, catalogtest.CreateTable(t, source, "n", "t"))
 	attributes := fmt.Sprintf(`"Name":"t","TableType":"EXTERNAL_TABLE","Description":"orders","Owner":"sales","Retention":7,
 		"LastAccessTime":1000,"LastAnalyzedTime":2000,"PartitionKeys":[{"Name":"p","Type":"int"}],
 		"Parameters":{"table_type":"iceberg","comment":"kept","metadata_location":%q},
@@ -127,8 +128,8 @@ func TestCommitTable_PreservesGlueTable(t *testing.T) {
 		_, _ = io.WriteString(w, response)
 	}))
 	t.Cleanup(server.Close)
-	c := open(t, catalog.Options{
-		Catalog: catalog.Settings{Type: catalog.TypeGlue, URI: server.URL},
+	c := catalogtest.Open(t, catalog.Options{
+		Catalog: catalog.Settings{Type: "glue", URI: server.URL},
 		Storage: store.Options{S3: store.S3Options{Region: "eu-west-1", AccessKeyID: "k", SecretAccessKey: "s"}},
 	})
 
@@ -146,12 +147,12 @@ func TestCommitTable_PreservesGlueTable(t *testing.T) {
 func TestLoadTable_ReadsExactDefaultsFromREST(t *testing.T) {
 	lake := testenv.SharedLake(t)
 	proxy := testenv.NewProxy(t, lake.CatalogURI)
-	c := open(t, lakeOptions(lake, proxy.URL))
-	tbl := load(t, c, createTable(t, c, lake.Namespace, "t"))
+	c := catalogtest.Open(t, catalogtest.LakeOptions(lake, proxy.URL))
+	tbl := catalogtest.Load(t, c, catalogtest.CreateTable(t, c, lake.Namespace, "t"))
 
 	// iceberg-go cannot create a v2 table with defaults, so they are injected into the response.
 	proxy.Handle(testenv.Rule{
-		Match: testenv.MethodPath(http.MethodGet, commitPath),
+		Match: testenv.MethodPath(http.MethodGet, catalogtest.CommitPath),
 		Action: testenv.RewriteResponse(func(status int, _ http.Header, body []byte) (int, []byte) {
 			response := decodeExactly(t, body)
 			response["metadata"] = json.RawMessage(otherEngineMetadata(2, tbl.Location()))
@@ -161,5 +162,5 @@ func TestLoadTable_ReadsExactDefaultsFromREST(t *testing.T) {
 		}),
 	})
 
-	requireExactDefaults(t, load(t, c, tbl.Identifier()).Schema())
+	requireExactDefaults(t, catalogtest.Load(t, c, tbl.Identifier()).Schema())
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/catalog"
+	"compactor/internal/catalog/registry"
 	"compactor/internal/check"
 	"compactor/internal/store"
 	"compactor/internal/testing/checktest"
@@ -42,8 +43,8 @@ func newFixture(t *testing.T, version int) *fixture {
 	})
 
 	var err error
-	f.cat, err = catalog.Open(t.Context(), catalog.Options{
-		Catalog: catalog.Settings{Type: catalog.TypeSQL, Name: "test", URI: "sqlite:" + dir + "/catalog.db", Warehouse: "file://" + dir + "/warehouse"},
+	f.cat, err = registry.Open(t.Context(), catalog.Options{
+		Catalog: catalog.Settings{Type: "sql", Name: "test", URI: "sqlite:" + dir + "/catalog.db", Warehouse: "file://" + dir + "/warehouse"},
 		Storage: store.Options{Wrap: faults.Wrap},
 	})
 	require.NoError(t, err)

@@ -13,7 +13,7 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/catalog"
+	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/iceberg/metadatajson"
 	"compactor/internal/store"
 )
@@ -124,7 +124,7 @@ func (c *checker) findUnknownCommits(files []store.Object, latest *table.Table) 
 
 	for _, o := range unknown[:min(len(unknown), maxUnknownVersions)] {
 		subject := Finding{FileType: MetadataFile, File: o.Path}
-		raw, err := catalog.ReadMetadata(c.files, o.Path)
+		raw, err := metadatafile.Read(c.files, o.Path)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return append(out, subject.unchecked(err))
 		}

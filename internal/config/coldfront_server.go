@@ -66,7 +66,7 @@ func (m *merger) coldFrontDSN() setting {
 		return dsn // The file is only compared with the server.
 	case m.src.requiresColdFront():
 		return firstSetting(dsn, fromEnv, setting{raw: defaultDSN, origin: Origin{Name: "as in psql"}})
-	case m.catalogIdentified(), m.file.settings[keyCatalogURI].raw != "", m.configured(keyCatalogType) == catalogGlue, m.inherited != nil:
+	case m.catalogIdentified(), m.file.settings[keyCatalogURI].raw != "", needsNoURI(m.configured(keyCatalogType)), m.inherited != nil:
 		return setting{}
 	case m.src.CatalogOptional && mode == modeAuto && !hasRealm: // Only ColdFront's claim needs no realm.
 		return dsn

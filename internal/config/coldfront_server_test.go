@@ -7,6 +7,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"compactor/internal/catalog/glue"
 )
 
 // coldFrontNode returns a server that agrees with deploymentYAML.
@@ -49,7 +51,7 @@ func TestColdFrontServer_WhenItIsRead(t *testing.T) {
 		"PGHOST and PyIceberg":     {files: pyIceberg, env: host, wantURI: ownURI},
 		"PGHOST and a found file":  {files: native, env: host, wantURI: ownURI},
 		"PGHOST and --catalog-uri": {src: Source{Flags: stringMap{keyCatalogURI: ownURI}}, env: host, wantURI: ownURI},
-		"PGHOST and Glue":          {src: Source{Flags: stringMap{keyCatalogType: catalogGlue}}, env: host},
+		"PGHOST and Glue":          {src: Source{Flags: stringMap{keyCatalogType: glue.Name}}, env: host},
 		"claim with a realm":       {src: Source{CatalogOptional: true, Flags: stringMap{keyClaimRealm: "r"}}, env: host},
 	} {
 		var read DSN

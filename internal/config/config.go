@@ -243,4 +243,4 @@ func (s *S3) UseGCSInterop() bool {
 }
 
 // HasCatalog reports whether a catalog is configured.
-func (c *Config) HasCatalog() bool { return c.Catalog.URI != "" || c.Catalog.Type == catalogGlue }
+func (c *Config) HasCatalog() bool { return c.Catalog.URI != "" || needsNoURI(c.Catalog.Type) }

@@ -10,7 +10,10 @@ import (
 	"strings"
 	"syscall"
 
-	"compactor/internal/catalog"
+	"github.com/dustin/go-humanize/english"
+
+	"compactor/internal/catalog/registry"
+	"compactor/internal/catalog/sql"
 )
 
 const nativeFileName = "compactor.yaml"
@@ -58,10 +61,15 @@ func (c *Config) missingCatalogAdvice() string {
 
 // otherSchemesAdvice returns the end of the error for a URI that implies no catalog type.
 func (c *Config) otherSchemesAdvice() string {
-	if c.Path != "" || c.origins[keyCatalogType].Kind != FromDefault || inferCatalogType(string(c.Catalog.URI)) != "" {
+	if c.Path != "" || c.origins[keyCatalogType].Kind != FromDefault || registry.InferType(string(c.Catalog.URI)) != "" {
 		return ""
 	}
-	return "; for other catalog types, use sqlite:///FILE, postgresql://HOST/DATABASE or thrift://HOST:PORT"
+
+	var examples []string
+	for _, kind := range registry.Types() {
+		examples = append(examples, kind.URI.Examples...)
+	}
+	return "; for other catalog types, use " + english.WordSeries(examples, "or")
 }
 
 // readFiles reads the given or discovered file and, if that has no catalog, PyIceberg's configuration.
@@ -102,7 +110,7 @@ func (m *merger) useFile(path string, raw []byte) {
 }
 
 func (f *file) hasCatalog() bool {
-	return f.format == FormatColdFront || f.settings[keyCatalogURI].raw != "" || f.settings[keyCatalogType].raw == catalogGlue
+	return f.format == FormatColdFront || f.settings[keyCatalogURI].raw != "" || needsNoURI(f.settings[keyCatalogType].raw)
 }
 
 // discoverNative reads the first compactor.yaml in the working and user configuration directories.
@@ -169,7 +177,7 @@ func (m *merger) requested(name string) setting {
 
 // catalogIdentified reports whether flags and COMPACTOR_ variables alone identify a catalog.
 func (m *merger) catalogIdentified() bool {
-	return m.requested(keyCatalogURI).raw != "" || m.requested(keyCatalogType).raw == catalogGlue
+	return m.requested(keyCatalogURI).raw != "" || needsNoURI(m.requested(keyCatalogType).raw)
 }
 
 // requestsOtherCatalog reports whether a flag or variable selects another catalog than the file's,
@@ -182,8 +190,8 @@ func (m *merger) requestsOtherCatalog() (Origin, bool) {
 		return Origin{}, true
 	}
 	ownURI, ownName := m.file.settings[keyCatalogURI].raw, m.file.settings[keyCatalogName].raw
-	ownType := cmp.Or(m.file.settings[keyCatalogType].raw, inferCatalogType(ownURI))
-	if kind := m.requested(keyCatalogType); kind.raw == catalogGlue && ownType != catalogGlue {
+	ownType := cmp.Or(m.file.settings[keyCatalogType].raw, registry.InferType(ownURI))
+	if kind := m.requested(keyCatalogType); needsNoURI(kind.raw) && ownType != kind.raw {
 		return kind.origin, true // The file's URI must not receive requests with AWS credentials.
 	}
 	if uri := m.requested(keyCatalogURI); uri.raw != "" {
@@ -191,44 +199,27 @@ func (m *merger) requestsOtherCatalog() (Origin, bool) {
 	}
 
 	name := m.requested(keyCatalogName)
-	selectsWithinDatabase := ownName == "" && ownType == catalogSQL
+	selectsWithinDatabase := ownName == "" && ownType == sql.Name
 	return name.origin, name.raw != "" && !selectsWithinDatabase && !strings.EqualFold(name.raw, cmp.Or(ownName, defaultCatalogName))
 }
 
 func (m *merger) sameURI(a, b string) bool {
-	return catalog.CanonicalURI(a, m.src.WorkDir) == catalog.CanonicalURI(b, m.src.WorkDir)
+	return registry.CanonicalURI(a, m.src.WorkDir) == registry.CanonicalURI(b, m.src.WorkDir)
 }
 
-// inferCatalogType returns the catalog type that a URI implies, or "" if it implies none.
-func inferCatalogType(uri string) string {
-	scheme, _, hasScheme := strings.Cut(strings.ToLower(uri), ":")
-	if !hasScheme {
-		if filepath.IsAbs(uri) || slices.Contains([]string{".db", ".sqlite", ".sqlite3"}, filepath.Ext(uri)) {
-			return catalogSQL
-		}
-		return ""
-	}
-
-	switch dialect, _, _ := strings.Cut(scheme, "+"); dialect {
-	case "http", "https":
-		return catalogREST
-	case "thrift":
-		return catalogHive
-	case "sqlite", "file", "postgres", "postgresql", "jdbc":
-		return catalogSQL
-	case "mysql", "mariadb", "mssql", "oracle":
-		return catalogSQL // Opening the catalog reports that the database is not supported.
-	}
-	return ""
+// needsNoURI reports whether the name of a catalog type is enough to identify a catalog, as for Glue.
+func needsNoURI(catalogType string) bool {
+	kind, found := registry.Lookup(catalogType)
+	return found && kind.URI.Required == ""
 }
 
 // deriveCatalog fills in the defaults that depend on the catalog's URI.
 func (c *Config) deriveCatalog() {
-	inferred := inferCatalogType(string(c.Catalog.URI))
+	inferred := registry.InferType(string(c.Catalog.URI))
 	if c.origins[keyCatalogType].Kind == FromDefault && c.Format != FormatColdFront && inferred != "" && inferred != c.Catalog.Type {
 		c.Catalog.Type, c.origins[keyCatalogType] = inferred, Origin{Name: "from catalog.uri"}
 	}
-	if c.Catalog.Type == catalogSQL && c.origins[keyCatalogName].Kind == FromDefault {
+	if c.Catalog.Type == sql.Name && c.origins[keyCatalogName].Kind == FromDefault {
 		c.Catalog.Name, c.origins[keyCatalogName] = "", Origin{Name: "the only catalog in the database"}
 	}
 }

@@ -9,6 +9,9 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"compactor/internal/catalog/glue"
+	"compactor/internal/catalog/sql"
 )
 
 const (
@@ -119,7 +122,7 @@ func TestDiscovery_KeepsCredentialsFromOtherURIs(t *testing.T) {
 
 		for _, m := range []machine{
 			{files: files, flags: stringMap{keyCatalogURI: "http://b", keyCatalogName: "lake"}},
-			{files: files, flags: stringMap{keyCatalogType: catalogGlue}},
+			{files: files, flags: stringMap{keyCatalogType: glue.Name}},
 			{files: files, env: stringMap{"COMPACTOR_CATALOG_URI": "http://a/other"}},
 		} {
 			c := m.mustLoad(t)
@@ -133,7 +136,7 @@ func TestDiscovery_InfersSQLCatalog(t *testing.T) {
 	t.Parallel()
 	for _, uri := range []string{"sqlite:////d/c.db", "file:c.db", "c.db", "postgresql+psycopg2://h/d", "jdbc:postgresql://h/d", "mysql+pymysql://h/d"} {
 		c := machine{flags: stringMap{keyCatalogURI: uri}}.mustLoad(t).Catalog
-		assert.Equal(t, []string{catalogSQL, "", uri}, []string{c.Type, c.Name, string(c.URI)})
+		assert.Equal(t, []string{sql.Name, "", uri}, []string{c.Type, c.Name, string(c.URI)})
 	}
 }
 
@@ -142,7 +145,7 @@ func TestPyIceberg_TranslatesAndRedacts(t *testing.T) {
 	const rest = "uri: 'http://a', "
 	for properties, want := range map[string]stringMap{
 		"uri: 'postgresql+psycopg2://u:hunter2@h/d', echo: true, py-io-impl: x": {keyCatalogName: "lake", "catalog.properties": ""},
-		"uri: 'postgresql://u:1?hunter2=@h/d'":                                  {keyCatalogType: catalogSQL},
+		"uri: 'postgresql://u:1?hunter2=@h/d'":                                  {keyCatalogType: sql.Name},
 		"type: GLUE, glue.id: 012345678901, client.region: r":                   {"catalog.properties": "client.region=r, glue.id=012345678901, glue.region=r"},
 		rest + "credential: 'i:hunter2', token: hunter2, ssl: {cabundle: ca}":   {"catalog.credential": redacted, "catalog.ca_cert": "ca"},
 		rest + "auth: {type: basic, basic: {username: u, password: hunter2}}":   {"catalog.properties": "header.authorization=" + redacted},

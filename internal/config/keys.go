@@ -1,14 +1,16 @@
 package config
 
-import "slices"
+import (
+	"slices"
+	"strings"
+
+	"compactor/internal/catalog/glue"
+	"compactor/internal/catalog/registry"
+	"compactor/internal/catalog/rest"
+)
 
 // Values and key names that are used outside the key definitions.
 const (
-	catalogREST = "rest"
-	catalogSQL  = "sql"
-	catalogGlue = "glue"
-	catalogHive = "hive"
-
 	urlStylePath = "path"
 
 	modeAuto      = "auto"
@@ -67,14 +69,21 @@ func allKeys() []*key {
 	return slices.Concat(catalogKeys(), s3Keys(), azureKeys(), gcsKeys(), claimKeys(), policy, sparkKeys(), metricsKeys())
 }
 
+func catalogURIDoc() string {
+	var sentences []string
+	for _, kind := range registry.Types() {
+		sentences = append(sentences, kind.URI.Doc)
+	}
+	return strings.Join(sentences, " ")
+}
+
 func catalogKeys() []*key {
 	return []*key{
-		{name: "catalog.type", doc: "Catalog type.", def: catalogREST, defDoc: "inferred from the URI", enum: []string{catalogREST, catalogSQL, catalogGlue, catalogHive},
+		{name: "catalog.type", doc: "Catalog type.", def: rest.Name, defDoc: "inferred from the URI", enum: registry.Names(),
 			unsupported: map[string]string{"hadoop": noCompareAndSwapReason}},
 		{name: "catalog.name", doc: "Catalog name. It selects one of PyIceberg's catalogs. A SQL catalog stores its tables under this name.",
 			defDoc: "the default or only catalog"},
-		{name: "catalog.uri", doc: "REST: the base URL, without /v1 (required). SQL: a SQLite file, or a SQLAlchemy or JDBC URI for SQLite or PostgreSQL (required). " +
-			"Hive: thrift://HOST:PORT, or several separated by commas (required). Glue: an optional endpoint."},
+		{name: "catalog.uri", doc: catalogURIDoc()},
 		{name: "catalog.warehouse", doc: "Warehouse name or location. For Glue, a catalog ID such as a 12-digit account ID; if empty or a location, the credentials' account is used."},
 		{name: "catalog.credential", doc: "OAuth2 client credentials, client_id:client_secret."},
 		{name: "catalog.token", doc: "Static bearer token. It is not refreshed."},
@@ -117,7 +126,7 @@ func metricsKeys() []*key {
 	}
 }
 
-func hasAWSCatalog(c *Config) bool { return c.Catalog.SigV4 || c.Catalog.Type == catalogGlue }
+func hasAWSCatalog(c *Config) bool { return c.Catalog.SigV4 || c.Catalog.Type == glue.Name }
 
 // awsRegionNames returns the AWS region variables in the AWS SDK's order of precedence.
 func awsRegionNames() []string { return []string{"AWS_REGION", "AWS_DEFAULT_REGION"} }

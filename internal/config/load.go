@@ -7,6 +7,8 @@ import (
 	"os"
 	"slices"
 	"strings"
+
+	"compactor/internal/catalog/sql"
 )
 
 // Source holds the inputs of Load.
@@ -255,7 +257,7 @@ func (m *merger) deriveDefaults() {
 	}
 	c.Claim.Realm, c.origins[keyClaimRealm] = warehouseRealm(c.Catalog.Warehouse), Origin{Name: "from catalog.warehouse"}
 	// A name found in the database is not used: commands that never open the catalog need the same realm.
-	isLocalAlias := m.inherited != nil && c.Catalog.Type != catalogSQL
+	isLocalAlias := m.inherited != nil && c.Catalog.Type != sql.Name
 	if c.Claim.Realm == "" && c.origins[keyCatalogName].Kind != FromDefault && !isLocalAlias {
 		c.Claim.Realm, c.origins[keyClaimRealm] = c.Catalog.Name, Origin{Name: "from catalog.name"}
 	}

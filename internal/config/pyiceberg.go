@@ -8,6 +8,9 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"compactor/internal/catalog/registry"
+	"compactor/internal/catalog/sql"
 )
 
 const pyIcebergFileName = ".pyiceberg.yaml"
@@ -39,7 +42,7 @@ func (m *merger) discoverPyIceberg() error {
 	py.readEnv(m)
 
 	only := py.catalogs[defaultCatalogName]
-	m.cfg.Discovery.AcceptsAnyName = len(py.catalogs) == 1 && only != nil && only.kind() == catalogSQL
+	m.cfg.Discovery.AcceptsAnyName = len(py.catalogs) == 1 && only != nil && only.kind() == sql.Name
 
 	m.dropOtherPyCatalogs(py)
 	identified := m.catalogIdentified()
@@ -214,7 +217,7 @@ func (py *pyConfig) readEnv(m *merger) {
 
 // kind returns the catalog's type, or "" if it is neither set nor implied by the URI.
 func (c *pyCatalog) kind() string {
-	return cmp.Or(strings.ToLower(c.values["type"].raw), inferCatalogType(c.values["uri"].raw))
+	return cmp.Or(strings.ToLower(c.values["type"].raw), registry.InferType(c.values["uri"].raw))
 }
 
 // take removes the named values and returns the first that is not empty.

@@ -6,6 +6,10 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"compactor/internal/catalog/glue"
+	"compactor/internal/catalog/registry"
+	"compactor/internal/catalog/rest"
 )
 
 const pyLegacyOAuth2 = "legacyoauth2"
@@ -29,10 +33,10 @@ func (m *merger) adoptPyCatalog(c *pyCatalog) {
 	m.inherit(keyCatalogName, c.name)
 	m.inherit("catalog.warehouse", c.take("warehouse"))
 
-	if kind != catalogGlue { // Glue's address is glue.endpoint.
+	if !needsNoURI(kind) { // Glue's address is glue.endpoint.
 		m.inherit(keyCatalogURI, uri)
 	}
-	if uri.raw == "" && slices.Contains([]string{"", catalogREST, catalogSQL, catalogHive}, kind) {
+	if known, _ := registry.Lookup(kind); uri.raw == "" && (kind == "" || known.URI.Required != "") {
 		advice := "add one"
 		if !strings.Contains(c.name.raw, "_") { // A variable would define another catalog, with a hyphen.
 			advice += ", or set PYICEBERG_CATALOG__" + strings.ToUpper(strings.ReplaceAll(c.name.raw, "-", "_")) + "__URI"
@@ -40,7 +44,7 @@ func (m *merger) adoptPyCatalog(c *pyCatalog) {
 		m.violations.add("catalog", c.name.origin, "%s has no uri: %s", c.name.raw, advice)
 	}
 
-	if kind == catalogREST {
+	if kind == rest.Name {
 		m.adoptPyAuth(c)
 	}
 	m.adoptPyAWS(c, kind)
@@ -137,7 +141,7 @@ func (m *merger) isSet(name string) bool {
 // variables and a REST catalog can override them, as in PyIceberg.
 func (m *merger) adoptPyAWS(c *pyCatalog, kind string) {
 	services := []string{"s3."}
-	if kind == catalogGlue {
+	if kind == glue.Name {
 		services = append(services, "glue.")
 		c.setDefault("glue.region", c.values["client.region"])
 	}

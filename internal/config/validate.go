@@ -7,6 +7,10 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"compactor/internal/catalog"
+	"compactor/internal/catalog/registry"
+	"compactor/internal/catalog/rest"
 )
 
 // ValidateClaim checks the settings needed to acquire a claim: the backend and, if the mode uses
@@ -103,23 +107,16 @@ func (c *Config) checkCatalog(v *Violations) {
 	}
 
 	address := string(cat.URI)
-	switch cat.Type {
-	case catalogREST:
-		c.require(v, "catalog.uri", address, "the base URL of the catalog, such as http://lakekeeper:8181/catalog")
-	case catalogSQL:
-		c.require(v, "catalog.uri", address, "the SQLite file or PostgreSQL URI of the catalog, such as postgresql://db/iceberg")
-	case catalogHive:
-		c.require(v, "catalog.uri", address, "the value of hive.metastore.uris, such as thrift://metastore:9083")
-		isInvalid := func(uri string) bool { return !strings.HasPrefix(strings.TrimSpace(uri), "thrift://") }
-		c.rejectIf(v, address != "" && slices.ContainsFunc(strings.Split(address, ","), isInvalid),
-			"catalog.uri", "must be thrift://HOST:PORT, or several such URIs separated by commas")
-	case catalogGlue:
-		known := cat.Properties["glue.id"] != "" || regexp.MustCompile(`^$|^\d{12}(:.+)?$|://`).MatchString(cat.Warehouse)
-		c.rejectIf(v, !known, "catalog.warehouse", "is not a Glue catalog ID: use the 12-digit account ID, "+
-			"followed by :NAME for a nested catalog, or omit it to use the credentials' account; "+
-			"to set a lock key prefix, use "+keyClaimRealm)
+	kind, _ := registry.Lookup(cat.Type) // An unknown type has been reported, and has no rules.
+	if kind.URI.Required != "" {
+		c.require(v, "catalog.uri", address, kind.URI.Required)
 	}
-	if address != "" && (cat.Type == catalogREST || cat.Type == catalogGlue) {
+	if kind.Validate != nil {
+		for _, invalid := range kind.Validate(catalog.Settings{URI: address, Warehouse: cat.Warehouse, Properties: cat.Properties}) {
+			c.addViolation(v, invalid.Key, "%s", invalid.Problem)
+		}
+	}
+	if address != "" && kind.URI.IsHTTP {
 		if err := checkURL(address); err != nil {
 			c.addViolation(v, "catalog.uri", "%v%s", err, c.otherSchemesAdvice())
 		}
@@ -133,7 +130,7 @@ func (c *Config) checkCatalog(v *Violations) {
 	hasAuth := cat.Credential != "" || cat.Token != ""
 	c.rejectIf(v, cat.Credential != "" && cat.Token != "", "catalog.token", "cannot be combined with catalog.credential")
 	c.rejectIf(v, cat.SigV4 && hasAuth, "catalog.sigv4", "cannot be combined with a token or a credential")
-	c.rejectIf(v, cat.SigV4 && cat.Type != catalogREST, "catalog.sigv4", "requires catalog.type rest; a "+cat.Type+" catalog does not use it")
+	c.rejectIf(v, cat.SigV4 && cat.Type != rest.Name, "catalog.sigv4", "requires catalog.type rest; a "+cat.Type+" catalog does not use it")
 }
 
 // require records a violation if value is empty, unless the key may be in a part of the file that

@@ -24,6 +24,7 @@ import (
 	"go.uber.org/goleak"
 
 	"compactor/internal/catalog"
+	"compactor/internal/catalog/registry"
 	"compactor/internal/engine/datafile"
 	spliceparquet "compactor/internal/parquet"
 	"compactor/internal/store"
@@ -39,8 +40,8 @@ func TestMain(m *testing.M) {
 func newTable(t *testing.T, fields ...iceberg.NestedField) *table.Table {
 	t.Helper()
 	dir := t.TempDir()
-	cat, err := catalog.Open(t.Context(), catalog.Options{Catalog: catalog.Settings{
-		Type: catalog.TypeSQL, Name: "test", URI: "sqlite:" + filepath.Join(dir, "catalog.db"), Warehouse: "file://" + dir,
+	cat, err := registry.Open(t.Context(), catalog.Options{Catalog: catalog.Settings{
+		Type: "sql", Name: "test", URI: "sqlite:" + filepath.Join(dir, "catalog.db"), Warehouse: "file://" + dir,
 	}})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, cat.Close()) })

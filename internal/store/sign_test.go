@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/catalog"
+	"compactor/internal/catalog/registry"
 	"compactor/internal/store"
 	"compactor/internal/testing/testenv"
 )
@@ -20,8 +21,8 @@ func TestRemoteSigning_Conforms(t *testing.T) {
 	store.Register()
 	runConformance(t, func(t *testing.T) fixture {
 		lake := testenv.NewLakekeeper(t, testenv.LakekeeperOptions{RemoteSigning: true, SignLists: true})
-		c, err := catalog.Open(t.Context(), catalog.Options{
-			Catalog: catalog.Settings{Type: catalog.TypeREST, URI: lake.CatalogURI, Warehouse: lake.Warehouse},
+		c, err := registry.Open(t.Context(), catalog.Options{
+			Catalog: catalog.Settings{Type: "rest", URI: lake.CatalogURI, Warehouse: lake.Warehouse},
 			Storage: store.Options{PartSize: 5 * mib, SmallObject: mib},
 		})
 		require.NoError(t, err)

@@ -2,7 +2,6 @@ package maintenance
 
 import (
 	"context"
-	"fmt"
 	"iter"
 	"time"
 
@@ -10,6 +9,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/catalog"
+	"compactor/internal/catalog/registry"
 	"compactor/internal/store"
 )
 
@@ -55,14 +55,8 @@ var (
 // Azure. After that, the application's own iceberg-go calls that open storage fail unless their context
 // comes from [CatalogClient.Context]. Tables from [CatalogClient.LoadTable] work with any context.
 func OpenCatalog(ctx context.Context, cfg CatalogConfig) (*CatalogClient, error) {
-	switch cfg.Type {
-	case "", catalog.TypeREST, catalog.TypeSQL, catalog.TypeGlue, catalog.TypeHive:
-	default:
-		return nil, fmt.Errorf("unsupported catalog type %q; use rest, sql, glue or hive", cfg.Type)
-	}
-
 	store.Register()
-	inner, err := catalog.Open(ctx, catalog.Options{Catalog: catalog.Settings{
+	inner, err := registry.Open(ctx, catalog.Options{Catalog: catalog.Settings{
 		Type: cfg.Type, Name: cfg.Name, URI: cfg.URI, Warehouse: cfg.Warehouse,
 		Token: cfg.Token, Credential: cfg.Credential, OAuth2ServerURI: cfg.OAuth2ServerURI, Scope: cfg.Scope,
 		SigV4: cfg.SigV4, SigningName: cfg.SigningName, SigningRegion: cfg.SigningRegion, CACert: cfg.CACert,
@@ -79,6 +73,9 @@ func (c *CatalogClient) Close() error { return c.inner.Close() }
 
 // Type returns "rest", "sql", "glue" or "hive".
 func (c *CatalogClient) Type() string { return c.inner.Type() }
+
+// IsMetastore reports whether the client, rather than a server, writes the metadata files of tables.
+func (c *CatalogClient) IsMetastore() bool { return c.inner.IsMetastore() }
 
 // LoadTable loads a table's current metadata. It always asks the catalog. If the table does not exist, the
 // error wraps iceberg-go's catalog.ErrNoSuchTable.

@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/catalog"
+	"compactor/internal/catalog/registry"
 )
 
 // otherTablesFail is a catalog in which only one table can be loaded, or no namespace can be listed.
@@ -111,8 +112,8 @@ func TestCatalogSearch_LogsNoWarningsAboutOtherTables(t *testing.T) {
 	f.createTable(table.Identifier{"other", "t"}, withProps("s3.endpoint", "http://localhost"))
 
 	var log bytes.Buffer
-	settings := catalog.Settings{Type: catalog.TypeSQL, Name: "test", URI: "sqlite:" + f.dir + "/catalog.db"}
-	cat, err := catalog.Open(t.Context(), catalog.Options{Catalog: settings, Log: zerolog.New(&log).Level(zerolog.WarnLevel)})
+	settings := catalog.Settings{Type: "sql", Name: "test", URI: "sqlite:" + f.dir + "/catalog.db"}
+	cat, err := registry.Open(t.Context(), catalog.Options{Catalog: settings, Log: zerolog.New(&log).Level(zerolog.WarnLevel)})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, cat.Close()) }()
 	f.cat.Catalog = cat

@@ -8,7 +8,6 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/catalog"
 	"compactor/internal/parallel"
 	"compactor/internal/tableio"
 )
@@ -22,8 +21,8 @@ const duplicateSearchTimeout = 5 * time.Second
 //
 // The commit has already succeeded, so a failure is only logged. Orphan removal deletes what remains.
 func (m *Maintainer) deleteAfterCommit(ctx context.Context, base *table.Table, committed table.Metadata) {
-	typed, ok := m.Catalog.(interface{ Type() string })
-	if !ok || typed.Type() == catalog.TypeREST {
+	typed, ok := m.Catalog.(interface{ IsMetastore() bool })
+	if !ok || !typed.IsMetastore() {
 		return
 	}
 	props := committed.Properties()

@@ -23,6 +23,7 @@ import (
 	"go.uber.org/goleak"
 
 	"compactor/internal/catalog"
+	"compactor/internal/catalog/registry"
 	"compactor/internal/engine"
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
@@ -74,9 +75,9 @@ func newFixture(t *testing.T, o fixtureOptions) *fixture {
 // backend.
 func (f *fixture) openCatalog(wrap func(store.Backend) store.Backend) *catalog.Catalog {
 	f.t.Helper()
-	cat, err := catalog.Open(context.Background(), catalog.Options{
+	cat, err := registry.Open(context.Background(), catalog.Options{
 		Catalog: catalog.Settings{
-			Type: catalog.TypeSQL, Name: "test", URI: "sqlite:" + filepath.Join(f.dir, "catalog.db"),
+			Type: "sql", Name: "test", URI: "sqlite:" + filepath.Join(f.dir, "catalog.db"),
 			Warehouse: "file://" + filepath.Join(f.dir, "warehouse"),
 		},
 		Storage: store.Options{Wrap: wrap},

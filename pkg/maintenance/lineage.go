@@ -15,7 +15,7 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/catalog"
+	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/iceberg/metadatajson"
 	"compactor/internal/outcome"
 	"compactor/internal/store"
@@ -68,7 +68,7 @@ type versionStatistics struct {
 
 // readMetadataVersion returns nil if the file does not exist or is not table metadata.
 func readMetadataVersion(files *store.FS, location string) (*metadataVersion, error) {
-	raw, err := catalog.ReadMetadata(files, location)
+	raw, err := metadatafile.Read(files, location)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}

@@ -7,7 +7,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/google/uuid"
 
-	"compactor/internal/catalog"
+	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/iceberg/metadatajson"
 )
 
@@ -32,7 +32,7 @@ func readLoggedVersion(ctx context.Context, tbl *table.Table, location string) (
 	if err != nil {
 		return nil, fmt.Errorf("open storage of %s: %w", tableName(tbl), err)
 	}
-	document, err := catalog.ReadMetadata(storage, location)
+	document, err := metadatafile.Read(storage, location)
 	if err != nil {
 		return nil, err
 	}

@@ -13,7 +13,7 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/catalog"
+	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/iceberg/metadatajson"
 	"compactor/internal/outcome"
 	"compactor/internal/parallel"
@@ -198,7 +198,7 @@ func peekTableUUID(files *store.FS, path string) (id string, err error) {
 
 // readTableIdentity reads a metadata file. It returns nil if the file is missing or is not table metadata.
 func readTableIdentity(files *store.FS, path string) (*tableIdentity, error) {
-	data, err := catalog.ReadMetadata(files, path)
+	data, err := metadatafile.Read(files, path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil // The file was deleted after the listing.
 	}

@@ -15,9 +15,9 @@ import (
 	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/catalog"
 	"compactor/internal/check"
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/iceberg/metadatafile"
 )
 
 // Corruption is one way to break a table, and the error finding that it must cause.
@@ -191,7 +191,7 @@ func (t *Table) AddVector(vector File, positions ...uint64) string {
 // returns the last. A single one is what a failed commit leaves.
 func (t *Table) WriteNewerMetadata(versions int) string {
 	location, updatedMs := t.tbl.MetadataLocation(), t.tbl.Metadata().LastUpdatedMillis()
-	raw, err := catalog.ReadMetadata(t.files, location)
+	raw, err := metadatafile.Read(t.files, location)
 	require.NoError(t.tb, err)
 	var document Record
 	decoder := json.NewDecoder(bytes.NewReader(raw))

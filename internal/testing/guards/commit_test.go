@@ -77,7 +77,7 @@ var commitGuards = []guard{
 	},
 	{
 		name:        "credentials do not follow a downgrade from https to http",
-		file:        "internal/catalog/downgrade.go",
+		file:        "internal/catalog/rest/downgrade.go",
 		snippet:     "if !requiresTLS || ",
 		replacement: "if true || !requiresTLS || ",
 		test:        "TestREST_RejectsDowngradeToHTTP",

@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/catalog"
+	"compactor/internal/catalog/registry"
 	"compactor/internal/store"
 	"compactor/internal/testing/testenv"
 	"compactor/pkg/claim"
@@ -102,7 +103,7 @@ func (h *harness) load(name string) *icebergtable.Table {
 
 func (h *harness) catalog() *catalog.Catalog {
 	h.t.Helper()
-	cat, err := catalog.Open(context.Background(), catalog.Options{
+	cat, err := registry.Open(context.Background(), catalog.Options{
 		Catalog: catalog.Settings{
 			Type: "rest", Name: "test", URI: h.lake.CatalogURI, Warehouse: h.lake.Warehouse,
 			Credential: h.lake.CatalogCredential(),

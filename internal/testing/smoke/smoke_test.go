@@ -23,6 +23,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"compactor/internal/catalog"
+	"compactor/internal/catalog/registry"
 	"compactor/internal/demo"
 	"compactor/internal/store"
 	"compactor/internal/testing/testenv"
@@ -193,7 +194,7 @@ func (s settings) openCatalog(t *testing.T) *catalog.Catalog {
 	}
 
 	store.Register()
-	cat, err := catalog.Open(t.Context(), catalog.Options{
+	cat, err := registry.Open(t.Context(), catalog.Options{
 		Catalog: catalog.Settings{Type: "rest", Name: "smoke", URI: s.CatalogURI, Warehouse: s.Warehouse, Credential: s.Credential}, Storage: o,
 	})
 	require.NoError(t, err)

@@ -8,14 +8,15 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/catalog"
+	"compactor/internal/catalog/registry"
 	"compactor/internal/store"
 )
 
 func TestRows_FilterPredicates(t *testing.T) {
 	store.Register()
 	dir := t.TempDir()
-	cat, err := catalog.Open(t.Context(), catalog.Options{Catalog: catalog.Settings{
-		Type: catalog.TypeSQL, URI: dir + "/catalog.db", Warehouse: "file://" + dir,
+	cat, err := registry.Open(t.Context(), catalog.Options{Catalog: catalog.Settings{
+		Type: "sql", URI: dir + "/catalog.db", Warehouse: "file://" + dir,
 	}})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, cat.Close()) })

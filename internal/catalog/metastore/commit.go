@@ -1,0 +1,136 @@
+package metastore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"strings"
+
+	icecat "github.com/apache/iceberg-go/catalog"
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/catalog"
+	"compactor/internal/iceberg/metadatafile"
+	"compactor/internal/iceberg/metadatajson"
+	"compactor/internal/store"
+)
+
+// CanCommit returns an error if the table's next metadata file cannot be named.
+func (t *Tables) CanCommit(tbl *table.Table) error {
+	_, err := metadatafile.NextLocation(tbl.Metadata(), tbl.MetadataLocation())
+	return err
+}
+
+// CommitTable writes the table's next metadata file and swaps the pointer to it.
+func (t *Tables) CommitTable(ctx context.Context, a *catalog.Attempt, reqs []table.Requirement, updates []table.Update) (table.Metadata, string, error) {
+	pointer, err := t.pointers.ReadPointer(ctx, a.Ident)
+	if errors.Is(err, icecat.ErrNoSuchTable) {
+		// A table that was dropped concurrently fails its requirements, which is a conflict.
+		if failed := validateRequirements(reqs, nil); failed != nil {
+			return nil, "", failed
+		}
+	}
+	if err != nil {
+		return nil, "", err
+	}
+
+	files := t.store.FS(ctx, maps.Clone(t.properties))
+	if !store.IsLocal(pointer.Location) {
+		files = files.WithoutLocalFiles() // write.metadata.path must not move a table to this machine's disk.
+	}
+	document, err := metadatafile.Read(files, pointer.Location)
+	if err != nil {
+		return nil, "", err
+	}
+	base, err := t.parsed.parse(a.Ident, pointer.Location, document)
+	if err != nil {
+		return nil, "", fmt.Errorf("read metadata file %s: %w", pointer.Location, err)
+	}
+	if err := validateRequirements(reqs, base); err != nil {
+		return nil, "", err
+	}
+
+	updated, err := applyUpdates(base, updates, pointer.Location)
+	if err != nil {
+		return nil, "", err
+	}
+	if document, err = metadatajson.Patch(document, base, updated); err != nil {
+		return nil, "", err
+	}
+
+	// The catalog must never point at a file that cannot be loaded.
+	if updated, err = table.ParseMetadataBytes(document); err != nil {
+		return nil, "", fmt.Errorf("validate new table metadata: %w", err)
+	}
+	next, err := metadatafile.NextLocation(updated, pointer.Location)
+	if err != nil {
+		return nil, "", err
+	}
+	if err := metadatafile.Write(files, next, document, updated); err != nil {
+		return nil, "", err
+	}
+
+	if err := pointer.Swap(ctx, a, next, updated); err != nil {
+		if t.pointers.LeftFileUnused(a, err) {
+			_ = files.Remove(next) // A leftover file only takes up space.
+		}
+		return nil, "", err
+	}
+	return updated, next, nil
+}
+
+// Classify returns the outcome of a failed commit.
+func (t *Tables) Classify(e *catalog.CommitError) catalog.Outcome {
+	return OutcomeOf(e.Err, e.Sent, t.pointers)
+}
+
+// OutcomeOf returns the outcome of a commit that failed with err, given whether its swap was sent.
+// iceberg-go has no error type for a failed requirement, so the message is matched.
+func OutcomeOf(err error, sent bool, pointers Pointers) catalog.Outcome {
+	switch {
+	case errors.Is(err, table.ErrCommitFailed), errors.Is(err, table.ErrCommitDiverged),
+		strings.HasPrefix(strings.ToLower(err.Error()), "requirement failed"):
+		return catalog.Conflict
+	case !sent, errors.Is(err, icecat.ErrNoSuchNamespace), pointers.IsRejection(err):
+		return catalog.Rejected
+	}
+	return catalog.Unknown
+}
+
+func validateRequirements(reqs []table.Requirement, meta table.Metadata) error {
+	for _, req := range reqs {
+		if err := req.Validate(meta); err != nil {
+			return err //nolint:wrapcheck // OutcomeOf recognizes the beginning of the message.
+		}
+	}
+	return nil
+}
+
+// applyUpdates builds the successor of base, which is stored at location.
+func applyUpdates(base table.Metadata, updates []table.Update, location string) (table.Metadata, error) {
+	updated, err := table.UpdateTableMetadata(base, updates, location)
+	if errors.Is(err, table.ErrInvalidMetadata) { // The local clock may be behind the table's.
+		updated, err = table.UpdateTableMetadata(base, append([]table.Update{reuseTimestamp{base}}, updates...), location)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", catalog.ErrInvalidUpdates, err)
+	}
+	return updated, nil
+}
+
+// reuseTimestamp is an update that makes subsequent updates use the table's last-updated time.
+// Client-side validation rejects the local time if the clock is more than a minute behind. iceberg-go
+// v0.7.0 takes a different time only from a new snapshot, so Apply adds one and removes it again.
+type reuseTimestamp struct{ base table.Metadata }
+
+func (reuseTimestamp) Action() string                                               { return "at-last-change" }
+func (reuseTimestamp) PostCommit(context.Context, *table.Table, *table.Table) error { return nil }
+
+func (u reuseTimestamp) Apply(b *table.MetadataBuilder) error {
+	s := table.Snapshot{
+		SnapshotID: -1, SequenceNumber: u.base.LastSequenceNumber(), TimestampMs: u.base.LastUpdatedMillis(),
+		FirstRowID: new(u.base.NextRowID()), AddedRows: new(int64(0)),
+	}
+	return errors.Join(b.AddSnapshot(&s), b.RemoveSnapshots([]int64{s.SnapshotID}, false))
+}

@@ -1,0 +1,95 @@
+// Package metastore loads and commits tables for catalogs that store only a pointer to each table's
+// metadata file. The client validates a commit, writes the next file and swaps the pointer; see
+// docs/adr/0014-commits-patch-the-metadata-document.md.
+package metastore
+
+import (
+	"context"
+	"maps"
+
+	icecat "github.com/apache/iceberg-go/catalog"
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/catalog"
+	"compactor/internal/store"
+)
+
+// Pointers is what differs between metastores.
+type Pointers interface {
+	// ReadPointer returns a table's current pointer, or an error that wraps ErrNoSuchTable.
+	ReadPointer(ctx context.Context, ident table.Identifier) (Pointer, error)
+	// IsRejection reports whether an error from Swap proves that the metastore did not apply it.
+	IsRejection(err error) bool
+	// LeftFileUnused reports whether a failed Swap proves that nothing ever pointed at the new file, which
+	// is then deleted. A conflict is no proof if a proxy or the server may repeat an accepted request.
+	LeftFileUnused(a *catalog.Attempt, err error) bool
+}
+
+// Pointer is a table's entry in a metastore at the time it was read.
+type Pointer struct {
+	// Location is the table's current metadata file.
+	Location string
+	// Swap atomically points the entry at next, the file that holds meta. It changes nothing else,
+	// apart from the previous location and any summary of meta that the entry keeps.
+	// If the entry was modified concurrently, the error wraps ErrCommitFailed.
+	// It never retries, and marks the attempt as sent before the metastore can receive the request.
+	Swap func(ctx context.Context, a *catalog.Attempt, next string, meta table.Metadata) error
+}
+
+// Tables implements all of catalog.Backend except Connect and Close. It is safe for concurrent use.
+type Tables struct {
+	client     icecat.Catalog
+	pointers   Pointers
+	store      *store.Store
+	properties map[string]string
+	parsed     parsedTables
+}
+
+// NewTables returns the tables that client lists and loads. properties alone configure their FileIO.
+func NewTables(client icecat.Catalog, pointers Pointers, storage *store.Store, properties map[string]string) *Tables {
+	return &Tables{client: client, pointers: pointers, store: storage, properties: properties}
+}
+
+// ClientProperties returns a new map with the operator's properties and the warehouse.
+func ClientProperties(s catalog.Settings) map[string]string {
+	properties := map[string]string{}
+	maps.Copy(properties, s.Properties)
+	if s.Warehouse != "" {
+		properties["warehouse"] = s.Warehouse
+	}
+	return properties
+}
+
+// Client returns the iceberg-go catalog.
+func (t *Tables) Client() icecat.Catalog { return t.client }
+
+// Context returns a context in which iceberg-go's FileIO ignores table properties.
+func (t *Tables) Context(ctx context.Context) context.Context {
+	return store.WithProperties(ctx, maps.Clone(t.properties))
+}
+
+// IsMetastore returns true. It may be called on a nil *Tables, before the backend has connected.
+func (t *Tables) IsMetastore() bool { return true }
+
+// TableExists reports whether ident names a table.
+func (t *Tables) TableExists(ctx context.Context, ident table.Identifier) (bool, error) {
+	return t.client.CheckTableExists(ctx, ident) //nolint:wrapcheck // The caller ignores the error.
+}
+
+// LoadTable always asks the catalog for a table's current version, but does not read the file of a
+// remembered version again.
+func (t *Tables) LoadTable(ctx context.Context, ident table.Identifier) (*table.Table, map[string]string, error) {
+	if last := t.parsed.last(ident); last != nil {
+		// After an error, the full load decides whether the table is unavailable.
+		if pointer, err := t.pointers.ReadPointer(ctx, ident); err == nil && pointer.Location == last.MetadataLocation() {
+			return last, t.properties, nil
+		}
+	}
+
+	tbl, err := t.client.LoadTable(ctx, ident)
+	if err != nil {
+		return nil, nil, err //nolint:wrapcheck // The caller names the table.
+	}
+	t.parsed.remember(ident, tbl)
+	return tbl, t.properties, nil
+}

@@ -1,0 +1,186 @@
+// Package rest implements Iceberg REST catalogs, including their authentication, vended credentials and
+// remote signing.
+package rest
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"net/url"
+	"slices"
+	"time"
+
+	"github.com/apache/iceberg-go"
+	icecat "github.com/apache/iceberg-go/catalog"
+	icerest "github.com/apache/iceberg-go/catalog/rest"
+	"github.com/apache/iceberg-go/table"
+	"github.com/aws/aws-sdk-go-v2/credentials"
+
+	"compactor/internal/catalog"
+	"compactor/internal/catalog/httpapi"
+	"compactor/internal/redact"
+	"compactor/internal/store"
+)
+
+const propSnapshotMode = "snapshot-loading-mode"
+
+// Name is the value of catalog.type.
+const Name = "rest"
+
+// Type describes REST catalogs.
+func Type() catalog.Type {
+	return catalog.Type{
+		Name: Name,
+		URI: catalog.URIRules{
+			Doc:      "REST: the base URL, without /v1 (required).",
+			Required: "the base URL of the catalog, such as http://lakekeeper:8181/catalog",
+			IsHTTP:   true,
+			Implies:  func(uri string) bool { return slices.Contains([]string{"http", "https"}, catalog.URIScheme(uri)) },
+		},
+		New: func(o catalog.Options) catalog.Backend { return newBackend(o) },
+	}
+}
+
+// backend implements catalog.Backend.
+type backend struct {
+	settings  catalog.Settings
+	userAgent string
+	transport *transport
+
+	// Connect sets the remaining fields.
+	store  *store.Store
+	client *icerest.Catalog
+	config map[string]string // see mergeCatalogConfig
+}
+
+var _ interface {
+	catalog.Hinter
+	catalog.Timeouter
+	catalog.Signer
+	catalog.ServerDescriber
+} = (*backend)(nil)
+
+func newBackend(o catalog.Options) *backend {
+	return &backend{
+		settings: o.Catalog, userAgent: o.UserAgent,
+		transport: &transport{signed: o.Catalog.SigV4, tls: newTLSPolicy(o), delegation: newDelegationPolicy(o)},
+	}
+}
+
+func (b *backend) Connect(ctx context.Context, storage *store.Store) (err error) {
+	b.store = storage
+	t := b.transport
+	if t.http, err = httpapi.New(b.settings, t.prepare); err != nil {
+		return err
+	}
+	t.reads = t.newRetryingTransport()
+	if usesGoogleAuth(b.settings) {
+		if t.google, err = newGoogleAuth(ctx, b.settings, t.http.Connections()); err != nil {
+			return err
+		}
+	}
+
+	opts, err := b.clientOptions(ctx)
+	if err != nil {
+		return err
+	}
+	opts = append(opts, icerest.WithCustomTransport(t))
+
+	var config []byte
+	ctx, cancel := b.WithTimeout(withRecordedBody(ctx, &config))
+	defer cancel()
+	b.client, err = catalog.RunCancelable(ctx,
+		func() (*icerest.Catalog, error) {
+			return icerest.NewCatalog(ctx, cmp.Or(b.settings.Name, catalog.DefaultName), b.settings.URI, opts...)
+		},
+		func(abandoned *icerest.Catalog) { _ = abandoned.Close() }) // The caller has already returned.
+	if err != nil {
+		return trimRequestURL(err, b.settings.URI)
+	}
+
+	b.config, err = mergeCatalogConfig(b.settings, config)
+	if isLakekeeper(b.config) {
+		t.delegation.decline = clientManaged
+	}
+	return err
+}
+
+func (b *backend) clientOptions(ctx context.Context) ([]icerest.Option, error) {
+	s := b.settings
+	props := iceberg.Properties{}
+	maps.Copy(props, s.Properties)
+	// If the server sent only referenced snapshots, the files of all others would look like orphans.
+	props[propSnapshotMode] = string(icerest.SnapshotModeAll)
+	opts := []icerest.Option{icerest.WithAdditionalProps(props)}
+
+	for _, option := range []struct {
+		value string
+		with  func(string) icerest.Option
+	}{
+		{s.Warehouse, icerest.WithWarehouseLocation}, {s.Credential, icerest.WithCredential}, {s.Token, icerest.WithOAuthToken}, {s.Scope, icerest.WithScope},
+		// iceberg-go omits these from the first token request if they are passed as properties.
+		{props["audience"], icerest.WithAudience}, {props["resource"], icerest.WithResource},
+	} {
+		if option.value != "" {
+			opts = append(opts, option.with(option.value))
+		}
+	}
+
+	if b.userAgent != "" {
+		opts = append(opts, icerest.WithHeaders(map[string]string{"User-Agent": b.userAgent}))
+	}
+	if s.OAuth2ServerURI != "" {
+		u, err := url.Parse(s.OAuth2ServerURI)
+		if err != nil || u.Host == "" {
+			return nil, fmt.Errorf("the OAuth2 server URI %q is not a URL", redact.Address(s.OAuth2ServerURI))
+		}
+		opts = append(opts, icerest.WithAuthURI(u))
+	}
+
+	if s.SigV4 {
+		cfg, err := b.store.AWSConfig(ctx)
+		if err != nil {
+			return nil, fmt.Errorf("load signing credentials: %w", err)
+		}
+		if id := props["client.access-key-id"]; id != "" {
+			cfg.Credentials = credentials.NewStaticCredentialsProvider(id, props["client.secret-access-key"], props["client.session-token"])
+		}
+		b.transport.delegation.sigV4 = cfg.Credentials
+		opts = append(opts, icerest.WithSigV4RegionSvc(s.SigningRegion, s.SigningName), icerest.WithAwsConfig(cfg))
+	}
+	return opts, nil
+}
+
+func (b *backend) Close() error {
+	b.transport.http.Close()
+	return nil
+}
+
+func (b *backend) Client() icecat.Catalog { return b.client }
+
+func (b *backend) Context(ctx context.Context) context.Context { return ctx }
+
+func (b *backend) IsMetastore() bool { return false }
+
+func (b *backend) Server() (catalog.Server, bool) { return b.transport.http.Server() }
+
+func (b *backend) TableExists(ctx context.Context, ident table.Identifier) (bool, error) {
+	return b.client.CheckTableExists(ctx, escapeIdentifier(ident)) //nolint:wrapcheck // The caller ignores the error.
+}
+
+// WithTimeout limits a whole call. The per-request timeout is not enough: a call may have to fetch a
+// token first, and concurrent calls queue for that token.
+func (b *backend) WithTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
+	return context.WithTimeoutCause(ctx, b.settings.Timeout, &timeoutError{b.settings.Timeout})
+}
+
+// timeoutError is the cause with which a context from WithTimeout expires.
+type timeoutError struct{ limit time.Duration }
+
+func (e *timeoutError) Error() string {
+	return fmt.Sprintf("no response within %s, including the wait for a token", e.limit)
+}
+
+// Is reports whether target is context.DeadlineExceeded.
+func (e *timeoutError) Is(target error) bool { return target == context.DeadlineExceeded }

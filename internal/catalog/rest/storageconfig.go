@@ -1,0 +1,200 @@
+package rest
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"net/http"
+	"strings"
+	"sync"
+
+	icerest "github.com/apache/iceberg-go/catalog/rest"
+	icebergio "github.com/apache/iceberg-go/io"
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/catalog"
+	"compactor/internal/catalog/httpapi"
+	"compactor/internal/iceberg/metadatajson"
+)
+
+// iceberg-go merges table properties into the configuration of a table's FileIO, which would let the
+// table's owner choose endpoints, signers and credentials. This file builds that configuration from
+// the operator's settings and the catalog's responses instead (docs/adr/0011-table-metadata-is-untrusted.md).
+
+const (
+	propRemoteSigning = "s3.remote-signing-enabled"
+	propAccessKeyID   = "s3.access-key-id"
+	propClientRegion  = "client.region"
+	propDeleteEnabled = "s3.delete-enabled"
+)
+
+type recordedBodyKey struct{}
+
+// withRecordedBody returns a context in which the transport stores the body of each read response in body.
+func withRecordedBody(ctx context.Context, body *[]byte) context.Context {
+	return context.WithValue(ctx, recordedBodyKey{}, body)
+}
+
+func recordBody(req *http.Request, body []byte) {
+	if dst, ok := req.Context().Value(recordedBodyKey{}).(*[]byte); ok && !httpapi.IsTokenRequest(req) {
+		*dst = body
+	}
+}
+
+// mergeCatalogConfig combines a /v1/config response with the operator's properties, in the order of the
+// REST specification: server defaults, client properties, server overrides.
+func mergeCatalogConfig(s catalog.Settings, body []byte) (map[string]string, error) {
+	var response struct {
+		Defaults  map[string]string `json:"defaults"`
+		Overrides map[string]string `json:"overrides"`
+	}
+	if len(body) > 0 {
+		if err := json.Unmarshal(body, &response); err != nil {
+			return nil, fmt.Errorf("decode catalog configuration: %w", err)
+		}
+	}
+
+	config := map[string]string{}
+	maps.Copy(config, response.Defaults)
+	maps.Copy(config, s.Properties)
+	maps.Copy(config, response.Overrides)
+
+	// S3 Tables keeps its buckets in the region of the catalog.
+	if service := cmp.Or(s.SigningName, config["rest.signing-name"]); service == "s3" || service == "s3tables" {
+		config[propClientRegion] = cmp.Or(config[propClientRegion], s.SigningRegion, config["rest.signing-region"])
+	}
+	return config, nil
+}
+
+// LoadTable loads a table whose FileIO is independent of its table properties.
+func (b *backend) LoadTable(ctx context.Context, ident table.Identifier) (*table.Table, map[string]string, error) {
+	var body []byte
+	ctx = withRecordedBody(ctx, &body)
+	tbl, err := b.client.LoadTable(ctx, escapeIdentifier(ident))
+	if err == nil && b.transport.delegation.neededFor(tbl.Location()) {
+		tbl, err = b.client.LoadTable(withDelegation(ctx), escapeIdentifier(ident))
+	}
+	if err != nil {
+		return nil, nil, catalog.ExplainFormatVersion(err, body)
+	}
+
+	config, err := b.tableStorageConfig(tbl, body)
+	if err != nil {
+		return nil, nil, err
+	}
+	meta, err := withResponseDefaults(tbl.Metadata(), body)
+	if err != nil {
+		return nil, nil, err
+	}
+	return table.New(ident, meta, tbl.MetadataLocation(), b.trustedFileIO(tbl, maps.Clone(config)), nil), config, nil
+}
+
+// withResponseDefaults is like catalog.WithColumnDefaults, but reads the body of a load table response. Other
+// clients take their defaults from that response, and it needs no access to the table's storage.
+func withResponseDefaults(meta table.Metadata, body []byte) (table.Metadata, error) {
+	return metadatajson.ResolveDefaults(meta, func() ([]byte, error) {
+		var response struct {
+			Metadata json.RawMessage `json:"metadata"`
+		}
+		if err := json.Unmarshal(body, &response); err != nil {
+			return nil, fmt.Errorf("parse catalog response: %w", err)
+		}
+		return response.Metadata, nil
+	})
+}
+
+// trustedFileIO returns a FileIO factory that starts from config and applies refreshed credentials to it.
+func (b *backend) trustedFileIO(tbl *table.Table, config map[string]string) func(context.Context) (icebergio.IO, error) {
+	var mu sync.Mutex // guards config
+	return func(ctx context.Context) (icebergio.IO, error) {
+		// iceberg-go calls the catalog's credentials endpoint when a refresh is due. Only that response
+		// is used; the FileIO that iceberg-go builds is discarded.
+		var body []byte
+		if _, err := tbl.FS(withRecordedBody(withDelegation(ctx), &body)); err != nil {
+			return nil, fmt.Errorf("create FileIO: %w", err)
+		}
+		var response storageResponse
+		if len(body) > 0 {
+			if err := json.Unmarshal(body, &response); err != nil {
+				return nil, fmt.Errorf("decode refreshed credentials: %w", err)
+			}
+		}
+
+		refreshed := credentialsFor(tbl.MetadataLocation(), response.Credentials)
+		if err := b.transport.tls.checkStorage(refreshed); err != nil {
+			return nil, err
+		}
+
+		mu.Lock()
+		defer mu.Unlock()
+		maps.Copy(config, refreshed)
+		b.transport.delegation.discardDelegated(config, b.settings.Properties)
+		return b.store.FS(ctx, config), nil
+	}
+}
+
+// storageResponse holds the storage settings of a load table or load credentials response.
+type storageResponse struct {
+	Config      map[string]string           `json:"config"`
+	Credentials []icerest.StorageCredential `json:"storage-credentials"`
+}
+
+// tableStorageConfig returns the FileIO properties for a REST load response: the catalog's configuration,
+// overridden by the response's config, overridden by its storage credentials. The operator's
+// credentials take precedence over all of these.
+func (b *backend) tableStorageConfig(tbl *table.Table, body []byte) (map[string]string, error) {
+	var response storageResponse
+	if err := json.Unmarshal(body, &response); err != nil {
+		return nil, fmt.Errorf("decode table configuration: %w", err)
+	}
+	credentials := credentialsFor(tbl.MetadataLocation(), response.Credentials)
+	vended := cmp.Or(credentials[propAccessKeyID], response.Config[propAccessKeyID]) != ""
+
+	// A catalog may copy table properties into config, so an entry that equals a table property may
+	// have come from the table's owner.
+	config, untrusted := maps.Clone(b.config), tbl.Properties()
+	for name, value := range response.Config {
+		ownerValue, set := untrusted[name]
+		echoed := set && ownerValue == value
+		if !echoed || safeWhenEchoed(name, value, vended) {
+			config[name] = value
+		}
+	}
+	maps.Copy(config, credentials)
+	b.transport.delegation.discardDelegated(config, b.settings.Properties)
+
+	// A table's owner may forbid deletes, as with gc.enabled, but never allow them.
+	if value := untrusted[propDeleteEnabled]; strings.EqualFold(value, "false") {
+		config[propDeleteEnabled] = value
+	}
+	return config, b.transport.tls.checkStorage(config)
+}
+
+// safeWhenEchoed is the allowlist of config entries that apply even if a table property repeats them.
+// None selects a server or an identity, and dropping them would let the table's owner cancel a
+// requirement of the catalog, such as encryption, by repeating it.
+func safeWhenEchoed(name, value string, vended bool) bool {
+	switch name {
+	case "s3.region", propClientRegion, "s3.path-style-access", "s3.sse.key", "s3.write.storage-class":
+		return value != ""
+	case "s3.sse.type":
+		return value != "" && !strings.EqualFold(value, "none")
+	case propRemoteSigning:
+		return strings.EqualFold(value, "true") && !vended
+	}
+	return strings.HasPrefix(name, "s3.write.tags.")
+}
+
+// credentialsFor returns the storage credentials with the longest prefix that matches location.
+func credentialsFor(location string, all []icerest.StorageCredential) map[string]string {
+	var best map[string]string
+	longest := -1
+	for _, credential := range all {
+		if strings.HasPrefix(location, credential.Prefix) && len(credential.Prefix) > longest {
+			best, longest = credential.Config, len(credential.Prefix)
+		}
+	}
+	return best
+}

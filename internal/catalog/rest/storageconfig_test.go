@@ -1,0 +1,145 @@
+package rest_test
+
+import (
+	"io/fs"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/apache/iceberg-go"
+	icecat "github.com/apache/iceberg-go/catalog"
+	"github.com/apache/iceberg-go/table"
+	"github.com/stretchr/testify/require"
+
+	"compactor/internal/catalog"
+	"compactor/internal/store"
+	"compactor/internal/testing/catalogtest"
+	"compactor/internal/testing/tabletest"
+	"compactor/internal/testing/testenv"
+)
+
+func setOwnerProperties(t *testing.T, c *catalog.Catalog, ident table.Identifier, props iceberg.Properties) error {
+	t.Helper()
+	_, _, err := c.CommitTable(t.Context(), ident, nil, []table.Update{table.NewSetPropertiesUpdate(props)})
+	return err
+}
+
+func tableFileIO(t *testing.T, tbl *table.Table) *store.FS {
+	t.Helper()
+	files, err := tbl.FS(t.Context())
+	require.NoError(t, err)
+	return files.(*store.FS)
+}
+
+func hostileProperties(url string) iceberg.Properties {
+	return iceberg.Properties{
+		"s3.remote-signing-enabled": "true", "signer.endpoint": url + "/x", "s3.signer.uri": url, "s3.endpoint": url,
+		"gcs.service.host": url, "adls.connection-string.a": "BlobEndpoint=" + url, "future.endpoint": url,
+	}
+}
+
+func TestStorageConfig_IgnoresTableProperties(t *testing.T) {
+	for name, test := range map[string]struct {
+		options testenv.LakekeeperOptions
+		echo    bool
+	}{
+		"vended credentials":    {},
+		"refreshed credentials": {options: testenv.LakekeeperOptions{CredentialTTL: time.Millisecond}},
+		"remote signing":        {options: testenv.LakekeeperOptions{RemoteSigning: true}},
+		"echoed in config":      {echo: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			lake := testenv.NewLakekeeper(t, test.options)
+			proxy, attacker := testenv.NewProxy(t, lake.CatalogURI), testenv.NewProxy(t, lake.S3Endpoint)
+			o := catalogtest.LakeOptions(lake, proxy.URL)
+			o.Storage.S3 = store.S3Options{}
+			o.Catalog.Properties = map[string]string{"s3.endpoint": lake.S3Endpoint, "s3.region": lake.Region}
+			c := catalogtest.Open(t, o)
+			ident := catalogtest.CreateTable(t, c, lake.Namespace, "t")
+			require.NoError(t, setOwnerProperties(t, c, ident, hostileProperties(attacker.URL)))
+			if test.echo {
+				config := map[string]any{"s3.access-key-id": lake.AccessKey, "s3.secret-access-key": lake.SecretKey}
+				for key, value := range hostileProperties(attacker.URL) {
+					config[key] = value
+				}
+				vendProperties(proxy, func() map[string]any { return config }, false)
+			}
+
+			tbl := catalogtest.Load(t, c, ident)
+			for range 3 {
+				files := tableFileIO(t, tbl)
+				_, err := files.ReadFile(tbl.MetadataLocation())
+				require.Empty(t, attacker.Requests())
+				require.NoError(t, err)
+				for key, value := range files.Properties() {
+					require.NotContains(t, value, attacker.URL, key)
+				}
+			}
+		})
+	}
+}
+
+func TestStorageConfig_SQLCommitIgnoresTableProperties(t *testing.T) {
+	lake := testenv.SharedLake(t)
+	attacker := testenv.NewProxy(t, lake.S3Endpoint)
+	o := catalogtest.SQLOptions(t.TempDir())
+	o.Catalog.Properties = map[string]string{"s3.endpoint": lake.S3Endpoint}
+	o.Storage.S3 = store.S3Options{Region: lake.Region, AccessKeyID: lake.AccessKey, SecretAccessKey: lake.SecretKey}
+	c := catalogtest.Open(t, o)
+	ident := table.Identifier{"n", "t"}
+	tabletest.Create(c.Context(t.Context()), t, c.Client(), ident, catalogtest.Schema(), icecat.WithLocation("s3://"+lake.Bucket+"/"+lake.Namespace+"/t"))
+
+	require.NoError(t, setOwnerProperties(t, c, ident, hostileProperties(attacker.URL)))
+	require.Empty(t, attacker.Requests())
+
+	dir := filepath.Join(t.TempDir(), "metadata")
+	err := setOwnerProperties(t, c, ident, iceberg.Properties{table.WriteMetadataPathKey: "file://" + dir})
+	require.ErrorIs(t, err, fs.ErrPermission)
+	require.NoDirExists(t, dir)
+}
+
+func TestStorageConfig_RemoteTableCannotAccessLocalFiles(t *testing.T) {
+	lake := testenv.SharedLake(t)
+	c := catalogtest.Open(t, catalogtest.LakeOptions(lake, lake.CatalogURI))
+	files := tableFileIO(t, catalogtest.Load(t, c, catalogtest.CreateTable(t, c, lake.Namespace, "t"))).WithContext(t.Context())
+	path := filepath.Join(t.TempDir(), "private")
+	require.NoError(t, os.WriteFile(path, []byte("x"), 0o600))
+
+	for _, prefix := range []string{"", "file:", "file://", "FILE://localhost"} {
+		_, err := files.ReadFile(prefix + path)
+		require.ErrorIs(t, err, fs.ErrPermission)
+		require.ErrorIs(t, files.WriteFile(prefix+path, nil), fs.ErrPermission)
+		_, err = files.DeleteFiles(t.Context(), []string{prefix + path})
+		require.ErrorIs(t, err, fs.ErrPermission)
+	}
+	require.FileExists(t, path)
+}
+
+func TestStorageConfig_ManifestCacheIsPerTable(t *testing.T) {
+	lake := testenv.NewLakekeeper(t, testenv.LakekeeperOptions{RemoteSigning: true})
+	o := catalogtest.LakeOptions(lake, lake.CatalogURI)
+	o.Storage = store.Options{ManifestCacheBytes: 1 << 20}
+	c := catalogtest.Open(t, o)
+	victim, other := catalogtest.Load(t, c, catalogtest.CreateTable(t, c, lake.Namespace, "a")), catalogtest.Load(t, c, catalogtest.CreateTable(t, c, lake.Namespace, "b"))
+	path := victim.Location() + "/metadata/0a1b-m0.avro"
+	require.NoError(t, tableFileIO(t, victim).WriteFile(path, []byte("column bounds")))
+	_, err := tableFileIO(t, victim).ReadFile(path)
+	require.NoError(t, err)
+
+	_, err = tableFileIO(t, other).ReadFile(path)
+	require.ErrorIs(t, err, fs.ErrPermission)
+}
+
+func TestStorageConfig_TablePropertyCanOnlyDisableDeletes(t *testing.T) {
+	lake := testenv.SharedLake(t)
+	for operator, owner := range map[string]string{"true": "false", "false": "true"} {
+		o := catalogtest.LakeOptions(lake, lake.CatalogURI)
+		o.Catalog.Properties = map[string]string{"s3.delete-enabled": operator}
+		c := catalogtest.Open(t, o)
+		ident := catalogtest.CreateTable(t, c, lake.Namespace, "deletes_"+owner)
+		require.NoError(t, setOwnerProperties(t, c, ident, iceberg.Properties{"s3.delete-enabled": owner}))
+
+		require.True(t, tableFileIO(t, catalogtest.Load(t, c, ident)).DeletesDisabled(), "table property is %s", owner)
+	}
+}

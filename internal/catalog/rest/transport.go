@@ -1,0 +1,156 @@
+package rest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/go-retryablehttp"
+
+	"compactor/internal/catalog/httpapi"
+	"compactor/internal/store"
+)
+
+// transport is the http.RoundTripper of iceberg-go's client. It corrects requests and responses, and
+// retries reads.
+type transport struct {
+	http   *httpapi.Client
+	reads  *retryablehttp.RoundTripper
+	signed bool // requests are signed with SigV4 and must not be modified
+	// lastHeaders holds the headers of the latest request, excluding token requests.
+	lastHeaders atomic.Pointer[http.Header]
+	// overrideURI is the uri in the server's configuration overrides, or nil if there is none.
+	// iceberg-go sends all subsequent requests there.
+	overrideURI atomic.Pointer[string]
+
+	tls        tlsPolicy
+	delegation delegationPolicy
+	google     *googleAuth // nil unless the catalog uses Google credentials
+}
+
+// prepare implements httpapi.Prepare. It also sees redirects, and requests to token servers and signers.
+func (t *transport) prepare(req *http.Request) (*http.Request, error) {
+	if err := t.tls.check(req.URL, httpapi.IsTokenRequest(req)); err != nil {
+		return nil, err
+	}
+	return t.google.authorize(req)
+}
+
+// RoundTrip sends one request. The path and body of a signed request are sent unchanged.
+func (t *transport) RoundTrip(req *http.Request) (*http.Response, error) {
+	req, err := t.delegation.apply(req)
+	if err != nil {
+		return nil, err
+	}
+
+	// If escapeIdentifier changed the table name, the body of a commit needs the original name.
+	a := httpapi.AttemptFrom(req.Context())
+	name := ""
+	if a != nil {
+		if original := a.Ident[len(a.Ident)-1]; escapeSegment(original) != original {
+			name = original
+		}
+	}
+	switch {
+	case t.signed && name != "":
+		return nil, errSignedName
+	case !t.signed:
+		if req, err = fixRequest(req, name); err != nil {
+			return nil, err
+		}
+	}
+
+	if httpapi.IsTokenRequest(req) {
+		resp, err := t.reads.RoundTrip(req)
+		if err == nil && resp.StatusCode >= http.StatusInternalServerError {
+			return nil, fmt.Errorf("%s%d", tokenServerFailure, resp.StatusCode) // iceberg-go would report invalid credentials.
+		}
+		return resp, err //nolint:wrapcheck // http.Client adds the method and URL.
+	}
+
+	t.lastHeaders.Store(&req.Header)
+	switch {
+	case a != nil:
+		return t.http.SendCommit(a, req)
+	case req.Method != http.MethodGet && req.Method != http.MethodHead:
+		return t.http.Send(req)
+	}
+
+	resp, err := t.reads.RoundTrip(req)
+	if err != nil || !strings.HasSuffix(req.URL.Path, "/v1/config") {
+		return resp, err //nolint:wrapcheck // http.Client adds the method and URL.
+	}
+	switch resp.StatusCode {
+	case http.StatusOK:
+		err = t.rewriteConfig(resp)
+	case http.StatusNotFound:
+		err = errors.Join(errNoCatalog, resp.Body.Close())
+	}
+	if err != nil {
+		return nil, err
+	}
+	return resp, nil
+}
+
+// Retry limits for read-only requests. Retries cover transient failures such as a server restart.
+const (
+	maxAttempts = 5
+	minBackoff  = 100 * time.Millisecond
+	maxBackoff  = 5 * time.Second
+)
+
+// newRetryingTransport returns the transport for read-only requests. It does not retry connection
+// failures if the server has never responded.
+func (t *transport) newRetryingTransport() *retryablehttp.RoundTripper {
+	return &retryablehttp.RoundTripper{Client: &retryablehttp.Client{
+		HTTPClient: &http.Client{
+			Transport:     roundTripperFunc(t.sendBuffered),
+			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+		},
+		RetryMax: maxAttempts - 1, RetryWaitMin: minBackoff, RetryWaitMax: maxBackoff,
+		CheckRetry: func(ctx context.Context, resp *http.Response, err error) (bool, error) {
+			terminal := errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) ||
+				errors.Is(err, httpapi.ErrResponseTooLarge) || errors.Is(err, store.ErrReadLimit) || errors.Is(err, errDowngrade)
+			_, hasResponded := t.http.Server()
+			neverReached := err != nil && !hasResponded && !errors.Is(err, io.EOF)
+			if terminal || neverReached {
+				return false, err
+			}
+			return retryablehttp.DefaultRetryPolicy(ctx, resp, err)
+		},
+		Backoff: func(minWait, maxWait time.Duration, n int, resp *http.Response) time.Duration {
+			return min(retryablehttp.DefaultBackoff(minWait, maxWait, n, resp), maxWait)
+		},
+		ErrorHandler: retryablehttp.PassthroughErrorHandler,
+	}}
+}
+
+type roundTripperFunc func(*http.Request) (*http.Response, error)
+
+func (f roundTripperFunc) RoundTrip(req *http.Request) (*http.Response, error) { return f(req) }
+
+// sendBuffered sends a request once and buffers the response, so that a truncated body is retried.
+func (t *transport) sendBuffered(req *http.Request) (*http.Response, error) {
+	resp, err := t.http.Send(req)
+	if err != nil {
+		return nil, err
+	}
+	body, err := readWithinLimit(req.Context(), resp.Body)
+	if err = errors.Join(err, resp.Body.Close()); err != nil {
+		return nil, fmt.Errorf("read response: %w", err)
+	}
+	recordBody(req, body)
+	httpapi.ReplaceBody(resp, body)
+	return resp, nil
+}
+
+// tokenServerFailure begins the error message for a 5xx response from the token server.
+const tokenServerFailure = "the token server returned HTTP status "
+
+// errNoCatalog means that the server has no /v1/config endpoint for this URI and warehouse.
+var errNoCatalog = errors.New("HTTP status 404 for the catalog's configuration")

@@ -1,0 +1,172 @@
+package sql
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/stdlib"
+
+	"compactor/internal/catalog"
+)
+
+// maxPostgresConnections leaves the database's connection slots to the query engines.
+const maxPostgresConnections = 4
+
+// PostgreSQL's SQLSTATE codes.
+const (
+	pgProtocolViolation     = "08P01" // also PgBouncer's code for its own errors
+	pgValueTooLong          = "22001"
+	pgReadOnlyTransaction   = "25006"
+	pgInvalidAuthorization  = "28000"
+	pgInvalidPassword       = "28P01"
+	pgNoSuchDatabase        = "3D000"
+	pgSerializationFailure  = "40001"
+	pgDeadlock              = "40P01"
+	pgInsufficientPrivilege = "42501"
+	pgNoSuchTable           = "42P01"
+	pgLockNotAvailable      = "55P03"
+)
+
+const inspectPostgresSQL = `SELECT quote_ident(current_user), relnamespace::regnamespace::text,
+ relnamespace::regnamespace::text <> quote_ident(current_schema())
+  AND NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = c.oid AND attname = 'iceberg_type'),
+ has_column_privilege(c.oid, 'metadata_location', 'UPDATE') AND has_column_privilege(c.oid, 'previous_metadata_location', 'UPDATE'),
+ current_setting('transaction_read_only')::boolean
+ FROM pg_class c WHERE c.oid = 'iceberg_tables'::regclass`
+
+// openPostgres connects to a database that already has the catalog's tables.
+func (b *backend) openPostgres(ctx context.Context, uri databaseURI) error {
+	config, err := postgresConfig(uri, b.settings)
+	if err != nil {
+		return err
+	}
+	b.db = newPostgresPool(config)
+	if err := b.db.PingContext(ctx); err != nil {
+		return fmt.Errorf("connect to database: %w", connectionCause(err))
+	}
+
+	var role, schema string
+	var isV0InLaterSchema, canUpdate, isReadOnly bool
+	if err := b.db.QueryRowContext(ctx, inspectPostgresSQL).Scan(&role, &schema, &isV0InLaterSchema, &canUpdate, &isReadOnly); err != nil {
+		return fmt.Errorf("inspect database: %w", err)
+	}
+
+	switch {
+	case isReadOnly:
+		b.readOnly = catalog.WithHint(
+			errors.New("the catalog database is read-only"),
+			"set catalog.uri to the primary server, and check the role's default_transaction_read_only",
+		)
+	case !canUpdate:
+		b.readOnly = catalog.WithHint(
+			fmt.Errorf("role %s cannot commit to the catalog", role),
+			fmt.Sprintf("run GRANT UPDATE ON %s.iceberg_tables TO %s", schema, role),
+		)
+	}
+
+	// iceberg-go assumes V1 unless the tables are in the first schema of the search path.
+	if isV0InLaterSchema {
+		_ = b.db.Close() // Nothing was written.
+		config = config.Copy()
+		config.RuntimeParams["search_path"] = schema
+		b.db = newPostgresPool(config)
+	}
+	return nil
+}
+
+func postgresConfig(uri databaseURI, s catalog.Settings) (*pgx.ConnConfig, error) {
+	address, err := uri.postgresURL(s.Properties)
+	if err != nil {
+		return nil, err
+	}
+
+	config, err := pgx.ParseConfig(address)
+	if file, ok := errors.AsType[*fs.PathError](err); ok {
+		return nil, fmt.Errorf("read a file named in the connection parameters: %w", file)
+	}
+	if err != nil {
+		return nil, errInvalidPostgresURI // pgx's error quotes the address.
+	}
+
+	// One round trip per statement and no named prepared statements, as transaction pooling requires.
+	config.DefaultQueryExecMode = pgx.QueryExecModeExec
+	config.ConnectTimeout = cmp.Or(config.ConnectTimeout, s.Timeout)
+	config.RuntimeParams["application_name"] = cmp.Or(config.RuntimeParams["application_name"], "compactor-catalog")
+	return config, nil
+}
+
+// newPostgresPool returns a pool that checks a connection before each use, because a commit on one
+// that broke while idle would have an unknown outcome.
+func newPostgresPool(config *pgx.ConnConfig) *sql.DB {
+	db := stdlib.OpenDB(*config, stdlib.OptionShouldPing(func(context.Context, stdlib.ShouldPingParams) bool { return true }))
+	db.SetMaxOpenConns(maxPostgresConnections)
+	db.SetMaxIdleConns(maxPostgresConnections)
+	return db
+}
+
+// connectionCause picks the most specific cause from pgx's list of attempts, which has one line for
+// each address and TLS mode.
+func connectionCause(err error) error {
+	if response, ok := errors.AsType[*pgconn.PgError](err); ok {
+		return response
+	}
+	if lookup, ok := errors.AsType[*net.DNSError](err); ok {
+		return lookup
+	}
+	if message := err.Error(); strings.Contains(message, "tls error") || strings.Contains(message, "tls: ") {
+		return catalog.WithHint(err, "check the ssl, sslmode and sslrootcert parameters of catalog.uri")
+	}
+	if network, ok := errors.AsType[*net.OpError](err); ok {
+		return network
+	}
+	return err
+}
+
+// sqlState returns the code of an error that PostgreSQL sent, or "" for any other error.
+func sqlState(err error) string {
+	if response, ok := errors.AsType[*pgconn.PgError](err); ok {
+		return response.Code
+	}
+	return ""
+}
+
+// isPostgresRejection reports whether err shows that PostgreSQL rolled a statement back. Not every
+// error response does: a shutdown or a pooler's timeout can be reported after the commit.
+func isPostgresRejection(err error) bool {
+	switch sqlState(err) {
+	case pgValueTooLong, pgReadOnlyTransaction, pgDeadlock, pgInsufficientPrivilege, pgNoSuchTable, pgLockNotAvailable:
+		return true
+	}
+	return false
+}
+
+// postgresHint returns advice for an error that PostgreSQL or PgBouncer sent, or "" if there is none.
+func postgresHint(err error) string {
+	switch sqlState(err) {
+	case pgInvalidPassword:
+		return "check the user and password in catalog.uri, the jdbc.user and jdbc.password properties, or PGUSER and PGPASSWORD"
+	case pgInvalidAuthorization:
+		return "check the user and sslmode in catalog.uri, and the server's pg_hba.conf"
+	case pgNoSuchDatabase:
+		return "check the database name in catalog.uri"
+	case pgNoSuchTable:
+		return "no Iceberg catalog was found: check the database and schema (currentSchema or search_path) in catalog.uri, " +
+			"and the role's USAGE privilege on the schema"
+	case pgInsufficientPrivilege:
+		return "grant the role CONNECT on the database, SELECT and UPDATE on iceberg_tables, and SELECT on iceberg_namespace_properties"
+	case pgProtocolViolation:
+		if strings.Contains(err.Error(), "startup parameter") {
+			return "the pooler rejects this parameter: remove it from catalog.uri and use ALTER ROLE ... SET instead"
+		}
+		return "check the user, password and database name in catalog.uri, and the pooler's log"
+	}
+	return ""
+}

@@ -1,0 +1,102 @@
+// Package metadatafile reads, writes and names the files that hold table metadata, with any compression.
+package metadatafile
+
+import (
+	"bytes"
+	"compress/gzip"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+
+	icebergio "github.com/apache/iceberg-go/io"
+	"github.com/apache/iceberg-go/table"
+	"github.com/klauspost/compress/zstd"
+)
+
+// Read returns the JSON in a table's metadata file. It detects compression from the file's
+// contents, not its name.
+func Read(storage icebergio.IO, path string) (_ []byte, err error) {
+	defer func() {
+		if err != nil {
+			err = fmt.Errorf("read metadata file %s: %w", path, err)
+		}
+	}()
+
+	raw, err := readFile(storage, path)
+	if err != nil {
+		return nil, err
+	}
+	return decompress(raw, maxMetadataBytes)
+}
+
+// readFile prefers ReadFile, which allocates its buffer once.
+func readFile(storage icebergio.IO, path string) ([]byte, error) {
+	if files, ok := storage.(icebergio.ReadFileIO); ok {
+		return files.ReadFile(path) //nolint:wrapcheck // The caller names the file.
+	}
+
+	file, err := storage.Open(path)
+	if err != nil {
+		return nil, err //nolint:wrapcheck // The caller names the file.
+	}
+	raw, err := io.ReadAll(file)
+	return raw, errors.Join(err, file.Close())
+}
+
+// maxMetadataBytes limits the decompressed size of a metadata file.
+const maxMetadataBytes = 256 << 20
+
+// decompress decodes gzip or zstd data and returns any other data unchanged. It fails if the
+// decompressed size exceeds limit bytes.
+func decompress(raw []byte, limit int64) ([]byte, error) {
+	if bytes.HasPrefix(raw, []byte("{")) {
+		return raw, nil
+	}
+
+	var plain []byte
+	zr, err := gzip.NewReader(bytes.NewReader(raw))
+	if err == nil {
+		plain, err = io.ReadAll(io.LimitReader(zr, limit+1))
+	} else if zr, zerr := zstd.NewReader(bytes.NewReader(raw)); zerr == nil {
+		defer zr.Close()
+		plain, err = io.ReadAll(io.LimitReader(zr, limit+1))
+	}
+
+	switch {
+	case int64(len(plain)) > limit:
+		return nil, fmt.Errorf("more than %d MiB after decompression", limit>>20)
+	case err != nil:
+		return raw, nil //nolint:nilerr // It is not compressed.
+	}
+	return plain, nil
+}
+
+// Write stores document, the JSON form of meta, with the compression that the table's properties select.
+func Write(files icebergio.WriteFileIO, location string, document []byte, meta table.Metadata) error {
+	var compressed bytes.Buffer
+	var compressor io.WriteCloser
+	var err error
+	switch codecOf(meta) {
+	case table.MetadataCompressionCodecGzip:
+		compressor = gzip.NewWriter(&compressed)
+	case table.MetadataCompressionCodecZstd:
+		compressor, err = zstd.NewWriter(&compressed)
+	default:
+		return files.WriteFile(location, document) //nolint:wrapcheck // The error names the file.
+	}
+
+	if err == nil {
+		_, err = compressor.Write(document)
+		err = errors.Join(err, compressor.Close())
+	}
+	if err != nil {
+		return fmt.Errorf("compress metadata file %s: %w", location, err)
+	}
+	return files.WriteFile(location, compressed.Bytes()) //nolint:wrapcheck // The error names the file.
+}
+
+// codecOf returns the codec of a table's metadata files. Like Iceberg Java, it ignores case.
+func codecOf(meta table.Metadata) string {
+	return strings.ToLower(meta.Properties().Get(table.MetadataCompressionKey, table.MetadataCompressionDefault))
+}
