@@ -12,6 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"compactor/internal/config"
+	"compactor/internal/iceberg/sortorder"
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/progress"
@@ -117,9 +118,9 @@ func compactStep(c *cli.Context) (step, error) {
 		return step{}, outcome.Usagef("--spark-command requires --spark-remote")
 	case onSpark && shard != nil:
 		return step{}, outcome.Usagef("--spark-remote cannot be combined with --shard: Spark distributes the file groups")
-	case hasSortOrder && strategy == planner.StrategyBinpack:
+	case hasSortOrder && strategy == sortorder.StrategyBinpack:
 		return step{}, outcome.Usagef("--sort-order %q cannot be combined with --strategy binpack, which does not reorder rows", sortBy)
-	case hasClusterBy && (hasSortOrder || strategy == planner.StrategyBinpack || strategy == planner.StrategySort):
+	case hasClusterBy && (hasSortOrder || strategy == sortorder.StrategyBinpack || strategy == sortorder.StrategySort):
 		return step{}, outcome.Usagef("--cluster-by %q cannot be combined with --sort-order, --strategy binpack or --strategy sort", clusterBy)
 	}
 

@@ -23,6 +23,7 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/catalog/registry"
 	"compactor/internal/engine"
+	"compactor/internal/iceberg/sortorder"
 	"compactor/internal/planner"
 	"compactor/internal/result"
 	"compactor/internal/store"
@@ -203,8 +204,8 @@ type stepDoc struct {
 		Attempts int     `json:"commit_attempts"`
 		Window   float64 `json:"commit_window_seconds"`
 	} `json:"rounds"`
-	OverlapBefore []planner.Depth   `json:"overlap_before"`
-	OverlapAfter  []planner.Depth   `json:"overlap_after"`
+	OverlapBefore []sortorder.Depth `json:"overlap_before"`
+	OverlapAfter  []sortorder.Depth `json:"overlap_after"`
 	Plan          *result.Plan      `json:"plan"`
 	Expire        *result.Expire    `json:"expire"`
 	Manifests     *result.Manifests `json:"manifests"`

@@ -7,9 +7,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"compactor/internal/config"
+	"compactor/internal/iceberg/filter"
 	"compactor/internal/outcome"
 	"compactor/internal/parquet/rowsort"
-	"compactor/internal/planner"
 )
 
 // globalFlags returns the flags that may appear before or after the command.
@@ -119,7 +119,7 @@ func loadConfig(c *cli.Context, env environment, opts sessionOptions) (*config.C
 		Path: path, WorkDir: env.workDir, Env: env.getenv, Environ: env.environ,
 		Flags: values, FlagNames: names, CatalogOptional: opts.catalogOptional,
 		Validators: map[string]func(string) error{
-			"compact.where": planner.CheckWhere, "manifests.where": planner.CheckWhere,
+			"compact.where": filter.Check, "manifests.where": filter.Check,
 			"compact.sort_order": rowsort.CheckSyntax, "compact.cluster_by": rowsort.CheckSyntax,
 			"statistics.columns": func(raw string) error { _, err := rowsort.ParseNames(raw); return err },
 		},

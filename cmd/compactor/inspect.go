@@ -258,7 +258,7 @@ func (t target) health(ctx context.Context, where string, order planner.Options)
 	return inspect.Table(ctx, t.table, inspect.Options{
 		TargetFileSize: int64(p.Compact.TargetFileSize), MinFileSize: int64(p.Compact.MinFileSize), MaxFileSize: int64(p.Compact.MaxFileSize),
 		MinInputFiles: p.Compact.MinInputFiles, ManifestSize: int64(p.Manifests.TargetSize), Where: where, Now: t.session.now(),
-		Order: order, Memory: t.session.memory,
+		Order: order.Order(), Memory: t.session.memory,
 	})
 }
 

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"compactor/internal/iceberg/support"
 	"compactor/internal/outcome"
-	"compactor/internal/planner"
 	"compactor/internal/result"
 	"compactor/pkg/maintenance"
 )
@@ -25,7 +25,7 @@ func (t target) runIfApplicable(ctx context.Context, st step) (result.Step, erro
 	}
 
 	// Every step reads manifests, and encrypted manifests would look corrupt.
-	if limitation, reason := planner.TableLimitation(t.table); limitation == outcome.LimitationEncryption {
+	if limitation, reason := support.TableLimitation(t.table); limitation == outcome.LimitationEncryption {
 		return result.Step{Step: st.name, Status: outcome.Skipped, Reason: reason, Limitation: limitation}, nil
 	}
 

@@ -1,6 +1,6 @@
 package main
 
-import "compactor/internal/planner"
+import "compactor/internal/iceberg/property"
 
 // warnAboutProperties logs the table properties that are invalid or not fully honored. It is called
 // once per table, before the first step.
@@ -13,7 +13,7 @@ func (t target) warnAboutProperties() {
 		return
 	}
 
-	for _, warning := range planner.PropertyWarnings(props) {
+	for _, warning := range property.Warnings(props) {
 		log.Warn().Str("table", t.displayName).Str("property", warning.Key).Str("value", warning.Value).
 			Str("effect", warning.Effect).Msg("table property is not fully supported")
 	}

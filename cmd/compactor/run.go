@@ -14,10 +14,10 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"compactor/internal/config"
+	"compactor/internal/iceberg/filter"
 	"compactor/internal/iceberg/tablename"
 	"compactor/internal/outcome"
 	"compactor/internal/parquet/rowsort"
-	"compactor/internal/planner"
 	"compactor/internal/progress"
 	"compactor/internal/result"
 	"compactor/internal/statistics"
@@ -62,7 +62,7 @@ func validateColumnFlags(c *cli.Context, tgt target) error {
 		name string
 		read func(string) error
 	}{
-		{"where", func(value string) error { _, err := planner.Where(value, sc, tgt.session.now()); return err }},
+		{"where", func(value string) error { _, err := filter.Parse(value, sc, tgt.session.now()); return err }},
 		{"sort-order", order}, {"cluster-by", order},
 		{"columns", func(value string) error { _, err := statistics.Columns(sc, value); return err }},
 	} {

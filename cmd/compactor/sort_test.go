@@ -18,8 +18,8 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/iceberg/sortorder"
 	"compactor/internal/outcome"
-	"compactor/internal/planner"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 )
@@ -77,7 +77,7 @@ func TestSort_UsesTableSortOrder(t *testing.T) {
 	require.Equal(t, 1, len(tabletest.Files(t, f.load())))
 }
 
-func maxDepths(list []planner.Depth) (maxima []int) {
+func maxDepths(list []sortorder.Depth) (maxima []int) {
 	for _, d := range list {
 		maxima = append(maxima, d.Max)
 	}

@@ -20,10 +20,10 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/iceberg/support"
 	"compactor/internal/parallel"
 	"compactor/internal/parquet"
 	"compactor/internal/parquet/splice"
-	"compactor/internal/planner"
 )
 
 // openFileBytes is the most that an open file and its footer usually hold in memory.
@@ -156,7 +156,7 @@ func (c *checker) read(ctx context.Context, subject Finding, size int64, decode 
 
 // checkContents compares a data or delete file with its entry.
 func (c *checker) checkContents(ctx context.Context, subject Finding, df iceberg.DataFile, size int64) (findings []Finding, readable bool) {
-	if planner.FileLimitation(df) != "" {
+	if support.FileLimitation(df) != "" {
 		c.skip("the contents of ORC, Avro and encrypted files")
 		return nil, false
 	}

@@ -16,8 +16,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/iceberg/partition"
 	"compactor/internal/parallel"
-	"compactor/internal/planner"
 	"compactor/internal/store"
 )
 
@@ -65,7 +65,7 @@ func (c *checker) entrySubject(e liveEntry) Finding {
 		subject.FileType = DeleteFile
 	}
 	if spec, supported := c.specs[e.file.SpecID()]; supported {
-		subject.Partition = planner.PartitionName(spec, c.schema, e.file)
+		subject.Partition = partition.Name(spec, c.schema, e.file)
 	}
 	return subject
 }

@@ -18,8 +18,8 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/iceberg/support"
 	"compactor/internal/outcome"
-	"compactor/internal/planner"
 )
 
 const (
@@ -60,7 +60,7 @@ func (c *checker) report(m *manifestResult, findings ...Finding) {
 // readLists yields the index and the manifest list of each snapshot, in order.
 func (c *checker) readLists(ctx context.Context, snapshots []*table.Snapshot) iter.Seq2[int, manifestList] {
 	return func(yield func(int, manifestList) bool) {
-		limitation, _ := planner.TableLimitation(c.tbl)
+		limitation, _ := support.TableLimitation(c.tbl)
 		for first := 0; first < len(snapshots) && ctx.Err() == nil; first += listsAhead {
 			lists := make([]manifestList, min(listsAhead, len(snapshots)-first))
 			var reads sync.WaitGroup

@@ -18,6 +18,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/engine/datafile"
+	"compactor/internal/iceberg/snapshot"
+	"compactor/internal/iceberg/sortorder"
 	"compactor/internal/parquet"
 	"compactor/internal/parquet/schema"
 	"compactor/internal/parquet/splice"
@@ -94,14 +96,14 @@ func TestBenchCluster(t *testing.T) {
 		name string
 		run  func() (seconds float64, files []string)
 	}{
-		{"unsorted", compactor(planner.Options{Strategy: planner.StrategyBinpack})},
+		{"unsorted", compactor(planner.Options{Strategy: sortorder.StrategyBinpack})},
 		{"sorted by price", compactor(planner.Options{SortBy: "price"})},
 		{"DuckDB, by price", duck("price")},
 		{"Spark, by price", spark("price")},
 		{"sorted by all", compactor(planner.Options{SortBy: all})},
-		{"z-order", compactor(planner.Options{Strategy: planner.StrategyZOrder, ClusterBy: all})},
+		{"z-order", compactor(planner.Options{Strategy: sortorder.StrategyZOrder, ClusterBy: all})},
 		{"Spark, z-order", spark("zorder(" + all + ")")},
-		{"Hilbert", compactor(planner.Options{Strategy: planner.StrategyHilbert, ClusterBy: all})},
+		{"Hilbert", compactor(planner.Options{Strategy: sortorder.StrategyHilbert, ClusterBy: all})},
 	}
 
 	seconds, ratios := make([][]float64, len(methods)), make([]string, len(methods))
@@ -171,7 +173,7 @@ func sampleValues(t *testing.T, e *fixture, columns []string) [][][]byte {
 	data, _ := e.files()
 	out := make([][][]byte, len(columns))
 	for fileIndex := 0; fileIndex < len(data); fileIndex += max(1, len(data)/50) {
-		file := []planner.File{{Data: data[fileIndex]}}
+		file := []snapshot.File{{Data: data[fileIndex]}}
 		footers, err := datafile.InspectAll(t.Context(), datafile.NewSource(e.load()), file, New(Options{}).reserveInspectionMemory)
 		require.NoError(t, err)
 

@@ -9,6 +9,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/engine/datafile"
+	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/outcome"
 	"compactor/internal/parallel"
 	"compactor/internal/planner"
@@ -64,7 +65,7 @@ func (r *Rewriter) Check(ctx context.Context, tbl *table.Table, planned *planner
 		}
 	}
 
-	unused := unusedDeleteFinder{plan: planned, rewritten: rewritten, storage: storage, outputSequence: checked.SequenceNumber}
+	unused := unusedDeleteFinder{live: planned.Snapshot, rewritten: rewritten, storage: storage, outputSequence: checked.SequenceNumber}
 	checked.UnusedDeletes, err = unused.find(ctx)
 	return checked, err
 }
@@ -97,7 +98,7 @@ func (r *Rewriter) checkGroups(ctx context.Context, tbl *table.Table, planned *p
 
 		// The plan remembers the references, which unusedDeleteFinder would download one by one.
 		for _, d := range positionDeletes(res.Group.Files) {
-			if _, err := planned.ReferencedFiles(ctx, storage, d); err != nil {
+			if _, err := planned.Snapshot.ReferencedFiles(ctx, storage, d); err != nil {
 				return err
 			}
 		}
@@ -176,11 +177,11 @@ func checkInputs(planned *planner.Plan, g planner.Group) error {
 
 // sameDeletes reports whether a and b hold the same delete files. Successive plans share entries,
 // so comparing pointers usually suffices.
-func sameDeletes(a, b planner.Applied) bool {
+func sameDeletes(a, b snapshot.Applied) bool {
 	if a.Vector == b.Vector && slices.Equal(a.Positional, b.Positional) && slices.Equal(a.Equality, b.Equality) {
 		return true
 	}
-	return slices.Equal(deleteKeys(planner.Files(a.Entries())), deleteKeys(planner.Files(b.Entries())))
+	return slices.Equal(deleteKeys(snapshot.Files(a.Entries())), deleteKeys(snapshot.Files(b.Entries())))
 }
 
 // deleteKeys returns a sorted list with one key per delete file. Deletion vectors can share a path.

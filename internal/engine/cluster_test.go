@@ -11,7 +11,9 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/iceberg/sortorder"
 	"compactor/internal/planner"
+	"compactor/internal/planner/tableplan"
 	"compactor/internal/testing/testenv"
 )
 
@@ -59,7 +61,7 @@ func matchingFileRatio(files []iceberg.DataFile, id int) float64 {
 
 func TestCluster_UsesAllColumns(t *testing.T) {
 	testenv.Integration(t)
-	for _, strategy := range []string{planner.StrategyZOrder, planner.StrategyHilbert, planner.StrategyAuto} {
+	for _, strategy := range []string{sortorder.StrategyZOrder, sortorder.StrategyHilbert, sortorder.StrategyAuto} {
 		t.Run(strategy, func(t *testing.T) {
 			e := newRandomTable(t, 12, 4000)
 			o := planner.Options{RewriteAll: true, TargetFileSize: 5 << 10, MaxGroupBytes: 1 << 30, Strategy: strategy, ClusterBy: "a, b, s"}
@@ -78,13 +80,13 @@ func TestCluster_UsesAllColumns(t *testing.T) {
 	e := newRandomTable(t, 3, 50)
 	for wantErr, o := range map[string]planner.Options{
 		"combined with a sort order": {ClusterBy: "a", SortBy: "b"},
-		"or with strategy binpack":   {ClusterBy: "a", Strategy: planner.StrategyBinpack},
+		"or with strategy binpack":   {ClusterBy: "a", Strategy: sortorder.StrategyBinpack},
 	} {
-		_, err := planner.New(t.Context(), e.load(), o)
+		_, err := tableplan.New(t.Context(), e.load(), o)
 		assert.ErrorContains(t, err, wantErr)
 	}
 
-	p, err := planner.New(t.Context(), e.load(), planner.Options{ClusterBy: "a, nosuch"})
+	p, err := tableplan.New(t.Context(), e.load(), planner.Options{ClusterBy: "a, nosuch"})
 	require.NoError(t, err)
 	assert.Contains(t, p.Reason, `cluster by "a, nosuch": `)
 }

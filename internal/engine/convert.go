@@ -13,6 +13,7 @@ import (
 
 	"compactor/internal/engine/datafile"
 	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/outcome"
 	"compactor/internal/parallel"
 	"compactor/internal/planner"
@@ -32,9 +33,9 @@ const (
 // remove. It is not safe for concurrent use.
 type Conversion struct {
 	// Covered are the data files that do not need their equality deletes after the commit.
-	Covered []planner.File
+	Covered []snapshot.File
 	// Unread are the other data files. Skipped has the reasons for unsupported files, and Failed the errors.
-	Unread  []planner.File
+	Unread  []snapshot.File
 	Skipped []planner.Skip
 	Failed  []error
 
@@ -44,21 +45,21 @@ type Conversion struct {
 
 // convertedFile is a data file with a new delete file, which it may share with other data files.
 type convertedFile struct {
-	file    planner.File
+	file    snapshot.File
 	deletes iceberg.DataFile
 }
 
 // ConvertDeletes finds the rows that equality deletes remove from inputs, the result of
-// [plan.Plan.NextConversion], and writes deletes for their positions. It reads only key columns.
+// [planner.NextConversion], and writes deletes for their positions. It reads only key columns.
 //
 // All new deletes are read back, and the keys of a sample of the files are matched a second time.
 // With Options.Verify, the sample has all files, and column bounds rule out none. A mismatch wraps
 // ErrIntegrity. The table is not changed. The caller must delete the files that are created
 // through files and that it does not commit.
-func (r *Rewriter) ConvertDeletes(ctx context.Context, tbl *table.Table, files *tableio.Files, inputs []planner.File) (_ *Conversion, err error) {
+func (r *Rewriter) ConvertDeletes(ctx context.Context, tbl *table.Table, files *tableio.Files, inputs []snapshot.File) (_ *Conversion, err error) {
 	matching := inputs
 	if !r.opts.Verify {
-		if matching, err = planner.MayMatchEqualityDeletes(ctx, tbl, inputs); err != nil {
+		if matching, err = snapshot.MayMatchEqualityDeletes(ctx, tbl, inputs); err != nil {
 			return nil, err
 		}
 	}
@@ -71,7 +72,7 @@ func (r *Rewriter) ConvertDeletes(ctx context.Context, tbl *table.Table, files *
 	defer cache.Stop()
 
 	var mu sync.Mutex
-	unread := make(map[*planner.Entry]bool)
+	unread := make(map[*snapshot.Entry]bool)
 	err = parallel.ForEach(ctx, worker.opts.Parallel, partitions, func(ctx context.Context, _ int, g planner.Group) error {
 		defer cache.Release(dataFiles(g)...)
 		part, err := worker.convertPartition(ctx, tbl, files.WithCache(cache), g.Files)
@@ -109,7 +110,7 @@ func (r *Rewriter) ConvertDeletes(ctx context.Context, tbl *table.Table, files *
 }
 
 // splitByPartition groups consecutive files of the same partition.
-func splitByPartition(files []planner.File) (groups []planner.Group) {
+func splitByPartition(files []snapshot.File) (groups []planner.Group) {
 	for i, f := range files {
 		if i == 0 || f.Entry.Scope() != files[i-1].Entry.Scope() {
 			groups = append(groups, planner.Group{})
@@ -120,7 +121,7 @@ func splitByPartition(files []planner.File) (groups []planner.Group) {
 	return groups
 }
 
-func (r *Rewriter) convertPartition(ctx context.Context, tbl *table.Table, files *tableio.Files, inputs []planner.File) (Conversion, error) {
+func (r *Rewriter) convertPartition(ctx context.Context, tbl *table.Table, files *tableio.Files, inputs []snapshot.File) (Conversion, error) {
 	w, err := newConversionWriter(ctx, tbl, files)
 	if err != nil {
 		return Conversion{}, err
@@ -149,7 +150,7 @@ func (r *Rewriter) convertPartition(ctx context.Context, tbl *table.Table, files
 }
 
 // conversionMemory omits position deletes, because they are streamed into bitmaps that the plan limits.
-func conversionMemory(tbl *table.Table, files []planner.File) planner.Memory {
+func conversionMemory(tbl *table.Table, files []snapshot.File) planner.Memory {
 	g := planner.Group{SpecID: tbl.Metadata().DefaultPartitionSpec(), Files: slices.Clone(files)}
 	for i := range g.Files {
 		g.Files[i].Applied.Positional = nil
@@ -158,7 +159,7 @@ func conversionMemory(tbl *table.Table, files []planner.File) planner.Memory {
 }
 
 // recheckSample returns evenly spaced files. It includes the oldest, to which all deletes apply.
-func (r *Rewriter) recheckSample(files []planner.File) (sample []planner.File) {
+func (r *Rewriter) recheckSample(files []snapshot.File) (sample []snapshot.File) {
 	if r.opts.Verify {
 		return files
 	}
@@ -189,12 +190,12 @@ func newConversionWriter(ctx context.Context, tbl *table.Table, files *tableio.F
 }
 
 // write extends the position deletes of files, which share a partition, to all rows in deleted.
-func (w conversionWriter) write(ctx context.Context, files []planner.File, deleted map[string]*deletefile.Bitmap) (outputs []convertedFile, err error) {
+func (w conversionWriter) write(ctx context.Context, files []snapshot.File, deleted map[string]*deletefile.Bitmap) (outputs []convertedFile, err error) {
 	existing, err := readDeletedRows(ctx, w.storage, files, deletefile.ScanPositions)
 	if err != nil {
 		return nil, err
 	}
-	files = slices.DeleteFunc(slices.Clone(files), func(f planner.File) bool {
+	files = slices.DeleteFunc(slices.Clone(files), func(f snapshot.File) bool {
 		return existing[f.Data.FilePath()].Equal(deleted[f.Data.FilePath()])
 	})
 
@@ -219,9 +220,9 @@ func (w conversionWriter) write(ctx context.Context, files []planner.File, delet
 }
 
 // flush writes rows, and returns one element for each of files.
-func (w conversionWriter) flush(ctx context.Context, files []planner.File, rows deletefile.Positions) ([]convertedFile, error) {
+func (w conversionWriter) flush(ctx context.Context, files []snapshot.File, rows deletefile.Positions) ([]convertedFile, error) {
 	first := files[0].Entry
-	partition := &planner.PartitionDeletes{Spec: *w.tbl.Metadata().PartitionSpecByID(first.Spec()), Data: []*planner.Entry{first}}
+	partition := &planner.PartitionDeletes{Spec: *w.tbl.Metadata().PartitionSpecByID(first.Spec()), Data: []*snapshot.Entry{first}}
 	added, err := (&deleteMerger{tbl: w.tbl, storage: w.storage}).write(ctx, partition, rows)
 	if err != nil {
 		return nil, err
@@ -242,13 +243,13 @@ func (w conversionWriter) flush(ctx context.Context, files []planner.File, rows 
 
 // readBack checks that a reader finds exactly the deleted rows without the equality deletes.
 func (w conversionWriter) readBack(ctx context.Context, outputs []convertedFile, deleted map[string]*deletefile.Bitmap) error {
-	files := make([]planner.File, len(outputs))
+	files := make([]snapshot.File, len(outputs))
 	for i, o := range outputs {
 		applied := deletesForPath([]iceberg.DataFile{o.deletes}, o.file.Data.FilePath())
 		if applied.Vector == nil {
 			applied.Positional = append(applied.Positional, o.file.Applied.Positional...)
 		}
-		files[i] = planner.File{Data: o.file.Data, Applied: applied}
+		files[i] = snapshot.File{Data: o.file.Data, Applied: applied}
 	}
 
 	written, err := readDeletedRows(ctx, w.storage, files, deletefile.ReadPositions)

@@ -9,6 +9,7 @@ import (
 
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/planner"
 	"compactor/internal/tableio"
 )
@@ -21,7 +22,7 @@ import (
 //   - A deletion vector that another writer has added is merged into the new vector.
 //   - The deletes of a removed data file are dropped. Its replacement keeps the equality deletes it needs.
 //   - After a rollback or a format upgrade, the error wraps ErrChanged.
-func (c *Conversion) Rebase(ctx context.Context, tbl *table.Table, files *tableio.Files, head *planner.Plan, covered *planner.Coverage) (FileChanges, error) {
+func (c *Conversion) Rebase(ctx context.Context, tbl *table.Table, files *tableio.Files, head *planner.Plan, covered *snapshot.Coverage) (FileChanges, error) {
 	switch {
 	case head.Snapshot == nil:
 		return FileChanges{}, changedErrorf("the table can no longer be rewritten: %s", head.Reason)
@@ -34,7 +35,7 @@ func (c *Conversion) Rebase(ctx context.Context, tbl *table.Table, files *tablei
 		return FileChanges{}, err
 	}
 
-	converted, err := head.CoveredDeletes(tbl, covered, c.Covered)
+	converted, err := covered.CoveredDeletes(tbl, head.Snapshot, c.Covered)
 	if err != nil {
 		return FileChanges{}, err
 	}
@@ -46,7 +47,7 @@ func (c *Conversion) Rebase(ctx context.Context, tbl *table.Table, files *tablei
 			added[o.deletes], changes.Add = true, append(changes.Add, AddedFile{File: o.deletes})
 		}
 		if table.IsDeletionVector(o.deletes) {
-			changes.Remove = append(changes.Remove, head.Snapshot.FileScopedDeletes(o.file.Data.FilePath())...)
+			changes.Remove = append(changes.Remove, head.Snapshot.Deletes.FileScoped(o.file.Data.FilePath())...)
 		}
 	}
 	return changes, nil
@@ -71,7 +72,7 @@ func conversionOperation(tbl *table.Table) table.Operation {
 // rebaseOutputs drops the outputs of removed data files, and replaces outdated deletion vectors.
 func (c *Conversion) rebaseOutputs(ctx context.Context, tbl *table.Table, files *tableio.Files, head *planner.Plan) error {
 	var valid []convertedFile
-	var outdated []planner.File
+	var outdated []snapshot.File
 	for _, o := range c.outputs {
 		path := o.file.Data.FilePath()
 		live := head.Snapshot.ByPath[path]
@@ -104,7 +105,7 @@ func (c *Conversion) rebaseOutputs(ctx context.Context, tbl *table.Table, files 
 }
 
 // mergeVectors writes the union of each file's current deletes and the vector that c has for it.
-func (c *Conversion) mergeVectors(ctx context.Context, tbl *table.Table, files *tableio.Files, inputs []planner.File) (outputs []convertedFile, err error) {
+func (c *Conversion) mergeVectors(ctx context.Context, tbl *table.Table, files *tableio.Files, inputs []snapshot.File) (outputs []convertedFile, err error) {
 	w, err := newConversionWriter(ctx, tbl, files)
 	if err != nil {
 		return nil, err

@@ -8,6 +8,7 @@ import (
 
 	"compactor/internal/engine/datafile"
 	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/tableio"
@@ -21,8 +22,8 @@ func TestConvertDeletes_PrunesByKeyBounds(t *testing.T) {
 	e.deleteByColumn(1, `{"id":300}`)
 	e.deleteByColumn(2, `{"s":"z"}`, `{"s":null}`)
 
-	files := e.plan(planner.Options{}).NextConversion(e.load(), new(planner.Coverage))
-	matching, err := planner.MayMatchEqualityDeletes(t.Context(), e.load(), files)
+	files := planner.NextConversion(e.load(), e.plan(planner.Options{}), new(snapshot.Coverage))
+	matching, err := snapshot.MayMatchEqualityDeletes(t.Context(), e.load(), files)
 	require.NoError(t, err)
 	require.Equal(t, files[1:], matching)
 
@@ -39,7 +40,7 @@ func TestConvertDeletes_DetectsWrongRow(t *testing.T) {
 	e.appendSeries(0, 10)
 	e.deleteByColumn(1, `{"id":3}`, `{"id":77}`)
 	ctx, tbl := t.Context(), e.load()
-	files := e.plan(planner.Options{}).NextConversion(tbl, new(planner.Coverage))
+	files := planner.NextConversion(tbl, e.plan(planner.Options{}), new(snapshot.Coverage))
 	row := func(pos int64) map[string]*deletefile.Bitmap {
 		rows := deletefile.NewBitmap(10)
 		rows.Add(pos)

@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/planner"
 	"compactor/internal/testing/rewritetest"
 	"compactor/internal/testing/testenv"
@@ -119,7 +120,7 @@ func rewriteExternalFiles(t *testing.T, name string, paths []string) corpusJob {
 	}
 	tbl, planned := e.load(), e.plan(planner.Options{MinInputFiles: 2})
 	require.Len(t, planned.Groups, 1, planned.Reason)
-	slices.SortFunc(planned.Groups[0].Files, func(a, b planner.File) int { return strings.Compare(a.Data.FilePath(), b.Data.FilePath()) })
+	slices.SortFunc(planned.Groups[0].Files, func(a, b snapshot.File) int { return strings.Compare(a.Data.FilePath(), b.Data.FilePath()) })
 
 	general := rewriteWith(t, tbl, planned, Options{Engine: EngineGeneral})[0]
 	spliced := rewriteWith(t, tbl, planned, Options{Engine: EngineSplice, Verify: true})[0]

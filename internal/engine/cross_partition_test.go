@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/planner"
+	"compactor/internal/planner/tableplan"
 	"compactor/internal/testing/testenv"
 )
 
@@ -40,7 +41,7 @@ func TestRewrite_SkipsFilesWithCrossPartitionDeletes(t *testing.T) {
 			assert.Equal(t, 2, planned.Skipped[0].Files)
 			assert.Contains(t, planned.Skipped[0].Reason, "from another partition")
 
-			fresh, err := stale.Refresh(t.Context(), e.load())
+			fresh, err := tableplan.Refresh(t.Context(), e.load(), stale)
 			require.NoError(t, err)
 			assert.Len(t, fresh.Skipped, 1, "the group with the old spec is skipped")
 

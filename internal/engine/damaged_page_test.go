@@ -18,8 +18,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/iceberg/snapshot"
 	spliceparquet "compactor/internal/parquet"
 	"compactor/internal/planner"
+	"compactor/internal/planner/tableplan"
 	"compactor/internal/tableio"
 	"compactor/internal/testing/rewritetest"
 )
@@ -126,7 +128,7 @@ func TestRewrite_VerifiesPageChecksums(t *testing.T) {
 
 			e.deleteByColumn(1, `{"id":2}`)
 			tbl := e.load()
-			conversion, err := New(Options{}).ConvertDeletes(t.Context(), tbl, tableio.New(), e.plan(planner.Options{}).NextConversion(tbl, new(planner.Coverage)))
+			conversion, err := New(Options{}).ConvertDeletes(t.Context(), tbl, tableio.New(), planner.NextConversion(tbl, e.plan(planner.Options{}), new(snapshot.Coverage)))
 			require.NoError(t, err)
 			require.Len(t, conversion.Failed, 1)
 			require.ErrorIs(t, conversion.Failed[0], spliceparquet.ErrChecksum)
@@ -140,7 +142,7 @@ func TestRebase_VerifiesPageChecksums(t *testing.T) {
 	pending := e.beginRewrite(Options{}, planner.Options{})
 	e.addCorruptPositionDeletes(pending.results[0].Group.Files[0].Data.FilePath())
 
-	head, err := pending.plan.Refresh(t.Context(), e.load())
+	head, err := tableplan.Refresh(t.Context(), e.load(), pending.plan)
 	if err == nil {
 		_, err = pending.rewriter.Rebase(t.Context(), e.load(), tableio.New(), head, pending.check, pending.results)
 	}

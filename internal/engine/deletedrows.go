@@ -11,6 +11,7 @@ import (
 
 	"compactor/internal/engine/datafile"
 	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/parallel"
 	"compactor/internal/planner"
 )
@@ -29,7 +30,7 @@ type deleteCounter struct {
 
 // countPositionDeletes counts the deleted rows of a group that has no equality deletes.
 func (c deleteCounter) countPositionDeletes(ctx context.Context, g planner.Group) (deleted int64, err error) {
-	var others []planner.File
+	var others []snapshot.File
 	for _, f := range g.Files {
 		if v := f.Applied.Vector; v != nil {
 			deleted += v.File.Count()
@@ -46,7 +47,7 @@ func (c deleteCounter) countPositionDeletes(ctx context.Context, g planner.Group
 }
 
 // readDeletedRows returns the rows that position deletes and deletion vectors remove, by data file.
-func readDeletedRows(ctx context.Context, storage iceio.IO, files []planner.File, read deletefile.Reader) (map[string]*deletefile.Bitmap, error) {
+func readDeletedRows(ctx context.Context, storage iceio.IO, files []snapshot.File, read deletefile.Reader) (map[string]*deletefile.Bitmap, error) {
 	type target struct {
 		sync.Mutex
 		*deletefile.Bitmap
@@ -68,7 +69,7 @@ func readDeletedRows(ctx context.Context, storage iceio.IO, files []planner.File
 		return nil, err
 	}
 
-	return out, parallel.ForEach(ctx, deleteReaders, positionDeletes(files), func(ctx context.Context, _ int, d *planner.Entry) error {
+	return out, parallel.ForEach(ctx, deleteReaders, positionDeletes(files), func(ctx context.Context, _ int, d *snapshot.Entry) error {
 		deletes := d.Path()
 
 		// Delete files are sorted by path, so one lookup serves many rows.
@@ -88,7 +89,7 @@ func readDeletedRows(ctx context.Context, storage iceio.IO, files []planner.File
 }
 
 // readVectors adds the deletion vectors of files to deleted. It opens each Puffin file once.
-func readVectors(ctx context.Context, storage iceio.IO, files []planner.File, deleted map[string]*deletefile.Bitmap) error {
+func readVectors(ctx context.Context, storage iceio.IO, files []snapshot.File, deleted map[string]*deletefile.Bitmap) error {
 	var paths []string
 	vectors, bitmaps := make(map[string][]iceberg.DataFile), make(map[string][]*deletefile.Bitmap)
 	for _, f := range files {
@@ -109,7 +110,7 @@ func readVectors(ctx context.Context, storage iceio.IO, files []planner.File, de
 }
 
 // positionDeletes returns the distinct position delete files that apply to files.
-func positionDeletes(files []planner.File) (deletes []*planner.Entry) {
+func positionDeletes(files []snapshot.File) (deletes []*snapshot.Entry) {
 	seen := make(map[string]bool)
 	for _, f := range files {
 		for _, d := range f.Applied.Positional {
@@ -123,14 +124,14 @@ func positionDeletes(files []planner.File) (deletes []*planner.Entry) {
 }
 
 // deletesForPath returns the position deletes and deletion vectors that may reference path.
-func deletesForPath(deletes []iceberg.DataFile, path string) (out planner.Applied) {
+func deletesForPath(deletes []iceberg.DataFile, path string) (out snapshot.Applied) {
 	for _, d := range deletes {
 		switch ref := d.ReferencedDataFile(); {
 		case ref != nil && *ref != path:
 		case table.IsDeletionVector(d):
-			out.Vector = &planner.Entry{File: d}
+			out.Vector = &snapshot.Entry{File: d}
 		default:
-			out.Positional = append(out.Positional, &planner.Entry{File: d})
+			out.Positional = append(out.Positional, &snapshot.Entry{File: d})
 		}
 	}
 	return out

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/iceberg/deletefile"
-	"compactor/internal/planner"
+	"compactor/internal/iceberg/snapshot"
 )
 
 func TestReadDeletedRows_OpensPuffinFileOnce(t *testing.T) {
@@ -23,12 +23,12 @@ func TestReadDeletedRows_OpensPuffinFileOnce(t *testing.T) {
 	vectors, err := w.Flush(t.Context(), remotePrefix+t.TempDir()+"/deletes.puffin")
 	require.NoError(t, err)
 
-	var files []planner.File
+	var files []snapshot.File
 	for _, v := range vectors {
 		data, err := iceberg.NewDataFileBuilder(*iceberg.UnpartitionedSpec, iceberg.EntryContentData, *v.ReferencedDataFile(),
 			iceberg.ParquetFile, nil, nil, nil, count, 100)
 		require.NoError(t, err)
-		files = append(files, planner.File{Data: data.Build(), Applied: planner.Applied{Vector: &planner.Entry{File: v}}})
+		files = append(files, snapshot.File{Data: data.Build(), Applied: snapshot.Applied{Vector: &snapshot.Entry{File: v}}})
 	}
 
 	deleted, err := readDeletedRows(t.Context(), storage, files, deletefile.ScanPositions)

@@ -14,6 +14,7 @@ import (
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
+	"compactor/internal/planner/tableplan"
 	"compactor/internal/tableio"
 )
 
@@ -189,7 +190,7 @@ func TestCheck_DetectsConcurrentDelete(t *testing.T) {
 	_, err = r.Check(t.Context(), e.load(), planned, results)
 	require.ErrorContains(t, err, "it is not the table's current snapshot")
 
-	newer, err := planned.Refresh(t.Context(), e.load())
+	newer, err := tableplan.Refresh(t.Context(), e.load(), planned)
 	require.NoError(t, err)
 	_, err = r.Check(t.Context(), e.load(), newer, results)
 	require.ErrorIs(t, err, outcome.ErrIntegrity)
@@ -197,7 +198,7 @@ func TestCheck_DetectsConcurrentDelete(t *testing.T) {
 
 	// The check also fails once the inputs are no longer live.
 	e.compact(planner.Options{}, Options{})
-	newest, err := planned.Refresh(t.Context(), e.load())
+	newest, err := tableplan.Refresh(t.Context(), e.load(), planned)
 	require.NoError(t, err)
 	_, err = r.Check(t.Context(), e.load(), newest, results)
 	require.ErrorContains(t, err, "is not live in snapshot")
@@ -216,7 +217,7 @@ func TestUnusedDeletes_FindAndCheckAgree(t *testing.T) {
 	fs, err := tbl.FS(t.Context())
 	require.NoError(t, err)
 
-	d := unusedDeleteFinder{plan: planned, storage: fs, rewritten: map[string]bool{data[0].FilePath(): true}}
+	d := unusedDeleteFinder{live: planned.Snapshot, storage: fs, rewritten: map[string]bool{data[0].FilePath(): true}}
 	unused, err := d.find(t.Context())
 	require.NoError(t, err)
 	assert.Empty(t, unused)

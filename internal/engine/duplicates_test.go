@@ -10,6 +10,7 @@ import (
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
+	"compactor/internal/planner/tableplan"
 	"compactor/internal/tableio"
 )
 
@@ -62,7 +63,7 @@ func TestDuplicateDataFile_AddedDuringRewrite(t *testing.T) {
 	e.replayCommit(data[0])
 
 	tbl := e.load()
-	head, err := u.plan.Refresh(t.Context(), tbl)
+	head, err := tableplan.Refresh(t.Context(), tbl, u.plan)
 	require.NoError(t, err)
 
 	_, err = u.rewriter.Check(t.Context(), tbl, head, u.results)

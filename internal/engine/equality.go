@@ -9,6 +9,7 @@ import (
 
 	"compactor/internal/engine/datafile"
 	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/outcome"
 	"compactor/internal/parallel"
 	"compactor/internal/planner"
@@ -39,7 +40,7 @@ const keyReadConcurrency = 4
 
 // findDeletedRows returns the rows of g that any delete removes, by data file.
 func (c deleteCounter) findDeletedRows(ctx context.Context, g planner.Group, budget planner.Budget) (map[string]*deletefile.Bitmap, error) {
-	deletes := planner.EqualityDeletes(g.Files)
+	deletes := snapshot.EqualityDeletes(g.Files)
 	deleted, err := readDeletedRows(ctx, c.storage, g.Files, deletefile.ReadPositions)
 	if err != nil {
 		return nil, err
@@ -49,11 +50,11 @@ func (c deleteCounter) findDeletedRows(ctx context.Context, g planner.Group, bud
 	e.passes = uint64(1 + planner.KeyMemory(deletes)/2/max(1, budget.KeyBytes)) // A key set needs under half of iceberg-go's memory.
 	for ; e.pass < e.passes; e.pass++ {
 		e.sets = make(map[string][]*equalityKeySet)
-		err := parallel.ForEach(ctx, keyReadConcurrency, deletes, func(ctx context.Context, _ int, d *planner.Entry) error { return e.load(ctx, d) })
+		err := parallel.ForEach(ctx, keyReadConcurrency, deletes, func(ctx context.Context, _ int, d *snapshot.Entry) error { return e.load(ctx, d) })
 		if err != nil {
 			return nil, err
 		}
-		err = parallel.ForEach(ctx, keyReadConcurrency, g.Files, func(ctx context.Context, _ int, f planner.File) error {
+		err = parallel.ForEach(ctx, keyReadConcurrency, g.Files, func(ctx context.Context, _ int, f snapshot.File) error {
 			return e.markDeleted(ctx, f, deleted[f.Data.FilePath()])
 		})
 		if err != nil {
@@ -95,14 +96,14 @@ func (r *Rewriter) inspectForSplice(ctx context.Context, src datafile.Source, re
 }
 
 // load reads the keys of a delete file.
-func (e *equalityCounter) load(ctx context.Context, d *planner.Entry) error {
+func (e *equalityCounter) load(ctx context.Context, d *snapshot.Entry) error {
 	scope := d.Scope()
 	if spec := e.src.Table.Metadata().PartitionSpecByID(d.Spec()); spec != nil && spec.IsUnpartitioned() {
 		scope = ""
 	}
 
 	set := e.keySetFor(scope, slices.Compact(slices.Sorted(slices.Values(d.File.EqualityFieldIDs()))))
-	err := e.readKeys(ctx, planner.File{Data: d.File}, set.ids, e.budget, func(columns []datafile.KeyColumn) {
+	err := e.readKeys(ctx, snapshot.File{Data: d.File}, set.ids, e.budget, func(columns []datafile.KeyColumn) {
 		e.mu.Lock()
 		defer e.mu.Unlock()
 		set.newest = max(set.newest, d.Sequence)
@@ -123,7 +124,7 @@ func (e *equalityCounter) load(ctx context.Context, d *planner.Entry) error {
 }
 
 // readKeys calls visit for each batch of the columns of f that have the given field IDs.
-func (c deleteCounter) readKeys(ctx context.Context, f planner.File, ids []int, budget planner.Budget, visit func([]datafile.KeyColumn)) error {
+func (c deleteCounter) readKeys(ctx context.Context, f snapshot.File, ids []int, budget planner.Budget, visit func([]datafile.KeyColumn)) error {
 	o := datafile.ReadOptions{Footers: c.footers, BatchBytes: budget.BatchBytes, BatchRows: scanBatchRows}
 	return datafile.ReadKeys(ctx, c.src, f, ids, o, visit)
 }
@@ -169,7 +170,7 @@ func (e *equalityCounter) keySetFor(scope string, ids []int) *equalityKeySet {
 }
 
 // markDeleted reads the key of every row of f, and adds the rows matched by a later delete to deleted.
-func (e *equalityCounter) markDeleted(ctx context.Context, f planner.File, deleted *deletefile.Bitmap) error {
+func (e *equalityCounter) markDeleted(ctx context.Context, f snapshot.File, deleted *deletefile.Bitmap) error {
 	for _, set := range slices.Concat(e.sets[""], e.sets[f.Entry.Scope()]) {
 		if set.newest <= f.SequenceNumber {
 			continue
@@ -201,5 +202,5 @@ func (e *equalityCounter) markDeleted(ctx context.Context, f planner.File, delet
 
 // hasEqualityDeletes reports whether equality deletes apply to a group.
 func hasEqualityDeletes(g planner.Group) bool {
-	return slices.ContainsFunc(g.Files, func(f planner.File) bool { return len(f.Applied.Equality) > 0 })
+	return slices.ContainsFunc(g.Files, func(f snapshot.File) bool { return len(f.Applied.Equality) > 0 })
 }

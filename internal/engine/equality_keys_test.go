@@ -14,6 +14,7 @@ import (
 
 	"compactor/internal/engine/datafile"
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/planner"
 	"compactor/internal/tableio"
 	"compactor/internal/testing/testenv"
@@ -44,7 +45,7 @@ func (e *fixture) evolveSchema(change func(*table.UpdateSchema)) {
 func (e *fixture) requireSurvivors(want ...int64) {
 	e.t.Helper()
 	ctx, tbl := e.t.Context(), e.load()
-	idsOf := func(files []planner.File) (ids []int64) {
+	idsOf := func(files []snapshot.File) (ids []int64) {
 		o := datafile.ReadOptions{Fields: []string{"id"}, BatchRows: scanBatchRows}
 		require.NoError(e.t, forEachBatch(ctx, datafile.NewSource(tbl), files, o, func(rec arrow.RecordBatch) {
 			ids = append(ids, rec.Column(0).(*array.Int64).Int64Values()...)
@@ -54,14 +55,14 @@ func (e *fixture) requireSurvivors(want ...int64) {
 
 	for _, engine := range []string{EngineSplice, EngineGeneral} {
 		res := rewriteWith(e.t, tbl, e.plan(planner.Options{RewriteAll: true}), Options{Engine: engine, Verify: true})[0]
-		assert.Equal(e.t, want, idsOf([]planner.File{{Data: res.Outputs[0]}}), engine)
+		assert.Equal(e.t, want, idsOf([]snapshot.File{{Data: res.Outputs[0]}}), engine)
 	}
 
-	conversion, err := New(Options{}).ConvertDeletes(ctx, tbl, tableio.New(), e.plan(planner.Options{}).NextConversion(tbl, new(planner.Coverage)))
+	conversion, err := New(Options{}).ConvertDeletes(ctx, tbl, tableio.New(), planner.NextConversion(tbl, e.plan(planner.Options{}), new(snapshot.Coverage)))
 	require.NoError(e.t, err)
 	require.Len(e.t, conversion.outputs, 1)
 	data, deletes := conversion.outputs[0].file.Data, []iceberg.DataFile{conversion.outputs[0].deletes}
-	assert.Equal(e.t, want, idsOf([]planner.File{{Data: data, Applied: deletesForPath(deletes, data.FilePath())}}), "conversion")
+	assert.Equal(e.t, want, idsOf([]snapshot.File{{Data: data, Applied: deletesForPath(deletes, data.FilePath())}}), "conversion")
 }
 
 // newNestedKeyFixture returns a table with two numbers, a struct and a list.

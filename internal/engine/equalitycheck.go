@@ -13,6 +13,7 @@ import (
 
 	"compactor/internal/engine/datafile"
 	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/outcome"
 	"compactor/internal/parallel"
 	"compactor/internal/planner"
@@ -32,14 +33,14 @@ type equalityChecker struct {
 
 // checkDeletedRows finds the deleted rows of files again. Its error wraps outcome.ErrIntegrity if they differ
 // from found, the result of findDeletedRows.
-func (c deleteCounter) checkDeletedRows(ctx context.Context, files []planner.File, found map[string]*deletefile.Bitmap, budget planner.Budget) error {
+func (c deleteCounter) checkDeletedRows(ctx context.Context, files []snapshot.File, found map[string]*deletefile.Bitmap, budget planner.Budget) error {
 	deleted, err := readDeletedRows(ctx, c.storage, files, deletefile.ScanPositions)
 	if err != nil {
 		return err
 	}
 
-	sets := make(map[string][]*planner.Entry)
-	for _, d := range planner.EqualityDeletes(files) {
+	sets := make(map[string][]*snapshot.Entry)
+	for _, d := range snapshot.EqualityDeletes(files) {
 		name := fmt.Sprint(d.File.EqualityFieldIDs(), d.Scope())
 		sets[name] = append(sets[name], d)
 	}
@@ -60,10 +61,10 @@ func (c deleteCounter) checkDeletedRows(ctx context.Context, files []planner.Fil
 }
 
 // apply marks the rows that deletes remove from files. The deletes share their partition and columns.
-func (c equalityChecker) apply(ctx context.Context, deletes []*planner.Entry, files []planner.File) error {
-	slices.SortStableFunc(deletes, func(a, b *planner.Entry) int { return cmp.Compare(a.Sequence, b.Sequence) })
+func (c equalityChecker) apply(ctx context.Context, deletes []*snapshot.Entry, files []snapshot.File) error {
+	slices.SortStableFunc(deletes, func(a, b *snapshot.Entry) int { return cmp.Compare(a.Sequence, b.Sequence) })
 	newest := deletes[len(deletes)-1]
-	files = slices.DeleteFunc(slices.Clone(files), func(f planner.File) bool { return !slices.Contains(f.Applied.Equality, newest) })
+	files = slices.DeleteFunc(slices.Clone(files), func(f snapshot.File) bool { return !slices.Contains(f.Applied.Equality, newest) })
 
 	ids := newest.File.EqualityFieldIDs()
 	var keys int64
@@ -75,7 +76,7 @@ func (c equalityChecker) apply(ctx context.Context, deletes []*planner.Entry, fi
 	for pass := range passes {
 		deletedAt := make(map[xxh3.Uint128]int64, uint64(keys)/passes)
 		for _, d := range deletes {
-			err := c.forEachKey(ctx, planner.File{Data: d.File}, ids, func(_ int64, key xxh3.Uint128) {
+			err := c.forEachKey(ctx, snapshot.File{Data: d.File}, ids, func(_ int64, key xxh3.Uint128) {
 				if key.Hi%passes == pass {
 					deletedAt[key] = d.Sequence
 				}
@@ -85,7 +86,7 @@ func (c equalityChecker) apply(ctx context.Context, deletes []*planner.Entry, fi
 			}
 		}
 
-		err := parallel.ForEach(ctx, keyReadConcurrency, files, func(ctx context.Context, _ int, f planner.File) error {
+		err := parallel.ForEach(ctx, keyReadConcurrency, files, func(ctx context.Context, _ int, f snapshot.File) error {
 			rows, oldestApplied := c.deleted[f.Data.FilePath()], f.Applied.Equality[0].Sequence
 			return c.forEachKey(ctx, f, ids, func(pos int64, key xxh3.Uint128) {
 				if sequence, found := deletedAt[key]; found && sequence >= oldestApplied {
@@ -101,7 +102,7 @@ func (c equalityChecker) apply(ctx context.Context, deletes []*planner.Entry, fi
 }
 
 // forEachKey calls visit with the position of each row of f and the hash of the given key columns.
-func (c equalityChecker) forEachKey(ctx context.Context, f planner.File, ids []int, visit func(pos int64, key xxh3.Uint128)) error {
+func (c equalityChecker) forEachKey(ctx context.Context, f snapshot.File, ids []int, visit func(pos int64, key xxh3.Uint128)) error {
 	var pos int64
 	var key []byte
 	return c.source.readKeys(ctx, f, ids, c.budget, func(columns []datafile.KeyColumn) {

@@ -17,6 +17,7 @@ import (
 
 	"compactor/internal/engine"
 	"compactor/internal/planner"
+	"compactor/internal/planner/tableplan"
 	"compactor/internal/tableio"
 )
 
@@ -26,7 +27,7 @@ func Example() {
 	cat, tbl, cleanup := newExampleTable(ctx)
 	defer cleanup()
 
-	planned, err := planner.New(ctx, tbl, planner.Options{})
+	planned, err := tableplan.New(ctx, tbl, planner.Options{})
 	panicOnError(err)
 
 	rewriter := engine.New(engine.Options{Verify: true})
@@ -59,7 +60,7 @@ func ExampleInspect() {
 	_, tbl, cleanup := newExampleTable(ctx)
 	defer cleanup()
 
-	planned, err := planner.New(ctx, tbl, planner.Options{TargetFileSize: 128 << 20})
+	planned, err := tableplan.New(ctx, tbl, planner.Options{TargetFileSize: 128 << 20})
 	panicOnError(err)
 	panicOnError(engine.Inspect(ctx, tbl, planned))
 
@@ -80,7 +81,7 @@ func ExampleRewriter_Rebase() {
 	cat, tbl, cleanup := newExampleTable(ctx)
 	defer cleanup()
 
-	planned, err := planner.New(ctx, tbl, planner.Options{})
+	planned, err := tableplan.New(ctx, tbl, planner.Options{})
 	panicOnError(err)
 	rewriter := engine.New(engine.Options{})
 	results, err := rewriter.Rewrite(ctx, tbl, tableio.New(), planned.Groups)
@@ -90,7 +91,7 @@ func ExampleRewriter_Rebase() {
 
 	tbl = appendTwoRows(ctx, tbl) // The concurrent commit.
 
-	head, err := planned.Refresh(ctx, tbl)
+	head, err := tableplan.Refresh(ctx, tbl, planned)
 	panicOnError(err)
 	checked, err = rewriter.Rebase(ctx, tbl, tableio.New(), head, checked, results)
 	panicOnError(err)

@@ -26,6 +26,7 @@ import (
 
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/planner"
+	"compactor/internal/planner/tableplan"
 )
 
 func TestMain(m *testing.M) {
@@ -300,7 +301,7 @@ func (e *fixture) commitDeletionVectors(positions ...position) *table.Table {
 
 func (e *fixture) plan(o planner.Options) *planner.Plan {
 	e.t.Helper()
-	p, err := planner.New(context.WithoutCancel(e.t.Context()), e.load(), o)
+	p, err := tableplan.New(context.WithoutCancel(e.t.Context()), e.load(), o)
 	require.NoError(e.t, err)
 	return p
 }

@@ -98,7 +98,7 @@ func (g *generalRun) prepare() (err error) {
 	if g.order.Order, err = g.group.WriteOrder(g.tbl); err != nil {
 		return err
 	}
-	if g.writerTable, err = g.rewriter.writerTables.Get(g.tbl, g.group, g.plainFloats); err != nil {
+	if g.writerTable, err = g.rewriter.writerTables.Get(g.tbl, g.group.MetricsModes(g.tbl), g.plainFloats); err != nil {
 		return err
 	}
 	rows, bytes := estimateOutput(g.tbl, g.group)
@@ -328,7 +328,7 @@ func (g *generalRun) checkNaNPatterns(in datafile.Rows) datafile.Rows {
 				if g.plainFloats = true; g.rows > 0 {
 					err = errMixedNaNs
 				} else {
-					g.writerTable, err = g.rewriter.writerTables.Get(g.tbl, g.group, true)
+					g.writerTable, err = g.rewriter.writerTables.Get(g.tbl, g.group.MetricsModes(g.tbl), true)
 				}
 			}
 			if !yield(rec, err) || err != nil {

@@ -8,6 +8,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/engine/datafile"
+	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/parallel"
 	"compactor/internal/parquet"
 	"compactor/internal/planner"
@@ -62,7 +63,7 @@ func Inspect(ctx context.Context, tbl *table.Table, p *planner.Plan) error {
 func canSpliceUndecodable(tbl *table.Table, g planner.Group, inspection datafile.Inspection) bool {
 	// Both engines read the sample through Arrow.
 	for _, sampled := range rankSample(g) {
-		if !slices.ContainsFunc(inspection.Files, func(f planner.File) bool { return f.Data.FilePath() == sampled.Data.FilePath() }) {
+		if !slices.ContainsFunc(inspection.Files, func(f snapshot.File) bool { return f.Data.FilePath() == sampled.Data.FilePath() }) {
 			return false
 		}
 	}
@@ -71,7 +72,7 @@ func canSpliceUndecodable(tbl *table.Table, g planner.Group, inspection datafile
 
 // inspectDecodable reads the footers of files that the splice engine needs to read through Arrow.
 // If that is impossible, it leaves the group to the general engine, which skips such files.
-func (r *Rewriter) inspectDecodable(ctx context.Context, src datafile.Source, files []planner.File) (datafile.Footers, error) {
+func (r *Rewriter) inspectDecodable(ctx context.Context, src datafile.Source, files []snapshot.File) (datafile.Footers, error) {
 	inspection, err := datafile.Inspect(ctx, src, files, r.reserveInspectionMemory)
 	if err != nil {
 		return nil, err

@@ -12,6 +12,8 @@ import (
 	"github.com/twmb/murmur3"
 
 	"compactor/internal/engine/datafile"
+	"compactor/internal/iceberg/partition"
+	"compactor/internal/iceberg/property"
 	"compactor/internal/planner"
 )
 
@@ -24,7 +26,7 @@ func outputPath(tbl *table.Table, g planner.Group, n int) (string, error) {
 
 	dir := ""
 	if spec := tbl.Spec(); g.SpecID == spec.ID() {
-		dir = planner.PartitionPath(spec, tbl.Schema(), g.Files[0].Data)
+		dir = partition.Path(spec, tbl.Schema(), g.Files[0].Data)
 	}
 	return dataPath(tbl, path.Join(dir, fmt.Sprintf("00000-%d-%s-%05d.parquet", n, id, 1))), nil
 }
@@ -36,7 +38,7 @@ func outputPath(tbl *table.Table, g planner.Group, n int) (string, error) {
 // elements of that location follow the hash.
 func dataPath(tbl *table.Table, name string) string {
 	props, location := tbl.Properties(), strings.TrimRight(tbl.Location(), "/")
-	hashed, legacyPath := planner.BoolProperty(props, table.ObjectStoreEnabledKey, table.ObjectStoreEnabledDefault), ""
+	hashed, legacyPath := property.Bool(props, table.ObjectStoreEnabledKey, table.ObjectStoreEnabledDefault), ""
 	if hashed {
 		legacyPath = props["write.object-storage.path"]
 	}
@@ -46,7 +48,7 @@ func dataPath(tbl *table.Table, name string) string {
 	}
 
 	separator := "/"
-	if !planner.BoolProperty(props, table.WriteObjectStorePartitionedPathsKey, table.WriteObjectStorePartitionedPathsDefault) {
+	if !property.Bool(props, table.WriteObjectStorePartitionedPathsKey, table.WriteObjectStorePartitionedPathsDefault) {
 		name, separator = path.Base(name), "-"
 	}
 	if !strings.HasPrefix(root, location) {

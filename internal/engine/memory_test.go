@@ -21,6 +21,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/planner"
+	"compactor/internal/planner/tableplan"
 	"compactor/internal/tableio"
 	"compactor/internal/testing/testenv"
 )
@@ -42,7 +43,7 @@ func TestMemoryChild(t *testing.T) {
 	debug.SetMemoryLimit(childMemory)
 	tbl := openFixture(t, dir).load()
 	o := planner.Options{Memory: childMemory, TargetFileSize: 256 * mib, MaxGroupBytes: 44 * mib, RewriteAll: true}
-	planned, err := planner.New(t.Context(), tbl, o)
+	planned, err := tableplan.New(t.Context(), tbl, o)
 	require.NoError(t, err)
 	require.NotEmpty(t, planned.Groups, planned.Reason)
 

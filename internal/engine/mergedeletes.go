@@ -15,6 +15,8 @@ import (
 
 	"compactor/internal/engine/datafile"
 	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/iceberg/property"
+	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/outcome"
 	"compactor/internal/parallel"
 	"compactor/internal/planner"
@@ -40,7 +42,7 @@ type DeleteRewrite struct {
 	created  []string
 
 	version    int // format version of the table
-	snapshot   *planner.Snapshot
+	snapshot   *snapshot.Snapshot
 	partitions []mergedPartition
 }
 
@@ -85,7 +87,7 @@ func RewriteDeletes(ctx context.Context, tbl *table.Table, files *tableio.Files,
 		return out, err
 	}
 
-	unused := unusedDeleteFinder{plan: planned, storage: storage}
+	unused := unusedDeleteFinder{live: planned.Snapshot, storage: storage}
 	if err := unused.check(ctx, out.Unused); err != nil || !merge {
 		return out, err
 	}
@@ -111,18 +113,19 @@ type deleteMerger struct {
 
 // mergeAll merges partitions until it reaches maxMergeBytes.
 func (m *deleteMerger) mergeAll(ctx context.Context, out *DeleteRewrite) error {
-	scopes, _ := m.plan.MergeablePartitions(m.tbl)
+	merges := planner.NewMerges(m.tbl, m.plan)
 	var bytes int64
-	for i, s := range scopes {
+	for i, s := range merges.Partitions {
 		if bytes > 0 && bytes+s.Bytes > maxMergeBytes {
-			scopes, out.Remaining = scopes[:i], len(scopes)-i
+			merges.Partitions, out.Remaining = merges.Partitions[:i], len(merges.Partitions)-i
 			break
 		}
 		bytes += s.Bytes
 	}
 
+	scopes := merges.Partitions
 	added := make([][]iceberg.DataFile, len(scopes))
-	err := parallel.ForEach(ctx, m.plan.MergeConcurrency(scopes), scopes, func(ctx context.Context, i int, s *planner.PartitionDeletes) (err error) {
+	err := parallel.ForEach(ctx, merges.Concurrency(), scopes, func(ctx context.Context, i int, s *planner.PartitionDeletes) (err error) {
 		if added[i], err = m.mergePartition(ctx, s); err != nil {
 			return fmt.Errorf("merge position deletes, starting with %s: %w", s.Deletes[0].Path(), err)
 		}
@@ -175,15 +178,15 @@ func (d *DeleteRewrite) replace(s *planner.PartitionDeletes, added []iceberg.Dat
 
 // files returns a partition's data files with their position deletes. It omits files that have a
 // deletion vector, which supersedes position deletes.
-func (m *deleteMerger) files(s *planner.PartitionDeletes) ([]planner.File, error) {
-	var out []planner.File
+func (m *deleteMerger) files(s *planner.PartitionDeletes) ([]snapshot.File, error) {
+	var out []snapshot.File
 	for _, data := range s.Data {
 		applied, err := m.plan.Snapshot.Deletes.ForFile(data)
 		if err != nil {
 			return nil, err
 		}
 		if applied.Vector == nil {
-			out = append(out, planner.File{Data: data.File, Applied: applied})
+			out = append(out, snapshot.File{Data: data.File, Applied: applied})
 		}
 	}
 	return out, nil
@@ -252,7 +255,7 @@ func (m *deleteMerger) write(ctx context.Context, s *planner.PartitionDeletes, r
 		return nil, nil
 	case m.tbl.Metadata().Version() >= 3:
 		return m.writeVectors(ctx, s, rows, paths)
-	case !planner.HasFileGranularity(m.tbl):
+	case !property.HasFileGranularity(m.tbl):
 		df, err := m.writeParquet(s, rows, paths)
 		return []iceberg.DataFile{df}, err
 	}

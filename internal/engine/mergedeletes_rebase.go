@@ -9,6 +9,7 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/planner"
 )
 
@@ -32,13 +33,12 @@ func (d DeleteRewrite) Rebase(ctx context.Context, tbl *table.Table, head *plann
 	if err != nil {
 		return out, fmt.Errorf("open storage of table: %w", err)
 	}
-	if err := (unusedDeleteFinder{plan: head, storage: storage}).check(ctx, out.Unused); err != nil {
+	if err := (unusedDeleteFinder{live: head.Snapshot, storage: storage}).check(ctx, out.Unused); err != nil {
 		return out, err
 	}
 
 	mergeable := make(map[string]*planner.PartitionDeletes)
-	partitions, _ := head.MergeablePartitions(tbl)
-	for _, s := range partitions {
+	for _, s := range planner.NewMerges(tbl, head).Partitions {
 		mergeable[s.Deletes[0].Scope()] = s
 	}
 
@@ -63,12 +63,12 @@ func (d DeleteRewrite) Rebase(ctx context.Context, tbl *table.Table, head *plann
 }
 
 // entriesOfSameFiles returns the entries whose paths occur in wanted.
-func entriesOfSameFiles(entries, wanted []*planner.Entry) []*planner.Entry {
+func entriesOfSameFiles(entries, wanted []*snapshot.Entry) []*snapshot.Entry {
 	paths := make(map[string]bool, len(wanted))
 	for _, e := range wanted {
 		paths[e.Path()] = true
 	}
-	return slices.DeleteFunc(slices.Clone(entries), func(e *planner.Entry) bool { return !paths[e.Path()] })
+	return slices.DeleteFunc(slices.Clone(entries), func(e *snapshot.Entry) bool { return !paths[e.Path()] })
 }
 
 // mergeInput is the state of a delete file or data file that the result of a merge depends on.
@@ -80,7 +80,7 @@ type mergeInput struct {
 
 // mergeInputs returns the deletes of s and the data files that they can apply to. The data files matter
 // because a merge drops the records of files that are not live or that have a deletion vector.
-func mergeInputs(snapshot *planner.Snapshot, s *planner.PartitionDeletes) map[mergeInput]bool {
+func mergeInputs(live *snapshot.Snapshot, s *planner.PartitionDeletes) map[mergeInput]bool {
 	inputs := make(map[mergeInput]bool)
 	var newest int64
 	for _, e := range s.Deletes {
@@ -90,7 +90,7 @@ func mergeInputs(snapshot *planner.Snapshot, s *planner.PartitionDeletes) map[me
 
 	for _, e := range s.Data {
 		if e.Sequence <= newest {
-			hasVector := slices.ContainsFunc(snapshot.FileScopedDeletes(e.Path()), table.IsDeletionVector)
+			hasVector := slices.ContainsFunc(live.Deletes.FileScoped(e.Path()), table.IsDeletionVector)
 			inputs[mergeInput{e.Path(), e.Sequence, hasVector}] = true
 		}
 	}

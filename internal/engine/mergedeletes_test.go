@@ -132,7 +132,7 @@ func newPositionDeleteTable(t *testing.T, props iceberg.Properties) *fixture {
 }
 
 func countMergeable(p *planner.Plan, tbl *table.Table) int {
-	files, _ := p.CountMergeableDeletes(tbl)
+	files := planner.NewMerges(tbl, p).Files()
 	return files
 }
 
@@ -147,7 +147,8 @@ func TestRewriteDeletes_ReportsMemoryLimit(t *testing.T) {
 	e.deletePositions(data[1], many...)
 
 	p := e.plan(planner.Options{Memory: 16 << 10}) // Enough for the plan, but not for the merge.
-	files, tooLarge := p.CountMergeableDeletes(e.load())
+	merges := planner.NewMerges(e.load(), p)
+	files, tooLarge := merges.Files(), merges.TooLarge
 	assert.Zero(t, files)
 	require.Len(t, tooLarge, 1)
 	assert.Equal(t, 8, tooLarge[0].Files)
@@ -266,7 +267,7 @@ func TestRewriteDeletes_DetectsMismatch(t *testing.T) {
 	storage, err := tbl.FS(t.Context())
 	require.NoError(t, err)
 	m := &deleteMerger{tbl: tbl, plan: planned, storage: storage.(iceio.WriteFileIO)}
-	scopes, _ := planned.MergeablePartitions(tbl)
+	scopes := planner.NewMerges(tbl, planned).Partitions
 	require.Len(t, scopes, 1)
 	rows, err := m.readPositions(t.Context(), scopes[0])
 	require.NoError(t, err)

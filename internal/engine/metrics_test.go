@@ -16,7 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/engine/datafile"
-	"compactor/internal/planner"
+	"compactor/internal/iceberg/snapshot"
 )
 
 // columnStats holds statistics computed from the actual values of a column.
@@ -33,7 +33,7 @@ func assertExactMetrics(t *testing.T, tbl *table.Table, outputs []iceberg.DataFi
 	checked := 0
 	for _, df := range outputs {
 		columns := make(map[int]*columnStats)
-		files := []planner.File{{Data: df, SequenceNumber: tbl.CurrentSnapshot().SequenceNumber}}
+		files := []snapshot.File{{Data: df, SequenceNumber: tbl.CurrentSnapshot().SequenceNumber}}
 		require.NoError(t, forEachBatch(t.Context(), datafile.NewSource(tbl), files, datafile.ReadOptions{BatchRows: 1000, BatchBytes: 1 << 20}, func(rec arrow.RecordBatch) {
 			for i, field := range tbl.Schema().Fields() {
 				collectStats(columns, field, rec.Column(i), nil)

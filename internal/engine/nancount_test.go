@@ -15,6 +15,7 @@ import (
 
 	"compactor/internal/engine/datafile"
 	"compactor/internal/planner"
+	"compactor/internal/planner/tableplan"
 )
 
 // nanSchema returns a schema with floating-point columns at the top level, in a struct and in a list.
@@ -149,7 +150,7 @@ func TestNaNCounts_SurviveBatches(t *testing.T) {
 	e.addNaNFile(nanFile{rows: 20, omitted: []int{2, 3, 5, 8}})
 	o := planner.Options{MinInputFiles: 2, BatchFiles: 2}
 	whole := e.plan(o)
-	batches := planner.NewBatches(o, t.TempDir())
+	batches := tableplan.NewBatches(o, t.TempDir())
 	defer func() { require.NoError(t, batches.Close()) }()
 
 	for range 2 {

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/iceberg/sortorder"
 	"compactor/internal/planner"
 	"compactor/internal/tableio"
 	"compactor/internal/testing/testenv"
@@ -63,7 +64,7 @@ func (n *nightlyTable) bytes() (sum int64) {
 // increase the size of the data.
 type nightlyStats struct {
 	rows, bytes, rowsRewritten, bytesRewritten int64
-	depths                                     []planner.Depth
+	depths                                     []sortorder.Depth
 }
 
 // writeAmplification returns the ratio of rewritten to ingested data, in rows and in bytes.

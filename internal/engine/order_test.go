@@ -18,9 +18,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/engine/datafile"
+	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/outcome"
 	"compactor/internal/parquet/rowsort"
 	"compactor/internal/planner"
+	"compactor/internal/planner/tableplan"
 	"compactor/internal/tableio"
 	"compactor/internal/testing/testenv"
 )
@@ -90,7 +92,7 @@ func (e *fixture) appendPadded(files, rows, padding int, seed uint64) {
 func readInFileOrder(t *testing.T, tbl *table.Table, outputs []iceberg.DataFile) (rows []string, batches []arrow.RecordBatch) {
 	t.Helper()
 	for _, df := range outputs {
-		files := []planner.File{{Data: df, SequenceNumber: tbl.CurrentSnapshot().SequenceNumber}}
+		files := []snapshot.File{{Data: df, SequenceNumber: tbl.CurrentSnapshot().SequenceNumber}}
 		require.NoError(t, forEachBatch(t.Context(), datafile.NewSource(tbl), files, datafile.ReadOptions{BatchRows: 1000, BatchBytes: 1 << 20}, func(rec arrow.RecordBatch) {
 			rec.Retain()
 			batches = append(batches, rec)
@@ -411,17 +413,17 @@ func TestRefresh_SortOrderChanged(t *testing.T) {
 	plan := e.plan(planner.Options{})
 	require.Len(t, plan.Groups, 1)
 
-	same, err := plan.Refresh(t.Context(), e.load())
+	same, err := tableplan.Refresh(t.Context(), e.load(), plan)
 	require.NoError(t, err)
 	require.Len(t, same.Groups, 1)
 
 	tbl := e.setOrder(stringThenIDOrder()...)
-	next, err := plan.Refresh(t.Context(), tbl)
+	next, err := tableplan.Refresh(t.Context(), tbl, plan)
 	require.NoError(t, err)
 	require.Empty(t, next.Groups)
 	assert.Contains(t, next.Skipped[0].Reason, "sort order has changed")
 
-	replanned, err := plan.Replan(t.Context(), tbl)
+	replanned, err := tableplan.Replan(t.Context(), tbl, plan)
 	require.NoError(t, err)
 	assert.Equal(t, "s desc nulls last, id asc nulls first", replanned.SortedBy())
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/iceberg/partition"
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/tableio"
@@ -23,13 +24,13 @@ func outputPartition(tbl *table.Table, g planner.Group) map[int]any {
 // as many rows as were read, and include every created file.
 func (res *Result) tallyOutputs(tbl *table.Table, created []string, read int64) error {
 	spec := tbl.Spec()
-	want := planner.PartitionKey(spec, outputPartition(tbl, res.Group))
+	want := partition.Key(spec, outputPartition(tbl, res.Group))
 	known := make(map[string]bool)
 	for _, df := range res.Outputs {
 		known[df.FilePath()] = true
 		res.RowsOut += df.Count()
 		res.BytesOut += df.FileSizeBytes()
-		if !planner.NeedsFanout(tbl, res.Group) && planner.PartitionKey(spec, df.Partition()) != want {
+		if !planner.NeedsFanout(tbl, res.Group) && partition.Key(spec, df.Partition()) != want {
 			return fmt.Errorf("%w: output %s is not in the partition of its inputs, %s", outcome.ErrIntegrity, df.FilePath(), res.Group.Partition)
 		}
 	}

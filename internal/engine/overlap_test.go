@@ -9,13 +9,14 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/iceberg/sortorder"
 	"compactor/internal/planner"
 )
 
 // overlapDepths returns the table's current overlap depths under the ordering that o selects.
-func (e *fixture) overlapDepths(o planner.Options) []planner.Depth {
+func (e *fixture) overlapDepths(o planner.Options) []sortorder.Depth {
 	e.t.Helper()
-	overlap := planner.NewOverlap(e.load(), o)
+	overlap := newOverlap(e.load(), o)
 	data, _ := e.files()
 	for _, df := range data {
 		overlap.Add(df)
@@ -40,10 +41,10 @@ func TestOverlap_Depths(t *testing.T) {
 	} {
 		e.appendJSON(rows[:]...)
 	}
-	require.Nil(t, planner.NewOverlap(e.load(), planner.Options{}), "the table has no sort order")
+	require.Nil(t, newOverlap(e.load(), planner.Options{}), "the table has no sort order")
 
 	// In partition x, the depth is 1 at ids 0 and 9, 2 at ids 2 and 5, and 3 at ids 3 and 4.
-	want := []planner.Depth{{By: "id asc nulls first", Mean: 1.75, Max: 3, Deepest: []planner.PartitionDepth{
+	want := []sortorder.Depth{{By: "id asc nulls first", Mean: 1.75, Max: 3, Deepest: []sortorder.PartitionDepth{
 		{Name: "p=x", Files: 3, Mean: 2, Max: 3}, {Name: "p=y", Files: 1, Mean: 1, Max: 1},
 	}}}
 	assert.Equal(t, want, e.overlapDepths(planner.Options{SortBy: "id"}))
@@ -110,4 +111,9 @@ func TestOverlap_SortsFilesWithoutBoundsOnce(t *testing.T) {
 	p := e.plan(o)
 	assert.Empty(t, p.Groups)
 	assert.Contains(t, p.Reason, "--rewrite-all")
+}
+
+func newOverlap(tbl *table.Table, o planner.Options) *sortorder.Overlap {
+	sorting, _ := sortorder.Resolve(tbl, o.Order())
+	return sortorder.NewOverlap(tbl.Metadata(), sorting)
 }

@@ -8,13 +8,14 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/engine/datafile"
+	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/parallel"
 	"compactor/internal/planner"
 	"compactor/internal/tableio"
 )
 
 // Cached inputs and background uploads use about half of the headroom that groups leave for the
-// garbage collector (see plan.LivePercent). They reserve nothing, so they cannot block a group that
+// garbage collector (see planner.LivePercent). They reserve nothing, so they cannot block a group that
 // needs the whole budget.
 const (
 	cacheMemoryDivisor  = 8
@@ -86,7 +87,7 @@ func outputFiles(res Result) (files []tableio.File) {
 }
 
 func equalityDeleteFiles(g planner.Group) []tableio.File {
-	return entryFiles(planner.EqualityDeletes(g.Files))
+	return entryFiles(snapshot.EqualityDeletes(g.Files))
 }
 
 // positionDeleteFiles returns the files that readDeletedRows reads, in the same order.
@@ -99,7 +100,7 @@ func positionDeleteFiles(g planner.Group) (files []tableio.File) {
 	return append(files, entryFiles(positionDeletes(g.Files))...)
 }
 
-func entryFiles(entries []*planner.Entry) (files []tableio.File) {
+func entryFiles(entries []*snapshot.Entry) (files []tableio.File) {
 	for _, e := range entries {
 		files = append(files, e.File)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/tableio"
@@ -43,7 +44,7 @@ func (r *Rewriter) Rebase(ctx context.Context, tbl *table.Table, files *tableio.
 		return rebased, err
 	}
 
-	unused := unusedDeleteFinder{plan: head, rewritten: make(map[string]bool), storage: storage, outputSequence: rebased.SequenceNumber}
+	unused := unusedDeleteFinder{live: head.Snapshot, rewritten: make(map[string]bool), storage: storage, outputSequence: rebased.SequenceNumber}
 	rb := rebaser{head: head, sequence: rebased.SequenceNumber, tbl: tbl, schema: tbl.Schema(), storage: storage}
 	for i := range results {
 		res := &results[i]
@@ -157,8 +158,8 @@ func (rb rebaser) refreshInputs(res *Result) (current planner.Group, differ bool
 			return current, false, err
 		}
 
-		before := planner.Applied{Vector: f.Applied.Vector, Positional: f.Applied.Positional}
-		after := planner.Applied{Vector: applied.Vector, Positional: applied.Positional}
+		before := snapshot.Applied{Vector: f.Applied.Vector, Positional: f.Applied.Positional}
+		after := snapshot.Applied{Vector: applied.Vector, Positional: applied.Positional}
 		differ = differ || !sameDeletes(before, after)
 
 		after.Equality = f.Applied.Equality
@@ -168,12 +169,12 @@ func (rb rebaser) refreshInputs(res *Result) (current planner.Group, differ bool
 }
 
 // checkInput checks that f can still be replaced, and returns the deletes that now apply to it.
-func (rb rebaser) checkInput(f planner.File, lineage bool) (planner.Applied, error) {
+func (rb rebaser) checkInput(f snapshot.File, lineage bool) (snapshot.Applied, error) {
 	// A file that was removed and added again has a new sequence number and different deletes.
 	path := f.Data.FilePath()
 	live := rb.head.Snapshot.ByPath[path]
 	if live == nil || live.Sequence != f.SequenceNumber {
-		return planner.Applied{}, changedErrorf("data file %s is no longer live", path)
+		return snapshot.Applied{}, changedErrorf("data file %s is no longer live", path)
 	}
 
 	// An upgrade to format version 3 assigns row IDs, which the outputs would lose. Each branch
@@ -181,19 +182,19 @@ func (rb rebaser) checkInput(f planner.File, lineage bool) (planner.Applied, err
 	hasRowIDs := live.File.FirstRowID() != nil
 	renumbered := hasRowIDs && f.FirstRowID != nil && *f.FirstRowID != *live.File.FirstRowID()
 	if hasRowIDs != lineage || renumbered {
-		return planner.Applied{}, changedErrorf("data file %s was assigned row IDs", path)
+		return snapshot.Applied{}, changedErrorf("data file %s was assigned row IDs", path)
 	}
 
-	reason, err := rb.head.SkipReason(rb.tbl, live)
+	reason, err := rb.head.SkipReason(live)
 	if reason != "" || err != nil {
-		return planner.Applied{}, errors.Join(err, changedErrorf("%s", reason))
+		return snapshot.Applied{}, errors.Join(err, changedErrorf("%s", reason))
 	}
 	return rb.head.Snapshot.Deletes.ForFile(live)
 }
 
 // checkEqualityDeletes checks that replacing f with outputs preserves the effect of current, the
 // equality deletes that apply to f in the new snapshot.
-func (rb rebaser) checkEqualityDeletes(f planner.File, current []*planner.Entry, outputs []iceberg.DataFile) error {
+func (rb rebaser) checkEqualityDeletes(f snapshot.File, current []*snapshot.Entry, outputs []iceberg.DataFile) error {
 	path := f.Data.FilePath()
 	added, existing := splitBySequence(current, rb.sequence)
 
@@ -213,10 +214,10 @@ func (rb rebaser) checkEqualityDeletes(f planner.File, current []*planner.Entry,
 
 	// Later deletes must apply equally to input and outputs. Partition evolution can break that.
 	for _, df := range outputs {
-		if spec := f.Data.SpecID(); df.SpecID() != spec && rb.head.UpsertsUse(int(spec)) {
+		if spec := f.Data.SpecID(); df.SpecID() != spec && rb.head.Snapshot.UpsertsUse(int(spec)) {
 			return changedErrorf("an upsert job uses partition spec %d, so the rows of data file %s must stay in it", spec, path)
 		}
-		outputDeletes, err := rb.head.Snapshot.Deletes.ForFile(planner.NewEntry(rb.tbl, df, rb.sequence))
+		outputDeletes, err := rb.head.Snapshot.Deletes.ForFile(snapshot.NewEntry(rb.tbl, df, rb.sequence))
 		if err != nil {
 			return err
 		}
@@ -262,7 +263,7 @@ func (res Result) withInputs(current planner.Group, deleted deletions) Result {
 }
 
 // splitBySequence returns the sorted paths of the deletes above sequence, and of the remainder.
-func splitBySequence(deletes []*planner.Entry, sequence int64) (above, below []string) {
+func splitBySequence(deletes []*snapshot.Entry, sequence int64) (above, below []string) {
 	for _, e := range deletes {
 		if e.Sequence > sequence {
 			above = append(above, e.Path())
@@ -279,7 +280,7 @@ func splitBySequence(deletes []*planner.Entry, sequence int64) (above, below []s
 func (rb rebaser) writeDeletes(ctx context.Context, outputs []iceberg.DataFile, rows deletefile.Positions) ([]iceberg.DataFile, error) {
 	partition := &planner.PartitionDeletes{Spec: *rb.tbl.Metadata().PartitionSpecByID(int(outputs[0].SpecID()))}
 	for _, df := range outputs { // All outputs belong to one partition.
-		partition.Data = append(partition.Data, planner.NewEntry(rb.tbl, df, rb.sequence))
+		partition.Data = append(partition.Data, snapshot.NewEntry(rb.tbl, df, rb.sequence))
 	}
 	merge := &deleteMerger{tbl: rb.tbl, storage: rb.storage}
 	added, err := merge.write(ctx, partition, rows)
@@ -287,9 +288,9 @@ func (rb rebaser) writeDeletes(ctx context.Context, outputs []iceberg.DataFile, 
 		return nil, err
 	}
 
-	var files []planner.File
+	var files []snapshot.File
 	for _, df := range outputs {
-		files = append(files, planner.File{Data: df, Applied: deletesForPath(added, df.FilePath())})
+		files = append(files, snapshot.File{Data: df, Applied: deletesForPath(added, df.FilePath())})
 	}
 	written, err := readDeletedRows(ctx, rb.storage, files, deletefile.ReadPositions)
 	if err != nil {

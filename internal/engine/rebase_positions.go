@@ -9,8 +9,8 @@ import (
 	iceio "github.com/apache/iceberg-go/io"
 
 	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/outcome"
-	"compactor/internal/planner"
 )
 
 // deletions holds the rows that position deletes and deletion vectors remove, by data file path.
@@ -23,12 +23,12 @@ type fileDeletions struct {
 
 // update reads the deletes of files that d does not reflect yet, and reports whether there were any.
 // On error, d is unchanged.
-func (d deletions) update(ctx context.Context, storage iceio.IO, files []planner.File) (updated bool, err error) {
+func (d deletions) update(ctx context.Context, storage iceio.IO, files []snapshot.File) (updated bool, err error) {
 	next := make(deletions)
-	var unread []planner.File
+	var unread []snapshot.File
 	for _, f := range files {
 		path, previous := f.Data.FilePath(), d[f.Data.FilePath()]
-		keys := deleteKeys(planner.Files(f.Applied.PositionBased()))
+		keys := deleteKeys(snapshot.Files(f.Applied.PositionBased()))
 		if previous.rows != nil && slices.Equal(keys, previous.keys) {
 			continue
 		}
@@ -38,7 +38,7 @@ func (d deletions) update(ctx context.Context, storage iceio.IO, files []planner
 		anyRemoved := slices.ContainsFunc(previous.keys, func(name string) bool { return !slices.Contains(keys, name) })
 		if f.Applied.Vector == nil && !anyRemoved {
 			next[path] = fileDeletions{keys, previous.rows}
-			f.Applied.Positional = slices.DeleteFunc(slices.Clone(f.Applied.Positional), func(e *planner.Entry) bool { return slices.Contains(previous.keys, e.Path()) })
+			f.Applied.Positional = slices.DeleteFunc(slices.Clone(f.Applied.Positional), func(e *snapshot.Entry) bool { return slices.Contains(previous.keys, e.Path()) })
 		}
 		unread = append(unread, f)
 	}

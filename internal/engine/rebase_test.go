@@ -13,8 +13,10 @@ import (
 
 	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
+	"compactor/internal/planner/tableplan"
 	"compactor/internal/tableio"
 	"compactor/internal/testing/testenv"
 )
@@ -48,7 +50,7 @@ func (e *fixture) beginRewrite(o Options, p planner.Options) *pendingRewrite {
 func (pending *pendingRewrite) rebase() {
 	pending.t.Helper()
 	tbl := pending.load()
-	head, err := pending.plan.Refresh(pending.t.Context(), tbl)
+	head, err := tableplan.Refresh(pending.t.Context(), tbl, pending.plan)
 	require.NoError(pending.t, err)
 	pending.check, err = pending.rewriter.Rebase(pending.t.Context(), tbl, tableio.New(), head, pending.check, pending.results)
 	require.NoError(pending.t, err)
@@ -227,14 +229,14 @@ func TestVerify_DetectsWrongRebasedDeletes(t *testing.T) {
 
 	res, tbl := pending.results[0], e.load()
 	require.NoError(t, res.Err)
-	head, err := pending.plan.Refresh(t.Context(), tbl)
+	head, err := tableplan.Refresh(t.Context(), tbl, pending.plan)
 	require.NoError(t, err)
 	res.Group = head.Groups[0]
 	require.NoError(t, pending.rewriter.Verify(t.Context(), tbl, []Result{res}))
 
 	storage, err := tbl.FS(t.Context())
 	require.NoError(t, err)
-	rows, err := readDeletedRows(t.Context(), storage, []planner.File{{Data: res.Outputs[0], Applied: deletesForPath(res.Deletes, res.Outputs[0].FilePath())}}, deletefile.ReadPositions)
+	rows, err := readDeletedRows(t.Context(), storage, []snapshot.File{{Data: res.Outputs[0], Applied: deletesForPath(res.Deletes, res.Outputs[0].FilePath())}}, deletefile.ReadPositions)
 	require.NoError(t, err)
 	positions := rows[res.Outputs[0].FilePath()].Positions()
 	require.Len(t, positions, 1)
@@ -302,7 +304,7 @@ func TestRebase_DropsConflictingGroups(t *testing.T) {
 			want := e.rows()
 			var rebased int
 			for _, res := range pending.results {
-				if slices.ContainsFunc(res.Group.Files, func(f planner.File) bool { return f.Data.FilePath() == data[0].FilePath() }) {
+				if slices.ContainsFunc(res.Group.Files, func(f snapshot.File) bool { return f.Data.FilePath() == data[0].FilePath() }) {
 					require.ErrorIs(t, res.Err, ErrChanged)
 					require.ErrorContains(t, res.Err, c.wantErr)
 				} else {

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/iceberg/property"
 	"compactor/internal/planner"
 	"compactor/internal/testing/testenv"
 )
@@ -25,13 +26,13 @@ func TestSplice_Recompress(t *testing.T) {
 		codecs       []string
 		recompressed bool // no page is copied verbatim
 	}{
-		"disabled":                   {props: iceberg.Properties{planner.CompressionCodecKey: "zstd"}, codecs: []string{"ZSTD", "SNAPPY"}},
-		"another codec":              {props: iceberg.Properties{planner.CompressionCodecKey: "zstd"}, recompress: true, codecs: []string{"ZSTD"}, recompressed: true},
+		"disabled":                   {props: iceberg.Properties{property.CompressionCodecKey: "zstd"}, codecs: []string{"ZSTD", "SNAPPY"}},
+		"another codec":              {props: iceberg.Properties{property.CompressionCodecKey: "zstd"}, recompress: true, codecs: []string{"ZSTD"}, recompressed: true},
 		"the same codec":             {recompress: true, codecs: []string{"SNAPPY"}},
-		"the same codec and a level": {props: iceberg.Properties{planner.CompressionLevelKey: "3"}, recompress: true, codecs: []string{"SNAPPY"}, recompressed: true},
+		"the same codec and a level": {props: iceberg.Properties{property.CompressionLevelKey: "3"}, recompress: true, codecs: []string{"SNAPPY"}, recompressed: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{planner.CompressionCodecKey: "snappy", planner.DictEnabledKey: "false"})
+			e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{property.CompressionCodecKey: "snappy", property.DictEnabledKey: "false"})
 			for i := range 6 {
 				e.appendJSON(longStringRows(i)...)
 			}

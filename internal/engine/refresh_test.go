@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/planner"
+	"compactor/internal/planner/tableplan"
 	"compactor/internal/tableio"
 	"compactor/internal/testing/testenv"
 )
@@ -28,7 +29,7 @@ func TestRefresh_Incremental(t *testing.T) {
 	}
 	plan := e.plan(planner.Options{})
 	require.Len(t, plan.Groups, 3)
-	reads := plan.ManifestsRead()
+	reads := plan.Loader.ManifestsRead()
 	require.Equal(t, 8, reads)
 
 	// The first group is committed. Another writer then appends and deletes rows.
@@ -45,7 +46,7 @@ func TestRefresh_Incremental(t *testing.T) {
 
 	plan.RemoveGroups(plan.Groups[:1])
 	ids := []string{plan.Groups[0].ID, plan.Groups[1].ID}
-	next, err := plan.Refresh(t.Context(), e.load())
+	next, err := tableplan.Refresh(t.Context(), e.load(), plan)
 	require.NoError(t, err)
 	require.Len(t, next.Groups, 2)
 	assert.Equal(t, ids, []string{next.Groups[0].ID, next.Groups[1].ID})
@@ -53,12 +54,12 @@ func TestRefresh_Incremental(t *testing.T) {
 	assert.Empty(t, next.Skipped)
 	assert.Len(t, next.Groups[0].Files[0].Applied.Entries(), 1, "the new delete file applies")
 	assert.Empty(t, plan.Groups[0].Files[0].Applied.Entries(), "the original plan is unchanged")
-	assert.Equal(t, 12, next.ManifestsRead()-reads, "8 rewritten manifests, plus one each for outputs, removals, the append and the delete")
+	assert.Equal(t, 12, next.Loader.ManifestsRead()-reads, "8 rewritten manifests, plus one each for outputs, removals, the append and the delete")
 
-	readsAfterRefresh := next.ManifestsRead()
-	_, err = next.Refresh(t.Context(), e.load())
+	readsAfterRefresh := next.Loader.ManifestsRead()
+	_, err = tableplan.Refresh(t.Context(), e.load(), next)
 	require.NoError(t, err)
-	assert.Equal(t, readsAfterRefresh, next.ManifestsRead())
+	assert.Equal(t, readsAfterRefresh, next.Loader.ManifestsRead())
 
 	results, err = r.Rewrite(t.Context(), e.load(), tableio.New(), next.Groups)
 	require.NoError(t, err)
@@ -81,7 +82,7 @@ func TestRefresh_DropsStaleGroups(t *testing.T) {
 		require.NoError(t, tx.Delete(t.Context(), iceberg.IsIn(iceberg.Reference("id"), int64(20), 21, 22, 23, 24, 25, 26, 27, 28, 29), nil))
 	})
 
-	next, err := planned.Refresh(t.Context(), e.load())
+	next, err := tableplan.Refresh(t.Context(), e.load(), planned)
 	require.NoError(t, err)
 	assert.Empty(t, next.Groups)
 	assert.Equal(t, "no planned group is left", next.Reason)
@@ -91,11 +92,11 @@ func TestRefresh_DropsStaleGroups(t *testing.T) {
 	e.commit(func(tx *table.Transaction) {
 		require.NoError(t, tx.UpdateSpec(true).AddField("id", iceberg.IdentityTransform{}, "p").Commit())
 	})
-	next, err = e.plan(planner.Options{}).Refresh(t.Context(), e.load())
+	next, err = tableplan.Refresh(t.Context(), e.load(), e.plan(planner.Options{}))
 	require.NoError(t, err)
 	require.Len(t, next.Groups, 1, "a group planned after partition evolution is kept")
 
-	next, err = planned.Refresh(t.Context(), e.load())
+	next, err = tableplan.Refresh(t.Context(), e.load(), planned)
 	require.NoError(t, err)
 	assert.Contains(t, next.Skipped[0].Reason, "partition spec has changed")
 }
@@ -116,7 +117,7 @@ func TestRefresh_KeepsOverlappingFiles(t *testing.T) {
 
 	o := planner.Options{SortBy: "id", MaxOverlap: 2, MinFileSize: size / 2, TargetFileSize: size, MaxFileSize: 9 * size}
 	planned := e.plan(o)
-	refreshed, err := planned.Refresh(t.Context(), e.load())
+	refreshed, err := tableplan.Refresh(t.Context(), e.load(), planned)
 	require.NoError(t, err)
 
 	for _, p := range []*planner.Plan{planned, refreshed} {
@@ -137,14 +138,14 @@ func TestReplan_ReadsOnlyNewManifests(t *testing.T) {
 		e.appendJSON(fmt.Sprintf(`{"id":%d,"s":"a"}`, i))
 	}
 	plan := e.plan(planner.Options{})
-	read := plan.ManifestsRead()
+	read := plan.Loader.ManifestsRead()
 	require.Len(t, plan.Groups[0].Files, 6)
 
 	e.appendJSON(`{"id":100,"s":"b"}`)
-	replanned, err := plan.Replan(t.Context(), e.load())
+	replanned, err := tableplan.Replan(t.Context(), e.load(), plan)
 	require.NoError(t, err)
 
 	assert.Len(t, replanned.Groups[0].Files, 7, "the new file is included")
-	assert.Equal(t, read+1, replanned.ManifestsRead())
+	assert.Equal(t, read+1, replanned.Loader.ManifestsRead())
 	assert.Len(t, plan.Groups[0].Files, 6, "the original plan is unchanged")
 }

@@ -13,6 +13,7 @@ import (
 
 	"compactor/internal/engine/datafile"
 	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/outcome"
 	"compactor/internal/parquet"
 	"compactor/internal/parquet/rowsort"
@@ -58,7 +59,7 @@ func (r *Rewriter) resize(ctx context.Context, template generalRun, res *Result)
 	written := planner.Group{SpecID: int(res.Outputs[0].SpecID())}
 	z := resizer{target: res.Group.Target(), rowsLeft: res.RowsOut}
 	for _, df := range res.Outputs {
-		f := planner.File{Data: df, SequenceNumber: tbl.CurrentSnapshot().SequenceNumber}
+		f := snapshot.File{Data: df, SequenceNumber: tbl.CurrentSnapshot().SequenceNumber}
 		written.Files = append(written.Files, f)
 		z.sources = append(z.sources, resizeSource{file: f, rows: df.Count(), bytes: df.FileSizeBytes()})
 	}
@@ -109,7 +110,7 @@ type resizer struct {
 
 // resizeSource is the tail of a file that the resizer has not consumed yet.
 type resizeSource struct {
-	file  planner.File
+	file  snapshot.File
 	rows  int64
 	bytes int64 // an estimate once part of the file is consumed
 }
@@ -231,7 +232,7 @@ func (z *resizer) fileWithNextRows(ctx context.Context, rows int64) (iceberg.Dat
 }
 
 // selectRows returns the files that hold the next rows, and the positions of their other rows by path.
-func (z *resizer) selectRows(rows int64) (files []planner.File, excluded map[string]*deletefile.Bitmap) {
+func (z *resizer) selectRows(rows int64) (files []snapshot.File, excluded map[string]*deletefile.Bitmap) {
 	excluded = make(map[string]*deletefile.Bitmap)
 	for _, s := range z.sources {
 		total := s.file.Data.Count()

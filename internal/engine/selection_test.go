@@ -12,7 +12,9 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/iceberg/filter"
 	"compactor/internal/planner"
+	"compactor/internal/planner/tableplan"
 )
 
 // newThreePartitionTable creates a table with 3, 4 and 5 two-row files in partitions a, b and c.
@@ -63,7 +65,7 @@ func TestPlan_FileSelection(t *testing.T) {
 				c.o.RewriteAll = true
 			}
 
-			p, err := planner.New(t.Context(), e.load(), c.o)
+			p, err := tableplan.New(t.Context(), e.load(), c.o)
 			require.NoError(t, err)
 			assert.ElementsMatch(t, c.want, plannedGroups(p))
 			if name != "by bounds" {
@@ -99,9 +101,9 @@ func TestWhere_TypePromotion(t *testing.T) {
 
 			for where, want := range map[string]int{"i = 1": 4, "not (i = 1 or f < 0)": 4, "i > 0 and s < '2'": 2, "s = '3'": 1, "i is null": 0} {
 				tbl := e.load()
-				condition, err := planner.Where(where, tbl.Schema(), time.Now())
+				condition, err := filter.Parse(where, tbl.Schema(), time.Now())
 				require.NoError(t, err)
-				files, err := planner.MatchingPaths(t.Context(), tbl, condition)
+				files, err := filter.MatchingPaths(t.Context(), tbl, condition)
 				require.NoError(t, err)
 				assert.Len(t, files, want, where)
 			}
@@ -128,9 +130,9 @@ func TestWhere_NaN(t *testing.T) {
 		"IN ('NaN')": {"both", "nan"}, "NOT IN ('NaN', 5)": {"both", "number"}, "BETWEEN 'NaN' AND 'NaN'": {"both", "nan"},
 	} {
 		for _, column := range []string{"d ", "f "} {
-			condition, err := planner.Where(column+where, tbl.Schema(), time.Now())
+			condition, err := filter.Parse(column+where, tbl.Schema(), time.Now())
 			require.NoError(t, err)
-			files, err := planner.MatchingPaths(t.Context(), tbl, condition)
+			files, err := filter.MatchingPaths(t.Context(), tbl, condition)
 			require.NoError(t, err)
 			var got []string
 			for path := range files {

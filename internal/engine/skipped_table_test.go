@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/planner"
 )
 
@@ -47,7 +48,7 @@ func TestPlan_EmptyPlanReasons(t *testing.T) {
 	assert.Empty(t, p.Groups)
 	assert.Contains(t, p.Reason, "no partition has 5 or more small files")
 	assert.Equal(t, tbl.CurrentSnapshot().SnapshotID, p.SnapshotID)
-	assert.Equal(t, planner.Totals{Files: 1, SmallFiles: 1, Bytes: p.Live.Bytes, SmallBytes: p.Live.Bytes, Rows: 3}, p.Live)
+	assert.Equal(t, snapshot.Totals{Files: 1, SmallFiles: 1, Bytes: p.Live.Bytes, SmallBytes: p.Live.Bytes, Rows: 3}, p.Live)
 
 	e.commit(func(tx *table.Transaction) { require.NoError(t, tx.Delete(t.Context(), iceberg.AlwaysTrue{}, nil)) })
 	assert.Equal(t, "the table has no data files", e.plan(planner.Options{}).Reason)

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"compactor/internal/engine/datafile"
+	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/parquet/rowsort"
 	"compactor/internal/planner"
 )
@@ -21,7 +22,7 @@ const (
 
 // rankSample returns the files from which g's clustering columns are ranked, or nil if g is not
 // clustered.
-func rankSample(g planner.Group) (files []planner.File) {
+func rankSample(g planner.Group) (files []snapshot.File) {
 	if !slices.ContainsFunc(g.Sorting.Keys, func(k rowsort.Key) bool { return k.Curve != nil }) {
 		return nil
 	}

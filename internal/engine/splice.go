@@ -23,6 +23,9 @@ import (
 	"compactor/internal/engine/datafile"
 	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/iceberg/metadatajson"
+	"compactor/internal/iceberg/partition"
+	"compactor/internal/iceberg/property"
+	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/parquet"
 	"compactor/internal/parquet/column"
 	"compactor/internal/parquet/rowsort"
@@ -138,7 +141,7 @@ func (s *spliceRun) run(ctx context.Context, res *Result) error {
 // prepare sets up the reader and writer. If dropped is nil, it reads the deleted rows.
 func (s *spliceRun) prepare(ctx context.Context, dropped map[string]*deletefile.Bitmap) error {
 	var err error
-	if s.writerTable, err = s.rewriter.writerTables.Get(s.tbl, s.group, false); err != nil {
+	if s.writerTable, err = s.rewriter.writerTables.Get(s.tbl, s.group.MetricsModes(s.tbl), false); err != nil {
 		return err
 	}
 	if s.storage, err = s.files.Open(ctx, s.tbl); err != nil {
@@ -186,7 +189,7 @@ func (s *spliceRun) isSorted() bool { return len(s.order.Keys) > 0 }
 // prepareCopies enables server-side copies if possible. It then moves large files to the front, so
 // that the small files are adjacent and can be merged.
 func (s *spliceRun) prepareCopies() error {
-	isLarge := func(f planner.File) bool {
+	isLarge := func(f snapshot.File) bool {
 		return f.Data.FileSizeBytes() > maxWholeFetchBytes || s.opts.CopyMode == splice.CopyAlways
 	}
 	first := slices.IndexFunc(s.group.Files, isLarge)
@@ -213,7 +216,7 @@ func (s *spliceRun) prepareCopies() error {
 
 	s.reader.copyOptions, s.reader.copyTarget = &s.opts, to
 	s.group.Files = slices.Clone(s.group.Files)
-	slices.SortStableFunc(s.group.Files, func(a, b planner.File) int {
+	slices.SortStableFunc(s.group.Files, func(a, b snapshot.File) int {
 		switch {
 		case isLarge(a) == isLarge(b):
 			return 0
@@ -244,7 +247,7 @@ func (s *spliceRun) setOptions() error {
 	}
 
 	pageVersion := datafile.PageVersion(props)
-	level := props.GetInt(planner.CompressionLevelKey, compress.DefaultCompressionLevel)
+	level := props.GetInt(property.CompressionLevelKey, compress.DefaultCompressionLevel)
 	s.opts = splice.Options{
 		Column: column.Options{
 			Codecs: s.rewriter.codecs.get(parquet.Codec(codec), level), Buffers: &column.Buffers{},
@@ -264,7 +267,7 @@ func (s *spliceRun) setOptions() error {
 	if s.rewriter.opts.Recompress {
 		s.opts.Column.Recompress = column.RecompressOtherCodecs
 		// Consult the real table, because the writer's view adds a default level.
-		if s.tbl.Properties()[planner.CompressionLevelKey] != "" {
+		if s.tbl.Properties()[property.CompressionLevelKey] != "" {
 			s.opts.Column.Recompress = column.RecompressAll
 		}
 	}
@@ -519,7 +522,7 @@ func (s *spliceRun) checkRowGroup(rg splice.RowGroup, df iceberg.DataFile) error
 	if spec == nil {
 		return &parquet.UnsupportedError{Rule: ruleOldSpec, Detail: df.FilePath()}
 	}
-	for _, field := range planner.IdentityFields(*spec) {
+	for _, field := range partition.IdentityFields(*spec) {
 		if _, live := s.tableSchema.FindFieldByID(field.SourceID()); !live {
 			continue
 		}
@@ -541,7 +544,7 @@ func (s *spliceRun) checkRowGroup(rg splice.RowGroup, df iceberg.DataFile) error
 // plainEquals reports whether a PLAIN-encoded value equals a partition value. It returns false for
 // unsupported types.
 func plainEquals(desc parquet.ColumnDescriptor, plain []byte, want any) bool {
-	key := planner.ValueKey(want)
+	key := partition.ValueKey(want)
 	number := key[0] == 'i' || key[0] == 'd'
 	switch desc.Type {
 	case parquet.Boolean:

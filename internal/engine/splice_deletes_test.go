@@ -13,6 +13,7 @@ import (
 
 	"compactor/internal/engine/datafile"
 	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/iceberg/sortorder"
 	"compactor/internal/planner"
 	"compactor/internal/testing/rewritetest"
 	"compactor/internal/testing/testenv"
@@ -184,7 +185,7 @@ func TestEqualityDeletes_KeepRowsOfSameCommit(t *testing.T) {
 func TestVerify_SamplesManyUpserts(t *testing.T) {
 	testenv.Integration(t)
 	const commits, keys = 24, 3000
-	for name, o := range map[string]planner.Options{"spliced": {}, "sorted": {SortBy: "s", Strategy: planner.StrategySort}} {
+	for name, o := range map[string]planner.Options{"spliced": {}, "sorted": {SortBy: "s", Strategy: sortorder.StrategySort}} {
 		t.Run(name, func(t *testing.T) {
 			e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
 			for i := range commits {

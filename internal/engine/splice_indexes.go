@@ -9,9 +9,9 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/parquet"
 	"compactor/internal/parquet/splice"
-	"compactor/internal/planner"
 )
 
 const (
@@ -46,11 +46,11 @@ func (r *spliceReader) prepareCopy(rg splice.RowGroup, version string) (splice.R
 
 // hasIndexedInputs reports whether enough of the files have page indexes that the outputs must have
 // them too. It reads the footers of all large files and of the largest small ones.
-func (r *spliceReader) hasIndexedInputs(files []planner.File) (bool, error) {
-	files = slices.SortedFunc(slices.Values(files), func(a, b planner.File) int {
+func (r *spliceReader) hasIndexedInputs(files []snapshot.File) (bool, error) {
+	files = slices.SortedFunc(slices.Values(files), func(a, b snapshot.File) int {
 		return cmp.Compare(b.Data.FileSizeBytes(), a.Data.FileSizeBytes())
 	})
-	if small := slices.IndexFunc(files, func(f planner.File) bool { return f.Data.FileSizeBytes() <= maxWholeFetchBytes }); small >= 0 {
+	if small := slices.IndexFunc(files, func(f snapshot.File) bool { return f.Data.FileSizeBytes() <= maxWholeFetchBytes }); small >= 0 {
 		files = files[:min(len(files), small+sampledSmallFiles)]
 	}
 
@@ -77,7 +77,7 @@ func (r *spliceReader) hasIndexedInputs(files []planner.File) (bool, error) {
 	return 100*indexedBytes.Load() > maxLostIndexPercent*totalBytes, nil
 }
 
-func (r *spliceReader) hasPageIndexes(f planner.File) (bool, error) {
+func (r *spliceReader) hasPageIndexes(f snapshot.File) (bool, error) {
 	source, _, err := r.openSource(f, 0)
 	if err != nil {
 		return false, err

@@ -13,10 +13,10 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/parquet"
 	"compactor/internal/parquet/schema"
 	"compactor/internal/parquet/splice"
-	"compactor/internal/planner"
 	"compactor/internal/tableio"
 )
 
@@ -85,7 +85,7 @@ type pendingFetch struct {
 
 // run sends the row groups of files to out, in order. The receiver must release each row group's
 // cost from r.memory.
-func (r *spliceReader) run(ctx context.Context, files []planner.File, out chan<- inputRowGroup) error {
+func (r *spliceReader) run(ctx context.Context, files []snapshot.File, out chan<- inputRowGroup) error {
 	defer close(out)
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -114,7 +114,7 @@ func (r *spliceReader) run(ctx context.Context, files []planner.File, out chan<-
 }
 
 // fetchAll fetches several files at once and queues them in order.
-func (r *spliceReader) fetchAll(ctx context.Context, files []planner.File, queue chan<- pendingFetch) {
+func (r *spliceReader) fetchAll(ctx context.Context, files []snapshot.File, queue chan<- pendingFetch) {
 	defer close(queue)
 	fetchers := semaphore.NewWeighted(fetchConcurrency)
 	var large chan struct{} // closed once the row groups of the last large file are consumed
@@ -212,7 +212,7 @@ func closeAll(f fetchResult) {
 }
 
 // fetchCost returns the size of a file that is fetched whole, or 0 if it is read by row group.
-func (r *spliceReader) fetchCost(f planner.File) int64 {
+func (r *spliceReader) fetchCost(f snapshot.File) int64 {
 	if size := f.Data.FileSizeBytes(); size <= maxWholeFetchBytes && (r.copyOptions == nil || r.copyOptions.CopyMode != splice.CopyAlways) {
 		return size
 	}
@@ -220,7 +220,7 @@ func (r *spliceReader) fetchCost(f planner.File) int64 {
 }
 
 // open reads the footer, and all of a small file.
-func (r *spliceReader) open(f planner.File, cost int64) (rowGroups []inputRowGroup, err error) {
+func (r *spliceReader) open(f snapshot.File, cost int64) (rowGroups []inputRowGroup, err error) {
 	defer func() {
 		if err != nil {
 			err = fmt.Errorf("%s: %w", f.Data.FilePath(), err)
@@ -291,7 +291,7 @@ func (r *spliceReader) open(f planner.File, cost int64) (rowGroups []inputRowGro
 }
 
 // openSource opens a file. For a large file it fetches the tail first.
-func (r *spliceReader) openSource(f planner.File, cost int64) (in iceio.File, version string, err error) {
+func (r *spliceReader) openSource(f snapshot.File, cost int64) (in iceio.File, version string, err error) {
 	if cost == 0 && r.ranges != nil {
 		return r.ranges.OpenTail(f.Data.FilePath(), f.Data.FileSizeBytes())
 	}
@@ -310,7 +310,7 @@ func (r *spliceReader) countNotCopied(reason parquet.Rule) {
 }
 
 // allowCopy reports whether a large file may be copied server-side. If not, it records the reason.
-func (r *spliceReader) allowCopy(f planner.File, rowGroups int) bool {
+func (r *spliceReader) allowCopy(f snapshot.File, rowGroups int) bool {
 	switch {
 	case r.ranges.CanCopy(f.Data.FilePath(), r.copyTarget) != nil:
 		r.countNotCopied(ruleCopyUnsupported)
@@ -324,7 +324,7 @@ func (r *spliceReader) allowCopy(f planner.File, rowGroups int) bool {
 
 // hasSmallRowGroups reports whether a file's n row groups average less than half the preferred
 // size. The last row group is not counted.
-func hasSmallRowGroups(f planner.File, n int) bool {
+func hasSmallRowGroups(f snapshot.File, n int) bool {
 	full := int64(max(1, n-1))
 	return 2*f.Data.Count() < targetRowGroupRows*full || 2*f.Data.FileSizeBytes() < targetRowGroupBytes*full
 }

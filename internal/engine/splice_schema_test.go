@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/engine/datafile"
+	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/parquet/schema"
 	"compactor/internal/parquet/splice"
 	"compactor/internal/planner"
@@ -68,9 +69,9 @@ func withCopyingStore(t *testing.T, tbl *table.Table) *table.Table {
 // orderedRows returns the rows of the files as strings, in stored order.
 func orderedRows(t *testing.T, tbl *table.Table, files []iceberg.DataFile, lineage bool) (rows []string) {
 	t.Helper()
-	in := make([]planner.File, 0, len(files))
+	in := make([]snapshot.File, 0, len(files))
 	for _, df := range files {
-		in = append(in, planner.File{Data: df})
+		in = append(in, snapshot.File{Data: df})
 	}
 	footers, err := datafile.InspectAll(t.Context(), datafile.NewSource(tbl), in, New(Options{}).reserveInspectionMemory)
 	require.NoError(t, err)

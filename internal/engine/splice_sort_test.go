@@ -13,6 +13,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/iceberg/property"
+	"compactor/internal/iceberg/sortorder"
 	"compactor/internal/outcome"
 	"compactor/internal/parquet/column"
 	"compactor/internal/parquet/splice"
@@ -28,13 +30,13 @@ func randomOrder(rnd *rand.Rand, strategy string) planner.Options {
 	for i := range 16 {
 		keys = append(keys, fmt.Sprintf("flat_%d", i), fmt.Sprintf("struct_%d.a", i))
 	}
-	if strategy == planner.StrategySort {
+	if strategy == sortorder.StrategySort {
 		keys = append(keys, "bucket(4, flat_2)", "bucket(3, flat_11)", "bucket(5, flat_15)", "truncate(10, flat_1)",
 			"truncate(2, flat_9)", "truncate(100, flat_13)", "month(flat_5)", "day(flat_8)")
 	}
 	rnd.Shuffle(len(keys), func(i, j int) { keys[i], keys[j] = keys[j], keys[i] })
 
-	if strategy != planner.StrategySort {
+	if strategy != sortorder.StrategySort {
 		return planner.Options{RewriteAll: true, Strategy: strategy, ClusterBy: strings.Join(keys[:2+rnd.IntN(2)], ", ")}
 	}
 	keys = keys[:1+rnd.IntN(3)]
@@ -84,7 +86,7 @@ func newCorpusTableWithDeletes(t *testing.T, rnd *rand.Rand, version int) *fixtu
 // Both sorts are stable, so the engines must agree on the position of every row.
 func TestSpliceSort_MatchesGeneralEngine(t *testing.T) {
 	testenv.SkipIfShort(t)
-	strategies := []string{planner.StrategySort, planner.StrategyHilbert, planner.StrategySort, planner.StrategyZOrder}
+	strategies := []string{sortorder.StrategySort, sortorder.StrategyHilbert, sortorder.StrategySort, sortorder.StrategyZOrder}
 	seeds := 2 * len(strategies) // Each strategy with both format versions.
 	if testenv.FullSweeps {
 		seeds *= 3
@@ -168,7 +170,7 @@ func TestSpliceSort_PageRowLimit(t *testing.T) {
 
 func TestSpliceSort_AppliesTableProperties(t *testing.T) {
 	sortWith := func(props iceberg.Properties) (filterBytes int32) {
-		props[planner.CompressionCodecKey], props[planner.BloomColumnPrefix+"s"] = "gzip", "true"
+		props[property.CompressionCodecKey], props[property.BloomColumnPrefix+"s"] = "gzip", "true"
 		e := newReversedTable(t, props)
 		df := e.compareEnginesWith(planner.Options{SortBy: "id"}).Outputs[0]
 		assert.Equal(t, []string{"GZIP"}, e.codecs(df))
@@ -180,8 +182,8 @@ func TestSpliceSort_AppliesTableProperties(t *testing.T) {
 
 	standard := sortWith(iceberg.Properties{})
 	assert.Positive(t, standard)
-	assert.Greater(t, sortWith(iceberg.Properties{planner.BloomRatePrefix + "s": "0.00001"}), standard)
-	assert.Greater(t, sortWith(iceberg.Properties{planner.BloomValuesPrefix + "s": "100000"}), standard)
+	assert.Greater(t, sortWith(iceberg.Properties{property.BloomRatePrefix + "s": "0.00001"}), standard)
+	assert.Greater(t, sortWith(iceberg.Properties{property.BloomValuesPrefix + "s": "100000"}), standard)
 }
 
 // A worker calls RewritePart once per task. The first sort must leave memory for the others.

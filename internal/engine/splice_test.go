@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/engine/datafile"
+	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/outcome"
 	"compactor/internal/parquet"
 	"compactor/internal/parquet/column"
@@ -67,9 +68,9 @@ func rewriteWith(t *testing.T, tbl *table.Table, plan *planner.Plan, o Options) 
 // orderedChecksum returns an order-sensitive checksum of the files' rows.
 func orderedChecksum(t *testing.T, tbl *table.Table, files []iceberg.DataFile) checksum {
 	t.Helper()
-	in := make([]planner.File, 0, len(files))
+	in := make([]snapshot.File, 0, len(files))
 	for _, df := range files {
-		in = append(in, planner.File{Data: df})
+		in = append(in, snapshot.File{Data: df})
 	}
 	footers, err := datafile.InspectAll(t.Context(), datafile.NewSource(tbl), in, New(Options{}).reserveInspectionMemory)
 	require.NoError(t, err)

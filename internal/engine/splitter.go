@@ -6,6 +6,7 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/planner"
 )
 
@@ -123,7 +124,7 @@ func estimateOutput(tbl *table.Table, g planner.Group) (rows, bytes int64) {
 	overhead := footerBytes(tbl)
 	for _, f := range g.Files {
 		live := f.Data.Count()
-		for _, d := range planner.Files(f.Applied.PositionBased()) {
+		for _, d := range snapshot.Files(f.Applied.PositionBased()) {
 			if table.IsDeletionVector(d) || d.ReferencedDataFile() != nil {
 				live -= min(live, d.Count())
 			}

@@ -12,14 +12,14 @@ import (
 	iceio "github.com/apache/iceberg-go/io"
 
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/outcome"
 	"compactor/internal/parallel"
-	"compactor/internal/planner"
 )
 
 // unusedDeleteFinder finds the delete files that a rewrite makes obsolete.
 type unusedDeleteFinder struct {
-	plan           *planner.Plan
+	live           *snapshot.Snapshot
 	rewritten      map[string]bool // data files that were rewritten
 	outputSequence int64           // data sequence number of the outputs
 	storage        iceio.IO
@@ -32,11 +32,10 @@ type unusedDeleteFinder struct {
 // A partition-scoped position delete file formally applies to the whole partition. find reads it and
 // keeps it if it references any remaining data file, because removing it would restore rows.
 func (d unusedDeleteFinder) find(ctx context.Context) ([]iceberg.DataFile, error) {
-	touched, needed := make(map[*planner.Entry]bool), make(map[*planner.Entry]bool)
-	snapshot := d.plan.Snapshot
-	var replaced, remaining planner.EqualitySet
-	for _, data := range snapshot.Data {
-		applied, err := snapshot.Deletes.ForFile(data)
+	touched, needed := make(map[*snapshot.Entry]bool), make(map[*snapshot.Entry]bool)
+	var replaced, remaining snapshot.EqualitySet
+	for _, data := range d.live.Data {
+		applied, err := d.live.Deletes.ForFile(data)
 		if err != nil {
 			return nil, err
 		}
@@ -48,7 +47,7 @@ func (d unusedDeleteFinder) find(ctx context.Context) ([]iceberg.DataFile, error
 		for _, e := range applied.PositionBased() {
 			if d.rewritten[data.Path()] {
 				touched[e] = true
-			} else if !e.PartitionWide(snapshot.ByPath) {
+			} else if !e.PartitionWide(d.live.ByPath) {
 				needed[e] = true
 			}
 		}
@@ -61,34 +60,33 @@ func (d unusedDeleteFinder) find(ctx context.Context) ([]iceberg.DataFile, error
 		needed[e] = true
 	}
 
-	var obsolete []*planner.Entry
-	for _, e := range snapshot.Deletes.All {
+	var obsolete []*snapshot.Entry
+	for _, e := range d.live.Deletes.All {
 		if !touched[e] || needed[e] {
 			continue
 		}
-		referenced, err := d.plan.ReferencedFiles(ctx, d.storage, e)
+		referenced, err := d.live.ReferencedFiles(ctx, d.storage, e)
 		if err != nil {
 			return nil, err
 		}
-		if !slices.ContainsFunc(referenced, func(path string) bool { return snapshot.ByPath[path] != nil && !d.rewritten[path] }) {
+		if !slices.ContainsFunc(referenced, func(path string) bool { return d.live.ByPath[path] != nil && !d.rewritten[path] }) {
 			obsolete = append(obsolete, e)
 		}
 	}
 
-	unused := snapshot.RemovableDeletes(obsolete)
+	unused := d.live.RemovableDeletes(obsolete)
 	return unused, d.check(ctx, unused)
 }
 
 // check cross-checks find: no delete in unused may apply to a remaining data file.
 func (d unusedDeleteFinder) check(ctx context.Context, unused []iceberg.DataFile) error {
 	removed := newFileSet(unused)
-	snapshot := d.plan.Snapshot
-	var remaining planner.EqualitySet
-	for _, data := range snapshot.Data {
+	var remaining snapshot.EqualitySet
+	for _, data := range d.live.Data {
 		if d.rewritten[data.Path()] {
 			continue
 		}
-		applied, err := snapshot.Deletes.ForFile(data)
+		applied, err := d.live.Deletes.ForFile(data)
 		if err != nil {
 			return err
 		}
@@ -97,11 +95,11 @@ func (d unusedDeleteFinder) check(ctx context.Context, unused []iceberg.DataFile
 			if !removed[e.File] {
 				continue
 			}
-			referenced, err := d.plan.ReferencedFiles(ctx, d.storage, e)
+			referenced, err := d.live.ReferencedFiles(ctx, d.storage, e)
 			if err != nil {
 				return err
 			}
-			if _, needs := slices.BinarySearch(referenced, data.Path()); needs || !e.PartitionWide(snapshot.ByPath) {
+			if _, needs := slices.BinarySearch(referenced, data.Path()); needs || !e.PartitionWide(d.live.ByPath) {
 				return fmt.Errorf("%w: delete file %s would be removed, but data file %s needs it", outcome.ErrIntegrity, e.Path(), data.Path())
 			}
 		}
@@ -127,19 +125,19 @@ func newFileSet(files []iceberg.DataFile) map[iceberg.DataFile]bool {
 // file has a nearly identical path and does not exist, its manifest entry is probably corrupt and the
 // deletes are still needed.
 func (d unusedDeleteFinder) checkUnknownPaths(ctx context.Context, removed map[iceberg.DataFile]bool) error {
-	var live, unknown []string
-	for _, data := range d.plan.Snapshot.Data {
+	var remaining, unknown []string
+	for _, data := range d.live.Data {
 		if !d.rewritten[data.Path()] {
-			live = append(live, data.Path())
+			remaining = append(remaining, data.Path())
 		}
 	}
 
 	var mu sync.Mutex
-	err := parallel.ForEach(ctx, deleteReaders, d.plan.Snapshot.Deletes.All, func(ctx context.Context, _ int, e *planner.Entry) error {
+	err := parallel.ForEach(ctx, deleteReaders, d.live.Deletes.All, func(ctx context.Context, _ int, e *snapshot.Entry) error {
 		if !removed[e.File] || e.File.ContentType() != iceberg.EntryContentPosDeletes {
 			return nil
 		}
-		referenced, err := d.plan.ReferencedFiles(ctx, d.storage, e)
+		referenced, err := d.live.ReferencedFiles(ctx, d.storage, e)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) { // A missing file deletes nothing.
 			return err
 		}
@@ -149,7 +147,7 @@ func (d unusedDeleteFinder) checkUnknownPaths(ctx context.Context, removed map[i
 		mu.Lock()
 		defer mu.Unlock()
 		for _, path := range referenced {
-			if d.plan.Snapshot.ByPath[path] == nil {
+			if d.live.ByPath[path] == nil {
 				unknown = append(unknown, path)
 			}
 		}
@@ -160,8 +158,8 @@ func (d unusedDeleteFinder) checkUnknownPaths(ctx context.Context, removed map[i
 	}
 
 	check := func(live []string) error { return manifest.CheckCorruptPaths(ctx, d.storage, live, unknown) }
-	if err = check(live); err == nil && len(unknown) > 0 {
-		err = d.plan.VisitOtherSlices(ctx, check)
+	if err = check(remaining); err == nil && len(unknown) > 0 {
+		err = d.live.VisitOtherSlices(ctx, check)
 	}
 	if errors.Is(err, manifest.ErrCorruptPath) {
 		return fmt.Errorf("%w: delete files that are still needed would be removed: %w", outcome.ErrIntegrity, err)

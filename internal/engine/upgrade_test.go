@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/planner"
+	"compactor/internal/planner/tableplan"
 )
 
 // The first commit after an upgrade to format version 3 assigns row IDs to all rows. Groups planned
@@ -24,7 +25,7 @@ func TestRefresh_RowLineageAfterUpgrade(t *testing.T) {
 	require.False(t, p.Groups[0].Lineage)
 
 	e.appendJSON(`{"x":9}`)
-	refreshed, err := p.Refresh(t.Context(), e.load())
+	refreshed, err := tableplan.Refresh(t.Context(), e.load(), p)
 	require.NoError(t, err)
 
 	require.Len(t, refreshed.Groups, 4)

@@ -13,6 +13,7 @@ import (
 
 	"compactor/internal/engine/datafile"
 	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/outcome"
 	"compactor/internal/parallel"
 	"compactor/internal/parquet/rowsort"
@@ -81,9 +82,9 @@ func (r *Rewriter) hashInputs(ctx context.Context, src datafile.Source, res Resu
 // hashOutputs also checks that the outputs have the group's sort order.
 func (r *Rewriter) hashOutputs(ctx context.Context, src datafile.Source, res Result, opts hashOptions) (checksum, error) {
 	written := res.Group
-	written.Files = make([]planner.File, 0, len(res.Outputs))
+	written.Files = make([]snapshot.File, 0, len(res.Outputs))
 	for _, df := range res.Outputs {
-		written.Files = append(written.Files, planner.File{
+		written.Files = append(written.Files, snapshot.File{
 			Data: df, SequenceNumber: src.Table.CurrentSnapshot().SequenceNumber, Applied: deletesForPath(res.Deletes, df.FilePath()),
 		})
 	}
@@ -114,7 +115,7 @@ const minVerifiedKeys = 1 << 18
 // correctly, or if the keys do not fit in memory. Check has then matched them twice.
 func trustedDeletes(g planner.Group, opts hashOptions, memory int64) map[string]*deletefile.Bitmap {
 	var keys, loaded int64
-	for _, d := range planner.EqualityDeletes(g.Files) {
+	for _, d := range snapshot.EqualityDeletes(g.Files) {
 		keys += d.File.Count()
 	}
 	for _, f := range g.Files {
@@ -162,9 +163,9 @@ func (r *Rewriter) hashGroup(ctx context.Context, src datafile.Source, g planner
 }
 
 // findUnreadable reads files one at a time, and returns an error that names the first that fails.
-func findUnreadable(ctx context.Context, src datafile.Source, files []planner.File, o datafile.ReadOptions) error {
+func findUnreadable(ctx context.Context, src datafile.Source, files []snapshot.File, o datafile.ReadOptions) error {
 	for _, f := range files {
-		if err := forEachBatch(ctx, src, []planner.File{f}, o, func(arrow.RecordBatch) {}); err != nil {
+		if err := forEachBatch(ctx, src, []snapshot.File{f}, o, func(arrow.RecordBatch) {}); err != nil {
 			return fmt.Errorf("data file %s: %w", f.Data.FilePath(), datafile.WrapReadError(err))
 		}
 	}
@@ -172,7 +173,7 @@ func findUnreadable(ctx context.Context, src datafile.Source, files []planner.Fi
 }
 
 // forEachBatch reads files and calls visit for each batch.
-func forEachBatch(ctx context.Context, src datafile.Source, files []planner.File, o datafile.ReadOptions, visit func(arrow.RecordBatch)) error {
+func forEachBatch(ctx context.Context, src datafile.Source, files []snapshot.File, o datafile.ReadOptions, visit func(arrow.RecordBatch)) error {
 	_, batches, err := datafile.Read(ctx, src, files, o)
 	if err != nil {
 		return err

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/iceberg/property"
 	"compactor/internal/planner"
 	"compactor/internal/testing/testenv"
 )
@@ -49,7 +50,7 @@ func TestTableProperties_CodecIsCaseInsensitive(t *testing.T) {
 		e.appendSeries(10*i, 10)
 	}
 	e.commit(func(tx *table.Transaction) {
-		require.NoError(t, tx.SetProperties(iceberg.Properties{planner.CompressionCodecKey: "GZIP"}))
+		require.NoError(t, tx.SetProperties(iceberg.Properties{property.CompressionCodecKey: "GZIP"}))
 	})
 
 	e.compactAndCompare(planner.Options{}, Options{})

@@ -3,7 +3,7 @@ package inspect
 import (
 	"time"
 
-	"compactor/internal/planner"
+	"compactor/internal/iceberg/sortorder"
 )
 
 // Health describes the state of a table. Sizes are in bytes.
@@ -143,7 +143,7 @@ type Sort struct {
 	SortedFiles int64  `json:"sorted_files"`
 	// Overlap measures how many data files overlap in the table's order or the requested order.
 	// With clustering it has one entry per column.
-	Overlap []planner.Depth `json:"overlap,omitempty"`
+	Overlap []sortorder.Depth `json:"overlap,omitempty"`
 	// SampledFiles is the number of data files that Overlap covers, if memory did not suffice for all.
 	SampledFiles int64 `json:"overlap_sampled_files,omitempty"`
 }

@@ -21,9 +21,11 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/iceberg/branchview"
+	"compactor/internal/iceberg/filter"
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/iceberg/partition"
+	"compactor/internal/iceberg/sortorder"
 	"compactor/internal/parquet/rowsort"
-	"compactor/internal/planner"
 )
 
 // Options configures an inspection. Sizes are in bytes.
@@ -39,7 +41,7 @@ type Options struct {
 	Now   time.Time
 	// Order selects the sort order or clustering in which overlap is measured. The default is the
 	// table's sort order.
-	Order planner.Options
+	Order sortorder.Request
 	// Memory is the memory budget, which limits the files whose overlap is measured. 0 means 1 GiB.
 	Memory int64
 }
@@ -75,7 +77,8 @@ func Table(ctx context.Context, tbl *table.Table, o Options) (Health, error) {
 		}
 	}
 
-	t := &healthCollector{Health: &h, meta: md, schema: md.CurrentSchema(), opts: o, partitions: map[string]*Partition{}, overlap: planner.NewOverlap(tbl, o.Order)}
+	sorting, _ := sortorder.Resolve(tbl, o.Order) // An invalid order has no overlap.
+	t := &healthCollector{Health: &h, meta: md, schema: md.CurrentSchema(), opts: o, partitions: map[string]*Partition{}, overlap: sortorder.NewOverlap(md, sorting)}
 	from := int64(0)
 	for _, to := range []int64{1 << 20, 8 << 20, 32 << 20, 64 << 20, 128 << 20, 256 << 20, 512 << 20, 1 << 30, 0} {
 		h.Sizes = append(h.Sizes, SizeBucket{From: from, To: to})
@@ -108,11 +111,11 @@ func (t *healthCollector) addSnapshot(ctx context.Context, tbl *table.Table) err
 	}
 
 	if t.opts.Where != "" {
-		condition, err := planner.Where(t.opts.Where, tbl.Schema(), t.opts.Now)
+		condition, err := filter.Parse(t.opts.Where, tbl.Schema(), t.opts.Now)
 		if err != nil {
 			return fmt.Errorf("where %q: %w", t.opts.Where, err)
 		}
-		if t.matching, err = planner.MatchingFiles(ctx, tbl, condition, manifests); err != nil {
+		if t.matching, err = filter.MatchingFiles(ctx, tbl, condition, manifests); err != nil {
 			return err
 		}
 	}
@@ -120,7 +123,7 @@ func (t *healthCollector) addSnapshot(ctx context.Context, tbl *table.Table) err
 	reader.Bounds = t.overlap != nil
 	t.sample = newOverlapSample(manifests, cmp.Or(t.opts.Memory, 1<<30))
 	specs := manifest.NewSpecs(t.meta)
-	keys := make([]planner.PartitionKeys, len(manifests))
+	keys := make([]partition.Keys, len(manifests))
 	for i, m := range manifests {
 		t.addManifest(m)
 		spec, found := specs[int(m.PartitionSpecID())]
@@ -146,10 +149,10 @@ type healthCollector struct {
 	meta       table.Metadata
 	schema     *iceberg.Schema
 	opts       Options
-	matching   *planner.PathSet // data files that match Where; nil means all
+	matching   *filter.PathSet // data files that match Where; nil means all
 	mu         sync.Mutex
 	partitions map[string]*Partition
-	overlap    *planner.Overlap // nil without an order
+	overlap    *sortorder.Overlap // nil without an order
 	sample     *overlapSample
 }
 
@@ -165,7 +168,7 @@ func (t *healthCollector) addManifest(m iceberg.ManifestFile) {
 }
 
 // addEntry counts one live file.
-func (t *healthCollector) addEntry(keys *planner.PartitionKeys, df iceberg.DataFile) {
+func (t *healthCollector) addEntry(keys *partition.Keys, df iceberg.DataFile) {
 	if t.matching != nil && df.ContentType() == iceberg.EntryContentData && !t.matching.Contains(df.FilePath()) {
 		return
 	}
@@ -226,7 +229,7 @@ func (t *healthCollector) addDataFile(key string, spec iceberg.PartitionSpec, df
 		return
 	}
 	if p == nil {
-		p = &Partition{Name: planner.PartitionName(spec, t.schema, df)}
+		p = &Partition{Name: partition.Name(spec, t.schema, df)}
 		t.partitions[key] = p
 	}
 	p.Files++
@@ -241,7 +244,7 @@ func (t *healthCollector) addDataFile(key string, spec iceberg.PartitionSpec, df
 func (t *healthCollector) finish() {
 	if t.Data.Rows > 0 {
 		t.Deletes.Ratio = float64(t.Deletes.Rows) / float64(t.Data.Rows)
-		t.Deletes.EstimatedRatio = planner.Ratio(t.Deletes.Rows+t.Deletes.EqualityRecords, t.Data.Rows)
+		t.Deletes.EstimatedRatio = min(1, float64(t.Deletes.Rows+t.Deletes.EqualityRecords)/float64(t.Data.Rows))
 	}
 	t.Manifests.Target = t.opts.ManifestSize
 

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"testing"
 
+	"compactor/internal/iceberg/snapshot"
+
 	"github.com/apache/iceberg-go"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -53,7 +55,7 @@ func TestPlan_BoundsDeleteFiles(t *testing.T) {
 
 func TestPlan_OldEqualityDeletesIgnoreNewerFiles(t *testing.T) {
 	tbl := newTestTable(t, *iceberg.UnpartitionedSpec, nil)
-	entries := []*Entry{
+	entries := []*snapshot.Entry{
 		dataEntry(t, tbl, "old", 512*mib, 1), equalityEntry(t, "many", 900, 2),
 		dataEntry(t, tbl, "new", 512*mib, 2), equalityEntry(t, "few", 3, 3),
 	}
@@ -65,9 +67,18 @@ func TestPlan_OldEqualityDeletesIgnoreNewerFiles(t *testing.T) {
 	assert.Empty(t, planEntries(t, tbl, entries[2:], Options{}).Groups)
 }
 
-func equalityEntry(t *testing.T, path string, records, sequence int64) *Entry {
+func equalityEntry(t *testing.T, path string, records, sequence int64) *snapshot.Entry {
 	t.Helper()
 	b, err := iceberg.NewDataFileBuilder(*iceberg.UnpartitionedSpec, iceberg.EntryContentEqDeletes, path, iceberg.ParquetFile, nil, nil, nil, records, 1)
 	require.NoError(t, err)
-	return &Entry{File: b.EqualityFieldIDs([]int{1}).Build(), Sequence: sequence}
+	return &snapshot.Entry{File: b.EqualityFieldIDs([]int{1}).Build(), Sequence: sequence}
+}
+
+// positionDeleteEntry returns an entry for an unpartitioned position delete file.
+func positionDeleteEntry(t *testing.T, path string, seq int64, change func(b *iceberg.DataFileBuilder)) *snapshot.Entry {
+	t.Helper()
+	b, err := iceberg.NewDataFileBuilder(*iceberg.UnpartitionedSpec, iceberg.EntryContentPosDeletes, path, iceberg.ParquetFile, nil, nil, nil, 1, 1)
+	require.NoError(t, err)
+	change(b)
+	return &snapshot.Entry{File: b.Build(), Sequence: seq}
 }

@@ -1,11 +1,10 @@
-// Package planner decides which data files of an Iceberg table to rewrite together.
+// Package planner decides which files of an Iceberg table to rewrite together. It does no I/O: package
+// tableplan reads a snapshot and calls it.
 //
-// [New] reads the manifests of the current snapshot and forms groups of whole files. [Plan.Refresh]
-// updates the groups for a later snapshot. A plan also reports skipped files, unused delete files,
-// and position deletes that can be merged. [Estimate] returns the memory that a group needs.
+// [New] forms groups of whole data files, and [Refresh] continues them in a later snapshot. [NewMerges] plans
+// the merging of position deletes, and [NewConversion] the conversion of equality deletes. [Estimate] returns
+// the memory that a group needs.
 //
-// [Batches] plans a table that does not fit in memory as a sequence of plans.
-//
-// Planning never opens a data file. It opens a position delete file only if the bounds do not show
-// which data files it references.
+// The evaluator judges single files, the backlog weighs equality deletes, the overlapSelector picks files of
+// sorted tables, and the grouper combines their results.
 package planner

@@ -10,6 +10,8 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/iceberg/snapshot"
+	"compactor/internal/iceberg/sortorder"
 )
 
 // groupRecord starts an encoded group. An entryRecord for each delete file follows, and then a
@@ -25,6 +27,9 @@ type groupRecord struct {
 }
 
 // entryRecord holds the fields of an Entry that a rewrite uses.
+//
+// Package snapshot has a second encoding of entries, for its temporary file. This one is stored for other
+// processes and is part of a task's digest, so it is self-contained, deterministic and validated.
 type entryRecord struct {
 	Content              iceberg.ManifestEntryContent
 	Path                 string
@@ -80,9 +85,10 @@ func (g Group) Encode(emit func(record any) error) error {
 		if err != nil {
 			return err
 		}
+		m := g.markOf(f)
 		record := fileRecord{
-			Entry: entry, LiveBytes: f.liveBytes, PositionBased: deletes.indexes(f.Applied.PositionBased()),
-			Small: f.small, Large: f.large, TooManyDeletes: f.tooManyDeletes, Overlaps: f.overlaps,
+			Entry: entry, LiveBytes: m.liveBytes, PositionBased: deletes.indexes(f.Applied.PositionBased()),
+			Small: m.small, Large: m.large, TooManyDeletes: m.tooManyDeletes, Overlaps: m.overlaps,
 		}
 		if n := len(f.Applied.Equality); n > 0 {
 			record.EqualityList, record.EqualityCount = deletes.listIndex[&f.Applied.Equality[n-1]], n
@@ -96,15 +102,15 @@ func (g Group) Encode(emit func(record any) error) error {
 
 // numberedDeletes numbers a group's delete files and lists of equality deletes in order of first use.
 type numberedDeletes struct {
-	entries   []*Entry
-	index     map[*Entry]int
+	entries   []*snapshot.Entry
+	index     map[*snapshot.Entry]int
 	lists     [][]int
-	listIndex map[**Entry]int // keyed like EqualitySet
+	listIndex map[**snapshot.Entry]int // keyed like EqualitySet
 }
 
-func numberDeletes(files []File) *numberedDeletes {
-	d := &numberedDeletes{index: make(map[*Entry]int), listIndex: make(map[**Entry]int)}
-	var equality EqualitySet
+func numberDeletes(files []snapshot.File) *numberedDeletes {
+	d := &numberedDeletes{index: make(map[*snapshot.Entry]int), listIndex: make(map[**snapshot.Entry]int)}
+	var equality snapshot.EqualitySet
 	for _, f := range files {
 		equality.Add(f.Applied)
 	}
@@ -117,14 +123,14 @@ func numberDeletes(files []File) *numberedDeletes {
 		end := &f.Applied.Equality[len(f.Applied.Equality)-1]
 		if _, known := d.listIndex[end]; !known {
 			d.listIndex[end] = len(d.lists)
-			d.lists = append(d.lists, d.indexes(equality.longest[end]))
+			d.lists = append(d.lists, d.indexes(equality.Longest(f.Applied)))
 		}
 	}
 	return d
 }
 
 // indexes returns the index of each entry, and assigns one if it has none yet.
-func (d *numberedDeletes) indexes(entries []*Entry) []int {
+func (d *numberedDeletes) indexes(entries []*snapshot.Entry) []int {
 	out := make([]int, len(entries))
 	for i, e := range entries {
 		if _, known := d.index[e]; !known {
@@ -136,7 +142,7 @@ func (d *numberedDeletes) indexes(entries []*Entry) []int {
 	return out
 }
 
-func encodeEntry(e *Entry) (entryRecord, error) {
+func encodeEntry(e *snapshot.Entry) (entryRecord, error) {
 	df := e.File
 	partition, err := encodePartition(df.Partition())
 	if err != nil {
@@ -147,7 +153,7 @@ func encodeEntry(e *Entry) (entryRecord, error) {
 		Rows: df.Count(), Size: df.FileSizeBytes(), Sequence: e.Sequence, Partition: partition,
 		SplitOffsets: df.SplitOffsets(), EqualityIDs: df.EqualityFieldIDs(), SortOrder: df.SortOrderID(), FirstRowID: df.FirstRowID(),
 		Referenced: df.ReferencedDataFile(), Offset: df.ContentOffset(), Length: df.ContentSizeInBytes(),
-		NaNs: e.NaNs, ExtraMetrics: e.extraMetrics,
+		NaNs: e.NaNs, ExtraMetrics: e.ExtraMetrics,
 	}, nil
 }
 
@@ -161,7 +167,7 @@ func DecodeGroup(tbl *table.Table, o Options, next func(record any) error) (Grou
 	if err != nil {
 		return Group{}, err
 	}
-	sorting, reason := resolveSorting(tbl, o)
+	sorting, reason := sortorder.Resolve(tbl, o.Order())
 	if reason != "" {
 		return Group{}, errors.New(reason)
 	}
@@ -174,11 +180,11 @@ func DecodeGroup(tbl *table.Table, o Options, next func(record any) error) (Grou
 		return Group{}, errors.New("the group has no files")
 	}
 
-	d := groupDecoder{tbl: tbl, next: next}
+	d := groupDecoder{tbl: tbl, next: next, marks: make(map[string]mark)}
 	if err := d.readDeletes(header); err != nil {
 		return Group{}, err
 	}
-	var files []File // The count is not trusted with an allocation.
+	var files []snapshot.File // The count is not trusted with an allocation.
 	for len(files) < header.Files {
 		f, err := d.readFile()
 		if err != nil {
@@ -188,10 +194,10 @@ func DecodeGroup(tbl *table.Table, o Options, next func(record any) error) (Grou
 	}
 
 	first, spec := files[0].Entry, tbl.Spec()
-	g := Group{ID: header.ID, SpecID: first.Spec(), Lineage: files[0].FirstRowID != nil, Sorting: sorting, keepsSpec: header.KeepsSpec, options: &o}
+	g := Group{ID: header.ID, SpecID: first.Spec(), Lineage: files[0].FirstRowID != nil, Sorting: sorting, keepsSpec: header.KeepsSpec, options: &o, marks: d.marks}
 	g.oldSpec = first.Spec() != spec.ID() && !g.keepsSpec
 	if !g.oldSpec {
-		g.key, g.Partition = first.key, string(header.Partition)
+		g.key, g.Partition = first.PartitionKey, string(header.Partition)
 	}
 	g, _ = g.WithFiles(files)
 	return g, nil
@@ -201,8 +207,9 @@ func DecodeGroup(tbl *table.Table, o Options, next func(record any) error) (Grou
 type groupDecoder struct {
 	tbl      *table.Table
 	next     func(record any) error
-	deletes  []*Entry
-	equality [][]*Entry
+	deletes  []*snapshot.Entry
+	equality [][]*snapshot.Entry
+	marks    map[string]mark
 
 	// Consecutive entries share equal maps, which would otherwise be most of their memory.
 	previous  entryRecord
@@ -232,7 +239,7 @@ func (d *groupDecoder) readDeletes(header groupRecord) error {
 	return nil
 }
 
-func (d *groupDecoder) deletesAt(indexes []int) (out []*Entry, err error) {
+func (d *groupDecoder) deletesAt(indexes []int) (out []*snapshot.Entry, err error) {
 	for _, i := range indexes {
 		if i < 0 || i >= len(d.deletes) {
 			return nil, fmt.Errorf("there is no delete file with index %d", i)
@@ -242,38 +249,36 @@ func (d *groupDecoder) deletesAt(indexes []int) (out []*Entry, err error) {
 	return out, nil
 }
 
-func (d *groupDecoder) readFile() (File, error) {
+func (d *groupDecoder) readFile() (snapshot.File, error) {
 	var r fileRecord
 	if err := d.next(&r); err != nil {
-		return File{}, err
+		return snapshot.File{}, err
 	}
 	e, err := d.entry(r.Entry)
 	if err != nil {
-		return File{}, err
+		return snapshot.File{}, err
 	}
 	positions, err := d.deletesAt(r.PositionBased)
 	if err != nil {
-		return File{}, err
+		return snapshot.File{}, err
 	}
 
-	applied := Applied{Positional: positions}
+	applied := snapshot.Applied{Positional: positions}
 	if len(positions) == 1 && table.IsDeletionVector(positions[0].File) {
-		applied = Applied{Vector: positions[0]}
+		applied = snapshot.Applied{Vector: positions[0]}
 	}
 	if i, n := r.EqualityList, r.EqualityCount; n > 0 {
 		if i < 0 || i >= len(d.equality) || n > len(d.equality[i]) {
-			return File{}, fmt.Errorf("there are no %d equality deletes in list %d", n, i)
+			return snapshot.File{}, fmt.Errorf("there are no %d equality deletes in list %d", n, i)
 		}
 		applied.Equality = d.equality[i][len(d.equality[i])-n:]
 	}
 
-	return File{
-		Data: e.File, SequenceNumber: e.Sequence, FirstRowID: e.File.FirstRowID(), Entry: e, Applied: applied,
-		liveBytes: r.LiveBytes, small: r.Small, large: r.Large, tooManyDeletes: r.TooManyDeletes, overlaps: r.Overlaps,
-	}, nil
+	d.marks[e.Path()] = mark{liveBytes: r.LiveBytes, small: r.Small, large: r.Large, tooManyDeletes: r.TooManyDeletes, overlaps: r.Overlaps}
+	return snapshot.File{Data: e.File, SequenceNumber: e.Sequence, FirstRowID: e.File.FirstRowID(), Entry: e, Applied: applied}, nil
 }
 
-func (d *groupDecoder) entry(r entryRecord) (e *Entry, err error) {
+func (d *groupDecoder) entry(r entryRecord) (e *snapshot.Entry, err error) {
 	spec := d.tbl.Metadata().PartitionSpecByID(r.Spec)
 	if spec == nil {
 		return nil, fmt.Errorf("partition spec %d is not in the table metadata", r.Spec)
@@ -300,8 +305,8 @@ func (d *groupDecoder) entry(r entryRecord) (e *Entry, err error) {
 	setOptional(b.ContentOffset, r.Offset)
 	setOptional(b.ContentSizeInBytes, r.Length)
 
-	e = NewEntry(d.tbl, manifest.WithoutStatistics(b.Build(), d.partition), r.Sequence)
-	e.NaNs, e.extraMetrics = r.NaNs, r.ExtraMetrics
+	e = snapshot.NewEntry(d.tbl, manifest.WithoutStatistics(b.Build(), d.partition), r.Sequence)
+	e.NaNs, e.ExtraMetrics = r.NaNs, r.ExtraMetrics
 	return e, nil
 }
 

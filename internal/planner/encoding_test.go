@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/iceberg/snapshot"
 )
 
 func encodeGroup(t *testing.T, g Group) string {
@@ -35,17 +36,17 @@ func groupWithDeletes(t *testing.T, n int) (*table.Table, Group) {
 		require.NoError(t, err)
 		return b
 	}
-	entry := func(b *iceberg.DataFileBuilder, sequence int) *Entry {
-		return NewEntry(tbl, manifest.WithoutStatistics(b.Build(), partition), int64(sequence))
+	entry := func(b *iceberg.DataFileBuilder, sequence int) *snapshot.Entry {
+		return snapshot.NewEntry(tbl, manifest.WithoutStatistics(b.Build(), partition), int64(sequence))
 	}
 
-	entries := []*Entry{
+	entries := []*snapshot.Entry{
 		entry(file(iceberg.EntryContentPosDeletes, "vector", iceberg.PuffinFile).ReferencedDataFile("data-0").ContentOffset(4).ContentSizeInBytes(9), n),
 		entry(file(iceberg.EntryContentPosDeletes, "positions", iceberg.ParquetFile), n),
 	}
 	for i := range n {
 		data := entry(file(iceberg.EntryContentData, fmt.Sprint("data-", i), iceberg.ParquetFile).FirstRowID(int64(10*i)).SortOrderID(0).SplitOffsets([]int64{4}), i)
-		data.NaNs, data.extraMetrics = []map[int]int64{nil, {}, {3: 1}}[i%3], i == 1
+		data.NaNs, data.ExtraMetrics = []map[int]int64{nil, {}, {3: 1}}[i%3], i == 1
 		keys := entry(file(iceberg.EntryContentEqDeletes, fmt.Sprint("keys-", i), iceberg.ParquetFile).EqualityFieldIDs([]int{1}), i+1)
 		entries = append(entries, data, keys)
 	}

@@ -6,10 +6,10 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/apache/iceberg-go"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/parquet/rowsort"
 )
 
@@ -30,7 +30,7 @@ func TestSelectLayers_MergesSmallestRuns(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var layers []*layer
-			add := func(from, to, bytes int, file *File) {
+			add := func(from, to, bytes int, file *snapshot.File) {
 				layers = append(layers, &layer{
 					Range: rowsort.Range{Low: fmt.Sprintf("%09d", from), High: fmt.Sprintf("%09d", to-1), Known: true}, bytes: int64(bytes), file: file,
 				})
@@ -39,14 +39,14 @@ func TestSelectLayers_MergesSmallestRuns(t *testing.T) {
 			const keyRange = 1_000_000
 			for i, files := range c.runs {
 				for f := range files {
-					add(f*keyRange/files+i, (f+1)*keyRange/files+i, 1_000_000, &File{})
+					add(f*keyRange/files+i, (f+1)*keyRange/files+i, 1_000_000, &snapshot.File{})
 				}
 			}
 			for range c.small {
 				add(0, keyRange, 100, nil)
 			}
 			for i := range c.narrowRuns {
-				add(i, keyRange/100-i, 1_000_000, &File{})
+				add(i, keyRange/100-i, 1_000_000, &snapshot.File{})
 			}
 
 			merged := selectLayers(layers, 3)
@@ -150,9 +150,9 @@ func mergeDeepest(table *[]*sortedFile, incoming []int, maxDepth, size int) int 
 		layers = append(layers, &layer{Range: rowsort.Range{Low: name(0), High: name(keyCount - 1), Known: true}, bytes: int64(bytes)})
 	}
 
-	files := make(map[*File]*sortedFile)
+	files := make(map[*snapshot.File]*sortedFile)
 	for _, f := range *table {
-		l := &layer{Range: rowsort.Range{Low: name(f.from), High: name(f.to), Known: true}, bytes: int64(sumOf(f.bytes)), file: new(File)}
+		l := &layer{Range: rowsort.Range{Low: name(f.from), High: name(f.to), Known: true}, bytes: int64(sumOf(f.bytes)), file: new(snapshot.File)}
 		files[l.file] = f
 		layers = append(layers, l)
 	}
@@ -167,31 +167,4 @@ func mergeDeepest(table *[]*sortedFile, incoming []int, maxDepth, size int) int 
 	*table = append(*table, splitEvenly(incoming, size)...)
 
 	return sumOf(incoming)
-}
-
-// Files that all hold the same single value count as one layer, because sorting cannot separate them.
-func TestMeasureDepth_SingleValueFiles(t *testing.T) {
-	single := func(value string) rowsort.Range {
-		return rowsort.Range{Low: value, High: value, Known: true, Tight: true}
-	}
-	ranges := []rowsort.Range{{Low: "a", High: "c", Known: true}, {Low: "d", High: "z", Known: true}}
-	for range 20 {
-		ranges = append(ranges, single("z"))
-	}
-
-	mean, maxDepth, unknown := measureDepth(ranges)
-	require.InDelta(t, 1.5, mean, 0.01)
-	require.Equal(t, []int{2, 0}, []int{maxDepth, unknown})
-}
-
-// Partition names keep non-ASCII characters readable and distinguish null from the string "null".
-func TestPartitionName_Escaping(t *testing.T) {
-	spec := iceberg.NewPartitionSpec(iceberg.PartitionField{SourceIDs: []int{2}, FieldID: 1000, Name: "s", Transform: iceberg.IdentityTransform{}})
-	tbl := newTestTable(t, spec, nil)
-
-	for want, value := range map[string]any{"s=null": nil, "s='null'": "null", "s=東京 駅/Österreich": "東京 駅/Österreich", "s=a\\x1bb": "a\x1bb"} {
-		b, err := iceberg.NewDataFileBuilder(spec, iceberg.EntryContentData, "f", iceberg.ParquetFile, map[int]any{1000: value}, nil, nil, 1, 1)
-		require.NoError(t, err)
-		require.Equal(t, want, PartitionName(spec, tbl.Schema(), b.Build()))
-	}
 }

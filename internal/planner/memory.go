@@ -1,9 +1,9 @@
 package planner
 
 import (
-	"fmt"
 	"math"
-	"slices"
+
+	"compactor/internal/iceberg/snapshot"
 
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
@@ -133,7 +133,7 @@ type FileMemory struct {
 
 // EstimateFile estimates a file's memory requirements from its manifest entry. columns is the result
 // of CountColumns.
-func EstimateFile(columns int64, f File) FileMemory {
+func EstimateFile(columns int64, f snapshot.File) FileMemory {
 	bytes, chunk := f.Data.FileSizeBytes(), LargestRowGroup(f.Data)
 	return FileMemory{
 		Decoded: decodeExpansionFactor * bytes, RowBytes: max(columns*ValueBytes, decodeExpansionFactor*bytes/max(f.Data.Count(), 100)),
@@ -141,29 +141,20 @@ func EstimateFile(columns int64, f File) FileMemory {
 	}
 }
 
-// memorySkipReason returns a reason if g does not fit in memory, or "".
-func (o Options) memorySkipReason(tbl *table.Table, g Group) string {
-	need := o.Reserved + Estimate(tbl, g, nil).Minimum()
-	if o.Memory == 0 || need <= o.Memory {
-		return ""
-	}
-	return fmt.Sprintf("needs %d bytes of memory, but the limit is %d; raise --memory", need, o.Memory)
-}
-
 // Estimate returns the memory requirements of g. If sizeOf is nil, it uses EstimateFile.
-func Estimate(tbl *table.Table, g Group, sizeOf func(File) FileMemory) Memory {
+func Estimate(tbl *table.Table, g Group, sizeOf func(snapshot.File) FileMemory) Memory {
 	schema := tbl.Schema()
 	f := Memory{columns: CountColumns(schema), sorts: len(g.Sorting.Keys) > 0 || NeedsFanout(tbl, g)}
 	f.rowWidth = f.columns * ValueBytes
 	if sizeOf == nil {
-		sizeOf = func(file File) FileMemory { return EstimateFile(f.columns, file) }
+		sizeOf = func(file snapshot.File) FileMemory { return EstimateFile(f.columns, file) }
 	}
 
 	seen := make(map[string]bool)
 	for _, file := range g.Files {
 		size := sizeOf(file)
 		f.chunk, f.rowWidth, f.pages = max(f.chunk, size.Chunk), max(f.rowWidth, size.RowBytes), max(f.pages, size.Pages)
-		for _, d := range Files(file.Applied.PositionBased()) {
+		for _, d := range snapshot.Files(file.Applied.PositionBased()) {
 			name := d.FilePath()
 			if ref := d.ReferencedDataFile(); ref != nil {
 				name += "#" + *ref
@@ -175,7 +166,7 @@ func Estimate(tbl *table.Table, g Group, sizeOf func(File) FileMemory) Memory {
 		}
 	}
 
-	f.keys = KeyMemory(EqualityDeletes(g.Files))
+	f.keys = KeyMemory(snapshot.EqualityDeletes(g.Files))
 	return f
 }
 
@@ -200,7 +191,7 @@ func LargestRowGroup(df iceberg.DataFile) int64 {
 }
 
 // KeyMemory returns the bytes that iceberg-go needs to hold the keys of equality deletes.
-func KeyMemory(deletes []*Entry) (bytes int64) {
+func KeyMemory(deletes []*snapshot.Entry) (bytes int64) {
 	for _, d := range deletes {
 		bytes += equalityBytes * d.File.Count()
 	}
@@ -235,12 +226,6 @@ func countPrimitives(fields []iceberg.NestedField) (n int64) {
 		}
 	}
 	return n
-}
-
-// ContainsType reports whether t or any type nested in it satisfies match.
-func ContainsType(t iceberg.Type, match func(iceberg.Type) bool) bool {
-	nested, is := t.(iceberg.NestedType)
-	return match(t) || is && slices.ContainsFunc(nested.Fields(), func(f iceberg.NestedField) bool { return ContainsType(f.Type, match) })
 }
 
 // ValueBytes is the assumed decoded size of a primitive value. Long strings are accounted for

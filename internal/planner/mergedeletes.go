@@ -3,73 +3,69 @@ package planner
 import (
 	"cmp"
 	"fmt"
-	"slices"
-	"strings"
 
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/iceberg/partition"
+	"compactor/internal/iceberg/property"
+	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/parallel"
 )
 
-// CountMergeableDeletes returns the number of position delete files that rewrite.RewriteDeletes would replace,
-// and the partitions that are skipped for lack of memory.
-func (p *Plan) CountMergeableDeletes(tbl *table.Table) (files int, tooLarge []Skip) {
-	if p.Snapshot == nil {
-		return 0, nil
-	}
-	scopes, tooLarge := p.MergeablePartitions(tbl)
-	for _, s := range scopes {
-		files += len(s.Deletes)
-	}
-	return files, tooLarge
+// Merges is the work of merging position delete files.
+type Merges struct {
+	// Partitions can be merged. TooLarge are skipped for lack of memory.
+	Partitions []*PartitionDeletes
+	TooLarge   []Skip
+
+	memory, reserved int64 // see Options
 }
 
-// MergeablePartitions returns the partitions whose position deletes can be merged, and the
-// partitions that are skipped for lack of memory.
-func (p *Plan) MergeablePartitions(tbl *table.Table) (scopes []*PartitionDeletes, tooLarge []Skip) {
-	for _, s := range p.partitionDeletes(tbl) {
-		need := p.mergeMemory(s)
-		if p.options.Memory == 0 || need <= p.options.Memory {
-			scopes = append(scopes, s)
+// NewMerges plans the merges of the position deletes in p's snapshot.
+func NewMerges(tbl *table.Table, p *Plan) Merges {
+	m := Merges{memory: p.Request.Options.Memory, reserved: p.Request.Options.Reserved}
+	if p.Snapshot == nil {
+		return m
+	}
+
+	for _, s := range partitionDeletes(tbl, p.Snapshot) {
+		need := m.reserved + s.mergeMemory()
+		if m.memory == 0 || need <= m.memory {
+			m.Partitions = append(m.Partitions, s)
 			continue
 		}
-		tooLarge = append(tooLarge, Skip{
-			Subject: cmp.Or(PartitionName(s.Spec, tbl.Schema(), s.Deletes[0].File), "position deletes"),
-			Reason:  fmt.Sprintf("merging its position deletes needs %d bytes of memory, but the limit is %d; raise --memory", need, p.options.Memory),
+		m.TooLarge = append(m.TooLarge, Skip{
+			Subject: cmp.Or(partition.Name(s.Spec, tbl.Schema(), s.Deletes[0].File), "position deletes"),
+			Reason:  fmt.Sprintf("merging its position deletes needs %d bytes of memory, but the limit is %d; raise --memory", need, m.memory),
 			Files:   len(s.Deletes), Bytes: s.Bytes,
 		})
 	}
-	return scopes, tooLarge
+	return m
 }
 
-// mergeMemory returns the bytes needed to hold the deleted rows of a partition.
-func (p *Plan) mergeMemory(s *PartitionDeletes) int64 {
-	var rows int64
-	for _, e := range s.Deletes {
-		rows += e.File.Count()
+// Files returns the number of position delete files that the merges replace.
+func (m Merges) Files() (n int) {
+	for _, s := range m.Partitions {
+		n += len(s.Deletes)
 	}
-	var dataRows int64 // every row of the partition has a bit in the old and in the new deletes
-	for _, data := range s.Data {
-		dataRows += data.File.Count()
-	}
-	return p.options.Reserved + rows*positionMemory + dataRows/4
+	return n
 }
 
-// MergeConcurrency returns how many of the partitions can be merged at a time. Together they use at
+// Concurrency returns how many of the partitions can be merged at a time. Together they use at
 // most half of the memory, because the plan and the garbage collector need the rest.
-func (p *Plan) MergeConcurrency(scopes []*PartitionDeletes) int {
-	if p.options.Memory == 0 {
+func (m Merges) Concurrency() int {
+	if m.memory == 0 {
 		return parallel.Requests
 	}
 
 	const readerMemory = 16 << 20 // decoding buffers of one partition
 	var largest int64
-	for _, s := range scopes {
-		largest = max(largest, p.mergeMemory(s)-p.options.Reserved+s.Bytes)
+	for _, s := range m.Partitions {
+		largest = max(largest, s.mergeMemory()+s.Bytes)
 	}
-	available := (p.options.Memory - p.options.Reserved) / 2
+	available := (m.memory - m.reserved) / 2
 	return int(max(1, min(parallel.Requests, available/(largest+readerMemory))))
 }
 
@@ -78,26 +74,38 @@ const positionMemory = 32
 
 // PartitionDeletes holds the position delete files and the data files of one partition.
 type PartitionDeletes struct {
-	name    string
 	Spec    iceberg.PartitionSpec
-	Deletes []*Entry
-	Data    []*Entry
+	Deletes []*snapshot.Entry
+	Data    []*snapshot.Entry
 	Bytes   int64
+}
+
+// mergeMemory returns the bytes needed to hold the deleted rows of a partition.
+func (s *PartitionDeletes) mergeMemory() int64 {
+	var rows int64
+	for _, e := range s.Deletes {
+		rows += e.File.Count()
+	}
+	var dataRows int64 // every row of the partition has a bit in the old and in the new deletes
+	for _, data := range s.Data {
+		dataRows += data.File.Count()
+	}
+	return rows*positionMemory + dataRows/4
 }
 
 // partitionDeletes returns the mergeable partitions, in the order of their first delete file.
 // Deletion vectors never need merging.
-func (p *Plan) partitionDeletes(tbl *table.Table) []*PartitionDeletes {
+func partitionDeletes(tbl *table.Table, live *snapshot.Snapshot) []*PartitionDeletes {
 	byName := make(map[string]*PartitionDeletes)
 	var order []*PartitionDeletes
-	for _, e := range p.Snapshot.Deletes.All {
+	for _, e := range live.Deletes.All {
 		if e.File.ContentType() != iceberg.EntryContentPosDeletes || table.IsDeletionVector(e.File) {
 			continue
 		}
 		name := e.Scope()
 		s := byName[name]
 		if s == nil {
-			s = &PartitionDeletes{name: name}
+			s = &PartitionDeletes{}
 			byName[name] = s
 			order = append(order, s)
 		}
@@ -105,7 +113,7 @@ func (p *Plan) partitionDeletes(tbl *table.Table) []*PartitionDeletes {
 		s.Bytes += e.File.FileSizeBytes()
 	}
 
-	for _, data := range p.Snapshot.Data {
+	for _, data := range live.Data {
 		if s := byName[data.Scope()]; s != nil {
 			s.Data = append(s.Data, data)
 		}
@@ -113,7 +121,7 @@ func (p *Plan) partitionDeletes(tbl *table.Table) []*PartitionDeletes {
 
 	var out []*PartitionDeletes
 	for _, s := range order {
-		if spec := tbl.Metadata().PartitionSpecByID(s.Deletes[0].Spec()); spec != nil && p.shouldMerge(tbl, s, *spec) {
+		if spec := tbl.Metadata().PartitionSpecByID(s.Deletes[0].Spec()); spec != nil && shouldMerge(tbl, live, s, *spec) {
 			s.Spec = *spec
 			out = append(out, s)
 		}
@@ -121,35 +129,17 @@ func (p *Plan) partitionDeletes(tbl *table.Table) []*PartitionDeletes {
 	return out
 }
 
-// shouldMerge reports whether merging a partition's deletes is safe and useful. It is unsafe if the
-// deletes are unreadable or cross partitions or batches, or if no manifest can be written for the spec.
-func (p *Plan) shouldMerge(tbl *table.Table, s *PartitionDeletes, spec iceberg.PartitionSpec) bool {
-	if manifest.UnwritableReason(tbl.Metadata(), spec) != "" {
+// shouldMerge reports whether merging a partition's deletes is possible, safe and useful.
+func shouldMerge(tbl *table.Table, live *snapshot.Snapshot, s *PartitionDeletes, spec iceberg.PartitionSpec) bool {
+	if manifest.UnwritableReason(tbl.Metadata(), spec) != "" || !live.CanMerge(s.Deletes, s.Data) {
 		return false
-	}
-	owned := slices.ContainsFunc(s.Deletes, func(e *Entry) bool { return !e.borrowed })
-	shared := slices.ContainsFunc(s.Deletes, func(e *Entry) bool { return p.Snapshot.shared[e] })
-	if !owned || shared {
-		return false
-	}
-	for _, data := range s.Data {
-		// Merged deletes get the highest sequence number, which could extend them to the newer entry of a duplicate.
-		if p.Snapshot.crossPartitionRefs[data.Path()] != "" || p.Snapshot.IsDuplicate(data.Path()) {
-			return false
-		}
 	}
 
 	perFile, wide := make(map[string]int), 0
 	for _, e := range s.Deletes {
-		if !isParquet(e.File) || len(e.File.KeyMetadata()) > 0 || p.Snapshot.crossPartitionDeletes[e.Path()] {
-			return false
-		}
-		switch ref := e.referencedFile(p.Snapshot.ByPath); {
-		case ref == "":
+		if ref := e.ReferencedFile(live.ByPath); ref == "" {
 			wide++
-		case p.Snapshot.ByPath[ref] != nil && p.Snapshot.ByPath[ref].Scope() != s.name:
-			return false
-		default:
+		} else {
 			perFile[ref]++
 		}
 	}
@@ -157,14 +147,9 @@ func (p *Plan) shouldMerge(tbl *table.Table, s *PartitionDeletes, spec iceberg.P
 	switch {
 	case tbl.Metadata().Version() >= 3:
 		return true
-	case HasFileGranularity(tbl):
+	case property.HasFileGranularity(tbl):
 		return wide > 0 || len(perFile) < len(s.Deletes)
 	default:
 		return len(s.Deletes) > 1
 	}
-}
-
-// HasFileGranularity reports whether the table requests one position delete file per data file.
-func HasFileGranularity(tbl *table.Table) bool {
-	return strings.EqualFold(tbl.Properties()[granularityKey], "file")
 }

@@ -3,25 +3,15 @@ package planner
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
+	"compactor/internal/iceberg/snapshot"
+	"compactor/internal/iceberg/sortorder"
+
+	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
-
-	"compactor/internal/parquet/rowsort"
-)
-
-// Values of Options.Strategy.
-const (
-	// StrategyAuto sorts if the table has a sort order, and bin-packs otherwise.
-	StrategyAuto = "auto"
-	// StrategyBinpack keeps rows in the order of the input files.
-	StrategyBinpack = "binpack"
-	// StrategySort sorts, and skips a table that has no sort order.
-	StrategySort = "sort"
-	// StrategyZOrder and StrategyHilbert cluster by the columns of ClusterBy.
-	StrategyZOrder  = rowsort.ZOrder
-	StrategyHilbert = rowsort.Hilbert
 )
 
 // Values of Options.JobOrder.
@@ -32,6 +22,15 @@ const (
 	OrderBytesDesc  = "bytes-desc"
 	OrderFilesAsc   = "files-asc"
 	OrderFilesDesc  = "files-desc"
+)
+
+// DefaultStreamMaxAge is how long a streaming writer is expected to return after its last commit.
+const DefaultStreamMaxAge = 30 * 24 * time.Hour
+
+const (
+	// batchMemoryDivisor limits a batch to a fraction of Options.Memory.
+	batchMemoryDivisor = 4
+	minBatchFiles      = 1000
 )
 
 // Defaults of Options.
@@ -61,7 +60,7 @@ type Options struct {
 	// cover at least this ratio of its rows, or when equality delete records reach this ratio of all
 	// the rows that they apply to. The default is 0.3. A value above 1 disables the rule.
 	DeleteRatioThreshold float64
-	// ConvertDeletes declares that the caller converts equality deletes; see [Plan.Conversion]. They then
+	// ConvertDeletes declares that the caller converts equality deletes; see [NewConversion]. They then
 	// make a file a candidate only through DeleteFileThreshold.
 	ConvertDeletes bool `json:",omitempty"`
 	// MaxGroupBytes limits a group's input size. A larger file gets its own group. Default: 100 GiB.
@@ -77,7 +76,7 @@ type Options struct {
 	MaxSortBytes int64
 	// RewriteAll selects every data file. Repeated runs with it never converge to a no-op.
 	RewriteAll bool
-	// Where restricts the plan to files that may match a condition; see [Where] for the syntax.
+	// Where restricts the plan to files that may match a condition; see [filter.Parse] for the syntax.
 	Where string
 	// Now is the reference time for Where and MinPartitionIdle. The default is the current time.
 	Now time.Time
@@ -106,7 +105,7 @@ type Options struct {
 	// Reserved is the part of Memory that the caller needs, for example for upload buffers. Give the
 	// Rewriter the remainder.
 	Reserved int64
-	// BatchFiles is the number of data and delete files that Batches plans at once. The default is one
+	// BatchFiles is the number of data and delete files that are planned at once. The default is one
 	// per 8 KiB of Memory.
 	BatchFiles int
 }
@@ -116,7 +115,7 @@ func (o Options) withDefaults(tbl *table.Table) (Options, error) {
 	if o.TargetFileSize == 0 {
 		o.TargetFileSize = int64(tbl.Properties().GetInt(
 			table.WriteTargetFileSizeBytesKey, table.WriteTargetFileSizeBytesDefault))
-		if o.TargetFileSize < 1 { // unwritableReason reports the invalid property.
+		if o.TargetFileSize < 1 { // The plan reports the invalid property.
 			o.TargetFileSize = table.WriteTargetFileSizeBytesDefault
 		}
 	}
@@ -148,12 +147,12 @@ func (o Options) validate() error {
 		return fmt.Errorf("maximum overlap %d and maximum overlap bytes %d: must not be negative", o.MaxOverlap, o.MaxOverlapBytes)
 	case o.DeleteRatioThreshold < 0:
 		return fmt.Errorf("delete ratio threshold %g: must not be negative", o.DeleteRatioThreshold)
-	case !slices.Contains([]string{"", StrategyAuto, StrategyBinpack, StrategySort, StrategyZOrder, StrategyHilbert}, o.Strategy):
-		return fmt.Errorf("strategy %q: must be %s, %s, %s, %s or %s", o.Strategy, StrategyAuto, StrategyBinpack, StrategySort, StrategyZOrder, StrategyHilbert)
-	case o.ClusterBy != "" && (o.SortBy != "" || o.Strategy == StrategySort || o.Strategy == StrategyBinpack):
-		return fmt.Errorf("cluster by %q: cannot be combined with a sort order or with strategy %s", o.ClusterBy, StrategyBinpack)
-	case o.SortBy != "" && o.Strategy == StrategyBinpack:
-		return fmt.Errorf("sort by %q: cannot be combined with strategy %s", o.SortBy, StrategyBinpack)
+	case !slices.Contains([]string{"", sortorder.StrategyAuto, sortorder.StrategyBinpack, sortorder.StrategySort, sortorder.StrategyZOrder, sortorder.StrategyHilbert}, o.Strategy):
+		return fmt.Errorf("strategy %q: must be %s, %s, %s, %s or %s", o.Strategy, sortorder.StrategyAuto, sortorder.StrategyBinpack, sortorder.StrategySort, sortorder.StrategyZOrder, sortorder.StrategyHilbert)
+	case o.ClusterBy != "" && (o.SortBy != "" || o.Strategy == sortorder.StrategySort || o.Strategy == sortorder.StrategyBinpack):
+		return fmt.Errorf("cluster by %q: cannot be combined with a sort order or with strategy %s", o.ClusterBy, sortorder.StrategyBinpack)
+	case o.SortBy != "" && o.Strategy == sortorder.StrategyBinpack:
+		return fmt.Errorf("sort by %q: cannot be combined with strategy %s", o.SortBy, sortorder.StrategyBinpack)
 	case o.MinPartitionIdle < 0 || o.ActivePartitionThreshold < 0 || o.MaxFiles < 0:
 		return fmt.Errorf("minimum partition idle time %s, active partition threshold %d and maximum files to rewrite %d: must not be negative", o.MinPartitionIdle, o.ActivePartitionThreshold, o.MaxFiles)
 	case !slices.Contains([]string{"", OrderSmallFiles, OrderBytesAsc, OrderBytesDesc, OrderFilesAsc, OrderFilesDesc}, o.JobOrder):
@@ -167,13 +166,39 @@ func (o Options) validate() error {
 // overlapBytes caps the input of a group of overlapping files.
 func (o Options) overlapBytes() int64 { return max(o.MaxGroupBytes, o.MaxOverlapBytes, o.MaxSortBytes) }
 
+// isOversized reports whether a file is above the maximum size and can be split. A single row cannot.
+func (o Options) isOversized(df iceberg.DataFile) bool {
+	return df.FileSizeBytes() > o.MaxFileSize && df.Count() > 1
+}
+
+// memorySkipReason returns a reason if g does not fit in memory, or "".
+func (o Options) memorySkipReason(tbl *table.Table, g Group) string {
+	need := o.Reserved + Estimate(tbl, g, nil).Minimum()
+	if o.Memory == 0 || need <= o.Memory {
+		return ""
+	}
+	return fmt.Sprintf("needs %d bytes of memory, but the limit is %d; raise --memory", need, o.Memory)
+}
+
+// FilesPerBatch returns the number of manifest entries in a batch.
+func (o Options) FilesPerBatch() int {
+	switch {
+	case o.BatchFiles > 0:
+		return o.BatchFiles
+	case o.Memory == 0:
+		return math.MaxInt
+	default:
+		return max(minBatchFiles, int(o.Memory/batchMemoryDivisor/snapshot.EntryBytes))
+	}
+}
+
+// Order returns the options that select the sort order.
+func (o Options) Order() sortorder.Request {
+	return sortorder.Request{Strategy: o.Strategy, SortBy: o.SortBy, ClusterBy: o.ClusterBy}
+}
+
 // Target is the desired output size and its acceptable range, in bytes.
 type Target struct{ Size, Min, Max int64 }
-
-// Target returns the desired size of the group's outputs.
-func (g Group) Target() Target {
-	return Target{Size: g.options.TargetFileSize, Min: g.options.MinFileSize, Max: g.options.MaxFileSize}
-}
 
 // OutputCount returns the number of files to write for live bytes, such that the average size is in range
 // and closest to the target. It depends only on the total, so replanning gives the same count. The
@@ -187,4 +212,11 @@ func (t Target) OutputCount(live int64) int {
 		n--
 	}
 	return int(n)
+}
+
+// exceedsDefaultLimit reports whether a number of delete files justifies rewriting the given bytes.
+// An explicit DeleteFileThreshold replaces this rule.
+func (o Options) exceedsDefaultLimit(deleteFiles int, bytes int64) bool {
+	limit := min(maxDeleteFileLimit, max(minDeleteFileLimit, bytes/deleteFileCost))
+	return o.DeleteFileThreshold == 0 && int64(deleteFiles) >= limit
 }

@@ -1,13 +1,16 @@
 package planner
 
 import (
-	"context"
-	"fmt"
+	"slices"
+	"time"
 
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/iceberg/snapshot"
+	"compactor/internal/iceberg/sortorder"
+	"compactor/internal/iceberg/support"
 )
 
 // Plan lists the files to rewrite in one snapshot. Create it with New or Refresh, and treat its fields
@@ -31,268 +34,141 @@ type Plan struct {
 	// Malformed maps manifests that readers reject to the reason. The next commit rewrites them.
 	Malformed map[string]string
 	// Live describes the whole table.
-	Live Totals
+	Live snapshot.Totals
 	// SplitSort reports where the limits on group size weaken the sort. Refresh does not set it.
 	SplitSort SplitSort
 
 	// Snapshot has all live files, or those of the batch if IsBatch is true. It is nil if the table has
 	// no snapshot or is skipped.
-	Snapshot *Snapshot
+	Snapshot *snapshot.Snapshot
+	// Loader has read Snapshot, and can read its successors. Package tableplan sets and uses it.
+	Loader *snapshot.Loader
+	// Request is what the plan was made for.
+	Request Request
 
-	specID    int
-	requested Options // as given, before the table's defaults
-	options   Options
-	sorting   Sorting
-	cache     *manifestCache
-
-	maxEntries int                    // if positive, a larger snapshot yields errTooManyEntries
-	batch      *batch                 // nil if the plan covers the whole table
-	manifests  []iceberg.ManifestFile // of the snapshot; set only for a batch
-
-	upsertSpecs     map[int]int64    // last upsert with each previous spec that is still in use, in Unix milliseconds
-	lastWrite       map[string]int64 // last write to each partition, in Unix milliseconds
-	matching        map[string]bool  // paths selected by Options.Where; nil selects all
-	backlog         map[*Entry]bool  // computed on first use by hasEqualityBacklog
-	specs           manifest.Specs   // computed on first use by fileSkipReason
-	unmergedFiles   int              // overlapping files that do not fit in memory together
-	unmergedCommits int              // overlapping commits of a clustered table that are too large to merge
+	specID int
+	files  *evaluator // nil if Snapshot is nil
 }
 
-// Totals counts the live files of a table.
-type Totals struct {
-	Files, SmallFiles, DeleteFiles int
-	Bytes, Rows                    int64
-	// SmallBytes is the total size of small files. DeletedRows counts the records of position
-	// deletes and deletion vectors, and may count a row more than once.
-	SmallBytes, DeletedRows int64
-	// EqualityFiles and EqualityRecords count equality delete files and their keys. A key can match
-	// any number of rows.
-	EqualityFiles   int
-	EqualityRecords int64
-	// PrunedFiles counts the data files in the manifests that Batches did not read because of
-	// Options.Where. The other fields do not include them.
-	PrunedFiles int
-}
-
-// Group is a set of whole files that are rewritten together.
-type Group struct {
-	// ID is unique in its plan and kept by Refresh.
-	ID string
-	// SpecID is the partition spec of the inputs. Outputs use the table's current spec, unless
-	// [Plan.UpsertsUse] applies to this spec.
-	SpecID int
-	// Partition is a display name, such as p=a/d=2024-01-01. It is empty for an unpartitioned spec,
-	// and for a group that leaves a previous spec, which spans partitions.
-	Partition string
-	Files     []File
-	// Bytes and Rows are the input totals, including deleted rows.
-	Bytes, Rows int64
-	// Outputs is the expected number of output files.
-	Outputs int
-	// Reason explains why the group was selected.
-	Reason string
-	// SmallFiles counts inputs below the minimum size.
-	SmallFiles int
-
-	// Lineage reports whether the rows have row IDs, which the outputs preserve.
-	Lineage bool
-	// Sorting is the order of the rows in the outputs.
-	Sorting Sorting
-
-	key       string // partition key; empty with oldSpec
-	oldSpec   bool   // the rows move from a previous spec to the current spec
-	keepsSpec bool   // the rows stay in a previous spec
-	options   *Options
-}
-
-// File is an input data file with its deletes.
-type File struct {
-	Data           iceberg.DataFile
-	SequenceNumber int64
-	FirstRowID     *int64
-
-	// Entry is the file's manifest entry. Applied holds the entries of its deletes.
-	Entry   *Entry
-	Applied Applied
-
-	liveBytes                    int64 // estimated size of the rows that are not deleted
-	small, large, tooManyDeletes bool
-	overlaps                     bool // selected because it overlaps too many files
-}
-
-// New reads the manifests of the table's current snapshot and decides what to rewrite. It reads no
-// data and writes nothing. It holds all live files in memory; use [Batches] for tables of any size.
+// New decides what to rewrite in s, the current snapshot of tbl, which is nil if there is none. Unless r has a
+// SkipReason, s must have the ranges for r.Sorting and the selection for r.Where.
 //
 // The plan is deterministic. Files of a partition are ordered by data sequence number, then path.
 // By default, groups are ordered by descending small file count, descending size, then partition.
 // A file is never split across groups. A group never mixes partition specs, partitions of the
 // current spec, or files with and without row IDs.
 //
-// New returns an error if a manifest cannot be read or the options are invalid. An unsupported table
-// yields a plan with a Reason and no groups. New is safe for concurrent use.
-func New(ctx context.Context, tbl *table.Table, o Options) (*Plan, error) {
-	p := &Plan{requested: o, cache: newManifestCache()}
-	if err := p.build(ctx, tbl); err != nil {
+// An unsupported table yields a plan with a Reason and no groups. New fails only if the deletes of a data
+// file contradict each other.
+func New(tbl *table.Table, r Request, s *snapshot.Snapshot) (*Plan, error) {
+	p := newEmptyPlan(tbl, r, s)
+	if p.Snapshot == nil {
+		return p, nil
+	}
+	if err := newGrouper(tbl, p).run(); err != nil {
 		return nil, err
 	}
 	return p, nil
 }
 
-// Replan is like New, but reuses p's options, batch and cached manifests. It does not modify p.
-func (p *Plan) Replan(ctx context.Context, tbl *table.Table) (*Plan, error) {
-	next := &Plan{requested: p.requested, cache: p.cache, batch: p.batch}
-	if err := next.build(ctx, tbl); err != nil {
-		return nil, err
+// newEmptyPlan returns a plan without groups. If the table cannot be rewritten, it has a Reason and no Snapshot.
+func newEmptyPlan(tbl *table.Table, r Request, s *snapshot.Snapshot) *Plan {
+	p := &Plan{Request: r, specID: tbl.Metadata().DefaultPartitionSpec()}
+	if s == nil {
+		p.Reason, p.Request.Sorting = "the table has no snapshot", sortorder.Sorting{}
+		return p
 	}
-	return next, nil
+	p.SnapshotID, p.SequenceNumber, p.Live = s.ID, s.SequenceNumber, s.Live
+
+	if r.SkipReason != "" { // Delete files and manifests are skipped too.
+		limitation, _ := support.TableLimitation(tbl)
+		p.Reason = r.SkipReason
+		p.Skipped = []Skip{{Subject: wholeTable, Reason: p.Reason, Limitation: limitation, Files: p.Live.Files, Bytes: p.Live.Bytes}}
+		return p
+	}
+
+	p.Snapshot, p.Unused, p.Malformed = s, s.Unused, s.Malformed
+	p.files = &evaluator{snapshot: s, options: r.Options, specs: manifest.NewSpecs(tbl.Metadata())}
+	return p
 }
 
-// build loads the current snapshot and forms the groups.
-func (p *Plan) build(ctx context.Context, tbl *table.Table) (err error) {
-	if p.options, err = p.requested.withDefaults(tbl); err != nil {
-		return fmt.Errorf("plan table: %w", err)
+// RemoveGroups removes finished groups by ID, so that Refresh does not look for their inputs.
+func (p *Plan) RemoveGroups(done []Group) {
+	finished := make(map[string]bool, len(done))
+	for _, g := range done {
+		finished[g.ID] = true
 	}
-	if usable, err := p.load(ctx, tbl); err != nil || !usable {
-		return err
+	p.Groups = slices.DeleteFunc(slices.Clone(p.Groups), func(g Group) bool { return finished[g.ID] })
+	if len(p.Groups) == 0 && p.Reason == "" {
+		p.Reason = "every planned group is done"
 	}
+}
 
-	if where := p.options.Where; where != "" {
-		condition, err := Where(where, tbl.Schema(), p.options.Now)
-		if err != nil {
-			p.skipTable(tbl, fmt.Sprintf("where %q: %v", where, err))
-			return nil
+// SplitGroups divides each group of more than threshold bytes as if Options.MaxSortBytes were
+// sortBytes, and reports whether the plan changed. Parts that do not justify a rewrite are left out.
+func (p *Plan) SplitGroups(threshold, sortBytes int64) (changed bool) {
+	var groups []Group
+	for _, g := range p.Groups {
+		var parts []Group
+		if g.Bytes > threshold {
+			parts = g.split(sortBytes)
 		}
-		if p.batch == nil { // A batch owns only matching files.
-			if p.matching, err = MatchingPaths(ctx, tbl, condition); err != nil {
-				return fmt.Errorf("plan snapshot %d: %w", p.SnapshotID, err)
-			}
+
+		if len(parts) == 0 {
+			groups = append(groups, g)
+			continue
 		}
+		groups, changed = append(groups, parts...), true
 	}
 
-	if err := p.readRanges(ctx, tbl); err != nil {
-		return fmt.Errorf("plan snapshot %d: %w", p.SnapshotID, err)
-	}
-	if err := p.buildGroups(tbl); err != nil {
-		return fmt.Errorf("plan snapshot %d: %w", p.SnapshotID, err)
-	}
-	if err := p.readMetrics(ctx, tbl); err != nil {
-		return fmt.Errorf("plan snapshot %d: %w", p.SnapshotID, err)
-	}
-	return nil
+	p.Groups = groups
+	return changed
 }
 
-// load reads the current snapshot. If the table cannot be rewritten, it sets Reason and returns false.
-func (p *Plan) load(ctx context.Context, tbl *table.Table) (usable bool, err error) {
-	spec := tbl.Spec()
-	p.specID = spec.ID()
-	snap := tbl.CurrentSnapshot()
-	if snap == nil {
-		p.Reason = "the table has no snapshot"
-		return false, nil
-	}
-	p.SnapshotID, p.SequenceNumber = snap.SnapshotID, snap.SequenceNumber
-	reader, manifests, err := manifest.OpenSnapshot(ctx, tbl, snap)
-	if err != nil {
-		return false, err
-	}
-
-	switch {
-	case p.batch != nil:
-		err = p.loadBatch(ctx, tbl, reader, manifests)
-	case p.maxEntries > 0 && countEntries(manifests...) > p.maxEntries:
-		err = errTooManyEntries
-	default:
-		if p.Snapshot, err = loadSnapshot(ctx, tbl, reader, manifests, p.cache); err == nil {
-			p.Live = computeTotals(p.Snapshot, p.options)
-		}
-	}
-	if err == nil {
-		err = p.findUpsertSpecs(ctx, tbl, reader, manifests)
-	}
-	if err == nil {
-		p.Malformed, err = p.cache.checked.findMalformed(ctx, tbl, manifests)
-	}
-	if err != nil {
-		return false, fmt.Errorf("plan snapshot %d: %w", p.SnapshotID, err)
-	}
-
-	p.Unused = p.Snapshot.Unused
-	if p.Reason = tableSkipReason(tbl); p.Reason == "" {
-		p.sorting, p.Reason = resolveSorting(tbl, p.options)
-	}
-	if p.Reason != "" {
-		p.skipTable(tbl, p.Reason)
-	}
-	return p.Reason == "", nil
-}
-
-// skipTable marks the whole table as skipped. A limitation takes precedence over reason, because
-// fixing anything else would not help.
-func (p *Plan) skipTable(tbl *table.Table, reason string) {
-	limitation, description := TableLimitation(tbl)
-	if limitation != "" {
-		reason = description
-	}
-
-	p.Reason = reason
-	p.Skipped = []Skip{{Subject: wholeTable, Reason: reason, Limitation: limitation, Files: p.Live.Files, Bytes: p.Live.Bytes}}
-	p.Snapshot, p.Unused, p.Malformed = nil, nil, nil // Skip delete files and manifests too.
-}
-
-// IsSmall reports whether a file size is below the plan's minimum.
-func (p *Plan) IsSmall(bytes int64) bool { return bytes < p.options.MinFileSize }
-
-func computeTotals(snapshot *Snapshot, o Options) (t Totals) {
-	for _, e := range snapshot.Data {
-		t.count(e.File, o)
-	}
-	for _, e := range snapshot.Deletes.All {
-		t.count(e.File, o)
-	}
-	return t
-}
-
-func (t *Totals) count(df iceberg.DataFile, o Options) {
-	switch size := df.FileSizeBytes(); df.ContentType() {
-	case iceberg.EntryContentData:
-		t.add(Totals{Files: 1, Bytes: size, Rows: df.Count()})
-		if size < o.MinFileSize {
-			t.add(Totals{SmallFiles: 1, SmallBytes: size})
-		}
-	case iceberg.EntryContentPosDeletes:
-		t.add(Totals{DeleteFiles: 1, DeletedRows: df.Count()})
-	default:
-		t.add(Totals{DeleteFiles: 1, EqualityFiles: 1, EqualityRecords: df.Count()})
-	}
-}
-
-func (t *Totals) add(o Totals) {
-	t.Files += o.Files
-	t.SmallFiles += o.SmallFiles
-	t.DeleteFiles += o.DeleteFiles
-	t.Bytes += o.Bytes
-	t.Rows += o.Rows
-	t.SmallBytes += o.SmallBytes
-	t.DeletedRows += o.DeletedRows
-	t.EqualityFiles += o.EqualityFiles
-	t.EqualityRecords += o.EqualityRecords
-}
-
-// ManifestsRead returns the number of manifests read for p and the plans that it derives from.
-func (p *Plan) ManifestsRead() int { return int(p.cache.reads.Load()) }
-
-// SkipReason returns why a live data file cannot be rewritten, or "" if it can.
-func (p *Plan) SkipReason(tbl *table.Table, e *Entry) (string, error) {
-	f, _, err := p.evaluateFile(e)
+// SkipReason returns why a live data file of Snapshot cannot be rewritten, or "" if it can.
+func (p *Plan) SkipReason(e *snapshot.Entry) (string, error) {
+	f, _, err := p.files.evaluate(e)
 	if err != nil {
 		return "", err
 	}
-	_, reason := p.fileSkipReason(tbl, f)
+	_, reason := p.files.skipReason(f)
 	return reason, nil
 }
 
-// SortedBy describes the sort order of the outputs. It returns "" if rows keep their input order.
-func (p *Plan) SortedBy() string { return p.sorting.String() }
+// IsSmall reports whether a file size is below the plan's minimum.
+func (p *Plan) IsSmall(bytes int64) bool { return bytes < p.Request.Options.MinFileSize }
+
+// IsBatch reports whether the plan covers only a part of the table.
+func (p *Plan) IsBatch() bool { return p.Loader != nil && p.Loader.IsBatch() }
+
+// StreamMaxAge returns the plan's Options.StreamMaxAge.
+func (p *Plan) StreamMaxAge() time.Duration { return p.Request.Options.StreamMaxAge }
 
 // SortedBy describes the sort order of the outputs. It returns "" if rows keep their input order.
-func (g Group) SortedBy() string { return g.Sorting.String() }
+func (p *Plan) SortedBy() string { return p.Request.Sorting.String() }
+
+// Overlap returns the overlap of the snapshot's files in the output order. It returns nil if there is
+// no order, and for a batch, which does not describe the table.
+func (p *Plan) Overlap(tbl *table.Table) *sortorder.Overlap {
+	out := sortorder.NewOverlap(tbl.Metadata(), p.Request.Sorting)
+	if out == nil || p.Snapshot == nil || p.Snapshot.IsBatch() {
+		return nil
+	}
+	for _, e := range p.Snapshot.Data {
+		out.AddRanges(e.File, e.PartitionKey, e.Ranges)
+	}
+	return out
+}
+
+// SplitSort describes the partitions that are sorted in several groups, whose outputs may overlap.
+type SplitSort struct {
+	Partitions  int
+	MaxGroups   int  // the most groups in one partition
+	MemoryBound bool // Options.Memory made some groups smaller than Options.MaxSortBytes
+}
+
+func (s *SplitSort) add(groups int, memoryBound bool) {
+	s.Partitions++
+	s.MaxGroups = max(s.MaxGroups, groups)
+	s.MemoryBound = s.MemoryBound || memoryBound
+}

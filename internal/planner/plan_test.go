@@ -10,6 +10,9 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/iceberg/partition"
+	"compactor/internal/iceberg/snapshot"
+	"compactor/internal/iceberg/support"
 	"compactor/internal/outcome"
 	"compactor/internal/parquet/rowsort"
 )
@@ -29,7 +32,7 @@ func newTestTable(t *testing.T, spec iceberg.PartitionSpec, props iceberg.Proper
 	return table.New(table.Identifier{"db", "t"}, meta, "", nil, nil)
 }
 
-func dataEntry(t *testing.T, tbl *table.Table, name string, size, seq int64) *Entry {
+func dataEntry(t *testing.T, tbl *table.Table, name string, size, seq int64) *snapshot.Entry {
 	t.Helper()
 	spec := tbl.Spec()
 	values := map[int]any{}
@@ -39,24 +42,25 @@ func dataEntry(t *testing.T, tbl *table.Table, name string, size, seq int64) *En
 
 	b, err := iceberg.NewDataFileBuilder(spec, iceberg.EntryContentData, name, iceberg.ParquetFile, values, nil, nil, 1000, size)
 	require.NoError(t, err)
-	return &Entry{File: b.Build(), Sequence: seq, key: PartitionKey(spec, values)}
+	return &snapshot.Entry{File: b.Build(), Sequence: seq, PartitionKey: partition.Key(spec, values)}
 }
 
-func planEntries(t *testing.T, tbl *table.Table, entries []*Entry, o Options) *Plan {
+func planEntries(t *testing.T, tbl *table.Table, entries []*snapshot.Entry, o Options) *Plan {
 	t.Helper()
-	o, err := o.withDefaults(tbl)
+	r, err := NewRequest(tbl, o)
 	require.NoError(t, err)
-	set, err := newSnapshot(tbl.Metadata(), [][]*Entry{entries})
+	s, err := snapshot.New(tbl.Metadata(), entries)
 	require.NoError(t, err)
+	s.Live = snapshot.Count(s, r.Options.MinFileSize)
 
-	p := &Plan{options: o, Snapshot: set, Live: computeTotals(set, o)}
-	require.NoError(t, p.buildGroups(tbl))
+	p, err := New(tbl, r, s)
+	require.NoError(t, err)
 	return p
 }
 
-func dataEntries(t *testing.T, tbl *table.Table, sizes ...int64) []*Entry {
+func dataEntries(t *testing.T, tbl *table.Table, sizes ...int64) []*snapshot.Entry {
 	t.Helper()
-	var out []*Entry
+	var out []*snapshot.Entry
 	for i, size := range sizes {
 		out = append(out, dataEntry(t, tbl, fmt.Sprintf("in-%03d", i), size, int64(i)))
 	}
@@ -64,10 +68,10 @@ func dataEntries(t *testing.T, tbl *table.Table, sizes ...int64) []*Entry {
 }
 
 // simulateRewrite replaces the inputs of every group with equally sized outputs.
-func simulateRewrite(t *testing.T, tbl *table.Table, p *Plan, round int) []*Entry {
+func simulateRewrite(t *testing.T, tbl *table.Table, p *Plan, round int) []*snapshot.Entry {
 	t.Helper()
 	replaced := make(map[string]bool)
-	var next []*Entry
+	var next []*snapshot.Entry
 	for _, g := range p.Groups {
 		for _, f := range g.Files {
 			replaced[f.Data.FilePath()] = true
@@ -170,14 +174,14 @@ func TestPlan_SizeRules(t *testing.T) {
 func TestPlan_DeterministicOrder(t *testing.T) {
 	spec := iceberg.NewPartitionSpec(iceberg.PartitionField{SourceIDs: []int{2}, FieldID: 1000, Name: "s", Transform: iceberg.IdentityTransform{}})
 	tbl := newTestTable(t, spec, nil)
-	var entries []*Entry
+	var entries []*snapshot.Entry
 	for i := range 40 {
 		value := any([]string{"a", "b", "c"}[min(2, i/8)])
 		e := dataEntry(t, tbl, fmt.Sprintf("f-%02d", i), mib, int64(i))
 		b, err := iceberg.NewDataFileBuilder(spec, iceberg.EntryContentData, e.Path(), iceberg.ParquetFile,
 			map[int]any{1000: value}, nil, nil, 10, mib)
 		require.NoError(t, err)
-		entries = append(entries, &Entry{File: b.Build(), Sequence: e.Sequence, key: PartitionKey(spec, map[int]any{1000: value})})
+		entries = append(entries, &snapshot.Entry{File: b.Build(), Sequence: e.Sequence, PartitionKey: partition.Key(spec, map[int]any{1000: value})})
 	}
 
 	first := planEntries(t, tbl, entries, Options{})
@@ -197,27 +201,13 @@ func describePlan(p *Plan) []string {
 		out = append(out, fmt.Sprint(g.ID, g.SpecID, g.Partition, g.Bytes, g.Rows, g.Outputs, g.Reason))
 		for _, f := range g.Files {
 			line := fmt.Sprint(" ", f.Data.FilePath(), f.SequenceNumber)
-			for _, d := range Files(f.Applied.Entries()) {
+			for _, d := range snapshot.Files(f.Applied.Entries()) {
 				line += " -" + d.FilePath()
 			}
 			out = append(out, line)
 		}
 	}
 	return out
-}
-
-func TestPartitionKey_DistinguishesTypes(t *testing.T) {
-	spec := iceberg.NewPartitionSpec(iceberg.PartitionField{SourceIDs: []int{2}, FieldID: 1000, Name: "s", Transform: iceberg.IdentityTransform{}})
-
-	keys := make(map[string]any)
-	for _, v := range []any{nil, "<nil>", "null", "n", "", "1", int64(1), 1.0, true, []byte("1")} {
-		key := PartitionKey(spec, map[int]any{1000: v})
-		assert.NotContains(t, keys, key, "%v", v)
-		keys[key] = v
-	}
-
-	assert.Equal(t, PartitionKey(spec, map[int]any{1000: int32(7)}), PartitionKey(spec, map[int]any{1000: int64(7)}),
-		"type promotion must not change the partition key")
 }
 
 func TestPlan_SkipsGroupOverMemoryLimit(t *testing.T) {
@@ -236,7 +226,7 @@ func TestPlan_SkipsOnlyUnreadableFiles(t *testing.T) {
 	b, err := iceberg.NewDataFileBuilder(*iceberg.UnpartitionedSpec, iceberg.EntryContentData, "x.orc", iceberg.OrcFile, nil, nil, nil, 1, 7)
 	require.NoError(t, err)
 
-	p := planEntries(t, tbl, append(entries, &Entry{File: b.Build()}), Options{})
+	p := planEntries(t, tbl, append(entries, &snapshot.Entry{File: b.Build()}), Options{})
 	require.Len(t, p.Groups, 1)
 	assert.Len(t, p.Groups[0].Files, 6)
 	require.Len(t, p.Skipped, 1)
@@ -265,7 +255,7 @@ func TestPlan_SkipsUnknownTransform(t *testing.T) {
 	transform, err := iceberg.ParseTransform("zorder")
 	require.NoError(t, err)
 	spec := iceberg.NewPartitionSpec(iceberg.PartitionField{SourceIDs: []int{2}, FieldID: 1000, Name: "p", Transform: transform})
-	assert.Contains(t, tableSkipReason(newTestTable(t, spec, nil)), "uses an unsupported transform")
+	assert.Contains(t, support.UnwritableReason(newTestTable(t, spec, nil)), "uses an unsupported transform")
 }
 
 func TestPlan_GroupsByRowLineage(t *testing.T) {
@@ -287,13 +277,25 @@ func TestPlan_GroupsByRowLineage(t *testing.T) {
 	}
 }
 
-func TestNew_InvalidOptions(t *testing.T) {
+func TestNewRequest_InvalidOptions(t *testing.T) {
 	tbl := newTestTable(t, *iceberg.UnpartitionedSpec, nil)
 	for wantErr, o := range map[string]Options{
 		"strategy \"spiral\"":     {Strategy: "spiral"},
 		"cannot be combined with": {Strategy: "binpack", SortBy: "id"},
 	} {
-		_, err := New(t.Context(), tbl, o)
+		_, err := NewRequest(tbl, o)
 		assert.ErrorContains(t, err, wantErr)
 	}
+}
+
+// After partition evolution, rows are sorted by output partition regardless of the partition count.
+func TestEstimate_PartitionEvolution(t *testing.T) {
+	spec := iceberg.NewPartitionSpec(iceberg.PartitionField{SourceIDs: []int{2}, FieldID: 1000, Name: "s", Transform: iceberg.IdentityTransform{}})
+	tbl := newTestTable(t, spec, nil)
+	current := tbl.Spec()
+	g := Group{SpecID: current.ID(), Bytes: 905 * mib}
+
+	plain := Estimate(tbl, g, nil).Minimum()
+	g.SpecID = current.ID() + 1
+	assert.EqualValues(t, WithGCHeadroom(minSortBytes), Estimate(tbl, g, nil).Minimum()-plain)
 }

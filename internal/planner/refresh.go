@@ -1,40 +1,27 @@
 package planner
 
 import (
-	"context"
 	"fmt"
-	"slices"
+
+	"compactor/internal/iceberg/snapshot"
 
 	"github.com/apache/iceberg-go/table"
 )
 
-// RemoveGroups removes finished groups by ID, so that Refresh does not look for their inputs.
-func (p *Plan) RemoveGroups(done []Group) {
-	finished := make(map[string]bool, len(done))
-	for _, g := range done {
-		finished[g.ID] = true
-	}
-	p.Groups = slices.DeleteFunc(slices.Clone(p.Groups), func(g Group) bool { return finished[g.ID] })
-	if len(p.Groups) == 0 && p.Reason == "" {
-		p.Reason = "every planned group is done"
-	}
-}
-
-// Refresh returns a plan for the current snapshot of a reloaded table. Groups keep their order and
-// IDs, and their deletes are recomputed. New files are ignored.
+// Refresh continues the groups of p in s, a later snapshot of the table. r is the result of Request.Reapply.
+// Groups keep their order and IDs, and their deletes are recomputed. New files are ignored.
 //
 // A group moves to Skipped if one of its files was removed or can no longer be rewritten, or if the
-// partition spec or sort order changed. Refresh reuses cached manifests and does not modify p. It
-// returns an error if a manifest cannot be read, and can be retried.
-func (p *Plan) Refresh(ctx context.Context, tbl *table.Table) (*Plan, error) {
-	next := &Plan{requested: p.requested, options: p.options, cache: p.cache, batch: p.batch}
-	if usable, err := next.load(ctx, tbl); err != nil || !usable {
-		return next, err
+// partition spec or sort order changed. Refresh does not modify p.
+func Refresh(tbl *table.Table, r Request, s *snapshot.Snapshot, p *Plan) (*Plan, error) {
+	next := newEmptyPlan(tbl, r, s)
+	if next.Snapshot == nil {
+		return next, nil
 	}
 
 	var skipped Skips
 	for _, g := range p.Groups {
-		if !next.sorting.equal(p.sorting) {
+		if !r.Sorting.Same(p.Request.Sorting) {
 			skipped.addGroup(g, "the table's sort order has changed")
 			continue
 		}
@@ -42,11 +29,11 @@ func (p *Plan) Refresh(ctx context.Context, tbl *table.Table) (*Plan, error) {
 			skipped.addGroup(g, "the table's partition spec has changed")
 			continue
 		}
-		if g.oldSpec && next.UpsertsUse(g.SpecID) {
+		if g.oldSpec && s.UpsertsUse(g.SpecID) {
 			skipped.addGroup(g, fmt.Sprintf("an upsert job has started to use partition spec %d; the next run rewrites the files within that spec", g.SpecID))
 			continue
 		}
-		bound, reason, err := next.rebind(tbl, g)
+		bound, reason, err := rebind(tbl, next.files, g)
 		if err != nil {
 			return nil, fmt.Errorf("refresh %s: %w", g.Name(), err)
 		}
@@ -57,9 +44,6 @@ func (p *Plan) Refresh(ctx context.Context, tbl *table.Table) (*Plan, error) {
 		next.Groups = append(next.Groups, bound)
 	}
 
-	if err := next.readMetrics(ctx, tbl); err != nil {
-		return nil, fmt.Errorf("refresh plan: %w", err)
-	}
 	next.Skipped = append(append([]Skip(nil), p.Skipped...), skipped...)
 	if len(next.Groups) == 0 {
 		next.Reason = "no planned group is left"
@@ -67,11 +51,11 @@ func (p *Plan) Refresh(ctx context.Context, tbl *table.Table) (*Plan, error) {
 	return next, nil
 }
 
-// rebind rebuilds g from the entries of p's snapshot, or returns a reason to skip it.
-func (p *Plan) rebind(tbl *table.Table, g Group) (Group, string, error) {
-	files := make([]File, 0, len(g.Files))
+// rebind rebuilds g from the entries of another snapshot, or returns a reason to skip it.
+func rebind(tbl *table.Table, v *evaluator, g Group) (Group, string, error) {
+	files, marks := make([]snapshot.File, 0, len(g.Files)), make(map[string]mark, len(g.Files))
 	for i, f := range g.Files {
-		entry, live := p.Snapshot.ByPath[f.Data.FilePath()]
+		entry, live := v.snapshot.ByPath[f.Data.FilePath()]
 		if !live || entry.Sequence != f.SequenceNumber || entry.Spec() != g.SpecID {
 			return g, fmt.Sprintf("data file %s is no longer live", f.Data.FilePath()), nil
 		}
@@ -82,17 +66,17 @@ func (p *Plan) rebind(tbl *table.Table, g Group) (Group, string, error) {
 			return g, fmt.Sprintf("data file %s: only some files of its group were assigned row IDs", f.Data.FilePath()), nil
 		}
 
-		file, _, err := p.evaluateFile(entry)
+		file, m, err := v.evaluate(entry)
 		if err != nil {
 			return g, "", err
 		}
-		if _, reason := p.fileSkipReason(tbl, file); reason != "" {
+		if _, reason := v.skipReason(file); reason != "" {
 			return g, reason, nil
 		}
-		file.overlaps = f.overlaps
-		files = append(files, file)
+		m.overlaps = g.markOf(f).overlaps
+		files, marks[entry.Path()] = append(files, file), m
 	}
 
-	g.Files = files
-	return g, p.options.memorySkipReason(tbl, g), nil
+	g.Files, g.marks = files, marks
+	return g, v.options.memorySkipReason(tbl, g), nil
 }

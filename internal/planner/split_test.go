@@ -9,18 +9,14 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/parquet/rowsort"
 )
 
 // planSorted plans a sort into files of 1000 bytes.
-func planSorted(t *testing.T, tbl *table.Table, entries []*Entry, sortBytes int64) *Plan {
+func planSorted(t *testing.T, tbl *table.Table, entries []*snapshot.Entry, sortBytes int64) *Plan {
 	t.Helper()
-	p := planEntries(t, tbl, entries, Options{SortBy: "id", TargetFileSize: 1000, MaxGroupBytes: 2000, MaxSortBytes: sortBytes})
-
-	p.Groups = nil // planEntries ignores the sort order.
-	p.sorting, _ = resolveSorting(tbl, p.options)
-	require.NoError(t, p.buildGroups(tbl))
-	return p
+	return planEntries(t, tbl, entries, Options{SortBy: "id", TargetFileSize: 1000, MaxGroupBytes: 2000, MaxSortBytes: sortBytes})
 }
 
 func TestPlan_MaxSortBytes(t *testing.T) {
@@ -57,10 +53,11 @@ func TestSplitGroups_OmitsPartsWithoutOverlap(t *testing.T) {
 
 	// The first file overlaps all others, which are disjoint.
 	ranges := []rowsort.Range{{Low: "a", High: "z"}, {Low: "b", High: "c"}, {Low: "d", High: "e"}, {Low: "f", High: "g"}}
-	var files []File
+	var files []snapshot.File
 	for i, e := range dataEntries(t, tbl, 1000, 1000, 1000, 1000) {
-		e.ranges = ranges[i : i+1]
-		files = append(files, File{Data: e.File, Entry: e, liveBytes: 1000, overlaps: true})
+		e.Ranges = ranges[i : i+1]
+		files = append(files, snapshot.File{Data: e.File, Entry: e})
+		p.Groups[0].marks[e.Path()] = mark{liveBytes: 1000, overlaps: true}
 	}
 	p.Groups[0], _ = p.Groups[0].WithFiles(files)
 
@@ -74,11 +71,11 @@ func TestPackPartition_ShrinksToFitDeletes(t *testing.T) {
 	p := planSorted(t, tbl, dataEntries(t, tbl, slices.Repeat([]int64{200}, 200)...), mib)
 	g := p.Groups[0]
 	for i, f := range g.Files {
-		g.Files[i].Applied.Positional = []*Entry{dataEntry(t, tbl, f.Entry.Path()+"-deletes", 100, 1000)}
+		g.Files[i].Applied.Positional = []*snapshot.Entry{dataEntry(t, tbl, f.Entry.Path()+"-deletes", 100, 1000)}
 	}
-	p.options.Memory = Estimate(tbl, g, nil).Minimum() - 1
+	g.options.Memory = Estimate(tbl, g, nil).Minimum() - 1
 
-	runs, memoryBound := p.packPartition(tbl, g)
+	runs, memoryBound := g.packPartition(tbl)
 	require.Len(t, runs, 2)
 	require.True(t, memoryBound)
 }

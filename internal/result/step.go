@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"time"
 
+	"compactor/internal/iceberg/sortorder"
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
 )
@@ -37,8 +38,8 @@ type Step struct {
 	Rewritten         Change             `json:"rewritten"`
 	SortedBy          string             `json:"sorted_by,omitempty"`  // the order that rows are written in
 	SortNotes         []string           `json:"sort_notes,omitempty"` // what weakens or prolongs the sort, and how to avoid it
-	OverlapBefore     []planner.Depth    `json:"overlap_before,omitempty"`
-	OverlapAfter      []planner.Depth    `json:"overlap_after,omitempty"` // overlap of data files in that order
+	OverlapBefore     []sortorder.Depth  `json:"overlap_before,omitempty"`
+	OverlapAfter      []sortorder.Depth  `json:"overlap_after,omitempty"` // overlap of data files in that order
 	Engines           []EngineStats      `json:"engines,omitempty"`
 	DeletesRemoved    int                `json:"delete_files_removed"`
 	ManifestsRepaired int                `json:"manifests_repaired"` // malformed manifests that were rewritten

@@ -13,7 +13,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/engine/datafile"
-	"compactor/internal/planner"
+	"compactor/internal/iceberg/snapshot"
 )
 
 const (
@@ -28,7 +28,7 @@ func (c *sketchCollector) decodeAndCount(ctx context.Context, f iceberg.DataFile
 	if err != nil {
 		return fmt.Errorf("convert schema to arrow: %w", err)
 	}
-	files := []planner.File{{Data: f}}
+	files := []snapshot.File{{Data: f}}
 	footers, err := datafile.InspectAll(ctx, datafile.NewSource(c.tbl), files, nil)
 	if err != nil {
 		return err

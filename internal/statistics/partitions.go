@@ -24,7 +24,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/iceberg/manifest"
-	"compactor/internal/planner"
+	"compactor/internal/iceberg/partition"
 )
 
 // Field IDs from the specification's "Partition Statistics File" section. total_record_count is left
@@ -136,7 +136,7 @@ func (p *partitionCollector) add(e iceberg.ManifestEntry) {
 	for _, field := range p.fields {
 		value := "-"
 		if v := f.Partition()[field.ID]; v != nil {
-			value = planner.ValueKey(v)
+			value = partition.ValueKey(v)
 		}
 		fmt.Fprintf(&key, "/%d:%s", len(value), value)
 	}

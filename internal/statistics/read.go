@@ -14,12 +14,12 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/engine/datafile"
+	"compactor/internal/iceberg/partition"
 	"compactor/internal/parallel"
 	"compactor/internal/parquet"
 	"compactor/internal/parquet/rowsort"
 	"compactor/internal/parquet/schema"
 	"compactor/internal/parquet/splice"
-	"compactor/internal/planner"
 	"compactor/internal/tableio"
 )
 
@@ -216,9 +216,9 @@ func (c *sketchCollector) countFile(ctx context.Context, f iceberg.DataFile) err
 func (c *sketchCollector) resolverFor(f iceberg.DataFile) *schema.Resolver {
 	fields := slices.Clone(c.fields)
 	if spec := c.tbl.Metadata().PartitionSpecByID(int(f.SpecID())); spec != nil {
-		for _, partitionField := range planner.IdentityFields(*spec) {
+		for _, partitionField := range partition.IdentityFields(*spec) {
 			value := f.Partition()[partitionField.FieldID]
-			if d, ok := planner.DecimalOf(value); ok {
+			if d, ok := partition.DecimalOf(value); ok {
 				value = iceberg.Decimal{Val: d}
 			}
 			i := slices.IndexFunc(fields, func(field iceberg.NestedField) bool { return field.ID == partitionField.SourceID() })

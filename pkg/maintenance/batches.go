@@ -8,6 +8,7 @@ import (
 
 	"compactor/internal/engine"
 	"compactor/internal/planner"
+	"compactor/internal/planner/tableplan"
 )
 
 // maxPasses bounds how often one step surveys a table to which writers keep adding work.
@@ -27,7 +28,7 @@ func (c *compaction) commits() int {
 // startPass begins a pass over all batches of the table. It will find the skipped files again.
 func (c *compaction) startPass(o planner.Options) {
 	c.closeBatches()
-	c.batches, c.rep.Skipped = planner.NewBatches(o, c.TempDir), nil
+	c.batches, c.rep.Skipped = tableplan.NewBatches(o, c.TempDir), nil
 }
 
 func (c *compaction) closeBatches() {
@@ -120,7 +121,7 @@ func (c *compaction) prefetchManifests(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := c.plan.Prefetch(ctx, tbl); err != nil {
+	if err := c.plan.Loader.Prefetch(ctx, tbl); err != nil {
 		return fmt.Errorf("plan %s: %w", tableName(tbl), err)
 	}
 	return nil

@@ -13,9 +13,11 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/iceberg/filter"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
+	"compactor/internal/planner/tableplan"
 	"compactor/internal/result"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
@@ -180,7 +182,7 @@ func TestBatches_DryRunCoversAllBatches(t *testing.T) {
 func TestBatches_ReadEachManifestOnce(t *testing.T) {
 	f := newFixture(t, fixtureOptions{})
 	tbl := f.createWithFiles(9)
-	batches := planner.NewBatches(planner.Options{MinInputFiles: 2, BatchFiles: 3, SortBy: "id"}, t.TempDir())
+	batches := tableplan.NewBatches(planner.Options{MinInputFiles: 2, BatchFiles: 3, SortBy: "id"}, t.TempDir())
 	defer func() { require.NoError(t, batches.Close()) }()
 
 	for i := range 3 {
@@ -222,7 +224,7 @@ func TestBatches_LaterWritesDoNotChangePlan(t *testing.T) {
 	f := newFixture(t, fixtureOptions{})
 	base, o := f.createWithFiles(6), batchOptions(3).Plan
 	o.MinPartitionIdle, o.Now = time.Hour, time.UnixMilli(base.CurrentSnapshot().TimestampMs).Add(time.Hour)
-	batches := planner.NewBatches(o, t.TempDir())
+	batches := tableplan.NewBatches(o, t.TempDir())
 	defer func() { require.NoError(t, batches.Close()) }()
 
 	for range 2 {
@@ -230,7 +232,7 @@ func TestBatches_LaterWritesDoNotChangePlan(t *testing.T) {
 		require.NoError(t, err)
 		require.Len(t, p.Groups, 1)
 
-		_, err = p.Refresh(t.Context(), tabletest.AppendFiles(t, f.load(), 2, 1))
+		_, err = tableplan.Refresh(t.Context(), tabletest.AppendFiles(t, f.load(), 2, 1), p)
 		require.NoError(t, err)
 	}
 }
@@ -266,7 +268,7 @@ func TestBatches_WhereDoesNotReadOtherPartitions(t *testing.T) {
 		}
 	}
 
-	matching, err := planner.MatchingManifests(t.Context(), tbl, condition, manifests)
+	matching, err := filter.MatchingManifests(t.Context(), tbl, condition, manifests)
 	require.NoError(t, err)
 	require.Len(t, matching, 3)
 
@@ -335,7 +337,7 @@ func TestBatches_SkipFilesWithCrossPartitionDeletes(t *testing.T) {
 func TestBatches_DryRunCountsGroupsThatItDoesNotList(t *testing.T) {
 	f := newFixture(t, fixtureOptions{})
 	tbl := f.createWithFiles(6)
-	batches := planner.NewBatches(batchOptions(3).Plan, t.TempDir())
+	batches := tableplan.NewBatches(batchOptions(3).Plan, t.TempDir())
 	defer func() { require.NoError(t, batches.Close()) }()
 
 	var rep result.Plan

@@ -14,8 +14,11 @@ import (
 
 	"compactor/internal/engine"
 	"compactor/internal/engine/datafile"
+	"compactor/internal/iceberg/snapshot"
+	"compactor/internal/iceberg/sortorder"
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
+	"compactor/internal/planner/tableplan"
 	"compactor/internal/result"
 )
 
@@ -79,7 +82,7 @@ type compaction struct {
 
 	opts    CompactOptions
 	pacer   pacer
-	batches *planner.Batches
+	batches *tableplan.Batches
 	plan    *planner.Plan // of the current batch
 	earlier earlierBatches
 	rounds  int   // rounds finished so far
@@ -91,7 +94,7 @@ type compaction struct {
 	moreDeletes     bool // delete files remain for another round
 	deleteBacklog   int  // partitions that the last delete round left
 	discardedRounds int  // consecutive rounds that ended in errAllGroupsChanged
-	overlap         *planner.Overlap
+	overlap         *sortorder.Overlap
 	conversion      conversionState
 
 	sortRate     throughput
@@ -180,7 +183,7 @@ func (c *compaction) reportPlan(tbl *table.Table) int {
 	return deletes + len(conversion.Deletes)
 }
 
-func (c *compaction) reportTableSize(live planner.Totals) {
+func (c *compaction) reportTableSize(live snapshot.Totals) {
 	c.rep.SmallFilesLeft = nil
 	if live.PrunedFiles == 0 {
 		c.rep.SmallFilesLeft = &live.SmallFiles
@@ -218,11 +221,11 @@ func (c *compaction) runRounds(ctx context.Context) error {
 // before the claim was acquired, and so does a round after a discarded one. Other rounds keep the
 // remaining groups and check them against the new head.
 func (c *compaction) planRound(ctx context.Context, tbl *table.Table, n int) error {
-	planning := c.plan.Refresh
+	planning := tableplan.Refresh
 	if n == 1 || c.discardedRounds > 0 {
-		planning = c.plan.Replan
+		planning = tableplan.Replan
 	}
-	plan, err := planning(ctx, tbl)
+	plan, err := planning(ctx, tbl, c.plan)
 	if err != nil {
 		return fmt.Errorf("plan %s under the claim: %w", tableName(tbl), err)
 	}

@@ -15,8 +15,10 @@ import (
 	"compactor/internal/engine"
 	"compactor/internal/engine/datafile"
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
+	"compactor/internal/planner/tableplan"
 	"compactor/internal/result"
 	"compactor/internal/tableio"
 )
@@ -31,7 +33,7 @@ func preservesRows(s *table.Summary) bool {
 
 // conversionState is the progress of a step in converting equality deletes, over all of its batches.
 type conversionState struct {
-	covered planner.Coverage
+	covered snapshot.Coverage
 	skipped []planner.Skip  // files whose footers rule out a conversion
 	planned map[string]bool // paths of the equality deletes that a dry run would convert
 }
@@ -41,7 +43,7 @@ func (c *compaction) plannedConversion(tbl *table.Table) planner.Conversion {
 	if !c.opts.RewriteDeletes {
 		return planner.Conversion{}
 	}
-	return c.plan.Conversion(tbl, &c.conversion.covered, c.plan.Groups)
+	return planner.NewConversion(tbl, c.plan, &c.conversion.covered, c.plan.Groups)
 }
 
 // previewConversion adds the conversion of the current batch to the report of a dry run.
@@ -58,7 +60,7 @@ func (c *compaction) previewConversion(ctx context.Context, tbl *table.Table, re
 		}
 		c.rep.Skipped = append(c.rep.Skipped, inspection.SkipReasons()...)
 		c.conversion.covered.Advance(tbl)
-		c.conversion.covered.Exclude(slices.DeleteFunc(planned.Files, func(f planner.File) bool { return inspection.Footers[f.Data.FilePath()] != nil }))
+		c.conversion.covered.Exclude(slices.DeleteFunc(planned.Files, func(f snapshot.File) bool { return inspection.Footers[f.Data.FilePath()] != nil }))
 		planned = c.plannedConversion(tbl)
 	}
 
@@ -81,7 +83,7 @@ func (c *compaction) runConversionRounds(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		base, err := c.plan.Replan(ctx, tbl)
+		base, err := tableplan.Replan(ctx, tbl, c.plan)
 		if err != nil {
 			return fmt.Errorf("plan %s: %w", tableName(tbl), err)
 		}
@@ -90,10 +92,10 @@ func (c *compaction) runConversionRounds(ctx context.Context) error {
 		}
 
 		c.conversion.covered.Advance(tbl)
-		files := base.NextConversion(tbl, &c.conversion.covered)
+		files := planner.NextConversion(tbl, base, &c.conversion.covered)
 		if more = len(files) > 0; !more {
 			// A rewrite may have replaced the last data files that earlier batches did not cover.
-			if deletes, err := base.CoveredDeletes(tbl, &c.conversion.covered, nil); len(deletes) == 0 {
+			if deletes, err := c.conversion.covered.CoveredDeletes(tbl, base.Snapshot, nil); len(deletes) == 0 {
 				return err
 			}
 		}
@@ -130,7 +132,7 @@ type conversionCommit struct {
 }
 
 // run converts files without the claim, and acquires it only if there is something to commit.
-func (w *conversionCommit) run(ctx context.Context, files []planner.File) (err error) {
+func (w *conversionCommit) run(ctx context.Context, files []snapshot.File) (err error) {
 	c := w.compaction
 	defer func() {
 		if !w.handedOver {
@@ -190,7 +192,7 @@ func (w *conversionCommit) verify(ctx context.Context, tbl *table.Table) error {
 }
 
 func (w *conversionCommit) rebase(ctx context.Context, tbl *table.Table) (err error) {
-	if w.head, err = w.head.Refresh(ctx, tbl); err != nil {
+	if w.head, err = tableplan.Refresh(ctx, tbl, w.head); err != nil {
 		return fmt.Errorf("plan %s on its new head: %w", tableName(tbl), err)
 	}
 	if w.changes, err = w.conversion.Rebase(ctx, tbl, w.compaction.files, w.head, &w.compaction.conversion.covered); err != nil {

@@ -12,9 +12,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/engine"
+	"compactor/internal/iceberg/filter"
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
+	"compactor/internal/planner/tableplan"
 	"compactor/internal/tableio"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
@@ -45,7 +48,7 @@ func (f *fixture) createWithEqualityDeletes(version string) {
 
 // currentPlan fails if a data file has two deletion vectors.
 func (f *fixture) currentPlan() *planner.Plan {
-	p, err := planner.New(f.t.Context(), f.load(), planner.Options{})
+	p, err := tableplan.New(f.t.Context(), f.load(), planner.Options{})
 	require.NoError(f.t, err)
 	return p
 }
@@ -64,7 +67,7 @@ type hookedConverter struct {
 	before func()
 }
 
-func (h hookedConverter) ConvertDeletes(ctx context.Context, tbl *table.Table, files *tableio.Files, inputs []planner.File) (*engine.Conversion, error) {
+func (h hookedConverter) ConvertDeletes(ctx context.Context, tbl *table.Table, files *tableio.Files, inputs []snapshot.File) (*engine.Conversion, error) {
 	h.before()
 	return h.Rewriter.ConvertDeletes(ctx, tbl, files, inputs)
 }
@@ -116,7 +119,7 @@ func TestConvert_ReplacesBacklogRule(t *testing.T) {
 // rewriteWithoutDeletes replaces the file with IDs 10 to 19 like a compaction that started before the deletes.
 func (f *fixture) rewriteWithoutDeletes() {
 	tbl, p := f.load(), f.currentPlan()
-	paths, err := planner.MatchingPaths(f.t.Context(), tbl, iceberg.EqualTo(iceberg.Reference("id"), int64(15)))
+	paths, err := filter.MatchingPaths(f.t.Context(), tbl, iceberg.EqualTo(iceberg.Reference("id"), int64(15)))
 	require.NoError(f.t, err)
 	require.Len(f.t, paths, 1)
 

@@ -11,8 +11,10 @@ import (
 
 	"compactor/internal/engine"
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
+	"compactor/internal/planner/tableplan"
 	"compactor/internal/result"
 )
 
@@ -21,13 +23,14 @@ import (
 // lists the partitions whose position deletes do not fit in memory.
 func (c *compaction) countDeleteWork(tbl *table.Table, plan *planner.Plan) (files int, tooLarge []planner.Skip) {
 	if c.opts.RewriteDeletes {
-		files, tooLarge = plan.CountMergeableDeletes(tbl)
+		merges := planner.NewMerges(tbl, plan)
+		files, tooLarge = merges.Files(), merges.TooLarge
 	}
 	return files + len(plan.Unused), tooLarge
 }
 
 // countEqualityDeletes records the equality deletes that remain in live after subtracting removed.
-func countEqualityDeletes(s *result.Step, live planner.Totals, removed []iceberg.DataFile) {
+func countEqualityDeletes(s *result.Step, live snapshot.Totals, removed []iceberg.DataFile) {
 	s.EqualityFiles, s.EqualityKeys = live.EqualityFiles, live.EqualityRecords
 	for _, df := range removed {
 		if df.ContentType() == iceberg.EntryContentEqDeletes {
@@ -56,7 +59,7 @@ func (c *compaction) runDeleteRounds(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		plan, err := c.plan.Replan(ctx, tbl)
+		plan, err := tableplan.Replan(ctx, tbl, c.plan)
 		if err != nil {
 			return fmt.Errorf("plan %s: %w", tableName(tbl), err)
 		}
@@ -76,7 +79,7 @@ func (c *compaction) runDeleteRounds(ctx context.Context) error {
 // prepareDeleteRound is the prepareFunc of a delete round.
 func (c *compaction) prepareDeleteRound(ctx context.Context, tbl *table.Table, rep *result.Round) (*preparedCommit, error) {
 	c.moreDeletes = false
-	plan, err := c.plan.Replan(ctx, tbl)
+	plan, err := tableplan.Replan(ctx, tbl, c.plan)
 	if err != nil {
 		return nil, fmt.Errorf("plan %s under the claim: %w", tableName(tbl), err)
 	}
@@ -120,7 +123,7 @@ type deleteCommit struct {
 func (*deleteCommit) verify(context.Context, *table.Table) error { return nil }
 
 func (w *deleteCommit) rebase(ctx context.Context, tbl *table.Table) (err error) {
-	if w.head, err = w.head.Refresh(ctx, tbl); err != nil {
+	if w.head, err = tableplan.Refresh(ctx, tbl, w.head); err != nil {
 		return fmt.Errorf("plan %s on its new head: %w", tableName(tbl), err)
 	}
 	if w.change, err = w.change.Rebase(ctx, tbl, w.head); err != nil {

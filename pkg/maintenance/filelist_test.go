@@ -15,6 +15,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/testing/storetest"
@@ -97,12 +98,12 @@ func TestWork_ReadsNoManifests(t *testing.T) {
 	}
 }
 
-func withPathAndCount(t *testing.T, tbl *table.Table, f planner.File, path string, count int64) planner.File {
+func withPathAndCount(t *testing.T, tbl *table.Table, f snapshot.File, path string, count int64) snapshot.File {
 	t.Helper()
 	b, err := iceberg.NewDataFileBuilder(tbl.Spec(), iceberg.EntryContentData, path, iceberg.ParquetFile, nil, nil, nil, count, f.Data.FileSizeBytes())
 	require.NoError(t, err)
 	f.Data = b.Build()
-	f.Entry = planner.NewEntry(tbl, f.Data, f.SequenceNumber)
+	f.Entry = snapshot.NewEntry(tbl, f.Data, f.SequenceNumber)
 	return f
 }
 
@@ -114,7 +115,7 @@ func TestFileList_ForgeryIsRejected(t *testing.T) {
 	foreign := tabletest.WriteFile(t, tbl, tabletest.SequentialRows(100, 3)).FilePath()
 
 	for name, forge := range map[string]func(g *planner.Group){
-		"missing delete": func(g *planner.Group) { g.Files[0].Applied = planner.Applied{} },
+		"missing delete": func(g *planner.Group) { g.Files[0].Applied = snapshot.Applied{} },
 		"missing file":   func(g *planner.Group) { g.Files = g.Files[1:] },
 		"other order":    func(g *planner.Group) { slices.Reverse(g.Files) },
 		"wrong count": func(g *planner.Group) {

@@ -8,8 +8,8 @@ import (
 	icebergio "github.com/apache/iceberg-go/io"
 
 	"compactor/internal/catalog"
+	"compactor/internal/iceberg/support"
 	"compactor/internal/outcome"
-	"compactor/internal/planner"
 )
 
 // LimitationOf returns the limitation that is the only cause of an error from a step or from loading
@@ -28,7 +28,7 @@ func LimitationOf(err error) outcome.Limitation {
 // checkFileLimitations returns ErrSkipped if a limitation prevents reading any of the data files.
 func checkFileLimitations(files []iceberg.DataFile) error {
 	for _, f := range files {
-		if limitation := planner.FileLimitation(f); limitation != "" {
+		if limitation := support.FileLimitation(f); limitation != "" {
 			return outcome.WithLimitation(limitation, fmt.Errorf("%s data file %s: only unencrypted Parquet files can be read: %w", f.FileFormat(), f.FilePath(), outcome.ErrSkipped))
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"compactor/internal/engine"
+	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/planner"
 	"compactor/internal/tableio"
 	"compactor/internal/version"
@@ -56,7 +57,7 @@ type Rewriter interface {
 	RewritePart(ctx context.Context, tbl *table.Table, files *tableio.Files, groups []planner.Group, total int) ([]engine.Result, error)
 	Check(ctx context.Context, tbl *table.Table, plan *planner.Plan, results []engine.Result) (engine.CheckResult, error)
 	Rebase(ctx context.Context, tbl *table.Table, files *tableio.Files, head *planner.Plan, checked engine.CheckResult, results []engine.Result) (engine.CheckResult, error)
-	ConvertDeletes(ctx context.Context, tbl *table.Table, files *tableio.Files, inputs []planner.File) (*engine.Conversion, error)
+	ConvertDeletes(ctx context.Context, tbl *table.Table, files *tableio.Files, inputs []snapshot.File) (*engine.Conversion, error)
 }
 
 // Maintainer runs maintenance steps on tables. It is safe for concurrent use on different tables. Its

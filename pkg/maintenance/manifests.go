@@ -12,9 +12,9 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/dustin/go-humanize/english"
 
+	"compactor/internal/iceberg/filter"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
-	"compactor/internal/planner"
 	"compactor/internal/result"
 )
 
@@ -234,11 +234,11 @@ func planManifests(ctx context.Context, tbl *table.Table, o ManifestsOptions, on
 }
 
 func matchingManifests(ctx context.Context, tbl *table.Table, where string, manifests []iceberg.ManifestFile) ([]iceberg.ManifestFile, error) {
-	condition, err := planner.Where(where, tbl.Schema(), time.Now())
+	condition, err := filter.Parse(where, tbl.Schema(), time.Now())
 	if err != nil {
 		return nil, fmt.Errorf("where %q: %w: %w", where, err, outcome.ErrSkipped)
 	}
-	if manifests, err = planner.MatchingManifests(ctx, tbl, condition, manifests); err != nil {
+	if manifests, err = filter.MatchingManifests(ctx, tbl, condition, manifests); err != nil {
 		return nil, fmt.Errorf("choose manifests: %w", err)
 	}
 	return manifests, nil

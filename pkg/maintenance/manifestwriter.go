@@ -19,8 +19,8 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/iceberg/partition"
 	"compactor/internal/outcome"
-	"compactor/internal/planner"
 	"compactor/internal/tableio"
 )
 
@@ -298,7 +298,7 @@ func (d *entryChecksum) add(specs manifest.Specs, e iceberg.ManifestEntry) {
 		b = appendNumbers(b, noneOrOne(optional)...)
 	}
 
-	partition := planner.PartitionKey(specs[int(f.SpecID())].PartitionSpec, f.Partition())
+	partition := partition.Key(specs[int(f.SpecID())].PartitionSpec, f.Partition())
 	b = appendStrings(b, f.FilePath(), string(f.FileFormat()), partition, string(f.KeyMetadata()))
 	b = appendStrings(b, noneOrOne(f.ReferencedDataFile())...)
 

@@ -5,6 +5,7 @@ import (
 	"math"
 	"time"
 
+	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/planner"
 )
 
@@ -36,7 +37,7 @@ type workload struct {
 func (w *workload) add(groups ...planner.Group) {
 	for _, g := range groups {
 		w.bytes += g.Bytes
-		w.files += len(g.Files) + g.Outputs + len(planner.EqualityDeletes(g.Files))
+		w.files += len(g.Files) + g.Outputs + len(snapshot.EqualityDeletes(g.Files))
 		for _, f := range g.Files {
 			w.files += len(f.Applied.PositionBased())
 		}

@@ -7,11 +7,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/planner"
 )
 
 func uniformGroups(groups, filesPerGroup int, fileSize int64) []planner.Group {
-	return slices.Repeat([]planner.Group{{Files: make([]planner.File, filesPerGroup), Bytes: int64(filesPerGroup) * fileSize, Outputs: 1}}, groups)
+	return slices.Repeat([]planner.Group{{Files: make([]snapshot.File, filesPerGroup), Bytes: int64(filesPerGroup) * fileSize, Outputs: 1}}, groups)
 }
 
 func TestPacer_SimulatedRounds(t *testing.T) {

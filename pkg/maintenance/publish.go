@@ -17,6 +17,7 @@ import (
 	"compactor/internal/outcome"
 	"compactor/internal/parallel"
 	"compactor/internal/planner"
+	"compactor/internal/planner/tableplan"
 	"compactor/internal/result"
 	"compactor/internal/tableio"
 )
@@ -105,7 +106,7 @@ func (c *compaction) publish(ctx context.Context, current *table.Table, results 
 
 	// The reproduced plan skips the same files as the original, and they have been reported.
 	c.closeBatches()
-	c.batches, c.rep.Groups = planner.NewBatches(origin.Plan, c.TempDir), len(results)
+	c.batches, c.rep.Groups = tableplan.NewBatches(origin.Plan, c.TempDir), len(results)
 	var published error
 	for c.batches.More() {
 		given := results
@@ -159,11 +160,11 @@ func (c *compaction) commitResults(ctx context.Context, current, base *table.Tab
 		return nil
 	}
 	for _, r := range succeeded {
-		c.plan.Watch(r.Outputs)
+		c.plan.Loader.Watch(r.Outputs)
 	}
 
 	// Manifests that are read now need not be read again under the claim.
-	head, err := c.plan.Refresh(ctx, current)
+	head, err := tableplan.Refresh(ctx, current, c.plan)
 	if err != nil {
 		return fmt.Errorf("plan %s: %w", tableName(current), err)
 	}

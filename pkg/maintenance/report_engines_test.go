@@ -6,6 +6,7 @@ import (
 	"github.com/stretchr/testify/assert"
 
 	"compactor/internal/engine"
+	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/parquet/column"
 	"compactor/internal/planner"
 	"compactor/internal/result"
@@ -14,12 +15,12 @@ import (
 func TestReport_GroupsEnginesByReason(t *testing.T) {
 	spliced := func(pages column.Counts, files int) engine.Result {
 		return engine.Result{
-			Group: planner.Group{Files: make([]planner.File, files)}, BytesIn: int64(100 * files),
+			Group: planner.Group{Files: make([]snapshot.File, files)}, BytesIn: int64(100 * files),
 			Engine: engine.Engine{Name: engine.EngineSplice, Pages: pages, NotCopied: map[string]int{"rows were deleted": 1}},
 		}
 	}
 	general := func(reason string) engine.Result {
-		return engine.Result{Group: planner.Group{Files: make([]planner.File, 3)}, BytesIn: 70, Engine: engine.Engine{Name: engine.EngineGeneral, Reason: reason}}
+		return engine.Result{Group: planner.Group{Files: make([]snapshot.File, 3)}, BytesIn: 70, Engine: engine.Engine{Name: engine.EngineGeneral, Reason: reason}}
 	}
 
 	var step result.Step

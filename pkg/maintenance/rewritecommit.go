@@ -13,6 +13,7 @@ import (
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
+	"compactor/internal/planner/tableplan"
 	"compactor/internal/result"
 )
 
@@ -50,7 +51,7 @@ func (w *rewriteCommit) verify(ctx context.Context, tbl *table.Table) (err error
 
 func (w *rewriteCommit) rebase(ctx context.Context, tbl *table.Table) error {
 	c := w.compaction
-	head, err := c.plan.Refresh(ctx, tbl)
+	head, err := tableplan.Refresh(ctx, tbl, c.plan)
 	if err != nil {
 		return fmt.Errorf("plan %s on its new head: %w", tableName(tbl), err)
 	}

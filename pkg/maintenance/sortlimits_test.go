@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/engine"
+	"compactor/internal/iceberg/sortorder"
 	"compactor/internal/parquet/rowsort"
 	"compactor/internal/planner"
 	"compactor/internal/tableio"
@@ -49,7 +50,7 @@ func TestRecordedThroughput_UsesLatestValidValue(t *testing.T) {
 }
 
 func sortedGroup(bytes int64) planner.Group {
-	return planner.Group{Bytes: bytes, Sorting: planner.Sorting{Order: rowsort.Order{Keys: make([]rowsort.Key, 1)}}}
+	return planner.Group{Bytes: bytes, Sorting: sortorder.Sorting{Order: rowsort.Order{Keys: make([]rowsort.Key, 1)}}}
 }
 
 func TestMeasureSort_ShortSortOnlyRaisesEstimate(t *testing.T) {

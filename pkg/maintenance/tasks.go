@@ -22,6 +22,7 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/result"
@@ -104,7 +105,7 @@ func (r TaskResult) rewrittenPart(planned planner.Group) planner.Group {
 		return planned
 	}
 
-	var files []planner.File
+	var files []snapshot.File
 	skipped := new(big.Int).SetBytes(r.SkippedFiles)
 	for i, f := range planned.Files {
 		if skipped.Bit(i) == 0 {

@@ -8,6 +8,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/planner"
+	"compactor/internal/planner/tableplan"
 	"compactor/internal/result"
 )
 
@@ -30,7 +31,7 @@ func (c *compaction) leaveGroupsWithoutResult(ctx context.Context, current *tabl
 	}
 
 	// Refreshing drops the groups that an earlier Publish has committed.
-	head, err := c.plan.Refresh(ctx, current)
+	head, err := tableplan.Refresh(ctx, current, c.plan)
 	if err != nil {
 		return fmt.Errorf("plan %s: %w", tableName(current), err)
 	}

@@ -5,13 +5,14 @@ import (
 	"reflect"
 	"slices"
 
+	"compactor/internal/iceberg/partition"
+	"compactor/internal/iceberg/snapshot"
+
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
 	"github.com/apache/arrow-go/v18/arrow/memory"
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
-
-	"compactor/internal/planner"
 )
 
 // constantColumn is an identity partition column that a file does not store, as is common in tables
@@ -55,9 +56,9 @@ func (c constantColumn) array(typ arrow.DataType, rows int) (arrow.Array, error)
 
 // findConstantColumns returns the columns to fill in from the file's partition tuple. It returns
 // ErrUnsupported if a column cannot be filled in.
-func findConstantColumns(tbl *table.Table, f planner.File, spec iceberg.PartitionSpec, stored fileSchema) ([]constantColumn, error) {
+func findConstantColumns(tbl *table.Table, f snapshot.File, spec iceberg.PartitionSpec, stored fileSchema) ([]constantColumn, error) {
 	var out []constantColumn
-	for _, field := range planner.IdentityFields(spec) {
+	for _, field := range partition.IdentityFields(spec) {
 		value := f.Data.Partition()[field.FieldID]
 		if value == nil || stored.has(field.SourceID()) {
 			continue
@@ -116,7 +117,7 @@ func appendValue(b array.Builder, value any) bool {
 	case *array.StringBuilder:
 		return rv.Kind() == reflect.String && appendOK(b.Append, rv.String())
 	case *array.Decimal128Builder:
-		num, ok := planner.DecimalOf(value)
+		num, ok := partition.DecimalOf(value)
 		return ok && appendOK(b.Append, num)
 	default:
 		return false

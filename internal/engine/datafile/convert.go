@@ -17,8 +17,8 @@ import (
 	"github.com/apache/arrow-go/v18/parquet/schema"
 	iceio "github.com/apache/iceberg-go/io"
 
+	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/parquet"
-	"compactor/internal/planner"
 )
 
 // scanInputs describes how the files of a scan must be prepared for iceberg-go's reader.
@@ -28,7 +28,7 @@ type scanInputs struct {
 	tempDir     string
 }
 
-func newScanInputs(files []planner.File, o ReadOptions) scanInputs {
+func newScanInputs(files []snapshot.File, o ReadOptions) scanInputs {
 	inputs := scanInputs{conversions: make(map[string]conversions), vectors: make(map[string]bool), tempDir: o.TempDir}
 	for _, f := range files {
 		if c := o.Footers.conversionsFor(f); c.needed() {

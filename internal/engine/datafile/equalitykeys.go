@@ -15,6 +15,7 @@ import (
 	iceio "github.com/apache/iceberg-go/io"
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/parallel"
 	"compactor/internal/planner"
 )
@@ -23,7 +24,7 @@ import (
 type equalityKeys struct {
 	view       *table.Table // has the result of schemaWithKeys as its schema
 	hasDropped bool         // that schema differs from the current schema
-	deletes    map[*planner.Entry]*deleteKeys
+	deletes    map[*snapshot.Entry]*deleteKeys
 }
 
 // deleteKeys describes how an equality delete file stores its key columns.
@@ -37,8 +38,8 @@ type deleteKeys struct {
 
 // inspectEqualityDeletes reads the footers of the equality deletes that apply to files, and adds
 // them to footers.
-func inspectEqualityDeletes(ctx context.Context, src Source, files []planner.File, concurrency int, footers Footers) (equalityKeys, error) {
-	out, deletes := equalityKeys{deletes: make(map[*planner.Entry]*deleteKeys)}, planner.EqualityDeletes(files)
+func inspectEqualityDeletes(ctx context.Context, src Source, files []snapshot.File, concurrency int, footers Footers) (equalityKeys, error) {
+	out, deletes := equalityKeys{deletes: make(map[*snapshot.Entry]*deleteKeys)}, snapshot.EqualityDeletes(files)
 	if len(deletes) == 0 {
 		return out, nil
 	}
@@ -52,7 +53,7 @@ func inspectEqualityDeletes(ctx context.Context, src Source, files []planner.Fil
 	})
 
 	var mu sync.Mutex
-	return out, parallel.ForEach(ctx, concurrency, deletes, func(_ context.Context, _ int, d *planner.Entry) error {
+	return out, parallel.ForEach(ctx, concurrency, deletes, func(_ context.Context, _ int, d *snapshot.Entry) error {
 		ids, keys := d.File.EqualityFieldIDs(), &deleteKeys{keyLayout: keyLayout{schema: out.view.Schema()}}
 		err := checkKeyFields(keys.schema, ids)
 		if err == nil {
@@ -68,7 +69,7 @@ func inspectEqualityDeletes(ctx context.Context, src Source, files []planner.Fil
 		mu.Lock()
 		defer mu.Unlock()
 		out.deletes[d] = keys
-		footers[d.Path()] = &footerInfo{FileMemory: planner.EstimateFile(int64(len(ids)), planner.File{Data: d.File}), keys: &keys.keyLayout}
+		footers[d.Path()] = &footerInfo{FileMemory: planner.EstimateFile(int64(len(ids)), snapshot.File{Data: d.File}), keys: &keys.keyLayout}
 		return nil
 	})
 }
@@ -133,8 +134,8 @@ func (k *deleteKeys) inspect(view *table.Table, in iceio.File, ids []int) error 
 
 // planKeys checks that the rows of a data file can be matched against its equality deletes, and sets
 // info.keys and info.plainKeys. stored is the file's schema, resolved against the current schema.
-func (k equalityKeys) planKeys(f planner.File, footer *metadata.FileMetaData, stored fileSchema, info *footerInfo) (err error) {
-	var distinct []*planner.Entry // Delete files almost always share one signature.
+func (k equalityKeys) planKeys(f snapshot.File, footer *metadata.FileMetaData, stored fileSchema, info *footerInfo) (err error) {
+	var distinct []*snapshot.Entry // Delete files almost always share one signature.
 	for i, d := range f.Applied.Equality {
 		if err := k.deletes[d].unsupported; err != nil {
 			return err

@@ -14,6 +14,7 @@ import (
 	"github.com/apache/arrow-go/v18/parquet/schema"
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/planner"
 )
 
@@ -41,9 +42,9 @@ type Footers map[string]*footerInfo
 
 // Memory returns a function that estimates the memory needed to read a file. The function falls
 // back to the manifest entry for files that were not inspected.
-func (f Footers) Memory(tbl *table.Table) func(planner.File) planner.FileMemory {
+func (f Footers) Memory(tbl *table.Table) func(snapshot.File) planner.FileMemory {
 	columns := planner.CountColumns(tbl.Schema())
-	return func(file planner.File) planner.FileMemory {
+	return func(file snapshot.File) planner.FileMemory {
 		if info := f[file.Data.FilePath()]; info != nil {
 			return info.FileMemory
 		}
@@ -52,7 +53,7 @@ func (f Footers) Memory(tbl *table.Table) func(planner.File) planner.FileMemory 
 }
 
 // conversionsFor returns the conversions for a file, or none if it was not inspected.
-func (f Footers) conversionsFor(file planner.File) conversions {
+func (f Footers) conversionsFor(file snapshot.File) conversions {
 	if info := f[file.Data.FilePath()]; info != nil {
 		return info.conversions
 	}
@@ -71,7 +72,7 @@ type conversions struct {
 // position and compares their stored bytes. That is correct only for top-level columns of the current
 // schema that all files store in the same type, in a file without dropped columns, and not for NaNs. Use
 // ReadKeys for any other key.
-func (f Footers) HasPlainKeys(file planner.File) bool {
+func (f Footers) HasPlainKeys(file snapshot.File) bool {
 	info := f[file.Data.FilePath()]
 	return info != nil && info.plainKeys
 }

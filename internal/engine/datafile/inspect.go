@@ -14,6 +14,7 @@ import (
 	iceio "github.com/apache/iceberg-go/io"
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/parallel"
 	"compactor/internal/planner"
 )
@@ -54,7 +55,7 @@ type reserveFunc func(ctx context.Context) (Reservation, error)
 
 // Inspection is the result of Inspect.
 type Inspection struct {
-	Files   []planner.File // the readable files
+	Files   []snapshot.File // the readable files
 	Footers Footers
 	Skipped []skippedFile
 }
@@ -75,7 +76,7 @@ func (i Inspection) SpliceOnly() bool {
 
 // skippedFile is a file that cannot be read without risking data loss.
 type skippedFile struct {
-	file   planner.File
+	file   snapshot.File
 	reason error
 }
 
@@ -87,7 +88,7 @@ func (s skippedFile) Err() error {
 // Inspect reads the footer of every file. It skips a file if reading it would lose values, for
 // example because its columns cannot be identified. If reserve is nil, Inspect does not estimate
 // memory, which avoids reading dictionaries, and it opens up to parallel.Requests files at a time.
-func Inspect(ctx context.Context, src Source, files []planner.File, reserve reserveFunc) (Inspection, error) {
+func Inspect(ctx context.Context, src Source, files []snapshot.File, reserve reserveFunc) (Inspection, error) {
 	out := Inspection{Footers: make(Footers, len(files))}
 	storage, err := src.Open(ctx)
 	if err != nil {
@@ -104,7 +105,7 @@ func Inspect(ctx context.Context, src Source, files []planner.File, reserve rese
 	}
 
 	infos, reasons := make([]*footerInfo, len(files)), make([]error, len(files))
-	err = parallel.ForEach(ctx, concurrency, files, func(ctx context.Context, i int, f planner.File) error {
+	err = parallel.ForEach(ctx, concurrency, files, func(ctx context.Context, i int, f snapshot.File) error {
 		inspect := func(limit int64) (*footerInfo, error) { return inspectFile(src.Table, storage, f, keys, limit) }
 		info, err := inspect(limit)
 		if errors.Is(err, errLargePage) {
@@ -136,7 +137,7 @@ func Inspect(ctx context.Context, src Source, files []planner.File, reserve rese
 }
 
 // InspectAll is like Inspect but returns an error if any file would be skipped.
-func InspectAll(ctx context.Context, src Source, files []planner.File, reserve reserveFunc) (Footers, error) {
+func InspectAll(ctx context.Context, src Source, files []snapshot.File, reserve reserveFunc) (Footers, error) {
 	inspection, err := Inspect(ctx, src, files, reserve)
 	if err == nil && len(inspection.Skipped) > 0 {
 		err = inspection.Skipped[0].Err()
@@ -163,7 +164,7 @@ func inspectWithLargePages(ctx context.Context, reserve reserveFunc, inspect fun
 
 // inspectFile checks and measures a file. It returns errLargePage if a page exceeds limit bytes.
 // A limit of 0 disables measuring.
-func inspectFile(tbl *table.Table, storage iceio.IO, f planner.File, keys equalityKeys, limit int64) (*footerInfo, error) {
+func inspectFile(tbl *table.Table, storage iceio.IO, f snapshot.File, keys equalityKeys, limit int64) (*footerInfo, error) {
 	info, props := &footerInfo{}, parquet.NewReaderProperties(nil)
 	if limit > 0 {
 		props.BufferedStreamEnabled, props.BufferSize = true, columnBufferBytes
@@ -238,7 +239,7 @@ func prefetchSmallFile(in iceio.File, size int64) (parquet.ReaderAtSeeker, error
 // planConversions checks that a file can be read without loss: its row count matches the manifest,
 // its columns can be identified by ID or name, and their types can be converted. It returns the
 // conversions that iceberg-go does not perform itself.
-func planConversions(tbl *table.Table, f planner.File, footer *metadata.FileMetaData) (out conversions, stored fileSchema, err error) {
+func planConversions(tbl *table.Table, f snapshot.File, footer *metadata.FileMetaData) (out conversions, stored fileSchema, err error) {
 	if footer.NumRows != f.Data.Count() {
 		return out, stored, fmt.Errorf("%w: its row count is %d, but the manifest records %d", ErrUnsupported, footer.NumRows, f.Data.Count())
 	}

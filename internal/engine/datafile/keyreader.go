@@ -9,12 +9,12 @@ import (
 	"strings"
 	"sync"
 
+	"compactor/internal/iceberg/snapshot"
+
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
-
-	"compactor/internal/planner"
 )
 
 // KeyColumn holds a batch of an equality key: the structs that contain the key, outermost first, and
@@ -38,7 +38,7 @@ type keyLayout struct {
 // its identity partition value, its initial default or null ("Column Projection" in the specification).
 //
 // No deletes are applied. o.Footers must come from inspecting the data files and their deletes.
-func ReadKeys(ctx context.Context, src Source, f planner.File, ids []int, o ReadOptions, visit func([]KeyColumn)) error { //nolint:revive // Read's parameters, the keys and a callback.
+func ReadKeys(ctx context.Context, src Source, f snapshot.File, ids []int, o ReadOptions, visit func([]KeyColumn)) error { //nolint:revive // Read's parameters, the keys and a callback.
 	path := f.Data.FilePath()
 	info := o.Footers[path]
 	if info == nil || info.keys == nil {
@@ -58,7 +58,7 @@ func ReadKeys(ctx context.Context, src Source, f planner.File, ids []int, o Read
 	}
 
 	src.Table = withSchema(src.Table, layout.schema)
-	_, batches, err := Read(ctx, src, []planner.File{f}, o)
+	_, batches, err := Read(ctx, src, []snapshot.File{f}, o)
 	if err != nil {
 		return err
 	}
@@ -134,7 +134,7 @@ func isKey(path []iceberg.NestedField) bool {
 
 // schemaWithKeys returns the table's schema with the key columns of deletes that were dropped from it.
 // The specification requires that they still apply. Each gets the last type that it had.
-func schemaWithKeys(tbl *table.Table, deletes []*planner.Entry) *iceberg.Schema {
+func schemaWithKeys(tbl *table.Table, deletes []*snapshot.Entry) *iceberg.Schema {
 	ids := make(map[int]bool)
 	for _, d := range deletes {
 		for _, id := range d.File.EqualityFieldIDs() {

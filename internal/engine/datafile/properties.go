@@ -7,13 +7,14 @@ import (
 	"strconv"
 	"strings"
 
+	"compactor/internal/iceberg/property"
+	"compactor/internal/iceberg/sortorder"
+
 	"github.com/apache/arrow-go/v18/parquet"
 	"github.com/apache/arrow-go/v18/parquet/compress"
 	"github.com/apache/arrow-go/v18/parquet/schema"
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
-
-	"compactor/internal/planner"
 )
 
 const (
@@ -74,7 +75,7 @@ func parquetProperties(props iceberg.Properties, s fileSizes) ([]parquet.WriterP
 		parquet.WithBatchSize(max(minPageRows, min(pageRows, page/max(1, s.widestValueBytes)))),
 		parquet.WithDictionaryPageSizeLimit(int64(props.GetInt(table.ParquetDictSizeBytesKey, table.ParquetDictSizeBytesDefault))),
 		parquet.WithCompression(codec),
-		parquet.WithCompressionLevel(props.GetInt(planner.CompressionLevelKey, compress.DefaultCompressionLevel)),
+		parquet.WithCompressionLevel(props.GetInt(property.CompressionLevelKey, compress.DefaultCompressionLevel)),
 		parquet.WithPageIndexEnabled(true),
 	}, nil
 }
@@ -90,18 +91,18 @@ func rowGroupBytes(props iceberg.Properties) int64 {
 // columnProperties converts per-column table properties to Parquet writer properties. Like other
 // writers, it ignores unknown column names.
 func columnProperties(props iceberg.Properties, sc *iceberg.Schema, leaves map[int]LeafColumn) []parquet.WriterProperty {
-	out := []parquet.WriterProperty{parquet.WithDictionaryDefault(planner.BoolProperty(props, planner.DictEnabledKey, true))}
+	out := []parquet.WriterProperty{parquet.WithDictionaryDefault(property.Bool(props, property.DictEnabledKey, true))}
 	for _, id := range slices.Sorted(maps.Keys(leaves)) {
 		// Abandon a dictionary that saves no space, regardless of the codec.
 		out = append(out, parquet.WithDictionaryCostFallbackFor(leaves[id].path, true))
 	}
 
 	for _, key := range slices.Sorted(maps.Keys(props)) {
-		name, found := strings.CutPrefix(key, planner.DictColumnPrefix)
+		name, found := strings.CutPrefix(key, property.DictColumnPrefix)
 		if path := columnPath(sc, leaves, name); found && path != "" {
 			out = append(out, parquet.WithDictionaryFor(path, strings.EqualFold(props[key], "true")))
 		}
-		name, found = strings.CutPrefix(key, planner.BloomColumnPrefix)
+		name, found = strings.CutPrefix(key, property.BloomColumnPrefix)
 		if path := columnPath(sc, leaves, name); found && path != "" && strings.EqualFold(props[key], "true") {
 			out = append(out, bloomProperties(props, name, path)...)
 		}
@@ -121,10 +122,10 @@ func bloomProperties(props iceberg.Properties, name, path string) []parquet.Writ
 	}
 
 	// Invalid values were already reported when the table was validated.
-	if rate, err := strconv.ParseFloat(props[planner.BloomRatePrefix+name], 64); err == nil {
+	if rate, err := strconv.ParseFloat(props[property.BloomRatePrefix+name], 64); err == nil {
 		out = append(out, parquet.WithBloomFilterFPPFor(path, rate))
 	}
-	if values, err := strconv.ParseInt(props[planner.BloomValuesPrefix+name], 10, 32); err == nil {
+	if values, err := strconv.ParseInt(props[property.BloomValuesPrefix+name], 10, 32); err == nil {
 		out = append(out, parquet.WithBloomFilterNDVFor(path, values))
 	}
 	return out
@@ -147,16 +148,16 @@ func columnPath(sc *iceberg.Schema, leaves map[int]LeafColumn, name string) stri
 
 // CodecOf returns the table's compression codec. Planning skips tables with an unknown codec.
 func CodecOf(props iceberg.Properties) (codec compress.Compression, err error) {
-	name := strings.ToUpper(planner.CodecName(props))
+	name := strings.ToUpper(property.CodecName(props))
 	if err := codec.UnmarshalText([]byte(name)); err != nil {
-		return codec, fmt.Errorf("%s is %q: %w", planner.CompressionCodecKey, name, err)
+		return codec, fmt.Errorf("%s is %q: %w", property.CompressionCodecKey, name, err)
 	}
 	return codec, nil
 }
 
 // DeleteFileProperties returns the Parquet writer properties for a table's position delete files.
 func DeleteFileProperties(props iceberg.Properties) ([]parquet.WriterProperty, error) {
-	compression, _ := planner.DeleteCompression(props) // plan.PropertyWarnings reports unsupported values.
+	compression, _ := property.DeleteCompression(props) // property.Warnings reports unsupported values.
 	codec, err := CodecOf(compression)
 	if err != nil {
 		return nil, err
@@ -164,13 +165,13 @@ func DeleteFileProperties(props iceberg.Properties) ([]parquet.WriterProperty, e
 
 	return []parquet.WriterProperty{
 		parquet.WithCompression(codec),
-		parquet.WithCompressionLevel(compression.GetInt(planner.CompressionLevelKey, compress.DefaultCompressionLevel)),
+		parquet.WithCompressionLevel(compression.GetInt(property.CompressionLevelKey, compress.DefaultCompressionLevel)),
 	}, nil
 }
 
 // sortingColumns returns the leading identity keys of a sort order, which Parquet can record. It
 // stops at a floating-point key, because Parquet does not define the order of NaNs.
-func sortingColumns(s planner.Sorting, leaves map[int]LeafColumn) []parquet.SortingColumn {
+func sortingColumns(s sortorder.Sorting, leaves map[int]LeafColumn) []parquet.SortingColumn {
 	var out []parquet.SortingColumn
 	for _, key := range s.Keys {
 		leaf, stored := leaves[key.FieldID]

@@ -13,7 +13,8 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/iceberg/deletefile"
-	"compactor/internal/planner"
+	"compactor/internal/iceberg/partition"
+	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/tableio"
 )
 
@@ -39,7 +40,7 @@ type ReadOptions struct {
 // Read returns the schema and rows of files, in order. The caller owns the batches. Files with a
 // small decoded size are read concurrently. A large file is streamed by itself, because the scanner
 // could otherwise buffer all of its batches while waiting for an earlier file.
-func Read(ctx context.Context, src Source, files []planner.File, o ReadOptions) (*arrow.Schema, iter.Seq2[arrow.RecordBatch, error], error) {
+func Read(ctx context.Context, src Source, files []snapshot.File, o ReadOptions) (*arrow.Schema, iter.Seq2[arrow.RecordBatch, error], error) {
 	tbl := src.Table
 	schema, err := rowSchema(tbl, o)
 	if err != nil {
@@ -129,7 +130,7 @@ func rowSchema(tbl *table.Table, o ReadOptions) (*arrow.Schema, error) {
 
 // scanGroup is a sequence of files that are read by one scan.
 type scanGroup struct {
-	files     []planner.File
+	files     []snapshot.File
 	parallel  int
 	batchRows int
 }
@@ -137,7 +138,7 @@ type scanGroup struct {
 // splitIntoScanGroups groups consecutive small files and puts each large file in a run of its own. The
 // files of a run share a partition, so one PartitionCheck covers them. They also have the same
 // constant columns and apply deletes in the same way.
-func splitIntoScanGroups(tbl *table.Table, files []planner.File, o ReadOptions) []scanGroup {
+func splitIntoScanGroups(tbl *table.Table, files []snapshot.File, o ReadOptions) []scanGroup {
 	var runs []scanGroup
 	var prevKey string
 	sizeOf := o.Footers.Memory(tbl)
@@ -164,14 +165,14 @@ func splitIntoScanGroups(tbl *table.Table, files []planner.File, o ReadOptions) 
 		if small {
 			parallel = readAheadFiles
 		}
-		runs = append(runs, scanGroup{files: []planner.File{f}, parallel: parallel, batchRows: rows})
+		runs = append(runs, scanGroup{files: []snapshot.File{f}, parallel: parallel, batchRows: rows})
 	}
 	return runs
 }
 
 // scanTasks returns tasks that cover whole files. A planned task may have a byte range or a
 // residual filter, and either would lose rows when the input file is removed.
-func scanTasks(files []planner.File, o ReadOptions) []table.FileScanTask {
+func scanTasks(files []snapshot.File, o ReadOptions) []table.FileScanTask {
 	out := make([]table.FileScanTask, 0, len(files))
 	for _, f := range files {
 		seq := f.SequenceNumber
@@ -180,7 +181,7 @@ func scanTasks(files []planner.File, o ReadOptions) []table.FileScanTask {
 			FirstRowID: f.FirstRowID, DataSequenceNumber: &seq,
 		}
 		if a := f.Applied; !o.IgnoreDeletes && o.Deleted[f.Data.FilePath()] == nil {
-			t.DeleteFiles, t.EqualityDeleteFiles = planner.Files(a.Positional), planner.Files(a.Equality)
+			t.DeleteFiles, t.EqualityDeleteFiles = snapshot.Files(a.Positional), snapshot.Files(a.Equality)
 			if a.Vector != nil {
 				t.DeletionVectorFiles = []iceberg.DataFile{a.Vector.File}
 			}
@@ -192,7 +193,7 @@ func scanTasks(files []planner.File, o ReadOptions) []table.FileScanTask {
 
 // deleteFilter removes deleted rows from batches. It must see every row of its files, in order.
 type deleteFilter struct {
-	files   []planner.File
+	files   []snapshot.File
 	deleted map[string]*deletefile.Bitmap
 	next    int64 // position of the next row in files[0]
 }
@@ -230,7 +231,7 @@ func partitionKey(tbl *table.Table, df iceberg.DataFile) string {
 	if spec == nil {
 		return ""
 	}
-	return fmt.Sprintf("%d/%s", df.SpecID(), planner.PartitionKey(*spec, df.Partition()))
+	return fmt.Sprintf("%d/%s", df.SpecID(), partition.Key(*spec, df.Partition()))
 }
 
 // Rows is a stream of record batches. The consumer owns each batch.

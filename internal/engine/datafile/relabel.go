@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"iter"
 
+	"compactor/internal/iceberg/support"
+
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
 	"github.com/apache/iceberg-go"
-
-	"compactor/internal/planner"
 )
 
 // errNullInRequired means that a required column contains a null.
@@ -58,7 +58,7 @@ func RelabelAll(batches iter.Seq2[arrow.RecordBatch, error], want *arrow.Schema)
 
 // HasRequiredMapValues reports whether sc contains a map whose values are required.
 func HasRequiredMapValues(sc *iceberg.Schema) bool {
-	return planner.ContainsType(&iceberg.StructType{FieldList: sc.Fields()}, func(t iceberg.Type) bool {
+	return support.ContainsType(&iceberg.StructType{FieldList: sc.Fields()}, func(t iceberg.Type) bool {
 		m, ok := t.(*iceberg.MapType)
 		return ok && m.ValueRequired
 	})

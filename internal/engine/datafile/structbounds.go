@@ -5,13 +5,13 @@ import (
 	"slices"
 	"strconv"
 
+	"compactor/internal/iceberg/property"
+
 	"github.com/apache/arrow-go/v18/parquet"
 	"github.com/apache/arrow-go/v18/parquet/metadata"
 	"github.com/apache/arrow-go/v18/parquet/schema"
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
-
-	"compactor/internal/planner"
 )
 
 // hasStructs reports whether a schema has a struct column. The bounds of its fields can only be
@@ -50,7 +50,7 @@ func addStructBounds(tbl *table.Table, df iceberg.DataFile, footer *metadata.Fil
 		inStruct := len(leaf.ColumnPath()) > 1 && leaf.MaxRepetitionLevel() == 0
 		if isPrimitive && inStruct {
 			fields[i].Type, tableIDs[i+1] = fieldType, id
-			modes[planner.MetricsColumnPrefix+fields[i].Name] = props.Get(planner.MetricsColumnPrefix+leaf.Path(), planner.DefaultMetricsMode(props))
+			modes[property.MetricsColumnPrefix+fields[i].Name] = props.Get(property.MetricsColumnPrefix+leaf.Path(), property.DefaultMetricsMode(props))
 		}
 	}
 

@@ -16,7 +16,8 @@ import (
 
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/iceberg/metadatajson"
-	"compactor/internal/planner"
+	"compactor/internal/iceberg/sortorder"
+	"compactor/internal/iceberg/support"
 )
 
 // schemaKey is the Parquet metadata key that holds the table schema.
@@ -30,12 +31,12 @@ type Layout struct {
 	Arrow      *arrow.Schema   // file schema in Arrow form, with field IDs
 	leaves     map[int]LeafColumn
 	columns    []parquet.WriterProperty
-	sorting    planner.Sorting
+	sorting    sortorder.Sorting
 	schemaJSON string
 }
 
 // NewLayout returns the layout for tbl, a result of WriterTables.Get. lineage adds the row lineage columns.
-func NewLayout(tbl *table.Table, s planner.Sorting, lineage bool) (*Layout, error) {
+func NewLayout(tbl *table.Table, s sortorder.Sorting, lineage bool) (*Layout, error) {
 	l := &Layout{tbl: tbl, input: tbl.Schema(), sorting: s}
 	if lineage {
 		l.input = iceberg.SchemaWithRowLineage(tbl.Schema())
@@ -194,7 +195,7 @@ func (w *Writer) Abort() { _ = w.target.Close() }
 // NeedsIcebergGoWriter reports whether files with schema sc must be written by iceberg-go. Only its
 // writer computes geospatial bounds and shreds variants.
 func NeedsIcebergGoWriter(sc *iceberg.Schema) bool {
-	return planner.ContainsType(&iceberg.StructType{FieldList: sc.Fields()}, func(t iceberg.Type) bool {
+	return support.ContainsType(&iceberg.StructType{FieldList: sc.Fields()}, func(t iceberg.Type) bool {
 		switch t.(type) {
 		case iceberg.GeometryType, iceberg.GeographyType, iceberg.VariantType:
 			return true

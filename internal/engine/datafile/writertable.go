@@ -14,7 +14,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/iceberg/manifest"
-	"compactor/internal/planner"
+	"compactor/internal/iceberg/property"
 )
 
 // PlaceholderLocation is the placeholder table location given to iceberg-go's writer. Its storage
@@ -31,24 +31,24 @@ type WriterTables struct {
 }
 
 // Get returns a view of tbl with its properties adjusted for writing. The view is never
-// committed and has no storage. plainFloats disables dictionary encoding for floating-point columns.
-func (w *WriterTables) Get(tbl *table.Table, group planner.Group, plainFloats bool) (*table.Table, error) {
+// committed and has no storage. modes are the metrics modes by field ID. plainFloats disables dictionary encoding for floating-point columns.
+func (w *WriterTables) Get(tbl *table.Table, modes map[int]string, plainFloats bool) (*table.Table, error) {
 	props := tbl.Properties()
 	// iceberg-go spells codecs and parses Booleans differently from Iceberg Java.
-	codec := strings.ReplaceAll(planner.CodecName(props), "_", "")
+	codec := strings.ReplaceAll(property.CodecName(props), "_", "")
 	overrides := iceberg.Properties{
-		planner.CompressionCodecKey:   codec,
-		table.ParquetShredVariantsKey: strconv.FormatBool(planner.BoolProperty(props, table.ParquetShredVariantsKey, false)),
+		property.CompressionCodecKey:  codec,
+		table.ParquetShredVariantsKey: strconv.FormatBool(property.Bool(props, table.ParquetShredVariantsKey, false)),
 	}
-	if props[planner.CompressionLevelKey] == "" && codec == "zstd" {
-		overrides[planner.CompressionLevelKey] = fastCompressionLevel
+	if props[property.CompressionLevelKey] == "" && codec == "zstd" {
+		overrides[property.CompressionLevelKey] = fastCompressionLevel
 	}
 	overrides[table.ParquetPageVersionKey] = icebergGoPageVersion(props)
 
 	if err := addColumnPathProperties(tbl, overrides, plainFloats); err != nil {
 		return nil, err
 	}
-	if err := setMetricsModes(tbl, group, overrides); err != nil {
+	if err := setMetricsModes(tbl, modes, overrides); err != nil {
 		return nil, err
 	}
 
@@ -89,7 +89,7 @@ func addColumnPathProperties(tbl *table.Table, out iceberg.Properties, plainFloa
 	}
 
 	for key, value := range tbl.Properties() {
-		for _, prefix := range []string{planner.BloomColumnPrefix, planner.DictColumnPrefix} {
+		for _, prefix := range []string{property.BloomColumnPrefix, property.DictColumnPrefix} {
 			name, found := strings.CutPrefix(key, prefix)
 			field, known := schema.FindFieldByName(name)
 			if !found || !known {
@@ -110,18 +110,18 @@ func addColumnPathProperties(tbl *table.Table, out iceberg.Properties, plainFloa
 
 // setMetricsModes adds the effective metrics modes to out, keyed by the column names in data files.
 // iceberg-go (v0.7.0) looks modes up by those names and fails on an invalid mode.
-func setMetricsModes(tbl *table.Table, group planner.Group, out iceberg.Properties) error {
+func setMetricsModes(tbl *table.Table, modes map[int]string, out iceberg.Properties) error {
 	stored, err := iceberg.SanitizeColumnNames(tbl.Schema())
 	if err != nil {
 		return fmt.Errorf("sanitize column names: %w", err)
 	}
 
 	props := tbl.Properties()
-	defaultMode := planner.DefaultMetricsMode(props)
+	defaultMode := property.DefaultMetricsMode(props)
 	out[table.DefaultWriteMetricsModeKey] = defaultMode
-	for id, mode := range planner.MetricsModes(tbl, group) {
+	for id, mode := range modes {
 		name, _ := stored.FindColumnName(id)
-		if key := planner.MetricsColumnPrefix + name; props.Get(key, defaultMode) != mode {
+		if key := property.MetricsColumnPrefix + name; props.Get(key, defaultMode) != mode {
 			out[key] = mode
 		}
 	}
@@ -157,8 +157,8 @@ func disableFloatDictionaries(sc *iceberg.Schema, leaves map[int]LeafColumn, out
 		switch kind.(type) {
 		case iceberg.Float32Type, iceberg.Float64Type:
 			name, _ := sc.FindColumnName(id)
-			out[planner.DictColumnPrefix+name] = "false"
-			out[planner.DictColumnPrefix+leaf.path] = "false"
+			out[property.DictColumnPrefix+name] = "false"
+			out[property.DictColumnPrefix+leaf.path] = "false"
 		}
 	}
 }

@@ -120,3 +120,23 @@ func (s *summaryBuilder) build() fieldSummary {
 	}
 	return out
 }
+
+// storedEntryBytes is a low estimate of an entry's size in a manifest.
+const storedEntryBytes = 32
+
+// CountEntries returns the number of live entries of manifests. It overestimates if the list has no counts.
+func CountEntries(manifests ...iceberg.ManifestFile) (n int) {
+	for _, m := range manifests {
+		if m.AddedDataFiles() < 0 || m.ExistingDataFiles() < 0 {
+			n += int(m.Length() / storedEntryBytes)
+		} else {
+			n += int(m.AddedDataFiles()) + int(m.ExistingDataFiles())
+		}
+	}
+	return n
+}
+
+// HasDeletes reports whether m is a delete manifest.
+func HasDeletes(m iceberg.ManifestFile) bool {
+	return m.ManifestContent() == iceberg.ManifestContentDeletes
+}

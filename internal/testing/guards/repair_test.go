@@ -76,7 +76,7 @@ var repairGuards = []guard{
 	},
 	{
 		name:        "an equality delete stays while an unconverted data file needs it",
-		file:        "internal/planner/coverage.go",
+		file:        "internal/iceberg/snapshot/coverage.go",
 		snippet:     "return uncovered.needs(tbl.Metadata(), d) }",
 		replacement: "return false }",
 		test:        "TestConvert_ConcurrentCommits/compaction",
@@ -84,7 +84,7 @@ var repairGuards = []guard{
 	},
 	{
 		name:        "a conversion starts over after a rollback",
-		file:        "internal/planner/coverage.go",
+		file:        "internal/iceberg/snapshot/coverage.go",
 		snippet:     "if !c.HoldsIn(tbl) {",
 		replacement: "if c.files == nil {",
 		test:        "TestConvert_RollbackBetweenBatches",

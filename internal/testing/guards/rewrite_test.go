@@ -42,7 +42,7 @@ var rewriteGuards = []guard{
 	},
 	{
 		name:        "files stay in a partition spec that an upsert job uses",
-		file:        "internal/planner/candidates.go",
+		file:        "internal/planner/grouper.go",
 		snippet:     "keepsSpec := p.UpsertsUse(e.Spec())",
 		replacement: "keepsSpec := false",
 		test:        "TestUpsertSpec_FilesStayInTheirSpec",
@@ -51,7 +51,7 @@ var rewriteGuards = []guard{
 	{
 		name:        "a group is not rebased out of a partition spec that an upsert job uses",
 		file:        "internal/engine/rebase.go",
-		snippet:     "df.SpecID() != spec && rb.head.UpsertsUse(int(spec))",
+		snippet:     "df.SpecID() != spec && rb.head.Snapshot.UpsertsUse(int(spec))",
 		replacement: "false",
 		test:        "TestUpsertSpec_ConcurrentFirstUpsert",
 		pkg:         "pkg/maintenance",

@@ -12,10 +12,10 @@ import (
 	"testing"
 	"time"
 
+	"compactor/internal/iceberg/filter"
+
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-
-	"compactor/internal/planner"
 )
 
 // A --where condition selects every data file in which Spark finds a matching row, and no file that
@@ -101,7 +101,7 @@ func TestWhere_MatchesSpark(t *testing.T) {
 
 	tbl, matching, unsupported := h.load("t"), 0, 0
 	for i, expr := range conditions {
-		condition, err := planner.Where(expr, tbl.Schema(), time.Now())
+		condition, err := filter.Parse(expr, tbl.Schema(), time.Now())
 		if strings.HasSuffix(expr, "LIKE '%'") && sparkPlans[i].Error != "" {
 			unsupported++ // Only Spark rejects this condition.
 			continue
@@ -110,7 +110,7 @@ func TestWhere_MatchesSpark(t *testing.T) {
 			continue
 		}
 
-		files, err := planner.MatchingPaths(t.Context(), tbl, condition)
+		files, err := filter.MatchingPaths(t.Context(), tbl, condition)
 		require.NoError(t, err, expr)
 		ours := partitionIDs(slices.Collect(maps.Keys(files)))
 		assert.Subset(t, ours, sparkPlans[i].Rows, "%s: a file with a matching row was pruned", expr)

@@ -1,0 +1,120 @@
+// Package partition turns partition values into map keys, directories and display names.
+package partition
+
+import (
+	"fmt"
+	"math"
+	"math/big"
+	"net/url"
+	"reflect"
+	"strconv"
+	"strings"
+
+	"github.com/apache/arrow-go/v18/arrow/decimal128"
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/iceberg/manifest"
+	"compactor/internal/iceberg/tablename"
+)
+
+// Key encodes a partition tuple as a map key. Values are typed, so null differs from the
+// string "null". Integers of different widths are equal, to allow for type promotion.
+func Key(spec iceberg.PartitionSpec, values map[int]any) string {
+	key := make([]byte, 0, 64)
+	for _, field := range spec.Fields() {
+		encoded := "n"
+		if v := values[field.FieldID]; v != nil {
+			encoded = ValueKey(v)
+		}
+		key = append(strconv.AppendInt(key, int64(field.FieldID), 10), ':')
+		key = append(strconv.AppendInt(key, int64(len(encoded)), 10), ':')
+		key = append(key, encoded...)
+	}
+	return string(key)
+}
+
+// ValueKey encodes a partition value, prefixed with a letter for its type.
+func ValueKey(v any) string {
+	switch p := manifest.NormalizeValue(v).(type) {
+	case nil:
+		return fmt.Sprintf("o%T|%v", v, v)
+	case bool:
+		return fmt.Sprintf("b%t", p)
+	case int64:
+		return "i" + strconv.FormatInt(p, 10)
+	case float64:
+		return fmt.Sprintf("f%x", math.Float64bits(p))
+	case *big.Int:
+		return "d" + p.String()
+	default:
+		if reflect.TypeOf(v).Kind() == reflect.String {
+			return fmt.Sprintf("s%s", p)
+		}
+		return fmt.Sprintf("x%x", p)
+	}
+}
+
+// DecimalOf returns the unscaled value of a decimal partition value. iceberg-go uses different types
+// for the values that it reads and writes.
+func DecimalOf(value any) (decimal128.Num, bool) {
+	switch d := value.(type) {
+	case iceberg.Decimal:
+		return d.Val, true
+	case iceberg.DecimalLiteral:
+		return d.Val, true
+	default:
+		return decimal128.Num{}, false
+	}
+}
+
+// Name returns the unescaped partition path for display. The string "null" is quoted.
+func Name(spec iceberg.PartitionSpec, schema *iceberg.Schema, df iceberg.DataFile) string {
+	parts, values := strings.Split(Path(spec, schema, df), "/"), df.Partition()
+	for i, part := range parts {
+		if plain, err := url.QueryUnescape(part); err == nil {
+			parts[i] = tablename.Escape(plain)
+		}
+		if before, null := strings.CutSuffix(part, "=null"); null && len(parts) == spec.NumFields() && values[spec.Field(i).FieldID] != nil {
+			parts[i] = before + "='null'"
+		}
+	}
+	return strings.Join(parts, "/")
+}
+
+// Path returns a partition's directory, such as p=a/d=2024-01-01, or "" if unpartitioned.
+func Path(spec iceberg.PartitionSpec, schema *iceberg.Schema, df iceberg.DataFile) string {
+	if spec.IsUnpartitioned() {
+		return ""
+	}
+	return spec.PartitionToPath(table.GetPartitionRecord(df, spec.PartitionType(schema)), schema)
+}
+
+// IdentityFields returns the partition fields that use the identity transform.
+func IdentityFields(spec iceberg.PartitionSpec) []iceberg.PartitionField {
+	var out []iceberg.PartitionField
+	for _, field := range spec.Fields() {
+		switch field.Transform.(type) {
+		case iceberg.IdentityTransform, *iceberg.IdentityTransform:
+			out = append(out, field)
+		}
+	}
+	return out
+}
+
+// Keys computes the Key of consecutive files of one spec, which often share their
+// partition. It is not safe for concurrent use.
+type Keys struct {
+	Spec iceberg.PartitionSpec
+
+	previous iceberg.DataFile
+	key      string
+}
+
+// Of returns the key of a file's partition.
+func (k *Keys) Of(df iceberg.DataFile) string {
+	if !manifest.KnownSamePartition(df, k.previous) {
+		k.previous, k.key = df, Key(k.Spec, df.Partition())
+	}
+	return k.key
+}

@@ -1,0 +1,246 @@
+package snapshot
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"sort"
+	"strings"
+
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+)
+
+// DeleteIndex finds the delete files that apply to a data file, by the rules of the Iceberg
+// specification (section "Scan Planning"):
+//
+//   - A deletion vector applies to the data file it names and replaces every
+//     position delete file for it.
+//   - A position delete file applies to files of its own spec and partition
+//     whose data sequence number is not above its own; one that names a single
+//     data file applies to that file alone.
+//   - An equality delete file applies to files of its own spec and partition, or
+//     to every file when its spec is unpartitioned, whose data sequence number
+//     is below its own.
+type DeleteIndex struct {
+	All []*Entry
+	// byScope groups the deletes by what they apply to: a data file, a partition or the table.
+	byScope map[string][]*Entry
+	// equality holds each partition's equality deletes, including global deletes, in sequence number
+	// order. The deletes that apply to a data file are a suffix of its partition's list.
+	equality map[string][]*Entry
+}
+
+// Key prefixes of DeleteIndex.byScope. equalityScope alone is the key of global deletes.
+const (
+	vectorScope    = "vector of "
+	fileScope      = "positions in "
+	partitionScope = "positions in partition "
+	equalityScope  = "keys in partition "
+)
+
+func (x *DeleteIndex) add(e *Entry, meta table.Metadata, live map[string]*Entry) error {
+	scope := equalityScope + e.Scope()
+	switch {
+	case table.IsDeletionVector(e.File):
+		ref := e.File.ReferencedDataFile()
+		if ref == nil {
+			return fmt.Errorf("deletion vector %s: referenced_data_file is missing", e.Path())
+		}
+		scope = vectorScope + *ref
+	case e.File.ContentType() == iceberg.EntryContentPosDeletes:
+		if scope = partitionScope + e.Scope(); e.ReferencedFile(live) != "" {
+			scope = fileScope + e.ReferencedFile(live)
+		}
+	default:
+		if spec := meta.PartitionSpecByID(e.Spec()); spec != nil && spec.IsUnpartitioned() {
+			scope = equalityScope
+		}
+	}
+
+	x.All, x.byScope[scope] = append(x.All, e), append(x.byScope[scope], e)
+	return nil
+}
+
+// indexEquality builds x.equality. Call it after all deletes have been added.
+func (x *DeleteIndex) indexEquality() {
+	x.equality = make(map[string][]*Entry)
+	for scope, list := range x.byScope {
+		if !strings.HasPrefix(scope, equalityScope) {
+			continue
+		}
+		if scope != equalityScope {
+			list = slices.Concat(x.byScope[equalityScope], list)
+		}
+		x.equality[scope] = slices.SortedStableFunc(slices.Values(list), func(a, b *Entry) int { return cmp.Compare(a.Sequence, b.Sequence) })
+	}
+}
+
+// ForFile returns the deletes that apply to a data file.
+func (x *DeleteIndex) ForFile(data *Entry) (Applied, error) {
+	var out Applied
+	if len(x.All) == 0 {
+		return out, nil
+	}
+
+	for _, v := range x.byScope[vectorScope+data.Path()] {
+		if v.Sequence < data.Sequence {
+			continue
+		}
+		if out.Vector != nil && !sameVector(out.Vector, v) {
+			return out, fmt.Errorf("data file %s: two deletion vectors, %s and %s", data.Path(), out.Vector.Path(), v.Path())
+		}
+		out.Vector = v
+	}
+
+	if out.Vector == nil {
+		for _, e := range slices.Concat(x.byScope[fileScope+data.Path()], x.byScope[partitionScope+data.Scope()]) {
+			if e.Sequence >= data.Sequence && (e.File.ReferencedDataFile() != nil || e.mayReference(data.Path())) {
+				out.Positional = append(out.Positional, e)
+			}
+		}
+	}
+
+	keys := x.equality[equalityScope+data.Scope()]
+	if keys == nil {
+		keys = x.equality[equalityScope]
+	}
+	if first := sort.Search(len(keys), func(i int) bool { return keys[i].Sequence > data.Sequence }); first < len(keys) {
+		out.Equality = keys[first:]
+	}
+	return out, nil
+}
+
+// PartitionScoped returns the position delete files that can reference any file of the partition with the
+// given Entry.Scope.
+func (x *DeleteIndex) PartitionScoped(scope string) []*Entry { return x.byScope[partitionScope+scope] }
+
+// EqualityByScope returns the equality deletes by Entry.Scope. Those that apply to all partitions have the key "".
+func (x *DeleteIndex) EqualityByScope() map[string][]*Entry {
+	out := make(map[string][]*Entry)
+	for key, deletes := range x.byScope {
+		if scope, isEquality := strings.CutPrefix(key, equalityScope); isEquality {
+			out[scope] = deletes
+		}
+	}
+	return out
+}
+
+// FileScoped returns the deletion vectors and position deletes that reference only the data file at path,
+// one element per manifest entry.
+func (x *DeleteIndex) FileScoped(path string) []iceberg.DataFile {
+	return Files(slices.Concat(x.byScope[vectorScope+path], x.byScope[fileScope+path]))
+}
+
+// Applied holds the deletes that apply to one data file.
+type Applied struct {
+	Vector     *Entry
+	Positional []*Entry
+	Equality   []*Entry
+}
+
+// EqualitySet collects the distinct equality deletes of many data files. Their lists are suffixes of
+// a few shared lists, so it keeps only the longest suffix of each. The zero value is an empty set.
+type EqualitySet struct {
+	longest map[**Entry][]*Entry // keyed by the address of the last element
+}
+
+// Add adds the equality deletes of one data file.
+func (s *EqualitySet) Add(a Applied) {
+	if len(a.Equality) == 0 {
+		return
+	}
+	if s.longest == nil {
+		s.longest = make(map[**Entry][]*Entry)
+	}
+	end := &a.Equality[len(a.Equality)-1]
+	if len(a.Equality) > len(s.longest[end]) {
+		s.longest[end] = a.Equality
+	}
+}
+
+// Longest returns the list in the set of which the equality deletes of a are a suffix.
+func (s *EqualitySet) Longest(a Applied) []*Entry { return s.longest[&a.Equality[len(a.Equality)-1]] }
+
+// All returns the deletes, sorted by path.
+func (s *EqualitySet) All() []*Entry {
+	all := slices.SortedFunc(func(yield func(*Entry) bool) {
+		for _, list := range s.longest {
+			for _, e := range list {
+				if !yield(e) {
+					return
+				}
+			}
+		}
+	}, func(a, b *Entry) int { return strings.Compare(a.Path(), b.Path()) })
+	return slices.Compact(all)
+}
+
+// EqualityDeletes returns the equality deletes that apply to any of the files.
+func EqualityDeletes(files []File) []*Entry {
+	var s EqualitySet
+	for _, f := range files {
+		s.Add(f.Applied)
+	}
+	return s.All()
+}
+
+// topLevelKeys returns the equality fields of deletes that are top-level columns of sc.
+func topLevelKeys(sc *iceberg.Schema, deletes []*Entry) (fields []iceberg.NestedField) {
+	wanted := make(map[int]bool)
+	for _, d := range deletes {
+		for _, id := range d.File.EqualityFieldIDs() {
+			wanted[id] = true
+		}
+	}
+
+	for _, field := range sc.Fields() {
+		if wanted[field.ID] {
+			fields = append(fields, field)
+		}
+	}
+	return fields
+}
+
+// Entries returns the manifest entries of all the deletes.
+func (a Applied) Entries() []*Entry { return append(a.PositionBased(), a.Equality...) }
+
+// PositionBased returns the deletion vector or the position deletes.
+func (a Applied) PositionBased() []*Entry {
+	var out []*Entry
+	if a.Vector != nil {
+		out = append(out, a.Vector)
+	}
+	return append(out, a.Positional...)
+}
+
+// FileCount returns the number of delete files.
+func (a Applied) FileCount() int {
+	return boolToInt(a.Vector != nil) + len(a.Positional) + len(a.Equality)
+}
+
+// DeletedRows returns the number of rows that file-scoped deletes remove.
+func (a Applied) DeletedRows(live map[string]*Entry) (n int64) {
+	if a.Vector != nil {
+		return a.Vector.File.Count()
+	}
+	for _, d := range a.Positional {
+		if d.ReferencedFile(live) != "" {
+			n += d.File.Count()
+		}
+	}
+	return n
+}
+
+// sameVector reports whether two entries point at the same blob of a Puffin file.
+func sameVector(a, b *Entry) bool {
+	x, y := a.File.ContentOffset(), b.File.ContentOffset()
+	return a.Path() == b.Path() && x != nil && y != nil && *x == *y
+}
+
+func boolToInt(b bool) int {
+	if b {
+		return 1
+	}
+	return 0
+}

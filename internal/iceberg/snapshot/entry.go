@@ -1,0 +1,113 @@
+package snapshot
+
+import (
+	"strconv"
+	"strings"
+
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/iceberg/partition"
+	"compactor/internal/parquet/rowsort"
+)
+
+// Entry is one live file of a snapshot as its manifest describes it, without the column statistics,
+// which are most of a manifest's memory.
+type Entry struct {
+	File         iceberg.DataFile
+	Sequence     int64  // data sequence number
+	PartitionKey string // see partition.Key
+	// Borrowed reports whether a batch sees the file, but is not responsible for it.
+	Borrowed bool
+
+	// ExtraMetrics and NaNs are set by ReadMetrics. ExtraMetrics reports whether the file has metrics beyond
+	// the default column limit. NaNs holds the NaN counts by field ID. The map may be shared between entries
+	// and must not be modified.
+	ExtraMetrics bool
+	NaNs         map[int]int64
+	// Ranges is set by ReadRanges; see [sortorder.Sorting.Ranges].
+	Ranges []rowsort.Range
+
+	manifest     iceberg.ManifestFile
+	fileSequence int64 // file sequence number: assigned by the commit that added the file
+	// lowPath and highPath bound file_path in a position delete file.
+	lowPath, highPath string
+	bounded           bool
+	metricsLoaded     bool   // ExtraMetrics and NaNs are set
+	rangesKey         string // identifies the sort order of Ranges
+}
+
+// NewEntry describes a file that is not in a snapshot yet.
+func NewEntry(tbl *table.Table, df iceberg.DataFile, sequence int64) *Entry {
+	return &Entry{File: df, Sequence: sequence, PartitionKey: partition.Key(*tbl.Metadata().PartitionSpecByID(int(df.SpecID())), df.Partition())}
+}
+
+// Path returns the file's location.
+func (e *Entry) Path() string { return e.File.FilePath() }
+
+// Spec returns the file's partition spec ID.
+func (e *Entry) Spec() int { return int(e.File.SpecID()) }
+
+// setPathBounds records the range of data file paths in a position delete file.
+func (e *Entry) setPathBounds(df iceberg.DataFile) {
+	low, hasLow := df.LowerBoundValues()[deletefile.FilePathFieldID]
+	high, hasHigh := df.UpperBoundValues()[deletefile.FilePathFieldID]
+	if hasLow && hasHigh {
+		e.lowPath, e.highPath, e.bounded = string(low), string(high), true
+	}
+}
+
+// Scope returns a key that identifies the entry's spec and partition.
+func (e *Entry) Scope() string { return strconv.Itoa(e.Spec()) + "/" + e.PartitionKey }
+
+// ReferencedFile returns the only data file that a position delete file references, or "". Equal
+// bounds are trusted only if they match a live data file, because a writer may have truncated them
+// and a missed delete would restore rows.
+func (e *Entry) ReferencedFile(live map[string]*Entry) string {
+	if ref := e.File.ReferencedDataFile(); ref != nil {
+		return *ref
+	}
+	if e.bounded && e.lowPath == e.highPath {
+		if _, ok := live[e.lowPath]; ok {
+			return e.lowPath
+		}
+	}
+	return ""
+}
+
+// mayReference reports whether a position delete file can hold records for path. The upper bound is
+// treated as a prefix, because some writers truncate it without rounding up.
+func (e *Entry) mayReference(path string) bool {
+	if !e.bounded {
+		return true
+	}
+	return path >= e.lowPath && (path <= e.highPath || strings.HasPrefix(path, e.highPath))
+}
+
+// PartitionWide reports whether e is a position delete file that can reference any file in its partition.
+func (e *Entry) PartitionWide(live map[string]*Entry) bool {
+	return e.File.ContentType() == iceberg.EntryContentPosDeletes && !table.IsDeletionVector(e.File) && e.ReferencedFile(live) == ""
+}
+
+func (e *Entry) partitionID() partitionID { return partitionID{e.Spec(), e.PartitionKey} }
+
+// File is a data file with the deletes that apply to it.
+type File struct {
+	Data           iceberg.DataFile
+	SequenceNumber int64
+	FirstRowID     *int64
+
+	// Entry is the file's manifest entry. Applied holds the entries of its deletes.
+	Entry   *Entry
+	Applied Applied
+}
+
+// Files returns the file of each entry.
+func Files(entries []*Entry) []iceberg.DataFile {
+	var out []iceberg.DataFile
+	for _, e := range entries {
+		out = append(out, e.File)
+	}
+	return out
+}

@@ -1,0 +1,489 @@
+package snapshot
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"github.com/apache/iceberg-go"
+	iceio "github.com/apache/iceberg-go/io"
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/iceberg/filter"
+	"compactor/internal/iceberg/manifest"
+	"compactor/internal/parallel"
+	"compactor/internal/parquet/rowsort"
+)
+
+// index keeps the entries of manifests in a temporary file, so that each manifest is decoded once
+// however many batches need it.
+type index struct {
+	spill   *spillFile
+	options SurveyOptions
+
+	surveyedSnapshot int64           // its ID; 0 during the survey
+	matching         *filter.PathSet // the surveyed data files that may match SurveyOptions.Where; nil means all
+	pruned           map[string]bool // paths of the data manifests that are not read
+
+	// Values that are derived from column statistics are computed while a manifest is open.
+	metrics   metricsReader
+	rangesKey string
+	writtenAt func(fileSequence int64) int64
+
+	deleteReads    chan struct{} // a semaphore
+	innerExtension atomic.Bool   // a data file's path has parquetExtension before its end
+
+	mu         sync.Mutex                  // guards the following fields during update
+	manifests  map[string]*indexedManifest // by cacheKey
+	partitions []*indexedPartition
+	byScope    map[partitionID]uint32
+	references map[string][]manifest.PathHash // of the position delete files that had to be read
+}
+
+type indexedManifest struct {
+	blocks   []*block
+	totals   Totals
+	surveyed bool // batches are formed from this manifest, so it is never evicted
+}
+
+type partitionID struct {
+	spec int
+	key  string
+}
+
+// indexedPartition describes one partition of one spec.
+type indexedPartition struct {
+	partitionID
+	position      uint32 // in index.partitions
+	values        map[int]any
+	unpartitioned bool
+	valuesFrom    string // path of the manifest that values came from
+
+	// These are in Unix milliseconds. lastWrite includes the snapshots that were indexed after the survey.
+	lastWrite, lastSurveyedWrite int64
+
+	// These count the entries of the surveyed snapshot.
+	entries, dataFiles, positionDeletes, matchingFiles int
+}
+
+func newIndex(tbl *table.Table, o SurveyOptions) (*index, error) {
+	spill, err := newSpillFile(o.TempDir)
+	if err != nil {
+		return nil, err
+	}
+
+	x := &index{
+		spill: spill, options: o, metrics: newMetricsReader(tbl, o.Sorting), rangesKey: rangesKey(tbl, o.Sorting),
+		deleteReads: make(chan struct{}, deleteReadConcurrency),
+		manifests:   make(map[string]*indexedManifest), byScope: make(map[partitionID]uint32), references: make(map[string][]manifest.PathHash),
+	}
+	return x, nil
+}
+
+// update adds the manifests of a snapshot that the index lacks, and returns their number.
+func (x *index) update(ctx context.Context, tbl *table.Table, reader manifest.Reader, manifests []iceberg.ManifestFile) (int, error) {
+	var data, deletes []bufferedManifest
+	for _, m := range manifests {
+		switch {
+		case x.manifests[cacheKey(m)] != nil:
+		case m.ManifestContent() == iceberg.ManifestContentData:
+			data = append(data, bufferedManifest{m})
+		default:
+			deletes = append(deletes, bufferedManifest{m})
+		}
+	}
+	if len(data)+len(deletes) == 0 {
+		return 0, nil
+	}
+	if err := x.evict(manifests); err != nil {
+		return 0, err
+	}
+
+	// Data files come first, because their paths decide whether the bounds of deletes can be trusted.
+	x.writtenAt = writeTimes(tbl)
+	add := func(ctx context.Context, _ int, m bufferedManifest) error { return x.add(ctx, tbl, reader, m.file) }
+	if err := manifest.ForEach(ctx, data, add); err != nil {
+		return 0, err
+	}
+	return len(data) + len(deletes), manifest.ForEach(ctx, deletes, add)
+}
+
+// bufferedManifest makes manifest.ForEach account for the block of entries that add holds.
+type bufferedManifest struct{ file iceberg.ManifestFile }
+
+// Length returns the bytes needed to index the manifest.
+func (m bufferedManifest) Length() int64 {
+	return m.file.Length() + int64(min(manifest.CountEntries(m.file), blockEntries))*EntryBytes
+}
+
+func (x *index) add(ctx context.Context, tbl *table.Table, reader manifest.Reader, m iceberg.ManifestFile) error {
+	indexed := new(indexedManifest)
+	pending := make([]indexedEntry, 0, min(max(manifest.CountEntries(m), 0), blockEntries))
+	flush := func() error {
+		b, err := x.writeBlock(ctx, tbl, reader.Storage, pending)
+		if err != nil {
+			return err
+		}
+		indexed.blocks, pending = append(indexed.blocks, b), pending[:0]
+		return nil
+	}
+
+	reader.Bounds = x.metrics.needed || len(x.options.Sorting.Keys) > 0
+	err := visitManifest(ctx, tbl, reader, m, func(e *Entry, df iceberg.DataFile) error {
+		if df.ContentType() == iceberg.EntryContentData {
+			x.describeData(tbl, e, df)
+		}
+		indexed.totals.count(e.File, x.options.SmallBytes)
+		if pending = append(pending, indexedEntry{entry: e}); len(pending) < blockEntries {
+			return nil
+		}
+		return flush()
+	})
+	if err == nil && len(pending) > 0 {
+		err = flush()
+	}
+	if err != nil {
+		return err
+	}
+
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	x.manifests[cacheKey(m)] = indexed
+	return nil
+}
+
+func (x *index) describeData(tbl *table.Table, e *Entry, df iceberg.DataFile) {
+	if x.metrics.needed {
+		x.metrics.read(e, df)
+	}
+	e.Ranges = x.options.Sorting.Ranges(tbl.Metadata(), df)
+	if _, rest, _ := strings.Cut(e.Path(), parquetExtension); rest != "" {
+		x.innerExtension.Store(true)
+	}
+}
+
+// deleteReadConcurrency is how many position delete files are read at once.
+const deleteReadConcurrency = 16
+
+func (x *index) writeBlock(ctx context.Context, tbl *table.Table, storage iceio.IO, entries []indexedEntry) (*block, error) {
+	slices.SortFunc(entries, func(a, b indexedEntry) int {
+		if byKey := strings.Compare(a.entry.PartitionKey, b.entry.PartitionKey); byKey != 0 {
+			return byKey
+		}
+		return strings.Compare(a.entry.Path(), b.entry.Path())
+	})
+
+	err := parallel.ForEach(ctx, deleteReadConcurrency, x.setHeaders(tbl, entries), func(ctx context.Context, _ int, e *indexedEntry) error {
+		x.deleteReads <- struct{}{}
+		defer func() { <-x.deleteReads }()
+		return x.readReferences(ctx, storage, e)
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	const typicalHeader, typicalBody = 32, 192 // bytes
+	headers, bodies := make([]byte, 0, typicalHeader*len(entries)), make([]byte, 0, typicalBody*len(entries))
+	var scratch body
+	for _, e := range entries {
+		start := len(bodies)
+		if bodies, err = x.appendBody(bodies, e.entry, &scratch); err != nil {
+			return nil, err
+		}
+		e.body.size = int64(len(bodies) - start)
+		headers = e.appendTo(headers)
+	}
+
+	b := new(block)
+	if b.headers, err = x.spill.write(headers); err == nil {
+		b.bodies, err = x.spill.write(bodies)
+	}
+	return b, err
+}
+
+const parquetExtension = ".parquet"
+
+// setHeaders sets the headers of entries. It returns the position delete files that must be read to
+// learn their references.
+func (x *index) setHeaders(tbl *table.Table, entries []indexedEntry) (unread []*indexedEntry) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	for i := range entries {
+		h, e := &entries[i].header, entries[i].entry
+		part := x.partitionOf(tbl, e)
+		*h = header{kind: kindPositions, partition: part.position, sequence: e.Sequence, paths: []manifest.PathHash{manifest.HashPath(e.Path())}}
+
+		// Equal bounds may be a truncated path, unless they end as only a whole path does.
+		boundsArePath := e.bounded && e.lowPath == e.highPath && strings.HasSuffix(e.lowPath, parquetExtension) && !x.innerExtension.Load()
+		switch {
+		case e.File.ContentType() == iceberg.EntryContentData:
+			h.kind, part.lastWrite = kindData, max(part.lastWrite, x.writtenAt(e.fileSequence))
+		case e.File.ContentType() == iceberg.EntryContentEqDeletes:
+			h.kind = kindEquality
+		case e.File.ReferencedDataFile() != nil:
+			h.paths[0] = manifest.HashPath(*e.File.ReferencedDataFile())
+		case boundsArePath:
+			h.paths[0] = manifest.HashPath(e.lowPath)
+		case e.File.FileFormat() != iceberg.ParquetFile || len(e.File.KeyMetadata()) > 0:
+			h.kind = kindUnreadable
+		case x.references[e.Path()] != nil:
+			h.paths = x.references[e.Path()]
+		default:
+			unread = append(unread, &entries[i])
+		}
+	}
+	return unread
+}
+
+func (x *index) partitionOf(tbl *table.Table, e *Entry) *indexedPartition {
+	id := partitionID{e.Spec(), e.PartitionKey}
+	if position, known := x.byScope[id]; known {
+		// The Go types of the values depend on the manifest, and are part of a task's digest. They must
+		// not depend on which manifest happened to be read first.
+		part := x.partitions[position]
+		if from := e.manifest.FilePath(); x.surveyedSnapshot == 0 && from < part.valuesFrom {
+			part.values, part.valuesFrom = e.File.Partition(), from
+		}
+		return part
+	}
+
+	part := &indexedPartition{
+		partitionID: id, position: uint32(len(x.partitions)), values: e.File.Partition(), valuesFrom: e.manifest.FilePath(),
+		unpartitioned: tbl.Metadata().PartitionSpecByID(id.spec).IsUnpartitioned(),
+	}
+	x.byScope[id], x.partitions = part.position, append(x.partitions, part)
+	return part
+}
+
+func (x *index) readReferences(ctx context.Context, storage iceio.IO, e *indexedEntry) error {
+	referenced, err := readReferencedFiles(ctx, storage, e.entry.Path())
+	if errors.Is(err, fs.ErrNotExist) { // Only the groups that need the file fail.
+		e.kind = kindUnreadable
+		return nil
+	}
+	if err != nil || len(referenced) == 0 {
+		return err
+	}
+
+	e.paths = make([]manifest.PathHash, len(referenced))
+	for i, path := range referenced {
+		e.paths[i] = manifest.HashPath(path)
+	}
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	x.references[strings.Clone(e.entry.Path())] = e.paths
+	return nil
+}
+
+// evict forgets the manifests that are neither surveyed nor current. If they take up most of the
+// temporary file, it moves the others to a new file.
+func (x *index) evict(current []iceberg.ManifestFile) error {
+	listed := cacheKeys(current)
+	maps.DeleteFunc(x.manifests, func(key string, m *indexedManifest) bool { return !m.surveyed && !listed[key] })
+
+	var extents []*extent
+	var used int64
+	for _, m := range x.manifests {
+		for _, b := range m.blocks {
+			extents, used = append(extents, &b.headers, &b.bodies), used+b.headers.size+b.bodies.size
+		}
+	}
+	if x.spill.size <= 2*used {
+		return nil
+	}
+
+	next, err := newSpillFile(x.options.TempDir)
+	if err != nil {
+		return err
+	}
+	moved := make([]extent, len(extents))
+	var buffer []byte
+	for i, at := range extents {
+		if buffer, err = x.spill.read(*at, buffer); err == nil {
+			moved[i], err = next.write(buffer)
+		}
+		if err != nil {
+			return errors.Join(err, next.close())
+		}
+	}
+
+	for i, at := range extents {
+		*at = moved[i]
+	}
+	previous := x.spill
+	x.spill = next
+	return previous.close()
+}
+
+// findMatching evaluates SurveyOptions.Where, and prunes the data manifests that their partition summaries
+// rule out. Delete manifests are never pruned, because a missed delete would restore rows.
+func (x *index) findMatching(ctx context.Context, tbl *table.Table, manifests []iceberg.ManifestFile) error {
+	condition := x.options.Where
+	if condition == nil {
+		return nil
+	}
+
+	data := slices.DeleteFunc(slices.Clone(manifests), manifest.HasDeletes)
+	admitted, err := manifest.Prune(ctx, tbl, condition, data)
+	if err != nil {
+		return err
+	}
+	if x.matching, err = filter.Scan(ctx, tbl, condition, admitted, x.options.BatchFiles/2); err != nil {
+		return err
+	}
+
+	x.pruned = make(map[string]bool)
+	isAdmitted := cacheKeys(admitted)
+	for _, m := range data {
+		if !isAdmitted[cacheKey(m)] && manifest.CountEntries(m) > 0 {
+			x.pruned[m.FilePath()] = true
+		}
+	}
+	return nil
+}
+
+func (x *index) matches(path manifest.PathHash) bool {
+	return x.matching == nil || x.matching.ContainsHash(path)
+}
+
+func (x *index) withoutPruned(manifests []iceberg.ManifestFile) []iceberg.ManifestFile {
+	return slices.DeleteFunc(slices.Clone(manifests), func(m iceberg.ManifestFile) bool { return x.pruned[m.FilePath()] })
+}
+
+// mayApplyToPruned reports whether a file in a pruned manifest may need a delete. It does not rely on the
+// partition summaries, so that an incorrect summary cannot restore rows.
+func (x *index) mayApplyToPruned(h *header) bool {
+	if len(x.pruned) == 0 {
+		return false
+	}
+	return h.kind != kindPositions || slices.ContainsFunc(h.paths, func(path manifest.PathHash) bool { return !x.matches(path) })
+}
+
+// addNeeded indexes and returns the manifests that are not pruned. It abandons pruning if that would
+// keep the deletes of a matching partition in the table forever.
+func (x *index) addNeeded(ctx context.Context, tbl *table.Table, reader manifest.Reader, all []iceberg.ManifestFile) ([]iceberg.ManifestFile, error) {
+	needed := x.withoutPruned(all)
+	if _, err := x.update(ctx, tbl, reader, needed); err != nil || len(x.pruned) == 0 {
+		return needed, err
+	}
+	if keeps, err := x.pruningKeepsDeletes(); err != nil || !keeps {
+		return needed, err
+	}
+
+	// Start over, because the headers of deletes depend on the paths of all data files.
+	x.pruned = nil
+	clear(x.manifests)
+	_, err := x.update(ctx, tbl, reader, all)
+	return all, err
+}
+
+// pruningKeepsDeletes reports whether a partition with matching files has a delete that may apply to a
+// pruned file.
+func (x *index) pruningKeepsDeletes() (bool, error) {
+	matching, kept, global := make(map[uint32]bool), make(map[uint32]bool), false
+	for _, m := range x.manifests {
+		for h, err := range x.spill.headers(m.blocks...) {
+			switch {
+			case err != nil:
+				return false, err
+			case h.kind == kindData && x.matches(h.paths[0]):
+				matching[h.partition] = true
+			case h.kind != kindData && x.mayApplyToPruned(h):
+				kept[h.partition] = true
+				global = global || h.kind == kindEquality && x.partitions[h.partition].unpartitioned
+			}
+		}
+	}
+
+	for position := range matching {
+		if global || kept[position] {
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
+// appendBody encodes e. It overwrites b, which saves an allocation.
+func (x *index) appendBody(out []byte, e *Entry, b *body) ([]byte, error) {
+	*b = body{
+		File: manifest.NewSlimRecord(e.File), FileSequence: e.fileSequence,
+		Bounded: e.bounded, LowPath: []byte(e.lowPath), HighPath: []byte(e.highPath),
+		MetricsLoaded: e.metricsLoaded, ExtraMetrics: e.ExtraMetrics, NoNaNs: e.NaNs != nil && maps.Equal(e.NaNs, x.metrics.allZero),
+	}
+	if !b.NoNaNs {
+		for id, count := range e.NaNs {
+			b.NaNs = append(b.NaNs, int64(id), count)
+		}
+	}
+	for _, r := range e.Ranges {
+		b.Ranges = append(b.Ranges, bodyRange{[]byte(r.Low), []byte(r.High), r.Known, r.Tight})
+	}
+
+	out, err := bodySchema.AppendEncode(out, b)
+	return out, spillError(err)
+}
+
+// decodeEntry is the inverse of appendBody.
+func (x *index) decodeEntry(h header, in []byte, b *body) (*Entry, error) {
+	*b = body{}
+	if _, err := bodySchema.Decode(in, b); err != nil {
+		return nil, spillError(err)
+	}
+
+	part := x.partitions[h.partition]
+	e := &Entry{
+		File: b.File.File(part.values), Sequence: h.sequence, fileSequence: b.FileSequence, PartitionKey: part.key,
+		bounded: b.Bounded, lowPath: string(b.LowPath), highPath: string(b.HighPath),
+		metricsLoaded: b.MetricsLoaded, ExtraMetrics: b.ExtraMetrics,
+	}
+	if b.NoNaNs {
+		e.NaNs = x.metrics.allZero
+	} else if len(b.NaNs) > 0 {
+		e.NaNs = make(map[int]int64)
+		for pair := range slices.Chunk(b.NaNs, 2) {
+			e.NaNs[int(pair[0])] = pair[1]
+		}
+	}
+	for _, r := range b.Ranges {
+		e.Ranges = append(e.Ranges, rowsort.Range{Low: string(r.Low), High: string(r.High), Known: r.Known, Tight: r.Tight})
+		e.rangesKey = x.rangesKey
+	}
+	return e, nil
+}
+
+// readBlock returns the entries of a block that are wanted.
+func (x *index) readBlock(b *block, wanted func(*header) bool) ([]indexedEntry, error) {
+	var out []indexedEntry
+	for h, err := range x.spill.headers(b) {
+		if err != nil {
+			return nil, err
+		}
+		if wanted(h) {
+			kept := *h
+			kept.paths = slices.Clone(h.paths)
+			out = append(out, indexedEntry{header: kept})
+		}
+	}
+	if len(out) == 0 {
+		return nil, nil
+	}
+
+	// A block is sorted by partition, so the entries of a batch are close together.
+	first, last := out[0].body, out[len(out)-1].body
+	bodies, err := x.spill.read(extent{first.offset, last.offset + last.size - first.offset}, nil)
+	if err != nil {
+		return nil, err
+	}
+	var scratch body
+	for i, e := range out {
+		if out[i].entry, err = x.decodeEntry(e.header, bodies[e.body.offset-first.offset:], &scratch); err != nil {
+			return nil, err
+		}
+	}
+	return out, nil
+}

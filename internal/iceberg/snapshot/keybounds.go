@@ -1,0 +1,105 @@
+package snapshot
+
+import (
+	"context"
+	"encoding/binary"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/iceberg/manifest"
+)
+
+// keyBounds describes a key column of a file. The zero value overlaps everything.
+type keyBounds struct {
+	low, high string // ordered like the values; empty if unknown
+	noNulls   bool
+}
+
+// below reports whether all non-null values of b are less than those of o. The upper bound is treated
+// as a prefix, because some writers truncate it without rounding up.
+func (b keyBounds) below(o keyBounds) bool {
+	return b.high < o.low && !strings.HasPrefix(o.low, b.high)
+}
+
+func (b keyBounds) disjoint(o keyBounds) bool {
+	return (b.noNulls || o.noNulls) && (b.below(o) || o.below(b))
+}
+
+// orderedBound converts a bound of an integer or string column for keyBounds.
+func orderedBound(typ iceberg.Type, raw []byte) string {
+	ordered := func(n int64) string { return string(binary.BigEndian.AppendUint64(nil, uint64(n)^1<<63)) }
+	switch typ.(type) {
+	case iceberg.StringType:
+		return string(raw)
+	case iceberg.Int32Type, iceberg.Int64Type:
+		switch len(raw) { // A bound may predate a type promotion.
+		case 4:
+			return ordered(int64(int32(binary.LittleEndian.Uint32(raw))))
+		case 8:
+			return ordered(int64(binary.LittleEndian.Uint64(raw)))
+		}
+	}
+	return ""
+}
+
+// MayMatchEqualityDeletes returns the files whose key bounds overlap those of one of their equality
+// deletes. It reads the manifests of the files and of the deletes.
+func MayMatchEqualityDeletes(ctx context.Context, tbl *table.Table, files []File) ([]File, error) {
+	entries := EqualityDeletes(files)
+	fields := topLevelKeys(tbl.Schema(), entries)
+	for _, f := range files {
+		entries = append(entries, f.Entry)
+	}
+	bounds, err := readKeyBounds(ctx, tbl, entries, fields)
+	if err != nil {
+		return nil, err
+	}
+
+	return slices.DeleteFunc(slices.Clone(files), func(f File) bool {
+		data := bounds[f.Entry]
+		mayMatch := func(d *Entry) bool {
+			for i, keys := range bounds[d] {
+				if slices.Contains(d.File.EqualityFieldIDs(), fields[i].ID) && keys.disjoint(data[i]) {
+					return false
+				}
+			}
+			return true
+		}
+		return !slices.ContainsFunc(f.Applied.Equality, mayMatch)
+	}), nil
+}
+
+// readKeyBounds returns the bounds of each entry, in the order of fields.
+func readKeyBounds(ctx context.Context, tbl *table.Table, entries []*Entry, fields []iceberg.NestedField) (map[*Entry][]keyBounds, error) {
+	bounds := make(map[*Entry][]keyBounds, len(entries))
+	wanted := make(map[iceberg.ManifestFile]map[string]*Entry)
+	for _, e := range entries {
+		if wanted[e.manifest] == nil {
+			wanted[e.manifest] = make(map[string]*Entry)
+		}
+		wanted[e.manifest][e.Path()], bounds[e] = e, make([]keyBounds, len(fields))
+	}
+
+	reader, err := manifest.NewReader(ctx, tbl)
+	if err != nil {
+		return nil, err
+	}
+	reader.Bounds = true
+	manifests := slices.Collect(maps.Keys(wanted))
+	return bounds, reader.All(ctx, manifests, func(m int, me iceberg.ManifestEntry) {
+		df := me.DataFile()
+		columns := bounds[wanted[manifests[m]][df.FilePath()]]
+		for i, field := range fields[:len(columns)] {
+			nulls, counted := df.NullValueCounts()[field.ID]
+			columns[i] = keyBounds{
+				low:     orderedBound(field.Type, df.LowerBoundValues()[field.ID]),
+				high:    orderedBound(field.Type, df.UpperBoundValues()[field.ID]),
+				noNulls: counted && nulls == 0,
+			}
+		}
+	})
+}

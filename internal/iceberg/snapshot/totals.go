@@ -1,0 +1,58 @@
+package snapshot
+
+import (
+	"github.com/apache/iceberg-go"
+)
+
+// Totals counts the live files of a table.
+type Totals struct {
+	Files, SmallFiles, DeleteFiles int
+	Bytes, Rows                    int64
+	// SmallBytes is the total size of small files. DeletedRows counts the records of position
+	// deletes and deletion vectors, and may count a row more than once.
+	SmallBytes, DeletedRows int64
+	// EqualityFiles and EqualityRecords count equality delete files and their keys. A key can match
+	// any number of rows.
+	EqualityFiles   int
+	EqualityRecords int64
+	// PrunedFiles counts the data files in the manifests that a Survey did not read because of
+	// its condition. The other fields do not include them.
+	PrunedFiles int
+}
+
+func (t *Totals) count(df iceberg.DataFile, smallBytes int64) {
+	switch size := df.FileSizeBytes(); df.ContentType() {
+	case iceberg.EntryContentData:
+		t.add(Totals{Files: 1, Bytes: size, Rows: df.Count()})
+		if size < smallBytes {
+			t.add(Totals{SmallFiles: 1, SmallBytes: size})
+		}
+	case iceberg.EntryContentPosDeletes:
+		t.add(Totals{DeleteFiles: 1, DeletedRows: df.Count()})
+	default:
+		t.add(Totals{DeleteFiles: 1, EqualityFiles: 1, EqualityRecords: df.Count()})
+	}
+}
+
+func (t *Totals) add(o Totals) {
+	t.Files += o.Files
+	t.SmallFiles += o.SmallFiles
+	t.DeleteFiles += o.DeleteFiles
+	t.Bytes += o.Bytes
+	t.Rows += o.Rows
+	t.SmallBytes += o.SmallBytes
+	t.DeletedRows += o.DeletedRows
+	t.EqualityFiles += o.EqualityFiles
+	t.EqualityRecords += o.EqualityRecords
+}
+
+// Count returns the totals of the files in s. Files below smallBytes count as small.
+func Count(s *Snapshot, smallBytes int64) (t Totals) {
+	for _, e := range s.Data {
+		t.count(e.File, smallBytes)
+	}
+	for _, e := range s.Deletes.All {
+		t.count(e.File, smallBytes)
+	}
+	return t
+}

@@ -1,0 +1,85 @@
+package planner
+
+import (
+	"fmt"
+
+	"compactor/internal/iceberg/manifest"
+	"compactor/internal/iceberg/snapshot"
+	"compactor/internal/iceberg/support"
+	"compactor/internal/outcome"
+)
+
+// reasonDuplicate explains why a data file with several live manifest entries is skipped. A writer
+// that replays a commit, or an import that runs twice, leaves such entries.
+const reasonDuplicate = "the snapshot lists the data file more than once, so rewriting it could change query results; " +
+	"run compactor check for details and a fix"
+
+// evaluator judges the data files of a snapshot one by one: whether each is a candidate, and whether it can be
+// rewritten.
+type evaluator struct {
+	snapshot *snapshot.Snapshot
+	options  Options
+	specs    manifest.Specs
+	backlog  map[*snapshot.Entry]bool // computed on first use
+}
+
+// evaluate returns a data file with its deletes, and the reasons to rewrite it.
+func (v *evaluator) evaluate(e *snapshot.Entry) (snapshot.File, mark, error) {
+	applied, err := v.snapshot.Deletes.ForFile(e)
+	if err != nil {
+		return snapshot.File{}, mark{}, err
+	}
+
+	o, size := v.options, e.File.FileSizeBytes()
+	deleted := applied.DeletedRows(v.snapshot.ByPath)
+	deleteRatio := Ratio(deleted, e.File.Count())
+	m := mark{liveBytes: size - int64(float64(size)*deleteRatio), small: size < o.MinFileSize, large: o.isOversized(e.File)}
+
+	tooMany := o.DeleteFileThreshold > 0 && applied.FileCount() >= o.DeleteFileThreshold
+	backlog := o.exceedsDefaultLimit(len(applied.Positional), size) || len(applied.Equality) > 0 && v.hasEqualityBacklog(e)
+	m.tooManyDeletes = tooMany || backlog || deleted > 0 && deleteRatio >= o.DeleteRatioThreshold
+	return snapshot.File{Data: e.File, SequenceNumber: e.Sequence, FirstRowID: e.File.FirstRowID(), Entry: e, Applied: applied}, m, nil
+}
+
+// isCandidate reports whether a file is selected regardless of its overlap with others.
+func (v *evaluator) isCandidate(m mark) bool {
+	return v.options.RewriteAll || m.small || m.large || m.tooManyDeletes
+}
+
+func (v *evaluator) hasEqualityBacklog(e *snapshot.Entry) bool {
+	if v.backlog == nil {
+		v.backlog = findBacklog(v.snapshot, v.options)
+	}
+	return v.backlog[e]
+}
+
+// skipReason returns why f cannot be rewritten, or "", and the limitation behind that, if any.
+func (v *evaluator) skipReason(f snapshot.File) (outcome.Limitation, string) {
+	switch {
+	case !support.IsReadableFormat(f.Data):
+		return support.FileLimitation(f.Data), fmt.Sprintf("%s data files cannot be read", f.Data.FileFormat())
+	case len(f.Data.KeyMetadata()) > 0:
+		return outcome.LimitationEncryption, "encrypted data file"
+	case v.snapshot.IsDuplicate(f.Data.FilePath()):
+		return "", reasonDuplicate
+	case f.Entry.Borrowed: // Its equality deletes may not be loaded.
+		return "", "the data file belongs to another batch"
+	}
+
+	if reason := v.specs.UnwritableReason(f.Entry.Spec()); reason != "" { // Removing the file rewrites its manifest.
+		return "", reason
+	}
+
+	if deleteFile := v.snapshot.CrossPartitionDelete(f.Data.FilePath()); deleteFile != "" {
+		return "", fmt.Sprintf("delete file %s references it from another partition: some readers apply it and some do not", deleteFile)
+	}
+	for _, d := range f.Applied.Entries() {
+		if !support.IsReadableFormat(d.File) {
+			return support.FileLimitation(d.File), fmt.Sprintf("%s delete files cannot be read", d.File.FileFormat())
+		}
+		if len(d.File.KeyMetadata()) > 0 {
+			return outcome.LimitationEncryption, "encrypted delete file"
+		}
+	}
+	return "", ""
+}

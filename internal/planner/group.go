@@ -1,0 +1,334 @@
+package planner
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+	"github.com/dustin/go-humanize"
+	"github.com/dustin/go-humanize/english"
+
+	"compactor/internal/iceberg/branchview"
+	"compactor/internal/iceberg/property"
+	"compactor/internal/iceberg/snapshot"
+	"compactor/internal/iceberg/sortorder"
+	"compactor/internal/parquet/rowsort"
+)
+
+// Group is a set of whole files that are rewritten together.
+type Group struct {
+	// ID is unique in its plan and kept by Refresh.
+	ID string
+	// SpecID is the partition spec of the inputs. Outputs use the table's current spec, unless
+	// [snapshot.Snapshot.UpsertsUse] applies to this spec.
+	SpecID int
+	// Partition is a display name, such as p=a/d=2024-01-01. It is empty for an unpartitioned spec,
+	// and for a group that leaves a previous spec, which spans partitions.
+	Partition string
+	Files     []snapshot.File
+	// Bytes and Rows are the input totals, including deleted rows.
+	Bytes, Rows int64
+	// Outputs is the expected number of output files.
+	Outputs int
+	// Reason explains why the group was selected.
+	Reason string
+	// SmallFiles counts inputs below the minimum size.
+	SmallFiles int
+
+	// Lineage reports whether the rows have row IDs, which the outputs preserve.
+	Lineage bool
+	// Sorting is the order of the rows in the outputs.
+	Sorting sortorder.Sorting
+
+	key       string // partition key; empty with oldSpec
+	oldSpec   bool   // the rows move from a previous spec to the current spec
+	keepsSpec bool   // the rows stay in a previous spec
+	options   *Options
+	marks     map[string]mark // by path; has at least the elements of Files
+}
+
+// mark records why a file is a candidate.
+type mark struct {
+	liveBytes                    int64 // estimated size of the rows that are not deleted
+	small, large, tooManyDeletes bool
+	overlaps                     bool // selected because it overlaps too many files
+}
+
+func (g Group) markOf(f snapshot.File) mark { return g.marks[f.Data.FilePath()] }
+
+func (g Group) markOverlapping(files []snapshot.File) {
+	for _, f := range files {
+		m := g.markOf(f)
+		m.overlaps = true
+		g.marks[f.Data.FilePath()] = m
+	}
+}
+
+// Name returns a description of the group for messages.
+func (g Group) Name() string {
+	where := cmp.Or(g.Partition, fmt.Sprintf("spec %d", g.SpecID))
+	files := english.Plural(len(g.Files), "file", "")
+	if g.ID == "" {
+		return fmt.Sprintf("group of %s in %s", files, where)
+	}
+	return fmt.Sprintf("%s (%s in %s)", g.ID, files, where)
+}
+
+// SortedBy describes the sort order of the outputs. It returns "" if rows keep their input order.
+func (g Group) SortedBy() string { return g.Sorting.String() }
+
+// Target returns the desired size of the group's outputs.
+func (g Group) Target() Target {
+	return Target{Size: g.options.TargetFileSize, Min: g.options.MinFileSize, Max: g.options.MaxFileSize}
+}
+
+// WithFiles returns a copy of g with the given files, and reports whether they justify a rewrite.
+func (g Group) WithFiles(files []snapshot.File) (Group, bool) {
+	g.Files = files
+	reason := g.evaluate()
+	if reason != "" {
+		g.Reason = reason
+	}
+	return g, reason != ""
+}
+
+// evaluate computes the group's totals. It returns the reason to rewrite it, or "" if there is none.
+func (g *Group) evaluate() string {
+	var live int64
+	small, large, tooManyDeletes, overlaps := 0, 0, 0, 0
+	g.Bytes, g.Rows = 0, 0
+	for _, f := range g.Files {
+		g.Bytes += f.Data.FileSizeBytes()
+		g.Rows += f.Data.Count()
+		m := g.markOf(f)
+		live += m.liveBytes
+		small += boolToInt(m.small)
+		large += boolToInt(m.large)
+		tooManyDeletes += boolToInt(m.tooManyDeletes)
+		overlaps += boolToInt(m.overlaps)
+	}
+
+	files := len(g.Files)
+	g.SmallFiles, g.Outputs = small, g.Target().OutputCount(live)
+	progress := g.Outputs < files || (large > 0 && g.Outputs > files) || tooManyDeletes > 0 || overlaps > 0 || g.oldSpec
+	switch {
+	case files == 0:
+		return ""
+	case g.options.RewriteAll:
+		return "all files were requested"
+	case !progress:
+		return ""
+	case tooManyDeletes > 0:
+		return fmt.Sprintf("too many deletes in %d of %s", tooManyDeletes, english.Plural(files, "file", ""))
+	case overlaps > 0 && files > 1:
+		return fmt.Sprintf("overlap depth above %d in %d of %d files", g.options.MaxOverlap, overlaps, files)
+	case files >= max(2, g.options.MinInputFiles):
+		return fmt.Sprintf("%d files are outside the target size range", files)
+	case files > 1 && g.Bytes > g.options.TargetFileSize:
+		return fmt.Sprintf("%d files together exceed the target size", files)
+	case g.Bytes > g.options.MaxFileSize:
+		return fmt.Sprintf("a file of %s exceeds the maximum size", humanize.IBytes(uint64(g.Bytes)))
+	default:
+		return ""
+	}
+}
+
+// mergesOverlap reports whether the group is rewritten because its files overlap.
+func (g Group) mergesOverlap() bool {
+	return g.options.RewriteAll && len(g.Sorting.Keys) > 0 || slices.ContainsFunc(g.Files, func(f snapshot.File) bool { return g.markOf(f).overlaps })
+}
+
+// pack splits the files, in order, into runs of at most limit bytes. The runs are balanced to avoid
+// a small remainder: 1.4 times the limit gives two runs of 0.7. A larger file gets its own run.
+func (g Group) pack(limit int64) (runs [][]snapshot.File) {
+	total := dataBytes(g.Files)
+	bins := max(1, (total+limit-1)/limit)
+	even := (total + bins - 1) / bins
+	from, size := 0, int64(0)
+	for i, f := range g.Files {
+		bytes := f.Data.FileSizeBytes()
+		if i > from && (size+bytes > limit || size+bytes/2 >= even && size > 0) {
+			runs, from, size = append(runs, g.Files[from:i:i]), i, 0
+		}
+		size += bytes
+	}
+	return append(runs, g.Files[from:])
+}
+
+// sizeLimit returns the maximum input size of g if sorted groups may grow to sortBytes.
+func (g Group) sizeLimit(sortBytes int64) int64 {
+	limit := g.options.MaxGroupBytes
+	if g.mergesOverlap() {
+		limit = max(limit, g.options.MaxOverlapBytes)
+	}
+	if len(g.Sorting.Keys) > 0 {
+		limit = max(limit, sortBytes)
+	}
+	return limit
+}
+
+// ReplannedBytes returns how many bytes of the group's outputs the next plan would rewrite again because
+// of their sizes. The outputs must belong to one partition.
+func (g Group) ReplannedBytes(outputs []iceberg.DataFile) int64 {
+	options := *g.options
+	options.RewriteAll = false
+	next := Group{options: &options, marks: make(map[string]mark, len(outputs))}
+
+	var candidates []snapshot.File
+	var oversized int64
+	for _, df := range outputs {
+		size := df.FileSizeBytes()
+		f, m := snapshot.File{Data: df}, mark{liveBytes: size, small: size < options.MinFileSize, large: options.isOversized(df)}
+		next.marks[df.FilePath()] = m
+		if m.small || m.large {
+			candidates = append(candidates, f)
+		}
+
+		// The limit on group size can put an oversized file into a group of its own.
+		if _, worthwhile := next.WithFiles([]snapshot.File{f}); worthwhile {
+			oversized += size
+		}
+	}
+
+	if all, worthwhile := next.WithFiles(candidates); worthwhile {
+		return all.Bytes
+	}
+	return oversized
+}
+
+// WriteOrder returns the order in which g's rows are written. Rows that span partitions are ordered
+// by partition first.
+func (g Group) WriteOrder(tbl *table.Table) (rowsort.Order, error) {
+	if !NeedsFanout(tbl, g) {
+		return g.Sorting.Order, nil
+	}
+
+	var out rowsort.Order
+	spec := tbl.Spec()
+	for _, field := range spec.Fields() {
+		if field.Transform.String() == "void" {
+			continue
+		}
+		key, err := rowsort.NewKey(tbl.Schema(), field.SourceID(), field.Transform)
+		if err != nil {
+			return out, fmt.Errorf("partition field %s: %w", field.Name, err)
+		}
+		out.Keys = append(out.Keys, key)
+	}
+	out.Keys = append(out.Keys, g.Sorting.Keys...)
+	return out, nil
+}
+
+// OutputTable returns tbl, or a view of it whose current partition spec is that of g's outputs. The
+// view must not be committed.
+func (g Group) OutputTable(tbl *table.Table) *table.Table {
+	if !g.keepsSpec {
+		return tbl
+	}
+	meta := withDefaultSpec{branchview.Main(tbl).Metadata(), g.SpecID}
+	return branchview.Table(table.New(tbl.Identifier(), meta, tbl.MetadataLocation(), tbl.FS, nil), branchview.Name(tbl))
+}
+
+// MetricsModes returns the metrics mode of every leaf column of the outputs, by field ID.
+func (g Group) MetricsModes(tbl *table.Table) map[int]string {
+	exceedsLimit := func(f snapshot.File) bool { return f.Entry != nil && f.Entry.ExtraMetrics }
+	return property.MetricsModes(tbl, property.Outputs{SortFields: g.Sorting.FieldIDs(), InputsExceedLimit: slices.ContainsFunc(g.Files, exceedsLimit)})
+}
+
+// sortFiles puts the files into the order in which they are read.
+func (g Group) sortFiles() {
+	byValue := g.mergesOverlap()
+	slices.SortFunc(g.Files, func(x, y snapshot.File) int {
+		byKey := cmp.Compare(x.Entry.PartitionKey, y.Entry.PartitionKey) // Keep each partition of a previous spec together.
+		if byValue {                                                     // Order by value, so that splitting the group by size gives distinct ranges.
+			byKey = cmp.Compare(x.Entry.Ranges[0].Low, y.Entry.Ranges[0].Low)
+		}
+		return cmp.Or(byKey, cmp.Compare(x.SequenceNumber, y.SequenceNumber), cmp.Compare(x.Data.FilePath(), y.Data.FilePath()))
+	})
+}
+
+// subgroup is like WithFiles for a subset of g's files. A file still counts as overlapping only if it
+// overlaps another file in the subset.
+func (g Group) subgroup(files []snapshot.File) (Group, bool) {
+	marks := make(map[string]mark, len(files))
+	for _, f := range files {
+		m := g.markOf(f)
+		if m.overlaps && len(files) < len(g.Files) {
+			m.overlaps = slices.ContainsFunc(files, func(other snapshot.File) bool { return g.overlap(f, other) })
+		}
+		marks[f.Data.FilePath()] = m
+	}
+	g.marks = marks
+	return g.WithFiles(files)
+}
+
+// overlap reports whether two different files overlap. The clustered files of one commit never do.
+func (g Group) overlap(f, other snapshot.File) bool {
+	a, b := f.Entry.Ranges[0], other.Entry.Ranges[0]
+	return f.Entry != other.Entry && a.Low <= b.High && b.Low <= a.High && (g.Sorting.Keys[0].Curve == nil || f.SequenceNumber != other.SequenceNumber)
+}
+
+// split returns the parts of g that justify a rewrite, or nil if g is small enough.
+func (g Group) split(sortBytes int64) (parts []Group) {
+	runs := g.pack(g.sizeLimit(sortBytes))
+	if len(g.Sorting.Keys) == 0 || len(runs) == 1 {
+		return nil
+	}
+
+	for _, files := range runs {
+		if part, worthwhile := g.subgroup(slices.Clone(files)); worthwhile {
+			part.ID = fmt.Sprintf("%s-%d", g.ID, len(parts)+1)
+			parts = append(parts, part)
+		}
+	}
+	return parts
+}
+
+// packPartition divides a partition's candidates into runs. The memory for deletes grows with a
+// group, so MaxSortBytes is lowered until every run fits. It never causes files to be skipped.
+func (g Group) packPartition(tbl *table.Table) (runs [][]snapshot.File, memoryBound bool) {
+	smallest := g.sizeLimit(0)
+	limit := g.sizeLimit(g.options.MaxSortBytes)
+	for {
+		runs = g.pack(limit)
+		if limit == smallest || g.fitInMemory(tbl, runs) {
+			return runs, memoryBound
+		}
+		limit, memoryBound = max(smallest, min(limit, dataBytes(g.Files))/2), true
+	}
+}
+
+func (g Group) fitInMemory(tbl *table.Table, runs [][]snapshot.File) bool {
+	for _, files := range runs {
+		g.Files = files
+		if g.options.memorySkipReason(tbl, g) != "" {
+			return false
+		}
+	}
+	return true
+}
+
+func dataBytes(files []snapshot.File) (sum int64) {
+	for _, f := range files {
+		sum += f.Data.FileSizeBytes()
+	}
+	return sum
+}
+
+func boolToInt(b bool) int {
+	if b {
+		return 1
+	}
+	return 0
+}
+
+type withDefaultSpec struct {
+	table.Metadata
+
+	id int
+}
+
+func (m withDefaultSpec) DefaultPartitionSpec() int            { return m.id }
+func (m withDefaultSpec) PartitionSpec() iceberg.PartitionSpec { return *m.PartitionSpecByID(m.id) }

@@ -1,0 +1,265 @@
+package planner
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"compactor/internal/iceberg/partition"
+	"compactor/internal/iceberg/snapshot"
+
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+	"github.com/dustin/go-humanize"
+	"github.com/dustin/go-humanize/english"
+)
+
+// grouper forms the groups of a plan.
+type grouper struct {
+	tbl       *table.Table
+	plan      *Plan
+	options   Options
+	overlaps  overlapSelector
+	lastWrite map[string]int64 // computed on first use by isActive
+}
+
+func newGrouper(tbl *table.Table, p *Plan) *grouper {
+	r := p.Request
+	return &grouper{tbl: tbl, plan: p, options: r.Options, overlaps: overlapSelector{options: r.Options, sorting: r.Sorting}}
+}
+
+// run sets Groups, Skipped and Reason from the loaded snapshot.
+func (r *grouper) run() error {
+	p := r.plan
+	var skipped Skips
+	partitions, err := r.collectCandidates(&skipped)
+	if err != nil {
+		return err
+	}
+
+	for _, g := range partitions {
+		if g.keepsSpec {
+			r.noteUpsertSpec(g.SpecID)
+		}
+	}
+
+	active := 0
+	partitions = slices.DeleteFunc(partitions, func(g *Group) bool {
+		skip := r.isActive(g)
+		active += boolToInt(skip)
+		return skip
+	})
+
+	candidates := 0
+	for _, all := range partitions {
+		candidates += len(all.Files)
+		runs, memoryBound := all.packPartition(r.tbl)
+		before := len(p.Groups)
+		for _, files := range runs {
+			g, worthwhile := all.subgroup(files)
+			if !worthwhile {
+				continue
+			}
+			if reason := r.options.memorySkipReason(r.tbl, g); reason != "" {
+				skipped.addGroup(g, reason)
+				continue
+			}
+			p.Groups = append(p.Groups, g)
+		}
+
+		if groups := len(p.Groups) - before; groups > 1 && len(p.Request.Sorting.Keys) > 0 {
+			p.SplitSort.add(groups, memoryBound)
+		}
+	}
+
+	found := len(p.Groups)
+	r.orderGroups()
+	p.Skipped = skipped
+	if len(p.Groups) == 0 {
+		p.Reason = r.emptyReason(candidates, active)
+		if found > 0 {
+			p.Reason = fmt.Sprintf("no group is worth rewriting within the limit of %s (--max-files-to-rewrite)", english.Plural(r.options.MaxFiles, "data file", ""))
+		}
+	}
+	return nil
+}
+
+// collectCandidates returns the candidate files in a deterministic order, with one group for each
+// set of files that may be rewritten together.
+func (r *grouper) collectCandidates(skipped *Skips) ([]*Group, error) {
+	p, options := r.plan, r.options // A pointer into the grouper would keep the plan in memory.
+	schema, specs := r.tbl.Schema(), p.files.specs
+	type groupKey struct {
+		spec    int
+		key     string
+		lineage bool
+	}
+	groups := make(map[groupKey]*Group)
+	others := make(map[*Group][]snapshot.File) // candidates only if they overlap
+	var out []*Group
+	for _, e := range p.Snapshot.Data {
+		if e.Borrowed {
+			continue
+		}
+		f, m, err := p.files.evaluate(e)
+		if err != nil {
+			return nil, err
+		}
+		selected, keepsSpec := p.files.isCandidate(m), p.Snapshot.UpsertsUse(e.Spec())
+		oldSpec := e.Spec() != p.specID && !keepsSpec
+		overlaps := !selected && r.options.MaxOverlap > 0 && len(p.Request.Sorting.Keys) > 0 && !oldSpec
+		if !selected && !overlaps || !p.Snapshot.Matches(e) {
+			continue
+		}
+		limitation, reason := p.files.skipReason(f)
+		if reason == "" && keepsSpec && lacksSourceColumn(specs[e.Spec()].PartitionSpec, schema) {
+			reason = fmt.Sprintf("an upsert job still uses partition spec %d, whose source column was dropped; if the job has stopped, run compact with --stream-max-age 0s", e.Spec())
+		}
+		if reason != "" {
+			if selected {
+				skipped.addFile(f.Data, limitation, reason)
+			}
+			continue
+		}
+
+		id := groupKey{spec: e.Spec(), lineage: f.FirstRowID != nil}
+		if !oldSpec {
+			id.key = e.PartitionKey
+		}
+		g := groups[id]
+		if g == nil {
+			g = &Group{
+				SpecID: id.spec, Lineage: id.lineage, Sorting: p.Request.Sorting, key: id.key, oldSpec: oldSpec, keepsSpec: keepsSpec,
+				options: &options, marks: make(map[string]mark),
+			}
+			if !oldSpec {
+				g.Partition = partition.Name(specs[e.Spec()].PartitionSpec, schema, e.File)
+			}
+			groups[id] = g
+			out = append(out, g)
+		}
+		g.marks[e.Path()] = m
+		if overlaps {
+			others[g] = append(others[g], f)
+		} else {
+			g.Files = append(g.Files, f)
+		}
+	}
+
+	for _, g := range slices.Clone(out) {
+		if separate := r.overlaps.addTo(r.tbl, g, others[g]); separate != nil {
+			out = append(out, separate)
+		}
+	}
+
+	for _, g := range out {
+		g.sortFiles()
+	}
+	return slices.DeleteFunc(out, func(g *Group) bool { return len(g.Files) == 0 }), nil
+}
+
+// isActive reports whether g's partition was written to too recently to be compacted.
+func (r *grouper) isActive(g *Group) bool {
+	o := r.options
+	if o.MinPartitionIdle == 0 {
+		return false
+	}
+	if r.lastWrite == nil {
+		r.lastWrite = r.plan.Snapshot.LastWrites(r.tbl)
+	}
+
+	var last int64
+	small := 0
+	for _, f := range g.Files {
+		last = max(last, r.lastWrite[f.Entry.Scope()])
+		small += boolToInt(g.markOf(f).small)
+	}
+	return o.Now.Sub(time.UnixMilli(last)) < o.MinPartitionIdle && (o.ActivePartitionThreshold == 0 || small < o.ActivePartitionThreshold)
+}
+
+// orderGroups sorts the groups into execution order, applies MaxFiles, and assigns IDs.
+func (r *grouper) orderGroups() {
+	p := r.plan
+	slices.SortStableFunc(p.Groups, func(a, b Group) int {
+		var primary int
+		switch r.options.JobOrder {
+		case OrderBytesAsc:
+			primary = cmp.Compare(a.Bytes, b.Bytes)
+		case OrderBytesDesc:
+			primary = cmp.Compare(b.Bytes, a.Bytes)
+		case OrderFilesAsc:
+			primary = cmp.Compare(len(a.Files), len(b.Files))
+		case OrderFilesDesc:
+			primary = cmp.Compare(len(b.Files), len(a.Files))
+		}
+		return cmp.Or(primary,
+			cmp.Compare(b.SmallFiles, a.SmallFiles), cmp.Compare(b.Bytes, a.Bytes),
+			cmp.Compare(a.SpecID, b.SpecID), cmp.Compare(a.Partition, b.Partition),
+			cmp.Compare(a.key, b.key), cmp.Compare(a.Files[0].Data.FilePath(), b.Files[0].Data.FilePath()))
+	})
+
+	if remaining := r.options.MaxFiles; remaining > 0 {
+		var kept []Group
+		for _, g := range p.Groups {
+			if remaining == 0 {
+				break
+			}
+			for files := range slices.Chunk(g.Files, remaining) {
+				if g, worthwhile := g.subgroup(files); worthwhile {
+					kept = append(kept, g)
+					remaining -= len(g.Files)
+					break
+				}
+			}
+		}
+		p.Groups = kept
+	}
+
+	for i := range p.Groups {
+		p.Groups[i].ID = fmt.Sprintf("group-%04d", p.Request.EarlierGroups+1+i)
+	}
+}
+
+func (r *grouper) emptyReason(candidates, active int) string {
+	p, o := r.plan, r.options
+	switch {
+	case p.Live.Files+p.Live.PrunedFiles == 0:
+		return "the table has no data files"
+	case len(p.Skipped) > 0:
+		return "all candidate files were skipped"
+	case p.Snapshot.IsBatch(): // The reasons below would describe only this batch.
+		return fmt.Sprintf("no group is worth rewriting among %d data files", p.Live.Files)
+	case active > 0:
+		return fmt.Sprintf("skipped %s written to in the last %s", english.Plural(active, "active partition", ""), o.MinPartitionIdle)
+	case candidates == 0 && o.Where != "":
+		return fmt.Sprintf("no file to rewrite among the %d of %d that may match %q", p.Snapshot.CountMatching(), p.Live.Files, o.Where)
+	case candidates == 0:
+		return fmt.Sprintf("all data files are between %s and %s and have few deletes",
+			humanize.IBytes(uint64(o.MinFileSize)), humanize.IBytes(uint64(o.MaxFileSize))) + r.overlaps.explain(p.Overlap(r.tbl).Depths())
+	default:
+		return fmt.Sprintf("no partition has %d or more small files to merge", max(2, o.MinInputFiles)) + r.overlaps.explain(p.Overlap(r.tbl).Depths())
+	}
+}
+
+// noteUpsertSpec explains once why the files of a spec stay in it.
+func (r *grouper) noteUpsertSpec(specID int) {
+	p := r.plan
+	last, _ := p.Snapshot.LastUpsert(specID)
+	note := fmt.Sprintf("files stay in partition spec %d, because the equality deletes of a running upsert job would miss them in spec %d; "+
+		"this ends when the job uses the new spec, or by %s if it commits nothing more; if the job has stopped, run compact with --stream-max-age 0s",
+		specID, p.specID, last.Add(r.options.StreamMaxAge).Format(time.RFC3339))
+	if !slices.Contains(p.Notes, note) {
+		p.Notes = append(p.Notes, note)
+	}
+}
+
+// lacksSourceColumn reports whether a column that spec partitions by has been dropped.
+func lacksSourceColumn(spec iceberg.PartitionSpec, schema *iceberg.Schema) bool {
+	for _, field := range spec.Fields() {
+		if _, found := schema.FindFieldByID(field.SourceID()); !found {
+			return true
+		}
+	}
+	return false
+}

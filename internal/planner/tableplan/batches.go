@@ -1,0 +1,110 @@
+package tableplan
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/iceberg/snapshot"
+	"compactor/internal/planner"
+)
+
+// Batches plans a table of any size within Options.Memory, as a sequence of plans.
+//
+// A table that fits has one plan, the same as that of New. A larger table is surveyed once and divided
+// into batches of whole partitions, or slices of one partition. Files that are added after the survey
+// belong to no batch. The sequence is deterministic, and group IDs are unique across it.
+//
+// Batches and its plans are not safe for concurrent use.
+type Batches struct {
+	options planner.Options
+	tempDir string
+	survey  *snapshot.Survey // nil if the table fits
+	groups  int              // groups planned so far
+	done    bool
+}
+
+// NewBatches returns the batches of the table that is first passed to Next. The survey of a large table
+// keeps about 200 bytes per file in tempDir, or in os.TempDir if it is empty, until Close is called.
+func NewBatches(o planner.Options, tempDir string) *Batches {
+	return &Batches{options: o, tempDir: tempDir}
+}
+
+// Close releases the temporary file. The plans cannot be refreshed afterward.
+func (b *Batches) Close() error {
+	if b.survey == nil {
+		return nil
+	}
+	return b.survey.Close()
+}
+
+// More reports whether Next has another plan. There is always at least one.
+func (b *Batches) More() bool { return !b.done }
+
+// FilesLeft returns the number of data and delete files in the batches that have not been planned.
+func (b *Batches) FilesLeft() int {
+	if b.done || b.survey == nil {
+		return 0
+	}
+	return b.survey.FilesLeft()
+}
+
+// Divided reports whether several batches may have written to one partition or shared a delete file.
+// Planning the table again after all batches are committed can then find more work.
+func (b *Batches) Divided() bool { return b.survey != nil && b.survey.Divided() }
+
+// Next plans the next batch on the current snapshot of tbl, which may be newer than in the last call.
+// After an error, there are no more plans.
+func (b *Batches) Next(ctx context.Context, tbl *table.Table) (*planner.Plan, error) {
+	if b.done {
+		return nil, errors.New("plan table: no batch is left")
+	}
+	b.done = true
+
+	r, err := planner.NewRequest(tbl, b.options)
+	if err != nil {
+		return nil, err
+	}
+	if b.survey == nil {
+		if p, err := build(ctx, tbl, r, snapshot.NewLoader(), b.options.FilesPerBatch()); !errors.Is(err, snapshot.ErrTooLarge) {
+			return p, err
+		}
+		b.options.Now = r.Options.Now // All batches use the same reference time.
+		r.Given = b.options
+		if err := b.startSurvey(ctx, tbl, r); err != nil {
+			return nil, err
+		}
+	}
+
+	loader, err := b.survey.Next()
+	if err != nil {
+		return nil, err
+	}
+	r.EarlierGroups = b.groups
+	p, err := build(ctx, tbl, r, loader, 0)
+	if err != nil {
+		return nil, err
+	}
+
+	b.groups += len(p.Groups)
+	b.done = !b.survey.More() || p.Snapshot == nil
+	if b.options.MaxFiles > 0 {
+		for _, g := range p.Groups {
+			b.options.MaxFiles -= len(g.Files)
+		}
+		b.done = b.done || b.options.MaxFiles == 0
+	}
+	return p, nil
+}
+
+func (b *Batches) startSurvey(ctx context.Context, tbl *table.Table, r planner.Request) (err error) {
+	b.survey, err = snapshot.NewSurvey(ctx, tbl, snapshot.SurveyOptions{
+		BatchFiles: r.Options.FilesPerBatch(), TempDir: b.tempDir, SmallBytes: r.Options.MinFileSize, Where: r.Where, Sorting: r.Sorting,
+	})
+	if err != nil {
+		return fmt.Errorf("survey snapshot %d: %w", tbl.CurrentSnapshot().SnapshotID, err)
+	}
+	return nil
+}

@@ -1,0 +1,110 @@
+// Package tableplan plans a stored table. It reads a snapshot with package snapshot, and passes it to package
+// planner, which makes all decisions.
+package tableplan
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/iceberg/snapshot"
+	"compactor/internal/planner"
+)
+
+// New plans the current snapshot of tbl; see [planner.New]. It reads no data and writes nothing. It holds all
+// live files in memory; use [Batches] for tables of any size. It fails if a manifest cannot be read or the
+// options are invalid.
+func New(ctx context.Context, tbl *table.Table, o planner.Options) (*planner.Plan, error) {
+	r, err := planner.NewRequest(tbl, o)
+	if err != nil {
+		return nil, err
+	}
+	return build(ctx, tbl, r, snapshot.NewLoader(), 0)
+}
+
+// Replan is like New, but reuses the options, batch and cached manifests of p. It does not modify p.
+func Replan(ctx context.Context, tbl *table.Table, p *planner.Plan) (*planner.Plan, error) {
+	r, err := planner.NewRequest(tbl, p.Request.Given)
+	if err != nil {
+		return nil, err
+	}
+	r.EarlierGroups = p.Request.EarlierGroups
+	return build(ctx, tbl, r, p.Loader, 0)
+}
+
+// Refresh continues the groups of p in the current snapshot of a reloaded table; see [planner.Refresh]. It reuses
+// cached manifests and does not modify p. It fails if a manifest cannot be read, and can be retried.
+func Refresh(ctx context.Context, tbl *table.Table, p *planner.Plan) (*planner.Plan, error) {
+	r := p.Request.Reapply(tbl)
+	s, err := p.Loader.Load(ctx, tbl, loadOptions(r.Options, 0))
+	if err != nil {
+		return nil, err
+	}
+
+	next, err := planner.Refresh(tbl, r, s, p)
+	if err != nil {
+		return nil, err
+	}
+	next.Loader = p.Loader
+	if err := readMetrics(ctx, tbl, next); err != nil {
+		return nil, fmt.Errorf("refresh plan: %w", err)
+	}
+	return next, nil
+}
+
+// build loads the current snapshot and plans it. maxEntries is as in snapshot.LoadOptions.
+func build(ctx context.Context, tbl *table.Table, r planner.Request, loader *snapshot.Loader, maxEntries int) (*planner.Plan, error) {
+	s, err := loader.Load(ctx, tbl, loadOptions(r.Options, maxEntries))
+	if err != nil {
+		return nil, err
+	}
+
+	p, err := planSnapshot(ctx, tbl, r, s)
+	if err != nil {
+		return nil, fmt.Errorf("plan snapshot %d: %w", s.ID, err)
+	}
+	p.Loader = loader
+	return p, nil
+}
+
+// planSnapshot reads the column statistics that the planner needs, calls it, and reads those that the
+// rewrite needs.
+func planSnapshot(ctx context.Context, tbl *table.Table, r planner.Request, s *snapshot.Snapshot) (*planner.Plan, error) {
+	if s == nil || r.SkipReason != "" {
+		return planner.New(tbl, r, s)
+	}
+
+	if r.Where != nil {
+		if err := s.Select(ctx, tbl, r.Where); err != nil {
+			return nil, err
+		}
+	}
+	if err := snapshot.ReadRanges(ctx, tbl, s, r.Sorting); err != nil {
+		return nil, err
+	}
+
+	p, err := planner.New(tbl, r, s)
+	if err != nil {
+		return nil, err
+	}
+	return p, readMetrics(ctx, tbl, p)
+}
+
+func readMetrics(ctx context.Context, tbl *table.Table, p *planner.Plan) error {
+	var inputs []*snapshot.Entry
+	for _, g := range p.Groups {
+		for _, f := range g.Files {
+			inputs = append(inputs, f.Entry)
+		}
+	}
+	return snapshot.ReadMetrics(ctx, tbl, inputs, p.Request.Sorting)
+}
+
+func loadOptions(o planner.Options, maxEntries int) snapshot.LoadOptions {
+	out := snapshot.LoadOptions{SmallBytes: o.MinFileSize, MaxEntries: maxEntries}
+	if o.StreamMaxAge >= 0 {
+		out.UpsertsSince = new(o.Now.Add(-o.StreamMaxAge))
+	}
+	return out
+}
