@@ -6,9 +6,7 @@ import (
 	"errors"
 	"io/fs"
 	"path"
-	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/apache/iceberg-go/table"
@@ -20,17 +18,6 @@ import (
 
 // maxUnknownVersions is how many metadata files outside the table's history are read.
 const maxUnknownVersions = 8
-
-// versionPrefix matches the version in 00012-UUID.metadata.json and v12.metadata.json.
-var versionPrefix = regexp.MustCompile(`^v?(\d{1,7})[-.]`)
-
-// VersionOf returns the version in the name of a metadata file, or 0.
-func VersionOf(location string) (version int) {
-	if match := versionPrefix.FindStringSubmatch(path.Base(location)); match != nil {
-		version, _ = strconv.Atoi(match[1]) // Seven digits always fit.
-	}
-	return version
-}
 
 // CopyFix tells the operator what to do about a table for which MetadataIsOutsideLocation is true.
 const CopyFix = "to relocate a table, use Spark's rewrite_table_path and register its result; " +
@@ -79,14 +66,14 @@ func (c *checker) listMetadata(ctx context.Context) (out metadataListing) {
 				c.skip("the catalog pointer, because listing is not permitted")
 			case err != nil:
 				out.err = err
-			case strings.HasSuffix(strings.TrimSuffix(o.Path, ".gz"), ".metadata.json") && VersionOf(o.Path) >= VersionOf(current):
+			case metadatafile.IsName(o.Path) && metadatafile.Version(o.Path) >= metadatafile.Version(current):
 				out.files = append(out.files, o)
 			}
 		}
 	}
 
 	slices.SortFunc(out.files, func(a, b store.Object) int {
-		return cmp.Or(b.ModTime.Compare(a.ModTime), cmp.Compare(VersionOf(b.Path), VersionOf(a.Path)))
+		return cmp.Or(b.ModTime.Compare(a.ModTime), cmp.Compare(metadatafile.Version(b.Path), metadatafile.Version(a.Path)))
 	})
 	return out
 }
@@ -119,7 +106,7 @@ func (c *checker) findUnknownCommits(files []store.Object, latest *table.Table) 
 		knownSinceMs = min(knownSinceMs, entry.TimestampMs)
 	}
 	unknown := slices.DeleteFunc(slices.Clone(files), func(o store.Object) bool {
-		return known[path.Base(o.Path)] || VersionOf(o.Path) < VersionOf(current)
+		return known[path.Base(o.Path)] || metadatafile.Version(o.Path) < metadatafile.Version(current)
 	})
 
 	for _, o := range unknown[:min(len(unknown), maxUnknownVersions)] {

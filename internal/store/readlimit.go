@@ -3,6 +3,8 @@ package store
 import (
 	"context"
 	"errors"
+	"path"
+	"slices"
 	"strings"
 )
 
@@ -29,7 +31,8 @@ func ReadLimit(ctx context.Context) (limit int64, ok bool) {
 // exceedsReadLimit reports whether a file of the given size is too large once it is decompressed.
 func exceedsReadLimit(ctx context.Context, name string, size int64) bool {
 	limit, ok := ReadLimit(ctx)
-	if name = strings.TrimSuffix(name, ".metadata.json"); strings.HasSuffix(name, ".gz") || strings.HasSuffix(name, ".zstd") {
+	// Unlike metadatafile.MayBeCompressed, this sees every kind of file, so it lists the codecs.
+	if slices.Contains([]string{".gz", ".zst", ".zstd"}, path.Ext(strings.TrimSuffix(name, ".metadata.json"))) {
 		limit /= jsonCompressionRatio
 	}
 	return ok && size > limit

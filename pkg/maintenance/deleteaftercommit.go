@@ -8,6 +8,7 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/parallel"
 	"compactor/internal/tableio"
 )
@@ -66,7 +67,7 @@ func deleteDroppedVersions(ctx context.Context, base *table.Table, committed tab
 
 	// The log is untrusted input: only this table's metadata, in its own directories, is deleted.
 	dropped := slices.DeleteFunc(previousMetadataFiles(base.Metadata()), func(location string) bool {
-		return logged[versionKey(location)] || !isMetadataFile(location) || !inMetadataDirectory(base, location)
+		return logged[versionKey(location)] || !metadatafile.IsName(location) || !inMetadataDirectory(base, location)
 	})
 	return parallel.ForEach(ctx, defaultMetadataReads, dropped, func(_ context.Context, _ int, location string) error {
 		doc, err := readTableIdentity(files, location)

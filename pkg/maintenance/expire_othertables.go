@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"io/fs"
 	"strings"
+
+	"compactor/internal/iceberg/metadatafile"
 )
 
 // inOtherTable reports whether path may be in the data or metadata directory of another table.
@@ -61,7 +63,7 @@ func (s *sweep) isOtherTableMetadataDir(dir string) bool {
 func (s *sweep) checkMetadataDir(dir string) error {
 	return s.storage.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
 		nested := strings.Contains(strings.TrimPrefix(path, dir+"/"), "/")
-		if err != nil || nested || !isMetadataFile(path) {
+		if err != nil || nested || !metadatafile.IsName(path) {
 			return err
 		}
 

@@ -17,6 +17,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/dustin/go-humanize/english"
 
+	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/outcome"
 	"compactor/internal/parallel"
 	"compactor/internal/result"
@@ -59,8 +60,7 @@ const metadataCompressionRatio = 30
 // observeMetadataSize updates largestMetadata with a listed metadata file.
 func (l *listing) observeMetadataSize(o store.Object) {
 	size := o.Size
-	isCompressed := filepath.Ext(strings.TrimSuffix(o.Path, ".metadata.json")) != ""
-	if isCompressed {
+	if metadatafile.MayBeCompressed(o.Path) {
 		size *= metadataCompressionRatio
 	}
 	l.largestMetadata = max(l.largestMetadata, size)
@@ -94,7 +94,7 @@ func (l *listing) list(ctx context.Context, files *store.FS) error {
 			l.perRoot[i]++
 			l.rep.Listed++
 			l.rep.ListedBytes += o.Size
-			if isMetadataFile(o.Path) {
+			if metadatafile.IsName(o.Path) {
 				l.observeMetadataSize(o)
 			}
 			if err := l.classify(root, o); err != nil {
@@ -137,7 +137,7 @@ func (l *listing) classify(root string, o store.Object) error {
 	old := hasAge && o.ListedAt.Sub(o.ModTime) >= l.minAge && beforeCutoff
 	file := candidate{OrphanFile: result.OrphanFile{Path: o.Path, Bytes: o.Size, Modified: o.ModTime.UTC()}, oldEnough: old}
 	switch {
-	case isMetadataFile(base):
+	case metadatafile.IsName(base):
 		l.metadata[parentDir(o.Path)] = append(l.metadata[parentDir(o.Path)], file)
 		l.rep.Kept.Metadata++
 	case strings.HasPrefix(base, "version-hint"):
@@ -159,11 +159,6 @@ func (l *listing) classify(root string, o store.Object) error {
 		}
 	}
 	return nil
-}
-
-func isMetadataFile(base string) bool {
-	return strings.HasSuffix(base, ".metadata.json") || strings.HasSuffix(base, ".metadata.json.gz") ||
-		strings.HasSuffix(base, ".metadata.json.zst")
 }
 
 // isHidden reports whether a segment of a path relative to the root starts with "_" or ".".

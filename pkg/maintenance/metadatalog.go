@@ -14,6 +14,7 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/outcome"
 	"compactor/internal/parallel"
 	"compactor/internal/store"
@@ -24,14 +25,18 @@ var errOtherTableMetadata = errors.New("it belongs to another table")
 
 // readMetadataAt reads a metadata file and verifies that it belongs to tbl.
 func readMetadataAt(ctx context.Context, tbl *table.Table, location string) (table.Metadata, error) {
-	state, err := table.NewFromLocation(ctx, tbl.Identifier(), location, tbl.FS, nil)
+	storage, err := tbl.FS(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("read metadata file %s: %w", location, err)
 	}
-	if uuid := state.Metadata().TableUUID(); uuid != tbl.Metadata().TableUUID() {
+	meta, err := metadatafile.Load(storage, location)
+	if err != nil {
+		return nil, err
+	}
+	if uuid := meta.TableUUID(); uuid != tbl.Metadata().TableUUID() {
 		return nil, fmt.Errorf("metadata file %s has table UUID %s, but the catalog reports %s: %w", location, uuid, tbl.Metadata().TableUUID(), errOtherTableMetadata)
 	}
-	return state.Metadata(), nil
+	return meta, nil
 }
 
 // previousMetadataFiles returns the locations in the metadata log, oldest first.

@@ -11,6 +11,7 @@ import (
 	"github.com/dustin/go-humanize/english"
 
 	"compactor/internal/iceberg/branchview"
+	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/result"
@@ -227,7 +228,7 @@ func (s *orphanSweep) checkOrphanRatio(l *listing) error {
 	maxRatio := cmp.Or(s.opts.MaxRatio, 0.5)
 	orphans := make([]int, len(l.roots))
 	for o := range s.orphans.all {
-		if isMetadataFile(o.Path) {
+		if metadatafile.IsName(o.Path) {
 			continue // Old metadata files often outnumber all other files of a healthy table.
 		}
 		if i := slices.IndexFunc(l.roots, func(root string) bool { return isUnderAny(o.Path, []string{root}) }); i >= 0 {

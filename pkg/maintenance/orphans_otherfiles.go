@@ -8,6 +8,7 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/result"
 )
 
@@ -28,7 +29,7 @@ func (s *orphanSweep) keepOtherFiles(tbl *table.Table) {
 		// A migrated table has its files directly in the location, or in partition directories.
 		topDir, _, isNested := strings.Cut(strings.TrimPrefix(f.Path, location+"/"), "/")
 		inWriteDir := !isNested || strings.Contains(topDir, "=") || isUnderAny(f.Path, writeDirs)
-		if isMetadataFile(f.Path) || inWriteDir && slices.Contains(icebergExtensions, strings.ToLower(path.Ext(f.Path))) {
+		if metadatafile.IsName(f.Path) || inWriteDir && slices.Contains(icebergExtensions, strings.ToLower(path.Ext(f.Path))) {
 			return false
 		}
 

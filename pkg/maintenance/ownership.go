@@ -20,6 +20,7 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/check"
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/result"
@@ -235,7 +236,7 @@ func (s *step) listMetadata(ctx context.Context, tbl *table.Table, files *store.
 	namePrefixes, minVersion, deniedLevel := []string{""}, 0, zerolog.WarnLevel
 	if !c.deletes {
 		// Names are 00012-UUID.metadata.json or v12.metadata.json. The first prefix covers 100 versions.
-		minVersion = check.VersionOf(tbl.MetadataLocation()) + 1
+		minVersion = metadatafile.Version(tbl.MetadataLocation()) + 1
 		namePrefixes, deniedLevel = []string{fmt.Sprintf("%03d", minVersion/100), "v"}, zerolog.DebugLevel
 	}
 
@@ -257,7 +258,7 @@ func (s *step) listMetadata(ctx context.Context, tbl *table.Table, files *store.
 						Msg("cannot list metadata files; commits through another catalog will not be detected")
 				case err != nil:
 					return nil, err
-				case isMetadataFile(o.Path) && check.VersionOf(o.Path) >= minVersion:
+				case metadatafile.IsName(o.Path) && metadatafile.Version(o.Path) >= minVersion:
 					found = append(found, candidate{OrphanFile: result.OrphanFile{Path: o.Path, Modified: o.ModTime}})
 				}
 			}

@@ -20,6 +20,7 @@ import (
 	"github.com/uptrace/bun/driver/sqliteshim"
 
 	"compactor/internal/check"
+	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/result"
@@ -56,7 +57,7 @@ func (f *fixture) inSecondCatalog() *fixture {
 }
 
 func (f *fixture) storedVersions() []string {
-	return slices.DeleteFunc(f.allFiles(), func(p string) bool { return !isMetadataFile(p) })
+	return slices.DeleteFunc(f.allFiles(), func(p string) bool { return !metadatafile.IsName(p) })
 }
 
 func (f *fixture) loggedVersions() []string {
@@ -203,7 +204,7 @@ func TestOwnership_CostBeforeCommit(t *testing.T) {
 		if c.Op == storetest.List {
 			listings.Add(1)
 		}
-		if c.Op == storetest.Open && isMetadataFile(c.Path) && c.Path != current {
+		if c.Op == storetest.Open && metadatafile.IsName(c.Path) && c.Path != current {
 			otherVersions.Add(1)
 		}
 		return storetest.Fault{}

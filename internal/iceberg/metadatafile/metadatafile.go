@@ -30,6 +30,19 @@ func Read(storage icebergio.IO, path string) (_ []byte, err error) {
 	return decompress(raw, maxMetadataBytes)
 }
 
+// Load reads and parses a metadata file.
+func Load(storage icebergio.IO, path string) (table.Metadata, error) {
+	document, err := Read(storage, path)
+	if err != nil {
+		return nil, err
+	}
+	meta, err := table.ParseMetadataBytes(document)
+	if err != nil {
+		return nil, fmt.Errorf("read metadata file %s: %w", path, err)
+	}
+	return meta, nil
+}
+
 // readFile prefers ReadFile, which allocates its buffer once.
 func readFile(storage icebergio.IO, path string) ([]byte, error) {
 	if files, ok := storage.(icebergio.ReadFileIO); ok {

@@ -3,9 +3,15 @@ package metadatafile
 import (
 	"bytes"
 	"compress/gzip"
+	"encoding/json"
 	"io"
+	"io/fs"
+	"path/filepath"
 	"testing"
 
+	"github.com/apache/iceberg-go"
+	icebergio "github.com/apache/iceberg-go/io"
+	"github.com/apache/iceberg-go/table"
 	"github.com/klauspost/compress/zstd"
 	"github.com/stretchr/testify/require"
 )
@@ -34,4 +40,25 @@ func TestDecompress_EnforcesSizeLimit(t *testing.T) {
 		_, err = decompress(compressed.Bytes(), 1<<20-1)
 		require.ErrorContains(t, err, "after decompression", name)
 	}
+}
+
+// The codec in a name does not matter, because Read detects it from the contents.
+func TestLoad_ReadsEveryCodecUnderEveryName(t *testing.T) {
+	for _, codec := range []string{"none", "GZIP", "zstd"} {
+		meta, err := table.NewMetadata(iceberg.NewSchema(0), nil, table.UnsortedSortOrder, "file:///t", iceberg.Properties{table.MetadataCompressionKey: codec})
+		require.NoError(t, err)
+		document, err := json.Marshal(meta)
+		require.NoError(t, err)
+
+		for _, name := range []string{"v1.metadata.json", "v1.gz.metadata.json", "v1.metadata.json.gz", "v1.metadata.json.zst", "v1.metadata.json.zstd"} {
+			location := filepath.Join(t.TempDir(), name)
+			require.NoError(t, Write(icebergio.LocalFS{}, location, document, meta))
+			loaded, err := Load(icebergio.LocalFS{}, location)
+			require.NoError(t, err, "%s as %s", codec, name)
+			require.Equal(t, meta.TableUUID(), loaded.TableUUID())
+		}
+	}
+
+	_, err := Load(icebergio.LocalFS{}, filepath.Join(t.TempDir(), "v1.metadata.json"))
+	require.ErrorIs(t, err, fs.ErrNotExist)
 }

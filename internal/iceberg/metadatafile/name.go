@@ -5,13 +5,40 @@ import (
 	"maps"
 	"path"
 	"regexp"
+	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 )
 
-// versionedName matches a versioned metadata file name. One of its two groups captures the version.
+// IsName reports whether a path has the suffix of a metadata file. The codec precedes ".metadata.json" in
+// current names, and follows it in those of older writers.
+func IsName(location string) bool {
+	return slices.ContainsFunc([]string{"", ".gz", ".zst", ".zstd"}, func(codec string) bool {
+		return strings.HasSuffix(location, ".metadata.json"+codec)
+	})
+}
+
+// MayBeCompressed reports whether the name of a metadata file has a codec in either position.
+func MayBeCompressed(location string) bool {
+	return path.Ext(strings.TrimSuffix(location, ".metadata.json")) != ""
+}
+
+// versionPrefix matches the version in 00012-UUID.metadata.json and v12.metadata.json.
+var versionPrefix = regexp.MustCompile(`^v?(\d{1,7})[-.]`)
+
+// Version returns the version in the name of a metadata file, or 0.
+func Version(location string) (version int) {
+	if match := versionPrefix.FindStringSubmatch(path.Base(location)); match != nil {
+		version, _ = strconv.Atoi(match[1]) // Seven digits always fit.
+	}
+	return version
+}
+
+// versionedName matches the names from which iceberg-go can derive a successor, and so is stricter than
+// versionPrefix. One of its two groups captures the version.
 var versionedName = regexp.MustCompile(
 	`^(?:v(\d+)(?:\.gz)?|(\d+)-[[:xdigit:]]{8}(?:-[[:xdigit:]]{4}){3}-[[:xdigit:]]{12}(?:\.\w+)?)\.metadata\.json$`)
 
