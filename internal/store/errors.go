@@ -146,20 +146,33 @@ func translateListError(err error) error {
 // IsStoreWideError reports whether err affects the whole object store rather than one object. That is the
 // case if it is unreachable or failing, or if the endpoint, bucket, region or credentials are wrong.
 func IsStoreWideError(err error) bool {
-	if errors.Is(err, ErrListNotSigned) {
-		return false
-	}
-
 	storageErr, ok := errors.AsType[*storageError](err)
-	misconfigured := ok && storageErr.hint != "" && storageErr.hint != HintDenied
-	return misconfigured || httpStatus(err) >= http.StatusInternalServerError
+	cannotConnect := ok && storageErr.unreachable && storageErr.hint != ""
+	return IsMisconfigured(err) || cannotConnect || httpStatus(err) >= http.StatusInternalServerError
 }
 
-// IsMisconfigured reports whether the object store responded that a bucket does not exist or is in
-// another region, or that the credentials are not accepted.
+// IsMisconfigured reports whether err is a store-wide error that a retry cannot fix: the bucket does not
+// exist or is in another region, or the credentials are not accepted.
 func IsMisconfigured(err error) bool {
 	storageErr, ok := errors.AsType[*storageError](err)
-	return ok && storageErr.hint != "" && !storageErr.unreachable
+	if !ok || storageErr.hint == "" || storageErr.unreachable {
+		return false
+	}
+	concernsOneRequest := storageErr.hint == HintDenied || errors.Is(err, ErrListNotSigned)
+	return !concernsOneRequest
+}
+
+// MayBeAbsent reports whether err may mean that an object does not exist. S3 denies access to a missing
+// object if the caller may not list the bucket. Invalid credentials show nothing about the object.
+func MayBeAbsent(err error) bool {
+	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) && !IsStoreWideError(err)
+}
+
+// IsUnsigned reports whether the catalog declined to sign a request, as it may for a path that it does
+// not consider part of the table.
+func IsUnsigned(err error) bool {
+	signErr, ok := errors.AsType[*SignError](err)
+	return ok && !signErr.Temporary()
 }
 
 func errorCode(err error) string {

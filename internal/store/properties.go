@@ -45,6 +45,9 @@ func IsCredentialProperty(name string) bool {
 // withProperties returns o with its empty fields filled from FileIO properties. The operator's
 // credentials take precedence over remote signing, which takes precedence over vended credentials.
 // The access key, secret key and session token always come from the same source.
+//
+// This ranks the options above the properties, for every catalog. Here a vended property looks like the
+// operator's, so package rest removes those that would override a profile, a role or another property.
 func (o S3Options) withProperties(props map[string]string) (S3Options, error) {
 	if o.AccessKeyID == "" {
 		o.signer = signerEndpoint(props)

@@ -45,6 +45,9 @@ func splitLocalPath(p string) (root, key string) {
 
 // IsInDirectory reports whether location is dir or is inside it, under any spelling that writers
 // produce: with URL escapes, with repeated slashes, or through a symbolic link.
+//
+// It errs toward true, so it may keep a file but must never permit a delete. That requires comparing the
+// exact keys from SplitLocation: "a%20b" and "a b" are different objects.
 func IsInDirectory(location, dir string) bool {
 	root, key := cleanLocation(location)
 	dirRoot, dirKey := cleanLocation(dir)

@@ -82,15 +82,10 @@ func inMetadataDirectory(tbl *table.Table, location string) bool {
 }
 
 // isAccessDenied reports whether the store denied a request or the catalog declined to sign it.
-func isAccessDenied(err error) bool {
-	unsigned, isSignError := errors.AsType[*store.SignError](err)
+func isAccessDenied(err error) bool { return errors.Is(err, fs.ErrPermission) || store.IsUnsigned(err) }
 
-	return errors.Is(err, fs.ErrPermission) || isSignError && !unsigned.Temporary()
-}
-
-// isAbsentOrDenied reports whether a probe for another system's file found nothing. S3 denies access
-// to a missing object if the caller may not list the bucket, and a catalog may not sign the request.
-func isAbsentOrDenied(err error) bool { return errors.Is(err, fs.ErrNotExist) || isAccessDenied(err) }
+// isAbsentOrDenied reports whether a probe for another system's file found nothing.
+func isAbsentOrDenied(err error) bool { return store.MayBeAbsent(err) || store.IsUnsigned(err) }
 
 // ownershipCheck says what a step is about to do, and what it already knows about storage.
 type ownershipCheck struct {

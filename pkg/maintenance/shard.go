@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"time"
 
 	"github.com/apache/iceberg-go/table"
@@ -46,7 +45,7 @@ func (c *compaction) runShard(ctx context.Context, tbl *table.Table, s Shard, pa
 
 	// Shard 0 writes the plan once, so that every shard uses the same plan even after a restart.
 	plan := shardPlan{Count: s.Count}
-	if err := files.read(ctx, "tasks", &plan); s.Index == 0 && isNotWrittenYet(err) {
+	if err := files.read(ctx, "tasks", &plan); s.Index == 0 && store.MayBeAbsent(err) {
 		plan.Tasks, err = c.planTasks(ctx, tbl)
 		if err == nil || errors.Is(err, outcome.ErrSkipped) { // An empty plan lets the other shards exit.
 			err = errors.Join(err, files.write(ctx, "tasks", plan))
@@ -67,7 +66,7 @@ func (c *compaction) runShard(ctx context.Context, tbl *table.Table, s Shard, pa
 
 	// A restarted shard reuses the results that it has already written.
 	var own []TaskResult
-	if err := files.read(ctx, resultsName(s.Index), &own); isNotWrittenYet(err) {
+	if err := files.read(ctx, resultsName(s.Index), &own); store.MayBeAbsent(err) {
 		var assigned []Task
 		for i := s.Index; i < len(tasks); i += s.Count {
 			assigned = append(assigned, tasks[i])
@@ -211,17 +210,11 @@ func (s shardFiles) read(ctx context.Context, name string, into any) error {
 	return nil
 }
 
-// isNotWrittenYet reports whether err may mean that a file does not exist. S3 denies access to a missing
-// object if the caller lacks list permission. Invalid credentials produce a different error.
-func isNotWrittenYet(err error) bool {
-	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) && !store.IsStoreWideError(err)
-}
-
 // await polls until it can read a file from another shard, or until the deadline.
 func (s shardFiles) await(ctx context.Context, name string, into any, deadline time.Time) error {
 	for {
 		err := s.read(ctx, name, into)
-		if !isNotWrittenYet(err) {
+		if !store.MayBeAbsent(err) {
 			return err
 		}
 		if time.Now().After(deadline) {

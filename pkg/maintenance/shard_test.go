@@ -84,6 +84,6 @@ func TestIsNotWrittenYet(t *testing.T) {
 		var content string
 		err := shardFiles{wrapped, "s3://b/"}.await(t.Context(), "x", &content, time.Now())
 		require.Error(t, err)
-		require.Equal(t, c.absent, isNotWrittenYet(err), "%v", err)
+		require.Equal(t, c.absent, store.MayBeAbsent(err), "%v", err)
 	}
 }

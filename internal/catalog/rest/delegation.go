@@ -63,6 +63,8 @@ func isLakekeeper(config map[string]string) bool {
 
 // discardDelegated removes the catalog's credentials and remote signing from a FileIO configuration,
 // for the stores that have the operator's credentials. It restores the values in operator.
+//
+// The store ranks its options above all properties, but only this package knows who set a property.
 func (p delegationPolicy) discardDelegated(config, operator map[string]string) {
 	declined := map[string]bool{"s3": p.s3, "adls": p.azure, "gcs": p.gcs}
 	for name := range config {
