@@ -7,7 +7,6 @@ import (
 	"io"
 	"io/fs"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -16,6 +15,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"compactor/internal/check"
+	"compactor/internal/config"
 	"compactor/internal/iceberg/tablename"
 	"compactor/internal/inspect"
 	"compactor/internal/metrics"
@@ -79,9 +79,8 @@ func checkOptions(c *cli.Context) (check.Options, error) {
 
 // parsePercentage converts a value such as 5% to a fraction.
 func parsePercentage(raw string) (float64, error) {
-	number, hasUnit := strings.CutSuffix(raw, "%")
-	if percent, err := strconv.ParseFloat(number, 64); err == nil && hasUnit && percent > 0 && percent <= 100 {
-		return percent / 100, nil
+	if ratio, err := config.ParseRatio(raw); err == nil && strings.HasSuffix(raw, "%") && ratio > 0 && ratio <= 1 {
+		return ratio, nil
 	}
 	return 0, fmt.Errorf("%q: expected a percentage above 0%% and up to 100%%, such as 5%%", raw)
 }

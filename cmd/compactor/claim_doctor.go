@@ -9,11 +9,11 @@ import (
 	"sync"
 	"time"
 
-	"github.com/dustin/go-humanize/english"
 	"github.com/urfave/cli/v2"
 
 	"compactor/internal/config"
 	"compactor/internal/outcome"
+	"compactor/internal/textfmt"
 	"compactor/pkg/claim/bakery"
 )
 
@@ -49,7 +49,7 @@ type nodeReport struct {
 type findingsError struct{ errors, warnings int }
 
 func (e *findingsError) Error() string {
-	return fmt.Sprintf("doctor found %s and %s", english.Plural(e.errors, "error", ""), english.Plural(e.warnings, "warning", ""))
+	return fmt.Sprintf("doctor found %s and %s", textfmt.Count(e.errors, "error"), textfmt.Count(e.warnings, "warning"))
 }
 
 // Unwrap returns the class of the findings. Warnings alone are a partial success.

@@ -8,7 +8,6 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -24,6 +23,7 @@ import (
 	"compactor/internal/demo"
 	"compactor/internal/inspect"
 	"compactor/internal/outcome"
+	"compactor/internal/textfmt"
 )
 
 func demoCommand(env environment) *cli.Command {
@@ -49,13 +49,6 @@ func isolateEnv(env environment) environment {
 		return "", false
 	}
 	return env
-}
-
-func shellQuote(word string) string {
-	if regexp.MustCompile(`^[\w./@%+=:,-]+$`).MatchString(word) {
-		return word
-	}
-	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 }
 
 // runDemo builds a fragmented table and runs maintenance on it. It fails if the rows changed.
@@ -85,7 +78,7 @@ func runDemo(ctx context.Context, env environment, dir string) error {
 
 	program := env.args[0]
 	command := []string{program, "run", "--config", file, name}
-	printf("\n2. Running maintenance\n   $ %s run -c %s %s\n", shellQuote(program), shellQuote(file), name)
+	printf("\n2. Running maintenance\n   $ %s run -c %s %s\n", textfmt.ShellQuote(program), textfmt.ShellQuote(file), name)
 	job := env
 	job.args = command
 	if !isTerminal(env.stderr) {
@@ -108,10 +101,10 @@ func runDemo(ctx context.Context, env environment, dir string) error {
 	}
 	printf("\nAll %s rows are unchanged: the checksums of two full scans match.", humanize.Comma(after.rows.Rows))
 	printf("\nTry next:")
-	for _, args := range []string{"inspect --config " + shellQuote(file) + " " + name, "config show --config " + shellQuote(file)} {
-		printf("  %s %s", shellQuote(program), args)
+	for _, args := range []string{"inspect --config " + textfmt.ShellQuote(file) + " " + name, "config show --config " + textfmt.ShellQuote(file)} {
+		printf("  %s %s", textfmt.ShellQuote(program), args)
 	}
-	printf("  ls -R %s", shellQuote(filepath.Join(dir, "warehouse")))
+	printf("  ls -R %s", textfmt.ShellQuote(filepath.Join(dir, "warehouse")))
 	return nil
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"compactor/internal/result"
 	"compactor/internal/spark"
+	"compactor/internal/textfmt"
 	"compactor/pkg/maintenance"
 )
 
@@ -54,11 +55,11 @@ AS tasks(i, task))`, quoteSparkString(command+workerCommandSuffix), len(tasks), 
 func compactOnExecutors(ctx context.Context, tgt target, o maintenance.CompactOptions) (result.Step, error) {
 	cfg := tgt.session.cfg.Spark
 	for _, pair := range tgt.session.childEnv() {
-		cfg.Command = "export " + shellQuote(pair) + "; " + cfg.Command
+		cfg.Command = "export " + textfmt.ShellQuote(pair) + "; " + cfg.Command
 	}
 
 	// Spark never kills the process, even for a canceled query, so a hung worker needs a timeout.
-	command := fmt.Sprintf("timeout -k 10 %d bash -c '%s'", int(time.Duration(cfg.Timeout).Seconds()), strings.ReplaceAll(cfg.Command, "'", `'\''`))
+	command := fmt.Sprintf("timeout -k 10 %d bash -c %s", int(time.Duration(cfg.Timeout).Seconds()), textfmt.ShellQuote(cfg.Command))
 
 	return tgt.maintainer(nil).CompactRemote(ctx, tgt.table, o, func(ctx context.Context, tasks []maintenance.Task) ([]maintenance.TaskResult, error) {
 		lines, err := tgt.querySpark(ctx, transformQuery(command, tasks), func(done, total int) {

@@ -9,13 +9,13 @@ import (
 	"reflect"
 	"slices"
 
-	"github.com/dustin/go-humanize/english"
 	"github.com/urfave/cli/v2"
 
 	"compactor/internal/outcome"
 	"compactor/internal/progress"
 	"compactor/internal/redact"
 	"compactor/internal/result"
+	"compactor/internal/textfmt"
 	"compactor/pkg/maintenance"
 )
 
@@ -151,7 +151,7 @@ func runTasks(c *cli.Context, env environment) error {
 	}
 
 	if err == nil && failed > 0 {
-		err = fmt.Errorf("%s failed: %w", english.Plural(failed, "task", ""), outcome.ErrPartial)
+		err = fmt.Errorf("%s failed: %w", textfmt.Count(failed, "task"), outcome.ErrPartial)
 	}
 	return err
 }

@@ -12,10 +12,10 @@ import (
 	icecat "github.com/apache/iceberg-go/catalog"
 	icebergio "github.com/apache/iceberg-go/io"
 	"github.com/apache/iceberg-go/table"
-	"github.com/dustin/go-humanize/english"
 
 	"compactor/internal/iceberg/tablename"
 	"compactor/internal/redact"
+	"compactor/internal/textfmt"
 )
 
 // annotateError adds a hint to err and redacts secrets. If ctx is done, the result also wraps its
@@ -136,7 +136,7 @@ func (c *Catalog) annotateLoadError(ctx context.Context, ident table.Identifier,
 		return c.addNamespaceHint(ctx, ns, err)
 	}
 
-	hint := english.Plural(len(names), "table", "") + " and none with a similar name"
+	hint := textfmt.Count(len(names), "table") + " and none with a similar name"
 	if similar := tablename.Similar(name, names, maxSuggestions); len(similar) > 0 {
 		for i := range similar {
 			similar[i] = tablename.String(similar[i : i+1])

@@ -4,12 +4,13 @@ import (
 	"cmp"
 	"fmt"
 	"math/big"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/textfmt"
 )
 
 // problem returns an error finding about the file that f describes.
@@ -110,7 +111,7 @@ func (r *Report) fix(f Finding) string {
 	const restore = "restore the file from a backup or an earlier object version"
 	switch {
 	case f.Kind == Unchecked:
-		return "resolve the cause and check again; compactor doctor " + ShellQuote(r.Table) + " tests access to the table"
+		return "resolve the cause and check again; compactor doctor " + textfmt.ShellQuote(r.Table) + " tests access to the table"
 	case f.Kind == StalePointer:
 		return "if writers use another name or catalog, use that entry; if the catalog lost commits, stop the writers, remove the entry " +
 			fmt.Sprintf("without purging files, and run in Spark: CALL system.register_table(%s, %s)", sqlQuote(sparkName(r.Table)), sqlQuote(f.File))
@@ -121,14 +122,14 @@ func (r *Report) fix(f Finding) string {
 	case f.FileType == MetadataFile:
 		return "check the storage endpoint, or " + restore
 	case f.FileType == StatisticsFile && f.Kind == Corrupt:
-		return restore + ", or remove it from the table: compactor repair " + ShellQuote(r.Table) + " --read-data"
+		return restore + ", or remove it from the table: compactor repair " + textfmt.ShellQuote(r.Table) + " --read-data"
 	case f.FileType == StatisticsFile:
-		return restore + ", or remove it from the table: compactor repair " + ShellQuote(r.Table)
+		return restore + ", or remove it from the table: compactor repair " + textfmt.ShellQuote(r.Table)
 	}
 
 	i := slices.IndexFunc(r.Refs, func(ref Ref) bool { return ref.Type == string(table.BranchRef) && slices.Contains(f.Refs, ref.Name) })
 	if i < 0 {
-		discard := "drop any tags of the affected snapshots and expire them: compactor expire " + ShellQuote(r.Table)
+		discard := "drop any tags of the affected snapshots and expire them: compactor expire " + textfmt.ShellQuote(r.Table)
 		if f.Kind == Missing || f.Kind == Corrupt {
 			return restore + ", or " + discard
 		}
@@ -139,9 +140,9 @@ func (r *Report) fix(f Finding) string {
 
 // fixOnBranch returns the fix for a finding in the head of a branch. restore is the advice to restore the file.
 func (r *Report) fixOnBranch(f Finding, branch Ref, restore string) string {
-	repair := "compactor repair " + ShellQuote(r.Table)
+	repair := "compactor repair " + textfmt.ShellQuote(r.Table)
 	if branch.Name != table.MainBranch {
-		repair += " --branch " + ShellQuote(branch.Name)
+		repair += " --branch " + textfmt.ShellQuote(branch.Name)
 	}
 	switch {
 	case f.Kind == WrongPartition:
@@ -183,16 +184,6 @@ func (r *Report) orRollBack(branch Ref) string {
 	default:
 		return fmt.Sprintf(advice+"ALTER TABLE %s REPLACE BRANCH %s AS OF VERSION %d", sparkName(r.Table), quoteIdentifier(branch.Name, "`"), branch.NewestIntact.ID)
 	}
-}
-
-var plainWord = regexp.MustCompile(`^[\w./-]+$`)
-
-// ShellQuote makes an untrusted name safe to paste into a shell.
-func ShellQuote(s string) string {
-	if plainWord.MatchString(s) {
-		return s
-	}
-	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
 }
 
 // sqlQuote returns a string literal of Spark SQL.

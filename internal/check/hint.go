@@ -11,12 +11,13 @@ import (
 	"compactor/internal/engine/datafile"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/parquet"
+	"compactor/internal/textfmt"
 )
 
 // Suggest adds the check command to an error that indicates a missing or corrupt file of the named
 // table. It returns other errors unchanged.
 func Suggest(err error, name string) error {
-	command := "compactor check " + ShellQuote(name)
+	command := "compactor check " + textfmt.ShellQuote(name)
 	switch {
 	case err == nil || strings.Contains(err.Error(), command):
 		return err

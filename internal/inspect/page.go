@@ -8,6 +8,8 @@ import (
 	"reflect"
 	"strconv"
 	"time"
+
+	"compactor/internal/textfmt"
 )
 
 // Page is the content of an HTML health report.
@@ -33,7 +35,7 @@ var pageTemplate string
 func (p Page) WriteHTML(w io.Writer) error {
 	t, err := template.New("page").Funcs(template.FuncMap{
 		"comma": formatCount, "num": numberElement, "size": sizeElement, "pct": percent, "mean": mean, "bar": newChart, "at": indexedPath, "time": formatUTC, "maxima": chartMaxima,
-		"s": pluralSuffix,
+		"noun": func(n any, noun string) string { return textfmt.Noun(toInt64(n), noun) },
 	}).Parse(pageTemplate)
 	if err != nil {
 		return fmt.Errorf("parse page template: %w", err)
@@ -62,14 +64,6 @@ func percent(field string, ratio float64) dataElement {
 
 func mean(field string, n float64) dataElement {
 	return dataElement{field, strconv.FormatFloat(n, 'g', -1, 64), strconv.FormatFloat(n, 'f', 1, 64)}
-}
-
-// pluralSuffix returns the ending of a regular noun that follows the count n.
-func pluralSuffix(n any) string {
-	if toInt64(n) == 1 {
-		return ""
-	}
-	return "s"
 }
 
 // toInt64 converts any signed integer to int64. The template reports other types as an error.

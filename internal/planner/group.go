@@ -8,13 +8,13 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 	"github.com/dustin/go-humanize"
-	"github.com/dustin/go-humanize/english"
 
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/iceberg/property"
 	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/iceberg/sortorder"
 	"compactor/internal/parquet/rowsort"
+	"compactor/internal/textfmt"
 )
 
 // Group is a set of whole files that are rewritten together.
@@ -69,7 +69,7 @@ func (g Group) markOverlapping(files []snapshot.File) {
 // Name returns a description of the group for messages.
 func (g Group) Name() string {
 	where := cmp.Or(g.Partition, fmt.Sprintf("spec %d", g.SpecID))
-	files := english.Plural(len(g.Files), "file", "")
+	files := textfmt.Count(len(g.Files), "file")
 	if g.ID == "" {
 		return fmt.Sprintf("group of %s in %s", files, where)
 	}
@@ -121,7 +121,7 @@ func (g *Group) evaluate() string {
 	case !progress:
 		return ""
 	case tooManyDeletes > 0:
-		return fmt.Sprintf("too many deletes in %d of %s", tooManyDeletes, english.Plural(files, "file", ""))
+		return fmt.Sprintf("too many deletes in %d of %s", tooManyDeletes, textfmt.Count(files, "file"))
 	case overlaps > 0 && files > 1:
 		return fmt.Sprintf("overlap depth above %d in %d of %d files", g.options.MaxOverlap, overlaps, files)
 	case files >= max(2, g.options.MinInputFiles):

@@ -8,11 +8,11 @@ import (
 
 	"compactor/internal/iceberg/partition"
 	"compactor/internal/iceberg/snapshot"
+	"compactor/internal/textfmt"
 
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 	"github.com/dustin/go-humanize"
-	"github.com/dustin/go-humanize/english"
 )
 
 // grouper forms the groups of a plan.
@@ -79,7 +79,7 @@ func (r *grouper) run() error {
 	if len(p.Groups) == 0 {
 		p.Reason = r.emptyReason(candidates, active)
 		if found > 0 {
-			p.Reason = fmt.Sprintf("no group is worth rewriting within the limit of %s (--max-files-to-rewrite)", english.Plural(r.options.MaxFiles, "data file", ""))
+			p.Reason = fmt.Sprintf("no group is worth rewriting within the limit of %s (--max-files-to-rewrite)", textfmt.Count(r.options.MaxFiles, "data file"))
 		}
 	}
 	return nil
@@ -231,7 +231,7 @@ func (r *grouper) emptyReason(candidates, active int) string {
 	case p.Snapshot.IsBatch(): // The reasons below would describe only this batch.
 		return fmt.Sprintf("no group is worth rewriting among %d data files", p.Live.Files)
 	case active > 0:
-		return fmt.Sprintf("skipped %s written to in the last %s", english.Plural(active, "active partition", ""), o.MinPartitionIdle)
+		return fmt.Sprintf("skipped %s written to in the last %s", textfmt.Count(active, "active partition"), o.MinPartitionIdle)
 	case candidates == 0 && o.Where != "":
 		return fmt.Sprintf("no file to rewrite among the %d of %d that may match %q", p.Snapshot.CountMatching(), p.Live.Files, o.Where)
 	case candidates == 0:

@@ -7,10 +7,10 @@ import (
 	"strings"
 
 	"github.com/apache/iceberg-go/table"
-	"github.com/dustin/go-humanize/english"
 
 	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/iceberg/sortorder"
+	"compactor/internal/textfmt"
 )
 
 // overlapSelector selects files that are rewritten only because they overlap, and remembers what it had to
@@ -160,12 +160,12 @@ func (s *overlapSelector) explain(depths []sortorder.Depth) string {
 	case s.options.MaxOverlap == 0:
 		msg.WriteString("; overlap is ignored because max_overlap is 0")
 	case s.unmergedFiles > 0:
-		fmt.Fprintf(&msg, "; merging %s to reach depth %d needs more memory (--memory)", english.Plural(s.unmergedFiles, "file", ""), allowed)
+		fmt.Fprintf(&msg, "; merging %s to reach depth %d needs more memory (--memory)", textfmt.Count(s.unmergedFiles, "file"), allowed)
 	case s.unmergedCommits > 0:
 		fmt.Fprintf(&msg, "; files from %d commits overlap, and merging them needs groups of more than %d bytes: set compact.claim_scope to commit to allow groups up to compact.max_file_group_size",
 			s.unmergedCommits, s.options.overlapBytes())
 	case s.sorting.Keys[0].Curve != nil:
-		fmt.Fprintf(&msg, "; a clustered table is merged when it has files from more than %s", english.Plural(s.options.MaxOverlap, "commit", ""))
+		fmt.Fprintf(&msg, "; a clustered table is merged when it has files from more than %s", textfmt.Count(s.options.MaxOverlap, "commit"))
 	case maxDepth <= allowed:
 		fmt.Fprintf(&msg, "; the limit is %d", allowed)
 	case depths[0].Unknown > 0 && s.sorting.ID == table.UnsortedSortOrderID:

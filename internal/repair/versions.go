@@ -10,6 +10,7 @@ import (
 	"compactor/internal/parallel"
 	"compactor/internal/result"
 	"compactor/internal/store"
+	"compactor/internal/textfmt"
 )
 
 type versionIndex struct {
@@ -75,13 +76,13 @@ func (p *Planner) advice(f check.Finding) string {
 }
 
 func newVersion(v *store.Version) *result.ObjectVersion {
-	bucket, key := check.ShellQuote(v.Bucket), check.ShellQuote(v.Key)
+	bucket, key := textfmt.ShellQuote(v.Bucket), textfmt.ShellQuote(v.Key)
 	if v.ID == "" {
 		return &result.ObjectVersion{Command: fmt.Sprintf("aws s3api list-object-versions --bucket %s --prefix %s", bucket, key)}
 	}
 
 	// The AWS CLI escapes the key. Unlike removing a delete marker, a copy also undoes an overwrite.
-	source := check.ShellQuote(v.Bucket + "/" + v.Key + "?versionId=" + v.ID)
+	source := textfmt.ShellQuote(v.Bucket + "/" + v.Key + "?versionId=" + v.ID)
 	return &result.ObjectVersion{
 		ID: v.ID, Bytes: v.Size, Modified: &v.ModTime,
 		Command: fmt.Sprintf("aws s3api copy-object --bucket %s --key %s --copy-source %s", bucket, key, source),

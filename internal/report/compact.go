@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/dustin/go-humanize"
-	"github.com/dustin/go-humanize/english"
 
 	"compactor/internal/outcome"
 	"compactor/internal/result"
@@ -125,7 +124,7 @@ func describeWorkLeft(w result.WorkLeft) string {
 // ResumedAfter returns the start of the reason of a compaction that continues an earlier one.
 func ResumedAfter(earlier result.Step) string {
 	if commits, _ := earlier.Committed(); commits > 0 {
-		return "resumed after " + english.Plural(commits, "commit", "") + ": "
+		return "resumed after " + textfmt.Count(commits, "commit") + ": "
 	}
 	return ""
 }

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/dustin/go-humanize"
-	"github.com/dustin/go-humanize/english"
 
 	"compactor/internal/outcome"
 	"compactor/internal/result"
@@ -76,7 +75,7 @@ func StreamNote(r *result.Expire) string {
 	case r.Skipped != "":
 		return "; expiration skipped: " + r.Skipped
 	case len(r.Streams) == 1:
-		return fmt.Sprintf("; retained %s to restore %s; %s", english.Plural(r.Streams[0].Snapshots, "snapshot", ""), r.Streams[0], streamOverrideHint)
+		return fmt.Sprintf("; retained %s to restore %s; %s", textfmt.Count(r.Streams[0].Snapshots, "snapshot"), r.Streams[0], streamOverrideHint)
 	case len(r.Streams) > 1:
 		return fmt.Sprintf("; retained snapshots to restore %s and %d more; %s", r.Streams[0], len(r.Streams)-1, streamOverrideHint)
 	default:

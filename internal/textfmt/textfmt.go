@@ -1,7 +1,8 @@
-// Package textfmt formats counts and wraps text for terminal output.
+// Package textfmt formats counts, quotes shell words and wraps text for terminal output.
 package textfmt
 
 import (
+	"regexp"
 	"strings"
 	"unicode/utf8"
 
@@ -11,8 +12,16 @@ import (
 
 // Count formats n followed by the singular or plural of noun, as in "1 file" and "1,200 files".
 func Count[N int | int64](n N, noun string) string {
-	return humanize.Comma(int64(n)) + " " + english.PluralWord(int(n), noun, "")
+	return humanize.Comma(int64(n)) + " " + Noun(n, noun)
 }
+
+// CountIrregular is like Count for a phrase whose plural is given, as in "2 files have".
+func CountIrregular(n int, singular, plural string) string {
+	return english.Plural(n, singular, plural)
+}
+
+// Noun returns the form of noun that follows the count n.
+func Noun[N int | int64](n N, noun string) string { return english.PluralWord(int(n), noun, "") }
 
 // Wrap breaks s at spaces into lines of at most width characters, keeping existing line breaks.
 // Longer words stay whole so that paths can be copied. If width is not positive, s is unchanged.
@@ -41,3 +50,13 @@ func Wrap(s string, width int) []string {
 
 // Bytes formats a size in binary units, as in "1.5 MiB".
 func Bytes(n int64) string { return humanize.IBytes(uint64(max(n, 0))) }
+
+var plainWord = regexp.MustCompile(`^[\w./-]+$`)
+
+// ShellQuote makes an untrusted name safe to paste into a shell.
+func ShellQuote(s string) string {
+	if plainWord.MatchString(s) {
+		return s
+	}
+	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
+}

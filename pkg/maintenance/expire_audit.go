@@ -6,9 +6,9 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/check"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
+	"compactor/internal/textfmt"
 )
 
 // auditHeads returns ErrIntegrity if a ref that outlives plan has provably lost manifests. Only older
@@ -35,7 +35,7 @@ func auditHeads(ctx context.Context, tbl *table.Table, plan expirationPlan) erro
 		}
 		if audit.Corruption != "" {
 			return fmt.Errorf("expiration could delete files that %s has lost: the manifest list of snapshot %d %s; run compactor check %s: %w",
-				name, audit.CorruptID, audit.Corruption, check.ShellQuote(tableName(tbl)), outcome.ErrIntegrity)
+				name, audit.CorruptID, audit.Corruption, textfmt.ShellQuote(tableName(tbl)), outcome.ErrIntegrity)
 		}
 	}
 	return nil

@@ -18,6 +18,7 @@ import (
 	"compactor/internal/parallel"
 	"compactor/internal/store"
 	"compactor/internal/tableio"
+	"compactor/internal/textfmt"
 )
 
 // confirmOutputsExist returns ErrIntegrity if a live file is missing or truncated, and the commit that
@@ -66,7 +67,7 @@ func confirmOutputsExist(ctx context.Context, tbl *table.Table, expiring []table
 			return nil
 		}
 		return fmt.Errorf("the live file %s is %s, and expiration would delete the files that it replaced, which may hold the only copy of its rows; "+
-			"run compactor check %s: %w", path, problem, check.ShellQuote(tableName(tbl)), outcome.ErrIntegrity)
+			"run compactor check %s: %w", path, problem, textfmt.ShellQuote(tableName(tbl)), outcome.ErrIntegrity)
 	})
 }
 

@@ -8,11 +8,11 @@ import (
 
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
-	"github.com/dustin/go-humanize/english"
 
 	"compactor/internal/iceberg/partition"
 	"compactor/internal/iceberg/property"
 	"compactor/internal/parquet/rowsort"
+	"compactor/internal/textfmt"
 )
 
 // Depth measures how much data files overlap in a sort order. The depth at a value is the number of
@@ -34,7 +34,7 @@ type Depth struct {
 func (d Depth) String() string {
 	msg := fmt.Sprintf("overlap depth %.1f on average, %d at most, by %s", d.Mean, d.Max, d.By)
 	if d.Unknown > 0 {
-		msg += fmt.Sprintf("; %s no bounds", english.Plural(d.Unknown, "file has", "files have"))
+		msg += fmt.Sprintf("; %s no bounds", textfmt.CountIrregular(d.Unknown, "file has", "files have"))
 	}
 	return msg
 }

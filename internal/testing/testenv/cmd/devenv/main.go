@@ -13,10 +13,10 @@ import (
 	"os"
 	"os/signal"
 	"strconv"
-	"strings"
 	"syscall"
 
 	"compactor/internal/testing/testenv"
+	"compactor/internal/textfmt"
 )
 
 func main() {
@@ -77,11 +77,7 @@ and save this configuration file:
       access_key_id: %[11]s
   claim:
     mode: advisory
-`, state.Pid, testenv.StateVariable, quote(path), quote(state.PostgresDSN), quote(lake.AccessKey+":"+lake.SecretKey), quote(lake.SecretKey),
+`, state.Pid, testenv.StateVariable, textfmt.ShellQuote(path), textfmt.ShellQuote(state.PostgresDSN), textfmt.ShellQuote(lake.AccessKey+":"+lake.SecretKey), textfmt.ShellQuote(lake.SecretKey),
 		lake.CatalogURI, lake.Warehouse, lake.S3Endpoint, lake.Region, lake.AccessKey)
 	return err
-}
-
-func quote(word string) string {
-	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 }

@@ -1,0 +1,20 @@
+package textfmt
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestCount(t *testing.T) {
+	require.Equal(t, []string{"0 files", "1 file", "1,200 entries", "2 files have"},
+		[]string{Count(0, "file"), Count(1, "file"), Count(int64(1200), "entry"), CountIrregular(2, "file has", "files have")})
+}
+
+func TestShellQuote(t *testing.T) {
+	for word, want := range map[string]string{
+		"sales.orders": "sales.orders", "": "''", "a b": "'a b'", "$(id)": "'$(id)'", "it's": `'it'\''s'`, "a\n": "'a\n'",
+	} {
+		require.Equal(t, want, ShellQuote(word))
+	}
+}
