@@ -27,8 +27,8 @@ type environment struct {
 	environ []string         // NAME=value pairs, checked for misspelled names
 	now     func() time.Time // clock for --max-duration; nil means time.Now
 
-	// rewriteHook, if set, modifies the rewrite options. Tests use it to inject faults.
-	rewriteHook func(*engine.Options)
+	// rewriteFaults is set only by tests.
+	rewriteFaults engine.Faults
 }
 
 func (e environment) clock() func() time.Time {

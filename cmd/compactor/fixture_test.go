@@ -47,8 +47,8 @@ type fixture struct {
 	stdin         string // compactor's standard input
 	mode          claim.Mode
 	now           func() time.Time // nil means the real clock
-	// rewriteHook injects faults into the rewrite of data files.
-	rewriteHook func(*engine.Options)
+	// rewriteFaults injects faults into the rewrite of data files.
+	rewriteFaults engine.Faults
 }
 
 func newFixture(t *testing.T) *fixture {
@@ -225,7 +225,7 @@ func (f *fixture) runWithStdin(stdin string, args ...string) execution {
 		args:   append([]string{"compactor"}, args...),
 		getenv: func(k string) (string, bool) { v, ok := f.env[k]; return v, ok },
 		stdin:  strings.NewReader(stdin),
-		stdout: &stdout, stderr: &stderr, now: f.now, rewriteHook: f.rewriteHook,
+		stdout: &stdout, stderr: &stderr, now: f.now, rewriteFaults: f.rewriteFaults,
 	})
 	if err != nil && !wasReported(err) {
 		fmt.Fprintln(&stderr, "compactor:", err)

@@ -20,10 +20,10 @@ func TestSplice_DetectsCorruptOutput(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		flags []string
-		hook  func(*engine.Options)
+		hook  engine.Faults
 	}{
-		"two pages of a column swapped": {flags: []string{"--verify"}, hook: func(o *engine.Options) { o.BeforeChunk = swapPages }},
-		"one row dropped":               {hook: func(o *engine.Options) { o.BeforeRowGroup = dropFirstRowGroup }},
+		"two pages of a column swapped": {flags: []string{"--verify"}, hook: engine.Faults{BeforeChunk: swapPages}},
+		"one row dropped":               {hook: engine.Faults{BeforeRowGroup: dropFirstRowGroup}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -33,7 +33,7 @@ func TestSplice_DetectsCorruptOutput(t *testing.T) {
 			tbl := tabletest.AppendFilesInOneCommit(t, small, 8, 1)
 			before, objects := tabletest.Rows(t, tbl), f.objects()
 
-			f.rewriteHook = c.hook
+			f.rewriteFaults = c.hook
 			r := f.compact(c.flags...)
 			require.Equal(t, 12, r.code, r.stdout+r.stderr)
 			require.Zero(t, f.commitCount())
@@ -41,7 +41,7 @@ func TestSplice_DetectsCorruptOutput(t *testing.T) {
 			require.Equal(t, objects, f.objects(), "the output files are removed")
 			require.True(t, f.isClaimFree())
 
-			f.rewriteHook = nil
+			f.rewriteFaults = engine.Faults{}
 			r = f.compact(c.flags...)
 			require.Equal(t, 0, r.code, r.stdout+r.stderr)
 			require.Contains(t, r.stdout, `"engine": "splice"`, "without the fault, the run uses the splice engine")

@@ -254,9 +254,6 @@ func (t target) maintainer(onProgress func(engine.Progress)) *maintenance.Mainta
 		Engine: t.policy.Compact.Engine, Recompress: t.policy.Compact.Recompress,
 		ServerSideCopy: splice.CopyMode(t.policy.Compact.ServerSideCopy), Logger: s.log, TempDir: s.tempDir, Verify: t.verify,
 	}
-	if s.env.rewriteHook != nil {
-		s.env.rewriteHook(&o)
-	}
 
 	return &maintenance.Maintainer{
 		CommitRetryTimeout: time.Duration(s.cfg.Claim.CommitRetryTimeout),
@@ -265,7 +262,7 @@ func (t target) maintainer(onProgress func(engine.Progress)) *maintenance.Mainta
 		Claimer:        claimAdapter{session: s, table: t.table, task: t.task, ignoreDeadline: t.ignoreDeadline},
 		BeforeRound:    t.beforeRound,
 		DeleteProgress: func(done, total int) { t.task.SetFiles("deleting", done, total) },
-		Rewriter:       engine.New(o),
+		Rewriter:       engine.New(o).WithFaults(s.env.rewriteFaults),
 		Version:        version.Get().Version,
 		RunID:          s.runID,
 		TempDir:        s.tempDir,

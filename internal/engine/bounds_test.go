@@ -78,7 +78,7 @@ func TestBounds_OmittedForOversizedValues(t *testing.T) {
 
 // An empty string is a valid bound. If it were dropped, readers could not prune the file.
 func TestBounds_EmptyString(t *testing.T) {
-	for _, engine := range []string{EngineGeneral, EngineSplice} {
+	for _, engine := range []string{EngineGeneral, EngineAuto} {
 		e := newFixture(t, iceberg.NewSchema(0, iceberg.NestedField{ID: 1, Name: "s", Type: iceberg.PrimitiveTypes.String}), *iceberg.UnpartitionedSpec, nil)
 		for range 6 {
 			e.appendJSON(`{"s":""}`, `{"s":"m"}`)
@@ -184,7 +184,7 @@ func TestBounds_ExactOnlyIfKnown(t *testing.T) {
 	e.addRawFile(raw, rows)
 
 	for range 2 { // The second pass rewrites the output of the first.
-		res := e.compact(planner.Options{RewriteAll: true}, Options{Engine: EngineSplice}).results[0]
+		res := e.compact(planner.Options{RewriteAll: true}, Options{Engine: EngineAuto}).results[0]
 		footer, err := datafile.ReadFooter(iceio.LocalFS{}, res.Outputs[0].FilePath())
 		require.NoError(t, err)
 
@@ -198,7 +198,7 @@ func TestBounds_ExactOnlyIfKnown(t *testing.T) {
 // Iceberg Java compares UUIDs as signed numbers, so it takes bounds on both sides of 0x80 to cover nothing.
 func TestBounds_OmittedForUUIDsOfBothSigns(t *testing.T) {
 	const low, middle, high = "10000000-0000-4000-8000-000000000000", "70000000-0000-4000-8000-000000000000", "f0000000-0000-4000-8000-000000000000"
-	for _, engine := range []string{EngineSplice, EngineGeneral} {
+	for _, engine := range []string{EngineAuto, EngineGeneral} {
 		t.Run(engine, func(t *testing.T) {
 			uuids := iceberg.PrimitiveTypes.UUID
 			sc := iceberg.NewSchema(0, iceberg.NestedField{ID: 1, Name: "both", Type: uuids}, iceberg.NestedField{ID: 2, Name: "positive", Type: uuids})

@@ -30,7 +30,7 @@ type CheckResult struct {
 //  3. With Options.Verify, each group passes Verify.
 //  4. No delete file to be removed applies to a remaining data file.
 //
-// It sets CountedIndependently on the results. If a check fails, the error wraps outcome.ErrIntegrity and
+// It sets the row counts of the results. If a check fails, the error wraps outcome.ErrIntegrity and
 // nothing may be committed. Any other error is inconclusive, and the call can be retried.
 func (r *Rewriter) Check(ctx context.Context, tbl *table.Table, planned *planner.Plan, results []Result) (CheckResult, error) {
 	checked := CheckResult{SnapshotID: planned.SnapshotID, SequenceNumber: planned.SequenceNumber}
@@ -128,7 +128,6 @@ func (r *Rewriter) checkRowCount(ctx context.Context, c deleteCounter, res *Resu
 		return fmt.Errorf("%w: %d rows in, %d deleted by independent count, %d out", outcome.ErrIntegrity, in, deleted, out)
 	}
 
-	res.CountedIndependently = true
 	res.RowsIn, res.RowsDeleted, res.RowsOut = in, in-out, out
 	return nil
 }

@@ -123,7 +123,7 @@ func rewriteExternalFiles(t *testing.T, name string, paths []string) corpusJob {
 	slices.SortFunc(planned.Groups[0].Files, func(a, b snapshot.File) int { return strings.Compare(a.Data.FilePath(), b.Data.FilePath()) })
 
 	general := rewriteWith(t, tbl, planned, Options{Engine: EngineGeneral})[0]
-	spliced := rewriteWith(t, tbl, planned, Options{Engine: EngineSplice, Verify: true})[0]
+	spliced := rewriteWith(t, tbl, planned, Options{Engine: EngineAuto, Verify: true})[0]
 
 	assert.Equal(t, EngineSplice, spliced.Engine.Name, "%s: %s: %s", name, spliced.Engine.Reason, spliced.Engine.Detail)
 	assert.Zero(t, spliced.Engine.Pages.ChunksConverted, name)

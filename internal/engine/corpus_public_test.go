@@ -198,7 +198,7 @@ func compareEngines(t *testing.T, e *fixture, sc *iceberg.Schema, files ...[]byt
 
 	general, err := New(Options{Engine: EngineGeneral}).Rewrite(t.Context(), tbl, tableio.New(), planned.Groups)
 	require.NoError(t, err)
-	spliced, err := New(Options{Engine: EngineSplice}).Rewrite(t.Context(), tbl, tableio.New(), planned.Groups)
+	spliced, err := New(Options{Engine: EngineAuto}).Rewrite(t.Context(), tbl, tableio.New(), planned.Groups)
 	require.NoError(t, err)
 	if errors.Is(general[0].Err, datafile.ErrUnsupported) || spliced[0].Err != nil {
 		require.Error(t, general[0].Err, "both engines must fail on the same files")

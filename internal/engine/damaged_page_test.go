@@ -119,7 +119,7 @@ func TestRewrite_VerifiesPageChecksums(t *testing.T) {
 			e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
 			e.appendSeries(0, 10)
 			corrupt(e)
-			for _, engine := range []string{EngineSplice, EngineGeneral} {
+			for _, engine := range []string{EngineAuto, EngineGeneral} {
 				results, err := New(Options{Engine: engine}).Rewrite(t.Context(), e.load(), tableio.New(), e.plan(planner.Options{RewriteAll: true}).Groups)
 				require.NoError(t, err)
 				require.ErrorIs(t, results[0].Err, spliceparquet.ErrChecksum, engine)

@@ -96,7 +96,7 @@ func TestDefaults_IgnoreWriteDefault(t *testing.T) {
 }
 
 func TestDefaults_ApplyToV2Files(t *testing.T) {
-	for _, engine := range []string{EngineGeneral, EngineSplice} {
+	for _, engine := range []string{EngineGeneral, EngineAuto} {
 		t.Run(engine, func(t *testing.T) {
 			e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
 			for i := range 3 {

@@ -33,7 +33,6 @@ func TestPositionDeletes_CountedOnce(t *testing.T) {
 	out := e.compactAndCompare(planner.Options{}, Options{})
 
 	assert.EqualValues(t, 3, out.check.RowsDeleted)
-	assert.True(t, out.results[0].CountedIndependently)
 	assert.Len(t, out.check.UnusedDeletes, 2)
 	_, deletes := e.files()
 	assert.Empty(t, deletes)
@@ -53,7 +52,6 @@ func TestEqualityDeletes_IgnoreNewerFiles(t *testing.T) {
 	out := e.compactAndCompare(planner.Options{}, Options{})
 
 	assert.EqualValues(t, 3, out.check.RowsDeleted)
-	assert.True(t, out.results[0].CountedIndependently)
 	data, deletes := e.files()
 	assert.Len(t, data, 1)
 	assert.Empty(t, deletes)

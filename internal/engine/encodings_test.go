@@ -79,7 +79,7 @@ func TestFixedLengthDeltas_Spliced(t *testing.T) {
 		want = slices.Concat(want[:3], want[4:59])
 		tbl, planned := e.load(), e.plan(planner.Options{MinInputFiles: 2})
 
-		spliced := rewriteWith(t, tbl, planned, Options{Engine: EngineSplice, Verify: true})[0]
+		spliced := rewriteWith(t, tbl, planned, Options{Engine: EngineAuto, Verify: true})[0]
 
 		assert.Equal(t, EngineSplice, spliced.Engine.Name, spliced.Engine)
 		require.Len(t, spliced.Outputs, 1)
@@ -92,7 +92,7 @@ func TestFixedLengthDeltas_Spliced(t *testing.T) {
 
 	t.Run("Bloom filter", func(t *testing.T) {
 		e := newFixedDeltaTable(t, cell, iceberg.Properties{table.ParquetBloomFilterColumnEnabledKeyPrefix + ".long": "true"})
-		spliced := rewriteWith(t, e.load(), e.plan(planner.Options{MinInputFiles: 2}), Options{Engine: EngineSplice, Verify: true})[0]
+		spliced := rewriteWith(t, e.load(), e.plan(planner.Options{MinInputFiles: 2}), Options{Engine: EngineAuto, Verify: true})[0]
 		assert.Equal(t, EngineSplice, spliced.Engine.Name, spliced.Engine)
 	})
 }

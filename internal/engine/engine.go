@@ -13,15 +13,17 @@ import (
 	"compactor/internal/planner"
 )
 
-// Engine names. As options, EngineAuto and EngineSplice are equivalent: both try the splice engine
-// on each group and fall back to the general engine.
+// Names of the engines in results.
 const (
 	// EngineGeneral decodes, applies deletes and encodes.
 	EngineGeneral = "general"
 	// EngineSplice copies encoded Parquet pages, and filters or sorts the rest column by column.
 	EngineSplice = "splice"
-	EngineAuto   = "auto"
 )
+
+// EngineAuto is the value of Options.Engine that tries the splice engine on each group, and falls back to
+// the general engine.
+const EngineAuto = "auto"
 
 // Engine describes how the outputs of a group were written.
 type Engine struct {
@@ -75,7 +77,7 @@ const (
 
 // checkSpliceable returns an error if the plan or the options rule out splicing g.
 func (r *Rewriter) checkSpliceable(tbl *table.Table, g planner.Group) error {
-	if r.opts.BeforeWrite != nil {
+	if r.faults.BeforeWrite != nil {
 		return &parquet.UnsupportedError{Rule: ruleHook}
 	}
 	// After partition evolution, the rows of one file may belong to several partitions.

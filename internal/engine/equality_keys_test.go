@@ -53,7 +53,7 @@ func (e *fixture) requireSurvivors(want ...int64) {
 		return ids
 	}
 
-	for _, engine := range []string{EngineSplice, EngineGeneral} {
+	for _, engine := range []string{EngineAuto, EngineGeneral} {
 		res := rewriteWith(e.t, tbl, e.plan(planner.Options{RewriteAll: true}), Options{Engine: engine, Verify: true})[0]
 		assert.Equal(e.t, want, idsOf([]snapshot.File{{Data: res.Outputs[0]}}), engine)
 	}

@@ -90,7 +90,7 @@ func editAvroFile(t *testing.T, path string, dropKeys []string, change func([]by
 // such a list as version 1 would mistake delete files for data files.
 func TestRewrite_DuckDBManifests(t *testing.T) {
 	for _, version := range []string{"1", "2", "3"} {
-		for _, engine := range []string{EngineGeneral, EngineSplice} {
+		for _, engine := range []string{EngineGeneral, EngineAuto} {
 			t.Run("v"+version+" "+engine, func(t *testing.T) {
 				e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": version})
 				for i := range 3 {

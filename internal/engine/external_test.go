@@ -143,7 +143,7 @@ func TestPartitionValue_FillsMissingColumn(t *testing.T) {
 			want := e.hiveRows()
 			e.evolveSpec(change)
 
-			e.compact(planner.Options{}, Options{Engine: EngineSplice}) // Falls back to the general engine.
+			e.compact(planner.Options{}, Options{}) // Falls back to the general engine.
 			assert.Equal(t, want, e.rows())
 		})
 	}

@@ -120,7 +120,7 @@ func rowsWithX(values []string) (rows []string) {
 func TestRewrite_ExternalTypesAndEncodings(t *testing.T) {
 	testenv.Integration(t)
 	for name, s := range readableTypes() {
-		for _, engine := range []string{EngineGeneral, EngineSplice} {
+		for _, engine := range []string{EngineGeneral, EngineAuto} {
 			t.Run(name+" "+engine, func(t *testing.T) {
 				e := s.newTable(t)
 				want := s.want
@@ -145,7 +145,7 @@ func TestRewrite_SkipsUnconvertibleTypes(t *testing.T) {
 			e := s.newTable(t)
 			e.requireGroupSkipped("foreign-")
 
-			results, err := New(Options{Engine: EngineSplice}).Rewrite(t.Context(), e.load(), tableio.New(), e.plan(planner.Options{}).Groups)
+			results, err := New(Options{Engine: EngineAuto}).Rewrite(t.Context(), e.load(), tableio.New(), e.plan(planner.Options{}).Groups)
 			require.NoError(t, err)
 			require.ErrorIs(t, results[0].Err, datafile.ErrUnsupported, "the splice engine falls back to the general engine")
 		})

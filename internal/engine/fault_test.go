@@ -33,7 +33,7 @@ func tenFileTable(t *testing.T) (*fixture, *table.Table, *planner.Plan) {
 
 func TestCheck_DetectsDroppedRow(t *testing.T) {
 	e, tbl, planned := tenFileTable(t)
-	r := New(Options{BeforeWrite: dropRow()})
+	r := New(Options{}).WithFaults(Faults{BeforeWrite: dropRow()})
 	results, err := r.Rewrite(t.Context(), tbl, tableio.New(), planned.Groups)
 	require.NoError(t, err)
 	require.NoError(t, results[0].Err, "the engine assumes that the row was deleted")
@@ -55,7 +55,7 @@ func TestVerify_DetectsShiftedColumn(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, tbl, planned := tenFileTable(t)
-			r := New(Options{BeforeWrite: hook})
+			r := New(Options{}).WithFaults(Faults{BeforeWrite: hook})
 			results, err := r.Rewrite(t.Context(), tbl, tableio.New(), planned.Groups)
 			require.NoError(t, err)
 
@@ -78,13 +78,13 @@ func TestCheck_EqualityDeletes(t *testing.T) {
 	e.deleteByColumn(1, `{"id":3}`, `{"id":33}`)
 	tbl, planned := e.load(), e.plan(planner.Options{})
 
-	r := New(Options{BeforeWrite: swapHalves(0), Verify: true})
+	r := New(Options{Verify: true}).WithFaults(Faults{BeforeWrite: swapHalves(0)})
 	results, err := r.Rewrite(t.Context(), tbl, tableio.New(), planned.Groups)
 	require.NoError(t, err)
 	_, err = r.Check(t.Context(), tbl, planned, results)
 	require.ErrorIs(t, err, outcome.ErrIntegrity)
 
-	r = New(Options{BeforeWrite: dropRow()})
+	r = New(Options{}).WithFaults(Faults{BeforeWrite: dropRow()})
 	results, err = r.Rewrite(t.Context(), tbl, tableio.New(), planned.Groups)
 	require.NoError(t, err)
 	_, err = r.Check(t.Context(), tbl, planned, results)
@@ -200,7 +200,7 @@ func (w failingWriter) Write(p []byte) (int, error) {
 
 func TestRewrite_CleansUpAfterWriteError(t *testing.T) {
 	e, _, _ := tenFileTable(t)
-	for engine, minWrites := range map[string]int{EngineGeneral: 4, EngineSplice: 1} {
+	for engine, minWrites := range map[string]int{EngineGeneral: 4, EngineAuto: 1} {
 		t.Run(engine, func(t *testing.T) { failEachWrite(t, e, engine, minWrites) })
 	}
 }
@@ -221,7 +221,7 @@ func failEachWrite(t *testing.T, e *fixture, engine string, minWrites int) {
 		results, err := r.Rewrite(t.Context(), broken, tableio.New(), planned.Groups)
 		require.NoError(t, err)
 		if results[0].Err == nil {
-			require.Equal(t, engine, results[0].Engine.Name)
+			require.Equal(t, engineUsed(engine), results[0].Engine.Name)
 			require.GreaterOrEqual(t, calls, minWrites)
 			_, err = r.RemoveOutputs(t.Context(), tbl, results)
 			require.NoError(t, err)

@@ -41,6 +41,8 @@ type fixture struct {
 	cat  catalog.Catalog
 	name table.Identifier
 	dir  string
+
+	faults Faults // for compact
 }
 
 var idStringSchema = iceberg.NewSchema(0,
@@ -313,4 +315,12 @@ func boolToInt(b bool) int {
 		return 1
 	}
 	return 0
+}
+
+// engineUsed returns the engine that a value of Options.Engine selects for a group that can be spliced.
+func engineUsed(option string) string {
+	if option == EngineGeneral {
+		return EngineGeneral
+	}
+	return EngineSplice
 }

@@ -203,7 +203,7 @@ func (g *generalRun) peek() (arrow.RecordBatch, error) {
 			g.done = true
 			return nil, err
 		}
-		if hook := g.rewriter.opts.BeforeWrite; hook != nil {
+		if hook := g.rewriter.faults.BeforeWrite; hook != nil {
 			rec = hook(rec)
 		}
 		if err := g.checkBatch(rec); err != nil {

@@ -55,8 +55,8 @@ func TestRewrite_PreservesNaNPayloads(t *testing.T) {
 		"general":        {nanSchema(), nil, planner.Options{}, EngineGeneral},
 		"sorted":         {nanSchema(), iceberg.Properties{"write.parquet.dict-encoding-enabled.column.l.element": "true"}, planner.Options{SortBy: "d, id"}, EngineGeneral},
 		"library":        {nanSchema(variant), iceberg.Properties{"format-version": "3"}, planner.Options{}, EngineGeneral},
-		"splice, sorted": {nanSchema(), nil, planner.Options{SortBy: "d, id"}, EngineSplice},
-		"splice":         {nanSchema(), nil, planner.Options{}, EngineSplice},
+		"splice, sorted": {nanSchema(), nil, planner.Options{SortBy: "d, id"}, EngineAuto},
+		"splice":         {nanSchema(), nil, planner.Options{}, EngineAuto},
 	} {
 		t.Run(name, func(t *testing.T) {
 			e := newFixture(t, c.schema, *iceberg.UnpartitionedSpec, c.props)
@@ -90,7 +90,7 @@ func TestRewrite_PreservesNaNPayloads(t *testing.T) {
 			c.o.RewriteAll, c.o.TargetFileSize = true, data[0].FileSizeBytes()
 			done := e.compactAndCompare(c.o, Options{Engine: c.engine, Verify: true})
 			require.Len(t, done.results, 1)
-			require.Equal(t, c.engine, done.results[0].Engine.Name)
+			require.Equal(t, engineUsed(c.engine), done.results[0].Engine.Name)
 			if c.o.SortBy == "" {
 				require.Greater(t, len(done.results[0].Outputs), 1, "an output must be complete before the second bit pattern appears")
 			}

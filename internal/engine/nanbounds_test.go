@@ -28,7 +28,7 @@ func TestNaNBounds_OnlyInManifests(t *testing.T) {
 		return map[int][]byte{1: raw, 3: raw}
 	}
 
-	for _, engine := range []string{EngineSplice, EngineGeneral} {
+	for _, engine := range []string{EngineAuto, EngineGeneral} {
 		t.Run(engine, func(t *testing.T) {
 			e := newFixture(t, sc, *iceberg.UnpartitionedSpec, iceberg.Properties{table.ParquetRowGroupLimitKey: "2"})
 			nan := row(`"NaN"`)
@@ -37,7 +37,7 @@ func TestNaNBounds_OnlyInManifests(t *testing.T) {
 
 			for range 2 { // The second pass rewrites the output of the first.
 				res := rewriteWith(t, e.load(), e.plan(planner.Options{RewriteAll: true}), Options{Engine: engine})[0]
-				require.Equal(t, engine, res.Engine.Name)
+				require.Equal(t, engineUsed(engine), res.Engine.Name)
 				df := res.Outputs[0]
 				assert.Equal(t, bounds(1), df.LowerBoundValues())
 				assert.Equal(t, bounds(4), df.UpperBoundValues())

@@ -142,7 +142,7 @@ type sortCase struct {
 
 var (
 	spilledGeneralSort = sortCase{engine: EngineGeneral, memory: 40 << 20, rows: 600}
-	spilledSpliceSort  = sortCase{engine: EngineSplice, memory: minSpliceMemory, rows: 2000}
+	spilledSpliceSort  = sortCase{engine: EngineAuto, memory: minSpliceMemory, rows: 2000}
 )
 
 // A table with a sort order is sorted across several outputs, in memory or by spilling to disk. The
@@ -151,7 +151,7 @@ func TestSort_UsesTableOrder(t *testing.T) {
 	testenv.SkipIfShort(t)
 	for name, c := range map[string]sortCase{
 		"general, in memory": {engine: EngineGeneral}, "general, spilled": spilledGeneralSort,
-		"splice, in memory": {engine: EngineSplice}, "splice, spilled": spilledSpliceSort,
+		"splice, in memory": {engine: EngineAuto}, "splice, spilled": spilledSpliceSort,
 	} {
 		t.Run(name, func(t *testing.T) {
 			e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"write.metadata.metrics.default": "full"})
@@ -343,7 +343,7 @@ func TestSort_DetectsUnsortedRows(t *testing.T) {
 	tbl, plan := e.load(), e.plan(planner.Options{})
 	before := e.filesOnDisk()
 
-	results, err := New(Options{BeforeWrite: func(rec arrow.RecordBatch) arrow.RecordBatch {
+	results, err := New(Options{}).WithFaults(Faults{BeforeWrite: func(rec arrow.RecordBatch) arrow.RecordBatch {
 		defer rec.Release()
 		last, rest := rec.NewSlice(rec.NumRows()-1, rec.NumRows()), rec.NewSlice(0, rec.NumRows()-1)
 		columns := make([]arrow.Array, rec.NumCols())

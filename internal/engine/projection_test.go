@@ -34,7 +34,7 @@ func TestEqualityDeletes_ProjectMissingKeyColumns(t *testing.T) {
 			key: []int{3}, deletes: []string{`{"p":null}`},
 		},
 	} {
-		for _, engine := range []string{EngineSplice, EngineGeneral} {
+		for _, engine := range []string{EngineAuto, EngineGeneral} {
 			t.Run(name+"/"+engine, func(t *testing.T) {
 				spec, props, columns := *iceberg.UnpartitionedSpec, iceberg.Properties{}, map[string]int{"id": 1, "s": 2}
 				var partition map[int]any

@@ -41,7 +41,7 @@ func newStructTable(t *testing.T, props iceberg.Properties) *fixture {
 // handles partition evolution. It passes the committed data file to check.
 func withEachWriter(t *testing.T, props iceberg.Properties, check func(*testing.T, *fixture, iceberg.DataFile)) {
 	t.Helper()
-	for writer, engine := range map[string]string{"splice": EngineSplice, "general": EngineGeneral, "library": EngineGeneral} {
+	for writer, engine := range map[string]string{"splice": EngineAuto, "general": EngineGeneral, "library": EngineGeneral} {
 		t.Run(writer, func(t *testing.T) {
 			e := newStructTable(t, props)
 			if writer == "library" {
@@ -136,7 +136,7 @@ func TestManifestEntry_WideTableKeepsInputMetrics(t *testing.T) {
 	}
 
 	for inputMode, want := range map[string][]string{"full": {"c1", "c101"}, "none": {"c1"}} {
-		for _, engine := range []string{EngineSplice, EngineGeneral} {
+		for _, engine := range []string{EngineAuto, EngineGeneral} {
 			t.Run(inputMode+"/"+engine, func(t *testing.T) {
 				e := newFixture(t, iceberg.NewSchema(0, fields...), *iceberg.UnpartitionedSpec, iceberg.Properties{lastColumnMode: inputMode})
 				e.appendJSON(`{"c1":1,"c101":2}`)

@@ -150,8 +150,8 @@ func TestReadAhead_OverlapsRequestsOfGroups(t *testing.T) {
 	const groups = 14
 	e, storage := newRemoteFixture(t, groups)
 	for name, c := range map[string]struct{ engine, sortBy string }{
-		"splice":  {engine: EngineSplice},
-		"sorted":  {engine: EngineSplice, sortBy: "id desc"},
+		"splice":  {engine: EngineAuto},
+		"sorted":  {engine: EngineAuto, sortBy: "id desc"},
 		"general": {engine: EngineGeneral},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -205,7 +205,7 @@ func TestRewrite_CleansUpAfterUploadError(t *testing.T) {
 	before := e.filesOnDisk()
 	storage.putErr = errStorageFull
 
-	for _, engine := range []string{EngineSplice, EngineGeneral} {
+	for _, engine := range []string{EngineAuto, EngineGeneral} {
 		results, err := New(Options{Engine: engine}).Rewrite(t.Context(), e.load(), tableio.New(), e.plan(planner.Options{}).Groups)
 		require.NoError(t, err)
 		require.ErrorIs(t, results[0].Err, errStorageFull)

@@ -140,10 +140,10 @@ func TestRebase_ConcurrentCommits(t *testing.T) {
 
 	modes := []struct{ name, engine, sort, equalityDelete string }{
 		{name: "general", engine: EngineGeneral},
-		{name: "splice", engine: EngineSplice},
+		{name: "splice", engine: EngineAuto},
 		{name: "sorted", engine: EngineGeneral, sort: "bucket(5, id), id desc"},
-		{name: "splice, sorted", engine: EngineSplice, sort: "bucket(5, id), id desc"},
-		{name: "splice, sorted, equality deletes before", engine: EngineSplice, sort: "id desc", equalityDelete: `{"id":3}`},
+		{name: "splice, sorted", engine: EngineAuto, sort: "bucket(5, id), id desc"},
+		{name: "splice, sorted, equality deletes before", engine: EngineAuto, sort: "id desc", equalityDelete: `{"id":3}`},
 		{name: "equality deletes before", engine: EngineGeneral, equalityDelete: `{"id":3}`},
 		{name: "sorted, equality deletes before", engine: EngineGeneral, sort: "id desc", equalityDelete: `{"id":3}`},
 	}
@@ -169,7 +169,7 @@ func TestRebase_ConcurrentCommits(t *testing.T) {
 					pending := e.beginRewrite(Options{Engine: mode.engine, Verify: true}, planner.Options{TargetFileSize: 16_000, SortBy: mode.sort})
 					require.Len(t, pending.results, 1)
 					require.NoError(t, pending.results[0].Err)
-					require.Equal(t, mode.engine, pending.results[0].Engine.Name, pending.results[0].Engine.Detail)
+					require.Equal(t, engineUsed(mode.engine), pending.results[0].Engine.Name, pending.results[0].Engine.Detail)
 					require.Greater(t, len(pending.results[0].Outputs), 2)
 
 					o.do(e, data)
@@ -193,7 +193,7 @@ func TestRebase_ConcurrentCommits(t *testing.T) {
 func TestRebase_AlreadyDeletedRows(t *testing.T) {
 	t.Parallel()
 	for _, mode := range []planner.Options{{}, {SortBy: "id"}} {
-		for _, engine := range []string{EngineGeneral, EngineSplice} {
+		for _, engine := range []string{EngineGeneral, EngineAuto} {
 			e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
 			e.appendSeries(0, 2)
 			data, _ := e.files()

@@ -28,7 +28,7 @@ func requiredFieldsSchema() *iceberg.Schema {
 }
 
 func TestRequiredFields_Nested(t *testing.T) {
-	for _, engine := range []string{EngineGeneral, EngineSplice} {
+	for _, engine := range []string{EngineGeneral, EngineAuto} {
 		t.Run(engine, func(t *testing.T) {
 			e := newFixture(t, requiredFieldsSchema(), *iceberg.UnpartitionedSpec, nil)
 			want := e.addFileTwice()
@@ -94,7 +94,7 @@ func TestRequiredFields_NullFailsGroup(t *testing.T) {
 			require.ErrorContains(t, results[0].Err, "no value in a required column "+name)
 			assert.Equal(t, disk, e.filesOnDisk())
 
-			spliced := rewriteWith(t, e.load(), plan, Options{Engine: EngineSplice})[0]
+			spliced := rewriteWith(t, e.load(), plan, Options{Engine: EngineAuto})[0]
 			require.Equal(t, EngineSplice, spliced.Engine.Name, "the splice engine preserves the nulls")
 			inputs := []iceberg.DataFile{plan.Groups[0].Files[0].Data, plan.Groups[0].Files[1].Data}
 			assert.Equal(t, orderedChecksum(t, e.load(), inputs), orderedChecksum(t, e.load(), spliced.Outputs))

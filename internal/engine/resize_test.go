@@ -59,7 +59,7 @@ func TestRewrite_ConvergesOnSkewedRows(t *testing.T) {
 		"skew between files":     {append(slices.Repeat([][]rowSpan{{{rows: 1000}}}, 4), slices.Repeat([][]rowSpan{{{rows: 3, width: 8000}}}, 10)...), 2},
 		"rows above the maximum": {[][]rowSpan{{{rows: 20}, huge, {rows: 20}, huge, huge}}, 1},
 	} {
-		for _, mode := range []struct{ engine, sortBy, version string }{{EngineSplice, "", "2"}, {EngineGeneral, "", "3"}, {EngineGeneral, "id", "2"}, {EngineSplice, "id", "2"}} {
+		for _, mode := range []struct{ engine, sortBy, version string }{{EngineAuto, "", "2"}, {EngineGeneral, "", "3"}, {EngineGeneral, "id", "2"}, {EngineAuto, "id", "2"}} {
 			t.Run(name+"/"+mode.engine+" "+mode.sortBy, func(t *testing.T) {
 				e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": mode.version})
 				e.appendSpans(c.files)

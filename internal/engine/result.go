@@ -19,9 +19,7 @@ type Result struct {
 	// deletes, and RowsOut the rows in the outputs' metadata.
 	RowsIn, RowsDeleted, RowsOut int64
 	BytesIn, BytesOut            int64
-	// CountedIndependently is set by Check once it has counted the deleted rows independently of the engine.
-	CountedIndependently bool
-	Elapsed              time.Duration
+	Elapsed                      time.Duration
 	// Skipped lists the files that were excluded from the group. If the remaining files do not
 	// justify a rewrite, Err is set.
 	Skipped []planner.Skip

@@ -31,11 +31,14 @@ func (e *fixture) compact(o planner.Options, ro Options) compactionResult {
 		e.trySplice(tbl, plan, ro)
 	}
 
-	r := New(ro)
+	r := New(ro).WithFaults(e.faults)
 	results, err := r.Rewrite(e.t.Context(), tbl, tableio.New(), plan.Groups)
 	require.NoError(e.t, err)
 	for _, res := range results {
 		require.NoError(e.t, res.Err)
+		if ro.Engine == EngineAuto { // Tests that allow a fallback leave the engine unset.
+			require.Equal(e.t, EngineSplice, res.Engine.Name, res.Engine)
+		}
 	}
 
 	check, err := r.Check(e.t.Context(), tbl, plan, results)
@@ -52,8 +55,8 @@ func (e *fixture) compact(o planner.Options, ro Options) compactionResult {
 // and removes all outputs.
 func (e *fixture) trySplice(tbl *table.Table, plan *planner.Plan, ro Options) {
 	e.t.Helper()
-	ro.Engine = EngineSplice
-	r := New(ro)
+	ro.Engine = EngineAuto
+	r := New(ro).WithFaults(e.faults)
 	results, err := r.Rewrite(e.t.Context(), tbl, tableio.New(), plan.Groups)
 	require.NoError(e.t, err)
 
@@ -99,7 +102,6 @@ func TestRewrite_MergesSmallFiles(t *testing.T) {
 	require.Len(t, out.results, 1)
 	res := out.results[0]
 	assert.EqualValues(t, []int64{80, 0, 80}, []int64{res.RowsIn, res.RowsDeleted, res.RowsOut})
-	assert.True(t, res.CountedIndependently)
 	assert.Equal(t, Engine{Name: EngineGeneral}, res.Engine)
 
 	snap := out.tbl.CurrentSnapshot()
@@ -309,7 +311,6 @@ func TestRewrite_AllRowsDeleted(t *testing.T) {
 				out := e.compactAndCompare(planner.Options{}, Options{})
 				require.Len(t, out.results, 1)
 				assert.EqualValues(t, 12, out.check.RowsDeleted)
-				assert.True(t, out.results[0].CountedIndependently)
 				data, deletes := e.files()
 				assert.Empty(t, data)
 				assert.Empty(t, deletes)

@@ -9,7 +9,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/iceberg-go/table"
 	"github.com/rs/zerolog"
 	"golang.org/x/sync/semaphore"
@@ -17,8 +16,6 @@ import (
 	"compactor/internal/engine/datafile"
 	"compactor/internal/iceberg/tablename"
 	"compactor/internal/outcome"
-	"compactor/internal/parquet/column"
-	"compactor/internal/parquet/splice"
 	"compactor/internal/planner"
 	"compactor/internal/tableio"
 )
@@ -37,28 +34,16 @@ type Options struct {
 	Progress func(Progress)
 	// Logger receives one line per group. The zero value logs nothing.
 	Logger zerolog.Logger
-	// BeforeWrite is a fault injection hook for tests. It replaces each batch before it is written.
-	// It takes ownership of its argument, and the caller owns its result.
-	BeforeWrite func(arrow.RecordBatch) arrow.RecordBatch
-	// BeforeChunk is a fault injection hook for this module's tests. It receives each spliced column
-	// chunk and its column path before the chunk is written.
-	BeforeChunk func(path []string, chunk *column.Output)
 	// TempDir is the directory for sort spills and converted timestamp columns. The default is
 	// os.TempDir().
 	TempDir string
-	// BeforeRowGroup is a fault injection hook for this module's tests. It replaces the input row
-	// groups that are about to be spliced into one.
-	BeforeRowGroup func([]splice.RowGroup) []splice.RowGroup
-	// BeforeSortedBatch is a fault injection hook for this module's tests. It replaces each row
-	// group that the splice engine has sorted, and must not modify its argument.
-	BeforeSortedBatch func(*splice.Batch) *splice.Batch
 	// Recompress makes the splice engine recompress pages whose codec differs from the table's, or
 	// all pages if the table sets a compression level. The general engine always recompresses.
 	Recompress bool
 	// ServerSideCopy selects which row groups of large files the splice engine has the object store
 	// copy: CopyAuto (the default), CopyAlways or CopyNever.
 	ServerSideCopy CopyMode
-	// Engine is EngineAuto (the default), EngineGeneral or EngineSplice.
+	// Engine is EngineAuto (the default) or EngineGeneral.
 	Engine string
 }
 
@@ -72,6 +57,7 @@ type Progress struct {
 // Rewriter rewrites groups. It is safe for concurrent use.
 type Rewriter struct {
 	opts   Options
+	faults Faults
 	memory *semaphore.Weighted
 
 	// The groups of one call share these, because creating them costs more than a tiny group does.
@@ -89,6 +75,13 @@ func New(o Options) *Rewriter {
 		r.memory = semaphore.NewWeighted(o.Memory)
 	}
 	return r
+}
+
+// WithFaults returns a copy of r that injects faults. It is for tests.
+func (r *Rewriter) WithFaults(faults Faults) *Rewriter {
+	faulty := *r
+	faulty.faults = faults
+	return &faulty
 }
 
 // Rewrite reads each group with its deletes applied and writes its outputs. Results come in the

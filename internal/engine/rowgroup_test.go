@@ -28,14 +28,14 @@ func TestRowGroups_DefaultSize(t *testing.T) {
 		e.addRawFile(raw, rows)
 	}
 
-	general, spliced := e.rowGroups(EngineGeneral), e.rowGroups(EngineSplice)
+	general, spliced := e.rowGroups(EngineGeneral), e.rowGroups(EngineAuto)
 	assert.Equal(t, []int64{targetRowGroupRows, targetRowGroupRows, files*rows - 2*targetRowGroupRows}, general)
 	groupRows := int64(targetRowGroupRows+rows-1) / rows * rows // rounded up to whole input files
 	assert.Equal(t, []int64{groupRows, groupRows, files*rows - 2*groupRows}, spliced)
 
 	for key, value := range map[string]string{table.ParquetRowGroupLimitKey: "1048576", table.ParquetRowGroupSizeBytesKey: "134217728"} {
 		e.commit(func(tx *table.Transaction) { require.NoError(t, tx.SetProperties(iceberg.Properties{key: value})) })
-		assert.Equal(t, []int64{files * rows}, e.rowGroups(EngineSplice), key)
+		assert.Equal(t, []int64{files * rows}, e.rowGroups(EngineAuto), key)
 		e.commit(func(tx *table.Transaction) { require.NoError(t, tx.RemoveProperties([]string{key})) })
 	}
 }

@@ -261,7 +261,7 @@ func (s *spliceRun) setOptions() error {
 		CopyMode:    cmp.Or(s.rewriter.opts.ServerSideCopy, splice.CopyAuto),
 		Fields:      fieldOptions(layout),
 		KeyValues:   []parquet.KeyValue{{Key: "iceberg.schema", Value: string(schema)}},
-		BeforeChunk: s.rewriter.opts.BeforeChunk,
+		BeforeChunk: s.rewriter.faults.BeforeChunk,
 	}
 
 	if s.rewriter.opts.Recompress {
@@ -397,7 +397,7 @@ func (s *spliceRun) addRowGroup(ctx context.Context, rg inputRowGroup, res *Resu
 // consumePending passes the pending row groups to use and then releases their memory.
 func (s *spliceRun) consumePending(use func([]splice.RowGroup) error) error {
 	rowGroups := s.pending.rowGroups
-	if hook := s.rewriter.opts.BeforeRowGroup; hook != nil && len(rowGroups) > 0 {
+	if hook := s.rewriter.faults.BeforeRowGroup; hook != nil && len(rowGroups) > 0 {
 		rowGroups = hook(rowGroups)
 	}
 	if err := use(rowGroups); err != nil {

@@ -88,7 +88,7 @@ func TestSplice_DeletionVectorsAndRowLineage(t *testing.T) {
 	assert.EqualValues(t, 87, res.RowsOut)
 	first := orderedRows(t, e.load(), res.Outputs, true)
 
-	out := e.compact(planner.Options{MinInputFiles: 2}, Options{Engine: EngineSplice, Verify: true})
+	out := e.compact(planner.Options{MinInputFiles: 2}, Options{Engine: EngineAuto, Verify: true})
 	require.Equal(t, EngineSplice, out.results[0].Engine.Name)
 	assert.Equal(t, first, orderedRows(t, e.load(), out.results[0].Outputs, true))
 
@@ -146,7 +146,7 @@ func TestSplice_EqualityDeletes(t *testing.T) {
 			e.appendJSON(`{"id":6,"s":"s6","l":null}`)
 
 			assert.Len(t, e.compareEngines().Outputs, 1)
-			out := e.compactAndCompare(planner.Options{MinInputFiles: 2}, Options{Engine: EngineSplice})
+			out := e.compactAndCompare(planner.Options{MinInputFiles: 2}, Options{Engine: EngineAuto})
 			require.Equal(t, EngineSplice, out.results[0].Engine.Name, out.results[0].Engine.Reason)
 			_, deletes := e.files()
 			assert.Empty(t, deletes)
@@ -157,7 +157,7 @@ func TestSplice_EqualityDeletes(t *testing.T) {
 // An upsert deletes a key from older files and reinserts it in the same commit.
 func TestEqualityDeletes_KeepRowsOfSameCommit(t *testing.T) {
 	id, str := arrowField(1, "id", arrow.PrimitiveTypes.Int64), arrowField(2, "s", arrow.BinaryTypes.String)
-	for _, engine := range []string{EngineSplice, EngineGeneral} {
+	for _, engine := range []string{EngineAuto, EngineGeneral} {
 		t.Run(engine, func(t *testing.T) {
 			e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
 			e.appendSeries(0, 10)
@@ -174,7 +174,7 @@ func TestEqualityDeletes_KeepRowsOfSameCommit(t *testing.T) {
 			})
 
 			out := e.compactAndCompare(planner.Options{RewriteAll: true}, Options{Engine: engine})
-			require.Equal(t, engine, out.results[0].Engine.Name)
+			require.Equal(t, engineUsed(engine), out.results[0].Engine.Name)
 			require.EqualValues(t, 1, out.check.RowsDeleted)
 			require.Contains(t, strings.Join(e.rows(), "\n"), "s=new")
 		})
@@ -298,7 +298,7 @@ func TestSplice_SplitsLargeRowGroupWithDeletes(t *testing.T) {
 	e.deletePositions(data[0], deleted...)
 
 	o := planner.Options{TargetFileSize: data[0].FileSizeBytes() / 4}
-	res := e.compact(o, Options{Engine: EngineSplice}).results[0]
+	res := e.compact(o, Options{Engine: EngineAuto}).results[0]
 
 	require.Equal(t, EngineSplice, res.Engine.Name, res.Engine)
 	assert.Greater(t, len(res.Outputs), 2)

@@ -149,7 +149,7 @@ func TestSplice_NameMappingRenamedColumns(t *testing.T) {
 	}
 	assert.GreaterOrEqual(t, nulls[6], int64(70), "two files lack the column")
 
-	e.compact(planner.Options{MinInputFiles: 2}, Options{Engine: EngineSplice, Verify: true})
+	e.compact(planner.Options{MinInputFiles: 2}, Options{Engine: EngineAuto, Verify: true})
 	assert.Equal(t, before, e.rows())
 
 	e.commit(func(tx *table.Transaction) {
@@ -178,7 +178,7 @@ func TestSplice_InvalidNameMapping(t *testing.T) {
 			plan := e.plan(planner.Options{MinInputFiles: 2})
 			require.Len(t, plan.Groups, 1, plan.Reason)
 
-			results, err := New(Options{Engine: EngineSplice}).Rewrite(t.Context(), e.load(), tableio.New(), plan.Groups)
+			results, err := New(Options{Engine: EngineAuto}).Rewrite(t.Context(), e.load(), tableio.New(), plan.Groups)
 			require.NoError(t, err)
 			require.Error(t, results[0].Err)
 			require.NotErrorIs(t, results[0].Err, outcome.ErrIntegrity)

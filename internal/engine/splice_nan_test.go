@@ -182,7 +182,7 @@ func TestNaNCounts_SplitFile(t *testing.T) {
 	tbl := e.load()
 	plan := e.plan(planner.Options{RewriteAll: true, TargetFileSize: 700 << 10})
 
-	spliced := rewriteWith(t, tbl, plan, Options{Engine: EngineSplice, Verify: true})[0]
+	spliced := rewriteWith(t, tbl, plan, Options{Engine: EngineAuto, Verify: true})[0]
 	require.Equal(t, EngineSplice, spliced.Engine.Name, fmt.Sprint(spliced.Engine))
 	require.Greater(t, len(spliced.Outputs), 1)
 	for _, df := range spliced.Outputs {

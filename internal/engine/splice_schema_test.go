@@ -35,7 +35,7 @@ func (e *fixture) compareEnginesWith(o planner.Options) Result {
 	require.Len(e.t, plan.Groups, 1, plan.Reason)
 
 	general := rewriteWith(e.t, tbl, plan, Options{Engine: EngineGeneral, Verify: true})[0]
-	spliced := rewriteWith(e.t, tbl, plan, Options{Engine: EngineSplice, Verify: true})[0]
+	spliced := rewriteWith(e.t, tbl, plan, Options{Engine: EngineAuto, Verify: true})[0]
 	require.Equal(e.t, EngineSplice, spliced.Engine.Name, "%s: %s", spliced.Engine.Reason, spliced.Engine.Detail)
 	assert.Equal(e.t, general.RowsDeleted, spliced.RowsDeleted)
 	lineage := plan.Groups[0].Lineage && tbl.Metadata().Version() >= 3
@@ -49,7 +49,7 @@ func (e *fixture) compareEnginesWith(o planner.Options) Result {
 	}
 
 	tbl = withCopyingStore(e.t, tbl)
-	copied := rewriteWith(e.t, tbl, plan, Options{Engine: EngineSplice, Verify: true, ServerSideCopy: splice.CopyAlways})[0]
+	copied := rewriteWith(e.t, tbl, plan, Options{Engine: EngineAuto, Verify: true, ServerSideCopy: splice.CopyAlways})[0]
 	require.Equal(e.t, EngineSplice, copied.Engine.Name, "%s: %s", copied.Engine.Reason, copied.Engine.Detail)
 	e.t.Logf("copied: %d bytes; not copied: %v", copied.Engine.Pages.BytesCopied, copied.Engine.NotCopied)
 	assert.Equal(e.t, orderedRows(e.t, tbl, general.Outputs, lineage), orderedRows(e.t, tbl, copied.Outputs, lineage))
@@ -262,9 +262,9 @@ func TestSplice_ColumnNamesMatchGeneralEngine(t *testing.T) {
 	require.NoError(t, err)
 
 	var schemas []string
-	for _, engine := range []string{EngineGeneral, EngineSplice} {
+	for _, engine := range []string{EngineGeneral, EngineAuto} {
 		res := rewriteWith(t, tbl, plan, Options{Engine: engine, Verify: true})[0]
-		require.Equal(t, engine, res.Engine.Name)
+		require.Equal(t, engineUsed(engine), res.Engine.Name)
 		footer, err := datafile.ReadFooter(storage, res.Outputs[0].FilePath())
 		require.NoError(t, err)
 		var description string

@@ -90,7 +90,7 @@ func (s *spliceRun) writeSorted(ctx context.Context, batch *splice.Batch, res *R
 		return err
 	}
 	s.permutation.record(batch.InputRows)
-	if hook := s.rewriter.opts.BeforeSortedBatch; hook != nil {
+	if hook := s.rewriter.faults.BeforeSortedBatch; hook != nil {
 		batch = hook(batch)
 	}
 	if err := s.open.writer.WriteBatch(ctx, batch); err != nil {

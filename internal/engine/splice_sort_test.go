@@ -139,7 +139,7 @@ func TestVerify_DetectsMisalignedSortedColumn(t *testing.T) {
 		return &splice.Batch{Columns: []*column.Vector{in.Columns[0], &swapped}, InputRows: in.InputRows}
 	}
 
-	results := rewriteWith(t, tbl, planned, Options{BeforeSortedBatch: swapFirstStrings})
+	results := rewriteAndCheck(t, tbl, planned, New(Options{}).WithFaults(Faults{BeforeSortedBatch: swapFirstStrings}))
 	require.Equal(t, EngineSplice, results[0].Engine.Name, results[0].Engine)
 
 	_, err := New(Options{Verify: true}).Check(t.Context(), tbl, planned, results)
@@ -193,7 +193,7 @@ func TestSpliceSort_SharesMemoryBetweenCalls(t *testing.T) {
 	for groups, want := range map[int]bool{1: false, 2: true} {
 		var halfFree []bool
 		r := New(Options{Memory: memory, Parallel: 2})
-		r.opts.BeforeSortedBatch = func(batch *splice.Batch) *splice.Batch {
+		r.faults.BeforeSortedBatch = func(batch *splice.Batch) *splice.Batch {
 			halfFree = append(halfFree, r.memory.TryAcquire(memory/2))
 			return batch
 		}

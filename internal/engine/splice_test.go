@@ -53,7 +53,11 @@ func (e *fixture) writeRawFile(raw []byte, rows int64) iceberg.DataFile {
 // rewriteWith rewrites the plan's groups and runs the row count check.
 func rewriteWith(t *testing.T, tbl *table.Table, plan *planner.Plan, o Options) []Result {
 	t.Helper()
-	r := New(o)
+	return rewriteAndCheck(t, tbl, plan, New(o))
+}
+
+func rewriteAndCheck(t *testing.T, tbl *table.Table, plan *planner.Plan, r *Rewriter) []Result {
+	t.Helper()
 	results, err := r.Rewrite(t.Context(), tbl, tableio.New(), plan.Groups)
 	require.NoError(t, err)
 	for _, res := range results {
@@ -142,9 +146,10 @@ func TestSplice_ReportsFallbackReason(t *testing.T) {
 		props  iceberg.Properties
 		change func(e *fixture)
 		opts   Options
+		faults Faults
 		rule   string
 	}{
-		"hook":   {opts: Options{BeforeWrite: func(rec arrow.RecordBatch) arrow.RecordBatch { return rec }}, rule: "a BeforeWrite hook is set"},
+		"hook":   {faults: Faults{BeforeWrite: func(rec arrow.RecordBatch) arrow.RecordBatch { return rec }}, rule: "a BeforeWrite hook is set"},
 		"memory": {opts: Options{Memory: minSpliceMemory - 1}, rule: string(ruleMemory)},
 		"partition evolution": {rule: "files of an old partition spec", change: func(e *fixture) {
 			e.commit(func(tx *table.Transaction) {
@@ -158,7 +163,7 @@ func TestSplice_ReportsFallbackReason(t *testing.T) {
 				c.change(e)
 			}
 
-			c.opts.Engine = EngineSplice
+			e.faults = c.faults
 			out := e.compactAndCompare(planner.Options{}, c.opts)
 			require.NotEmpty(t, out.results)
 			assert.Equal(t, EngineGeneral, out.results[0].Engine.Name)
@@ -229,7 +234,7 @@ func TestVerify_DetectsSwappedPages(t *testing.T) {
 
 			tbl, plan := e.load(), e.plan(planner.Options{})
 			var swapped atomic.Int64
-			r := New(Options{BeforeChunk: swapPages(t, "id", &swapped), Engine: EngineSplice})
+			r := New(Options{Engine: EngineAuto}).WithFaults(Faults{BeforeChunk: swapPages(t, "id", &swapped)})
 			results, err := r.Rewrite(t.Context(), tbl, tableio.New(), plan.Groups)
 			require.NoError(t, err)
 			require.NoError(t, results[0].Err)

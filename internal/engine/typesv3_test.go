@@ -140,7 +140,7 @@ func TestRewrite_V3Types(t *testing.T) {
 	testenv.SkipIfShort(t)
 	id := iceberg.NestedField{ID: 1, Name: "id", Type: iceberg.PrimitiveTypes.Int64}
 	for name, typ := range v3Types(t) {
-		for _, engine := range []string{EngineGeneral, EngineSplice} {
+		for _, engine := range []string{EngineGeneral, EngineAuto} {
 			t.Run(name+" "+engine, func(t *testing.T) {
 				e := newFixture(t, iceberg.NewSchema(0, id, iceberg.NestedField{ID: 2, Name: "x", Type: typ}), *iceberg.UnpartitionedSpec,
 					iceberg.Properties{"format-version": "3"})

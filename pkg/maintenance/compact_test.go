@@ -123,7 +123,7 @@ func TestCompact_DetectsCorruptOutput(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f := newFixture(t, fixtureOptions{beforeWrite: c.hook})
 			if c.verify {
-				f.maintainer.Rewriter = engine.New(engine.Options{BeforeWrite: c.hook, Verify: true})
+				f.maintainer.Rewriter = engine.New(engine.Options{Verify: true}).WithFaults(engine.Faults{BeforeWrite: c.hook})
 			}
 			before := f.createWithFiles(6)
 			files := f.files()

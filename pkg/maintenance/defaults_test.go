@@ -37,7 +37,7 @@ func TestCompact_WritesSpecEncodedDefaults(t *testing.T) {
 		{p.String, "2024-01-02", "2024-01-02"},
 	}
 
-	for _, engineName := range []string{engine.EngineSplice, engine.EngineGeneral} {
+	for _, engineName := range []string{engine.EngineAuto, engine.EngineGeneral} {
 		f := newFixture(t, fixtureOptions{})
 		f.maintainer.Rewriter = engine.New(engine.Options{Parallel: 1, Engine: engineName, Verify: true})
 		f.createTable(f.ident, withProps(table.PropertyFormatVersion, "3"))
@@ -108,7 +108,7 @@ func TestCompact_WritesExactDefaults(t *testing.T) {
 		{`"decimal(9, 2)"`, `"-14.20"`, "-14.2"},
 	}
 	for version := 1; version <= 3; version++ {
-		for _, engineName := range []string{engine.EngineSplice, engine.EngineGeneral} {
+		for _, engineName := range []string{engine.EngineAuto, engine.EngineGeneral} {
 			t.Run(fmt.Sprintf("v%d %s", version, engineName), func(t *testing.T) {
 				t.Parallel()
 				f := newFixture(t, fixtureOptions{})

@@ -64,7 +64,7 @@ func newFixture(t *testing.T, o fixtureOptions) *fixture {
 	f.cat = &hookedCatalog{Catalog: f.openCatalog(o.wrap)}
 	f.maintainer = &Maintainer{
 		Catalog: f.cat, Claimer: f.claim,
-		Rewriter: engine.New(engine.Options{Parallel: 1, BeforeWrite: o.beforeWrite, Verify: o.verify}),
+		Rewriter: engine.New(engine.Options{Parallel: 1, Verify: o.verify}).WithFaults(engine.Faults{BeforeWrite: o.beforeWrite}),
 		Version:  "test", RunID: t.Name(), Log: zerolog.Nop(),
 		ResolveTimeout: time.Second, commitWait: time.Millisecond,
 	}

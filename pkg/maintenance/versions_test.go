@@ -73,7 +73,7 @@ func TestSteps_AllFormatVersions(t *testing.T) {
 			}
 
 			checkStep("manifests", func() (result.Step, error) { return f.rewriteManifests(ManifestsOptions{}) })
-			for _, engineName := range []string{engine.EngineSplice, engine.EngineGeneral} {
+			for _, engineName := range []string{engine.EngineAuto, engine.EngineGeneral} {
 				f.maintainer.Rewriter = engine.New(engine.Options{Parallel: 1, Engine: engineName, Verify: true})
 				checkStep("compact with "+engineName, func() (result.Step, error) {
 					return f.compact(CompactOptions{Plan: smallPlanOptions(), RewriteDeletes: true})
@@ -138,7 +138,7 @@ func TestCompact_DoesNotRepairSkippedTable(t *testing.T) {
 
 // The last commit has a timestamp in the future because of clock skew between machines.
 func TestSteps_ClockBehindLastCommit(t *testing.T) {
-	for version, engineName := range map[int]string{1: engine.EngineSplice, 2: engine.EngineGeneral, 3: engine.EngineSplice} {
+	for version, engineName := range map[int]string{1: engine.EngineAuto, 2: engine.EngineGeneral, 3: engine.EngineAuto} {
 		f := newFixture(t, fixtureOptions{})
 		f.maintainer.Rewriter = engine.New(engine.Options{Parallel: 1, Engine: engineName})
 		tbl := tabletest.AppendFiles(t, f.createTable(f.ident, withProps(table.PropertyFormatVersion, fmt.Sprint(version))), 6, 3)

@@ -77,7 +77,7 @@ var repairGuards = []guard{
 	{
 		name:        "an equality delete stays while an unconverted data file needs it",
 		file:        "internal/iceberg/snapshot/coverage.go",
-		snippet:     "return uncovered.needs(tbl.Metadata(), d) }",
+		snippet:     "return uncovered.Needs(tbl.Metadata(), d) }",
 		replacement: "return false }",
 		test:        "TestConvert_ConcurrentCommits/compaction",
 		pkg:         "pkg/maintenance",

@@ -14,7 +14,7 @@ var rewriteGuards = []guard{
 	{
 		name:        "a delete file is removed only if it applies to no remaining data file",
 		file:        "internal/engine/unuseddeletes.go",
-		snippet:     "if !slices.ContainsFunc(referenced, func(path string) bool { return snapshot.ByPath[path] != nil && !d.rewritten[path] }) {",
+		snippet:     "if !slices.ContainsFunc(referenced, func(path string) bool { return d.live.ByPath[path] != nil && !d.rewritten[path] }) {",
 		replacement: "if len(referenced) >= 0 {",
 		test:        "TestRewrite_KeepsSharedDeleteFile",
 	},
@@ -43,8 +43,8 @@ var rewriteGuards = []guard{
 	{
 		name:        "files stay in a partition spec that an upsert job uses",
 		file:        "internal/planner/grouper.go",
-		snippet:     "keepsSpec := p.UpsertsUse(e.Spec())",
-		replacement: "keepsSpec := false",
+		snippet:     "p.Snapshot.UpsertsUse(e.Spec())",
+		replacement: "false",
 		test:        "TestUpsertSpec_FilesStayInTheirSpec",
 		pkg:         "pkg/maintenance",
 	},
