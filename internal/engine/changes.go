@@ -1,11 +1,6 @@
 package engine
 
 import (
-	"context"
-
-	"github.com/apache/iceberg-go"
-	"github.com/apache/iceberg-go/table"
-
 	"compactor/internal/iceberg/manifest"
 )
 
@@ -38,14 +33,4 @@ func Changes(results []Result, checked CheckResult) FileChanges {
 	}
 	changes.Remove = append(changes.Remove, checked.UnusedDeletes...)
 	return changes
-}
-
-// Stage writes the manifests and the manifest list of a snapshot that applies changes to tbl, and
-// adds summary, which may be nil, to the snapshot summary. It returns the requirements and updates
-// to pass to the catalog's CommitTable. If they are never committed, the files become orphans.
-//
-// If the catalog reports a conflict, reload the table, call [tableplan.Refresh] and
-// [Rewriter.Rebase], and stage again. If the outcome of a commit is unknown, do not delete any file.
-func Stage(ctx context.Context, tbl *table.Table, changes FileChanges, summary iceberg.Properties) (table.TableCommit, error) {
-	return manifest.Replace(ctx, tbl, changes, summary)
 }

@@ -8,9 +8,9 @@
 //  3. [Rewriter.Check] checks row counts, optionally compares values, and finds the delete files
 //     that become obsolete.
 //  4. [Rewriter.Rebase] moves the results to a newer snapshot, if another writer has committed.
-//  5. [Stage] writes the manifests for the [Changes] and returns the request for the catalog.
+//  5. [Changes] lists the files that the commit removes and adds, for package manifest.
 //
-// Package maintenance runs all of them, with locking and retries.
+// All files are written through the caller's [tableio.Files].
 //
 // There are two engines. The splice engine copies encoded Parquet pages where it can, and applies
 // deletes and sorts column by column. The general engine decodes every row to Arrow, and handles the

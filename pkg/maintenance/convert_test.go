@@ -129,7 +129,7 @@ func (f *fixture) rewriteWithoutDeletes() {
 		changes.Remove = append(changes.Remove, old.File)
 		changes.Add = append(changes.Add, manifest.AddedFile{File: tabletest.WriteFile(f.t, tbl, tabletest.SequentialRows(10, 10)), Sequence: &old.Sequence})
 	}
-	commit, err := engine.Stage(f.t.Context(), tbl, changes, nil)
+	commit, err := manifest.Replace(f.t.Context(), tbl, changes, nil)
 	require.NoError(f.t, err)
 	_, _, err = f.cat.Catalog.CommitTable(f.t.Context(), f.ident, commit.Requirements, commit.Updates)
 	require.NoError(f.t, err)

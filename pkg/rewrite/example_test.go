@@ -1,4 +1,4 @@
-package engine_test
+package rewrite_test
 
 import (
 	"context"
@@ -15,10 +15,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	_ "github.com/uptrace/bun/driver/sqliteshim"
 
-	"compactor/internal/engine"
-	"compactor/internal/planner"
-	"compactor/internal/planner/tableplan"
-	"compactor/internal/tableio"
+	"compactor/pkg/rewrite"
 )
 
 // This example compacts a table and commits the result.
@@ -27,22 +24,20 @@ func Example() {
 	cat, tbl, cleanup := newExampleTable(ctx)
 	defer cleanup()
 
-	planned, err := tableplan.New(ctx, tbl, planner.Options{})
+	plan, err := rewrite.NewPlan(ctx, tbl, rewrite.Options{Verify: true})
 	panicOnError(err)
+	result, err := plan.Rewrite(ctx)
+	panicOnError(err)
+	defer result.Close()
+	panicOnError(result.Check(ctx))
 
-	rewriter := engine.New(engine.Options{Verify: true})
-	results, err := rewriter.Rewrite(ctx, tbl, tableio.New(), planned.Groups)
-	panicOnError(err)
-	for _, res := range results {
+	for _, res := range result.Groups() {
 		panicOnError(res.Err) // Each group can fail on its own.
 		fmt.Printf("files: %d -> %d\n", len(res.Group.Files), len(res.Outputs))
+		fmt.Printf("rows: %d -> %d\n", res.Group.Rows, res.RowsOut)
 	}
 
-	checked, err := rewriter.Check(ctx, tbl, planned, results)
-	panicOnError(err)
-	fmt.Printf("rows: %d -> %d\n", checked.RowsIn, checked.RowsOut)
-
-	commit, err := engine.Stage(ctx, tbl, engine.Changes(results, checked), nil)
+	commit, err := result.Stage(ctx, nil)
 	panicOnError(err)
 	metadata, _, err := cat.CommitTable(ctx, tbl.Identifier(), commit.Requirements, commit.Updates)
 	panicOnError(err)
@@ -55,20 +50,19 @@ func Example() {
 }
 
 // This example prints what a compaction would do, without writing anything.
-func ExampleInspect() {
+func ExampleNewPlan() {
 	ctx := context.Background()
 	_, tbl, cleanup := newExampleTable(ctx)
 	defer cleanup()
 
-	planned, err := tableplan.New(ctx, tbl, planner.Options{TargetFileSize: 128 << 20})
+	plan, err := rewrite.NewPlan(ctx, tbl, rewrite.Options{TargetFileSize: 128 << 20})
 	panicOnError(err)
-	panicOnError(engine.Inspect(ctx, tbl, planned))
 
-	for _, group := range planned.Groups {
+	for _, group := range plan.Groups() {
 		fmt.Printf("%s: %s\n", group.ID, group.Reason)
 	}
-	for _, skip := range planned.Skipped {
-		fmt.Println("skipped", skip)
+	for _, skip := range plan.Skipped() {
+		fmt.Printf("skipped %s: %s\n", skip.Subject, skip.Reason)
 	}
 
 	// Output:
@@ -76,30 +70,26 @@ func ExampleInspect() {
 }
 
 // This example commits a compaction after another writer has appended to the table.
-func ExampleRewriter_Rebase() {
+func ExampleResult_Rebase() {
 	ctx := context.Background()
 	cat, tbl, cleanup := newExampleTable(ctx)
 	defer cleanup()
 
-	planned, err := tableplan.New(ctx, tbl, planner.Options{})
+	plan, err := rewrite.NewPlan(ctx, tbl, rewrite.Options{})
 	panicOnError(err)
-	rewriter := engine.New(engine.Options{})
-	results, err := rewriter.Rewrite(ctx, tbl, tableio.New(), planned.Groups)
+	result, err := plan.Rewrite(ctx)
 	panicOnError(err)
-	checked, err := rewriter.Check(ctx, tbl, planned, results)
-	panicOnError(err)
+	defer result.Close()
+	panicOnError(result.Check(ctx))
 
 	tbl = appendTwoRows(ctx, tbl) // The concurrent commit.
 
-	head, err := tableplan.Refresh(ctx, tbl, planned)
-	panicOnError(err)
-	checked, err = rewriter.Rebase(ctx, tbl, tableio.New(), head, checked, results)
-	panicOnError(err)
-	for _, res := range results {
+	panicOnError(result.Rebase(ctx, tbl))
+	for _, res := range result.Groups() {
 		panicOnError(res.Err) // ErrChanged would mean that the group must be planned again.
 	}
 
-	commit, err := engine.Stage(ctx, tbl, engine.Changes(results, checked), nil)
+	commit, err := result.Stage(ctx, nil)
 	panicOnError(err)
 	metadata, _, err := cat.CommitTable(ctx, tbl.Identifier(), commit.Requirements, commit.Updates)
 	panicOnError(err)

@@ -1,0 +1,21 @@
+// Package rewrite compacts the data files of an Apache Iceberg table, for a program that does its own
+// locking and committing. Package maintenance does both for you.
+//
+// The caller loads the table with any catalog of iceberg-go, and runs these steps:
+//
+//  1. [NewPlan] reads the manifests and divides the files to rewrite into groups.
+//  2. [Plan.Rewrite] reads each group with its deletes applied and writes new files. The table does not
+//     reference them yet, so a crash leaves only orphan files.
+//  3. [Result.Check] compares the new files with the old files.
+//  4. [Result.Stage] writes the manifests and returns the request for the catalog's CommitTable.
+//
+// If the catalog reports a conflict, reload the table, call [Result.Rebase], and stage again. If the outcome
+// of a commit is unknown, do not call [Result.Discard]: the table may reference the files.
+//
+// Input files are never deleted. A plan for a table that was just compacted has no groups.
+//
+// # Errors
+//
+// [ErrIntegrity] needs investigation. After any other error the table is unchanged, and the call can be
+// retried.
+package rewrite
