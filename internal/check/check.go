@@ -21,6 +21,7 @@ import (
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/iceberg/tablename"
 	"compactor/internal/store"
+	"compactor/internal/tableio"
 	"compactor/internal/textfmt"
 )
 
@@ -114,9 +115,9 @@ func newChecker(ctx context.Context, tbl *table.Table, o Options, contents *cont
 	if err != nil {
 		return nil, err
 	}
-	files, ok := reader.Storage.(*store.FS)
-	if !ok {
-		return nil, fmt.Errorf("open storage of table: unsupported FileIO %T", reader.Storage)
+	files, err := tableio.Open(ctx, tbl)
+	if err != nil {
+		return nil, err
 	}
 
 	c := &checker{

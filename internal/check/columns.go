@@ -11,9 +11,9 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/iceberg/deletefile"
-	"compactor/internal/iceberg/manifest"
 	"compactor/internal/parquet"
 	"compactor/internal/parquet/splice"
+	"compactor/internal/scalar"
 )
 
 // maxBoundBytes is the size of the longest bound that a finding holds.
@@ -167,9 +167,9 @@ func (c *column) add(value []byte, count int64) {
 // normalize decodes a PLAIN value. Except for small decimals, that is also how bounds are serialized.
 func (c *column) normalize(value []byte) any {
 	if c.desc.SignedBytes && (c.desc.Type == parquet.Int32 || c.desc.Type == parquet.Int64) {
-		return big.NewInt(manifest.DecodeBound(iceberg.PrimitiveTypes.Int64, value).(int64))
+		return big.NewInt(scalar.DecodeBound(iceberg.PrimitiveTypes.Int64, value).(int64))
 	}
-	return manifest.DecodeBound(c.field.Type, value)
+	return scalar.DecodeBound(c.field.Type, value)
 }
 
 func (c *column) metrics(rows int64) ColumnMetrics {
@@ -186,7 +186,7 @@ func (c *column) metrics(rows int64) ColumnMetrics {
 	if upper == float64(0) {
 		upper = 0.0
 	}
-	m.Lower, m.Upper = manifest.EncodeBound(c.field.Type, lower), manifest.EncodeBound(c.field.Type, upper)
+	m.Lower, m.Upper = scalar.EncodeBound(c.field.Type, lower), scalar.EncodeBound(c.field.Type, upper)
 	return m
 }
 
@@ -197,8 +197,8 @@ func (c *column) isWithin(lowerBounds, upperBounds map[int][]byte) bool {
 	}
 	lower, hasLower := lowerBounds[c.field.ID]
 	upper, hasUpper := upperBounds[c.field.ID]
-	return (!hasLower || manifest.IsLowerBound(c.field.Type, lower, c.normalize(c.min))) &&
-		(!hasUpper || manifest.IsUpperBound(c.field.Type, upper, c.normalize(c.max)))
+	return (!hasLower || scalar.IsLowerBound(c.field.Type, lower, c.normalize(c.min))) &&
+		(!hasUpper || scalar.IsUpperBound(c.field.Type, upper, c.normalize(c.max)))
 }
 
 // compareMetrics returns a finding if an entry's metrics contradict the file. It is an error if a
@@ -262,7 +262,7 @@ func (c *checker) partitionsOf(df iceberg.DataFile, sourceID int) (out []*partit
 	}
 	for _, f := range spec.Fields() {
 		if _, void := f.Transform.(iceberg.VoidTransform); !void && f.SourceID() == sourceID {
-			out = append(out, &partitionValue{PartitionField: f, value: manifest.NormalizeValue(df.Partition()[f.FieldID])})
+			out = append(out, &partitionValue{PartitionField: f, value: scalar.Normalize(df.Partition()[f.FieldID])})
 		}
 	}
 	return out
@@ -272,12 +272,12 @@ func (c *checker) partitionsOf(df iceberg.DataFile, sourceID int) (out []*partit
 func (p *partitionValue) admits(typ iceberg.Type, source any) bool {
 	want := source
 	if _, identity := p.Transform.(iceberg.IdentityTransform); !identity {
-		literal, err := iceberg.LiteralFromBytes(typ, manifest.EncodeBound(typ, source))
+		literal, err := iceberg.LiteralFromBytes(typ, scalar.EncodeBound(typ, source))
 		result := p.Transform.Apply(iceberg.Optional[iceberg.Literal]{Val: literal, Valid: err == nil})
 		if !result.Valid {
 			return true
 		}
-		want = manifest.NormalizeValue(result.Val.Any())
+		want = scalar.Normalize(result.Val.Any())
 	}
 
 	// Iceberg Java before 0.11 rounded times before 1970 up, and readers still allow for that.
@@ -285,7 +285,7 @@ func (p *partitionValue) admits(typ iceberg.Type, source any) bool {
 	if n, _ := want.(int64); isTime && n < 0 && p.value == n+1 {
 		return true
 	}
-	return want == p.value || manifest.Compare(want, p.value) == 0
+	return want == p.value || scalar.Compare(want, p.value) == 0
 }
 
 // comparePartition returns a finding if a row is outside the file's partition. A source column that

@@ -8,14 +8,14 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/stretchr/testify/assert"
 
-	"compactor/internal/iceberg/manifest"
 	"compactor/internal/parquet"
+	"compactor/internal/scalar"
 )
 
 func TestColumn_Bounds(t *testing.T) {
 	types, decimal := iceberg.PrimitiveTypes, iceberg.DecimalTypeOf(9, 2)
-	integer := func(n int64) []byte { return manifest.EncodeBound(types.Int32, n) }
-	float := func(f float64) []byte { return manifest.EncodeBound(types.Float32, f) }
+	integer := func(n int64) []byte { return scalar.EncodeBound(types.Int32, n) }
+	float := func(f float64) []byte { return scalar.EncodeBound(types.Float32, f) }
 	for name, tt := range map[string]struct {
 		typ                 iceberg.Type
 		stored              parquet.Type
@@ -30,7 +30,7 @@ func TestColumn_Bounds(t *testing.T) {
 		"truncated":          {types.String, parquet.ByteArray, []byte("abc"), []byte("ab"), []byte("ac"), true},
 		"not rounded up":     {types.String, parquet.ByteArray, []byte("abc"), []byte("ab"), []byte("ab"), false},
 		"invalid length":     {types.Int32, parquet.Int32, integer(1), []byte{1}, integer(1), false},
-		"decimal":            {decimal, parquet.Int32, integer(-300), manifest.EncodeBound(decimal, big.NewInt(-300)), []byte{0xff}, true},
+		"decimal":            {decimal, parquet.Int32, integer(-300), scalar.EncodeBound(decimal, big.NewInt(-300)), []byte{0xff}, true},
 		"decimal below them": {decimal, parquet.Int32, integer(-300), []byte{0xff}, []byte{1}, false},
 	} {
 		col := column{field: iceberg.NestedField{ID: 1, Type: tt.typ}, desc: parquet.ColumnDescriptor{Type: tt.stored, SignedBytes: tt.typ.Equals(decimal)}}

@@ -9,8 +9,8 @@ import (
 	"github.com/apache/iceberg-go"
 
 	"compactor/internal/iceberg/deletefile"
-	"compactor/internal/iceberg/manifest"
 	"compactor/internal/parquet/splice"
+	"compactor/internal/scalar"
 )
 
 // auditList compares a readable manifest list with its snapshot.
@@ -74,7 +74,7 @@ func (c *checker) requireColumns(leaves []splice.Leaf, df iceberg.DataFile, wron
 // exclude all values, or are integers, which writers record exactly, and match at neither end.
 func (c *column) suggestsOverwrite(lowerBounds, upperBounds map[int][]byte) bool {
 	typ, lower, upper := c.field.Type, lowerBounds[c.field.ID], upperBounds[c.field.ID]
-	first, last := manifest.DecodeBound(typ, lower), manifest.DecodeBound(typ, upper)
+	first, last := scalar.DecodeBound(typ, lower), scalar.DecodeBound(typ, upper)
 	if lower == nil || upper == nil || first == nil || last == nil {
 		return false
 	}
@@ -83,5 +83,5 @@ func (c *column) suggestsOverwrite(lowerBounds, upperBounds map[int][]byte) bool
 	if _, isInteger := least.(int64); isInteger {
 		return first != least && last != greatest
 	}
-	return !manifest.IsLowerBound(typ, lower, greatest) || !manifest.IsUpperBound(typ, upper, least)
+	return !scalar.IsLowerBound(typ, lower, greatest) || !scalar.IsUpperBound(typ, upper, least)
 }

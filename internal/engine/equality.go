@@ -25,7 +25,11 @@ type equalityKeySet struct {
 	nullLevels []uint64
 }
 
-// equalityCounter counts the rows that equality deletes remove from a group.
+// equalityCounter finds the rows that equality deletes remove from a group. The engines drop exactly these rows.
+//
+// Two more matchers exist on purpose, because a wrong match loses rows and no count would reveal it:
+// equalityChecker repeats the work in every Check, and Verify has iceberg-go apply the deletes (see
+// trustedDeletes). They must not share its matching code.
 type equalityCounter struct {
 	deleteCounter
 	budget planner.Budget

@@ -24,7 +24,7 @@ const checkedKeyBytes = 64
 
 // equalityChecker repeats the work of equalityCounter, with which it shares only the reader of key
 // columns. It encodes and hashes keys differently, and takes the deletes of a file from the plan
-// instead of deriving them from partitions.
+// instead of deriving them from partitions. It is an independent verifier, so the two must not be merged.
 type equalityChecker struct {
 	source  deleteCounter
 	budget  planner.Budget

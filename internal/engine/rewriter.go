@@ -139,7 +139,8 @@ func checkDisjoint(groups []planner.Group) error {
 }
 
 // rewriteGroups starts the groups in order. A group occupies a worker only while it needs a CPU:
-// its small inputs are downloaded before, and its uploads finish afterward.
+// its small inputs are downloaded before, and its uploads finish afterward. parallel.ForEach cannot free
+// a worker early.
 func (r *Rewriter) rewriteGroups(ctx context.Context, tbl *table.Table, files *tableio.Files, groups []planner.Group) []Result {
 	cache := r.newRewriteCache(ctx, tbl, groups)
 	defer cache.Stop()

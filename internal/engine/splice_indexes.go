@@ -2,14 +2,14 @@ package engine
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"sync/atomic"
 
-	"golang.org/x/sync/errgroup"
-
 	"compactor/internal/iceberg/snapshot"
+	"compactor/internal/parallel"
 	"compactor/internal/parquet"
 	"compactor/internal/parquet/splice"
 )
@@ -46,7 +46,7 @@ func (r *spliceReader) prepareCopy(rg splice.RowGroup, version string) (splice.R
 
 // hasIndexedInputs reports whether enough of the files have page indexes that the outputs must have
 // them too. It reads the footers of all large files and of the largest small ones.
-func (r *spliceReader) hasIndexedInputs(files []snapshot.File) (bool, error) {
+func (r *spliceReader) hasIndexedInputs(ctx context.Context, files []snapshot.File) (bool, error) {
 	files = slices.SortedFunc(slices.Values(files), func(a, b snapshot.File) int {
 		return cmp.Compare(b.Data.FileSizeBytes(), a.Data.FileSizeBytes())
 	})
@@ -54,27 +54,22 @@ func (r *spliceReader) hasIndexedInputs(files []snapshot.File) (bool, error) {
 		files = files[:min(len(files), small+sampledSmallFiles)]
 	}
 
-	var totalBytes int64
-	var indexedBytes atomic.Int64
-	var work errgroup.Group
-	work.SetLimit(fetchConcurrency)
-	for _, f := range files {
-		totalBytes += f.Data.FileSizeBytes()
-		work.Go(func() error {
-			indexed, err := r.hasPageIndexes(f)
-			if err != nil {
-				return fmt.Errorf("%s: %w", f.Data.FilePath(), err)
-			}
-			if indexed {
-				indexedBytes.Add(f.Data.FileSizeBytes())
-			}
-			return nil
-		})
-	}
-	if err := work.Wait(); err != nil {
+	var totalBytes, indexedBytes atomic.Int64
+	err := parallel.ForEach(ctx, fetchConcurrency, files, func(_ context.Context, _ int, f snapshot.File) error {
+		indexed, err := r.hasPageIndexes(f)
+		if err != nil {
+			return fmt.Errorf("%s: %w", f.Data.FilePath(), err)
+		}
+		totalBytes.Add(f.Data.FileSizeBytes())
+		if indexed {
+			indexedBytes.Add(f.Data.FileSizeBytes())
+		}
+		return nil
+	})
+	if err != nil {
 		return false, fmt.Errorf("check other inputs for page indexes: %w", err)
 	}
-	return 100*indexedBytes.Load() > maxLostIndexPercent*totalBytes, nil
+	return 100*indexedBytes.Load() > maxLostIndexPercent*totalBytes.Load(), nil
 }
 
 func (r *spliceReader) hasPageIndexes(f snapshot.File) (bool, error) {

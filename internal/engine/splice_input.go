@@ -90,7 +90,7 @@ func (r *spliceReader) run(ctx context.Context, files []snapshot.File, out chan<
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	queue := make(chan pendingFetch, prefetchFiles)
-	r.needsIndexes = sync.OnceValues(func() (bool, error) { return r.hasIndexedInputs(files) })
+	r.needsIndexes = sync.OnceValues(func() (bool, error) { return r.hasIndexedInputs(ctx, files) })
 	go r.fetchAll(ctx, files, queue)
 
 	var firstErr error

@@ -107,7 +107,8 @@ type hashOptions struct {
 const minVerifiedKeys = 1 << 18
 
 // trustedDeletes returns the deleted rows of the files for which Verify trusts the rewrite's result.
-// For the other files, iceberg-go applies the deletes independently.
+// For the other files, iceberg-go applies the deletes, as a third matcher that shares no code with
+// equalityCounter and equalityChecker, not even the reader of key columns.
 //
 // iceberg-go reloads all keys for each data file. After a day of frequent upserts, that multiplies
 // the work by thousands. So unless it is cheap, only an evenly spaced sample is checked, sized to

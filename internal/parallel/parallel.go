@@ -3,6 +3,7 @@ package parallel
 
 import (
 	"context"
+	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
 )
@@ -12,18 +13,27 @@ import (
 // requests of the whole process. Each caller must still bound the memory of its responses.
 const Requests = 64
 
-// ForEach calls do with every item and its index, at most limit calls at a time. The first error
-// cancels the context of the other calls and is returned.
+// ForEach calls do with every item and its index. It starts the calls in order, on at most limit goroutines.
+// The first error cancels the context of the other calls and is returned. Once ctx has ended, no further
+// call starts.
 func ForEach[T any](ctx context.Context, limit int, items []T, do func(ctx context.Context, i int, item T) error) error {
-	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(limit)
-	for i, item := range items {
-		group.Go(func() error {
-			if ctx.Err() != nil {
-				return context.Cause(ctx)
+	var next atomic.Int64
+	workers, ctx := errgroup.WithContext(ctx)
+	for range min(max(1, limit), len(items)) {
+		workers.Go(func() error {
+			for {
+				i := int(next.Add(1) - 1)
+				if i >= len(items) {
+					return nil
+				}
+				if ctx.Err() != nil {
+					return context.Cause(ctx)
+				}
+				if err := do(ctx, i, items[i]); err != nil {
+					return err
+				}
 			}
-			return do(ctx, i, item)
 		})
 	}
-	return group.Wait() //nolint:wrapcheck // The callback adds the context.
+	return workers.Wait() //nolint:wrapcheck // The callback adds the context.
 }

@@ -6,11 +6,11 @@ import (
 	"math/big"
 	"reflect"
 
+	"compactor/internal/scalar"
+
 	"github.com/apache/arrow-go/v18/arrow/decimal128"
 	"github.com/apache/iceberg-go"
 	"github.com/google/uuid"
-
-	"compactor/internal/iceberg/manifest"
 )
 
 // valueRecord is a partition value, or null if it is zero. It keeps the Go type, which depends on the
@@ -32,7 +32,7 @@ func encodePartition(values map[int]any) (map[int]valueRecord, error) {
 		}
 
 		r := valueRecord{Type: reflect.TypeOf(v).String()}
-		switch n := manifest.NormalizeValue(v).(type) {
+		switch n := scalar.Normalize(v).(type) {
 		case bool:
 			r.Bits = int64(boolToInt(n))
 		case int64:

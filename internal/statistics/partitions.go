@@ -25,6 +25,7 @@ import (
 
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/iceberg/partition"
+	"compactor/internal/scalar"
 )
 
 // Field IDs from the specification's "Partition Statistics File" section. total_record_count is left
@@ -228,7 +229,7 @@ func (p *partitionCollector) encode() ([]byte, error) {
 
 func (p *partitionCollector) compare(a, b *partitionRow) int {
 	for _, f := range p.fields {
-		if c := manifest.CompareValues(a.values[f.ID], b.values[f.ID]); c != 0 {
+		if c := scalar.CompareValues(a.values[f.ID], b.values[f.ID]); c != 0 {
 			return c
 		}
 	}
@@ -267,7 +268,7 @@ func appendValue(b array.Builder, value any) bool {
 		return true
 	}
 
-	plain := manifest.NormalizeValue(value)
+	plain := scalar.Normalize(value)
 	number, isInt := plain.(int64)
 	float, isFloat := plain.(float64)
 	str, isString := plain.(string)

@@ -17,6 +17,7 @@ import (
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
+	"compactor/internal/scalar"
 	"compactor/internal/tableio"
 	"compactor/internal/testing/tabletest"
 )
@@ -103,8 +104,8 @@ func TestCompareValues_Ordering(t *testing.T) {
 	} {
 		for i := range list {
 			for j := range list {
-				require.Equal(t, i < j, manifest.CompareValues(list[i], list[j]) < 0, "%v %v", list[i], list[j])
-				require.Equal(t, i == j, manifest.CompareValues(list[i], list[j]) == 0, "%v %v", list[i], list[j])
+				require.Equal(t, i < j, scalar.CompareValues(list[i], list[j]) < 0, "%v %v", list[i], list[j])
+				require.Equal(t, i == j, scalar.CompareValues(list[i], list[j]) == 0, "%v %v", list[i], list[j])
 			}
 		}
 	}

@@ -21,6 +21,7 @@ import (
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/iceberg/partition"
 	"compactor/internal/outcome"
+	"compactor/internal/scalar"
 	"compactor/internal/tableio"
 )
 
@@ -159,7 +160,7 @@ type sortableEntry struct {
 func (s *entrySorter) add(ctx context.Context, e iceberg.ManifestEntry) error {
 	values, partition := e.DataFile().Partition(), make([]any, 0, s.spec.NumFields())
 	for _, field := range s.spec.Fields() {
-		partition = append(partition, manifest.NormalizeValue(values[field.FieldID]))
+		partition = append(partition, scalar.Normalize(values[field.FieldID]))
 	}
 	size := manifest.EntryBytes(e)
 
@@ -176,7 +177,7 @@ func (s *entrySorter) flush(ctx context.Context) error {
 	batch := s.batch
 	s.batch, s.bytes = nil, 0
 	slices.SortFunc(batch, func(a, b sortableEntry) int {
-		if c := slices.CompareFunc(a.partition, b.partition, manifest.Compare); c != 0 {
+		if c := slices.CompareFunc(a.partition, b.partition, scalar.Compare); c != 0 {
 			return c
 		}
 		x, y := a.entry, b.entry

@@ -17,7 +17,9 @@ import (
 
 // iceberg-go compiles the Avro schema of every file and allocates each statistic of each column.
 // The code in this file decodes the usual forms of manifests and manifest lists without either cost,
-// and leaves all others to iceberg-go. Both must return the same entries.
+// and leaves all others to iceberg-go. Both must return the same entries, which differential_test.go checks.
+// Neither can replace the other: iceberg-go is too slow for large tables, and this decoder would have to
+// resolve every Avro schema that any writer produces.
 
 // errStopped ends the decoding when the caller wants no more entries.
 var errStopped = errors.New("stopped")
@@ -70,7 +72,8 @@ func (r Reader) decodeFile(m iceberg.ManifestFile, visit func(iceberg.ManifestEn
 	})
 }
 
-// decodeUnusual reads a manifest with iceberg-go.
+// decodeUnusual reads a manifest with iceberg-go. It handles the schemas and codecs that decoder does not, and
+// is the reference against which decoder is tested.
 //
 //nolint:wrapcheck // Entries adds the context.
 func (r Reader) decodeUnusual(m iceberg.ManifestFile, in io.Reader, visit func(iceberg.ManifestEntry) error) (err error) {

@@ -3,6 +3,8 @@ package manifest
 import (
 	"math"
 
+	"compactor/internal/scalar"
+
 	"github.com/apache/iceberg-go"
 )
 
@@ -103,10 +105,10 @@ func (s *summaryBuilder) add(v any) {
 	case float && math.IsNaN(f):
 		s.nan = true
 	default:
-		if s.low == nil || Compare(v, s.low) < 0 {
+		if s.low == nil || scalar.Compare(v, s.low) < 0 {
 			s.low = v
 		}
-		if s.high == nil || Compare(v, s.high) > 0 {
+		if s.high == nil || scalar.Compare(v, s.high) > 0 {
 			s.high = v
 		}
 	}
@@ -115,7 +117,7 @@ func (s *summaryBuilder) add(v any) {
 func (s *summaryBuilder) build() fieldSummary {
 	out := fieldSummary{Null: s.null, NaN: &s.nan}
 	if s.low != nil {
-		low, high := EncodeBound(s.field.typ, s.low), EncodeBound(s.field.typ, s.high)
+		low, high := scalar.EncodeBound(s.field.typ, s.low), scalar.EncodeBound(s.field.typ, s.high)
 		out.Lower, out.Upper = &low, &high
 	}
 	return out

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"sync"
 
+	"compactor/internal/scalar"
+
 	"github.com/apache/iceberg-go"
 )
 
@@ -162,7 +164,7 @@ func collectValues(fields []field, files []iceberg.DataFile) []fieldValues {
 				values.null = true
 			}
 		}
-		slices.SortFunc(values.sorted, Compare)
+		slices.SortFunc(values.sorted, scalar.Compare)
 		out[i] = values
 	}
 	return out
@@ -170,23 +172,18 @@ func collectValues(fields []field, files []iceberg.DataFile) []fieldValues {
 
 // overlaps reports whether a manifest with the given summary may have one of the values.
 func (v fieldValues) overlaps(summary iceberg.FieldSummary) bool {
-	low, high := decodeBound(v.typ, summary.LowerBound), decodeBound(v.typ, summary.UpperBound)
+	low, high := summaryBound(v.typ, summary.LowerBound), summaryBound(v.typ, summary.UpperBound)
 	if low == nil || high == nil || v.null && summary.ContainsNull {
 		return true
 	}
-	i, _ := slices.BinarySearchFunc(v.sorted, low, Compare)
-	return i < len(v.sorted) && Compare(v.sorted[i], high) <= 0
+	i, _ := slices.BinarySearchFunc(v.sorted, low, scalar.Compare)
+	return i < len(v.sorted) && scalar.Compare(v.sorted[i], high) <= 0
 }
 
-// decodeBound returns the normalized value of a bound, or nil if it is missing or invalid.
-func decodeBound(typ iceberg.Type, bound *[]byte) any {
+// summaryBound returns the normalized value of a partition summary's bound, or nil if it is missing, empty or invalid.
+func summaryBound(typ iceberg.Type, bound *[]byte) any {
 	if len(valueOrZero(bound)) == 0 {
 		return nil
 	}
-	literal, err := iceberg.LiteralFromBytes(typ, *bound)
-	if err != nil {
-		return nil
-	}
-	value, _ := normalizeValueAs(typ, literal) // The value is nil after an error.
-	return value
+	return scalar.DecodeBound(typ, *bound)
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 	_ "github.com/uptrace/bun/driver/sqliteshim"
 
+	"compactor/internal/scalar"
 	"compactor/internal/testing/tabletest"
 )
 
@@ -169,7 +170,7 @@ func TestReplace_PartitionBounds(t *testing.T) {
 					b, err := normalizeValueAs(c.typ, got)
 					require.NoError(t, err)
 					if f, ok := a.(float64); !ok || f == f {
-						assert.Zero(t, Compare(a, b), "want %v, got %v", want, got)
+						assert.Zero(t, scalar.Compare(a, b), "want %v, got %v", want, got)
 					}
 				}
 			}

@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/avro/ocf"
 
 	"compactor/internal/iceberg/avrofile"
+	"compactor/internal/tableio"
 )
 
 // iceberg-go rejects or misreads manifests that Iceberg Java accepts and that DuckDB and ClickHouse
@@ -104,8 +105,7 @@ func scannable(ctx context.Context, tbl *table.Table, adjust func(path string, r
 		}
 		return in, nil
 	}}
-	open := func(context.Context) (icebergio.IO, error) { return storage, nil }
-	return table.New(tbl.Identifier(), tbl.Metadata(), tbl.MetadataLocation(), open, nil), nil
+	return tableio.ForIcebergGo(tbl, storage), nil
 }
 
 // hasUsableSummaries reports whether iceberg-go can prune a manifest by its partition summaries.

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"sync"
 
+	"compactor/internal/tableio"
+
 	"github.com/apache/iceberg-go"
 	icebergio "github.com/apache/iceberg-go/io"
 	"github.com/apache/iceberg-go/table"
@@ -31,16 +33,14 @@ func Prune(ctx context.Context, tbl *table.Table, where iceberg.BooleanExpressio
 		return nil, err
 	}
 
-	storage := &recordingStorage{list: list}
+	storage := &emptyManifests{list: list}
 	if storage.IO, err = view.FS(ctx); err != nil {
 		return nil, fmt.Errorf("open storage of table: %w", err)
 	}
 	if storage.empty, err = encodeEmptyManifest(); err != nil {
 		return nil, err
 	}
-	open := func(context.Context) (icebergio.IO, error) { return storage, nil }
-	view = table.New(tbl.Identifier(), tbl.Metadata(), tbl.MetadataLocation(), open, nil)
-	if _, err := view.Scan(table.WithRowFilter(where)).PlanFiles(ctx); err != nil {
+	if _, err := tableio.ForIcebergGo(tbl, storage).Scan(table.WithRowFilter(where)).PlanFiles(ctx); err != nil {
 		return nil, fmt.Errorf("find manifests matching the condition: %w", err)
 	}
 
@@ -68,8 +68,8 @@ func encodeEmptyManifest() ([]byte, error) {
 	return out.Bytes(), nil
 }
 
-// recordingStorage serves an empty manifest in place of every file but the manifest list.
-type recordingStorage struct {
+// emptyManifests serves an empty manifest in place of every file but the manifest list.
+type emptyManifests struct {
 	icebergio.IO
 
 	list   string
@@ -77,7 +77,7 @@ type recordingStorage struct {
 	opened sync.Map // a set of paths
 }
 
-func (s *recordingStorage) Open(path string) (icebergio.File, error) {
+func (s *emptyManifests) Open(path string) (icebergio.File, error) {
 	if path == s.list {
 		return s.IO.Open(path) //nolint:wrapcheck // A transparent decorator.
 	}

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"compactor/internal/scalar"
+
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 	"github.com/twmb/avro"
@@ -171,7 +173,7 @@ func avroType(typ iceberg.Type) (any, error) {
 		return object{"type": "fixed", "name": fmt.Sprintf("fixed_%d", t.Len()), "size": t.Len()}, nil
 	case iceberg.DecimalType:
 		return object{
-			"type": "fixed", "name": fmt.Sprintf("decimal_%d_%d", t.Precision(), t.Scale()), "size": decimalBytes(t),
+			"type": "fixed", "name": fmt.Sprintf("decimal_%d_%d", t.Precision(), t.Scale()), "size": scalar.DecimalBytes(t),
 			"logicalType": "decimal", "precision": t.Precision(), "scale": t.Scale(),
 		}, nil
 	default:

@@ -5,6 +5,8 @@ import (
 	"context"
 	"slices"
 
+	"compactor/internal/scalar"
+
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 )
@@ -26,7 +28,7 @@ func (r Reader) SortByPartition(manifests []iceberg.ManifestFile) {
 		_, fields := r.partitioning(m)
 		summaries := m.Partitions()
 		for i := range min(len(fields), len(summaries)) {
-			lowest[m] = append(lowest[m], decodeBound(fields[i].typ, summaries[i].LowerBound))
+			lowest[m] = append(lowest[m], summaryBound(fields[i].typ, summaries[i].LowerBound))
 		}
 	}
 
@@ -34,7 +36,7 @@ func (r Reader) SortByPartition(manifests []iceberg.ManifestFile) {
 		if c := cmp.Compare(a.PartitionSpecID(), b.PartitionSpecID()); c != 0 {
 			return c
 		}
-		return cmp.Or(slices.CompareFunc(lowest[a], lowest[b], Compare), cmp.Compare(a.MinSequenceNum(), b.MinSequenceNum()))
+		return cmp.Or(slices.CompareFunc(lowest[a], lowest[b], scalar.Compare), cmp.Compare(a.MinSequenceNum(), b.MinSequenceNum()))
 	})
 }
 

@@ -16,6 +16,7 @@ import (
 
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/iceberg/tablename"
+	"compactor/internal/scalar"
 )
 
 // Key encodes a partition tuple as a map key. Values are typed, so null differs from the
@@ -36,7 +37,7 @@ func Key(spec iceberg.PartitionSpec, values map[int]any) string {
 
 // ValueKey encodes a partition value, prefixed with a letter for its type.
 func ValueKey(v any) string {
-	switch p := manifest.NormalizeValue(v).(type) {
+	switch p := scalar.Normalize(v).(type) {
 	case nil:
 		return fmt.Sprintf("o%T|%v", v, v)
 	case bool:

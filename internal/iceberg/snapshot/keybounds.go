@@ -11,6 +11,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/scalar"
 )
 
 // keyBounds describes a key column of a file. The zero value overlaps everything.
@@ -31,16 +32,12 @@ func (b keyBounds) disjoint(o keyBounds) bool {
 
 // orderedBound converts a bound of an integer or string column for keyBounds.
 func orderedBound(typ iceberg.Type, raw []byte) string {
-	ordered := func(n int64) string { return string(binary.BigEndian.AppendUint64(nil, uint64(n)^1<<63)) }
 	switch typ.(type) {
 	case iceberg.StringType:
 		return string(raw)
 	case iceberg.Int32Type, iceberg.Int64Type:
-		switch len(raw) { // A bound may predate a type promotion.
-		case 4:
-			return ordered(int64(int32(binary.LittleEndian.Uint32(raw))))
-		case 8:
-			return ordered(int64(binary.LittleEndian.Uint64(raw)))
+		if n, valid := scalar.DecodeBound(typ, raw).(int64); valid {
+			return string(binary.BigEndian.AppendUint64(nil, uint64(n)^1<<63))
 		}
 	}
 	return ""

@@ -7,11 +7,11 @@ import (
 	"math"
 	"math/big"
 
+	"compactor/internal/scalar"
+
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/decimal128"
 	"github.com/apache/iceberg-go"
-
-	"compactor/internal/iceberg/manifest"
 )
 
 // NewKey returns an ascending, nulls-first key. The error wraps ErrUnsupported if the column does
@@ -33,7 +33,7 @@ type Matcher struct {
 // returns an error if the value's type is unsupported.
 func NewMatcher(key Key, value any) (*Matcher, error) {
 	m := &Matcher{order: Order{Keys: []Key{key}}, want: []byte{nullFirst}}
-	plain := manifest.NormalizeValue(value)
+	plain := scalar.Normalize(value)
 	_, m.isFloat = plain.(float64)
 	switch {
 	case plain != nil:
@@ -44,7 +44,7 @@ func NewMatcher(key Key, value any) (*Matcher, error) {
 	return m, nil
 }
 
-// appendPlain encodes a value returned by manifest.NormalizeValue.
+// appendPlain encodes a value returned by scalar.Normalize.
 func (k Key) appendPlain(buf []byte, value any) []byte {
 	switch v := value.(type) {
 	case int64:

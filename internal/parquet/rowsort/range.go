@@ -5,9 +5,9 @@ import (
 	"math"
 	"slices"
 
-	"github.com/apache/iceberg-go"
+	"compactor/internal/scalar"
 
-	"compactor/internal/iceberg/manifest"
+	"github.com/apache/iceberg-go"
 )
 
 // Range bounds the sort keys of a data file, based on its manifest entry. Every key is between Low
@@ -113,8 +113,10 @@ func (k Key) isFloat() bool {
 	return k.source == iceberg.Type(iceberg.Float32Type{}) || k.source == iceberg.Type(iceberg.Float64Type{})
 }
 
-// decodeBound decodes and transforms a bound and normalizes it with manifest.NormalizeValue. It returns nil
+// decodeBound decodes and transforms a bound and normalizes it with scalar.Normalize. It returns nil
 // if the bound is missing or unreliable. The file may predate a type promotion.
+//
+// It cannot use scalar.DecodeBound, because a transform takes a literal of iceberg-go.
 func (k Key) decodeBound(raw []byte) any {
 	types := []iceberg.Type{k.source}
 	switch k.source.(type) {
@@ -134,10 +136,10 @@ func (k Key) decodeBound(raw []byte) any {
 			continue
 		}
 		out := k.Transform.Apply(iceberg.Optional[iceberg.Literal]{Val: value, Valid: true})
-		if number, isFloat := manifest.NormalizeValue(out.Val).(float64); !out.Valid || isFloat && math.IsNaN(number) {
+		if number, isFloat := scalar.Normalize(out.Val).(float64); !out.Valid || isFloat && math.IsNaN(number) {
 			return nil
 		}
-		return manifest.NormalizeValue(out.Val)
+		return scalar.Normalize(out.Val)
 	}
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"compactor/internal/parallel"
 	"compactor/internal/parquet"
 	"compactor/internal/parquet/column"
 	"compactor/internal/parquet/rowsort"
@@ -153,8 +154,8 @@ func (b *sortBuffer) computeKeys(ctx context.Context, maxBytes int64) error {
 	// Workers share the limit, because long keys may be adjacent. They report in steps to avoid contention.
 	var used atomic.Int64
 	step := maxBytes / int64(8*b.workers)
-	err := forEach(ctx, b.workers, b.workers, func(worker int) error {
-		keys, encode := b.newKeys[worker], b.keyEncoder(b.order, b.vectors)
+	err := parallel.ForEach(ctx, b.workers, b.newKeys, func(_ context.Context, worker int, keys rowsort.Keys) error {
+		encode := b.keyEncoder(b.order, b.vectors)
 		keys.Reset()
 		var reported int64
 		for row, end := first+rows*worker/b.workers, first+rows*(worker+1)/b.workers; row < end; row++ {

@@ -16,8 +16,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/check"
-	"compactor/internal/iceberg/manifest"
 	"compactor/internal/iceberg/metadatafile"
+	"compactor/internal/scalar"
 )
 
 // Corruption is one way to break a table, and the error finding that it must cause.
@@ -146,8 +146,8 @@ func overwriteContent(t *Table, f File) string {
 // shiftBounds moves the bounds of the first integer column above its values, and drops the others.
 func shiftBounds(t *Table, f File) string {
 	for _, field := range t.tbl.Schema().Fields() {
-		if upper, ok := manifest.DecodeBound(field.Type, f.UpperBoundValues()[field.ID]).(int64); ok {
-			bounds := []any{Record{"key": int32(field.ID), "value": manifest.EncodeBound(field.Type, upper+1)}}
+		if upper, ok := scalar.DecodeBound(field.Type, f.UpperBoundValues()[field.ID]).(int64); ok {
+			bounds := []any{Record{"key": int32(field.ID), "value": scalar.EncodeBound(field.Type, upper+1)}}
 			return t.EditEntry(f, func(r Record) { r["lower_bounds"], r["upper_bounds"] = bounds, bounds })
 		}
 	}

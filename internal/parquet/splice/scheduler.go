@@ -6,11 +6,9 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
+	"compactor/internal/parallel"
 	"compactor/internal/parquet/schema"
 )
 
@@ -35,29 +33,12 @@ func newColumnScheduler(columns []schema.Column, workers int) *columnScheduler {
 func (s *columnScheduler) run(ctx context.Context, task func(column int) error) error {
 	slices.SortStableFunc(s.order, func(a, b int) int { return cmp.Compare(s.elapsed[b], s.elapsed[a]) })
 
-	return forEach(ctx, s.workers, len(s.order), func(n int) error {
-		i, start := s.order[n], time.Now()
+	return parallel.ForEach(ctx, s.workers, s.order, func(_ context.Context, _, i int) error {
+		start := time.Now()
 		if err := task(i); err != nil {
 			return fmt.Errorf("column %s: %w", strings.Join(s.columns[i].Path, "."), err)
 		}
 		s.elapsed[i] = time.Since(start)
 		return nil
 	})
-}
-
-// forEach calls task with 0 to n-1 on a limited number of goroutines, until one call fails.
-func forEach(ctx context.Context, workers, n int, task func(int) error) error {
-	var next atomic.Int64
-	work, ctx := errgroup.WithContext(ctx)
-	for range min(workers, n) {
-		work.Go(func() error {
-			for i := next.Add(1) - 1; i < int64(n) && ctx.Err() == nil; i = next.Add(1) - 1 {
-				if err := task(int(i)); err != nil {
-					return err
-				}
-			}
-			return context.Cause(ctx)
-		})
-	}
-	return work.Wait() //nolint:wrapcheck // The tasks wrap their errors.
 }

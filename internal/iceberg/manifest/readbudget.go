@@ -25,8 +25,7 @@ func readBudget() int64 {
 	return min(max(debug.SetMemoryLimit(-1)/8, 24<<20), 128<<20)
 }
 
-// ForEach calls do concurrently with every item of list and its index. The first error cancels the
-// context of the other calls and is returned.
+// ForEach is parallel.ForEach with a limit on memory instead of a fixed number of calls.
 //
 // Snapshots and small manifests get parallel.Requests calls at a time, and large manifests as many
 // as fit in memory. An item of another type can report its size with a Length method.
