@@ -83,12 +83,12 @@ func TestBenchCluster(t *testing.T) {
 	}
 	duck := func(order string) func() (float64, []string) {
 		return func() (float64, []string) {
-			return timeScript(t, "engines-python", duckDBSortScript, filepath.Join(benchDataDir(e.dir), "small-*.parquet"), filepath.Join(t.TempDir(), "out.parquet"), order)
+			return timeScript(t, "engines-python", duckDBSortScript, filepath.Join(benchDataDir(e.Dir), "small-*.parquet"), filepath.Join(t.TempDir(), "out.parquet"), order)
 		}
 	}
 	spark := func(order string) func() (float64, []string) {
 		return func() (float64, []string) {
-			return timeScript(t, "engines-spark", sparkSortScript, e.load().MetadataLocation(), t.TempDir(), strconv.Itoa(benchTargetSize), order)
+			return timeScript(t, "engines-spark", sparkSortScript, e.Load().MetadataLocation(), t.TempDir(), strconv.Itoa(benchTargetSize), order)
 		}
 	}
 
@@ -134,7 +134,7 @@ func timeRewrite(t *testing.T, e *fixture, o planner.Options) (seconds float64, 
 	require.Len(t, p.Groups, 1, p.Reason)
 
 	started := time.Now()
-	results, err := New(Options{TempDir: t.TempDir()}).Rewrite(t.Context(), e.load(), tableio.New(), p.Groups)
+	results, err := New(Options{TempDir: t.TempDir()}).Rewrite(t.Context(), e.Load(), tableio.New(), p.Groups)
 	require.NoError(t, err)
 	require.NoError(t, results[0].Err)
 	seconds = time.Since(started).Seconds()
@@ -170,15 +170,15 @@ func timeScript(t *testing.T, engine, script string, args ...string) (seconds fl
 // sampleValues returns sample values of each column in PLAIN encoding.
 func sampleValues(t *testing.T, e *fixture, columns []string) [][][]byte {
 	t.Helper()
-	data, _ := e.files()
+	data, _ := e.Files()
 	out := make([][][]byte, len(columns))
 	for fileIndex := 0; fileIndex < len(data); fileIndex += max(1, len(data)/50) {
 		file := []snapshot.File{{Data: data[fileIndex]}}
-		footers, err := datafile.InspectAll(t.Context(), datafile.NewSource(e.load()), file, New(Options{}).reserveInspectionMemory)
+		footers, err := datafile.InspectAll(t.Context(), datafile.NewSource(e.Load()), file, New(Options{}).reserveInspectionMemory)
 		require.NoError(t, err)
 
 		sampled := false
-		require.NoError(t, forEachBatch(t.Context(), datafile.NewSource(e.load()), file, datafile.ReadOptions{BatchRows: 1000, BatchBytes: 8 << 20, Footers: footers}, func(rec arrow.RecordBatch) {
+		require.NoError(t, forEachBatch(t.Context(), datafile.NewSource(e.Load()), file, datafile.ReadOptions{BatchRows: 1000, BatchBytes: 8 << 20, Footers: footers}, func(rec arrow.RecordBatch) {
 			for i, name := range columns {
 				if sampled {
 					return
@@ -202,7 +202,7 @@ func formatScanRatios(t *testing.T, e *fixture, files, columns []string, values 
 	t.Helper()
 	var total, rows float64
 	rowGroups, matchedBytes, matchedRows := 0, make([]float64, len(columns)), make([]float64, len(columns))
-	sc := e.load().Schema()
+	sc := e.Load().Schema()
 
 	for _, path := range files {
 		in, err := os.Open(path)

@@ -14,6 +14,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/testing/localtable"
 	"compactor/internal/testing/rewritetest"
 )
 
@@ -23,8 +24,8 @@ const benchTargetSize = 128 << 20
 func benchTable(t *testing.T, mb int) (*fixture, int) {
 	t.Helper()
 	dir := t.TempDir()
-	e := newFixtureIn(t, dir, rewritetest.EventSchema(), *iceberg.UnpartitionedSpec, nil)
-	sc := e.load().Schema()
+	e := &fixture{Table: localtable.NewIn(t, dir, rewritetest.EventSchema(), *iceberg.UnpartitionedSpec, nil)}
+	sc := e.Load().Schema()
 	require.NoError(t, os.MkdirAll(benchDataDir(dir), 0o755))
 
 	var files []iceberg.DataFile
@@ -41,7 +42,7 @@ func benchTable(t *testing.T, mb int) (*fixture, int) {
 		files = append(files, b.Build())
 	}
 
-	e.commit(func(tx *table.Transaction) {
+	e.Commit(func(tx *table.Transaction) {
 		require.NoError(t, tx.AddDataFiles(t.Context(), files, nil, table.WithoutAutoNameMapping()))
 	})
 	return e, total

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/planner"
+	"compactor/internal/testing/localtable"
 )
 
 // A Bloom filter has no false negatives and few false positives, and is sized for the number of
@@ -95,9 +96,9 @@ func TestBloomFilter_InvalidProperties(t *testing.T) {
 	for key, value := range map[string]string{
 		"write.parquet.bloom-filter-fpp.column.s": "1.5", "write.parquet.bloom-filter-ndv.column.s": "many",
 	} {
-		e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{enabledKey: "true", key: value})
+		e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{enabledKey: "true", key: value})
 		for i := range 5 {
-			e.appendSeries(i, 1)
+			e.AppendSeries(i, 1)
 		}
 
 		plan := e.plan(planner.Options{})

@@ -19,6 +19,7 @@ import (
 	"compactor/internal/engine/datafile"
 	"compactor/internal/parquet"
 	"compactor/internal/planner"
+	"compactor/internal/testing/localtable"
 	"compactor/internal/testing/rewritetest"
 	"compactor/internal/testing/tabletest"
 )
@@ -47,7 +48,7 @@ func TestBounds_OmittedForOversizedValues(t *testing.T) {
 						}
 						rows = append(rows, fmt.Sprintf(`{"id":%d,"a.b":%q,"day":"2026-11-30"}`, 10*i+j, value))
 					}
-					e.appendJSON(rows...)
+					e.AppendJSON(rows...)
 				}
 
 				out := e.compactAndCompare(planner.Options{MinInputFiles: 2}, Options{Engine: EngineGeneral})
@@ -63,7 +64,7 @@ func TestBounds_OmittedForOversizedValues(t *testing.T) {
 				assert.EqualValues(t, 0, df.NullValueCounts()[2])
 
 				found := 0
-				_, batches, err := e.load().Scan(table.WithRowFilter(iceberg.GreaterThan(iceberg.Reference("a.b"), "c"))).ToArrowRecords(t.Context())
+				_, batches, err := e.Load().Scan(table.WithRowFilter(iceberg.GreaterThan(iceberg.Reference("a.b"), "c"))).ToArrowRecords(t.Context())
 				require.NoError(t, err)
 				for rec, err := range batches {
 					require.NoError(t, err)
@@ -81,7 +82,7 @@ func TestBounds_EmptyString(t *testing.T) {
 	for _, engine := range []string{EngineGeneral, EngineAuto} {
 		e := newFixture(t, iceberg.NewSchema(0, iceberg.NestedField{ID: 1, Name: "s", Type: iceberg.PrimitiveTypes.String}), *iceberg.UnpartitionedSpec, nil)
 		for range 6 {
-			e.appendJSON(`{"s":""}`, `{"s":"m"}`)
+			e.AppendJSON(`{"s":""}`, `{"s":"m"}`)
 		}
 
 		out := e.compact(planner.Options{}, Options{Engine: engine})
@@ -89,7 +90,7 @@ func TestBounds_EmptyString(t *testing.T) {
 		df := out.results[0].Outputs[0]
 		assert.Equal(t, map[int][]byte{1: {}}, df.LowerBoundValues(), engine)
 		assert.Equal(t, map[int][]byte{1: []byte("m")}, df.UpperBoundValues(), engine)
-		data, _ := e.files()
+		data, _ := e.Files()
 		assert.Equal(t, map[int][]byte{1: {}}, data[0].LowerBoundValues(), "in the manifest")
 	}
 }
@@ -115,14 +116,14 @@ func rewriteWithEachWriter(t *testing.T, props iceberg.Properties, files [][]str
 				e.addFile(externalFile{fields: stored.Fields(), rows: append(slices.Clone(rows), `{"p":9}`)})
 			}
 			e.commitKeys(externalFile{fields: []arrow.Field{intKey(3, "p")}, rows: []string{`{"p":9}`}}, 3)
-			e.commit(func(tx *table.Transaction) {
+			e.Commit(func(tx *table.Transaction) {
 				require.NoError(t, tx.SetProperties(props))
 				if writer == "partition evolution" {
 					require.NoError(t, tx.UpdateSpec(true).AddIdentity("p").Commit())
 				}
 			})
 
-			df := rewriteWith(t, e.load(), e.plan(planner.Options{RewriteAll: true}), Options{Engine: EngineGeneral, Verify: true})[0].Outputs[0]
+			df := rewriteWith(t, e.Load(), e.plan(planner.Options{RewriteAll: true}), Options{Engine: EngineGeneral, Verify: true})[0].Outputs[0]
 			info, err := os.Stat(strings.TrimPrefix(df.FilePath(), "file://"))
 			require.NoError(t, err)
 			assert.Equal(t, info.Size(), df.FileSizeBytes())
@@ -173,7 +174,7 @@ func TestBounds_OmittedForNaNsByEveryWriter(t *testing.T) {
 
 // Polars truncates bounds without saying so.
 func TestBounds_ExactOnlyIfKnown(t *testing.T) {
-	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
 	raw, rows := movableFile(t, compress.Codecs.Zstd, false)
 	raw, err := rewritetest.EditMetadata(raw, func(*parquet.PageHeader) {}, func(m *parquet.FileMetaData) {
 		m.CreatedBy = "Polars"
@@ -203,8 +204,8 @@ func TestBounds_OmittedForUUIDsOfBothSigns(t *testing.T) {
 			uuids := iceberg.PrimitiveTypes.UUID
 			sc := iceberg.NewSchema(0, iceberg.NestedField{ID: 1, Name: "both", Type: uuids}, iceberg.NestedField{ID: 2, Name: "positive", Type: uuids})
 			e := newFixture(t, sc, *iceberg.UnpartitionedSpec, nil)
-			tabletest.Append(t, e.load(), fmt.Sprintf(`[{"both":%q,"positive":%q}]`, low, low))
-			tabletest.Append(t, e.load(), fmt.Sprintf(`[{"both":%q,"positive":%q}]`, high, middle))
+			tabletest.Append(t, e.Load(), fmt.Sprintf(`[{"both":%q,"positive":%q}]`, low, low))
+			tabletest.Append(t, e.Load(), fmt.Sprintf(`[{"both":%q,"positive":%q}]`, high, middle))
 
 			for range 2 { // The second pass rewrites the output of the first.
 				df := e.compact(planner.Options{RewriteAll: true}, Options{Engine: engine, Verify: true}).results[0].Outputs[0]

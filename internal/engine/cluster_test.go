@@ -27,7 +27,7 @@ func newRandomTable(t *testing.T, files, rows int) *fixture {
 
 	rnd := rand.New(rand.NewPCG(1, 1))
 	for range files {
-		b := e.newRecordBuilder()
+		b := e.NewRecordBuilder()
 		for range rows {
 			b.Field(0).(*array.Int64Builder).Append(int64(1000 / (rnd.Float64() + 0.001)))
 			b.Field(1).(*array.Int64Builder).Append(rnd.Int64N(1000) - 500)
@@ -37,7 +37,7 @@ func newRandomTable(t *testing.T, files, rows int) *fixture {
 				b.Field(2).(*array.StringBuilder).Append(fmt.Sprintf("same prefix %03d", rnd.IntN(500)))
 			}
 		}
-		e.appendBatch(b.NewRecordBatch())
+		e.AppendBatch(b.NewRecordBatch())
 		b.Release()
 	}
 	return e
@@ -69,7 +69,7 @@ func TestCluster_UsesAllColumns(t *testing.T) {
 			out := e.compactAndCompare(o, Options{Verify: true})
 
 			require.Len(t, out.results, 1)
-			data, _ := e.files()
+			data, _ := e.Files()
 			require.Greater(t, len(data), 8)
 			t.Logf("%d files, matching ratio %.2f for a, %.2f for b", len(data), matchingFileRatio(data, 1), matchingFileRatio(data, 2))
 			assert.Less(t, matchingFileRatio(data, 1), 0.75)
@@ -82,11 +82,11 @@ func TestCluster_UsesAllColumns(t *testing.T) {
 		"combined with a sort order": {ClusterBy: "a", SortBy: "b"},
 		"or with strategy binpack":   {ClusterBy: "a", Strategy: sortorder.StrategyBinpack},
 	} {
-		_, err := tableplan.New(t.Context(), e.load(), o)
+		_, err := tableplan.New(t.Context(), e.Load(), o)
 		assert.ErrorContains(t, err, wantErr)
 	}
 
-	p, err := tableplan.New(t.Context(), e.load(), planner.Options{ClusterBy: "a, nosuch"})
+	p, err := tableplan.New(t.Context(), e.Load(), planner.Options{ClusterBy: "a, nosuch"})
 	require.NoError(t, err)
 	assert.Contains(t, p.Reason, `cluster by "a, nosuch": `)
 }

@@ -12,23 +12,24 @@ import (
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/tableio"
+	"compactor/internal/testing/localtable"
 )
 
 func TestConvertDeletes_PrunesByKeyBounds(t *testing.T) {
-	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
-	e.appendJSON(`{"id":-9,"s":"a"}`, `{"id":-5,"s":"b"}`)
-	e.appendJSON(`{"id":-1,"s":"c"}`, `{"id":300,"s":"d"}`)
-	e.appendJSON(`{"id":301,"s":"e"}`, `{"id":302,"s":null}`)
-	e.deleteByColumn(1, `{"id":300}`)
-	e.deleteByColumn(2, `{"s":"z"}`, `{"s":null}`)
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
+	e.AppendJSON(`{"id":-9,"s":"a"}`, `{"id":-5,"s":"b"}`)
+	e.AppendJSON(`{"id":-1,"s":"c"}`, `{"id":300,"s":"d"}`)
+	e.AppendJSON(`{"id":301,"s":"e"}`, `{"id":302,"s":null}`)
+	e.DeleteByColumn(1, `{"id":300}`)
+	e.DeleteByColumn(2, `{"s":"z"}`, `{"s":null}`)
 
-	files := planner.NextConversion(e.load(), e.plan(planner.Options{}), new(snapshot.Coverage))
-	matching, err := snapshot.MayMatchEqualityDeletes(t.Context(), e.load(), files)
+	files := planner.NextConversion(e.Load(), e.plan(planner.Options{}), new(snapshot.Coverage))
+	matching, err := snapshot.MayMatchEqualityDeletes(t.Context(), e.Load(), files)
 	require.NoError(t, err)
 	require.Equal(t, files[1:], matching)
 
 	for _, verify := range []bool{false, true} {
-		c, err := New(Options{Verify: verify}).ConvertDeletes(t.Context(), e.load(), tableio.New(), files)
+		c, err := New(Options{Verify: verify}).ConvertDeletes(t.Context(), e.Load(), tableio.New(), files)
 		require.NoError(t, err)
 		require.Len(t, c.Covered, 3)
 		require.Len(t, c.outputs, 2)
@@ -36,10 +37,10 @@ func TestConvertDeletes_PrunesByKeyBounds(t *testing.T) {
 }
 
 func TestConvertDeletes_DetectsWrongRow(t *testing.T) {
-	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
-	e.appendSeries(0, 10)
-	e.deleteByColumn(1, `{"id":3}`, `{"id":77}`)
-	ctx, tbl := t.Context(), e.load()
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
+	e.AppendSeries(0, 10)
+	e.DeleteByColumn(1, `{"id":3}`, `{"id":77}`)
+	ctx, tbl := t.Context(), e.Load()
 	files := planner.NextConversion(tbl, e.plan(planner.Options{}), new(snapshot.Coverage))
 	row := func(pos int64) map[string]*deletefile.Bitmap {
 		rows := deletefile.NewBitmap(10)

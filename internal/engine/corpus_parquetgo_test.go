@@ -88,7 +88,7 @@ func TestParquetGoFiles_Spliced(t *testing.T) {
 			t.Parallel()
 			e := newFixture(t, rewritetest.CorpusSchema(), *iceberg.UnpartitionedSpec, nil)
 			for n := range 2 {
-				rec, err := rewritetest.CorpusBatch(e.load().Schema(), cell.Nulls, 30+40*n, uint64(10*i+n))
+				rec, err := rewritetest.CorpusBatch(e.Load().Schema(), cell.Nulls, 30+40*n, uint64(10*i+n))
 				require.NoError(t, err)
 				raw, err := rewritetest.WriteCell(rewritetest.Cell{Version: "v1", Encoding: "plain", Codec: "none"}, rec)
 				require.NoError(t, err)

@@ -187,11 +187,11 @@ func shortPages() iceberg.Properties {
 // must either both fail or write the same rows.
 func compareEngines(t *testing.T, e *fixture, sc *iceberg.Schema, files ...[]byte) (out engineComparison) {
 	t.Helper()
-	require.True(t, sc.Equals(e.load().Schema()), "%s\n%s", sc, e.load().Schema())
+	require.True(t, sc.Equals(e.Load().Schema()), "%s\n%s", sc, e.Load().Schema())
 	for _, raw := range files {
 		e.addRawFile(raw, parquetRowCount(t, raw))
 	}
-	tbl, planned := e.load(), e.plan(planner.Options{MinInputFiles: 2})
+	tbl, planned := e.Load(), e.plan(planner.Options{MinInputFiles: 2})
 	if len(planned.Groups) == 0 {
 		return engineComparison{outcome: "skipped table"}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/testing/localtable"
 	"compactor/internal/testing/rewritetest"
 	"compactor/internal/testing/testenv"
 )
@@ -47,8 +48,8 @@ func (c engineComparison) newSparkJob(t *testing.T, name, dir string, sc *iceber
 	}
 
 	for engine, files := range map[string][]iceberg.DataFile{"general": c.general, "spliced": c.spliced} {
-		e := newFixtureIn(t, makeDir(t, dir, engine), sc, *iceberg.UnpartitionedSpec, nil)
-		tbl := e.commit(func(tx *table.Transaction) {
+		e := &fixture{Table: localtable.NewIn(t, makeDir(t, dir, engine), sc, *iceberg.UnpartitionedSpec, nil)}
+		tbl := e.Commit(func(tx *table.Transaction) {
 			require.NoError(t, tx.AddDataFiles(t.Context(), files, nil, table.WithoutAutoNameMapping()))
 		})
 		job.Tables[engine] = strings.TrimPrefix(tbl.MetadataLocation(), "file://")
@@ -83,7 +84,7 @@ func TestCorpus_SparkReadsOutputs(t *testing.T) {
 			files = append(files, raw)
 		}
 
-		got := compareEngines(t, newFixtureIn(t, dir, sc, *iceberg.UnpartitionedSpec, nil), sc, files...)
+		got := compareEngines(t, &fixture{Table: localtable.NewIn(t, dir, sc, *iceberg.UnpartitionedSpec, nil)}, sc, files...)
 		assert.Equal(t, expectedSparkOutcome(name), got.outcome)
 		if got.outcome != "unreadable" {
 			job := got.newSparkJob(t, name, dir, sc)
@@ -95,7 +96,7 @@ func TestCorpus_SparkReadsOutputs(t *testing.T) {
 	for _, cell := range corpusCells() {
 		for _, writer := range []string{"arrow-go", "parquet-go"} {
 			name := writer + "-" + cell.String()
-			e := newFixtureIn(t, makeDir(t, t.TempDir(), name), sparkCompatibleSchema(), *iceberg.UnpartitionedSpec, nil)
+			e := &fixture{Table: localtable.NewIn(t, makeDir(t, t.TempDir(), name), sparkCompatibleSchema(), *iceberg.UnpartitionedSpec, nil)}
 			jobs = append(jobs, sparkJobForCells(t, name, e, func(raw []byte) []byte {
 				if writer == "parquet-go" {
 					return rewriteWithParquetGo(t, cell, raw)
@@ -124,7 +125,7 @@ func TestCorpus_SparkReadsMixedEncodings(t *testing.T) {
 					}
 				}
 				name := strings.Join(append(encodings, version, firstNulls), "-")
-				e := newFixtureIn(t, makeDir(t, t.TempDir(), name), sparkCompatibleSchema(), *iceberg.UnpartitionedSpec, shortPages())
+				e := &fixture{Table: localtable.NewIn(t, makeDir(t, t.TempDir(), name), sparkCompatibleSchema(), *iceberg.UnpartitionedSpec, shortPages())}
 				jobs = append(jobs, sparkJobForCells(t, name, e, func(raw []byte) []byte { return raw }, cells...))
 			}
 		}
@@ -141,8 +142,8 @@ func TestCorpus_SparkReadsAddedColumns(t *testing.T) {
 			{"", "dictionary"}, {"", "dictionary", "", "dictionary"}, {"dictionary", "plain", ""}, {"", "plain"}, {"", "plain", "dictionary"},
 		} {
 			name := strings.Join(append(encodings, "lacking"), "-")
-			e := newFixtureIn(t, makeDir(t, t.TempDir(), name, version), sparkCompatibleSchema(), *iceberg.UnpartitionedSpec, shortPages())
-			all := e.load().Schema()
+			e := &fixture{Table: localtable.NewIn(t, makeDir(t, t.TempDir(), name, version), sparkCompatibleSchema(), *iceberg.UnpartitionedSpec, shortPages())}
+			all := e.Load().Schema()
 			var subset []iceberg.NestedField
 			for i, f := range all.Fields() {
 				if f.Required || i%2 == 0 {
@@ -165,7 +166,7 @@ func TestCorpus_SparkReadsAddedColumns(t *testing.T) {
 
 			got := compareEngines(t, e, all, files...)
 			assert.Equal(t, "spliced", got.outcome, name)
-			job := got.newSparkJob(t, version+name, e.dir, all)
+			job := got.newSparkJob(t, version+name, e.Dir, all)
 			job.Inputs = nil // The inputs have different columns.
 			jobs = append(jobs, job)
 		}
@@ -177,7 +178,7 @@ func TestCorpus_SparkReadsAddedColumns(t *testing.T) {
 // sparkJobForCells writes one file per cell, rewrites the files and returns a job that reads them.
 func sparkJobForCells(t *testing.T, name string, e *fixture, transform func(raw []byte) []byte, cells ...rewritetest.Cell) sparkJob {
 	t.Helper()
-	sc := e.load().Schema()
+	sc := e.Load().Schema()
 	var files [][]byte
 	for n, cell := range cells {
 		rec, err := rewritetest.CorpusBatch(sc, cell.Nulls, 30+40*n, uint64(n))
@@ -190,7 +191,7 @@ func sparkJobForCells(t *testing.T, name string, e *fixture, transform func(raw 
 	got := compareEngines(t, e, sc, files...)
 	assert.Equal(t, "spliced", got.outcome, name)
 
-	job := got.newSparkJob(t, name, e.dir, sc)
+	job := got.newSparkJob(t, name, e.Dir, sc)
 	job.VectorizedReader = cells[0].Encoding != "split" // Spark has no vectorized reader for it.
 	if cells[0].Encoding == "deltabytes" {
 		job.Inputs = nil // The Java reader rejects parquet-go's writer version (PARQUET-246).

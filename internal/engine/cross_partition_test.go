@@ -10,6 +10,7 @@ import (
 
 	"compactor/internal/planner"
 	"compactor/internal/planner/tableplan"
+	"compactor/internal/testing/localtable"
 	"compactor/internal/testing/testenv"
 )
 
@@ -18,21 +19,21 @@ import (
 func TestRewrite_SkipsFilesWithCrossPartitionDeletes(t *testing.T) {
 	for _, metrics := range []string{"counts", "truncate(16)", "full"} {
 		t.Run(metrics, func(t *testing.T) {
-			e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{
+			e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{
 				"write.delete.mode": "merge-on-read", "write.metadata.metrics.default": metrics,
 			})
-			e.appendSeries(0, 5)
-			e.appendSeries(5, 5)
-			e.appendSeries(10, 5)
+			e.AppendSeries(0, 5)
+			e.AppendSeries(5, 5)
+			e.AppendSeries(10, 5)
 			bucket := iceberg.BucketTransform{NumBuckets: 2}
-			e.commit(func(tx *table.Transaction) {
+			e.Commit(func(tx *table.Transaction) {
 				require.NoError(t, tx.UpdateSpec(true).AddField("id", bucket, "b").Commit())
 			})
-			e.appendSeries(15, 5)
+			e.AppendSeries(15, 5)
 			stale := e.plan(planner.Options{RewriteAll: true})
 			require.Empty(t, stale.Skipped)
 
-			_, err := e.load().Delete(t.Context(), iceberg.IsIn(iceberg.Reference("id"), int64(1), int64(7)), nil)
+			_, err := e.Load().Delete(t.Context(), iceberg.IsIn(iceberg.Reference("id"), int64(1), int64(7)), nil)
 			require.NoError(t, err)
 			require.Len(t, e.rows(), 20, "iceberg-go does not apply its own deletes")
 
@@ -41,12 +42,12 @@ func TestRewrite_SkipsFilesWithCrossPartitionDeletes(t *testing.T) {
 			assert.Equal(t, 2, planned.Skipped[0].Files)
 			assert.Contains(t, planned.Skipped[0].Reason, "from another partition")
 
-			fresh, err := tableplan.Refresh(t.Context(), e.load(), stale)
+			fresh, err := tableplan.Refresh(t.Context(), e.Load(), stale)
 			require.NoError(t, err)
 			assert.Len(t, fresh.Skipped, 1, "the group with the old spec is skipped")
 
 			e.compactAndCompare(planner.Options{RewriteAll: true}, Options{})
-			data, deletes := e.files()
+			data, deletes := e.Files()
 			old := 0
 			for _, df := range data {
 				old += boolToInt(df.SpecID() == 0)
@@ -73,11 +74,11 @@ func TestRewrite_PreservesPartitionValues(t *testing.T) {
 				spec := iceberg.NewPartitionSpec(iceberg.PartitionField{SourceIDs: []int{id}, FieldID: 1000, Name: "part", Transform: transform})
 				e := newFixture(t, wideSchema(), spec, nil)
 				for range 2 {
-					e.appendBatch(withSpecialFloats(batchJSON(t, e.load(), wideRow(3), wideRow(4)), 4))
+					e.AppendBatch(withSpecialFloats(localtable.BatchJSON(t, e.Load(), wideRow(3), wideRow(4)), 4))
 				}
 
 				e.compactAndCompare(planner.Options{MinInputFiles: 2}, Options{})
-				data, _ := e.files()
+				data, _ := e.Files()
 				assert.LessOrEqual(t, len(data), 2)
 			})
 		}

@@ -23,13 +23,14 @@ import (
 	"compactor/internal/planner"
 	"compactor/internal/planner/tableplan"
 	"compactor/internal/tableio"
+	"compactor/internal/testing/localtable"
 	"compactor/internal/testing/rewritetest"
 )
 
-// movableFile returns an idStringSchema file without checksums, whose pages are large enough to move.
+// movableFile returns an localtable.IDStringSchema file without checksums, whose pages are large enough to move.
 func movableFile(t *testing.T, codec compress.Compression, dictionary bool) (raw []byte, rows int64) {
 	t.Helper()
-	sc, err := table.SchemaToArrowSchemaWithOptions(idStringSchema, table.ArrowSchemaOptions{IncludeFieldIDs: true})
+	sc, err := table.SchemaToArrowSchemaWithOptions(localtable.IDStringSchema, table.ArrowSchemaOptions{IncludeFieldIDs: true})
 	require.NoError(t, err)
 	b, random := array.NewRecordBuilder(memory.DefaultAllocator, sc), rand.New(rand.NewPCG(1, 1))
 	for i := range int64(table.ParquetPageRowLimitDefault) {
@@ -48,12 +49,12 @@ func TestRewrite_RejectsDamagedPageWithoutChecksum(t *testing.T) {
 	const zstdMagic = "\x28\xb5\x2f\xfd"
 	for name, dictionary := range map[string]bool{"data page": false, "dictionary page": true} {
 		t.Run(name, func(t *testing.T) {
-			e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+			e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
 			raw, rows := movableFile(t, compress.Codecs.Zstd, dictionary)
 			e.addRawFile(bytes.Replace(raw, []byte(zstdMagic), []byte("junk"), 1), rows)
 			groups := e.plan(planner.Options{RewriteAll: true}).Groups
 
-			results, err := New(Options{}).Rewrite(t.Context(), e.load(), tableio.New(), groups)
+			results, err := New(Options{}).Rewrite(t.Context(), e.Load(), tableio.New(), groups)
 			require.NoError(t, err)
 			require.ErrorContains(t, results[0].Err, "column s: "+groups[0].Files[0].Data.FilePath())
 			require.NotContains(t, results[0].Err.Error(), "output file:")
@@ -62,27 +63,27 @@ func TestRewrite_RejectsDamagedPageWithoutChecksum(t *testing.T) {
 }
 
 func TestVerify_NamesDamagedInput(t *testing.T) {
-	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
 	raw, rows := movableFile(t, compress.Codecs.Uncompressed, false)
 	e.addRawFile(raw, rows)
 	damaged := e.writeRawFile(bytes.Replace(raw, []byte("\x06\x00\x00\x00value"), []byte("\xff\xff\xff\x7fvalue"), 1), rows)
-	e.commit(func(tx *table.Transaction) {
+	e.Commit(func(tx *table.Transaction) {
 		require.NoError(t, tx.AddDataFiles(t.Context(), []iceberg.DataFile{damaged}, nil, table.WithoutAutoNameMapping()))
 	})
 	e.addRawFile(raw, rows)
 
-	results := rewriteWith(t, e.load(), e.plan(planner.Options{RewriteAll: true}), Options{})
-	require.ErrorContains(t, New(Options{}).Verify(t.Context(), e.load(), results), "data file "+damaged.FilePath())
+	results := rewriteWith(t, e.Load(), e.plan(planner.Options{RewriteAll: true}), Options{})
+	require.ErrorContains(t, New(Options{}).Verify(t.Context(), e.Load(), results), "data file "+damaged.FilePath())
 }
 
 // withWrongChecksum returns a Parquet file with one row per row group, whose last page does not match
 // its checksum. All values still decode.
 func (e *fixture) withWrongChecksum(fields []arrow.Field, rows ...string) externalFile {
-	e.t.Helper()
+	e.T.Helper()
 	f := externalFile{fields: fields, rows: rows, rowGroupRows: 1, props: []parquet.WriterProperty{parquet.WithDictionaryDefault(false)}}
 	path, _, _ := e.writeExternalFile(f)
 	raw, err := os.ReadFile(path)
-	require.NoError(e.t, err)
+	require.NoError(e.T, err)
 
 	pages := len(fields) * len(rows)
 	f.raw, err = rewritetest.EditMetadata(raw, func(h *spliceparquet.PageHeader) {
@@ -90,19 +91,19 @@ func (e *fixture) withWrongChecksum(fields []arrow.Field, rows ...string) extern
 			h.CRC = new(uint32(1))
 		}
 	}, func(*spliceparquet.FileMetaData) {})
-	require.NoError(e.t, err)
+	require.NoError(e.T, err)
 	return f
 }
 
 // addCorruptPositionDeletes deletes the first rows of the data file at path.
 func (e *fixture) addCorruptPositionDeletes(path string) {
-	e.t.Helper()
+	e.T.Helper()
 	row := func(pos int) string { return fmt.Sprintf(`{"file_path":%q,"pos":%d}`, path, pos) }
 	name, count, size := e.writeExternalFile(e.withWrongChecksum(table.PositionalDeleteArrowSchema.Fields(), row(0), row(1)))
-	tbl := e.load()
+	tbl := e.Load()
 	b, err := iceberg.NewDataFileBuilder(tbl.Spec(), iceberg.EntryContentPosDeletes, "file://"+name, iceberg.ParquetFile, nil, nil, nil, count, size)
-	require.NoError(e.t, err)
-	e.commitChanges(tbl, manifest.FileChanges{SnapshotID: tbl.CurrentSnapshot().SnapshotID, Add: []manifest.AddedFile{{File: b.Build()}}})
+	require.NoError(e.T, err)
+	e.CommitChanges(tbl, manifest.FileChanges{SnapshotID: tbl.CurrentSnapshot().SnapshotID, Add: []manifest.AddedFile{{File: b.Build()}}})
 }
 
 func TestRewrite_VerifiesPageChecksums(t *testing.T) {
@@ -111,23 +112,23 @@ func TestRewrite_VerifiesPageChecksums(t *testing.T) {
 		"data file":        func(e *fixture) { e.addFile(e.withWrongChecksum(ids, `{"id":1}`, `{"id":2}`)) },
 		"equality deletes": func(e *fixture) { e.addEqualityDeletes(e.withWrongChecksum(ids, `{"id":1}`, `{"id":2}`)) },
 		"position deletes": func(e *fixture) {
-			data, _ := e.files()
+			data, _ := e.Files()
 			e.addCorruptPositionDeletes(data[0].FilePath())
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
-			e.appendSeries(0, 10)
+			e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
+			e.AppendSeries(0, 10)
 			corrupt(e)
 			for _, engine := range []string{EngineAuto, EngineGeneral} {
-				results, err := New(Options{Engine: engine}).Rewrite(t.Context(), e.load(), tableio.New(), e.plan(planner.Options{RewriteAll: true}).Groups)
+				results, err := New(Options{Engine: engine}).Rewrite(t.Context(), e.Load(), tableio.New(), e.plan(planner.Options{RewriteAll: true}).Groups)
 				require.NoError(t, err)
 				require.ErrorIs(t, results[0].Err, spliceparquet.ErrChecksum, engine)
 				require.ErrorContains(t, results[0].Err, "foreign-", "the error names the file")
 			}
 
-			e.deleteByColumn(1, `{"id":2}`)
-			tbl := e.load()
+			e.DeleteByColumn(1, `{"id":2}`)
+			tbl := e.Load()
 			conversion, err := New(Options{}).ConvertDeletes(t.Context(), tbl, tableio.New(), planner.NextConversion(tbl, e.plan(planner.Options{}), new(snapshot.Coverage)))
 			require.NoError(t, err)
 			require.Len(t, conversion.Failed, 1)
@@ -137,14 +138,14 @@ func TestRewrite_VerifiesPageChecksums(t *testing.T) {
 }
 
 func TestRebase_VerifiesPageChecksums(t *testing.T) {
-	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
-	e.appendSeries(0, 10)
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
+	e.AppendSeries(0, 10)
 	pending := e.beginRewrite(Options{}, planner.Options{})
 	e.addCorruptPositionDeletes(pending.results[0].Group.Files[0].Data.FilePath())
 
-	head, err := tableplan.Refresh(t.Context(), e.load(), pending.plan)
+	head, err := tableplan.Refresh(t.Context(), e.Load(), pending.plan)
 	if err == nil {
-		_, err = pending.rewriter.Rebase(t.Context(), e.load(), tableio.New(), head, pending.check, pending.results)
+		_, err = pending.rewriter.Rebase(t.Context(), e.Load(), tableio.New(), head, pending.check, pending.results)
 	}
 	require.ErrorIs(t, err, spliceparquet.ErrChecksum)
 }

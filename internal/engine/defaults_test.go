@@ -14,6 +14,7 @@ import (
 
 	"compactor/internal/engine/datafile"
 	"compactor/internal/planner"
+	"compactor/internal/testing/localtable"
 	"compactor/internal/testing/testenv"
 )
 
@@ -42,11 +43,11 @@ func fieldsWithDefaults() map[string]iceberg.NestedField {
 
 // addColumnWithDefault adds column x with an initial default.
 func (e *fixture) addColumnWithDefault(typ iceberg.Type, value iceberg.Literal, required bool) {
-	e.t.Helper()
-	e.commit(func(tx *table.Transaction) {
+	e.T.Helper()
+	e.Commit(func(tx *table.Transaction) {
 		u := tx.UpdateSchema(true, true)
 		u.AddColumn([]string{"x"}, typ, "", required, value)
-		require.NoError(e.t, u.Commit())
+		require.NoError(e.T, u.Commit())
 	})
 }
 
@@ -56,7 +57,7 @@ func TestDefaults_FillMissingColumn(t *testing.T) {
 		for _, required := range []bool{true, false} {
 			t.Run(fmt.Sprint(name, " required ", required), func(t *testing.T) {
 				field.ID, field.Name, field.Required = 3, "x", required
-				e := newFixture(t, iceberg.NewSchema(0, append(idStringSchema.Fields(), field)...), *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": "3"})
+				e := newFixture(t, iceberg.NewSchema(0, append(localtable.IDStringSchema.Fields(), field)...), *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": "3"})
 				for range 2 {
 					e.addFile(externalFile{fields: []arrow.Field{arrowField(1, "id", arrow.PrimitiveTypes.Int64)}, rows: []string{`{"id":1}`, `{"id":2}`}})
 				}
@@ -65,8 +66,8 @@ func TestDefaults_FillMissingColumn(t *testing.T) {
 				out := e.compactAndCompare(planner.Options{MinInputFiles: 2}, Options{})
 
 				require.Len(t, out.results, 1)
-				assertExactMetrics(t, e.load(), out.results[0].Outputs)
-				storage, err := e.load().FS(t.Context())
+				assertExactMetrics(t, e.Load(), out.results[0].Outputs)
+				storage, err := e.Load().FS(t.Context())
 				require.NoError(t, err)
 				footer, err := datafile.ReadFooter(storage, out.results[0].Outputs[0].FilePath())
 				require.NoError(t, err)
@@ -77,11 +78,11 @@ func TestDefaults_FillMissingColumn(t *testing.T) {
 }
 
 func TestDefaults_IgnoreWriteDefault(t *testing.T) {
-	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": "3"})
-	e.appendSeries(0, 2)
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": "3"})
+	e.AppendSeries(0, 2)
 	e.addColumnWithDefault(iceberg.PrimitiveTypes.Int64, iceberg.NewLiteral(int64(7)), false)
-	e.appendJSON(`{"id":10,"s":"a","x":null}`, `{"id":11,"s":"a","x":8}`)
-	e.commit(func(tx *table.Transaction) {
+	e.AppendJSON(`{"id":10,"s":"a","x":null}`, `{"id":11,"s":"a","x":8}`)
+	e.Commit(func(tx *table.Transaction) {
 		u := tx.UpdateSchema(true, true)
 		u.UpdateColumn([]string{"x"}, table.ColumnUpdate{WriteDefault: iceberg.Optional[iceberg.Literal]{Val: iceberg.NewLiteral(int64(9)), Valid: true}})
 		require.NoError(t, u.Commit())
@@ -98,11 +99,11 @@ func TestDefaults_IgnoreWriteDefault(t *testing.T) {
 func TestDefaults_ApplyToV2Files(t *testing.T) {
 	for _, engine := range []string{EngineGeneral, EngineAuto} {
 		t.Run(engine, func(t *testing.T) {
-			e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+			e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
 			for i := range 3 {
-				e.appendSeries(3*i, 3)
+				e.AppendSeries(3*i, 3)
 			}
-			e.commit(func(tx *table.Transaction) { require.NoError(t, tx.UpgradeFormatVersion(3)) })
+			e.Commit(func(tx *table.Transaction) { require.NoError(t, tx.UpgradeFormatVersion(3)) })
 			e.addColumnWithDefault(iceberg.PrimitiveTypes.String, iceberg.NewLiteral("default"), true)
 			require.Contains(t, e.rows()[0], "x=default")
 
@@ -115,15 +116,15 @@ func TestDefaults_ApplyToV2Files(t *testing.T) {
 }
 
 func TestEqualityDeletes_AddedColumn(t *testing.T) {
-	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": "3"})
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": "3"})
 	for i := range 3 {
-		e.appendSeries(3*i, 3)
+		e.AppendSeries(3*i, 3)
 	}
 	e.addColumnWithDefault(iceberg.PrimitiveTypes.Int64, iceberg.NewLiteral(int64(7)), false)
 	for i := range 3 {
-		e.appendJSON(fmt.Sprintf(`{"id":%d,"s":"a","x":null}`, 10+i), `{"id":100,"s":"a","x":8}`)
+		e.AppendJSON(fmt.Sprintf(`{"id":%d,"s":"a","x":null}`, 10+i), `{"id":100,"s":"a","x":8}`)
 	}
-	e.deleteByColumns([]int{1, 3}, `{"id":2,"x":7}`, `{"id":4,"x":null}`, `{"id":10,"x":null}`)
+	e.DeleteByColumns([]int{1, 3}, `{"id":2,"x":7}`, `{"id":4,"x":null}`, `{"id":10,"x":null}`)
 
 	e.compact(planner.Options{MinInputFiles: 2}, Options{Verify: true})
 
@@ -137,12 +138,12 @@ func TestEqualityDeletes_AddedColumn(t *testing.T) {
 func TestEqualityDeletes_DroppedColumn(t *testing.T) {
 	for _, version := range []string{"2", "3"} {
 		t.Run("v"+version, func(t *testing.T) {
-			e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": version})
-			e.appendJSON(`{"id":1,"s":"a"}`, `{"id":2,"s":"b"}`)
-			e.appendJSON(`{"id":3,"s":"a"}`, `{"id":4,"s":null}`)
-			e.deleteByColumn(2, `{"s":"a"}`, `{"s":null}`)
-			e.appendJSON(`{"id":5,"s":"a"}`)
-			e.commit(func(tx *table.Transaction) {
+			e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": version})
+			e.AppendJSON(`{"id":1,"s":"a"}`, `{"id":2,"s":"b"}`)
+			e.AppendJSON(`{"id":3,"s":"a"}`, `{"id":4,"s":null}`)
+			e.DeleteByColumn(2, `{"s":"a"}`, `{"s":null}`)
+			e.AppendJSON(`{"id":5,"s":"a"}`)
+			e.Commit(func(tx *table.Transaction) {
 				u := tx.UpdateSchema(true, true)
 				u.DeleteColumn([]string{"s"})
 				require.NoError(t, u.Commit())
@@ -152,7 +153,7 @@ func TestEqualityDeletes_DroppedColumn(t *testing.T) {
 			out := e.compactAndCompare(planner.Options{MinInputFiles: 2}, Options{})
 
 			assert.EqualValues(t, 3, out.check.RowsDeleted)
-			_, deletes := e.files()
+			_, deletes := e.Files()
 			assert.Empty(t, deletes)
 		})
 	}

@@ -16,14 +16,15 @@ import (
 	"compactor/internal/planner"
 	"compactor/internal/planner/tableplan"
 	"compactor/internal/tableio"
+	"compactor/internal/testing/localtable"
 )
 
 func TestPositionDeletes_CountedOnce(t *testing.T) {
-	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
 	for i := range 6 {
-		e.appendSeries(10*i, 10)
+		e.AppendSeries(10*i, 10)
 	}
-	data, _ := e.files()
+	data, _ := e.Files()
 
 	// Delete one row twice, a row past the end of a file, and a row of a missing file.
 	e.deletePositions(data[0], position{data[0].FilePath(), 3}, position{data[0].FilePath(), 4}, position{data[1].FilePath(), 9})
@@ -34,44 +35,44 @@ func TestPositionDeletes_CountedOnce(t *testing.T) {
 
 	assert.EqualValues(t, 3, out.check.RowsDeleted)
 	assert.Len(t, out.check.UnusedDeletes, 2)
-	_, deletes := e.files()
+	_, deletes := e.Files()
 	assert.Empty(t, deletes)
 }
 
 func TestEqualityDeletes_IgnoreNewerFiles(t *testing.T) {
-	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
 	for i := range 3 {
-		e.appendSeries(i, 1)
+		e.AppendSeries(i, 1)
 	}
-	e.deleteByColumn(1, `{"id":0}`, `{"id":1}`, `{"id":7}`)
-	e.appendSeries(0, 2) // Insert IDs 0 and 1 again.
-	e.deleteByColumn(1, `{"id":1}`)
-	e.appendSeries(1, 1)
+	e.DeleteByColumn(1, `{"id":0}`, `{"id":1}`, `{"id":7}`)
+	e.AppendSeries(0, 2) // Insert IDs 0 and 1 again.
+	e.DeleteByColumn(1, `{"id":1}`)
+	e.AppendSeries(1, 1)
 	require.Len(t, e.rows(), 3)
 
 	out := e.compactAndCompare(planner.Options{}, Options{})
 
 	assert.EqualValues(t, 3, out.check.RowsDeleted)
-	data, deletes := e.files()
+	data, deletes := e.Files()
 	assert.Len(t, data, 1)
 	assert.Empty(t, deletes)
 }
 
 func TestEqualityDeletes_KeptForOlderFile(t *testing.T) {
-	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
-	e.appendSeries(0, 3000)
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
+	e.AppendSeries(0, 3000)
 	for i := range 5 {
-		e.appendSeries(3000+i, 1)
+		e.AppendSeries(3000+i, 1)
 	}
-	e.deleteByColumn(1, `{"id":7}`, `{"id":3001}`)
-	big, _ := e.files()
+	e.DeleteByColumn(1, `{"id":7}`, `{"id":3001}`)
+	big, _ := e.Files()
 	slices.SortFunc(big, func(a, b iceberg.DataFile) int { return int(b.Count() - a.Count()) })
 
 	out := e.compactAndCompare(planner.Options{TargetFileSize: big[0].FileSizeBytes()}, Options{})
 	require.Len(t, out.results, 1)
 	assert.Len(t, out.results[0].Group.Files, 5)
 	assert.Empty(t, out.check.UnusedDeletes)
-	_, deletes := e.files()
+	_, deletes := e.Files()
 	assert.Len(t, deletes, 1)
 
 	out = e.compactAndCompare(planner.Options{RewriteAll: true}, Options{})
@@ -82,21 +83,21 @@ func TestRewrite_MixedDeleteTypes(t *testing.T) {
 	for _, version := range []string{"2", "3"} {
 		t.Run("v"+version, func(t *testing.T) {
 			spec := iceberg.NewPartitionSpec(iceberg.PartitionField{SourceIDs: []int{2}, FieldID: 1000, Name: "s", Transform: iceberg.IdentityTransform{}})
-			e := newFixture(t, idStringSchema, spec, iceberg.Properties{"format-version": version})
+			e := newFixture(t, localtable.IDStringSchema, spec, iceberg.Properties{"format-version": version})
 			for i := range 6 {
-				e.appendJSON(fmt.Sprintf(`{"id":%d,"s":"a"}`, 4*i), fmt.Sprintf(`{"id":%d,"s":"b"}`, 4*i+1),
+				e.AppendJSON(fmt.Sprintf(`{"id":%d,"s":"a"}`, 4*i), fmt.Sprintf(`{"id":%d,"s":"b"}`, 4*i+1),
 					fmt.Sprintf(`{"id":%d,"s":"a"}`, 4*i+2), fmt.Sprintf(`{"id":%d,"s":null}`, 4*i+3))
 			}
 
-			data, _ := e.files()
+			data, _ := e.Files()
 			if version == "2" {
 				e.deletePositions(data[0], position{data[0].FilePath(), 0})
 			} else {
 				e.commitDeletionVectors(position{data[0].FilePath(), 0}, position{data[4].FilePath(), 0})
 			}
-			e.commit(func(tx *table.Transaction) {
+			e.Commit(func(tx *table.Transaction) {
 				require.NoError(t, tx.CommitEqualityDeletes(t.Context(), []int{1, 2}, func(yield func(arrow.RecordBatch, error) bool) {
-					yield(batchJSON(t, e.load(), `{"id":0,"s":"a"}`, `{"id":2,"s":"a"}`, `{"id":5,"s":"b"}`, `{"id":9,"s":"zzz"}`, `{"id":7,"s":null}`), nil)
+					yield(localtable.BatchJSON(t, e.Load(), `{"id":0,"s":"a"}`, `{"id":2,"s":"a"}`, `{"id":5,"s":"b"}`, `{"id":9,"s":"zzz"}`, `{"id":7,"s":null}`), nil)
 				}, nil))
 			})
 			before := len(e.rows())
@@ -105,7 +106,7 @@ func TestRewrite_MixedDeleteTypes(t *testing.T) {
 			out := e.compactAndCompare(planner.Options{}, Options{Parallel: 2})
 
 			assert.Len(t, out.results, 3)
-			data, deletes := e.files()
+			data, deletes := e.Files()
 			assert.Len(t, data, 3)
 			assert.Empty(t, deletes, "including the delete file of partition zzz, which has no data")
 			assert.EqualValues(t, 24-before, out.check.RowsDeleted)
@@ -114,9 +115,9 @@ func TestRewrite_MixedDeleteTypes(t *testing.T) {
 }
 
 func TestRewrite_DeleteThresholds(t *testing.T) {
-	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": "3"})
-	e.appendSeries(0, 10)
-	data, _ := e.files()
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": "3"})
+	e.AppendSeries(0, 10)
+	data, _ := e.Files()
 	o := planner.Options{TargetFileSize: data[0].FileSizeBytes()}
 
 	e.commitDeletionVectors(position{data[0].FilePath(), 0}, position{data[0].FilePath(), 1})
@@ -129,20 +130,20 @@ func TestRewrite_DeleteThresholds(t *testing.T) {
 	o.DeleteRatioThreshold = 0.2
 	out := e.compactAndCompare(o, Options{})
 	assert.EqualValues(t, 2, out.check.RowsDeleted)
-	_, deletes := e.files()
+	_, deletes := e.Files()
 	assert.Empty(t, deletes)
 }
 
 func TestRewrite_PreservesRowLineage(t *testing.T) {
-	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": "3"})
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": "3"})
 	for i := range 6 {
-		e.appendSeries(10*i, 10)
+		e.AppendSeries(10*i, 10)
 	}
-	data, _ := e.files()
+	data, _ := e.Files()
 	e.commitDeletionVectors(position{data[2].FilePath(), 5})
 
 	lineage := func() []string {
-		tbl := e.load()
+		tbl := e.Load()
 		var out []string
 		_, batches, err := tbl.Scan(table.WithRowLineage()).ToArrowRecords(t.Context())
 		require.NoError(t, err)
@@ -168,50 +169,50 @@ func TestRewrite_PreservesRowLineage(t *testing.T) {
 	e.compactAndCompare(planner.Options{}, Options{})
 	assert.Equal(t, before, lineage())
 
-	e.appendSeries(100, 1)
+	e.AppendSeries(100, 1)
 	e.compactAndCompare(planner.Options{RewriteAll: true}, Options{})
 	assert.Subset(t, lineage(), before)
 }
 
 func TestCheck_DetectsConcurrentDelete(t *testing.T) {
-	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
 	for i := range 5 {
-		e.appendSeries(10*i, 10)
+		e.AppendSeries(10*i, 10)
 	}
 	planned := e.plan(planner.Options{})
 	r := New(Options{})
-	results, err := r.Rewrite(t.Context(), e.load(), tableio.New(), planned.Groups)
+	results, err := r.Rewrite(t.Context(), e.Load(), tableio.New(), planned.Groups)
 	require.NoError(t, err)
 
-	data, _ := e.files()
+	data, _ := e.Files()
 	e.deletePositions(data[0], position{data[0].FilePath(), 0})
-	_, err = r.Check(t.Context(), e.load(), planned, results)
+	_, err = r.Check(t.Context(), e.Load(), planned, results)
 	require.ErrorContains(t, err, "it is not the table's current snapshot")
 
-	newer, err := tableplan.Refresh(t.Context(), e.load(), planned)
+	newer, err := tableplan.Refresh(t.Context(), e.Load(), planned)
 	require.NoError(t, err)
-	_, err = r.Check(t.Context(), e.load(), newer, results)
+	_, err = r.Check(t.Context(), e.Load(), newer, results)
 	require.ErrorIs(t, err, outcome.ErrIntegrity)
 	require.ErrorContains(t, err, "was read with deletes that differ")
 
 	// The check also fails once the inputs are no longer live.
 	e.compact(planner.Options{}, Options{})
-	newest, err := tableplan.Refresh(t.Context(), e.load(), planned)
+	newest, err := tableplan.Refresh(t.Context(), e.Load(), planned)
 	require.NoError(t, err)
-	_, err = r.Check(t.Context(), e.load(), newest, results)
+	_, err = r.Check(t.Context(), e.Load(), newest, results)
 	require.ErrorContains(t, err, "is not live in snapshot")
-	_, err = manifest.Replace(t.Context(), e.load(), Changes(results, CheckResult{SnapshotID: planned.SnapshotID}), nil)
+	_, err = manifest.Replace(t.Context(), e.Load(), Changes(results, CheckResult{SnapshotID: planned.SnapshotID}), nil)
 	require.ErrorContains(t, err, "it is not the table's current snapshot")
 }
 
 func TestUnusedDeletes_FindAndCheckAgree(t *testing.T) {
-	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
 	for i := range 3 {
-		e.appendSeries(10*i, 10)
+		e.AppendSeries(10*i, 10)
 	}
-	data, _ := e.files()
+	data, _ := e.Files()
 	e.deletePositions(data[0], position{data[0].FilePath(), 0}, position{data[1].FilePath(), 0})
-	tbl, planned := e.load(), e.plan(planner.Options{})
+	tbl, planned := e.Load(), e.plan(planner.Options{})
 	fs, err := tbl.FS(t.Context())
 	require.NoError(t, err)
 

@@ -12,27 +12,28 @@ import (
 	"compactor/internal/planner"
 	"compactor/internal/planner/tableplan"
 	"compactor/internal/tableio"
+	"compactor/internal/testing/localtable"
 )
 
 // replayCommit adds entries for files that are already live, in one new manifest.
 func (e *fixture) replayCommit(files ...iceberg.DataFile) {
-	e.t.Helper()
-	tbl := e.load()
+	e.T.Helper()
+	tbl := e.Load()
 	x := manifest.FileChanges{SnapshotID: tbl.CurrentSnapshot().SnapshotID}
 	for _, df := range files {
 		x.Add = append(x.Add, manifest.AddedFile{File: df})
 	}
-	e.commitChanges(tbl, x)
+	e.CommitChanges(tbl, x)
 }
 
 // sixFileTable returns a table with the ids 0 to 59 in six data files.
 func sixFileTable(t *testing.T, version string) (*fixture, []iceberg.DataFile) {
 	t.Helper()
-	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": version})
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": version})
 	for i := range 6 {
-		e.appendSeries(10*i, 10)
+		e.AppendSeries(10*i, 10)
 	}
-	data, _ := e.files()
+	data, _ := e.Files()
 	return e, data
 }
 
@@ -41,7 +42,7 @@ func TestDuplicateDataFile_IsSkipped(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			e, data := sixFileTable(t, "2")
 			e.deletePositions(data[0], position{data[0].FilePath(), 0}, position{data[1].FilePath(), 0})
-			e.deleteByColumn(1, `{"id":5}`, `{"id":55}`)
+			e.DeleteByColumn(1, `{"id":5}`, `{"id":55}`)
 			e.replayCommit(data[0], data[0])
 
 			out := e.compactAndCompare(o, Options{Verify: true})
@@ -49,7 +50,7 @@ func TestDuplicateDataFile_IsSkipped(t *testing.T) {
 			assert.Contains(t, out.plan.Skipped[0].Subject, data[0].FilePath())
 			assert.Contains(t, out.plan.Skipped[0].Reason, "more than once")
 
-			data, deletes := e.files()
+			data, deletes := e.Files()
 			assert.Len(t, data, 4, "one output and the three entries of the duplicate")
 			assert.Len(t, deletes, 2, "both still apply to the oldest entry")
 			assert.Empty(t, e.plan(o).Groups)
@@ -62,7 +63,7 @@ func TestDuplicateDataFile_AddedDuringRewrite(t *testing.T) {
 	u := e.beginRewrite(Options{}, planner.Options{})
 	e.replayCommit(data[0])
 
-	tbl := e.load()
+	tbl := e.Load()
 	head, err := tableplan.Refresh(t.Context(), tbl, u.plan)
 	require.NoError(t, err)
 
@@ -85,18 +86,18 @@ func TestDuplicateDeleteFile_IsRemoved(t *testing.T) {
 			case "position":
 				e.deletePositions(data[0], position{data[0].FilePath(), 3})
 			case "equality":
-				e.deleteByColumn(1, `{"id":3}`)
+				e.DeleteByColumn(1, `{"id":3}`)
 			default:
 				e.commitDeletionVectors(position{data[0].FilePath(), 3})
 			}
 			want := e.rows()
 			require.Len(t, want, 59)
-			_, deletes := e.files()
+			_, deletes := e.Files()
 			e.replayCommit(deletes[0], deletes[0])
 
 			e.compact(planner.Options{}, Options{Verify: true})
 			assert.Equal(t, want, e.rows())
-			_, deletes = e.files()
+			_, deletes = e.Files()
 			assert.Empty(t, deletes)
 		})
 	}
@@ -104,18 +105,18 @@ func TestDuplicateDeleteFile_IsRemoved(t *testing.T) {
 
 func TestDuplicateDeleteFile_StaysWhileOneEntryApplies(t *testing.T) {
 	e, small := sixFileTable(t, "2")
-	e.deleteByColumn(1, `{"id":3}`, `{"id":100}`)
-	e.appendSeries(100, 3000)
-	_, deletes := e.files()
+	e.DeleteByColumn(1, `{"id":3}`, `{"id":100}`)
+	e.AppendSeries(100, 3000)
+	_, deletes := e.Files()
 	e.replayCommit(deletes[0]) // Only this entry applies to the large file.
 	require.Len(t, e.rows(), 3058)
 
 	e.compactAndCompare(planner.Options{MinFileSize: 2 * small[0].FileSizeBytes()}, Options{})
-	data, deletes := e.files()
+	data, deletes := e.Files()
 	assert.Len(t, data, 2)
 	assert.Len(t, deletes, 2)
 
 	e.compactAndCompare(planner.Options{RewriteAll: true}, Options{})
-	_, deletes = e.files()
+	_, deletes = e.Files()
 	assert.Empty(t, deletes)
 }

@@ -12,6 +12,7 @@ import (
 
 	"compactor/internal/parquet"
 	"compactor/internal/planner"
+	"compactor/internal/testing/localtable"
 	"compactor/internal/testing/rewritetest"
 	"compactor/internal/testing/testenv"
 )
@@ -32,15 +33,15 @@ func newFixedDeltaTable(t *testing.T, cell rewritetest.Cell, props iceberg.Prope
 	t.Helper()
 	e := newFixture(t, fixedLengthSchema(), *iceberg.UnpartitionedSpec, props)
 	for n := range 2 {
-		rec, err := rewritetest.CorpusBatch(e.load().Schema(), cell.Nulls, 60, uint64(n))
+		rec, err := rewritetest.CorpusBatch(e.Load().Schema(), cell.Nulls, 60, uint64(n))
 		require.NoError(t, err)
 		raw, err := rewritetest.WriteCell(rewritetest.Cell{Version: "v1", Encoding: "plain", Codec: "none"}, rec)
 		require.NoError(t, err)
 		e.addRawFile(rewriteWithParquetGo(t, cell, raw), rec.NumRows())
 
 		plain := e.writeRawFile(raw, rec.NumRows())
-		written, _ := e.files()
-		assert.Equal(t, orderedRows(t, e.load(), []iceberg.DataFile{plain}, false), orderedRows(t, e.load(), written[:1], false))
+		written, _ := e.Files()
+		assert.Equal(t, orderedRows(t, e.Load(), []iceberg.DataFile{plain}, false), orderedRows(t, e.Load(), written[:1], false))
 	}
 	return e
 }
@@ -56,7 +57,7 @@ func TestFixedLengthDeltas_Decoded(t *testing.T) {
 				t.Run(cell.String(), func(t *testing.T) {
 					t.Parallel()
 					e := newFixedDeltaTable(t, cell, nil)
-					tbl, planned := e.load(), e.plan(planner.Options{MinInputFiles: 2})
+					tbl, planned := e.Load(), e.plan(planner.Options{MinInputFiles: 2})
 					want := orderedRows(t, tbl, []iceberg.DataFile{planned.Groups[0].Files[0].Data, planned.Groups[0].Files[1].Data}, false)
 					require.Len(t, want, 120)
 
@@ -73,11 +74,11 @@ func TestFixedLengthDeltas_Spliced(t *testing.T) {
 
 	t.Run("deletes", func(t *testing.T) {
 		e := newFixedDeltaTable(t, cell, nil)
-		files, _ := e.files()
-		want := orderedRows(t, e.load(), files[:1], false)
+		files, _ := e.Files()
+		want := orderedRows(t, e.Load(), files[:1], false)
 		e.deletePositions(files[0], position{files[0].FilePath(), 3}, position{files[0].FilePath(), 59})
 		want = slices.Concat(want[:3], want[4:59])
-		tbl, planned := e.load(), e.plan(planner.Options{MinInputFiles: 2})
+		tbl, planned := e.Load(), e.plan(planner.Options{MinInputFiles: 2})
 
 		spliced := rewriteWith(t, tbl, planned, Options{Engine: EngineAuto, Verify: true})[0]
 
@@ -92,14 +93,14 @@ func TestFixedLengthDeltas_Spliced(t *testing.T) {
 
 	t.Run("Bloom filter", func(t *testing.T) {
 		e := newFixedDeltaTable(t, cell, iceberg.Properties{table.ParquetBloomFilterColumnEnabledKeyPrefix + ".long": "true"})
-		spliced := rewriteWith(t, e.load(), e.plan(planner.Options{MinInputFiles: 2}), Options{Engine: EngineAuto, Verify: true})[0]
+		spliced := rewriteWith(t, e.Load(), e.plan(planner.Options{MinInputFiles: 2}), Options{Engine: EngineAuto, Verify: true})[0]
 		assert.Equal(t, EngineSplice, spliced.Engine.Name, spliced.Engine)
 	})
 }
 
 func TestFixedLengthDeltas_InEqualityDeletes(t *testing.T) {
 	e := newFixture(t, iceberg.NewSchema(0, iceberg.NestedField{ID: 1, Name: "x", Type: iceberg.DecimalTypeOf(38, 10)}), *iceberg.UnpartitionedSpec, nil)
-	rec, err := rewritetest.CorpusBatch(e.load().Schema(), "none", 5, 1)
+	rec, err := rewritetest.CorpusBatch(e.Load().Schema(), "none", 5, 1)
 	require.NoError(t, err)
 	raw, err := rewritetest.WriteCell(rewritetest.Cell{Version: "v1", Encoding: "plain", Codec: "none"}, rec)
 	require.NoError(t, err)
@@ -108,10 +109,10 @@ func TestFixedLengthDeltas_InEqualityDeletes(t *testing.T) {
 	}
 
 	deletes := e.writeRawFile(rewriteWithParquetGo(t, rewritetest.Cell{Version: "v2", Encoding: "prefixed", Codec: "none"}, raw), 5)
-	b, err := iceberg.NewDataFileBuilder(e.load().Spec(), iceberg.EntryContentEqDeletes, deletes.FilePath(), iceberg.ParquetFile, nil, nil, nil, 5, deletes.FileSizeBytes())
+	b, err := iceberg.NewDataFileBuilder(e.Load().Spec(), iceberg.EntryContentEqDeletes, deletes.FilePath(), iceberg.ParquetFile, nil, nil, nil, 5, deletes.FileSizeBytes())
 	require.NoError(t, err)
 	b.EqualityFieldIDs([]int{1})
-	e.commit(func(tx *table.Transaction) {
+	e.Commit(func(tx *table.Transaction) {
 		require.NoError(t, tx.NewRowDelta(nil).AddDeletes(b.Build()).Commit(t.Context()))
 	})
 
@@ -122,10 +123,10 @@ func TestFixedLengthDeltas_InEqualityDeletes(t *testing.T) {
 // When a compressed page is marked as uncompressed, iceberg-go reads the compressed bytes as
 // values. It reports no error if there are enough bytes.
 func TestRewrite_SkipsMislabeledCompression(t *testing.T) {
-	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
-	withIDs, err := table.SchemaToArrowSchemaWithOptions(idStringSchema, table.ArrowSchemaOptions{IncludeFieldIDs: true})
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
+	withIDs, err := table.SchemaToArrowSchemaWithOptions(localtable.IDStringSchema, table.ArrowSchemaOptions{IncludeFieldIDs: true})
 	require.NoError(t, err)
-	rec := array.NewRecordBatch(withIDs, batchJSON(t, e.load(), `{"id":1,"s":"a"}`, `{"id":2,"s":"b"}`).Columns(), 2)
+	rec := array.NewRecordBatch(withIDs, localtable.BatchJSON(t, e.Load(), `{"id":1,"s":"a"}`, `{"id":2,"s":"b"}`).Columns(), 2)
 	raw, err := rewritetest.WriteCell(rewritetest.Cell{Version: "v2", Encoding: "plain", Codec: "snappy"}, rec)
 	require.NoError(t, err)
 	raw, err = rewritetest.EditMetadata(raw, func(h *parquet.PageHeader) { h.DataV2.IsCompressed = new(false) },

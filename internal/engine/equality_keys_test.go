@@ -22,47 +22,47 @@ import (
 
 // commitKeys commits f as an equality delete file on the given field IDs, which need not exist.
 func (e *fixture) commitKeys(f externalFile, ids ...int) {
-	e.t.Helper()
-	tbl := e.load()
+	e.T.Helper()
+	tbl := e.Load()
 	path, count, size := e.writeExternalFile(f)
 	b, err := iceberg.NewDataFileBuilder(tbl.Spec(), iceberg.EntryContentEqDeletes, "file://"+path, iceberg.ParquetFile, nil, nil, nil, count, size)
-	require.NoError(e.t, err)
+	require.NoError(e.T, err)
 	added := []manifest.AddedFile{{File: b.EqualityFieldIDs(ids).Build()}}
-	e.commitChanges(tbl, manifest.FileChanges{SnapshotID: tbl.CurrentSnapshot().SnapshotID, Add: added})
+	e.CommitChanges(tbl, manifest.FileChanges{SnapshotID: tbl.CurrentSnapshot().SnapshotID, Add: added})
 }
 
 func (e *fixture) evolveSchema(change func(*table.UpdateSchema)) {
-	e.t.Helper()
-	e.commit(func(tx *table.Transaction) {
+	e.T.Helper()
+	e.Commit(func(tx *table.Transaction) {
 		update := tx.UpdateSchema(true, true)
 		change(update)
-		require.NoError(e.t, update.Commit())
+		require.NoError(e.T, update.Commit())
 	})
 }
 
 // requireSurvivors checks that both engines and a conversion keep exactly the rows with the given
 // values in the first column. It commits nothing.
 func (e *fixture) requireSurvivors(want ...int64) {
-	e.t.Helper()
-	ctx, tbl := e.t.Context(), e.load()
+	e.T.Helper()
+	ctx, tbl := e.T.Context(), e.Load()
 	idsOf := func(files []snapshot.File) (ids []int64) {
 		o := datafile.ReadOptions{Fields: []string{"id"}, BatchRows: scanBatchRows}
-		require.NoError(e.t, forEachBatch(ctx, datafile.NewSource(tbl), files, o, func(rec arrow.RecordBatch) {
+		require.NoError(e.T, forEachBatch(ctx, datafile.NewSource(tbl), files, o, func(rec arrow.RecordBatch) {
 			ids = append(ids, rec.Column(0).(*array.Int64).Int64Values()...)
 		}))
 		return ids
 	}
 
 	for _, engine := range []string{EngineAuto, EngineGeneral} {
-		res := rewriteWith(e.t, tbl, e.plan(planner.Options{RewriteAll: true}), Options{Engine: engine, Verify: true})[0]
-		assert.Equal(e.t, want, idsOf([]snapshot.File{{Data: res.Outputs[0]}}), engine)
+		res := rewriteWith(e.T, tbl, e.plan(planner.Options{RewriteAll: true}), Options{Engine: engine, Verify: true})[0]
+		assert.Equal(e.T, want, idsOf([]snapshot.File{{Data: res.Outputs[0]}}), engine)
 	}
 
 	conversion, err := New(Options{}).ConvertDeletes(ctx, tbl, tableio.New(), planner.NextConversion(tbl, e.plan(planner.Options{}), new(snapshot.Coverage)))
-	require.NoError(e.t, err)
-	require.Len(e.t, conversion.outputs, 1)
+	require.NoError(e.T, err)
+	require.Len(e.T, conversion.outputs, 1)
 	data, deletes := conversion.outputs[0].file.Data, []iceberg.DataFile{conversion.outputs[0].deletes}
-	assert.Equal(e.t, want, idsOf([]snapshot.File{{Data: data, Applied: deletesForPath(deletes, data.FilePath())}}), "conversion")
+	assert.Equal(e.T, want, idsOf([]snapshot.File{{Data: data, Applied: deletesForPath(deletes, data.FilePath())}}), "conversion")
 }
 
 // newNestedKeyFixture returns a table with two numbers, a struct and a list.
@@ -76,7 +76,7 @@ func newNestedKeyFixture(t *testing.T, rows ...string) *fixture {
 		iceberg.NestedField{ID: 3, Name: "s", Type: &iceberg.StructType{FieldList: []iceberg.NestedField{number(4, "a"), number(5, "b"), number(6, "c")}}},
 		iceberg.NestedField{ID: 7, Name: "l", Type: &iceberg.ListType{ElementID: 8, Element: iceberg.PrimitiveTypes.Int32}},
 	), *iceberg.UnpartitionedSpec, nil)
-	e.appendJSON(rows...)
+	e.AppendJSON(rows...)
 	return e
 }
 
@@ -162,7 +162,7 @@ func TestEqualityDeletes_EveryKeyType(t *testing.T) {
 			e := newFixture(t, iceberg.NewSchema(0,
 				iceberg.NestedField{ID: 1, Name: "id", Type: p.Int64}, iceberg.NestedField{ID: 2, Name: "x", Type: c.column},
 			), *iceberg.UnpartitionedSpec, nil)
-			e.appendJSON(fmt.Sprintf(`{"id":10,"x":%s}`, c.deleted), fmt.Sprintf(`{"id":20,"x":%s}`, c.kept))
+			e.AppendJSON(fmt.Sprintf(`{"id":10,"x":%s}`, c.deleted), fmt.Sprintf(`{"id":20,"x":%s}`, c.kept))
 			e.commitKeys(externalFile{fields: []arrow.Field{arrowField(2, "x", c.stored)}, rows: rowsWithX([]string{c.deleted})}, 2)
 			e.requireSurvivors(20)
 
@@ -178,7 +178,7 @@ func TestEqualityDeletes_KeyAfterDroppedColumn(t *testing.T) {
 		iceberg.NestedField{ID: 2, Name: "s", Type: &iceberg.StructType{FieldList: []iceberg.NestedField{{ID: 3, Name: "a", Type: iceberg.PrimitiveTypes.Int32}}}},
 		iceberg.NestedField{ID: 4, Name: "k", Type: iceberg.PrimitiveTypes.Int32},
 	), *iceberg.UnpartitionedSpec, nil)
-	e.appendJSON(`{"id":10,"s":{"a":2},"k":1}`, `{"id":20,"s":{"a":1},"k":2}`)
+	e.AppendJSON(`{"id":10,"s":{"a":2},"k":1}`, `{"id":20,"s":{"a":1},"k":2}`)
 	e.commitKeys(externalFile{fields: []arrow.Field{intKey(4, "k")}, rows: []string{`{"k":1}`}}, 4)
 	e.evolveSchema(func(u *table.UpdateSchema) { u.DeleteColumn([]string{"s"}) })
 	e.requireSurvivors(20)
@@ -209,7 +209,7 @@ func TestEqualityDeletes_SkipUncertainKeys(t *testing.T) {
 			e := newNestedKeyFixture(t, `{"id":10,"k":1,"s":{"b":1}}`, `{"id":20}`)
 			e.commitKeys(c.deletes, c.id)
 
-			results, err := New(Options{}).Rewrite(t.Context(), e.load(), tableio.New(), e.plan(planner.Options{RewriteAll: true}).Groups)
+			results, err := New(Options{}).Rewrite(t.Context(), e.Load(), tableio.New(), e.plan(planner.Options{RewriteAll: true}).Groups)
 			require.NoError(t, err)
 			require.ErrorIs(t, results[0].Err, datafile.ErrUnsupported)
 			require.ErrorContains(t, results[0].Err, reason)

@@ -19,19 +19,19 @@ import (
 
 // addEqualityDeletes commits f as an equality delete file on the column with field ID 1.
 func (e *fixture) addEqualityDeletes(f externalFile) {
-	e.t.Helper()
+	e.T.Helper()
 	deletes := e.writeEqualityDeletes(f)
-	e.commit(func(tx *table.Transaction) {
-		require.NoError(e.t, tx.NewRowDelta(nil).AddDeletes(deletes).Commit(e.t.Context()))
+	e.Commit(func(tx *table.Transaction) {
+		require.NoError(e.T, tx.NewRowDelta(nil).AddDeletes(deletes).Commit(e.T.Context()))
 	})
 }
 
 // writeEqualityDeletes is like addEqualityDeletes but returns the file without committing it.
 func (e *fixture) writeEqualityDeletes(f externalFile) iceberg.DataFile {
-	e.t.Helper()
+	e.T.Helper()
 	path, count, size := e.writeExternalFile(f)
-	b, err := iceberg.NewDataFileBuilder(e.load().Spec(), iceberg.EntryContentEqDeletes, "file://"+path, iceberg.ParquetFile, nil, nil, nil, count, size)
-	require.NoError(e.t, err)
+	b, err := iceberg.NewDataFileBuilder(e.Load().Spec(), iceberg.EntryContentEqDeletes, "file://"+path, iceberg.ParquetFile, nil, nil, nil, count, size)
+	require.NoError(e.T, err)
 	return b.EqualityFieldIDs([]int{1}).Build()
 }
 
@@ -96,16 +96,16 @@ func TestEqualityDeletes_CompatibleKeyTypes(t *testing.T) {
 func TestEqualityDeletes_AllNaNsAreEqual(t *testing.T) {
 	for _, engine := range []string{EngineAuto, EngineGeneral} {
 		e := newFixture(t, iceberg.NewSchema(0, iceberg.NestedField{ID: 1, Name: "x", Type: iceberg.PrimitiveTypes.Float64}), *iceberg.UnpartitionedSpec, nil)
-		b := e.newRecordBuilder()
+		b := e.NewRecordBuilder()
 		defer b.Release()
 		for range 6 {
 			b.Field(0).(*array.Float64Builder).AppendValues([]float64{math.Float64frombits(0xFFF8 << 48), 1.5}, nil)
-			e.appendBatch(b.NewRecordBatch())
+			e.AppendBatch(b.NewRecordBatch())
 		}
 
 		deletes := e.writeEqualityDeletes(externalFile{fields: []arrow.Field{arrowField(1, "x", arrow.PrimitiveTypes.Float64)}, rows: rowsWithX([]string{`"NaN"`})})
-		tbl := e.load()
-		e.commitChanges(tbl, manifest.FileChanges{SnapshotID: tbl.CurrentSnapshot().SnapshotID, Add: []manifest.AddedFile{{File: deletes}}})
+		tbl := e.Load()
+		e.CommitChanges(tbl, manifest.FileChanges{SnapshotID: tbl.CurrentSnapshot().SnapshotID, Add: []manifest.AddedFile{{File: deletes}}})
 		want := e.expectedRows(6, `{"x":1.5}`)
 
 		e.compact(planner.Options{}, Options{Verify: true, Engine: engine})

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/planner"
+	"compactor/internal/testing/localtable"
 )
 
 // editAvroFile rewrites an Avro file in place. It removes dropKeys from the header metadata and
@@ -92,11 +93,11 @@ func TestRewrite_DuckDBManifests(t *testing.T) {
 	for _, version := range []string{"1", "2", "3"} {
 		for _, engine := range []string{EngineGeneral, EngineAuto} {
 			t.Run("v"+version+" "+engine, func(t *testing.T) {
-				e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": version})
+				e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": version})
 				for i := range 3 {
-					e.appendSeries(3*i, 3)
+					e.AppendSeries(3*i, 3)
 				}
-				data, _ := e.files()
+				data, _ := e.Files()
 				switch version {
 				case "2":
 					e.deletePositions(data[0], position{data[0].FilePath(), 1})
@@ -110,7 +111,7 @@ func TestRewrite_DuckDBManifests(t *testing.T) {
 
 				require.Len(t, out.results, 1)
 				assert.Equal(t, want, e.rows())
-				data, deletes := e.files()
+				data, deletes := e.Files()
 				assert.Len(t, data, 1)
 				assert.Empty(t, deletes)
 				assert.Equal(t, iceberg.ParquetFile, data[0].FileFormat())
@@ -121,29 +122,29 @@ func TestRewrite_DuckDBManifests(t *testing.T) {
 
 // mimicDuckDBMetadata edits the current manifests and manifest list to look like DuckDB's.
 func (e *fixture) mimicDuckDBMetadata() {
-	e.t.Helper()
-	tbl := e.load()
-	storage, err := tbl.FS(e.t.Context())
-	require.NoError(e.t, err)
+	e.T.Helper()
+	tbl := e.Load()
+	storage, err := tbl.FS(e.T.Context())
+	require.NoError(e.T, err)
 	manifests, err := tbl.CurrentSnapshot().Manifests(storage)
-	require.NoError(e.t, err)
+	require.NoError(e.T, err)
 
 	lower := func(b []byte) []byte {
 		after := bytes.ReplaceAll(b, []byte("\x0ePARQUET"), []byte("\x0eparquet"))
 		after = bytes.ReplaceAll(after, []byte("\x0cPUFFIN"), []byte("\x0cpuffin"))
-		require.NotEqual(e.t, b, after)
+		require.NotEqual(e.T, b, after)
 		return after
 	}
 	for _, m := range manifests {
-		editAvroFile(e.t, strings.TrimPrefix(m.FilePath(), "file://"), nil, lower)
+		editAvroFile(e.T, strings.TrimPrefix(m.FilePath(), "file://"), nil, lower)
 	}
 
 	list := strings.TrimPrefix(tbl.CurrentSnapshot().ManifestList, "file://")
 	before, err := os.ReadFile(list)
-	require.NoError(e.t, err)
-	editAvroFile(e.t, list, []string{"format-version"}, func(b []byte) []byte { return b })
+	require.NoError(e.T, err)
+	editAvroFile(e.T, list, []string{"format-version"}, func(b []byte) []byte { return b })
 	after, err := os.ReadFile(list)
-	require.NoError(e.t, err)
-	require.Contains(e.t, string(before), "format-version")
-	require.NotContains(e.t, string(after), "format-version")
+	require.NoError(e.T, err)
+	require.Contains(e.T, string(before), "format-version")
+	require.NotContains(e.T, string(after), "format-version")
 }

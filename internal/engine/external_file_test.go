@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 
+	"compactor/internal/testing/localtable"
+
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
 	"github.com/apache/arrow-go/v18/arrow/memory"
@@ -41,16 +43,16 @@ func arrowField(id int, name string, typ arrow.DataType) arrow.Field {
 
 // addFile adds an external file to an unpartitioned table.
 func (e *fixture) addFile(f externalFile) string {
-	e.t.Helper()
+	e.T.Helper()
 	path, count, size := e.writeExternalFile(f)
-	b, err := iceberg.NewDataFileBuilder(e.load().Spec(), iceberg.EntryContentData, "file://"+path, iceberg.ParquetFile, nil, nil, nil, count, size)
-	require.NoError(e.t, err)
-	if meta := e.load().Metadata(); meta.Version() >= 3 {
+	b, err := iceberg.NewDataFileBuilder(e.Load().Spec(), iceberg.EntryContentData, "file://"+path, iceberg.ParquetFile, nil, nil, nil, count, size)
+	require.NoError(e.T, err)
+	if meta := e.Load().Metadata(); meta.Version() >= 3 {
 		b.FirstRowID(meta.NextRowID())
 	}
 
-	e.commit(func(tx *table.Transaction) {
-		require.NoError(e.t, tx.AddDataFiles(e.t.Context(), []iceberg.DataFile{b.Build()}, nil, table.WithoutAutoNameMapping()))
+	e.Commit(func(tx *table.Transaction) {
+		require.NoError(e.T, tx.AddDataFiles(e.T.Context(), []iceberg.DataFile{b.Build()}, nil, table.WithoutAutoNameMapping()))
 	})
 	return path
 }
@@ -58,29 +60,29 @@ func (e *fixture) addFile(f externalFile) string {
 // writeExternalFile writes f to the table's data directory and returns the values for its manifest
 // entry.
 func (e *fixture) writeExternalFile(f externalFile) (path string, count, size int64) {
-	e.t.Helper()
+	e.T.Helper()
 	sc := arrow.NewSchema(f.fields, nil)
 	rec, _, err := array.RecordFromJSON(memory.DefaultAllocator, sc, strings.NewReader("["+strings.Join(f.rows, ",")+"]"))
-	require.NoError(e.t, err)
+	require.NoError(e.T, err)
 	defer rec.Release()
 
-	path = filepath.Join(e.dir, fmt.Sprintf("t/data/foreign-%d.parquet", len(e.filesOnDisk())))
-	require.NoError(e.t, os.MkdirAll(filepath.Dir(path), 0o755))
+	path = filepath.Join(e.Dir, fmt.Sprintf("t/data/foreign-%d.parquet", len(e.FilesOnDisk())))
+	require.NoError(e.T, os.MkdirAll(filepath.Dir(path), 0o755))
 	out, err := os.Create(path)
-	require.NoError(e.t, err)
+	require.NoError(e.T, err)
 	tbl := array.NewTableFromRecords(sc, []arrow.RecordBatch{rec})
 	defer tbl.Release()
 	group := f.rowGroupRows
 	if group == 0 {
 		group = 1 << 20
 	}
-	require.NoError(e.t, pqarrow.WriteTable(tbl, out, group, parquet.NewWriterProperties(f.props...), pqarrow.NewArrowWriterProperties(f.arrow...)))
+	require.NoError(e.T, pqarrow.WriteTable(tbl, out, group, parquet.NewWriterProperties(f.props...), pqarrow.NewArrowWriterProperties(f.arrow...)))
 	if f.raw != nil {
-		require.NoError(e.t, os.WriteFile(path, f.raw, 0o600))
+		require.NoError(e.T, os.WriteFile(path, f.raw, 0o600))
 	}
 
 	info, err := os.Stat(path)
-	require.NoError(e.t, err)
+	require.NoError(e.T, err)
 	count, size = rec.NumRows(), info.Size()
 	if f.count != nil {
 		count = f.count(count)
@@ -93,8 +95,8 @@ func (e *fixture) writeExternalFile(f externalFile) (path string, count, size in
 
 // expectedRows formats JSON rows like tableRows does, repeating each the given number of times.
 func (e *fixture) expectedRows(times int, rows ...string) []string {
-	e.t.Helper()
-	rec := batchJSON(e.t, e.load(), rows...)
+	e.T.Helper()
+	rec := localtable.BatchJSON(e.T, e.Load(), rows...)
 	defer rec.Release()
 	var out []string
 	for range times {

@@ -21,6 +21,7 @@ import (
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/tableio"
+	"compactor/internal/testing/localtable"
 	"compactor/internal/testing/testenv"
 )
 
@@ -28,7 +29,7 @@ import (
 // path. columns maps the names of the stored columns (id, s, p) to field IDs, where 0 omits the ID.
 // The rows are JSON objects.
 func (e *fixture) addExternalFile(columns map[string]int, partition map[int]any, rows ...string) string {
-	e.t.Helper()
+	e.T.Helper()
 	var fields []arrow.Field
 	for _, name := range []string{"id", "s", "p"} {
 		id, ok := columns[name]
@@ -47,24 +48,24 @@ func (e *fixture) addExternalFile(columns map[string]int, partition map[int]any,
 
 	sc := arrow.NewSchema(fields, nil)
 	rec, _, err := array.RecordFromJSON(memory.DefaultAllocator, sc, strings.NewReader("["+strings.Join(rows, ",")+"]"))
-	require.NoError(e.t, err)
+	require.NoError(e.T, err)
 	defer rec.Release()
 
-	path := filepath.Join(e.dir, fmt.Sprintf("t/data/foreign-%d.parquet", len(e.filesOnDisk())))
-	require.NoError(e.t, os.MkdirAll(filepath.Dir(path), 0o755))
+	path := filepath.Join(e.Dir, fmt.Sprintf("t/data/foreign-%d.parquet", len(e.FilesOnDisk())))
+	require.NoError(e.T, os.MkdirAll(filepath.Dir(path), 0o755))
 	out, err := os.Create(path)
-	require.NoError(e.t, err)
+	require.NoError(e.T, err)
 	tbl := array.NewTableFromRecords(sc, []arrow.RecordBatch{rec})
 	defer tbl.Release()
-	require.NoError(e.t, pqarrow.WriteTable(tbl, out, 1<<20, nil, pqarrow.DefaultWriterProps()))
+	require.NoError(e.T, pqarrow.WriteTable(tbl, out, 1<<20, nil, pqarrow.DefaultWriterProps()))
 	info, err := os.Stat(path)
-	require.NoError(e.t, err)
+	require.NoError(e.T, err)
 
-	b, err := iceberg.NewDataFileBuilder(e.load().Spec(), iceberg.EntryContentData, "file://"+path, iceberg.ParquetFile,
+	b, err := iceberg.NewDataFileBuilder(e.Load().Spec(), iceberg.EntryContentData, "file://"+path, iceberg.ParquetFile,
 		partition, nil, nil, rec.NumRows(), info.Size())
-	require.NoError(e.t, err)
-	e.commit(func(tx *table.Transaction) {
-		require.NoError(e.t, tx.AddDataFiles(e.t.Context(), []iceberg.DataFile{b.Build()}, nil, table.WithoutAutoNameMapping()))
+	require.NoError(e.T, err)
+	e.Commit(func(tx *table.Transaction) {
+		require.NoError(e.T, tx.AddDataFiles(e.T.Context(), []iceberg.DataFile{b.Build()}, nil, table.WithoutAutoNameMapping()))
 	})
 	return path
 }
@@ -83,21 +84,21 @@ func identitySpecOnP() iceberg.PartitionSpec {
 
 // requireGroupFails checks that the only group fails for the given reasons and changes nothing.
 func (e *fixture) requireGroupFails(reasons ...string) {
-	e.t.Helper()
-	before, disk := e.rows(), e.filesOnDisk()
+	e.T.Helper()
+	before, disk := e.rows(), e.FilesOnDisk()
 	planned := e.plan(planner.Options{})
-	require.Len(e.t, planned.Groups, 1, planned.Reason)
+	require.Len(e.T, planned.Groups, 1, planned.Reason)
 
-	results, err := New(Options{}).Rewrite(e.t.Context(), e.load(), tableio.New(), planned.Groups)
-	require.NoError(e.t, err)
+	results, err := New(Options{}).Rewrite(e.T.Context(), e.Load(), tableio.New(), planned.Groups)
+	require.NoError(e.T, err)
 
-	require.Error(e.t, results[0].Err)
-	assert.NotErrorIs(e.t, results[0].Err, outcome.ErrIntegrity)
+	require.Error(e.T, results[0].Err)
+	assert.NotErrorIs(e.T, results[0].Err, outcome.ErrIntegrity)
 	for _, reason := range reasons {
-		require.ErrorContains(e.t, results[0].Err, reason)
+		require.ErrorContains(e.T, results[0].Err, reason)
 	}
-	assert.Equal(e.t, disk, e.filesOnDisk())
-	assert.Equal(e.t, before, e.rows())
+	assert.Equal(e.T, disk, e.FilesOnDisk())
+	assert.Equal(e.T, before, e.rows())
 }
 
 // specEvolutions lists ways in which the partition spec can change after files were written.
@@ -109,15 +110,15 @@ var specEvolutions = map[string]func(u *table.UpdateSpec) *table.UpdateSpec{
 }
 
 func (e *fixture) evolveSpec(change func(u *table.UpdateSpec) *table.UpdateSpec) {
-	e.t.Helper()
+	e.T.Helper()
 	if change != nil {
-		e.commit(func(tx *table.Transaction) { require.NoError(e.t, change(tx.UpdateSpec(true)).Commit()) })
+		e.Commit(func(tx *table.Transaction) { require.NoError(e.T, change(tx.UpdateSpec(true)).Commit()) })
 	}
 }
 
 // addHiveFiles adds six Hive-style files that omit the partition column, and one that stores it.
 func (e *fixture) addHiveFiles(columns map[string]int, all map[string]int) {
-	e.t.Helper()
+	e.T.Helper()
 	for i := range 6 {
 		e.addExternalFile(columns, map[int]any{1000: "P0"}, fmt.Sprintf(`{"id":%d,"s":"x"}`, i))
 	}
@@ -126,7 +127,7 @@ func (e *fixture) addHiveFiles(columns map[string]int, all map[string]int) {
 
 // hiveRows returns the rows that addHiveFiles adds, including the partition value.
 func (e *fixture) hiveRows() []string {
-	e.t.Helper()
+	e.T.Helper()
 	var rows []string
 	for i := range 7 {
 		rows = append(rows, fmt.Sprintf(`{"id":%d,"s":"x","p":"P0"}`, i))
@@ -165,7 +166,7 @@ func TestPartitionValue_FillsMissingColumn(t *testing.T) {
 		e.evolveSpec(specEvolutions["unpartitioned"])
 
 		e.compactAndCompare(planner.Options{}, Options{})
-		data, _ := e.files()
+		data, _ := e.Files()
 		assert.Len(t, data, 1)
 	})
 }
@@ -197,10 +198,10 @@ func TestRewrite_WithoutFieldIDs(t *testing.T) {
 		}
 		planned := e.plan(planner.Options{})
 
-		results, err := New(Options{}).Rewrite(t.Context(), e.load(), tableio.New(), planned.Groups)
+		results, err := New(Options{}).Rewrite(t.Context(), e.Load(), tableio.New(), planned.Groups)
 		require.NoError(t, err)
 		require.ErrorContains(t, results[0].Err, "have no field IDs and the table has no name mapping")
-		assert.Len(t, e.filesOnDisk(), 6)
+		assert.Len(t, e.FilesOnDisk(), 6)
 	})
 
 	t.Run("with name mapping", func(t *testing.T) {
@@ -235,9 +236,9 @@ func TestPartitionCheck_AllTypes(t *testing.T) {
 			})
 			e := newFixture(t, wideSchema(), spec, nil)
 			for range 6 {
-				e.appendBatch(withSpecialFloats(batchJSON(t, e.load(), wideRow(3), wideRow(4), wideRow(8)), 4))
+				e.AppendBatch(withSpecialFloats(localtable.BatchJSON(t, e.Load(), wideRow(3), wideRow(4), wideRow(8)), 4))
 			}
-			e.commit(func(tx *table.Transaction) { require.NoError(t, tx.UpdateSpec(true).RemoveField("part").Commit()) })
+			e.Commit(func(tx *table.Transaction) { require.NoError(t, tx.UpdateSpec(true).RemoveField("part").Commit()) })
 
 			out := e.compact(planner.Options{}, Options{})
 

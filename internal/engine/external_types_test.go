@@ -14,6 +14,7 @@ import (
 	"compactor/internal/engine/datafile"
 	"compactor/internal/planner"
 	"compactor/internal/tableio"
+	"compactor/internal/testing/localtable"
 	"compactor/internal/testing/testenv"
 )
 
@@ -133,7 +134,7 @@ func TestRewrite_ExternalTypesAndEncodings(t *testing.T) {
 
 				require.Len(t, out.results, 1)
 				assert.Equal(t, expected, e.rows())
-				assertExactMetrics(t, e.load(), out.results[0].Outputs)
+				assertExactMetrics(t, e.Load(), out.results[0].Outputs)
 			})
 		}
 	}
@@ -145,7 +146,7 @@ func TestRewrite_SkipsUnconvertibleTypes(t *testing.T) {
 			e := s.newTable(t)
 			e.requireGroupSkipped("foreign-")
 
-			results, err := New(Options{Engine: EngineAuto}).Rewrite(t.Context(), e.load(), tableio.New(), e.plan(planner.Options{}).Groups)
+			results, err := New(Options{Engine: EngineAuto}).Rewrite(t.Context(), e.Load(), tableio.New(), e.plan(planner.Options{}).Groups)
 			require.NoError(t, err)
 			require.ErrorIs(t, results[0].Err, datafile.ErrUnsupported, "the splice engine falls back to the general engine")
 		})
@@ -155,24 +156,24 @@ func TestRewrite_SkipsUnconvertibleTypes(t *testing.T) {
 // requireGroupSkipped checks that both Rewrite and Inspect skip the only group for the given
 // reasons and leave no files behind.
 func (e *fixture) requireGroupSkipped(reasons ...string) {
-	e.t.Helper()
-	disk := e.filesOnDisk()
+	e.T.Helper()
+	disk := e.FilesOnDisk()
 	planned := e.plan(planner.Options{})
-	require.Len(e.t, planned.Groups, 1, planned.Reason)
+	require.Len(e.T, planned.Groups, 1, planned.Reason)
 
-	results, err := New(Options{}).Rewrite(e.t.Context(), e.load(), tableio.New(), planned.Groups)
-	require.NoError(e.t, err)
-	require.ErrorIs(e.t, results[0].Err, datafile.ErrUnsupported)
+	results, err := New(Options{}).Rewrite(e.T.Context(), e.Load(), tableio.New(), planned.Groups)
+	require.NoError(e.T, err)
+	require.ErrorIs(e.T, results[0].Err, datafile.ErrUnsupported)
 
-	require.NoError(e.t, Inspect(e.t.Context(), e.load(), planned))
-	assert.Empty(e.t, planned.Groups)
-	require.Len(e.t, planned.Skipped, 1)
+	require.NoError(e.T, Inspect(e.T.Context(), e.Load(), planned))
+	assert.Empty(e.T, planned.Groups)
+	require.Len(e.T, planned.Skipped, 1)
 
 	for _, reason := range reasons {
-		require.ErrorContains(e.t, results[0].Err, reason)
-		assert.Contains(e.t, planned.Skipped[0].Subject+": "+planned.Skipped[0].Reason, reason)
+		require.ErrorContains(e.T, results[0].Err, reason)
+		assert.Contains(e.T, planned.Skipped[0].Subject+": "+planned.Skipped[0].Reason, reason)
 	}
-	assert.Equal(e.t, disk, e.filesOnDisk())
+	assert.Equal(e.T, disk, e.FilesOnDisk())
 }
 
 func TestRewrite_SkipsInconsistentFiles(t *testing.T) {
@@ -180,7 +181,7 @@ func TestRewrite_SkipsInconsistentFiles(t *testing.T) {
 	rows := []string{`{"id":1}`, `{"id":2}`}
 
 	t.Run("fewer rows in the manifest", func(t *testing.T) {
-		e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+		e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
 		for range 6 {
 			e.addFile(externalFile{fields: []arrow.Field{id}, rows: rows, count: func(n int64) int64 { return n - 1 }})
 		}
@@ -188,7 +189,7 @@ func TestRewrite_SkipsInconsistentFiles(t *testing.T) {
 	})
 
 	t.Run("duplicate field ID", func(t *testing.T) {
-		e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+		e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
 		for range 6 {
 			e.addFile(externalFile{fields: []arrow.Field{id, arrowField(1, "other", arrow.PrimitiveTypes.Int64)}, rows: rows})
 		}
@@ -211,7 +212,7 @@ func TestRewrite_ToleratesWrongFileSize(t *testing.T) {
 		"too small": func(n int64) int64 { return n / 4 }, "too large": func(n int64) int64 { return n * 4 },
 	} {
 		t.Run(name, func(t *testing.T) {
-			e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+			e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
 			rows := []string{`{"id":1}`, `{"id":2}`, `{"id":3}`}
 			for range 6 {
 				e.addFile(externalFile{fields: []arrow.Field{arrowField(1, "id", arrow.PrimitiveTypes.Int64)}, rows: rows, rowGroupRows: 1, size: size})

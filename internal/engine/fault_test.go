@@ -19,16 +19,17 @@ import (
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/tableio"
+	"compactor/internal/testing/localtable"
 )
 
 // tenFileTable returns a table with ten files of ten rows each, and its plan.
 func tenFileTable(t *testing.T) (*fixture, *table.Table, *planner.Plan) {
 	t.Helper()
-	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
 	for i := range 10 {
-		e.appendSeries(10*i, 10)
+		e.AppendSeries(10*i, 10)
 	}
-	return e, e.load(), e.plan(planner.Options{})
+	return e, e.Load(), e.plan(planner.Options{})
 }
 
 func TestCheck_DetectsDroppedRow(t *testing.T) {
@@ -45,7 +46,7 @@ func TestCheck_DetectsDroppedRow(t *testing.T) {
 	removed, err := r.RemoveOutputs(t.Context(), tbl, results)
 	require.NoError(t, err)
 	assert.Len(t, removed, 1)
-	assert.Len(t, e.filesOnDisk(), 10)
+	assert.Len(t, e.FilesOnDisk(), 10)
 }
 
 func TestVerify_DetectsShiftedColumn(t *testing.T) {
@@ -71,12 +72,12 @@ func TestVerify_DetectsShiftedColumn(t *testing.T) {
 }
 
 func TestCheck_EqualityDeletes(t *testing.T) {
-	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
 	for i := range 6 {
-		e.appendSeries(10*i, 10)
+		e.AppendSeries(10*i, 10)
 	}
-	e.deleteByColumn(1, `{"id":3}`, `{"id":33}`)
-	tbl, planned := e.load(), e.plan(planner.Options{})
+	e.DeleteByColumn(1, `{"id":3}`, `{"id":33}`)
+	tbl, planned := e.Load(), e.plan(planner.Options{})
 
 	r := New(Options{Verify: true}).WithFaults(Faults{BeforeWrite: swapHalves(0)})
 	results, err := r.Rewrite(t.Context(), tbl, tableio.New(), planned.Groups)
@@ -98,7 +99,7 @@ func TestCheck_EqualityDeletes(t *testing.T) {
 }
 
 func TestRewrite_BadInputFailsOnlyItsGroup(t *testing.T) {
-	sc := idStringSchema
+	sc := localtable.IDStringSchema
 	spec := iceberg.NewPartitionSpec(iceberg.PartitionField{SourceIDs: []int{2}, FieldID: 1000, Name: "s", Transform: iceberg.IdentityTransform{}})
 	corruptions := map[string]func(path string) error{
 		"truncated": func(path string) error { return os.Truncate(path, 300) },
@@ -119,10 +120,10 @@ func TestRewrite_BadInputFailsOnlyItsGroup(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			e := newFixture(t, sc, spec, nil)
 			for i := range 6 {
-				e.appendJSON(fmt.Sprintf(`{"id":%d,"s":"good"}`, i), fmt.Sprintf(`{"id":%d,"s":"bad"}`, i), fmt.Sprintf(`{"id":%d,"s":"bad"}`, 10+i))
+				e.AppendJSON(fmt.Sprintf(`{"id":%d,"s":"good"}`, i), fmt.Sprintf(`{"id":%d,"s":"bad"}`, i), fmt.Sprintf(`{"id":%d,"s":"bad"}`, 10+i))
 			}
 
-			tbl, planned := e.load(), e.plan(planner.Options{})
+			tbl, planned := e.Load(), e.plan(planner.Options{})
 			require.Len(t, planned.Groups, 2)
 			badPath := ""
 			for _, g := range planned.Groups {
@@ -131,7 +132,7 @@ func TestRewrite_BadInputFailsOnlyItsGroup(t *testing.T) {
 				}
 			}
 			require.NoError(t, corrupt(strings.TrimPrefix(badPath, "file://")))
-			onDisk := e.filesOnDisk()
+			onDisk := e.FilesOnDisk()
 
 			results, err := New(Options{Parallel: 2}).Rewrite(t.Context(), tbl, tableio.New(), planned.Groups)
 			require.NoError(t, err)
@@ -146,14 +147,14 @@ func TestRewrite_BadInputFailsOnlyItsGroup(t *testing.T) {
 				require.ErrorContains(t, res.Err, badPath)
 				assert.Empty(t, res.Outputs)
 			}
-			assert.ElementsMatch(t, onDisk, e.filesOnDisk(), "the failed group leaves no outputs and removes no inputs")
+			assert.ElementsMatch(t, onDisk, e.FilesOnDisk(), "the failed group leaves no outputs and removes no inputs")
 
 			// The good group can be committed without the bad one.
 			r := New(Options{})
 			checked, err := r.Check(t.Context(), tbl, planned, results)
 			require.NoError(t, err)
-			e.commitChanges(tbl, Changes(results, checked))
-			data, _ := e.files()
+			e.CommitChanges(tbl, Changes(results, checked))
+			data, _ := e.Files()
 			assert.Len(t, data, 7)
 		})
 	}
@@ -161,7 +162,7 @@ func TestRewrite_BadInputFailsOnlyItsGroup(t *testing.T) {
 
 func TestRewrite_CleansUpAfterCancel(t *testing.T) {
 	e, tbl, planned := tenFileTable(t)
-	before := e.filesOnDisk()
+	before := e.FilesOnDisk()
 	cause := errors.New("claim lost")
 	ctx, cancel := context.WithCancelCause(t.Context())
 	r := New(Options{Progress: func(Progress) { cancel(cause) }})
@@ -170,7 +171,7 @@ func TestRewrite_CleansUpAfterCancel(t *testing.T) {
 
 	require.ErrorIs(t, err, cause)
 	assert.Empty(t, results)
-	assert.Equal(t, before, e.filesOnDisk())
+	assert.Equal(t, before, e.FilesOnDisk())
 }
 
 // failingIO is a FileIO whose writes fail once writesLeft reaches zero.
@@ -208,8 +209,8 @@ func TestRewrite_CleansUpAfterWriteError(t *testing.T) {
 // failEachWrite fails the first write, then the second, and so on until the rewrite succeeds.
 func failEachWrite(t *testing.T, e *fixture, engine string, minWrites int) {
 	t.Helper()
-	tbl, planned := e.load(), e.plan(planner.Options{TargetFileSize: 1500, MinInputFiles: 2})
-	before := e.filesOnDisk()
+	tbl, planned := e.Load(), e.plan(planner.Options{TargetFileSize: 1500, MinInputFiles: 2})
+	before := e.FilesOnDisk()
 	for calls := 0; ; calls++ {
 		writesLeft := calls
 		broken := table.New(tbl.Identifier(), tbl.Metadata(), tbl.MetadataLocation(), func(ctx context.Context) (iceio.IO, error) {
@@ -225,12 +226,12 @@ func failEachWrite(t *testing.T, e *fixture, engine string, minWrites int) {
 			require.GreaterOrEqual(t, calls, minWrites)
 			_, err = r.RemoveOutputs(t.Context(), tbl, results)
 			require.NoError(t, err)
-			assert.Equal(t, before, e.filesOnDisk())
+			assert.Equal(t, before, e.FilesOnDisk())
 			return
 		}
 
 		require.ErrorIs(t, results[0].Err, errStorageFull)
-		require.Equal(t, before, e.filesOnDisk(), "after %d writes", calls)
+		require.Equal(t, before, e.FilesOnDisk(), "after %d writes", calls)
 		require.Less(t, calls, 1000)
 	}
 }

@@ -22,6 +22,7 @@ import (
 	"compactor/internal/engine/datafile"
 	"compactor/internal/planner"
 	"compactor/internal/tableio"
+	"compactor/internal/testing/localtable"
 	"compactor/internal/testing/testenv"
 )
 
@@ -38,35 +39,35 @@ func icebergGoTestdata(t *testing.T, subdir string) string {
 
 // addInPlace adds a Parquet file to an unpartitioned table without copying it.
 func (e *fixture) addInPlace(path string) {
-	e.t.Helper()
+	e.T.Helper()
 	info, err := os.Stat(path)
-	require.NoError(e.t, err)
+	require.NoError(e.T, err)
 	pf, err := file.OpenParquetFile(path, false)
-	require.NoError(e.t, err)
+	require.NoError(e.T, err)
 	rows := pf.NumRows()
-	require.NoError(e.t, pf.Close())
+	require.NoError(e.T, pf.Close())
 
-	b, err := iceberg.NewDataFileBuilder(e.load().Spec(), iceberg.EntryContentData, "file://"+path, iceberg.ParquetFile, nil, nil, nil, rows, info.Size())
-	require.NoError(e.t, err)
-	e.commit(func(tx *table.Transaction) {
-		require.NoError(e.t, tx.AddDataFiles(e.t.Context(), []iceberg.DataFile{b.FirstRowID(0).Build()}, nil, table.WithoutAutoNameMapping()))
+	b, err := iceberg.NewDataFileBuilder(e.Load().Spec(), iceberg.EntryContentData, "file://"+path, iceberg.ParquetFile, nil, nil, nil, rows, info.Size())
+	require.NoError(e.T, err)
+	e.Commit(func(tx *table.Transaction) {
+		require.NoError(e.T, tx.AddDataFiles(e.T.Context(), []iceberg.DataFile{b.FirstRowID(0).Build()}, nil, table.WithoutAutoNameMapping()))
 	})
 }
 
 // readVariants returns the encoded values of the variant column by row number, omitting nulls.
 func (e *fixture) readVariants() map[int]string {
-	e.t.Helper()
-	_, batches, err := e.load().Scan().ToArrowRecords(e.t.Context())
-	require.NoError(e.t, err)
+	e.T.Helper()
+	_, batches, err := e.Load().Scan().ToArrowRecords(e.T.Context())
+	require.NoError(e.T, err)
 
 	out, row := make(map[int]string), 0
 	for rec, err := range batches {
-		require.NoError(e.t, err)
+		require.NoError(e.T, err)
 		column := rec.Column(1).(*extensions.VariantArray)
 		for i := range int(rec.NumRows()) {
 			if !column.Storage().IsNull(i) {
 				v, err := column.Value(i)
-				require.NoError(e.t, err)
+				require.NoError(e.T, err)
 				out[row] = fmt.Sprintf("%x", appendVariant(nil, v))
 			}
 			row++
@@ -140,10 +141,10 @@ func TestRewrite_JavaShreddedVariants(t *testing.T) {
 			e := newFixture(t, idVariantSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": "3"})
 			e.addInPlace(filepath.Join(dir, name+".parquet"))
 
-			results, err := New(Options{Engine: EngineGeneral}).Rewrite(t.Context(), e.load(), tableio.New(), e.plan(planner.Options{RewriteAll: true}).Groups)
+			results, err := New(Options{Engine: EngineGeneral}).Rewrite(t.Context(), e.Load(), tableio.New(), e.plan(planner.Options{RewriteAll: true}).Groups)
 			require.NoError(t, err)
 			require.Error(t, results[0].Err)
-			assert.Empty(t, e.filesOnDisk())
+			assert.Empty(t, e.FilesOnDisk())
 		})
 	}
 }
@@ -162,14 +163,14 @@ func TestRewrite_SkipsExternalGeometries(t *testing.T) {
 			e.addInPlace(filepath.Join(dir, name+".parquet"))
 			planned := e.plan(planner.Options{RewriteAll: true})
 
-			results, err := New(Options{}).Rewrite(t.Context(), e.load(), tableio.New(), planned.Groups)
+			results, err := New(Options{}).Rewrite(t.Context(), e.Load(), tableio.New(), planned.Groups)
 			require.NoError(t, err)
 			require.ErrorIs(t, results[0].Err, datafile.ErrUnsupported)
 			require.ErrorContains(t, results[0].Err, "column geometry is stored as binary")
 
-			require.NoError(t, Inspect(t.Context(), e.load(), planned))
+			require.NoError(t, Inspect(t.Context(), e.Load(), planned))
 			assert.Empty(t, planned.Groups, "a dry run skips the group too")
-			assert.Empty(t, e.filesOnDisk())
+			assert.Empty(t, e.FilesOnDisk())
 		})
 	}
 }
@@ -177,41 +178,41 @@ func TestRewrite_SkipsExternalGeometries(t *testing.T) {
 // copyVectors copies the blobs of a Puffin file unchanged into a new Puffin file, in which they
 // reference the given data files. It returns the new deletion vectors.
 func (e *fixture) copyVectors(golden string, data ...string) []iceberg.DataFile {
-	e.t.Helper()
+	e.T.Helper()
 	in, err := os.Open(golden)
-	require.NoError(e.t, err)
-	defer func() { require.NoError(e.t, in.Close()) }()
+	require.NoError(e.T, err)
+	defer func() { require.NoError(e.T, in.Close()) }()
 	r, err := puffin.NewReader(in)
-	require.NoError(e.t, err)
+	require.NoError(e.T, err)
 	blobs, err := r.ReadAllBlobs()
-	require.NoError(e.t, err)
-	require.Len(e.t, blobs, len(data))
+	require.NoError(e.T, err)
+	require.Len(e.T, blobs, len(data))
 
-	path := filepath.Join(e.dir, "t/data", filepath.Base(golden))
+	path := filepath.Join(e.Dir, "t/data", filepath.Base(golden))
 	out, err := os.Create(path)
-	require.NoError(e.t, err)
-	defer func() { require.NoError(e.t, out.Close()) }()
+	require.NoError(e.T, err)
+	defer func() { require.NoError(e.T, out.Close()) }()
 	w, err := puffin.NewWriter(out)
-	require.NoError(e.t, err)
+	require.NoError(e.T, err)
 	var copies []puffin.BlobMetadata
 	for i, blob := range blobs {
 		copied, err := w.AddBlob(puffin.BlobMetadataInput{Type: puffin.BlobTypeDeletionVector, SnapshotID: -1, SequenceNumber: -1,
 			Fields: blob.Metadata.Fields, Properties: map[string]string{
 				"referenced-data-file": data[i], "cardinality": blob.Metadata.Properties["cardinality"]}}, blob.Data)
-		require.NoError(e.t, err)
+		require.NoError(e.T, err)
 		copies = append(copies, copied)
 	}
-	require.NoError(e.t, w.Finish())
+	require.NoError(e.T, w.Finish())
 	info, err := out.Stat()
-	require.NoError(e.t, err)
+	require.NoError(e.T, err)
 
 	var vectors []iceberg.DataFile
 	for i, copied := range copies {
 		deleted, err := strconv.ParseInt(blobs[i].Metadata.Properties["cardinality"], 10, 64)
-		require.NoError(e.t, err)
+		require.NoError(e.T, err)
 		b, err := iceberg.NewDataFileBuilder(*iceberg.UnpartitionedSpec, iceberg.EntryContentPosDeletes, "file://"+path, iceberg.PuffinFile,
 			nil, nil, nil, deleted, info.Size())
-		require.NoError(e.t, err)
+		require.NoError(e.T, err)
 		vectors = append(vectors, b.ReferencedDataFile(data[i]).ContentOffset(copied.Offset).ContentSizeInBytes(copied.Length).Build())
 	}
 	return vectors
@@ -219,10 +220,10 @@ func (e *fixture) copyVectors(golden string, data ...string) []iceberg.DataFile 
 
 func TestRewrite_JavaDeletionVectors(t *testing.T) {
 	dir := icebergGoTestdata(t, "table/dv/testdata/deletes")
-	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": "3"})
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": "3"})
 	var paths []string
 	for i := range 3 {
-		e.appendSeries(1000*i, 300)
+		e.AppendSeries(1000*i, 300)
 		for _, f := range e.plan(planner.Options{}).Snapshot.Data {
 			if !slices.Contains(paths, f.Path()) {
 				paths = append(paths, f.Path())
@@ -232,7 +233,7 @@ func TestRewrite_JavaDeletionVectors(t *testing.T) {
 
 	vectors := append(e.copyVectors(filepath.Join(dir, "single-blob-dv.puffin"), paths[0]),
 		e.copyVectors(filepath.Join(dir, "multi-blob-dv.puffin"), paths[1], paths[2])...)
-	e.commit(func(tx *table.Transaction) {
+	e.Commit(func(tx *table.Transaction) {
 		require.NoError(t, tx.NewRowDelta(nil).AddDeletes(vectors...).Commit(t.Context()))
 	})
 
@@ -244,6 +245,6 @@ func TestRewrite_JavaDeletionVectors(t *testing.T) {
 		assert.NotContains(t, rows, fmt.Sprintf("id=%d/", id))
 	}
 	require.Len(t, e.rows(), 890)
-	_, deletes := e.files()
+	_, deletes := e.Files()
 	assert.Empty(t, deletes)
 }

@@ -80,7 +80,7 @@ func TestInt96_TruncatedToMicroseconds(t *testing.T) {
 			out := e.compact(planner.Options{MinInputFiles: 2}, Options{Verify: true, TempDir: tempDir})
 
 			assert.Equal(t, expected, e.rows())
-			assertExactMetrics(t, e.load(), out.results[0].Outputs)
+			assertExactMetrics(t, e.Load(), out.results[0].Outputs)
 			after, err := os.ReadDir(tempDir)
 			require.NoError(t, err)
 			assert.Empty(t, after)
@@ -138,19 +138,19 @@ func TestRewrite_UnrepresentableTimestamps(t *testing.T) {
 
 // requireUnsupportedValue checks that the only group fails with reason and leaves no files behind.
 func (e *fixture) requireUnsupportedValue(reason string) {
-	e.t.Helper()
-	disk, dir := e.filesOnDisk(), e.t.TempDir()
+	e.T.Helper()
+	disk, dir := e.FilesOnDisk(), e.T.TempDir()
 
-	results, err := New(Options{TempDir: dir}).Rewrite(e.t.Context(), e.load(), tableio.New(), e.plan(planner.Options{MinInputFiles: 2}).Groups)
-	require.NoError(e.t, err)
+	results, err := New(Options{TempDir: dir}).Rewrite(e.T.Context(), e.Load(), tableio.New(), e.plan(planner.Options{MinInputFiles: 2}).Groups)
+	require.NoError(e.T, err)
 
-	require.ErrorIs(e.t, results[0].Err, datafile.ErrUnsupported)
-	require.ErrorContains(e.t, results[0].Err, reason)
-	require.ErrorContains(e.t, results[0].Err, "data file file://")
-	assert.Equal(e.t, disk, e.filesOnDisk())
+	require.ErrorIs(e.T, results[0].Err, datafile.ErrUnsupported)
+	require.ErrorContains(e.T, results[0].Err, reason)
+	require.ErrorContains(e.T, results[0].Err, "data file file://")
+	assert.Equal(e.T, disk, e.FilesOnDisk())
 	leftovers, err := os.ReadDir(dir)
-	require.NoError(e.t, err)
-	assert.Empty(e.t, leftovers)
+	require.NoError(e.T, err)
+	assert.Empty(e.T, leftovers)
 }
 
 // The files have top-level and list-element INT96 columns among other columns, several row groups
@@ -193,20 +193,20 @@ func TestInt96_NestedWithDeletes(t *testing.T) {
 	}
 
 	paths := []string{e.addFile(f), e.addFile(f)}
-	data, _ := e.files()
+	data, _ := e.Files()
 	for _, path := range paths {
 		e.deletePositions(data[0], position{"file://" + path, 3}, position{"file://" + path, 4100})
 	}
-	e.deleteByColumn(2, `{"at":"1901-01-02 03:04:05.000101Z"}`)
+	e.DeleteByColumn(2, `{"at":"1901-01-02 03:04:05.000101Z"}`)
 	expected := e.expectedRows(2, want...)
 
 	out := e.compact(planner.Options{MinInputFiles: 2}, Options{Verify: true})
 
 	require.Len(t, out.results, 1)
 	assert.Equal(t, expected, e.rows())
-	_, deletes := e.files()
+	_, deletes := e.Files()
 	assert.Empty(t, deletes)
-	assertExactMetrics(t, e.load(), out.results[0].Outputs)
+	assertExactMetrics(t, e.Load(), out.results[0].Outputs)
 }
 
 // When another process rewrote the group, Check must inspect the input footers itself to read the
@@ -216,8 +216,8 @@ func TestInt96_EqualityDeletesInRemoteResult(t *testing.T) {
 	for range 2 {
 		e.addRawFile(int96File(t, int96(julianEpoch, 0), int96(julianEpoch, 1999)), 2)
 	}
-	e.deleteByColumn(1, `{"x":"1970-01-01 00:00:00"}`)
-	tbl, p, r := e.load(), e.plan(planner.Options{MinInputFiles: 2}), New(Options{})
+	e.DeleteByColumn(1, `{"x":"1970-01-01 00:00:00"}`)
+	tbl, p, r := e.Load(), e.plan(planner.Options{MinInputFiles: 2}), New(Options{})
 	results, err := r.Rewrite(t.Context(), tbl, tableio.New(), p.Groups)
 	require.NoError(t, err)
 	require.NoError(t, results[0].Err)

@@ -23,6 +23,7 @@ import (
 	"compactor/internal/planner"
 	"compactor/internal/planner/tableplan"
 	"compactor/internal/tableio"
+	"compactor/internal/testing/localtable"
 	"compactor/internal/testing/testenv"
 )
 
@@ -41,7 +42,7 @@ func TestMemoryChild(t *testing.T) {
 	}
 
 	debug.SetMemoryLimit(childMemory)
-	tbl := openFixture(t, dir).load()
+	tbl := localtable.Open(t, dir).Load()
 	o := planner.Options{Memory: childMemory, TargetFileSize: 256 * mib, MaxGroupBytes: 44 * mib, RewriteAll: true}
 	planned, err := tableplan.New(t.Context(), tbl, o)
 	require.NoError(t, err)
@@ -105,8 +106,8 @@ func floatSchema(n int) *iceberg.Schema {
 
 // appendFloats appends several identical files of random numbers, which do not compress.
 func (e *fixture) appendFloats(columns, rows, files int) {
-	e.t.Helper()
-	b := e.newRecordBuilder()
+	e.T.Helper()
+	b := e.NewRecordBuilder()
 	defer b.Release()
 	for c := range columns {
 		for range rows {
@@ -117,7 +118,7 @@ func (e *fixture) appendFloats(columns, rows, files int) {
 	defer rec.Release()
 
 	for range files {
-		e.appendBatch(rec)
+		e.AppendBatch(rec)
 	}
 }
 
@@ -126,7 +127,7 @@ func (e *fixture) appendFloats(columns, rows, files int) {
 func runChild(t *testing.T, e *fixture, env ...string) string {
 	t.Helper()
 	child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestMemoryChild$", "-test.count=1", "-test.v")
-	child.Env = append(append(os.Environ(), childDirEnv+"="+e.dir), env...)
+	child.Env = append(append(os.Environ(), childDirEnv+"="+e.Dir), env...)
 	out, err := child.CombinedOutput()
 	require.NoError(t, err, string(out))
 	require.True(t, bytes.Contains(out, []byte("output ")), string(out))
@@ -136,8 +137,8 @@ func runChild(t *testing.T, e *fixture, env ...string) string {
 
 // appendValues appends one file that repeats the given strings n times.
 func (e *fixture) appendValues(n int, values ...string) {
-	e.t.Helper()
-	b := e.newRecordBuilder()
+	e.T.Helper()
+	b := e.NewRecordBuilder()
 	defer b.Release()
 	for i, v := range values {
 		b.Field(0).(*array.Int64Builder).Append(int64(i))
@@ -147,9 +148,9 @@ func (e *fixture) appendValues(n int, values ...string) {
 	defer rec.Release()
 
 	rdr, err := array.NewRecordReader(b.Schema(), slices.Repeat([]arrow.RecordBatch{rec}, n))
-	require.NoError(e.t, err)
+	require.NoError(e.T, err)
 	defer rdr.Release()
-	e.commit(func(tx *table.Transaction) { require.NoError(e.t, tx.Append(e.t.Context(), rdr, nil)) })
+	e.Commit(func(tx *table.Transaction) { require.NoError(e.T, tx.Append(e.T.Context(), rdr, nil)) })
 }
 
 // The files take a few kilobytes on disk but hundreds of megabytes when decoded.
@@ -166,7 +167,7 @@ func TestMemory_HighlyCompressedValues(t *testing.T) {
 		"20 MB strings":                      {width: 20_000_000, batch: 2, repeats: 2, distinct: true, wantErr: "a page of column s needs up to "},
 	} {
 		t.Run(name, func(t *testing.T) {
-			e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+			e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
 			values := make([]string, c.batch)
 			for i := range values {
 				values[i] = strings.Repeat("a", c.width)
@@ -209,26 +210,26 @@ func TestMemory_StaysWithinBudget(t *testing.T) {
 // Equality delete keys that do not fit in memory are processed in several passes.
 func TestMemory_ManyEqualityDeletes(t *testing.T) {
 	testenv.Integration(t)
-	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
 	const rows = 700_000
 	for i := range 3 {
-		e.appendSeries(i*rows, rows)
+		e.AppendSeries(i*rows, rows)
 		keys := make([]string, rows-1)
 		for k := range keys {
 			keys[k] = fmt.Sprintf(`{"id":%d}`, i*rows+k)
 		}
-		e.deleteByColumn(1, keys...)
+		e.DeleteByColumn(1, keys...)
 	}
 
 	require.Contains(t, runChild(t, e), " 3 rows")
 }
 
 func TestMemory_PageTooLargeForBothEngines(t *testing.T) {
-	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
 	e.appendValues(1, strings.Repeat("a", 24*mib))
 
 	r := New(Options{Memory: minSpliceMemory, Parallel: 4})
-	results, err := r.Rewrite(t.Context(), e.load(), tableio.New(), e.plan(planner.Options{RewriteAll: true}).Groups)
+	results, err := r.Rewrite(t.Context(), e.Load(), tableio.New(), e.plan(planner.Options{RewriteAll: true}).Groups)
 	require.NoError(t, err)
 	require.Error(t, results[0].Err)
 	assert.Regexp(t, "raise --memory$", results[0].Err.Error(), "the only group already has all the memory")

@@ -14,24 +14,25 @@ import (
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/tableio"
+	"compactor/internal/testing/localtable"
 	"compactor/internal/testing/testenv"
 )
 
 // rewriteDeletes runs RewriteDeletes, commits the result and checks that the rows are unchanged.
 func (e *fixture) rewriteDeletes(merge bool) DeleteRewrite {
-	e.t.Helper()
-	before, disk := e.rows(), len(e.filesOnDisk())
-	tbl := e.load()
+	e.T.Helper()
+	before, disk := e.rows(), len(e.FilesOnDisk())
+	tbl := e.Load()
 
-	d, err := RewriteDeletes(e.t.Context(), tbl, tableio.New(), e.plan(planner.Options{}), merge)
-	require.NoError(e.t, err)
-	assert.Len(e.t, e.filesOnDisk(), disk+len(d.created))
+	d, err := RewriteDeletes(e.T.Context(), tbl, tableio.New(), e.plan(planner.Options{}), merge)
+	require.NoError(e.T, err)
+	assert.Len(e.T, e.FilesOnDisk(), disk+len(d.created))
 	if !d.Empty() {
-		after := e.commitChanges(tbl, d.Changes())
-		assert.Equal(e.t, table.OpReplace, after.CurrentSnapshot().Summary.Operation)
+		after := e.CommitChanges(tbl, d.Changes())
+		assert.Equal(e.T, table.OpReplace, after.CurrentSnapshot().Summary.Operation)
 	}
 
-	require.Equal(e.t, before, e.rows())
+	require.Equal(e.T, before, e.rows())
 	return d
 }
 
@@ -42,11 +43,11 @@ func specOnS(transform iceberg.Transform) iceberg.PartitionSpec {
 func TestRewriteDeletes_RemovesUnused(t *testing.T) {
 	for _, version := range []string{"2", "3"} {
 		t.Run("v"+version, func(t *testing.T) {
-			e := newFixture(t, idStringSchema, specOnS(iceberg.IdentityTransform{}), iceberg.Properties{"format-version": version})
-			e.appendJSON(`{"id":1,"s":"a"}`, `{"id":2,"s":"a"}`)
-			e.appendJSON(`{"id":3,"s":"b"}`, `{"id":4,"s":"b"}`)
-			e.deleteByColumns([]int{1, 2}, `{"id":1,"s":"a"}`, `{"id":7,"s":"c"}`) // Partition c has no data file.
-			data, _ := e.files()
+			e := newFixture(t, localtable.IDStringSchema, specOnS(iceberg.IdentityTransform{}), iceberg.Properties{"format-version": version})
+			e.AppendJSON(`{"id":1,"s":"a"}`, `{"id":2,"s":"a"}`)
+			e.AppendJSON(`{"id":3,"s":"b"}`, `{"id":4,"s":"b"}`)
+			e.DeleteByColumns([]int{1, 2}, `{"id":1,"s":"a"}`, `{"id":7,"s":"c"}`) // Partition c has no data file.
+			data, _ := e.Files()
 			byPartition := map[any]iceberg.DataFile{}
 			for _, df := range data {
 				byPartition[df.Partition()[1000]] = df
@@ -56,22 +57,22 @@ func TestRewriteDeletes_RemovesUnused(t *testing.T) {
 			} else {
 				e.commitDeletionVectors(position{byPartition["b"].FilePath(), 0})
 			}
-			e.appendJSON(`{"id":7,"s":"c"}`)
+			e.AppendJSON(`{"id":7,"s":"c"}`)
 
 			d := e.rewriteDeletes(false)
 
 			require.Len(t, d.Unused, 1)
 			assert.Equal(t, "c", d.Unused[0].Partition()[1000])
-			_, deletes := e.files()
+			_, deletes := e.Files()
 			assert.Len(t, deletes, 2)
 
 			// Another writer removes the data file that the position delete references.
-			e.commit(func(tx *table.Transaction) {
+			e.Commit(func(tx *table.Transaction) {
 				rewrite := tx.NewRewrite(nil)
 				require.NoError(t, rewrite.DeleteFile(byPartition["b"]).Commit(t.Context()))
 			})
 			assert.Len(t, e.rewriteDeletes(false).Unused, 1)
-			_, deletes = e.files()
+			_, deletes = e.Files()
 			require.Len(t, deletes, 1)
 			assert.Equal(t, "a", deletes[0].Partition()[1000])
 			assert.True(t, e.rewriteDeletes(false).Empty())
@@ -80,11 +81,11 @@ func TestRewriteDeletes_RemovesUnused(t *testing.T) {
 }
 
 func TestUnusedDeletes_KeepsCrossPartition(t *testing.T) {
-	e := newFixture(t, idStringSchema, specOnS(iceberg.IdentityTransform{}), nil)
-	e.appendJSON(`{"id":1,"s":"a"}`)
-	e.appendJSON(`{"id":2,"s":"b"}`)
-	data, _ := e.files()
-	b, err := iceberg.NewDataFileBuilder(e.load().Spec(), iceberg.EntryContentData, "unused", iceberg.ParquetFile, map[int]any{1000: "gone"}, nil, nil, 1, 1)
+	e := newFixture(t, localtable.IDStringSchema, specOnS(iceberg.IdentityTransform{}), nil)
+	e.AppendJSON(`{"id":1,"s":"a"}`)
+	e.AppendJSON(`{"id":2,"s":"b"}`)
+	data, _ := e.Files()
+	b, err := iceberg.NewDataFileBuilder(e.Load().Spec(), iceberg.EntryContentData, "unused", iceberg.ParquetFile, map[int]any{1000: "gone"}, nil, nil, 1, 1)
 	require.NoError(t, err)
 	e.deletePositions(b.Build(), position{data[0].FilePath(), 0}, position{data[1].FilePath(), 0})
 
@@ -92,22 +93,22 @@ func TestUnusedDeletes_KeepsCrossPartition(t *testing.T) {
 }
 
 func TestRewrite_RemovesUnusedDeletes(t *testing.T) {
-	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
-	e.appendSeries(0, 1)
-	first, _ := e.files()
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
+	e.AppendSeries(0, 1)
+	first, _ := e.Files()
 	e.deletePositions(first[0], position{first[0].FilePath(), 0})
-	e.commit(func(tx *table.Transaction) {
+	e.Commit(func(tx *table.Transaction) {
 		rewrite := tx.NewRewrite(nil)
 		require.NoError(t, rewrite.DeleteFile(first[0]).Commit(t.Context()))
 	})
 	for i := range 6 {
-		e.appendSeries(10*i, 10)
+		e.AppendSeries(10*i, 10)
 	}
 
 	out := e.compactAndCompare(planner.Options{}, Options{})
 
 	assert.Len(t, out.check.UnusedDeletes, 1)
-	_, deletes := e.files()
+	_, deletes := e.Files()
 	assert.Empty(t, deletes)
 }
 
@@ -116,12 +117,12 @@ func TestRewrite_RemovesUnusedDeletes(t *testing.T) {
 // position past the end of a file and a position in a missing file.
 func newPositionDeleteTable(t *testing.T, props iceberg.Properties) *fixture {
 	t.Helper()
-	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, props)
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, props)
 	for i := range 6 {
-		e.appendSeries(10*i, 10)
+		e.AppendSeries(10*i, 10)
 	}
 
-	data, _ := e.files()
+	data, _ := e.Files()
 	for i, df := range data {
 		e.deletePositions(df, position{df.FilePath(), int64(i)})
 	}
@@ -139,7 +140,7 @@ func countMergeable(p *planner.Plan, tbl *table.Table) int {
 // Deletes that exceed the memory limit are left unmerged and reported, even in a dry run.
 func TestRewriteDeletes_ReportsMemoryLimit(t *testing.T) {
 	e := newPositionDeleteTable(t, nil)
-	data, _ := e.files()
+	data, _ := e.Files()
 	many := make([]position, 1000)
 	for i := range many {
 		many[i] = position{data[1].FilePath(), int64(100 + i)}
@@ -147,14 +148,14 @@ func TestRewriteDeletes_ReportsMemoryLimit(t *testing.T) {
 	e.deletePositions(data[1], many...)
 
 	p := e.plan(planner.Options{Memory: 16 << 10}) // Enough for the plan, but not for the merge.
-	merges := planner.NewMerges(e.load(), p)
+	merges := planner.NewMerges(e.Load(), p)
 	files, tooLarge := merges.Files(), merges.TooLarge
 	assert.Zero(t, files)
 	require.Len(t, tooLarge, 1)
 	assert.Equal(t, 8, tooLarge[0].Files)
 	assert.Regexp(t, `merging its position deletes needs \d+ bytes of memory, but the limit is 16384`, tooLarge[0].Reason)
 
-	d, err := RewriteDeletes(t.Context(), e.load(), tableio.New(), p, true)
+	d, err := RewriteDeletes(t.Context(), e.Load(), tableio.New(), p, true)
 	require.NoError(t, err)
 	assert.True(t, d.Empty())
 }
@@ -164,7 +165,7 @@ func TestRewriteDeletes_MergesPositionDeletes(t *testing.T) {
 	for granularity, files := range map[string]int{"partition": 1, "file": 6} {
 		t.Run(granularity, func(t *testing.T) {
 			e := newPositionDeleteTable(t, iceberg.Properties{"write.delete.granularity": granularity})
-			tbl := e.load()
+			tbl := e.Load()
 			assert.Equal(t, 7, countMergeable(e.plan(planner.Options{}), tbl))
 
 			d := e.rewriteDeletes(true)
@@ -172,22 +173,22 @@ func TestRewriteDeletes_MergesPositionDeletes(t *testing.T) {
 			assert.Len(t, d.Merged, 7)
 			assert.Len(t, d.Added, files)
 			assert.EqualValues(t, 7, d.Rows)
-			_, deletes := e.files()
+			_, deletes := e.Files()
 			assert.Len(t, deletes, files)
 
 			p := e.plan(planner.Options{})
 			for _, entry := range p.Snapshot.Deletes.All {
 				assert.Equal(t, tbl.CurrentSnapshot().SequenceNumber, entry.Sequence)
 			}
-			assert.Zero(t, countMergeable(p, e.load()), "a second run has nothing to merge")
+			assert.Zero(t, countMergeable(p, e.Load()), "a second run has nothing to merge")
 			assert.True(t, e.rewriteDeletes(true).Empty())
 
 			// A later equality delete still applies, and a rewrite reads the merged files.
-			e.deleteByColumn(1, `{"id":3}`)
+			e.DeleteByColumn(1, `{"id":3}`)
 			require.Len(t, e.rows(), 52)
 			out := e.compactAndCompare(planner.Options{}, Options{})
 			assert.EqualValues(t, 8, out.check.RowsDeleted)
-			_, deletes = e.files()
+			_, deletes = e.Files()
 			assert.Empty(t, deletes)
 		})
 	}
@@ -195,22 +196,22 @@ func TestRewriteDeletes_MergesPositionDeletes(t *testing.T) {
 
 func TestRewriteDeletes_ConvertsToVectors(t *testing.T) {
 	e := newPositionDeleteTable(t, nil)
-	e.commit(func(tx *table.Transaction) { require.NoError(t, tx.UpgradeFormatVersion(3)) })
-	data, _ := e.files()
+	e.Commit(func(tx *table.Transaction) { require.NoError(t, tx.UpgradeFormatVersion(3)) })
+	data, _ := e.Files()
 
 	d := e.rewriteDeletes(true)
 
 	assert.Len(t, d.Merged, 7)
 	require.Len(t, d.Added, 6)
 	assert.Len(t, d.created, 1, "all in one Puffin file")
-	_, deletes := e.files()
+	_, deletes := e.Files()
 	require.Len(t, deletes, 6)
 	for _, v := range deletes {
 		assert.True(t, table.IsDeletionVector(v))
 	}
-	assert.Zero(t, countMergeable(e.plan(planner.Options{}), e.load()))
+	assert.Zero(t, countMergeable(e.plan(planner.Options{}), e.Load()))
 
-	e.deleteByColumn(1, `{"id":3}`)
+	e.DeleteByColumn(1, `{"id":3}`)
 	out := e.compactAndCompare(planner.Options{}, Options{})
 	assert.EqualValues(t, 8, out.check.RowsDeleted)
 	require.Len(t, data, 6)
@@ -224,9 +225,9 @@ func TestRewriteDeletes_AllPartitionTypes(t *testing.T) {
 			spec := iceberg.NewPartitionSpec(iceberg.PartitionField{SourceIDs: []int{id}, FieldID: 1000, Name: "part", Transform: iceberg.IdentityTransform{}})
 			e := newFixture(t, wideSchema(), spec, nil)
 			for range 2 {
-				e.appendBatch(withSpecialFloats(batchJSON(t, e.load(), wideRow(3), wideRow(3), wideRow(4), wideRow(4)), 4))
+				e.AppendBatch(withSpecialFloats(localtable.BatchJSON(t, e.Load(), wideRow(3), wideRow(3), wideRow(4), wideRow(4)), 4))
 			}
-			data, _ := e.files()
+			data, _ := e.Files()
 			for _, df := range data {
 				e.deletePositions(df, position{df.FilePath(), 0})
 			}
@@ -242,11 +243,11 @@ func TestRewriteDeletes_AllPartitionTypes(t *testing.T) {
 
 // Delete files are not merged when a reference across partitions makes it unsafe.
 func TestRewriteDeletes_SkipsCrossPartition(t *testing.T) {
-	e := newFixture(t, idStringSchema, specOnS(iceberg.IdentityTransform{}), nil)
+	e := newFixture(t, localtable.IDStringSchema, specOnS(iceberg.IdentityTransform{}), nil)
 	for i := range 2 {
-		e.appendJSON(fmt.Sprintf(`{"id":%d,"s":"a"}`, i), fmt.Sprintf(`{"id":%d,"s":"b"}`, i))
+		e.AppendJSON(fmt.Sprintf(`{"id":%d,"s":"a"}`, i), fmt.Sprintf(`{"id":%d,"s":"b"}`, i))
 	}
-	data, _ := e.files()
+	data, _ := e.Files()
 	byPartition := map[any][]iceberg.DataFile{}
 	for _, df := range data {
 		byPartition[df.Partition()[1000]] = append(byPartition[df.Partition()[1000]], df)
@@ -254,16 +255,16 @@ func TestRewriteDeletes_SkipsCrossPartition(t *testing.T) {
 
 	e.deletePositions(byPartition["a"][0], position{byPartition["a"][0].FilePath(), 0}, position{byPartition["b"][0].FilePath(), 0})
 	e.deletePositions(byPartition["a"][0], position{byPartition["a"][1].FilePath(), 0})
-	assert.Zero(t, countMergeable(e.plan(planner.Options{}), e.load()), "a delete file references a data file in another partition")
+	assert.Zero(t, countMergeable(e.plan(planner.Options{}), e.Load()), "a delete file references a data file in another partition")
 
 	e.deletePositions(byPartition["b"][0], position{byPartition["b"][1].FilePath(), 0})
 	e.deletePositions(byPartition["b"][0], position{byPartition["b"][1].FilePath(), 0})
-	assert.Zero(t, countMergeable(e.plan(planner.Options{}), e.load()), "a delete file from another partition references a data file in this one")
+	assert.Zero(t, countMergeable(e.plan(planner.Options{}), e.Load()), "a delete file from another partition references a data file in this one")
 }
 
 func TestRewriteDeletes_DetectsMismatch(t *testing.T) {
 	e := newPositionDeleteTable(t, nil)
-	tbl, planned := e.load(), e.plan(planner.Options{})
+	tbl, planned := e.Load(), e.plan(planner.Options{})
 	storage, err := tbl.FS(t.Context())
 	require.NoError(t, err)
 	m := &deleteMerger{tbl: tbl, plan: planned, storage: storage.(iceio.WriteFileIO)}
@@ -290,23 +291,23 @@ func TestRewriteDeletes_DetectsMismatch(t *testing.T) {
 
 // The merge would add a second deletion vector for the data file.
 func TestRewriteDeletes_RebaseDropsOutdatedVector(t *testing.T) {
-	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
-	e.appendSeries(0, 10)
-	e.appendSeries(10, 10)
-	data, _ := e.files()
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
+	e.AppendSeries(0, 10)
+	e.AppendSeries(10, 10)
+	data, _ := e.Files()
 	first, second := position{data[0].FilePath(), 1}, position{data[1].FilePath(), 1}
 	e.deletePositions(data[0], first, second)
-	e.commit(func(tx *table.Transaction) { require.NoError(t, tx.UpgradeFormatVersion(3)) })
-	d, err := RewriteDeletes(t.Context(), e.load(), tableio.New(), e.plan(planner.Options{}), true)
+	e.Commit(func(tx *table.Transaction) { require.NoError(t, tx.UpgradeFormatVersion(3)) })
+	d, err := RewriteDeletes(t.Context(), e.Load(), tableio.New(), e.plan(planner.Options{}), true)
 	require.NoError(t, err)
 
-	e.appendSeries(20, 1)
-	d, err = d.Rebase(t.Context(), e.load(), e.plan(planner.Options{}))
+	e.AppendSeries(20, 1)
+	d, err = d.Rebase(t.Context(), e.Load(), e.plan(planner.Options{}))
 	require.NoError(t, err)
 	require.Len(t, d.Added, 2)
 
 	e.commitDeletionVectors(first)
-	d, err = d.Rebase(t.Context(), e.load(), e.plan(planner.Options{}))
+	d, err = d.Rebase(t.Context(), e.Load(), e.plan(planner.Options{}))
 	require.NoError(t, err)
 	require.True(t, d.Empty())
 	require.Equal(t, 1, d.Remaining)

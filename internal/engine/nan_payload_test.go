@@ -17,8 +17,8 @@ import (
 // appendNaNPayloads appends a file of n rows that cycles through the given NaNs in top-level
 // columns, a struct and a list.
 func (e *fixture) appendNaNPayloads(from, n int, nans ...float64) {
-	e.t.Helper()
-	b := e.newRecordBuilder()
+	e.T.Helper()
+	b := e.NewRecordBuilder()
 	defer b.Release()
 
 	for i := from; i < from+n; i++ {
@@ -37,7 +37,7 @@ func (e *fixture) appendNaNPayloads(from, n int, nans ...float64) {
 			b.Field(k).AppendNull()
 		}
 	}
-	e.appendBatch(b.NewRecordBatch())
+	e.AppendBatch(b.NewRecordBatch())
 }
 
 // NaNs keep their sign and payload, with or without sorting. The second bit pattern may appear in
@@ -60,11 +60,11 @@ func TestRewrite_PreservesNaNPayloads(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			e := newFixture(t, c.schema, *iceberg.UnpartitionedSpec, c.props)
-			e.commit(func(tx *table.Transaction) {
+			e.Commit(func(tx *table.Transaction) {
 				require.NoError(t, tx.SetProperties(iceberg.Properties{table.ParquetRowGroupLimitKey: "200"}))
 			})
 			setDictionaryEnabled := func(value string) { // Dictionary encoding collapses distinct NaNs.
-				e.commit(func(tx *table.Transaction) {
+				e.Commit(func(tx *table.Transaction) {
 					require.NoError(t, tx.SetProperties(iceberg.Properties{"parquet.enable.dictionary": value}))
 				})
 			}
@@ -76,7 +76,7 @@ func TestRewrite_PreservesNaNPayloads(t *testing.T) {
 			e.appendNaNPayloads(1800, 600, negative)
 			setDictionaryEnabled("true")
 
-			data, _ := e.files()
+			data, _ := e.Files()
 			var deleted []position
 			for _, df := range data {
 				deleted = append(deleted, position{df.FilePath(), 1})
@@ -105,7 +105,7 @@ func TestRewrite_PreservesNaNPayloads(t *testing.T) {
 				}
 			}
 			assert.Equal(t, map[uint64]int{math.Float64bits(math.NaN()): 500, math.Float64bits(negative): 300}, patterns)
-			onDisk, _ := e.files()
+			onDisk, _ := e.Files()
 			assert.Len(t, onDisk, len(done.results[0].Outputs))
 		})
 	}

@@ -32,11 +32,11 @@ func TestNaNBounds_OnlyInManifests(t *testing.T) {
 		t.Run(engine, func(t *testing.T) {
 			e := newFixture(t, sc, *iceberg.UnpartitionedSpec, iceberg.Properties{table.ParquetRowGroupLimitKey: "2"})
 			nan := row(`"NaN"`)
-			e.appendJSON(nan, row("1"), row("2"), row("3"), nan, nan, row("4"), nan)
+			e.AppendJSON(nan, row("1"), row("2"), row("3"), nan, nan, row("4"), nan)
 			const groupWithoutNaNs = 1
 
 			for range 2 { // The second pass rewrites the output of the first.
-				res := rewriteWith(t, e.load(), e.plan(planner.Options{RewriteAll: true}), Options{Engine: engine})[0]
+				res := rewriteWith(t, e.Load(), e.plan(planner.Options{RewriteAll: true}), Options{Engine: engine})[0]
 				require.Equal(t, engineUsed(engine), res.Engine.Name)
 				df := res.Outputs[0]
 				assert.Equal(t, bounds(1), df.LowerBoundValues())
@@ -56,8 +56,8 @@ func TestNaNBounds_OnlyInManifests(t *testing.T) {
 					}
 				}
 
-				inputs, _ := e.files()
-				e.commit(func(tx *table.Transaction) {
+				inputs, _ := e.Files()
+				e.Commit(func(tx *table.Transaction) {
 					require.NoError(t, tx.ReplaceDataFilesWithDataFiles(t.Context(), inputs, res.Outputs, nil))
 				})
 			}

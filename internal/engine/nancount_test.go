@@ -5,15 +5,12 @@ import (
 	"math"
 	"testing"
 
-	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
-	"github.com/apache/arrow-go/v18/arrow/memory"
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/engine/datafile"
 	"compactor/internal/planner"
 	"compactor/internal/planner/tableplan"
 )
@@ -33,11 +30,11 @@ func nanSchema(extra ...iceberg.NestedField) *iceberg.Schema {
 // appendNaNs appends n rows. NaN appears in every third d, every fourth f, every fifth non-null
 // struct and every list. The last column has no NaNs.
 func (e *fixture) appendNaNs(from, n int) {
-	e.t.Helper()
-	b := e.newRecordBuilder()
+	e.T.Helper()
+	b := e.NewRecordBuilder()
 	defer b.Release()
 	fillNaNs(b, from, n)
-	e.appendBatch(b.NewRecordBatch())
+	e.AppendBatch(b.NewRecordBatch())
 }
 
 func fillNaNs(b *array.RecordBuilder, from, n int) {
@@ -104,7 +101,7 @@ func TestNaNCounts_GeneralEngine(t *testing.T) {
 			for i := range 3 {
 				e.appendNaNs(100*i, 60)
 			}
-			data, _ := e.files()
+			data, _ := e.Files()
 			if c.props["format-version"] == "" {
 				e.deletePositions(data[0], position{data[0].FilePath(), 0})
 			}
@@ -124,24 +121,6 @@ func TestNaNCounts_GeneralEngine(t *testing.T) {
 	}
 }
 
-// A NaN in a null slot or under a null struct is not counted.
-func TestNaNCounts_IgnoreNulls(t *testing.T) {
-	b := array.NewFloat64Builder(memory.DefaultAllocator)
-	b.AppendValues([]float64{math.NaN(), math.NaN(), math.NaN(), 1}, []bool{true, true, false, true})
-	values := b.NewArray()
-	st := array.NewStructData(array.NewData(arrow.StructOf(arrow.Field{Name: "x", Type: arrow.PrimitiveTypes.Float64, Nullable: true}), 4,
-		[]*memory.Buffer{memory.NewBufferBytes([]byte{0b1110})}, []arrow.ArrayData{values.Data()}, 1, 0))
-	rec := array.NewRecordBatch(arrow.NewSchema([]arrow.Field{{Name: "st", Type: st.DataType(), Nullable: true}}, nil), []arrow.Array{st}, 4)
-	c := make(datafile.NaNCounter)
-	sc := iceberg.NewSchema(0, nanSchema().Field(3))
-
-	c.Add(sc, rec)
-	assert.Equal(t, datafile.NaNCounter{5: 1}, c)
-
-	c.Add(sc, rec.NewSlice(1, 3))
-	assert.Equal(t, datafile.NaNCounter{5: 2}, c)
-}
-
 func TestNaNCounts_SurviveBatches(t *testing.T) {
 	e := newFixture(t, nanSchema(), *iceberg.UnpartitionedSpec, nil)
 	e.addNaNFile(nanFile{rows: 20})
@@ -154,7 +133,7 @@ func TestNaNCounts_SurviveBatches(t *testing.T) {
 	defer func() { require.NoError(t, batches.Close()) }()
 
 	for range 2 {
-		p, err := batches.Next(t.Context(), e.load())
+		p, err := batches.Next(t.Context(), e.Load())
 		require.NoError(t, err)
 		require.Len(t, p.Snapshot.Data, 2)
 		for _, got := range p.Snapshot.Data {

@@ -35,8 +35,8 @@ func newNightlyTable(t *testing.T) *nightlyTable {
 
 // add appends unsorted rows and returns their size in bytes.
 func (n *nightlyTable) add(rows int) (bytes int64) {
-	n.t.Helper()
-	b := n.newRecordBuilder()
+	n.T.Helper()
+	b := n.NewRecordBuilder()
 	defer b.Release()
 	for range rows {
 		n.now += 1000
@@ -45,15 +45,15 @@ func (n *nightlyTable) add(rows int) (bytes int64) {
 	}
 
 	before := n.bytes()
-	n.appendBatch(b.NewRecordBatch())
+	n.AppendBatch(b.NewRecordBatch())
 	return n.bytes() - before
 }
 
 func (n *nightlyTable) bytes() (sum int64) {
-	if n.load().CurrentSnapshot() == nil {
+	if n.Load().CurrentSnapshot() == nil {
 		return 0
 	}
-	data, _ := n.files()
+	data, _ := n.Files()
 	for _, f := range data {
 		sum += f.FileSizeBytes()
 	}
@@ -79,7 +79,7 @@ func (n *nightlyStats) add(o nightlyStats) {
 
 // loadAndCompact appends rows and compacts the table.
 func (n *nightlyTable) loadAndCompact(o planner.Options, rows int) (out nightlyStats) {
-	n.t.Helper()
+	n.T.Helper()
 	out.rows, out.bytes = int64(rows), n.add(rows)
 	for _, r := range n.rewrite(o) {
 		out.rowsRewritten, out.bytesRewritten = out.rowsRewritten+r.Group.Rows, out.bytesRewritten+r.Group.Bytes
@@ -90,17 +90,17 @@ func (n *nightlyTable) loadAndCompact(o planner.Options, rows int) (out nightlyS
 
 // rewrite is like compact but skips verification and the extra run of the splice engine.
 func (e *fixture) rewrite(o planner.Options) []Result {
-	e.t.Helper()
-	tbl, p, r := e.load(), e.plan(o), New(Options{})
-	results, err := r.Rewrite(e.t.Context(), tbl, tableio.New(), p.Groups)
-	require.NoError(e.t, err)
+	e.T.Helper()
+	tbl, p, r := e.Load(), e.plan(o), New(Options{})
+	results, err := r.Rewrite(e.T.Context(), tbl, tableio.New(), p.Groups)
+	require.NoError(e.T, err)
 	for _, res := range results {
-		require.NoError(e.t, res.Err)
+		require.NoError(e.T, res.Err)
 	}
 
-	if check, err := r.Check(e.t.Context(), tbl, p, results); len(results) > 0 {
-		require.NoError(e.t, err)
-		e.commitChanges(tbl, Changes(results, check))
+	if check, err := r.Check(e.T.Context(), tbl, p, results); len(results) > 0 {
+		require.NoError(e.T, err)
+		e.CommitChanges(tbl, Changes(results, check))
 	}
 	return results
 }
@@ -184,7 +184,7 @@ func TestSort_Idempotent(t *testing.T) {
 				iceberg.NestedField{ID: 1, Name: "few", Type: iceberg.PrimitiveTypes.Int64}, iceberg.NestedField{ID: 2, Name: "long", Type: iceberg.PrimitiveTypes.String},
 				iceberg.NestedField{ID: 3, Name: "float", Type: iceberg.PrimitiveTypes.Float64}, iceberg.NestedField{ID: 4, Name: "one", Type: iceberg.PrimitiveTypes.Float64}),
 				*iceberg.UnpartitionedSpec, props)
-			b := e.newRecordBuilder()
+			b := e.NewRecordBuilder()
 			defer b.Release()
 			for range 6000 {
 				b.Field(0).(*array.Int64Builder).Append(rnd.Int64N(4))
@@ -192,7 +192,7 @@ func TestSort_Idempotent(t *testing.T) {
 				b.Field(2).(*array.Float64Builder).Append([]float64{math.NaN(), 0, rnd.Float64(), math.Inf(1)}[rnd.IntN(4)])
 				b.Field(3).(*array.Float64Builder).Append(0)
 			}
-			e.appendBatch(b.NewRecordBatch())
+			e.AppendBatch(b.NewRecordBatch())
 
 			for _, order := range []string{"few", "long", "float desc", "one", "float, few desc, long", "truncate(9, long), float"} {
 				o := planner.Options{SortBy: order, MaxOverlap: 2, TargetFileSize: 8 << 10, MinFileSize: 1, RewriteAll: true}
@@ -201,7 +201,7 @@ func TestSort_Idempotent(t *testing.T) {
 				o.RewriteAll = false
 				p := e.plan(o)
 				assert.Empty(t, p.Groups, "%s: %v", order, e.overlapDepths(o))
-				data, _ := e.files()
+				data, _ := e.Files()
 				assert.Greater(t, len(data), 8)
 			}
 		})
@@ -221,7 +221,7 @@ func TestSort_ConvergesIncrementally(t *testing.T) {
 			e := newFixture(t, iceberg.NewSchema(0, iceberg.NestedField{ID: 1, Name: "pad", Type: iceberg.PrimitiveTypes.String},
 				iceberg.NestedField{ID: 2, Name: "n", Type: iceberg.PrimitiveTypes.Int64}), *iceberg.UnpartitionedSpec, nil)
 			for range 20 {
-				b := e.newRecordBuilder()
+				b := e.NewRecordBuilder()
 				for range 1000 {
 					pad := make([]byte, 100)
 					for i := range pad {
@@ -230,7 +230,7 @@ func TestSort_ConvergesIncrementally(t *testing.T) {
 					b.Field(0).(*array.StringBuilder).Append(string(pad))
 					b.Field(1).(*array.Int64Builder).Append(rnd.Int64())
 				}
-				e.appendBatch(b.NewRecordBatch())
+				e.AppendBatch(b.NewRecordBatch())
 				b.Release()
 			}
 

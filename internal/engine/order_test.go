@@ -24,15 +24,16 @@ import (
 	"compactor/internal/planner"
 	"compactor/internal/planner/tableplan"
 	"compactor/internal/tableio"
+	"compactor/internal/testing/localtable"
 	"compactor/internal/testing/testenv"
 )
 
 // setOrder sets the table's sort order.
 func (e *fixture) setOrder(fields ...table.SortField) *table.Table {
-	e.t.Helper()
+	e.T.Helper()
 	order, err := table.NewSortOrder(1, fields)
-	require.NoError(e.t, err)
-	return e.commit(func(tx *table.Transaction) { require.NoError(e.t, tx.ReplaceSortOrder(order)) })
+	require.NoError(e.T, err)
+	return e.Commit(func(tx *table.Transaction) { require.NoError(e.T, tx.ReplaceSortOrder(order)) })
 }
 
 func stringThenIDOrder() []table.SortField {
@@ -53,15 +54,15 @@ func ascending(ids ...int) []table.SortField {
 	return fields
 }
 
-// appendRandom appends files of unsorted idStringSchema rows, with some null and duplicate strings.
+// appendRandom appends files of unsorted localtable.IDStringSchema rows, with some null and duplicate strings.
 func (e *fixture) appendRandom(files, rows int, seed uint64) {
-	e.t.Helper()
+	e.T.Helper()
 	e.appendPadded(files, rows, 0, seed)
 }
 
 // appendPadded is like appendRandom but adds padding bytes to each string.
 func (e *fixture) appendPadded(files, rows, padding int, seed uint64) {
-	e.t.Helper()
+	e.T.Helper()
 	r := rand.New(rand.NewPCG(seed, 9))
 	pad := func() string {
 		letters := make([]byte, 0, padding+16)
@@ -70,8 +71,8 @@ func (e *fixture) appendPadded(files, rows, padding int, seed uint64) {
 		}
 		return string(letters[:padding])
 	}
-	sc, err := table.SchemaToArrowSchemaWithOptions(idStringSchema, table.ArrowSchemaOptions{})
-	require.NoError(e.t, err)
+	sc, err := table.SchemaToArrowSchemaWithOptions(localtable.IDStringSchema, table.ArrowSchemaOptions{})
+	require.NoError(e.T, err)
 
 	for f := range files {
 		b := array.NewRecordBuilder(memory.DefaultAllocator, sc)
@@ -83,7 +84,7 @@ func (e *fixture) appendPadded(files, rows, padding int, seed uint64) {
 				column.Append(strconv.FormatInt(int64(r.IntN(files*rows/2+1)), 36) + "\x00ä" + pad())
 			}
 		}
-		e.appendBatch(b.NewRecordBatch())
+		e.AppendBatch(b.NewRecordBatch())
 		b.Release()
 	}
 }
@@ -154,14 +155,14 @@ func TestSort_UsesTableOrder(t *testing.T) {
 		"splice, in memory": {engine: EngineAuto}, "splice, spilled": spilledSpliceSort,
 	} {
 		t.Run(name, func(t *testing.T) {
-			e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"write.metadata.metrics.default": "full"})
+			e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"write.metadata.metrics.default": "full"})
 			e.setOrder(stringThenIDOrder()...)
 			if c.memory == 0 {
 				e.appendRandom(12, 1500, 1)
 			} else {
 				e.appendPadded(12, c.rows, 800, 1)
 			}
-			before, _ := e.files()
+			before, _ := e.Files()
 			var total int64
 			for _, df := range before {
 				total += df.FileSizeBytes()
@@ -224,7 +225,7 @@ func TestSort_Strategies(t *testing.T) {
 		"ColdFront, key equals table order": {props: key, tableOrder: ascending(2, 1), want: want{order: "s asc nulls last, id asc nulls last", id: 1}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, c.props)
+			e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, c.props)
 			if c.tableOrder != nil {
 				e.setOrder(c.tableOrder...)
 			}
@@ -258,11 +259,11 @@ func TestSort_Strategies(t *testing.T) {
 // renamed.
 func TestSort_ColdFrontKeySurvivesRename(t *testing.T) {
 	const odd = `my "odd" key desc`
-	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"coldfront.sort-key": odd + ",id"})
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"coldfront.sort-key": odd + ",id"})
 	e.appendRandom(5, 40, 2)
 
 	for _, names := range [][2]string{{"s", odd}, {odd, "plain"}} {
-		e.commit(func(tx *table.Transaction) {
+		e.Commit(func(tx *table.Transaction) {
 			require.NoError(t, tx.UpdateSchema(true, false).RenameColumn([]string{names[0]}, names[1]).Commit())
 		})
 		require.Equal(t, "`"+names[1]+"` asc nulls last, id asc nulls last", strings.Replace(e.plan(planner.Options{}).SortedBy(), "plain", "`plain`", 1))
@@ -273,9 +274,9 @@ func TestSort_ColdFrontKeySurvivesRename(t *testing.T) {
 
 // After partition evolution, rows are sorted within each output partition.
 func TestSort_PartitionEvolution(t *testing.T) {
-	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
 	e.appendRandom(6, 300, 3)
-	e.commit(func(tx *table.Transaction) {
+	e.Commit(func(tx *table.Transaction) {
 		require.NoError(t, tx.UpdateSpec(true).AddField("id", iceberg.BucketTransform{NumBuckets: 3}, "b").Commit())
 	})
 	e.setOrder(stringThenIDOrder()...)
@@ -300,21 +301,21 @@ func TestSort_PartitionEvolution(t *testing.T) {
 
 // Deletes are applied before sorting, and rows keep their row IDs.
 func TestSort_DeletesAndRowLineage(t *testing.T) {
-	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": "3"})
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": "3"})
 	e.setOrder(stringThenIDOrder()...)
 	e.appendRandom(6, 100, 4)
-	data, _ := e.files()
+	data, _ := e.Files()
 	for i, df := range data {
 		e.commitDeletionVectors(position{df.FilePath(), int64(i)}, position{df.FilePath(), 50})
 	}
-	e.deleteByColumn(1, `{"id":77}`, `{"id":301}`)
-	ids := rowIDs(t, e.load())
+	e.DeleteByColumn(1, `{"id":77}`, `{"id":301}`)
+	ids := rowIDs(t, e.Load())
 
 	e.compareEngines()
 	done := e.compactAndCompare(planner.Options{}, Options{})
 	require.Len(t, done.results, 1)
 	assertSorted(t, done, "s desc, id", 1)
-	assert.Equal(t, ids, rowIDs(t, e.load()))
+	assert.Equal(t, ids, rowIDs(t, e.Load()))
 	assert.EqualValues(t, 14, done.results[0].RowsDeleted)
 }
 
@@ -337,11 +338,11 @@ func rowIDs(t *testing.T, tbl *table.Table) map[int64]int64 {
 
 // The writer checks the order independently of the sorter and fails the group on a violation.
 func TestSort_DetectsUnsortedRows(t *testing.T) {
-	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
 	e.setOrder(stringThenIDOrder()...)
 	e.appendRandom(5, 50, 5)
-	tbl, plan := e.load(), e.plan(planner.Options{})
-	before := e.filesOnDisk()
+	tbl, plan := e.Load(), e.plan(planner.Options{})
+	before := e.FilesOnDisk()
 
 	results, err := New(Options{}).WithFaults(Faults{BeforeWrite: func(rec arrow.RecordBatch) arrow.RecordBatch {
 		defer rec.Release()
@@ -358,21 +359,21 @@ func TestSort_DetectsUnsortedRows(t *testing.T) {
 	require.NoError(t, err)
 	require.ErrorIs(t, results[0].Err, outcome.ErrIntegrity)
 	require.ErrorContains(t, results[0].Err, "row 1 of the outputs is out of order")
-	assert.Equal(t, before, e.filesOnDisk(), "outputs are removed")
+	assert.Equal(t, before, e.FilesOnDisk(), "outputs are removed")
 }
 
 // Verify checks the order across outputs as well as within them.
 func TestVerify_DetectsUnsortedOutputs(t *testing.T) {
-	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
 	e.setOrder(stringThenIDOrder()...)
 	e.appendRandom(12, 3000, 8)
-	before, _ := e.files()
+	before, _ := e.Files()
 	var total int64
 	for _, df := range before {
 		total += df.FileSizeBytes()
 	}
 
-	tbl, r := e.load(), New(Options{})
+	tbl, r := e.Load(), New(Options{})
 	results, err := r.Rewrite(t.Context(), tbl, tableio.New(), e.plan(planner.Options{TargetFileSize: total / 3}).Groups)
 	require.NoError(t, err)
 	require.NoError(t, results[0].Err)
@@ -388,32 +389,32 @@ func TestSort_UnusableTempDir(t *testing.T) {
 	testenv.SkipIfShort(t)
 	for _, c := range []sortCase{spilledGeneralSort, spilledSpliceSort} {
 		t.Run(c.engine, func(t *testing.T) {
-			e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+			e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
 			e.setOrder(stringThenIDOrder()...)
 			e.appendPadded(12, c.rows, 800, 6)
-			before := e.filesOnDisk()
+			before := e.FilesOnDisk()
 			missing := t.TempDir() + "/missing"
 
-			results, err := New(Options{Engine: c.engine, Memory: c.memory, TempDir: missing}).Rewrite(t.Context(), e.load(), tableio.New(), e.plan(planner.Options{Memory: c.memory}).Groups)
+			results, err := New(Options{Engine: c.engine, Memory: c.memory, TempDir: missing}).Rewrite(t.Context(), e.Load(), tableio.New(), e.plan(planner.Options{Memory: c.memory}).Groups)
 			require.NoError(t, err)
 			require.Len(t, results, 1)
 			require.ErrorIs(t, results[0].Err, errSort)
 			require.ErrorContains(t, results[0].Err, missing)
 			require.NotErrorIs(t, results[0].Err, datafile.ErrUnreadable)
 			assert.Empty(t, results[0].Engine.Reason, "unexpected fallback")
-			assert.Equal(t, before, e.filesOnDisk())
+			assert.Equal(t, before, e.FilesOnDisk())
 		})
 	}
 }
 
 // Planned groups are skipped if the sort order changes between rounds.
 func TestRefresh_SortOrderChanged(t *testing.T) {
-	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
 	e.appendRandom(5, 10, 7)
 	plan := e.plan(planner.Options{})
 	require.Len(t, plan.Groups, 1)
 
-	same, err := tableplan.Refresh(t.Context(), e.load(), plan)
+	same, err := tableplan.Refresh(t.Context(), e.Load(), plan)
 	require.NoError(t, err)
 	require.Len(t, same.Groups, 1)
 

@@ -11,19 +11,20 @@ import (
 
 	"compactor/internal/iceberg/sortorder"
 	"compactor/internal/planner"
+	"compactor/internal/testing/localtable"
 )
 
 // overlapDepths returns the table's current overlap depths under the ordering that o selects.
 func (e *fixture) overlapDepths(o planner.Options) []sortorder.Depth {
-	e.t.Helper()
-	overlap := newOverlap(e.load(), o)
-	data, _ := e.files()
+	e.T.Helper()
+	overlap := newOverlap(e.Load(), o)
+	data, _ := e.Files()
 	for _, df := range data {
 		overlap.Add(df)
 	}
 
 	out := overlap.Depths()
-	require.Equal(e.t, out, e.plan(o).Overlap(e.load()).Depths(), "the plan reports the same depths")
+	require.Equal(e.T, out, e.plan(o).Overlap(e.Load()).Depths(), "the plan reports the same depths")
 	return out
 }
 
@@ -39,9 +40,9 @@ func TestOverlap_Depths(t *testing.T) {
 		{`{"id":3,"s":"e","p":"x"}`, `{"id":5,"s":"f","p":"x"}`},
 		{`{"id":0,"s":"g","p":"y"}`, `{"id":9,"s":"h","p":"y"}`},
 	} {
-		e.appendJSON(rows[:]...)
+		e.AppendJSON(rows[:]...)
 	}
-	require.Nil(t, newOverlap(e.load(), planner.Options{}), "the table has no sort order")
+	require.Nil(t, newOverlap(e.Load(), planner.Options{}), "the table has no sort order")
 
 	// In partition x, the depth is 1 at ids 0 and 9, 2 at ids 2 and 5, and 3 at ids 3 and 4.
 	want := []sortorder.Depth{{By: "id asc nulls first", Mean: 1.75, Max: 3, Deepest: []sortorder.PartitionDepth{
@@ -54,27 +55,27 @@ func TestOverlap_Depths(t *testing.T) {
 	assert.Equal(t, want[0], clustered[0])
 	assert.Equal(t, []any{"s asc nulls first", 1.0, 1}, []any{clustered[1].By, clustered[1].Mean, clustered[1].Max})
 
-	e.commit(func(tx *table.Transaction) {
+	e.Commit(func(tx *table.Transaction) {
 		require.NoError(t, tx.UpdateSpec(true).RemoveField("p").Commit())
 	})
-	e.appendJSON(`{"id":1,"s":"i","p":"x"}`, `{"id":8,"s":"j","p":"x"}`)
+	e.AppendJSON(`{"id":1,"s":"i","p":"x"}`, `{"id":8,"s":"j","p":"x"}`)
 	got := e.overlapDepths(planner.Options{SortBy: "id"})[0]
 	assert.Equal(t, []any{1.6, 3}, []any{got.Mean, got.Max}, "files of different specs do not overlap")
 
 	// Existing files have no bounds for a new column.
-	e.commit(func(tx *table.Transaction) {
+	e.Commit(func(tx *table.Transaction) {
 		require.NoError(t, tx.UpdateSchema(true, false).AddColumn([]string{"new"}, iceberg.PrimitiveTypes.Int64, "", false, nil).Commit())
 	})
-	e.appendJSON(`{"id":1,"s":"i","p":"x","new":1}`, `{"id":8,"s":"j","p":"x","new":2}`)
+	e.AppendJSON(`{"id":1,"s":"i","p":"x","new":1}`, `{"id":8,"s":"j","p":"x","new":2}`)
 	got = e.overlapDepths(planner.Options{SortBy: "new"})[0]
 	assert.Equal(t, []any{3, 5}, []any{got.Max, got.Unknown}, "files without bounds span the whole range")
 }
 
 // An empty plan for a sorted or clustered table reports the overlap depth and why it is not reduced.
 func TestOverlap_Reasons(t *testing.T) {
-	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
 	for i := range 3 {
-		e.appendSeries(i, 100)
+		e.AppendSeries(i, 100)
 	}
 
 	const depth = "; overlap depth 2.0 on average, 3 at most, by id asc nulls first; "
@@ -98,9 +99,9 @@ func TestOverlap_Reasons(t *testing.T) {
 }
 
 func TestOverlap_SortsFilesWithoutBoundsOnce(t *testing.T) {
-	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"write.metadata.metrics.default": "counts"})
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"write.metadata.metrics.default": "counts"})
 	for i := range 3 {
-		e.appendSeries(i, 100)
+		e.AppendSeries(i, 100)
 	}
 
 	o := planner.Options{SortBy: "id", MaxOverlap: 2, MinFileSize: 1}

@@ -47,9 +47,9 @@ func TestRewrite_PageVersion(t *testing.T) {
 		t.Run("page-version="+property, func(t *testing.T) {
 			e := newFixture(t, writerSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{table.ParquetPageVersionKey: "1"})
 			for range 3 {
-				e.appendJSON(`{"id":1,"s":"a","tags":["x",null],"st":{"x":1}}`, `{"id":2,"s":"b"}`)
+				e.AppendJSON(`{"id":1,"s":"a","tags":["x",null],"st":{"x":1}}`, `{"id":2,"s":"b"}`)
 			}
-			e.commit(func(tx *table.Transaction) {
+			e.Commit(func(tx *table.Transaction) {
 				if property == "" {
 					require.NoError(t, tx.RemoveProperties([]string{table.ParquetPageVersionKey}))
 				} else {
@@ -57,7 +57,7 @@ func TestRewrite_PageVersion(t *testing.T) {
 				}
 			})
 			check := func(path string, options Options) {
-				results := rewriteWith(t, e.load(), e.plan(planner.Options{RewriteAll: true}), options)
+				results := rewriteWith(t, e.Load(), e.plan(planner.Options{RewriteAll: true}), options)
 				require.Len(t, results, 1)
 				counts := countPages(t, results[0].Outputs)
 				assert.Positive(t, counts[want], path)
@@ -67,11 +67,11 @@ func TestRewrite_PageVersion(t *testing.T) {
 			check("splice engine", Options{})
 			check("general engine", Options{Engine: EngineGeneral})
 
-			data, _ := e.files()
+			data, _ := e.Files()
 			e.deletePositions(data[0], position{data[0].FilePath(), 0})
 			check("splice engine with deletes", Options{})
 
-			e.commit(func(tx *table.Transaction) { require.NoError(t, tx.UpdateSpec(true).AddIdentity("s").Commit()) })
+			e.Commit(func(tx *table.Transaction) { require.NoError(t, tx.UpdateSpec(true).AddIdentity("s").Commit()) })
 			check("partition evolution", Options{})
 		})
 	}
@@ -81,12 +81,12 @@ func TestRewrite_OneZstdFramePerPage(t *testing.T) {
 	const rows = 1150 // Numeric pages of about 9 KiB, which are coalesced.
 	e := newFixture(t, rewritetest.EventSchema(), *iceberg.UnpartitionedSpec, iceberg.Properties{table.ParquetPageVersionKey: "2"})
 	for seed := range uint64(6) {
-		raw, err := rewritetest.EventFile(e.load().Schema(), rows, seed, false)
+		raw, err := rewritetest.EventFile(e.Load().Schema(), rows, seed, false)
 		require.NoError(t, err)
 		e.addRawFile(raw, rows)
 	}
 
-	result := rewriteWith(t, e.load(), e.plan(planner.Options{}), Options{})[0]
+	result := rewriteWith(t, e.Load(), e.plan(planner.Options{}), Options{})[0]
 	require.Positive(t, result.Engine.Pages.Encoded)
 	require.Len(t, result.Outputs, 1)
 

@@ -53,7 +53,7 @@ const smallRowCount = 600
 func writeOutputRows(t *testing.T, rows int, props iceberg.Properties, o planner.Options) (iceberg.DataFile, *file.Reader) {
 	t.Helper()
 	e := newFixture(t, writerSchema, *iceberg.UnpartitionedSpec, props)
-	sc, err := table.SchemaToArrowSchemaWithOptions(e.load().Schema(), table.ArrowSchemaOptions{})
+	sc, err := table.SchemaToArrowSchemaWithOptions(e.Load().Schema(), table.ArrowSchemaOptions{})
 	require.NoError(t, err)
 
 	for f := range 2 {
@@ -79,7 +79,7 @@ func writeOutputRows(t *testing.T, rows int, props iceberg.Properties, o planner
 			st.Append(true)
 			st.FieldBuilder(0).(*array.Int32Builder).Append(int32(i % 100))
 		}
-		e.appendBatch(b.NewRecordBatch())
+		e.AppendBatch(b.NewRecordBatch())
 		b.Release()
 	}
 

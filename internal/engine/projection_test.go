@@ -47,11 +47,11 @@ func TestEqualityDeletes_ProjectMissingKeyColumns(t *testing.T) {
 
 				e := newFixture(t, partitionedSchema, spec, props)
 				e.addExternalFile(columns, partition, `{"id":1}`, `{"id":2}`)
-				e.deleteByColumns(c.key, c.deletes...)
+				e.DeleteByColumns(c.key, c.deletes...)
 				e.compact(planner.Options{RewriteAll: true}, Options{Engine: engine, Verify: true})
 
 				assert.Equal(t, e.expectedRows(1, c.want...), e.rows())
-				_, deletes := e.files()
+				_, deletes := e.Files()
 				assert.Empty(t, deletes)
 			})
 		}

@@ -28,10 +28,10 @@ func newStructTable(t *testing.T, props iceberg.Properties) *fixture {
 		iceberg.NestedField{ID: 3, Name: "tags", Type: &iceberg.ListType{ElementID: 8, Element: types.Int32}},
 		iceberg.NestedField{ID: 4, Name: "p", Type: types.Int32},
 	), *iceberg.UnpartitionedSpec, nil)
-	e.appendJSON(`{"id":1,"st":{"in":{"x":7},"a b":"aaaaaaaaaaaaaaaaaaaa"},"tags":[1],"p":1}`, `{"id":2,"st":null,"tags":null,"p":1}`)
-	e.appendJSON(`{"id":3,"st":{"in":{"x":5},"a b":"mmmmmmmmmmmmmmmmmmmm"},"tags":[2],"p":1}`)
+	e.AppendJSON(`{"id":1,"st":{"in":{"x":7},"a b":"aaaaaaaaaaaaaaaaaaaa"},"tags":[1],"p":1}`, `{"id":2,"st":null,"tags":null,"p":1}`)
+	e.AppendJSON(`{"id":3,"st":{"in":{"x":5},"a b":"mmmmmmmmmmmmmmmmmmmm"},"tags":[2],"p":1}`)
 	if props != nil {
-		e.commit(func(tx *table.Transaction) { require.NoError(t, tx.SetProperties(props)) })
+		e.Commit(func(tx *table.Transaction) { require.NoError(t, tx.SetProperties(props)) })
 	}
 
 	return e
@@ -45,13 +45,13 @@ func withEachWriter(t *testing.T, props iceberg.Properties, check func(*testing.
 		t.Run(writer, func(t *testing.T) {
 			e := newStructTable(t, props)
 			if writer == "library" {
-				e.commit(func(tx *table.Transaction) {
+				e.Commit(func(tx *table.Transaction) {
 					require.NoError(t, tx.UpdateSpec(true).AddField("p", iceberg.IdentityTransform{}, "p").Commit())
 				})
 			}
 
 			e.compactAndCompare(planner.Options{RewriteAll: true}, Options{Engine: engine, Recompress: true})
-			data, _ := e.files()
+			data, _ := e.Files()
 			require.Len(t, data, 1)
 			check(t, e, data[0])
 		})
@@ -59,7 +59,7 @@ func withEachWriter(t *testing.T, props iceberg.Properties, check func(*testing.
 }
 
 func (e *fixture) boundsByName(bounds map[int][]byte) map[string]string {
-	out, schema := map[string]string{}, e.load().Schema()
+	out, schema := map[string]string{}, e.Load().Schema()
 	for id, bound := range bounds {
 		name, _ := schema.FindColumnName(id)
 		out[name] = string(bound)
@@ -121,7 +121,7 @@ func TestTableProperties_MetricsModes(t *testing.T) {
 			}
 
 			e.compactAndCompare(planner.Options{RewriteAll: true, SortBy: c.sortBy}, Options{})
-			data, _ := e.files()
+			data, _ := e.Files()
 			require.Len(t, data, 1)
 			require.Equal(t, c.want, slices.Sorted(maps.Keys(e.boundsByName(data[0].LowerBoundValues()))))
 		})
@@ -139,11 +139,11 @@ func TestManifestEntry_WideTableKeepsInputMetrics(t *testing.T) {
 		for _, engine := range []string{EngineAuto, EngineGeneral} {
 			t.Run(inputMode+"/"+engine, func(t *testing.T) {
 				e := newFixture(t, iceberg.NewSchema(0, fields...), *iceberg.UnpartitionedSpec, iceberg.Properties{lastColumnMode: inputMode})
-				e.appendJSON(`{"c1":1,"c101":2}`)
-				e.commit(func(tx *table.Transaction) { require.NoError(t, tx.RemoveProperties([]string{lastColumnMode})) })
+				e.AppendJSON(`{"c1":1,"c101":2}`)
+				e.Commit(func(tx *table.Transaction) { require.NoError(t, tx.RemoveProperties([]string{lastColumnMode})) })
 
 				e.compactAndCompare(planner.Options{RewriteAll: true}, Options{Engine: engine})
-				data, _ := e.files()
+				data, _ := e.Files()
 				require.Len(t, data, 1)
 				require.Equal(t, want, slices.Sorted(maps.Keys(e.boundsByName(data[0].LowerBoundValues()))))
 			})

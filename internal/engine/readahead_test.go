@@ -20,6 +20,7 @@ import (
 	"compactor/internal/parallel"
 	"compactor/internal/planner"
 	"compactor/internal/tableio"
+	"compactor/internal/testing/localtable"
 )
 
 const remotePrefix = "s3://bucket"
@@ -131,16 +132,16 @@ func newRemoteFixture(t *testing.T, partitions int) (*fixture, *remoteStorage) {
 	if partitions > 1 {
 		spec = iceberg.NewPartitionSpec(iceberg.PartitionField{SourceIDs: []int{2}, FieldID: 1000, Name: "s", Transform: iceberg.IdentityTransform{}})
 	}
-	e := newFixtureIn(t, dir, idStringSchema, spec, iceberg.Properties{table.WriteDataPathKey: remotePrefix + dir + "/t/data", table.WriteMetadataPathKey: dir + "/t/metadata"})
+	e := &fixture{Table: localtable.NewIn(t, dir, localtable.IDStringSchema, spec, iceberg.Properties{table.WriteDataPathKey: remotePrefix + dir + "/t/data", table.WriteMetadataPathKey: dir + "/t/metadata"})}
 	storage := &remoteStorage{WriteFileIO: iceio.LocalFS{}, opened: map[string]int{}}
-	e.cat = remoteCatalog{e.cat, storage}
+	e.Catalog = remoteCatalog{e.Catalog, storage}
 
 	for id := range 5 {
 		var rows []string
 		for p := range partitions {
 			rows = append(rows, fmt.Sprintf(`{"id":%d,"s":"p%d"}`, id, p))
 		}
-		e.appendJSON(rows...)
+		e.AppendJSON(rows...)
 	}
 	clear(storage.opened)
 	return e, storage
@@ -155,7 +156,7 @@ func TestReadAhead_OverlapsRequestsOfGroups(t *testing.T) {
 		"general": {engine: EngineGeneral},
 	} {
 		t.Run(name, func(t *testing.T) {
-			tbl, planned := e.load(), e.plan(planner.Options{SortBy: c.sortBy})
+			tbl, planned := e.Load(), e.plan(planner.Options{SortBy: c.sortBy})
 			r := New(Options{Engine: c.engine, Verify: true})
 			clear(storage.opened)
 
@@ -179,7 +180,7 @@ func TestReadAhead_OverlapsRequestsOfGroups(t *testing.T) {
 		clear(storage.opened)
 		storage.gets = newBarrier(parallel.Requests)
 
-		require.NoError(t, Inspect(t.Context(), e.load(), planned))
+		require.NoError(t, Inspect(t.Context(), e.Load(), planned))
 		assert.Empty(t, planned.Skipped)
 		storage.assertOpenedOnce(t, 5*groups)
 	})
@@ -187,8 +188,8 @@ func TestReadAhead_OverlapsRequestsOfGroups(t *testing.T) {
 
 func TestReadAhead_FetchesDeletesOnce(t *testing.T) {
 	e, storage := newRemoteFixture(t, 1)
-	e.deleteByColumn(1, `{"id":3}`)
-	tbl, planned, r := e.load(), e.plan(planner.Options{}), New(Options{})
+	e.DeleteByColumn(1, `{"id":3}`)
+	tbl, planned, r := e.Load(), e.plan(planner.Options{}), New(Options{})
 	clear(storage.opened)
 
 	results, err := r.Rewrite(t.Context(), tbl, tableio.New(), planned.Groups)
@@ -202,15 +203,15 @@ func TestReadAhead_FetchesDeletesOnce(t *testing.T) {
 
 func TestRewrite_CleansUpAfterUploadError(t *testing.T) {
 	e, storage := newRemoteFixture(t, 1)
-	before := e.filesOnDisk()
+	before := e.FilesOnDisk()
 	storage.putErr = errStorageFull
 
 	for _, engine := range []string{EngineAuto, EngineGeneral} {
-		results, err := New(Options{Engine: engine}).Rewrite(t.Context(), e.load(), tableio.New(), e.plan(planner.Options{}).Groups)
+		results, err := New(Options{Engine: engine}).Rewrite(t.Context(), e.Load(), tableio.New(), e.plan(planner.Options{}).Groups)
 		require.NoError(t, err)
 		require.ErrorIs(t, results[0].Err, errStorageFull)
 		assert.Empty(t, results[0].Outputs)
-		assert.Equal(t, before, e.filesOnDisk())
+		assert.Equal(t, before, e.FilesOnDisk())
 	}
 }
 

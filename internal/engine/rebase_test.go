@@ -18,6 +18,7 @@ import (
 	"compactor/internal/planner"
 	"compactor/internal/planner/tableplan"
 	"compactor/internal/tableio"
+	"compactor/internal/testing/localtable"
 	"compactor/internal/testing/testenv"
 )
 
@@ -33,36 +34,36 @@ type pendingRewrite struct {
 
 // beginRewrite rewrites all files without committing.
 func (e *fixture) beginRewrite(o Options, p planner.Options) *pendingRewrite {
-	e.t.Helper()
-	tbl := e.load()
+	e.T.Helper()
+	tbl := e.Load()
 	p.RewriteAll = true
 	pending := &pendingRewrite{fixture: e, rewriter: New(o), plan: e.plan(p)}
 
 	var err error
-	pending.results, err = pending.rewriter.Rewrite(e.t.Context(), tbl, tableio.New(), pending.plan.Groups)
-	require.NoError(e.t, err)
-	pending.check, err = pending.rewriter.Check(e.t.Context(), tbl, pending.plan, pending.results)
-	require.NoError(e.t, err)
+	pending.results, err = pending.rewriter.Rewrite(e.T.Context(), tbl, tableio.New(), pending.plan.Groups)
+	require.NoError(e.T, err)
+	pending.check, err = pending.rewriter.Check(e.T.Context(), tbl, pending.plan, pending.results)
+	require.NoError(e.T, err)
 	return pending
 }
 
 // rebase rebases the results onto the table's current snapshot.
 func (pending *pendingRewrite) rebase() {
-	pending.t.Helper()
-	tbl := pending.load()
-	head, err := tableplan.Refresh(pending.t.Context(), tbl, pending.plan)
-	require.NoError(pending.t, err)
-	pending.check, err = pending.rewriter.Rebase(pending.t.Context(), tbl, tableio.New(), head, pending.check, pending.results)
-	require.NoError(pending.t, err)
+	pending.T.Helper()
+	tbl := pending.Load()
+	head, err := tableplan.Refresh(pending.T.Context(), tbl, pending.plan)
+	require.NoError(pending.T, err)
+	pending.check, err = pending.rewriter.Rebase(pending.T.Context(), tbl, tableio.New(), head, pending.check, pending.results)
+	require.NoError(pending.T, err)
 }
 
 // replaceVectors deletes rows as a format version 3 writer does. Each new deletion vector includes
 // and replaces the data file's previous vector.
 func (e *fixture) replaceVectors(positions ...position) {
-	e.t.Helper()
-	tbl := e.load()
-	fs, err := tbl.FS(e.t.Context())
-	require.NoError(e.t, err)
+	e.T.Helper()
+	tbl := e.Load()
+	fs, err := tbl.FS(e.T.Context())
+	require.NoError(e.T, err)
 
 	changes := manifest.FileChanges{SnapshotID: tbl.CurrentSnapshot().SnapshotID}
 	rows := map[string][]int64{}
@@ -70,11 +71,11 @@ func (e *fixture) replaceVectors(positions ...position) {
 		rows[p.path] = append(rows[p.path], p.pos)
 	}
 
-	_, old := e.files()
+	_, old := e.Files()
 	for _, df := range old {
 		if ref := df.ReferencedDataFile(); ref != nil && rows[*ref] != nil {
 			bitmap, err := dv.ReadDV(fs, df)
-			require.NoError(e.t, err)
+			require.NoError(e.T, err)
 			for pos := range int64(1000) {
 				if bitmap.Contains(uint64(pos)) {
 					rows[*ref] = append(rows[*ref], pos)
@@ -88,15 +89,15 @@ func (e *fixture) replaceVectors(positions ...position) {
 	w := dv.NewDVWriter(fs.(iceio.WriteFileIO), func(int32) *iceberg.PartitionSpec { return &spec })
 	for path, positions := range rows {
 		slices.Sort(positions)
-		require.NoError(e.t, w.Add(path, positions, 0, nil))
+		require.NoError(e.T, w.Add(path, positions, 0, nil))
 	}
-	vectors, err := w.Flush(e.t.Context(), fmt.Sprintf("%s/data/dv-%d.puffin", tbl.Location(), len(e.filesOnDisk())))
-	require.NoError(e.t, err)
+	vectors, err := w.Flush(e.T.Context(), fmt.Sprintf("%s/data/dv-%d.puffin", tbl.Location(), len(e.FilesOnDisk())))
+	require.NoError(e.T, err)
 
 	for _, df := range vectors {
 		changes.Add = append(changes.Add, manifest.AddedFile{File: df})
 	}
-	e.commitChanges(tbl, changes)
+	e.CommitChanges(tbl, changes)
 }
 
 // Another writer commits between the rewrite and its commit. With either engine, and after repeated
@@ -114,7 +115,7 @@ func TestRebase_ConcurrentCommits(t *testing.T) {
 			for _, filePos := range positions {
 				all = append(all, position{data[filePos[0]].FilePath(), filePos[1]})
 			}
-			if e.load().Metadata().Version() >= 3 {
+			if e.Load().Metadata().Version() >= 3 {
 				e.replaceVectors(all...)
 			} else {
 				e.deletePositions(data[0], all...)
@@ -123,17 +124,17 @@ func TestRebase_ConcurrentCommits(t *testing.T) {
 	}
 
 	commits := []concurrentCommit{
-		{"append", func(e *fixture, _ []iceberg.DataFile) { e.appendSeries(files*rows, 10) }},
+		{"append", func(e *fixture, _ []iceberg.DataFile) { e.AppendSeries(files*rows, 10) }},
 		{"first and last rows", deleteRows([2]int64{0, 0}, [2]int64{files - 1, rows - 1}, [2]int64{2, 0}, [2]int64{2, rows - 1})},
 		{"rows next to a deleted row", deleteRows([2]int64{1, 6}, [2]int64{1, 8})},
 		{"equality deletes and reinsert", func(e *fixture, _ []iceberg.DataFile) {
-			e.deleteByColumn(1, `{"id":17}`, `{"id":4001}`)
-			e.appendSeries(17, 1)
+			e.DeleteByColumn(1, `{"id":17}`, `{"id":4001}`)
+			e.AppendSeries(17, 1)
 		}},
 		{"deletes of each kind", func(e *fixture, data []iceberg.DataFile) {
 			deleteRows([2]int64{3, 77})(e, data)
-			e.deleteByColumn(1, `{"id":5}`)
-			e.appendSeries(files*rows, 3)
+			e.DeleteByColumn(1, `{"id":5}`)
+			e.AppendSeries(files*rows, 3)
 			deleteRows([2]int64{4, rows - 1}, [2]int64{5, 0})(e, data)
 		}},
 	}
@@ -156,14 +157,14 @@ func TestRebase_ConcurrentCommits(t *testing.T) {
 						testenv.Integration(t)
 					}
 					t.Parallel()
-					e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": version})
+					e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": version})
 					for i := range files {
-						e.appendSeries(i*rows, rows)
+						e.AppendSeries(i*rows, rows)
 					}
-					data, _ := e.files()
+					data, _ := e.Files()
 					deleteRows([2]int64{1, 7}, [2]int64{3, 0})(e, data)
 					if mode.equalityDelete != "" {
-						e.deleteByColumn(1, mode.equalityDelete)
+						e.DeleteByColumn(1, mode.equalityDelete)
 					}
 
 					pending := e.beginRewrite(Options{Engine: mode.engine, Verify: true}, planner.Options{TargetFileSize: 16_000, SortBy: mode.sort})
@@ -174,12 +175,12 @@ func TestRebase_ConcurrentCommits(t *testing.T) {
 
 					o.do(e, data)
 					pending.rebase()
-					e.appendSeries(100_000, 5)
+					e.AppendSeries(100_000, 5)
 					pending.rebase()
 					require.NoError(t, pending.results[0].Err)
 
 					want := e.rows()
-					e.commitChanges(e.load(), Changes(pending.results, pending.check))
+					e.CommitChanges(e.Load(), Changes(pending.results, pending.check))
 					require.Equal(t, want, e.rows())
 					head := e.plan(planner.Options{})
 					require.Empty(t, head.Unused, "no delete file is left behind")
@@ -194,9 +195,9 @@ func TestRebase_AlreadyDeletedRows(t *testing.T) {
 	t.Parallel()
 	for _, mode := range []planner.Options{{}, {SortBy: "id"}} {
 		for _, engine := range []string{EngineGeneral, EngineAuto} {
-			e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
-			e.appendSeries(0, 2)
-			data, _ := e.files()
+			e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
+			e.AppendSeries(0, 2)
+			data, _ := e.Files()
 			all := []position{{data[0].FilePath(), 0}, {data[0].FilePath(), 1}}
 			e.deletePositions(data[0], all...)
 
@@ -208,7 +209,7 @@ func TestRebase_AlreadyDeletedRows(t *testing.T) {
 			pending.rebase()
 			require.NoError(t, pending.results[0].Err)
 
-			e.commitChanges(e.load(), Changes(pending.results, pending.check))
+			e.CommitChanges(e.Load(), Changes(pending.results, pending.check))
 			require.Empty(t, e.rows())
 		}
 	}
@@ -217,17 +218,17 @@ func TestRebase_AlreadyDeletedRows(t *testing.T) {
 // Verify detects a rebased delete that is missing or off by one row.
 func TestVerify_DetectsWrongRebasedDeletes(t *testing.T) {
 	t.Parallel()
-	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
 	for i := range 4 {
-		e.appendSeries(i*100, 100)
+		e.AppendSeries(i*100, 100)
 	}
-	data, _ := e.files()
+	data, _ := e.Files()
 
 	pending := e.beginRewrite(Options{}, planner.Options{})
 	e.deletePositions(data[0], position{data[1].FilePath(), 50})
 	pending.rebase()
 
-	res, tbl := pending.results[0], e.load()
+	res, tbl := pending.results[0], e.Load()
 	require.NoError(t, res.Err)
 	head, err := tableplan.Refresh(t.Context(), tbl, pending.plan)
 	require.NoError(t, err)
@@ -259,14 +260,14 @@ func TestRebase_DropsConflictingGroups(t *testing.T) {
 		wantErr            string
 	}{
 		"input file removed": {wantErr: "no longer live", concurrent: func(e *fixture, data []iceberg.DataFile) {
-			e.commit(func(tx *table.Transaction) {
-				require.NoError(e.t, tx.ReplaceDataFiles(e.t.Context(), []string{data[0].FilePath()}, nil, nil))
+			e.Commit(func(tx *table.Transaction) {
+				require.NoError(e.T, tx.ReplaceDataFiles(e.T.Context(), []string{data[0].FilePath()}, nil, nil))
 			})
 		}},
 		"partition evolution": {
 			before: func(e *fixture, _ []iceberg.DataFile) {
-				e.commit(func(tx *table.Transaction) {
-					require.NoError(e.t, tx.UpdateSpec(true).AddField("id", iceberg.BucketTransform{NumBuckets: 2}, "b").Commit())
+				e.Commit(func(tx *table.Transaction) {
+					require.NoError(e.T, tx.UpdateSpec(true).AddField("id", iceberg.BucketTransform{NumBuckets: 2}, "b").Commit())
 				})
 			},
 			concurrent: func(e *fixture, data []iceberg.DataFile) { e.deletePositions(data[0], position{data[0].FilePath(), 0}) },
@@ -275,11 +276,11 @@ func TestRebase_DropsConflictingGroups(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			e := newFixture(t, idStringSchema, spec, nil)
+			e := newFixture(t, localtable.IDStringSchema, spec, nil)
 			for i := range 4 {
-				e.appendJSON(fmt.Sprintf(`{"id":%d,"s":"a"}`, 2*i+1), fmt.Sprintf(`{"id":%d,"s":"a"}`, 2*i+2), fmt.Sprintf(`{"id":%d,"s":"b"}`, 100+i))
+				e.AppendJSON(fmt.Sprintf(`{"id":%d,"s":"a"}`, 2*i+1), fmt.Sprintf(`{"id":%d,"s":"a"}`, 2*i+2), fmt.Sprintf(`{"id":%d,"s":"b"}`, 100+i))
 			}
-			all, _ := e.files()
+			all, _ := e.Files()
 			var data []iceberg.DataFile // files of partition a, oldest first
 			for _, df := range all {
 				if df.Partition()[1000] == "a" {
@@ -290,7 +291,7 @@ func TestRebase_DropsConflictingGroups(t *testing.T) {
 				c.before(e, data)
 			}
 
-			tbl := e.load()
+			tbl := e.Load()
 			pending := &pendingRewrite{fixture: e, rewriter: New(Options{}), plan: e.plan(planner.Options{RewriteAll: true})}
 			var err error
 			pending.results, err = pending.rewriter.Rewrite(t.Context(), tbl, tableio.New(), pending.plan.Groups)
@@ -314,7 +315,7 @@ func TestRebase_DropsConflictingGroups(t *testing.T) {
 			}
 			require.Equal(t, len(pending.results)-1, rebased)
 
-			e.commitChanges(e.load(), Changes(pending.results, pending.check))
+			e.CommitChanges(e.Load(), Changes(pending.results, pending.check))
 			require.Equal(t, want, e.rows())
 		})
 	}

@@ -13,6 +13,7 @@ import (
 
 	"compactor/internal/iceberg/property"
 	"compactor/internal/planner"
+	"compactor/internal/testing/localtable"
 	"compactor/internal/testing/testenv"
 )
 
@@ -32,15 +33,15 @@ func TestSplice_Recompress(t *testing.T) {
 		"the same codec and a level": {props: iceberg.Properties{property.CompressionLevelKey: "3"}, recompress: true, codecs: []string{"SNAPPY"}, recompressed: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{property.CompressionCodecKey: "snappy", property.DictEnabledKey: "false"})
+			e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{property.CompressionCodecKey: "snappy", property.DictEnabledKey: "false"})
 			for i := range 6 {
-				e.appendJSON(longStringRows(i)...)
+				e.AppendJSON(longStringRows(i)...)
 			}
 			if c.props != nil {
-				e.commit(func(tx *table.Transaction) { require.NoError(t, tx.SetProperties(c.props)) })
+				e.Commit(func(tx *table.Transaction) { require.NoError(t, tx.SetProperties(c.props)) })
 			}
 
-			tbl, plan := e.load(), e.plan(planner.Options{})
+			tbl, plan := e.Load(), e.plan(planner.Options{})
 			general := rewriteWith(t, tbl, plan, Options{Engine: EngineGeneral})[0]
 			spliced := rewriteWith(t, tbl, plan, Options{Recompress: c.recompress, Verify: true})[0]
 
@@ -68,16 +69,16 @@ func longStringRows(seed int) (rows []string) {
 
 // codecs returns the distinct compression codecs that a file uses.
 func (e *fixture) codecs(df iceberg.DataFile) (names []string) {
-	e.t.Helper()
+	e.T.Helper()
 	r, err := file.OpenParquetFile(df.FilePath()[len("file://"):], false)
-	require.NoError(e.t, err)
-	defer func() { require.NoError(e.t, r.Close()) }()
+	require.NoError(e.T, err)
+	defer func() { require.NoError(e.T, r.Close()) }()
 
 	seen := make(map[string]bool)
 	for g := range r.NumRowGroups() {
 		for c := range r.MetaData().RowGroup(g).NumColumns() {
 			chunk, err := r.MetaData().RowGroup(g).ColumnChunk(c)
-			require.NoError(e.t, err)
+			require.NoError(e.T, err)
 			if name := chunk.Compression().String(); !seen[name] {
 				seen[name] = true
 				names = append(names, name)

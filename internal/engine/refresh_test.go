@@ -6,26 +6,26 @@ import (
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/iceberg-go"
-	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/planner"
 	"compactor/internal/planner/tableplan"
 	"compactor/internal/tableio"
+	"compactor/internal/testing/localtable"
 	"compactor/internal/testing/testenv"
 )
 
 func TestRefresh_Incremental(t *testing.T) {
 	testenv.SkipIfShort(t)
 	spec := iceberg.NewPartitionSpec(iceberg.PartitionField{SourceIDs: []int{2}, FieldID: 1000, Name: "s", Transform: iceberg.IdentityTransform{}})
-	e := newFixture(t, idStringSchema, spec, nil)
+	e := newFixture(t, localtable.IDStringSchema, spec, nil)
 	for i := range 8 {
 		rows := []string{fmt.Sprintf(`{"id":%d,"s":"a"}`, i), fmt.Sprintf(`{"id":%d,"s":"b"}`, i)}
 		if i < 6 {
 			rows = append(rows, fmt.Sprintf(`{"id":%d,"s":"c"}`, i))
 		}
-		e.appendJSON(rows...)
+		e.AppendJSON(rows...)
 	}
 	plan := e.plan(planner.Options{})
 	require.Len(t, plan.Groups, 3)
@@ -34,81 +34,51 @@ func TestRefresh_Incremental(t *testing.T) {
 
 	// The first group is committed. Another writer then appends and deletes rows.
 	r := New(Options{})
-	results, err := r.Rewrite(t.Context(), e.load(), tableio.New(), plan.Groups[:1])
+	results, err := r.Rewrite(t.Context(), e.Load(), tableio.New(), plan.Groups[:1])
 	require.NoError(t, err)
-	check, err := r.Check(t.Context(), e.load(), plan, results)
+	check, err := r.Check(t.Context(), e.Load(), plan, results)
 	require.NoError(t, err)
-	e.commitChanges(e.load(), Changes(results, check))
-	e.appendJSON(`{"id":100,"s":"b"}`)
+	e.CommitChanges(e.Load(), Changes(results, check))
+	e.AppendJSON(`{"id":100,"s":"b"}`)
 	targetFile := plan.Groups[1].Files[0].Data
 	e.deletePositions(targetFile, position{targetFile.FilePath(), 0})
 	before := e.rows()
 
 	plan.RemoveGroups(plan.Groups[:1])
 	ids := []string{plan.Groups[0].ID, plan.Groups[1].ID}
-	next, err := tableplan.Refresh(t.Context(), e.load(), plan)
+	next, err := tableplan.Refresh(t.Context(), e.Load(), plan)
 	require.NoError(t, err)
 	require.Len(t, next.Groups, 2)
 	assert.Equal(t, ids, []string{next.Groups[0].ID, next.Groups[1].ID})
-	assert.Equal(t, e.load().CurrentSnapshot().SnapshotID, next.SnapshotID)
+	assert.Equal(t, e.Load().CurrentSnapshot().SnapshotID, next.SnapshotID)
 	assert.Empty(t, next.Skipped)
 	assert.Len(t, next.Groups[0].Files[0].Applied.Entries(), 1, "the new delete file applies")
 	assert.Empty(t, plan.Groups[0].Files[0].Applied.Entries(), "the original plan is unchanged")
 	assert.Equal(t, 12, next.Loader.ManifestsRead()-reads, "8 rewritten manifests, plus one each for outputs, removals, the append and the delete")
 
 	readsAfterRefresh := next.Loader.ManifestsRead()
-	_, err = tableplan.Refresh(t.Context(), e.load(), next)
+	_, err = tableplan.Refresh(t.Context(), e.Load(), next)
 	require.NoError(t, err)
 	assert.Equal(t, readsAfterRefresh, next.Loader.ManifestsRead())
 
-	results, err = r.Rewrite(t.Context(), e.load(), tableio.New(), next.Groups)
+	results, err = r.Rewrite(t.Context(), e.Load(), tableio.New(), next.Groups)
 	require.NoError(t, err)
-	check, err = r.Check(t.Context(), e.load(), next, results)
+	check, err = r.Check(t.Context(), e.Load(), next, results)
 	require.NoError(t, err)
-	e.commitChanges(e.load(), Changes(results, check))
+	e.CommitChanges(e.Load(), Changes(results, check))
 	assert.Equal(t, before, e.rows())
 	next.RemoveGroups(next.Groups)
 	assert.Equal(t, "every planned group is done", next.Reason)
 }
 
-func TestRefresh_DropsStaleGroups(t *testing.T) {
-	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
-	for i := range 6 {
-		e.appendSeries(10*i, 10)
-	}
-	planned := e.plan(planner.Options{})
-	removed := planned.Groups[0].Files[2].Data.FilePath()
-	e.commit(func(tx *table.Transaction) {
-		require.NoError(t, tx.Delete(t.Context(), iceberg.IsIn(iceberg.Reference("id"), int64(20), 21, 22, 23, 24, 25, 26, 27, 28, 29), nil))
-	})
-
-	next, err := tableplan.Refresh(t.Context(), e.load(), planned)
-	require.NoError(t, err)
-	assert.Empty(t, next.Groups)
-	assert.Equal(t, "no planned group is left", next.Reason)
-	require.Len(t, next.Skipped, 1)
-	assert.Contains(t, next.Skipped[0].Reason, removed+" is no longer live")
-
-	e.commit(func(tx *table.Transaction) {
-		require.NoError(t, tx.UpdateSpec(true).AddField("id", iceberg.IdentityTransform{}, "p").Commit())
-	})
-	next, err = tableplan.Refresh(t.Context(), e.load(), e.plan(planner.Options{}))
-	require.NoError(t, err)
-	require.Len(t, next.Groups, 1, "a group planned after partition evolution is kept")
-
-	next, err = tableplan.Refresh(t.Context(), e.load(), planned)
-	require.NoError(t, err)
-	assert.Contains(t, next.Skipped[0].Reason, "partition spec has changed")
-}
-
 // Overlapping files are rewritten even if the file count does not drop and another file in the
 // group is skipped.
 func TestRefresh_KeepsOverlappingFiles(t *testing.T) {
-	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
 	for i := range 4 {
-		e.appendSeries(i, 100)
+		e.AppendSeries(i, 100)
 	}
-	data, _ := e.files()
+	data, _ := e.Files()
 	size := data[0].FileSizeBytes()
 	e.addFile(externalFile{
 		fields: []arrow.Field{arrowField(1, "id", arrow.PrimitiveTypes.Int64)}, rows: []string{`{"id":7}`, `{"id":8}`},
@@ -117,35 +87,16 @@ func TestRefresh_KeepsOverlappingFiles(t *testing.T) {
 
 	o := planner.Options{SortBy: "id", MaxOverlap: 2, MinFileSize: size / 2, TargetFileSize: size, MaxFileSize: 9 * size}
 	planned := e.plan(o)
-	refreshed, err := tableplan.Refresh(t.Context(), e.load(), planned)
+	refreshed, err := tableplan.Refresh(t.Context(), e.Load(), planned)
 	require.NoError(t, err)
 
 	for _, p := range []*planner.Plan{planned, refreshed} {
 		require.Len(t, p.Groups, 1, p.Reason)
 		require.Len(t, p.Groups[0].Files, 5)
-		results, err := New(Options{}).Rewrite(t.Context(), e.load(), tableio.New(), p.Groups)
+		results, err := New(Options{}).Rewrite(t.Context(), e.Load(), tableio.New(), p.Groups)
 		require.NoError(t, err)
 		require.NoError(t, results[0].Err)
 		require.Len(t, results[0].Skipped, 1)
 		require.Len(t, results[0].Group.Files, 4)
 	}
-}
-
-// Replan reads only the manifests added since the original plan.
-func TestReplan_ReadsOnlyNewManifests(t *testing.T) {
-	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
-	for i := range 6 {
-		e.appendJSON(fmt.Sprintf(`{"id":%d,"s":"a"}`, i))
-	}
-	plan := e.plan(planner.Options{})
-	read := plan.Loader.ManifestsRead()
-	require.Len(t, plan.Groups[0].Files, 6)
-
-	e.appendJSON(`{"id":100,"s":"b"}`)
-	replanned, err := tableplan.Replan(t.Context(), e.load(), plan)
-	require.NoError(t, err)
-
-	assert.Len(t, replanned.Groups[0].Files, 7, "the new file is included")
-	assert.Equal(t, read+1, replanned.Loader.ManifestsRead())
-	assert.Len(t, plan.Groups[0].Files, 6, "the original plan is unchanged")
 }

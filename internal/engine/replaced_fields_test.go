@@ -35,9 +35,9 @@ func TestRewrite_AllFieldsReplaced(t *testing.T) {
 			e := newFixture(t, iceberg.NewSchema(0, iceberg.NestedField{ID: 1, Name: "id", Type: p.Int64}, iceberg.NestedField{ID: 2, Name: "x", Type: c.typ}),
 				*iceberg.UnpartitionedSpec, nil)
 			for i := range 2 {
-				e.appendJSON(fmt.Sprintf(`{"id":%d,"x":%s}`, i, c.before), `{"id":9}`)
+				e.AppendJSON(fmt.Sprintf(`{"id":%d,"x":%s}`, i, c.before), `{"id":9}`)
 			}
-			e.updateSchema(func(u *table.UpdateSchema) {
+			e.UpdateSchema(func(u *table.UpdateSchema) {
 				if c.parent == nil {
 					u.AddColumn([]string{"id2"}, p.Int64, "", false, nil).DeleteColumn([]string{"id"}).DeleteColumn([]string{"x"})
 					return
@@ -46,14 +46,14 @@ func TestRewrite_AllFieldsReplaced(t *testing.T) {
 			})
 			for i := range 2 {
 				if c.parent == nil {
-					e.appendJSON(fmt.Sprintf(`{"id2":%d}`, 5+i))
+					e.AppendJSON(fmt.Sprintf(`{"id2":%d}`, 5+i))
 				} else {
-					e.appendJSON(fmt.Sprintf(`{"id":%d,"x":%s}`, 5+i, c.after))
+					e.AppendJSON(fmt.Sprintf(`{"id":%d,"x":%s}`, 5+i, c.after))
 				}
 			}
 
 			o := planner.Options{MinInputFiles: 2}
-			tbl, planned := e.load(), e.plan(o)
+			tbl, planned := e.Load(), e.plan(o)
 			for _, ro := range []Options{{Engine: EngineGeneral}, {Verify: true}} {
 				res := rewriteWith(t, tbl, planned, ro)[0]
 				require.Len(t, res.Skipped, 1)
@@ -77,7 +77,7 @@ func TestRewrite_AllFieldsReplaced(t *testing.T) {
 					assert.ElementsMatch(t, planned.Skipped, res[0].Skipped)
 				}
 
-				deleted := e.deleteByColumn(1, `{"id":9}`)
+				deleted := e.DeleteByColumn(1, `{"id":9}`)
 				planned = e.plan(o)
 				res = rewriteWith(t, deleted, planned, Options{})
 				require.NoError(t, Inspect(t.Context(), deleted, planned))

@@ -36,7 +36,7 @@ func TestRequiredFields_Nested(t *testing.T) {
 			out := e.compactAndCompare(planner.Options{MinInputFiles: 2}, Options{Engine: engine})
 			require.Len(t, out.results, 1)
 			assert.Equal(t, want, e.rows())
-			assertExactMetrics(t, e.load(), out.results[0].Outputs)
+			assertExactMetrics(t, e.Load(), out.results[0].Outputs)
 		})
 	}
 }
@@ -47,8 +47,8 @@ func (e *fixture) addFileTwice() []string {
 		`{"id":1,"m":[{"key":"k","value":{"a":1,"l":["x","y"]}},{"key":"j","value":{"a":2,"l":[]}}],"s":{"b":"v"}}`,
 		`{"id":2,"m":null,"s":null}`, `{"id":3,"m":[],"s":{"b":""}}`,
 	}
-	sc, err := table.SchemaToArrowSchemaWithOptions(e.load().Schema(), table.ArrowSchemaOptions{IncludeFieldIDs: true})
-	require.NoError(e.t, err)
+	sc, err := table.SchemaToArrowSchemaWithOptions(e.Load().Schema(), table.ArrowSchemaOptions{IncludeFieldIDs: true})
+	require.NoError(e.T, err)
 	for range 2 {
 		e.addFile(externalFile{fields: sc.Fields(), rows: rows})
 	}
@@ -58,7 +58,7 @@ func (e *fixture) addFileTwice() []string {
 func TestRequiredFields_PartitionEvolution(t *testing.T) {
 	e := newFixture(t, requiredFieldsSchema(), *iceberg.UnpartitionedSpec, nil)
 	want := e.addFileTwice()
-	e.commit(func(tx *table.Transaction) {
+	e.Commit(func(tx *table.Transaction) {
 		require.NoError(t, tx.UpdateSpec(true).AddField("id", iceberg.BucketTransform{NumBuckets: 2}, "b").Commit())
 	})
 
@@ -80,27 +80,27 @@ func TestRequiredFields_NullFailsGroup(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			e := newFixture(t, requiredFieldsSchema(), *iceberg.UnpartitionedSpec, nil)
-			nullable, err := table.SchemaToArrowSchemaWithOptions(withOptionalFields(e.load().Schema()), table.ArrowSchemaOptions{IncludeFieldIDs: true})
+			nullable, err := table.SchemaToArrowSchemaWithOptions(withOptionalFields(e.Load().Schema()), table.ArrowSchemaOptions{IncludeFieldIDs: true})
 			require.NoError(t, err)
 			for range 2 {
 				e.addFile(externalFile{fields: nullable.Fields(), rows: []string{row}})
 			}
-			disk := e.filesOnDisk()
+			disk := e.FilesOnDisk()
 			sortPlan := e.plan(planner.Options{MinInputFiles: 2, SortBy: "id"})
 			plan := e.plan(planner.Options{MinInputFiles: 2})
 
-			results, err := New(Options{Engine: EngineGeneral}).Rewrite(t.Context(), e.load(), tableio.New(), plan.Groups)
+			results, err := New(Options{Engine: EngineGeneral}).Rewrite(t.Context(), e.Load(), tableio.New(), plan.Groups)
 			require.NoError(t, err)
 			require.ErrorContains(t, results[0].Err, "no value in a required column "+name)
-			assert.Equal(t, disk, e.filesOnDisk())
+			assert.Equal(t, disk, e.FilesOnDisk())
 
-			spliced := rewriteWith(t, e.load(), plan, Options{Engine: EngineAuto})[0]
+			spliced := rewriteWith(t, e.Load(), plan, Options{Engine: EngineAuto})[0]
 			require.Equal(t, EngineSplice, spliced.Engine.Name, "the splice engine preserves the nulls")
 			inputs := []iceberg.DataFile{plan.Groups[0].Files[0].Data, plan.Groups[0].Files[1].Data}
-			assert.Equal(t, orderedChecksum(t, e.load(), inputs), orderedChecksum(t, e.load(), spliced.Outputs))
+			assert.Equal(t, orderedChecksum(t, e.Load(), inputs), orderedChecksum(t, e.Load(), spliced.Outputs))
 
-			sorted := rewriteWith(t, e.load(), sortPlan, Options{})[0]
-			assert.Equal(t, orderedChecksum(t, e.load(), inputs), orderedChecksum(t, e.load(), sorted.Outputs))
+			sorted := rewriteWith(t, e.Load(), sortPlan, Options{})[0]
+			assert.Equal(t, orderedChecksum(t, e.Load(), inputs), orderedChecksum(t, e.Load(), sorted.Outputs))
 		})
 	}
 }

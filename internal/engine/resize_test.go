@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/planner"
+	"compactor/internal/testing/localtable"
 	"compactor/internal/testing/testenv"
 )
 
@@ -23,9 +24,9 @@ type rowSpan struct {
 
 // appendSpans appends one file for each list of spans, with consecutive ids.
 func (e *fixture) appendSpans(files [][]rowSpan) {
-	e.t.Helper()
+	e.T.Helper()
 	random, id := rand.New(rand.NewPCG(1, 1)), int64(0)
-	b := e.newRecordBuilder()
+	b := e.NewRecordBuilder()
 	defer b.Release()
 
 	for _, spans := range files {
@@ -40,7 +41,7 @@ func (e *fixture) appendSpans(files [][]rowSpan) {
 				id++
 			}
 		}
-		e.appendBatch(b.NewRecordBatch())
+		e.AppendBatch(b.NewRecordBatch())
 	}
 }
 
@@ -61,21 +62,21 @@ func TestRewrite_ConvergesOnSkewedRows(t *testing.T) {
 	} {
 		for _, mode := range []struct{ engine, sortBy, version string }{{EngineAuto, "", "2"}, {EngineGeneral, "", "3"}, {EngineGeneral, "id", "2"}, {EngineAuto, "id", "2"}} {
 			t.Run(name+"/"+mode.engine+" "+mode.sortBy, func(t *testing.T) {
-				e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": mode.version})
+				e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": mode.version})
 				e.appendSpans(c.files)
 				o := planner.Options{TargetFileSize: target, SortBy: mode.sortBy}
 				require.NotEmpty(t, e.plan(o).Groups)
 
-				committed := len(e.filesOnDisk())
+				committed := len(e.FilesOnDisk())
 				for range c.runs {
 					for _, res := range e.compactAndCompare(o, Options{Engine: mode.engine}).results {
 						committed += len(res.Outputs)
 					}
 				}
 				assert.Zero(t, len(e.plan(o).Groups), "a second plan should have no groups")
-				assert.Len(t, e.filesOnDisk(), committed, "trial files are removed")
+				assert.Len(t, e.FilesOnDisk(), committed, "trial files are removed")
 
-				data, _ := e.files()
+				data, _ := e.Files()
 				for _, df := range data {
 					if df.Count() > 1 {
 						assert.LessOrEqual(t, df.FileSizeBytes(), int64(target*18/10))

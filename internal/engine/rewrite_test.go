@@ -11,6 +11,7 @@ import (
 
 	"compactor/internal/planner"
 	"compactor/internal/tableio"
+	"compactor/internal/testing/localtable"
 	"compactor/internal/testing/testenv"
 )
 
@@ -24,77 +25,77 @@ type compactionResult struct {
 
 // compact plans, rewrites, checks row counts, verifies and commits.
 func (e *fixture) compact(o planner.Options, ro Options) compactionResult {
-	e.t.Helper()
-	tbl := e.load()
+	e.T.Helper()
+	tbl := e.Load()
 	plan := e.plan(o)
 	if ro.Engine == "" {
 		e.trySplice(tbl, plan, ro)
 	}
 
 	r := New(ro).WithFaults(e.faults)
-	results, err := r.Rewrite(e.t.Context(), tbl, tableio.New(), plan.Groups)
-	require.NoError(e.t, err)
+	results, err := r.Rewrite(e.T.Context(), tbl, tableio.New(), plan.Groups)
+	require.NoError(e.T, err)
 	for _, res := range results {
-		require.NoError(e.t, res.Err)
+		require.NoError(e.T, res.Err)
 		if ro.Engine == EngineAuto { // Tests that allow a fallback leave the engine unset.
-			require.Equal(e.t, EngineSplice, res.Engine.Name, res.Engine)
+			require.Equal(e.T, EngineSplice, res.Engine.Name, res.Engine)
 		}
 	}
 
-	check, err := r.Check(e.t.Context(), tbl, plan, results)
-	require.NoError(e.t, err)
-	require.NoError(e.t, r.Verify(e.t.Context(), tbl, results))
+	check, err := r.Check(e.T.Context(), tbl, plan, results)
+	require.NoError(e.T, err)
+	require.NoError(e.T, r.Verify(e.T.Context(), tbl, results))
 
 	if len(results) == 0 {
 		return compactionResult{plan, results, check, tbl}
 	}
-	return compactionResult{plan, results, check, e.commitChanges(tbl, Changes(results, check))}
+	return compactionResult{plan, results, check, e.CommitChanges(tbl, Changes(results, check))}
 }
 
 // trySplice runs the plan with the splice engine, checks and verifies the groups that were spliced,
 // and removes all outputs.
 func (e *fixture) trySplice(tbl *table.Table, plan *planner.Plan, ro Options) {
-	e.t.Helper()
+	e.T.Helper()
 	ro.Engine = EngineAuto
 	r := New(ro).WithFaults(e.faults)
-	results, err := r.Rewrite(e.t.Context(), tbl, tableio.New(), plan.Groups)
-	require.NoError(e.t, err)
+	results, err := r.Rewrite(e.T.Context(), tbl, tableio.New(), plan.Groups)
+	require.NoError(e.T, err)
 
 	var spliced []Result
 	for _, res := range results {
-		require.NoError(e.t, res.Err)
+		require.NoError(e.T, res.Err)
 		if res.Engine.Name == EngineSplice {
 			spliced = append(spliced, res)
 		} else {
-			require.NotEmpty(e.t, res.Engine.Reason)
+			require.NotEmpty(e.T, res.Engine.Reason)
 		}
 	}
 
-	_, err = r.Check(e.t.Context(), tbl, plan, spliced)
-	require.NoError(e.t, err)
-	require.NoError(e.t, r.Verify(e.t.Context(), tbl, spliced))
+	_, err = r.Check(e.T.Context(), tbl, plan, spliced)
+	require.NoError(e.T, err)
+	require.NoError(e.T, r.Verify(e.T.Context(), tbl, spliced))
 
-	_, err = r.RemoveOutputs(e.t.Context(), tbl, results)
-	require.NoError(e.t, err)
+	_, err = r.RemoveOutputs(e.T.Context(), tbl, results)
+	require.NoError(e.T, err)
 }
 
 // compactAndCompare compacts the table and checks that its rows are unchanged.
 func (e *fixture) compactAndCompare(o planner.Options, ro Options) compactionResult {
-	e.t.Helper()
+	e.T.Helper()
 	before := e.rows()
 	out := e.compact(o, ro)
-	require.Equal(e.t, before, e.rows())
+	require.Equal(e.T, before, e.rows())
 	return out
 }
 
 func TestRewrite_MergesSmallFiles(t *testing.T) {
-	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
 	for i := range 8 {
-		e.appendSeries(10*i, 10)
+		e.AppendSeries(10*i, 10)
 	}
 
 	out := e.compactAndCompare(planner.Options{}, Options{Parallel: 2, Engine: EngineGeneral})
-	data, deletes := e.files()
+	data, deletes := e.Files()
 	assert.Len(t, data, 1)
 	assert.Empty(t, deletes)
 	assert.EqualValues(t, 80, data[0].Count())
@@ -112,17 +113,17 @@ func TestRewrite_MergesSmallFiles(t *testing.T) {
 }
 
 func TestRewrite_UsesStartingSequenceNumber(t *testing.T) {
-	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
 	for i := range 5 {
-		e.appendSeries(10*i, 10)
+		e.AppendSeries(10*i, 10)
 	}
-	start := e.load().CurrentSnapshot().SequenceNumber
+	start := e.Load().CurrentSnapshot().SequenceNumber
 
 	e.compact(planner.Options{}, Options{})
 	p := e.plan(planner.Options{})
 	require.Len(t, p.Snapshot.Data, 1)
 	assert.Equal(t, start, p.Snapshot.Data[0].Sequence)
-	assert.Equal(t, start+1, e.load().CurrentSnapshot().SequenceNumber)
+	assert.Equal(t, start+1, e.Load().CurrentSnapshot().SequenceNumber)
 }
 
 // A file that a scan splits into several tasks is rewritten whole or not at all.
@@ -130,14 +131,14 @@ func TestRewrite_FileWithSeveralScanTasks(t *testing.T) {
 	testenv.SkipIfShort(t)
 	for _, target := range []int64{480_000, 2_000_000} {
 		t.Run(fmt.Sprint(target), func(t *testing.T) {
-			e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{
+			e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{
 				"write.parquet.row-group-limit": "10000", "read.split.target-size": "200000",
 			})
-			e.appendSeries(0, 50_000)
+			e.AppendSeries(0, 50_000)
 			for i := range 4 {
-				e.appendSeries(50_000+10*i, 10)
+				e.AppendSeries(50_000+10*i, 10)
 			}
-			tasks, err := e.load().Scan().PlanFiles(t.Context())
+			tasks, err := e.Load().Scan().PlanFiles(t.Context())
 			require.NoError(t, err)
 			require.Greater(t, len(tasks), 5, "the scan splits the large file")
 
@@ -148,13 +149,13 @@ func TestRewrite_FileWithSeveralScanTasks(t *testing.T) {
 }
 
 func TestRewrite_KeepsSharedDeleteFile(t *testing.T) {
-	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
 	for i := range 5 {
-		e.appendSeries(2*i, 2)
+		e.AppendSeries(2*i, 2)
 	}
-	e.appendSeries(10, 4000)
+	e.AppendSeries(10, 4000)
 
-	data, _ := e.files()
+	data, _ := e.Files()
 	var positions []position
 	small := false
 	for _, df := range data {
@@ -175,30 +176,30 @@ func TestRewrite_KeepsSharedDeleteFile(t *testing.T) {
 	out := e.compactAndCompare(planner.Options{TargetFileSize: target}, Options{})
 	require.Len(t, out.results, 1)
 	assert.Empty(t, out.check.UnusedDeletes)
-	_, deletes := e.files()
+	_, deletes := e.Files()
 	assert.Len(t, deletes, 1, "the delete file is still needed")
 
 	// Rewriting the large file as well removes the delete file.
 	out = e.compactAndCompare(planner.Options{RewriteAll: true}, Options{})
 	assert.Len(t, out.check.UnusedDeletes, 1)
-	_, deletes = e.files()
+	_, deletes = e.Files()
 	assert.Empty(t, deletes)
 }
 
 func TestRewrite_RemovesDeleteFileSharedByGroups(t *testing.T) {
-	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
 	for i := range 5 {
-		e.appendSeries(2*i, 2)
+		e.AppendSeries(2*i, 2)
 	}
-	e.appendSeries(10, 20_000)
-	data, _ := e.files()
+	e.AppendSeries(10, 20_000)
+	data, _ := e.Files()
 	e.deletePositions(data[0], position{data[0].FilePath(), 0}, position{data[5].FilePath(), 1})
 	require.Len(t, e.rows(), 20_008)
 
 	out := e.compactAndCompare(planner.Options{TargetFileSize: 40_000, MinInputFiles: 5, MaxGroupBytes: 80_000}, Options{})
 	require.Greater(t, len(out.results), 1, "the delete file's data files are in two groups")
 	assert.Len(t, out.check.UnusedDeletes, 1)
-	_, deletes := e.files()
+	_, deletes := e.Files()
 	assert.Empty(t, deletes)
 }
 
@@ -222,7 +223,7 @@ func TestRewrite_MigratesToCurrentSpec(t *testing.T) {
 
 	fill := func(e *fixture) {
 		for i := range 6 {
-			e.appendJSON(fmt.Sprintf(`{"id":%d,"s":"x%d","p":"a"}`, 4*i, i), fmt.Sprintf(`{"id":%d,"s":"y%d","p":"b"}`, 4*i+1, i),
+			e.AppendJSON(fmt.Sprintf(`{"id":%d,"s":"x%d","p":"a"}`, 4*i, i), fmt.Sprintf(`{"id":%d,"s":"y%d","p":"b"}`, 4*i+1, i),
 				fmt.Sprintf(`{"id":%d,"s":"z%d","p":"a"}`, 4*i+2, i), fmt.Sprintf(`{"id":%d,"s":null,"p":"b"}`, 4*i+3))
 		}
 	}
@@ -230,9 +231,9 @@ func TestRewrite_MigratesToCurrentSpec(t *testing.T) {
 		t.Helper()
 		out := e.compactAndCompare(planner.Options{}, Options{})
 		require.NotEmpty(t, out.results)
-		data, _ := e.files()
+		data, _ := e.Files()
 		assert.Less(t, len(data), inputs+20)
-		spec := e.load().Spec()
+		spec := e.Load().Spec()
 		for _, df := range data {
 			assert.EqualValues(t, spec.ID(), df.SpecID())
 		}
@@ -244,7 +245,7 @@ func TestRewrite_MigratesToCurrentSpec(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			e := newFixture(t, sc, *iceberg.UnpartitionedSpec, nil)
 			fill(e)
-			e.commit(func(tx *table.Transaction) { require.NoError(t, change(tx.UpdateSpec(true)).Commit()) })
+			e.Commit(func(tx *table.Transaction) { require.NoError(t, change(tx.UpdateSpec(true)).Commit()) })
 			check(t, e, 6)
 		})
 	}
@@ -254,22 +255,22 @@ func TestRewrite_MigratesToCurrentSpec(t *testing.T) {
 			SourceIDs: []int{3}, FieldID: 1000, Name: "p", Transform: iceberg.IdentityTransform{},
 		}), nil)
 		fill(e)
-		e.commit(func(tx *table.Transaction) { require.NoError(t, tx.UpdateSpec(true).RemoveField("p").Commit()) })
+		e.Commit(func(tx *table.Transaction) { require.NoError(t, tx.UpdateSpec(true).RemoveField("p").Commit()) })
 		check(t, e, 12)
-		data, _ := e.files()
+		data, _ := e.Files()
 		assert.Len(t, data, 1)
 	})
 
 	t.Run("null and the string null", func(t *testing.T) {
 		e := newFixture(t, sc, *iceberg.UnpartitionedSpec, nil)
 		for i := range 6 {
-			e.appendJSON(fmt.Sprintf(`{"id":%d,"s":"x","p":"null"}`, i), fmt.Sprintf(`{"id":%d,"s":"x","p":null}`, 10+i))
+			e.AppendJSON(fmt.Sprintf(`{"id":%d,"s":"x","p":"null"}`, i), fmt.Sprintf(`{"id":%d,"s":"x","p":null}`, 10+i))
 		}
-		e.commit(func(tx *table.Transaction) { require.NoError(t, evolve["identity"](tx.UpdateSpec(true)).Commit()) })
+		e.Commit(func(tx *table.Transaction) { require.NoError(t, evolve["identity"](tx.UpdateSpec(true)).Commit()) })
 
 		e.compactAndCompare(planner.Options{}, Options{})
 		var partitions []any
-		data, _ := e.files()
+		data, _ := e.Files()
 		for _, df := range data {
 			partitions = append(partitions, df.Partition()[1000])
 			assert.EqualValues(t, 6, df.Count())
@@ -286,21 +287,21 @@ func TestRewrite_AllRowsDeleted(t *testing.T) {
 				if version == "3" && kind == "position" {
 					kind = "vector"
 				}
-				e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": version})
+				e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": version})
 				var keys []string
 				for i := range 6 {
-					e.appendSeries(2*i, 2)
+					e.AppendSeries(2*i, 2)
 					keys = append(keys, fmt.Sprintf(`{"id":%d}`, 2*i), fmt.Sprintf(`{"id":%d}`, 2*i+1))
 				}
 
-				data, _ := e.files()
+				data, _ := e.Files()
 				var positions []position
 				for _, df := range data {
 					positions = append(positions, position{df.FilePath(), 0}, position{df.FilePath(), 1})
 				}
 				switch kind {
 				case "equality":
-					e.deleteByColumn(1, keys...)
+					e.DeleteByColumn(1, keys...)
 				case "position":
 					e.deletePositions(data[0], positions...)
 				default:
@@ -311,7 +312,7 @@ func TestRewrite_AllRowsDeleted(t *testing.T) {
 				out := e.compactAndCompare(planner.Options{}, Options{})
 				require.Len(t, out.results, 1)
 				assert.EqualValues(t, 12, out.check.RowsDeleted)
-				data, deletes := e.files()
+				data, deletes := e.Files()
 				assert.Empty(t, data)
 				assert.Empty(t, deletes)
 				assert.Empty(t, e.plan(planner.Options{}).Groups)
@@ -323,16 +324,16 @@ func TestRewrite_AllRowsDeleted(t *testing.T) {
 // Twenty files of 0.4 times the target size become eight or nine files.
 func TestRewrite_MeetsTargetSize(t *testing.T) {
 	testenv.Integration(t)
-	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
 	for i := range 20 {
-		e.appendSeries(20_000*i, 20_000)
+		e.AppendSeries(20_000*i, 20_000)
 	}
-	data, _ := e.files()
+	data, _ := e.Files()
 	target := data[0].FileSizeBytes() * 10 / 4
 
 	out := e.compactAndCompare(planner.Options{TargetFileSize: target}, Options{})
 	require.Len(t, out.results, 1)
-	data, _ = e.files()
+	data, _ = e.Files()
 	assert.Contains(t, []int{8, 9}, len(data))
 	for _, df := range data {
 		assert.InDelta(t, float64(target), float64(df.FileSizeBytes()), 0.25*float64(target))

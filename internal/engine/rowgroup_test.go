@@ -23,7 +23,7 @@ func TestRowGroups_DefaultSize(t *testing.T) {
 	const files, rows = 15, rewritetest.EventRows
 	e := newFixture(t, rewritetest.EventSchema(), *iceberg.UnpartitionedSpec, nil)
 	for i := range files {
-		raw, err := rewritetest.EventFile(e.load().Schema(), rows, uint64(i), false)
+		raw, err := rewritetest.EventFile(e.Load().Schema(), rows, uint64(i), false)
 		require.NoError(t, err)
 		e.addRawFile(raw, rows)
 	}
@@ -34,9 +34,9 @@ func TestRowGroups_DefaultSize(t *testing.T) {
 	assert.Equal(t, []int64{groupRows, groupRows, files*rows - 2*groupRows}, spliced)
 
 	for key, value := range map[string]string{table.ParquetRowGroupLimitKey: "1048576", table.ParquetRowGroupSizeBytesKey: "134217728"} {
-		e.commit(func(tx *table.Transaction) { require.NoError(t, tx.SetProperties(iceberg.Properties{key: value})) })
+		e.Commit(func(tx *table.Transaction) { require.NoError(t, tx.SetProperties(iceberg.Properties{key: value})) })
 		assert.Equal(t, []int64{files * rows}, e.rowGroups(EngineAuto), key)
-		e.commit(func(tx *table.Transaction) { require.NoError(t, tx.RemoveProperties([]string{key})) })
+		e.Commit(func(tx *table.Transaction) { require.NoError(t, tx.RemoveProperties([]string{key})) })
 	}
 }
 
@@ -53,14 +53,14 @@ func TestRowGroups_NarrowRows(t *testing.T) {
 
 // rowGroups rewrites the table into one file and returns the row count of each row group.
 func (e *fixture) rowGroups(engine string) (rows []int64) {
-	e.t.Helper()
-	tbl := e.load()
-	outputs := rewriteWith(e.t, tbl, e.plan(planner.Options{}), Options{Engine: engine})[0].Outputs
-	require.Len(e.t, outputs, 1)
+	e.T.Helper()
+	tbl := e.Load()
+	outputs := rewriteWith(e.T, tbl, e.plan(planner.Options{}), Options{Engine: engine})[0].Outputs
+	require.Len(e.T, outputs, 1)
 
 	pf, err := file.OpenParquetFile(strings.TrimPrefix(outputs[0].FilePath(), "file://"), false)
-	require.NoError(e.t, err)
-	defer func() { require.NoError(e.t, pf.Close()) }()
+	require.NoError(e.T, err)
+	defer func() { require.NoError(e.T, pf.Close()) }()
 	for i := range pf.NumRowGroups() {
 		rows = append(rows, pf.RowGroup(i).NumRows())
 	}
@@ -72,7 +72,7 @@ func TestRewrite_TrailingWideRows(t *testing.T) {
 	for _, o := range []planner.Options{{}, {SortBy: "id"}} {
 		e := newFixture(t, iceberg.NewSchema(0, iceberg.NestedField{ID: 1, Name: "id", Type: iceberg.PrimitiveTypes.Int64},
 			iceberg.NestedField{ID: 2, Name: "text", Type: iceberg.PrimitiveTypes.String}), *iceberg.UnpartitionedSpec, nil)
-		b, rnd := e.newRecordBuilder(), rand.New(rand.NewPCG(5, 5))
+		b, rnd := e.NewRecordBuilder(), rand.New(rand.NewPCG(5, 5))
 		for id := range 12_000 {
 			b.Field(0).(*array.Int64Builder).Append(int64(id))
 			if id < 8_000 {
@@ -85,13 +85,13 @@ func TestRewrite_TrailingWideRows(t *testing.T) {
 			}
 			b.Field(1).(*array.StringBuilder).Append(string(value))
 		}
-		e.appendBatch(b.NewRecordBatch())
+		e.AppendBatch(b.NewRecordBatch())
 		b.Release()
 
 		o.TargetFileSize = 1 << 20
 		e.rewrite(o)
 
-		data, _ := e.files()
+		data, _ := e.Files()
 		assert.Len(t, data, 2)
 		assert.Empty(t, e.plan(o).Groups)
 	}

@@ -11,12 +11,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/planner"
+	"compactor/internal/testing/localtable"
 )
 
 // A skipped file keeps the delete files that it shares with its group. The rest of the group is
 // rewritten, and the row counts still add up.
 func TestRewrite_SkipsOneFileOfGroup(t *testing.T) {
-	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
 	id := arrowField(1, "id", arrow.PrimitiveTypes.Int64)
 	for i := range 6 {
 		f := externalFile{fields: []arrow.Field{id}, rows: []string{fmt.Sprintf(`{"id":%d}`, 10*i), fmt.Sprintf(`{"id":%d}`, 10*i+1)}}
@@ -26,7 +27,7 @@ func TestRewrite_SkipsOneFileOfGroup(t *testing.T) {
 		e.addFile(f)
 	}
 
-	data, _ := e.files()
+	data, _ := e.Files()
 	var miscounted iceberg.DataFile
 	var positions []position
 	for _, df := range data {
@@ -36,11 +37,11 @@ func TestRewrite_SkipsOneFileOfGroup(t *testing.T) {
 		}
 	}
 	e.deletePositions(miscounted, positions...)
-	e.deleteByColumn(1, `{"id":20}`)
+	e.DeleteByColumn(1, `{"id":20}`)
 	require.Len(t, e.rows(), 5)
 
 	planned := e.plan(planner.Options{})
-	require.NoError(t, Inspect(t.Context(), e.load(), planned))
+	require.NoError(t, Inspect(t.Context(), e.Load(), planned))
 	require.Len(t, planned.Groups, 1)
 	assert.Len(t, planned.Groups[0].Files, 5)
 	assert.Equal(t, "5 files are outside the target size range", planned.Groups[0].Reason)
@@ -53,13 +54,13 @@ func TestRewrite_SkipsOneFileOfGroup(t *testing.T) {
 	assert.EqualValues(t, []int64{10, 6, 4}, []int64{out.check.RowsIn, out.check.RowsDeleted, out.check.RowsOut})
 	assert.Empty(t, out.check.UnusedDeletes, "both delete files apply to the skipped file")
 
-	data, deletes := e.files()
+	data, deletes := e.Files()
 	assert.Len(t, data, 2)
 	assert.Len(t, deletes, 2)
 	assert.Contains(t, strings.Join(e.rows(), "\n"), "id=30/false s=(null)/true")
 
 	// The equality delete makes the skipped file a candidate again, but the output is not rewritten with it.
 	planned = e.plan(planner.Options{})
-	require.NoError(t, Inspect(t.Context(), e.load(), planned))
+	require.NoError(t, Inspect(t.Context(), e.Load(), planned))
 	assert.Empty(t, planned.Groups)
 }

@@ -15,13 +15,14 @@ import (
 	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/iceberg/sortorder"
 	"compactor/internal/planner"
+	"compactor/internal/testing/localtable"
 	"compactor/internal/testing/rewritetest"
 	"compactor/internal/testing/testenv"
 )
 
 // appendNestedSeries appends n seriesSchema files of 30 rows each, in row groups of 10.
 func (e *fixture) appendNestedSeries(n int) {
-	e.t.Helper()
+	e.T.Helper()
 	list := arrow.ListOfField(arrowField(4, "element", arrow.BinaryTypes.String))
 	for i := range n {
 		var rows []string
@@ -33,8 +34,8 @@ func (e *fixture) appendNestedSeries(n int) {
 			}[k%3])
 		}
 
-		if e.load().Metadata().Version() >= 3 {
-			e.appendJSON(rows...)
+		if e.Load().Metadata().Version() >= 3 {
+			e.AppendJSON(rows...)
 			continue
 		}
 		e.addFile(externalFile{
@@ -55,7 +56,7 @@ func seriesSchema() *iceberg.Schema {
 func TestSplice_DeletesInSomeRowGroups(t *testing.T) {
 	e := newFixture(t, seriesSchema(), *iceberg.UnpartitionedSpec, nil)
 	e.appendNestedSeries(4)
-	data, _ := e.files()
+	data, _ := e.Files()
 	path := func(i int) string { return data[i].FilePath() }
 	e.deletePositions(data[0], position{path(0), 0}, position{path(0), 9}, position{path(2), 29})
 	var second []position
@@ -78,7 +79,7 @@ func TestSplice_DeletionVectorsAndRowLineage(t *testing.T) {
 		"format-version": "3", table.ParquetRowGroupLimitKey: "10",
 	})
 	e.appendNestedSeries(3)
-	data, _ := e.files()
+	data, _ := e.Files()
 	for _, df := range data {
 		require.NotNil(t, df.FirstRowID())
 	}
@@ -86,23 +87,23 @@ func TestSplice_DeletionVectorsAndRowLineage(t *testing.T) {
 
 	res := e.compareEngines()
 	assert.EqualValues(t, 87, res.RowsOut)
-	first := orderedRows(t, e.load(), res.Outputs, true)
+	first := orderedRows(t, e.Load(), res.Outputs, true)
 
 	out := e.compact(planner.Options{MinInputFiles: 2}, Options{Engine: EngineAuto, Verify: true})
 	require.Equal(t, EngineSplice, out.results[0].Engine.Name)
-	assert.Equal(t, first, orderedRows(t, e.load(), out.results[0].Outputs, true))
+	assert.Equal(t, first, orderedRows(t, e.Load(), out.results[0].Outputs, true))
 
 	e.appendNestedSeries(2) // The compacted file stores its row IDs; these files inherit theirs.
 	res = e.compareEngines()
 	assert.EqualValues(t, 147, res.RowsOut)
 	assert.EqualValues(t, 2*2*3, res.Engine.Pages.ChunksConverted, "only the lineage columns of the new row groups")
-	assert.Subset(t, orderedRows(t, e.load(), res.Outputs, true), first, "row IDs are preserved")
+	assert.Subset(t, orderedRows(t, e.Load(), res.Outputs, true), first, "row IDs are preserved")
 }
 
 func TestSplice_FullyDeletedFiles(t *testing.T) {
 	e := newFixture(t, seriesSchema(), *iceberg.UnpartitionedSpec, nil)
 	e.appendNestedSeries(2)
-	data, _ := e.files()
+	data, _ := e.Files()
 	var all []position
 	for pos := range int64(30) {
 		all = append(all, position{data[0].FilePath(), pos})
@@ -118,11 +119,11 @@ func TestSplice_FullyDeletedFiles(t *testing.T) {
 }
 
 func TestSplice_DeletesInFlatTable(t *testing.T) {
-	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{table.ParquetPageVersionKey: "1"})
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{table.ParquetPageVersionKey: "1"})
 	for i := range 3 {
-		e.appendSeries(5000*i, 5000)
+		e.AppendSeries(5000*i, 5000)
 	}
-	data, _ := e.files()
+	data, _ := e.Files()
 	var deleted []position
 	for pos := int64(0); pos < 5000; pos += 3 {
 		deleted = append(deleted, position{data[1].FilePath(), pos})
@@ -139,16 +140,16 @@ func TestSplice_EqualityDeletes(t *testing.T) {
 		t.Run("v"+version, func(t *testing.T) {
 			e := newFixture(t, seriesSchema(), *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": version})
 			e.appendNestedSeries(2)
-			e.deleteByColumn(1, `{"id":3}`, `{"id":129}`, `{"id":1000}`)
-			e.deleteByColumn(2, `{"s":"s0"}`, `{"s":null}`)
+			e.DeleteByColumn(1, `{"id":3}`, `{"id":129}`, `{"id":1000}`)
+			e.DeleteByColumn(2, `{"s":"s0"}`, `{"s":null}`)
 			e.appendNestedSeries(2) // reinserts the same rows
-			e.deleteByColumns([]int{1, 2}, `{"id":6,"s":"s6"}`, `{"id":102,"s":"s2"}`, `{"id":4,"s":null}`)
-			e.appendJSON(`{"id":6,"s":"s6","l":null}`)
+			e.DeleteByColumns([]int{1, 2}, `{"id":6,"s":"s6"}`, `{"id":102,"s":"s2"}`, `{"id":4,"s":null}`)
+			e.AppendJSON(`{"id":6,"s":"s6","l":null}`)
 
 			assert.Len(t, e.compareEngines().Outputs, 1)
 			out := e.compactAndCompare(planner.Options{MinInputFiles: 2}, Options{Engine: EngineAuto})
 			require.Equal(t, EngineSplice, out.results[0].Engine.Name, out.results[0].Engine.Reason)
-			_, deletes := e.files()
+			_, deletes := e.Files()
 			assert.Empty(t, deletes)
 		})
 	}
@@ -159,17 +160,17 @@ func TestEqualityDeletes_KeepRowsOfSameCommit(t *testing.T) {
 	id, str := arrowField(1, "id", arrow.PrimitiveTypes.Int64), arrowField(2, "s", arrow.BinaryTypes.String)
 	for _, engine := range []string{EngineAuto, EngineGeneral} {
 		t.Run(engine, func(t *testing.T) {
-			e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
-			e.appendSeries(0, 10)
+			e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
+			e.AppendSeries(0, 10)
 			build := func(content iceberg.ManifestEntryContent, f externalFile) *iceberg.DataFileBuilder {
 				path, count, size := e.writeExternalFile(f)
-				b, err := iceberg.NewDataFileBuilder(e.load().Spec(), content, "file://"+path, iceberg.ParquetFile, nil, nil, nil, count, size)
+				b, err := iceberg.NewDataFileBuilder(e.Load().Spec(), content, "file://"+path, iceberg.ParquetFile, nil, nil, nil, count, size)
 				require.NoError(t, err)
 				return b
 			}
 			row := build(iceberg.EntryContentData, externalFile{fields: []arrow.Field{id, str}, rows: []string{`{"id":3,"s":"new"}`}})
 			key := build(iceberg.EntryContentEqDeletes, externalFile{fields: []arrow.Field{id}, rows: []string{`{"id":3}`}}).EqualityFieldIDs([]int{1})
-			e.commit(func(tx *table.Transaction) {
+			e.Commit(func(tx *table.Transaction) {
 				require.NoError(t, tx.NewRowDelta(nil).AddRows(row.Build()).AddDeletes(key.Build()).Commit(t.Context()))
 			})
 
@@ -187,15 +188,15 @@ func TestVerify_SamplesManyUpserts(t *testing.T) {
 	const commits, keys = 24, 3000
 	for name, o := range map[string]planner.Options{"spliced": {}, "sorted": {SortBy: "s", Strategy: sortorder.StrategySort}} {
 		t.Run(name, func(t *testing.T) {
-			e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+			e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
 			for i := range commits {
-				e.appendSeries(keys*i/2, keys)
+				e.AppendSeries(keys*i/2, keys)
 				var deleted []string
 				for k := range keys {
 					deleted = append(deleted, fmt.Sprintf(`{"id":%d}`, keys*i/2+k))
 				}
-				e.deleteByColumn(1, deleted...)
-				e.appendSeries(keys*i/2, keys/2)
+				e.DeleteByColumn(1, deleted...)
+				e.AppendSeries(keys*i/2, keys/2)
 			}
 
 			p := e.plan(o)
@@ -204,7 +205,7 @@ func TestVerify_SamplesManyUpserts(t *testing.T) {
 			for _, f := range p.Groups[0].Files {
 				dropped[f.Data.FilePath()] = deletefile.NewBitmap(f.Data.Count())
 			}
-			footers, err := datafile.InspectAll(t.Context(), datafile.NewSource(e.load()), p.Groups[0].Files, nil)
+			footers, err := datafile.InspectAll(t.Context(), datafile.NewSource(e.Load()), p.Groups[0].Files, nil)
 			require.NoError(t, err)
 			trusted := len(trustedDeletes(p.Groups[0], hashOptions{dropped: dropped, footers: footers}, 1<<40))
 			assert.Greater(t, trusted, commits)
@@ -226,14 +227,14 @@ func TestSplice_DeletesForAllTypes(t *testing.T) {
 			t.Parallel()
 			e := newFixture(t, rewritetest.CorpusSchema(), *iceberg.UnpartitionedSpec, nil)
 			for n := range 2 {
-				rec, err := rewritetest.CorpusBatch(e.load().Schema(), cell.Nulls, 60, uint64(100*i+n))
+				rec, err := rewritetest.CorpusBatch(e.Load().Schema(), cell.Nulls, 60, uint64(100*i+n))
 				require.NoError(t, err)
 				raw, err := rewritetest.WriteCell(cell, rec)
 				require.NoError(t, err)
 				e.addRawFile(raw, rec.NumRows())
 			}
 
-			data, _ := e.files()
+			data, _ := e.Files()
 			var deleted []position
 			for pos := int64(i % 2); pos < 60; pos += 1 + pos%4 {
 				deleted = append(deleted, position{data[1].FilePath(), pos})
@@ -249,13 +250,13 @@ func TestSplice_DeletesForAllTypes(t *testing.T) {
 
 // Keys that exceed the memory budget are processed in several passes, with the same result.
 func TestEqualityDeletes_MultiplePasses(t *testing.T) {
-	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
 	for i := range 3 {
-		e.appendSeries(10*i, 20)
-		e.deleteByColumn(1, fmt.Sprintf(`{"id":%d}`, 10*i+3), fmt.Sprintf(`{"id":%d}`, 10*i+14), `{"id":0}`)
-		e.deleteByColumns([]int{1, 2}, fmt.Sprintf(`{"id":%d,"s":"nothing"}`, 10*i+4))
+		e.AppendSeries(10*i, 20)
+		e.DeleteByColumn(1, fmt.Sprintf(`{"id":%d}`, 10*i+3), fmt.Sprintf(`{"id":%d}`, 10*i+14), `{"id":0}`)
+		e.DeleteByColumns([]int{1, 2}, fmt.Sprintf(`{"id":%d,"s":"nothing"}`, 10*i+4))
 	}
-	g, tbl := e.plan(planner.Options{RewriteAll: true}).Groups[0], e.load()
+	g, tbl := e.plan(planner.Options{RewriteAll: true}).Groups[0], e.Load()
 	storage, err := tbl.FS(t.Context())
 	require.NoError(t, err)
 	footers, err := datafile.InspectAll(t.Context(), datafile.NewSource(tbl), g.Files, nil)
@@ -281,14 +282,14 @@ func TestEqualityDeletes_MultiplePasses(t *testing.T) {
 func TestSplice_SplitsLargeRowGroupWithDeletes(t *testing.T) {
 	testenv.SkipIfShort(t)
 	const rows = 10_000
-	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
 	e.appendPadded(1, rows, 200, 1)
-	data, _ := e.files()
+	data, _ := e.Files()
 	require.Equal(t, 1, openParquet(t, data[0]).NumRowGroups())
 
 	var deleted []position
 	var want []string
-	for pos, row := range orderedRows(t, e.load(), data, false) {
+	for pos, row := range orderedRows(t, e.Load(), data, false) {
 		if pos%11 == 0 {
 			deleted = append(deleted, position{data[0].FilePath(), int64(pos)})
 		} else {
@@ -302,6 +303,6 @@ func TestSplice_SplitsLargeRowGroupWithDeletes(t *testing.T) {
 
 	require.Equal(t, EngineSplice, res.Engine.Name, res.Engine)
 	assert.Greater(t, len(res.Outputs), 2)
-	assert.Equal(t, want, orderedRows(t, e.load(), res.Outputs, false))
+	assert.Equal(t, want, orderedRows(t, e.Load(), res.Outputs, false))
 	assert.Empty(t, e.plan(o).Groups, "a second run has nothing to do")
 }

@@ -37,7 +37,7 @@ func TestServerSideCopy_MixedPageIndexes(t *testing.T) {
 				e.addFile(f)
 			}
 
-			res := rewriteWith(t, withCopyingStore(t, e.load()), e.plan(planner.Options{MinInputFiles: 2}), Options{Verify: true, ServerSideCopy: CopyAlways})[0]
+			res := rewriteWith(t, withCopyingStore(t, e.Load()), e.plan(planner.Options{MinInputFiles: 2}), Options{Verify: true, ServerSideCopy: CopyAlways})[0]
 			assert.Positive(t, res.Engine.Pages.BytesCopied)
 			assert.Equal(t, c.notCopied, res.Engine.NotCopied)
 

@@ -51,7 +51,7 @@ func TestSplice_NameMappingOtherWriters(t *testing.T) {
 	for i, writer := range []string{"PyArrow", "legacy PyArrow", "DuckDB"} {
 		t.Run(writer, func(t *testing.T) {
 			e := newFixture(t, rewritetest.CorpusSchema(), *iceberg.UnpartitionedSpec, nil)
-			sc := e.load().Schema()
+			sc := e.Load().Schema()
 			e.setNameMapping(sc.NameMapping())
 			for n := range 3 {
 				rec, err := rewritetest.CorpusBatch(sc, "some", 30+40*n, uint64(10*i+n))

@@ -57,11 +57,11 @@ func withoutIDs(t *testing.T, raw []byte, names map[string]string) []byte {
 
 // setNameMapping sets the table's name mapping.
 func (e *fixture) setNameMapping(mapping iceberg.NameMapping) {
-	e.t.Helper()
+	e.T.Helper()
 	encoded, err := json.Marshal(mapping)
-	require.NoError(e.t, err)
-	e.commit(func(tx *table.Transaction) {
-		require.NoError(e.t, tx.SetProperties(iceberg.Properties{table.DefaultNameMappingKey: string(encoded)}))
+	require.NoError(e.T, err)
+	e.Commit(func(tx *table.Transaction) {
+		require.NoError(e.T, tx.SetProperties(iceberg.Properties{table.DefaultNameMappingKey: string(encoded)}))
 	})
 }
 
@@ -74,7 +74,7 @@ func TestSplice_NameMapping(t *testing.T) {
 		t.Run(cell.String(), func(t *testing.T) {
 			t.Parallel()
 			e := newFixture(t, rewritetest.CorpusSchema(), *iceberg.UnpartitionedSpec, nil)
-			sc := e.load().Schema()
+			sc := e.Load().Schema()
 			e.setNameMapping(sc.NameMapping())
 			for n := range 3 {
 				rec, err := rewritetest.CorpusBatch(sc, cell.Nulls, 30+40*n, uint64(10*i+n))
@@ -111,12 +111,12 @@ func mappedField(id int, names []string, fields ...iceberg.MappedField) iceberg.
 
 // addWithoutIDs adds a file that has the given schema but no field IDs.
 func (e *fixture) addWithoutIDs(sc *iceberg.Schema, rows int) {
-	e.t.Helper()
+	e.T.Helper()
 	rec, err := rewritetest.CorpusBatch(sc, "some", rows, uint64(rows))
-	require.NoError(e.t, err)
+	require.NoError(e.T, err)
 	raw, err := rewritetest.WriteCell(rewritetest.Cell{Version: "v2", Encoding: "plain", Codec: "zstd"}, rec)
-	require.NoError(e.t, err)
-	e.addRawFile(withoutIDs(e.t, raw, nil), rec.NumRows())
+	require.NoError(e.T, err)
+	e.addRawFile(withoutIDs(e.T, raw, nil), rec.NumRows())
 }
 
 func mappingWithAliases(extra ...iceberg.MappedField) iceberg.NameMapping {
@@ -131,7 +131,7 @@ func TestSplice_NameMappingRenamedColumns(t *testing.T) {
 	dropped := iceberg.NestedField{ID: 7, Name: "gone", Type: iceberg.PrimitiveTypes.Int32}
 	current := schemaWithNames("number", "group", "text", extra)
 	e := newFixture(t, current, *iceberg.UnpartitionedSpec, nil)
-	require.True(t, current.Equals(e.load().Schema()), e.load().Schema())
+	require.True(t, current.Equals(e.Load().Schema()), e.Load().Schema())
 	e.setNameMapping(mappingWithAliases(mappedField(6, []string{"added"}), mappedField(7, []string{"gone"})))
 	e.addWithoutIDs(schemaWithNames("id", "st", "a"), 30)
 	e.addWithoutIDs(schemaWithNames("number", "group", "text"), 40)
@@ -152,7 +152,7 @@ func TestSplice_NameMappingRenamedColumns(t *testing.T) {
 	e.compact(planner.Options{MinInputFiles: 2}, Options{Engine: EngineAuto, Verify: true})
 	assert.Equal(t, before, e.rows())
 
-	e.commit(func(tx *table.Transaction) {
+	e.Commit(func(tx *table.Transaction) {
 		require.NoError(t, tx.SetProperties(iceberg.Properties{table.DefaultNameMappingKey: "[]"}))
 	})
 	assert.Equal(t, before, e.rows(), "the output has field IDs")
@@ -174,17 +174,17 @@ func TestSplice_InvalidNameMapping(t *testing.T) {
 			for n := range 3 {
 				e.addWithoutIDs(schemaWithNames("id", "st", "a", extra), 10+n)
 			}
-			disk := e.filesOnDisk()
+			disk := e.FilesOnDisk()
 			plan := e.plan(planner.Options{MinInputFiles: 2})
 			require.Len(t, plan.Groups, 1, plan.Reason)
 
-			results, err := New(Options{Engine: EngineAuto}).Rewrite(t.Context(), e.load(), tableio.New(), plan.Groups)
+			results, err := New(Options{Engine: EngineAuto}).Rewrite(t.Context(), e.Load(), tableio.New(), plan.Groups)
 			require.NoError(t, err)
 			require.Error(t, results[0].Err)
 			require.NotErrorIs(t, results[0].Err, outcome.ErrIntegrity)
 			assert.Equal(t, EngineGeneral, results[0].Engine.Name)
 			t.Log(results[0].Err)
-			assert.Equal(t, disk, e.filesOnDisk())
+			assert.Equal(t, disk, e.FilesOnDisk())
 		})
 	}
 }

@@ -34,16 +34,16 @@ type nanFile struct {
 // addNaNFile adds a file to the table. Its pages are large enough to be copied verbatim, unless they
 // are dictionary-encoded.
 func (e *fixture) addNaNFile(f nanFile) {
-	e.t.Helper()
-	arrowSchema, err := table.SchemaToArrowSchemaWithOptions(e.load().Schema(), table.ArrowSchemaOptions{IncludeFieldIDs: true})
-	require.NoError(e.t, err)
+	e.T.Helper()
+	arrowSchema, err := table.SchemaToArrowSchemaWithOptions(e.Load().Schema(), table.ArrowSchemaOptions{IncludeFieldIDs: true})
+	require.NoError(e.T, err)
 	b := array.NewRecordBuilder(memory.DefaultAllocator, arrowSchema)
 	defer b.Release()
 	fillNaNs(b, f.from, f.rows)
 	rec := b.NewRecordBatch()
 
 	counts := make(datafile.NaNCounter)
-	counts.Add(e.load().Schema(), rec)
+	counts.Add(e.Load().Schema(), rec)
 	for _, id := range f.omitted {
 		delete(counts, id)
 	}
@@ -58,25 +58,25 @@ func (e *fixture) addNaNFile(f nanFile) {
 		options = append(options, parquet.WithDataPageSize(f.pageBytes), parquet.WithBatchSize(100))
 	}
 	props := parquet.NewWriterProperties(options...)
-	require.NoError(e.t, pqarrow.WriteTable(array.NewTableFromRecords(arrowSchema, []arrow.RecordBatch{rec}), &raw, f.rowGroupRows, props, pqarrow.DefaultWriterProps()))
+	require.NoError(e.T, pqarrow.WriteTable(array.NewTableFromRecords(arrowSchema, []arrow.RecordBatch{rec}), &raw, f.rowGroupRows, props, pqarrow.DefaultWriterProps()))
 
 	stored := e.writeRawFile(raw.Bytes(), rec.NumRows())
-	builder, err := iceberg.NewDataFileBuilder(e.load().Spec(), iceberg.EntryContentData, stored.FilePath(), iceberg.ParquetFile,
+	builder, err := iceberg.NewDataFileBuilder(e.Load().Spec(), iceberg.EntryContentData, stored.FilePath(), iceberg.ParquetFile,
 		nil, nil, nil, stored.Count(), stored.FileSizeBytes())
-	require.NoError(e.t, err)
-	e.commit(func(tx *table.Transaction) {
+	require.NoError(e.T, err)
+	e.Commit(func(tx *table.Transaction) {
 		df := builder.NaNValueCounts(counts).Build()
-		require.NoError(e.t, tx.AddDataFiles(e.t.Context(), []iceberg.DataFile{df}, nil, table.WithoutAutoNameMapping()))
+		require.NoError(e.T, tx.AddDataFiles(e.T.Context(), []iceberg.DataFile{df}, nil, table.WithoutAutoNameMapping()))
 	})
 }
 
 // assertSplicedNaNCounts rewrites the table with both engines and checks the spliced output's NaN
 // counts.
 func (e *fixture) assertSplicedNaNCounts() Result {
-	e.t.Helper()
+	e.T.Helper()
 	res := e.compareEngines()
-	want := countNaNs(e.t, e.load(), res.Outputs)
-	assert.Equal(e.t, want, res.Outputs[0].NaNValueCounts())
+	want := countNaNs(e.T, e.Load(), res.Outputs)
+	assert.Equal(e.T, want, res.Outputs[0].NaNValueCounts())
 	return res
 }
 
@@ -112,7 +112,7 @@ func TestNaNCounts_FromManifests(t *testing.T) {
 			}
 
 			if len(c.deleted) > 0 {
-				data, _ := e.files()
+				data, _ := e.Files()
 				target := data[0]
 				for _, df := range data {
 					if df.FilePath() > target.FilePath() {
@@ -137,7 +137,7 @@ func TestNaNCounts_CoalescedPages(t *testing.T) {
 	for i := range 3 {
 		e.appendNaNs(100*i, 60)
 	}
-	for _, df := range firstResult(e.files()) {
+	for _, df := range firstResult(e.Files()) {
 		require.Empty(t, df.NaNValueCounts())
 	}
 
@@ -159,13 +159,13 @@ func TestNaNCounts_SchemaEvolution(t *testing.T) {
 	for i := range 2 {
 		e.addNaNFile(nanFile{from: 100 * i, rows: 6000})
 	}
-	e.updateSchema(promoteColumn("f", iceberg.PrimitiveTypes.Float64))
-	e.updateSchema(func(u *table.UpdateSchema) {
+	e.UpdateSchema(promoteColumn("f", iceberg.PrimitiveTypes.Float64))
+	e.UpdateSchema(func(u *table.UpdateSchema) {
 		u.AddColumn([]string{"late"}, iceberg.PrimitiveTypes.Float32, "", false, nil)
 		u.AddColumn([]string{"st", "late"}, iceberg.PrimitiveTypes.Float64, "", false, nil)
 	})
 
-	tbl, plan := e.load(), e.plan(planner.Options{MinInputFiles: 2})
+	tbl, plan := e.Load(), e.plan(planner.Options{MinInputFiles: 2})
 	general := rewriteWith(t, tbl, plan, Options{Engine: EngineGeneral})[0]
 	spliced := e.compareEngines()
 
@@ -179,7 +179,7 @@ func TestNaNCounts_SchemaEvolution(t *testing.T) {
 func TestNaNCounts_SplitFile(t *testing.T) {
 	e := newFixture(t, nanSchema(), *iceberg.UnpartitionedSpec, nil)
 	e.addNaNFile(nanFile{rows: 36000, rowGroupRows: 6000})
-	tbl := e.load()
+	tbl := e.Load()
 	plan := e.plan(planner.Options{RewriteAll: true, TargetFileSize: 700 << 10})
 
 	spliced := rewriteWith(t, tbl, plan, Options{Engine: EngineAuto, Verify: true})[0]

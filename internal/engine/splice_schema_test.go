@@ -19,41 +19,42 @@ import (
 	"compactor/internal/parquet/splice"
 	"compactor/internal/planner"
 	"compactor/internal/store"
+	"compactor/internal/testing/localtable"
 )
 
 // compareEngines rewrites the only group with both engines and compares rows, row order, row IDs
 // and metrics. It returns the splice engine's result.
 func (e *fixture) compareEngines() Result {
-	e.t.Helper()
+	e.T.Helper()
 	return e.compareEnginesWith(planner.Options{MinInputFiles: 2})
 }
 
 // compareEnginesWith is like compareEngines but takes the options of the plan.
 func (e *fixture) compareEnginesWith(o planner.Options) Result {
-	e.t.Helper()
-	tbl, plan := e.load(), e.plan(o)
-	require.Len(e.t, plan.Groups, 1, plan.Reason)
+	e.T.Helper()
+	tbl, plan := e.Load(), e.plan(o)
+	require.Len(e.T, plan.Groups, 1, plan.Reason)
 
-	general := rewriteWith(e.t, tbl, plan, Options{Engine: EngineGeneral, Verify: true})[0]
-	spliced := rewriteWith(e.t, tbl, plan, Options{Engine: EngineAuto, Verify: true})[0]
-	require.Equal(e.t, EngineSplice, spliced.Engine.Name, "%s: %s", spliced.Engine.Reason, spliced.Engine.Detail)
-	assert.Equal(e.t, general.RowsDeleted, spliced.RowsDeleted)
+	general := rewriteWith(e.T, tbl, plan, Options{Engine: EngineGeneral, Verify: true})[0]
+	spliced := rewriteWith(e.T, tbl, plan, Options{Engine: EngineAuto, Verify: true})[0]
+	require.Equal(e.T, EngineSplice, spliced.Engine.Name, "%s: %s", spliced.Engine.Reason, spliced.Engine.Detail)
+	assert.Equal(e.T, general.RowsDeleted, spliced.RowsDeleted)
 	lineage := plan.Groups[0].Lineage && tbl.Metadata().Version() >= 3
-	assert.Equal(e.t, orderedRows(e.t, tbl, general.Outputs, lineage), orderedRows(e.t, tbl, spliced.Outputs, lineage))
-	assert.Equal(e.t, orderedChecksum(e.t, tbl, general.Outputs), orderedChecksum(e.t, tbl, spliced.Outputs))
-	assertSameMetrics(e.t, general.Outputs, spliced.Outputs)
+	assert.Equal(e.T, orderedRows(e.T, tbl, general.Outputs, lineage), orderedRows(e.T, tbl, spliced.Outputs, lineage))
+	assert.Equal(e.T, orderedChecksum(e.T, tbl, general.Outputs), orderedChecksum(e.T, tbl, spliced.Outputs))
+	assertSameMetrics(e.T, general.Outputs, spliced.Outputs)
 	for i, want := range general.Outputs {
 		got := spliced.Outputs[i]
-		assert.Equal(e.t, want.SortOrderID(), got.SortOrderID())
-		assert.Equal(e.t, sortingColumnsOf(openParquet(e.t, want)), sortingColumnsOf(openParquet(e.t, got)))
+		assert.Equal(e.T, want.SortOrderID(), got.SortOrderID())
+		assert.Equal(e.T, sortingColumnsOf(openParquet(e.T, want)), sortingColumnsOf(openParquet(e.T, got)))
 	}
 
-	tbl = withCopyingStore(e.t, tbl)
-	copied := rewriteWith(e.t, tbl, plan, Options{Engine: EngineAuto, Verify: true, ServerSideCopy: splice.CopyAlways})[0]
-	require.Equal(e.t, EngineSplice, copied.Engine.Name, "%s: %s", copied.Engine.Reason, copied.Engine.Detail)
-	e.t.Logf("copied: %d bytes; not copied: %v", copied.Engine.Pages.BytesCopied, copied.Engine.NotCopied)
-	assert.Equal(e.t, orderedRows(e.t, tbl, general.Outputs, lineage), orderedRows(e.t, tbl, copied.Outputs, lineage))
-	assertSameMetrics(e.t, general.Outputs, copied.Outputs)
+	tbl = withCopyingStore(e.T, tbl)
+	copied := rewriteWith(e.T, tbl, plan, Options{Engine: EngineAuto, Verify: true, ServerSideCopy: splice.CopyAlways})[0]
+	require.Equal(e.T, EngineSplice, copied.Engine.Name, "%s: %s", copied.Engine.Reason, copied.Engine.Detail)
+	e.T.Logf("copied: %d bytes; not copied: %v", copied.Engine.Pages.BytesCopied, copied.Engine.NotCopied)
+	assert.Equal(e.T, orderedRows(e.T, tbl, general.Outputs, lineage), orderedRows(e.T, tbl, copied.Outputs, lineage))
+	assertSameMetrics(e.T, general.Outputs, copied.Outputs)
 	return spliced
 }
 
@@ -81,16 +82,6 @@ func orderedRows(t *testing.T, tbl *table.Table, files []iceberg.DataFile, linea
 	return rows
 }
 
-// updateSchema commits a schema change.
-func (e *fixture) updateSchema(do func(u *table.UpdateSchema)) {
-	e.t.Helper()
-	e.commit(func(tx *table.Transaction) {
-		u := tx.UpdateSchema(true, true)
-		do(u)
-		require.NoError(e.t, u.Commit())
-	})
-}
-
 func promoteColumn(path string, to iceberg.Type) func(u *table.UpdateSchema) {
 	return func(u *table.UpdateSchema) {
 		u.UpdateColumn([]string{path}, table.ColumnUpdate{FieldType: iceberg.Optional[iceberg.Type]{Val: to, Valid: true}})
@@ -107,13 +98,13 @@ func TestSplice_DecodesOnlyPromotedColumns(t *testing.T) {
 		iceberg.NestedField{ID: 5, Name: "s", Type: p.String},
 	)
 	e := newFixture(t, sc, *iceberg.UnpartitionedSpec, nil)
-	e.appendJSON(`{"id":1,"i":-2147483648,"f":-1.5,"d":"-9999999.99","s":"a"}`, `{"id":2,"s":"b"}`)
-	e.appendJSON(`{"id":3,"i":2147483647,"f":0.1,"d":"0.01","s":null}`)
+	e.AppendJSON(`{"id":1,"i":-2147483648,"f":-1.5,"d":"-9999999.99","s":"a"}`, `{"id":2,"s":"b"}`)
+	e.AppendJSON(`{"id":3,"i":2147483647,"f":0.1,"d":"0.01","s":null}`)
 
-	e.updateSchema(promoteColumn("i", p.Int64))
-	e.updateSchema(promoteColumn("f", p.Float64))
-	e.updateSchema(promoteColumn("d", iceberg.DecimalTypeOf(38, 2)))
-	e.appendJSON(`{"id":4,"i":9007199254740993,"f":1e300,"d":"123456789012345678901234567890.12","s":"d"}`, `{"id":5}`)
+	e.UpdateSchema(promoteColumn("i", p.Int64))
+	e.UpdateSchema(promoteColumn("f", p.Float64))
+	e.UpdateSchema(promoteColumn("d", iceberg.DecimalTypeOf(38, 2)))
+	e.AppendJSON(`{"id":4,"i":9007199254740993,"f":1e300,"d":"123456789012345678901234567890.12","s":"d"}`, `{"id":5}`)
 
 	res := e.compareEngines()
 	assert.EqualValues(t, 6, res.Engine.Pages.ChunksConverted, "three columns of two files")
@@ -133,22 +124,22 @@ func TestSplice_FillsAddedFieldsAndDefaults(t *testing.T) {
 			{ID: 8, Name: "x", Type: p.Bool}}}}},
 	)
 	e := newFixture(t, sc, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": "3"})
-	e.appendJSON(`{"id":1,"st":{"l":["a","b",null],"n":1},"many":[{"x":true},null,{"x":null}]}`, `{"id":2,"st":{"l":[],"n":null},"many":[]}`,
+	e.AppendJSON(`{"id":1,"st":{"l":["a","b",null],"n":1},"many":[{"x":true},null,{"x":null}]}`, `{"id":2,"st":{"l":[],"n":null},"many":[]}`,
 		`{"id":3,"st":null,"many":null}`, `{"id":4,"st":{"l":null,"n":4},"many":[{"x":false}]}`)
-	e.appendJSON(`{"id":5,"st":{"l":["z"],"n":5}}`)
+	e.AppendJSON(`{"id":5,"st":{"l":["z"],"n":5}}`)
 
-	e.updateSchema(func(u *table.UpdateSchema) {
+	e.UpdateSchema(func(u *table.UpdateSchema) {
 		u.AddColumn([]string{"st", "more"}, p.String, "", false, nil)
 		u.AddColumn([]string{"many", "element", "y"}, iceberg.FixedTypeOf(3), "", false, nil)
 		u.AddColumn([]string{"st", "deep"}, &iceberg.ListType{ElementID: 100, Element: p.Float64}, "", false, nil)
 		u.AddColumn([]string{"word"}, p.String, "", false, iceberg.StringLiteral("preset"))
 		u.AddColumn([]string{"count"}, p.Int64, "", false, iceberg.Int64Literal(-7))
 	})
-	e.appendJSON(`{"id":6,"st":{"l":["q"],"n":6,"more":"m","deep":[1.5,null]},"many":[{"x":true,"y":"AAEC"}],"word":null,"count":1}`)
+	e.AppendJSON(`{"id":6,"st":{"l":["q"],"n":6,"more":"m","deep":[1.5,null]},"many":[{"x":true,"y":"AAEC"}],"word":null,"count":1}`)
 
 	res := e.compareEngines()
 	assert.EqualValues(t, 6, res.RowsOut)
-	assert.Contains(t, orderedRows(t, e.load(), res.Outputs, false)[0], "preset")
+	assert.Contains(t, orderedRows(t, e.Load(), res.Outputs, false)[0], "preset")
 }
 
 func TestSplice_MixedPhysicalTypes(t *testing.T) {
@@ -197,11 +188,11 @@ func TestSplice_PartialServerSideCopy(t *testing.T) {
 	path, count, size := e.writeExternalFile(file(5, false))
 	external, err := iceberg.NewDataFileBuilder(*iceberg.UnpartitionedSpec, iceberg.EntryContentData, path, iceberg.ParquetFile, nil, nil, nil, count, size)
 	require.NoError(t, err)
-	e.commit(func(tx *table.Transaction) {
+	e.Commit(func(tx *table.Transaction) {
 		require.NoError(t, tx.AddDataFiles(t.Context(), []iceberg.DataFile{external.Build()}, nil, table.WithoutAutoNameMapping()))
 	})
 
-	tbl := withCopyingStore(t, e.load())
+	tbl := withCopyingStore(t, e.Load())
 	res := rewriteWith(t, tbl, e.plan(planner.Options{MinInputFiles: 2}), Options{Verify: true, ServerSideCopy: splice.CopyAlways})[0]
 	require.Equal(t, EngineSplice, res.Engine.Name, res.Engine.Reason)
 	require.Positive(t, res.Engine.Pages.BytesCopied)
@@ -210,11 +201,11 @@ func TestSplice_PartialServerSideCopy(t *testing.T) {
 
 func TestSplice_EvolutionToUnpartitioned(t *testing.T) {
 	spec := iceberg.NewPartitionSpec(iceberg.PartitionField{SourceIDs: []int{2}, FieldID: 1000, Name: "s", Transform: iceberg.IdentityTransform{}})
-	e := newFixture(t, idStringSchema, spec, nil)
-	e.appendJSON(`{"id":1,"s":"a"}`, `{"id":2,"s":"a"}`)
-	e.appendJSON(`{"id":3,"s":"a"}`)
-	e.commit(func(tx *table.Transaction) { require.NoError(t, tx.UpdateSpec(true).RemoveField("s").Commit()) })
-	current := e.load().Spec()
+	e := newFixture(t, localtable.IDStringSchema, spec, nil)
+	e.AppendJSON(`{"id":1,"s":"a"}`, `{"id":2,"s":"a"}`)
+	e.AppendJSON(`{"id":3,"s":"a"}`)
+	e.Commit(func(tx *table.Transaction) { require.NoError(t, tx.UpdateSpec(true).RemoveField("s").Commit()) })
+	current := e.Load().Spec()
 	require.True(t, current.IsUnpartitioned())
 
 	res := e.compareEngines()
@@ -255,9 +246,9 @@ func TestSplice_ColumnNamesMatchGeneralEngine(t *testing.T) {
 	)
 	e := newFixture(t, sc, *iceberg.UnpartitionedSpec, nil)
 	for i := range 3 {
-		e.appendJSON(fmt.Sprintf(`{"a.b":%d,"9 lives":"x","größe/x":{"in.ner":1.5,"l-i":[true],"m":[{"key":"k","value":"2024-01-01"}]}}`, i))
+		e.AppendJSON(fmt.Sprintf(`{"a.b":%d,"9 lives":"x","größe/x":{"in.ner":1.5,"l-i":[true],"m":[{"key":"k","value":"2024-01-01"}]}}`, i))
 	}
-	tbl, plan := e.load(), e.plan(planner.Options{MinInputFiles: 2})
+	tbl, plan := e.Load(), e.plan(planner.Options{MinInputFiles: 2})
 	storage, err := tbl.FS(t.Context())
 	require.NoError(t, err)
 

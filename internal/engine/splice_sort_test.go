@@ -20,6 +20,7 @@ import (
 	"compactor/internal/parquet/splice"
 	"compactor/internal/planner"
 	"compactor/internal/tableio"
+	"compactor/internal/testing/localtable"
 	"compactor/internal/testing/rewritetest"
 	"compactor/internal/testing/testenv"
 )
@@ -52,23 +53,23 @@ func newCorpusTableWithDeletes(t *testing.T, rnd *rand.Rand, version int) *fixtu
 	t.Helper()
 	const rows = 50
 	e := newFixture(t, rewritetest.CorpusSchema(), *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": fmt.Sprint(version)})
-	sc, cells := e.load().Schema(), rewritetest.PairwiseCells()
+	sc, cells := e.Load().Schema(), rewritetest.PairwiseCells()
 	for n := range 3 {
 		rec, err := rewritetest.CorpusBatch(sc, "some", rows, rnd.Uint64N(1000))
 		require.NoError(t, err)
 		if version == 3 {
-			e.appendBatch(rec) // Assigns row IDs.
+			e.AppendBatch(rec) // Assigns row IDs.
 		} else {
 			raw, err := rewritetest.WriteCell(cells[rnd.IntN(len(cells))], rec)
 			require.NoError(t, err)
 			e.addRawFile(raw, rows)
 		}
 		if n == 0 {
-			e.deleteByColumn(sc.Field(0).ID, `{"flat_0":true}`)
+			e.DeleteByColumn(sc.Field(0).ID, `{"flat_0":true}`)
 		}
 	}
 
-	data, _ := e.files()
+	data, _ := e.Files()
 	var deleted []position
 	for _, df := range data {
 		for _, pos := range rnd.Perm(rows)[:1+rnd.IntN(10)] {
@@ -113,12 +114,12 @@ func TestSpliceSort_MatchesGeneralEngine(t *testing.T) {
 // newReversedTable returns a table of the IDs 0 to 3999, in files that were added in descending order.
 func newReversedTable(t *testing.T, props iceberg.Properties) *fixture {
 	t.Helper()
-	e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, nil)
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
 	for i := range 5 {
-		e.appendSeries(800*(4-i), 800)
+		e.AppendSeries(800*(4-i), 800)
 	}
 	if props != nil {
-		e.commit(func(tx *table.Transaction) { require.NoError(t, tx.SetProperties(props)) })
+		e.Commit(func(tx *table.Transaction) { require.NoError(t, tx.SetProperties(props)) })
 	}
 	return e
 }
@@ -126,7 +127,7 @@ func newReversedTable(t *testing.T, props iceberg.Properties) *fixture {
 // The fault keeps the row count, the sort order and the values of every column.
 func TestVerify_DetectsMisalignedSortedColumn(t *testing.T) {
 	e := newReversedTable(t, nil)
-	tbl, planned := e.load(), e.plan(planner.Options{SortBy: "id"})
+	tbl, planned := e.Load(), e.plan(planner.Options{SortBy: "id"})
 	swapFirstStrings := func(in *splice.Batch) *splice.Batch {
 		rows := make([]uint32, in.Rows())
 		for i := range rows {
@@ -198,7 +199,7 @@ func TestSpliceSort_SharesMemoryBetweenCalls(t *testing.T) {
 			return batch
 		}
 
-		_, err := r.RewritePart(t.Context(), e.load(), tableio.New(), e.plan(planner.Options{SortBy: "id"}).Groups, groups)
+		_, err := r.RewritePart(t.Context(), e.Load(), tableio.New(), e.plan(planner.Options{SortBy: "id"}).Groups, groups)
 		require.NoError(t, err)
 		assert.Equal(t, []bool{want}, halfFree, "%d groups", groups)
 	}

@@ -24,29 +24,30 @@ import (
 	"compactor/internal/parquet/column"
 	"compactor/internal/planner"
 	"compactor/internal/tableio"
+	"compactor/internal/testing/localtable"
 	"compactor/internal/testing/rewritetest"
 	"compactor/internal/testing/testenv"
 )
 
 // addRawFile adds an encoded Parquet file to the table.
 func (e *fixture) addRawFile(raw []byte, rows int64) {
-	e.t.Helper()
+	e.T.Helper()
 	df := e.writeRawFile(raw, rows)
-	e.commit(func(tx *table.Transaction) {
-		require.NoError(e.t, tx.AddDataFiles(e.t.Context(), []iceberg.DataFile{df}, nil, table.WithoutAutoNameMapping()))
+	e.Commit(func(tx *table.Transaction) {
+		require.NoError(e.T, tx.AddDataFiles(e.T.Context(), []iceberg.DataFile{df}, nil, table.WithoutAutoNameMapping()))
 	})
 }
 
 // writeRawFile writes an encoded Parquet file to the table's data directory without committing it.
 func (e *fixture) writeRawFile(raw []byte, rows int64) iceberg.DataFile {
-	e.t.Helper()
-	path := filepath.Join(e.dir, fmt.Sprintf("t/data/raw-%d.parquet", len(e.filesOnDisk())))
-	require.NoError(e.t, os.MkdirAll(filepath.Dir(path), 0o755))
-	require.NoError(e.t, os.WriteFile(path, raw, 0o644))
+	e.T.Helper()
+	path := filepath.Join(e.Dir, fmt.Sprintf("t/data/raw-%d.parquet", len(e.FilesOnDisk())))
+	require.NoError(e.T, os.MkdirAll(filepath.Dir(path), 0o755))
+	require.NoError(e.T, os.WriteFile(path, raw, 0o644))
 
-	b, err := iceberg.NewDataFileBuilder(e.load().Spec(), iceberg.EntryContentData, "file://"+path, iceberg.ParquetFile,
+	b, err := iceberg.NewDataFileBuilder(e.Load().Spec(), iceberg.EntryContentData, "file://"+path, iceberg.ParquetFile,
 		nil, nil, nil, rows, int64(len(raw)))
-	require.NoError(e.t, err)
+	require.NoError(e.T, err)
 	return b.Build()
 }
 
@@ -110,7 +111,7 @@ func TestSplice_MatchesGeneralEngine(t *testing.T) {
 		t.Run(cell.String(), func(t *testing.T) {
 			e := newFixture(t, sc, *iceberg.UnpartitionedSpec, nil)
 			for n := range 3 {
-				rec, err := rewritetest.CorpusBatch(e.load().Schema(), cell.Nulls, 30+40*n, uint64(10*i+n))
+				rec, err := rewritetest.CorpusBatch(e.Load().Schema(), cell.Nulls, 30+40*n, uint64(10*i+n))
 				require.NoError(t, err)
 				raw, err := rewritetest.WriteCell(cell, rec)
 				require.NoError(t, err)
@@ -119,7 +120,7 @@ func TestSplice_MatchesGeneralEngine(t *testing.T) {
 
 			spliced := e.compareEngines()
 			t.Logf("spliced: %+v", spliced.Engine.Pages)
-			assert.EqualValues(t, 210, orderedChecksum(t, e.load(), spliced.Outputs).rows)
+			assert.EqualValues(t, 210, orderedChecksum(t, e.Load(), spliced.Outputs).rows)
 		})
 	}
 }
@@ -133,7 +134,7 @@ func newSpliceableTable(t *testing.T, props iceberg.Properties) (*fixture, *plan
 		for id := range 9 {
 			rows = append(rows, wideRow(9*i+id))
 		}
-		e.appendBatch(withSpecialFloats(batchJSON(t, e.load(), rows...), i))
+		e.AppendBatch(withSpecialFloats(localtable.BatchJSON(t, e.Load(), rows...), i))
 	}
 
 	plan := e.plan(planner.Options{})
@@ -152,8 +153,8 @@ func TestSplice_ReportsFallbackReason(t *testing.T) {
 		"hook":   {faults: Faults{BeforeWrite: func(rec arrow.RecordBatch) arrow.RecordBatch { return rec }}, rule: "a BeforeWrite hook is set"},
 		"memory": {opts: Options{Memory: minSpliceMemory - 1}, rule: string(ruleMemory)},
 		"partition evolution": {rule: "files of an old partition spec", change: func(e *fixture) {
-			e.commit(func(tx *table.Transaction) {
-				require.NoError(e.t, tx.UpdateSpec(true).AddIdentity("bool").Commit())
+			e.Commit(func(tx *table.Transaction) {
+				require.NoError(e.T, tx.UpdateSpec(true).AddIdentity("bool").Commit())
 			})
 		}},
 	} {
@@ -174,7 +175,7 @@ func TestSplice_ReportsFallbackReason(t *testing.T) {
 
 func TestSplice_SchemaEvolution(t *testing.T) {
 	e, _ := newSpliceableTable(t, nil)
-	e.commit(func(tx *table.Transaction) {
+	e.Commit(func(tx *table.Transaction) {
 		u := tx.UpdateSchema(true, false)
 		u.AddColumn([]string{"added"}, iceberg.PrimitiveTypes.String, "", false, nil)
 		u.AddColumn([]string{"many"}, &iceberg.ListType{ElementID: 1, Element: iceberg.PrimitiveTypes.Int64}, "", false, nil)
@@ -182,7 +183,7 @@ func TestSplice_SchemaEvolution(t *testing.T) {
 		u.DeleteColumn([]string{"dec9"})
 		require.NoError(t, u.Commit())
 	})
-	e.appendJSON(`{"id":1000,"added":"new","many":[1,null]}`)
+	e.AppendJSON(`{"id":1000,"added":"new","many":[1,null]}`)
 
 	e.compareEngines()
 }
@@ -215,7 +216,7 @@ func swapPages(t *testing.T, name string, swapped *atomic.Int64) func([]string, 
 
 func TestVerify_DetectsSwappedPages(t *testing.T) {
 	for name, sc := range map[string]*iceberg.Schema{
-		"two columns": idStringSchema, "only column": iceberg.NewSchema(0, idStringSchema.Field(0)),
+		"two columns": localtable.IDStringSchema, "only column": iceberg.NewSchema(0, localtable.IDStringSchema.Field(0)),
 	} {
 		t.Run(name, func(t *testing.T) {
 			e := newFixture(t, sc, *iceberg.UnpartitionedSpec, iceberg.Properties{"write.parquet.page-size-bytes": "8192"})
@@ -226,13 +227,13 @@ func TestVerify_DetectsSwappedPages(t *testing.T) {
 				for n := range 5000 {
 					rows = append(rows, fmt.Sprintf(`{"id":%d,"s":"%d"}`, (n*7919+i)%100003, i))
 				}
-				rec := array.NewRecordBatch(arrowSchema, batchJSON(t, e.load(), rows...).Columns(), 5000)
+				rec := array.NewRecordBatch(arrowSchema, localtable.BatchJSON(t, e.Load(), rows...).Columns(), 5000)
 				raw, err := rewritetest.WriteCell(rewritetest.Cell{Version: "v2", Encoding: "plain", Codec: "none"}, rec)
 				require.NoError(t, err)
 				e.addRawFile(raw, 5000)
 			}
 
-			tbl, plan := e.load(), e.plan(planner.Options{})
+			tbl, plan := e.Load(), e.plan(planner.Options{})
 			var swapped atomic.Int64
 			r := New(Options{Engine: EngineAuto}).WithFaults(Faults{BeforeChunk: swapPages(t, "id", &swapped)})
 			results, err := r.Rewrite(t.Context(), tbl, tableio.New(), plan.Groups)
@@ -252,9 +253,9 @@ func TestVerify_DetectsSwappedPages(t *testing.T) {
 func TestSplice_AddedColumnKeepsDictionary(t *testing.T) {
 	for _, version := range []string{"1", "2"} {
 		t.Run("v"+version, func(t *testing.T) {
-			e := newFixture(t, idStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{table.ParquetPageVersionKey: version})
-			e.appendJSON(`{"id":1,"s":"a"}`, `{"id":2}`)
-			e.commit(func(tx *table.Transaction) {
+			e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{table.ParquetPageVersionKey: version})
+			e.AppendJSON(`{"id":1,"s":"a"}`, `{"id":2}`)
+			e.Commit(func(tx *table.Transaction) {
 				u := tx.UpdateSchema(true, false)
 				u.AddColumn([]string{"added"}, iceberg.PrimitiveTypes.String, "", false, nil)
 				require.NoError(t, u.Commit())
@@ -264,7 +265,7 @@ func TestSplice_AddedColumnKeepsDictionary(t *testing.T) {
 				rows = append(rows, fmt.Sprintf(`{"id":%d,"s":"b","added":"one of the texts, number %d"}`, i, i%3))
 			}
 			for range 5 {
-				e.appendJSON(rows...)
+				e.AppendJSON(rows...)
 			}
 
 			spliced := e.compareEngines()

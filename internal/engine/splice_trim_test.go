@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/testing/localtable"
 	"compactor/internal/testing/testenv"
 )
 
@@ -40,7 +41,7 @@ func pagedSchema() *iceberg.Schema {
 
 // addPagedSeries adds a file with many pages, whose boundaries differ between columns.
 func (e *fixture) addPagedSeries(from, n int, props ...parquet.WriterProperty) {
-	e.t.Helper()
+	e.T.Helper()
 	var rows []string
 	for i := from; i < from+n; i++ {
 		list := []string{"null", "[]", fmt.Sprintf("[%d,null]", i), fmt.Sprintf("[%d,%d,%d,%d]", i, i+1, i*7, -i)}[i%4]
@@ -55,15 +56,15 @@ func (e *fixture) addPagedSeries(from, n int, props ...parquet.WriterProperty) {
 
 // addPagedFile adds a file whose PLAIN pages are just large enough to be moved.
 func (e *fixture) addPagedFile(rows []string, props ...parquet.WriterProperty) {
-	e.t.Helper()
-	arrowSchema, err := table.SchemaToArrowSchemaWithOptions(e.load().Schema(), table.ArrowSchemaOptions{IncludeFieldIDs: true})
-	require.NoError(e.t, err)
+	e.T.Helper()
+	arrowSchema, err := table.SchemaToArrowSchemaWithOptions(e.Load().Schema(), table.ArrowSchemaOptions{IncludeFieldIDs: true})
+	require.NoError(e.T, err)
 	n := int64(len(rows))
-	rec := array.NewRecordBatch(arrowSchema, batchJSON(e.t, e.load(), rows...).Columns(), n)
+	rec := array.NewRecordBatch(arrowSchema, localtable.BatchJSON(e.T, e.Load(), rows...).Columns(), n)
 
 	var raw bytes.Buffer
 	props = append([]parquet.WriterProperty{parquet.WithDataPageSize(smallPageBytes * 5 / 4), parquet.WithBatchSize(100)}, props...)
-	require.NoError(e.t, pqarrow.WriteTable(array.NewTableFromRecords(arrowSchema, []arrow.RecordBatch{rec}), &raw, n,
+	require.NoError(e.T, pqarrow.WriteTable(array.NewTableFromRecords(arrowSchema, []arrow.RecordBatch{rec}), &raw, n,
 		parquet.NewWriterProperties(props...), pqarrow.NewArrowWriterProperties(pqarrow.WithAllocator(memory.DefaultAllocator))))
 	e.addRawFile(raw.Bytes(), n)
 }
@@ -92,7 +93,7 @@ func TestSplice_CopiesPagesWithoutDeletes(t *testing.T) {
 				e.addPagedSeries(0, pagedRows, c.props...)
 				e.addPagedSeries(pagedRows, 100, c.props...)
 
-				data, _ := e.files()
+				data, _ := e.Files()
 				target := data[0]
 				if target.Count() < pagedRows {
 					target = data[1]
@@ -134,7 +135,7 @@ func TestSplice_ErasesDeletedValues(t *testing.T) {
 				e.addPagedFile(rows[:100], props...)
 				rows[pagedRows] = fmt.Sprintf(`{"id":%d,"word":%q}`, pagedRows, secret)
 				e.addPagedFile(rows, props...)
-				data, _ := e.files()
+				data, _ := e.Files()
 				target := slices.MaxFunc(data, func(a, b iceberg.DataFile) int { return cmp.Compare(a.Count(), b.Count()) })
 				e.deletePositions(target, position{target.FilePath(), pagedRows})
 

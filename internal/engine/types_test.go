@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/planner"
+	"compactor/internal/testing/localtable"
 	"compactor/internal/testing/testenv"
 )
 
@@ -77,10 +78,10 @@ func TestRewrite_AllTypesAndNames(t *testing.T) {
 				for id := range 7 {
 					rows = append(rows, wideRow(7*i+id))
 				}
-				e.appendBatch(withSpecialFloats(batchJSON(t, e.load(), rows...), i))
+				e.AppendBatch(withSpecialFloats(localtable.BatchJSON(t, e.Load(), rows...), i))
 			}
 
-			e.commit(func(tx *table.Transaction) {
+			e.Commit(func(tx *table.Transaction) {
 				u := tx.UpdateSchema(true, false)
 				u.AddColumn([]string{"added"}, iceberg.PrimitiveTypes.String, "", false, nil)
 				u.RenameColumn([]string{"bin"}, "raw")
@@ -88,12 +89,12 @@ func TestRewrite_AllTypesAndNames(t *testing.T) {
 				u.DeleteColumn([]string{"dec9"})
 				require.NoError(t, u.Commit())
 			})
-			e.appendJSON(`{"id":1000,"added":"new","@ts":9000000000}`)
+			e.AppendJSON(`{"id":1000,"added":"new","@ts":9000000000}`)
 
 			out := e.compactAndCompare(planner.Options{}, Options{})
 			require.Len(t, out.results, 1)
-			checkBounds(t, e.load().Schema(), out.results[0].Outputs)
-			assertExactMetrics(t, e.load(), out.results[0].Outputs)
+			checkBounds(t, e.Load().Schema(), out.results[0].Outputs)
+			assertExactMetrics(t, e.Load(), out.results[0].Outputs)
 		})
 	}
 }
@@ -152,26 +153,26 @@ func TestRewrite_OutputLocations(t *testing.T) {
 					if evolved {
 						spec = *iceberg.UnpartitionedSpec
 					}
-					e := newFixture(t, idStringSchema, spec, c.props)
+					e := newFixture(t, localtable.IDStringSchema, spec, c.props)
 					for i := range 6 {
-						e.appendJSON(fmt.Sprintf(`{"id":%d,"s":"a/b c"}`, i))
+						e.AppendJSON(fmt.Sprintf(`{"id":%d,"s":"a/b c"}`, i))
 					}
 
-					root, want := e.load().Location()+"/data", c.plain
+					root, want := e.Load().Location()+"/data", c.plain
 					if customPath {
 						root, want = "file://"+filepath.Join(t.TempDir(), "place"), cmp.Or(c.hashed, c.plain)
-						e.commit(func(tx *table.Transaction) {
+						e.Commit(func(tx *table.Transaction) {
 							require.NoError(t, tx.SetProperties(iceberg.Properties{"write.data.path": root + "/"}))
 						})
 					}
 					if evolved {
-						e.commit(func(tx *table.Transaction) {
+						e.Commit(func(tx *table.Transaction) {
 							require.NoError(t, tx.UpdateSpec(true).AddField("s", iceberg.IdentityTransform{}, "s").Commit())
 						})
 					}
 
 					e.compactAndCompare(planner.Options{}, Options{})
-					data, _ := e.files()
+					data, _ := e.Files()
 					require.Len(t, data, 1)
 					assert.Regexp(t, "^"+regexp.QuoteMeta(root)+want+"$", data[0].FilePath())
 				})

@@ -112,14 +112,14 @@ func nestedV3(t *testing.T, field arrow.Field, from, n int) arrow.Array {
 }
 
 func (e *fixture) appendV3(from, n int) *table.Table {
-	e.t.Helper()
-	sc, err := table.SchemaToArrowSchemaWithOptions(e.load().Schema(), table.ArrowSchemaOptions{})
-	require.NoError(e.t, err)
+	e.T.Helper()
+	sc, err := table.SchemaToArrowSchemaWithOptions(e.Load().Schema(), table.ArrowSchemaOptions{})
+	require.NoError(e.T, err)
 	var columns []arrow.Array
 	for _, field := range sc.Fields() {
-		columns = append(columns, columnV3(e.t, field, from, n))
+		columns = append(columns, columnV3(e.T, field, from, n))
 	}
-	return e.appendBatch(array.NewRecordBatch(sc, columns, int64(n)))
+	return e.AppendBatch(array.NewRecordBatch(sc, columns, int64(n)))
 }
 
 func v3Types(t *testing.T) map[string]iceberg.Type {
@@ -147,14 +147,14 @@ func TestRewrite_V3Types(t *testing.T) {
 				for i := range 6 {
 					e.appendV3(7*i, 7)
 				}
-				data, _ := e.files()
+				data, _ := e.Files()
 				e.commitDeletionVectors(position{data[0].FilePath(), 1}, position{data[3].FilePath(), 4})
-				e.deleteByColumn(1, `{"id":12}`)
+				e.DeleteByColumn(1, `{"id":12}`)
 				require.Len(t, e.rows(), 39)
 
 				out := e.compactAndCompare(planner.Options{}, Options{Engine: engine})
 				require.Len(t, out.results, 1)
-				assertV3Bounds(t, e.load(), out.results[0].Outputs[0], typ)
+				assertV3Bounds(t, e.Load(), out.results[0].Outputs[0], typ)
 				assert.Empty(t, e.plan(planner.Options{}).Groups)
 			})
 		}
@@ -206,7 +206,7 @@ func TestRewrite_NestedV3Types(t *testing.T) {
 				o := planner.Options{MinInputFiles: 2}
 				if reason := nestedSkipReasons[name+" in a "+container]; reason != "" {
 					plan := e.plan(o)
-					require.NoError(t, Inspect(t.Context(), e.load(), plan))
+					require.NoError(t, Inspect(t.Context(), e.Load(), plan))
 					assert.Empty(t, plan.Groups)
 					require.Len(t, plan.Skipped, 1)
 					assert.Contains(t, plan.Skipped[0].Reason, reason)
@@ -215,7 +215,7 @@ func TestRewrite_NestedV3Types(t *testing.T) {
 
 				out := e.compactAndCompare(o, Options{})
 				require.Len(t, out.results, 1)
-				assertExactMetrics(t, e.load(), out.results[0].Outputs)
+				assertExactMetrics(t, e.Load(), out.results[0].Outputs)
 			})
 		}
 	}

@@ -60,15 +60,15 @@ func TestRewrite_VariantsWithoutAnnotation(t *testing.T) {
 // iceberg-go shreds variants after the last point at which their empty strings and NaNs could be seen.
 func TestBounds_OmittedForShreddedVariants(t *testing.T) {
 	e := newFixture(t, idVariantSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": "3", table.ParquetShredVariantsKey: "true"})
-	b := e.newRecordBuilder()
+	b := e.NewRecordBuilder()
 	defer b.Release()
 	value, err := variant.ParseJSON(`{"s":"m"}`, false)
 	require.NoError(t, err)
 	b.Field(0).(*array.Int32Builder).Append(1)
 	b.Field(1).(*extensions.VariantBuilder).Append(value)
-	e.appendBatch(b.NewRecordBatch())
+	e.AppendBatch(b.NewRecordBatch())
 
-	df := rewriteWith(t, e.load(), e.plan(planner.Options{RewriteAll: true}), Options{Verify: true})[0].Outputs[0]
+	df := rewriteWith(t, e.Load(), e.plan(planner.Options{RewriteAll: true}), Options{Verify: true})[0].Outputs[0]
 
 	const shreddedString = 4 // after id, metadata, value and the value of s
 	assert.Equal(t, [][2][]byte{{nil, nil}}, footerBounds(t, df, shreddedString))
