@@ -8,8 +8,6 @@ import (
 	"strconv"
 	"strings"
 
-	"compactor/internal/testing/localtable"
-
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
 	"github.com/apache/arrow-go/v18/arrow/memory"
@@ -18,6 +16,8 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
+
+	"compactor/internal/testing/localtable"
 )
 
 // externalFile describes a Parquet file from another writer, and its manifest entry.

@@ -4,9 +4,9 @@ import (
 	"os"
 	"testing"
 
-	"compactor/internal/tableio"
-
 	"github.com/stretchr/testify/require"
+
+	"compactor/internal/tableio"
 )
 
 func TestPermutationFile_KeepsGroupsApart(t *testing.T) {

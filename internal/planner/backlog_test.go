@@ -5,11 +5,11 @@ import (
 	"slices"
 	"testing"
 
-	"compactor/internal/iceberg/snapshot"
-
 	"github.com/apache/iceberg-go"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"compactor/internal/iceberg/snapshot"
 )
 
 // Every data file has the target size and 1,000 rows.

@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"slices"
 
-	"compactor/internal/iceberg/snapshot"
-
 	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/iceberg/snapshot"
 )
 
 const (

@@ -6,11 +6,11 @@ import (
 	"math/big"
 	"reflect"
 
-	"compactor/internal/scalar"
-
 	"github.com/apache/arrow-go/v18/arrow/decimal128"
 	"github.com/apache/iceberg-go"
 	"github.com/google/uuid"
+
+	"compactor/internal/scalar"
 )
 
 // valueRecord is a partition value, or null if it is zero. It keeps the Go type, which depends on the

@@ -6,13 +6,13 @@ import (
 	"slices"
 	"time"
 
-	"compactor/internal/iceberg/partition"
-	"compactor/internal/iceberg/snapshot"
-	"compactor/internal/textfmt"
-
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 	"github.com/dustin/go-humanize"
+
+	"compactor/internal/iceberg/partition"
+	"compactor/internal/iceberg/snapshot"
+	"compactor/internal/textfmt"
 )
 
 // grouper forms the groups of a plan.

@@ -3,10 +3,10 @@ package planner
 import (
 	"math"
 
-	"compactor/internal/iceberg/snapshot"
-
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/iceberg/snapshot"
 )
 
 // Parameters of the memory model, with sizes in bytes. They are upper estimates: a skipped group

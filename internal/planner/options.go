@@ -7,11 +7,11 @@ import (
 	"slices"
 	"time"
 
-	"compactor/internal/iceberg/snapshot"
-	"compactor/internal/iceberg/sortorder"
-
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/iceberg/snapshot"
+	"compactor/internal/iceberg/sortorder"
 )
 
 // Values of Options.JobOrder.

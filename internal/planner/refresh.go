@@ -3,9 +3,9 @@ package planner
 import (
 	"fmt"
 
-	"compactor/internal/iceberg/snapshot"
-
 	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/iceberg/snapshot"
 )
 
 // Refresh continues the groups of p in s, a later snapshot of the table. r is the result of Request.Reapply.

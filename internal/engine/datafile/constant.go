@@ -5,14 +5,14 @@ import (
 	"reflect"
 	"slices"
 
-	"compactor/internal/iceberg/partition"
-	"compactor/internal/iceberg/snapshot"
-
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
 	"github.com/apache/arrow-go/v18/arrow/memory"
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/iceberg/partition"
+	"compactor/internal/iceberg/snapshot"
 )
 
 // constantColumn is an identity partition column that a file does not store, as is common in tables

@@ -9,12 +9,12 @@ import (
 	"strings"
 	"sync"
 
-	"compactor/internal/iceberg/snapshot"
-
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/iceberg/snapshot"
 )
 
 // KeyColumn holds a batch of an equality key: the structs that contain the key, outermost first, and

@@ -7,14 +7,14 @@ import (
 	"strconv"
 	"strings"
 
-	"compactor/internal/iceberg/property"
-	"compactor/internal/iceberg/sortorder"
-
 	"github.com/apache/arrow-go/v18/parquet"
 	"github.com/apache/arrow-go/v18/parquet/compress"
 	"github.com/apache/arrow-go/v18/parquet/schema"
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/iceberg/property"
+	"compactor/internal/iceberg/sortorder"
 )
 
 const (

@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"iter"
 
-	"compactor/internal/iceberg/support"
-
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
 	"github.com/apache/iceberg-go"
+
+	"compactor/internal/iceberg/support"
 )
 
 // errNullInRequired means that a required column contains a null.

@@ -5,13 +5,13 @@ import (
 	"slices"
 	"strconv"
 
-	"compactor/internal/iceberg/property"
-
 	"github.com/apache/arrow-go/v18/parquet"
 	"github.com/apache/arrow-go/v18/parquet/metadata"
 	"github.com/apache/arrow-go/v18/parquet/schema"
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/iceberg/property"
 )
 
 // hasStructs reports whether a schema has a struct column. The bounds of its fields can only be

@@ -3,10 +3,10 @@ package manifest
 import (
 	"context"
 
-	"compactor/internal/tableio"
-
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/tableio"
 )
 
 // NewDetachedWriter returns a Writer for one data manifest of the table's current spec, which passes

@@ -8,11 +8,11 @@ import (
 	"testing"
 	"time"
 
-	"compactor/internal/tableio"
-
 	"github.com/apache/iceberg-go"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"compactor/internal/tableio"
 )
 
 // replaceManifests commits a snapshot of n manifests with two files each. Manifest i holds partition

@@ -3,9 +3,9 @@ package manifest
 import (
 	"math"
 
-	"compactor/internal/scalar"
-
 	"github.com/apache/iceberg-go"
+
+	"compactor/internal/scalar"
 )
 
 // File is the record of a manifest in a manifest list.

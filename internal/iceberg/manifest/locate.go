@@ -6,9 +6,9 @@ import (
 	"slices"
 	"sync"
 
-	"compactor/internal/scalar"
-
 	"github.com/apache/iceberg-go"
+
+	"compactor/internal/scalar"
 )
 
 // manifestKind is what all entries of a manifest have in common.

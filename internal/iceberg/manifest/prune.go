@@ -7,12 +7,12 @@ import (
 	"slices"
 	"sync"
 
-	"compactor/internal/tableio"
-
 	"github.com/apache/iceberg-go"
 	icebergio "github.com/apache/iceberg-go/io"
 	"github.com/apache/iceberg-go/table"
 	"github.com/twmb/avro/ocf"
+
+	"compactor/internal/tableio"
 )
 
 // Prune returns those manifests of the current snapshot whose partition summaries admit rows that match

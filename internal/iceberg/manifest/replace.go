@@ -8,10 +8,10 @@ import (
 	"slices"
 	"time"
 
-	"compactor/internal/tableio"
-
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/tableio"
 )
 
 // FileChanges lists the files that a commit removes and adds.

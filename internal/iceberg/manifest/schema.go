@@ -6,11 +6,11 @@ import (
 	"slices"
 	"strings"
 
-	"compactor/internal/scalar"
-
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 	"github.com/twmb/avro"
+
+	"compactor/internal/scalar"
 )
 
 // object is a JSON object in an Avro schema. Schemas are built as JSON because the Avro library

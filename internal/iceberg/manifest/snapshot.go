@@ -5,10 +5,10 @@ import (
 	"context"
 	"slices"
 
-	"compactor/internal/scalar"
-
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/scalar"
 )
 
 // OpenSnapshot returns a Reader for tbl and the manifests of a snapshot, which must not be nil.

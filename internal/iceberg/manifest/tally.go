@@ -3,9 +3,9 @@ package manifest
 import (
 	"fmt"
 
-	"compactor/internal/scalar"
-
 	"github.com/apache/iceberg-go"
+
+	"compactor/internal/scalar"
 )
 
 // Tally computes from a manifest's entries what the manifest list should record about it.

@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"math/big"
 
-	"compactor/internal/scalar"
-
 	"github.com/apache/iceberg-go"
+
+	"compactor/internal/scalar"
 )
 
 // normalizeValueAs is like scalar.Normalize but fails if v is not a value of typ.

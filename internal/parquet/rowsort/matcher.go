@@ -7,11 +7,11 @@ import (
 	"math"
 	"math/big"
 
-	"compactor/internal/scalar"
-
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/decimal128"
 	"github.com/apache/iceberg-go"
+
+	"compactor/internal/scalar"
 )
 
 // NewKey returns an ascending, nulls-first key. The error wraps ErrUnsupported if the column does

@@ -5,9 +5,9 @@ import (
 	"math"
 	"slices"
 
-	"compactor/internal/scalar"
-
 	"github.com/apache/iceberg-go"
+
+	"compactor/internal/scalar"
 )
 
 // Range bounds the sort keys of a data file, based on its manifest entry. Every key is between Low
