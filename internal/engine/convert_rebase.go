@@ -9,6 +9,7 @@ import (
 
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/iceberg/manifest"
 	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/planner"
 	"compactor/internal/tableio"
@@ -22,29 +23,29 @@ import (
 //   - A deletion vector that another writer has added is merged into the new vector.
 //   - The deletes of a removed data file are dropped. Its replacement keeps the equality deletes it needs.
 //   - After a rollback or a format upgrade, the error wraps ErrChanged.
-func (c *Conversion) Rebase(ctx context.Context, tbl *table.Table, files *tableio.Files, head *planner.Plan, covered *snapshot.Coverage) (FileChanges, error) {
+func (c *Conversion) Rebase(ctx context.Context, tbl *table.Table, files *tableio.Files, head *planner.Plan, covered *snapshot.Coverage) (manifest.FileChanges, error) {
 	switch {
 	case head.Snapshot == nil:
-		return FileChanges{}, changedErrorf("the table can no longer be rewritten: %s", head.Reason)
+		return manifest.FileChanges{}, changedErrorf("the table can no longer be rewritten: %s", head.Reason)
 	case !covered.HoldsIn(tbl):
-		return FileChanges{}, changedErrorf("the converted snapshot is no longer in the table's history")
+		return manifest.FileChanges{}, changedErrorf("the converted snapshot is no longer in the table's history")
 	case tbl.Metadata().Version() != c.version:
-		return FileChanges{}, changedErrorf("the table's format version has changed")
+		return manifest.FileChanges{}, changedErrorf("the table's format version has changed")
 	}
 	if err := c.rebaseOutputs(ctx, tbl, files, head); err != nil {
-		return FileChanges{}, err
+		return manifest.FileChanges{}, err
 	}
 
 	converted, err := covered.CoveredDeletes(tbl, head.Snapshot, c.Covered)
 	if err != nil {
-		return FileChanges{}, err
+		return manifest.FileChanges{}, err
 	}
 
-	changes := FileChanges{SnapshotID: head.SnapshotID, Remove: converted, Operation: conversionOperation(tbl)}
+	changes := manifest.FileChanges{SnapshotID: head.SnapshotID, Remove: converted, Operation: conversionOperation(tbl)}
 	added := make(map[iceberg.DataFile]bool)
 	for _, o := range c.outputs {
 		if !added[o.deletes] {
-			added[o.deletes], changes.Add = true, append(changes.Add, AddedFile{File: o.deletes})
+			added[o.deletes], changes.Add = true, append(changes.Add, manifest.AddedFile{File: o.deletes})
 		}
 		if table.IsDeletionVector(o.deletes) {
 			changes.Remove = append(changes.Remove, head.Snapshot.Deletes.FileScoped(o.file.Data.FilePath())...)

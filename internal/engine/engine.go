@@ -9,7 +9,6 @@ import (
 
 	"compactor/internal/parquet"
 	"compactor/internal/parquet/column"
-	"compactor/internal/parquet/splice"
 	"compactor/internal/planner"
 )
 
@@ -33,27 +32,11 @@ type Engine struct {
 	// file, column or value that caused it.
 	Reason, Detail string
 	// Pages counts how the splice engine handled pages. It is zero for the general engine.
-	Pages PageCounts
+	Pages column.Counts
 	// NotCopied counts, by reason, the row groups of large files that were spliced instead of copied
 	// server-side. A reason that applies to the whole group counts once.
 	NotCopied map[string]int
 }
-
-// PageCounts counts the pages and bytes that the splice engine copied or re-encoded.
-type PageCounts = column.Counts
-
-// CopyMode selects which row groups the object store copies server-side.
-type CopyMode = splice.CopyMode
-
-// Values of Options.ServerSideCopy.
-const (
-	// CopyAuto copies a row group if splicing would not improve it.
-	CopyAuto CopyMode = splice.CopyAuto
-	// CopyAlways copies every row group that can be copied, even if it is small.
-	CopyAlways CopyMode = splice.CopyAlways
-	// CopyNever disables server-side copies.
-	CopyNever CopyMode = splice.CopyNever
-)
 
 // Reasons for falling back to the general engine.
 const (

@@ -15,6 +15,7 @@ import (
 
 	"compactor/internal/engine/datafile"
 	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/iceberg/manifest"
 	"compactor/internal/iceberg/property"
 	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/outcome"
@@ -58,12 +59,12 @@ func (d DeleteRewrite) Empty() bool { return len(d.Unused)+len(d.Merged) == 0 }
 
 // Changes returns the file changes that commit d. A new file gets the highest data sequence number of
 // the files it replaces. That is safe because it references only data files that they applied to.
-func (d DeleteRewrite) Changes() FileChanges {
-	changes := FileChanges{SnapshotID: d.SnapshotID}
+func (d DeleteRewrite) Changes() manifest.FileChanges {
+	changes := manifest.FileChanges{SnapshotID: d.SnapshotID}
 	changes.Remove = append(append(changes.Remove, d.Unused...), d.Merged...)
 	for _, df := range d.Added {
 		sequence := d.sequence[df.FilePath()]
-		changes.Add = append(changes.Add, AddedFile{File: df, Sequence: &sequence})
+		changes.Add = append(changes.Add, manifest.AddedFile{File: df, Sequence: &sequence})
 	}
 	return changes
 }

@@ -10,6 +10,7 @@ import (
 	"compactor/internal/engine/datafile"
 	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/parallel"
+	"compactor/internal/parquet/splice"
 	"compactor/internal/planner"
 	"compactor/internal/tableio"
 )
@@ -37,7 +38,7 @@ func (r *Rewriter) newRewriteCache(ctx context.Context, tbl *table.Table, groups
 	var sequences [][]tableio.File
 	for _, g := range groups {
 		sequences = append(sequences, equalityDeleteFiles(g), positionDeleteFiles(g))
-		if r.opts.ServerSideCopy != CopyAlways { // Otherwise even small files may need no download.
+		if r.opts.ServerSideCopy != splice.CopyAlways { // Otherwise even small files may need no download.
 			sequences = append(sequences, dataFiles(g))
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"compactor/internal/engine/datafile"
 	"compactor/internal/iceberg/tablename"
 	"compactor/internal/outcome"
+	"compactor/internal/parquet/splice"
 	"compactor/internal/planner"
 	"compactor/internal/tableio"
 )
@@ -41,8 +42,8 @@ type Options struct {
 	// all pages if the table sets a compression level. The general engine always recompresses.
 	Recompress bool
 	// ServerSideCopy selects which row groups of large files the splice engine has the object store
-	// copy: CopyAuto (the default), CopyAlways or CopyNever.
-	ServerSideCopy CopyMode
+	// copy. The default is splice.CopyAuto.
+	ServerSideCopy splice.CopyMode
 	// Engine is EngineAuto (the default) or EngineGeneral.
 	Engine string
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/parquet/splice"
 	"compactor/internal/planner"
 )
 
@@ -37,7 +38,7 @@ func TestServerSideCopy_MixedPageIndexes(t *testing.T) {
 				e.addFile(f)
 			}
 
-			res := rewriteWith(t, withCopyingStore(t, e.Load()), e.plan(planner.Options{MinInputFiles: 2}), Options{Verify: true, ServerSideCopy: CopyAlways})[0]
+			res := rewriteWith(t, withCopyingStore(t, e.Load()), e.plan(planner.Options{MinInputFiles: 2}), Options{Verify: true, ServerSideCopy: splice.CopyAlways})[0]
 			assert.Positive(t, res.Engine.Pages.BytesCopied)
 			assert.Equal(t, c.notCopied, res.Engine.NotCopied)
 

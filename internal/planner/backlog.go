@@ -7,15 +7,6 @@ import (
 	"compactor/internal/iceberg/snapshot"
 )
 
-// The default limit on delete files grows with the data that must be rewritten to remove them.
-const (
-	minDeleteFileLimit = 20
-	maxDeleteFileLimit = 1000
-	// deleteFileCost is how many bytes of rewriting one delete file justifies. It is the default of
-	// read.split.open-file-cost, Iceberg's estimate of the cost of opening a file.
-	deleteFileCost = 4 << 20
-)
-
 // backlog collects the data files that should be rewritten because of their equality deletes.
 //
 // Manifests do not record which data file an equality delete removes rows from, and the delete file stays

@@ -56,6 +56,7 @@ type mark struct {
 	overlaps                     bool // selected because it overlaps too many files
 }
 
+// markOf returns the zero mark for a file that the planner did not select.
 func (g Group) markOf(f snapshot.File) mark { return g.marks[f.Data.FilePath()] }
 
 func (g Group) markOverlapping(files []snapshot.File) {

@@ -33,6 +33,15 @@ const (
 	minBatchFiles      = 1000
 )
 
+// The default limit on delete files grows with the data that must be rewritten to remove them.
+const (
+	minDeleteFileLimit = 20
+	maxDeleteFileLimit = 1000
+	// deleteFileCost is how many bytes of rewriting one delete file justifies. It is the default of
+	// read.split.open-file-cost, Iceberg's estimate of the cost of opening a file.
+	deleteFileCost = 4 << 20
+)
+
 // Defaults of Options.
 const (
 	defaultMinInputFiles        = 5

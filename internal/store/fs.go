@@ -78,7 +78,8 @@ func (f *FS) backend(op, path string) (Backend, error) {
 }
 
 // Open opens an object for reading. A small object is downloaded in full. Avro files are cached and
-// normalized by package avrofile.
+// normalized by package avrofile. That happens in this layer because iceberg-go also opens manifests, through
+// no other code of this module, and would misread them otherwise.
 func (f *FS) Open(name string) (icebergio.File, error) {
 	b, err := f.backend("open", name)
 	if err != nil {

@@ -127,7 +127,7 @@ type conversionCommit struct {
 	handedOver bool // runRound owns those files, because only it knows whether they are safe to delete
 
 	head      *planner.Plan // of the snapshot that changes apply to
-	changes   engine.FileChanges
+	changes   manifest.FileChanges
 	manifests manifest.Replacement
 }
 

@@ -145,7 +145,7 @@ func (w *deleteCommit) unusedFiles(superseded []string) []string {
 }
 
 // withoutCommitted removes from paths the files that changes add and the manifests that were last staged.
-func withoutCommitted(paths []string, changes engine.FileChanges, manifests *manifest.Replacement) []string {
+func withoutCommitted(paths []string, changes manifest.FileChanges, manifests *manifest.Replacement) []string {
 	added := make(map[string]bool)
 	for _, a := range changes.Add {
 		added[a.File.FilePath()] = true

@@ -31,7 +31,8 @@ type WriterTables struct {
 }
 
 // Get returns a view of tbl with its properties adjusted for writing. The view is never
-// committed and has no storage. modes are the metrics modes by field ID. plainFloats disables dictionary encoding for floating-point columns.
+// committed and has no storage. modes are the metrics modes by field ID. plainFloats
+// disables dictionary encoding for floating-point columns.
 func (w *WriterTables) Get(tbl *table.Table, modes map[int]string, plainFloats bool) (*table.Table, error) {
 	props := tbl.Properties()
 	// iceberg-go spells codecs and parses Booleans differently from Iceberg Java.

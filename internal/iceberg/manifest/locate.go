@@ -180,7 +180,8 @@ func (v fieldValues) overlaps(summary iceberg.FieldSummary) bool {
 	return i < len(v.sorted) && scalar.Compare(v.sorted[i], high) <= 0
 }
 
-// summaryBound returns the normalized value of a partition summary's bound, or nil if it is missing, empty or invalid.
+// summaryBound returns the normalized value of a partition summary's bound, or nil if it is
+// missing, empty or invalid.
 func summaryBound(typ iceberg.Type, bound *[]byte) any {
 	if len(valueOrZero(bound)) == 0 {
 		return nil

@@ -115,7 +115,8 @@ func (x *DeleteIndex) ForFile(data *Entry) (Applied, error) {
 // given Entry.Scope.
 func (x *DeleteIndex) PartitionScoped(scope string) []*Entry { return x.byScope[partitionScope+scope] }
 
-// EqualityByScope returns the equality deletes by Entry.Scope. Those that apply to all partitions have the key "".
+// EqualityByScope returns the equality deletes by Entry.Scope. Those that apply to all partitions
+// have the key "".
 func (x *DeleteIndex) EqualityByScope() map[string][]*Entry {
 	out := make(map[string][]*Entry)
 	for key, deletes := range x.byScope {

@@ -33,8 +33,9 @@ func Replan(ctx context.Context, tbl *table.Table, p *planner.Plan) (*planner.Pl
 	return build(ctx, tbl, r, p.Loader, 0)
 }
 
-// Refresh continues the groups of p in the current snapshot of a reloaded table; see [planner.Refresh]. It reuses
-// cached manifests and does not modify p. It fails if a manifest cannot be read, and can be retried.
+// Refresh continues the groups of p in the current snapshot of a reloaded table; see
+// [planner.Refresh]. It reuses cached manifests and does not modify p. It fails if a manifest cannot be read,
+// and can be retried.
 func Refresh(ctx context.Context, tbl *table.Table, p *planner.Plan) (*planner.Plan, error) {
 	r := p.Request.Reapply(tbl)
 	s, err := p.Loader.Load(ctx, tbl, loadOptions(r.Options, 0))
