@@ -130,6 +130,7 @@ func TestRewrite_ExternalTypesAndEncodings(t *testing.T) {
 				}
 				expected := e.expectedRows(6, rowsWithX(want)...)
 
+				e.mayFallBack = true // Only the general engine converts types.
 				out := e.compact(planner.Options{}, Options{Engine: engine})
 
 				require.Len(t, out.results, 1)

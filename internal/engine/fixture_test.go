@@ -30,7 +30,9 @@ func TestMain(m *testing.M) {
 type fixture struct {
 	*localtable.Table
 
-	faults Faults // for compact
+	// These apply to compact.
+	faults      Faults
+	mayFallBack bool // an explicit EngineAuto need not splice
 }
 
 func newFixture(t *testing.T, sc *iceberg.Schema, spec iceberg.PartitionSpec, props iceberg.Properties) *fixture {

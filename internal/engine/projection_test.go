@@ -48,6 +48,7 @@ func TestEqualityDeletes_ProjectMissingKeyColumns(t *testing.T) {
 				e := newFixture(t, partitionedSchema, spec, props)
 				e.addExternalFile(columns, partition, `{"id":1}`, `{"id":2}`)
 				e.DeleteByColumns(c.key, c.deletes...)
+				e.mayFallBack = c.partitioned
 				e.compact(planner.Options{RewriteAll: true}, Options{Engine: engine, Verify: true})
 
 				assert.Equal(t, e.expectedRows(1, c.want...), e.rows())

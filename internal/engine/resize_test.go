@@ -63,6 +63,7 @@ func TestRewrite_ConvergesOnSkewedRows(t *testing.T) {
 		for _, mode := range []struct{ engine, sortBy, version string }{{EngineAuto, "", "2"}, {EngineGeneral, "", "3"}, {EngineGeneral, "id", "2"}, {EngineAuto, "id", "2"}} {
 			t.Run(name+"/"+mode.engine+" "+mode.sortBy, func(t *testing.T) {
 				e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": mode.version})
+				e.mayFallBack = true // Only the general engine splits by measured size.
 				e.appendSpans(c.files)
 				o := planner.Options{TargetFileSize: target, SortBy: mode.sortBy}
 				require.NotEmpty(t, e.plan(o).Groups)

@@ -37,7 +37,7 @@ func (e *fixture) compact(o planner.Options, ro Options) compactionResult {
 	require.NoError(e.T, err)
 	for _, res := range results {
 		require.NoError(e.T, res.Err)
-		if ro.Engine == EngineAuto { // Tests that allow a fallback leave the engine unset.
+		if ro.Engine == EngineAuto && !e.mayFallBack {
 			require.Equal(e.T, EngineSplice, res.Engine.Name, res.Engine)
 		}
 	}

@@ -152,6 +152,7 @@ func TestRewrite_V3Types(t *testing.T) {
 				e.DeleteByColumn(1, `{"id":12}`)
 				require.Len(t, e.rows(), 39)
 
+				e.mayFallBack = true // Some types cannot be spliced.
 				out := e.compactAndCompare(planner.Options{}, Options{Engine: engine})
 				require.Len(t, out.results, 1)
 				assertV3Bounds(t, e.Load(), out.results[0].Outputs[0], typ)
