@@ -9,7 +9,6 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"compactor/internal/engine"
 	"compactor/internal/outcome"
 	"compactor/internal/redact"
 	"compactor/internal/store"
@@ -27,8 +26,6 @@ type environment struct {
 	environ []string         // NAME=value pairs, checked for misspelled names
 	now     func() time.Time // clock for --max-duration; nil means time.Now
 
-	// rewriteFaults is set only by tests.
-	rewriteFaults engine.Faults
 }
 
 func (e environment) clock() func() time.Time {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/catalog"
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
@@ -42,7 +43,7 @@ func (t target) onBranch(step string) (target, error) {
 // If the command names the table or the step, the name of the branch is more likely a mistake.
 func (t target) rejectBranch(step string, err error) (result.Step, error) {
 	rep := t.emptyReport(step, outcome.Failed, branchUsageError(err).Error())
-	limitation := maintenance.LimitationOf(err)
+	limitation := catalog.LimitationOf(err)
 	if t.explicit || t.named || limitation == "" {
 		return rep, branchUsageError(err)
 	}
@@ -56,5 +57,5 @@ func branchUsageError(err error) error {
 }
 
 func lacksBranch(err error) bool {
-	return maintenance.LimitationOf(err) == outcome.LimitationNoBranch
+	return catalog.LimitationOf(err) == outcome.LimitationNoBranch
 }

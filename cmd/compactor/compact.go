@@ -11,10 +11,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"compactor/internal/config"
 	"compactor/internal/iceberg/sortorder"
 	"compactor/internal/outcome"
-	"compactor/internal/planner"
 	"compactor/internal/progress"
 	"compactor/internal/result"
 	"compactor/pkg/claim"
@@ -84,21 +82,22 @@ func parseShard(c *cli.Context) (*maintenance.Shard, error) {
 	return &s, nil
 }
 
-// compactPlanOptions returns the planner options from the table's policy and the flags.
-func compactPlanOptions(c *cli.Context, tgt target) planner.Options {
-	o := planOptions(tgt.policy, tgt.session)
-	o.RewriteAll = boolFlag(c, "rewrite-all")
-	return o
-}
-
+// compactOptions converts the table's policy and the flags.
 func compactOptions(c *cli.Context, tgt target) maintenance.CompactOptions {
 	s, p := tgt.session, tgt.policy.Compact
 	return maintenance.CompactOptions{
-		Plan: compactPlanOptions(c, tgt), DryRun: s.dryRun, ManifestsOnly: tgt.manifestsOnly,
-		RewriteDeletes: p.RewriteDeletes || boolFlag(c, "rewrite-deletes"),
-		MaxHold:        time.Duration(s.cfg.Claim.MaxHold), MaxRounds: s.cfg.Claim.MaxRounds, Unclaimed: p.ClaimScope == claimScopeCommit,
-		NoClaim: claim.Mode(s.cfg.Claim.Mode) == claim.ModeNone, Parallel: s.parallelGroups, Sort: s.sortLimits(p), RequestsPerSecond: s.rateLimit,
-		Rewrite: maintenance.RewriteSettings{Engine: p.Engine, Recompress: p.Recompress, StoreCopy: p.ServerSideCopy},
+		TargetFileSize: int64(p.TargetFileSize), MinFileSize: int64(p.MinFileSize), MaxFileSize: int64(p.MaxFileSize), MinInputFiles: p.MinInputFiles,
+		DeleteFileThreshold: p.DeleteFileThreshold, DeleteRatioThreshold: p.DeleteRatioThreshold, MaxOverlap: p.MaxOverlap,
+		RewriteAll: boolFlag(c, "rewrite-all"), RewriteDeletes: p.RewriteDeletes || boolFlag(c, "rewrite-deletes"),
+
+		Where: p.Where, MinPartitionIdle: time.Duration(p.MinPartitionIdle), ActivePartitionThreshold: p.ActivePartitionThreshold,
+		StreamMaxAge: streamMaxAge(tgt.policy.Expire), MaxFiles: p.MaxFilesToRewrite, MaxGroupBytes: int64(p.MaxFileGroupSize), JobOrder: p.RewriteJobOrder,
+
+		Strategy: p.Strategy, SortBy: p.SortOrder, ClusterBy: p.ClusterBy,
+		Engine: p.Engine, Recompress: p.Recompress, ServerSideCopy: p.ServerSideCopy, Verify: boolFlag(c, "verify"),
+
+		Unclaimed: p.ClaimScope == claimScopeCommit, NoClaim: claim.Mode(s.cfg.Claim.Mode) == claim.ModeNone, Resources: s.resources(),
+		DryRun: s.dryRun, ManifestsOnly: tgt.manifestsOnly,
 	}
 }
 
@@ -131,12 +130,12 @@ func compactStep(c *cli.Context) (step, error) {
 
 		o := compactOptions(c, tgt)
 		o.Distributed = onSpark || shard != nil
-		tgt.ignoreDeadline, tgt.verify = o.Unclaimed || o.Distributed, boolFlag(c, "verify")
-		if o.Plan.RewriteAll || o.Plan.MaxFiles > 0 || o.MaxRounds > 0 {
+		tgt.ignoreDeadline, o.Progress = o.Distributed, bars.update
+		if o.RewriteAll || o.MaxFiles > 0 || s.cfg.Claim.MaxRounds > 0 {
 			tgt.turn = nil // A resumed compaction would repeat its work or exceed these limits.
 		}
 		if !s.deadline.IsZero() {
-			o.TimeLeft = tgt.timeLeft
+			o.Resources.TimeLeft = tgt.timeLeft
 		}
 
 		switch {
@@ -144,32 +143,11 @@ func compactStep(c *cli.Context) (step, error) {
 		case onSpark:
 			return compactOnExecutors(ctx, tgt, o)
 		case shard != nil:
-			return tgt.maintainer(bars.update).CompactShard(ctx, tgt.table, o, *shard, s.parallelGroups)
+			return tgt.maintainer().CompactShard(ctx, tgt.table, o, *shard)
 		}
-		return tgt.maintainer(bars.update).Compact(ctx, tgt.table, o)
+		return tgt.maintainer().Compact(ctx, tgt.table, o)
 	}}, nil
 }
 
 // claimScopeCommit is the value of compact.claim_scope that rewrites files without the claim.
 const claimScopeCommit = "commit"
-
-// planOptions converts a policy to planner options.
-func planOptions(policy config.Policy, s *session) planner.Options {
-	p := policy.Compact
-	o := planner.Options{
-		TargetFileSize: int64(p.TargetFileSize), MinFileSize: int64(p.MinFileSize), MaxFileSize: int64(p.MaxFileSize),
-		MinInputFiles: p.MinInputFiles, DeleteFileThreshold: p.DeleteFileThreshold,
-		DeleteRatioThreshold: p.DeleteRatioThreshold, MaxGroupBytes: int64(p.MaxFileGroupSize),
-		Where: p.Where, MinPartitionIdle: time.Duration(p.MinPartitionIdle), ActivePartitionThreshold: p.ActivePartitionThreshold, MaxFiles: p.MaxFilesToRewrite, JobOrder: p.RewriteJobOrder,
-		Strategy: p.Strategy, SortBy: p.SortOrder, ClusterBy: p.ClusterBy, MaxOverlap: p.MaxOverlap, Memory: s.memory, Reserved: reservedMemory(s.parallelGroups),
-		StreamMaxAge: streamMaxAge(policy.Expire),
-	}
-
-	// Small groups keep rounds short and cores busy. These are the smallest that make progress: twice the
-	// target size, or max_overlap+1 times for overlapping files. Sorted groups grow to sortLimits.
-	if s.cfg.Claim.MaxHold > 0 {
-		o.MaxOverlapBytes = min(o.MaxGroupBytes, int64(p.MaxOverlap+1)*o.TargetFileSize)
-		o.MaxGroupBytes = min(o.MaxGroupBytes, 2*o.TargetFileSize)
-	}
-	return o
-}

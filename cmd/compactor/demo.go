@@ -178,7 +178,7 @@ func loadDemoState(ctx context.Context, env environment, file string, build bool
 		if state.rows, err = demo.ComputeFingerprint(ctx, tgt.table); err != nil {
 			return fmt.Errorf("read demo table: %w", err)
 		}
-		state.Health, err = tgt.health(ctx, "", planOptions(tgt.policy, tgt.session))
+		state.Health, err = tgt.health(ctx, "")
 		return err
 	})
 }

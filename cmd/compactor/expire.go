@@ -46,12 +46,11 @@ func expireStep(c *cli.Context) (step, error) {
 
 	return step{result.StepExpire, func(ctx context.Context, tgt target) (result.Step, error) {
 		p, s := tgt.policy.Expire, tgt.session
-		rep, err := tgt.maintainer(nil).Expire(ctx, tgt.table, maintenance.ExpireOptions{
+		rep, err := tgt.maintainer().Expire(ctx, tgt.table, maintenance.ExpireOptions{
 			OlderThan: time.Duration(p.OlderThan), Cutoff: cutoff, RetainLast: p.RetainLast, SnapshotIDs: ids,
 			StreamMaxAge: streamMaxAge(p), AllowFlinkV3Upsert: p.AllowFlinkV3Upsert,
 			KeepFiles: p.KeepFiles || tgt.manifestsOnly, CleanExpiredMetadata: p.CleanExpiredMetadata,
-			OverrideDeleteDisabled: s.cfg.Storage.OverrideDeleteDisabled, DryRun: s.dryRun, Locations: append(p.LocationList(), locations...),
-			SweepBatch: s.memory / bytesPerCleanupCandidate, Deletes: s.deleteBudget,
+			Deletes: tgt.deleteOptions(), DryRun: s.dryRun, Locations: append(p.LocationList(), locations...),
 		})
 
 		if !cutoff.IsZero() {
@@ -71,7 +70,3 @@ func streamMaxAge(p config.Expire) time.Duration {
 	}
 	return time.Duration(p.StreamMaxAge)
 }
-
-// bytesPerCleanupCandidate is the memory budgeted for each candidate file during cleanup. It is twice the typical need, so
-// that cleanup stays well below the memory limit.
-const bytesPerCleanupCandidate = 192

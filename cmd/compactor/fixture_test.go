@@ -221,11 +221,11 @@ func (f *fixture) runWithStdin(stdin string, args ...string) execution {
 	f.awaitStoreClock(args)
 
 	var stdout, stderr bytes.Buffer
-	err := run(context.Background(), environment{
+	err := run(engine.ContextWithFaults(context.Background(), f.rewriteFaults), environment{
 		args:   append([]string{"compactor"}, args...),
 		getenv: func(k string) (string, bool) { v, ok := f.env[k]; return v, ok },
 		stdin:  strings.NewReader(stdin),
-		stdout: &stdout, stderr: &stderr, now: f.now, rewriteFaults: f.rewriteFaults,
+		stdout: &stdout, stderr: &stderr, now: f.now,
 	})
 	if err != nil && !wasReported(err) {
 		fmt.Fprintln(&stderr, "compactor:", err)

@@ -3,8 +3,8 @@ package main
 import (
 	"sync"
 
-	"compactor/internal/engine"
 	"compactor/internal/progress"
+	"compactor/pkg/maintenance"
 )
 
 // groupProgress shows a progress bar for each file group being rewritten.
@@ -15,7 +15,7 @@ type groupProgress struct {
 	open  map[string]*progress.Task
 }
 
-func (g *groupProgress) update(p engine.Progress) {
+func (g *groupProgress) update(p maintenance.Progress) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	task, ok := g.open[p.Group]

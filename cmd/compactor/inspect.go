@@ -15,12 +15,14 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/urfave/cli/v2"
 
+	"compactor/internal/catalog"
 	"compactor/internal/check"
 	"compactor/internal/config"
+	"compactor/internal/gc"
+	"compactor/internal/iceberg/sortorder"
 	"compactor/internal/iceberg/tablename"
 	"compactor/internal/inspect"
 	"compactor/internal/outcome"
-	"compactor/internal/planner"
 	"compactor/internal/redact"
 	"compactor/internal/result"
 	"compactor/internal/store"
@@ -67,8 +69,7 @@ type inspector struct {
 	steps         []step
 	htmlPath      string // path of the HTML report, if any
 	orphans       bool
-	where         string // filter on data files, if any
-	planOptions   func(target) planner.Options
+	where         string             // filter on data files, if any
 	validateFlags func(target) error // rejects flags that are invalid for the table
 }
 
@@ -82,7 +83,6 @@ func newInspector(c *cli.Context) (i inspector, err error) {
 
 	i.orphans = boolFlag(c, "estimate-orphans")
 	i.where, _ = stringFlag(c, "where")
-	i.planOptions = func(tgt target) planner.Options { return compactPlanOptions(c, tgt) }
 	i.validateFlags = func(tgt target) error {
 		violations, _ := errors.AsType[config.Violations](tgt.validateProperties(result.StepCompact))
 		if index := slices.IndexFunc(violations, func(v config.Violation) bool { return v.Origin.Kind == config.FromFlag }); index >= 0 {
@@ -232,7 +232,7 @@ func (i inspector) inspectTable(ctx context.Context, tgt target, orphanMemory in
 		return inspect.Health{}, err
 	}
 
-	h, err := tgt.health(ctx, i.where, i.planOptions(tgt))
+	h, err := tgt.health(ctx, i.where)
 	if err != nil {
 		return h, fmt.Errorf("%s: %w", tgt.displayName, check.Suggest(err, tgt.displayName))
 	}
@@ -246,9 +246,9 @@ func (i inspector) inspectTable(ctx context.Context, tgt target, orphanMemory in
 	return h, nil
 }
 
-// health inspects the data files that match where, using the size thresholds of the table's policy.
-// order selects the sort order in which file overlap is measured.
-func (t target) health(ctx context.Context, where string, order planner.Options) (inspect.Health, error) {
+// health inspects the data files that match where, using the size thresholds and the sort order of the
+// table's policy.
+func (t target) health(ctx context.Context, where string) (inspect.Health, error) {
 	t, err := t.onBranch(result.StepCompact)
 	if err != nil {
 		return inspect.Health{}, branchUsageError(err)
@@ -258,7 +258,7 @@ func (t target) health(ctx context.Context, where string, order planner.Options)
 	return inspect.Table(ctx, t.table, inspect.Options{
 		TargetFileSize: int64(p.Compact.TargetFileSize), MinFileSize: int64(p.Compact.MinFileSize), MaxFileSize: int64(p.Compact.MaxFileSize),
 		MinInputFiles: p.Compact.MinInputFiles, ManifestSize: int64(p.Manifests.TargetSize), Where: where, Now: t.session.now(),
-		Order: order.Order(), Memory: t.session.memory,
+		Order: sortorder.Request{Strategy: p.Compact.Strategy, SortBy: p.Compact.SortOrder, ClusterBy: p.Compact.ClusterBy}, Memory: t.session.memory,
 	})
 }
 
@@ -291,7 +291,7 @@ func (t target) predictStep(ctx context.Context, st step, orphans *inspect.Orpha
 	}
 
 	st.run = func(context.Context, target) (result.Step, error) {
-		if err := maintenance.MayDelete(t.table.Properties()); err != nil {
+		if err := gc.MayDelete(t.table.Properties()); err != nil {
 			return result.Step{}, err
 		}
 		return predictOrphansStep(orphans)
@@ -322,17 +322,18 @@ func predictOrphansStep(o *inspect.Orphans) (result.Step, error) {
 // step would skip the table, the result has a reason instead of counts.
 func (i inspector) estimateOrphans(ctx context.Context, tgt target, memory int64) (*inspect.Orphans, error) {
 	p := tgt.policy.Orphans
-	m := tgt.maintainer(nil)
+	m := tgt.maintainer()
+	m.Memory = memory
 	m.Log = m.Log.Level(zerolog.WarnLevel) // Do not log the estimate as a step.
 	rep, err := m.Orphans(ctx, tgt.table, maintenance.OrphanOptions{
-		OlderThan: time.Duration(p.OlderThan), MaxRatio: 1, OverrideDeleteDisabled: i.cfg.Storage.OverrideDeleteDisabled,
-		Memory: memory, DryRun: true, StreamMaxAge: streamMaxAge(tgt.policy.Expire),
+		OlderThan: time.Duration(p.OlderThan), MaxRatio: 1, Deletes: maintenance.DeleteOptions{OverrideDisabled: i.cfg.Storage.OverrideDeleteDisabled},
+		DryRun: true, StreamMaxAge: streamMaxAge(tgt.policy.Expire),
 	})
 
 	o := &inspect.Orphans{Age: p.OlderThan.String()}
 	switch {
 	case errors.Is(err, outcome.ErrSkipped):
-		o.Reason, o.Limitation = err.Error(), string(maintenance.LimitationOf(err))
+		o.Reason, o.Limitation = err.Error(), string(catalog.LimitationOf(err))
 		return o, nil
 	case err != nil:
 		return nil, err

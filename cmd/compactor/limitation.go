@@ -7,10 +7,10 @@ import (
 	"slices"
 	"strings"
 
+	"compactor/internal/catalog"
 	"compactor/internal/iceberg/support"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
-	"compactor/pkg/maintenance"
 )
 
 // runIfApplicable runs a step. Unless the command names the step, a limitation of the table is
@@ -30,7 +30,7 @@ func (t target) runIfApplicable(ctx context.Context, st step) (result.Step, erro
 	}
 
 	rep, err := st.run(ctx, t)
-	rep.Limitation = maintenance.LimitationOf(err)
+	rep.Limitation = catalog.LimitationOf(err)
 	outOfTime := errors.Is(err, errMaxDuration)
 	if outOfTime {
 		rep.Limitation = rep.SkipLimitation()
@@ -58,7 +58,7 @@ func (t target) runIfApplicable(ctx context.Context, st step) (result.Step, erro
 
 // skipUnloadable reports a step as skipped if a limitation caused loadErr and the job permits that.
 func (j job) skipUnloadable(st step, loadErr error) (rep result.Step, skipped bool) {
-	limitation := maintenance.LimitationOf(loadErr)
+	limitation := catalog.LimitationOf(loadErr)
 	if j.explicit || limitation == "" {
 		return rep, false
 	}

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"time"
 
 	"github.com/urfave/cli/v2"
 
@@ -21,9 +20,8 @@ func manifestsCommand(env environment) *cli.Command {
 func manifestsStep(*cli.Context) (step, error) {
 	return step{result.StepManifests, func(ctx context.Context, tgt target) (result.Step, error) {
 		p, s := tgt.policy.Manifests, tgt.session
-		return tgt.maintainer(nil).RewriteManifests(ctx, tgt.table, maintenance.ManifestsOptions{
-			TargetSize: int64(p.TargetSize), Memory: s.memory, DryRun: s.dryRun, Where: p.Where,
-			MaxHold: time.Duration(s.cfg.Claim.MaxHold),
+		return tgt.maintainer().RewriteManifests(ctx, tgt.table, maintenance.ManifestsOptions{
+			TargetSize: int64(p.TargetSize), DryRun: s.dryRun, Where: p.Where,
 		})
 	}}, nil
 }

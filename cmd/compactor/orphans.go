@@ -71,11 +71,9 @@ func orphansStep(c *cli.Context) (step, error) {
 			p.OlderThan = age
 		}
 		o.OlderThan, o.MaxRatio, o.DryRun = time.Duration(p.OlderThan), p.MaxRatio, s.dryRun
-		o.OverrideDeleteDisabled = s.cfg.Storage.OverrideDeleteDisabled
 		o.StreamMaxAge = streamMaxAge(tgt.policy.Expire)
-		o.Memory, o.Deletes = s.memory, s.deleteBudget
-		o.MaxHold, o.MaxRounds = time.Duration(s.cfg.Claim.MaxHold), s.cfg.Claim.MaxRounds
-		rep, err := tgt.maintainer(nil).Orphans(ctx, tgt.table, o)
+		o.Deletes = tgt.deleteOptions()
+		rep, err := tgt.maintainer().Orphans(ctx, tgt.table, o)
 
 		tgt.policy.Orphans = p
 		rep.Notes = append(rep.Notes, tgt.shortenedRetention(result.StepOrphans)...)

@@ -5,15 +5,17 @@ import (
 	"math/rand/v2"
 	"slices"
 
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/iceberg/history"
 	"compactor/internal/result"
-	"compactor/pkg/maintenance"
 )
 
 // rank records the values that determine the table's priority. They come from snapshot summaries.
 func (r *tableRun) rank(tgt target) {
 	md := tgt.tableFor(result.StepCompact).Metadata()
-	r.benefit = maintenance.EstimateBenefit(md, int64(tgt.policy.Compact.TargetFileSize))
-	r.lastCompacted = maintenance.LastCompaction(md)
+	r.benefit = estimateBenefit(md, int64(tgt.policy.Compact.TargetFileSize))
+	r.lastCompacted = history.LastCompaction(md)
 }
 
 // compareNeed orders tables by their bytes in small files, largest first.
@@ -53,4 +55,31 @@ func fairOrder(neediest []*tableRun) []*tableRun {
 		}
 	}
 	return out
+}
+
+// compactionBenefit estimates how much a table would benefit from compaction.
+type compactionBenefit struct {
+	SmallBytes  int64 // estimated bytes in surplus files
+	Files       int64 // live data files
+	DeleteFiles int64 // live delete files
+}
+
+// estimateBenefit uses only the current snapshot's summary, so that many tables can be ranked
+// without reading any file. target is the target data file size in bytes. It returns the zero value if
+// the summary has no totals, even though planning may find work.
+func estimateBenefit(md table.Metadata, target int64) compactionBenefit {
+	snap := md.CurrentSnapshot()
+	if snap == nil || snap.Summary == nil || target < 1 {
+		return compactionBenefit{}
+	}
+
+	total := func(key string) int64 { return max(0, snap.Summary.Properties.GetInt64(key, 0)) }
+	n := compactionBenefit{Files: total("total-data-files"), DeleteFiles: total("total-delete-files")}
+	bytes := total("total-files-size")
+	ideal := max(1, (bytes+target-1)/target)
+	if surplus := n.Files - ideal + n.DeleteFiles; surplus > 0 && n.Files > 0 {
+		surplusRatio := float64(surplus) / float64(max(n.Files, surplus))
+		n.SmallBytes = int64(float64(bytes) * surplusRatio)
+	}
+	return n
 }

@@ -55,9 +55,10 @@ func runRepair(c *cli.Context, env environment) (document, error) {
 func repairStep(c *cli.Context) (step, error) {
 	branch, _ := stringFlag(c, "branch")
 	ratio, _, err := parseFlag(c, "max-missing-ratio", parseMissingRatio)
-	drops := maintenance.RepairDrops{
+	o := maintenance.RepairOptions{
 		DropMissingFiles: boolFlag(c, "drop-missing-files"), DropMissingDeleteFiles: boolFlag(c, "drop-missing-delete-files"),
 		DropDuplicateFiles: boolFlag(c, "drop-duplicate-files"), IgnoreVersions: boolFlag(c, "ignore-versions"), MaxMissingRatio: ratio,
+		ReadData: boolFlag(c, "read-data"),
 	}
 
 	return step{result.StepRepair, func(ctx context.Context, tgt target) (result.Step, error) {
@@ -66,11 +67,11 @@ func repairStep(c *cli.Context) (step, error) {
 			return tgt.rejectBranch(result.StepRepair, err)
 		}
 
-		s := tgt.session
 		tgt.ignoreDeadline = true
-		return tgt.maintainer(nil).Repair(ctx, tbl, maintenance.RepairOptions{
-			Drops: drops, ReadData: boolFlag(c, "read-data"), DryRun: s.dryRun, Memory: s.memory - baseMemory, Progress: tgt.task.SetFiles,
-		})
+		m, o := tgt.maintainer(), o
+		m.Memory -= baseMemory
+		o.DryRun, o.Progress = tgt.session.dryRun, tgt.task.SetFiles
+		return m.Repair(ctx, tbl, o)
 	}}, err
 }
 

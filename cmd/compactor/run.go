@@ -14,13 +14,13 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"compactor/internal/config"
+	"compactor/internal/engine/stats"
 	"compactor/internal/iceberg/filter"
 	"compactor/internal/iceberg/tablename"
 	"compactor/internal/outcome"
 	"compactor/internal/parquet/rowsort"
 	"compactor/internal/progress"
 	"compactor/internal/result"
-	"compactor/internal/statistics"
 	"compactor/internal/store"
 	"compactor/internal/textfmt"
 )
@@ -64,7 +64,7 @@ func validateColumnFlags(c *cli.Context, tgt target) error {
 	}{
 		{"where", func(value string) error { _, err := filter.Parse(value, sc, tgt.session.now()); return err }},
 		{"sort-order", order}, {"cluster-by", order},
-		{"columns", func(value string) error { _, err := statistics.Columns(sc, value); return err }},
+		{"columns", func(value string) error { _, err := stats.Columns(sc, value); return err }},
 	} {
 		if value, set := stringFlag(c, f.name); set {
 			if err := f.read(value); err != nil {
@@ -87,7 +87,6 @@ type target struct {
 	named          bool           // the command names the table, rather than a glob or --all
 	manifestsOnly  bool           // plan from manifests without reading data files
 	ignoreDeadline bool           // acquire the claim even after --max-duration, to commit finished work
-	verify         bool           // compare input and output values before each commit
 	task           *progress.Task // may be nil
 	turn           *turn          // nil unless the step is a compaction that can be resumed
 }

@@ -14,9 +14,7 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/catalog/registry"
 	"compactor/internal/config"
-	"compactor/internal/engine"
 	"compactor/internal/outcome"
-	"compactor/internal/parquet/splice"
 	"compactor/internal/progress"
 	"compactor/internal/store"
 	"compactor/internal/version"
@@ -245,30 +243,23 @@ func (s *session) storeOptions() store.Options {
 	return o
 }
 
-// maintainer returns a Maintainer for the table. If onProgress is not nil, it receives the progress
-// of each file group.
-func (t target) maintainer(onProgress func(engine.Progress)) *maintenance.Maintainer {
-	s := t.session
-	o := engine.Options{
-		Memory: s.memory - reservedMemory(s.parallelGroups), Parallel: s.parallelGroups, Progress: onProgress,
-		Engine: t.policy.Compact.Engine, Recompress: t.policy.Compact.Recompress,
-		ServerSideCopy: splice.CopyMode(t.policy.Compact.ServerSideCopy), Logger: s.log, TempDir: s.tempDir, Verify: t.verify,
-	}
-
+// maintainer returns a Maintainer for the table.
+func (t target) maintainer() *maintenance.Maintainer {
+	s, claims := t.session, t.session.cfg.Claim
 	return &maintenance.Maintainer{
-		CommitRetryTimeout: time.Duration(s.cfg.Claim.CommitRetryTimeout),
-
-		Catalog:        s.catalog,
-		Claimer:        claimAdapter{session: s, table: t.table, task: t.task, ignoreDeadline: t.ignoreDeadline},
-		BeforeRound:    t.beforeRound,
-		DeleteProgress: func(done, total int) { t.task.SetFiles("deleting", done, total) },
-		Rewriter:       engine.New(o).WithFaults(s.env.rewriteFaults),
-		Version:        version.Get().Version,
-		RunID:          s.runID,
-		TempDir:        s.tempDir,
-		Log:            s.log,
-
+		Catalog: s.catalog, Claimer: claimAdapter{session: s, task: t.task, ignoreDeadline: t.ignoreDeadline}, RunID: s.runID, Log: s.log,
+		MaxHold: time.Duration(claims.MaxHold), MaxRounds: claims.MaxRounds, BeforeRound: t.beforeRound,
+		CommitRetryTimeout: time.Duration(claims.CommitRetryTimeout),
+		Memory:             s.memory, TempDir: s.tempDir,
 		CatalogIndex: s.catalogIndex, AllowExternallyManaged: t.policy.AllowExternallyManaged,
+	}
+}
+
+// deleteOptions returns the settings that expiration and orphan removal share.
+func (t target) deleteOptions() maintenance.DeleteOptions {
+	return maintenance.DeleteOptions{
+		Budget: t.session.deleteBudget, OverrideDisabled: t.session.cfg.Storage.OverrideDeleteDisabled,
+		Progress: func(done, total int) { t.task.SetFiles("deleting", done, total) },
 	}
 }
 

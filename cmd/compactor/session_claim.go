@@ -19,16 +19,19 @@ import (
 // claimAdapter implements maintenance.Claimer and enforces --max-duration.
 type claimAdapter struct {
 	session        *session
-	table          *table.Table
 	task           *progress.Task // may be nil
 	ignoreDeadline bool           // see target
 }
 
-func (a claimAdapter) Acquire(ctx context.Context, ident table.Identifier) (maintenance.Claim, error) {
-	if err := a.session.checkDeadline(); err != nil && !a.ignoreDeadline {
+func (a claimAdapter) Acquire(ctx context.Context, req maintenance.ClaimRequest) (maintenance.Claim, error) {
+	ignoreDeadline := a.ignoreDeadline || req.Finishing
+	if err := a.session.checkDeadline(); err != nil && !ignoreDeadline {
 		return nil, err
 	}
-	held, err := a.session.acquire(ctx, a.session.claimKey(ident, a.table), a.task, a.ignoreDeadline)
+
+	key := a.session.claimKey(req.Table, nil)
+	key.UUID = req.UUID
+	held, err := a.session.acquire(ctx, key, a.task, ignoreDeadline)
 	if err != nil {
 		return nil, err
 	}

@@ -7,7 +7,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"compactor/internal/config"
 	"compactor/pkg/maintenance"
 )
 
@@ -17,21 +16,18 @@ const (
 	sortMemoryFactor = 8
 )
 
-// sortLimits returns the limits that the policy and the run's budgets place on sorted groups.
-func (s *session) sortLimits(p config.Compact) maintenance.SortLimits {
-	limits := maintenance.SortLimits{
-		MaxBytes: int64(p.MaxFileGroupSize), MaxDuration: s.maxDuration,
-		BytesPerSecond: s.bandwidth / 2, // Every byte is read and then written.
-	}
-
+// resources returns what the run's budgets allow one compaction.
+func (s *session) resources() maintenance.Resources {
 	// If the directory is unusable, a sort that has to spill reports it.
 	var free uint64
 	var fs unix.Statfs_t
 	if err := unix.Statfs(cmp.Or(s.tempDir, os.TempDir()), &fs); err == nil {
 		free = fs.Bavail * uint64(fs.Bsize)
 	}
-	limits.SpillBytes = sortableBytes(free/uint64(max(1, s.parallelTables)), s.memory)
-	return limits
+	return maintenance.Resources{
+		Parallel: s.parallelGroups, ReservedMemory: reservedMemory(s.parallelGroups), SortBytes: sortableBytes(free/uint64(max(1, s.parallelTables)), s.memory),
+		RequestsPerSecond: s.rateLimit, BytesPerSecond: s.bandwidth, MaxDuration: s.maxDuration,
+	}
 }
 
 // sortableBytes returns how much input can be sorted on disk or in memory. Free space is rounded

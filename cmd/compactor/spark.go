@@ -61,7 +61,7 @@ func compactOnExecutors(ctx context.Context, tgt target, o maintenance.CompactOp
 	// Spark never kills the process, even for a canceled query, so a hung worker needs a timeout.
 	command := fmt.Sprintf("timeout -k 10 %d bash -c %s", int(time.Duration(cfg.Timeout).Seconds()), textfmt.ShellQuote(cfg.Command))
 
-	return tgt.maintainer(nil).CompactRemote(ctx, tgt.table, o, func(ctx context.Context, tasks []maintenance.Task) ([]maintenance.TaskResult, error) {
+	return tgt.maintainer().CompactRemote(ctx, tgt.table, o, func(ctx context.Context, tasks []maintenance.Task) ([]maintenance.TaskResult, error) {
 		lines, err := tgt.querySpark(ctx, transformQuery(command, tasks), func(done, total int) {
 			if total == len(tasks) { // Earlier stages only distribute the tasks.
 				tgt.task.SetActivity(fmt.Sprintf("%d of %d groups rewritten by Spark", done, total))

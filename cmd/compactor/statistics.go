@@ -21,8 +21,8 @@ func statisticsStep(*cli.Context) (step, error) {
 	return step{result.StepStatistics, func(ctx context.Context, tgt target) (result.Step, error) {
 		s := tgt.session
 		tgt.ignoreDeadline = true
-		return tgt.maintainer(nil).Statistics(ctx, tgt.table, maintenance.StatisticsOptions{
-			Columns: tgt.policy.Statistics.Columns, NoPartitions: !tgt.policy.Statistics.Partitions, Memory: s.memory, DryRun: s.dryRun, TempDir: s.tempDir,
+		return tgt.maintainer().Statistics(ctx, tgt.table, maintenance.StatisticsOptions{
+			Columns: tgt.policy.Statistics.Columns, NoPartitions: !tgt.policy.Statistics.Partitions, DryRun: s.dryRun,
 			Progress: func(done, total int) { tgt.task.SetFiles("reading", done, total) },
 		})
 	}}, nil

@@ -53,7 +53,7 @@ func writeTasks(c *cli.Context, env environment) error {
 		return fmt.Errorf("%s: %w", tgt.displayName, branchUsageError(err))
 	}
 
-	tasks, err := tgt.maintainer(nil).Tasks(c.Context, tgt.table, compactOptions(c, tgt))
+	tasks, err := tgt.maintainer().Tasks(c.Context, tgt.table, compactOptions(c, tgt))
 	if err != nil {
 		return err
 	}
@@ -162,11 +162,9 @@ func (s *session) runBatch(ctx context.Context, batch []maintenance.Task, done f
 		return err
 	}
 
-	opts := batch[0].Rewrite
-	tgt.policy.Compact.Engine, tgt.policy.Compact.Recompress, tgt.policy.Compact.ServerSideCopy = opts.Engine, opts.Recompress, opts.StoreCopy
 	bars := &groupProgress{sink: s.progress, table: tgt.displayName, open: map[string]*progress.Task{}}
 	defer bars.done()
-	return tgt.maintainer(bars.update).Work(ctx, tgt.table, batch, s.parallelGroups, done)
+	return tgt.maintainer().Work(ctx, tgt.table, batch, maintenance.CompactOptions{Resources: s.resources(), Progress: bars.update}, done)
 }
 
 func publishCommand(env environment) *cli.Command {
@@ -189,8 +187,7 @@ func publishCommand(env environment) *cli.Command {
 
 			rep, err := runSteps(c, env, job{tables: tables, explicit: true}, []stepFactory{func(c *cli.Context) (step, error) {
 				return step{result.StepPublish, func(ctx context.Context, tgt target) (result.Step, error) {
-					tgt.verify = boolFlag(c, "verify")
-					return tgt.maintainer(nil).Publish(ctx, tgt.table, results)
+					return tgt.maintainer().Publish(ctx, tgt.table, results, maintenance.CompactOptions{Verify: boolFlag(c, "verify"), Resources: tgt.session.resources()})
 				}}, nil
 			}})
 			if rep == nil {

@@ -12,13 +12,12 @@ import (
 	"compactor/internal/outcome"
 	"compactor/internal/report"
 	"compactor/internal/result"
-	"compactor/pkg/maintenance"
 )
 
 // tableRun is the state of one table in a run.
 type tableRun struct {
 	ident         table.Identifier
-	benefit       maintenance.CompactionBenefit
+	benefit       compactionBenefit
 	lastCompacted time.Time // zero if compactor has never compacted the table
 
 	idle   bool // see precheckTables

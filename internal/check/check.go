@@ -17,7 +17,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/catalog"
-	"compactor/internal/iceberg/branchview"
+	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/iceberg/tablename"
 	"compactor/internal/store"
@@ -278,7 +278,7 @@ func (c *checker) findIntact(ctx context.Context, head int64, retained map[int64
 		return c.describeSnapshot(head)
 	}
 
-	candidates := slices.DeleteFunc(slices.Collect(branchview.Ancestry(c.tbl.Metadata(), c.snapshots[head])), func(s *table.Snapshot) bool {
+	candidates := slices.DeleteFunc(slices.Collect(history.Ancestry(c.tbl.Metadata(), c.snapshots[head])), func(s *table.Snapshot) bool {
 		return retained[s.SnapshotID] == nil || c.verdicts[s.SnapshotID] == Broken
 	})
 	for i, list := range c.readLists(ctx, candidates) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/gc"
 	"compactor/internal/textfmt"
 )
 
@@ -116,7 +117,7 @@ func (r *Report) fix(f Finding) string {
 		return "if writers use another name or catalog, use that entry; if the catalog lost commits, stop the writers, remove the entry " +
 			fmt.Sprintf("without purging files, and run in Spark: CALL system.register_table(%s, %s)", sqlQuote(sparkName(r.Table)), sqlQuote(f.File))
 	case f.Kind == CopiedMetadata:
-		return CopyFix
+		return gc.CopyFix
 	case f.Kind == WrongTotals && f.Severity == Warning:
 		return "if rows are missing, roll back before snapshots expire; otherwise no action is needed"
 	case f.FileType == MetadataFile:

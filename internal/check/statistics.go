@@ -11,7 +11,7 @@ import (
 	"github.com/apache/iceberg-go/puffin"
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/iceberg/branchview"
+	"compactor/internal/iceberg/history"
 	"compactor/internal/parallel"
 )
 
@@ -42,7 +42,7 @@ func (c *checker) checkStatistics(ctx context.Context, selected []*table.Snapsho
 	}
 	all, used, visited := statisticsOf(c.tbl), map[string]statisticsFile{}, map[int64]bool{}
 	for _, start := range selected {
-		for s := range branchview.Ancestry(c.tbl.Metadata(), start) {
+		for s := range history.Ancestry(c.tbl.Metadata(), start) {
 			for _, f := range all[s.SnapshotID] {
 				used[f.path] = f
 			}

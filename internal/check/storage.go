@@ -28,25 +28,6 @@ const (
 	maxStoreFailures = 2 * parallel.Requests
 )
 
-// Stat returns the size of a file, bypassing all caches. The error matches fs.ErrNotExist only if
-// the file is definitely missing.
-func Stat(files *store.FS, path string) (int64, error) {
-	info, err := files.Stat(path)
-	if err == nil {
-		return info.Size(), nil
-	}
-	if !errors.Is(err, fs.ErrNotExist) {
-		return 0, err
-	}
-
-	// The response to a HEAD request has no body, so only a GET tells a missing key from a missing bucket.
-	file, _, err := files.OpenTail(path, 1)
-	if err != nil {
-		return 0, err
-	}
-	return 0, errors.Join(errors.New("the object store reports the file as both missing and present"), file.Close())
-}
-
 // failedRequest returns the finding for an error of Stat or of a download.
 func (c *checker) failedRequest(subject Finding, err error) Finding {
 	if errors.Is(err, fs.ErrNotExist) {
@@ -185,7 +166,7 @@ func (x *sizeIndex) sizeOf(path string, expected int64) (int64, error) {
 	if !x.lacks(newSizedFile(path, expected)) {
 		return expected, nil
 	}
-	size, err := Stat(x.files, path)
+	size, err := x.files.Size(path)
 	if err == nil {
 		x.add(newSizedFile(path, size))
 	}

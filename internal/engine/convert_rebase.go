@@ -7,8 +7,8 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/iceberg/branchview"
 	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/planner"
@@ -62,7 +62,7 @@ func (c *Conversion) Rebase(ctx context.Context, tbl *table.Table, files *tablei
 // Spark's streaming reader skips each of the two operations only on request. A reader that gets past any
 // such snapshot of the branch also gets past the latest, so its operation is the safest choice.
 func conversionOperation(tbl *table.Table) table.Operation {
-	for _, s := range branchview.History(tbl.Metadata()) {
+	for _, s := range history.Current(tbl.Metadata()) {
 		if s.Summary != nil && (s.Summary.Operation == table.OpOverwrite || s.Summary.Operation == table.OpDelete) {
 			return s.Summary.Operation
 		}

@@ -1,6 +1,8 @@
 package engine
 
 import (
+	"context"
+
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"compactor/internal/parquet/column"
@@ -20,4 +22,17 @@ type Faults struct {
 	// BeforeSortedBatch replaces each row group that the splice engine has sorted. It must not modify its
 	// argument.
 	BeforeSortedBatch func(*splice.Batch) *splice.Batch
+}
+
+type faultsKey struct{}
+
+// ContextWithFaults lets a test of the binary pass faults through the public API, which has no option for them.
+func ContextWithFaults(ctx context.Context, f Faults) context.Context {
+	return context.WithValue(ctx, faultsKey{}, f)
+}
+
+// FaultsIn returns the faults of ContextWithFaults, or none.
+func FaultsIn(ctx context.Context) Faults {
+	f, _ := ctx.Value(faultsKey{}).(Faults)
+	return f
 }

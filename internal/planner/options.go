@@ -42,11 +42,13 @@ const (
 	deleteFileCost = 4 << 20
 )
 
+// DefaultMaxGroupBytes is the default of Options.MaxGroupBytes.
+const DefaultMaxGroupBytes = 100 << 30
+
 // Defaults of Options.
 const (
 	defaultMinInputFiles        = 5
 	defaultDeleteRatioThreshold = 0.3
-	defaultMaxGroupBytes        = 100 << 30
 	minFileSizePercent          = 75
 	maxFileSizePercent          = 180
 )
@@ -119,15 +121,17 @@ type Options struct {
 	BatchFiles int
 }
 
+// DefaultTargetFileSize returns the default of Options.TargetFileSize.
+func DefaultTargetFileSize(tbl *table.Table) int64 {
+	if size := tbl.Properties().GetInt(table.WriteTargetFileSizeBytesKey, 0); size > 0 {
+		return int64(size)
+	}
+	return table.WriteTargetFileSizeBytesDefault // A plan reports an invalid property.
+}
+
 // withDefaults fills the zero values from the table and checks the rest.
 func (o Options) withDefaults(tbl *table.Table) (Options, error) {
-	if o.TargetFileSize == 0 {
-		o.TargetFileSize = int64(tbl.Properties().GetInt(
-			table.WriteTargetFileSizeBytesKey, table.WriteTargetFileSizeBytesDefault))
-		if o.TargetFileSize < 1 { // The plan reports the invalid property.
-			o.TargetFileSize = table.WriteTargetFileSizeBytesDefault
-		}
-	}
+	o.TargetFileSize = cmp.Or(o.TargetFileSize, DefaultTargetFileSize(tbl))
 	if o.Now.IsZero() {
 		o.Now = time.Now()
 	}
@@ -135,7 +139,7 @@ func (o Options) withDefaults(tbl *table.Table) (Options, error) {
 	o.MaxFileSize = cmp.Or(o.MaxFileSize, o.TargetFileSize*maxFileSizePercent/100)
 	o.MinInputFiles = cmp.Or(o.MinInputFiles, defaultMinInputFiles)
 	o.DeleteRatioThreshold = cmp.Or(o.DeleteRatioThreshold, defaultDeleteRatioThreshold)
-	o.MaxGroupBytes = cmp.Or(o.MaxGroupBytes, defaultMaxGroupBytes)
+	o.MaxGroupBytes = cmp.Or(o.MaxGroupBytes, DefaultMaxGroupBytes)
 	o.StreamMaxAge = cmp.Or(o.StreamMaxAge, DefaultStreamMaxAge)
 	return o, o.validate()
 }

@@ -2,9 +2,11 @@ package report
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/dustin/go-humanize"
@@ -13,6 +15,67 @@ import (
 	"compactor/internal/result"
 	"compactor/internal/textfmt"
 )
+
+func compactReason(s result.Step, err error) string {
+	d := s.Distribution
+	missing := countClause("; no result was given for %s", d.MissingResults, "group")
+
+	switch s.Code {
+	case result.NothingToCompact:
+		return s.Detail
+	case result.AllFilesSkipped:
+		return s.Skipped[0].String()
+	case result.CompactionPlanned:
+		return "would rewrite " + textfmt.Count(s.Plan.Total.Files, "data file") +
+			countClause(" and convert %s", s.Plan.EqualityFiles, "equality delete file") +
+			countClause(" and remove or replace %s", s.Plan.DeleteFiles, "delete file") +
+			countClause(" and repair %s", s.Plan.Malformed, "malformed manifest")
+	case result.Compacted:
+		return compactedReason(s, missing, err)
+	case result.AlreadyCompacted:
+		return cmp.Or(s.Detail, "another writer has already done the work") + roundLimitClause(s) + missing
+	case result.NoTasks:
+		return "no group of files is worth rewriting"
+	case result.NoResults:
+		return "no task results were given"
+	case result.AlreadyPublished:
+		if missing == "" && d.ShardRun != "" {
+			return "all results were already published; to compact again, use a run ID other than " + d.ShardRun
+		}
+		return "all results were already published" + missing
+	case result.ShardFinished:
+		return countOfTotal(d.ShardTasks-d.ShardFailures, s.Groups, "group") + " rewritten; shard 0 publishes the results"
+	default:
+		return ""
+	}
+}
+
+func compactedReason(s result.Step, missing string, err error) string {
+	commits, groups := s.Committed()
+	reason := countOfTotal(groups, s.Groups, "group") + " rewritten in " + textfmt.Count(commits, "commit")
+	if s.Groups == 0 && commits > 0 {
+		reason = textfmt.Count(commits, "commit")
+	}
+
+	reason += countClause("; %s converted", s.DeletesConverted, "equality delete file")
+	reason += countClause("; %s removed", s.DeletesRemoved, "delete file")
+	if s.DeletesAdded > 0 {
+		reason += fmt.Sprintf(", %d written", s.DeletesAdded)
+	}
+	reason += countClause("; %s repaired", s.ManifestsRepaired, "malformed manifest") + roundLimitClause(s) + missing
+	if unfinished := len(s.Failed) + len(s.Skipped); unfinished > 0 {
+		reason += fmt.Sprintf("; %d skipped or failed", unfinished)
+	}
+
+	if everythingFailed := err != nil && !errors.Is(err, outcome.ErrPartial); everythingFailed {
+		reason += ": " + err.Error()
+	}
+	return reason
+}
+
+func roundLimitClause(s result.Step) string {
+	return countClause("; %s left after max_rounds "+strconv.Itoa(s.Limits.Rounds), s.Limits.Groups, "group")
+}
 
 func writeCompact(line lineFunc, s result.Step) {
 	if s.Plan == nil && s.Before.Files == 0 {

@@ -9,8 +9,90 @@ import (
 
 	"compactor/internal/outcome"
 	"compactor/internal/result"
+	"compactor/internal/streams"
 	"compactor/internal/textfmt"
 )
+
+func expireReason(s result.Step) string {
+	e, files := s.Expire, s.Expire.Files
+	expired := textfmt.Count(len(e.Snapshots), "snapshot") + " expired"
+
+	switch s.Code {
+	case result.NothingOldEnough:
+		return "no snapshot is old enough to expire"
+	case result.NothingCanExpire:
+		return "no snapshot can expire"
+	case result.ExpirationPlanned:
+		reason := "would expire " + countOfTotal(len(e.Snapshots), len(e.Snapshots)+e.Retained, "snapshot")
+		if files.LeftCode == result.LeftOnRequest {
+			return reason
+		}
+		return reason + " and delete " + textfmt.Count(files.Planned, "file") + deleteLimitClause(s, files.Planned) + outsideClause(files)
+	case result.DeleteLimitReached:
+		return fmt.Sprintf("the run has reached its delete limit (--max-deletes %d)", s.Limits.Deletes)
+	case result.OnlyMetadataExpired:
+		return fmt.Sprintf("no snapshot expired; %s, %s and %s removed",
+			textfmt.CountIrregular(len(e.Refs), "branch or tag", "branches and tags"), textfmt.Count(len(e.Schemas), "schema"), textfmt.Count(len(e.Specs), "spec"))
+	case result.MetadataKept:
+		return "no snapshot expired"
+	case result.ExpiredConcurrently:
+		return "another writer expired the snapshots concurrently"
+	case result.Expired:
+		if files.LeftCode == result.LeftOnRequest {
+			return expired
+		}
+		reason := fmt.Sprintf("%s, %s deleted", expired, textfmt.Count(files.Deleted, "unreachable file"))
+		if files.LeftCode != 0 {
+			reason += fmt.Sprintf(", %d left: %s", files.Left, leftReason(s))
+		}
+		return reason + outsideClause(files)
+	case result.CleanupUnsafe:
+		return expired + ", but no file was deleted: " + s.Detail
+	case result.CleanupIncomplete:
+		return fmt.Sprintf("%s, %s deleted: %s; the next expiration resumes the cleanup",
+			expired, countOfTotal(files.Deleted, files.Planned, "unreachable file"), s.Detail)
+	default:
+		return ""
+	}
+}
+
+// leftReason explains why an expiration did not delete unreachable files, or returns "".
+func leftReason(s result.Step) string {
+	switch s.Expire.Files.LeftCode {
+	case result.LeftOnRequest:
+		return "keeping the files was requested"
+	case result.LeftDeletesDisabled:
+		return "the catalog sends s3.delete-enabled=false and does not delete them either; " +
+			"to delete them, set storage.override_delete_disabled (--override-delete-disabled true)"
+	case result.LeftForNextExpiration:
+		return fmt.Sprintf("--max-deletes %d was reached; the next expiration resumes the cleanup", s.Limits.Deletes)
+	case result.LeftForOrphanRemoval:
+		return fmt.Sprintf("--max-deletes %d was reached; a later expiration cannot find these files, but orphan removal deletes them", s.Limits.Deletes)
+	default:
+		return ""
+	}
+}
+
+func outsideClause(f result.FileSweep) string {
+	if f.Outside == 0 {
+		return ""
+	}
+	return fmt.Sprintf("; kept %s outside the table's directories, such as %s (expire.locations, --location)", textfmt.Count(f.Outside, "file"), f.OutsidePaths[0])
+}
+
+// expireNotes returns the clauses about what an expiration kept, however it ended. e may be nil.
+func expireNotes(e *result.Expire) (notes string) {
+	if e == nil {
+		return ""
+	}
+	if e.MetadataErr != nil {
+		notes += fmt.Sprintf("; unused schemas and specs were kept: %v", e.MetadataErr)
+	}
+	if p := e.Files.Protected; p != nil {
+		notes += "; skipped the files of " + p.Subject + ": " + p.Reason
+	}
+	return notes + StreamNote(e)
+}
 
 func writeExpire(line lineFunc, s result.Step) {
 	e := s.Expire
@@ -75,12 +157,10 @@ func StreamNote(r *result.Expire) string {
 	case r.Skipped != "":
 		return "; expiration skipped: " + r.Skipped
 	case len(r.Streams) == 1:
-		return fmt.Sprintf("; retained %s to restore %s; %s", textfmt.Count(r.Streams[0].Snapshots, "snapshot"), r.Streams[0], streamOverrideHint)
+		return fmt.Sprintf("; retained %s to restore %s; %s", textfmt.Count(r.Streams[0].Snapshots, "snapshot"), r.Streams[0], streams.OverrideHint)
 	case len(r.Streams) > 1:
-		return fmt.Sprintf("; retained snapshots to restore %s and %d more; %s", r.Streams[0], len(r.Streams)-1, streamOverrideHint)
+		return fmt.Sprintf("; retained snapshots to restore %s and %d more; %s", r.Streams[0], len(r.Streams)-1, streams.OverrideHint)
 	default:
 		return ""
 	}
 }
-
-const streamOverrideHint = "to override, lower expire.stream_max_age (--stream-max-age; 0s disables the protection)"

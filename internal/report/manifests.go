@@ -1,9 +1,40 @@
 package report
 
 import (
+	"fmt"
+
 	"compactor/internal/result"
 	"compactor/internal/textfmt"
 )
+
+func manifestsReason(s result.Step) (reason string) {
+	m := s.Manifests
+	switch s.Code {
+	case result.TooFewManifests:
+		reason = fmt.Sprintf("too few small manifests to merge (%d in total)", m.Before)
+		if m.Where != "" {
+			reason = fmt.Sprintf("too few small manifests to merge (%d of %d may match %q)", m.Matching, m.Before, m.Where)
+		}
+		if m.Unwritable > 0 {
+			reason += fmt.Sprintf("; %d cannot be rewritten", m.Unwritable)
+		}
+		return reason
+	case result.MergePlanned:
+		reason = fmt.Sprintf("would merge %s into about %d", textfmt.Count(m.Rewritten, "manifest"), m.Created)
+	case result.Merged:
+		reason = fmt.Sprintf("%s merged into %d", textfmt.Count(m.Rewritten, "manifest"), m.Created)
+	default:
+		return ""
+	}
+
+	if m.Malformed > 0 {
+		reason += fmt.Sprintf("; %d malformed: %s", m.Malformed, s.Detail)
+	}
+	if s.Limits.Rounds > 0 {
+		reason += fmt.Sprintf("; the rest is left after max_rounds %d", s.Limits.Rounds)
+	}
+	return reason
+}
 
 func writeManifests(line lineFunc, s result.Step) {
 	m := s.Manifests

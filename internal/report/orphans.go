@@ -1,13 +1,77 @@
 package report
 
 import (
+	"errors"
+	"fmt"
+	"io/fs"
 	"time"
 
 	"github.com/dustin/go-humanize"
 
+	"compactor/internal/outcome"
 	"compactor/internal/result"
+	"compactor/internal/store"
+	"compactor/internal/streams"
 	"compactor/internal/textfmt"
 )
+
+func orphansReason(s result.Step, err error) string {
+	r := s.Orphans
+	switch s.Code {
+	case result.NoOrphans:
+		return "no orphans found (" + textfmt.Count(r.Listed, "file") + " checked)" + orphanNotes(r)
+	case result.OrphansPlanned:
+		return "would delete " + textfmt.Count(r.Found, "orphan") + " among " + textfmt.Count(r.Listed, "file") + deleteLimitClause(s, r.Found) + orphanNotes(r)
+	case result.OrphansDeleted:
+		return orphansDeletedReason(s, err)
+	default:
+		return ""
+	}
+}
+
+func orphansDeletedReason(s result.Step, err error) string {
+	r := s.Orphans
+	reason := countOfTotal(r.Deleted, r.Found, "orphan") + " deleted" + countClause("; kept %s referenced by concurrent commits", r.NewlyReferenced, "file")
+	switch {
+	case r.Left == 0:
+	case s.Limits.Deletes > 0:
+		reason += fmt.Sprintf("; %d left for the next run (--max-deletes %d)", r.Left, s.Limits.Deletes)
+	default:
+		reason += fmt.Sprintf("; %d left after max_rounds %d", r.Left, s.Limits.Rounds)
+	}
+
+	reason += orphanNotes(r)
+	if r.Failed > 0 {
+		reason += fmt.Sprintf("; %s failed, starting with %s: %s: %v", textfmt.Count(r.Failed, "delete"), s.Failed[0].Subject, s.Failed[0].Reason, err)
+	}
+	return reason
+}
+
+// orphanNotes returns the clauses about unlisted directories, uploads and kept files.
+func orphanNotes(r *result.Orphans) (notes string) {
+	if len(r.Unlisted) > 0 {
+		notes += "; not listed (add with --location): " + textfmt.JoinTruncated(r.Unlisted)
+	}
+	if r.DryRun {
+		notes += countClause("; %s would be aborted", len(r.Uploads), "unfinished upload")
+	} else {
+		notes += countClause("; %s aborted", len(r.Uploads), "unfinished upload")
+	}
+	if r.UploadErr != nil {
+		notes += "; " + describeUploadError(r.UploadErr)
+	}
+
+	if n := r.Kept.Uncommitted; n > 0 {
+		notes += fmt.Sprintf("; kept %s that Flink or Kafka Connect may still commit; %s", textfmt.Count(n, "file"), streams.OverrideHint)
+	}
+	if n := r.Kept.OtherFiles; n > 0 {
+		notes += fmt.Sprintf("; kept %s that Iceberg does not write, such as %s (delete with --include-other-files)", textfmt.Count(n, "file"), r.OtherFile)
+	}
+	for _, t := range r.Skipped {
+		notes += "; skipped " + t.Subject + ": " + t.Reason
+	}
+	return notes
+}
 
 func writeOrphans(line lineFunc, r *result.Orphans) {
 	n := func(i int) string { return humanize.Comma(int64(i)) }
@@ -31,4 +95,15 @@ func writeOrphans(line lineFunc, r *result.Orphans) {
 	if len(r.Files) == result.MaxPaths && r.Found > result.MaxPaths {
 		line("", "and %s more, which the debug log lists", n(r.Found-result.MaxPaths))
 	}
+}
+
+// describeUploadError formats an error of store.FS.AbortUploads for the report.
+func describeUploadError(err error) string {
+	switch {
+	case errors.Is(err, store.ErrUploadListIncomplete):
+		return store.ErrUploadListIncomplete.Error()
+	case errors.Is(err, fs.ErrPermission), errors.Is(err, store.ErrListNotSigned):
+		return "unfinished uploads may remain: no permission to list or abort them (s3:ListBucketMultipartUploads, s3:AbortMultipartUpload)"
+	}
+	return "unfinished uploads may remain: " + outcome.OneLine(err)
 }

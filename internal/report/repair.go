@@ -56,3 +56,38 @@ func writeRepairProblems(line lineFunc, label string, problems []result.Problem,
 		line("  fix", "%s", p.Action)
 	}
 }
+
+// repairReason describes a repair and its effect on rows in one line.
+func repairReason(p *result.Repair) string {
+	fix, drop := "fixed ", "; dropped "
+	if p.DryRun {
+		fix, drop = "would fix ", "; would drop "
+	}
+
+	reason := fix + textfmt.Count(len(p.Fixes), "problem")
+	switch {
+	case p.Obstacle != "":
+		return "nothing was changed: " + p.Obstacle
+	case len(p.Fixes) > 0:
+	case len(p.Remaining) > 0:
+		reason = "nothing was changed"
+	case p.ReadData:
+		return "no problems found"
+	default:
+		return "no problems found; use --read-data to check the contents of files"
+	}
+
+	if p.MissingRows > 0 {
+		reason += drop + textfmt.Count(p.MissingRows, "row") + " of missing files"
+	}
+	if p.DuplicateRows > 0 {
+		reason += drop + textfmt.Count(p.DuplicateRows, "duplicate row")
+	}
+	if p.DeletesDropped > 0 {
+		reason += drop + textfmt.Count(p.DeletesDropped, "delete record") + ", so deleted rows can return"
+	}
+	if len(p.Remaining) > 0 {
+		reason += "; " + textfmt.Count(len(p.Remaining), "problem") + " left"
+	}
+	return reason
+}

@@ -102,6 +102,7 @@ type Plan struct {
 	Groups          []GroupPlan `json:"groups"`                 // only the first groups if the table is planned in batches
 	DeleteFiles     int         `json:"delete_files,omitempty"` // removed or replaced independently of the groups
 	EqualityFiles   int         `json:"equality_delete_files_to_convert,omitempty"`
+	Malformed       int         `json:"-"` // manifests to repair
 }
 
 // GroupTotals sums up all planned groups.
@@ -121,4 +122,12 @@ type GroupPlan struct {
 	Bytes     int64    `json:"bytes"`
 	Rows      int64    `json:"rows"`
 	Outputs   int      `json:"expected_outputs"`
+}
+
+// Distribution describes the tasks of a distributed compaction.
+type Distribution struct {
+	MissingResults int    // groups that still need rewriting, but for which publishing got no result
+	ShardRun       string // ID of a sharded run
+	// ShardTasks and ShardFailures count the tasks of a shard that does not publish.
+	ShardTasks, ShardFailures int
 }

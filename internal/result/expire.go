@@ -3,6 +3,8 @@ package result
 import (
 	"fmt"
 	"time"
+
+	"compactor/internal/planner"
 )
 
 // Expire describes what an expiration removed, or would remove in a dry run.
@@ -16,6 +18,9 @@ type Expire struct {
 	Files     FileSweep         `json:"files"`
 	Streams   []RetainedStream  `json:"retained_for_streams,omitempty"`
 	Skipped   string            `json:"skip_reason,omitempty"`
+
+	// MetadataErr is the catalog's response if it cannot remove schemas and specs.
+	MetadataErr error `json:"-"`
 }
 
 // ExpiredSnapshot identifies an expired snapshot.
@@ -37,6 +42,9 @@ type FileSweep struct {
 	Statistics    int    `json:"statistics_files"`
 	LeftReason    string `json:"left_reason,omitempty"`
 
+	LeftCode LeftCode `json:"-"` // the source of LeftReason
+	// Protected is the metadata file of another catalog for which some files were kept, or nil.
+	Protected *planner.Skip `json:"-"`
 	// Outside counts unreachable files outside the table's directories. They are kept and excluded
 	// from the other counts. OutsidePaths lists the first few, or up to 10,000 in a dry run.
 	Outside      int      `json:"outside"`
@@ -74,4 +82,15 @@ const (
 	StreamSpark     = "Spark"
 	StreamConverter = "Flink converter"
 	StreamUnknown   = "unknown"
+)
+
+// LeftCode says why unreachable files were not deleted. It is zero if there is no such reason.
+type LeftCode int
+
+// LeftCode values.
+const (
+	LeftOnRequest         LeftCode = iota + 1 // the options keep all files
+	LeftDeletesDisabled                       // the catalog sends s3.delete-enabled=false
+	LeftForNextExpiration                     // the delete limit was reached
+	LeftForOrphanRemoval                      // the same, but no later expiration can find the files
 )

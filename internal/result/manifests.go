@@ -8,6 +8,11 @@ type Manifests struct {
 	Created   int             `json:"manifests_created"`
 	Entries   int64           `json:"entries"` // live entries moved
 	Groups    []ManifestGroup `json:"groups,omitempty"`
+
+	Where      string `json:"-"` // the filter, if any
+	Matching   int    `json:"-"` // manifests that may match it
+	Unwritable int    `json:"-"` // small manifests that cannot be rewritten
+	Malformed  int    `json:"-"` // Step.Detail describes one of them
 }
 
 // ManifestGroup is a set of manifests to merge. They have the same partition spec and content type.

@@ -26,6 +26,9 @@ type Orphans struct {
 	Left            int            `json:"left"`                         // deletes that were not attempted
 	Uploads         []string       `json:"unfinished_uploads,omitempty"` // abandoned multipart uploads; aborted except in a dry run
 	Files           []OrphanFile   `json:"files,omitempty"`              // the first 10,000 planned deletes, in order; set only in a dry run
+
+	DryRun    bool  `json:"-"`
+	UploadErr error `json:"-"` // why abandoned multipart uploads may remain
 }
 
 // OrphansKept counts the unreferenced files that were kept, by reason.

@@ -13,6 +13,10 @@ type Repair struct {
 	MissingRows    int64 `json:"missing_rows_dropped"`
 	DuplicateRows  int64 `json:"duplicate_rows_dropped"`
 	DeletesDropped int64 `json:"delete_records_dropped"` // the rows that they deleted may return
+
+	Obstacle string `json:"-"` // why nothing can be fixed
+	DryRun   bool   `json:"-"`
+	ReadData bool   `json:"-"` // the contents of files were checked
 }
 
 // Problem is a finding of the check, and what the repair or the operator does about it.

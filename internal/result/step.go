@@ -29,7 +29,8 @@ type Step struct {
 	Step              string             `json:"step"`
 	Branch            string             `json:"branch,omitempty"` // empty for main
 	Status            outcome.Status     `json:"status"`
-	Reason            string             `json:"reason,omitempty"`
+	Code              Code               `json:"-"`
+	Reason            string             `json:"reason,omitempty"`     // the sentence for Code or the error; see report.Explain
 	Limitation        outcome.Limitation `json:"limitation,omitempty"` // set by a run that skipped the step, or some files, without failing
 	SnapshotBefore    *int64             `json:"snapshot_before"`
 	SnapshotAfter     *int64             `json:"snapshot_after"`
@@ -67,6 +68,12 @@ type Step struct {
 	ClaimWait         Seconds            `json:"claim_wait_seconds"`
 	ClaimHold         Seconds            `json:"claim_hold_seconds"`
 	LongestHold       Seconds            `json:"claim_longest_hold_seconds"`
+
+	// Detail quotes a lower layer, such as the planner or an error, for the codes that mention it.
+	Detail string `json:"-"`
+	Limits Limits `json:"-"`
+	// Distribution is set by a distributed compaction.
+	Distribution Distribution `json:"-"`
 }
 
 // AddRound adds a round's claim times and changes to the step's totals.
@@ -74,7 +81,7 @@ func (s *Step) AddRound(r Round) {
 	s.Rounds = append(s.Rounds, r)
 	s.ClaimWait += r.ClaimWait
 	s.ClaimHold += r.ClaimHold
-	s.LongestHold = max(s.LongestHold, r.ClaimHold)
+	s.LongestHold = max(s.LongestHold, r.LongestHold)
 	if r.SnapshotID != nil {
 		s.Rewritten.Add(r.Change)
 		s.SnapshotAfter = r.SnapshotID
@@ -144,7 +151,14 @@ func (s Step) ContinuedBy(next Step) Step {
 	return next
 }
 
-// Round describes one round: a single acquisition of the claim and the commit made under it.
+// Limits are the limits that kept a step from finishing. Each is zero if it does not apply.
+type Limits struct {
+	Rounds  int // max_rounds
+	Groups  int // left because of Rounds
+	Deletes int // of the run
+}
+
+// Round describes one round: its holds of the claim and the commit that it made.
 type Round struct {
 	Round             int     `json:"round"`
 	Groups            int     `json:"groups"`
@@ -155,6 +169,10 @@ type Round struct {
 	ClaimWait         Seconds `json:"claim_wait_seconds"`
 	ClaimHold         Seconds `json:"claim_hold_seconds"`
 	ConfirmedByReload bool    `json:"confirmed_by_reload,omitempty"` // the response was ambiguous, but a reload showed the commit
+	// Yields counts how often the round released the claim before its commit and acquired it again.
+	Yields      int     `json:"claim_yields,omitempty"`
+	LongestHold Seconds `json:"-"`
+
 	// Attempts counts commit requests, including retries after conflicts. CommitWindow is the time from
 	// loading the table to the response of the last attempt.
 	Attempts     int     `json:"commit_attempts"`

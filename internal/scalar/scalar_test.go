@@ -7,6 +7,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/decimal128"
 	"github.com/apache/iceberg-go"
 	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 )
 
 func TestBound_RoundTripsAndOrders(t *testing.T) {
@@ -38,4 +39,19 @@ func TestDecodeBound_PromotedAndInvalid(t *testing.T) {
 	assert.Equal(t, int64(-7), DecodeBound(p.Int64, EncodeBound(p.Int32, int64(-7))))
 	assert.Zero(t, Compare(1.5, DecodeBound(p.Float64, EncodeBound(p.Float32, 1.5))))
 	assert.Nil(t, DecodeBound(p.Int64, []byte{1, 2, 3}))
+}
+
+func TestCompareValues_Ordering(t *testing.T) {
+	t.Parallel()
+	for _, list := range [][]any{
+		{nil, int32(-1), int32(2), int32(10)}, {nil, int64(-5), int64(7)}, {nil, "a", "b"},
+		{nil, iceberg.Date(1), iceberg.Date(20)}, {nil, iceberg.Timestamp(3), iceberg.Timestamp(200)}, {nil, false, true},
+	} {
+		for i := range list {
+			for j := range list {
+				require.Equal(t, i < j, CompareValues(list[i], list[j]) < 0, "%v %v", list[i], list[j])
+				require.Equal(t, i == j, CompareValues(list[i], list[j]) == 0, "%v %v", list[i], list[j])
+			}
+		}
+	}
 }

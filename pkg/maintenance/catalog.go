@@ -13,6 +13,19 @@ import (
 	"compactor/internal/store"
 )
 
+// Catalog loads tables and commits to them. [CatalogClient] documents the methods. Other implementations
+// must wrap that one, because steps depend on the FileIO of its tables and on its classification of
+// commit errors.
+type Catalog interface {
+	LoadTable(ctx context.Context, ident table.Identifier) (*table.Table, error)
+	ListTables(ctx context.Context, namespace table.Identifier) iter.Seq2[table.Identifier, error]
+	Walk(ctx context.Context, within func(namespace table.Identifier) bool) iter.Seq2[table.Identifier, error]
+	IsMetastore() bool
+	CanCommit(tbl *table.Table) error
+	CheckAtomicCommits(ctx context.Context, ident table.Identifier) error
+	CommitTable(ctx context.Context, ident table.Identifier, reqs []table.Requirement, updates []table.Update) (table.Metadata, string, error)
+}
+
 // CatalogConfig configures OpenCatalog.
 type CatalogConfig struct {
 	Type      string // "rest" (the default), "sql" (SQLite or PostgreSQL), "glue" or "hive"
@@ -44,10 +57,7 @@ type CatalogClient struct {
 	inner *catalog.Catalog
 }
 
-var (
-	_ Catalog     = (*CatalogClient)(nil)
-	_ tableLister = (*CatalogClient)(nil)
-)
+var _ Catalog = (*CatalogClient)(nil)
 
 // OpenCatalog connects to a catalog. The caller must close the returned client.
 //

@@ -13,7 +13,6 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/outcome"
 	"compactor/pkg/claim"
 	"compactor/pkg/maintenance"
 )
@@ -71,9 +70,9 @@ type tableClaimer struct {
 	realm string // must be the same for all writers of the table
 }
 
-func (c tableClaimer) Acquire(ctx context.Context, ident table.Identifier) (maintenance.Claim, error) {
-	last := len(ident) - 1
-	key := claim.Key{Realm: c.realm, Namespace: ident[:last], Table: ident[last]}
+func (c tableClaimer) Acquire(ctx context.Context, req maintenance.ClaimRequest) (maintenance.Claim, error) {
+	last := len(req.Table) - 1
+	key := claim.Key{Realm: c.realm, Namespace: req.Table[:last], Table: req.Table[last]}
 
 	held, err := c.locks.Acquire(ctx, key, claim.AcquireOptions{Timeout: time.Minute})
 	if err != nil {
@@ -92,9 +91,9 @@ func (c tableClaim) Verify(ctx context.Context) (time.Time, error) {
 func translateClaimError(err error) error {
 	switch {
 	case errors.Is(err, claim.ErrHeld):
-		return fmt.Errorf("%w: %w", outcome.ErrClaimHeld, err)
+		return fmt.Errorf("%w: %w", maintenance.ErrClaimHeld, err)
 	case errors.Is(err, claim.ErrLost):
-		return fmt.Errorf("%w: %w", outcome.ErrClaimLost, err)
+		return fmt.Errorf("%w: %w", maintenance.ErrClaimLost, err)
 	}
 	return err
 }

@@ -7,10 +7,14 @@ package branchview
 
 import (
 	"cmp"
-	"iter"
+	"fmt"
 	"maps"
+	"slices"
+	"strings"
 
 	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/outcome"
 )
 
 type view struct {
@@ -54,25 +58,40 @@ func Label(tbl *table.Table) string {
 	return v.name
 }
 
-// History returns the current snapshot and its retained ancestors, newest first.
-func History(meta table.Metadata) (history []table.Snapshot) {
-	for s := range Ancestry(meta, meta.CurrentSnapshot()) {
-		history = append(history, *s)
+// Check returns ErrSkipped unless view presents a branch. Main is a branch even without a snapshot.
+func Check(view *table.Table) error {
+	name, meta := Name(view), view.Metadata()
+	switch kind := meta.Ref().SnapshotRefType; {
+	case name == table.MainBranch || kind == table.BranchRef:
+		return nil
+	case kind == table.TagRef:
+		return fmt.Errorf("%q is a tag, not a branch (branches: %s): %w", name, listBranches(meta), outcome.ErrSkipped)
+	default:
+		return outcome.WithLimitation(outcome.LimitationNoBranch, fmt.Errorf("the table has no branch %q (branches: %s): %w", name, listBranches(meta), outcome.ErrSkipped))
 	}
-	return history
 }
 
-// Ancestry yields start and its retained ancestors, newest first. start may be nil, or a snapshot that
-// is not committed yet. Each snapshot is yielded once, even if the parents of corrupt metadata form a
-// cycle. Unlike with table.AncestorsOf, a caller that stops early does not pay for the whole history.
-func Ancestry(meta table.Metadata, start *table.Snapshot) iter.Seq[*table.Snapshot] {
-	return func(yield func(*table.Snapshot) bool) {
-		seen := map[int64]bool{}
-		for s := start; s != nil && !seen[s.SnapshotID]; s = meta.SnapshotByID(*s.ParentSnapshotID) {
-			seen[s.SnapshotID] = true
-			if !yield(s) || s.ParentSnapshotID == nil {
-				return
-			}
+const maxListedBranches = 20
+
+func listBranches(meta table.Metadata) string {
+	names, refs := []string{table.MainBranch}, maps.Collect(meta.Refs())
+	for _, name := range slices.Sorted(maps.Keys(refs)) {
+		if name != table.MainBranch && refs[name].SnapshotRefType == table.BranchRef {
+			names = append(names, name)
 		}
 	}
+
+	if more := len(names) - maxListedBranches; more > 0 {
+		names = append(names[:maxListedBranches], fmt.Sprintf("and %d more", more))
+	}
+	return strings.Join(names, ", ")
+}
+
+// Select is like Table, but returns the error of Check if name is not a branch.
+func Select(tbl *table.Table, name string) (*table.Table, error) {
+	view := Table(tbl, name)
+	if err := Check(view); err != nil {
+		return nil, err
+	}
+	return view, nil
 }

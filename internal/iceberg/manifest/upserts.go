@@ -9,7 +9,7 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/iceberg/branchview"
+	"compactor/internal/iceberg/history"
 	"compactor/internal/parallel"
 )
 
@@ -37,7 +37,7 @@ func (r Reader) RecentUpserts(ctx context.Context, sinceMs int64, limit int) ([]
 	var oldest *table.Snapshot
 	var recorded Upsert
 	hasPrimaryKey := HasPrimaryKey(r.meta)
-	for s := range branchview.Ancestry(r.meta, r.meta.CurrentSnapshot()) {
+	for s := range history.Ancestry(r.meta, r.meta.CurrentSnapshot()) {
 		if oldest = s; s.TimestampMs < sinceMs && len(commits) > 0 || len(commits) == limit {
 			break
 		}

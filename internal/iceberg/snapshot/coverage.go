@@ -6,7 +6,7 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/iceberg/branchview"
+	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
 )
 
@@ -35,7 +35,7 @@ func (c *Coverage) HoldsIn(tbl *table.Table) bool {
 	if c.files == nil {
 		return false
 	}
-	for s := range branchview.Ancestry(tbl.Metadata(), tbl.CurrentSnapshot()) {
+	for s := range history.Ancestry(tbl.Metadata(), tbl.CurrentSnapshot()) {
 		isChild := s.ParentSnapshotID != nil && *s.ParentSnapshotID == c.snapshot // The snapshot may have expired.
 		if s.SnapshotID == c.snapshot || isChild {
 			return true

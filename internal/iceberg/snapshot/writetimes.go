@@ -7,14 +7,14 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/iceberg/branchview"
+	"compactor/internal/iceberg/history"
 )
 
 // writeTimes returns a function that maps a file sequence number to a time in Unix milliseconds.
 func writeTimes(tbl *table.Table) func(fileSequence int64) int64 {
 	snapshots := tbl.Metadata().Snapshots()
 	if tbl.Metadata().Version() == 1 { // Without sequence numbers, writes to other branches would count.
-		snapshots = branchview.History(tbl.Metadata())
+		snapshots = history.Current(tbl.Metadata())
 	}
 	snapshots = slices.SortedFunc(slices.Values(snapshots), func(a, b table.Snapshot) int {
 		return cmp.Compare(a.SequenceNumber, b.SequenceNumber)

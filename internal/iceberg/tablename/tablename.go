@@ -70,3 +70,6 @@ func Parse(arg string) ([]string, error) {
 	}
 	return parts, nil
 }
+
+// Of is like String for the identifier of a table.
+func Of(tbl interface{ Identifier() []string }) string { return String(tbl.Identifier()) }

@@ -21,7 +21,7 @@ var repairGuards = []guard{
 	},
 	{
 		name:        "repair commits nothing on outdated metadata",
-		file:        "internal/repair/safety.go",
+		file:        "internal/step/repair/safety.go",
 		snippet:     "case f.Kind == check.StalePointer && f.Severity == check.Error:",
 		replacement: "case false:",
 		test:        "TestRepair_StopsOnStalePointer",
@@ -29,7 +29,7 @@ var repairGuards = []guard{
 	},
 	{
 		name:        "repair drops no files if too many are missing",
-		file:        "internal/repair/safety.go",
+		file:        "internal/step/repair/safety.go",
 		snippet:     "case ratio > limit:",
 		replacement: "case false:",
 		test:        "TestRepair_MissingRatio",
@@ -37,7 +37,7 @@ var repairGuards = []guard{
 	},
 	{
 		name:        "repair drops no files after an incomplete check",
-		file:        "internal/repair/safety.go",
+		file:        "internal/step/repair/safety.go",
 		snippet:     "case incomplete && limit < 1:",
 		replacement: "case incomplete && false:",
 		test:        "TestRepair_ConfirmsUnderTheClaim",
@@ -45,7 +45,7 @@ var repairGuards = []guard{
 	},
 	{
 		name:        "repair drops no files of a volume that may be unmounted",
-		file:        "internal/repair/safety.go",
+		file:        "internal/step/repair/safety.go",
 		snippet:     "case unmounted != \"\" && limit < 1:",
 		replacement: "case false:",
 		test:        "TestRepair_UnmountedDirectory",
@@ -53,7 +53,7 @@ var repairGuards = []guard{
 	},
 	{
 		name:        "repair confirms under the claim that files are still missing",
-		file:        "internal/repair/safety.go",
+		file:        "internal/step/repair/safety.go",
 		snippet:     "if !needsConfirmation(f) || p.previous.confirmed[f.File] {",
 		replacement: "if true {",
 		test:        "TestRepair_ConfirmsUnderTheClaim",
@@ -61,7 +61,7 @@ var repairGuards = []guard{
 	},
 	{
 		name:        "repair writes no DELETED entry for a path that is still live",
-		file:        "internal/repair/stage.go",
+		file:        "internal/step/repair/stage.go",
 		snippet:     "case planned.removal == removedDuplicate:",
 		replacement: "case false:",
 		test:        "TestRepair_EveryCorruption/v2",

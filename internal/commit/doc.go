@@ -1,0 +1,25 @@
+// Package commit is the only code that acquires a table's claim and commits to the table. A step opens a
+// [Session] and gives it [Work]. The session runs that work in rounds, each of which makes at most one
+// commit:
+//
+//  1. Acquire the claim and load the table.
+//  2. Let the work write and check its files. With [ClaimCommit], this precedes the first stage.
+//  3. Stage a request on the table that was loaded under the claim.
+//  4. Verify the claim, and send the request, which asserts the head of the branch.
+//  5. After a conflict, rebase the work and return to stage 3.
+//  6. Release the claim, and delete the files that no commit can reference.
+//
+// # Yielding
+//
+// Once a round has held the claim for Config.MaxHold, or waits for a backoff, it yields: as soon as another
+// writer is waiting, it releases the claim and carries on. Before it commits, it acquires the claim
+// again, reloads the table and rebases. A round does not yield between sending a request and learning
+// its outcome. The parent of every commit is therefore loaded during the hold in which it is sent.
+//
+// # Outcomes
+//
+// A response is a success, a definite rejection, or inconclusive. A conflict is inconclusive, because it
+// may be the response to a duplicate of a request that succeeded. After an inconclusive response, the
+// round keeps the claim and reloads the table to determine the outcome. While the catalog could still
+// apply a request, none of the round's files is deleted. A crash leaves only orphan files.
+package commit

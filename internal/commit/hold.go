@@ -1,0 +1,128 @@
+package commit
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/rs/zerolog"
+)
+
+// ErrYielded means that the round has released the claim for a waiting writer.
+var ErrYielded = errors.New("the claim was yielded to a waiting writer")
+
+// contentionPollInterval is how often an overdue hold looks for a waiting writer.
+const contentionPollInterval = 200 * time.Millisecond
+
+// hold is one acquisition of the claim. A goroutine of its own ends it when the round has to yield, so
+// the bound does not depend on what the round is waiting for.
+type hold struct {
+	claim Claim
+	log   zerolog.Logger
+
+	ctx     context.Context // canceled when the hold is to end; with ErrYielded if it yields
+	cancel  context.CancelCauseFunc
+	watcher sync.WaitGroup
+	pinned  sync.Mutex           // locked while the claim must not be released
+	release func() time.Duration // idempotent; returns how long the claim was held
+}
+
+// newHold takes over a claim. onLoss is called if the claim is lost before it is released.
+func newHold(ctx context.Context, claim Claim, log zerolog.Logger, onLoss func(cause error)) *hold {
+	h, acquired := &hold{claim: claim, log: log}, time.Now()
+	h.ctx, h.cancel = context.WithCancelCause(ctx)
+
+	claimCtx := claim.Context()
+	stopWatchingLoss := context.AfterFunc(claimCtx, func() { onLoss(context.Cause(claimCtx)) }) //nolint:contextcheck // It is a child of ctx.
+	h.release = sync.OnceValue(func() time.Duration {
+		stopWatchingLoss()
+		if err := claim.Release(ctx); err != nil {
+			log.Warn().Err(err).Msg("cannot release the claim")
+		}
+		return time.Since(acquired)
+	})
+	return h
+}
+
+// yieldAfter makes the hold yield to the first writer that waits after limit, or after a backoff.
+func (h *hold) yieldAfter(limit time.Duration, backoffs <-chan struct{}) {
+	h.watcher.Go(func() {
+		select {
+		case <-h.ctx.Done():
+			return
+		case <-time.After(limit):
+		case <-backoffs:
+		}
+		if !h.awaitContention() {
+			return
+		}
+
+		h.cancel(ErrYielded)
+		h.pinned.Lock()
+		defer h.pinned.Unlock()
+		h.log.Info().Dur("held_for", h.release()).Msg("claim yielded to a waiting writer")
+	})
+}
+
+// awaitContention reports whether another writer may be waiting before the hold ends.
+func (h *hold) awaitContention() bool {
+	for {
+		contended, err := h.claim.Contended(h.ctx)
+		if h.ctx.Err() != nil {
+			return false
+		}
+		if err != nil {
+			h.log.Warn().Err(err).Msg("cannot tell whether a writer is waiting for the claim")
+		}
+		if contended || err != nil {
+			return true
+		}
+
+		select {
+		case <-h.ctx.Done():
+			return false
+		case <-time.After(contentionPollInterval):
+		}
+	}
+}
+
+func (h *hold) hasYielded() bool { return errors.Is(context.Cause(h.ctx), ErrYielded) }
+
+// verify verifies the claim and returns the deadline for a request. A claim that was yielded is not lost.
+func (h *hold) verify(ctx context.Context) (deadline time.Time, err error) {
+	err = h.pin(func() error {
+		deadline, err = h.claim.Verify(ctx)
+		return err
+	})
+	return deadline, err
+}
+
+// pin calls do and keeps the claim until it returns. It returns ErrYielded instead if the hold has yielded.
+func (h *hold) pin(do func() error) error {
+	h.pinned.Lock()
+	defer h.pinned.Unlock()
+	if h.hasYielded() {
+		return ErrYielded
+	}
+	return do()
+}
+
+// interruptible returns a child of ctx that ends at deadline, or as soon as the hold has to yield.
+func (h *hold) interruptible(ctx context.Context, deadline time.Time) (context.Context, context.CancelFunc) {
+	ctx, interrupt := context.WithCancelCause(ctx)
+	stop := context.AfterFunc(h.ctx, func() { interrupt(context.Cause(h.ctx)) }) //nolint:contextcheck // It ends with the hold.
+	ctx, cancel := context.WithDeadline(ctx, deadline)
+	return ctx, func() {
+		stop()
+		cancel()
+		interrupt(nil)
+	}
+}
+
+// end releases the claim, unless the hold has yielded it, and returns how long it was held.
+func (h *hold) end() time.Duration {
+	h.cancel(nil)
+	h.watcher.Wait()
+	return h.release()
+}

@@ -1,0 +1,109 @@
+package commit
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"time"
+
+	icebergcatalog "github.com/apache/iceberg-go/catalog"
+
+	"compactor/internal/backoff"
+	"compactor/internal/catalog"
+	"compactor/internal/iceberg/branchview"
+	"compactor/internal/iceberg/history"
+	"compactor/internal/iceberg/tablename"
+	"compactor/internal/outcome"
+)
+
+// Bounds of the exponential backoff between reloads in resolve.
+const (
+	minResolveBackoff = 100 * time.Millisecond
+	maxResolveBackoff = 4 * time.Second
+)
+
+// resolveRejection determines whether a rejected request was really a conflict. Some catalogs return
+// 400 Bad Request for an outdated sequence number or format version. A duplicate of an accepted request
+// gets the same response, so the outcome is unknown if the table cannot be loaded.
+func (s *Session) resolveRejection(ctx context.Context, req Request, rejection error) (verdict, error) {
+	response, ok := errors.AsType[*catalog.CommitError](rejection)
+	if ok && response.Status == http.StatusBadRequest || errors.Is(rejection, catalog.ErrInvalidUpdates) {
+		current, err := s.load(ctx)
+		if err != nil || current.MetadataLocation() != req.base.MetadataLocation() {
+			return s.resolve(ctx, req, rejection, true)
+		}
+	}
+	return verdict{notApplied: true}, rejection
+}
+
+// resolve determines the outcome of a request after an inconclusive response. It reloads the table
+// until the change appears, the branch moves so that the request can no longer apply, or ResolveTimeout
+// passes. It ignores cancellation, because no file may be deleted until the outcome is known.
+//
+// conflict is true if the catalog reported a conflict. That alone is inconclusive: a proxy that resends
+// an accepted request also receives a conflict.
+func (s *Session) resolve(ctx context.Context, req Request, cause error, conflict bool) (verdict, error) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.cfg.ResolveTimeout)
+	defer cancel()
+
+	name, parent, keptFiles := tablename.Of(req.base), history.HeadString(req.base), req.change.KeptFiles()
+	branch, conflictErr := branchview.Name(req.base), outcome.WithClass(outcome.ErrConflict, nil, cause)
+	msg := "commit response is inconclusive, reloading the table"
+	if conflict {
+		msg = "the catalog reported a conflict, reloading the table"
+	}
+	s.Log.Warn().Err(cause).Msg(msg)
+
+	for delay := minResolveBackoff; ; delay = min(2*delay, maxResolveBackoff) {
+		var applied bool
+		var id int64
+		current, err := s.load(ctx)
+		if err == nil {
+			applied, id, err = req.change.IsApplied(ctx, req, current)
+		}
+
+		switch {
+		case conflict && errors.Is(err, icebergcatalog.ErrNoSuchTable):
+			return verdict{}, fmt.Errorf("commit %s: rejected by the catalog, and the table no longer exists; %s: %w", name, keptFiles, cause)
+
+		case errors.Is(err, catalog.ErrTableReplaced):
+			// The original table may have been renamed after the commit, and cannot be found by name.
+			return verdict{}, fmt.Errorf("commit %s: %w; %s: %w; %s", name, outcome.ErrAmbiguous, keptFiles, cause, outcome.Message(err))
+
+		case err != nil:
+		// The table could not be read, so the outcome is still unknown.
+
+		case applied:
+			return verdict{snapshotID: id}, nil
+
+		case branchview.Check(current) != nil:
+			// A dropped branch does not rule out the request, which would apply to a new branch or tag
+			// with the same name and snapshot.
+			if conflict {
+				return verdict{}, fmt.Errorf("commit %s: rejected by the catalog; %s: %w", name, keptFiles, branchview.Check(current))
+			}
+
+		case history.HeadString(current) != parent:
+			// The request asserts the old head, so it can never apply.
+			return verdict{notApplied: true, current: current}, fmt.Errorf("commit %s on snapshot %s: %s moved to %s: %w",
+				name, parent, branch, history.Describe(current.CurrentSnapshot()), conflictErr)
+
+		case conflict && current.MetadataLocation() != req.base.MetadataLocation():
+			// A property or another branch changed, and the catalog checks more than the requirements.
+			// The request could still apply, but not in addition to a retry with the same parent.
+			return verdict{current: current}, fmt.Errorf("commit %s on snapshot %s: the table was modified concurrently, but %s did not move; %s: %w",
+				name, parent, branch, keptFiles, conflictErr)
+
+		case conflict && delay > time.Second:
+			// The table is unchanged after several reloads, so the conflict has some other source.
+			// Waiting for the full timeout would not explain it.
+			return verdict{}, fmt.Errorf("commit %s: the catalog reported a conflict, but %s is still %s; %s: %w",
+				name, branch, parent, keptFiles, conflictErr)
+		}
+
+		if backoff.Wait(ctx, delay) != nil {
+			return verdict{}, fmt.Errorf("commit %s: %w; %s: %w", name, outcome.ErrAmbiguous, keptFiles, outcome.WithClass(cause, nil, err))
+		}
+	}
+}

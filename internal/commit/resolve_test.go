@@ -1,0 +1,141 @@
+package commit_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"net/http"
+	"testing"
+	"time"
+
+	icebergcatalog "github.com/apache/iceberg-go/catalog"
+	"github.com/apache/iceberg-go/table"
+	"github.com/rs/zerolog"
+	"github.com/stretchr/testify/require"
+
+	"compactor/internal/catalog"
+	"compactor/internal/gc"
+	"compactor/internal/outcome"
+	"compactor/internal/result"
+	"compactor/internal/step/compact"
+	"compactor/internal/step/expire"
+	"compactor/internal/testing/steptest"
+	"compactor/internal/testing/tabletest"
+)
+
+// A catalog reports a conflict if it checks commit requirements against a dropped table. The
+// outcome of that commit is not ambiguous.
+func TestResolve_DroppedTable(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	f.CreateWithFiles(6)
+	var log bytes.Buffer
+	f.Steps.Log, f.Steps.ResolveTimeout = zerolog.New(&log), 20*time.Second
+	f.Catalog.BeforeCommit = func() {
+		require.NoError(t, f.Catalog.Client().DropTable(f.Catalog.Context(context.Background()), f.Ident))
+	}
+
+	_, err := f.Compact(compact.Options{})
+	require.Equal(t, catalog.Conflict, catalog.Classify(err))
+	require.NotErrorIs(t, err, outcome.ErrAmbiguous)
+	require.NotErrorIs(t, err, outcome.ErrConflict, "the error must not blame a concurrent writer")
+	require.ErrorContains(t, err, "the table no longer exists")
+	require.NotContains(t, log.String(), "inconclusive")
+}
+
+// After a lost response, a commit whose snapshot has already expired is recognized by its files.
+func TestResolve_ExpiredSnapshot(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	rows := tabletest.Rows(t, f.CreateWithFiles(6))
+	f.Catalog.AfterCommit = func() {
+		tbl := tabletest.Append(t, f.Load(), `[{"id":901,"s":"foreign"}]`)
+		tx := tbl.NewTransaction()
+		require.NoError(t, tx.ExpireSnapshots(table.WithOlderThan(0), table.WithRetainLast(1)))
+		_, err := tx.Commit(t.Context())
+		require.NoError(t, err)
+	}
+	f.Catalog.ReplaceCommitErr = func(error) error {
+		return &catalog.CommitError{Outcome: catalog.Unknown, Sent: true, Err: errors.New("the connection ended")}
+	}
+
+	rep, err := f.Compact(compact.Options{})
+	require.NoError(t, err)
+	require.True(t, rep.Rounds[0].ConfirmedByReload)
+	require.Equal(t, 1, f.Catalog.Commits)
+	require.Len(t, f.Load().Metadata().Snapshots(), 1)
+	require.ElementsMatch(t, append(rows, injectedRows(1)...), tabletest.Rows(t, f.Load()))
+}
+
+// renameAndRecreate renames the fixture's table and creates another table under its name.
+func renameAndRecreate(f *steptest.Fixture, renamed table.Identifier) {
+	direct := f.OpenCatalog(nil)
+	_, err := direct.Client().RenameTable(direct.Context(f.T.Context()), f.Ident, renamed)
+	require.NoError(f.T, err)
+	tabletest.AppendFiles(f.T, f.CreateTable(f.Ident, icebergcatalog.WithLocation("file://"+f.Dir+"/warehouse/new")), 1, 2)
+}
+
+// A renamed table keeps the files of a commit whose response was lost.
+func TestResolve_TableReplacedAfterCommit(t *testing.T) {
+	for name, response := range map[string]*catalog.CommitError{
+		"bad gateway": {Outcome: catalog.Unknown, Status: http.StatusBadGateway},
+		"conflict":    {Outcome: catalog.Conflict, Status: http.StatusConflict},
+		"bad request": {Outcome: catalog.Rejected, Status: http.StatusBadRequest},
+		"throttled":   {Outcome: catalog.Unknown, Status: http.StatusTooManyRequests},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := steptest.New(t, steptest.Options{})
+			rows := tabletest.Rows(t, f.CreateWithFiles(6))
+			renamed := table.Identifier{"ns", "renamed"}
+			f.Catalog.AfterCommit = func() { renameAndRecreate(f, renamed) }
+			response.Sent, response.Err = true, errors.New(name)
+			f.Catalog.ReplaceCommitErr = func(error) error { return response }
+
+			rep, err := f.Compact(compact.Options{})
+			require.ErrorIs(t, err, outcome.ErrAmbiguous)
+			require.Equal(t, outcome.Ambiguous, rep.Status)
+			require.Contains(t, rep.Reason, "another table")
+			require.Equal(t, 1, f.Catalog.Commits)
+
+			f.Ident = renamed
+			require.Equal(t, table.OpReplace, f.Load().CurrentSnapshot().Summary.Operation)
+			require.Equal(t, rows, tabletest.Rows(t, f.Load()))
+		})
+	}
+}
+
+// An expiration that was never applied must not look applied because another table lacks its snapshots.
+func TestResolve_TableReplacedBeforeExpiration(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	f.CreateExpirable(3)
+	before := f.AllFiles()
+	f.Catalog.BeforeCommit = func() { renameAndRecreate(f, table.Identifier{"ns", "renamed"}) }
+	f.Catalog.NextCommitErr = &catalog.CommitError{Outcome: catalog.Unknown, Sent: true, Err: errors.New("the connection ended")}
+
+	_, err := f.Expire(expire.Options{RetainLast: 1})
+	require.ErrorIs(t, err, outcome.ErrAmbiguous)
+	f.RequireDeleted(before)
+}
+
+func TestReload_TableReplacedBeforeTheClaim(t *testing.T) {
+	for name, run := range map[string]func(*steptest.Fixture) (result.Step, error){
+		"compact": func(f *steptest.Fixture) (result.Step, error) {
+			return f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
+		},
+		"orphans": func(f *steptest.Fixture) (result.Step, error) { return f.RemoveOrphans(gc.OrphanOptions{}) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := steptest.New(t, steptest.Options{})
+			f.WriteOrphan(f.CreateWithFiles(3).Location(), "data/stray.parquet", steptest.TenDays)
+			before := f.AllFiles()
+			f.Steps.BeforeRound = func() error {
+				renameAndRecreate(f, table.Identifier{"ns", "renamed"})
+				return nil
+			}
+
+			_, err := run(f)
+			require.ErrorIs(t, err, catalog.ErrTableReplaced)
+			require.ErrorIs(t, err, outcome.ErrSkipped)
+			require.Zero(t, f.Catalog.Commits)
+			f.RequireDeleted(before)
+		})
+	}
+}

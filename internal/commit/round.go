@@ -1,0 +1,225 @@
+package commit
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/backoff"
+	"compactor/internal/iceberg/history"
+	"compactor/internal/outcome"
+	"compactor/internal/result"
+	"compactor/internal/tableio"
+)
+
+// Round is one attempt to make a commit. It usually acquires the claim once. Its exported fields and
+// methods are for Work.Prepare and its result.
+type Round struct {
+	Number int // counts from 1
+	// Repeated is true if the previous round was discarded, because other writers invalidated its work.
+	Repeated bool
+	// Table was loaded under the claim. It is nil with ClaimCommit.
+	Table *table.Table
+	// Files records what the work writes. The round deletes the files that it does not commit.
+	Files  *tableio.Files
+	Result result.Round
+
+	session   *Session
+	retry     retry
+	started   time.Time
+	writtenAt time.Time // wall clock time before the first file was written
+
+	stepCtx    context.Context         // parent of every claim; unlike the work's context, it outlives a loss
+	cancelWork context.CancelCauseFunc // called when a claim is lost
+	backoffs   chan struct{}           // signals that the work waits to try again
+	hold       *hold                   // nil while the claim is not held
+	holds      int                     // how often the claim was acquired
+}
+
+// Elapsed returns the duration of the round so far, without the time that it waited for the claim.
+func (r *Round) Elapsed() time.Duration {
+	return time.Since(r.started) - time.Duration(r.Result.ClaimWait)
+}
+
+// SetWrittenAt declares that the commit references files that were written before the round, from the
+// given time on. The commit fails once they are old enough for orphan removal.
+func (r *Round) SetWrittenAt(at time.Time) { r.writtenAt = at.Round(0) }
+
+// Summary returns the properties that identify the round's snapshot.
+func (r *Round) Summary() iceberg.Properties {
+	cfg := r.session.cfg
+	return iceberg.Properties{history.KeyRunID: cfg.RunID, history.KeyRound: r.label(), "engine-name": "compactor", "engine-version": cfg.Version}
+}
+
+// NewSnapshot returns the change of a commit that adds one snapshot with the round's Summary.
+func (r *Round) NewSnapshot() Change {
+	return snapshotChange{runID: r.session.cfg.RunID, round: r.label()}
+}
+
+// label returns the value of history.KeyRound. It is unique within a run, so that an earlier commit is
+// never mistaken for one whose outcome is unknown.
+func (r *Round) label() string {
+	switch step := r.session.Result.Step; {
+	case step == result.StepCompact || step == result.StepPublish:
+		return strconv.Itoa(r.Number)
+	case r.Number == 1:
+		return step
+	default:
+		return fmt.Sprintf("%s-%d", step, r.Number)
+	}
+}
+
+// Guard verifies the claim and calls effect, which changes storage without a commit. The claim is held
+// until effect returns. Its context ends at the claim's deadline, or with ErrYielded when the round has
+// to yield. Work.Prepare should return that error, which ends the round but not the step.
+func (r *Round) Guard(ctx context.Context, effect func(context.Context) error) error {
+	h := r.hold
+	deadline, err := h.verify(ctx)
+	if err != nil {
+		return fmt.Errorf("verify claim before a delete: %w", err)
+	}
+
+	err = h.pin(func() error {
+		ctx, cancel := h.interruptible(ctx, deadline)
+		defer cancel()
+		return effect(ctx)
+	})
+	if err == nil {
+		r.session.idleYields = 0
+	}
+	return err
+}
+
+// run prepares and commits work, and releases the claim even after a panic. If a writer that does not
+// use the claim invalidates the work, run prepares it again, within the retry limits.
+func (r *Round) run(ctx context.Context, scope Scope, prepare func(context.Context, *Round) (Prepared, error)) error {
+	r.stepCtx, r.backoffs = ctx, make(chan struct{}, 1)
+	ctx, r.cancelWork = context.WithCancelCause(backoff.WithObserver(ctx, r.noteBackoff))
+	defer r.end()
+
+	for {
+		t := &transaction{round: r, session: r.session}
+		err := r.classify(ctx, t.run(ctx, scope, prepare))
+
+		// Work that was invalidated while the claim was free is left to the next round instead.
+		again := false
+		if errors.Is(err, ErrInvalidated) && scope == ClaimWork && t.conflicted {
+			err, again = fmt.Errorf("%w: %w", err, outcome.ErrConflict), r.awaitRetry(ctx)
+		}
+		if !again {
+			r.release()
+		}
+		t.cleanUp(ctx)
+		if !again {
+			return err
+		}
+		r.session.Log.Warn().Err(err).Msg("commit conflict, planning the round again")
+	}
+}
+
+func (r *Round) end() {
+	r.release()
+	r.cancelWork(nil)
+	if r.holds > 0 {
+		r.session.Result.AddRound(r.Result)
+	}
+}
+
+// classify adds ErrClaimLost to an error that the loss of the claim may have caused.
+func (r *Round) classify(ctx context.Context, err error) error {
+	if err == nil || r.stepCtx.Err() != nil || outcome.IsTerminal(err) {
+		return err
+	}
+	if ctx.Err() != nil {
+		return outcome.WithClass(outcome.ErrClaimLost, context.Cause(ctx), err)
+	}
+
+	// A process that was paused may see a request time out before the claim's context is canceled.
+	if r.holdsClaim() {
+		if _, verifyErr := r.hold.verify(ctx); errors.Is(verifyErr, outcome.ErrClaimLost) {
+			return outcome.WithClass(outcome.ErrClaimLost, context.Cause(r.hold.claim.Context()), err)
+		}
+	}
+	return err
+}
+
+// holdsClaim reports whether the round has held the claim without a break since it last acquired it.
+func (r *Round) holdsClaim() bool { return r.hold != nil && !r.hold.hasYielded() }
+
+const (
+	// minCommitHold is the least time for which a round that has finished its work keeps the claim. A
+	// shorter MaxHold would otherwise keep it from ever committing.
+	minCommitHold = 2 * time.Second
+	// maxYields limits how often one round acquires the claim again.
+	maxYields = 100
+)
+
+// acquire acquires the claim. finishing is true if the round has already done its work.
+func (r *Round) acquire(finishing bool) error {
+	s := r.session
+	r.release()
+	if r.holds > maxYields {
+		return &StarvedError{Cause: ErrYielded, Times: maxYields, Advice: yieldAdvice}
+	}
+
+	claim, err := s.cfg.Claimer.Acquire(r.stepCtx, ClaimRequest{Table: s.tbl.Identifier(), UUID: s.identity.UUID(), Finishing: finishing})
+	if err != nil {
+		return fmt.Errorf("claim %s: %w", s.Name(), err)
+	}
+	r.Result.ClaimWait += result.Seconds(claim.Waited())
+	r.Result.Yields = r.holds
+	r.holds++
+
+	r.hold = newHold(r.stepCtx, claim, s.Log, r.cancelWork)
+	if limit := s.cfg.MaxHold; limit > 0 {
+		if finishing || s.idleYields > 0 {
+			limit = max(limit, minCommitHold)
+		}
+		select {
+		case <-r.backoffs: // It was before this hold.
+		default:
+		}
+		r.hold.yieldAfter(limit, r.backoffs)
+	}
+	return nil
+}
+
+// release releases the claim if it is held, and records the hold.
+func (r *Round) release() {
+	if r.hold == nil {
+		return
+	}
+	held := result.Seconds(r.hold.end())
+	r.Result.ClaimHold += held
+	r.Result.LongestHold = max(r.Result.LongestHold, held)
+	r.hold = nil
+}
+
+func (r *Round) noteBackoff() {
+	select {
+	case r.backoffs <- struct{}{}:
+	default:
+	}
+}
+
+// sleep waits for d or until ctx ends. It first releases the claim, unless that is kept throughout.
+func (r *Round) sleep(ctx context.Context, d time.Duration) {
+	if r.session.cfg.MaxHold > 0 {
+		r.release()
+	}
+	_ = backoff.Wait(ctx, d) // The callers check ctx.
+}
+
+// awaitRetry counts a conflict, backs off if necessary, and reports whether another attempt is allowed.
+func (r *Round) awaitRetry(ctx context.Context) bool {
+	delay, allowed := r.retry.afterConflict()
+	if allowed && delay > 0 {
+		r.sleep(ctx, delay)
+	}
+	return allowed && ctx.Err() == nil
+}

@@ -1,0 +1,296 @@
+package commit_test
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"testing"
+
+	"github.com/apache/iceberg-go/table"
+	"github.com/stretchr/testify/require"
+
+	"compactor/internal/commit"
+	"compactor/internal/engine"
+	"compactor/internal/gc"
+	"compactor/internal/outcome"
+	"compactor/internal/planner"
+	"compactor/internal/result"
+	"compactor/internal/step/compact"
+	"compactor/internal/step/distributed"
+	"compactor/internal/step/expire"
+	"compactor/internal/step/manifests"
+	"compactor/internal/step/repair"
+	"compactor/internal/step/statistics"
+	"compactor/internal/testing/steptest"
+	"compactor/internal/testing/storetest"
+	"compactor/internal/testing/tabletest"
+	"compactor/internal/testing/testenv"
+)
+
+// fault is a failure injected at one of a step's calls to the object store, catalog or claim.
+type fault string
+
+const (
+	callFails     fault = "the call fails"
+	responseLost  fault = "the response is lost"
+	claimLost     fault = "the claim is lost"
+	runStopped    fault = "the run is stopped"
+	totalOutage   fault = "the response is lost and all later calls fail"
+	catalogOutage fault = "the response is lost and later catalog calls fail"
+)
+
+// faultInjector counts a step's calls and injects a fault at one of them.
+type faultInjector struct {
+	*steptest.Fixture
+
+	kind    fault
+	faultAt int // number of the call that gets the fault, starting at 1
+	stop    context.CancelCauseFunc
+	mu      sync.Mutex
+	calls   int
+	armed   bool
+}
+
+// arm starts or stops counting and returns the number of calls so far. Calls may still be in
+// flight, because a canceled step does not wait for the catalog.
+func (inj *faultInjector) arm(armed bool) int {
+	inj.mu.Lock()
+	defer inj.mu.Unlock()
+	inj.armed = armed
+	return inj.calls
+}
+
+// intercept runs before every call. The caller returns before instead of making the call, or
+// returns after once the call has taken effect.
+func (inj *faultInjector) intercept(toStore bool) (before, after error) {
+	inj.mu.Lock()
+	defer inj.mu.Unlock()
+	if !inj.armed {
+		return nil, nil
+	}
+
+	if inj.calls++; inj.calls > inj.faultAt && (inj.kind == totalOutage || inj.kind == catalogOutage && !toStore) {
+		return storetest.ErrInjected, nil
+	}
+	if inj.calls != inj.faultAt {
+		return nil, nil
+	}
+
+	switch inj.kind {
+	case callFails:
+		return storetest.ErrInjected, nil
+	case responseLost, totalOutage, catalogOutage:
+		return nil, storetest.ErrInjected
+	case claimLost:
+		inj.Claim.Revoke()
+	case runStopped:
+		inj.stop(errors.New("terminated"))
+	}
+	return nil, nil
+}
+
+func (inj *faultInjector) storeCall(storetest.Call) storetest.Fault {
+	before, after := inj.intercept(true)
+	return storetest.Fault{Err: errors.Join(before, after), AfterOperation: after != nil}
+}
+
+// faultyCatalog is a Catalog that fails as directed by a faultInjector.
+type faultyCatalog struct {
+	commit.Catalog
+	injector *faultInjector
+}
+
+func (c faultyCatalog) LoadTable(ctx context.Context, ident table.Identifier) (*table.Table, error) {
+	if before, after := c.injector.intercept(false); before != nil || after != nil {
+		return nil, errors.Join(before, after)
+	}
+	return c.Catalog.LoadTable(ctx, ident)
+}
+
+func (c faultyCatalog) CommitTable(ctx context.Context, ident table.Identifier, reqs []table.Requirement, updates []table.Update) (table.Metadata, string, error) {
+	before, after := c.injector.intercept(false)
+	if before != nil {
+		return nil, "", before
+	}
+
+	meta, location, err := c.Catalog.CommitTable(ctx, ident, reqs, updates)
+	if after != nil {
+		return nil, "", after
+	}
+	return meta, location, err
+}
+
+// faultTestSteps lists the steps under test. Each setup creates a table that needs the step.
+var faultTestSteps = map[string]struct {
+	setup func(f *steptest.Fixture)
+	run   func(ctx context.Context, f *steptest.Fixture, tbl *table.Table) (result.Step, error)
+	// mayLeaveOrphans allows the step to leave unreferenced files that it does not report.
+	mayLeaveOrphans bool
+}{
+	"compact":                   {setup: func(f *steptest.Fixture) { f.CreateWithFiles(4) }, run: compactStep(compact.Options{Plan: steptest.SmallPlanOptions()})},
+	"compact without the claim": {setup: func(f *steptest.Fixture) { f.CreateWithFiles(4) }, run: compactStep(compact.Options{Plan: steptest.SmallPlanOptions(), Unclaimed: true})},
+	"compact with the general engine": {setup: func(f *steptest.Fixture) {
+		f.CreateWithFiles(4)
+		f.Steps.Rewriter = engine.New(engine.Options{Engine: engine.EngineGeneral, Verify: true})
+	}, run: compactStep(compact.Options{Plan: steptest.SmallPlanOptions()})},
+	"compact and sort":     {setup: func(f *steptest.Fixture) { f.CreateWithFiles(4) }, run: compactStep(compact.Options{Plan: planner.Options{MinInputFiles: 2, SortBy: "id desc"}})},
+	"compact with deletes": {setup: func(f *steptest.Fixture) { f.CreateWithPositionDeletes() }, run: compactStep(compact.Options{Plan: steptest.SmallPlanOptions()})},
+	"compact upserts": {setup: func(f *steptest.Fixture) {
+		tbl := f.CreateWithFiles(3)
+		tabletest.CommitEqualityDelete(f.T, tbl, tabletest.WriteFile(f.T, tbl, tabletest.SequentialRows(2, 2)))
+	}, run: compactStep(compact.Options{Plan: steptest.SmallPlanOptions()})},
+	"convert to position deletes": {setup: func(f *steptest.Fixture) { f.CreateWithEqualityDeletes("2") }, run: compactStep(steptest.ConvertOptions())},
+	"convert to deletion vectors": {setup: func(f *steptest.Fixture) { f.CreateWithEqualityDeletes("3") }, run: compactStep(steptest.ConvertOptions())},
+	"merge position deletes":      {setup: func(f *steptest.Fixture) { f.CreateWithPositionDeletes() }, run: compactStep(compact.Options{RewriteDeletes: true})},
+	"manifests": {setup: func(f *steptest.Fixture) { f.CreateWithSnapshots(4) }, run: func(ctx context.Context, f *steptest.Fixture, tbl *table.Table) (result.Step, error) {
+		return f.Steps.RewriteManifests(ctx, tbl, manifests.Options{})
+	}},
+	"compact a branch":      {setup: createWithBranch, run: onAudit(compactStep(compact.Options{Plan: steptest.SmallPlanOptions()}))},
+	"manifests of a branch": {setup: createWithBranch, run: onAudit(branchSteps["manifests"])},
+	"repair": {setup: func(f *steptest.Fixture) {
+		f.CreateWithFiles(2)
+		f.Victim().Inject("wrong bounds")
+	}, run: func(ctx context.Context, f *steptest.Fixture, tbl *table.Table) (result.Step, error) {
+		return f.Steps.Repair(ctx, tbl, repair.Options{ReadData: true})
+	}},
+	"statistics": {setup: func(f *steptest.Fixture) { f.CreateWithFiles(2) }, run: func(ctx context.Context, f *steptest.Fixture, tbl *table.Table) (result.Step, error) {
+		return f.Steps.Statistics(ctx, tbl, statistics.Options{})
+	}},
+	"expire": {setup: func(f *steptest.Fixture) { f.CreateExpirable(4) }, run: func(ctx context.Context, f *steptest.Fixture, tbl *table.Table) (result.Step, error) {
+		return f.Steps.Expire(ctx, tbl, expire.Options{})
+	}},
+	"orphans": {setup: func(f *steptest.Fixture) {
+		tbl := f.CreateWithFiles(3)
+		for _, name := range []string{"data/a.parquet", "data/b.parquet", "metadata/c.avro"} {
+			f.WriteOrphan(tbl.Location(), name, steptest.TenDays)
+		}
+	}, run: func(ctx context.Context, f *steptest.Fixture, tbl *table.Table) (result.Step, error) {
+		return f.Steps.Orphans(ctx, tbl, gc.OrphanOptions{OlderThan: gc.MinOrphanAge})
+	}, mayLeaveOrphans: true},
+	"tasks, work, publish": {setup: func(f *steptest.Fixture) { f.CreateWithPositionDeletes() }, run: func(ctx context.Context, f *steptest.Fixture, tbl *table.Table) (result.Step, error) {
+		tasks, err := f.Steps.Tasks(ctx, tbl, compact.Options{Plan: steptest.SmallPlanOptions()})
+		if err != nil {
+			return result.Step{}, err
+		}
+		var results []distributed.TaskResult
+		if err := f.Steps.Work(ctx, tbl, tasks, func(r distributed.TaskResult) error {
+			results = append(results, r)
+			return nil
+		}); err != nil {
+			return result.Step{}, err
+		}
+		return f.Steps.Publish(ctx, tbl, results)
+	}, mayLeaveOrphans: true},
+}
+
+func compactStep(o compact.Options) func(context.Context, *steptest.Fixture, *table.Table) (result.Step, error) {
+	return func(ctx context.Context, f *steptest.Fixture, tbl *table.Table) (result.Step, error) {
+		return f.Steps.Compact(ctx, tbl, o)
+	}
+}
+
+// Each step runs repeatedly, with the fault at a later call each time, until it finishes before the
+// fault. After every run the rows are unchanged, all referenced files exist, and the claim is
+// released. Uncommitted files are deleted or reported, and the next run completes the work.
+func TestSteps_FaultAtEveryCall(t *testing.T) {
+	testenv.Integration(t)
+	for name, step := range faultTestSteps {
+		for i, kind := range []fault{callFails, responseLost, claimLost, runStopped, totalOutage, catalogOutage} {
+			t.Run(name+": "+string(kind), func(t *testing.T) {
+				t.Parallel()
+				for n := 1 + 3*i%faultStride; ; n += faultStride {
+					inj := &faultInjector{kind: kind, faultAt: n}
+					inj.Fixture = steptest.New(t, steptest.Options{Wrap: storetest.New(inj.storeCall).Wrap})
+					step.setup(inj.Fixture)
+					rows, before := inj.RowsOfRefs(), inj.Files()
+
+					inj.Steps.Catalog = faultyCatalog{inj.Catalog, inj}
+					inj.Claim.OnVerify = func() { _, _ = inj.intercept(false) }
+					ctx, stop := context.WithCancelCause(t.Context())
+					inj.stop = stop
+					run := func() (rep result.Step, err error) {
+						tbl, err := inj.Steps.Catalog.LoadTable(ctx, inj.Ident)
+						if err == nil {
+							rep, err = step.run(ctx, inj.Fixture, tbl)
+						}
+						return rep, err
+					}
+
+					inj.arm(true)
+					rep, err := run()
+					calls := inj.arm(false)
+					inj.requireConsistent(n, rows)
+					if calls < n {
+						require.NoError(t, err)
+						require.Equal(t, outcome.Done, rep.Status, rep.Reason)
+						require.Greater(t, calls, 10, "the test covered too few calls")
+						t.Logf("%d calls, %d runs with a fault", calls, (n-1)/faultStride)
+						return
+					}
+
+					if !step.mayLeaveOrphans && rep.Status != outcome.Ambiguous {
+						known := slices.Concat(before, inj.ReachableFiles())
+						left := slices.DeleteFunc(inj.Files(), func(p string) bool { return slices.Contains(known, p) || slices.Contains(rep.KeptFiles, "file://"+p) })
+						require.Empty(t, left, "call %d: %s left unreported files (%v)", n, rep.Status, err)
+					}
+
+					ctx = t.Context()
+					rep, err = run()
+					require.NoError(t, err, "call %d: the next run", n)
+					require.Contains(t, []outcome.Status{outcome.Done, outcome.NothingToDo}, rep.Status, "call %d: the next run", n)
+					inj.requireConsistent(n, rows)
+				}
+			})
+		}
+	}
+}
+
+// requireConsistent checks the invariants that must hold after a fault at call n.
+func (inj *faultInjector) requireConsistent(n int, rows []string) {
+	inj.T.Helper()
+	require.False(inj.T, inj.Claim.IsHeld(), "call %d: the claim was released", n)
+	require.Equal(inj.T, rows, inj.RowsOfRefs(), "call %d", n)
+	require.Subset(inj.T, inj.Files(), inj.ReachableFiles(), "call %d: a referenced file is missing", n)
+}
+
+// TestSteps_FaultAtEveryCall covers only repairs of a table that is readable and has all of its files.
+func TestRepair_FaultAtEveryCall(t *testing.T) {
+	testenv.Integration(t)
+	for i, kind := range []fault{callFails, responseLost, claimLost, runStopped, totalOutage, catalogOutage} {
+		t.Run(string(kind), func(t *testing.T) {
+			t.Parallel()
+			for n := 1 + 3*i%faultStride; ; n += faultStride {
+				inj := &faultInjector{kind: kind, faultAt: n}
+				inj.Fixture = steptest.New(t, steptest.Options{Wrap: storetest.New(inj.storeCall).Wrap})
+				rows := inj.CreateForRepair("3")
+				lost := tabletest.WriteFile(t, inj.Load(), tabletest.SequentialRows(100, 3))
+				inj.CommitUnchecked(nil, lost)
+				inj.Victim().Remove(lost.FilePath())
+				inj.Victim().Inject("second deletion vector")
+				before := inj.Files()
+
+				tbl, err := inj.Catalog.LoadTable(t.Context(), inj.Ident)
+				require.NoError(t, err)
+				inj.Steps.Catalog = faultyCatalog{inj.Catalog, inj}
+				inj.Claim.OnVerify = func() { _, _ = inj.intercept(false) }
+				ctx, stop := context.WithCancelCause(t.Context())
+				inj.stop = stop
+
+				inj.arm(true)
+				_, err = inj.Steps.Repair(ctx, tbl, steptest.DropAll)
+				calls := inj.arm(false)
+				require.False(t, inj.Claim.IsHeld(), "call %d", n)
+				require.Subset(t, inj.Files(), before, "call %d", n)
+
+				if next := inj.RequireRepaired(steptest.DropAll, rows); err == nil {
+					require.Empty(t, next.Fixes, "call %d: the run claimed success", n)
+				}
+				if calls < n {
+					require.NoError(t, err)
+					return
+				}
+			}
+		})
+	}
+}

@@ -1,0 +1,120 @@
+package commit_test
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/apache/iceberg-go/table"
+	"github.com/stretchr/testify/require"
+
+	"compactor/internal/engine"
+	"compactor/internal/outcome"
+	"compactor/internal/planner"
+	"compactor/internal/report"
+	"compactor/internal/result"
+	"compactor/internal/step/compact"
+	"compactor/internal/tableio"
+	"compactor/internal/testing/steptest"
+	"compactor/internal/testing/tabletest"
+	"compactor/internal/testing/testenv"
+)
+
+func TestCompact_MaxRounds(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	tbl := f.CreateWithFiles(24)
+	before := tabletest.Rows(t, tbl)
+	size := tabletest.LargestFileSize(t, tbl)
+	f.Steps.MaxHold, f.Steps.MaxRounds = time.Nanosecond, 2
+	o := compact.Options{Plan: planner.Options{TargetFileSize: 4 * size, MaxGroupBytes: 7 * size, MinInputFiles: 2}}
+
+	rep, err := f.Compact(o)
+	require.NoError(t, err)
+	require.Equal(t, outcome.Done, rep.Status)
+	require.Len(t, rep.Rounds, 2)
+	require.Positive(t, rep.GroupsLeft)
+	require.Equal(t, rep.Groups, rep.GroupsLeft+2)
+	require.Equal(t, 2, f.Claim.Acquired())
+	require.Equal(t, before, tabletest.Rows(t, f.Load()))
+}
+
+// conflictingRewriter fails every group with engine.ErrChanged in its first calls to Rebase.
+type conflictingRewriter struct {
+	compact.Rewriter
+
+	failures int // number of calls left to fail
+}
+
+func (b *conflictingRewriter) Rebase(ctx context.Context, tbl *table.Table, files *tableio.Files, head *planner.Plan, checked engine.CheckResult, results []engine.Result) (engine.CheckResult, error) {
+	if b.failures--; b.failures < 0 {
+		return b.Rewriter.Rebase(ctx, tbl, files, head, checked, results)
+	}
+
+	for i := range results {
+		results[i].Err = engine.ErrChanged
+	}
+	return engine.CheckResult{}, nil
+}
+
+// A group that another writer changed is rewritten again, a limited number of times.
+func TestUnclaimed_RetriesAreBounded(t *testing.T) {
+	for times, want := range map[int]error{2: nil, 3: outcome.ErrPartial} {
+		f := steptest.New(t, steptest.Options{})
+		f.CreateWithFiles(6)
+		f.Steps.Rewriter = &conflictingRewriter{f.Steps.Rewriter, times}
+
+		rep, err := f.Compact(compact.Options{Unclaimed: true})
+		require.ErrorIs(t, err, want, "%+v", rep)
+		require.Equal(t, 3, f.Claim.Acquired())
+		require.Subset(t, f.ReachableFiles(), f.Files(), "no orphan files remain")
+	}
+}
+
+// Finished work is committed even if BeforeRound prevents the next round.
+func TestCompact_BeforeRoundStopsStep(t *testing.T) {
+	errTimeLimit := errors.New("time limit reached")
+	for _, unclaimed := range []bool{false, true} {
+		f := steptest.New(t, steptest.Options{})
+		f.CreateWithFiles(6)
+		roundsStarted := 0
+		f.Steps.BeforeRound = func() error {
+			if roundsStarted++; roundsStarted > 1 {
+				return errTimeLimit
+			}
+			return nil
+		}
+		f.Steps.MaxHold = time.Nanosecond
+		opts := compact.Options{Plan: planner.Options{MinInputFiles: 2, MaxGroupBytes: 1, RewriteAll: true}, Unclaimed: unclaimed}
+
+		rep, err := f.Steps.Compact(t.Context(), f.Load(), opts)
+		require.ErrorIs(t, err, errTimeLimit)
+		require.Len(t, rep.Rounds, 1)
+		require.Equal(t, 5, rep.GroupsLeft)
+		require.Equal(t, rep.Before.Bytes-rep.Rewritten.BytesIn, rep.BytesLeft)
+
+		var text strings.Builder
+		require.NoError(t, report.Write(&text, result.Run{Tables: []result.Table{{Steps: []result.Step{rep}}, {Status: outcome.Deferred, Reason: "no time"}}}, report.TextOptions{}))
+		require.Regexp(t, `Left for the next run: 5 files \(.*\) in 5 groups to compact, 1 table not reached`, text.String())
+	}
+}
+
+// With RewriteAll, every new plan selects all files again.
+func TestUnclaimed_EndsWithoutRoundLimit(t *testing.T) {
+	testenv.SkipIfShort(t)
+	f := steptest.New(t, steptest.Options{})
+	f.CreateWithFiles(2)
+
+	rewriter, rounds := &conflictingRewriter{Rewriter: f.Steps.Rewriter}, 0
+	f.Steps.Rewriter, f.Steps.MaxHold = rewriter, time.Nanosecond
+	f.Steps.BeforeRound = func() error {
+		rounds++
+		require.LessOrEqual(t, rounds, 2*20, "at most 20 rounds are discarded")
+		rewriter.failures = rounds % 2
+		return nil
+	}
+
+	_, err := f.Compact(compact.Options{Unclaimed: true, Plan: planner.Options{RewriteAll: true, MaxGroupBytes: 1}})
+	require.ErrorIs(t, err, outcome.ErrPartial)
+}

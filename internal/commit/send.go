@@ -1,0 +1,183 @@
+package commit
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/catalog"
+	"compactor/internal/iceberg/branchview"
+	"compactor/internal/iceberg/history"
+	"compactor/internal/outcome"
+)
+
+// verdict is what is known about a request.
+type verdict struct {
+	snapshotID int64          // head of the branch after the commit
+	metadata   table.Metadata // of a success response; nil if only a reload showed the commit
+	notApplied bool           // the request was not and cannot be applied
+	// current is the table as reloaded under the claim. It is set only if a concurrent commit caused
+	// the request to fail.
+	current *table.Table
+	// throttled is set when the catalog asked for a retry. The outcome is then unresolved.
+	throttled *catalog.CommitError
+}
+
+// send checks the staged request, verifies the claim, and sends the request at most once. It returns
+// the request as it was sent.
+//
+// The error wraps ErrYielded or ErrClaimLost (nothing was sent), ErrConflict, ErrAmbiguous or the catalog's
+// rejection. The verdict is valid even with an error.
+func (t *transaction) send(ctx context.Context) (req Request, v verdict, err error) {
+	req, v = *t.request, verdict{notApplied: true}
+	if v.current, err = t.checkBranchUnchanged(ctx); err != nil {
+		return req, v, err
+	}
+	if req.staged.Updates, err = t.session.withStatistics(ctx, req); err != nil {
+		return req, v, err
+	}
+
+	// A bug in staging must not cause an unrelated update or a commit without compare-and-swap.
+	branch := branchview.Name(t.base)
+	if err := cmp.Or(checkUpdates(req.staged.Updates, branch, req.change), checkAssertsHead(req.staged.Requirements, branch, history.Head(t.base))); err != nil {
+		return req, v, err
+	}
+
+	deadline, err := t.verifyClaim(ctx)
+	if err != nil {
+		return req, v, err
+	}
+	if v.current, err = t.precheck(ctx, deadline); err != nil {
+		return req, v, err
+	}
+	if ctx.Err() != nil {
+		return req, v, fmt.Errorf("commit %s: %w", t.session.Name(), context.Cause(ctx))
+	}
+
+	// The claim stays until the outcome is known, so that the next holder sees a settled table.
+	err = t.round.hold.pin(func() (err error) {
+		v, err = t.session.exchange(ctx, req, deadline)
+		return err
+	})
+	return req, v, err
+}
+
+// checkBranchUnchanged reports a conflict, and returns the current table, if the first request for a
+// branch other than main is outdated. Its base is as old as the round.
+//
+// A requirement asserts only the snapshot ID of a ref. The catalog would let the request restore old
+// retention settings, or overwrite a tag that has replaced the branch.
+func (t *transaction) checkBranchUnchanged(ctx context.Context) (*table.Table, error) {
+	branch := branchview.Name(t.base)
+	if branch == table.MainBranch || t.conflicted {
+		return nil, nil
+	}
+	current, err := t.reloadDuringHold(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	// A commit to any other branch takes the sequence number and the row IDs that the request uses.
+	before, after := t.base.Metadata(), current.Metadata()
+	if ref := before.Ref(); ref.Equals(after.Ref()) && before.LastSequenceNumber() == after.LastSequenceNumber() {
+		return nil, nil
+	}
+	return current, fmt.Errorf("commit %s on snapshot %s: the table was modified concurrently, and %s is at %s: %w",
+		t.session.Name(), history.HeadString(t.base), branch, history.Describe(current.CurrentSnapshot()), outcome.ErrConflict)
+}
+
+// precheck runs the change's Prechecker, if it is one. After a conflict, it returns the current table.
+func (t *transaction) precheck(ctx context.Context, deadline time.Time) (*table.Table, error) {
+	checker, ok := t.request.change.(Prechecker)
+	if !ok {
+		return nil, nil
+	}
+
+	ctx, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+	current, err := t.reloadDuringHold(ctx)
+	if err == nil {
+		err = checker.Precheck(t.base, current)
+	}
+	if err != nil {
+		err = fmt.Errorf("check %s before commit: %w", t.session.Name(), err)
+	}
+	if !errors.Is(err, outcome.ErrConflict) {
+		current = nil
+	}
+	return current, err
+}
+
+// reloadDuringHold returns a version of the table that only a writer without the claim can have changed
+// since the base was loaded, or ErrYielded.
+func (t *transaction) reloadDuringHold(ctx context.Context) (*table.Table, error) {
+	current, err := t.session.Reload(ctx)
+	if !t.round.holdsClaim() {
+		return nil, ErrYielded
+	}
+	return current, err
+}
+
+// maxVerificationAge is how long a verification of the claim remains valid for sending a request.
+const maxVerificationAge = time.Second
+
+// verifyClaim verifies the claim and waits until every file that the request references is stored. It
+// returns the deadline for the response.
+func (t *transaction) verifyClaim(ctx context.Context) (time.Time, error) {
+	for r := t.round; ; {
+		// Verification overlaps with the last metadata uploads. If they are slow, it is repeated.
+		deadline, err := r.hold.verify(ctx)
+		if err != nil {
+			return deadline, fmt.Errorf("verify claim before commit: %w", err)
+		}
+		verifiedAt := time.Now()
+
+		if err := r.Files.Flush(); err != nil {
+			return deadline, err
+		}
+		if time.Since(verifiedAt) <= maxVerificationAge {
+			return deadline, CheckFileAge(r.writtenAt)
+		}
+	}
+}
+
+// exchange sends req and determines its outcome. It is the only caller of Catalog.CommitTable.
+func (s *Session) exchange(ctx context.Context, req Request, deadline time.Time) (verdict, error) {
+	// The request must finish by the claim's deadline. It ignores cancellation, because abandoning the
+	// response would leave the outcome unknown.
+	sendCtx, cancel := context.WithDeadline(context.WithoutCancel(ctx), deadline)
+	defer cancel()
+
+	meta, _, err := s.cfg.Catalog.CommitTable(sendCtx, req.base.Identifier(), req.staged.Requirements, req.staged.Updates)
+	switch catalog.Classify(err) {
+	case catalog.Committed:
+		v := verdict{metadata: meta}
+		if head := branchview.Metadata(meta, branchview.Name(req.base)).CurrentSnapshot(); head != nil {
+			v.snapshotID = head.SnapshotID
+		}
+		return v, nil
+	case catalog.Rejected:
+		return s.resolveRejection(sendCtx, req, fmt.Errorf("commit %s: rejected by the catalog: %w", s.Name(), err))
+	case catalog.Conflict:
+		return s.resolve(ctx, req, err, true)
+	default:
+		if response, ok := errors.AsType[*catalog.CommitError](err); ok && response.Throttled() {
+			return verdict{throttled: response}, response
+		}
+		return s.resolve(ctx, req, err, false)
+	}
+}
+
+// IsUnsupportedUpdate reports whether err is how catalogs reject an update type that they do not
+// support. Such a commit was definitely not applied.
+func IsUnsupportedUpdate(err error) bool {
+	response, ok := errors.AsType[*catalog.CommitError](err)
+	return ok && response.Outcome == catalog.Rejected &&
+		slices.Contains([]int{http.StatusBadRequest, http.StatusNotAcceptable, http.StatusUnprocessableEntity}, response.Status)
+}

@@ -1,0 +1,169 @@
+package commit
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/apache/iceberg-go/table"
+	"github.com/rs/zerolog"
+
+	"compactor/internal/catalog"
+	"compactor/internal/gc"
+	"compactor/internal/iceberg/branchview"
+	"compactor/internal/iceberg/history"
+	"compactor/internal/iceberg/tablename"
+	"compactor/internal/outcome"
+	"compactor/internal/result"
+)
+
+// Catalog loads tables and commits to them. CommitTable sends exactly one request. CanCommit returns an
+// error, without sending a request, if no commit to the table can succeed. CheckAtomicCommits returns
+// an error if the server cannot guarantee a compare-and-swap.
+type Catalog interface {
+	gc.Catalog
+
+	CanCommit(tbl *table.Table) error
+	CheckAtomicCommits(ctx context.Context, ident table.Identifier) error
+	CommitTable(ctx context.Context, ident table.Identifier, reqs []table.Requirement,
+		updates []table.Update) (table.Metadata, string, error)
+}
+
+// Defaults of Config.
+const (
+	DefaultRetryTimeout   = time.Minute
+	DefaultResolveTimeout = 20 * time.Second
+	defaultMaxAttempts    = 100
+)
+
+// Config is what all steps on a table have in common.
+type Config struct {
+	Catalog Catalog
+	Claimer Claimer // may be nil for dry runs
+	Version string  // of compactor, for snapshot summaries
+	RunID   string  // identifies this run's commits; must be unique
+	Log     zerolog.Logger
+
+	MaxHold   time.Duration // after which a round yields the claim; 0 keeps it throughout
+	MaxRounds int           // of Session.Run; 0 means no limit
+	// BeforeRound, if not nil, is called before each round of Session.Run. An error ends the step.
+	BeforeRound func() error
+
+	MaxAttempts    int           // commit requests per round; 0 means 100
+	RetryTimeout   time.Duration // for a round's requests, from the first; 0 means DefaultRetryTimeout
+	ResolveTimeout time.Duration // for determining an outcome; 0 means DefaultResolveTimeout
+
+	Ownership gc.OwnershipOptions // its catalog and log are those above
+}
+
+// Session is one step's access to one branch of a table. It is not safe for concurrent use.
+type Session struct {
+	// Result collects the rounds. The step adds its own counts.
+	Result    result.Step
+	Ownership *gc.Ownership
+	Log       zerolog.Logger // names the table
+
+	cfg      Config
+	tbl      *table.Table // the latest version that was loaded
+	identity catalog.Identity
+	started  time.Time
+
+	discards       discards
+	idleYields     int   // rounds that yielded since Round.Guard last completed
+	skipStatistics bool  // see StopInheritingStatistics
+	conclusion     error // see ConcludeWithError
+}
+
+// Begin starts the named step on the branch that tbl presents. The caller must call End.
+func Begin(cfg Config, step string, tbl *table.Table) *Session {
+	cfg.MaxAttempts = cmp.Or(cfg.MaxAttempts, defaultMaxAttempts)
+	cfg.RetryTimeout = cmp.Or(cfg.RetryTimeout, DefaultRetryTimeout)
+	cfg.ResolveTimeout = cmp.Or(cfg.ResolveTimeout, DefaultResolveTimeout)
+	cfg.Ownership.Catalog, cfg.Ownership.Log = cfg.Catalog, cfg.Log
+
+	s := &Session{
+		Result: result.Step{Step: step, Branch: branchview.Label(tbl), SnapshotBefore: history.Head(tbl), SnapshotAfter: history.Head(tbl)},
+		Log:    cfg.Log.With().Str("table", tablename.Of(tbl)).Logger(),
+		cfg:    cfg, tbl: tbl, identity: catalog.IdentityOf(tbl), started: time.Now(),
+	}
+	s.Ownership = gc.NewOwnership(cfg.Ownership, s.Reload)
+	return s
+}
+
+// Config returns the configuration, with its defaults.
+func (s *Session) Config() Config { return s.cfg }
+
+// Name returns the table's name as on the command line.
+func (s *Session) Name() string { return tablename.Of(s.tbl) }
+
+// Started returns when the step began.
+func (s *Session) Started() time.Time { return s.started }
+
+// Conclude records how the step ends. It always returns nil, for use in return statements.
+func (s *Session) Conclude(status outcome.Status, code result.Code) error {
+	s.Result.Status, s.Result.Code = status, code
+	return nil
+}
+
+// ConcludeWithError records that code explains err, which determines the status. It returns err.
+func (s *Session) ConcludeWithError(code result.Code, err error) error {
+	s.Result.Code, s.conclusion = code, err
+	return err
+}
+
+// IsConcluded reports whether Conclude was called.
+func (s *Session) IsConcluded() bool { return s.Result.Status != "" }
+
+// End completes and returns the result. If ctx has ended, it classifies err as ErrStopped.
+func (s *Session) End(ctx context.Context, err error) (result.Step, error) {
+	if err != nil && !errors.Is(err, s.conclusion) {
+		s.Result.Code = result.Interrupted
+	}
+	if err != nil && ctx.Err() != nil && !outcome.IsTerminal(err) {
+		err = outcome.WithClass(outcome.ErrStopped, context.Cause(ctx), err)
+	}
+	if err != nil {
+		s.Result.Status = outcome.Of(err).Status
+	}
+
+	s.Result.Notes = append(s.Result.Notes, s.Ownership.Notes()...)
+	s.Result.Duration = result.Seconds(time.Since(s.started))
+	return s.Result, err
+}
+
+// Reload loads the table's current metadata, as a view of the step's branch. The error wraps ErrSkipped
+// if the branch is gone or another table has taken the name.
+func (s *Session) Reload(ctx context.Context) (*table.Table, error) {
+	tbl, err := s.load(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if err := branchview.Check(tbl); err != nil {
+		return nil, err
+	}
+	return tbl, nil
+}
+
+// ReloadMain is like Reload for main, whatever the step's branch is.
+func (s *Session) ReloadMain(ctx context.Context) (*table.Table, error) {
+	tbl, err := s.load(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return branchview.Main(tbl), nil
+}
+
+// load is the only way in which a step reloads its table. The view's branch may be gone.
+func (s *Session) load(ctx context.Context) (*table.Table, error) {
+	tbl, err := s.cfg.Catalog.LoadTable(ctx, s.tbl.Identifier())
+	if err != nil {
+		return nil, fmt.Errorf("reload %s: %w", s.Name(), err)
+	}
+	if err := s.identity.Verify(tbl); err != nil {
+		return nil, fmt.Errorf("%s was dropped or renamed during the run: %w: %w", s.Name(), err, outcome.ErrSkipped)
+	}
+	s.tbl = branchview.Table(tbl, s.Result.Branch)
+	return s.tbl, nil
+}

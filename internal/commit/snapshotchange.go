@@ -1,0 +1,125 @@
+package commit
+
+import (
+	"context"
+
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/iceberg/history"
+	"compactor/internal/iceberg/manifest"
+)
+
+// snapshotChange is a Change that adds one snapshot to a branch.
+type snapshotChange struct {
+	runID, round string // in the snapshot's summary
+}
+
+func (snapshotChange) Allows(action string) bool {
+	return action == table.UpdateAddSnapshot || action == table.UpdateSetStatistics || action == table.UpdateSetSnapshotRef
+}
+
+func (snapshotChange) KeptFiles() string { return "the files of this round are kept" }
+
+// IsApplied finds the new snapshot by its ID, or by the run ID and round in its summary. If the snapshot
+// has already expired, it finds a descendant that references a file written by this round.
+func (c snapshotChange) IsApplied(ctx context.Context, req Request, current *table.Table) (bool, int64, error) {
+	id, err := addedSnapshotID(req.staged.Updates)
+	if err != nil {
+		return false, 0, err
+	}
+
+	before, after := req.base.Metadata(), current.Metadata()
+	var detached []table.Snapshot // new snapshots whose parent is unknown and could have been ours
+	for _, s := range after.Snapshots() {
+		if before.SnapshotByID(s.SnapshotID) != nil {
+			continue
+		}
+		fromThisRound := s.Summary != nil && s.Summary.Properties[history.KeyRunID] == c.runID && s.Summary.Properties[history.KeyRound] == c.round
+		if s.SnapshotID == id || fromThisRound {
+			return true, s.SnapshotID, nil
+		}
+		parent := s.ParentSnapshotID
+		parentKnown := parent != nil && (after.SnapshotByID(*parent) != nil || before.SnapshotByID(*parent) != nil)
+		if !parentKnown {
+			detached = append(detached, s)
+		}
+	}
+	if len(detached) == 0 {
+		return false, 0, nil
+	}
+	return findWrittenFiles(ctx, req, current, detached)
+}
+
+// findWrittenFiles reports whether a detached snapshot references a file written for req, and returns
+// that snapshot's ID.
+func findWrittenFiles(ctx context.Context, req Request, current *table.Table, detached []table.Snapshot) (bool, int64, error) {
+	reader, err := manifest.NewReader(ctx, current)
+	if err != nil {
+		return false, 0, err
+	}
+	reader.Deleted = true // Another writer may have replaced the file since.
+	written, seen := map[string]bool{}, map[string]bool{}
+
+	// The parent's manifests predate this round's files, so they need not be read.
+	if parent := req.base.CurrentSnapshot(); parent != nil {
+		older := reader
+		older.IgnoreMissing = true // It may have expired as well.
+		listed, err := older.List(*parent)
+		if err != nil {
+			return false, 0, err
+		}
+		for _, m := range listed {
+			seen[m.FilePath()] = true
+		}
+	}
+
+	for _, path := range req.files.Created() {
+		written[path] = true
+	}
+	for _, s := range detached {
+		if found, err := referencesAny(ctx, reader, s, written, seen); found || err != nil {
+			return found, s.SnapshotID, err
+		}
+	}
+	return false, 0, nil
+}
+
+// addedSnapshotID returns the ID of the snapshot that the updates add, or 0 if there is none.
+func addedSnapshotID(updates []table.Update) (int64, error) {
+	for _, u := range updates {
+		var body struct {
+			Snapshot struct {
+				ID int64 `json:"snapshot-id"`
+			} `json:"snapshot"`
+		}
+		if err := decodeAsJSON(u, &body); err != nil || body.Snapshot.ID != 0 {
+			return body.Snapshot.ID, err
+		}
+	}
+	return 0, nil
+}
+
+// referencesAny reports whether s references a written file, as a manifest or as a manifest entry. It
+// skips the manifests in seen, and adds the manifests that it reads.
+func referencesAny(ctx context.Context, reader manifest.Reader, s table.Snapshot, written, seen map[string]bool) (bool, error) {
+	manifests, err := reader.List(s)
+	if err != nil {
+		return false, err
+	}
+	for _, m := range manifests {
+		if written[m.FilePath()] {
+			return true, nil
+		}
+
+		if seen[m.FilePath()] {
+			continue
+		}
+		seen[m.FilePath()] = true
+		for entry, err := range reader.Entries(ctx, m) {
+			if err != nil || written[entry.DataFile().FilePath()] {
+				return err == nil, err
+			}
+		}
+	}
+	return false, nil
+}

@@ -1,0 +1,73 @@
+package commit
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"path"
+	"slices"
+
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/catalog"
+	"compactor/internal/iceberg/history"
+)
+
+// isUpdateRejected reports whether err is how a catalog responds to an update that it does not
+// support, or that requires a permission of its own.
+func isUpdateRejected(err error) bool {
+	response, ok := errors.AsType[*catalog.CommitError](err)
+
+	return IsUnsupportedUpdate(err) || ok && response.Status == http.StatusForbidden
+}
+
+// StopInheritingStatistics keeps the step's later snapshots from inheriting the table's statistics,
+// because the catalog rejects that or because they are corrupt.
+func (s *Session) StopInheritingStatistics() { s.skipStatistics = true }
+
+// withStatistics returns the request's updates. If they add a snapshot, it appends an update that
+// attaches the table's existing statistics to that snapshot.
+//
+// Spark only uses the statistics of the snapshot that it scans. Trino uses those of the nearest
+// ancestor, but only until that ancestor expires. Partition statistics count files, so they are not
+// inherited.
+func (s *Session) withStatistics(ctx context.Context, req Request) ([]table.Update, error) {
+	add := slices.IndexFunc(req.staged.Updates, func(u table.Update) bool { return u.Action() == table.UpdateAddSnapshot })
+	meta, parent := req.base.Metadata(), history.Head(req.base)
+	if add < 0 || s.skipStatistics || history.NearestStatistics(meta, parent) == nil {
+		return req.staged.Updates, nil
+	}
+
+	// Another engine can replace statistics, or expire them and delete their file, without moving
+	// main. No commit requirement detects that, so use the latest metadata if it is available.
+	if latest, err := s.Reload(ctx); err == nil {
+		meta = latest.Metadata()
+	}
+	file := history.NearestStatistics(meta, parent)
+	if file == nil {
+		return req.staged.Updates, nil
+	}
+
+	var added struct {
+		Snapshot *table.Snapshot `json:"snapshot"`
+	}
+	updates := slices.Clone(req.staged.Updates)
+	if err := decodeAsJSON(updates[add], &added); err != nil {
+		return nil, err
+	}
+	if !history.StatisticsAreCurrent(meta, *file, added.Snapshot) {
+		added.Snapshot.Summary.Properties[history.KeyStaleStatistics] = path.Base(file.StatisticsPath)
+		updates[add] = table.NewAddSnapshotUpdate(added.Snapshot)
+	}
+
+	// The blobs keep the ID of the snapshot that they were computed from.
+	file.SnapshotID = added.Snapshot.SnapshotID
+	file.BlobMetadata = append([]table.BlobMetadata{}, file.BlobMetadata...)
+	for i, blob := range file.BlobMetadata {
+		if blob.Properties == nil { // iceberg-go would send null, which Iceberg Java cannot parse.
+			file.BlobMetadata[i].Properties = map[string]string{}
+		}
+	}
+
+	return append(updates, table.NewSetStatisticsUpdate(*file)), nil
+}

@@ -1,0 +1,150 @@
+package commit_test
+
+import (
+	"errors"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/apache/iceberg-go/table"
+	"github.com/stretchr/testify/require"
+
+	"compactor/internal/catalog"
+	"compactor/internal/gc"
+	"compactor/internal/iceberg/history"
+	"compactor/internal/outcome"
+	"compactor/internal/result"
+	"compactor/internal/step/compact"
+	"compactor/internal/step/expire"
+	"compactor/internal/step/manifests"
+	"compactor/internal/step/statistics"
+	"compactor/internal/testing/steptest"
+	"compactor/internal/testing/tabletest"
+)
+
+// analyzeHead computes statistics and returns the distinct counts of the current snapshot.
+func analyzeHead(f *steptest.Fixture) map[int32]string {
+	f.T.Helper()
+	rep, err := f.ComputeStatistics(statistics.Options{})
+	require.NoError(f.T, err)
+	counts := f.DistinctCounts(rep.SnapshotAfter)
+	require.NotEmpty(f.T, counts)
+
+	return counts
+}
+
+func TestInheritedStatistics_SurviveCleanup(t *testing.T) {
+	for name, replace := range map[string]func(*steptest.Fixture) (result.Step, error){
+		"compact": func(f *steptest.Fixture) (result.Step, error) {
+			return f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
+		},
+		"manifests": func(f *steptest.Fixture) (result.Step, error) { return f.RewriteManifests(manifests.Options{}) },
+		"deletes": func(f *steptest.Fixture) (result.Step, error) {
+			return f.Compact(compact.Options{RewriteDeletes: true})
+		},
+		"publish": func(f *steptest.Fixture) (result.Step, error) {
+			return f.Steps.Publish(f.T.Context(), f.Load(), f.RunTasks(f.Load()))
+		},
+		"rebased": func(f *steptest.Fixture) (result.Step, error) {
+			f.Catalog.BeforeCommit = func() {
+				f.Catalog.BeforeCommit = nil
+				f.Catalog.Commits-- // This request conflicts.
+				tabletest.Append(f.T, f.Load(), `[{"id":999,"s":"foreign"}]`)
+			}
+			return f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := steptest.New(t, steptest.Options{})
+			f.CreateWithPositionDeletes()
+			want := analyzeHead(f)
+			f.Catalog.Commits = 0
+
+			_, err := replace(f)
+			require.NoError(t, err)
+			require.Equal(t, 1, f.Catalog.Commits)
+			head := f.Load().CurrentSnapshot()
+			require.Equal(t, table.OpReplace, head.Summary.Operation)
+
+			_, err = f.Steps.Expire(t.Context(), f.Load(), expire.Options{})
+			require.NoError(t, err)
+			files := slices.Collect(f.Load().Metadata().Statistics())
+			require.Len(t, files, 1)
+			f.SetAge(strings.TrimPrefix(files[0].StatisticsPath, "file://"), steptest.TenDays)
+			_, err = f.RemoveOrphans(gc.OrphanOptions{})
+			require.NoError(t, err)
+
+			require.Equal(t, want, f.DistinctCounts(&head.SnapshotID))
+			f.RequireStatisticsMatchFiles()
+		})
+	}
+}
+
+func TestInheritedStatistics_CurrentCountsAreNotRecomputed(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	f.CreateWithFiles(3)
+	analyzeHead(f)
+
+	rep, err := f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
+	require.NoError(t, err)
+	require.Equal(t, outcome.Done, rep.Status)
+
+	rep, err = f.ComputeStatistics(statistics.Options{})
+	require.NoError(t, err)
+	require.Equal(t, outcome.NothingToDo, rep.Status)
+}
+
+func TestInheritedStatistics_StaleCountsAreRecomputed(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	f.CreateWithSnapshots(3)
+	old := analyzeHead(f)
+	tabletest.Append(t, f.Load(), `[{"id":999,"s":"new"}]`)
+
+	_, err := f.RewriteManifests(manifests.Options{})
+	require.NoError(t, err)
+	_, err = f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
+	require.NoError(t, err)
+	_, err = f.Steps.Expire(t.Context(), f.Load(), expire.Options{})
+	require.NoError(t, err)
+	require.Equal(t, old, f.DistinctCounts(history.Head(f.Load())))
+
+	require.Equal(t, map[int32]string{1: "10", 2: "10"}, analyzeHead(f))
+	rep, err := f.ComputeStatistics(statistics.Options{})
+	require.NoError(t, err)
+	require.Equal(t, outcome.NothingToDo, rep.Status)
+}
+
+func TestInheritedStatistics_RejectedUpdateStillCompacts(t *testing.T) {
+	for _, status := range []int{http.StatusBadRequest, http.StatusForbidden, http.StatusUnprocessableEntity} {
+		f := steptest.New(t, steptest.Options{})
+		rows := tabletest.Rows(t, f.CreateWithFiles(3))
+		analyzeHead(f)
+		f.Catalog.NextCommitErr = &catalog.CommitError{Outcome: catalog.Rejected, Status: status, Sent: true, Err: errors.New("set-statistics")}
+
+		rep, err := f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
+		require.NoError(t, err, "status %d", status)
+		require.Equal(t, 2, rep.Rounds[0].Attempts)
+		require.Nil(t, f.DistinctCounts(rep.SnapshotAfter))
+		require.Len(t, tabletest.Files(t, f.Load()), 1)
+		require.Equal(t, rows, tabletest.Rows(t, f.Load()))
+	}
+}
+
+func TestInheritedStatistics_ConcurrentlyRemovedAreNotRestored(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	analyzed := f.CreateWithFiles(3).CurrentSnapshot().SnapshotID
+	analyzeHead(f)
+	f.Catalog.AfterLoad = func(tbl *table.Table) *table.Table {
+		if f.Claim.IsHeld() {
+			f.Catalog.AfterLoad = nil
+			f.CommitUpdates(table.NewRemoveStatisticsUpdate(analyzed))
+		}
+		return tbl
+	}
+
+	rep, err := f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
+	require.NoError(t, err)
+	require.Equal(t, outcome.Done, rep.Status)
+	require.Empty(t, slices.Collect(f.Load().Metadata().Statistics()))
+}

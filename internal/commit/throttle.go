@@ -1,0 +1,74 @@
+package commit
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"compactor/internal/catalog"
+	"compactor/internal/outcome"
+)
+
+// awaitThrottling backs off after a throttled request. It returns nil if the request turns out to be
+// applied, or if another attempt may follow.
+//
+// A gateway may throttle a request that it has already forwarded, or deliver it late. The request
+// therefore stays in doubt, and a retry follows only after a reload shows that it was not applied. Both
+// assert the same head, so they cannot both apply.
+func (t *transaction) awaitThrottling(ctx context.Context, req Request, response *catalog.CommitError) error {
+	r, s := t.round, t.session
+	for {
+		delay, allowed := r.retry.afterThrottling(response.RetryAfter, r.Result.Attempts)
+		if allowed {
+			s.Log.Warn().Err(response).Dur("delay", delay).Msg("commit was throttled, backing off")
+			r.sleep(ctx, delay)
+		}
+
+		switch err := t.settle(ctx); {
+		case t.applied != nil:
+			return nil
+		case err != nil && !errors.Is(err, outcome.ErrSkipped) && allowed && ctx.Err() == nil:
+			continue // Reads may be throttled too.
+		case err != nil:
+			return t.resolveThrottled(ctx, req, response)
+		case !allowed:
+			return fmt.Errorf("commit %s: the catalog is throttling commits; run again later, or raise "+
+				"claim.commit_retry_timeout; %s: %w", s.Name(), req.change.KeptFiles(), response)
+		case ctx.Err() != nil:
+			return fmt.Errorf("commit %s: interrupted while the catalog was throttling; %s: %w", s.Name(), req.change.KeptFiles(), context.Cause(ctx))
+		}
+		return nil
+	}
+}
+
+// settle reloads the table to look for the request in doubt. Like resolve, it reads even after ctx is canceled.
+func (t *transaction) settle(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), t.session.cfg.ResolveTimeout)
+	defer cancel()
+
+	current, err := t.session.Reload(ctx)
+	if err != nil {
+		return err
+	}
+	before := t.base
+	if err := t.advance(ctx, current); err != nil || t.applied != nil {
+		return err
+	}
+	if t.round.holdsClaim() {
+		t.recordConcurrentCommits(before, current)
+	}
+	return nil
+}
+
+// resolveThrottled determines the outcome of a throttled request that cannot be retried.
+func (t *transaction) resolveThrottled(ctx context.Context, req Request, response error) error {
+	v, err := t.session.resolve(ctx, req, response, false)
+	switch {
+	case err == nil:
+		t.applied = &v
+	case v.notApplied:
+		t.inDoubt, t.base = nil, nil
+		return nil
+	}
+	return err
+}

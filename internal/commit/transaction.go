@@ -1,0 +1,258 @@
+package commit
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/gc"
+	"compactor/internal/iceberg/history"
+	"compactor/internal/outcome"
+	"compactor/internal/result"
+	"compactor/internal/tableio"
+)
+
+// transaction commits one result of Work.Prepare, with as many requests as that takes.
+type transaction struct {
+	round   *Round
+	session *Session
+	work    Prepared
+
+	base     *table.Table // loaded during the current hold; nil if it must be loaded again
+	loadedAt time.Time
+	validOn  *table.Table // the version that the work was prepared or last rebased on; nil if unknown
+
+	request    *Request // staged on validOn, or nil
+	stagedFrom int      // how many files were written before it
+	superseded []string // files written for earlier requests
+	conflicted bool     // a request has met a concurrent commit
+	isOwned    bool     // ownership was checked after the work was prepared
+
+	// inDoubt is a request that the catalog has applied or could still apply. It keeps all files.
+	inDoubt *Request
+	applied *verdict // nil until the work is known to be committed
+}
+
+func (t *transaction) run(ctx context.Context, scope Scope, prepare func(context.Context, *Round) (Prepared, error)) (err error) {
+	r := t.round
+	r.Files, r.Table = tableio.New(), nil
+	if scope == ClaimWork {
+		if err := t.loadUnderClaim(ctx); err != nil {
+			return err
+		}
+		r.Table, t.validOn = t.base, t.base
+	}
+
+	r.SetWrittenAt(time.Now())
+	if t.work, err = prepare(ctx, r); err != nil || t.work == nil {
+		return err
+	}
+
+	t.loadedAt = time.Now()
+	for t.applied == nil {
+		switch err := t.attempt(ctx); {
+		case errors.Is(err, ErrNothingToCommit):
+			return nil
+		case err != nil && !errors.Is(err, ErrYielded):
+			return err
+		}
+	}
+
+	r.Result.Committed, r.Result.ConfirmedByReload = true, t.applied.metadata == nil
+	t.work.Committed(t.applied.snapshotID)
+	return nil
+}
+
+// attempt sends at most one request. It returns nil if the work is committed or another attempt may follow.
+func (t *transaction) attempt(ctx context.Context) error {
+	if err := t.loadUnderClaim(ctx); err != nil || t.applied != nil {
+		return err
+	}
+	if err := t.stage(ctx); err != nil {
+		return err
+	}
+
+	r := t.round
+	r.retry.start()
+	req, v, err := t.send(ctx)
+	if errors.Is(err, ErrYielded) {
+		return err
+	}
+	r.Result.Attempts++
+	r.Result.CommitWindow = result.Seconds(time.Since(t.loadedAt))
+
+	if err == nil {
+		t.applied = &v
+		return nil
+	}
+	if !v.notApplied {
+		t.inDoubt = &req
+	}
+
+	switch {
+	case v.throttled != nil:
+		return t.awaitThrottling(ctx, req, v.throttled)
+	case v.current != nil:
+		return t.awaitConflictRetry(ctx, v.current, err)
+	case v.notApplied && len(req.staged.Updates) > len(t.request.staged.Updates) && isUpdateRejected(err):
+		t.session.Log.Warn().Err(err).Msg("the catalog rejected a commit that keeps table statistics; retrying without them")
+		t.session.StopInheritingStatistics()
+		return nil
+	}
+	return err
+}
+
+// loadUnderClaim ensures that the claim is held, and that base was loaded during this hold. No writer that
+// uses the claim can then move the branch before a request that is sent during the same hold.
+func (t *transaction) loadUnderClaim(ctx context.Context) error {
+	r, s := t.round, t.session
+	if !r.holdsClaim() {
+		t.base = nil
+		if err := r.acquire(t.work != nil || r.holds > 0); err != nil {
+			return err
+		}
+	}
+	if t.base != nil {
+		return nil
+	}
+
+	current, err := s.Reload(ctx)
+	if err != nil {
+		return err
+	}
+	if r.Number == 1 && r.holds == 1 && t.request == nil {
+		s.Result.SnapshotBefore, s.Result.SnapshotAfter = history.Head(current), history.Head(current)
+	}
+	return t.advance(ctx, current)
+}
+
+// advance makes current the base, and settles the request in doubt if current shows its outcome.
+func (t *transaction) advance(ctx context.Context, current *table.Table) error {
+	if req := t.inDoubt; req != nil {
+		applied, id, err := req.change.IsApplied(ctx, *req, current)
+		switch {
+		case err != nil:
+			return fmt.Errorf("commit %s: %w; %s: %w", t.session.Name(), outcome.ErrAmbiguous, req.change.KeptFiles(), err)
+		case applied:
+			t.applied = &verdict{snapshotID: id}
+			return nil
+		case history.HeadString(current) != history.HeadString(req.base):
+			// Every request asserts the branch's head. Once that has moved, no request sent so far can
+			// apply. Until then one still could, but the assertion keeps it and a retry from both applying.
+			t.inDoubt = nil
+		}
+	}
+
+	t.base, t.loadedAt = current, time.Now()
+	t.round.Result.Parent = history.Head(current)
+	return nil
+}
+
+// stage ensures that request is staged on base.
+func (t *transaction) stage(ctx context.Context) error {
+	// A writer that bypasses the catalog causes no conflict, and may have committed during the work.
+	if !t.isOwned {
+		if err := t.session.Ownership.CheckCommit(ctx, t.base); err != nil {
+			return err
+		}
+		t.isOwned = true
+	}
+
+	isValid := t.validOn != nil && isSameVersion(t.validOn, t.base)
+	if isValid && t.request != nil {
+		return nil
+	}
+
+	// The files of an earlier request are deleted only after the commit, because this one may reuse them.
+	created := t.round.Files.Created()
+	if t.request != nil {
+		t.superseded = append(t.superseded, created[t.stagedFrom:]...)
+	}
+	t.stagedFrom = len(created)
+
+	if !isValid {
+		if err := t.work.Rebase(ctx, t.base); err != nil {
+			return err
+		}
+		t.validOn = t.base
+	}
+	staged, change, err := t.work.Stage(ctx, t.base)
+	if err != nil {
+		return fmt.Errorf("stage commit of %s: %w", t.session.Name(), err)
+	}
+	t.request = &Request{base: t.base, staged: staged, change: change, files: t.round.Files}
+	return nil
+}
+
+// isSameVersion reports whether two loads of a table returned the same metadata. A catalog need not
+// name the metadata file.
+func isSameVersion(a, b *table.Table) bool {
+	return a == b || a.MetadataLocation() != "" && a.MetadataLocation() == b.MetadataLocation() &&
+		history.HeadString(a) == history.HeadString(b)
+}
+
+// awaitConflictRetry returns conflict unless another attempt may follow. current shows the concurrent commit.
+func (t *transaction) awaitConflictRetry(ctx context.Context, current *table.Table, conflict error) error {
+	t.recordConcurrentCommits(t.base, current)
+	t.conflicted = true
+	parent := t.round.Result.Parent
+	if err := t.advance(ctx, current); err != nil || t.applied != nil {
+		return err
+	}
+	if !t.round.awaitRetry(ctx) {
+		t.round.Result.Parent = parent // No request was sent on current.
+		return conflict
+	}
+
+	// After a backoff, the version that resolved the conflict is likely stale.
+	if t.validOn = nil; t.round.retry.conflicts > immediateRetries {
+		t.base = nil
+	}
+	return nil
+}
+
+// recordConcurrentCommits reports and logs the snapshots that are in current but not in before.
+func (t *transaction) recordConcurrentCommits(before, current *table.Table) {
+	s := t.session
+	for _, snap := range current.Metadata().Snapshots() {
+		if before.Metadata().SnapshotByID(snap.SnapshotID) != nil {
+			continue
+		}
+
+		commit := result.ConcurrentCommit{SnapshotID: snap.SnapshotID}
+		if snap.Summary != nil {
+			commit.Operation, commit.Engine = string(snap.Summary.Operation), history.Engine(snap.Summary.Properties)
+		}
+		s.Result.ConcurrentCommits = append(s.Result.ConcurrentCommits, commit)
+		s.Log.Warn().Str("snapshot", history.Describe(&snap)).Msg("another writer has committed without the claim")
+	}
+}
+
+// cleanUp deletes the files that no commit can reference, and reports the others as kept.
+func (t *transaction) cleanUp(ctx context.Context) {
+	s, files := t.session, t.round.Files
+	defer files.Close()
+
+	unused, isCertain := files.Created(), t.inDoubt == nil
+	if t.applied != nil {
+		// Without a success response, the request that was applied may be an earlier one, which references
+		// files that the last request does not.
+		unused, isCertain = t.work.Unused(t.superseded), t.applied.metadata != nil
+		if isCertain {
+			s.Ownership.DeleteOldMetadata(ctx, t.base, t.applied.metadata)
+		}
+	}
+
+	if isCertain && len(unused) > 0 {
+		err := gc.DeleteUncommitted(ctx, s.tbl, unused)
+		if isCertain = err == nil; !isCertain {
+			s.Log.Warn().Err(err).Msg("uncommitted files are left behind")
+		}
+	}
+	if !isCertain {
+		s.Result.KeptFiles = append(s.Result.KeptFiles, unused...)
+	}
+}

@@ -1,0 +1,93 @@
+package commit_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+	"github.com/stretchr/testify/require"
+
+	"compactor/internal/commit"
+	"compactor/internal/outcome"
+	"compactor/internal/result"
+	"compactor/internal/step/compact"
+	"compactor/internal/step/expire"
+	"compactor/internal/step/manifests"
+	"compactor/internal/step/statistics"
+	"compactor/internal/testing/steptest"
+	"compactor/internal/testing/tabletest"
+)
+
+// A table whose commits are certain to fail is skipped before any work is done.
+func TestSteps_SkipUncommittableTable(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	f.CreateWithSnapshots(6)
+	before := f.AllFiles()
+	f.Catalog.AfterLoad = func(tbl *table.Table) *table.Table {
+		return table.New(tbl.Identifier(), tbl.Metadata(), tbl.Location()+"/metadata/first.metadata.json", tbl.FS, nil)
+	}
+	loaded, err := f.Catalog.LoadTable(t.Context(), f.Ident)
+	require.NoError(t, err)
+
+	for name, run := range map[string]func() (result.Step, error){
+		result.StepCompact: func() (result.Step, error) { return f.Steps.Compact(t.Context(), loaded, compact.Options{}) },
+		result.StepManifests: func() (result.Step, error) {
+			return f.Steps.RewriteManifests(t.Context(), loaded, manifests.Options{})
+		},
+		result.StepStatistics: func() (result.Step, error) { return f.Steps.Statistics(t.Context(), loaded, statistics.Options{}) },
+		result.StepExpire: func() (result.Step, error) {
+			return f.Steps.Expire(t.Context(), loaded, expire.Options{RetainLast: 1})
+		},
+	} {
+		rep, err := run()
+		require.ErrorIs(t, err, outcome.ErrSkipped, name)
+		require.Contains(t, rep.Reason, "first.metadata.json", name)
+	}
+
+	require.Zero(t, f.Claim.Acquired())
+	require.Equal(t, before, f.AllFiles())
+}
+
+type nonAtomicCatalog struct{ commit.Catalog }
+
+func (nonAtomicCatalog) CheckAtomicCommits(context.Context, table.Identifier) error {
+	return errors.ErrUnsupported
+}
+
+func TestCompact_FailsBeforeWorkWithoutAtomicCommits(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	f.CreateWithSnapshots(6)
+	before := f.AllFiles()
+	loaded, err := f.Catalog.LoadTable(t.Context(), f.Ident)
+	require.NoError(t, err)
+	f.Steps.Catalog = nonAtomicCatalog{f.Catalog}
+
+	_, err = f.Steps.Compact(t.Context(), loaded, compact.Options{})
+	require.ErrorIs(t, err, errors.ErrUnsupported)
+	require.NotErrorIs(t, err, outcome.ErrSkipped)
+	require.Zero(t, f.Claim.Acquired())
+	require.Equal(t, before, f.AllFiles())
+}
+
+func TestSteps_SkipLocationThatNeedsEscaping(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	f.CreateWithSnapshots(6)
+	f.CommitUpdates(table.NewSetPropertiesUpdate(iceberg.Properties{table.WriteDataPathKey: f.Load().Location() + "/d d"}))
+	before, rows := f.AllFiles(), tabletest.Rows(t, f.Load())
+
+	for _, dry := range []bool{true, false} {
+		rep, err := f.Compact(compact.Options{DryRun: dry})
+		require.ErrorIs(t, err, outcome.ErrSkipped)
+		require.Equal(t, outcome.Skipped, rep.Status)
+		require.Contains(t, rep.Reason, "d%20d")
+
+		rep, err = f.RewriteManifests(manifests.Options{DryRun: dry})
+		require.ErrorIs(t, err, outcome.ErrSkipped)
+		require.Equal(t, outcome.Skipped, rep.Status)
+	}
+
+	require.Equal(t, before, f.AllFiles())
+	require.Equal(t, rows, tabletest.Rows(t, f.Load()))
+}

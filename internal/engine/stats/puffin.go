@@ -1,0 +1,118 @@
+package stats
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/apache/datasketches-go/theta"
+	"github.com/apache/iceberg-go/puffin"
+	"github.com/apache/iceberg-go/table"
+)
+
+// Blob properties. Query planners read ndvProperty; only compactor reads typeProperty.
+const (
+	ndvProperty  = "ndv"
+	typeProperty = "compactor.type" // column type when counted, which may differ from the snapshot's schema
+)
+
+// File holds a Puffin statistics file and its table metadata entry.
+type File struct {
+	table.StatisticsFile
+
+	Content []byte
+}
+
+// CreatedByPrefix starts the created-by property of compactor's files. Sketches from other writers
+// cannot be updated incrementally, because Spark hashes UUIDs as strings.
+const CreatedByPrefix = "compactor"
+
+// ReadSketches returns the sketches in a Puffin file by field ID. It returns an error if compactor did
+// not write the file.
+func ReadSketches(content []byte) (map[int]*theta.CompactSketch, error) {
+	r, err := puffin.NewReader(bytes.NewReader(content))
+	if err != nil {
+		return nil, fmt.Errorf("read statistics file: %w", err)
+	}
+	if createdBy := r.Properties()[puffin.CreatedBy]; !strings.HasPrefix(createdBy, CreatedByPrefix+" ") {
+		return nil, fmt.Errorf("read statistics file: written by %q, not by compactor", createdBy)
+	}
+
+	blobs, err := r.ReadAllBlobs()
+	if err != nil {
+		return nil, fmt.Errorf("read statistics file: %w", err)
+	}
+
+	out := make(map[int]*theta.CompactSketch)
+	for _, b := range blobs {
+		if len(b.Metadata.Fields) != 1 || b.Metadata.Type != puffin.BlobTypeDataSketchesTheta {
+			continue
+		}
+		if out[int(b.Metadata.Fields[0])], err = theta.Decode(b.Data, theta.DefaultSeed); err != nil {
+			return nil, fmt.Errorf("read sketch of column %d: %w", b.Metadata.Fields[0], err)
+		}
+	}
+	return out, nil
+}
+
+// NewFile encodes a Puffin file with one blob per column. The caller must store it and set its path.
+func NewFile(snapshot table.Snapshot, columns []Column, createdBy string) (File, error) {
+	out := File{StatisticsFile: table.StatisticsFile{SnapshotID: snapshot.SnapshotID}}
+	var content bytes.Buffer
+	w, err := puffin.NewWriter(&content)
+	if err == nil {
+		err = w.SetCreatedBy(createdBy)
+	}
+	for _, c := range columns {
+		if err == nil {
+			err = out.addBlob(w, snapshot, c)
+		}
+	}
+	blobs := content.Len()
+	if err == nil {
+		err = w.Finish()
+	}
+	if err != nil {
+		return out, fmt.Errorf("encode statistics file: %w", err)
+	}
+
+	out.Content = content.Bytes()
+	out.FileSizeInBytes, out.FileFooterSizeInBytes = int64(content.Len()), int64(content.Len()-blobs)
+	return out, nil
+}
+
+func (f *File) addBlob(w *puffin.Writer, snapshot table.Snapshot, c Column) error {
+	sketch, err := c.Sketch.MarshalBinary()
+	if err != nil {
+		return fmt.Errorf("encode sketch of %s: %w", c.Name, err)
+	}
+
+	blob, err := w.AddBlob(puffin.BlobMetadataInput{
+		Type: puffin.BlobTypeDataSketchesTheta, SnapshotID: snapshot.SnapshotID, SequenceNumber: snapshot.SequenceNumber,
+		Fields: []int32{int32(c.ID)}, Properties: map[string]string{ndvProperty: strconv.FormatInt(c.Distinct(), 10), typeProperty: c.Type},
+	}, sketch)
+	f.BlobMetadata = append(f.BlobMetadata, table.BlobMetadata{
+		Type: table.BlobType(blob.Type), SnapshotID: blob.SnapshotID, SequenceNumber: blob.SequenceNumber, Fields: blob.Fields, Properties: blob.Properties,
+	})
+	return err //nolint:wrapcheck // Wrapped by NewFile.
+}
+
+// Distinct returns a column's distinct value count and whether file records it.
+func Distinct(file table.StatisticsFile, id int) (int64, bool) {
+	n, err := strconv.ParseInt(blobProperties(file, id)[ndvProperty], 10, 64)
+	return n, err == nil
+}
+
+// TypeOf returns a column's type at the time it was counted, or "" if compactor did not count it.
+func TypeOf(file table.StatisticsFile, id int) string { return blobProperties(file, id)[typeProperty] }
+
+func blobProperties(file table.StatisticsFile, id int) map[string]string {
+	for _, b := range file.BlobMetadata {
+		if b.Type == table.BlobTypeApacheDatasketchesThetaV1 && slices.Equal(b.Fields, []int32{int32(id)}) {
+			return b.Properties
+		}
+	}
+	return nil
+}

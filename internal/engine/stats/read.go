@@ -1,0 +1,301 @@
+package stats
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"sync"
+
+	"github.com/apache/datasketches-go/theta"
+	"github.com/apache/iceberg-go"
+	icebergio "github.com/apache/iceberg-go/io"
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/engine/datafile"
+	"compactor/internal/iceberg/partition"
+	"compactor/internal/parallel"
+	"compactor/internal/parquet"
+	"compactor/internal/parquet/rowsort"
+	"compactor/internal/parquet/schema"
+	"compactor/internal/parquet/splice"
+	"compactor/internal/tableio"
+)
+
+const (
+	// maxReaders is the maximum number of files read concurrently.
+	maxReaders = 8
+	// bytesPerReader is the memory that a reader needs for one page, compressed and decompressed.
+	bytesPerReader = 2 * parquet.MaxPageBytes
+	// maxSmallFileBytes is the size up to which downloading a whole file is cheaper than selecting columns.
+	maxSmallFileBytes = 1 << 20
+	// The read-ahead cache gets a fraction of the memory, up to maxCacheBytes.
+	cacheMemoryDivisor = 8
+	maxCacheBytes      = 64 << 20
+)
+
+// tailStorage opens a file by first fetching its tail, which holds the footer.
+type tailStorage interface {
+	OpenTail(path string, size int64) (icebergio.File, string, error)
+}
+
+// Columns returns the top-level columns named in list, in the syntax of rowsort.ParseNames. An empty
+// list selects all primitive columns except variant and geospatial columns.
+func Columns(sc *iceberg.Schema, list string) ([]iceberg.NestedField, error) {
+	out := slices.DeleteFunc(sc.Fields(), func(f iceberg.NestedField) bool { return !isCountable(f.Type) })
+	if list == "" {
+		return out, nil
+	}
+
+	names, err := rowsort.ParseNames(list)
+	if err != nil {
+		return nil, fmt.Errorf("parse column names: %w", err)
+	}
+
+	chosen := map[int]bool{}
+	for _, name := range names {
+		f, err := rowsort.FindColumn(sc, name)
+		if err != nil {
+			return nil, err
+		}
+		if !slices.ContainsFunc(out, func(top iceberg.NestedField) bool { return top.ID == f.ID }) {
+			return nil, fmt.Errorf("column %s is not at the top level or not of a primitive type", name)
+		}
+		chosen[f.ID] = true
+	}
+	return slices.DeleteFunc(out, func(f iceberg.NestedField) bool { return !chosen[f.ID] }), nil
+}
+
+func isCountable(t iceberg.Type) bool {
+	switch t.(type) {
+	case iceberg.NestedType, iceberg.VariantType, iceberg.GeometryType, iceberg.GeographyType, iceberg.UnknownType:
+		return false
+	}
+	return true
+}
+
+// Column is a column with the sketch of its values.
+type Column struct {
+	ID     int
+	Name   string
+	Type   string
+	Sketch *theta.CompactSketch
+}
+
+// Distinct returns the estimated number of distinct non-null values.
+func (c Column) Distinct() int64 { return int64(c.Sketch.Estimate()) }
+
+// Options configures Read.
+type Options struct {
+	InitialSketches map[int]*theta.CompactSketch // sketches of already counted files, by field ID; may be nil
+	Memory          int64                        // approximate limit in bytes
+	TempDir         string                       // directory for converted columns; defaults to os.TempDir
+	Progress        func(done, total int)        // called concurrently after each file; may be nil
+}
+
+// ReadStats counts the work done by Read.
+type ReadStats struct {
+	Files         int
+	ChunksDecoded int // column chunks whose data pages had to be decoded
+}
+
+// sketchCollector merges the sketches of data files. It is safe for concurrent use.
+type sketchCollector struct {
+	tbl         *table.Table
+	storage     tailStorage
+	cache       *tableio.Cache
+	tempDir     string
+	fields      []iceberg.NestedField
+	schema      *schema.Resolver
+	readOptions splice.ReadOptions
+
+	mu     sync.Mutex
+	unions []*theta.Union // parallel to fields
+	stats  ReadStats
+}
+
+// Read counts the distinct values of fields in data files, in bounded memory. The result does not
+// depend on the order of files or rows. Read does not modify the table and is safe to retry. An
+// error names the file, and wraps datafile.ErrUnsupported for an unsupported format or column.
+func Read(ctx context.Context, tbl *table.Table, files []iceberg.DataFile, fields []iceberg.NestedField, o Options) ([]Column, ReadStats, error) {
+	c, err := newSketchCollector(ctx, tbl, fields, o)
+	if err != nil {
+		return nil, ReadStats{}, err
+	}
+
+	var small []tableio.File
+	for _, f := range files {
+		if f.FileSizeBytes() <= maxSmallFileBytes {
+			small = append(small, f)
+		}
+	}
+	c.cache = tableio.NewCache(ctx, tbl.FS, [][]tableio.File{small}, tableio.CacheOptions{Bytes: min(maxCacheBytes, o.Memory/cacheMemoryDivisor), Readers: 1})
+	defer c.cache.Stop()
+
+	concurrency := int(max(1, min(maxReaders, o.Memory/bytesPerReader)))
+	err = parallel.ForEach(ctx, concurrency, files, func(ctx context.Context, _ int, f iceberg.DataFile) error {
+		if err := c.countFile(ctx, f); err != nil {
+			return fmt.Errorf("data file %s: %w", f.FilePath(), err)
+		}
+		if done := c.finishFile(); o.Progress != nil {
+			o.Progress(done, len(files))
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, c.stats, err
+	}
+
+	out := make([]Column, len(fields))
+	for i, f := range fields {
+		sketch, err := c.unions[i].OrderedResult()
+		if err != nil {
+			return nil, c.stats, fmt.Errorf("finalize sketch: %w", err)
+		}
+		out[i] = Column{ID: f.ID, Name: f.Name, Type: f.Type.String(), Sketch: sketch}
+	}
+	return out, c.stats, nil
+}
+
+func newSketchCollector(ctx context.Context, tbl *table.Table, fields []iceberg.NestedField, o Options) (*sketchCollector, error) {
+	storage, err := tbl.FS(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("open table storage: %w", err)
+	}
+
+	c := &sketchCollector{
+		tbl: tbl, tempDir: o.TempDir, fields: fields,
+		readOptions: splice.ReadOptions{Pool: parquet.NewCodecPool(parquet.Uncompressed, 0), MaxPageBytes: min(parquet.MaxPageBytes, o.Memory/2)},
+		schema:      &schema.Resolver{Schema: iceberg.NewSchema(tbl.Schema().ID, fields...), NameMapping: tbl.Metadata().NameMapping()},
+	}
+	var ok bool
+	if c.storage, ok = storage.(tailStorage); !ok {
+		return nil, errors.New("open table storage: the FileIO does not implement OpenTail")
+	}
+
+	for _, f := range fields {
+		u, err := theta.NewUnion()
+		if initial := o.InitialSketches[f.ID]; err == nil && initial != nil {
+			err = u.Update(initial)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("create sketch: %w", err)
+		}
+		c.unions = append(c.unions, u)
+	}
+	return c, nil
+}
+
+func (c *sketchCollector) countFile(ctx context.Context, f iceberg.DataFile) error {
+	if f.FileFormat() != iceberg.ParquetFile {
+		return fmt.Errorf("%w: its format is %s", datafile.ErrUnsupported, f.FileFormat())
+	}
+	in, err := c.cache.Open(ctx, f.FilePath(), func(path string) (icebergio.File, error) {
+		in, _, err := c.storage.OpenTail(path, f.FileSizeBytes())
+		return in, err
+	})
+	if err != nil {
+		return fmt.Errorf("open: %w", err)
+	}
+
+	err = errors.Join(c.count(in, f.FileSizeBytes(), c.resolverFor(f)), in.Close())
+	unsupported, ok := errors.AsType[*parquet.UnsupportedError](err)
+	switch {
+	case !ok:
+		return err
+	case unsupported.Rule == parquet.RulePageTooLarge:
+		return fmt.Errorf("%w: %w: raise --memory or omit the column from statistics.columns", datafile.ErrUnsupported, err)
+	default:
+		return c.decodeAndCount(ctx, f) // Sketches ignore values that were already added.
+	}
+}
+
+// resolverFor returns the column resolver for f. A missing identity partition column takes the
+// partition value ("Column Projection" in the specification), modeled here as its initial default.
+func (c *sketchCollector) resolverFor(f iceberg.DataFile) *schema.Resolver {
+	fields := slices.Clone(c.fields)
+	if spec := c.tbl.Metadata().PartitionSpecByID(int(f.SpecID())); spec != nil {
+		for _, partitionField := range partition.IdentityFields(*spec) {
+			value := f.Partition()[partitionField.FieldID]
+			if d, ok := partition.DecimalOf(value); ok {
+				value = iceberg.Decimal{Val: d}
+			}
+			i := slices.IndexFunc(fields, func(field iceberg.NestedField) bool { return field.ID == partitionField.SourceID() })
+			if i >= 0 && value != nil {
+				fields[i].InitialDefault = value
+			}
+		}
+	}
+	return &schema.Resolver{Schema: iceberg.NewSchema(c.schema.Schema.ID, fields...), NameMapping: c.schema.NameMapping}
+}
+
+// count adds the values of a Parquet file to the sketches.
+func (c *sketchCollector) count(in io.ReaderAt, size int64, columns *schema.Resolver) error {
+	file, err := splice.OpenFile(in, size, columns)
+	if err != nil {
+		return err
+	}
+	origins, err := file.Schema.Origins(file.Schema)
+	if err != nil {
+		return err
+	}
+
+	for i, column := range file.Schema.Columns() {
+		sketch, decoded, err := c.sketchColumn(file, column, c.fields[i].Type, origins[i].Default)
+		if err != nil {
+			return fmt.Errorf("column %s: %w", c.fields[i].Name, err)
+		}
+		if err := c.merge(i, sketch, decoded); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// finishFile increments and returns the number of files read.
+func (c *sketchCollector) finishFile() int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.stats.Files++
+	return c.stats.Files
+}
+
+// sketchColumn returns the sketch of a column and the number of chunks decoded. If the file lacks
+// the column, every row has defaultValue, where nil means null.
+func (c *sketchCollector) sketchColumn(file *splice.File, column schema.Column, t iceberg.Type, defaultValue []byte) (*theta.QuickSelectUpdateSketch, int, error) {
+	sketch, err := theta.NewQuickSelectUpdateSketch()
+	if err != nil {
+		return nil, 0, fmt.Errorf("create sketch: %w", err)
+	}
+
+	stored, present := column.SourceType()
+	if !present {
+		stored = column.Descriptor.Type
+	}
+	serialize := serializer(t, stored)
+	add := func(plain []byte) {
+		if v := serialize(plain); len(v) > 0 {
+			_ = sketch.UpdateBytes(v) // An error only means that the sketch did not retain the value.
+		}
+	}
+
+	if !present {
+		if file.Footer.NumRows > 0 {
+			add(defaultValue)
+		}
+		return sketch, 0, nil
+	}
+	decoded, err := file.Values(column, c.readOptions, add)
+	return sketch, decoded, err
+}
+
+func (c *sketchCollector) merge(field int, sketch theta.Sketch, decoded int) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.stats.ChunksDecoded += decoded
+	if err := c.unions[field].Update(sketch); err != nil {
+		return fmt.Errorf("merge sketches: %w", err)
+	}
+	return nil
+}

@@ -1,0 +1,132 @@
+package gc_test
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io/fs"
+	"iter"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/apache/iceberg-go/catalog/rest"
+	"github.com/apache/iceberg-go/table"
+	"github.com/rs/zerolog"
+	"github.com/stretchr/testify/require"
+
+	"compactor/internal/catalog"
+	"compactor/internal/catalog/registry"
+	"compactor/internal/gc"
+	"compactor/internal/iceberg/tablename"
+	"compactor/internal/step/expire"
+	"compactor/internal/testing/steptest"
+)
+
+// otherTablesFail is a catalog in which only one table can be loaded, or no namespace can be listed.
+type otherTablesFail struct {
+	*steptest.Catalog
+
+	own              table.Identifier
+	loadErr, walkErr error
+}
+
+func (c *otherTablesFail) LoadTable(ctx context.Context, ident table.Identifier) (*table.Table, error) {
+	if c.loadErr != nil && !slices.Equal(ident, c.own) {
+		return nil, fmt.Errorf("load table %s: %w", tablename.String(ident), c.loadErr)
+	}
+	return c.Catalog.LoadTable(ctx, ident)
+}
+
+func (c *otherTablesFail) Walk(ctx context.Context, within func(table.Identifier) bool) iter.Seq2[table.Identifier, error] {
+	if c.walkErr != nil {
+		return func(yield func(table.Identifier, error) bool) { yield(nil, c.walkErr) }
+	}
+	return c.Catalog.Walk(ctx, within)
+}
+
+func TestCatalogSearch_FailureIsNotEvidence(t *testing.T) {
+	for name, failing := range map[string]otherTablesFail{
+		"load times out":         {loadErr: context.DeadlineExceeded},
+		"load is unavailable":    {loadErr: rest.ErrServiceUnavailable},
+		"listing is unavailable": {walkErr: rest.ErrServiceUnavailable},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := steptest.New(t, steptest.Options{})
+			tbl := f.CreateExpirable(3)
+			registerMetadata(f, table.Identifier{"other", "alias"}, tbl.MetadataLocation())
+			f.WriteOrphan(tbl.Location(), "data/stray.parquet", steptest.TenDays)
+			before := f.AllFiles()
+			failing.Catalog, failing.own = f.Catalog, f.Ident
+			f.Steps.Catalog, f.Steps.Ownership.Index = &failing, &gc.CatalogIndex{}
+
+			_, err := f.Expire(expire.Options{RetainLast: 1})
+			require.ErrorContains(t, err, "cannot rule out")
+			_, err = f.RemoveOrphans(gc.OrphanOptions{})
+			require.ErrorContains(t, err, "cannot rule out")
+			f.RequireDeleted(before)
+
+			// The failure is not cached.
+			failing.loadErr, failing.walkErr = nil, nil
+			requireDeletesRejected(f, f, "other.alias")
+		})
+	}
+}
+
+// A table that can never be loaded must not stop the cleanup of every other table.
+func TestCatalogSearch_SkipsUnusableTables(t *testing.T) {
+	overwrite := func(old, replacement string) func(*steptest.Fixture, string) {
+		return func(f *steptest.Fixture, path string) {
+			document, err := os.ReadFile(path)
+			require.NoError(f.T, err)
+			require.Contains(f.T, string(document), old)
+			require.NoError(f.T, os.WriteFile(path, []byte(strings.Replace(string(document), old, replacement, 1)), 0o600))
+		}
+	}
+	for name, breakTable := range map[string]func(f *steptest.Fixture, metadataFile string){
+		"missing metadata": func(f *steptest.Fixture, path string) { require.NoError(f.T, os.Remove(path)) },
+		"invalid JSON":     overwrite("{", "?"),
+		"unknown type":     overwrite(`"long"`, `"quaternion"`),
+		"newer format":     overwrite(`"format-version":2`, `"format-version":9`),
+		"another kind of storage": func(f *steptest.Fixture, _ string) {
+			unreachable := &fs.PathError{Op: "open", Path: "s3://b/t/metadata/v1.metadata.json", Err: context.DeadlineExceeded}
+			f.Steps.Catalog = &otherTablesFail{Catalog: f.Catalog, own: f.Ident, loadErr: unreachable}
+		},
+		"no permission": func(f *steptest.Fixture, _ string) {
+			f.Steps.Catalog = &otherTablesFail{Catalog: f.Catalog, own: f.Ident, loadErr: rest.ErrForbidden}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := steptest.New(t, steptest.Options{})
+			f.CreateExpirable(3)
+			breakTable(f, strings.TrimPrefix(f.CreateTable(table.Identifier{"other", "t"}).MetadataLocation(), "file://"))
+
+			rep, err := f.Expire(expire.Options{RetainLast: 1})
+			require.NoError(t, err)
+			require.Positive(t, rep.Expire.Files.Deleted)
+			require.Equal(t, []string{"1 other table could not be loaded to check for shared files, such as other.t"}, rep.Notes)
+		})
+	}
+}
+
+func TestCatalogSearch_LogsNoWarningsAboutOtherTables(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	f.CreateExpirable(3)
+	f.CreateTable(table.Identifier{"other", "t"}, steptest.WithProps("s3.endpoint", "http://localhost"))
+
+	var log bytes.Buffer
+	settings := catalog.Settings{Type: "sql", Name: "test", URI: "sqlite:" + f.Dir + "/catalog.db"}
+	cat, err := registry.Open(t.Context(), catalog.Options{Catalog: settings, Log: zerolog.New(&log).Level(zerolog.WarnLevel)})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, cat.Close()) }()
+	f.Catalog.Catalog = cat
+
+	_, err = f.Expire(expire.Options{RetainLast: 1})
+	require.NoError(t, err)
+	require.Empty(t, log.String())
+
+	_, err = cat.LoadTable(t.Context(), table.Identifier{"other", "t"})
+	require.NoError(t, err)
+	require.Contains(t, log.String(), "ignoring storage setting")
+}

@@ -1,0 +1,106 @@
+package gc
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/iceberg/history"
+	"compactor/internal/iceberg/manifest"
+	"compactor/internal/iceberg/tablename"
+	"compactor/internal/outcome"
+	"compactor/internal/parallel"
+	"compactor/internal/store"
+	"compactor/internal/tableio"
+	"compactor/internal/textfmt"
+)
+
+// ConfirmOutputsExist returns ErrIntegrity if a live file is missing or truncated, and the commit that
+// added it replaced files of an expiring snapshot. Those files may be the only copy of its rows.
+//
+// It sends one request per such file, so its cost follows the amount of history that expires.
+func ConfirmOutputsExist(ctx context.Context, tbl *table.Table, expiring []table.Snapshot) error {
+	expires := history.IDSet(history.IDs(expiring))
+	replacing := map[int64]bool{}
+	for _, s := range slices.Concat(expiring, tbl.Metadata().Snapshots()) {
+		if s.ParentSnapshotID != nil && expires[*s.ParentSnapshotID] && mayRemoveFiles(s) {
+			replacing[s.SnapshotID] = true
+		}
+	}
+	if len(replacing) == 0 {
+		return nil
+	}
+
+	// Only heads count, so that history can expire again once a repair has dropped the file.
+	var heads []table.Snapshot
+	for _, ref := range tbl.Metadata().Refs() {
+		if head := tbl.SnapshotByID(ref.SnapshotID); head != nil && !expires[ref.SnapshotID] {
+			heads = append(heads, *head)
+		}
+	}
+
+	files, err := tableio.Open(ctx, tbl)
+	if err != nil {
+		return err
+	}
+	sizes, err := filesAddedBy(ctx, files, heads, replacing)
+	if err != nil {
+		return fmt.Errorf("find the files that replaced those of expiring snapshots: %w", err)
+	}
+
+	return parallel.ForEach(ctx, parallel.Requests, slices.Sorted(maps.Keys(sizes)), func(_ context.Context, _ int, path string) error {
+		var problem string
+		switch size, err := files.Size(path); {
+		case errors.Is(err, fs.ErrNotExist):
+			problem = "missing"
+		case err != nil:
+			return fmt.Errorf("confirm that a live file exists before deleting the files that it replaced: %w", err)
+		case size < sizes[path]:
+			problem = "truncated"
+		default:
+			return nil
+		}
+		return fmt.Errorf("the live file %s is %s, and expiration would delete the files that it replaced, which may hold the only copy of its rows; "+
+			"run compactor check %s: %w", path, problem, textfmt.ShellQuote(tablename.Of(tbl)), outcome.ErrIntegrity)
+	})
+}
+
+// mayRemoveFiles reports whether a snapshot may lack files of its parent. Some writers record nothing
+// but the operation, so only a summary with totals shows that an overwrite removed none.
+func mayRemoveFiles(s table.Snapshot) bool {
+	if s.Summary == nil {
+		return true
+	}
+	counts := s.Summary.Properties
+	isZero := func(key string) bool { return counts[key] == "" || counts[key] == "0" }
+	removedNothing := counts["total-data-files"] != "" && isZero("deleted-data-files") && isZero("removed-delete-files")
+	return s.Summary.Operation != table.OpAppend && !removedNothing
+}
+
+// filesAddedBy returns the recorded sizes, by path, of the files that are live in one of heads and were
+// added by one of the given snapshots.
+func filesAddedBy(ctx context.Context, files *store.FS, heads []table.Snapshot, addedBy map[int64]bool) (map[string]int64, error) {
+	reader := manifest.Reader{Storage: files}
+	var manifests []iceberg.ManifestFile
+	if err := reader.Lists(ctx, heads, collectUnseen(&manifests, map[string]bool{})); err != nil {
+		return nil, err
+	}
+
+	var mu sync.Mutex
+	sizes := map[string]int64{}
+	err := reader.All(ctx, manifests, func(_ int, e iceberg.ManifestEntry) {
+		if addedBy[e.SnapshotID()] {
+			mu.Lock()
+			defer mu.Unlock()
+			sizes[e.DataFile().FilePath()] = e.DataFile().FileSizeBytes()
+		}
+	})
+	return sizes, err
+}

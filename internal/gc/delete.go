@@ -1,0 +1,110 @@
+package gc
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"time"
+
+	"github.com/apache/iceberg-go/table"
+	"github.com/rs/zerolog"
+
+	"compactor/internal/iceberg/tablename"
+	"compactor/internal/parallel"
+	"compactor/internal/store"
+	"compactor/internal/tableio"
+)
+
+// cleanupTimeout limits cleanup that continues after cancellation.
+const cleanupTimeout = 30 * time.Second
+
+// CleanupContext returns a context that ignores the cancellation of ctx and ends after 30 seconds.
+func CleanupContext(ctx context.Context) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
+}
+
+// DeleteOptions configures the deletion of dead files.
+type DeleteOptions struct {
+	// Locations are directories, in addition to the table's own, in which files may be deleted.
+	Locations []string
+	// OverrideDeleteDisabled deletes files even if the catalog sets s3.delete-enabled=false.
+	OverrideDeleteDisabled bool
+	Budget                 *Budget // nil means no limit
+	// Progress, if not nil, receives the number of files that were deleted so far. It must not block.
+	Progress func(done, total int)
+}
+
+func (o DeleteOptions) isForbidden(files *store.FS) bool {
+	return files.DeletesDisabled() && !o.OverrideDeleteDisabled
+}
+
+func (o DeleteOptions) reportProgress(done, total int) {
+	if o.Progress != nil {
+		o.Progress(done, total)
+	}
+}
+
+// DeleteUncommitted deletes files that this process wrote and that no commit can reference. It
+// continues after ctx is canceled, and does not count against a Budget.
+func DeleteUncommitted(ctx context.Context, tbl *table.Table, paths []string) error {
+	ctx, cancel := CleanupContext(ctx)
+	defer cancel()
+
+	files, err := tableio.Open(ctx, tbl)
+	if err == nil {
+		_, err = files.DeleteFiles(ctx, paths)
+	}
+	return err
+}
+
+// deletePaths deletes files and returns the failures. A missing file counts as deleted.
+func deletePaths(ctx context.Context, files *store.FS, paths []string) []store.DeleteFailure {
+	_, err := files.DeleteFiles(ctx, paths)
+	if deleteErr, ok := errors.AsType[*store.DeleteError](err); ok {
+		return deleteErr.Failed
+	}
+	return nil
+}
+
+// logPlannedDelete logs a path that does not fit in the report.
+func logPlannedDelete(log zerolog.Logger, tbl *table.Table, path string) {
+	if event := log.Debug(); event.Enabled() {
+		event.Str("table", tablename.Of(tbl)).Str("path", path).Msg("delete planned")
+	}
+}
+
+// filterExisting returns the paths that exist, in order.
+func filterExisting(ctx context.Context, files *store.FS, paths []string) ([]string, error) {
+	found := make([]bool, len(paths))
+	err := parallel.ForEach(ctx, parallel.Requests, paths, func(_ context.Context, i int, p string) (err error) {
+		if found[i], err = exists(files, p); err != nil {
+			return fmt.Errorf("stat %s: %w", p, err)
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, fmt.Errorf("find remaining files: %w", err)
+	}
+
+	var out []string
+	for i, p := range paths {
+		if found[i] {
+			out = append(out, p)
+		}
+	}
+	return out, nil
+}
+
+// exists reports whether a file exists. It returns false for an empty path, such as the manifest
+// list of a snapshot that has none.
+func exists(files *store.FS, path string) (bool, error) {
+	if path == "" {
+		return false, nil
+	}
+	_, err := files.Stat(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, nil
+	}
+	return err == nil, err
+}

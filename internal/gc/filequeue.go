@@ -1,0 +1,172 @@
+package gc
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/klauspost/compress/zstd"
+
+	"compactor/internal/result"
+)
+
+const (
+	// fileBlockSize is the number of files that are compressed together. Orphan removal deletes a block
+	// with one request, so it is also the limit of S3's DeleteObjects.
+	fileBlockSize = 1000
+
+	// maxUnpackedFiles is how many files of a fileQueue are held uncompressed at a time.
+	maxUnpackedFiles = 100_000
+)
+
+// fileQueue is a queue of files that is compressed in memory. The paths of a table differ in little
+// more than a UUID, so a file takes about 30 bytes instead of 200. The zero value is an empty queue.
+// It is not safe for concurrent use.
+type fileQueue struct {
+	count int
+	size  int64 // approximate memory use in bytes
+
+	blocks  [][]byte            // of fileBlockSize files each
+	tail    []result.OrphanFile // the files after the last block
+	encoder *zstd.Encoder
+}
+
+// unpackedSize returns the memory that files take outside a block.
+func unpackedSize(files ...result.OrphanFile) (size int64) {
+	const overhead = 64
+	for _, f := range files {
+		size += int64(len(f.Path)) + overhead
+	}
+	return size
+}
+
+func (q *fileQueue) add(f result.OrphanFile) {
+	q.tail = append(q.tail, f)
+	q.count++
+	q.size += unpackedSize(f)
+	if len(q.tail) < fileBlockSize {
+		return
+	}
+
+	block := q.pack(q.tail)
+	q.size += int64(len(block)) - unpackedSize(q.tail...)
+	q.blocks, q.tail = append(q.blocks, block), q.tail[:0]
+}
+
+// takeBlock removes and returns the first fileBlockSize files, or all files if there are fewer.
+func (q *fileQueue) takeBlock() []result.OrphanFile {
+	if len(q.blocks) == 0 {
+		files := q.tail
+		*q = fileQueue{}
+		return files
+	}
+
+	block := q.blocks[0]
+	q.blocks[0] = nil
+	q.blocks = q.blocks[1:]
+	q.count -= fileBlockSize
+	q.size -= int64(len(block))
+	return unpackFiles(block)
+}
+
+// all yields the files in order.
+func (q *fileQueue) all(yield func(result.OrphanFile) bool) {
+	for _, block := range q.blocks {
+		for _, f := range unpackFiles(block) {
+			if !yield(f) {
+				return
+			}
+		}
+	}
+	slices.Values(q.tail)(yield)
+}
+
+// pathChunks yields the paths that include accepts, in sorted chunks of at most maxUnpackedFiles.
+func (q *fileQueue) pathChunks(include func(path string) bool) iter.Seq[[]string] {
+	return func(yield func([]string) bool) {
+		var chunk []string
+		remaining := q.count
+		for f := range q.all {
+			remaining--
+			if include(f.Path) {
+				chunk = append(chunk, f.Path)
+			}
+			if len(chunk) == maxUnpackedFiles || remaining == 0 && len(chunk) > 0 {
+				slices.Sort(chunk)
+				if !yield(chunk) {
+					return
+				}
+				chunk = nil
+			}
+		}
+	}
+}
+
+// removeFunc calls remove once for each file, removes the files that it selects, and returns their number.
+func (q *fileQueue) removeFunc(remove func(result.OrphanFile) bool) int {
+	var kept fileQueue
+	before := q.count
+	for q.count > 0 {
+		for _, f := range slices.DeleteFunc(q.takeBlock(), remove) {
+			kept.add(f)
+		}
+	}
+	*q = kept
+	return before - q.count
+}
+
+// sortIfShort sorts a queue of at most maxUnpackedFiles by path.
+func (q *fileQueue) sortIfShort() {
+	if q.count > maxUnpackedFiles {
+		return
+	}
+
+	files := slices.SortedFunc(q.all, func(a, b result.OrphanFile) int { return strings.Compare(a.Path, b.Path) })
+	*q = fileQueue{}
+	for _, f := range files {
+		q.add(f)
+	}
+}
+
+// pack compresses each file as four varints followed by its path.
+func (q *fileQueue) pack(files []result.OrphanFile) []byte {
+	raw := make([]byte, 0, unpackedSize(files...))
+	for _, f := range files {
+		for _, n := range [...]int64{f.Bytes, f.Modified.Unix(), int64(f.Modified.Nanosecond()), int64(len(f.Path))} {
+			raw = binary.AppendVarint(raw, n)
+		}
+		raw = append(raw, f.Path...)
+	}
+
+	if q.encoder == nil {
+		// Only invalid options cause an error.
+		q.encoder, _ = zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(128<<10))
+	}
+	return bytes.Clone(q.encoder.EncodeAll(raw, nil)) // The copy has no spare capacity.
+}
+
+func unpackFiles(block []byte) []result.OrphanFile {
+	decoder, _ := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1)) // Only invalid options cause an error.
+	defer decoder.Close()
+	raw, err := decoder.DecodeAll(block, nil)
+	if err != nil {
+		panic(fmt.Sprintf("a queue of files is corrupt in memory: %v", err))
+	}
+
+	next := func() int64 {
+		n, width := binary.Varint(raw)
+		raw = raw[width:]
+		return n
+	}
+	files := make([]result.OrphanFile, fileBlockSize)
+	for i := range files {
+		size, seconds, nanoseconds, length := next(), next(), next(), next()
+		files[i] = result.OrphanFile{Path: string(raw[:length]), Bytes: size, Modified: time.Unix(seconds, nanoseconds).UTC()}
+		raw = raw[length:]
+	}
+	return files
+}

@@ -1,0 +1,318 @@
+package gc
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"net/url"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/iceberg/metadatafile"
+	"compactor/internal/iceberg/tablename"
+	"compactor/internal/outcome"
+	"compactor/internal/parallel"
+	"compactor/internal/result"
+	"compactor/internal/store"
+	"compactor/internal/streams"
+	"compactor/internal/textfmt"
+)
+
+// candidate is a listed object that nothing references.
+type candidate struct {
+	result.OrphanFile
+
+	oldEnough bool // The object has reached the minimum age for an orphan.
+}
+
+// listing holds the state of one pass over a table's directories.
+type listing struct {
+	roots             []string // Directories to list.
+	refs              *references
+	minAge            time.Duration
+	cutoff            time.Time // See OrphanOptions.Cutoff.
+	memoryLimit       int64     // Maximum bytes for candidates; 0 means no limit.
+	partitionPrefixes []string  // Result of hiddenPartitionPrefixes.
+	droppedUUIDs      []string  // UUIDs of dropped tables whose files may be deleted.
+	rep               *result.Orphans
+	pending           *streams.Pending
+
+	candidates      fileQueue
+	largestMetadata int64                  // Estimated uncompressed size of the largest metadata file.
+	perRoot         []int                  // Number of listed objects per root.
+	referencedLoose []uint64               // Sorted loose hashes of the referenced files.
+	aliases         map[uint64]struct{}    // Loose hashes of references that were listed under another spelling.
+	metadata        map[string][]candidate // Unreferenced metadata files, by directory.
+	otherFormats    map[string]string      // Format name, by location of a table that is not an Iceberg table.
+	hintDirs        []string               // Directories that have a version hint.
+}
+
+// metadataCompressionRatio is a high estimate of how well a metadata file compresses.
+const metadataCompressionRatio = 30
+
+// observeMetadataSize updates largestMetadata with a listed metadata file.
+func (l *listing) observeMetadataSize(o store.Object) {
+	size := o.Size
+	if metadatafile.MayBeCompressed(o.Path) {
+		size *= metadataCompressionRatio
+	}
+	l.largestMetadata = max(l.largestMetadata, size)
+}
+
+// metadataReads returns how many metadata files can be read concurrently within the memory limit.
+func (l *listing) metadataReads() int {
+	if l.largestMetadata <= 0 || l.memoryLimit == 0 {
+		return defaultMetadataReads
+	}
+
+	const copies = 4 // the response, the document, its decoded form and garbage
+	return int(max(1, min(l.memoryLimit/copies/l.largestMetadata, parallel.Requests)))
+}
+
+// list lists every root once and retains only the objects that may be orphans.
+func (l *listing) list(ctx context.Context, files *store.FS) error {
+	l.metadata, l.otherFormats, l.aliases = map[string][]candidate{}, map[string]string{}, map[uint64]struct{}{}
+	l.referencedLoose = make([]uint64, 0, len(l.refs.files))
+	for _, ref := range l.refs.files {
+		l.referencedLoose = append(l.referencedLoose, ref.looseHash)
+	}
+	slices.Sort(l.referencedLoose)
+
+	l.perRoot = make([]int, len(l.roots))
+	for i, root := range l.roots {
+		for o, err := range files.List(ctx, root) {
+			if err != nil {
+				return fmt.Errorf("list %s: %w", root, err)
+			}
+			l.perRoot[i]++
+			l.rep.Listed++
+			l.rep.ListedBytes += o.Size
+			if metadatafile.IsName(o.Path) {
+				l.observeMetadataSize(o)
+			}
+			if err := l.classify(root, o); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// classify examines an object's path and age. The object becomes a candidate unless:
+//
+//   - the table references it;
+//   - it is a version hint or a metadata file (Ownership.check adds obsolete metadata files later);
+//   - its name or a parent directory is hidden, that is, starts with "_" or ".";
+//   - the object store does not report its age; or
+//   - it is younger than the minimum age, by the object store's clock.
+func (l *listing) classify(root string, o store.Object) error {
+	p := parsePath(o.Path)
+	referenced := l.refs.markListed(p.hash())
+	if referenced {
+		l.rep.Referenced++
+		return nil
+	}
+
+	l.pending.Observe(o)
+	if dir, format := parseOtherFormatPath(o.Path); format != "" {
+		l.otherFormats[dir] = format
+	}
+	for _, h := range p.looseHashes() {
+		if _, matches := slices.BinarySearch(l.referencedLoose, h); matches {
+			l.aliases[h] = struct{}{}
+		}
+	}
+
+	relative := strings.Trim(strings.TrimPrefix(o.Path, root), "/")
+	base := relative[strings.LastIndexByte(relative, '/')+1:]
+	hasAge := !o.ModTime.IsZero() && !o.ListedAt.IsZero()
+	beforeCutoff := l.cutoff.IsZero() || o.ModTime.Before(l.cutoff)
+	old := hasAge && o.ListedAt.Sub(o.ModTime) >= l.minAge && beforeCutoff
+	file := candidate{OrphanFile: result.OrphanFile{Path: o.Path, Bytes: o.Size, Modified: o.ModTime.UTC()}, oldEnough: old}
+	switch {
+	case metadatafile.IsName(base):
+		l.metadata[parentDir(o.Path)] = append(l.metadata[parentDir(o.Path)], file)
+		l.rep.Kept.Metadata++
+	case strings.HasPrefix(base, "version-hint"):
+		if base == versionHintFile {
+			l.hintDirs = append(l.hintDirs, parentDir(o.Path))
+		}
+		l.rep.Kept.Metadata++
+	case strings.HasSuffix(o.Path, "/"), l.isHidden(relative):
+		l.rep.Kept.Hidden++
+	case !hasAge:
+		l.rep.Kept.UnknownAge++
+	case !file.oldEnough:
+		l.rep.Kept.TooRecent++
+	default:
+		l.candidates.add(file.OrphanFile)
+		if l.memoryLimit > 0 && l.candidates.size > l.memoryLimit {
+			return fmt.Errorf("more than %d files look like orphans, which exceeds the memory budget; "+
+				"at least %s are needed: %w", l.candidates.count, textfmt.Bytes(candidateMemoryDivisor*l.candidates.size), outcome.ErrSkipped)
+		}
+	}
+	return nil
+}
+
+// isHidden reports whether a segment of a path relative to the root starts with "_" or ".".
+// Directories of partition fields with such names are not hidden.
+func (l *listing) isHidden(relative string) bool {
+	for part := range strings.SplitSeq(relative, "/") {
+		if part == "" || part[0] != '_' && part[0] != '.' {
+			continue
+		}
+		if !slices.ContainsFunc(l.partitionPrefixes, func(f string) bool { return strings.HasPrefix(part, f) }) {
+			return true
+		}
+	}
+	return false
+}
+
+// hiddenPartitionPrefixes returns the prefixes of partition directories that look hidden, such as
+// "_day=" for a partition field named _day.
+func hiddenPartitionPrefixes(meta table.Metadata) []string {
+	var out []string
+	for _, spec := range meta.PartitionSpecs() {
+		for _, f := range spec.Fields() {
+			if f.Name != "" && (f.Name[0] == '_' || f.Name[0] == '.') {
+				out = append(out, f.Name+"=", url.QueryEscape(f.Name)+"=")
+			}
+		}
+	}
+	return out
+}
+
+// orphans returns the candidates outside otherTrees.
+//
+// A reference that was not listed may be another spelling of a candidate's path. If only slashes or
+// escapes differ, the candidate is kept. If the object stores differ, orphans returns ErrSkipped.
+func (l *listing) orphans(otherTrees []string) (*fileQueue, error) {
+	missing, live, found := l.refs.missing(l.aliases)
+	if live > 0 && found == 0 {
+		return nil, fmt.Errorf("none of the %d live files of the table was found in the listing of %s: "+
+			"the location is wrong or spells paths differently: %w", live, strings.Join(l.roots, ", "), outcome.ErrSkipped)
+	}
+
+	if len(otherTrees) == 0 && len(missing) == 0 {
+		return &l.candidates, nil
+	}
+
+	var storeMismatches int
+	var examples []string
+	l.candidates.removeFunc(func(c result.OrphanFile) bool {
+		p := parsePath(c.Path)
+		switch referencedStore, isAlias := lookupLoose(missing, p); {
+		case isUnderAny(c.Path, otherTrees):
+			l.rep.Kept.OtherTables++
+		case !isAlias:
+			return false
+		case referencedStore == p.store:
+			l.rep.Kept.AmbiguousPaths++
+		default:
+			storeMismatches++
+			if len(examples) < maxFailuresShown {
+				examples = append(examples, fmt.Sprintf("%s (referenced in %s)", c.Path, referencedStore))
+			}
+		}
+		return true
+	})
+	if storeMismatches > 0 {
+		return nil, fmt.Errorf("%s may be live under another name of the object store, so nothing was deleted: %s: %w",
+			textfmt.Count(storeMismatches, "file"), strings.Join(examples, ", "), outcome.ErrSkipped)
+	}
+	return &l.candidates, nil
+}
+
+// checkLiveFilesExist returns ErrSkipped if the table references missing files. A missing file may
+// indicate a corrupt path, in which case the real file looks like an orphan.
+func (l *listing) checkLiveFilesExist(ctx context.Context, files *store.FS, load func(context.Context) (*table.Table, error)) error {
+	anyAbsent := false
+	for h, ref := range l.refs.files {
+		_, listedAsAlias := l.aliases[ref.looseHash]
+		expectedInListing := ref.live && ref.underRoot
+		if expectedInListing && !ref.listed && !listedAsAlias {
+			l.refs.setAbsent(h, true)
+			anyAbsent = true
+		}
+	}
+
+	// Outside the listed roots, check one live file per directory.
+	var mu sync.Mutex
+	err := parallel.ForEach(ctx, parallel.Requests, slices.Collect(maps.Values(l.refs.outsideSamples)), func(_ context.Context, _ int, path string) error {
+		found, err := exists(files, path)
+		if found && l.resolvesIntoRoots(path) {
+			return fmt.Errorf("%s is in a listed directory under another name, so live files look like orphans; nothing was deleted: %w", path, outcome.ErrSkipped)
+		}
+		if found || errors.Is(err, fs.ErrPermission) { // The credentials need not cover every location of the table.
+			return nil
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		l.refs.setAbsent(parsePath(path).hash(), true)
+		anyAbsent = true
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("check live files outside %s: %w", strings.Join(l.roots, ", "), err)
+	}
+	if !anyAbsent {
+		return nil
+	}
+
+	// A concurrent expiration may have deleted the files. They are lost only if the table
+	// references them both before and after the listing.
+	current, err := load(ctx)
+	if err != nil {
+		return err
+	}
+
+	lost, example := 0, ""
+	currentRefs := newReferences(nil)
+	currentRefs.divert = func(h pathHash, path string, live bool) {
+		if live && l.refs.files[h].absent {
+			l.refs.setAbsent(h, false) // Count each file once.
+			lost++
+			example = min(cmp.Or(example, path), path)
+		}
+	}
+	if err := currentRefs.load(ctx, current); err != nil {
+		return fmt.Errorf("read references of %s after the listing: %w", tablename.Of(current), err)
+	}
+	if lost > 0 {
+		return fmt.Errorf("the table is missing %s, such as %s; a corrupt path makes a live file look like an orphan, "+
+			"so nothing was deleted: %w", textfmt.Count(lost, "live file"), example, outcome.ErrSkipped)
+	}
+	return nil
+}
+
+// resolvesIntoRoots reports whether a local path is in a listed root once symbolic links are resolved.
+func (l *listing) resolvesIntoRoots(path string) bool {
+	p := parsePath(path)
+	if p.store != localStore {
+		return false
+	}
+	resolved, err := filepath.EvalSymlinks("/" + p.key)
+	return err == nil && slices.ContainsFunc(l.roots, func(root string) bool {
+		dir, err := filepath.EvalSymlinks("/" + parseDir(root).key)
+		return err == nil && isUnderAny(resolved, []string{dir})
+	})
+}
+
+// lookupLoose looks up p in a map keyed by loose hash.
+func lookupLoose[V any](set map[uint64]V, p objectPath) (V, bool) {
+	for _, h := range p.looseHashes() {
+		if v, ok := set[h]; ok {
+			return v, true
+		}
+	}
+	var zero V
+	return zero, false
+}

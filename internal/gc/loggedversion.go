@@ -1,0 +1,97 @@
+package gc
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/apache/iceberg-go/table"
+	"github.com/google/uuid"
+
+	"compactor/internal/iceberg/metadatafile"
+	"compactor/internal/iceberg/metadatajson"
+	"compactor/internal/iceberg/tablename"
+)
+
+// defaultMetadataReads is how many metadata files of unknown size are read concurrently. Each can
+// have tens of megabytes.
+const defaultMetadataReads = 4
+
+// loggedVersion holds the snapshots, refs and statistics files of a table's current metadata file or
+// of a file in its metadata log. It is much cheaper to decode than table.Metadata.
+type loggedVersion struct {
+	metadataVersion
+
+	Refs map[string]table.SnapshotRef `json:"refs"`
+
+	byID map[int64]*versionSnapshot
+}
+
+// readLoggedVersion reads a metadata file and verifies that it belongs to tbl. Unlike
+// readMetadataVersion, it fails if the file is missing or corrupt.
+func readLoggedVersion(ctx context.Context, tbl *table.Table, location string) (*loggedVersion, error) {
+	storage, err := tbl.FS(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("open storage of %s: %w", tablename.Of(tbl), err)
+	}
+	document, err := metadatafile.Read(storage, location)
+	if err != nil {
+		return nil, err
+	}
+
+	v := &loggedVersion{}
+	v.path = location
+	if err := v.decode(document); err != nil {
+		return nil, fmt.Errorf("read metadata file %s: %w: %w", location, table.ErrInvalidMetadata, err)
+	}
+
+	id, _ := uuid.Parse(v.UUID) // Format version 1 may omit the UUID, which iceberg-go also reads as zero.
+	if want := tbl.Metadata().TableUUID(); id != want {
+		return nil, fmt.Errorf("metadata file %s has table UUID %s, but the catalog reports %s: %w", location, id, want, errOtherTableMetadata)
+	}
+	return v, nil
+}
+
+func (v *loggedVersion) decode(document []byte) error {
+	if err := metadatajson.Decode(document, v); err != nil {
+		return err
+	}
+	hasValidUUID := uuid.Validate(v.UUID) == nil || v.UUID == "" && v.Format == 1
+	if v.Format == 0 || !hasValidUUID {
+		return fmt.Errorf("format-version is %d and table-uuid is %q", v.Format, v.UUID)
+	}
+
+	v.byID = make(map[int64]*versionSnapshot, len(v.Snapshots))
+	for i := range v.Snapshots {
+		v.byID[v.Snapshots[i].ID] = &v.Snapshots[i]
+	}
+
+	// Old writers record main only as the current snapshot.
+	if v.Refs == nil {
+		v.Refs = map[string]table.SnapshotRef{}
+	}
+	if _, hasMain := v.Refs[table.MainBranch]; !hasMain && v.byID[v.CurrentSnapshotID] != nil {
+		v.Refs[table.MainBranch] = table.SnapshotRef{SnapshotID: v.CurrentSnapshotID, SnapshotRefType: table.BranchRef}
+	}
+
+	for name, ref := range v.Refs {
+		if v.byID[ref.SnapshotID] == nil {
+			return fmt.Errorf("ref %s points at the unknown snapshot %d", name, ref.SnapshotID)
+		}
+	}
+	return nil
+}
+
+// tableSnapshots returns the snapshots with only their IDs, parents, timestamps and manifest locations.
+func (v *loggedVersion) tableSnapshots() []table.Snapshot {
+	snapshots := make([]table.Snapshot, len(v.Snapshots))
+	for i, s := range v.Snapshots {
+		snapshots[i] = table.Snapshot{
+			SnapshotID: s.ID, ParentSnapshotID: s.ParentID, TimestampMs: s.TimestampMs, ManifestList: s.ManifestList, ManifestLocations: s.Manifests,
+		}
+	}
+	return snapshots
+}
+
+func (v *loggedVersion) refState() *refState {
+	return newRefState(v.tableSnapshots(), v.Refs, v.Properties, v.path)
+}

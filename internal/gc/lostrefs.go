@@ -1,0 +1,196 @@
+package gc
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/iceberg/history"
+	"compactor/internal/iceberg/tablename"
+	"compactor/internal/outcome"
+	"compactor/internal/parallel"
+	"compactor/internal/store"
+)
+
+// errOtherTableMetadata means that the catalog or the metadata log points to another table's metadata.
+var errOtherTableMetadata = errors.New("it belongs to another table")
+
+// namedRef is a branch or tag in one metadata version.
+type namedRef struct {
+	table.SnapshotRef
+
+	name         string
+	manifestList string // Manifest list of the ref's snapshot.
+	metadataFile string // Metadata file that contains the ref.
+	pastMaxAge   bool   // The ref is older than max-ref-age-ms, so its removal is expected.
+}
+
+// refState holds the refs and snapshot IDs of one metadata version.
+type refState struct {
+	snapshots []int64
+	refs      map[string]namedRef
+}
+
+// newRefState returns the refState of the metadata file at location. If the table's maximum ref age is
+// invalid, no ref is considered past its maximum age.
+func newRefState(snapshots []table.Snapshot, refs map[string]table.SnapshotRef, props iceberg.Properties, location string) *refState {
+	byID := make(map[int64]*table.Snapshot, len(snapshots))
+	for i := range snapshots {
+		byID[snapshots[i].SnapshotID] = &snapshots[i]
+	}
+
+	maxAge, err := MaxRefAge(props)
+	out := &refState{snapshots: history.IDs(snapshots), refs: map[string]namedRef{}}
+	for refName, ref := range refs {
+		entry := namedRef{SnapshotRef: ref, name: refName, metadataFile: location}
+		if s := byID[ref.SnapshotID]; s != nil {
+			entry.manifestList = s.ManifestList
+			entry.pastMaxAge = err == nil && refName != table.MainBranch && time.Now().UnixMilli()-s.TimestampMs > *cmp.Or(ref.MaxRefAgeMs, &maxAge)
+		}
+		out.refs[refName] = entry
+	}
+	return out
+}
+
+// lacksRefAndSnapshot reports whether s has neither the ref nor its snapshot.
+func (s *refState) lacksRefAndSnapshot(ref namedRef) bool {
+	_, has := s.refs[ref.name]
+	return !has && !slices.Contains(s.snapshots, ref.SnapshotID)
+}
+
+// lostRefs returns the branches and tags that disappeared together with their snapshot before
+// reaching their maximum age. This happens when a ref is created during an expiration and the
+// catalog drops both. The snapshot's files are then unreferenced, although a user wanted them kept.
+//
+// It compares consecutive states; a nil state is unknown. A ref no longer counts as lost once a
+// later state has its name or its snapshot again, because that shows that the loss was noticed.
+func lostRefs(states ...*refState) []namedRef {
+	lost := map[string]namedRef{}
+	var before *refState
+	for _, state := range states {
+		if state != nil {
+			maps.DeleteFunc(lost, func(_ string, ref namedRef) bool { return !state.lacksRefAndSnapshot(ref) })
+			if before != nil {
+				for _, ref := range before.refs {
+					if !ref.pastMaxAge && state.lacksRefAndSnapshot(ref) {
+						lost[ref.name] = ref
+					}
+				}
+			}
+		}
+		before = state
+	}
+	return slices.SortedFunc(maps.Values(lost), func(a, b namedRef) int { return strings.Compare(a.name, b.name) })
+}
+
+// refHistory caches ref states by metadata file. Metadata files are immutable, so each is read once.
+type refHistory struct {
+	byFile      map[string]*refState
+	concurrency int
+}
+
+func newRefHistory(concurrency int) refHistory {
+	return refHistory{byFile: map[string]*refState{}, concurrency: concurrency}
+}
+
+// states returns the state of each metadata file, in order. The state is nil if the file is missing
+// or belongs to another table.
+func (h refHistory) states(ctx context.Context, tbl *table.Table, locations []string) ([]*refState, error) {
+	states := make([]*refState, len(locations))
+	err := parallel.ForEach(ctx, h.concurrency, locations, func(ctx context.Context, i int, location string) error {
+		state, known := h.byFile[location]
+		if !known {
+			version, err := readLoggedVersion(ctx, tbl, location)
+			if errors.Is(err, fs.ErrNotExist) || errors.Is(err, errOtherTableMetadata) {
+				return nil // Writers may delete old metadata files.
+			}
+			if err != nil {
+				return err
+			}
+			state = version.refState()
+		}
+		states[i] = state
+		return nil
+	})
+	if err != nil {
+		return nil, fmt.Errorf("read previous metadata files: %w", err)
+	}
+
+	for i, location := range locations {
+		h.byFile[location] = states[i]
+	}
+	return states, nil
+}
+
+// checkLostRefs returns ErrSkipped if a lost ref is still recoverable, which is the case while its
+// manifest list exists. It ignores the refs in accepted and cannot detect losses that predate the
+// metadata log.
+func (h refHistory) checkLostRefs(ctx context.Context, tbl *table.Table, files *store.FS, accepted []string) error {
+	states, err := h.states(ctx, tbl, append(history.MetadataLog(tbl.Metadata()), tbl.MetadataLocation()))
+	if err != nil {
+		return fmt.Errorf("check for lost refs of %s: %w", tablename.Of(tbl), err)
+	}
+
+	for _, ref := range lostRefs(states...) {
+		if slices.Contains(accepted, ref.name) {
+			continue
+		}
+		recoverable, err := exists(files, ref.manifestList)
+		if err != nil {
+			return fmt.Errorf("check the manifest list of snapshot %d: %w", ref.SnapshotID, err)
+		}
+		if recoverable {
+			return fmt.Errorf("%s %s was lost because its snapshot %d expired while it was being created, and its files are now unreferenced; "+
+				"to recover the data, read the table from %s; to delete the files, pass --accept-lost-ref %s: %w",
+				ref.SnapshotRefType, ref.name, ref.SnapshotID, ref.metadataFile, ref.name, outcome.ErrSkipped)
+		}
+	}
+	return nil
+}
+
+// errIncompleteHistory means that some metadata versions between two loads of a table are
+// unavailable, so a lost ref cannot be ruled out.
+var errIncompleteHistory = errors.New("the metadata history is incomplete, so a lost branch or tag cannot be ruled out")
+
+// refsLostBetween returns the refs that were lost between two loads of a table. It returns
+// errIncompleteHistory if the metadata log does not reach back to base or a version is unreadable.
+func refsLostBetween(ctx context.Context, base, after *table.Table) ([]namedRef, error) {
+	log := history.MetadataLog(after.Metadata())
+	baseIndex := slices.IndexFunc(log, func(p string) bool { return objectKey(p) == objectKey(base.MetadataLocation()) })
+	switch {
+	case base.MetadataLocation() == after.MetadataLocation():
+		return nil, nil
+	case baseIndex < 0:
+		return nil, fmt.Errorf("metadata file %s is not in the log of %s: %w", base.MetadataLocation(), after.MetadataLocation(), errIncompleteHistory)
+	case baseIndex == len(log)-1:
+		return nil, nil // There are no intermediate versions.
+	}
+
+	states, err := newRefHistory(defaultMetadataReads).states(ctx, after, append(log[baseIndex:], after.MetadataLocation()))
+	if err != nil || slices.Contains(states, nil) {
+		return nil, errors.Join(errIncompleteHistory, err)
+	}
+	return lostRefs(states...), nil
+}
+
+// CheckLostRefs checks whether a ref to an expired snapshot was created between the load of base and the
+// commit on it, of which after is the result. No commit requirement can prevent this race, and the
+// catalog silently drops such a ref. The error then wraps ErrConflict. After any error, no file of the
+// expired snapshots may be deleted.
+func CheckLostRefs(ctx context.Context, base, after *table.Table) error {
+	lost, err := refsLostBetween(ctx, base, after)
+	if err != nil || len(lost) == 0 {
+		return err
+	}
+	return fmt.Errorf("expire %s: %s %s was set to snapshot %d while that snapshot was being expired, and is lost; no file was deleted: %w",
+		tablename.Of(base), lost[0].SnapshotRefType, lost[0].name, lost[0].SnapshotID, outcome.ErrConflict)
+}

@@ -1,0 +1,134 @@
+package gc_test
+
+import (
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/apache/iceberg-go/table"
+	"github.com/stretchr/testify/require"
+
+	"compactor/internal/gc"
+	"compactor/internal/outcome"
+	"compactor/internal/testing/steptest"
+)
+
+// testSnapshot identifies a snapshot that a test tags and removes.
+type testSnapshot struct {
+	id   int64
+	list string
+}
+
+func dropTag() table.Update { return table.NewRemoveSnapshotRefUpdate("audit") }
+
+func (target testSnapshot) tag(maxAge int64) table.Update {
+	return table.NewSetSnapshotRefUpdate("audit", target.id, table.TagRef, maxAge, 0, 0)
+}
+
+func (target testSnapshot) drop() table.Update {
+	return table.NewRemoveSnapshotsUpdate([]int64{target.id}, false)
+}
+
+// A tag counts as lost if it disappears in the same commit as its snapshot, unless it had exceeded
+// its maximum age. While the snapshot's manifest list exists, its files are kept until the operator
+// accepts the loss or recreates the tag.
+func TestOrphans_KeepsFilesOfLostTag(t *testing.T) {
+	for name, c := range map[string]struct {
+		setup    func(f *steptest.Fixture, target testSnapshot)
+		accept   []string
+		wantSkip bool
+	}{
+		"lost": {wantSkip: true, setup: func(f *steptest.Fixture, target testSnapshot) {
+			f.CommitUpdates(target.tag(0))
+			f.CommitUpdates(dropTag(), target.drop())
+		}},
+		"lost in an earlier commit": {wantSkip: true, setup: func(f *steptest.Fixture, target testSnapshot) {
+			f.CommitUpdates(target.tag(0))
+			f.CommitUpdates(dropTag(), target.drop())
+			f.CommitUpdates(table.NewSetPropertiesUpdate(map[string]string{"a": "b"}))
+			f.CommitUpdates(table.NewSetPropertiesUpdate(map[string]string{"a": "c"}))
+		}},
+		"lost, different ref accepted": {wantSkip: true, accept: []string{"main"}, setup: func(f *steptest.Fixture, target testSnapshot) {
+			f.CommitUpdates(target.tag(0))
+			f.CommitUpdates(dropTag(), target.drop())
+		}},
+		"lost and accepted": {accept: []string{"audit"}, setup: func(f *steptest.Fixture, target testSnapshot) {
+			f.CommitUpdates(target.tag(0))
+			f.CommitUpdates(dropTag(), target.drop())
+		}},
+		"lost and recreated": {setup: func(f *steptest.Fixture, target testSnapshot) {
+			f.CommitUpdates(target.tag(0))
+			f.CommitUpdates(dropTag(), target.drop())
+			head := f.Load().CurrentSnapshot().SnapshotID
+			f.CommitUpdates(testSnapshot{id: head}.tag(0))
+			f.CommitUpdates(dropTag())
+		}},
+		"lost, manifest list deleted": {setup: func(f *steptest.Fixture, target testSnapshot) {
+			f.CommitUpdates(target.tag(0))
+			f.CommitUpdates(dropTag(), target.drop())
+			require.NoError(f.T, os.Remove(strings.TrimPrefix(target.list, "file://")))
+		}},
+		"tag expired": {setup: func(f *steptest.Fixture, target testSnapshot) {
+			f.CommitUpdates(target.tag(1))
+			f.CommitUpdates(dropTag(), target.drop())
+		}},
+		"tag dropped first": {setup: func(f *steptest.Fixture, target testSnapshot) {
+			f.CommitUpdates(target.tag(0))
+			f.CommitUpdates(dropTag())
+			f.CommitUpdates(target.drop())
+		}},
+		"metadata file with the tag deleted": {setup: func(f *steptest.Fixture, target testSnapshot) {
+			f.CommitUpdates(target.tag(0))
+			tagged := f.Load().MetadataLocation()
+			f.CommitUpdates(dropTag(), target.drop())
+			require.NoError(f.T, os.Remove(strings.TrimPrefix(tagged, "file://")))
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := steptest.New(t, steptest.Options{})
+			tbl := f.CreateExpirable(4)
+			snap := tbl.Metadata().Snapshots()[0]
+			target := testSnapshot{id: snap.SnapshotID, list: snap.ManifestList}
+			c.setup(f, target)
+			require.Nil(t, f.Load().SnapshotByID(target.id))
+
+			f.AgeAllFiles()
+			orphan := f.WriteOrphan(tbl.Location(), "data/stray.parquet", steptest.TenDays)
+			before, claims := f.AllFiles(), f.Claim.Acquired()
+
+			rep, err := f.RemoveOrphans(gc.OrphanOptions{AcceptLostRefs: c.accept})
+			if c.wantSkip {
+				require.ErrorIs(t, err, outcome.ErrSkipped)
+				require.Contains(t, rep.Reason, "tag audit")
+				f.RequireDeleted(before)
+				require.Equal(t, claims, f.Claim.Acquired(), "the loss is detected before the claim is acquired")
+				return
+			}
+
+			require.NoError(t, err)
+			require.Equal(t, outcome.Done, rep.Status)
+			require.NoFileExists(t, orphan)
+			require.NoFileExists(t, strings.TrimPrefix(target.list, "file://"))
+		})
+	}
+}
+
+// A tag that is lost while the step waits for the claim is detected once the claim is acquired.
+func TestOrphans_TagLostWhileWaitingForClaim(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	tbl := f.CreateExpirable(4)
+	snap := tbl.Metadata().Snapshots()[0]
+	target := testSnapshot{id: snap.SnapshotID}
+	f.AgeAllFiles()
+	f.WriteOrphan(tbl.Location(), "data/stray.parquet", steptest.TenDays)
+	before := f.AllFiles()
+	f.Steps.Claimer = steptest.HookedClaimer{Claimer: f.Claim, Before: func() {
+		f.CommitUpdates(target.tag(0))
+		f.CommitUpdates(dropTag(), target.drop())
+	}}
+
+	rep, err := f.RemoveOrphans(gc.OrphanOptions{})
+	require.ErrorIs(t, err, outcome.ErrSkipped)
+	require.Contains(t, rep.Reason, "tag audit")
+	f.RequireDeleted(before)
+}

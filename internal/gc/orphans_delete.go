@@ -1,0 +1,126 @@
+package gc
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/iceberg/tablename"
+	"compactor/internal/outcome"
+	"compactor/internal/result"
+	"compactor/internal/store"
+)
+
+// Recheck adds the references of tbl, which must have been loaded under the claim. Writers that use the
+// claim cannot commit until it is released, and their earlier commits are visible in tbl. After an
+// error, the plan must not be used.
+func (s *Orphans) Recheck(ctx context.Context, tbl *table.Table) error {
+	// The table's properties and location may have changed since planning.
+	if err := s.openForDelete(ctx, tbl); err != nil {
+		return err
+	}
+	if parseDir(tbl.Location()) != s.refs.roots[0] {
+		return fmt.Errorf("the table moved to %s since its files were listed: %w", tbl.Location(), outcome.ErrSkipped)
+	}
+
+	if s.refs.added == nil {
+		s.refs.added = map[uint64]struct{}{}
+	}
+	if err := s.refs.load(ctx, tbl); err != nil {
+		return fmt.Errorf("read references of %s under the claim: %w", tablename.Of(tbl), err)
+	}
+	return s.history.checkLostRefs(ctx, tbl, s.storage, s.opts.AcceptLostRefs)
+}
+
+// prepareBatch fills batch and drops the files that were referenced since planning, under any spelling.
+// Checking one batch at a time makes the time under the claim independent of the number of orphans.
+func (s *Orphans) prepareBatch() {
+	if len(s.batch) == 0 {
+		s.batch = s.orphans.takeBlock()
+	}
+
+	kept := s.batch[:0]
+	for _, o := range s.batch {
+		p := parsePath(o.Path)
+		_, referenced := s.refs.files[p.hash()]
+		if _, isAlias := lookupLoose(s.refs.added, p); referenced || isAlias {
+			s.rep.NewlyReferenced++
+			continue
+		}
+		kept = append(kept, o)
+	}
+	s.batch = kept
+}
+
+// DeleteBatch deletes the next batch of orphans. The claim of the latest Recheck must be held until ctx
+// ends. It returns the deletes that failed or reached ctx's deadline, which are not attempted again.
+//
+// If ctx is canceled, the rest of the batch stays in the plan and the error wraps the cause. Later
+// batches are then smaller, so that a slow object store can finish them.
+func (s *Orphans) DeleteBatch(ctx context.Context) ([]store.DeleteFailure, error) {
+	s.prepareBatch()
+	batch := s.batch[:s.opts.Budget.reserve(min(len(s.batch), s.batchSize))]
+	if len(batch) == 0 {
+		return nil, nil // The whole batch is referenced now, or another table used the rest of the budget.
+	}
+
+	paths := make([]string, len(batch))
+	for i, o := range batch {
+		paths[i] = o.Path
+	}
+	causes := map[string]error{}
+	for _, f := range deletePaths(ctx, s.storage, paths) {
+		causes[f.Path] = f.Err
+	}
+
+	var failures []store.DeleteFailure
+	var remaining []result.OrphanFile
+	for _, o := range batch {
+		if cause := causes[o.Path]; cause != nil {
+			failures, remaining = append(failures, store.DeleteFailure{Path: o.Path, Err: cause}), append(remaining, o)
+			continue
+		}
+		s.rep.Deleted++
+		s.rep.Bytes += o.Bytes
+		s.log.Debug().Str("table", tablename.Of(s.tbl)).Str("path", o.Path).Msg("orphan deleted")
+	}
+	s.batch = s.batch[len(batch):]
+
+	if errors.Is(ctx.Err(), context.Canceled) {
+		s.batch, s.batchSize = append(remaining, s.batch...), max(1, len(batch)/2)
+		s.opts.Budget.refund(len(remaining))
+		return nil, fmt.Errorf("delete orphans of %s: %w", tablename.Of(s.tbl), context.Cause(ctx))
+	}
+	s.batchSize = min(2*s.batchSize, fileBlockSize)
+	s.rep.Failed += len(failures)
+	s.opts.reportProgress(s.rep.Deleted+s.rep.Failed, s.planned-s.rep.NewlyReferenced)
+
+	// If a whole batch fails, the remaining batches would probably fail too.
+	if len(failures) == len(batch) && s.Remaining() > 0 {
+		return failures, fmt.Errorf("delete orphans of %s: stopped because a whole batch of %d failed: %w", tablename.Of(s.tbl), len(batch),
+			outcome.WithClass(outcome.ErrPartial, nil, failures[0].Err))
+	}
+	return failures, nil
+}
+
+// AbortUploads aborts abandoned multipart uploads, such as those of a killed run, or only lists them in a dry run.
+// An error is reported but does not fail the step: vended credentials rarely allow listing uploads.
+func (s *Orphans) AbortUploads() {
+	for _, root := range s.rep.Roots {
+		minAge := s.opts.OlderThan
+		if !s.opts.Cutoff.IsZero() {
+			minAge = max(minAge, time.Since(s.opts.Cutoff))
+		}
+
+		aborted, err := s.storage.AbortUploads(root, minAge, s.opts.DryRun)
+		if err != nil {
+			s.log.Info().Err(err).Str("table", tablename.Of(s.tbl)).Msg("unfinished uploads may remain")
+			s.rep.UploadErr = cmp.Or(s.rep.UploadErr, err)
+		}
+		s.rep.Uploads = append(s.rep.Uploads, aborted...)
+	}
+}

@@ -1,0 +1,39 @@
+package gc
+
+import (
+	"cmp"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/iceberg/metadatafile"
+	"compactor/internal/result"
+)
+
+// icebergExtensions are the extensions of data, delete, manifest and statistics files.
+var icebergExtensions = []string{".parquet", ".avro", ".orc", ".puffin", ".stats"}
+
+// keepOtherFiles removes from the plan, and reports, the files that no Iceberg writer would create,
+// judging by their extension and their directory.
+func (s *Orphans) keepOtherFiles(tbl *table.Table) {
+	if s.opts.IncludeOtherFiles {
+		return
+	}
+
+	rep := s.rep
+	location := rep.Roots[0]
+	writeDirs := slices.Concat([]string{location + "/data", location + "/metadata"}, configuredWritePaths(tbl), s.opts.Locations)
+	rep.Kept.OtherFiles = s.orphans.removeFunc(func(f result.OrphanFile) bool {
+		// A migrated table has its files directly in the location, or in partition directories.
+		topDir, _, isNested := strings.Cut(strings.TrimPrefix(f.Path, location+"/"), "/")
+		inWriteDir := !isNested || strings.Contains(topDir, "=") || isUnderAny(f.Path, writeDirs)
+		if metadatafile.IsName(f.Path) || inWriteDir && slices.Contains(icebergExtensions, strings.ToLower(path.Ext(f.Path))) {
+			return false
+		}
+
+		rep.OtherFile = min(cmp.Or(rep.OtherFile, f.Path), f.Path)
+		return true
+	})
+}

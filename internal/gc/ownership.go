@@ -1,0 +1,304 @@
+package gc
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"iter"
+	"slices"
+	"time"
+
+	"github.com/apache/iceberg-go/table"
+	"github.com/rs/zerolog"
+	"golang.org/x/sync/errgroup"
+
+	"compactor/internal/backoff"
+	"compactor/internal/catalog"
+	"compactor/internal/iceberg/history"
+	"compactor/internal/iceberg/metadatafile"
+	"compactor/internal/iceberg/tablename"
+	"compactor/internal/outcome"
+	"compactor/internal/result"
+	"compactor/internal/store"
+	"compactor/internal/tableio"
+)
+
+const (
+	// nessieCommitKey is the property that Nessie adds to every table it serves.
+	nessieCommitKey = "nessie.commit.id"
+
+	// staleEntryPeriod is how long a single commit on top of the current version stops orphan removal.
+	// Afterwards it only protects its own files, so a failed commit cannot block an idle table forever.
+	staleEntryPeriod = 7 * 24 * time.Hour
+
+	// inFlightCommitWait is the time a writer gets between storing a metadata file and updating the catalog.
+	inFlightCommitWait = 20 * time.Second
+
+	// lineageLimit is how many unlogged metadata files a step that commits examines. It deletes none of
+	// them, so without a limit every run would be slower than the last.
+	lineageLimit = 1000
+
+	unresolvedReason = "this metadata file is either a failed commit or in use by another catalog; " +
+		"its files are kept until a writer commits to this table or the metadata file is removed"
+)
+
+// isAccessDenied reports whether the store denied a request or the catalog declined to sign it.
+func isAccessDenied(err error) bool { return errors.Is(err, fs.ErrPermission) || store.IsUnsigned(err) }
+
+// isAbsentOrDenied reports whether a probe for another system's file found nothing.
+func isAbsentOrDenied(err error) bool { return store.MayBeAbsent(err) || store.IsUnsigned(err) }
+
+// Catalog loads tables, and lists them for the search for tables that share files.
+type Catalog interface {
+	LoadTable(ctx context.Context, ident table.Identifier) (*table.Table, error)
+	ListTables(ctx context.Context, namespace table.Identifier) iter.Seq2[table.Identifier, error]
+	Walk(ctx context.Context, within func(namespace table.Identifier) bool) iter.Seq2[table.Identifier, error]
+	// IsMetastore reports whether the client, rather than a server, writes the metadata files.
+	IsMetastore() bool
+}
+
+// OwnershipOptions configures an Ownership.
+type OwnershipOptions struct {
+	Catalog Catalog
+	Index   *CatalogIndex // nil searches the catalog again for every check
+	Log     zerolog.Logger
+
+	// AllowExternallyManaged accepts a location that holds another table format or a version hint.
+	AllowExternallyManaged bool
+	// CommitWait is how long a commit in flight may take to reach the catalog. Zero means 20 seconds.
+	CommitWait time.Duration
+}
+
+// Ownership checks who else uses the files of one table, for the duration of one step. It is not safe
+// for concurrent use.
+type Ownership struct {
+	opts   OwnershipOptions
+	reload func(context.Context) (*table.Table, error)
+
+	managerChecked bool // check has found no other system that manages the table
+	notes          []string
+}
+
+// NewOwnership returns an Ownership for the table that reload loads.
+func NewOwnership(o OwnershipOptions, reload func(context.Context) (*table.Table, error)) *Ownership {
+	o.CommitWait = cmp.Or(o.CommitWait, inFlightCommitWait)
+	return &Ownership{opts: o, reload: reload}
+}
+
+// Notes lists the tables that the checks so far could not examine.
+func (o *Ownership) Notes() []string { return o.notes }
+
+// CheckCommit returns ErrSkipped if a commit could lose the work of another catalog entry or system.
+// It costs a few requests, regardless of the size of the table and the catalog.
+func (o *Ownership) CheckCommit(ctx context.Context, tbl *table.Table) error {
+	_, err := o.check(ctx, tbl, ownershipCheck{commits: true})
+	return err
+}
+
+// ownershipCheck says what a step is about to do, and what it already knows about storage.
+type ownershipCheck struct {
+	commits, deletes bool
+
+	listedRoots []string    // directories that the step has listed
+	versions    []candidate // the metadata files in them that the table does not reference
+	hintDirs    []string    // the directories in them that have a version hint
+}
+
+// owners is what Ownership.check has learned about other users of a table's files.
+type owners struct {
+	lineage *metadataLineage
+	others  []*catalogEntry // the other tables of the catalog; set only before deletes
+}
+
+// check returns ErrSkipped unless this catalog entry alone controls the table's files. Every
+// step calls it before it commits or deletes, but only once it has work. The rules are in
+// docs/adr/0013-shared-tables-are-detected-before-deleting.md.
+func (o *Ownership) check(ctx context.Context, tbl *table.Table, c ownershipCheck) (owners, error) {
+	files, err := tableio.Open(ctx, tbl)
+	if err != nil {
+		return owners{}, err
+	}
+
+	// Who manages the table does not change between rounds, unlike the newest metadata file.
+	checkManager := !o.opts.AllowExternallyManaged && (!o.managerChecked || c.deletes)
+	if checkManager {
+		if err := rejectOtherFormats(ctx, tbl, files); err != nil {
+			return owners{}, err
+		}
+	}
+	if err := rejectCopy(tbl, files, c.deletes); err != nil {
+		return owners{}, err
+	}
+
+	found := owners{}
+	if found.lineage, err = o.traceLineage(ctx, tbl, files, c); err != nil {
+		return owners{}, err
+	}
+	if c.deletes {
+		if found.others, err = o.catalogEntries(ctx, tbl, true); err != nil {
+			return owners{}, err
+		}
+		if note := uncheckedNote(found.others); note != "" && !slices.Contains(o.notes, note) {
+			o.notes = append(o.notes, note)
+		}
+		if err := rejectDuplicateRegistration(tbl, found.others); err != nil {
+			return owners{}, err
+		}
+	}
+	if err := o.rejectStaleEntry(ctx, found.lineage, c.commits); err != nil {
+		return owners{}, err
+	}
+
+	if checkManager {
+		err = found.lineage.rejectVersionHint(c.deletes)
+		o.managerChecked = err == nil
+	}
+	return found, err
+}
+
+// rejectCopy returns ErrSkipped for what seems to be a copy of a table's directory. The paths in a
+// copy still name the original, so every step would write to and delete from the original.
+//
+// Another engine's first commit to the copy puts the next metadata file in the original's location.
+// Before deletes, the log is therefore examined too. Unlike the old versions of a table that has moved,
+// a copied version is outside the location that it specifies.
+func rejectCopy(tbl *table.Table, files *store.FS, deletes bool) error {
+	isOutside := func(file string) bool { return MetadataIsOutsideLocation(file, tbl.Location(), tbl.Properties()) }
+	copyError := func(file string) error {
+		return fmt.Errorf("the metadata file %s is outside the location of %s, %s, so the table seems to be a copy that still uses the files of the original; %s: %w",
+			file, tablename.Of(tbl), tbl.Location(), CopyFix, outcome.ErrSkipped)
+	}
+	if isOutside(tbl.MetadataLocation()) {
+		return copyError(tbl.MetadataLocation())
+	}
+	if !deletes {
+		return nil
+	}
+
+	examined := map[string]bool{}
+	for _, file := range slices.Backward(history.MetadataLog(tbl.Metadata())) {
+		if examined[parentDir(file)] || !isOutside(file) {
+			continue
+		}
+		examined[parentDir(file)] = true
+
+		// The log of a table that has moved may name a location that the job can no longer read.
+		v, err := readTableIdentity(files, file)
+		if err != nil && !catalog.IsLastingError(err) && !isOnOtherService(err, tbl) {
+			return err
+		}
+		if v != nil && v.belongsTo(tbl) && MetadataIsOutsideLocation(file, v.Location, v.Properties) {
+			return copyError(file)
+		}
+	}
+	return nil
+}
+
+// traceLineage classifies the metadata files that are in storage but not in the table's metadata log.
+func (o *Ownership) traceLineage(ctx context.Context, tbl *table.Table, files *store.FS, c ownershipCheck) (*metadataLineage, error) {
+	// Each Nessie branch has its own series of metadata files in the same directory.
+	if rejectNessie(tbl.Properties()) != nil {
+		return newMetadataLineage(tbl, files, nil, nil), nil
+	}
+
+	var hints versionHints
+	var listed []candidate
+	requests, listCtx := errgroup.WithContext(ctx)
+	requests.Go(func() (err error) {
+		hints, err = readVersionHints(files, distinctDirs(slices.Concat(metadataDirectories(tbl), c.hintDirs)))
+		return err
+	})
+	requests.Go(func() (err error) {
+		listed, err = o.listMetadata(listCtx, tbl, files, c)
+		return err
+	})
+	if err := requests.Wait(); err != nil {
+		return nil, fmt.Errorf("look for commits to %s that bypassed the catalog: %w", tablename.Of(tbl), err)
+	}
+
+	lineage := newMetadataLineage(tbl, files, slices.Concat(c.versions, listed), hints)
+	if c.commits {
+		lineage.unlogged = lineage.unlogged[:min(len(lineage.unlogged), lineageLimit)]
+	}
+	return lineage, lineage.resolve(ctx, o.reload)
+}
+
+// listMetadata lists the metadata files in the directories that the step has not listed. They are
+// evidence only, and are never marked as old. Unless the step deletes, only the next versions matter.
+//
+// A denied listing is not an error, because some catalogs sign requests for objects only.
+func (o *Ownership) listMetadata(ctx context.Context, tbl *table.Table, files *store.FS, c ownershipCheck) ([]candidate, error) {
+	namePrefixes, minVersion, deniedLevel := []string{""}, 0, zerolog.WarnLevel
+	if !c.deletes {
+		// Names are 00012-UUID.metadata.json or v12.metadata.json. The first prefix covers 100 versions.
+		minVersion = metadatafile.Version(tbl.MetadataLocation()) + 1
+		namePrefixes, deniedLevel = []string{fmt.Sprintf("%03d", minVersion/100), "v"}, zerolog.DebugLevel
+	}
+
+	var found []candidate
+	covered := slices.Clone(c.listedRoots)
+	for _, dir := range metadataDirectories(tbl) {
+		if isUnderAny(dir, covered) {
+			continue
+		}
+		if c.deletes {
+			covered = append(covered, dir)
+		}
+
+		for _, namePrefix := range namePrefixes {
+			for object, err := range files.ListNamed(ctx, dir, namePrefix) {
+				switch {
+				case isAccessDenied(err):
+					o.opts.Log.WithLevel(deniedLevel).Err(err).Str("table", tablename.Of(tbl)).
+						Msg("cannot list metadata files; commits through another catalog will not be detected")
+				case err != nil:
+					return nil, err
+				case metadatafile.IsName(object.Path) && metadatafile.Version(object.Path) >= minVersion:
+					found = append(found, candidate{OrphanFile: result.OrphanFile{Path: object.Path, Modified: object.ModTime}})
+				}
+			}
+		}
+	}
+	return found, nil
+}
+
+// rejectStaleEntry returns ErrSkipped if storage has a commit on top of the table's current version
+// that the catalog does not know about. If the step commits, the age of that commit is irrelevant:
+// a writer that opens the highest-numbered metadata file would lose it.
+func (o *Ownership) rejectStaleEntry(ctx context.Context, l *metadataLineage, commits bool) error {
+	newer, err := l.findMissedCommit()
+	if err != nil || newer == nil {
+		return err
+	}
+	age := time.Since(time.UnixMilli(newer.UpdatedMs))
+	if !commits && age >= staleEntryPeriod {
+		return nil
+	}
+
+	// A commit in flight looks the same until it reaches the catalog, or until its writer gives up.
+	wait := o.opts.CommitWait
+	deadline := time.Now().Add(min(wait, wait-age))
+	for delay := 100 * time.Millisecond; ; delay = min(2*delay, time.Second) {
+		if err := backoff.Wait(ctx, delay); err != nil {
+			return err
+		}
+		current, err := o.reload(ctx)
+		if err != nil || current.MetadataLocation() != l.tbl.MetadataLocation() {
+			return err
+		}
+		if time.Now().After(deadline) {
+			break
+		}
+	}
+	stillStored, err := exists(l.files, newer.path)
+	if err != nil || !stillStored {
+		return err
+	}
+
+	return fmt.Errorf("the catalog entry of %s may be stale: it points to %s, but storage has the newer metadata file %s; "+
+		"if writers use another name, another catalog or no catalog, maintain the table there or register the newer file; "+
+		"if the file is from a failed commit, delete it or wait for the table's next commit: %w",
+		tablename.Of(l.tbl), l.tbl.MetadataLocation(), newer.path, outcome.ErrSkipped)
+}

@@ -1,0 +1,620 @@
+package gc_test
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+	"github.com/stretchr/testify/require"
+	"github.com/uptrace/bun/driver/sqliteshim"
+
+	"compactor/internal/catalog"
+	"compactor/internal/check"
+	"compactor/internal/gc"
+	"compactor/internal/iceberg/history"
+	"compactor/internal/iceberg/metadatafile"
+	"compactor/internal/iceberg/tablename"
+	"compactor/internal/outcome"
+	"compactor/internal/planner"
+	"compactor/internal/result"
+	"compactor/internal/step/compact"
+	"compactor/internal/step/expire"
+	"compactor/internal/step/manifests"
+	"compactor/internal/step/statistics"
+	"compactor/internal/testing/steptest"
+	"compactor/internal/testing/storetest"
+	"compactor/internal/testing/tabletest"
+	"compactor/internal/testing/testenv"
+)
+
+// registerMetadata adds a catalog entry for an existing metadata file. iceberg-go's SQL catalog has
+// no RegisterTable.
+func registerMetadata(f *steptest.Fixture, ident table.Identifier, location string) {
+	f.T.Helper()
+	f.CreateTable(ident)
+	pointEntry(f, ident, location)
+}
+
+// pointEntry points an existing catalog entry at a metadata file.
+func pointEntry(f *steptest.Fixture, ident table.Identifier, location string) {
+	f.T.Helper()
+	db, err := sql.Open(sqliteshim.ShimName, "file:"+filepath.Join(f.Dir, "catalog.db"))
+	require.NoError(f.T, err)
+	defer func() { require.NoError(f.T, db.Close()) }()
+	_, err = db.ExecContext(f.T.Context(),
+		"UPDATE iceberg_tables SET metadata_location = ? WHERE table_namespace = ? AND table_name = ?", location, ident[0], ident[1])
+	require.NoError(f.T, err)
+}
+
+// inSecondCatalog registers the table's current version in a catalog that f cannot see.
+func inSecondCatalog(f *steptest.Fixture) *steptest.Fixture {
+	f.T.Helper()
+	second := steptest.New(f.T, steptest.Options{})
+	registerMetadata(second, second.Ident, f.Load().MetadataLocation())
+	return second
+}
+
+func storedVersions(f *steptest.Fixture) []string {
+	return slices.DeleteFunc(f.AllFiles(), func(p string) bool { return !metadatafile.IsName(p) })
+}
+
+func loggedVersions(f *steptest.Fixture) []string {
+	tbl := f.Load()
+	logged := append(history.MetadataLog(tbl.Metadata()), tbl.MetadataLocation())
+	for i := range logged {
+		logged[i] = strings.TrimPrefix(logged[i], "file://")
+	}
+	return logged
+}
+
+// requireDeletesRejected checks that orphans and expire stop, and that no file of owner changes.
+func requireDeletesRejected(f *steptest.Fixture, owner *steptest.Fixture, reason string) {
+	f.T.Helper()
+	owner.AgeAllFiles()
+	owner.WriteOrphan(f.Load().Location(), "data/stray.parquet", steptest.TenDays)
+	before := owner.AllFiles()
+
+	_, err := f.RemoveOrphans(gc.OrphanOptions{})
+	require.ErrorIs(f.T, err, outcome.ErrSkipped)
+	require.ErrorContains(f.T, err, reason)
+
+	_, err = f.Expire(expire.Options{RetainLast: 1})
+	require.ErrorIs(f.T, err, outcome.ErrSkipped)
+	require.ErrorContains(f.T, err, reason)
+
+	require.Equal(f.T, before, owner.AllFiles())
+}
+
+// requireCommitsRejected checks that every step that commits stops, and that no file of owner changes.
+// The table needs at least three snapshots.
+func requireCommitsRejected(f *steptest.Fixture, owner *steptest.Fixture, reason string) {
+	f.T.Helper()
+	ctx, m, before := f.T.Context(), f.Steps, owner.AllFiles()
+	for name, run := range map[string]func(*table.Table) (result.Step, error){
+		"compact": func(tbl *table.Table) (result.Step, error) {
+			return m.Compact(ctx, tbl, compact.Options{Plan: steptest.SmallPlanOptions()})
+		},
+		"dry run": func(tbl *table.Table) (result.Step, error) {
+			return m.Compact(ctx, tbl, compact.Options{Plan: steptest.SmallPlanOptions(), DryRun: true})
+		},
+		"manifests":  func(tbl *table.Table) (result.Step, error) { return m.RewriteManifests(ctx, tbl, manifests.Options{}) },
+		"statistics": func(tbl *table.Table) (result.Step, error) { return m.Statistics(ctx, tbl, statistics.Options{}) },
+		"expire": func(tbl *table.Table) (result.Step, error) {
+			return m.Expire(ctx, tbl, expire.Options{RetainLast: 1, KeepFiles: true})
+		},
+	} {
+		_, err := run(f.Load())
+		require.ErrorIs(f.T, err, outcome.ErrSkipped, name)
+		require.ErrorContains(f.T, err, reason, name)
+	}
+	require.Equal(f.T, before, owner.AllFiles())
+}
+
+// A writer that opens the highest-numbered metadata file would lose its last commit to ours.
+func TestOwnership_MissedCommitStopsEveryStep(t *testing.T) {
+	t.Parallel()
+	for name, commit := range map[string]func(writer *steptest.Fixture){
+		"rows": func(w *steptest.Fixture) { tabletest.AppendFiles(w.T, w.Load(), 1, 2) },
+		"property": func(w *steptest.Fixture) {
+			w.CommitUpdates(table.NewSetPropertiesUpdate(iceberg.Properties{"owner": "sales"}))
+		},
+		"schema": func(w *steptest.Fixture) {
+			tx := w.Load().NewTransaction()
+			require.NoError(w.T, tx.UpdateSchema(true, false).AddColumn([]string{"added"}, iceberg.PrimitiveTypes.Int32, "", false, nil).Commit())
+			_, err := tx.Commit(w.T.Context())
+			require.NoError(w.T, err)
+		},
+		"tag": func(w *steptest.Fixture) {
+			w.CommitUpdates(table.NewSetSnapshotRefUpdate("audit", w.Load().CurrentSnapshot().SnapshotID, table.TagRef, 0, 0, 0))
+		},
+		"rows, ten days ago": func(w *steptest.Fixture) {
+			tabletest.AppendFiles(w.T, w.Load(), 1, 2)
+			w.EditMetadata(func(meta map[string]any) { meta["last-updated-ms"] = time.Now().Add(-steptest.TenDays).UnixMilli() })
+		},
+		"rows, without a metadata log": func(w *steptest.Fixture) {
+			tabletest.AppendFiles(w.T, w.Load(), 1, 2)
+			w.EditMetadata(func(meta map[string]any) { delete(meta, "metadata-log") })
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := steptest.New(t, steptest.Options{})
+			tabletest.AppendFiles(t, f.CreateTable(f.Ident), 3, 2)
+			commit(inSecondCatalog(f))
+			requireCommitsRejected(f, f, "may be stale")
+		})
+	}
+}
+
+func TestOwnership_MissedCommitDuringRewrite(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	f.CreateWithFiles(3)
+	writer := inSecondCatalog(f)
+	f.Steps.BeforeRound = func() error {
+		tabletest.AppendFiles(t, writer.Load(), 1, 2)
+		return nil
+	}
+
+	_, err := f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
+	require.ErrorContains(t, err, "may be stale")
+	require.Zero(t, f.Catalog.Commits)
+	require.Equal(t, writer.ReachableFiles(), f.Files())
+}
+
+func TestOwnership_WaitsForCommitInFlight(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	f.Steps.Ownership.CommitWait = time.Minute
+	f.CreateWithFiles(3)
+	written := tabletest.AppendFiles(t, inSecondCatalog(f).Load(), 1, 2)
+
+	// The writer has stored its metadata file, and updates the catalog after several reloads.
+	loads := 0
+	f.Catalog.BeforeLoad = func() {
+		if loads++; loads == 5 {
+			pointEntry(f, f.Ident, written.MetadataLocation())
+		}
+	}
+
+	rep, err := f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
+	require.NoError(t, err)
+	require.Equal(t, outcome.Done, rep.Status)
+	require.Equal(t, tabletest.Rows(t, written), tabletest.Rows(t, f.Load()))
+}
+
+// compactor's own failed commits leave metadata files too, but no writer depends on them.
+func TestOwnership_OwnFailedCommitsDoNotBlock(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	tabletest.AppendFiles(t, f.CreateTable(f.Ident), 3, 2)
+	base := f.Load().MetadataLocation()
+	_, err := f.Expire(expire.Options{RetainLast: 1, KeepFiles: true})
+	require.NoError(t, err)
+
+	for range 2 {
+		pointEntry(f, f.Ident, base)
+		rep, err := f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
+		require.NoError(t, err)
+		require.Equal(t, outcome.Done, rep.Status)
+	}
+}
+
+func TestOwnership_CostBeforeCommit(t *testing.T) {
+	var listings, otherVersions atomic.Int64
+	var current string
+	f := steptest.New(t, steptest.Options{Wrap: storetest.New(func(c storetest.Call) storetest.Fault {
+		if c.Op == storetest.List {
+			listings.Add(1)
+		}
+		if c.Op == storetest.Open && metadatafile.IsName(c.Path) && c.Path != current {
+			otherVersions.Add(1)
+		}
+		return storetest.Fault{}
+	}).Wrap})
+	current = tabletest.AppendFiles(t, f.CreateTable(f.Ident, steptest.WithProps("write.metadata.previous-versions-max", "1")), 6, 2).MetadataLocation()
+
+	rep, err := f.Compact(compact.Options{Plan: planner.Options{MinInputFiles: 100}})
+	require.NoError(t, err)
+	require.Equal(t, outcome.NothingToDo, rep.Status)
+	require.Zero(t, listings.Load(), "a no-op does not pay for the check")
+
+	_, err = f.Compact(compact.Options{DryRun: true})
+	require.NoError(t, err)
+	require.EqualValues(t, 4, listings.Load(), "two formats and two name prefixes")
+	require.Zero(t, otherVersions.Load())
+}
+
+func TestOwnership_CopiedDirectory(t *testing.T) {
+	original := steptest.New(t, steptest.Options{})
+	tbl := tabletest.AppendFiles(t, original.CreateTable(original.Ident), 3, 2)
+	f := steptest.New(t, steptest.Options{})
+	require.NoError(t, os.CopyFS(f.Dir+"/copy", os.DirFS(strings.TrimPrefix(tbl.Location(), "file://"))))
+	registerMetadata(f, f.Ident, "file://"+f.Dir+"/copy/metadata/"+filepath.Base(tbl.MetadataLocation()))
+
+	requireDeletesRejected(f, original, "seems to be a copy")
+	requireCommitsRejected(f, original, "seems to be a copy")
+
+	reload := func(ctx context.Context) (*table.Table, error) { return f.Catalog.LoadTable(ctx, f.Ident) }
+	rep, err := check.Table(t.Context(), f.Load(), check.Options{Reload: reload})
+	require.NoError(t, err)
+	require.Equal(t, check.Broken, rep.Status)
+	require.Equal(t, check.CopiedMetadata, rep.Findings[0].Kind)
+
+	tabletest.AppendFiles(t, f.Load(), 1, 2)
+	requireDeletesRejected(f, original, "seems to be a copy")
+}
+
+func TestOwnership_OtherFormats(t *testing.T) {
+	t.Parallel()
+	for format, file := range map[string]string{"Delta Lake": "_delta_log/00000000000000000007.json", "Hudi": ".hoodie/hoodie.properties", "Paimon": "snapshot/LATEST"} {
+		t.Run(format, func(t *testing.T) {
+			t.Parallel()
+			f := steptest.New(t, steptest.Options{})
+			tbl := tabletest.AppendFiles(t, f.CreateTable(f.Ident, steptest.WithProps(table.GCEnabledKey, "true")), 3, 2)
+			f.WriteOrphan(tbl.Location(), file, steptest.TenDays)
+			requireDeletesRejected(f, f, format)
+			requireCommitsRejected(f, f, format)
+
+			_, err := f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
+			require.Equal(t, outcome.LimitationExternal, catalog.LimitationOf(err))
+
+			f.Steps.Ownership.AllowExternallyManaged = true
+			requireMaintained(f)
+		})
+	}
+}
+
+// requireMaintained checks that compaction, expiration and orphan removal all succeed and keep the rows.
+func requireMaintained(f *steptest.Fixture) {
+	f.T.Helper()
+	rows := tabletest.Rows(f.T, f.Load())
+	rep, err := f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
+	require.NoError(f.T, err)
+	require.Equal(f.T, outcome.Done, rep.Status)
+	rep, err = f.Expire(expire.Options{RetainLast: 1})
+	require.NoError(f.T, err)
+	require.Positive(f.T, rep.Expire.Files.Deleted)
+	_, err = f.RemoveOrphans(gc.OrphanOptions{})
+	require.NoError(f.T, err)
+	require.Equal(f.T, rows, tabletest.Rows(f.T, f.Load()))
+}
+
+func TestOwnership_VersionHint(t *testing.T) {
+	t.Parallel()
+	newHinted := func(t *testing.T, hadoopNames bool) (f *steptest.Fixture, hintFile string) {
+		t.Parallel()
+		f = steptest.New(t, steptest.Options{})
+		file := strings.TrimPrefix(tabletest.AppendFiles(t, f.CreateTable(f.Ident), 3, 2).MetadataLocation(), "file://")
+		hint, hintFile := strings.TrimSuffix(filepath.Base(file), ".metadata.json"), filepath.Dir(file)+"/version-hint.text"
+		if hadoopNames {
+			hint = "4\n"
+			require.NoError(t, os.Rename(file, filepath.Dir(file)+"/v4.metadata.json"))
+			pointEntry(f, f.Ident, "file://"+filepath.Dir(file)+"/v4.metadata.json")
+		}
+		require.NoError(t, os.WriteFile(hintFile, []byte(hint), 0o600))
+		return f, hintFile
+	}
+
+	for name, hadoopNames := range map[string]bool{"a version number": true, "a file name": false} {
+		t.Run(name, func(t *testing.T) {
+			f, _ := newHinted(t, hadoopNames)
+			requireDeletesRejected(f, f, "version-hint.text")
+			requireCommitsRejected(f, f, "version-hint.text")
+
+			f.Steps.Ownership.AllowExternallyManaged = true
+			requireMaintained(f)
+		})
+	}
+
+	t.Run("writers have moved to the catalog", func(t *testing.T) {
+		f, hintFile := newHinted(t, true)
+		tabletest.AppendFiles(t, f.Load(), 1, 2)
+		_, err := f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
+		require.NoError(t, err)
+		requireDeletesRejected(f, f, "old version v4.metadata.json")
+
+		require.NoError(t, os.Remove(hintFile))
+		tabletest.AppendFiles(t, f.Load(), 2, 2)
+		requireMaintained(f)
+	})
+
+	t.Run("the hinted snapshot has expired", func(t *testing.T) {
+		f, _ := newHinted(t, true)
+		tx := tabletest.AppendFiles(t, f.Load(), 1, 2).NewTransaction()
+		require.NoError(t, tx.ExpireSnapshots(table.WithOlderThan(0), table.WithRetainLast(1)))
+		_, err := tx.Commit(t.Context())
+		require.NoError(t, err)
+		requireMaintained(f)
+	})
+}
+
+func TestOwnership_StaleEntryInAnotherCatalog(t *testing.T) {
+	testenv.SkipIfShort(t)
+	t.Parallel()
+	for name, c := range map[string]struct {
+		commits                          int
+		gzip, compact, unlink, elsewhere bool
+	}{
+		"one commit behind":             {commits: 1},
+		"two commits behind":            {commits: 2},
+		"no log links the versions":     {commits: 6, unlink: true},
+		"gzip":                          {commits: 2, gzip: true},
+		"diverged by a compaction":      {commits: 2, compact: true},
+		"metadata outside the location": {commits: 2, elsewhere: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			first := steptest.New(t, steptest.Options{})
+			props := []string{"write.metadata.previous-versions-max", "1"}
+			if c.gzip {
+				props = append(props, table.MetadataCompressionKey, "gzip")
+			}
+			if c.elsewhere {
+				props = append(props, table.WriteMetadataPathKey, "file://"+first.Dir+"/elsewhere")
+			}
+			tbl := tabletest.AppendFiles(t, first.CreateTable(first.Ident, steptest.WithProps(props...)), 3, 2)
+			second := inSecondCatalog(first)
+			if c.compact {
+				_, err := second.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
+				require.NoError(t, err)
+			}
+			tabletest.AppendFiles(t, tbl, c.commits, 2)
+
+			if c.unlink {
+				logged := slices.Concat(loggedVersions(first), loggedVersions(second))
+				for _, p := range storedVersions(first) {
+					if !slices.Contains(logged, p) {
+						require.NoError(t, os.Remove(p))
+					}
+				}
+			}
+
+			requireDeletesRejected(second, first, "stale")
+			if !c.compact { // Otherwise there is no work.
+				requireCommitsRejected(second, first, "stale")
+			}
+		})
+	}
+}
+
+func TestOwnership_HadoopWriterIsAhead(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	f.CreateExpirable(3)
+	ahead := tabletest.AppendFiles(t, inSecondCatalog(f).Load(), 1, 2)
+	file := strings.TrimPrefix(ahead.MetadataLocation(), "file://")
+	require.NoError(t, os.Rename(file, filepath.Dir(file)+"/v5.metadata.json"))
+	require.NoError(t, os.WriteFile(filepath.Dir(file)+"/version-hint.text", []byte("5\n"), 0o600))
+
+	// Without the hint, this write would make v5 look like the loser of a commit race.
+	tabletest.AppendFiles(t, f.Load(), 1, 2)
+	requireDeletesRejected(f, f, "v5.metadata.json")
+}
+
+func TestOwnership_DivergedByOneCommit(t *testing.T) {
+	first := steptest.New(t, steptest.Options{})
+	tbl := first.CreateWithFiles(3)
+	second := inSecondCatalog(first)
+	_, err := second.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
+	require.NoError(t, err)
+	tbl = tabletest.AppendFiles(t, tbl, 1, 2)
+	rows := tabletest.Rows(t, tbl)
+
+	rep, err := second.Expire(expire.Options{RetainLast: 1})
+	require.NoError(t, err)
+	require.Contains(t, rep.Reason, tbl.MetadataLocation())
+
+	first.AgeAllFiles()
+	orphan := first.WriteOrphan(tbl.Location(), "data/stray.parquet", steptest.TenDays)
+	rep, err = second.RemoveOrphans(gc.OrphanOptions{})
+	require.NoError(t, err)
+	require.Contains(t, rep.Reason, tbl.MetadataLocation())
+
+	require.NoFileExists(t, orphan)
+	require.Subset(t, first.Files(), first.ReachableFiles())
+	require.Equal(t, rows, tabletest.Rows(t, first.Load()))
+}
+
+func TestOwnership_DuplicateRegistration(t *testing.T) {
+	for _, alias := range []table.Identifier{{"ns", "alias"}, {"ns", "EVENTS"}, {"NS", "events"}, {"other", "alias"}} {
+		t.Run("same version as "+tablename.String(alias), func(t *testing.T) {
+			f := steptest.New(t, steptest.Options{})
+			registerMetadata(f, alias, f.CreateExpirable(3).MetadataLocation())
+			requireDeletesRejected(f, f, tablename.String(alias))
+		})
+	}
+
+	t.Run("another namespace, both written once", func(t *testing.T) {
+		f := steptest.New(t, steptest.Options{})
+		tbl := f.CreateExpirable(3)
+		ahead := tabletest.AppendFiles(t, inSecondCatalog(f).Load(), 1, 2)
+		registerMetadata(f, table.Identifier{"other", "alias"}, ahead.MetadataLocation())
+		tabletest.AppendFiles(t, tbl, 1, 2)
+		requireDeletesRejected(f, f, "other.alias")
+	})
+}
+
+func TestOwnership_AnotherTableWritesIntoTheLocation(t *testing.T) {
+	for _, guest := range []table.Identifier{{"ns", "guest"}, {"other", "guest"}} {
+		t.Run(tablename.String(guest), func(t *testing.T) {
+			f := steptest.New(t, steptest.Options{})
+			tbl := f.CreateWithFiles(2)
+			tabletest.AppendFiles(t, f.CreateTable(guest, steptest.WithProps(table.WriteDataPathKey, tbl.Location()+"/data")), 1, 2)
+			f.AgeAllFiles()
+			before := f.AllFiles()
+
+			_, err := f.RemoveOrphans(gc.OrphanOptions{})
+			require.ErrorIs(t, err, outcome.ErrSkipped)
+			require.ErrorContains(t, err, tablename.String(guest))
+			f.RequireDeleted(before)
+		})
+	}
+}
+
+func TestOwnership_AnotherTableWritesThroughSymlink(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	require.NoError(t, os.Symlink(strings.TrimPrefix(f.CreateWithFiles(2).Location(), "file://"), f.Dir+"/link"))
+	tabletest.AppendFiles(t, f.CreateTable(table.Identifier{"other", "guest"}, steptest.WithProps(table.WriteDataPathKey, "file://"+f.Dir+"/link/data")), 1, 2)
+	f.AgeAllFiles()
+
+	_, err := f.RemoveOrphans(gc.OrphanOptions{})
+	require.ErrorIs(t, err, outcome.ErrSkipped)
+	require.ErrorContains(t, err, "other.guest")
+}
+
+// A commit through a catalog that is then discarded leaves the same files as a failed commit.
+func TestOwnership_FailedCommitDoesNotBlockCleanup(t *testing.T) {
+	for name, after := range map[string]func(f *steptest.Fixture, failed *table.Table){
+		"the writer retried": func(f *steptest.Fixture, _ *table.Table) { tabletest.AppendFiles(f.T, f.Load(), 1, 2) },
+		"the writer cleaned up": func(f *steptest.Fixture, failed *table.Table) {
+			require.NoError(f.T, os.Remove(strings.TrimPrefix(failed.CurrentSnapshot().ManifestList, "file://")))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := steptest.New(t, steptest.Options{})
+			f.CreateWithFiles(3)
+			after(f, tabletest.AppendFiles(t, inSecondCatalog(f).Load(), 1, 2))
+
+			_, err := f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
+			require.NoError(t, err)
+			_, err = f.Expire(expire.Options{RetainLast: 1})
+			require.NoError(t, err)
+			f.AgeAllFiles()
+			_, err = f.RemoveOrphans(gc.OrphanOptions{})
+			require.NoError(t, err)
+
+			require.Equal(t, f.ReachableFiles(), f.Files())
+			require.ElementsMatch(t, loggedVersions(f), storedVersions(f))
+		})
+	}
+
+	t.Run("the table stayed idle", func(t *testing.T) {
+		f := steptest.New(t, steptest.Options{})
+		tbl := f.CreateWithFiles(3)
+		second := inSecondCatalog(f)
+		tabletest.AppendFiles(t, second.Load(), 1, 2)
+		second.EditMetadata(func(meta map[string]any) { meta["last-updated-ms"] = time.Now().Add(-steptest.TenDays).UnixMilli() })
+		f.AgeAllFiles()
+		orphan := f.WriteOrphan(tbl.Location(), "data/stray.parquet", steptest.TenDays)
+		before := f.AllFiles()
+
+		_, err := f.RemoveOrphans(gc.OrphanOptions{})
+		require.NoError(t, err)
+		f.RequireDeleted(before, orphan)
+	})
+}
+
+func TestOwnership_ConcurrentCommitsAreNotDivergence(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	loaded := tabletest.AppendFiles(t, f.CreateTable(f.Ident, steptest.WithProps("write.metadata.previous-versions-max", "1")), 1, 2)
+	tabletest.AppendFiles(t, f.Load(), 5, 2)
+	orphan := f.WriteOrphan(loaded.Location(), "data/stray.parquet", steptest.TenDays)
+	before := f.AllFiles()
+
+	rep, err := f.Steps.Orphans(t.Context(), loaded, gc.OrphanOptions{OlderThan: gc.MinOrphanAge})
+	require.NoError(t, err)
+	require.Empty(t, rep.Orphans.Skipped)
+	f.RequireDeleted(before, orphan)
+}
+
+func TestOwnership_FailedCommitWhileWriterDeletesOldVersions(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	loaded := tabletest.AppendFiles(t, f.CreateTable(f.Ident, steptest.WithProps("write.metadata.previous-versions-max", "1")), 1, 2)
+	kept := loggedVersions(f)
+
+	tabletest.AppendFiles(t, f.Load(), 2, 2)
+	failed := tabletest.AppendFiles(t, inSecondCatalog(f).Load(), 1, 2)
+	tabletest.AppendFiles(t, f.Load(), 5, 2)
+
+	// As with delete-after-commit, nothing links the current version to the failed commit's base.
+	kept = slices.Concat(kept, loggedVersions(f), []string{strings.TrimPrefix(failed.MetadataLocation(), "file://")})
+	for _, p := range storedVersions(f) {
+		if !slices.Contains(kept, p) {
+			require.NoError(t, os.Remove(p))
+		}
+	}
+	orphan := f.WriteOrphan(loaded.Location(), "data/stray.parquet", steptest.TenDays)
+	before := f.AllFiles()
+
+	_, err := f.Steps.Orphans(t.Context(), loaded, gc.OrphanOptions{OlderThan: gc.MinOrphanAge})
+	require.NoError(t, err)
+	f.RequireDeleted(before, orphan)
+}
+
+func TestOwnership_ExpireWithoutListPermission(t *testing.T) {
+	f := steptest.New(t, steptest.Options{Wrap: storetest.New(func(c storetest.Call) storetest.Fault {
+		if c.Op == storetest.List {
+			return storetest.Fault{Err: fs.ErrPermission}
+		}
+		return storetest.Fault{}
+	}).Wrap})
+	f.CreateExpirable(3)
+
+	rep, err := f.Expire(expire.Options{RetainLast: 1})
+	require.NoError(t, err)
+	require.Positive(t, rep.Expire.Files.Deleted)
+	require.Equal(t, f.ReachableFiles(), f.Files())
+}
+
+func TestOwnership_NessieTable(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	f.CreateExpirable(3)
+	f.CommitUpdates(table.NewSetPropertiesUpdate(iceberg.Properties{"nessie.commit.id": "2e1cfa82", table.GCEnabledKey: "true"}))
+	requireDeletesRejected(f, f, "Nessie GC")
+}
+
+func TestOrphans_DeletesOldMetadata(t *testing.T) {
+	for name, c := range map[string]struct {
+		codec        string
+		commits, gap int
+	}{
+		"above the ratio limit": {codec: "none", commits: 110},
+		"gzip":                  {codec: "gzip", commits: 10},
+		"gap in the history":    {codec: "none", commits: 20, gap: 8},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := steptest.New(t, steptest.Options{})
+			tbl := f.CreateTable(f.Ident, steptest.WithProps("write.metadata.previous-versions-max", "3", table.MetadataCompressionKey, c.codec))
+			rows := tabletest.Rows(t, tabletest.AppendFiles(t, tbl, 2, 2))
+			for i := range c.commits {
+				f.CommitUpdates(table.NewSetPropertiesUpdate(iceberg.Properties{"n": strconv.Itoa(i)}))
+			}
+			for _, p := range storedVersions(f)[5 : 5+c.gap] {
+				require.NoError(t, os.Remove(p))
+			}
+			f.AgeAllFiles()
+			recent := storedVersions(f)[1]
+			f.SetAge(recent, time.Hour)
+
+			_, err := f.RemoveOrphans(gc.OrphanOptions{})
+			require.NoError(t, err)
+			require.Len(t, loggedVersions(f), 4)
+			require.ElementsMatch(t, append(loggedVersions(f), recent), storedVersions(f))
+			require.Equal(t, rows, tabletest.Rows(t, f.Load()))
+		})
+	}
+}
+
+func TestOrphans_DryRunAboveRatioLimitListsFiles(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	tbl := f.CreateWithFiles(2)
+	for i := range 100 {
+		f.WriteOrphan(tbl.Location(), fmt.Sprintf("data/stray-%d.parquet", i), steptest.TenDays)
+	}
+	before := f.AllFiles()
+
+	rep, err := f.RemoveOrphans(gc.OrphanOptions{DryRun: true})
+	require.ErrorIs(t, err, outcome.ErrSkipped)
+	require.Len(t, rep.Orphans.Files, 100)
+	require.Contains(t, rep.Reason, "--max-orphan-ratio")
+	require.NotRegexp(t, "dry.run", rep.Reason)
+	f.RequireDeleted(before)
+}

@@ -1,0 +1,176 @@
+package gc
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"iter"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/apache/iceberg-go"
+	"github.com/zeebo/xxh3"
+
+	"compactor/internal/iceberg/history"
+	"compactor/internal/iceberg/manifest"
+	"compactor/internal/outcome"
+	"compactor/internal/result"
+	"compactor/internal/store"
+)
+
+// reachability holds what a sweep has read. Manifest lists and manifests are immutable, so the sweep
+// after the commit continues from the sweep before it and reads only the snapshots that are new. The
+// retained side only grows, which can keep more files but never fewer.
+type reachability struct {
+	expiredSnapshots, retainedSnapshots history.Set
+	expiredManifests, retainedManifests []iceberg.ManifestFile
+
+	referenced map[string]bool    // object keys of the retained manifests and other metadata
+	content    *contentCandidates // of all expiredManifests; nil if they need several passes
+}
+
+// readManifestLists finds the manifests of the retained and the expired snapshots. It continues from
+// earlier, which may be nil, if that has the same expired snapshots.
+func (s *Sweep) readManifestLists(ctx context.Context, earlier *reachability) (*reachability, error) {
+	r, expired := earlier, history.NewSet(s.expired.Snapshots)
+	reusable := r != nil && maps.Equal(r.expiredSnapshots, expired)
+	if !reusable {
+		r = &reachability{expiredSnapshots: expired, referenced: map[string]bool{}}
+	}
+
+	// Every retained manifest list must be readable. Its manifests are added to referenced.
+	maps.Copy(r.referenced, s.referencedMetadata())
+	reader := manifest.Reader{Storage: s.storage}
+	if err := reader.Lists(ctx, r.retainedSnapshots.Missing(s.retained), collectUnseen(&r.retainedManifests, r.referenced)); err != nil {
+		return nil, err
+	}
+	r.retainedSnapshots = history.NewSet(s.retained)
+	if reusable {
+		return r, nil
+	}
+
+	// An expired manifest list may be missing: an earlier run deleted it after all of its files.
+	reader.IgnoreMissing = true
+	return r, reader.Lists(ctx, s.expired.Snapshots, collectUnseen(&r.expiredManifests, maps.Clone(r.referenced)))
+}
+
+// unreachableContent returns, in chunks, the data and delete files that are live in a manifest of pass
+// but in no retained manifest. It returns ErrIntegrity if a retained entry appears to have a corrupt path
+// to such a file (see manifest.CheckCorruptPaths).
+func (r *reachability) unreachableContent(ctx context.Context, storage *store.FS, pass []iceberg.ManifestFile) (iter.Seq[[]string], error) {
+	c := r.content
+	if c == nil {
+		c = &contentCandidates{unreachable: map[uint64]bool{}}
+		if err := c.addExpired(ctx, storage, pass); err != nil {
+			return nil, err
+		}
+	}
+	if len(pass) == len(r.expiredManifests) {
+		r.content = c
+	}
+
+	similar, err := c.markRetained(ctx, storage, r.retainedManifests)
+	if err != nil {
+		return nil, err
+	}
+	chunks := c.files.pathChunks(func(path string) bool { return c.unreachable[candidateKey(path)] && !r.referenced[objectKey(path)] })
+
+	for live := range similar.pathChunks(func(string) bool { return true }) {
+		for paths := range chunks {
+			err = manifest.CheckCorruptPaths(ctx, storage, live, paths)
+			if errors.Is(err, manifest.ErrCorruptPath) {
+				err = fmt.Errorf("expiration would delete a live file: %w: %w", err, outcome.ErrIntegrity)
+			}
+			if err != nil {
+				return nil, err
+			}
+		}
+	}
+	return chunks, nil
+}
+
+// contentCandidates holds the data and delete files of expired manifests, in about 80 bytes each.
+type contentCandidates struct {
+	mu           sync.Mutex
+	files        fileQueue
+	unreachable  map[uint64]bool // by candidateKey; false once a retained manifest references the file
+	fingerprints []uint64        // sorted results of pathFingerprints
+	retainedRead int             // number of retained manifests that markRetained has read
+}
+
+// candidateKey identifies an object in 8 bytes. A collision can only cause a file to be kept.
+func candidateKey(path string) uint64 { return parsePath(path).hash().Lo }
+
+func (c *contentCandidates) addExpired(ctx context.Context, storage *store.FS, manifests []iceberg.ManifestFile) error {
+	// The snapshots before a repair must be able to expire. An overlooked entry only keeps its file.
+	err := manifest.Reader{Storage: storage, IgnoreMissing: true, IgnoreCounts: true}.All(ctx, manifests, func(_ int, e iceberg.ManifestEntry) {
+		path := e.DataFile().FilePath()
+		key := candidateKey(path)
+
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		if !c.unreachable[key] {
+			c.unreachable[key] = true
+			c.files.add(result.OrphanFile{Path: path})
+			fingerprints := pathFingerprints(e.DataFile())
+			c.fingerprints = append(c.fingerprints, fingerprints[:]...)
+		}
+	})
+	slices.Sort(c.fingerprints)
+	return err
+}
+
+// markRetained marks the candidates that manifests reference. It returns the other files of manifests
+// that may be a candidate with a corrupt path. manifests must start with those of the previous call.
+func (c *contentCandidates) markRetained(ctx context.Context, storage *store.FS, manifests []iceberg.ManifestFile) (*fileQueue, error) {
+	similar := &fileQueue{}
+	if c.files.count == 0 {
+		return similar, nil
+	}
+
+	err := manifest.Reader{Storage: storage}.All(ctx, manifests[c.retainedRead:], func(_ int, e iceberg.ManifestEntry) {
+		path := e.DataFile().FilePath()
+		key := candidateKey(path)
+
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		if _, known := c.unreachable[key]; known {
+			c.unreachable[key] = false
+		} else if c.hasSimilar(e.DataFile()) {
+			c.unreachable[key] = false // Other manifests need not add it again.
+			similar.add(result.OrphanFile{Path: path})
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	c.retainedRead = len(manifests)
+	return similar, nil
+}
+
+func (c *contentCandidates) hasSimilar(file iceberg.DataFile) bool {
+	for _, fingerprint := range pathFingerprints(file) {
+		if _, found := slices.BinarySearch(c.fingerprints, fingerprint); found {
+			return true
+		}
+	}
+	return false
+}
+
+// pathFingerprints hashes a file's size with the even bytes of its path, and with the
+// odd bytes. One corrupt byte in the path leaves one of the two hashes unchanged. The row count is
+// left out, because it differs between the deletion vectors of one file.
+func pathFingerprints(file iceberg.DataFile) (fingerprints [2]uint64) {
+	var buf [256]byte
+	path := file.FilePath()
+	for parity := range fingerprints {
+		b := binary.AppendVarint(buf[:0], file.FileSizeBytes())
+		for i := parity; i < len(path); i += 2 {
+			b = append(b, path[i])
+		}
+		fingerprints[parity] = xxh3.Hash(b)
+	}
+	return fingerprints
+}

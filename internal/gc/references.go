@@ -1,0 +1,246 @@
+package gc
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/iceberg/manifest"
+	"compactor/internal/outcome"
+)
+
+// references is the set of files that a table references: metadata files, statistics files,
+// manifest lists, manifests, and the live entries of every snapshot. Paths are stored as 16-byte
+// hashes. Loading a newer version of the table is incremental, because manifest lists and manifests
+// are immutable.
+type references struct {
+	roots []objectPath // Directories that are listed.
+
+	mu             sync.Mutex
+	files          map[pathHash]reference
+	stores         []string
+	visited        map[pathHash]bool   // Metadata files, manifest lists and manifests that were already read.
+	perRoot        map[objectPath]int  // Number of files under each root.
+	outside        map[string]string   // Common directory of the files outside the roots, by object store.
+	outsideSamples map[pathHash]string // One live file per directory outside the roots.
+	added          map[uint64]struct{} // If non-nil, collects the loose hashes of newly added files.
+
+	// divert, if non-nil, receives each file instead of the set. Calls are serialized.
+	divert func(h pathHash, path string, live bool)
+}
+
+type reference struct {
+	looseHash uint64
+	store     uint16 // Index into references.stores.
+	live      bool   // The file must exist: it is a manifest list, manifest, data file or delete file.
+	underRoot bool   // The file is under a listed root.
+	listed    bool   // The listing contained its exact path.
+	absent    bool   // The file is live but was not found; see checkLiveFilesExist.
+}
+
+func newReferences(roots []string) *references {
+	dirs := make([]objectPath, len(roots))
+	for i, root := range roots {
+		dirs[i] = parseDir(root)
+	}
+	return &references{
+		roots: dirs, files: map[pathHash]reference{}, outside: map[string]string{},
+		visited: map[pathHash]bool{}, perRoot: map[objectPath]int{}, outsideSamples: map[pathHash]string{},
+	}
+}
+
+// maxOutsideSamples limits how many directories outside the roots are checked for missing files.
+const maxOutsideSamples = 1000
+
+// load adds the files that tbl references. After an error, the set is incomplete and must not be
+// used to identify orphans.
+func (r *references) load(ctx context.Context, tbl *table.Table) error {
+	// Use both the catalog's response and the metadata file. A catalog may omit snapshots from its
+	// response, and their files must not look like orphans.
+	r.addMetadata(tbl.Metadata())
+	snapshots := tbl.Metadata().Snapshots()
+	loc := tbl.MetadataLocation()
+	if isNew := r.markVisited(loc); isNew && loc != "" {
+		stored, err := readLoggedVersion(ctx, tbl, loc)
+		if errors.Is(err, errOtherTableMetadata) {
+			err = outcome.WithClass(outcome.ErrSkipped, nil, err)
+		}
+		if err != nil {
+			return err
+		}
+		r.addVersion(stored)
+		snapshots = append(snapshots, stored.tableSnapshots()...)
+	}
+
+	reader, err := manifest.NewReader(ctx, tbl)
+	if err != nil {
+		return err
+	}
+	reader = reader.PathsOnly()
+
+	var lists []table.Snapshot
+	for _, s := range snapshots {
+		isNew := r.markVisited(s.ManifestList)
+		if isNew {
+			r.add(s.ManifestList, true)
+			lists = append(lists, s)
+		}
+	}
+
+	var manifests []iceberg.ManifestFile
+	err = reader.Lists(ctx, lists, func(m iceberg.ManifestFile) {
+		isNew := r.markVisited(m.FilePath())
+		if isNew {
+			r.add(m.FilePath(), true)
+			manifests = append(manifests, m)
+		}
+	})
+	if err == nil {
+		// DELETED entries are ignored. Any retained snapshot that still needs such a file has a
+		// live entry for it in its own manifests.
+		err = reader.All(ctx, manifests, func(_ int, e iceberg.ManifestEntry) {
+			r.add(e.DataFile().FilePath(), true)
+			if ref := e.DataFile().ReferencedDataFile(); ref != nil {
+				r.add(*ref, false)
+			}
+		})
+	}
+	if err != nil {
+		return fmt.Errorf("collect referenced files: %w", err)
+	}
+	return nil
+}
+
+// markVisited records an immutable file and reports whether it still has to be read. An
+// empty path, from a format version 1 snapshot without a manifest list, is always read.
+func (r *references) markVisited(path string) bool {
+	h := parsePath(path).hash()
+	known := r.visited[h]
+	r.visited[h] = true
+	return path == "" || !known
+}
+
+func (r *references) addMetadata(meta table.Metadata) {
+	for e := range meta.PreviousFiles() {
+		r.add(e.MetadataFile, false)
+	}
+	for s := range meta.Statistics() {
+		r.add(s.StatisticsPath, false)
+	}
+	for s := range meta.PartitionStatistics() {
+		r.add(s.StatisticsPath, false)
+	}
+}
+
+func (r *references) addVersion(v *loggedVersion) {
+	r.add(v.path, false)
+	for _, e := range v.Log {
+		r.add(e.MetadataFile, false)
+	}
+	for _, s := range slices.Concat(v.Statistics, v.PartitionStatistics) {
+		r.add(s.Path, false)
+	}
+}
+
+// add records a referenced file. live means that the file must exist. It is safe for concurrent use.
+func (r *references) add(path string, live bool) {
+	if path == "" {
+		return
+	}
+	p := parsePath(path)
+	h := p.hash()
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.divert != nil {
+		r.divert(h, path, live)
+		return
+	}
+
+	ref, known := r.files[h]
+	becomesLive := live && !ref.live
+	if known && !becomesLive {
+		return
+	}
+
+	loose, underRoot := looseHash(p.key), slices.ContainsFunc(r.roots, p.isUnder)
+	if !known {
+		if !slices.Contains(r.stores, p.store) {
+			r.stores = append(r.stores, p.store)
+		}
+		ref = reference{looseHash: loose, store: uint16(slices.Index(r.stores, p.store)), underRoot: underRoot}
+		if r.added != nil {
+			r.added[loose] = struct{}{}
+		}
+		if !underRoot {
+			r.recordOutsideRoots(p)
+		}
+		for _, root := range r.roots {
+			if p.isUnder(root) {
+				r.perRoot[root]++
+			}
+		}
+	}
+
+	ref.live = live
+	r.files[h] = ref
+	if live && !underRoot && len(r.outsideSamples) < maxOutsideSamples {
+		r.outsideSamples[objectPath{p.store, parentDir(p.key)}.hash()] = path
+	}
+}
+
+// recordOutsideRoots widens the common directory of the files outside the roots to include p.
+func (r *references) recordOutsideRoots(p objectPath) {
+	dir := p.key[:strings.LastIndexByte("/"+p.key, '/')]
+	common, known := r.outside[p.store]
+	if !known {
+		r.outside[p.store] = dir
+		return
+	}
+	for common != "" && !(objectPath{p.store, dir}).isUnder(objectPath{p.store, common}) {
+		common = common[:max(0, strings.LastIndexByte(common, '/'))]
+	}
+	r.outside[p.store] = common
+}
+
+// markListed records that an object was listed and reports whether its exact path is referenced.
+func (r *references) markListed(h pathHash) bool {
+	ref, referenced := r.files[h]
+	if referenced && !ref.listed {
+		ref.listed = true
+		r.files[h] = ref
+	}
+	return referenced
+}
+
+// setAbsent sets whether a referenced file is absent.
+func (r *references) setAbsent(h pathHash, absent bool) {
+	ref := r.files[h]
+	ref.absent = absent
+	r.files[h] = ref
+}
+
+// missing returns the object store of each referenced file that was listed only under one of
+// aliases, by loose hash. It also returns the number of live files under the roots and how many of
+// them were listed.
+func (r *references) missing(aliases map[uint64]struct{}) (missing map[uint64]string, live, found int) {
+	missing = map[uint64]string{}
+	for _, ref := range r.files {
+		if _, hasAlias := aliases[ref.looseHash]; hasAlias && !ref.listed {
+			missing[ref.looseHash] = r.stores[ref.store]
+		}
+		if ref.live && ref.underRoot {
+			live++
+			if ref.listed {
+				found++
+			}
+		}
+	}
+	return missing, live, found
+}

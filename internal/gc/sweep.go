@@ -1,0 +1,227 @@
+package gc
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"iter"
+	"slices"
+
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+	"github.com/rs/zerolog"
+
+	"compactor/internal/iceberg/history"
+	"compactor/internal/iceberg/manifest"
+	"compactor/internal/planner"
+	"compactor/internal/result"
+	"compactor/internal/store"
+)
+
+// Sweep is the plan to delete the files that are reachable only from expired snapshots.
+//
+// A file is deleted if and only if all of the following hold. "The table" is the table as loaded
+// after the commit, according to both the catalog's response and the metadata file.
+//
+//   - An expired snapshot references the file as its manifest list, a manifest, a live manifest
+//     entry or a statistics file.
+//   - The file is in a directory of the table or a directory given by the operator (tableDirs). A
+//     corrupt or malicious table could reference anyone's files elsewhere.
+//   - No metadata file that another catalog may use references it (Cleanup.CheckOwnership).
+//   - It is not in the data or metadata directory of another table (inOtherTable).
+//   - The table contains none of the expired snapshots, and no ref was lost (CheckLostRefs).
+//   - No snapshot of the table references the file, and it is not a current or logged metadata file.
+//     Equivalent spellings of a location count as the same file.
+//
+// Later snapshots inherit from a retained snapshot, so they cannot make such a file reachable again.
+//
+// Files are deleted in stages: data and delete files, their manifests, statistics files, manifest
+// lists, and finally the manifest lists that serve as resume markers. A stage starts only if the
+// previous stage is complete, so a later run can still find every remaining file.
+type Sweep struct {
+	opts    CleanupOptions
+	log     zerolog.Logger
+	storage *store.FS
+
+	expired  Expired
+	current  *table.Table     // loaded after the commit
+	retained []table.Snapshot // snapshots of current
+	parents  map[int64]int64  // result of expiredParents
+	scan     *reachability
+
+	ownDirs        []objectPath // directories in which files may be deleted
+	unresolved     []*metadataVersion
+	protected      protectedFiles  // referenced by an unresolved version
+	otherTableDirs map[string]bool // cache of isOtherTableMetadataDir
+}
+
+// stage is the kind of the files in a batch, in the order of their deletion.
+type stage int
+
+const (
+	stageContent   stage = iota // data and delete files of one pass
+	stageManifests              // of the same pass
+	stageStatistics
+	stageManifestLists
+)
+
+// batch is a part of the unreachable files. All of them may not fit in memory at once.
+type batch struct {
+	stage stage
+	paths []string
+}
+
+// batches yields the unreachable files in the order of their deletion. It ends with the first read
+// error, because a partial view of the table cannot show that a file is unreachable.
+func (s *Sweep) batches(ctx context.Context) iter.Seq2[batch, error] {
+	liveEntries := func(m iceberg.ManifestFile) int64 {
+		return int64(max(0, m.AddedDataFiles())) + int64(max(0, m.ExistingDataFiles()))
+	}
+	return func(yield func(batch, error) bool) {
+		yieldUnreferenced := func(stage stage, paths []string) bool {
+			return yield(batch{stage, unreferencedPaths(paths, s.scan.referenced)}, nil)
+		}
+
+		// Each pass reads all retained manifests. Only very large expirations need several passes.
+		for pass := range manifest.BatchesBySize(s.scan.expiredManifests, cmp.Or(s.opts.Batch, defaultSweepBatch), liveEntries) {
+			content, err := s.scan.unreachableContent(ctx, s.storage, pass)
+			if err != nil {
+				yield(batch{}, err)
+				return
+			}
+			for paths := range content {
+				if !yield(batch{stageContent, paths}, nil) {
+					return
+				}
+			}
+			if !yieldUnreferenced(stageManifests, manifest.Paths(pass)) {
+				return
+			}
+		}
+
+		// The resume markers are deleted last, so that an interrupted cleanup remains detectable.
+		var lists, markers []string
+		for _, snap := range s.expired.Snapshots {
+			if s.isResumeMarker(snap) {
+				markers = append(markers, snap.ManifestList)
+			} else {
+				lists = append(lists, snap.ManifestList)
+			}
+		}
+		if yieldUnreferenced(stageStatistics, s.expired.statistics) && yieldUnreferenced(stageManifestLists, lists) {
+			yieldUnreferenced(stageManifestLists, markers)
+		}
+	}
+}
+
+// forEachBatch passes visit the files of each batch that the table owns, and counts them in files as
+// planned and left. It lists up to maxOutside of the other files.
+func (s *Sweep) forEachBatch(ctx context.Context, files *result.FileSweep, maxOutside int, visit func(batch)) error {
+	counters := map[stage]*int{
+		stageContent: &files.ContentFiles, stageManifests: &files.Manifests, stageStatistics: &files.Statistics, stageManifestLists: &files.ManifestLists,
+	}
+	for b, err := range s.batches(ctx) {
+		if err != nil {
+			return err
+		}
+		b.paths = s.filterOwned(b.paths, files, maxOutside)
+		*counters[b.stage] += len(b.paths)
+		files.Planned += len(b.paths)
+		files.Left += len(b.paths)
+
+		visit(b)
+		if ctx.Err() != nil {
+			return fmt.Errorf("delete unreachable files: %w", context.Cause(ctx))
+		}
+	}
+	return nil
+}
+
+// filterOwned returns the paths that may be deleted, and reports the other paths.
+func (s *Sweep) filterOwned(paths []string, files *result.FileSweep, maxOutside int) (own []string) {
+	for _, p := range paths {
+		switch isInside := parsePath(p).isConfinedTo(s.ownDirs) && !s.inOtherTable(p); {
+		case !isInside:
+			files.Outside++
+			if len(files.OutsidePaths) < maxOutside {
+				files.OutsidePaths = append(files.OutsidePaths, p)
+			}
+		case s.protected.contains(p):
+			files.Protected = &planner.Skip{Subject: s.unresolved[0].path, Reason: unresolvedReason}
+		default:
+			own = append(own, p)
+		}
+	}
+	return own
+}
+
+// list counts the files and lists the first of them. The debug log has the others.
+func (s *Sweep) list(ctx context.Context, files *result.FileSweep) error {
+	if s.opts.isForbidden(s.storage) {
+		files.LeftCode = result.LeftDeletesDisabled
+	}
+	return s.forEachBatch(ctx, files, result.MaxPaths, func(b batch) {
+		shown := min(len(b.paths), result.MaxPaths-len(files.Paths))
+		files.Paths = append(files.Paths, b.paths[:shown]...)
+		for _, p := range b.paths[shown:] {
+			logPlannedDelete(s.log, s.current, p)
+		}
+	})
+}
+
+// isResumeMarker reports whether findUnfinishedCleanup checks the manifest list of snap.
+func (s *Sweep) isResumeMarker(snap table.Snapshot) bool {
+	_, isParent := s.parents[snap.SnapshotID]
+	return isParent && parsePath(snap.ManifestList).isConfinedTo(s.ownDirs)
+}
+
+// defaultSweepBatch is the number of live entries of expired manifests that are examined per pass.
+// It limits a pass to about 100 MiB of memory.
+const defaultSweepBatch = 1_000_000
+
+// collectUnseen returns a callback that adds each manifest not yet in seen to both out and seen.
+func collectUnseen(out *[]iceberg.ManifestFile, seen map[string]bool) func(iceberg.ManifestFile) {
+	return func(m iceberg.ManifestFile) {
+		if seen[m.FilePath()] {
+			return // Most manifests are in many lists, and most paths equal their key.
+		}
+		if key := objectKey(m.FilePath()); !seen[key] {
+			seen[key] = true
+			*out = append(*out, m)
+		}
+	}
+}
+
+// referencedMetadata returns the object keys of the table's metadata files, manifest lists and
+// statistics files.
+func (s *Sweep) referencedMetadata() map[string]bool {
+	meta := s.current.Metadata()
+	referenced := map[string]bool{objectKey(s.current.MetadataLocation()): true}
+	for _, k := range s.retained {
+		referenced[objectKey(k.ManifestList)] = true
+	}
+	for st := range meta.Statistics() {
+		referenced[objectKey(st.StatisticsPath)] = true
+	}
+	for st := range meta.PartitionStatistics() {
+		referenced[objectKey(st.StatisticsPath)] = true
+	}
+	for _, location := range history.MetadataLog(meta) {
+		referenced[objectKey(location)] = true
+	}
+	return referenced
+}
+
+// unreferencedPaths returns the paths that are not in referenced, sorted and without duplicates.
+func unreferencedPaths(paths []string, referenced map[string]bool) []string {
+	var out []string
+	seen := map[string]bool{}
+	for _, p := range paths {
+		if key := objectKey(p); p != "" && !referenced[key] && !seen[key] {
+			seen[key] = true
+			out = append(out, p)
+		}
+	}
+	slices.Sort(out)
+	return out
+}

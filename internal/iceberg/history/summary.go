@@ -1,0 +1,78 @@
+package history
+
+import (
+	"cmp"
+	"iter"
+	"strconv"
+	"time"
+
+	"github.com/apache/iceberg-go/table"
+)
+
+// Keys that compactor adds to the summaries of its snapshots.
+const (
+	// KeyRunID and KeyRound are in every snapshot. Together, they identify a commit. The round of a
+	// compaction is a number; that of any other step starts with the step's name.
+	KeyRunID = "compactor.run-id"
+	KeyRound = "compactor.round"
+	// KeyConversion marks a conversion of equality deletes, which changes no rows despite its operation.
+	KeyConversion = "compactor.delete-conversion"
+	// KeyStaleStatistics names an inherited Puffin file that was computed for different rows or a
+	// different schema. Query planners can still use the file, but it does not count as current.
+	KeyStaleStatistics = "compactor.stale-statistics"
+)
+
+// PreservesRows reports whether a snapshot has the same rows as its parent.
+func PreservesRows(s *table.Summary) bool {
+	return s.Operation == table.OpReplace || s.Properties[KeyConversion] != ""
+}
+
+// RowPreservingAncestry yields head and the ancestors whose rows head still has, each with whether rows
+// were appended since.
+func RowPreservingAncestry(meta table.Metadata, head *table.Snapshot) iter.Seq2[*table.Snapshot, bool] {
+	return func(yield func(*table.Snapshot, bool) bool) {
+		var child *table.Snapshot
+		rowsAdded := false
+		for s := range Ancestry(meta, head) {
+			if child != nil && !keepsRowsOf(child.Summary, s.Summary) || !yield(s, rowsAdded) {
+				return
+			}
+			child, rowsAdded = s, rowsAdded || s.Summary != nil && s.Summary.Operation == table.OpAppend
+		}
+	}
+}
+
+// keepsRowsOf reports whether a snapshot still has all of its parent's rows. A compaction that applied
+// deletes does not qualify, because its record count is lower.
+func keepsRowsOf(child, parent *table.Summary) bool {
+	if child == nil || parent == nil {
+		return false
+	}
+
+	const records = "total-records"
+	sameCount := child.Properties[records] != "" && child.Properties[records] == parent.Properties[records]
+	return child.Operation == table.OpAppend || PreservesRows(child) && sameCount
+}
+
+// Engine returns the name of the engine that wrote a snapshot, according to its summary.
+func Engine(summary map[string]string) string {
+	if summary["flink.job-id"] != "" {
+		return "flink"
+	}
+	return cmp.Or(summary["engine-name"], summary["app-name"], summary["spark.app.id"], summary["app-id"])
+}
+
+// LastCompaction returns when compactor last committed a compaction, according to the retained history of
+// the current snapshot. It returns the zero time if there is no such snapshot.
+func LastCompaction(meta table.Metadata) (last time.Time) {
+	for s := range Ancestry(meta, meta.CurrentSnapshot()) {
+		if s.Summary == nil || !PreservesRows(s.Summary) || s.Summary.Properties[KeyRunID] == "" {
+			continue
+		}
+		_, err := strconv.Atoi(s.Summary.Properties[KeyRound])
+		if at := time.UnixMilli(s.TimestampMs); err == nil && at.After(last) {
+			last = at
+		}
+	}
+	return last
+}

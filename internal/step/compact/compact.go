@@ -1,0 +1,295 @@
+// Package compact is the step that rewrites data files and merges or converts delete files. It plans a
+// table in batches with package planner, rewrites groups with package engine, and commits through package
+// commit. For each batch, it runs rewrite rounds, then conversion rounds, then delete rounds.
+package compact
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/commit"
+	"compactor/internal/engine"
+	"compactor/internal/iceberg/snapshot"
+	"compactor/internal/outcome"
+	"compactor/internal/planner"
+	"compactor/internal/planner/tableplan"
+	"compactor/internal/result"
+	"compactor/internal/streams"
+	"compactor/internal/tableio"
+)
+
+// Options configures a compaction. maintenance.CompactOptions describes the fields.
+type Options struct {
+	Plan           planner.Options
+	Sort           SortLimits
+	RewriteDeletes bool
+	Parallel       int // number of groups that the Rewriter rewrites concurrently
+	TempDir        string
+
+	Unclaimed   bool
+	NoClaim     bool
+	Distributed bool
+
+	TimeLeft          func() time.Duration
+	RequestsPerSecond int
+
+	DryRun        bool
+	ManifestsOnly bool
+}
+
+// blocksWriters reports whether other writers wait while files are rewritten.
+func (o Options) blocksWriters() bool { return !o.Unclaimed && !o.NoClaim && !o.Distributed }
+
+// Rewriter merges groups of data files into larger files and checks their row counts. It does not
+// commit. [engine.Rewriter] implements it.
+type Rewriter interface {
+	Rewrite(ctx context.Context, tbl *table.Table, files *tableio.Files, groups []planner.Group) ([]engine.Result, error)
+	RewritePart(ctx context.Context, tbl *table.Table, files *tableio.Files, groups []planner.Group, total int) ([]engine.Result, error)
+	Check(ctx context.Context, tbl *table.Table, plan *planner.Plan, results []engine.Result) (engine.CheckResult, error)
+	Rebase(ctx context.Context, tbl *table.Table, files *tableio.Files, head *planner.Plan, checked engine.CheckResult, results []engine.Result) (engine.CheckResult, error)
+	ConvertDeletes(ctx context.Context, tbl *table.Table, files *tableio.Files, inputs []snapshot.File) (*engine.Conversion, error)
+}
+
+// Run compacts the branch that tbl presents. tbl may have been loaded without the claim: it only
+// determines whether there is work.
+func Run(ctx context.Context, cfg commit.Config, rewriter Rewriter, tbl *table.Table, o Options) (result.Step, error) {
+	c := New(commit.Begin(cfg, result.StepCompact, tbl), rewriter, o)
+	due, err := c.Plan(ctx, tbl)
+	switch {
+	case !due || err != nil:
+	case o.DryRun:
+		err = c.preview(ctx, tbl)
+	default:
+		err = c.Execute(ctx)
+	}
+	return c.End(ctx, err)
+}
+
+// Compaction moves through the batches of one table. Its exported methods let package distributed have
+// the groups rewritten elsewhere.
+type Compaction struct {
+	Tally *Tally
+
+	session  *commit.Session
+	rewriter Rewriter
+	opts     Options
+
+	batches *tableplan.Batches
+	plan    *planner.Plan // of the current batch
+
+	rewrites    *rewriteRounds
+	conversions *conversionRounds
+}
+
+// New returns a Compaction that has not planned yet. The caller must call End.
+func New(s *commit.Session, rewriter Rewriter, o Options) *Compaction {
+	c := &Compaction{Tally: newTally(s), session: s, rewriter: rewriter, opts: o}
+	c.rewrites = &rewriteRounds{compaction: c, pacer: newPacer(o, s.Config().MaxHold)}
+	c.conversions = &conversionRounds{compaction: c}
+	return c
+}
+
+// End completes and returns the step's result.
+func (c *Compaction) End(ctx context.Context, err error) (result.Step, error) {
+	if stoppedEarly := c.session.Result.Limits.Groups > 0; stoppedEarly {
+		c.Tally.leaveBatches(c.plan, c.batches.FilesLeft())
+	}
+	c.Tally.finish()
+	c.closeBatches()
+	return c.session.End(ctx, err)
+}
+
+// Batch returns the plan of the current batch, or nil before the first.
+func (c *Compaction) Batch() *planner.Plan { return c.plan }
+
+// PlanOptions returns the options that reproduce the plan, regardless of this machine's disks.
+func (c *Compaction) PlanOptions() planner.Options { return c.opts.Plan }
+
+// Plan plans up to the first batch with work, and reports whether there is one. If not, it concludes the
+// step. It only reads.
+func (c *Compaction) Plan(ctx context.Context, tbl *table.Table) (due bool, err error) {
+	if err := streams.CheckNotStaging(tbl, c.opts.Plan.StreamMaxAge); err != nil {
+		return false, err
+	}
+	c.opts.limitSortedGroups(tbl)
+	c.opts.Plan.ConvertDeletes = c.opts.RewriteDeletes && !c.opts.Distributed // Publishing converts nothing.
+
+	c.startPass(c.opts.Plan)
+	found, err := c.planNextWork(ctx, tbl)
+	switch s := c.session; {
+	case err != nil:
+		return false, err
+	case found:
+		return true, s.CheckWritable(ctx, tbl)
+	case len(s.Result.Skipped) > 0:
+		return false, s.ConcludeWithError(result.AllFilesSkipped, outcome.WithLimitation(s.Result.SkipLimitation(), outcome.ErrSkipped))
+	default:
+		s.Result.Detail = c.plan.Reason
+		return false, s.Conclude(outcome.NothingToDo, result.NothingToCompact)
+	}
+}
+
+// ForEachBatch calls visit with the current batch, and with each later one that has work.
+func (c *Compaction) ForEachBatch(ctx context.Context, tbl *table.Table, visit func(*planner.Plan) error) error {
+	for {
+		if err := visit(c.plan); err != nil {
+			return err
+		}
+		if found, err := c.planNextWork(ctx, tbl); !found || err != nil {
+			return err
+		}
+	}
+}
+
+// preview reports the plan of a dry run.
+func (c *Compaction) preview(ctx context.Context, tbl *table.Table) error {
+	rep := &result.Plan{SnapshotID: c.plan.SnapshotID}
+	err := c.ForEachBatch(ctx, tbl, func(plan *planner.Plan) error {
+		deletes, _ := countDeleteWork(tbl, plan, c.opts)
+		rep.DeleteFiles += deletes
+		rep.EstimatedRounds += estimateRounds(plan.Groups, c.rewrites.pacer)
+		addGroups(rep, plan)
+		return c.conversions.preview(ctx, tbl, rep)
+	})
+	if err != nil {
+		return err
+	}
+
+	rep.Malformed = len(c.plan.Malformed)
+	c.session.Result.Plan = rep
+	return c.session.Conclude(outcome.Planned, result.CompactionPlanned)
+}
+
+// maxPasses bounds how often one step surveys a table to which writers keep adding work.
+const maxPasses = 8
+
+// Execute commits the work of the current batch and of all later ones. Where batches divided a
+// partition, further passes combine what they left over, so that the next run has nothing to do.
+func (c *Compaction) Execute(ctx context.Context) error {
+	if err := c.executeBatch(ctx); err != nil {
+		return err
+	}
+
+	rep := &c.session.Result
+	for pass, commitsBefore := 1, 0; ; pass++ {
+		if err := c.finishPass(ctx); err != nil {
+			return err
+		}
+		mayHaveLeftovers := c.Tally.Commits() > commitsBefore && (c.batches.Divided() || pass > 1 && !c.plan.IsBatch())
+		limited := pass == maxPasses || rep.Limits.Groups > 0 || c.opts.Plan.MaxFiles > 0
+		if !mayHaveLeftovers || limited || len(rep.Failed) > 0 {
+			return c.Conclude()
+		}
+
+		o := c.opts.Plan
+		o.RewriteAll, commitsBefore = false, c.Tally.Commits()
+		c.startPass(o)
+	}
+}
+
+// ExecuteWithoutGroups is like Execute after ForEachBatch has found no group. It commits the work that
+// is never distributed: changes to delete files, and the repair of manifests.
+func (c *Compaction) ExecuteWithoutGroups(ctx context.Context) error {
+	if !c.plan.IsBatch() {
+		return c.Execute(ctx)
+	}
+
+	c.startPass(c.opts.Plan) // The search for groups has passed over the batches with other work.
+	if err := c.finishPass(ctx); err != nil {
+		return err
+	}
+	return c.Conclude()
+}
+
+// Conclude sets the final status. It returns an error if anything failed or was skipped.
+func (c *Compaction) Conclude() error {
+	c.Tally.Skip(c.conversions.skipped...)
+	return c.Tally.conclude(c.plan.Reason)
+}
+
+// finishPass commits the work of the batches that have not been planned, or until the round limit.
+func (c *Compaction) finishPass(ctx context.Context) error {
+	for c.batches.More() && c.session.Result.Limits.Groups == 0 {
+		tbl, err := c.session.Reload(ctx)
+		if err != nil {
+			return err
+		}
+		if found, err := c.planNextWork(ctx, tbl); !found || err != nil {
+			return err
+		}
+		if err := c.executeBatch(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// executeBatch runs rounds until the batch is done, a round fails, or the round limit is reached.
+func (c *Compaction) executeBatch(ctx context.Context) error {
+	err := c.rewrites.run(ctx)
+	if err != nil || len(c.plan.Groups) > 0 {
+		c.session.Result.Limits = result.Limits{Rounds: c.session.Config().MaxRounds, Groups: len(c.plan.Groups)}
+		return err
+	}
+	return c.executeDeletes(ctx)
+}
+
+// executeDeletes runs the rounds that only change delete files and repair manifests.
+func (c *Compaction) executeDeletes(ctx context.Context) error {
+	if err := c.conversions.run(ctx); err != nil {
+		return err
+	}
+
+	// Any committed rewrite has already removed unused delete files and repaired the manifests.
+	if !c.opts.RewriteDeletes && (c.Tally.hasCommittedBatch() || len(c.plan.Unused)+len(c.plan.Malformed) == 0) {
+		return nil
+	}
+	return c.session.Run(ctx, commit.ClaimWork, &deleteRounds{compaction: c})
+}
+
+// startPass begins a pass over all batches of the table. It will find the skipped files again.
+func (c *Compaction) startPass(o planner.Options) {
+	c.closeBatches()
+	c.batches, c.session.Result.Skipped = tableplan.NewBatches(o, c.opts.TempDir), nil
+}
+
+func (c *Compaction) closeBatches() {
+	if c.batches == nil {
+		return
+	}
+	if err := c.batches.Close(); err != nil {
+		c.session.Log.Warn().Err(err).Msg("cannot remove a temporary file")
+	}
+	c.batches = nil
+}
+
+// planNextWork plans batches until one has work, and reports whether it found one. It may survey the
+// table, so the claim must not be held.
+func (c *Compaction) planNextWork(ctx context.Context, tbl *table.Table) (found bool, err error) {
+	for !found && c.batches.More() {
+		next, err := c.batches.Next(ctx, tbl)
+		if err == nil && c.opts.DryRun && !c.opts.ManifestsOnly {
+			err = engine.Inspect(ctx, tbl, next)
+		}
+		if err != nil {
+			return false, fmt.Errorf("plan %s: %w", c.session.Name(), err)
+		}
+
+		c.Tally.startBatch()
+		found = c.adopt(tbl, next)
+	}
+	return found, nil
+}
+
+// adopt makes plan that of the current batch, adds it to the result, and reports whether it has work.
+func (c *Compaction) adopt(tbl *table.Table, plan *planner.Plan) (hasWork bool) {
+	c.plan = plan
+	deletes, tooLarge := countDeleteWork(tbl, plan, c.opts)
+	conversion := c.conversions.planned(tbl)
+	c.Tally.setPlan(tbl, plan, slices.Concat(tooLarge, conversion.Skipped), c.opts.sortNotes(plan))
+	return len(plan.Groups)+deletes+len(conversion.Deletes)+len(plan.Malformed) > 0
+}

@@ -1,0 +1,217 @@
+package compact_test
+
+import (
+	"context"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+	"github.com/apache/arrow-go/v18/arrow/memory"
+	"github.com/apache/iceberg-go"
+	icebergcatalog "github.com/apache/iceberg-go/catalog"
+	"github.com/apache/iceberg-go/table"
+	"github.com/stretchr/testify/require"
+
+	"compactor/internal/engine"
+	"compactor/internal/outcome"
+	"compactor/internal/planner"
+	"compactor/internal/step/compact"
+	"compactor/internal/tableio"
+	"compactor/internal/testing/steptest"
+	"compactor/internal/testing/tabletest"
+)
+
+func TestCompact_SetsNoProperties(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	tbl := f.CreateWithFiles(6)
+	require.Empty(t, tbl.Properties())
+
+	rep, err := f.Compact(compact.Options{})
+	require.NoError(t, err)
+	require.Equal(t, outcome.Done, rep.Status)
+	require.Empty(t, f.Load().Properties(), "the name mapping that iceberg-go adds is dropped")
+	require.Equal(t, 1, f.Catalog.Commits)
+}
+
+// The row count check detects a row that the writer dropped. --verify detects values that were
+// swapped between rows.
+func TestCompact_DetectsCorruptOutput(t *testing.T) {
+	for name, c := range map[string]struct {
+		hook   func(arrow.RecordBatch) arrow.RecordBatch
+		verify bool
+	}{
+		"row dropped":    {hook: dropLastRow},
+		"values swapped": {hook: swapFirstTwo, verify: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := steptest.New(t, steptest.Options{BeforeWrite: c.hook})
+			if c.verify {
+				f.Steps.Rewriter = engine.New(engine.Options{Verify: true}).WithFaults(engine.Faults{BeforeWrite: c.hook})
+			}
+			before := f.CreateWithFiles(6)
+			files := f.Files()
+
+			rep, err := f.Compact(compact.Options{})
+			require.ErrorIs(t, err, outcome.ErrIntegrity)
+			require.Equal(t, outcome.Halt, rep.Status)
+			require.Zero(t, f.Catalog.Commits)
+			f.RequireUnchanged(before, files)
+		})
+	}
+}
+
+func dropLastRow(b arrow.RecordBatch) arrow.RecordBatch {
+	defer b.Release()
+	return b.NewSlice(0, max(0, b.NumRows()-1))
+}
+
+// swapFirstTwo swaps the first two values of column s.
+func swapFirstTwo(b arrow.RecordBatch) arrow.RecordBatch {
+	if b.NumRows() < 2 {
+		return b
+	}
+	defer b.Release()
+
+	cols := append([]arrow.Array(nil), b.Columns()...)
+	col, ok := cols[1].(*array.String)
+	if !ok {
+		panic(fmt.Sprintf("column s is %T", cols[1]))
+	}
+
+	sb := array.NewStringBuilder(memory.DefaultAllocator)
+	defer sb.Release()
+	for i := range col.Len() {
+		switch i {
+		case 0:
+			sb.Append(col.Value(1))
+		case 1:
+			sb.Append(col.Value(0))
+		default:
+			sb.Append(col.Value(i))
+		}
+	}
+
+	cols[1] = sb.NewArray()
+	return array.NewRecordBatch(b.Schema(), cols, b.NumRows())
+}
+
+// integrityFailingRewriter reports an integrity failure for the first group, as an engine does when
+// a file's row count differs from its manifest entry.
+type integrityFailingRewriter struct{ *engine.Rewriter }
+
+func (s integrityFailingRewriter) RewritePart(ctx context.Context, tbl *table.Table, files *tableio.Files, groups []planner.Group, _ int) ([]engine.Result, error) {
+	return s.Rewrite(ctx, tbl, files, groups)
+}
+
+func (s integrityFailingRewriter) Rewrite(ctx context.Context, tbl *table.Table, files *tableio.Files, groups []planner.Group) ([]engine.Result, error) {
+	results, err := s.Rewriter.Rewrite(ctx, tbl, files, groups)
+	if err == nil {
+		_, err = s.RemoveOutputs(ctx, tbl, results[:1])
+		results[0].Outputs, results[0].Err = nil, fmt.Errorf("expected 29 rows, read 30: %w", outcome.ErrIntegrity)
+	}
+	return results, err
+}
+
+func TestCompact_IntegrityFailureHaltsRound(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	before := f.CreateWithFiles(24)
+	files, size := f.Files(), tabletest.LargestFileSize(t, before)
+	f.Steps.Rewriter = integrityFailingRewriter{f.Steps.Rewriter.(*engine.Rewriter)}
+
+	rep, err := f.Compact(compact.Options{Plan: planner.Options{TargetFileSize: 4 * size, MaxGroupBytes: 7 * size, MinInputFiles: 2}})
+	require.Greater(t, rep.Groups, 1)
+	require.ErrorIs(t, err, outcome.ErrIntegrity)
+	require.Equal(t, outcome.Halt, rep.Status)
+	require.Zero(t, f.Catalog.Commits, "the other groups are not committed either")
+	f.RequireUnchanged(before, files)
+}
+
+// An integrity failure also halts the step when a worker rewrote the group.
+func TestPublish_IntegrityFailureHalts(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	tbl := f.CreateWithFiles(8)
+	rows := tabletest.Rows(t, tbl)
+	f.Steps.Rewriter = integrityFailingRewriter{f.Steps.Rewriter.(*engine.Rewriter)}
+
+	rep, err := f.Steps.Publish(t.Context(), tbl, f.RunTasks(tbl))
+	require.ErrorIs(t, err, outcome.ErrIntegrity)
+	require.Equal(t, outcome.Halt, rep.Status)
+	require.Zero(t, f.Catalog.Commits)
+	require.Equal(t, rows, tabletest.Rows(t, f.Load()))
+}
+
+// failingRewriter fails the first groups that it is asked to rewrite.
+type failingRewriter struct {
+	compact.Rewriter
+
+	groups int // number of groups left to fail
+}
+
+func (b *failingRewriter) Rewrite(ctx context.Context, tbl *table.Table, files *tableio.Files, groups []planner.Group) ([]engine.Result, error) {
+	if b.groups--; b.groups < 0 {
+		return b.Rewriter.Rewrite(ctx, tbl, files, groups)
+	}
+	return []engine.Result{{Group: groups[0], Err: fs.ErrNotExist}}, nil
+}
+
+// Groups that always fail may be planned first in every run. They must not count toward MaxRounds,
+// or the other groups would starve.
+func TestCompact_FailedGroupsDoNotUseRounds(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	size := tabletest.LargestFileSize(t, f.CreateWithFiles(24))
+	f.Steps.Rewriter = &failingRewriter{f.Steps.Rewriter, 2}
+	f.Steps.MaxHold, f.Steps.MaxRounds = time.Minute, 1
+
+	rep, err := f.Compact(compact.Options{
+		RequestsPerSecond: 1, // Groups are tried one at a time.
+		Plan:              planner.Options{TargetFileSize: 4 * size, MaxGroupBytes: 7 * size, MinInputFiles: 2},
+	})
+	require.ErrorIs(t, err, outcome.ErrPartial)
+	require.Len(t, rep.Failed, 2)
+	require.Equal(t, 1, f.Catalog.Commits)
+}
+
+// The memory limit applies to groups, and not to the number of files in the table.
+func TestCompact_SkipsGroupAboveMemoryLimit(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	f.CreateWithFiles(5)
+
+	rep, err := f.Compact(compact.Options{Plan: planner.Options{Memory: 1 << 10}})
+	require.ErrorIs(t, err, outcome.ErrSkipped)
+	require.Equal(t, outcome.Skipped, rep.Status)
+	require.Regexp(t, "^group of 5 files.* bytes of memory, but the limit is 1024", rep.Reason)
+}
+
+// Compaction writes to the table's data path, which is where orphan removal later looks for files.
+func TestCompact_WritesToDataPath(t *testing.T) {
+	spec := iceberg.NewPartitionSpec(iceberg.PartitionField{SourceIDs: []int{1}, FieldID: 1000, Name: "b", Transform: iceberg.BucketTransform{NumBuckets: 2}})
+	for name, c := range map[string]struct {
+		objectStorage string
+		opts          []icebergcatalog.CreateTableOpt
+	}{
+		"plain": {"false", nil}, "object storage": {"true", nil},
+		"partitioned":                 {"false", []icebergcatalog.CreateTableOpt{icebergcatalog.WithPartitionSpec(&spec)}},
+		"partitioned, object storage": {"true", []icebergcatalog.CreateTableOpt{icebergcatalog.WithPartitionSpec(&spec)}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := steptest.New(t, steptest.Options{})
+			elsewhere := "file://" + filepath.Join(f.Dir, "elsewhere", "t1")
+			tbl := f.CreateTable(f.Ident, append(c.opts, steptest.WithProps(table.WriteDataPathKey, elsewhere, table.ObjectStoreEnabledKey, c.objectStorage))...)
+			tbl = tabletest.AppendFiles(t, tbl, 6, 6)
+			rows := tabletest.Rows(t, tbl)
+
+			rep, err := f.Compact(compact.Options{})
+			require.NoError(t, err)
+			require.Equal(t, outcome.Done, rep.Status)
+			for _, path := range tabletest.Files(t, f.Load()) {
+				require.True(t, strings.HasPrefix(strings.TrimPrefix(path, "file://"), strings.TrimPrefix(elsewhere, "file://")+"/"), path)
+			}
+			require.Equal(t, rows, tabletest.Rows(t, f.Load()))
+		})
+	}
+}

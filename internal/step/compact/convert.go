@@ -1,0 +1,205 @@
+package compact
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/commit"
+	"compactor/internal/engine"
+	"compactor/internal/engine/datafile"
+	"compactor/internal/iceberg/history"
+	"compactor/internal/iceberg/manifest"
+	"compactor/internal/iceberg/snapshot"
+	"compactor/internal/iceberg/tablename"
+	"compactor/internal/outcome"
+	"compactor/internal/planner"
+	"compactor/internal/planner/tableplan"
+	"compactor/internal/result"
+)
+
+// conversionRounds is the commit.Work that converts equality deletes to position deletes. The claim
+// covers only its commits. docs/adr/0024-equality-deletes-are-converted.md explains the rules.
+type conversionRounds struct {
+	compaction *Compaction
+
+	// Progress over all batches.
+	covered   snapshot.Coverage
+	skipped   []planner.Skip  // files whose footers rule out a conversion
+	previewed map[string]bool // paths of the equality deletes that a dry run would convert
+
+	// The next round of the current batch.
+	finished bool
+	base     *table.Table
+	plan     *planner.Plan
+	inputs   []snapshot.File
+}
+
+// planned returns the conversion that will remain after the groups of the current batch are rewritten.
+func (w *conversionRounds) planned(tbl *table.Table) planner.Conversion {
+	c := w.compaction
+	if !c.opts.RewriteDeletes {
+		return planner.Conversion{}
+	}
+	return planner.NewConversion(tbl, c.plan, &w.covered, c.plan.Groups)
+}
+
+// preview adds the conversion of the current batch to the plan of a dry run.
+func (w *conversionRounds) preview(ctx context.Context, tbl *table.Table, rep *result.Plan) error {
+	c, planned := w.compaction, w.planned(tbl)
+	if len(planned.Files) == 0 {
+		return nil
+	}
+
+	if !c.opts.ManifestsOnly {
+		inspection, err := datafile.Inspect(ctx, datafile.NewSource(tbl), planned.Files, nil)
+		if err != nil {
+			return fmt.Errorf("plan the conversion of equality deletes of %s: %w", c.session.Name(), err)
+		}
+		c.Tally.Skip(inspection.SkipReasons()...)
+		w.covered.Advance(tbl)
+		w.covered.Exclude(slices.DeleteFunc(planned.Files, func(f snapshot.File) bool { return inspection.Footers[f.Data.FilePath()] != nil }))
+		planned = w.planned(tbl)
+	}
+
+	if w.previewed == nil {
+		w.previewed = make(map[string]bool)
+	}
+	for _, d := range planned.Deletes { // Batches can share a delete.
+		w.previewed[d.Path()] = true
+	}
+	rep.EqualityFiles = len(w.previewed)
+	rep.EstimatedRounds += min(1, len(planned.Deletes))
+	return nil
+}
+
+// run converts the equality deletes of the current batch.
+func (w *conversionRounds) run(ctx context.Context) error {
+	c := w.compaction
+	w.finished = !c.opts.RewriteDeletes || c.plan.Live.EqualityFiles == 0
+	err := c.session.Run(ctx, commit.ClaimCommit, w)
+	w.base, w.plan, w.inputs = nil, nil, nil
+	return withAdvice(err, "run compact again to convert the remaining equality deletes")
+}
+
+// Pending selects the data files of the next round.
+func (w *conversionRounds) Pending(ctx context.Context) (_ bool, err error) {
+	if w.finished {
+		return false, nil
+	}
+
+	c := w.compaction
+	if w.base, err = c.session.Reload(ctx); err != nil {
+		return false, err
+	}
+	if w.plan, err = tableplan.Replan(ctx, w.base, c.plan); err != nil {
+		return false, fmt.Errorf("plan %s: %w", c.session.Name(), err)
+	}
+	if w.plan.Snapshot == nil || w.plan.Live.EqualityFiles == 0 {
+		return false, nil
+	}
+
+	w.covered.Advance(w.base)
+	if w.inputs = planner.NextConversion(w.base, w.plan, &w.covered); len(w.inputs) > 0 {
+		return true, nil
+	}
+
+	// A rewrite may have replaced the last data files that earlier batches did not cover.
+	deletes, err := w.covered.CoveredDeletes(w.base, w.plan.Snapshot, nil)
+	return len(deletes) > 0, err
+}
+
+// Prepare converts the selected files. It returns nil if they need no new deletes and free none.
+func (w *conversionRounds) Prepare(ctx context.Context, r *commit.Round) (commit.Prepared, error) {
+	c := w.compaction
+	conversion, err := c.rewriter.ConvertDeletes(ctx, w.base, r.Files, w.inputs)
+	if err != nil {
+		return nil, fmt.Errorf("convert equality deletes of %s: %w", c.session.Name(), err)
+	}
+	w.covered.Exclude(conversion.Unread)
+	w.skipped = append(w.skipped, conversion.Skipped...)
+	for _, err := range conversion.Failed {
+		c.Tally.fail(planner.Skip{Subject: "conversion of equality deletes", Reason: err.Error()}, err)
+	}
+
+	// Catching up with other writers now leaves little to do under the claim.
+	tbl, err := c.session.Reload(ctx)
+	if err != nil {
+		return nil, err
+	}
+	converted := &conversionCommit{rounds: w, round: r, conversion: conversion, head: w.plan}
+	if err = converted.Rebase(ctx, tbl); errors.Is(err, commit.ErrNothingToCommit) {
+		return nil, nil
+	}
+	converted.written = r.Files.Created()
+	return converted, err
+}
+
+// cover records that a round's data files need no equality deletes from the given snapshot on.
+func (w *conversionRounds) cover(snapshotID int64, conversion *engine.Conversion) {
+	w.covered.Add(snapshotID, conversion.Covered)
+	w.finished = len(w.inputs) == 0
+}
+
+// conversionCommit is the commit.Prepared of a conversion round.
+type conversionCommit struct {
+	rounds     *conversionRounds
+	round      *commit.Round
+	conversion *engine.Conversion
+	written    []string // before the claim was acquired
+
+	head      *planner.Plan // of the snapshot that changes apply to
+	changes   manifest.FileChanges
+	manifests manifest.Replacement
+}
+
+func (w *conversionCommit) Rebase(ctx context.Context, tbl *table.Table) (err error) {
+	if w.head, err = tableplan.Refresh(ctx, tbl, w.head); err != nil {
+		return fmt.Errorf("plan %s on its new head: %w", tablename.Of(tbl), err)
+	}
+	w.changes, err = w.conversion.Rebase(ctx, tbl, w.round.Files, w.head, &w.rounds.covered)
+	if errors.Is(err, engine.ErrChanged) {
+		err = outcome.Mark(commit.ErrInvalidated, err)
+	}
+	if err != nil {
+		return fmt.Errorf("rebase converted deletes of %s: %w", tablename.Of(tbl), err)
+	}
+
+	// The result may rely on deletes in this snapshot, so a rollback to an earlier one must be noticed.
+	w.rounds.covered.Advance(tbl)
+	if len(w.changes.Add)+len(w.changes.Remove) == 0 {
+		w.rounds.cover(w.head.SnapshotID, w.conversion)
+		return commit.ErrNothingToCommit
+	}
+	return nil
+}
+
+func (w *conversionCommit) Stage(ctx context.Context, tbl *table.Table) (table.TableCommit, commit.Change, error) {
+	summary := w.round.Summary()
+	summary[history.KeyConversion] = "true"
+	staged, err := w.manifests.Stage(ctx, tbl, w.round.Files.InBackground(ctx), w.changes, summary)
+	return staged, w.round.NewSnapshot(), err
+}
+
+func (w *conversionCommit) Committed(snapshotID int64) {
+	c, removed := w.rounds.compaction, w.changes.Remove
+	w.rounds.cover(snapshotID, w.conversion)
+
+	w.round.Result.SnapshotID = &snapshotID
+	for _, df := range removed {
+		if df.ContentType() == iceberg.EntryContentEqDeletes {
+			c.session.Result.DeletesConverted++
+		}
+	}
+	c.Tally.commitDeletes(w.head, removed, len(w.changes.Add))
+	c.session.Log.Info().Int("round", w.round.Number).Int64("snapshot_id", snapshotID).
+		Int("files_in", len(removed)).Int("files_out", len(w.changes.Add)).Msg("equality deletes converted")
+}
+
+func (w *conversionCommit) Unused(superseded []string) []string {
+	return withoutCommitted(slices.Concat(w.written, superseded), w.changes, &w.manifests)
+}

@@ -1,0 +1,278 @@
+package compact_test
+
+import (
+	"context"
+	"os"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+	"github.com/stretchr/testify/require"
+
+	"compactor/internal/engine"
+	"compactor/internal/iceberg/filter"
+	"compactor/internal/iceberg/manifest"
+	"compactor/internal/iceberg/snapshot"
+	"compactor/internal/outcome"
+	"compactor/internal/planner"
+	"compactor/internal/planner/tableplan"
+	"compactor/internal/step/compact"
+	"compactor/internal/tableio"
+	"compactor/internal/testing/steptest"
+	"compactor/internal/testing/tabletest"
+	"compactor/internal/testing/testenv"
+)
+
+// currentPlan fails if a data file has two deletion vectors.
+func currentPlan(f *steptest.Fixture) *planner.Plan {
+	p, err := tableplan.New(f.T.Context(), f.Load(), planner.Options{})
+	require.NoError(f.T, err)
+	return p
+}
+
+func rollBackTo(f *steptest.Fixture, snapshotID int64) {
+	tx := f.Load().NewTransaction()
+	require.NoError(f.T, tx.RollbackToSnapshot(snapshotID))
+	_, err := tx.Commit(f.T.Context())
+	require.NoError(f.T, err)
+}
+
+// hookedConverter calls before whenever keys are about to be read.
+type hookedConverter struct {
+	compact.Rewriter
+
+	before func()
+}
+
+func (h hookedConverter) ConvertDeletes(ctx context.Context, tbl *table.Table, files *tableio.Files, inputs []snapshot.File) (*engine.Conversion, error) {
+	h.before()
+	return h.Rewriter.ConvertDeletes(ctx, tbl, files, inputs)
+}
+
+func TestConvert_ReplacesEqualityDeletes(t *testing.T) {
+	for _, version := range []string{"2", "3"} {
+		f, o := steptest.New(t, steptest.Options{}), steptest.ConvertOptions()
+		f.CreateWithEqualityDeletes(version)
+		data, rows := tabletest.Files(t, f.Load()), tabletest.Rows(t, f.Load())
+
+		o.DryRun = true
+		rep, err := f.Compact(o)
+		require.NoError(t, err)
+		require.Equal(t, "would rewrite 0 data files and convert 1 equality delete file", rep.Reason)
+
+		o.DryRun, f.Steps.MaxRounds = false, 1
+		rep, err = f.Compact(o)
+		require.NoError(t, err)
+		require.Regexp(t, "^1 commit; 1 equality delete file converted", rep.Reason)
+		require.Equal(t, []int{1, 0}, []int{rep.DeletesConverted, rep.EqualityFiles})
+		require.ElementsMatch(t, data, tabletest.Files(t, f.Load()))
+		require.Equal(t, rows, tabletest.Rows(t, f.Load()))
+
+		// Iceberg Java's conflict detection depends on the operation and the sequence number.
+		p := currentPlan(f)
+		require.EqualValues(t, 3, p.Live.DeletedRows)
+		require.Contains(t, []table.Operation{table.OpDelete, table.OpOverwrite}, f.Load().CurrentSnapshot().Summary.Operation)
+		require.Equal(t, p.SequenceNumber, p.Snapshot.Deletes.All[0].Sequence)
+	}
+}
+
+func TestConvert_ReplacesBacklogRule(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	f.CreateWithFiles(3)
+	o := compact.Options{RewriteDeletes: true, Plan: planner.Options{MinFileSize: 1}}
+
+	f.DeleteKeys(1, 4)
+	rep, err := f.Compact(o)
+	require.NoError(t, err)
+	require.Equal(t, []int{0, 1}, []int{rep.Rewritten.FilesIn, rep.DeletesConverted})
+
+	f.DeleteKeys(8, 1)
+	rep, err = f.Compact(o)
+	require.NoError(t, err)
+	require.Equal(t, 3, rep.Rewritten.FilesIn, "4 of 9 rows are now known to be deleted")
+	require.Len(t, tabletest.Rows(t, f.Load()), 4)
+}
+
+// rewriteWithoutDeletes replaces the file with IDs 10 to 19 like a compaction that started before the deletes.
+func rewriteWithoutDeletes(f *steptest.Fixture) {
+	tbl, p := f.Load(), currentPlan(f)
+	paths, err := filter.MatchingPaths(f.T.Context(), tbl, iceberg.EqualTo(iceberg.Reference("id"), int64(15)))
+	require.NoError(f.T, err)
+	require.Len(f.T, paths, 1)
+
+	changes := manifest.FileChanges{SnapshotID: p.SnapshotID}
+	for path := range paths {
+		old := p.Snapshot.ByPath[path]
+		changes.Remove = append(changes.Remove, old.File)
+		changes.Add = append(changes.Add, manifest.AddedFile{File: tabletest.WriteFile(f.T, tbl, tabletest.SequentialRows(10, 10)), Sequence: &old.Sequence})
+	}
+	commit, err := manifest.Replace(f.T.Context(), tbl, changes, nil)
+	require.NoError(f.T, err)
+	_, _, err = f.Catalog.Catalog.CommitTable(f.T.Context(), f.Ident, commit.Requirements, commit.Updates)
+	require.NoError(f.T, err)
+}
+
+func TestConvert_ConcurrentCommits(t *testing.T) {
+	testenv.SkipIfShort(t)
+	for name, c := range map[string]struct {
+		write             func(*steptest.Fixture)
+		conversions, left int
+	}{
+		"equality delete": {func(f *steptest.Fixture) { f.DeleteKeys(8, 2) }, 1, 1},
+		"position delete": {func(f *steptest.Fixture) { f.DeleteByPosition(15) }, 1, 0},
+		"compaction":      {rewriteWithoutDeletes, 2, 0},
+		"rollback":        {func(f *steptest.Fixture) { rollBackTo(f, f.Load().Metadata().Snapshots()[0].SnapshotID) }, 1, 0},
+	} {
+		for _, version := range []string{"2", "3"} {
+			t.Run(name+", version "+version, func(t *testing.T) {
+				f, conversions := steptest.New(t, steptest.Options{}), 0
+				f.CreateWithEqualityDeletes(version)
+				f.Steps.Rewriter = hookedConverter{f.Steps.Rewriter, func() {
+					conversions++
+					require.False(t, f.Claim.IsHeld(), "keys are read without the claim")
+				}}
+				var rows []string
+				f.Catalog.BeforeCommit = func() {
+					f.Catalog.BeforeCommit = nil
+					c.write(f)
+					rows = tabletest.Rows(t, f.Load())
+				}
+
+				_, err := f.Compact(steptest.ConvertOptions())
+				require.NoError(t, err)
+				require.Equal(t, rows, tabletest.Rows(t, f.Load()))
+				require.Equal(t, c.conversions, conversions)
+				require.Equal(t, c.left, currentPlan(f).Live.EqualityFiles)
+			})
+		}
+	}
+}
+
+// The tables have global deletes, old partition specs and partitions that span batches.
+func TestConvert_Batches(t *testing.T) {
+	testenv.SkipIfShort(t)
+	for seed := range 4 {
+		t.Run(strconv.Itoa(seed), func(t *testing.T) {
+			r, o := newRandomTable(t, seed), steptest.ConvertOptions()
+			rows := tabletest.Rows(t, r.Load())
+			r.Catalog.AfterCommit = func() { require.Equal(t, rows, tabletest.Rows(t, r.Load())) }
+
+			o.Plan.BatchFiles = 4
+			rep, err := r.Compact(o)
+			require.NoError(t, err)
+			require.Equal(t, []int{0, 2}, []int{rep.Rewritten.FilesIn, rep.DeletesConverted})
+
+			rep, err = r.Compact(o)
+			require.NoError(t, err)
+			require.Equal(t, outcome.NothingToDo, rep.Status)
+		})
+	}
+}
+
+func TestConvert_RollbackBetweenBatches(t *testing.T) {
+	f, o := steptest.New(t, steptest.Options{}), steptest.ConvertOptions()
+	f.CreateWithFiles(4)
+	f.DeleteKeys(1, 10)
+	rows, start := tabletest.Rows(t, f.Load()), f.Load().CurrentSnapshot().SnapshotID
+	f.Catalog.BeforeLoad = func() {
+		if f.Catalog.Commits == 1 && !f.Claim.IsHeld() {
+			f.Catalog.BeforeLoad = nil
+			rollBackTo(f, start)
+		}
+	}
+
+	o.Plan.BatchFiles = 2
+	_, err := f.Compact(o)
+	require.NoError(t, err)
+	require.Nil(t, f.Catalog.BeforeLoad)
+	require.Equal(t, rows, tabletest.Rows(t, f.Load()))
+}
+
+func TestConvert_KeepsDeletesOfUncoveredFiles(t *testing.T) {
+	f, o := steptest.New(t, steptest.Options{}), steptest.ConvertOptions()
+	data := tabletest.Files(t, f.CreateWithFiles(3))
+	f.DeleteKeys(2, 5)
+
+	o.Plan.Where = "id < 3"
+	rep, err := f.Compact(o)
+	require.NoError(t, err)
+	require.Equal(t, outcome.NothingToDo, rep.Status)
+
+	require.NoError(t, os.Truncate(strings.TrimPrefix(data[0], "file://"), 10))
+	_, err = f.Compact(steptest.ConvertOptions())
+	require.ErrorContains(t, err, data[0])
+	require.Zero(t, f.Claim.Acquired())
+}
+
+// The branch's deletes were committed as delete snapshots, and those of main as an overwrite.
+func TestConvert_OnBranch(t *testing.T) {
+	for _, version := range []string{"2", "3"} {
+		f := steptest.New(t, steptest.Options{})
+		f.CreateWithEqualityDeletes(version)
+		f.PointRef(steptest.AuditBranch, table.BranchRef, table.MainBranch)
+		f.DeleteKeys(20, 2)
+		f.EditMetadata(func(meta map[string]any) {
+			snapshots := meta["snapshots"].([]any)
+			snapshots[len(snapshots)-1].(map[string]any)["summary"].(map[string]any)["operation"] = "overwrite"
+		})
+		var want []any
+		f.AfterRoundLoads(func() {
+			f.AppendToBranch(table.MainBranch, 100)
+			want = f.BranchInvariants()
+		})
+
+		rep, err := f.Steps.Compact(t.Context(), f.LoadAudit(), steptest.ConvertOptions())
+		require.NoError(t, err)
+		require.Equal(t, []int{1, 0}, []int{rep.DeletesConverted, rep.EqualityFiles})
+		require.Equal(t, want, f.BranchInvariants())
+		require.Equal(t, table.OpDelete, f.Load().SnapshotByID(*rep.Rounds[0].SnapshotID).Summary.Operation)
+	}
+}
+
+// No data file that the step has surveyed needs the delete, so it looks covered.
+func TestConvert_KeepsDeletesOfPrunedFiles(t *testing.T) {
+	f, o := steptest.New(t, steptest.Options{}), steptest.BatchOptions(5)
+	createTwoPartitions(f)
+	f.Catalog.BeforeCommit = func() {
+		f.Catalog.BeforeCommit = nil
+		tabletest.CommitEqualityDelete(t, f.Load(), tabletest.WriteFile(t, f.Load(), `[{"id":8,"s":"b"}]`))
+	}
+
+	o.Plan.Where, o.RewriteDeletes = "s = 'a'", true
+	rep, err := f.Compact(o)
+	require.NoError(t, err)
+	require.Equal(t, 3, rep.Before.PrunedFiles)
+	require.Len(t, tabletest.Rows(t, f.Load()), 11)
+}
+
+func TestConvert_DroppedKeyColumn(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	f.CreateWithFiles(2)
+	f.DeleteKeys(1, 1)
+	tx := f.Load().NewTransaction()
+	require.NoError(t, tx.UpdateSchema(true, false).DeleteColumn([]string{"id"}).Commit())
+	_, err := tx.Commit(t.Context())
+	require.NoError(t, err)
+	before := tabletest.Rows(t, f.Load())
+
+	rep, err := f.Compact(steptest.ConvertOptions())
+	require.NoError(t, err)
+	require.Equal(t, 1, rep.DeletesConverted)
+	require.Equal(t, before, tabletest.Rows(t, f.Load()))
+}
+
+// Only the conversion reveals the delete ratio of a file. No run rewrites more than its dry run lists.
+func TestConvert_Converges(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	f.CreateWithEqualityDeletes("3")
+	f.DeleteKeys(20, 5)
+
+	for _, want := range []struct{ converted, rewritten, commits int }{{2, 0, 1}, {0, 1, 1}, {0, 0, 0}} {
+		rep, err := f.Compact(compact.Options{RewriteDeletes: true, Plan: planner.Options{MinFileSize: 1}})
+		require.NoError(t, err)
+		require.Equal(t, []int{want.converted, want.rewritten}, []int{rep.DeletesConverted, rep.Rewritten.FilesIn})
+		require.Len(t, rep.Rounds, want.commits)
+	}
+}

@@ -1,0 +1,130 @@
+package compact
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/commit"
+	"compactor/internal/engine"
+	"compactor/internal/iceberg/manifest"
+	"compactor/internal/iceberg/tablename"
+	"compactor/internal/planner"
+	"compactor/internal/planner/tableplan"
+)
+
+// countDeleteWork counts the delete files to remove or replace independently of the groups: files that
+// apply to no data file and, with RewriteDeletes, position delete files that can be merged. tooLarge
+// lists the partitions whose position deletes do not fit in memory.
+func countDeleteWork(tbl *table.Table, plan *planner.Plan, o Options) (files int, tooLarge []planner.Skip) {
+	if o.RewriteDeletes {
+		merges := planner.NewMerges(tbl, plan)
+		files, tooLarge = merges.Files(), merges.TooLarge
+	}
+	return files + len(plan.Unused), tooLarge
+}
+
+// deleteRounds is the commit.Work that removes and merges the delete files of the current batch, and
+// repairs its manifests.
+type deleteRounds struct {
+	compaction *Compaction
+
+	finished bool
+	backlog  int // partitions that the last round left
+}
+
+// Pending looks for work before the claim is acquired.
+func (w *deleteRounds) Pending(ctx context.Context) (bool, error) {
+	if w.finished {
+		return false, nil
+	}
+
+	c := w.compaction
+	tbl, err := c.session.Reload(ctx)
+	if err != nil {
+		return false, err
+	}
+	plan, err := tableplan.Replan(ctx, tbl, c.plan)
+	if err != nil {
+		return false, fmt.Errorf("plan %s: %w", c.session.Name(), err)
+	}
+	return w.hasWork(tbl, plan), nil
+}
+
+func (w *deleteRounds) hasWork(tbl *table.Table, plan *planner.Plan) bool {
+	files, _ := countDeleteWork(tbl, plan, w.compaction.opts)
+	return files+len(plan.Malformed) > 0
+}
+
+func (w *deleteRounds) Prepare(ctx context.Context, r *commit.Round) (commit.Prepared, error) {
+	c, tbl := w.compaction, r.Table
+	plan, err := tableplan.Replan(ctx, tbl, c.plan)
+	if err != nil {
+		return nil, fmt.Errorf("plan %s under the claim: %w", c.session.Name(), err)
+	}
+	if r.Number == 1 {
+		c.adopt(tbl, plan)
+	}
+	if w.finished = !w.hasWork(tbl, plan); w.finished {
+		return nil, nil
+	}
+
+	// The engine reads the new files back.
+	change, err := engine.RewriteDeletes(ctx, tbl, r.Files, plan, c.opts.RewriteDeletes)
+	if err != nil {
+		return nil, fmt.Errorf("change delete files of %s: %w", c.session.Name(), err)
+	}
+	if w.finished = change.Empty() && len(plan.Malformed) == 0; w.finished {
+		return nil, nil
+	}
+	return &deleteCommit{rounds: w, round: r, written: manifest.Paths(change.Added), head: plan, change: change}, nil
+}
+
+// deleteCommit is the commit.Prepared of a delete round.
+type deleteCommit struct {
+	rounds  *deleteRounds
+	round   *commit.Round
+	written []string // new delete files, including those that a rebase has dropped
+
+	head      *planner.Plan // of the snapshot that change applies to
+	change    engine.DeleteRewrite
+	manifests manifest.Replacement
+}
+
+func (w *deleteCommit) Rebase(ctx context.Context, tbl *table.Table) (err error) {
+	if w.head, err = tableplan.Refresh(ctx, tbl, w.head); err != nil {
+		return fmt.Errorf("plan %s on its new head: %w", tablename.Of(tbl), err)
+	}
+	if w.change, err = w.change.Rebase(ctx, tbl, w.head); err != nil {
+		return fmt.Errorf("rebase delete files of %s: %w", tablename.Of(tbl), err)
+	}
+	if w.change.Empty() && len(w.head.Malformed) == 0 {
+		return commit.Invalidatedf("another writer has changed the same delete files of %s", tablename.Of(tbl))
+	}
+	return nil
+}
+
+func (w *deleteCommit) Stage(ctx context.Context, tbl *table.Table) (table.TableCommit, commit.Change, error) {
+	staged, err := w.manifests.Stage(ctx, tbl, w.round.Files.InBackground(ctx), w.change.Changes(), w.round.Summary())
+	return staged, w.round.NewSnapshot(), err
+}
+
+func (w *deleteCommit) Committed(snapshotID int64) {
+	// If writers add deletes as fast as rounds merge them, the rest is left for the next run.
+	rounds, remaining := w.rounds, w.change.Remaining
+	shrinking := rounds.backlog == 0 || remaining < rounds.backlog
+	rounds.finished, rounds.backlog = remaining == 0 || !shrinking, remaining
+
+	c, removed := rounds.compaction, slices.Concat(w.change.Unused, w.change.Merged)
+	w.round.Result.SnapshotID = &snapshotID
+	c.Tally.commitDeletes(w.head, removed, len(w.change.Added))
+	c.session.Log.Info().Int("round", w.round.Number).Int64("snapshot_id", snapshotID).
+		Int("files_in", len(removed)).Int("files_out", len(w.change.Added)).Msg("delete files committed")
+}
+
+func (w *deleteCommit) Unused(superseded []string) []string {
+	written := slices.Compact(slices.Concat(w.written, superseded)) // Deletion vectors share files.
+	return withoutCommitted(written, w.change.Changes(), &w.manifests)
+}

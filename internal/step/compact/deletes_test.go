@@ -1,0 +1,191 @@
+package compact_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/apache/arrow-go/v18/parquet/compress"
+	"github.com/apache/arrow-go/v18/parquet/file"
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"compactor/internal/iceberg/history"
+	"compactor/internal/outcome"
+	"compactor/internal/step/compact"
+	"compactor/internal/testing/steptest"
+	"compactor/internal/testing/tabletest"
+)
+
+// createWithDanglingDelete creates a table with one data file and a position delete for a file that
+// another writer has since removed.
+func createWithDanglingDelete(f *steptest.Fixture) {
+	f.T.Helper()
+	tbl := f.CreateWithFiles(2)
+	tbl = tabletest.CommitSharedPositionDelete(f.T, tbl, []int64{0})
+
+	tx := tbl.NewTransaction()
+	rewrite := tx.NewRewrite(nil)
+	tasks, err := tbl.Scan().PlanFiles(f.T.Context())
+	require.NoError(f.T, err)
+	for _, task := range tasks {
+		rewrite.DeleteFile(task.File)
+	}
+	require.NoError(f.T, rewrite.Commit(f.T.Context()))
+	next, err := tx.Commit(f.T.Context())
+	require.NoError(f.T, err)
+
+	tabletest.Append(f.T, next, `[{"id":100,"s":"x"}]`)
+}
+
+func TestCompact_RemovesDanglingDeletes(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	createWithDanglingDelete(f)
+	before, rows := tabletest.Files(t, f.Load()), tabletest.Rows(t, f.Load())
+	require.Len(t, tabletest.DeleteFilePaths(t, f.Load()), 1)
+
+	rep, err := f.Compact(compact.Options{DryRun: true})
+	require.NoError(t, err)
+	assert.Equal(t, outcome.Planned, rep.Status)
+	assert.Equal(t, 1, rep.Plan.DeleteFiles)
+	assert.Equal(t, "would rewrite 0 data files and remove or replace 1 delete file", rep.Reason)
+	require.Zero(t, f.Claim.Acquired())
+
+	rep, err = f.Compact(compact.Options{})
+	require.NoError(t, err)
+	assert.Equal(t, outcome.Done, rep.Status)
+	assert.Equal(t, 1, rep.DeletesRemoved)
+	assert.Zero(t, rep.Rewritten.FilesIn)
+	assert.Equal(t, 1, f.Claim.Acquired())
+	assert.Equal(t, 1, f.Catalog.Commits)
+	assert.Empty(t, tabletest.DeleteFilePaths(t, f.Load()))
+	assert.Equal(t, before, tabletest.Files(t, f.Load()), "no data file is rewritten")
+	assert.Equal(t, rows, tabletest.Rows(t, f.Load()))
+	assert.Equal(t, table.OpReplace, f.Load().CurrentSnapshot().Summary.Operation)
+
+	rep, err = f.Compact(compact.Options{})
+	require.NoError(t, err)
+	assert.Equal(t, outcome.NothingToDo, rep.Status)
+	assert.Equal(t, 1, f.Claim.Acquired())
+}
+
+func TestCompact_MergesPositionDeletes(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	f.CreateWithPositionDeletes()
+	data, rows := tabletest.Files(t, f.Load()), tabletest.Rows(t, f.Load())
+
+	rep, err := f.Compact(compact.Options{})
+	require.NoError(t, err)
+	require.Equal(t, outcome.NothingToDo, rep.Status, "RewriteDeletes is not set")
+
+	rep, err = f.Compact(compact.Options{RewriteDeletes: true})
+	require.NoError(t, err)
+	assert.Equal(t, outcome.Done, rep.Status)
+	assert.Equal(t, []int{3, 1}, []int{rep.DeletesRemoved, rep.DeletesAdded})
+	assert.Len(t, tabletest.DeleteFilePaths(t, f.Load()), 1)
+	assert.Equal(t, data, tabletest.Files(t, f.Load()))
+	assert.Equal(t, rows, tabletest.Rows(t, f.Load()))
+
+	rep, err = f.Compact(compact.Options{RewriteDeletes: true})
+	require.NoError(t, err)
+	assert.Equal(t, outcome.NothingToDo, rep.Status)
+}
+
+func TestCompact_RemovesMergedDeletesAfterConflict(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	f.Steps.RetryTimeout = time.Nanosecond
+	f.CreateWithPositionDeletes()
+	before := f.Files()
+	f.Catalog.BeforeCommit = func() {
+		f.Catalog.BeforeCommit = nil
+		tabletest.Append(t, f.Load(), `[{"id":999,"s":"foreign"}]`)
+	}
+
+	rep, err := f.Compact(compact.Options{RewriteDeletes: true})
+	require.ErrorIs(t, err, outcome.ErrConflict)
+	assert.Equal(t, outcome.Conflict, rep.Status)
+	assert.Empty(t, rep.KeptFiles)
+	assert.Subset(t, f.Files(), before)
+	assert.Len(t, f.Files(), len(before)+3, "only the other writer's data file, manifest and manifest list are new")
+	require.Len(t, tabletest.DeleteFilePaths(t, f.Load()), 3)
+
+	rep, err = f.Compact(compact.Options{RewriteDeletes: true})
+	require.NoError(t, err)
+	assert.Equal(t, 1, rep.DeletesAdded)
+	assert.Len(t, tabletest.Rows(t, f.Load()), 4)
+}
+
+func TestCompact_RebasesMergedDeletes(t *testing.T) {
+	for name, c := range map[string]struct {
+		write  func(*steptest.Fixture)
+		reused bool
+	}{
+		"append":          {func(f *steptest.Fixture) { f.AppendToBranch(table.MainBranch, 100) }, true},
+		"other branch":    {func(f *steptest.Fixture) { f.AppendToBranch(steptest.AuditBranch, 100) }, true},
+		"equality delete": {func(f *steptest.Fixture) { f.DeleteKeys(5, 1) }, true},
+		"position delete": {func(f *steptest.Fixture) { f.DeleteByPosition(5) }, true},
+		"rollback":        {func(f *steptest.Fixture) { rollBackTo(f, *f.Load().CurrentSnapshot().ParentSnapshotID) }, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := steptest.New(t, steptest.Options{})
+			f.CreateWithPositionDeletes()
+			var rows, files []string
+			f.Catalog.BeforeCommit = func() {
+				f.Catalog.BeforeCommit = nil
+				c.write(f)
+				rows, files = tabletest.Rows(t, f.Load()), f.Files()
+			}
+
+			rep, err := f.Compact(steptest.ConvertOptions())
+			require.NoError(t, err)
+			require.Equal(t, 1, rep.DeletesAdded)
+			require.Equal(t, rows, tabletest.Rows(t, f.Load()))
+
+			mergedAgain := slices.ContainsFunc(f.Files(), func(path string) bool {
+				return strings.HasSuffix(path, ".parquet") && !slices.Contains(files, path)
+			})
+			require.Equal(t, c.reused, !mergedAgain)
+		})
+	}
+}
+
+// The rollback restores the data files, and with them the need for the delete.
+func TestCompact_KeepsDanglingDeleteAfterRollback(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	createWithDanglingDelete(f)
+	f.Catalog.BeforeCommit = func() {
+		f.Catalog.BeforeCommit = nil
+		rollBackTo(f, history.Current(f.Load().Metadata())[2].SnapshotID)
+	}
+
+	_, err := f.Compact(steptest.ConvertOptions())
+	require.NoError(t, err)
+	require.Len(t, tabletest.Rows(t, f.Load()), 5)
+}
+
+func TestTableProperties_DeleteFileCodec(t *testing.T) {
+	for want, props := range map[compress.Compression]iceberg.Properties{
+		compress.Codecs.Gzip:   {"write.parquet.compression-codec": "gzip"},
+		compress.Codecs.Snappy: {"write.parquet.compression-codec": "gzip", "write.delete.parquet.compression-codec": "SNAPPY"},
+		compress.Codecs.Zstd:   {"write.delete.parquet.compression-codec": "lzo"},
+	} {
+		f := steptest.New(t, steptest.Options{})
+		f.CreateWithPositionDeletes()
+		f.CommitUpdates(table.NewSetPropertiesUpdate(props))
+
+		_, err := f.Compact(compact.Options{RewriteDeletes: true})
+		require.NoError(t, err)
+
+		deletes := tabletest.DeleteFilePaths(t, f.Load())
+		require.Len(t, deletes, 1)
+		reader, err := file.OpenParquetFile(strings.TrimPrefix(deletes[0], "file://"), false)
+		require.NoError(t, err)
+		chunk, err := reader.MetaData().RowGroup(0).ColumnChunk(0)
+		require.NoError(t, err)
+		require.Equal(t, want, chunk.Compression())
+		require.NoError(t, reader.Close())
+	}
+}

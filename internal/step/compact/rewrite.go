@@ -1,0 +1,244 @@
+package compact
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/commit"
+	"compactor/internal/engine"
+	"compactor/internal/iceberg/manifest"
+	"compactor/internal/planner"
+	"compactor/internal/planner/tableplan"
+	"compactor/internal/streams"
+	"compactor/internal/textfmt"
+)
+
+// rewriteRounds is the commit.Work that rewrites the groups of the current batch.
+type rewriteRounds struct {
+	compaction *Compaction
+	pacer      pacer
+
+	replanned bool // the plan is no longer the one from before the first round
+	contended bool // another writer has invalidated a rewritten group
+}
+
+func (w *rewriteRounds) run(ctx context.Context) error {
+	c := w.compaction
+	if !c.opts.Unclaimed {
+		return c.session.Run(ctx, commit.ClaimWork, w)
+	}
+
+	err := c.session.Run(ctx, commit.ClaimCommit, w)
+	return withAdvice(err, "set compact.claim_scope to work to hold the claim during the rewrite")
+}
+
+// withAdvice replaces the advice of a commit.StarvedError about invalidated work.
+func withAdvice(err error, advice string) error {
+	if starved, ok := errors.AsType[*commit.StarvedError](err); ok && errors.Is(starved.Cause, commit.ErrInvalidated) {
+		return &commit.StarvedError{Cause: starved.Cause, Times: starved.Times, Advice: advice}
+	}
+	return err
+}
+
+// Pending also reads a large table's new manifests, including those of the previous round, so that the
+// claim need not cover that.
+func (w *rewriteRounds) Pending(ctx context.Context) (bool, error) {
+	c := w.compaction
+	if len(c.plan.Groups) == 0 || !c.plan.IsBatch() || c.opts.Unclaimed {
+		return len(c.plan.Groups) > 0, nil
+	}
+
+	tbl, err := c.session.Reload(ctx)
+	if err != nil {
+		return false, err
+	}
+	if err := c.plan.Loader.Prefetch(ctx, tbl); err != nil {
+		return false, fmt.Errorf("plan %s: %w", c.session.Name(), err)
+	}
+	return true, nil
+}
+
+// Prepare rewrites and checks as many groups as fit into one round. It returns nil if no group succeeded.
+func (w *rewriteRounds) Prepare(ctx context.Context, r *commit.Round) (_ commit.Prepared, err error) {
+	c, tbl := w.compaction, r.Table
+	if tbl == nil {
+		if tbl, err = c.session.Reload(ctx); err != nil {
+			return nil, err
+		}
+	}
+	if err := w.planRound(ctx, tbl, r); err != nil {
+		return nil, err
+	}
+
+	for len(c.plan.Groups) > 0 {
+		groups, started := c.plan.Groups[:w.pacer.roundSize(c.plan.Groups, w.contended)], time.Now()
+		results, err := c.rewriter.Rewrite(ctx, tbl, r.Files, groups)
+		if err != nil {
+			return nil, fmt.Errorf("rewrite %s of %s: %w", textfmt.Count(len(groups), "group"), c.session.Name(), err)
+		}
+		rewriteTime := time.Since(started)
+
+		succeeded, err := c.Tally.filterSucceeded(results)
+		if err != nil {
+			return nil, err
+		}
+		if len(succeeded) > 0 {
+			rewritten, err := checkRewrite(ctx, c, tbl, r, succeeded)
+			return &roundCommit{rewriteCommit: rewritten, groups: groups, rewriteTime: rewriteTime}, err
+		}
+
+		// Try the next groups in the same round, so that failing groups do not use up the round limit.
+		c.plan.RemoveGroups(groups)
+		if maxHold := w.pacer.maxHold; maxHold > 0 && r.Elapsed() >= maxHold {
+			break
+		}
+	}
+
+	w.replanned = true
+	return nil, nil
+}
+
+// planRound updates the plan. The first round replans, because the table may have changed before the
+// claim was acquired, and so does a round after a discarded one. Other rounds keep the remaining groups
+// and check them against the new head.
+func (w *rewriteRounds) planRound(ctx context.Context, tbl *table.Table, r *commit.Round) error {
+	c := w.compaction
+	isFirst := r.Number == 1 && !w.replanned
+	wouldRepeatWork := c.opts.Plan.RewriteAll && c.Tally.hasCommittedBatch()
+
+	planning := tableplan.Refresh
+	if isFirst || r.Repeated && !wouldRepeatWork {
+		planning = tableplan.Replan
+	}
+	plan, err := planning(ctx, tbl, c.plan)
+	if err != nil {
+		return fmt.Errorf("plan %s under the claim: %w", c.session.Name(), err)
+	}
+	if c.plan = plan; isFirst {
+		c.adopt(tbl, plan)
+	}
+
+	// One changed file invalidates its whole group, so a busy writer could starve a large one.
+	if w.contended && c.opts.Sort.MaxBytes > 0 && plan.SplitGroups(0, 0) {
+		c.Tally.splitGroups(plan)
+	}
+	return nil
+}
+
+// roundCommit is a rewriteCommit whose groups this process rewrote.
+type roundCommit struct {
+	*rewriteCommit
+
+	groups      []planner.Group // that the round attempted
+	rewriteTime time.Duration
+}
+
+func (w *roundCommit) Committed(snapshotID int64) {
+	w.rewriteCommit.Committed(snapshotID)
+
+	// Groups that a rebase dropped stay in the plan for a later round.
+	c := w.compaction
+	c.rewrites.pacer.observe(w.groups, w.rewriteTime, w.round.Elapsed())
+	c.plan.RemoveGroups(slices.DeleteFunc(slices.Clone(w.groups), w.wasDropped))
+}
+
+// Unused adds the outputs of dropped groups, which only this round knows.
+func (w *roundCommit) Unused(superseded []string) []string {
+	unused := slices.Clone(superseded)
+	for _, r := range w.dropped {
+		unused = append(unused, manifest.Paths(r.Outputs)...)
+	}
+	return w.rewriteCommit.Unused(unused)
+}
+
+// rewriteCommit is the commit.Prepared of rewritten groups.
+type rewriteCommit struct {
+	compaction *Compaction
+	round      *commit.Round
+
+	plan      *planner.Plan        // of the snapshot that the results apply to
+	results   []engine.Result      // groups to commit
+	dropped   []engine.Result      // groups that concurrent commits invalidated
+	rowCheck  engine.CheckResult   // from the latest check or rebase
+	manifests manifest.Replacement // reuses manifests across commit attempts
+}
+
+// checkRewrite checks the row counts of results against tbl, the version that the batch was planned on.
+func checkRewrite(ctx context.Context, c *Compaction, tbl *table.Table, r *commit.Round, results []engine.Result) (*rewriteCommit, error) {
+	rowCheck, err := c.rewriter.Check(ctx, tbl, c.plan, results)
+	if err != nil {
+		return nil, fmt.Errorf("check row counts of %s: %w", c.session.Name(), err)
+	}
+	return &rewriteCommit{compaction: c, round: r, plan: c.plan, results: results, rowCheck: rowCheck}, nil
+}
+
+func (w *rewriteCommit) Rebase(ctx context.Context, tbl *table.Table) error {
+	c := w.compaction
+	head, err := tableplan.Refresh(ctx, tbl, w.plan)
+	if err != nil {
+		return fmt.Errorf("plan %s on its new head: %w", c.session.Name(), err)
+	}
+	if w.rowCheck, err = c.rewriter.Rebase(ctx, tbl, w.round.Files, head, w.rowCheck, w.results); err != nil {
+		return fmt.Errorf("rebase rewrite of %s: %w", c.session.Name(), err)
+	}
+	w.plan = head
+
+	// Rebase sets Err on each result that is no longer valid. Groups share no data files, so the rest
+	// can still be committed.
+	var valid []engine.Result
+	for _, r := range w.results {
+		if r.Err == nil {
+			valid = append(valid, r)
+			continue
+		}
+		c.session.Log.Warn().Err(r.Err).Str("group", r.Group.ID).Msg("group is left for a later round")
+		w.dropped = append(w.dropped, r)
+		c.rewrites.contended = true
+	}
+	if w.results = valid; len(valid) == 0 {
+		return commit.Invalidatedf("other writers changed every group while it was being rewritten")
+	}
+	return nil
+}
+
+func (w *rewriteCommit) Stage(ctx context.Context, tbl *table.Table) (table.TableCommit, commit.Change, error) {
+	// Published results were not planned here, and a converter may have started since.
+	if err := streams.CheckNotStaging(tbl, w.plan.StreamMaxAge()); err != nil {
+		return table.TableCommit{}, nil, err
+	}
+	staged, err := w.manifests.Stage(ctx, tbl, w.round.Files.InBackground(ctx), engine.Changes(w.results, w.rowCheck), w.round.Summary())
+	return staged, w.round.NewSnapshot(), err
+}
+
+func (w *rewriteCommit) Committed(snapshotID int64) {
+	c, rep := w.compaction, &w.round.Result
+	rep.Groups, rep.Change, rep.SnapshotID = len(w.results), changeOf(w.results), &snapshotID
+	c.plan = w.plan
+	c.Tally.commitGroups(w.plan, w.results)
+	c.Tally.commitDeletes(w.plan, w.rowCheck.UnusedDeletes, 0)
+	c.session.Log.Info().Int("round", w.round.Number).Int64("snapshot_id", snapshotID).
+		Int("files_in", rep.Change.FilesIn).Int("files_out", rep.Change.FilesOut).Msg("round committed")
+}
+
+// Unused keeps the manifests and delete files that the last request took over from an earlier one.
+func (w *rewriteCommit) Unused(superseded []string) []string {
+	return withoutCommitted(slices.Clone(superseded), engine.Changes(w.results, w.rowCheck), &w.manifests)
+}
+
+func (w *rewriteCommit) wasDropped(g planner.Group) bool {
+	return slices.ContainsFunc(w.dropped, func(r engine.Result) bool { return r.Group.ID == g.ID })
+}
+
+// withoutCommitted removes from paths the files that changes add and the manifests that were last staged.
+func withoutCommitted(paths []string, changes manifest.FileChanges, manifests *manifest.Replacement) []string {
+	added := make(map[string]bool)
+	for _, a := range changes.Add {
+		added[a.File.FilePath()] = true
+	}
+	return slices.DeleteFunc(paths, func(path string) bool { return added[path] || manifests.References(path) })
+}

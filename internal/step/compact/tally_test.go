@@ -1,0 +1,67 @@
+package compact_test
+
+import (
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"compactor/internal/outcome"
+	"compactor/internal/step/compact"
+	"compactor/internal/step/expire"
+	"compactor/internal/step/manifests"
+	"compactor/internal/testing/steptest"
+	"compactor/internal/testing/tabletest"
+)
+
+func TestReport_RowCountVerified(t *testing.T) {
+	for _, equalityDeletes := range []bool{false, true} {
+		f := steptest.New(t, steptest.Options{})
+		tbl := f.CreateWithFiles(3)
+		if equalityDeletes {
+			tabletest.CommitEqualityDelete(t, tbl, tabletest.WriteFile(t, tbl, tabletest.SequentialRows(2, 2)))
+		}
+
+		rep, err := f.Compact(compact.Options{Plan: steptest.SmallPlanOptions(), DryRun: true})
+		require.NoError(t, err)
+		require.False(t, rep.Rewritten.RowCountVerified, "a dry run checks no rows")
+
+		rep, err = f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
+		require.NoError(t, err)
+		require.Equal(t, 3, rep.Rewritten.FilesIn)
+		require.True(t, rep.Rewritten.RowCountVerified)
+	}
+}
+
+func TestReport_OmitsUncommittedWork(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	f.CreateWithSnapshots(4)
+	f.Claim.Busy = true
+
+	rep, err := f.Steps.RewriteManifests(t.Context(), f.Load(), manifests.Options{})
+	require.ErrorIs(t, err, outcome.ErrClaimHeld)
+	require.Equal(t, 4, rep.Manifests.After)
+	require.Zero(t, rep.Manifests.Rewritten)
+	require.Zero(t, rep.Manifests.Created)
+
+	rep, err = f.Expire(expire.Options{RetainLast: 1})
+	require.ErrorIs(t, err, outcome.ErrClaimHeld)
+	require.Equal(t, 4, rep.Expire.Retained)
+	require.Empty(t, rep.Expire.Snapshots)
+}
+
+func TestWorkLeft_FailedGroup(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	f.CreateWithFiles(4)
+	for _, path := range f.Files() {
+		if strings.HasSuffix(path, ".parquet") {
+			require.NoError(t, os.Remove(path))
+		}
+	}
+
+	rep, err := f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
+	require.Error(t, err)
+	require.Len(t, rep.Failed, rep.GroupsLeft)
+	require.Equal(t, 4, rep.FilesLeft)
+}

@@ -1,0 +1,167 @@
+package distributed
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+
+	"github.com/apache/iceberg-go/table"
+	"github.com/twmb/avro/ocf"
+
+	"compactor/internal/gc"
+	"compactor/internal/iceberg/tablename"
+	"compactor/internal/parallel"
+	"compactor/internal/planner"
+	"compactor/internal/store"
+	"compactor/internal/tableio"
+)
+
+// fileLists stores the group of each task in the table's metadata directory, so that tasks stay small
+// and workers read no manifests. A list is an Avro file of JSON strings; see shardFiles for the reason.
+type fileLists struct {
+	storage   *store.FS
+	locations table.LocationProvider
+}
+
+// openFileLists must be given the table as the catalog returned it, so that no task decides which
+// directory is read or deleted from.
+func openFileLists(ctx context.Context, current *table.Table) (fileLists, error) {
+	locations, err := current.LocationProvider()
+	if err != nil {
+		return fileLists{}, fmt.Errorf("find metadata location of %s: %w", tablename.Of(current), err)
+	}
+	storage, err := tableio.Open(ctx, current)
+	return fileLists{storage, locations}, err
+}
+
+// path names a list after a digest of the whole task. A modified task therefore has no list.
+func (l fileLists) path(t Task) string {
+	encoded, _ := json.Marshal(t) // Every field can be encoded.
+	return l.locations.NewMetadataLocation(fmt.Sprintf("compactor-task-%x.avro", sha256.Sum256(encoded)))
+}
+
+// groupDigest returns a digest of everything that a worker is told about a group. The worker compares
+// it with what it read, and Publish compares it with the table.
+func groupDigest(g planner.Group) (string, error) {
+	sum := sha256.New()
+	if err := g.Encode(json.NewEncoder(sum).Encode); err != nil {
+		return "", fmt.Errorf("encode %s: %w", g.Name(), err)
+	}
+	return hex.EncodeToString(sum.Sum(nil)), nil
+}
+
+// writeFileLists stores groups[i] as the list of tasks[i], and sets the task's digest.
+func writeFileLists(ctx context.Context, current *table.Table, tasks []Task, groups []planner.Group) error {
+	lists, err := openFileLists(ctx, current)
+	if err != nil {
+		return err
+	}
+
+	return parallel.ForEach(ctx, parallel.Requests, groups, func(_ context.Context, i int, g planner.Group) error {
+		list, digest, err := encodeFileList(g)
+		if err != nil {
+			return fmt.Errorf("encode %s: %w", g.Name(), err)
+		}
+		tasks[i].Digest = digest
+		return lists.write(tasks[i], list)
+	})
+}
+
+func (l fileLists) write(t Task, list []byte) error {
+	if err := l.storage.WriteFile(l.path(t), list); err != nil {
+		return fmt.Errorf("write file list of %s: %w", t.Group, err)
+	}
+	return nil
+}
+
+// encodeFileList returns the list of a group and its groupDigest.
+func encodeFileList(g planner.Group) (list []byte, digest string, err error) {
+	var file, line bytes.Buffer
+	// Many lists are encoded at once, and Snappy needs far less memory than the other codecs.
+	out, err := ocf.NewWriter(&file, stringSchema, ocf.WithCodec(ocf.SnappyCodec()))
+	if err != nil {
+		return nil, "", fmt.Errorf("write header: %w", err)
+	}
+
+	sum := sha256.New()
+	records := json.NewEncoder(io.MultiWriter(sum, &line))
+	err = g.Encode(func(record any) error {
+		line.Reset()
+		if err := records.Encode(record); err != nil {
+			return fmt.Errorf("encode record: %w", err)
+		}
+		return out.Encode(new(line.String()))
+	})
+	err = errors.Join(err, out.Close())
+	return file.Bytes(), hex.EncodeToString(sum.Sum(nil)), err
+}
+
+// read returns the group of t. planned is the table version that t was planned on.
+func (l fileLists) read(planned *table.Table, t Task) (planner.Group, error) {
+	path := l.path(t)
+	file, err := l.storage.Open(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return planner.Group{}, fmt.Errorf("%s has no file list, because its run has ended or the task was modified; plan the table again: %w", t.Group, err)
+	}
+	if err != nil {
+		return planner.Group{}, fmt.Errorf("read file list of %s: %w", t.Group, err)
+	}
+
+	g, err := decodeFileList(file, planned, t.Plan)
+	if err = errors.Join(err, file.Close()); err != nil {
+		return planner.Group{}, fmt.Errorf("read file list %s: %w", path, err)
+	}
+
+	digest, err := groupDigest(g)
+	if err != nil {
+		return planner.Group{}, err
+	}
+	if digest != t.Digest {
+		return planner.Group{}, fmt.Errorf("file list %s was modified after %s was planned; plan the table again", path, t.Group)
+	}
+	return g, nil
+}
+
+func decodeFileList(r io.Reader, planned *table.Table, o planner.Options) (planner.Group, error) {
+	in, err := ocf.NewReader(r)
+	if err != nil {
+		return planner.Group{}, fmt.Errorf("read header: %w", err)
+	}
+
+	g, err := planner.DecodeGroup(planned, o, func(record any) error {
+		var text string
+		if err := in.Decode(&text); err != nil {
+			return fmt.Errorf("read record: %w", err)
+		}
+		return json.Unmarshal([]byte(text), record)
+	})
+	return g, errors.Join(err, in.Close())
+}
+
+// removeFileLists deletes the lists of tasks that will not run again. Publishing never reads them. A
+// failure only leaves orphan files.
+func (c *coordinator) removeFileLists(ctx context.Context, current *table.Table, tasks []Task) {
+	if len(tasks) == 0 {
+		return
+	}
+	ctx, cancel := gc.CleanupContext(ctx)
+	defer cancel()
+
+	lists, err := openFileLists(ctx, current)
+	if err == nil && !lists.storage.DeletesDisabled() {
+		paths := make([]string, len(tasks))
+		for i, t := range tasks {
+			paths[i] = lists.path(t)
+		}
+		err = gc.DeleteUncommitted(ctx, current, paths)
+	}
+	if err != nil {
+		c.session.Log.Warn().Err(err).Msg("failed to delete the file lists of tasks; they remain until orphan removal")
+	}
+}

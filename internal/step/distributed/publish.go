@@ -1,0 +1,264 @@
+package distributed
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/commit"
+	"compactor/internal/engine"
+	"compactor/internal/iceberg/branchview"
+	"compactor/internal/iceberg/manifest"
+	"compactor/internal/iceberg/tablename"
+	"compactor/internal/outcome"
+	"compactor/internal/parallel"
+	"compactor/internal/planner"
+	"compactor/internal/planner/tableplan"
+	"compactor/internal/result"
+	"compactor/internal/step/compact"
+	"compactor/internal/tableio"
+)
+
+// Publish commits the results of Work on the branch that was planned, and deletes the file lists of the
+// tasks that succeeded.
+func Publish(ctx context.Context, o Options, current *table.Table, results []TaskResult) (result.Step, error) {
+	if len(results) > 0 {
+		current = branchview.Table(current, results[0].Branch)
+	}
+
+	c := newCoordinator(o, result.StepPublish, current)
+	err := c.publish(ctx, current, results)
+	if err == nil || errors.Is(err, outcome.ErrPartial) {
+		var finished []Task
+		for _, r := range results {
+			if r.Engine != "" { // The caller may run a failed task again.
+				finished = append(finished, r.Task)
+			}
+		}
+		c.removeFileLists(ctx, current, finished)
+	}
+	return c.compaction.End(ctx, err)
+}
+
+func (c *coordinator) publish(ctx context.Context, current *table.Table, results []TaskResult) error {
+	s := c.session
+	if len(results) == 0 {
+		return s.Conclude(outcome.NothingToDo, result.NoResults)
+	}
+	origin := results[0].Task
+	base, err := c.plannedTable(ctx, current, origin)
+	if err != nil {
+		return err
+	}
+	if results, err = selectResults(results, origin); err != nil {
+		return err
+	}
+
+	s.Result.Groups = len(results)
+	alreadyPublished := false
+	for batch, err := range c.compaction.Reproduce(ctx, base, origin.Plan) {
+		if err != nil {
+			return err
+		}
+		succeeded, later, err := c.loadResults(ctx, base, batch, results)
+		if err == nil {
+			err = c.leaveGroupsWithoutResult(ctx, current, batch.Plan, results)
+		}
+		if results = later; err == nil && len(succeeded) > 0 && batch.Plan.IsBatch() {
+			current, err = s.Reload(ctx)
+		}
+		if err != nil {
+			return err
+		}
+		if len(succeeded) == 0 {
+			continue
+		}
+
+		switch err := c.compaction.Publish(ctx, current, base, succeeded, origin.Plan.Now); {
+		case errors.Is(err, compact.ErrAlreadyPublished):
+			alreadyPublished = true
+		case errors.Is(err, outcome.ErrSkipped) && batch.Plan.IsBatch(): // The other batches may still be valid.
+			c.compaction.Tally.Skip(planner.Skip{Subject: "batch of " + succeeded[0].Group.ID, Reason: err.Error()})
+		case err != nil:
+			return err
+		}
+	}
+
+	if alreadyPublished && c.compaction.Tally.Commits()+len(s.Result.Failed)+len(s.Result.Skipped) == 0 {
+		return s.Conclude(outcome.NothingToDo, result.AlreadyPublished)
+	}
+	return c.compaction.Conclude()
+}
+
+// leaveGroupsWithoutResult records the groups of plan that are missing from results.
+func (c *coordinator) leaveGroupsWithoutResult(ctx context.Context, current *table.Table, plan *planner.Plan, results []TaskResult) error {
+	hasResult := make(map[string]bool, len(results))
+	for _, r := range results {
+		hasResult[r.Group] = true
+	}
+	if !slices.ContainsFunc(plan.Groups, func(g planner.Group) bool { return !hasResult[g.ID] }) {
+		return nil
+	}
+
+	// Refreshing drops the groups that an earlier Publish has committed.
+	head, err := tableplan.Refresh(ctx, current, plan)
+	if err != nil {
+		return fmt.Errorf("plan %s: %w", c.session.Name(), err)
+	}
+	for _, g := range head.Groups {
+		if !hasResult[g.ID] {
+			c.compaction.Tally.Leave(g)
+			c.session.Result.Distribution.MissingResults++
+			c.session.Result.Groups++
+		}
+	}
+	return nil
+}
+
+// plannedTable returns the table version that a task was planned on, if its result can be published.
+func (c *coordinator) plannedTable(ctx context.Context, current *table.Table, t Task) (*table.Table, error) {
+	if !slices.Equal(t.Table, current.Identifier()) {
+		return nil, fmt.Errorf("these are results for %s, not for %s: %w", tablename.String(t.Table), tablename.Of(current), outcome.ErrSkipped)
+	}
+	if planned := cmp.Or(t.Branch, table.MainBranch); planned != branchview.Name(current) {
+		return nil, fmt.Errorf("these are results for branch %s, not for %s: %w", planned, branchview.Name(current), outcome.ErrSkipped)
+	}
+	if err := cmp.Or(branchview.Check(current), commit.CheckFileAge(t.Plan.Now)); err != nil {
+		return nil, err
+	}
+	return tableOfTask(ctx, current, t, c.opts.Commit.Version)
+}
+
+// selectResults returns one result per group. It runs before the first batch is committed, because a
+// failed integrity check casts doubt on all results.
+func selectResults(results []TaskResult, origin Task) (selected []TaskResult, err error) {
+	// Only the first result of each group is used, so sort successes before failures.
+	slices.SortStableFunc(results, func(a, b TaskResult) int { return cmp.Compare(min(1, len(a.Error)), min(1, len(b.Error))) })
+	seen := make(map[[2]string]bool) // A result with another digest is kept, so that it is rejected later.
+	for _, r := range results {
+		if err := checkSamePlan(r.Task, origin); err != nil {
+			return nil, err
+		}
+		key := [2]string{r.Group, r.Digest}
+		if seen[key] {
+			continue
+		}
+		if r.IntegrityFailed {
+			return nil, fmt.Errorf("group %s: %s: %w", r.Group, r.Error, outcome.ErrIntegrity)
+		}
+		seen[key], selected = true, append(selected, r)
+	}
+	return selected, nil
+}
+
+// loadResults validates the results of a batch and reads their outputs. It returns the groups that
+// succeeded, and the results that belong to later batches.
+func (c *coordinator) loadResults(
+	ctx context.Context, base *table.Table, batch compact.Batch, results []TaskResult,
+) (succeeded []engine.Result, later []TaskResult, err error) {
+	groups := make(map[string]planner.Group, len(batch.Plan.Groups))
+	for _, g := range batch.Plan.Groups {
+		groups[g.ID] = g
+	}
+
+	var done []TaskResult
+	for _, r := range results {
+		g, planned := groups[r.Group]
+		if !planned {
+			later = append(later, r)
+			continue
+		}
+		if err := r.checkGroup(g); err != nil {
+			return nil, nil, err
+		}
+
+		if r.Engine == "" {
+			c.compaction.Tally.Fail(g, errors.New(cmp.Or(r.Error, "no outputs: the task was not run by compactor work")))
+			continue
+		}
+		if r.Checksum != r.computeChecksum() {
+			return nil, nil, fmt.Errorf("the result of %s was modified after compactor work wrote it: %w", r.Group, outcome.ErrSkipped)
+		}
+		c.compaction.Tally.Skip(r.Skipped...)
+		done = append(done, r)
+	}
+	if len(later) > 0 && batch.IsLast {
+		return nil, nil, later[0].mismatchError()
+	}
+
+	succeeded = make([]engine.Result, len(done))
+	err = parallel.ForEach(ctx, parallel.Requests, done, func(ctx context.Context, i int, r TaskResult) error {
+		outputs, err := readOutputs(ctx, base, r)
+		succeeded[i] = engine.NewResult(r.rewrittenPart(groups[r.Group]), outputs, r.Engine, r.Ordered)
+		return err
+	})
+	return succeeded, later, err
+}
+
+// readOutputs returns the data files in a result's manifests, after checking that they exist.
+func readOutputs(ctx context.Context, tbl *table.Table, r TaskResult) ([]iceberg.DataFile, error) {
+	var manifests []iceberg.ManifestFile
+	for _, m := range r.Outputs {
+		manifests = append(manifests, manifest.File(m).Manifest(tbl.Metadata().Version()))
+	}
+	outputs, err := readDataFiles(ctx, tbl, manifests)
+	if err != nil {
+		return nil, err
+	}
+	if err := checkOutputsExist(ctx, tbl, outputs); err != nil {
+		return nil, fmt.Errorf("%s: %w", r.Group, err)
+	}
+	return outputs, nil
+}
+
+// checkOutputsExist returns an error if an output was deleted or does not have its recorded size.
+func checkOutputsExist(ctx context.Context, tbl *table.Table, outputs []iceberg.DataFile) error {
+	files, err := tableio.Open(ctx, tbl)
+	if err != nil {
+		return err
+	}
+	for _, df := range outputs {
+		info, err := files.Stat(df.FilePath())
+		if err != nil {
+			return fmt.Errorf("check output: %w", err)
+		}
+		if info.Size() != df.FileSizeBytes() {
+			return fmt.Errorf("output %s has %d bytes, not %d: %w", df.FilePath(), info.Size(), df.FileSizeBytes(), outcome.ErrIntegrity)
+		}
+	}
+	return nil
+}
+
+// readDataFiles returns the live data files in manifests, including their column statistics.
+func readDataFiles(ctx context.Context, tbl *table.Table, manifests []iceberg.ManifestFile) (out []iceberg.DataFile, err error) {
+	reader, err := manifest.NewReader(ctx, tbl)
+	if err != nil {
+		return nil, fmt.Errorf("read outputs: %w", err)
+	}
+	reader.AllFields = true
+	for _, m := range manifests {
+		for e, err := range reader.Entries(ctx, m) {
+			if err != nil {
+				return nil, fmt.Errorf("read outputs: %w", err)
+			}
+			out = append(out, e.DataFile())
+		}
+	}
+	return out, nil
+}
+
+// atSnapshot returns an in-memory copy of tbl whose main branch points to the given snapshot.
+func atSnapshot(tbl *table.Table, id int64) (*table.Table, error) {
+	meta, err := manifest.ModifiedMetadata(tbl, func(b *table.MetadataBuilder) error {
+		return b.SetSnapshotRef(table.MainBranch, id, table.BranchRef)
+	})
+	if err != nil {
+		return nil, fmt.Errorf("read snapshot %d of %s: %w", id, tablename.Of(tbl), err)
+	}
+	return table.New(tbl.Identifier(), meta, tbl.MetadataLocation(), tbl.FS, nil), nil
+}

@@ -1,0 +1,198 @@
+package distributed
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"math/big"
+	"path"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/catalog"
+	"compactor/internal/iceberg/branchview"
+	"compactor/internal/iceberg/history"
+	"compactor/internal/iceberg/manifest"
+	"compactor/internal/iceberg/metadatafile"
+	"compactor/internal/iceberg/snapshot"
+	"compactor/internal/iceberg/tablename"
+	"compactor/internal/outcome"
+	"compactor/internal/planner"
+)
+
+// publishMargin is the time reserved for the commit before remote results could be removed as orphans.
+const publishMargin = time.Hour
+
+// Task identifies one group of a plan. The group's files are listed in the table's metadata directory, so
+// the size of a Task does not depend on them. It contains no credentials, and must not be modified.
+type Task struct {
+	Version  string          `json:"version"` // compactor version
+	Table    []string        `json:"table"`
+	Branch   string          `json:"branch,omitempty"` // empty for main
+	Metadata string          `json:"metadata_file"`
+	Snapshot int64           `json:"snapshot_id"`
+	Layout   string          `json:"layout"` // digest of the table's UUID, schema, partition spec, sort order and properties
+	Plan     planner.Options `json:"plan"`
+	Group    string          `json:"group"`
+	Digest   string          `json:"digest"` // digest of the group's file list
+	Files    int             `json:"files"`
+	Bytes    int64           `json:"bytes"`
+	Rewrite  RewriteSettings `json:"rewrite"`
+}
+
+// RewriteSettings tells a worker how to configure its Rewriter. The values are spelled as in the
+// configuration file.
+type RewriteSettings struct {
+	Engine     string `json:"engine,omitempty"`
+	Recompress bool   `json:"recompress,omitempty"`
+	StoreCopy  string `json:"store_copy,omitempty"`
+}
+
+// OutputManifest describes a manifest that lists a task's output files. Callers should treat it as
+// opaque. It can be encoded as JSON.
+type OutputManifest manifest.File
+
+// TaskResult is the outcome of a Task. It must be passed to Publish unmodified.
+type TaskResult struct {
+	Task
+	Engine          string           `json:"engine,omitempty"`
+	Ordered         bool             `json:"ordered,omitempty"` // the outputs preserve the row order of the inputs
+	Outputs         []OutputManifest `json:"outputs,omitempty"`
+	Skipped         []planner.Skip   `json:"skipped,omitempty"`       // why some of the group's files were not rewritten
+	SkippedFiles    []byte           `json:"skipped_files,omitempty"` // big-endian bitmap of their indexes in the group
+	Error           string           `json:"error,omitempty"`
+	IntegrityFailed bool             `json:"halt,omitempty"` // Error is a failed integrity check
+	Checksum        string           `json:"sum,omitempty"`  // SHA-256 of the other fields
+}
+
+// computeChecksum binds the outputs to their group. Committing another group's outputs would lose some rows
+// and duplicate others.
+func (r TaskResult) computeChecksum() string {
+	r.Checksum = ""
+	encoded, _ := json.Marshal(r) // Every field can be encoded.
+	sum := sha256.Sum256(encoded)
+	return hex.EncodeToString(sum[:])
+}
+
+// skippedFiles returns the value of TaskResult.SkippedFiles for a group of which only a part was rewritten.
+func skippedFiles(planned, rewritten planner.Group) []byte {
+	done := make(map[string]bool, len(rewritten.Files))
+	for _, f := range rewritten.Files {
+		done[f.Data.FilePath()] = true
+	}
+
+	var skipped big.Int
+	for i, f := range planned.Files {
+		if !done[f.Data.FilePath()] {
+			skipped.SetBit(&skipped, i, 1)
+		}
+	}
+	return skipped.Bytes()
+}
+
+// rewrittenPart returns the planned group without the files that the worker skipped.
+func (r TaskResult) rewrittenPart(planned planner.Group) planner.Group {
+	if len(r.SkippedFiles) == 0 {
+		return planned
+	}
+
+	var files []snapshot.File
+	skipped := new(big.Int).SetBytes(r.SkippedFiles)
+	for i, f := range planned.Files {
+		if skipped.Bit(i) == 0 {
+			files = append(files, f)
+		}
+	}
+	part, _ := planned.WithFiles(files)
+	return part
+}
+
+// tableOfTask returns the table as it was when t was planned.
+func tableOfTask(ctx context.Context, current *table.Table, t Task, version string) (*table.Table, error) {
+	if t.Version != version {
+		return nil, fmt.Errorf("%s was planned by version %s, but this is %s; use the same compactor version everywhere: %w", t.Group, t.Version, version, outcome.ErrSkipped)
+	}
+
+	state, err := readOwnMetadata(ctx, current, t.Metadata)
+	switch {
+	case err == nil:
+		state, err = catalog.WithColumnDefaults(ctx, table.New(current.Identifier(), state, t.Metadata, current.FS, nil))
+		if err != nil {
+			return nil, err
+		}
+		return branchview.Select(table.New(current.Identifier(), state, t.Metadata, current.FS, nil), t.Branch)
+	case !errors.Is(err, fs.ErrNotExist):
+		return nil, err
+	case current.SnapshotByID(t.Snapshot) == nil || layoutDigest(current) != t.Layout:
+		return nil, fmt.Errorf("%s has changed too much since it was planned: plan it again: %w: %w", tablename.Of(current), err, outcome.ErrSkipped)
+	}
+
+	// Many tables keep only their last 100 metadata files. The snapshot is enough to reproduce the plan.
+	return atSnapshot(current, t.Snapshot)
+}
+
+// readOwnMetadata is like readMetadataAt for an untrusted location. A file counts as missing unless it is
+// in the metadata log or next to the current one. Forged metadata could drop a column or redirect outputs.
+func readOwnMetadata(ctx context.Context, current *table.Table, location string) (table.Metadata, error) {
+	dir, _ := path.Split(location)
+	ownDir, _ := path.Split(current.MetadataLocation())
+	if dir != ownDir && !slices.Contains(history.MetadataLog(current.Metadata()), location) {
+		return nil, fmt.Errorf("find %s among the table's metadata files: %w", location, fs.ErrNotExist)
+	}
+	return readMetadataAt(ctx, current, location)
+}
+
+// layoutDigest returns a digest of the table state, other than the snapshot, that a plan depends on.
+func layoutDigest(tbl *table.Table) string {
+	encoded, _ := json.Marshal([]any{ // Every value can be encoded.
+		tbl.Metadata().TableUUID(), tbl.Schema().ID, tbl.Metadata().DefaultPartitionSpec(), tbl.Metadata().DefaultSortOrder(), tbl.Properties(),
+	})
+	sum := sha256.Sum256(encoded)
+	return hex.EncodeToString(sum[:])
+}
+
+// checkSamePlan returns ErrSkipped unless t and origin come from one plan.
+func checkSamePlan(t, origin Task) error {
+	sameTable := slices.Equal(t.Table, origin.Table) && t.Metadata == origin.Metadata && t.Snapshot == origin.Snapshot && t.Layout == origin.Layout
+	if !sameTable || t.Branch != origin.Branch || t.Version != origin.Version || !reflect.DeepEqual(t.Plan, origin.Plan) {
+		return fmt.Errorf("%s of %s belongs to a different plan than %s; do not mix the output of separate compactor tasks runs: %w",
+			t.Group, tablename.String(t.Table), origin.Group, outcome.ErrSkipped)
+	}
+	return nil
+}
+
+// checkGroup returns ErrSkipped unless t describes g. The digest shows that the worker was given exactly
+// the files, deletes and counts that the manifests have.
+func (t Task) checkGroup(g planner.Group) error {
+	if digest, err := groupDigest(g); err != nil || digest == t.Digest {
+		return err
+	}
+	return t.mismatchError()
+}
+
+func (t Task) mismatchError() error {
+	return fmt.Errorf("%s does not match the plan reproduced from %s; plan the table again: %w", t.Group, t.Metadata, outcome.ErrSkipped)
+}
+
+// readMetadataAt reads a metadata file and verifies that it belongs to tbl.
+func readMetadataAt(ctx context.Context, tbl *table.Table, location string) (table.Metadata, error) {
+	storage, err := tbl.FS(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("read metadata file %s: %w", location, err)
+	}
+	meta, err := metadatafile.Load(storage, location)
+	if err != nil {
+		return nil, err
+	}
+	if uuid := meta.TableUUID(); uuid != tbl.Metadata().TableUUID() {
+		return nil, fmt.Errorf("metadata file %s has table UUID %s, but the catalog reports %s: it belongs to another table", location, uuid, tbl.Metadata().TableUUID())
+	}
+	return meta, nil
+}

@@ -1,0 +1,186 @@
+package expire
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/gc"
+	"compactor/internal/iceberg/history"
+	"compactor/internal/outcome"
+	"compactor/internal/result"
+)
+
+// expirationPlan lists the metadata that an expiration removes.
+type expirationPlan struct {
+	snapshots  []table.Snapshot // oldest first
+	refs       []string         // sorted
+	schemas    []int
+	specs      []int
+	streams    []result.RetainedStream
+	skipReason string // Why expiration is skipped altogether.
+}
+
+func (p expirationPlan) empty() bool {
+	return len(p.snapshots) == 0 && len(p.refs) == 0 && len(p.schemas) == 0 && len(p.specs) == 0
+}
+
+// addTo lists in rep what the plan removes from tbl.
+func (p expirationPlan) addTo(rep *result.Expire, tbl *table.Table) {
+	rep.Snapshots = make([]result.ExpiredSnapshot, len(p.snapshots))
+	for i, s := range p.snapshots {
+		rep.Snapshots[i] = result.ExpiredSnapshot{ID: s.SnapshotID, Committed: time.UnixMilli(s.TimestampMs).UTC()}
+		if s.Summary != nil {
+			rep.Snapshots[i].Operation = string(s.Summary.Operation)
+		}
+	}
+	rep.Retained = len(tbl.Metadata().Snapshots()) - len(p.snapshots)
+	rep.Refs, rep.Schemas, rep.Specs = p.refs, p.schemas, p.specs
+	rep.Streams, rep.Skipped = p.streams, p.skipReason
+}
+
+func (p expirationPlan) ids() []int64 { return history.IDs(p.snapshots) }
+
+// planExpiration selects the snapshots and refs to remove: o.SnapshotIDs if given, and otherwise by
+// age. Snapshots that streaming writers need are protected in both cases. The result depends only
+// on the arguments.
+func planExpiration(meta table.Metadata, o Options, now time.Time) (plan expirationPlan, err error) {
+	if len(o.SnapshotIDs) > 0 {
+		plan, err = planByID(meta, o.SnapshotIDs)
+	} else {
+		plan, err = planByAge(meta, o, now)
+	}
+	if err != nil {
+		return expirationPlan{}, err
+	}
+	return protectStreams(meta, plan, o, now)
+}
+
+// planByAge applies the "Snapshot Retention Policy" of the Iceberg specification, with one
+// addition, listed last. A snapshot is retained if
+//
+//   - a retained ref points at it. A ref other than main is removed once its snapshot is older
+//     than max-ref-age-ms;
+//   - it is an ancestor of a retained branch, and is among the newest min-snapshots-to-keep or no
+//     older than max-snapshot-age-ms. The branch's own settings take precedence over o;
+//   - no retained ref reaches it, and it is no older than o.OlderThan; or
+//   - it was the head of a retained branch at some time during the retention period. Running
+//     queries, time travel and rollback need it, however long ago it was committed.
+func planByAge(meta table.Metadata, o Options, now time.Time) (expirationPlan, error) {
+	if !o.Cutoff.IsZero() {
+		// An age of zero would stop protecting the snapshot that was current at the cutoff.
+		o.OlderThan = time.Duration(max(1, now.UnixMilli()-o.Cutoff.UnixMilli())) * time.Millisecond
+	}
+
+	maxRefAge, err := gc.MaxRefAge(meta.Properties())
+	if err != nil {
+		return expirationPlan{}, err
+	}
+
+	var plan expirationPlan
+	keep := map[int64]bool{}      // retained by a rule
+	reachable := map[int64]bool{} // reachable from a retained ref
+	refs := maps.Collect(meta.Refs())
+	for _, refName := range slices.Sorted(maps.Keys(refs)) {
+		ref := refs[refName]
+		head := meta.SnapshotByID(ref.SnapshotID)
+		if head == nil {
+			return expirationPlan{}, fmt.Errorf("ref %s points at snapshot %d, which the table does not have: %w",
+				refName, ref.SnapshotID, outcome.ErrSkipped)
+		}
+		pastMaxAge := ageMillis(*head, now) > *cmp.Or(ref.MaxRefAgeMs, &maxRefAge)
+		if refName != table.MainBranch && pastMaxAge {
+			plan.refs = append(plan.refs, refName)
+			continue
+		}
+		keep[head.SnapshotID], reachable[head.SnapshotID] = true, true
+		if ref.SnapshotRefType == table.BranchRef {
+			retainBranch(meta, ref, o, now, keep, reachable)
+		}
+	}
+
+	mainAge := o.OlderThan.Milliseconds()
+	retainRecentlyCurrent(meta, *cmp.Or(refs[table.MainBranch].MaxSnapshotAgeMs, &mainAge), now, keep)
+
+	for _, s := range meta.Snapshots() {
+		// A recent snapshot that no ref reaches may be a staged write.
+		recentlyStaged := !reachable[s.SnapshotID] && ageMillis(s, now) <= o.OlderThan.Milliseconds()
+		if !keep[s.SnapshotID] && !recentlyStaged {
+			plan.snapshots = append(plan.snapshots, s)
+		}
+	}
+	sortByAge(plan.snapshots)
+	return plan, nil
+}
+
+// retainBranch adds a branch's snapshots to reachable, and its retained snapshots to keep.
+func retainBranch(meta table.Metadata, ref table.SnapshotRef, o Options, now time.Time, keep, reachable map[int64]bool) { //nolint:revive // The two sets are its result.
+	minSnapshots, maxAge := max(1, o.RetainLast), o.OlderThan.Milliseconds()
+	minSnapshots, maxAge = *cmp.Or(ref.MinSnapshotsToKeep, &minSnapshots), *cmp.Or(ref.MaxSnapshotAgeMs, &maxAge)
+
+	kept, keeping, recentlyHead := 0, true, false
+	for s := range history.Ancestry(meta, meta.SnapshotByID(ref.SnapshotID)) {
+		reachable[s.SnapshotID] = true
+
+		// The retained snapshots are contiguous: once a snapshot expires, so do its ancestors.
+		keeping = keeping && (kept < minSnapshots || recentlyHead || ageMillis(*s, now) <= maxAge)
+		if keeping {
+			keep[s.SnapshotID] = true
+			kept++
+		}
+
+		// The parent was the head until s was committed.
+		recentlyHead = afterCutoff(s.TimestampMs, maxAge, now)
+	}
+}
+
+// retainRecentlyCurrent marks the snapshots that were current during the last maxAge milliseconds
+// according to the snapshot log. After a rollback, a fast-forward or a table replacement, the
+// ancestry of main does not show them.
+func retainRecentlyCurrent(meta table.Metadata, maxAge int64, now time.Time, keep map[int64]bool) {
+	log := slices.Collect(meta.SnapshotLogs())
+	for i := 1; i < len(log); i++ {
+		if afterCutoff(log[i].TimestampMs, maxAge, now) {
+			keep[log[i-1].SnapshotID] = true
+		}
+	}
+}
+
+// afterCutoff reports whether a timestamp falls within the last maxAge milliseconds. An empty
+// period contains nothing, even if the writer's clock is ahead.
+func afterCutoff(timestampMs, maxAge int64, now time.Time) bool {
+	return maxAge > 0 && now.UnixMilli()-timestampMs < maxAge
+}
+
+// planByID selects exactly the given snapshots. It returns ErrSkipped if a snapshot is unknown or a
+// ref points at it.
+func planByID(meta table.Metadata, ids []int64) (expirationPlan, error) {
+	var plan expirationPlan
+	for _, id := range slices.Compact(slices.Sorted(slices.Values(ids))) {
+		s := meta.SnapshotByID(id)
+		if s == nil {
+			return expirationPlan{}, fmt.Errorf("snapshot %d is not in the table: %w", id, outcome.ErrSkipped)
+		}
+		for refName, ref := range meta.Refs() {
+			if ref.SnapshotID == id {
+				return expirationPlan{}, fmt.Errorf("snapshot %d is referenced by %s %s: %w", id, ref.SnapshotRefType, refName, outcome.ErrSkipped)
+			}
+		}
+		plan.snapshots = append(plan.snapshots, *s)
+	}
+	sortByAge(plan.snapshots)
+	return plan, nil
+}
+
+func sortByAge(list []table.Snapshot) {
+	slices.SortFunc(list, func(a, b table.Snapshot) int {
+		return cmp.Or(cmp.Compare(a.TimestampMs, b.TimestampMs), cmp.Compare(a.SequenceNumber, b.SequenceNumber),
+			cmp.Compare(a.SnapshotID, b.SnapshotID))
+	})
+}
+
+func ageMillis(s table.Snapshot, now time.Time) int64 { return now.UnixMilli() - s.TimestampMs }

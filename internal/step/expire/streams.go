@@ -1,0 +1,42 @@
+package expire
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/iceberg/history"
+	"compactor/internal/outcome"
+	"compactor/internal/streams"
+)
+
+// protectStreams removes from a plan the snapshots that streaming writers need. If the operator
+// named such a snapshot explicitly, it returns ErrSkipped instead of expiring only the others.
+func protectStreams(meta table.Metadata, plan expirationPlan, o Options, now time.Time) (expirationPlan, error) {
+	if len(plan.snapshots) == 0 {
+		return plan, nil
+	}
+	named := len(o.SnapshotIDs) > 0
+	expiring, branches := history.IDSet(plan.ids()), streams.BranchesOf(meta, plan.refs)
+
+	if branch := branches.NeedsCompleteHistory(meta, expiring, o.StreamMaxAge, now); branch != "" && !o.AllowFlinkV3Upsert {
+		reason := fmt.Sprintf("Flink upserts into branch %s of this format v3 table, and with Iceberg 1.11 and 1.12 its commits fail permanently "+
+			"(\"Cannot determine history\") once any snapshot of the branch has expired; if the job is retired or you have confirmed that its Iceberg version is not affected, "+
+			"override with expire.allow_flink_v3_upsert (--allow-flink-v3-upsert)", branch)
+		if named {
+			return expirationPlan{}, fmt.Errorf("%s: %w", reason, outcome.ErrSkipped)
+		}
+		return expirationPlan{skipReason: reason}, nil
+	}
+
+	required, writers := branches.Required(expiring, o.StreamMaxAge, now)
+	if named && len(writers) > 0 {
+		return expirationPlan{}, fmt.Errorf("restoring %s requires %d of the named snapshots; %s: %w",
+			writers[0], writers[0].Snapshots, streams.OverrideHint, outcome.ErrSkipped)
+	}
+	plan.streams = writers
+	plan.snapshots = slices.DeleteFunc(plan.snapshots, func(s table.Snapshot) bool { return required[s.SnapshotID] })
+	return plan, nil
+}

@@ -1,0 +1,72 @@
+package manifests
+
+import (
+	"encoding/binary"
+	"math/bits"
+
+	"github.com/apache/iceberg-go"
+	"github.com/zeebo/xxh3"
+
+	"compactor/internal/iceberg/manifest"
+	"compactor/internal/iceberg/partition"
+)
+
+// entryChecksum is an order-independent checksum of manifest entries: the sum of their hashes modulo 2^128.
+type entryChecksum struct {
+	hi, lo uint64
+	n      int64
+}
+
+// add hashes every field of an entry except its status, which a rewrite changes from added to existing,
+// and the deprecated distinct counts. Partition values are hashed independently of their encoding,
+// because type promotion may have changed it.
+func (d *entryChecksum) add(specs manifest.Specs, e iceberg.ManifestEntry) {
+	f := e.DataFile()
+	b := make([]byte, 0, 512)
+	b = appendNumbers(b, e.SnapshotID(), e.SequenceNum(), int64(f.ContentType()), int64(f.SpecID()), f.Count(), f.FileSizeBytes())
+	b = binary.LittleEndian.AppendUint64(b, manifest.HashStatistics(f))
+	b = appendNumbers(b, f.SplitOffsets()...)
+	b = appendNumbers(b, f.EqualityFieldIDs()...)
+	b = appendNumbers(b, noneOrOne(f.SortOrderID())...)
+	for _, optional := range []*int64{e.FileSequenceNum(), f.FirstRowID(), f.ContentOffset(), f.ContentSizeInBytes()} {
+		b = appendNumbers(b, noneOrOne(optional)...)
+	}
+
+	partition := partition.Key(specs[int(f.SpecID())].PartitionSpec, f.Partition())
+	b = appendStrings(b, f.FilePath(), string(f.FileFormat()), partition, string(f.KeyMetadata()))
+	b = appendStrings(b, noneOrOne(f.ReferencedDataFile())...)
+
+	sum := xxh3.Hash128(b)
+	d.merge(entryChecksum{hi: sum.Hi, lo: sum.Lo, n: 1})
+}
+
+func (d *entryChecksum) merge(o entryChecksum) {
+	lo, carry := bits.Add64(d.lo, o.lo, 0)
+	hi, _ := bits.Add64(d.hi, o.hi, carry)
+	d.lo, d.hi, d.n = lo, hi, d.n+o.n
+}
+
+// appendNumbers encodes a list with its length, so that adjacent lists cannot be confused.
+func appendNumbers[T int | int64](b []byte, list ...T) []byte {
+	b = binary.AppendVarint(b, int64(len(list)))
+	for _, n := range list {
+		b = binary.AppendVarint(b, int64(n))
+	}
+	return b
+}
+
+// appendStrings is like appendNumbers for strings.
+func appendStrings(b []byte, list ...string) []byte {
+	b = binary.AppendVarint(b, int64(len(list)))
+	for _, s := range list {
+		b = append(binary.AppendVarint(b, int64(len(s))), s...)
+	}
+	return b
+}
+
+func noneOrOne[T any](p *T) []T {
+	if p == nil {
+		return nil
+	}
+	return []T{*p}
+}

@@ -1,0 +1,61 @@
+// Package manifests is the step that merges small manifests and repairs malformed ones. It changes no
+// data or delete file. Before each commit, it reads the new manifests back and compares their entries
+// with the originals.
+package manifests
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/commit"
+	"compactor/internal/outcome"
+	"compactor/internal/result"
+)
+
+// DefaultTargetSize is Iceberg's default target manifest size, in bytes.
+const DefaultTargetSize = 8 << 20
+
+// Options configures Run. maintenance.ManifestsOptions describes the fields.
+type Options struct {
+	TargetSize int64
+	Memory     int64
+	Where      string
+	DryRun     bool
+}
+
+// Run merges the manifests of the branch that tbl presents. tbl may have been loaded without the claim:
+// it only determines whether there is work.
+func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (result.Step, error) {
+	o.TargetSize, o.Memory = cmp.Or(o.TargetSize, DefaultTargetSize), cmp.Or(o.Memory, 1<<30)
+	s := commit.Begin(cfg, result.StepManifests, tbl)
+	s.Result.Manifests = &result.Manifests{}
+	rep, err := s.End(ctx, run(ctx, s, tbl, o))
+
+	// The counts come from the plan. Except in a dry run, they apply only if it was committed.
+	if commits, _ := rep.Committed(); commits == 0 && rep.Status != outcome.Planned {
+		counts := rep.Manifests
+		counts.After, counts.Rewritten, counts.Created = counts.Before, 0, 0
+	}
+	return rep, err
+}
+
+func run(ctx context.Context, s *commit.Session, tbl *table.Table, o Options) error {
+	planned, err := newPlan(ctx, tbl, o, nil)
+	if err != nil {
+		return err
+	}
+	planned.addTo(&s.Result)
+	if len(planned.groups) == 0 {
+		return s.Conclude(outcome.NothingToDo, planned.emptyCode)
+	}
+
+	if err := s.CheckWritable(ctx, tbl); err != nil {
+		return err
+	}
+	if o.DryRun {
+		return s.Conclude(outcome.Planned, result.MergePlanned)
+	}
+	return execute(ctx, s, o)
+}

@@ -1,0 +1,113 @@
+package manifests_test
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/apache/iceberg-go"
+	icebergcatalog "github.com/apache/iceberg-go/catalog"
+	"github.com/apache/iceberg-go/table"
+	"github.com/stretchr/testify/require"
+
+	"compactor/internal/catalog"
+	"compactor/internal/iceberg/history"
+	"compactor/internal/outcome"
+	"compactor/internal/result"
+	"compactor/internal/step/compact"
+	"compactor/internal/step/manifests"
+	"compactor/internal/testing/steptest"
+	"compactor/internal/testing/tabletest"
+)
+
+func TestRewriteManifests_ConflictAfterRetryTimeout(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	f.Steps.RetryTimeout = time.Nanosecond
+	f.CreateWithSnapshots(4)
+	files := f.Files()
+	f.Catalog.BeforeCommit = func() { tabletest.Append(t, f.Load(), `[{"id":999,"s":"foreign"}]`) }
+
+	rep, err := f.RewriteManifests(manifests.Options{})
+	require.ErrorIs(t, err, outcome.ErrConflict)
+	require.Equal(t, outcome.Conflict, rep.Status)
+	require.Len(t, f.Files(), len(files)+3, "only the other writer's data file, manifest and manifest list are new")
+	require.Len(t, tabletest.Rows(t, f.Load()), 13)
+}
+
+// After a lost response, the manifest rewrite's commit must not be confused with a compaction
+// commit of the same run.
+func TestRewriteManifests_LostResponse(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	direct := f.OpenCatalog(nil)
+	tabletest.Create(direct.Context(context.Background()), t, direct.Client(), f.Ident, tabletest.Schema())
+	tabletest.AppendFiles(t, f.Load(), 3, 3)
+	_, err := f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
+	require.NoError(t, err)
+
+	tabletest.AppendFiles(t, f.Load(), 3, 3)
+	lost := &catalog.CommitError{Outcome: catalog.Unknown, Status: http.StatusGatewayTimeout, Sent: true, Err: fmt.Errorf("gateway")}
+	f.Catalog.ReplaceCommitErr = func(error) error { return lost }
+
+	rep, err := f.RewriteManifests(manifests.Options{})
+	require.NoError(t, err)
+	require.True(t, rep.Rounds[0].ConfirmedByReload)
+	require.Equal(t, f.Load().CurrentSnapshot().SnapshotID, *rep.SnapshotAfter)
+	require.Equal(t, result.StepManifests, f.Load().CurrentSnapshot().Summary.Properties[history.KeyRound])
+}
+
+// Deletion vectors and row IDs are preserved.
+func TestRewriteManifests_FormatV3(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	direct := f.OpenCatalog(nil)
+	tabletest.Create(direct.Context(context.Background()), t, direct.Client(), f.Ident, tabletest.Schema(),
+		icebergcatalog.WithProperties(iceberg.Properties{table.PropertyFormatVersion: "3"}))
+	tbl := tabletest.AppendFiles(t, f.Load(), 5, 3)
+	for i := range 4 {
+		tbl = tabletest.DeleteWhere(t, tbl, iceberg.EqualTo(iceberg.Reference("id"), int64(3*i)))
+	}
+	rows, before := tabletest.Rows(t, tbl), manifests.ChecksumOf(t, tbl)
+	require.Len(t, rows, 11)
+	require.Equal(t, int64(9), before.Entries())
+
+	rep, err := f.RewriteManifests(manifests.Options{})
+	require.NoError(t, err)
+	require.Len(t, rep.Manifests.Groups, 2)
+	require.Equal(t, 2, rep.Manifests.After)
+	require.Equal(t, before, manifests.ChecksumOf(t, f.Load()))
+	require.Equal(t, rows, tabletest.Rows(t, f.Load()))
+
+	tbl = tabletest.Append(t, f.Load(), tabletest.SequentialRows(100, 3))
+	require.Len(t, tabletest.Rows(t, tbl), 14)
+}
+
+// A filter skips manifests in which no file can match. Delete files are matched by partition only.
+func TestRewriteManifests_Where(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	f.CreatePartitioned(2)
+	for i := range 8 {
+		tabletest.Append(t, f.Load(), fmt.Sprintf(`[{"id":%d,"p":%q},{"id":%d,"p":%[2]q}]`, 2*i, []string{"a", "b"}[i%2], 2*i+1))
+	}
+	for i := range 8 {
+		tabletest.DeleteWhere(t, f.Load(), iceberg.EqualTo(iceberg.Reference("id"), int64(2*i)))
+	}
+	rows := tabletest.Rows(t, f.Load())
+	_, err := f.RewriteManifests(manifests.Options{Where: "nope = 1"})
+	require.ErrorIs(t, err, outcome.ErrSkipped)
+	require.ErrorContains(t, err, "no column nope")
+
+	for _, c := range []struct {
+		where  string
+		merged []int
+	}{{"id > 100", nil}, {"id in (1, 5)", []int{4}}, {"p = 'a'", []int{4}}, {"p = 'a'", nil}, {"", []int{5, 5}}} {
+		rep, err := f.RewriteManifests(manifests.Options{Where: c.where})
+		require.NoError(t, err)
+		var merged []int
+		for _, g := range rep.Manifests.Groups {
+			merged = append(merged, len(g.Manifests))
+		}
+		require.Equal(t, c.merged, merged, "%q: %s", c.where, rep.Reason)
+		require.Equal(t, rows, tabletest.Rows(t, f.Load()))
+	}
+}

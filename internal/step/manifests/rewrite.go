@@ -1,0 +1,193 @@
+package manifests
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"reflect"
+	"strconv"
+	"time"
+
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/commit"
+	"compactor/internal/iceberg/manifest"
+	"compactor/internal/iceberg/tablename"
+	"compactor/internal/outcome"
+	"compactor/internal/tableio"
+)
+
+// rewrite merges the manifests of one snapshot.
+type rewrite struct {
+	opts          Options
+	meta          table.Metadata
+	specs         manifest.Specs
+	reader        manifest.Reader
+	snapshot      *manifest.Commit
+	replaced      map[string]bool   // paths of the input manifests
+	firstRowIDs   map[string]*int64 // of the input manifests, by path
+	written       []manifest.File
+	inputChecksum entryChecksum // covers their live entries
+}
+
+func newRewrite(ctx context.Context, tbl *table.Table, files *tableio.Files, o Options) (*rewrite, error) {
+	reader, err := manifest.NewReader(ctx, tbl)
+	if err != nil {
+		return nil, err
+	}
+	reader.AllFields = true
+	snapshot, err := manifest.Begin(ctx, tbl, files)
+	return &rewrite{
+		opts: o, meta: tbl.Metadata(), specs: manifest.NewSpecs(tbl.Metadata()), reader: reader, snapshot: snapshot,
+		replaced: map[string]bool{}, firstRowIDs: map[string]*int64{},
+	}, err
+}
+
+// run merges each group, as many entries at a time as fit in memory.
+func (r *rewrite) run(ctx context.Context, p plan) error {
+	for _, g := range p.groups {
+		out, err := r.snapshot.Writer(g.SpecID, g.content, r.opts.TargetSize)
+		if err != nil {
+			return err
+		}
+		err = r.merge(ctx, g, out)
+		written, closeErr := out.Close()
+		if err := errors.Join(err, closeErr); err != nil {
+			return err
+		}
+		r.written = append(r.written, written...)
+	}
+	return nil
+}
+
+// merge copies the live entries of a group, clustered by partition.
+func (r *rewrite) merge(ctx context.Context, g group, out *manifest.Writer) error {
+	// The rest of the memory is for open manifests and for garbage.
+	sorter := &entrySorter{spec: r.meta.PartitionSpecByID(g.SpecID), out: out, limit: r.opts.Memory / 4}
+
+	// The manifests are in partition order, and concurrent reads interleave their entries. If more than
+	// a batch were read at a time, every output would span the partitions of all open manifests.
+	for adjacent := range manifest.BatchesBySize(g.manifests, sorter.limit, decodedBytes) {
+		if err := r.read(ctx, adjacent, sorter); err != nil {
+			return err
+		}
+		if err := sorter.flush(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// decodedBytes estimates the memory of a manifest's entries. An error affects only the clustering.
+func decodedBytes(m iceberg.ManifestFile) int64 {
+	const perEntry, compressionRatio = 1 << 10, 4
+	return compressionRatio*m.Length() + perEntry*(int64(m.AddedDataFiles())+int64(m.ExistingDataFiles()))
+}
+
+// read adds the live entries of manifests to sorter and records them as input. Deleted entries are
+// dropped, because they only describe what an older snapshot removed.
+func (r *rewrite) read(ctx context.Context, manifests []iceberg.ManifestFile, sorter *entrySorter) error {
+	checksums := make([]entryChecksum, len(manifests))
+	err := manifest.ForEach(ctx, manifests, func(ctx context.Context, i int, m iceberg.ManifestFile) error {
+		for e, err := range r.reader.Entries(ctx, m) {
+			if err != nil {
+				return err
+			}
+			checksums[i].add(r.specs, e)
+			if err := sorter.add(ctx, e); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+
+	for i, m := range manifests {
+		r.inputChecksum.merge(checksums[i])
+		r.replaced[m.FilePath()], r.firstRowIDs[m.FilePath()] = true, m.FirstRowID()
+	}
+	return nil
+}
+
+// checkInputs checks that every input manifest is still in the current snapshot. The format version must be
+// unchanged too, because an upgrade assigns row IDs to the files in existing manifests.
+func (r *rewrite) checkInputs(tbl *table.Table) error {
+	if version := tbl.Metadata().Version(); version != r.meta.Version() {
+		return commit.Invalidatedf("the table was upgraded to format version %d", version)
+	}
+	head := tbl.CurrentSnapshot()
+	if head == nil {
+		return commit.Invalidatedf("the table no longer has a snapshot")
+	}
+
+	listed, err := r.reader.List(*head)
+	if err != nil {
+		return err
+	}
+	present := 0
+	for _, m := range listed {
+		// After an upgrade, the first commit to each branch assigns row IDs to its manifests.
+		if r.replaced[m.FilePath()] && reflect.DeepEqual(r.firstRowIDs[m.FilePath()], m.FirstRowID()) {
+			present++
+		}
+	}
+	if present < len(r.replaced) {
+		return commit.Invalidatedf("%d of %d merged manifests were changed by other writers", len(r.replaced)-present, len(r.replaced))
+	}
+	return nil
+}
+
+// stage writes a manifest list in which the new manifests replace the inputs, and builds the commit
+// request. The set of live files does not change.
+func (r *rewrite) stage(ctx context.Context, tbl *table.Table, files *tableio.Files, now time.Time, summary iceberg.Properties) (table.TableCommit, error) {
+	snapshot, err := manifest.Begin(ctx, tbl, files)
+	if err != nil {
+		return table.TableCommit{}, err
+	}
+	listed, err := r.reader.List(*tbl.CurrentSnapshot())
+	if err != nil {
+		return table.TableCommit{}, err
+	}
+
+	manifests := snapshot.Adopt(r.written)
+	for _, m := range listed {
+		if !r.replaced[m.FilePath()] {
+			manifests = append(manifests, manifest.NewFile(m))
+		}
+	}
+	kept := len(manifests) - len(r.written)
+	if len(listed)-kept != len(r.replaced) {
+		return table.TableCommit{}, fmt.Errorf("%d manifests were merged, of which %d are in the snapshot", len(r.replaced), len(listed)-kept)
+	}
+
+	summary["manifests-created"] = strconv.Itoa(len(r.written))
+	summary["manifests-kept"] = strconv.Itoa(kept)
+	summary["manifests-replaced"] = strconv.Itoa(len(r.replaced))
+	summary["entries-processed"] = strconv.FormatInt(r.inputChecksum.n, 10)
+	return snapshot.Stage(ctx, now, manifests, summary)
+}
+
+// verify reads the new manifests back and returns ErrIntegrity if their entries differ from the input.
+func (r *rewrite) verify(ctx context.Context, tbl *table.Table) error {
+	manifests, checksums := make([]iceberg.ManifestFile, len(r.written)), make([]entryChecksum, len(r.written))
+	for i, m := range r.written {
+		manifests[i] = m.Manifest(r.meta.Version())
+	}
+	reader := r.reader
+	reader.Deleted = true
+	if err := reader.All(ctx, manifests, func(i int, e iceberg.ManifestEntry) { checksums[i].add(r.specs, e) }); err != nil {
+		return fmt.Errorf("read back the new manifests of %s: %w", tablename.Of(tbl), err)
+	}
+
+	var out entryChecksum
+	for _, checksum := range checksums {
+		out.merge(checksum)
+	}
+	if out != r.inputChecksum {
+		return fmt.Errorf("the new manifests of %s differ from the originals (entries read: %d, written: %d): %w", tablename.Of(tbl), r.inputChecksum.n, out.n, outcome.ErrIntegrity)
+	}
+	return nil
+}

@@ -1,0 +1,150 @@
+package manifests
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/commit"
+	"compactor/internal/outcome"
+	"compactor/internal/result"
+)
+
+const (
+	// assumedMergeCostPerSecond sizes the first round. It amounts to about 10,000 entries.
+	assumedMergeCostPerSecond = 2 << 20
+	// minRoundCost keeps a very short MaxHold from causing a commit for every few manifests.
+	minRoundCost = 1 << 20
+	// minRoundManifests ensures progress: a round leaves at most one small manifest per group.
+	minRoundManifests = 4
+	// A round aims at holdShare of MaxHold, and does at most maxRoundGrowth times the work of the last.
+	holdShare      = 0.8
+	maxRoundGrowth = 4
+)
+
+// rounds is the commit.Work that merges manifests in rounds of about MaxHold each.
+type rounds struct {
+	session *commit.Session
+	opts    Options
+
+	budget float64 // total mergeCost of the next round
+	// pending holds the paths that the next round may merge, and is nil before the first commit. Later
+	// rounds ignore what other writers have added since, so that the step ends.
+	pending map[string]bool
+	created map[string]int64 // entry counts of the step's manifests that are still in the table, by path
+}
+
+// execute plans again under the claim, and commits that plan.
+func execute(ctx context.Context, s *commit.Session, o Options) error {
+	w := &rounds{session: s, opts: o, budget: math.Inf(1)}
+	if maxHold := s.Config().MaxHold; maxHold > 0 {
+		w.budget = assumedMergeCostPerSecond * maxHold.Seconds()
+	}
+
+	// Every run makes the first commit, however little time or rounds it has.
+	if err := s.RunOnce(ctx, commit.ClaimWork, w.Prepare); err != nil || s.IsConcluded() {
+		return err
+	}
+	if err := s.Run(ctx, commit.ClaimWork, w); err != nil {
+		return err
+	}
+	if len(w.pending) > 0 {
+		s.Result.Limits.Rounds = s.Config().MaxRounds
+	}
+	return s.Conclude(outcome.Done, result.Merged)
+}
+
+func (w *rounds) Pending(context.Context) (bool, error) { return len(w.pending) > 0, nil }
+
+func (w *rounds) Prepare(ctx context.Context, r *commit.Round) (commit.Prepared, error) {
+	planned, err := newPlan(ctx, r.Table, w.opts, w.pending)
+	if err != nil {
+		return nil, err
+	}
+	isFirst := w.pending == nil
+	if isFirst {
+		planned.addTo(&w.session.Result)
+	}
+	switch {
+	case len(planned.groups) > 0:
+	case isFirst:
+		return nil, w.session.Conclude(outcome.NothingToDo, planned.emptyCode)
+	default:
+		clear(w.pending)
+		return nil, nil
+	}
+
+	planned, rest := planned.take(max(w.budget, minRoundCost), w.created)
+	merged, err := newRewrite(ctx, r.Table, r.Files, w.opts)
+	if err == nil {
+		err = merged.run(ctx, planned)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("rewrite manifests of %s: %w", w.session.Name(), err)
+	}
+	return &mergeCommit{rounds: w, round: r, plan: planned, rest: rest, merged: merged}, merged.verify(ctx, r.Table)
+}
+
+// record adds a committed round to the report and leaves rest to the next one.
+func (w *rounds) record(p plan, merged *rewrite, rest map[string]bool) {
+	counts := w.session.Result.Manifests
+	if w.created == nil { // Replace the estimates.
+		w.created, counts.Rewritten = make(map[string]int64), 0
+	}
+
+	// A manifest that one round writes and another merges counts as neither created nor rewritten.
+	counts.Entries += merged.inputChecksum.n
+	for path := range merged.replaced {
+		if entries, isOurs := w.created[path]; isOurs {
+			counts.Entries -= entries
+			delete(w.created, path)
+		} else {
+			counts.Rewritten++
+		}
+		if p.malformed[path] != "" {
+			w.session.Result.ManifestsRepaired++
+		}
+	}
+
+	for _, m := range merged.written {
+		w.created[m.Path] = int64(m.ExistingFiles)
+		if len(rest) > 0 {
+			rest[m.Path] = true
+		}
+	}
+	counts.Created, counts.After = len(w.created), p.total-len(merged.replaced)+len(merged.written)
+	w.pending = rest
+}
+
+// mergeCommit is the commit.Prepared of one round.
+type mergeCommit struct {
+	rounds *rounds
+	round  *commit.Round
+	plan   plan
+	rest   map[string]bool // paths that are left for later rounds
+	merged *rewrite
+}
+
+func (c *mergeCommit) Rebase(_ context.Context, tbl *table.Table) error {
+	return c.merged.checkInputs(tbl)
+}
+
+func (c *mergeCommit) Stage(ctx context.Context, tbl *table.Table) (table.TableCommit, commit.Change, error) {
+	staged, err := c.merged.stage(ctx, tbl, c.round.Files.InBackground(ctx), time.Now(), c.round.Summary())
+	return staged, c.round.NewSnapshot(), err
+}
+
+func (c *mergeCommit) Committed(snapshotID int64) {
+	w := c.rounds
+	c.round.Result.SnapshotID = &snapshotID
+	w.record(c.plan, c.merged, c.rest)
+	if maxHold := w.session.Config().MaxHold; maxHold > 0 {
+		w.budget = max(w.budget, minRoundCost) * min(maxRoundGrowth, holdShare*maxHold.Seconds()/c.round.Elapsed().Seconds())
+	}
+}
+
+// Unused returns all files of earlier requests, because each writes its own manifest list.
+func (*mergeCommit) Unused(superseded []string) []string { return superseded }

@@ -1,0 +1,68 @@
+package manifests
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+
+	"github.com/apache/iceberg-go"
+
+	"compactor/internal/iceberg/manifest"
+	"compactor/internal/scalar"
+)
+
+// entrySorter writes entries in batches that are sorted by partition, sequence number and path.
+type entrySorter struct {
+	spec  *iceberg.PartitionSpec
+	limit int64 // memory of a batch, in bytes
+
+	mu    sync.Mutex
+	out   *manifest.Writer
+	batch []sortableEntry
+	bytes int64
+}
+
+type sortableEntry struct {
+	entry     iceberg.ManifestEntry
+	partition []any // normalized values
+}
+
+// add adds an entry and writes the batch if it is full. It is safe for concurrent use.
+func (s *entrySorter) add(ctx context.Context, e iceberg.ManifestEntry) error {
+	values, partition := e.DataFile().Partition(), make([]any, 0, s.spec.NumFields())
+	for _, field := range s.spec.Fields() {
+		partition = append(partition, scalar.Normalize(values[field.FieldID]))
+	}
+	size := manifest.EntryBytes(e)
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.batch, s.bytes = append(s.batch, sortableEntry{e, partition}), s.bytes+size
+	if s.bytes < s.limit {
+		return nil
+	}
+	return s.flush(ctx)
+}
+
+func (s *entrySorter) flush(ctx context.Context) error {
+	batch := s.batch
+	s.batch, s.bytes = nil, 0
+	slices.SortFunc(batch, func(a, b sortableEntry) int {
+		if c := slices.CompareFunc(a.partition, b.partition, scalar.Compare); c != 0 {
+			return c
+		}
+		x, y := a.entry, b.entry
+		return cmp.Or(cmp.Compare(x.SequenceNum(), y.SequenceNum()), cmp.Compare(x.DataFile().FilePath(), y.DataFile().FilePath()))
+	})
+
+	for _, e := range batch {
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		if err := s.out.Keep(e.entry); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,119 @@
+// Package orphans is the step that deletes the files that a table does not reference. Package gc finds
+// and deletes them. This package holds the claim while it does, and commits nothing.
+package orphans
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/commit"
+	"compactor/internal/gc"
+	"compactor/internal/iceberg/branchview"
+	"compactor/internal/outcome"
+	"compactor/internal/planner"
+	"compactor/internal/result"
+	"compactor/internal/store"
+)
+
+// maxFailuresShown is the maximum number of failed deletes that a result lists.
+const maxFailuresShown = 100
+
+// Run removes the orphans of a table. tbl may have been loaded without the claim.
+func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o gc.OrphanOptions) (result.Step, error) {
+	tbl = branchview.Main(tbl)
+	s := commit.Begin(cfg, result.StepOrphans, tbl)
+	s.Result.Orphans = &result.Orphans{DryRun: o.DryRun}
+	return s.End(ctx, explainUnlistable(run(ctx, s, tbl, o)))
+}
+
+func run(ctx context.Context, s *commit.Session, tbl *table.Table, o gc.OrphanOptions) error {
+	plan, err := gc.FindOrphans(ctx, s.Ownership, tbl, o, s.Result.Orphans)
+	if err != nil {
+		return err
+	}
+
+	plan.AbortUploads()
+	switch {
+	case plan.Remaining() == 0:
+		return s.Conclude(outcome.NothingToDo, result.NoOrphans)
+	case o.DryRun:
+		plan.List()
+		s.Result.Limits.Deletes = o.Budget.Limit()
+		return s.Conclude(outcome.Planned, result.OrphansPlanned)
+	}
+	return execute(ctx, s, plan, o.Budget)
+}
+
+// execute deletes orphans until none remain, a round fails, or a round or delete limit is reached.
+func execute(ctx context.Context, s *commit.Session, plan *gc.Orphans, budget *gc.Budget) error {
+	rep := s.Result.Orphans
+	err := s.Run(ctx, commit.ClaimWork, &rounds{session: s, plan: plan, budget: budget})
+	if rep.Left = plan.Remaining(); err != nil {
+		return err
+	}
+
+	s.Result.Limits.Rounds = s.Config().MaxRounds
+	if budget.IsExhausted() {
+		s.Result.Limits.Deletes = budget.Limit()
+	}
+	switch {
+	case rep.Failed > 0:
+		return s.ConcludeWithError(result.OrphansDeleted, outcome.ErrPartial)
+	case len(s.Result.Rounds) == 0:
+		return s.Conclude(outcome.Deferred, result.OrphansDeleted)
+	}
+	return s.Conclude(outcome.Done, result.OrphansDeleted)
+}
+
+// rounds is the commit.Work that deletes orphans under the claim.
+type rounds struct {
+	session *commit.Session
+	plan    *gc.Orphans
+	budget  *gc.Budget
+}
+
+func (w *rounds) Pending(context.Context) (bool, error) { return w.hasWork(), nil }
+func (w *rounds) hasWork() bool                         { return w.plan.Remaining() > 0 && !w.budget.IsExhausted() }
+
+// Prepare rechecks the plan and deletes batches. It stops when another batch would exceed MaxHold, or
+// when the round yields. A file is deleted only during the hold in which the table was rechecked.
+func (w *rounds) Prepare(ctx context.Context, r *commit.Round) (commit.Prepared, error) {
+	if err := w.plan.Recheck(ctx, r.Table); err != nil {
+		return nil, err
+	}
+
+	for w.hasWork() {
+		started := time.Now()
+		if err := r.Guard(ctx, w.deleteBatch); err != nil {
+			return nil, err
+		}
+
+		// Assume that the next batch takes as long as this batch.
+		if maxHold := w.session.Config().MaxHold; maxHold > 0 && r.Elapsed()+time.Since(started) > maxHold {
+			break
+		}
+	}
+	return nil, nil
+}
+
+func (w *rounds) deleteBatch(ctx context.Context) error {
+	failures, err := w.plan.DeleteBatch(ctx)
+	rep := &w.session.Result
+	for _, f := range failures[:min(len(failures), maxFailuresShown-len(rep.Failed))] {
+		rep.Failed = append(rep.Failed, planner.Skip{Subject: f.Path, Reason: f.Err.Error(), Files: 1})
+	}
+	return err
+}
+
+// explainUnlistable reports a catalog that signs no list requests as a limitation of the setup
+// rather than a failure, because a retry cannot help. Other errors are returned unchanged.
+func explainUnlistable(err error) error {
+	if !errors.Is(err, store.ErrListNotSigned) {
+		return err
+	}
+	return outcome.WithLimitation(outcome.LimitationListing, fmt.Errorf("orphan removal needs to list the table's files: %w: %w", err, outcome.ErrSkipped))
+}

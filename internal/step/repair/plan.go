@@ -1,0 +1,230 @@
+package repair
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/check"
+	"compactor/internal/result"
+)
+
+// removal is the reason why an entry is removed, in the words of the report.
+type removal string
+
+const (
+	kept             removal = ""
+	removedMissing   removal = "remove the file from the table"
+	removedDuplicate removal = "keep one entry"
+	removedDangling  removal = "remove the deletes together with their data file"
+	removedMerged    removal = "merge the deletion vectors"
+)
+
+// plan is the repair of one version of a table.
+type plan struct {
+	result.Repair
+
+	// Statistics holds the paths of the statistics files to remove from the table.
+	Statistics []string
+
+	planner *planner
+	tbl     *table.Table
+	head    *snapshot
+	rewrite map[int]bool    // indexes of manifests
+	merges  [][]*entry      // each holds the deletion vectors of one data file, oldest first
+	fixed   []check.Finding // the findings behind Fixes
+
+	previous, current attempt
+}
+
+// decide fills in the plan. Each stage depends on the entries that the earlier stages kept.
+func (p *plan) decide() {
+	for _, f := range p.planner.findings {
+		for _, e := range p.head.entriesOf(f) {
+			e.missing = e.missing || f.Kind == check.Missing
+			e.unreadable = e.unreadable || e.missing || f.Kind == check.Corrupt || f.Kind == check.Unchecked
+			if f.Repairable && e.correction.add(f) {
+				p.rewrite[e.place.manifest] = true
+			}
+		}
+	}
+
+	p.dropMissing()
+	if p.planner.opts.DropDuplicateFiles {
+		p.forEachGroup(check.Duplicate, check.DeleteFile, p.dropDuplicates)
+		p.forEachGroup(check.Duplicate, check.DataFile, p.dropDuplicates)
+	}
+	p.forEachGroup(check.MultipleVectors, check.DataFile, p.mergeVectors)
+
+	for _, f := range p.planner.findings {
+		switch action, applies := p.resolve(f); {
+		case !applies:
+		case action == "":
+			p.Remaining = append(p.Remaining, p.planner.newProblem(f, p.planner.advice(f)))
+		default:
+			p.Fixes, p.fixed = append(p.Fixes, p.planner.newProblem(f, action)), append(p.fixed, f)
+		}
+	}
+
+	switch {
+	case p.DeletesDropped > 0:
+		p.Operation = string(table.OpOverwrite)
+	case p.MissingRows+p.DuplicateRows > 0:
+		p.Operation = string(table.OpDelete)
+	case len(p.rewrite) > 0:
+		p.Operation = string(table.OpReplace)
+	}
+}
+
+// remove removes an entry and counts the effect on query results.
+func (p *plan) remove(e *entry, why removal) {
+	if e.removal != kept {
+		return
+	}
+	e.removal, p.rewrite[e.place.manifest] = why, true
+
+	switch rows := e.correction.apply(e.file).Count(); {
+	case isData(e) && why == removedMissing:
+		p.MissingRows += rows
+	case isData(e):
+		p.DuplicateRows += rows
+	case isEquality(e):
+		p.head.equality[e.sequence]--
+		p.DeletesDropped += rows
+	case why == removedMissing:
+		p.DeletesDropped += rows
+	}
+}
+
+func isData(e *entry) bool     { return e.file.ContentType() == iceberg.EntryContentData }
+func isEquality(e *entry) bool { return e.file.ContentType() == iceberg.EntryContentEqDeletes }
+
+func (p *plan) dropMissing() {
+	for _, e := range p.head.entries {
+		if e.missing && isData(e) && p.planner.opts.DropMissingFiles {
+			p.remove(e, removedMissing)
+			for _, deletes := range p.head.byTarget[e.file.FilePath()] {
+				p.remove(deletes, removedDangling)
+			}
+		}
+	}
+	for _, e := range p.head.entries {
+		if e.missing && !isData(e) && p.planner.opts.DropMissingDeleteFiles {
+			p.remove(e, removedMissing)
+		}
+	}
+}
+
+// groupOf returns the kept entries that have the same identity as e, oldest first.
+func (p *plan) groupOf(e *entry) []*entry {
+	group := slices.DeleteFunc(slices.Clone(p.head.byIdentity[check.IdentityOf(e.file)]), func(e *entry) bool { return e.removal != kept })
+
+	// Format version 1 has no sequence numbers, but writers list new manifests first.
+	slices.SortStableFunc(group, func(a, b *entry) int {
+		return cmp.Or(cmp.Compare(a.sequence, b.sequence), cmp.Compare(b.place.manifest, a.place.manifest))
+	})
+	return group
+}
+
+// forEachGroup calls fix with the groups of the matching findings that still have several entries.
+func (p *plan) forEachGroup(kind check.Kind, fileType check.FileType, fix func(group []*entry)) {
+	for _, f := range p.planner.findings {
+		if f.Kind != kind || f.FileType != fileType {
+			continue
+		}
+		for _, e := range p.head.entriesOf(f) {
+			if group := p.groupOf(e); len(group) > 1 {
+				fix(group)
+			}
+		}
+	}
+}
+
+// dropDuplicates keeps the oldest entry, as if the file had been committed once. There are two
+// exceptions. Position deletes keep the newest entry, which applies to every entry of their data
+// files. And if the equality deletes of a repeated upsert stay, they delete the rows of all older
+// entries, so the upsert's own entry must stay too.
+func (p *plan) dropDuplicates(group []*entry) {
+	keep := group[0]
+	if slices.ContainsFunc(group, func(e *entry) bool { return e.file.FilePath() != keep.file.FilePath() }) {
+		return // Another engine's expiration would delete the live file by its dropped spelling.
+	}
+
+	for _, e := range group {
+		isUpsert := isData(e) && p.head.equality[e.sequence] > 0
+		if e.sequence > keep.sequence && (isUpsert || e.file.ContentType() == iceberg.EntryContentPosDeletes) {
+			keep = e
+		}
+	}
+
+	for _, e := range group {
+		if e != keep {
+			p.remove(e, removedDuplicate)
+		}
+	}
+}
+
+func (p *plan) mergeVectors(group []*entry) {
+	if slices.ContainsFunc(group, func(e *entry) bool { return e.unreadable }) {
+		return
+	}
+	p.merges = append(p.merges, group)
+	for _, e := range group {
+		p.remove(e, removedMerged)
+	}
+}
+
+// resolve returns what the plan does about a finding, or "". It plans the fixes that involve no
+// entries. applies is false if another writer has removed the problem since the check.
+func (p *plan) resolve(f check.Finding) (action string, applies bool) {
+	switch {
+	case len(f.Entries) > 0:
+		return p.resolveEntries(f)
+	case !f.Repairable:
+		return "", true
+	case f.FileType == check.StatisticsFile:
+		p.Statistics = append(p.Statistics, f.File)
+		return "remove the statistics; compactor statistics computes new ones", len(removeStatistics(p.tbl, f.File)) > 0
+	default:
+		for _, i := range p.head.indexes[f.File] {
+			p.rewrite[i] = true
+		}
+		return "rewrite the manifest", len(p.head.indexes[f.File]) > 0
+	}
+}
+
+func (p *plan) resolveEntries(f check.Finding) (action string, applies bool) {
+	entries := p.head.entriesOf(f)
+	removed := slices.DeleteFunc(slices.Clone(entries), func(e *entry) bool { return e.removal == kept })
+	isRepetition := f.Kind == check.Duplicate || f.Kind == check.MultipleVectors
+
+	switch {
+	case isRepetition && slices.ContainsFunc(entries, func(e *entry) bool { return len(p.groupOf(e)) > 1 }):
+		return "", true
+	case len(entries) == 0, isRepetition && len(removed) == 0:
+		return "", false
+	case isRepetition, len(removed) == len(entries):
+		return string(removed[0].removal), true
+	case f.Repairable && f.Kind != check.Missing:
+		return "correct the entry", true
+	default:
+		return "", true
+	}
+}
+
+// removeStatistics returns the updates that detach statistics files from all snapshots of a table.
+func removeStatistics(tbl *table.Table, paths ...string) (updates []table.Update) {
+	for file := range tbl.Metadata().Statistics() {
+		if slices.Contains(paths, file.StatisticsPath) {
+			updates = append(updates, table.NewRemoveStatisticsUpdate(file.SnapshotID))
+		}
+	}
+	for file := range tbl.Metadata().PartitionStatistics() {
+		if slices.Contains(paths, file.StatisticsPath) {
+			updates = append(updates, table.NewRemovePartitionStatisticsUpdate(file.SnapshotID))
+		}
+	}
+	return updates
+}

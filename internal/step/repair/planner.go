@@ -1,0 +1,96 @@
+package repair
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/check"
+	"compactor/internal/result"
+	"compactor/internal/store"
+)
+
+// Drops permits the fixes that change query results.
+type Drops struct {
+	DropMissingFiles       bool // remove missing data files, which loses their rows
+	DropMissingDeleteFiles bool // remove missing delete files, which brings deleted rows back
+	DropDuplicateFiles     bool // keep one entry of each file that is listed several times
+	IgnoreVersions         bool // remove missing files and accept overwritten ones even if they can be restored
+	// MaxMissingRatio is the fraction of missing data files above which the repair stops instead of
+	// removing files. 0 means a tenth, or half if at most 10 files are missing.
+	MaxMissingRatio float64
+}
+
+// planner plans the repair of one branch. It identifies files by path, so the branch may have moved
+// since the check. It is not safe for concurrent use.
+type planner struct {
+	opts      Drops
+	findings  []check.Finding
+	suspects  map[fileID]bool // the files of findings
+	versions  versionIndex
+	emptyDirs map[string]bool
+	scans     map[string]*manifestScan // by path; later plans read only new manifests
+}
+
+// newPlanner takes the findings for the head of one branch, and looks for recoverable object versions.
+func newPlanner(ctx context.Context, files *store.FS, findings []check.Finding, o Drops) *planner {
+	p := &planner{
+		opts: o, findings: findings, suspects: map[fileID]bool{},
+		versions: findVersions(ctx, files, findings), emptyDirs: findEmptyDirs(ctx, files, findings), scans: map[string]*manifestScan{},
+	}
+	for _, f := range findings {
+		if f.FileType == check.DataFile {
+			p.suspects[fileID{path: f.File}] = true
+		}
+		for _, e := range f.Entries {
+			p.suspects[fileID{e.File, e.Offset}] = true
+		}
+	}
+	return p
+}
+
+// Plan plans a repair of tbl's current snapshot. It only reads.
+func (p *planner) Plan(ctx context.Context, tbl *table.Table) (*plan, error) {
+	if obstacle := findObstacle(p.findings); obstacle != "" || !slices.ContainsFunc(p.findings, func(f check.Finding) bool { return f.Repairable }) {
+		return p.Unchanged(obstacle), nil
+	}
+
+	head, err := p.readSnapshot(ctx, tbl)
+	if err != nil {
+		return nil, fmt.Errorf("plan repair: %w", err)
+	}
+	plan := &plan{Repair: p.newReport(), planner: p, tbl: tbl, head: head, rewrite: map[int]bool{}}
+	plan.decide()
+	if obstacle := cmp.Or(plan.checkDrops(), plan.checkCorrections()); obstacle != "" {
+		return p.Unchanged(obstacle), nil
+	}
+	return plan, nil
+}
+
+// Unchanged returns a plan that fixes nothing.
+func (p *planner) Unchanged(obstacle string) *plan {
+	plan := &plan{Repair: p.newReport()}
+	plan.Obstacle = obstacle
+	for _, f := range p.findings {
+		plan.Remaining = append(plan.Remaining, p.newProblem(f, p.advice(f)))
+	}
+	return plan
+}
+
+func (p *planner) newReport() result.Repair {
+	rep := result.Repair{Fixes: []result.Problem{}, Remaining: []result.Problem{}}
+	if p.versions.err != nil {
+		rep.Notes = []string{"recoverable versions may exist: " + p.versions.err.Error()}
+	}
+	return rep
+}
+
+func (p *planner) newProblem(f check.Finding, action string) result.Problem {
+	return result.Problem{
+		Kind: string(f.Kind), Severity: string(f.Severity), FileType: string(f.FileType), File: f.File, Message: f.Message,
+		Partition: f.Partition, Rows: f.Rows, Action: action, Version: p.versions.byPath[f.File],
+	}
+}

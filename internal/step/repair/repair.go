@@ -1,0 +1,180 @@
+// Package repair is the step that turns the findings of package check into one commit. It deletes none of
+// the table's files. docs/adr/0025-repairs-edit-manifest-entries.md explains its choices.
+package repair
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/check"
+	"compactor/internal/commit"
+	"compactor/internal/iceberg/branchview"
+	"compactor/internal/iceberg/history"
+	"compactor/internal/outcome"
+	"compactor/internal/result"
+	"compactor/internal/tableio"
+)
+
+// Options configures Run. maintenance.RepairOptions describes the fields.
+type Options struct {
+	Drops    Drops
+	ReadData bool
+	Memory   int64
+	DryRun   bool
+	Progress func(activity string, done, total int)
+}
+
+// Run checks the branch that tbl presents without the claim. Under the claim, it plans again on the
+// latest snapshot and confirms that the missing files are still missing.
+func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (result.Step, error) {
+	s := commit.Begin(cfg, result.StepRepair, tbl)
+	p, err := run(ctx, s, tbl, o)
+	if err != nil {
+		return s.End(ctx, err)
+	}
+
+	// Problems that remain do not undo the fixes, so they decide the error but not the status alone.
+	err = conclude(s, p, o)
+	rep, _ := s.End(ctx, nil)
+	return rep, err
+}
+
+// run returns the plan that was committed, or that there was no reason to commit.
+func run(ctx context.Context, s *commit.Session, tbl *table.Table, o Options) (*plan, error) {
+	checkOptions := check.Options{
+		Ref: branchview.Name(tbl), ForRepair: true, FindIntact: true, Memory: o.Memory, Progress: o.Progress, Reload: s.ReloadMain,
+	}
+	if o.ReadData {
+		checkOptions.ReadData = 1
+	}
+	checked, err := check.Table(ctx, branchview.Main(tbl), checkOptions)
+	if err != nil {
+		return nil, fmt.Errorf("check %s: %w", s.Name(), err)
+	}
+
+	// The check may have taken long enough for its snapshot to expire.
+	if tbl, err = s.Reload(ctx); err != nil {
+		return nil, err
+	}
+	files, err := tableio.Open(ctx, tbl)
+	if err != nil {
+		return nil, err
+	}
+	c := &repairCommit{session: s, planner: newPlanner(ctx, files, checked.Findings, o.Drops)}
+	s.Result.Repair = &c.planner.Unchanged("").Repair // A step that fails reports no fixes.
+	if c.plan, err = c.planner.Plan(ctx, tbl); err != nil {
+		return nil, err
+	}
+	if len(c.plan.Fixes) == 0 {
+		return c.plan, context.Cause(ctx)
+	}
+
+	if err := s.CheckWritable(ctx, tbl); err != nil || o.DryRun {
+		return c.plan, err
+	}
+	err = s.RunOnce(ctx, commit.ClaimWork, c.prepare)
+	return c.plan, err
+}
+
+// conclude reports the plan, and returns the error for the problems that it leaves.
+func conclude(s *commit.Session, p *plan, o Options) (remaining error) {
+	rep := p.Repair
+	rep.DryRun, rep.ReadData = o.DryRun, o.ReadData
+	s.Result.Repair = &rep
+
+	switch {
+	case slices.ContainsFunc(rep.Remaining, func(p result.Problem) bool { return p.Severity == string(check.Error) }):
+		remaining = outcome.ErrBroken
+	case slices.ContainsFunc(rep.Remaining, func(p result.Problem) bool { return p.Kind == string(check.Unchecked) }):
+		remaining = fmt.Errorf("some files could not be checked: %w", outcome.ErrPartial)
+	}
+
+	status := outcome.Skipped
+	switch fixes := len(rep.Fixes) > 0; {
+	case fixes && o.DryRun:
+		status = outcome.Planned
+	case fixes && remaining == nil:
+		status = outcome.Done
+	case fixes:
+		status = outcome.Partial
+	case remaining == nil:
+		status = outcome.NothingToDo
+	}
+	return cmp.Or(s.Conclude(status, result.RepairFinished), remaining)
+}
+
+// repairCommit is the commit.Prepared of a repair.
+type repairCommit struct {
+	session *commit.Session
+	round   *commit.Round
+	planner *planner
+	plan    *plan
+}
+
+func (c *repairCommit) prepare(ctx context.Context, r *commit.Round) (_ commit.Prepared, err error) {
+	c.round = r
+	if c.plan, err = c.planner.Plan(ctx, r.Table); err != nil || len(c.plan.Fixes) == 0 {
+		return nil, err
+	}
+	return c, nil
+}
+
+func (c *repairCommit) Rebase(ctx context.Context, tbl *table.Table) error {
+	next, err := c.plan.Rebase(ctx, tbl)
+	if err != nil {
+		return err
+	}
+	if len(next.Fixes) == 0 || next.Operation != c.plan.Operation {
+		return commit.Invalidatedf("another writer changed the files to repair")
+	}
+	c.plan = next
+	return nil
+}
+
+// Stage confirms the findings, writes the plan's files and reads them back.
+func (c *repairCommit) Stage(ctx context.Context, tbl *table.Table) (staged table.TableCommit, _ commit.Change, err error) {
+	storage, err := tableio.Open(ctx, tbl)
+	if err == nil {
+		err = c.plan.Confirm(ctx, storage)
+	}
+	if err != nil {
+		return staged, nil, err
+	}
+
+	if file := history.NearestStatistics(tbl.Metadata(), history.Head(tbl)); file != nil && slices.Contains(c.plan.Statistics, file.StatisticsPath) {
+		c.session.StopInheritingStatistics()
+	}
+	staged, err = c.plan.Stage(ctx, c.round.Files, time.Now(), c.round.Summary())
+	return staged, change{Change: c.round.NewSnapshot(), plan: c.plan}, err
+}
+
+func (c *repairCommit) Committed(snapshotID int64) {
+	if c.plan.Operation != "" {
+		c.round.Result.SnapshotID = &snapshotID
+	}
+}
+
+func (c *repairCommit) Unused(superseded []string) []string { return c.plan.Unused(superseded) }
+
+// change is a commit.Change that adds a snapshot, removes statistics, or both.
+type change struct {
+	commit.Change
+
+	plan *plan
+}
+
+func (c change) Allows(action string) bool {
+	return c.Change.Allows(action) || action == table.UpdateRemoveStatistics || action == table.UpdateRemovePartitionStatistics
+}
+
+func (c change) IsApplied(ctx context.Context, req commit.Request, current *table.Table) (bool, int64, error) {
+	if c.plan.Operation == "" {
+		return len(removeStatistics(current, c.plan.Statistics...)) == 0, 0, nil
+	}
+	return c.Change.IsApplied(ctx, req, current)
+}

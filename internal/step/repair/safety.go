@@ -1,0 +1,128 @@
+package repair
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"math"
+	"slices"
+
+	"github.com/apache/iceberg-go"
+
+	"compactor/internal/check"
+	"compactor/internal/parallel"
+	"compactor/internal/store"
+)
+
+// The defaults of Options.MaxMissingRatio. A few files can be a large part of a small table.
+const (
+	defaultMissingRatio = 0.1
+	fewFiles            = 10
+	fewFilesRatio       = 0.5
+)
+
+// findObstacle returns the reason why no commit may build on the checked snapshot, or "".
+func findObstacle(findings []check.Finding) string {
+	for _, f := range findings {
+		switch {
+		case f.Kind == check.StalePointer && f.Severity == check.Error:
+			return "the catalog points to outdated metadata, so a commit would fork the table's history"
+		case f.FileType == check.Manifest && !f.Repairable, f.FileType == check.ManifestList && f.Severity == check.Error:
+			return fmt.Sprintf("a %s cannot be read or is incomplete, so the table's files are unknown", f.FileType)
+		}
+	}
+	return ""
+}
+
+// checkDrops returns the reason why the plan's missing files must not be removed, or "".
+func (p *plan) checkDrops() string {
+	o, versions := p.planner.opts, p.planner.versions
+	var missing int64
+	var drops, recoverable bool
+	droppedCommits := map[int64]bool{} // sequence numbers of dropped data files
+	for _, e := range p.head.entries {
+		if e.missing && isData(e) {
+			missing++
+			droppedCommits[e.sequence] = e.removal == removedMissing
+		}
+		if e.removal == removedMissing {
+			drops, recoverable = true, recoverable || versions.byPath[e.file.FilePath()] != nil
+		}
+	}
+
+	total := p.head.totals.files[iceberg.EntryContentData]
+	ratio, limit := float64(missing)/float64(max(total, 1)), cmp.Or(o.MaxMissingRatio, defaultMissingRatio)
+	if missing <= fewFiles {
+		limit = cmp.Or(o.MaxMissingRatio, fewFilesRatio)
+	}
+	incomplete := slices.ContainsFunc(p.planner.findings, func(f check.Finding) bool { return f.Kind == check.Unchecked })
+
+	switch unmounted := p.unmountedDir(); {
+	case !drops:
+		return ""
+	case recoverable && !o.IgnoreVersions:
+		return "the bucket has earlier versions of missing files; restore them, or drop the files anyway with --ignore-versions"
+	case versions.failed && !o.IgnoreVersions:
+		return "the search for earlier versions of missing files failed; try again, or use --ignore-versions"
+	case incomplete && limit < 1:
+		return "the check was incomplete, so the number of missing files is unknown; resolve the cause, or use --max-missing-ratio 1"
+	case unmounted != "" && limit < 1:
+		return unmounted + " is empty or missing, which suggests a volume that is not mounted; if its files are really lost, use --max-missing-ratio 1"
+	case ratio > limit:
+		return fmt.Sprintf("%d of %d data files are missing, which suggests a wrong endpoint or an unfinished copy; "+
+			"if they are really lost, use --max-missing-ratio %g", missing, total, math.Ceil(100*ratio)/100)
+	case p.keepsRepeatedDeletes(droppedCommits):
+		return "missing files belong to a repeated upsert, whose equality deletes would hide the original rows; add --drop-duplicate-files"
+	default:
+		return ""
+	}
+}
+
+// keepsRepeatedDeletes reports whether a second entry of an equality delete file stays, and has one
+// of the given sequence numbers.
+func (p *plan) keepsRepeatedDeletes(sequences map[int64]bool) bool {
+	for _, e := range p.head.entries {
+		if isEquality(e) && e.removal == kept && sequences[e.sequence] && p.groupOf(e)[0].sequence < e.sequence {
+			return true
+		}
+	}
+	return false
+}
+
+// Confirm asks the object store again about every missing file and every size that the plan relies
+// on. Call it under the claim.
+func (p *plan) Confirm(ctx context.Context, files *store.FS) error {
+	err := parallel.ForEach(ctx, parallel.Requests, p.fixed, func(ctx context.Context, _ int, f check.Finding) error {
+		if !needsConfirmation(f) || p.previous.confirmed[f.File] {
+			return nil
+		}
+
+		switch size, err := files.WithContext(ctx).Size(f.File); {
+		case f.Kind == check.Missing && errors.Is(err, fs.ErrNotExist):
+			return nil
+		case err != nil:
+			return fmt.Errorf("confirm the findings: %w", err)
+		case f.Kind == check.Missing || size != *f.Actual:
+			return fmt.Errorf("%s was restored or replaced since the check, so nothing was committed; run the command again", f.File)
+		default:
+			return nil
+		}
+	})
+	if err != nil {
+		return err
+	}
+
+	p.current.confirmed = map[string]bool{}
+	for _, f := range p.fixed {
+		if needsConfirmation(f) {
+			p.current.confirmed[f.File] = true
+		}
+	}
+	return nil
+}
+
+func needsConfirmation(f check.Finding) bool {
+	return f.Kind == check.Missing || f.Kind == check.WrongSize
+}

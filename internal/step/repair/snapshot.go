@@ -1,0 +1,221 @@
+package repair
+
+import (
+	"bytes"
+	"context"
+	"strconv"
+
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/check"
+	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/iceberg/manifest"
+)
+
+// fileID identifies a file, or a deletion vector in a Puffin file.
+type fileID struct {
+	path   string
+	offset int64
+}
+
+func idOf(df iceberg.DataFile) fileID {
+	if offset := df.ContentOffset(); offset != nil {
+		return fileID{df.FilePath(), *offset}
+	}
+	return fileID{path: df.FilePath()}
+}
+
+// place locates an entry by the index of its manifest and its index among the live entries. A path
+// would be ambiguous, because a snapshot can list a manifest twice.
+type place struct{ manifest, position int }
+
+// entry is a live entry of a file with a finding, or of a delete that applies only to such a file.
+type entry struct {
+	place    place
+	file     iceberg.DataFile // without statistics
+	sequence int64
+	target   string // result of targetOf
+
+	// A plan sets these.
+	missing, unreadable bool
+	correction          correction
+	removal             removal
+}
+
+// targetOf returns the only data file that position deletes apply to, or "".
+func targetOf(df iceberg.DataFile) string {
+	if df.ContentType() != iceberg.EntryContentPosDeletes {
+		return ""
+	}
+	if path := df.ReferencedDataFile(); path != nil {
+		return *path
+	}
+	if lower := df.LowerBoundValues()[deletefile.FilePathFieldID]; bytes.Equal(lower, df.UpperBoundValues()[deletefile.FilePathFieldID]) {
+		return string(lower)
+	}
+	return ""
+}
+
+// totals holds the totals of a snapshot summary. The arrays are indexed by content type.
+type totals struct {
+	files, records [3]int64
+	bytes          int64
+}
+
+// add counts a file n times. n may be negative.
+func (t *totals) add(df iceberg.DataFile, n int64) {
+	size := df.FileSizeBytes()
+	if blob := df.ContentSizeInBytes(); blob != nil {
+		size = *blob
+	}
+	t.files[df.ContentType()] += n
+	t.records[df.ContentType()] += n * df.Count()
+	t.bytes += n * size
+}
+
+func (t *totals) merge(other totals) {
+	for content := range t.files {
+		t.files[content] += other.files[content]
+		t.records[content] += other.records[content]
+	}
+	t.bytes += other.bytes
+}
+
+func (t *totals) addToSummary(summary iceberg.Properties) {
+	const data, positions, keys = iceberg.EntryContentData, iceberg.EntryContentPosDeletes, iceberg.EntryContentEqDeletes
+	for key, n := range map[string]int64{
+		"total-data-files": t.files[data], "total-delete-files": t.files[positions] + t.files[keys], "total-files-size": t.bytes,
+		"total-records": t.records[data], "total-position-deletes": t.records[positions], "total-equality-deletes": t.records[keys],
+	} {
+		summary[key] = strconv.FormatInt(n, 10)
+	}
+}
+
+// manifestScan is what plans need to know about a manifest.
+type manifestScan struct {
+	totals   totals
+	entries  []entry
+	equality []int64 // sequence numbers of all equality deletes
+}
+
+// scan adds manifests to p.scans.
+func (p *planner) scan(ctx context.Context, tbl *table.Table, manifests []iceberg.ManifestFile) error {
+	tableReader, err := manifest.NewReader(ctx, tbl)
+	if err != nil {
+		return err
+	}
+	miscounted, supported := map[string]bool{}, map[int]bool{}
+	for _, f := range p.findings {
+		if f.Kind == check.WrongCounts {
+			miscounted[f.File] = true
+		}
+	}
+	for _, spec := range tbl.Metadata().PartitionSpecs() {
+		supported[spec.ID()] = manifest.UnwritableReason(tbl.Metadata(), spec) == ""
+	}
+
+	scans := make([]*manifestScan, len(manifests))
+	err = manifest.ForEach(ctx, manifests, func(ctx context.Context, i int, m iceberg.ManifestFile) (err error) {
+		if scans[i] = p.scans[m.FilePath()]; scans[i] != nil {
+			return nil
+		}
+
+		reader := tableReader
+		reader.IgnoreCounts, reader.Bounds = miscounted[m.FilePath()], m.ManifestContent() == iceberg.ManifestContentDeletes
+		if !supported[int(m.PartitionSpecID())] {
+			reader = reader.PathsOnly()
+		}
+		scans[i], err = p.scanManifest(ctx, reader, m)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+
+	for i, m := range manifests {
+		p.scans[m.FilePath()] = scans[i]
+	}
+	return nil
+}
+
+func (p *planner) scanManifest(ctx context.Context, reader manifest.Reader, m iceberg.ManifestFile) (*manifestScan, error) {
+	scan, position := &manifestScan{}, 0
+	for e, err := range reader.Entries(ctx, m) {
+		if err != nil {
+			return nil, err
+		}
+
+		df := e.DataFile()
+		scan.totals.add(df, 1)
+		if df.ContentType() == iceberg.EntryContentEqDeletes {
+			scan.equality = append(scan.equality, e.SequenceNum())
+		}
+		if target := targetOf(df); p.suspects[idOf(df)] || p.suspects[fileID{path: target}] {
+			scan.entries = append(scan.entries, entry{
+				place: place{position: position}, file: manifest.WithoutStatistics(df, df.Partition()), sequence: e.SequenceNum(), target: target,
+			})
+		}
+		position++
+	}
+	return scan, nil
+}
+
+// snapshot holds one plan's copy of the entries that it may change.
+type snapshot struct {
+	manifests []iceberg.ManifestFile
+	indexes   map[string][]int // of manifests, by path
+	totals    totals
+	equality  map[int64]int // number of equality deletes that stay, by sequence number
+
+	entries    map[place]*entry
+	byFile     map[fileID][]*entry
+	byIdentity map[string][]*entry // by check.IdentityOf
+	byTarget   map[string][]*entry
+}
+
+func (p *planner) readSnapshot(ctx context.Context, tbl *table.Table) (_ *snapshot, err error) {
+	s := &snapshot{
+		indexes: map[string][]int{}, equality: map[int64]int{}, entries: map[place]*entry{},
+		byFile: map[fileID][]*entry{}, byIdentity: map[string][]*entry{}, byTarget: map[string][]*entry{},
+	}
+	if tbl.CurrentSnapshot() == nil {
+		return s, nil
+	}
+	if _, s.manifests, err = manifest.OpenSnapshot(ctx, tbl, tbl.CurrentSnapshot()); err != nil {
+		return nil, err
+	}
+	if err := p.scan(ctx, tbl, s.manifests); err != nil {
+		return nil, err
+	}
+
+	for i, m := range s.manifests {
+		scan := p.scans[m.FilePath()]
+		s.indexes[m.FilePath()] = append(s.indexes[m.FilePath()], i)
+		s.totals.merge(scan.totals)
+		for _, sequence := range scan.equality {
+			s.equality[sequence]++
+		}
+
+		for _, e := range scan.entries {
+			id, identity := idOf(e.file), check.IdentityOf(e.file)
+			e.place.manifest = i
+			s.entries[e.place] = &e
+			s.byFile[id] = append(s.byFile[id], &e)
+			s.byIdentity[identity] = append(s.byIdentity[identity], &e)
+			s.byTarget[e.target] = append(s.byTarget[e.target], &e)
+		}
+	}
+	return s, nil
+}
+
+// entriesOf returns the live entries of the files that a finding is about.
+func (s *snapshot) entriesOf(f check.Finding) (out []*entry) {
+	seen := map[fileID]bool{}
+	for _, e := range f.Entries {
+		if id := (fileID{e.File, e.Offset}); !seen[id] {
+			seen[id], out = true, append(out, s.byFile[id]...)
+		}
+	}
+	return out
+}

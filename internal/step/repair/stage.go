@@ -1,0 +1,194 @@
+package repair
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/commit"
+	"compactor/internal/iceberg/manifest"
+	"compactor/internal/outcome"
+	"compactor/internal/tableio"
+)
+
+var errMismatch = outcome.WithClass(outcome.ErrIntegrity, nil, errors.New("the written files do not match the plan"))
+
+// Stage writes the plan's files and returns the commit request. properties go into the snapshot summary.
+func (p *plan) Stage(ctx context.Context, files *tableio.Files, now time.Time, properties iceberg.Properties) (request table.TableCommit, err error) {
+	if p.Operation != "" {
+		request, err = p.stageSnapshot(ctx, files, now, properties)
+	} else {
+		request = commit.MetadataUpdates(p.tbl)
+	}
+
+	request.Updates = append(request.Updates, removeStatistics(p.tbl, p.Statistics...)...)
+	return request, err
+}
+
+func (p *plan) stageSnapshot(ctx context.Context, files *tableio.Files, now time.Time, properties iceberg.Properties) (table.TableCommit, error) {
+	commit, err := manifest.Begin(ctx, p.tbl, files)
+	if err != nil {
+		return table.TableCommit{}, err
+	}
+	commit.SetOperation(table.Operation(p.Operation))
+	if p.previous.commit != nil {
+		commit.Continue(p.previous.commit)
+	}
+	p.current.commit = commit
+
+	vectors, err := p.writeVectors(ctx, files)
+	if err != nil {
+		return table.TableCommit{}, err
+	}
+	if err := commit.FindDeadPuffinFiles(ctx, p.head.manifests, manifest.FileChanges{Remove: p.removedFiles()}); err != nil {
+		return table.TableCommit{}, err
+	}
+	manifests, err := p.writeManifests(ctx, commit, vectors)
+	if err != nil {
+		return table.TableCommit{}, err
+	}
+
+	summary, expected := p.summarize(slices.Collect(maps.Values(vectors)))
+	if err := p.verify(ctx, manifests, expected); err != nil {
+		return table.TableCommit{}, err
+	}
+	maps.Copy(summary, properties)
+	return commit.Stage(ctx, now, manifests, summary)
+}
+
+// writeManifests returns the manifests of the new snapshot.
+func (p *plan) writeManifests(ctx context.Context, commit *manifest.Commit, vectors map[place]iceberg.DataFile) ([]manifest.File, error) {
+	parts, keys := make([][]manifest.File, len(p.head.manifests)), make([]string, len(p.head.manifests))
+	err := manifest.ForEach(ctx, p.head.manifests, func(ctx context.Context, i int, m iceberg.ManifestFile) (err error) {
+		f := manifest.NewFile(m)
+		lacksCounts := min(f.AddedFiles, f.ExistingFiles, f.DeletedFiles) < 0 || min(f.AddedRows, f.ExistingRows, f.DeletedRows) < 0
+		if !p.rewrite[i] && !lacksCounts {
+			parts[i] = []manifest.File{f}
+			return nil
+		}
+
+		keys[i] = p.manifestKey(i, vectors)
+		if written, found := p.previous.manifests[keys[i]]; found {
+			parts[i] = commit.Adopt(written)
+			return nil
+		}
+		parts[i], err = p.rewriteManifest(ctx, commit, i, vectors)
+		return err
+	})
+
+	p.current.manifests = map[string][]manifest.File{}
+	for i, key := range keys {
+		if key != "" {
+			p.current.manifests[key] = parts[i]
+		}
+	}
+	return slices.Concat(parts...), err
+}
+
+// rewriteManifest applies the plan to a manifest. The result is empty if no entry remains.
+func (p *plan) rewriteManifest(ctx context.Context, commit *manifest.Commit, index int, vectors map[place]iceberg.DataFile) ([]manifest.File, error) {
+	m := p.head.manifests[index]
+	reader, err := manifest.NewReader(ctx, p.tbl)
+	if err != nil {
+		return nil, err
+	}
+	reader.AllFields, reader.IgnoreCounts = true, true // Planning has compared the counts.
+	w, err := commit.Writer(int(m.PartitionSpecID()), m.ManifestContent(), 0)
+	if err != nil {
+		return nil, err
+	}
+
+	at := place{manifest: index}
+	for stored, err := range reader.Entries(ctx, m) {
+		if err == nil {
+			err = writeEntry(w, stored, p.head.entries[at], vectors[at])
+		}
+		if err != nil {
+			_, closeErr := w.Close()
+			return nil, errors.Join(fmt.Errorf("rewrite manifest %s: %w", m.FilePath(), err), closeErr)
+		}
+		at.position++
+	}
+	return w.Close()
+}
+
+// writeEntry writes what becomes of a stored entry. planned and replacement may be nil.
+func writeEntry(w *manifest.Writer, stored iceberg.ManifestEntry, planned *entry, replacement iceberg.DataFile) error {
+	switch {
+	case planned == nil:
+		return w.Keep(stored)
+	case replacement != nil:
+		return w.Add(replacement, &planned.sequence)
+	case planned.removal == kept:
+		corrected := planned.correction.apply(stored.DataFile())
+		return w.Keep(iceberg.NewManifestEntry(stored.Status(), new(stored.SnapshotID()), &planned.sequence, stored.FileSequenceNum(), corrected))
+	case planned.removal == removedDuplicate:
+		return nil // Iceberg Java's incremental cleanup would delete the live file of a DELETED entry.
+	default:
+		return w.Remove(stored)
+	}
+}
+
+func (p *plan) removedFiles() (removed []iceberg.DataFile) {
+	for _, e := range p.head.entries {
+		if e.removal != kept {
+			removed = append(removed, e.file)
+		}
+	}
+	return removed
+}
+
+// summarize returns the snapshot's summary and totals. The parent's totals may or may not include the
+// wrong values, so the new totals come from the entries.
+func (p *plan) summarize(added []iceberg.DataFile) (iceberg.Properties, totals) {
+	after := p.head.totals
+	for _, df := range added {
+		after.add(df, 1)
+	}
+	for _, e := range p.head.entries {
+		after.add(e.file, -1)
+		if e.removal == kept {
+			after.add(e.correction.apply(e.file), 1)
+		}
+	}
+
+	counts := map[string]int64{"missing-rows-dropped": p.MissingRows, "duplicate-rows-dropped": p.DuplicateRows, "delete-records-dropped": p.DeletesDropped}
+	for _, f := range p.fixed {
+		counts[string(f.Kind)]++
+	}
+	summary := manifest.Summarize(added, p.removedFiles())
+	after.addToSummary(summary)
+	for key, n := range counts {
+		if n > 0 {
+			summary["compactor.repair."+key] = strconv.FormatInt(n, 10)
+		}
+	}
+	return summary, after
+}
+
+// verify reads the new manifests back, and compares the snapshot's totals with the plan's.
+func (p *plan) verify(ctx context.Context, files []manifest.File, expected totals) error {
+	manifests := make([]iceberg.ManifestFile, len(files))
+	for i, f := range files {
+		manifests[i] = f.Manifest(p.tbl.Metadata().Version())
+	}
+	if err := p.planner.scan(ctx, p.tbl, manifests); err != nil {
+		return fmt.Errorf("read back the new manifests: %w", err)
+	}
+
+	var actual totals
+	for _, f := range files {
+		actual.merge(p.planner.scans[f.Path].totals)
+	}
+	if actual != expected {
+		return fmt.Errorf("%w: the totals are %+v instead of %+v", errMismatch, actual, expected)
+	}
+	return nil
+}

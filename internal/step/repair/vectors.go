@@ -1,0 +1,85 @@
+package repair
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/apache/iceberg-go"
+	icebergio "github.com/apache/iceberg-go/io"
+	"github.com/apache/iceberg-go/table/dv"
+	"github.com/google/uuid"
+
+	"compactor/internal/iceberg/manifest"
+	"compactor/internal/tableio"
+)
+
+// writeVectors writes the merged deletion vectors. Each takes the place of its newest input.
+func (p *plan) writeVectors(ctx context.Context, files *tableio.Files) (map[place]iceberg.DataFile, error) {
+	storage, err := files.Open(ctx, p.tbl)
+	if err != nil {
+		return nil, err
+	}
+	locations, err := p.tbl.LocationProvider()
+	if err != nil {
+		return nil, fmt.Errorf("find data location: %w", err)
+	}
+
+	merged := make([]iceberg.DataFile, len(p.merges))
+	err = manifest.ForEach(ctx, p.merges, func(ctx context.Context, i int, group []*entry) (err error) {
+		if merged[i] = p.previous.vectors[mergeKey(group)]; merged[i] != nil {
+			return nil
+		}
+		location := locations.NewDataLocation(uuid.NewString() + "-deletes.puffin")
+		if merged[i], err = writeUnion(ctx, storage, location, group); err != nil {
+			return fmt.Errorf("merge the deletion vectors of %s: %w", group[0].target, err)
+		}
+		return nil
+	})
+
+	out := make(map[place]iceberg.DataFile, len(merged))
+	p.current.vectors = make(map[string]iceberg.DataFile, len(merged))
+	for i, group := range p.merges {
+		p.current.vectors[mergeKey(group)] = merged[i]
+		out[group[len(group)-1].place] = merged[i]
+	}
+	return out, err
+}
+
+// writeUnion keeps every delete, because each vector was committed.
+func writeUnion(ctx context.Context, storage icebergio.WriteFileIO, location string, group []*entry) (iceberg.DataFile, error) {
+	union := dv.NewRoaringPositionBitmap()
+	for _, e := range group {
+		deleted, err := dv.ReadDV(storage, e.correction.apply(e.file))
+		if err != nil {
+			return nil, fmt.Errorf("read %s: %w", e.file.FilePath(), err)
+		}
+		union.Or(deleted)
+	}
+
+	newest := group[len(group)-1]
+	w := dv.NewDVWriter(storage, func(int32) *iceberg.PartitionSpec { return iceberg.UnpartitionedSpec })
+	w.Load(newest.target, union, 0, nil)
+	written, err := w.Flush(ctx, location)
+	if err != nil {
+		return nil, fmt.Errorf("write %s: %w", location, err)
+	}
+	if len(written) != 1 || written[0].Count() != union.Cardinality() {
+		return nil, errMismatch
+	}
+
+	// Reading verifies the checksum and the cardinality.
+	if _, err := dv.ReadDV(storage, written[0]); err != nil {
+		return nil, fmt.Errorf("read back %s: %w", location, err)
+	}
+	return mergedVector{written[0], newest.file}, nil
+}
+
+// mergedVector is a new deletion vector in the partition of its input.
+type mergedVector struct {
+	iceberg.DataFile
+
+	input iceberg.DataFile
+}
+
+func (v mergedVector) SpecID() int32          { return v.input.SpecID() }
+func (v mergedVector) Partition() map[int]any { return v.input.Partition() }

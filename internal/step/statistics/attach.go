@@ -1,0 +1,221 @@
+package statistics
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+
+	"github.com/apache/iceberg-go/table"
+	"github.com/google/uuid"
+
+	"compactor/internal/commit"
+	"compactor/internal/engine/stats"
+	"compactor/internal/iceberg/history"
+	"compactor/internal/outcome"
+	"compactor/internal/result"
+)
+
+// attachment commits computed statistics. It is its own commit.Prepared.
+type attachment struct {
+	session *commit.Session
+	plan    *plan
+
+	file          stats.File
+	partitionFile *stats.PartitionFile // nil if there are no partition statistics to write
+	writtenPath   string               // of one of the new files
+	replacedPath  string               // of the statistics file that the commit replaces, if any
+}
+
+// commit commits column and partition statistics together. If the catalog does not support partition
+// statistics, it commits the column statistics alone.
+func (a *attachment) commit(ctx context.Context) error {
+	s := a.session
+	err := s.RunOnce(ctx, commit.ClaimWork, a.write)
+	if a.partitionFile != nil && commit.IsUnsupportedUpdate(err) {
+		if a.dropPartitionFile("catalog", err); s.IsConcluded() {
+			return nil
+		}
+		err = s.RunOnce(ctx, commit.ClaimWork, a.write)
+	}
+	if err == nil && !s.IsConcluded() {
+		err = a.verifyStored(ctx)
+	}
+	if err != nil || s.IsConcluded() {
+		return err
+	}
+	return s.Conclude(outcome.Done, result.StatisticsStored)
+}
+
+// dropPartitionFile gives up the partition statistics. If they were the only work, it concludes the step.
+func (a *attachment) dropPartitionFile(rejectedBy string, err error) {
+	rep := a.session.Result.Statistics
+	a.partitionFile, rep.Partitions, rep.PartitionPath = nil, 0, ""
+	rep.RejectedBy, rep.RejectionError = rejectedBy, err
+	if !a.plan.needsColumns {
+		_ = a.session.Conclude(outcome.NothingToDo, result.PartitionStatisticsRejected)
+	}
+}
+
+// write stores the statistics files.
+func (a *attachment) write(ctx context.Context, r *commit.Round) (commit.Prepared, error) {
+	id := a.plan.snapshotID
+	if r.Table.SnapshotByID(id) == nil {
+		return nil, a.session.Conclude(outcome.Deferred, result.ExpiredWhileComputing)
+	}
+	locations, err := r.Table.LocationProvider()
+	if err != nil {
+		return nil, fmt.Errorf("find metadata location: %w", err)
+	}
+	storage, err := r.Files.Open(ctx, r.Table)
+	if err != nil {
+		return nil, err
+	}
+	store := func(file string, content []byte) error {
+		a.writtenPath = locations.NewMetadataLocation(file)
+		if err := storage.WriteFile(a.writtenPath, content); err != nil {
+			return fmt.Errorf("write statistics: %w", err)
+		}
+		return nil
+	}
+
+	if a.partitionFile != nil {
+		err := store(fmt.Sprintf("partition-stats-%d-%s.parquet", id, uuid.New()), a.partitionFile.Content)
+		a.partitionFile.StatisticsPath = a.writtenPath
+		switch {
+		case errors.Is(err, fs.ErrPermission): // Some buckets restrict file names.
+			if a.dropPartitionFile("object store", err); a.session.IsConcluded() {
+				return nil, nil
+			}
+		case err != nil:
+			return nil, err
+		}
+	}
+
+	if a.plan.needsColumns {
+		if err := store(fmt.Sprintf("%d-%s.stats", id, uuid.New()), a.file.Content); err != nil {
+			return nil, err
+		}
+		a.file.StatisticsPath = a.writtenPath
+	}
+	return a, nil
+}
+
+// Rebase has little to check, because statistics remain valid as long as their snapshot exists.
+func (a *attachment) Rebase(_ context.Context, tbl *table.Table) error {
+	if tbl.SnapshotByID(a.plan.snapshotID) == nil {
+		return commit.Invalidatedf("snapshot %d has expired", a.plan.snapshotID)
+	}
+	return nil
+}
+
+// Stage attaches the column statistics to the current snapshot if it has the same rows as the snapshot
+// that was read. Otherwise they stay with the snapshot that was read. Partition statistics always do,
+// because they count files, which every commit changes.
+func (a *attachment) Stage(_ context.Context, tbl *table.Table) (table.TableCommit, commit.Change, error) {
+	meta := tbl.Metadata()
+	a.file.SnapshotID = a.plan.snapshotID
+	for snap, rowsAdded := range history.RowPreservingAncestry(meta, meta.CurrentSnapshot()) {
+		if !rowsAdded && snap.SnapshotID == a.plan.snapshotID {
+			a.file.SnapshotID = meta.CurrentSnapshot().SnapshotID
+		}
+	}
+
+	var updates []table.Update
+	if a.plan.needsColumns {
+		a.replacedPath = storedStatisticsPath(tbl, a.file.SnapshotID)
+		updates = append(updates, table.NewSetStatisticsUpdate(a.file.StatisticsFile))
+	}
+	if a.partitionFile != nil {
+		updates = append(updates, table.NewSetPartitionStatisticsUpdate(a.partitionFile.PartitionStatisticsFile))
+	}
+	return commit.MetadataUpdates(tbl, updates...), setChange{a.writtenPath}, nil
+}
+
+func (a *attachment) Committed(int64) {
+	rep := a.session.Result.Statistics
+	rep.AttachedTo = a.file.SnapshotID
+	reportColumns(rep, a.plan.fields, a.file.StatisticsFile)
+	if a.partitionFile != nil {
+		rep.Partitions, rep.PartitionPath = a.partitionFile.Partitions, a.partitionFile.StatisticsPath
+	}
+}
+
+func (*attachment) Unused(superseded []string) []string { return superseded }
+
+// verifyStored reloads the table to check that the catalog stored the committed statistics. It
+// concludes the step if there is anything unusual to report.
+//
+// The commit response is not enough. For a snapshot that already has statistics, Lakekeeper 0.13.3
+// responds with the new file but keeps the old file in its database.
+func (a *attachment) verifyStored(ctx context.Context) error {
+	s, id := a.session, a.file.SnapshotID
+	tbl, err := s.Reload(ctx)
+	if err == nil && a.hasReplacedFile(tbl) {
+		if err := a.removeThenSet(ctx); err != nil {
+			return fmt.Errorf("replace the statistics of snapshot %d (run statistics again to finish): %w", id, err)
+		}
+		tbl, err = s.Reload(ctx)
+	}
+	if err != nil {
+		s.Result.Detail = outcome.OneLine(err)
+		return s.Conclude(outcome.Done, result.StatisticsUnverified)
+	}
+
+	switch stored := storedStatisticsPath(tbl, id); {
+	case tbl.SnapshotByID(id) == nil:
+		return s.Conclude(outcome.Deferred, result.ExpiredWhileCommitting)
+	case !a.plan.needsColumns, stored == a.file.StatisticsPath:
+		read := a.plan.snapshotID
+		if a.partitionFile != nil && tbl.SnapshotByID(read) != nil && !hasPartitionStatistics(tbl.Metadata(), read) {
+			a.dropPartitionFile("catalog", errors.New("the commit succeeded, but they were not stored"))
+		}
+		return nil
+	case stored == "", stored == a.replacedPath:
+		s.Result.Statistics.Path = ""
+		return fmt.Errorf("the catalog accepted the statistics of snapshot %d but did not store them; "+
+			"upgrade the catalog, or set statistics.enabled to false: %w", id, outcome.ErrSkipped)
+	default:
+		return s.Conclude(outcome.Deferred, result.StatisticsSetConcurrently)
+	}
+}
+
+// hasReplacedFile reports whether the snapshot still has the file that the commit should have replaced.
+func (a *attachment) hasReplacedFile(tbl *table.Table) bool {
+	return a.replacedPath != "" && storedStatisticsPath(tbl, a.file.SnapshotID) == a.replacedPath
+}
+
+// removeThenSet replaces the snapshot's statistics in two commits. It is only a fallback, because the
+// snapshot has no statistics in between. Each round leaves the table alone if it finds statistics
+// from another writer.
+func (a *attachment) removeThenSet(ctx context.Context) error {
+	id := a.file.SnapshotID
+	hasNone := func(tbl *table.Table) bool { return tbl.SnapshotByID(id) != nil && storedStatisticsPath(tbl, id) == "" }
+
+	for _, u := range []singleUpdate{
+		{a.hasReplacedFile, table.NewRemoveStatisticsUpdate(id), removeChange{snapshotID: id, path: a.replacedPath}},
+		{hasNone, table.NewSetStatisticsUpdate(a.file.StatisticsFile), setChange{a.file.StatisticsPath}},
+	} {
+		err := a.session.RunOnce(ctx, commit.ClaimWork, func(_ context.Context, r *commit.Round) (commit.Prepared, error) {
+			if !u.isNeeded(r.Table) {
+				return nil, nil
+			}
+			r.SetWrittenAt(a.session.Started()) // The Puffin file was written in an earlier round.
+			return u, nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// storedStatisticsPath returns the path of a snapshot's statistics file, or "" if it has none.
+func storedStatisticsPath(tbl *table.Table, snapshotID int64) string {
+	for file := range tbl.Metadata().Statistics() {
+		if file.SnapshotID == snapshotID {
+			return file.StatisticsPath
+		}
+	}
+	return ""
+}

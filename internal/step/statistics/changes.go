@@ -1,0 +1,66 @@
+package statistics
+
+import (
+	"context"
+
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/commit"
+)
+
+// singleUpdate is a commit.Prepared that writes no file and commits one metadata update.
+type singleUpdate struct {
+	isNeeded func(*table.Table) bool
+	update   table.Update
+	change   commit.Change
+}
+
+func (u singleUpdate) Rebase(_ context.Context, tbl *table.Table) error {
+	if !u.isNeeded(tbl) {
+		return commit.ErrNothingToCommit
+	}
+	return nil
+}
+
+func (u singleUpdate) Stage(_ context.Context, tbl *table.Table) (table.TableCommit, commit.Change, error) {
+	return commit.MetadataUpdates(tbl, u.update), u.change, nil
+}
+
+func (singleUpdate) Committed(int64)          {}
+func (singleUpdate) Unused([]string) []string { return nil }
+
+// setChange is the commit.Change that attaches new statistics files. path is one of those files.
+type setChange struct{ path string }
+
+func (setChange) Allows(action string) bool {
+	return action == table.UpdateSetStatistics || action == table.UpdateSetPartitionStatistics
+}
+
+func (setChange) KeptFiles() string { return "the statistics file is kept" }
+
+func (c setChange) IsApplied(_ context.Context, _ commit.Request, current *table.Table) (bool, int64, error) {
+	for file := range current.Metadata().Statistics() {
+		if file.StatisticsPath == c.path {
+			return true, 0, nil
+		}
+	}
+	for file := range current.Metadata().PartitionStatistics() {
+		if file.StatisticsPath == c.path {
+			return true, 0, nil
+		}
+	}
+	return false, 0, nil
+}
+
+// removeChange is the commit.Change that detaches a statistics file from a snapshot.
+type removeChange struct {
+	snapshotID int64
+	path       string
+}
+
+func (removeChange) Allows(action string) bool { return action == table.UpdateRemoveStatistics }
+func (removeChange) KeptFiles() string         { return "the statistics files are kept" }
+
+func (c removeChange) IsApplied(_ context.Context, _ commit.Request, current *table.Table) (bool, int64, error) {
+	return storedStatisticsPath(current, c.snapshotID) != c.path, 0, nil
+}

@@ -1,0 +1,204 @@
+package statistics
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+
+	"github.com/apache/datasketches-go/theta"
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+	"github.com/rs/zerolog"
+
+	"compactor/internal/engine/stats"
+	"compactor/internal/iceberg/history"
+	"compactor/internal/iceberg/manifest"
+	"compactor/internal/iceberg/support"
+	"compactor/internal/outcome"
+	"compactor/internal/tableio"
+)
+
+// plan says which statistics a snapshot lacks, and what must be read to compute them.
+type plan struct {
+	snapshotID                    int64
+	fields                        []iceberg.NestedField
+	needsColumns, needsPartitions bool
+
+	previous *reusableStatistics // nil if no existing statistics can be built on
+	isReused bool                // the Puffin file of previous is usable
+	existing stats.File          // the column statistics, unless readsFiles is set
+
+	readsFiles bool
+	files      []iceberg.DataFile           // not covered by sketches
+	sketches   map[int]*theta.CompactSketch // of previous, by field ID
+}
+
+// newPlan plans from the metadata of a table that has a snapshot. selectFiles completes the plan.
+func newPlan(tbl *table.Table, o Options) (_ *plan, err error) {
+	meta, head := tbl.Metadata(), tbl.CurrentSnapshot()
+	p := &plan{snapshotID: head.SnapshotID}
+	if p.fields, err = stats.Columns(tbl.Schema(), o.Columns); err != nil {
+		return nil, fmt.Errorf("%w: %w", err, outcome.ErrSkipped)
+	}
+	p.includeExistingColumns(tbl)
+
+	p.previous = p.findReusable(meta, head)
+	p.needsColumns = len(p.fields) > 0 && (p.previous == nil || p.previous.SnapshotID != p.snapshotID)
+	p.needsPartitions = !o.NoPartitions && stats.IsPartitioned(meta) && !hasPartitionStatistics(meta, p.snapshotID)
+
+	p.existing.SnapshotID = p.snapshotID
+	if !p.needsColumns && p.previous != nil {
+		p.existing.StatisticsFile = p.previous.StatisticsFile
+	}
+	return p, nil
+}
+
+func hasPartitionStatistics(meta table.Metadata, snapshotID int64) bool {
+	for file := range meta.PartitionStatistics() {
+		if file.SnapshotID == snapshotID {
+			return true
+		}
+	}
+	return false
+}
+
+// selectFiles finds the data files that previous statistics do not cover.
+func (p *plan) selectFiles(ctx context.Context, tbl *table.Table, log zerolog.Logger) (err error) {
+	if !p.needsColumns {
+		return nil
+	}
+	if err := p.loadSketches(ctx, tbl, log); err != nil {
+		return err
+	}
+	if p.isReused && !p.previous.rowsAdded {
+		p.existing.StatisticsFile = p.previous.StatisticsFile
+		return nil
+	}
+
+	p.readsFiles = true
+	p.files, err = manifest.LiveDataFiles(ctx, tbl, tbl.CurrentSnapshot())
+	if err == nil && p.isReused {
+		p.files, err = filesAddedSince(ctx, tbl, p.previous.SnapshotID, p.files)
+	}
+	if err != nil {
+		return err
+	}
+	return checkFileLimitations(p.files)
+}
+
+// loadSketches reads the previous statistics. They are not reused if the Puffin file is missing, or if
+// rows were added and its sketches may be incompatible with ours.
+func (p *plan) loadSketches(ctx context.Context, tbl *table.Table, log zerolog.Logger) error {
+	if p.previous == nil {
+		return nil
+	}
+
+	storage, err := tableio.Open(ctx, tbl)
+	if err != nil {
+		return err
+	}
+	if p.existing.Content, err = storage.ReadFile(p.previous.StatisticsPath); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("read statistics: %w", err)
+	}
+
+	if p.previous.rowsAdded {
+		sketches, err := stats.ReadSketches(p.existing.Content)
+		if err != nil {
+			log.Info().Str("reason", err.Error()).Msg("cannot reuse existing statistics, reading all data files")
+			return nil
+		}
+		p.sketches = sketches
+	}
+	p.isReused = true
+	return nil
+}
+
+// includeExistingColumns adds the columns for which the snapshot already has statistics, because the new file
+// replaces the existing one.
+func (p *plan) includeExistingColumns(tbl *table.Table) {
+	chosen := map[int]bool{}
+	for _, f := range p.fields {
+		chosen[f.ID] = true
+	}
+	for file := range tbl.Metadata().Statistics() {
+		for _, f := range tbl.Schema().Fields() {
+			if _, counted := stats.Distinct(file, f.ID); counted && file.SnapshotID == p.snapshotID {
+				chosen[f.ID] = true
+			}
+		}
+	}
+	p.fields = slices.DeleteFunc(slices.Clone(tbl.Schema().Fields()), func(f iceberg.NestedField) bool { return !chosen[f.ID] })
+}
+
+// reusableStatistics are existing statistics that new statistics can build on.
+type reusableStatistics struct {
+	table.StatisticsFile
+
+	rowsAdded bool // rows were appended after the statistics were computed
+}
+
+// findReusable returns the statistics of head or of its nearest ancestor that has any. It returns nil if
+// rows were removed since that snapshot, or if the statistics lack a column.
+func (p *plan) findReusable(meta table.Metadata, head *table.Snapshot) *reusableStatistics {
+	for snap, rowsAdded := range history.RowPreservingAncestry(meta, head) {
+		for file := range meta.Statistics() {
+			if file.SnapshotID != snap.SnapshotID || history.HasStaleStatistics(snap, file) {
+				continue
+			}
+			if !p.coversAllColumns(meta, snap, file) {
+				return nil
+			}
+			return &reusableStatistics{file, rowsAdded}
+		}
+	}
+	return nil
+}
+
+// coversAllColumns reports whether file has a sketch for every selected column in its current type.
+// Sketches cannot be reused after type promotion.
+func (p *plan) coversAllColumns(meta table.Metadata, snap *table.Snapshot, file table.StatisticsFile) bool {
+	var snapSchema *iceberg.Schema
+	for _, sc := range meta.Schemas() {
+		if snap.SchemaID != nil && sc.ID == *snap.SchemaID {
+			snapSchema = sc
+		}
+	}
+
+	for _, f := range p.fields {
+		sketchType := stats.TypeOf(file, f.ID)
+		if snapSchema != nil && sketchType == "" { // Other engines do not record the type.
+			if old, has := snapSchema.FindFieldByID(f.ID); has {
+				sketchType = old.Type.String()
+			}
+		}
+		if _, counted := stats.Distinct(file, f.ID); !counted || sketchType != f.Type.String() {
+			return false
+		}
+	}
+	return true
+}
+
+// filesAddedSince returns the files that are not live in the snapshot with the given ID.
+func filesAddedSince(ctx context.Context, tbl *table.Table, id int64, files []iceberg.DataFile) ([]iceberg.DataFile, error) {
+	old, err := manifest.LiveDataFiles(ctx, tbl, tbl.SnapshotByID(id))
+	inSnapshot := make(map[string]bool, len(old))
+	for _, f := range old {
+		inSnapshot[f.FilePath()] = true
+	}
+	return slices.DeleteFunc(files, func(f iceberg.DataFile) bool { return inSnapshot[f.FilePath()] }), err
+}
+
+// checkFileLimitations returns ErrSkipped if a limitation prevents reading any of the data files.
+func checkFileLimitations(files []iceberg.DataFile) error {
+	for _, f := range files {
+		if limitation := support.FileLimitation(f); limitation != "" {
+			return outcome.WithLimitation(limitation, fmt.Errorf("%s data file %s: only unencrypted Parquet files can be read: %w", f.FileFormat(), f.FilePath(), outcome.ErrSkipped))
+		}
+	}
+	return nil
+}

@@ -1,0 +1,115 @@
+// Package statistics is the step that attaches distinct value counts and partition statistics to the
+// current snapshot. Data files are immutable, so it reads them without the claim. Its commit adds no snapshot.
+package statistics
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/commit"
+	"compactor/internal/engine/datafile"
+	"compactor/internal/engine/stats"
+	"compactor/internal/iceberg/branchview"
+	"compactor/internal/outcome"
+	"compactor/internal/result"
+)
+
+// Options configures Run. maintenance.StatisticsOptions describes the fields.
+type Options struct {
+	Columns      string
+	NoPartitions bool
+	Memory       int64
+	TempDir      string
+	DryRun       bool
+	Progress     func(done, total int)
+}
+
+// Run computes and commits the statistics of main.
+func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (result.Step, error) {
+	o.Memory = cmp.Or(o.Memory, 1<<30)
+	tbl = branchview.Main(tbl)
+	s := commit.Begin(cfg, result.StepStatistics, tbl)
+	s.Result.Statistics = &result.Statistics{Columns: []result.StatisticsColumn{}}
+	return s.End(ctx, run(ctx, s, tbl, o))
+}
+
+func run(ctx context.Context, s *commit.Session, tbl *table.Table, o Options) error {
+	if tbl.CurrentSnapshot() == nil {
+		return s.Conclude(outcome.NothingToDo, result.NoSnapshot)
+	}
+	p, err := newPlan(tbl, o)
+	if err != nil {
+		return err
+	}
+
+	rep := s.Result.Statistics
+	rep.Snapshot, rep.Selected = p.snapshotID, len(p.fields)
+	switch {
+	case len(p.fields) == 0 && !p.needsPartitions:
+		return s.Conclude(outcome.NothingToDo, result.NoCountableColumns)
+	case !p.needsColumns && !p.needsPartitions:
+		return s.Conclude(outcome.NothingToDo, result.StatisticsCurrent)
+	}
+
+	if err := s.CheckWritable(ctx, tbl); err != nil {
+		return err
+	}
+	if err := p.selectFiles(ctx, tbl, s.Log); err != nil {
+		return err
+	}
+	if p.isReused {
+		rep.ReusedFrom = &p.previous.SnapshotID
+	}
+	if o.DryRun {
+		rep.Planned = result.StatisticsPlan{Reuse: p.isReused && !p.readsFiles, Read: p.readsFiles, Files: len(p.files), CountPartitions: p.needsPartitions}
+		reportColumns(rep, p.fields, p.existing.StatisticsFile)
+		return s.Conclude(outcome.Planned, result.StatisticsPlanned)
+	}
+
+	a, err := compute(ctx, s, tbl, p, o)
+	if err != nil {
+		return err
+	}
+	return a.commit(ctx)
+}
+
+// compute reads the files of a plan.
+func compute(ctx context.Context, s *commit.Session, tbl *table.Table, p *plan, o Options) (_ *attachment, err error) {
+	a := &attachment{session: s, plan: p, file: p.existing}
+	if p.readsFiles {
+		columns, counts, err := stats.Read(ctx, tbl, p.files, p.fields, stats.Options{InitialSketches: p.sketches, Memory: o.Memory, TempDir: o.TempDir, Progress: o.Progress})
+		if errors.Is(err, datafile.ErrUnsupported) {
+			err = outcome.WithClass(outcome.ErrSkipped, nil, err)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("count distinct values of %s: %w", s.Name(), err)
+		}
+
+		s.Result.Statistics.Files, s.Result.Statistics.ChunksDecoded = counts.Files, counts.ChunksDecoded
+		if a.file, err = stats.NewFile(*tbl.CurrentSnapshot(), columns, stats.CreatedByPrefix+" "+s.Config().Version); err != nil {
+			return nil, err
+		}
+	}
+
+	if p.needsPartitions {
+		if a.partitionFile, err = stats.NewPartitionFile(ctx, tbl); err != nil {
+			return nil, fmt.Errorf("count partitions of %s: %w", s.Name(), err)
+		}
+	}
+	return a, nil
+}
+
+func reportColumns(rep *result.Statistics, fields []iceberg.NestedField, file table.StatisticsFile) {
+	rep.Path, rep.Columns = file.StatisticsPath, make([]result.StatisticsColumn, len(fields))
+	for i, f := range fields {
+		rep.Columns[i].Name = f.Name
+		if n, counted := stats.Distinct(file, f.ID); counted {
+			rep.Columns[i].Distinct = &n
+		}
+	}
+}

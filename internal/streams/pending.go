@@ -1,0 +1,178 @@
+package streams
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"path"
+	"regexp"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/apache/iceberg-go/table"
+	"github.com/twmb/avro/ocf"
+
+	"compactor/internal/iceberg/manifest"
+	"compactor/internal/result"
+	"compactor/internal/store"
+)
+
+var (
+	// flinkManifestName matches JOB-OPERATOR-SUBTASK-ATTEMPT-CHECKPOINT-COUNT.avro, the manifest in
+	// which a Flink sink lists a checkpoint's files until it commits them. Old sinks omit the
+	// operator, and the dynamic sink adds a suffix.
+	flinkManifestName = regexp.MustCompile(`^([0-9a-f]{32})-(?:([0-9a-f]{32})-)?\d{5,}-\d+-(\d+)-\d{5,}(?:-.+)?\.avro$`)
+
+	// connectFileName matches 00001-MILLISECONDS-UUID-COUNT.FORMAT, a data file of the Kafka Connect sink.
+	connectFileName = regexp.MustCompile(`^00001-\d{13}-[0-9a-f-]{36}-\d{5,}\.\w+$`)
+)
+
+// connectCommitLag is how long after a file was written a Kafka Connect commit may still omit it.
+// It covers files that roll over early in a commit interval, partial commits and clock skew.
+const connectCommitLag = 24 * time.Hour
+
+// Pending finds the unreferenced files that a streaming writer will commit when it is
+// restored. Neither Flink nor Kafka Connect checks that these files still exist.
+type Pending struct {
+	tbl                *table.Table
+	maxAge             time.Duration
+	flinkCheckpoints   map[streamID]int64 // Last committed checkpoint of each Flink writer.
+	connectCommittedAt time.Time          // Every connector has committed at or after this time. Zero without connectors.
+	manifests          []string           // Manifests of uncommitted Flink checkpoints.
+	found              func(path string)
+}
+
+// NewPending returns a Pending that passes each such file to found. The calls are not concurrent.
+func NewPending(tbl *table.Table, maxAge time.Duration, found func(path string)) *Pending {
+	p := &Pending{tbl: tbl, maxAge: cmp.Or(maxAge, DefaultMaxAge), flinkCheckpoints: map[streamID]int64{}, found: found}
+
+	// File names do not include the branch, so the branch that is furthest behind decides.
+	for _, h := range branchHistories(tbl.Metadata()) {
+		for _, w := range h.writers {
+			switch w.engine {
+			case result.StreamFlink:
+				if known, ok := p.flinkCheckpoints[w.streamID]; !ok || w.checkpoint() < known {
+					p.flinkCheckpoints[w.streamID] = w.checkpoint()
+				}
+			case result.StreamConnect:
+				if committed := time.UnixMilli(w.last.TimestampMs); p.connectCommittedAt.IsZero() || committed.Before(p.connectCommittedAt) {
+					p.connectCommittedAt = committed
+				}
+			}
+		}
+	}
+	return p
+}
+
+// Observe must be called for every unreferenced object, including objects too young to delete:
+// a manifest is younger than the files that it lists.
+func (p *Pending) Observe(o store.Object) {
+	abandoned := !o.ModTime.IsZero() && o.ListedAt.Sub(o.ModTime) > p.maxAge
+	if p.maxAge < 0 || abandoned {
+		return
+	}
+
+	switch base := path.Base(o.Path); {
+	case p.isUncommittedManifest(base):
+		p.manifests = append(p.manifests, o.Path)
+		p.found(o.Path)
+	case connectFileName.MatchString(base) && p.connectCommittedAt.Before(o.ModTime.Add(connectCommitLag)):
+		// Kafka Connect lists its pending files in a Kafka topic, so only name and time are available.
+		p.found(o.Path)
+	}
+}
+
+func (p *Pending) isUncommittedManifest(base string) bool {
+	match := flinkManifestName.FindStringSubmatch(base)
+	if match == nil {
+		return false
+	}
+
+	committed, ok := p.flinkCheckpoints[streamID{engine: result.StreamFlink, name: match[1], operator: match[2]}]
+	checkpoint, err := strconv.ParseInt(match[3], 10, 64)
+	return !ok || err != nil || checkpoint > committed
+}
+
+// listOutside observes Flink's manifest directory if the listing of roots did not cover it.
+func (p *Pending) listOutside(ctx context.Context, files *store.FS, roots []string) error {
+	dir := p.tbl.Properties()["flink.manifests.location"]
+	if mayUseFlink := len(p.flinkCheckpoints) > 0 || p.tbl.CurrentSnapshot() == nil; dir == "" && mayUseFlink {
+		dir = p.tbl.Properties()[table.WriteMetadataPathKey]
+	}
+	if dir == "" || p.maxAge < 0 || slices.ContainsFunc(roots, func(root string) bool { return store.IsInDirectory(dir, root) }) {
+		return nil
+	}
+
+	for o, err := range files.List(ctx, dir) {
+		if err != nil {
+			return fmt.Errorf("list %s: %w", dir, err)
+		}
+		p.Observe(o)
+	}
+	return nil
+}
+
+// Resolve finds the data and delete files of the uncommitted Flink checkpoints. roots are the
+// directories whose objects were observed.
+func (p *Pending) Resolve(ctx context.Context, files *store.FS, roots []string) error {
+	if err := p.listOutside(ctx, files, roots); err != nil {
+		return err
+	}
+
+	var mu sync.Mutex
+	return manifest.ForEach(ctx, p.manifests, func(_ context.Context, _ int, location string) error {
+		data, err := files.ReadFile(location)
+		if errors.Is(err, fs.ErrNotExist) {
+			// Flink committed the checkpoint after the listing. The check under the claim will see its files.
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+
+		// A manifest that ends early was never closed, so no completed checkpoint refers to it.
+		paths, err := flinkManifestPaths(data)
+		if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
+			return fmt.Errorf("manifest %s: %w", location, err)
+		}
+
+		mu.Lock()
+		defer mu.Unlock()
+		for _, file := range paths {
+			p.found(file)
+		}
+		return nil
+	})
+}
+
+// flinkManifestPaths returns the files in a manifest. It decodes the Avro file directly, because
+// manifest.Reader needs the entry of a manifest list, which exists only in Flink's state.
+func flinkManifestPaths(data []byte) (paths []string, err error) {
+	in, err := ocf.NewReader(bytes.NewReader(data))
+	if err != nil {
+		return nil, fmt.Errorf("read header: %w", err)
+	}
+	defer func() { err = errors.Join(err, in.Close()) }()
+
+	for {
+		var entry map[string]any
+		if err := in.Decode(&entry); errors.Is(err, io.EOF) {
+			return paths, nil
+		} else if err != nil {
+			return paths, fmt.Errorf("read entry: %w", err)
+		}
+
+		file, _ := entry["data_file"].(map[string]any)
+		location, ok := file["file_path"].(string)
+		if !ok {
+			return paths, errors.New("entry has no file_path")
+		}
+		paths = append(paths, location)
+	}
+}

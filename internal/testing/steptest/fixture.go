@@ -1,0 +1,125 @@
+// Package steptest runs maintenance steps in tests. A [Fixture] is a table in a SQLite catalog in a
+// temporary directory. Everything is real except the claim, which the test controls.
+//
+// The package imports every step, so only external test packages can use it.
+package steptest
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"compactor/internal/catalog"
+	"compactor/internal/catalog/registry"
+	"compactor/internal/testing/storetest"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/iceberg-go/table"
+	"go.uber.org/goleak"
+
+	"compactor/internal/engine"
+	"compactor/internal/store"
+)
+
+// Main runs the tests of a package that uses fixtures, and fails if they leak a goroutine.
+func Main(m *testing.M) {
+	store.Register()
+	goleak.VerifyTestMain(m,
+		// database/sql runs this goroutine for each open SQLite catalog. It exits asynchronously after the
+		// catalog is closed.
+		goleak.IgnoreAnyFunction("database/sql.(*DB).connectionOpener"))
+}
+
+// Fixture is a catalog, the name of a table in it, and the steps that maintain the table.
+type Fixture struct {
+	T       *testing.T
+	Dir     string // contains the catalog database and the warehouse
+	Ident   table.Identifier
+	Catalog *Catalog
+	Claim   *Claimer
+	Steps   *Steps // uses Catalog and Claim, unless the test replaces them
+}
+
+// Options configures a Fixture.
+type Options struct {
+	Wrap        func(store.Backend) store.Backend         // wraps the storage that steps use
+	BeforeWrite func(arrow.RecordBatch) arrow.RecordBatch // see engine.Faults
+	Verify      bool                                      // see engine.Options
+}
+
+// New returns a fixture whose table does not exist yet.
+func New(t *testing.T, o Options) *Fixture {
+	t.Helper()
+	f := &Fixture{T: t, Dir: t.TempDir(), Ident: table.Identifier{"ns", "events"}, Claim: &Claimer{}}
+	f.Catalog = &Catalog{Catalog: f.OpenCatalog(o.Wrap)}
+	f.Steps = NewSteps(f.Catalog, f.Claim, t.Name())
+	f.Steps.Rewriter = engine.New(engine.Options{Parallel: 1, Verify: o.Verify}).WithFaults(engine.Faults{BeforeWrite: o.BeforeWrite})
+	return f
+}
+
+// NewOpenCountingFixture returns a fixture and the number of times that it opens each file with the suffix.
+func NewOpenCountingFixture(t *testing.T, suffix string) (*Fixture, map[string]int) {
+	t.Helper()
+	opens := map[string]int{}
+	return New(t, Options{Wrap: storetest.New(func(c storetest.Call) storetest.Fault {
+		if c.Op == storetest.Open && strings.HasSuffix(c.Path, suffix) {
+			opens[c.Path]++
+		}
+		return storetest.Fault{}
+	}).Wrap}), opens
+}
+
+// OpenCatalog opens a new connection to the catalog. If wrap is not nil, it wraps the storage
+// backend.
+func (f *Fixture) OpenCatalog(wrap func(store.Backend) store.Backend) *catalog.Catalog {
+	f.T.Helper()
+	cat, err := registry.Open(context.Background(), catalog.Options{
+		Catalog: catalog.Settings{
+			Type: "sql", Name: "test", URI: "sqlite:" + filepath.Join(f.Dir, "catalog.db"),
+			Warehouse: "file://" + filepath.Join(f.Dir, "warehouse"),
+		},
+		Storage: store.Options{Wrap: wrap},
+	})
+	require.NoError(f.T, err)
+	f.T.Cleanup(func() { require.NoError(f.T, cat.Close()) })
+	return cat
+}
+
+// Load loads the table, bypassing all hooks and injected faults.
+func (f *Fixture) Load() *table.Table {
+	f.T.Helper()
+	tbl, err := f.OpenCatalog(nil).LoadTable(context.Background(), f.Ident)
+	require.NoError(f.T, err)
+	return tbl
+}
+
+// CommitUpdates commits updates directly, bypassing all hooks and injected faults.
+func (f *Fixture) CommitUpdates(updates ...table.Update) {
+	f.T.Helper()
+	_, _, err := f.OpenCatalog(nil).CommitTable(context.Background(), f.Ident, nil, updates)
+	require.NoError(f.T, err)
+}
+
+// EditMetadata edits the table's current metadata file in place.
+func (f *Fixture) EditMetadata(change func(map[string]any)) {
+	f.T.Helper()
+	path := strings.TrimPrefix(f.Load().MetadataLocation(), "file://")
+	data, err := os.ReadFile(path)
+	require.NoError(f.T, err)
+	var meta map[string]any
+	decoder := json.NewDecoder(bytes.NewReader(data))
+	decoder.UseNumber() // Snapshot IDs would lose precision as float64.
+	require.NoError(f.T, decoder.Decode(&meta))
+
+	change(meta)
+
+	data, err = json.Marshal(meta)
+	require.NoError(f.T, err)
+	require.NoError(f.T, os.WriteFile(path, data, 0o600))
+}

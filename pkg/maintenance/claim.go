@@ -1,0 +1,48 @@
+package maintenance
+
+import (
+	"context"
+	"time"
+
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/commit"
+)
+
+// Claimer acquires claims. The package example implements it with package claim.
+type Claimer interface {
+	// Acquire waits for a table's claim. Its error wraps ErrClaimHeld after a timeout.
+	Acquire(ctx context.Context, req ClaimRequest) (Claim, error)
+}
+
+// ClaimRequest identifies the claim that a round needs.
+type ClaimRequest struct {
+	Table table.Identifier // as the catalog spells it, so that all spellings of a name share a claim
+	UUID  string           // of the table; empty if it has none
+	// Finishing is true if the round has already done its work, which a failure to acquire would waste.
+	Finishing bool
+}
+
+// Claim is a held lock on a table, which excludes every other writer that uses the same lock.
+type Claim interface {
+	// Context returns a context that is canceled, with a cause, as soon as the claim is lost.
+	Context() context.Context
+	// Verify checks with the lock's backend that the claim is still held, and returns the deadline for
+	// a commit request. Its error wraps ErrClaimLost if the claim was lost.
+	Verify(ctx context.Context) (deadline time.Time, err error)
+	// Contended reports whether another writer may be waiting for the claim. It returns false only on
+	// evidence that nobody waits. It is called concurrently with Verify.
+	Contended(ctx context.Context) (bool, error)
+	// Release releases the claim. It must be idempotent, finish in bounded time, and work after the
+	// claim was lost or ctx was canceled.
+	Release(ctx context.Context) error
+	// Waited returns how long it took to acquire the claim.
+	Waited() time.Duration
+}
+
+// claimAdapter presents a Claimer to package commit.
+type claimAdapter struct{ claimer Claimer }
+
+func (a claimAdapter) Acquire(ctx context.Context, req commit.ClaimRequest) (commit.Claim, error) {
+	return a.claimer.Acquire(ctx, ClaimRequest(req))
+}
