@@ -15,7 +15,7 @@ import (
 
 	"compactor/internal/config"
 	"compactor/internal/outcome"
-	"compactor/internal/parallel"
+	"compactor/internal/runner"
 	"compactor/internal/store"
 	"compactor/pkg/maintenance"
 )
@@ -26,33 +26,6 @@ const (
 	minMemory             = 256 << 20
 	memoryHeadroomDivisor = 4 // the default is all but 1/4 of the available memory
 )
-
-// Fixed memory costs and minimums, in bytes.
-const (
-	// baseMemory covers the executable and its baseline heap.
-	baseMemory = 64 << 20
-	// manifestMemory is the part of baseMemory that caches manifests.
-	manifestMemory = 24 << 20
-	// storeMemory covers the upload and read-ahead buffers of one file group.
-	storeMemory = 48 << 20
-	// groupMemory is the minimum budget for each concurrent file group.
-	groupMemory = 256 << 20
-	// tableMemory is the minimum budget for each concurrent table.
-	tableMemory = 128 << 20
-	// requestMemory is the minimum budget for each concurrent object store request.
-	requestMemory = 8 << 20
-)
-
-// requestLimit returns how many object store requests the process may have in flight.
-func requestLimit(memory int64) int { return int(min(parallel.Requests, memory/requestMemory)) }
-
-// reservedMemory returns the part of the budget that is unavailable to the rewriter.
-func reservedMemory(parallel int) int64 { return baseMemory + int64(parallel)*storeMemory }
-
-// limitParallelism caps the number of concurrent file groups to fit the memory budget.
-func limitParallelism(memory int64, parallel int) int {
-	return max(1, min(parallel, int(memory/groupMemory)))
-}
 
 // readBudgets parses the limits on memory, concurrency, requests, bandwidth, deletes and duration.
 func (s *session) readBudgets(c *cli.Context, env environment) (err error) {
@@ -65,20 +38,20 @@ func (s *session) readBudgets(c *cli.Context, env environment) (err error) {
 	if n := intFlag(c, "max-deletes"); n > 0 {
 		s.deleteBudget = maintenance.NewDeleteBudget(n)
 	}
-	s.parallelTables, s.parallelGroups, s.rateLimit = max(1, intFlag(c, "parallel")), intFlag(c, "max-concurrent-file-group-rewrites"), intFlag(c, "rate-limit")
-	if s.parallelGroups == 0 {
-		s.parallelGroups = runtime.GOMAXPROCS(0)
+	s.budget.ParallelTables, s.budget.ParallelGroups, s.rateLimit = max(1, intFlag(c, "parallel")), intFlag(c, "max-concurrent-file-group-rewrites"), intFlag(c, "rate-limit")
+	if s.budget.ParallelGroups == 0 {
+		s.budget.ParallelGroups = runtime.GOMAXPROCS(0)
 	}
 
 	if s.tempDir, err = tempDir(c, env); err != nil {
 		return err
 	}
-	if s.memory, err = memoryBudget(c); err != nil {
+	if s.budget.Memory, err = memoryBudget(c); err != nil {
 		return err
 	}
-	s.maxRequests = requestLimit(s.memory)
+	s.maxRequests = runner.RequestLimit(s.budget.Memory)
 	if _, set := env.getenv("GOMEMLIMIT"); !set {
-		debug.SetMemoryLimit(s.memory - baseMemory) // A soft limit for the garbage collector.
+		debug.SetMemoryLimit(s.budget.Memory - runner.BaseMemory) // A soft limit for the garbage collector.
 	}
 
 	bandwidth, set, err := parseFlag(c, "bandwidth", config.ParseSize)
@@ -96,8 +69,8 @@ func (s *session) readBudgets(c *cli.Context, env environment) (err error) {
 	if maxDuration <= 0 {
 		return outcome.Usagef("--max-duration %q: use a positive duration", maxDuration)
 	}
-	s.maxDuration = time.Duration(maxDuration)
-	s.deadline = s.now().Add(s.maxDuration)
+	s.budget.MaxDuration = time.Duration(maxDuration)
+	s.budget.Deadline = s.now().Add(s.budget.MaxDuration)
 	return nil
 }
 
@@ -187,43 +160,4 @@ func tempDir(c *cli.Context, env environment) (string, error) {
 		return "", outcome.Usagef("--temp-dir %q: not a directory", dir)
 	}
 	return dir, nil
-}
-
-// divideBudget divides memory evenly among concurrent tables, counting baseMemory only once.
-func (s *session) divideBudget(tables int) {
-	available := s.memory - baseMemory
-	concurrent := max(1, min(s.parallelTables, tables, int(available/tableMemory)))
-	if concurrent < min(s.parallelTables, tables) {
-		s.log.Warn().Int("tables_at_a_time", concurrent).Int64("memory", s.memory).
-			Msg("--parallel was reduced to fit the memory budget; raise --memory to avoid this")
-	}
-
-	s.parallelTables = concurrent
-	s.memory = available/int64(concurrent) + baseMemory
-	s.parallelGroups = limitParallelism(s.memory, s.parallelGroups)
-}
-
-func (s *session) deadlineReached() bool { return !s.deadline.IsZero() && !s.now().Before(s.deadline) }
-
-// checkDeadline returns errMaxDuration once --max-duration has elapsed.
-func (s *session) checkDeadline() error {
-	if s.deadlineReached() {
-		return errMaxDuration
-	}
-	return nil
-}
-
-// claimTimeout returns how long to wait for a claim, and whether --max-duration shortened the
-// configured timeout.
-func (s *session) claimTimeout(ignoreDeadline bool) (timeout time.Duration, shortened bool) {
-	timeout = time.Duration(s.cfg.Claim.Timeout)
-	if s.deadline.IsZero() || ignoreDeadline {
-		return timeout, false
-	}
-
-	left := max(time.Millisecond, s.deadline.Sub(s.now()))
-	if timeout == 0 || left < timeout {
-		return left, true
-	}
-	return timeout, false
 }

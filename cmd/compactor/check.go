@@ -21,6 +21,7 @@ import (
 	"compactor/internal/metrics"
 	"compactor/internal/outcome"
 	"compactor/internal/redact"
+	"compactor/internal/runner"
 	"compactor/internal/version"
 )
 
@@ -104,7 +105,7 @@ func runCheck(c *cli.Context, env environment) (document, error) {
 	}
 	defer s.close()
 
-	idents, listFailures, err := tables.resolve(c.Context, s)
+	idents, listFailures, err := s.runner.Select(c.Context, &tables)
 	if err != nil {
 		s.publishCheckMetrics(c.Context, checkReport{ExitCode: exitCode(outcome.WithCancelCause(c.Context, err))})
 		return nil, err
@@ -117,7 +118,7 @@ func runCheck(c *cli.Context, env environment) (document, error) {
 		errs = append(errs, outcome.WithCancelCause(c.Context, err))
 	}
 	for _, failure := range listFailures {
-		fail(failure.name, failure.err)
+		fail(failure.Name, failure.Err)
 	}
 	for _, ident := range idents {
 		if rep, err := s.checkIntegrity(c.Context, ident, o); err != nil {
@@ -137,7 +138,7 @@ func (s *session) checkIntegrity(ctx context.Context, ident table.Identifier, o 
 	task := s.progress.StartPhase(tablename.String(ident)+" check", "loading")
 	defer task.Done()
 
-	o.Memory, o.Progress = s.memory-baseMemory, task.SetFiles
+	o.Memory, o.Progress = s.budget.Memory-runner.BaseMemory, task.SetFiles
 	o.Reload = func(ctx context.Context) (*table.Table, error) { return s.catalog.LoadTable(ctx, ident) }
 	tbl, err := o.Reload(ctx)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, table.ErrInvalidMetadata) {

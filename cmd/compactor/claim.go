@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"strings"
 
 	"github.com/apache/iceberg-go/table"
 	"github.com/urfave/cli/v2"
@@ -61,32 +60,6 @@ func (s *session) resolveClaimedTable(ctx context.Context, typed table.Identifie
 	if err != nil {
 		return claimedTable{}, fmt.Errorf("%s: %w (use --%s to skip the catalog lookup)", tablename.String(typed), err, noCatalogFlag)
 	}
-	ident := s.canonicalName(ctx, typed)
+	ident := s.runner.CanonicalName(ctx, typed)
 	return claimedTable{name: tablename.String(ident), key: s.claimKey(ident, tbl), namesFrom: namesFromCatalog}, nil
-}
-
-// canonicalName returns the table name as the catalog lists it, falling back to the name as typed.
-// Two spellings of the same table would otherwise get separate claims and policies.
-func (s *session) canonicalName(ctx context.Context, typed table.Identifier) table.Identifier {
-	ident := s.lookUpName(ctx, typed)
-	s.detectCaseSensitivity(ctx, ident)
-	return ident
-}
-
-// lookUpName is the part of canonicalName that is safe for concurrent use.
-func (s *session) lookUpName(ctx context.Context, typed table.Identifier) table.Identifier {
-	ident, err := s.catalog.CanonicalName(ctx, typed)
-	if err != nil {
-		s.log.Warn().Err(err).Str("table", tablename.String(typed)).
-			Msg("cannot resolve the table's canonical name; using the name as typed for its claim")
-	}
-	return ident
-}
-
-// detectCaseSensitivity enables case-insensitive matching if the catalog ignores case. It queries
-// the catalog only if a configured pattern or extra glob would match the table except for case.
-func (s *session) detectCaseSensitivity(ctx context.Context, ident table.Identifier, extraGlobs ...string) {
-	if s.cfg.DependsOnCase(strings.Join(ident, "."), extraGlobs) {
-		s.cfg.IgnoreCase = s.catalog.IsCaseInsensitive(ctx, ident)
-	}
 }

@@ -2,8 +2,6 @@ package main
 
 import (
 	"errors"
-	"fmt"
-	"io"
 	"slices"
 	"strconv"
 	"strings"
@@ -11,11 +9,11 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/urfave/cli/v2"
 
-	"compactor/internal/iceberg/tablename"
 	"compactor/internal/outcome"
 	"compactor/internal/redact"
 	"compactor/internal/report"
 	"compactor/internal/result"
+	"compactor/internal/runner"
 )
 
 // The flags of ColdFront's compactor. Its command line has no subcommand: it takes one table,
@@ -112,7 +110,7 @@ func isColdFrontInvocation(c *cli.Context) bool {
 }
 
 // parseColdFront returns the requested table and steps.
-func parseColdFront(c *cli.Context) (ident table.Identifier, steps []stepFactory, err error) {
+func parseColdFront(c *cli.Context) (ident table.Identifier, steps []stepKind, err error) {
 	name, _ := stringFlag(c, coldFrontTableFlag)
 	if name == "" {
 		return nil, nil, outcome.Usagef("--table is missing\n%s", coldFrontUsage)
@@ -127,12 +125,12 @@ func parseColdFront(c *cli.Context) (ident table.Identifier, steps []stepFactory
 		return nil, nil, outcome.Usagef("--table %q has an empty name; write [schema.]name", name)
 	}
 
-	steps = []stepFactory{compactStep}
+	steps = []stepKind{compactStep()}
 	if boolFlag(c, coldFrontExpireFlag) {
-		steps = append(steps, expireStep)
+		steps = append(steps, expireStep())
 	}
 	if boolFlag(c, coldFrontOrphansFlag) {
-		steps = append(steps, orphansStep)
+		steps = append(steps, orphansStep())
 	}
 	return table.Identifier{schema, unqualified}, steps, nil
 }
@@ -144,13 +142,15 @@ func runColdFront(c *cli.Context, env environment) (document, error) {
 		return nil, err
 	}
 
-	rep, err := runSteps(c, env, job{tables: selection{idents: []table.Identifier{ident}}, explicit: true, coldFront: true, ignoreError: skippedOnlyForSortKey}, steps)
+	rep, err := runSteps(c, env, job{
+		Job: runner.Job{Tables: runner.Selection{Names: []table.Identifier{ident}}, Explicit: true}, coldFront: true, ignoreError: skippedOnlyForSortKey,
+	}, steps...)
 	if rep == nil {
 		return nil, err
 	}
 
 	for _, t := range rep.Tables {
-		if writeErr := writeColdFrontReport(redact.Writer(env.stderr), t); writeErr != nil {
+		if writeErr := report.WriteColdFront(redact.Writer(env.stderr), t); writeErr != nil {
 			return runDocument{rep}, errors.Join(err, writeErr)
 		}
 	}
@@ -174,81 +174,4 @@ func skippedOnlyForSortKey(t result.Table) bool {
 		}
 	}
 	return unsortable && t.Error == ""
-}
-
-// writeColdFrontReport writes one line per step. It keeps the wording of ColdFront's compactor, which
-// existing scripts match.
-func writeColdFrontReport(w io.Writer, t result.Table) error {
-	var lines []string
-	if t.Error != "" {
-		lines = append(lines, t.Error)
-	}
-	for _, s := range t.Steps {
-		switch s.Step {
-		case result.StepCompact:
-			lines = append(lines, coldFrontCompactLine(s))
-		case result.StepExpire:
-			lines = append(lines, coldFrontExpireLine(s))
-		case result.StepOrphans:
-			lines = append(lines, coldFrontOrphansLine(s))
-		}
-	}
-
-	text := ""
-	for _, line := range lines {
-		text += fmt.Sprintf("compactor: %s — %s\n", t.Table, tablename.EscapeAndJoinLines(line))
-	}
-	return writeLines(w, text)
-}
-
-func coldFrontCompactLine(s result.Step) string {
-	switch s.Status {
-	case outcome.NothingToDo:
-		return "nothing to compact: " + s.Reason
-	case outcome.Planned:
-		t := s.Plan.Total
-		return fmt.Sprintf("%d group(s), %d small files -> ~%d (%d MiB in)", t.Groups, t.Files, t.Outputs, t.Bytes>>20)
-	case outcome.Done, outcome.Partial:
-		r := s.Rewritten
-		line := fmt.Sprintf("compacted: %d files -> %d (%d MiB -> %d MiB)", r.FilesIn, r.FilesOut, r.BytesIn>>20, r.BytesOut>>20)
-		if s.Status == outcome.Partial {
-			line += "; the rest was NOT compacted: " + s.Reason
-		}
-		return line
-	default:
-		return "NOT compacted: " + s.Reason
-	}
-}
-
-// coldFrontExpireLine describes an expiration. In a dry run it starts with the snapshot count.
-func coldFrontExpireLine(s result.Step) string {
-	e := s.Expire
-	if e == nil { // The table is disabled.
-		return "NOT expired: " + s.Reason
-	}
-	switch s.Status {
-	case outcome.NothingToDo:
-		return fmt.Sprintf("%d snapshot(s), none to expire: %s", e.Retained, s.Reason)
-	case outcome.Planned:
-		return fmt.Sprintf("%d snapshot(s); would expire %d and retain %d", len(e.Snapshots)+e.Retained, len(e.Snapshots), e.Retained) + report.StreamNote(e)
-	case outcome.Done, outcome.Partial:
-		return fmt.Sprintf("expired %d snapshot(s), retained %d; %d file(s) deleted, %d failed, %d left",
-			len(e.Snapshots), e.Retained, e.Files.Deleted, e.Files.Failed, e.Files.Left) + report.StreamNote(e)
-	default:
-		return "NOT expired: " + s.Reason
-	}
-}
-
-func coldFrontOrphansLine(s result.Step) string {
-	o := s.Orphans
-	switch s.Status {
-	case outcome.NothingToDo:
-		return "0 orphan file(s): " + s.Reason
-	case outcome.Planned:
-		return fmt.Sprintf("%d orphan file(s) would be deleted", o.Found)
-	case outcome.Done, outcome.Partial:
-		return fmt.Sprintf("deleted %d orphan file(s), %d failed, %d left", o.Deleted, o.Failed, o.Left)
-	default:
-		return "orphans NOT deleted: " + s.Reason
-	}
 }

@@ -11,10 +11,12 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"compactor/internal/config"
 	"compactor/internal/iceberg/sortorder"
 	"compactor/internal/outcome"
 	"compactor/internal/progress"
 	"compactor/internal/result"
+	"compactor/internal/runner"
 	"compactor/pkg/claim"
 	"compactor/pkg/maintenance"
 )
@@ -24,7 +26,7 @@ func compactCommand(env environment) *cli.Command {
 		Name:    "compact",
 		Aliases: []string{"rewrite-data-files"},
 		Flags:   slices.Concat(compactFlags(), shardFlags(), buildFlags(sparkFlags(), distributedCategory)),
-	}, compactStep)
+	}, compactStep())
 }
 
 func compactFlags() []cli.Flag {
@@ -84,27 +86,37 @@ func parseShard(c *cli.Context) (*maintenance.Shard, error) {
 
 // compactOptions converts the table's policy and the flags.
 func compactOptions(c *cli.Context, tgt target) maintenance.CompactOptions {
-	s, p := tgt.session, tgt.policy.Compact
+	s, p := tgt.session, tgt.Policy.Compact
 	return maintenance.CompactOptions{
 		TargetFileSize: int64(p.TargetFileSize), MinFileSize: int64(p.MinFileSize), MaxFileSize: int64(p.MaxFileSize), MinInputFiles: p.MinInputFiles,
 		DeleteFileThreshold: p.DeleteFileThreshold, DeleteRatioThreshold: p.DeleteRatioThreshold, MaxOverlap: p.MaxOverlap,
 		RewriteAll: boolFlag(c, "rewrite-all"), RewriteDeletes: p.RewriteDeletes || boolFlag(c, "rewrite-deletes"),
 
 		Where: p.Where, MinPartitionIdle: time.Duration(p.MinPartitionIdle), ActivePartitionThreshold: p.ActivePartitionThreshold,
-		StreamMaxAge: streamMaxAge(tgt.policy.Expire), MaxFiles: p.MaxFilesToRewrite, MaxGroupBytes: int64(p.MaxFileGroupSize), JobOrder: p.RewriteJobOrder,
+		StreamMaxAge: streamMaxAge(tgt.Policy.Expire), MaxFiles: p.MaxFilesToRewrite, MaxGroupBytes: int64(p.MaxFileGroupSize), JobOrder: p.RewriteJobOrder,
 
 		Strategy: p.Strategy, SortBy: p.SortOrder, ClusterBy: p.ClusterBy,
 		Engine: p.Engine, Recompress: p.Recompress, ServerSideCopy: p.ServerSideCopy, Verify: boolFlag(c, "verify"),
 
 		Unclaimed: p.ClaimScope == claimScopeCommit, NoClaim: claim.Mode(s.cfg.Claim.Mode) == claim.ModeNone, Resources: s.resources(),
-		DryRun: s.dryRun, ManifestsOnly: tgt.manifestsOnly,
+		DryRun: tgt.DryRun, ManifestsOnly: tgt.ManifestsOnly,
 	}
 }
 
-func compactStep(c *cli.Context) (step, error) {
+func compactStep() stepKind {
+	return stepKind{
+		Step: runner.Step{
+			Name: result.StepCompact, FollowsBranch: true, TakesTurns: true,
+			Enabled: func(p *config.Policy) *bool { return &p.Compact.Enabled },
+		},
+		keyFlags: compactKeyFlags, parse: parseCompact,
+	}
+}
+
+func parseCompact(c *cli.Context) (stepFunc, error) {
 	shard, err := parseShard(c)
 	if err != nil {
-		return step{}, err
+		return nil, err
 	}
 
 	strategy, _ := stringFlag(c, "strategy")
@@ -114,39 +126,39 @@ func compactStep(c *cli.Context) (step, error) {
 	_, command := stringFlag(c, "spark-command")
 	switch {
 	case command && !onSpark:
-		return step{}, outcome.Usagef("--spark-command requires --spark-remote")
+		return nil, outcome.Usagef("--spark-command requires --spark-remote")
 	case onSpark && shard != nil:
-		return step{}, outcome.Usagef("--spark-remote cannot be combined with --shard: Spark distributes the file groups")
+		return nil, outcome.Usagef("--spark-remote cannot be combined with --shard: Spark distributes the file groups")
 	case hasSortOrder && strategy == sortorder.StrategyBinpack:
-		return step{}, outcome.Usagef("--sort-order %q cannot be combined with --strategy binpack, which does not reorder rows", sortBy)
+		return nil, outcome.Usagef("--sort-order %q cannot be combined with --strategy binpack, which does not reorder rows", sortBy)
 	case hasClusterBy && (hasSortOrder || strategy == sortorder.StrategyBinpack || strategy == sortorder.StrategySort):
-		return step{}, outcome.Usagef("--cluster-by %q cannot be combined with --sort-order, --strategy binpack or --strategy sort", clusterBy)
+		return nil, outcome.Usagef("--cluster-by %q cannot be combined with --sort-order, --strategy binpack or --strategy sort", clusterBy)
 	}
 
-	return step{result.StepCompact, func(ctx context.Context, tgt target) (result.Step, error) {
+	return func(ctx context.Context, tgt target) (result.Step, error) {
 		s := tgt.session
-		bars := &groupProgress{sink: s.progress, table: tgt.displayName, open: map[string]*progress.Task{}}
+		bars := &groupProgress{sink: s.progress, table: tgt.Name, open: map[string]*progress.Task{}}
 		defer bars.done()
 
 		o := compactOptions(c, tgt)
 		o.Distributed = onSpark || shard != nil
 		tgt.ignoreDeadline, o.Progress = o.Distributed, bars.update
 		if o.RewriteAll || o.MaxFiles > 0 || s.cfg.Claim.MaxRounds > 0 {
-			tgt.turn = nil // A resumed compaction would repeat its work or exceed these limits.
+			tgt.Target = tgt.WithoutTurn() // A resumed compaction would repeat its work or exceed these limits.
 		}
-		if !s.deadline.IsZero() {
-			o.Resources.TimeLeft = tgt.timeLeft
+		if s.budget.HasDeadline() {
+			o.Resources.TimeLeft = tgt.TimeLeft
 		}
 
 		switch {
-		case s.dryRun:
+		case tgt.DryRun:
 		case onSpark:
 			return compactOnExecutors(ctx, tgt, o)
 		case shard != nil:
-			return tgt.maintainer().CompactShard(ctx, tgt.table, o, *shard)
+			return tgt.maintainer().CompactShard(ctx, tgt.Table, o, *shard)
 		}
-		return tgt.maintainer().Compact(ctx, tgt.table, o)
-	}}, nil
+		return tgt.maintainer().Compact(ctx, tgt.Table, o)
+	}, nil
 }
 
 // claimScopeCommit is the value of compact.claim_scope that rewrites files without the claim.

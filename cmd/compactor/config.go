@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 
 	"github.com/urfave/cli/v2"
 
@@ -85,12 +86,12 @@ func showConfig(c *cli.Context, env environment) (document, error) {
 		return s.cfg.Describe("", nil), nil
 	}
 
-	tgt, err := s.loadTarget(c.Context, s.canonicalName(c.Context, ident), false)
+	tgt, err := s.load(c.Context, s.runner.CanonicalName(c.Context, ident))
 	if err != nil {
 		return nil, fmt.Errorf("show table policy: %w", err)
 	}
-	doc := s.cfg.Describe(tgt.name, tgt.table.Properties())
-	if err := tgt.validateProperties(""); err != nil {
+	doc := s.cfg.Describe(strings.Join(tgt.Table.Identifier(), "."), tgt.Table.Properties())
+	if err := tgt.ValidateProperties(""); err != nil {
 		doc.Error = err.Error()
 		return doc, jsonOnlyError{err}
 	}

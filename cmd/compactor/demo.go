@@ -162,20 +162,20 @@ func loadDemoState(ctx context.Context, env environment, file string, build bool
 				return fmt.Errorf("create demo table: %w", err)
 			}
 		}
-		tgt, err := s.loadTarget(ctx, demo.Ident(), false)
+		tgt, err := s.load(ctx, demo.Ident())
 		if err != nil {
 			return err
 		}
 		if build {
-			if err := demo.AddOrphans(tgt.table); err != nil {
+			if err := demo.AddOrphans(tgt.Table); err != nil {
 				return err
 			}
 		}
 
-		if state.orphans, err = demo.CountOrphans(tgt.table); err != nil {
+		if state.orphans, err = demo.CountOrphans(tgt.Table); err != nil {
 			return err
 		}
-		if state.rows, err = demo.ComputeFingerprint(ctx, tgt.table); err != nil {
+		if state.rows, err = demo.ComputeFingerprint(ctx, tgt.Table); err != nil {
 			return fmt.Errorf("read demo table: %w", err)
 		}
 		state.Health, err = tgt.health(ctx, "")

@@ -383,15 +383,15 @@ func (d *doctorRun) checkTable(ctx context.Context) {
 		return
 	}
 
-	tgt, err := d.session.loadTarget(ctx, ident, false)
+	tgt, err := d.session.load(ctx, ident)
 	if err != nil {
 		d.fail(componentCatalog, "table", err, "check the table name and your permission to load it")
 		return
 	}
-	d.table = tgt.table
+	d.table = tgt.Table
 	d.add(componentCatalog, "table", checkOK, fmt.Sprintf("%s loaded, format version %d, at %s; compactor check verifies its files",
 		tablename.String(d.table.Identifier()), d.table.Metadata().Version(), d.table.Location()), "")
-	if err := tgt.validateProperties(""); err != nil {
+	if err := tgt.ValidateProperties(""); err != nil {
 		d.fail(componentCatalog, "table", err, "fix the table properties")
 	}
 	if err := d.session.catalog.CheckAtomicCommits(ctx, ident); err != nil {

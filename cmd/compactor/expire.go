@@ -10,6 +10,7 @@ import (
 	"compactor/internal/config"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
+	"compactor/internal/runner"
 	"compactor/pkg/maintenance"
 )
 
@@ -24,43 +25,53 @@ func expireCommand(env environment) *cli.Command {
 			maxDeletesFlag(),
 			dryRunFlag(),
 		),
-	}, expireStep)
+	}, expireStep())
 }
 
-func expireStep(c *cli.Context) (step, error) {
+func expireStep() stepKind {
+	return stepKind{
+		Step: runner.Step{
+			Name: result.StepExpire, Precheck: runner.ReadsMetadata,
+			Enabled: func(p *config.Policy) *bool { return &p.Expire.Enabled },
+		},
+		keyFlags: expireKeyFlags, parse: parseExpire,
+	}
+}
+
+func parseExpire(c *cli.Context) (stepFunc, error) {
 	ids := c.Int64Slice("snapshot-id")
 	for _, other := range []string{olderThanFlag, "retain-last"} {
 		if len(ids) > 0 && flagContext(c, other) != nil {
-			return step{}, outcome.Usagef("--snapshot-id cannot be combined with --%s", other)
+			return nil, outcome.Usagef("--snapshot-id cannot be combined with --%s", other)
 		}
 	}
 
 	locations, err := config.ParseLocations(strings.Join(c.StringSlice("location"), ","))
 	if err != nil {
-		return step{}, outcome.Usagef("--location: %w", err)
+		return nil, outcome.Usagef("--location: %w", err)
 	}
 	cutoff, err := cutoffFlag(c, time.Now())
 	if err != nil {
-		return step{}, err
+		return nil, err
 	}
 
-	return step{result.StepExpire, func(ctx context.Context, tgt target) (result.Step, error) {
-		p, s := tgt.policy.Expire, tgt.session
-		rep, err := tgt.maintainer().Expire(ctx, tgt.table, maintenance.ExpireOptions{
+	return func(ctx context.Context, tgt target) (result.Step, error) {
+		p := tgt.Policy.Expire
+		rep, err := tgt.maintainer().Expire(ctx, tgt.Table, maintenance.ExpireOptions{
 			OlderThan: time.Duration(p.OlderThan), Cutoff: cutoff, RetainLast: p.RetainLast, SnapshotIDs: ids,
 			StreamMaxAge: streamMaxAge(p), AllowFlinkV3Upsert: p.AllowFlinkV3Upsert,
-			KeepFiles: p.KeepFiles || tgt.manifestsOnly, CleanExpiredMetadata: p.CleanExpiredMetadata,
-			Deletes: tgt.deleteOptions(), DryRun: s.dryRun, Locations: append(p.LocationList(), locations...),
+			KeepFiles: p.KeepFiles || tgt.ManifestsOnly, CleanExpiredMetadata: p.CleanExpiredMetadata,
+			Deletes: tgt.deleteOptions(), DryRun: tgt.DryRun, Locations: append(p.LocationList(), locations...),
 		})
 
 		if !cutoff.IsZero() {
-			tgt.policy.Expire.OlderThan = config.Duration(time.Since(cutoff).Truncate(time.Second))
+			tgt.Policy.Expire.OlderThan = config.Duration(time.Since(cutoff).Truncate(time.Second))
 		}
 		if len(ids) == 0 {
-			rep.Notes = append(rep.Notes, tgt.shortenedRetention(result.StepExpire)...)
+			rep.Notes = append(rep.Notes, tgt.ShortenedRetention(result.StepExpire)...)
 		}
 		return rep, err
-	}}, nil
+	}, nil
 }
 
 // streamMaxAge converts the setting, where zero means disabled, to the option, where zero means the default.

@@ -12,6 +12,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/runner"
 	"compactor/internal/store"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
@@ -68,18 +69,18 @@ func TestIdle_LargeTablesDoNotFitACheck(t *testing.T) {
 	f := newFixture(t)
 	tabletest.AppendFilesInOneCommit(t, f.create(), 3, 1)
 
-	tgt := target{table: f.load()}
-	require.True(t, tgt.manifestsFit(t.Context(), minPrecheckMemory))
-	require.False(t, tgt.manifestsFit(t.Context(), 3*precheckBytesPerEntry))
+	tgt := runner.Target{Table: f.load()}
+	require.True(t, tgt.ManifestsFit(t.Context(), 32<<20))
+	require.False(t, tgt.ManifestsFit(t.Context(), 3<<10))
 
-	_, err := (&session{catalog: f.directCatalog, now: time.Now}).loadForPrecheck(t.Context(), f.ident, false, 1<<10)
+	_, err := (&runner.Runner{Catalog: f.directCatalog, Budget: &runner.Budget{Now: time.Now}}).LoadForPrecheck(t.Context(), f.ident, 1<<10)
 	require.ErrorIs(t, err, store.ErrReadLimit)
 
 	_, embedded := newEmbeddedCatalog(t, "a.b")
-	_, err = (&session{catalog: embedded, now: time.Now}).loadForPrecheck(t.Context(), table.Identifier{"a", "b"}, false, 1<<10)
+	_, err = (&runner.Runner{Catalog: embedded, Budget: &runner.Budget{Now: time.Now}}).LoadForPrecheck(t.Context(), table.Identifier{"a", "b"}, 1<<10)
 	require.ErrorIs(t, err, store.ErrReadLimit)
 
-	concurrent, memory := (&session{memory: minMemory, parallelTables: 1}).precheckBudget(1000)
-	require.EqualValues(t, minPrecheckMemory, memory)
-	require.EqualValues(t, minMemory, baseMemory+int64(concurrent)*memory)
+	concurrent, memory := (&runner.Runner{Budget: &runner.Budget{Memory: minMemory, ParallelTables: 1}}).PrecheckBudget(1000)
+	require.EqualValues(t, 32<<20, memory)
+	require.EqualValues(t, minMemory, runner.BaseMemory+int64(concurrent)*memory)
 }

@@ -25,6 +25,7 @@ import (
 	"compactor/internal/outcome"
 	"compactor/internal/redact"
 	"compactor/internal/result"
+	"compactor/internal/runner"
 	"compactor/internal/store"
 	"compactor/internal/textfmt"
 	"compactor/internal/version"
@@ -65,8 +66,8 @@ func inspectCommand(env environment) *cli.Command {
 type inspector struct {
 	*session
 
-	selection     selection
-	steps         []step
+	selection     runner.Selection
+	steps         steps
 	htmlPath      string // path of the HTML report, if any
 	orphans       bool
 	where         string             // filter on data files, if any
@@ -77,14 +78,14 @@ func newInspector(c *cli.Context) (i inspector, err error) {
 	if i.selection, err = selectTables(c); err != nil {
 		return i, err
 	}
-	if i.steps, err = newSteps(c, compactStep, manifestsStep, statisticsStep, expireStep, orphansStep); err != nil {
+	if i.steps, err = parseSteps(c, scheduledSteps()...); err != nil {
 		return i, err
 	}
 
 	i.orphans = boolFlag(c, "estimate-orphans")
 	i.where, _ = stringFlag(c, "where")
 	i.validateFlags = func(tgt target) error {
-		violations, _ := errors.AsType[config.Violations](tgt.validateProperties(result.StepCompact))
+		violations, _ := errors.AsType[config.Violations](tgt.ValidateProperties(result.StepCompact))
 		if index := slices.IndexFunc(violations, func(v config.Violation) bool { return v.Origin.Kind == config.FromFlag }); index >= 0 {
 			return outcome.Usagef("%v", violations[index])
 		}
@@ -107,7 +108,7 @@ func inspectTables(c *cli.Context, env environment) (document, error) {
 	}
 	defer i.close()
 
-	i.dryRun = true
+	i.runner.DryRun = true
 	doc, worst, err := i.inspectAll(c.Context)
 	if err != nil {
 		return nil, err
@@ -122,7 +123,7 @@ func inspectTables(c *cli.Context, env environment) (document, error) {
 // inspectAll inspects every selected table. outcome is the most severe per-table error. If err is
 // not nil, there is no result to print.
 func (i inspector) inspectAll(ctx context.Context) (doc inspection, worst, err error) {
-	idents, listFailures, err := i.selection.resolve(ctx, i.session)
+	idents, listFailures, err := i.runner.Select(ctx, &i.selection)
 	if err != nil {
 		return doc, nil, err
 	}
@@ -130,15 +131,15 @@ func (i inspector) inspectAll(ctx context.Context) (doc inspection, worst, err e
 	doc = inspection{Program: "compactor", Version: version.Get().Version, At: i.now().UTC(), Tables: []inspect.Health{}}
 	var errs []error
 	for _, failure := range listFailures {
-		doc.Failed, errs = append(doc.Failed, inspect.Failure{Table: failure.name, Error: redact.String(failure.err.Error())}), append(errs, failure.err)
+		doc.Failed, errs = append(doc.Failed, inspect.Failure{Table: failure.Name, Error: redact.String(failure.Err.Error())}), append(errs, failure.Err)
 	}
 
 	healths, tableErrs := i.inspectConcurrently(ctx, idents)
 	for n, ident := range idents {
 		h, err := healths[n], tableErrs[n]
 		name := tablename.String(ident)
-		if lacksBranch(err) {
-			doc.Skipped = append(doc.Skipped, skippedInspection{Table: name, Reason: branchUsageError(err).Error()})
+		if runner.LacksBranch(err) {
+			doc.Skipped = append(doc.Skipped, skippedInspection{Table: name, Reason: err.Error()})
 			continue
 		}
 		if err != nil {
@@ -197,12 +198,13 @@ func (i inspector) textOptions() inspect.TextOptions {
 // check are inspected afterward, one at a time.
 func (i inspector) inspectConcurrently(ctx context.Context, idents []table.Identifier) ([]inspect.Health, []error) {
 	healths, errs, done := make([]inspect.Health, len(idents)), make([]error, len(idents)), make([]bool, len(idents))
-	if concurrent, memory := i.precheckBudget(len(idents)); concurrent > 1 {
-		forEachTable(concurrent, idents, func(n int, ident table.Identifier) {
-			tgt, err := i.loadForPrecheck(ctx, ident, false, memory)
+	if concurrent, memory := i.runner.PrecheckBudget(len(idents)); concurrent > 1 {
+		runner.ForEachTable(concurrent, idents, func(n int, ident table.Identifier) {
+			loaded, err := i.runner.LoadForPrecheck(ctx, ident, memory)
+			tgt := target{Target: loaded, session: i.session}
 			if err != nil {
 				errs[n], done[n] = err, !errors.Is(err, store.ErrReadLimit)
-			} else if tgt.manifestsFit(ctx, memory) {
+			} else if tgt.ManifestsFit(ctx, memory) {
 				healths[n], errs[n] = i.inspectTable(ctx, tgt, memory)
 
 				// A skipped estimate of orphans may only have lacked memory.
@@ -217,15 +219,15 @@ func (i inspector) inspectConcurrently(ctx context.Context, idents []table.Ident
 			continue
 		}
 		var tgt target
-		if tgt, errs[n] = i.loadTarget(ctx, ident, false); errs[n] == nil {
-			healths[n], errs[n] = i.inspectTable(ctx, tgt, i.memory)
+		if tgt, errs[n] = i.load(ctx, ident); errs[n] == nil {
+			healths[n], errs[n] = i.inspectTable(ctx, tgt, i.budget.Memory)
 		}
 	}
 	return healths, errs
 }
 
 func (i inspector) inspectTable(ctx context.Context, tgt target, orphanMemory int64) (inspect.Health, error) {
-	if _, err := tgt.onBranch(result.StepCompact); lacksBranch(err) && !i.selection.isNamed(tgt.table.Identifier()) {
+	if _, err := tgt.OnBranch(tgt.Policy.Branch); runner.LacksBranch(err) && !i.selection.IsNamed(tgt.Table.Identifier()) {
 		return inspect.Health{}, err // For a named table, health returns a usage error instead.
 	}
 	if err := i.validateFlags(tgt); err != nil {
@@ -234,12 +236,12 @@ func (i inspector) inspectTable(ctx context.Context, tgt target, orphanMemory in
 
 	h, err := tgt.health(ctx, i.where)
 	if err != nil {
-		return h, fmt.Errorf("%s: %w", tgt.displayName, check.Suggest(err, tgt.displayName))
+		return h, fmt.Errorf("%s: %w", tgt.Name, check.Suggest(err, tgt.Name))
 	}
-	h.Table = tgt.displayName
+	h.Table = tgt.Name
 	if i.orphans {
 		if h.Orphans, err = i.estimateOrphans(ctx, tgt, orphanMemory); err != nil {
-			return h, fmt.Errorf("%s: estimate orphans: %w", tgt.displayName, err)
+			return h, fmt.Errorf("%s: estimate orphans: %w", tgt.Name, err)
 		}
 	}
 	h.Steps = i.predictSteps(ctx, tgt, h.Orphans)
@@ -249,27 +251,27 @@ func (i inspector) inspectTable(ctx context.Context, tgt target, orphanMemory in
 // health inspects the data files that match where, using the size thresholds and the sort order of the
 // table's policy.
 func (t target) health(ctx context.Context, where string) (inspect.Health, error) {
-	t, err := t.onBranch(result.StepCompact)
+	view, err := t.OnBranch(t.Policy.Branch)
 	if err != nil {
-		return inspect.Health{}, branchUsageError(err)
+		return inspect.Health{}, err
 	}
 
-	p := t.policy
-	return inspect.Table(ctx, t.table, inspect.Options{
+	p := t.Policy
+	return inspect.Table(ctx, view.Table, inspect.Options{
 		TargetFileSize: int64(p.Compact.TargetFileSize), MinFileSize: int64(p.Compact.MinFileSize), MaxFileSize: int64(p.Compact.MaxFileSize),
 		MinInputFiles: p.Compact.MinInputFiles, ManifestSize: int64(p.Manifests.TargetSize), Where: where, Now: t.session.now(),
-		Order: sortorder.Request{Strategy: p.Compact.Strategy, SortBy: p.Compact.SortOrder, ClusterBy: p.Compact.ClusterBy}, Memory: t.session.memory,
+		Order: sortorder.Request{Strategy: p.Compact.Strategy, SortBy: p.Compact.SortOrder, ClusterBy: p.Compact.ClusterBy}, Memory: t.Memory,
 	})
 }
 
 // predictSteps predicts what a run would do by planning each step from metadata alone.
 func (i inspector) predictSteps(ctx context.Context, tgt target, orphans *inspect.Orphans) []inspect.StepPrediction {
-	tgt.manifestsOnly = true
+	tgt.ManifestsOnly = true
 	var out []inspect.StepPrediction
-	for _, st := range i.steps {
-		v := inspect.StepPrediction{Step: st.name, Reason: tgt.skipReason(st.name)}
-		v.Disabled = v.Reason == reasonTableDisabled || v.Reason == reasonStepDisabled
-		if v.Reason == "" {
+	for _, st := range i.steps.in(i.session) {
+		rep, disabled := tgt.Disabled(st)
+		v := inspect.StepPrediction{Step: st.Name, Reason: rep.Reason, Disabled: disabled}
+		if !disabled {
 			rep, err := tgt.predictStep(ctx, st, orphans)
 			v.Due, v.Fails, v.Reason = err == nil && rep.Status == outcome.Planned, err != nil, tablename.EscapeAndJoinLines(rep.Reason)
 			if err != nil {
@@ -281,22 +283,22 @@ func (i inspector) predictSteps(ctx context.Context, tgt target, orphans *inspec
 	return out
 }
 
-func (t target) predictStep(ctx context.Context, st step, orphans *inspect.Orphans) (result.Step, error) {
-	err := t.validateProperties(st.name)
+func (t target) predictStep(ctx context.Context, st runner.Step, orphans *inspect.Orphans) (result.Step, error) {
+	err := t.ValidateProperties(st.Name)
 	switch {
 	case err != nil:
 		return result.Step{}, err
-	case st.name != result.StepOrphans:
-		return t.runIfApplicable(ctx, st)
+	case st.Name != result.StepOrphans:
+		return t.RunIfApplicable(ctx, st)
 	}
 
-	st.run = func(context.Context, target) (result.Step, error) {
-		if err := gc.MayDelete(t.table.Properties()); err != nil {
+	st.Run = func(context.Context, runner.Target) (result.Step, error) {
+		if err := gc.MayDelete(t.Table.Properties()); err != nil {
 			return result.Step{}, err
 		}
 		return predictOrphansStep(orphans)
 	}
-	return t.runIfApplicable(ctx, st)
+	return t.RunIfApplicable(ctx, st)
 }
 
 // predictOrphansStep predicts the orphans step from an estimate, which may be nil.
@@ -321,13 +323,13 @@ func predictOrphansStep(o *inspect.Orphans) (result.Step, error) {
 // estimateOrphans counts orphan files with a dry run, ignoring the maximum orphan ratio. If the
 // step would skip the table, the result has a reason instead of counts.
 func (i inspector) estimateOrphans(ctx context.Context, tgt target, memory int64) (*inspect.Orphans, error) {
-	p := tgt.policy.Orphans
+	p := tgt.Policy.Orphans
 	m := tgt.maintainer()
 	m.Memory = memory
 	m.Log = m.Log.Level(zerolog.WarnLevel) // Do not log the estimate as a step.
-	rep, err := m.Orphans(ctx, tgt.table, maintenance.OrphanOptions{
+	rep, err := m.Orphans(ctx, tgt.Table, maintenance.OrphanOptions{
 		OlderThan: time.Duration(p.OlderThan), MaxRatio: 1, Deletes: maintenance.DeleteOptions{OverrideDisabled: i.cfg.Storage.OverrideDeleteDisabled},
-		DryRun: true, StreamMaxAge: streamMaxAge(tgt.policy.Expire),
+		DryRun: true, StreamMaxAge: streamMaxAge(tgt.Policy.Expire),
 	})
 
 	o := &inspect.Orphans{Age: p.OlderThan.String()}

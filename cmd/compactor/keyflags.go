@@ -9,7 +9,6 @@ import (
 
 	"compactor/internal/catalog/registry"
 	"compactor/internal/config"
-	"compactor/internal/result"
 )
 
 // keyFlag is a flag that sets a configuration key. The key defines its default and valid values.
@@ -146,18 +145,14 @@ func externalKeyFlags() []keyFlag {
 // stepKeyFlags returns a command's policy flags. The same flag can set different keys in different
 // commands.
 func stepKeyFlags(command string) []keyFlag {
-	switch command {
-	case result.StepExpire:
-		return expireKeyFlags()
-	case result.StepManifests:
-		return manifestsKeyFlags()
-	case result.StepStatistics:
-		return statisticsKeyFlags()
-	case result.StepOrphans:
-		return orphanKeyFlags()
-	default:
-		return slices.Concat(compactKeyFlags(), sparkFlags(), []keyFlag{overrideDeleteDisabledFlag()}) // run has the override flag.
+	for _, kind := range scheduledSteps()[1:] {
+		if kind.Name == command {
+			return kind.keyFlags()
+		}
 	}
+
+	// Every other command takes the flags of compaction, if any. run also has the override flag.
+	return slices.Concat(compactStep().keyFlags(), sparkFlags(), []keyFlag{overrideDeleteDisabledFlag()})
 }
 
 func buildFlags(defs []keyFlag, category string) []cli.Flag {
@@ -175,4 +170,8 @@ func buildFlags(defs []keyFlag, category string) []cli.Flag {
 		out = append(out, flag)
 	}
 	return out
+}
+
+func branchFlag() keyFlag {
+	return keyFlag{"branch", "defaults.branch", "work on the data files and manifests of branch `NAME`"}
 }

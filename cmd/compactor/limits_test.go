@@ -10,7 +10,6 @@ import (
 
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
-	"github.com/rs/zerolog"
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/catalog"
@@ -132,29 +131,6 @@ func TestBandwidth_SharedByTables(t *testing.T) {
 		f.ident = ident
 		require.Len(t, tabletest.Files(t, f.load()), 1)
 		require.Equal(t, rows[f.name()], tabletest.Rows(t, f.load()))
-	}
-}
-
-// The per-table memory budgets never add up to more than the total budget.
-func TestMemoryBudget_SharedByTables(t *testing.T) {
-	t.Parallel()
-	for _, budget := range []int64{256 << 20, 300 << 20, 1 << 30, 4 << 30} {
-		for _, parallel := range []int{1, 2, 7, 64} {
-			for _, tables := range []int{0, 1, 3, 200} {
-				s := &session{memory: budget, parallelTables: parallel, parallelGroups: 16, log: zerolog.Nop()}
-				s.divideBudget(tables)
-
-				require.LessOrEqual(t, s.parallelTables, max(1, min(parallel, tables)))
-				require.Positive(t, s.parallelTables)
-				sum := int64(s.parallelTables)*(s.memory-baseMemory) + baseMemory
-				require.LessOrEqual(t, sum, budget)
-				require.Greater(t, sum, budget-int64(s.parallelTables), "the whole budget is allocated")
-				if s.parallelTables > 1 {
-					require.GreaterOrEqual(t, s.memory-baseMemory, int64(tableMemory))
-				}
-				require.Greater(t, s.memory, reservedMemory(s.parallelGroups), "memory remains for the rewrite")
-			}
-		}
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"compactor/internal/config"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
+	"compactor/internal/runner"
 	"compactor/pkg/maintenance"
 )
 
@@ -33,50 +34,60 @@ func orphansCommand(env environment) *cli.Command {
 			maxDeletesFlag(),
 			dryRunFlag(),
 		}),
-	}, orphansStep)
+	}, orphansStep())
 }
 
-func orphansStep(c *cli.Context) (step, error) {
+func orphansStep() stepKind {
+	return stepKind{
+		Step: runner.Step{
+			Name: result.StepOrphans, Precheck: runner.ListsFiles,
+			Enabled: func(p *config.Policy) *bool { return &p.Orphans.Enabled },
+		},
+		keyFlags: orphanKeyFlags, parse: parseOrphans,
+	}
+}
+
+func parseOrphans(c *cli.Context) (stepFunc, error) {
 	o := maintenance.OrphanOptions{
 		RiskInFlight: boolFlag(c, riskFlag), IncludeOtherFiles: boolFlag(c, "include-other-files"), Locations: c.StringSlice("location"),
 		AcceptLostRefs: c.StringSlice("accept-lost-ref"), DroppedTables: c.StringSlice("dropped-table"),
 	}
 	for _, id := range o.DroppedTables {
 		if _, err := uuid.Parse(id); err != nil {
-			return step{}, outcome.Usagef("--dropped-table %q: the table's UUID is needed, not its name", id)
+			return nil, outcome.Usagef("--dropped-table %q: the table's UUID is needed, not its name", id)
 		}
 	}
 
 	now := time.Now()
 	var err error
 	if o.Cutoff, err = cutoffFlag(c, now); err != nil {
-		return step{}, err
+		return nil, err
 	}
 	age, hasAge := config.Duration(now.Sub(o.Cutoff).Truncate(time.Second)), true
 	if o.Cutoff.IsZero() {
 		age, hasAge, err = parseFlag(c, olderThanFlag, config.ParseDuration)
 	}
 	if err != nil {
-		return step{}, err
+		return nil, err
 	}
 	if hasAge && time.Duration(age) < maintenance.MinOrphanAge && !o.RiskInFlight {
 		raw, _ := stringFlag(c, olderThanFlag)
-		return step{}, outcome.Usagef("--older-than %s: a file younger than %gh may belong to a write that is not yet committed; "+
+		return nil, outcome.Usagef("--older-than %s: a file younger than %gh may belong to a write that is not yet committed; "+
 			"use --%s to override", raw, maintenance.MinOrphanAge.Hours(), riskFlag)
 	}
 
-	return step{result.StepOrphans, func(ctx context.Context, tgt target) (result.Step, error) {
-		s, p, o := tgt.session, tgt.policy.Orphans, o
+	return func(ctx context.Context, tgt target) (result.Step, error) {
+		p, o := tgt.Policy.Orphans, o
 		if hasAge {
 			p.OlderThan = age
 		}
-		o.OlderThan, o.MaxRatio, o.DryRun = time.Duration(p.OlderThan), p.MaxRatio, s.dryRun
-		o.StreamMaxAge = streamMaxAge(tgt.policy.Expire)
+		o.OlderThan, o.MaxRatio, o.DryRun = time.Duration(p.OlderThan), p.MaxRatio, tgt.DryRun
+		o.StreamMaxAge = streamMaxAge(tgt.Policy.Expire)
 		o.Deletes = tgt.deleteOptions()
-		rep, err := tgt.maintainer().Orphans(ctx, tgt.table, o)
+		rep, err := tgt.maintainer().Orphans(ctx, tgt.Table, o)
 
-		tgt.policy.Orphans = p
-		rep.Notes = append(rep.Notes, tgt.shortenedRetention(result.StepOrphans)...)
+		tgt.Policy.Orphans = p
+		rep.Notes = append(rep.Notes, tgt.ShortenedRetention(result.StepOrphans)...)
 		return rep, err
-	}}, nil
+	}, nil
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/runner"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 )
@@ -64,6 +65,6 @@ func TestOverloadedStore_Stalls(t *testing.T) {
 
 func TestRequestLimit_FollowsMemory(t *testing.T) {
 	for memory, want := range map[int64]int{minMemory: 32, 512 << 20: 64, 64 << 30: 64} {
-		require.Equal(t, want, requestLimit(memory))
+		require.Equal(t, want, runner.RequestLimit(memory))
 	}
 }

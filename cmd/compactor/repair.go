@@ -10,6 +10,7 @@ import (
 	"compactor/internal/config"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
+	"compactor/internal/runner"
 	"compactor/pkg/maintenance"
 )
 
@@ -43,16 +44,23 @@ func runRepair(c *cli.Context, env environment) (document, error) {
 		return nil, err
 	}
 
-	rep, err := runSteps(c, env, job{tables: tables, explicit: true}, []stepFactory{repairStep})
+	rep, err := runSteps(c, env, job{Job: runner.Job{Tables: tables, Explicit: true}}, repairStep())
 	if rep == nil {
 		return nil, err
 	}
 	return runDocument{rep}, err
 }
 
-// repairStep takes its settings only from flags, so that no policy can drop rows or select another
+func repairStep() stepKind {
+	return stepKind{
+		Step:  runner.Step{Name: result.StepRepair, Recovers: true},
+		parse: parseRepair,
+	}
+}
+
+// parseRepair takes its settings only from flags, so that no policy can drop rows or select another
 // branch than the one in a finding's command.
-func repairStep(c *cli.Context) (step, error) {
+func parseRepair(c *cli.Context) (stepFunc, error) {
 	branch, _ := stringFlag(c, "branch")
 	ratio, _, err := parseFlag(c, "max-missing-ratio", parseMissingRatio)
 	o := maintenance.RepairOptions{
@@ -61,18 +69,18 @@ func repairStep(c *cli.Context) (step, error) {
 		ReadData: boolFlag(c, "read-data"),
 	}
 
-	return step{result.StepRepair, func(ctx context.Context, tgt target) (result.Step, error) {
-		tbl, err := maintenance.OnBranch(tgt.table, branch)
+	return func(ctx context.Context, tgt target) (result.Step, error) {
+		view, err := tgt.OnBranch(branch)
 		if err != nil {
-			return tgt.rejectBranch(result.StepRepair, err)
+			return result.Step{Step: result.StepRepair, Status: outcome.Failed, Reason: err.Error()}, err
 		}
 
 		tgt.ignoreDeadline = true
 		m, o := tgt.maintainer(), o
-		m.Memory -= baseMemory
-		o.DryRun, o.Progress = tgt.session.dryRun, tgt.task.SetFiles
-		return m.Repair(ctx, tbl, o)
-	}}, err
+		m.Memory -= runner.BaseMemory
+		o.DryRun, o.Progress = tgt.DryRun, tgt.Task.SetFiles
+		return m.Repair(ctx, view.Table, o)
+	}, err
 }
 
 func parseMissingRatio(raw string) (float64, error) {

@@ -135,7 +135,7 @@ func TestSelect_CaseInsensitiveCatalog(t *testing.T) {
 		writeTextFile(t, config, string(content)+"tables: [{match: "+match+", disabled: true}]\n")
 		for _, spelling := range append(spellings, "sales.*", "SALES.*", "*.ord?RS") {
 			r := f.compactor("expire", "--config", config, "-o", "json", spelling)
-			require.Equal(t, reasonTableDisabled, r.step(t).Reason, "%s for %s: %s", spelling, match, r.stderr)
+			require.Equal(t, "table disabled by the configuration or the compactor.disabled property", r.step(t).Reason, "%s for %s: %s", spelling, match, r.stderr)
 		}
 	}
 
@@ -162,26 +162,4 @@ func TestSelect_EmptyCatalogIsError(t *testing.T) {
 	r := f.compactor("run", "--config", config, "--all")
 	require.Equal(t, 2, r.code)
 	require.Contains(t, r.stderr, "the catalog has no tables")
-}
-
-// Only namespaces that can contain a matching table are listed.
-func TestSelect_PrunesNamespaces(t *testing.T) {
-	t.Parallel()
-	for _, c := range []struct {
-		glob string
-		ns   table.Identifier
-		want bool
-	}{
-		{"*", table.Identifier{"a"}, true},
-		{"sales.*", table.Identifier{"sales"}, true},
-		{"sales.*", table.Identifier{"sales", "eu"}, true},
-		{"sales.*", table.Identifier{"sales2"}, false},
-		{"sales*", table.Identifier{"sales2"}, true},
-		{"sales.eu.*", table.Identifier{"sales"}, true},
-		{"sales.eu.*", table.Identifier{"sales", "us"}, false},
-		{"*.orders", table.Identifier{"hr"}, true},
-		{`od\*d.*`, table.Identifier{"od*d"}, true},
-	} {
-		require.Equal(t, c.want, canMatchWithin([]string{c.glob}, c.ns), "%s in %v", c.glob, c.ns)
-	}
 }

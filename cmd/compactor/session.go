@@ -16,6 +16,7 @@ import (
 	"compactor/internal/config"
 	"compactor/internal/outcome"
 	"compactor/internal/progress"
+	"compactor/internal/runner"
 	"compactor/internal/store"
 	"compactor/internal/version"
 	"compactor/pkg/claim"
@@ -24,28 +25,25 @@ import (
 
 // session holds the configuration and the open connections of one invocation.
 type session struct {
-	env            environment
-	cfg            *config.Config
-	runID          string
-	started        time.Time
-	dryRun         bool
-	log            zerolog.Logger
-	concise        bool  // the log and the report share a terminal, so errors are not logged as well
-	memory         int64 // budget in bytes; per table after divideBudget
-	maxRequests    int   // object store requests in flight, for all tables
-	tempDir        string
-	maxDuration    time.Duration
-	parallelGroups int // concurrent file groups per table
-	parallelTables int // concurrent tables
-	rateLimit      int
-	bandwidth      int64                     // bytes per second; 0 means unlimited
-	deleteBudget   *maintenance.DeleteBudget // shared by all tables; nil means unlimited
-	now            func() time.Time
-	deadline       time.Time      // no new work starts after this time; zero means no deadline
-	progress       *progress.Sink // nil for commands that do no work on tables
-	claimer        claim.Claimer  // nil in a dry run
-	mesh           *claim.Mesh
-	catalog        *catalog.Catalog
+	env          environment
+	cfg          *config.Config
+	runID        string
+	started      time.Time
+	dryRun       bool
+	log          zerolog.Logger
+	concise      bool // the log and the report share a terminal, so errors are not logged as well
+	budget       *runner.Budget
+	maxRequests  int // object store requests in flight, for all tables
+	tempDir      string
+	rateLimit    int
+	bandwidth    int64                     // bytes per second; 0 means unlimited
+	deleteBudget *maintenance.DeleteBudget // shared by all tables; nil means unlimited
+	now          func() time.Time
+	progress     *progress.Sink // nil for commands that do no work on tables
+	claimer      claim.Claimer  // nil in a dry run
+	mesh         *claim.Mesh
+	catalog      *catalog.Catalog
+	runner       *runner.Runner // set with catalog
 	// claimLossGrace is how long work may continue after its claim is lost.
 	claimLossGrace time.Duration
 	graceIsDefault bool // claimLossGrace may be shortened to fit the mesh's window
@@ -73,6 +71,7 @@ type sessionOptions struct {
 // misconfigured claim fails before any request to the catalog or the object store.
 func openSession(c *cli.Context, env environment, opts sessionOptions) (*session, error) {
 	s := &session{runID: uuid.NewString(), started: time.Now().UTC(), dryRun: boolFlag(c, "dry-run"), now: env.clock(), env: env}
+	s.budget = &runner.Budget{Now: s.now}
 	err := s.configure(c, opts)
 	if err == nil && opts.runsSteps {
 		s.lifetime, s.endLifetime = watchShutdown(c.Context, s.log)
@@ -155,7 +154,7 @@ func (s *session) configure(c *cli.Context, opts sessionOptions) error {
 		err = s.readBudgets(c, env)
 	}
 	s.claimLossGrace, s.graceIsDefault = claimLossGracePeriod(c), !c.IsSet(graceFlag)
-	s.log.Debug().Str("config", s.cfg.Path).Int64("memory", s.memory).Int("parallel", s.parallelGroups).Msg("start")
+	s.log.Debug().Str("config", s.cfg.Path).Int64("memory", s.budget.Memory).Int("parallel", s.budget.ParallelGroups).Msg("start")
 	return err
 }
 
@@ -178,6 +177,9 @@ func (s *session) openCatalog(ctx context.Context, o catalog.Options) error {
 	}
 	s.catalog = cat
 	s.catalogIndex = &maintenance.CatalogIndex{}
+	s.runner = &runner.Runner{
+		Config: s.cfg, Catalog: cat, Budget: s.budget, RunID: s.runID, DryRun: s.dryRun, Log: s.log, Progress: s.progress, QuietErrors: s.concise,
+	}
 	return nil
 }
 
@@ -221,7 +223,7 @@ func (s *session) catalogOptions() catalog.Options {
 
 func (s *session) storeOptions() store.Options {
 	o := store.Options{
-		MaxRequests: s.maxRequests, RequestsPerSecond: s.rateLimit, BytesPerSecond: s.bandwidth, ManifestCacheBytes: manifestMemory,
+		MaxRequests: s.maxRequests, RequestsPerSecond: s.rateLimit, BytesPerSecond: s.bandwidth, ManifestCacheBytes: runner.ManifestMemory,
 		RetryThrottled: true, Lifetime: s.lifetime, Log: s.log,
 	}
 	if a := s.cfg.Storage.Azure; a != nil {
@@ -241,26 +243,6 @@ func (s *session) storeOptions() store.Options {
 		}
 	}
 	return o
-}
-
-// maintainer returns a Maintainer for the table.
-func (t target) maintainer() *maintenance.Maintainer {
-	s, claims := t.session, t.session.cfg.Claim
-	return &maintenance.Maintainer{
-		Catalog: s.catalog, Claimer: claimAdapter{session: s, task: t.task, ignoreDeadline: t.ignoreDeadline}, RunID: s.runID, Log: s.log,
-		MaxHold: time.Duration(claims.MaxHold), MaxRounds: claims.MaxRounds, BeforeRound: t.beforeRound,
-		CommitRetryTimeout: time.Duration(claims.CommitRetryTimeout),
-		Memory:             s.memory, TempDir: s.tempDir,
-		CatalogIndex: s.catalogIndex, AllowExternallyManaged: t.policy.AllowExternallyManaged,
-	}
-}
-
-// deleteOptions returns the settings that expiration and orphan removal share.
-func (t target) deleteOptions() maintenance.DeleteOptions {
-	return maintenance.DeleteOptions{
-		Budget: t.session.deleteBudget, OverrideDisabled: t.session.cfg.Storage.OverrideDeleteDisabled,
-		Progress: func(done, total int) { t.task.SetFiles("deleting", done, total) },
-	}
 }
 
 func (s *session) close() {

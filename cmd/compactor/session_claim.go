@@ -12,6 +12,7 @@ import (
 	"compactor/internal/iceberg/tablename"
 	"compactor/internal/outcome"
 	"compactor/internal/progress"
+	"compactor/internal/runner"
 	"compactor/pkg/claim"
 	"compactor/pkg/maintenance"
 )
@@ -25,7 +26,7 @@ type claimAdapter struct {
 
 func (a claimAdapter) Acquire(ctx context.Context, req maintenance.ClaimRequest) (maintenance.Claim, error) {
 	ignoreDeadline := a.ignoreDeadline || req.Finishing
-	if err := a.session.checkDeadline(); err != nil && !ignoreDeadline {
+	if err := a.session.budget.CheckDeadline(); err != nil && !ignoreDeadline {
 		return nil, err
 	}
 
@@ -38,7 +39,7 @@ func (a claimAdapter) Acquire(ctx context.Context, req maintenance.ClaimRequest)
 	return held, nil
 }
 
-// acquire waits for a table's claim. On timeout it returns outcome.ErrClaimHeld, or errMaxDuration
+// acquire waits for a table's claim. On timeout it returns outcome.ErrClaimHeld, or runner.ErrMaxDuration
 // if --max-duration cut the wait short.
 func (s *session) acquire(ctx context.Context, key claim.Key, task *progress.Task, ignoreDeadline bool) (heldClaim, error) {
 	log := s.log.With().Str("claim_key", key.String()).Logger()
@@ -65,7 +66,7 @@ func (s *session) acquire(ctx context.Context, key claim.Key, task *progress.Tas
 	task.SetActivity("working under the claim")
 	switch {
 	case errors.Is(err, claim.ErrHeld) && shortened:
-		err = fmt.Errorf("%w: %w", errMaxDuration, err)
+		err = fmt.Errorf("%w: %w", runner.ErrMaxDuration, err)
 	case errors.Is(err, claim.ErrHeld):
 		err = fmt.Errorf("%w: %w", outcome.ErrClaimHeld, err)
 	case errors.Is(err, claim.ErrLost):
@@ -100,4 +101,19 @@ func (h heldClaim) Verify(ctx context.Context) (time.Time, error) {
 		return time.Time{}, fmt.Errorf("verify claim: %w", err)
 	}
 	return deadline, nil
+}
+
+// claimTimeout returns how long to wait for a claim, and whether --max-duration shortened the
+// configured timeout.
+func (s *session) claimTimeout(ignoreDeadline bool) (timeout time.Duration, shortened bool) {
+	timeout = time.Duration(s.cfg.Claim.Timeout)
+	if !s.budget.HasDeadline() || ignoreDeadline {
+		return timeout, false
+	}
+
+	left := max(time.Millisecond, s.budget.TimeLeft())
+	if timeout == 0 || left < timeout {
+		return left, true
+	}
+	return timeout, false
 }

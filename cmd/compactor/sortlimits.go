@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"compactor/internal/runner"
 	"compactor/pkg/maintenance"
 )
 
@@ -25,8 +26,8 @@ func (s *session) resources() maintenance.Resources {
 		free = fs.Bavail * uint64(fs.Bsize)
 	}
 	return maintenance.Resources{
-		Parallel: s.parallelGroups, ReservedMemory: reservedMemory(s.parallelGroups), SortBytes: sortableBytes(free/uint64(max(1, s.parallelTables)), s.memory),
-		RequestsPerSecond: s.rateLimit, BytesPerSecond: s.bandwidth, MaxDuration: s.maxDuration,
+		Parallel: s.budget.ParallelGroups, ReservedMemory: runner.ReservedMemory(s.budget.ParallelGroups), SortBytes: sortableBytes(free/uint64(max(1, s.budget.ParallelTables)), s.budget.Memory),
+		RequestsPerSecond: s.rateLimit, BytesPerSecond: s.bandwidth, MaxDuration: s.budget.MaxDuration,
 	}
 }
 

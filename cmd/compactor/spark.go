@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"compactor/internal/result"
+	"compactor/internal/runner"
 	"compactor/internal/spark"
 	"compactor/internal/textfmt"
 	"compactor/pkg/maintenance"
@@ -61,10 +62,10 @@ func compactOnExecutors(ctx context.Context, tgt target, o maintenance.CompactOp
 	// Spark never kills the process, even for a canceled query, so a hung worker needs a timeout.
 	command := fmt.Sprintf("timeout -k 10 %d bash -c %s", int(time.Duration(cfg.Timeout).Seconds()), textfmt.ShellQuote(cfg.Command))
 
-	return tgt.maintainer().CompactRemote(ctx, tgt.table, o, func(ctx context.Context, tasks []maintenance.Task) ([]maintenance.TaskResult, error) {
+	return tgt.maintainer().CompactRemote(ctx, tgt.Table, o, func(ctx context.Context, tasks []maintenance.Task) ([]maintenance.TaskResult, error) {
 		lines, err := tgt.querySpark(ctx, transformQuery(command, tasks), func(done, total int) {
 			if total == len(tasks) { // Earlier stages only distribute the tasks.
-				tgt.task.SetActivity(fmt.Sprintf("%d of %d groups rewritten by Spark", done, total))
+				tgt.Task.SetActivity(fmt.Sprintf("%d of %d groups rewritten by Spark", done, total))
 			}
 		})
 
@@ -80,14 +81,14 @@ func compactOnExecutors(ctx context.Context, tgt target, o maintenance.CompactOp
 
 // querySpark runs a query within the time that remains of --max-duration and returns its rows.
 func (t target) querySpark(ctx context.Context, sql string, progress func(done, total int)) ([]string, error) {
-	if s := t.session; !s.deadline.IsZero() {
+	if s := t.session; s.budget.HasDeadline() {
 		var cancel context.CancelFunc
-		remaining := s.deadline.Sub(s.now())
-		ctx, cancel = context.WithTimeoutCause(ctx, remaining-min(maxCommitReserve, remaining/10), errMaxDuration)
+		remaining := s.budget.TimeLeft()
+		ctx, cancel = context.WithTimeoutCause(ctx, remaining-min(maxCommitReserve, remaining/10), runner.ErrMaxDuration)
 		defer cancel()
 	}
 
-	t.task.SetActivity("waiting for Spark")
+	t.Task.SetActivity("waiting for Spark")
 	cfg := t.session.cfg.Spark
 	return spark.Server{Remote: cfg.Remote.Reveal(), Token: cfg.Token.Reveal()}.Query(ctx, sql, progress)
 }

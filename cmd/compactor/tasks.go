@@ -15,6 +15,7 @@ import (
 	"compactor/internal/progress"
 	"compactor/internal/redact"
 	"compactor/internal/result"
+	"compactor/internal/runner"
 	"compactor/internal/textfmt"
 	"compactor/pkg/maintenance"
 )
@@ -42,18 +43,18 @@ func writeTasks(c *cli.Context, env environment) error {
 	}
 	defer s.close()
 
-	tgt, err := s.loadTarget(c.Context, s.canonicalName(c.Context, ident), true)
+	tgt, err := s.load(c.Context, s.runner.CanonicalName(c.Context, ident))
 	if err == nil {
-		err = tgt.validateProperties(result.StepCompact)
+		err = tgt.ValidateProperties(result.StepCompact)
 	}
 	if err != nil {
 		return err
 	}
-	if tgt, err = tgt.onBranch(result.StepCompact); err != nil {
-		return fmt.Errorf("%s: %w", tgt.displayName, branchUsageError(err))
+	if tgt.Target, err = tgt.OnBranch(tgt.Policy.Branch); err != nil {
+		return fmt.Errorf("%s: %w", tgt.Name, err)
 	}
 
-	tasks, err := tgt.maintainer().Tasks(c.Context, tgt.table, compactOptions(c, tgt))
+	tasks, err := tgt.maintainer().Tasks(c.Context, tgt.Table, compactOptions(c, tgt))
 	if err != nil {
 		return err
 	}
@@ -130,7 +131,7 @@ func runTasks(c *cli.Context, env environment) error {
 		return err
 	}
 	defer s.close()
-	s.divideBudget(1)
+	s.budget.Divide(1, s.log)
 
 	// Consecutive tasks that were planned from the same metadata file run as one batch.
 	failed := 0
@@ -157,14 +158,14 @@ func runTasks(c *cli.Context, env environment) error {
 }
 
 func (s *session) runBatch(ctx context.Context, batch []maintenance.Task, done func(maintenance.TaskResult) error) error {
-	tgt, err := s.loadTarget(ctx, batch[0].Table, true)
+	tgt, err := s.load(ctx, batch[0].Table)
 	if err != nil {
 		return err
 	}
 
-	bars := &groupProgress{sink: s.progress, table: tgt.displayName, open: map[string]*progress.Task{}}
+	bars := &groupProgress{sink: s.progress, table: tgt.Name, open: map[string]*progress.Task{}}
 	defer bars.done()
-	return tgt.maintainer().Work(ctx, tgt.table, batch, maintenance.CompactOptions{Resources: s.resources(), Progress: bars.update}, done)
+	return tgt.maintainer().Work(ctx, tgt.Table, batch, maintenance.CompactOptions{Resources: s.resources(), Progress: bars.update}, done)
 }
 
 func publishCommand(env environment) *cli.Command {
@@ -185,15 +186,20 @@ func publishCommand(env environment) *cli.Command {
 				return nil, err
 			}
 
-			rep, err := runSteps(c, env, job{tables: tables, explicit: true}, []stepFactory{func(c *cli.Context) (step, error) {
-				return step{result.StepPublish, func(ctx context.Context, tgt target) (result.Step, error) {
-					return tgt.maintainer().Publish(ctx, tgt.table, results, maintenance.CompactOptions{Verify: boolFlag(c, "verify"), Resources: tgt.session.resources()})
-				}}, nil
-			}})
+			rep, err := runSteps(c, env, job{Job: runner.Job{Tables: tables, Explicit: true}}, publishStep(results))
 			if rep == nil {
 				return nil, err
 			}
 			return runDocument{rep}, err
 		}),
 	}
+}
+
+func publishStep(results []maintenance.TaskResult) stepKind {
+	return stepKind{Step: runner.Step{Name: result.StepPublish}, parse: func(c *cli.Context) (stepFunc, error) {
+		return func(ctx context.Context, tgt target) (result.Step, error) {
+			o := maintenance.CompactOptions{Verify: boolFlag(c, "verify"), Resources: tgt.session.resources()}
+			return tgt.maintainer().Publish(ctx, tgt.Table, results, o)
+		}, nil
+	}}
 }

@@ -11,9 +11,6 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/outcome"
-	"compactor/internal/planner"
-	"compactor/internal/result"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 )
@@ -56,34 +53,4 @@ func TestMaxDuration_TablesTakeTurns(t *testing.T) {
 	require.Equal(t, 2, strings.Count(r.stdout, `"pages_moved"`), "each table has one entry for its engine")
 	require.Zero(t, steps[0].GroupsLeft)
 	require.Equal(t, rows, tabletest.Rows(t, f.load()))
-}
-
-func TestNextTurn_LeavesTimeForLaterSteps(t *testing.T) {
-	t.Parallel()
-	now := time.Now()
-	s := &session{now: func() time.Time { return now }, deadline: now.Add(time.Hour), parallelTables: 2}
-
-	require.Equal(t, 12*time.Minute, s.nextTurn(10, true).ends.Sub(now))
-	require.Equal(t, minTurn, s.nextTurn(1000, true).ends.Sub(now))
-	require.Equal(t, 30*time.Minute, s.nextTurn(1, true).ends.Sub(now))
-	require.Zero(t, s.nextTurn(2, false))
-}
-
-func TestAddResumed_KeepsFailuresUntilRetried(t *testing.T) {
-	t.Parallel()
-	report := func(s result.Step) result.Table {
-		return result.Table{Steps: []result.Step{s}}
-	}
-	run := tableRun{
-		report: report(result.Step{Status: outcome.Partial, Failed: make([]planner.Skip, 1)}),
-		errs:   []error{outcome.ErrPartial},
-	}
-
-	run.addResumed(report(result.Step{Status: outcome.Deferred}), nil)
-	require.Equal(t, 3, run.report.ExitCode)
-	require.Len(t, run.report.Steps[0].Failed, 1)
-
-	run.addResumed(report(result.Step{Status: outcome.Done}), nil)
-	require.Zero(t, run.report.ExitCode)
-	require.Empty(t, run.report.Steps[0].Failed)
 }

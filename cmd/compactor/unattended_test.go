@@ -76,31 +76,9 @@ func TestSelect_IgnoresExcludedAndDroppedTables(t *testing.T) {
 		reasons[strings.TrimPrefix(entry.Table, first[0]+".")] = entry.Steps[0].Reason
 	}
 	require.Len(t, reasons, 3)
-	require.Equal(t, reasonTableDisabled, reasons["broken"])
+	require.Equal(t, "table disabled by the configuration or the compactor.disabled property", reasons["broken"])
 	require.Equal(t, "the table was dropped during the run", reasons["dropped"])
 
 	named := f.compactor("compact", "--config", f.config, first[0]+".dropped")
 	require.Equal(t, 1, named.code, "an explicitly named table must exist")
-}
-
-// No table starves, however short the maintenance window is.
-func TestFairOrder_PreventsStarvation(t *testing.T) {
-	t.Parallel()
-	var neediest []*tableRun
-	for _, compactedAt := range []int64{3, 4, 5, 1, 2} {
-		neediest = append(neediest, &tableRun{lastCompacted: time.Unix(compactedAt, 0)})
-	}
-
-	reached := map[*tableRun]bool{}
-	for range 1000 {
-		order := fairOrder(neediest)
-		require.ElementsMatch(t, neediest, order)
-		require.Same(t, neediest[0], order[0], "the table with the most work goes first")
-		require.Same(t, neediest[3], order[1], "the least recently compacted table goes second")
-		reached[order[2]] = true
-	}
-	require.Len(t, reached, 3, "every other table goes third in some run")
-
-	neediest[0].lastCompacted = time.Unix(6, 0)
-	require.Equal(t, []*tableRun{neediest[3], neediest[0]}, fairOrder(neediest)[:2], "the table that ended the last run goes second")
 }

@@ -56,3 +56,6 @@ func toPathPattern(glob string) string {
 	}
 	return b.String()
 }
+
+// GlobChars make a name a glob when they appear outside double quotes.
+const GlobChars = `*?[`

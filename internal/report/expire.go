@@ -91,7 +91,7 @@ func expireNotes(e *result.Expire) (notes string) {
 	if p := e.Files.Protected; p != nil {
 		notes += "; skipped the files of " + p.Subject + ": " + p.Reason
 	}
-	return notes + StreamNote(e)
+	return notes + streamNote(e)
 }
 
 func writeExpire(line lineFunc, s result.Step) {
@@ -150,9 +150,9 @@ func formatFileKinds(f result.FileSweep) string {
 	return strings.Join(parts, ", ")
 }
 
-// StreamNote explains in one line what was retained for streaming writers and how to override it.
+// streamNote explains in one line what was retained for streaming writers and how to override it.
 // The note starts with "; " so that it can be appended to a summary. It is empty if nothing was retained.
-func StreamNote(r *result.Expire) string {
+func streamNote(r *result.Expire) string {
 	switch {
 	case r.Skipped != "":
 		return "; expiration skipped: " + r.Skipped

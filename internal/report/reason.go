@@ -44,6 +44,8 @@ func reasonOf(s result.Step, err error) string {
 	switch {
 	case s.Code == result.NoSnapshot:
 		return "the table has no snapshot"
+	case notStartedReason(s.Code) != "":
+		return notStartedReason(s.Code)
 	case s.Manifests != nil:
 		return manifestsReason(s)
 	case s.Statistics != nil:

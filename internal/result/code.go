@@ -7,6 +7,9 @@ type Code int
 const (
 	Interrupted Code = iota // by the error that the step returned
 	NoSnapshot
+	TableDisabled
+	StepDisabled
+	TableDropped
 
 	NothingToCompact // Detail has the planner's explanation
 	AllFilesSkipped

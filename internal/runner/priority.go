@@ -1,4 +1,4 @@
-package main
+package runner
 
 import (
 	"cmp"
@@ -8,13 +8,12 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/iceberg/history"
-	"compactor/internal/result"
 )
 
 // rank records the values that determine the table's priority. They come from snapshot summaries.
-func (r *tableRun) rank(tgt target) {
-	md := tgt.tableFor(result.StepCompact).Metadata()
-	r.benefit = estimateBenefit(md, int64(tgt.policy.Compact.TargetFileSize))
+func (r *tableRun) rank(tgt Target) {
+	md := tgt.policyView().Metadata()
+	r.benefit = estimateBenefit(md, int64(tgt.Policy.Compact.TargetFileSize))
 	r.lastCompacted = history.LastCompaction(md)
 }
 

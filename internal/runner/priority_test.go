@@ -1,12 +1,35 @@
-package main
+package runner
 
 import (
 	"testing"
+	"time"
 
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 )
+
+// No table starves, however short the maintenance window is.
+func TestFairOrder_PreventsStarvation(t *testing.T) {
+	t.Parallel()
+	var neediest []*tableRun
+	for _, compactedAt := range []int64{3, 4, 5, 1, 2} {
+		neediest = append(neediest, &tableRun{lastCompacted: time.Unix(compactedAt, 0)})
+	}
+
+	reached := map[*tableRun]bool{}
+	for range 1000 {
+		order := fairOrder(neediest)
+		require.ElementsMatch(t, neediest, order)
+		require.Same(t, neediest[0], order[0], "the table with the most work goes first")
+		require.Same(t, neediest[3], order[1], "the least recently compacted table goes second")
+		reached[order[2]] = true
+	}
+	require.Len(t, reached, 3, "every other table goes third in some run")
+
+	neediest[0].lastCompacted = time.Unix(6, 0)
+	require.Equal(t, []*tableRun{neediest[3], neediest[0]}, fairOrder(neediest)[:2], "the table that ended the last run goes second")
+}
 
 // metadataWithSummary returns metadata with one snapshot whose summary is props, or with no
 // snapshot if props is nil.

@@ -1,0 +1,79 @@
+package runner
+
+import (
+	"errors"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"compactor/internal/parallel"
+)
+
+// Budget is the memory, the concurrency and the time of a run.
+type Budget struct {
+	Memory         int64 // in bytes; per table after Divide
+	ParallelTables int
+	ParallelGroups int // concurrent file groups per table
+
+	Now         func() time.Time
+	MaxDuration time.Duration // zero means no limit
+	Deadline    time.Time     // no new work starts after it; zero without MaxDuration
+}
+
+// ErrMaxDuration stops work that the next run can continue.
+var ErrMaxDuration = errors.New("--max-duration was reached")
+
+// CheckDeadline returns ErrMaxDuration once the deadline has passed.
+func (b *Budget) CheckDeadline() error {
+	if b.HasDeadline() && b.TimeLeft() <= 0 {
+		return ErrMaxDuration
+	}
+	return nil
+}
+
+// HasDeadline reports whether the run's duration is limited.
+func (b *Budget) HasDeadline() bool { return !b.Deadline.IsZero() }
+
+// TimeLeft returns the time until the deadline, which the budget must have.
+func (b *Budget) TimeLeft() time.Duration { return b.Deadline.Sub(b.Now()) }
+
+// Fixed memory costs and minimums, in bytes.
+const (
+	// BaseMemory covers the executable and its baseline heap.
+	BaseMemory = 64 << 20
+	// ManifestMemory is the part of BaseMemory that caches manifests.
+	ManifestMemory = 24 << 20
+	// storeMemory covers the upload and read-ahead buffers of one file group.
+	storeMemory = 48 << 20
+	// groupMemory is the minimum budget for each concurrent file group.
+	groupMemory = 256 << 20
+	// tableMemory is the minimum budget for each concurrent table.
+	tableMemory = 128 << 20
+	// requestMemory is the minimum budget for each concurrent object store request.
+	requestMemory = 8 << 20
+)
+
+// RequestLimit returns how many object store requests the process may have in flight.
+func RequestLimit(memory int64) int { return int(min(parallel.Requests, memory/requestMemory)) }
+
+// ReservedMemory returns the part of the budget that is unavailable to the rewriter.
+func ReservedMemory(parallel int) int64 { return BaseMemory + int64(parallel)*storeMemory }
+
+// limitParallelism caps the number of concurrent file groups to fit the memory budget.
+func limitParallelism(memory int64, parallel int) int {
+	return max(1, min(parallel, int(memory/groupMemory)))
+}
+
+// Divide divides memory evenly among concurrent tables, counting BaseMemory only once.
+func (b *Budget) Divide(tables int, log zerolog.Logger) {
+	available := b.Memory - BaseMemory
+	concurrent := max(1, min(b.ParallelTables, tables, int(available/tableMemory)))
+	if concurrent < min(b.ParallelTables, tables) {
+		log.Warn().Int("tables_at_a_time", concurrent).Int64("memory", b.Memory).
+			Msg("--parallel was reduced to fit the memory budget; raise --memory to avoid this")
+	}
+
+	b.ParallelTables = concurrent
+	b.Memory = available/int64(concurrent) + BaseMemory
+	b.ParallelGroups = limitParallelism(b.Memory, b.ParallelGroups)
+}

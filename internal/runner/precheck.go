@@ -1,0 +1,171 @@
+package runner
+
+import (
+	"context"
+	"errors"
+
+	"github.com/apache/iceberg-go/table"
+	"github.com/rs/zerolog"
+
+	"compactor/internal/iceberg/manifest"
+	"compactor/internal/outcome"
+	"compactor/internal/parallel"
+	"compactor/internal/result"
+	"compactor/internal/store"
+)
+
+// A precheck finds out whether a table is idle, which means that no step has work. It only reads metadata
+// and mostly waits for the network, so prechecks run concurrently regardless of --parallel. They divide
+// the memory evenly. Half of a precheck's part is for the table metadata and half for the manifests.
+const (
+	maxConcurrentPrechecks = parallel.Requests / 2
+	minPrecheckMemory      = 32 << 20
+
+	metadataExpansion     = 8 // memory per byte of table metadata
+	manifestExpansion     = 4 // memory per byte of a manifest
+	precheckBytesPerEntry = 1 << 10
+)
+
+// PrecheckBudget returns how many of the tables to check concurrently, and the memory of each precheck.
+func (r *Runner) PrecheckBudget(tables int) (concurrent int, memory int64) {
+	available := (r.Budget.Memory - BaseMemory) * int64(r.Budget.ParallelTables)
+	concurrent = max(1, min(tables, maxConcurrentPrechecks, int(available/minPrecheckMemory)))
+	return concurrent, available / int64(concurrent)
+}
+
+// LoadForPrecheck is like Load, but fails with store.ErrReadLimit if the table metadata is too large
+// for a precheck with the given memory.
+func (r *Runner) LoadForPrecheck(ctx context.Context, ident table.Identifier, memory int64) (Target, error) {
+	return r.Load(store.WithReadLimit(ctx, memory/2/metadataExpansion), ident)
+}
+
+// ManifestsFit reports whether a precheck with the given memory can read the table's manifests. It
+// reads the manifest list, which the steps then find in the store's cache.
+func (t Target) ManifestsFit(ctx context.Context, memory int64) bool {
+	if view := t.policyView(); view != t.Table && !t.snapshotFits(ctx, view.CurrentSnapshot(), memory) {
+		return false
+	}
+	return t.snapshotFits(ctx, t.Table.CurrentSnapshot(), memory)
+}
+
+func (t Target) snapshotFits(ctx context.Context, head *table.Snapshot, memory int64) bool {
+	if head == nil {
+		return true
+	}
+
+	// Older snapshots still refer to removed files.
+	var need int64
+	for _, s := range t.Table.Metadata().Snapshots() {
+		if s.Summary != nil {
+			need += max(0, s.Summary.Properties.GetInt64("deleted-data-files", 0)) * precheckBytesPerEntry
+		}
+	}
+
+	reader, err := manifest.NewReader(ctx, t.Table)
+	if err != nil {
+		return false
+	}
+	manifests, err := reader.List(*head)
+	for _, m := range manifests {
+		entries := int64(max(0, m.AddedDataFiles())) + int64(max(0, m.ExistingDataFiles()))
+		need += entries*precheckBytesPerEntry + m.Length()*manifestExpansion
+	}
+	return err == nil && need <= memory/2
+}
+
+// precheckTables ranks the tables and completes the reports of the idle ones. It keeps no table, so work
+// always starts from a new load. It ignores errors, which recur when the table's turn comes.
+func (r *Runner) precheckTables(ctx context.Context, runs []*tableRun, j Job) {
+	// At least half of --max-duration remains for the work.
+	outOfTime := func() bool { return r.Budget.HasDeadline() && r.Budget.TimeLeft() < r.Budget.MaxDuration/2 }
+
+	concurrent, memory := r.PrecheckBudget(len(runs))
+	tooLarge := make([]bool, len(runs))
+	ForEachTable(concurrent, runs, func(i int, run *tableRun) {
+		if ctx.Err() != nil || outOfTime() || r.Config.Disabled(policyName(run.ident), nil) {
+			return
+		}
+		tgt, err := r.LoadForPrecheck(ctx, run.ident, memory)
+		if err != nil {
+			tooLarge[i] = errors.Is(err, store.ErrReadLimit)
+			return
+		}
+
+		run.rank(tgt)
+		if j.Local {
+			run.report, run.idle = tgt.precheckIdle(ctx, j, memory)
+		}
+	})
+
+	ForEachTable(r.Budget.ParallelTables, runs, func(i int, run *tableRun) {
+		if !tooLarge[i] || outOfTime() {
+			return
+		}
+		if tgt, err := r.Load(ctx, run.ident); err == nil {
+			run.rank(tgt)
+		}
+	})
+}
+
+// precheckIdle returns the table's report if a dry run shows that no step has work. A table that is too
+// large for the precheck does not count as idle.
+func (t Target) precheckIdle(ctx context.Context, j Job, memory int64) (_ result.Table, idle bool) {
+	task := t.runner.Progress.StartPhase(t.Name, "checking")
+	defer task.Done()
+
+	out := result.Table{Table: t.Name}
+	for _, st := range j.Steps {
+		rep, idle := t.forStep(st, j).precheckStep(ctx, st, memory)
+		if !idle {
+			return result.Table{}, false
+		}
+		out.Steps = append(out.Steps, rep)
+	}
+
+	t.warnAboutProperties()
+	out.Close(nil)
+	return out, true
+}
+
+// Precheck says what the dry run of a step reads, which determines the memory that its precheck needs.
+type Precheck int
+
+// Precheck values.
+const (
+	// ReadsManifests is a plan that depends on the memory budget, so the precheck uses the real budget.
+	ReadsManifests Precheck = iota
+	// ListsFiles also reads manifests, but its plan does not depend on the memory.
+	ListsFiles
+	// ReadsMetadata plans from the table's metadata. Only if that shows no work does a second dry run
+	// look for files that an interrupted run has left.
+	ReadsMetadata
+)
+
+// precheckStep plans a step, and reports whether a real run would do nothing and return the same result.
+func (t Target) precheckStep(ctx context.Context, st Step, memory int64) (_ result.Step, idle bool) {
+	if rep, disabled := t.Disabled(st); disabled {
+		return rep, true
+	}
+	if t.ValidateProperties(st.Name) != nil || st.Precheck != ReadsMetadata && !t.ManifestsFit(ctx, memory) {
+		return result.Step{}, false
+	}
+
+	t.DryRun, t.ManifestsOnly, t.Log = true, true, t.Log.Level(max(t.Log.GetLevel(), zerolog.WarnLevel))
+	if st.Precheck != ReadsManifests {
+		t.Memory = memory
+	}
+	rep, err := t.RunIfApplicable(ctx, st)
+	if st.Precheck == ReadsMetadata && err == nil && foundNoWork(rep) {
+		t.ManifestsOnly = false
+		rep, err = t.RunIfApplicable(ctx, st)
+	}
+	return rep, err == nil && foundNoWork(rep)
+}
+
+// foundNoWork reports whether a successful step found nothing to change or to warn about.
+func foundNoWork(rep result.Step) bool {
+	abortsUploads := rep.Orphans != nil && len(rep.Orphans.Uploads) > 0
+	warns := rep.Expire != nil && rep.Expire.Skipped != ""
+	unchanged := rep.Status == outcome.NothingToDo || rep.Status == outcome.Skipped
+	return unchanged && len(rep.Rounds) == 0 && !abortsUploads && !warns
+}

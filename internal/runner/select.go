@@ -1,0 +1,193 @@
+package runner
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/catalog"
+	"compactor/internal/config"
+	"compactor/internal/iceberg/tablename"
+	"compactor/internal/outcome"
+)
+
+// Selection selects tables by name, by glob or all at once.
+type Selection struct {
+	Names   []table.Identifier
+	Globs   []string
+	All     bool
+	Exclude []string // globs
+
+	// matched records, for each glob, whether it matched a listed table or could match a table in
+	// an excluded namespace.
+	matched map[string]bool
+}
+
+// ListFailure is a namespace that could not be listed.
+type ListFailure struct {
+	Name string // a glob that matches its tables
+	Err  error
+}
+
+// Select expands globs and --all, and removes duplicate and excluded tables. It does not check
+// that explicitly named tables exist. Namespaces that cannot be listed are returned as failures.
+// It replaces the names in s with the spelling of the catalog.
+func (r *Runner) Select(ctx context.Context, s *Selection) (chosen []table.Identifier, failures []ListFailure, err error) {
+	s.trackGlobs(r.Config)
+	seen := map[string]bool{}
+	add := func(ident table.Identifier) {
+		r.detectCaseSensitivity(ctx, ident, s.Exclude...)
+		name := policyName(ident)
+		s.recordMatches(func(glob string) bool { return r.Config.Matches(glob, name) })
+		switch key := strings.Join(ident, "\x00"); {
+		case seen[key]:
+		case slices.ContainsFunc(s.Exclude, func(glob string) bool { return r.Config.Matches(glob, name) }):
+			seen[key] = true
+		default:
+			seen[key] = true
+			chosen = append(chosen, ident)
+		}
+	}
+
+	ForEachTable(catalog.ConcurrentLookups, s.Names, func(i int, typed table.Identifier) { s.Names[i] = r.lookUpName(ctx, typed) })
+	for _, ident := range s.Names {
+		add(ident)
+	}
+
+	globs := s.included()
+	if len(globs) > 0 {
+		for ident, err := range r.Catalog.Walk(ctx, func(ns table.Identifier) bool {
+			if !s.excludes(ns) {
+				return canMatchWithin(globs, ns)
+			}
+			s.recordMatches(func(glob string) bool { return canMatchWithin([]string{glob}, ns) })
+			return false
+		}) {
+			if err != nil && ident == nil {
+				return nil, nil, fmt.Errorf("find tables: %w", err)
+			}
+			if err != nil {
+				failures = append(failures, ListFailure{tablename.String(ident) + ".*", err})
+				continue
+			}
+			r.detectCaseSensitivity(ctx, ident, globs...)
+			if slices.ContainsFunc(globs, func(glob string) bool { return r.Config.Matches(glob, policyName(ident)) }) {
+				add(ident)
+			}
+		}
+	}
+
+	// A glob without a match is an error only if every namespace could be listed.
+	for _, glob := range globs {
+		switch {
+		case len(failures) > 0 || s.matched[glob]:
+		case s.All:
+			return nil, nil, outcome.Usagef("--all: the catalog has no tables; check catalog.uri and catalog.warehouse")
+		default:
+			return nil, nil, outcome.Usagef("TABLE %q matches no table", glob)
+		}
+	}
+	if len(chosen) == 0 && len(failures) == 0 {
+		return nil, nil, outcome.Usagef("--exclude leaves no table")
+	}
+	return chosen, failures, nil
+}
+
+// included returns the globs that select tables.
+func (s Selection) included() []string {
+	if s.All {
+		return []string{"*"}
+	}
+	return s.Globs
+}
+
+// trackGlobs starts recording which globs match. With All, that includes the globs of the configuration.
+func (s *Selection) trackGlobs(cfg *config.Config) {
+	s.matched = map[string]bool{}
+	for _, glob := range slices.Concat(s.included(), s.Exclude) {
+		s.matched[glob] = false
+	}
+	if s.All {
+		for _, t := range cfg.Tables {
+			s.matched[t.Match] = false
+		}
+	}
+}
+
+// recordMatches marks the globs for which matches returns true.
+func (s Selection) recordMatches(matches func(glob string) bool) {
+	for glob := range s.matched {
+		s.matched[glob] = s.matched[glob] || matches(glob)
+	}
+}
+
+// warnUnmatchedGlobs warns about globs that match no listed table, since they may be misspelled.
+func (r *Runner) warnUnmatchedGlobs(sel Selection) {
+	for _, glob := range sel.Exclude {
+		if !sel.matched[glob] && (sel.All || len(sel.Globs) > 0) {
+			r.Log.Warn().Str("glob", glob).Msg("--exclude matches no table")
+		}
+	}
+	for _, t := range r.Config.Tables {
+		if !sel.matched[t.Match] && sel.All {
+			r.Log.Warn().Str("glob", t.Match).Stringer("origin", t.Origin).Msg("a tables entry in the configuration matches no table")
+		}
+	}
+}
+
+// IsNamed reports whether a table was named explicitly rather than matched by a glob.
+func (s Selection) IsNamed(ident table.Identifier) bool {
+	return slices.ContainsFunc(s.Names, func(named table.Identifier) bool { return slices.Equal(named, ident) })
+}
+
+// excludes reports whether --exclude covers a whole namespace, including nested namespaces.
+func (s Selection) excludes(ns table.Identifier) bool {
+	return slices.ContainsFunc(s.Exclude, func(glob string) bool {
+		return strings.HasSuffix(glob, "*") && !strings.HasSuffix(glob, `\*`) && config.MatchTable(glob, strings.Join(ns, ".")+".")
+	})
+}
+
+// canMatchWithin reports whether any glob could match a table in ns or a nested namespace. It ignores
+// case, as the catalog may.
+func canMatchWithin(globs []string, ns table.Identifier) bool {
+	name := strings.ToLower(strings.Join(ns, ".")) + "."
+	for _, glob := range globs {
+		literal := strings.ToLower(glob)
+		if i := strings.IndexAny(literal, config.GlobChars+`\"`); i >= 0 {
+			literal = literal[:i]
+		}
+		if strings.HasPrefix(name, literal) || strings.HasPrefix(literal, name) {
+			return true
+		}
+	}
+	return false
+}
+
+// CanonicalName returns the table name as the catalog lists it, falling back to the name as typed.
+// Two spellings of the same table would otherwise get separate claims and policies.
+func (r *Runner) CanonicalName(ctx context.Context, typed table.Identifier) table.Identifier {
+	ident := r.lookUpName(ctx, typed)
+	r.detectCaseSensitivity(ctx, ident)
+	return ident
+}
+
+// lookUpName is the part of CanonicalName that is safe for concurrent use.
+func (r *Runner) lookUpName(ctx context.Context, typed table.Identifier) table.Identifier {
+	ident, err := r.Catalog.CanonicalName(ctx, typed)
+	if err != nil {
+		r.Log.Warn().Err(err).Str("table", tablename.String(typed)).
+			Msg("cannot resolve the table's canonical name; using the name as typed for its claim")
+	}
+	return ident
+}
+
+// detectCaseSensitivity enables case-insensitive matching if the catalog ignores case. It queries
+// the catalog only if a configured pattern or extra glob would match the table except for case.
+func (r *Runner) detectCaseSensitivity(ctx context.Context, ident table.Identifier, extraGlobs ...string) {
+	if r.Config.DependsOnCase(policyName(ident), extraGlobs) {
+		r.Config.IgnoreCase = r.Catalog.IsCaseInsensitive(ctx, ident)
+	}
+}

@@ -1,0 +1,152 @@
+package runner
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/catalog"
+	"compactor/internal/iceberg/branchview"
+	"compactor/internal/iceberg/support"
+	"compactor/internal/outcome"
+	"compactor/internal/report"
+	"compactor/internal/result"
+)
+
+// Disabled returns the result of a step that the configuration disables, and whether it does. It uses
+// only the table's metadata.
+func (t Target) Disabled(st Step) (_ result.Step, disabled bool) {
+	var code result.Code
+	switch {
+	case st.Recovers:
+		return result.Step{}, false
+	case t.isDisabled():
+		code = result.TableDisabled
+	case st.Enabled != nil && !*st.Enabled(&t.Policy) && t.ValidateProperties(st.Name+".enabled") == nil:
+		code = result.StepDisabled
+	default:
+		return result.Step{}, false
+	}
+
+	rep := notStarted(st, code)
+	rep.Branch = branchview.Label(t.viewFor(st))
+	return rep, true
+}
+
+// notStarted returns the result of a step that had no reason to start.
+func notStarted(st Step, code result.Code) result.Step {
+	rep := result.Step{Step: st.Name, Status: outcome.NothingToDo, Code: code}
+	_ = report.Explain(&rep, "", nil) // It returns no error of its own.
+	return rep
+}
+
+// viewFor returns the table as a step sees it. The branch may not exist.
+func (t Target) viewFor(st Step) *table.Table {
+	if st.FollowsBranch {
+		return t.policyView()
+	}
+	return branchview.Main(t.Table)
+}
+
+// runStep runs and logs a step, unless it depends on an invalid table property.
+func (t Target) runStep(ctx context.Context, st Step) (result.Step, error) {
+	t.Task = t.runner.Progress.StartPhase(t.Name+" "+st.Name, "planning")
+	defer t.Task.Done()
+
+	err := t.ValidateProperties(st.Name)
+	rep := result.Step{Step: st.Name, Status: outcome.Failed}
+	if err == nil {
+		rep, err = t.RunIfApplicable(ctx, st)
+	} else {
+		rep.Reason = err.Error()
+	}
+
+	log := t.Log.With().Str("table", t.Name).Str("step", rep.Step).Str("status", string(rep.Status)).Logger()
+	if err != nil {
+		if !t.runner.QuietErrors {
+			log.Error().Err(err).Msg("step failed")
+		}
+		return rep, fmt.Errorf("%s: %w", t.Name, err)
+	}
+	log.Info().Str("reason", rep.Reason).Msg("step finished")
+	return rep, nil
+}
+
+// RunIfApplicable runs a step. Unless the command names the step, a limitation of the table is
+// reported without an error, because it would otherwise fail every scheduled run.
+func (t Target) RunIfApplicable(ctx context.Context, st Step) (result.Step, error) {
+	t, err := t.OnBranch(branchview.Name(t.viewFor(st)))
+	if err != nil {
+		return t.rejectBranch(st, err)
+	}
+	if t.explicit {
+		return deferOnMaxDuration(st.Run(ctx, t))
+	}
+
+	// Every step reads manifests, and encrypted manifests would look corrupt.
+	if limitation, reason := support.TableLimitation(t.Table); limitation == outcome.LimitationEncryption {
+		return result.Step{Step: st.Name, Status: outcome.Skipped, Reason: reason, Limitation: limitation}, nil
+	}
+
+	rep, err := st.Run(ctx, t)
+	rep.Limitation = catalog.LimitationOf(err)
+	outOfTime := errors.Is(err, ErrMaxDuration)
+	if outOfTime {
+		rep.Limitation = rep.SkipLimitation()
+		rep, err = deferOnMaxDuration(rep, err)
+	}
+	if rep.Limitation == "" {
+		return rep, err
+	}
+
+	switch {
+	case slices.ContainsFunc(rep.Rounds, func(r result.Round) bool { return r.Committed }):
+		rep.Status = outcome.Done // The limitation applies only to some of the table's files.
+	case outOfTime:
+		rep.Status = outcome.Deferred
+	default:
+		rep.Status = outcome.Skipped
+	}
+
+	if rep.Limitation == outcome.LimitationFileSystem { // iceberg-go's message is about its scheme registry.
+		rep.Reason = report.UnsupportedFileSystem(t.Table.MetadataLocation())
+	}
+	rep.Reason = cmp.Or(rep.Reason, outcome.Message(err))
+	return rep, nil
+}
+
+// rejectBranch reports an error from OnBranch. A run over many tables skips those that lack the branch.
+// If the command names the table or the step, the name of the branch is more likely a mistake.
+func (t Target) rejectBranch(st Step, err error) (result.Step, error) {
+	rep := result.Step{Step: st.Name, Branch: branchview.Label(t.viewFor(st)), Status: outcome.Failed, Reason: err.Error()}
+	if t.explicit || t.named || !LacksBranch(err) {
+		return rep, err
+	}
+
+	rep.Status, rep.Limitation = outcome.Skipped, outcome.LimitationNoBranch
+	return rep, nil
+}
+
+// deferOnMaxDuration converts ErrMaxDuration into a successful result, because reaching --max-duration is
+// not a failure. Committed rounds and skipped or failed groups are still reported.
+func deferOnMaxDuration(rep result.Step, err error) (result.Step, error) {
+	if !errors.Is(err, ErrMaxDuration) {
+		return rep, err
+	}
+
+	rep.Reason = report.Deferred(rep, err, ErrMaxDuration)
+	switch {
+	case len(rep.Skipped)+len(rep.Failed) > 0:
+		rep.Status = outcome.Partial
+		return rep, fmt.Errorf("%s: %w", rep.Reason, outcome.ErrPartial)
+	case len(rep.Rounds) > 0:
+		rep.Status = outcome.Done
+	default:
+		rep.Status = outcome.Deferred
+	}
+	return rep, nil
+}

@@ -1,0 +1,128 @@
+package runner
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	icebergcatalog "github.com/apache/iceberg-go/catalog"
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/catalog"
+	"compactor/internal/iceberg/tablename"
+	"compactor/internal/outcome"
+	"compactor/internal/report"
+	"compactor/internal/result"
+	"compactor/internal/store"
+)
+
+// maxTableAge is how long steps that find no work pass a loaded table on to the next step. That table
+// is used only for planning: every step loads it again before it commits or deletes files.
+const maxTableAge = 30 * time.Second
+
+// runTable runs the steps on one table and returns their errors. It stops after a conflict,
+// an ambiguous commit, a lost claim, an integrity failure, a signal or an object store failure.
+func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, current *turn) (result.Table, []error) {
+	out := result.Table{Table: tablename.String(ident), Steps: []result.Step{}}
+	var errs []error
+	fail := func(err error) {
+		out.Error, errs = strings.TrimPrefix(err.Error(), out.Table+": "), append(errs, err)
+	}
+
+	var tgt Target
+	for _, st := range j.Steps {
+		if ctx.Err() != nil && len(out.Steps) == 0 {
+			fail(j.notStartedError(ctx, out.Table))
+			break
+		}
+		if r.Budget.CheckDeadline() != nil {
+			out.Reason = report.StepsNotStarted(out, ErrMaxDuration)
+			break
+		}
+		if !st.Recovers && r.Config.Disabled(policyName(ident), nil) { // Check before loading, which may fail.
+			out.Steps = append(out.Steps, notStarted(st, result.TableDisabled))
+			continue
+		}
+
+		var err error
+		if tgt.Table == nil || ctx.Err() != nil || r.Budget.Now().Sub(tgt.loadedAt) > maxTableAge {
+			tgt, err = r.Load(ctx, ident)
+		}
+		if errors.Is(err, icebergcatalog.ErrNoSuchTable) && !j.Tables.IsNamed(ident) && r.isDropped(ctx, ident) {
+			out.Steps = append(out.Steps, notStarted(st, result.TableDropped))
+			break
+		}
+		if rep, skipped := j.skipUnloadable(st, err); skipped {
+			out.Steps = append(out.Steps, rep)
+			break
+		}
+		if err = outcome.WithCancelCause(ctx, err); err != nil {
+			fail(err)
+			break
+		}
+
+		if len(out.Steps) == 0 && !j.resumed {
+			tgt.warnAboutProperties()
+		}
+		stepTarget := tgt.forStep(st, j)
+		if rep, disabled := stepTarget.Disabled(st); disabled {
+			out.Steps, errs = append(out.Steps, rep), append(errs, nil)
+			continue
+		}
+		if st.TakesTurns && j.Local {
+			stepTarget.turn = current
+		}
+
+		rep, err := stepTarget.runStep(ctx, st)
+		if r.DryRun && rep.Status != "" {
+			rep.Reason = report.WithPlanCaveat(rep.Reason, out.Steps)
+		}
+		err = outcome.WithCancelCause(ctx, err)
+		out.Steps, errs = append(out.Steps, rep), append(errs, err)
+		if outcome.EndsTable(err) {
+			break
+		}
+		if store.IsStoreWideError(err) {
+			out.Reason = report.StepsNotStarted(out, errors.New("the object store failed"))
+			break
+		}
+		if err != nil || !foundNoWork(rep) {
+			tgt = Target{}
+		}
+	}
+
+	out.Close(outcome.MostSevere(errs...))
+	return out, errs
+}
+
+// notStartedError returns the error of a table whose turn came after ctx had ended.
+func (j Job) notStartedError(ctx context.Context, name string) error {
+	verb := "started"
+	if j.resumed {
+		verb = "resumed"
+	}
+	return fmt.Errorf("%s was not %s: %w", name, verb, context.Cause(ctx))
+}
+
+// isDropped reports whether the catalog no longer lists a table.
+func (r *Runner) isDropped(ctx context.Context, ident table.Identifier) bool {
+	namespace := strings.Join(ident[:len(ident)-1], ".")
+	for found, err := range r.Catalog.Walk(ctx, func(ns table.Identifier) bool { return strings.HasPrefix(namespace+".", strings.Join(ns, ".")+".") }) {
+		if err != nil || slices.Equal(found, ident) {
+			return false
+		}
+	}
+	return true
+}
+
+// skipUnloadable reports a step as skipped if a limitation caused loadErr and the job permits that.
+func (j Job) skipUnloadable(st Step, loadErr error) (rep result.Step, skipped bool) {
+	limitation := catalog.LimitationOf(loadErr)
+	if j.Explicit || limitation == "" {
+		return rep, false
+	}
+	return result.Step{Step: st.Name, Status: outcome.Skipped, Reason: loadErr.Error(), Limitation: limitation}, true
+}

@@ -1,0 +1,125 @@
+package runner
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/apache/iceberg-go/table"
+	"github.com/rs/zerolog"
+
+	"compactor/internal/config"
+	"compactor/internal/iceberg/branchview"
+	"compactor/internal/iceberg/property"
+	"compactor/internal/iceberg/tablename"
+	"compactor/internal/outcome"
+	"compactor/internal/progress"
+)
+
+// Target is the table that a step works on, with the settings that apply to it.
+type Target struct {
+	Table  *table.Table // loaded without a claim
+	Name   string       // quoted as on the command line
+	Policy config.Policy
+
+	RunID  string
+	Memory int64 // budget in bytes
+	DryRun bool
+	// ManifestsOnly asks a dry run to plan without reading data files.
+	ManifestsOnly bool
+	Log           zerolog.Logger
+	Task          *progress.Task // may be nil
+
+	runner   *Runner
+	loadedAt time.Time
+	explicit bool  // the command names the step; see Job.Explicit
+	named    bool  // the command names the table, rather than a glob or --all
+	turn     *turn // nil unless the step can be resumed
+}
+
+// Load loads a table and resolves its policy.
+func (r *Runner) Load(ctx context.Context, ident table.Identifier) (t Target, err error) {
+	t = Target{Name: tablename.String(ident), RunID: r.RunID, Memory: r.Budget.Memory, DryRun: r.DryRun, Log: r.Log, runner: r, loadedAt: r.Budget.Now()}
+	if t.Table, err = r.Catalog.LoadTable(ctx, ident); err != nil {
+		return t, fmt.Errorf("%s: %w", t.Name, err)
+	}
+	t.Policy = r.Config.PolicyFor(policyName(ident), t.Table.Properties())
+	return t, nil
+}
+
+// policyName returns namespace.table, unquoted, as the globs of policies match it.
+func policyName(ident table.Identifier) string { return strings.Join(ident, ".") }
+
+// forStep returns the target of one of the job's steps.
+func (t Target) forStep(st Step, j Job) Target {
+	t.explicit, t.named = j.Explicit, j.Tables.IsNamed(t.Table.Identifier())
+	if t.explicit && st.Enabled != nil {
+		*st.Enabled(&t.Policy) = true
+	}
+	return t
+}
+
+// ValidateProperties checks the table properties that a section of the policy depends on, or all of them
+// for "". The error wraps ErrUsage. See [config.Config.CheckTable].
+func (t Target) ValidateProperties(section string) error {
+	if err := t.runner.Config.CheckTable(policyName(t.Table.Identifier()), t.Table.Properties(), section); err != nil {
+		return outcome.Mark(outcome.ErrUsage, err)
+	}
+	return nil
+}
+
+// ShortenedRetention returns a note for each setting of a step that retains less than the table's owner chose.
+func (t Target) ShortenedRetention(step string) []string {
+	return t.runner.Config.ShortenedRetention(policyName(t.Table.Identifier()), t.Table.Properties(), step, t.Policy)
+}
+
+func (t Target) isDisabled() bool {
+	return t.runner.Config.Disabled(policyName(t.Table.Identifier()), t.Table.Properties())
+}
+
+// warnAboutProperties logs the table properties that are invalid or not fully honored. It is called
+// once per table, before the first step.
+func (t Target) warnAboutProperties() {
+	log := t.runner.Log.With().Str("table", t.Name).Logger()
+	if err := t.ValidateProperties(""); err != nil {
+		log.Warn().Err(err).Msg("invalid table properties; the steps that depend on them will fail")
+	}
+	if t.isDisabled() {
+		return
+	}
+
+	for _, warning := range property.Warnings(t.Table.Properties()) {
+		log.Warn().Str("property", warning.Key).Str("value", warning.Value).Str("effect", warning.Effect).Msg("table property is not fully supported")
+	}
+}
+
+// policyView returns the table on the policy's branch, which may not exist.
+func (t Target) policyView() *table.Table { return branchview.Table(t.Table, t.Policy.Branch) }
+
+// OnBranch returns the target with a view of the named branch. If there is no such branch, the error
+// wraps ErrUsage, and LacksBranch reports it.
+func (t Target) OnBranch(name string) (Target, error) {
+	view, err := branchview.Select(t.Table, name)
+	if err != nil {
+		return t, &branchError{message: outcome.Message(err), limitation: outcome.LimitationOf(err)}
+	}
+	t.Table = view
+	return t, nil
+}
+
+// branchError is a name that is not a branch of the table.
+type branchError struct {
+	message    string
+	limitation outcome.Limitation // empty if the name is a tag
+}
+
+func (e *branchError) Error() string { return e.message }
+func (e *branchError) Unwrap() error { return outcome.ErrUsage }
+
+// LacksBranch reports whether err means that the table has no ref with the name of a branch.
+func LacksBranch(err error) bool {
+	missing, ok := errors.AsType[*branchError](err)
+	return ok && missing.limitation == outcome.LimitationNoBranch
+}
