@@ -12,8 +12,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"compactor/internal/config"
+	"compactor/internal/doctor"
 	"compactor/internal/outcome"
-	"compactor/internal/textfmt"
 	"compactor/pkg/claim/bakery"
 )
 
@@ -43,21 +43,6 @@ type nodeReport struct {
 	Error    string           `json:"error,omitempty"` // why the checks could not be completed
 
 	err error
-}
-
-// findingsError reports that doctor found problems.
-type findingsError struct{ errors, warnings int }
-
-func (e *findingsError) Error() string {
-	return fmt.Sprintf("doctor found %s and %s", textfmt.Count(e.errors, "error"), textfmt.Count(e.warnings, "warning"))
-}
-
-// Unwrap returns the class of the findings. Warnings alone are a partial success.
-func (e *findingsError) Unwrap() error {
-	if e.errors > 0 {
-		return outcome.ErrUsage
-	}
-	return outcome.ErrPartial
 }
 
 func claimDoctor(s *session, c *cli.Context) (document, error) {
@@ -112,21 +97,21 @@ func doctorLimits(c *cli.Context) (l bakery.Thresholds, err error) {
 // healthy.
 func (r claimDoctorReport) outcome() error {
 	var errs []error
-	var found findingsError
+	var found doctor.FindingsError
 	for _, n := range r.Nodes {
 		if n.err != nil {
 			errs = append(errs, classifyClaimError(n.err))
 		}
 		for _, f := range n.Findings {
 			if f.Severity == bakery.Error {
-				found.errors++
+				found.Errors++
 			} else {
-				found.warnings++
+				found.Warnings++
 			}
 		}
 	}
 
-	if found.errors+found.warnings > 0 {
+	if found.Errors+found.Warnings > 0 {
 		errs = append(errs, &found)
 	}
 	return outcome.MostSevere(errs...)
@@ -137,12 +122,12 @@ func (r claimDoctorReport) WriteText(w io.Writer) error {
 	for _, n := range r.Nodes {
 		fmt.Fprintf(&b, "node %s\n", n.Node)
 		for _, f := range n.Findings {
-			writeFinding(&b, string(f.Severity), fmt.Sprintf("%s (%s)", f.Text, f.Code), f.Remedy)
+			doctor.WriteFinding(&b, string(f.Severity), fmt.Sprintf("%s (%s)", f.Text, f.Code), f.Remedy)
 		}
 		if n.err != nil {
-			writeFinding(&b, "failed", n.Error, "")
+			doctor.WriteFinding(&b, "failed", n.Error, "")
 		} else if len(n.Findings) == 0 {
-			writeFinding(&b, "ok", "no problems found", "")
+			doctor.WriteFinding(&b, "ok", "no problems found", "")
 		}
 	}
 	return writeLines(w, b.String())

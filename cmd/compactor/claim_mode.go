@@ -7,12 +7,10 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"compactor/internal/config"
 	"compactor/internal/outcome"
 	"compactor/pkg/claim"
 )
-
-// noClaimMessage describes mode auto without claim settings.
-const noClaimMessage = "no claim is configured: relying on the catalog's compare-and-swap"
 
 // openClaim connects to the claim backend. It acquires no claim.
 func (s *session) openClaim(ctx context.Context) error {
@@ -53,7 +51,7 @@ func (s *session) explainAmbientClaim(err error) error {
 // warnIfClaimUnconfigured logs a warning, which is the lowest level that a terminal shows by default.
 func (s *session) warnIfClaimUnconfigured() {
 	if s.cfg.ClaimUnconfigured() {
-		s.log.Warn().Str("claim_mode", string(claim.ModeNone)).Msg(noClaimMessage)
+		s.log.Warn().Str("claim_mode", string(claim.ModeNone)).Msg(config.NoClaimMessage)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/config"
 	"compactor/internal/store"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
@@ -45,19 +46,19 @@ func TestAutoClaim_NoSettings(t *testing.T) {
 	r := f.compact()
 	requireDoneInMode(t, r, "none")
 	require.Equal(t, 1, strings.Count(r.stderr, `"level":"warn"`), r.stderr)
-	require.Contains(t, r.stderr, noClaimMessage)
+	require.Contains(t, r.stderr, config.NoClaimMessage)
 
 	r = f.compactor("config", "validate")
 	require.Equal(t, 0, r.code, r.stderr)
-	require.Contains(t, r.stderr, noClaimMessage)
+	require.Contains(t, r.stderr, config.NoClaimMessage)
 	require.Regexp(t, `claim\.mode +none +default, because mode auto found no claim settings`, f.compactor("config", "show").stdout)
 
 	rep, r := f.doctor(f.name())
 	require.Equal(t, 0, r.code, r.stdout)
-	require.Contains(t, rep.messages("claim", "mode auto"), noClaimMessage)
+	require.Contains(t, rep.messages("claim", "mode auto"), config.NoClaimMessage)
 
 	r = f.compactor("inspect", f.name())
-	require.NotContains(t, r.stderr, noClaimMessage, "inspect never acquires a claim")
+	require.NotContains(t, r.stderr, config.NoClaimMessage, "inspect never acquires a claim")
 }
 
 func TestAutoClaim_ClaimCommandsNeedSettings(t *testing.T) {

@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"fmt"
-	"net"
 	"os"
 	"slices"
 	"strings"
@@ -139,7 +138,7 @@ func (s *session) parseNodes(c *cli.Context, defaultName string) ([]bakery.Node,
 func checkPeerAddresses(nodes []bakery.Node) error {
 	isLocalDSN := func(dsn string) (loopback, ok bool) {
 		conf, err := pgx.ParseConfig(dsn)
-		return err == nil && isLocal(conf.Host), err == nil
+		return err == nil && config.IsLocalHost(conf.Host), err == nil
 	}
 	hasRemoteNode := slices.ContainsFunc(nodes, func(n bakery.Node) bool {
 		loopback, ok := isLocalDSN(n.DSN)
@@ -152,10 +151,4 @@ func checkPeerAddresses(nodes []bakery.Node) error {
 		}
 	}
 	return nil
-}
-
-// isLocal reports whether host is a loopback address or a Unix socket directory.
-func isLocal(host string) bool {
-	ip := net.ParseIP(host)
-	return host == "localhost" || strings.HasPrefix(host, "/") || ip != nil && ip.IsLoopback()
 }

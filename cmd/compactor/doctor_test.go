@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/doctor"
 	"compactor/internal/store"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
@@ -20,8 +21,10 @@ import (
 // unreachableAddr is an address on which nothing listens.
 const unreachableAddr = "127.0.0.1:1"
 
+type doctorReport struct{ doctor.Report }
+
 // doctor runs the doctor command and returns its validated JSON report and the raw result.
-func (f *fixture) doctor(args ...string) (diagnosticReport, execution) {
+func (f *fixture) doctor(args ...string) (doctorReport, execution) {
 	f.t.Helper()
 	for _, defaultFlag := range [][]string{{"--timeout", "2m"}, {"--max-skew", "1m"}} {
 		if !slices.Contains(args, defaultFlag[0]) {
@@ -30,14 +33,14 @@ func (f *fixture) doctor(args ...string) (diagnosticReport, execution) {
 	}
 
 	r := f.compactor(append([]string{"doctor", "--config", f.config, "-o", "json"}, args...)...)
-	var rep diagnosticReport
+	var rep doctorReport
 	require.NoError(f.t, json.Unmarshal([]byte(r.stdout), &rep), "%s\n%s", r.stdout, r.stderr)
 
 	requireMatchesSchemaFile(f.t, doctorSchema, r.stdout)
 	require.Equal(f.t, r.code, rep.ExitCode)
 	require.Equal(f.t, r.code == 0, rep.Healthy)
 	for _, c := range rep.Checks {
-		if c.Verdict != checkOK && c.Verdict != checkSkipped {
+		if c.Verdict != doctor.OK && c.Verdict != doctor.Skipped {
 			require.NotEmpty(f.t, c.Remedy, "every finding needs a remedy: %v", c)
 		}
 	}
@@ -45,10 +48,10 @@ func (f *fixture) doctor(args ...string) (diagnosticReport, execution) {
 }
 
 // findings returns the checks that did not pass, formatted as "component: check: verdict".
-func (r diagnosticReport) findings() []string {
+func (r doctorReport) findings() []string {
 	out := []string{}
 	for _, c := range r.Checks {
-		if c.Verdict != checkOK {
+		if c.Verdict != doctor.OK {
 			out = append(out, c.Component+": "+c.Name+": "+string(c.Verdict))
 		}
 	}
@@ -56,7 +59,7 @@ func (r diagnosticReport) findings() []string {
 }
 
 // messages returns a "text | remedy" line for each check with the given component and name.
-func (r diagnosticReport) messages(component, name string) string {
+func (r doctorReport) messages(component, name string) string {
 	var out []string
 	for _, c := range r.Checks {
 		if c.Component == component && c.Name == name {

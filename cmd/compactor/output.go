@@ -14,6 +14,7 @@ import (
 	"github.com/urfave/cli/v2"
 	"golang.org/x/term"
 
+	"compactor/internal/doctor"
 	"compactor/internal/metrics"
 	"compactor/internal/outcome"
 	"compactor/internal/redact"
@@ -81,8 +82,8 @@ func formatForTerminal(c *cli.Context, env environment, doc document) document {
 	case runDocument:
 		opts := report.TextOptions{Verbose: boolFlag(c, "verbose"), Width: width}
 		return textFunc(func(w io.Writer) error { return report.Write(w, *doc.Run, opts) })
-	case diagnosticReport:
-		return textFunc(func(w io.Writer) error { return doc.render(w, width) })
+	case doctor.Report:
+		return textFunc(func(w io.Writer) error { return doc.Render(w, width) })
 	}
 	return doc
 }

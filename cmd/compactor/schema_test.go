@@ -15,6 +15,7 @@ import (
 	"github.com/santhosh-tekuri/jsonschema/v6"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/doctor"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
 )
@@ -39,7 +40,7 @@ func TestDocs_JSONSchemas(t *testing.T) {
 			return writeSchemaOf(w, "compactor check report", checkReport{})
 		},
 		doctorSchema: func(w io.Writer) error {
-			return writeSchemaOf(w, "compactor doctor report", diagnosticReport{})
+			return writeSchemaOf(w, "compactor doctor report", doctor.Report{})
 		},
 	} {
 		var b bytes.Buffer

@@ -111,3 +111,6 @@ func (f *file) configuresClaim() bool {
 func isModeAuto(name, raw string) bool {
 	return (name == keyClaimMode || name == envName(keyClaimMode)) && strings.TrimSpace(raw) == modeAuto
 }
+
+// NoClaimMessage describes mode auto without claim settings.
+const NoClaimMessage = "no claim is configured: relying on the catalog's compare-and-swap"

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -222,4 +223,10 @@ func (c *Config) deriveCatalog() {
 	if c.Catalog.Type == sql.Name && c.origins[keyCatalogName].Kind == FromDefault {
 		c.Catalog.Name, c.origins[keyCatalogName] = "", Origin{Name: "the only catalog in the database"}
 	}
+}
+
+// IsLocalHost reports whether host is a loopback address or a Unix socket directory.
+func IsLocalHost(host string) bool {
+	ip := net.ParseIP(host)
+	return host == "localhost" || strings.HasPrefix(host, "/") || ip != nil && ip.IsLoopback()
 }

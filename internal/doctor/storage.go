@@ -1,4 +1,4 @@
-package main
+package doctor
 
 import (
 	"bytes"
@@ -9,18 +9,21 @@ import (
 	"strings"
 	"time"
 
+	"github.com/google/uuid"
+
 	"compactor/internal/outcome"
 	"compactor/internal/store"
+	"compactor/internal/tableio"
 )
 
 // checkStorage checks read and list access, and with --probe also write and delete access.
-func (d *doctorRun) checkStorage(ctx context.Context) {
+func (d *doctor) checkStorage(ctx context.Context) {
 	ctx, cancel := d.withTimeout(ctx)
 	defer cancel()
 
 	if d.store == nil { // Without a catalog, open the object store from the configuration.
-		o := d.session.storeOptions()
-		o.S3.MaxAttempts, o.RetryThrottled = doctorAttempts, false
+		o := d.setup.CatalogOptions().Storage
+		o.S3.MaxAttempts, o.RetryThrottled = storeAttempts, false
 		opened, err := store.New(o)
 		if err != nil {
 			d.fail(componentStore, "settings", outcome.Mark(outcome.ErrUsage, err), "fix the storage section of the configuration")
@@ -29,13 +32,13 @@ func (d *doctorRun) checkStorage(ctx context.Context) {
 		defer func() { _ = opened.Close() }() // A close error does not affect the checks.
 		d.store = opened
 	}
-	if s3 := d.session.cfg.Storage.S3; s3 != nil {
+	if s3 := d.cfg.Storage.S3; s3 != nil {
 		d.warnIfUnencrypted(componentStore, "storage.s3.endpoint", string(s3.Endpoint))
 	}
 
 	location, files := d.resolveLocation(ctx)
 	if location == "" {
-		d.add(componentStore, "access", checkSkipped, "nothing to read: no table was loaded and the warehouse is not a URI", "specify a TABLE, or a location with --probe")
+		d.add(componentStore, "access", Skipped, "nothing to read: no table was loaded and the warehouse is not a URI", "specify a TABLE, or a location with --probe")
 		return
 	}
 
@@ -43,7 +46,7 @@ func (d *doctorRun) checkStorage(ctx context.Context) {
 		d.checkMetadata(files)
 	}
 	d.checkListing(ctx, files, location, "")
-	if d.probe != "" {
+	if d.opts.Probe != "" {
 		d.probePermissions(ctx, files)
 	}
 	if skew, known := d.store.ClockOffset(); known {
@@ -53,16 +56,16 @@ func (d *doctorRun) checkStorage(ctx context.Context) {
 
 // resolveLocation returns a location to check, or "", and a file system to access it. It prefers
 // the table's location and credentials.
-func (d *doctorRun) resolveLocation(ctx context.Context) (string, *store.FS) {
+func (d *doctor) resolveLocation(ctx context.Context) (string, *store.FS) {
 	if d.table != nil {
-		fio, err := d.table.FS(ctx)
-		if files, ok := fio.(*store.FS); err == nil && ok {
+		files, err := tableio.Open(ctx, d.table)
+		if err == nil {
 			return d.table.Location(), files
 		}
 		d.fail(componentStore, "access", errors.Join(err, fmt.Errorf("cannot access %s", d.table.Location())), "check the storage settings and the credentials that the catalog vends")
 	}
-	files := d.store.FS(ctx, d.session.cfg.Catalog.Properties.Reveal())
-	for _, candidate := range []string{d.probe, d.session.cfg.Catalog.Warehouse} {
+	files := d.store.FS(ctx, d.cfg.Catalog.Properties.Reveal())
+	for _, candidate := range []string{d.opts.Probe, d.cfg.Catalog.Warehouse} {
 		if strings.Contains(candidate, "://") {
 			return candidate, files
 		}
@@ -71,7 +74,7 @@ func (d *doctorRun) resolveLocation(ctx context.Context) (string, *store.FS) {
 }
 
 // checkMetadata reads the table's metadata file, as expiration and orphan removal do.
-func (d *doctorRun) checkMetadata(files *store.FS) {
+func (d *doctor) checkMetadata(files *store.FS) {
 	location := d.table.MetadataLocation()
 	raw, err := files.ReadFile(location)
 	message := fmt.Sprintf("%s read, %d bytes", location, len(raw))
@@ -85,15 +88,15 @@ func (d *doctorRun) checkMetadata(files *store.FS) {
 		return
 	}
 
-	if files.DeletesDisabled() && !d.session.cfg.Storage.OverrideDeleteDisabled {
-		d.add(componentStore, "deletes", checkWarning, "the catalog sends s3.delete-enabled=false: files of expired snapshots are kept, and orphan removal is skipped",
+	if files.DeletesDisabled() && !d.cfg.Storage.OverrideDeleteDisabled {
+		d.add(componentStore, "deletes", Warning, "the catalog sends s3.delete-enabled=false: files of expired snapshots are kept, and orphan removal is skipped",
 			"set storage.override_delete_disabled to let compactor delete them")
 	}
 }
 
 // checkListing checks that prefix can be listed, which orphan removal requires. If object is not
 // empty, the listing must contain it.
-func (d *doctorRun) checkListing(ctx context.Context, files *store.FS, prefix, object string) {
+func (d *doctor) checkListing(ctx context.Context, files *store.FS, prefix, object string) {
 	name, message := "list", prefix+" listed"
 	if object != "" {
 		name, message = "listed", "the test object appears in the listing"
@@ -102,7 +105,7 @@ func (d *doctorRun) checkListing(ctx context.Context, files *store.FS, prefix, o
 	found := object == ""
 	for o, err := range files.List(ctx, prefix) {
 		if errors.Is(err, store.ErrListNotSigned) {
-			d.add(componentStore, name, checkWarning, "the catalog does not sign list requests for "+prefix+": every step works except orphans", store.HintListNotSigned)
+			d.add(componentStore, name, Warning, "the catalog does not sign list requests for "+prefix+": every step works except orphans", store.HintListNotSigned)
 			return
 		}
 		if err != nil {
@@ -115,25 +118,25 @@ func (d *doctorRun) checkListing(ctx context.Context, files *store.FS, prefix, o
 	}
 
 	if !found {
-		d.add(componentStore, name, checkError, "the test object is missing from the listing", "use an object store with strongly consistent listings; orphan removal depends on them")
+		d.add(componentStore, name, Error, "the test object is missing from the listing", "use an object store with strongly consistent listings; orphan removal depends on them")
 		return
 	}
-	d.add(componentStore, name, checkOK, message, "")
+	d.add(componentStore, name, OK, message, "")
 }
 
 // probePermissions writes, reads, lists and deletes a test object. The object's name is not hidden,
 // so orphan removal eventually deletes it if doctor crashes.
-func (d *doctorRun) probePermissions(ctx context.Context, files *store.FS) {
-	prefix := d.probe
-	if prefix == probeTable {
+func (d *doctor) probePermissions(ctx context.Context, files *store.FS) {
+	prefix := d.opts.Probe
+	if prefix == ProbeTable {
 		if d.table == nil {
-			d.add(componentStore, "write", checkSkipped, "the table could not be loaded", "")
+			d.add(componentStore, "write", Skipped, "the table could not be loaded", "")
 			return
 		}
 		prefix = d.table.Location() + "/data" // Table buckets accept writes only under data and metadata.
 	}
 
-	path := strings.TrimRight(prefix, "/") + "/compactor-probe-" + d.session.runID
+	path := strings.TrimRight(prefix, "/") + "/compactor-probe-" + uuid.NewString()
 	if !strings.HasPrefix(prefix, "file:") {
 		prefix, path = path, path+"/object" // A separate prefix keeps the listing short, but would leave a local directory behind.
 	}
@@ -153,43 +156,43 @@ func (d *doctorRun) probePermissions(ctx context.Context, files *store.FS) {
 	if err := files.CanCopy(path, path+"-copy"); err != nil {
 		message = "server-side copy is unavailable: " + err.Error()
 	}
-	d.add(componentStore, "copy", checkOK, message, "")
+	d.add(componentStore, "copy", OK, message, "")
 
 	cleanupCtx, cancel := d.withTimeout(context.WithoutCancel(ctx)) // Clean up even after a timeout or a signal.
 	defer cancel()
 	_, err := files.DeleteFiles(cleanupCtx, []string{path})
 	if err != nil {
 		d.fail(componentStore, "delete", err, "allow deleting (s3:DeleteObject)")
-		d.add(componentStore, "cleanup", checkWarning, path+" could not be deleted", "delete it by hand")
+		d.add(componentStore, "cleanup", Warning, path+" could not be deleted", "delete it by hand")
 		return
 	}
 	if _, err := files.Stat(path); !errors.Is(err, fs.ErrNotExist) {
-		d.add(componentStore, "delete", checkError, fmt.Sprintf("%s still exists after a successful delete request (%v)", path, err), "check the bucket's retention policy and the object store version")
+		d.add(componentStore, "delete", Error, fmt.Sprintf("%s still exists after a successful delete request (%v)", path, err), "check the bucket's retention policy and the object store version")
 		return
 	}
-	d.add(componentStore, "delete", checkOK, path+" deleted", "")
+	d.add(componentStore, "delete", OK, path+" deleted", "")
 }
 
 // cleanUpProbe deletes the test object after a canceled write, which the object store may still
 // have applied.
-func (d *doctorRun) cleanUpProbe(ctx context.Context, files *store.FS, path string) {
+func (d *doctor) cleanUpProbe(ctx context.Context, files *store.FS, path string) {
 	cleanupCtx, cancel := d.withTimeout(context.WithoutCancel(ctx))
 	defer cancel()
 	message := path + " may have been written; a delete request was sent"
 	if _, err := files.DeleteFiles(cleanupCtx, []string{path}); err != nil {
 		message = path + " may have been written and could not be deleted: " + err.Error()
 	}
-	d.add(componentStore, "cleanup", checkWarning, message, "delete the object manually if it exists")
+	d.add(componentStore, "cleanup", Warning, message, "delete the object manually if it exists")
 }
 
-func (d *doctorRun) readBack(files *store.FS, path string, content []byte) {
+func (d *doctor) readBack(files *store.FS, path string, content []byte) {
 	got, err := files.ReadFile(path)
 	switch {
 	case err != nil:
 		d.fail(componentStore, "read back", err, "allow reading (s3:GetObject)")
 	case !bytes.Equal(got, content):
-		d.add(componentStore, "read back", checkError, fmt.Sprintf("%s differs from what was written", path), "do not use this object store until you have found the cause")
+		d.add(componentStore, "read back", Error, fmt.Sprintf("%s differs from what was written", path), "do not use this object store until you have found the cause")
 	default:
-		d.add(componentStore, "read back", checkOK, "the content matches", "")
+		d.add(componentStore, "read back", OK, "the content matches", "")
 	}
 }

@@ -1,0 +1,155 @@
+// Package doctor checks that compactor can reach and use its configuration, the claim backend, the catalog
+// and the object store. It acquires no claim and changes no table. Every finding has a remedy.
+package doctor
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/catalog"
+	"compactor/internal/config"
+	"compactor/internal/outcome"
+	"compactor/internal/store"
+	"compactor/internal/version"
+	"compactor/pkg/claim"
+)
+
+// ProbeTable is the value of Options.Probe that selects the table's location.
+const ProbeTable = "table"
+
+// Options configures Run.
+type Options struct {
+	Table   table.Identifier // nil selects the first listed table
+	Probe   string           // a URI or ProbeTable, under which a test object is written; empty writes nothing
+	Timeout time.Duration    // per component
+	MaxSkew time.Duration    // of clocks
+}
+
+// Setup connects to the servers as a run would. Its owner closes the connections.
+type Setup interface {
+	Config() *config.Config
+	// OpenClaim returns the mode that the claim uses. Its error has a class of package outcome, if one applies.
+	OpenClaim(ctx context.Context) (claim.Mode, error)
+	CatalogOptions() catalog.Options
+	OpenCatalog(ctx context.Context, o catalog.Options) (*catalog.Catalog, error)
+}
+
+// doctor holds the state of one Run. Checks record failures in the report.
+type doctor struct {
+	opts  Options
+	setup Setup
+	cfg   *config.Config
+	rep   Report
+
+	store *store.Store
+	table *table.Table
+}
+
+const (
+	componentConfig  = "configuration"
+	componentClaim   = "claim"
+	componentCatalog = "catalog"
+	componentStore   = "store"
+)
+
+// Run runs all checks. configure loads the configuration. The error determines the exit code, and is
+// nil if all checks passed.
+func Run(ctx context.Context, o Options, configure func(context.Context) (Setup, error)) (Report, error) {
+	d := &doctor{opts: o, rep: Report{Version: version.Get().Version}}
+	d.add("program", "version", OK, "compactor "+version.Get().String(), "")
+	if d.checkConfig(ctx, configure) {
+		d.checkClaim(ctx)
+		d.checkCatalog(ctx)
+		d.checkStorage(ctx)
+	}
+
+	err := d.rep.err()
+	d.rep.Healthy, d.rep.ExitCode = err == nil, outcome.Of(err).ExitCode
+	return d.rep, err
+}
+
+// checkConfig loads the configuration and reports whether it is valid.
+func (d *doctor) checkConfig(ctx context.Context, configure func(context.Context) (Setup, error)) bool {
+	ctx, cancel := d.withTimeout(ctx)
+	defer cancel()
+
+	setup, err := configure(ctx)
+	if _, ok := errors.AsType[*config.ServerError](err); ok {
+		d.failPostgres(componentConfig, "ColdFront", err)
+		return false
+	}
+	if err != nil {
+		d.add(componentConfig, "values", Error, err.Error(), "fix the configuration; \"compactor config validate\" lists all problems")
+		return false
+	}
+
+	d.setup, d.cfg = setup, setup.Config()
+	d.add(componentConfig, "values", OK, d.cfg.Summary(), "")
+	for _, w := range d.cfg.Warnings {
+		d.add(componentConfig, "setting", Warning, w, "compactor config show prints every value and where it came from")
+	}
+	return true
+}
+
+func (d *doctor) add(component, name string, v Verdict, message, remedy string) {
+	d.rep.Checks = append(d.rep.Checks, Check{Component: component, Name: name, Verdict: v, Message: message, Remedy: remedy})
+}
+
+// hintedError is an error that suggests a remedy.
+type hintedError interface {
+	error
+	Hint() string
+	Unreachable() bool
+}
+
+// fail records a failed check. remedy is used unless err provides its own.
+func (d *doctor) fail(component, name string, err error, remedy string) {
+	v, message := Failed, err.Error()
+	var hint hintedError
+	switch {
+	case errors.Is(err, outcome.ErrUsage):
+		v = Error
+	case errors.As(err, &hint) && hint.Hint() != "":
+		if !hint.Unreachable() {
+			v = Error
+		}
+		if hint.Hint() != store.HintDenied {
+			message, remedy = strings.Replace(message, "; "+hint.Hint(), "", 1), hint.Hint() // The hint is more specific.
+		}
+	case errors.Is(err, errNoResponse), errors.Is(err, context.DeadlineExceeded):
+		remedy = fmt.Sprintf("timed out after %s: check that the server is running and reachable, or raise --timeout", d.opts.Timeout)
+	}
+	d.add(component, name, v, message, remedy)
+}
+
+// record adds a passed check with message if err is nil, and a failed check otherwise. It reports
+// whether the check passed.
+func (d *doctor) record(component, name string, err error, message, remedy string) bool {
+	if err != nil {
+		d.fail(component, name, err, remedy)
+		return false
+	}
+	d.add(component, name, OK, message, "")
+	return true
+}
+
+func (d *doctor) checkClock(component string, skew time.Duration) {
+	message := fmt.Sprintf("differs from this machine's by %s", skew.Round(100*time.Millisecond))
+	v, remedy := OK, ""
+	if skew.Abs() > d.opts.MaxSkew {
+		v, remedy = Warning, "synchronize both clocks with NTP: file and snapshot ages, credentials and request signatures depend on them"
+	}
+	d.add(component, "clock", v, message, remedy)
+}
+
+func (d *doctor) withTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
+	return context.WithTimeoutCause(ctx, d.opts.Timeout, fmt.Errorf("%w within %s (--timeout)", errNoResponse, d.opts.Timeout))
+}
+
+// errNoResponse is the cancellation cause when a component times out.
+var errNoResponse = errors.New("no response")

@@ -1,0 +1,71 @@
+package doctor
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"compactor/internal/catalog"
+	"compactor/internal/catalog/registry"
+	"compactor/internal/config"
+	"compactor/internal/outcome"
+	"compactor/pkg/claim"
+)
+
+// localSetup is a SQLite catalog in a temporary directory, without a claim.
+type localSetup struct {
+	t   *testing.T
+	dir string
+	cfg *config.Config
+}
+
+func (s localSetup) Config() *config.Config                        { return s.cfg }
+func (s localSetup) OpenClaim(context.Context) (claim.Mode, error) { return claim.ModeNone, nil }
+
+func (s localSetup) CatalogOptions() catalog.Options {
+	return catalog.Options{Catalog: catalog.Settings{Type: "sql", Name: "test", URI: "sqlite:" + s.dir + "/catalog.db", Warehouse: "file://" + s.dir}}
+}
+
+func (s localSetup) OpenCatalog(ctx context.Context, o catalog.Options) (*catalog.Catalog, error) {
+	cat, err := registry.Open(ctx, o)
+	if err == nil {
+		s.t.Cleanup(func() { require.NoError(s.t, cat.Close()) })
+	}
+	return cat, err
+}
+
+func verdicts(rep Report) map[string]Verdict {
+	out := map[string]Verdict{}
+	for _, c := range rep.Checks {
+		out[c.Component+" "+c.Name] = c.Verdict
+	}
+	return out
+}
+
+func TestRun_ProbesAnEmptyCatalog(t *testing.T) {
+	t.Parallel()
+	setup := localSetup{t: t, dir: t.TempDir(), cfg: &config.Config{}}
+	probe := filepath.Join(setup.dir, "probe")
+
+	rep, err := Run(t.Context(), Options{Probe: "file://" + probe, Timeout: time.Minute, MaxSkew: time.Minute},
+		func(context.Context) (Setup, error) { return setup, nil })
+
+	require.ErrorIs(t, err, outcome.ErrPartial)
+	require.Equal(t, 3, rep.ExitCode)
+	require.Subset(t, verdicts(rep), map[string]Verdict{"claim mode none": Warning, "catalog tables": Warning, "store write": OK, "store delete": OK})
+	left, _ := os.ReadDir(probe)
+	require.Empty(t, left)
+}
+
+func TestRun_StopsAtInvalidConfiguration(t *testing.T) {
+	t.Parallel()
+	rep, err := Run(t.Context(), Options{Timeout: time.Minute}, func(context.Context) (Setup, error) { return nil, errors.New("unknown key") })
+
+	require.ErrorIs(t, err, outcome.ErrUsage)
+	require.Equal(t, map[string]Verdict{"program version": OK, "configuration values": Error}, verdicts(rep))
+}
