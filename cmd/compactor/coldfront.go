@@ -25,8 +25,6 @@ const (
 	coldFrontKeepFlag    = "expire-keep-files"
 	coldFrontOrphansFlag = "orphans"
 	coldFrontAgeFlag     = "orphan-age"
-	// coldFrontSortKey is the table property that holds ColdFront's sort key.
-	coldFrontSortKey = "coldfront.sort-key"
 	// coldFrontDefaultSchema is the schema of an unqualified table name.
 	coldFrontDefaultSchema = "public"
 	// coldFrontUsage is appended to the error for a missing flag.
@@ -165,7 +163,7 @@ func skippedOnlyForSortKey(t result.Table) bool {
 		switch s.Status {
 		case outcome.Done, outcome.NothingToDo, outcome.Planned:
 		case outcome.Skipped:
-			if !strings.Contains(s.Reason, coldFrontSortKey) {
+			if s.Code != result.AllFilesSkipped || !s.Skipped[0].SortKey {
 				return false
 			}
 			unsortable = true

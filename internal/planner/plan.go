@@ -83,7 +83,7 @@ func newEmptyPlan(tbl *table.Table, r Request, s *snapshot.Snapshot) *Plan {
 	if r.SkipReason != "" { // Delete files and manifests are skipped too.
 		limitation, _ := support.TableLimitation(tbl)
 		p.Reason = r.SkipReason
-		p.Skipped = []Skip{{Subject: wholeTable, Reason: p.Reason, Limitation: limitation, Files: p.Live.Files, Bytes: p.Live.Bytes}}
+		p.Skipped = []Skip{{Subject: wholeTable, Reason: p.Reason, Limitation: limitation, Files: p.Live.Files, Bytes: p.Live.Bytes, SortKey: r.sortKeySkip}}
 		return p
 	}
 

@@ -8,6 +8,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/iceberg/filter"
+	"compactor/internal/iceberg/property"
 	"compactor/internal/iceberg/sortorder"
 	"compactor/internal/iceberg/support"
 )
@@ -21,7 +22,8 @@ type Request struct {
 	// Where is the parsed Options.Where, or nil if that is empty or invalid.
 	Where iceberg.BooleanExpression
 	// SkipReason explains why no file of the table can be rewritten, or is empty.
-	SkipReason string
+	SkipReason  string
+	sortKeySkip bool // SkipReason is about coldfront.sort-key
 	// EarlierGroups is the number of groups in earlier batches. It keeps group IDs unique.
 	EarlierGroups int
 }
@@ -49,9 +51,10 @@ func NewRequest(tbl *table.Table, o Options) (Request, error) {
 // Reapply returns r for a later version of the table, in which its groups are continued. Options keeps its
 // values, and Where is nil, because no more files are selected.
 func (r Request) Reapply(tbl *table.Table) Request {
-	r.Sorting, r.Where = sortorder.Sorting{}, nil
+	r.Sorting, r.Where, r.sortKeySkip = sortorder.Sorting{}, nil, false
 	if r.SkipReason = support.UnwritableReason(tbl); r.SkipReason == "" {
 		r.Sorting, r.SkipReason = sortorder.Resolve(tbl, r.Options.Order())
+		r.sortKeySkip = r.SkipReason != "" && tbl.Properties()[property.ColdFrontSortKey] != ""
 	}
 	return r
 }

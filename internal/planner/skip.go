@@ -40,6 +40,8 @@ type Skip struct {
 	Limitation outcome.Limitation `json:"limitation,omitempty"`
 	Files      int                `json:"files,omitempty"`
 	Bytes      int64              `json:"bytes,omitempty"`
+
+	SortKey bool `json:"-"` // the table was skipped because its coldfront.sort-key cannot be honored
 }
 
 // wholeTable is the Skip.Subject of a skipped table.
