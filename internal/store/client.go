@@ -9,6 +9,8 @@ import (
 	"net/http"
 	"sync"
 	"time"
+
+	"compactor/internal/backoff"
 )
 
 // limitedClient sends the attempts of a backend, below the retry loop of its SDK. It applies the
@@ -45,6 +47,9 @@ func (c *limitedClient) Do(req *http.Request) (*http.Response, error) {
 		resp, err = publish.send(req, func(detached *http.Request) (*http.Response, error) { return c.send(ctx, detached, history) })
 	} else {
 		resp, err = c.send(ctx, req, history)
+	}
+	if mayBeRetried := err != nil || isThrottled(resp.StatusCode) || resp.StatusCode >= http.StatusInternalServerError; mayBeRetried && ctx.Err() == nil {
+		backoff.Announce(ctx) // The SDK is about to sleep.
 	}
 	if err != nil {
 		release(0)

@@ -18,6 +18,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/credentials/endpointcreds"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"golang.org/x/sync/semaphore"
+
+	"compactor/internal/backoff"
 )
 
 const maxBackoff = 8 * time.Second
@@ -192,15 +194,7 @@ func (b *s3Backend) waitBeforeRetry(ctx context.Context, n int, err error) error
 	if derr != nil {
 		return fmt.Errorf("compute backoff: %w", derr)
 	}
-
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	case <-t.C:
-		return nil
-	}
+	return backoff.Wait(ctx, d)
 }
 
 // errObjectReplaced is returned when an object was replaced while it was being read.
