@@ -13,12 +13,12 @@ import (
 	"compactor/internal/testing/testenv"
 )
 
-// A sort of many times the target size leaves no overlap, unless writers cannot wait for it.
+// A sort of many times the target size leaves no overlap, however short max_hold is.
 func TestSort_PointLookupReadsOneFile(t *testing.T) {
 	testenv.SkipIfShort(t)
 	t.Parallel()
 	for name, flags := range map[string][]string{
-		"held claim":   nil,
+		"held claim":   {"--max-hold", "1ms"},
 		"no claim":     {"--max-hold", "1ms", "--claim-mode", "none"},
 		"commit scope": {"--max-hold", "1ms", "--claim-scope", "commit"},
 		"shard":        {"--max-hold", "1ms", "--shard", "0/1", "--shard-run-id", "a"},
@@ -35,10 +35,7 @@ func TestSort_PointLookupReadsOneFile(t *testing.T) {
 				}
 			})
 
-			r := f.compactor("compact", "--config", f.config, "--sort-order", "id", "--max-hold", "1ms", "--dry-run", f.name())
-			require.Regexp(t, `(?s)1 partition is sorted in up to.*--claim-scope\s+commit`, r.stdout)
-
-			r = f.compact(append([]string{"--sort-order", "id"}, flags...)...)
+			r := f.compact(append([]string{"--sort-order", "id"}, flags...)...)
 			require.Equal(t, 0, r.code, r.stderr)
 			require.NotContains(t, r.stdout, "sort_notes")
 			require.Greater(t, r.step(t).Rewritten.FilesOut, 4)
