@@ -85,7 +85,7 @@ func labelValues() map[string][]string {
 	out := map[string][]string{
 		"compactor_files": {"in", "out"}, "compactor_bytes": {"in", "out"}, "compactor_rows": {"in", "out", "deleted"},
 		"compactor_manifests": {"in", "out"}, "compactor_deletes": {"deleted", "failed", "left"}, nameTableExitCode: {""},
-		"compactor_step_duration_seconds": {result.StepCompact, result.StepManifests, result.StepStatistics, result.StepExpire, result.StepOrphans},
+		"compactor_step_duration_seconds": result.ScheduledSteps(),
 	}
 	for _, status := range outcome.Statuses() {
 		out["compactor_tables"] = append(out["compactor_tables"], string(status))

@@ -1,5 +1,21 @@
 package result
 
+// Step names.
+const (
+	StepCompact    = "compact"
+	StepPublish    = "publish" // commits the results of distributed compaction
+	StepManifests  = "manifests"
+	StepStatistics = "statistics"
+	StepExpire     = "expire"
+	StepOrphans    = "orphans"
+	StepRepair     = "repair"
+)
+
+// ScheduledSteps returns the names of the steps that the run command runs, in order.
+func ScheduledSteps() []string {
+	return []string{StepCompact, StepManifests, StepStatistics, StepExpire, StepOrphans}
+}
+
 // Code says why a step ended as it did. The counts that go with it are in the [Step].
 type Code int
 

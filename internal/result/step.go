@@ -10,17 +10,6 @@ import (
 	"compactor/internal/planner"
 )
 
-// Step names.
-const (
-	StepCompact    = "compact"
-	StepPublish    = "publish" // commits the results of distributed compaction
-	StepManifests  = "manifests"
-	StepStatistics = "statistics"
-	StepExpire     = "expire"
-	StepOrphans    = "orphans"
-	StepRepair     = "repair"
-)
-
 // MaxPaths is the maximum number of paths in each list of a dry run.
 const MaxPaths = 10_000
 

@@ -1,0 +1,36 @@
+package main
+
+import (
+	"reflect"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"compactor/internal/config"
+	"compactor/internal/result"
+)
+
+// A step that is registered in only some places fails here.
+func TestSteps_AreRegisteredEverywhere(t *testing.T) {
+	t.Parallel()
+	app := newApp(environment{})
+
+	var names []string
+	for _, kind := range scheduledSteps() {
+		names = append(names, kind.Name)
+		require.NotNil(t, findCommand(app.Commands, kind.Name), "add the command of %s to newApp", kind.Name)
+		require.NotNil(t, kind.parse, kind.Name)
+
+		// The run command needs a switch, and flags must set keys of the step's own section.
+		require.NotNil(t, kind.Enabled, "%s needs a switch in the policy", kind.Name)
+		require.NotEmpty(t, config.Default("defaults."+kind.Name+".enabled"), "add the key of %s to package config", kind.Name)
+		require.Subset(t, stepKeyFlags(kind.Name), kind.keyFlags(), kind.Name)
+
+		var p config.Policy
+		*kind.Enabled(&p) = true
+		section := reflect.ValueOf(p).FieldByNameFunc(func(field string) bool { return strings.EqualFold(field, kind.Name) })
+		require.True(t, section.FieldByName("Enabled").Bool(), "%s uses the switch of another step", kind.Name)
+	}
+	require.Equal(t, result.ScheduledSteps(), names)
+}
