@@ -76,7 +76,7 @@ func Definitions() []Definition {
 		{"compactor_foreign_commits", gauge, nil, "Snapshots committed by other writers while the last run held the claim."},
 		{"compactor_claims_lost", gauge, nil, "Steps that ended because the claim was lost."},
 		{"compactor_claim_wait_seconds", histogram, nil, "Time spent waiting for each claim in the last run."},
-		{"compactor_claim_hold_seconds", histogram, nil, "How long each claim of the last run was held."},
+		{"compactor_claim_hold_seconds", histogram, nil, "The longest hold of the claim in each round of the last run."},
 	}
 }
 
@@ -242,7 +242,7 @@ func (c *collector) addStep(s result.Step) {
 	}
 	for _, r := range s.Rounds {
 		c.histograms["compactor_claim_wait_seconds"].Observe(time.Duration(r.ClaimWait).Seconds())
-		c.histograms["compactor_claim_hold_seconds"].Observe(time.Duration(r.ClaimHold).Seconds())
+		c.histograms["compactor_claim_hold_seconds"].Observe(time.Duration(r.LongestHold).Seconds())
 	}
 }
 

@@ -25,7 +25,7 @@ import (
 
 func sampleReport(end time.Time, code int) result.Run {
 	second := result.Seconds(time.Second)
-	round := result.Round{ClaimWait: second / 2, ClaimHold: 3 * second}
+	round := result.Round{ClaimWait: second / 2, LongestHold: 3 * second}
 	left := 5
 	rep := result.Run{
 		Version: "v1", StartedAt: end.Add(-time.Minute), FinishedAt: end, ExitCode: code,
