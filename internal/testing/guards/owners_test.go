@@ -1,0 +1,42 @@
+package guards
+
+import (
+	"bytes"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+)
+
+// Only one package may commit, and only one may delete files in bulk. depguard cannot check that, because
+// many packages need the catalog and the object store for reading.
+func TestEffects_StayInTheirPackages(t *testing.T) {
+	t.Parallel()
+	allowed := map[string][]string{
+		"CommitTable": {"internal/commit/send.go", "internal/catalog/", "pkg/maintenance/catalog.go", "internal/demo/"}, // demo builds its own table.
+		"DeleteFiles": {"internal/gc/delete.go", "internal/store/", "internal/doctor/"},                                 // doctor deletes its own test object.
+	}
+
+	calls := map[string]int{}
+	err := fs.WalkDir(os.DirFS("../../.."), ".", func(path string, _ fs.DirEntry, err error) error {
+		isProduct := strings.HasSuffix(path, ".go") && !strings.HasSuffix(path, "_test.go") && !strings.HasPrefix(path, "internal/testing/")
+		if err != nil || !isProduct {
+			return err
+		}
+		source, err := os.ReadFile(filepath.Join("../../..", path))
+		for method, owners := range allowed {
+			if bytes.Contains(source, []byte("."+method+"(")) {
+				calls[method]++
+				assert.True(t, slices.ContainsFunc(owners, func(o string) bool { return strings.HasPrefix(path, o) }), "%s calls %s", path, method)
+			}
+		}
+		return err
+	})
+	require.NoError(t, err)
+	require.Len(t, calls, len(allowed))
+}
