@@ -33,7 +33,7 @@ func claimFlags() []keyFlag {
 		{"claim-dir", "claim.dir", "keep lock files in `DIR` (file mode)"},
 		{"claim-pooler", "claim.pooler", "connection pooler `POLICY`: reject, or session to allow session pooling"},
 		{"claim-timeout", "claim.timeout", "wait at most `DURATION` for the claim; 0 waits forever"},
-		{"max-hold", "claim.max_hold", "release the claim to waiting writers after about `DURATION`; 0 holds it for the whole step"},
+		{"max-hold", "claim.max_hold", "yield the claim to a waiting writer after `DURATION`; 0 holds it for the whole step"},
 		{"max-rounds", "claim.max_rounds", "acquire the claim at most `N` times per step"},
 		{"commit-retry-timeout", "claim.commit_retry_timeout", "stop retrying a conflicting commit after `DURATION`"},
 	}
@@ -90,7 +90,7 @@ func executionKeyFlags() []keyFlag {
 	return []keyFlag{
 		{"engine", "defaults.compact.engine", "rewrite `ENGINE`: auto copies encoded Parquet pages where possible; general decodes every row"},
 		{"rewrite-job-order", "defaults.compact.rewrite_job_order", "`ORDER` of file groups: small-files, bytes-asc, bytes-desc, files-asc or files-desc"},
-		{"max-file-group-size", "defaults.compact.max_file_group_size", "read at most `SIZE` per file group; unless --max-hold is 0, groups may be smaller to fit time and disk space"},
+		{"max-file-group-size", "defaults.compact.max_file_group_size", "read at most `SIZE` per file group; unless --max-hold is 0, groups may be smaller"},
 		{"server-side-copy", "defaults.compact.server_side_copy", "`WHEN` to copy unchanged row groups within the object store: auto, always or never"},
 		{"claim-scope", "defaults.compact.claim_scope", "`SCOPE` of the claim: work covers the rewrite and the commit; commit covers only the commit"},
 	}
