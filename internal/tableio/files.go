@@ -41,7 +41,7 @@ func (f *Files) WithCache(cache *Cache) *Files {
 	return &view
 }
 
-// InBackground returns a view of f on which closing a remote file does not wait for its upload. The
+// InBackground returns a view of f on which closing a file does not wait for its upload. The
 // files are not known to exist until Flush returns nil. That applies only to storage that is opened with
 // ctx, because a derived context could end early and abort the upload.
 func (f *Files) InBackground(ctx context.Context) *Files {

@@ -9,8 +9,6 @@ import (
 	"sync"
 
 	iceio "github.com/apache/iceberg-go/io"
-
-	"compactor/internal/store"
 )
 
 // errNotCreated protects the files of the table from a writer that cleans up after itself.
@@ -66,7 +64,7 @@ func (s *Storage) Create(name string) (iceio.FileWriter, error) {
 		return nil, s.files.journal.fail(pathError("create", name, err))
 	}
 
-	background := s.files.background != nil && s.files.background.Done() == s.ctx.Done() && !store.IsLocal(name)
+	background := s.files.background != nil && s.files.background.Done() == s.ctx.Done()
 	w := &writer{files: s.files, file: file, path: name, background: background}
 	w.close = sync.OnceValue(w.finish)
 	return w, nil

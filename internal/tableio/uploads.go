@@ -7,6 +7,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"compactor/internal/parallel"
+	"compactor/internal/store"
 )
 
 const (
@@ -21,15 +22,18 @@ const (
 type UploadBudget struct {
 	memory  *semaphore.Weighted
 	minCost int64
+	local   bool // local files are also closed in the background
 }
 
 // NewUploadBudget returns a budget for up to parallel.Requests uploads that hold at most bytes in memory.
+// It does not apply to local files, which are closed at once.
 func NewUploadBudget(bytes int64) UploadBudget {
 	return UploadBudget{memory: semaphore.NewWeighted(bytes), minCost: bytes / parallel.Requests}
 }
 
+// newMetadataBudget includes local files, so that syncing them to disk does not prolong a claim.
 func newMetadataBudget() UploadBudget {
-	return UploadBudget{memory: semaphore.NewWeighted(maxMetadataUploads * maxUploadBytes), minCost: maxUploadBytes}
+	return UploadBudget{memory: semaphore.NewWeighted(maxMetadataUploads * maxUploadBytes), minCost: maxUploadBytes, local: true}
 }
 
 // uploads finishes files in the background, so that their writer can continue.
@@ -43,7 +47,8 @@ type uploads struct {
 // not allow that.
 func (u *uploads) start(path string, size int64, upload func() error) bool {
 	cost := max(u.budget.minCost, min(2*size, maxUploadBytes)) // A buffer may have grown by doubling.
-	if u.budget.memory == nil || !u.budget.memory.TryAcquire(cost) {
+	eligible := u.budget.memory != nil && (u.budget.local || !store.IsLocal(path))
+	if !eligible || !u.budget.memory.TryAcquire(cost) {
 		return false
 	}
 
