@@ -24,7 +24,7 @@ type ClaimRequest struct {
 	Finishing bool
 }
 
-// Claimer acquires claims. Its error wraps outcome.ErrClaimHeld after a timeout.
+// Claimer acquires claims. Its error wraps ErrClaimHeld after a timeout.
 type Claimer interface {
 	Acquire(ctx context.Context, req ClaimRequest) (Claim, error)
 }

@@ -108,14 +108,12 @@ func (h *hold) pin(do func() error) error {
 	return do()
 }
 
-// interruptible returns a child of ctx that ends at deadline, or as soon as the hold has to yield.
-func (h *hold) interruptible(ctx context.Context, deadline time.Time) (context.Context, context.CancelFunc) {
+// interruptible returns a child of ctx that ends as soon as the hold has to yield.
+func (h *hold) interruptible(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, interrupt := context.WithCancelCause(ctx)
 	stop := context.AfterFunc(h.ctx, func() { interrupt(context.Cause(h.ctx)) }) //nolint:contextcheck // It ends with the hold.
-	ctx, cancel := context.WithDeadline(ctx, deadline)
 	return ctx, func() {
 		stop()
-		cancel()
 		interrupt(nil)
 	}
 }

@@ -75,9 +75,9 @@ func (r *Round) label() string {
 }
 
 // Guard verifies the claim and calls effect, which changes storage without a commit. The claim is held
-// until effect returns. Its context ends at the claim's deadline, or with ErrYielded when the round has
+// until effect returns, which it must by the deadline. Its context ends with ErrYielded when the round has
 // to yield. Work.Prepare should return that error, which ends the round but not the step.
-func (r *Round) Guard(ctx context.Context, effect func(context.Context) error) error {
+func (r *Round) Guard(ctx context.Context, effect func(ctx context.Context, deadline time.Time) error) error {
 	h := r.hold
 	deadline, err := h.verify(ctx)
 	if err != nil {
@@ -85,9 +85,9 @@ func (r *Round) Guard(ctx context.Context, effect func(context.Context) error) e
 	}
 
 	err = h.pin(func() error {
-		ctx, cancel := h.interruptible(ctx, deadline)
+		ctx, cancel := h.interruptible(ctx)
 		defer cancel()
-		return effect(ctx)
+		return effect(ctx, deadline)
 	})
 	if err == nil {
 		r.session.idleYields = 0

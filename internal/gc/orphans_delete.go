@@ -3,7 +3,6 @@ package gc
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -56,12 +55,12 @@ func (s *Orphans) prepareBatch() {
 	s.batch = kept
 }
 
-// DeleteBatch deletes the next batch of orphans. The claim of the latest Recheck must be held until ctx
-// ends. It returns the deletes that failed or reached ctx's deadline, which are not attempted again.
+// DeleteBatch deletes the next batch of orphans. The claim of the latest Recheck must be held until
+// deadline. It returns the deletes that failed or reached the deadline, which are not attempted again.
 //
-// If ctx is canceled, the rest of the batch stays in the plan and the error wraps the cause. Later
+// If ctx ends, the rest of the batch stays in the plan and the error wraps the cause. Later
 // batches are then smaller, so that a slow object store can finish them.
-func (s *Orphans) DeleteBatch(ctx context.Context) ([]store.DeleteFailure, error) {
+func (s *Orphans) DeleteBatch(ctx context.Context, deadline time.Time) ([]store.DeleteFailure, error) {
 	s.prepareBatch()
 	batch := s.batch[:s.opts.Budget.reserve(min(len(s.batch), s.batchSize))]
 	if len(batch) == 0 {
@@ -72,8 +71,10 @@ func (s *Orphans) DeleteBatch(ctx context.Context) ([]store.DeleteFailure, error
 	for i, o := range batch {
 		paths[i] = o.Path
 	}
+	deleteCtx, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
 	causes := map[string]error{}
-	for _, f := range deletePaths(ctx, s.storage, paths) {
+	for _, f := range deletePaths(deleteCtx, s.storage, paths) {
 		causes[f.Path] = f.Err
 	}
 
@@ -90,7 +91,7 @@ func (s *Orphans) DeleteBatch(ctx context.Context) ([]store.DeleteFailure, error
 	}
 	s.batch = s.batch[len(batch):]
 
-	if errors.Is(ctx.Err(), context.Canceled) {
+	if ctx.Err() != nil {
 		s.batch, s.batchSize = append(remaining, s.batch...), max(1, len(batch)/2)
 		s.opts.Budget.refund(len(remaining))
 		return nil, fmt.Errorf("delete orphans of %s: %w", tablename.Of(s.tbl), context.Cause(ctx))

@@ -100,8 +100,8 @@ func (w *rounds) Prepare(ctx context.Context, r *commit.Round) (commit.Prepared,
 	return nil, nil
 }
 
-func (w *rounds) deleteBatch(ctx context.Context) error {
-	failures, err := w.plan.DeleteBatch(ctx)
+func (w *rounds) deleteBatch(ctx context.Context, deadline time.Time) error {
+	failures, err := w.plan.DeleteBatch(ctx, deadline)
 	rep := &w.session.Result
 	for _, f := range failures[:min(len(failures), maxFailuresShown-len(rep.Failed))] {
 		rep.Failed = append(rep.Failed, planner.Skip{Subject: f.Path, Reason: f.Err.Error(), Files: 1})

@@ -255,3 +255,53 @@ func TestOrphans_DeletesInRounds(t *testing.T) {
 	require.Len(t, rep.Rounds, 2)
 	require.Equal(t, 3, f.Claim.Acquired())
 }
+
+// expiringContext reaches its deadline when the channel is closed.
+type expiringContext struct {
+	context.Context //nolint:containedctx // It is a context.
+
+	expired chan struct{}
+}
+
+func (c expiringContext) Done() <-chan struct{} { return c.expired }
+
+func (c expiringContext) Err() error {
+	select {
+	case <-c.expired:
+		return context.DeadlineExceeded
+	default:
+		return nil
+	}
+}
+
+// stallingBackend calls onDelete, and fails the deletes once their context has ended.
+type stallingBackend struct {
+	store.Backend
+
+	onDelete func()
+}
+
+func (b stallingBackend) Delete(ctx context.Context, paths []string) (failed []store.DeleteFailure) {
+	if !strings.Contains(paths[0], "stray") {
+		return b.Backend.Delete(ctx, paths)
+	}
+	b.onDelete()
+	<-ctx.Done()
+	for _, p := range paths {
+		failed = append(failed, store.DeleteFailure{Path: p, Err: ctx.Err()})
+	}
+	return failed
+}
+
+// Unlike the claim's deadline, the caller's deadline is no failure of the object store.
+func TestOrphans_CallersDeadlineLeavesTheBatch(t *testing.T) {
+	ctx := expiringContext{context.Background(), make(chan struct{})}
+	f := steptest.New(t, steptest.Options{Wrap: func(b store.Backend) store.Backend {
+		return stallingBackend{b, func() { close(ctx.expired) }}
+	}})
+	f.WriteOrphan(f.CreateWithFiles(2).Location(), "data/stray.parquet", steptest.TenDays)
+
+	rep, err := f.Steps.Orphans(ctx, f.Load(), gc.OrphanOptions{OlderThan: gc.MinOrphanAge})
+	require.ErrorIs(t, err, outcome.ErrStopped)
+	require.Equal(t, []int{0, 1}, []int{rep.Orphans.Failed, rep.Orphans.Left})
+}
