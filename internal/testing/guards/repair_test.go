@@ -17,7 +17,7 @@ var repairGuards = []guard{
 		snippet:     "if !slices.Contains(ids, id) {",
 		replacement: "if false {",
 		test:        "TestRepair_LeavesFileWithOtherColumns",
-		pkg:         "pkg/maintenance",
+		pkg:         "internal/step/repair",
 	},
 	{
 		name:        "repair commits nothing on outdated metadata",
@@ -25,7 +25,6 @@ var repairGuards = []guard{
 		snippet:     "case f.Kind == check.StalePointer && f.Severity == check.Error:",
 		replacement: "case false:",
 		test:        "TestRepair_StopsOnStalePointer",
-		pkg:         "pkg/maintenance",
 	},
 	{
 		name:        "repair drops no files if too many are missing",
@@ -33,7 +32,6 @@ var repairGuards = []guard{
 		snippet:     "case ratio > limit:",
 		replacement: "case false:",
 		test:        "TestRepair_MissingRatio",
-		pkg:         "pkg/maintenance",
 	},
 	{
 		name:        "repair drops no files after an incomplete check",
@@ -41,7 +39,6 @@ var repairGuards = []guard{
 		snippet:     "case incomplete && limit < 1:",
 		replacement: "case incomplete && false:",
 		test:        "TestRepair_ConfirmsUnderTheClaim",
-		pkg:         "pkg/maintenance",
 	},
 	{
 		name:        "repair drops no files of a volume that may be unmounted",
@@ -49,7 +46,6 @@ var repairGuards = []guard{
 		snippet:     "case unmounted != \"\" && limit < 1:",
 		replacement: "case false:",
 		test:        "TestRepair_UnmountedDirectory",
-		pkg:         "pkg/maintenance",
 	},
 	{
 		name:        "repair confirms under the claim that files are still missing",
@@ -57,7 +53,6 @@ var repairGuards = []guard{
 		snippet:     "if !needsConfirmation(f) || p.previous.confirmed[f.File] {",
 		replacement: "if true {",
 		test:        "TestRepair_ConfirmsUnderTheClaim",
-		pkg:         "pkg/maintenance",
 	},
 	{
 		name:        "repair writes no DELETED entry for a path that is still live",
@@ -65,7 +60,6 @@ var repairGuards = []guard{
 		snippet:     "case planned.removal == removedDuplicate:",
 		replacement: "case false:",
 		test:        "TestRepair_EveryCorruption/v2",
-		pkg:         "pkg/maintenance",
 	},
 	{
 		name:        "converted deletes are read back",
@@ -80,7 +74,7 @@ var repairGuards = []guard{
 		snippet:     "return uncovered.Needs(tbl.Metadata(), d) }",
 		replacement: "return false }",
 		test:        "TestConvert_ConcurrentCommits/compaction",
-		pkg:         "pkg/maintenance",
+		pkg:         "internal/step/compact",
 	},
 	{
 		name:        "a conversion starts over after a rollback",
@@ -88,7 +82,7 @@ var repairGuards = []guard{
 		snippet:     "if !c.HoldsIn(tbl) {",
 		replacement: "if c.files == nil {",
 		test:        "TestConvert_RollbackBetweenBatches",
-		pkg:         "pkg/maintenance",
+		pkg:         "internal/step/compact",
 	},
 	{
 		name:        "a conversion merges a concurrent deletion vector",
@@ -96,7 +90,7 @@ var repairGuards = []guard{
 		snippet:     "if table.IsDeletionVector(o.deletes) && !sameDeletes(current, o.file.Applied) {",
 		replacement: "if false {",
 		test:        "TestConvert_ConcurrentCommits/position",
-		pkg:         "pkg/maintenance",
+		pkg:         "internal/step/compact",
 	},
 	{
 		name:        "a conversion is not committed as a replace",
@@ -104,6 +98,6 @@ var repairGuards = []guard{
 		snippet:     "Operation: conversionOperation(tbl)}",
 		replacement: "Operation: table.OpReplace}",
 		test:        "TestConvert_ReplacesEqualityDeletes",
-		pkg:         "pkg/maintenance",
+		pkg:         "internal/step/compact",
 	},
 }

@@ -31,7 +31,7 @@ var rewriteGuards = []guard{
 		snippet:     "return d.checkUnknownPaths(ctx, removed)",
 		replacement: "return nil",
 		test:        "TestCorruptPath_KeepsDeleteFiles",
-		pkg:         "pkg/maintenance",
+		pkg:         "internal/gc",
 	},
 	{
 		name:        "a manifest's file counts match the manifest list",
@@ -46,7 +46,7 @@ var rewriteGuards = []guard{
 		snippet:     "p.Snapshot.UpsertsUse(e.Spec())",
 		replacement: "false",
 		test:        "TestUpsertSpec_FilesStayInTheirSpec",
-		pkg:         "pkg/maintenance",
+		pkg:         "internal/step/compact",
 	},
 	{
 		name:        "a group is not rebased out of a partition spec that an upsert job uses",
@@ -54,11 +54,11 @@ var rewriteGuards = []guard{
 		snippet:     "df.SpecID() != spec && rb.head.Snapshot.UpsertsUse(int(spec))",
 		replacement: "false",
 		test:        "TestUpsertSpec_ConcurrentFirstUpsert",
-		pkg:         "pkg/maintenance",
+		pkg:         "internal/step/compact",
 	},
 	{
 		name:        "the staging branch of Flink's converter is not compacted",
-		file:        "pkg/maintenance/converter.go",
+		file:        "internal/streams/converter.go",
 		snippet:     "if isRead && h.name == branchview.Name(tbl) {",
 		replacement: "if isRead && h.name == branchview.Name(tbl) && false {",
 		test:        "TestCompact_SkipsStagingBranch",
