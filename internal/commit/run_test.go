@@ -100,11 +100,11 @@ func TestCompact_BeforeRoundStopsStep(t *testing.T) {
 	}
 }
 
-// With RewriteAll, every new plan selects all files again.
+// Every other round is discarded, so only the limit on the total ends the step early.
 func TestUnclaimed_EndsWithoutRoundLimit(t *testing.T) {
 	testenv.SkipIfShort(t)
 	f := steptest.New(t, steptest.Options{})
-	f.CreateWithFiles(2)
+	f.CreateWithFiles(21)
 
 	rewriter, rounds := &conflictingRewriter{Rewriter: f.Steps.Rewriter}, 0
 	f.Steps.Rewriter, f.Steps.MaxHold = rewriter, time.Nanosecond
@@ -117,4 +117,22 @@ func TestUnclaimed_EndsWithoutRoundLimit(t *testing.T) {
 
 	_, err := f.Compact(compact.Options{Unclaimed: true, Plan: planner.Options{RewriteAll: true, MaxGroupBytes: 1}})
 	require.ErrorIs(t, err, outcome.ErrPartial)
+}
+
+// With RewriteAll, a new plan would select the files that the step has already written.
+func TestUnclaimed_DiscardedRoundRepeatsNoWork(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	f.CreateWithFiles(2)
+
+	rewriter, rounds := &conflictingRewriter{Rewriter: f.Steps.Rewriter}, 0
+	f.Steps.Rewriter, f.Steps.MaxHold = rewriter, time.Nanosecond
+	f.Steps.BeforeRound = func() error {
+		rounds++
+		rewriter.failures = rounds % 2
+		return nil
+	}
+
+	rep, err := f.Compact(compact.Options{Unclaimed: true, Plan: planner.Options{RewriteAll: true, MaxGroupBytes: 1}})
+	require.NoError(t, err)
+	require.Equal(t, []int{4, 2}, []int{len(rep.Rounds), rep.Rewritten.FilesIn})
 }
