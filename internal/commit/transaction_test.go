@@ -124,7 +124,8 @@ func TestConflict_RetryTakesThreeRoundTrips(t *testing.T) {
 	var calls []string
 	read := map[string]bool{} // Only the first read counts, because compactor caches these files.
 	verifying, retrying := make(chan struct{}, 1), false
-	f := steptest.New(t, steptest.Options{Wrap: storetest.New(func(c storetest.Call) storetest.Fault {
+	lake := testenv.NewMinIO(t) // Only remote files are uploaded in the background.
+	f := steptest.New(t, steptest.Options{Lake: lake, Wrap: storetest.New(func(c storetest.Call) storetest.Fault {
 		if !retrying || !strings.HasSuffix(c.Path, ".avro") || c.Op == storetest.Read || c.Op == storetest.Write || read[c.Path] {
 			return storetest.Fault{}
 		}

@@ -18,6 +18,7 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/catalog/registry"
 	"compactor/internal/testing/storetest"
+	"compactor/internal/testing/testenv"
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/iceberg-go/table"
@@ -44,6 +45,9 @@ type Fixture struct {
 	Catalog *Catalog
 	Claim   *Claimer
 	Steps   *Steps // uses Catalog and Claim, unless the test replaces them
+
+	warehouse string
+	s3        store.S3Options
 }
 
 // Options configures a Fixture.
@@ -51,12 +55,19 @@ type Options struct {
 	Wrap        func(store.Backend) store.Backend         // wraps the storage that steps use
 	BeforeWrite func(arrow.RecordBatch) arrow.RecordBatch // see engine.Faults
 	Verify      bool                                      // see engine.Options
+	// Lake, if not nil, holds the warehouse. The methods that inspect or edit files do not support it.
+	Lake *testenv.Lake
 }
 
 // New returns a fixture whose table does not exist yet.
 func New(t *testing.T, o Options) *Fixture {
 	t.Helper()
 	f := &Fixture{T: t, Dir: t.TempDir(), Ident: table.Identifier{"ns", "events"}, Claim: &Claimer{}}
+	f.warehouse = "file://" + filepath.Join(f.Dir, "warehouse")
+	if l := o.Lake; l != nil {
+		f.warehouse, f.s3 = l.Warehouse, store.S3Options{Endpoint: l.S3Endpoint, Region: l.Region, AccessKeyID: l.AccessKey, SecretAccessKey: l.SecretKey}
+	}
+
 	f.Catalog = &Catalog{Catalog: f.OpenCatalog(o.Wrap)}
 	f.Steps = NewSteps(f.Catalog, f.Claim, t.Name())
 	f.Steps.Rewriter = engine.New(engine.Options{Parallel: 1, Verify: o.Verify}).WithFaults(engine.Faults{BeforeWrite: o.BeforeWrite})
@@ -82,9 +93,9 @@ func (f *Fixture) OpenCatalog(wrap func(store.Backend) store.Backend) *catalog.C
 	cat, err := registry.Open(context.Background(), catalog.Options{
 		Catalog: catalog.Settings{
 			Type: "sql", Name: "test", URI: "sqlite:" + filepath.Join(f.Dir, "catalog.db"),
-			Warehouse: "file://" + filepath.Join(f.Dir, "warehouse"),
+			Warehouse: f.warehouse,
 		},
-		Storage: store.Options{Wrap: wrap},
+		Storage: store.Options{Wrap: wrap, S3: f.s3},
 	})
 	require.NoError(f.T, err)
 	f.T.Cleanup(func() { require.NoError(f.T, cat.Close()) })
