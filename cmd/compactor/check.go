@@ -16,12 +16,12 @@ import (
 
 	"compactor/internal/check"
 	"compactor/internal/config"
-	"compactor/internal/iceberg/tablename"
 	"compactor/internal/inspect"
 	"compactor/internal/metrics"
 	"compactor/internal/outcome"
 	"compactor/internal/redact"
 	"compactor/internal/runner"
+	"compactor/internal/tablename"
 	"compactor/internal/version"
 )
 

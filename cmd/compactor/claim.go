@@ -7,7 +7,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/urfave/cli/v2"
 
-	"compactor/internal/iceberg/tablename"
+	"compactor/internal/tablename"
 	"compactor/pkg/claim"
 )
 

@@ -11,7 +11,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"compactor/internal/config"
-	"compactor/internal/iceberg/tablename"
+	"compactor/internal/tablename"
 	"compactor/pkg/claim"
 )
 

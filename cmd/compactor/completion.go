@@ -13,8 +13,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"compactor/internal/config"
-	"compactor/internal/iceberg/tablename"
 	"compactor/internal/outcome"
+	"compactor/internal/tablename"
 )
 
 // completionTimeout limits how long completion waits for the catalog to list tables. The variable

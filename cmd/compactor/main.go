@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"os"
 
-	"compactor/internal/iceberg/tablename"
+	"compactor/internal/tablename"
 )
 
 func main() {

@@ -9,10 +9,10 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/catalog"
-	"compactor/internal/iceberg/tablename"
 	"compactor/internal/outcome"
 	"compactor/internal/progress"
 	"compactor/internal/runner"
+	"compactor/internal/tablename"
 	"compactor/pkg/claim"
 	"compactor/pkg/maintenance"
 )

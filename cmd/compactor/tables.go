@@ -8,9 +8,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"compactor/internal/config"
-	"compactor/internal/iceberg/tablename"
 	"compactor/internal/outcome"
 	"compactor/internal/runner"
+	"compactor/internal/tablename"
 )
 
 var errNoTable = errors.New("no TABLE given; name it as namespace.table")

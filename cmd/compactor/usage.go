@@ -9,8 +9,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"compactor/internal/iceberg/tablename"
 	"compactor/internal/outcome"
+	"compactor/internal/tablename"
 )
 
 // onUsageError rewrites a flag parsing error for users. urfave/cli's messages mention Go

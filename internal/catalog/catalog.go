@@ -15,9 +15,9 @@ import (
 	"github.com/rs/zerolog"
 	"golang.org/x/sync/semaphore"
 
-	"compactor/internal/iceberg/tablename"
 	"compactor/internal/redact"
 	"compactor/internal/store"
+	"compactor/internal/tablename"
 )
 
 // Catalog is an open catalog together with the store that serves its tables.

@@ -11,8 +11,8 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/aws/smithy-go"
 
-	"compactor/internal/iceberg/tablename"
 	"compactor/internal/redact"
+	"compactor/internal/tablename"
 )
 
 // Outcome is the result of a commit attempt, as far as the client can tell.

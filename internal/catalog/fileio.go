@@ -10,8 +10,8 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"golang.org/x/sync/semaphore"
 
-	"compactor/internal/iceberg/tablename"
 	"compactor/internal/store"
+	"compactor/internal/tablename"
 )
 
 // fileIOFactory creates the FileIO of one loaded table.

@@ -13,8 +13,8 @@ import (
 	icebergio "github.com/apache/iceberg-go/io"
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/iceberg/tablename"
 	"compactor/internal/redact"
+	"compactor/internal/tablename"
 	"compactor/internal/textfmt"
 )
 

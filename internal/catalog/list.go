@@ -16,9 +16,9 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/aws/smithy-go"
 
-	"compactor/internal/iceberg/tablename"
 	"compactor/internal/parallel"
 	"compactor/internal/store"
+	"compactor/internal/tablename"
 )
 
 // ListTables yields the tables of a namespace and stops after an error. It fails promptly if ctx is

@@ -8,8 +8,8 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/iceberg/tablename"
 	"compactor/internal/store"
+	"compactor/internal/tablename"
 )
 
 // warnIgnoredProperties logs each storage setting that has no effect, once. Values may be secret and are not logged.

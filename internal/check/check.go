@@ -19,9 +19,9 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
-	"compactor/internal/iceberg/tablename"
 	"compactor/internal/store"
 	"compactor/internal/tableio"
+	"compactor/internal/tablename"
 	"compactor/internal/textfmt"
 )
 

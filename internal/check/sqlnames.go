@@ -4,7 +4,7 @@ import (
 	"regexp"
 	"strings"
 
-	"compactor/internal/iceberg/tablename"
+	"compactor/internal/tablename"
 )
 
 var plainIdentifier = regexp.MustCompile(`^[A-Za-z_]\w*$`)

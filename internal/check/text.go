@@ -7,7 +7,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
-	"compactor/internal/iceberg/tablename"
+	"compactor/internal/tablename"
 	"compactor/internal/textfmt"
 )
 

@@ -13,8 +13,8 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/iceberg/history"
-	"compactor/internal/iceberg/tablename"
 	"compactor/internal/outcome"
+	"compactor/internal/tablename"
 )
 
 // Bounds of the exponential backoff between reloads in resolve.

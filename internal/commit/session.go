@@ -14,9 +14,9 @@ import (
 	"compactor/internal/gc"
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/iceberg/history"
-	"compactor/internal/iceberg/tablename"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
+	"compactor/internal/tablename"
 )
 
 // Catalog loads tables and commits to them. CommitTable sends exactly one request. CanCommit returns an

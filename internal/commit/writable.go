@@ -7,8 +7,8 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/iceberg/tablename"
 	"compactor/internal/outcome"
+	"compactor/internal/tablename"
 )
 
 // CheckCommittable returns ErrSkipped if the catalog cannot commit to tbl, so that no work is wasted.

@@ -11,7 +11,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"compactor/internal/iceberg/tablename"
+	"compactor/internal/tablename"
 )
 
 // setting is an unparsed value and its origin.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"compactor/internal/iceberg/tablename"
+	"compactor/internal/tablename"
 )
 
 // Disabled reports whether maintenance is disabled for a table. The last matching entry that sets

@@ -10,8 +10,8 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/config"
-	"compactor/internal/iceberg/tablename"
 	"compactor/internal/outcome"
+	"compactor/internal/tablename"
 )
 
 // storeAttempts allows one retry of an object store request, so that failures show up quickly.

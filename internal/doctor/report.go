@@ -6,9 +6,9 @@ import (
 	"io"
 	"strings"
 
-	"compactor/internal/iceberg/tablename"
 	"compactor/internal/outcome"
 	"compactor/internal/redact"
+	"compactor/internal/tablename"
 	"compactor/internal/textfmt"
 )
 

@@ -14,11 +14,11 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"compactor/internal/engine/datafile"
-	"compactor/internal/iceberg/tablename"
 	"compactor/internal/outcome"
 	"compactor/internal/parquet/splice"
 	"compactor/internal/planner"
 	"compactor/internal/tableio"
+	"compactor/internal/tablename"
 )
 
 // Options configures a Rewriter. The zero value rewrites one group at a time, with no memory limit.

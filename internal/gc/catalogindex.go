@@ -15,10 +15,10 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/iceberg/history"
-	"compactor/internal/iceberg/tablename"
 	"compactor/internal/outcome"
 	"compactor/internal/parallel"
 	"compactor/internal/store"
+	"compactor/internal/tablename"
 	"compactor/internal/textfmt"
 )
 

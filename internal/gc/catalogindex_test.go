@@ -19,8 +19,8 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/catalog/registry"
 	"compactor/internal/gc"
-	"compactor/internal/iceberg/tablename"
 	"compactor/internal/step/expire"
+	"compactor/internal/tablename"
 	"compactor/internal/testing/steptest"
 )
 

@@ -8,9 +8,9 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/iceberg/history"
-	"compactor/internal/iceberg/tablename"
 	"compactor/internal/result"
 	"compactor/internal/tableio"
+	"compactor/internal/tablename"
 )
 
 // Expired is a set of snapshots that were removed from a table but whose files may still exist.

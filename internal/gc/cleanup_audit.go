@@ -8,8 +8,8 @@ import (
 
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
-	"compactor/internal/iceberg/tablename"
 	"compactor/internal/outcome"
+	"compactor/internal/tablename"
 	"compactor/internal/textfmt"
 )
 

@@ -14,11 +14,11 @@ import (
 
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
-	"compactor/internal/iceberg/tablename"
 	"compactor/internal/outcome"
 	"compactor/internal/parallel"
 	"compactor/internal/store"
 	"compactor/internal/tableio"
+	"compactor/internal/tablename"
 	"compactor/internal/textfmt"
 )
 

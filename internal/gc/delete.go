@@ -10,10 +10,10 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/rs/zerolog"
 
-	"compactor/internal/iceberg/tablename"
 	"compactor/internal/parallel"
 	"compactor/internal/store"
 	"compactor/internal/tableio"
+	"compactor/internal/tablename"
 )
 
 // cleanupTimeout limits cleanup that continues after cancellation.

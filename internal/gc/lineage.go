@@ -18,9 +18,9 @@ import (
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/iceberg/metadatajson"
-	"compactor/internal/iceberg/tablename"
 	"compactor/internal/outcome"
 	"compactor/internal/store"
+	"compactor/internal/tablename"
 	"compactor/internal/textfmt"
 )
 

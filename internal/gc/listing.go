@@ -17,12 +17,12 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/iceberg/metadatafile"
-	"compactor/internal/iceberg/tablename"
 	"compactor/internal/outcome"
 	"compactor/internal/parallel"
 	"compactor/internal/result"
 	"compactor/internal/store"
 	"compactor/internal/streams"
+	"compactor/internal/tablename"
 	"compactor/internal/textfmt"
 )
 

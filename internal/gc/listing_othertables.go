@@ -15,11 +15,11 @@ import (
 
 	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/iceberg/metadatajson"
-	"compactor/internal/iceberg/tablename"
 	"compactor/internal/outcome"
 	"compactor/internal/parallel"
 	"compactor/internal/planner"
 	"compactor/internal/store"
+	"compactor/internal/tablename"
 )
 
 // findOtherTables returns the listed directory trees that belong to other tables. It returns

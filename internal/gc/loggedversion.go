@@ -9,7 +9,7 @@ import (
 
 	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/iceberg/metadatajson"
-	"compactor/internal/iceberg/tablename"
+	"compactor/internal/tablename"
 )
 
 // defaultMetadataReads is how many metadata files of unknown size are read concurrently. Each can

@@ -15,10 +15,10 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/iceberg/history"
-	"compactor/internal/iceberg/tablename"
 	"compactor/internal/outcome"
 	"compactor/internal/parallel"
 	"compactor/internal/store"
+	"compactor/internal/tablename"
 )
 
 // errOtherTableMetadata means that the catalog or the metadata log points to another table's metadata.

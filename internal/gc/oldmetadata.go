@@ -10,9 +10,9 @@ import (
 
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/metadatafile"
-	"compactor/internal/iceberg/tablename"
 	"compactor/internal/parallel"
 	"compactor/internal/tableio"
+	"compactor/internal/tablename"
 )
 
 // duplicateSearchTimeout limits the catalog search after a commit.

@@ -12,13 +12,13 @@ import (
 	"github.com/rs/zerolog"
 
 	"compactor/internal/iceberg/metadatafile"
-	"compactor/internal/iceberg/tablename"
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/result"
 	"compactor/internal/store"
 	"compactor/internal/streams"
 	"compactor/internal/tableio"
+	"compactor/internal/tablename"
 )
 
 // MinOrphanAge is the lowest OrphanOptions.OlderThan that is accepted without RiskInFlight. Younger

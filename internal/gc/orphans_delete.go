@@ -8,10 +8,10 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/iceberg/tablename"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
 	"compactor/internal/store"
+	"compactor/internal/tablename"
 )
 
 // Recheck adds the references of tbl, which must have been loaded under the claim. Writers that use the

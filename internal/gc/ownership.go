@@ -18,11 +18,11 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/metadatafile"
-	"compactor/internal/iceberg/tablename"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
 	"compactor/internal/store"
 	"compactor/internal/tableio"
+	"compactor/internal/tablename"
 )
 
 const (

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"slices"
 
-	"compactor/internal/iceberg/tablename"
 	"compactor/internal/result"
+	"compactor/internal/tablename"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"compactor/internal/iceberg/metadatafile"
-	"compactor/internal/iceberg/tablename"
+	"compactor/internal/tablename"
 )
 
 // inOtherTable reports whether path may be in the data or metadata directory of another table.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"compactor/internal/iceberg/tablename"
+	"compactor/internal/tablename"
 )
 
 // Ranked returns a copy of tables sorted by bytes in small files, largest first.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"compactor/internal/iceberg/tablename"
+	"compactor/internal/tablename"
 	"compactor/internal/textfmt"
 )
 

@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"io"
 
-	"compactor/internal/iceberg/tablename"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
+	"compactor/internal/tablename"
 )
 
 // WriteColdFront writes one line per step. It keeps the wording of ColdFront's compactor, which

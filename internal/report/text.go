@@ -9,11 +9,11 @@ import (
 	"strings"
 	"time"
 
-	"compactor/internal/iceberg/tablename"
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/redact"
 	"compactor/internal/result"
+	"compactor/internal/tablename"
 	"compactor/internal/textfmt"
 )
 

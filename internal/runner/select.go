@@ -10,8 +10,8 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/config"
-	"compactor/internal/iceberg/tablename"
 	"compactor/internal/outcome"
+	"compactor/internal/tablename"
 )
 
 // Selection selects tables by name, by glob or all at once.

@@ -12,11 +12,11 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/catalog"
-	"compactor/internal/iceberg/tablename"
 	"compactor/internal/outcome"
 	"compactor/internal/report"
 	"compactor/internal/result"
 	"compactor/internal/store"
+	"compactor/internal/tablename"
 )
 
 // maxTableAge is how long steps that find no work pass a loaded table on to the next step. That table

@@ -13,9 +13,9 @@ import (
 	"compactor/internal/config"
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/iceberg/property"
-	"compactor/internal/iceberg/tablename"
 	"compactor/internal/outcome"
 	"compactor/internal/progress"
+	"compactor/internal/tablename"
 )
 
 // Target is the table that a step works on, with the settings that apply to it.

@@ -12,7 +12,7 @@ import (
 
 	icebergio "github.com/apache/iceberg-go/io"
 
-	"compactor/internal/iceberg/avrofile"
+	"compactor/internal/avrofile"
 )
 
 // FS is a view of a Store that is bound to a context. It implements iceberg-go's FileIO and its

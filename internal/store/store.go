@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"compactor/internal/iceberg/avrofile"
+	"compactor/internal/avrofile"
 )
 
 // Factory creates the backend of a scheme from a table's FileIO properties. These are catalog

@@ -7,8 +7,8 @@ import (
 	iceio "github.com/apache/iceberg-go/io"
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/iceberg/tablename"
 	"compactor/internal/store"
+	"compactor/internal/tablename"
 )
 
 // Open returns the object store of tbl, bound to ctx. Nothing that is written to it is recorded. It

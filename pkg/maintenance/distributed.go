@@ -7,8 +7,8 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/iceberg/tablename"
 	"compactor/internal/step/distributed"
+	"compactor/internal/tablename"
 )
 
 // Task identifies one group of a distributed compaction. Programs pass it on, for example as JSON, and

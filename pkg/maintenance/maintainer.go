@@ -10,8 +10,8 @@ import (
 	"compactor/internal/commit"
 	"compactor/internal/gc"
 	"compactor/internal/iceberg/branchview"
-	"compactor/internal/iceberg/tablename"
 	"compactor/internal/report"
+	"compactor/internal/tablename"
 	"compactor/internal/version"
 )
 

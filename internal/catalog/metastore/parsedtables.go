@@ -7,7 +7,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/iceberg/metadatafile"
-	"compactor/internal/iceberg/tablename"
+	"compactor/internal/tablename"
 )
 
 // From either of these sizes, parsing a metadata file takes longer than an extra request to a metastore.

@@ -16,7 +16,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/twmb/avro/ocf"
 
-	"compactor/internal/iceberg/avrofile"
+	"compactor/internal/avrofile"
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/tableio"
 )

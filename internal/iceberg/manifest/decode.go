@@ -12,7 +12,7 @@ import (
 
 	"github.com/apache/iceberg-go"
 
-	"compactor/internal/iceberg/avrofile"
+	"compactor/internal/avrofile"
 )
 
 // iceberg-go compiles the Avro schema of every file and allocates each statistic of each column.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/apache/iceberg-go"
 
-	"compactor/internal/iceberg/avrofile"
+	"compactor/internal/avrofile"
 )
 
 // decodedFile is the iceberg.DataFile that a decoder returns. Its column statistics stay encoded

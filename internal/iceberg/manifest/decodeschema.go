@@ -10,7 +10,7 @@ import (
 	lru "github.com/hashicorp/golang-lru/v2"
 	"github.com/twmb/avro"
 
-	"compactor/internal/iceberg/avrofile"
+	"compactor/internal/avrofile"
 )
 
 // entryFormat is the compiled Avro schema of a manifest. It is immutable.

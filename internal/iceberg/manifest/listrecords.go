@@ -7,7 +7,7 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/twmb/avro"
 
-	"compactor/internal/iceberg/avrofile"
+	"compactor/internal/avrofile"
 )
 
 // maxListRecords limits a listRecords to about 16 MiB.

@@ -17,7 +17,7 @@ import (
 	"github.com/twmb/avro"
 	"github.com/twmb/avro/ocf"
 
-	"compactor/internal/iceberg/avrofile"
+	"compactor/internal/avrofile"
 	"compactor/internal/tableio"
 )
 

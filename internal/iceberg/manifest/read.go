@@ -15,7 +15,7 @@ import (
 	icebergio "github.com/apache/iceberg-go/io"
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/iceberg/avrofile"
+	"compactor/internal/avrofile"
 )
 
 // ErrCorrupt means that a manifest or manifest list has invalid contents.

@@ -11,7 +11,7 @@ import (
 	icebergio "github.com/apache/iceberg-go/io"
 	"github.com/twmb/avro/ocf"
 
-	"compactor/internal/iceberg/avrofile"
+	"compactor/internal/avrofile"
 	"compactor/internal/iceberg/metadatajson"
 )
 

@@ -15,8 +15,8 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/iceberg/manifest"
-	"compactor/internal/iceberg/tablename"
 	"compactor/internal/scalar"
+	"compactor/internal/tablename"
 )
 
 // Key encodes a partition tuple as a map key. Values are typed, so null differs from the

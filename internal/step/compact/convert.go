@@ -15,11 +15,11 @@ import (
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/iceberg/snapshot"
-	"compactor/internal/iceberg/tablename"
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/planner/tableplan"
 	"compactor/internal/result"
+	"compactor/internal/tablename"
 )
 
 // conversionRounds is the commit.Work that converts equality deletes to position deletes. The claim

@@ -10,9 +10,9 @@ import (
 	"compactor/internal/commit"
 	"compactor/internal/engine"
 	"compactor/internal/iceberg/manifest"
-	"compactor/internal/iceberg/tablename"
 	"compactor/internal/planner"
 	"compactor/internal/planner/tableplan"
+	"compactor/internal/tablename"
 )
 
 // countDeleteWork counts the delete files to remove or replace independently of the groups: files that

@@ -15,11 +15,11 @@ import (
 	"github.com/twmb/avro/ocf"
 
 	"compactor/internal/gc"
-	"compactor/internal/iceberg/tablename"
 	"compactor/internal/parallel"
 	"compactor/internal/planner"
 	"compactor/internal/store"
 	"compactor/internal/tableio"
+	"compactor/internal/tablename"
 )
 
 // fileLists stores the group of each task in the table's metadata directory, so that tasks stay small

@@ -14,7 +14,6 @@ import (
 	"compactor/internal/engine"
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/iceberg/manifest"
-	"compactor/internal/iceberg/tablename"
 	"compactor/internal/outcome"
 	"compactor/internal/parallel"
 	"compactor/internal/planner"
@@ -22,6 +21,7 @@ import (
 	"compactor/internal/result"
 	"compactor/internal/step/compact"
 	"compactor/internal/tableio"
+	"compactor/internal/tablename"
 )
 
 // Publish commits the results of Work on the branch that was planned, and deletes the file lists of the

@@ -22,9 +22,9 @@ import (
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/iceberg/snapshot"
-	"compactor/internal/iceberg/tablename"
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
+	"compactor/internal/tablename"
 )
 
 // publishMargin is the time reserved for the commit before remote results could be removed as orphans.

@@ -11,11 +11,11 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"compactor/internal/iceberg/manifest"
-	"compactor/internal/iceberg/tablename"
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/step/compact"
 	"compactor/internal/tableio"
+	"compactor/internal/tablename"
 )
 
 // Work rewrites the groups of tasks, up to o.Compact.Parallel at a time. All tasks must belong to one plan. Work

@@ -13,8 +13,8 @@ import (
 	"compactor/internal/commit"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
-	"compactor/internal/iceberg/tablename"
 	"compactor/internal/outcome"
+	"compactor/internal/tablename"
 )
 
 // maxSingleRemovals is the largest number of snapshots that are removed with one update each.

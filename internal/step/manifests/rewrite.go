@@ -13,9 +13,9 @@ import (
 
 	"compactor/internal/commit"
 	"compactor/internal/iceberg/manifest"
-	"compactor/internal/iceberg/tablename"
 	"compactor/internal/outcome"
 	"compactor/internal/tableio"
+	"compactor/internal/tablename"
 )
 
 // rewrite merges the manifests of one snapshot.

@@ -24,7 +24,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/avro/ocf"
 
-	"compactor/internal/iceberg/avrofile"
+	"compactor/internal/avrofile"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/store"
 )

@@ -10,7 +10,6 @@ import (
 	"compactor/internal/commit"
 	"compactor/internal/engine"
 	"compactor/internal/gc"
-	"compactor/internal/iceberg/tablename"
 	"compactor/internal/report"
 	"compactor/internal/result"
 	"compactor/internal/step/compact"
@@ -20,6 +19,7 @@ import (
 	"compactor/internal/step/orphans"
 	"compactor/internal/step/repair"
 	"compactor/internal/step/statistics"
+	"compactor/internal/tablename"
 )
 
 // Steps runs steps with one configuration, and explains their results as the command does. A test may
