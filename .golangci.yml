@@ -38,98 +38,184 @@ linters:
         - context.Cause(
         - cmp.Or[
     depguard:
+      # Each layer may import only what it lists, which is always further down in
+      # docs/internals/architecture.md. A new package must be added here before another can import it.
       rules:
         claim:
+          # A standalone library.
           files: ["**/pkg/claim/**", "!$test"]
-          deny:
-            - pkg: github.com/apache/iceberg-go
-              desc: claim is a standalone library and must not depend on Iceberg
-            - pkg: compactor/internal
-              desc: claim is a standalone library
-            - pkg: compactor/internal/engine
-              desc: claim is a standalone library
-            - pkg: compactor/pkg/maintenance
-              desc: claim is a standalone library
-        rewrite:
-          files: ["**/internal/engine/**", "**/internal/{manifest,datafile,deletefile,rowsort,splice}/**", "!$test"]
-          deny:
-            - pkg: github.com/jackc/pgx
-              desc: rewriting must not depend on PostgreSQL
-            - pkg: compactor/pkg/claim
-              desc: rewriting must not depend on claims
-            - pkg: compactor/pkg/maintenance
-              desc: maintenance depends on rewrite
-        plan:
-          files: ["**/internal/planner/**", "!$test"]
-          deny:
-            - pkg: compactor/internal/engine$
-              desc: rewrite depends on plan
-            - pkg: compactor/internal/engine/datafile
-              desc: planning reads only manifests, never data files
-            - pkg: compactor/internal/parquet/splice
-              desc: a plan does not depend on the engine
-        datafile:
-          files: ["**/internal/engine/datafile/**", "!$test"]
-          deny:
-            - pkg: compactor/internal/engine$
-              desc: rewrite depends on datafile
-            - pkg: compactor/internal/parquet/splice$
-              desc: row-level I/O must not depend on the splice engine
-            - pkg: compactor/internal/parquet/column
-              desc: splice/parquet is the only shared part of the splice engine
-            - pkg: compactor/internal/parquet/schema
-              desc: splice/parquet is the only shared part of the splice engine
-        deletefile:
-          files: ["**/internal/iceberg/deletefile/**", "**/internal/parquet/rowsort/**", "!$test"]
-          deny:
-            - pkg: compactor/internal/engine
-              desc: the planner and the rewriter depend on these packages
-            - pkg: compactor/internal/engine/datafile
-              desc: the engines depend on these packages
-            - pkg: compactor/internal/parquet/splice$
-              desc: the engines depend on these packages
-            - pkg: compactor/internal/parquet/column
-              desc: splice/parquet is the only shared part of the splice engine
-            - pkg: compactor/internal/parquet/schema
-              desc: splice/parquet is the only shared part of the splice engine
-        splice:
-          files: ["**/internal/parquet/splice/**", "!$test"]
-          deny:
-            - pkg: compactor/internal/engine$
-              desc: rewrite depends on the splice engine
-            - pkg: compactor/internal/planner
-              desc: the splice engine must not depend on how its input is selected
-            - pkg: compactor/internal/engine/datafile
-              desc: the splice engine works on pages, not rows
-        splice-parts:
-          files: ["**/internal/parquet/column/**", "**/internal/parquet/schema/**", "!$test"]
-          deny:
-            - pkg: compactor/internal/parquet/splice$
-              desc: the splice engine depends on these packages
-            - pkg: compactor/internal/parquet/column
-              desc: schema mapping must not depend on page copying
-            - pkg: compactor/internal/parquet/schema
-              desc: column chunks depend only on Parquet descriptors, not on Iceberg fields
-        splice-parquet:
-          files: ["**/internal/parquet/**", "!$test"]
-          deny:
-            - pkg: compactor
-              desc: this package implements only the Parquet format and must stay standalone
+          list-mode: lax
+          allow: [compactor/pkg/claim]
+          deny: &module [{pkg: compactor/, desc: this layer must not import that package}]
         maintenance:
+          # It sees the claim through its own interface, and takes options instead of a configuration.
           files: ["**/pkg/maintenance/**", "!$test"]
-          deny:
-            - pkg: github.com/jackc/pgx
-              desc: maintenance sees the claim through its own interface
-            - pkg: compactor/pkg/claim
-              desc: maintenance sees the claim through its own interface; cmd wires it
-            - pkg: compactor/internal/config
-              desc: maintenance takes options; cmd maps the configuration to them
-        internal:
-          # These five packages consume plans or reports, so they are above the public packages that define them.
-          files: ["**/internal/**", "!**/internal/{check,datafile,inspect,metrics,statistics}/**", "!$test"]
-          deny:
-            - pkg: compactor/pkg
-              desc: the public packages depend on internal
+          list-mode: lax
+          allow: [
+            compactor/internal/catalog, compactor/internal/commit, compactor/internal/engine, compactor/internal/gc,
+            compactor/internal/iceberg, compactor/internal/outcome, compactor/internal/parquet,
+            compactor/internal/planner, compactor/internal/report, compactor/internal/result, compactor/internal/step,
+            compactor/internal/store, compactor/internal/streams, compactor/internal/tablename,
+            compactor/internal/version]
+          deny: *module
+        rewrite:
+          files: ["**/pkg/rewrite/**", "!$test"]
+          list-mode: lax
+          allow: [
+            compactor/internal/engine, compactor/internal/iceberg, compactor/internal/outcome,
+            compactor/internal/planner, compactor/internal/tableio]
+          deny: *module
+        runner:
+          # It knows steps only as functions.
+          files: ["**/internal/runner/**", "!$test"]
+          list-mode: lax
+          allow: [
+            compactor/internal/catalog, compactor/internal/config, compactor/internal/iceberg,
+            compactor/internal/outcome, compactor/internal/parallel, compactor/internal/progress,
+            compactor/internal/report, compactor/internal/result, compactor/internal/store,
+            compactor/internal/tablename]
+          deny: *module
+        report:
+          files: ["**/internal/{report,metrics}/**", "!$test"]
+          list-mode: lax
+          allow: [
+            compactor/internal/check, compactor/internal/outcome, compactor/internal/planner,
+            compactor/internal/redact, compactor/internal/result, compactor/internal/store,
+            compactor/internal/streams, compactor/internal/tablename, compactor/internal/textfmt]
+          deny: *module
+        distributed:
+          # The only step that imports another.
+          files: ["**/internal/step/distributed/**", "!$test"]
+          list-mode: lax
+          allow: [
+            compactor/internal/backoff, compactor/internal/catalog, compactor/internal/commit,
+            compactor/internal/engine, compactor/internal/gc, compactor/internal/iceberg, compactor/internal/outcome,
+            compactor/internal/parallel, compactor/internal/planner, compactor/internal/result,
+            compactor/internal/step/compact, compactor/internal/store, compactor/internal/tableio,
+            compactor/internal/tablename, compactor/internal/textfmt]
+          deny: *module
+        step:
+          files: ["**/internal/step/**", "!**/internal/step/distributed/**", "!$test"]
+          list-mode: lax
+          allow: [
+            compactor/internal/check, compactor/internal/commit, compactor/internal/engine, compactor/internal/gc,
+            compactor/internal/iceberg, compactor/internal/outcome, compactor/internal/parallel,
+            compactor/internal/planner, compactor/internal/result, compactor/internal/scalar,
+            compactor/internal/store, compactor/internal/streams, compactor/internal/tableio,
+            compactor/internal/tablename, compactor/internal/textfmt]
+          deny: *module
+        doctor:
+          files: ["**/internal/doctor/**", "!$test"]
+          list-mode: lax
+          allow: [
+            compactor/internal/catalog, compactor/pkg/claim, compactor/internal/config, compactor/internal/outcome,
+            compactor/internal/redact, compactor/internal/store, compactor/internal/tableio,
+            compactor/internal/tablename, compactor/internal/textfmt, compactor/internal/version]
+          deny: *module
+        check:
+          # They only read, so they have no access to package commit.
+          files: ["**/internal/{check,inspect}/**", "!$test"]
+          list-mode: lax
+          allow: [
+            compactor/internal/catalog, compactor/internal/engine, compactor/internal/gc, compactor/internal/iceberg,
+            compactor/internal/outcome, compactor/internal/parallel, compactor/internal/parquet,
+            compactor/internal/scalar, compactor/internal/store, compactor/internal/tableio,
+            compactor/internal/tablename, compactor/internal/textfmt]
+          deny: *module
+        config:
+          files: ["**/internal/config/**", "!$test"]
+          list-mode: lax
+          allow: [compactor/internal/catalog, compactor/internal/redact, compactor/internal/tablename]
+          deny: *module
+        commit:
+          files: ["**/internal/commit/**", "!$test"]
+          list-mode: lax
+          allow: [
+            compactor/internal/backoff, compactor/internal/catalog, compactor/internal/gc, compactor/internal/iceberg,
+            compactor/internal/outcome, compactor/internal/result, compactor/internal/tableio,
+            compactor/internal/tablename]
+          deny: *module
+        gc:
+          files: ["**/internal/gc/**", "!$test"]
+          list-mode: lax
+          allow: [
+            compactor/internal/backoff, compactor/internal/catalog, compactor/internal/iceberg,
+            compactor/internal/outcome, compactor/internal/parallel, compactor/internal/planner,
+            compactor/internal/result, compactor/internal/store, compactor/internal/streams,
+            compactor/internal/tableio, compactor/internal/tablename, compactor/internal/textfmt]
+          deny: *module
+        streams:
+          files: ["**/internal/streams/**", "!$test"]
+          list-mode: lax
+          allow: [
+            compactor/internal/iceberg, compactor/internal/outcome, compactor/internal/planner,
+            compactor/internal/result, compactor/internal/store]
+          deny: *module
+        result:
+          files: ["**/internal/result/**", "!$test"]
+          list-mode: lax
+          allow: [compactor/internal/iceberg, compactor/internal/outcome, compactor/internal/planner]
+          deny: *module
+        engine:
+          files: ["**/internal/engine/**", "!$test"]
+          list-mode: lax
+          allow: [
+            compactor/internal/engine, compactor/internal/iceberg, compactor/internal/outcome,
+            compactor/internal/parallel, compactor/internal/parquet, compactor/internal/planner,
+            compactor/internal/scalar, compactor/internal/tableio, compactor/internal/tablename]
+          deny: *module
+        planner:
+          files: ["**/internal/planner/**", "!$test"]
+          list-mode: lax
+          allow: [
+            compactor/internal/iceberg, compactor/internal/outcome, compactor/internal/parallel,
+            compactor/internal/parquet, compactor/internal/planner, compactor/internal/scalar,
+            compactor/internal/textfmt]
+          deny: *module
+        catalog:
+          files: ["**/internal/catalog/**", "!$test"]
+          list-mode: lax
+          allow: [
+            compactor/internal/catalog, compactor/internal/iceberg, compactor/internal/outcome,
+            compactor/internal/parallel, compactor/internal/redact, compactor/internal/store,
+            compactor/internal/tablename, compactor/internal/textfmt]
+          deny: *module
+        iceberg:
+          files: ["**/internal/iceberg/**", "!$test"]
+          list-mode: lax
+          allow: [
+            compactor/internal/avrofile, compactor/internal/iceberg, compactor/internal/outcome,
+            compactor/internal/parallel, compactor/internal/parquet, compactor/internal/scalar,
+            compactor/internal/tableio, compactor/internal/tablename, compactor/internal/textfmt]
+          deny: *module
+        tableio:
+          files: ["**/internal/tableio/**", "!$test"]
+          list-mode: lax
+          allow: [compactor/internal/parallel, compactor/internal/store, compactor/internal/tablename]
+          deny: *module
+        store:
+          files: ["**/internal/store/**", "!$test"]
+          list-mode: lax
+          allow: [
+            compactor/internal/avrofile, compactor/internal/backoff, compactor/internal/parallel,
+            compactor/internal/redact]
+          deny: *module
+        parquet:
+          files: ["**/internal/parquet/**", "!$test"]
+          list-mode: lax
+          allow: [compactor/internal/parallel, compactor/internal/parquet, compactor/internal/scalar]
+          deny: *module
+        base:
+          files: ["**/internal/{avrofile,backoff,demo,outcome,parallel,progress,redact,scalar,spark,tablename,textfmt,version}/**", "!$test"]
+          list-mode: lax
+          allow: [compactor/internal/spark]
+          deny: *module
+        libraries:
+          files: ["**/internal/{avrofile,commit,engine,gc,iceberg,parquet,planner,step,store,tableio}/**", "**/pkg/{maintenance,rewrite}/**", "!$test"]
+          deny: [{pkg: github.com/jackc/pgx, desc: maintenance must not depend on PostgreSQL}]
+        standalone:
+          files: ["**/pkg/claim/**", "!$test"]
+          deny: [{pkg: github.com/apache/iceberg-go, desc: claim must not depend on Iceberg}]
         nocmd:
           files: ["**/pkg/**", "**/internal/**"]
           deny:
