@@ -88,7 +88,9 @@ func (c *checker) checkPointer(listing metadataListing, latest *table.Table) []F
 	return findings
 }
 
-// findUnknownCommits returns the strongest evidence of commits that bypassed the catalog entry.
+// findUnknownCommits returns the strongest evidence of commits that bypassed the catalog entry. It applies
+// the rule of package gc to the newest files only: gc must classify every file before it deletes one, and
+// fails on a file that it cannot read, whereas a check reports that file and continues.
 func (c *checker) findUnknownCommits(files []store.Object, latest *table.Table) (out []Finding) {
 	meta, current := latest.Metadata(), path.Base(latest.MetadataLocation())
 	known, knownSinceMs := map[string]bool{current: true}, meta.LastUpdatedMillis()
@@ -116,9 +118,8 @@ func (c *checker) findUnknownCommits(files []store.Object, latest *table.Table) 
 			continue
 		}
 
-		// Writers build only on committed versions, so an unknown parent was committed elsewhere.
 		parent := v.Log[len(v.Log)-1]
-		committedElsewhere := !known[path.Base(parent.MetadataFile)] && parent.TimestampMs > knownSinceMs
+		committedElsewhere := gc.WasCommittedElsewhere(parent, known[path.Base(parent.MetadataFile)], knownSinceMs)
 		switch {
 		case committedElsewhere && v.UpdatedMs >= meta.LastUpdatedMillis():
 			return []Finding{subject.problem(StalePointer, "it has newer commits than %s, to which the catalog points", current)}

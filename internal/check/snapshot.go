@@ -30,6 +30,9 @@ const (
 )
 
 // manifestList holds the manifests of a snapshot, or the reason why they are unknown.
+//
+// The check does not share the walk over snapshots with package gc. It must continue past corrupt files,
+// and must notice a file that a bug in that walk has left out.
 type manifestList struct {
 	snapshot  *table.Snapshot
 	subject   Finding

@@ -135,6 +135,17 @@ func (v *metadataVersion) snapshot(id int64) *versionSnapshot {
 	return nil
 }
 
+// tableSnapshots returns the snapshots with only their IDs, parents, timestamps and manifest locations.
+func (v *metadataVersion) tableSnapshots() []table.Snapshot {
+	snapshots := make([]table.Snapshot, len(v.Snapshots))
+	for i, s := range v.Snapshots {
+		snapshots[i] = table.Snapshot{
+			SnapshotID: s.ID, ParentSnapshotID: s.ParentID, TimestampMs: s.TimestampMs, ManifestList: s.ManifestList, ManifestLocations: s.Manifests,
+		}
+	}
+	return snapshots
+}
+
 // versionKey identifies a metadata file however its location is spelled. File names contain a UUID,
 // except for Hadoop-style names, which are unique only within their directory.
 func versionKey(location string) uint64 {
@@ -292,14 +303,19 @@ func (l *metadataLineage) classifyAll() error {
 	return nil
 }
 
+// WasCommittedElsewhere reports whether base, the version from which some metadata file was derived, was
+// committed through another catalog entry. Writers build only on committed versions, so that is true of a
+// base that is missing from the table's own history. That history is known without gaps from knownSinceMs on.
+func WasCommittedElsewhere(base table.MetadataLogEntry, isInHistory bool, knownSinceMs int64) bool {
+	return base.MetadataFile != "" && !isInHistory && base.TimestampMs > knownSinceMs
+}
+
 // classify handles a version of this table that no metadata log links to the current version.
 func (l *metadataLineage) classify(c candidate, v *metadataVersion) error {
-	// Writers build only on committed versions, and a version hint points only to a committed
-	// version. Before the horizon, a missing link may just be a deleted file.
+	// A version hint points only to a committed version.
 	base := v.base()
 	predatesHistory := v.UpdatedMs <= l.oldestLinkedMs
-	baseCommittedElsewhere := base.MetadataFile != "" && !l.ancestors[versionKey(base.MetadataFile)] && base.TimestampMs > l.oldestLinkedMs
-	if baseCommittedElsewhere || l.hints.leadTo(v.path) && !predatesHistory {
+	if WasCommittedElsewhere(base, l.ancestors[versionKey(base.MetadataFile)], l.oldestLinkedMs) || l.hints.leadTo(v.path) && !predatesHistory {
 		return l.divergedError(v)
 	}
 

@@ -198,6 +198,7 @@ func peekTableUUID(files *store.FS, path string) (id string, err error) {
 }
 
 // readTableIdentity reads a metadata file. It returns nil if the file is missing or is not table metadata.
+// Unlike readMetadataVersion, it recognizes a table whose other fields cannot be decoded.
 func readTableIdentity(files *store.FS, path string) (*tableIdentity, error) {
 	data, err := metadatafile.Read(files, path)
 	if errors.Is(err, fs.ErrNotExist) {

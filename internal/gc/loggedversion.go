@@ -81,17 +81,6 @@ func (v *loggedVersion) decode(document []byte) error {
 	return nil
 }
 
-// tableSnapshots returns the snapshots with only their IDs, parents, timestamps and manifest locations.
-func (v *loggedVersion) tableSnapshots() []table.Snapshot {
-	snapshots := make([]table.Snapshot, len(v.Snapshots))
-	for i, s := range v.Snapshots {
-		snapshots[i] = table.Snapshot{
-			SnapshotID: s.ID, ParentSnapshotID: s.ParentID, TimestampMs: s.TimestampMs, ManifestList: s.ManifestList, ManifestLocations: s.Manifests,
-		}
-	}
-	return snapshots
-}
-
 func (v *loggedVersion) refState() *refState {
 	return newRefState(v.tableSnapshots(), v.Refs, v.Properties, v.path)
 }

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/iceberg/manifest"
@@ -26,42 +25,30 @@ func (p protectedFiles) contains(location string) bool {
 func filesOfVersions(ctx context.Context, files *store.FS, versions []*metadataVersion, retained []table.Snapshot) (protectedFiles, error) {
 	var mu sync.Mutex
 	protected := protectedFiles{}
-	protect := func(location string) {
+	protect := func(location string, _ bool) {
 		mu.Lock()
 		defer mu.Unlock()
 		protected[looseHash(parsePath(location).key)] = struct{}{}
 	}
 
 	seen := map[string]bool{}
+	isNew := func(location string) bool {
+		key := objectKey(location)
+		known := seen[key]
+		seen[key] = true
+		return !known
+	}
 	for _, s := range retained {
-		seen[objectKey(s.ManifestList)] = true
+		isNew(s.ManifestList)
 	}
 
 	reader := manifest.Reader{Storage: files, IgnoreMissing: true}
 	for _, v := range versions {
 		for _, s := range slices.Concat(v.Statistics, v.PartitionStatistics) {
-			protect(s.Path)
+			protect(s.Path, false)
 		}
-
-		var snapshots []table.Snapshot
-		for _, s := range v.Snapshots {
-			if key := objectKey(s.ManifestList); s.ManifestList == "" || !seen[key] {
-				seen[key] = true
-				protect(s.ManifestList)
-				snapshots = append(snapshots, table.Snapshot{SnapshotID: s.ID, ManifestList: s.ManifestList, ManifestLocations: s.Manifests})
-			}
-		}
-
-		var manifests []iceberg.ManifestFile
-		err := reader.Lists(ctx, snapshots, collectUnseen(&manifests, seen))
-		if err == nil {
-			err = reader.All(ctx, manifests, func(_ int, e iceberg.ManifestEntry) { protect(e.DataFile().FilePath()) })
-		}
-		if err != nil {
+		if err := visitFiles(ctx, reader, v.tableSnapshots(), isNew, protect); err != nil {
 			return nil, fmt.Errorf("collect the files of %s, which another catalog may use (remove it if none does): %w", v.path, err)
-		}
-		for _, m := range manifests {
-			protect(m.FilePath())
 		}
 	}
 	return protected, nil

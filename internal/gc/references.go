@@ -82,48 +82,53 @@ func (r *references) load(ctx context.Context, tbl *table.Table) error {
 	if err != nil {
 		return err
 	}
-	reader = reader.PathsOnly()
-
-	var lists []table.Snapshot
-	for _, s := range snapshots {
-		isNew := r.markVisited(s.ManifestList)
-		if isNew {
-			r.add(s.ManifestList, true)
-			lists = append(lists, s)
-		}
-	}
-
-	var manifests []iceberg.ManifestFile
-	err = reader.Lists(ctx, lists, func(m iceberg.ManifestFile) {
-		isNew := r.markVisited(m.FilePath())
-		if isNew {
-			r.add(m.FilePath(), true)
-			manifests = append(manifests, m)
-		}
-	})
-	if err == nil {
-		// DELETED entries are ignored. Any retained snapshot that still needs such a file has a
-		// live entry for it in its own manifests.
-		err = reader.All(ctx, manifests, func(_ int, e iceberg.ManifestEntry) {
-			r.add(e.DataFile().FilePath(), true)
-			if ref := e.DataFile().ReferencedDataFile(); ref != nil {
-				r.add(*ref, false)
-			}
-		})
-	}
-	if err != nil {
+	if err := visitFiles(ctx, reader.PathsOnly(), snapshots, r.markVisited, r.add); err != nil {
 		return fmt.Errorf("collect referenced files: %w", err)
 	}
 	return nil
 }
 
-// markVisited records an immutable file and reports whether it still has to be read. An
-// empty path, from a format version 1 snapshot without a manifest list, is always read.
+// visitFiles calls add, concurrently, for every file that the snapshots reference. live means that the file
+// must exist. It skips the manifest lists and manifests for which isNew returns false.
+//
+// Expiration has a walk of its own (see reachability). It needs the difference between two sets of
+// snapshots, and keeps only the smaller one in memory.
+func visitFiles(ctx context.Context, reader manifest.Reader, snapshots []table.Snapshot, isNew func(path string) bool, add func(path string, live bool)) error {
+	var lists []table.Snapshot
+	for _, s := range snapshots {
+		// A snapshot of format version 1 may have no manifest list.
+		if s.ManifestList == "" || isNew(s.ManifestList) {
+			add(s.ManifestList, true)
+			lists = append(lists, s)
+		}
+	}
+
+	var manifests []iceberg.ManifestFile
+	err := reader.Lists(ctx, lists, func(m iceberg.ManifestFile) {
+		if isNew(m.FilePath()) {
+			add(m.FilePath(), true)
+			manifests = append(manifests, m)
+		}
+	})
+	if err != nil {
+		return err
+	}
+
+	// DELETED entries are ignored. Any snapshot that still needs such a file has a live entry for it.
+	return reader.All(ctx, manifests, func(_ int, e iceberg.ManifestEntry) {
+		add(e.DataFile().FilePath(), true)
+		if ref := e.DataFile().ReferencedDataFile(); ref != nil {
+			add(*ref, false)
+		}
+	})
+}
+
+// markVisited records an immutable file and reports whether it still has to be read.
 func (r *references) markVisited(path string) bool {
 	h := parsePath(path).hash()
 	known := r.visited[h]
 	r.visited[h] = true
-	return path == "" || !known
+	return !known
 }
 
 func (r *references) addMetadata(meta table.Metadata) {
