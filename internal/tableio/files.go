@@ -70,13 +70,6 @@ func (f *Files) Created() []string {
 // to delete it, except through Remove.
 func (f *Files) Started() []string { return f.journal.paths() }
 
-// Adopt makes f the owner of the files that other has created.
-func (f *Files) Adopt(other *Files) {
-	for _, path := range other.Created() {
-		f.journal.add(path)
-	}
-}
-
 // BytesWritten returns the number of bytes that were written through f and its views.
 func (f *Files) BytesWritten() int64 { return f.journal.bytes.Load() }
 
