@@ -29,7 +29,7 @@ type transaction struct {
 	stagedFrom int      // how many files were written before it
 	superseded []string // files written for earlier requests
 	conflicted bool     // a request has met a concurrent commit
-	isOwned    bool     // ownership was checked after the work was prepared
+	isOwned    bool     // ownership was checked during the current hold, after the work was prepared
 
 	// inDoubt is a request that the catalog has applied or could still apply. It keeps all files.
 	inDoubt *Request
@@ -110,7 +110,7 @@ func (t *transaction) attempt(ctx context.Context) error {
 func (t *transaction) loadUnderClaim(ctx context.Context) error {
 	r, s := t.round, t.session
 	if !r.holdsClaim() {
-		t.base = nil
+		t.base, t.isOwned = nil, false
 		if err := r.acquire(t.work != nil || r.holds > 0); err != nil {
 			return err
 		}
@@ -163,6 +163,9 @@ func (t *transaction) stage(ctx context.Context) error {
 
 	isValid := t.validOn != nil && isSameVersion(t.validOn, t.base)
 	if isValid && t.request != nil {
+		if work, ok := t.work.(Confirmer); ok {
+			return work.Confirm(ctx, t.base)
+		}
 		return nil
 	}
 

@@ -48,6 +48,12 @@ type Prepared interface {
 	Unused(superseded []string) []string
 }
 
+// Confirmer is Prepared work that depends on the state of storage, which can change while the table does not.
+type Confirmer interface {
+	// Confirm checks that state again before a request that was staged earlier is sent, such as after a yield.
+	Confirm(ctx context.Context, tbl *table.Table) error
+}
+
 var (
 	// ErrInvalidated means that other writers have changed what prepared work depends on.
 	ErrInvalidated = errors.New("the work must be prepared again")

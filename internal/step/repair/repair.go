@@ -136,13 +136,18 @@ func (c *repairCommit) Rebase(ctx context.Context, tbl *table.Table) error {
 	return nil
 }
 
+// Confirm implements commit.Confirmer. A missing file may have been restored.
+func (c *repairCommit) Confirm(ctx context.Context, tbl *table.Table) error {
+	storage, err := tableio.Open(ctx, tbl)
+	if err != nil {
+		return err
+	}
+	return c.plan.Confirm(ctx, storage)
+}
+
 // Stage confirms the findings, writes the plan's files and reads them back.
 func (c *repairCommit) Stage(ctx context.Context, tbl *table.Table) (staged table.TableCommit, _ commit.Change, err error) {
-	storage, err := tableio.Open(ctx, tbl)
-	if err == nil {
-		err = c.plan.Confirm(ctx, storage)
-	}
-	if err != nil {
+	if err := c.Confirm(ctx, tbl); err != nil {
 		return staged, nil, err
 	}
 
