@@ -12,9 +12,10 @@
 // # Yielding
 //
 // Once a round has held the claim for Config.MaxHold, or waits for a backoff, it yields: as soon as another
-// writer is waiting, it releases the claim and carries on. Before it commits, it acquires the claim
-// again, reloads the table and rebases. A round does not yield between sending a request and learning
-// its outcome. The parent of every commit is therefore loaded during the hold in which it is sent.
+// writer is waiting, it releases the claim and carries on. Before it commits, it acquires the claim again,
+// reloads the table and rebases. A backoff between commit requests always releases the claim. A round does
+// not yield between sending a request and learning its outcome. The parent of every commit is therefore
+// loaded during the hold in which it is sent.
 //
 // # Outcomes
 //

@@ -1,0 +1,185 @@
+package commit_test
+
+import (
+	"context"
+	"os"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/apache/iceberg-go"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"compactor/internal/outcome"
+	"compactor/internal/step/compact"
+	"compactor/internal/store"
+	"compactor/internal/testing/steptest"
+	"compactor/internal/testing/tabletest"
+)
+
+// yielding returns a fixture whose rounds yield at once to a waiting writer, and a function that blocks
+// until the claim is released.
+func yielding(t *testing.T, o steptest.Options) (f *steptest.Fixture, awaitRelease func()) {
+	t.Helper()
+	f = steptest.New(t, o)
+	f.Steps.MaxHold = time.Second
+	return f, func() {
+		f.Claim.SetContended(true)
+		for f.Claim.IsHeld() {
+			time.Sleep(time.Second) // On the fake clock.
+		}
+		f.Claim.SetContended(false)
+	}
+}
+
+// onFirstWrite returns options that call stall when a step first creates a file with the given suffix.
+func onFirstWrite(suffix string, stall *func()) steptest.Options {
+	var called atomic.Bool
+	return steptest.Options{Wrap: func(b store.Backend) store.Backend {
+		return createHook{b, func(path string) {
+			if strings.HasSuffix(path, suffix) && !called.Swap(true) {
+				(*stall)()
+			}
+		}}
+	}}
+}
+
+// createHook holds no lock while it calls the hook, so that the hook can sleep on the fake clock.
+type createHook struct {
+	store.Backend
+
+	hook func(path string)
+}
+
+func (b createHook) Create(ctx context.Context, path string) (store.Writer, error) {
+	b.hook(path)
+	return b.Backend.Create(ctx, path)
+}
+
+func TestYield_OnlyToAWaitingWriter(t *testing.T) {
+	for name, test := range map[string]struct {
+		maxHold      time.Duration
+		contended    bool
+		wantAcquired int
+	}{
+		"a writer waits":       {time.Second, true, 2},
+		"nobody waits":         {time.Second, false, 1},
+		"within the limit":     {time.Hour, true, 1},
+		"max_hold is disabled": {0, true, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var stall func()
+				f := steptest.New(t, onFirstWrite(".parquet", &stall))
+				rows := tabletest.Rows(t, f.CreateWithFiles(6))
+				f.Steps.MaxHold, stall = test.maxHold, func() { time.Sleep(time.Minute) }
+				f.Claim.SetContended(test.contended)
+				f.Catalog.BeforeCommit = func() { assert.True(t, f.Claim.IsHeld()) }
+
+				rep, err := f.Compact(compact.Options{})
+				require.NoError(t, err)
+				require.Equal(t, test.wantAcquired, f.Claim.Acquired())
+				require.Equal(t, test.wantAcquired-1, rep.Rounds[0].Yields)
+				require.Equal(t, test.wantAcquired == 2, time.Duration(rep.Rounds[0].LongestHold) == time.Second)
+				require.Equal(t, rows, tabletest.Rows(t, f.Load()))
+			})
+		})
+	}
+}
+
+// The writer that received the claim commits. That causes no conflict, whichever stage the round was in.
+func TestYield_ReloadsAndRebases(t *testing.T) {
+	for _, suffix := range []string{".parquet", ".avro"} {
+		synctest.Test(t, func(t *testing.T) {
+			var stall func()
+			f, awaitRelease := yielding(t, onFirstWrite(suffix, &stall))
+			f.CreateWithFiles(6)
+			var rows []string
+			stall = func() {
+				awaitRelease()
+				rows = tabletest.Rows(t, tabletest.Append(t, f.Load(), tabletest.SequentialRows(100, 1)))
+			}
+
+			rep, err := f.Compact(compact.Options{})
+			require.NoError(t, err)
+			require.Equal(t, 1, f.Catalog.Commits)
+			require.Empty(t, rep.ConcurrentCommits)
+			require.Equal(t, rows, tabletest.Rows(t, f.Load()))
+			require.Subset(t, f.ReachableFiles(), f.Files(), "no orphan files remain")
+		})
+	}
+}
+
+func TestYield_DoesNotRestoreRowsThatTheWriterDeleted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var stall func()
+		f, awaitRelease := yielding(t, onFirstWrite(".parquet", &stall))
+		f.CreateWithFiles(6)
+		var rows []string
+		stall = func() {
+			awaitRelease()
+			rows = tabletest.Rows(t, tabletest.DeleteWhere(t, f.Load(), iceberg.EqualTo(iceberg.Reference("id"), int64(1))))
+		}
+
+		rep, err := f.Compact(compact.Options{})
+		require.NoError(t, err)
+		require.Equal(t, outcome.Done, rep.Status)
+		require.Len(t, rows, 6*3-1)
+		require.Equal(t, rows, tabletest.Rows(t, f.Load()))
+		require.Subset(t, f.ReachableFiles(), f.Files(), "no orphan files remain")
+	})
+}
+
+func TestYield_NotWhileARequestIsInFlight(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	f.CreateWithFiles(6)
+	f.Steps.MaxHold = time.Millisecond
+
+	// The fake clock cannot be used, because it stands still while a goroutine waits for a mutex.
+	released := make(chan struct{}, 1)
+	f.Claim.OnRelease = func() { released <- struct{}{} }
+	f.Catalog.BeforeCommit = func() {
+		f.Claim.SetContended(true)
+		select {
+		case <-released:
+			t.Error("the claim was released during the request")
+		case <-time.After(time.Second):
+		}
+	}
+
+	_, err := f.Compact(compact.Options{})
+	require.NoError(t, err)
+	require.Equal(t, 1, f.Claim.Acquired())
+}
+
+func TestYield_BackoffReleasesTheClaim(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, _ := yielding(t, steptest.Options{})
+		f.CreateWithFiles(6)
+		f.Steps.MaxHold, f.Catalog.NextCommitErr = time.Hour, tooManyRequests(20*time.Second)
+
+		rep, err := f.Compact(compact.Options{})
+		require.NoError(t, err)
+		require.Equal(t, 2, f.Claim.Acquired())
+		require.Zero(t, rep.Rounds[0].ClaimHold, "no time passed under the claim")
+	})
+}
+
+// A request that was staged before the yield can be sent as it is, but storage may have changed.
+func TestYield_RepairKeepsARestoredFile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, _ := yielding(t, steptest.Options{})
+		files := tabletest.Files(t, f.CreateWithFiles(2))
+		path := strings.TrimPrefix(files[0], "file://")
+		require.NoError(t, os.Rename(path, path+".lost"))
+		f.Catalog.NextCommitErr = tooManyRequests(0)
+		f.Catalog.BeforeCommit = func() { require.NoError(t, os.Rename(path+".lost", path)) }
+
+		_, err := f.Repair(steptest.DropMissing)
+		require.ErrorContains(t, err, "restored or replaced since the check")
+		require.Equal(t, files, tabletest.Files(t, f.Load()))
+	})
+}
