@@ -54,7 +54,7 @@ groups:
         expr: histogram_quantile(0.99, compactor_claim_hold_seconds_bucket) > 60
         labels: {severity: ticket}
         annotations:
-          summary: "claims were held for longer than a minute, blocking writers: lower claim.max_hold"
+          summary: "claims were held for longer than a minute, blocking writers that do not queue: lower claim.max_hold"
       - alert: CompactorLosesClaims
         expr: compactor_claims_lost > 0
         for: 50h

@@ -77,7 +77,7 @@ tests:
         alertname: CompactorClaimHeldTooLong
         exp_alerts:
           - exp_labels: {severity: ticket}
-            exp_annotations: {summary: "claims were held for longer than a minute, blocking writers: lower claim.max_hold"}
+            exp_annotations: {summary: "claims were held for longer than a minute, blocking writers that do not queue: lower claim.max_hold"}
       - eval_time: 51h
         alertname: CompactorLosesClaims
         exp_alerts:

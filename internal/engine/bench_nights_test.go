@@ -21,10 +21,7 @@ func TestBenchNights(t *testing.T) {
 			{"--max-overlap 0", func(*planner.Options) {}},
 			{"--rewrite-all", func(o *planner.Options) { o.RewriteAll = true }},
 			{"--max-hold 0", func(o *planner.Options) { o.MaxOverlap = 6 }},
-			{"--claim-scope work", func(o *planner.Options) {
-				o.MaxOverlap, o.MaxGroupBytes, o.MaxOverlapBytes = 6, 2*o.TargetFileSize, 7*o.TargetFileSize
-			}},
-			{"--claim-scope commit", func(o *planner.Options) {
+			{"default", func(o *planner.Options) {
 				o.MaxOverlap, o.MaxGroupBytes, o.MaxOverlapBytes = 6, 2*o.TargetFileSize, 7*o.TargetFileSize
 				o.MaxSortBytes = 1 << 40
 			}},
