@@ -30,8 +30,8 @@ type hold struct {
 
 // newHold takes over a claim. onLoss is called if the claim is lost before it is released.
 func newHold(ctx context.Context, claim Claim, log zerolog.Logger, onLoss func(cause error)) *hold {
-	h, acquired := &hold{claim: claim, log: log}, time.Now()
-	h.ctx, h.cancel = context.WithCancelCause(ctx)
+	holdCtx, cancel := context.WithCancelCause(ctx)
+	h, acquired := &hold{claim: claim, log: log, ctx: holdCtx, cancel: cancel}, time.Now()
 
 	claimCtx := claim.Context()
 	stopWatchingLoss := context.AfterFunc(claimCtx, func() { onLoss(context.Cause(claimCtx)) }) //nolint:contextcheck // It is a child of ctx.
@@ -111,7 +111,7 @@ func (h *hold) pin(do func() error) error {
 // interruptible returns a child of ctx that ends as soon as the hold has to yield.
 func (h *hold) interruptible(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, interrupt := context.WithCancelCause(ctx)
-	stop := context.AfterFunc(h.ctx, func() { interrupt(context.Cause(h.ctx)) }) //nolint:contextcheck // It ends with the hold.
+	stop := context.AfterFunc(h.ctx, func() { interrupt(context.Cause(h.ctx)) })
 	return ctx, func() {
 		stop()
 		interrupt(nil)

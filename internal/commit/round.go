@@ -142,7 +142,7 @@ func (r *Round) classify(ctx context.Context, err error) error {
 	// A process that was paused may see a request time out before the claim's context is canceled.
 	if r.holdsClaim() {
 		if _, verifyErr := r.hold.verify(ctx); errors.Is(verifyErr, outcome.ErrClaimLost) {
-			return outcome.WithClass(outcome.ErrClaimLost, context.Cause(r.hold.claim.Context()), err)
+			return outcome.WithClass(outcome.ErrClaimLost, context.Cause(r.hold.claim.Context()), err) //nolint:contextcheck // It is a child of ctx.
 		}
 	}
 	return err

@@ -47,7 +47,7 @@ type conflictingRewriter struct {
 	failures int // number of calls left to fail
 }
 
-func (b *conflictingRewriter) Rebase(ctx context.Context, tbl *table.Table, files *tableio.Files, head *planner.Plan, checked engine.CheckResult, results []engine.Result) (engine.CheckResult, error) {
+func (b *conflictingRewriter) Rebase(ctx context.Context, tbl *table.Table, files *tableio.Files, head *planner.Plan, checked engine.CheckResult, results []engine.Result) (engine.CheckResult, error) { //nolint:revive // The interface has these parameters.
 	if b.failures--; b.failures < 0 {
 		return b.Rewriter.Rebase(ctx, tbl, files, head, checked, results)
 	}

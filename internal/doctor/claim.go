@@ -96,7 +96,7 @@ func (d *doctor) checkPostgres(ctx context.Context) {
 		return
 	}
 
-	latency := time.Now().Sub(sent)
+	latency := time.Since(sent)
 	message := fmt.Sprintf("PostgreSQL %s at %s:%d, database %s, role %s, latency %s", version, conf.Host, conf.Port, database, role, latency.Round(100*time.Microsecond))
 	d.add(componentClaim, "postgresql", OK, message, "")
 	if !config.IsLocalHost(conf.Host) && !encrypted {

@@ -465,7 +465,7 @@ func (s *spliceRun) openOutput() error {
 	s.outputs++
 	file, err := s.storage.Create(path)
 	if err != nil {
-		return err //nolint:wrapcheck // The error includes the path.
+		return err
 	}
 	s.open = &spliceOutput{path: path, file: file, writer: splice.NewWriter(file, s.reader.columns, s.opts)}
 	return nil

@@ -120,7 +120,7 @@ func MostSevere(errs ...error) error {
 	if len(errs) == 0 {
 		return nil
 	}
-	return slices.MinFunc(errs, func(a, b error) int { return cmp.Compare(rank(a), rank(b)) })
+	return slices.MinFunc(errs, func(a, b error) int { return cmp.Compare(rank(a), rank(b)) }) //nolint:wrapcheck // It is one of errs.
 }
 
 // ExitCodes returns one class for each exit code, in ascending order.

@@ -47,10 +47,7 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, cu
 			continue
 		}
 
-		var err error
-		if tgt.Table == nil || ctx.Err() != nil || r.Budget.Now().Sub(tgt.loadedAt) > maxTableAge {
-			tgt, err = r.Load(ctx, ident)
-		}
+		err := r.refresh(ctx, &tgt, ident)
 		if errors.Is(err, icebergcatalog.ErrNoSuchTable) && !j.Tables.IsNamed(ident) && r.isDropped(ctx, ident) {
 			out.Steps = append(out.Steps, notStarted(st, result.TableDropped))
 			break
@@ -76,11 +73,7 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, cu
 			stepTarget.turn = current
 		}
 
-		rep, err := stepTarget.runStep(ctx, st)
-		if r.DryRun && rep.Status != "" {
-			rep.Reason = report.WithPlanCaveat(rep.Reason, out.Steps)
-		}
-		err = outcome.WithCancelCause(ctx, err)
+		rep, err := r.runAfter(ctx, out.Steps, stepTarget, st)
 		out.Steps, errs = append(out.Steps, rep), append(errs, err)
 		if outcome.EndsTable(err) {
 			break
@@ -96,6 +89,23 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, cu
 
 	out.Close(outcome.MostSevere(errs...))
 	return out, errs
+}
+
+// refresh loads the table into tgt, unless the previous step has passed on a recent one.
+func (r *Runner) refresh(ctx context.Context, tgt *Target, ident table.Identifier) (err error) {
+	if tgt.Table == nil || ctx.Err() != nil || r.Budget.Now().Sub(tgt.loadedAt) > maxTableAge {
+		*tgt, err = r.Load(ctx, ident)
+	}
+	return err
+}
+
+// runAfter runs a step that follows the given steps on the same table.
+func (r *Runner) runAfter(ctx context.Context, earlier []result.Step, tgt Target, st Step) (result.Step, error) {
+	rep, err := tgt.runStep(ctx, st)
+	if r.DryRun && rep.Status != "" {
+		rep.Reason = report.WithPlanCaveat(rep.Reason, earlier)
+	}
+	return rep, outcome.WithCancelCause(ctx, err)
 }
 
 // notStartedError returns the error of a table whose turn came after ctx had ended.

@@ -43,7 +43,7 @@ func (a *footerAccess) open(s *Storage, name string) (in iceio.File, err error) 
 	}
 	if err != nil {
 		<-a.parsers
-		return nil, err //nolint:wrapcheck // The object store adds the path.
+		return nil, err
 	}
 	return footerFile{in, a.parsers}, nil
 }

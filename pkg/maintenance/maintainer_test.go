@@ -37,7 +37,9 @@ func TestMaintainer_RunsEveryStep(t *testing.T) {
 		require.NoError(t, err)
 		tbl, err = maintenance.OnBranch(tbl, table.MainBranch)
 		require.NoError(t, err)
-		require.Equal(t, rows, tabletest.Rows(t, tbl))
+		got, err := tabletest.RowsErr(ctx, tbl)
+		require.NoError(t, err)
+		require.Equal(t, rows, got)
 
 		rep, err := step()
 		require.NoError(t, err)

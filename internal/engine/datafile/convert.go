@@ -56,7 +56,7 @@ func (s scanStorage) Open(name string) (iceio.File, error) {
 	}
 	columns := s.inputs.conversions[name]
 	if err != nil || !columns.needed() {
-		return in, err //nolint:wrapcheck // a transparent decorator
+		return in, err
 	}
 
 	var out *convertedFile

@@ -48,10 +48,3 @@ func avroValue(typ iceberg.Type, v any) (any, error) {
 		return v, nil
 	}
 }
-
-func boolToInt(b bool) int {
-	if b {
-		return 1
-	}
-	return 0
-}

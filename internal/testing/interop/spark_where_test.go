@@ -12,10 +12,10 @@ import (
 	"testing"
 	"time"
 
-	"compactor/internal/iceberg/filter"
-
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"compactor/internal/iceberg/filter"
 )
 
 // A --where condition selects every data file in which Spark finds a matching row, and no file that

@@ -16,10 +16,10 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/catalog"
-	_ "github.com/apache/iceberg-go/catalog/sql"
+	_ "github.com/apache/iceberg-go/catalog/sql" // Registers the catalog type.
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
-	_ "github.com/uptrace/bun/driver/sqliteshim"
+	_ "github.com/uptrace/bun/driver/sqliteshim" // Registers the driver.
 	"github.com/zeebo/xxh3"
 
 	"compactor/internal/iceberg/manifest"

@@ -13,19 +13,17 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
+	"go.uber.org/goleak"
 
 	"compactor/internal/catalog"
 	"compactor/internal/catalog/registry"
-	"compactor/internal/testing/storetest"
-	"compactor/internal/testing/testenv"
-
-	"github.com/apache/arrow-go/v18/arrow"
-	"github.com/apache/iceberg-go/table"
-	"go.uber.org/goleak"
-
 	"compactor/internal/engine"
 	"compactor/internal/store"
+	"compactor/internal/testing/storetest"
+	"compactor/internal/testing/testenv"
 )
 
 // Main runs the tests of a package that uses fixtures, and fails if they leak a goroutine.

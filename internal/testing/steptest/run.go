@@ -4,12 +4,10 @@ import (
 	"context"
 	"time"
 
-	"compactor/internal/check"
-	"compactor/internal/testing/tabletest"
-
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/check"
 	"compactor/internal/gc"
 	"compactor/internal/planner"
 	"compactor/internal/result"
@@ -19,6 +17,7 @@ import (
 	"compactor/internal/step/manifests"
 	"compactor/internal/step/repair"
 	"compactor/internal/step/statistics"
+	"compactor/internal/testing/tabletest"
 )
 
 // BatchOptions returns options that plan the given number of files at a time.

@@ -11,7 +11,10 @@ import (
 )
 
 // The number of schemas that SetWideSchemas adds, and of the columns in each.
-const WideSchemas, WideColumns = 20, 500
+const (
+	WideSchemas = 20
+	WideColumns = 500
+)
 
 // SetWideSchemas replaces the schemas in decoded table metadata with many equal ones.
 func SetWideSchemas(meta map[string]any) {
