@@ -36,6 +36,8 @@ func runDoctor(c *cli.Context, env environment) (document, error) {
 		return nil, err
 	}
 
+	o.Now = env.clock()
+
 	var s *session
 	rep, err := doctor.Run(c.Context, o, func(ctx context.Context) (_ doctor.Setup, err error) {
 		limited := *c

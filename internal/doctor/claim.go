@@ -88,7 +88,7 @@ func (d *doctor) checkPostgres(ctx context.Context) {
 	var version, role, database string
 	var now time.Time
 	var encrypted bool
-	sent := time.Now()
+	sent := d.opts.Now()
 	err = conn.QueryRow(ctx, `SELECT current_setting('server_version'), current_user, current_database(), clock_timestamp(),
 		coalesce((SELECT ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()), false)`).Scan(&version, &role, &database, &now, &encrypted)
 	if err != nil {
@@ -96,7 +96,7 @@ func (d *doctor) checkPostgres(ctx context.Context) {
 		return
 	}
 
-	latency := time.Since(sent)
+	latency := d.opts.Now().Sub(sent)
 	message := fmt.Sprintf("PostgreSQL %s at %s:%d, database %s, role %s, latency %s", version, conf.Host, conf.Port, database, role, latency.Round(100*time.Microsecond))
 	d.add(componentClaim, "postgresql", OK, message, "")
 	if !config.IsLocalHost(conf.Host) && !encrypted {

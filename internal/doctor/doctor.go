@@ -28,6 +28,7 @@ type Options struct {
 	Probe   string           // a URI or ProbeTable, under which a test object is written; empty writes nothing
 	Timeout time.Duration    // per component
 	MaxSkew time.Duration    // of clocks
+	Now     func() time.Time // the local clock
 }
 
 // Setup connects to the servers as a run would. Its owner closes the connections.

@@ -52,7 +52,7 @@ func TestRun_ProbesAnEmptyCatalog(t *testing.T) {
 	setup := localSetup{t: t, dir: t.TempDir(), cfg: &config.Config{}}
 	probe := filepath.Join(setup.dir, "probe")
 
-	rep, err := Run(t.Context(), Options{Probe: "file://" + probe, Timeout: time.Minute, MaxSkew: time.Minute},
+	rep, err := Run(t.Context(), Options{Now: time.Now, Probe: "file://" + probe, Timeout: time.Minute, MaxSkew: time.Minute},
 		func(context.Context) (Setup, error) { return setup, nil })
 
 	require.ErrorIs(t, err, outcome.ErrPartial)
@@ -64,7 +64,7 @@ func TestRun_ProbesAnEmptyCatalog(t *testing.T) {
 
 func TestRun_StopsAtInvalidConfiguration(t *testing.T) {
 	t.Parallel()
-	rep, err := Run(t.Context(), Options{Timeout: time.Minute}, func(context.Context) (Setup, error) { return nil, errors.New("unknown key") })
+	rep, err := Run(t.Context(), Options{Now: time.Now, Timeout: time.Minute}, func(context.Context) (Setup, error) { return nil, errors.New("unknown key") })
 
 	require.ErrorIs(t, err, outcome.ErrUsage)
 	require.Equal(t, map[string]Verdict{"program version": OK, "configuration values": Error}, verdicts(rep))
