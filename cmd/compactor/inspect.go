@@ -138,7 +138,7 @@ func (i inspector) inspectAll(ctx context.Context) (doc inspection, worst, err e
 	for n, ident := range idents {
 		h, err := healths[n], tableErrs[n]
 		name := tablename.String(ident)
-		if runner.LacksBranch(err) {
+		if runner.LacksBranch(err) && !i.selection.IsNamed(ident) {
 			doc.Skipped = append(doc.Skipped, skippedInspection{Table: name, Reason: err.Error()})
 			continue
 		}
@@ -227,8 +227,8 @@ func (i inspector) inspectConcurrently(ctx context.Context, idents []table.Ident
 }
 
 func (i inspector) inspectTable(ctx context.Context, tgt target, orphanMemory int64) (inspect.Health, error) {
-	if _, err := tgt.OnBranch(tgt.Policy.Branch); runner.LacksBranch(err) && !i.selection.IsNamed(tgt.Table.Identifier()) {
-		return inspect.Health{}, err // For a named table, health returns a usage error instead.
+	if _, err := tgt.OnBranch(tgt.Policy.Branch); runner.LacksBranch(err) {
+		return inspect.Health{}, err
 	}
 	if err := i.validateFlags(tgt); err != nil {
 		return inspect.Health{}, err
