@@ -98,9 +98,9 @@ func TestDocBlocks(t *testing.T) {
 				require.NoError(t, yaml.Unmarshal([]byte(b.body), &doc), b.position())
 			case "json":
 				require.True(t, json.Valid([]byte(b.body)), b.position())
-			case "sql", "text":
+			case "sql", "text", "mermaid":
 			default:
-				t.Errorf("%s: unsupported code block language %q; use sh, yaml, json, sql or text", b.position(), b.lang)
+				t.Errorf("%s: unsupported code block language %q; use sh, yaml, json, sql, mermaid or text", b.position(), b.lang)
 			}
 		}
 	}

@@ -35,7 +35,8 @@ func TestExplain_EveryCodeHasASentence(t *testing.T) {
 		}
 
 		want := 1
-		if code == result.NoSnapshot {
+		switch code {
+		case result.NoSnapshot, result.TableDisabled, result.StepDisabled, result.TableDropped:
 			want = len(steps)
 		}
 		require.Len(t, sentences, want, "code %d", code)
