@@ -3,6 +3,7 @@ package commit_test
 import (
 	"context"
 	"os"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -130,6 +131,51 @@ func TestYield_DoesNotRestoreRowsThatTheWriterDeleted(t *testing.T) {
 		require.Len(t, rows, 6*3-1)
 		require.Equal(t, rows, tabletest.Rows(t, f.Load()))
 		require.Subset(t, f.ReachableFiles(), f.Files(), "no orphan files remain")
+	})
+}
+
+// Orphan removal with a short minimum age can receive the claim.
+func TestYield_RewritesFilesThatWereDeleted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var stall func()
+		f, awaitRelease := yielding(t, onFirstWrite(".avro", &stall))
+		rows, before := tabletest.Rows(t, f.CreateWithFiles(6)), f.AllFiles()
+		stall = func() {
+			awaitRelease()
+			for _, path := range f.AllFiles() {
+				if strings.HasSuffix(path, ".parquet") && !slices.Contains(before, path) {
+					assert.NoError(t, os.Remove(path))
+				}
+			}
+		}
+
+		rep, err := f.Compact(compact.Options{})
+		require.NoError(t, err)
+		require.Len(t, rep.Rounds, 2)
+		require.Equal(t, rows, tabletest.Rows(t, f.Load()))
+	})
+}
+
+// Staging takes longer than the shortest hold, and every writer in between makes it necessary again.
+func TestYield_CommitsDespiteSlowStoreAndBusyWriter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, _ := yielding(t, steptest.Options{Wrap: func(b store.Backend) store.Backend {
+			return createHook{b, func(path string) {
+				if strings.Contains(path, "/snap-") {
+					time.Sleep(5 * time.Second)
+				}
+			}}
+		}})
+		rows := tabletest.Rows(t, f.CreateWithFiles(6))
+		f.Claim.SetContended(true)
+		f.Steps.Claimer = steptest.HookedClaimer{Claimer: f.Claim, Before: func() {
+			rows = tabletest.Rows(t, tabletest.Append(t, f.Load(), tabletest.SequentialRows(100+len(rows), 1)))
+		}}
+
+		rep, err := f.Compact(compact.Options{})
+		require.NoError(t, err)
+		require.Equal(t, 3, rep.Rounds[0].Yields, "after 1, 2 and 4 seconds")
+		require.Equal(t, rows, tabletest.Rows(t, f.Load()))
 	})
 }
 

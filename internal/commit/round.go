@@ -39,6 +39,7 @@ type Round struct {
 	backoffs   chan struct{}           // signals that the work waits to try again
 	hold       *hold                   // nil while the claim is not held
 	holds      int                     // how often the claim was acquired
+	commitHold time.Duration           // least duration of the last hold that was only for the commit; zero before
 }
 
 // Elapsed returns the duration of the round so far, without the time that it waited for the claim.
@@ -155,6 +156,9 @@ const (
 	// minCommitHold is the least time for which a round that has finished its work keeps the claim. A
 	// shorter MaxHold would otherwise keep it from ever committing.
 	minCommitHold = 2 * time.Second
+	// maxCommitHold is the limit up to which that time doubles whenever it was too short. Each writer that
+	// commits in between causes the request to be staged again, so a slow store needs a longer hold.
+	maxCommitHold = 32 * time.Second
 	// maxYields limits how often one round acquires the claim again.
 	maxYields = 100
 )
@@ -162,6 +166,9 @@ const (
 // acquire acquires the claim. finishing is true if the round has already done its work.
 func (r *Round) acquire(finishing bool) error {
 	s := r.session
+	if finishing && (r.commitHold == 0 || r.hold != nil && r.hold.hasYielded()) {
+		r.commitHold = min(max(2*r.commitHold, minCommitHold), maxCommitHold)
+	}
 	r.release()
 	if r.holds > maxYields {
 		return &StarvedError{Cause: ErrYielded, Times: maxYields, Advice: yieldAdvice}
@@ -178,7 +185,7 @@ func (r *Round) acquire(finishing bool) error {
 	r.hold = newHold(r.stepCtx, claim, s.Log, r.cancelWork)
 	if limit := s.cfg.MaxHold; limit > 0 {
 		if finishing || s.idleYields > 0 {
-			limit = max(limit, minCommitHold)
+			limit = max(limit, minCommitHold, r.commitHold)
 		}
 		select {
 		case <-r.backoffs: // It was before this hold.

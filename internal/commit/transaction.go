@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"time"
 
 	"github.com/apache/iceberg-go/table"
@@ -11,6 +12,7 @@ import (
 	"compactor/internal/gc"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/outcome"
+	"compactor/internal/parallel"
 	"compactor/internal/result"
 	"compactor/internal/tableio"
 )
@@ -25,11 +27,11 @@ type transaction struct {
 	loadedAt time.Time
 	validOn  *table.Table // the version that the work was prepared or last rebased on; nil if unknown
 
-	request    *Request // staged on validOn, or nil
-	stagedFrom int      // how many files were written before it
-	superseded []string // files written for earlier requests
-	conflicted bool     // a request has met a concurrent commit
-	isOwned    bool     // ownership was checked during the current hold, after the work was prepared
+	request     *Request // staged on validOn, or nil
+	stagedFrom  int      // how many files were written before it
+	superseded  []string // files written for earlier requests
+	conflicted  bool     // a request has met a concurrent commit
+	isConfirmed bool     // storage was checked during the current hold, after the work was prepared
 
 	// inDoubt is a request that the catalog has applied or could still apply. It keeps all files.
 	inDoubt *Request
@@ -110,7 +112,7 @@ func (t *transaction) attempt(ctx context.Context) error {
 func (t *transaction) loadUnderClaim(ctx context.Context) error {
 	r, s := t.round, t.session
 	if !r.holdsClaim() {
-		t.base, t.isOwned = nil, false
+		t.base, t.isConfirmed = nil, false
 		if err := r.acquire(t.work != nil || r.holds > 0); err != nil {
 			return err
 		}
@@ -154,11 +156,14 @@ func (t *transaction) advance(ctx context.Context, current *table.Table) error {
 // stage ensures that request is staged on base.
 func (t *transaction) stage(ctx context.Context) error {
 	// A writer that bypasses the catalog causes no conflict, and may have committed during the work.
-	if !t.isOwned {
+	if !t.isConfirmed {
 		if err := t.session.Ownership.CheckCommit(ctx, t.base); err != nil {
 			return err
 		}
-		t.isOwned = true
+		if err := t.confirmFilesExist(ctx); err != nil {
+			return err
+		}
+		t.isConfirmed = true
 	}
 
 	isValid := t.validOn != nil && isSameVersion(t.validOn, t.base)
@@ -188,6 +193,25 @@ func (t *transaction) stage(ctx context.Context) error {
 	}
 	t.request = &Request{base: t.base, staged: staged, change: change, files: t.round.Files}
 	return nil
+}
+
+// confirmFilesExist returns ErrInvalidated if a file of the round was deleted after a yield. Orphan removal
+// with a short minimum age does that, because it relies on the claim to protect uncommitted files.
+func (t *transaction) confirmFilesExist(ctx context.Context) error {
+	if t.round.holds == 1 {
+		return nil
+	}
+	storage, err := tableio.Open(ctx, t.base)
+	if err != nil {
+		return err
+	}
+	return parallel.ForEach(ctx, parallel.Requests, t.round.Files.Created(), func(_ context.Context, _ int, path string) error {
+		_, err := storage.Stat(path)
+		if errors.Is(err, fs.ErrNotExist) {
+			return Invalidatedf("%s was deleted while the claim was released", path)
+		}
+		return err
+	})
 }
 
 // isSameVersion reports whether two loads of a table returned the same metadata. A catalog need not

@@ -28,9 +28,16 @@ var commitGuards = []guard{
 	{
 		name:        "a round that has yielded loads the table again",
 		file:        "internal/commit/transaction.go",
-		snippet:     "t.base, t.isOwned = nil, false",
-		replacement: "t.isOwned = false",
+		snippet:     "t.base, t.isConfirmed = nil, false",
+		replacement: "t.isConfirmed = false",
 		test:        "TestYield_ReloadsAndRebases",
+	},
+	{
+		name:        "a round that has yielded confirms that its files still exist",
+		file:        "internal/commit/transaction.go",
+		snippet:     "if t.round.holds == 1 {",
+		replacement: "if true {",
+		test:        "TestYield_RewritesFilesThatWereDeleted",
 	},
 	{
 		name:        "a round does not yield while its request is in flight",

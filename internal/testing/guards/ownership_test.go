@@ -36,7 +36,7 @@ var ownershipGuards = []guard{
 	{
 		name:        "ownership is checked again before each commit",
 		file:        "internal/commit/transaction.go",
-		snippet:     "if !t.isOwned {",
+		snippet:     "if !t.isConfirmed {",
 		replacement: "if false {",
 		test:        "TestOwnership_MissedCommitDuringRewrite",
 		pkg:         "internal/gc",
