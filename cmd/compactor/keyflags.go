@@ -34,7 +34,7 @@ func claimFlags() []keyFlag {
 		{"claim-pooler", "claim.pooler", "connection pooler `POLICY`: reject, or session to allow session pooling"},
 		{"claim-timeout", "claim.timeout", "wait at most `DURATION` for the claim; 0 waits forever"},
 		{"max-hold", "claim.max_hold", "yield the claim to a waiting writer after `DURATION`; 0 holds it for the whole step"},
-		{"max-rounds", "claim.max_rounds", "acquire the claim at most `N` times per step"},
+		{"max-rounds", "claim.max_rounds", "run at most `N` rounds per step"},
 		{"commit-retry-timeout", "claim.commit_retry_timeout", "stop retrying a conflicting commit after `DURATION`"},
 	}
 }

@@ -96,7 +96,7 @@ type CompactOptions struct {
 // only Parallel. A zero field means no limit, unless its comment says otherwise.
 type Resources struct {
 	Parallel       int   // groups that are rewritten concurrently; zero means 1
-	ReservedMemory int64 // the part of Maintainer.Memory that the program needs itself, in bytes
+	ReservedMemory int64 // the part of Maintainer.Memory that is not available for rewriting, in bytes
 	SortBytes      int64 // input that temporary storage allows sorting at once
 
 	RequestsPerSecond int   // to the object store
