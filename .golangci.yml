@@ -132,8 +132,8 @@ linters:
           list-mode: lax
           allow: [
             compactor/internal/backoff, compactor/internal/catalog, compactor/internal/gc, compactor/internal/iceberg,
-            compactor/internal/outcome, compactor/internal/result, compactor/internal/tableio,
-            compactor/internal/tablename]
+            compactor/internal/outcome, compactor/internal/parallel, compactor/internal/result,
+            compactor/internal/tableio, compactor/internal/tablename]
           deny: *module
         gc:
           files: ["**/internal/gc/**", "!$test"]

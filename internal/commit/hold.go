@@ -29,12 +29,14 @@ type hold struct {
 }
 
 // newHold takes over a claim. onLoss is called if the claim is lost before it is released.
+//
+//nolint:contextcheck // The claim's context is a child of ctx.
 func newHold(ctx context.Context, claim Claim, log zerolog.Logger, onLoss func(cause error)) *hold {
 	holdCtx, cancel := context.WithCancelCause(ctx)
 	h, acquired := &hold{claim: claim, log: log, ctx: holdCtx, cancel: cancel}, time.Now()
 
 	claimCtx := claim.Context()
-	stopWatchingLoss := context.AfterFunc(claimCtx, func() { onLoss(context.Cause(claimCtx)) }) //nolint:contextcheck // It is a child of ctx.
+	stopWatchingLoss := context.AfterFunc(claimCtx, func() { onLoss(context.Cause(claimCtx)) })
 	h.release = sync.OnceValue(func() time.Duration {
 		stopWatchingLoss()
 		if err := claim.Release(ctx); err != nil {

@@ -30,7 +30,7 @@ func yielding(t *testing.T, o steptest.Options) (f *steptest.Fixture, awaitRelea
 	return f, func() {
 		f.Claim.SetContended(true)
 		for f.Claim.IsHeld() {
-			time.Sleep(time.Second) // On the fake clock.
+			<-time.After(time.Second) // On the fake clock.
 		}
 		f.Claim.SetContended(false)
 	}
@@ -76,7 +76,7 @@ func TestYield_OnlyToAWaitingWriter(t *testing.T) {
 				var stall func()
 				f := steptest.New(t, onFirstWrite(".parquet", &stall))
 				rows := tabletest.Rows(t, f.CreateWithFiles(6))
-				f.Steps.MaxHold, stall = test.maxHold, func() { time.Sleep(time.Minute) }
+				f.Steps.MaxHold, stall = test.maxHold, func() { <-time.After(time.Minute) }
 				f.Claim.SetContended(test.contended)
 				f.Catalog.BeforeCommit = func() { assert.True(t, f.Claim.IsHeld()) }
 
@@ -162,7 +162,7 @@ func TestYield_CommitsDespiteSlowStoreAndBusyWriter(t *testing.T) {
 		f, _ := yielding(t, steptest.Options{Wrap: func(b store.Backend) store.Backend {
 			return createHook{b, func(path string) {
 				if strings.Contains(path, "/snap-") {
-					time.Sleep(5 * time.Second)
+					<-time.After(5 * time.Second)
 				}
 			}}
 		}})
