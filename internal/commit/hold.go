@@ -15,6 +15,10 @@ var ErrYielded = errors.New("the claim was yielded to a waiting writer")
 // contentionPollInterval is how often an overdue hold looks for a waiting writer.
 const contentionPollInterval = 200 * time.Millisecond
 
+// yieldGrace is how long a yield waits for a delete that is in flight. Canceling a request does not keep
+// the object store from executing it, so that is the last resort.
+const yieldGrace = 2 * time.Second
+
 // hold is one acquisition of the claim. A goroutine of its own ends it when the round has to yield, so
 // the bound does not depend on what the round is waiting for.
 type hold struct {
@@ -63,7 +67,7 @@ func (h *hold) yieldAfter(limit time.Duration, backoffs <-chan struct{}) {
 		h.cancel(ErrYielded)
 		h.pinned.Lock()
 		defer h.pinned.Unlock()
-		h.log.Info().Dur("held_for", h.release()).Msg("claim yielded to a waiting writer")
+		h.log.Info().Stringer("held_for", h.release().Round(time.Millisecond)).Msg("claim yielded to a waiting writer")
 	})
 }
 
@@ -110,10 +114,16 @@ func (h *hold) pin(do func() error) error {
 	return do()
 }
 
-// interruptible returns a child of ctx that ends as soon as the hold has to yield.
+// interruptible returns a child of ctx that ends yieldGrace after the hold has to yield.
 func (h *hold) interruptible(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, interrupt := context.WithCancelCause(ctx)
-	stop := context.AfterFunc(h.ctx, func() { interrupt(context.Cause(h.ctx)) })
+	stop := context.AfterFunc(h.ctx, func() {
+		select {
+		case <-ctx.Done():
+		case <-time.After(yieldGrace):
+			interrupt(context.Cause(h.ctx))
+		}
+	})
 	return ctx, func() {
 		stop()
 		interrupt(nil)

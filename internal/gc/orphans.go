@@ -74,6 +74,9 @@ type Orphans struct {
 	batch     []result.OrphanFile // the next files to delete
 	batchSize int                 // how many of them one request deletes
 	planned   int
+
+	unanswered []result.OrphanFile // whose delete was canceled, but can still be executed
+	recheckErr error
 }
 
 // FindOrphans collects the files that tbl references, and then lists its directories. It only reads, and

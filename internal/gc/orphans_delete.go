@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/apache/iceberg-go/table"
@@ -12,12 +13,20 @@ import (
 	"compactor/internal/result"
 	"compactor/internal/store"
 	"compactor/internal/tablename"
+	"compactor/internal/textfmt"
 )
 
 // Recheck adds the references of tbl, which must have been loaded under the claim. Writers that use the
-// claim cannot commit until it is released, and their earlier commits are visible in tbl. After an
-// error, the plan must not be used.
+// claim cannot commit until it is released, and their earlier commits are visible in tbl. An error is
+// final, because it can leave the references incomplete.
 func (s *Orphans) Recheck(ctx context.Context, tbl *table.Table) error {
+	if s.recheckErr == nil {
+		s.recheckErr = s.recheck(ctx, tbl)
+	}
+	return s.recheckErr
+}
+
+func (s *Orphans) recheck(ctx context.Context, tbl *table.Table) error {
 	// The table's properties and location may have changed since planning.
 	if err := s.openForDelete(ctx, tbl); err != nil {
 		return err
@@ -32,27 +41,31 @@ func (s *Orphans) Recheck(ctx context.Context, tbl *table.Table) error {
 	if err := s.refs.load(ctx, tbl); err != nil {
 		return fmt.Errorf("read references of %s under the claim: %w", tablename.Of(tbl), err)
 	}
+	if i := slices.IndexFunc(s.unanswered, s.isReferenced); i >= 0 {
+		return fmt.Errorf("another writer added %s to the table after a request to delete it was canceled, and the object store may "+
+			"have executed that request; run compactor check %s: %w", s.unanswered[i].Path, textfmt.ShellQuote(tablename.Of(tbl)), outcome.ErrIntegrity)
+	}
 	return s.history.checkLostRefs(ctx, tbl, s.storage, s.opts.AcceptLostRefs)
 }
 
-// prepareBatch fills batch and drops the files that were referenced since planning, under any spelling.
+// isReferenced reports whether a file was referenced since planning, under any spelling.
+func (s *Orphans) isReferenced(o result.OrphanFile) bool {
+	p := parsePath(o.Path)
+	_, referenced := s.refs.files[p.hash()]
+	_, isAlias := lookupLoose(s.refs.added, p)
+	return referenced || isAlias
+}
+
+// prepareBatch fills batch and drops the files that were referenced since planning.
 // Checking one batch at a time makes the time under the claim independent of the number of orphans.
 func (s *Orphans) prepareBatch() {
 	if len(s.batch) == 0 {
 		s.batch = s.orphans.takeBlock()
 	}
 
-	kept := s.batch[:0]
-	for _, o := range s.batch {
-		p := parsePath(o.Path)
-		_, referenced := s.refs.files[p.hash()]
-		if _, isAlias := lookupLoose(s.refs.added, p); referenced || isAlias {
-			s.rep.NewlyReferenced++
-			continue
-		}
-		kept = append(kept, o)
-	}
-	s.batch = kept
+	before := len(s.batch)
+	s.batch = slices.DeleteFunc(s.batch, s.isReferenced)
+	s.rep.NewlyReferenced += before - len(s.batch)
 }
 
 // DeleteBatch deletes the next batch of orphans. The claim of the latest Recheck must be held until
@@ -92,6 +105,7 @@ func (s *Orphans) DeleteBatch(ctx context.Context, deadline time.Time) ([]store.
 	s.batch = s.batch[len(batch):]
 
 	if ctx.Err() != nil {
+		s.unanswered = append(s.unanswered, remaining...)
 		s.batch, s.batchSize = append(remaining, s.batch...), max(1, len(batch)/2)
 		s.opts.Budget.refund(len(remaining))
 		return nil, fmt.Errorf("delete orphans of %s: %w", tablename.Of(s.tbl), context.Cause(ctx))

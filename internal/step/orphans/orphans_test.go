@@ -73,28 +73,35 @@ func (b denyingBackend) Delete(ctx context.Context, paths []string) []store.Dele
 	return append(failed, b.Backend.Delete(ctx, rest)...)
 }
 
+// writeImportable writes a valid data file that is old and unreferenced, and returns a function that
+// adds it to the table.
+func writeImportable(f *steptest.Fixture, relative string) func() {
+	tbl := f.Load()
+	raw, err := os.ReadFile(strings.TrimPrefix(tabletest.Files(f.T, tbl)[0], "file://"))
+	require.NoError(f.T, err)
+	path := f.WriteOrphan(tbl.Location(), relative, steptest.TenDays)
+	require.NoError(f.T, os.WriteFile(path, raw, 0o600))
+	f.SetAge(path, steptest.TenDays)
+
+	return func() {
+		tx := f.Load().NewTransaction()
+		require.NoError(f.T, tx.AddFiles(context.Background(), []string{"file://" + path}, nil, false))
+		_, err := tx.Commit(context.Background())
+		require.NoError(f.T, err)
+	}
+}
+
 // A file that is committed after the listing is kept, because the metadata is reloaded under the
 // claim.
 func TestOrphans_KeepsFileCommittedAfterListing(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
 	tbl := f.CreateWithFiles(3)
 	rows := tabletest.Rows(t, tbl)
-	// Create a valid data file that is old and unreferenced.
-	live := strings.TrimPrefix(tabletest.Files(t, tbl)[0], "file://")
-	raw, err := os.ReadFile(live)
-	require.NoError(t, err)
-	late := f.WriteOrphan(tbl.Location(), "data/late.parquet", steptest.TenDays)
-	require.NoError(t, os.WriteFile(late, raw, 0o600))
-	f.SetAge(late, steptest.TenDays)
+	importLate := writeImportable(f, "data/late.parquet")
 	orphan := f.WriteOrphan(tbl.Location(), "data/stray.parquet", steptest.TenDays)
 	before := f.AllFiles()
 
-	f.Steps.Claimer = steptest.HookedClaimer{Claimer: f.Claim, Before: func() {
-		tx := f.Load().NewTransaction()
-		require.NoError(t, tx.AddFiles(context.Background(), []string{"file://" + late}, nil, false))
-		_, err := tx.Commit(context.Background())
-		require.NoError(t, err)
-	}}
+	f.Steps.Claimer = steptest.HookedClaimer{Claimer: f.Claim, Before: importLate}
 
 	rep, err := f.RemoveOrphans(gc.OrphanOptions{})
 	require.NoError(t, err)
@@ -304,4 +311,32 @@ func TestOrphans_CallersDeadlineLeavesTheBatch(t *testing.T) {
 	rep, err := f.Steps.Orphans(ctx, f.Load(), gc.OrphanOptions{OlderThan: gc.MinOrphanAge})
 	require.ErrorIs(t, err, outcome.ErrStopped)
 	require.Equal(t, []int{0, 1}, []int{rep.Orphans.Failed, rep.Orphans.Left})
+}
+
+// The object store can execute a canceled request, so the file must not be reported as kept.
+func TestOrphans_ReportsImportAfterCanceledDelete(t *testing.T) {
+	t.Parallel()
+	var f *steptest.Fixture
+	var sent time.Time
+	f = steptest.New(t, steptest.Options{Wrap: func(b store.Backend) store.Backend {
+		return stallingBackend{b, func() {
+			sent = time.Now()
+			f.Claim.SetContended(true)
+		}}
+	}})
+	f.CreateWithFiles(2)
+	importStray := writeImportable(f, "data/stray.parquet")
+	f.Steps.MaxHold = time.Millisecond
+	f.Steps.Claimer = steptest.HookedClaimer{Claimer: f.Claim, Before: func() {
+		if !sent.IsZero() {
+			require.Greater(t, time.Since(sent), time.Second, "the request had time to finish")
+			f.Claim.SetContended(false)
+			importStray()
+		}
+	}}
+
+	rep, err := f.RemoveOrphans(gc.OrphanOptions{})
+	require.ErrorIs(t, err, outcome.ErrIntegrity)
+	require.ErrorContains(t, err, "stray.parquet")
+	require.Zero(t, rep.Orphans.NewlyReferenced)
 }
