@@ -59,7 +59,8 @@ func (s *session) acquire(ctx context.Context, key claim.Key, task *progress.Tas
 				heldBy = ", held by " + tablename.Escape(holder)
 			}
 			task.SetActivity("waiting for the claim" + heldBy)
-			log.Info().Str("holder", w.Holder).Dur("held_for", w.HeldFor).Dur("waiting", w.Elapsed).Msg("waiting for the claim")
+			log.Info().Str("holder", w.Holder).Stringer("held_for", w.HeldFor.Round(time.Millisecond)).
+				Stringer("waiting", w.Elapsed.Round(time.Millisecond)).Msg("waiting for the claim")
 		},
 	})
 
@@ -74,7 +75,7 @@ func (s *session) acquire(ctx context.Context, key claim.Key, task *progress.Tas
 	case err != nil:
 		err = fmt.Errorf("acquire claim: %w", classifyClaimError(err))
 	default:
-		log.Debug().Str("ticket", held.Ticket()).Dur("waited", held.Waited()).Msg("claim acquired")
+		log.Debug().Str("ticket", held.Ticket()).Stringer("waited", held.Waited().Round(time.Millisecond)).Msg("claim acquired")
 	}
 	return heldClaim{held}, err
 }

@@ -115,7 +115,7 @@ func (p *supervisor) kill(sig syscall.Signal) {
 // terminate sends SIGTERM and, after the grace period, SIGKILL. It also kills any processes left in
 // the command's group. Incoming signals are discarded while it waits.
 func (p *supervisor) terminate(exited <-chan waitResult, signals <-chan os.Signal) {
-	p.log.Error().Dur("grace", p.grace).Msg("claim lost; sending SIGTERM to the command")
+	p.log.Error().Stringer("grace", p.grace).Msg("claim lost; sending SIGTERM to the command")
 	p.kill(syscall.SIGTERM)
 	p.kill(syscall.SIGCONT)
 

@@ -45,6 +45,9 @@ type CommitError struct {
 // Error returns the table name, the outcome and the cause.
 func (e *CommitError) Error() string {
 	detail := e.Outcome.String()
+	if e.Throttled() {
+		detail = "throttled"
+	}
 	switch {
 	case e.Status != 0:
 		detail += fmt.Sprintf(", HTTP status %d", e.Status)

@@ -75,6 +75,7 @@ func (s *Session) runRound(ctx context.Context, scope Scope, prepare func(contex
 	}
 
 	s.Log.Warn().Err(err).Int("round", r.Number).Msg("other writers invalidated the round's work")
+	s.Result.Notes = append(s.Result.Notes, fmt.Sprintf("round %d was discarded: %v", r.Number, err))
 	return s.discards.add(err)
 }
 
@@ -118,7 +119,7 @@ type StarvedError struct {
 
 // Error returns the cause, its frequency and the advice.
 func (e *StarvedError) Error() string {
-	return fmt.Sprintf("%v, %d times; %s: %v", e.Cause, e.Times, e.Advice, outcome.ErrPartial)
+	return fmt.Sprintf("%v, %d times; %s", e.Cause, e.Times, e.Advice)
 }
 
 // Unwrap returns ErrPartial.

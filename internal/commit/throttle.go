@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"compactor/internal/catalog"
 	"compactor/internal/outcome"
@@ -20,7 +21,7 @@ func (t *transaction) awaitThrottling(ctx context.Context, req Request, response
 	for {
 		delay, allowed := r.retry.afterThrottling(response.RetryAfter, r.Result.Attempts)
 		if allowed {
-			s.Log.Warn().Err(response).Dur("delay", delay).Msg("commit was throttled, backing off")
+			s.Log.Warn().Err(response).Stringer("delay", delay.Round(time.Millisecond)).Msg("commit was throttled, backing off")
 			r.sleep(ctx, delay)
 		}
 

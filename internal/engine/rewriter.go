@@ -337,7 +337,7 @@ func (r *Rewriter) logResult(ctx context.Context, tbl *table.Table, res Result) 
 		Int64("rows_in", res.RowsIn).Int64("rows_out", res.RowsOut).
 		Int64("bytes_in", res.BytesIn).Int64("bytes_out", res.BytesOut).
 		Str("engine", res.Engine.Name).Str("engine_reason", res.Engine.Reason).
-		Dur("elapsed", res.Elapsed).Msg(msg)
+		Stringer("elapsed", res.Elapsed.Round(time.Millisecond)).Msg(msg)
 }
 
 // RemoveOutputs deletes every file created for results and returns the deleted paths, including any

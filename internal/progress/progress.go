@@ -222,10 +222,10 @@ func (t *Task) log(log zerolog.Logger, now time.Time) {
 	case unitFiles:
 		e = e.Int64("done", t.done).Int64("total", t.total)
 	case unitNone:
-		e = e.Dur("elapsed", now.Sub(t.since).Round(time.Second))
+		e = e.Stringer("elapsed", now.Sub(t.since).Round(time.Second))
 	}
 	if left > 0 {
-		e = e.Dur("eta", left)
+		e = e.Stringer("eta", left)
 	}
 	e.Msg("progress")
 }

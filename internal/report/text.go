@@ -149,7 +149,8 @@ func stepSummary(s result.Step) string {
 		}
 		return "nothing to do: " + s.Reason
 	default:
-		return fmt.Sprintf("%s: %s", s.Status, briefReason(s))
+		prefix := string(s.Status) + ": " // The reason of a stopped step already has it.
+		return prefix + strings.TrimPrefix(briefReason(s), prefix)
 	}
 }
 
