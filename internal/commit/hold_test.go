@@ -5,17 +5,22 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/apache/iceberg-go"
+	icebergio "github.com/apache/iceberg-go/io"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/outcome"
+	"compactor/internal/result"
 	"compactor/internal/step/compact"
+	"compactor/internal/step/expire"
+	"compactor/internal/step/manifests"
 	"compactor/internal/store"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
@@ -134,7 +139,15 @@ func TestYield_DoesNotRestoreRowsThatTheWriterDeleted(t *testing.T) {
 	})
 }
 
-// Orphan removal with a short minimum age can receive the claim.
+// deleteNewDataFiles does what orphan removal with a short minimum age would.
+func deleteNewDataFiles(f *steptest.Fixture, before []string) {
+	for _, path := range f.AllFiles() {
+		if strings.HasSuffix(path, ".parquet") && !slices.Contains(before, path) {
+			assert.NoError(f.T, os.Remove(path))
+		}
+	}
+}
+
 func TestYield_RewritesFilesThatWereDeleted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var stall func()
@@ -142,11 +155,7 @@ func TestYield_RewritesFilesThatWereDeleted(t *testing.T) {
 		rows, before := tabletest.Rows(t, f.CreateWithFiles(6)), f.AllFiles()
 		stall = func() {
 			awaitRelease()
-			for _, path := range f.AllFiles() {
-				if strings.HasSuffix(path, ".parquet") && !slices.Contains(before, path) {
-					assert.NoError(t, os.Remove(path))
-				}
-			}
+			deleteNewDataFiles(f, before)
 		}
 
 		rep, err := f.Compact(compact.Options{})
@@ -154,6 +163,29 @@ func TestYield_RewritesFilesThatWereDeleted(t *testing.T) {
 		require.Len(t, rep.Rounds, 2)
 		require.Equal(t, rows, tabletest.Rows(t, f.Load()))
 	})
+}
+
+func TestClaimCommit_RewritesFilesThatWereDeleted(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	rows, before := tabletest.Rows(t, f.CreateWithFiles(6)), f.AllFiles()
+	f.Steps.Claimer = steptest.HookedClaimer{Claimer: f.Claim, Before: sync.OnceFunc(func() { deleteNewDataFiles(f, before) })}
+
+	rep, err := f.Compact(compact.Options{Unclaimed: true})
+	require.NoError(t, err)
+	require.Len(t, rep.Rounds, 2)
+	require.Equal(t, rows, tabletest.Rows(t, f.Load()))
+}
+
+func TestClaimCommit_DoesNotPublishFilesThatWereDeleted(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	tbl := f.CreateWithFiles(6)
+	rows, before := tabletest.Rows(t, tbl), f.AllFiles()
+	results := f.RunTasks(tbl)
+	f.Steps.Claimer = steptest.HookedClaimer{Claimer: f.Claim, Before: func() { deleteNewDataFiles(f, before) }}
+
+	_, err := f.Steps.Publish(t.Context(), f.Load(), results)
+	require.ErrorIs(t, err, os.ErrNotExist)
+	require.Equal(t, rows, tabletest.Rows(t, f.Load()))
 }
 
 // Staging takes longer than the shortest hold, and every writer in between makes it necessary again.
@@ -228,4 +260,65 @@ func TestYield_RepairKeepsARestoredFile(t *testing.T) {
 		require.ErrorContains(t, err, "restored or replaced since the check")
 		require.Equal(t, files, tabletest.Files(t, f.Load()))
 	})
+}
+
+// openHook is like createHook for reads.
+type openHook struct {
+	store.Backend
+
+	hook func(path string)
+}
+
+func (b openHook) Open(ctx context.Context, path string) (icebergio.File, error) {
+	b.hook(path)
+	return b.Backend.Open(ctx, path)
+}
+
+func (b openHook) OpenTail(ctx context.Context, path string, size int64) (icebergio.File, string, error) {
+	b.hook(path)
+	return b.Backend.OpenTail(ctx, path, size)
+}
+
+// Another process compacts the table and expires the round's inputs. That does not make the table broken.
+func TestYield_PlansAgainIfInputsHaveExpired(t *testing.T) {
+	for name, test := range map[string]struct {
+		suffix string // of the file that the round is about to read
+		run    func(*steptest.Fixture) (result.Step, error)
+	}{
+		"compact":            {".parquet", func(f *steptest.Fixture) (result.Step, error) { return f.Compact(compact.Options{}) }},
+		"claim scope commit": {".parquet", func(f *steptest.Fixture) (result.Step, error) { return f.Compact(compact.Options{Unclaimed: true}) }},
+		"manifests":          {".avro", func(f *steptest.Fixture) (result.Step, error) { return f.RewriteManifests(manifests.Options{}) }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var stall func(path string)
+				f, awaitRelease := yielding(t, steptest.Options{Wrap: func(b store.Backend) store.Backend {
+					return openHook{b, func(path string) { stall(path) }}
+				}})
+				stall = func(string) {}
+				rows := f.CreateWithSnapshots(6)
+
+				var stalled atomic.Bool
+				other := steptest.NewSteps(f.OpenCatalog(nil), f.Claim, "other")
+				stall = func(path string) {
+					isInput := strings.HasSuffix(path, test.suffix) && (test.suffix == ".parquet" || f.Claim.IsHeld())
+					if !isInput || stalled.Swap(true) {
+						return
+					}
+					awaitRelease()
+					_, err := other.Compact(t.Context(), f.Load(), compact.Options{})
+					assert.NoError(t, err)
+					<-time.After(time.Hour)
+					_, err = other.Expire(t.Context(), f.Load(), expire.Options{OlderThan: time.Nanosecond})
+					assert.NoError(t, err)
+				}
+
+				rep, err := test.run(f)
+				require.NoError(t, err)
+				require.Equal(t, outcome.NothingToDo, rep.Status)
+				require.Contains(t, strings.Join(rep.Notes, "\n"), "expired while its files were being read")
+				require.Equal(t, rows, tabletest.Rows(t, f.Load()))
+			})
+		})
+	}
 }

@@ -1,9 +1,12 @@
 package commit
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
+	"slices"
 	"strconv"
 	"time"
 
@@ -23,16 +26,19 @@ type Round struct {
 	Number int // counts from 1
 	// Repeated is true if the previous round was discarded, because other writers invalidated its work.
 	Repeated bool
-	// Table was loaded under the claim. It is nil with ClaimCommit.
+	// Table is the version that the work reads. It was loaded under the claim. With ClaimCommit, it is nil
+	// unless the work sets it.
 	Table *table.Table
 	// Files records what the work writes. The round deletes the files that it does not commit.
 	Files  *tableio.Files
 	Result result.Round
 
-	session   *Session
-	retry     retry
-	started   time.Time
-	writtenAt time.Time // wall clock time before the first file was written
+	session *Session
+	retry   retry
+	started time.Time
+
+	writtenAt    time.Time        // wall clock time before the first file was written
+	earlierFiles map[string]int64 // see UseEarlierFiles
 
 	stepCtx    context.Context         // parent of every claim; unlike the work's context, it outlives a loss
 	cancelWork context.CancelCauseFunc // called when a claim is lost
@@ -47,9 +53,12 @@ func (r *Round) Elapsed() time.Duration {
 	return time.Since(r.started) - time.Duration(r.Result.ClaimWait)
 }
 
-// SetWrittenAt declares that the commit references files that were written before the round, from the
-// given time on. The commit fails once they are old enough for orphan removal.
-func (r *Round) SetWrittenAt(at time.Time) { r.writtenAt = at.Round(0) }
+// UseEarlierFiles declares that the commit references files that were written before the round, from the
+// given time on. sizes has their sizes in bytes, by path. The commit fails if one of them is missing or has
+// another size, and once they are old enough for orphan removal.
+func (r *Round) UseEarlierFiles(sizes map[string]int64, writtenAt time.Time) {
+	r.earlierFiles, r.writtenAt = sizes, writtenAt.Round(0)
+}
 
 // Summary returns the properties that identify the round's snapshot.
 func (r *Round) Summary() iceberg.Properties {
@@ -76,8 +85,8 @@ func (r *Round) label() string {
 }
 
 // Guard verifies the claim and calls effect, which changes storage without a commit. The claim is held
-// until effect returns, which it must by the deadline. Its context ends with ErrYielded when the round has
-// to yield. Work.Prepare should return that error, which ends the round but not the step.
+// until effect returns, which it must by the deadline. Its context ends with ErrYielded shortly after the
+// round has to yield. Work.Prepare should return that error, which ends the round but not the step.
 func (r *Round) Guard(ctx context.Context, effect func(ctx context.Context, deadline time.Time) error) error {
 	h := r.hold
 	deadline, err := h.verify(ctx)
@@ -96,6 +105,23 @@ func (r *Round) Guard(ctx context.Context, effect func(ctx context.Context, dead
 	return err
 }
 
+// CheckNotExpired returns ErrInvalidated if one of the failures is a missing file, and the snapshot that the
+// work reads has expired. Other writers have then replaced and deleted the file, and the table is intact.
+//
+// The round checks the errors that end it. Work checks the errors that it would otherwise only report.
+func (r *Round) CheckNotExpired(ctx context.Context, failures ...error) error {
+	isMissing := func(err error) bool { return errors.Is(err, fs.ErrNotExist) && !outcome.IsTerminal(err) }
+	if r.Table == nil || r.Table.CurrentSnapshot() == nil || !slices.ContainsFunc(failures, isMissing) {
+		return nil
+	}
+
+	id := r.Table.CurrentSnapshot().SnapshotID
+	if current, err := r.session.Reload(ctx); err == nil && current.SnapshotByID(id) == nil {
+		return Invalidatedf("snapshot %d expired while its files were being read", id)
+	}
+	return nil
+}
+
 // run prepares and commits work, and releases the claim even after a panic. If a writer that does not
 // use the claim invalidates the work, run prepares it again, within the retry limits.
 func (r *Round) run(ctx context.Context, scope Scope, prepare func(context.Context, *Round) (Prepared, error)) error {
@@ -106,6 +132,7 @@ func (r *Round) run(ctx context.Context, scope Scope, prepare func(context.Conte
 	for {
 		t := &transaction{round: r, session: r.session}
 		err := r.classify(ctx, t.run(ctx, scope, prepare))
+		err = cmp.Or(r.CheckNotExpired(ctx, err), err)
 
 		// Work that was invalidated while the claim was free is left to the next round instead.
 		again := false

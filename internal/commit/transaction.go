@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/apache/iceberg-go/table"
@@ -22,6 +24,8 @@ type transaction struct {
 	round   *Round
 	session *Session
 	work    Prepared
+	// preparedIn is the number of the hold during which Work.Prepare was called, or 0 without the claim.
+	preparedIn int
 
 	base     *table.Table // loaded during the current hold; nil if it must be loaded again
 	loadedAt time.Time
@@ -48,7 +52,7 @@ func (t *transaction) run(ctx context.Context, scope Scope, prepare func(context
 		r.Table, t.validOn = t.base, t.base
 	}
 
-	r.SetWrittenAt(time.Now())
+	r.writtenAt, r.earlierFiles, t.preparedIn = time.Now().Round(0), nil, r.holds
 	if t.work, err = prepare(ctx, r); err != nil || t.work == nil {
 		return err
 	}
@@ -195,22 +199,34 @@ func (t *transaction) stage(ctx context.Context) error {
 	return nil
 }
 
-// confirmFilesExist returns ErrInvalidated if a file of the round was deleted after a yield. Orphan removal
-// with a short minimum age does that, because it relies on the claim to protect uncommitted files.
+// confirmFilesExist checks the files that the claim has not protected since they were written. Orphan
+// removal with a short minimum age may have deleted them. If the round can write a missing file again,
+// the error is ErrInvalidated.
 func (t *transaction) confirmFilesExist(ctx context.Context) error {
-	if t.round.holds == 1 {
+	r := t.round
+	paths := slices.Sorted(maps.Keys(r.earlierFiles))
+	if t.preparedIn != r.holds {
+		paths = append(paths, r.Files.Created()...)
+	}
+	if len(paths) == 0 {
 		return nil
 	}
+
 	storage, err := tableio.Open(ctx, t.base)
 	if err != nil {
 		return err
 	}
-	return parallel.ForEach(ctx, parallel.Requests, t.round.Files.Created(), func(_ context.Context, _ int, path string) error {
-		_, err := storage.Stat(path)
-		if errors.Is(err, fs.ErrNotExist) {
-			return Invalidatedf("%s was deleted while the claim was released", path)
+	return parallel.ForEach(ctx, parallel.Requests, paths, func(_ context.Context, _ int, path string) error {
+		want, isEarlier := r.earlierFiles[path]
+		switch size, err := storage.Size(path); {
+		case errors.Is(err, fs.ErrNotExist) && !isEarlier:
+			return Invalidatedf("%s was deleted while the claim was not held", path)
+		case err != nil:
+			return fmt.Errorf("check output: %w", err)
+		case isEarlier && size != want:
+			return fmt.Errorf("output %s has %d bytes, not %d: %w", path, size, want, outcome.ErrIntegrity)
 		}
-		return err
+		return nil
 	})
 }
 

@@ -116,9 +116,13 @@ func (w *conversionRounds) Pending(ctx context.Context) (_ bool, err error) {
 // Prepare converts the selected files. It returns nil if they need no new deletes and free none.
 func (w *conversionRounds) Prepare(ctx context.Context, r *commit.Round) (commit.Prepared, error) {
 	c := w.compaction
+	r.Table = w.base
 	conversion, err := c.rewriter.ConvertDeletes(ctx, w.base, r.Files, w.inputs)
 	if err != nil {
 		return nil, fmt.Errorf("convert equality deletes of %s: %w", c.session.Name(), err)
+	}
+	if err := r.CheckNotExpired(ctx, conversion.Failed...); err != nil {
+		return nil, err
 	}
 	w.covered.Exclude(conversion.Unread)
 	w.skipped = append(w.skipped, conversion.Skipped...)

@@ -70,7 +70,7 @@ func (c *Compaction) Publish(ctx context.Context, current, base *table.Table, re
 	}
 
 	err = c.session.RunOnce(ctx, commit.ClaimCommit, func(ctx context.Context, r *commit.Round) (commit.Prepared, error) {
-		r.SetWrittenAt(plannedAt)
+		r.UseEarlierFiles(outputSizes(results), plannedAt)
 		checked, err := checkRewrite(ctx, c, base, r, slices.Clone(results))
 		return publishedCommit{rewriteCommit: checked, submitted: results}, err
 	})
@@ -78,6 +78,17 @@ func (c *Compaction) Publish(ctx context.Context, current, base *table.Table, re
 		return err
 	}
 	return c.executeDeletes(ctx)
+}
+
+// outputSizes returns the recorded size of each output, by path.
+func outputSizes(results []engine.Result) map[string]int64 {
+	sizes := map[string]int64{}
+	for _, r := range results {
+		for _, df := range r.Outputs {
+			sizes[df.FilePath()] = df.FileSizeBytes()
+		}
+	}
+	return sizes
 }
 
 // publishedCommit is a rewriteCommit whose groups another process rewrote. It does not delete the

@@ -65,12 +65,13 @@ func (w *rewriteRounds) Pending(ctx context.Context) (bool, error) {
 
 // Prepare rewrites and checks as many groups as fit into one round. It returns nil if no group succeeded.
 func (w *rewriteRounds) Prepare(ctx context.Context, r *commit.Round) (_ commit.Prepared, err error) {
-	c, tbl := w.compaction, r.Table
-	if tbl == nil {
-		if tbl, err = c.session.Reload(ctx); err != nil {
+	c := w.compaction
+	if r.Table == nil {
+		if r.Table, err = c.session.Reload(ctx); err != nil {
 			return nil, err
 		}
 	}
+	tbl := r.Table
 	if err := w.planRound(ctx, tbl, r); err != nil {
 		return nil, err
 	}
@@ -83,6 +84,9 @@ func (w *rewriteRounds) Prepare(ctx context.Context, r *commit.Round) (_ commit.
 		}
 		rewriteTime := time.Since(started)
 
+		if err := r.CheckNotExpired(ctx, failuresOf(results)...); err != nil {
+			return nil, err
+		}
 		succeeded, err := c.Tally.filterSucceeded(results)
 		if err != nil {
 			return nil, err
@@ -101,6 +105,15 @@ func (w *rewriteRounds) Prepare(ctx context.Context, r *commit.Round) (_ commit.
 
 	w.replanned = true
 	return nil, nil
+}
+
+func failuresOf(results []engine.Result) (failures []error) {
+	for _, r := range results {
+		if r.Err != nil {
+			failures = append(failures, r.Err)
+		}
+	}
+	return failures
 }
 
 // planRound updates the plan. The first round replans, because the table may have changed before the

@@ -20,7 +20,6 @@ import (
 	"compactor/internal/planner/tableplan"
 	"compactor/internal/result"
 	"compactor/internal/step/compact"
-	"compactor/internal/tableio"
 	"compactor/internal/tablename"
 )
 
@@ -200,38 +199,13 @@ func (c *coordinator) loadResults(
 	return succeeded, later, err
 }
 
-// readOutputs returns the data files in a result's manifests, after checking that they exist.
+// readOutputs returns the data files in a result's manifests.
 func readOutputs(ctx context.Context, tbl *table.Table, r TaskResult) ([]iceberg.DataFile, error) {
 	var manifests []iceberg.ManifestFile
 	for _, m := range r.Outputs {
 		manifests = append(manifests, manifest.File(m).Manifest(tbl.Metadata().Version()))
 	}
-	outputs, err := readDataFiles(ctx, tbl, manifests)
-	if err != nil {
-		return nil, err
-	}
-	if err := checkOutputsExist(ctx, tbl, outputs); err != nil {
-		return nil, fmt.Errorf("%s: %w", r.Group, err)
-	}
-	return outputs, nil
-}
-
-// checkOutputsExist returns an error if an output was deleted or does not have its recorded size.
-func checkOutputsExist(ctx context.Context, tbl *table.Table, outputs []iceberg.DataFile) error {
-	files, err := tableio.Open(ctx, tbl)
-	if err != nil {
-		return err
-	}
-	for _, df := range outputs {
-		info, err := files.Stat(df.FilePath())
-		if err != nil {
-			return fmt.Errorf("check output: %w", err)
-		}
-		if info.Size() != df.FileSizeBytes() {
-			return fmt.Errorf("output %s has %d bytes, not %d: %w", df.FilePath(), info.Size(), df.FileSizeBytes(), outcome.ErrIntegrity)
-		}
-	}
-	return nil
+	return readDataFiles(ctx, tbl, manifests)
 }
 
 // readDataFiles returns the live data files in manifests, including their column statistics.

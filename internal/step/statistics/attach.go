@@ -200,7 +200,7 @@ func (a *attachment) removeThenSet(ctx context.Context) error {
 			if !u.isNeeded(r.Table) {
 				return nil, nil
 			}
-			r.SetWrittenAt(a.session.Started()) // The Puffin file was written in an earlier round.
+			r.UseEarlierFiles(map[string]int64{a.file.StatisticsPath: a.file.FileSizeInBytes}, a.session.Started())
 			return u, nil
 		})
 		if err != nil {

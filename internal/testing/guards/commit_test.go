@@ -33,10 +33,10 @@ var commitGuards = []guard{
 		test:        "TestYield_ReloadsAndRebases",
 	},
 	{
-		name:        "a round that has yielded confirms that its files still exist",
+		name:        "a round confirms the files that the claim has not protected",
 		file:        "internal/commit/transaction.go",
-		snippet:     "if t.round.holds == 1 {",
-		replacement: "if true {",
+		snippet:     "if t.preparedIn != r.holds {",
+		replacement: "if false {",
 		test:        "TestYield_RewritesFilesThatWereDeleted",
 	},
 	{
