@@ -121,7 +121,7 @@ func (h *hold) interruptible(ctx context.Context) (context.Context, context.Canc
 		select {
 		case <-ctx.Done():
 		case <-time.After(yieldGrace):
-			interrupt(context.Cause(h.ctx))
+			interrupt(ErrYielded)
 		}
 	})
 	return ctx, func() {
