@@ -113,6 +113,11 @@ func TestTerminal_ShowsProgress(t *testing.T) {
 		require.Equal(t, 0, p.wait(time.Minute), p.stderr.String())
 	}
 
+	// The terminal's output is read concurrently, and may lag behind the exit.
+	require.Eventually(t, func() bool {
+		return strings.HasSuffix(interactive.output.String(), "\x1b[J")
+	}, time.Minute, 10*time.Millisecond, "the progress lines are erased: %q", interactive.output)
+
 	output := interactive.output.String()
 	require.Contains(t, output, wantName)
 	require.Contains(t, output, "\x1b[1A\r\x1b[J", "progress must be redrawn in place")
@@ -122,7 +127,6 @@ func TestTerminal_ShowsProgress(t *testing.T) {
 		line = line[strings.LastIndexByte(line, '\r')+1:]
 		require.Less(t, len([]rune(line)), columns, "%q", line)
 	}
-	require.True(t, strings.HasSuffix(output, "\x1b[J"), "the progress lines are erased: %q", output)
 
 	for _, silent := range []*terminal{dumb, quiet} {
 		require.NotContains(t, silent.output.String(), "\x1b[1A")
