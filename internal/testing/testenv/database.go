@@ -10,7 +10,8 @@ import (
 )
 
 // queryTimeout bounds the statements that this package runs.
-const queryTimeout = 30 * time.Second
+// queryTimeout allows for DROP DATABASE, which waits for a checkpoint, on a busy machine.
+const queryTimeout = 2 * time.Minute
 
 // Database is a database dedicated to one test. DSN connects as the superuser.
 type Database struct {
