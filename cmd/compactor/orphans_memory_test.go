@@ -37,7 +37,7 @@ const (
 
 func (c *listingProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch {
-	case isList(r):
+	case isList(r) && r.URL.Query().Get("prefix") == c.prefix+"/":
 		c.list(w, r)
 	case r.Method == http.MethodPost && r.URL.Query().Has("delete"):
 		c.deletes.Add(1)

@@ -10,5 +10,5 @@ import (
 // A three-minute job runs with credentials that expire after one minute.
 func TestVendedCredentials_RefreshedDuringLongJob(t *testing.T) {
 	t.Parallel()
-	testCredentialRefresh(t, time.Minute, 6200*time.Millisecond, true)
+	testCredentialRefresh(t, time.Minute, 400, true)
 }

@@ -148,12 +148,12 @@ func (v *credentialVendor) sign(r *http.Request) {
 
 // testCredentialRefresh runs a compaction whose credentials expire several times while a single
 // file group is read.
-func testCredentialRefresh(t *testing.T, lifetime, delay time.Duration, inStorageCredentials bool) {
+func testCredentialRefresh(t *testing.T, lifetime time.Duration, files int, inStorageCredentials bool) {
 	t.Helper()
 	f := newFixture(t)
-	tbl := tabletest.AppendFilesInOneCommit(t, f.create(), 30, 5)
+	tbl := tabletest.AppendFilesInOneCommit(t, f.create(), files, 5)
 	before := tabletest.Rows(t, tbl)
-	v, endpoint := newCredentialVendor(f, lifetime, delay, inStorageCredentials)
+	v, endpoint := newCredentialVendor(f, lifetime, 450*time.Millisecond, inStorageCredentials)
 	delete(f.env, "COMPACTOR_STORAGE_S3_ACCESS_KEY_ID")
 	delete(f.env, "COMPACTOR_STORAGE_S3_SECRET_ACCESS_KEY")
 
@@ -178,11 +178,11 @@ func TestVendedCredentials_Refreshed(t *testing.T) {
 	t.Parallel()
 	t.Run("in storage-credentials", func(t *testing.T) {
 		t.Parallel()
-		testCredentialRefresh(t, 4*time.Second, 450*time.Millisecond, true)
+		testCredentialRefresh(t, 4*time.Second, 30, true)
 	})
 	t.Run("in config", func(t *testing.T) {
 		t.Parallel()
-		testCredentialRefresh(t, 4*time.Second, 450*time.Millisecond, false)
+		testCredentialRefresh(t, 4*time.Second, 30, false)
 	})
 }
 
