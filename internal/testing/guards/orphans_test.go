@@ -14,8 +14,8 @@ var orphansGuards = []guard{
 	{
 		name:        "orphan removal keeps files committed after the listing",
 		file:        "internal/gc/orphans_delete.go",
-		snippet:     "referenced || isAlias {",
-		replacement: "false && (referenced || isAlias) {",
+		snippet:     "return referenced || isAlias",
+		replacement: "return false && (referenced || isAlias)",
 		test:        "TestOrphans_KeepsFileCommittedAfterListing",
 		pkg:         "internal/step/orphans",
 	},
