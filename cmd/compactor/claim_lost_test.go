@@ -60,7 +60,7 @@ func (f *fixture) pauseInRewrite(forward bool) *pausedRun {
 	}
 	f.t.Cleanup(p.resume)
 
-	p.process = f.start(f.compactArgs()...)
+	p.process = f.start(f.compactArgs("--max-hold", "0")...) // The stalled upload could otherwise cause a yield.
 	select {
 	case <-uploading:
 	case <-p.done:
