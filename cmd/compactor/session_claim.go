@@ -64,7 +64,7 @@ func (s *session) acquire(ctx context.Context, key claim.Key, task *progress.Tas
 		},
 	})
 
-	task.SetActivity("working under the claim")
+	task.SetActivity("working")
 	switch {
 	case errors.Is(err, claim.ErrHeld) && shortened:
 		err = fmt.Errorf("%w: %w", runner.ErrMaxDuration, err)
