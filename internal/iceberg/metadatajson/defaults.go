@@ -10,6 +10,8 @@ import (
 
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/scalar"
 )
 
 // ResolveDefaults returns meta with every column default converted to an exact value of the
@@ -147,7 +149,7 @@ func parseStoredFields(document []byte) (storedFields, error) {
 
 	stored := storedFields{}
 	for _, schema := range metadata.Schemas {
-		id, _ := integerOf(schema["schema-id"]) // An absent ID is 0.
+		id, _ := scalar.IntegerFromJSON(schema["schema-id"]) // An absent ID is 0.
 		stored.collect(int(id), schema)
 	}
 	return stored, nil
@@ -163,7 +165,7 @@ func (s storedFields) collect(schemaID int, typ any) {
 	fields, _ := nested["fields"].([]any)
 	for _, item := range fields {
 		field, _ := item.(map[string]any)
-		if id, ok := integerOf(field["id"]); ok {
+		if id, ok := scalar.IntegerFromJSON(field["id"]); ok {
 			s[fieldKey{schemaID, int(id)}] = field
 		}
 		s.collect(schemaID, field["type"])
