@@ -22,6 +22,7 @@ import (
 	"compactor/internal/iceberg/sortorder"
 	"compactor/internal/inspect"
 	"compactor/internal/outcome"
+	"compactor/internal/parallel"
 	"compactor/internal/redact"
 	"compactor/internal/result"
 	"compactor/internal/runner"
@@ -226,7 +227,8 @@ func (i inspector) inspectConcurrently(ctx context.Context, idents []table.Ident
 	return healths, errs
 }
 
-func (i inspector) inspectTable(ctx context.Context, tgt target, orphanMemory int64) (inspect.Health, error) {
+func (i inspector) inspectTable(ctx context.Context, tgt target, orphanMemory int64) (_ inspect.Health, err error) {
+	defer parallel.Recover(&err)
 	if _, err := tgt.OnBranch(tgt.Policy.Branch); runner.LacksBranch(err) {
 		return inspect.Health{}, err
 	}

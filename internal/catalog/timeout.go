@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+
+	"compactor/internal/parallel"
 )
 
 // withTimeout limits the duration of one call to the catalog, if its backend needs that.
@@ -23,6 +25,7 @@ func RunCancelable[T any](ctx context.Context, f func() (T, error), discard func
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
+		defer parallel.Recover(&err)
 		value, err = f()
 	}()
 

@@ -19,6 +19,7 @@ import (
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/outcome"
+	"compactor/internal/parallel"
 	"compactor/internal/result"
 	"compactor/internal/store"
 	"compactor/internal/tableio"
@@ -207,10 +208,12 @@ func (o *Ownership) traceLineage(ctx context.Context, tbl *table.Table, files *s
 	var listed []candidate
 	requests, listCtx := errgroup.WithContext(ctx)
 	requests.Go(func() (err error) {
+		defer parallel.Recover(&err)
 		hints, err = readVersionHints(files, distinctDirs(slices.Concat(metadataDirectories(tbl), c.hintDirs)))
 		return err
 	})
 	requests.Go(func() (err error) {
+		defer parallel.Recover(&err)
 		listed, err = o.listMetadata(listCtx, tbl, files, c)
 		return err
 	})

@@ -13,6 +13,7 @@ import (
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/iceberg/support"
 	"compactor/internal/outcome"
+	"compactor/internal/parallel"
 	"compactor/internal/report"
 	"compactor/internal/result"
 )
@@ -58,11 +59,12 @@ func (t Target) runStep(ctx context.Context, st Step) (result.Step, error) {
 	defer t.Task.Done()
 
 	err := t.ValidateProperties(st.Name)
-	rep := result.Step{Step: st.Name, Status: outcome.Failed}
+	var rep result.Step
 	if err == nil {
 		rep, err = t.RunIfApplicable(ctx, st)
-	} else {
-		rep.Reason = err.Error()
+	}
+	if err != nil && rep.Step == "" {
+		rep = result.Step{Step: st.Name, Status: outcome.Failed, Reason: err.Error()}
 	}
 
 	log := t.Log.With().Str("table", t.Name).Str("step", rep.Step).Str("status", string(rep.Status)).Logger()
@@ -77,9 +79,11 @@ func (t Target) runStep(ctx context.Context, st Step) (result.Step, error) {
 }
 
 // RunIfApplicable runs a step. Unless the command names the step, a limitation of the table is
-// reported without an error, because it would otherwise fail every scheduled run.
-func (t Target) RunIfApplicable(ctx context.Context, st Step) (result.Step, error) {
-	t, err := t.OnBranch(branchview.Name(t.viewFor(st)))
+// reported without an error, because it would otherwise fail every scheduled run. A panic is returned as an
+// error, so that the other tables are still maintained.
+func (t Target) RunIfApplicable(ctx context.Context, st Step) (_ result.Step, err error) {
+	defer parallel.Recover(&err)
+	t, err = t.OnBranch(branchview.Name(t.viewFor(st)))
 	if err != nil {
 		return t.rejectBranch(st, err)
 	}

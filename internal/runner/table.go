@@ -13,6 +13,7 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/outcome"
+	"compactor/internal/parallel"
 	"compactor/internal/report"
 	"compactor/internal/result"
 	"compactor/internal/store"
@@ -24,7 +25,7 @@ import (
 const maxTableAge = 30 * time.Second
 
 // runTable runs the steps on one table and returns their errors. It stops after a conflict,
-// an ambiguous commit, a lost claim, an integrity failure, a signal or an object store failure.
+// an ambiguous commit, a lost claim, an integrity failure, a panic, a signal or an object store failure.
 func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, current *turn) (result.Table, []error) {
 	out := result.Table{Table: tablename.String(ident), Steps: []result.Step{}}
 	var errs []error
@@ -75,7 +76,7 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, cu
 
 		rep, err := r.runAfter(ctx, out.Steps, stepTarget, st)
 		out.Steps, errs = append(out.Steps, rep), append(errs, err)
-		if outcome.EndsTable(err) {
+		if _, panicked := errors.AsType[*parallel.PanicError](err); panicked || outcome.EndsTable(err) {
 			break
 		}
 		if store.IsStoreWideError(err) {

@@ -8,6 +8,7 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/catalog/httpapi"
+	"compactor/internal/parallel"
 )
 
 // CanCommit returns nil, because only the server knows what it accepts.
@@ -26,6 +27,7 @@ func (b *backend) CommitTable(ctx context.Context, a *catalog.Attempt, reqs []ta
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
+		defer parallel.Recover(&err)
 		meta, location, err = b.client.CommitTable(httpapi.WithAttempt(ctx, a), escapeIdentifier(a.Ident), reqs, updates)
 	}()
 
