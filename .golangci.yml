@@ -117,8 +117,8 @@ linters:
           files: ["**/internal/{check,inspect}/**", "!$test"]
           list-mode: lax
           allow: [
-            compactor/internal/catalog, compactor/internal/engine, compactor/internal/gc, compactor/internal/iceberg,
-            compactor/internal/outcome, compactor/internal/parallel, compactor/internal/parquet,
+            compactor/internal/audit, compactor/internal/catalog, compactor/internal/engine, compactor/internal/gc,
+            compactor/internal/iceberg, compactor/internal/outcome, compactor/internal/parallel, compactor/internal/parquet,
             compactor/internal/scalar, compactor/internal/store, compactor/internal/tableio,
             compactor/internal/tablename, compactor/internal/textfmt]
           deny: *module
@@ -160,9 +160,10 @@ linters:
           files: ["**/internal/engine/**", "!$test"]
           list-mode: lax
           allow: [
-            compactor/internal/engine, compactor/internal/iceberg, compactor/internal/outcome,
+            compactor/internal/audit, compactor/internal/engine, compactor/internal/iceberg, compactor/internal/outcome,
             compactor/internal/parallel, compactor/internal/parquet, compactor/internal/planner,
-            compactor/internal/scalar, compactor/internal/tableio, compactor/internal/tablename]
+            compactor/internal/scalar, compactor/internal/tableio, compactor/internal/tablename,
+            compactor/internal/textfmt]
           deny: *module
         planner:
           files: ["**/internal/planner/**", "!$test"]
@@ -184,7 +185,7 @@ linters:
           files: ["**/internal/iceberg/**", "!$test"]
           list-mode: lax
           allow: [
-            compactor/internal/avrofile, compactor/internal/iceberg, compactor/internal/outcome,
+            compactor/internal/audit, compactor/internal/avrofile, compactor/internal/iceberg, compactor/internal/outcome,
             compactor/internal/parallel, compactor/internal/parquet, compactor/internal/scalar,
             compactor/internal/tableio, compactor/internal/tablename, compactor/internal/textfmt]
           deny: *module
@@ -204,6 +205,12 @@ linters:
           files: ["**/internal/parquet/**", "!$test"]
           list-mode: lax
           allow: [compactor/internal/parallel, compactor/internal/parquet, compactor/internal/scalar]
+          deny: *module
+        audit:
+          # It verifies what package parquet writes, so it must not share that code.
+          files: ["**/internal/audit/**", "!$test"]
+          list-mode: lax
+          allow: [compactor/internal/scalar]
           deny: *module
         base:
           files: ["**/internal/{avrofile,backoff,demo,outcome,parallel,progress,redact,scalar,spark,tablename,textfmt,version}/**", "!$test"]

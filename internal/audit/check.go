@@ -1,0 +1,225 @@
+package audit
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/apache/iceberg-go"
+)
+
+// Entry is what a table says about a file.
+type Entry struct {
+	// File is the manifest entry. It is nil for a file that no manifest lists.
+	File iceberg.DataFile
+	// Spec is the partition spec of a data file, and otherwise nil.
+	Spec *iceberg.PartitionSpec
+	// SortKeys is the order that the rows must have, if any.
+	SortKeys []SortKey
+	// FirstRowID and Sequence are inherited by rows without row lineage. FirstRowID may be nil.
+	FirstRowID *int64
+	Sequence   int64
+	// IsDeleted, if not nil, selects the row positions that a Checksum omits.
+	IsDeleted func(pos int64) bool
+}
+
+// Subject is a kind of metadata.
+type Subject int
+
+// The subjects of a Mismatch.
+const (
+	RecordCount  Subject = iota // of the entry
+	Bounds                      // of a column in the entry
+	Counts                      // of a column's values, nulls and NaNs in the entry
+	Partition                   // of the entry
+	SplitOffsets                // of the entry
+	SortOrder                   // of the entry or of a row group
+	Index                       // statistics, page indexes and Bloom filters in the file, and the bounds of a geometry
+)
+
+// Mismatch is metadata that the rows contradict.
+type Mismatch struct {
+	Subject Subject
+	// Detail names the metadata, such as "bounds for column id".
+	Detail string
+	// Column is set for Bounds and Counts.
+	Column *Column
+	// HidesRows is set if a query can return wrong results because of it.
+	HidesRows bool
+}
+
+// Column summarizes the values that a file has for a field.
+type Column struct {
+	Field               iceberg.NestedField // with its qualified name
+	Values, Nulls, NaNs int64               // Values includes the others
+	// Min and Max are normalized by package scalar. They are nil if there are only nulls and NaNs.
+	Min, Max any
+}
+
+// Report is the result of a check.
+type Report struct {
+	Rows       int64
+	Mismatches []Mismatch
+	// Unchecked describes the parts of the entry that could not be compared.
+	Unchecked []string
+}
+
+// fileCheck holds the state of File.Check.
+type fileCheck struct {
+	file       *File
+	entry      Entry
+	report     Report
+	columns    []columnCheck // by leaf
+	summarizer summarizer
+}
+
+// columnCheck holds what is known about a leaf, across row groups.
+type columnCheck struct {
+	summary summary
+	// field is the table's field. Its type is nil if the values cannot be compared with the entry.
+	field      iceberg.NestedField
+	partitions []*partitionValue
+	envelope   *envelope
+}
+
+// Check decodes all pages, and compares the rows with the entry and with the file's own metadata. If sum is
+// not nil, Check also adds the rows to it, as AddRows does.
+func (f *File) Check(ctx context.Context, e Entry, sum *Checksum) (_ Report, err error) {
+	defer recoverAsCorrupt(&err)
+	c := &fileCheck{file: f, entry: e, report: Report{Rows: f.footer.Rows}, columns: make([]columnCheck, len(f.leaves))}
+	if err := f.prefetchIndexes(); err != nil {
+		return Report{}, err
+	}
+	c.resolveFields()
+
+	var hasher *rowHasher
+	if sum != nil {
+		if hasher, err = f.newChecksumHasher(e, sum); err != nil {
+			return Report{}, err
+		}
+	}
+	if err := f.scan(ctx, hasher, c); err != nil {
+		return Report{}, err
+	}
+	if err := c.checkOrders(ctx); err != nil {
+		return Report{}, err
+	}
+
+	if e.File != nil {
+		c.compareEntry()
+	}
+	return c.report, nil
+}
+
+// scan decodes each chunk that hasher or check needs, once. Either may be nil.
+func (f *File) scan(ctx context.Context, hasher *rowHasher, check *fileCheck) error {
+	leaves := f.leaves
+	if check == nil {
+		leaves = slices.DeleteFunc(slices.Clone(leaves), func(leaf *node) bool { return !hasher.needs(leaf) })
+	}
+
+	for i := range f.footer.RowGroups {
+		g := &f.footer.RowGroups[i]
+		err := f.prefetchChunks(g, leaves)
+		if err == nil {
+			err = f.scanRowGroup(ctx, g, leaves, hasher, check)
+		}
+		if err != nil {
+			return fmt.Errorf("row group %d: %w", i, err)
+		}
+	}
+	return nil
+}
+
+func (f *File) scanRowGroup(ctx context.Context, g *rowGroup, leaves []*node, hasher *rowHasher, check *fileCheck) error {
+	release, err := hasher.startRowGroup(g)
+	if err != nil {
+		return err
+	}
+	defer release()
+
+	for _, leaf := range leaves {
+		if check == nil {
+			err = f.forEachPage(ctx, g, leaf, func(p *page) { hasher.addPage(leaf, p) })
+		} else {
+			err = check.checkChunk(ctx, g, leaf, hasher)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return hasher.finishRowGroup(ctx, g)
+}
+
+func (c *fileCheck) checkChunk(ctx context.Context, g *rowGroup, leaf *node, hasher *rowHasher) error {
+	chunk, err := c.file.newChunkCheck(g, leaf, func(structure string) {
+		c.add(Mismatch{Subject: Index, Detail: fmt.Sprintf("%s of column %s", structure, leaf.path), HidesRows: true})
+	})
+	if err != nil {
+		return leaf.annotate(err)
+	}
+
+	column := &c.columns[leaf.leaf]
+	err = c.file.forEachPage(ctx, g, leaf, func(p *page) {
+		chunk.addPage(p, c.summarizer.summarize(leaf.kind, p), c.summarizer.used)
+		for _, partition := range column.partitions {
+			partition.addValues(leaf, p.values, c.summarizer.used)
+		}
+		if e := column.envelope; e != nil && slices.ContainsFunc(c.summarizer.used, func(i int32) bool { return e.excludes(p.values.plain(int(i))) }) {
+			c.add(Mismatch{Subject: Index, Detail: "bounds for column " + e.name, HidesRows: true})
+		}
+		hasher.addPage(leaf, p)
+	})
+	if err != nil {
+		return err
+	}
+
+	chunk.finish()
+	column.summary.add(leaf.kind, chunk.summary)
+	return nil
+}
+
+// add records a mismatch, unless another row group or page has shown it already.
+func (c *fileCheck) add(m Mismatch) {
+	if !slices.Contains(c.report.Mismatches, m) {
+		c.report.Mismatches = append(c.report.Mismatches, m)
+	}
+}
+
+// resolveFields finds the leaves whose values can be compared with the entry.
+func (c *fileCheck) resolveFields() {
+	f := c.file
+	if f.opts.Schema == nil || c.entry.File == nil {
+		return
+	}
+
+	var resolved int
+	for _, field := range f.opts.Schema.Fields() {
+		projections, _ := project([]iceberg.NestedField{field}, f.root, "", nil) // The columns count as unchecked.
+		for _, p := range projections {
+			leaf := p.stored
+			if leaf == nil || !leaf.isLeaf() {
+				continue
+			}
+			resolved++
+			c.columns[leaf.leaf].envelope = envelopeOf(c.entry.File, p.field)
+			if !leaf.isReadableAs(p.field.Type) || leaf.needsRescaling(p.field.Type) || !leaf.hasKindOrder() || isGeospatial(p.field.Type) {
+				c.report.Unchecked = append(c.report.Unchecked,
+					fmt.Sprintf("the metrics and partition values of column %s where its stored type needs a conversion", p.field.Name))
+				continue
+			}
+			c.columns[leaf.leaf] = columnCheck{field: p.field, partitions: c.entry.partitionValues(p.field)}
+		}
+	}
+	if resolved < len(f.leaves) {
+		c.report.Unchecked = append(c.report.Unchecked, "the metrics of variants and of columns outside the current schema")
+	}
+}
+
+func isGeospatial(t iceberg.Type) bool {
+	switch t.(type) {
+	case iceberg.GeometryType, iceberg.GeographyType:
+		return true
+	}
+	return false
+}

@@ -1,0 +1,180 @@
+package audit
+
+import (
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/apache/iceberg-go"
+
+	"compactor/internal/scalar"
+)
+
+// compareEntry compares the manifest entry with the summaries of the columns.
+func (c *fileCheck) compareEntry() {
+	df := c.entry.File
+	if df.Count() != c.report.Rows {
+		c.add(Mismatch{Subject: RecordCount, Detail: "record count", HidesRows: true})
+	}
+	c.compareSplitOffsets(df.SplitOffsets())
+
+	recorded := metrics{
+		lower: df.LowerBoundValues(), upper: df.UpperBoundValues(),
+		values: df.ValueCounts(), nulls: df.NullValueCounts(), nans: df.NaNValueCounts(),
+	}
+	for i, checked := range c.columns {
+		if checked.field.Type == nil {
+			continue
+		}
+
+		leaf, s := c.file.leaves[i], checked.summary
+		column := &Column{Field: checked.field, Values: s.entries, Nulls: s.nulls, NaNs: s.nans}
+		if s.hasBounds() {
+			column.Min, column.Max = leaf.normalize(s.min, column.Field.Type), leaf.normalize(s.max, column.Field.Type)
+		}
+
+		if !recorded.admitBounds(column) {
+			c.add(Mismatch{Subject: Bounds, Detail: "bounds for column " + column.Field.Name, Column: column, HidesRows: true})
+		} else if isWrong, hidesRows := recorded.compareCounts(column, leaf); isWrong {
+			c.add(Mismatch{Subject: Counts, Detail: "value, null or NaN counts for column " + column.Field.Name, Column: column, HidesRows: hidesRows})
+		}
+		for _, p := range checked.partitions {
+			if !p.admitsColumn(column) {
+				c.add(Mismatch{Subject: Partition, Detail: fmt.Sprintf("value of partition field %q", p.Name), HidesRows: true})
+			}
+		}
+	}
+}
+
+// metrics holds the column metrics of an entry, by field ID.
+type metrics struct {
+	lower, upper        map[int][]byte
+	values, nulls, nans map[int]int64
+}
+
+// admitBounds reports whether the bounds admit all values. They may be absent, or wider than necessary.
+func (m metrics) admitBounds(c *Column) bool {
+	lower, hasLower := m.lower[c.Field.ID]
+	upper, hasUpper := m.upper[c.Field.ID]
+	if c.Min != nil && c.Field.Type == iceberg.PrimitiveTypes.UUID {
+		return admitUUIDs(string(lower), string(upper), c.Min.(string), c.Max.(string))
+	}
+	return c.Min == nil ||
+		(!hasLower || scalar.IsLowerBound(c.Field.Type, lower, c.Min)) && (!hasUpper || scalar.IsUpperBound(c.Field.Type, upper, c.Max))
+}
+
+// admitUUIDs compares only where signed and unsigned order agree, because Iceberg Java compares each half of
+// a UUID as a signed number.
+func admitUUIDs(lower, upper, smallest, largest string) bool {
+	const size, half = 16, 8
+	isComparable := func(bound string) bool {
+		return len(bound) == size && bound[0]>>7 == smallest[0]>>7 && bound[0]>>7 == largest[0]>>7
+	}
+	return (!isComparable(lower) || lower[:half] <= smallest[:half]) && (!isComparable(upper) || upper[:half] >= largest[:half])
+}
+
+// compareCounts reports whether a count is wrong, and whether a query could skip matching rows because of it.
+func (m metrics) compareCounts(c *Column, leaf *node) (isWrong, hidesRows bool) {
+	id := c.Field.ID
+	differs := func(recorded map[int]int64, actual int64) bool {
+		n, found := recorded[id]
+		return found && n >= 0 && n != actual
+	}
+	claimsAll := func(recorded map[int]int64, actual int64) bool {
+		return differs(recorded, actual) && recorded[id] == m.values[id] && actual < c.Values
+	}
+	claimsNone := func(recorded map[int]int64, actual int64) bool { return differs(recorded, actual) && recorded[id] == 0 }
+
+	// Writers disagree on how to count the entries of a null struct or an empty list.
+	if isNested := leaf.path != leaf.Name; isNested {
+		hidesRows = claimsNone(m.nans, c.NaNs) || claimsAll(m.nulls, c.Nulls) && c.Nulls < c.Values && m.values[id] > 0
+		return hidesRows, hidesRows
+	}
+	isWrong = differs(m.values, c.Values) || differs(m.nulls, c.Nulls) || differs(m.nans, c.NaNs)
+	return isWrong, claimsNone(m.nulls, c.Nulls) || claimsAll(m.nulls, c.Nulls) || claimsNone(m.nans, c.NaNs) || claimsAll(m.nans, c.NaNs)
+}
+
+// compareSplitOffsets checks that the offsets are those of the row groups. Iceberg Java reads a row group
+// with the split that contains its midpoint. It therefore skips those before the first offset, and can read
+// one twice if the offsets are out of order. It ignores offsets that end beyond the file.
+func (c *fileCheck) compareSplitOffsets(offsets []int64) {
+	if len(offsets) == 0 {
+		return
+	}
+
+	isExact, hidesRows := true, !slices.IsSorted(offsets)
+	for _, g := range c.file.footer.RowGroups {
+		start, size := g.Columns[0].Meta.start(), int64(0)
+		for _, chunk := range g.Columns {
+			size += chunk.Meta.Size
+		}
+		isExact, hidesRows = isExact && slices.Contains(offsets, start), hidesRows || start+size/2 < offsets[0]
+	}
+
+	if hidesRows || !isExact || len(offsets) != len(c.file.footer.RowGroups) {
+		c.add(Mismatch{Subject: SplitOffsets, Detail: "split offsets", HidesRows: hidesRows && offsets[len(offsets)-1] < c.file.size})
+	}
+}
+
+// partitionValue is a field of a data file's partition.
+type partitionValue struct {
+	iceberg.PartitionField
+
+	source   iceberg.Type
+	value    any // normalized
+	violated bool
+}
+
+// partitionValues returns the partition values that derive from a field.
+func (e Entry) partitionValues(source iceberg.NestedField) (out []*partitionValue) {
+	if e.Spec == nil {
+		return nil
+	}
+	for _, f := range e.Spec.Fields() {
+		if _, void := f.Transform.(iceberg.VoidTransform); !void && f.SourceID() == source.ID {
+			out = append(out, &partitionValue{PartitionField: f, source: source.Type, value: scalar.Normalize(e.File.Partition()[f.FieldID])})
+		}
+	}
+	return out
+}
+
+// addValues checks the values at the given positions. If the transform preserves order, the minimum and
+// the maximum suffice.
+func (p *partitionValue) addValues(leaf *node, v *values, positions []int32) {
+	if !p.violated && !p.Transform.PreservesOrder() {
+		p.violated = slices.ContainsFunc(positions, func(i int32) bool { return !p.admits(leaf.normalize(v.at(leaf.kind, int(i)), p.source)) })
+	}
+}
+
+func (p *partitionValue) admitsColumn(c *Column) bool {
+	number, _ := p.value.(float64)
+	strayNulls := c.Nulls > 0 && p.value != nil
+	strayNaNs := c.NaNs > 0 && !math.IsNaN(number)
+	strayValues := c.Min != nil && (!p.admits(c.Min) || !p.admits(c.Max))
+	return !p.violated && !strayNulls && !strayNaNs && !strayValues
+}
+
+// admits reports whether a normalized, non-null value of the source column belongs to the partition.
+func (p *partitionValue) admits(source any) bool {
+	want := applyTransform(p.Transform, p.source, source)
+
+	// Iceberg Java before 0.11 rounded times before 1970 up, and readers still allow for that.
+	_, isTime := p.Transform.(iceberg.TimeTransform)
+	if n, _ := want.(int64); want == nil || isTime && n < 0 && p.value == n+1 {
+		return true
+	}
+	return want == p.value || scalar.Compare(want, p.value) == 0
+}
+
+// applyTransform returns the normalized result for a normalized value of type t, or nil if there is none.
+func applyTransform(transform iceberg.Transform, t iceberg.Type, v any) any {
+	if _, identity := transform.(iceberg.IdentityTransform); identity {
+		return v
+	}
+	literal, err := iceberg.LiteralFromBytes(t, scalar.EncodeBound(t, v))
+	result := transform.Apply(iceberg.Optional[iceberg.Literal]{Val: literal, Valid: err == nil})
+	if !result.Valid {
+		return nil
+	}
+	return scalar.Normalize(result.Val.Any())
+}

@@ -1,0 +1,207 @@
+package audit
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/apache/iceberg-go"
+)
+
+const (
+	magic        = "PAR1"
+	trailerBytes = 8 // the footer's length and the magic number
+	// tailBytes is the size of the first read from the end of a file.
+	tailBytes = 64 << 10
+	// maxFooterBytes is the size of the largest supported footer.
+	maxFooterBytes = 32 << 20
+	// maxPrefetchBytes limits the adjacent chunks or page indexes that are read with one request.
+	maxPrefetchBytes = 4 << 20
+)
+
+// Reserve waits for memory and returns a function that releases it.
+type Reserve func(bytes int64) (release func(), err error)
+
+// Options describes the table of a file, and limits memory.
+type Options struct {
+	// Schema has the fields to compare or to hash. It is nil for a file that belongs to no table.
+	Schema      *iceberg.Schema
+	NameMapping iceberg.NameMapping
+	// ReserveChunk is called before a column chunk is read, ReservePages before it is decoded, and
+	// ReserveRows before state is allocated for each row of a row group. Hashing a variant holds the
+	// reservations for all of its columns at once. Nil means no limit.
+	ReserveChunk, ReservePages, ReserveRows Reserve
+}
+
+// File is an open Parquet file. It is not safe for concurrent use.
+type File struct {
+	src  io.ReaderAt
+	size int64
+	opts Options
+
+	footer    footer
+	footerAt  int64
+	root      *node
+	leaves    []*node
+	hasOwnIDs bool
+
+	tail, indexes, chunks extent // parts of the file that are in memory
+}
+
+// extent is a range of a file's bytes.
+type extent struct {
+	offset int64
+	data   []byte
+}
+
+// Open reads and validates the footer of a file of the given size. The caller must keep src open while
+// it uses the result. The errors of Open and of all methods wrap ErrCorrupt or ErrUnsupported, or come
+// from src, the context or a Reserve function.
+func Open(src io.ReaderAt, size int64, o Options) (_ *File, err error) {
+	defer recoverAsCorrupt(&err)
+	f := &File{src: src, size: size, opts: o}
+	if err := f.readFooter(); err != nil {
+		return nil, err
+	}
+	if err := f.buildTree(); err != nil {
+		return nil, err
+	}
+
+	var rows int64
+	for i, g := range f.footer.RowGroups {
+		if len(g.Columns) != len(f.leaves) {
+			return nil, corruptf("row group %d does not match the schema", i)
+		}
+		if rows += g.Rows; g.Rows < 0 || rows < 0 {
+			return nil, corruptf("row group %d has the invalid row count %d", i, g.Rows)
+		}
+	}
+	if rows != f.footer.Rows {
+		return nil, corruptf("row count is %d in the row groups but %d in the footer", rows, f.footer.Rows)
+	}
+
+	// The chunks of an empty row group may have no valid offsets.
+	f.footer.RowGroups = slices.DeleteFunc(f.footer.RowGroups, func(g rowGroup) bool { return g.Rows == 0 })
+	return f, nil
+}
+
+// Size returns the size of the file in bytes.
+func (f *File) Size() int64 { return f.size }
+
+// HasFieldIDs reports whether the file itself stores field IDs.
+func (f *File) HasFieldIDs() bool { return f.hasOwnIDs }
+
+// FieldIDs returns the IDs of the file's leaf columns, from the file or from the name mapping.
+func (f *File) FieldIDs() (ids []int) {
+	for _, leaf := range f.leaves {
+		if leaf.FieldID.Valid {
+			ids = append(ids, int(leaf.FieldID.V))
+		}
+	}
+	return ids
+}
+
+func (f *File) readFooter() error {
+	if f.size < int64(len(magic)+trailerBytes) {
+		return corruptf("file is too short (size %d)", f.size)
+	}
+	if err := f.prefetch(&f.tail, f.size-min(f.size, tailBytes), f.size); err != nil {
+		return err
+	}
+
+	trailer := f.tail.data[len(f.tail.data)-trailerBytes:]
+	length := int64(binary.LittleEndian.Uint32(trailer))
+	f.footerAt = f.size - trailerBytes - length
+	switch ending := string(trailer[4:]); {
+	case ending == "PARE":
+		return unsupportedf("encrypted file")
+	case ending != magic:
+		return corruptf("missing magic number at end of file")
+	case f.footerAt < int64(len(magic)):
+		return corruptf("footer length %d does not fit file size %d", length, f.size)
+	case length > maxFooterBytes:
+		return unsupportedf("footer of %d bytes", length)
+	}
+
+	raw, err := f.read(f.footerAt, length)
+	if err != nil {
+		return err
+	}
+	if _, err := decodeThrift(raw, &f.footer); err != nil {
+		return fmt.Errorf("read footer: %w", err)
+	}
+	if f.footer.Encryption != nil {
+		return unsupportedf("encrypted file")
+	}
+	return nil
+}
+
+// contains reports whether a range is within the file.
+func (f *File) contains(offset, length int64) bool {
+	return offset >= 0 && length >= 0 && offset <= f.size-length
+}
+
+// read returns a range of the file, from memory if possible. The result must not be modified.
+func (f *File) read(offset, length int64) ([]byte, error) {
+	if !f.contains(offset, length) {
+		return nil, corruptf("%d bytes at offset %d are outside the file", length, offset)
+	}
+	for _, e := range []extent{f.chunks, f.indexes, f.tail} {
+		if at := offset - e.offset; at >= 0 && at+length <= int64(len(e.data)) {
+			return e.data[at : at+length], nil
+		}
+	}
+
+	data := make([]byte, length)
+	if n, err := f.src.ReadAt(data, offset); n < len(data) {
+		return nil, fmt.Errorf("read %d bytes at %d: %w", length, offset, errors.Join(err, io.ErrUnexpectedEOF))
+	}
+	return data, nil
+}
+
+// prefetch keeps a range in memory, unless it is large or invalid.
+func (f *File) prefetch(into *extent, from, to int64) error {
+	if to-from > maxPrefetchBytes || !f.contains(from, to-from) {
+		return nil
+	}
+	data, err := f.read(from, to-from)
+	*into = extent{from, data}
+	return err
+}
+
+// prefetchChunks reads the chunks of the given leaves together if they are small and mostly adjacent.
+func (f *File) prefetchChunks(g *rowGroup, leaves []*node) error {
+	from, to, needed := f.size, int64(0), int64(0)
+	for _, leaf := range leaves {
+		m := &g.Columns[leaf.leaf].Meta
+		from, to, needed = min(from, m.start()), max(to, m.start()+m.Size), needed+m.Size
+	}
+	if len(leaves) < 2 || 2*needed < to-from {
+		return nil
+	}
+	return f.prefetch(&f.chunks, from, to)
+}
+
+// prefetchIndexes reads the page indexes, which writers place just before the footer.
+func (f *File) prefetchIndexes() error {
+	from := f.footerAt
+	for _, g := range f.footer.RowGroups {
+		for _, c := range g.Columns {
+			for _, offset := range []int64{c.ColumnIndexOffset, c.OffsetIndexOffset} {
+				if offset > 0 {
+					from = min(from, offset)
+				}
+			}
+		}
+	}
+	return f.prefetch(&f.indexes, from, f.footerAt)
+}
+
+func (r Reserve) reserve(bytes int64) (release func(), err error) {
+	if r == nil {
+		return func() {}, nil
+	}
+	return r(bytes)
+}

@@ -1,0 +1,245 @@
+package audit
+
+import (
+	"math"
+	"math/big"
+
+	"github.com/apache/iceberg-go"
+	"github.com/zeebo/xxh3"
+
+	"compactor/internal/scalar"
+)
+
+// mix is the finalizer of SplitMix64. It is a bijection.
+func mix(x uint64) uint64 {
+	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9
+	x = (x ^ x>>27) * 0x94d049bb133111eb
+	return x ^ x>>31
+}
+
+// golden is an odd constant that spreads small numbers over all bits.
+const golden = 0x9e3779b97f4a7c15
+
+// columnHasher adds the hash of one field to each row.
+type columnHasher struct {
+	projection
+
+	lane  int
+	salt  uint64 // differs for each field and lane
+	isKey bool
+	// nulls has the hash of an entry without a stored value, by definition level.
+	nulls []uint64
+	// inherit, if not nil, replaces the null of a row lineage column.
+	inherit func(pos int64) int64
+
+	rows       []uint64
+	firstRow   int64
+	row        int    // the last that has received an entry
+	state      uint64 // of that row's entries so far
+	hashes     []uint64
+	dictionary *values // whose hashes are in hashes, or nil
+}
+
+func newColumnHasher(p projection, e Entry, lane int, isKey bool) (*columnHasher, error) {
+	c := &columnHasher{projection: p, lane: lane, isKey: isKey, salt: mix(uint64(2*p.field.ID+lane+1) * golden)}
+	if p.stored != nil && p.stored.isLeaf() && !p.stored.isReadableAs(p.field.Type) {
+		return nil, unsupportedf("column %s is not stored as %s", p.field.Name, p.field.Type)
+	}
+
+	fill, err := p.fillValue(e)
+	if err != nil {
+		return nil, err
+	}
+	for def := range maxDepth + 1 {
+		depth := p.depth(uint8(def))
+		switch {
+		case fill != nil && depth == len(p.steps):
+			c.nulls = append(c.nulls, c.hashScalar(fill))
+		case isKey:
+			c.nulls = append(c.nulls, mix(^c.salt*golden))
+		default:
+			c.nulls = append(c.nulls, mix((^c.salt+uint64(depth))*golden))
+		}
+		if depth == len(p.steps) {
+			break // Higher levels belong to a sibling or have a value.
+		}
+	}
+
+	switch p.field.ID {
+	case iceberg.LastUpdatedSequenceNumberFieldID:
+		c.inherit = func(int64) int64 { return e.Sequence }
+	case iceberg.RowIDFieldID:
+		if e.FirstRowID != nil {
+			c.inherit = func(pos int64) int64 { return *e.FirstRowID + pos }
+		}
+	}
+	return c, nil
+}
+
+// fillValue returns the normalized value of a field that the file lacks: that of an identity partition
+// field, or else the initial default. Nil stands for null.
+func (p *projection) fillValue(e Entry) (any, error) {
+	if p.stored != nil || !p.takesDefault {
+		return nil, nil
+	}
+
+	for _, partition := range e.partitionValues(p.field) {
+		if _, identity := partition.Transform.(iceberg.IdentityTransform); identity {
+			return partition.value, nil
+		}
+	}
+	fill, isValid := scalar.FromJSON(p.field.Type, p.field.InitialDefault)
+	if !isValid || fill != nil && scalar.Normalize(fill) == nil {
+		return nil, unsupportedf("the initial default of column %s", p.field.Name)
+	}
+	return scalar.Normalize(fill), nil
+}
+
+func (c *columnHasher) startChunk(rows []uint64, firstRow int64) {
+	c.rows, c.firstRow, c.row, c.dictionary = rows, firstRow, -1, nil
+}
+
+// add adds the hash of the next entry. Within a row, the order of the entries matters.
+func (c *columnHasher) add(rep uint8, hash uint64) {
+	if rep == 0 {
+		c.row++
+		c.state = hash
+	} else {
+		c.state = mix(c.state*golden + hash + uint64(rep))
+	}
+	c.rows[c.row] += c.state
+}
+
+// addNull adds an entry for which the file stores no value.
+func (c *columnHasher) addNull(rep, def uint8) {
+	if c.inherit != nil {
+		c.add(rep, c.hashNumber(c.inherit(c.firstRow+int64(c.row)+1)))
+	} else {
+		c.add(rep, c.nulls[min(int(def), len(c.nulls)-1)])
+	}
+}
+
+// addPage adds a page of the field's own column, or of a sibling if the file lacks the field.
+func (c *columnHasher) addPage(leaf *node, p *page) {
+	if c.stored != nil {
+		c.hashValues(p)
+		if leaf.rep == 0 && p.present == p.entries() {
+			c.addFlat(p)
+			return
+		}
+	}
+
+	present := 0
+	for i := range p.entries() {
+		var rep, def uint8
+		if leaf.rep > 0 {
+			rep = p.rep[i]
+		}
+		if leaf.def > 0 {
+			def = p.def[i]
+		}
+
+		switch {
+		case c.stored == nil && rep > c.parent.rep: // A list within the sibling continues.
+		case c.stored == nil || def < leaf.def:
+			c.addNull(rep, def)
+		default:
+			c.add(rep, c.hashes[p.valueIndex(present)])
+			present++
+		}
+	}
+}
+
+// addFlat is the fast path for a page with exactly one value per row.
+func (c *columnHasher) addFlat(p *page) {
+	rows := c.rows[c.row+1:][:p.present]
+	c.row += p.present
+	if p.isIndexed {
+		for i, index := range p.indices {
+			rows[i] += c.hashes[index]
+		}
+		return
+	}
+	for i, hash := range c.hashes {
+		rows[i] += hash
+	}
+}
+
+// hashValues sets hashes for the values of a page. It hashes a dictionary only once.
+func (c *columnHasher) hashValues(p *page) {
+	if p.isIndexed && c.dictionary == p.values {
+		return
+	}
+	if c.dictionary = nil; p.isIndexed {
+		c.dictionary = p.values
+	}
+
+	v, leaf := p.values, c.stored
+	c.hashes = resize(c.hashes, v.count)
+	switch {
+	case leaf.needsRescaling(c.field.Type):
+		for i := range c.hashes {
+			// A dictionary can have unused entries, so an inexact value is not an error. It matches no other.
+			number, isExact := leaf.rescale(v, i, unitOf(c.field.Type))
+			if c.hashes[i] = c.hashNumber(number); !isExact {
+				c.hashes[i] = c.hashBytes(v.plain(i))
+			}
+		}
+	case leaf.kind == byteStrings:
+		for i := range c.hashes {
+			c.hashes[i] = c.hashBytes(v.plain(i))
+		}
+	case leaf.kind == wideDecimals:
+		for i := range c.hashes {
+			c.hashes[i] = c.hashInt128(toInt128(v.plain(i)))
+		}
+	case leaf.kind == floats:
+		for i := range c.hashes {
+			c.hashes[i] = c.hashFloatKey(v.numbers[i])
+		}
+	default:
+		for i := range c.hashes {
+			c.hashes[i] = c.hashNumber(v.numbers[i])
+		}
+	}
+}
+
+func (c *columnHasher) hashNumber(n int64) uint64 { return mix(uint64(n) ^ c.salt) }
+func (c *columnHasher) hashBytes(b []byte) uint64 { return xxh3.HashSeed(b, c.salt) }
+
+func (c *columnHasher) hashFloatKey(key int64) uint64 {
+	if c.isKey && isNaNKey(key) {
+		key = math.MaxInt64
+	}
+	return c.hashNumber(key)
+}
+
+// hashInt128 equals hashNumber for a value that fits in 64 bits.
+func (c *columnHasher) hashInt128(high int64, low uint64) uint64 {
+	if high == int64(low)>>63 {
+		return c.hashNumber(int64(low))
+	}
+	return mix(c.hashNumber(high)*golden + low)
+}
+
+// hashScalar returns the hash that a normalized value would have if it were stored.
+func (c *columnHasher) hashScalar(v any) uint64 {
+	switch v := v.(type) {
+	case bool:
+		if v {
+			return c.hashNumber(1)
+		}
+		return c.hashNumber(0)
+	case float64:
+		if c.field.Type.Equals(iceberg.PrimitiveTypes.Float32) {
+			v = float64(float32(v))
+		}
+		return c.hashFloatKey(floatKey(v))
+	case string:
+		return c.hashBytes([]byte(v))
+	case *big.Int:
+		return c.hashInt128(toInt128(scalar.EncodeBound(iceberg.DecimalType{}, v)))
+	default:
+		return c.hashNumber(v.(int64))
+	}
+}

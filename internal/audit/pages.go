@@ -1,0 +1,363 @@
+package audit
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"hash/crc32"
+	"math/bits"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/parquet-go/parquet-go/format"
+)
+
+const (
+	// maxPageEntries limits a page, because a few bytes can declare any number of levels.
+	maxPageEntries = 1 << 24
+	// entryBytes is the memory for decoding, summarizing and hashing an entry of a page or a dictionary.
+	entryBytes = 32
+)
+
+// storedPage is a page that has not been decompressed.
+type storedPage struct {
+	format.PageHeader
+
+	offset int64 // in the file
+	size   int   // including the header
+	body   []byte
+}
+
+// entries returns the number of values, nulls and empty lists.
+func (p *storedPage) entries() int {
+	switch p.Type {
+	case format.DataPage:
+		return int(p.DataPageHeader.V.NumValues)
+	case format.DataPageV2:
+		return int(p.DataPageHeaderV2.V.NumValues)
+	default:
+		return int(p.DictionaryPageHeader.V.NumValues)
+	}
+}
+
+func (p *storedPage) encoding() format.Encoding {
+	if p.Type == format.DataPageV2 {
+		return p.DataPageHeaderV2.V.Encoding
+	}
+	return p.DataPageHeader.V.Encoding
+}
+
+const plainDictionary = format.PlainDictionary //nolint:staticcheck // Old files use it.
+
+func isDictionaryEncoding(e format.Encoding) bool {
+	return e == format.RLEDictionary || e == plainDictionary
+}
+
+// page is a decoded data page.
+type page struct {
+	*storedPage
+
+	rep, def []uint8 // one per entry; empty if the maximum level is 0
+	present  int     // entries with a value
+	firstRow int64   // rows that started in the chunk's earlier pages
+
+	values    *values // the page's own, or the dictionary
+	indices   []int32 // into values, for each present value
+	isIndexed bool
+}
+
+// valueIndex returns the position in values of the ith value that is present.
+func (p *page) valueIndex(i int) int {
+	if p.isIndexed {
+		return int(p.indices[i])
+	}
+	return i
+}
+
+// chunkReader decodes the pages of a column chunk in order.
+type chunkReader struct {
+	leaf  *node
+	chunk *columnChunk
+	codec format.CompressionCodec
+	// compressesAll is set for Arrow C++ before 3.0, which marks compressed pages as uncompressed (ARROW-10353).
+	compressesAll bool
+
+	stored          []storedPage // the data pages
+	decoded         int          // how many of them next has returned
+	rows, totalRows int64
+	dictionary      *values // nil if there is none
+	releases        []func()
+
+	page                      page
+	pageBytes, dictionaryData []byte
+	pageValues, entries       valueDecoder
+}
+
+// chunkReaders lets chunks reuse the memory for decoding.
+var chunkReaders = sync.Pool{New: func() any { return new(chunkReader) }}
+
+// forEachPage calls visit for each data page of a chunk. A page is valid only during the call.
+func (f *File) forEachPage(ctx context.Context, g *rowGroup, leaf *node, visit func(*page)) error {
+	r, err := f.openChunk(g, leaf)
+	if err != nil {
+		return leaf.annotate(err)
+	}
+	defer r.close()
+
+	for ctx.Err() == nil {
+		p, err := r.next()
+		if p == nil {
+			return leaf.annotate(err)
+		}
+		visit(p)
+	}
+	return context.Cause(ctx)
+}
+
+// annotate adds the name of the column to a non-nil error.
+func (n *node) annotate(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("column %s: %w", n.path, err)
+}
+
+// openChunk reads a column chunk, verifies its checksums and decodes its dictionary. The caller must
+// close the result.
+func (f *File) openChunk(g *rowGroup, leaf *node) (_ *chunkReader, err error) {
+	chunk := &g.Columns[leaf.leaf]
+	switch m := &chunk.Meta; {
+	case chunk.FilePath != "":
+		return nil, unsupportedf("column data in another file")
+	case m.Type != leaf.Type.V || leaf.width() <= 0 && m.Type != format.ByteArray:
+		return nil, corruptf("invalid physical type")
+	case m.start() < int64(len(magic)) || m.Size < 0 || m.Size > f.footerAt-m.start():
+		return nil, corruptf("invalid column chunk (size %d, offset %d)", m.Size, m.start())
+	}
+
+	r := chunkReaders.Get().(*chunkReader)
+	r.leaf, r.chunk, r.codec, r.totalRows = leaf, chunk, chunk.Meta.Codec, g.Rows
+	r.compressesAll = strings.HasPrefix(f.footer.CreatedBy, "parquet-cpp version ")
+	r.pageValues.leaf, r.entries.leaf = leaf, leaf
+	if err := r.load(f); err != nil {
+		r.close()
+		return nil, err
+	}
+	return r, nil
+}
+
+func (r *chunkReader) load(f *File) error {
+	m := &r.chunk.Meta
+	if err := r.reserve(f.opts.ReserveChunk, m.Size); err != nil {
+		return err
+	}
+	raw, err := f.read(m.start(), m.Size)
+	if err != nil {
+		return err
+	}
+	if err := r.splitPages(raw); err != nil {
+		return err
+	}
+
+	var dictionary *storedPage
+	var entries, pageBytes, dictionaryBytes int64
+	if len(r.stored) > 0 && r.stored[0].Type == format.DictionaryPage {
+		dictionary, r.stored = &r.stored[0], r.stored[1:]
+		dictionaryBytes = int64(dictionary.UncompressedPageSize) + entryBytes*int64(dictionary.entries())
+	}
+	for _, p := range r.stored {
+		entries += int64(p.entries())
+		pageBytes = max(pageBytes, 2*int64(p.UncompressedPageSize)+entryBytes*int64(p.entries()))
+	}
+	if entries != m.Values {
+		return corruptf("value count is %d in the pages but %d in the column metadata", entries, m.Values)
+	}
+	if err := r.reserve(f.opts.ReservePages, pageBytes+dictionaryBytes); err != nil || dictionary == nil {
+		return err
+	}
+
+	plain, err := decompress(r.codec, dictionary.body, int(dictionary.UncompressedPageSize), &r.dictionaryData)
+	if err == nil {
+		r.dictionary, err = r.entries.decode(format.Plain, plain, dictionary.entries())
+	}
+	if err != nil {
+		return fmt.Errorf("dictionary: %w", err)
+	}
+	return nil
+}
+
+func (r *chunkReader) reserve(from Reserve, size int64) error {
+	release, err := from.reserve(size)
+	if err == nil {
+		r.releases = append(r.releases, release)
+	}
+	return err
+}
+
+// splitPages parses the page headers and verifies the checksums.
+func (r *chunkReader) splitPages(raw []byte) error {
+	for offset := r.chunk.Meta.start(); len(raw) > 0; {
+		p := storedPage{offset: offset}
+		headerSize, err := decodeThrift(raw, &p.PageHeader)
+		if err != nil {
+			return fmt.Errorf("read page header: %w", err)
+		}
+		if p.CompressedPageSize < 0 || p.UncompressedPageSize < 0 || int(p.CompressedPageSize) > len(raw)-headerSize {
+			return corruptf("invalid page size (compressed %d, available %d)", p.CompressedPageSize, len(raw)-headerSize)
+		}
+		p.size = headerSize + int(p.CompressedPageSize)
+		p.body, raw, offset = raw[headerSize:p.size], raw[p.size:], offset+int64(p.size)
+
+		isData := p.Type == format.DataPage && p.DataPageHeader.Valid || p.Type == format.DataPageV2 && p.DataPageHeaderV2.Valid
+		isDictionary := p.Type == format.DictionaryPage && p.DictionaryPageHeader.Valid && len(r.stored) == 0
+		switch {
+		case p.CRC != 0 && uint32(p.CRC) != crc32.ChecksumIEEE(p.body):
+			return corruptf("page checksum mismatch")
+		case p.Type == format.IndexPage:
+		case !isData && !isDictionary || p.entries() < 0:
+			return corruptf("invalid page header")
+		case p.entries() > maxPageEntries:
+			return unsupportedf("a page has %d values", p.entries())
+		default:
+			r.stored = append(r.stored, p)
+		}
+	}
+	return nil
+}
+
+// close releases the chunk's memory. It keeps small buffers for the next chunk.
+func (r *chunkReader) close() {
+	for _, release := range slices.Backward(r.releases) {
+		release()
+	}
+
+	const maxRetainedBytes = 8 << 20
+	retained := cap(r.pageBytes) + cap(r.dictionaryData) + cap(r.pageValues.buffer) +
+		entryBytes*max(cap(r.page.def), cap(r.page.indices), cap(r.pageValues.values.numbers), cap(r.entries.values.numbers))
+	if retained <= maxRetainedBytes {
+		r.chunk, r.stored, r.dictionary, r.releases, r.decoded, r.rows = nil, nil, nil, nil, 0, 0
+		r.page.storedPage, r.pageValues.values.data, r.entries.values.data, r.pageValues.last = nil, nil, nil, nil
+		chunkReaders.Put(r)
+	}
+}
+
+// next returns the next data page, which is valid until the next call. After the last, it returns nil.
+func (r *chunkReader) next() (*page, error) {
+	if r.decoded == len(r.stored) && r.rows != r.totalRows {
+		return nil, r.rowCountError()
+	}
+	if r.decoded == len(r.stored) {
+		return nil, nil
+	}
+
+	p := &r.page
+	p.storedPage, p.firstRow = &r.stored[r.decoded], r.rows
+	if err := r.decode(p); err != nil {
+		return nil, fmt.Errorf("page %d: %w", r.decoded, err)
+	}
+	r.decoded++
+
+	switch {
+	case r.leaf.rep == 0:
+		r.rows += int64(p.entries())
+	case len(p.rep) > 0 && p.rep[0] != 0 && r.rows == 0:
+		return nil, corruptf("column chunk starts in the middle of a row")
+	default:
+		r.rows += int64(bytes.Count(p.rep, []byte{0}))
+	}
+	if r.rows > r.totalRows {
+		return nil, r.rowCountError()
+	}
+	return p, nil
+}
+
+func (r *chunkReader) rowCountError() error {
+	return corruptf("row count is %d in the pages but %d in the row group", r.rows, r.totalRows)
+}
+
+func (r *chunkReader) decode(p *page) (err error) {
+	var rep, def, encoded []byte
+	if p.entries() > 0 {
+		if rep, def, encoded, err = r.splitSections(p.storedPage); err != nil {
+			return err
+		}
+	}
+	if p.rep, err = decodeAndCheckLevels(p.rep, rep, r.leaf.rep, p.entries()); err != nil {
+		return fmt.Errorf("repetition levels: %w", err)
+	}
+	if p.def, err = decodeAndCheckLevels(p.def, def, r.leaf.def, p.entries()); err != nil {
+		return fmt.Errorf("definition levels: %w", err)
+	}
+	if p.present = p.entries(); r.leaf.def > 0 {
+		p.present = bytes.Count(p.def, []byte{r.leaf.def})
+	}
+
+	if p.isIndexed = p.present > 0 && isDictionaryEncoding(p.encoding()); !p.isIndexed {
+		p.values, err = r.pageValues.decode(p.encoding(), encoded, p.present)
+		return err
+	}
+	if p.values = r.dictionary; p.values == nil {
+		return corruptf("dictionary-encoded page without a dictionary page")
+	}
+	if p.indices, err = decodeIndices(p.indices, encoded, p.present); err != nil {
+		return err
+	}
+	for _, index := range p.indices {
+		if uint32(index) >= uint32(p.values.count) {
+			return corruptf("dictionary index %d out of range with length %d", uint32(index), p.values.count)
+		}
+	}
+	return nil
+}
+
+// splitSections decompresses a data page, and returns its levels and values.
+func (r *chunkReader) splitSections(p *storedPage) (rep, def, encoded []byte, err error) {
+	size := int(p.UncompressedPageSize)
+	if h := &p.DataPageHeaderV2.V; p.Type == format.DataPageV2 {
+		repSize, defSize := int(h.RepetitionLevelsByteLength), int(h.DefinitionLevelsByteLength)
+		if repSize < 0 || defSize < 0 || repSize+defSize > min(len(p.body), size) {
+			return nil, nil, nil, errShortPage
+		}
+		rep, def, encoded = p.body[:repSize], p.body[repSize:repSize+defSize], p.body[repSize+defSize:]
+
+		codec := r.codec
+		if len(encoded) == 0 || h.IsCompressed.Valid && !h.IsCompressed.V && !r.compressesAll {
+			codec = format.Uncompressed
+		}
+		encoded, err = decompress(codec, encoded, size-repSize-defSize, &r.pageBytes)
+		return rep, def, encoded, err
+	}
+
+	h := &p.DataPageHeader.V
+	if r.leaf.rep > 0 && h.RepetitionLevelEncoding != format.RLE || r.leaf.def > 0 && h.DefinitionLevelEncoding != format.RLE {
+		return nil, nil, nil, unsupportedf("deprecated level encoding")
+	}
+	encoded, err = decompress(r.codec, p.body, size, &r.pageBytes)
+	if err == nil && r.leaf.rep > 0 {
+		rep, encoded, err = cutPrefixed(encoded)
+	}
+	if err == nil && r.leaf.def > 0 {
+		def, encoded, err = cutPrefixed(encoded)
+	}
+	return rep, def, encoded, err
+}
+
+func decodeAndCheckLevels(dst, src []byte, maxLevel uint8, n int) ([]uint8, error) {
+	if maxLevel == 0 || n == 0 {
+		return dst[:0], nil
+	}
+	levels, err := decodeLevels(dst, src, bits.Len8(maxLevel), n)
+	if err != nil {
+		return nil, err
+	}
+
+	// Counting is much faster than a loop, and most columns have two levels.
+	if maxLevel == 1 && bytes.Count(levels, []byte{0})+bytes.Count(levels, []byte{1}) == n {
+		return levels, nil
+	}
+	if highest := slices.Max(levels); highest > maxLevel {
+		return nil, corruptf("level %d exceeds the maximum %d", highest, maxLevel)
+	}
+	return levels, nil
+}
