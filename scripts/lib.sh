@@ -26,9 +26,12 @@ govulncheck_version=v1.11.0
 licenses_version=v2.0.1
 
 # The Iceberg runtime for the PySpark version in internal/testing/interop/engines/requirements-spark.txt.
-# Keep it in sync with internal/testing/interop/spark_test.go.
+# Keep it in sync with internal/testing/testenv/spark.go.
 iceberg_version=1.11.0
 spark_scala=4.0_2.13
+# The same for requirements-spark-latest.txt.
+latest_iceberg_version=1.12.0
+latest_spark_scala=4.1_2.13
 
 # Trino, Nessie and their JVM. Keep them in sync with internal/testing/testenv/trino.go and nessie.go.
 trino_version=476

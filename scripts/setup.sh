@@ -8,6 +8,7 @@
 #   scripts/setup.sh model        Spin and a C compiler (*)
 #   scripts/setup.sh integration  the remaining servers, a browser, PyIceberg and DuckDB (*)
 #   scripts/setup.sh spark        Spark with the Iceberg runtime
+#   scripts/setup.sh spark-latest the same with the latest releases
 #   scripts/setup.sh engines      Trino, Nessie, ClickHouse, Velox, fastparquet and older DuckDB releases
 #   scripts/setup.sh streams      Flink and Kafka Connect with their Iceberg sinks
 #   scripts/setup.sh bench        the TPC-H generator, and the tools that the benchmarks compare with
@@ -193,11 +194,11 @@ azurite() {
 		npm install --prefix "$1" --no-audit --no-fund --omit=dev --omit=optional --ignore-scripts --loglevel=error "azurite@$azurite_version"
 }
 
-# spark_jars DIR downloads the Iceberg Spark runtime and AWS bundle from Maven Central.
+# spark_jars SPARK_SCALA VERSION DIR downloads the Iceberg Spark runtime and AWS bundle from Maven Central.
 spark_jars() {
 	local artifact
-	for artifact in "iceberg-spark-runtime-$spark_scala" iceberg-aws-bundle; do
-		mvn -q -B dependency:copy "-Dartifact=org.apache.iceberg:$artifact:$iceberg_version" "-DoutputDirectory=$1" || return
+	for artifact in "iceberg-spark-runtime-$1" iceberg-aws-bundle; do
+		mvn -q -B dependency:copy "-Dartifact=org.apache.iceberg:$artifact:$2" "-DoutputDirectory=$3" || return
 	done
 }
 
@@ -225,13 +226,14 @@ engines_env() {
 	install_if_changed "$1" "$root/internal/testing/interop/engines/$2" python_env "$2"
 }
 
+# setup_spark NAME SPARK_SCALA VERSION installs the PySpark of requirements-NAME.txt with an Iceberg runtime.
 setup_spark() {
 	require_java
 	setup_hive
-	engines_env engines-spark requirements-spark.txt
-	if [ ! -d "$cache/iceberg-spark-$spark_scala-$iceberg_version" ]; then
-		log "fetching the Iceberg runtime $iceberg_version for Spark"
-		install_cached "iceberg-spark-$spark_scala-$iceberg_version" spark_jars || die "the Iceberg runtime for Spark could not be fetched"
+	engines_env "engines-$1" "requirements-$1.txt"
+	if [ ! -d "$cache/iceberg-spark-$2-$3" ]; then
+		log "fetching the Iceberg runtime $3 for Spark"
+		install_cached "iceberg-spark-$2-$3" spark_jars "$2" "$3" || die "the Iceberg runtime for Spark could not be fetched"
 	fi
 }
 
@@ -386,7 +388,8 @@ check) setup_check ;;
 test) setup_test ;;
 model) setup_model ;;
 integration) setup_integration ;;
-spark) setup_spark ;;
+spark) setup_spark spark "$spark_scala" "$iceberg_version" ;;
+spark-latest) setup_spark spark-latest "$latest_spark_scala" "$latest_iceberg_version" ;;
 engines) setup_engines ;;
 streams) setup_streams ;;
 bench)
@@ -398,5 +401,5 @@ all)
 	setup_model
 	setup_integration
 	;;
-*) die "usage: scripts/setup.sh [test|check|model|integration|spark|engines|streams|bench]" ;;
+*) die "usage: scripts/setup.sh [test|check|model|integration|spark|spark-latest|engines|streams|bench]" ;;
 esac
