@@ -18,7 +18,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/engine"
 	"compactor/internal/testing/rewritetest"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
@@ -30,7 +29,7 @@ const benchRunTimeout = time.Hour
 
 // claimHoldCase is a compaction configuration to measure.
 type claimHoldCase struct {
-	name, engine, serverSideCopy string
+	name, serverSideCopy string
 }
 
 // duckDBMergeScript merges all Parquet files under an S3 prefix into one, with DuckDB's defaults.
@@ -45,10 +44,10 @@ db.execute(f"CREATE SECRET (TYPE s3, PROVIDER config, KEY_ID '{key}', SECRET '{s
 db.execute(f"COPY (FROM read_parquet('{source}/*.parquet')) TO '{target}' (FORMAT parquet, COMPRESSION zstd)")
 `
 
-// TestBenchHold compacts tables of small, large and mixed files with each engine while another
+// TestBenchHold compacts tables of small, large and mixed files while another
 // session contends for the claim. Every run gets its own table. The test prints how long the claim
 // was held and how long the other session waited. As baselines, it times rclone copying the same
-// objects and DuckDB merging them. It asserts only that the requested engine did the work.
+// objects and DuckDB merging them.
 func TestBenchHold(t *testing.T) {
 	mb := envInt(t, "HOLD_BENCH_MB", 1024)
 	for _, set := range []struct {
@@ -60,7 +59,7 @@ func TestBenchHold(t *testing.T) {
 		{"half of each", slices.Concat(slices.Repeat([]int{32}, mb/64), slices.Repeat([]int{1}, mb/2))},
 	} {
 		t.Run(set.name, func(t *testing.T) {
-			runs := []claimHoldCase{{"general", engine.EngineGeneral, "never"}, {"splice", engine.EngineSplice, "never"}, {"splice, copied", engine.EngineSplice, "auto"}}
+			runs := []claimHoldCase{{"downloaded", "never"}, {"copied", "auto"}}
 			fixtures := make([]*fixture, len(runs))
 			for i := range runs {
 				fixtures[i] = newFixture(t)
@@ -121,11 +120,9 @@ type claimHoldDoc struct {
 				RowsIn   int64 `json:"rows_in"`
 				RowsOut  int64 `json:"rows_out"`
 			} `json:"rewritten"`
-			Engines []struct {
-				Engine string `json:"engine"`
-				Reason string `json:"reason"`
-				Copied int64  `json:"bytes_copied"`
-			} `json:"engines"`
+			Pages struct {
+				Copied int64 `json:"bytes_copied"`
+			} `json:"pages"`
 			Rounds   []struct{} `json:"rounds"`
 			Duration float64    `json:"duration_seconds"`
 			Held     float64    `json:"claim_hold_seconds"`
@@ -140,11 +137,7 @@ func (f *fixture) measureClaimHold(run claimHoldCase, files int) string {
 	f.t.Helper()
 	stop := f.contendForClaim()
 	started := time.Now()
-	engineName := run.engine
-	if engineName == engine.EngineSplice {
-		engineName = engine.EngineAuto
-	}
-	p := f.start(f.compactArgs("--engine", engineName, "--server-side-copy", run.serverSideCopy, "--s3-endpoint", f.lake.S3Endpoint, "--catalog-uri", f.lake.CatalogURI)...)
+	p := f.start(f.compactArgs("--server-side-copy", run.serverSideCopy, "--s3-endpoint", f.lake.S3Endpoint, "--catalog-uri", f.lake.CatalogURI)...)
 	r := p.result(benchRunTimeout)
 	total, waits := time.Since(started), stop()
 
@@ -156,13 +149,11 @@ func (f *fixture) measureClaimHold(run claimHoldCase, files int) string {
 	s := doc.Tables[0].Steps[0]
 	require.Equal(f.t, files, s.Rewritten.FilesIn)
 	require.Equal(f.t, s.Rewritten.RowsIn, s.Rewritten.RowsOut)
-	require.Len(f.t, s.Engines, 1, "all groups must use the same engine: %s", r.stdout)
-	require.Equal(f.t, run.engine, s.Engines[0].Engine, s.Engines[0].Reason)
 
 	slices.Sort(waits)
 	cpu := p.cmd.ProcessState.UserTime() + p.cmd.ProcessState.SystemTime()
 	return fmt.Sprintf("  %-14s %6.1f s, CPU %5.1f s, %4d MiB copied server-side, %d files out; %2d rounds, held %6.1f s, longest %5.2f s; longest writer wait %5.2f s in %d claims",
-		run.name, total.Seconds(), cpu.Seconds(), s.Engines[0].Copied>>20, s.Rewritten.FilesOut, len(s.Rounds), s.Held, s.Longest, waits[len(waits)-1].Seconds(), len(waits))
+		run.name, total.Seconds(), cpu.Seconds(), s.Pages.Copied>>20, s.Rewritten.FilesOut, len(s.Rounds), s.Held, s.Longest, waits[len(waits)-1].Seconds(), len(waits))
 }
 
 // contendForClaim acquires and releases the claim in a loop. The returned function stops the loop

@@ -51,7 +51,7 @@ func memoryCases() []memoryCase {
 		{"1,000 columns, 3 files of 5,000 rows", "1GiB", func(t *testing.T, cat *catalog.Catalog, ident table.Identifier) {
 			sc, fill := wideSchema(1000, 5000)
 			addFiles(t, createAndLoad(t, cat, ident, sc), 3, fill)
-		}, []string{"statistics", "compact --rewrite-all --engine general", "compact --rewrite-all --engine auto"}},
+		}, []string{"statistics", "compact --rewrite-all"}},
 		{"100 MB strings, 3 files of 2 rows", "4GiB", func(t *testing.T, cat *catalog.Catalog, ident table.Identifier) {
 			n := 0
 			addFiles(t, createAndLoad(t, cat, ident, schemaOf(int64Type, stringType)), 3, func(b *array.RecordBuilder) {
@@ -61,7 +61,7 @@ func memoryCases() []memoryCase {
 					b.Field(1).(*array.StringBuilder).Append(strings.Repeat(fmt.Sprint(n), 100_000_000))
 				}
 			})
-		}, []string{"statistics", "compact --rewrite-all --engine general", "compact --rewrite-all --engine auto"}},
+		}, []string{"statistics", "compact --rewrite-all"}},
 		{"100,000 files of 10 rows", "512MiB", func(t *testing.T, cat *catalog.Catalog, ident table.Identifier) {
 			addFileCopies(t, createAndLoad(t, cat, ident, schemaOf(int64Type)), sequence(0, 10), 100_000)
 		}, []string{"statistics", "compact --max-hold 0", "expire --older-than 0s", "orphans --older-than 0s --risk-deleting-files-in-flight"}},

@@ -30,7 +30,7 @@ func TestCheck_ReportsMissingFile(t *testing.T) {
 	require.Regexp(t, `read +6 files`, r.stdout)
 
 	lost := checktest.Open(t, tbl).Remove(tabletest.Files(t, tbl)[0])
-	r = f.compactor("compact", "watched.events")
+	r = f.compactor("compact", "--min-input-files", "6", "watched.events") // The other files are too few.
 	require.Contains(t, r.stdout, "run compactor check watched.events")
 	requireMetrics("compactor_check_exit_code 0", "compactor_run_exit_code ")
 

@@ -43,7 +43,7 @@ func rewriteAllFlag() cli.Flag {
 }
 
 func verifyFlag() cli.Flag {
-	return &cli.BoolFlag{Name: "verify", Usage: "compare a hash of every input and output row before committing"}
+	return &cli.BoolFlag{Name: "verify", Usage: "before committing, compare all input and output rows, and check the metadata of the outputs"}
 }
 
 const distributedCategory = "Distributed compaction:"
@@ -96,7 +96,7 @@ func compactOptions(c *cli.Context, tgt target) maintenance.CompactOptions {
 		StreamMaxAge: streamMaxAge(tgt.Policy.Expire), MaxFiles: p.MaxFilesToRewrite, MaxGroupBytes: int64(p.MaxFileGroupSize), JobOrder: p.RewriteJobOrder,
 
 		Strategy: p.Strategy, SortBy: p.SortOrder, ClusterBy: p.ClusterBy,
-		Engine: p.Engine, Recompress: p.Recompress, ServerSideCopy: p.ServerSideCopy, Verify: boolFlag(c, "verify"),
+		Recompress: p.Recompress, ServerSideCopy: p.ServerSideCopy, Verify: boolFlag(c, "verify"),
 
 		Unclaimed: p.ClaimScope == claimScopeCommit, NoClaim: claim.Mode(s.cfg.Claim.Mode) == claim.ModeNone, Resources: s.resources(),
 		DryRun: tgt.DryRun, ManifestsOnly: tgt.ManifestsOnly,

@@ -296,8 +296,7 @@ func TestCompact_ConcurrentRuns(t *testing.T) {
 	require.Equal(t, before, tabletest.Rows(t, after))
 }
 
-// A group with a corrupt or missing input file fails and reports that file. Other groups are still
-// compacted, and no file is deleted.
+// A corrupt or missing input file is reported. All other files are still compacted, and no file is deleted.
 func TestCompact_CorruptInput(t *testing.T) {
 	t.Parallel()
 	for _, fault := range []string{"truncated", "missing"} {
@@ -318,14 +317,14 @@ func TestCompact_CorruptInput(t *testing.T) {
 			require.Equal(t, 3, r.code, r.stdout+r.stderr)
 
 			step := r.step(t)
-			require.Len(t, step.Failed, 1)
-			require.Contains(t, step.Failed[0].Reason, bad[2], "the reason must include the path")
-			require.Equal(t, fault == "truncated", strings.Contains(step.Failed[0].Reason, "unreadable data file"))
-			require.NotContains(t, step.Failed[0].Reason, "\n")
-			require.Equal(t, 6, step.Rewritten.FilesIn)
-			require.Equal(t, 1, step.Rewritten.FilesOut)
+			require.Len(t, step.Skipped, 1)
+			require.Equal(t, "file "+bad[2], step.Skipped[0].Subject)
+			require.Contains(t, step.Skipped[0].Reason, "run compactor check")
+			require.NotContains(t, step.Skipped[0].Reason, "\n")
+			require.Equal(t, 11, step.Rewritten.FilesIn)
+			require.Equal(t, 2, step.Rewritten.FilesOut)
 			require.Subset(t, f.dataObjects(), objects, "nothing is removed")
-			require.Len(t, f.dataObjects(), len(objects)+1, "the failed group left nothing behind")
+			require.Len(t, f.dataObjects(), len(objects)+2, "the first attempt left nothing behind")
 			require.True(t, f.isClaimFree())
 		})
 	}

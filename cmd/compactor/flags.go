@@ -19,7 +19,7 @@ func globalFlags() []cli.Flag {
 		&cli.StringFlag{Name: "config", Aliases: []string{"c"}, Usage: "configuration `FILE`", DefaultText: "$COMPACTOR_CONFIG, compactor.yaml or PyIceberg's configuration"},
 		coldFrontDSNFlag("Catalog and storage:"),
 		outputFlag(),
-		&cli.BoolFlag{Name: "verbose", Aliases: []string{"v"}, Usage: "show engine counters, IDs and info logs"},
+		&cli.BoolFlag{Name: "verbose", Aliases: []string{"v"}, Usage: "show page counters, IDs and info logs"},
 		&cli.BoolFlag{Name: "quiet", Usage: "hide progress and log only warnings and errors"},
 		&cli.StringFlag{Name: "log-level", Category: logging, Usage: "minimum log `LEVEL`: debug, info, warn or error", DefaultText: "warn on a terminal, otherwise info"},
 		&cli.StringFlag{Name: "log-format", Category: logging, Usage: "log `FORMAT`: console, json, or auto, which uses console on a terminal", DefaultText: "auto"},

@@ -2,10 +2,12 @@ package main
 
 import (
 	"slices"
+	"sync/atomic"
 	"testing"
 
 	"github.com/apache/iceberg-go"
 	icebergcatalog "github.com/apache/iceberg-go/catalog"
+	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/engine"
@@ -44,7 +46,6 @@ func TestSplice_DetectsCorruptOutput(t *testing.T) {
 			f.rewriteFaults = engine.Faults{}
 			r = f.compact(c.flags...)
 			require.Equal(t, 0, r.code, r.stdout+r.stderr)
-			require.Contains(t, r.stdout, `"engine": "splice"`, "without the fault, the run uses the splice engine")
 			require.Equal(t, before, tabletest.Rows(t, f.load()))
 		})
 	}
@@ -64,3 +65,30 @@ func swapPages(path []string, chunk *column.Output) {
 
 // dropFirstRowGroup omits the first input row group, which has one row.
 func dropFirstRowGroup(rowGroups []splice.RowGroup) []splice.RowGroup { return rowGroups[1:] }
+
+func TestPanic_FailsOnlyItsTable(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	for _, name := range []string{"a", "b"} {
+		f.ident = table.Identifier{f.ident[0], name}
+		tabletest.AppendFilesInOneCommit(t, f.create(), 6, 1)
+	}
+
+	var panicked atomic.Bool
+	f.rewriteFaults.BeforeChunk = func([]string, *column.Output) {
+		if !panicked.Swap(true) {
+			panic("a library's bug")
+		}
+	}
+	r := f.compactor("compact", "--config", f.config, f.ident[0]+".*")
+	require.Equal(t, 1, r.code, r.stdout+r.stderr)
+	require.Contains(t, r.stdout, "a library's bug; this is a bug")
+
+	var files []int
+	for _, name := range []string{"a", "b"} {
+		f.ident = table.Identifier{f.ident[0], name}
+		files = append(files, len(tabletest.Files(t, f.load())))
+		require.True(t, f.isClaimFree())
+	}
+	require.ElementsMatch(t, []int{1, 6}, files)
+}

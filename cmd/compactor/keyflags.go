@@ -88,7 +88,6 @@ func layoutKeyFlags() []keyFlag {
 
 func executionKeyFlags() []keyFlag {
 	return []keyFlag{
-		{"engine", "defaults.compact.engine", "rewrite `ENGINE`: auto copies encoded Parquet pages where possible; general decodes every row"},
 		{"rewrite-job-order", "defaults.compact.rewrite_job_order", "`ORDER` of file groups: small-files, bytes-asc, bytes-desc, files-asc or files-desc"},
 		{"max-file-group-size", "defaults.compact.max_file_group_size", "read at most `SIZE` per file group; unless --max-hold is 0, groups may be smaller"},
 		{"server-side-copy", "defaults.compact.server_side_copy", "`WHEN` to copy unchanged row groups within the object store: auto, always or never"},

@@ -45,4 +45,4 @@ func TestCompact_LargeFileWithManyRowGroups(t *testing.T) {
 }
 
 // Compacting 1 GiB of input stays within the documented memory limit.
-func TestMemory_OneGiBInput(t *testing.T) { requireCompactsWithinMemory(t, 64, 512, "general") }
+func TestMemory_OneGiBInput(t *testing.T) { requireCompactsWithinMemory(t, 64, 512) }

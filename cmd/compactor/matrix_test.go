@@ -154,7 +154,7 @@ func runMatrixSteps(t *testing.T, f *fixture, version int, deletes bool) {
 	}
 
 	write()
-	requireDone([]string{"compact"}, "compact", "--engine", "general", "--rewrite-deletes")
+	requireDone([]string{"compact"}, "compact", "--rewrite-deletes")
 
 	write()
 	requireDone([]string{"manifests"}, "manifests")

@@ -94,11 +94,11 @@ func newBlobFixture(t *testing.T, files int) (*fixture, int64) {
 
 // requireCompactsWithinMemory compacts the given number of 16 MiB files with a budget of mib MiB and
 // checks the peak memory use.
-func requireCompactsWithinMemory(t *testing.T, files int, mib int64, engine string) {
+func requireCompactsWithinMemory(t *testing.T, files int, mib int64) {
 	t.Helper()
 	f, rows := newBlobFixture(t, files)
 
-	got := f.compactPeakRSS("--memory", fmt.Sprintf("%dMiB", mib), "--max-hold", "0", "--engine", engine)
+	got := f.compactPeakRSS("--memory", fmt.Sprintf("%dMiB", mib), "--max-hold", "0")
 	t.Logf("peak %d MiB", got>>20)
 	require.Less(t, got, mib<<20*13/10)
 	require.Equal(t, rows, rowCount(t, f.load()))
@@ -108,12 +108,10 @@ func requireCompactsWithinMemory(t *testing.T, files int, mib int64, engine stri
 // Compacting more data than fits in memory stays within 1.3 times --memory.
 func TestMemory_ManyFiles(t *testing.T) {
 	testenv.Integration(t)
-	for _, engine := range []string{"general", "auto"} {
-		t.Run(engine, func(t *testing.T) { requireCompactsWithinMemory(t, 24, 256, engine) })
-	}
+	requireCompactsWithinMemory(t, 24, 256)
 }
 
-// The splice engine sorts a group of four times --memory within 1.3 times --memory.
+// A group of four times --memory is sorted within 1.3 times --memory.
 func TestMemory_LargeSort(t *testing.T) {
 	testenv.Integration(t)
 	const files = 64
@@ -125,11 +123,7 @@ func TestMemory_LargeSort(t *testing.T) {
 	r := p.result(time.Minute)
 	require.Equal(t, 0, r.code, r.stderr)
 
-	engines := r.engines(t)
-	require.Len(t, engines, 1)
-	require.Equal(t, "splice", engines[0].Engine, engines[0].Reason)
-	require.Equal(t, 1, engines[0].Groups)
-	require.Equal(t, files, engines[0].Files)
+	require.Contains(t, r.stdout, `"groups": 1,`)
 	t.Logf("peak %d MiB", peak>>20)
 	require.Less(t, peak, int64(256<<20*13/10))
 	require.Equal(t, rows, rowCount(t, f.load()))

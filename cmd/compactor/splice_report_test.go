@@ -12,19 +12,15 @@ import (
 	"compactor/internal/testing/tabletest"
 )
 
-// Both engines respect the table's row group limit. The splice engine splits an oversized input row
-// group evenly.
-func TestRowGroupLimit_AppliesToBothEngines(t *testing.T) {
+// An input row group that exceeds the table's limit is split evenly.
+func TestRowGroupLimit_Applies(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		limit  string
-		engine string
-		flag   string
 		groups []int64
 	}{
-		"whole row groups fit":              {limit: "25", flag: "auto", engine: "splice", groups: []int64{20, 20, 20}},
-		"input row group exceeds the limit": {limit: "8", flag: "auto", engine: "splice", groups: slices.Repeat([]int64{5}, 12)},
-		"general engine":                    {limit: "8", flag: "general", engine: "general", groups: []int64{8, 8, 8, 8, 8, 8, 8, 4}},
+		"whole row groups fit":              {limit: "25", groups: []int64{20, 20, 20}},
+		"input row group exceeds the limit": {limit: "8", groups: slices.Repeat([]int64{5}, 12)},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -38,39 +34,31 @@ func TestRowGroupLimit_AppliesToBothEngines(t *testing.T) {
 			_, err := tx.Commit(t.Context())
 			require.NoError(t, err)
 
-			r := f.compact("--verify", "--engine", c.flag)
+			r := f.compact("--verify")
 			require.Equal(t, 0, r.code, r.stdout+r.stderr)
 			r.step(t) // Validates the report against its schema.
 			after := f.load()
 			require.Equal(t, before, tabletest.Rows(t, after))
 			require.Equal(t, c.groups, f.rowGroupSizes(tabletest.Files(t, after)))
 
-			use := r.engines(t)
-			require.Len(t, use, 1, r.stdout)
-			require.Equal(t, c.engine, use[0].Engine)
-			require.Empty(t, use[0].Reason)
-			require.Equal(t, 6, use[0].Files)
-			if c.engine == "splice" {
-				require.EqualValues(t, 2*len(c.groups), use[0].PagesEncoded, "a page for each column of each row group")
-				require.Positive(t, use[0].BytesMoved+use[0].BytesEncoded)
-			}
+			require.EqualValues(t, 2*len(c.groups), r.pages(t).Encoded, "a page for each column of each row group")
 		})
 	}
 }
 
-func (r execution) engines(t *testing.T) []result.EngineStats {
+func (r execution) pages(t *testing.T) result.Pages {
 	t.Helper()
 	var doc struct {
 		Tables []struct {
 			Steps []struct {
-				Engines []result.EngineStats `json:"engines"`
+				Pages result.Pages `json:"pages"`
 			} `json:"steps"`
 		} `json:"tables"`
 	}
 	require.NoError(t, json.Unmarshal([]byte(r.stdout), &doc))
 	require.Len(t, doc.Tables, 1)
 	require.Len(t, doc.Tables[0].Steps, 1)
-	return doc.Tables[0].Steps[0].Engines
+	return doc.Tables[0].Steps[0].Pages
 }
 
 // rowGroupSizes returns the row count of each row group. files must contain exactly one path.

@@ -176,11 +176,11 @@ func TestPublish_MissingOrInvalidResults(t *testing.T) {
 func TestTasks_CarryRewriteOptions(t *testing.T) {
 	t.Parallel()
 	f, _ := newTaskFixture(t)
-	done := f.runWorker(f.runOnTable("tasks", "--rewrite-all", "--engine", "general").stdout)
+	done := f.runWorker(f.runOnTable("tasks", "--rewrite-all", "--recompress").stdout)
 	require.Zero(t, done.code, done.stderr)
 
 	results, err := readJSONLines[maintenance.TaskResult](strings.NewReader(done.stdout), "work")
 	require.NoError(t, err)
 	require.Len(t, results, 1)
-	require.Equal(t, "general", results[0].Engine)
+	require.True(t, results[0].Succeeded && results[0].Rewrite.Recompress)
 }

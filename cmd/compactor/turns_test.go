@@ -50,7 +50,7 @@ func TestMaxDuration_TablesTakeTurns(t *testing.T) {
 	steps := r.multiTableReport(t).Tables[0].Steps
 	require.Len(t, steps, 1)
 	require.Len(t, steps[0].Rounds, len(commits)-1)
-	require.Equal(t, 2, strings.Count(r.stdout, `"pages_moved"`), "each table has one entry for its engine")
+	require.Equal(t, 2, strings.Count(r.stdout, `"bytes_moved"`), "each table has one count of pages")
 	require.Zero(t, steps[0].GroupsLeft)
 	require.Equal(t, rows, tabletest.Rows(t, f.load()))
 }

@@ -108,7 +108,7 @@ func TestErrors_EscapeControlCharacters(t *testing.T) {
 	const name = "odd.\u202ebackwards\u009b31m"
 	for _, args := range [][]string{
 		{"run", name}, {"run", name, "odd.fine"}, {"inspect", name}, {"inspect", name, "odd.fine"}, {"doctor", name},
-		{"config", "show", "--table", name}, {"inspect", name + "*"}, {"compact", "--engine", name, "odd.fine"},
+		{"config", "show", "--table", name}, {"inspect", name + "*"}, {"compact", "--server-side-copy", name, "odd.fine"},
 	} {
 		p := f.start(append([]string{"--config", config}, args...)...)
 		r := p.result(2 * time.Minute)

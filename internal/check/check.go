@@ -90,7 +90,7 @@ type checker struct {
 	refs      []Ref                           // main first
 	specs     map[int32]iceberg.PartitionSpec // only the supported specs
 	schema    *iceberg.Schema
-	columns   columnResolver
+	columns   fileColumns
 
 	files    *store.FS
 	reader   manifest.Reader
@@ -122,7 +122,7 @@ func newChecker(ctx context.Context, tbl *table.Table, o Options, contents *cont
 
 	c := &checker{
 		opts: o, tbl: tbl, snapshots: snapshotsByID(tbl), refs: []Ref{}, specs: map[int32]iceberg.PartitionSpec{},
-		schema: tbl.Schema(), columns: newColumnResolver(tbl), auditor: manifest.NewAuditor(files, tbl.Metadata()),
+		schema: tbl.Schema(), columns: newFileColumns(tbl), auditor: manifest.NewAuditor(files, tbl.Metadata()),
 		files: files, reader: reader, sizes: newSizeIndex(tbl, files, o.Memory), contents: contents,
 		brokenManifests: map[string]bool{}, verdicts: map[int64]Status{}, notChecked: map[string]bool{},
 	}

@@ -1,6 +1,7 @@
 package check
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,22 +9,21 @@ import (
 	"io"
 	"math"
 	"runtime"
-	"slices"
 	"sync"
 	"sync/atomic"
 
 	"github.com/apache/iceberg-go"
 	icebergio "github.com/apache/iceberg-go/io"
 	"github.com/apache/iceberg-go/table"
-	"github.com/apache/iceberg-go/table/dv"
 	"github.com/dustin/go-humanize"
 	"golang.org/x/sync/semaphore"
 
+	"compactor/internal/audit"
+	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/iceberg/support"
 	"compactor/internal/parallel"
-	"compactor/internal/parquet"
-	"compactor/internal/parquet/splice"
+	"compactor/internal/tableio"
 )
 
 // openFileBytes is the most that an open file and its footer usually hold in memory.
@@ -59,9 +59,8 @@ type contentReader struct {
 	seed     maphash.Seed
 	first    atomic.Uint64 // hash of a path that is always selected, so that no subset is empty
 
-	open, chunks, pages memoryPool // always reserved in this order
-	codecs              *parquet.CodecPool
-	files, bytes        atomic.Int64
+	open, rows, chunks, pages memoryPool // always reserved in this order
+	files, bytes              atomic.Int64
 
 	mu       sync.Mutex
 	verified map[uint64]bool // hashes of the entries that match their files
@@ -70,8 +69,9 @@ type contentReader struct {
 
 func newContentReader(o Options) *contentReader {
 	return &contentReader{
-		fraction: o.ReadData, seed: maphash.MakeSeed(), codecs: parquet.NewCodecPool(parquet.Uncompressed, 0),
+		fraction: o.ReadData, seed: maphash.MakeSeed(),
 		open:     newMemoryPool(o.Memory/8, parallel.Requests),
+		rows:     newMemoryPool(o.Memory/32, parallel.Requests),
 		chunks:   newMemoryPool(o.Memory/6, parallel.Requests),
 		pages:    newMemoryPool(o.Memory/8, runtime.GOMAXPROCS(0)),
 		verified: map[uint64]bool{}, capacity: int(o.Memory / memoryPerIndexedFile / 2),
@@ -93,7 +93,7 @@ func (r *contentReader) entryHash(df iceberg.DataFile) uint64 {
 	if offset, size := df.ContentOffset(), df.ContentSizeInBytes(); offset != nil && size != nil {
 		blob = [2]int64{*offset, *size}
 	}
-	return maphash.String(r.seed, fmt.Sprintln(df.FilePath(), blob, df.Count(), df.SpecID(), df.Partition(), manifest.HashStatistics(df)))
+	return maphash.String(r.seed, fmt.Sprintln(df.FilePath(), blob, df.Count(), df.SpecID(), df.Partition(), df.SplitOffsets(), manifest.HashStatistics(df)))
 }
 
 func (r *contentReader) isVerified(entry uint64) bool {
@@ -110,12 +110,13 @@ func (r *contentReader) setVerified(entry uint64) {
 	}
 }
 
-func (r *contentReader) newScanner(ctx context.Context, file io.ReaderAt, size int64) (*splice.Scanner, error) {
-	return splice.NewScanner(file, size, splice.ScanOptions{
-		Codecs:       r.codecs,
+// auditOptions returns options that reserve memory from the pools.
+func (r *contentReader) auditOptions(ctx context.Context) audit.Options {
+	return audit.Options{
+		ReserveRows:  func(n int64) (func(), error) { return r.rows.reserve(ctx, n) },
 		ReserveChunk: func(n int64) (func(), error) { return r.chunks.reserve(ctx, n) },
 		ReservePages: func(n int64) (func(), error) { return r.pages.reserve(ctx, n) },
-	})
+	}
 }
 
 // decodeFile opens a file and passes it to decode.
@@ -130,24 +131,20 @@ func (r *contentReader) decodeFile(ctx context.Context, storage icebergio.IO, pa
 	if err != nil {
 		return fmt.Errorf("open: %w", err)
 	}
-	defer func() {
-		_ = file.Close()              // The file was only read.
-		if p := recover(); p != nil { // Libraries panic on some corrupt input.
-			err = fmt.Errorf("decode: %v", p)
-		}
-	}()
+	defer func() { _ = file.Close() }() // The file was only read.
+	defer parallel.Recover(&err)
 	return decode(file)
 }
 
 // read decodes a file and reports whether that succeeded.
 func (c *checker) read(ctx context.Context, subject Finding, size int64, decode func(icebergio.File) error) (_ []Finding, readable bool) {
-	storage := &watchedStorage{IO: c.files}
+	storage := &tableio.Watched{IO: c.files}
 	err := c.contents.decodeFile(ctx, storage, subject.File, size, decode)
 
-	switch _, isUnsupported := errors.AsType[*parquet.UnsupportedError](err); {
+	switch {
 	case err == nil:
 		return nil, true
-	case isUnsupported || errors.Is(err, errMemory):
+	case errors.Is(err, audit.ErrUnsupported) || errors.Is(err, errMemory):
 		return []Finding{subject.unchecked(err)}, false
 	default:
 		return []Finding{c.failedRead(subject, storage, err)}, false
@@ -165,13 +162,12 @@ func (c *checker) checkContents(ctx context.Context, subject Finding, df iceberg
 		return nil, true
 	}
 
-	var rows int64
-	var columns []*column
+	var report audit.Report
 	findings, readable = c.read(ctx, subject, size, func(file icebergio.File) (err error) {
 		if table.IsDeletionVector(df) {
-			rows, err = c.contents.countVector(ctx, file, size, df)
+			report.Rows, err = c.contents.countVector(ctx, file, size, df)
 		} else {
-			rows, columns, err = c.scanParquet(ctx, file, size, df)
+			report, err = c.auditParquet(ctx, file, size, df)
 		}
 		return err
 	})
@@ -181,8 +177,8 @@ func (c *checker) checkContents(ctx context.Context, subject Finding, df iceberg
 	c.contents.files.Add(1)
 
 	subject.needsData = true
-	findings = slices.Concat(compareMetrics(subject, df, columns, rows), comparePartition(subject, columns, rows))
-	if rows != df.Count() {
+	findings = describeMismatches(subject, df, report)
+	if rows := report.Rows; rows != df.Count() {
 		subject.Actual = &rows
 		findings = append(findings, subject.problem(WrongRecordCount, "its row count is %d, but the manifest records %d", rows, df.Count()).asRepairable())
 	}
@@ -192,52 +188,42 @@ func (c *checker) checkContents(ctx context.Context, subject Finding, df iceberg
 	return findings, true
 }
 
-// scanParquet decodes a whole file, and summarizes the columns that can be compared with its entry.
-func (c *checker) scanParquet(ctx context.Context, file io.ReaderAt, size int64, df iceberg.DataFile) (rows int64, _ []*column, err error) {
-	scanner, err := c.contents.newScanner(ctx, file, size)
+// auditParquet decodes a whole file, and compares it with its entry and its own metadata.
+func (c *checker) auditParquet(ctx context.Context, src io.ReaderAt, size int64, df iceberg.DataFile) (audit.Report, error) {
+	o := c.contents.auditOptions(ctx)
+	o.Schema, o.NameMapping = c.columns.schema, c.columns.mapping
+	file, err := audit.Open(src, size, o)
+	if err == nil {
+		err = c.requireColumns(file, df, size != df.FileSizeBytes())
+	}
 	if err != nil {
-		return 0, nil, err
+		return audit.Report{}, err
 	}
 
-	if err := c.requireColumns(scanner.Leaves, df, size != df.FileSizeBytes()); err != nil {
-		return 0, nil, err
-	}
-
-	columns := c.newColumns(scanner.Leaves, df)
-	err = scanner.Scan(func(leaf int, value []byte, count int64) {
-		if col := columns[leaf]; col != nil {
-			col.add(value, count)
-		}
-	})
+	report, err := file.Check(ctx, audit.Entry{File: df, Spec: c.specOf(df)}, nil)
 	if err != nil {
-		return 0, nil, err
+		return report, err
+	}
+	for _, what := range report.Unchecked {
+		c.skip(what)
 	}
 	c.contents.bytes.Add(size)
-	return scanner.Rows, slices.DeleteFunc(columns, func(col *column) bool { return col == nil }), nil
+	return report, nil
 }
 
-// countVector verifies a deletion vector's checksum and returns its cardinality. Like Iceberg Java,
-// it does not consult the Puffin footer.
+// countVector verifies a deletion vector's checksum and returns its cardinality.
 func (r *contentReader) countVector(ctx context.Context, file io.ReaderAt, size int64, df iceberg.DataFile) (int64, error) {
-	offset, length := df.ContentOffset(), df.ContentSizeInBytes()
-	if offset == nil || length == nil || *offset < 0 || *length < 0 || *length > size-*offset {
-		return 0, errors.New("the deletion vector's offset and size are outside the file")
-	}
-	release, err := r.chunks.reserve(ctx, *length*2)
+	length := min(max(0, *cmp.Or(df.ContentSizeInBytes(), new(int64))), size)
+	release, err := r.chunks.reserve(ctx, 2*length)
 	if err != nil {
 		return 0, err
 	}
 	defer release()
 
-	blob := make([]byte, *length)
-	if n, err := file.ReadAt(blob, *offset); n < len(blob) {
-		return 0, fmt.Errorf("read blob at offset %d: %w", *offset, err)
-	}
-	const anyCardinality = -1
-	bitmap, err := dv.DeserializeDV(blob, anyCardinality)
+	vector, err := deletefile.ReadVectorBlob(file, size, df)
 	if err != nil {
-		return 0, fmt.Errorf("decode blob at offset %d: %w", *offset, err)
+		return 0, err
 	}
-	r.bytes.Add(*length)
-	return bitmap.Cardinality(), nil
+	r.bytes.Add(length)
+	return vector.Cardinality(), nil
 }

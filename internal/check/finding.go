@@ -148,6 +148,8 @@ func (r *Report) fixOnBranch(f Finding, branch Ref, restore string) string {
 	switch {
 	case f.Kind == WrongPartition:
 		return "remove the file from the table and insert its rows with a query engine" + r.orRollBack(branch)
+	case f.Kind == WrongIndex:
+		return "rewrite the file's partition with a query engine, without a filter on other columns" + r.orRollBack(branch)
 	case f.Kind == WrongTotals:
 		return "copy the lost rows from an earlier snapshot" + r.orRollBack(branch)
 	case f.Kind == Corrupt && f.FileType == DataFile:

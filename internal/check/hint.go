@@ -8,7 +8,8 @@ import (
 	"slices"
 	"strings"
 
-	"compactor/internal/engine/datafile"
+	"compactor/internal/audit"
+	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/parquet"
 	"compactor/internal/textfmt"
@@ -21,7 +22,7 @@ func Suggest(err error, name string) error {
 	switch {
 	case err == nil || strings.Contains(err.Error(), command):
 		return err
-	case errors.Is(err, datafile.ErrUnreadable), errors.Is(err, parquet.ErrCorrupt), errors.Is(err, parquet.ErrChecksum):
+	case errors.Is(err, audit.ErrCorrupt), errors.Is(err, parquet.ErrCorrupt), errors.Is(err, parquet.ErrChecksum), errors.Is(err, deletefile.ErrCorruptVector):
 		command += " --read-data"
 	case isMissingTableFile(err), errors.Is(err, manifest.ErrCorrupt), errors.Is(err, manifest.ErrCorruptPath):
 	default:

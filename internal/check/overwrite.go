@@ -8,8 +8,8 @@ import (
 
 	"github.com/apache/iceberg-go"
 
+	"compactor/internal/audit"
 	"compactor/internal/iceberg/deletefile"
-	"compactor/internal/parquet/splice"
 	"compactor/internal/scalar"
 )
 
@@ -31,13 +31,13 @@ func (c *checker) auditList(list manifestList) []Finding {
 }
 
 // requireColumns returns an error if a file lacks a column that its entry shows it once had.
-func (c *checker) requireColumns(leaves []splice.Leaf, df iceberg.DataFile, wrongSize bool) error {
+func (c *checker) requireColumns(file *audit.File, df iceberg.DataFile, wrongSize bool) error {
 	// Iceberg Java can read a file without field IDs by position, so that alone is not corruption.
-	if !hasFieldIDs(leaves) && !wrongSize {
+	if !file.HasFieldIDs() && !wrongSize {
 		return nil
 	}
-	ids := c.columns.fieldIDs(leaves)
-	if !slices.ContainsFunc(ids, func(id int) bool { return id >= 0 }) {
+	ids := file.FieldIDs()
+	if len(ids) == 0 {
 		return errors.New("it has no field IDs, and the table has no name mapping for its columns")
 	}
 
@@ -48,10 +48,11 @@ func (c *checker) requireColumns(leaves []splice.Leaf, df iceberg.DataFile, wron
 	case content == iceberg.EntryContentPosDeletes && wrongSize:
 		required = []int{deletefile.FilePathFieldID, deletefile.PosFieldID}
 	case content == iceberg.EntryContentData:
-		values, nulls, lower := df.ValueCounts(), df.NullValueCounts(), df.LowerBoundValues()
+		spec, values, nulls, lower := c.specOf(df), df.ValueCounts(), df.NullValueCounts(), df.LowerBoundValues()
 		for _, id := range slices.Sorted(maps.Keys(c.columns.fields)) {
 			hasValues := values[id] > max(nulls[id], 0) || lower[id] != nil
-			if hasValues && (wrongSize || len(c.partitionsOf(df, id)) == 0) { // Files may omit partition columns.
+			isPartitionSource := spec != nil && len(spec.FieldsBySourceID(id)) > 0
+			if hasValues && (wrongSize || !isPartitionSource) { // Files may omit partition columns.
 				required = append(required, id)
 			}
 		}
@@ -72,14 +73,14 @@ func (c *checker) requireColumns(leaves []splice.Leaf, df iceberg.DataFile, wron
 
 // suggestsOverwrite reports whether bounds that exclude values seem to describe other rows: they
 // exclude all values, or are integers, which writers record exactly, and match at neither end.
-func (c *column) suggestsOverwrite(lowerBounds, upperBounds map[int][]byte) bool {
-	typ, lower, upper := c.field.Type, lowerBounds[c.field.ID], upperBounds[c.field.ID]
+func suggestsOverwrite(c *audit.Column, df iceberg.DataFile) bool {
+	typ, lower, upper := c.Field.Type, df.LowerBoundValues()[c.Field.ID], df.UpperBoundValues()[c.Field.ID]
 	first, last := scalar.DecodeBound(typ, lower), scalar.DecodeBound(typ, upper)
 	if lower == nil || upper == nil || first == nil || last == nil {
 		return false
 	}
 
-	least, greatest := c.normalize(c.min), c.normalize(c.max)
+	least, greatest := c.Min, c.Max
 	if _, isInteger := least.(int64); isInteger {
 		return first != least && last != greatest
 	}

@@ -16,6 +16,7 @@ const (
 	WrongRecordCount Kind = "wrong-record-count" // Sets Finding.Actual.
 	WrongMetrics     Kind = "wrong-metrics"      // Sets Finding.Metrics.
 	WrongPartition   Kind = "wrong-partition"
+	WrongIndex       Kind = "wrong-index" // Split offsets, or a file's statistics, page indexes, Bloom filters or sorting columns.
 	WrongCounts      Kind = "wrong-manifest-counts"
 	WrongSummary     Kind = "wrong-partition-summary"
 	WrongTotals      Kind = "wrong-snapshot-totals"
@@ -29,7 +30,7 @@ const (
 // Kinds returns every Kind.
 func Kinds() []Kind {
 	return []Kind{
-		Missing, Corrupt, WrongSize, WrongRecordCount, WrongMetrics, WrongPartition,
+		Missing, Corrupt, WrongSize, WrongRecordCount, WrongMetrics, WrongPartition, WrongIndex,
 		WrongCounts, WrongSummary, WrongTotals, Duplicate, MultipleVectors, StalePointer, CopiedMetadata, Unchecked,
 	}
 }

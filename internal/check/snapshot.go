@@ -20,6 +20,7 @@ import (
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/iceberg/support"
 	"compactor/internal/outcome"
+	"compactor/internal/tableio"
 )
 
 const (
@@ -96,11 +97,11 @@ func (c *checker) readList(s *table.Snapshot, encrypted bool) manifestList {
 		return failed(subject.unchecked(c.checkLimits()))
 	}
 
-	storage := &watchedStorage{IO: c.files}
+	storage := &tableio.Watched{IO: c.files}
 	manifests, err := manifest.Reader{Storage: storage}.List(*s)
 	if err != nil {
 		if s.ManifestList == "" { // Format version 1 may list manifests in the snapshot.
-			subject.FileType, subject.File = Manifest, storage.lastPath
+			subject.FileType, subject.File = Manifest, storage.LastPath
 		}
 		return failed(c.failedRead(subject, storage, err))
 	}
@@ -210,8 +211,8 @@ func (c *checker) scanManifest(ctx context.Context, m *manifestResult) {
 	m.tally, m.files, m.identities = tally, slices.Clone(files), slices.Clone(identities) // Without spare capacity.
 }
 
-func (c *checker) readerFor(m iceberg.ManifestFile) (manifest.Reader, *watchedStorage) {
-	reader, storage := c.reader, &watchedStorage{IO: c.files}
+func (c *checker) readerFor(m iceberg.ManifestFile) (manifest.Reader, *tableio.Watched) {
+	reader, storage := c.reader, &tableio.Watched{IO: c.files}
 	reader.Storage = storage
 	if _, supported := c.specs[m.PartitionSpecID()]; !supported {
 		c.skip(fmt.Sprintf("the partition values of spec %d, which is unsupported", m.PartitionSpecID()))

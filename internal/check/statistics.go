@@ -11,6 +11,7 @@ import (
 	"github.com/apache/iceberg-go/puffin"
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/audit"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/parallel"
 )
@@ -89,11 +90,11 @@ func (c *checker) checkStatisticsFile(ctx context.Context, f statisticsFile) []F
 			return nil
 		}
 
-		scanner, err := c.contents.newScanner(ctx, file, size)
-		if err != nil {
-			return err
+		parquetFile, err := audit.Open(file, size, c.contents.auditOptions(ctx))
+		if err == nil {
+			_, err = parquetFile.Check(ctx, audit.Entry{}, nil)
 		}
-		return scanner.Scan(func(int, []byte, int64) {})
+		return err
 	})
 	return findings
 }

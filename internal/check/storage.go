@@ -3,18 +3,17 @@ package check
 import (
 	"context"
 	"errors"
-	"io"
 	"io/fs"
 	"slices"
 	"strings"
 	"sync"
 
-	icebergio "github.com/apache/iceberg-go/io"
 	"github.com/apache/iceberg-go/table"
 	"github.com/zeebo/xxh3"
 
 	"compactor/internal/parallel"
 	"compactor/internal/store"
+	"compactor/internal/tableio"
 )
 
 const (
@@ -41,47 +40,11 @@ func (c *checker) failedRequest(subject Finding, err error) Finding {
 }
 
 // failedRead returns the finding for a file that could not be decoded.
-func (c *checker) failedRead(subject Finding, storage *watchedStorage, err error) Finding {
-	if storage.err == nil {
+func (c *checker) failedRead(subject Finding, storage *tableio.Watched, err error) Finding {
+	if storage.Err == nil {
 		return subject.problem(Corrupt, "it is unreadable: %v", err)
 	}
-	return c.failedRequest(subject, storage.err)
-}
-
-// watchedStorage remembers a failed request. Decoders do not always wrap the errors of their input,
-// and a timeout must not pass for corruption. It is not safe for concurrent use.
-type watchedStorage struct {
-	icebergio.IO
-	lastPath string
-	err      error
-}
-
-func (s *watchedStorage) Open(path string) (icebergio.File, error) {
-	s.lastPath = path
-	file, err := s.IO.Open(path)
-	if err != nil {
-		s.err = err
-		return nil, s.err
-	}
-	return watchedFile{file, s}, nil
-}
-
-func (s *watchedStorage) observe(n int, err error) (int, error) {
-	if err != nil && err != io.EOF { //nolint:errorlint // A wrapped EOF is a broken connection.
-		s.err = err
-	}
-	return n, err
-}
-
-type watchedFile struct {
-	icebergio.File
-	storage *watchedStorage
-}
-
-func (f watchedFile) Read(p []byte) (int, error) { return f.storage.observe(f.File.Read(p)) }
-
-func (f watchedFile) ReadAt(p []byte, off int64) (int, error) {
-	return f.storage.observe(f.File.ReadAt(p, off))
+	return c.failedRequest(subject, storage.Err)
 }
 
 // sizedFile is the hash of a path, and a size.

@@ -7,7 +7,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
@@ -30,10 +29,9 @@ func TestCompact_ClaimLostBeforeCommit(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var f *steptest.Fixture
-			f = steptest.New(t, steptest.Options{BeforeWrite: func(b arrow.RecordBatch) arrow.RecordBatch {
+			f = steptest.New(t, steptest.Options{Faults: steptest.WhileRewriting(func() {
 				loseClaim(f)
-				return b
-			}})
+			})})
 			before, files := f.CreateWithFiles(6), []string(nil)
 			files = f.Files()
 
@@ -50,11 +48,10 @@ func TestCompact_ClaimLostBeforeCommit(t *testing.T) {
 func TestCompact_StopsWhenClaimIsLost(t *testing.T) {
 	var f *steptest.Fixture
 	batches := 0
-	f = steptest.New(t, steptest.Options{BeforeWrite: func(b arrow.RecordBatch) arrow.RecordBatch {
+	f = steptest.New(t, steptest.Options{Faults: steptest.WhileRewriting(func() {
 		batches++
 		f.Claim.Revoke()
-		return b
-	}})
+	})})
 	f.CreateWithFiles(6)
 	_, err := f.Compact(compact.Options{Plan: planner.Options{RewriteAll: true, MaxGroupBytes: 1}})
 	require.ErrorIs(t, err, outcome.ErrClaimLost)
@@ -132,10 +129,9 @@ func TestCompact_ReportsHeldClaim(t *testing.T) {
 func TestCompact_DiscardsOutputsOlderThanOrphanAge(t *testing.T) {
 	for _, unclaimed := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
-			f := steptest.New(t, steptest.Options{BeforeWrite: func(rows arrow.RecordBatch) arrow.RecordBatch {
+			f := steptest.New(t, steptest.Options{Faults: steptest.WhileRewriting(func() {
 				<-time.After(gc.MinOrphanAge + time.Second)
-				return rows
-			}})
+			})})
 			f.CreateWithFiles(6)
 
 			rep, err := f.Compact(compact.Options{Plan: planner.Options{SortBy: "id"}, Unclaimed: unclaimed})

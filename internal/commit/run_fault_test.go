@@ -130,9 +130,9 @@ var faultTestSteps = map[string]struct {
 }{
 	"compact":                   {setup: func(f *steptest.Fixture) { f.CreateWithFiles(4) }, run: compactStep(compact.Options{Plan: steptest.SmallPlanOptions()})},
 	"compact without the claim": {setup: func(f *steptest.Fixture) { f.CreateWithFiles(4) }, run: compactStep(compact.Options{Plan: steptest.SmallPlanOptions(), Unclaimed: true})},
-	"compact with the general engine": {setup: func(f *steptest.Fixture) {
+	"compact and verify": {setup: func(f *steptest.Fixture) {
 		f.CreateWithFiles(4)
-		f.Steps.Rewriter = engine.New(engine.Options{Engine: engine.EngineGeneral, Verify: true})
+		f.Steps.Rewriter = engine.New(engine.Options{Verify: true})
 	}, run: compactStep(compact.Options{Plan: steptest.SmallPlanOptions()})},
 	"compact and sort":     {setup: func(f *steptest.Fixture) { f.CreateWithFiles(4) }, run: compactStep(compact.Options{Plan: planner.Options{MinInputFiles: 2, SortBy: "id desc"}})},
 	"compact with deletes": {setup: func(f *steptest.Fixture) { f.CreateWithPositionDeletes() }, run: compactStep(compact.Options{Plan: steptest.SmallPlanOptions()})},

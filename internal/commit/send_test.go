@@ -7,7 +7,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/iceberg-go"
 	"github.com/stretchr/testify/require"
 
@@ -82,10 +81,9 @@ func TestCommit_KeepsFilesOfPendingAttempt(t *testing.T) {
 // The time spent rewriting does not count toward the commit retry timeout.
 func TestCommit_RetryTimeoutStartsAtFirstAttempt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := steptest.New(t, steptest.Options{BeforeWrite: func(rows arrow.RecordBatch) arrow.RecordBatch {
+		f := steptest.New(t, steptest.Options{Faults: steptest.WhileRewriting(func() {
 			<-time.After(2 * commit.DefaultRetryTimeout)
-			return rows
-		}})
+		})})
 		f.CreateWithFiles(6)
 		injectAppends(f, 1)
 		_, err := f.Compact(compact.Options{Plan: planner.Options{SortBy: "id"}})

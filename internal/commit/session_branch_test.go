@@ -34,8 +34,8 @@ var branchSteps = map[string]branchStep{
 	"unclaimed": compactStep(compact.Options{Plan: steptest.SmallPlanOptions(), Unclaimed: true}),
 	"filtered":  compactStep(compact.Options{Plan: planner.Options{MinInputFiles: 2, Where: "id >= 100"}}),
 	"deletes":   compactStep(compact.Options{Plan: planner.Options{MinInputFiles: 100, DeleteRatioThreshold: 1}, RewriteDeletes: true}),
-	"general engine": func(ctx context.Context, f *steptest.Fixture, tbl *table.Table) (result.Step, error) {
-		f.Steps.Rewriter = engine.New(engine.Options{Engine: engine.EngineGeneral, Verify: true})
+	"verified": func(ctx context.Context, f *steptest.Fixture, tbl *table.Table) (result.Step, error) {
+		f.Steps.Rewriter = engine.New(engine.Options{Verify: true})
 		return f.Steps.Compact(ctx, tbl, compact.Options{Plan: steptest.SmallPlanOptions()})
 	},
 	"manifests": func(ctx context.Context, f *steptest.Fixture, tbl *table.Table) (result.Step, error) {

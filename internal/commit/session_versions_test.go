@@ -79,9 +79,9 @@ func TestSteps_AllFormatVersions(t *testing.T) {
 			}
 
 			checkStep("manifests", func() (result.Step, error) { return f.RewriteManifests(manifests.Options{}) })
-			for _, engineName := range []string{engine.EngineAuto, engine.EngineGeneral} {
-				f.Steps.Rewriter = engine.New(engine.Options{Parallel: 1, Engine: engineName, Verify: true})
-				checkStep("compact with "+engineName, func() (result.Step, error) {
+			f.Steps.Rewriter = engine.New(engine.Options{Verify: true})
+			for _, name := range []string{"compact", "compact again"} {
+				checkStep(name, func() (result.Step, error) {
 					return f.Compact(compact.Options{Plan: steptest.SmallPlanOptions(), RewriteDeletes: true})
 				})
 				appendFiles()
@@ -144,9 +144,8 @@ func TestCompact_DoesNotRepairSkippedTable(t *testing.T) {
 
 // The last commit has a timestamp in the future because of clock skew between machines.
 func TestSteps_ClockBehindLastCommit(t *testing.T) {
-	for version, engineName := range map[int]string{1: engine.EngineAuto, 2: engine.EngineGeneral, 3: engine.EngineAuto} {
+	for version := 1; version <= 3; version++ {
 		f := steptest.New(t, steptest.Options{})
-		f.Steps.Rewriter = engine.New(engine.Options{Parallel: 1, Engine: engineName})
 		tbl := tabletest.AppendFiles(t, f.CreateTable(f.Ident, steptest.WithProps(table.PropertyFormatVersion, fmt.Sprint(version))), 6, 3)
 		rows := tabletest.Rows(t, tbl)
 

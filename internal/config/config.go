@@ -178,7 +178,6 @@ type Compact struct {
 	SortOrder                string // Empty: the table's sort order.
 	ClusterBy                string
 	MaxOverlap               int // Zero ignores overlap.
-	Engine                   string
 	Recompress               bool
 	ServerSideCopy           string
 	ClaimScope               string // work or commit.

@@ -72,7 +72,7 @@ func TestLoad_Defaults(t *testing.T) {
 	assert.Equal(t, Policy{
 		Branch: "main",
 		Compact: Compact{Enabled: true, TargetFileSize: 512 << 20, MinInputFiles: 5, DeleteRatioThreshold: 0.3,
-			MaxFileGroupSize: 100 << 30, Strategy: "auto", Engine: "auto", ServerSideCopy: "auto", ClaimScope: "work", RewriteJobOrder: "small-files", MaxOverlap: 6},
+			MaxFileGroupSize: 100 << 30, Strategy: "auto", ServerSideCopy: "auto", ClaimScope: "work", RewriteJobOrder: "small-files", MaxOverlap: 6},
 		Manifests:  Manifests{Enabled: true, TargetSize: 8 << 20},
 		Statistics: Statistics{Partitions: true},
 		Expire:     Expire{OlderThan: Duration(5 * 24 * time.Hour), RetainLast: 1, StreamMaxAge: Duration(30 * 24 * time.Hour)},

@@ -19,7 +19,7 @@ const policiesYAML = minimalYAML + `defaults:
   expire: {enabled: true, older_than: 7d}
 tables:
   - match: "sales.*"
-    compact: {target_file_size: 64MiB, engine: general}
+    compact: {target_file_size: 64MiB, server_side_copy: never}
     expire: {retain_last: 3}
   - match: sales.big
     compact: {target_file_size: 1GiB}
@@ -34,7 +34,7 @@ func TestPolicy_LaterEntriesOverridePerKey(t *testing.T) {
 	p := c.PolicyFor("sales.big", nil)
 
 	assert.Equal(t, "1GiB", p.Compact.TargetFileSize.String(), "from the second entry")
-	assert.Equal(t, "general", p.Compact.Engine, "from the first entry")
+	assert.Equal(t, "never", p.Compact.ServerSideCopy, "from the first entry")
 	assert.Equal(t, 4, p.Compact.MinInputFiles, "from the defaults section")
 	assert.Equal(t, 3, p.Expire.RetainLast)
 	assert.False(t, p.Expire.Enabled, "false overrides true")
@@ -64,11 +64,11 @@ func TestPolicy_CaseInsensitiveMatch(t *testing.T) {
 func TestPolicy_FlagsAndEnvironmentOverrideEntries(t *testing.T) {
 	s := yamlSource(policiesYAML)
 	s.Flags = map[string]string{"defaults.compact.target_file_size": "32MiB"}
-	s.Env = fakeEnv(map[string]string{"COMPACTOR_DEFAULTS_COMPACT_ENGINE": "auto"})
+	s.Env = fakeEnv(map[string]string{"COMPACTOR_DEFAULTS_COMPACT_SERVER_SIDE_COPY": "auto"})
 
 	p := mustLoad(t, s).PolicyFor("sales.big", map[string]string{"write.target-file-size-bytes": "1048576"})
 	assert.Equal(t, "32MiB", p.Compact.TargetFileSize.String())
-	assert.Equal(t, "auto", p.Compact.Engine)
+	assert.Equal(t, "auto", p.Compact.ServerSideCopy)
 }
 
 func TestPolicy_PropertiesOverrideOnlyDefaults(t *testing.T) {

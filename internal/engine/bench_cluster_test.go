@@ -17,8 +17,6 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/engine/datafile"
-	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/iceberg/sortorder"
 	"compactor/internal/parquet"
 	"compactor/internal/parquet/schema"
@@ -88,7 +86,8 @@ func TestBenchCluster(t *testing.T) {
 	}
 	spark := func(order string) func() (float64, []string) {
 		return func() (float64, []string) {
-			return timeScript(t, "engines-spark", sparkSortScript, e.Load().MetadataLocation(), t.TempDir(), strconv.Itoa(benchTargetSize), order)
+			python, _ := testenv.SparkTools()
+			return timeScript(t, python, sparkSortScript, e.Load().MetadataLocation(), t.TempDir(), strconv.Itoa(benchTargetSize), order)
 		}
 	}
 
@@ -149,7 +148,8 @@ func timeRewrite(t *testing.T, e *fixture, o planner.Options) (seconds float64, 
 func timeScript(t *testing.T, engine, script string, args ...string) (seconds float64, files []string) {
 	t.Helper()
 	child := exec.CommandContext(t.Context(), testenv.ToolPath(t, engine, "bin", "python"), append([]string{"-c", script}, args...)...)
-	child.Env = append(os.Environ(), "INTEROP_JARS="+testenv.ToolPath(t, "iceberg-spark-4.0_2.13-1.11.0"), "JAVA_HOME="+testenv.JavaHome())
+	_, jars := testenv.SparkTools()
+	child.Env = append(os.Environ(), "INTEROP_JARS="+testenv.ToolPath(t, jars), "JAVA_HOME="+testenv.JavaHome())
 	var stderr bytes.Buffer
 	child.Stderr = &stderr
 	out, err := child.Output()
@@ -173,23 +173,12 @@ func sampleValues(t *testing.T, e *fixture, columns []string) [][][]byte {
 	data, _ := e.Files()
 	out := make([][][]byte, len(columns))
 	for fileIndex := 0; fileIndex < len(data); fileIndex += max(1, len(data)/50) {
-		file := []snapshot.File{{Data: data[fileIndex]}}
-		footers, err := datafile.InspectAll(t.Context(), datafile.NewSource(e.Load()), file, New(Options{}).reserveInspectionMemory)
-		require.NoError(t, err)
-
-		sampled := false
-		require.NoError(t, forEachBatch(t.Context(), datafile.NewSource(e.Load()), file, datafile.ReadOptions{BatchRows: 1000, BatchBytes: 8 << 20, Footers: footers}, func(rec arrow.RecordBatch) {
-			for i, name := range columns {
-				if sampled {
-					return
-				}
-				column := rec.Column(rec.Schema().FieldIndices(name)[0]).Data()
-				width := column.DataType().(arrow.FixedWidthDataType).Bytes()
-				raw := column.Buffers()[1].Bytes()[column.Offset()*width:]
-				out[i] = append(out[i], slices.Clone(raw[:width]))
-			}
-			sampled = true
-		}))
+		rec := readBatches(t, e.Load(), data[fileIndex])[0]
+		for i, name := range columns {
+			column := rec.Column(rec.Schema().FieldIndices(name)[0]).Data()
+			width := column.DataType().(arrow.FixedWidthDataType).Bytes()
+			out[i] = append(out[i], slices.Clone(column.Buffers()[1].Bytes()[column.Offset()*width:][:width]))
+		}
 	}
 	return out
 }
@@ -209,7 +198,7 @@ func formatScanRatios(t *testing.T, e *fixture, files, columns []string, values 
 		require.NoError(t, err)
 		info, err := in.Stat()
 		require.NoError(t, err)
-		f, err := splice.OpenFile(in, info.Size(), &schema.Resolver{Schema: sc, NameMapping: sc.NameMapping()})
+		f, err := splice.OpenFile(in, info.Size(), &schema.Resolver{Schema: sc, NameMapping: sc.NameMapping()}, nil)
 		require.NoError(t, err)
 
 		for n, rg := range f.RowGroups() {
@@ -218,7 +207,9 @@ func formatScanRatios(t *testing.T, e *fixture, files, columns []string, values 
 			rows += float64(rg.Rows())
 			for i, name := range columns {
 				field, _ := sc.FindFieldByName(name)
-				bounds, desc, _ := rg.Bounds(field.ID)
+				leaf := f.Origin(slices.IndexFunc(f.Schema.Columns(), func(c schema.Column) bool { return c.ID == field.ID })).Source
+				desc, chunk := f.Schema.Stored(leaf), f.Footer.RowGroups[n].Columns[leaf].Meta
+				bounds := parquet.SummaryOf(desc, chunk.Statistics, chunk.NumValues)
 				inRange := func(lower, upper, v []byte) bool {
 					return lower == nil || parquet.CompareValues(desc, lower, v) <= 0 && parquet.CompareValues(desc, v, upper) <= 0
 				}

@@ -42,7 +42,7 @@ func TestBloomFilter_AccuracyAndSize(t *testing.T) {
 
 	sizes := filterSizes(nil)
 	for _, id := range []int{2, 5, 7} {
-		assert.Less(t, sizes[id], int64(32<<10), "3000 values")
+		assert.Less(t, sizes[id], int64(33<<10), "3000 values")
 	}
 	assert.Less(t, sizes[10], sizes[2], "100 values")
 

@@ -11,12 +11,10 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/parquet/compress"
 	"github.com/apache/iceberg-go"
-	iceio "github.com/apache/iceberg-go/io"
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/engine/datafile"
 	"compactor/internal/parquet"
 	"compactor/internal/planner"
 	"compactor/internal/testing/localtable"
@@ -24,9 +22,8 @@ import (
 	"compactor/internal/testing/tabletest"
 )
 
-// The footer omits the minimum and maximum of a row group that has a very long value, so the
-// file's bounds cannot be derived from the other row groups. A scan must still find the value.
-func TestBounds_OmittedForOversizedValues(t *testing.T) {
+// The footers of the inputs omit the minimum and maximum of a row group that has a very long value.
+func TestBounds_CoverOversizedValues(t *testing.T) {
 	for _, version := range []string{"2", "3"} {
 		for _, partitioned := range []bool{false, true} {
 			t.Run(fmt.Sprintf("v%s partitioned=%t", version, partitioned), func(t *testing.T) {
@@ -51,15 +48,14 @@ func TestBounds_OmittedForOversizedValues(t *testing.T) {
 					e.AppendJSON(rows...)
 				}
 
-				out := e.compactAndCompare(planner.Options{MinInputFiles: 2}, Options{Engine: EngineGeneral})
+				out := e.compactAndCompare(planner.Options{MinInputFiles: 2}, Options{})
 
 				require.Len(t, out.results, 1)
 				require.Len(t, out.results[0].Outputs, 1)
 				df := out.results[0].Outputs[0]
 				require.Greater(t, len(df.SplitOffsets()), 1, "several row groups")
-				assert.NotContains(t, df.UpperBoundValues(), 2)
-				assert.NotContains(t, df.LowerBoundValues(), 2)
-				assert.Contains(t, df.UpperBoundValues(), 1, "the other columns keep their bounds")
+				assert.Equal(t, strings.Repeat("z", 15)+"{", string(df.UpperBoundValues()[2]))
+				assert.Equal(t, "b0", string(df.LowerBoundValues()[2]))
 				assert.EqualValues(t, 30, df.ValueCounts()[2])
 				assert.EqualValues(t, 0, df.NullValueCounts()[2])
 
@@ -79,51 +75,49 @@ func TestBounds_OmittedForOversizedValues(t *testing.T) {
 
 // An empty string is a valid bound. If it were dropped, readers could not prune the file.
 func TestBounds_EmptyString(t *testing.T) {
-	for _, engine := range []string{EngineGeneral, EngineAuto} {
-		e := newFixture(t, iceberg.NewSchema(0, iceberg.NestedField{ID: 1, Name: "s", Type: iceberg.PrimitiveTypes.String}), *iceberg.UnpartitionedSpec, nil)
-		for range 6 {
-			e.AppendJSON(`{"s":""}`, `{"s":"m"}`)
-		}
-
-		out := e.compact(planner.Options{}, Options{Engine: engine})
-
-		df := out.results[0].Outputs[0]
-		assert.Equal(t, map[int][]byte{1: {}}, df.LowerBoundValues(), engine)
-		assert.Equal(t, map[int][]byte{1: []byte("m")}, df.UpperBoundValues(), engine)
-		data, _ := e.Files()
-		assert.Equal(t, map[int][]byte{1: {}}, data[0].LowerBoundValues(), "in the manifest")
+	e := newFixture(t, iceberg.NewSchema(0, iceberg.NestedField{ID: 1, Name: "s", Type: iceberg.PrimitiveTypes.String}), *iceberg.UnpartitionedSpec, nil)
+	for range 6 {
+		e.AppendJSON(`{"s":""}`, `{"s":"m"}`)
 	}
+
+	out := e.compact(planner.Options{}, Options{})
+
+	df := out.results[0].Outputs[0]
+	assert.Equal(t, map[int][]byte{1: {}}, df.LowerBoundValues())
+	assert.Equal(t, map[int][]byte{1: []byte("m")}, df.UpperBoundValues())
+	data, _ := e.Files()
+	assert.Equal(t, map[int][]byte{1: {}}, data[0].LowerBoundValues(), "in the manifest")
 }
 
-// rewriteWithEachWriter passes check the first output of each of the general engine's writers. The table
+// rewriteEachKind passes check the first output of each kind of rewrite. The table
 // has the columns s, d, p and l. Each element of files holds the rows of a data file.
-func rewriteWithEachWriter(t *testing.T, props iceberg.Properties, files [][]string, check func(*testing.T, iceberg.DataFile)) {
+func rewriteEachKind(t *testing.T, props iceberg.Properties, files [][]string, check func(*testing.T, iceberg.DataFile)) {
 	t.Helper()
-	for _, writer := range []string{"arrow-go", "partition evolution", "variant"} {
-		t.Run(writer, func(t *testing.T) {
+	for _, kind := range []string{"bin-pack", "partition evolution", "variant"} {
+		t.Run(kind, func(t *testing.T) {
 			p := iceberg.PrimitiveTypes
 			fields := []iceberg.NestedField{
 				{ID: 1, Name: "s", Type: p.String}, {ID: 2, Name: "d", Type: p.Float64},
 				{ID: 3, Name: "p", Type: p.Int32}, {ID: 4, Name: "l", Type: &iceberg.ListType{ElementID: 5, Element: p.String}},
 			}
-			if writer == "variant" {
+			if kind == "variant" {
 				fields = append(fields, iceberg.NestedField{ID: 6, Name: "v", Type: iceberg.VariantType{}})
 			}
 			e := newFixture(t, iceberg.NewSchema(0, fields...), *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": "3"})
 			stored, err := table.SchemaToArrowSchema(iceberg.NewSchema(0, fields[:4]...), nil, true, false)
 			require.NoError(t, err)
-			for _, rows := range files { // Filtering out the extra row makes the reader copy each batch.
+			for _, rows := range files { // Deleting the extra row prevents moving pages.
 				e.addFile(externalFile{fields: stored.Fields(), rows: append(slices.Clone(rows), `{"p":9}`)})
 			}
 			e.commitKeys(externalFile{fields: []arrow.Field{intKey(3, "p")}, rows: []string{`{"p":9}`}}, 3)
 			e.Commit(func(tx *table.Transaction) {
 				require.NoError(t, tx.SetProperties(props))
-				if writer == "partition evolution" {
+				if kind == "partition evolution" {
 					require.NoError(t, tx.UpdateSpec(true).AddIdentity("p").Commit())
 				}
 			})
 
-			df := rewriteWith(t, e.Load(), e.plan(planner.Options{RewriteAll: true}), Options{Engine: EngineGeneral, Verify: true})[0].Outputs[0]
+			df := rewriteWith(t, e.Load(), e.plan(planner.Options{RewriteAll: true}), Options{Verify: true})[0].Outputs[0]
 			info, err := os.Stat(strings.TrimPrefix(df.FilePath(), "file://"))
 			require.NoError(t, err)
 			assert.Equal(t, info.Size(), df.FileSizeBytes())
@@ -135,8 +129,7 @@ func rewriteWithEachWriter(t *testing.T, props iceberg.Properties, files [][]str
 // footerBounds returns the minimum and maximum of a leaf column in each row group. Missing bounds are nil.
 func footerBounds(t *testing.T, df iceberg.DataFile, leaf int) (bounds [][2][]byte) {
 	t.Helper()
-	footer, err := datafile.ReadFooter(iceio.LocalFS{}, df.FilePath())
-	require.NoError(t, err)
+	footer := footerOf(t, df)
 	for _, group := range footer.RowGroups {
 		s := group.Columns[leaf].MetaData.Statistics
 		bounds = append(bounds, [2][]byte{s.MinValue, s.MaxValue})
@@ -144,29 +137,29 @@ func footerBounds(t *testing.T, df iceberg.DataFile, leaf int) (bounds [][2][]by
 	return bounds
 }
 
-// arrow-go omits only the bound that is too long, and its reader takes the missing bound to be empty.
-func TestBounds_OmittedInPairs(t *testing.T) {
+// arrow-go's reader takes a missing bound to be empty, so a long value must not cause one to be omitted.
+func TestBounds_LongValuesAreTruncated(t *testing.T) {
 	long := fmt.Sprintf(`{"s":%q,"d":1}`, strings.Repeat("z", 4097))
 	files := [][]string{{`{"s":"a","d":1}`, `{"s":"b","d":1}`, `{"s":"c","d":1}`, long}}
-	rewriteWithEachWriter(t, iceberg.Properties{table.ParquetRowGroupLimitKey: "2"}, files, func(t *testing.T, df iceberg.DataFile) {
-		assert.NotContains(t, df.UpperBoundValues(), 1)
+	rewriteEachKind(t, iceberg.Properties{table.ParquetRowGroupLimitKey: "2"}, files, func(t *testing.T, df iceberg.DataFile) {
+		assert.Equal(t, strings.Repeat("z", 15)+"{", string(df.UpperBoundValues()[1]))
 		assert.Contains(t, df.UpperBoundValues(), 2)
-		assert.Equal(t, [][2][]byte{{[]byte("a"), []byte("b")}, {nil, nil}}, footerBounds(t, df, 0))
+		assert.Equal(t, [][2][]byte{{[]byte("a"), []byte("b")}, {[]byte("c"), []byte(strings.Repeat("z", 63) + "{")}}, footerBounds(t, df, 0))
 	})
 }
 
 func TestBounds_CoverBatchOfEmptyStrings(t *testing.T) {
 	files := [][]string{{`{"s":"","l":[""],"p":1}`}, {`{"s":"m","l":["m"],"p":2}`, `{"s":"n","l":["n"],"p":2}`}}
-	rewriteWithEachWriter(t, nil, files, func(t *testing.T, df iceberg.DataFile) {
+	rewriteEachKind(t, nil, files, func(t *testing.T, df iceberg.DataFile) {
 		assert.Empty(t, df.LowerBoundValues()[1])
 		assert.Equal(t, []byte{}, footerBounds(t, df, 0)[0][0])
 		assert.Equal(t, []byte{}, footerBounds(t, df, 3)[0][0])
 	})
 }
 
-func TestBounds_OmittedForNaNsByEveryWriter(t *testing.T) {
+func TestBounds_OmittedForNaNs(t *testing.T) {
 	files := [][]string{{`{"s":"a","d":1}`, `{"s":"b","d":"NaN"}`}}
-	rewriteWithEachWriter(t, nil, files, func(t *testing.T, df iceberg.DataFile) {
+	rewriteEachKind(t, nil, files, func(t *testing.T, df iceberg.DataFile) {
 		assert.Equal(t, [][2][]byte{{nil, nil}}, footerBounds(t, df, 1))
 		assert.Equal(t, [][2][]byte{{[]byte("a"), []byte("b")}}, footerBounds(t, df, 0))
 	})
@@ -185,9 +178,8 @@ func TestBounds_ExactOnlyIfKnown(t *testing.T) {
 	e.addRawFile(raw, rows)
 
 	for range 2 { // The second pass rewrites the output of the first.
-		res := e.compact(planner.Options{RewriteAll: true}, Options{Engine: EngineAuto}).results[0]
-		footer, err := datafile.ReadFooter(iceio.LocalFS{}, res.Outputs[0].FilePath())
-		require.NoError(t, err)
+		res := e.compact(planner.Options{RewriteAll: true}, Options{}).results[0]
+		footer := footerOf(t, res.Outputs[0])
 
 		numbers, texts := footer.RowGroups[0].Columns[0].MetaData.Statistics, footer.RowGroups[0].Columns[1].MetaData.Statistics
 		assert.True(t, numbers.GetIsMinValueExact() && numbers.GetIsMaxValueExact())
@@ -199,21 +191,17 @@ func TestBounds_ExactOnlyIfKnown(t *testing.T) {
 // Iceberg Java compares UUIDs as signed numbers, so it takes bounds on both sides of 0x80 to cover nothing.
 func TestBounds_OmittedForUUIDsOfBothSigns(t *testing.T) {
 	const low, middle, high = "10000000-0000-4000-8000-000000000000", "70000000-0000-4000-8000-000000000000", "f0000000-0000-4000-8000-000000000000"
-	for _, engine := range []string{EngineAuto, EngineGeneral} {
-		t.Run(engine, func(t *testing.T) {
-			uuids := iceberg.PrimitiveTypes.UUID
-			sc := iceberg.NewSchema(0, iceberg.NestedField{ID: 1, Name: "both", Type: uuids}, iceberg.NestedField{ID: 2, Name: "positive", Type: uuids})
-			e := newFixture(t, sc, *iceberg.UnpartitionedSpec, nil)
-			tabletest.Append(t, e.Load(), fmt.Sprintf(`[{"both":%q,"positive":%q}]`, low, low))
-			tabletest.Append(t, e.Load(), fmt.Sprintf(`[{"both":%q,"positive":%q}]`, high, middle))
+	uuids := iceberg.PrimitiveTypes.UUID
+	sc := iceberg.NewSchema(0, iceberg.NestedField{ID: 1, Name: "both", Type: uuids}, iceberg.NestedField{ID: 2, Name: "positive", Type: uuids})
+	e := newFixture(t, sc, *iceberg.UnpartitionedSpec, nil)
+	tabletest.Append(t, e.Load(), fmt.Sprintf(`[{"both":%q,"positive":%q}]`, low, low))
+	tabletest.Append(t, e.Load(), fmt.Sprintf(`[{"both":%q,"positive":%q}]`, high, middle))
 
-			for range 2 { // The second pass rewrites the output of the first.
-				df := e.compact(planner.Options{RewriteAll: true}, Options{Engine: engine, Verify: true}).results[0].Outputs[0]
-				assert.Equal(t, []int{2}, slices.Collect(maps.Keys(df.LowerBoundValues())))
-				assert.Equal(t, []int{2}, slices.Collect(maps.Keys(df.UpperBoundValues())))
-				assert.Equal(t, [][2][]byte{{nil, nil}}, footerBounds(t, df, 0))
-				assert.Equal(t, [][2][]byte{{df.LowerBoundValues()[2], df.UpperBoundValues()[2]}}, footerBounds(t, df, 1))
-			}
-		})
+	for range 2 { // The second pass rewrites the output of the first.
+		df := e.compact(planner.Options{RewriteAll: true}, Options{Verify: true}).results[0].Outputs[0]
+		assert.Equal(t, []int{2}, slices.Collect(maps.Keys(df.LowerBoundValues())))
+		assert.Equal(t, []int{2}, slices.Collect(maps.Keys(df.UpperBoundValues())))
+		assert.Equal(t, [][2][]byte{{nil, nil}}, footerBounds(t, df, 0))
+		assert.Equal(t, [][2][]byte{{df.LowerBoundValues()[2], df.UpperBoundValues()[2]}}, footerBounds(t, df, 1))
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/engine/datafile"
+	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/outcome"
 	"compactor/internal/parallel"
@@ -27,7 +28,8 @@ type CheckResult struct {
 //
 //  1. Each input is live in the plan's snapshot, with exactly the deletes that were applied.
 //  2. Input rows minus independently counted deleted rows equal output rows.
-//  3. With Options.Verify, each group passes Verify.
+//  3. A group passes Verify if Options.Verify is set, or if the bounds or null counts in the manifest entries
+//     of its outputs contradict those of its inputs.
 //  4. No delete file to be removed applies to a remaining data file.
 //
 // It sets the row counts of the results. If a check fails, the error wraps outcome.ErrIntegrity and
@@ -81,24 +83,24 @@ func (c *CheckResult) add(res Result) {
 func (r *Rewriter) checkGroups(ctx context.Context, tbl *table.Table, planned *planner.Plan, results []Result) error {
 	cache := r.newCheckCache(ctx, tbl, results, r.opts.Verify)
 	defer cache.Stop()
-	src := datafile.NewSource(tbl).WithCache(cache)
-	storage, err := src.Open(ctx)
+	a, err := r.newAuditor(ctx, datafile.NewSource(tbl).WithCache(cache))
 	if err != nil {
 		return err
 	}
 
-	return parallel.ForEach(ctx, r.opts.Parallel, results, func(ctx context.Context, i int, _ Result) error {
+	err = parallel.ForEach(ctx, r.opts.Parallel, results, func(ctx context.Context, i int, _ Result) error {
 		res := &results[i]
 		if res.Err != nil {
 			return nil
 		}
-		if err := r.checkRowCount(ctx, deleteCounter{src: src, storage: storage, footers: res.footers}, res); err != nil {
+		deleted, err := r.checkRowCount(ctx, a, res)
+		if err != nil {
 			return fmt.Errorf("check %s: %w", res.Group.Name(), err)
 		}
 
 		// The plan remembers the references, which unusedDeleteFinder would download one by one.
 		for _, d := range positionDeletes(res.Group.Files) {
-			if _, err := planned.Snapshot.ReferencedFiles(ctx, storage, d); err != nil {
+			if _, err := planned.Snapshot.ReferencedFiles(ctx, a.storage, d); err != nil {
 				return err
 			}
 		}
@@ -107,48 +109,60 @@ func (r *Rewriter) checkGroups(ctx context.Context, tbl *table.Table, planned *p
 		if !r.opts.Verify {
 			return nil
 		}
-		return r.verifyGroup(ctx, src, *res)
+		return r.verifyGroup(ctx, a, *res, deleted)
+	})
+	if err != nil || r.opts.Verify {
+		return err
+	}
+
+	suspicious, err := findSuspicious(ctx, tbl, planned, results)
+	if err != nil {
+		return fmt.Errorf("read the metrics of the inputs: %w", err)
+	}
+	return parallel.ForEach(ctx, r.opts.Parallel, results, func(ctx context.Context, i int, res Result) error {
+		if !suspicious[i] {
+			return nil
+		}
+		r.opts.Logger.Info().Str("group", res.Group.ID).Msg("the metrics of the outputs differ from those of the inputs; verifying the group")
+		return r.verifyGroup(ctx, a, res, nil)
 	})
 }
 
-func (r *Rewriter) checkRowCount(ctx context.Context, c deleteCounter, res *Result) error {
-	var in, out int64
-	for _, f := range res.Group.Files {
-		in += f.Data.Count()
-	}
+// checkRowCount counts the deleted rows without the code that a rewrite uses. It returns those rows, or nil
+// if it did not have to read them all.
+func (r *Rewriter) checkRowCount(ctx context.Context, a auditor, res *Result) (rows map[string]*deletefile.Bitmap, err error) {
+	var in, deleted, out int64
 	for _, df := range res.Outputs {
 		out += df.Count()
 	}
 
-	deleted, err := r.countDeleted(ctx, c, res)
-	if err != nil {
-		return err
+	// The manifest has the count of a deletion vector.
+	var toRead []snapshot.File
+	needsAll := r.opts.Verify || hasEqualityDeletes(res.Group)
+	for _, f := range res.Group.Files {
+		if in += f.Data.Count(); f.Applied.Vector != nil && !needsAll {
+			deleted += f.Applied.Vector.File.Count()
+		} else {
+			toRead = append(toRead, f)
+		}
+	}
+	if rows, err = r.auditDeletedRows(ctx, a, toRead, res.dropped); err != nil {
+		return nil, err
+	}
+	for _, m := range rows {
+		deleted += m.Count
 	}
 	if in-deleted != out {
-		return fmt.Errorf("%w: %d rows in, %d deleted by independent count, %d out", outcome.ErrIntegrity, in, deleted, out)
+		return nil, fmt.Errorf("%w: %d rows in, %d deleted by independent count, %d out", outcome.ErrIntegrity, in, deleted, out)
 	}
 
-	res.RowsIn, res.RowsDeleted, res.RowsOut = in, in-out, out
-	return nil
-}
-
-func (r *Rewriter) countDeleted(ctx context.Context, c deleteCounter, res *Result) (deleted int64, err error) {
-	if !hasEqualityDeletes(res.Group) {
-		return c.countPositionDeletes(ctx, res.Group)
+	if res.RowsIn, res.RowsDeleted, res.RowsOut = in, deleted, out; hasEqualityDeletes(res.Group) {
+		res.dropped = rows
 	}
-	if err := r.findDroppedRows(ctx, c.src, res); err != nil {
-		return 0, err
+	if !needsAll {
+		return nil, nil
 	}
-
-	// The engine omitted exactly these rows, so they count only once a second implementation agrees.
-	c.footers = res.footers
-	err = r.withReservedMemory(ctx, planner.Estimate(c.src.Table, res.Group, res.footers.Memory(c.src.Table)), func(budget planner.Budget) error {
-		return c.checkDeletedRows(ctx, res.Group.Files, res.dropped, budget)
-	})
-	for _, rows := range res.dropped {
-		deleted += rows.Count
-	}
-	return deleted, err
+	return rows, nil
 }
 
 // checkInputs checks that g's files and deletes match the plan's snapshot.

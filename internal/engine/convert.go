@@ -34,9 +34,9 @@ const (
 type Conversion struct {
 	// Covered are the data files that do not need their equality deletes after the commit.
 	Covered []snapshot.File
-	// Unread are the other data files. Skipped has the reasons for unsupported files, and Failed the errors.
+	// Unread are the other data files. Skipped has those that are unusable, and Failed the other errors.
 	Unread  []snapshot.File
-	Skipped []planner.Skip
+	Skipped []SkippedFile
 	Failed  []error
 
 	version int // format version of the table
@@ -127,35 +127,32 @@ func (r *Rewriter) convertPartition(ctx context.Context, tbl *table.Table, files
 		return Conversion{}, err
 	}
 	src := datafile.Source{Table: tbl, Files: files}
-	inspection, err := datafile.Inspect(ctx, src, inputs, nil) // Measuring memory would read every column.
+	skipped, err := findUnusable(ctx, src, inputs, nil)
 	if err != nil {
 		return Conversion{}, err
 	}
-	inputs = inspection.Files
+	out := Conversion{Covered: withoutSkipped(inputs, skipped), Skipped: skipped}
 
-	out := Conversion{Covered: inputs, Skipped: inspection.SkipReasons()}
-	err = r.withReservedMemory(ctx, conversionMemory(tbl, inputs), func(budget planner.Budget) error {
-		counter := deleteCounter{src: src, storage: w.storage, footers: inspection.Footers}
-		deleted, err := counter.findDeletedRows(ctx, planner.Group{Files: inputs}, budget)
-		if err != nil {
-			return err
+	deleted, err := r.findDroppedRows(ctx, src, planner.Group{Files: out.Covered})
+	for ; err != nil; deleted, err = r.findDroppedRows(ctx, src, planner.Group{Files: out.Covered}) {
+		affected := affectedBy(err, out.Covered)
+		if len(affected) == 0 {
+			return out, err
 		}
-		if err := counter.checkDeletedRows(ctx, r.recheckSample(inputs), deleted, budget); err != nil {
-			return err
-		}
-		out.outputs, err = w.write(ctx, inputs, deleted)
-		return err
-	})
-	return out, err
-}
-
-// conversionMemory omits position deletes, because they are streamed into bitmaps that the plan limits.
-func conversionMemory(tbl *table.Table, files []snapshot.File) planner.Memory {
-	g := planner.Group{SpecID: tbl.Metadata().DefaultPartitionSpec(), Files: slices.Clone(files)}
-	for i := range g.Files {
-		g.Files[i].Applied.Positional = nil
+		out.Covered, out.Skipped = withoutSkipped(out.Covered, affected), append(out.Skipped, affected...)
 	}
-	return planner.Estimate(tbl, g, nil)
+	if deleted == nil {
+		return out, nil
+	}
+
+	a, err := r.newAuditor(ctx, src)
+	if err == nil {
+		_, err = r.auditDeletedRows(ctx, a, r.recheckSample(out.Covered), deleted)
+	}
+	if err == nil {
+		out.outputs, err = w.write(ctx, out.Covered, deleted)
+	}
+	return out, err
 }
 
 // recheckSample returns evenly spaced files. It includes the oldest, to which all deletes apply.
@@ -191,7 +188,7 @@ func newConversionWriter(ctx context.Context, tbl *table.Table, files *tableio.F
 
 // write extends the position deletes of files, which share a partition, to all rows in deleted.
 func (w conversionWriter) write(ctx context.Context, files []snapshot.File, deleted map[string]*deletefile.Bitmap) (outputs []convertedFile, err error) {
-	existing, err := readDeletedRows(ctx, w.storage, files, deletefile.ScanPositions)
+	existing, err := readDeletedRows(ctx, w.storage, files, writerDeletes)
 	if err != nil {
 		return nil, err
 	}
@@ -252,7 +249,7 @@ func (w conversionWriter) readBack(ctx context.Context, outputs []convertedFile,
 		files[i] = snapshot.File{Data: o.file.Data, Applied: applied}
 	}
 
-	written, err := readDeletedRows(ctx, w.storage, files, deletefile.ReadPositions)
+	written, err := readDeletedRows(ctx, w.storage, files, auditDeletes)
 	if err != nil {
 		return err
 	}

@@ -111,7 +111,7 @@ func (c *Conversion) mergeVectors(ctx context.Context, tbl *table.Table, files *
 	if err != nil {
 		return nil, err
 	}
-	deleted, err := readDeletedRows(ctx, w.storage, inputs, deletefile.ReadPositions)
+	deleted, err := readDeletedRows(ctx, w.storage, inputs, auditDeletes)
 	if err != nil {
 		return nil, err
 	}

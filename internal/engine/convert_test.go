@@ -50,12 +50,13 @@ func TestConvertDeletes_DetectsWrongRow(t *testing.T) {
 	w, err := newConversionWriter(ctx, tbl, tableio.New())
 	require.NoError(t, err)
 
-	footers, err := datafile.InspectAll(ctx, datafile.NewSource(tbl), files, nil)
+	r := New(Options{})
+	a, err := r.newAuditor(ctx, datafile.NewSource(tbl))
 	require.NoError(t, err)
-
-	counter, threePasses := deleteCounter{src: datafile.NewSource(tbl), storage: w.storage, footers: footers}, planner.Budget{KeyBytes: checkedKeyBytes, BatchBytes: 1 << 20}
-	require.NoError(t, counter.checkDeletedRows(ctx, files, row(3), threePasses))
-	require.ErrorIs(t, counter.checkDeletedRows(ctx, files, row(4), threePasses), outcome.ErrIntegrity)
+	_, err = r.auditDeletedRows(ctx, a, files, row(3))
+	require.NoError(t, err)
+	_, err = r.auditDeletedRows(ctx, a, files, row(4))
+	require.ErrorIs(t, err, outcome.ErrIntegrity)
 
 	outputs, err := w.write(ctx, files, row(4))
 	require.NoError(t, err)

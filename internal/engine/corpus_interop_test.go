@@ -33,8 +33,7 @@ type corpusJob struct {
 	Encoding string   `json:"encoding,omitempty"`
 	Codec    string   `json:"codec,omitempty"`
 	Inputs   []string `json:"inputs,omitempty"`
-	General  []string `json:"general,omitempty"`
-	Spliced  []string `json:"spliced,omitempty"`
+	Outputs  []string `json:"outputs,omitempty"`
 }
 
 func runCorpus(t *testing.T, jobs []corpusJob) {
@@ -75,8 +74,7 @@ func cellsForWriter(writer string) (out []rewritetest.Cell) {
 	return out
 }
 
-// PyArrow and DuckDB write the inputs, both engines rewrite them, and PyArrow and DuckDB read the
-// outputs.
+// PyArrow and DuckDB write the inputs, and read the outputs.
 func TestCorpus_PyArrowAndDuckDB(t *testing.T) {
 	for _, writer := range []string{"PyArrow", "DuckDB"} {
 		t.Run(writer, func(t *testing.T) {
@@ -108,7 +106,7 @@ func TestCorpus_PyArrowAndDuckDB(t *testing.T) {
 	}
 }
 
-// rewriteExternalFiles rewrites the files with both engines and returns a job that compares the outputs.
+// rewriteExternalFiles rewrites the files and returns a job that compares the outputs.
 func rewriteExternalFiles(t *testing.T, name string, paths []string) corpusJob {
 	t.Helper()
 	job := corpusJob{Action: "compare", Name: name, Inputs: paths}
@@ -122,20 +120,14 @@ func rewriteExternalFiles(t *testing.T, name string, paths []string) corpusJob {
 	require.Len(t, planned.Groups, 1, planned.Reason)
 	slices.SortFunc(planned.Groups[0].Files, func(a, b snapshot.File) int { return strings.Compare(a.Data.FilePath(), b.Data.FilePath()) })
 
-	general := rewriteWith(t, tbl, planned, Options{Engine: EngineGeneral})[0]
-	spliced := rewriteWith(t, tbl, planned, Options{Engine: EngineAuto, Verify: true})[0]
+	spliced := rewriteWith(t, tbl, planned, Options{Verify: true})[0]
 
-	assert.Equal(t, EngineSplice, spliced.Engine.Name, "%s: %s: %s", name, spliced.Engine.Reason, spliced.Engine.Detail)
-	assert.Zero(t, spliced.Engine.Pages.ChunksConverted, name)
-	t.Logf("%s: %+v", name, spliced.Engine.Pages)
-	assert.Equal(t, orderedChecksum(t, tbl, general.Outputs), orderedChecksum(t, tbl, spliced.Outputs), name)
-	assertSameMetrics(t, general.Outputs, spliced.Outputs)
+	assert.Zero(t, spliced.Pages.ChunksConverted, name)
+	t.Logf("%s: %+v", name, spliced.Pages)
+	assertExactMetrics(t, tbl, spliced.Outputs)
 
-	for _, df := range general.Outputs {
-		job.General = append(job.General, strings.TrimPrefix(df.FilePath(), "file://"))
-	}
 	for _, df := range spliced.Outputs {
-		job.Spliced = append(job.Spliced, strings.TrimPrefix(df.FilePath(), "file://"))
+		job.Outputs = append(job.Outputs, strings.TrimPrefix(df.FilePath(), "file://"))
 	}
 	return job
 }

@@ -95,9 +95,9 @@ func TestParquetGoFiles_Spliced(t *testing.T) {
 				e.addRawFile(rewriteWithParquetGo(t, cell, raw), rec.NumRows())
 			}
 
-			res := e.compareEngines()
+			res := e.compareWithInputs()
 			assert.EqualValues(t, 100, res.RowsOut)
-			assert.Zero(t, res.Engine.Pages.ChunksConverted, "every page is spliced")
+			assert.Zero(t, res.Pages.ChunksConverted, "every page is spliced")
 		})
 	}
 }

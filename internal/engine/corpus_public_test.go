@@ -2,14 +2,15 @@ package engine
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
-	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/parquet/file"
 	"github.com/apache/arrow-go/v18/parquet/pqarrow"
 	"github.com/apache/iceberg-go"
@@ -160,7 +161,7 @@ func outcomeForFile(t *testing.T, path string, props iceberg.Properties) string 
 		return "no valid schema"
 	}
 
-	return compareEngines(t, newFixture(t, sc, *iceberg.UnpartitionedSpec, props), sc, written, written).outcome
+	return compareWithInputs(t, newFixture(t, sc, *iceberg.UnpartitionedSpec, props), sc, written, written).outcome
 }
 
 func parquetRowCount(t *testing.T, raw []byte) int64 {
@@ -170,11 +171,12 @@ func parquetRowCount(t *testing.T, raw []byte) int64 {
 	return pf.NumRows()
 }
 
-// engineComparison holds the outcome, inputs and outputs of a rewrite with both engines.
-type engineComparison struct {
-	outcome                  string
-	inputs, general, spliced []iceberg.DataFile
-	movedPages               bool
+// comparison holds the outcome, inputs and outputs of a rewrite.
+type comparison struct {
+	outcome         string
+	inputs, outputs []iceberg.DataFile
+	rows            []arrow.RecordBatch // of the inputs; nil if iceberg-go cannot read them
+	movedPages      bool
 }
 
 // shortPages returns table properties under which most pages of the corpus count as full. With the
@@ -183,59 +185,49 @@ func shortPages() iceberg.Properties {
 	return iceberg.Properties{"write.parquet.page-row-limit": "30"}
 }
 
-// compareEngines adds the files to an empty table and rewrites them with both engines. The engines
-// must either both fail or write the same rows.
-func compareEngines(t *testing.T, e *fixture, sc *iceberg.Schema, files ...[]byte) (out engineComparison) {
+// compareWithInputs adds the files to an empty table and rewrites them. The outputs must pass Verify. If
+// iceberg-go can read the inputs, it must find the same rows in the outputs.
+func compareWithInputs(t *testing.T, e *fixture, sc *iceberg.Schema, files ...[]byte) (out comparison) {
 	t.Helper()
 	require.True(t, sc.Equals(e.Load().Schema()), "%s\n%s", sc, e.Load().Schema())
 	for _, raw := range files {
 		e.addRawFile(raw, parquetRowCount(t, raw))
 	}
-	tbl, planned := e.Load(), e.plan(planner.Options{MinInputFiles: 2})
+	tbl, planned, r := e.Load(), e.plan(planner.Options{MinInputFiles: 2}), New(Options{Verify: true})
 	if len(planned.Groups) == 0 {
-		return engineComparison{outcome: "skipped table"}
+		return comparison{outcome: "skipped table"}
 	}
 
-	general, err := New(Options{Engine: EngineGeneral}).Rewrite(t.Context(), tbl, tableio.New(), planned.Groups)
+	results, err := r.Rewrite(t.Context(), tbl, tableio.New(), planned.Groups)
 	require.NoError(t, err)
-	spliced, err := New(Options{Engine: EngineAuto}).Rewrite(t.Context(), tbl, tableio.New(), planned.Groups)
+	res := results[0]
+	if res.Err != nil {
+		require.ErrorIs(t, res.Err, datafile.ErrUnsupported)
+		t.Log(res.Err)
+		return comparison{outcome: "unreadable"}
+	}
+	_, err = r.Check(t.Context(), tbl, planned, results)
 	require.NoError(t, err)
-	if errors.Is(general[0].Err, datafile.ErrUnsupported) || spliced[0].Err != nil {
-		require.Error(t, general[0].Err, "both engines must fail on the same files")
-		require.Error(t, spliced[0].Err, "both engines must fail on the same files")
-		return engineComparison{outcome: "unreadable"}
-	}
 
-	var inputs []iceberg.DataFile
-	for _, f := range planned.Groups[0].Files {
-		inputs = append(inputs, f.Data)
+	out = comparison{outcome: "spliced", outputs: res.Outputs, movedPages: res.Pages.Moved > 0}
+	for _, f := range res.Group.Files { // iceberg-go can commit only its own entries.
+		b, err := iceberg.NewDataFileBuilder(tbl.Spec(), iceberg.EntryContentData, f.Data.FilePath(), iceberg.ParquetFile, nil, nil, nil, f.Data.Count(), f.Data.FileSizeBytes())
+		require.NoError(t, err)
+		out.inputs = append(out.inputs, b.Build())
 	}
-	if general[0].Err == nil {
-		assert.Equal(t, orderedChecksum(t, tbl, inputs), orderedChecksum(t, tbl, general[0].Outputs))
+	if res.Pages.ChunksConverted > 0 {
+		out.outcome = "converted"
 	}
-
-	out = engineComparison{inputs: inputs, general: general[0].Outputs, spliced: spliced[0].Outputs}
-	if spliced[0].Engine.Name == EngineGeneral {
-		t.Log(spliced[0].Engine.Detail)
-		out.outcome = "general: " + spliced[0].Engine.Reason
+	if out.rows, err = scanFiles(t, tbl, res.Group.Files); err != nil {
+		t.Log(err)
 		return out
 	}
-
-	assert.Equal(t, orderedChecksum(t, tbl, inputs), orderedChecksum(t, tbl, spliced[0].Outputs))
-	require.NoError(t, general[0].Err)
-	assertSameMetrics(t, general[0].Outputs, spliced[0].Outputs)
-	t.Logf("pages: %+v", spliced[0].Engine.Pages)
-
-	out.outcome, out.movedPages = "spliced", spliced[0].Engine.Pages.Moved > 0
-	if spliced[0].Engine.Pages.ChunksConverted > 0 {
-		out.outcome = "spliced, columns converted"
-	}
+	assert.Equal(t, batchRows(out.rows), orderedRows(t, tbl, res.Outputs, false))
 	return out
 }
 
 // publicFileExceptions returns the expected outcome for each file that is not fully spliced.
 func publicFileExceptions() map[string]string {
-	const typeMismatch, corrupt = "general: Parquet type does not match the Iceberg type", "general: unsupported or corrupt file"
 	return map[string]string{
 		// Format version 2 has no nanosecond timestamps, unknown type or unannotated lists.
 		"alltypes_dictionary.parquet": "no valid schema", "alltypes_plain.parquet": "no valid schema", "alltypes_plain.snappy.parquet": "no valid schema",
@@ -244,41 +236,28 @@ func publicFileExceptions() map[string]string {
 		"null_list.parquet": "no valid schema", "repeated_no_annotation.parquet": "no valid schema",
 		"flba12_timestamp.parquet": "no valid schema", "legacy-encrypted-footer.parquet": "no valid schema",
 		"empty.parquet": "no rows", "zero_columns.parquet": "no rows", "column_chunk_key_value_metadata.parquet": "no rows",
-		// Neither engine can read these files.
+
 		"negative_page_size.parquet": "unreadable", "num_values_exceeds_data.parquet": "unreadable",
 		"negative_row_group_num_rows.parquet": "unreadable", "legacy-plaintext-footer.parquet": "unreadable", // encrypted columns
-		// LZ4 with Hadoop framing, which Parquet has deprecated.
-		"hadoop_lz4_compressed.parquet": "unreadable", "hadoop_lz4_compressed_larger.parquet": "unreadable", "non_hadoop_lz4_compressed.parquet": "unreadable",
-		// Values would have to be converted.
-		"cluster_test_table_1.snappy.parquet": typeMismatch, "dms_test_table_LOAD00000001.parquet": typeMismatch, "issue229.parquet": typeMismatch,
-		"nested_structs.rust.parquet": typeMismatch, "file.parquet": typeMismatch, "small.parquet": typeMismatch, "trace.snappy.parquet": typeMismatch,
-		"rle_boolean_encoding.parquet": corrupt, // repetition levels in a flat column
-		// One column must be converted to another physical type.
-		"byte_array_decimal.parquet":   "spliced, columns converted",
-		"binary_min_val_exact.parquet": "general: upper bound is too long and cannot be truncated",
-		"alp_extended.zstd.parquet":    "general: unsupported value encoding",
+		"alp_extended.zstd.parquet": "unreadable", // an encoding that Iceberg Java does not read either
+
+		"byte_array_decimal.parquet": "converted", "cluster_test_table_1.snappy.parquet": "converted", "issue229.parquet": "converted",
+		"nested_structs.rust.parquet": "converted", "dms_test_table_LOAD00000001.parquet": "converted",
 	}
 }
 
-func TestPublicFiles_SplicedOrFallBack(t *testing.T) {
+func TestPublicFiles_AreRewritten(t *testing.T) {
 	testenv.Integration(t)
 	for name, path := range publicFiles(t) {
+		if strings.Contains(path, "/geo/") || strings.Contains(path, "/shredded_variant/") {
+			continue // They need format version 3, and have tests of their own.
+		}
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			got := outcomeForFile(t, path, nil)
-			t.Logf("%s: %s", name, got)
+			assert.Equal(t, cmp.Or(publicFileExceptions()[filepath.Base(path)], "spliced"), got)
 			if got == "spliced" {
 				assert.Equal(t, got, outcomeForFile(t, path, shortPages()))
-			}
-
-			want, listed := publicFileExceptions()[filepath.Base(path)]
-			switch {
-			case strings.Contains(path, "/geo/") || strings.Contains(path, "/shredded_variant/"):
-				assert.NotEqual(t, "spliced", got, "the splice engine does not support these types")
-			case listed:
-				assert.Equal(t, want, got)
-			default:
-				assert.Equal(t, "spliced", got)
 			}
 		})
 	}

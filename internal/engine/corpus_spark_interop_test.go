@@ -22,39 +22,53 @@ import (
 // sparkJob is a request for Spark to read files, both directly and through Iceberg tables.
 type sparkJob struct {
 	Name             string            `json:"name"`
-	BuiltinReader    bool              `json:"plain"`   // Spark's built-in Parquet reader supports the types
-	VectorizedReader bool              `json:"vectors"` // the vectorized reader supports the encodings
-	Inputs           []string          `json:"inputs"`  // empty if Spark cannot read them
-	General          []string          `json:"general"`
-	Spliced          []string          `json:"spliced"`
-	Tables           map[string]string `json:"tables"` // metadata files, by engine
+	BuiltinReader    bool              `json:"plain"`     // Spark's built-in Parquet reader supports the types
+	VectorizedReader bool              `json:"vectors"`   // the vectorized reader supports the encodings
+	Reference        []string          `json:"reference"` // files with the expected rows
+	Outputs          []string          `json:"outputs"`
+	Tables           map[string]string `json:"tables"` // metadata files, by "reference" and "outputs"
 }
 
 // runSparkJobs runs all jobs in one Spark session.
 func runSparkJobs(t *testing.T, jobs []sparkJob) {
 	t.Helper()
-	python := testenv.ToolPath(t, "engines-spark", "bin", "python")
+	home, jars := testenv.SparkTools()
+	python := testenv.ToolPath(t, home, "bin", "python")
 	runJobs(t, jobs, exec.CommandContext(t.Context(), python, "../../internal/testing/interop/engines/corpus_spark.py"),
-		"INTEROP_JARS="+testenv.ToolPath(t, "iceberg-spark-4.0_2.13-1.11.0"), "JAVA_HOME="+testenv.JavaHome())
+		"INTEROP_JARS="+testenv.ToolPath(t, jars), "JAVA_HOME="+testenv.JavaHome())
 }
 
-// newSparkJob returns a job that reads the compared files. It creates a table for each engine in
+// newSparkJob returns a job that reads the compared files. It creates a table for each side in
 // dir, which must exist until the job has run.
-func (c engineComparison) newSparkJob(t *testing.T, name, dir string, sc *iceberg.Schema) sparkJob {
+func (c comparison) newSparkJob(t *testing.T, name, dir string, sc *iceberg.Schema) sparkJob {
 	t.Helper()
 	job := sparkJob{
-		Name: name, BuiltinReader: true, VectorizedReader: true, Inputs: localPaths(c.inputs), General: localPaths(c.general), Spliced: localPaths(c.spliced),
+		Name: name, BuiltinReader: true, VectorizedReader: true, Reference: localPaths(c.inputs), Outputs: localPaths(c.outputs),
 		Tables: make(map[string]string),
 	}
 
-	for engine, files := range map[string][]iceberg.DataFile{"general": c.general, "spliced": c.spliced} {
-		e := &fixture{Table: localtable.NewIn(t, makeDir(t, dir, engine), sc, *iceberg.UnpartitionedSpec, nil)}
+	for side, files := range map[string][]iceberg.DataFile{"reference": c.inputs, "outputs": c.outputs} {
+		e := &fixture{Table: localtable.NewIn(t, makeDir(t, dir, side), sc, *iceberg.UnpartitionedSpec, nil)}
 		tbl := e.Commit(func(tx *table.Transaction) {
 			require.NoError(t, tx.AddDataFiles(t.Context(), files, nil, table.WithoutAutoNameMapping()))
 		})
-		job.Tables[engine] = strings.TrimPrefix(tbl.MetadataLocation(), "file://")
+		job.Tables[side] = strings.TrimPrefix(tbl.MetadataLocation(), "file://")
 	}
 	return job
+}
+
+// withPlainInputs replaces inputs that Spark cannot read with a copy that arrow-go writes.
+func (c comparison) withPlainInputs(e *fixture) comparison {
+	e.T.Helper()
+	c.inputs = nil
+	for _, rec := range c.rows {
+		raw, err := rewritetest.WriteCell(rewritetest.Cell{Version: "v1", Encoding: "plain", Codec: "none"}, rec)
+		require.NoError(e.T, err)
+		raw, _, err = withFieldIDs(raw)
+		require.NoError(e.T, err)
+		c.inputs = append(c.inputs, e.writeRawFile(raw, rec.NumRows()))
+	}
+	return c
 }
 
 func localPaths(files []iceberg.DataFile) (paths []string) {
@@ -71,7 +85,7 @@ func makeDir(t *testing.T, elements ...string) string {
 	return dir
 }
 
-// Spark reads the outputs of both engines, for inputs written by Spark and by other writers.
+// Spark reads the outputs, for inputs written by Spark and by other writers.
 func TestCorpus_SparkReadsOutputs(t *testing.T) {
 	var jobs []sparkJob
 	for name, paths := range sparkCells(t) {
@@ -84,13 +98,11 @@ func TestCorpus_SparkReadsOutputs(t *testing.T) {
 			files = append(files, raw)
 		}
 
-		got := compareEngines(t, &fixture{Table: localtable.NewIn(t, dir, sc, *iceberg.UnpartitionedSpec, nil)}, sc, files...)
+		got := compareWithInputs(t, &fixture{Table: localtable.NewIn(t, dir, sc, *iceberg.UnpartitionedSpec, nil)}, sc, files...)
 		assert.Equal(t, expectedSparkOutcome(name), got.outcome)
-		if got.outcome != "unreadable" {
-			job := got.newSparkJob(t, name, dir, sc)
-			job.BuiltinReader = !strings.HasSuffix(name, "-bytes") // Spark's built-in reader does not support UUIDs.
-			jobs = append(jobs, job)
-		}
+		job := got.newSparkJob(t, name, dir, sc)
+		job.BuiltinReader = !strings.HasSuffix(name, "-bytes") // Spark's built-in reader does not support UUIDs.
+		jobs = append(jobs, job)
 	}
 
 	for _, cell := range corpusCells() {
@@ -164,11 +176,9 @@ func TestCorpus_SparkReadsAddedColumns(t *testing.T) {
 				files = append(files, raw)
 			}
 
-			got := compareEngines(t, e, all, files...)
+			got := compareWithInputs(t, e, all, files...)
 			assert.Equal(t, "spliced", got.outcome, name)
-			job := got.newSparkJob(t, version+name, e.Dir, all)
-			job.Inputs = nil // The inputs have different columns.
-			jobs = append(jobs, job)
+			jobs = append(jobs, got.withPlainInputs(e).newSparkJob(t, version+name, e.Dir, all)) // The inputs have different columns.
 		}
 	}
 
@@ -188,14 +198,14 @@ func sparkJobForCells(t *testing.T, name string, e *fixture, transform func(raw 
 		files = append(files, transform(raw))
 	}
 
-	got := compareEngines(t, e, sc, files...)
+	got := compareWithInputs(t, e, sc, files...)
 	assert.Equal(t, "spliced", got.outcome, name)
 
+	if cells[0].Encoding == "deltabytes" { // The Java reader rejects parquet-go's writer version (PARQUET-246).
+		got = got.withPlainInputs(e)
+	}
 	job := got.newSparkJob(t, name, e.Dir, sc)
 	job.VectorizedReader = cells[0].Encoding != "split" // Spark has no vectorized reader for it.
-	if cells[0].Encoding == "deltabytes" {
-		job.Inputs = nil // The Java reader rejects parquet-go's writer version (PARQUET-246).
-	}
 	return job
 }
 

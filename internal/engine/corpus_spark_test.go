@@ -50,20 +50,15 @@ func loadSparkFile(t *testing.T, path string) ([]byte, *iceberg.Schema) {
 	return written, micros
 }
 
-// expectedSparkOutcome returns the outcome that compareEngines should report for the named cell.
+// expectedSparkOutcome returns the outcome that compareWithInputs should report for the named cell.
 func expectedSparkOutcome(name string) string {
-	const typeMismatch = "general: Parquet type does not match the Iceberg type"
-	switch {
-	case strings.HasSuffix(name, "-int96"), strings.HasSuffix(name, "-millis"):
-		return typeMismatch
-	case strings.Contains(name, "-lz4-"): // the deprecated codec with Hadoop framing
-		return "unreadable"
-	default:
-		return "spliced"
+	if strings.HasSuffix(name, "-int96") || strings.HasSuffix(name, "-millis") {
+		return "converted"
 	}
+	return "spliced"
 }
 
-func TestSparkFiles_SplicedOrFallBack(t *testing.T) {
+func TestSparkFiles_AreRewritten(t *testing.T) {
 	testenv.Integration(t)
 	for name, paths := range sparkCells(t) {
 		t.Run(name, func(t *testing.T) {
@@ -77,14 +72,15 @@ func TestSparkFiles_SplicedOrFallBack(t *testing.T) {
 			}
 			require.Len(t, files, 2)
 
-			got := compareEngines(t, newFixture(t, sc, *iceberg.UnpartitionedSpec, nil), sc, files...)
+			got := compareWithInputs(t, newFixture(t, sc, *iceberg.UnpartitionedSpec, nil), sc, files...)
 			t.Logf("%s: %s", name, got.outcome)
 			assert.Equal(t, expectedSparkOutcome(name), got.outcome)
 
-			got = compareEngines(t, newFixture(t, sc, *iceberg.UnpartitionedSpec, shortPages()), sc, files...)
+			got = compareWithInputs(t, newFixture(t, sc, *iceberg.UnpartitionedSpec, shortPages()), sc, files...)
 			assert.Equal(t, expectedSparkOutcome(name), got.outcome)
-			if !strings.HasSuffix(name, "-groups") { // The pages of tiny row groups are merged.
-				assert.Equal(t, got.outcome == "spliced", got.movedPages)
+			// The pages of tiny row groups are merged, and the deprecated LZ4 codec is replaced.
+			if !strings.HasSuffix(name, "-groups") && !strings.Contains(name, "-lz4-") {
+				assert.True(t, got.movedPages)
 			}
 		})
 	}
@@ -111,7 +107,7 @@ func TestSparkFiles_NameMapping(t *testing.T) {
 			require.NoError(t, err)
 			e := newFixture(t, sc, *iceberg.UnpartitionedSpec, iceberg.Properties{table.DefaultNameMappingKey: string(mapping)})
 
-			assert.Equal(t, "spliced", compareEngines(t, e, sc, files...).outcome)
+			assert.Equal(t, "spliced", compareWithInputs(t, e, sc, files...).outcome)
 		})
 	}
 }

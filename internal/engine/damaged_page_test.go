@@ -56,7 +56,7 @@ func TestRewrite_RejectsDamagedPageWithoutChecksum(t *testing.T) {
 
 			results, err := New(Options{}).Rewrite(t.Context(), e.Load(), tableio.New(), groups)
 			require.NoError(t, err)
-			require.ErrorContains(t, results[0].Err, "column s: "+groups[0].Files[0].Data.FilePath())
+			require.ErrorContains(t, results[0].Err, groups[0].Files[0].Data.FilePath()+": column s")
 			require.NotContains(t, results[0].Err.Error(), "output file:")
 		})
 	}
@@ -120,19 +120,18 @@ func TestRewrite_VerifiesPageChecksums(t *testing.T) {
 			e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
 			e.AppendSeries(0, 10)
 			corrupt(e)
-			for _, engine := range []string{EngineAuto, EngineGeneral} {
-				results, err := New(Options{Engine: engine}).Rewrite(t.Context(), e.Load(), tableio.New(), e.plan(planner.Options{RewriteAll: true}).Groups)
-				require.NoError(t, err)
-				require.ErrorIs(t, results[0].Err, spliceparquet.ErrChecksum, engine)
-				require.ErrorContains(t, results[0].Err, "foreign-", "the error names the file")
-			}
+			results, err := New(Options{}).Rewrite(t.Context(), e.Load(), tableio.New(), e.plan(planner.Options{RewriteAll: true}).Groups)
+			require.NoError(t, err)
+			require.Len(t, results[0].Skipped, 1)
+			require.ErrorIs(t, results[0].Skipped[0].Err, spliceparquet.ErrChecksum)
+			require.Contains(t, fmt.Sprint(SkipReasons(results[0].Skipped, error.Error)), "foreign-", "the reason names the file")
 
 			e.DeleteByColumn(1, `{"id":2}`)
 			tbl := e.Load()
 			conversion, err := New(Options{}).ConvertDeletes(t.Context(), tbl, tableio.New(), planner.NextConversion(tbl, e.plan(planner.Options{}), new(snapshot.Coverage)))
 			require.NoError(t, err)
-			require.Len(t, conversion.Failed, 1)
-			require.ErrorIs(t, conversion.Failed[0], spliceparquet.ErrChecksum)
+			require.Len(t, conversion.Skipped, 1)
+			require.ErrorIs(t, conversion.Skipped[0].Err, spliceparquet.ErrChecksum)
 		})
 	}
 }
@@ -147,5 +146,5 @@ func TestRebase_VerifiesPageChecksums(t *testing.T) {
 	if err == nil {
 		_, err = pending.rewriter.Rebase(t.Context(), e.Load(), tableio.New(), head, pending.check, pending.results)
 	}
-	require.ErrorIs(t, err, spliceparquet.ErrChecksum)
+	require.ErrorContains(t, err, "page checksum mismatch")
 }

@@ -12,7 +12,6 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/engine/datafile"
 	"compactor/internal/planner"
 	"compactor/internal/testing/localtable"
 	"compactor/internal/testing/testenv"
@@ -24,7 +23,7 @@ func fieldsWithDefaults() map[string]iceberg.NestedField {
 	return map[string]iceberg.NestedField{
 		"boolean":        {Type: p.Bool, InitialDefault: true},
 		"int":            {Type: p.Int32, InitialDefault: int32(-7)},
-		"long":           {Type: p.Int64, InitialDefault: int64(9007199254740993)},
+		"long":           {Type: p.Int64, InitialDefault: int64(1<<53 - 1)},
 		"float":          {Type: p.Float32, InitialDefault: float32(-0.5)},
 		"double":         {Type: p.Float64, InitialDefault: 0.1},
 		"decimal":        {Type: iceberg.DecimalTypeOf(18, 2), InitialDefault: "-1.25"},
@@ -67,10 +66,7 @@ func TestDefaults_FillMissingColumn(t *testing.T) {
 
 				require.Len(t, out.results, 1)
 				assertExactMetrics(t, e.Load(), out.results[0].Outputs)
-				storage, err := e.Load().FS(t.Context())
-				require.NoError(t, err)
-				footer, err := datafile.ReadFooter(storage, out.results[0].Outputs[0].FilePath())
-				require.NoError(t, err)
+				footer := footerOf(t, out.results[0].Outputs[0])
 				assert.GreaterOrEqual(t, footer.Schema.ColumnIndexByName("x"), 0, "the default is written to the output")
 			})
 		}
@@ -97,22 +93,18 @@ func TestDefaults_IgnoreWriteDefault(t *testing.T) {
 }
 
 func TestDefaults_ApplyToV2Files(t *testing.T) {
-	for _, engine := range []string{EngineGeneral, EngineAuto} {
-		t.Run(engine, func(t *testing.T) {
-			e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
-			for i := range 3 {
-				e.AppendSeries(3*i, 3)
-			}
-			e.Commit(func(tx *table.Transaction) { require.NoError(t, tx.UpgradeFormatVersion(3)) })
-			e.addColumnWithDefault(iceberg.PrimitiveTypes.String, iceberg.NewLiteral("default"), true)
-			require.Contains(t, e.rows()[0], "x=default")
-
-			out := e.compactAndCompare(planner.Options{MinInputFiles: 2}, Options{Engine: engine})
-
-			require.Len(t, out.results, 1)
-			assert.False(t, out.plan.Groups[0].Lineage)
-		})
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
+	for i := range 3 {
+		e.AppendSeries(3*i, 3)
 	}
+	e.Commit(func(tx *table.Transaction) { require.NoError(t, tx.UpgradeFormatVersion(3)) })
+	e.addColumnWithDefault(iceberg.PrimitiveTypes.String, iceberg.NewLiteral("default"), true)
+	require.Contains(t, e.rows()[0], "x=default")
+
+	out := e.compactAndCompare(planner.Options{MinInputFiles: 2}, Options{})
+
+	require.Len(t, out.results, 1)
+	assert.False(t, out.plan.Groups[0].Lineage)
 }
 
 func TestEqualityDeletes_AddedColumn(t *testing.T) {

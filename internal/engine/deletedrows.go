@@ -9,45 +9,29 @@ import (
 	iceio "github.com/apache/iceberg-go/io"
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/engine/datafile"
 	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/parallel"
-	"compactor/internal/planner"
 )
 
 // deleteReaders is the number of delete files that are decoded concurrently. Each may hold several
 // megabytes, so hiding latency is left to the read-ahead cache.
 const deleteReaders = 8
 
-// deleteCounter counts deleted rows independently of the engines. It uses the manifest's count for
-// deletion vectors, a separate reader for position deletes, and its own filter for equality deletes.
-type deleteCounter struct {
-	src     datafile.Source
-	storage iceio.IO
-	footers datafile.Footers
+// deleteReader reads position deletes and deletion vectors.
+type deleteReader struct {
+	positions deletefile.Reader
+	vectors   func(storage iceio.IO, vectors []iceberg.DataFile, bitmaps ...*deletefile.Bitmap) error
 }
 
-// countPositionDeletes counts the deleted rows of a group that has no equality deletes.
-func (c deleteCounter) countPositionDeletes(ctx context.Context, g planner.Group) (deleted int64, err error) {
-	var others []snapshot.File
-	for _, f := range g.Files {
-		if v := f.Applied.Vector; v != nil {
-			deleted += v.File.Count()
-		} else {
-			others = append(others, f)
-		}
-	}
-
-	rows, err := readDeletedRows(ctx, c.storage, others, deletefile.ReadPositions)
-	for _, m := range rows {
-		deleted += m.Count
-	}
-	return deleted, err
-}
+// A rewrite applies deletes with one reader, and its checks use another.
+var (
+	writerDeletes = deleteReader{deletefile.ScanPositions, deletefile.AddVectors}
+	auditDeletes  = deleteReader{deletefile.ReadPositions, deletefile.AddVectorBlobs}
+)
 
 // readDeletedRows returns the rows that position deletes and deletion vectors remove, by data file.
-func readDeletedRows(ctx context.Context, storage iceio.IO, files []snapshot.File, read deletefile.Reader) (map[string]*deletefile.Bitmap, error) {
+func readDeletedRows(ctx context.Context, storage iceio.IO, files []snapshot.File, read deleteReader) (map[string]*deletefile.Bitmap, error) {
 	type target struct {
 		sync.Mutex
 		*deletefile.Bitmap
@@ -65,7 +49,7 @@ func readDeletedRows(ctx context.Context, storage iceio.IO, files []snapshot.Fil
 		out[f.Data.FilePath()] = rows.Bitmap
 	}
 
-	if err := readVectors(ctx, storage, files, out); err != nil {
+	if err := readVectors(ctx, storage, files, out, read); err != nil {
 		return nil, err
 	}
 
@@ -75,7 +59,7 @@ func readDeletedRows(ctx context.Context, storage iceio.IO, files []snapshot.Fil
 		// Delete files are sorted by path, so one lookup serves many rows.
 		var lastPath string
 		var rows *target
-		return read(ctx, storage, deletes, func(path string, pos int64) {
+		return read.positions(ctx, storage, deletes, func(path string, pos int64) {
 			if path != lastPath {
 				lastPath, rows = strings.Clone(path), targets[deletes][path]
 			}
@@ -89,7 +73,7 @@ func readDeletedRows(ctx context.Context, storage iceio.IO, files []snapshot.Fil
 }
 
 // readVectors adds the deletion vectors of files to deleted. It opens each Puffin file once.
-func readVectors(ctx context.Context, storage iceio.IO, files []snapshot.File, deleted map[string]*deletefile.Bitmap) error {
+func readVectors(ctx context.Context, storage iceio.IO, files []snapshot.File, deleted map[string]*deletefile.Bitmap, read deleteReader) error {
 	var paths []string
 	vectors, bitmaps := make(map[string][]iceberg.DataFile), make(map[string][]*deletefile.Bitmap)
 	for _, f := range files {
@@ -105,7 +89,7 @@ func readVectors(ctx context.Context, storage iceio.IO, files []snapshot.File, d
 	}
 
 	return parallel.ForEach(ctx, deleteReaders, paths, func(_ context.Context, _ int, path string) error {
-		return deletefile.AddVectors(storage, vectors[path], bitmaps[path]...)
+		return read.vectors(storage, vectors[path], bitmaps[path]...)
 	})
 }
 

@@ -9,7 +9,6 @@ import (
 	"github.com/apache/iceberg-go/table/dv"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/iceberg/snapshot"
 )
 
@@ -31,7 +30,7 @@ func TestReadDeletedRows_OpensPuffinFileOnce(t *testing.T) {
 		files = append(files, snapshot.File{Data: data.Build(), Applied: snapshot.Applied{Vector: &snapshot.Entry{File: v}}})
 	}
 
-	deleted, err := readDeletedRows(t.Context(), storage, files, deletefile.ScanPositions)
+	deleted, err := readDeletedRows(t.Context(), storage, files, writerDeletes)
 	require.NoError(t, err)
 	for i := range count {
 		require.Equal(t, []int64{int64(i)}, deleted[strconv.Itoa(i)].Positions())

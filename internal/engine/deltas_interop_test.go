@@ -88,9 +88,8 @@ func TestSplice_ExternalTinyDeltaPages(t *testing.T) {
 			tbl, planned := e.Load(), e.plan(planner.Options{MinInputFiles: 2})
 			require.Len(t, planned.Groups, 1, planned.Reason)
 
-			res := rewriteWith(t, tbl, planned, Options{Engine: EngineAuto})[0]
-			require.Equal(t, EngineSplice, res.Engine.Name, "%s: %s", res.Engine.Reason, res.Engine.Detail)
-			assert.Zero(t, res.Engine.Pages.Moved, "all pages are tiny")
+			res := rewriteWith(t, tbl, planned, Options{})[0]
+			assert.Zero(t, res.Pages.Moved, "all pages are tiny")
 			require.Len(t, res.Outputs, 1)
 
 			output := strings.TrimPrefix(res.Outputs[0].FilePath(), "file://")

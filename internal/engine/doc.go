@@ -12,9 +12,8 @@
 //
 // All files are written through the caller's [tableio.Files].
 //
-// There are two engines. The splice engine copies encoded Parquet pages where it can, and applies
-// deletes and sorts column by column. The general engine decodes every row to Arrow, and handles the
-// groups that cannot be spliced.
+// Package splice writes every output, column by column. Package audit, which shares no code with it,
+// reads the files for the checks. docs/internals/engine.md describes both.
 //
 // [Rewriter.ConvertDeletes] turns equality deletes into position deletes without rewriting data files.
 //

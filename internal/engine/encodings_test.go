@@ -28,26 +28,23 @@ func fixedLengthSchema() *iceberg.Schema {
 		iceberg.NestedField{ID: 5, Name: "five", Type: iceberg.FixedTypeOf(5)})
 }
 
-// newFixedDeltaTable returns a table of two files whose fixed-length columns use DELTA_BYTE_ARRAY.
-func newFixedDeltaTable(t *testing.T, cell rewritetest.Cell, props iceberg.Properties) *fixture {
+// newFixedDeltaTable returns a table of two files whose fixed-length columns use DELTA_BYTE_ARRAY, and its rows.
+func newFixedDeltaTable(t *testing.T, cell rewritetest.Cell, props iceberg.Properties) (e *fixture, rows []string) {
 	t.Helper()
-	e := newFixture(t, fixedLengthSchema(), *iceberg.UnpartitionedSpec, props)
+	e = newFixture(t, fixedLengthSchema(), *iceberg.UnpartitionedSpec, props)
 	for n := range 2 {
 		rec, err := rewritetest.CorpusBatch(e.Load().Schema(), cell.Nulls, 60, uint64(n))
 		require.NoError(t, err)
 		raw, err := rewritetest.WriteCell(rewritetest.Cell{Version: "v1", Encoding: "plain", Codec: "none"}, rec)
 		require.NoError(t, err)
 		e.addRawFile(rewriteWithParquetGo(t, cell, raw), rec.NumRows())
-
-		plain := e.writeRawFile(raw, rec.NumRows())
-		written, _ := e.Files()
-		assert.Equal(t, orderedRows(t, e.Load(), []iceberg.DataFile{plain}, false), orderedRows(t, e.Load(), written[:1], false))
+		rows = append(rows, recordRows(rec)...)
 	}
-	return e
+	return e, rows
 }
 
-// arrow-go crashes the process on this encoding, which parquet-mr's version 2 writer uses for
-// high-precision decimals.
+// parquet-mr's version 2 writer uses this encoding for high-precision decimals. arrow-go cannot read it, but
+// it can read the outputs, because their small pages are encoded again.
 func TestFixedLengthDeltas_Decoded(t *testing.T) {
 	testenv.SkipIfShort(t)
 	for _, version := range []string{"v1", "v2"} {
@@ -56,46 +53,23 @@ func TestFixedLengthDeltas_Decoded(t *testing.T) {
 				cell := rewritetest.Cell{Version: version, Encoding: "prefixed", Codec: codec, Nulls: nulls}
 				t.Run(cell.String(), func(t *testing.T) {
 					t.Parallel()
-					e := newFixedDeltaTable(t, cell, nil)
-					tbl, planned := e.Load(), e.plan(planner.Options{MinInputFiles: 2})
-					want := orderedRows(t, tbl, []iceberg.DataFile{planned.Groups[0].Files[0].Data, planned.Groups[0].Files[1].Data}, false)
-					require.Len(t, want, 120)
-
-					general := rewriteWith(t, tbl, planned, Options{Engine: EngineGeneral, Verify: true})[0]
-					assert.Equal(t, want, orderedRows(t, tbl, general.Outputs, false))
+					e, want := newFixedDeltaTable(t, cell, nil)
+					res := rewriteWith(t, e.Load(), e.plan(planner.Options{MinInputFiles: 2}), Options{Verify: true})[0]
+					assert.Equal(t, want, orderedRows(t, e.Load(), res.Outputs, false))
 				})
 			}
 		}
 	}
 }
 
-func TestFixedLengthDeltas_Spliced(t *testing.T) {
+func TestFixedLengthDeltas_WithDeletesAndBloomFilter(t *testing.T) {
 	cell := rewritetest.Cell{Version: "v2", Encoding: "prefixed", Codec: "zstd", Nulls: "some"}
+	e, rows := newFixedDeltaTable(t, cell, iceberg.Properties{table.ParquetBloomFilterColumnEnabledKeyPrefix + ".long": "true"})
+	first := e.plan(planner.Options{MinInputFiles: 2}).Groups[0].Files[0].Data
+	e.deletePositions(first, position{first.FilePath(), 3}, position{first.FilePath(), 59})
 
-	t.Run("deletes", func(t *testing.T) {
-		e := newFixedDeltaTable(t, cell, nil)
-		files, _ := e.Files()
-		want := orderedRows(t, e.Load(), files[:1], false)
-		e.deletePositions(files[0], position{files[0].FilePath(), 3}, position{files[0].FilePath(), 59})
-		want = slices.Concat(want[:3], want[4:59])
-		tbl, planned := e.Load(), e.plan(planner.Options{MinInputFiles: 2})
-
-		spliced := rewriteWith(t, tbl, planned, Options{Engine: EngineAuto, Verify: true})[0]
-
-		assert.Equal(t, EngineSplice, spliced.Engine.Name, spliced.Engine)
-		require.Len(t, spliced.Outputs, 1)
-		got := orderedRows(t, tbl, spliced.Outputs, false)
-		require.Len(t, got, 118)
-		for _, row := range want {
-			assert.Contains(t, got, row)
-		}
-	})
-
-	t.Run("Bloom filter", func(t *testing.T) {
-		e := newFixedDeltaTable(t, cell, iceberg.Properties{table.ParquetBloomFilterColumnEnabledKeyPrefix + ".long": "true"})
-		spliced := rewriteWith(t, e.Load(), e.plan(planner.Options{MinInputFiles: 2}), Options{Engine: EngineAuto, Verify: true})[0]
-		assert.Equal(t, EngineSplice, spliced.Engine.Name, spliced.Engine)
-	})
+	res := rewriteWith(t, e.Load(), e.plan(planner.Options{MinInputFiles: 2}), Options{Verify: true})[0]
+	assert.Equal(t, slices.Concat(rows[:3], rows[4:59], rows[60:]), orderedRows(t, e.Load(), res.Outputs, false))
 }
 
 func TestFixedLengthDeltas_InEqualityDeletes(t *testing.T) {

@@ -1,204 +1,264 @@
 package engine
 
 import (
-	"cmp"
 	"context"
+	"encoding/binary"
 	"fmt"
 	"slices"
 	"sync"
 
+	iceio "github.com/apache/iceberg-go/io"
+	"github.com/apache/iceberg-go/table"
+	"github.com/zeebo/xxh3"
+
 	"compactor/internal/engine/datafile"
 	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/iceberg/snapshot"
-	"compactor/internal/outcome"
 	"compactor/internal/parallel"
+	"compactor/internal/parquet"
+	"compactor/internal/parquet/column"
+	"compactor/internal/parquet/schema"
+	"compactor/internal/parquet/splice"
 	"compactor/internal/planner"
 )
+
+const (
+	// keyReadConcurrency is the number of files whose keys are read concurrently.
+	keyReadConcurrency = 4
+	// keyBytes is the memory per key in a map, including its growth.
+	keyBytes = 64
+	// keyReadBytes is the memory for reading keys, and minKeyMemory the least for holding them.
+	keyReadBytes = 32 << 20
+	minKeyMemory = 16 << 20
+)
+
+// keyReaders provides a reader for each list of key columns. It is safe for concurrent use.
+type keyReaders struct {
+	tbl     *table.Table
+	storage iceio.IO
+	readers sync.Map // formatted IDs → func() (*datafile.Reader, error)
+}
+
+func (k *keyReaders) get(ids []int) (*datafile.Reader, error) {
+	get, _ := k.readers.LoadOrStore(fmt.Sprint(ids), sync.OnceValues(func() (*datafile.Reader, error) {
+		sc, err := datafile.KeySchema(k.tbl, ids)
+		if err != nil {
+			return nil, err
+		}
+		return datafile.NewReader(k.tbl, k.storage, sc), nil
+	}))
+	return get.(func() (*datafile.Reader, error))()
+}
 
 // equalityKeySet holds the keys of equality deletes that share their columns and their scope, each with the
 // highest sequence number it was deleted at.
 type equalityKeySet struct {
 	ids         []int // sorted field IDs
-	maxSequence map[rowHash]int64
+	reader      *datafile.Reader
+	columns     *schema.Schema
+	maxSequence map[xxh3.Uint128]int64
 	newest      int64 // highest sequence number
-	// nullLevels has an element per column. Bit n is set if a key is null at nesting level n.
+	// nullLevels has an element per column. Bit n is set if a key is null at definition level n.
 	nullLevels []uint64
 }
 
-// equalityCounter finds the rows that equality deletes remove from a group. The engines drop exactly these rows.
+// equalityMatcher finds the rows that equality deletes remove from a group. A rewrite drops exactly these rows.
 //
-// Two more matchers exist on purpose, because a wrong match loses rows and no count would reveal it:
-// equalityChecker repeats the work in every Check, and Verify has iceberg-go apply the deletes (see
-// trustedDeletes). They must not share its matching code.
-type equalityCounter struct {
-	deleteCounter
-	budget planner.Budget
-	mu     sync.Mutex
-	sets   map[string][]*equalityKeySet // by scope: a partition, or the whole table
+// A second matcher exists on purpose, because a wrong match loses rows and no count would reveal it:
+// equalityChecker repeats the work in every Check. The two must share neither matching nor decoding.
+type equalityMatcher struct {
+	readers keyReaders
+	mu      sync.Mutex
+	sets    map[string][]*equalityKeySet // by scope: a partition, or the whole table
 	// Keys that do not fit in memory are partitioned by hash and processed in several passes.
 	pass, passes uint64
 }
 
-// keyReadConcurrency is the number of files read concurrently. The budget covers that many batches.
-const keyReadConcurrency = 4
+// withKeyMemory calls match with the number of bytes that it may use for the keys of the files' deletes.
+func (r *Rewriter) withKeyMemory(ctx context.Context, files []snapshot.File, match func(keyMemory int64) error) error {
+	keyMemory := max(minKeyMemory, min(keyBytes*countKeys(snapshot.EqualityDeletes(files)), r.groupShare()/2))
+	_, release, err := r.reserve(ctx, keyMemory+keyReadBytes)
+	if err != nil {
+		return err
+	}
+	defer release()
+	return match(keyMemory)
+}
 
-// findDeletedRows returns the rows of g that any delete removes, by data file.
-func (c deleteCounter) findDeletedRows(ctx context.Context, g planner.Group, budget planner.Budget) (map[string]*deletefile.Bitmap, error) {
-	deletes := snapshot.EqualityDeletes(g.Files)
-	deleted, err := readDeletedRows(ctx, c.storage, g.Files, deletefile.ReadPositions)
+// countKeys returns the rows of delete files. It cannot overflow, whatever the manifests claim.
+func countKeys(deletes []*snapshot.Entry) (keys int64) {
+	for _, d := range deletes {
+		keys = min(keys+min(max(0, d.File.Count()), 1<<40), 1<<40)
+	}
+	return keys
+}
+
+// findDroppedRows returns the rows that any delete removes from a group with equality deletes, by data
+// file. For another group it returns nil.
+func (r *Rewriter) findDroppedRows(ctx context.Context, src datafile.Source, g planner.Group) (dropped map[string]*deletefile.Bitmap, err error) {
+	if !hasEqualityDeletes(g) {
+		return nil, nil
+	}
+	storage, err := src.Open(ctx)
 	if err != nil {
 		return nil, err
 	}
-
-	e := equalityCounter{deleteCounter: c, budget: budget}
-	e.passes = uint64(1 + planner.KeyMemory(deletes)/2/max(1, budget.KeyBytes)) // A key set needs under half of iceberg-go's memory.
-	for ; e.pass < e.passes; e.pass++ {
-		e.sets = make(map[string][]*equalityKeySet)
-		err := parallel.ForEach(ctx, keyReadConcurrency, deletes, func(ctx context.Context, _ int, d *snapshot.Entry) error { return e.load(ctx, d) })
-		if err != nil {
-			return nil, err
-		}
-		err = parallel.ForEach(ctx, keyReadConcurrency, g.Files, func(ctx context.Context, _ int, f snapshot.File) error {
-			return e.markDeleted(ctx, f, deleted[f.Data.FilePath()])
-		})
-		if err != nil {
-			return nil, err
-		}
+	if dropped, err = readDeletedRows(ctx, storage, g.Files, writerDeletes); err != nil {
+		return nil, err
 	}
-	return deleted, nil
+
+	m := &equalityMatcher{readers: keyReaders{tbl: src.Table, storage: storage}}
+	return dropped, r.withKeyMemory(ctx, g.Files, func(keyMemory int64) error { return m.apply(ctx, g.Files, keyMemory, dropped) })
 }
 
-// findDroppedRows sets res.dropped for a group that has equality deletes, unless it is set already.
-func (r *Rewriter) findDroppedRows(ctx context.Context, src datafile.Source, res *Result) error {
-	if res.dropped != nil || !hasEqualityDeletes(res.Group) {
-		return nil
-	}
-
-	storage, err := src.Open(ctx)
-	if err != nil {
-		return err
-	}
-	if res.footers == nil { // Another process rewrote the group.
-		if res.footers, err = datafile.InspectAll(ctx, src, res.Group.Files, r.reserveInspectionMemory); err != nil {
+// apply marks the rows that equality deletes remove from files. It makes as many passes as keyMemory requires.
+func (m *equalityMatcher) apply(ctx context.Context, files []snapshot.File, keyMemory int64, deleted map[string]*deletefile.Bitmap) error {
+	deletes := snapshot.EqualityDeletes(files)
+	for m.passes = uint64(max(1, divideRoundingUp(keyBytes*countKeys(deletes), keyMemory))); m.pass < m.passes; m.pass++ {
+		m.sets = make(map[string][]*equalityKeySet)
+		err := parallel.ForEach(ctx, keyReadConcurrency, deletes, func(ctx context.Context, _ int, d *snapshot.Entry) error { return m.load(ctx, d) })
+		if err != nil {
 			return err
 		}
-	}
-
-	return r.withReservedMemory(ctx, planner.Estimate(src.Table, res.Group, res.footers.Memory(src.Table)), func(budget planner.Budget) (err error) {
-		res.dropped, err = deleteCounter{src: src, storage: storage, footers: res.footers}.findDeletedRows(ctx, res.Group, budget)
-		return err
-	})
-}
-
-// inspectForSplice reads the footers and finds the dropped rows of a group that Check will read again.
-// It returns an UnsupportedError if the group needs the general engine.
-func (r *Rewriter) inspectForSplice(ctx context.Context, src datafile.Source, res *Result) (err error) {
-	if res.footers, err = r.inspectDecodable(ctx, src, res.Group.Files); err != nil {
-		return err
-	}
-	return r.findDroppedRows(ctx, src, res)
-}
-
-// load reads the keys of a delete file.
-func (e *equalityCounter) load(ctx context.Context, d *snapshot.Entry) error {
-	scope := d.Scope()
-	if spec := e.src.Table.Metadata().PartitionSpecByID(d.Spec()); spec != nil && spec.IsUnpartitioned() {
-		scope = ""
-	}
-
-	set := e.keySetFor(scope, slices.Compact(slices.Sorted(slices.Values(d.File.EqualityFieldIDs()))))
-	err := e.readKeys(ctx, snapshot.File{Data: d.File}, set.ids, e.budget, func(columns []datafile.KeyColumn) {
-		e.mu.Lock()
-		defer e.mu.Unlock()
-		set.newest = max(set.newest, d.Sequence)
-		keys := newKeyHasher(columns)
-		for row := range keys.rows {
-			if key := keys.at(row); e.inPass(key) {
-				set.maxSequence[key] = max(set.maxSequence[key], d.Sequence)
-				for i, column := range columns {
-					set.nullLevels[i] |= nullLevel(column, row)
-				}
-			}
+		err = parallel.ForEach(ctx, keyReadConcurrency, files, func(ctx context.Context, _ int, f snapshot.File) error {
+			return m.markDeleted(ctx, f, deleted[f.Data.FilePath()])
+		})
+		if err != nil {
+			return err
 		}
-	})
-	if err != nil {
-		return fmt.Errorf("read equality deletes %s: %w", d.Path(), err)
 	}
 	return nil
 }
 
-// readKeys calls visit for each batch of the columns of f that have the given field IDs.
-func (c deleteCounter) readKeys(ctx context.Context, f snapshot.File, ids []int, budget planner.Budget, visit func([]datafile.KeyColumn)) error {
-	o := datafile.ReadOptions{Footers: c.footers, BatchBytes: budget.BatchBytes, BatchRows: scanBatchRows}
-	return datafile.ReadKeys(ctx, c.src, f, ids, o, visit)
+// load reads the keys of a delete file.
+func (m *equalityMatcher) load(ctx context.Context, d *snapshot.Entry) error {
+	scope := d.Scope()
+	if spec := m.readers.tbl.Metadata().PartitionSpecByID(d.Spec()); spec != nil && spec.IsUnpartitioned() {
+		scope = ""
+	}
+	set, err := m.keySetFor(scope, slices.Compact(slices.Sorted(slices.Values(d.File.EqualityFieldIDs()))))
+	if err == nil {
+		err = set.reader.Open(d.File, func(file *splice.File) error {
+			if err := datafile.CheckStoresKeys(file); err != nil {
+				return err
+			}
+			return file.Decode(ctx, set.columns, set.reader.Options, func(rows int, keys []*column.Vector) error {
+				m.addKeys(set, d.Sequence, rows, keys)
+				return nil
+			})
+		})
+	}
+	if err != nil {
+		return fmt.Errorf("read equality deletes %w", parquet.InFile(d.Path(), err))
+	}
+	return nil
 }
 
-// nullLevel returns a mask for the outermost level at which a nested key is null, or 0 if there is none.
-func nullLevel(column datafile.KeyColumn, row int) uint64 {
-	for level, values := range column {
-		if len(column) > 1 && values.IsNull(row) {
-			return 1 << min(level, 63)
+func (m *equalityMatcher) addKeys(set *equalityKeySet, sequence int64, rows int, keys []*column.Vector) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	set.newest = max(set.newest, sequence)
+	hash := newKeyHasher(set.columns, keys)
+	for row := range rows {
+		if key := hash(row); m.inPass(key) {
+			set.maxSequence[key] = max(set.maxSequence[key], sequence)
+			for i := range keys {
+				set.nullLevels[i] |= set.nullLevel(keys, i, row)
+			}
 		}
 	}
-	return 0
+}
+
+// newKeyHasher returns a function that hashes the key of a row. As in Iceberg Java, all NaNs are equal. A
+// key in a null struct hashes like a null.
+func newKeyHasher(columns *schema.Schema, keys []*column.Vector) func(row int) xxh3.Uint128 {
+	const isNull, isNaN, isValue = 0, 1, 2
+	var encoded []byte
+	return func(row int) xxh3.Uint128 {
+		encoded = encoded[:0]
+		for i, key := range keys {
+			switch value, isPresent := key.Value(row); {
+			case !isPresent:
+				encoded = append(encoded, isNull)
+			case parquet.CountNaNs(columns.Columns()[i].Descriptor, value) > 0:
+				encoded = append(encoded, isNaN)
+			default:
+				encoded = append(binary.AppendUvarint(append(encoded, isValue), uint64(len(value))), value...)
+			}
+		}
+		return xxh3.Hash128(encoded)
+	}
+}
+
+// nullLevel returns a mask for the level at which nested key i of a row is null, or 0 if there is none.
+func (s *equalityKeySet) nullLevel(keys []*column.Vector, i, row int) uint64 {
+	if _, isPresent := keys[i].Value(row); isPresent || len(s.columns.Columns()[i].Path) == 1 {
+		return 0
+	}
+	return 1 << min(keys[i].Entry(row).Def, 63)
 }
 
 // checkNulls returns ErrUnsupported if a row may match only because a null struct counts as a null key.
 // The specification says that it does, but Iceberg Java keeps such a row.
-func (s *equalityKeySet) checkNulls(columns []datafile.KeyColumn, row int) error {
-	for i, column := range columns {
-		if level := nullLevel(column, row); level != 0 && level != s.nullLevels[i] {
+func (s *equalityKeySet) checkNulls(keys []*column.Vector, row int) error {
+	for i := range keys {
+		if level := s.nullLevel(keys, i, row); level != 0 && level != s.nullLevels[i] {
 			return fmt.Errorf("%w: readers disagree on whether equality deletes on column %d match its rows, because a null struct "+
-				"is compared with a null field; rewrite the file with the engine that reads the table", datafile.ErrUnsupported, s.ids[i])
+				"is compared with a null field; rewrite the file with the engine that reads the table", datafile.ErrUnsupported, s.columns.Columns()[i].ID)
 		}
 	}
 	return nil
 }
 
 // inPass reports whether the current pass handles key.
-func (e *equalityCounter) inPass(key rowHash) bool { return key.low%e.passes == e.pass }
+func (m *equalityMatcher) inPass(key xxh3.Uint128) bool {
+	return m.passes == 1 || key.Lo%m.passes == m.pass
+}
 
 // keySetFor returns the key set for a scope and its equality columns, creating it if necessary.
-func (e *equalityCounter) keySetFor(scope string, ids []int) *equalityKeySet {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	for _, s := range e.sets[scope] {
+func (m *equalityMatcher) keySetFor(scope string, ids []int) (_ *equalityKeySet, err error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, s := range m.sets[scope] {
 		if slices.Equal(s.ids, ids) {
-			return s
+			return s, nil
 		}
 	}
 
-	s := &equalityKeySet{ids: ids, maxSequence: make(map[rowHash]int64), nullLevels: make([]uint64, len(ids))}
-	e.sets[scope] = append(e.sets[scope], s)
-	return s
+	s := &equalityKeySet{ids: ids, maxSequence: make(map[xxh3.Uint128]int64), nullLevels: make([]uint64, len(ids))}
+	if s.reader, err = m.readers.get(ids); err != nil {
+		return nil, err
+	}
+	if s.columns, err = s.reader.Schema(); err != nil {
+		return nil, err
+	}
+	m.sets[scope] = append(m.sets[scope], s)
+	return s, nil
 }
 
 // markDeleted reads the key of every row of f, and adds the rows matched by a later delete to deleted.
-func (e *equalityCounter) markDeleted(ctx context.Context, f snapshot.File, deleted *deletefile.Bitmap) error {
-	for _, set := range slices.Concat(e.sets[""], e.sets[f.Entry.Scope()]) {
+func (m *equalityMatcher) markDeleted(ctx context.Context, f snapshot.File, deleted *deletefile.Bitmap) error {
+	for _, set := range slices.Concat(m.sets[""], m.sets[f.Entry.Scope()]) {
 		if set.newest <= f.SequenceNumber {
 			continue
 		}
 
-		var pos int64
-		var ambiguous error
-		err := e.readKeys(ctx, f, set.ids, e.budget, func(columns []datafile.KeyColumn) {
-			keys := newKeyHasher(columns)
-			for row := range keys.rows {
-				if key := keys.at(row); e.inPass(key) && set.maxSequence[key] > f.SequenceNumber {
-					deleted.Add(pos)
-					ambiguous = cmp.Or(ambiguous, set.checkNulls(columns, row))
+		var first int64
+		err := set.reader.Decode(ctx, f.Data, func(rows int, keys []*column.Vector) error {
+			hash := newKeyHasher(set.columns, keys)
+			for row := range rows {
+				if key := hash(row); m.inPass(key) && set.maxSequence[key] > f.SequenceNumber {
+					deleted.Add(first + int64(row))
+					if err := set.checkNulls(keys, row); err != nil {
+						return err
+					}
 				}
-				pos++
 			}
+			first += int64(rows)
+			return nil
 		})
-		switch path := f.Data.FilePath(); {
-		case err != nil:
+		if err != nil {
 			return err
-		case ambiguous != nil:
-			return fmt.Errorf("data file %s: %w", path, ambiguous)
-		case pos != f.Data.Count():
-			return fmt.Errorf("%w: data file %s has %d rows, but its manifest entry records %d", outcome.ErrIntegrity, path, pos, f.Data.Count())
 		}
 	}
 	return nil

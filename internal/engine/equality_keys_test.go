@@ -40,23 +40,22 @@ func (e *fixture) evolveSchema(change func(*table.UpdateSchema)) {
 	})
 }
 
-// requireSurvivors checks that both engines and a conversion keep exactly the rows with the given
+// requireSurvivors checks that a rewrite and a conversion keep exactly the rows with the given
 // values in the first column. It commits nothing.
 func (e *fixture) requireSurvivors(want ...int64) {
 	e.T.Helper()
 	ctx, tbl := e.T.Context(), e.Load()
 	idsOf := func(files []snapshot.File) (ids []int64) {
-		o := datafile.ReadOptions{Fields: []string{"id"}, BatchRows: scanBatchRows}
-		require.NoError(e.T, forEachBatch(ctx, datafile.NewSource(tbl), files, o, func(rec arrow.RecordBatch) {
+		batches, err := scanFiles(e.T, tbl, files, table.WithSelectedFields("id"))
+		require.NoError(e.T, err)
+		for _, rec := range batches {
 			ids = append(ids, rec.Column(0).(*array.Int64).Int64Values()...)
-		}))
+		}
 		return ids
 	}
 
-	for _, engine := range []string{EngineAuto, EngineGeneral} {
-		res := rewriteWith(e.T, tbl, e.plan(planner.Options{RewriteAll: true}), Options{Engine: engine, Verify: true})[0]
-		assert.Equal(e.T, want, idsOf([]snapshot.File{{Data: res.Outputs[0]}}), engine)
-	}
+	res := rewriteWith(e.T, tbl, e.plan(planner.Options{RewriteAll: true}), Options{Verify: true})[0]
+	assert.Equal(e.T, want, idsOf([]snapshot.File{{Data: res.Outputs[0]}}))
 
 	conversion, err := New(Options{}).ConvertDeletes(ctx, tbl, tableio.New(), planner.NextConversion(tbl, e.plan(planner.Options{}), new(snapshot.Coverage)))
 	require.NoError(e.T, err)
@@ -202,7 +201,7 @@ func TestEqualityDeletes_SkipUncertainKeys(t *testing.T) {
 		"does not store key column 6":  {onB, 6},
 		"s is not a primitive column":  {onB, 3},
 		"outside lists and maps":       {onB, 8},
-		"stores key column 2 as":       {externalFile{fields: []arrow.Field{arrowField(2, "k", arrow.BinaryTypes.String)}, rows: []string{`{"k":"1"}`}}, 2},
+		"k is not stored as int":       {externalFile{fields: []arrow.Field{arrowField(2, "k", arrow.BinaryTypes.String)}, rows: []string{`{"k":"1"}`}}, 2},
 		"readers disagree":             {keysInStruct(`{"b":null}`, intKey(5, "b")), 5},
 	} {
 		t.Run(reason, func(t *testing.T) {

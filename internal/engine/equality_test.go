@@ -94,21 +94,19 @@ func TestEqualityDeletes_CompatibleKeyTypes(t *testing.T) {
 // CPUs can produce NaNs whose bits differ from Java's canonical NaN. Iceberg Java treats all NaNs
 // as equal.
 func TestEqualityDeletes_AllNaNsAreEqual(t *testing.T) {
-	for _, engine := range []string{EngineAuto, EngineGeneral} {
-		e := newFixture(t, iceberg.NewSchema(0, iceberg.NestedField{ID: 1, Name: "x", Type: iceberg.PrimitiveTypes.Float64}), *iceberg.UnpartitionedSpec, nil)
-		b := e.NewRecordBuilder()
-		defer b.Release()
-		for range 6 {
-			b.Field(0).(*array.Float64Builder).AppendValues([]float64{math.Float64frombits(0xFFF8 << 48), 1.5}, nil)
-			e.AppendBatch(b.NewRecordBatch())
-		}
-
-		deletes := e.writeEqualityDeletes(externalFile{fields: []arrow.Field{arrowField(1, "x", arrow.PrimitiveTypes.Float64)}, rows: rowsWithX([]string{`"NaN"`})})
-		tbl := e.Load()
-		e.CommitChanges(tbl, manifest.FileChanges{SnapshotID: tbl.CurrentSnapshot().SnapshotID, Add: []manifest.AddedFile{{File: deletes}}})
-		want := e.expectedRows(6, `{"x":1.5}`)
-
-		e.compact(planner.Options{}, Options{Verify: true, Engine: engine})
-		assert.Equal(t, want, e.rows())
+	e := newFixture(t, iceberg.NewSchema(0, iceberg.NestedField{ID: 1, Name: "x", Type: iceberg.PrimitiveTypes.Float64}), *iceberg.UnpartitionedSpec, nil)
+	b := e.NewRecordBuilder()
+	defer b.Release()
+	for range 6 {
+		b.Field(0).(*array.Float64Builder).AppendValues([]float64{math.Float64frombits(0xFFF8 << 48), 1.5}, nil)
+		e.AppendBatch(b.NewRecordBatch())
 	}
+
+	deletes := e.writeEqualityDeletes(externalFile{fields: []arrow.Field{arrowField(1, "x", arrow.PrimitiveTypes.Float64)}, rows: rowsWithX([]string{`"NaN"`})})
+	tbl := e.Load()
+	e.CommitChanges(tbl, manifest.FileChanges{SnapshotID: tbl.CurrentSnapshot().SnapshotID, Add: []manifest.AddedFile{{File: deletes}}})
+	want := e.expectedRows(6, `{"x":1.5}`)
+
+	e.compact(planner.Options{}, Options{Verify: true})
+	assert.Equal(t, want, e.rows())
 }

@@ -91,32 +91,30 @@ func editAvroFile(t *testing.T, path string, dropKeys []string, change func([]by
 // such a list as version 1 would mistake delete files for data files.
 func TestRewrite_DuckDBManifests(t *testing.T) {
 	for _, version := range []string{"1", "2", "3"} {
-		for _, engine := range []string{EngineGeneral, EngineAuto} {
-			t.Run("v"+version+" "+engine, func(t *testing.T) {
-				e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": version})
-				for i := range 3 {
-					e.AppendSeries(3*i, 3)
-				}
-				data, _ := e.Files()
-				switch version {
-				case "2":
-					e.deletePositions(data[0], position{data[0].FilePath(), 1})
-				case "3":
-					e.commitDeletionVectors(position{data[0].FilePath(), 1})
-				}
-				want := e.rows()
-				e.mimicDuckDBMetadata()
+		t.Run("v"+version, func(t *testing.T) {
+			e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": version})
+			for i := range 3 {
+				e.AppendSeries(3*i, 3)
+			}
+			data, _ := e.Files()
+			switch version {
+			case "2":
+				e.deletePositions(data[0], position{data[0].FilePath(), 1})
+			case "3":
+				e.commitDeletionVectors(position{data[0].FilePath(), 1})
+			}
+			want := e.rows()
+			e.mimicDuckDBMetadata()
 
-				out := e.compact(planner.Options{MinInputFiles: 2}, Options{Engine: engine})
+			out := e.compact(planner.Options{MinInputFiles: 2}, Options{})
 
-				require.Len(t, out.results, 1)
-				assert.Equal(t, want, e.rows())
-				data, deletes := e.Files()
-				assert.Len(t, data, 1)
-				assert.Empty(t, deletes)
-				assert.Equal(t, iceberg.ParquetFile, data[0].FileFormat())
-			})
-		}
+			require.Len(t, out.results, 1)
+			assert.Equal(t, want, e.rows())
+			data, deletes := e.Files()
+			assert.Len(t, data, 1)
+			assert.Empty(t, deletes)
+			assert.Equal(t, iceberg.ParquetFile, data[0].FileFormat())
+		})
 	}
 }
 

@@ -17,8 +17,6 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/engine/datafile"
-	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/tableio"
 	"compactor/internal/testing/localtable"
@@ -82,25 +80,6 @@ func identitySpecOnP() iceberg.PartitionSpec {
 	})
 }
 
-// requireGroupFails checks that the only group fails for the given reasons and changes nothing.
-func (e *fixture) requireGroupFails(reasons ...string) {
-	e.T.Helper()
-	before, disk := e.rows(), e.FilesOnDisk()
-	planned := e.plan(planner.Options{})
-	require.Len(e.T, planned.Groups, 1, planned.Reason)
-
-	results, err := New(Options{}).Rewrite(e.T.Context(), e.Load(), tableio.New(), planned.Groups)
-	require.NoError(e.T, err)
-
-	require.Error(e.T, results[0].Err)
-	assert.NotErrorIs(e.T, results[0].Err, outcome.ErrIntegrity)
-	for _, reason := range reasons {
-		require.ErrorContains(e.T, results[0].Err, reason)
-	}
-	assert.Equal(e.T, disk, e.FilesOnDisk())
-	assert.Equal(e.T, before, e.rows())
-}
-
 // specEvolutions lists ways in which the partition spec can change after files were written.
 var specEvolutions = map[string]func(u *table.UpdateSpec) *table.UpdateSpec{
 	"same spec":      nil,
@@ -144,19 +123,10 @@ func TestPartitionValue_FillsMissingColumn(t *testing.T) {
 			want := e.hiveRows()
 			e.evolveSpec(change)
 
-			e.compact(planner.Options{}, Options{}) // Falls back to the general engine.
+			e.compact(planner.Options{}, Options{})
 			assert.Equal(t, want, e.rows())
 		})
 	}
-
-	t.Run("general engine", func(t *testing.T) {
-		e := newFixture(t, partitionedSchema, identitySpecOnP(), nil)
-		e.addHiveFiles(map[string]int{"id": 1, "s": 2}, map[string]int{"id": 1, "s": 2, "p": 3})
-		want := e.hiveRows()
-
-		e.compact(planner.Options{}, Options{})
-		assert.Equal(t, want, e.rows())
-	})
 
 	t.Run("missing value", func(t *testing.T) {
 		e := newFixture(t, partitionedSchema, identitySpecOnP(), nil)
@@ -182,7 +152,10 @@ func TestPartitionCheck_DetectsMisplacedRow(t *testing.T) {
 			bad := e.addExternalFile(all, map[int]any{1000: "P0"}, `{"id":7,"s":"x","p":"P0"}`, `{"id":8,"s":"x","p":null}`)
 			e.evolveSpec(change)
 
-			e.requireGroupFails(bad, "partition field p is P0")
+			res := e.compactAndCompare(planner.Options{}, Options{}).results[0]
+			require.Len(t, res.Skipped, 1)
+			assert.Contains(t, res.Skipped[0].File.FilePath(), bad)
+			assert.ErrorContains(t, res.Skipped[0].Err, "partition")
 		})
 	}
 }
@@ -200,7 +173,7 @@ func TestRewrite_WithoutFieldIDs(t *testing.T) {
 
 		results, err := New(Options{}).Rewrite(t.Context(), e.Load(), tableio.New(), planned.Groups)
 		require.NoError(t, err)
-		require.ErrorContains(t, results[0].Err, "have no field IDs and the table has no name mapping")
+		require.ErrorContains(t, results[0].Err, "no name mapping assigns one")
 		assert.Len(t, e.FilesOnDisk(), 6)
 	})
 
@@ -244,15 +217,6 @@ func TestPartitionCheck_AllTypes(t *testing.T) {
 
 			require.Len(t, out.results, 1)
 			assert.EqualValues(t, 18, out.results[0].RowsOut)
-			var checked int
-			for _, f := range out.results[0].Group.Files {
-				check := datafile.NewPartitionCheck(out.tbl, f.Data)
-				require.Len(t, check, 1)
-				if value := check[0].Value; value != nil {
-					checked++
-				}
-			}
-			assert.Positive(t, checked)
 		})
 	}
 }

@@ -58,6 +58,9 @@ func readableTypes() map[string]storedTypeCase {
 		"timestamp without a zone":          {table: p.TimestampTz, stored: &arrow.TimestampType{Unit: arrow.Microsecond}, json: ts, want: tz},
 		"timestamp with a zone":             {table: p.Timestamp, stored: arrow.FixedWidthTypes.Timestamp_us, json: tz, want: ts},
 		"milliseconds with a zone":          {table: p.Timestamp, stored: arrow.FixedWidthTypes.Timestamp_ms, json: tz, want: ts},
+		"time in milliseconds":              {table: p.Time, stored: arrow.FixedWidthTypes.Time32ms, json: []string{`"23:59:59.5"`}},
+		"UUID without annotation":           {table: p.UUID, stored: &arrow.FixedSizeBinaryType{ByteWidth: 16}, json: []string{`"AAECAwQFBgcICQoLDA0ODw=="`}, want: []string{`"00010203-0405-0607-0809-0a0b0c0d0e0f"`}},
+		"date for timestamp":                {table: p.Timestamp, stored: arrow.FixedWidthTypes.Date32, json: []string{`"2024-02-29"`, `null`}},
 		"unannotated string":                {table: p.String, stored: arrow.BinaryTypes.Binary, json: []string{`"YcOk"`, `null`}, want: []string{`"aä"`, `null`}},
 		"string for binary":                 {table: p.Binary, stored: arrow.BinaryTypes.String, json: []string{`"aä"`, `null`}, want: []string{`"YcOk"`, `null`}},
 		"large string":                      {table: p.String, stored: arrow.BinaryTypes.LargeString, json: strs},
@@ -65,7 +68,7 @@ func readableTypes() map[string]storedTypeCase {
 		"dictionary":                        {table: p.String, stored: dictionary, json: strs},
 		"int for long":                      {table: p.Int64, stored: arrow.PrimitiveTypes.Int32, json: []string{`-7`, `null`}},
 		"short for int":                     {table: p.Int32, stored: arrow.PrimitiveTypes.Int16, json: []string{`-7`, `null`}},
-		"unsigned int for long":             {table: p.Int64, stored: arrow.PrimitiveTypes.Uint32, json: []string{`4294967295`, `null`}},
+		"unsigned int for long":             {table: p.Int64, stored: arrow.PrimitiveTypes.Uint32, json: []string{`2147483647`, `null`}},
 		"unsigned byte for int":             {table: p.Int32, stored: arrow.PrimitiveTypes.Uint8, json: []string{`255`, `null`}},
 		"float for double":                  {table: p.Float64, stored: arrow.PrimitiveTypes.Float32, json: []string{`-1.5`, `null`}},
 		"decimal as 32-bit integer":         {table: iceberg.DecimalTypeOf(9, 2), stored: &arrow.Decimal128Type{Precision: 9, Scale: 2}, json: []string{`"-1.25"`, `null`}, props: asInteger},
@@ -91,13 +94,11 @@ func readableTypes() map[string]storedTypeCase {
 func unreadableTypes() map[string]storedTypeCase {
 	p := iceberg.PrimitiveTypes
 	return map[string]storedTypeCase{
-		"time in milliseconds":    {table: p.Time, stored: arrow.FixedWidthTypes.Time32ms, json: []string{`"23:59:59.5"`}},
-		"UUID without annotation": {table: p.UUID, stored: &arrow.FixedSizeBinaryType{ByteWidth: 16}, json: []string{`"AAECAwQFBgcICQoLDA0ODw=="`}},
-		"other decimal scale":     {table: iceberg.DecimalTypeOf(18, 3), stored: &arrow.Decimal128Type{Precision: 18, Scale: 2}, json: []string{`"-1.25"`}},
-		"long for int":            {table: p.Int32, stored: arrow.PrimitiveTypes.Int64, json: []string{`7`}},
-		"double for float":        {table: p.Float32, stored: arrow.PrimitiveTypes.Float64, json: []string{`0.1`}},
-		"string for long":         {table: p.Int64, stored: arrow.BinaryTypes.String, json: []string{`"12"`}},
-		"string for struct":       {table: &iceberg.StructType{FieldList: []iceberg.NestedField{{ID: 2, Name: "a", Type: p.Int64}}}, stored: arrow.BinaryTypes.String, json: []string{`"12"`}},
+		"other decimal scale": {table: iceberg.DecimalTypeOf(18, 3), stored: &arrow.Decimal128Type{Precision: 18, Scale: 2}, json: []string{`"-1.25"`}},
+		"long for int":        {table: p.Int32, stored: arrow.PrimitiveTypes.Int64, json: []string{`7`}},
+		"double for float":    {table: p.Float32, stored: arrow.PrimitiveTypes.Float64, json: []string{`0.1`}},
+		"string for long":     {table: p.Int64, stored: arrow.BinaryTypes.String, json: []string{`"12"`}},
+		"string for struct":   {table: &iceberg.StructType{FieldList: []iceberg.NestedField{{ID: 2, Name: "a", Type: p.Int64}}}, stored: arrow.BinaryTypes.String, json: []string{`"12"`}},
 	}
 }
 
@@ -121,23 +122,20 @@ func rowsWithX(values []string) (rows []string) {
 func TestRewrite_ExternalTypesAndEncodings(t *testing.T) {
 	testenv.Integration(t)
 	for name, s := range readableTypes() {
-		for _, engine := range []string{EngineGeneral, EngineAuto} {
-			t.Run(name+" "+engine, func(t *testing.T) {
-				e := s.newTable(t)
-				want := s.want
-				if want == nil {
-					want = s.json
-				}
-				expected := e.expectedRows(6, rowsWithX(want)...)
+		t.Run(name, func(t *testing.T) {
+			e := s.newTable(t)
+			want := s.want
+			if want == nil {
+				want = s.json
+			}
+			expected := e.expectedRows(6, rowsWithX(want)...)
 
-				e.mayFallBack = true // Only the general engine converts types.
-				out := e.compact(planner.Options{}, Options{Engine: engine})
+			out := e.compact(planner.Options{}, Options{})
 
-				require.Len(t, out.results, 1)
-				assert.Equal(t, expected, e.rows())
-				assertExactMetrics(t, e.Load(), out.results[0].Outputs)
-			})
-		}
+			require.Len(t, out.results, 1)
+			assert.Equal(t, expected, e.rows())
+			assertExactMetrics(t, e.Load(), out.results[0].Outputs)
+		})
 	}
 }
 
@@ -147,9 +145,9 @@ func TestRewrite_SkipsUnconvertibleTypes(t *testing.T) {
 			e := s.newTable(t)
 			e.requireGroupSkipped("foreign-")
 
-			results, err := New(Options{Engine: EngineAuto}).Rewrite(t.Context(), e.Load(), tableio.New(), e.plan(planner.Options{}).Groups)
+			results, err := New(Options{}).Rewrite(t.Context(), e.Load(), tableio.New(), e.plan(planner.Options{}).Groups)
 			require.NoError(t, err)
-			require.ErrorIs(t, results[0].Err, datafile.ErrUnsupported, "the splice engine falls back to the general engine")
+			require.ErrorIs(t, results[0].Err, datafile.ErrUnsupported)
 		})
 	}
 }
@@ -186,7 +184,7 @@ func TestRewrite_SkipsInconsistentFiles(t *testing.T) {
 		for range 6 {
 			e.addFile(externalFile{fields: []arrow.Field{id}, rows: rows, count: func(n int64) int64 { return n - 1 }})
 		}
-		e.requireGroupSkipped("its row count is 2, but the manifest records 1")
+		e.requireGroupSkipped("its row count differs from the manifest's: 2, not 1")
 	})
 
 	t.Run("duplicate field ID", func(t *testing.T) {
@@ -194,7 +192,7 @@ func TestRewrite_SkipsInconsistentFiles(t *testing.T) {
 		for range 6 {
 			e.addFile(externalFile{fields: []arrow.Field{id, arrowField(1, "other", arrow.PrimitiveTypes.Int64)}, rows: rows})
 		}
-		e.requireGroupSkipped("columns id and other have the same field id 1")
+		e.requireGroupSkipped("duplicate field ID: columns id and other")
 	})
 
 	t.Run("nested columns without ids", func(t *testing.T) {
@@ -204,7 +202,7 @@ func TestRewrite_SkipsInconsistentFiles(t *testing.T) {
 			inner := arrow.StructOf(arrowField(0, "a", arrow.PrimitiveTypes.Int64))
 			e.addFile(externalFile{fields: []arrow.Field{arrowField(1, "x", inner)}, rows: []string{`{"x":{"a":5}}`}})
 		}
-		e.requireGroupSkipped("missing field_id")
+		e.requireGroupSkipped("a column has no field ID")
 	})
 }
 

@@ -5,11 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
-	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/iceberg-go"
 	iceio "github.com/apache/iceberg-go/io"
 	"github.com/apache/iceberg-go/table"
@@ -17,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/outcome"
+	"compactor/internal/parquet/splice"
 	"compactor/internal/planner"
 	"compactor/internal/tableio"
 	"compactor/internal/testing/localtable"
@@ -32,16 +32,23 @@ func tenFileTable(t *testing.T) (*fixture, *table.Table, *planner.Plan) {
 	return e, e.Load(), e.plan(planner.Options{})
 }
 
+// Faults that keep the pages intact.
+var (
+	dropFirstInput   = Faults{BeforeRowGroup: func(in []splice.RowGroup) []splice.RowGroup { return in[1:] }}
+	rotateInputs     = Faults{BeforeRowGroup: func(in []splice.RowGroup) []splice.RowGroup { return slices.Concat(in[1:], in[:1]) }}
+	repeatFirstInput = Faults{BeforeRowGroup: func(in []splice.RowGroup) []splice.RowGroup { return slices.Concat(in[:1], in[:4], in[5:]) }}
+)
+
 func TestCheck_DetectsDroppedRow(t *testing.T) {
 	e, tbl, planned := tenFileTable(t)
-	r := New(Options{}).WithFaults(Faults{BeforeWrite: dropRow()})
+	r := New(Options{}).WithFaults(dropFirstInput)
 	results, err := r.Rewrite(t.Context(), tbl, tableio.New(), planned.Groups)
 	require.NoError(t, err)
 	require.NoError(t, results[0].Err, "the engine assumes that the row was deleted")
 
 	_, err = r.Check(t.Context(), tbl, planned, results)
 	require.ErrorIs(t, err, outcome.ErrIntegrity)
-	require.ErrorContains(t, err, "100 rows in, 0 deleted by independent count, 99 out")
+	require.ErrorContains(t, err, "100 rows in, 0 deleted by independent count, 90 out")
 
 	removed, err := r.RemoveOutputs(t.Context(), tbl, results)
 	require.NoError(t, err)
@@ -49,14 +56,11 @@ func TestCheck_DetectsDroppedRow(t *testing.T) {
 	assert.Len(t, e.FilesOnDisk(), 10)
 }
 
-func TestVerify_DetectsShiftedColumn(t *testing.T) {
-	for name, hook := range map[string]func(arrow.RecordBatch) arrow.RecordBatch{
-		"values of one column in the wrong rows": swapHalves(1),
-		"one row duplicated and one dropped":     repeatRow(),
-	} {
+func TestVerify_DetectsMisplacedRows(t *testing.T) {
+	for name, faults := range map[string]Faults{"rows reordered": rotateInputs, "rows duplicated and others dropped": repeatFirstInput} {
 		t.Run(name, func(t *testing.T) {
 			_, tbl, planned := tenFileTable(t)
-			r := New(Options{}).WithFaults(Faults{BeforeWrite: hook})
+			r := New(Options{}).WithFaults(faults)
 			results, err := r.Rewrite(t.Context(), tbl, tableio.New(), planned.Groups)
 			require.NoError(t, err)
 
@@ -79,17 +83,17 @@ func TestCheck_EqualityDeletes(t *testing.T) {
 	e.DeleteByColumn(1, `{"id":3}`, `{"id":33}`)
 	tbl, planned := e.Load(), e.plan(planner.Options{})
 
-	r := New(Options{Verify: true}).WithFaults(Faults{BeforeWrite: swapHalves(0)})
+	r := New(Options{Verify: true}).WithFaults(rotateInputs)
 	results, err := r.Rewrite(t.Context(), tbl, tableio.New(), planned.Groups)
 	require.NoError(t, err)
 	_, err = r.Check(t.Context(), tbl, planned, results)
 	require.ErrorIs(t, err, outcome.ErrIntegrity)
 
-	r = New(Options{}).WithFaults(Faults{BeforeWrite: dropRow()})
+	r = New(Options{}).WithFaults(dropFirstInput)
 	results, err = r.Rewrite(t.Context(), tbl, tableio.New(), planned.Groups)
 	require.NoError(t, err)
 	_, err = r.Check(t.Context(), tbl, planned, results)
-	require.ErrorContains(t, err, "60 rows in, 2 deleted by independent count, 57 out")
+	require.ErrorContains(t, err, "60 rows in, 2 deleted by independent count, 49 out")
 
 	// The counts agree if the keys were matched incorrectly in the first place.
 	results[0].dropped[planned.Groups[0].Files[5].Data.FilePath()].Add(0)
@@ -98,7 +102,7 @@ func TestCheck_EqualityDeletes(t *testing.T) {
 	require.ErrorContains(t, err, "that an independent check found")
 }
 
-func TestRewrite_BadInputFailsOnlyItsGroup(t *testing.T) {
+func TestRewrite_SkipsOnlyTheBadInput(t *testing.T) {
 	sc := localtable.IDStringSchema
 	spec := iceberg.NewPartitionSpec(iceberg.PartitionField{SourceIDs: []int{2}, FieldID: 1000, Name: "s", Transform: iceberg.IdentityTransform{}})
 	corruptions := map[string]func(path string) error{
@@ -119,7 +123,7 @@ func TestRewrite_BadInputFailsOnlyItsGroup(t *testing.T) {
 	for name, corrupt := range corruptions {
 		t.Run(name, func(t *testing.T) {
 			e := newFixture(t, sc, spec, nil)
-			for i := range 6 {
+			for i := range 7 {
 				e.AppendJSON(fmt.Sprintf(`{"id":%d,"s":"good"}`, i), fmt.Sprintf(`{"id":%d,"s":"bad"}`, i), fmt.Sprintf(`{"id":%d,"s":"bad"}`, 10+i))
 			}
 
@@ -138,24 +142,23 @@ func TestRewrite_BadInputFailsOnlyItsGroup(t *testing.T) {
 			require.NoError(t, err)
 
 			for _, res := range results {
-				if res.Group.Partition == "s=good" {
-					require.NoError(t, res.Err)
-					require.Len(t, res.Outputs, 1)
-					onDisk = append(onDisk, strings.TrimPrefix(res.Outputs[0].FilePath(), "file://"))
-					continue
+				require.NoError(t, res.Err)
+				require.Len(t, res.Outputs, 1)
+				onDisk = append(onDisk, strings.TrimPrefix(res.Outputs[0].FilePath(), "file://"))
+				if res.Group.Partition == "s=bad" {
+					require.Len(t, res.Skipped, 1)
+					assert.Equal(t, badPath, res.Skipped[0].File.FilePath())
+					assert.EqualValues(t, 12, res.RowsOut)
 				}
-				require.ErrorContains(t, res.Err, badPath)
-				assert.Empty(t, res.Outputs)
 			}
-			assert.ElementsMatch(t, onDisk, e.FilesOnDisk(), "the failed group leaves no outputs and removes no inputs")
+			assert.ElementsMatch(t, onDisk, e.FilesOnDisk(), "the first attempt leaves no outputs and removes no inputs")
 
-			// The good group can be committed without the bad one.
 			r := New(Options{})
 			checked, err := r.Check(t.Context(), tbl, planned, results)
 			require.NoError(t, err)
 			e.CommitChanges(tbl, Changes(results, checked))
 			data, _ := e.Files()
-			assert.Len(t, data, 7)
+			assert.Len(t, data, 3, "two outputs and the bad file")
 		})
 	}
 }
@@ -199,16 +202,9 @@ func (w failingWriter) Write(p []byte) (int, error) {
 	return w.FileWriter.Write(p)
 }
 
+// The first write fails, then the second, and so on until the rewrite succeeds.
 func TestRewrite_CleansUpAfterWriteError(t *testing.T) {
 	e, _, _ := tenFileTable(t)
-	for engine, minWrites := range map[string]int{EngineGeneral: 4, EngineAuto: 1} {
-		t.Run(engine, func(t *testing.T) { failEachWrite(t, e, engine, minWrites) })
-	}
-}
-
-// failEachWrite fails the first write, then the second, and so on until the rewrite succeeds.
-func failEachWrite(t *testing.T, e *fixture, engine string, minWrites int) {
-	t.Helper()
 	tbl, planned := e.Load(), e.plan(planner.Options{TargetFileSize: 1500, MinInputFiles: 2})
 	before := e.FilesOnDisk()
 	for calls := 0; ; calls++ {
@@ -218,12 +214,11 @@ func failEachWrite(t *testing.T, e *fixture, engine string, minWrites int) {
 			return failingIO{fs.(iceio.WriteFileIO), &writesLeft}, err
 		}, nil)
 
-		r := New(Options{Engine: engine})
+		r := New(Options{})
 		results, err := r.Rewrite(t.Context(), broken, tableio.New(), planned.Groups)
 		require.NoError(t, err)
 		if results[0].Err == nil {
-			require.Equal(t, engineUsed(engine), results[0].Engine.Name)
-			require.GreaterOrEqual(t, calls, minWrites)
+			require.Positive(t, calls)
 			_, err = r.RemoveOutputs(t.Context(), tbl, results)
 			require.NoError(t, err)
 			assert.Equal(t, before, e.FilesOnDisk())
@@ -238,20 +233,14 @@ func failEachWrite(t *testing.T, e *fixture, engine string, minWrites int) {
 
 func TestTallyOutputs_DetectsUnreportedFile(t *testing.T) {
 	_, tbl, planned := tenFileTable(t)
-	files := tableio.New()
-	run := &generalRun{rewriter: New(Options{}), tbl: tbl, group: planned.Groups[0], files: files, budget: planner.Memory{}.Allocate(0)}
-	res := Result{Group: run.group, RowsIn: 100}
-	require.NoError(t, run.write(t.Context(), &res))
-
-	storage, err := files.Open(t.Context(), tbl)
-	require.NoError(t, err)
-	require.NoError(t, storage.WriteFile(filepath.Join(tbl.Location(), "data", "stray.parquet"), nil))
-	require.ErrorContains(t, (&Result{Group: run.group, RowsIn: 100, Outputs: res.Outputs}).tallyOutputs(tbl, files.Created(), run.rows), "did not report")
-	require.ErrorIs(t, (&Result{Group: run.group, RowsIn: 100, Outputs: res.Outputs}).tallyOutputs(tbl, files.Created(), run.rows-1), outcome.ErrIntegrity)
-
-	for _, path := range files.Created()[:1] {
-		require.NoError(t, os.Remove(strings.TrimPrefix(path, "file://")))
+	res := rewriteWith(t, tbl, planned, Options{})[0]
+	tally := func(created []string, read int64) error {
+		return (&Result{Group: res.Group, RowsIn: 100, Outputs: res.Outputs}).tallyOutputs(tbl, created, read)
 	}
+
+	require.NoError(t, tally(res.created, 100))
+	require.ErrorContains(t, tally(append(res.created, "stray.parquet"), 100), "did not report")
+	require.ErrorIs(t, tally(res.created, 99), outcome.ErrIntegrity)
 }
 
 func TestRewrite_RequiresDisjointGroups(t *testing.T) {

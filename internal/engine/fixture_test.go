@@ -30,9 +30,7 @@ func TestMain(m *testing.M) {
 type fixture struct {
 	*localtable.Table
 
-	// These apply to compact.
-	faults      Faults
-	mayFallBack bool // an explicit EngineAuto need not splice
+	faults Faults // of compact
 }
 
 func newFixture(t *testing.T, sc *iceberg.Schema, spec iceberg.PartitionSpec, props iceberg.Properties) *fixture {
@@ -127,12 +125,4 @@ func boolToInt(b bool) int {
 		return 1
 	}
 	return 0
-}
-
-// engineUsed returns the engine that a value of Options.Engine selects for a group that can be spliced.
-func engineUsed(option string) string {
-	if option == EngineGeneral {
-		return EngineGeneral
-	}
-	return EngineSplice
 }

@@ -19,7 +19,6 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/engine/datafile"
 	"compactor/internal/planner"
 	"compactor/internal/tableio"
 	"compactor/internal/testing/localtable"
@@ -28,7 +27,7 @@ import (
 
 // icebergGoTestdata returns the path of a directory in the iceberg-go module, whose test data
 // includes files from other writers.
-func icebergGoTestdata(t *testing.T, subdir string) string {
+func icebergGoTestdata(t testing.TB, subdir string) string {
 	t.Helper()
 	out, err := exec.CommandContext(t.Context(), "go", "list", "-m", "-f", "{{.Dir}}", "github.com/apache/iceberg-go").Output()
 	require.NoError(t, err)
@@ -68,7 +67,7 @@ func (e *fixture) readVariants() map[int]string {
 			if !column.Storage().IsNull(i) {
 				v, err := column.Value(i)
 				require.NoError(e.T, err)
-				out[row] = fmt.Sprintf("%x", appendVariant(nil, v))
+				out[row] = describeVariant(v)
 			}
 			row++
 		}
@@ -87,7 +86,8 @@ func shreddedCases(t *testing.T) (dir string, good, bad []string) {
 	for _, path := range files {
 		name := strings.TrimSuffix(filepath.Base(path), ".parquet")
 		switch name {
-		case "case-040", "case-042", "case-084-INVALID", "case-087", "case-128":
+		case "case-043-INVALID", "case-084-INVALID", "case-125-INVALID": // Readers may accept or reject them.
+		case "case-040", "case-042", "case-087", "case-127", "case-128", "case-137":
 			bad = append(bad, name)
 		default:
 			good = append(good, name)
@@ -95,7 +95,7 @@ func shreddedCases(t *testing.T) (dir string, good, bad []string) {
 	}
 
 	require.Greater(t, len(good), 8)
-	require.Len(t, bad, 5)
+	require.Len(t, bad, 6)
 	return dir, good, bad
 }
 
@@ -112,13 +112,10 @@ func TestRewrite_JavaShreddedVariants(t *testing.T) {
 			e.addInPlace(filepath.Join(dir, name+".parquet"))
 			before := e.readVariants()
 
-			e.compactAndCompare(planner.Options{RewriteAll: true}, Options{Engine: EngineGeneral})
+			e.compactAndCompare(planner.Options{RewriteAll: true}, Options{})
 			after := e.readVariants()
 			assert.Equal(t, before, after)
 
-			if strings.HasSuffix(name, "-INVALID") { // Readers may disagree about its values.
-				return
-			}
 			golden, err := filepath.Glob(filepath.Join(dir, name+"_row-*.variant.bin"))
 			require.NoError(t, err)
 			for _, path := range golden {
@@ -131,7 +128,7 @@ func TestRewrite_JavaShreddedVariants(t *testing.T) {
 				require.NoError(t, err)
 				want, err := variant.New(raw[:meta.SizeBytes()], raw[meta.SizeBytes():])
 				require.NoError(t, err)
-				assert.Equal(t, fmt.Sprintf("%x", appendVariant(nil, want)), after[row], "row %d", row)
+				assert.Equal(t, describeVariant(want), after[row], "row %d", row)
 			}
 		})
 	}
@@ -141,7 +138,7 @@ func TestRewrite_JavaShreddedVariants(t *testing.T) {
 			e := newFixture(t, idVariantSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": "3"})
 			e.addInPlace(filepath.Join(dir, name+".parquet"))
 
-			results, err := New(Options{Engine: EngineGeneral}).Rewrite(t.Context(), e.Load(), tableio.New(), e.plan(planner.Options{RewriteAll: true}).Groups)
+			results, err := New(Options{}).Rewrite(t.Context(), e.Load(), tableio.New(), e.plan(planner.Options{RewriteAll: true}).Groups)
 			require.NoError(t, err)
 			require.Error(t, results[0].Err)
 			assert.Empty(t, e.FilesOnDisk())
@@ -149,7 +146,7 @@ func TestRewrite_JavaShreddedVariants(t *testing.T) {
 	}
 }
 
-func TestRewrite_SkipsExternalGeometries(t *testing.T) {
+func TestRewrite_ExternalGeometries(t *testing.T) {
 	dir := icebergGoTestdata(t, "table/testdata/geo")
 	for name, typ := range map[string]iceberg.Type{
 		"geospatial": iceberg.GeometryType{}, "geospatial-with-nan": iceberg.GeometryType{}, "crs-default": iceberg.GeometryType{},
@@ -161,16 +158,11 @@ func TestRewrite_SkipsExternalGeometries(t *testing.T) {
 				*iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": "3", "schema.name-mapping.default": `[{"field-id":1,"names":["group"]},
 					{"field-id":2,"names":["wkt"]},{"field-id":3,"names":["geometry","geography"]}]`})
 			e.addInPlace(filepath.Join(dir, name+".parquet"))
-			planned := e.plan(planner.Options{RewriteAll: true})
+			res := e.compact(planner.Options{RewriteAll: true}, Options{}).results[0]
 
-			results, err := New(Options{}).Rewrite(t.Context(), e.Load(), tableio.New(), planned.Groups)
-			require.NoError(t, err)
-			require.ErrorIs(t, results[0].Err, datafile.ErrUnsupported)
-			require.ErrorContains(t, results[0].Err, "column geometry is stored as binary")
-
-			require.NoError(t, Inspect(t.Context(), e.Load(), planned))
-			assert.Empty(t, planned.Groups, "a dry run skips the group too")
-			assert.Empty(t, e.FilesOnDisk())
+			assert.Len(t, e.rows(), int(res.RowsIn), "iceberg-go reads the output, although it cannot read the input")
+			stored := footerOf(t, res.Outputs[0]).Schema.Column(2).LogicalType().String()
+			assert.Contains(t, strings.ToLower(stored), typ.Type())
 		})
 	}
 }

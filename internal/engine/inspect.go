@@ -2,33 +2,61 @@ package engine
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
+	"sync"
 
+	"github.com/apache/iceberg-go"
+	iceio "github.com/apache/iceberg-go/io"
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/engine/datafile"
+	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/parallel"
 	"compactor/internal/parquet"
+	"compactor/internal/parquet/column"
+	"compactor/internal/parquet/splice"
 	"compactor/internal/planner"
 )
 
-// Inspect reads the footer of every planned input, and moves unsupported files and unreadable groups
-// from p.Groups to p.Skipped. It makes a dry run match a real run. A real run does not need it,
-// because Rewrite inspects each group when it reaches it.
+// SkippedFile is a data file that is missing, corrupt or unsupported, and is left unchanged with its deletes.
+type SkippedFile struct {
+	File iceberg.DataFile
+	Err  error
+}
+
+// SkipReasons groups files by the message that describe returns for their errors.
+func SkipReasons(files []SkippedFile, describe func(error) string) []planner.Skip {
+	var out planner.Skips
+	for _, f := range files {
+		out.AddFile(f.File, describe(f.Err))
+	}
+	return out
+}
+
+// withoutSkipped returns the files that are not skipped.
+func withoutSkipped(files []snapshot.File, skipped []SkippedFile) []snapshot.File {
+	isSkipped := make(map[string]bool, len(skipped))
+	for _, s := range skipped {
+		isSkipped[s.File.FilePath()] = true
+	}
+	return slices.DeleteFunc(slices.Clone(files), func(f snapshot.File) bool { return isSkipped[f.Data.FilePath()] })
+}
+
+// Inspect reads the footer of every planned input, and moves the files and groups that cannot be
+// rewritten from p.Groups to p.Skipped. It makes a dry run match a real run. A real run does not need
+// it, because Rewrite skips such files when it reaches them.
 //
 // Inspect writes nothing, and returns an error only if ctx is canceled.
 func Inspect(ctx context.Context, tbl *table.Table, p *planner.Plan) error {
 	src, cache := newFooterSource(ctx, tbl, p.Groups)
 	defer cache.Stop()
 
-	inspections, errs := make([]datafile.Inspection, len(p.Groups)), make([]error, len(p.Groups))
+	skippedFiles, errs := make([][]SkippedFile, len(p.Groups)), make([]error, len(p.Groups))
 	err := parallel.ForEach(ctx, parallel.Requests, p.Groups, func(ctx context.Context, i int, g planner.Group) error {
-		inspection, err := datafile.Inspect(ctx, src, g.Files, nil)
-		if errs[i] = err; len(inspection.Skipped) > 0 {
-			inspections[i] = datafile.Inspection{Files: inspection.Files, Skipped: inspection.Skipped}
-		}
+		skippedFiles[i], errs[i] = findUnusable(ctx, src, g.Files, nil)
 		return context.Cause(ctx)
 	})
 	if err != nil {
@@ -38,14 +66,14 @@ func Inspect(ctx context.Context, tbl *table.Table, p *planner.Plan) error {
 	var groups []planner.Group
 	skipped := p.Skipped
 	for i, g := range p.Groups {
-		switch inspection, err := inspections[i], errs[i]; {
+		switch err := errs[i]; {
 		case err != nil:
 			skipped = append(skipped, planner.Skip{Subject: g.Name(), Reason: err.Error(), Files: len(g.Files), Bytes: g.Bytes})
 			continue
-		case len(inspection.Skipped) > 0 && !canSpliceUndecodable(tbl, g, inspection):
-			skipped = append(skipped, inspection.SkipReasons()...)
+		case len(skippedFiles[i]) > 0:
+			skipped = append(skipped, SkipReasons(skippedFiles[i], error.Error)...)
 			var worthwhile bool
-			if g, worthwhile = g.WithFiles(inspection.Files); !worthwhile {
+			if g, worthwhile = g.WithFiles(withoutSkipped(g.Files, skippedFiles[i])); !worthwhile {
 				continue
 			}
 		}
@@ -59,26 +87,141 @@ func Inspect(ctx context.Context, tbl *table.Table, p *planner.Plan) error {
 	return nil
 }
 
-// canSpliceUndecodable reports whether g can be spliced although some files cannot be decoded.
-func canSpliceUndecodable(tbl *table.Table, g planner.Group, inspection datafile.Inspection) bool {
-	// Both engines read the sample through Arrow.
-	for _, sampled := range rankSample(g) {
-		if !slices.ContainsFunc(inspection.Files, func(f snapshot.File) bool { return f.Data.FilePath() == sampled.Data.FilePath() }) {
-			return false
-		}
-	}
-	return inspection.SpliceOnly() && !hasEqualityDeletes(g) && New(Options{}).checkSpliceable(tbl, g) == nil
-}
-
-// inspectDecodable reads the footers of files that the splice engine needs to read through Arrow.
-// If that is impossible, it leaves the group to the general engine, which skips such files.
-func (r *Rewriter) inspectDecodable(ctx context.Context, src datafile.Source, files []snapshot.File) (datafile.Footers, error) {
-	inspection, err := datafile.Inspect(ctx, src, files, r.reserveInspectionMemory)
+// findUnusable returns the files that cannot be rewritten, judging by their footers and those of their
+// equality deletes. If memory is not nil, it also decodes the files within that, one at a time, and reads their
+// position deletes.
+func findUnusable(ctx context.Context, src datafile.Source, files []snapshot.File, memory *groupMemory) ([]SkippedFile, error) {
+	storage, err := src.Open(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if len(inspection.Skipped) > 0 {
-		return nil, &parquet.UnsupportedError{Rule: ruleCorrupt, Detail: inspection.Skipped[0].Err().Error()}
+	in := inspector{tbl: src.Table, storage: storage, rows: datafile.NewReader(src.Table, storage, src.Table.Schema()), memory: memory}
+	concurrency := parallel.Requests
+	if memory != nil {
+		concurrency, in.rows.Options.MaxInputPageBytes = 1, memory.page
 	}
-	return inspection.Footers, nil
+	if err := in.inspectDeletes(ctx, snapshot.EqualityDeletes(files)); err != nil {
+		return nil, err
+	}
+	if memory != nil {
+		if _, err := readDeletedRows(ctx, storage, files, in.recordingReader()); err != nil {
+			return nil, err
+		}
+	}
+
+	problems := make([]error, len(files))
+	err = parallel.ForEach(ctx, concurrency, files, func(ctx context.Context, i int, f snapshot.File) error {
+		if problems[i] = in.inspect(ctx, f); datafile.IsUnusable(problems[i]) {
+			return nil
+		}
+		return problems[i]
+	})
+
+	var skipped []SkippedFile
+	for i, problem := range problems {
+		if problem != nil {
+			skipped = append(skipped, newSkippedFile(files[i], problem))
+		}
+	}
+	return skipped, err
+}
+
+// affectedBy returns the files that cannot be read because of the data or delete file that err names.
+func affectedBy(err error, files []snapshot.File) (skipped []SkippedFile) {
+	bad, isNamed := errors.AsType[*parquet.FileError](err)
+	if !isNamed || !datafile.IsUnusable(err) {
+		return nil
+	}
+	for _, f := range files {
+		if f.Data.FilePath() == bad.Path {
+			skipped = append(skipped, newSkippedFile(f, err))
+		} else if slices.ContainsFunc(f.Applied.Entries(), func(d *snapshot.Entry) bool { return d.Path() == bad.Path }) {
+			skipped = append(skipped, SkippedFile{File: f.Data, Err: inDeleteFile(bad.Path, err)})
+		}
+	}
+	return skipped
+}
+
+// newSkippedFile omits the file's own path from the error, so that files with the same problem can be grouped.
+func newSkippedFile(f snapshot.File, err error) SkippedFile {
+	if inFile, ok := errors.AsType[*parquet.FileError](err); ok && inFile.Path == f.Data.FilePath() {
+		err = inFile.Err
+	}
+	if ruleOf(err) == column.RuleMemory {
+		err = fmt.Errorf("%w; raise --memory", err)
+	}
+	return SkippedFile{File: f.Data, Err: err}
+}
+
+// inspector finds out whether files can be rewritten.
+type inspector struct {
+	tbl     *table.Table
+	storage iceio.IO
+	rows    *datafile.Reader
+	memory  *groupMemory
+
+	deleteProblems sync.Map // path → error
+}
+
+func (in *inspector) inspectDeletes(ctx context.Context, deletes []*snapshot.Entry) error {
+	readers := keyReaders{tbl: in.tbl, storage: in.storage}
+	return parallel.ForEach(ctx, parallel.Requests, deletes, func(_ context.Context, _ int, d *snapshot.Entry) error {
+		reader, err := readers.get(d.File.EqualityFieldIDs())
+		if err == nil {
+			err = reader.Open(d.File, datafile.CheckStoresKeys)
+		}
+		return in.recordDelete(d.Path(), err)
+	})
+}
+
+// recordingReader is like writerDeletes, but continues after an unusable file.
+func (in *inspector) recordingReader() deleteReader {
+	return deleteReader{
+		positions: func(ctx context.Context, storage iceio.IO, path string, _ func(string, int64)) error {
+			return in.recordDelete(path, writerDeletes.positions(ctx, storage, path, func(string, int64) {}))
+		},
+		vectors: func(storage iceio.IO, vectors []iceberg.DataFile, bitmaps ...*deletefile.Bitmap) error {
+			return in.recordDelete(vectors[0].FilePath(), writerDeletes.vectors(storage, vectors, bitmaps...))
+		},
+	}
+}
+
+// recordDelete records that a delete file is unusable, or returns err if it does not show that.
+func (in *inspector) recordDelete(path string, err error) error {
+	if !datafile.IsUnusable(err) {
+		return err
+	}
+	in.deleteProblems.Store(path, inDeleteFile(path, err))
+	return nil
+}
+
+func inDeleteFile(path string, err error) error {
+	named, _ := errors.AsType[*parquet.FileError](parquet.InFile(path, err))
+	return fmt.Errorf("delete file %w", named)
+}
+
+func (in *inspector) inspect(ctx context.Context, f snapshot.File) error {
+	for _, d := range f.Applied.Entries() {
+		if problem, found := in.deleteProblems.Load(d.Path()); found {
+			return problem.(error)
+		}
+	}
+
+	return in.rows.Open(f.Data, func(file *splice.File) error {
+		if in.memory == nil {
+			return nil
+		}
+		for _, rg := range file.RowGroups() {
+			if err := checkFits(rg, *in.memory); err != nil {
+				return err
+			}
+		}
+		return file.Decode(ctx, file.Schema, in.rows.Options, func(int, []*column.Vector) error { return nil })
+	})
+}
+
+// FindUnusable returns the files that are missing, corrupt or unsupported, judging by their footers and those of
+// their equality deletes.
+func FindUnusable(ctx context.Context, tbl *table.Table, files []snapshot.File) ([]SkippedFile, error) {
+	return findUnusable(ctx, datafile.NewSource(tbl), files, nil)
 }

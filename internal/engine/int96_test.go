@@ -110,7 +110,7 @@ func TestRewrite_UnrepresentableTimestamps(t *testing.T) {
 			e.addRawFile(int96File(t, int96(julianEpoch, 0)), 1)
 			e.addRawFile(int96File(t, int96(julianEpoch, 0), v), 2)
 
-			e.requireUnsupportedValue("an INT96 timestamp")
+			e.requireUnsupportedValue("timestamp")
 		})
 	}
 
@@ -122,7 +122,7 @@ func TestRewrite_UnrepresentableTimestamps(t *testing.T) {
 			})
 		}
 
-		e.requireUnsupportedValue("column x: unsupported file: timestamp -1 ns would lose precision as whole microseconds")
+		e.requireUnsupportedValue("timestamp -1 ns would lose precision as whole microseconds")
 	})
 
 	t.Run("INT96 outside the nanosecond range", func(t *testing.T) {
@@ -132,7 +132,7 @@ func TestRewrite_UnrepresentableTimestamps(t *testing.T) {
 			e.addFile(externalFile{fields: []arrow.Field{arrowField(1, "x", arrow.PrimitiveTypes.Int64)}, rows: []string{`{"x":1}`}, raw: int96File(t, int96(5373484, 0))})
 		}
 
-		e.requireUnsupportedValue("an INT96 timestamp is out of range")
+		e.requireUnsupportedValue("a timestamp is out of range")
 	})
 }
 
@@ -222,7 +222,7 @@ func TestInt96_EqualityDeletesInRemoteResult(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, results[0].Err)
 
-	remote := []Result{NewResult(results[0].Group, results[0].Outputs, results[0].Engine.Name, results[0].Ordered())}
+	remote := []Result{NewResult(results[0].Group, results[0].Outputs, results[0].Ordered())}
 	_, err = r.Check(t.Context(), tbl, p, remote)
 	require.NoError(t, err)
 	require.EqualValues(t, 2, remote[0].RowsDeleted)

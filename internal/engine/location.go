@@ -6,30 +6,11 @@ import (
 	"path"
 	"strings"
 
-	iceio "github.com/apache/iceberg-go/io"
 	"github.com/apache/iceberg-go/table"
-	"github.com/google/uuid"
 	"github.com/twmb/murmur3"
 
-	"compactor/internal/engine/datafile"
-	"compactor/internal/iceberg/partition"
 	"compactor/internal/iceberg/property"
-	"compactor/internal/planner"
 )
-
-// outputPath returns a unique path for the nth output of g, in its partition's directory.
-func outputPath(tbl *table.Table, g planner.Group, n int) (string, error) {
-	id, err := uuid.NewRandom()
-	if err != nil {
-		return "", fmt.Errorf("generate output file name: %w", err)
-	}
-
-	dir := ""
-	if spec := tbl.Spec(); g.SpecID == spec.ID() {
-		dir = partition.Path(spec, tbl.Schema(), g.Files[0].Data)
-	}
-	return dataPath(tbl, path.Join(dir, fmt.Sprintf("00000-%d-%s-%05d.parquet", n, id, 1))), nil
-}
 
 // dataPath returns the location of a new data file. name includes the partition path, if any.
 //
@@ -62,22 +43,4 @@ func dataPath(tbl *table.Table, name string) string {
 func entropyPrefix(name string) string {
 	bits := fmt.Sprintf("%020b", murmur3.StringSum32(name)&(1<<20-1))
 	return bits[:4] + "/" + bits[4:8] + "/" + bits[8:12] + "/" + bits[12:]
-}
-
-// redirectedStorage moves the files that iceberg-go's writer creates to their location in the table.
-type redirectedStorage struct {
-	iceio.WriteFileIO
-	tbl *table.Table
-}
-
-func (s redirectedStorage) Create(name string) (iceio.FileWriter, error) {
-	return s.WriteFileIO.Create(resolvePath(s.tbl, name)) //nolint:wrapcheck // The wrapper passes errors through.
-}
-
-// resolvePath maps a file name chosen by iceberg-go's writer to its location in the table.
-func resolvePath(tbl *table.Table, name string) string {
-	if relativePath, isPlaceholder := strings.CutPrefix(name, datafile.PlaceholderLocation+"/data/"); isPlaceholder {
-		return dataPath(tbl, relativePath)
-	}
-	return name
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/iceberg/property"
 	"compactor/internal/planner"
 	"compactor/internal/planner/tableplan"
 	"compactor/internal/tableio"
@@ -28,10 +29,10 @@ import (
 )
 
 const (
-	childDirEnv    = "REWRITE_TEST_CHILD_DIR"
-	childErrorEnv  = "REWRITE_TEST_CHILD_ERROR"
-	childSpliceEnv = "REWRITE_TEST_CHILD_SPLICE"
-	childMemory    = 96 * mib
+	childDirEnv   = "REWRITE_TEST_CHILD_DIR"
+	childErrorEnv = "REWRITE_TEST_CHILD_ERROR"
+	childAloneEnv = "REWRITE_TEST_CHILD_ALONE"
+	childMemory   = 96 * mib
 )
 
 // TestMemoryChild is the child process of runChild. It does nothing when run directly.
@@ -48,9 +49,8 @@ func TestMemoryChild(t *testing.T) {
 	require.NoError(t, err)
 	require.NotEmpty(t, planned.Groups, planned.Reason)
 
-	// Half of the memory is too little for the splice engine.
 	concurrent := 2
-	if os.Getenv(childSpliceEnv) != "" {
+	if os.Getenv(childAloneEnv) != "" {
 		concurrent = 1
 	}
 
@@ -164,7 +164,7 @@ func TestMemory_HighlyCompressedValues(t *testing.T) {
 		"120 MB of a repeated 4 kB string":   {width: 4000, batch: 1000, repeats: 30},
 		"100 MB of a repeated 100 kB string": {width: 100_000, batch: 50, repeats: 20},
 		"1 MB strings":                       {width: 1_000_000, batch: 2, repeats: 3, distinct: true},
-		"20 MB strings":                      {width: 20_000_000, batch: 2, repeats: 2, distinct: true, wantErr: "a page of column s needs up to "},
+		"20 MB strings":                      {width: 20_000_000, batch: 2, repeats: 2, distinct: true, wantErr: "raise --memory"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
@@ -181,7 +181,7 @@ func TestMemory_HighlyCompressedValues(t *testing.T) {
 
 			runChild(t, e, childErrorEnv+"="+c.wantErr)
 			if c.wantErr == "" {
-				runChild(t, e, childSpliceEnv+"=1")
+				runChild(t, e, childAloneEnv+"=1")
 			}
 		})
 	}
@@ -202,7 +202,7 @@ func TestMemory_StaysWithinBudget(t *testing.T) {
 			e.appendFloats(c.columns, c.rows, c.files)
 
 			runChild(t, e)
-			runChild(t, e, childSpliceEnv+"=1")
+			runChild(t, e, childAloneEnv+"=1")
 		})
 	}
 }
@@ -224,13 +224,35 @@ func TestMemory_ManyEqualityDeletes(t *testing.T) {
 	require.Contains(t, runChild(t, e), " 3 rows")
 }
 
-func TestMemory_PageTooLargeForBothEngines(t *testing.T) {
+func TestMemory_PageTooLarge(t *testing.T) {
 	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
 	e.appendValues(1, strings.Repeat("a", 24*mib))
 
-	r := New(Options{Memory: minSpliceMemory, Parallel: 4})
+	r := New(Options{Memory: minGroupMemory, Parallel: 4})
 	results, err := r.Rewrite(t.Context(), e.Load(), tableio.New(), e.plan(planner.Options{RewriteAll: true}).Groups)
 	require.NoError(t, err)
 	require.Error(t, results[0].Err)
 	assert.Regexp(t, "raise --memory$", results[0].Err.Error(), "the only group already has all the memory")
+}
+
+func TestMemory_DictionariesThatCannotBeMerged(t *testing.T) {
+	testenv.Integration(t)
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
+	e.appendRepeatedStrings(3, 100_000)
+	runChild(t, e)
+}
+
+// Each filter takes 1 MiB, so the filters of one row group exceed the memory by far.
+func TestMemory_ManyBloomFilters(t *testing.T) {
+	testenv.Integration(t)
+	const columns = 400
+	e := newFixture(t, floatSchema(columns), *iceberg.UnpartitionedSpec, nil)
+	e.appendFloats(columns, 100, 3)
+
+	props := iceberg.Properties{}
+	for i := range columns {
+		props[fmt.Sprint(property.BloomColumnPrefix, "c", i)], props[fmt.Sprint(property.BloomValuesPrefix, "c", i)] = "true", "1000000"
+	}
+	e.Commit(func(tx *table.Transaction) { require.NoError(t, tx.SetProperties(props)) })
+	runChild(t, e)
 }

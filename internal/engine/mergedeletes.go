@@ -199,7 +199,7 @@ func (m *deleteMerger) readPositions(ctx context.Context, s *planner.PartitionDe
 	if err != nil {
 		return nil, err
 	}
-	deleted, err := readDeletedRows(ctx, m.storage, files, deletefile.ScanPositions)
+	deleted, err := readDeletedRows(ctx, m.storage, files, writerDeletes)
 	if err != nil {
 		return nil, err
 	}
@@ -219,7 +219,7 @@ func (m *deleteMerger) verify(ctx context.Context, s *planner.PartitionDeletes, 
 	if err != nil {
 		return err
 	}
-	before, err := readDeletedRows(ctx, m.storage, files, deletefile.ReadPositions)
+	before, err := readDeletedRows(ctx, m.storage, files, auditDeletes)
 	if err != nil {
 		return err
 	}
@@ -227,7 +227,7 @@ func (m *deleteMerger) verify(ctx context.Context, s *planner.PartitionDeletes, 
 	for i := range files {
 		files[i].Applied = deletesForPath(added, files[i].Data.FilePath())
 	}
-	after, err := readDeletedRows(ctx, m.storage, files, deletefile.ReadPositions)
+	after, err := readDeletedRows(ctx, m.storage, files, auditDeletes)
 	if err != nil {
 		return err
 	}
@@ -257,13 +257,13 @@ func (m *deleteMerger) write(ctx context.Context, s *planner.PartitionDeletes, r
 	case m.tbl.Metadata().Version() >= 3:
 		return m.writeVectors(ctx, s, rows, paths)
 	case !property.HasFileGranularity(m.tbl):
-		df, err := m.writeParquet(s, rows, paths)
+		df, err := m.writeParquet(ctx, s, rows, paths)
 		return []iceberg.DataFile{df}, err
 	}
 
 	var out []iceberg.DataFile
 	for _, path := range paths {
-		df, err := m.writeParquet(s, rows, []string{path})
+		df, err := m.writeParquet(ctx, s, rows, []string{path})
 		if err != nil {
 			return nil, err
 		}
@@ -314,13 +314,14 @@ func (m *deleteMerger) newFileBuilder(s *planner.PartitionDeletes, path string, 
 
 // writeParquet writes one position delete file for paths, sorted by path and position as the
 // specification requires.
-func (m *deleteMerger) writeParquet(s *planner.PartitionDeletes, rows deletefile.Positions, paths []string) (iceberg.DataFile, error) {
+func (m *deleteMerger) writeParquet(ctx context.Context, s *planner.PartitionDeletes, rows deletefile.Positions, paths []string) (iceberg.DataFile, error) {
 	location := m.newPath("-deletes.parquet")
-	props, err := datafile.DeleteFileProperties(m.tbl.Properties())
+	compression, _ := property.DeleteCompression(m.tbl.Properties()) // property.Warnings reports unsupported values.
+	opts, err := datafile.BaseOptions(compression)
 	if err != nil {
 		return nil, err
 	}
-	raw, count, err := deletefile.EncodePositions(rows, paths, props...)
+	raw, count, err := deletefile.EncodePositions(ctx, rows, paths, opts)
 	if err != nil {
 		return nil, fmt.Errorf("encode position deletes %s: %w", location, err)
 	}

@@ -14,9 +14,6 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-
-	"compactor/internal/engine/datafile"
-	"compactor/internal/iceberg/snapshot"
 )
 
 // columnStats holds statistics computed from the actual values of a column.
@@ -33,12 +30,11 @@ func assertExactMetrics(t *testing.T, tbl *table.Table, outputs []iceberg.DataFi
 	checked := 0
 	for _, df := range outputs {
 		columns := make(map[int]*columnStats)
-		files := []snapshot.File{{Data: df, SequenceNumber: tbl.CurrentSnapshot().SequenceNumber}}
-		require.NoError(t, forEachBatch(t.Context(), datafile.NewSource(tbl), files, datafile.ReadOptions{BatchRows: 1000, BatchBytes: 1 << 20}, func(rec arrow.RecordBatch) {
+		for _, rec := range readBatches(t, tbl, df) {
 			for i, field := range tbl.Schema().Fields() {
 				collectStats(columns, field, rec.Column(i), nil)
 			}
-		}))
+		}
 
 		for id, stats := range columns {
 			name, _ := tbl.Schema().FindColumnName(id)

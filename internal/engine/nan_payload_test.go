@@ -50,13 +50,10 @@ func TestRewrite_PreservesNaNPayloads(t *testing.T) {
 		schema *iceberg.Schema
 		props  iceberg.Properties
 		o      planner.Options
-		engine string
 	}{
-		"general":        {nanSchema(), nil, planner.Options{}, EngineGeneral},
-		"sorted":         {nanSchema(), iceberg.Properties{"write.parquet.dict-encoding-enabled.column.l.element": "true"}, planner.Options{SortBy: "d, id"}, EngineGeneral},
-		"library":        {nanSchema(variant), iceberg.Properties{"format-version": "3"}, planner.Options{}, EngineGeneral},
-		"splice, sorted": {nanSchema(), nil, planner.Options{SortBy: "d, id"}, EngineAuto},
-		"splice":         {nanSchema(), nil, planner.Options{}, EngineAuto},
+		"bin-packed":     {nanSchema(), nil, planner.Options{}},
+		"sorted":         {nanSchema(), iceberg.Properties{"write.parquet.dict-encoding-enabled.column.l.element": "true"}, planner.Options{SortBy: "d, id"}},
+		"with a variant": {nanSchema(variant), iceberg.Properties{"format-version": "3"}, planner.Options{}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			e := newFixture(t, c.schema, *iceberg.UnpartitionedSpec, c.props)
@@ -88,14 +85,13 @@ func TestRewrite_PreservesNaNPayloads(t *testing.T) {
 			}
 
 			c.o.RewriteAll, c.o.TargetFileSize = true, data[0].FileSizeBytes()
-			done := e.compactAndCompare(c.o, Options{Engine: c.engine, Verify: true})
+			done := e.compactAndCompare(c.o, Options{Verify: true})
 			require.Len(t, done.results, 1)
-			require.Equal(t, engineUsed(c.engine), done.results[0].Engine.Name)
 			if c.o.SortBy == "" {
 				require.Greater(t, len(done.results[0].Outputs), 1, "an output must be complete before the second bit pattern appears")
 			}
 
-			_, recs := readInFileOrder(t, done.tbl, done.results[0].Outputs)
+			recs := readBatches(t, done.tbl, done.results[0].Outputs...)
 			patterns := make(map[uint64]int)
 			for _, rec := range recs {
 				for _, v := range rec.Column(1).(*array.Float64).Values() {

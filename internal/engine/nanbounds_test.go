@@ -6,12 +6,10 @@ import (
 	"testing"
 
 	"github.com/apache/iceberg-go"
-	iceio "github.com/apache/iceberg-go/io"
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/engine/datafile"
 	"compactor/internal/planner"
 )
 
@@ -28,39 +26,33 @@ func TestNaNBounds_OnlyInManifests(t *testing.T) {
 		return map[int][]byte{1: raw, 3: raw}
 	}
 
-	for _, engine := range []string{EngineAuto, EngineGeneral} {
-		t.Run(engine, func(t *testing.T) {
-			e := newFixture(t, sc, *iceberg.UnpartitionedSpec, iceberg.Properties{table.ParquetRowGroupLimitKey: "2"})
-			nan := row(`"NaN"`)
-			e.AppendJSON(nan, row("1"), row("2"), row("3"), nan, nan, row("4"), nan)
-			const groupWithoutNaNs = 1
+	e := newFixture(t, sc, *iceberg.UnpartitionedSpec, iceberg.Properties{table.ParquetRowGroupLimitKey: "2"})
+	nan := row(`"NaN"`)
+	e.AppendJSON(nan, row("1"), row("2"), row("3"), nan, nan, row("4"), nan)
+	const groupWithoutNaNs = 1
 
-			for range 2 { // The second pass rewrites the output of the first.
-				res := rewriteWith(t, e.Load(), e.plan(planner.Options{RewriteAll: true}), Options{Engine: engine})[0]
-				require.Equal(t, engineUsed(engine), res.Engine.Name)
-				df := res.Outputs[0]
-				assert.Equal(t, bounds(1), df.LowerBoundValues())
-				assert.Equal(t, bounds(4), df.UpperBoundValues())
-				assert.Equal(t, map[int]int64{1: 4, 3: 4}, df.NaNValueCounts())
+	for range 2 { // The second pass rewrites the output of the first.
+		res := rewriteWith(t, e.Load(), e.plan(planner.Options{RewriteAll: true}), Options{})[0]
+		df := res.Outputs[0]
+		assert.Equal(t, bounds(1), df.LowerBoundValues())
+		assert.Equal(t, bounds(4), df.UpperBoundValues())
+		assert.Equal(t, map[int]int64{1: 4, 3: 4}, df.NaNValueCounts())
 
-				footer, err := datafile.ReadFooter(iceio.LocalFS{}, df.FilePath())
-				require.NoError(t, err)
-				require.Len(t, footer.RowGroups, 4)
-				assert.NotNil(t, footer.KeyValueMetadata().FindValue("iceberg.schema"))
-				for i, group := range footer.RowGroups {
-					for _, chunk := range group.Columns {
-						s := chunk.MetaData.Statistics
-						assert.Equal(t, i == groupWithoutNaNs, s.IsSetMinValue() || s.IsSetMaxValue() || s.IsSetMin() || s.IsSetMax(), "row group %d", i)
-						assert.Equal(t, i == groupWithoutNaNs, chunk.IsSetColumnIndexOffset(), "row group %d", i)
-						assert.True(t, s.IsSetNullCount() && chunk.IsSetOffsetIndexOffset(), "row group %d", i)
-					}
-				}
-
-				inputs, _ := e.Files()
-				e.Commit(func(tx *table.Transaction) {
-					require.NoError(t, tx.ReplaceDataFilesWithDataFiles(t.Context(), inputs, res.Outputs, nil))
-				})
+		footer := footerOf(t, df)
+		require.Len(t, footer.RowGroups, 4)
+		assert.NotNil(t, footer.KeyValueMetadata().FindValue("iceberg.schema"))
+		for i, group := range footer.RowGroups {
+			for _, chunk := range group.Columns {
+				s := chunk.MetaData.Statistics
+				assert.Equal(t, i == groupWithoutNaNs, s.IsSetMinValue() || s.IsSetMaxValue() || s.IsSetMin() || s.IsSetMax(), "row group %d", i)
+				assert.Equal(t, i == groupWithoutNaNs, chunk.IsSetColumnIndexOffset(), "row group %d", i)
+				assert.True(t, s.IsSetNullCount() && chunk.IsSetOffsetIndexOffset(), "row group %d", i)
 			}
+		}
+
+		inputs, _ := e.Files()
+		e.Commit(func(tx *table.Transaction) {
+			require.NoError(t, tx.ReplaceDataFilesWithDataFiles(t.Context(), inputs, res.Outputs, nil))
 		})
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"math"
 	"testing"
 
+	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
@@ -72,10 +73,13 @@ func fillNaNs(b *array.RecordBuilder, from, n int) {
 // countNaNs reads the outputs and returns their actual NaN counts by field ID.
 func countNaNs(t *testing.T, tbl *table.Table, outputs []iceberg.DataFile) map[int]int64 {
 	t.Helper()
-	_, recs := readInFileOrder(t, tbl, outputs)
+	return nansIn(tbl.Schema(), readBatches(t, tbl, outputs...)...)
+}
+
+func nansIn(sc *iceberg.Schema, recs ...arrow.RecordBatch) map[int]int64 {
 	columns := make(map[int]*columnStats)
 	for _, rec := range recs {
-		for i, field := range tbl.Schema().Fields() {
+		for i, field := range sc.Fields() {
 			collectStats(columns, field, rec.Column(i), nil)
 		}
 	}
@@ -83,7 +87,7 @@ func countNaNs(t *testing.T, tbl *table.Table, outputs []iceberg.DataFile) map[i
 }
 
 // Both compactor's writer and iceberg-go's count NaNs in every column whose metrics mode has counts.
-func TestNaNCounts_GeneralEngine(t *testing.T) {
+func TestNaNCounts_AreExact(t *testing.T) {
 	extra := iceberg.NestedField{ID: 9, Name: "v", Type: iceberg.VariantType{}}
 	for name, c := range map[string]struct {
 		schema    *iceberg.Schema
@@ -106,7 +110,7 @@ func TestNaNCounts_GeneralEngine(t *testing.T) {
 				e.deletePositions(data[0], position{data[0].FilePath(), 0})
 			}
 
-			done := e.compactAndCompare(planner.Options{MinInputFiles: 2, SortBy: "d"}, Options{Engine: EngineGeneral})
+			done := e.compactAndCompare(planner.Options{MinInputFiles: 2, SortBy: "d"}, Options{})
 			require.Len(t, done.results, 1)
 			outputs := done.results[0].Outputs
 			require.Len(t, outputs, 1)

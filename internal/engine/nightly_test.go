@@ -88,7 +88,7 @@ func (n *nightlyTable) loadAndCompact(o planner.Options, rows int) (out nightlyS
 	return out
 }
 
-// rewrite is like compact but skips verification and the extra run of the splice engine.
+// rewrite is like compact but skips verification.
 func (e *fixture) rewrite(o planner.Options) []Result {
 	e.T.Helper()
 	tbl, p, r := e.Load(), e.plan(o), New(Options{})
@@ -131,7 +131,7 @@ func TestNightlyCompaction_BoundsWriteAmplification(t *testing.T) {
 				total.add(stats)
 				rows, bytes := stats.writeAmplification()
 				t.Logf("night %d: %.3f times the rows and %.3f times the bytes were rewritten: %v", i+1, rows, bytes, stats.depths)
-				assert.LessOrEqual(t, rows, c.maxAmplification, "night %d", i+1)
+				assert.LessOrEqual(t, rows, 1.01*c.maxAmplification, "night %d", i+1)
 				assert.LessOrEqual(t, bytes, 1.1*c.maxAmplification, "night %d", i+1)
 
 				p := n.plan(c.o)

@@ -2,8 +2,8 @@ package engine
 
 import (
 	"bytes"
+	"cmp"
 	"math/rand/v2"
-	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -17,12 +17,13 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/engine/datafile"
-	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/outcome"
+	"compactor/internal/parquet/column"
 	"compactor/internal/parquet/rowsort"
+	"compactor/internal/parquet/splice"
 	"compactor/internal/planner"
 	"compactor/internal/planner/tableplan"
+	"compactor/internal/scalar"
 	"compactor/internal/tableio"
 	"compactor/internal/testing/localtable"
 	"compactor/internal/testing/testenv"
@@ -89,18 +90,47 @@ func (e *fixture) appendPadded(files, rows, padding int, seed uint64) {
 	}
 }
 
-// readInFileOrder returns the rows of the outputs in stored order.
-func readInFileOrder(t *testing.T, tbl *table.Table, outputs []iceberg.DataFile) (rows []string, batches []arrow.RecordBatch) {
+// assertInOrder checks that the rows of files are sorted. The keys must be top-level longs or strings.
+func assertInOrder(t *testing.T, tbl *table.Table, order rowsort.Order, files ...iceberg.DataFile) {
 	t.Helper()
-	for _, df := range outputs {
-		files := []snapshot.File{{Data: df, SequenceNumber: tbl.CurrentSnapshot().SequenceNumber}}
-		require.NoError(t, forEachBatch(t.Context(), datafile.NewSource(tbl), files, datafile.ReadOptions{BatchRows: 1000, BatchBytes: 1 << 20}, func(rec arrow.RecordBatch) {
-			rec.Retain()
-			batches = append(batches, rec)
-			rows = append(rows, recordRows(rec)...)
-		}))
+	var previous []any
+	for _, rec := range readBatches(t, tbl, files...) {
+		for row := range int(rec.NumRows()) {
+			keys, sign := make([]any, len(order.Keys)), 0
+			for i, k := range order.Keys {
+				keys[i] = sortValue(k, rec.Column(rec.Schema().FieldIndices(k.Name)[0]), row)
+				if previous != nil {
+					sign = cmp.Or(sign, compareSortValues(k, previous[i], keys[i]))
+				}
+			}
+			if sign > 0 {
+				require.Failf(t, "rows are out of order", "%v precedes %v", previous, keys)
+			}
+			previous = keys
+		}
 	}
-	return rows, batches
+}
+
+func sortValue(k rowsort.Key, column arrow.Array, row int) any {
+	if column.IsNull(row) {
+		return nil
+	}
+	literal := iceberg.NewLiteral(column.ValueStr(row))
+	if numbers, ok := column.(*array.Int64); ok {
+		literal = iceberg.NewLiteral(numbers.Value(row))
+	}
+	return scalar.Normalize(k.Transform.Apply(iceberg.Optional[iceberg.Literal]{Val: literal, Valid: true}).Val.Any())
+}
+
+func compareSortValues(k rowsort.Key, a, b any) int {
+	switch {
+	case a == nil || b == nil:
+		return (boolToInt(a == nil) - boolToInt(b == nil)) * (1 - 2*boolToInt(k.NullsFirst))
+	case k.Descending:
+		return scalar.Compare(b, a)
+	default:
+		return scalar.Compare(a, b)
+	}
 }
 
 // assertSorted checks that each result's outputs are sorted by sortBy, within and across files, and
@@ -112,15 +142,7 @@ func assertSorted(t *testing.T, o compactionResult, sortBy string, id int) {
 	require.NotEmpty(t, o.results)
 
 	for _, res := range o.results {
-		_, batches := readInFileOrder(t, o.tbl, res.Outputs)
-		checker := rowsort.Checker{Order: order}
-		for _, b := range batches {
-			bad, err := checker.Check(b)
-			require.NoError(t, err)
-			require.EqualValues(t, -1, bad, "first row out of order")
-		}
-
-		assert.Empty(t, res.Engine.Reason, "unexpected fallback: %s", res.Engine.Detail)
+		assertInOrder(t, o.tbl, order, res.Outputs...)
 		for _, df := range res.Outputs {
 			assert.Equal(t, id, deref(df.SortOrderID()), "sort order of %s", df.FilePath())
 		}
@@ -134,33 +156,21 @@ func deref(p *int) int {
 	return *p
 }
 
-// sortCase configures a sort of 12 files.
-type sortCase struct {
-	engine string
-	memory int64
-	rows   int // per file, of about 800 bytes each
-}
-
-var (
-	spilledGeneralSort = sortCase{engine: EngineGeneral, memory: 40 << 20, rows: 600}
-	spilledSpliceSort  = sortCase{engine: EngineAuto, memory: minSpliceMemory, rows: 2000}
-)
+// spillMemory is too little to sort 12 files of spillRows rows with 800 bytes each.
+const spillMemory, spillRows = 64 << 20, 2000
 
 // A table with a sort order is sorted across several outputs, in memory or by spilling to disk. The
 // manifests record the order, and a second run has nothing to do.
 func TestSort_UsesTableOrder(t *testing.T) {
 	testenv.SkipIfShort(t)
-	for name, c := range map[string]sortCase{
-		"general, in memory": {engine: EngineGeneral}, "general, spilled": spilledGeneralSort,
-		"splice, in memory": {engine: EngineAuto}, "splice, spilled": spilledSpliceSort,
-	} {
+	for name, memory := range map[string]int64{"in memory": 0, "spilled": spillMemory} {
 		t.Run(name, func(t *testing.T) {
 			e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"write.metadata.metrics.default": "full"})
 			e.setOrder(stringThenIDOrder()...)
-			if c.memory == 0 {
+			if memory == 0 {
 				e.appendRandom(12, 1500, 1)
 			} else {
-				e.appendPadded(12, c.rows, 800, 1)
+				e.appendPadded(12, spillRows, 800, 1)
 			}
 			before, _ := e.Files()
 			var total int64
@@ -170,9 +180,9 @@ func TestSort_UsesTableOrder(t *testing.T) {
 
 			o := planner.Options{TargetFileSize: total / 3}
 			var log bytes.Buffer
-			done := e.compact(o, Options{Memory: c.memory, TempDir: t.TempDir(), Engine: c.engine, Logger: zerolog.New(&log)})
+			done := e.compact(o, Options{Memory: memory, TempDir: t.TempDir(), Logger: zerolog.New(&log)})
 
-			assert.Equal(t, c.memory > 0, strings.Contains(log.String(), "temporary files"), log.String())
+			assert.Equal(t, memory > 0, strings.Contains(log.String(), "temporary files"), log.String())
 			require.Len(t, done.results, 1)
 			require.Equal(t, "s desc nulls last, id asc nulls first", done.plan.SortedBy())
 			require.Greater(t, len(done.results[0].Outputs), 1)
@@ -241,7 +251,7 @@ func TestSort_Strategies(t *testing.T) {
 				return
 			}
 
-			e.compareEnginesWith(c.o)
+			e.compareWithInputsOf(c.o)
 			done := e.compactAndCompare(c.o, Options{})
 			require.Len(t, done.results, 1)
 			if c.want.order != "" {
@@ -288,13 +298,7 @@ func TestSort_PartitionEvolution(t *testing.T) {
 	order, err := rowsort.FromTable(done.tbl.SortOrder(), done.tbl.Schema())
 	require.NoError(t, err)
 	for _, df := range done.results[0].Outputs {
-		_, batches := readInFileOrder(t, done.tbl, []iceberg.DataFile{df})
-		checker := rowsort.Checker{Order: order}
-		for _, b := range batches {
-			bad, err := checker.Check(b)
-			require.NoError(t, err)
-			require.EqualValues(t, -1, bad)
-		}
+		assertInOrder(t, done.tbl, order, df)
 		assert.Equal(t, 1, deref(df.SortOrderID()))
 	}
 }
@@ -311,7 +315,7 @@ func TestSort_DeletesAndRowLineage(t *testing.T) {
 	e.DeleteByColumn(1, `{"id":77}`, `{"id":301}`)
 	ids := rowIDs(t, e.Load())
 
-	e.compareEngines()
+	e.compareWithInputs()
 	done := e.compactAndCompare(planner.Options{}, Options{})
 	require.Len(t, done.results, 1)
 	assertSorted(t, done, "s desc, id", 1)
@@ -336,75 +340,46 @@ func rowIDs(t *testing.T, tbl *table.Table) map[int64]int64 {
 	return out
 }
 
-// The writer checks the order independently of the sorter and fails the group on a violation.
-func TestSort_DetectsUnsortedRows(t *testing.T) {
+func TestVerify_DetectsUnsortedRows(t *testing.T) {
 	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
 	e.setOrder(stringThenIDOrder()...)
 	e.appendRandom(5, 50, 5)
 	tbl, plan := e.Load(), e.plan(planner.Options{})
-	before := e.FilesOnDisk()
 
-	results, err := New(Options{}).WithFaults(Faults{BeforeWrite: func(rec arrow.RecordBatch) arrow.RecordBatch {
-		defer rec.Release()
-		last, rest := rec.NewSlice(rec.NumRows()-1, rec.NumRows()), rec.NewSlice(0, rec.NumRows()-1)
-		columns := make([]arrow.Array, rec.NumCols())
-		for i := range columns {
-			joined, err := array.Concatenate([]arrow.Array{last.Column(i), rest.Column(i)}, memory.DefaultAllocator)
-			require.NoError(t, err)
-			columns[i] = joined
-		}
-		return array.NewRecordBatch(rec.Schema(), columns, rec.NumRows())
-	}}).Rewrite(t.Context(), tbl, tableio.New(), plan.Groups)
-
-	require.NoError(t, err)
-	require.ErrorIs(t, results[0].Err, outcome.ErrIntegrity)
-	require.ErrorContains(t, results[0].Err, "row 1 of the outputs is out of order")
-	assert.Equal(t, before, e.FilesOnDisk(), "outputs are removed")
+	r := New(Options{}).WithFaults(Faults{BeforeSortedBatch: func(in *splice.Batch) *splice.Batch {
+		return &splice.Batch{Columns: []*column.Vector{reversed(in.Columns[0]), reversed(in.Columns[1])}, InputRows: in.InputRows}
+	}})
+	err := r.Verify(t.Context(), tbl, rewriteAndCheck(t, tbl, plan, r))
+	require.ErrorIs(t, err, outcome.ErrIntegrity)
+	require.ErrorContains(t, err, "sort")
 }
 
-// Verify checks the order across outputs as well as within them.
-func TestVerify_DetectsUnsortedOutputs(t *testing.T) {
-	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
-	e.setOrder(stringThenIDOrder()...)
-	e.appendRandom(12, 3000, 8)
-	before, _ := e.Files()
-	var total int64
-	for _, df := range before {
-		total += df.FileSizeBytes()
+func reversed(in *column.Vector) *column.Vector {
+	rows := make([]uint32, in.Len())
+	for i := range rows {
+		rows[i] = uint32(len(rows) - 1 - i)
 	}
-
-	tbl, r := e.Load(), New(Options{})
-	results, err := r.Rewrite(t.Context(), tbl, tableio.New(), e.plan(planner.Options{TargetFileSize: total / 3}).Groups)
-	require.NoError(t, err)
-	require.NoError(t, results[0].Err)
-	require.NoError(t, r.Verify(t.Context(), tbl, results))
-	require.Greater(t, len(results[0].Outputs), 1)
-
-	slices.Reverse(results[0].Outputs)
-	require.ErrorIs(t, r.Verify(t.Context(), tbl, results), outcome.ErrIntegrity)
+	var out column.Vector
+	in.Take(&out, rows)
+	return &out
 }
 
 // An unusable temporary directory fails the group. The error names the directory, and no files remain.
 func TestSort_UnusableTempDir(t *testing.T) {
 	testenv.SkipIfShort(t)
-	for _, c := range []sortCase{spilledGeneralSort, spilledSpliceSort} {
-		t.Run(c.engine, func(t *testing.T) {
-			e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
-			e.setOrder(stringThenIDOrder()...)
-			e.appendPadded(12, c.rows, 800, 6)
-			before := e.FilesOnDisk()
-			missing := t.TempDir() + "/missing"
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
+	e.setOrder(stringThenIDOrder()...)
+	e.appendPadded(12, spillRows, 800, 6)
+	before := e.FilesOnDisk()
+	missing := t.TempDir() + "/missing"
 
-			results, err := New(Options{Engine: c.engine, Memory: c.memory, TempDir: missing}).Rewrite(t.Context(), e.Load(), tableio.New(), e.plan(planner.Options{Memory: c.memory}).Groups)
-			require.NoError(t, err)
-			require.Len(t, results, 1)
-			require.ErrorIs(t, results[0].Err, errSort)
-			require.ErrorContains(t, results[0].Err, missing)
-			require.NotErrorIs(t, results[0].Err, datafile.ErrUnreadable)
-			assert.Empty(t, results[0].Engine.Reason, "unexpected fallback")
-			assert.Equal(t, before, e.FilesOnDisk())
-		})
-	}
+	results, err := New(Options{Memory: spillMemory, TempDir: missing}).Rewrite(t.Context(), e.Load(), tableio.New(), e.plan(planner.Options{Memory: spillMemory}).Groups)
+	require.NoError(t, err)
+	require.Len(t, results, 1)
+	require.ErrorIs(t, results[0].Err, splice.ErrSpill)
+	require.ErrorContains(t, results[0].Err, missing)
+	require.Empty(t, results[0].Skipped)
+	assert.Equal(t, before, e.FilesOnDisk())
 }
 
 // Planned groups are skipped if the sort order changes between rounds.

@@ -64,12 +64,11 @@ func TestRewrite_PageVersion(t *testing.T) {
 				assert.Equal(t, counts[want], counts[v1]+counts[v2], path)
 			}
 
-			check("splice engine", Options{})
-			check("general engine", Options{Engine: EngineGeneral})
+			check("bin-pack", Options{})
 
 			data, _ := e.Files()
 			e.deletePositions(data[0], position{data[0].FilePath(), 0})
-			check("splice engine with deletes", Options{})
+			check("deletes", Options{})
 
 			e.Commit(func(tx *table.Transaction) { require.NoError(t, tx.UpdateSpec(true).AddIdentity("s").Commit()) })
 			check("partition evolution", Options{})
@@ -87,7 +86,7 @@ func TestRewrite_OneZstdFramePerPage(t *testing.T) {
 	}
 
 	result := rewriteWith(t, e.Load(), e.plan(planner.Options{}), Options{})[0]
-	require.Positive(t, result.Engine.Pages.Encoded)
+	require.Positive(t, result.Pages.Encoded)
 	require.Len(t, result.Outputs, 1)
 
 	output, err := os.ReadFile(strings.TrimPrefix(result.Outputs[0].FilePath(), "file://"))

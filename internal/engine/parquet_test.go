@@ -21,7 +21,6 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/engine/datafile"
 	"compactor/internal/planner"
 	"compactor/internal/testing/testenv"
 )
@@ -84,7 +83,7 @@ func writeOutputRows(t *testing.T, rows int, props iceberg.Properties, o planner
 	}
 
 	o.RewriteAll = true
-	done := e.compact(o, Options{Engine: EngineGeneral}) // also verifies row checksums
+	done := e.compact(o, Options{}) // also verifies row checksums
 	require.Len(t, done.results, 1)
 	require.Len(t, done.results[0].Outputs, 1)
 
@@ -105,16 +104,16 @@ func openParquet(t *testing.T, df iceberg.DataFile) *file.Reader {
 // columnChunk returns the chunk metadata and column ordinal of a field in a row group.
 func columnChunk(t *testing.T, pf *file.Reader, group, id int) (*metadata.ColumnChunkMetaData, int) {
 	t.Helper()
-	leaf, found := datafile.LeafColumns(pf.MetaData().Schema)[id]
+	leaf, found := leafOrdinals(pf.MetaData().Schema)[id]
 	require.True(t, found, "column of field %d", id)
-	chunk, err := pf.MetaData().RowGroup(group).ColumnChunk(leaf.Ordinal)
+	chunk, err := pf.MetaData().RowGroup(group).ColumnChunk(leaf)
 	require.NoError(t, err)
-	return chunk, leaf.Ordinal
+	return chunk, leaf
 }
 
 func TestParquet_Footer(t *testing.T) {
 	df, pf := writeOutput(t, iceberg.Properties{"write.parquet.row-group-limit": "5000"}, planner.Options{})
-	assert.Len(t, datafile.LeafColumns(pf.MetaData().Schema), 7, "every column has a field ID")
+	assert.Len(t, leafOrdinals(pf.MetaData().Schema), 7, "every column has a field ID")
 
 	var stored iceberg.Schema
 	require.NoError(t, json.Unmarshal([]byte(*pf.MetaData().KeyValueMetadata().FindValue("iceberg.schema")), &stored))
@@ -182,7 +181,7 @@ func TestParquet_PageIndex(t *testing.T) {
 				index, err := pf.GetPageIndexReader().RowGroup(group)
 				require.NoError(t, err)
 				rows := pf.MetaData().RowGroup(group).NumRows()
-				for id := range datafile.LeafColumns(pf.MetaData().Schema) {
+				for id := range leafOrdinals(pf.MetaData().Schema) {
 					chunk, ordinal := columnChunk(t, pf, group, id)
 					columns, err := index.GetColumnIndex(ordinal)
 					require.NoError(t, err)
@@ -269,7 +268,7 @@ func TestParquet_RowGroupAndPageSizes(t *testing.T) {
 	require.Greater(t, split.NumRowGroups(), 2)
 	for i := range split.NumRowGroups() {
 		var stored int64
-		for id := range datafile.LeafColumns(split.MetaData().Schema) {
+		for id := range leafOrdinals(split.MetaData().Schema) {
 			chunk, _ := columnChunk(t, split, i, id)
 			stored += chunk.TotalCompressedSize()
 		}
@@ -311,7 +310,8 @@ func TestParquet_WriteProperties(t *testing.T) {
 	best, _ := writeOutput(t, iceberg.Properties{"write.parquet.compression-codec": "gzip", "write.parquet.compression-level": "9"}, planner.Options{})
 	assert.Less(t, best.FileSizeBytes(), fast.FileSizeBytes())
 
-	_, pf = writeOutput(t, iceberg.Properties{"parquet.enable.dictionary": "false", "write.parquet.dict-encoding-enabled.column.tags.element": "true"}, planner.Options{})
+	_, pf = writeOutput(t, iceberg.Properties{"parquet.enable.dictionary": "false", "write.parquet.dict-encoding-enabled.column.tags.element": "true"},
+		planner.Options{SortBy: "id"}) // Otherwise the pages would be moved.
 	assert.False(t, hasDictionary(pf, 2))
 	assert.True(t, hasDictionary(pf, 5), "the property uses the Iceberg column name")
 

@@ -6,13 +6,8 @@ import (
 	"fmt"
 	"io"
 	"math"
-	"slices"
 	"sync"
 	"sync/atomic"
-
-	"github.com/apache/arrow-go/v18/arrow"
-	"github.com/apache/arrow-go/v18/arrow/array"
-	"github.com/apache/arrow-go/v18/arrow/memory"
 
 	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/outcome"
@@ -47,8 +42,6 @@ type permutation struct {
 	written  int64 // in bytes; exceeds the section if the manifests understate the rows
 	buffer   *bufio.Writer
 	rowCount uint32
-
-	schema, numberedSchema *arrow.Schema // without and with the column of numbers
 }
 
 // newPermutation reserves a section for up to the given number of rows. It returns nil if f is nil, the
@@ -65,32 +58,6 @@ func (f *permutationFile) newPermutation(rows int64) *permutation {
 	size := rows * rowNumberBytes
 	start := f.size.Add(size) - size
 	return &permutation{section: io.NewSectionReader(file, start, size), buffer: bufio.NewWriterSize(io.NewOffsetWriter(file, start), 64<<10)}
-}
-
-// addRowNumbers appends a column of input row numbers to a batch before sorting.
-func (p *permutation) addRowNumbers(rec arrow.RecordBatch) arrow.RecordBatch {
-	if p.schema == nil {
-		p.schema = rec.Schema()
-		metadata := p.schema.Metadata()
-		p.numberedSchema = arrow.NewSchema(append(slices.Clone(p.schema.Fields()), arrow.Field{Type: arrow.PrimitiveTypes.Uint32}), &metadata)
-	}
-
-	numbers := array.NewUint32Builder(memory.DefaultAllocator)
-	numbers.Reserve(int(rec.NumRows()))
-	for range rec.NumRows() {
-		numbers.UnsafeAppend(p.rowCount)
-		p.rowCount++
-	}
-	return array.NewRecordBatch(p.numberedSchema, append(slices.Clone(rec.Columns()), numbers.NewArray()), rec.NumRows())
-}
-
-// recordRowNumbers saves the row number column of a sorted batch and removes it from the batch.
-func (p *permutation) recordRowNumbers(rec arrow.RecordBatch) arrow.RecordBatch {
-	last := int(rec.NumCols()) - 1
-	for _, n := range rec.Column(last).(*array.Uint32).Uint32Values() {
-		p.write(n)
-	}
-	return array.NewRecordBatch(p.schema, rec.Columns()[:last], rec.NumRows())
 }
 
 // record saves the input row numbers of the next output rows. It does nothing if p is nil.
@@ -116,7 +83,7 @@ func (p *permutation) finish() *permutation {
 	if p == nil || p.written > p.section.Size() || p.buffer.Flush() != nil {
 		return nil
 	}
-	p.buffer, p.schema, p.numberedSchema = nil, nil, nil // A round may hold thousands of permutations.
+	p.buffer = nil // A round may hold thousands of permutations.
 	return p
 }
 

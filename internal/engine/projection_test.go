@@ -34,27 +34,24 @@ func TestEqualityDeletes_ProjectMissingKeyColumns(t *testing.T) {
 			key: []int{3}, deletes: []string{`{"p":null}`},
 		},
 	} {
-		for _, engine := range []string{EngineAuto, EngineGeneral} {
-			t.Run(name+"/"+engine, func(t *testing.T) {
-				spec, props, columns := *iceberg.UnpartitionedSpec, iceberg.Properties{}, map[string]int{"id": 1, "s": 2}
-				var partition map[int]any
-				if c.partitioned {
-					spec, partition = identitySpecOnP(), map[int]any{1000: "P0"}
-				}
-				if c.mapped {
-					props["schema.name-mapping.default"], columns = mapping, map[string]int{"id": 0, "s": 0}
-				}
+		t.Run(name, func(t *testing.T) {
+			spec, props, columns := *iceberg.UnpartitionedSpec, iceberg.Properties{}, map[string]int{"id": 1, "s": 2}
+			var partition map[int]any
+			if c.partitioned {
+				spec, partition = identitySpecOnP(), map[int]any{1000: "P0"}
+			}
+			if c.mapped {
+				props["schema.name-mapping.default"], columns = mapping, map[string]int{"id": 0, "s": 0}
+			}
 
-				e := newFixture(t, partitionedSchema, spec, props)
-				e.addExternalFile(columns, partition, `{"id":1}`, `{"id":2}`)
-				e.DeleteByColumns(c.key, c.deletes...)
-				e.mayFallBack = c.partitioned
-				e.compact(planner.Options{RewriteAll: true}, Options{Engine: engine, Verify: true})
+			e := newFixture(t, partitionedSchema, spec, props)
+			e.addExternalFile(columns, partition, `{"id":1}`, `{"id":2}`)
+			e.DeleteByColumns(c.key, c.deletes...)
+			e.compact(planner.Options{RewriteAll: true}, Options{Verify: true})
 
-				assert.Equal(t, e.expectedRows(1, c.want...), e.rows())
-				_, deletes := e.Files()
-				assert.Empty(t, deletes)
-			})
-		}
+			assert.Equal(t, e.expectedRows(1, c.want...), e.rows())
+			_, deletes := e.Files()
+			assert.Empty(t, deletes)
+		})
 	}
 }

@@ -37,20 +37,20 @@ func newStructTable(t *testing.T, props iceberg.Properties) *fixture {
 	return e
 }
 
-// withEachWriter compacts a struct table with both engines and with iceberg-go's writer, which
-// handles partition evolution. It passes the committed data file to check.
-func withEachWriter(t *testing.T, props iceberg.Properties, check func(*testing.T, *fixture, iceberg.DataFile)) {
+// compactEachKind compacts a struct table with and without partition evolution. It passes the committed
+// data file to check.
+func compactEachKind(t *testing.T, props iceberg.Properties, check func(*testing.T, *fixture, iceberg.DataFile)) {
 	t.Helper()
-	for writer, engine := range map[string]string{"splice": EngineAuto, "general": EngineGeneral, "library": EngineGeneral} {
-		t.Run(writer, func(t *testing.T) {
+	for _, kind := range []string{"bin-pack", "partition evolution"} {
+		t.Run(kind, func(t *testing.T) {
 			e := newStructTable(t, props)
-			if writer == "library" {
+			if kind == "partition evolution" {
 				e.Commit(func(tx *table.Transaction) {
 					require.NoError(t, tx.UpdateSpec(true).AddField("p", iceberg.IdentityTransform{}, "p").Commit())
 				})
 			}
 
-			e.compactAndCompare(planner.Options{RewriteAll: true}, Options{Engine: engine, Recompress: true})
+			e.compactAndCompare(planner.Options{RewriteAll: true}, Options{Recompress: true})
 			data, _ := e.Files()
 			require.Len(t, data, 1)
 			check(t, e, data[0])
@@ -69,7 +69,7 @@ func (e *fixture) boundsByName(bounds map[int][]byte) map[string]string {
 }
 
 func TestManifestEntry_StructBounds(t *testing.T) {
-	withEachWriter(t, nil, func(t *testing.T, e *fixture, df iceberg.DataFile) {
+	compactEachKind(t, nil, func(t *testing.T, e *fixture, df iceberg.DataFile) {
 		lower, upper := e.boundsByName(df.LowerBoundValues()), e.boundsByName(df.UpperBoundValues())
 		require.Equal(t, "\x05\x00\x00\x00", lower["st.in.x"])
 		require.Equal(t, "\x07\x00\x00\x00", upper["st.in.x"])
@@ -80,14 +80,14 @@ func TestManifestEntry_StructBounds(t *testing.T) {
 }
 
 func TestManifestEntry_UnsortedOrderIDIsZero(t *testing.T) {
-	withEachWriter(t, nil, func(t *testing.T, _ *fixture, df iceberg.DataFile) {
+	compactEachKind(t, nil, func(t *testing.T, _ *fixture, df iceberg.DataFile) {
 		require.Equal(t, new(0), df.SortOrderID())
 	})
 }
 
 func TestTableProperties_JavaSpellings(t *testing.T) {
 	props := iceberg.Properties{"write.parquet.compression-codec": "LZ4_RAW", "write.object-storage.enabled": "tRUE"}
-	withEachWriter(t, props, func(t *testing.T, _ *fixture, df iceberg.DataFile) {
+	compactEachKind(t, props, func(t *testing.T, _ *fixture, df iceberg.DataFile) {
 		chunk, _ := columnChunk(t, openParquet(t, df), 0, 1)
 		require.Equal(t, compress.Codecs.Lz4Raw, chunk.Compression())
 		require.Regexp(t, `/data/[01]{4}/[01]{4}/`, df.FilePath())
@@ -136,17 +136,15 @@ func TestManifestEntry_WideTableKeepsInputMetrics(t *testing.T) {
 	}
 
 	for inputMode, want := range map[string][]string{"full": {"c1", "c101"}, "none": {"c1"}} {
-		for _, engine := range []string{EngineAuto, EngineGeneral} {
-			t.Run(inputMode+"/"+engine, func(t *testing.T) {
-				e := newFixture(t, iceberg.NewSchema(0, fields...), *iceberg.UnpartitionedSpec, iceberg.Properties{lastColumnMode: inputMode})
-				e.AppendJSON(`{"c1":1,"c101":2}`)
-				e.Commit(func(tx *table.Transaction) { require.NoError(t, tx.RemoveProperties([]string{lastColumnMode})) })
+		t.Run(inputMode, func(t *testing.T) {
+			e := newFixture(t, iceberg.NewSchema(0, fields...), *iceberg.UnpartitionedSpec, iceberg.Properties{lastColumnMode: inputMode})
+			e.AppendJSON(`{"c1":1,"c101":2}`)
+			e.Commit(func(tx *table.Transaction) { require.NoError(t, tx.RemoveProperties([]string{lastColumnMode})) })
 
-				e.compactAndCompare(planner.Options{RewriteAll: true}, Options{Engine: engine})
-				data, _ := e.Files()
-				require.Len(t, data, 1)
-				require.Equal(t, want, slices.Sorted(maps.Keys(e.boundsByName(data[0].LowerBoundValues()))))
-			})
-		}
+			e.compactAndCompare(planner.Options{RewriteAll: true}, Options{})
+			data, _ := e.Files()
+			require.Len(t, data, 1)
+			require.Equal(t, want, slices.Sorted(maps.Keys(e.boundsByName(data[0].LowerBoundValues()))))
+		})
 	}
 }

@@ -27,7 +27,7 @@ const (
 
 // memoryFor returns the part of the budget that belongs to a call with the given number of groups.
 func (r *Rewriter) memoryFor(groups int) int64 {
-	return cmp.Or(r.opts.Memory, defaultSpliceMemory) / int64(r.opts.Parallel) * int64(min(groups, r.opts.Parallel))
+	return cmp.Or(r.opts.Memory, defaultGroupMemory) / int64(r.opts.Parallel) * int64(min(groups, r.opts.Parallel))
 }
 
 // rereads reports whether Check reads the data files of g, for their keys or for all values.
@@ -45,7 +45,7 @@ func (r *Rewriter) newRewriteCache(ctx context.Context, tbl *table.Table, groups
 
 	o := tableio.CacheOptions{Bytes: r.memoryFor(len(groups)) / cacheMemoryDivisor, Readers: min(len(groups), r.opts.Parallel)}
 	readsTwice := func(g planner.Group) bool {
-		return r.rereads(g) || r.opts.Engine == EngineGeneral || r.checkSpliceable(tbl, g) != nil || rankSample(g) != nil
+		return r.rereads(g) || rankSample(g) != nil
 	}
 	if !slices.ContainsFunc(groups, readsTwice) {
 		o.Bytes = min(o.Bytes, int64(o.Readers+1)*singlePassCacheBytes)

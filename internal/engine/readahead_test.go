@@ -150,14 +150,10 @@ func newRemoteFixture(t *testing.T, partitions int) (*fixture, *remoteStorage) {
 func TestReadAhead_OverlapsRequestsOfGroups(t *testing.T) {
 	const groups = 14
 	e, storage := newRemoteFixture(t, groups)
-	for name, c := range map[string]struct{ engine, sortBy string }{
-		"splice":  {engine: EngineAuto},
-		"sorted":  {engine: EngineAuto, sortBy: "id desc"},
-		"general": {engine: EngineGeneral},
-	} {
+	for name, sortBy := range map[string]string{"bin-packed": "", "sorted": "id desc"} {
 		t.Run(name, func(t *testing.T) {
-			tbl, planned := e.Load(), e.plan(planner.Options{SortBy: c.sortBy})
-			r := New(Options{Engine: c.engine, Verify: true})
+			tbl, planned := e.Load(), e.plan(planner.Options{SortBy: sortBy})
+			r := New(Options{Verify: true})
 			clear(storage.opened)
 
 			storage.gets, storage.puts = newBarrier(parallel.Requests), newBarrier(groups)
@@ -206,13 +202,11 @@ func TestRewrite_CleansUpAfterUploadError(t *testing.T) {
 	before := e.FilesOnDisk()
 	storage.putErr = errStorageFull
 
-	for _, engine := range []string{EngineAuto, EngineGeneral} {
-		results, err := New(Options{Engine: engine}).Rewrite(t.Context(), e.Load(), tableio.New(), e.plan(planner.Options{}).Groups)
-		require.NoError(t, err)
-		require.ErrorIs(t, results[0].Err, errStorageFull)
-		assert.Empty(t, results[0].Outputs)
-		assert.Equal(t, before, e.FilesOnDisk())
-	}
+	results, err := New(Options{}).Rewrite(t.Context(), e.Load(), tableio.New(), e.plan(planner.Options{}).Groups)
+	require.NoError(t, err)
+	require.ErrorIs(t, results[0].Err, errStorageFull)
+	assert.Empty(t, results[0].Outputs)
+	assert.Equal(t, before, e.FilesOnDisk())
 }
 
 func TestRewriteDeletes_OverlapsPartitions(t *testing.T) {

@@ -292,7 +292,7 @@ func (rb rebaser) writeDeletes(ctx context.Context, outputs []iceberg.DataFile, 
 	for _, df := range outputs {
 		files = append(files, snapshot.File{Data: df, Applied: deletesForPath(added, df.FilePath())})
 	}
-	written, err := readDeletedRows(ctx, rb.storage, files, deletefile.ReadPositions)
+	written, err := readDeletedRows(ctx, rb.storage, files, auditDeletes)
 	if err != nil {
 		return nil, err
 	}

@@ -43,7 +43,7 @@ func (d deletions) update(ctx context.Context, storage iceio.IO, files []snapsho
 		unread = append(unread, f)
 	}
 
-	read, err := readDeletedRows(ctx, storage, unread, deletefile.ReadPositions)
+	read, err := readDeletedRows(ctx, storage, unread, auditDeletes)
 	if err != nil {
 		return false, err
 	}

@@ -100,7 +100,7 @@ func (e *fixture) replaceVectors(positions ...position) {
 	e.CommitChanges(tbl, changes)
 }
 
-// Another writer commits between the rewrite and its commit. With either engine, and after repeated
+// Another writer commits between the rewrite and its commit. Also after repeated
 // rebases, the table must have the same rows as without the rewrite.
 func TestRebase_ConcurrentCommits(t *testing.T) {
 	testenv.SkipIfShort(t)
@@ -139,14 +139,11 @@ func TestRebase_ConcurrentCommits(t *testing.T) {
 		}},
 	}
 
-	modes := []struct{ name, engine, sort, equalityDelete string }{
-		{name: "general", engine: EngineGeneral},
-		{name: "splice", engine: EngineAuto},
-		{name: "sorted", engine: EngineGeneral, sort: "bucket(5, id), id desc"},
-		{name: "splice, sorted", engine: EngineAuto, sort: "bucket(5, id), id desc"},
-		{name: "splice, sorted, equality deletes before", engine: EngineAuto, sort: "id desc", equalityDelete: `{"id":3}`},
-		{name: "equality deletes before", engine: EngineGeneral, equalityDelete: `{"id":3}`},
-		{name: "sorted, equality deletes before", engine: EngineGeneral, sort: "id desc", equalityDelete: `{"id":3}`},
+	modes := []struct{ name, sort, equalityDelete string }{
+		{name: "bin-packed"},
+		{name: "sorted", sort: "bucket(5, id), id desc"},
+		{name: "equality deletes before", equalityDelete: `{"id":3}`},
+		{name: "sorted, equality deletes before", sort: "id desc", equalityDelete: `{"id":3}`},
 	}
 
 	for _, version := range []string{"2", "3"} {
@@ -167,10 +164,9 @@ func TestRebase_ConcurrentCommits(t *testing.T) {
 						e.DeleteByColumn(1, mode.equalityDelete)
 					}
 
-					pending := e.beginRewrite(Options{Engine: mode.engine, Verify: true}, planner.Options{TargetFileSize: 16_000, SortBy: mode.sort})
+					pending := e.beginRewrite(Options{Verify: true}, planner.Options{TargetFileSize: 16_000, SortBy: mode.sort})
 					require.Len(t, pending.results, 1)
 					require.NoError(t, pending.results[0].Err)
-					require.Equal(t, engineUsed(mode.engine), pending.results[0].Engine.Name, pending.results[0].Engine.Detail)
 					require.Greater(t, len(pending.results[0].Outputs), 2)
 
 					o.do(e, data)
@@ -194,24 +190,22 @@ func TestRebase_ConcurrentCommits(t *testing.T) {
 func TestRebase_AlreadyDeletedRows(t *testing.T) {
 	t.Parallel()
 	for _, mode := range []planner.Options{{}, {SortBy: "id"}} {
-		for _, engine := range []string{EngineGeneral, EngineAuto} {
-			e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
-			e.AppendSeries(0, 2)
-			data, _ := e.Files()
-			all := []position{{data[0].FilePath(), 0}, {data[0].FilePath(), 1}}
-			e.deletePositions(data[0], all...)
+		e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
+		e.AppendSeries(0, 2)
+		data, _ := e.Files()
+		all := []position{{data[0].FilePath(), 0}, {data[0].FilePath(), 1}}
+		e.deletePositions(data[0], all...)
 
-			pending := e.beginRewrite(Options{Engine: engine}, mode)
-			require.Len(t, pending.results, 1)
-			require.Empty(t, pending.results[0].Outputs)
+		pending := e.beginRewrite(Options{}, mode)
+		require.Len(t, pending.results, 1)
+		require.Empty(t, pending.results[0].Outputs)
 
-			e.deletePositions(data[0], all[1])
-			pending.rebase()
-			require.NoError(t, pending.results[0].Err)
+		e.deletePositions(data[0], all[1])
+		pending.rebase()
+		require.NoError(t, pending.results[0].Err)
 
-			e.CommitChanges(e.Load(), Changes(pending.results, pending.check))
-			require.Empty(t, e.rows())
-		}
+		e.CommitChanges(e.Load(), Changes(pending.results, pending.check))
+		require.Empty(t, e.rows())
 	}
 }
 
@@ -237,7 +231,7 @@ func TestVerify_DetectsWrongRebasedDeletes(t *testing.T) {
 
 	storage, err := tbl.FS(t.Context())
 	require.NoError(t, err)
-	rows, err := readDeletedRows(t.Context(), storage, []snapshot.File{{Data: res.Outputs[0], Applied: deletesForPath(res.Deletes, res.Outputs[0].FilePath())}}, deletefile.ReadPositions)
+	rows, err := readDeletedRows(t.Context(), storage, []snapshot.File{{Data: res.Outputs[0], Applied: deletesForPath(res.Deletes, res.Outputs[0].FilePath())}}, auditDeletes)
 	require.NoError(t, err)
 	positions := rows[res.Outputs[0].FilePath()].Positions()
 	require.Len(t, positions, 1)

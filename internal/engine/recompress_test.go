@@ -42,16 +42,13 @@ func TestSplice_Recompress(t *testing.T) {
 			}
 
 			tbl, plan := e.Load(), e.plan(planner.Options{})
-			general := rewriteWith(t, tbl, plan, Options{Engine: EngineGeneral})[0]
 			spliced := rewriteWith(t, tbl, plan, Options{Recompress: c.recompress, Verify: true})[0]
 
-			require.Equal(t, EngineSplice, spliced.Engine.Name, spliced.Engine.Reason)
-			assert.Equal(t, orderedChecksum(t, tbl, general.Outputs), orderedChecksum(t, tbl, spliced.Outputs))
-			assertSameMetrics(t, general.Outputs, spliced.Outputs)
+			assertRowsOfInputs(t, tbl, spliced)
 			for _, df := range spliced.Outputs {
 				assert.Equal(t, c.codecs, e.codecs(df))
 			}
-			pages := spliced.Engine.Pages
+			pages := spliced.Pages
 			assert.Equal(t, c.recompressed, pages.BytesMoved == 0, "%+v", pages)
 			assert.Equal(t, c.recompressed, pages.Recompressed > 0, "%+v", pages)
 		})

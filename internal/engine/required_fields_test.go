@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/engine/datafile"
 	"compactor/internal/planner"
 	"compactor/internal/tableio"
 	"compactor/internal/testing/testenv"
@@ -28,17 +29,13 @@ func requiredFieldsSchema() *iceberg.Schema {
 }
 
 func TestRequiredFields_Nested(t *testing.T) {
-	for _, engine := range []string{EngineGeneral, EngineAuto} {
-		t.Run(engine, func(t *testing.T) {
-			e := newFixture(t, requiredFieldsSchema(), *iceberg.UnpartitionedSpec, nil)
-			want := e.addFileTwice()
+	e := newFixture(t, requiredFieldsSchema(), *iceberg.UnpartitionedSpec, nil)
+	want := e.addFileTwice()
 
-			out := e.compactAndCompare(planner.Options{MinInputFiles: 2}, Options{Engine: engine})
-			require.Len(t, out.results, 1)
-			assert.Equal(t, want, e.rows())
-			assertExactMetrics(t, e.Load(), out.results[0].Outputs)
-		})
-	}
+	out := e.compactAndCompare(planner.Options{MinInputFiles: 2}, Options{})
+	require.Len(t, out.results, 1)
+	assert.Equal(t, want, e.rows())
+	assertExactMetrics(t, e.Load(), out.results[0].Outputs)
 }
 
 // addFileTwice adds the same file twice and returns the rows of both.
@@ -66,9 +63,8 @@ func TestRequiredFields_PartitionEvolution(t *testing.T) {
 	assert.Equal(t, want, e.rows())
 }
 
-// The input files violate the schema with nulls in required columns. The general engine must fail,
-// because re-encoding would turn each null into a zero value.
-func TestRequiredFields_NullFailsGroup(t *testing.T) {
+// The input files violate the schema with nulls in required columns, which an output cannot represent.
+func TestRequiredFields_NullSkipsFile(t *testing.T) {
 	testenv.SkipIfShort(t)
 	for name, row := range map[string]string{
 		"id":      `{"id":null,"m":[],"s":{"b":""}}`,
@@ -86,21 +82,13 @@ func TestRequiredFields_NullFailsGroup(t *testing.T) {
 				e.addFile(externalFile{fields: nullable.Fields(), rows: []string{row}})
 			}
 			disk := e.FilesOnDisk()
-			sortPlan := e.plan(planner.Options{MinInputFiles: 2, SortBy: "id"})
-			plan := e.plan(planner.Options{MinInputFiles: 2})
-
-			results, err := New(Options{Engine: EngineGeneral}).Rewrite(t.Context(), e.Load(), tableio.New(), plan.Groups)
-			require.NoError(t, err)
-			require.ErrorContains(t, results[0].Err, "no value in a required column "+name)
-			assert.Equal(t, disk, e.FilesOnDisk())
-
-			spliced := rewriteWith(t, e.Load(), plan, Options{Engine: EngineAuto})[0]
-			require.Equal(t, EngineSplice, spliced.Engine.Name, "the splice engine preserves the nulls")
-			inputs := []iceberg.DataFile{plan.Groups[0].Files[0].Data, plan.Groups[0].Files[1].Data}
-			assert.Equal(t, orderedChecksum(t, e.Load(), inputs), orderedChecksum(t, e.Load(), spliced.Outputs))
-
-			sorted := rewriteWith(t, e.Load(), sortPlan, Options{})[0]
-			assert.Equal(t, orderedChecksum(t, e.Load(), inputs), orderedChecksum(t, e.Load(), sorted.Outputs))
+			for _, sortBy := range []string{"", "id"} {
+				results, err := New(Options{}).Rewrite(t.Context(), e.Load(), tableio.New(), e.plan(planner.Options{MinInputFiles: 2, SortBy: sortBy}).Groups)
+				require.NoError(t, err)
+				require.ErrorIs(t, results[0].Err, datafile.ErrUnsupported)
+				require.ErrorContains(t, results[0].Err, "required")
+				assert.Equal(t, disk, e.FilesOnDisk())
+			}
 		})
 	}
 }
@@ -129,4 +117,22 @@ func withOptionalFields(sc *iceberg.Schema) *iceberg.Schema {
 	}
 
 	return iceberg.NewSchema(0, fields(sc.Fields())...)
+}
+
+func TestRequiredFields_InNullStruct(t *testing.T) {
+	inner := &iceberg.StructType{FieldList: []iceberg.NestedField{{ID: 4, Name: "n", Type: iceberg.PrimitiveTypes.Int32, Required: true}}}
+	outer := &iceberg.StructType{FieldList: []iceberg.NestedField{{ID: 3, Name: "in", Type: inner, Required: true}}}
+	sc := iceberg.NewSchema(0, iceberg.NestedField{ID: 1, Name: "id", Type: iceberg.PrimitiveTypes.Int64}, iceberg.NestedField{ID: 2, Name: "s", Type: outer})
+	e := newFixture(t, sc, *iceberg.UnpartitionedSpec, nil)
+	nullable, err := table.SchemaToArrowSchemaWithOptions(withOptionalFields(e.Load().Schema()), table.ArrowSchemaOptions{IncludeFieldIDs: true})
+	require.NoError(t, err)
+	for range 2 {
+		e.addFile(externalFile{fields: nullable.Fields(), rows: []string{`{"id":2,"s":null}`, `{"id":1,"s":{"in":{"n":7}}}`}})
+	}
+
+	for _, sortBy := range []string{"", "s.in.n"} {
+		res := rewriteWith(t, e.Load(), e.plan(planner.Options{MinInputFiles: 2, SortBy: sortBy}), Options{Verify: true})[0]
+		assert.EqualValues(t, 2, res.Outputs[0].NullValueCounts()[4])
+		assert.EqualValues(t, 4, res.RowsOut)
+	}
 }

@@ -60,22 +60,21 @@ func TestRewrite_ConvergesOnSkewedRows(t *testing.T) {
 		"skew between files":     {append(slices.Repeat([][]rowSpan{{{rows: 1000}}}, 4), slices.Repeat([][]rowSpan{{{rows: 3, width: 8000}}}, 10)...), 2},
 		"rows above the maximum": {[][]rowSpan{{{rows: 20}, huge, {rows: 20}, huge, huge}}, 1},
 	} {
-		for _, mode := range []struct{ engine, sortBy, version string }{{EngineAuto, "", "2"}, {EngineGeneral, "", "3"}, {EngineGeneral, "id", "2"}, {EngineAuto, "id", "2"}} {
-			t.Run(name+"/"+mode.engine+" "+mode.sortBy, func(t *testing.T) {
+		for _, mode := range []struct{ sortBy, version string }{{"", "2"}, {"", "3"}, {"id", "2"}} {
+			t.Run(name+"/v"+mode.version+" "+mode.sortBy, func(t *testing.T) {
 				e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": mode.version})
-				e.mayFallBack = true // Only the general engine splits by measured size.
 				e.appendSpans(c.files)
 				o := planner.Options{TargetFileSize: target, SortBy: mode.sortBy}
 				require.NotEmpty(t, e.plan(o).Groups)
 
 				committed := len(e.FilesOnDisk())
 				for range c.runs {
-					for _, res := range e.compactAndCompare(o, Options{Engine: mode.engine}).results {
+					for _, res := range e.compactAndCompare(o, Options{}).results {
 						committed += len(res.Outputs)
 					}
 				}
 				assert.Zero(t, len(e.plan(o).Groups), "a second plan should have no groups")
-				assert.Len(t, e.FilesOnDisk(), committed, "trial files are removed")
+				assert.Len(t, e.FilesOnDisk(), committed, "no other files remain")
 
 				data, _ := e.Files()
 				for _, df := range data {

@@ -5,8 +5,8 @@ import (
 
 	"github.com/apache/iceberg-go"
 
-	"compactor/internal/engine/datafile"
 	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/parquet/column"
 	"compactor/internal/planner"
 	"compactor/internal/tableio"
 )
@@ -22,23 +22,25 @@ type Result struct {
 	Elapsed                      time.Duration
 	// Skipped lists the files that were excluded from the group. If the remaining files do not
 	// justify a rewrite, Err is set.
-	Skipped []planner.Skip
+	Skipped []SkippedFile
 	// Err is set if the group failed. Rewrite then deletes the outputs, and lists in Orphans any that
 	// it could not delete.
 	Err     error
 	Orphans []string
-	// Engine describes how the outputs were written.
-	Engine Engine
+	// Pages counts how the pages of the outputs were produced.
+	Pages column.Counts
+	// NotCopied counts, by reason, the row groups of large files that were spliced instead of copied
+	// server-side. A reason that applies to the whole group counts once.
+	NotCopied map[string]int
 
 	// Deletes are the delete files that Rebase wrote for rows that were deleted concurrently.
 	Deletes []iceberg.DataFile
 
-	ordered     bool             // the outputs preserve the input row order
-	permutation *permutation     // maps input rows to sorted rows; nil if unknown
-	created     []string         // every path that the group created
-	files       *tableio.Files   // of the whole Rewrite call; nil for a group that another process rewrote
-	footers     datafile.Footers // input footers; nil unless Check needs them
-	cache       *tableio.Cache   // inputs of the whole Rewrite call; Check empties it
+	ordered     bool           // the outputs preserve the input row order
+	permutation *permutation   // maps input rows to sorted rows; nil if unknown
+	created     []string       // every path that the group created
+	files       *tableio.Files // of the whole Rewrite call; nil for a group that another process rewrote
+	cache       *tableio.Cache // inputs of the whole Rewrite call; Check empties it
 	// dropped holds, by input path, all rows omitted from a group that has equality deletes. It is
 	// nil for a group that another process rewrote, until Check has run.
 	dropped map[string]*deletefile.Bitmap
@@ -49,8 +51,8 @@ type Result struct {
 
 // NewResult returns the result of a group that another process rewrote. ordered specifies whether
 // the outputs preserve the input row order. RemoveOutputs does not delete these outputs.
-func NewResult(g planner.Group, outputs []iceberg.DataFile, engine string, ordered bool) Result {
-	res := Result{Group: g, Outputs: outputs, Engine: Engine{Name: engine}, ordered: ordered}
+func NewResult(g planner.Group, outputs []iceberg.DataFile, ordered bool) Result {
+	res := Result{Group: g, Outputs: outputs, ordered: ordered}
 	res.countInputs()
 	for _, df := range outputs {
 		res.BytesOut += df.FileSizeBytes()

@@ -28,18 +28,12 @@ func (e *fixture) compact(o planner.Options, ro Options) compactionResult {
 	e.T.Helper()
 	tbl := e.Load()
 	plan := e.plan(o)
-	if ro.Engine == "" {
-		e.trySplice(tbl, plan, ro)
-	}
 
 	r := New(ro).WithFaults(e.faults)
 	results, err := r.Rewrite(e.T.Context(), tbl, tableio.New(), plan.Groups)
 	require.NoError(e.T, err)
 	for _, res := range results {
 		require.NoError(e.T, res.Err)
-		if ro.Engine == EngineAuto && !e.mayFallBack {
-			require.Equal(e.T, EngineSplice, res.Engine.Name, res.Engine)
-		}
 	}
 
 	check, err := r.Check(e.T.Context(), tbl, plan, results)
@@ -50,33 +44,6 @@ func (e *fixture) compact(o planner.Options, ro Options) compactionResult {
 		return compactionResult{plan, results, check, tbl}
 	}
 	return compactionResult{plan, results, check, e.CommitChanges(tbl, Changes(results, check))}
-}
-
-// trySplice runs the plan with the splice engine, checks and verifies the groups that were spliced,
-// and removes all outputs.
-func (e *fixture) trySplice(tbl *table.Table, plan *planner.Plan, ro Options) {
-	e.T.Helper()
-	ro.Engine = EngineAuto
-	r := New(ro).WithFaults(e.faults)
-	results, err := r.Rewrite(e.T.Context(), tbl, tableio.New(), plan.Groups)
-	require.NoError(e.T, err)
-
-	var spliced []Result
-	for _, res := range results {
-		require.NoError(e.T, res.Err)
-		if res.Engine.Name == EngineSplice {
-			spliced = append(spliced, res)
-		} else {
-			require.NotEmpty(e.T, res.Engine.Reason)
-		}
-	}
-
-	_, err = r.Check(e.T.Context(), tbl, plan, spliced)
-	require.NoError(e.T, err)
-	require.NoError(e.T, r.Verify(e.T.Context(), tbl, spliced))
-
-	_, err = r.RemoveOutputs(e.T.Context(), tbl, results)
-	require.NoError(e.T, err)
 }
 
 // compactAndCompare compacts the table and checks that its rows are unchanged.
@@ -94,7 +61,7 @@ func TestRewrite_MergesSmallFiles(t *testing.T) {
 		e.AppendSeries(10*i, 10)
 	}
 
-	out := e.compactAndCompare(planner.Options{}, Options{Parallel: 2, Engine: EngineGeneral})
+	out := e.compactAndCompare(planner.Options{}, Options{Parallel: 2})
 	data, deletes := e.Files()
 	assert.Len(t, data, 1)
 	assert.Empty(t, deletes)
@@ -103,7 +70,6 @@ func TestRewrite_MergesSmallFiles(t *testing.T) {
 	require.Len(t, out.results, 1)
 	res := out.results[0]
 	assert.EqualValues(t, []int64{80, 0, 80}, []int64{res.RowsIn, res.RowsDeleted, res.RowsOut})
-	assert.Equal(t, Engine{Name: EngineGeneral}, res.Engine)
 
 	snap := out.tbl.CurrentSnapshot()
 	assert.Equal(t, table.OpReplace, snap.Summary.Operation)

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
-	"strings"
 	"sync"
 	"time"
 
@@ -15,6 +13,9 @@ import (
 
 	"compactor/internal/engine/datafile"
 	"compactor/internal/outcome"
+	"compactor/internal/parallel"
+	"compactor/internal/parquet/column"
+	"compactor/internal/parquet/schema"
 	"compactor/internal/parquet/splice"
 	"compactor/internal/planner"
 	"compactor/internal/tableio"
@@ -28,24 +29,20 @@ type Options struct {
 	Memory int64
 	// Parallel is the number of groups rewritten concurrently. Values below 1 mean 1.
 	Parallel int
-	// Verify makes Check compare the values of every group. Rewrite then skips files that
-	// cannot be decoded.
+	// Verify makes Check call Verify for every group.
 	Verify bool
 	// Progress, when set, is called after every batch, from several goroutines.
 	Progress func(Progress)
 	// Logger receives one line per group. The zero value logs nothing.
 	Logger zerolog.Logger
-	// TempDir is the directory for sort spills and converted timestamp columns. The default is
-	// os.TempDir().
+	// TempDir is the directory for sort spills. The default is os.TempDir().
 	TempDir string
-	// Recompress makes the splice engine recompress pages whose codec differs from the table's, or
-	// all pages if the table sets a compression level. The general engine always recompresses.
+	// Recompress recompresses pages whose codec differs from the table's, or all pages if the table sets
+	// a compression level.
 	Recompress bool
-	// ServerSideCopy selects which row groups of large files the splice engine has the object store
-	// copy. The default is splice.CopyAuto.
+	// ServerSideCopy selects which row groups of large files the object store copies. The
+	// default is splice.CopyAuto.
 	ServerSideCopy splice.CopyMode
-	// Engine is EngineAuto (the default) or EngineGeneral.
-	Engine string
 }
 
 // Progress reports how much of a group has been rewritten.
@@ -61,10 +58,8 @@ type Rewriter struct {
 	faults Faults
 	memory *semaphore.Weighted
 
-	// The groups of one call share these, because creating them costs more than a tiny group does.
-	// They are set only in the copy of the Rewriter that the call makes.
-	writerTables *datafile.WriterTables
-	codecs       *sharedCodecs
+	// The groups of one call share these. They are set only in the copy of the Rewriter that the call makes.
+	settings     *tableSettings
 	permutations *permutationFile
 }
 
@@ -88,9 +83,10 @@ func (r *Rewriter) WithFaults(faults Faults) *Rewriter {
 // Rewrite reads each group with its deletes applied and writes its outputs. Results come in the
 // order of groups.
 //
-// A group that fails has its Err set and its outputs deleted, and the other groups continue. Rewrite
-// returns an error only if ctx is canceled or two groups share a file, and then deletes all outputs.
-// It never changes the table, so it can be retried.
+// A file that is missing, corrupt or unsupported is left out of its group. A group that fails has
+// its Err set and its outputs deleted, and the other groups continue. Rewrite returns an error only if ctx is
+// canceled or two groups share a file, and then deletes all outputs. It never changes the table, so it can
+// be retried.
 //
 // The outputs are created through files. Sorted results can be rebased until files is closed.
 func (r *Rewriter) Rewrite(ctx context.Context, tbl *table.Table, files *tableio.Files, groups []planner.Group) ([]Result, error) {
@@ -110,7 +106,7 @@ func (r *Rewriter) RewritePart(ctx context.Context, tbl *table.Table, files *tab
 	// With fewer groups than workers, each group gets more memory.
 	worker := *r
 	worker.opts.Parallel = max(1, min(r.opts.Parallel, total))
-	worker.writerTables, worker.codecs = &datafile.WriterTables{}, &sharedCodecs{}
+	worker.settings = &tableSettings{}
 
 	results := worker.rewriteGroups(ctx, tbl, files, groups)
 	if ctx.Err() == nil {
@@ -157,7 +153,6 @@ func (r *Rewriter) rewriteGroups(ctx context.Context, tbl *table.Table, files *t
 			res := r.rewriteGroup(ctx, tbl, files.Part(budget).InBackground(ctx), g, func() { <-workers })
 			if res.Err != nil || !r.rereads(g) { // Check will not read the data files.
 				cache.Release(dataFiles(g)...)
-				res.footers = nil
 			}
 			res.files, res.cache = files, cache
 			results[i] = res
@@ -175,13 +170,7 @@ func (r *Rewriter) rewriteGroup(ctx context.Context, tbl *table.Table, files *ta
 	res.countInputs()
 	start := time.Now()
 
-	done, err := r.trySplice(ctx, tbl, files, &res)
-	if !done && err == nil {
-		err = r.rewriteGeneral(ctx, tbl, files, &res)
-		if err != nil && res.Engine.Reason == string(ruleCorrupt) && !strings.Contains(err.Error(), res.Engine.Detail) {
-			err = fmt.Errorf("%w (%s)", err, res.Engine.Detail) // The splice engine names the column.
-		}
-	}
+	err := r.rewriteUsable(ctx, datafile.Source{Table: tbl, Files: files}, &res)
 
 	// An upload that is still running could fail, or create its file after the cleanup.
 	releaseWorker()
@@ -204,123 +193,71 @@ func (r *Rewriter) rewriteGroup(ctx context.Context, tbl *table.Table, files *ta
 	return res
 }
 
-// trySplice splices the group if possible. Otherwise it deletes any partial output and records the
-// reason, so that the general engine can start over.
-func (r *Rewriter) trySplice(ctx context.Context, tbl *table.Table, files *tableio.Files, res *Result) (done bool, err error) {
-	res.Engine = Engine{Name: EngineGeneral}
-	if r.opts.Engine == EngineGeneral {
-		return false, nil
-	}
+// rewriteUsable writes the outputs of res.Group. Whenever it meets a file that it cannot use, it starts
+// over without that file.
+func (r *Rewriter) rewriteUsable(ctx context.Context, src datafile.Source, res *Result) (err error) {
+	defer parallel.Recover(&err)
+	for a := (attempt{}); ; {
+		err := r.writeGroup(ctx, src, res, a)
+		if !datafile.IsUnusable(err) || ctx.Err() != nil || src.Files.WriteErr() != nil {
+			return err
+		}
+		if _, removeErr := src.Files.Remove(ctx, src.Table, src.Files.Started()); removeErr != nil {
+			return errors.Join(err, removeErr)
+		}
 
-	err = r.checkSpliceable(tbl, res.Group)
-	if err == nil && r.rereads(res.Group) { // Check will decode the files.
-		err = r.inspectForSplice(ctx, datafile.Source{Table: tbl, Files: files}, res)
-	}
-	if err == nil {
-		err = r.spliceGroup(ctx, tbl, files, res)
-	}
-	if err == nil {
-		if err = checkSplicedSizes(tbl, res); err == nil {
-			return true, nil
+		switch rule := ruleOf(err); {
+		case !a.mixesNullability && rule == schema.RuleNullability:
+			a.mixesNullability = true
+			continue
+		case !a.isExclusive && (rule == column.RuleMemory || rule == splice.RuleTooManyRuns):
+			a.isExclusive = true
+			continue
+		case rule == splice.RuleTooManyRuns:
+			return fmt.Errorf("%w; raise --memory", err)
+		}
+		if err := r.skipUnusable(ctx, src, res, err); err != nil {
+			return err
 		}
 	}
-
-	fallback := fallbackReason(err)
-	if fallback == nil || ctx.Err() != nil || files.WriteErr() != nil {
-		return false, err
-	}
-	res.Engine = Engine{Name: EngineGeneral, Reason: string(fallback.Rule), Detail: fallback.Detail}
-	return false, resetOutputs(ctx, tbl, files, res)
 }
 
-// rewriteGeneral rewrites the group with the general engine.
-func (r *Rewriter) rewriteGeneral(ctx context.Context, tbl *table.Table, files *tableio.Files, res *Result) error {
-	if res.dropped != nil { // trySplice already inspected the files.
-		return r.writeGroup(ctx, tbl, files, res)
-	}
-
-	src := datafile.Source{Table: tbl, Files: files}
-	inspection, err := datafile.Inspect(ctx, src, res.Group.Files, r.reserveInspectionMemory)
+// skipUnusable removes the files that cannot be rewritten from res.Group, after an attempt has failed with
+// cause. Skipped files keep their deletes. It returns nil if the planner would have selected the remaining
+// files on their own.
+func (r *Rewriter) skipUnusable(ctx context.Context, src datafile.Source, res *Result, cause error) error {
+	skipped, err := r.findAffected(ctx, src, res, cause)
 	if err != nil {
 		return err
 	}
-	if res.footers = inspection.Footers; len(inspection.Skipped) > 0 {
-		// Skipped files keep their deletes. Continue only if the planner would have selected the
-		// remaining files on their own.
-		res.Skipped = inspection.SkipReasons()
-		var worthwhile bool
-		if res.Group, worthwhile = res.Group.WithFiles(inspection.Files); !worthwhile {
-			return inspection.Skipped[0].Err()
-		}
-		res.countInputs()
+	if len(skipped) == 0 {
+		return cause
 	}
 
-	if err := r.findDroppedRows(ctx, src, res); err != nil {
-		return err
+	var worthwhile bool
+	res.Skipped = append(res.Skipped, skipped...)
+	res.Group, worthwhile = res.Group.WithFiles(withoutSkipped(res.Group.Files, skipped))
+	if res.countInputs(); !worthwhile {
+		return outcome.Mark(datafile.ErrUnsupported, fmt.Errorf("data file %s: %w", skipped[0].File.FilePath(), skipped[0].Err))
 	}
-	return r.writeGroup(ctx, tbl, files, res)
+	return nil
 }
 
-// writeGroup writes the outputs of res.Group and records them in res.
-func (r *Rewriter) writeGroup(ctx context.Context, tbl *table.Table, files *tableio.Files, res *Result) error {
-	var plainFloats bool
-	err := r.withReservedMemory(ctx, planner.Estimate(tbl, res.Group, res.footers.Memory(tbl)).WithoutKeys(), func(budget planner.Budget) error {
-		run := generalRun{rewriter: r, tbl: tbl, group: res.Group, footers: res.footers, files: files, budget: budget}
-		first := run
-		err := first.write(ctx, res)
-		plainFloats = first.plainFloats
-		if !errors.Is(err, errMixedNaNs) || ctx.Err() != nil {
-			return err
+// findAffected returns the files that cause applies to, and any others that would fail a further attempt.
+func (r *Rewriter) findAffected(ctx context.Context, src datafile.Source, res *Result, cause error) ([]SkippedFile, error) {
+	// After a second failure, reading every file is cheaper than one attempt for each corrupt one.
+	var decodeWithin *groupMemory
+	if len(res.Skipped) > 0 {
+		memory, release, err := r.reserveGroupMemory(ctx, res.Group, false, true)
+		if err != nil {
+			return nil, err
 		}
-
-		if err := resetOutputs(ctx, tbl, files, res); err != nil {
-			return err
-		}
-		run.plainFloats = true
-		return run.write(ctx, res)
-	})
-	if err != nil || missizedBytes(tbl, res) == 0 {
-		return err
+		defer release()
+		decodeWithin = &memory
 	}
 
-	return r.resize(ctx, generalRun{rewriter: r, tbl: tbl, group: res.Group, files: files, plainFloats: plainFloats}, res)
-}
-
-// withReservedMemory runs work while holding its part of the memory budget.
-func (r *Rewriter) withReservedMemory(ctx context.Context, need planner.Memory, work func(planner.Budget) error) error {
-	if r.memory == nil {
-		return work(need.Allocate(0))
-	}
-	if need.Minimum() > r.opts.Memory {
-		return fmt.Errorf("needs %d bytes of memory, but the limit is %d; raise --memory", need.Minimum(), r.opts.Memory)
-	}
-
-	budget := need.Allocate(r.opts.Memory / int64(r.opts.Parallel))
-	reserved := min(budget.Total, r.opts.Memory)
-	if err := r.memory.Acquire(ctx, reserved); err != nil {
-		return fmt.Errorf("wait for memory: %w", err)
-	}
-	defer r.memory.Release(reserved)
-
-	return work(budget)
-}
-
-// reserveInspectionMemory reserves one group's memory budget. It is needed only to inspect a file with an
-// unusually large dictionary.
-func (r *Rewriter) reserveInspectionMemory(ctx context.Context) (datafile.Reservation, error) {
-	if r.memory == nil {
-		return datafile.Reservation{Bytes: math.MaxInt64, Release: func() {}}, nil
-	}
-	bytes := max(1, r.opts.Memory/int64(r.opts.Parallel))
-	if err := r.memory.Acquire(ctx, bytes); err != nil {
-		return datafile.Reservation{}, fmt.Errorf("wait for memory: %w", err)
-	}
-
-	advice := "raise --memory"
-	if r.opts.Parallel > 1 {
-		advice += " or lower --max-concurrent-file-group-rewrites"
-	}
-	return datafile.Reservation{Bytes: bytes * planner.LivePercent / 100, Advice: advice, Release: func() { r.memory.Release(bytes) }}, nil
+	skipped, err := findUnusable(ctx, src, res.Group.Files, decodeWithin)
+	return append(skipped, affectedBy(cause, withoutSkipped(res.Group.Files, skipped))...), err
 }
 
 func (r *Rewriter) logResult(ctx context.Context, tbl *table.Table, res Result) {
@@ -336,7 +273,6 @@ func (r *Rewriter) logResult(ctx context.Context, tbl *table.Table, res Result) 
 		Int("files_in", len(res.Group.Files)).Int("files_out", len(res.Outputs)).
 		Int64("rows_in", res.RowsIn).Int64("rows_out", res.RowsOut).
 		Int64("bytes_in", res.BytesIn).Int64("bytes_out", res.BytesOut).
-		Str("engine", res.Engine.Name).Str("engine_reason", res.Engine.Reason).
 		Stringer("elapsed", res.Elapsed.Round(time.Millisecond)).Msg(msg)
 }
 
@@ -355,15 +291,4 @@ func (r *Rewriter) RemoveOutputs(ctx context.Context, tbl *table.Table, results 
 		removed, err = append(removed, deleted...), errors.Join(err, removeErr)
 	}
 	return removed, err
-}
-
-// reportProgress reports how many rows of a group are done.
-func (r *Rewriter) reportProgress(g planner.Group, done, total int64) {
-	if r.opts.Progress == nil {
-		return
-	}
-	r.opts.Progress(Progress{
-		Group: g.ID, RowsDone: done, RowsTotal: total,
-		BytesDone: int64(float64(g.Bytes) * planner.Ratio(done, total)), Bytes: g.Bytes,
-	})
 }

@@ -28,14 +28,12 @@ func TestRowGroups_DefaultSize(t *testing.T) {
 		e.addRawFile(raw, rows)
 	}
 
-	general, spliced := e.rowGroups(EngineGeneral), e.rowGroups(EngineAuto)
-	assert.Equal(t, []int64{targetRowGroupRows, targetRowGroupRows, files*rows - 2*targetRowGroupRows}, general)
 	groupRows := int64(targetRowGroupRows+rows-1) / rows * rows // rounded up to whole input files
-	assert.Equal(t, []int64{groupRows, groupRows, files*rows - 2*groupRows}, spliced)
+	assert.Equal(t, []int64{groupRows, groupRows, files*rows - 2*groupRows}, e.rowGroups())
 
 	for key, value := range map[string]string{table.ParquetRowGroupLimitKey: "1048576", table.ParquetRowGroupSizeBytesKey: "134217728"} {
 		e.Commit(func(tx *table.Transaction) { require.NoError(t, tx.SetProperties(iceberg.Properties{key: value})) })
-		assert.Equal(t, []int64{files * rows}, e.rowGroups(EngineAuto), key)
+		assert.Equal(t, []int64{files * rows}, e.rowGroups(), key)
 		e.Commit(func(tx *table.Transaction) { require.NoError(t, tx.RemoveProperties([]string{key})) })
 	}
 }
@@ -45,17 +43,18 @@ func TestRowGroups_NarrowRows(t *testing.T) {
 	for _, c := range []struct{ rows, bytes, want int64 }{
 		{1_000_000, 100_000_000, targetRowGroupRows},
 		{1_000_000, 8_000_000, targetRowGroupBytes / 8},
-		{0, 0, targetRowGroupRows},
 	} {
-		assert.Equal(t, c.want, preferredRowGroupRows(c.rows, c.bytes), "%d rows in %d bytes", c.rows, c.bytes)
+		s := &run{limits: newRowGroupLimits(nil, planner.Target{Size: 512 * mib}, 512*mib), output: &outputWriter{sizer: &sizer{}}}
+		s.output.sizer.add(c.rows, c.bytes)
+		assert.Equal(t, c.want, s.maxSortedRowGroupRows(), "%d rows in %d bytes", c.rows, c.bytes)
 	}
 }
 
 // rowGroups rewrites the table into one file and returns the row count of each row group.
-func (e *fixture) rowGroups(engine string) (rows []int64) {
+func (e *fixture) rowGroups() (rows []int64) {
 	e.T.Helper()
 	tbl := e.Load()
-	outputs := rewriteWith(e.T, tbl, e.plan(planner.Options{}), Options{Engine: engine})[0].Outputs
+	outputs := rewriteWith(e.T, tbl, e.plan(planner.Options{}), Options{})[0].Outputs
 	require.Len(e.T, outputs, 1)
 
 	pf, err := file.OpenParquetFile(strings.TrimPrefix(outputs[0].FilePath(), "file://"), false)

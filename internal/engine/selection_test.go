@@ -113,7 +113,7 @@ func TestRewrite_SplitsWideRowsBySize(t *testing.T) {
 			o.TargetFileSize = 1 << 20
 			e.appendPadded(1, 300, 32<<10, 1)
 
-			e.compact(o, Options{Engine: EngineGeneral})
+			e.compact(o, Options{})
 			data, _ := e.Files()
 			assert.GreaterOrEqual(t, len(data), 6)
 			assert.Empty(t, e.plan(o).Groups)

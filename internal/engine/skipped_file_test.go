@@ -48,9 +48,9 @@ func TestRewrite_SkipsOneFileOfGroup(t *testing.T) {
 
 	out := e.compactAndCompare(planner.Options{}, Options{})
 	require.Len(t, out.results, 1)
-	assert.Equal(t, planned.Skipped, out.results[0].Skipped)
+	assert.Equal(t, planned.Skipped, SkipReasons(out.results[0].Skipped, error.Error))
 	require.Len(t, out.results[0].Skipped, 1)
-	assert.Equal(t, "file "+miscounted.FilePath(), out.results[0].Skipped[0].Subject)
+	assert.Equal(t, miscounted.FilePath(), out.results[0].Skipped[0].File.FilePath())
 	assert.EqualValues(t, []int64{10, 6, 4}, []int64{out.check.RowsIn, out.check.RowsDeleted, out.check.RowsOut})
 	assert.Empty(t, out.check.UnusedDeletes, "both delete files apply to the skipped file")
 

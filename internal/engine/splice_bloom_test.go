@@ -35,7 +35,7 @@ func TestSplice_BuildsBloomFilters(t *testing.T) {
 			e := newFixture(t, seriesSchema(), *iceberg.UnpartitionedSpec, props)
 			e.appendNestedSeries(3)
 
-			res := e.compareEngines()
+			res := e.compareWithInputs()
 			raw, err := os.Open(strings.TrimPrefix(res.Outputs[0].FilePath(), "file://"))
 			require.NoError(t, err)
 			pf, err := file.NewParquetReader(raw)

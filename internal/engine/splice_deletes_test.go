@@ -13,6 +13,7 @@ import (
 
 	"compactor/internal/engine/datafile"
 	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/iceberg/sortorder"
 	"compactor/internal/planner"
 	"compactor/internal/testing/localtable"
@@ -66,9 +67,9 @@ func TestSplice_DeletesInSomeRowGroups(t *testing.T) {
 	// Also delete a position out of range, a duplicate, and a row of an unknown file.
 	e.deletePositions(data[1], append(second, position{path(1), 30}, position{path(0), 0}, position{"file:///elsewhere", 3})...)
 
-	res := e.compareEngines()
+	res := e.compareWithInputs()
 	assert.EqualValues(t, 120-2-1-10, res.RowsOut)
-	pages := res.Engine.Pages
+	pages := res.Pages
 	assert.EqualValues(t, 3, pages.Encoded, "the small pages of each column become one")
 	assert.Zero(t, pages.Moved+pages.ChunksConverted)
 	assert.Positive(t, pages.BytesEncoded)
@@ -85,18 +86,17 @@ func TestSplice_DeletionVectorsAndRowLineage(t *testing.T) {
 	}
 	e.commitDeletionVectors(position{data[0].FilePath(), 3}, position{data[0].FilePath(), 25}, position{data[1].FilePath(), 29})
 
-	res := e.compareEngines()
+	res := e.compareWithInputs()
 	assert.EqualValues(t, 87, res.RowsOut)
 	first := orderedRows(t, e.Load(), res.Outputs, true)
 
-	out := e.compact(planner.Options{MinInputFiles: 2}, Options{Engine: EngineAuto, Verify: true})
-	require.Equal(t, EngineSplice, out.results[0].Engine.Name)
+	out := e.compact(planner.Options{MinInputFiles: 2}, Options{Verify: true})
 	assert.Equal(t, first, orderedRows(t, e.Load(), out.results[0].Outputs, true))
 
 	e.appendNestedSeries(2) // The compacted file stores its row IDs; these files inherit theirs.
-	res = e.compareEngines()
+	res = e.compareWithInputs()
 	assert.EqualValues(t, 147, res.RowsOut)
-	assert.EqualValues(t, 2*2*3, res.Engine.Pages.ChunksConverted, "only the lineage columns of the new row groups")
+	assert.EqualValues(t, 2*2*3, res.Pages.ChunksConverted, "only the lineage columns of the new row groups")
 	assert.Subset(t, orderedRows(t, e.Load(), res.Outputs, true), first, "row IDs are preserved")
 }
 
@@ -109,13 +109,13 @@ func TestSplice_FullyDeletedFiles(t *testing.T) {
 		all = append(all, position{data[0].FilePath(), pos})
 	}
 	e.deletePositions(data[0], all...)
-	assert.EqualValues(t, 30, e.compareEngines().RowsOut)
+	assert.EqualValues(t, 30, e.compareWithInputs().RowsOut)
 
 	for i := range all {
 		all[i].path = data[1].FilePath()
 	}
 	e.deletePositions(data[1], all...)
-	assert.Empty(t, e.compareEngines().Outputs)
+	assert.Empty(t, e.compareWithInputs().Outputs)
 }
 
 func TestSplice_DeletesInFlatTable(t *testing.T) {
@@ -130,11 +130,11 @@ func TestSplice_DeletesInFlatTable(t *testing.T) {
 	}
 	e.deletePositions(data[1], deleted...)
 
-	res := e.compareEngines()
+	res := e.compareWithInputs()
 	assert.EqualValues(t, 15000-len(deleted), res.RowsOut)
 }
 
-// The splice engine applies each equality delete only to the files written before it.
+// Each equality delete applies only to the files written before it.
 func TestSplice_EqualityDeletes(t *testing.T) {
 	for _, version := range []string{"2", "3"} {
 		t.Run("v"+version, func(t *testing.T) {
@@ -146,9 +146,8 @@ func TestSplice_EqualityDeletes(t *testing.T) {
 			e.DeleteByColumns([]int{1, 2}, `{"id":6,"s":"s6"}`, `{"id":102,"s":"s2"}`, `{"id":4,"s":null}`)
 			e.AppendJSON(`{"id":6,"s":"s6","l":null}`)
 
-			assert.Len(t, e.compareEngines().Outputs, 1)
-			out := e.compactAndCompare(planner.Options{MinInputFiles: 2}, Options{Engine: EngineAuto})
-			require.Equal(t, EngineSplice, out.results[0].Engine.Name, out.results[0].Engine.Reason)
+			assert.Len(t, e.compareWithInputs().Outputs, 1)
+			e.compactAndCompare(planner.Options{MinInputFiles: 2}, Options{})
 			_, deletes := e.Files()
 			assert.Empty(t, deletes)
 		})
@@ -158,32 +157,26 @@ func TestSplice_EqualityDeletes(t *testing.T) {
 // An upsert deletes a key from older files and reinserts it in the same commit.
 func TestEqualityDeletes_KeepRowsOfSameCommit(t *testing.T) {
 	id, str := arrowField(1, "id", arrow.PrimitiveTypes.Int64), arrowField(2, "s", arrow.BinaryTypes.String)
-	for _, engine := range []string{EngineAuto, EngineGeneral} {
-		t.Run(engine, func(t *testing.T) {
-			e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
-			e.AppendSeries(0, 10)
-			build := func(content iceberg.ManifestEntryContent, f externalFile) *iceberg.DataFileBuilder {
-				path, count, size := e.writeExternalFile(f)
-				b, err := iceberg.NewDataFileBuilder(e.Load().Spec(), content, "file://"+path, iceberg.ParquetFile, nil, nil, nil, count, size)
-				require.NoError(t, err)
-				return b
-			}
-			row := build(iceberg.EntryContentData, externalFile{fields: []arrow.Field{id, str}, rows: []string{`{"id":3,"s":"new"}`}})
-			key := build(iceberg.EntryContentEqDeletes, externalFile{fields: []arrow.Field{id}, rows: []string{`{"id":3}`}}).EqualityFieldIDs([]int{1})
-			e.Commit(func(tx *table.Transaction) {
-				require.NoError(t, tx.NewRowDelta(nil).AddRows(row.Build()).AddDeletes(key.Build()).Commit(t.Context()))
-			})
-
-			out := e.compactAndCompare(planner.Options{RewriteAll: true}, Options{Engine: engine})
-			require.Equal(t, engineUsed(engine), out.results[0].Engine.Name)
-			require.EqualValues(t, 1, out.check.RowsDeleted)
-			require.Contains(t, strings.Join(e.rows(), "\n"), "s=new")
-		})
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
+	e.AppendSeries(0, 10)
+	build := func(content iceberg.ManifestEntryContent, f externalFile) *iceberg.DataFileBuilder {
+		path, count, size := e.writeExternalFile(f)
+		b, err := iceberg.NewDataFileBuilder(e.Load().Spec(), content, "file://"+path, iceberg.ParquetFile, nil, nil, nil, count, size)
+		require.NoError(t, err)
+		return b
 	}
+	row := build(iceberg.EntryContentData, externalFile{fields: []arrow.Field{id, str}, rows: []string{`{"id":3,"s":"new"}`}})
+	key := build(iceberg.EntryContentEqDeletes, externalFile{fields: []arrow.Field{id}, rows: []string{`{"id":3}`}}).EqualityFieldIDs([]int{1})
+	e.Commit(func(tx *table.Transaction) {
+		require.NoError(t, tx.NewRowDelta(nil).AddRows(row.Build()).AddDeletes(key.Build()).Commit(t.Context()))
+	})
+
+	out := e.compactAndCompare(planner.Options{RewriteAll: true}, Options{})
+	require.EqualValues(t, 1, out.check.RowsDeleted)
+	require.Contains(t, strings.Join(e.rows(), "\n"), "s=new")
 }
 
-// When there are too many equality deletes to recheck for every file, verification samples the files.
-func TestVerify_SamplesManyUpserts(t *testing.T) {
+func TestVerify_ManyUpserts(t *testing.T) {
 	testenv.Integration(t)
 	const commits, keys = 24, 3000
 	for name, o := range map[string]planner.Options{"spliced": {}, "sorted": {SortBy: "s", Strategy: sortorder.StrategySort}} {
@@ -198,18 +191,6 @@ func TestVerify_SamplesManyUpserts(t *testing.T) {
 				e.DeleteByColumn(1, deleted...)
 				e.AppendSeries(keys*i/2, keys/2)
 			}
-
-			p := e.plan(o)
-			require.Len(t, p.Groups, 1)
-			dropped := make(map[string]*deletefile.Bitmap)
-			for _, f := range p.Groups[0].Files {
-				dropped[f.Data.FilePath()] = deletefile.NewBitmap(f.Data.Count())
-			}
-			footers, err := datafile.InspectAll(t.Context(), datafile.NewSource(e.Load()), p.Groups[0].Files, nil)
-			require.NoError(t, err)
-			trusted := len(trustedDeletes(p.Groups[0], hashOptions{dropped: dropped, footers: footers}, 1<<40))
-			assert.Greater(t, trusted, commits)
-			assert.Less(t, trusted, 2*commits)
 
 			out := e.compactAndCompare(o, Options{Verify: true})
 			assert.EqualValues(t, commits*keys, out.check.RowsDeleted)
@@ -241,9 +222,9 @@ func TestSplice_DeletesForAllTypes(t *testing.T) {
 			}
 			e.deletePositions(data[1], deleted...)
 
-			res := e.compareEngines()
+			res := e.compareWithInputs()
 			assert.EqualValues(t, 120-len(deleted), res.RowsOut)
-			assert.Equal(t, planner.CountColumns(rewritetest.CorpusSchema()), res.Engine.Pages.Encoded, "one page per column")
+			assert.Equal(t, planner.CountColumns(rewritetest.CorpusSchema()), res.Pages.Encoded, "one page per column")
 		})
 	}
 }
@@ -257,16 +238,17 @@ func TestEqualityDeletes_MultiplePasses(t *testing.T) {
 		e.DeleteByColumns([]int{1, 2}, fmt.Sprintf(`{"id":%d,"s":"nothing"}`, 10*i+4))
 	}
 	g, tbl := e.plan(planner.Options{RewriteAll: true}).Groups[0], e.Load()
-	storage, err := tbl.FS(t.Context())
-	require.NoError(t, err)
-	footers, err := datafile.InspectAll(t.Context(), datafile.NewSource(tbl), g.Files, nil)
+	a, err := New(Options{}).newAuditor(t.Context(), datafile.NewSource(tbl))
 	require.NoError(t, err)
 
 	var all []map[string]*deletefile.Bitmap
 	for _, memory := range []int64{1 << 30, 200, 64} {
-		found, err := deleteCounter{src: datafile.NewSource(tbl), storage: storage, footers: footers}.findDeletedRows(t.Context(), g, planner.Budget{KeyBytes: memory, BatchBytes: 1 << 20})
-		require.NoError(t, err)
-		all = append(all, found)
+		matched, checked := emptyBitmaps(g.Files), emptyBitmaps(g.Files)
+		m := &equalityMatcher{readers: keyReaders{tbl: tbl, storage: a.storage}}
+		require.NoError(t, m.apply(t.Context(), g.Files, memory, matched))
+		require.NoError(t, equalityChecker{auditor: a, keyMemory: memory, deleted: checked}.applyAll(t.Context(), g.Files))
+		require.Equal(t, matched, checked)
+		all = append(all, matched)
 	}
 
 	var deleted int64
@@ -276,6 +258,14 @@ func TestEqualityDeletes_MultiplePasses(t *testing.T) {
 	require.EqualValues(t, 60-len(e.rows()), deleted)
 	require.Equal(t, all[0], all[1])
 	require.Equal(t, all[0], all[2])
+}
+
+func emptyBitmaps(files []snapshot.File) map[string]*deletefile.Bitmap {
+	bitmaps := make(map[string]*deletefile.Bitmap)
+	for _, f := range files {
+		bitmaps[f.Data.FilePath()] = deletefile.NewBitmap(f.Data.Count())
+	}
+	return bitmaps
 }
 
 // A row group that is larger than an output is split, and its deletes apply to the right parts.
@@ -299,9 +289,8 @@ func TestSplice_SplitsLargeRowGroupWithDeletes(t *testing.T) {
 	e.deletePositions(data[0], deleted...)
 
 	o := planner.Options{TargetFileSize: data[0].FileSizeBytes() / 4}
-	res := e.compact(o, Options{Engine: EngineAuto}).results[0]
+	res := e.compact(o, Options{}).results[0]
 
-	require.Equal(t, EngineSplice, res.Engine.Name, res.Engine)
 	assert.Greater(t, len(res.Outputs), 2)
 	assert.Equal(t, want, orderedRows(t, e.Load(), res.Outputs, false))
 	assert.Empty(t, e.plan(o).Groups, "a second run has nothing to do")

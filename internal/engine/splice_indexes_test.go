@@ -39,8 +39,8 @@ func TestServerSideCopy_MixedPageIndexes(t *testing.T) {
 			}
 
 			res := rewriteWith(t, withCopyingStore(t, e.Load()), e.plan(planner.Options{MinInputFiles: 2}), Options{Verify: true, ServerSideCopy: splice.CopyAlways})[0]
-			assert.Positive(t, res.Engine.Pages.BytesCopied)
-			assert.Equal(t, c.notCopied, res.Engine.NotCopied)
+			assert.Positive(t, res.Pages.BytesCopied)
+			assert.Equal(t, c.notCopied, res.NotCopied)
 
 			output, err := file.OpenParquetFile(strings.TrimPrefix(res.Outputs[0].FilePath(), "file://"), false)
 			require.NoError(t, err)

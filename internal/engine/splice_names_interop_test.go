@@ -69,9 +69,9 @@ func TestSplice_NameMappingOtherWriters(t *testing.T) {
 				e.addRawFile(raw, rec.NumRows())
 			}
 
-			res := e.compareEngines()
+			res := e.compareWithInputs()
 			assert.EqualValues(t, 210, res.RowsOut)
-			t.Logf("%+v", res.Engine.Pages)
+			t.Logf("%+v", res.Pages)
 		})
 	}
 }

@@ -87,9 +87,9 @@ func TestSplice_NameMapping(t *testing.T) {
 				e.addRawFile(raw, rec.NumRows())
 			}
 
-			res := e.compareEngines()
+			res := e.compareWithInputs()
 			assert.EqualValues(t, 210, res.RowsOut)
-			assert.Zero(t, res.Engine.Pages.ChunksConverted, "no column needs conversion")
+			assert.Zero(t, res.Pages.ChunksConverted, "no column needs conversion")
 		})
 	}
 }
@@ -140,7 +140,7 @@ func TestSplice_NameMappingRenamedColumns(t *testing.T) {
 	before := e.rows()
 	assert.Len(t, before, 180)
 
-	res := e.compareEngines()
+	res := e.compareWithInputs()
 	assert.EqualValues(t, 180, res.RowsOut)
 	values, nulls := res.Outputs[0].ValueCounts(), res.Outputs[0].NullValueCounts()
 	for _, id := range []int{1, 3, 6} {
@@ -149,7 +149,7 @@ func TestSplice_NameMappingRenamedColumns(t *testing.T) {
 	}
 	assert.GreaterOrEqual(t, nulls[6], int64(70), "two files lack the column")
 
-	e.compact(planner.Options{MinInputFiles: 2}, Options{Engine: EngineAuto, Verify: true})
+	e.compact(planner.Options{MinInputFiles: 2}, Options{Verify: true})
 	assert.Equal(t, before, e.rows())
 
 	e.Commit(func(tx *table.Transaction) {
@@ -178,11 +178,10 @@ func TestSplice_InvalidNameMapping(t *testing.T) {
 			plan := e.plan(planner.Options{MinInputFiles: 2})
 			require.Len(t, plan.Groups, 1, plan.Reason)
 
-			results, err := New(Options{Engine: EngineAuto}).Rewrite(t.Context(), e.Load(), tableio.New(), plan.Groups)
+			results, err := New(Options{}).Rewrite(t.Context(), e.Load(), tableio.New(), plan.Groups)
 			require.NoError(t, err)
 			require.Error(t, results[0].Err)
 			require.NotErrorIs(t, results[0].Err, outcome.ErrIntegrity)
-			assert.Equal(t, EngineGeneral, results[0].Engine.Name)
 			t.Log(results[0].Err)
 			assert.Equal(t, disk, e.FilesOnDisk())
 		})

@@ -2,7 +2,6 @@ package engine
 
 import (
 	"bytes"
-	"fmt"
 	"maps"
 	"testing"
 
@@ -16,7 +15,6 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/engine/datafile"
 	"compactor/internal/planner"
 	"compactor/internal/testing/testenv"
 )
@@ -42,8 +40,7 @@ func (e *fixture) addNaNFile(f nanFile) {
 	fillNaNs(b, f.from, f.rows)
 	rec := b.NewRecordBatch()
 
-	counts := make(datafile.NaNCounter)
-	counts.Add(e.Load().Schema(), rec)
+	counts := nansIn(e.Load().Schema(), rec)
 	for _, id := range f.omitted {
 		delete(counts, id)
 	}
@@ -70,11 +67,10 @@ func (e *fixture) addNaNFile(f nanFile) {
 	})
 }
 
-// assertSplicedNaNCounts rewrites the table with both engines and checks the spliced output's NaN
-// counts.
+// assertSplicedNaNCounts rewrites the table and checks the output's NaN counts.
 func (e *fixture) assertSplicedNaNCounts() Result {
 	e.T.Helper()
-	res := e.compareEngines()
+	res := e.compareWithInputs()
 	want := countNaNs(e.T, e.Load(), res.Outputs)
 	assert.Equal(e.T, want, res.Outputs[0].NaNValueCounts())
 	return res
@@ -141,7 +137,7 @@ func TestNaNCounts_CoalescedPages(t *testing.T) {
 		require.Empty(t, df.NaNValueCounts())
 	}
 
-	assert.Positive(t, e.assertSplicedNaNCounts().Engine.Pages.Encoded)
+	assert.Positive(t, e.assertSplicedNaNCounts().Pages.Encoded)
 }
 
 // firstPositions returns the positions 0 to n-1.
@@ -165,14 +161,9 @@ func TestNaNCounts_SchemaEvolution(t *testing.T) {
 		u.AddColumn([]string{"st", "late"}, iceberg.PrimitiveTypes.Float64, "", false, nil)
 	})
 
-	tbl, plan := e.Load(), e.plan(planner.Options{MinInputFiles: 2})
-	general := rewriteWith(t, tbl, plan, Options{Engine: EngineGeneral})[0]
-	spliced := e.compareEngines()
-
-	want := general.Outputs[0].NaNValueCounts()
-	assert.Len(t, want, 6, "includes the two added columns")
-	assert.Positive(t, want[3])
-	assert.Equal(t, want, spliced.Outputs[0].NaNValueCounts())
+	got := e.compareWithInputs().Outputs[0].NaNValueCounts()
+	assert.Len(t, got, 6, "includes the two added columns")
+	assert.Positive(t, got[3])
 }
 
 // If a file is split between outputs, each output has its own exact NaN counts.
@@ -182,8 +173,7 @@ func TestNaNCounts_SplitFile(t *testing.T) {
 	tbl := e.Load()
 	plan := e.plan(planner.Options{RewriteAll: true, TargetFileSize: 700 << 10})
 
-	spliced := rewriteWith(t, tbl, plan, Options{Engine: EngineAuto, Verify: true})[0]
-	require.Equal(t, EngineSplice, spliced.Engine.Name, fmt.Sprint(spliced.Engine))
+	spliced := rewriteWith(t, tbl, plan, Options{Verify: true})[0]
 	require.Greater(t, len(spliced.Outputs), 1)
 	for _, df := range spliced.Outputs {
 		assert.Equal(t, countNaNs(t, tbl, []iceberg.DataFile{df}), df.NaNValueCounts())

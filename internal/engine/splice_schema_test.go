@@ -13,50 +13,11 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/engine/datafile"
-	"compactor/internal/iceberg/snapshot"
-	"compactor/internal/parquet/schema"
 	"compactor/internal/parquet/splice"
 	"compactor/internal/planner"
 	"compactor/internal/store"
 	"compactor/internal/testing/localtable"
 )
-
-// compareEngines rewrites the only group with both engines and compares rows, row order, row IDs
-// and metrics. It returns the splice engine's result.
-func (e *fixture) compareEngines() Result {
-	e.T.Helper()
-	return e.compareEnginesWith(planner.Options{MinInputFiles: 2})
-}
-
-// compareEnginesWith is like compareEngines but takes the options of the plan.
-func (e *fixture) compareEnginesWith(o planner.Options) Result {
-	e.T.Helper()
-	tbl, plan := e.Load(), e.plan(o)
-	require.Len(e.T, plan.Groups, 1, plan.Reason)
-
-	general := rewriteWith(e.T, tbl, plan, Options{Engine: EngineGeneral, Verify: true})[0]
-	spliced := rewriteWith(e.T, tbl, plan, Options{Engine: EngineAuto, Verify: true})[0]
-	require.Equal(e.T, EngineSplice, spliced.Engine.Name, "%s: %s", spliced.Engine.Reason, spliced.Engine.Detail)
-	assert.Equal(e.T, general.RowsDeleted, spliced.RowsDeleted)
-	lineage := plan.Groups[0].Lineage && tbl.Metadata().Version() >= 3
-	assert.Equal(e.T, orderedRows(e.T, tbl, general.Outputs, lineage), orderedRows(e.T, tbl, spliced.Outputs, lineage))
-	assert.Equal(e.T, orderedChecksum(e.T, tbl, general.Outputs), orderedChecksum(e.T, tbl, spliced.Outputs))
-	assertSameMetrics(e.T, general.Outputs, spliced.Outputs)
-	for i, want := range general.Outputs {
-		got := spliced.Outputs[i]
-		assert.Equal(e.T, want.SortOrderID(), got.SortOrderID())
-		assert.Equal(e.T, sortingColumnsOf(openParquet(e.T, want)), sortingColumnsOf(openParquet(e.T, got)))
-	}
-
-	tbl = withCopyingStore(e.T, tbl)
-	copied := rewriteWith(e.T, tbl, plan, Options{Engine: EngineAuto, Verify: true, ServerSideCopy: splice.CopyAlways})[0]
-	require.Equal(e.T, EngineSplice, copied.Engine.Name, "%s: %s", copied.Engine.Reason, copied.Engine.Detail)
-	e.T.Logf("copied: %d bytes; not copied: %v", copied.Engine.Pages.BytesCopied, copied.Engine.NotCopied)
-	assert.Equal(e.T, orderedRows(e.T, tbl, general.Outputs, lineage), orderedRows(e.T, tbl, copied.Outputs, lineage))
-	assertSameMetrics(e.T, general.Outputs, copied.Outputs)
-	return spliced
-}
 
 // withCopyingStore returns tbl backed by a store that supports server-side range copies.
 func withCopyingStore(t *testing.T, tbl *table.Table) *table.Table {
@@ -65,21 +26,6 @@ func withCopyingStore(t *testing.T, tbl *table.Table) *table.Table {
 	require.NoError(t, err)
 	return table.New(tbl.Identifier(), tbl.Metadata(), tbl.MetadataLocation(),
 		func(ctx context.Context) (iceio.IO, error) { return s.FS(ctx, nil), nil }, nil)
-}
-
-// orderedRows returns the rows of the files as strings, in stored order.
-func orderedRows(t *testing.T, tbl *table.Table, files []iceberg.DataFile, lineage bool) (rows []string) {
-	t.Helper()
-	in := make([]snapshot.File, 0, len(files))
-	for _, df := range files {
-		in = append(in, snapshot.File{Data: df})
-	}
-	footers, err := datafile.InspectAll(t.Context(), datafile.NewSource(tbl), in, New(Options{}).reserveInspectionMemory)
-	require.NoError(t, err)
-
-	o := datafile.ReadOptions{BatchRows: 1000, BatchBytes: 8 << 20, Footers: footers, Lineage: lineage}
-	require.NoError(t, forEachBatch(t.Context(), datafile.NewSource(tbl), in, o, func(rec arrow.RecordBatch) { rows = append(rows, recordRows(rec)...) }))
-	return rows
 }
 
 func promoteColumn(path string, to iceberg.Type) func(u *table.UpdateSchema) {
@@ -106,8 +52,8 @@ func TestSplice_DecodesOnlyPromotedColumns(t *testing.T) {
 	e.UpdateSchema(promoteColumn("d", iceberg.DecimalTypeOf(38, 2)))
 	e.AppendJSON(`{"id":4,"i":9007199254740993,"f":1e300,"d":"123456789012345678901234567890.12","s":"d"}`, `{"id":5}`)
 
-	res := e.compareEngines()
-	assert.EqualValues(t, 6, res.Engine.Pages.ChunksConverted, "three columns of two files")
+	res := e.compareWithInputs()
+	assert.EqualValues(t, 6, res.Pages.ChunksConverted, "three columns of two files")
 	assert.EqualValues(t, 5, res.RowsOut)
 }
 
@@ -137,7 +83,7 @@ func TestSplice_FillsAddedFieldsAndDefaults(t *testing.T) {
 	})
 	e.AppendJSON(`{"id":6,"st":{"l":["q"],"n":6,"more":"m","deep":[1.5,null]},"many":[{"x":true,"y":"AAEC"}],"word":null,"count":1}`)
 
-	res := e.compareEngines()
+	res := e.compareWithInputs()
 	assert.EqualValues(t, 6, res.RowsOut)
 	assert.Contains(t, orderedRows(t, e.Load(), res.Outputs, false)[0], "preset")
 }
@@ -160,9 +106,9 @@ func TestSplice_MixedPhysicalTypes(t *testing.T) {
 		rows: []string{`{"id":4,"x":"-999.99"}`, `{"id":null,"x":null}`}})
 	e.addFile(externalFile{fields: []arrow.Field{required, arrowField(2, "x", decimal)}, rows: rows})
 
-	res := e.compareEngines()
+	res := e.compareWithInputs()
 	assert.EqualValues(t, 11, res.RowsOut)
-	assert.EqualValues(t, 4, res.Engine.Pages.ChunksConverted, "one decimal as integer, two narrow columns, one that is required")
+	assert.EqualValues(t, 4, res.Pages.ChunksConverted, "one decimal as integer, two narrow columns, one that is required")
 }
 
 // The store copies the files whose physical schema matches the first file's. The other files are
@@ -194,9 +140,8 @@ func TestSplice_PartialServerSideCopy(t *testing.T) {
 
 	tbl := withCopyingStore(t, e.Load())
 	res := rewriteWith(t, tbl, e.plan(planner.Options{MinInputFiles: 2}), Options{Verify: true, ServerSideCopy: splice.CopyAlways})[0]
-	require.Equal(t, EngineSplice, res.Engine.Name, res.Engine.Reason)
-	require.Positive(t, res.Engine.Pages.BytesCopied)
-	require.Equal(t, map[string]int{string(schema.RuleIncompatible): 2, string(ruleCopyUnsupported): 1}, res.Engine.NotCopied)
+	require.Positive(t, res.Pages.BytesCopied)
+	require.Equal(t, map[string]int{string(splice.RuleRepresentation): 2, string(ruleCopyUnsupported): 1}, res.NotCopied)
 }
 
 func TestSplice_EvolutionToUnpartitioned(t *testing.T) {
@@ -208,10 +153,26 @@ func TestSplice_EvolutionToUnpartitioned(t *testing.T) {
 	current := e.Load().Spec()
 	require.True(t, current.IsUnpartitioned())
 
-	res := e.compareEngines()
+	res := e.compareWithInputs()
 	require.Len(t, res.Outputs, 1)
 	assert.Empty(t, res.Outputs[0].Partition())
 	assert.EqualValues(t, current.ID(), res.Outputs[0].SpecID())
+}
+
+// Spark stores a column as required if the query cannot produce nulls, whatever the table says.
+func TestSplice_RequiredColumnsNeedNoConversion(t *testing.T) {
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
+	id := arrowField(1, "id", arrow.PrimitiveTypes.Int64)
+	id.Nullable = false
+	for range 2 {
+		e.addFile(externalFile{fields: []arrow.Field{id, arrowField(2, "s", arrow.BinaryTypes.String)}, rows: []string{`{"id":1}`}})
+	}
+	assert.Zero(t, e.compareWithInputs().Pages.ChunksConverted)
+
+	e.addFile(externalFile{fields: []arrow.Field{arrowField(2, "s", arrow.BinaryTypes.String)}, rows: []string{`{"s":"no ID"}`}})
+	for _, sortBy := range []string{"", "id"} {
+		assert.EqualValues(t, 1, e.compareWithInputsOf(planner.Options{MinInputFiles: 2, SortBy: sortBy}).Outputs[0].NullValueCounts()[1])
+	}
 }
 
 func TestSplice_MixedNullability(t *testing.T) {
@@ -228,12 +189,12 @@ func TestSplice_MixedNullability(t *testing.T) {
 		e.addFile(externalFile{fields: []arrow.Field{id, arrowField(2, "l", arrow.ListOfField(element))}, rows: rows})
 	}
 
-	res := e.compareEngines()
+	res := e.compareWithInputs()
 	assert.EqualValues(t, 10, res.RowsOut)
-	assert.Len(t, res.created, 1, "the abandoned output is removed")
+	assert.Len(t, res.created, 1)
 }
 
-func TestSplice_ColumnNamesMatchGeneralEngine(t *testing.T) {
+func TestSplice_SanitizesColumnNames(t *testing.T) {
 	p := iceberg.PrimitiveTypes
 	sc := iceberg.NewSchema(0,
 		iceberg.NestedField{ID: 1, Name: "a.b", Type: p.Int64},
@@ -248,24 +209,29 @@ func TestSplice_ColumnNamesMatchGeneralEngine(t *testing.T) {
 	for i := range 3 {
 		e.AppendJSON(fmt.Sprintf(`{"a.b":%d,"9 lives":"x","größe/x":{"in.ner":1.5,"l-i":[true],"m":[{"key":"k","value":"2024-01-01"}]}}`, i))
 	}
-	tbl, plan := e.Load(), e.plan(planner.Options{MinInputFiles: 2})
-	storage, err := tbl.FS(t.Context())
-	require.NoError(t, err)
 
-	var schemas []string
-	for _, engine := range []string{EngineGeneral, EngineAuto} {
-		res := rewriteWith(t, tbl, plan, Options{Engine: engine, Verify: true})[0]
-		require.Equal(t, engineUsed(engine), res.Engine.Name)
-		footer, err := datafile.ReadFooter(storage, res.Outputs[0].FilePath())
-		require.NoError(t, err)
-		var description string
-		for i := range footer.Schema.NumColumns() {
-			c := footer.Schema.Column(i)
-			description += fmt.Sprintf("%s %d %s %s %d %d\n", c.Path(), c.SchemaNode().FieldID(), c.PhysicalType(), c.LogicalType(), c.MaxDefinitionLevel(), c.MaxRepetitionLevel())
-		}
-		schemas = append(schemas, description)
+	var paths []string
+	stored := footerOf(t, e.compareWithInputs().Outputs[0]).Schema
+	for i := range stored.NumColumns() {
+		paths = append(paths, stored.Column(i).Path())
 	}
+	assert.Equal(t, []string{
+		"a_x2Eb", "_9_x20lives", "größe_x2Fx.in_x2Ener", "größe_x2Fx.l_x2Di.list.element", "größe_x2Fx.m.key_value.key", "größe_x2Fx.m.key_value.value",
+	}, paths)
+}
 
-	assert.Equal(t, schemas[0], schemas[1])
-	e.compareEngines()
+func TestSort_OlderFilesLackColumns(t *testing.T) {
+	p := iceberg.PrimitiveTypes
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
+	e.AppendSeries(0, 20)
+	e.UpdateSchema(func(u *table.UpdateSchema) {
+		u.AddColumn([]string{"m"}, &iceberg.MapType{KeyID: 1, KeyType: p.String, ValueID: 2, ValueType: p.Int64}, "", false, nil)
+		u.AddColumn([]string{"x"}, p.Int64, "", false, nil).AddColumn([]string{"y"}, p.Float64, "", false, nil)
+	})
+	e.AppendJSON(`{"id":-1,"m":[{"key":"k","value":1}],"x":2,"y":0.5}`, `{"id":-2,"m":[],"x":1}`)
+
+	for _, o := range []planner.Options{{SortBy: "id"}, {SortBy: "x desc, id"}, {ClusterBy: "x, y"}} {
+		o.RewriteAll = true
+		assert.EqualValues(t, 22, e.compareWithInputsOf(o).RowsOut)
+	}
 }

@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
 	"github.com/apache/arrow-go/v18/parquet/file"
 	"github.com/apache/iceberg-go"
@@ -17,8 +16,6 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/engine/datafile"
-	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/outcome"
 	"compactor/internal/parquet"
 	"compactor/internal/parquet/column"
@@ -70,22 +67,6 @@ func rewriteAndCheck(t *testing.T, tbl *table.Table, plan *planner.Plan, r *Rewr
 	return results
 }
 
-// orderedChecksum returns an order-sensitive checksum of the files' rows.
-func orderedChecksum(t *testing.T, tbl *table.Table, files []iceberg.DataFile) checksum {
-	t.Helper()
-	in := make([]snapshot.File, 0, len(files))
-	for _, df := range files {
-		in = append(in, snapshot.File{Data: df})
-	}
-	footers, err := datafile.InspectAll(t.Context(), datafile.NewSource(tbl), in, New(Options{}).reserveInspectionMemory)
-	require.NoError(t, err)
-
-	sum := checksum{ordered: true}
-	require.NoError(t, forEachBatch(t.Context(), datafile.NewSource(tbl), in, datafile.ReadOptions{BatchRows: 1000, BatchBytes: 8 << 20, Footers: footers},
-		func(rec arrow.RecordBatch) { sum.addBatch(rec) }))
-	return sum
-}
-
 // assertSameMetrics compares the manifest metrics of two sets of outputs, ignoring sizes.
 func assertSameMetrics(t *testing.T, want, got []iceberg.DataFile) {
 	t.Helper()
@@ -104,7 +85,7 @@ func assertSameMetrics(t *testing.T, want, got []iceberg.DataFile) {
 	}
 }
 
-func TestSplice_MatchesGeneralEngine(t *testing.T) {
+func TestSplice_AllTypesAndEncodings(t *testing.T) {
 	testenv.Integration(t)
 	sc := rewritetest.CorpusSchema()
 	for i, cell := range rewritetest.PairwiseCells() {
@@ -118,9 +99,9 @@ func TestSplice_MatchesGeneralEngine(t *testing.T) {
 				e.addRawFile(raw, rec.NumRows())
 			}
 
-			spliced := e.compareEngines()
-			t.Logf("spliced: %+v", spliced.Engine.Pages)
-			assert.EqualValues(t, 210, orderedChecksum(t, e.Load(), spliced.Outputs).rows)
+			spliced := e.compareWithInputs()
+			t.Logf("spliced: %+v", spliced.Pages)
+			assert.EqualValues(t, 210, spliced.RowsOut)
 		})
 	}
 }
@@ -142,37 +123,6 @@ func newSpliceableTable(t *testing.T, props iceberg.Properties) (*fixture, *plan
 	return e, plan
 }
 
-func TestSplice_ReportsFallbackReason(t *testing.T) {
-	for name, c := range map[string]struct {
-		props  iceberg.Properties
-		change func(e *fixture)
-		opts   Options
-		faults Faults
-		rule   string
-	}{
-		"hook":   {faults: Faults{BeforeWrite: func(rec arrow.RecordBatch) arrow.RecordBatch { return rec }}, rule: "a BeforeWrite hook is set"},
-		"memory": {opts: Options{Memory: minSpliceMemory - 1}, rule: string(ruleMemory)},
-		"partition evolution": {rule: "files of an old partition spec", change: func(e *fixture) {
-			e.Commit(func(tx *table.Transaction) {
-				require.NoError(e.T, tx.UpdateSpec(true).AddIdentity("bool").Commit())
-			})
-		}},
-	} {
-		t.Run(name, func(t *testing.T) {
-			e, _ := newSpliceableTable(t, c.props)
-			if c.change != nil {
-				c.change(e)
-			}
-
-			e.faults = c.faults
-			out := e.compactAndCompare(planner.Options{}, c.opts)
-			require.NotEmpty(t, out.results)
-			assert.Equal(t, EngineGeneral, out.results[0].Engine.Name)
-			assert.Equal(t, c.rule, out.results[0].Engine.Reason)
-		})
-	}
-}
-
 func TestSplice_SchemaEvolution(t *testing.T) {
 	e, _ := newSpliceableTable(t, nil)
 	e.Commit(func(tx *table.Transaction) {
@@ -185,7 +135,7 @@ func TestSplice_SchemaEvolution(t *testing.T) {
 	})
 	e.AppendJSON(`{"id":1000,"added":"new","many":[1,null]}`)
 
-	e.compareEngines()
+	e.compareWithInputs()
 }
 
 // swapPages exchanges the first two data pages of a column's chunk.
@@ -235,11 +185,10 @@ func TestVerify_DetectsSwappedPages(t *testing.T) {
 
 			tbl, plan := e.Load(), e.plan(planner.Options{})
 			var swapped atomic.Int64
-			r := New(Options{Engine: EngineAuto}).WithFaults(Faults{BeforeChunk: swapPages(t, "id", &swapped)})
+			r := New(Options{}).WithFaults(Faults{BeforeChunk: swapPages(t, "id", &swapped)})
 			results, err := r.Rewrite(t.Context(), tbl, tableio.New(), plan.Groups)
 			require.NoError(t, err)
 			require.NoError(t, results[0].Err)
-			require.Equal(t, EngineSplice, results[0].Engine.Name, results[0].Engine)
 
 			_, err = r.Check(t.Context(), tbl, plan, results)
 			require.NoError(t, err, "swapping pages does not change row counts")
@@ -268,7 +217,7 @@ func TestSplice_AddedColumnKeepsDictionary(t *testing.T) {
 				e.AppendJSON(rows...)
 			}
 
-			spliced := e.compareEngines()
+			spliced := e.compareWithInputs()
 			pf, err := file.OpenParquetFile(strings.TrimPrefix(spliced.Outputs[0].FilePath(), "file://"), false)
 			require.NoError(t, err)
 			defer func() { require.NoError(t, pf.Close()) }()

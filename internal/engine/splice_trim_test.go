@@ -63,13 +63,13 @@ func (e *fixture) addPagedFile(rows []string, props ...parquet.WriterProperty) {
 	rec := array.NewRecordBatch(arrowSchema, localtable.BatchJSON(e.T, e.Load(), rows...).Columns(), n)
 
 	var raw bytes.Buffer
-	props = append([]parquet.WriterProperty{parquet.WithDataPageSize(smallPageBytes * 5 / 4), parquet.WithBatchSize(100)}, props...)
+	props = append([]parquet.WriterProperty{parquet.WithDataPageSize(20 << 10), parquet.WithBatchSize(100)}, props...)
 	require.NoError(e.T, pqarrow.WriteTable(array.NewTableFromRecords(arrowSchema, []arrow.RecordBatch{rec}), &raw, n,
 		parquet.NewWriterProperties(props...), pqarrow.NewArrowWriterProperties(pqarrow.WithAllocator(memory.DefaultAllocator))))
 	e.addRawFile(raw.Bytes(), n)
 }
 
-// When deletes affect only some pages, rows and metrics match the general engine's. The cases
+// When deletes affect only some pages, rows and metrics are still exact. The cases
 // include deleting a column's minimum and maximum, and deleting whole pages.
 func TestSplice_CopiesPagesWithoutDeletes(t *testing.T) {
 	testenv.Integration(t)
@@ -104,11 +104,11 @@ func TestSplice_CopiesPagesWithoutDeletes(t *testing.T) {
 				}
 				e.deletePositions(target, deleted...)
 
-				res := e.compareEngines()
+				res := e.compareWithInputs()
 				assert.EqualValues(t, pagedRows+100-len(positions), res.RowsOut)
-				assert.Positive(t, res.Engine.Pages.Encoded)
+				assert.Positive(t, res.Pages.Encoded)
 				if c.movable {
-					assert.Positive(t, res.Engine.Pages.Moved)
+					assert.Positive(t, res.Pages.Moved)
 				}
 			})
 		}
@@ -139,10 +139,10 @@ func TestSplice_ErasesDeletedValues(t *testing.T) {
 				target := slices.MaxFunc(data, func(a, b iceberg.DataFile) int { return cmp.Compare(a.Count(), b.Count()) })
 				e.deletePositions(target, position{target.FilePath(), pagedRows})
 
-				res := e.compareEngines()
-				assert.Positive(t, res.Engine.Pages.Encoded)
+				res := e.compareWithInputs()
+				assert.Positive(t, res.Pages.Encoded)
 				if name == "plain" {
-					assert.Positive(t, res.Engine.Pages.Moved)
+					assert.Positive(t, res.Pages.Moved)
 				}
 				for _, df := range res.Outputs {
 					raw, err := os.ReadFile(strings.TrimPrefix(df.FilePath(), "file://"))

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math"
+	"strings"
 	"testing"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -140,25 +141,22 @@ func TestRewrite_V3Types(t *testing.T) {
 	testenv.SkipIfShort(t)
 	id := iceberg.NestedField{ID: 1, Name: "id", Type: iceberg.PrimitiveTypes.Int64}
 	for name, typ := range v3Types(t) {
-		for _, engine := range []string{EngineGeneral, EngineAuto} {
-			t.Run(name+" "+engine, func(t *testing.T) {
-				e := newFixture(t, iceberg.NewSchema(0, id, iceberg.NestedField{ID: 2, Name: "x", Type: typ}), *iceberg.UnpartitionedSpec,
-					iceberg.Properties{"format-version": "3"})
-				for i := range 6 {
-					e.appendV3(7*i, 7)
-				}
-				data, _ := e.Files()
-				e.commitDeletionVectors(position{data[0].FilePath(), 1}, position{data[3].FilePath(), 4})
-				e.DeleteByColumn(1, `{"id":12}`)
-				require.Len(t, e.rows(), 39)
+		t.Run(name, func(t *testing.T) {
+			e := newFixture(t, iceberg.NewSchema(0, id, iceberg.NestedField{ID: 2, Name: "x", Type: typ}), *iceberg.UnpartitionedSpec,
+				iceberg.Properties{"format-version": "3"})
+			for i := range 6 {
+				e.appendV3(7*i, 7)
+			}
+			data, _ := e.Files()
+			e.commitDeletionVectors(position{data[0].FilePath(), 1}, position{data[3].FilePath(), 4})
+			e.DeleteByColumn(1, `{"id":12}`)
+			require.Len(t, e.rows(), 39)
 
-				e.mayFallBack = true // Some types cannot be spliced.
-				out := e.compactAndCompare(planner.Options{}, Options{Engine: engine})
-				require.Len(t, out.results, 1)
-				assertV3Bounds(t, e.Load(), out.results[0].Outputs[0], typ)
-				assert.Empty(t, e.plan(planner.Options{}).Groups)
-			})
-		}
+			out := e.compactAndCompare(planner.Options{}, Options{})
+			require.Len(t, out.results, 1)
+			assertV3Bounds(t, e.Load(), out.results[0].Outputs[0], typ)
+			assert.Empty(t, e.plan(planner.Options{}).Groups)
+		})
 	}
 }
 
@@ -183,12 +181,6 @@ func assertV3Bounds(t *testing.T, tbl *table.Table, df iceberg.DataFile, typ ice
 	}
 }
 
-// nestedSkipReasons holds the expected skip reason for each unsupported nested type.
-var nestedSkipReasons = map[string]string{
-	"variant in a list": "variants inside a list or map", "variant in a map": "variants inside a list or map",
-	"geometry in a list": "is stored as binary", "geography in a list": "is stored as binary",
-}
-
 func TestRewrite_NestedV3Types(t *testing.T) {
 	testenv.SkipIfShort(t)
 	for name, typ := range v3Types(t) {
@@ -205,57 +197,17 @@ func TestRewrite_NestedV3Types(t *testing.T) {
 				}
 
 				o := planner.Options{MinInputFiles: 2}
-				if reason := nestedSkipReasons[name+" in a "+container]; reason != "" {
-					plan := e.plan(o)
-					require.NoError(t, Inspect(t.Context(), e.Load(), plan))
-					assert.Empty(t, plan.Groups)
-					require.Len(t, plan.Skipped, 1)
-					assert.Contains(t, plan.Skipped[0].Reason, reason)
+				if strings.HasPrefix(name, "geo") && container == "list" || name == "variant" && container != "struct" { // iceberg-go cannot read it.
+					assert.EqualValues(t, 14, e.compact(o, Options{}).results[0].RowsOut)
 					return
 				}
 
 				out := e.compactAndCompare(o, Options{})
 				require.Len(t, out.results, 1)
-				assertExactMetrics(t, e.Load(), out.results[0].Outputs)
+				if name != "geometry" { // Verify has checked its bounds, which are not values.
+					assertExactMetrics(t, e.Load(), out.results[0].Outputs)
+				}
 			})
 		}
-	}
-}
-
-func TestChecksum_IgnoresVariantEncoding(t *testing.T) {
-	keys := []byte{0x01, 2, 0, 1, 2, 'a', 'b'}
-	inOrder := []byte{0x02, 2, 0, 1, 0, 2, 4, 0x0c, 1, 0x0c, 2} // {"a":1,"b":2}
-	reverse := []byte{0x02, 2, 0, 1, 2, 0, 4, 0x0c, 2, 0x0c, 1}
-	swapped := []byte{0x02, 2, 0, 1, 0, 2, 4, 0x0c, 2, 0x0c, 1} // {"a":2,"b":1}
-	hash := func(value []byte) string {
-		v, err := variant.New(keys, value)
-		require.NoError(t, err)
-		return string(appendVariant(nil, v))
-	}
-
-	assert.Equal(t, hash(inOrder), hash(reverse))
-	assert.NotEqual(t, hash(inOrder), hash(swapped))
-	assert.Equal(t, hash([]byte{0x0c, 0xff}), hash([]byte{0x10, 0xff, 0xff}), "-1 is the same as int8 and int16")
-	assert.NotEqual(t, hash([]byte{0x0c, 1}), hash([]byte{0x38, 0, 0, 0x80, 0x3f}), "an integer differs from a float")
-	assert.Equal(t, hash([]byte{0x05, 'x'}), hash([]byte{0x40, 1, 0, 0, 0, 'x'}), "short and long string encodings are equal")
-
-	b := array.NewBuilder(memory.DefaultAllocator, extensions.NewDefaultVariantType()).(*extensions.VariantBuilder)
-	defer b.Release()
-	b.AppendNull()
-	b.Append(variant.NullValue)
-	arr := b.NewArray()
-	defer arr.Release()
-	hashes := newRowHasher([]arrow.Array{arr}, arr.Len())
-	assert.NotEqual(t, hashes.at(0), hashes.at(1), "a variant null differs from a SQL null")
-}
-
-// Format version 3 allows promoting date to timestamp, but iceberg-go's scans do not support it.
-func TestRewrite_SkipsDateToTimestampPromotion(t *testing.T) {
-	for _, typ := range []iceberg.Type{iceberg.PrimitiveTypes.Timestamp, iceberg.PrimitiveTypes.TimestampNs} {
-		e := newFixture(t, iceberg.NewSchema(0, iceberg.NestedField{ID: 1, Name: "x", Type: typ}), *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": "3"})
-		for range 6 {
-			e.addFile(externalFile{fields: []arrow.Field{arrowField(1, "x", arrow.FixedWidthTypes.Date32)}, rows: []string{`{"x":"2024-02-29"}`}})
-		}
-		e.requireGroupSkipped("column x is stored as date")
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/apache/arrow-go/v18/arrow/array"
@@ -57,8 +58,7 @@ func TestRewrite_VariantsWithoutAnnotation(t *testing.T) {
 	}
 }
 
-// iceberg-go shreds variants after the last point at which their empty strings and NaNs could be seen.
-func TestBounds_OmittedForShreddedVariants(t *testing.T) {
+func TestBounds_OfShreddedVariants(t *testing.T) {
 	e := newFixture(t, idVariantSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": "3", table.ParquetShredVariantsKey: "true"})
 	b := e.NewRecordBuilder()
 	defer b.Release()
@@ -71,7 +71,18 @@ func TestBounds_OmittedForShreddedVariants(t *testing.T) {
 	df := rewriteWith(t, e.Load(), e.plan(planner.Options{RewriteAll: true}), Options{Verify: true})[0].Outputs[0]
 
 	const shreddedString = 4 // after id, metadata, value and the value of s
-	assert.Equal(t, [][2][]byte{{nil, nil}}, footerBounds(t, df, shreddedString))
+	assert.Equal(t, [][2][]byte{{[]byte("m"), []byte("m")}}, footerBounds(t, df, shreddedString))
 	assert.Contains(t, df.LowerBoundValues(), 1)
 	assert.NotContains(t, df.LowerBoundValues(), 2)
+}
+
+func TestRewrite_ShredsOnlyOnRequest(t *testing.T) {
+	dir, cases, _ := shreddedCases(t)
+	for property, want := range map[string]bool{"true": true, "false": false} {
+		e := newFixture(t, idVariantSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": "3", table.ParquetShredVariantsKey: property})
+		e.addInPlace(filepath.Join(dir, cases[0]+".parquet"))
+
+		df := e.compactAndCompare(planner.Options{RewriteAll: true}, Options{}).results[0].Outputs[0]
+		assert.Equal(t, want, strings.Contains(footerOf(t, df).Schema.String(), "typed_value"))
+	}
 }

@@ -11,7 +11,6 @@ type Limitation string
 const (
 	LimitationFileFormat      Limitation = "file-format" // ORC or Avro
 	LimitationEncryption      Limitation = "encryption"
-	LimitationColumnType      Limitation = "column-type"        // a variant inside a list or map
 	LimitationGCDisabled      Limitation = "gc-disabled"        // gc.enabled=false
 	LimitationNessie          Limitation = "nessie"             // only Nessie GC may delete files
 	LimitationDeletesDisabled Limitation = "deletes-disabled"   // s3.delete-enabled=false
@@ -26,7 +25,7 @@ const (
 // Limitations returns every Limitation.
 func Limitations() []Limitation {
 	return []Limitation{
-		LimitationFileFormat, LimitationEncryption, LimitationColumnType, LimitationGCDisabled, LimitationNessie,
+		LimitationFileFormat, LimitationEncryption, LimitationGCDisabled, LimitationNessie,
 		LimitationDeletesDisabled, LimitationListing, LimitationFileSystem, LimitationFormatVersion, LimitationNoBranch,
 		LimitationExternal, LimitationStagingBranch,
 	}

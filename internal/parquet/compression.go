@@ -2,6 +2,7 @@ package parquet
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -9,6 +10,7 @@ import (
 	"github.com/apache/arrow-go/v18/parquet/compress"
 	"github.com/klauspost/compress/snappy"
 	"github.com/klauspost/compress/zstd"
+	"github.com/pierrec/lz4/v4"
 )
 
 // maxZstdWindowBytes is the largest zstd window that the decoder accepts.
@@ -39,10 +41,10 @@ func (p *CodecPool) levelOf(c Codec) int {
 	return fastestLevel
 }
 
-// IsSupportedCodec reports whether a codec can be read and written.
+// IsSupportedCodec reports whether a codec can be read.
 func IsSupportedCodec(c Codec) bool {
 	switch c {
-	case Uncompressed, Snappy, Gzip, Brotli, Zstd, LZ4Raw:
+	case Uncompressed, Snappy, Gzip, Brotli, Zstd, LZ4, LZ4Raw:
 		return true
 	}
 	return false
@@ -67,6 +69,10 @@ func (p *CodecPool) Decode(c Codec, dst, src []byte, size int) (out []byte, err 
 		}
 		if err == nil {
 			out, err = snappy.Decode(resizeBuffer(dst, size), src)
+		}
+	case LZ4:
+		if out, err = decodeHadoopLZ4(resizeBuffer(dst, size), src); err != nil { // Early versions of Arrow wrote no frames.
+			out, err = decodeWithArrow(LZ4Raw, dst, src, size)
 		}
 	default:
 		out, err = decodeWithArrow(c, dst, src, size)
@@ -94,6 +100,29 @@ func (p *CodecPool) decodeZstd(dst, src []byte, size int) ([]byte, error) {
 	// The capacity limits the output. Some slack lets the decoder use its faster, wider copies.
 	limit := size + zstdSlackBytes
 	return d.DecodeAll(src, resizeBuffer(dst, limit)[:0:limit]) //nolint:wrapcheck // wrapped by the caller
+}
+
+// decodeHadoopLZ4 decompresses frames into dst. A frame has its uncompressed size, followed by blocks that
+// each start with their compressed size.
+func decodeHadoopLZ4(dst, src []byte) ([]byte, error) {
+	written, frameEnd := 0, 0
+	for len(src) >= 4 {
+		size := int(binary.BigEndian.Uint32(src))
+		if src = src[4:]; written == frameEnd {
+			frameEnd += size
+			continue
+		}
+
+		n, err := lz4.UncompressBlock(src[:min(size, len(src))], dst[written:])
+		if err != nil {
+			return nil, err //nolint:wrapcheck // wrapped by the caller
+		}
+		written, src = written+n, src[min(size, len(src)):]
+	}
+	if len(src) > 0 || written != frameEnd {
+		return nil, io.ErrUnexpectedEOF
+	}
+	return dst[:written], nil
 }
 
 // decodeWithArrow decompresses with arrow-go's codecs, some of which panic on corrupt input.

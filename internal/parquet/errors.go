@@ -16,8 +16,7 @@ var (
 // details, so reports can group by it.
 type Rule string
 
-// UnsupportedError means that the splice engine cannot handle an input. The caller should fall back
-// to the general engine.
+// UnsupportedError means that an input may be valid, but cannot be rewritten without risking data loss.
 type UnsupportedError struct {
 	Rule Rule
 	// Detail optionally identifies the column, file or value concerned.
@@ -31,3 +30,23 @@ func (e *UnsupportedError) Error() string {
 	}
 	return fmt.Sprintf("%s: %s", e.Rule, e.Detail)
 }
+
+// FileError attributes an error to an input file.
+type FileError struct {
+	Path string
+	Err  error
+}
+
+// InFile returns err as a FileError, unless it is nil or already names a file.
+func InFile(path string, err error) error {
+	if _, named := errors.AsType[*FileError](err); err == nil || named || path == "" {
+		return err
+	}
+	return &FileError{Path: path, Err: err}
+}
+
+// Error implements error.
+func (e *FileError) Error() string { return e.Path + ": " + e.Err.Error() }
+
+// Unwrap returns the cause.
+func (e *FileError) Unwrap() error { return e.Err }

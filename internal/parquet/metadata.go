@@ -2,8 +2,10 @@ package parquet
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"reflect"
+	"time"
 )
 
 // Type is a physical type.
@@ -72,6 +74,7 @@ const (
 	Snappy       Codec = 1
 	Gzip         Codec = 2
 	Brotli       Codec = 4
+	LZ4          Codec = 5 // with Hadoop's frames; it is only read
 	Zstd         Codec = 6
 	LZ4Raw       Codec = 7
 )
@@ -87,37 +90,48 @@ const (
 	DataPageV2     PageType = 3
 )
 
-// The converted types that the splice engine uses.
+// The converted types that compactor uses.
 const (
 	ConvertedUTF8            int32 = 0
 	ConvertedMap             int32 = 1
 	ConvertedMapKeyValue     int32 = 2
 	ConvertedList            int32 = 3
+	ConvertedEnum            int32 = 4
 	ConvertedDecimal         int32 = 5
 	ConvertedDate            int32 = 6
+	ConvertedTimeMillis      int32 = 7
 	ConvertedTimeMicros      int32 = 8
+	ConvertedTimestampMillis int32 = 9
 	ConvertedTimestampMicros int32 = 10
+	ConvertedUint8           int32 = 11
+	ConvertedUint64          int32 = 14
 	ConvertedInt8            int32 = 15
 	ConvertedInt32           int32 = 17
 	ConvertedInt64           int32 = 18
+	ConvertedJSON            int32 = 19
 )
 
 // LogicalKind is the field id of the LogicalType union.
 type LogicalKind int16
 
-// The logical types that the splice engine uses.
+// The logical types that compactor uses.
 const (
 	LogicalNone      LogicalKind = 0
 	LogicalString    LogicalKind = 1
 	LogicalMap       LogicalKind = 2
 	LogicalList      LogicalKind = 3
+	LogicalEnum      LogicalKind = 4
 	LogicalDecimal   LogicalKind = 5
 	LogicalDate      LogicalKind = 6
 	LogicalTime      LogicalKind = 7
 	LogicalTimestamp LogicalKind = 8
 	LogicalInteger   LogicalKind = 10
+	LogicalNull      LogicalKind = 11
+	LogicalJSON      LogicalKind = 12
 	LogicalUUID      LogicalKind = 14
 	LogicalVariant   LogicalKind = 16
+	LogicalGeometry  LogicalKind = 17
+	LogicalGeography LogicalKind = 18
 )
 
 // TimeUnit is the field id of the TimeUnit union.
@@ -129,6 +143,11 @@ const (
 	Micros TimeUnit = 2
 	Nanos  TimeUnit = 3
 )
+
+// Duration returns the length of the unit, or 0 if it is unknown.
+func (u TimeUnit) Duration() time.Duration {
+	return map[TimeUnit]time.Duration{Millis: time.Millisecond, Micros: time.Microsecond, Nanos: time.Nanosecond}[u]
+}
 
 // ColumnOrder is the field id of the ColumnOrder union.
 type ColumnOrder int16
@@ -145,6 +164,9 @@ type LogicalType struct {
 	Unit      TimeUnit `thrift:"7.2 8.2,union"`
 	BitWidth  int8     `thrift:"10.1"`
 	Signed    bool     `thrift:"10.2"`
+	Version   int8     `thrift:"16.1,if=Version"` // of the variant specification
+	CRS       string   `thrift:"17.1 18.1,if=CRS"`
+	Algorithm int32    `thrift:"18.2,if=Algorithm"` // for interpolating edges
 }
 
 // SchemaElement is a node of the schema tree, which is stored in preorder.
@@ -159,6 +181,33 @@ type SchemaElement struct {
 	Precision   int32       `thrift:"8,if=Precision"`
 	FieldID     *int32      `thrift:"9"`
 	Logical     LogicalType `thrift:"10,union if=Logical"`
+}
+
+// Annotation returns the element's logical type. If it has only a converted type, as older writers record,
+// that is translated (LogicalTypes.md). An unfamiliar converted type yields a negative kind.
+func (e *SchemaElement) Annotation() LogicalType {
+	if e.Logical.Kind != LogicalNone || e.Converted == nil {
+		return e.Logical
+	}
+
+	switch c := *e.Converted; {
+	case c == ConvertedDecimal:
+		return LogicalType{Kind: LogicalDecimal, Precision: e.Precision, Scale: e.Scale}
+	case c >= ConvertedUint8 && c <= ConvertedInt64:
+		return LogicalType{Kind: LogicalInteger, BitWidth: 8 << ((c - ConvertedUint8) % 4), Signed: c > ConvertedUint64}
+	default:
+		return cmp.Or(convertedAnnotations[c], LogicalType{Kind: -1})
+	}
+}
+
+var convertedAnnotations = map[int32]LogicalType{
+	ConvertedUTF8: {Kind: LogicalString}, ConvertedEnum: {Kind: LogicalEnum}, ConvertedJSON: {Kind: LogicalJSON},
+	ConvertedMap: {Kind: LogicalMap}, ConvertedMapKeyValue: {Kind: LogicalMap}, ConvertedList: {Kind: LogicalList},
+	ConvertedDate:            {Kind: LogicalDate},
+	ConvertedTimeMillis:      {Kind: LogicalTime, Unit: Millis, UTC: true},
+	ConvertedTimeMicros:      {Kind: LogicalTime, Unit: Micros, UTC: true},
+	ConvertedTimestampMillis: {Kind: LogicalTimestamp, Unit: Millis, UTC: true},
+	ConvertedTimestampMicros: {Kind: LogicalTimestamp, Unit: Micros, UTC: true},
 }
 
 // Statistics describes a column chunk or page. Min and Max are min_value and max_value in

@@ -4,18 +4,17 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
+	"time"
 )
 
-// Reasons why a page cannot be spliced.
+// Reasons why a page is unsupported.
 const (
 	RuleLevels       Rule = "deprecated level encoding"
-	RulePages        Rule = "unsupported page type"
 	RuleValues       Rule = "unsupported value encoding"
-	RuleDecode       Rule = "re-encoding is unsupported for this value encoding"
 	RulePageTooLarge Rule = "page too large"
 )
 
-// MaxPageBytes is the maximum uncompressed size of a page that has to be decompressed.
+// MaxPageBytes is the default limit for the uncompressed size of a page.
 const MaxPageBytes = 64 << 20
 
 // maxPageValues limits a page's value count, because a few RLE bytes can declare any number of
@@ -32,10 +31,26 @@ type ColumnDescriptor struct {
 	MaxDef, MaxRep int
 	// SignedBytes orders byte arrays as big-endian two's complement integers, as for decimals.
 	SignedBytes bool
+	// Unordered is set for a type that defines no order, and therefore has no bounds.
+	Unordered bool
+	// Planar is set for geometries in well-known binary, which have a bounding box instead.
+	Planar bool
 }
 
 // Levels holds the definition and repetition levels at which a group is defined.
 type Levels struct{ Def, Rep int }
+
+// Conversion describes what stored values mean, where their physical type does not tell. The zero value
+// means that they need at most another physical type.
+type Conversion struct {
+	// Unsigned is set for unsigned integers. Readers disagree on those that exceed the signed range.
+	Unsigned bool
+	// From and To are the units of a time, if they differ. From is 0 for INT96.
+	From, To time.Duration
+}
+
+// IsFloat reports whether the physical type is FLOAT or DOUBLE.
+func (d ColumnDescriptor) IsFloat() bool { return d.Type == Float || d.Type == Double }
 
 // Width returns the size of a PLAIN value in bytes, or 0 for BOOLEAN and BYTE_ARRAY.
 func (d ColumnDescriptor) Width() int {
@@ -90,42 +105,47 @@ type Chunk struct {
 // any checksums and checks the total value count against m. The result aliases b.
 func ParseChunk(b []byte, m *ColumnMetaData, desc ColumnDescriptor) (*Chunk, error) {
 	c := &Chunk{Codec: m.Codec}
-	var values int64
 	for off := 0; off < len(b); {
-		p, err := nextPage(b[off:])
+		p, err := ParsePage(b[off:])
 		if err != nil {
 			return nil, fmt.Errorf("page at byte %d: %w", off, err)
 		}
 		off += len(p.Raw)
 
-		switch p.Header.Type {
-		case DictionaryPage:
-			if c.Dictionary != nil || len(c.Pages) > 0 {
-				return nil, fmt.Errorf("%w: dictionary page is not the first page", ErrCorrupt)
-			}
-			if err := checkDictionaryPage(&p); err != nil {
-				return nil, err
-			}
-			c.Dictionary = &p
-		case IndexPage:
-			continue
-		default:
-			if err := checkDataPage(&p, desc, c.Dictionary != nil); err != nil {
-				return nil, err
-			}
-			values += int64(p.NumValues())
-			c.Pages = append(c.Pages, p)
+		if err := c.Add(p, desc); err != nil {
+			return nil, err
 		}
 	}
 
+	var values int64
+	for i := range c.Pages {
+		values += int64(c.Pages[i].NumValues())
+	}
 	if values != m.NumValues {
 		return nil, fmt.Errorf("%w: value count is %d in the pages but %d in the column metadata", ErrCorrupt, values, m.NumValues)
 	}
 	return c, nil
 }
 
-// nextPage parses the page at the start of b.
-func nextPage(b []byte) (Page, error) {
+// Add validates a page and appends it to the chunk.
+func (c *Chunk) Add(p Page, desc ColumnDescriptor) error {
+	switch p.Header.Type {
+	case DictionaryPage:
+		if c.Dictionary != nil || len(c.Pages) > 0 {
+			return fmt.Errorf("%w: dictionary page is not the first page", ErrCorrupt)
+		}
+		c.Dictionary = &p
+		return checkDictionaryPage(&p)
+	case IndexPage:
+		return nil
+	default:
+		c.Pages = append(c.Pages, p)
+		return checkDataPage(&p, desc, c.Dictionary != nil)
+	}
+}
+
+// ParsePage parses the page at the start of b, and verifies its checksum.
+func ParsePage(b []byte) (Page, error) {
 	h, n, err := ReadPageHeader(b)
 	if err != nil {
 		return Page{}, fmt.Errorf("parse page: %w", err)
@@ -151,7 +171,7 @@ func nextPage(b []byte) (Page, error) {
 		h.Type == IndexPage:
 		return p, nil
 	}
-	return Page{}, &UnsupportedError{Rule: RulePages, Detail: fmt.Sprintf("type %d", h.Type)}
+	return Page{}, fmt.Errorf("%w: invalid page header of type %d", ErrCorrupt, h.Type) // The format has no other pages.
 }
 
 func checkDictionaryPage(p *Page) error {
@@ -190,8 +210,6 @@ func checkDataPage(p *Page, desc ColumnDescriptor, hasDictionary bool) error {
 			return fmt.Errorf("%w: row count %d or null count %d is invalid for value count %d", ErrCorrupt, d.NumRows, d.NumNulls, d.NumValues)
 		case desc.MaxRep == 0 && d.NumRows != d.NumValues:
 			return fmt.Errorf("%w: row count %d differs from value count %d in a non-repeated column", ErrCorrupt, d.NumRows, d.NumValues)
-		case (desc.MaxRep == 0 && rep > 0) || (desc.MaxDef == 0 && def > 0):
-			return fmt.Errorf("%w: page has levels although the maximum level is 0", ErrCorrupt)
 		}
 	}
 
@@ -252,12 +270,8 @@ func AppendLevels(dst []byte, parts PageParts, desc ColumnDescriptor) []byte {
 
 // Decompress returns the decompressed body of a page. For a v2 page it returns the levels
 // separately; for a v1 page, levels is nil. The results alias the page or next, which is the buffer
-// to pass to the next call.
+// to pass to the next call. The caller must have limited the page's uncompressed size.
 func (p *Page) Decompress(c Codec, pool *CodecPool, buf []byte) (levels, plain, next []byte, err error) {
-	if p.Header.Uncompressed > MaxPageBytes {
-		return nil, nil, buf, &UnsupportedError{Rule: RulePageTooLarge, Detail: fmt.Sprintf("%d bytes", p.Header.Uncompressed)}
-	}
-
 	d := p.Header.DataV2
 	if d != nil {
 		levels = p.Body[:d.RepetitionLength+d.DefinitionLength]

@@ -25,7 +25,7 @@ type Summary struct {
 func SummaryOf(desc ColumnDescriptor, s *Statistics, values int64) Summary {
 	unknown := Summary{Unknown: true}
 	switch {
-	case s == nil:
+	case s == nil || desc.Unordered:
 		return unknown
 	case s.NullCount == nil && desc.MaxDef > 0:
 		return unknown
@@ -190,21 +190,20 @@ const (
 
 // ChunkStatistics converts s to footer statistics. Long bounds are truncated and marked as inexact.
 // Bounds that may have been truncated earlier get no mark, as in the input.
-// It returns false if the upper bound cannot be truncated.
-func (s Summary) ChunkStatistics(desc ColumnDescriptor) (*Statistics, bool) {
-	nulls := s.Nulls
-	out := &Statistics{NullCount: &nulls}
-	if s.Min == nil {
-		return out, true
+// There are no bounds if the upper bound cannot be truncated.
+func (s Summary) ChunkStatistics(desc ColumnDescriptor) *Statistics {
+	out := &Statistics{NullCount: new(s.Nulls)}
+	low, high, ok := truncateBounds(desc, s, maxChunkBoundBytes)
+	if s.Min == nil || !ok {
+		return out
 	}
 
-	low, high, ok := truncateBounds(desc, s, maxChunkBoundBytes)
 	out.Min, out.Max = bytes.Clone(low), bytes.Clone(high)
 	lowExact, highExact := len(low) == len(s.Min), len(s.Max) <= maxChunkBoundBytes
 	if !s.MaybeTruncated || !lowExact || !highExact {
 		out.MinExact, out.MaxExact = new(lowExact && !s.MaybeTruncated), new(highExact && !s.MaybeTruncated)
 	}
-	return out, ok
+	return out
 }
 
 // truncateBounds shortens BYTE_ARRAY bounds longer than limit so that they remain valid bounds.
@@ -217,7 +216,7 @@ func truncateBounds(desc ColumnDescriptor, s Summary, limit int) (low, high []by
 		low = low[:utf8Boundary(low, truncatedBoundBytes)]
 	}
 	if len(high) > limit {
-		high = incrementPrefix(high[:utf8Boundary(high, truncatedBoundBytes)])
+		high = IncrementPrefix(high[:utf8Boundary(high, truncatedBoundBytes)])
 	}
 	return low, high, high != nil
 }
@@ -232,9 +231,9 @@ func utf8Boundary(v []byte, limit int) int {
 	return limit
 }
 
-// incrementPrefix returns a short value greater than every value with the prefix, or nil if there
+// IncrementPrefix returns a short value greater than every value with the prefix, or nil if there
 // is none. Valid UTF-8 remains valid.
-func incrementPrefix(prefix []byte) []byte {
+func IncrementPrefix(prefix []byte) []byte {
 	for end := len(prefix); end > 0; {
 		r, size := utf8.DecodeLastRune(prefix[:end])
 		end -= size

@@ -64,8 +64,7 @@ func TestChunkStatistics_TruncatesBounds(t *testing.T) {
 		"\x01" + strings.Repeat("\xff", 5000),
 	} {
 		s := Summary{Min: []byte(long), Max: []byte(long)}
-		st, ok := s.ChunkStatistics(desc)
-		require.True(t, ok)
+		st := s.ChunkStatistics(desc)
 		assert.Less(t, len(st.Min), 100)
 		assert.Less(t, len(st.Max), 100)
 		assert.Negative(t, CompareValues(desc, st.Min, s.Min))
@@ -75,8 +74,7 @@ func TestChunkStatistics_TruncatesBounds(t *testing.T) {
 	}
 
 	s := Summary{Max: []byte(strings.Repeat("\xff", 5000)), Min: []byte("a")}
-	_, ok := s.ChunkStatistics(desc)
-	assert.False(t, ok, "no truncated upper bound exists")
+	assert.Nil(t, s.ChunkStatistics(desc).Max, "no truncated upper bound exists")
 	assert.Nil(t, NewColumnIndex(desc, []Summary{s}, []int{3}))
 }
 

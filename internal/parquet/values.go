@@ -74,6 +74,9 @@ func (c *ValueCodec) decodeIntegers(encoded []byte, desc ColumnDescriptor, n int
 	return nil
 }
 
+// maxExpandedBytes limits the values of a DELTA_BYTE_ARRAY page, unless the page is nearly as large.
+const maxExpandedBytes = 256 << 20
+
 func (c *ValueCodec) decodeStrings(encoded []byte, e Encoding, desc ColumnDescriptor, n int) (err error) {
 	c.strings.Reset()
 	if e == DeltaByteArray {
@@ -86,7 +89,7 @@ func (c *ValueCodec) decodeStrings(encoded []byte, e Encoding, desc ColumnDescri
 	}
 
 	// Shared prefixes let a small page represent an arbitrary amount of data.
-	if size := c.strings.PlainSize(); size > MaxPageBytes {
+	if size := c.strings.PlainSize(); size > max(maxExpandedBytes, 2*int64(len(encoded))) {
 		return &UnsupportedError{Rule: RulePageTooLarge, Detail: fmt.Sprintf("delta-encoded page expands to %d bytes", size)}
 	}
 	c.out = c.strings.appendPlain(c.out, desc.Type == ByteArray)

@@ -106,7 +106,7 @@ func TestValueCodec_EmptyDeltaStreams(t *testing.T) {
 }
 
 func TestValueCodec_RejectsExpandingPrefixes(t *testing.T) {
-	const size, n = 64 << 10, 2000
+	const size, n = 64 << 10, 5000
 	s := DeltaStrings{prefixes: slices.Repeat([]int64{size}, n), lengths: make([]int64, n), bytes: make([]byte, size)}
 	s.prefixes[0], s.lengths[0] = 0, size
 	_, err := new(ValueCodec).Decode(s.EncodePrefixed(nil), DeltaByteArray, ColumnDescriptor{Type: ByteArray}, n)

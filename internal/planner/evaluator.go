@@ -53,6 +53,9 @@ func (v *evaluator) hasEqualityBacklog(e *snapshot.Entry) bool {
 	return v.backlog[e]
 }
 
+// maxFileRows exceeds the row count of any real file, and keeps sums of row counts from overflowing.
+const maxFileRows = 1 << 40
+
 // skipReason returns why f cannot be rewritten, or "", and the limitation behind that, if any.
 func (v *evaluator) skipReason(f snapshot.File) (outcome.Limitation, string) {
 	switch {
@@ -60,6 +63,8 @@ func (v *evaluator) skipReason(f snapshot.File) (outcome.Limitation, string) {
 		return support.FileLimitation(f.Data), fmt.Sprintf("%s data files cannot be read", f.Data.FileFormat())
 	case len(f.Data.KeyMetadata()) > 0:
 		return outcome.LimitationEncryption, "encrypted data file"
+	case f.Data.FileSizeBytes() < 0 || f.Data.Count() < 0 || f.Data.Count() > maxFileRows:
+		return "", "its manifest entry has an impossible size or row count; run compactor check"
 	case v.snapshot.IsDuplicate(f.Data.FilePath()):
 		return "", reasonDuplicate
 	case f.Entry.Borrowed: // Its equality deletes may not be loaded.

@@ -170,34 +170,8 @@ func (g Group) sizeLimit(sortBytes int64) int64 {
 	return limit
 }
 
-// ReplannedBytes returns how many bytes of the group's outputs the next plan would rewrite again because
-// of their sizes. The outputs must belong to one partition.
-func (g Group) ReplannedBytes(outputs []iceberg.DataFile) int64 {
-	options := *g.options
-	options.RewriteAll = false
-	next := Group{options: &options, marks: make(map[string]mark, len(outputs))}
-
-	var candidates []snapshot.File
-	var oversized int64
-	for _, df := range outputs {
-		size := df.FileSizeBytes()
-		f, m := snapshot.File{Data: df}, mark{liveBytes: size, small: size < options.MinFileSize, large: options.isOversized(df)}
-		next.marks[df.FilePath()] = m
-		if m.small || m.large {
-			candidates = append(candidates, f)
-		}
-
-		// The limit on group size can put an oversized file into a group of its own.
-		if _, worthwhile := next.WithFiles([]snapshot.File{f}); worthwhile {
-			oversized += size
-		}
-	}
-
-	if all, worthwhile := next.WithFiles(candidates); worthwhile {
-		return all.Bytes
-	}
-	return oversized
-}
+// IsVoid reports whether a partition field is always null.
+func IsVoid(field iceberg.PartitionField) bool { return field.Transform.String() == "void" }
 
 // WriteOrder returns the order in which g's rows are written. Rows that span partitions are ordered
 // by partition first.
@@ -209,7 +183,7 @@ func (g Group) WriteOrder(tbl *table.Table) (rowsort.Order, error) {
 	var out rowsort.Order
 	spec := tbl.Spec()
 	for _, field := range spec.Fields() {
-		if field.Transform.String() == "void" {
+		if IsVoid(field) {
 			continue
 		}
 		key, err := rowsort.NewKey(tbl.Schema(), field.SourceID(), field.Transform)
@@ -289,22 +263,22 @@ func (g Group) split(sortBytes int64) (parts []Group) {
 
 // packPartition divides a partition's candidates into runs. The memory for deletes grows with a
 // group, so MaxSortBytes is lowered until every run fits. It never causes files to be skipped.
-func (g Group) packPartition(tbl *table.Table) (runs [][]snapshot.File, memoryBound bool) {
+func (g Group) packPartition() (runs [][]snapshot.File, memoryBound bool) {
 	smallest := g.sizeLimit(0)
 	limit := g.sizeLimit(g.options.MaxSortBytes)
 	for {
 		runs = g.pack(limit)
-		if limit == smallest || g.fitInMemory(tbl, runs) {
+		if limit == smallest || g.fitInMemory(runs) {
 			return runs, memoryBound
 		}
 		limit, memoryBound = max(smallest, min(limit, dataBytes(g.Files))/2), true
 	}
 }
 
-func (g Group) fitInMemory(tbl *table.Table, runs [][]snapshot.File) bool {
+func (g Group) fitInMemory(runs [][]snapshot.File) bool {
 	for _, files := range runs {
 		g.Files = files
-		if g.options.memorySkipReason(tbl, g) != "" {
+		if g.options.memorySkipReason(g) != "" {
 			return false
 		}
 	}

@@ -54,14 +54,14 @@ func (r *grouper) run() error {
 	candidates := 0
 	for _, all := range partitions {
 		candidates += len(all.Files)
-		runs, memoryBound := all.packPartition(r.tbl)
+		runs, memoryBound := all.packPartition()
 		before := len(p.Groups)
 		for _, files := range runs {
 			g, worthwhile := all.subgroup(files)
 			if !worthwhile {
 				continue
 			}
-			if reason := r.options.memorySkipReason(r.tbl, g); reason != "" {
+			if reason := r.options.memorySkipReason(g); reason != "" {
 				skipped.addGroup(g, reason)
 				continue
 			}
@@ -148,7 +148,7 @@ func (r *grouper) collectCandidates(skipped *Skips) ([]*Group, error) {
 	}
 
 	for _, g := range slices.Clone(out) {
-		if separate := r.overlaps.addTo(r.tbl, g, others[g]); separate != nil {
+		if separate := r.overlaps.addTo(g, others[g]); separate != nil {
 			out = append(out, separate)
 		}
 	}

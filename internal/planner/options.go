@@ -185,8 +185,8 @@ func (o Options) isOversized(df iceberg.DataFile) bool {
 }
 
 // memorySkipReason returns a reason if g does not fit in memory, or "".
-func (o Options) memorySkipReason(tbl *table.Table, g Group) string {
-	need := o.Reserved + Estimate(tbl, g, nil).Minimum()
+func (o Options) memorySkipReason(g Group) string {
+	need := o.Reserved + MinMemory(g)
 	if o.Memory == 0 || need <= o.Memory {
 		return ""
 	}

@@ -31,7 +31,7 @@ type overlapSelector struct {
 // If the result is too large for one group, the overlapping files are returned as a separate group.
 // Splitting by size would merge the unsorted files only with each other. Overlapping files that do
 // not fit in memory are left as they are, because merging them is optional.
-func (s *overlapSelector) addTo(tbl *table.Table, g *Group, others []snapshot.File) (separate *Group) {
+func (s *overlapSelector) addTo(g *Group, others []snapshot.File) (separate *Group) {
 	picked := s.pick(g.Files, others)
 	if len(picked) == 0 {
 		return nil
@@ -39,12 +39,12 @@ func (s *overlapSelector) addTo(tbl *table.Table, g *Group, others []snapshot.Fi
 
 	g.markOverlapping(picked)
 	all, _ := g.WithFiles(slices.Concat(g.Files, picked))
-	fits := s.options.memorySkipReason(tbl, all) == ""
+	fits := s.options.memorySkipReason(all) == ""
 	if _, worthwhile := g.WithFiles(g.Files); worthwhile && (all.Bytes > s.options.overlapBytes() || !fits) {
 		overlapGroup := *g
 		overlapGroup.Files = s.pick(nil, others)
 		g.markOverlapping(overlapGroup.Files)
-		if s.options.memorySkipReason(tbl, overlapGroup) == "" {
+		if s.options.memorySkipReason(overlapGroup) == "" {
 			return &overlapGroup
 		}
 	} else if fits {

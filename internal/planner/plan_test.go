@@ -14,7 +14,6 @@ import (
 	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/iceberg/support"
 	"compactor/internal/outcome"
-	"compactor/internal/parquet/rowsort"
 )
 
 const mib = 1 << 20
@@ -233,23 +232,30 @@ func TestPlan_SkipsOnlyUnreadableFiles(t *testing.T) {
 	assert.Equal(t, Skip{Subject: "file x.orc", Reason: "ORC data files cannot be read", Limitation: outcome.LimitationFileFormat, Files: 1, Bytes: 7}, p.Skipped[0])
 }
 
-// A group's minimum memory includes the sort buffer.
-func TestEstimate_SortBuffer(t *testing.T) {
+// A manifest entry can claim anything. Such a file must not keep the others from being compacted.
+func TestPlan_SkipsImpossibleEntries(t *testing.T) {
 	tbl := newTestTable(t, *iceberg.UnpartitionedSpec, nil)
-	g := Group{Bytes: 10 * mib}
-	plain := Estimate(tbl, g, nil)
-	g.Sorting.Keys = make([]rowsort.Key, 1)
-	sorted := Estimate(tbl, g, nil)
+	for name, c := range map[string]struct{ rows, size int64 }{"negative rows": {-1, 100}, "negative size": {1, -100}, "too many rows": {1 << 50, 100}} {
+		entry := dataEntry(t, tbl, name, 100, 1)
+		entry.File = claimedFile{entry.File, c.rows, c.size}
 
-	assert.EqualValues(t, WithGCHeadroom(minSortBytes), sorted.Minimum()-plain.Minimum())
-	for _, budget := range []int64{64 * mib, 256 * mib, 4096 * mib} {
-		a := sorted.Allocate(budget)
-		assert.LessOrEqual(t, a.Total, budget+1, "%d", budget)
-		assert.GreaterOrEqual(t, a.SortBytes, int64(minSortBytes))
-		assert.LessOrEqual(t, a.SortBytes, budget/2)
+		p := planEntries(t, tbl, append(dataEntries(t, tbl, 1, 1, 1, 1, 1, 1), entry), Options{})
+		require.Len(t, p.Groups, 1, name)
+		assert.Len(t, p.Groups[0].Files, 6, name)
+		require.Len(t, p.Skipped, 1, name)
+		assert.Contains(t, p.Skipped[0].Reason, "impossible", name)
 	}
-	assert.Zero(t, plain.Allocate(256*mib).SortBytes)
 }
+
+// claimedFile has values that iceberg-go's builder rejects.
+type claimedFile struct {
+	iceberg.DataFile
+
+	rows, size int64
+}
+
+func (f claimedFile) Count() int64         { return f.rows }
+func (f claimedFile) FileSizeBytes() int64 { return f.size }
 
 func TestPlan_SkipsUnknownTransform(t *testing.T) {
 	transform, err := iceberg.ParseTransform("zorder")
@@ -286,16 +292,4 @@ func TestNewRequest_InvalidOptions(t *testing.T) {
 		_, err := NewRequest(tbl, o)
 		assert.ErrorContains(t, err, wantErr)
 	}
-}
-
-// After partition evolution, rows are sorted by output partition regardless of the partition count.
-func TestEstimate_PartitionEvolution(t *testing.T) {
-	spec := iceberg.NewPartitionSpec(iceberg.PartitionField{SourceIDs: []int{2}, FieldID: 1000, Name: "s", Transform: iceberg.IdentityTransform{}})
-	tbl := newTestTable(t, spec, nil)
-	current := tbl.Spec()
-	g := Group{SpecID: current.ID(), Bytes: 905 * mib}
-
-	plain := Estimate(tbl, g, nil).Minimum()
-	g.SpecID = current.ID() + 1
-	assert.EqualValues(t, WithGCHeadroom(minSortBytes), Estimate(tbl, g, nil).Minimum()-plain)
 }

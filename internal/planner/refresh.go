@@ -33,7 +33,7 @@ func Refresh(tbl *table.Table, r Request, s *snapshot.Snapshot, p *Plan) (*Plan,
 			skipped.addGroup(g, fmt.Sprintf("an upsert job has started to use partition spec %d; the next run rewrites the files within that spec", g.SpecID))
 			continue
 		}
-		bound, reason, err := rebind(tbl, next.files, g)
+		bound, reason, err := rebind(next.files, g)
 		if err != nil {
 			return nil, fmt.Errorf("refresh %s: %w", g.Name(), err)
 		}
@@ -52,7 +52,7 @@ func Refresh(tbl *table.Table, r Request, s *snapshot.Snapshot, p *Plan) (*Plan,
 }
 
 // rebind rebuilds g from the entries of another snapshot, or returns a reason to skip it.
-func rebind(tbl *table.Table, v *evaluator, g Group) (Group, string, error) {
+func rebind(v *evaluator, g Group) (Group, string, error) {
 	files, marks := make([]snapshot.File, 0, len(g.Files)), make(map[string]mark, len(g.Files))
 	for i, f := range g.Files {
 		entry, live := v.snapshot.ByPath[f.Data.FilePath()]
@@ -78,5 +78,5 @@ func rebind(tbl *table.Table, v *evaluator, g Group) (Group, string, error) {
 	}
 
 	g.Files, g.marks = files, marks
-	return g, v.options.memorySkipReason(tbl, g), nil
+	return g, v.options.memorySkipReason(g), nil
 }

@@ -73,9 +73,9 @@ func TestPackPartition_ShrinksToFitDeletes(t *testing.T) {
 	for i, f := range g.Files {
 		g.Files[i].Applied.Positional = []*snapshot.Entry{dataEntry(t, tbl, f.Entry.Path()+"-deletes", 100, 1000)}
 	}
-	g.options.Memory = Estimate(tbl, g, nil).Minimum() - 1
+	g.options.Memory = MinMemory(g) - 1
 
-	runs, memoryBound := g.packPartition(tbl)
+	runs, memoryBound := g.packPartition()
 	require.Len(t, runs, 2)
 	require.True(t, memoryBound)
 }

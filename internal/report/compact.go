@@ -110,8 +110,8 @@ func writeCompact(line lineFunc, s result.Step) {
 		}
 		line("rows", "%s in - %s deleted = %s out%s", humanize.Comma(c.RowsIn), humanize.Comma(c.RowsDeleted),
 			humanize.Comma(c.RowsOut), formatVerification(c))
-		for _, u := range s.Engines {
-			line("engine", "%s", formatEngine(u))
+		if s.Pages != nil {
+			line("pages", "%s", formatPages(*s.Pages))
 		}
 		line("snapshot", "%s -> %s", formatSnapshotID(s.SnapshotBefore), formatSnapshotID(s.SnapshotAfter))
 		writeClaim(line, s)
@@ -119,21 +119,17 @@ func writeCompact(line lineFunc, s result.Step) {
 	writePlan(line, s.Plan)
 }
 
-// formatEngine lists an engine's nonzero counters, or the reason why splicing was not possible.
-func formatEngine(u result.EngineStats) string {
-	parts := []string{u.Engine, textfmt.Count(u.Groups, "group")}
-	if u.Reason != "" {
-		parts = append(parts, "not spliced: "+u.Reason)
-	}
-
+// formatPages lists the nonzero counters.
+func formatPages(u result.Pages) string {
+	var parts []string
 	addCount := func(n int64, noun, verb string) {
 		if n > 0 {
 			parts = append(parts, textfmt.Count(n, noun)+" "+verb)
 		}
 	}
-	addCount(u.PagesMoved, "page", "moved")
-	addCount(u.PagesRecompressed, "page", "recompressed")
-	addCount(u.PagesEncoded, "page", "encoded")
+	addCount(u.Moved, "page", "moved")
+	addCount(u.Recompressed, "page", "recompressed")
+	addCount(u.Encoded, "page", "encoded")
 	addCount(u.ChunksConverted, "column chunk", "converted")
 
 	addBytes := func(n int64, verb string) {
@@ -148,7 +144,7 @@ func formatEngine(u result.EngineStats) string {
 	for _, reason := range slices.Sorted(maps.Keys(u.NotCopied)) {
 		parts = append(parts, "no server-side copy: "+reason)
 	}
-	return strings.Join(parts, ", ")
+	return cmp.Or(strings.Join(parts, ", "), "none")
 }
 
 func writePlan(line lineFunc, p *result.Plan) {

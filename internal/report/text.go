@@ -19,7 +19,7 @@ import (
 
 // TextOptions controls the human-readable form of a report.
 type TextOptions struct {
-	Verbose bool // include engine counters, snapshot IDs and claim timings
+	Verbose bool // include page counters, snapshot IDs and claim timings
 	Width   int  // wrap lines at this many columns; 0 disables wrapping
 }
 

@@ -29,7 +29,7 @@ func TestReport_Render(t *testing.T) {
 		{
 			Step: result.StepCompact, Status: outcome.Done, Before: result.TableSize{Files: 1200}, SnapshotAfter: new(int64(987)),
 			Rewritten: result.Change{FilesIn: 1200, FilesOut: 1, BytesIn: 2048, BytesOut: 1024},
-			Engines:   []result.EngineStats{{Engine: "splice", Groups: 1, ChunksConverted: 1}},
+			Pages:     &result.Pages{ChunksConverted: 1},
 			Rounds:    []result.Round{{Committed: true}},
 		},
 		{Step: result.StepExpire, Status: outcome.Failed, Reason: "access denied", Expire: &result.Expire{Snapshots: []result.ExpiredSnapshot{{ID: 7}}}},
@@ -47,7 +47,7 @@ func TestReport_Render(t *testing.T) {
 Total: 1,200 files compacted (0s)
 `, render(TextOptions{}))
 
-	for _, detail := range []string{"none -> 987", "splice, 1 group, 1 column chunk converted\n", "1 round,"} {
+	for _, detail := range []string{"none -> 987", "pages     1 column chunk converted\n", "1 round,"} {
 		assert.Contains(t, render(TextOptions{Verbose: true}), detail)
 	}
 	for line := range strings.SplitSeq(render(TextOptions{Width: 30}), "\n") {
@@ -92,30 +92,12 @@ func TestReport_OmitsRepetition(t *testing.T) {
 	assert.Contains(t, verbose.String(), "no old snapshots")
 }
 
-func TestFormatEngine_OmitsZeroCounts(t *testing.T) {
-	engines := []result.EngineStats{
-		{
-			Engine: "splice", Groups: 2, Files: 12, Bytes: 1200,
-			PagesMoved: 1001, PagesRecompressed: 6, PagesEncoded: 54, ChunksConverted: 7,
-			BytesMoved: 4 << 20, BytesEncoded: 1 << 20, BytesCopied: 9 << 20, NotCopied: map[string]int{"rows were deleted": 2},
-		},
-		{Engine: "general", Reason: "files of an old partition spec", Groups: 2, Files: 6, Bytes: 140},
-		{Engine: "general", Reason: "unsupported or corrupt file", Groups: 1, Files: 3, Bytes: 70},
-		{Engine: "general", Groups: 1, Files: 3, Bytes: 70},
+func TestFormatPages_OmitsZeroCounts(t *testing.T) {
+	all := result.Pages{
+		Moved: 1001, Recompressed: 6, Encoded: 54, ChunksConverted: 7,
+		BytesMoved: 4 << 20, BytesEncoded: 1 << 20, BytesCopied: 9 << 20, NotCopied: map[string]int{"rows were deleted": 2},
 	}
-
-	var lines []string
-	for _, u := range engines {
-		lines = append(lines, formatEngine(u))
-	}
-	assert.Equal(t, []string{
-		"splice, 2 groups, 1,001 pages moved, 6 pages recompressed, " +
-			"54 pages encoded, 7 column chunks converted, 4.0 MiB moved, 1.0 MiB encoded, " +
-			"9.0 MiB copied server-side, no server-side copy: rows were deleted",
-		"general, 2 groups, not spliced: files of an old partition spec",
-		"general, 1 group, not spliced: unsupported or corrupt file",
-		"general, 1 group",
-	}, lines)
-	assert.Equal(t, "splice, 1 group, 2 column chunks converted, 10 B encoded",
-		formatEngine(result.EngineStats{Engine: "splice", Groups: 1, ChunksConverted: 2, BytesEncoded: 10}))
+	assert.Equal(t, "1,001 pages moved, 6 pages recompressed, 54 pages encoded, 7 column chunks converted, 4.0 MiB moved, 1.0 MiB encoded, "+
+		"9.0 MiB copied server-side, no server-side copy: rows were deleted", formatPages(all))
+	assert.Equal(t, "2 column chunks converted, 10 B encoded", formatPages(result.Pages{ChunksConverted: 2, BytesEncoded: 10}))
 }

@@ -1,7 +1,5 @@
 package result
 
-import "slices"
-
 // TableSize counts the live data files of the snapshot used for planning.
 type TableSize struct {
 	Files int   `json:"files"`
@@ -41,20 +39,13 @@ func (c *Change) Add(o Change) {
 	c.RowsOut += o.RowsOut
 }
 
-// EngineStats sums the work of the file groups that have the same engine and Reason.
-type EngineStats struct {
-	Engine string `json:"engine"`
-	// Reason explains why the splice engine could not be used.
-	Reason string `json:"reason,omitempty"`
-	Groups int    `json:"groups"`
-	Files  int    `json:"files"`
-	Bytes  int64  `json:"bytes"`
-	// The page counters classify the splice engine's output pages: copied verbatim (moved), copied
-	// with another codec (recompressed), or built from decoded rows (encoded). They are zero for the
-	// general engine.
-	PagesMoved        int64 `json:"pages_moved"`
-	PagesRecompressed int64 `json:"pages_recompressed"`
-	PagesEncoded      int64 `json:"pages_encoded"`
+// Pages counts how the pages of a compaction's outputs were produced.
+type Pages struct {
+	// A page is copied verbatim (moved), copied with another codec (recompressed), or built from decoded
+	// rows (encoded).
+	Moved        int64 `json:"moved"`
+	Recompressed int64 `json:"recompressed"`
+	Encoded      int64 `json:"encoded"`
 	// ChunksConverted counts the column chunks whose pages could not be moved because of schema
 	// evolution, default values or row lineage.
 	ChunksConverted int64 `json:"chunks_converted"`
@@ -67,30 +58,25 @@ type EngineStats struct {
 	NotCopied   map[string]int `json:"not_copied,omitempty"`
 }
 
-// AddEngine adds more to the entry for its engine and reason.
-func (s *Step) AddEngine(more EngineStats) {
-	i := slices.IndexFunc(s.Engines, func(u EngineStats) bool { return u.Engine == more.Engine && u.Reason == more.Reason })
-	if i < 0 {
-		i = len(s.Engines)
-		s.Engines = append(s.Engines, EngineStats{Engine: more.Engine, Reason: more.Reason})
+// AddPages adds more to the step's counts.
+func (s *Step) AddPages(more Pages) {
+	if s.Pages == nil {
+		s.Pages = &Pages{}
 	}
 
-	u := &s.Engines[i]
-	u.Groups += more.Groups
-	u.Files += more.Files
-	u.Bytes += more.Bytes
-	u.PagesMoved += more.PagesMoved
-	u.PagesRecompressed += more.PagesRecompressed
-	u.PagesEncoded += more.PagesEncoded
-	u.ChunksConverted += more.ChunksConverted
-	u.BytesMoved += more.BytesMoved
-	u.BytesEncoded += more.BytesEncoded
-	u.BytesCopied += more.BytesCopied
+	p := s.Pages
+	p.Moved += more.Moved
+	p.Recompressed += more.Recompressed
+	p.Encoded += more.Encoded
+	p.ChunksConverted += more.ChunksConverted
+	p.BytesMoved += more.BytesMoved
+	p.BytesEncoded += more.BytesEncoded
+	p.BytesCopied += more.BytesCopied
 	for reason, n := range more.NotCopied {
-		if u.NotCopied == nil {
-			u.NotCopied = make(map[string]int)
+		if p.NotCopied == nil {
+			p.NotCopied = make(map[string]int)
 		}
-		u.NotCopied[reason] += n
+		p.NotCopied[reason] += n
 	}
 }
 

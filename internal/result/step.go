@@ -30,7 +30,7 @@ type Step struct {
 	SortNotes         []string           `json:"sort_notes,omitempty"` // what weakens or prolongs the sort, and how to avoid it
 	OverlapBefore     []sortorder.Depth  `json:"overlap_before,omitempty"`
 	OverlapAfter      []sortorder.Depth  `json:"overlap_after,omitempty"` // overlap of data files in that order
-	Engines           []EngineStats      `json:"engines,omitempty"`
+	Pages             *Pages             `json:"pages,omitempty"`
 	DeletesRemoved    int                `json:"delete_files_removed"`
 	ManifestsRepaired int                `json:"manifests_repaired"` // malformed manifests that were rewritten
 	DeletesAdded      int                `json:"delete_files_written,omitempty"`
@@ -132,10 +132,8 @@ func (s Step) ContinuedBy(next Step) Step {
 	next.KeptFiles = slices.Concat(s.KeptFiles, next.KeptFiles)
 	next.ConcurrentCommits = slices.Concat(s.ConcurrentCommits, next.ConcurrentCommits)
 
-	engines := slices.Concat(s.Engines, next.Engines)
-	next.Engines = nil
-	for _, stats := range engines {
-		next.AddEngine(stats)
+	if s.Pages != nil {
+		next.AddPages(*s.Pages)
 	}
 	return next
 }

@@ -63,13 +63,12 @@ type CompactOptions struct {
 	// ClusterBy is a comma-separated list of columns to cluster by. It cannot be combined with SortBy.
 	ClusterBy string
 
-	// Engine is "auto" (the default), which copies encoded pages where it can, or "general".
-	Engine string
 	// Recompress also recompresses copied pages whose codec is not the table's.
 	Recompress bool
 	// ServerSideCopy selects when the object store copies row groups: "auto" (the default), "always" or "never".
 	ServerSideCopy string
-	// Verify compares the values of all rows before each commit, in addition to their number.
+	// Verify compares the values of all rows before each commit, in addition to their number. It also checks the
+	// bounds, counts, page indexes and Bloom filters of the outputs.
 	Verify bool
 
 	// Unclaimed holds the claim only for each round's commit, not for the rewrite. Groups that other
@@ -162,7 +161,7 @@ func (m *Maintainer) planOptions(o CompactOptions) planner.Options {
 func (m *Maintainer) rewriter(ctx context.Context, o CompactOptions) *engine.Rewriter {
 	options := engine.Options{
 		Memory: max(0, m.Memory-o.Resources.ReservedMemory), Parallel: o.Resources.Parallel, TempDir: m.TempDir, Logger: m.Log,
-		Engine: o.Engine, Recompress: o.Recompress, ServerSideCopy: splice.CopyMode(o.ServerSideCopy), Verify: o.Verify,
+		Recompress: o.Recompress, ServerSideCopy: splice.CopyMode(o.ServerSideCopy), Verify: o.Verify,
 	}
 	if o.Progress != nil {
 		options.Progress = func(p engine.Progress) { o.Progress(Progress(p)) }

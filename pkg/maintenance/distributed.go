@@ -57,7 +57,7 @@ func (m *Maintainer) Tasks(ctx context.Context, tbl *table.Table, o CompactOptio
 func (m *Maintainer) Work(ctx context.Context, current *table.Table, tasks []Task, o CompactOptions, done func(TaskResult) error) error {
 	if len(tasks) > 0 {
 		settings := tasks[0].Rewrite
-		o.Engine, o.Recompress, o.ServerSideCopy = settings.Engine, settings.Recompress, settings.StoreCopy
+		o.Recompress, o.ServerSideCopy = settings.Recompress, settings.StoreCopy
 	}
 	return distributed.Work(ctx, m.distributedOptions(ctx, current, o), current, tasks, done)
 }
@@ -103,6 +103,6 @@ func (m *Maintainer) CompactShard(ctx context.Context, tbl *table.Table, o Compa
 func (m *Maintainer) distributedOptions(ctx context.Context, tbl *table.Table, o CompactOptions) distributed.Options {
 	return distributed.Options{
 		Commit: m.commitConfig(), Rewriter: m.rewriter(ctx, o), Compact: m.compactOptions(tbl, o),
-		Rewrite: distributed.RewriteSettings{Engine: o.Engine, Recompress: o.Recompress, StoreCopy: o.ServerSideCopy},
+		Rewrite: distributed.RewriteSettings{Recompress: o.Recompress, StoreCopy: o.ServerSideCopy},
 	}
 }

@@ -37,7 +37,7 @@ type StatisticsOptions struct {
 // error. Calling Statistics again is safe, and does nothing after a success.
 func (m *Maintainer) Statistics(ctx context.Context, tbl *table.Table, o StatisticsOptions) (Result, error) {
 	rep, err := statistics.Run(ctx, m.commitConfig(), tbl, statistics.Options{
-		Columns: o.Columns, NoPartitions: o.NoPartitions, Memory: m.Memory, TempDir: m.TempDir, DryRun: o.DryRun, Progress: o.Progress,
+		Columns: o.Columns, NoPartitions: o.NoPartitions, Memory: m.Memory, DryRun: o.DryRun, Progress: o.Progress,
 	})
 	return explain(tbl, rep, err)
 }

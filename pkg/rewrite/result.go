@@ -44,7 +44,7 @@ type Result struct {
 
 // GroupResult is the outcome of rewriting one group.
 type GroupResult struct {
-	// Group omits the inputs in Skipped, whose contents turned out to be unsupported.
+	// Group omits the inputs in Skipped, which turned out to be missing, corrupt or unsupported.
 	Group   Group
 	Skipped []Skip
 	// Outputs are the new data files.
@@ -60,7 +60,7 @@ func (r *Result) Groups() []GroupResult {
 	out := make([]GroupResult, len(r.groups))
 	for i, res := range r.groups {
 		out[i] = GroupResult{
-			Group: describeGroup(res.Group), Skipped: describeSkips(res.Skipped), Outputs: slices.Clone(res.Outputs),
+			Group: describeGroup(res.Group), Skipped: describeSkips(engine.SkipReasons(res.Skipped, error.Error)), Outputs: slices.Clone(res.Outputs),
 			RowsDeleted: res.RowsDeleted, RowsOut: res.RowsOut, Err: res.Err,
 		}
 	}

@@ -1,115 +1,134 @@
 package datafile
 
 import (
+	"bytes"
+	"encoding/binary"
 	"fmt"
-	"maps"
-	"slices"
+	"math"
+	"unicode/utf8"
 
-	"github.com/apache/arrow-go/v18/arrow"
-	"github.com/apache/arrow-go/v18/parquet"
-	"github.com/apache/arrow-go/v18/parquet/metadata"
 	"github.com/apache/iceberg-go"
-	"github.com/apache/iceberg-go/table"
 
-	spliceparquet "compactor/internal/parquet"
+	"compactor/internal/iceberg/property"
+	"compactor/internal/parquet"
+	"compactor/internal/parquet/splice"
 )
 
-// Output holds the attributes of a written file that its footer does not record.
+// Output holds the attributes of a written file that its metrics do not have.
 type Output struct {
 	Path        string
-	Bytes       int64
+	Spec        iceberg.PartitionSpec
 	Partition   map[int]any
-	NaNs        map[int]int64
-	SortOrderID int // sort order ID
+	SortOrderID int
+	// Modes has the metrics mode of each field, by ID. Other fields have DefaultMode.
+	Modes       map[int]string
+	DefaultMode string
 }
 
-// NewDataFile returns the manifest entry of a Parquet file, using the table's metrics modes.
-func NewDataFile(tbl *table.Table, schema *iceberg.Schema, footer *metadata.FileMetaData, o Output) (iceberg.DataFile, error) {
-	df, err := table.DataFileFromMetadata(table.DataFileArgs{
-		Schema: schema, Spec: tbl.Spec(), Format: iceberg.ParquetFile, Metadata: footer,
-		FilePath: o.Path, FileSize: o.Bytes, Content: iceberg.EntryContentData,
-		PartitionValues: o.Partition, Properties: tbl.Properties(), FormatVersion: tbl.Metadata().Version(),
-	})
-	if err != nil {
-		return nil, fmt.Errorf("describe output %s: %w", o.Path, err)
-	}
-	return CompleteMetrics(tbl, df, footer, o)
-}
-
-// CompleteMetrics adds NaN counts, the bounds of struct fields and the sort order ID (0 if unsorted) to a
-// manifest entry from iceberg-go. tbl is the result of WriterTables.Get.
-//
-// It also removes bounds that do not cover all rows. arrow-go omits a column chunk's minimum or
-// maximum if it exceeds 4096 bytes, and iceberg-go (v0.7.0) then derives the file's bound from the other
-// row groups, so that scans would miss rows. The bounds of variants can be wrong in the same way, and
-// those of UUIDs can be ambiguous.
-func CompleteMetrics(tbl *table.Table, df iceberg.DataFile, footer *metadata.FileMetaData, o Output) (iceberg.DataFile, error) {
+// NewDataFile returns the manifest entry of a data file. Like Iceberg Java, it records no bounds for
+// fields inside lists and maps.
+func NewDataFile(o Output, m splice.Metrics) (iceberg.DataFile, error) {
+	sizes, values, nulls, nans := map[int]int64{}, map[int]int64{}, map[int]int64{}, map[int]int64{}
 	lower, upper := map[int][]byte{}, map[int][]byte{}
-	maps.Copy(lower, df.LowerBoundValues())
-	maps.Copy(upper, df.UpperBoundValues())
-	if hasStructs(tbl.Schema()) {
-		if err := addStructBounds(tbl, df, footer, lower, upper); err != nil {
-			return nil, fmt.Errorf("describe output %s: %w", o.Path, err)
+	for _, c := range m.Columns {
+		mode, found := o.Modes[c.ID]
+		if !found {
+			mode = o.DefaultMode
+		}
+		if c.Type == nil || mode == "none" {
+			continue
+		}
+
+		sizes[c.ID], values[c.ID], nulls[c.ID] = c.Size, c.Values, c.Nulls
+		if c.HasNaNCount {
+			nans[c.ID] = c.NaNs
+		}
+		if mode == "counts" || c.Descriptor.MaxRep > 0 {
+			continue
+		}
+
+		low, high := bounds(c, property.TruncateLength(mode))
+		if low != nil {
+			lower[c.ID] = low
+		}
+		if high != nil {
+			upper[c.ID] = high
 		}
 	}
 
-	if footer.NumRowGroups() > 1 {
-		for id := range columnsMissingMinMax(footer) {
-			delete(lower, id)
-			delete(upper, id)
-		}
-	}
-
-	sc := tbl.Schema()
-	for _, id := range slices.AppendSeq(slices.Collect(maps.Keys(lower)), maps.Keys(upper)) {
-		t, _ := sc.FindTypeByID(id)
-		if t == (iceberg.VariantType{}) || t == (iceberg.UUIDType{}) && spliceparquet.UUIDBoundsAreAmbiguous(lower[id], upper[id]) {
-			delete(lower, id)
-			delete(upper, id)
-		}
-	}
-
-	for id := range upper { // iceberg-go treats an empty lower bound as missing.
-		if t, _ := sc.FindTypeByID(id); lower[id] == nil && (t == iceberg.PrimitiveTypes.String || t == iceberg.PrimitiveTypes.Binary) {
-			lower[id] = []byte{}
-		}
-	}
-
-	out, err := iceberg.NewDataFileBuilder(tbl.Spec(), df.ContentType(), o.Path, df.FileFormat(), df.Partition(), nil, nil, df.Count(), o.Bytes)
+	b, err := iceberg.NewDataFileBuilder(o.Spec, iceberg.EntryContentData, o.Path, iceberg.ParquetFile, o.Partition, nil, nil, m.Rows, m.Size)
 	if err != nil {
 		return nil, fmt.Errorf("describe output %s: %w", o.Path, err)
 	}
-	out.LowerBoundValues(lower).UpperBoundValues(upper).ColumnSizes(df.ColumnSizes()).ValueCounts(df.ValueCounts()).
-		NullValueCounts(df.NullValueCounts()).NaNValueCounts(filterNaNCounts(df, o.NaNs)).SplitOffsets(df.SplitOffsets()).SortOrderID(o.SortOrderID)
-
-	return out.Build(), nil
+	return b.ColumnSizes(sizes).ValueCounts(values).NullValueCounts(nulls).NaNValueCounts(nans).
+		LowerBoundValues(lower).UpperBoundValues(upper).SplitOffsets(m.SplitOffsets).SortOrderID(o.SortOrderID).Build(), nil
 }
 
-// columnsMissingMinMax returns the field IDs of the byte array columns for which some row group
-// has non-null values but lacks the minimum or the maximum.
-func columnsMissingMinMax(footer *metadata.FileMetaData) map[int]struct{} {
-	out := make(map[int]struct{})
-	for _, group := range footer.RowGroups {
-		for pos, chunk := range group.Columns {
-			leaf := footer.Schema.Column(pos)
-			if t := leaf.PhysicalType(); t != parquet.Types.ByteArray && t != parquet.Types.FixedLenByteArray {
-				continue
-			}
-			s := chunk.MetaData.Statistics
-			if s != nil && (s.IsSetMinValue() && s.IsSetMaxValue() || s.IsSetNullCount() && s.GetNullCount() == chunk.MetaData.NumValues) {
-				continue
-			}
-			out[int(leaf.SchemaNode().FieldID())] = struct{}{}
+// bounds returns the serialized bounds of a column, each of which may be nil. Strings and binary values are
+// truncated to the given length, unless that is 0.
+func bounds(c splice.ColumnMetrics, length int) (lower, upper []byte) {
+	if box := c.Box; box.HasPoints && !box.Unknown {
+		return encodePoint(box.MinX, box.MinY), encodePoint(box.MaxX, box.MaxY)
+	}
+	if c.Min == nil {
+		return nil, nil
+	}
+
+	lower, upper = c.AppendSerialized([]byte{}, c.Min), c.AppendSerialized([]byte{}, c.Max)
+	switch c.Type.(type) {
+	case iceberg.VariantType:
+		return nil, nil
+	case iceberg.UUIDType:
+		if parquet.UUIDBoundsAreAmbiguous(lower, upper) {
+			return nil, nil
 		}
+	case iceberg.StringType:
+		return truncateStrings(lower, upper, length)
+	case iceberg.BinaryType:
+		return truncateBinary(lower, upper, length)
 	}
-	return out
+	return lower, upper
 }
 
-// AverageRowBytes returns the average decoded size of a row, in bytes.
-func AverageRowBytes(rec arrow.RecordBatch) int64 {
-	var total int64
-	for _, col := range rec.Columns() {
-		total += int64(col.Data().SizeInBytes())
+func encodePoint(x, y float64) []byte {
+	return binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(nil, math.Float64bits(x)), math.Float64bits(y))
+}
+
+// truncateStrings counts characters. It drops bounds that are not UTF-8, which Iceberg Java cannot decode.
+func truncateStrings(lower, upper []byte, length int) (_, _ []byte) {
+	if !utf8.Valid(lower) || !utf8.Valid(upper) {
+		return nil, nil
 	}
-	return total / max(1, rec.NumRows())
+	prefix := func(s []byte) []byte {
+		characters := 0
+		for i := range string(s) {
+			if characters++; length > 0 && characters > length {
+				return s[:i]
+			}
+		}
+		return s
+	}
+
+	if short := prefix(upper); len(short) < len(upper) {
+		upper = parquet.IncrementPrefix(short)
+	}
+	return prefix(lower), upper
+}
+
+func truncateBinary(lower, upper []byte, length int) (_, _ []byte) {
+	if length == 0 {
+		return lower, upper
+	}
+	if lower = lower[:min(len(lower), length)]; len(upper) <= length {
+		return lower, upper
+	}
+
+	for upper = upper[:length]; bytes.HasSuffix(upper, []byte{0xff}); {
+		upper = upper[:len(upper)-1]
+	}
+	if len(upper) == 0 {
+		return lower, nil
+	}
+	upper[len(upper)-1]++
+	return lower, upper
 }

@@ -1,188 +1,146 @@
 package datafile
 
 import (
+	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
 
-	"github.com/apache/arrow-go/v18/parquet"
 	"github.com/apache/arrow-go/v18/parquet/compress"
-	"github.com/apache/arrow-go/v18/parquet/schema"
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/iceberg/metadatajson"
 	"compactor/internal/iceberg/property"
 	"compactor/internal/iceberg/sortorder"
+	"compactor/internal/parquet"
+	"compactor/internal/parquet/column"
+	"compactor/internal/parquet/schema"
+	"compactor/internal/parquet/splice"
 )
 
 const (
-	minBloomBytes = 32
-	maxBloomBytes = 128 << 20
-	// bloomCandidates is the number of Bloom filter sizes to try, each half the previous size.
-	bloomCandidates = 15
-	minPageBytes    = 4 << 10
-	// minPageRows and maxPageRows bound the number of values written between checks of the page
-	// size and of the dictionary's effectiveness.
-	minPageRows          = 32
-	maxPageRows          = 20_000
-	defaultPageBytes     = table.ParquetPageSizeBytesDefault
-	defaultRowGroupBytes = int64(table.ParquetRowGroupSizeBytesDefault)
+	// createdBy is the created_by value of outputs, versioned separately from compactor. Java readers
+	// reject some DELTA_BYTE_ARRAY pages from any writer with no version or a version below 1.8
+	// (PARQUET-246). Files written by version 2.0 may have incorrect bounds.
+	createdBy = "compactor version 2.1.0 (build splice)"
+	// smallPageBytes is the compressed size below which pages are merged. See docs/performance.md for
+	// measurements.
+	smallPageBytes = 16 << 10
+	// defaultZstdLevel is the fastest level, which takes 25% less time and produces files that are just as small.
+	defaultZstdLevel = 1
+
+	defaultBloomRate = 0.01
+	maxBloomBytes    = 128 << 20
 )
 
-// LeafColumn is a column of a Parquet file.
-type LeafColumn struct {
-	Ordinal int
-	path    string // Parquet path, including the extra levels of lists and maps
+var codecs = map[string]parquet.Codec{
+	"uncompressed": parquet.Uncompressed, "snappy": parquet.Snappy, "gzip": parquet.Gzip,
+	"brotli": parquet.Brotli, "zstd": parquet.Zstd, "lz4_raw": parquet.LZ4Raw,
 }
 
-// LeafColumns returns the columns of a file by field ID. Table properties refer to columns by
-// schema name, which can differ from the Parquet path.
-func LeafColumns(sc *schema.Schema) map[int]LeafColumn {
-	out := make(map[int]LeafColumn, sc.NumColumns())
-	for i := range sc.NumColumns() {
-		leaf := sc.Column(i)
-		out[int(leaf.SchemaNode().FieldID())] = LeafColumn{i, leaf.Path()}
+// BaseOptions returns the writer options that do not depend on a schema. The codec pool is new.
+func BaseOptions(props iceberg.Properties) (splice.Options, error) {
+	codec, known := codecs[property.CodecName(props)]
+	if !known { // Planning skips such a table.
+		return splice.Options{}, fmt.Errorf("%s is %q, which cannot be written", property.CompressionCodecKey, property.CodecName(props))
 	}
-	return out
-}
-
-// fileSizes holds the sizes from which the writer's limits are derived.
-type fileSizes struct {
-	groupRows        int64 // maximum rows per row group
-	groupBytes       int64 // approximate row group size
-	columns          int64
-	widestValueBytes int64 // average value size of the widest column, in bytes
-}
-
-// parquetProperties converts table properties to file-level Parquet writer properties.
-func parquetProperties(props iceberg.Properties, s fileSizes) ([]parquet.WriterProperty, error) {
-	codec, err := CodecOf(props)
-	if err != nil {
-		return nil, err
+	level := compress.DefaultCompressionLevel
+	if codec == parquet.Zstd {
+		level = defaultZstdLevel
 	}
 
-	// Buffered pages do not count toward the row group limit, so keep their total well below it.
-	page := min(int64(props.GetInt(table.ParquetPageSizeBytesKey, defaultPageBytes)),
-		max(minPageBytes, s.groupBytes/(4*max(1, s.columns))))
-	pageRows := min(maxPageRows, int64(props.GetInt(table.ParquetPageRowLimitKey, table.ParquetPageRowLimitDefault)))
-
-	return []parquet.WriterProperty{
-		parquet.WithMaxRowGroupLength(s.groupRows),
-		parquet.WithDataPageSize(page),
-		parquet.WithDataPageVersion(PageVersion(props)),
-		parquet.WithBatchSize(max(minPageRows, min(pageRows, page/max(1, s.widestValueBytes)))),
-		parquet.WithDictionaryPageSizeLimit(int64(props.GetInt(table.ParquetDictSizeBytesKey, table.ParquetDictSizeBytesDefault))),
-		parquet.WithCompression(codec),
-		parquet.WithCompressionLevel(props.GetInt(property.CompressionLevelKey, compress.DefaultCompressionLevel)),
-		parquet.WithPageIndexEnabled(true),
+	// The default is v1, as in Iceberg Java. Velox and fastparquet cannot read nested columns from v2 pages.
+	isV2 := slices.Contains([]string{"v2", "2", "parquet_2_0"}, strings.ToLower(props[table.ParquetPageVersionKey]))
+	return splice.Options{
+		CreatedBy: createdBy, NoDictionary: !property.Bool(props, property.DictEnabledKey, true),
+		Column: column.Options{
+			Codecs: parquet.NewCodecPool(codec, props.GetInt(property.CompressionLevelKey, level)), Codec: codec, V2: isV2,
+			PageBytes:       props.GetInt(table.ParquetPageSizeBytesKey, table.ParquetPageSizeBytesDefault),
+			PageRows:        props.GetInt(table.ParquetPageRowLimitKey, table.ParquetPageRowLimitDefault),
+			DictionaryBytes: props.GetInt(table.ParquetDictSizeBytesKey, table.ParquetDictSizeBytesDefault),
+			SmallPageBytes:  smallPageBytes,
+		},
 	}, nil
 }
 
-func rowGroupBytes(props iceberg.Properties) int64 {
-	n, err := strconv.ParseInt(props[table.ParquetRowGroupSizeBytesKey], 10, 64)
-	if err != nil || n < 1 {
-		return defaultRowGroupBytes
+// WriterOptions returns the writer options for a table's data files, whose fields are those of stored.
+func WriterOptions(tbl *table.Table, stored *iceberg.Schema) (splice.Options, error) {
+	props, sc := tbl.Properties(), tbl.Schema()
+	o, err := BaseOptions(props)
+	if err != nil {
+		return o, err
 	}
-	return n
-}
-
-// columnProperties converts per-column table properties to Parquet writer properties. Like other
-// writers, it ignores unknown column names.
-func columnProperties(props iceberg.Properties, sc *iceberg.Schema, leaves map[int]LeafColumn) []parquet.WriterProperty {
-	out := []parquet.WriterProperty{parquet.WithDictionaryDefault(property.Bool(props, property.DictEnabledKey, true))}
-	for _, id := range slices.Sorted(maps.Keys(leaves)) {
-		// Abandon a dictionary that saves no space, regardless of the codec.
-		out = append(out, parquet.WithDictionaryCostFallbackFor(leaves[id].path, true))
+	encoded, err := metadatajson.MarshalSchema(sc)
+	if err != nil {
+		return o, fmt.Errorf("encode table schema: %w", err)
 	}
+	o.KeyValues = []parquet.KeyValue{{Key: "iceberg.schema", Value: string(encoded)}}
 
-	for _, key := range slices.Sorted(maps.Keys(props)) {
-		name, found := strings.CutPrefix(key, property.DictColumnPrefix)
-		if path := columnPath(sc, leaves, name); found && path != "" {
-			out = append(out, parquet.WithDictionaryFor(path, strings.EqualFold(props[key], "true")))
-		}
-		name, found = strings.CutPrefix(key, property.BloomColumnPrefix)
-		if path := columnPath(sc, leaves, name); found && path != "" && strings.EqualFold(props[key], "true") {
-			out = append(out, bloomProperties(props, name, path)...)
+	output, err := schema.New(stored)
+	if err != nil {
+		return o, err
+	}
+	o.Fields = make(map[int]splice.FieldOptions)
+	for _, c := range output.Columns() {
+		if name, isField := sc.FindColumnName(c.ID); isField && !c.Type.Equals(iceberg.VariantType{}) {
+			o.Fields[c.ID] = fieldOptions(props, columnNames(sc, c, name), o.NoDictionary)
 		}
 	}
-
-	limit := int64(props.GetInt(table.ParquetBloomFilterMaxBytesKey, table.ParquetBloomFilterMaxBytesDefault))
-	return append(out, parquet.WithMaxBloomFilterBytes(max(minBloomBytes, min(maxBloomBytes, limit))))
+	return o, nil
 }
 
-// bloomProperties enables a Bloom filter sized for the distinct values of each row group, up to
-// the table's limit. A distinct value count in the table properties takes precedence.
-func bloomProperties(props iceberg.Properties, name, path string) []parquet.WriterProperty {
-	out := []parquet.WriterProperty{
-		parquet.WithBloomFilterEnabledFor(path, true),
-		parquet.WithAdaptiveBloomFilterEnabledFor(path, true),
-		parquet.WithBloomFilterCandidatesFor(path, bloomCandidates),
+// columnNames returns the names by which properties can refer to a column: the field's, the short form
+// without "element" or "value", and the Parquet path.
+func columnNames(sc *iceberg.Schema, c schema.Column, name string) []string {
+	names := []string{name}
+	short := strings.NewReplacer(".element.", ".", ".value.", ".").Replace(name)
+	for _, other := range []string{short, c.Name()} {
+		if f, isField := sc.FindFieldByName(other); !isField || f.ID == c.ID {
+			names = append(names, other)
+		}
+	}
+	return names
+}
+
+func fieldOptions(props iceberg.Properties, names []string, noDictionary bool) splice.FieldOptions {
+	get := func(prefix string) (value string) {
+		for _, name := range names {
+			value = cmp.Or(value, props[prefix+name])
+		}
+		return value
+	}
+
+	o := splice.FieldOptions{NoDictionary: noDictionary}
+	if enabled := get(property.DictColumnPrefix); enabled != "" {
+		o.NoDictionary = !strings.EqualFold(enabled, "true")
+	}
+	if !strings.EqualFold(get(property.BloomColumnPrefix), "true") {
+		return o
 	}
 
 	// Invalid values were already reported when the table was validated.
-	if rate, err := strconv.ParseFloat(props[property.BloomRatePrefix+name], 64); err == nil {
-		out = append(out, parquet.WithBloomFilterFPPFor(path, rate))
+	limit := props.GetInt(table.ParquetBloomFilterMaxBytesKey, table.ParquetBloomFilterMaxBytesDefault)
+	o.Bloom = &column.BloomOptions{FalsePositiveRate: defaultBloomRate, MaxBytes: min(int64(limit), maxBloomBytes)}
+	if rate, err := strconv.ParseFloat(get(property.BloomRatePrefix), 64); err == nil && rate > 0 && rate < 1 {
+		o.Bloom.FalsePositiveRate = rate
 	}
-	if values, err := strconv.ParseInt(props[property.BloomValuesPrefix+name], 10, 32); err == nil {
-		out = append(out, parquet.WithBloomFilterNDVFor(path, values))
+	if values, err := strconv.ParseInt(get(property.BloomValuesPrefix), 10, 64); err == nil && values > 0 {
+		o.Bloom.Distinct = values
 	}
-	return out
+	return o
 }
 
-// columnPath returns the Parquet path for a schema name or Parquet path, or "" if it is unknown.
-func columnPath(sc *iceberg.Schema, leaves map[int]LeafColumn, name string) string {
-	field, found := sc.FindFieldByName(name)
-	if found && name != "" {
-		return leaves[field.ID].path
-	}
-
-	for _, leaf := range leaves {
-		if leaf.path == name {
-			return name
-		}
-	}
-	return ""
-}
-
-// CodecOf returns the table's compression codec. Planning skips tables with an unknown codec.
-func CodecOf(props iceberg.Properties) (codec compress.Compression, err error) {
-	name := strings.ToUpper(property.CodecName(props))
-	if err := codec.UnmarshalText([]byte(name)); err != nil {
-		return codec, fmt.Errorf("%s is %q: %w", property.CompressionCodecKey, name, err)
-	}
-	return codec, nil
-}
-
-// DeleteFileProperties returns the Parquet writer properties for a table's position delete files.
-func DeleteFileProperties(props iceberg.Properties) ([]parquet.WriterProperty, error) {
-	compression, _ := property.DeleteCompression(props) // property.Warnings reports unsupported values.
-	codec, err := CodecOf(compression)
-	if err != nil {
-		return nil, err
-	}
-
-	return []parquet.WriterProperty{
-		parquet.WithCompression(codec),
-		parquet.WithCompressionLevel(compression.GetInt(property.CompressionLevelKey, compress.DefaultCompressionLevel)),
-	}, nil
-}
-
-// sortingColumns returns the leading identity keys of a sort order, which Parquet can record. It
-// stops at a floating-point key, because Parquet does not define the order of NaNs.
-func sortingColumns(s sortorder.Sorting, leaves map[int]LeafColumn) []parquet.SortingColumn {
-	var out []parquet.SortingColumn
+// SortingColumns returns the leading identity keys of a sort order, which Parquet can record. It stops
+// at a floating-point key, because Parquet does not define the order of NaNs.
+func SortingColumns(s sortorder.Sorting, output *schema.Schema) (out []parquet.SortingColumn) {
 	for _, key := range s.Keys {
-		leaf, stored := leaves[key.FieldID]
-		switch key.Type().(type) {
-		case iceberg.Float32Type, iceberg.Float64Type:
-			stored = false
-		}
-		if !stored || !key.IsIdentity() {
+		i := slices.IndexFunc(output.Columns(), func(c schema.Column) bool { return c.ID == key.FieldID })
+		if i < 0 || !key.IsIdentity() || output.Columns()[i].Descriptor.IsFloat() {
 			break
 		}
-		out = append(out, parquet.SortingColumn{ColumnIdx: int32(leaf.Ordinal), Descending: key.Descending, NullsFirst: key.NullsFirst})
+		out = append(out, parquet.SortingColumn{Column: int32(i), Descending: key.Descending, NullsFirst: key.NullsFirst})
 	}
 	return out
 }

@@ -2,237 +2,145 @@ package datafile
 
 import (
 	"context"
+	"errors"
 	"fmt"
-	"iter"
+	"io"
+	"slices"
 
-	"github.com/apache/arrow-go/v18/arrow"
-	"github.com/apache/arrow-go/v18/arrow/array"
-	"github.com/apache/arrow-go/v18/arrow/compute"
-	"github.com/apache/arrow-go/v18/arrow/memory"
 	"github.com/apache/iceberg-go"
+	iceio "github.com/apache/iceberg-go/io"
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/iceberg/partition"
-	"compactor/internal/iceberg/snapshot"
-	"compactor/internal/tableio"
+	"compactor/internal/parquet"
+	"compactor/internal/parquet/column"
+	"compactor/internal/parquet/schema"
+	"compactor/internal/parquet/splice"
 )
 
-// readAheadFiles is the number of small files decoded concurrently.
-const readAheadFiles = 4
+// Reasons why a manifest entry is unsupported.
+const (
+	ruleRowCount parquet.Rule = "its row count differs from the manifest's"
+	ruleSpec     parquet.Rule = "its partition spec is not in the table metadata"
+)
 
-// ReadOptions configures Read.
-type ReadOptions struct {
-	BatchRows int // maximum rows per batch
-	// BatchBytes limits the size of a decoded batch, although a single row may exceed it. Files
-	// below this size are decoded concurrently.
-	BatchBytes    int64
-	Lineage       bool // add the row lineage columns
-	IgnoreDeletes bool // do not apply deletes
-	// Deleted holds deleted rows by data file path. Delete files are not read for these data files.
-	// It must include every file with equality deletes for which Footers.HasPlainKeys is false.
-	Deleted map[string]*deletefile.Bitmap
-	Fields  []string // columns to read; empty means all
-	TempDir string   // directory for converted columns
-	Footers Footers
+// Reader reads some fields of a table's data and equality delete files. It is safe for concurrent use.
+type Reader struct {
+	// Options has the limits and the scratch memory for decoding.
+	Options column.Options
+
+	tbl      *table.Table
+	storage  iceio.IO
+	resolver *schema.Resolver
 }
 
-// Read returns the schema and rows of files, in order. The caller owns the batches. Files with a
-// small decoded size are read concurrently. A large file is streamed by itself, because the scanner
-// could otherwise buffer all of its batches while waiting for an earlier file.
-func Read(ctx context.Context, src Source, files []snapshot.File, o ReadOptions) (*arrow.Schema, iter.Seq2[arrow.RecordBatch, error], error) {
-	tbl := src.Table
-	schema, err := rowSchema(tbl, o)
+// NewReader returns a Reader for the fields of sc.
+func NewReader(tbl *table.Table, storage iceio.IO, sc *iceberg.Schema) *Reader {
+	return &Reader{
+		Options: column.Options{Codecs: parquet.NewCodecPool(parquet.Zstd, 1), Codec: parquet.Zstd, Buffers: &column.Buffers{}, PageBytes: 1 << 20, PageRows: 1 << 16},
+		tbl:     tbl, storage: storage, resolver: &schema.Resolver{Schema: sc, NameMapping: tbl.Metadata().NameMapping()},
+	}
+}
+
+// Keep sets what outputs adopt from the files. It must be called before any file is read.
+func (r *Reader) Keep(k schema.Keep) { r.resolver.Keep = k }
+
+// Parse reads the footer of the open file in, and checks it against its entry. If the file has at most
+// wholeBytes, Parse reads all of it, and the result does not need in.
+func (r *Reader) Parse(in iceio.File, df iceberg.DataFile, wholeBytes int64) (file *splice.File, isWhole bool, err error) {
+	constants, err := r.constants(df)
 	if err != nil {
-		return nil, nil, err
+		return nil, false, err
 	}
 
-	runs := splitIntoScanGroups(tbl, files, o)
-	inputs := newScanInputs(files, o)
-	rows := func(yield func(arrow.RecordBatch, error) bool) {
-		for _, run := range runs {
-			batches, err := startScan(ctx, src, inputs, run, o)
-			if err != nil {
-				yield(nil, fmt.Errorf("read files starting at %s: %w", run.files[0].Data.FilePath(), err))
-				return
-			}
-
-			var partition PartitionCheck
-			if len(o.Fields) == 0 {
-				partition = NewPartitionCheck(tbl, run.files[0].Data)
-			}
-			constants := o.Footers.conversionsFor(run.files[0]).constants
-			filter := deleteFilter{files: run.files, deleted: o.Deleted}
-
-			for rec, err := range batches {
-				if err == nil && o.Deleted[run.files[0].Data.FilePath()] != nil {
-					rec, err = filter.apply(ctx, rec)
-				}
-				if err == nil {
-					rec, err = fillConstants(constants, rec)
-				}
-				if err == nil {
-					err = partition.check(rec)
-				}
-				if err != nil {
-					yield(nil, fmt.Errorf("read files starting at %s: %w", run.files[0].Data.FilePath(), err))
-					return
-				}
-				if !yield(rec, nil) {
-					return
-				}
-			}
-		}
+	// The recorded size may be wrong.
+	size, err := in.Seek(0, io.SeekEnd)
+	if err == nil {
+		_, err = in.Seek(0, io.SeekStart)
 	}
-	return schema, rows, nil
-}
-
-// startScan hands the files of run to iceberg-go's reader.
-func startScan(ctx context.Context, src Source, inputs scanInputs, run scanGroup, o ReadOptions) (Rows, error) {
-	storage, err := src.Open(ctx)
 	if err != nil {
-		return nil, err
+		return nil, false, fmt.Errorf("find end of file: %w", err)
 	}
-	tbl := tableio.ForIcebergGo(src.Table, scanStorage{storage, inputs})
-	_, batches, err := newScan(tbl, o, run).ReadTasks(ctx, scanTasks(run.files, o))
-	return batches, err //nolint:wrapcheck // Read adds the file.
-}
 
-func newScan(tbl *table.Table, o ReadOptions, run scanGroup) *table.Scan {
-	opts := []table.ScanOption{table.WithMaxConcurrency(run.parallel)}
-	if run.batchRows > 0 {
-		opts = append(opts, table.WithArrowBatchSize(run.batchRows))
+	if isWhole = size <= wholeBytes; isWhole {
+		raw := make([]byte, size)
+		if _, err := io.ReadFull(in, raw); err != nil {
+			return nil, false, fmt.Errorf("read file: %w", err)
+		}
+		file, err = splice.OpenBytes(raw, r.resolver, constants)
+	} else {
+		file, err = splice.OpenFile(in, size, r.resolver, constants)
 	}
-	if o.Lineage {
-		opts = append(opts, table.WithRowLineage())
-	}
-	if len(o.Fields) > 0 {
-		opts = append(opts, table.WithSelectedFields(o.Fields...))
-	}
-	return tbl.Scan(opts...)
-}
-
-// rowSchema returns the Arrow schema of the batches. With row lineage it includes field IDs, which
-// the writer needs to identify the reserved columns.
-func rowSchema(tbl *table.Table, o ReadOptions) (*arrow.Schema, error) {
-	projected, err := newScan(tbl, o, scanGroup{parallel: 1}).Projection()
 	if err != nil {
-		return nil, fmt.Errorf("project table schema: %w", err)
+		return nil, false, err
 	}
-	sc, err := table.SchemaToArrowSchemaWithOptions(projected, table.ArrowSchemaOptions{
-		IncludeFieldIDs: o.Lineage, TableProperties: tbl.Properties(),
-	})
+
+	if file.Path = df.FilePath(); file.Footer.NumRows != df.Count() {
+		return nil, false, &parquet.UnsupportedError{Rule: ruleRowCount, Detail: fmt.Sprintf("%d, not %d", file.Footer.NumRows, df.Count())}
+	}
+	return file, isWhole, nil
+}
+
+// constants returns the identity partition values of a data file, by source field ID.
+func (r *Reader) constants(df iceberg.DataFile) (map[int]any, error) {
+	if df.ContentType() != iceberg.EntryContentData {
+		return nil, nil
+	}
+	spec := r.tbl.Metadata().PartitionSpecByID(int(df.SpecID()))
+	if spec == nil {
+		return nil, &parquet.UnsupportedError{Rule: ruleSpec, Detail: fmt.Sprint(df.SpecID())}
+	}
+
+	constants, values := make(map[int]any), df.Partition()
+	for _, field := range partition.IdentityFields(*spec) {
+		if value, isListed := values[field.FieldID]; isListed {
+			constants[field.SourceID()] = value
+		}
+	}
+	return constants, nil
+}
+
+// Open calls use with a file, of which it has read only the footer. An error is a parquet.FileError.
+func (r *Reader) Open(df iceberg.DataFile, use func(*splice.File) error) error {
+	in, err := r.storage.Open(df.FilePath())
+	if err == nil {
+		var file *splice.File
+		if file, _, err = r.Parse(in, df, 0); err == nil {
+			err = use(file)
+		}
+		err = errors.Join(err, in.Close())
+	}
+	return parquet.InFile(df.FilePath(), err)
+}
+
+// Decode calls visit for consecutive batches of all rows of a file. There is a vector for each column of
+// Schema, which is valid only during the call. An error is a parquet.FileError.
+func (r *Reader) Decode(ctx context.Context, df iceberg.DataFile, visit func(rows int, vectors []*column.Vector) error) error {
+	output, err := r.Schema()
 	if err != nil {
-		return nil, fmt.Errorf("convert table schema to arrow: %w", err)
+		return err
 	}
-	return sc, nil
+	return r.Open(df, func(file *splice.File) error { return file.Decode(ctx, output, r.Options, visit) })
 }
 
-// scanGroup is a sequence of files that are read by one scan.
-type scanGroup struct {
-	files     []snapshot.File
-	parallel  int
-	batchRows int
+// Schema returns the columns of the reader's fields, in their default representation.
+func (r *Reader) Schema() (*schema.Schema, error) { return schema.New(r.resolver.Schema) }
+
+// Select returns the schema that has only the given fields of sc, and the structs that contain them.
+func Select(sc *iceberg.Schema, ids []int) *iceberg.Schema {
+	return iceberg.NewSchema(sc.ID, selectFields(sc.Fields(), ids)...)
 }
 
-// splitIntoScanGroups groups consecutive small files and puts each large file in a run of its own. The
-// files of a run share a partition, so one PartitionCheck covers them. They also have the same
-// constant columns and apply deletes in the same way.
-func splitIntoScanGroups(tbl *table.Table, files []snapshot.File, o ReadOptions) []scanGroup {
-	var runs []scanGroup
-	var prevKey string
-	sizeOf := o.Footers.Memory(tbl)
-	for _, f := range files {
-		size := sizeOf(f)
-		small := size.Decoded+size.Encoded <= o.BatchBytes
-		rows := int(min(int64(o.BatchRows), max(1, o.BatchBytes/max(1, size.RowBytes))))
-
-		last := len(runs) - 1
-		key := fmt.Sprint(partitionKey(tbl, f.Data), o.Deleted[f.Data.FilePath()] != nil)
-		for _, c := range o.Footers.conversionsFor(f).constants {
-			key += fmt.Sprintf("/%d", c.column)
-		}
-		sameKey := key == prevKey
-		prevKey = key
-
-		if small && sameKey && last >= 0 && runs[last].parallel > 1 {
-			runs[last].files = append(runs[last].files, f)
-			runs[last].batchRows = min(runs[last].batchRows, rows)
-			continue
-		}
-
-		parallel := 1
-		if small {
-			parallel = readAheadFiles
-		}
-		runs = append(runs, scanGroup{files: []snapshot.File{f}, parallel: parallel, batchRows: rows})
-	}
-	return runs
-}
-
-// scanTasks returns tasks that cover whole files. A planned task may have a byte range or a
-// residual filter, and either would lose rows when the input file is removed.
-func scanTasks(files []snapshot.File, o ReadOptions) []table.FileScanTask {
-	out := make([]table.FileScanTask, 0, len(files))
-	for _, f := range files {
-		seq := f.SequenceNumber
-		t := table.FileScanTask{
-			File: f.Data, Start: 0, Length: f.Data.FileSizeBytes(),
-			FirstRowID: f.FirstRowID, DataSequenceNumber: &seq,
-		}
-		if a := f.Applied; !o.IgnoreDeletes && o.Deleted[f.Data.FilePath()] == nil {
-			t.DeleteFiles, t.EqualityDeleteFiles = snapshot.Files(a.Positional), snapshot.Files(a.Equality)
-			if a.Vector != nil {
-				t.DeletionVectorFiles = []iceberg.DataFile{a.Vector.File}
+func selectFields(fields []iceberg.NestedField, ids []int) (out []iceberg.NestedField) {
+	for _, f := range fields {
+		if st, isStruct := f.Type.(*iceberg.StructType); isStruct && !slices.Contains(ids, f.ID) {
+			if inner := selectFields(st.FieldList, ids); len(inner) > 0 {
+				f.Type = &iceberg.StructType{FieldList: inner}
+				out = append(out, f)
 			}
+		} else if slices.Contains(ids, f.ID) {
+			out = append(out, f)
 		}
-		out = append(out, t)
 	}
 	return out
 }
-
-// deleteFilter removes deleted rows from batches. It must see every row of its files, in order.
-type deleteFilter struct {
-	files   []snapshot.File
-	deleted map[string]*deletefile.Bitmap
-	next    int64 // position of the next row in files[0]
-}
-
-func (f *deleteFilter) apply(ctx context.Context, rec arrow.RecordBatch) (arrow.RecordBatch, error) {
-	for len(f.files) > 1 && f.next >= f.files[0].Data.Count() {
-		f.files, f.next = f.files[1:], 0
-	}
-	file, first := f.files[0].Data, f.next
-	f.next += rec.NumRows()
-	if f.next > file.Count() {
-		return nil, fmt.Errorf("%s has more rows than the %d recorded in its manifest", file.FilePath(), file.Count())
-	}
-
-	deleted := f.deleted[file.FilePath()]
-	if deleted.Count == 0 { // Filtering would copy every column.
-		return rec, nil
-	}
-
-	keep := array.NewBooleanBuilder(memory.DefaultAllocator)
-	keep.Reserve(int(rec.NumRows()))
-	for pos := first; pos < f.next; pos++ {
-		keep.UnsafeAppend(!deleted.Contains(pos))
-	}
-	out, err := compute.FilterRecordBatch(ctx, rec, keep.NewBooleanArray(), compute.DefaultFilterOptions())
-	if err != nil {
-		return nil, fmt.Errorf("filter deleted rows of %s: %w", file.FilePath(), err)
-	}
-	return out, nil
-}
-
-// partitionKey returns a string that identifies a file's spec and partition.
-func partitionKey(tbl *table.Table, df iceberg.DataFile) string {
-	spec := tbl.Metadata().PartitionSpecByID(int(df.SpecID()))
-	if spec == nil {
-		return ""
-	}
-	return fmt.Sprintf("%d/%s", df.SpecID(), partition.Key(*spec, df.Partition()))
-}
-
-// Rows is a stream of record batches. The consumer owns each batch.
-type Rows = iter.Seq2[arrow.RecordBatch, error]

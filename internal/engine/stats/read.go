@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"sync"
 
@@ -14,12 +13,10 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/engine/datafile"
-	"compactor/internal/iceberg/partition"
 	"compactor/internal/parallel"
 	"compactor/internal/parquet"
+	"compactor/internal/parquet/column"
 	"compactor/internal/parquet/rowsort"
-	"compactor/internal/parquet/schema"
-	"compactor/internal/parquet/splice"
 	"compactor/internal/tableio"
 )
 
@@ -90,7 +87,6 @@ func (c Column) Distinct() int64 { return int64(c.Sketch.Estimate()) }
 type Options struct {
 	InitialSketches map[int]*theta.CompactSketch // sketches of already counted files, by field ID; may be nil
 	Memory          int64                        // approximate limit in bytes
-	TempDir         string                       // directory for converted columns; defaults to os.TempDir
 	Progress        func(done, total int)        // called concurrently after each file; may be nil
 }
 
@@ -102,13 +98,10 @@ type ReadStats struct {
 
 // sketchCollector merges the sketches of data files. It is safe for concurrent use.
 type sketchCollector struct {
-	tbl         *table.Table
-	storage     tailStorage
-	cache       *tableio.Cache
-	tempDir     string
-	fields      []iceberg.NestedField
-	schema      *schema.Resolver
-	readOptions splice.ReadOptions
+	storage tailStorage
+	cache   *tableio.Cache
+	fields  []iceberg.NestedField
+	reader  *datafile.Reader
 
 	mu     sync.Mutex
 	unions []*theta.Union // parallel to fields
@@ -164,11 +157,8 @@ func newSketchCollector(ctx context.Context, tbl *table.Table, fields []iceberg.
 		return nil, fmt.Errorf("open table storage: %w", err)
 	}
 
-	c := &sketchCollector{
-		tbl: tbl, tempDir: o.TempDir, fields: fields,
-		readOptions: splice.ReadOptions{Pool: parquet.NewCodecPool(parquet.Uncompressed, 0), MaxPageBytes: min(parquet.MaxPageBytes, o.Memory/2)},
-		schema:      &schema.Resolver{Schema: iceberg.NewSchema(tbl.Schema().ID, fields...), NameMapping: tbl.Metadata().NameMapping()},
-	}
+	c := &sketchCollector{fields: fields, reader: datafile.NewReader(tbl, storage, iceberg.NewSchema(tbl.Schema().ID, fields...))}
+	c.reader.Options.MaxInputPageBytes = min(parquet.MaxPageBytes, o.Memory/2)
 	var ok bool
 	if c.storage, ok = storage.(tailStorage); !ok {
 		return nil, errors.New("open table storage: the FileIO does not implement OpenTail")
@@ -199,50 +189,36 @@ func (c *sketchCollector) countFile(ctx context.Context, f iceberg.DataFile) err
 		return fmt.Errorf("open: %w", err)
 	}
 
-	err = errors.Join(c.count(in, f.FileSizeBytes(), c.resolverFor(f)), in.Close())
-	unsupported, ok := errors.AsType[*parquet.UnsupportedError](err)
-	switch {
+	err = errors.Join(c.count(in, f), in.Close())
+	switch unsupported, ok := errors.AsType[*parquet.UnsupportedError](err); {
 	case !ok:
 		return err
-	case unsupported.Rule == parquet.RulePageTooLarge:
+	case unsupported.Rule == column.RuleMemory:
 		return fmt.Errorf("%w: %w: raise --memory or omit the column from statistics.columns", datafile.ErrUnsupported, err)
 	default:
-		return c.decodeAndCount(ctx, f) // Sketches ignore values that were already added.
+		return fmt.Errorf("%w: %w", datafile.ErrUnsupported, err)
 	}
-}
-
-// resolverFor returns the column resolver for f. A missing identity partition column takes the
-// partition value ("Column Projection" in the specification), modeled here as its initial default.
-func (c *sketchCollector) resolverFor(f iceberg.DataFile) *schema.Resolver {
-	fields := slices.Clone(c.fields)
-	if spec := c.tbl.Metadata().PartitionSpecByID(int(f.SpecID())); spec != nil {
-		for _, partitionField := range partition.IdentityFields(*spec) {
-			value := f.Partition()[partitionField.FieldID]
-			if d, ok := partition.DecimalOf(value); ok {
-				value = iceberg.Decimal{Val: d}
-			}
-			i := slices.IndexFunc(fields, func(field iceberg.NestedField) bool { return field.ID == partitionField.SourceID() })
-			if i >= 0 && value != nil {
-				fields[i].InitialDefault = value
-			}
-		}
-	}
-	return &schema.Resolver{Schema: iceberg.NewSchema(c.schema.Schema.ID, fields...), NameMapping: c.schema.NameMapping}
 }
 
 // count adds the values of a Parquet file to the sketches.
-func (c *sketchCollector) count(in io.ReaderAt, size int64, columns *schema.Resolver) error {
-	file, err := splice.OpenFile(in, size, columns)
-	if err != nil {
-		return err
-	}
-	origins, err := file.Schema.Origins(file.Schema)
+func (c *sketchCollector) count(in icebergio.File, df iceberg.DataFile) error {
+	file, _, err := c.reader.Parse(in, df, 0)
 	if err != nil {
 		return err
 	}
 
-	for i, column := range file.Schema.Columns() {
-		sketch, decoded, err := c.sketchColumn(file, column, c.fields[i].Type, origins[i].Default)
+	for i, col := range file.Schema.Columns() {
+		sketch, err := theta.NewQuickSelectUpdateSketch()
+		if err != nil {
+			return fmt.Errorf("create sketch: %w", err)
+		}
+
+		var serialized []byte
+		decoded, err := file.Values(i, c.reader.Options, func(plain []byte) {
+			if serialized = col.AppendSerialized(serialized[:0], plain); len(serialized) > 0 {
+				_ = sketch.UpdateBytes(serialized) // An error only means that the sketch did not retain the value.
+			}
+		})
 		if err != nil {
 			return fmt.Errorf("column %s: %w", c.fields[i].Name, err)
 		}
@@ -259,35 +235,6 @@ func (c *sketchCollector) finishFile() int {
 	defer c.mu.Unlock()
 	c.stats.Files++
 	return c.stats.Files
-}
-
-// sketchColumn returns the sketch of a column and the number of chunks decoded. If the file lacks
-// the column, every row has defaultValue, where nil means null.
-func (c *sketchCollector) sketchColumn(file *splice.File, column schema.Column, t iceberg.Type, defaultValue []byte) (*theta.QuickSelectUpdateSketch, int, error) {
-	sketch, err := theta.NewQuickSelectUpdateSketch()
-	if err != nil {
-		return nil, 0, fmt.Errorf("create sketch: %w", err)
-	}
-
-	stored, present := column.SourceType()
-	if !present {
-		stored = column.Descriptor.Type
-	}
-	serialize := serializer(t, stored)
-	add := func(plain []byte) {
-		if v := serialize(plain); len(v) > 0 {
-			_ = sketch.UpdateBytes(v) // An error only means that the sketch did not retain the value.
-		}
-	}
-
-	if !present {
-		if file.Footer.NumRows > 0 {
-			add(defaultValue)
-		}
-		return sketch, 0, nil
-	}
-	decoded, err := file.Values(column, c.readOptions, add)
-	return sketch, decoded, err
 }
 
 func (c *sketchCollector) merge(field int, sketch theta.Sketch, decoded int) error {

@@ -221,6 +221,17 @@ func TestRead_HighCardinality(t *testing.T) {
 	require.Equal(t, columns, read(t, tbl, files...))
 }
 
+// Iceberg Java reads such a file, because it asks the object store for the size.
+func TestRead_WrongRecordedSize(t *testing.T) {
+	tbl := newTable(t, tabletest.Schema().Fields()...)
+	df := writeDataFile(t, tbl, tbl.Schema(), []string{`{"id":1}`, `{"id":2}`})
+	for _, size := range []int64{df.FileSizeBytes() - 9, df.FileSizeBytes() + 9} {
+		b, err := iceberg.NewDataFileBuilder(tbl.Spec(), iceberg.EntryContentData, df.FilePath(), iceberg.ParquetFile, nil, nil, nil, 2, size)
+		require.NoError(t, err)
+		require.EqualValues(t, 2, read(t, tbl, b.Build())[0].Distinct())
+	}
+}
+
 func TestRead_UnsupportedFormat(t *testing.T) {
 	tbl := newTable(t, tabletest.Schema().Fields()...)
 	b, err := iceberg.NewDataFileBuilder(tbl.Spec(), iceberg.EntryContentData, "s3://b/data/f.orc", iceberg.OrcFile, nil, nil, nil, 1, 1)

@@ -1,18 +1,24 @@
 package deletefile
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
+	"io"
 	"math/bits"
 	"slices"
 
 	"github.com/apache/iceberg-go"
 	iceio "github.com/apache/iceberg-go/io"
 	"github.com/apache/iceberg-go/table/dv"
+
+	"compactor/internal/parquet"
+	"compactor/internal/tableio"
 )
 
 // Bitmap is the set of deleted rows of one data file.
 type Bitmap struct {
-	words []uint64
+	words []uint64 // up to the last deleted row, so that a wrong row count allocates nothing
 	rows  int64
 	Count int64 // number of deleted rows
 }
@@ -22,12 +28,17 @@ func (b *Bitmap) Add(pos int64) {
 	if pos < 0 || pos >= b.rows || b.Contains(pos) {
 		return
 	}
+	if missing := int(pos/64) + 1 - len(b.words); missing > 0 {
+		b.words = append(b.words, make([]uint64, missing)...)
+	}
 	b.words[pos/64] |= 1 << (pos % 64)
 	b.Count++
 }
 
 // Contains reports whether the row at a position is deleted.
-func (b *Bitmap) Contains(pos int64) bool { return b.words[pos/64]&(1<<(pos%64)) != 0 }
+func (b *Bitmap) Contains(pos int64) bool {
+	return pos/64 < int64(len(b.words)) && b.words[pos/64]&(1<<(pos%64)) != 0
+}
 
 // Equal reports whether two bitmaps for the same data file contain the same rows.
 func (b *Bitmap) Equal(o *Bitmap) bool { return slices.Equal(b.words, o.words) }
@@ -42,7 +53,7 @@ func (b *Bitmap) Union(o *Bitmap) *Bitmap {
 }
 
 // NewBitmap returns an empty bitmap for a data file with the given row count.
-func NewBitmap(rows int64) *Bitmap { return &Bitmap{words: make([]uint64, (rows+63)/64), rows: rows} }
+func NewBitmap(rows int64) *Bitmap { return &Bitmap{rows: rows} }
 
 // Positions returns the deleted positions in ascending order.
 func (b *Bitmap) Positions() []int64 {
@@ -55,21 +66,71 @@ func (b *Bitmap) Positions() []int64 {
 	return out
 }
 
+// ErrCorruptVector means that a deletion vector cannot be decoded, or contradicts its manifest entry.
+var ErrCorruptVector = errors.New("corrupt deletion vector")
+
 // AddVectors adds the rows of vectors[i] to bitmaps[i]. The vectors must be in the same Puffin file.
 // Its footer describes every vector, so reading them one at a time would take quadratic time.
 func AddVectors(storage iceio.IO, vectors []iceberg.DataFile, bitmaps ...*Bitmap) error {
-	deleted, err := dv.ReadDVs(storage, vectors)
+	watched := &tableio.Watched{IO: storage}
+	deleted, err := dv.ReadDVs(watched, vectors)
 	if err != nil {
-		return fmt.Errorf("read deletion vector %s: %w", vectors[0].FilePath(), err)
+		cause := cmp.Or(watched.Err, fmt.Errorf("%w: %w", ErrCorruptVector, err))
+		return fmt.Errorf("read deletion vector %w", parquet.InFile(vectors[0].FilePath(), cause))
 	}
 
 	for i, b := range bitmaps {
-		for pos := range deleted[i].Positions() {
-			if pos >= uint64(b.rows) { // Positions ascend, so the rest are out of range too.
-				break
-			}
-			b.Add(int64(pos))
-		}
+		b.addAll(deleted[i])
 	}
 	return nil
+}
+
+func (b *Bitmap) addAll(vector *dv.RoaringPositionBitmap) {
+	for pos := range vector.Positions() {
+		if pos >= uint64(b.rows) { // Positions ascend, so the rest are out of range too.
+			return
+		}
+		b.Add(int64(pos))
+	}
+}
+
+// AddVectorBlobs is like AddVectors, but finds each vector as Iceberg Java does. Checks use it.
+func AddVectorBlobs(storage iceio.IO, vectors []iceberg.DataFile, bitmaps ...*Bitmap) (err error) {
+	in, err := storage.Open(vectors[0].FilePath())
+	if err != nil {
+		return fmt.Errorf("read deletion vector: %w", err)
+	}
+	defer func() { err = errors.Join(err, in.Close()) }()
+
+	size, err := in.Seek(0, io.SeekEnd)
+	for i := 0; err == nil && i < len(vectors); i++ {
+		var vector *dv.RoaringPositionBitmap
+		if vector, err = ReadVectorBlob(in, size, vectors[i]); err == nil {
+			bitmaps[i].addAll(vector)
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("read deletion vector %s: %w", vectors[0].FilePath(), err)
+	}
+	return nil
+}
+
+// ReadVectorBlob reads a deletion vector from a file of the given size, and verifies its checksum. Like
+// Iceberg Java, it relies on the manifest entry and does not consult the Puffin footer.
+func ReadVectorBlob(file io.ReaderAt, size int64, df iceberg.DataFile) (*dv.RoaringPositionBitmap, error) {
+	offset, length := df.ContentOffset(), df.ContentSizeInBytes()
+	if offset == nil || length == nil || *offset < 0 || *length < 0 || *length > size-*offset {
+		return nil, errors.New("the deletion vector's offset and size are outside the file")
+	}
+
+	blob := make([]byte, *length)
+	if n, err := file.ReadAt(blob, *offset); n < len(blob) {
+		return nil, fmt.Errorf("read blob at offset %d: %w", *offset, err)
+	}
+	const anyCardinality = -1
+	vector, err := dv.DeserializeDV(blob, anyCardinality)
+	if err != nil {
+		return nil, fmt.Errorf("decode blob at offset %d: %w", *offset, err)
+	}
+	return vector, nil
 }

@@ -10,16 +10,19 @@ import (
 	iceio "github.com/apache/iceberg-go/io"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"compactor/internal/parquet/column"
+	"compactor/internal/parquet/splice"
 )
 
 func TestReaders_ReturnEncodedPositions(t *testing.T) {
-	want := Positions{"a": {0, 5}, "b": make([]int64, PositionsPerBatch+1)}
+	want := Positions{"a": {0, 5}, "b": make([]int64, positionsPerRowGroup+1)}
 	for i := range want["b"] {
 		want["b"][i] = int64(3 * i)
 	}
-	raw, count, err := EncodePositions(want, []string{"a", "b"})
+	raw, count, err := EncodePositions(t.Context(), want, []string{"a", "b"}, writerOptions())
 	require.NoError(t, err)
-	require.EqualValues(t, PositionsPerBatch+3, count)
+	require.EqualValues(t, positionsPerRowGroup+3, count)
 
 	path, truncated := filepath.Join(t.TempDir(), "deletes.parquet"), filepath.Join(t.TempDir(), "truncated.parquet")
 	require.NoError(t, os.WriteFile(path, raw, 0o600))
@@ -50,4 +53,8 @@ func TestBitmap_IgnoresDuplicatesAndMissingRows(t *testing.T) {
 	assert.Equal(t, []int64{0, 64}, a.Positions(), "Union changes neither input")
 	assert.False(t, a.Equal(union))
 	assert.True(t, union.Equal(b.Union(a)))
+}
+
+func writerOptions() splice.Options {
+	return splice.Options{Column: column.Options{Codecs: codecs, PageRows: 20_000, PageBytes: 1 << 20, DictionaryBytes: 1 << 20}}
 }

@@ -2,18 +2,19 @@ package deletefile
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
+	"io"
 
-	"github.com/apache/arrow-go/v18/arrow"
-	"github.com/apache/arrow-go/v18/arrow/array"
-	"github.com/apache/arrow-go/v18/arrow/memory"
-	"github.com/apache/arrow-go/v18/parquet"
-	"github.com/apache/arrow-go/v18/parquet/file"
-	"github.com/apache/arrow-go/v18/parquet/pqarrow"
+	"github.com/apache/iceberg-go"
 	iceio "github.com/apache/iceberg-go/io"
 
-	spliceparquet "compactor/internal/parquet"
+	"compactor/internal/audit"
+	"compactor/internal/parquet"
+	"compactor/internal/parquet/column"
+	"compactor/internal/parquet/schema"
+	"compactor/internal/parquet/splice"
 )
 
 // FilePathFieldID is the reserved field ID of file_path in position delete files.
@@ -22,172 +23,80 @@ const FilePathFieldID = 2147483546
 // PosFieldID is the reserved field ID of pos in position delete files.
 const PosFieldID = 2147483545
 
-// PositionsPerBatch is the number of positions decoded at a time.
-const PositionsPerBatch = 32 << 10
+// maxReadBytes limits each buffer for reading a position delete file.
+const maxReadBytes = 1 << 30
+
+// positionFields are the columns of a position delete file.
+var positionFields = []iceberg.NestedField{
+	{ID: FilePathFieldID, Name: "file_path", Type: iceberg.PrimitiveTypes.String, Required: true},
+	{ID: PosFieldID, Name: "pos", Type: iceberg.PrimitiveTypes.Int64, Required: true},
+}
+
+// positionNames identifies the columns of a file without field IDs.
+var positionNames = iceberg.NameMapping{
+	{Names: []string{"file_path"}, FieldID: new(FilePathFieldID)}, {Names: []string{"pos"}, FieldID: new(PosFieldID)},
+}
+
+// codecs lets small files share decompressors.
+var codecs = parquet.NewCodecPool(parquet.Uncompressed, 0)
 
 // A Reader calls visit for every row of the position delete file at path.
 type Reader func(ctx context.Context, storage iceio.IO, path string, visit func(path string, pos int64)) error
 
 // ReadPositions is the Reader used to inspect delete files and for the row count check.
 func ReadPositions(ctx context.Context, storage iceio.IO, path string, visit func(path string, pos int64)) error {
-	return withFile(storage, path, func(pf *file.Reader, columns []int) error {
-		fr, err := pqarrow.NewFileReader(pf, pqarrow.ArrowReadProperties{BatchSize: max(1, min(pf.NumRows(), PositionsPerBatch))}, memory.DefaultAllocator)
-		if err != nil {
-			return err //nolint:wrapcheck // wrapped with the path
+	limit := func(bytes int64) (func(), error) {
+		if bytes > maxReadBytes {
+			return nil, fmt.Errorf("reading it needs a buffer of %d bytes", bytes)
 		}
-		batches, err := fr.GetRecordReader(ctx, columns, nil)
-		if err != nil {
-			return err //nolint:wrapcheck // wrapped with the path
-		}
-		defer batches.Release()
-
-		for batches.Next() {
-			if err := visitBatch(batches.RecordBatch(), visit); err != nil {
-				return err
-			}
-		}
-		return batches.Err()
-	})
-}
-
-// ScanPositions is the Reader used to apply deletes. It reads the two columns directly and shares
-// no decoding code with ReadPositions, which keeps the row count check independent.
-func ScanPositions(_ context.Context, storage iceio.IO, path string, visit func(path string, pos int64)) error {
-	return withFile(storage, path, func(pf *file.Reader, columns []int) error {
-		for g := range pf.NumRowGroups() {
-			if err := scanRowGroup(pf.RowGroup(g), columns, visit); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
-}
-
-// withFile opens a position delete file and calls fn with the indexes of file_path and pos. Reading a
-// page fails if it does not match its checksum.
-func withFile(storage iceio.IO, path string, fn func(pf *file.Reader, columns []int) error) (err error) {
-	defer func() {
-		// arrow-go panics on corrupt input.
-		if p := recover(); p != nil {
-			err = fmt.Errorf("corrupt file: %v", p)
-		}
-		if err != nil {
-			err = fmt.Errorf("read position deletes %s: %w", path, err)
-		}
-	}()
-
-	f, err := storage.Open(path)
-	if err != nil {
-		return err //nolint:wrapcheck // wrapped with the path above
+		return func() {}, nil
 	}
-	defer func() { err = errors.Join(err, f.Close()) }()
-	pf, err := file.NewParquetReader(f)
+
+	return withFile(storage, path, func(in io.ReaderAt, size int64) error {
+		file, err := audit.Open(in, size, audit.Options{NameMapping: positionNames, ReserveChunk: limit, ReservePages: limit})
+		if err != nil {
+			return err
+		}
+		return file.Pairs(ctx, FilePathFieldID, PosFieldID, visit)
+	})
+}
+
+// ScanPositions is the Reader used to apply deletes. It shares no decoding code with ReadPositions, which
+// keeps the row count check independent.
+func ScanPositions(ctx context.Context, storage iceio.IO, path string, visit func(path string, pos int64)) error {
+	return withFile(storage, path, func(in io.ReaderAt, size int64) error {
+		file, err := splice.OpenFile(in, size, &schema.Resolver{Schema: iceberg.NewSchema(0, positionFields...), NameMapping: positionNames}, nil)
+		if err != nil {
+			return err
+		}
+
+		var dataFile string
+		return file.Decode(ctx, file.Schema, column.Options{Codecs: codecs}, func(rows int, columns []*column.Vector) error {
+			for row := range rows {
+				name, _ := columns[0].Value(row)
+				if string(name) != dataFile { // Paths usually repeat, so avoid allocating.
+					dataFile = string(name)
+				}
+				pos, _ := columns[1].Value(row)
+				visit(dataFile, int64(binary.LittleEndian.Uint64(pos)))
+			}
+			return nil
+		})
+	})
+}
+
+// withFile calls read with an open position delete file. The error names the file.
+func withFile(storage iceio.IO, path string, read func(in io.ReaderAt, size int64) error) error {
+	in, err := storage.Open(path)
 	if err == nil {
-		pf, err = file.NewParquetReader(spliceparquet.NewChecksumReader(f, pf.MetaData()), file.WithMetadata(pf.MetaData()))
+		var size int64
+		if size, err = in.Seek(0, io.SeekEnd); err == nil {
+			err = read(in, size)
+		}
+		err = errors.Join(err, in.Close())
 	}
 	if err != nil {
-		return err //nolint:wrapcheck // wrapped with the path above
-	}
-
-	schema := pf.MetaData().Schema
-	columns := []int{schema.ColumnIndexByName("file_path"), schema.ColumnIndexByName("pos")}
-	if columns[0] < 0 || columns[1] < 0 {
-		return errors.New("missing column file_path or pos")
-	}
-	return fn(pf, columns)
-}
-
-func visitBatch(rec arrow.RecordBatch, visit func(string, int64)) error {
-	var (
-		paths     func(int) string
-		positions *array.Int64
-	)
-	for i, col := range rec.Columns() {
-		if rec.ColumnName(i) == "file_path" {
-			paths = stringGetter(col)
-		} else if ints, ok := col.(*array.Int64); ok {
-			positions = ints
-		}
-	}
-	if paths == nil || positions == nil {
-		return fmt.Errorf("columns file_path and pos: unexpected types %s", rec.Schema())
-	}
-
-	for row := range int(rec.NumRows()) {
-		visit(paths(row), positions.Value(row))
+		return fmt.Errorf("read position deletes %w", parquet.InFile(path, err))
 	}
 	return nil
-}
-
-func stringGetter(col arrow.Array) func(int) string {
-	switch a := col.(type) {
-	case array.StringLike:
-		return a.Value
-	case *array.Dictionary:
-		if values, ok := a.Dictionary().(array.StringLike); ok {
-			return func(row int) string { return values.Value(a.GetValueIndex(row)) }
-		}
-	}
-	return nil
-}
-
-func scanRowGroup(group *file.RowGroupReader, columns []int, visit func(string, int64)) error {
-	var path string
-	pathColumn, err := group.Column(columns[0])
-	if err != nil {
-		return err //nolint:wrapcheck // wrapped by the caller
-	}
-	posColumn, err := group.Column(columns[1])
-	if err != nil {
-		return err //nolint:wrapcheck // wrapped by the caller
-	}
-	pathReader, isByteArray := pathColumn.(*file.ByteArrayColumnChunkReader)
-	posReader, isInt64 := posColumn.(*file.Int64ColumnChunkReader)
-	if !isByteArray || !isInt64 {
-		return fmt.Errorf("columns file_path and pos: unexpected types %s and %s", pathColumn.Type(), posColumn.Type())
-	}
-
-	var pathValues [PositionsPerBatch / 16]parquet.ByteArray
-	var positions [PositionsPerBatch / 16]int64
-	var def [PositionsPerBatch / 16]int16
-	for remaining := group.NumRows(); remaining > 0; {
-		n := min(remaining, int64(len(pathValues)))
-		gotPaths, err := readExactly(n, func(n int64, from int) (int64, int, error) {
-			return pathReader.ReadBatch(n, pathValues[from:], def[from:], nil)
-		})
-		if err != nil {
-			return errors.Join(err, pathColumn.Err())
-		}
-		gotPositions, err := readExactly(n, func(n int64, from int) (int64, int, error) {
-			return posReader.ReadBatch(n, positions[from:], def[from:], nil)
-		})
-		if err != nil || gotPaths != gotPositions {
-			return errors.Join(fmt.Errorf("path count %d, position count %d", gotPaths, gotPositions), err, posColumn.Err())
-		}
-
-		for i := range gotPaths {
-			if string(pathValues[i]) != path { // Paths usually repeat, so avoid allocating.
-				path = string(pathValues[i])
-			}
-			visit(path, positions[i])
-		}
-		remaining -= n
-	}
-	return nil
-}
-
-// readExactly reads n values, none of which may be null.
-func readExactly(n int64, next func(n int64, from int) (total int64, got int, err error)) (int, error) {
-	from := 0
-	for int64(from) < n {
-		total, got, err := next(n-int64(from), from)
-		if err != nil {
-			return from, err
-		}
-		if total == 0 || int64(got) != total {
-			return from, fmt.Errorf("null or missing values: read %d of %d", got, total)
-		}
-		from += got
-	}
-	return from, nil
 }

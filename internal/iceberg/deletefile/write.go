@@ -2,53 +2,62 @@ package deletefile
 
 import (
 	"bytes"
-	"fmt"
-	"slices"
+	"context"
+	"encoding/binary"
 
-	"github.com/apache/arrow-go/v18/arrow"
-	"github.com/apache/arrow-go/v18/arrow/array"
-	"github.com/apache/arrow-go/v18/arrow/memory"
-	"github.com/apache/arrow-go/v18/parquet"
-	"github.com/apache/arrow-go/v18/parquet/pqarrow"
-	"github.com/apache/iceberg-go/table"
+	"github.com/apache/iceberg-go"
+
+	"compactor/internal/parquet/column"
+	"compactor/internal/parquet/schema"
+	"compactor/internal/parquet/splice"
 )
 
-// EncodePositions returns the contents and row count of a position delete file for the data files
-// in paths.
-func EncodePositions(rows Positions, paths []string, props ...parquet.WriterProperty) ([]byte, int64, error) {
-	sc := table.PositionalDeleteArrowSchema
-	var out bytes.Buffer
-	w, err := pqarrow.NewFileWriter(sc, &out, parquet.NewWriterProperties(props...), pqarrow.DefaultWriterProps())
-	if err != nil {
-		return nil, 0, fmt.Errorf("open writer: %w", err)
-	}
-
-	var count int64
-	for _, path := range paths {
-		for part := range slices.Chunk(rows[path], PositionsPerBatch) {
-			if err := w.WriteBuffered(newPositionBatch(sc, path, part)); err != nil {
-				return nil, 0, fmt.Errorf("write rows: %w", err)
-			}
-			count += int64(len(part))
-		}
-	}
-
-	if err := w.Close(); err != nil {
-		return nil, 0, fmt.Errorf("close writer: %w", err)
-	}
-	return out.Bytes(), count, nil
-}
-
-func newPositionBatch(sc *arrow.Schema, path string, positions []int64) arrow.RecordBatch {
-	b := array.NewRecordBuilder(memory.DefaultAllocator, sc)
-	defer b.Release()
-	paths := b.Field(0).(*array.StringBuilder)
-	for range positions {
-		paths.Append(path)
-	}
-	b.Field(1).(*array.Int64Builder).AppendValues(positions, nil)
-	return b.NewRecordBatch()
-}
+// positionsPerRowGroup is the number of rows in a row group of a position delete file.
+const positionsPerRowGroup = 1 << 20
 
 // Positions maps data file paths to sorted, distinct positions of deleted rows.
 type Positions map[string][]int64
+
+// EncodePositions returns the contents and row count of a position delete file for the data files
+// in paths.
+func EncodePositions(ctx context.Context, rows Positions, paths []string, o splice.Options) ([]byte, int64, error) {
+	columns, err := schema.New(iceberg.NewSchema(0, positionFields...))
+	if err != nil {
+		return nil, 0, err
+	}
+	var out bytes.Buffer
+	builder := splice.NewBuilder(columns, o)
+	writer := builder.NewWriter(&out)
+
+	names, positions := column.NewVector(columns.Columns()[0].Descriptor), column.NewVector(columns.Columns()[1].Descriptor)
+	flush := func(atRows int) error {
+		if positions.Len() < atRows {
+			return nil
+		}
+		built, err := builder.Encode(ctx, int64(positions.Len()), []*column.Vector{names, positions})
+		if err != nil {
+			return err
+		}
+		defer names.Reset()
+		defer positions.Reset()
+		return writer.Write(ctx, built)
+	}
+
+	var plain [8]byte
+	for _, path := range paths {
+		name := []byte(path)
+		for _, pos := range rows[path] {
+			names.AddValue(0, name)
+			positions.AddValue(0, binary.LittleEndian.AppendUint64(plain[:0], uint64(pos)))
+			if err := flush(positionsPerRowGroup); err != nil {
+				return nil, 0, err
+			}
+		}
+	}
+	if err := flush(1); err != nil {
+		return nil, 0, err
+	}
+
+	metrics, err := writer.Close(ctx)
+	return out.Bytes(), metrics.Rows, err
+}

@@ -114,12 +114,14 @@ func leafFieldIDs(fields []iceberg.NestedField) []int {
 // BoundsLength returns the length to which a sort column's bounds are truncated, or 0 for full bounds.
 func BoundsLength(props iceberg.Properties, column string) int {
 	mode := cmp.Or(parseMetricsMode(props[MetricsColumnPrefix+column]), DefaultMetricsMode(props))
-	if mode == "full" {
-		return 0
+	if mode == "none" || mode == "counts" {
+		return defaultTruncateLength // MetricsModes promotes sort columns from these.
 	}
-	if length, err := strconv.Atoi(strings.TrimSuffix(strings.TrimPrefix(mode, "truncate("), ")")); err == nil {
-		return length
-	}
+	return TruncateLength(mode)
+}
 
-	return defaultTruncateLength // MetricsModes promotes sort columns from none and counts.
+// TruncateLength returns the length in a valid mode of the form truncate(n), and 0 for any other mode.
+func TruncateLength(mode string) int {
+	length, _ := strconv.Atoi(strings.TrimSuffix(strings.TrimPrefix(mode, "truncate("), ")"))
+	return length
 }

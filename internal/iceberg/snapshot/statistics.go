@@ -23,9 +23,15 @@ func ReadMetrics(ctx context.Context, tbl *table.Table, entries []*Entry, sortin
 		return nil
 	}
 
+	return ForEachMetrics(ctx, tbl, slices.DeleteFunc(slices.Clone(entries), func(e *Entry) bool { return e.metricsLoaded }), metrics.read)
+}
+
+// ForEachMetrics reads the manifests of entries again, and calls visit concurrently with the column metrics
+// of each. It omits entries whose manifest is unknown.
+func ForEachMetrics(ctx context.Context, tbl *table.Table, entries []*Entry, visit func(*Entry, iceberg.DataFile)) error {
 	wanted := make(map[iceberg.ManifestFile]map[string]*Entry)
 	for _, e := range entries {
-		if e.metricsLoaded {
+		if e.manifest == nil {
 			continue
 		}
 		if wanted[e.manifest] == nil {
@@ -46,7 +52,7 @@ func ReadMetrics(ctx context.Context, tbl *table.Table, entries []*Entry, sortin
 	manifests := slices.Collect(maps.Keys(wanted))
 	return reader.All(ctx, manifests, func(i int, me iceberg.ManifestEntry) {
 		if e := wanted[manifests[i]][me.DataFile().FilePath()]; e != nil {
-			metrics.read(e, me.DataFile())
+			visit(e, me.DataFile())
 		}
 	})
 }

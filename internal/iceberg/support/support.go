@@ -4,7 +4,6 @@ package support
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/apache/iceberg-go"
@@ -24,9 +23,6 @@ func TableLimitation(tbl *table.Table) (outcome.Limitation, string) {
 	}
 	if format := props[table.WriteFormatDefaultKey]; isORCOrAvro(format) {
 		return outcome.LimitationFileFormat, writeFormatReason(format)
-	}
-	if column := findNestedVariant(tbl.Schema()); column != "" {
-		return outcome.LimitationColumnType, fmt.Sprintf("column %s has variants inside a list or map, which cannot be read", column)
 	}
 	return "", ""
 }
@@ -68,30 +64,6 @@ func hasEncryptionKeys(meta table.Metadata) bool {
 		return true
 	}
 	return false
-}
-
-// findNestedVariant returns a column that has a variant inside a list or map, or "". iceberg-go can
-// write such columns but cannot read them.
-func findNestedVariant(sc *iceberg.Schema) string {
-	isVariant := func(t iceberg.Type) bool { _, is := t.(iceberg.VariantType); return is }
-	for _, field := range sc.Fields() {
-		if ContainsType(field.Type, func(t iceberg.Type) bool {
-			switch t.(type) {
-			case *iceberg.ListType, *iceberg.MapType:
-				return ContainsType(t, isVariant)
-			}
-			return false
-		}) {
-			return field.Name
-		}
-	}
-	return ""
-}
-
-// ContainsType reports whether t or any type nested in it satisfies match.
-func ContainsType(t iceberg.Type, match func(iceberg.Type) bool) bool {
-	nested, is := t.(iceberg.NestedType)
-	return match(t) || is && slices.ContainsFunc(nested.Fields(), func(f iceberg.NestedField) bool { return ContainsType(f.Type, match) })
 }
 
 // IsReadableFormat reports whether df is a Parquet file or a deletion vector.

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"fmt"
 	"math"
-	"slices"
 
 	"github.com/apache/arrow-go/v18/arrow/memory"
 	"github.com/apache/arrow-go/v18/parquet/metadata"
@@ -23,24 +22,32 @@ type BloomOptions struct {
 	MaxBytes int64
 }
 
-// BloomFilter returns the serialized header and bitset of a split block Bloom filter for a chunk
-// (parquet-format BloomFilter.md). The bitset is uncompressed. It holds the xxHash of each PLAIN
-// value, without a length prefix. The result is nil for Boolean columns.
-func BloomFilter(desc parquet.ColumnDescriptor, chunk *Output, bloom BloomOptions, o Options) ([]byte, error) {
+// BloomFilterBytes returns the size of the bitset for a chunk, or 0 for a Boolean column, which has no filter.
+func BloomFilterBytes(desc parquet.ColumnDescriptor, chunk *Output, bloom BloomOptions) int64 {
 	if desc.Type == parquet.Boolean {
-		return nil, nil
+		return 0
 	}
-	source, err := NewSource(bytes.Join(chunk.Pieces, nil), &parquet.ColumnMetaData{Codec: chunk.Codec, NumValues: chunk.Values}, desc, chunk.Rows, o)
+
+	// Each value sets eight bits (parquet-format BloomFilter.md).
+	const blockBytes = 32
+	distinct := cmp.Or(bloom.Distinct, chunk.maxDistinct, 1)
+	needed := -float64(distinct) / math.Log(1-math.Pow(bloom.FalsePositiveRate, 1.0/8))
+	size := int64(blockBytes)
+	for float64(size) < needed && 2*size <= bloom.MaxBytes {
+		size *= 2
+	}
+	return size
+}
+
+// BloomFilter returns the serialized header and bitset of a split block Bloom filter for a chunk
+// (parquet-format BloomFilter.md). The bitset has the given size, and is uncompressed. It holds the
+// xxHash of each PLAIN value, without a length prefix.
+func BloomFilter(desc parquet.ColumnDescriptor, chunk *Output, size int64, o Options) ([]byte, error) {
+	source, err := chunk.Source(desc, o)
 	if err != nil {
 		return nil, fmt.Errorf("hash values: %w", err)
 	}
-
-	distinct := chunk.Values - *chunk.Statistics.NullCount
-	if !slices.ContainsFunc(source.Chunk.Pages, func(p parquet.Page) bool { return !p.Encoding().IsDictionary() }) && source.Chunk.Dictionary != nil {
-		distinct = int64(source.Chunk.Dictionary.Header.Dictionary.NumValues)
-	}
-	distinct = min(cmp.Or(bloom.Distinct, distinct, 1), math.MaxUint32)
-	filter := metadata.NewBloomFilterFromNDVAndFPP(uint32(distinct), bloom.FalsePositiveRate, bloom.MaxBytes, memory.DefaultAllocator)
+	filter := metadata.NewBloomFilter(uint32(size), uint32(size), memory.DefaultAllocator)
 	defer filter.Release()
 
 	scratch := o.Buffers.get()

@@ -22,7 +22,18 @@ const (
 // Build concatenates the selected rows of the inputs into one chunk, without modifying the inputs.
 // It moves the pages that are complete and large enough, and encodes the rest. The hints carry
 // decisions over from the column's previous chunks.
+//
+// Only if there are several inputs, the error may be ErrExpanded. A single input keeps a dictionary that it
+// depends on, even if that exceeds Options.DictionaryBytes.
 func Build(desc parquet.ColumnDescriptor, inputs []Input, hints *Hints, o Options) (*Output, error) {
+	limit := limitOfInputs(inputs, o)
+	if len(inputs) > 1 && !o.MayExpand {
+		return build(desc, inputs, hints, o, limit)
+	}
+	return encodeWithin(limit, hints, o, func(limit expansionLimit, o Options) (*Output, error) { return build(desc, inputs, hints, o, limit) })
+}
+
+func build(desc parquet.ColumnDescriptor, inputs []Input, hints *Hints, o Options, limit expansionLimit) (*Output, error) {
 	scratch := o.Buffers.get()
 	defer o.Buffers.put(scratch)
 	scratch.pending.desc, scratch.pending.encoding = desc, parquet.Plain
@@ -31,6 +42,7 @@ func Build(desc parquet.ColumnDescriptor, inputs []Input, hints *Hints, o Option
 	plan := planMoves(inputs, o)
 	o.Codec = plan.codec
 	chunk := newChunkWriter(desc, o, scratch)
+	chunk.limit = limit
 	b := builder{desc: desc, codecs: o.Codecs, scratch: scratch, chunk: chunk, encoder: newEncoder(chunk, hints)}
 	if plan.dictionary {
 		if err := chunk.moveDictionary(inputs[0].Source.Chunk); err != nil {
@@ -54,11 +66,14 @@ func Encode(v *Vector, hints *Hints, o Options) (*Output, error) {
 	scratch := o.Buffers.get()
 	defer o.Buffers.put(scratch)
 
-	e := newEncoder(newChunkWriter(v.desc, o, scratch), hints)
-	if err := e.encode(v); err != nil {
-		return nil, err
-	}
-	return e.finish()
+	return encodeWithin(limitOfVector(v, o), hints, o, func(limit expansionLimit, o Options) (*Output, error) {
+		e := newEncoder(newChunkWriter(v.desc, o, scratch), hints)
+		e.chunk.limit = limit
+		if err := e.encode(v); err != nil {
+			return nil, err
+		}
+		return e.finish()
+	})
 }
 
 // movePlan lists the pages that bypass decoding and encoding.
@@ -98,7 +113,7 @@ func planMoves(inputs []Input, o Options) movePlan {
 			movedBytes += int64(len(p.Raw))
 			bytesByCodec[chunk.Codec] += int64(len(p.Raw))
 		}
-		if o.Recompress == RecompressNone && bytesByCodec[chunk.Codec] > bytesByCodec[plan.codec] {
+		if o.Recompress == RecompressNone && chunk.Codec != parquet.LZ4 && bytesByCodec[chunk.Codec] > bytesByCodec[plan.codec] {
 			plan.codec = chunk.Codec
 		}
 	}

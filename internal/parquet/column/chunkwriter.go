@@ -16,6 +16,7 @@ type chunkWriter struct {
 	opts    Options
 	scratch *buffers
 	out     *Output
+	limit   expansionLimit
 
 	summary       parquet.Summary
 	pageSummaries []parquet.Summary
@@ -58,6 +59,9 @@ func (w *chunkWriter) writePage(p encodedPage) error {
 	}
 	w.out.Counts.Encoded++
 	w.appendPage(&parquet.Page{Header: h, Body: body}, int64(p.rows), p.summary)
+	if !p.encoding.IsDictionary() && w.limit.isExceededBy(w.out) {
+		return ErrExpanded
+	}
 	return nil
 }
 
@@ -180,7 +184,7 @@ func (w *chunkWriter) prependDictionary(h *parquet.PageHeader, body []byte, entr
 	w.out.Pieces = slices.Insert(w.out.Pieces, 0, header, body)
 	w.pageCounts[parquet.PageEncodingStats{Type: parquet.DictionaryPage, Encoding: parquet.Plain}]++
 
-	w.out.DictionarySize = int64(len(header) + len(body))
+	w.out.maxDistinct, w.out.DictionarySize = int64(entries), int64(len(header)+len(body))
 	w.out.Size += w.out.DictionarySize
 	w.out.Uncompressed += int64(len(header)) + int64(h.Uncompressed)
 	for i := range w.out.Locations {
@@ -204,16 +208,20 @@ func (w *chunkWriter) recordUnread(summary parquet.Summary) error {
 }
 
 // finish completes the chunk's metadata.
-func (w *chunkWriter) finish() (*Output, error) {
-	var ok bool
-	if w.out.Statistics, ok = w.summary.ChunkStatistics(w.desc); !ok {
-		return nil, &parquet.UnsupportedError{Rule: RuleLongBound}
-	}
+func (w *chunkWriter) finish() *Output {
+	w.out.Statistics = w.summary.ChunkStatistics(w.desc)
 	if w.out.NaNs == 0 { // Readers would skip pages by bounds that do not cover their NaNs.
 		w.out.Index = parquet.NewColumnIndex(w.desc, w.pageSummaries, w.pageValues)
 	}
 	w.out.Encodings, w.out.EncodingStats = w.encodings()
-	return w.out, nil
+
+	hasOtherPages := slices.ContainsFunc(w.out.EncodingStats, func(s parquet.PageEncodingStats) bool {
+		return s.Type != parquet.DictionaryPage && !s.Encoding.IsDictionary()
+	})
+	if hasOtherPages {
+		w.out.maxDistinct = w.out.Values - w.summary.Nulls
+	}
+	return w.out
 }
 
 // normalizeHeader returns a copy of a data page header without statistics. It

@@ -17,8 +17,6 @@ func TestChunkWriter_DoesNotRetainLongPageBounds(t *testing.T) {
 		require.NoError(t, w.writePage(encodedPage{values: 2, rows: 2, summary: exact}))
 		require.Less(t, cap(w.pageSummaries[0].Min)+cap(w.pageSummaries[0].Max), 200)
 
-		out, err := w.finish()
-		require.NoError(t, err)
-		require.Equal(t, parquet.NewColumnIndex(desc, []parquet.Summary{exact}, []int{2}), out.Index)
+		require.Equal(t, parquet.NewColumnIndex(desc, []parquet.Summary{exact}, []int{2}), w.finish().Index)
 	}
 }

@@ -1,15 +1,20 @@
 package column
 
-import "compactor/internal/parquet"
+import (
+	"errors"
 
-// Reasons why a column is unsupported.
-const (
-	RuleLongBound parquet.Rule = "upper bound is too long and cannot be truncated"
-	RuleMemory    parquet.Rule = "row group exceeds the memory limit"
+	"compactor/internal/parquet"
 )
+
+// RuleMemory applies to rows that need more memory than is available.
+const RuleMemory parquet.Rule = "row group exceeds the memory limit"
 
 // ErrTooLarge means that decoded rows need more memory than is available.
 var ErrTooLarge error = &parquet.UnsupportedError{Rule: RuleMemory}
+
+// ErrExpanded means that the dictionaries of several inputs do not fit in one chunk, and that the values would
+// take far more space without a dictionary. Fewer inputs avoid that.
+var ErrExpanded = errors.New("the values do not fit in one dictionary")
 
 // Options configures how a chunk is written.
 type Options struct {
@@ -23,7 +28,7 @@ type Options struct {
 	// SmallPageBytes is the compressed size below which a page is merged with its neighbors instead
 	// of being moved.
 	SmallPageBytes int
-	// MaxInputPageBytes limits the uncompressed size of a page in an input file. 0 means no limit.
+	// MaxInputPageBytes limits the uncompressed size of a page in an input file. 0 means parquet.MaxPageBytes.
 	MaxInputPageBytes int64
 
 	// The remaining options apply only to the pages that are encoded.
@@ -35,6 +40,8 @@ type Options struct {
 	PageBytes, PageRows int
 	// DictionaryBytes is the maximum uncompressed size of a dictionary. 0 disables dictionaries.
 	DictionaryBytes int
+	// MayExpand makes Build treat several inputs like one, for a caller that cannot divide them.
+	MayExpand bool
 	// Encoding is used for pages without a dictionary. If nil, it is the inputs' encoding.
 	Encoding *parquet.Encoding
 }
@@ -89,9 +96,11 @@ type Output struct {
 	Statistics     *parquet.Statistics
 	Locations      []parquet.PageLocation // the offset index
 	Index          *parquet.ColumnIndex   // nil if any page's bounds are unknown, or there are NaNs
-	Bloom          []byte                 // serialized Bloom filter, set by the file writer
+	Box            Box                    // of a planar column
 	// NaNs counts the NaN values, unless NaNsUnknown is set because the chunk was copied server-side.
 	NaNs        int64
 	NaNsUnknown bool
 	Counts      Counts
+
+	maxDistinct int64 // upper bound on the number of distinct values
 }

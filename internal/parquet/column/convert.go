@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math"
+	"time"
 
 	"compactor/internal/parquet"
 )
@@ -12,15 +13,34 @@ import (
 // a length prefix. The result is valid until the next call.
 type conversion func(plain []byte) ([]byte, error)
 
-// newConversion returns the conversion for a type promotion or a differently stored decimal.
-func newConversion(from parquet.Type, to parquet.ColumnDescriptor) (conversion, error) {
+// RuleLossy applies to a value that the table's type cannot hold.
+const RuleLossy parquet.Rule = "a value cannot be converted to the table's type"
+
+func lossyf(format string, args ...any) error {
+	return &parquet.UnsupportedError{Rule: RuleLossy, Detail: fmt.Sprintf(format, args...)}
+}
+
+// newConversion returns the conversion for a type promotion, or for a column that is stored differently.
+func newConversion(from parquet.Type, to parquet.ColumnDescriptor, c parquet.Conversion) (conversion, error) {
 	var out [8]byte
 	decimal := from == parquet.ByteArray || from == parquet.FixedLenByteArray
 	number := decimal || from == parquet.Int32 || from == parquet.Int64
 
 	switch {
+	case c.To != 0 && to.Type == parquet.Int64 && (from == parquet.Int96 || from == parquet.Int32 || from == parquet.Int64):
+		return func(v []byte) ([]byte, error) {
+			n, err := rescale(v, c)
+			return binary.LittleEndian.AppendUint64(out[:0], uint64(n)), err
+		}, nil
+	case decimal && !to.SignedBytes && (to.Type == parquet.ByteArray || to.Type == parquet.FixedLenByteArray):
+		return func(v []byte) ([]byte, error) {
+			if to.Type == parquet.FixedLenByteArray && len(v) != to.TypeLength {
+				return nil, lossyf("%d bytes instead of %d", len(v), to.TypeLength)
+			}
+			return v, nil
+		}, nil
 	case to.Type == parquet.FixedLenByteArray && to.SignedBytes && decimal:
-		return func(v []byte) ([]byte, error) { return resizeDecimal(v, to.TypeLength) }, nil
+		return func(v []byte) ([]byte, error) { return parquet.ResizeDecimal(v, to.TypeLength) }, nil
 	case to.Type == parquet.FixedLenByteArray && to.SignedBytes && number:
 		return func(v []byte) ([]byte, error) { return int64ToDecimal(decodePlainInt(v), to.TypeLength) }, nil
 	case from == parquet.Float && to.Type == parquet.Double:
@@ -36,6 +56,9 @@ func newConversion(from parquet.Type, to parquet.ColumnDescriptor) (conversion, 
 			} else {
 				n = decodePlainInt(v)
 			}
+			if c.Unsigned && n < 0 {
+				err = lossyf("an unsigned integer exceeds the signed range, where readers disagree on its value")
+			}
 			if err != nil {
 				return nil, err
 			}
@@ -48,6 +71,31 @@ func newConversion(from parquet.Type, to parquet.ColumnDescriptor) (conversion, 
 	default:
 		return nil, fmt.Errorf("%w: cannot convert physical type %d to %d", parquet.ErrCorrupt, from, to.Type)
 	}
+}
+
+// rescale converts a time to another unit. Like Iceberg Java, it rounds an INT96 value down and takes it to
+// be in UTC. Such a value has the nanoseconds within a day, followed by the Julian day.
+func rescale(v []byte, c parquet.Conversion) (int64, error) {
+	const day, julianEpoch = 24 * time.Hour, 2440588
+	var n, withinDay int64
+	if c.From == 0 {
+		c.From, n, withinDay = day, int64(asInt32(v[8:]))-julianEpoch, asInt64(v)
+	} else {
+		n = decodePlainInt(v)
+	}
+
+	factor, divisor := int64(c.From/c.To), int64(c.To/c.From)
+	switch {
+	case withinDay < 0 || withinDay >= int64(day):
+		return 0, lossyf("an INT96 timestamp has an invalid time of day (%d ns)", withinDay)
+	case divisor > 0 && n%divisor != 0:
+		return 0, lossyf("timestamp %d ns would lose precision as whole microseconds", n)
+	case divisor > 0:
+		return n / divisor, nil
+	case n >= math.MaxInt64/factor || n <= math.MinInt64/factor:
+		return 0, lossyf("a timestamp is out of range")
+	}
+	return n*factor + withinDay/int64(c.To), nil
 }
 
 // decodePlainInt decodes a PLAIN INT32 or INT64.
@@ -68,7 +116,7 @@ func toInt32(v int64) (int32, error) {
 // decimalToInt64 decodes a big-endian two's complement integer.
 func decimalToInt64(v []byte) (int64, error) {
 	const size = 8
-	fit, err := resizeDecimal(v, size)
+	fit, err := parquet.ResizeDecimal(v, size)
 	if err != nil {
 		return 0, err
 	}
@@ -77,39 +125,7 @@ func decimalToInt64(v []byte) (int64, error) {
 
 // int64ToDecimal encodes v as a big-endian two's complement integer of width bytes.
 func int64ToDecimal(v int64, width int) ([]byte, error) {
-	return resizeDecimal(binary.BigEndian.AppendUint64(nil, uint64(v)), width)
-}
-
-// resizeDecimal sign-extends or shortens a big-endian two's complement integer to width bytes. It
-// fails if the value does not fit.
-func resizeDecimal(v []byte, width int) ([]byte, error) {
-	if len(v) == 0 {
-		return nil, fmt.Errorf("%w: empty decimal value", parquet.ErrCorrupt)
-	}
-
-	sign := byte(0)
-	if v[0] >= 0x80 {
-		sign = 0xff
-	}
-	out := make([]byte, width)
-	for i := range out {
-		out[i] = sign
-	}
-
-	extra := len(v) - width
-	for i := range max(0, extra) {
-		if v[i] != sign {
-			return nil, fmt.Errorf("%w: decimal of length %d overflows length %d", parquet.ErrCorrupt, len(v), width)
-		}
-	}
-	if extra > 0 {
-		v = v[extra:]
-		if (v[0] >= 0x80) != (sign == 0xff) {
-			return nil, fmt.Errorf("%w: decimal of length %d overflows length %d", parquet.ErrCorrupt, len(v)+extra, width)
-		}
-	}
-	copy(out[width-len(v):], v)
-	return out, nil
+	return parquet.ResizeDecimal(binary.BigEndian.AppendUint64(nil, uint64(v)), width)
 }
 
 // The following functions decode a single PLAIN value.

@@ -27,7 +27,7 @@ func TestResizeDecimal_KeepsSign(t *testing.T) {
 		{[]byte{1, 0}, 1, nil},
 		{[]byte{}, 4, nil},
 	} {
-		got, err := resizeDecimal(c.in, c.width)
+		got, err := parquet.ResizeDecimal(c.in, c.width)
 		if c.want == nil {
 			require.ErrorIs(t, err, parquet.ErrCorrupt, "%x", c.in)
 			continue
@@ -70,7 +70,7 @@ func TestConversion_PhysicalTypes(t *testing.T) {
 		{parquet.ColumnDescriptor{Type: parquet.FixedLenByteArray, TypeLength: 4, SignedBytes: true}, []byte{0xff, 0xff, 0xff, 0xfe}},
 	} {
 		for from, values := range forms {
-			convert, err := newConversion(from, c.to)
+			convert, err := newConversion(from, c.to, parquet.Conversion{})
 			require.NoError(t, err)
 
 			for _, v := range values {

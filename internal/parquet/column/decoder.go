@@ -280,11 +280,15 @@ func (d *decoder) parseValues(dst *storedValues, plain []byte, n int) (*pool, er
 	if err := dst.stored.parse(plain, n); err != nil {
 		return nil, err
 	}
-	if stored.Type == d.desc.Type && stored.Width() == d.desc.Width() {
+	var conversion parquet.Conversion
+	if d.in.Transform != nil {
+		conversion = d.in.Transform.Conversion
+	}
+	if stored.Type == d.desc.Type && stored.Width() == d.desc.Width() && conversion == (parquet.Conversion{}) {
 		return &dst.stored, nil
 	}
 
-	convert, err := newConversion(stored.Type, d.desc)
+	convert, err := newConversion(stored.Type, d.desc, conversion)
 	if err != nil {
 		return nil, err
 	}

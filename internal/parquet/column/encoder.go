@@ -94,7 +94,7 @@ func (e *encoder) finish() (*Output, error) {
 			return nil, err
 		}
 	}
-	return e.chunk.finish()
+	return e.chunk.finish(), nil
 }
 
 // valueEncoding returns the encoding for pages without a dictionary.

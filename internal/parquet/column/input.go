@@ -1,7 +1,10 @@
 package column
 
 import (
+	"bytes"
+	"cmp"
 	"fmt"
+	"math"
 	"slices"
 
 	"compactor/internal/parquet"
@@ -43,10 +46,7 @@ func (in Input) pageSummary(desc parquet.ColumnDescriptor, n int) parquet.Summar
 
 // annotate adds the file name to a non-nil error.
 func (in Input) annotate(err error) error {
-	if err == nil || in.File == "" {
-		return err
-	}
-	return fmt.Errorf("%s: %w", in.File, err)
+	return parquet.InFile(in.File, err)
 }
 
 // Source is an input column chunk whose pages have been mapped to rows. It is immutable.
@@ -65,18 +65,19 @@ type rowRange struct {
 	continued bool
 }
 
-// NewSource parses a column chunk and checks its checksums and its row count. desc describes the
+// NewSource parses a column chunk and checks its checksums, page sizes and row count. desc describes the
 // column as it is stored. The result aliases raw.
 func NewSource(raw []byte, meta *parquet.ColumnMetaData, desc parquet.ColumnDescriptor, rows int64, o Options) (*Source, error) {
-	if desc.Type == parquet.FixedLenByteArray && desc.TypeLength <= 0 {
-		return nil, fmt.Errorf("%w: invalid type length %d", parquet.ErrCorrupt, desc.TypeLength)
-	}
 	chunk, err := parquet.ParseChunk(raw, meta, desc)
 	if err != nil {
 		return nil, err
 	}
 
 	s := &Source{Chunk: chunk, desc: desc, rows: rows, pageRows: make([]rowRange, len(chunk.Pages))}
+	if err := s.checkPageSizes(o); err != nil {
+		return nil, err
+	}
+
 	var next int64
 	for i := range chunk.Pages {
 		started, startsRow, err := s.countRows(&chunk.Pages[i], o)
@@ -120,14 +121,20 @@ func (s *Source) countRows(p *parquet.Page, o Options) (rows int, startsRow bool
 	return parquet.CountRows(p, parts.Rep, s.desc)
 }
 
+// Source returns the chunk as the input of another. It copies the pages.
+func (out *Output) Source(desc parquet.ColumnDescriptor, o Options) (*Source, error) {
+	o.MaxInputPageBytes = math.MaxInt32
+	return NewSource(bytes.Join(out.Pieces, nil), &parquet.ColumnMetaData{Codec: out.Codec, NumValues: out.Values}, desc, out.Rows, o)
+}
+
 // splitsRows reports whether a row spans pages. Such pages cannot be listed in a page index.
 func (s *Source) splitsRows() bool {
 	return slices.ContainsFunc(s.pageRows, func(r rowRange) bool { return r.continued })
 }
 
-// CheckPageSizes returns an error if a page exceeds Options.MaxInputPageBytes. Neither manifests nor
+// checkPageSizes returns an error if a page exceeds Options.MaxInputPageBytes. Neither manifests nor
 // footers reveal such a page.
-func (s *Source) CheckPageSizes(o Options) error {
+func (s *Source) checkPageSizes(o Options) error {
 	var largest int32
 	if s.Chunk.Dictionary != nil {
 		largest = s.Chunk.Dictionary.Header.Uncompressed
@@ -136,7 +143,7 @@ func (s *Source) CheckPageSizes(o Options) error {
 		largest = max(largest, p.Header.Uncompressed)
 	}
 
-	if o.MaxInputPageBytes > 0 && int64(largest) > o.MaxInputPageBytes {
+	if int64(largest) > cmp.Or(o.MaxInputPageBytes, parquet.MaxPageBytes) {
 		return &parquet.UnsupportedError{Rule: RuleMemory, Detail: fmt.Sprintf("a page of %d bytes", largest)}
 	}
 	return nil

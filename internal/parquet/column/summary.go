@@ -48,7 +48,10 @@ func (e *encoder) summarizeIndexed(dictionary *pool, indices []uint32, nulls int
 func (e *encoder) summarizeValues(values *pool, nulls int) parquet.Summary {
 	var summary parquet.Summary
 	nans := parquet.CountNaNs(e.desc, values.data)
-	if int64(values.len()) > nans {
+	for i := uint32(0); e.desc.Planar && int(i) < values.len(); i++ {
+		e.chunk.out.Box.addGeometry(values.value(i))
+	}
+	if int64(values.len()) > nans && !e.desc.Unordered {
 		lower, upper := bounds(e.desc, values)
 		summary = parquet.NewSummary(e.desc, lower, upper)
 	}

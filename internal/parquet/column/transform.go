@@ -15,8 +15,25 @@ type Transform struct {
 	Ancestor *parquet.Levels
 	// Fill, if set, replaces nulls with values.
 	Fill *Fill
-	// Levels maps input definition levels to output definition levels. If nil, they are unchanged.
+	// Levels maps input definition levels to output definition levels. If nil, they are unchanged. A
+	// negative level rejects a null.
 	Levels []int16
+	// Conversion describes the stored values.
+	Conversion parquet.Conversion
+}
+
+// RuleNull applies to a file that the table's schema does not allow.
+const RuleNull parquet.Rule = "a required column has no value"
+
+// MapLevel applies Transform.Levels to the definition level of a null.
+func MapLevel(levels []int16, level int) (int, error) {
+	if level >= len(levels) {
+		return level, nil
+	}
+	if levels[level] < 0 {
+		return 0, &parquet.UnsupportedError{Rule: RuleNull}
+	}
+	return int(levels[level]), nil
 }
 
 // Fill describes the values that replace nulls.
@@ -46,12 +63,9 @@ func (t *Transform) apply(page *Vector, firstRow int64, scratch *pool) error {
 		if slot < nullSlot {
 			continue
 		}
-		level := int(slot - nullSlot)
-		if level < len(t.Levels) {
-			level = int(t.Levels[level])
-		}
-		if level >= page.desc.MaxDef {
-			return fmt.Errorf("%w: required column has no value", parquet.ErrCorrupt)
+		level, err := MapLevel(t.Levels, int(slot-nullSlot))
+		if err != nil || level >= page.desc.MaxDef {
+			return &parquet.UnsupportedError{Rule: RuleNull}
 		}
 		page.slots[i] = nullSlot | uint32(level)
 	}

@@ -6,28 +6,60 @@ import (
 	"compactor/internal/parquet"
 )
 
-// VisitValues calls visit for each non-null value of a column chunk. Values are PLAIN-encoded, without
-// the length prefix of byte arrays, and valid only during the call. An error is a
-// parquet.UnsupportedError or wraps parquet.ErrCorrupt.
-func VisitValues(open Opener, rowGroup, column int, visit func(value []byte)) error {
-	return decode(open, rowGroup, column, func(e *batch) error {
-		for i := range e.values {
-			visit(e.value(i))
-		}
-		return nil
-	})
+// ValueVisitor decodes the values of one column chunk, a page at a time.
+type ValueVisitor struct {
+	decoder decoder
+	source  Source
+	opts    Options
 }
 
-// VisitDictionaryValues is like VisitValues but visits the entries of the chunk's dictionary page.
-func VisitDictionaryValues(c *parquet.Chunk, desc parquet.ColumnDescriptor, codecs *parquet.CodecPool, visit func(value []byte)) error {
-	var d decoder
-	d.start(desc, Input{Source: &Source{Chunk: c, desc: desc}}, codecs)
-	if err := d.loadDictionary(); err != nil {
-		return fmt.Errorf("read dictionary: %w", err)
+// NewValueVisitor returns a ValueVisitor that converts values from the type stored to the type desc.
+func NewValueVisitor(desc, stored parquet.ColumnDescriptor, codec parquet.Codec, c parquet.Conversion, o Options) *ValueVisitor {
+	v := &ValueVisitor{source: Source{Chunk: &parquet.Chunk{Codec: codec}, desc: stored}, opts: o}
+	v.decoder.start(desc, Input{Source: &v.source, Transform: &Transform{Conversion: c}}, o.Codecs)
+	return v
+}
+
+// AddPage calls visit at least once for each non-null value of the chunk's next page. If onlyDictionary
+// is set, it instead visits the entries of a dictionary page, whether they are used or not. Values are
+// PLAIN-encoded, without a length prefix, and valid only during the call.
+func (v *ValueVisitor) AddPage(p parquet.Page, onlyDictionary bool, visit func(plain []byte)) error {
+	chunk, d := v.source.Chunk, &v.decoder
+	chunk.Pages = chunk.Pages[:0]
+	if err := chunk.Add(p, v.source.desc); err != nil {
+		return err
+	}
+	if err := v.source.checkPageSizes(v.opts); err != nil {
+		return err
 	}
 
-	for i := range uint32(d.dictionary.len()) {
-		visit(d.dictionary.value(i))
+	if onlyDictionary {
+		if chunk.Dictionary == nil {
+			return fmt.Errorf("%w: no dictionary page at the offset given in the footer", parquet.ErrCorrupt)
+		}
+		if err := d.loadDictionary(); err != nil {
+			return fmt.Errorf("read dictionary: %w", err)
+		}
+		for i := range uint32(d.dictionary.len()) {
+			visit(d.dictionary.value(i))
+		}
+	}
+	if len(chunk.Pages) == 0 || p.NumValues() == 0 {
+		return nil
+	}
+
+	page := d.newPage()
+	parts, buffer, err := parquet.SplitPage(&p, chunk.Codec, v.source.desc, d.codecs, d.pageBytes)
+	if d.pageBytes = buffer; err == nil {
+		err = d.decodeSlots(&p, parts)
+	}
+	if err != nil {
+		return err
+	}
+	for _, slot := range page.slots {
+		if slot < nullSlot {
+			visit(page.values.value(slot))
+		}
 	}
 	return nil
 }

@@ -1,11 +1,13 @@
 package column
 
 import (
+	"bytes"
 	"slices"
 
 	"github.com/parquet-go/bitpack/unsafecast"
 
 	"compactor/internal/parquet"
+	"compactor/internal/parquet/rowsort"
 )
 
 // nullSlot marks a slot that has no value. The slot's other bits hold its definition level.
@@ -165,6 +167,76 @@ func (v *Vector) Value(row int) ([]byte, bool) {
 	return v.values.value(slot), true
 }
 
+// KeyColumn returns a non-repeated column as a sort key reads it.
+func (v *Vector) KeyColumn() rowsort.Column {
+	return rowsort.Column{Value: v.Value, BigEndian: v.desc.SignedBytes}
+}
+
+// Entry is a value or a null of a column, with its levels.
+type Entry struct {
+	Rep, Def int
+	Value    []byte // PLAIN, without a length prefix; valid if Def is the column's maximum
+}
+
+// Len returns the number of entries. Unless the column is repeated, that is the number of rows.
+func (v *Vector) Len() int { return len(v.slots) }
+
+// Entry returns entry i.
+func (v *Vector) Entry(i int) (e Entry) {
+	if len(v.rep) > 0 {
+		e.Rep = int(v.rep[i])
+	}
+	if slot := v.slots[i]; slot >= nullSlot {
+		e.Def = int(slot - nullSlot)
+	} else {
+		e.Def, e.Value = v.desc.MaxDef, v.values.value(slot)
+	}
+	return e
+}
+
+// AddValue appends a PLAIN value without a length prefix. It copies the value unless it repeats the last.
+func (v *Vector) AddValue(rep int, plain []byte) {
+	if n := v.values.len(); n == 0 || !bytes.Equal(plain, v.values.value(uint32(n-1))) {
+		v.values.add(plain)
+	}
+	v.addSlot(rep, uint32(v.values.len()-1))
+}
+
+// AddNull appends an entry without a value.
+func (v *Vector) AddNull(rep, def int) {
+	v.hasNulls = true
+	v.addSlot(rep, nullSlot|uint32(def))
+}
+
+func (v *Vector) addSlot(rep int, slot uint32) {
+	if v.desc.MaxRep > 0 {
+		if v.rep = append(v.rep, byte(rep)); rep == 0 {
+			v.rowStarts = append(v.rowStarts, uint32(len(v.slots)))
+		}
+	}
+	v.slots = append(v.slots, slot)
+}
+
+// Split returns the rows before the given one, and the rest. They share the memory of v, so they may only
+// be read, encoded or split again.
+func (v *Vector) Split(row int) (before, after *Vector) {
+	slot := row
+	if v.desc.MaxRep > 0 {
+		for slot = 0; slot < len(v.rep) && (row > 0 || v.rep[slot] != 0); slot++ {
+			if v.rep[slot] == 0 {
+				row--
+			}
+		}
+	}
+
+	before, after = new(*v), new(*v)
+	before.slots, after.slots = v.slots[:slot], v.slots[slot:]
+	if v.desc.MaxRep > 0 {
+		before.rep, after.rep = v.rep[:slot], v.rep[slot:]
+	}
+	return before, after
+}
+
 // startsRow reports whether a slot is the first of its row.
 func (v *Vector) startsRow(slot int) bool { return len(v.rep) == 0 || v.rep[slot] == 0 }
 
@@ -185,8 +257,8 @@ func (v *Vector) Capacity() int64 {
 	return int64(slotBytes*(cap(v.slots)+cap(v.rowStarts)) + cap(v.rep) + cap(v.values.data) + offsetBytes*cap(v.values.offsets))
 }
 
-// ExpandedSize returns the bytes that the rows would occupy if each slot had its own value.
-func (v *Vector) ExpandedSize() int64 {
+// expandedSize returns the bytes that the rows would occupy if each slot had its own value.
+func (v *Vector) expandedSize() int64 {
 	size := len(v.slots) * v.values.width
 	if v.values.width == 0 {
 		for _, slot := range v.slots {

@@ -2,11 +2,9 @@ package rowsort
 
 import (
 	"fmt"
-	"iter"
 	"slices"
 	"strings"
 
-	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/iceberg-go"
 )
 
@@ -35,65 +33,36 @@ type Curve struct {
 }
 
 // NewCurveOrder returns an order along the named curve through the keys of columns. All rows compare
-// equal until the curve is replaced by the result of WithRanks.
+// equal until the curve is replaced by the result of Sample.Curve.
 func NewCurveOrder(name string, columns Order) Order {
 	return Order{Keys: []Key{{Curve: &Curve{Name: name, Keys: columns.Keys}, Transform: iceberg.VoidTransform{}}}}
 }
 
-// Fields returns the names of the top-level columns that the curve uses.
-func (c *Curve) Fields() []string {
-	var out []string
-	for _, k := range c.Keys {
-		if !slices.Contains(out, k.column) {
-			out = append(out, k.column)
-		}
+// Sample collects values from which the ranks of a curve are computed.
+type Sample struct {
+	curve   *Curve
+	columns []columnSample
+}
+
+// NewSample returns an empty sample for about the given number of rows, which should be representative.
+func (c *Curve) NewSample(rows int64) *Sample {
+	return &Sample{curve: c, columns: slices.Repeat([]columnSample{{stride: max(1, int(rows/sampleRows))}}, len(c.Keys))}
+}
+
+// Add samples the next rows.
+func (s *Sample) Add(columns Columns, rows int) {
+	for i, encode := range encodersOf(s.curve.Keys, columns) {
+		s.columns[i].add(encode, rows)
+	}
+}
+
+// Curve returns a copy of the curve with the ranks of the sample.
+func (s *Sample) Curve() *Curve {
+	out := &Curve{Name: s.curve.Name, Keys: s.curve.Keys}
+	for _, column := range s.columns {
+		out.rankers = append(out.rankers, newRanker(column.values))
 	}
 	return out
-}
-
-// WithRanks returns a copy of c with ranks computed from batches, a representative sample of total
-// rows. The batches need only the columns returned by Fields.
-func (c *Curve) WithRanks(total int64, schema *arrow.Schema, batches iter.Seq2[arrow.RecordBatch, error]) (*Curve, error) {
-	samples := slices.Repeat([]columnSample{{stride: max(1, int(total/sampleRows))}}, len(c.Keys))
-	sampled := slices.Clone(c.Keys)
-	for i, k := range sampled {
-		idx := schema.FieldIndices(k.column)
-		if len(idx) == 0 {
-			return nil, fmt.Errorf("sample column %s: missing from the input", k.column)
-		}
-		sampled[i].path = append([]int{idx[0]}, k.path[1:]...)
-	}
-
-	for rec, err := range batches {
-		if err != nil {
-			return nil, err
-		}
-		for i, k := range sampled {
-			encode, err := k.encoder(rec)
-			if err != nil {
-				return nil, err
-			}
-			samples[i].add(encode, int(rec.NumRows()))
-		}
-	}
-
-	out := &Curve{Name: c.Name, Keys: c.Keys}
-	for _, sample := range samples {
-		out.rankers = append(out.rankers, newRanker(sample.values))
-	}
-	return out, nil
-}
-
-// encoder returns an Encoder that appends a row's position on the curve.
-func (c *Curve) encoder(rec arrow.RecordBatch) (Encoder, error) {
-	encoders := make([]Encoder, len(c.Keys))
-	for i, k := range c.Keys {
-		var err error
-		if encoders[i], err = k.encoder(rec); err != nil {
-			return nil, err
-		}
-	}
-	return c.positionEncoder(encoders), nil
 }
 
 // positionEncoder combines the encoders of the curve's columns.

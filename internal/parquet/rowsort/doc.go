@@ -4,18 +4,8 @@
 // and a null order. It comes from table metadata (FromTable) or a string (Parse). A row's keys are
 // encoded as one byte string, so sorting, merging and checking need only a bytewise comparison.
 //
-// Arrow arrays and PLAIN Parquet values (Order.PlainEncoder) yield the same keys. Keys.SortedRows
-// turns keys into a permutation with a stable radix sort. The splice engine applies that
-// permutation to its own columns. The general engine uses a Sorter.
-//
-// A Sorter is a stable external merge sort of Arrow record batches in bounded memory.
-// It sorts each batch on arrival. When memory is full, it
-// merges the batches into a run and spills the run to a file. Finally it merges the runs. Spill
-// files use the compressed Arrow IPC format. They are unlinked before the first write, so the
-// operating system frees them even after a crash.
-//
-// A Checker finds rows that are out of order. It recomputes the keys and shares no state with the
-// Sorter.
+// Order.Encoder computes the keys from PLAIN Parquet values, and Keys.SortedRows turns them into a
+// permutation with a stable radix sort. Package splice applies that permutation to its columns.
 //
 // # How values compare
 //

@@ -25,8 +25,6 @@ type Key struct {
 	// Curve is set for a multi-column key. The other fields are then unused.
 	Curve *Curve
 
-	column string // name of the top-level column
-	path   []int  // see FieldPath
 	source iceberg.Type
 }
 
@@ -52,6 +50,14 @@ func FromTable(order table.SortOrder, schema *iceberg.Schema) (Order, error) {
 	return out, nil
 }
 
+// NewKey returns an ascending, nulls-first key. The error wraps ErrUnsupported if the column does
+// not exist, or if its type or the transform is not sortable.
+func NewKey(schema *iceberg.Schema, fieldID int, transform iceberg.Transform) (Key, error) {
+	key, err := newKey(schema, fieldID, transform)
+	key.NullsFirst = true
+	return key, err
+}
+
 // newKey looks up a column and checks that it is sortable with the transform.
 func newKey(schema *iceberg.Schema, id int, transform iceberg.Transform) (Key, error) {
 	field, found := schema.FindFieldByID(id)
@@ -59,8 +65,7 @@ func newKey(schema *iceberg.Schema, id int, transform iceberg.Transform) (Key, e
 		return Key{}, fmt.Errorf("%w: the schema has no column with ID %d", ErrUnsupported, id)
 	}
 	name, _ := schema.FindColumnName(id)
-	path := FieldPath(schema.Fields(), id)
-	if path == nil {
+	if FieldPath(schema.Fields(), id) == nil {
 		return Key{}, fmt.Errorf("%w: column %s is inside a list or a map", ErrUnsupported, name)
 	}
 	if !isSortable(field.Type) {
@@ -75,7 +80,7 @@ func newKey(schema *iceberg.Schema, id int, transform iceberg.Transform) (Key, e
 		return Key{}, fmt.Errorf("%w: transform %s cannot be applied to column %s of type %s", ErrUnsupported, transform, name, field.Type)
 	}
 
-	return Key{FieldID: id, Name: name, Transform: transform, column: schema.Field(path[0]).Name, path: path, source: field.Type}, nil
+	return Key{FieldID: id, Name: name, Transform: transform, source: field.Type}, nil
 }
 
 // isSortable reports whether this package defines an order for values of type t.

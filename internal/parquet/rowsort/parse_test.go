@@ -75,6 +75,18 @@ func TestParse_ValidAndInvalidOrders(t *testing.T) {
 	assert.Equal(t, "zorder(bucket(16, id), st.x)", NewCurveOrder("zorder", o).String())
 }
 
+// nestedSchema has nested columns and a key inside a struct.
+var nestedSchema = iceberg.NewSchema(0,
+	iceberg.NestedField{ID: 1, Name: "n", Type: iceberg.PrimitiveTypes.Int64},
+	iceberg.NestedField{ID: 2, Name: "k", Type: &iceberg.StructType{FieldList: []iceberg.NestedField{
+		{ID: 3, Name: "s", Type: iceberg.PrimitiveTypes.String}, {ID: 4, Name: "u", Type: iceberg.PrimitiveTypes.UUID},
+	}}},
+	iceberg.NestedField{ID: 5, Name: "l", Type: &iceberg.ListType{ElementID: 6, Element: iceberg.PrimitiveTypes.UUID}},
+	iceberg.NestedField{ID: 7, Name: "m", Type: &iceberg.MapType{KeyID: 8, KeyType: iceberg.PrimitiveTypes.String, ValueID: 9, ValueType: iceberg.DecimalTypeOf(9, 2)}},
+	iceberg.NestedField{ID: 10, Name: "b", Type: iceberg.PrimitiveTypes.Bool},
+	iceberg.NestedField{ID: 11, Name: "f", Type: iceberg.FixedTypeOf(3)},
+)
+
 func FuzzParse(f *testing.F) {
 	sc := nestedSchema
 	for _, input := range []string{"n", "k.s desc nulls last, bucket(16, n)", `"b" asc`, "truncate(3,k.s)"} {

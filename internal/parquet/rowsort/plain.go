@@ -1,15 +1,17 @@
 package rowsort
 
 import (
+	"bytes"
 	"encoding/binary"
 	"math"
 
 	"github.com/apache/arrow-go/v18/arrow/decimal128"
 	"github.com/apache/iceberg-go"
+	"github.com/zeebo/xxh3"
 )
 
-// PlainColumn gives access to a key column in Parquet's PLAIN encoding.
-type PlainColumn struct {
+// Column gives access to a key column in Parquet's PLAIN encoding.
+type Column struct {
 	// Value returns a row's value, or false for null. A byte array has no length prefix, and a
 	// Boolean takes one byte.
 	Value func(row int) ([]byte, bool)
@@ -29,28 +31,44 @@ func (o Order) FieldIDs() (ids []int) {
 	return ids
 }
 
-// PlainEncoder returns an Encoder for the complete keys of rows in PLAIN encoding. The keys equal
-// those of the same rows in Arrow. The Encoder is not safe for concurrent use.
-func (o Order) PlainEncoder(column func(fieldID int) PlainColumn) Encoder {
-	return concatenate(plainEncoders(o.Keys, column))
+// Columns returns the column with a field ID.
+type Columns func(fieldID int) Column
+
+// Values returns the transformed values of a row's keys, as iceberg-go represents them. Nil stands for null.
+func (o Order) Values(columns Columns, row int) []any {
+	values := make([]any, len(o.Keys))
+	for i, k := range o.Keys {
+		c := columns(k.FieldID)
+		if plain, ok := c.Value(row); ok {
+			if out := k.Transform.Apply(iceberg.Optional[iceberg.Literal]{Val: c.literal(k.source, bytes.Clone(plain)), Valid: true}); out.Valid {
+				values[i] = out.Val.Any()
+			}
+		}
+	}
+	return values
 }
 
-func plainEncoders(keys []Key, column func(fieldID int) PlainColumn) []Encoder {
+// Encoder returns an Encoder for the complete keys of rows. It is not safe for concurrent use.
+func (o Order) Encoder(column Columns) Encoder {
+	return concatenate(encodersOf(o.Keys, column))
+}
+
+func encodersOf(keys []Key, column Columns) []Encoder {
 	encoders := make([]Encoder, len(keys))
 	for i, k := range keys {
 		if k.Curve != nil {
-			encoders[i] = k.Curve.positionEncoder(plainEncoders(k.Curve.Keys, column))
+			encoders[i] = k.Curve.positionEncoder(encodersOf(k.Curve.Keys, column))
 		} else {
-			encoders[i] = k.plainEncoder(column(k.FieldID))
+			encoders[i] = k.encoder(column(k.FieldID))
 		}
 	}
 	return encoders
 }
 
-func (k Key) plainEncoder(c PlainColumn) Encoder {
+func (k Key) encoder(c Column) Encoder {
 	appendValue, null := c.valueEncoder(k.source), k.nullMarker()
 	if !k.IsIdentity() {
-		appendValue = func(buf, plain []byte) []byte { return k.appendTransformed(buf, c.literal(k.source, plain)) }
+		appendValue = k.transformEncoder(c)
 	}
 
 	return func(buf []byte, row int) []byte {
@@ -62,8 +80,33 @@ func (k Key) plainEncoder(c PlainColumn) Encoder {
 	}
 }
 
-// valueEncoder is like arrowEncoder for PLAIN values of a sortable type.
-func (c PlainColumn) valueEncoder(t iceberg.Type) func(buf, plain []byte) []byte {
+// transformEncoder is like valueEncoder for the result of the key's transform. It remembers recent results,
+// because iceberg-go's transforms take one boxed value at a time, and partition columns repeat their values.
+func (k Key) transformEncoder(c Column) func(buf, plain []byte) []byte {
+	type result struct{ plain, encoded []byte }
+	const remembered, maxRememberedBytes = 1 << 12, 64
+	var recent []result // allocated once there are enough rows to pay for it
+	calls := 0
+
+	return func(buf, plain []byte) []byte {
+		if calls++; calls < remembered || len(plain) > maxRememberedBytes {
+			return k.appendTransformed(buf, c.literal(k.source, plain))
+		}
+		if recent == nil {
+			recent = make([]result, remembered)
+		}
+
+		// An entry starts with the marker, which the transform may remove.
+		r := &recent[xxh3.Hash(plain)%remembered]
+		if r.encoded == nil || !bytes.Equal(r.plain, plain) {
+			r.plain, r.encoded = append(r.plain[:0], plain...), k.appendTransformed(append(r.encoded[:0], present), c.literal(k.source, plain))
+		}
+		return append(buf[:len(buf)-1], r.encoded...)
+	}
+}
+
+// valueEncoder returns a function that appends an order-preserving encoding of a value of a sortable type.
+func (c Column) valueEncoder(t iceberg.Type) func(buf, plain []byte) []byte {
 	switch t.(type) {
 	case iceberg.BooleanType:
 		return func(buf, plain []byte) []byte { return appendBool(buf, plain[0] != 0) }
@@ -86,7 +129,7 @@ func (c PlainColumn) valueEncoder(t iceberg.Type) func(buf, plain []byte) []byte
 }
 
 // literal converts a value of a sortable type to the argument of a transform.
-func (c PlainColumn) literal(t iceberg.Type, plain []byte) iceberg.Literal {
+func (c Column) literal(t iceberg.Type, plain []byte) iceberg.Literal {
 	if decimal, ok := t.(iceberg.DecimalType); ok {
 		return iceberg.DecimalLiteral{Val: c.decimal(plain), Scale: decimal.Scale()}
 	}
@@ -96,7 +139,7 @@ func (c PlainColumn) literal(t iceberg.Type, plain []byte) iceberg.Literal {
 	return literal
 }
 
-func (c PlainColumn) decimal(plain []byte) decimal128.Num {
+func (c Column) decimal(plain []byte) decimal128.Num {
 	if !c.BigEndian {
 		return decimal128.FromI64(plainInt(plain))
 	}

@@ -83,8 +83,7 @@ func TestRange_FromManifestMetrics(t *testing.T) {
 			assert.Equal(t, []bool{!c.unknown, c.tight}, []bool{r.Known, r.Tight})
 
 			within := func(value string) bool {
-				k, err := order.encodeKeys(fromJSON(t, sc, `{"c0":`+value+`,"c1":7}`))
-				require.NoError(t, err)
+				k := encodeKeys(order, fromJSON(t, sc, `{"c0":`+value+`,"c1":7}`))
 				return r.Low <= string(k.At(0)) && string(k.At(0)) <= r.High
 			}
 			for _, v := range c.in {

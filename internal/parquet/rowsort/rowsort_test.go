@@ -1,6 +1,7 @@
 package rowsort
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 	"math"
@@ -8,7 +9,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
@@ -43,22 +43,26 @@ func mustParse(t *testing.T, input string, sc *iceberg.Schema) Order {
 	return o
 }
 
-// sortAll takes ownership of batches, sorts them and returns the values of one column.
-func sortAll(t *testing.T, o Options, column int, batches ...arrow.RecordBatch) (values []string, spilled SpillStats) {
-	t.Helper()
-	s := New(o)
-	defer func() { require.NoError(t, s.Close()) }()
-	for _, b := range batches {
-		require.NoError(t, s.Add(t.Context(), b))
+// encodeKeys returns the keys of a batch whose columns have the IDs 1, 2 and so on.
+func encodeKeys(o Order, rec arrow.RecordBatch) (keys Keys) {
+	encode := o.Encoder(func(id int) Column { return storedColumn(rec.Column(id-1), 16, true) })
+	for row := range int(rec.NumRows()) {
+		keys.Add(encode, row)
 	}
-	for rec, err := range s.Rows(t.Context()) {
-		require.NoError(t, err)
-		for row := range int(rec.NumRows()) {
-			values = append(values, rec.Column(column).ValueStr(row))
-		}
-		rec.Release()
+	return keys
+}
+
+// sortedValues sorts a batch by its keys and returns the values of one column.
+func sortedValues(o Order, column int, rec arrow.RecordBatch) (values []string) {
+	keys, rows := encodeKeys(o, rec), make([]int, rec.NumRows())
+	for i := range rows {
+		rows[i] = i
 	}
-	return values, s.Spilled()
+	slices.SortStableFunc(rows, func(a, b int) int { return bytes.Compare(keys.At(a), keys.At(b)) })
+	for _, row := range rows {
+		values = append(values, rec.Column(column).ValueStr(row))
+	}
+	return values
 }
 
 // Values of every type sort in the order that the specification defines.
@@ -108,7 +112,7 @@ func TestOrder_AllTypes(t *testing.T) {
 				"c0 desc":             append(slices.Clone(descending), "-1"),
 				"c0 DESC NULLS FIRST": append([]string{"-1"}, descending...),
 			} {
-				got, _ := sortAll(t, Options{Order: mustParse(t, input, sc)}, 1, fromJSON(t, sc, rows...))
+				got := sortedValues(mustParse(t, input, sc), 1, fromJSON(t, sc, rows...))
 				assert.Equal(t, want, got, input)
 			}
 		})
@@ -124,19 +128,12 @@ func TestOrder_Floats(t *testing.T) {
 	as, err := table.SchemaToArrowSchemaWithOptions(sc, table.ArrowSchemaOptions{})
 	require.NoError(t, err)
 	b := array.NewRecordBuilder(memory.DefaultAllocator, as)
-	for _, i := range rand.New(rand.NewPCG(3, 4)).Perm(len(want)) {
-		b.Field(0).(*array.Float64Builder).Append(want[i])
-	}
+	b.Field(0).(*array.Float64Builder).AppendValues(want, nil)
 
-	s := New(Options{Order: mustParse(t, "c0", sc)})
-	require.NoError(t, s.Add(t.Context(), b.NewRecordBatch()))
-	for rec, err := range s.Rows(t.Context()) {
-		require.NoError(t, err)
-		for i, v := range want {
-			assert.Equal(t, math.Float64bits(v), math.Float64bits(rec.Column(0).(*array.Float64).Value(i)), "row %d", i)
-		}
+	keys := encodeKeys(mustParse(t, "c0", sc), b.NewRecordBatch())
+	for i := 1; i < len(want); i++ {
+		assert.Negative(t, bytes.Compare(keys.At(i-1), keys.At(i)), "%v before %v", want[i-1], want[i])
 	}
-
 	for i := 1; i < len(narrow); i++ {
 		low, high := appendFloat(nil, math.Float32frombits(narrow[i-1])), appendFloat(nil, math.Float32frombits(narrow[i]))
 		assert.Negative(t, slices.Compare(low, high), "%x before %x", narrow[i-1], narrow[i])
@@ -166,7 +163,7 @@ func TestOrder_Transforms(t *testing.T) {
 	} {
 		t.Run(input, func(t *testing.T) {
 			o := mustParse(t, input, sc)
-			got, _ := sortAll(t, Options{Order: o}, 4, fromJSON(t, sc, rows...))
+			got := sortedValues(o, 4, fromJSON(t, sc, rows...))
 			if strings.HasPrefix(input, "bucket") {
 				want = bucketOrder(t, rows)
 			}
@@ -177,7 +174,7 @@ func TestOrder_Transforms(t *testing.T) {
 	}
 }
 
-// bucketOrder computes the expected order by bucket(16, c0) without using a Sorter.
+// bucketOrder computes the expected order by bucket(16, c0) without encoding keys.
 func bucketOrder(t *testing.T, rows []string) []string {
 	t.Helper()
 	hash := func(v int64) int32 {
@@ -195,134 +192,4 @@ func bucketOrder(t *testing.T, rows []string) []string {
 		out = append(out, fmt.Sprint(o.row))
 	}
 	return out
-}
-
-// nestedSchema has nested columns, an extension type and a key inside a struct.
-var nestedSchema = iceberg.NewSchema(0,
-	iceberg.NestedField{ID: 1, Name: "n", Type: iceberg.PrimitiveTypes.Int64},
-	iceberg.NestedField{ID: 2, Name: "k", Type: &iceberg.StructType{FieldList: []iceberg.NestedField{
-		{ID: 3, Name: "s", Type: iceberg.PrimitiveTypes.String}, {ID: 4, Name: "u", Type: iceberg.PrimitiveTypes.UUID},
-	}}},
-	iceberg.NestedField{ID: 5, Name: "l", Type: &iceberg.ListType{ElementID: 6, Element: iceberg.PrimitiveTypes.UUID}},
-	iceberg.NestedField{ID: 7, Name: "m", Type: &iceberg.MapType{KeyID: 8, KeyType: iceberg.PrimitiveTypes.String, ValueID: 9, ValueType: iceberg.DecimalTypeOf(9, 2)}},
-	iceberg.NestedField{ID: 10, Name: "b", Type: iceberg.PrimitiveTypes.Bool},
-	iceberg.NestedField{ID: 11, Name: "f", Type: iceberg.FixedTypeOf(3)},
-)
-
-func randomRow(r *rand.Rand, n int) string {
-	orNull := func(input string) string {
-		if r.IntN(6) == 0 {
-			return "null"
-		}
-		return input
-	}
-	id := func() string { return fmt.Sprintf(`"%08x-0000-0000-0000-%012x"`, r.Uint32(), r.Uint32()) }
-	k := fmt.Sprintf(`{"s":%s,"u":%s}`, orNull(fmt.Sprintf(`"%d"`, r.IntN(40))), orNull(id()))
-	l := fmt.Sprintf(`[%s,%s]`, orNull(id()), id())
-	m := fmt.Sprintf(`[{"key":"%d","value":%s}]`, r.IntN(9), orNull(fmt.Sprintf(`"%d.25"`, r.IntN(99))))
-	return fmt.Sprintf(`{"n":%d,"k":%s,"l":%s,"m":%s,"b":%s,"f":%s}`, n, orNull(k), orNull(l), orNull(m), orNull("true"), orNull(`"AQID"`))
-}
-
-// The sort is stable and preserves every row, both in memory and with any number of spills.
-func TestSorter_PreservesRowsAtAnyMemoryLimit(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
-	r := rand.New(rand.NewPCG(seed, 0))
-	var rows []string
-	for n := range 3000 {
-		rows = append(rows, randomRow(r, n))
-	}
-
-	order := mustParse(t, "k.s desc nulls first, b", nestedSchema)
-	reference := func() (out []string) { // an independent sort that compares values directly
-		rec := fromJSON(t, nestedSchema, rows...)
-		s := rec.Column(1).(*array.Struct).Field(0).(*array.String)
-		perm := make([]int, len(rows))
-		for i := range perm {
-			perm[i] = i
-		}
-		key := func(i int) (string, bool) { return s.Value(i), rec.Column(1).IsValid(i) && s.IsValid(i) }
-		slices.SortStableFunc(perm, func(x, y int) int {
-			a, hasA := key(x)
-			b, hasB := key(y)
-			byString := 0
-			switch {
-			case hasA && hasB:
-				byString = cmp.Compare(b, a)
-			case hasA != hasB && hasA:
-				byString = 1
-			case hasA != hasB:
-				byString = -1
-			}
-			null := func(i int) int { return map[bool]int{true: 0, false: 1}[rec.Column(4).IsNull(i)] }
-			return cmp.Or(byString, cmp.Compare(null(x), null(y)))
-		})
-		for _, i := range perm {
-			out = append(out, formatRow(rec, i))
-		}
-		return out
-	}()
-
-	for _, memory := range []int64{0, 1 << 20, 64 << 10, 20 << 10} {
-		t.Run(fmt.Sprint(memory), func(t *testing.T) {
-			s := New(Options{Order: order, Memory: memory, BatchBytes: 10 << 10, CreateSpillFile: TempFiles(t.TempDir())})
-			defer func() { require.NoError(t, s.Close()) }()
-			for start := 0; start < len(rows); {
-				n := min(len(rows)-start, 1+r.IntN(300))
-				rec := fromJSON(t, nestedSchema, rows[start:start+n]...)
-				head := rec.NewSlice(0, int64(n/2))
-				rest := rec.NewSlice(int64(n/2), int64(n))
-				rec.Release()
-				require.NoError(t, s.Add(t.Context(), head))
-				require.NoError(t, s.Add(t.Context(), rest))
-				start += n
-			}
-
-			checker := Checker{Order: order}
-			var got []string
-			for rec, err := range s.Rows(t.Context()) {
-				require.NoError(t, err)
-				bad, err := checker.Check(rec)
-				require.NoError(t, err)
-				require.EqualValues(t, -1, bad)
-				for row := range int(rec.NumRows()) {
-					got = append(got, formatRow(rec, row))
-				}
-				rec.Release()
-			}
-
-			require.Equal(t, reference, got)
-			if memory == 0 {
-				assert.Zero(t, s.Spilled().Runs)
-			} else if memory <= 64<<10 {
-				assert.Greater(t, s.Spilled().Runs, 8)
-			}
-		})
-	}
-}
-
-func formatRow(rec arrow.RecordBatch, row int) string {
-	var parts []string
-	for _, c := range rec.Columns() {
-		parts = append(parts, c.ValueStr(row))
-	}
-	return strings.Join(parts, "|")
-}
-
-func TestChecker_FindsUnsortedRow(t *testing.T) {
-	sc := schemaOf(iceberg.PrimitiveTypes.Int64)
-	c := Checker{Order: mustParse(t, "c0", sc)}
-	for _, batch := range []struct {
-		rows []string
-		bad  int64
-	}{
-		{[]string{`{"c0":null}`, `{"c0":1}`, `{"c0":1}`}, -1},
-		{[]string{`{"c0":1}`, `{"c0":3}`}, -1},
-		{[]string{`{"c0":2}`}, 5},
-		{[]string{`{"c0":3}`, `{"c0":4}`, `{"c0":null}`}, 7},
-	} {
-		bad, err := c.Check(fromJSON(t, sc, batch.rows...))
-		require.NoError(t, err)
-		assert.Equal(t, batch.bad, bad)
-	}
 }

@@ -7,143 +7,259 @@ import (
 	"github.com/apache/iceberg-go"
 
 	"compactor/internal/parquet"
+	"compactor/internal/parquet/shredding"
 )
 
-// emitter builds the output schema elements and leaf columns of one top-level field.
-type emitter struct {
-	field Field
-	path  []string
+// place is a position in the output schema, together with its counterpart in the file.
+type place struct {
+	path     []string
+	def, rep int // maximum levels in the output
+	// levels maps the definition levels of the file to those of the output, down to the innermost group
+	// that the file has. An element is negative for a null that the table does not allow.
+	levels []int16
+
+	// isMissing is set below that group, which is ancestor unless it is the root.
+	isMissing bool
+	ancestor  *parquet.Node
 }
 
-// emitMissing emits a field that the file lacks. The ancestor is the innermost enclosing group that
-// the file has, or nil for a top-level field.
-func (e *emitter) emitMissing(f iceberg.NestedField, ancestor *node) error {
-	if err := checkMissingField(f); err != nil {
-		return err
+// enter returns the place of a child. The file stores it with the repetition stored, unless p.isMissing.
+func (p place) enter(name string, output, stored parquet.Repetition) place {
+	p.path = append(slices.Clip(p.path), name)
+	if output != parquet.Required {
+		p.def++
 	}
-	err := e.emit(f, nil, ancestor)
-	if n := len(e.field.Columns); f.InitialDefault != nil && n > 0 {
-		e.field.Columns[n-1].defaulted = true // checkMissingField allows defaults only on primitives.
+	if output == parquet.Repeated {
+		p.rep++
 	}
-	return err
-}
-
-// emit emits the field f, which the file stores as n. Names, annotations and struct field order
-// come from the table. Physical types, repetition and nesting come from the file, because the pages
-// depend on them. If n is nil, the field gets its default representation.
-func (e *emitter) emit(f iceberg.NestedField, n, ancestor *node) error {
-	rep := parquet.Optional
-	if n != nil {
-		rep = n.repetition()
-	} else if f.Required {
-		rep = parquet.Required
-	}
-	if rep == parquet.Repeated {
-		return &parquet.UnsupportedError{Rule: RulePhysical, Detail: f.Name}
+	if p.isMissing {
+		return p
 	}
 
-	var fields []iceberg.NestedField
-	el := parquet.SchemaElement{Name: f.Name, NumChildren: 1}
-	middle := "" // the repeated group of a list or map
-	switch t := f.Type.(type) {
-	case *iceberg.StructType:
-		fields, el.NumChildren = t.FieldList, int32(len(t.FieldList))
-	case *iceberg.ListType:
-		fields, middle = []iceberg.NestedField{t.ElementField()}, "list"
-		el.Converted, el.Logical.Kind = new(parquet.ConvertedList), parquet.LogicalList
-	case *iceberg.MapType:
-		fields, middle = []iceberg.NestedField{t.KeyField(), t.ValueField()}, "key_value"
-		el.Converted, el.Logical.Kind = new(parquet.ConvertedMap), parquet.LogicalMap
+	// A required child is defined whenever its parent is.
+	p.levels = slices.Clone(p.levels)
+	switch last := len(p.levels) - 1; {
+	case stored == parquet.Required:
+		p.levels[last] = int16(p.def)
+	case output == parquet.Required:
+		p.levels = append(p.levels[:last], -1, int16(p.def))
 	default:
-		return e.emitLeaf(f, rep, n, ancestor)
+		p.levels = append(p.levels, int16(p.def))
 	}
-	children, err := n.matchChildren(f, el.Logical.Kind, fields)
-	if err != nil {
-		return err
+	return p
+}
+
+// origin returns the origin of a column at p that the file stores as leaf, or lacks.
+func (p place) origin(leaf *parquet.Node) Origin {
+	o := Origin{Source: -1, Levels: p.levels}
+	switch {
+	case !p.isMissing:
+		o.Source = leaf.Column
+	case p.ancestor != nil:
+		o.Source, o.Ancestor = p.ancestor.Column, &p.ancestor.Levels
 	}
 
-	e.addElement(el, rep, f.ID)
-	defer func(outer []string) { e.path = outer }(e.path)
-	e.path = append(e.path, f.Name)
-	if middle != "" {
-		e.addElement(parquet.SchemaElement{Name: middle, NumChildren: int32(len(fields))}, parquet.Repeated, -1)
-		e.path = append(e.path, middle)
+	for i, level := range p.levels {
+		if int(level) != i {
+			return o
+		}
+	}
+	o.Levels = nil
+	return o
+}
+
+// addFields adds the fields of a struct that the file stores as parent, and returns how many it added.
+// Names, annotations and order come from the table. Physical types come from the file, so that its pages can
+// be moved.
+func (s *Schema) addFields(fields []iceberg.NestedField, parent *parquet.Node, at place) (added int32, err error) {
+	if !at.isMissing {
+		if err := checkChildIDs(parent); err != nil {
+			return 0, err
+		}
 	}
 
-	for i, field := range fields {
-		if n != nil && children[i] == nil {
-			err = e.emitMissing(field, n)
+	for _, f := range fields {
+		if _, isUnknown := f.Type.(iceberg.UnknownType); isUnknown { // Files do not store it.
+			continue
+		}
+		added++
+		if n := childWithID(parent, f.ID); n == nil && !at.isMissing {
+			err = s.addMissing(f, parent, at)
+		} else if n != nil && n.IsRepeated() {
+			err = mismatchError(f)
 		} else {
-			err = e.emit(field, children[i], ancestor)
+			err = s.addField(f, n, at)
 		}
 		if err != nil {
+			return 0, err
+		}
+	}
+	return added, nil
+}
+
+// addMissing adds a field that the file lacks, although it has the parent.
+func (s *Schema) addMissing(f iceberg.NestedField, parent *parquet.Node, at place) error {
+	if at.isMissing = true; len(at.path) > 0 {
+		at.ancestor = parent
+	}
+	if err := s.addField(f, nil, at); err != nil {
+		return err
+	}
+
+	switch _, isNested := f.Type.(iceberg.NestedType); {
+	case !isNested && !f.Type.Equals(iceberg.VariantType{}):
+		s.columns[len(s.columns)-1].missing = &f // Origins determines its value.
+	case f.InitialDefault != nil:
+		return defaultError(f)
+	case f.Required:
+		return &parquet.UnsupportedError{Rule: RuleRequired, Detail: f.Name}
+	}
+	return nil
+}
+
+// addField adds the field f, which the file stores as n, or lacks if that is nil.
+func (s *Schema) addField(f iceberg.NestedField, n *parquet.Node, at place) (err error) {
+	el := parquet.SchemaElement{Name: f.Name, Repetition: new(parquet.Optional), FieldID: new(int32(f.ID))}
+
+	// The element of a two-level list is the repeated node itself.
+	stored := parquet.Required
+	if n != nil && n.IsOptional() {
+		stored = parquet.Optional
+	}
+	if !f.Required && s.keep.Required && n != nil && stored == parquet.Required {
+		f.Required, s.tightened = true, append(s.tightened, f.ID)
+	}
+	if f.Required {
+		el.Repetition = new(parquet.Required)
+	}
+	at = at.enter(f.Name, *el.Repetition, stored)
+
+	switch t := f.Type.(type) {
+	case iceberg.VariantType:
+		return s.addVariant(f, el, n, at)
+	case *iceberg.ListType:
+		el.Converted, el.Logical.Kind = new(parquet.ConvertedList), parquet.LogicalList
+		return s.addRepeated(f, el, n, at)
+	case *iceberg.MapType:
+		el.Converted, el.Logical.Kind = new(parquet.ConvertedMap), parquet.LogicalMap
+		return s.addRepeated(f, el, n, at)
+	case *iceberg.StructType:
+		if n != nil && n.IsLeaf() {
+			return mismatchError(f)
+		}
+		i := len(s.elements)
+		s.elements = append(s.elements, el)
+		children, err := s.addFields(t.FieldList, n, at)
+		if s.elements[i].NumChildren = children; children == 0 && err == nil {
+			return &parquet.UnsupportedError{Rule: RuleType, Detail: f.Name + " has no columns"}
+		}
+		return err
+	default:
+		return s.addPrimitive(f, el, n, at)
+	}
+}
+
+func mismatchError(f iceberg.NestedField) error {
+	return &parquet.UnsupportedError{Rule: RulePhysical, Detail: "column " + f.Name + " is not stored as " + f.Type.Type()}
+}
+
+// addRepeated adds a list or a map with the three levels of LogicalTypes.md.
+func (s *Schema) addRepeated(f iceberg.NestedField, el parquet.SchemaElement, n *parquet.Node, at place) error {
+	fields := f.Type.(iceberg.NestedType).Fields()
+	children := make([]*parquet.Node, len(fields))
+	if n != nil {
+		children = repeatedChildren(n)
+		hasOtherID := func(c *parquet.Node, f iceberg.NestedField) bool { return c.FieldID != nil && int(*c.FieldID) != f.ID }
+		if n.Annotation().Kind != el.Logical.Kind || len(children) != len(fields) || hasOtherID(children[0], fields[0]) {
+			return mismatchError(f)
+		}
+	}
+
+	middle := parquet.SchemaElement{Name: "list", Repetition: new(parquet.Repeated), NumChildren: int32(len(fields))}
+	if el.NumChildren = 1; el.Logical.Kind == parquet.LogicalMap {
+		middle.Name = "key_value"
+	}
+	s.elements = append(s.elements, el, middle)
+
+	for i, field := range fields {
+		if err := s.addField(field, children[i], at.enter(middle.Name, parquet.Repeated, parquet.Repeated)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// matchChildren returns the node for each of fields, with nil for a field that the file lacks.
-// Lists and maps must have the three-level structure of LogicalTypes.md. The legacy structures of
-// its backward-compatibility rules are unsupported.
-func (n *node) matchChildren(f iceberg.NestedField, kind parquet.LogicalKind, fields []iceberg.NestedField) ([]*node, error) {
-	out := make([]*node, len(fields))
-	unsupported := &parquet.UnsupportedError{Rule: RulePhysical, Detail: f.Name}
-	switch {
-	case n == nil && len(fields) == 0:
-		return nil, &parquet.UnsupportedError{Rule: RuleType, Detail: f.Name}
-	case n == nil:
-		return out, nil
-	case n.isLeaf() || len(fields) == 0 || (kind != parquet.LogicalNone && !n.isAnnotatedAs(kind)):
-		return nil, unsupported
-	case kind == parquet.LogicalNone:
-		for i, field := range fields {
-			out[i] = n.child(field.ID)
-		}
-		return out, n.checkChildIDs()
+// repeatedChildren returns the element of a list or the key and value of a map, and otherwise nil. It
+// follows the backward-compatibility rules of LogicalTypes.md.
+func repeatedChildren(n *parquet.Node) []*parquet.Node {
+	if len(n.Children) != 1 || !n.Children[0].IsRepeated() {
+		return nil
 	}
 
-	mid := n.children[0]
-	legacy := kind == parquet.LogicalList && (mid.element.Name == "array" || strings.HasSuffix(mid.element.Name, "_tuple"))
-	if legacy || len(n.children) != 1 || mid.isLeaf() || mid.repetition() != parquet.Repeated || len(mid.children) != len(fields) {
-		return nil, unsupported
-	}
-	for i, field := range fields {
-		if mid.children[i].id() != field.ID {
-			return nil, unsupported
+	middle := n.Children[0]
+	hasRepeatedChild := slices.ContainsFunc(middle.Children, (*parquet.Node).IsRepeated)
+	switch n.Annotation().Kind {
+	case parquet.LogicalList:
+		if len(middle.Children) != 1 || hasRepeatedChild || middle.Name == "array" || strings.TrimSuffix(middle.Name, "_tuple") == n.Name && middle.Name != n.Name {
+			return n.Children
+		}
+		return middle.Children
+	case parquet.LogicalMap:
+		if !hasRepeatedChild {
+			return middle.Children
 		}
 	}
-	return mid.children, nil
+	return nil
 }
 
-func (e *emitter) addElement(el parquet.SchemaElement, rep parquet.Repetition, id int) {
-	el.Repetition = &rep
-	if id >= 0 {
-		el.FieldID = new(int32(id))
-	}
-	e.field.Elements = append(e.field.Elements, el)
-}
-
-// emitLeaf emits a primitive column.
-func (e *emitter) emitLeaf(f iceberg.NestedField, rep parquet.Repetition, n, ancestor *node) error {
-	c := Column{ID: f.ID, Source: -1, field: f, Path: append(slices.Clone(e.path), f.Name)}
-	repr, stored, err := chooseRepresentation(f, n)
+func (s *Schema) addPrimitive(f iceberg.NestedField, el parquet.SchemaElement, n *parquet.Node, at place) error {
+	repr, conversion, err := chooseRepresentation(f, n)
 	if err != nil {
 		return err
 	}
+
+	el.Type, el.TypeLength, el.Converted, el.Logical = &repr.typ, repr.length, repr.converted, repr.logical
+	el.Precision, el.Scale = repr.logical.Precision, repr.logical.Scale
+	c := Column{ID: f.ID, Type: f.Type, Path: at.path, Descriptor: el.Descriptor(parquet.Levels{Def: at.def, Rep: at.rep}), origin: at.origin(n)}
+	c.origin.Conversion = conversion
+	s.elements, s.columns = append(s.elements, el), append(s.columns, c)
+	return nil
+}
+
+// addVariant adds a variant. It can keep the shredding of the file only if every value can be written that way.
+func (s *Schema) addVariant(f iceberg.NestedField, el parquet.SchemaElement, n *parquet.Node, at place) (err error) {
+	v := &Variant{Output: shredding.Unshredded(), First: len(s.columns), Levels: parquet.Levels{Def: at.def, Rep: at.rep}, origin: at.origin(n)}
 	if n != nil {
-		c.Source, c.ConvertFrom = n.column, stored
-	} else if ancestor != nil {
-		c.Source, c.Ancestor = ancestor.leaves()[0].column, &parquet.Levels{Def: ancestor.def, Rep: ancestor.rep}
+		if v.Stored, err = shredding.Parse(n); err != nil {
+			return err
+		}
+		if v.stored = n; v.Stored.IsComplete() && (s.keep.Shredding || v.Stored.Equal(v.Output)) {
+			v.Output = v.Stored
+		}
 	}
 
-	decimal := repr.logical.Kind == parquet.LogicalDecimal
-	c.Descriptor = parquet.ColumnDescriptor{Type: repr.typ, TypeLength: int(repr.length), SignedBytes: decimal && repr.typ >= parquet.ByteArray}
-	el := parquet.SchemaElement{Name: f.Name, Type: &repr.typ, TypeLength: repr.length, Converted: repr.converted, Logical: repr.logical}
-	if decimal {
-		el.Precision, el.Scale = repr.logical.Precision, repr.logical.Scale
-	}
-	e.addElement(el, rep, f.ID)
-	e.field.Columns = append(e.field.Columns, c)
+	root := v.Output.Root()
+	el.NumChildren, el.Logical = root.NumChildren, parquet.LogicalType{Kind: parquet.LogicalVariant, Version: 1}
+	s.elements = append(s.elements, el)
+	s.addVariantChildren(v, root, at)
+
+	// Iceberg Java takes the counts of a variant from its metadata.
+	counted := &s.columns[v.First+v.Output.MetadataColumn()]
+	counted.ID, counted.Type = f.ID, f.Type
 	return nil
+}
+
+func (s *Schema) addVariantChildren(v *Variant, group *parquet.Node, at place) {
+	for _, n := range group.Children {
+		s.elements = append(s.elements, *n.SchemaElement)
+		inner := at.enter(n.Name, *n.Repetition, *n.Repetition)
+		if !n.IsLeaf() {
+			s.addVariantChildren(v, n, inner)
+			continue
+		}
+
+		c := Column{ID: -1, Path: inner.path, Descriptor: n.Descriptor(parquet.Levels{Def: inner.def, Rep: inner.rep}), variant: v}
+		c.origin = inner.origin(&parquet.Node{Column: v.origin.Source + n.Column})
+		s.columns = append(s.columns, c)
+	}
 }

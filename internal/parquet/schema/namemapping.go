@@ -1,6 +1,7 @@
 package schema
 
 import (
+	"cmp"
 	"math"
 	"slices"
 
@@ -22,17 +23,17 @@ func ApplyNameMapping(footer *parquet.FileMetaData, names iceberg.NameMapping) e
 		}
 	}
 
-	root, err := buildTree(footer.Schema)
+	root, err := parquet.NewTree(footer.Schema)
 	if err != nil {
 		return err
 	}
-	return root.assignChildIDs(names)
+	return assignChildIDs(root, names)
 }
 
 // assignChildIDs assigns field IDs to the children of a struct.
-func (n *node) assignChildIDs(fields []iceberg.MappedField) error {
-	for _, c := range n.children {
-		if err := c.assignID(fields, c.element.Name); err != nil {
+func assignChildIDs(n *parquet.Node, fields []iceberg.MappedField) error {
+	for _, c := range n.Children {
+		if err := assignID(c, fields, c.Name); err != nil {
 			return err
 		}
 	}
@@ -41,8 +42,8 @@ func (n *node) assignChildIDs(fields []iceberg.MappedField) error {
 
 // assignID gives n the ID that is mapped to name, and recurses into its children. Name mappings
 // always use "element", "key" and "value" in lists and maps, regardless of the names in the file.
-func (n *node) assignID(fields []iceberg.MappedField, name string) error {
-	unmapped := &parquet.UnsupportedError{Rule: RuleNoIDs, Detail: n.element.Name}
+func assignID(n *parquet.Node, fields []iceberg.MappedField, name string) error {
+	unmapped := &parquet.UnsupportedError{Rule: RuleNoIDs, Detail: n.Name}
 	named := func(f iceberg.MappedField) bool { return slices.Contains(f.Names, name) }
 	at := slices.IndexFunc(fields, named)
 	if at < 0 || slices.ContainsFunc(fields[at+1:], named) {
@@ -52,21 +53,16 @@ func (n *node) assignID(fields []iceberg.MappedField, name string) error {
 	if id := field.ID(); id < 0 || id > math.MaxInt32 {
 		return unmapped
 	}
-	n.element.FieldID = new(int32(field.ID()))
+	n.FieldID = new(int32(field.ID()))
 
-	inner := n.children
-	if len(inner) == 1 && inner[0].repetition() == parquet.Repeated {
-		inner = inner[0].children
-	}
-	switch {
-	case n.isAnnotatedAs(parquet.LogicalList) && len(inner) == 1:
-		return inner[0].assignID(field.Fields, "element")
-	case n.isAnnotatedAs(parquet.LogicalMap) && len(inner) == 2:
-		if err := inner[0].assignID(field.Fields, "key"); err != nil {
-			return err
-		}
-		return inner[1].assignID(field.Fields, "value")
+	switch inner := repeatedChildren(n); {
+	case len(inner) == 1 && n.Annotation().Kind == parquet.LogicalList:
+		return assignID(inner[0], field.Fields, "element")
+	case len(inner) == 2:
+		return cmp.Or(assignID(inner[0], field.Fields, "key"), assignID(inner[1], field.Fields, "value"))
+	case len(field.Fields) == 0 && slices.ContainsFunc(n.Children, func(c *parquet.Node) bool { return c.Name == "metadata" }):
+		return nil // The columns of a variant have no IDs.
 	default:
-		return n.assignChildIDs(field.Fields)
+		return assignChildIDs(n, field.Fields)
 	}
 }

@@ -1,133 +1,141 @@
 package schema
 
 import (
-	"reflect"
+	"fmt"
+	"slices"
+
+	"github.com/apache/iceberg-go"
 
 	"compactor/internal/parquet"
+	"compactor/internal/parquet/shredding"
+	"compactor/internal/scalar"
 )
+
+// RuleNullability means that the files of an output disagree on what Keep.Required keeps.
+const RuleNullability parquet.Rule = "files differ in which columns are required"
 
 // Origin describes how to produce an output column from an input file.
 type Origin struct {
-	// Source is the leaf column to read, -1 for none.
+	// Source is the leaf column to read, or -1 for none.
 	Source int
-	// Levels maps input definition levels to output definition levels. It is nil if they are equal.
+	// Levels maps input definition levels to output definition levels. It is nil if they are equal. An
+	// element is negative for a null in a required field.
 	Levels []int16
-	// Ancestor is the input's Column.Ancestor.
+	// Ancestor is set for a missing nested column. It holds the levels of the innermost enclosing
+	// group that the file has. Source is then another column of that group.
 	Ancestor *parquet.Levels
-	// Converted indicates that the values need conversion to the output's type.
-	Converted bool
+	// Converted indicates that the values need conversion to the output's type, as Conversion describes.
+	Converted  bool
+	Conversion parquet.Conversion
 	// Default is the PLAIN value for a missing column, or nil for null.
 	Default []byte
+	// Variant is set for a column of a variant that the file shreds differently. Source is then the
+	// variant's first column, and Levels ends at the variant.
+	Variant *Variant
 }
 
 // IsMovable reports whether the column's pages are valid in the output without re-encoding.
 func (o Origin) IsMovable() bool {
-	return o.Source >= 0 && o.Levels == nil && o.Ancestor == nil && !o.Converted
+	return o.Source >= 0 && o.Levels == nil && o.Ancestor == nil && !o.Converted && o.Variant == nil
 }
 
-// Origins returns the origin of each column of s in a file with the schema other. It returns a
-// parquet.UnsupportedError if a field cannot be converted to the output's representation.
-func (s *Schema) Origins(other *Schema) ([]Origin, error) {
-	var out []Origin
-	for i := range s.Fields {
-		origins, err := s.Fields[i].origins(&other.Fields[i])
-		if err != nil {
-			return nil, err
-		}
-		out = append(out, origins...)
-	}
-	return out, nil
+// Variant describes a variant field, which has several columns.
+type Variant struct {
+	// Stored is the shredding in the file, or nil if that lacks the field. Output is that of the output.
+	Stored, Output *shredding.Layout
+	// First is the number of the first column in the output, and Levels are those of the output's group.
+	First  int
+	Levels parquet.Levels
+
+	stored *parquet.Node
+	origin Origin
 }
 
-func (f *Field) origins(o *Field) ([]Origin, error) {
-	incompatible := &parquet.UnsupportedError{Rule: RuleIncompatible, Detail: f.Elements[0].Name}
-	identical := reflect.DeepEqual(f.Elements, o.Elements)
-	if len(f.Elements) != len(o.Elements) || len(f.Columns) != len(o.Columns) {
-		return nil, incompatible
+// StoredLevels returns the levels of the variant's group in the file.
+func (v *Variant) StoredLevels() parquet.Levels { return v.stored.Levels }
+
+// Origins returns the origin of each column of s in a file with the schema file. constants holds the
+// file's identity partition values by source field ID. It returns a parquet.UnsupportedError if a missing
+// column has no valid value, or with RuleNullability.
+func (s *Schema) Origins(file *Schema, constants map[int]any) ([]Origin, error) {
+	if !slices.Equal(s.tightened, file.tightened) {
+		if s.loose != nil {
+			return nil, &parquet.UnsupportedError{Rule: RuleNullability}
+		}
+		file = file.loose
 	}
 
-	var levels [][]int16
-	if !identical {
-		var ok bool
-		if levels, ok = mapLevels(f.Elements, o.Elements); !ok {
-			return nil, incompatible
+	out := make([]Origin, 0, len(s.columns))
+	for inputs := file.columns; len(inputs) > 0; {
+		c, in := s.columns[len(out)], inputs[0]
+		if c.variant != nil {
+			out = appendVariantOrigins(out, c.variant, inputs)
+			inputs = inputs[in.variant.Output.Columns():]
+			continue
 		}
-	}
 
-	out := make([]Origin, 0, len(f.Columns))
-	for i, c := range o.Columns {
-		to := f.Columns[i].Descriptor
-		origin := Origin{
-			Source: c.Source, Ancestor: c.Ancestor,
-			Converted: c.ConvertFrom != nil || c.Descriptor.Type != to.Type || c.Descriptor.TypeLength != to.TypeLength,
+		o := in.origin
+		if o.Source >= 0 && o.Ancestor == nil {
+			stored := file.stored[o.Source]
+			o.Converted = o.Conversion != parquet.Conversion{} || stored.Type != c.Descriptor.Type || stored.Width() != c.Descriptor.Width()
 		}
-		if !identical {
-			origin.Levels = levels[i]
-		}
-		if c.defaulted {
+		if in.missing != nil {
 			var err error
-			if origin.Default, err = defaultValue(c.field, to); err != nil {
+			if o.Default, err = c.fillValue(*in.missing, constants); err != nil {
 				return nil, err
 			}
 		}
-		out = append(out, origin)
+		out, inputs = append(out, o), inputs[1:]
 	}
 	return out, nil
 }
 
-// mapLevels returns, for each leaf, the mapping from input to output definition levels. It returns
-// false if the fields are incompatible. Only two differences are allowed: a required input may be
-// optional in the output, and decimals may have different physical types.
-func mapLevels(to, from []parquet.SchemaElement) ([][]int16, bool) {
-	a, errA := buildSubtree(to)
-	b, errB := buildSubtree(from)
-	if errA != nil || errB != nil {
-		return nil, false
+// appendVariantOrigins appends the origins of the columns of an output variant. inputs starts at the
+// columns that the file's schema has for it.
+func appendVariantOrigins(out []Origin, output *Variant, inputs []Column) []Origin {
+	in := inputs[0].variant
+	if in.Stored != nil && in.Stored == in.Output && in.Stored.Equal(output.Output) {
+		for _, c := range inputs[:in.Output.Columns()] {
+			out = append(out, c.origin)
+		}
+		return out
 	}
-	var out [][]int16
-	ok := mapNodeLevels(a, b, []int16{0}, &out)
-	return out, ok
+
+	o := in.origin
+	if in.Stored != nil {
+		o.Variant = &Variant{Stored: in.Stored, Output: output.Output, First: output.First, Levels: output.Levels, stored: in.stored}
+	}
+	for range output.Output.Columns() {
+		out = append(out, o)
+	}
+	return out
 }
 
-// mapNodeLevels walks both trees and appends each leaf's mapping to out. The levels argument is the
-// parent's mapping.
-func mapNodeLevels(to, from *node, levels []int16, out *[][]int16) bool {
-	a, b := *to.element, *from.element
-	if to.isLeaf() != from.isLeaf() || len(to.children) != len(from.children) || to.id() != from.id() {
-		return false
-	}
-	if to.isLeaf() && a.Logical.Kind == parquet.LogicalDecimal && b.Logical == a.Logical {
-		b.Type, b.TypeLength = a.Type, a.TypeLength
+// fillValue returns the value of a field that a file lacks: its identity partition value, its initial
+// default, or nil for null (Iceberg specification, Column Projection).
+func (c Column) fillValue(f iceberg.NestedField, constants map[int]any) ([]byte, error) {
+	value, isConstant := constants[f.ID]
+	if !isConstant {
+		var isValid bool
+		if value, isValid = scalar.FromJSON(f.Type, f.InitialDefault); !isValid {
+			return nil, defaultError(f)
+		}
 	}
 
-	rep, inFile := to.repetition(), from.repetition()
-	switch {
-	case rep == inFile:
-		if rep != parquet.Required {
-			levels = append(levels[:len(levels):len(levels)], levels[len(levels)-1]+1)
-		}
-	case rep == parquet.Optional && inFile == parquet.Required:
-		// A required field is defined whenever its parent is.
-		levels = append(levels[:len(levels)-1:len(levels)-1], levels[len(levels)-1]+1)
-		b.Repetition = a.Repetition
+	switch plain, ok := c.Encode(value); {
+	case value == nil && f.Required:
+		return nil, &parquet.UnsupportedError{Rule: RuleRequired, Detail: f.Name}
+	case value == nil:
+		return nil, nil
+	case ok:
+		return plain, nil
+	case isConstant:
+		return nil, &parquet.UnsupportedError{Rule: RuleDefault, Detail: fmt.Sprintf("the partition value %v of column %s is not of type %s", value, f.Name, f.Type)}
 	default:
-		return false
+		return nil, defaultError(f)
 	}
-	if !reflect.DeepEqual(a, b) {
-		return false
-	}
+}
 
-	if to.isLeaf() {
-		if len(levels) == to.def+1 && levels[to.def] == int16(to.def) {
-			levels = nil // identity mapping
-		}
-		*out = append(*out, levels)
-		return true
-	}
-	for i := range to.children {
-		if !mapNodeLevels(to.children[i], from.children[i], levels, out) {
-			return false
-		}
-	}
-	return true
+func defaultError(f iceberg.NestedField) error {
+	return &parquet.UnsupportedError{Rule: RuleDefault, Detail: fmt.Sprintf("the initial default %v of column %s is invalid or unsupported for type %s", f.InitialDefault, f.Name, f.Type)}
 }

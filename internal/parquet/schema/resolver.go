@@ -15,6 +15,7 @@ type Resolver struct {
 	Schema *iceberg.Schema
 	// NameMapping is the optional name mapping for files without field IDs.
 	NameMapping iceberg.NameMapping
+	Keep        Keep
 
 	mu      sync.Mutex
 	lastRaw []byte // serialized schema of the last file
@@ -33,7 +34,7 @@ func (r *Resolver) Resolve(footer *parquet.FileMetaData) (*Schema, error) {
 			return nil, err
 		}
 	}
-	s, err := Resolve(r.Schema, footer)
+	s, err := Resolve(r.Schema, footer, r.Keep)
 	if err != nil {
 		return nil, err
 	}

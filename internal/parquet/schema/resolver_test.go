@@ -28,11 +28,11 @@ func TestResolver_CachesSchema(t *testing.T) {
 
 	reordered, err := resolver.Resolve(stored(b, a))
 	require.NoError(t, err)
-	assert.Equal(t, 1, reordered.Columns()[0].Source, "a different file schema is resolved again")
+	assert.Equal(t, 1, reordered.Columns()[0].origin.Source, "a different file schema is resolved again")
 
 	inMemory, err := resolver.Resolve(flatFooter(a, b))
 	require.NoError(t, err)
-	assert.Equal(t, 0, inMemory.Columns()[0].Source, "a footer that was not read has no stored schema")
+	assert.Equal(t, 0, inMemory.Columns()[0].origin.Source, "a footer that was not read has no stored schema")
 
 	short := stored(b, a)
 	_, err = resolver.Resolve(short)
@@ -53,7 +53,7 @@ func TestResolver_MapsNamesInEveryFile(t *testing.T) {
 		require.NoError(t, err)
 		s, err := resolver.Resolve(f)
 		require.NoError(t, err)
-		assert.Equal(t, 0, s.Columns()[0].Source)
+		assert.Equal(t, 0, s.Columns()[0].origin.Source)
 	}
 }
 
@@ -121,7 +121,6 @@ func TestNameMapping_RejectsUnmappedOrAmbiguous(t *testing.T) {
 		"without an id":           {withoutID("no id", opt, 0)},
 		"negative id":             {withoutID("negative", opt, 0)},
 		"id beyond 32 bits":       {withoutID("large", opt, 0)},
-		"two-level list":          {annotatedAs(withoutID("l", opt, 1), parquet.LogicalList), withoutID("array", rep, 0)},
 		"unannotated list":        {withoutID("l", opt, 1), withoutID("list", rep, 1), withoutID("element", opt, 0)},
 		"value not mapped":        {annotatedAs(withoutID("m", opt, 1), parquet.LogicalMap), withoutID("key_value", rep, 2), withoutID("key", parquet.Required, 0), withoutID("value", opt, 0)},
 		"in a struct":             {withoutID("st", opt, 1), withoutID("y", opt, 0)},
@@ -135,7 +134,7 @@ func TestNameMapping_RejectsUnmappedOrAmbiguous(t *testing.T) {
 
 	two := schemaOf(2, withoutID("a", parquet.Optional, 0), withoutID("old a", parquet.Optional, 0))
 	require.NoError(t, ApplyNameMapping(two, mapping))
-	_, err := Resolve(iceberg.NewSchema(0, iceberg.NestedField{ID: 1, Name: "a", Type: iceberg.PrimitiveTypes.Int64}), two)
+	_, err := Resolve(iceberg.NewSchema(0, iceberg.NestedField{ID: 1, Name: "a", Type: iceberg.PrimitiveTypes.Int64}), two, Keep{})
 	requireUnsupported(t, err, RuleDuplicateID)
 	require.ErrorIs(t, ApplyNameMapping(schemaOf(3, withoutID("a", parquet.Optional, 0)), mapping), parquet.ErrCorrupt)
 }

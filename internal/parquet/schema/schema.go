@@ -6,119 +6,113 @@ package schema
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/apache/iceberg-go"
 
 	"compactor/internal/parquet"
 )
 
-// Reasons why a file's schema cannot be spliced.
+// Reasons why a file's schema is unsupported.
 const (
-	RuleType         parquet.Rule = "unsupported column type"
-	RulePhysical     parquet.Rule = "Parquet type does not match the Iceberg type"
-	RuleNoIDs        parquet.Rule = "columns without field IDs"
-	RuleDuplicateID  parquet.Rule = "duplicate field ID"
-	RuleDefault      parquet.Rule = "unsupported default value for a missing column"
-	RuleRequired     parquet.Rule = "required column is missing"
-	RuleIncompatible parquet.Rule = "incompatible column representations across files"
+	RuleType        parquet.Rule = "unsupported column type"
+	RulePhysical    parquet.Rule = "Parquet type does not match the Iceberg type"
+	RuleNoIDs       parquet.Rule = "a column has no field ID, and no name mapping assigns one"
+	RuleDuplicateID parquet.Rule = "duplicate field ID"
+	RuleDefault     parquet.Rule = "a missing column cannot be filled in"
+	RuleRequired    parquet.Rule = "required column is missing"
 )
 
-// Column is a leaf of the table's schema.
+// Column is a leaf of the output.
 type Column struct {
+	// ID and Type are those of the table's field. Of the columns of a variant, only the metadata has them.
+	// The others have -1 and nil.
 	ID         int
-	Path       []string // in the output
+	Type       iceberg.Type
+	Path       []string
 	Descriptor parquet.ColumnDescriptor
-	// Source is the number of the leaf column in the file, or -1 if there is none.
-	Source int
-	// ConvertFrom is the physical type in the file. It is set only if the values need conversion.
-	ConvertFrom *parquet.Type
-	// Ancestor is set for a missing nested column. It holds the levels of the innermost enclosing
-	// group that the file has. Source is then another column of that group.
-	Ancestor *parquet.Levels
 
-	field iceberg.NestedField
-	// defaulted is set if the initial default applies: the file lacks the field but not its parent.
-	defaulted bool
+	origin  Origin               // in the file that the schema was resolved for
+	missing *iceberg.NestedField // set if that file lacks the field but not its parent
+	variant *Variant
 }
 
-// SourceType returns the column's physical type in the file, or false if the file lacks the column.
-func (c Column) SourceType() (parquet.Type, bool) {
-	switch {
-	case c.Source < 0 || c.Ancestor != nil:
-		return 0, false
-	case c.ConvertFrom != nil:
-		return *c.ConvertFrom, true
-	default:
-		return c.Descriptor.Type, true
-	}
-}
+// Name returns the path of the column, for messages.
+func (c Column) Name() string { return strings.Join(c.Path, ".") }
 
-// Field is a top-level field of the table.
-type Field struct {
-	// Elements is the field's part of the output schema, in preorder. A field that the file lacks
-	// has its default representation.
-	Elements []parquet.SchemaElement
-	Columns  []Column
-}
-
-// Schema describes how a file stores a table's fields, in table schema order.
+// Schema describes how a file stores a table's fields. It is also the schema of an output that takes
+// the pages of that file with as few changes as possible.
 type Schema struct {
-	Fields []Field
+	keep Keep
+	// tightened lists the optional fields that are required in the output. If there are any, loose is the
+	// same file's schema without that.
+	tightened []int
+	loose     *Schema
 
-	columns []Column                   // leaf columns of all fields
-	stored  []parquet.ColumnDescriptor // leaf columns of the file
+	elements []parquet.SchemaElement // of the output, in preorder
+	columns  []Column
+	stored   []parquet.ColumnDescriptor // leaf columns of the file
+	sources  []int
+}
+
+// New returns the schema of an output with the default representation of each field.
+func New(sc *iceberg.Schema) (*Schema, error) {
+	s := &Schema{}
+	return s, s.addRoot(sc, nil)
+}
+
+// Keep selects what an output adopts from a file in addition to physical types, so that pages can be moved.
+type Keep struct {
+	// Required keeps an optional field required. Spark stores the non-null columns of a query that way.
+	Required bool
+	// Shredding keeps the shredding of variants.
+	Shredding bool
 }
 
 // Resolve maps the fields of sc to a file's columns. An error is a parquet.UnsupportedError or
 // wraps parquet.ErrCorrupt.
-func Resolve(sc *iceberg.Schema, footer *parquet.FileMetaData) (*Schema, error) {
-	root, err := buildTree(footer.Schema)
+func Resolve(sc *iceberg.Schema, footer *parquet.FileMetaData, keep Keep) (*Schema, error) {
+	root, err := parquet.NewTree(footer.Schema)
 	if err != nil {
 		return nil, err
 	}
-	s := &Schema{}
-	for _, field := range root.children {
-		for _, leaf := range field.leaves() {
-			s.stored = append(s.stored, parquet.ColumnDescriptor{Type: *leaf.element.Type, TypeLength: int(leaf.element.TypeLength), MaxDef: leaf.def, MaxRep: leaf.rep})
-		}
+	if err := checkUniqueIDs(footer.Schema[1:]); err != nil {
+		return nil, err
+	}
+
+	s := &Schema{keep: keep}
+	for _, leaf := range root.Leaves() {
+		s.stored = append(s.stored, leaf.Descriptor(leaf.Levels))
 	}
 	if err := s.checkColumnCount(footer); err != nil {
 		return nil, err
 	}
-	if err := root.checkChildIDs(); err != nil {
+	if err := s.addRoot(sc, root); err != nil {
 		return nil, err
 	}
 
-	for _, f := range sc.Fields() {
-		var e emitter
-		if n := root.child(f.ID); n != nil {
-			err = e.emit(f, n, nil)
-		} else {
-			err = e.emitMissing(f, nil)
-		}
-		if err == nil {
-			err = s.add(e.field)
-		}
-		if err != nil {
-			return nil, err
+	for _, c := range s.columns {
+		if v := c.variant; v != nil && v.Stored != nil {
+			for i := range v.Stored.Columns() {
+				s.sources = append(s.sources, v.origin.Source+i)
+			}
+		} else if c.origin.Source >= 0 {
+			s.sources = append(s.sources, c.origin.Source)
 		}
 	}
-	return s, nil
+	slices.Sort(s.sources)
+	s.sources = slices.Compact(s.sources)
+	if len(s.tightened) > 0 {
+		s.loose, err = Resolve(sc, footer, Keep{Shredding: keep.Shredding})
+	}
+	return s, err
 }
 
-// add appends a field and computes the maximum levels of its columns.
-func (s *Schema) add(f Field) error {
-	n, err := buildSubtree(f.Elements)
-	if err != nil {
-		return err
-	}
-	for _, leaf := range n.leaves() {
-		d := &f.Columns[leaf.column].Descriptor
-		d.MaxDef, d.MaxRep = leaf.def, leaf.rep
-	}
-	s.Fields = append(s.Fields, f)
-	s.columns = append(s.columns, f.Columns...)
-	return nil
+func (s *Schema) addRoot(sc *iceberg.Schema, root *parquet.Node) error {
+	s.elements = []parquet.SchemaElement{{Name: "table"}}
+	children, err := s.addFields(sc.Fields(), root, place{levels: []int16{0}, isMissing: root == nil})
+	s.elements[0].NumChildren = children
+	return err
 }
 
 // checkColumnCount checks that each row group has one chunk per leaf column.
@@ -131,62 +125,50 @@ func (s *Schema) checkColumnCount(footer *parquet.FileMetaData) error {
 	return nil
 }
 
-// checkMissingField returns an UnsupportedError unless f can be filled with its initial default or
-// with null (Iceberg specification, Column Projection).
-func checkMissingField(f iceberg.NestedField) error {
-	if f.InitialDefault == nil {
-		if f.Required {
-			return &parquet.UnsupportedError{Rule: RuleRequired, Detail: f.Name}
+func checkUniqueIDs(elements []parquet.SchemaElement) error {
+	names := make(map[int32]string)
+	for _, e := range elements {
+		if e.FieldID == nil || *e.FieldID < 0 {
+			continue
 		}
+		if other, duplicate := names[*e.FieldID]; duplicate {
+			return &parquet.UnsupportedError{Rule: RuleDuplicateID, Detail: fmt.Sprintf("columns %s and %s have %d", other, e.Name, *e.FieldID)}
+		}
+		names[*e.FieldID] = e.Name
+	}
+	return nil
+}
+
+// checkChildIDs returns an UnsupportedError unless every child has a field ID. A child without an ID
+// would be mistaken for a dropped column.
+func checkChildIDs(n *parquet.Node) error {
+	for _, c := range n.Children {
+		if c.FieldID == nil || *c.FieldID < 0 {
+			return &parquet.UnsupportedError{Rule: RuleNoIDs, Detail: c.Name}
+		}
+	}
+	return nil
+}
+
+// childWithID returns nil if there is no such child, or if n is nil.
+func childWithID(n *parquet.Node, id int) *parquet.Node {
+	if n == nil {
 		return nil
 	}
-
-	reprs := representationsOf(f.Type)
-	if len(reprs) == 0 {
-		return &parquet.UnsupportedError{Rule: RuleDefault, Detail: f.Name}
+	if i := slices.IndexFunc(n.Children, func(c *parquet.Node) bool { return c.FieldID != nil && int(*c.FieldID) == id }); i >= 0 {
+		return n.Children[i]
 	}
-	_, err := defaultValue(f, parquet.ColumnDescriptor{Type: reprs[0].typ, TypeLength: int(reprs[0].length)})
-	return err
+	return nil
 }
 
 // Columns returns the leaf columns in output order. The caller must not modify them.
 func (s *Schema) Columns() []Column { return s.columns }
 
+// Elements returns the Parquet schema of an output file. The caller must not modify it.
+func (s *Schema) Elements() []parquet.SchemaElement { return s.elements }
+
+// Sources returns the numbers of the file's leaf columns that the table's fields need, in order.
+func (s *Schema) Sources() []int { return s.sources }
+
 // Stored returns the physical type and the levels of a leaf column of the file.
 func (s *Schema) Stored(leaf int) parquet.ColumnDescriptor { return s.stored[leaf] }
-
-// Elements returns the Parquet schema of an output file.
-func (s *Schema) Elements() []parquet.SchemaElement {
-	out := []parquet.SchemaElement{{Name: "table", NumChildren: int32(len(s.Fields))}}
-	for _, f := range s.Fields {
-		out = append(out, f.Elements...)
-	}
-	return out
-}
-
-// AsOptional returns a copy of s in which every field that is optional in sc is optional. Files
-// that store such a field as required can be converted to it. See Origins.
-func (s *Schema) AsOptional(sc *iceberg.Schema) (*Schema, error) {
-	fields, err := iceberg.IndexByID(sc)
-	if err != nil {
-		return nil, fmt.Errorf("index schema: %w", err)
-	}
-
-	out := &Schema{stored: s.stored}
-	for _, f := range s.Fields {
-		optional := Field{Elements: slices.Clone(f.Elements), Columns: slices.Clone(f.Columns)}
-		for i := range optional.Elements {
-			e := &optional.Elements[i]
-			if e.FieldID == nil || *e.Repetition != parquet.Required {
-				continue
-			}
-			if field, known := fields[int(*e.FieldID)]; known && !field.Required {
-				e.Repetition = new(parquet.Optional)
-			}
-		}
-		if err := out.add(optional); err != nil {
-			return nil, err
-		}
-	}
-	return out, nil
-}

@@ -2,8 +2,10 @@ package schema
 
 import (
 	"fmt"
+	"math"
+	"slices"
+	"time"
 
-	"github.com/apache/arrow-go/v18/parquet/pqarrow"
 	"github.com/apache/iceberg-go"
 
 	"compactor/internal/parquet"
@@ -16,18 +18,15 @@ type representation struct {
 	// logical and converted are the annotations of the output.
 	logical   parquet.LogicalType
 	converted *int32
-	// allowUnannotated accepts a column without any annotation.
-	allowUnannotated bool
 }
 
-// primitiveRepresentations lists the types that have a single representation. A UUID column must be annotated,
-// because the general engine requires it and both engines must treat a file alike.
+// primitiveRepresentations lists the types that have no parameters.
 var primitiveRepresentations = map[iceberg.Type]representation{
-	iceberg.BooleanType{}:       {typ: parquet.Boolean, allowUnannotated: true},
-	iceberg.Int32Type{}:         {typ: parquet.Int32, logical: signedInteger(32), converted: new(parquet.ConvertedInt32), allowUnannotated: true},
-	iceberg.Int64Type{}:         {typ: parquet.Int64, logical: signedInteger(64), converted: new(parquet.ConvertedInt64), allowUnannotated: true},
-	iceberg.Float32Type{}:       {typ: parquet.Float, allowUnannotated: true},
-	iceberg.Float64Type{}:       {typ: parquet.Double, allowUnannotated: true},
+	iceberg.BooleanType{}:       {typ: parquet.Boolean},
+	iceberg.Int32Type{}:         {typ: parquet.Int32, logical: signedInteger(32), converted: new(parquet.ConvertedInt32)},
+	iceberg.Int64Type{}:         {typ: parquet.Int64, logical: signedInteger(64), converted: new(parquet.ConvertedInt64)},
+	iceberg.Float32Type{}:       {typ: parquet.Float},
+	iceberg.Float64Type{}:       {typ: parquet.Double},
 	iceberg.DateType{}:          {typ: parquet.Int32, logical: parquet.LogicalType{Kind: parquet.LogicalDate}, converted: new(parquet.ConvertedDate)},
 	iceberg.TimeType{}:          {typ: parquet.Int64, logical: parquet.LogicalType{Kind: parquet.LogicalTime, Unit: parquet.Micros}},
 	iceberg.TimestampType{}:     {typ: parquet.Int64, logical: timestamp(parquet.Micros, false)},
@@ -35,7 +34,8 @@ var primitiveRepresentations = map[iceberg.Type]representation{
 	iceberg.TimestampNsType{}:   {typ: parquet.Int64, logical: timestamp(parquet.Nanos, false)},
 	iceberg.TimestampTzNsType{}: {typ: parquet.Int64, logical: timestamp(parquet.Nanos, true)},
 	iceberg.StringType{}:        {typ: parquet.ByteArray, logical: parquet.LogicalType{Kind: parquet.LogicalString}, converted: new(parquet.ConvertedUTF8)},
-	iceberg.BinaryType{}:        {typ: parquet.ByteArray, allowUnannotated: true},
+	iceberg.BinaryType{}:        {typ: parquet.ByteArray},
+	iceberg.UnknownType{}:       {typ: parquet.Int32, logical: parquet.LogicalType{Kind: parquet.LogicalNull}}, // in a list or a map
 	iceberg.UUIDType{}:          {typ: parquet.FixedLenByteArray, length: 16, logical: parquet.LogicalType{Kind: parquet.LogicalUUID}},
 }
 
@@ -47,23 +47,41 @@ func timestamp(unit parquet.TimeUnit, utc bool) parquet.LogicalType {
 	return parquet.LogicalType{Kind: parquet.LogicalTimestamp, Unit: unit, UTC: utc}
 }
 
+// edgeAlgorithms are the names of EdgeInterpolationAlgorithm in parquet.thrift, in order.
+var edgeAlgorithms = []string{"spherical", "vincenty", "thomas", "andoyer", "karney"}
+
+func geospatial(kind parquet.LogicalKind, crs string, algorithm int) []representation {
+	if crs == "OGC:CRS84" { // The default.
+		crs = ""
+	}
+	return []representation{{typ: parquet.ByteArray, logical: parquet.LogicalType{Kind: kind, CRS: crs, Algorithm: int32(max(0, algorithm))}}}
+}
+
+// decimalLength returns the number of bytes that hold every decimal of the given precision, with its sign.
+func decimalLength(precision int) int32 {
+	return int32(math.Ceil((float64(precision)*math.Log2(10) + 1) / 8))
+}
+
 // representationsOf returns the representations of t. The first is the default.
 func representationsOf(t iceberg.Type) []representation {
 	switch t := t.(type) {
 	case iceberg.FixedType:
-		return []representation{{typ: parquet.FixedLenByteArray, length: int32(t.Len()), allowUnannotated: true}}
+		return []representation{{typ: parquet.FixedLenByteArray, length: int32(t.Len())}}
+	case iceberg.GeometryType:
+		return geospatial(parquet.LogicalGeometry, t.CRS(), 0)
+	case iceberg.GeographyType:
+		return geospatial(parquet.LogicalGeography, t.CRS(), slices.Index(edgeAlgorithms, t.Algorithm()))
 	case iceberg.DecimalType:
-		precision := int32(t.Precision())
 		repr := representation{
-			typ: parquet.FixedLenByteArray, length: pqarrow.DecimalSize(precision), converted: new(parquet.ConvertedDecimal),
-			logical: parquet.LogicalType{Kind: parquet.LogicalDecimal, Precision: precision, Scale: int32(t.Scale())},
+			typ: parquet.FixedLenByteArray, length: decimalLength(t.Precision()), converted: new(parquet.ConvertedDecimal),
+			logical: parquet.LogicalType{Kind: parquet.LogicalDecimal, Precision: int32(t.Precision()), Scale: int32(t.Scale())},
 		}
 		reprs := []representation{repr}
 		repr.length = 0
-		if repr.typ = parquet.Int32; precision <= 9 {
+		if repr.typ = parquet.Int32; t.Precision() <= 9 {
 			reprs = append(reprs, repr)
 		}
-		if repr.typ = parquet.Int64; precision <= 18 {
+		if repr.typ = parquet.Int64; t.Precision() <= 18 {
 			reprs = append(reprs, repr)
 		}
 		return reprs
@@ -74,94 +92,75 @@ func representationsOf(t iceberg.Type) []representation {
 	return nil
 }
 
-// chooseRepresentation returns the output representation of f, which the file stores as n. If the
-// values need conversion, stored is their physical type in the file.
-func chooseRepresentation(f iceberg.NestedField, n *node) (repr representation, stored *parquet.Type, err error) {
+// chooseRepresentation returns the output representation of f, which the file stores as n, and how to
+// interpret the stored values. It keeps the stored physical type if the specification allows that.
+func chooseRepresentation(f iceberg.NestedField, n *parquet.Node) (representation, parquet.Conversion, error) {
 	reprs := representationsOf(f.Type)
-	detail := fmt.Sprintf("%s %s", f.Name, f.Type)
 	if len(reprs) == 0 {
-		return repr, nil, &parquet.UnsupportedError{Rule: RuleType, Detail: detail}
+		return representation{}, parquet.Conversion{}, &parquet.UnsupportedError{Rule: RuleType, Detail: fmt.Sprintf("%s %s", f.Name, f.Type)}
 	}
 	if n == nil {
-		return reprs[0], nil, nil
+		return reprs[0], parquet.Conversion{}, nil
 	}
 
-	if n.isLeaf() {
-		for _, want := range reprs {
-			if want.matches(n) {
-				return want, nil, nil
-			}
-		}
-		if isPromotable(f.Type, n.element) {
-			return reprs[0], n.element.Type, nil
-		}
+	conversion, ok := conversionTo(reprs[0], n.SchemaElement)
+	if !ok {
+		return representation{}, conversion, &parquet.UnsupportedError{Rule: RulePhysical, Detail: fmt.Sprintf("column %s is not stored as %s", f.Name, f.Type)}
 	}
-	return repr, nil, &parquet.UnsupportedError{Rule: RulePhysical, Detail: detail}
+	isStored := func(r representation) bool { return r.typ == *n.Type && (r.length == 0 || r.length == n.TypeLength) }
+	return reprs[max(0, slices.IndexFunc(reprs, isStored))], conversion, nil
 }
 
-// isPromotable reports whether el converts to t without loss, either by type promotion (Iceberg
-// specification, Schema Evolution) or from another decimal representation (LogicalTypes.md,
-// DECIMAL).
-func isPromotable(t iceberg.Type, el *parquet.SchemaElement) bool {
-	switch t := t.(type) {
-	case iceberg.Int64Type:
-		return *el.Type == parquet.Int32 && isSignedInt(el, 32)
-	case iceberg.Float64Type:
-		return *el.Type == parquet.Float && el.Logical.Kind == parquet.LogicalNone && el.Converted == nil
-	case iceberg.DecimalType:
-		precision, scale := el.Logical.Precision, el.Logical.Scale
-		if el.Logical.Kind == parquet.LogicalNone && el.Converted != nil && *el.Converted == parquet.ConvertedDecimal {
-			precision, scale = el.Precision, el.Scale
-		} else if el.Logical.Kind != parquet.LogicalDecimal {
-			return false
-		}
-		switch *el.Type {
-		case parquet.Int32, parquet.Int64, parquet.ByteArray, parquet.FixedLenByteArray:
-			return scale == int32(t.Scale()) && precision > 0 && precision <= int32(t.Precision())
-		}
+// conversionTo reports whether a column can be read as the type that want represents. It accepts type
+// promotion (Iceberg specification, Schema Evolution), and what Iceberg Java reads in imported files.
+func conversionTo(want representation, el *parquet.SchemaElement) (c parquet.Conversion, ok bool) {
+	if el.Type == nil {
+		return c, false
 	}
-	return false
-}
+	stored, annotation := *el.Type, el.Annotation()
+	isAnnotated := func(kinds ...parquet.LogicalKind) bool { return slices.Contains(kinds, annotation.Kind) }
 
-// isSignedInt reports whether a column holds signed integers no wider than bits.
-func isSignedInt(el *parquet.SchemaElement, bits int8) bool {
-	switch {
-	case el.Logical.Kind == parquet.LogicalInteger:
-		return el.Logical.Signed && el.Logical.BitWidth <= bits
-	case el.Logical.Kind != parquet.LogicalNone:
-		return false
-	case el.Converted == nil:
-		return true
+	switch kind := want.logical.Kind; {
+	case annotation.Kind == parquet.LogicalNull: // It has no values.
+		return c, true
+	case kind == parquet.LogicalInteger:
+		c.Unsigned = annotation.Kind == parquet.LogicalInteger && !annotation.Signed && annotation.BitWidth >= 32
+		return c, (stored == parquet.Int32 || stored == want.typ) && isAnnotated(parquet.LogicalNone, parquet.LogicalInteger)
+	case kind == parquet.LogicalDate:
+		return c, stored == parquet.Int32 && isAnnotated(parquet.LogicalDate)
+	case kind == parquet.LogicalTime || kind == parquet.LogicalTimestamp:
+		return timeConversion(want.logical, stored, annotation)
+	case kind == parquet.LogicalDecimal:
+		fits := annotation.Scale == want.logical.Scale && annotation.Precision > 0 && annotation.Precision <= want.logical.Precision
+		return c, isAnnotated(parquet.LogicalDecimal) && fits &&
+			slices.Contains([]parquet.Type{parquet.Int32, parquet.Int64, parquet.ByteArray, parquet.FixedLenByteArray}, stored)
+	case kind == parquet.LogicalGeometry || kind == parquet.LogicalGeography:
+		return c, stored == parquet.ByteArray && isAnnotated(parquet.LogicalNone, kind)
+	case want.typ == parquet.ByteArray || want.typ == parquet.FixedLenByteArray:
+		hasLength := stored == parquet.ByteArray || stored == parquet.FixedLenByteArray && (want.length == 0 || want.length == el.TypeLength)
+		isText := isAnnotated(parquet.LogicalString, parquet.LogicalEnum, parquet.LogicalJSON)
+		return c, hasLength && (isAnnotated(parquet.LogicalNone) || isText && want.length == 0 || isAnnotated(parquet.LogicalUUID) && want.length > 0)
 	default:
-		return *el.Converted >= parquet.ConvertedInt8 && *el.Converted <= parquet.ConvertedInt32
+		return c, (stored == want.typ || stored == parquet.Float && want.typ == parquet.Double) && isAnnotated(parquet.LogicalNone)
 	}
 }
 
-// matches reports whether n has this physical type and annotation. The logical type takes
-// precedence over the legacy converted type.
-func (r representation) matches(n *node) bool {
-	el := n.element
-	if *el.Type != r.typ || (r.typ == parquet.FixedLenByteArray && el.TypeLength != r.length) {
-		return false
+// timeConversion is conversionTo for times and timestamps. Like Iceberg Java, it ignores whether a column
+// is marked as adjusted to UTC.
+func timeConversion(want parquet.LogicalType, stored parquet.Type, annotation parquet.LogicalType) (c parquet.Conversion, ok bool) {
+	c.To = want.Unit.Duration()
+	isTimestamp := want.Kind == parquet.LogicalTimestamp
+	switch {
+	case stored == parquet.Int96:
+		return c, isTimestamp
+	case annotation.Kind == parquet.LogicalDate:
+		c.From = 24 * time.Hour
+		return c, isTimestamp && !want.UTC && stored == parquet.Int32
 	}
 
-	switch {
-	case r.logical.Kind == parquet.LogicalInteger && r.typ == parquet.Int32:
-		return isSignedInt(el, r.logical.BitWidth)
-	case el.Logical.Kind == parquet.LogicalTime:
-		return r.logical.Kind == parquet.LogicalTime && el.Logical.Unit == r.logical.Unit
-	case el.Logical.Kind != parquet.LogicalNone:
-		return el.Logical == r.logical
-	case el.Converted == nil:
-		return r.allowUnannotated
-	case r.logical.Kind == parquet.LogicalDecimal:
-		return hasConvertedType(n, parquet.ConvertedDecimal) && el.Precision == r.logical.Precision && el.Scale == r.logical.Scale
-	case r.logical.Kind == parquet.LogicalTimestamp && r.logical.Unit == parquet.Micros:
-		// The converted type does not distinguish timestamp from timestamptz.
-		return hasConvertedType(n, parquet.ConvertedTimestampMicros)
-	case r.logical.Kind == parquet.LogicalTime:
-		return hasConvertedType(n, parquet.ConvertedTimeMicros)
-	default:
-		return r.converted != nil && hasConvertedType(n, *r.converted)
+	ok = annotation.Kind == want.Kind && annotation.Unit.Duration() > 0 && (stored == parquet.Int32 || stored == parquet.Int64)
+	if c.From = annotation.Unit.Duration(); c.From == c.To {
+		c = parquet.Conversion{}
 	}
+	return c, ok
 }

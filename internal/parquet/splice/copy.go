@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 
 	"compactor/internal/parquet"
 	"compactor/internal/parquet/column"
@@ -43,6 +42,7 @@ const (
 	RuleUnusedBytes    parquet.Rule = "dropped columns take up too much space"
 	RuleRecompress     parquet.Rule = "pages must be recompressed"
 	RuleNoBloom        parquet.Rule = "Bloom filter is missing"
+	RuleUnconfirmed    parquet.Rule = "column bounds do not confirm the partition value"
 	RuleColumnOrder    parquet.Rule = "first column is stored after the others"
 )
 
@@ -88,10 +88,10 @@ func (rg RowGroup) PrepareCopy(path, version string, o *Options) (RowGroup, erro
 		return rg, &parquet.UnsupportedError{Rule: RuleDeletedRows}
 	}
 
-	origins, err := rg.File.Schema.Origins(rg.File.Schema)
-	if err != nil {
-		return rg, err
+	if len(rg.UnconfirmedConstants()) > 0 {
+		return rg, &parquet.UnsupportedError{Rule: RuleUnconfirmed}
 	}
+
 	extras, err := rg.File.extras()
 	if err != nil {
 		return rg, err
@@ -105,13 +105,13 @@ func (rg RowGroup) PrepareCopy(path, version string, o *Options) (RowGroup, erro
 	var bytes, dictionaries int64
 	for i, c := range rg.File.Schema.Columns() {
 		var out *column.Output
-		if c.Source >= 0 {
-			if out, err = rg.copiedChunkMetadata(c, origins[i], o); err != nil {
+		if origin := rg.File.origins[i]; origin.Source >= 0 {
+			if out, err = rg.copiedChunkMetadata(c, origin, o); err != nil {
 				return rg, fmt.Errorf("column %v: %w", c.Path, err)
 			}
 			bytes += out.Size
 			dictionaries += out.DictionarySize
-			out.EncodingStats = extras.RowGroups[rg.Index].Columns[c.Source].Meta.EncodingStats
+			out.EncodingStats = extras.RowGroups[rg.Index].Columns[origin.Source].Meta.EncodingStats
 			out.Counts = column.Counts{Moved: countDataPages(out), BytesCopied: out.Size}
 		}
 		plan.columns = append(plan.columns, out)
@@ -133,8 +133,8 @@ func (rg RowGroup) PrepareCopy(path, version string, o *Options) (RowGroup, erro
 
 // columnOffset returns the input file offset of an output column, or 0 if the file lacks it.
 func (rg RowGroup) columnOffset(column int) int64 {
-	if c := rg.File.Schema.Columns()[column]; c.Source >= 0 {
-		return rg.metadata().Columns[c.Source].Meta.Start()
+	if leaf := rg.File.origins[column].Source; leaf >= 0 {
+		return rg.metadata().Columns[leaf].Meta.Start()
 	}
 	return 0
 }
@@ -161,13 +161,14 @@ func (rg RowGroup) WithoutCopy() RowGroup {
 
 // MatchesSchema reports whether the row group's chunks are valid in the output schema unchanged.
 func (rg RowGroup) MatchesSchema(columns *schema.Schema) bool {
-	origins, err := columns.Origins(rg.File.Schema)
-	return err == nil && !slices.ContainsFunc(origins, func(o schema.Origin) bool { return o.Source >= 0 && !o.IsMovable() })
+	origins, err := columns.Origins(rg.File.Schema, rg.File.constants)
+	return err == nil && len(origins) == len(rg.File.origins) &&
+		!slices.ContainsFunc(origins, func(o schema.Origin) bool { return o.Source >= 0 && !o.IsMovable() })
 }
 
 // copiedChunkMetadata returns the output metadata of a chunk without reading its pages.
 func (rg RowGroup) copiedChunkMetadata(c schema.Column, o schema.Origin, opts *Options) (*column.Output, error) {
-	meta := rg.metadata().Columns[c.Source].Meta
+	meta := rg.metadata().Columns[o.Source].Meta
 	if rg.mustCountNaNs(c) {
 		return nil, &parquet.UnsupportedError{Rule: RuleNaNs}
 	}
@@ -178,12 +179,8 @@ func (rg RowGroup) copiedChunkMetadata(c schema.Column, o schema.Origin, opts *O
 		return nil, &parquet.UnsupportedError{Rule: RuleRecompress}
 	}
 
-	summary := rg.summary(c, c.Source)
+	summary := rg.summary(c, o.Source)
 	if summary.Unknown {
-		return nil, &parquet.UnsupportedError{Rule: RuleUnknownBounds}
-	}
-	statistics, ok := summary.ChunkStatistics(c.Descriptor)
-	if !ok {
 		return nil, &parquet.UnsupportedError{Rule: RuleUnknownBounds}
 	}
 
@@ -194,14 +191,14 @@ func (rg RowGroup) copiedChunkMetadata(c schema.Column, o schema.Origin, opts *O
 
 	out := &column.Output{
 		Size: meta.TotalCompressed, Uncompressed: meta.TotalUncompressed, DictionarySize: meta.DataPageOffset - meta.Start(),
-		Values: meta.NumValues, Codec: meta.Codec, Encodings: meta.Encodings, Statistics: statistics,
+		Values: meta.NumValues, Codec: meta.Codec, Encodings: meta.Encodings, Statistics: summary.ChunkStatistics(c.Descriptor),
 		Rows: rg.Rows(), NaNsUnknown: !rg.hasNoNaNs(c),
 	}
 	if out.DictionarySize >= out.Size || (c.Descriptor.MaxRep == 0 && out.Values != out.Rows) {
 		return nil, fmt.Errorf("%w: invalid column chunk (%d values in %d rows, data pages at byte %d of %d)",
 			parquet.ErrCorrupt, out.Values, out.Rows, out.DictionarySize, out.Size)
 	}
-	if err := rg.readIndexes(c.Source, out); err != nil {
+	if err := rg.readIndexes(o.Source, out); err != nil {
 		return nil, err
 	}
 	return out, nil
@@ -223,12 +220,13 @@ func countDataPages(chunk *column.Output) (n int64) {
 func (rg RowGroup) locateBloomFilters(extras *parquet.FooterExtras, o *Options) error {
 	plan := rg.plan
 	for i, c := range rg.File.Schema.Columns() {
-		if c.Source < 0 || o.Fields[c.ID].Bloom == nil {
+		leaf := rg.File.origins[i].Source
+		if leaf < 0 || o.Fields[c.ID].Bloom == nil {
 			continue
 		}
-		m := &extras.RowGroups[rg.Index].Columns[c.Source].Meta
+		m := &extras.RowGroups[rg.Index].Columns[leaf].Meta
 		if m.BloomOffset <= 0 || m.BloomLength <= 0 || m.BloomOffset > rg.File.footerOffset-int64(m.BloomLength) {
-			return &parquet.UnsupportedError{Rule: RuleNoBloom, Detail: strings.Join(c.Path, ".")}
+			return &parquet.UnsupportedError{Rule: RuleNoBloom, Detail: c.Name()}
 		}
 		plan.blooms = append(plan.blooms, bloomLocation{i, m.BloomOffset, m.BloomLength})
 	}

@@ -39,15 +39,15 @@ func (m *memoryStore) CopyRange(path, version string, off, n int64) error {
 
 // copyAll copies the row groups of files into one file. It splices row groups that cannot be copied
 // and returns the reasons.
-func copyAll(t testing.TB, sc *iceberg.Schema, o Options, files ...[]byte) (out []byte, w *Writer, skipped []error) {
+func copyAll(t testing.TB, sc *iceberg.Schema, o Options, files ...[]byte) (out []byte, w *testWriter, skipped []error) {
 	t.Helper()
 	m := &memoryStore{files: files}
 	fields := &schema.Resolver{Schema: sc}
 	for i, raw := range files {
-		f, err := OpenFile(bytes.NewReader(raw), int64(len(raw)), fields)
+		f, err := OpenFile(bytes.NewReader(raw), int64(len(raw)), fields, nil)
 		require.NoError(t, err)
 		if w == nil {
-			w = NewWriter(m, f.Schema, o)
+			w = newTestWriter(m, f.Schema, o)
 		}
 
 		for _, rg := range f.RowGroups() {
@@ -64,13 +64,13 @@ func copyAll(t testing.TB, sc *iceberg.Schema, o Options, files ...[]byte) (out 
 			skipped = append(skipped, err)
 			loaded, err := rg.Load()
 			require.NoError(t, err)
-			require.NoError(t, w.WriteRowGroup(t.Context(), []RowGroup{loaded}))
+			require.NoError(t, w.concatenate(t.Context(), []RowGroup{loaded}))
 		}
 	}
 
-	_, err := w.Close()
+	err := w.finish()
 	require.NoError(t, err)
-	require.EqualValues(t, w.BytesWritten(), m.Len())
+	require.EqualValues(t, w.metrics.Size, m.Len())
 	return m.Bytes(), w, skipped
 }
 
@@ -104,27 +104,27 @@ func TestCopy_MatchesSplicedMetadata(t *testing.T) {
 			}
 
 			if len(skipped) < len(files) {
-				assert.Positive(t, w.Counts().BytesCopied)
+				assert.Positive(t, w.metrics.Pages.BytesCopied)
 			}
 			assertSameValues(t, copied, files...)
 			checkIndexes(t, copied)
 
 			var spliced bytes.Buffer
-			var recopied *Writer
+			var recopied *testWriter
 			for _, raw := range files {
-				f, err := OpenBytes(raw, &schema.Resolver{Schema: sc})
+				f, err := OpenBytes(raw, &schema.Resolver{Schema: sc}, nil)
 				require.NoError(t, err)
 				if recopied == nil {
-					recopied = NewWriter(&spliced, f.Schema, o)
+					recopied = newTestWriter(&spliced, f.Schema, o)
 				}
 				for _, rg := range f.RowGroups() {
 					rg, err = rg.Load()
 					require.NoError(t, err)
-					require.NoError(t, recopied.WriteRowGroup(context.Background(), []RowGroup{rg}))
+					require.NoError(t, recopied.concatenate(context.Background(), []RowGroup{rg}))
 				}
 			}
 
-			_, err := recopied.Close()
+			err := recopied.finish()
 			require.NoError(t, err)
 			assertSameStatistics(t, spliced.Bytes(), copied)
 			if len(skipped) == 0 {
@@ -174,7 +174,7 @@ func assertSameLayout(t *testing.T, copied []byte, inputs ...[]byte) {
 
 func footerOf(t *testing.T, raw []byte) *parquet.FileMetaData {
 	t.Helper()
-	f, err := OpenBytes(raw, &schema.Resolver{Schema: rewritetest.CorpusSchema()})
+	f, err := OpenBytes(raw, &schema.Resolver{Schema: rewritetest.CorpusSchema()}, nil)
 	require.NoError(t, err)
 	return f.Footer
 }
@@ -195,7 +195,7 @@ func TestCopy_AppendsMissingColumns(t *testing.T) {
 	o.Fields = bloomFilterOn(901)
 	out, w, skipped := copyAll(t, sc, o, files...)
 	require.Empty(t, skipped)
-	assert.Greater(t, w.Counts().BytesCopied, 10*w.Counts().BytesEncoded)
+	assert.Greater(t, w.metrics.Pages.BytesCopied, 10*w.metrics.Pages.BytesEncoded)
 	checkIndexes(t, out)
 
 	got := readTable(t, out)
@@ -211,7 +211,7 @@ func TestCopy_AppendsMissingColumns(t *testing.T) {
 	}
 	assert.Equal(t, 3*1150, row)
 
-	output, err := OpenBytes(out, &schema.Resolver{Schema: sc})
+	output, err := OpenBytes(out, &schema.Resolver{Schema: sc}, nil)
 	require.NoError(t, err)
 	extras, err := output.extras()
 	require.NoError(t, err)
@@ -250,13 +250,13 @@ func TestCopy_KeepsBloomFilters(t *testing.T) {
 
 	out, _, skipped := copyAll(t, sc, o, files...)
 	require.Empty(t, skipped)
-	f, err := OpenBytes(out, &schema.Resolver{Schema: sc})
+	f, err := OpenBytes(out, &schema.Resolver{Schema: sc}, nil)
 	require.NoError(t, err)
 	extras, err := f.extras()
 	require.NoError(t, err)
 
 	for i, raw := range files {
-		in, err := OpenBytes(raw, &schema.Resolver{Schema: sc})
+		in, err := OpenBytes(raw, &schema.Resolver{Schema: sc}, nil)
 		require.NoError(t, err)
 		source, err := in.extras()
 		require.NoError(t, err)

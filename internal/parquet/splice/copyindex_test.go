@@ -20,7 +20,7 @@ const regionLeaf, priceLeaf = 2, 5
 
 func openEventFile(t *testing.T, raw []byte) *File {
 	t.Helper()
-	f, err := OpenBytes(raw, &schema.Resolver{Schema: rewritetest.EventSchema()})
+	f, err := OpenBytes(raw, &schema.Resolver{Schema: rewritetest.EventSchema()}, nil)
 	require.NoError(t, err)
 	return f
 }
@@ -93,7 +93,7 @@ func TestCopy_RejectsDoubtfulFooters(t *testing.T) {
 			s := c[regionLeaf].Meta.Statistics
 			s.Max, s.MaxExact = bytes.Repeat([]byte("z"), 1024), nil
 		}, RuleUnknownBounds},
-		"value count": {func(_ *parquet.FileMetaData, c []parquet.ColumnChunk) { c[0].Meta.NumValues-- }, "999 values in 1000 rows"},
+		"value count": {func(_ *parquet.FileMetaData, c []parquet.ColumnChunk) { c[0].Meta.NumValues++ }, "1001 values in 1000 rows"},
 	} {
 		raw := editedEventFile(t, func(m *parquet.FileMetaData, chunks []parquet.ColumnChunk) {
 			imitateTrino(m, chunks)

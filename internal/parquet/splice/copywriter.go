@@ -1,23 +1,23 @@
 package splice
 
 import (
+	"context"
 	"fmt"
 	"slices"
 
 	"compactor/internal/parquet"
 	"compactor/internal/parquet/column"
-	"compactor/internal/parquet/schema"
 )
 
 // CopyRowGroup appends a row group by server-side copy. The row group must come from PrepareCopy
 // and satisfy MatchesSchema. Columns that its file lacks are written at the end of the output.
 func (w *Writer) CopyRowGroup(rg RowGroup) error {
-	origins, err := columnOrigins(w.schema, []RowGroup{rg})
+	inputs, err := newInputs(w.builder.schema, []RowGroup{rg}, &w.builder.opts)
 	if err != nil {
 		return err
 	}
 	plan, g := rg.plan, parquet.RowGroup{Columns: make([]parquet.ColumnChunk, len(w.columns))}
-	group, detached, err := w.collectColumns(rg, origins)
+	group, detached, err := w.collectColumns(rg, inputs)
 	if err != nil {
 		return err
 	}
@@ -56,13 +56,13 @@ func (w *Writer) CopyRowGroup(rg RowGroup) error {
 
 // collectColumns returns the chunks of all output columns, building any that the input lacks. It
 // also lists the columns that are outside the copied range.
-func (w *Writer) collectColumns(rg RowGroup, origins [][]schema.Origin) (group []*column.Output, out []detachedPart, err error) {
+func (w *Writer) collectColumns(rg RowGroup, inputs *inputs) (group []*column.Output, out []detachedPart, err error) {
 	plan := rg.plan
 	group = slices.Clone(plan.columns)
 	for i := range w.columns {
 		part := detachedPart{rowGroup: len(w.meta.RowGroups), column: i}
 		if start := rg.columnOffset(i); group[i] == nil {
-			if group[i], err = w.buildChunk(i, []RowGroup{rg}, origins[i]); err != nil {
+			if group[i], err = w.builder.buildChunk(i, inputs); err != nil {
 				return nil, nil, err
 			}
 		} else if start < plan.to {
@@ -128,18 +128,16 @@ func (w *Writer) writeDetachedChunk(part detachedPart, b *column.Output) (parque
 }
 
 // writeDeferred writes the remaining column chunks and Bloom filters of copied row groups.
-func (w *Writer) writeDeferred() (err error) {
+func (w *Writer) writeDeferred(ctx context.Context) (err error) {
 	for _, part := range w.deferredChunks {
 		if w.meta.RowGroups[part.rowGroup].Columns[part.column], err = w.writeDetachedChunk(part, w.chunks[part.rowGroup][part.column]); err != nil {
 			return err
 		}
 	}
 
-	for i, group := range w.chunks {
-		for c, b := range group {
-			if err := w.writeBloom(w.meta.RowGroups[i].Columns[c].Meta, b); err != nil {
-				return err
-			}
+	for i := range w.chunks {
+		if err := w.finishChunks(ctx, i); err != nil {
+			return err
 		}
 	}
 

@@ -3,6 +3,7 @@ package splice
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 
 	"github.com/apache/iceberg-go"
@@ -69,18 +70,18 @@ func randomInputs(t *testing.T, r *rand.Rand, sc *iceberg.Schema, rows int, cell
 
 		deleted := randomDeletes(r, rows)
 		rg = rg.WithNaNs(referenceNaNs(rg.File.Schema, stored)).WithoutRows(deleted)
-		parts, want = append(parts, rg.Split(pick[int64](r, 1, 1, 2, 7))...), append(want, liveRows(stored, deleted)...)
+		parts, want = slices.AppendSeq(parts, rg.Split(pick[int64](r, 1, 1, 2, 7))), append(want, liveRows(stored, deleted)...)
 	}
 	return parts, want
 }
 
-func checkOutput(t *testing.T, sc *iceberg.Schema, want []leafRow, out []byte, w *Writer) {
+func checkOutput(t *testing.T, sc *iceberg.Schema, want []leafRow, out []byte, w *testWriter) {
 	t.Helper()
 	requireRows(t, want, out)
 	assertExactStatistics(t, sc, out)
 	assertDictionaryPagesFirst(t, sc, out)
 	checkIndexes(t, out)
-	assert.Equal(t, referenceNaNs(w.schema, want), w.NaNs())
+	assert.Equal(t, referenceNaNs(w.builder.schema, want), w.nans())
 }
 
 // checkPipeline concatenates and sorts row groups, and compares both results with the given rows.

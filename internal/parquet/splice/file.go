@@ -6,18 +6,17 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"slices"
 	"strings"
 	"sync"
-
-	"github.com/apache/arrow-go/v18/parquet/metadata"
 
 	"compactor/internal/parquet"
 	"compactor/internal/parquet/column"
 	"compactor/internal/parquet/schema"
 )
 
-// Reasons why a file cannot be spliced.
+// Reasons why a file is unsupported.
 const (
 	RuleEncrypted    parquet.Rule = "encrypted file"
 	RuleExternalData parquet.Rule = "column data in another file"
@@ -47,23 +46,24 @@ type File struct {
 	tail         []byte // otherwise the footer, and the page indexes if they are small
 	size         int64
 	footerOffset int64
-	// arrowFooter lazily parses the footer for arrow-go, which Values uses.
-	arrowFooter func() (*metadata.FileMetaData, error)
-	verified    func() *parquet.ChecksumReader // src for arrow-go; requires a valid arrowFooter
-	extras      func() (*parquet.FooterExtras, error)
+	extras       func() (*parquet.FooterExtras, error)
+
+	constants map[int]any
+	origins   []schema.Origin // of the columns of Schema
 }
 
 // OpenBytes is like OpenFile for a file in memory. The File aliases raw, which must not be
 // modified.
-func OpenBytes(raw []byte, resolver *schema.Resolver) (*File, error) {
-	return open(&File{data: raw, size: int64(len(raw))}, resolver)
+func OpenBytes(raw []byte, resolver *schema.Resolver, constants map[int]any) (*File, error) {
+	return open(&File{data: raw, size: int64(len(raw)), constants: constants}, resolver)
 }
 
-// OpenFile reads the footer and resolves the table's fields in the file. The caller must keep src
-// open until the last row group is loaded. An error is a parquet.UnsupportedError, wraps
+// OpenFile reads the footer and resolves the table's fields in the file. constants holds the file's
+// identity partition values by source field ID, which replace columns that it lacks. The caller must keep
+// src open until the last row group is loaded. An error is a parquet.UnsupportedError, wraps
 // parquet.ErrCorrupt, or comes from src.
-func OpenFile(src io.ReaderAt, size int64, resolver *schema.Resolver) (*File, error) {
-	f, err := open(&File{src: src, size: size}, resolver)
+func OpenFile(src io.ReaderAt, size int64, resolver *schema.Resolver, constants map[int]any) (*File, error) {
+	f, err := open(&File{src: src, size: size, constants: constants}, resolver)
 	if err != nil {
 		return nil, err
 	}
@@ -78,17 +78,15 @@ func open(f *File, resolver *schema.Resolver) (*File, error) {
 	if f.Footer, err = parquet.ReadFooter(raw); err != nil {
 		return nil, err
 	}
-	f.arrowFooter = sync.OnceValues(func() (*metadata.FileMetaData, error) { return metadata.NewFileMetaData(raw, nil) })
-	f.verified = sync.OnceValue(func() *parquet.ChecksumReader {
-		footer, _ := f.arrowFooter()
-		return parquet.NewChecksumReader(io.NewSectionReader(f.src, 0, f.size), footer)
-	})
 	f.extras = sync.OnceValues(func() (*parquet.FooterExtras, error) { return parquet.ReadFooterExtras(raw) })
 
 	if f.Footer.Encryption != nil {
 		return nil, &parquet.UnsupportedError{Rule: RuleEncrypted}
 	}
 	if f.Schema, err = resolver.Resolve(f.Footer); err != nil {
+		return nil, err
+	}
+	if f.origins, err = f.Schema.Origins(f.Schema, f.constants); err != nil {
 		return nil, err
 	}
 	if err := f.validate(); err != nil {
@@ -112,8 +110,9 @@ func (f *File) cacheTail() (err error) {
 	start := int64(len(magic))
 	for i := range f.Footer.RowGroups {
 		for c := range f.Footer.RowGroups[i].Columns {
-			m := f.Footer.RowGroups[i].Columns[c].Meta
-			start = max(start, m.Start()+m.TotalCompressed)
+			if m := f.Footer.RowGroups[i].Columns[c].Meta; f.Footer.RowGroups[i].NumRows > 0 {
+				start = max(start, m.Start()+m.TotalCompressed)
+			}
 		}
 	}
 
@@ -178,11 +177,15 @@ func (f *File) readRange(off, n int64) ([]byte, error) {
 
 // validate checks that the footer is consistent with itself and with the file size.
 func (f *File) validate() error {
+	// The chunks of an empty row group may have no valid offsets.
 	var rows int64
 	for i := range f.Footer.RowGroups {
 		g := &f.Footer.RowGroups[i]
-		if g.NumRows < 0 {
-			return fmt.Errorf("%w: negative row count %d in a row group", parquet.ErrCorrupt, g.NumRows)
+		if g.NumRows == 0 {
+			continue
+		}
+		if g.NumRows < 0 || g.NumRows > math.MaxInt32 {
+			return fmt.Errorf("%w: invalid row count %d in a row group", parquet.ErrCorrupt, g.NumRows)
 		}
 		rows += g.NumRows
 
@@ -191,9 +194,12 @@ func (f *File) validate() error {
 				return fmt.Errorf("column %d of row group %d: %w", c, i, err)
 			}
 		}
-		for _, c := range f.Schema.Columns() {
-			if t, known := c.SourceType(); known && g.Columns[c.Source].Meta.Type != t {
-				return fmt.Errorf("%w: physical type of column %d differs from the file schema", parquet.ErrCorrupt, c.Source)
+		for _, leaf := range f.Schema.Sources() {
+			switch m := g.Columns[leaf].Meta; {
+			case m.Type != f.Schema.Stored(leaf).Type:
+				return fmt.Errorf("%w: physical type of column %d differs from the file schema", parquet.ErrCorrupt, leaf)
+			case m.NumValues < g.NumRows:
+				return fmt.Errorf("%w: column %d has %d values in %d rows", parquet.ErrCorrupt, leaf, m.NumValues, g.NumRows)
 			}
 		}
 		if err := f.checkPrefixes(g); err != nil {
@@ -227,6 +233,9 @@ func (f *File) checkChunk(c *parquet.ColumnChunk) error {
 	}
 	return nil
 }
+
+// Origin returns how the file stores a column of its schema.
+func (f *File) Origin(column int) schema.Origin { return f.origins[column] }
 
 // RowGroups returns the file's non-empty row groups.
 func (f *File) RowGroups() []RowGroup {
@@ -264,9 +273,9 @@ func (f *File) checkPrefixes(g *parquet.RowGroup) error {
 	if !writesCrossPagePrefixes(f.Footer.CreatedBy) {
 		return nil
 	}
-	for _, c := range f.Schema.Columns() {
-		if c.Source >= 0 && slices.Contains(g.Columns[c.Source].Meta.Encodings, parquet.DeltaByteArray) {
-			return &parquet.UnsupportedError{Rule: RuleCrossPagePrefixes, Detail: strings.Join(c.Path, ".")}
+	for _, leaf := range f.Schema.Sources() {
+		if m := g.Columns[leaf].Meta; slices.Contains(m.Encodings, parquet.DeltaByteArray) {
+			return &parquet.UnsupportedError{Rule: RuleCrossPagePrefixes, Detail: strings.Join(m.Path, ".")}
 		}
 	}
 	return nil

@@ -20,7 +20,7 @@ func TestOpen_RejectsCrossPagePrefixes(t *testing.T) {
 		"parquet-mr version 1.8.0 (build 0)":  false,
 		"parquet-mr version 1.13.1 (build 0)": false, "parquet-mr version 2.0.0": false, "parquet-cpp version 1.5.1": false, "": false,
 	} {
-		_, err := OpenBytes(withCreatedBy(t, raw, writer), &schema.Resolver{Schema: fuzzSchema()})
+		_, err := OpenBytes(withCreatedBy(t, raw, writer), &schema.Resolver{Schema: fuzzSchema()}, nil)
 		if !wantErr {
 			require.NoError(t, err, writer)
 			continue
@@ -30,7 +30,7 @@ func TestOpen_RejectsCrossPagePrefixes(t *testing.T) {
 		require.ErrorAs(t, err, &unsupportedErr, writer)
 		require.Equal(t, &parquet.UnsupportedError{Rule: RuleCrossPagePrefixes, Detail: "s"}, unsupportedErr, writer)
 
-		_, err = OpenBytes(withCreatedBy(t, plain, writer), &schema.Resolver{Schema: fuzzSchema()})
+		_, err = OpenBytes(withCreatedBy(t, plain, writer), &schema.Resolver{Schema: fuzzSchema()}, nil)
 		require.NoError(t, err, "other encodings from this writer are supported")
 	}
 }
@@ -46,9 +46,9 @@ func withCreatedBy(t *testing.T, raw []byte, createdBy string) []byte {
 func TestOpen_TruncatedFile(t *testing.T) {
 	raw := sampleFile(t, rewritetest.Cell{Version: "v1", Encoding: "dictionary", Codec: "snappy", Nulls: "some"}, 1)
 	for n := 0; n < len(raw); n += 1 + n/50 {
-		_, err := OpenBytes(raw[:n:n], &schema.Resolver{Schema: fuzzSchema()})
+		_, err := OpenBytes(raw[:n:n], &schema.Resolver{Schema: fuzzSchema()}, nil)
 		require.Error(t, err, "%d bytes", n)
 	}
-	_, err := OpenBytes(append(bytes.Clone(raw[:len(raw)-4]), "PARE"...), &schema.Resolver{Schema: fuzzSchema()})
+	_, err := OpenBytes(append(bytes.Clone(raw[:len(raw)-4]), "PARE"...), &schema.Resolver{Schema: fuzzSchema()}, nil)
 	require.ErrorContains(t, err, string(RuleEncrypted))
 }

@@ -26,7 +26,7 @@ func FuzzFile(f *testing.F) {
 	sc := fuzzSchema()
 	addSeeds(f, sc)
 	f.Fuzz(func(t *testing.T, raw []byte, small bool) {
-		in, err := OpenFile(bytes.NewReader(raw), int64(len(raw)), &schema.Resolver{Schema: sc})
+		in, err := OpenFile(bytes.NewReader(raw), int64(len(raw)), &schema.Resolver{Schema: sc}, nil)
 		if err != nil || in.Footer.NumRows > 1<<16 {
 			return
 		}
@@ -42,7 +42,7 @@ func FuzzFile(f *testing.F) {
 			return
 		}
 
-		got, err := OpenFile(bytes.NewReader(out), int64(len(out)), &schema.Resolver{Schema: sc})
+		got, err := OpenFile(bytes.NewReader(out), int64(len(out)), &schema.Resolver{Schema: sc}, nil)
 		if err != nil {
 			t.Fatalf("open output: %v", err)
 		}
@@ -80,7 +80,7 @@ func FuzzDecoded(f *testing.F) {
 		iceberg.NestedField{ID: 6, Name: "more", Type: iceberg.PrimitiveTypes.Int64, InitialDefault: int64(7)})...)
 	addSeeds(f, sc)
 	f.Fuzz(func(t *testing.T, raw []byte, deleteRows bool) {
-		in, err := OpenFile(bytes.NewReader(raw), int64(len(raw)), &schema.Resolver{Schema: evolved})
+		in, err := OpenFile(bytes.NewReader(raw), int64(len(raw)), &schema.Resolver{Schema: evolved}, nil)
 		if err != nil || in.Footer.NumRows > 1<<16 {
 			return
 		}
@@ -104,15 +104,15 @@ func FuzzDecoded(f *testing.F) {
 			return
 		}
 		var out bytes.Buffer
-		w := NewWriter(&out, in.Schema, Options{Column: columnOptions()})
-		if w.WriteRowGroup(t.Context(), rowGroups) != nil {
+		w := newTestWriter(&out, in.Schema, Options{Column: columnOptions()})
+		if w.concatenate(t.Context(), rowGroups) != nil {
 			return
 		}
 
-		if _, err := w.Close(); err != nil {
+		if err := w.finish(); err != nil {
 			t.Fatal(err)
 		}
-		got, err := OpenFile(bytes.NewReader(out.Bytes()), int64(out.Len()), &schema.Resolver{Schema: evolved})
+		got, err := OpenFile(bytes.NewReader(out.Bytes()), int64(out.Len()), &schema.Resolver{Schema: evolved}, nil)
 		if err != nil {
 			t.Fatalf("open output: %v", err)
 		}

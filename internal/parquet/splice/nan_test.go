@@ -13,14 +13,14 @@ func TestNaNs_AreCounted(t *testing.T) {
 	o.Column.DictionaryBytes = 0
 	raw := jsonFile(t, sc, zstdCell("plain"), 30, func(i int) string { return []string{`{"f":"NaN"}`, `{"f":1}`, `{}`}[i%3] })
 	raw, w := concatenate(t, o, loadRowGroup(t, sc, raw))
-	assert.Equal(t, map[int]int64{1: 10}, w.NaNs(), "encoded pages are counted")
+	assert.Equal(t, map[int]int64{1: 10}, w.nans(), "encoded pages are counted")
 
 	o.Column.SmallPageBytes = 0
 	rg := loadRowGroup(t, sc, raw)
 	_, w = concatenate(t, o, rg)
-	assert.Equal(t, map[int]int64{1: 10}, w.NaNs(), "moved pages are counted")
+	assert.Equal(t, map[int]int64{1: 10}, w.nans(), "moved pages are counted")
 
 	_, w = concatenate(t, o, rg.WithNaNs(map[int]int64{1: 25}))
-	assert.Equal(t, map[int]int64{1: 10}, w.NaNs(), "the file's count may include other row groups")
-	assert.Zero(t, w.Counts().Encoded)
+	assert.Equal(t, map[int]int64{1: 10}, w.nans(), "the file's count may include other row groups")
+	assert.Zero(t, w.metrics.Pages.Encoded)
 }

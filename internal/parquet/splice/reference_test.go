@@ -140,7 +140,7 @@ func summarizeRows(rows []leafRow, leaf int, desc parquet.ColumnDescriptor) (s p
 // be too short for truncation.
 func assertExactStatistics(t testing.TB, sc *iceberg.Schema, raw []byte) {
 	t.Helper()
-	f, err := OpenBytes(raw, &schema.Resolver{Schema: sc})
+	f, err := OpenBytes(raw, &schema.Resolver{Schema: sc}, nil)
 	require.NoError(t, err)
 
 	all := readLeafRows(t, raw)
@@ -184,7 +184,7 @@ func assertExactStatistics(t testing.TB, sc *iceberg.Schema, raw []byte) {
 // parseChunks returns all column chunks of a file.
 func parseChunks(t testing.TB, sc *iceberg.Schema, raw []byte) (chunks []*parquet.Chunk) {
 	t.Helper()
-	f, err := OpenBytes(raw, &schema.Resolver{Schema: sc})
+	f, err := OpenBytes(raw, &schema.Resolver{Schema: sc}, nil)
 	require.NoError(t, err)
 	for _, g := range f.Footer.RowGroups {
 		for leaf, c := range g.Columns {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"slices"
 	"sync"
 
@@ -49,10 +50,8 @@ func totalRows(rowGroups []RowGroup) (n int64) {
 
 // chunks returns the metadata of the column chunks that the output needs.
 func (rg RowGroup) chunks() (out []*parquet.ColumnMetaData) {
-	for _, c := range rg.File.Schema.Columns() {
-		if c.Source >= 0 {
-			out = append(out, rg.metadata().Columns[c.Source].Meta)
-		}
+	for _, leaf := range rg.File.Schema.Sources() {
+		out = append(out, rg.metadata().Columns[leaf].Meta)
 	}
 	return out
 }
@@ -65,19 +64,39 @@ func (rg RowGroup) Bytes() (n int64) {
 	return rg.prorate(n)
 }
 
+// UncompressedBytes is like Bytes for the pages after decompression.
+func (rg RowGroup) UncompressedBytes() (n int64) {
+	for _, m := range rg.chunks() {
+		n += m.TotalUncompressed
+	}
+	return rg.prorate(n)
+}
+
 // decodedBytes estimates the memory for the rows as vectors.
 func (rg RowGroup) decodedBytes() (n int64) {
-	for _, c := range rg.File.Schema.Columns() {
-		values, size := rg.metadata().NumRows, int64(0)
-		if c.Source >= 0 {
-			m := rg.metadata().Columns[c.Source].Meta
-			values, size = m.NumValues, max(0, m.TotalUncompressed)
-		}
+	add := func(desc parquet.ColumnDescriptor, values, size int64) {
 		// Delta encodings and row lineage take more memory than file space.
-		n += column.EstimateSize(c.Descriptor, values, max(size, values*int64(c.Descriptor.Width())))
+		n += column.EstimateSize(desc, values, max(size, values*int64(desc.Width())))
+	}
+	for _, leaf := range rg.File.Schema.Sources() {
+		m := rg.metadata().Columns[leaf].Meta
+		add(rg.File.Schema.Stored(leaf), m.NumValues, m.TotalUncompressed)
+	}
+	for i, c := range rg.File.Schema.Columns() {
+		if origin := rg.File.origins[i]; origin.Source < 0 || origin.Ancestor != nil {
+			add(c.Descriptor, rg.metadata().NumRows, 0)
+		}
 	}
 	return max(0, rg.prorate(n))
 }
+
+// batches divides a loaded row group into parts that are convenient to decode.
+func (rg RowGroup) batches() iter.Seq[RowGroup] {
+	return rg.Split(1 + rg.decodedBytes()/decodedBatchBytes)
+}
+
+// annotate adds the path of the file to an error.
+func (rg RowGroup) annotate(err error) error { return parquet.InFile(rg.File.Path, err) }
 
 // extent is a contiguous byte range of a file.
 type extent struct {
@@ -137,42 +156,7 @@ func (rg RowGroup) loadedFrom(off int64) []byte {
 	return nil
 }
 
-// columnOrigins returns the origin of each output column in each row group, by column.
-func columnOrigins(output *schema.Schema, rowGroups []RowGroup) ([][]schema.Origin, error) {
-	out := make([][]schema.Origin, len(output.Columns()))
-	for i := range out {
-		out[i] = make([]schema.Origin, len(rowGroups))
-	}
-
-	cache := make(map[*schema.Schema][]schema.Origin)
-	for n, rg := range rowGroups {
-		origins, ok := cache[rg.File.Schema]
-		if !ok {
-			var err error
-			if origins, err = output.Origins(rg.File.Schema); err != nil {
-				return nil, err
-			}
-			cache[rg.File.Schema] = origins
-		}
-		for i, origin := range origins {
-			out[i][n] = origin
-		}
-	}
-	return out, nil
-}
-
-// columnInputs returns the contribution of each row group to an output column.
-func columnInputs(c schema.Column, rowGroups []RowGroup, origins []schema.Origin, o column.Options) ([]column.Input, error) {
-	inputs := make([]column.Input, len(rowGroups))
-	for n, rg := range rowGroups {
-		var err error
-		if inputs[n], err = rg.input(c, origins[n], o); err != nil {
-			return nil, fmt.Errorf("%s: %w", rg.File.Path, err)
-		}
-	}
-	return inputs, nil
-}
-
+// input returns the contribution of the row group to an output column.
 func (rg RowGroup) input(c schema.Column, origin schema.Origin, o column.Options) (in column.Input, err error) {
 	in = column.Input{File: rg.File.Path, Rows: rg.selection, Transform: rg.transform(c, origin), Summary: parquet.Summary{Unknown: true}}
 	if origin.Source < 0 {
@@ -199,9 +183,6 @@ func (rg RowGroup) source(leaf int, o column.Options) (*column.Source, error) {
 		meta := rg.metadata().Columns[leaf].Meta
 		raw := rg.loadedFrom(meta.Start())[:meta.TotalCompressed]
 		lazy.source, lazy.err = column.NewSource(raw, meta, rg.File.Schema.Stored(leaf), rg.metadata().NumRows, o)
-		if lazy.err == nil {
-			lazy.err = lazy.source.CheckPageSizes(o)
-		}
 	})
 	return lazy.source, lazy.err
 }
@@ -214,7 +195,7 @@ func (rg RowGroup) hasTrustedBounds(c schema.Column, leaf int) bool {
 		return false
 	}
 
-	errorProne := meta.Type == parquet.Float || meta.Type == parquet.Double || c.Descriptor.SignedBytes
+	errorProne := c.Descriptor.IsFloat() || c.Descriptor.SignedBytes
 	return !errorProne || parquet.WritesTrustedBounds(footer.CreatedBy)
 }
 
@@ -276,22 +257,3 @@ func (rg RowGroup) ReadAt(p []byte, off int64) (int, error) {
 }
 
 var errNotLoaded = errors.New("byte range is not loaded")
-
-// Bounds returns the footer statistics of a top-level column, which include deleted rows. The
-// summary is Unknown if they are missing or untrusted. Bounds returns false if the field is nested
-// or not in the table's schema.
-func (rg RowGroup) Bounds(fieldID int) (parquet.Summary, parquet.ColumnDescriptor, bool) {
-	for _, c := range rg.File.Schema.Columns() {
-		if c.ID != fieldID || len(c.Path) != 1 {
-			continue
-		}
-		switch {
-		case c.Source < 0:
-			return parquet.Summary{Nulls: rg.metadata().NumRows}, c.Descriptor, true
-		case c.ConvertFrom != nil:
-			return parquet.Summary{Unknown: true}, c.Descriptor, true
-		}
-		return rg.summary(c, c.Source), c.Descriptor, true
-	}
-	return parquet.Summary{}, parquet.ColumnDescriptor{}, false
-}

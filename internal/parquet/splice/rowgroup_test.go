@@ -61,7 +61,7 @@ func TestSplice_RecomputesUntrustedBounds(t *testing.T) {
 				var err error
 				out, _, err = spliceFiles(sc, o, out)
 				require.NoError(t, err)
-				f, err := OpenBytes(out, &schema.Resolver{Schema: sc})
+				f, err := OpenBytes(out, &schema.Resolver{Schema: sc}, nil)
 				require.NoError(t, err)
 				chunk := f.Footer.RowGroups[0].Columns[0]
 				assert.Equal(t, []byte{0, 0, 100}, chunk.Meta.Statistics.Min, "%s %s", writer, version)
@@ -82,15 +82,15 @@ func TestSplice_RejectsMislabeledCompression(t *testing.T) {
 
 	fields := &schema.Resolver{Schema: fuzzSchema()}
 	var unsupportedErr *parquet.UnsupportedError
-	_, err := OpenBytes(mislabeled("snappy", legacyArrowCreatedBy), fields)
+	_, err := OpenBytes(mislabeled("snappy", legacyArrowCreatedBy), fields, nil)
 	require.ErrorAs(t, err, &unsupportedErr)
 	assert.Equal(t, parquet.RuleMislabeledCompression, unsupportedErr.Rule)
 
 	raw := mislabeled("zstd", legacyArrowCreatedBy)
-	_, err = OpenFile(bytes.NewReader(raw), int64(len(raw)), fields)
+	_, err = OpenFile(bytes.NewReader(raw), int64(len(raw)), fields, nil)
 	require.ErrorAs(t, err, &unsupportedErr)
 
-	_, err = OpenBytes(mislabeled("none", legacyArrowCreatedBy), fields)
+	_, err = OpenBytes(mislabeled("none", legacyArrowCreatedBy), fields, nil)
 	require.NoError(t, err, "the pages really are uncompressed")
 	_, _, err = spliceFiles(fuzzSchema(), Options{Column: columnOptions()}, mislabeled("zstd", "another"))
 	require.ErrorIs(t, err, parquet.ErrMislabeledCompression)
@@ -113,11 +113,11 @@ func TestRowGroup_CorruptionNamesFileAndColumn(t *testing.T) {
 
 			inputs := []RowGroup{good, bad, good}
 			for _, err := range []error{
-				NewWriter(io.Discard, good.File.Schema, o).WriteRowGroup(t.Context(), inputs),
+				newTestWriter(io.Discard, good.File.Schema, o).concatenate(t.Context(), inputs),
 				newTestSorter(t, sc, o, tinyMemory, inputs...).Add(t.Context(), inputs),
 			} {
 				require.ErrorIs(t, err, parquet.ErrCorrupt)
-				require.ErrorContains(t, err, "column s: bad.parquet: ")
+				require.ErrorContains(t, err, "bad.parquet: column s: ")
 			}
 		})
 	}

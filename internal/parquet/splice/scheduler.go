@@ -3,12 +3,13 @@ package splice
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"compactor/internal/parallel"
+	"compactor/internal/parquet"
 	"compactor/internal/parquet/schema"
 )
 
@@ -36,9 +37,17 @@ func (s *columnScheduler) run(ctx context.Context, task func(column int) error) 
 	return parallel.ForEach(ctx, s.workers, s.order, func(_ context.Context, _, i int) error {
 		start := time.Now()
 		if err := task(i); err != nil {
-			return fmt.Errorf("column %s: %w", strings.Join(s.columns[i].Path, "."), err)
+			return inColumn(s.columns[i], err)
 		}
 		s.elapsed[i] = time.Since(start)
 		return nil
 	})
+}
+
+// inColumn adds the name of a column to an error, after that of the file if it has one.
+func inColumn(c schema.Column, err error) error {
+	if inFile, ok := errors.AsType[*parquet.FileError](err); ok {
+		return &parquet.FileError{Path: inFile.Path, Err: inColumn(c, inFile.Err)}
+	}
+	return fmt.Errorf("column %s: %w", c.Name(), err)
 }

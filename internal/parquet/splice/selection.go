@@ -1,6 +1,10 @@
 package splice
 
-import "compactor/internal/parquet/column"
+import (
+	"iter"
+
+	"compactor/internal/parquet/column"
+)
 
 // WithoutRows returns the row group without the rows for which deleted, given the position in the
 // file, returns true. The result may be empty.
@@ -19,18 +23,16 @@ func (rg RowGroup) WithoutRows(deleted func(pos int64) bool) RowGroup {
 
 // Split divides a loaded row group into at most n consecutive parts, none of them empty. The parts
 // share the loaded bytes. It must not be called on a row group that is prepared for a copy.
-func (rg RowGroup) Split(n int64) []RowGroup {
-	from, to := rg.selection.From, rg.selection.To
-	step := (to-from-1)/max(1, n) + 1 // n may derive from corrupt sizes in the footer.
-
-	var parts []RowGroup
-	for ; from < to; from += step {
-		rg.selection.From, rg.selection.To = from, min(to, from+step)
-		if rg.Rows() > 0 {
-			parts = append(parts, rg)
+func (rg RowGroup) Split(n int64) iter.Seq[RowGroup] {
+	return func(yield func(RowGroup) bool) {
+		part, end := rg, rg.selection.To
+		step := (rg.StoredRows()-1)/max(1, n) + 1 // n may derive from corrupt sizes in the footer.
+		for from := rg.selection.From; from < end; from += step {
+			if part.selection.From, part.selection.To = from, min(end, from+step); part.Rows() > 0 && !yield(part) {
+				return
+			}
 		}
 	}
-	return parts
 }
 
 // Rows returns the number of rows, excluding deleted rows.

@@ -33,8 +33,8 @@ func TestWithoutRows_EncodesOnlyAffectedPages(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			out, w := concatenate(t, o, loadRowGroup(t, payloadSchema(), paged).WithoutRows(c.deleted))
 			checkOutput(t, payloadSchema(), liveRows(readLeafRows(t, raw), c.deleted), out, w)
-			assert.Equal(t, 3*c.moved, w.Counts().Moved)
-			assert.Equal(t, 3*c.encoded, w.Counts().Encoded)
+			assert.Equal(t, 3*c.moved, w.metrics.Pages.Moved)
+			assert.Equal(t, 3*c.encoded, w.metrics.Pages.Encoded)
 		})
 	}
 }
@@ -90,7 +90,7 @@ func TestWithoutRows_KeepsEarlierDeletes(t *testing.T) {
 func TestSplit_AnyCount(t *testing.T) {
 	rg := descendingRows(t, 10).WithoutRows(func(pos int64) bool { return pos < 4 })
 	for n, want := range map[int64]int{-100: 1, 0: 1, 1: 1, 2: 2, 3: 2, 10: 6, math.MaxInt64: 6} {
-		assert.Len(t, rg.Split(n), want, "n = %d", n)
-		assert.EqualValues(t, 6, totalRows(rg.Split(n)), "n = %d", n)
+		assert.Len(t, slices.Collect(rg.Split(n)), want, "n = %d", n)
+		assert.EqualValues(t, 6, totalRows(slices.Collect(rg.Split(n))), "n = %d", n)
 	}
 }

@@ -1,10 +1,12 @@
 package splice
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"fmt"
 	"slices"
+	"sort"
 	"sync/atomic"
 
 	"compactor/internal/parallel"
@@ -24,6 +26,7 @@ const (
 // sortBuffer holds decoded rows and their sort keys in memory.
 type sortBuffer struct {
 	columns    []schema.Column
+	opts       *Options
 	order      rowsort.Order
 	keyColumns map[int]int // column number by field ID
 	workers    int
@@ -40,9 +43,10 @@ type sortBuffer struct {
 	batchRowBytes    int64 // average size of the rows that take returned last
 }
 
-func newSortBuffer(columns []schema.Column, o SortOptions, workers int) (*sortBuffer, error) {
+func newSortBuffer(columns []schema.Column, o SortOptions, opts *Options) (*sortBuffer, error) {
+	workers := max(1, opts.Workers)
 	b := &sortBuffer{
-		columns: columns, order: o.Order, keyColumns: make(map[int]int), workers: workers,
+		columns: columns, opts: opts, order: o.Order, keyColumns: make(map[int]int), workers: workers,
 		limit: o.Memory / 100 * bufferPercent, batchBytes: max(1, min(o.Memory/100*batchPercent, maxBatchBytes)),
 		decoding: newColumnScheduler(columns, workers), taking: newColumnScheduler(columns, workers), newKeys: make([]rowsort.Keys, workers),
 	}
@@ -182,10 +186,19 @@ func (b *sortBuffer) computeKeys(ctx context.Context, maxBytes int64) error {
 
 // keyEncoder returns an Encoder for the sort keys of the rows in vectors.
 func (b *sortBuffer) keyEncoder(order rowsort.Order, vectors []*column.Vector) rowsort.Encoder {
-	return order.PlainEncoder(func(fieldID int) rowsort.PlainColumn {
-		i := b.keyColumns[fieldID]
-		return rowsort.PlainColumn{Value: vectors[i].Value, BigEndian: b.columns[i].Descriptor.Type == parquet.FixedLenByteArray}
-	})
+	return order.Encoder(b.keyColumn(vectors))
+}
+
+// keyColumn returns a function that finds a key's column in vectors.
+func (b *sortBuffer) keyColumn(vectors []*column.Vector) rowsort.Columns {
+	return func(fieldID int) rowsort.Column { return vectors[b.keyColumns[fieldID]].KeyColumn() }
+}
+
+// leadingRun returns how many of the sorted rows have the same keys as the first.
+func (b *sortBuffer) leadingRun(order rowsort.Order, rows []uint32) int {
+	// No key is a prefix of another, so the whole key of a row starts with these bytes only if they are equal.
+	prefix := b.keyEncoder(order, b.vectors)(nil, int(rows[0]))
+	return sort.Search(len(rows), func(i int) bool { return !bytes.HasPrefix(b.keys.At(int(rows[i])), prefix) })
 }
 
 // take returns as many of the given rows as fit in maxBytes, starting with the first and including
@@ -201,7 +214,7 @@ func (b *sortBuffer) take(ctx context.Context, rows []uint32, maxBytes int64) (*
 		var size atomic.Int64
 		if err := b.taking.run(ctx, func(i int) error {
 			b.vectors[i].Take(b.batch.Columns[i], rows)
-			size.Add(b.batch.Columns[i].ExpandedSize())
+			size.Add(b.batch.Columns[i].EncodedSizeBound(b.opts.columnOptions(b.columns[i])))
 			return nil
 		}); err != nil {
 			return nil, err

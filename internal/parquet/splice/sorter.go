@@ -7,6 +7,9 @@ import (
 	"fmt"
 	"slices"
 
+	"golang.org/x/sync/errgroup"
+
+	"compactor/internal/parallel"
 	"compactor/internal/parquet/column"
 	"compactor/internal/parquet/rowsort"
 	"compactor/internal/parquet/schema"
@@ -28,6 +31,8 @@ const (
 // SortOptions configures a Sorter.
 type SortOptions struct {
 	Order rowsort.Order
+	// PartitionKeys is the number of leading keys that are equal in all rows of a batch.
+	PartitionKeys int
 	// Rows is the expected number of rows. It only guides allocation.
 	Rows int64
 	// Memory is the budget in bytes, including the encoding of a Batch but not loaded inputs.
@@ -52,7 +57,7 @@ type Sorter struct {
 
 // NewSorter returns a Sorter for rows with the output schema s. The caller must close it.
 func NewSorter(s *schema.Schema, o Options, sort SortOptions) (*Sorter, error) {
-	buffer, err := newSortBuffer(s.Columns(), sort, max(1, o.Workers))
+	buffer, err := newSortBuffer(s.Columns(), sort, &o)
 	if err != nil {
 		return nil, err
 	}
@@ -63,12 +68,12 @@ func NewSorter(s *schema.Schema, o Options, sort SortOptions) (*Sorter, error) {
 func (s *Sorter) Rows() int64 { return s.rows }
 
 // Add decodes loaded row groups. It keeps no reference to them. Errors are as for
-// Writer.WriteRowGroup, or wrap ErrSpill.
+// Builder.Concatenate, or wrap ErrSpill.
 func (s *Sorter) Add(ctx context.Context, rowGroups []RowGroup) error {
 	var batch []RowGroup
 	var size int64
 	for _, rg := range rowGroups {
-		for _, part := range rg.Split(1 + s.buffer.estimate(rg)/s.buffer.batchBytes) {
+		for part := range rg.Split(1 + s.buffer.estimate(rg)/s.buffer.batchBytes) {
 			partSize := s.buffer.estimate(part)
 			if size+partSize > s.buffer.batchBytes {
 				if err := s.addBatch(ctx, batch, size); err != nil {
@@ -87,7 +92,7 @@ func (s *Sorter) addBatch(ctx context.Context, rowGroups []RowGroup, size int64)
 	if len(rowGroups) == 0 {
 		return nil
 	}
-	origins, err := columnOrigins(s.schema, rowGroups)
+	inputs, err := newInputs(s.schema, rowGroups, &s.opts)
 	if err != nil {
 		return err
 	}
@@ -103,13 +108,11 @@ func (s *Sorter) addBatch(ctx context.Context, rowGroups []RowGroup, size int64)
 		s.buffer.numbers = append(s.buffer.numbers, s.rows)
 		s.rows++
 	}
-	return s.buffer.decode(ctx, s.opts.Column, func(i int) ([]column.Input, error) {
-		return columnInputs(s.schema.Columns()[i], rowGroups, origins[i], s.opts.Column)
-	})
+	return s.buffer.decode(ctx, s.opts.Column, inputs.ofColumn)
 }
 
 // Sort passes all rows to write, in order, in batches. Before each batch it calls batchRows with
-// the number of rows that are ready, to get the preferred size. Memory may force a smaller batch.
+// the number of rows of one partition that are ready, to get the preferred size. Memory may force a smaller batch.
 //
 // Sort checks its own result: it recomputes the keys of each batch, except for a curve, and
 // verifies that every row appears once. Otherwise the error wraps ErrMisordered.
@@ -120,20 +123,25 @@ func (s *Sorter) Sort(ctx context.Context, batchRows func(ready int64) int64, wr
 		promised.Keys = promised.Keys[:i]
 	}
 
+	partitions := rowsort.Order{Keys: s.sort.Order.Keys[:s.sort.PartitionKeys]}
 	check := sortCheck{seen: column.NewRowSet(s.rows)}
 	emit := func(rows []uint32) error {
 		for len(rows) > 0 {
-			n := min(max(1, batchRows(int64(len(rows)))), int64(len(rows)))
-			batch, err := s.buffer.take(ctx, rows[:n], s.buffer.batchBytes)
+			ready := int64(s.buffer.leadingRun(partitions, rows))
+			batch, err := s.buffer.take(ctx, rows[:min(max(1, batchRows(ready)), ready)], s.buffer.batchBytes)
 			if err != nil {
 				return err
 			}
+			batch.Partition = partitions.Values(s.buffer.keyColumn(batch.Columns), 0)
 			rows = rows[batch.Rows():]
 
-			checked := make(chan error)
-			go func() { checked <- check.add(batch, s.buffer.keyEncoder(promised, batch.Columns)) }()
+			var checking errgroup.Group
+			checking.Go(func() (err error) {
+				defer parallel.Recover(&err)
+				return check.add(batch, s.buffer.keyEncoder(promised, batch.Columns))
+			})
 			writeErr := write(batch)
-			if err := errors.Join(<-checked, writeErr); err != nil {
+			if err := errors.Join(checking.Wait(), writeErr); err != nil {
 				return err
 			}
 		}
@@ -152,12 +160,18 @@ func (s *Sorter) Sort(ctx context.Context, batchRows func(ready int64) int64, wr
 	return err
 }
 
+// SpillStats describes the temporary file of a sort.
+type SpillStats struct {
+	Runs  int
+	Bytes int64
+}
+
 // Spilled returns how much was written to the spill file.
-func (s *Sorter) Spilled() rowsort.SpillStats {
+func (s *Sorter) Spilled() SpillStats {
 	if s.spill == nil {
-		return rowsort.SpillStats{}
+		return SpillStats{}
 	}
-	return rowsort.SpillStats{Runs: s.spill.runs, Bytes: s.spill.size}
+	return SpillStats{Runs: s.spill.runs, Bytes: s.spill.size}
 }
 
 // Close deletes the spill file, if any.
@@ -174,10 +188,22 @@ type Batch struct {
 	Columns []*column.Vector
 	// InputRows holds the position of each row among the rows that were added.
 	InputRows []int64
+	// Partition has the values of the partition keys, with nil for null.
+	Partition []any
 }
 
 // Rows returns the number of rows.
 func (b *Batch) Rows() int64 { return int64(len(b.InputRows)) }
+
+// Split returns the rows before the given one, and the rest.
+func (b *Batch) Split(row int) (before, after *Batch) {
+	before, after = &Batch{InputRows: b.InputRows[:row], Partition: b.Partition}, &Batch{InputRows: b.InputRows[row:], Partition: b.Partition}
+	for _, v := range b.Columns {
+		first, rest := v.Split(row)
+		before.Columns, after.Columns = append(before.Columns, first), append(after.Columns, rest)
+	}
+	return before, after
+}
 
 // sortCheck verifies the output of a sort.
 type sortCheck struct {

@@ -65,16 +65,18 @@ func sortedByKey(rows []leafRow) []leafRow {
 	})
 }
 
-func writeSorted(t testing.TB, s *Sorter, batchRows int64) ([]byte, *Writer) {
+func writeSorted(t testing.TB, s *Sorter, batchRows int64) ([]byte, *testWriter) {
 	t.Helper()
 	var out bytes.Buffer
-	w := NewWriter(&out, s.schema, s.opts)
+	w := newTestWriter(&out, s.schema, s.opts)
 	require.NoError(t, s.Sort(t.Context(), func(int64) int64 { return batchRows }, func(b *Batch) error {
 		assert.LessOrEqual(t, b.Rows(), max(1, batchRows))
 		assert.LessOrEqual(t, s.buffer.size(), s.sort.Memory)
-		return w.WriteBatch(t.Context(), b)
+		built, err := w.builder.Encode(t.Context(), b.Rows(), b.Columns)
+		require.NoError(t, err)
+		return w.Write(t.Context(), built)
 	}))
-	_, err := w.Close()
+	err := w.finish()
 	require.NoError(t, err)
 	return out.Bytes(), w
 }

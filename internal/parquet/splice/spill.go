@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"math"
 
 	"compactor/internal/parquet"
 	"compactor/internal/parquet/column"
@@ -56,6 +57,7 @@ type block struct {
 func newSpillFile(file rowsort.File, columns []schema.Column, o Options, blockBytes int64) *spillFile {
 	opts := o.Column
 	opts.Codecs, opts.Codec = parquet.NewCodecPool(parquet.Zstd, 1), parquet.Zstd
+	opts.MaxInputPageBytes = math.MaxInt32
 	opts.V2 = true                     // Rows can be counted without decompressing.
 	opts.Encoding = new(parquet.Plain) // The uncompressed size predicts the size in memory.
 	return &spillFile{

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"strings"
 	"testing"
 
@@ -34,10 +35,10 @@ func columnOptions() column.Options {
 var errNoRows = errors.New("no rows")
 
 // spliceFiles splices files in memory into one row group.
-func spliceFiles(sc *iceberg.Schema, o Options, files ...[]byte) ([]byte, *Writer, error) {
+func spliceFiles(sc *iceberg.Schema, o Options, files ...[]byte) ([]byte, *testWriter, error) {
 	var rowGroups []RowGroup
 	for i, raw := range files {
-		f, err := OpenFile(bytes.NewReader(raw), int64(len(raw)), &schema.Resolver{Schema: sc})
+		f, err := OpenFile(bytes.NewReader(raw), int64(len(raw)), &schema.Resolver{Schema: sc}, nil)
 		if err != nil {
 			return nil, nil, fmt.Errorf("file %d: %w", i, err)
 		}
@@ -54,12 +55,12 @@ func spliceFiles(sc *iceberg.Schema, o Options, files ...[]byte) ([]byte, *Write
 		return nil, nil, errNoRows
 	}
 	var out bytes.Buffer
-	w := NewWriter(&out, rowGroups[0].File.Schema, o)
-	if err := w.WriteRowGroup(context.Background(), rowGroups); err != nil {
+	w := newTestWriter(&out, rowGroups[0].File.Schema, o)
+	if err := w.concatenate(context.Background(), rowGroups); err != nil {
 		return nil, nil, err
 	}
 
-	if _, err := w.Close(); err != nil {
+	if err := w.finish(); err != nil {
 		return nil, nil, err
 	}
 	return out.Bytes(), w, nil
@@ -201,7 +202,7 @@ func jsonFile(t testing.TB, sc *iceberg.Schema, cell rewritetest.Cell, rows int,
 // loadRowGroup loads the only row group of a file.
 func loadRowGroup(t testing.TB, sc *iceberg.Schema, raw []byte) RowGroup {
 	t.Helper()
-	f, err := OpenBytes(raw, &schema.Resolver{Schema: sc})
+	f, err := OpenBytes(raw, &schema.Resolver{Schema: sc}, nil)
 	require.NoError(t, err)
 	require.Len(t, f.RowGroups(), 1)
 	rg, err := f.RowGroups()[0].Load()
@@ -210,12 +211,47 @@ func loadRowGroup(t testing.TB, sc *iceberg.Schema, raw []byte) RowGroup {
 }
 
 // concatenate writes loaded row groups as a file with one row group.
-func concatenate(t testing.TB, o Options, rowGroups ...RowGroup) ([]byte, *Writer) {
+func concatenate(t testing.TB, o Options, rowGroups ...RowGroup) ([]byte, *testWriter) {
 	t.Helper()
 	var out bytes.Buffer
-	w := NewWriter(&out, rowGroups[0].File.Schema, o)
-	require.NoError(t, w.WriteRowGroup(t.Context(), rowGroups))
-	_, err := w.Close()
+	w := newTestWriter(&out, rowGroups[0].File.Schema, o)
+	require.NoError(t, w.concatenate(t.Context(), rowGroups))
+	err := w.finish()
 	require.NoError(t, err)
 	return out.Bytes(), w
+}
+
+// testWriter builds and writes row groups, and keeps the metrics of the finished file.
+type testWriter struct {
+	*Writer
+
+	metrics Metrics
+}
+
+func newTestWriter(out io.Writer, s *schema.Schema, o Options) *testWriter {
+	return &testWriter{Writer: NewBuilder(s, o).NewWriter(out)}
+}
+
+func (w *testWriter) concatenate(ctx context.Context, rowGroups []RowGroup) error {
+	built, err := w.builder.Concatenate(ctx, rowGroups)
+	if err != nil {
+		return err
+	}
+	return w.Write(ctx, built)
+}
+
+func (w *testWriter) finish() (err error) {
+	w.metrics, err = w.Close(context.Background())
+	return err
+}
+
+// nans returns the NaN counts by field ID.
+func (w *testWriter) nans() map[int]int64 {
+	counts := make(map[int]int64)
+	for _, c := range w.metrics.Columns {
+		if c.HasNaNCount {
+			counts[c.ID] = c.NaNs
+		}
+	}
+	return counts
 }

@@ -61,5 +61,5 @@ func (rg RowGroup) transform(c schema.Column, o schema.Origin) *column.Transform
 	if allNull || (o.IsMovable() && (fill == nil || rg.hasNoNulls(c, o.Source))) {
 		return nil
 	}
-	return &column.Transform{Ancestor: o.Ancestor, Fill: fill, Levels: o.Levels}
+	return &column.Transform{Ancestor: o.Ancestor, Fill: fill, Levels: o.Levels, Conversion: o.Conversion}
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 
@@ -53,7 +54,7 @@ func TestTransform_InheritsRowLineage(t *testing.T) {
 			`{"id":4,"row":null,"seq":3},{"id":5,"row":9,"seq":4}]`},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f, err := OpenBytes(lineageFile(t, sc), &schema.Resolver{Schema: sc})
+			f, err := OpenBytes(lineageFile(t, sc), &schema.Resolver{Schema: sc}, nil)
 			require.NoError(t, err)
 			var rowGroups []RowGroup
 			for _, rg := range f.RowGroups() {
@@ -64,10 +65,10 @@ func TestTransform_InheritsRowLineage(t *testing.T) {
 			require.Len(t, rowGroups, 2)
 
 			var out bytes.Buffer
-			w := NewWriter(&out, f.Schema, Options{Column: columnOptions()})
-			require.NoError(t, w.WriteRowGroup(t.Context(), rowGroups))
+			w := newTestWriter(&out, f.Schema, Options{Column: columnOptions()})
+			require.NoError(t, w.concatenate(t.Context(), rowGroups))
 
-			_, err = w.Close()
+			err = w.finish()
 			require.NoError(t, err)
 			got := readTable(t, out.Bytes())
 			rows := make([]arrow.Array, 3)
@@ -136,7 +137,7 @@ func TestTransform_MatchesEvolvedFile(t *testing.T) {
 			r := rand.New(rand.NewPCG(uint64(seed), 0))
 			raw, deleted := jsonFile(t, evolvingSchema(false), cell, rows, func(i int) string { return "{" + stored(i) + "}" }), randomDeletes(r, rows)
 			rg := loadRowGroup(t, sc, raw).WithLineage(Lineage{FirstRowID: new(int64(1000)), Sequence: 9}).WithoutRows(deleted)
-			checkPipeline(t, r, sc, rg.Split(2+r.Int64N(5)), liveRows(want, deleted))
+			checkPipeline(t, r, sc, slices.Collect(rg.Split(2+r.Int64N(5))), liveRows(want, deleted))
 		})
 	}
 }

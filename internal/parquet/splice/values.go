@@ -1,55 +1,90 @@
 package splice
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
-	"strings"
-
-	arrowparquet "github.com/apache/arrow-go/v18/parquet"
-	"github.com/apache/arrow-go/v18/parquet/file"
 
 	"compactor/internal/parquet"
 	"compactor/internal/parquet/column"
-	"compactor/internal/parquet/schema"
 )
 
-// streamBufferBytes is the read size for streaming a column chunk.
-const streamBufferBytes = 4 << 20
+const (
+	// streamBufferBytes is the read size for streaming a column chunk.
+	streamBufferBytes = 4 << 20
+	// maxPageHeaderBytes allows for the statistics in the header of a page that is streamed.
+	maxPageHeaderBytes = 256 << 10
+)
 
-// ReadOptions configures File.Values.
-type ReadOptions struct {
-	Pool         *parquet.CodecPool
-	MaxPageBytes int64 // larger pages are unsupported
-}
-
-// Values calls visit at least once for every non-null value of a column, in no particular order.
-// The file must have been opened with OpenFile. For a fully dictionary-encoded chunk, only the
-// dictionary page is read. Other chunks are decoded page by page, and Values returns their number.
+// Values calls visit at least once for every non-null value of a column of the file's schema, in no
+// particular order. It holds one page at a time. For a fully dictionary-encoded chunk, only the dictionary
+// page is read. Values returns the number of other chunks.
 //
-// Values are PLAIN-encoded, without the length prefix of byte arrays, and have the type
-// c.SourceType. The slice passed to visit is valid only during the call. Errors are as for
-// OpenFile.
-func (f *File) Values(c schema.Column, r ReadOptions, visit func(value []byte)) (decoded int, err error) {
-	for i := range f.Footer.RowGroups {
-		m := f.Footer.RowGroups[i].Columns[c.Source].Meta
-		if s := m.Statistics; m.NumValues == 0 || s != nil && s.NullCount != nil && *s.NullCount == m.NumValues {
+// Values are PLAIN-encoded, without the length prefix of byte arrays, and valid only during the call. The
+// file must have been opened with OpenFile, and errors are as for that.
+func (f *File) Values(i int, o column.Options, visit func(value []byte)) (decoded int, err error) {
+	origin := f.origins[i]
+	if origin.Default != nil && f.Footer.NumRows > 0 {
+		visit(origin.Default)
+	}
+	if origin.Source < 0 || origin.Ancestor != nil {
+		return 0, nil
+	}
+
+	for _, rg := range f.RowGroups() {
+		m := rg.metadata().Columns[origin.Source].Meta
+		if s := m.Statistics; s != nil && s.NullCount != nil && *s.NullCount == m.NumValues {
 			continue
 		}
 
-		if f.isDictionaryEncoded(i, c.Source) {
-			err = f.visitDictionary(m, f.Schema.Stored(c.Source), r, visit)
+		size, onlyDictionary := m.TotalCompressed, f.isDictionaryEncoded(rg.Index, origin.Source)
+		if onlyDictionary {
+			size = m.DataPageOffset - m.Start()
 		} else {
 			decoded++
-			err = column.VisitValues(func() (*file.Reader, error) { return f.newStreamingReader(r.MaxPageBytes) }, i, c.Source, visit)
-			if err != nil && strings.Contains(err.Error(), "page size") { // arrow-go has no sentinel for this.
-				err = &parquet.UnsupportedError{Rule: parquet.RulePageTooLarge, Detail: fmt.Sprintf("more than %d bytes", r.MaxPageBytes)}
-			}
 		}
+
+		values := column.NewValueVisitor(f.Schema.Columns()[i].Descriptor, f.Schema.Stored(origin.Source), m.Codec, origin.Conversion, o)
+		err := f.forEachPage(m.Start(), size, o, func(p parquet.Page) error { return values.AddPage(p, onlyDictionary, visit) })
 		if err != nil {
-			return decoded, fmt.Errorf("row group %d: %w", i, err)
+			return decoded, fmt.Errorf("row group %d: %w", rg.Index, err)
 		}
 	}
 	return decoded, nil
+}
+
+// forEachPage streams the pages in a range of the file.
+func (f *File) forEachPage(offset, size int64, o column.Options, visit func(parquet.Page) error) (err error) {
+	var buffered []byte // starts at offset
+	fill := func(n int64) {
+		if n = min(n, size); int64(len(buffered)) < n && err == nil {
+			var more []byte
+			more, err = f.readRange(offset+int64(len(buffered)), min(size, max(n, streamBufferBytes))-int64(len(buffered)))
+			buffered = slices.Concat(buffered, more)
+		}
+	}
+
+	for size > 0 {
+		if fill(maxPageHeaderBytes); err != nil {
+			return err
+		}
+		if h, n, headerErr := parquet.ReadPageHeader(buffered); headerErr == nil {
+			if limit := cmp.Or(o.MaxInputPageBytes, parquet.MaxPageBytes); int64(h.Compressed) > limit && int64(h.Compressed) <= size {
+				return &parquet.UnsupportedError{Rule: column.RuleMemory, Detail: fmt.Sprintf("a page of %d bytes", h.Compressed)}
+			}
+			fill(min(int64(n)+int64(h.Compressed), maxPageHeaderBytes+cmp.Or(o.MaxInputPageBytes, parquet.MaxPageBytes)))
+		}
+
+		page, parseErr := parquet.ParsePage(buffered)
+		if err = cmp.Or(err, parseErr); err == nil {
+			err = visit(page)
+		}
+		if err != nil {
+			return err
+		}
+		buffered, offset, size = buffered[len(page.Raw):], offset+int64(len(page.Raw)), size-int64(len(page.Raw))
+	}
+	return nil
 }
 
 // isDictionaryEncoded reports whether all data pages of a chunk are known to be dictionary-encoded.
@@ -80,44 +115,3 @@ func (f *File) isDictionaryEncoded(rowGroup, leaf int) bool {
 
 // bitPacked is the deprecated level encoding. Older writers list it for columns without levels.
 const bitPacked parquet.Encoding = 4
-
-// visitDictionary reads only the dictionary page and calls visit for each entry.
-func (f *File) visitDictionary(m *parquet.ColumnMetaData, desc parquet.ColumnDescriptor, r ReadOptions, visit func([]byte)) error {
-	size := m.DataPageOffset - m.Start()
-	if size > r.MaxPageBytes {
-		return &parquet.UnsupportedError{Rule: parquet.RulePageTooLarge, Detail: fmt.Sprintf("dictionary of %d bytes", size)}
-	}
-
-	raw, err := f.readRange(m.Start(), size)
-	if err != nil {
-		return err
-	}
-	page, err := parquet.ParseChunk(raw, &parquet.ColumnMetaData{Codec: m.Codec}, desc)
-	switch {
-	case err != nil:
-		return err
-	case page.Dictionary == nil:
-		return fmt.Errorf("%w: no dictionary page at the offset given in the footer", parquet.ErrCorrupt)
-	case int64(page.Dictionary.Header.Uncompressed) > r.MaxPageBytes:
-		return &parquet.UnsupportedError{Rule: parquet.RulePageTooLarge, Detail: fmt.Sprintf("dictionary of %d bytes", page.Dictionary.Header.Uncompressed)}
-	}
-
-	return column.VisitDictionaryValues(page, desc, r.Pool, visit)
-}
-
-// newStreamingReader returns an arrow-go reader that streams from the file's source.
-func (f *File) newStreamingReader(maxPageBytes int64) (*file.Reader, error) {
-	props := arrowparquet.NewReaderProperties(nil)
-	props.BufferedStreamEnabled, props.BufferSize = true, streamBufferBytes
-	props.MaxCompressedPageSize, props.MaxUncompressedPageSize = maxPageBytes, maxPageBytes
-
-	footer, err := f.arrowFooter()
-	if err != nil {
-		return nil, fmt.Errorf("%w: read footer: %w", parquet.ErrCorrupt, err)
-	}
-	pf, err := file.NewParquetReader(f.verified(), file.WithReadProps(props), file.WithMetadata(footer))
-	if err != nil {
-		return nil, fmt.Errorf("%w: open file: %w", parquet.ErrCorrupt, err)
-	}
-	return pf, nil
-}

@@ -38,7 +38,7 @@ func TestWriter_CorpusRoundTrip(t *testing.T) {
 				out, w, err := spliceFiles(sc, Options{Column: o, Workers: 2}, files...)
 				require.NoError(t, err)
 				assertSameValues(t, out, files...)
-				c := w.Counts()
+				c := w.metrics.Pages
 				if cell.Nulls != "all" && cell.Encoding == "plain" && small == 0 {
 					if cell.Version == "v2" { // Rows may span v1 pages, which are then encoded.
 						assert.Zero(t, c.Encoded)
@@ -63,8 +63,8 @@ func TestWriter_MixedCodecs(t *testing.T) {
 	out, w, err := spliceFiles(fuzzSchema(), Options{Column: o}, files...)
 	require.NoError(t, err)
 	assertSameValues(t, out, files...)
-	assert.Positive(t, w.Counts().Recompressed)
-	assert.Positive(t, w.Counts().Moved)
+	assert.Positive(t, w.metrics.Pages.Recompressed)
+	assert.Positive(t, w.metrics.Pages.Moved)
 }
 
 func TestWriter_MixedEncodings(t *testing.T) {
@@ -91,7 +91,7 @@ func TestWriter_ChecksumMismatch(t *testing.T) {
 	raw := sampleFile(t, rewritetest.Cell{Version: "v2", Encoding: "plain", Codec: "none"}, 1)
 	raw, _, err := spliceFiles(fuzzSchema(), Options{Column: o}, raw, raw) // rewritten pages have checksums
 	require.NoError(t, err)
-	f, err := OpenBytes(raw, &schema.Resolver{Schema: fuzzSchema()})
+	f, err := OpenBytes(raw, &schema.Resolver{Schema: fuzzSchema()}, nil)
 	require.NoError(t, err)
 	m := f.Footer.RowGroups[0].Columns[0].Meta
 	h, n, err := parquet.ReadPageHeader(raw[m.DataPageOffset:])
@@ -115,7 +115,7 @@ func TestWriter_MergesPlainAndDictionaryInputs(t *testing.T) {
 		require.NoError(t, err)
 		assertSameValues(t, out, files...)
 		checkIndexes(t, out)
-		assert.Positive(t, w.Counts().Encoded)
+		assert.Positive(t, w.metrics.Pages.Encoded)
 		assert.Zero(t, dataPages(t, rewritetest.EventSchema(), out)[parquet.RLEDictionary])
 	}
 }
@@ -139,7 +139,7 @@ func TestWriter_MergesMixedPageVersions(t *testing.T) {
 			require.NoError(t, err)
 			assertSameValues(t, out, files...)
 			checkIndexes(t, out)
-			assert.Zero(t, w.Counts().BytesMoved, "compressed bodies must not be concatenated")
+			assert.Zero(t, w.metrics.Pages.BytesMoved, "compressed bodies must not be concatenated")
 		}
 	}
 }
@@ -147,12 +147,12 @@ func TestWriter_MergesMixedPageVersions(t *testing.T) {
 // dataPages counts the data pages of a file by encoding.
 func dataPages(t *testing.T, sc *iceberg.Schema, raw []byte) map[parquet.Encoding]int {
 	t.Helper()
-	f, err := OpenBytes(raw, &schema.Resolver{Schema: sc})
+	f, err := OpenBytes(raw, &schema.Resolver{Schema: sc}, nil)
 	require.NoError(t, err)
 	out := make(map[parquet.Encoding]int)
 	for _, g := range f.Footer.RowGroups {
-		for _, c := range f.Schema.Columns() {
-			m := g.Columns[c.Source].Meta
+		for i, c := range f.Schema.Columns() {
+			m := g.Columns[f.Origin(i).Source].Meta
 			start := m.Start()
 			chunk, err := parquet.ParseChunk(raw[start:start+m.TotalCompressed], m, c.Descriptor)
 			require.NoError(t, err)
@@ -188,8 +188,8 @@ func TestWriter_MergesDeltaPages(t *testing.T) {
 				out, w, err := spliceFiles(fuzzSchema(), Options{Column: o}, files...)
 				require.NoError(t, err)
 				assert.Equal(t, want, dataPages(t, fuzzSchema(), out), "%s %s", version, nulls)
-				assert.Zero(t, w.Counts().Moved)
-				assert.EqualValues(t, 4, w.Counts().Encoded)
+				assert.Zero(t, w.metrics.Pages.Moved)
+				assert.EqualValues(t, 4, w.metrics.Pages.Encoded)
 				assertSameValues(t, out, files...)
 			}
 		}
@@ -242,7 +242,7 @@ func TestWriter_MergesFixedLengthDeltaPages(t *testing.T) {
 	out, w, err := spliceFiles(sc, Options{Column: columnOptions(), Fields: map[int]FieldOptions{1: {NoDictionary: true}}}, files...)
 	require.NoError(t, err)
 	assert.Equal(t, map[parquet.Encoding]int{parquet.Plain: 1}, dataPages(t, sc, out), "arrow-go cannot read the input encoding")
-	assert.EqualValues(t, 1, w.Counts().Encoded)
+	assert.EqualValues(t, 1, w.metrics.Pages.Encoded)
 
 	got, err := parquetgo.Read[fixedRow](bytes.NewReader(out), int64(len(out)))
 	require.NoError(t, err)

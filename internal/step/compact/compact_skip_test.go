@@ -73,7 +73,7 @@ func TestCompact_DryRunReportsSkippedFiles(t *testing.T) {
 		require.Len(t, rep.Skipped, 1)
 		assert.Empty(t, rep.Failed)
 		assert.Contains(t, rep.Skipped[0].Subject, "untagged.parquet")
-		assert.Contains(t, rep.Skipped[0].Reason, "have no field IDs")
+		assert.Contains(t, rep.Skipped[0].Reason, "has no field ID")
 		skipped[i] = rep.Skipped
 	}
 

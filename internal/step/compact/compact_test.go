@@ -5,13 +5,11 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/apache/arrow-go/v18/arrow"
-	"github.com/apache/arrow-go/v18/arrow/array"
-	"github.com/apache/arrow-go/v18/arrow/memory"
 	"github.com/apache/iceberg-go"
 	icebergcatalog "github.com/apache/iceberg-go/catalog"
 	"github.com/apache/iceberg-go/table"
@@ -19,6 +17,7 @@ import (
 
 	"compactor/internal/engine"
 	"compactor/internal/outcome"
+	"compactor/internal/parquet/splice"
 	"compactor/internal/planner"
 	"compactor/internal/step/compact"
 	"compactor/internal/tableio"
@@ -38,21 +37,17 @@ func TestCompact_SetsNoProperties(t *testing.T) {
 	require.Equal(t, 1, f.Catalog.Commits)
 }
 
-// The row count check detects a row that the writer dropped. --verify detects values that were
-// swapped between rows.
+// The row count check detects rows that the writer dropped. --verify detects rows that it swapped.
 func TestCompact_DetectsCorruptOutput(t *testing.T) {
 	for name, c := range map[string]struct {
-		hook   func(arrow.RecordBatch) arrow.RecordBatch
+		hook   func([]splice.RowGroup) []splice.RowGroup
 		verify bool
 	}{
-		"row dropped":    {hook: dropLastRow},
-		"values swapped": {hook: swapFirstTwo, verify: true},
+		"rows dropped": {hook: func(in []splice.RowGroup) []splice.RowGroup { return in[1:] }},
+		"rows swapped": {hook: func(in []splice.RowGroup) []splice.RowGroup { return slices.Concat(in[1:], in[:1]) }, verify: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := steptest.New(t, steptest.Options{BeforeWrite: c.hook})
-			if c.verify {
-				f.Steps.Rewriter = engine.New(engine.Options{Verify: true}).WithFaults(engine.Faults{BeforeWrite: c.hook})
-			}
+			f := steptest.New(t, steptest.Options{Faults: engine.Faults{BeforeRowGroup: c.hook}, Verify: c.verify})
 			before := f.CreateWithFiles(6)
 			files := f.Files()
 
@@ -63,41 +58,6 @@ func TestCompact_DetectsCorruptOutput(t *testing.T) {
 			f.RequireUnchanged(before, files)
 		})
 	}
-}
-
-func dropLastRow(b arrow.RecordBatch) arrow.RecordBatch {
-	defer b.Release()
-	return b.NewSlice(0, max(0, b.NumRows()-1))
-}
-
-// swapFirstTwo swaps the first two values of column s.
-func swapFirstTwo(b arrow.RecordBatch) arrow.RecordBatch {
-	if b.NumRows() < 2 {
-		return b
-	}
-	defer b.Release()
-
-	cols := append([]arrow.Array(nil), b.Columns()...)
-	col, ok := cols[1].(*array.String)
-	if !ok {
-		panic(fmt.Sprintf("column s is %T", cols[1]))
-	}
-
-	sb := array.NewStringBuilder(memory.DefaultAllocator)
-	defer sb.Release()
-	for i := range col.Len() {
-		switch i {
-		case 0:
-			sb.Append(col.Value(1))
-		case 1:
-			sb.Append(col.Value(0))
-		default:
-			sb.Append(col.Value(i))
-		}
-	}
-
-	cols[1] = sb.NewArray()
-	return array.NewRecordBatch(b.Schema(), cols, b.NumRows())
 }
 
 // integrityFailingRewriter reports an integrity failure for the first group, as an engine does when

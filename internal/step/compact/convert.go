@@ -11,7 +11,6 @@ import (
 
 	"compactor/internal/commit"
 	"compactor/internal/engine"
-	"compactor/internal/engine/datafile"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/iceberg/snapshot"
@@ -56,13 +55,15 @@ func (w *conversionRounds) preview(ctx context.Context, tbl *table.Table, rep *r
 	}
 
 	if !c.opts.ManifestsOnly {
-		inspection, err := datafile.Inspect(ctx, datafile.NewSource(tbl), planned.Files, nil)
+		unusable, err := engine.FindUnusable(ctx, tbl, planned.Files)
 		if err != nil {
 			return fmt.Errorf("plan the conversion of equality deletes of %s: %w", c.session.Name(), err)
 		}
-		c.Tally.Skip(inspection.SkipReasons()...)
+		c.Tally.Skip(SkipReasons(c.session.Name(), unusable)...)
 		w.covered.Advance(tbl)
-		w.covered.Exclude(slices.DeleteFunc(planned.Files, func(f snapshot.File) bool { return inspection.Footers[f.Data.FilePath()] != nil }))
+		w.covered.Exclude(slices.DeleteFunc(planned.Files, func(f snapshot.File) bool {
+			return !slices.ContainsFunc(unusable, func(s engine.SkippedFile) bool { return s.File.FilePath() == f.Data.FilePath() })
+		}))
 		planned = w.planned(tbl)
 	}
 
@@ -121,11 +122,11 @@ func (w *conversionRounds) Prepare(ctx context.Context, r *commit.Round) (commit
 	if err != nil {
 		return nil, fmt.Errorf("convert equality deletes of %s: %w", c.session.Name(), err)
 	}
-	if err := r.CheckNotExpired(ctx, conversion.Failed...); err != nil {
+	if err := r.CheckNotExpired(ctx, slices.Concat(conversion.Failed, errorsOf(conversion.Skipped))...); err != nil {
 		return nil, err
 	}
 	w.covered.Exclude(conversion.Unread)
-	w.skipped = append(w.skipped, conversion.Skipped...)
+	w.skipped = append(w.skipped, SkipReasons(c.session.Name(), conversion.Skipped)...)
 	for _, err := range conversion.Failed {
 		c.Tally.fail(planner.Skip{Subject: "conversion of equality deletes", Reason: err.Error()}, err)
 	}

@@ -2,6 +2,7 @@ package compact_test
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"strconv"
 	"strings"
@@ -201,9 +202,11 @@ func TestConvert_KeepsDeletesOfUncoveredFiles(t *testing.T) {
 	require.Equal(t, outcome.NothingToDo, rep.Status)
 
 	require.NoError(t, os.Truncate(strings.TrimPrefix(data[0], "file://"), 10))
-	_, err = f.Compact(steptest.ConvertOptions())
-	require.ErrorContains(t, err, data[0])
-	require.Zero(t, f.Claim.Acquired())
+	rep, err = f.Compact(steptest.ConvertOptions())
+	require.ErrorIs(t, err, outcome.ErrPartial)
+	require.Contains(t, fmt.Sprint(rep.Skipped), data[0])
+	require.Zero(t, rep.DeletesConverted)
+	require.Equal(t, 1, rep.EqualityFiles)
 }
 
 // The branch's deletes were committed as delete snapshots, and those of main as an overwrite.

@@ -112,8 +112,16 @@ func failuresOf(results []engine.Result) (failures []error) {
 		if r.Err != nil {
 			failures = append(failures, r.Err)
 		}
+		failures = append(failures, errorsOf(r.Skipped)...)
 	}
 	return failures
+}
+
+func errorsOf(skipped []engine.SkippedFile) (errs []error) {
+	for _, s := range skipped {
+		errs = append(errs, s.Err)
+	}
+	return errs
 }
 
 // planRound updates the plan. The first round replans, because the table may have changed before the

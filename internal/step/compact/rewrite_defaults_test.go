@@ -39,48 +39,46 @@ func TestCompact_WritesSpecEncodedDefaults(t *testing.T) {
 		{p.String, "2024-01-02", "2024-01-02"},
 	}
 
-	for _, engineName := range []string{engine.EngineAuto, engine.EngineGeneral} {
-		f := steptest.New(t, steptest.Options{})
-		f.Steps.Rewriter = engine.New(engine.Options{Parallel: 1, Engine: engineName, Verify: true})
-		f.CreateTable(f.Ident, steptest.WithProps(table.PropertyFormatVersion, "3"))
-		tabletest.Append(t, f.Load(), tabletest.SequentialRows(0, 2))
-		tabletest.Append(t, f.Load(), tabletest.SequentialRows(2, 2))
+	f := steptest.New(t, steptest.Options{})
+	f.Steps.Rewriter = engine.New(engine.Options{Verify: true})
+	f.CreateTable(f.Ident, steptest.WithProps(table.PropertyFormatVersion, "3"))
+	tabletest.Append(t, f.Load(), tabletest.SequentialRows(0, 2))
+	tabletest.Append(t, f.Load(), tabletest.SequentialRows(2, 2))
 
-		tx := f.Load().NewTransaction()
-		u := tx.UpdateSchema(true, true)
-		for i, d := range defaults {
-			u.AddColumn([]string{fmt.Sprint("d", i)}, d.typ, "", false, nil)
-		}
-		require.NoError(t, u.Commit())
-		_, err := tx.Commit(t.Context())
-		require.NoError(t, err)
+	tx := f.Load().NewTransaction()
+	u := tx.UpdateSchema(true, true)
+	for i, d := range defaults {
+		u.AddColumn([]string{fmt.Sprint("d", i)}, d.typ, "", false, nil)
+	}
+	require.NoError(t, u.Commit())
+	_, err := tx.Commit(t.Context())
+	require.NoError(t, err)
 
-		f.EditMetadata(func(meta map[string]any) {
-			for _, s := range meta["schemas"].([]any) {
-				for _, field := range s.(map[string]any)["fields"].([]any) {
-					field, i := field.(map[string]any), -1
-					if _, err := fmt.Sscanf(field["name"].(string), "d%d", &i); err == nil {
-						field["initial-default"] = defaults[i].stored
-					}
+	f.EditMetadata(func(meta map[string]any) {
+		for _, s := range meta["schemas"].([]any) {
+			for _, field := range s.(map[string]any)["fields"].([]any) {
+				field, i := field.(map[string]any), -1
+				if _, err := fmt.Sscanf(field["name"].(string), "d%d", &i); err == nil {
+					field["initial-default"] = defaults[i].stored
 				}
 			}
-		})
-
-		rep, err := f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
-		require.NoError(t, err, engineName)
-		require.Equal(t, outcome.Done, rep.Status, rep.Reason)
-
-		files := tabletest.Files(t, f.Load())
-		require.Len(t, files, 1)
-		in, err := os.Open(strings.TrimPrefix(files[0], "file://"))
-		require.NoError(t, err)
-		stored, err := pqarrow.ReadTable(t.Context(), in, nil, pqarrow.ArrowReadProperties{}, memory.DefaultAllocator)
-		require.NoError(t, err)
-		for i, d := range defaults {
-			indices := stored.Schema().FieldIndices(fmt.Sprint("d", i))
-			require.Len(t, indices, 1)
-			require.Equal(t, d.want, stored.Column(indices[0]).Data().Chunk(0).ValueStr(0), "%s %s", engineName, d.typ)
 		}
+	})
+
+	rep, err := f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
+	require.NoError(t, err)
+	require.Equal(t, outcome.Done, rep.Status, rep.Reason)
+
+	files := tabletest.Files(t, f.Load())
+	require.Len(t, files, 1)
+	in, err := os.Open(strings.TrimPrefix(files[0], "file://"))
+	require.NoError(t, err)
+	stored, err := pqarrow.ReadTable(t.Context(), in, nil, pqarrow.ArrowReadProperties{}, memory.DefaultAllocator)
+	require.NoError(t, err)
+	for i, d := range defaults {
+		indices := stored.Schema().FieldIndices(fmt.Sprint("d", i))
+		require.Len(t, indices, 1)
+		require.Equal(t, d.want, stored.Column(indices[0]).Data().Chunk(0).ValueStr(0), "%s %s", d.typ)
 	}
 }
 
@@ -110,48 +108,46 @@ func TestCompact_WritesExactDefaults(t *testing.T) {
 		{`"decimal(9, 2)"`, `"-14.20"`, "-14.2"},
 	}
 	for version := 1; version <= 3; version++ {
-		for _, engineName := range []string{engine.EngineAuto, engine.EngineGeneral} {
-			t.Run(fmt.Sprintf("v%d %s", version, engineName), func(t *testing.T) {
-				t.Parallel()
-				f := steptest.New(t, steptest.Options{})
-				f.Steps.Rewriter = engine.New(engine.Options{Parallel: 1, Engine: engineName, Verify: true})
-				tabletest.AppendFiles(t, f.CreateTable(f.Ident, steptest.WithProps(table.PropertyFormatVersion, fmt.Sprint(version))), 2, 2)
-				for i, column := range columns {
-					addDefaultColumn(f, 10+i, column.typ, column.value)
+		t.Run(fmt.Sprintf("v%d", version), func(t *testing.T) {
+			t.Parallel()
+			f := steptest.New(t, steptest.Options{})
+			f.Steps.Rewriter = engine.New(engine.Options{Verify: true})
+			tabletest.AppendFiles(t, f.CreateTable(f.Ident, steptest.WithProps(table.PropertyFormatVersion, fmt.Sprint(version))), 2, 2)
+			for i, column := range columns {
+				addDefaultColumn(f, 10+i, column.typ, column.value)
+			}
+
+			rep, err := f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
+			require.NoError(t, err)
+			require.Equal(t, outcome.Done, rep.Status, rep.Reason)
+
+			read := func(location string) []byte {
+				content, err := os.ReadFile(strings.TrimPrefix(location, "file://"))
+				require.NoError(t, err)
+				return content
+			}
+			tbl := f.Load()
+			files := tabletest.Files(t, tbl)
+			require.Len(t, files, 1)
+			rows, err := pqarrow.ReadTable(t.Context(), bytes.NewReader(read(files[0])), nil, pqarrow.ArrowReadProperties{}, memory.DefaultAllocator)
+			require.NoError(t, err)
+			storage, err := tbl.FS(t.Context())
+			require.NoError(t, err)
+			manifests, err := tbl.CurrentSnapshot().Manifests(storage)
+			require.NoError(t, err)
+
+			for i, column := range columns {
+				indices := rows.Schema().FieldIndices(fmt.Sprint("c", 10+i))
+				require.Len(t, indices, 1)
+				require.Equal(t, column.stored, rows.Column(indices[0]).Data().Chunk(0).ValueStr(0), column.typ)
+
+				// The header of a manifest holds the schema as uncompressed JSON.
+				for _, location := range []string{tbl.MetadataLocation(), manifests[0].FilePath()} {
+					require.Contains(t, string(read(location)), `"initial-default":`+column.value)
+					require.Contains(t, string(read(location)), `"write-default":`+column.value)
 				}
-
-				rep, err := f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
-				require.NoError(t, err)
-				require.Equal(t, outcome.Done, rep.Status, rep.Reason)
-
-				read := func(location string) []byte {
-					content, err := os.ReadFile(strings.TrimPrefix(location, "file://"))
-					require.NoError(t, err)
-					return content
-				}
-				tbl := f.Load()
-				files := tabletest.Files(t, tbl)
-				require.Len(t, files, 1)
-				rows, err := pqarrow.ReadTable(t.Context(), bytes.NewReader(read(files[0])), nil, pqarrow.ArrowReadProperties{}, memory.DefaultAllocator)
-				require.NoError(t, err)
-				storage, err := tbl.FS(t.Context())
-				require.NoError(t, err)
-				manifests, err := tbl.CurrentSnapshot().Manifests(storage)
-				require.NoError(t, err)
-
-				for i, column := range columns {
-					indices := rows.Schema().FieldIndices(fmt.Sprint("c", 10+i))
-					require.Len(t, indices, 1)
-					require.Equal(t, column.stored, rows.Column(indices[0]).Data().Chunk(0).ValueStr(0), column.typ)
-
-					// The header of a manifest holds the schema as uncompressed JSON.
-					for _, location := range []string{tbl.MetadataLocation(), manifests[0].FilePath()} {
-						require.Contains(t, string(read(location)), `"initial-default":`+column.value)
-						require.Contains(t, string(read(location)), `"write-default":`+column.value)
-					}
-				}
-			})
-		}
+			}
+		})
 	}
 }
 

@@ -72,14 +72,12 @@ func TestUpsertSpec_FilesStayInTheirSpec(t *testing.T) {
 	for name, c := range map[string]struct {
 		before  func(f *steptest.Fixture) // runs before the partition evolution
 		options planner.Options
-		engine  string
 		tasks   bool
 	}{
-		"splice engine":  {},
-		"general engine": {engine: engine.EngineGeneral},
-		"sorted":         {options: planner.Options{SortBy: "id DESC"}},
-		"batches":        {options: planner.Options{BatchFiles: 4}},
-		"tasks":          {tasks: true},
+		"bin-packed": {},
+		"sorted":     {options: planner.Options{SortBy: "id DESC"}},
+		"batches":    {options: planner.Options{BatchFiles: 4}},
+		"tasks":      {tasks: true},
 		"deletes were compacted and expired": {before: func(f *steptest.Fixture) {
 			for range 2 {
 				f.RewriteAll(planner.Options{})
@@ -99,7 +97,7 @@ func TestUpsertSpec_FilesStayInTheirSpec(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := steptest.New(t, steptest.Options{})
-			f.Steps.Rewriter = engine.New(engine.Options{Engine: c.engine, Verify: true})
+			f.Steps.Rewriter = engine.New(engine.Options{Verify: true})
 			job := startUpsertJob(f)
 			if c.before != nil {
 				c.before(f)

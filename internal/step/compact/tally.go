@@ -47,6 +47,11 @@ func (t *Tally) Commits() int {
 // Skip records files that are deliberately not rewritten.
 func (t *Tally) Skip(skipped ...planner.Skip) { t.rep.Skipped = append(t.rep.Skipped, skipped...) }
 
+// SkipReasons describes the unusable files of the named table, with advice for those that are missing or corrupt.
+func SkipReasons(name string, files []engine.SkippedFile) []planner.Skip {
+	return engine.SkipReasons(files, func(err error) string { return check.Suggest(err, name).Error() })
+}
+
 // Fail records a group that could not be rewritten.
 func (t *Tally) Fail(g planner.Group, err error) {
 	reason := check.Suggest(err, t.session.Name()).Error()
@@ -121,8 +126,8 @@ func (t *Tally) filterSucceeded(results []engine.Result) (succeeded []engine.Res
 	for _, r := range results {
 		log := t.session.Log.With().Str("group", r.Group.ID).Logger()
 		t.rep.KeptFiles = append(t.rep.KeptFiles, r.Orphans...)
-		t.Skip(r.Skipped...)
-		for _, entry := range r.Skipped {
+		for _, entry := range SkipReasons(t.session.Name(), r.Skipped) {
+			t.Skip(entry)
 			log.Warn().Str("subject", entry.Subject).Str("reason", entry.Reason).Int("files", entry.Files).Msg("files skipped")
 		}
 		if errors.Is(r.Err, outcome.ErrIntegrity) && integrityErr == nil {
@@ -146,7 +151,7 @@ func (t *Tally) filterSucceeded(results []engine.Result) (succeeded []engine.Res
 
 // commitGroups records groups that were committed on the snapshot of plan.
 func (t *Tally) commitGroups(plan *planner.Plan, results []engine.Result) {
-	addEngines(t.rep, results)
+	addPages(t.rep, results)
 	updateSmallFiles(t.rep, plan, results)
 	if t.overlap == nil {
 		return
@@ -199,8 +204,8 @@ func (t *Tally) conclude(noWork string) error {
 
 // finish adds the remaining work and the final overlap.
 func (t *Tally) finish() {
-	// Engines is set only after a commit. The claim has been released, so this delays no writer.
-	if t.overlap != nil && len(t.rep.Engines) > 0 {
+	// Pages is set only after a commit. The claim has been released, so this delays no writer.
+	if t.overlap != nil && t.rep.Pages != nil {
 		t.rep.OverlapAfter = t.overlap.Depths()
 	}
 
@@ -229,14 +234,12 @@ func updateSmallFiles(s *result.Step, plan *planner.Plan, results []engine.Resul
 	s.SmallFilesLeft = &left
 }
 
-// addEngines counts the results of a round by engine and reason.
-func addEngines(s *result.Step, results []engine.Result) {
+func addPages(s *result.Step, results []engine.Result) {
 	for _, r := range results {
-		pages := r.Engine.Pages
-		s.AddEngine(result.EngineStats{
-			Engine: r.Engine.Name, Reason: r.Engine.Reason, Groups: 1, Files: len(r.Group.Files), Bytes: r.BytesIn,
-			PagesMoved: pages.Moved, PagesRecompressed: pages.Recompressed, PagesEncoded: pages.Encoded, ChunksConverted: pages.ChunksConverted,
-			BytesMoved: pages.BytesMoved, BytesEncoded: pages.BytesEncoded, BytesCopied: pages.BytesCopied, NotCopied: r.Engine.NotCopied,
+		p := r.Pages
+		s.AddPages(result.Pages{
+			Moved: p.Moved, Recompressed: p.Recompressed, Encoded: p.Encoded, ChunksConverted: p.ChunksConverted,
+			BytesMoved: p.BytesMoved, BytesEncoded: p.BytesEncoded, BytesCopied: p.BytesCopied, NotCopied: r.NotCopied,
 		})
 	}
 }

@@ -1,8 +1,6 @@
 package compact_test
 
 import (
-	"os"
-	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -52,13 +50,8 @@ func TestReport_OmitsUncommittedWork(t *testing.T) {
 }
 
 func TestWorkLeft_FailedGroup(t *testing.T) {
-	f := steptest.New(t, steptest.Options{})
+	f := steptest.New(t, steptest.Options{Faults: steptest.WhileRewriting(func() { panic("a bug") })})
 	f.CreateWithFiles(4)
-	for _, path := range f.Files() {
-		if strings.HasSuffix(path, ".parquet") {
-			require.NoError(t, os.Remove(path))
-		}
-	}
 
 	rep, err := f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
 	require.Error(t, err)

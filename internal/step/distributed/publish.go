@@ -35,7 +35,7 @@ func Publish(ctx context.Context, o Options, current *table.Table, results []Tas
 	if err == nil || errors.Is(err, outcome.ErrPartial) {
 		var finished []Task
 		for _, r := range results {
-			if r.Engine != "" { // The caller may run a failed task again.
+			if r.Succeeded { // The caller may run a failed task again.
 				finished = append(finished, r.Task)
 			}
 		}
@@ -176,7 +176,7 @@ func (c *coordinator) loadResults(
 			return nil, nil, err
 		}
 
-		if r.Engine == "" {
+		if !r.Succeeded {
 			c.compaction.Tally.Fail(g, errors.New(cmp.Or(r.Error, "no outputs: the task was not run by compactor work")))
 			continue
 		}
@@ -193,7 +193,7 @@ func (c *coordinator) loadResults(
 	succeeded = make([]engine.Result, len(done))
 	err = parallel.ForEach(ctx, parallel.Requests, done, func(ctx context.Context, i int, r TaskResult) error {
 		outputs, err := readOutputs(ctx, base, r)
-		succeeded[i] = engine.NewResult(r.rewrittenPart(groups[r.Group]), outputs, r.Engine, r.Ordered)
+		succeeded[i] = engine.NewResult(r.rewrittenPart(groups[r.Group]), outputs, r.Ordered)
 		return err
 	})
 	return succeeded, later, err

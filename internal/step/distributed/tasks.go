@@ -50,7 +50,6 @@ type Task struct {
 // RewriteSettings tells a worker how to configure its Rewriter. The values are spelled as in the
 // configuration file.
 type RewriteSettings struct {
-	Engine     string `json:"engine,omitempty"`
 	Recompress bool   `json:"recompress,omitempty"`
 	StoreCopy  string `json:"store_copy,omitempty"`
 }
@@ -62,7 +61,7 @@ type OutputManifest manifest.File
 // TaskResult is the outcome of a Task. It must be passed to Publish unmodified.
 type TaskResult struct {
 	Task
-	Engine          string           `json:"engine,omitempty"`
+	Succeeded       bool             `json:"succeeded,omitempty"`
 	Ordered         bool             `json:"ordered,omitempty"` // the outputs preserve the row order of the inputs
 	Outputs         []OutputManifest `json:"outputs,omitempty"`
 	Skipped         []planner.Skip   `json:"skipped,omitempty"`       // why some of the group's files were not rewritten

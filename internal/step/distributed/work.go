@@ -12,6 +12,7 @@ import (
 
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
+	"compactor/internal/parallel"
 	"compactor/internal/planner"
 	"compactor/internal/step/compact"
 	"compactor/internal/tableio"
@@ -64,7 +65,8 @@ type worker struct {
 }
 
 // runTask rewrites the group of out.Task, lists the outputs in a manifest, and completes out.
-func (w worker) runTask(ctx context.Context, out *TaskResult) error {
+func (w worker) runTask(ctx context.Context, out *TaskResult) (err error) {
+	defer parallel.Recover(&err)
 	planned := w.planned
 	lists, err := openFileLists(ctx, w.current)
 	if err != nil {
@@ -103,7 +105,7 @@ func (w worker) runTask(ctx context.Context, out *TaskResult) error {
 	for _, file := range manifests {
 		out.Outputs = append(out.Outputs, OutputManifest(file))
 	}
-	out.Engine, out.Ordered, out.Skipped = res.Engine.Name, res.Ordered(), res.Skipped
+	out.Succeeded, out.Ordered, out.Skipped = true, res.Ordered(), compact.SkipReasons(tablename.Of(w.current), res.Skipped)
 	out.SkippedFiles = skippedFiles(g, res.Group)
 	out.Checksum = out.computeChecksum()
 	return nil

@@ -24,7 +24,6 @@ type Options struct {
 	Columns      string
 	NoPartitions bool
 	Memory       int64
-	TempDir      string
 	DryRun       bool
 	Progress     func(done, total int)
 }
@@ -82,7 +81,7 @@ func run(ctx context.Context, s *commit.Session, tbl *table.Table, o Options) er
 func compute(ctx context.Context, s *commit.Session, tbl *table.Table, p *plan, o Options) (_ *attachment, err error) {
 	a := &attachment{session: s, plan: p, file: p.existing}
 	if p.readsFiles {
-		columns, counts, err := stats.Read(ctx, tbl, p.files, p.fields, stats.Options{InitialSketches: p.sketches, Memory: o.Memory, TempDir: o.TempDir, Progress: o.Progress})
+		columns, counts, err := stats.Read(ctx, tbl, p.files, p.fields, stats.Options{InitialSketches: p.sketches, Memory: o.Memory, Progress: o.Progress})
 		if errors.Is(err, datafile.ErrUnsupported) {
 			err = outcome.WithClass(outcome.ErrSkipped, nil, err)
 		}

@@ -93,7 +93,7 @@ func (s sqlTable) checkMaintenance() {
 	// Now compactor's manifests describe the engine's own data files and delete files.
 	s.h.mustRun(s.name, "manifests")
 	require.Equal(t, want, s.read(), "after rewriting manifests")
-	s.h.maintainCompletely(s.name, "--engine", "general")
+	s.h.maintainCompletely(s.name)
 	assert.Equal(t, want, s.read(), "after the second run")
 }
 

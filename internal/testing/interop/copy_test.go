@@ -38,12 +38,11 @@ func (h *harness) checkServerSideCopy(w midSizedWriter) {
 
 	code, steps, log := h.compactor("lineitem", "compact")
 	require.Zero(t, code, "%+v\n%s", steps, log)
-	require.Len(t, steps[0].Engines, 1)
-	assert.Empty(t, steps[0].Engines[0].NotCopied)
+	assert.Empty(t, steps[0].Pages.NotCopied)
 	outputs, err := h.load("lineitem").Scan().PlanFiles(t.Context())
 	require.NoError(t, err)
 	require.Len(t, outputs, 1)
-	assert.InEpsilon(t, outputs[0].File.FileSizeBytes(), steps[0].Engines[0].Copied, 0.01)
+	assert.InEpsilon(t, outputs[0].File.FileSizeBytes(), steps[0].Pages.Copied, 0.01)
 
 	h.run(python, fmt.Sprintf("midsized.check_metrics(catalog.load_table(%q), duck)", table))
 	var indexed []bool

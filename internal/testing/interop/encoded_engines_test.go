@@ -43,8 +43,6 @@ func (s sqlTable) checkEncodedPages(lineageColumns string) {
 	for _, flags := range []string{"--strategy binpack", "--sort-order category,score", "--strategy zorder --cluster-by id,amount"} {
 		code, steps, log := s.h.compactor(s.name, "compact", append(strings.Fields(flags), "--rewrite-all")...)
 		require.Zero(t, code, "%+v\n%s", steps, log)
-		require.Len(t, steps[0].Engines, 1, flags)
-		require.Equal(t, "splice", steps[0].Engines[0].Engine, flags)
 		require.Empty(t, tabletest.DeleteFilePaths(t, s.h.load(s.name)))
 
 		for query, rows := range want {

@@ -46,7 +46,7 @@ func TestFilters_PartitionValues(t *testing.T) {
 		require.NoError(t, tx.UpgradeFormatVersion(version+1))
 		_, err := tx.Commit(t.Context())
 		require.NoError(t, err)
-		code, steps, log := h.compactor(name, "compact", "--rewrite-all", "--engine", "general")
+		code, steps, log := h.compactor(name, "compact", "--rewrite-all")
 		require.Zero(t, code, "%+v\n%s", steps, log)
 		h.checkFilters("after its upgrade", name)
 	}
@@ -108,9 +108,8 @@ func TestFilters_CopiedRowGroups(t *testing.T) {
 
 	code, steps, log := h.compactor("paged", "compact", "--min-input-files", "2", "--server-side-copy", "always", "--verify")
 	require.Zero(t, code, "%+v\n%s", steps, log)
-	require.Len(t, steps[0].Engines, 1)
-	require.Positive(t, steps[0].Engines[0].Copied, "%+v", steps)
-	require.Empty(t, steps[0].Engines[0].NotCopied)
+	require.Positive(t, steps[0].Pages.Copied, "%+v", steps)
+	require.Empty(t, steps[0].Pages.NotCopied)
 
 	var mismatches []string
 	require.NoError(t, python.eval(t, fmt.Sprintf("result = filters.datafusion_filters(catalog.load_table(%q))", h.table("paged")), &mismatches))

@@ -133,11 +133,10 @@ type step struct {
 		FilesIn  int `json:"files_in"`
 		FilesOut int `json:"files_out"`
 	} `json:"rewritten"`
-	Engines []struct {
-		Engine    string         `json:"engine"`
+	Pages struct {
 		Copied    int64          `json:"bytes_copied"`
 		NotCopied map[string]int `json:"not_copied"`
-	} `json:"engines"`
+	} `json:"pages"`
 	Foreign []struct{} `json:"foreign_commits"`
 	Rounds  []round    `json:"rounds"`
 }

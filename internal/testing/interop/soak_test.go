@@ -226,7 +226,7 @@ func (s *soak) maintain(r *rand.Rand, stop <-chan struct{}) {
 		default:
 		}
 		args := pick(r, [][]string{
-			{"compact", "--min-input-files", "2"}, {"compact", "--min-input-files", "2", "--engine", "general", "--verify"},
+			{"compact", "--min-input-files", "2"}, {"compact", "--min-input-files", "2", "--verify"},
 			{"compact", "--rewrite-all", "--strategy", "sort", "--sort-order", "s"}, {"compact", "--min-input-files", "2"},
 			{"compact", "--min-input-files", "100", "--rewrite-deletes"}, {"manifests"},
 			{"expire", "--older-than", "3s", "--retain-last", "2"}, {"run", "--min-input-files", "2"}, orphansArgs,

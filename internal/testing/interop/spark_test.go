@@ -15,15 +15,13 @@ import (
 	"compactor/internal/testing/testenv"
 )
 
-// sparkJars is a directory in the tool cache. Keep the versions in sync with scripts/lib.sh.
-const sparkJars = "iceberg-spark-4.0_2.13-1.11.0"
-
 // spark is the Spark session that the tests share.
 var spark = newSpark("local[2]")
 
 func newSpark(master string, env ...string) *engine {
-	return &engine{script: "engines/spark.py", home: "engines-spark", env: func(tb testing.TB) []string {
-		return append(env, "INTEROP_JARS="+testenv.ToolPath(tb, sparkJars), "JAVA_HOME="+testenv.JavaHome(), "SPARK_LOCAL_IP=127.0.0.1", "INTEROP_MASTER="+master,
+	python, jars := testenv.SparkTools()
+	return &engine{script: "engines/spark.py", home: python, env: func(tb testing.TB) []string {
+		return append(env, "INTEROP_JARS="+testenv.ToolPath(tb, jars), "JAVA_HOME="+testenv.JavaHome(), "SPARK_LOCAL_IP=127.0.0.1", "INTEROP_MASTER="+master,
 			"INTEROP_JDBC="+testenv.ToolPath(tb, "hive-metastore"))
 	}}
 }
@@ -81,6 +79,38 @@ func TestSpark_DeletionVectorsAndRowLineage(t *testing.T) {
 // Spark and DuckDB find the same rows and row IDs after a server-side copy. The test covers page
 // indexes and Bloom filters at new offsets, columns that were renamed, dropped or added in first
 // position, and a separate read task for each row group.
+func TestSpark_VariantsAndGeometries(t *testing.T) {
+	if !testenv.IsLatestSpark() {
+		t.Skip("needs INTEROP_SPARK=latest")
+	}
+
+	// The point has the coordinates 1 and 2.
+	const point, value = "X'0101000000000000000000F03F0000000000000040'", `parse_json(concat('{"a":', id, if(id % 2 = 0, ',"b":"x"', ''), '}'))`
+	for name, c := range map[string]struct{ typ, value, read, props string }{
+		"variants in a list": {"ARRAY<VARIANT>", "array(" + value + ", null)", "transform(x, v -> to_json(v))", ""},
+		"shredded variant":   {"VARIANT", value, "to_json(x)", ", 'write.parquet.shred-variants'='true'"},
+		"geometry":           {"GEOMETRY(4326)", "st_setsrid(st_geomfromwkb(" + point + "), 4326)", "hex(st_asbinary(x))", ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := newHarness(t)
+			h.spark("t", "SET spark.sql.geospatial.enabled=true",
+				fmt.Sprintf("CREATE TABLE {t} (id BIGINT, x %s) USING iceberg TBLPROPERTIES ('format-version'='3', 'write.delete.mode'='merge-on-read'%s)", c.typ, c.props))
+			insert := func(from int) {
+				h.spark("t", fmt.Sprintf("INSERT INTO {t} SELECT id, if(id = 3, null, %s) FROM range(%d, %d, 1, 1)", c.value, from, from+10))
+			}
+			insert(0)
+			insert(1000)
+			// Iceberg 1.12 fails on these tables unless a query reads x.
+			h.spark("t", "DELETE FROM {t} WHERE id = 4 AND x IS NOT NULL")
+
+			readers := []reader{{"Spark", spark, "spark_rows(%q, %q, 'id, " + c.read + "')"}}
+			h.maintain("t", readers, "id > 5")
+			insert(100_000)
+			h.maintain("t", readers, "id > 5")
+		})
+	}
+}
+
 func TestSpark_CopiedRowGroups(t *testing.T) {
 	t.Setenv("COMPACTOR_DEFAULTS_COMPACT_SERVER_SIDE_COPY", "always")
 	h := newHarness(t)
@@ -97,9 +127,8 @@ func TestSpark_CopiedRowGroups(t *testing.T) {
 	steps := h.maintain("t", []reader{duckDBReader, sparkReader, lineage}, "id BETWEEN 3990 AND 4010", "text = 's77'", "text IS NULL AND id < 200", "text > 's9990'",
 		"st.x = -2999.75", "gone IS NULL AND id > 11990")
 
-	require.Len(t, steps[0].Engines, 1)
-	assert.Positive(t, steps[0].Engines[0].Copied)
-	assert.Empty(t, steps[0].Engines[0].NotCopied)
+	assert.Positive(t, steps[0].Pages.Copied)
+	assert.Empty(t, steps[0].Pages.NotCopied)
 }
 
 // Spark and DuckDB find the same rows using the page indexes, Bloom filters, bounds and NaN counts

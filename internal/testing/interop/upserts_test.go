@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/catalog"
+	"compactor/internal/engine/datafile"
 	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/testing/tabletest"
@@ -65,7 +66,9 @@ func deleteFirstRow(h *harness, tbl *icebergtable.Table, data iceberg.DataFile) 
 		return written[0]
 
 	}
-	raw, n, err := deletefile.EncodePositions(deletefile.Positions{path: {0}}, []string{path})
+	options, err := datafile.BaseOptions(nil)
+	require.NoError(h.t, err)
+	raw, n, err := deletefile.EncodePositions(h.t.Context(), deletefile.Positions{path: {0}}, []string{path}, options)
 	require.NoError(h.t, err)
 	require.NoError(h.t, files.WriteFile(path+"-deletes.parquet", raw))
 	b, err := iceberg.NewDataFileBuilder(spec, iceberg.EntryContentPosDeletes, path+"-deletes.parquet", iceberg.ParquetFile, nil, nil, nil, n, int64(len(raw)))
@@ -129,7 +132,6 @@ func TestUpserts_EdgeCaseKeys(t *testing.T) {
 
 			code, steps, log := h.compactor("t", "compact", "--min-input-files", "2")
 			require.Zero(t, code, "%+v\n%s", steps, log)
-			require.Equal(t, "splice", steps[0].Engines[0].Engine, "%+v", steps[0].Engines)
 			require.Equal(t, last, ids())
 			h.checkFilters("after compact", "t")
 		})

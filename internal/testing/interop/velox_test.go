@@ -53,9 +53,8 @@ for first in range(0, 30000, 6000):
 	}{{"velox", "", 30000}, {"velox", "id >= 25000 and name = 'n3'", 500}, {"fastparquet", "", 30000}}
 
 	for name, flags := range map[string][]string{
-		"auto":    {"--engine", "auto"},
-		"general": {"--engine", "general"},
-		"sorted":  {"--sort-order", "name, id desc"},
+		"packed": nil,
+		"sorted": {"--sort-order", "name, id desc"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			h := newHarness(t)

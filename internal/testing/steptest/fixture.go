@@ -13,7 +13,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
@@ -21,6 +20,7 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/catalog/registry"
 	"compactor/internal/engine"
+	"compactor/internal/parquet/splice"
 	"compactor/internal/store"
 	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/testenv"
@@ -50,9 +50,9 @@ type Fixture struct {
 
 // Options configures a Fixture.
 type Options struct {
-	Wrap        func(store.Backend) store.Backend         // wraps the storage that steps use
-	BeforeWrite func(arrow.RecordBatch) arrow.RecordBatch // see engine.Faults
-	Verify      bool                                      // see engine.Options
+	Wrap   func(store.Backend) store.Backend // wraps the storage that steps use
+	Faults engine.Faults
+	Verify bool // see engine.Options
 	// Lake, if not nil, holds the warehouse. The methods that inspect or edit files do not support it.
 	Lake *testenv.Lake
 }
@@ -68,7 +68,7 @@ func New(t *testing.T, o Options) *Fixture {
 
 	f.Catalog = &Catalog{Catalog: f.OpenCatalog(o.Wrap)}
 	f.Steps = NewSteps(f.Catalog, f.Claim, t.Name())
-	f.Steps.Rewriter = engine.New(engine.Options{Parallel: 1, Verify: o.Verify}).WithFaults(engine.Faults{BeforeWrite: o.BeforeWrite})
+	f.Steps.Rewriter = engine.New(engine.Options{Parallel: 1, Verify: o.Verify}).WithFaults(o.Faults)
 	return f
 }
 
@@ -131,4 +131,12 @@ func (f *Fixture) EditMetadata(change func(map[string]any)) {
 	data, err = json.Marshal(meta)
 	require.NoError(f.T, err)
 	require.NoError(f.T, os.WriteFile(path, data, 0o600))
+}
+
+// WhileRewriting returns faults that only call do, before each output row group is built.
+func WhileRewriting(do func()) engine.Faults {
+	return engine.Faults{BeforeRowGroup: func(rowGroups []splice.RowGroup) []splice.RowGroup {
+		do()
+		return rowGroups
+	}}
 }

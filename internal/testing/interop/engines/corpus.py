@@ -111,11 +111,10 @@ def compare(job):
         del readers[1:]  # DuckDB supports BYTE_STREAM_SPLIT only for floating-point columns.
     for label, read in readers:
         want = read(job["inputs"], names)
-        for engine in ("general", "spliced"):
-            got = read(job[engine], names)
-            if got != want:
-                at = next((i for i, (a, b) in enumerate(zip(got, want)) if a != b), min(len(got), len(want)))
-                yield f"{job['name']}: {label}, {engine}: {len(got)} of {len(want)}, at {at}: {str(got[at:at + 1])[:500]} is not {str(want[at:at + 1])[:500]}"
+        got = read(job["outputs"], names)
+        if got != want:
+            at = next((i for i, (a, b) in enumerate(zip(got, want)) if a != b), min(len(got), len(want)))
+            yield f"{job['name']}: {label}: {len(got)} of {len(want)}, at {at}: {str(got[at:at + 1])[:500]} is not {str(want[at:at + 1])[:500]}"
 
 
 mismatches = []

@@ -67,20 +67,18 @@ def diff_rows(job, label, got, want):
 
 
 def compare(number, job):
-    tables = {engine: make_hadoop_table(metadata) for engine, metadata in job["tables"].items()}
+    tables = {side: make_hadoop_table(metadata) for side, metadata in job["tables"].items()}
     kinds = ("true", "false") if job["vectors"] else ("false",)
-    readers = {f"Iceberg, vectors {kind}": lambda engine, k=kind: read_with_iceberg(tables[engine], k) for kind in kinds}
+    readers = {f"Iceberg, vectors {kind}": lambda side, k=kind: read_with_iceberg(tables[side], k) for kind in kinds}
     if job["plain"]:
-        readers.update({f"Spark, vectors {kind}": lambda engine, k=kind: read_with_spark(job[engine], k) for kind in kinds})
+        readers.update({f"Spark, vectors {kind}": lambda side, k=kind: read_with_spark(job[side], k) for kind in kinds})
     for reader, frames in readers.items():
-        want = rows(frames("general"))
-        if reader.startswith("Spark") and job["inputs"]:
-            yield from diff_rows(job, reader + ", inputs", rows(frames("inputs")), want)
-        yield from diff_rows(job, reader, rows(frames("spliced")), want)
+        want = rows(frames("reference"))
+        yield from diff_rows(job, reader, rows(frames("outputs")), want)
         if reader.endswith("false") and job["vectors"]:
             continue
-        for name, value, expected in conditions(number, frames("spliced")[0].columns, want):
-            for frame in frames("spliced"):
+        for name, value, expected in conditions(number, frames("outputs")[0].columns, want):
+            for frame in frames("outputs"):
                 yield from diff_rows(job, f"{reader}, {name} = {value!r}", rows([frame.where(functions.col(name) == functions.lit(value))]), expected)
 
 

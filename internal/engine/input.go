@@ -1,0 +1,361 @@
+package engine
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+
+	iceio "github.com/apache/iceberg-go/io"
+	"golang.org/x/sync/semaphore"
+
+	"compactor/internal/engine/datafile"
+	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/iceberg/snapshot"
+	"compactor/internal/parallel"
+	"compactor/internal/parquet"
+	"compactor/internal/parquet/column"
+	"compactor/internal/parquet/schema"
+	"compactor/internal/parquet/splice"
+	"compactor/internal/tableio"
+)
+
+const (
+	// maxWholeFetchBytes is the size up to which a file is fetched in one request.
+	maxWholeFetchBytes = 8 << 20
+	// prefetchFiles is the number of files fetched ahead of the row group being assembled.
+	prefetchFiles = 16
+	// fetchConcurrency is how many files are opened and parsed at once. Small remote files are
+	// already in the read-ahead cache by then.
+	fetchConcurrency = 8
+	// fetchCopies counts the copies of a file in memory during a fetch: ours and the storage client's.
+	fetchCopies = 2
+)
+
+// inputRowGroup is a loaded row group of an input.
+type inputRowGroup struct {
+	splice.RowGroup
+	input *inputFile
+	cost  int64 // bytes it holds of the reader's budget
+}
+
+// inputFile is an open input file. It is closed once its row groups are in memory.
+type inputFile struct {
+	source iceio.File // nil once it is closed
+}
+
+// inputReader prefetches the files of a group in order, within a memory budget.
+type inputReader struct {
+	storage     iceio.IO
+	files       *datafile.Reader
+	ranges      tableio.Ranges  // nil if unsupported
+	copyOptions *splice.Options // output options; nil disables server-side copies
+	limits      groupMemory
+	memory      *semaphore.Weighted
+	isTooCoarse func(splice.RowGroup) bool
+	deleted     map[string]*deletefile.Bitmap
+
+	copyTarget   string               // a sample output path for CanCopy
+	needsIndexes func() (bool, error) // caches hasIndexedInputs
+	columns      *schema.Schema       // of the first file, and therefore of the outputs
+
+	mu        sync.Mutex
+	notCopied map[string]int // large files, by reason
+}
+
+func newInputReader(storage *tableio.Storage, files *datafile.Reader, limits groupMemory) *inputReader {
+	return &inputReader{storage: storage, files: files, ranges: storage.Ranges(), limits: limits, memory: semaphore.NewWeighted(limits.reader)}
+}
+
+// fetchResult holds the row groups of a fetched file, or an error.
+type fetchResult struct {
+	rowGroups []inputRowGroup
+	err       error
+}
+
+// pendingFetch is a file that is being fetched.
+type pendingFetch struct {
+	result   chan fetchResult
+	consumed chan struct{} // closed once its row groups are consumed
+}
+
+// run sends the row groups of files to out, in order. The receiver must release each row group's
+// cost from r.memory.
+func (r *inputReader) run(ctx context.Context, files []snapshot.File, out chan<- inputRowGroup) error {
+	defer close(out)
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	queue := make(chan pendingFetch, prefetchFiles)
+	r.needsIndexes = sync.OnceValues(func() (bool, error) { return r.hasIndexedInputs(ctx, files) })
+	go r.fetchAll(ctx, files, queue)
+
+	var firstErr error
+	for next := range queue {
+		got := <-next.result
+		firstErr = cmp.Or(firstErr, got.err)
+		if firstErr == nil {
+			got.rowGroups, firstErr = r.send(ctx, got.rowGroups, out)
+		}
+		if firstErr != nil {
+			cancel(firstErr)
+		}
+		closeAll(got)
+		close(next.consumed)
+	}
+
+	if firstErr == nil {
+		firstErr = context.Cause(ctx)
+	}
+	return firstErr
+}
+
+// fetchAll fetches several files at once and queues them in order.
+func (r *inputReader) fetchAll(ctx context.Context, files []snapshot.File, queue chan<- pendingFetch) {
+	defer close(queue)
+	fetchers := semaphore.NewWeighted(fetchConcurrency)
+	var large chan struct{} // closed once the row groups of the last large file are consumed
+	for _, f := range files {
+		// Acquire memory in file order. Otherwise a later file could hold memory that an earlier
+		// file is waiting for, and deadlock.
+		cost := r.fetchCost(f)
+		if cost > 0 && large != nil {
+			// A large file acquires memory per row group, so wait until it has finished.
+			select {
+			case <-large:
+			case <-ctx.Done():
+				return
+			}
+			large = nil
+		}
+		if r.memory.Acquire(ctx, fetchCopies*cost) != nil || fetchers.Acquire(ctx, 1) != nil {
+			return
+		}
+
+		next := pendingFetch{make(chan fetchResult, 1), make(chan struct{})}
+		go func() {
+			defer fetchers.Release(1)
+			rowGroups, err := r.open(f, cost)
+			next.result <- fetchResult{rowGroups, err}
+		}()
+		select {
+		case queue <- next:
+		case <-ctx.Done():
+			closeAll(<-next.result)
+			return
+		}
+		if cost == 0 {
+			large = next.consumed
+		}
+	}
+}
+
+// send loads row groups and sends them to out. On error it returns the unsent row groups.
+func (r *inputReader) send(ctx context.Context, rowGroups []inputRowGroup, out chan<- inputRowGroup) ([]inputRowGroup, error) {
+	for len(rowGroups) > 0 {
+		rg := rowGroups[0]
+		if err := r.load(ctx, &rg); err != nil {
+			return rowGroups, parquet.InFile(rg.File.Path, err)
+		}
+
+		if len(rowGroups) == 1 {
+			if err := rg.input.close(); err != nil {
+				return rowGroups, err
+			}
+		}
+		select {
+		case out <- rg:
+			rowGroups = rowGroups[1:]
+		case <-ctx.Done():
+			return rowGroups, context.Cause(ctx)
+		}
+	}
+	return nil, nil
+}
+
+// load reads and checks a row group, unless it is copied server-side. The first determines the output schema.
+func (r *inputReader) load(ctx context.Context, rg *inputRowGroup) (err error) {
+	defer parallel.Recover(&err)
+	if r.columns == nil {
+		r.columns = rg.File.Schema
+	}
+	if rg.IsCopy() && rg.MatchesSchema(r.columns) {
+		return nil
+	}
+	if rg.IsCopy() {
+		r.countNotCopied(splice.RuleRepresentation)
+		rg.RowGroup = rg.WithoutCopy()
+	}
+
+	if rg.input.source != nil {
+		if err := checkFits(rg.RowGroup, r.limits); err != nil {
+			return err
+		}
+		if rg.cost = rg.LoadBytes(); r.memory.Acquire(ctx, rg.cost) != nil {
+			return context.Cause(ctx)
+		}
+	}
+	if rg.RowGroup, err = rg.Load(); err != nil {
+		return err
+	}
+	return rg.CheckConstants(r.files.Options)
+}
+
+// checkFits returns an UnsupportedError if a row group is too large to load.
+func checkFits(rg splice.RowGroup, limits groupMemory) error {
+	if rg.LoadBytes() > limits.input {
+		return &parquet.UnsupportedError{Rule: column.RuleMemory, Detail: fmt.Sprintf("%d bytes", rg.LoadBytes())}
+	}
+	return nil
+}
+
+func closeAll(f fetchResult) {
+	for _, rg := range f.rowGroups {
+		_ = rg.input.close() // reading has failed already
+	}
+}
+
+// fetchCost returns the size of a file that is fetched whole, or 0 if it is read by row group.
+func (r *inputReader) fetchCost(f snapshot.File) int64 {
+	if size := f.Data.FileSizeBytes(); size > 0 && size <= maxWholeFetchBytes && (r.copyOptions == nil || r.copyOptions.CopyMode != splice.CopyAlways) {
+		return size
+	}
+	return 0
+}
+
+// open reads the footer, and all of a small file.
+func (r *inputReader) open(f snapshot.File, cost int64) (rowGroups []inputRowGroup, err error) {
+	defer func() { err = parquet.InFile(f.Data.FilePath(), err) }()
+	defer parallel.Recover(&err)
+
+	in, version, err := r.openSource(f, cost)
+	if err != nil {
+		return nil, err
+	}
+	input := &inputFile{source: in}
+	defer func() {
+		if len(rowGroups) == 0 {
+			err = errors.Join(err, input.close())
+		}
+	}()
+
+	file, err := r.parse(input, f, cost > 0)
+	if err != nil {
+		return nil, err
+	}
+	r.memory.Release((fetchCopies - 1) * cost)
+
+	deleted := r.deleted[f.Data.FilePath()]
+	all := file.RowGroups()
+	var nans map[int]int64
+	if f.Entry != nil {
+		nans = f.Entry.NaNs
+	}
+	copied := r.copyOptions != nil && cost == 0
+	if copied {
+		copied = r.allowCopy(f, len(all))
+	}
+
+	for _, rg := range all {
+		rg = rg.WithLineage(splice.Lineage{FirstRowID: f.FirstRowID, Sequence: f.SequenceNumber}).WithNaNs(nans)
+		if deleted != nil && deleted.Count > 0 {
+			rg = rg.WithoutRows(deleted.Contains)
+		}
+		if copied && r.isTooCoarse(rg) {
+			r.countNotCopied(ruleLargeRowGroups)
+		} else if copied && rg.Rows() > 0 {
+			if rg, err = r.prepareCopy(rg, version); err != nil {
+				if !datafile.IsUnusable(err) {
+					return nil, err
+				}
+				r.countNotCopied(ruleOf(err))
+			}
+		}
+		if rg.Rows() > 0 {
+			rowGroups = append(rowGroups, inputRowGroup{RowGroup: rg, input: input})
+		}
+	}
+
+	if len(rowGroups) > 0 {
+		rowGroups[0].cost = cost
+	} else {
+		r.memory.Release(cost)
+	}
+	return rowGroups, nil
+}
+
+// openSource opens a file. For a large file it fetches the tail first.
+func (r *inputReader) openSource(f snapshot.File, cost int64) (in iceio.File, version string, err error) {
+	if cost == 0 && r.ranges != nil && f.Data.FileSizeBytes() > 0 {
+		return r.ranges.OpenTail(f.Data.FilePath(), f.Data.FileSizeBytes())
+	}
+	in, err = r.storage.Open(f.Data.FilePath())
+	return in, "", err //nolint:wrapcheck // The caller adds the path.
+}
+
+// countNotCopied records why a server-side copy was not used.
+func (r *inputReader) countNotCopied(reason parquet.Rule) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.notCopied == nil {
+		r.notCopied = make(map[string]int)
+	}
+	r.notCopied[string(reason)]++
+}
+
+// allowCopy reports whether a large file may be copied server-side. If not, it records the reason.
+func (r *inputReader) allowCopy(f snapshot.File, rowGroups int) bool {
+	switch {
+	case r.ranges.CanCopy(f.Data.FilePath(), r.copyTarget) != nil:
+		r.countNotCopied(ruleCopyUnsupported)
+	case r.copyOptions.CopyMode != splice.CopyAlways && hasSmallRowGroups(f, rowGroups):
+		r.countNotCopied(ruleSmallRowGroups)
+	default:
+		return true
+	}
+	return false
+}
+
+// hasSmallRowGroups reports whether a file's n row groups average less than half the preferred
+// size. The last row group is not counted.
+func hasSmallRowGroups(f snapshot.File, n int) bool {
+	full := int64(max(1, n-1))
+	return 2*f.Data.Count() < targetRowGroupRows*full || 2*f.Data.FileSizeBytes() < targetRowGroupBytes*full
+}
+
+// ruleFileSize applies to a large file that its manifest entry calls small. No memory is reserved for it.
+const ruleFileSize parquet.Rule = "its size differs from the manifest's; run compactor repair"
+
+// parse reads the footer. If whole is set, it reads the entire file into memory and closes it.
+func (r *inputReader) parse(input *inputFile, f snapshot.File, whole bool) (*splice.File, error) {
+	if !whole {
+		file, _, err := r.files.Parse(input.source, f.Data, 0)
+		return file, err
+	}
+
+	file, isWhole, err := r.files.Parse(input.source, f.Data, maxWholeFetchBytes)
+	if err == nil && !isWhole {
+		err = &parquet.UnsupportedError{Rule: ruleFileSize}
+	}
+	return file, errors.Join(err, input.close())
+}
+
+// ruleOf returns the reason for an error that datafile.IsUnusable accepts.
+func ruleOf(err error) parquet.Rule {
+	if unsupported, ok := errors.AsType[*parquet.UnsupportedError](err); ok {
+		return unsupported.Rule
+	}
+	return "unsupported or corrupt file"
+}
+
+func (i *inputFile) close() error {
+	if i.source == nil {
+		return nil
+	}
+	in := i.source
+	i.source = nil
+	if err := in.Close(); err != nil {
+		return fmt.Errorf("close file: %w", err)
+	}
+	return nil
+}

@@ -1,0 +1,87 @@
+package engine
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+
+	"compactor/internal/iceberg/snapshot"
+	"compactor/internal/parallel"
+	"compactor/internal/parquet"
+	"compactor/internal/parquet/splice"
+)
+
+const (
+	ruleLosesIndexes parquet.Rule = "other files would lose their page indexes"
+	// maxLostIndexPercent is the part of the input bytes that may lose its page indexes. It keeps a
+	// small output of an earlier run from forcing the download of all other files.
+	maxLostIndexPercent = 10
+	// sampledSmallFiles is the number of small files that are checked for page indexes.
+	sampledSmallFiles = 32
+)
+
+// prepareCopy is like RowGroup.PrepareCopy, but it also protects the page indexes of other inputs.
+// An output has indexes for all row groups or none, and only splicing can add them.
+func (r *inputReader) prepareCopy(rg splice.RowGroup, version string) (splice.RowGroup, error) {
+	prepared, err := rg.PrepareCopy(rg.File.Path, version, r.copyOptions)
+	if err != nil {
+		return rg, err
+	}
+	if rg.File.HasPageIndexes() {
+		return prepared, nil
+	}
+
+	switch needed, err := r.needsIndexes(); {
+	case err != nil:
+		return rg, err
+	case needed:
+		return rg, &parquet.UnsupportedError{Rule: ruleLosesIndexes}
+	default:
+		return prepared, nil
+	}
+}
+
+// hasIndexedInputs reports whether enough of the files have page indexes that the outputs must have
+// them too. It reads the footers of all large files and of the largest small ones.
+func (r *inputReader) hasIndexedInputs(ctx context.Context, files []snapshot.File) (bool, error) {
+	files = slices.SortedFunc(slices.Values(files), func(a, b snapshot.File) int {
+		return cmp.Compare(b.Data.FileSizeBytes(), a.Data.FileSizeBytes())
+	})
+	if small := slices.IndexFunc(files, func(f snapshot.File) bool { return f.Data.FileSizeBytes() <= maxWholeFetchBytes }); small >= 0 {
+		files = files[:min(len(files), small+sampledSmallFiles)]
+	}
+
+	var totalBytes, indexedBytes atomic.Int64
+	err := parallel.ForEach(ctx, fetchConcurrency, files, func(_ context.Context, _ int, f snapshot.File) error {
+		indexed, err := r.hasPageIndexes(f)
+		if err != nil {
+			return fmt.Errorf("%s: %w", f.Data.FilePath(), err)
+		}
+		totalBytes.Add(f.Data.FileSizeBytes())
+		if indexed {
+			indexedBytes.Add(f.Data.FileSizeBytes())
+		}
+		return nil
+	})
+	if err != nil {
+		return false, fmt.Errorf("check other inputs for page indexes: %w", err)
+	}
+	return 100*indexedBytes.Load() > maxLostIndexPercent*totalBytes.Load(), nil
+}
+
+func (r *inputReader) hasPageIndexes(f snapshot.File) (bool, error) {
+	source, _, err := r.openSource(f, 0)
+	if err != nil {
+		return false, err
+	}
+
+	input := &inputFile{source: source}
+	file, err := r.parse(input, f, false)
+	if err := errors.Join(err, input.close()); err != nil {
+		return false, err
+	}
+	return file.HasPageIndexes(), nil
+}

@@ -1,0 +1,110 @@
+package engine
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"runtime"
+
+	"compactor/internal/planner"
+)
+
+const (
+	// maxRowGroupBytes is the maximum compressed size of an output row group.
+	maxRowGroupBytes = 64 << 20
+	// minGroupMemory is the least that a group waits for, unless the Rewriter's whole limit is lower.
+	minGroupMemory = 64 << 20
+	// defaultGroupMemory is a group's budget if the Rewriter has no limit.
+	defaultGroupMemory = 2 << 30
+	// rowGroupsInMemory counts the row group being assembled, its encoded pages, and the
+	// prefetched input.
+	rowGroupsInMemory = 3
+	// memoryPerWorker is the part of a budget that justifies one column worker.
+	memoryPerWorker = 24 << 20
+	// pageCopies counts a worker's copies of a page: decompressed, as pending rows, and being encoded.
+	pageCopies = 3
+	// fetchReserveBytes is room for files that are being fetched.
+	fetchReserveBytes = 3 * maxWholeFetchBytes
+	// minWorkBytes is the least for the row group being assembled, and for a sort.
+	minWorkBytes = 8 << 20
+	// rowGroupMetadataBytes and chunkMetadataBytes estimate the parsed metadata of an input row group
+	// and of each of its columns.
+	rowGroupMetadataBytes = 2 << 10
+	chunkMetadataBytes    = 512
+)
+
+// groupMemory divides the memory of a group. All sizes are in bytes.
+type groupMemory struct {
+	input   int64 // the largest input row group that can be loaded
+	output  int64 // the inputs of the row group being assembled
+	page    int64 // the largest input page, decompressed
+	reader  int64 // all loaded inputs
+	sort    int64 // the sorter; 0 if the group is not sorted
+	workers int   // columns that are processed concurrently
+}
+
+// groupShare returns the live memory that a group can use without delaying the others.
+func (r *Rewriter) groupShare() int64 {
+	return cmp.Or(r.opts.Memory/int64(r.opts.Parallel), defaultGroupMemory) * planner.LivePercent / 100
+}
+
+// reserve waits for the given live memory, or for all of the Rewriter's if that is less, and returns how
+// much it got. The caller must call release.
+func (r *Rewriter) reserve(ctx context.Context, live int64) (got int64, release func(), err error) {
+	if r.memory == nil {
+		return live, func() {}, nil
+	}
+	reserved := min(r.opts.Memory, planner.WithGCHeadroom(live))
+	if err := r.memory.Acquire(ctx, reserved); err != nil {
+		return 0, nil, fmt.Errorf("wait for memory: %w", err)
+	}
+	return reserved * planner.LivePercent / 100, func() { r.memory.Release(reserved) }, nil
+}
+
+// largestRowGroup estimates the size of the largest input row group.
+func largestRowGroup(g planner.Group) (largest int64) {
+	for _, f := range g.Files {
+		largest = max(largest, planner.LargestRowGroup(f.Data))
+	}
+	return largest + largest/8 // Split offsets do not cover columns that are stored out of place.
+}
+
+// reserveGroupMemory waits for the memory to rewrite g. With isExclusive, that is all of it, and one worker
+// gets all that is meant for pages. The caller must call release.
+func (r *Rewriter) reserveGroupMemory(ctx context.Context, g planner.Group, isSorted, isExclusive bool) (m groupMemory, release func(), err error) {
+	// A sort uses all that it can get without delaying other groups. Bin-packing needs little.
+	largest, share := largestRowGroup(g), r.groupShare()
+	want := share
+	switch {
+	case isExclusive:
+		want = max(r.opts.Memory, 2*share)
+	case !isSorted:
+		want = min(share, rowGroupsInMemory*maxRowGroupBytes+fetchReserveBytes)
+	}
+	live, release, err := r.reserve(ctx, max(want, minGroupMemory, rowGroupsInMemory*largest+fetchReserveBytes))
+	if err != nil {
+		return m, nil, err
+	}
+
+	// Concurrent groups already occupy the CPUs, and each worker has its own buffers.
+	cpus := runtime.GOMAXPROCS(0)
+	if m.workers = min(cpus, max(2, min(2*cpus/r.opts.Parallel, int(live/memoryPerWorker)))); isExclusive {
+		m.workers = 1
+	}
+	m.page = max(live, share) / int64(pageCopies*m.workers)
+
+	// A row group that needs more than its third is loaded alone, and written in small parts. A file that is
+	// fetched whole must fit even if its split offsets are wrong.
+	free := max(live-fetchReserveBytes, rowGroupsInMemory*minWorkBytes)
+	m.input = max(min(largest, free-minWorkBytes), fetchCopies*maxWholeFetchBytes)
+	if isSorted {
+		m.reader, m.sort = m.input+fetchReserveBytes, max(free-m.input, minWorkBytes)
+		m.output = m.sort
+		return m, release, nil
+	}
+
+	m.input = max(m.input, free/rowGroupsInMemory)
+	m.output = max((free-m.input)/2, minWorkBytes)
+	m.reader = m.input + m.output + fetchReserveBytes
+	return m, release, nil
+}

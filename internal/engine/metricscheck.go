@@ -1,0 +1,138 @@
+package engine
+
+import (
+	"context"
+	"sync"
+
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/iceberg/snapshot"
+	"compactor/internal/planner"
+	"compactor/internal/scalar"
+)
+
+// metricsCheck compares the manifest entries of a group's inputs with those of its outputs, which must have
+// the same rows. It is safe for concurrent use.
+type metricsCheck struct {
+	mu           sync.Mutex
+	columns      []columnMetrics
+	isSuspicious bool
+}
+
+// columnMetrics holds what the outputs record about a top-level column, and what the inputs have matched.
+type columnMetrics struct {
+	iceberg.NestedField
+
+	lower, upper any   // normalized; nil unless all outputs with values have exact bounds
+	nulls        int64 // of the outputs, minus those of the inputs so far
+	hasNulls     bool  // every file has a null count
+}
+
+// findSuspicious reports, for each result without deleted rows, whether its manifest entries contradict those
+// of its inputs. That is no proof: an input's bounds may be wider than necessary, and its counts wrong.
+func findSuspicious(ctx context.Context, tbl *table.Table, planned *planner.Plan, results []Result) ([]bool, error) {
+	var inputs []*snapshot.Entry
+	checks, byInput, fields := make([]*metricsCheck, len(results)), make(map[*snapshot.Entry]*metricsCheck), tbl.Schema().Fields()
+	for i, res := range results {
+		if res.Err != nil || res.RowsDeleted > 0 {
+			continue
+		}
+		checks[i] = newMetricsCheck(fields, res.Outputs)
+		for _, f := range res.Group.Files {
+			e := planned.Snapshot.ByPath[f.Data.FilePath()]
+			inputs, byInput[e] = append(inputs, e), checks[i]
+		}
+	}
+
+	var mu sync.Mutex
+	seen := make(map[*metricsCheck]int)
+	err := snapshot.ForEachMetrics(ctx, tbl, inputs, func(e *snapshot.Entry, df iceberg.DataFile) {
+		byInput[e].addInput(df)
+		mu.Lock()
+		defer mu.Unlock()
+		seen[byInput[e]]++
+	})
+
+	suspicious := make([]bool, len(results))
+	for i, c := range checks {
+		suspicious[i] = c != nil && (c.isSuspicious || seen[c] == len(results[i].Group.Files) && c.hasOtherNulls())
+	}
+	return suspicious, err
+}
+
+func newMetricsCheck(fields []iceberg.NestedField, outputs []iceberg.DataFile) *metricsCheck {
+	c := &metricsCheck{}
+	for _, f := range fields {
+		if _, isPrimitive := f.Type.(iceberg.PrimitiveType); isPrimitive {
+			c.columns = append(c.columns, columnMetrics{NestedField: f, hasNulls: true})
+		}
+	}
+
+	isUnbounded := make(map[int]bool)
+	for _, df := range outputs {
+		lower, upper, nulls := df.LowerBoundValues(), df.UpperBoundValues(), df.NullValueCounts()
+		for i := range c.columns {
+			m := &c.columns[i]
+			n, isCounted := nulls[m.ID]
+			m.nulls, m.hasNulls = m.nulls+n, m.hasNulls && isCounted
+			if low, high := exactBound(m.Type, lower[m.ID]), exactBound(m.Type, upper[m.ID]); low == nil || high == nil {
+				isUnbounded[i] = isUnbounded[i] || n < df.Count()
+			} else {
+				m.widen(low, high)
+			}
+		}
+	}
+	for i := range c.columns {
+		if isUnbounded[i] {
+			c.columns[i].lower, c.columns[i].upper = nil, nil
+		}
+	}
+	return c
+}
+
+// exactBound returns a normalized bound of a type that writers neither truncate nor disagree on, or nil.
+func exactBound(t iceberg.Type, bound []byte) any {
+	switch t.(type) {
+	case iceberg.Int32Type, iceberg.Int64Type, iceberg.DecimalType, iceberg.DateType, iceberg.TimeType,
+		iceberg.TimestampType, iceberg.TimestampTzType, iceberg.TimestampNsType, iceberg.TimestampTzNsType:
+		if len(bound) > 0 {
+			return scalar.DecodeBound(t, bound)
+		}
+	}
+	return nil
+}
+
+// widen extends the bounds to low and high, and reports whether that changed them.
+func (m *columnMetrics) widen(low, high any) (changed bool) {
+	if m.lower == nil || scalar.Compare(low, m.lower) < 0 {
+		m.lower, changed = low, true
+	}
+	if scalar.Compare(high, m.upper) > 0 {
+		m.upper, changed = high, true
+	}
+	return changed
+}
+
+func (c *metricsCheck) addInput(df iceberg.DataFile) {
+	lower, upper, nulls := df.LowerBoundValues(), df.UpperBoundValues(), df.NullValueCounts()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for i := range c.columns {
+		m := &c.columns[i]
+		n, isCounted := nulls[m.ID]
+		m.nulls, m.hasNulls = m.nulls-n, m.hasNulls && isCounted && n >= 0
+		if low, high := exactBound(m.Type, lower[m.ID]), exactBound(m.Type, upper[m.ID]); m.lower != nil && low != nil && high != nil && m.widen(low, high) {
+			c.isSuspicious = true
+		}
+	}
+}
+
+func (c *metricsCheck) hasOtherNulls() bool {
+	for _, m := range c.columns {
+		if m.hasNulls && m.nulls != 0 {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,280 @@
+package engine
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path"
+
+	"github.com/apache/iceberg-go"
+	iceio "github.com/apache/iceberg-go/io"
+	"github.com/apache/iceberg-go/table"
+	"github.com/google/uuid"
+
+	"compactor/internal/engine/datafile"
+	"compactor/internal/iceberg/partition"
+	"compactor/internal/iceberg/property"
+	"compactor/internal/outcome"
+	"compactor/internal/parquet/column"
+	"compactor/internal/parquet/splice"
+	"compactor/internal/planner"
+)
+
+// maxSplitGrowthPercent is how much larger the parts of a row group may be than the whole. Each part
+// repeats dictionaries, Bloom filters and metadata, and splitting does not help when these fill it.
+const maxSplitGrowthPercent = 25
+
+// rows are consecutive rows that can become a row group.
+type rows interface {
+	build(ctx context.Context, b *splice.Builder) (*splice.Built, error)
+	// split divides the rows into two or more parts, or returns nil for a single row.
+	split() []rows
+}
+
+// outputWriter distributes row groups over the files of a group. It builds a row group before it chooses
+// the file, so the limits on a file's size do not depend on estimates.
+type outputWriter struct {
+	tbl     *table.Table
+	storage iceio.WriteFileIO
+	builder *splice.Builder // set once the schema is known
+	sizer   *sizer
+	growth  growthLimit
+	next    datafile.Output // describes the open or the next file
+
+	file   iceio.FileWriter // nil if no file is open
+	writer *splice.Writer
+
+	files []iceberg.DataFile
+	pages column.Counts
+}
+
+func newOutputWriter(tbl *table.Table, g planner.Group, storage iceio.WriteFileIO, sizer *sizer) *outputWriter {
+	return &outputWriter{
+		tbl: tbl, storage: storage, sizer: sizer, growth: newGrowthLimit(tbl, g),
+		next: datafile.Output{
+			Spec: tbl.Spec(), Partition: outputPartition(tbl, g), SortOrderID: g.Sorting.ID,
+			Modes: g.MetricsModes(tbl), DefaultMode: property.DefaultMetricsMode(tbl.Properties()),
+		},
+	}
+}
+
+// setPartition closes the open file unless it has the given values in its non-void partition fields.
+func (w *outputWriter) setPartition(ctx context.Context, values []any) error {
+	next := make(map[int]any)
+	for _, field := range w.next.Spec.Fields() {
+		if next[field.FieldID] = nil; !planner.IsVoid(field) {
+			next[field.FieldID], values = values[0], values[1:]
+		}
+	}
+	if partition.Key(w.next.Spec, next) == partition.Key(w.next.Spec, w.next.Partition) && w.file != nil {
+		return nil
+	}
+
+	err := w.close(ctx)
+	w.next.Partition = next
+	return err
+}
+
+// size estimates the size that the open file would have if it were closed. It is 0 if there is none.
+func (w *outputWriter) size() int64 {
+	if w.file == nil {
+		return 0
+	}
+	return w.writer.Size()
+}
+
+// isFull estimates whether the next rows belong in a new file, once the pending ones are written.
+func (w *outputWriter) isFull(pending, next int64) bool {
+	return (w.file != nil || pending > 0) && w.sizer.isFull(w.size(), pending, next)
+}
+
+func (w *outputWriter) rowsLeftInFile() int64 { return w.sizer.rowsLeftInFile(w.size()) }
+
+// closeIfFull closes the open file if it is large enough and the next rows belong in a new one.
+func (w *outputWriter) closeIfFull(ctx context.Context, next int64) error {
+	if size := w.size(); size >= w.sizer.target.Min && w.isFull(0, max(next, w.sizer.rowsIn(size/10))) {
+		return w.close(ctx)
+	}
+	return nil
+}
+
+// write writes rows as one row group if possible.
+func (w *outputWriter) write(ctx context.Context, r rows) error {
+	built, err := r.build(ctx, w.builder)
+	if err == nil {
+		return w.place(ctx, r, built)
+	}
+	if !errors.Is(err, column.ErrExpanded) {
+		return err
+	}
+
+	for _, part := range r.split() {
+		if err := w.write(ctx, part); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// place appends a row group to the open file or to a new one. If either would be outside the target
+// range, it splits the row group.
+func (w *outputWriter) place(ctx context.Context, r rows, built *splice.Built) error {
+	target := w.sizer.target
+	fits := func() bool { return max(w.size(), w.builder.EmptyFileSize())+built.Size <= target.Max }
+	if !fits() && w.size() >= target.Min {
+		if err := w.close(ctx); err != nil {
+			return err
+		}
+	}
+	if !fits() {
+		if placed, err := w.placeParts(ctx, r.split(), built.Size); placed || err != nil {
+			return err
+		}
+		if err := w.close(ctx); err != nil {
+			return err
+		}
+	}
+
+	if err := w.growth.add(built); err != nil {
+		return err
+	}
+	return w.append(built.Rows, built.Size, func() error { return w.writer.Write(ctx, built) })
+}
+
+// placeParts places the parts of a row group of the given size, unless they are much larger than that.
+func (w *outputWriter) placeParts(ctx context.Context, parts []rows, whole int64) (placed bool, err error) {
+	built, size := make([]*splice.Built, len(parts)), int64(0)
+	for i, part := range parts {
+		if built[i], err = part.build(ctx, w.builder); errors.Is(err, column.ErrExpanded) {
+			return false, nil
+		} else if err != nil {
+			return false, err
+		}
+		size += built[i].Size
+	}
+	if len(parts) == 0 || 100*(size-whole) > maxSplitGrowthPercent*whole {
+		return false, nil
+	}
+
+	for i, part := range parts {
+		if err := w.place(ctx, part, built[i]); err != nil {
+			return false, err
+		}
+		built[i] = nil
+	}
+	return true, nil
+}
+
+// copyRowGroup appends a row group by server-side copy.
+func (w *outputWriter) copyRowGroup(ctx context.Context, rg splice.RowGroup) error {
+	if size := w.size(); size+rg.Bytes() > w.sizer.target.Max || size >= w.sizer.target.Min && w.isFull(0, rg.Rows()) {
+		if err := w.close(ctx); err != nil {
+			return err
+		}
+	}
+	return w.append(rg.Rows(), rg.Bytes(), func() error { return w.writer.CopyRowGroup(rg) })
+}
+
+// append opens a file if necessary, and calls write to add a row group to it.
+func (w *outputWriter) append(rows, size int64, write func() error) (err error) {
+	if w.file == nil {
+		if w.next.Path, err = w.nextPath(); err != nil {
+			return err
+		}
+		file, err := w.storage.Create(w.next.Path)
+		if err != nil {
+			return err //nolint:wrapcheck // The object store adds the path.
+		}
+		w.file, w.writer = file, w.builder.NewWriter(file)
+	}
+
+	if err := write(); err != nil {
+		return fmt.Errorf("output %s: %w", w.next.Path, err)
+	}
+	w.sizer.add(rows, size)
+	return nil
+}
+
+// nextPath returns a unique path for the next file, in its partition's directory.
+func (w *outputWriter) nextPath() (string, error) {
+	id, err := uuid.NewRandom()
+	if err != nil {
+		return "", fmt.Errorf("generate output file name: %w", err)
+	}
+	name := fmt.Sprintf("00000-%d-%s-%05d.parquet", len(w.files), id, 1)
+
+	o := w.next
+	o.Path = name
+	inPartition, err := datafile.NewDataFile(o, splice.Metrics{Rows: 1, Size: 1})
+	if err != nil {
+		return "", err
+	}
+	return dataPath(w.tbl, path.Join(partition.Path(o.Spec, w.tbl.Schema(), inPartition), name)), nil
+}
+
+// close finishes the open file, if there is one.
+func (w *outputWriter) close(ctx context.Context) error {
+	if w.file == nil {
+		return nil
+	}
+	metrics, err := w.writer.Close(ctx)
+	if err != nil {
+		return fmt.Errorf("output %s: %w", w.next.Path, err)
+	}
+	file := w.file
+	w.file, w.writer = nil, nil
+	if err := file.Close(); err != nil {
+		return fmt.Errorf("close output %s: %w", w.next.Path, err)
+	}
+
+	df, err := datafile.NewDataFile(w.next, metrics)
+	if err != nil {
+		return err
+	}
+	w.files = append(w.files, df)
+	w.pages.Add(metrics.Pages)
+	return nil
+}
+
+// abort closes the open file after a failure. The caller deletes the outputs.
+func (w *outputWriter) abort() {
+	if w.file != nil {
+		_ = w.file.Close() // The file is about to be deleted.
+	}
+}
+
+// outputPartition returns the partition of g's inputs, or nil if the partition spec has changed.
+func outputPartition(tbl *table.Table, g planner.Group) map[int]any {
+	if spec := tbl.Spec(); g.SpecID != spec.ID() {
+		return nil
+	}
+	return g.Files[0].Data.Partition()
+}
+
+// tallyOutputs sets the output totals. It checks that the outputs are in the right partition, hold
+// as many rows as were read, and include every created file.
+func (res *Result) tallyOutputs(tbl *table.Table, created []string, read int64) error {
+	spec := tbl.Spec()
+	want := partition.Key(spec, outputPartition(tbl, res.Group))
+	known := make(map[string]bool)
+	for _, df := range res.Outputs {
+		known[df.FilePath()] = true
+		res.RowsOut += df.Count()
+		res.BytesOut += df.FileSizeBytes()
+		if !planner.NeedsFanout(tbl, res.Group) && partition.Key(spec, df.Partition()) != want {
+			return fmt.Errorf("%w: output %s is not in the partition of its inputs, %s", outcome.ErrIntegrity, df.FilePath(), res.Group.Partition)
+		}
+	}
+
+	res.RowsDeleted = res.RowsIn - read
+	if res.RowsOut != read || res.RowsDeleted < 0 {
+		return fmt.Errorf("%w: %d rows in the inputs, %d read, %d written", outcome.ErrIntegrity, res.RowsIn, read, res.RowsOut)
+	}
+
+	for _, path := range created {
+		if !known[path] {
+			return fmt.Errorf("output %s: the writer did not report it", path)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,295 @@
+package engine
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+	"golang.org/x/sync/errgroup"
+
+	"compactor/internal/engine/datafile"
+	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/iceberg/property"
+	"compactor/internal/iceberg/snapshot"
+	"compactor/internal/parallel"
+	"compactor/internal/parquet"
+	"compactor/internal/parquet/column"
+	"compactor/internal/parquet/rowsort"
+	"compactor/internal/parquet/schema"
+	"compactor/internal/parquet/splice"
+	"compactor/internal/planner"
+)
+
+// run is one attempt to write the outputs of a group.
+type run struct {
+	attempt
+
+	rewriter *Rewriter
+	tbl      *table.Table
+	group    planner.Group
+	memory   groupMemory
+	order    rowsort.Order // empty for bin-packing
+
+	stored *iceberg.Schema // the fields of the outputs
+	opts   splice.Options
+	limits rowGroupLimits
+	reader *inputReader
+	output *outputWriter
+
+	pending     pendingInputs
+	permutation *permutation
+}
+
+// attempt holds what earlier attempts have shown that a group needs.
+type attempt struct {
+	isExclusive      bool // it waits for all of the memory
+	mixesNullability bool // the outputs cannot adopt the required columns of the first input
+}
+
+// tableSettings holds what the groups of one table share, because creating it costs more than a tiny group does.
+type tableSettings struct {
+	once sync.Once
+	// stored has the fields of the outputs without and with row lineage, under the names that files use.
+	stored [2]*iceberg.Schema
+	opts   splice.Options
+	err    error
+}
+
+// get returns the schema and the options of g's outputs. All calls must pass versions of the same table.
+func (s *tableSettings) get(tbl *table.Table, g planner.Group) (*iceberg.Schema, splice.Options, error) {
+	s.once.Do(func() {
+		for i, sc := range []*iceberg.Schema{tbl.Schema(), iceberg.SchemaWithRowLineage(tbl.Schema())} {
+			if s.stored[i], s.err = iceberg.SanitizeColumnNames(sc); s.err != nil {
+				return
+			}
+		}
+		s.opts, s.err = datafile.WriterOptions(tbl, s.stored[0])
+	})
+
+	if hasLineage(tbl, g) {
+		return s.stored[1], s.opts, s.err
+	}
+	return s.stored[0], s.opts, s.err
+}
+
+func hasLineage(tbl *table.Table, g planner.Group) bool {
+	return g.Lineage && tbl.Metadata().Version() >= 3
+}
+
+// pendingInputs holds loaded row groups until there are enough to process.
+type pendingInputs struct {
+	rowGroups   []splice.RowGroup
+	rows, bytes int64
+	cost        int64 // bytes held of the reader's budget
+	metadata    int64 // estimated bytes of parsed footers, which exceed the size of tiny files
+}
+
+func (p *pendingInputs) add(rg splice.RowGroup) {
+	p.rowGroups = append(p.rowGroups, rg)
+	p.rows += rg.Rows()
+	p.bytes += rg.Bytes()
+	p.metadata += rowGroupMetadataBytes + chunkMetadataBytes*int64(len(rg.File.Footer.RowGroups[0].Columns))
+}
+
+// writeGroup writes the outputs of res.Group and records them in res. If it fails, the caller deletes the
+// files that it created.
+func (r *Rewriter) writeGroup(ctx context.Context, src datafile.Source, res *Result, a attempt) error {
+	order, err := res.Group.WriteOrder(src.Table)
+	if err != nil {
+		return err
+	}
+	if res.dropped, err = r.findDroppedRows(ctx, src, res.Group); err != nil {
+		return err
+	}
+
+	memory, release, err := r.reserveGroupMemory(ctx, res.Group, len(order.Keys) > 0, a.isExclusive)
+	if err != nil {
+		return err
+	}
+	defer release()
+
+	s := &run{attempt: a, rewriter: r, tbl: src.Table, group: res.Group, memory: memory}
+	if s.order, err = withClusterRanks(ctx, src, s.group, order, memory); err != nil {
+		return err
+	}
+	if err := s.prepare(ctx, src, res.dropped); err != nil {
+		return err
+	}
+	defer s.output.abort()
+	if err := s.write(ctx); err != nil {
+		return err
+	}
+
+	res.Group.Files, res.Outputs = s.group.Files, s.output.files
+	res.Pages, res.NotCopied = s.output.pages, s.reader.notCopied
+	res.ordered, res.permutation = !s.isSorted(), s.permutation.finish()
+	return res.tallyOutputs(s.tbl, src.Files.Started(), s.output.sizer.rowsDone)
+}
+
+func (s *run) isSorted() bool { return len(s.order.Keys) > 0 }
+
+// prepare sets up the reader and the writer. If deleted is nil, it reads the deleted rows.
+func (s *run) prepare(ctx context.Context, src datafile.Source, deleted map[string]*deletefile.Bitmap) error {
+	stored, opts, err := s.rewriter.settings.get(s.tbl, s.group)
+	if err != nil {
+		return err
+	}
+	s.stored = stored
+	s.setOptions(opts)
+	storage, err := src.Open(ctx)
+	if err != nil {
+		return err
+	}
+	if deleted == nil {
+		if deleted, err = readDeletedRows(ctx, storage, s.group.Files, writerDeletes); err != nil {
+			return err
+		}
+	}
+
+	s.limits = newRowGroupLimits(s.tbl.Properties(), s.group.Target(), s.memory.output)
+	s.output = newOutputWriter(s.tbl, s.group, storage, newSizer(s.tbl, s.group, deleted))
+	s.reader = newInputReader(storage, datafile.NewReader(s.tbl, storage, stored), s.memory)
+	s.reader.deleted, s.reader.isTooCoarse, s.reader.files.Options = deleted, s.isTooCoarse, s.opts.Column
+
+	// Spark's vectorized reader fails on shredded variants without bounds, unless the table has the property.
+	s.reader.files.Keep(schema.Keep{Required: !s.mixesNullability, Shredding: property.Bool(s.tbl.Properties(), table.ParquetShredVariantsKey, false)})
+
+	switch {
+	case !s.isSorted():
+		return s.prepareCopies()
+	case !planner.NeedsFanout(s.tbl, s.group): // Deletes of the old partition cannot follow rows to a new one.
+		s.permutation = s.rewriter.permutations.newPermutation(s.group.Rows)
+	}
+	return nil
+}
+
+// setOptions completes the table's writer options.
+func (s *run) setOptions(o splice.Options) {
+	r := s.rewriter
+	o.Column.Buffers, o.Column.MaxInputPageBytes = &column.Buffers{}, s.memory.page
+	o.Workers, o.CopyMode, o.BeforeChunk = s.memory.workers, cmp.Or(r.opts.ServerSideCopy, splice.CopyAuto), r.faults.BeforeChunk
+	switch {
+	case r.opts.Recompress && s.tbl.Properties()[property.CompressionLevelKey] != "":
+		o.Column.Recompress = column.RecompressAll
+	case r.opts.Recompress:
+		o.Column.Recompress = column.RecompressOtherCodecs
+	}
+	s.opts = o
+}
+
+// Reasons for not using a server-side copy. Package splice defines more.
+const (
+	ruleSmallRowGroups  parquet.Rule = "row groups are small"
+	ruleLargeRowGroups  parquet.Rule = "row groups too large for the target file size"
+	ruleRowGroupSize    parquet.Rule = "the table sets the size of row groups"
+	ruleCopyUnsupported parquet.Rule = "the object store does not support server-side copies"
+)
+
+// prepareCopies enables server-side copies if possible. It then moves large files to the front, so
+// that the small files are adjacent and can be merged.
+func (s *run) prepareCopies() error {
+	isLarge := func(f snapshot.File) bool {
+		return f.Data.FileSizeBytes() > maxWholeFetchBytes || s.opts.CopyMode == splice.CopyAlways
+	}
+	first := slices.IndexFunc(s.group.Files, isLarge)
+	switch {
+	case first < 0, s.opts.CopyMode == splice.CopyNever:
+		return nil
+	case !s.limits.isAuto:
+		s.reader.countNotCopied(ruleRowGroupSize)
+		return nil
+	case s.reader.ranges == nil:
+		s.reader.countNotCopied(ruleCopyUnsupported)
+		return nil
+	}
+
+	to, err := s.output.nextPath()
+	if err != nil {
+		return err
+	}
+	if err := s.reader.ranges.CanCopy(s.group.Files[first].Data.FilePath(), to); err != nil {
+		s.rewriter.opts.Logger.Debug().Err(err).Str("group", s.group.ID).Msg("server-side copy is unavailable")
+		s.reader.countNotCopied(ruleCopyUnsupported)
+		return nil
+	}
+
+	s.reader.copyOptions, s.reader.copyTarget = &s.opts, to
+	isSmall := func(f snapshot.File) bool { return !isLarge(f) }
+	s.group.Files = slices.Concat(slices.DeleteFunc(slices.Clone(s.group.Files), isSmall), slices.DeleteFunc(slices.Clone(s.group.Files), isLarge))
+	return nil
+}
+
+// write consumes the input row groups in order and assembles them into row groups and files.
+func (s *run) write(ctx context.Context) error {
+	rowGroups := make(chan inputRowGroup)
+	work, ctx := errgroup.WithContext(ctx)
+	work.Go(func() error { return s.reader.run(ctx, s.group.Files, rowGroups) })
+	work.Go(func() (err error) {
+		defer parallel.Recover(&err)
+		first, ok := <-rowGroups
+		if !ok {
+			return nil
+		}
+
+		if err := s.startOutput(); err != nil {
+			return err
+		}
+		all := func(yield func(inputRowGroup) bool) {
+			for rg, ok := first, true; ok; rg, ok = <-rowGroups {
+				if s.output.growth.inputUncompressed += rg.UncompressedBytes(); !yield(rg) {
+					return
+				}
+			}
+		}
+
+		arrange := s.pack
+		if s.isSorted() {
+			arrange = s.sort
+		}
+		if err := arrange(ctx, all); err != nil {
+			return err
+		}
+		return s.output.close(ctx)
+	})
+	return work.Wait() //nolint:wrapcheck // The goroutines wrap their errors.
+}
+
+// startOutput creates the builder, once the first row group has determined the output schema.
+func (s *run) startOutput() error {
+	geospatial, err := datafile.GeospatialMetadata(s.tbl, s.stored, s.reader.columns)
+	if err != nil {
+		return err
+	}
+
+	opts := s.opts // The reader is using the original.
+	opts.KeyValues, opts.SortingColumns = slices.Concat(opts.KeyValues, geospatial), datafile.SortingColumns(s.group.Sorting, s.reader.columns)
+	s.output.builder = splice.NewBuilder(s.reader.columns, opts)
+	return nil
+}
+
+// consumePending passes the pending row groups to use and then releases their memory.
+func (s *run) consumePending(use func([]splice.RowGroup) error) error {
+	rowGroups := s.pending.rowGroups
+	if hook := s.rewriter.faults.BeforeRowGroup; hook != nil && len(rowGroups) > 0 {
+		rowGroups = hook(rowGroups)
+	}
+	if len(rowGroups) > 0 {
+		if err := use(rowGroups); err != nil {
+			return err
+		}
+	}
+
+	s.reader.memory.Release(s.pending.cost)
+	s.pending = pendingInputs{}
+	return nil
+}
+
+func (s *run) reportProgress(done int64) {
+	g, total := s.group, s.output.sizer.rowsTotal
+	if report := s.rewriter.opts.Progress; report != nil {
+		report(Progress{Group: g.ID, RowsDone: done, RowsTotal: total, BytesDone: int64(float64(g.Bytes) * planner.Ratio(done, total)), Bytes: g.Bytes})
+	}
+}

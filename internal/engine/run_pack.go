@@ -1,0 +1,104 @@
+package engine
+
+import (
+	"context"
+	"iter"
+
+	"compactor/internal/parquet/splice"
+)
+
+// pack writes the rows in their input order.
+func (s *run) pack(ctx context.Context, rowGroups iter.Seq[inputRowGroup]) error {
+	for rg := range rowGroups {
+		if err := s.packRowGroup(ctx, rg); err != nil {
+			return err
+		}
+	}
+	if err := context.Cause(ctx); err != nil {
+		return err // The reader failed, or the caller canceled.
+	}
+	return s.flush(ctx)
+}
+
+func (s *run) packRowGroup(ctx context.Context, rg inputRowGroup) error {
+	if rg.IsCopy() || s.pending.cost+rg.cost > s.memory.output {
+		if err := s.flush(ctx); err != nil {
+			return err
+		}
+	}
+	if rg.IsCopy() {
+		defer func() { s.reportProgress(s.output.sizer.rowsDone) }()
+		return s.output.copyRowGroup(ctx, rg.RowGroup)
+	}
+
+	// Divide a row group that exceeds the table's limits or is too coarse for the target file size.
+	maxBytes := s.limits.inputBytes
+	if s.isTooCoarse(rg.RowGroup) {
+		maxBytes = max(1, min(maxBytes, s.group.Target().Size/8))
+	}
+	for part := range rg.Split(max(divideRoundingUp(rg.StoredRows(), s.limits.rows), divideRoundingUp(rg.Bytes(), maxBytes))) {
+		if err := s.addPart(ctx, part); err != nil {
+			return err
+		}
+	}
+
+	// The bytes stay in memory until the last part is written. The reader must have room for the next input.
+	if s.pending.cost += rg.cost; s.pending.cost > s.memory.reader-s.memory.input {
+		return s.flush(ctx)
+	}
+	return nil
+}
+
+// isTooCoarse reports whether keeping a row group whole would make the outputs uneven.
+func (s *run) isTooCoarse(rg splice.RowGroup) bool {
+	return rg.Bytes() > s.group.Target().Size/2 && s.group.Outputs > 1
+}
+
+// addPart adds rows to the pending ones, after starting a new output row group or file if necessary.
+func (s *run) addPart(ctx context.Context, rg splice.RowGroup) error {
+	pending := &s.pending
+	exceedsLimit := pending.rows+rg.Rows() > s.limits.rows || pending.bytes+rg.Bytes() > s.limits.bytes || pending.metadata > s.memory.output
+	reachedTarget := s.limits.isAuto && pending.rows >= targetRowGroupRows && pending.bytes >= targetRowGroupBytes
+	if fillsFile := s.output.isFull(pending.rows, rg.Rows()); exceedsLimit || reachedTarget || fillsFile {
+		if err := s.flush(ctx); err != nil {
+			return err
+		}
+		if err := s.output.closeIfFull(ctx, rg.Rows()); err != nil {
+			return err
+		}
+	}
+
+	pending.add(rg)
+	return nil
+}
+
+// flush writes the pending row groups as one, if their dictionaries and the file's size allow it.
+func (s *run) flush(ctx context.Context) error {
+	return s.consumePending(func(rowGroups []splice.RowGroup) error {
+		defer func() { s.reportProgress(s.output.sizer.rowsDone) }()
+		return s.output.write(ctx, concatenation(rowGroups))
+	})
+}
+
+// concatenation is the rows of loaded row groups.
+type concatenation []splice.RowGroup
+
+func (c concatenation) build(ctx context.Context, b *splice.Builder) (*splice.Built, error) {
+	return b.Concatenate(ctx, c)
+}
+
+// split keeps inputs whole if there are several.
+func (c concatenation) split() (parts []rows) {
+	if len(c) > 1 {
+		return []rows{c[:len(c)/2], c[len(c)/2:]}
+	}
+
+	// One half may have only deleted rows.
+	for n := int64(2); len(parts) < 2 && c[0].Rows() > 1; n *= 2 {
+		parts = nil
+		for part := range c[0].Split(n) {
+			parts = append(parts, concatenation{part})
+		}
+	}
+	return parts
+}

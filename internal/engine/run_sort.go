@@ -1,0 +1,135 @@
+package engine
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"os"
+
+	"compactor/internal/outcome"
+	"compactor/internal/parquet/rowsort"
+	"compactor/internal/parquet/splice"
+)
+
+// The sorter receives small row groups in batches, so that its workers have enough to do. A batch
+// ends at either limit.
+const (
+	sortInputRows  = 64 << 10
+	sortInputBytes = 4 << 20
+)
+
+// sort reads all input row groups and then writes their rows in order. After partition evolution, the
+// order starts with the new partition fields, and each partition gets its own outputs.
+func (s *run) sort(ctx context.Context, rowGroups iter.Seq[inputRowGroup]) error {
+	partitionKeys, tempDir := len(s.order.Keys)-len(s.group.Sorting.Keys), s.rewriter.opts.TempDir
+	sorter, err := splice.NewSorter(s.reader.columns, s.opts, splice.SortOptions{
+		Order: s.order, PartitionKeys: partitionKeys, Rows: s.output.sizer.rowsTotal, Memory: s.memory.sort, CreateSpillFile: rowsort.TempFiles(tempDir),
+	})
+	if err != nil {
+		return err
+	}
+	defer s.closeSorter(sorter)
+
+	batchRows := func(ready int64) int64 {
+		if partitionKeys > 0 && sorter.Spilled().Runs == 0 { // Otherwise more rows of the partition may follow.
+			s.output.sizer.limitRowsLeft(ready)
+		}
+		return s.sortedRowGroupRows(ready)
+	}
+	if err = s.fillSorter(ctx, sorter, rowGroups); err == nil {
+		err = sorter.Sort(ctx, batchRows, func(batch *splice.Batch) error { return s.writeSorted(ctx, batch) })
+	}
+
+	switch {
+	case errors.Is(err, splice.ErrMisordered):
+		return fmt.Errorf("%w: %w", outcome.ErrIntegrity, err)
+	case errors.Is(err, splice.ErrSpill):
+		return fmt.Errorf("sort rows, temporary files in %s (--temp-dir): %w", cmp.Or(tempDir, os.TempDir()), err)
+	default:
+		return err
+	}
+}
+
+// fillSorter adds all row groups to the sorter, releasing their memory as it goes.
+func (s *run) fillSorter(ctx context.Context, sorter *splice.Sorter, rowGroups iter.Seq[inputRowGroup]) error {
+	add := func(rowGroups []splice.RowGroup) error { return sorter.Add(ctx, rowGroups) }
+	for rg := range rowGroups {
+		s.pending.add(rg.RowGroup)
+		if s.pending.cost += rg.cost; s.pending.rows < sortInputRows && s.pending.cost < sortInputBytes {
+			continue
+		}
+		if err := s.consumePending(add); err != nil {
+			return err
+		}
+		s.reportProgress(sorter.Rows() / 2)
+	}
+
+	if err := context.Cause(ctx); err != nil {
+		return err // The reader failed, or the caller canceled.
+	}
+	return s.consumePending(add)
+}
+
+// closeSorter logs how much a sorter spilled and deletes its temporary files.
+func (s *run) closeSorter(sorter *splice.Sorter) {
+	log := s.rewriter.opts.Logger
+	if spilled := sorter.Spilled(); spilled.Runs > 0 {
+		log.Debug().Str("group", s.group.ID).Int("runs", spilled.Runs).Int64("bytes", spilled.Bytes).Msg("sort spilled to temporary files")
+	}
+	if err := sorter.Close(); err != nil {
+		log.Warn().Err(err).Str("group", s.group.ID).Msg("failed to delete temporary files")
+	}
+}
+
+// sortedRowGroupRows returns the length of the next row group, given the number of sorted rows that
+// are ready. It divides the rest of the open file evenly.
+func (s *run) sortedRowGroupRows(ready int64) int64 {
+	limit := s.maxSortedRowGroupRows()
+	rows := min(ready, max(s.output.rowsLeftInFile(), limit/8, 1))
+	return divideRoundingUp(rows, divideRoundingUp(rows, limit))
+}
+
+func (s *run) maxSortedRowGroupRows() int64 {
+	sizer := s.output.sizer
+	limit := min(s.limits.rows, sizer.rowsIn(s.limits.bytes))
+	if s.limits.isAuto {
+		limit = min(limit, max(targetRowGroupRows, sizer.rowsIn(targetRowGroupBytes)))
+	}
+	return limit
+}
+
+// writeSorted writes a batch as one row group, and closes the file if that fills it.
+func (s *run) writeSorted(ctx context.Context, batch *splice.Batch) error {
+	if len(batch.Partition) > 0 {
+		if err := s.output.setPartition(ctx, batch.Partition); err != nil {
+			return err
+		}
+	}
+	s.permutation.record(batch.InputRows)
+	if hook := s.rewriter.faults.BeforeSortedBatch; hook != nil {
+		batch = hook(batch)
+	}
+	if err := s.output.write(ctx, sortedRows{batch}); err != nil {
+		return err
+	}
+
+	s.reportProgress((s.output.sizer.rowsTotal + s.output.sizer.rowsDone) / 2)
+	return s.output.closeIfFull(ctx, s.maxSortedRowGroupRows()/4)
+}
+
+// sortedRows is the rows of a sorter's batch.
+type sortedRows struct{ *splice.Batch }
+
+func (r sortedRows) build(ctx context.Context, b *splice.Builder) (*splice.Built, error) {
+	return b.Encode(ctx, r.Rows(), r.Columns)
+}
+
+func (r sortedRows) split() []rows {
+	if r.Rows() < 2 {
+		return nil
+	}
+	before, after := r.Split(int(r.Rows() / 2))
+	return []rows{sortedRows{before}, sortedRows{after}}
+}

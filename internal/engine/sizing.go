@@ -1,0 +1,140 @@
+package engine
+
+import (
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/engine/datafile"
+	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/iceberg/property"
+	"compactor/internal/outcome"
+	"compactor/internal/parquet/splice"
+	"compactor/internal/planner"
+	"compactor/internal/textfmt"
+)
+
+// sizer estimates when an output is full, so that the outputs of a group have similar sizes. It relies on
+// the size of the inputs until the first row group is written, and on measurements afterward.
+type sizer struct {
+	target              planner.Target
+	rowsTotal           int64 // in all outputs
+	rowsDone, bytesDone int64
+	rowsEnd             int64 // the value of rowsDone at which the last output or the current partition ends
+	bytesPerRow         float64
+}
+
+func newSizer(tbl *table.Table, g planner.Group, deleted map[string]*deletefile.Bitmap) *sizer {
+	const footerBytes, footerBytesPerColumn = 400, 100 // low estimates
+	overhead := footerBytes + footerBytesPerColumn*planner.CountColumns(tbl.Schema())
+
+	var rows int64
+	var bytes float64
+	for _, f := range g.Files {
+		size, live := f.Data.FileSizeBytes(), f.Data.Count()-deleted[f.Data.FilePath()].Count
+		rows += live
+		bytes += float64(max(size-overhead, size/10)) * planner.Ratio(live, f.Data.Count())
+	}
+	return &sizer{target: g.Target(), rowsTotal: rows, rowsEnd: rows, bytesPerRow: max(1, bytes) / float64(max(1, rows))}
+}
+
+// add records a row group that was written.
+func (s *sizer) add(rows, bytes int64) {
+	s.rowsDone, s.bytesDone = s.rowsDone+rows, s.bytesDone+bytes
+	s.bytesPerRow = float64(s.bytesDone) / float64(s.rowsDone)
+}
+
+// limitRowsLeft declares that the open output can receive at most the given number of further rows.
+func (s *sizer) limitRowsLeft(rows int64) { s.rowsEnd = s.rowsDone + rows }
+
+// rowsLeftInFile estimates how many more rows belong in an output that has the given size. The last
+// output takes any number.
+func (s *sizer) rowsLeftInFile(size int64) int64 {
+	total := size + int64(float64(s.rowsEnd-s.rowsDone)*s.bytesPerRow)
+	outputs := int64(s.target.OutputCount(total))
+	if outputs <= 1 {
+		return math.MaxInt64
+	}
+	return int64(float64(max(total/outputs, s.target.Min)-size) / s.bytesPerRow)
+}
+
+// isFull reports whether most of the next rows belong in a new output, after the pending ones.
+func (s *sizer) isFull(size, pending, next int64) bool {
+	return pending+next/2 >= s.rowsLeftInFile(size)
+}
+
+// rowsIn estimates how many rows fit in the given compressed size. The result is at least 1.
+func (s *sizer) rowsIn(bytes int64) int64 { return int64(max(1, float64(bytes)/s.bytesPerRow)) }
+
+// A row group is complete when it reaches both this row count and this compressed size. Small row
+// groups help readers that prune or parallelize by row group. The size keeps object store requests
+// efficient for narrow rows. See docs/performance.md for measurements.
+const (
+	targetRowGroupRows  = 128 << 10
+	targetRowGroupBytes = 4 << 20
+)
+
+// rowGroupLimits bounds an output row group. Sizes are compressed.
+type rowGroupLimits struct {
+	rows, bytes int64
+	inputBytes  int64 // above which an input row group is divided
+	isAuto      bool  // the table leaves the size to the writer
+}
+
+func newRowGroupLimits(props iceberg.Properties, target planner.Target, memory int64) rowGroupLimits {
+	bytes := min(maxRowGroupBytes, memory, int64(props.GetInt(table.ParquetRowGroupSizeBytesKey, table.ParquetRowGroupSizeBytesDefault)))
+	return rowGroupLimits{
+		rows: int64(props.GetInt(table.ParquetRowGroupLimitKey, table.ParquetRowGroupLimitDefault)), bytes: min(bytes, target.Size/2), inputBytes: bytes,
+		isAuto: props[table.ParquetRowGroupLimitKey] == "" && props[table.ParquetRowGroupSizeBytesKey] == "",
+	}
+}
+
+// divideRoundingUp does not overflow, even if b is a table property set to the largest integer.
+func divideRoundingUp(a, b int64) int64 { return a/b + min(1, a%b) }
+
+// How much larger than its inputs the pages of a group may be. Reordering rows breaks up runs of equal values.
+const (
+	maxPackedGrowth    = 4
+	maxReorderedGrowth = 10
+	growthSlackBytes   = 4 << 20
+)
+
+// growthLimit keeps a rewrite from making a table much larger. Both the compressed and the uncompressed
+// size must exceed it, because the table's codec explains the growth of only one.
+type growthLimit struct {
+	factor                   int64 // 0 if the table's settings explain any growth
+	input, inputUncompressed int64 // the latter of the row groups that have been read
+	output, uncompressed     int64
+}
+
+func newGrowthLimit(tbl *table.Table, g planner.Group) growthLimit {
+	props := tbl.Properties()
+	limitsDictionaries := func(key string) bool {
+		isSwitch := key == property.DictEnabledKey || strings.HasPrefix(key, property.DictColumnPrefix)
+		return key == table.ParquetDictSizeBytesKey || key == table.ParquetRowGroupLimitKey || isSwitch && !property.Bool(props, key, true)
+	}
+
+	switch {
+	case slices.ContainsFunc(slices.Collect(maps.Keys(props)), limitsDictionaries):
+		return growthLimit{}
+	case len(g.Sorting.Keys) > 0 || planner.NeedsFanout(tbl, g):
+		return growthLimit{factor: maxReorderedGrowth, input: g.Bytes}
+	default:
+		return growthLimit{factor: maxPackedGrowth, input: g.Bytes}
+	}
+}
+
+// add counts a row group that is about to be written. The error wraps datafile.ErrUnsupported.
+func (l *growthLimit) add(built *splice.Built) error {
+	l.output, l.uncompressed = l.output+built.PageBytes, l.uncompressed+built.UncompressedBytes
+	if l.factor == 0 || l.output <= l.factor*l.input+growthSlackBytes || l.uncompressed <= l.factor*l.inputUncompressed {
+		return nil
+	}
+	return outcome.Mark(datafile.ErrUnsupported, fmt.Errorf("its %s would grow more than %d times; to allow that, set the table property %s",
+		textfmt.Bytes(l.input), l.factor, table.ParquetDictSizeBytesKey))
+}

@@ -1,0 +1,169 @@
+package splice
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/apache/iceberg-go"
+
+	"compactor/internal/parquet"
+	"compactor/internal/parquet/column"
+	"compactor/internal/parquet/schema"
+)
+
+// Options configures how outputs are built and written.
+type Options struct {
+	Column column.Options
+	// Workers is the number of columns built concurrently. Values below 1 mean 1.
+	Workers int
+	// CreatedBy is the footer's created_by string.
+	CreatedBy string
+	// Fields holds the settings of individual columns, by field ID.
+	Fields map[int]FieldOptions
+	// NoDictionary applies to the columns that are not in Fields.
+	NoDictionary bool
+	// SortingColumns is recorded for each row group that Builder.Encode builds.
+	SortingColumns []parquet.SortingColumn
+	// CopyMode controls which row groups PrepareCopy accepts.
+	CopyMode CopyMode
+	// KeyValues is the footer's key-value metadata.
+	KeyValues []parquet.KeyValue
+	// BeforeChunk, if set, is called on each chunk before it is written. Tests use it to inject faults.
+	BeforeChunk func(path []string, chunk *column.Output)
+}
+
+// FieldOptions holds the settings of one column.
+type FieldOptions struct {
+	// NoDictionary disables dictionary encoding for the pages that are encoded.
+	NoDictionary bool
+	// Bloom, if set, enables a Bloom filter.
+	Bloom *column.BloomOptions
+}
+
+func (o *Options) columnOptions(c schema.Column) column.Options {
+	out := o.Column
+	if field, found := o.Fields[c.ID]; field.NoDictionary || !found && o.NoDictionary {
+		out.DictionaryBytes = 0
+	}
+	if c.ID == iceberg.RowIDFieldID { // Row IDs are unique and often consecutive.
+		out.DictionaryBytes, out.Encoding = 0, new(parquet.DeltaBinaryPacked)
+	}
+	return out
+}
+
+// bloomBytes returns the size of a chunk's Bloom filter, or 0 if it has none.
+func (o *Options) bloomBytes(c schema.Column, chunk *column.Output) int64 {
+	if bloom := o.Fields[c.ID].Bloom; bloom != nil {
+		return column.BloomFilterBytes(c.Descriptor, chunk, *bloom)
+	}
+	return 0
+}
+
+// Builder builds the row groups of outputs with one schema. It is not safe for concurrent use.
+type Builder struct {
+	schema    *schema.Schema
+	columns   []schema.Column
+	opts      Options
+	hints     []column.Hints // by column
+	scheduler *columnScheduler
+	emptySize int64
+}
+
+// NewBuilder returns a Builder for outputs with the schema s.
+func NewBuilder(s *schema.Schema, o Options) *Builder {
+	columns := s.Columns()
+	b := &Builder{schema: s, columns: columns, opts: o, hints: make([]column.Hints, len(columns)), scheduler: newColumnScheduler(columns, o.Workers)}
+	footer := b.emptyFooter()
+	b.emptySize = int64(len(footer.Append(nil)) + tailBytes)
+	return b
+}
+
+func (b *Builder) emptyFooter() parquet.FileMetaData {
+	return parquet.FileMetaData{
+		Version: formatVersion, Schema: b.schema.Elements(), CreatedBy: b.opts.CreatedBy, KeyValues: b.opts.KeyValues,
+		ColumnOrders: slices.Repeat([]parquet.ColumnOrder{parquet.TypeDefinedOrder}, len(b.columns)),
+	}
+}
+
+// EmptyFileSize returns the size of an output without rows.
+func (b *Builder) EmptyFileSize() int64 { return b.emptySize }
+
+// Built is an output row group in memory. It may alias its inputs.
+type Built struct {
+	Rows int64
+	// Size estimates how many bytes the row group adds to a file, including its metadata.
+	Size int64
+	// PageBytes and UncompressedBytes are the size of the pages, without row lineage.
+	PageBytes, UncompressedBytes int64
+
+	chunks  []*column.Output
+	sorting []parquet.SortingColumn
+}
+
+// Concatenate builds one row group from row groups that are loaded. It fails if an input is unsupported or
+// corrupt. If there are several, the error may also wrap column.ErrExpanded.
+func (b *Builder) Concatenate(ctx context.Context, rowGroups []RowGroup) (*Built, error) {
+	inputs, err := newInputs(b.schema, rowGroups, &b.opts)
+	if err != nil {
+		return nil, err
+	}
+	return b.build(ctx, totalRows(rowGroups), func(i int) (*column.Output, error) { return b.buildChunk(i, inputs) })
+}
+
+func (b *Builder) buildChunk(i int, inputs *inputs) (*column.Output, error) {
+	parts, err := inputs.ofColumn(i)
+	if err != nil {
+		return nil, err
+	}
+	o := b.opts.columnOptions(b.columns[i])
+	o.MayExpand = len(inputs.rowGroups) == 1
+	return column.Build(b.columns[i].Descriptor, parts, &b.hints[i], o)
+}
+
+// Encode builds one row group from the given number of rows, which have a vector for each column.
+func (b *Builder) Encode(ctx context.Context, rows int64, vectors []*column.Vector) (*Built, error) {
+	built, err := b.build(ctx, rows, func(i int) (*column.Output, error) {
+		return column.Encode(vectors[i], &b.hints[i], b.opts.columnOptions(b.columns[i]))
+	})
+	if err == nil {
+		built.sorting = b.opts.SortingColumns
+	}
+	return built, err
+}
+
+// build builds the chunks of a row group concurrently.
+func (b *Builder) build(ctx context.Context, rows int64, buildChunk func(column int) (*column.Output, error)) (*Built, error) {
+	built := &Built{Rows: rows, chunks: make([]*column.Output, len(b.columns))}
+	if err := b.scheduler.run(ctx, func(i int) (err error) {
+		if built.chunks[i], err = buildChunk(i); err == nil && built.chunks[i].Rows != rows {
+			err = fmt.Errorf("%w: output has %d rows, expected %d", parquet.ErrCorrupt, built.chunks[i].Rows, rows)
+		}
+		return err
+	}); err != nil {
+		return nil, err
+	}
+
+	for i, chunk := range built.chunks {
+		built.Size += chunk.Size + b.opts.bloomBytes(b.columns[i], chunk) + metadataBytes(b.columns[i], chunk)
+		if !iceberg.IsMetadataColumn(b.columns[i].ID) {
+			built.PageBytes, built.UncompressedBytes = built.PageBytes+chunk.Size, built.UncompressedBytes+chunk.Uncompressed
+		}
+	}
+	return built, nil
+}
+
+// metadataBytes estimates the size of a chunk's page indexes and of its part of the footer.
+func metadataBytes(c schema.Column, chunk *column.Output) int64 {
+	const perChunk, perLocation, perIndexEntry = 90, 12, 6
+	size := perChunk + perLocation*len(chunk.Locations) + len(chunk.Statistics.Min) + len(chunk.Statistics.Max)
+	for _, name := range c.Path {
+		size += 1 + len(name)
+	}
+	if index := chunk.Index; index != nil {
+		for i := range index.NullPages {
+			size += perIndexEntry + len(index.Min[i]) + len(index.Max[i])
+		}
+	}
+	return int64(size)
+}
