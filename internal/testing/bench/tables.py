@@ -18,6 +18,7 @@ from pyiceberg.catalog.sql import SqlCatalog
 from pyiceberg.io.pyarrow import _dataframe_to_data_files
 from pyiceberg.manifest import ManifestContent
 from pyiceberg.table import StaticTable
+from pyiceberg.transforms import YearTransform
 
 import spark
 
@@ -97,6 +98,8 @@ def generate(name):
         match name:
             case "pyiceberg":
                 write_with_pyiceberg(db, name, "FROM lineitem", 30_000)
+            case "evolved":
+                write_with_pyiceberg(db, name, "FROM lineitem", 30_000, partition_by_year="l_shipdate")
             case "tiny":
                 write_with_pyiceberg(db, name, f"FROM lineitem LIMIT {round(3_000_000 * SCALE)}", 1_500)
             case "spark":
@@ -143,7 +146,7 @@ def publish(name, metadata, expected):
     (ROOT / f"{name}.json").write_text(json.dumps(expected))
 
 
-def write_with_pyiceberg(db, name, query, rows_per_file):
+def write_with_pyiceberg(db, name, query, rows_per_file, partition_by_year=None):
     catalog = open_catalog(":memory:")
     catalog.create_namespace("db")
     table = catalog.create_table("db.t", db.sql(query).limit(0).to_arrow_table().schema, location=f"file://{ROOT / name}")
@@ -153,6 +156,8 @@ def write_with_pyiceberg(db, name, query, rows_per_file):
         for part in split(db, query, rows_per_file):
             for file in _dataframe_to_data_files(table.metadata, part, table.io):
                 append.append_data_file(file)
+    if partition_by_year:
+        table.update_spec().add_field(partition_by_year, YearTransform()).commit()
     publish(name, table.metadata_location, fingerprint(db, query))
 
 

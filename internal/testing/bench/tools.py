@@ -34,7 +34,6 @@ class Result:
     cpu: float
     wall: float
     memory: int
-    engine: str = ""
     size: int = 0
     scan: float = 0
 
@@ -85,10 +84,7 @@ def run_compactor(table, order, flags, scratch):
     if order:
         flags += ("--sort-order" if len(order) == 1 else "--cluster-by", ",".join(order))
     binary = os.path.abspath(os.environ["TPCH_COMPACTOR"])
-    result, report = measure([binary, "compact", "--catalog-uri", f"sqlite:///{catalog}", "--output", "json", *flags, "db.t"], scratch)
-
-    engines = [engine for step in json.loads(report)["tables"][0]["steps"] for engine in step.get("engines", [])]
-    result.engine = ", ".join(e["engine"] + (f": {e['reason']}" if "reason" in e else "") for e in engines)
+    result, _ = measure([binary, "compact", "--catalog-uri", f"sqlite:///{catalog}", "--output", "json", *flags, "db.t"], scratch)
     result.files = tables.data_files(tables.metadata_file(catalog))
     return result
 
@@ -118,7 +114,7 @@ def scan(files):
     """Reads and hashes all values with DuckDB. Returns the fingerprint and the wall time."""
     with tables.connect() as db:
         start = time.perf_counter()
-        return tables.fingerprint(db, f"FROM read_parquet({files})"), time.perf_counter() - start
+        return tables.fingerprint(db, f"FROM read_parquet({files}, hive_partitioning = false)"), time.perf_counter() - start
 
 
 def check(table, order, files, fingerprint):

@@ -30,6 +30,7 @@ JOBS = {
     "deletes": Job("Spark's files, 2% deleted", "spark-deletes", 1),
     "sort": Job("PyIceberg's files, sorted", "pyiceberg", 1.3, ("l_shipdate",)),
     "cluster": Job("PyIceberg's files, clustered", "pyiceberg", 1, ("l_shipdate", "l_partkey")),
+    "evolve": Job("PyIceberg's files, partitioned by year", "evolved", 1),
     "verify": Job("PyIceberg's files, `--verify`", "pyiceberg", 0.7, flags=("--verify",)),
     "upserts": Job("Flink-style upserts", "upserts", 1),
     "nested": Job("Nested", "nested", 1.5),
@@ -81,7 +82,7 @@ def print_details(tool, result):
     if isinstance(result, str):
         print_row("", tool, result, *[""] * 5)
         return
-    print_row("", f"{tool} ({result.engine})" if result.engine else tool, f"{result.cpu:.2f}", f"{result.wall:.2f}",
+    print_row("", tool, f"{result.cpu:.2f}", f"{result.wall:.2f}",
               f"{result.memory / 1e6:.0f}", str(len(result.files)), f"{result.size / 1e6:.1f}", f"{result.scan:.2f}")
 
 
