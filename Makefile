@@ -7,7 +7,7 @@ export CGO_ENABLED := 0
 # The linters already run vet. go test would run it again over all dependencies.
 export GOFLAGS := -vet=off $(GOFLAGS)
 
-.PHONY: help demo build check lint shellcheck deploy-check docs-check docs pictures guards soak audit smoke test-short test test-integration test-long interop model coldfront bench setup dev-up dev-down clean
+.PHONY: help demo build check lint shellcheck deploy-check docs-check docs pictures guards soak audit smoke test-short test test-integration test-long interop fuzz model coldfront bench setup dev-up dev-down clean
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -112,10 +112,19 @@ audit: ## Check for known vulnerabilities and disallowed licenses
 interop: ## Test interoperability with real query and streaming engines
 	@scripts/setup.sh integration
 	@scripts/setup.sh spark
+	@scripts/setup.sh spark-latest
 	@scripts/setup.sh engines
 	@scripts/setup.sh streams
 	scripts/test.sh -tags interop,spark,engines -timeout 2h -v ./internal/testing/interop
 	scripts/test.sh -tags interop,spark -run '^TestCorpus' -v ./internal/engine
+	INTEROP_SPARK=latest scripts/test.sh -tags interop,spark -run '^TestSpark_|^TestCorpus_Spark' -v ./internal/testing/interop ./internal/engine
+
+FUZZ_TIME ?= 10m
+
+fuzz: ## Run each fuzz target for FUZZ_TIME
+	git grep '^func Fuzz' -- '*_test.go' | sed -E 's|/[^/]*:func | |; s|\(.*||' | while read -r package target; do \
+		go test "./$$package" -run '^$$' -fuzz "^$$target\$$" -fuzztime $(FUZZ_TIME) -timeout 0 || exit; \
+	done
 
 coldfront: ## Test claims on existing ColdFront nodes (COLDFRONT_DSNS='URL URL')
 	go test -tags interop,coldfront -count 1 -run '^TestSignals_ColdFrontNodes$$' -v ./pkg/claim
