@@ -81,7 +81,7 @@ const maxThriftDepth = 32
 
 // decodeThrift decodes the structure at the start of raw and returns its length. The result may alias raw.
 //
-//nolint:contextcheck // Thrift needs a context even to read from memory.
+//nolint:contextcheck,nolintlint // Thrift needs a context even to read from memory. nolintlint misses this use.
 func decodeThrift(raw []byte, into any) (int, error) {
 	// parquet-go skips unknown fields recursively, so deep nesting would overflow the stack.
 	input := &apachethrift.TMemoryBuffer{Buffer: bytes.NewBuffer(raw)}
