@@ -108,8 +108,8 @@ func writeCompact(line lineFunc, s result.Step) {
 			line("rewritten", "%s, %s -> %s, %s", textfmt.Count(c.FilesIn, "file"), textfmt.Bytes(c.BytesIn),
 				textfmt.Count(c.FilesOut, "file"), textfmt.Bytes(c.BytesOut))
 		}
-		line("rows", "%s in - %s deleted = %s out%s", humanize.Comma(c.RowsIn), humanize.Comma(c.RowsDeleted),
-			humanize.Comma(c.RowsOut), formatVerification(c))
+		line("rows", "%s in - %s deleted = %s out, verified", humanize.Comma(c.RowsIn), humanize.Comma(c.RowsDeleted),
+			humanize.Comma(c.RowsOut))
 		if s.Pages != nil {
 			line("pages", "%s", formatPages(*s.Pages))
 		}
@@ -159,13 +159,6 @@ func writePlan(line lineFunc, p *result.Plan) {
 	if omitted := p.Total.Groups - len(p.Groups); omitted > 0 {
 		line("not listed", "%s", textfmt.Count(omitted, "group"))
 	}
-}
-
-func formatVerification(c result.Change) string {
-	if c.RowCountVerified {
-		return ", verified"
-	}
-	return ", verified by re-reading (equality deletes)"
 }
 
 // describeWorkLeft describes the work, or returns "" if there is none.

@@ -18,18 +18,10 @@ type Change struct {
 	RowsIn      int64 `json:"rows_in"`
 	RowsDeleted int64 `json:"rows_deleted"`
 	RowsOut     int64 `json:"rows_out"`
-	// RowCountVerified is true if data files were rewritten and every group passed the independent
-	// row count check.
-	RowCountVerified bool `json:"row_count_verified"`
 }
 
 // Add adds the counts of o.
 func (c *Change) Add(o Change) {
-	// A change without data files has no row count check, so it does not affect the result.
-	if o.FilesIn > 0 {
-		c.RowCountVerified = o.RowCountVerified && (c.FilesIn == 0 || c.RowCountVerified)
-	}
-
 	c.FilesIn += o.FilesIn
 	c.FilesOut += o.FilesOut
 	c.BytesIn += o.BytesIn

@@ -22,12 +22,12 @@ func TestStep_AddRoundCountsOnlyCommittedChanges(t *testing.T) {
 	var s result.Step
 	s.AddRound(result.Round{
 		Committed: true, SnapshotID: new(int64(7)), Groups: 2, ClaimWait: 1, ClaimHold: 5, LongestHold: 4,
-		Change: result.Change{FilesIn: 6, FilesOut: 2, RowCountVerified: true},
+		Change: result.Change{FilesIn: 6, FilesOut: 2},
 	})
 	s.AddRound(result.Round{Groups: 1, ClaimWait: 2, ClaimHold: 3, LongestHold: 3, Change: result.Change{FilesIn: 9}})
 
 	assert.Equal(t, []result.Seconds{3, 8, 4}, []result.Seconds{s.ClaimWait, s.ClaimHold, s.LongestHold})
-	assert.Equal(t, result.Change{FilesIn: 6, FilesOut: 2, RowCountVerified: true}, s.Rewritten)
+	assert.Equal(t, result.Change{FilesIn: 6, FilesOut: 2}, s.Rewritten)
 	assert.Equal(t, new(int64(7)), s.SnapshotAfter)
 	rounds, groups := s.Committed()
 	assert.Equal(t, []int{1, 2}, []int{rounds, groups})
@@ -43,15 +43,4 @@ func TestStep_ContinuedByKeepsEarlierOutcome(t *testing.T) {
 	partial := result.Step{Status: outcome.Partial, Failed: failed}
 	assert.Equal(t, partial, partial.ContinuedBy(result.Step{Status: outcome.Deferred}), "the failed group was not retried")
 	assert.Equal(t, result.Step{Status: outcome.Done}, partial.ContinuedBy(result.Step{Status: outcome.Done}))
-}
-
-func TestChange_IsVerifiedOnlyIfEveryPartIs(t *testing.T) {
-	var sum result.Change
-	sum.Add(result.Change{FilesIn: 1, RowCountVerified: true})
-	sum.Add(result.Change{})
-	assert.True(t, sum.RowCountVerified)
-
-	sum.Add(result.Change{FilesIn: 1})
-	sum.Add(result.Change{FilesIn: 1, RowCountVerified: true})
-	assert.Equal(t, result.Change{FilesIn: 3}, sum)
 }

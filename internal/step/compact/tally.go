@@ -251,7 +251,6 @@ func changeOf(results []engine.Result) result.Change {
 			FilesIn: len(r.Group.Files), FilesOut: len(r.Outputs),
 			BytesIn: r.BytesIn, BytesOut: r.BytesOut,
 			RowsIn: r.RowsIn, RowsDeleted: r.RowsDeleted, RowsOut: r.RowsOut,
-			RowCountVerified: true, // Only results that passed engine.Rewriter.Check are committed.
 		})
 	}
 	return sum

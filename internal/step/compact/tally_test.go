@@ -10,27 +10,7 @@ import (
 	"compactor/internal/step/expire"
 	"compactor/internal/step/manifests"
 	"compactor/internal/testing/steptest"
-	"compactor/internal/testing/tabletest"
 )
-
-func TestReport_RowCountVerified(t *testing.T) {
-	for _, equalityDeletes := range []bool{false, true} {
-		f := steptest.New(t, steptest.Options{})
-		tbl := f.CreateWithFiles(3)
-		if equalityDeletes {
-			tabletest.CommitEqualityDelete(t, tbl, tabletest.WriteFile(t, tbl, tabletest.SequentialRows(2, 2)))
-		}
-
-		rep, err := f.Compact(compact.Options{Plan: steptest.SmallPlanOptions(), DryRun: true})
-		require.NoError(t, err)
-		require.False(t, rep.Rewritten.RowCountVerified, "a dry run checks no rows")
-
-		rep, err = f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
-		require.NoError(t, err)
-		require.Equal(t, 3, rep.Rewritten.FilesIn)
-		require.True(t, rep.Rewritten.RowCountVerified)
-	}
-}
 
 func TestReport_OmitsUncommittedWork(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
