@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"sync"
 
 	"github.com/klauspost/compress/flate"
@@ -57,6 +58,17 @@ func PeekHeader(in io.Reader) (Header, io.Reader, error) {
 
 // Schema returns the JSON schema of the file's records.
 func (h Header) Schema() []byte { return h.Metadata[schemaKey] }
+
+// ReplaceSchema returns a copy of the file that has the header h, with another schema and the same blocks.
+func (h Header) ReplaceSchema(file, schema []byte) ([]byte, error) {
+	metadata := maps.Clone(h.Metadata)
+	metadata[schemaKey] = schema
+	header, err := headerSchema.AppendEncode([]byte(magic), metadata)
+	if err != nil {
+		return nil, fmt.Errorf("encode Avro header: %w", err)
+	}
+	return append(header, file[h.size:]...), nil
+}
 
 // HasCommonCodec reports whether ReadRecords supports the file's compression.
 func (h Header) HasCommonCodec() bool {

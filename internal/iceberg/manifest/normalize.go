@@ -204,6 +204,9 @@ func normalizeList(in io.Reader, adjust func(row object)) (io.Reader, error) {
 // files, whatever its header says. iceberg-go still rejects an entry of the other kind.
 func (r Reader) normalize(m iceberg.ManifestFile, in io.Reader) (io.Reader, error) {
 	header, in, err := avrofile.PeekHeader(in)
+	if err == nil {
+		in, err = declareFixedAsBytes(header, in)
+	}
 	if err != nil {
 		return nil, err
 	}

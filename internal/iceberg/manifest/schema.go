@@ -153,7 +153,7 @@ func avroType(typ iceberg.Type) (any, error) {
 	switch t := typ.(type) {
 	case iceberg.BooleanType, iceberg.Int32Type, iceberg.Int64Type, iceberg.Float32Type, iceberg.Float64Type, iceberg.StringType:
 		return typ.String(), nil // Avro has the same names.
-	case iceberg.BinaryType:
+	case iceberg.BinaryType, iceberg.FixedType: // See fixed.go.
 		return "bytes", nil
 	case iceberg.DateType:
 		return object{"type": "int", "logicalType": "date"}, nil
@@ -169,8 +169,6 @@ func avroType(typ iceberg.Type) (any, error) {
 		return instant("nanos", true), nil
 	case iceberg.UUIDType:
 		return object{"type": "fixed", "name": "uuid_fixed", "size": 16, "logicalType": "uuid"}, nil
-	case iceberg.FixedType:
-		return object{"type": "fixed", "name": fmt.Sprintf("fixed_%d", t.Len()), "size": t.Len()}, nil
 	case iceberg.DecimalType:
 		return object{
 			"type": "fixed", "name": fmt.Sprintf("decimal_%d_%d", t.Precision(), t.Scale()), "size": scalar.DecimalBytes(t),

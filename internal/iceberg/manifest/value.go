@@ -40,7 +40,12 @@ func avroValue(typ iceberg.Type, v any) (any, error) {
 		return int32(v.(int64)), nil
 	case iceberg.Float32Type:
 		return float32(v.(float64)), nil
-	case iceberg.BinaryType, iceberg.FixedType, iceberg.UUIDType:
+	case iceberg.FixedType:
+		if len(v.(string)) != t.Len() {
+			return nil, fmt.Errorf("%x is not a value of type %s", v, typ)
+		}
+		return []byte(v.(string)), nil
+	case iceberg.BinaryType, iceberg.UUIDType:
 		return []byte(v.(string)), nil
 	case iceberg.DecimalType:
 		return scalar.TwosComplement(v.(*big.Int), scalar.DecimalBytes(t))
