@@ -2,6 +2,7 @@ package planner
 
 import (
 	"math"
+	"slices"
 
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
@@ -35,14 +36,14 @@ func NeedsFanout(tbl *table.Table, g Group) bool {
 }
 
 // LargestRowGroup returns the size of a file's largest row group, according to its split offsets.
-// A file without offsets counts as one row group.
+// A file without valid offsets counts as one row group.
 func LargestRowGroup(df iceberg.DataFile) int64 {
 	offsets := append(df.SplitOffsets(), df.FileSizeBytes())
 	largest := int64(0)
 	for i := 1; i < len(offsets); i++ {
 		largest = max(largest, offsets[i]-offsets[i-1])
 	}
-	if len(offsets) == 1 || largest <= 0 {
+	if len(offsets) == 1 || largest <= 0 || offsets[0] < 0 || !slices.IsSorted(offsets) {
 		return df.FileSizeBytes()
 	}
 	return largest

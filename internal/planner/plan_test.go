@@ -209,14 +209,25 @@ func describePlan(p *Plan) []string {
 	return out
 }
 
-func TestPlan_SkipsGroupOverMemoryLimit(t *testing.T) {
+func TestPlan_SkipsFilesOverMemoryLimit(t *testing.T) {
 	tbl := newTestTable(t, *iceberg.UnpartitionedSpec, nil)
-	p := planEntries(t, tbl, dataEntries(t, tbl, 100*mib, 100*mib, 100*mib, 100*mib, 200*mib), Options{Memory: 64 * mib})
+	p := planEntries(t, tbl, dataEntries(t, tbl, mib, mib, 100*mib, mib, 1<<62, mib, mib), Options{Memory: 64 * mib})
 
-	assert.Empty(t, p.Groups)
+	require.Len(t, p.Groups, 1)
+	assert.Len(t, p.Groups[0].Files, 5)
 	require.Len(t, p.Skipped, 1)
-	assert.Equal(t, 5, p.Skipped[0].Files)
-	assert.Contains(t, p.Skipped[0].Reason, "bytes of memory, but the limit is 67108864")
+	assert.Equal(t, 2, p.Skipped[0].Files)
+	assert.Contains(t, p.Skipped[0].Reason, "more than the memory limit of 64")
+}
+
+func TestLargestRowGroup_IgnoresInvalidOffsets(t *testing.T) {
+	for want, cases := range map[int64][][]int64{600: {{4, 400}}, 1000: {nil, {-1, 1 << 60}, {4, 2000}, {400, 4}, {-500, 900}}} {
+		for _, offsets := range cases {
+			b, err := iceberg.NewDataFileBuilder(*iceberg.UnpartitionedSpec, iceberg.EntryContentData, "a.parquet", iceberg.ParquetFile, nil, nil, nil, 1, 1000)
+			require.NoError(t, err)
+			assert.Equal(t, want, LargestRowGroup(b.SplitOffsets(offsets).Build()), offsets)
+		}
+	}
 }
 
 func TestPlan_SkipsOnlyUnreadableFiles(t *testing.T) {

@@ -144,7 +144,7 @@ func TestCompact_SkipsGroupAboveMemoryLimit(t *testing.T) {
 	rep, err := f.Compact(compact.Options{Plan: planner.Options{Memory: 1 << 10}})
 	require.ErrorIs(t, err, outcome.ErrSkipped)
 	require.Equal(t, outcome.Skipped, rep.Status)
-	require.Regexp(t, "^group of 5 files.* bytes of memory, but the limit is 1024", rep.Reason)
+	require.Regexp(t, "^file .* and others: .* more than the memory limit of 1", rep.Reason)
 }
 
 // Compaction writes to the table's data path, which is where orphan removal later looks for files.
