@@ -213,7 +213,7 @@ func (r *Rewriter) rewriteUsable(ctx context.Context, src datafile.Source, res *
 		case !a.isExclusive && (rule == column.RuleMemory || rule == splice.RuleTooManyRuns):
 			a.isExclusive = true
 			continue
-		case rule == splice.RuleTooManyRuns:
+		case rule == splice.RuleTooManyRuns, rule == column.RuleMemory && len(affectedBy(err, res.Group.Files)) == 0:
 			return fmt.Errorf("%w; raise --memory", err)
 		}
 		if err := r.skipUnusable(ctx, src, res, err); err != nil {

@@ -87,18 +87,9 @@ func (c concatenation) build(ctx context.Context, b *splice.Builder) (*splice.Bu
 	return b.Concatenate(ctx, c)
 }
 
-// split keeps inputs whole if there are several.
 func (c concatenation) split() (parts []rows) {
-	if len(c) > 1 {
-		return []rows{c[:len(c)/2], c[len(c)/2:]}
-	}
-
-	// One half may have only deleted rows.
-	for n := int64(2); len(parts) < 2 && c[0].Rows() > 1; n *= 2 {
-		parts = nil
-		for part := range c[0].Split(n) {
-			parts = append(parts, concatenation{part})
-		}
+	for _, half := range splice.Halve(c) {
+		parts = append(parts, concatenation(half))
 	}
 	return parts
 }

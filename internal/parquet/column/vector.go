@@ -63,7 +63,7 @@ func (v *Vector) Release() {
 }
 
 // Append decodes the selected rows of an input and appends them. It returns ErrTooLarge as soon as
-// Size exceeds maxBytes. After an error the vector must be discarded.
+// Size exceeds maxBytes. After an error the vector must be discarded or truncated.
 func (v *Vector) Append(in Input, o Options, maxBytes int64) error {
 	scratch := o.Buffers.get()
 	defer o.Buffers.put(scratch)
@@ -134,6 +134,45 @@ func (v *Vector) addUsedValues(page *Vector, added []uint32) {
 			next++
 		}
 		added[i] = slot
+	}
+}
+
+// Mark is the length of a Vector at some time.
+type Mark struct{ slots, rows, values int }
+
+// Mark returns the current length.
+func (v *Vector) Mark() Mark { return Mark{len(v.slots), len(v.rowStarts), v.values.len()} }
+
+// Truncate removes the rows that were appended after m was taken.
+func (v *Vector) Truncate(m Mark) {
+	v.slots, v.rep, v.rowStarts = v.slots[:m.slots], v.rep[:min(m.slots, len(v.rep))], v.rowStarts[:m.rows]
+	v.values.truncate(m.values)
+}
+
+// SharedBytes returns the size of the pool if its values are used repeatedly, or 0. Even a few rows may need
+// all of such a pool as their dictionary.
+func (v *Vector) SharedBytes() int64 {
+	if 2*v.values.len() > len(v.slots) {
+		return 0
+	}
+	return int64(len(v.values.data))
+}
+
+// Deduplicate removes the repetitions from a pool that consists of many dictionaries, so that
+// its size predicts that of an output's dictionary. It does nothing unless the pool exceeds a quarter of maxBytes,
+// and the distinct values fit in maxBytes.
+func (v *Vector) Deduplicate(o Options, maxBytes int64) {
+	if 4*v.SharedBytes() <= maxBytes {
+		return
+	}
+
+	scratch := o.Buffers.get()
+	defer o.Buffers.put(scratch)
+	scratch.dictionary.reset(v.desc)
+	if indexed := scratch.dictionary.index(v, int(maxBytes)); indexed != nil {
+		copy(v.slots, indexed.slots)
+		v.values.reset(v.desc)
+		v.values.addAll(indexed.values)
 	}
 }
 

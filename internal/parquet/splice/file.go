@@ -149,7 +149,7 @@ func (f *File) readFooter() ([]byte, error) {
 	case length > f.size-int64(len(magic)+tailBytes):
 		return nil, fmt.Errorf("%w: footer length %d does not fit file size %d", parquet.ErrCorrupt, length, f.size)
 	case length > maxFooterBytes:
-		return nil, &parquet.UnsupportedError{Rule: RuleFooter, Detail: fmt.Sprintf("%d bytes", length)}
+		return nil, &parquet.UnsupportedError{Rule: RuleFooter, Detail: fmt.Sprintf("%d bytes, but the limit is %d", length, maxFooterBytes)}
 	}
 
 	f.footerOffset = f.size - tailBytes - length

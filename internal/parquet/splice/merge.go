@@ -44,8 +44,8 @@ func (s *Sorter) spillRun(ctx context.Context) error {
 		}
 	}
 
-	for rows := s.buffer.keys.SortedRows(); len(rows) > 0; {
-		batch, err := s.buffer.take(ctx, rows, s.spill.blockBytes)
+	for rows := s.buffer.sortedRows(); len(rows) > 0; {
+		batch, err := s.buffer.take(ctx, rows[:s.buffer.leadingKeys(rows, s.spill.blockBytes)], s.spill.blockBytes)
 		if err != nil {
 			return err
 		}
@@ -103,7 +103,7 @@ func (s *Sorter) merge(ctx context.Context, emit func(rows []uint32) error) erro
 		if err != nil {
 			return err
 		}
-		if err := emit(s.buffer.keys.SortedRows()[:final]); err != nil {
+		if err := emit(s.buffer.sortedRows()[:final]); err != nil {
 			return err
 		}
 

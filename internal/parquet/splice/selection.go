@@ -35,6 +35,23 @@ func (rg RowGroup) Split(n int64) iter.Seq[RowGroup] {
 	}
 }
 
+// Halve divides rows into two or more parts, or returns nil for a single row. It keeps row groups whole if there
+// are several.
+func Halve(rowGroups []RowGroup) (parts [][]RowGroup) {
+	if n := len(rowGroups); n > 1 {
+		return [][]RowGroup{rowGroups[:n/2], rowGroups[n/2:]}
+	}
+
+	// One half may have only deleted rows.
+	for n := int64(2); len(parts) < 2 && rowGroups[0].Rows() > 1; n *= 2 {
+		parts = nil
+		for part := range rowGroups[0].Split(n) {
+			parts = append(parts, []RowGroup{part})
+		}
+	}
+	return parts
+}
+
 // Rows returns the number of rows, excluding deleted rows.
 func (rg RowGroup) Rows() int64 { return rg.selection.Len() }
 

@@ -40,6 +40,7 @@ type sortBuffer struct {
 	decoding, taking *columnScheduler
 	newKeys          []rowsort.Keys // by worker
 	batch            Batch
+	keyBytes         int64 // average size of the keys that were computed last
 	batchRowBytes    int64 // average size of the rows that take returned last
 }
 
@@ -78,8 +79,7 @@ func (b *sortBuffer) size() int64 {
 
 // estimate returns the approximate growth of size from a row group.
 func (b *sortBuffer) estimate(rg RowGroup) int64 {
-	keyBytes := int64(len(b.keys.Bytes)) / max(1, b.rows())
-	return rg.decodedBytes() + rg.Rows()*(rowOverheadBytes+keyBytes)
+	return rg.decodedBytes() + rg.Rows()*(rowOverheadBytes+b.keyBytes)
 }
 
 // fits reports whether more bytes can be added. An empty buffer accepts any amount.
@@ -124,13 +124,26 @@ func (b *sortBuffer) reset() {
 }
 
 // decode appends each column's inputs and computes the new keys. The caller has already appended
-// the row numbers.
-func (b *sortBuffer) decode(ctx context.Context, o column.Options, inputs func(column int) ([]column.Input, error)) error {
+// the row numbers. After an error, the buffer has only its earlier rows.
+func (b *sortBuffer) decode(ctx context.Context, o column.Options, inputs func(column int) ([]column.Input, error)) (err error) {
+	marks := make([]column.Mark, len(b.vectors))
+	for i, v := range b.vectors {
+		marks[i] = v.Mark()
+	}
+	defer func() {
+		if err != nil {
+			b.numbers = b.numbers[:len(b.keys.Ends)]
+			for i, v := range b.vectors {
+				v.Truncate(marks[i])
+			}
+		}
+	}()
+
 	// Estimates can be far too low, for example for values with long common prefixes.
 	var room atomic.Int64 // shared by all columns
 	room.Store(b.limit + 2*b.batchBytes - b.size())
 
-	err := b.decoding.run(ctx, func(i int) error {
+	err = b.decoding.run(ctx, func(i int) error {
 		parts, err := inputs(i)
 		if err != nil {
 			return err
@@ -154,6 +167,9 @@ func (b *sortBuffer) decode(ctx context.Context, o column.Options, inputs func(c
 func (b *sortBuffer) computeKeys(ctx context.Context, maxBytes int64) error {
 	first := len(b.keys.Ends)
 	rows := len(b.numbers) - first
+	if rows > 1 { // The keys exist twice until they are added.
+		maxBytes = min(maxBytes, 2*b.batchBytes)
+	}
 
 	// Workers share the limit, because long keys may be adjacent. They report in steps to avoid contention.
 	var used atomic.Int64
@@ -178,10 +194,40 @@ func (b *sortBuffer) computeKeys(ctx context.Context, maxBytes int64) error {
 		return err
 	}
 
+	before := len(b.keys.Bytes)
 	for _, keys := range b.newKeys {
 		b.keys.AddAll(keys)
 	}
+	b.keyBytes = int64((len(b.keys.Bytes) - before) / max(1, rows))
 	return nil
+}
+
+// sortedRows returns the row numbers in key order, and prepares the vectors for take.
+func (b *sortBuffer) sortedRows() []uint32 {
+	for _, v := range b.vectors {
+		v.Deduplicate(b.opts.Column, b.batchBytes)
+	}
+	return b.keys.SortedRows()
+}
+
+// outputBatchBytes returns the memory for a batch that becomes a row group. Dictionaries get extra room, because
+// smaller batches would repeat them more often instead of making them smaller.
+func (b *sortBuffer) outputBatchBytes() int64 {
+	var shared int64
+	for _, v := range b.vectors {
+		shared += v.SharedBytes()
+	}
+	return b.batchBytes + min(2*shared, b.batchBytes)
+}
+
+// leadingKeys returns how many of the rows have keys that fit in maxBytes together. It is at least 1.
+func (b *sortBuffer) leadingKeys(rows []uint32, maxBytes int64) int {
+	for n, row := range rows {
+		if maxBytes -= int64(len(b.keys.At(int(row)))); maxBytes < 0 {
+			return max(1, n)
+		}
+	}
+	return len(rows)
 }
 
 // keyEncoder returns an Encoder for the sort keys of the rows in vectors.

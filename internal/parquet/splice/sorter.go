@@ -92,23 +92,44 @@ func (s *Sorter) addBatch(ctx context.Context, rowGroups []RowGroup, size int64)
 	if len(rowGroups) == 0 {
 		return nil
 	}
-	inputs, err := newInputs(s.schema, rowGroups, &s.opts)
-	if err != nil {
-		return err
-	}
 	if !s.buffer.fits(size) {
 		if err := s.spillRun(ctx); err != nil {
 			return err
 		}
 	}
+	if err := s.decode(ctx, rowGroups); !errors.Is(err, column.ErrTooLarge) {
+		return err
+	}
+
+	// The estimate was far too low. Footers do not reveal long keys in a dictionary, or long common prefixes.
+	halves := Halve(rowGroups)
+	for _, half := range halves {
+		if err := s.addBatch(ctx, half, s.buffer.batchBytes); err != nil {
+			return err
+		}
+	}
+	if len(halves) == 0 {
+		return column.ErrTooLarge
+	}
+	return nil
+}
+
+// decode appends row groups to the buffer, or nothing if it fails.
+func (s *Sorter) decode(ctx context.Context, rowGroups []RowGroup) error {
+	inputs, err := newInputs(s.schema, rowGroups, &s.opts)
+	if err != nil {
+		return err
+	}
 
 	rows := totalRows(rowGroups)
 	s.buffer.reserve(rows, s.sort.Rows-s.rows)
-	for range rows {
-		s.buffer.numbers = append(s.buffer.numbers, s.rows)
-		s.rows++
+	for row := range rows {
+		s.buffer.numbers = append(s.buffer.numbers, s.rows+row)
 	}
-	return s.buffer.decode(ctx, s.opts.Column, inputs.ofColumn)
+	if err = s.buffer.decode(ctx, s.opts.Column, inputs.ofColumn); err == nil {
+		s.rows += rows
+	}
+	return err
 }
 
 // Sort passes all rows to write, in order, in batches. Before each batch it calls batchRows with
@@ -128,7 +149,7 @@ func (s *Sorter) Sort(ctx context.Context, batchRows func(ready int64) int64, wr
 	emit := func(rows []uint32) error {
 		for len(rows) > 0 {
 			ready := int64(s.buffer.leadingRun(partitions, rows))
-			batch, err := s.buffer.take(ctx, rows[:min(max(1, batchRows(ready)), ready)], s.buffer.batchBytes)
+			batch, err := s.buffer.take(ctx, rows[:min(max(1, batchRows(ready)), ready)], s.buffer.outputBatchBytes())
 			if err != nil {
 				return err
 			}
@@ -150,7 +171,7 @@ func (s *Sorter) Sort(ctx context.Context, batchRows func(ready int64) int64, wr
 
 	var err error
 	if s.spill == nil {
-		err = emit(s.buffer.keys.SortedRows())
+		err = emit(s.buffer.sortedRows())
 	} else if err = s.spillRun(ctx); err == nil {
 		err = s.merge(ctx, emit)
 	}

@@ -185,7 +185,7 @@ func TestSorter_RejectsTooManyRuns(t *testing.T) {
 	assert.Equal(t, RuleTooManyRuns, unsupported.Rule)
 }
 
-func TestSorter_BoundsUnderestimatedRows(t *testing.T) {
+func TestSorter_SplitsUnderestimatedRows(t *testing.T) {
 	long := strings.Repeat("x", 1000)
 	for name, c := range map[string]struct {
 		encoding, row string
@@ -196,9 +196,24 @@ func TestSorter_BoundsUnderestimatedRows(t *testing.T) {
 	} {
 		rg := loadRowGroup(t, payloadSchema(), jsonFile(t, payloadSchema(), zstdCell(c.encoding), c.rows, func(int) string { return c.row }))
 		s := newTestSorter(t, payloadSchema(), Options{Column: columnOptions()}, tinyMemory, rg)
-		require.ErrorIs(t, s.addBatch(t.Context(), []RowGroup{rg}, 0), column.ErrTooLarge, name)
-		assert.Less(t, s.buffer.size(), int64(tinyMemory*5/4), name)
+		require.NoError(t, s.addBatch(t.Context(), []RowGroup{rg}, 0), name)
+		assert.Positive(t, s.Spilled().Runs, name)
+
+		var rows int64
+		require.NoError(t, s.Sort(t.Context(), allReady, func(b *Batch) error {
+			rows += b.Rows()
+			assert.Less(t, s.buffer.size(), int64(tinyMemory), name)
+			return nil
+		}), name)
+		assert.EqualValues(t, c.rows, rows, name)
 	}
+}
+
+func TestSorter_RejectsRowAboveBudget(t *testing.T) {
+	raw := jsonFile(t, keySchema(), zstdCell("plain"), 2, func(int) string { return fmt.Sprintf(`{"s":%q}`, strings.Repeat("x", tinyMemory)) })
+	rg := loadRowGroup(t, keySchema(), raw)
+	s := newTestSorter(t, keySchema(), Options{Column: columnOptions()}, tinyMemory, rg)
+	require.ErrorIs(t, s.Add(t.Context(), []RowGroup{rg}), column.ErrTooLarge)
 }
 
 func TestSorter_LongKeyWithManyWorkers(t *testing.T) {
