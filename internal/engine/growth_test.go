@@ -1,12 +1,14 @@
 package engine
 
 import (
+	"bytes"
 	"math/rand/v2"
 	"testing"
 
 	"github.com/apache/arrow-go/v18/arrow/array"
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
+	"github.com/rs/zerolog"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -72,5 +74,23 @@ func TestGrowth_SkipsGroupUnlessSettingsExplainIt(t *testing.T) {
 	require.ErrorContains(t, err, "would grow more than 10 times")
 	assert.Equal(t, before, e.FilesOnDisk())
 
-	require.NoError(t, rewrite(table.ParquetDictSizeBytesKey, "1048576"))
+	// Some writers spell out their defaults.
+	require.ErrorIs(t, rewrite(table.ParquetDictSizeBytesKey, "2097152"), datafile.ErrUnsupported)
+	require.ErrorIs(t, rewrite(table.ParquetRowGroupLimitKey, "1048576"), datafile.ErrUnsupported)
+	require.NoError(t, rewrite(table.ParquetRowGroupLimitKey, "1000"))
+}
+
+// Each spilled block has its own copy of the strings, and so has the sort key of each row.
+func TestGrowth_SortThatSpills(t *testing.T) {
+	testenv.Integration(t)
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
+	e.appendRepeatedStrings(2, 300_000)
+
+	for _, key := range []string{"id", "s"} {
+		var log bytes.Buffer
+		planned := e.plan(planner.Options{RewriteAll: true, SortBy: key})
+		res := rewriteWith(t, e.Load(), planned, Options{Memory: 128 * mib, Logger: zerolog.New(&log)})[0]
+		assert.Contains(t, log.String(), "sort spilled", key)
+		assert.Less(t, res.BytesOut, 8*res.BytesIn, key)
+	}
 }

@@ -310,10 +310,11 @@ func TestParquet_WriteProperties(t *testing.T) {
 	best, _ := writeOutput(t, iceberg.Properties{"write.parquet.compression-codec": "gzip", "write.parquet.compression-level": "9"}, planner.Options{})
 	assert.Less(t, best.FileSizeBytes(), fast.FileSizeBytes())
 
-	_, pf = writeOutput(t, iceberg.Properties{"parquet.enable.dictionary": "false", "write.parquet.dict-encoding-enabled.column.tags.element": "true"},
-		planner.Options{SortBy: "id"}) // Otherwise the pages would be moved.
-	assert.False(t, hasDictionary(pf, 2))
-	assert.True(t, hasDictionary(pf, 5), "the property uses the Iceberg column name")
+	for column, want := range map[string]bool{"st.x": true, "s": false} {
+		_, pf = writeOutput(t, iceberg.Properties{"parquet.enable.dictionary": "false", "write.parquet.dict-encoding-enabled.column." + column: "true"},
+			planner.Options{SortBy: "id"}) // Otherwise the pages would be moved.
+		assert.Equal(t, want, hasDictionary(pf, 10), "enabled for %s", column)
+	}
 
 	_, pf = writeOutput(t, iceberg.Properties{"write.parquet.dict-size-bytes": "1024"}, planner.Options{})
 	chunk, _ := columnChunk(t, pf, 0, 2)

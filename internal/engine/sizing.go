@@ -2,9 +2,7 @@ package engine
 
 import (
 	"fmt"
-	"maps"
 	"math"
-	"slices"
 	"strings"
 
 	"github.com/apache/iceberg-go"
@@ -113,14 +111,8 @@ type growthLimit struct {
 }
 
 func newGrowthLimit(tbl *table.Table, g planner.Group) growthLimit {
-	props := tbl.Properties()
-	limitsDictionaries := func(key string) bool {
-		isSwitch := key == property.DictEnabledKey || strings.HasPrefix(key, property.DictColumnPrefix)
-		return key == table.ParquetDictSizeBytesKey || key == table.ParquetRowGroupLimitKey || isSwitch && !property.Bool(props, key, true)
-	}
-
 	switch {
-	case slices.ContainsFunc(slices.Collect(maps.Keys(props)), limitsDictionaries):
+	case restrictsDictionaries(tbl.Properties()):
 		return growthLimit{}
 	case len(g.Sorting.Keys) > 0 || planner.NeedsFanout(tbl, g):
 		return growthLimit{factor: maxReorderedGrowth, input: g.Bytes}
@@ -129,12 +121,23 @@ func newGrowthLimit(tbl *table.Table, g planner.Group) growthLimit {
 	}
 }
 
+// restrictsDictionaries reports whether a table asks for less dictionary encoding than the defaults give.
+func restrictsDictionaries(props iceberg.Properties) bool {
+	for key := range props {
+		if (key == property.DictEnabledKey || strings.HasPrefix(key, property.DictColumnPrefix)) && !property.Bool(props, key, true) {
+			return true
+		}
+	}
+	return props.GetInt(table.ParquetRowGroupLimitKey, targetRowGroupRows) < targetRowGroupRows
+}
+
 // add counts a row group that is about to be written. The error wraps datafile.ErrUnsupported.
 func (l *growthLimit) add(built *splice.Built) error {
 	l.output, l.uncompressed = l.output+built.PageBytes, l.uncompressed+built.UncompressedBytes
 	if l.factor == 0 || l.output <= l.factor*l.input+growthSlackBytes || l.uncompressed <= l.factor*l.inputUncompressed {
 		return nil
 	}
-	return outcome.Mark(datafile.ErrUnsupported, fmt.Errorf("its %s would grow more than %d times; to allow that, set the table property %s",
-		textfmt.Bytes(l.input), l.factor, table.ParquetDictSizeBytesKey))
+	return outcome.Mark(datafile.ErrUnsupported, fmt.Errorf(
+		"its %s would grow more than %d times, because each row group would repeat the same values; raise --memory or the table property %s",
+		textfmt.Bytes(l.input), l.factor, table.ParquetRowGroupSizeBytesKey))
 }
