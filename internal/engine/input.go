@@ -60,8 +60,9 @@ type inputReader struct {
 	needsIndexes func() (bool, error) // caches hasIndexedInputs
 	columns      *schema.Schema       // of the first file, and therefore of the outputs
 
-	mu        sync.Mutex
-	notCopied map[string]int // large files, by reason
+	mu            sync.Mutex
+	notCopied     map[string]int // large files, by reason
+	largestFooter int64          // estimated bytes after parsing; 0 until a file has been opened
 }
 
 func newInputReader(storage *tableio.Storage, files *datafile.Reader, limits groupMemory) *inputReader {
@@ -114,16 +115,21 @@ func (r *inputReader) run(ctx context.Context, files []snapshot.File, out chan<-
 func (r *inputReader) fetchAll(ctx context.Context, files []snapshot.File, queue chan<- pendingFetch) {
 	defer close(queue)
 	fetchers := semaphore.NewWeighted(fetchConcurrency)
-	var large chan struct{} // closed once the row groups of the last large file are consumed
+	var large chan struct{}   // closed once the row groups of the last large file are consumed
+	var ahead []chan struct{} // of the files that may not be consumed yet
 	for _, f := range files {
+		for ; len(ahead) >= r.filesAhead(); ahead = ahead[1:] {
+			if !waitFor(ctx, ahead[0]) {
+				return
+			}
+		}
+
 		// Acquire memory in file order. Otherwise a later file could hold memory that an earlier
 		// file is waiting for, and deadlock.
 		cost := r.fetchCost(f)
 		if cost > 0 && large != nil {
 			// A large file acquires memory per row group, so wait until it has finished.
-			select {
-			case <-large:
-			case <-ctx.Done():
+			if !waitFor(ctx, large) {
 				return
 			}
 			large = nil
@@ -144,10 +150,34 @@ func (r *inputReader) fetchAll(ctx context.Context, files []snapshot.File, queue
 			closeAll(<-next.result)
 			return
 		}
-		if cost == 0 {
+		if ahead = append(ahead, next.consumed); cost == 0 {
 			large = next.consumed
 		}
 	}
+}
+
+// waitFor reports whether done was closed before ctx was canceled.
+func waitFor(ctx context.Context, done <-chan struct{}) bool {
+	select {
+	case <-done:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// filesAhead returns how many files may be open at once. A parsed footer can be larger than its whole file, and
+// only the earlier files predict its size.
+func (r *inputReader) filesAhead() int {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return int(max(1, min(prefetchFiles, fetchReserveBytes/cmp.Or(r.largestFooter, fetchReserveBytes))))
+}
+
+func (r *inputReader) recordFooter(file *splice.File) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.largestFooter = max(r.largestFooter, 1, int64(len(file.Footer.RowGroups))*rowGroupMetadataSize(file))
 }
 
 // send loads row groups and sends them to out. On error it returns the unsent row groups.
@@ -244,6 +274,7 @@ func (r *inputReader) open(f snapshot.File, cost int64) (rowGroups []inputRowGro
 		return nil, err
 	}
 	r.memory.Release((fetchCopies - 1) * cost)
+	r.recordFooter(file)
 
 	deleted := r.deleted[f.Data.FilePath()]
 	all := file.RowGroups()

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"runtime"
 
+	"compactor/internal/parquet/splice"
 	"compactor/internal/planner"
 )
 
@@ -32,6 +33,14 @@ const (
 	rowGroupMetadataBytes = 2 << 10
 	chunkMetadataBytes    = 512
 )
+
+// rowGroupMetadataSize estimates the memory for the parsed metadata of one row group of a file.
+func rowGroupMetadataSize(file *splice.File) int64 {
+	if len(file.Footer.RowGroups) == 0 {
+		return 0
+	}
+	return rowGroupMetadataBytes + chunkMetadataBytes*int64(len(file.Footer.RowGroups[0].Columns))
+}
 
 // groupMemory divides the memory of a group. All sizes are in bytes.
 type groupMemory struct {

@@ -256,3 +256,22 @@ func TestMemory_ManyBloomFilters(t *testing.T) {
 	e.Commit(func(tx *table.Transaction) { require.NoError(t, tx.SetProperties(props)) })
 	runChild(t, e)
 }
+
+// Each parsed footer takes about 15 MiB.
+func TestMemory_LargeFooters(t *testing.T) {
+	testenv.Integration(t)
+	const columns, rows = 100, 300
+	e := newFixture(t, floatSchema(columns), *iceberg.UnpartitionedSpec, iceberg.Properties{table.ParquetRowGroupLimitKey: "1"})
+	e.appendFloats(columns, rows, 1)
+	data, _ := e.Files()
+	raw, err := os.ReadFile(strings.TrimPrefix(data[0].FilePath(), "file://"))
+	require.NoError(t, err)
+	for range 7 {
+		e.addRawFile(raw, rows)
+	}
+
+	e.Commit(func(tx *table.Transaction) {
+		require.NoError(t, tx.SetProperties(iceberg.Properties{table.ParquetRowGroupLimitKey: "1000000"}))
+	})
+	runChild(t, e)
+}

@@ -91,7 +91,7 @@ func (p *pendingInputs) add(rg splice.RowGroup) {
 	p.rowGroups = append(p.rowGroups, rg)
 	p.rows += rg.Rows()
 	p.bytes += rg.Bytes()
-	p.metadata += rowGroupMetadataBytes + chunkMetadataBytes*int64(len(rg.File.Footer.RowGroups[0].Columns))
+	p.metadata += rowGroupMetadataSize(rg.File)
 }
 
 // writeGroup writes the outputs of res.Group and records them in res. If it fails, the caller deletes the
