@@ -138,10 +138,12 @@ func (r *Rewriter) checkRowCount(ctx context.Context, a auditor, res *Result) (r
 
 	// The manifest has the count of a deletion vector.
 	var toRead []snapshot.File
+	res.lostRows = make(map[string]bool)
 	needsAll := r.opts.Verify || hasEqualityDeletes(res.Group)
 	for _, f := range res.Group.Files {
 		if in += f.Data.Count(); f.Applied.Vector != nil && !needsAll {
 			deleted += f.Applied.Vector.File.Count()
+			res.lostRows[f.Data.FilePath()] = true
 		} else {
 			toRead = append(toRead, f)
 		}
@@ -149,8 +151,9 @@ func (r *Rewriter) checkRowCount(ctx context.Context, a auditor, res *Result) (r
 	if rows, err = r.auditDeletedRows(ctx, a, toRead, res.dropped); err != nil {
 		return nil, err
 	}
-	for _, m := range rows {
+	for path, m := range rows {
 		deleted += m.Count
+		res.lostRows[path] = m.Count > 0
 	}
 	if in-deleted != out {
 		return nil, fmt.Errorf("%w: %d rows in, %d deleted by independent count, %d out", outcome.ErrIntegrity, in, deleted, out)

@@ -12,8 +12,8 @@ import (
 	"compactor/internal/scalar"
 )
 
-// metricsCheck compares the manifest entries of a group's inputs with those of its outputs, which must have
-// the same rows. It is safe for concurrent use.
+// metricsCheck compares the manifest entries of a group's outputs with those of the inputs that kept all their
+// rows. It is safe for concurrent use.
 type metricsCheck struct {
 	mu           sync.Mutex
 	columns      []columnMetrics
@@ -29,19 +29,20 @@ type columnMetrics struct {
 	hasNulls     bool  // every file has a null count
 }
 
-// findSuspicious reports, for each result without deleted rows, whether its manifest entries contradict those
-// of its inputs. That is no proof: an input's bounds may be wider than necessary, and its counts wrong.
+// findSuspicious reports, for each result, whether its manifest entries contradict those of its inputs without
+// deleted rows. That is no proof: an input's bounds may be wider than necessary, and its counts wrong.
 func findSuspicious(ctx context.Context, tbl *table.Table, planned *planner.Plan, results []Result) ([]bool, error) {
 	var inputs []*snapshot.Entry
 	checks, byInput, fields := make([]*metricsCheck, len(results)), make(map[*snapshot.Entry]*metricsCheck), tbl.Schema().Fields()
 	for i, res := range results {
-		if res.Err != nil || res.RowsDeleted > 0 {
+		if res.Err != nil {
 			continue
 		}
 		checks[i] = newMetricsCheck(fields, res.Outputs)
 		for _, f := range res.Group.Files {
-			e := planned.Snapshot.ByPath[f.Data.FilePath()]
-			inputs, byInput[e] = append(inputs, e), checks[i]
+			if e := planned.Snapshot.ByPath[f.Data.FilePath()]; !res.lostRows[e.Path()] {
+				inputs, byInput[e] = append(inputs, e), checks[i]
+			}
 		}
 	}
 

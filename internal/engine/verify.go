@@ -194,7 +194,8 @@ func checkOutput(ctx context.Context, file *audit.File, e audit.Entry, sum *audi
 	case file.Size() != e.File.FileSizeBytes():
 		return fmt.Errorf("%w: it has %d bytes, not %d", outcome.ErrIntegrity, file.Size(), e.File.FileSizeBytes())
 	case len(report.Mismatches) > 0:
-		return fmt.Errorf("%w: its rows contradict the %s", outcome.ErrIntegrity, report.Mismatches[0].Detail)
+		return fmt.Errorf("%w: its rows contradict the %s; compactor check --read-data shows whether an input has the same defect",
+			outcome.ErrIntegrity, report.Mismatches[0].Detail)
 	}
 	return nil
 }

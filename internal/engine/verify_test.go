@@ -105,6 +105,20 @@ func TestVerify_DetectsWrongManifestEntry(t *testing.T) {
 	}
 }
 
+func TestCheck_ComparesBoundsOfInputsWithoutDeletes(t *testing.T) {
+	e := newPrunableTable(t)
+	data, _ := e.Files()
+	middle := data[len(data)/2]
+	tbl := e.deletePositions(middle, position{middle.FilePath(), 0})
+	planned := e.plan(planner.Options{})
+	res := rewriteWith(t, tbl, planned, Options{})[0]
+
+	narrowed := editEntry(res.Outputs[0], func(e *editedEntry) { e.lower[1], e.upper[1] = plainLong(1), plainLong(98) })
+	_, err := New(Options{}).Check(t.Context(), tbl, planned, []Result{NewResult(res.Group, []iceberg.DataFile{narrowed}, true)})
+	require.ErrorIs(t, err, outcome.ErrIntegrity)
+	require.ErrorContains(t, err, "bounds for column id")
+}
+
 func TestVerify_DetectsWrongFileMetadata(t *testing.T) {
 	e := newPrunableTable(t)
 	tbl, planned := e.Load(), e.plan(planner.Options{SortBy: "id"})

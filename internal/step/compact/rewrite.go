@@ -193,7 +193,7 @@ type rewriteCommit struct {
 func checkRewrite(ctx context.Context, c *Compaction, tbl *table.Table, r *commit.Round, results []engine.Result) (*rewriteCommit, error) {
 	rowCheck, err := c.rewriter.Check(ctx, tbl, c.plan, results)
 	if err != nil {
-		return nil, fmt.Errorf("check row counts of %s: %w", c.session.Name(), err)
+		return nil, fmt.Errorf("check the outputs for %s: %w", c.session.Name(), err)
 	}
 	return &rewriteCommit{compaction: c, round: r, plan: c.plan, results: results, rowCheck: rowCheck}, nil
 }
