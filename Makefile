@@ -121,9 +121,10 @@ interop: ## Test interoperability with real query and streaming engines
 
 FUZZ_TIME ?= 10m
 
+# Minimizing every new input would take nearly all of the time.
 fuzz: ## Run each fuzz target for FUZZ_TIME
 	git grep '^func Fuzz' -- '*_test.go' | sed -E 's|/[^/]*:func | |; s|\(.*||' | while read -r package target; do \
-		go test "./$$package" -run '^$$' -fuzz "^$$target\$$" -fuzztime $(FUZZ_TIME) -timeout 0 || exit; \
+		go test "./$$package" -run '^$$' -fuzz "^$$target\$$" -fuzztime $(FUZZ_TIME) -fuzzminimizetime 0s -timeout 0 || exit; \
 	done
 
 coldfront: ## Test claims on existing ColdFront nodes (COLDFRONT_DSNS='URL URL')
