@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 
+	"compactor/internal/parallel"
+
 	"github.com/apache/datasketches-go/theta"
 	"github.com/apache/iceberg-go/puffin"
 	"github.com/apache/iceberg-go/table"
@@ -31,7 +33,8 @@ const CreatedByPrefix = "compactor"
 
 // ReadSketches returns the sketches in a Puffin file by field ID. It returns an error if compactor did
 // not write the file.
-func ReadSketches(content []byte) (map[int]*theta.CompactSketch, error) {
+func ReadSketches(content []byte) (_ map[int]*theta.CompactSketch, err error) {
+	defer parallel.Recover(&err) // Package theta does not check the length of a sketch.
 	r, err := puffin.NewReader(bytes.NewReader(content))
 	if err != nil {
 		return nil, fmt.Errorf("read statistics file: %w", err)
