@@ -80,18 +80,34 @@ func AddVectors(storage iceio.IO, vectors []iceberg.DataFile, bitmaps ...*Bitmap
 	}
 
 	for i, b := range bitmaps {
-		b.addAll(deleted[i])
+		if err := b.addAll(deleted[i]); err != nil {
+			return fmt.Errorf("read deletion vector %w", parquet.InFile(vectors[0].FilePath(), err))
+		}
 	}
 	return nil
 }
 
-func (b *Bitmap) addAll(vector *dv.RoaringPositionBitmap) {
+// addAll adds the positions of a vector. Package roaring does not validate what it decodes, so a corrupt vector
+// shows only here.
+func (b *Bitmap) addAll(vector *dv.RoaringPositionBitmap) (err error) {
+	defer func() {
+		if cause := recover(); cause != nil {
+			err = fmt.Errorf("%w: %v", ErrCorruptVector, cause)
+		}
+	}()
+
+	var next uint64
 	for pos := range vector.Positions() {
-		if pos >= uint64(b.rows) { // Positions ascend, so the rest are out of range too.
-			return
+		switch {
+		case pos < next:
+			return fmt.Errorf("%w: position %d is out of order", ErrCorruptVector, pos)
+		case pos >= uint64(b.rows): // The rest are out of range too.
+			return nil
 		}
 		b.Add(int64(pos))
+		next = pos + 1
 	}
+	return nil
 }
 
 // AddVectorBlobs is like AddVectors, but finds each vector as Iceberg Java does. Checks use it.
@@ -106,7 +122,7 @@ func AddVectorBlobs(storage iceio.IO, vectors []iceberg.DataFile, bitmaps ...*Bi
 	for i := 0; err == nil && i < len(vectors); i++ {
 		var vector *dv.RoaringPositionBitmap
 		if vector, err = ReadVectorBlob(in, size, vectors[i]); err == nil {
-			bitmaps[i].addAll(vector)
+			err = bitmaps[i].addAll(vector)
 		}
 	}
 	if err != nil {
