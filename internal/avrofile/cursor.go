@@ -8,6 +8,7 @@ import (
 var (
 	errNumber = errors.New("a number is truncated or out of range")
 	errLength = errors.New("a length exceeds its block")
+	errBlock  = errors.New("the items of an array do not have their declared size")
 	errFlag   = errors.New("invalid union branch")
 )
 
@@ -17,6 +18,8 @@ type Cursor struct {
 	data   []byte
 	offset int
 	err    error
+
+	blockEnd int // of the current block of an array, or 0 if the block does not declare its size
 }
 
 // NewCursor returns a Cursor at the start of data.
@@ -73,12 +76,17 @@ func (c *Cursor) Present() bool {
 }
 
 // Items starts the next block of an array and returns its number of items, or 0 at the end of the
-// array. Each item must take at least one byte.
+// array. Each item must take at least one byte, and must not contain an array.
 func (c *Cursor) Items() int {
+	// Other readers skip a block by its size, and would continue elsewhere.
+	if c.blockEnd != 0 && c.blockEnd != c.offset {
+		c.fail(errBlock)
+	}
+
 	n := c.Long()
-	if n < 0 { // The size of the block follows.
-		n = -n
-		c.length(c.Long())
+	if c.blockEnd = 0; n < 0 { // The size of the block follows.
+		size := c.length(c.Long())
+		n, c.blockEnd = -n, c.offset+size
 	}
 	return c.length(n)
 }
