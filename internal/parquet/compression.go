@@ -148,7 +148,7 @@ func decodeWithArrow(c Codec, dst, src []byte, size int) (out []byte, err error)
 	if _, err := io.ReadFull(r, out); err != nil {
 		return nil, err //nolint:wrapcheck // wrapped by the caller
 	}
-	if n, err := r.Read(make([]byte, 1)); n > 0 || !errors.Is(err, io.EOF) {
+	if n, err := io.ReadFull(r, make([]byte, 1)); n > 0 || !errors.Is(err, io.EOF) {
 		return nil, errors.Join(errors.New("data exceeds the uncompressed size in the page header"), err)
 	}
 	return out, nil

@@ -38,6 +38,20 @@ func TestDecode_MultipleZstdFrames(t *testing.T) {
 	assert.Equal(t, plain, out)
 }
 
+// PyArrow writes an empty dictionary for a column of nulls.
+func TestDecode_EmptyPage(t *testing.T) {
+	for _, codec := range []Codec{Zstd, Snappy, Gzip, Brotli, LZ4Raw} {
+		p := NewCodecPool(codec, 1)
+		body, err := p.Encode(codec, nil, nil)
+		require.NoError(t, err, codec)
+		_, err = p.Decode(codec, nil, body, 0)
+		require.NoError(t, err, codec)
+	}
+
+	_, err := NewCodecPool(Brotli, 1).Decode(Brotli, nil, []byte{6}, 0)
+	require.NoError(t, err)
+}
+
 // Entropy coding applies at every level, so random hexadecimal digits shrink to about half.
 func TestEncode_EntropyCodesLiterals(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(3, 4))
