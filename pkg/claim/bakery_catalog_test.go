@@ -38,6 +38,7 @@ type commit struct {
 
 // grant records that a writer on a node (zero-based) acquired the claim.
 type grant struct {
+	Ticket string
 	Writer string
 	Node   int
 	at     time.Time

@@ -3,6 +3,7 @@ package claim_test
 import (
 	"context"
 	"slices"
+	"strconv"
 	"testing"
 	"time"
 
@@ -138,7 +139,13 @@ func (s *workload) requireValidTrace(t *testing.T) {
 	}
 	s.catalog.mu.Lock()
 	defer s.catalog.mu.Unlock()
-	require.Positive(t, requireCommitsUnderClaim(t, s.catalog.commits, holdIntervals(histories)))
+
+	// A node that resumes in the middle of bakery.enter completes it. The lease has expired by then, so no
+	// writer receives that claim.
+	received := slices.DeleteFunc(holdIntervals(histories), func(h holdInterval) bool {
+		return !slices.ContainsFunc(s.catalog.grants, func(g grant) bool { return g.Ticket == strconv.FormatInt(h.ticket, 10) })
+	})
+	require.Positive(t, requireCommitsUnderClaim(t, s.catalog.commits, received))
 }
 
 // Writers run while some of their sessions are terminated. The traces must show one holder at a

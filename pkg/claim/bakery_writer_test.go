@@ -81,7 +81,7 @@ func (w *writer) claimAndCommit(ctx context.Context) error {
 
 // readAndCommit reads the table version, waits for a random time and commits.
 func (w *writer) readAndCommit(ctx context.Context, held *claim.Claim) error {
-	if err := w.catalog.recordGrant(ctx, grant{Writer: w.name, Node: w.node}); err != nil {
+	if err := w.catalog.recordGrant(ctx, grant{Ticket: held.Ticket(), Writer: w.name, Node: w.node}); err != nil {
 		return err
 	}
 	parent, err := w.catalog.read(ctx)
