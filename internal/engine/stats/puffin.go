@@ -7,11 +7,11 @@ import (
 	"strconv"
 	"strings"
 
-	"compactor/internal/parallel"
-
 	"github.com/apache/datasketches-go/theta"
 	"github.com/apache/iceberg-go/puffin"
 	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/parallel"
 )
 
 // Blob properties. Query planners read ndvProperty; only compactor reads typeProperty.
