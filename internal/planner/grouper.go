@@ -116,8 +116,8 @@ func (r *grouper) collectCandidates(skipped *Skips) ([]*Group, error) {
 		if reason == "" && keepsSpec && lacksSourceColumn(specs[e.Spec()].PartitionSpec, schema) {
 			reason = fmt.Sprintf("an upsert job still uses partition spec %d, whose source column was dropped; if the job has stopped, run compact with --stream-max-age 0s", e.Spec())
 		}
-		if reason == "" && selected && r.options.memorySkipReason(Group{Files: []snapshot.File{f}}) != "" {
-			reason = fmt.Sprintf("a row group and its deletes need more than the memory limit of %s; raise --memory", textfmt.Bytes(r.options.Memory))
+		if reason == "" && selected {
+			reason = r.options.fileMemorySkipReason(f)
 		}
 		if reason != "" {
 			if selected {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"math"
+	"math/bits"
 	"slices"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 
 	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/iceberg/sortorder"
+	"compactor/internal/textfmt"
 )
 
 // Values of Options.JobOrder.
@@ -191,6 +193,17 @@ func (o Options) memorySkipReason(g Group) string {
 		return ""
 	}
 	return fmt.Sprintf("needs %d bytes of memory, but the limit is %d; raise --memory", need, o.Memory)
+}
+
+// fileMemorySkipReason is like memorySkipReason for a single file. It rounds the need up to a power of two, so that
+// similar files share a reason.
+func (o Options) fileMemorySkipReason(f snapshot.File) string {
+	need := o.Reserved + MinMemory(Group{Files: []snapshot.File{f}})
+	if o.Memory == 0 || need <= o.Memory {
+		return ""
+	}
+	return fmt.Sprintf("a row group and its deletes need more than the memory limit of %s; raise --memory to %s",
+		textfmt.Bytes(o.Memory), textfmt.Bytes(int64(1)<<bits.Len64(uint64(need-1))))
 }
 
 // FilesPerBatch returns the number of manifest entries in a batch.

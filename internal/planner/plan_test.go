@@ -215,9 +215,8 @@ func TestPlan_SkipsFilesOverMemoryLimit(t *testing.T) {
 
 	require.Len(t, p.Groups, 1)
 	assert.Len(t, p.Groups[0].Files, 5)
-	require.Len(t, p.Skipped, 1)
-	assert.Equal(t, 2, p.Skipped[0].Files)
-	assert.Contains(t, p.Skipped[0].Reason, "more than the memory limit of 64")
+	require.Len(t, p.Skipped, 2)
+	assert.Regexp(t, "more than the memory limit of 64.* raise --memory to 256", p.Skipped[0].Reason)
 }
 
 func TestLargestRowGroup_IgnoresInvalidOffsets(t *testing.T) {
