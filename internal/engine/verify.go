@@ -19,6 +19,7 @@ import (
 	"compactor/internal/outcome"
 	"compactor/internal/parallel"
 	"compactor/internal/planner"
+	"compactor/internal/tableio"
 )
 
 // auditor opens the files of a table with package audit.
@@ -43,32 +44,23 @@ func (r *Rewriter) newAuditor(ctx context.Context, src datafile.Source) (auditor
 }
 
 // open calls use with a data or equality delete file and its entry. The error names the file.
-func (a auditor) open(f snapshot.File, use func(*audit.File, audit.Entry) error) (err error) {
-	defer func() {
-		if err != nil {
-			err = fmt.Errorf("%s: %w", f.Data.FilePath(), err)
-		}
-	}()
-
-	in, err := a.storage.Open(f.Data.FilePath())
-	if err != nil {
-		return err //nolint:wrapcheck // Wrapped above.
-	}
-	defer func() { err = errors.Join(err, in.Close()) }()
-	size, err := in.Seek(0, io.SeekEnd)
-	if err != nil {
-		return fmt.Errorf("find end of file: %w", err)
-	}
-	file, err := audit.Open(in, size, a.opts)
-	if err != nil {
-		return err
-	}
-
+func (a auditor) open(f snapshot.File, use func(*audit.File, audit.Entry) error) error {
 	e := audit.Entry{File: f.Data, FirstRowID: f.FirstRowID, Sequence: f.SequenceNumber}
 	if f.Data.ContentType() == iceberg.EntryContentData {
 		e.Spec = a.tbl.Metadata().PartitionSpecByID(int(f.Data.SpecID()))
 	}
-	return use(file, e)
+
+	err := tableio.WithFile(a.storage, f.Data.FilePath(), func(in io.ReaderAt, size int64) error {
+		file, err := audit.Open(in, size, a.opts)
+		if err != nil {
+			return err
+		}
+		return use(file, e)
+	})
+	if err != nil {
+		return fmt.Errorf("%s: %w", f.Data.FilePath(), err)
+	}
+	return nil
 }
 
 // Verify reads the inputs and outputs of each result with package audit. It compares a checksum of all

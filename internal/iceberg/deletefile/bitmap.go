@@ -111,20 +111,19 @@ func (b *Bitmap) addAll(vector *dv.RoaringPositionBitmap) (err error) {
 }
 
 // AddVectorBlobs is like AddVectors, but finds each vector as Iceberg Java does. Checks use it.
-func AddVectorBlobs(storage iceio.IO, vectors []iceberg.DataFile, bitmaps ...*Bitmap) (err error) {
-	in, err := storage.Open(vectors[0].FilePath())
-	if err != nil {
-		return fmt.Errorf("read deletion vector: %w", err)
-	}
-	defer func() { err = errors.Join(err, in.Close()) }()
-
-	size, err := in.Seek(0, io.SeekEnd)
-	for i := 0; err == nil && i < len(vectors); i++ {
-		var vector *dv.RoaringPositionBitmap
-		if vector, err = ReadVectorBlob(in, size, vectors[i]); err == nil {
-			err = bitmaps[i].addAll(vector)
+func AddVectorBlobs(storage iceio.IO, vectors []iceberg.DataFile, bitmaps ...*Bitmap) error {
+	err := tableio.WithFile(storage, vectors[0].FilePath(), func(in io.ReaderAt, size int64) error {
+		for i, df := range vectors {
+			vector, err := ReadVectorBlob(in, size, df)
+			if err == nil {
+				err = bitmaps[i].addAll(vector)
+			}
+			if err != nil {
+				return err
+			}
 		}
-	}
+		return nil
+	})
 	if err != nil {
 		return fmt.Errorf("read deletion vector %s: %w", vectors[0].FilePath(), err)
 	}

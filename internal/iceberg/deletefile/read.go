@@ -3,7 +3,6 @@ package deletefile
 import (
 	"context"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"io"
 
@@ -15,6 +14,7 @@ import (
 	"compactor/internal/parquet/column"
 	"compactor/internal/parquet/schema"
 	"compactor/internal/parquet/splice"
+	"compactor/internal/tableio"
 )
 
 // FilePathFieldID is the reserved field ID of file_path in position delete files.
@@ -87,15 +87,7 @@ func ScanPositions(ctx context.Context, storage iceio.IO, path string, visit fun
 
 // withFile calls read with an open position delete file. The error names the file.
 func withFile(storage iceio.IO, path string, read func(in io.ReaderAt, size int64) error) error {
-	in, err := storage.Open(path)
-	if err == nil {
-		var size int64
-		if size, err = in.Seek(0, io.SeekEnd); err == nil {
-			err = read(in, size)
-		}
-		err = errors.Join(err, in.Close())
-	}
-	if err != nil {
+	if err := tableio.WithFile(storage, path, read); err != nil {
 		return fmt.Errorf("read position deletes %w", parquet.InFile(path, err))
 	}
 	return nil
