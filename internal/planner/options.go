@@ -186,10 +186,16 @@ func (o Options) isOversized(df iceberg.DataFile) bool {
 	return df.FileSizeBytes() > o.MaxFileSize && df.Count() > 1
 }
 
+// memoryNeed returns the smallest limit, in bytes, with which g can be rewritten, and whether o allows that.
+func (o Options) memoryNeed(g Group) (need int64, fits bool) {
+	need = o.Reserved + MinMemory(g)
+	return need, o.Memory == 0 || need <= o.Memory
+}
+
 // memorySkipReason returns a reason if g does not fit in memory, or "".
 func (o Options) memorySkipReason(g Group) string {
-	need := o.Reserved + MinMemory(g)
-	if o.Memory == 0 || need <= o.Memory {
+	need, fits := o.memoryNeed(g)
+	if fits {
 		return ""
 	}
 	return fmt.Sprintf("needs %d bytes of memory, but the limit is %d; raise --memory", need, o.Memory)
@@ -198,8 +204,8 @@ func (o Options) memorySkipReason(g Group) string {
 // fileMemorySkipReason is like memorySkipReason for a single file. It rounds the need up to a power of two, so that
 // similar files share a reason.
 func (o Options) fileMemorySkipReason(f snapshot.File) string {
-	need := o.Reserved + MinMemory(Group{Files: []snapshot.File{f}})
-	if o.Memory == 0 || need <= o.Memory {
+	need, fits := o.memoryNeed(Group{Files: []snapshot.File{f}})
+	if fits {
 		return ""
 	}
 	return fmt.Sprintf("a row group and its deletes need more than the memory limit of %s; raise --memory to %s",
