@@ -1,6 +1,6 @@
 // Package shredding converts the columns of a variant from one shredding to another.
 //
-// A writer may store the frequent parts of a variant in typed columns, and may choose them anew for each
+// A writer may store the frequent parts of a variant in typed columns, which can differ from file to
 // file (VariantShredding.md in parquet-format). An output has one shredding, so the values of other inputs
 // are assembled and shredded again. A value keeps its exact type: it moves to a typed column only if that
 // has the same type.

@@ -76,9 +76,7 @@ func TestSpark_DeletionVectorsAndRowLineage(t *testing.T) {
 	h.maintain("t", []reader{duckDBReader, sparkReader, lineage}, "id = 100", "id BETWEEN 4 AND 6")
 }
 
-// Spark and DuckDB find the same rows and row IDs after a server-side copy. The test covers page
-// indexes and Bloom filters at new offsets, columns that were renamed, dropped or added in first
-// position, and a separate read task for each row group.
+// Spark 4.1 reads and writes its variant and geometry tables after maintenance.
 func TestSpark_VariantsAndGeometries(t *testing.T) {
 	if !testenv.IsLatestSpark() {
 		t.Skip("needs INTEROP_SPARK=latest")
@@ -111,6 +109,9 @@ func TestSpark_VariantsAndGeometries(t *testing.T) {
 	}
 }
 
+// Spark and DuckDB find the same rows and row IDs after a server-side copy. The test covers page
+// indexes and Bloom filters at new offsets, columns that were renamed, dropped or added in first
+// position, and a separate read task for each row group.
 func TestSpark_CopiedRowGroups(t *testing.T) {
 	t.Setenv("COMPACTOR_DEFAULTS_COMPACT_SERVER_SIDE_COPY", "always")
 	h := newHarness(t)

@@ -100,7 +100,7 @@ func TestCompact_ConcurrentUpserts(t *testing.T) {
 	}
 }
 
-// The splice engine applies equality deletes on edge-case keys, including null. Each key keeps its
+// A compaction applies equality deletes on edge-case keys, including null. Each key keeps its
 // latest row, and filters find that row.
 func TestUpserts_EdgeCaseKeys(t *testing.T) {
 	for kind, keys := range map[string][]string{
