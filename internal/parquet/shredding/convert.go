@@ -1,6 +1,7 @@
 package shredding
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/apache/arrow-go/v18/parquet/variant"
@@ -264,7 +265,8 @@ func (w writer) addObject(g *group, v *variant.Value, rep int) ([]byte, error) {
 	var others *variant.Builder
 	var fields []variant.FieldEntry
 	shredded := make(map[string]*variant.Value, len(g.fields))
-	for name, value := range v.Value().(variant.ObjectValue).Values() {
+	object := v.Value().(variant.ObjectValue)
+	for name, value := range object.Values() {
 		if g.field(name) != nil {
 			shredded[name] = &value
 			continue
@@ -277,6 +279,11 @@ func (w writer) addObject(g *group, v *variant.Value, rep int) ([]byte, error) {
 		if err := others.UnsafeAppendEncoded(value.Bytes()); err != nil {
 			return nil, err
 		}
+	}
+
+	// The iterator stops without an error at a field ID that the metadata lacks.
+	if len(shredded)+len(fields) != int(object.NumElements()) {
+		return nil, errors.New("an object has an unknown or repeated field")
 	}
 
 	for _, field := range g.fields {
