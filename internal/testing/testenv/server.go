@@ -93,8 +93,12 @@ func (s *server) stopWith(stop func(*process)) {
 	}
 }
 
-// destroy kills the server, releases its ports and removes its data.
+// destroy stops the server at once, releases its ports and removes its data.
 func (s *server) destroy() {
+	// A killed PostgreSQL server leaks its shared memory, until the machine cannot start another.
+	if signal := s.spec.DeathSignal; signal != syscall.SIGKILL {
+		s.stopWith(func(p *process) { p.stop(signal, 2*time.Second) })
+	}
 	s.stopWith((*process).kill)
 	s.ports.release()
 	_ = os.RemoveAll(s.dir) // removeStaleDirs removes any leftovers later.
