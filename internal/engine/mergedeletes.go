@@ -24,8 +24,12 @@ import (
 	"compactor/internal/tableio"
 )
 
-// maxMergeBytes is how many bytes of position deletes are merged in one change.
-const maxMergeBytes = 256 << 20
+const (
+	// maxMergeBytes is how many bytes of position deletes are merged in one change.
+	maxMergeBytes = 256 << 20
+	// vectorWriters is the number of deletion vectors of a partition that are written concurrently.
+	vectorWriters = 8
+)
 
 // DeleteRewrite is a change to delete files only. It preserves the set of deleted rows.
 type DeleteRewrite struct {
@@ -248,14 +252,19 @@ func (m *deleteMerger) verify(ctx context.Context, s *planner.PartitionDeletes, 
 	return nil
 }
 
-// write puts the rows into as few files as the format version and the table's properties allow.
+// write writes the rows in the files that the format version and the table's properties call for.
 func (m *deleteMerger) write(ctx context.Context, s *planner.PartitionDeletes, rows deletefile.Positions) ([]iceberg.DataFile, error) {
 	paths := slices.Sorted(maps.Keys(rows))
 	switch {
 	case len(paths) == 0:
 		return nil, nil
 	case m.tbl.Metadata().Version() >= 3:
-		return m.writeVectors(ctx, s, rows, paths)
+		vectors := make([]iceberg.DataFile, len(paths))
+		err := parallel.ForEach(ctx, vectorWriters, paths, func(ctx context.Context, i int, path string) (err error) {
+			vectors[i], err = m.writeVector(ctx, s, path, rows[path])
+			return err
+		})
+		return vectors, err
 	case !property.HasFileGranularity(m.tbl):
 		df, err := m.writeParquet(ctx, s, rows, paths)
 		return []iceberg.DataFile{df}, err
@@ -275,31 +284,29 @@ func (m *deleteMerger) write(ctx context.Context, s *planner.PartitionDeletes, r
 // newPath returns a unique path in the table's data directory.
 func (m *deleteMerger) newPath(name string) string { return dataPath(m.tbl, uuid.NewString()+name) }
 
-func (m *deleteMerger) writeVectors(ctx context.Context, s *planner.PartitionDeletes, rows deletefile.Positions, paths []string) ([]iceberg.DataFile, error) {
+// writeVector writes the deletion vector of a data file to a Puffin file of its own. Once another engine
+// had replaced one vector of a shared file, Iceberg Java's incremental cleanup would delete all of them.
+func (m *deleteMerger) writeVector(ctx context.Context, s *planner.PartitionDeletes, path string, positions []int64) (iceberg.DataFile, error) {
 	w := dv.NewDVWriter(m.storage, func(int32) *iceberg.PartitionSpec { return &s.Spec })
-	partition := s.Data[0].File.Partition()
-	for _, path := range paths {
-		if err := w.Add(path, rows[path], int32(s.Spec.ID()), partition); err != nil {
-			return nil, fmt.Errorf("add deletion vector of %s: %w", path, err)
-		}
+	if err := w.Add(path, positions, int32(s.Spec.ID()), s.Data[0].File.Partition()); err != nil {
+		return nil, fmt.Errorf("add deletion vector of %s: %w", path, err)
 	}
 
 	location := m.newPath("-deletes.puffin")
 	vectors, err := w.Flush(ctx, location)
 	if err != nil {
-		return nil, fmt.Errorf("write deletion vectors %s: %w", location, err)
+		return nil, fmt.Errorf("write deletion vector %s: %w", location, err)
+	}
+	if len(vectors) != 1 {
+		return nil, fmt.Errorf("%w: the new deletion vector of %s is empty", outcome.ErrIntegrity, path)
 	}
 
-	var out []iceberg.DataFile
-	for _, v := range vectors {
-		b, err := m.newFileBuilder(s, location, iceberg.PuffinFile, v.Count(), v.FileSizeBytes())
-		if err != nil {
-			return nil, err
-		}
-		out = append(out, b.ReferencedDataFile(*v.ReferencedDataFile()).ContentOffset(*v.ContentOffset()).
-			ContentSizeInBytes(*v.ContentSizeInBytes()).Build())
+	v := vectors[0]
+	b, err := m.newFileBuilder(s, location, iceberg.PuffinFile, v.Count(), v.FileSizeBytes())
+	if err != nil {
+		return nil, err
 	}
-	return out, nil
+	return b.ReferencedDataFile(path).ContentOffset(*v.ContentOffset()).ContentSizeInBytes(*v.ContentSizeInBytes()).Build(), nil
 }
 
 // newFileBuilder starts the manifest entry for a delete file of the partition.

@@ -203,7 +203,7 @@ func TestRewriteDeletes_ConvertsToVectors(t *testing.T) {
 
 	assert.Len(t, d.Merged, 7)
 	require.Len(t, d.Added, 6)
-	assert.Len(t, d.created, 1, "all in one Puffin file")
+	assert.Len(t, d.created, 6, "each in its own Puffin file")
 	_, deletes := e.Files()
 	require.Len(t, deletes, 6)
 	for _, v := range deletes {

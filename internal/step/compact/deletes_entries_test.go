@@ -36,9 +36,7 @@ func TestCommit_MarksPuffinFileDeletedWithLastVector(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f := steptest.New(t, steptest.Options{})
 			tabletest.AppendFilesInOneCommit(t, f.CreateTable(f.Ident, steptest.WithProps(table.PropertyFormatVersion, "3")), 2, 10)
-			f.DeleteKeys(9, 2)
-			_, err := f.Compact(steptest.ConvertOptions())
-			require.NoError(t, err)
+			tabletest.DeleteWhere(t, f.Load(), iceberg.IsIn[int64](iceberg.Reference("id"), 9, 10))
 			vectors := currentPlan(f).Snapshot.Deletes.All
 			shared := vectors[0].Path()
 			require.Equal(t, shared, vectors[1].Path())
@@ -49,7 +47,7 @@ func TestCommit_MarksPuffinFileDeletedWithLastVector(t *testing.T) {
 			require.Contains(t, live, shared)
 			require.NotContains(t, deleted, shared)
 
-			_, err = f.Compact(compact.Options{Plan: planner.Options{RewriteAll: true}})
+			_, err := f.Compact(compact.Options{Plan: planner.Options{RewriteAll: true}})
 			require.NoError(t, err)
 			live, deleted = f.PathsByStatus()
 			require.NotContains(t, live, shared)

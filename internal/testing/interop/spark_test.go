@@ -5,6 +5,7 @@ package interop
 import (
 	"fmt"
 	"io/fs"
+	"slices"
 	"strings"
 	"testing"
 
@@ -158,40 +159,46 @@ func TestSpark_SortedTable(t *testing.T) {
 	assert.Equal(t, map[int]int64{3: 2400, 5: 1143}, tasks[0].File.NaNValueCounts())
 }
 
-// The second conversion replaces one of the two vectors in the first conversion's Puffin file.
-func TestSpark_ExpirationKeepsSharedPuffinFile(t *testing.T) {
+// Iceberg Java's expiration deletes a Puffin file as soon as one of its vectors is marked as deleted.
+func TestSpark_ExpirationKeepsLiveVectors(t *testing.T) {
 	h := newHarness(t)
-	h.spark("t", "CREATE TABLE {t} (id BIGINT, s STRING) USING iceberg TBLPROPERTIES ('format-version'='3')")
-	for i := range 2 {
+	h.spark("t", "CREATE TABLE {t} (id BIGINT, s STRING) USING iceberg TBLPROPERTIES ('format-version'='3', 'write.delete.mode'='merge-on-read')")
+	for i := range 4 {
 		h.spark("t", fmt.Sprintf("INSERT INTO {t} SELECT id, 's' FROM range(%d, %d, 1, 1)", 10*i, 10*i+10))
 	}
 	compact := func(args ...string) {
 		code, _, log := h.compactor("t", "compact", args...)
 		require.Zero(t, code, log)
 	}
+	convert := func(firstKey, keys int) {
+		tbl := h.load("t")
+		tabletest.CommitEqualityDelete(t, tbl, tabletest.WriteFile(t, tbl, tabletest.SequentialRows(firstKey, keys)))
+		compact("--rewrite-deletes", "--min-file-size", "1")
+	}
 	expireAfterInsert := func() {
 		h.spark("t", "REFRESH TABLE {t}", "INSERT INTO {t} VALUES (100, 'new')")
 		h.run(spark, fmt.Sprintf(expireInJava, h.table("t")))
 	}
 
-	for _, keys := range []string{tabletest.SequentialRows(9, 2), tabletest.SequentialRows(0, 1)} {
-		tbl := h.load("t")
-		tabletest.CommitEqualityDelete(t, tbl, tabletest.WriteFile(t, tbl, keys))
-		compact("--rewrite-deletes", "--min-file-size", "1")
-	}
+	// compactor replaces one of two vectors in Spark's Puffin file, and Spark one of two that compactor wrote together.
+	h.spark("t", "DELETE FROM {t} WHERE id IN (9, 10)")
+	require.Len(t, slices.Compact(tabletest.DeleteFilePaths(t, h.load("t"))), 1)
+	convert(0, 1)
+	convert(29, 2)
+	h.spark("t", "REFRESH TABLE {t}", "DELETE FROM {t} WHERE id = 20")
 	puffinFiles := tabletest.DeleteFilePaths(t, h.load("t"))
 	expireAfterInsert()
 	h.requireIntact("t")
 	rows, err := sparkReader.rows(t, h.table("t"), "")
 	require.NoError(t, err)
-	require.Len(t, rows, 20-3+1)
+	require.Len(t, rows, 40-6+1)
 
 	// Java still finds the files once their last vectors are gone.
 	compact("--rewrite-all")
 	expireAfterInsert()
 	storage, err := h.load("t").FS(t.Context())
 	require.NoError(t, err)
-	require.Len(t, puffinFiles, 2)
+	require.Len(t, puffinFiles, 4)
 	for _, path := range puffinFiles {
 		_, err := storage.Open(path)
 		require.ErrorIs(t, err, fs.ErrNotExist)
