@@ -97,6 +97,16 @@ func TestConvert_RejectsObjectsThatWouldLoseFields(t *testing.T) {
 	}
 }
 
+// toJSON returns an encoded variant as JSON, or "" if it is invalid.
+func toJSON(metadata, value []byte) string {
+	defer func() { _ = recover() }() // arrow-go panics on a decimal whose scale is out of range.
+	parsed, err := variant.New(metadata, value)
+	if err != nil {
+		return ""
+	}
+	return parsed.String()
+}
+
 // A valid variant is unchanged by shredding and assembling it. An invalid one must not cause a panic.
 func FuzzConvert(f *testing.F) {
 	for _, text := range []string{
@@ -115,13 +125,9 @@ func FuzzConvert(f *testing.F) {
 			err = Convert(shredded, assembled, nil)
 		}
 
-		before, invalid := variant.New(metadata, value)
-		if invalid != nil {
-			return
+		if before := toJSON(metadata, value); before != "" {
+			require.NoError(t, err)
+			require.Equal(t, before, toJSON(assembled.Vectors[0].Entry(0).Value, assembled.Vectors[1].Entry(0).Value))
 		}
-		require.NoError(t, err)
-		after, err := variant.New(assembled.Vectors[0].Entry(0).Value, assembled.Vectors[1].Entry(0).Value)
-		require.NoError(t, err)
-		require.Equal(t, before.String(), after.String())
 	})
 }
