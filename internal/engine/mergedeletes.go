@@ -284,39 +284,13 @@ func (m *deleteMerger) write(ctx context.Context, s *planner.PartitionDeletes, r
 // newPath returns a unique path in the table's data directory.
 func (m *deleteMerger) newPath(name string) string { return dataPath(m.tbl, uuid.NewString()+name) }
 
-// writeVector writes the deletion vector of a data file to a Puffin file of its own. Once another engine
-// had replaced one vector of a shared file, Iceberg Java's incremental cleanup would delete all of them.
+// writeVector writes the deletion vector of one data file.
 func (m *deleteMerger) writeVector(ctx context.Context, s *planner.PartitionDeletes, path string, positions []int64) (iceberg.DataFile, error) {
-	w := dv.NewDVWriter(m.storage, func(int32) *iceberg.PartitionSpec { return &s.Spec })
-	if err := w.Add(path, positions, int32(s.Spec.ID()), s.Data[0].File.Partition()); err != nil {
-		return nil, fmt.Errorf("add deletion vector of %s: %w", path, err)
+	vector := deletefile.Vector{DataPath: path, Deleted: dv.NewRoaringPositionBitmap(), Neighbor: s.Data[0].File}
+	for _, pos := range positions {
+		vector.Deleted.Set(uint64(pos))
 	}
-
-	location := m.newPath("-deletes.puffin")
-	vectors, err := w.Flush(ctx, location)
-	if err != nil {
-		return nil, fmt.Errorf("write deletion vector %s: %w", location, err)
-	}
-	if len(vectors) != 1 {
-		return nil, fmt.Errorf("%w: the new deletion vector of %s is empty", outcome.ErrIntegrity, path)
-	}
-
-	v := vectors[0]
-	b, err := m.newFileBuilder(s, location, iceberg.PuffinFile, v.Count(), v.FileSizeBytes())
-	if err != nil {
-		return nil, err
-	}
-	return b.ReferencedDataFile(path).ContentOffset(*v.ContentOffset()).ContentSizeInBytes(*v.ContentSizeInBytes()).Build(), nil
-}
-
-// newFileBuilder starts the manifest entry for a delete file of the partition.
-func (m *deleteMerger) newFileBuilder(s *planner.PartitionDeletes, path string, format iceberg.FileFormat, count, size int64) (*iceberg.DataFileBuilder, error) {
-	b, err := iceberg.NewDataFileBuilder(s.Spec, iceberg.EntryContentPosDeletes, path, format, s.Data[0].File.Partition(),
-		nil, nil, count, size)
-	if err != nil {
-		return nil, fmt.Errorf("describe delete file %s: %w", path, err)
-	}
-	return b, nil
+	return vector.Write(ctx, m.storage, m.newPath("-deletes.puffin"))
 }
 
 // writeParquet writes one position delete file for paths, sorted by path and position as the
@@ -336,9 +310,10 @@ func (m *deleteMerger) writeParquet(ctx context.Context, s *planner.PartitionDel
 		return nil, fmt.Errorf("write position deletes %s: %w", location, err)
 	}
 
-	b, err := m.newFileBuilder(s, location, iceberg.ParquetFile, count, int64(len(raw)))
+	b, err := iceberg.NewDataFileBuilder(s.Spec, iceberg.EntryContentPosDeletes, location, iceberg.ParquetFile,
+		s.Data[0].File.Partition(), nil, nil, count, int64(len(raw)))
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("describe delete file %s: %w", location, err)
 	}
 	if len(paths) == 1 {
 		b.ReferencedDataFile(paths[0])

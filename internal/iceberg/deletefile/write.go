@@ -4,9 +4,13 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
+	"fmt"
 
 	"github.com/apache/iceberg-go"
+	iceio "github.com/apache/iceberg-go/io"
+	"github.com/apache/iceberg-go/table/dv"
 
+	"compactor/internal/outcome"
 	"compactor/internal/parquet/column"
 	"compactor/internal/parquet/schema"
 	"compactor/internal/parquet/splice"
@@ -61,3 +65,37 @@ func EncodePositions(ctx context.Context, rows Positions, paths []string, o spli
 	metrics, err := writer.Close(ctx)
 	return out.Bytes(), metrics.Rows, err
 }
+
+// Vector is a deletion vector that has not been written yet.
+type Vector struct {
+	DataPath string // the data file whose rows it deletes
+	Deleted  *dv.RoaringPositionBitmap
+	Neighbor iceberg.DataFile // any file with the data file's partition spec and partition
+}
+
+// Write writes the vector to a new Puffin file at location, and returns its manifest entry.
+//
+// Vectors never share a file. Once another engine had replaced one vector of a shared file, Iceberg Java's
+// incremental cleanup would delete all of them.
+func (v Vector) Write(ctx context.Context, storage iceio.WriteFileIO, location string) (iceberg.DataFile, error) {
+	w := dv.NewDVWriter(storage, func(int32) *iceberg.PartitionSpec { return iceberg.UnpartitionedSpec })
+	w.Load(v.DataPath, v.Deleted, 0, nil)
+	written, err := w.Flush(ctx, location)
+	if err != nil {
+		return nil, fmt.Errorf("write deletion vector %s: %w", location, err)
+	}
+	if len(written) != 1 || written[0].Count() != v.Deleted.Cardinality() {
+		return nil, fmt.Errorf("%w: deletion vector %s does not have the positions that were written", outcome.ErrIntegrity, location)
+	}
+	return partitionedVector{written[0], v.Neighbor}, nil
+}
+
+// partitionedVector is a new deletion vector in the partition of another file.
+type partitionedVector struct {
+	iceberg.DataFile
+
+	neighbor iceberg.DataFile
+}
+
+func (v partitionedVector) SpecID() int32          { return v.neighbor.SpecID() }
+func (v partitionedVector) Partition() map[int]any { return v.neighbor.Partition() }

@@ -9,6 +9,7 @@ import (
 	"github.com/apache/iceberg-go/table/dv"
 	"github.com/google/uuid"
 
+	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/tableio"
 )
@@ -57,29 +58,14 @@ func writeUnion(ctx context.Context, storage icebergio.WriteFileIO, location str
 	}
 
 	newest := group[len(group)-1]
-	w := dv.NewDVWriter(storage, func(int32) *iceberg.PartitionSpec { return iceberg.UnpartitionedSpec })
-	w.Load(newest.target, union, 0, nil)
-	written, err := w.Flush(ctx, location)
+	written, err := deletefile.Vector{DataPath: newest.target, Deleted: union, Neighbor: newest.file}.Write(ctx, storage, location)
 	if err != nil {
-		return nil, fmt.Errorf("write %s: %w", location, err)
-	}
-	if len(written) != 1 || written[0].Count() != union.Cardinality() {
-		return nil, errMismatch
+		return nil, err
 	}
 
 	// Reading verifies the checksum and the cardinality.
-	if _, err := dv.ReadDV(storage, written[0]); err != nil {
+	if _, err := dv.ReadDV(storage, written); err != nil {
 		return nil, fmt.Errorf("read back %s: %w", location, err)
 	}
-	return mergedVector{written[0], newest.file}, nil
+	return written, nil
 }
-
-// mergedVector is a new deletion vector in the partition of its input.
-type mergedVector struct {
-	iceberg.DataFile
-
-	input iceberg.DataFile
-}
-
-func (v mergedVector) SpecID() int32          { return v.input.SpecID() }
-func (v mergedVector) Partition() map[int]any { return v.input.Partition() }
