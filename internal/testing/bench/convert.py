@@ -8,6 +8,7 @@ import shutil
 import statistics
 import tempfile
 import time
+from pathlib import Path
 
 import spark
 import tables
@@ -51,6 +52,10 @@ def create(source, version, keys, scratch):
 
 def compact(original, flags, scratch):
     """Runs compactor on a copy of a catalog. Returns the measurements, the step's report and the new metadata file."""
+    # compactor skips a table whose catalog entry is older than its metadata files. Spark's names start with a v.
+    for earlier_run in Path(tables.local_path(tables.metadata_file(original))).parent.glob("[0-9]*.metadata.json"):
+        earlier_run.unlink()
+
     catalog = shutil.copy(original, f"{scratch}/copy.db")
     binary = os.path.abspath(os.environ["TPCH_COMPACTOR"])
     result, report = tools.measure([binary, "compact", "--catalog-uri", f"sqlite:///{catalog}", "--output", "json", *flags, "db.t"], scratch)
@@ -77,10 +82,8 @@ def compare(version, scratch):
         expected = db.execute(QUERY.format(f"lineitem WHERE NOT ({DELETED})")).fetchall()[0]
 
     table, catalog_file = create(source, version, keys, scratch), f"{scratch}/input.db"
-    catalog = tables.open_catalog(catalog_file)
-    catalog.create_namespace("db")
-    catalog.register_table("db.t", spark.metadata_file(table))
     tpch.print_row(f"v{version}", "(input)", "", "", "", "", query(table, expected))
+    tables.create_catalog(catalog_file, spark.metadata_file(table))
 
     baseline = None
     for title, flags in {"Rewrite": [], "Convert": CONVERT, "Convert, `--verify`": [*CONVERT, "--verify"]}.items():

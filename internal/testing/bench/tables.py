@@ -76,10 +76,9 @@ class Input:
     """A cached input table. The constructor generates it if necessary."""
 
     def __init__(self, name):
-        # A table with position deletes is a later version of the table without them.
-        self.directory = ROOT / name.removesuffix("-deletes")
+        self.directory = ROOT / name
         if not (ROOT / f"{name}.json").exists():
-            generate(self.directory.name)
+            generate(name)
 
         self.catalog = ROOT / f"{name}.db"
         self.fingerprint = json.loads((ROOT / f"{name}.json").read_text())
@@ -90,7 +89,6 @@ class Input:
 def generate(name):
     print(f"generating {ROOT / name}", file=sys.stderr)
     (ROOT / f"{name}.json").unlink(missing_ok=True)
-    (ROOT / f"{name}-deletes.json").unlink(missing_ok=True)
     shutil.rmtree(ROOT / name, ignore_errors=True)
     (ROOT / name).mkdir(parents=True)
 
@@ -102,9 +100,9 @@ def generate(name):
                 write_with_pyiceberg(db, name, "FROM lineitem", 30_000, partition_by_year="l_shipdate")
             case "tiny":
                 write_with_pyiceberg(db, name, f"FROM lineitem LIMIT {round(3_000_000 * SCALE)}", 1_500)
-            case "spark":
+            case "spark" | "spark-deletes":
                 write_with_spark(db, name, save(split(db, "FROM lineitem", 11_000), scratch), "l_partkey % 50 = 0")
-            case "nested":
+            case "nested" | "nested-deletes":
                 write_with_spark(db, name, save(split(db, NESTED, 750), scratch), "c_custkey % 50 = 0")
             case "upserts":
                 write_upserts(db, name, scratch)
@@ -138,11 +136,17 @@ def save(parts, directory):
     return paths
 
 
-def publish(name, metadata, expected):
-    (ROOT / f"{name}.db").unlink(missing_ok=True)
-    catalog = open_catalog(ROOT / f"{name}.db")
+def create_catalog(file, metadata):
+    """Creates a SQLite catalog with the table db.t, which no longer belongs to Spark's Hadoop catalog."""
+    Path(local_path(metadata)).with_name("version-hint.text").unlink(missing_ok=True)
+    Path(file).unlink(missing_ok=True)
+    catalog = open_catalog(file)
     catalog.create_namespace("db")
     catalog.register_table("db.t", metadata)
+
+
+def publish(name, metadata, expected):
+    create_catalog(ROOT / f"{name}.db", metadata)
     (ROOT / f"{name}.json").write_text(json.dumps(expected))
 
 
@@ -162,12 +166,13 @@ def write_with_pyiceberg(db, name, query, rows_per_file, partition_by_year=None)
 
 
 def write_with_spark(db, name, sources, deleted):
+    """Writes a table. If its name ends in -deletes, it then deletes the rows that match the condition deleted."""
     table, query = spark.new_catalog(ROOT / name) + ".db.t", f"FROM read_parquet({sources})"
     spark.create(table, sources)
+    if name.endswith("-deletes"):
+        spark.delete(table, deleted)
+        query += f" WHERE NOT ({deleted})"
     publish(name, spark.metadata_file(table), fingerprint(db, query))
-
-    spark.delete(table, deleted)
-    publish(name + "-deletes", spark.metadata_file(table), fingerprint(db, f"{query} WHERE NOT ({deleted})"))
 
 
 def write_upserts(db, name, scratch):
