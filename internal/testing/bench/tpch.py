@@ -30,7 +30,7 @@ JOBS = {
     "deletes": Job("Spark's files, 2% deleted", "spark-deletes", 1),
     "sort": Job("PyIceberg's files, sorted", "pyiceberg", 1.3, ("l_shipdate",)),
     "cluster": Job("PyIceberg's files, clustered", "pyiceberg", 1, ("l_shipdate", "l_partkey")),
-    "evolve": Job("PyIceberg's files, partitioned by year", "evolved", 1),
+    "evolve": Job("PyIceberg's files, partitioned", "evolved", 1),
     "verify": Job("PyIceberg's files, `--verify`", "pyiceberg", 0.7, flags=("--verify",)),
     "upserts": Job("Flink-style upserts", "upserts", 1),
     "nested": Job("Nested", "nested", 1.5),
