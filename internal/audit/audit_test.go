@@ -14,6 +14,9 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
+	"github.com/parquet-go/parquet-go/deprecated"
+	"github.com/parquet-go/parquet-go/encoding/thrift"
+	"github.com/parquet-go/parquet-go/format"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -168,4 +171,25 @@ func FuzzCheck(f *testing.F) {
 			require.Equal(t, checked, added)
 		}
 	})
+}
+
+// Some writers record only converted types.
+func TestShreddedType_ReadsConvertedTypes(t *testing.T) {
+	for converted, c := range map[deprecated.ConvertedType]struct {
+		physical format.Type
+		want     int
+	}{
+		deprecated.UTF8: {format.ByteArray, variantString}, deprecated.Date: {format.Int32, variantDate},
+		deprecated.Int8: {format.Int32, variantInt8}, deprecated.Int16: {format.Int32, variantInt16}, deprecated.Int64: {format.Int64, variantInt64},
+		deprecated.TimeMicros: {format.Int64, variantTime}, deprecated.TimestampMicros: {format.Int64, variantTimestamp},
+		deprecated.Decimal: {format.Int32, variantDecimal4},
+	} {
+		var f File
+		f.footer.Schema = []element{{Children: 1}, {Type: thrift.New(c.physical), Converted: thrift.New(converted)}}
+		require.NoError(t, f.buildTree())
+
+		id, known := shreddedType(f.leaves[0])
+		assert.True(t, known)
+		assert.Equal(t, c.want, id, "converted type %d", converted)
+	}
 }

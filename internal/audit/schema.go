@@ -5,7 +5,6 @@ import (
 	"strings"
 
 	"github.com/apache/iceberg-go"
-	"github.com/parquet-go/parquet-go/deprecated"
 	"github.com/parquet-go/parquet-go/format"
 )
 
@@ -47,6 +46,7 @@ func (f *File) addChildren(parent *node, elements []element, depth int) (_ []ele
 			return nil, corruptf("invalid schema")
 		}
 		n := &node{element: &elements[0], def: parent.def, rep: parent.rep, leaf: len(f.leaves)}
+		n.completeLogicalType()
 		n.path, elements = strings.TrimPrefix(parent.path+"."+n.Name, "."), elements[1:]
 		if n.Repetition != format.Required {
 			n.def++
@@ -104,13 +104,12 @@ func (n *node) listElement() *node {
 
 func (n *node) isList() bool {
 	_, annotated := n.Logical.Value.(*format.ListType)
-	return (annotated || n.Converted.Valid && n.Converted.V == deprecated.List) && n.repeatedChild() != nil
+	return annotated && n.repeatedChild() != nil
 }
 
 func (n *node) isMap() bool {
 	_, annotated := n.Logical.Value.(*format.MapType)
-	converted := n.Converted.Valid && (n.Converted.V == deprecated.Map || n.Converted.V == deprecated.MapKeyValue)
-	return (annotated || converted) && n.repeatedChild() != nil && len(n.children[0].children) == 2
+	return annotated && n.repeatedChild() != nil && len(n.children[0].children) == 2
 }
 
 // applyNameMapping assigns field IDs to the descendants of n.

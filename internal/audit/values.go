@@ -40,15 +40,44 @@ func kindOf(e *element) kind {
 	}
 }
 
+// completeLogicalType derives the logical type from the converted type, which is all that some writers record.
+func (e *element) completeLogicalType() {
+	if e.Logical.Value != nil || !e.Converted.Valid {
+		return
+	}
+
+	millis, micros := format.TimeUnit{Value: &format.MilliSeconds{}}, format.TimeUnit{Value: &format.MicroSeconds{}}
+	switch c := e.Converted.V; c {
+	case deprecated.UTF8:
+		e.Logical.Value = &format.StringType{}
+	case deprecated.List:
+		e.Logical.Value = &format.ListType{}
+	case deprecated.Map, deprecated.MapKeyValue:
+		e.Logical.Value = &format.MapType{}
+	case deprecated.Decimal:
+		e.Logical.Value = &format.DecimalType{Scale: e.Scale}
+	case deprecated.Date:
+		e.Logical.Value = &format.DateType{}
+	case deprecated.TimeMillis:
+		e.Logical.Value = &format.TimeType{IsAdjustedToUTC: true, Unit: millis}
+	case deprecated.TimeMicros:
+		e.Logical.Value = &format.TimeType{IsAdjustedToUTC: true, Unit: micros}
+	case deprecated.TimestampMillis:
+		e.Logical.Value = &format.TimestampType{IsAdjustedToUTC: true, Unit: millis}
+	case deprecated.TimestampMicros:
+		e.Logical.Value = &format.TimestampType{IsAdjustedToUTC: true, Unit: micros}
+	case deprecated.Uint8, deprecated.Uint16, deprecated.Uint32, deprecated.Uint64:
+		e.Logical.Value = &format.IntType{BitWidth: 8 << (c - deprecated.Uint8)}
+	case deprecated.Int8, deprecated.Int16, deprecated.Int32, deprecated.Int64:
+		e.Logical.Value = &format.IntType{BitWidth: 8 << (c - deprecated.Int8), IsSigned: true}
+	}
+}
+
 func (e *element) decimalScale() (scale int, isDecimal bool) {
 	if d, ok := e.Logical.Value.(*format.DecimalType); ok {
 		return int(d.Scale), true
 	}
-	return int(e.Scale), e.isConverted(deprecated.Decimal, deprecated.Decimal)
-}
-
-func (e *element) isConverted(first, last deprecated.ConvertedType) bool {
-	return e.Converted.Valid && e.Converted.V >= first && e.Converted.V <= last
+	return 0, false
 }
 
 // timeUnit returns the unit of a date, time or timestamp column, and otherwise 0.
@@ -63,17 +92,10 @@ func (e *element) timeUnit() time.Duration {
 		return day
 	}
 
-	switch {
-	case unit.Value != nil:
-		return unit.Value.Duration()
-	case e.isConverted(deprecated.Date, deprecated.Date):
-		return day
-	case e.isConverted(deprecated.TimeMillis, deprecated.TimeMillis), e.isConverted(deprecated.TimestampMillis, deprecated.TimestampMillis):
-		return time.Millisecond
-	case e.isConverted(deprecated.TimeMicros, deprecated.TimeMicros), e.isConverted(deprecated.TimestampMicros, deprecated.TimestampMicros):
-		return time.Microsecond
+	if unit.Value == nil {
+		return 0
 	}
-	return 0
+	return unit.Value.Duration()
 }
 
 const day = 24 * time.Hour
@@ -86,7 +108,8 @@ func (e *element) hasKindOrder() bool {
 	case *format.Float16Type, *format.GeometryType, *format.GeographyType:
 		return false
 	}
-	return e.Type.V != format.Int96 && !e.isConverted(deprecated.Uint8, deprecated.Uint64) && !e.isConverted(deprecated.Interval, deprecated.Interval)
+	isInterval := e.Converted.Valid && e.Converted.V == deprecated.Interval // It has no logical type.
+	return e.Type.V != format.Int96 && !isInterval
 }
 
 // width returns the size of a value in bytes, or 0 if it varies. A decoded Boolean takes one byte.
