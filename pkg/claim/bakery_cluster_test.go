@@ -93,14 +93,17 @@ func (c *cluster) tryExec(node int, sql string) error {
 }
 
 // queryStrings runs a query for one text column. It returns an error as a single row, so that
-// callers can poll a node that is down.
+// callers can poll a node that is down, or where a paused process holds a lock that the query needs.
 func (c *cluster) queryStrings(node int, sql string) []string {
-	conn, err := pgx.Connect(context.Background(), c.plan.Nodes[node].DSN)
+	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	defer cancel()
+
+	conn, err := pgx.Connect(ctx, c.plan.Nodes[node].DSN)
 	if err != nil {
 		return []string{err.Error()}
 	}
-	defer conn.Close(context.Background()) //nolint:errcheck // The session is not used again.
-	found, err := conn.Query(context.Background(), sql)
+	defer conn.Close(ctx) //nolint:errcheck // The session is not used again.
+	found, err := conn.Query(ctx, sql)
 	if err != nil {
 		return []string{err.Error()}
 	}
