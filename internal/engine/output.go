@@ -39,6 +39,7 @@ type outputWriter struct {
 	builder *splice.Builder // set once the schema is known
 	sizer   *sizer
 	growth  growthLimit
+	suffix  string          // of file names
 	next    datafile.Output // describes the open or the next file
 
 	file   iceio.FileWriter // nil if no file is open
@@ -50,7 +51,7 @@ type outputWriter struct {
 
 func newOutputWriter(tbl *table.Table, g planner.Group, storage iceio.WriteFileIO, sizer *sizer) *outputWriter {
 	return &outputWriter{
-		tbl: tbl, storage: storage, sizer: sizer, growth: newGrowthLimit(tbl, g),
+		tbl: tbl, storage: storage, sizer: sizer, growth: newGrowthLimit(tbl, g), suffix: g.OutputSuffix(),
 		next: datafile.Output{
 			Spec: tbl.Spec(), Partition: outputPartition(tbl, g), SortOrderID: g.Sorting.ID,
 			Modes: g.MetricsModes(tbl), DefaultMode: property.DefaultMetricsMode(tbl.Properties()),
@@ -201,7 +202,7 @@ func (w *outputWriter) nextPath() (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("generate output file name: %w", err)
 	}
-	name := fmt.Sprintf("00000-%d-%s-%05d.parquet", len(w.files), id, 1)
+	name := fmt.Sprintf("00000-%d-%s%s", len(w.files), id, w.suffix)
 
 	o := w.next
 	o.Path = name

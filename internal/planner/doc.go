@@ -5,6 +5,6 @@
 // the merging of position deletes, and [NewConversion] the conversion of equality deletes. [Estimate] returns
 // the memory that a group needs.
 //
-// The evaluator judges single files, the backlog weighs equality deletes, the overlapSelector picks files of
-// sorted tables, and the grouper combines their results.
+// The evaluator judges single files, the backlog weighs equality deletes, the tierSelector postpones
+// expensive merges, the overlapSelector picks files of sorted tables, and the grouper combines their results.
 package planner

@@ -17,10 +17,10 @@ import (
 // groupRecord starts an encoded group. An entryRecord for each delete file follows, and then a
 // fileRecord for each data file. Records refer to a delete file by its index.
 type groupRecord struct {
-	ID             string
-	Partition      []byte // JSON would alter a string that is not UTF-8
-	Deletes, Files int
-	KeepsSpec      bool `json:",omitempty"`
+	ID                 string
+	Partition          []byte // JSON would alter a string that is not UTF-8
+	Deletes, Files     int
+	KeepsSpec, Settles bool `json:",omitempty"`
 	// Equality holds the lists of which each file's equality deletes are a suffix. Repeating them for
 	// every file would take quadratic space, and EqualitySet relies on the sharing.
 	Equality [][]int `json:",omitempty"`
@@ -64,7 +64,8 @@ type fileRecord struct {
 func (g Group) Encode(emit func(record any) error) error {
 	deletes := numberDeletes(g.Files)
 	header := groupRecord{
-		ID: g.ID, Partition: []byte(g.Partition), Deletes: len(deletes.entries), Files: len(g.Files), KeepsSpec: g.keepsSpec, Equality: deletes.lists,
+		ID: g.ID, Partition: []byte(g.Partition), Deletes: len(deletes.entries), Files: len(g.Files),
+		KeepsSpec: g.keepsSpec, Settles: g.settles, Equality: deletes.lists,
 	}
 	if err := emit(header); err != nil {
 		return err
@@ -194,7 +195,10 @@ func DecodeGroup(tbl *table.Table, o Options, next func(record any) error) (Grou
 	}
 
 	first, spec := files[0].Entry, tbl.Spec()
-	g := Group{ID: header.ID, SpecID: first.Spec(), Lineage: files[0].FirstRowID != nil, Sorting: sorting, keepsSpec: header.KeepsSpec, options: &o, marks: d.marks}
+	g := Group{
+		ID: header.ID, SpecID: first.Spec(), Lineage: files[0].FirstRowID != nil, Sorting: sorting,
+		keepsSpec: header.KeepsSpec, settles: header.Settles, options: &o, marks: d.marks,
+	}
 	g.oldSpec = first.Spec() != spec.ID() && !g.keepsSpec
 	if !g.oldSpec {
 		g.key, g.Partition = first.PartitionKey, string(header.Partition)

@@ -42,9 +42,11 @@ type Group struct {
 	// Sorting is the order of the rows in the outputs.
 	Sorting sortorder.Sorting
 
-	key       string // partition key; empty with oldSpec
-	oldSpec   bool   // the rows move from a previous spec to the current spec
-	keepsSpec bool   // the rows stay in a previous spec
+	key       string    // partition key; empty with oldSpec
+	oldSpec   bool      // the rows move from a previous spec to the current spec
+	keepsSpec bool      // the rows stay in a previous spec
+	settles   bool      // the partition is quiet, so any two files are worth merging
+	postponed Postponed // the partition's small files that were left out
 	options   *Options
 	marks     map[string]mark // by path; has at least the elements of Files
 }
@@ -129,6 +131,8 @@ func (g *Group) evaluate() string {
 		return fmt.Sprintf("%d files are outside the target size range", files)
 	case files > 1 && g.Bytes > g.options.TargetFileSize:
 		return fmt.Sprintf("%d files together exceed the target size", files)
+	case files > 1 && g.settles:
+		return fmt.Sprintf("%d small files are left in a quiet partition", files)
 	case g.Bytes > g.options.MaxFileSize:
 		return fmt.Sprintf("a file of %s exceeds the maximum size", humanize.IBytes(uint64(g.Bytes)))
 	default:

@@ -53,7 +53,7 @@ func (r *grouper) run() error {
 
 	candidates := 0
 	for _, all := range partitions {
-		candidates += len(all.Files)
+		candidates += len(all.Files) + all.postponed.Files
 		runs, memoryBound := all.packPartition()
 		before := len(p.Groups)
 		for _, files := range runs {
@@ -150,7 +150,9 @@ func (r *grouper) collectCandidates(skipped *Skips) ([]*Group, error) {
 		}
 	}
 
+	tiers := tierSelector{options: r.options, addedAt: snapshot.AddedAt(r.tbl)}
 	for _, g := range slices.Clone(out) {
+		p.Postponed.Add(tiers.apply(g))
 		if separate := r.overlaps.addTo(g, others[g]); separate != nil {
 			out = append(out, separate)
 		}
@@ -159,7 +161,7 @@ func (r *grouper) collectCandidates(skipped *Skips) ([]*Group, error) {
 	for _, g := range out {
 		g.sortFiles()
 	}
-	return slices.DeleteFunc(out, func(g *Group) bool { return len(g.Files) == 0 }), nil
+	return slices.DeleteFunc(out, func(g *Group) bool { return len(g.Files)+g.postponed.Files == 0 }), nil
 }
 
 // isActive reports whether g's partition was written to too recently to be compacted.
@@ -173,7 +175,7 @@ func (r *grouper) isActive(g *Group) bool {
 	}
 
 	var last int64
-	small := 0
+	small := g.postponed.Files
 	for _, f := range g.Files {
 		last = max(last, r.lastWrite[f.Entry.Scope()])
 		small += boolToInt(g.markOf(f).small)
@@ -235,6 +237,8 @@ func (r *grouper) emptyReason(candidates, active int) string {
 		return fmt.Sprintf("no group is worth rewriting among %d data files", p.Live.Files)
 	case active > 0:
 		return fmt.Sprintf("skipped %s written to in the last %s", textfmt.Count(active, "active partition"), o.MinPartitionIdle)
+	case p.Postponed.Files > 0:
+		return fmt.Sprintf("no partition has %d or more small files of similar size", max(2, o.MinInputFiles)) + r.overlaps.explain(p.Overlap(r.tbl).Depths())
 	case candidates == 0 && o.Where != "":
 		return fmt.Sprintf("no file to rewrite among the %d of %d that may match %q", p.Snapshot.CountMatching(), p.Live.Files, o.Where)
 	case candidates == 0:

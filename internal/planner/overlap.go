@@ -32,6 +32,11 @@ type overlapSelector struct {
 // Splitting by size would merge the unsorted files only with each other. Overlapping files that do
 // not fit in memory are left as they are, because merging them is optional.
 func (s *overlapSelector) addTo(g *Group, others []snapshot.File) (separate *Group) {
+	// Until the selected files can fill an output, they do not count. Otherwise a table that is at the
+	// limit would merge a full-size file with every few new rows.
+	if dataBytes(g.Files) < s.options.MinFileSize && len(s.pick(nil, others)) == 0 {
+		return nil
+	}
 	picked := s.pick(g.Files, others)
 	if len(picked) == 0 {
 		return nil

@@ -22,14 +22,14 @@ func compactReason(s result.Step, err error) string {
 
 	switch s.Code {
 	case result.NothingToCompact:
-		return s.Detail
+		return s.Detail + postponedClause(s)
 	case result.AllFilesSkipped:
 		return s.Skipped[0].String()
 	case result.CompactionPlanned:
 		return "would rewrite " + textfmt.Count(s.Plan.Total.Files, "data file") +
 			countClause(" and convert %s", s.Plan.EqualityFiles, "equality delete file") +
 			countClause(" and remove or replace %s", s.Plan.DeleteFiles, "delete file") +
-			countClause(" and repair %s", s.Plan.Malformed, "malformed manifest")
+			countClause(" and repair %s", s.Plan.Malformed, "malformed manifest") + postponedClause(s)
 	case result.Compacted:
 		return compactedReason(s, missing, err)
 	case result.AlreadyCompacted:
@@ -62,7 +62,7 @@ func compactedReason(s result.Step, missing string, err error) string {
 	if s.DeletesAdded > 0 {
 		reason += fmt.Sprintf(", %d written", s.DeletesAdded)
 	}
-	reason += countClause("; %s repaired", s.ManifestsRepaired, "malformed manifest") + roundLimitClause(s) + missing
+	reason += countClause("; %s repaired", s.ManifestsRepaired, "malformed manifest") + roundLimitClause(s) + missing + postponedClause(s)
 	if unfinished := len(s.Failed) + len(s.Skipped); unfinished > 0 {
 		reason += fmt.Sprintf("; %d skipped or failed", unfinished)
 	}
@@ -71,6 +71,10 @@ func compactedReason(s result.Step, missing string, err error) string {
 		reason += ": " + err.Error()
 	}
 	return reason
+}
+
+func postponedClause(s result.Step) string {
+	return countClause("; %s ("+textfmt.Bytes(s.Postponed.Bytes)+") left alone to save work, until more data arrives", s.Postponed.Files, "small file")
 }
 
 func roundLimitClause(s result.Step) string {

@@ -38,9 +38,10 @@ type Entry struct {
 	rangesKey         string // identifies the sort order of Ranges
 }
 
-// NewEntry describes a file that is not in a snapshot yet.
+// NewEntry describes a file that is not in a snapshot yet. sequence is both of its sequence numbers.
 func NewEntry(tbl *table.Table, df iceberg.DataFile, sequence int64) *Entry {
-	return &Entry{File: df, Sequence: sequence, PartitionKey: partition.Key(*tbl.Metadata().PartitionSpecByID(int(df.SpecID())), df.Partition())}
+	key := partition.Key(*tbl.Metadata().PartitionSpecByID(int(df.SpecID())), df.Partition())
+	return &Entry{File: df, Sequence: sequence, PartitionKey: key, fileSequence: sequence}
 }
 
 // Path returns the file's location.

@@ -4,14 +4,28 @@ import (
 	"cmp"
 	"slices"
 	"sort"
+	"time"
 
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/iceberg/history"
 )
 
-// writeTimes returns a function that maps a file sequence number to a time in Unix milliseconds.
+// AddedAt returns a function that tells when a file was added to tbl, by a writer or by a compaction. Expired
+// snapshots and format version 1 are treated as in [Snapshot.LastWrites].
+func AddedAt(tbl *table.Table) func(*Entry) time.Time {
+	times := commitTimes(tbl, func(table.Snapshot) bool { return true })
+	return func(e *Entry) time.Time { return time.UnixMilli(times(e.fileSequence)) }
+}
+
+// writeTimes is like commitTimes, but does not count compactions.
 func writeTimes(tbl *table.Table) func(fileSequence int64) int64 {
+	return commitTimes(tbl, func(s table.Snapshot) bool { return s.Summary == nil || s.Summary.Operation != table.OpReplace })
+}
+
+// commitTimes returns a function that maps a file sequence number to a time in Unix milliseconds. The time
+// is 0 for a snapshot that does not count.
+func commitTimes(tbl *table.Table, counts func(table.Snapshot) bool) func(fileSequence int64) int64 {
 	snapshots := tbl.Metadata().Snapshots()
 	if tbl.Metadata().Version() == 1 { // Without sequence numbers, writes to other branches would count.
 		snapshots = history.Current(tbl.Metadata())
@@ -21,8 +35,8 @@ func writeTimes(tbl *table.Table) func(fileSequence int64) int64 {
 	})
 	times := make(map[int64]int64)
 	for _, s := range snapshots {
-		var writtenAt int64 // Compactions do not count as writes.
-		if s.Summary == nil || s.Summary.Operation != table.OpReplace {
+		var writtenAt int64
+		if counts(s) {
 			writtenAt = s.TimestampMs
 		}
 		times[s.SequenceNumber] = max(times[s.SequenceNumber], writtenAt)

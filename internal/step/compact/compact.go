@@ -251,10 +251,11 @@ func (c *Compaction) executeDeletes(ctx context.Context) error {
 	return c.session.Run(ctx, commit.ClaimWork, &deleteRounds{compaction: c})
 }
 
-// startPass begins a pass over all batches of the table. It will find the skipped files again.
+// startPass begins a pass over all batches of the table. It will find the skipped and postponed files again.
 func (c *Compaction) startPass(o planner.Options) {
 	c.closeBatches()
-	c.batches, c.session.Result.Skipped = tableplan.NewBatches(o, c.opts.TempDir), nil
+	c.batches = tableplan.NewBatches(o, c.opts.TempDir)
+	c.session.Result.Skipped, c.session.Result.Postponed = nil, planner.Postponed{}
 }
 
 func (c *Compaction) closeBatches() {

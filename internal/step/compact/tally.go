@@ -28,6 +28,7 @@ type Tally struct {
 	// What the result held when the current batch was planned.
 	earlierGroups, earlierCommits int
 	earlierSkipped                []planner.Skip
+	earlierPostponed              planner.Postponed
 
 	overlap *sortorder.Overlap
 	failure error                      // of the first group that failed
@@ -78,6 +79,7 @@ func (t *Tally) leaveBatches(current *planner.Plan, unplannedFiles int) {
 
 func (t *Tally) startBatch() {
 	t.earlierGroups, t.earlierCommits, t.earlierSkipped = t.rep.Groups, t.Commits(), t.rep.Skipped
+	t.earlierPostponed = t.rep.Postponed
 }
 
 func (t *Tally) hasCommittedBatch() bool { return t.Commits() > t.earlierCommits }
@@ -87,6 +89,8 @@ func (t *Tally) setPlan(tbl *table.Table, plan *planner.Plan, skipped []planner.
 	rep := t.rep
 	rep.Groups, rep.SortedBy = t.earlierGroups+len(plan.Groups), plan.SortedBy()
 	rep.Skipped = slices.Concat(t.earlierSkipped, plan.Skipped, skipped)
+	rep.Postponed = t.earlierPostponed
+	rep.Postponed.Add(plan.Postponed)
 	rep.Notes = slices.Compact(slices.Sorted(slices.Values(slices.Concat(rep.Notes, plan.Notes))))
 	if t.earlierGroups == 0 || len(rep.SortNotes) == 0 {
 		rep.SortNotes = sortNotes
