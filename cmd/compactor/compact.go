@@ -32,7 +32,7 @@ func compactCommand(env environment) *cli.Command {
 func compactFlags() []cli.Flag {
 	return append(compactPolicyFlags(),
 		rewriteAllFlag(),
-		&cli.BoolFlag{Name: "rewrite-deletes", Usage: "also convert equality deletes to position deletes and merge those (deletion vectors in format v3)", Category: inputCategory},
+		&cli.BoolFlag{Name: "rewrite-deletes", Usage: "convert equality deletes to position deletes (deletion vectors in format v3)", Category: inputCategory},
 		verifyFlag(),
 		dryRunFlag(),
 	)

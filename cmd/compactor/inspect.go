@@ -276,7 +276,7 @@ func (i inspector) predictSteps(ctx context.Context, tgt target, orphans *inspec
 		if !disabled {
 			rep, err := tgt.predictStep(ctx, st, orphans)
 			v.Due, v.Fails, v.Reason = err == nil && rep.Status == outcome.Planned, err != nil, tablename.EscapeAndJoinLines(rep.Reason)
-			if err != nil {
+			if v.Notes = rep.Notes; err != nil {
 				v.Reason = tablename.EscapeAndJoinLines(cmp.Or(rep.Reason, err.Error()))
 			}
 		}

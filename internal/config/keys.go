@@ -252,7 +252,7 @@ func compactKeys() []*key {
 			zeroDoc: "20 to 1000, depending on data size"},
 		{name: "compact.delete_ratio_threshold", doc: "This ratio of deleted rows makes a data file a candidate. An equality delete record counts as one row of the data it applies to.",
 			def: "0.3", low: "0.0001", high: "1"},
-		{name: "compact.rewrite_deletes", doc: "Convert the remaining equality deletes to position deletes, and merge position delete files. Writes deletion vectors in format v3.",
+		{name: "compact.rewrite_deletes", doc: "Convert the remaining equality deletes to position deletes, and merge as few as two position delete files. Writes deletion vectors in format v3.",
 			def: "false"},
 		{name: keyMaxGroupSize, doc: "Maximum input size of a file group. Unless claim.max_hold is 0, bin-packed groups are also limited to twice the target size, and sorted groups by the available time and temporary space.",
 			def: "100GiB", low: "1KiB", high: "1TiB"},

@@ -18,7 +18,6 @@ import (
 	"compactor/internal/parquet"
 	"compactor/internal/parquet/column"
 	"compactor/internal/parquet/schema"
-	"compactor/internal/parquet/splice"
 	"compactor/internal/planner"
 )
 
@@ -137,21 +136,13 @@ func (m *equalityMatcher) load(ctx context.Context, d *snapshot.Entry) error {
 		scope = ""
 	}
 	set, err := m.keySetFor(scope, slices.Compact(slices.Sorted(slices.Values(d.File.EqualityFieldIDs()))))
-	if err == nil {
-		err = set.reader.Open(d.File, func(file *splice.File) error {
-			if err := datafile.CheckStoresKeys(file); err != nil {
-				return err
-			}
-			return file.Decode(ctx, set.columns, set.reader.Options, func(rows int, keys []*column.Vector) error {
-				m.addKeys(set, d.Sequence, rows, keys)
-				return nil
-			})
-		})
-	}
 	if err != nil {
 		return fmt.Errorf("read equality deletes %w", parquet.InFile(d.Path(), err))
 	}
-	return nil
+	return decodeKeys(ctx, set.reader, set.columns, d, func(rows int, keys []*column.Vector) error {
+		m.addKeys(set, d.Sequence, rows, keys)
+		return nil
+	})
 }
 
 func (m *equalityMatcher) addKeys(set *equalityKeySet, sequence int64, rows int, keys []*column.Vector) {

@@ -20,15 +20,17 @@ import (
 	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/outcome"
 	"compactor/internal/parallel"
+	"compactor/internal/parquet"
+	"compactor/internal/parquet/splice"
 	"compactor/internal/planner"
 	"compactor/internal/tableio"
 )
 
 const (
-	// maxMergeBytes is how many bytes of position deletes are merged in one change.
+	// maxMergeBytes is how many bytes of delete files are merged in one change.
 	maxMergeBytes = 256 << 20
-	// vectorWriters is the number of deletion vectors of a partition that are written concurrently.
-	vectorWriters = 8
+	// deleteWriters is the number of delete files of a partition that are written concurrently.
+	deleteWriters = 8
 )
 
 // DeleteRewrite is a change to delete files only. It preserves the set of deleted rows.
@@ -38,9 +40,11 @@ type DeleteRewrite struct {
 	Unused []iceberg.DataFile
 	// Merged were replaced by Added.
 	Merged, Added []iceberg.DataFile
-	// Rows is the number of rows that the merged files delete.
+	// Skipped lists the delete files that prevented a merge, because they are missing, corrupt or unsupported.
+	Skipped []SkippedFile
+	// Rows is the number of records in Added.
 	Rows int64
-	// Remaining is the number of partitions deferred to a later call.
+	// Remaining is the number of merges deferred to a later call.
 	Remaining int
 
 	sequence map[string]int64 // added file → data sequence number
@@ -62,7 +66,8 @@ func newDeleteRewrite(tbl *table.Table, planned *planner.Plan) DeleteRewrite {
 func (d DeleteRewrite) Empty() bool { return len(d.Unused)+len(d.Merged) == 0 }
 
 // Changes returns the file changes that commit d. A new file gets the highest data sequence number of
-// the files it replaces. That is safe because it references only data files that they applied to.
+// the files it replaces. That is safe because position deletes reference only data files that the old
+// files applied to, and because equality deletes are merged only if they apply to the same data files.
 func (d DeleteRewrite) Changes() manifest.FileChanges {
 	changes := manifest.FileChanges{SnapshotID: d.SnapshotID}
 	changes.Remove = append(append(changes.Remove, d.Unused...), d.Merged...)
@@ -73,14 +78,14 @@ func (d DeleteRewrite) Changes() manifest.FileChanges {
 	return changes
 }
 
-// RewriteDeletes prepares the removal of delete files that apply to no data file. If merge is set, it
-// also merges position deletes into one file per partition, one file per data file if
-// write.delete.granularity is "file", or deletion vectors from format version 3. Records for data
-// files or rows that do not exist are dropped.
+// RewriteDeletes prepares the removal of delete files that apply to no data file, and executes merges, which
+// must come from the same plan. From format version 3, position deletes become deletion vectors. Repeated
+// records, and those for data files or rows that do not exist, are dropped.
 //
 // The new files are read back and compared with the old files, and a mismatch wraps outcome.ErrIntegrity.
-// On any error or cancellation, the new files are deleted. The table is not changed.
-func RewriteDeletes(ctx context.Context, tbl *table.Table, files *tableio.Files, planned *planner.Plan, merge bool) (DeleteRewrite, error) {
+// On any error or cancellation, the new files are deleted. The table is not changed. The caller must delete
+// the files that are created through files and that it does not commit.
+func RewriteDeletes(ctx context.Context, tbl *table.Table, files *tableio.Files, planned *planner.Plan, merges planner.Merges) (DeleteRewrite, error) {
 	out := newDeleteRewrite(tbl, planned)
 	if snap := tbl.CurrentSnapshot(); snap == nil || snap.SnapshotID != planned.SnapshotID {
 		return out, fmt.Errorf("rewrite deletes of snapshot %d: it is not the table's current snapshot", planned.SnapshotID)
@@ -93,12 +98,12 @@ func RewriteDeletes(ctx context.Context, tbl *table.Table, files *tableio.Files,
 	}
 
 	unused := unusedDeleteFinder{live: planned.Snapshot, storage: storage}
-	if err := unused.check(ctx, out.Unused); err != nil || !merge {
+	if err := unused.check(ctx, out.Unused); err != nil || len(merges.Partitions) == 0 {
 		return out, err
 	}
 
 	m := &deleteMerger{tbl: tbl, plan: planned, storage: storage}
-	err = m.mergeAll(ctx, &out)
+	err = m.mergeAll(ctx, merges, &out)
 	if err == nil { // The merge dropped records for unknown paths.
 		err = unused.checkUnknownPaths(ctx, newFileSet(out.Merged))
 	}
@@ -109,7 +114,7 @@ func RewriteDeletes(ctx context.Context, tbl *table.Table, files *tableio.Files,
 	return out, nil
 }
 
-// deleteMerger rewrites the position deletes of partitions.
+// deleteMerger rewrites the delete files of partitions.
 type deleteMerger struct {
 	tbl     *table.Table
 	plan    *planner.Plan
@@ -117,32 +122,46 @@ type deleteMerger struct {
 }
 
 // mergeAll merges partitions until it reaches maxMergeBytes.
-func (m *deleteMerger) mergeAll(ctx context.Context, out *DeleteRewrite) error {
-	merges := planner.NewMerges(m.tbl, m.plan)
+func (m *deleteMerger) mergeAll(ctx context.Context, merges planner.Merges, out *DeleteRewrite) error {
 	var bytes int64
 	for i, s := range merges.Partitions {
-		if bytes > 0 && bytes+s.Bytes > maxMergeBytes {
+		if bytes > 0 && bytes+s.Bytes() > maxMergeBytes {
 			merges.Partitions, out.Remaining = merges.Partitions[:i], len(merges.Partitions)-i
 			break
 		}
-		bytes += s.Bytes
+		bytes += s.Bytes()
 	}
 
-	scopes := merges.Partitions
-	added := make([][]iceberg.DataFile, len(scopes))
-	err := parallel.ForEach(ctx, merges.Concurrency(), scopes, func(ctx context.Context, i int, s *planner.PartitionDeletes) (err error) {
-		if added[i], err = m.mergePartition(ctx, s); err != nil {
-			return fmt.Errorf("merge position deletes, starting with %s: %w", s.Deletes[0].Path(), err)
+	added, skipped := make([][]iceberg.DataFile, len(merges.Partitions)), make([]SkippedFile, len(merges.Partitions))
+	err := parallel.ForEach(ctx, merges.Concurrency(), merges.Partitions, func(ctx context.Context, i int, s *planner.PartitionDeletes) (err error) {
+		added[i], err = m.mergePartition(ctx, s)
+		if skipped[i] = (SkippedFile{File: findUnusableDelete(s, err), Err: err}); err != nil && skipped[i].File == nil {
+			return fmt.Errorf("merge delete files, starting with %s: %w", s.Deletes[0].Path(), err)
 		}
 		return nil
 	})
 	if err != nil {
 		return err
 	}
-	for i, s := range scopes {
-		out.replace(s, added[i])
+
+	for i, s := range merges.Partitions {
+		if skipped[i].Err == nil {
+			out.replace(s, added[i])
+		} else {
+			out.Skipped = append(out.Skipped, skipped[i])
+		}
 	}
 	out.omitMergedFromUnused()
+	return nil
+}
+
+// findUnusableDelete returns the delete file of s that err shows to be unusable, or nil.
+func findUnusableDelete(s *planner.PartitionDeletes, err error) iceberg.DataFile {
+	if bad, isNamed := errors.AsType[*parquet.FileError](err); isNamed && datafile.IsUnusable(err) {
+		if i := slices.IndexFunc(s.Deletes, func(d *snapshot.Entry) bool { return d.Path() == bad.Path }); i >= 0 {
+			return s.Deletes[i].File
+		}
+	}
 	return nil
 }
 
@@ -154,6 +173,10 @@ func (d *DeleteRewrite) omitMergedFromUnused() {
 
 // mergePartition writes and verifies the new delete files of a partition.
 func (m *deleteMerger) mergePartition(ctx context.Context, s *planner.PartitionDeletes) ([]iceberg.DataFile, error) {
+	if s.IsEquality() {
+		return m.mergeKeys(ctx, s)
+	}
+
 	rows, err := m.readPositions(ctx, s)
 	if err != nil {
 		return nil, err
@@ -181,9 +204,10 @@ func (d *DeleteRewrite) replace(s *planner.PartitionDeletes, added []iceberg.Dat
 	}
 }
 
-// files returns a partition's data files with their position deletes. It omits files that have a
-// deletion vector, which supersedes position deletes.
+// files returns the data files of s with those position deletes of s that apply to them. It omits files that
+// have a deletion vector, which supersedes position deletes.
 func (m *deleteMerger) files(s *planner.PartitionDeletes) ([]snapshot.File, error) {
+	merged := newFileSet(snapshot.Files(s.Deletes))
 	var out []snapshot.File
 	for _, data := range s.Data {
 		applied, err := m.plan.Snapshot.Deletes.ForFile(data)
@@ -191,6 +215,7 @@ func (m *deleteMerger) files(s *planner.PartitionDeletes) ([]snapshot.File, erro
 			return nil, err
 		}
 		if applied.Vector == nil {
+			applied.Positional = slices.DeleteFunc(applied.Positional, func(d *snapshot.Entry) bool { return !merged[d.File] })
 			out = append(out, snapshot.File{Data: data.File, Applied: applied})
 		}
 	}
@@ -260,25 +285,26 @@ func (m *deleteMerger) write(ctx context.Context, s *planner.PartitionDeletes, r
 		return nil, nil
 	case m.tbl.Metadata().Version() >= 3:
 		vectors := make([]iceberg.DataFile, len(paths))
-		err := parallel.ForEach(ctx, vectorWriters, paths, func(ctx context.Context, i int, path string) (err error) {
+		err := parallel.ForEach(ctx, deleteWriters, paths, func(ctx context.Context, i int, path string) (err error) {
 			vectors[i], err = m.writeVector(ctx, s, path, rows[path])
 			return err
 		})
 		return vectors, err
-	case !property.HasFileGranularity(m.tbl):
+	case !s.FileScoped && !property.HasFileGranularity(m.tbl):
 		df, err := m.writeParquet(ctx, s, rows, paths)
 		return []iceberg.DataFile{df}, err
 	}
 
-	var out []iceberg.DataFile
-	for _, path := range paths {
-		df, err := m.writeParquet(ctx, s, rows, []string{path})
-		if err != nil {
-			return nil, err
-		}
-		out = append(out, df)
-	}
-	return out, nil
+	out := make([]iceberg.DataFile, len(paths))
+	return out, parallel.ForEach(ctx, deleteWriters, paths, func(ctx context.Context, i int, path string) (err error) {
+		out[i], err = m.writeParquet(ctx, s, rows, []string{path})
+		return err
+	})
+}
+
+func (m *deleteMerger) writerOptions() (splice.Options, error) {
+	compression, _ := property.DeleteCompression(m.tbl.Properties()) // property.Warnings reports unsupported values.
+	return datafile.BaseOptions(compression)
 }
 
 // newPath returns a unique path in the table's data directory.
@@ -297,8 +323,7 @@ func (m *deleteMerger) writeVector(ctx context.Context, s *planner.PartitionDele
 // specification requires.
 func (m *deleteMerger) writeParquet(ctx context.Context, s *planner.PartitionDeletes, rows deletefile.Positions, paths []string) (iceberg.DataFile, error) {
 	location := m.newPath("-deletes.parquet")
-	compression, _ := property.DeleteCompression(m.tbl.Properties()) // property.Warnings reports unsupported values.
-	opts, err := datafile.BaseOptions(compression)
+	opts, err := m.writerOptions()
 	if err != nil {
 		return nil, err
 	}

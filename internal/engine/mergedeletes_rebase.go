@@ -13,7 +13,7 @@ import (
 	"compactor/internal/planner"
 )
 
-// mergedPartition is the merge of one partition's position deletes.
+// mergedPartition is a finished merge.
 type mergedPartition struct {
 	source *planner.PartitionDeletes
 	added  []iceberg.DataFile
@@ -21,8 +21,8 @@ type mergedPartition struct {
 
 // Rebase returns d for head, a plan of the current snapshot of tbl. It merges nothing again.
 //
-// New data files, equality deletes and position delete files do not affect a merge. A partition in
-// which the merged deletes or their data files have changed is dropped, and counts as Remaining.
+// New data files, equality deletes and position delete files do not affect a merge. If the merged deletes
+// or their data files have changed, it is dropped, and counts as Remaining.
 // The caller must delete the files that are no longer in Added.
 func (d DeleteRewrite) Rebase(ctx context.Context, tbl *table.Table, head *planner.Plan) (DeleteRewrite, error) {
 	out := newDeleteRewrite(tbl, head)
@@ -37,23 +37,13 @@ func (d DeleteRewrite) Rebase(ctx context.Context, tbl *table.Table, head *plann
 		return out, err
 	}
 
-	mergeable := make(map[string]*planner.PartitionDeletes)
-	for _, s := range planner.NewMerges(tbl, head).Partitions {
-		mergeable[s.Deletes[0].Scope()] = s
-	}
-
+	var sources []*planner.PartitionDeletes
 	for _, p := range d.partitions {
-		current := mergeable[p.source.Deletes[0].Scope()]
-		if current == nil || d.version != out.version {
-			continue
-		}
-
-		// Position delete files add up, but a deletion vector would supersede those that it does not include.
-		if out.version < 3 {
-			current.Deletes = entriesOfSameFiles(current.Deletes, p.source.Deletes)
-		}
-		if maps.Equal(mergeInputs(d.snapshot, p.source), mergeInputs(head.Snapshot, current)) {
-			out.replace(current, p.added)
+		sources = append(sources, p.source)
+	}
+	for i, current := range planner.RefreshMerges(tbl, head, sources) {
+		if current != nil && d.version == out.version && d.staysValid(sources[i], current, head.Snapshot) {
+			out.replace(current, d.partitions[i].added)
 		}
 	}
 
@@ -62,13 +52,14 @@ func (d DeleteRewrite) Rebase(ctx context.Context, tbl *table.Table, head *plann
 	return out, nil
 }
 
-// entriesOfSameFiles returns the entries whose paths occur in wanted.
-func entriesOfSameFiles(entries, wanted []*snapshot.Entry) []*snapshot.Entry {
-	paths := make(map[string]bool, len(wanted))
-	for _, e := range wanted {
-		paths[e.Path()] = true
+// staysValid reports whether the result of source is also that of current, the same merge in the snapshot head.
+func (d DeleteRewrite) staysValid(source, current *planner.PartitionDeletes, head *snapshot.Snapshot) bool {
+	if source.IsEquality() {
+		sameSequence := func(a, b *snapshot.Entry) bool { return a.Sequence == b.Sequence }
+		return slices.EqualFunc(source.Deletes, current.Deletes, sameSequence) && findDivided(head, current) == nil
 	}
-	return slices.DeleteFunc(slices.Clone(entries), func(e *snapshot.Entry) bool { return !paths[e.Path()] })
+
+	return maps.Equal(mergeInputs(d.snapshot, source), mergeInputs(head, current))
 }
 
 // mergeInput is the state of a delete file or data file that the result of a merge depends on.

@@ -19,12 +19,12 @@ import (
 )
 
 // rewriteDeletes runs RewriteDeletes, commits the result and checks that the rows are unchanged.
-func (e *fixture) rewriteDeletes(merge bool) DeleteRewrite {
+func (e *fixture) rewriteDeletes(eager bool) DeleteRewrite {
 	e.T.Helper()
 	before, disk := e.rows(), len(e.FilesOnDisk())
 	tbl := e.Load()
 
-	d, err := RewriteDeletes(e.T.Context(), tbl, tableio.New(), e.plan(planner.Options{}), merge)
+	d, err := e.prepareDeletes(planner.Options{}, eager)
 	require.NoError(e.T, err)
 	assert.Len(e.T, e.FilesOnDisk(), disk+len(d.created))
 	if !d.Empty() {
@@ -34,6 +34,11 @@ func (e *fixture) rewriteDeletes(merge bool) DeleteRewrite {
 
 	require.Equal(e.T, before, e.rows())
 	return d
+}
+
+func (e *fixture) prepareDeletes(o planner.Options, eager bool) (DeleteRewrite, error) {
+	tbl, p := e.Load(), e.plan(o)
+	return RewriteDeletes(e.T.Context(), tbl, tableio.New(), p, planner.NewMerges(tbl, p, planner.MergeOptions{Eager: eager}))
 }
 
 func specOnS(transform iceberg.Transform) iceberg.PartitionSpec {
@@ -133,8 +138,7 @@ func newPositionDeleteTable(t *testing.T, props iceberg.Properties) *fixture {
 }
 
 func countMergeable(p *planner.Plan, tbl *table.Table) int {
-	files := planner.NewMerges(tbl, p).Files()
-	return files
+	return planner.NewMerges(tbl, p, planner.MergeOptions{Eager: true}).Files()
 }
 
 // Deletes that exceed the memory limit are left unmerged and reported, even in a dry run.
@@ -148,14 +152,14 @@ func TestRewriteDeletes_ReportsMemoryLimit(t *testing.T) {
 	e.deletePositions(data[1], many...)
 
 	p := e.plan(planner.Options{Memory: 16 << 10}) // Enough for the plan, but not for the merge.
-	merges := planner.NewMerges(e.Load(), p)
+	merges := planner.NewMerges(e.Load(), p, planner.MergeOptions{Eager: true})
 	files, tooLarge := merges.Files(), merges.TooLarge
 	assert.Zero(t, files)
 	require.Len(t, tooLarge, 1)
 	assert.Equal(t, 8, tooLarge[0].Files)
 	assert.Regexp(t, `merging its position deletes needs \d+ bytes of memory, but the limit is 16384`, tooLarge[0].Reason)
 
-	d, err := RewriteDeletes(t.Context(), e.Load(), tableio.New(), p, true)
+	d, err := RewriteDeletes(t.Context(), e.Load(), tableio.New(), p, merges)
 	require.NoError(t, err)
 	assert.True(t, d.Empty())
 }
@@ -268,7 +272,7 @@ func TestRewriteDeletes_DetectsMismatch(t *testing.T) {
 	storage, err := tbl.FS(t.Context())
 	require.NoError(t, err)
 	m := &deleteMerger{tbl: tbl, plan: planned, storage: storage.(iceio.WriteFileIO)}
-	scopes := planner.NewMerges(tbl, planned).Partitions
+	scopes := planner.NewMerges(tbl, planned, planner.MergeOptions{Eager: true}).Partitions
 	require.Len(t, scopes, 1)
 	rows, err := m.readPositions(t.Context(), scopes[0])
 	require.NoError(t, err)
@@ -298,7 +302,7 @@ func TestRewriteDeletes_RebaseDropsOutdatedVector(t *testing.T) {
 	first, second := position{data[0].FilePath(), 1}, position{data[1].FilePath(), 1}
 	e.deletePositions(data[0], first, second)
 	e.Commit(func(tx *table.Transaction) { require.NoError(t, tx.UpgradeFormatVersion(3)) })
-	d, err := RewriteDeletes(t.Context(), e.Load(), tableio.New(), e.plan(planner.Options{}), true)
+	d, err := e.prepareDeletes(planner.Options{}, true)
 	require.NoError(t, err)
 
 	e.AppendSeries(20, 1)

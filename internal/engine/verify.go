@@ -30,17 +30,20 @@ type auditor struct {
 }
 
 func (r *Rewriter) newAuditor(ctx context.Context, src datafile.Source) (auditor, error) {
-	limit := max(r.opts.Memory, 2*r.groupShare())
+	storage, err := src.Open(ctx)
+	return newAuditor(src.Table, storage, max(r.opts.Memory, 2*r.groupShare())), err
+}
+
+// newAuditor returns an auditor whose buffers each have at most limit bytes, unless that is 0.
+func newAuditor(tbl *table.Table, storage iceio.IO, limit int64) auditor {
 	reserve := func(bytes int64) (func(), error) {
-		if bytes > limit {
+		if limit > 0 && bytes > limit {
 			return nil, fmt.Errorf("checking it needs a buffer of %d bytes; raise --memory", bytes)
 		}
 		return func() {}, nil
 	}
-
-	storage, err := src.Open(ctx)
-	o := audit.Options{NameMapping: src.Table.Metadata().NameMapping(), ReserveChunk: reserve, ReservePages: reserve, ReserveRows: reserve}
-	return auditor{tbl: src.Table, storage: storage, opts: o}, err
+	o := audit.Options{NameMapping: tbl.Metadata().NameMapping(), ReserveChunk: reserve, ReservePages: reserve, ReserveRows: reserve}
+	return auditor{tbl: tbl, storage: storage, opts: o}
 }
 
 // open calls use with a data or equality delete file and its entry. The error names the file.

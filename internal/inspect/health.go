@@ -176,6 +176,8 @@ type StepPrediction struct {
 	Due    bool   `json:"due"`
 	Fails  bool   `json:"fails"` // the step would be skipped as unsafe, or fail
 	Reason string `json:"reason"`
+	// Notes are the step's recommendations, and its decisions that the operator may not expect.
+	Notes []string `json:"notes,omitempty"`
 	// Disabled is true if the step or the whole table is turned off, so the step was not evaluated.
 	Disabled bool `json:"disabled,omitempty"`
 }

@@ -74,6 +74,9 @@ func (h Health) WriteText(w io.Writer, o TextOptions) error {
 			p.addLine(v.Step, "%s: %s", due, v.Reason)
 		}
 		p.rows[len(p.rows)-1].style = rowStyle
+		for _, note := range v.Notes {
+			p.addLine("  note", "%s", note)
+		}
 	}
 	p.addLine("integrity", "not checked; use compactor check")
 	return p.write(w, h.Title())

@@ -7,45 +7,69 @@ import (
 	"compactor/internal/iceberg/snapshot"
 )
 
-// backlog collects the data files that should be rewritten because of their equality deletes.
+// backlog collects the data files that should be rewritten because of deletes that do not count toward
+// their own delete ratio.
 //
-// Manifests do not record which data file an equality delete removes rows from, and the delete file stays
-// until every older data file is rewritten. Deletes are therefore weighed against all the data they apply
-// to: partition deletes against their partition, and global deletes against the table.
+// Manifests do not record which data file an equality delete or a partition-scoped position delete removes rows
+// from, and the delete file stays until all of them are rewritten. Deletes are therefore weighed against all
+// the data they apply to: partition deletes against their partition, and global deletes against the table.
 type backlog struct {
 	snapshot *snapshot.Snapshot
 	options  Options
+	keys     equalityRules
 	marked   map[*snapshot.Entry]bool
+	// lastOutput has the highest sequence number of an earlier run's output, by scope. Delete files that
+	// have arrived since are merged, so their number is no reason to rewrite data.
+	lastOutput map[string]int64
 }
 
 // globalScope is the scope of the equality deletes that apply to all partitions.
 const globalScope = ""
 
-func findBacklog(s *snapshot.Snapshot, o Options) map[*snapshot.Entry]bool {
-	b := backlog{snapshot: s, options: o, marked: make(map[*snapshot.Entry]bool)}
+func findBacklog(s *snapshot.Snapshot, o Options, keys equalityRules) *backlog {
+	b := &backlog{snapshot: s, options: o, keys: keys, marked: make(map[*snapshot.Entry]bool), lastOutput: make(map[string]int64)}
 	scopes := make(map[string][]*snapshot.Entry)
 	for _, data := range s.Data {
 		scope := data.Scope()
 		scopes[scope] = append(scopes[scope], data)
+		if isOutput(data) {
+			b.lastOutput[scope], b.lastOutput[globalScope] = max(b.lastOutput[scope], data.Sequence), max(b.lastOutput[globalScope], data.Sequence)
+		}
 	}
 
+	for scope, data := range scopes {
+		b.markPartition(data, s.Deletes.PartitionScoped(scope), b.scale(scope, data))
+	}
 	if o.ConvertDeletes {
-		for scope, data := range scopes {
-			b.markConverted(data, s.Deletes.PartitionScoped(scope), b.scale(scope, data))
-		}
-		return b.marked
+		return b
 	}
 
 	scopes[globalScope] = s.Data
 	for scope, deletes := range s.Deletes.EqualityByScope() {
-		b.markOldest(oldestFirst(scopes[scope]), oldestFirst(deletes), b.scale(scope, scopes[scope]))
+		b.markOldest(oldestFirst(scopes[scope]), oldestFirst(deletes), scope)
 	}
-	return b.marked
+	return b
+}
+
+// includes reports whether a data file with the given deletes should be rewritten.
+func (b *backlog) includes(e *snapshot.Entry, applied snapshot.Applied) bool {
+	lastOutput, isMaintained := b.lastOutput[e.Scope()]
+	files := 0
+	for _, d := range applied.Positional {
+		files += boolToInt(!isMaintained || d.Sequence <= lastOutput)
+	}
+	return b.marked[e] || b.options.exceedsDefaultLimit(files, e.File.FileSizeBytes())
+}
+
+// countEquality returns 1 if an equality delete counts toward the limit on delete files, and otherwise 0.
+func (b *backlog) countEquality(d *snapshot.Entry, scope string) int {
+	lastOutput, isMaintained := b.lastOutput[scope]
+	return boolToInt(!isMaintained || d.Sequence <= lastOutput || !b.keys.canMerge(d))
 }
 
 // scale returns how many times more data files a scope has than were loaded. A batch that weighed
 // all deletes of the scope against only its own files would rewrite them far too early.
-func (b backlog) scale(scope string, loaded []*snapshot.Entry) int64 {
+func (b *backlog) scale(scope string, loaded []*snapshot.Entry) int64 {
 	if !b.snapshot.IsBatch() || len(loaded) == 0 {
 		return 1
 	}
@@ -56,21 +80,21 @@ func (b backlog) scale(scope string, loaded []*snapshot.Entry) int64 {
 	return int64(max(1, files/len(loaded)))
 }
 
-// markConverted replaces markOldest for a partition whose equality deletes will be converted.
-// Conversions can produce partition-scoped position deletes, which count toward no file's delete ratio.
-// Without this rule, the deleted rows of an upsert table would accumulate forever.
-func (b backlog) markConverted(data, positionDeletes []*snapshot.Entry, scale int64) {
-	var rows, deleted int64
+// markPartition marks the data files of a partition once its partition-scoped position deletes reach the
+// delete ratio. Merges keep their number low, so the deleted rows would otherwise accumulate forever.
+func (b *backlog) markPartition(data, positionDeletes []*snapshot.Entry, scale int64) {
+	var rows, deleted, newest int64
 	for _, e := range data {
 		rows += e.File.Count()
 	}
 	for _, d := range positionDeletes {
-		deleted += d.File.Count()
+		deleted, newest = deleted+d.File.Count(), max(newest, d.Sequence)
 	}
 
 	if Ratio(deleted, rows*scale) >= b.options.DeleteRatioThreshold {
+		// The deletes can outlive the rewrite, but they cannot reference its outputs.
 		for _, e := range data {
-			b.marked[e] = true
+			b.marked[e] = e.Sequence < newest || e.Sequence == newest && !isOutput(e)
 		}
 	}
 }
@@ -78,17 +102,18 @@ func (b backlog) markConverted(data, positionDeletes []*snapshot.Entry, scale in
 // markOldest marks the data files of one scope, until the remaining files are below the thresholds.
 // They must also be below them without the files that this run may rewrite for their size. Otherwise
 // the next run would weigh the same deletes against less data and have work again.
-func (b backlog) markOldest(data, deletes []*snapshot.Entry, scale int64) {
+func (b *backlog) markOldest(data, deletes []*snapshot.Entry, scope string) {
+	scale := b.scale(scope, data)
 	newest := deletes[len(deletes)-1].Sequence
 	data = slices.DeleteFunc(data, func(e *snapshot.Entry) bool { return e.Sequence >= newest })
 
 	for {
-		selected := b.selectFiles(data, deletes, scale)
+		selected := b.selectFiles(data, deletes, scope, scale)
 		if len(selected) == 0 {
 			wellSized := slices.DeleteFunc(slices.Clone(data), func(e *snapshot.Entry) bool {
 				return e.File.FileSizeBytes() < b.options.MinFileSize || b.options.isOversized(e.File)
 			})
-			selected = b.selectFiles(wellSized, deletes, scale)
+			selected = b.selectFiles(wellSized, deletes, scope, scale)
 		}
 		if len(selected) == 0 {
 			return
@@ -106,22 +131,23 @@ func (b backlog) markOldest(data, deletes []*snapshot.Entry, scale int64) {
 // selectFiles returns the oldest data files whose rewrite brings the remaining equality deletes below
 // the thresholds. Both lists are sorted oldest first. Each delete record is assumed to remove one row,
 // as in an upsert.
-func (b backlog) selectFiles(data, deletes []*snapshot.Entry, scale int64) []*snapshot.Entry {
+func (b *backlog) selectFiles(data, deletes []*snapshot.Entry, scope string, scale int64) []*snapshot.Entry {
 	var rows, bytes, records int64
 	for _, e := range data {
 		rows += e.File.Count()
 		bytes += e.File.FileSizeBytes()
 	}
+	files := 0
 	for _, d := range deletes {
-		records += d.File.Count()
+		records, files = records+d.File.Count(), files+b.countEquality(d, scope)
 	}
 
 	for i, e := range data {
 		for len(deletes) > 0 && deletes[0].Sequence <= e.Sequence {
-			records -= deletes[0].File.Count()
+			records, files = records-deletes[0].File.Count(), files-b.countEquality(deletes[0], scope)
 			deletes = deletes[1:]
 		}
-		if Ratio(records, rows*scale) < b.options.DeleteRatioThreshold && !b.options.exceedsDefaultLimit(len(deletes), bytes*scale) {
+		if Ratio(records, rows*scale) < b.options.DeleteRatioThreshold && !b.options.exceedsDefaultLimit(files, bytes*scale) {
 			return data[:i]
 		}
 		rows -= e.File.Count()

@@ -57,13 +57,7 @@ func NewConversion(tbl *table.Table, p *Plan, c *snapshot.Coverage, rewritten []
 // conversionCandidates divides the uncovered data files that have equality deletes into files that can
 // be converted and files that block the removal of their deletes.
 func conversionCandidates(p *Plan, c *snapshot.Coverage, rewritten []Group) (files []snapshot.File, blocked snapshot.OldestData, skipped Skips) {
-	isRewritten := make(map[*snapshot.Entry]bool)
-	for _, g := range rewritten {
-		for _, f := range g.Files {
-			isRewritten[f.Entry] = true
-		}
-	}
-
+	isRewritten := entriesOf(rewritten)
 	blocked = make(snapshot.OldestData)
 	for _, e := range p.Snapshot.Data {
 		applied, _ := p.Snapshot.Deletes.ForFile(e) // An error would have kept the snapshot from loading.

@@ -2,9 +2,9 @@
 // tableplan reads a snapshot and calls it.
 //
 // [New] forms groups of whole data files, and [Refresh] continues them in a later snapshot. [NewMerges] plans
-// the merging of position deletes, and [NewConversion] the conversion of equality deletes. [Estimate] returns
+// the merging of delete files, and [NewConversion] the conversion of equality deletes. [Estimate] returns
 // the memory that a group needs.
 //
-// The evaluator judges single files, the backlog weighs equality deletes, the tierSelector postpones
+// The evaluator judges single files, the backlog weighs shared deletes, the tierSelector postpones
 // expensive merges, the overlapSelector picks files of sorted tables, and the grouper combines their results.
 package planner

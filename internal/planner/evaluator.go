@@ -2,6 +2,11 @@ package planner
 
 import (
 	"fmt"
+	"slices"
+	"time"
+
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/iceberg/snapshot"
@@ -20,7 +25,11 @@ type evaluator struct {
 	snapshot *snapshot.Snapshot
 	options  Options
 	specs    manifest.Specs
-	backlog  map[*snapshot.Entry]bool // computed on first use
+	schema   *iceberg.Schema
+
+	// These are computed on first use.
+	backlog   *backlog
+	lastWrite map[string]int64
 }
 
 // evaluate returns a data file with its deletes, and the reasons to rewrite it.
@@ -36,7 +45,7 @@ func (v *evaluator) evaluate(e *snapshot.Entry) (snapshot.File, mark, error) {
 	m := mark{liveBytes: size - int64(float64(size)*deleteRatio), small: size < o.MinFileSize, large: o.isOversized(e.File)}
 
 	tooMany := o.DeleteFileThreshold > 0 && applied.FileCount() >= o.DeleteFileThreshold
-	backlog := o.exceedsDefaultLimit(len(applied.Positional), size) || len(applied.Equality) > 0 && v.hasEqualityBacklog(e)
+	backlog := len(applied.Positional)+len(applied.Equality) > 0 && v.hasBacklog(e, applied)
 	m.tooManyDeletes = tooMany || backlog || deleted > 0 && deleteRatio >= o.DeleteRatioThreshold
 	return snapshot.File{Data: e.File, SequenceNumber: e.Sequence, FirstRowID: e.File.FirstRowID(), Entry: e, Applied: applied}, m, nil
 }
@@ -46,11 +55,24 @@ func (v *evaluator) isCandidate(m mark) bool {
 	return v.options.RewriteAll || m.small || m.large || m.tooManyDeletes
 }
 
-func (v *evaluator) hasEqualityBacklog(e *snapshot.Entry) bool {
+func (v *evaluator) hasBacklog(e *snapshot.Entry, applied snapshot.Applied) bool {
 	if v.backlog == nil {
-		v.backlog = findBacklog(v.snapshot, v.options)
+		v.backlog = findBacklog(v.snapshot, v.options, newEqualityRules(v.schema, v.specs, v.snapshot))
 	}
-	return v.backlog[e]
+	return v.backlog.includes(e, applied)
+}
+
+// wasWrittenRecently reports whether the partition of any of the files is younger than Options.MinPartitionIdle.
+func (v *evaluator) wasWrittenRecently(tbl *table.Table, files []*snapshot.Entry) bool {
+	if v.options.MinPartitionIdle == 0 {
+		return false
+	}
+	if v.lastWrite == nil {
+		v.lastWrite = v.snapshot.LastWrites(tbl)
+	}
+	return slices.ContainsFunc(files, func(e *snapshot.Entry) bool {
+		return v.options.Now.Sub(time.UnixMilli(v.lastWrite[e.Scope()])) < v.options.MinPartitionIdle
+	})
 }
 
 // maxFileRows exceeds the row count of any real file, and keeps sums of row counts from overflowing.

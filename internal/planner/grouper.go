@@ -17,11 +17,10 @@ import (
 
 // grouper forms the groups of a plan.
 type grouper struct {
-	tbl       *table.Table
-	plan      *Plan
-	options   Options
-	overlaps  overlapSelector
-	lastWrite map[string]int64 // computed on first use by isActive
+	tbl      *table.Table
+	plan     *Plan
+	options  Options
+	overlaps overlapSelector
 }
 
 func newGrouper(tbl *table.Table, p *Plan) *grouper {
@@ -166,21 +165,13 @@ func (r *grouper) collectCandidates(skipped *Skips) ([]*Group, error) {
 
 // isActive reports whether g's partition was written to too recently to be compacted.
 func (r *grouper) isActive(g *Group) bool {
-	o := r.options
-	if o.MinPartitionIdle == 0 {
-		return false
-	}
-	if r.lastWrite == nil {
-		r.lastWrite = r.plan.Snapshot.LastWrites(r.tbl)
-	}
-
-	var last int64
+	var entries []*snapshot.Entry
 	small := g.postponed.Files
 	for _, f := range g.Files {
-		last = max(last, r.lastWrite[f.Entry.Scope()])
-		small += boolToInt(g.markOf(f).small)
+		entries, small = append(entries, f.Entry), small+boolToInt(g.markOf(f).small)
 	}
-	return o.Now.Sub(time.UnixMilli(last)) < o.MinPartitionIdle && (o.ActivePartitionThreshold == 0 || small < o.ActivePartitionThreshold)
+	threshold := r.options.ActivePartitionThreshold
+	return r.plan.files.wasWrittenRecently(r.tbl, entries) && (threshold == 0 || small < threshold)
 }
 
 // orderGroups sorts the groups into execution order, applies MaxFiles, and assigns IDs.

@@ -3,6 +3,8 @@ package planner
 import (
 	"cmp"
 	"fmt"
+	"maps"
+	"slices"
 
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
@@ -14,40 +16,64 @@ import (
 	"compactor/internal/parallel"
 )
 
-// Merges is the work of merging position delete files.
+// Merges is the work of merging delete files.
 type Merges struct {
-	// Partitions can be merged. TooLarge are skipped for lack of memory.
+	// Partitions can be merged. TooLarge were requested, but are skipped for lack of memory.
 	Partitions []*PartitionDeletes
 	TooLarge   []Skip
+	// EqualityLeft is the largest number of equality delete files that a partition has after the merges.
+	EqualityLeft int
 
 	memory, reserved int64 // see Options
 }
 
-// NewMerges plans the merges of the position deletes in p's snapshot.
-func NewMerges(tbl *table.Table, p *Plan) Merges {
+// MergeOptions configures NewMerges.
+type MergeOptions struct {
+	// Eager merges as few as two position delete files in any partition, and combines those of different
+	// data files unless the table has file granularity. From format version 3, it replaces them with
+	// deletion vectors.
+	Eager bool
+	// Rewritten are groups to treat as committed. The result then predicts the merges that follow the
+	// rewrite, and must not be executed.
+	Rewritten []Group
+}
+
+// NewMerges plans the merges of the delete files in p's snapshot. Files that apply to the same data files are
+// merged by SplitByTier, once a partition has Options.MinInputFiles of them.
+func NewMerges(tbl *table.Table, p *Plan, o MergeOptions) Merges {
 	m := Merges{memory: p.Request.Options.Memory, reserved: p.Request.Options.Reserved}
-	if p.Snapshot == nil {
+	if p.Snapshot == nil || len(p.Snapshot.Deletes.All) == 0 {
 		return m
 	}
 
-	for _, s := range partitionDeletes(tbl, p.Snapshot) {
-		need := m.reserved + s.mergeMemory()
-		if m.memory == 0 || need <= m.memory {
+	selector := newMergeSelector(tbl, p, o)
+	selected := selector.positionMerges()
+	if !p.Request.Options.ConvertDeletes {
+		var equality []*PartitionDeletes
+		equality, m.EqualityLeft = selector.equalityMerges()
+		selected = append(selected, equality...)
+	}
+
+	for _, s := range selected {
+		switch need := m.reserved + s.mergeMemory(); {
+		case m.memory == 0 || need <= m.memory:
 			m.Partitions = append(m.Partitions, s)
-			continue
+		case o.Eager:
+			m.TooLarge = append(m.TooLarge, Skip{
+				Subject: s.Name(tbl),
+				Reason:  fmt.Sprintf("merging its position deletes needs %d bytes of memory, but the limit is %d; raise --memory", need, m.memory),
+				Files:   len(s.Deletes), Bytes: s.Bytes(),
+			})
 		}
-		m.TooLarge = append(m.TooLarge, Skip{
-			Subject: cmp.Or(partition.Name(s.Spec, tbl.Schema(), s.Deletes[0].File), "position deletes"),
-			Reason:  fmt.Sprintf("merging its position deletes needs %d bytes of memory, but the limit is %d; raise --memory", need, m.memory),
-			Files:   len(s.Deletes), Bytes: s.Bytes,
-		})
 	}
 	return m
 }
 
-// Files returns the number of position delete files that the merges replace.
-func (m Merges) Files() (n int) {
-	for _, s := range m.Partitions {
+// Files returns the number of delete files that the merges replace.
+func (m Merges) Files() int { return countDeletes(m.Partitions) }
+
+func countDeletes(merges []*PartitionDeletes) (n int) {
+	for _, s := range merges {
 		n += len(s.Deletes)
 	}
 	return n
@@ -63,93 +89,213 @@ func (m Merges) Concurrency() int {
 	const readerMemory = 16 << 20 // decoding buffers of one partition
 	var largest int64
 	for _, s := range m.Partitions {
-		largest = max(largest, s.mergeMemory()+s.Bytes)
+		largest = max(largest, s.mergeMemory()+s.Bytes())
 	}
 	available := (m.memory - m.reserved) / 2
 	return int(max(1, min(parallel.Requests, available/(largest+readerMemory))))
 }
 
-// positionMemory is the memory in bytes per deleted row during a merge.
-const positionMemory = 32
+// Memory in bytes per record during a merge.
+const (
+	positionMemory = 32
+	keyMemory      = 96
+)
 
-// PartitionDeletes holds the position delete files and the data files of one partition.
+// PartitionDeletes is one merge: delete files of the same partition and content type.
 type PartitionDeletes struct {
 	Spec    iceberg.PartitionSpec
 	Deletes []*snapshot.Entry
-	Data    []*snapshot.Entry
-	Bytes   int64
+	// Data has at least the data files that the deletes can apply to.
+	Data []*snapshot.Entry
+	// FileScoped reports whether each input and each output references a single data file.
+	FileScoped bool
 }
 
-// mergeMemory returns the bytes needed to hold the deleted rows of a partition.
-func (s *PartitionDeletes) mergeMemory() int64 {
-	var rows int64
+// IsEquality reports whether s merges equality deletes.
+func (s *PartitionDeletes) IsEquality() bool {
+	return s.Deletes[0].File.ContentType() == iceberg.EntryContentEqDeletes
+}
+
+// Name returns a description of s for messages.
+func (s *PartitionDeletes) Name(tbl *table.Table) string {
+	return cmp.Or(partition.Name(s.Spec, tbl.Schema(), s.Deletes[0].File), "delete files")
+}
+
+// Bytes returns the total size of the delete files.
+func (s *PartitionDeletes) Bytes() (sum int64) {
 	for _, e := range s.Deletes {
-		rows += e.File.Count()
+		sum += entrySize(e)
 	}
+	return sum
+}
+
+func entrySize(e *snapshot.Entry) int64 { return e.File.FileSizeBytes() }
+
+// mergeMemory returns the bytes needed to hold the records of a merge.
+func (s *PartitionDeletes) mergeMemory() int64 {
+	var records int64
+	for _, e := range s.Deletes {
+		records += min(e.File.Count(), maxFileRows)
+	}
+	if s.IsEquality() {
+		return records * keyMemory
+	}
+
 	var dataRows int64 // every row of the partition has a bit in the old and in the new deletes
 	for _, data := range s.Data {
 		dataRows += data.File.Count()
 	}
-	return rows*positionMemory + dataRows/4
+	return records*positionMemory + dataRows/4
 }
 
-// partitionDeletes returns the mergeable partitions, in the order of their first delete file.
-// Deletion vectors never need merging.
-func partitionDeletes(tbl *table.Table, live *snapshot.Snapshot) []*PartitionDeletes {
-	byName := make(map[string]*PartitionDeletes)
-	var order []*PartitionDeletes
-	for _, e := range live.Deletes.All {
-		if e.File.ContentType() != iceberg.EntryContentPosDeletes || table.IsDeletionVector(e.File) {
+// RefreshMerges continues merges in the snapshot of head, a later plan. An element of the result is nil if one
+// of its delete files is no longer live, or if they can no longer be merged.
+func RefreshMerges(tbl *table.Table, head *Plan, merges []*PartitionDeletes) []*PartitionDeletes {
+	selector := newMergeSelector(tbl, head, MergeOptions{})
+	out := make([]*PartitionDeletes, len(merges))
+	for i, s := range merges {
+		out[i] = selector.refresh(s)
+	}
+	return out
+}
+
+// mergeSelector selects the delete files to merge.
+type mergeSelector struct {
+	MergeOptions
+
+	tbl       *table.Table
+	plan      *Plan
+	specs     manifest.Specs
+	data      map[string][]*snapshot.Entry // by Entry.Scope, without Rewritten
+	deletes   map[string][]*snapshot.Entry // by path, without deletion vectors
+	positions map[string][]*snapshot.Entry // position delete files, by Entry.Scope
+	keys      equalityRules
+}
+
+func newMergeSelector(tbl *table.Table, p *Plan, o MergeOptions) *mergeSelector {
+	m := &mergeSelector{
+		MergeOptions: o, tbl: tbl, plan: p, specs: p.files.specs, keys: newEqualityRules(tbl.Schema(), p.files.specs, p.Snapshot),
+		data: make(map[string][]*snapshot.Entry), deletes: make(map[string][]*snapshot.Entry), positions: make(map[string][]*snapshot.Entry),
+	}
+	isRewritten := entriesOf(o.Rewritten)
+	for _, e := range p.Snapshot.Data {
+		if !isRewritten[e] {
+			m.data[e.Scope()] = append(m.data[e.Scope()], e)
+		}
+	}
+	for _, e := range p.Snapshot.Deletes.All {
+		if table.IsDeletionVector(e.File) {
 			continue
 		}
-		name := e.Scope()
-		s := byName[name]
-		if s == nil {
-			s = &PartitionDeletes{}
-			byName[name] = s
-			order = append(order, s)
-		}
-		s.Deletes = append(s.Deletes, e)
-		s.Bytes += e.File.FileSizeBytes()
-	}
-
-	for _, data := range live.Data {
-		if s := byName[data.Scope()]; s != nil {
-			s.Data = append(s.Data, data)
+		m.deletes[e.Path()] = append(m.deletes[e.Path()], e)
+		if e.File.ContentType() == iceberg.EntryContentPosDeletes {
+			m.positions[e.Scope()] = append(m.positions[e.Scope()], e)
 		}
 	}
+	return m
+}
 
-	var out []*PartitionDeletes
-	for _, s := range order {
-		if spec := tbl.Metadata().PartitionSpecByID(s.Deletes[0].Spec()); spec != nil && shouldMerge(tbl, live, s, *spec) {
-			s.Spec = *spec
-			out = append(out, s)
+// entriesOf returns the set of the groups' inputs.
+func entriesOf(groups []Group) map[*snapshot.Entry]bool {
+	set := make(map[*snapshot.Entry]bool)
+	for _, g := range groups {
+		for _, f := range g.Files {
+			set[f.Entry] = true
+		}
+	}
+	return set
+}
+
+// positionMerges returns the merges of position deletes, ordered by partition. Deletion vectors never need merging.
+func (m *mergeSelector) positionMerges() (out []*PartitionDeletes) {
+	for _, scope := range slices.Sorted(maps.Keys(m.positions)) {
+		deletes := m.positions[scope]
+		all := &PartitionDeletes{Spec: m.specs[deletes[0].Spec()].PartitionSpec, Deletes: deletes, Data: m.data[scope]}
+		if len(all.Data) == 0 || !m.canMergePositions(all) {
+			continue
+		}
+		if merges := m.selectPositions(all); m.Eager || m.isSelected(all.Data) && m.isWorthwhile(merges) {
+			out = append(out, merges...)
 		}
 	}
 	return out
 }
 
-// shouldMerge reports whether merging a partition's deletes is possible, safe and useful.
-func shouldMerge(tbl *table.Table, live *snapshot.Snapshot, s *PartitionDeletes, spec iceberg.PartitionSpec) bool {
-	if manifest.UnwritableReason(tbl.Metadata(), spec) != "" || !live.CanMerge(s.Deletes, s.Data) {
-		return false
+func (m *mergeSelector) canMergePositions(s *PartitionDeletes) bool {
+	return m.specs.UnwritableReason(s.Spec.ID()) == "" && m.plan.Snapshot.CanMerge(s.Deletes, s.Data)
+}
+
+// selectPositions returns the merges for all position deletes of a partition.
+func (m *mergeSelector) selectPositions(all *PartitionDeletes) (out []*PartitionDeletes) {
+	byFile := make(map[string][]*snapshot.Entry) // "" has the partition-scoped files
+	for _, e := range all.Deletes {
+		ref := e.ReferencedFile(m.plan.Snapshot.ByPath)
+		byFile[ref] = append(byFile[ref], e)
 	}
 
-	perFile, wide := make(map[string]int), 0
-	for _, e := range s.Deletes {
-		if ref := e.ReferencedFile(live.ByPath); ref == "" {
-			wide++
-		} else {
-			perFile[ref]++
+	switch hasVectors, wantsFileScope := m.tbl.Metadata().Version() >= 3, property.HasFileGranularity(m.tbl); {
+	case hasVectors && !m.Eager: // No writer can add more, and not every reader knows deletion vectors.
+		return nil
+	case hasVectors, wantsFileScope && len(byFile[""]) > 0:
+		return []*PartitionDeletes{all}
+	case m.Eager && !wantsFileScope:
+		byFile = map[string][]*snapshot.Entry{"": all.Deletes}
+	}
+
+	wide, narrow := *all, PartitionDeletes{Spec: all.Spec, FileScoped: true}
+	if wide.Deletes, _ = SplitByTier(byFile[""], entrySize); len(wide.Deletes) > 1 {
+		out = append(out, &wide)
+	}
+
+	// Writers replace file-scoped deletes, and planners compute delete ratios from them, so they stay file-scoped.
+	for _, data := range all.Data {
+		if deletes, _ := SplitByTier(byFile[data.Path()], entrySize); len(deletes) > 1 {
+			narrow.Deletes, narrow.Data = append(narrow.Deletes, deletes...), append(narrow.Data, data)
+		}
+	}
+	if len(narrow.Deletes) > 0 {
+		out = append(out, &narrow)
+	}
+	return out
+}
+
+// isSelected reports whether Options.Where and Options.MinPartitionIdle allow work on the given data files.
+func (m *mergeSelector) isSelected(data []*snapshot.Entry) bool {
+	isOwned := func(e *snapshot.Entry) bool { return !e.Borrowed && m.plan.Snapshot.Matches(e) }
+	return slices.ContainsFunc(data, isOwned) && !m.plan.files.wasWrittenRecently(m.tbl, data)
+}
+
+func (m *mergeSelector) isWorthwhile(merges []*PartitionDeletes) bool {
+	return countDeletes(merges) >= m.plan.Request.Options.MinInputFiles
+}
+
+// refresh implements RefreshMerges for one merge.
+func (m *mergeSelector) refresh(planned *PartitionDeletes) *PartitionDeletes {
+	s := &PartitionDeletes{Spec: planned.Spec, FileScoped: planned.FileScoped, Data: m.data[planned.Deletes[0].Scope()]}
+	seen := make(map[string]bool)
+	for _, d := range planned.Deletes {
+		if len(m.deletes[d.Path()]) == 0 {
+			return nil
+		}
+		if !seen[d.Path()] {
+			seen[d.Path()], s.Deletes = true, append(s.Deletes, m.deletes[d.Path()]...)
 		}
 	}
 
 	switch {
-	case tbl.Metadata().Version() >= 3:
-		return true
-	case property.HasFileGranularity(tbl):
-		return wide > 0 || len(perFile) < len(s.Deletes)
-	default:
-		return len(s.Deletes) > 1
+	case s.IsEquality():
+		if s.Data = m.dataInScopeOf(s.Deletes[0]); slices.ContainsFunc(s.Deletes, func(d *snapshot.Entry) bool { return !m.canMergeKeys(d) }) {
+			return nil
+		}
+	case !m.canMergePositions(s):
+		return nil
+	case m.tbl.Metadata().Version() >= 3 && len(m.positions[s.Deletes[0].Scope()]) != len(s.Deletes):
+		return nil // Position delete files add up, but a deletion vector supersedes those that it does not include.
+	case s.FileScoped:
+		for _, e := range planned.Data {
+			seen[e.Path()] = true
+		}
+		s.Data = slices.DeleteFunc(slices.Clone(s.Data), func(e *snapshot.Entry) bool { return !seen[e.Path()] })
 	}
+	return s
 }

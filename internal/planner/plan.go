@@ -90,7 +90,7 @@ func newEmptyPlan(tbl *table.Table, r Request, s *snapshot.Snapshot) *Plan {
 	}
 
 	p.Snapshot, p.Unused, p.Malformed = s, s.Unused, s.Malformed
-	p.files = &evaluator{snapshot: s, options: r.Options, specs: manifest.NewSpecs(tbl.Metadata())}
+	p.files = &evaluator{snapshot: s, options: r.Options, specs: manifest.NewSpecs(tbl.Metadata()), schema: tbl.Schema()}
 	return p
 }
 

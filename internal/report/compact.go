@@ -73,6 +73,18 @@ func compactedReason(s result.Step, missing string, err error) string {
 	return reason
 }
 
+// manyEqualityFiles is the number of equality delete files per query from which a conversion is recommended.
+const manyEqualityFiles = 10
+
+// conversionAdvice returns a recommendation if only a conversion can reduce the delete files of a query, or "".
+func conversionAdvice(s result.Step) string {
+	if s.EqualityPerQuery < manyEqualityFiles {
+		return ""
+	}
+	return fmt.Sprintf("a query can open %d equality delete files that cannot be merged; "+
+		"--rewrite-deletes would replace them with one or two position delete files", s.EqualityPerQuery)
+}
+
 func postponedClause(s result.Step) string {
 	return countClause("; %s ("+textfmt.Bytes(s.Postponed.Bytes)+") left alone to save work, until more data arrives", s.Postponed.Files, "small file")
 }

@@ -27,6 +27,9 @@ func Explain(s *result.Step, name string, err error) error {
 		s.Reason = outcome.Message(err) + expireNotes(s.Expire)
 		return err
 	}
+	if advice := conversionAdvice(*s); advice != "" {
+		s.Notes = append(s.Notes, advice)
+	}
 	reason := reasonOf(*s, err)
 	s.Reason = reason + expireNotes(s.Expire)
 

@@ -164,9 +164,9 @@ func doneSummary(s result.Step) string {
 	summary := fmt.Sprintf("rewrote %s (%s) into %s (%s)",
 		textfmt.Count(c.FilesIn, "file"), textfmt.Bytes(c.BytesIn), textfmt.Count(c.FilesOut, "file"), textfmt.Bytes(c.BytesOut))
 
-	// The reason adds information only if work remains, manifests were repaired or deletes were converted.
+	// The reason adds information only if work remains, manifests were repaired or deletes were rewritten.
 	_, committedGroups := s.Committed()
-	if committedGroups < s.Groups || s.GroupsLeft > 0 || s.ManifestsRepaired > 0 || s.DeletesConverted > 0 {
+	if committedGroups < s.Groups || s.GroupsLeft > 0 || s.ManifestsRepaired > 0 || s.DeletesConverted+s.DeletesAdded > 0 {
 		summary += "; " + s.Reason
 	}
 	return summary

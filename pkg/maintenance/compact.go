@@ -35,7 +35,8 @@ type CompactOptions struct {
 	// RewriteAll makes every data file a candidate. Repeated runs with it never converge to a no-op.
 	RewriteAll bool
 	// RewriteDeletes converts the equality deletes that remain after the rewrite to position deletes, and
-	// merges those into fewer files. From format version 3, it writes deletion vectors instead.
+	// merges as few as two of those. From format version 3, it writes deletion vectors instead. Without it,
+	// delete files are merged with others of their kind once a partition has MinInputFiles of them.
 	RewriteDeletes bool
 
 	// Where restricts the plan to files that may match a SQL condition, such as "day >= '2025-01-01'".

@@ -70,8 +70,10 @@ func summaryOf(s *table.Snapshot) iceberg.Properties {
 	return s.Summary.Properties
 }
 
+// addsEqualityDeletes reports whether a writer added equality deletes in s. A merge of delete files adds none.
 func addsEqualityDeletes(s *table.Snapshot) bool {
-	return max(summaryOf(s).GetInt64("added-equality-delete-files", 0), summaryOf(s).GetInt64("added-equality-deletes", 0)) > 0
+	added := max(summaryOf(s).GetInt64("added-equality-delete-files", 0), summaryOf(s).GetInt64("added-equality-deletes", 0))
+	return added > 0 && !history.PreservesRows(s.Summary)
 }
 
 // describeUpserts finds the specs of the delete files that each commit added, or else of its data files.

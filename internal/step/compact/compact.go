@@ -78,8 +78,9 @@ type Compaction struct {
 	rewriter Rewriter
 	opts     Options
 
-	batches *tableplan.Batches
-	plan    *planner.Plan // of the current batch
+	batches   *tableplan.Batches
+	plan      *planner.Plan // of the current batch
+	hasMerges bool          // the batch is expected to have delete files to merge
 
 	rewrites    *rewriteRounds
 	conversions *conversionRounds
@@ -149,8 +150,7 @@ func (c *Compaction) ForEachBatch(ctx context.Context, tbl *table.Table, visit f
 func (c *Compaction) preview(ctx context.Context, tbl *table.Table) error {
 	rep := &result.Plan{SnapshotID: c.plan.SnapshotID}
 	err := c.ForEachBatch(ctx, tbl, func(plan *planner.Plan) error {
-		deletes, _ := countDeleteWork(tbl, plan, c.opts)
-		rep.DeleteFiles += deletes
+		rep.DeleteFiles += predictMerges(tbl, plan, c.opts).Files() + len(plan.Unused)
 		rep.EstimatedRounds += estimateRounds(plan.Groups, c.rewrites.pacer)
 		addGroups(rep, plan)
 		return c.conversions.preview(ctx, tbl, rep)
@@ -245,10 +245,14 @@ func (c *Compaction) executeDeletes(ctx context.Context) error {
 	}
 
 	// Any committed rewrite has already removed unused delete files and repaired the manifests.
-	if !c.opts.RewriteDeletes && (c.Tally.hasCommittedBatch() || len(c.plan.Unused)+len(c.plan.Malformed) == 0) {
+	needsCleanup := !c.Tally.hasCommittedBatch() && len(c.plan.Unused)+len(c.plan.Malformed) > 0
+	if !needsCleanup && !c.opts.RewriteDeletes && !c.hasMerges {
 		return nil
 	}
-	return c.session.Run(ctx, commit.ClaimWork, &deleteRounds{compaction: c})
+	rounds := &deleteRounds{compaction: c}
+	err := c.session.Run(ctx, commit.ClaimWork, rounds)
+	c.Tally.Skip(rounds.skipped...)
+	return err
 }
 
 // startPass begins a pass over all batches of the table. It will find the skipped and postponed files again.
@@ -289,8 +293,9 @@ func (c *Compaction) planNextWork(ctx context.Context, tbl *table.Table) (found 
 // adopt makes plan that of the current batch, adds it to the result, and reports whether it has work.
 func (c *Compaction) adopt(tbl *table.Table, plan *planner.Plan) (hasWork bool) {
 	c.plan = plan
-	deletes, tooLarge := countDeleteWork(tbl, plan, c.opts)
-	conversion := c.conversions.planned(tbl)
-	c.Tally.setPlan(tbl, plan, slices.Concat(tooLarge, conversion.Skipped), c.opts.sortNotes(plan))
-	return len(plan.Groups)+deletes+len(conversion.Deletes)+len(plan.Malformed) > 0
+	merges, conversion := predictMerges(tbl, plan, c.opts), c.conversions.planned(tbl)
+	c.hasMerges = merges.Files() > 0
+	c.Tally.setPlan(tbl, plan, slices.Concat(merges.TooLarge, conversion.Skipped), c.opts.sortNotes(plan))
+	c.session.Result.EqualityPerQuery = max(c.session.Result.EqualityPerQuery, merges.EqualityLeft)
+	return len(plan.Groups)+merges.Files()+len(plan.Unused)+len(conversion.Deletes)+len(plan.Malformed) > 0
 }

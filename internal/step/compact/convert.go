@@ -200,7 +200,11 @@ func (w *conversionCommit) Committed(snapshotID int64) {
 			c.session.Result.DeletesConverted++
 		}
 	}
-	c.Tally.commitDeletes(w.head, removed, len(w.changes.Add))
+	var added []iceberg.DataFile
+	for _, a := range w.changes.Add {
+		added = append(added, a.File)
+	}
+	c.Tally.commitDeletes(w.head, removed, added)
 	c.session.Log.Info().Int("round", w.round.Number).Int64("snapshot_id", snapshotID).
 		Int("files_in", len(removed)).Int("files_out", len(w.changes.Add)).Msg("equality deletes converted")
 }

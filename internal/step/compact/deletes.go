@@ -15,15 +15,9 @@ import (
 	"compactor/internal/tablename"
 )
 
-// countDeleteWork counts the delete files to remove or replace independently of the groups: files that
-// apply to no data file and, with RewriteDeletes, position delete files that can be merged. tooLarge
-// lists the partitions whose position deletes do not fit in memory.
-func countDeleteWork(tbl *table.Table, plan *planner.Plan, o Options) (files int, tooLarge []planner.Skip) {
-	if o.RewriteDeletes {
-		merges := planner.NewMerges(tbl, plan)
-		files, tooLarge = merges.Files(), merges.TooLarge
-	}
-	return files + len(plan.Unused), tooLarge
+// predictMerges returns the merges of delete files that will follow the groups of plan.
+func predictMerges(tbl *table.Table, plan *planner.Plan, o Options) planner.Merges {
+	return planner.NewMerges(tbl, plan, planner.MergeOptions{Eager: o.RewriteDeletes, Rewritten: plan.Groups})
 }
 
 // deleteRounds is the commit.Work that removes and merges the delete files of the current batch, and
@@ -32,7 +26,8 @@ type deleteRounds struct {
 	compaction *Compaction
 
 	finished bool
-	backlog  int // partitions that the last round left
+	skipped  []planner.Skip // delete files that the last round could not read
+	backlog  int            // merges that the last round left
 }
 
 // Pending looks for work before the claim is acquired.
@@ -50,12 +45,11 @@ func (w *deleteRounds) Pending(ctx context.Context) (bool, error) {
 	if err != nil {
 		return false, fmt.Errorf("plan %s: %w", c.session.Name(), err)
 	}
-	return w.hasWork(tbl, plan), nil
+	return w.merges(tbl, plan).Files()+len(plan.Unused)+len(plan.Malformed) > 0, nil
 }
 
-func (w *deleteRounds) hasWork(tbl *table.Table, plan *planner.Plan) bool {
-	files, _ := countDeleteWork(tbl, plan, w.compaction.opts)
-	return files+len(plan.Malformed) > 0
+func (w *deleteRounds) merges(tbl *table.Table, plan *planner.Plan) planner.Merges {
+	return planner.NewMerges(tbl, plan, planner.MergeOptions{Eager: w.compaction.opts.RewriteDeletes})
 }
 
 func (w *deleteRounds) Prepare(ctx context.Context, r *commit.Round) (commit.Prepared, error) {
@@ -67,26 +61,27 @@ func (w *deleteRounds) Prepare(ctx context.Context, r *commit.Round) (commit.Pre
 	if r.Number == 1 {
 		c.adopt(tbl, plan)
 	}
-	if w.finished = !w.hasWork(tbl, plan); w.finished {
-		return nil, nil
-	}
 
 	// The engine reads the new files back.
-	change, err := engine.RewriteDeletes(ctx, tbl, r.Files, plan, c.opts.RewriteDeletes)
+	change, err := engine.RewriteDeletes(ctx, tbl, r.Files, plan, w.merges(tbl, plan))
 	if err != nil {
 		return nil, fmt.Errorf("change delete files of %s: %w", c.session.Name(), err)
 	}
+	if err := r.CheckNotExpired(ctx, errorsOf(change.Skipped)...); err != nil {
+		return nil, err
+	}
+	w.skipped = SkipReasons(c.session.Name(), change.Skipped)
 	if w.finished = change.Empty() && len(plan.Malformed) == 0; w.finished {
 		return nil, nil
 	}
-	return &deleteCommit{rounds: w, round: r, written: manifest.Paths(change.Added), head: plan, change: change}, nil
+	return &deleteCommit{rounds: w, round: r, written: r.Files.Created(), head: plan, change: change}, nil
 }
 
 // deleteCommit is the commit.Prepared of a delete round.
 type deleteCommit struct {
 	rounds  *deleteRounds
 	round   *commit.Round
-	written []string // new delete files, including those that a rebase has dropped
+	written []string // new delete files, including those of merges that were skipped or dropped
 
 	head      *planner.Plan // of the snapshot that change applies to
 	change    engine.DeleteRewrite
@@ -119,12 +114,11 @@ func (w *deleteCommit) Committed(snapshotID int64) {
 
 	c, removed := rounds.compaction, slices.Concat(w.change.Unused, w.change.Merged)
 	w.round.Result.SnapshotID = &snapshotID
-	c.Tally.commitDeletes(w.head, removed, len(w.change.Added))
+	c.Tally.commitDeletes(w.head, removed, w.change.Added)
 	c.session.Log.Info().Int("round", w.round.Number).Int64("snapshot_id", snapshotID).
 		Int("files_in", len(removed)).Int("files_out", len(w.change.Added)).Msg("delete files committed")
 }
 
 func (w *deleteCommit) Unused(superseded []string) []string {
-	written := slices.Compact(slices.Concat(w.written, superseded)) // Deletion vectors share files.
-	return withoutCommitted(written, w.change.Changes(), &w.manifests)
+	return withoutCommitted(slices.Concat(w.written, superseded), w.change.Changes(), &w.manifests)
 }

@@ -241,7 +241,7 @@ func (w *rewriteCommit) Committed(snapshotID int64) {
 	rep.Groups, rep.Change, rep.SnapshotID = len(w.results), changeOf(w.results), &snapshotID
 	c.plan = w.plan
 	c.Tally.commitGroups(w.plan, w.results)
-	c.Tally.commitDeletes(w.plan, w.rowCheck.UnusedDeletes, 0)
+	c.Tally.commitDeletes(w.plan, w.rowCheck.UnusedDeletes, nil)
 	c.session.Log.Info().Int("round", w.round.Number).Int64("snapshot_id", snapshotID).
 		Int("files_in", rep.Change.FilesIn).Int("files_out", rep.Change.FilesOut).Msg("round committed")
 }

@@ -175,19 +175,23 @@ func (t *Tally) commitGroups(plan *planner.Plan, results []engine.Result) {
 }
 
 // commitDeletes records what a commit on the snapshot of plan did to delete files and malformed manifests.
-func (t *Tally) commitDeletes(plan *planner.Plan, removed []iceberg.DataFile, added int) {
+func (t *Tally) commitDeletes(plan *planner.Plan, removed, added []iceberg.DataFile) {
 	rep := t.rep
 	rep.DeletesRemoved += len(removed)
-	rep.DeletesAdded += added
+	rep.DeletesAdded += len(added)
 	rep.ManifestsRepaired += len(plan.Malformed)
 
 	rep.EqualityFiles, rep.EqualityKeys = plan.Live.EqualityFiles, plan.Live.EqualityRecords
-	for _, df := range removed {
-		if df.ContentType() == iceberg.EntryContentEqDeletes {
-			rep.EqualityFiles--
-			rep.EqualityKeys -= df.Count()
+	count := func(files []iceberg.DataFile, sign int) {
+		for _, df := range files {
+			if df.ContentType() == iceberg.EntryContentEqDeletes {
+				rep.EqualityFiles += sign
+				rep.EqualityKeys += int64(sign) * df.Count()
+			}
 		}
 	}
+	count(removed, -1)
+	count(added, 1)
 }
 
 // conclude sets the final status. noWork is the planner's explanation of an empty plan.
