@@ -19,9 +19,9 @@ type ManifestsOptions struct {
 }
 
 // RewriteManifests merges the small data and delete manifests of the current snapshot, separately for
-// each partition spec, and clusters their entries by partition. Each round makes one commit under the
-// claim. Data files are not touched. tbl may have been loaded without the claim: it only determines
-// whether there is work.
+// each partition spec, and clusters their entries by partition. A manifest with more than twice the entries
+// of all smaller ones is left alone. Each round makes one commit under the claim. Data files are not
+// touched. tbl may have been loaded without the claim: it only determines whether there is work.
 //
 // Before the commit, the new manifests are read back and their entries are compared with the originals.
 // A mismatch is ErrIntegrity. The error may also wrap ErrClaimHeld, ErrClaimLost, ErrConflict, ErrAmbiguous,

@@ -14,6 +14,7 @@ import (
 	"compactor/internal/iceberg/filter"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
+	"compactor/internal/planner"
 	"compactor/internal/result"
 )
 
@@ -114,8 +115,8 @@ func matchingManifests(ctx context.Context, tbl *table.Table, where string, mani
 	return manifests, nil
 }
 
-// groupManifests groups manifests by partition spec and content type. If merging a group would not
-// eliminate enough manifests, only its malformed manifests are rewritten.
+// groupManifests groups manifests by partition spec and content type, and leaves out those that are too large
+// for the rest. If merging a group would not eliminate enough manifests, only its malformed manifests are rewritten.
 func groupManifests(small []iceberg.ManifestFile, malformed map[string]string, target int64) []group {
 	type kind struct {
 		spec    int
@@ -129,6 +130,9 @@ func groupManifests(small []iceberg.ManifestFile, malformed map[string]string, t
 
 	var groups []group
 	for k, list := range byKind {
+		_, tooLarge := planner.SplitByTier(list, tierSize)
+		list = slices.DeleteFunc(list, func(m iceberg.ManifestFile) bool { return malformed[m.FilePath()] == "" && slices.Contains(tooLarge, m) })
+
 		g := newGroup(k.spec, k.content, list, target)
 		if len(list)-g.Expected < minManifestsSaved {
 			list = slices.DeleteFunc(list, func(m iceberg.ManifestFile) bool { return malformed[m.FilePath()] == "" })
@@ -144,6 +148,10 @@ func groupManifests(small []iceberg.ManifestFile, malformed map[string]string, t
 	})
 	return groups
 }
+
+// tierSize measures a manifest in entries, because its length includes a header and removed files. The
+// header counts as one.
+func tierSize(m iceberg.ManifestFile) int64 { return 1 + int64(max(0, manifest.CountEntries(m))) }
 
 // newGroup returns a group and estimates its number of output manifests from the live entries.
 func newGroup(spec int, content iceberg.ManifestContent, manifests []iceberg.ManifestFile, target int64) group {
