@@ -58,7 +58,7 @@ func parseExpire(c *cli.Context) (stepFunc, error) {
 	return func(ctx context.Context, tgt target) (result.Step, error) {
 		p := tgt.Policy.Expire
 		rep, err := tgt.maintainer().Expire(ctx, tgt.Table, maintenance.ExpireOptions{
-			OlderThan: time.Duration(p.OlderThan), Cutoff: cutoff, RetainLast: p.RetainLast, SnapshotIDs: ids,
+			OlderThan: time.Duration(p.OlderThan), Cutoff: cutoff, RetainLast: p.RetainLast, SnapshotIDs: ids, Scheduled: tgt.IsScheduled(),
 			StreamMaxAge: streamMaxAge(p), AllowFlinkV3Upsert: p.AllowFlinkV3Upsert,
 			KeepFiles: p.KeepFiles || tgt.ManifestsOnly, CleanExpiredMetadata: p.CleanExpiredMetadata,
 			Deletes: tgt.deleteOptions(), DryRun: tgt.DryRun, Locations: append(p.LocationList(), locations...),

@@ -22,6 +22,8 @@ func expireReason(s result.Step) string {
 		return "no snapshot is old enough to expire"
 	case result.NothingCanExpire:
 		return "no snapshot can expire"
+	case result.WaitingForBatch:
+		return countOfTotal(e.Waiting, e.Retained, "snapshot") + " will expire in a larger batch within a day; the expire command does not wait"
 	case result.ExpirationPlanned:
 		reason := "would expire " + countOfTotal(len(e.Snapshots), len(e.Snapshots)+e.Retained, "snapshot")
 		if files.LeftCode == result.LeftOnRequest {

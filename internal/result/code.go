@@ -53,6 +53,7 @@ const (
 
 	NothingOldEnough
 	NothingCanExpire
+	WaitingForBatch
 	ExpirationPlanned
 	DeleteLimitReached
 	OnlyMetadataExpired

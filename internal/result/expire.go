@@ -11,6 +11,7 @@ import (
 type Expire struct {
 	Snapshots []ExpiredSnapshot `json:"snapshots"`
 	Retained  int               `json:"snapshots_retained"`
+	Waiting   int               `json:"snapshots_waiting,omitempty"` // Retained snapshots that will expire in a later batch.
 	Refs      []string          `json:"refs_removed,omitempty"`
 	Schemas   []int             `json:"schemas_removed,omitempty"`
 	Specs     []int             `json:"specs_removed,omitempty"`

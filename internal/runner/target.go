@@ -61,6 +61,9 @@ func (t Target) forStep(st Step, j Job) Target {
 	return t
 }
 
+// IsScheduled reports whether the step is a part of the run command, and may leave work for a later run.
+func (t Target) IsScheduled() bool { return !t.explicit }
+
 // ValidateProperties checks the table properties that a section of the policy depends on, or all of them
 // for "". The error wraps ErrUsage. See [config.Config.CheckTable].
 func (t Target) ValidateProperties(section string) error {

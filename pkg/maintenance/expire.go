@@ -25,6 +25,9 @@ type ExpireOptions struct {
 	OlderThan   time.Duration // Older snapshots expire, unless they were current during this period.
 	RetainLast  int           // Snapshots to retain per branch regardless of age; at least 1.
 	SnapshotIDs []int64       // If set, exactly these snapshots expire, regardless of age.
+	// Scheduled declares that the call is repeated regularly. A table with over 50 snapshots is then left
+	// alone until a sixth of them can expire, or until one has waited for a day.
+	Scheduled bool
 	// Cutoff, if set, replaces OlderThan with a fixed time that does not move while the step waits.
 	Cutoff time.Time
 	// StreamMaxAge is how long after a streaming writer's last commit the snapshots needed to restore
@@ -61,7 +64,7 @@ type ExpireOptions struct {
 // ErrAmbiguous, ErrIntegrity or ErrStopped. The result is valid even on error, and retrying is safe.
 func (m *Maintainer) Expire(ctx context.Context, tbl *table.Table, o ExpireOptions) (Result, error) {
 	rep, err := expire.Run(ctx, m.commitConfig(), tbl, expire.Options{
-		OlderThan: o.OlderThan, Cutoff: o.Cutoff, RetainLast: o.RetainLast, SnapshotIDs: o.SnapshotIDs,
+		OlderThan: o.OlderThan, Cutoff: o.Cutoff, RetainLast: o.RetainLast, SnapshotIDs: o.SnapshotIDs, Scheduled: o.Scheduled,
 		StreamMaxAge: o.StreamMaxAge, AllowFlinkV3Upsert: o.AllowFlinkV3Upsert, CleanExpiredMetadata: o.CleanExpiredMetadata,
 		Cleanup:   gc.CleanupOptions{DeleteOptions: o.Deletes.within(o.Locations), Batch: cmp.Or(m.Memory, 1<<30) / bytesPerCleanupCandidate},
 		KeepFiles: o.KeepFiles, DryRun: o.DryRun,

@@ -33,6 +33,12 @@ func Current(meta table.Metadata) (snapshots []table.Snapshot) {
 	return snapshots
 }
 
+// longHistory is the number of snapshots above which reading all of them takes over a hundred requests.
+const longHistory = 50
+
+// IsLong reports whether a table has too many snapshots to read in every scheduled run.
+func IsLong(meta table.Metadata) bool { return len(meta.Snapshots()) > longHistory }
+
 // Head returns the ID of the current snapshot, or nil if the table has no snapshot.
 func Head(tbl *table.Table) *int64 {
 	if s := tbl.CurrentSnapshot(); s != nil {

@@ -30,6 +30,7 @@ type Options struct {
 	Cutoff      time.Time
 	RetainLast  int
 	SnapshotIDs []int64
+	Scheduled   bool
 
 	StreamMaxAge         time.Duration
 	AllowFlinkV3Upsert   bool
@@ -72,7 +73,7 @@ type expiration struct {
 
 func (e *expiration) run(ctx context.Context, tbl *table.Table) error {
 	s := e.session
-	plan, err := e.plan(ctx, tbl)
+	plan, err := e.planSnapshots(tbl)
 	if err != nil {
 		return err
 	}
@@ -84,8 +85,17 @@ func (e *expiration) run(ctx context.Context, tbl *table.Table) error {
 	if !e.opts.KeepFiles {
 		unfinished = e.cleanup.Unfinished(ctx, tbl)
 	}
+	if e.opts.Scheduled && unfinished.IsEmpty() && !isBatchDue(tbl.Metadata(), plan, e.opts, e.planningTime()) {
+		e.rep.Waiting, plan.snapshots, plan.refs = len(plan.snapshots), nil, nil
+		plan.addTo(e.rep, tbl)
+	} else if plan, err = e.completePlan(ctx, tbl, plan); err != nil {
+		return err
+	}
+
 	switch {
 	case !plan.empty() || !unfinished.IsEmpty():
+	case e.rep.Waiting > 0:
+		return s.Conclude(outcome.NothingToDo, result.WaitingForBatch)
 	case plan.skipReason != "" || len(plan.streams) > 0:
 		return s.Conclude(outcome.NothingToDo, result.NothingCanExpire)
 	default:
@@ -106,18 +116,22 @@ func (e *expiration) run(ctx context.Context, tbl *table.Table) error {
 	return s.Conclude(outcome.Planned, result.ExpirationPlanned)
 }
 
-// plan selects the snapshots and metadata to remove, and lists them in the result. It reads manifest
-// lists only to find unused schemas and specs.
-func (e *expiration) plan(ctx context.Context, tbl *table.Table) (expirationPlan, error) {
-	meta := tbl.Metadata()
-	if err := gc.MayDelete(meta.Properties()); err != nil {
+// planSnapshots selects the snapshots and refs to remove. It reads nothing.
+func (e *expiration) planSnapshots(tbl *table.Table) (expirationPlan, error) {
+	if err := gc.MayDelete(tbl.Properties()); err != nil {
 		return expirationPlan{}, err
 	}
-	plan, err := planExpiration(meta, e.opts, e.planningTime())
+	plan, err := planExpiration(tbl.Metadata(), e.opts, e.planningTime())
 	if err != nil {
 		return expirationPlan{}, fmt.Errorf("plan expiration of %s: %w", e.session.Name(), err)
 	}
+	return plan, nil
+}
 
+// completePlan adds the unused schemas and specs, for which it reads the manifest lists. It lists the plan
+// in the result.
+func (e *expiration) completePlan(ctx context.Context, tbl *table.Table, plan expirationPlan) (expirationPlan, error) {
+	meta := tbl.Metadata()
 	if e.opts.CleanExpiredMetadata && plan.skipReason == "" {
 		kept := history.Without(meta.Snapshots(), plan.ids())
 		if err := e.usage.add(ctx, tbl, kept); err != nil {
@@ -308,7 +322,10 @@ func (c *expirationCommit) prepare(ctx context.Context, r *commit.Round) (commit
 
 func (c *expirationCommit) Rebase(ctx context.Context, tbl *table.Table) (err error) {
 	c.base = tbl
-	if c.plan, err = c.expiration.plan(ctx, tbl); err == nil && c.plan.empty() {
+	if c.plan, err = c.expiration.planSnapshots(tbl); err != nil {
+		return err
+	}
+	if c.plan, err = c.expiration.completePlan(ctx, tbl, c.plan); err == nil && c.plan.empty() {
 		return commit.ErrNothingToCommit
 	}
 	return err

@@ -131,7 +131,9 @@ func groupManifests(small []iceberg.ManifestFile, malformed map[string]string, t
 	var groups []group
 	for k, list := range byKind {
 		_, tooLarge := planner.SplitByTier(list, tierSize)
-		list = slices.DeleteFunc(list, func(m iceberg.ManifestFile) bool { return malformed[m.FilePath()] == "" && slices.Contains(tooLarge, m) })
+		list = slices.DeleteFunc(list, func(m iceberg.ManifestFile) bool {
+			return malformed[m.FilePath()] == "" && slices.Contains(tooLarge, m)
+		})
 
 		g := newGroup(k.spec, k.content, list, target)
 		if len(list)-g.Expected < minManifestsSaved {
