@@ -290,7 +290,7 @@ func (t target) predictStep(ctx context.Context, st runner.Step, orphans *inspec
 	switch {
 	case err != nil:
 		return result.Step{}, err
-	case st.Name != result.StepOrphans:
+	case st.Name != result.StepOrphans, !gc.NextSearch(ctx, t.Table, time.Duration(t.Policy.Orphans.OlderThan)).IsZero():
 		return t.RunIfApplicable(ctx, st)
 	}
 

@@ -83,7 +83,7 @@ func parseOrphans(c *cli.Context) (stepFunc, error) {
 		}
 		o.OlderThan, o.MaxRatio, o.DryRun = time.Duration(p.OlderThan), p.MaxRatio, tgt.DryRun
 		o.StreamMaxAge = streamMaxAge(tgt.Policy.Expire)
-		o.Deletes = tgt.deleteOptions()
+		o.Deletes, o.Scheduled, o.MetadataOnly = tgt.deleteOptions(), tgt.IsScheduled(), tgt.ManifestsOnly
 		rep, err := tgt.maintainer().Orphans(ctx, tgt.Table, o)
 
 		tgt.Policy.Orphans = p

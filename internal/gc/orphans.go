@@ -44,7 +44,9 @@ type OrphanOptions struct {
 	DroppedTables     []string
 	IncludeOtherFiles bool
 	Memory            int64
+	Scheduled         bool
 	DryRun            bool
+	MetadataOnly      bool
 }
 
 // Orphans is the plan to delete the files that a table does not reference. It is not safe for

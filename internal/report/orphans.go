@@ -18,6 +18,10 @@ import (
 func orphansReason(s result.Step, err error) string {
 	r := s.Orphans
 	switch s.Code {
+	case result.SearchNotDue:
+		return "not searched again before " + r.NextSearch.Format(time.RFC3339) + "; the orphans command does not wait"
+	case result.SearchDue:
+		return "would search for orphans"
 	case result.NoOrphans:
 		return "no orphans found (" + textfmt.Count(r.Listed, "file") + " checked)" + orphanNotes(r)
 	case result.OrphansPlanned:
@@ -74,6 +78,9 @@ func orphanNotes(r *result.Orphans) (notes string) {
 }
 
 func writeOrphans(line lineFunc, r *result.Orphans) {
+	if len(r.Roots) == 0 {
+		return // The step ended before the search.
+	}
 	n := func(i int) string { return humanize.Comma(int64(i)) }
 	for _, root := range r.Roots {
 		line("listed", "%s", root)

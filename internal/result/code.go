@@ -63,6 +63,8 @@ const (
 	CleanupUnsafe     // Detail has the error
 	CleanupIncomplete // Detail has the error
 
+	SearchNotDue
+	SearchDue
 	NoOrphans
 	OrphansPlanned
 	OrphansDeleted

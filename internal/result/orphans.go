@@ -26,6 +26,7 @@ type Orphans struct {
 	Left            int            `json:"left"`                         // deletes that were not attempted
 	Uploads         []string       `json:"unfinished_uploads,omitempty"` // abandoned multipart uploads; aborted except in a dry run
 	Files           []OrphanFile   `json:"files,omitempty"`              // the first 10,000 planned deletes, in order; set only in a dry run
+	NextSearch      time.Time      `json:"next_search,omitzero"`         // set if a scheduled run did not search, because an earlier one has
 
 	DryRun    bool  `json:"-"`
 	UploadErr error `json:"-"` // why abandoned multipart uploads may remain

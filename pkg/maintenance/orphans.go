@@ -40,8 +40,15 @@ type OrphanOptions struct {
 	// By default, they are only counted.
 	IncludeOtherFiles bool
 
+	// Scheduled declares that the call is repeated regularly. A table with over 50 snapshots or 10,000 files
+	// is then searched only once per third of OlderThan, and at least daily. An empty file in the table's
+	// location records the last search.
+	Scheduled bool
+
 	Deletes DeleteOptions
 	DryRun  bool // Plan only, without acquiring the claim or deleting.
+	// MetadataOnly makes a dry run report that a scheduled search of such a table is due, instead of searching.
+	MetadataOnly bool
 }
 
 // Orphans deletes unreferenced files under the table's location. It commits nothing. tbl may have
@@ -61,7 +68,7 @@ func (m *Maintainer) Orphans(ctx context.Context, tbl *table.Table, o OrphanOpti
 	rep, err := orphans.Run(ctx, m.commitConfig(), tbl, gc.OrphanOptions{
 		DeleteOptions: o.Deletes.within(o.Locations), OlderThan: o.OlderThan, Cutoff: o.Cutoff, MaxRatio: o.MaxRatio, RiskInFlight: o.RiskInFlight,
 		StreamMaxAge: o.StreamMaxAge, AcceptLostRefs: o.AcceptLostRefs, DroppedTables: o.DroppedTables, IncludeOtherFiles: o.IncludeOtherFiles,
-		Memory: m.Memory, DryRun: o.DryRun,
+		Memory: m.Memory, Scheduled: o.Scheduled, DryRun: o.DryRun, MetadataOnly: o.MetadataOnly,
 	})
 	return explain(tbl, rep, err)
 }

@@ -26,11 +26,38 @@ const maxFailuresShown = 100
 func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o gc.OrphanOptions) (result.Step, error) {
 	tbl = branchview.Main(tbl)
 	s := commit.Begin(cfg, result.StepOrphans, tbl)
-	s.Result.Orphans = &result.Orphans{DryRun: o.DryRun}
+	s.Result.Orphans = &result.Orphans{Roots: []string{}, DryRun: o.DryRun}
 	return s.End(ctx, explainUnlistable(run(ctx, s, tbl, o)))
 }
 
 func run(ctx context.Context, s *commit.Session, tbl *table.Table, o gc.OrphanOptions) error {
+	if !o.Scheduled || !gc.IsSearchExpensive(tbl) {
+		return search(ctx, s, tbl, o)
+	}
+	if err := gc.MayDelete(tbl.Properties()); err != nil {
+		return err
+	}
+
+	rep := s.Result.Orphans
+	switch rep.NextSearch = gc.NextSearch(ctx, tbl, o.OlderThan); {
+	case !rep.NextSearch.IsZero():
+		return s.Conclude(outcome.NothingToDo, result.SearchNotDue)
+	case o.DryRun && o.MetadataOnly: // Even without orphans, a real run has to record the search.
+		return s.Conclude(outcome.Planned, result.SearchDue)
+	}
+
+	// A search that failed or left work is repeated by the next run.
+	if err := search(ctx, s, tbl, o); err != nil || o.DryRun || rep.Left > 0 {
+		return err
+	}
+	if err := gc.RecordSearch(ctx, tbl); err != nil {
+		s.Log.Warn().Err(err).Msg("the next run will search for orphans again")
+	}
+	return nil
+}
+
+// search finds the orphans and, except in a dry run, deletes them.
+func search(ctx context.Context, s *commit.Session, tbl *table.Table, o gc.OrphanOptions) error {
 	plan, err := gc.FindOrphans(ctx, s.Ownership, tbl, o, s.Result.Orphans)
 	if err != nil {
 		return err
