@@ -10,6 +10,8 @@ usage() {
 Usage: make bench NAME=...
 
   tpch         Compaction of TPC-H data, against DuckDB, Polars, Spark and iceberg-go
+  steady       The cost of scheduled runs on a growing table, against Spark
+  scheduled    The reads and CPU time of a day of runs on a table with a long history
   latency      Small files on S3 with 30 ms of latency, throttling and stalls, against rclone
   metadata     Tables with up to 5 million manifest entries, against Iceberg Java
   history      Expiration and orphan removal with many schemas or snapshots
@@ -38,23 +40,29 @@ run() {
 	go test -tags bench,interop,spark -p 1 -count 1 -timeout 3h -v "$@"
 }
 
+# use_spark installs Spark, and exports the settings that spark.py expects.
+use_spark() {
+	scripts/setup.sh spark
+	scripts/setup.sh test
+
+	# PySpark is large, so it is imported from the environment that the tests use.
+	local packages=("$cache"/engines-spark/lib/python*/site-packages) sqlite=("$cache"/reference-catalog/sqlite-jdbc-*.jar)
+	export JAVA_HOME=$java_home SPARK_HOME=${packages[0]}/pyspark PYTHONPATH=${packages[0]}
+	export BENCH_SPARK_JARS="$cache/iceberg-spark-$spark_scala-$iceberg_version/*:${sqlite[0]}"
+}
+
 # tpch builds the selected Go programs and runs the named script of internal/testing/bench.
 tpch() {
 	[ "$(uname)" = Linux ] || die "the tpch benchmark needs Linux"
 	scripts/setup.sh bench
-	scripts/setup.sh spark
+	use_spark
 	[ -n "${TPCH_COMPACTOR:-}" ] || make build >&2
 	if [[ ${TPCH_TOOLS:-iceberg-go} == *iceberg-go* ]]; then
 		go build -tags bench -o bin/iceberggo ./internal/testing/bench/iceberggo
 	fi
 
 	export TPCH_DIR=${TPCH_DIR:-$cache/tpch} TPCH_COMPACTOR=${TPCH_COMPACTOR:-bin/compactor} TPCH_ICEBERG_GO=$root/bin/iceberggo
-	export TPCH_ICEBERG_JAR=$cache/iceberg-spark-$spark_scala-$iceberg_version/iceberg-spark-runtime-$spark_scala-$iceberg_version.jar
-
-	# PySpark is large, so it is imported from the environment that the tests use.
-	local packages=("$cache"/engines-spark/lib/python*/site-packages)
-	JAVA_HOME=$java_home SPARK_HOME=${packages[0]}/pyspark PYTHONPATH=${packages[0]} \
-		"$cache/engines-bench/bin/python" -B "internal/testing/bench/$1.py"
+	"$cache/engines-bench/bin/python" -B "internal/testing/bench/$1.py"
 }
 
 # scale runs the named script in internal/testing/bench with the settings that harness.py expects.
@@ -71,7 +79,12 @@ scale() {
 }
 
 case ${1:-} in
-latency | metadata | history | files | check) scale "$1" ;;
+latency | metadata | history | scheduled | files | check) scale "$1" ;;
+steady)
+	scripts/setup.sh integration
+	use_spark
+	BENCH_DUCKDB_PYTHON=$cache/engines-python/bin/python scale steady
+	;;
 tpch) tpch tpch ;;
 convert) TPCH_TOOLS=compactor tpch convert ;;
 go) run 'test' ./... -run '^$' -bench . -benchmem ;;

@@ -107,6 +107,7 @@ class Row:
     cells: dict = dataclasses.field(default_factory=dict)
     env: dict = dataclasses.field(default_factory=dict)
     wall: float = 0
+    cpu: float = 0
 
     def run(self, source, name, command, stdin=os.devnull):
         """Runs a command in the working copy without the user's settings. Returns the file that holds its output."""
@@ -128,8 +129,8 @@ class Row:
         if "timeout" in usage:
             raise Failure(f"over {TIME_LIMIT:g} s")
 
-        self.wall = usage["wall"]
-        self.cells |= {"Wall s": f"{self.wall:.2f}", "CPU s": f"{usage['cpu']:.2f}", "Peak RSS MiB": f"{usage['memory'] / 2**20:.0f}",
+        self.wall, self.cpu = usage["wall"], usage["cpu"]
+        self.cells |= {"Wall s": f"{self.wall:.2f}", "CPU s": f"{self.cpu:.2f}", "Peak RSS MiB": f"{usage['memory'] / 2**20:.0f}",
                        "Machine CPU": f"{busy / (busy + idle):.0%}"}
         return output
 

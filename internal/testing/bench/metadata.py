@@ -62,6 +62,15 @@ def inspect(row, source, entries):
     return "all files counted"
 
 
+def idle(row, source, entries):
+    # With these sizes, no data file and no manifest is small.
+    (source.directory / "compactor.yaml").write_text("defaults: {compact: {target_file_size: 4MiB}, manifests: {target_size: 64KiB}}\n")
+    (table,) = harness.reported_tables(row.compactor(source, "run", *MEMORY, "db.t"))
+    expect("status", table["status"], "nothing-to-do")
+    expect("data files", table["steps"][0]["before"]["files"], entries)
+    return "all files counted"
+
+
 def plan(row, source, entries):
     with row.compactor(source, "tasks", *MEMORY, "db.t").open() as output:
         tasks = [json.loads(line)["files"] for line in output]
@@ -107,6 +116,7 @@ def worker(row, source):
 
 JOBS = {
     "inspect": ("`inspect`", inspect),
+    "idle": ("`run` with nothing to do", idle),
     "plan": ("Compaction plan (`tasks`)", plan),
     "java": ("Iceberg Java's `planFiles`", java),
     "manifests": ("`manifests`", manifests),

@@ -81,11 +81,23 @@ def await_ready(server, address):
     raise RuntimeError("MinIO did not start")
 
 
+class Proxy(subprocess.Popen):
+    """A running proxy for the server at an address. Use it in a with statement."""
+
+    def __init__(self, address, *flags):
+        super().__init__(["benchproxy", "-upstream", address, *flags], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        self.url = self.stdout.readline().strip()
+
+    def counters(self):
+        print(file=self.stdin, flush=True)
+        return json.loads(self.stdout.readline())
+
+
 @contextlib.contextmanager
 def proxy(row, address, *flags):
     """Routes the row's command through a new proxy, and adds the proxy's counters to the row."""
-    with subprocess.Popen(["benchproxy", "-upstream", address, *flags], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
-        row.env = client_env(process.stdout.readline().strip())
+    with Proxy(address, *flags) as process:
+        row.env = client_env(process.url)
         yield
-        counters = json.loads(process.communicate()[0])
+        counters = process.counters()
     row.cells |= {"Requests": f"{counters['requests']:,}", "Faults": f"{counters['faults']:,}", "Mean in flight": f"{counters['busy'] / row.wall:.1f}"}

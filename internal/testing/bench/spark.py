@@ -18,7 +18,7 @@ def session():
     scratch = tempfile.mkdtemp()
     atexit.register(shutil.rmtree, scratch, ignore_errors=True)
     spark = SparkSession.builder.master("local[*]").config(map={
-        "spark.driver.extraClassPath": os.environ["TPCH_ICEBERG_JAR"],
+        "spark.driver.extraClassPath": os.environ["BENCH_SPARK_JARS"],
         "spark.driver.memory": "4g",
         "spark.driver.bindAddress": "127.0.0.1",
         "spark.driver.host": "127.0.0.1",
@@ -31,6 +31,16 @@ def session():
     }).getOrCreate()
     spark.sparkContext.setLogLevel("ERROR")
     return spark
+
+
+def process_directory():
+    return Path(f"/proc/{session().sparkContext._gateway.proc.pid}")
+
+
+def cpu_seconds():
+    """Returns the CPU time of the JVM so far."""
+    user, system = (process_directory() / "stat").read_text().split()[13:15]
+    return (int(user) + int(system)) / os.sysconf("SC_CLK_TCK")
 
 
 def new_catalog(directory):
@@ -95,17 +105,12 @@ def create_upserts(table, checkpoints, key):
 
 def rewrite(metadata, warmup_files, order, scratch, limit):
     """Runs rewrite_data_files. Returns the new metadata file, CPU seconds, wall seconds and peak memory in bytes."""
-    spark, catalog = session(), new_catalog(scratch)
-    jvm = Path(f"/proc/{spark.sparkContext._gateway.proc.pid}")
+    spark, catalog, jvm = session(), new_catalog(scratch), process_directory()
 
     def call(table):
         sort_order = f"zorder({','.join(order)})" if len(order) > 1 else "".join(order)
         strategy = f", strategy => 'sort', sort_order => '{sort_order}'" if order else ""
         spark.sql(f"CALL {catalog}.system.rewrite_data_files(table => '{table}'{strategy})").collect()
-
-    def cpu_seconds():
-        user, system = (jvm / "stat").read_text().split()[13:15]
-        return (int(user) + int(system)) / os.sysconf("SC_CLK_TCK")
 
     create(f"{catalog}.db.warmup", warmup_files)
     call("db.warmup")

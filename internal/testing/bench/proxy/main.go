@@ -1,12 +1,13 @@
 //go:build bench
 
-// Command proxy makes a local S3 server behave like a remote one. It prints its URL, serves until
-// its standard input is closed, and then prints its counters as JSON.
+// Command proxy makes a local S3 server behave like a remote one. It prints its URL, and serves until
+// its standard input is closed. For each line of input, it prints its counters as JSON.
 //
 // It shares the CPUs with the measured program, so unlike testenv's proxy it keeps no request log.
 package main
 
 import (
+	"bufio"
 	"encoding/json"
 	"flag"
 	"fmt"
@@ -53,13 +54,13 @@ func main() {
 	server := httptest.NewServer(&p)
 	_, _ = fmt.Fprintln(os.Stdout, server.URL)
 
-	_, _ = io.Copy(io.Discard, os.Stdin)
-	server.Close()
-
-	counters := map[string]any{"requests": p.requests.Load(), "faults": p.faults.Load(), "busy": time.Duration(p.busy.Load()).Seconds()}
-	if err := json.NewEncoder(os.Stdout).Encode(counters); err != nil {
-		log.Fatal(err)
+	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
+		counters := map[string]any{"requests": p.requests.Load(), "faults": p.faults.Load(), "busy": time.Duration(p.busy.Load()).Seconds()}
+		if err := json.NewEncoder(os.Stdout).Encode(counters); err != nil {
+			log.Fatal(err)
+		}
 	}
+	server.Close()
 }
 
 func (p *proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {

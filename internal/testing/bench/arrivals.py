@@ -1,0 +1,35 @@
+"""Appends to a table as a streaming writer does, on a virtual clock."""
+import json
+
+import duckdb
+from pyiceberg.io.pyarrow import _dataframe_to_data_files
+
+import rows
+
+FILES_PER_COMMIT = 5
+
+
+def append(table, first_id, rows_per_file):
+    """Commits the rows of rows.query from first_id on, with PyIceberg. Returns the next ID."""
+    end = first_id + FILES_PER_COMMIT * rows_per_file
+    data = duckdb.sql(f"FROM ({rows.query(end, 1)}) WHERE id >= {first_id}").to_arrow_table()
+    metadata = table.metadata
+    with table.transaction() as transaction, transaction.update_snapshot().fast_append() as commit:
+        for start in range(0, len(data), rows_per_file):
+            for file in _dataframe_to_data_files(metadata, data.slice(start, rows_per_file), table.io):
+                commit.append_data_file(file)
+    return end
+
+
+def backdate(source, table, new_time):
+    """Edits a table's current metadata file. new_time maps a time in Unix milliseconds to an earlier one."""
+    metadata = source.metadata(table)
+    for item in metadata["snapshots"] + metadata["snapshot-log"] + metadata["metadata-log"]:
+        item["timestamp-ms"] = new_time(item["timestamp-ms"])
+    with source.io.new_output(source.metadata_file(table)).create(overwrite=True) as file:
+        file.write(json.dumps(metadata, separators=",:").encode())
+
+
+def enable_all_steps(source):
+    """Writes the configuration file that compactor finds in the working copy."""
+    (source.directory / "compactor.yaml").write_text("defaults: {expire: {enabled: true}, orphans: {enabled: true}}\n")

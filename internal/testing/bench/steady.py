@@ -1,0 +1,124 @@
+"""Feeds the same arrivals to compactor and to Spark's procedures. Run it with `make bench NAME=steady`."""
+import collections
+import contextlib
+import itertools
+import os
+import subprocess
+import sys
+
+import matplotlib.figure
+import pyarrow
+import pyarrow.fs
+
+import arrivals
+import harness
+import s3
+import spark
+from console import print_header, print_row
+from harness import expect
+
+# About 1/200 of the target file size arrives per run, so the default five days of history last 40 runs.
+TARGET_SIZE, ROWS_PER_FILE, RUNS, RUNS_PER_DAY = 64 << 20, 8000, 60, 8
+SCHEMA = pyarrow.schema({"part": pyarrow.int32(), "id": pyarrow.int64(), "amount": pyarrow.float64(), "name": pyarrow.string()})
+
+# Without prefix_listing, Spark would need Hadoop's S3 connector.
+PROCEDURES = ("rewrite_data_files(table => 'db.spark')", "rewrite_manifests(table => 'db.spark')", "expire_snapshots(table => 'db.spark')",
+              "remove_orphan_files(table => 'db.spark', prefix_listing => true)")
+Sample = collections.namedtuple("Sample", "written requests cpu stored query")
+TITLES = Sample("Written MiB", "Requests", "CPU seconds", "Stored MiB", "DuckDB query ms")
+CUMULATIVE = Sample(True, True, True, False, False)
+
+
+def run_compactor(source, proxy):
+    row = harness.Row(env=s3.client_env(proxy.url))
+    row.compactor(source, "run", "db.compactor")
+    return row.cpu
+
+
+def run_spark(source, proxy):
+    before = spark.cpu_seconds()
+    for procedure in PROCEDURES:
+        spark.session().sql(f"CALL bench.system.{procedure}").collect()
+    return spark.cpu_seconds() - before
+
+
+def connect_spark(source, proxy):
+    settings = {
+        "": "org.apache.iceberg.spark.SparkCatalog", ".type": "jdbc", ".uri": f"jdbc:sqlite:{source.catalog}", ".jdbc.schema-version": "V1",
+        ".warehouse": f"s3://{s3.BUCKET}", ".cache-enabled": "false", ".io-impl": "org.apache.iceberg.aws.s3.S3FileIO", ".client.region": s3.REGION,
+        ".s3.endpoint": proxy.url, ".s3.path-style-access": "true", ".s3.access-key-id": s3.KEY, ".s3.secret-access-key": s3.SECRET,
+    }
+    for key, value in settings.items():
+        spark.session().conf.set(f"spark.sql.catalog.bench{key}", value)
+
+
+def query(source, name, address, expected_rows):
+    command = [os.environ["BENCH_DUCKDB_PYTHON"], harness.HERE / "query.py", address, source.metadata_file(name)]
+    count, total, seconds = subprocess.check_output(command, env=s3.client_env(f"http://{address}"), text=True).split()
+    expect("row count and ID sum", (int(count), int(total)), (expected_rows, expected_rows * (expected_rows - 1) // 2))
+    return 1000 * float(seconds)
+
+
+def simulate(source, name, maintain, proxy):
+    """Yields a Sample for each run. A query is timed only in every third, and is otherwise None."""
+    catalog = source.open_catalog(**source.io.properties)
+    catalog.create_table(f"db.{name}", SCHEMA, location=f"s3://{s3.BUCKET}/{name}", properties={"write.target-file-size-bytes": TARGET_SIZE})
+    bucket = source.io.fs_by_scheme("s3", None)
+
+    def sizes():
+        return {file.path: file.size for file in bucket.get_file_info(pyarrow.fs.FileSelector(f"{s3.BUCKET}/{name}", recursive=True)) if file.is_file}
+
+    next_id, runs = 0, harness.sizes(RUNS)[0]
+    for run in range(1, runs + 1):
+        print(f"{name}: run {run} of {runs}", file=sys.stderr)
+        next_id = arrivals.append(catalog.load_table(f"db.{name}"), next_id, ROWS_PER_FILE)
+        if run % RUNS_PER_DAY == 0:  # An object cannot be backdated, so the daily search for orphans is made due this way.
+            with contextlib.suppress(FileNotFoundError):
+                bucket.delete_file(f"{s3.BUCKET}/{name}/_compactor/last-orphan-search")
+
+        before, requests = sizes(), proxy.counters()["requests"]
+        cpu = maintain(source, proxy)
+        after, requests = sizes(), proxy.counters()["requests"] - requests
+        written = sum(size for path, size in after.items() if path not in before)
+        milliseconds = query(source, name, proxy.url.removeprefix("http://"), next_id) if run % 3 == runs % 3 else None
+        yield Sample(written / 2**20, requests, cpu, sum(after.values()) / 2**20, milliseconds)
+        arrivals.backdate(source, name, lambda at: at - 86_400_000 // RUNS_PER_DAY)
+
+
+def series(samples):
+    """Returns a Sample of lists of (run, value)."""
+    columns = (itertools.accumulate(values) if cumulative else values for values, cumulative in zip(zip(*samples), CUMULATIVE))
+    return Sample(*([(run, value) for run, value in enumerate(column, 1) if value is not None] for column in columns))
+
+
+def plot(results, path):
+    matplotlib.rcParams.update({"svg.fonttype": "none", "svg.hashsalt": "", "font.size": 10, "axes.spines.top": False, "axes.spines.right": False})
+    figure = matplotlib.figure.Figure(figsize=(9, 5), layout="constrained")
+    *panels, legend = figure.subplots(2, 3).flat
+    for i, panel in enumerate(panels):
+        for (tool, result), color in zip(results.items(), ("#1f6feb", "#d97706")):
+            panel.plot(*zip(*result[i]), label=tool, color=color)
+        panel.set(title=TITLES[i] + ", cumulative" * CUMULATIVE[i], xlabel="Run", xlim=0, ylim=0)
+    legend.legend(*panels[0].get_legend_handles_labels(), loc="center", frameon=False, title="Lower is better")
+    legend.axis("off")
+    figure.savefig(path, metadata={"Date": None, "Creator": None})
+
+
+def main():
+    source = harness.Input("steady", lambda source: None)
+    arrivals.enable_all_steps(source)
+    with s3.minio(source) as address, s3.Proxy(address, "-latency", "0s") as proxy:
+        results = {"compactor": series(simulate(source, "compactor", run_compactor, proxy))}
+        connect_spark(source, proxy)
+        results["Spark"] = series(simulate(source, "spark", run_spark, proxy))
+
+    print_header("Tool", *(f"{title}, {'total' if cumulative else 'mean'}" for title, cumulative in zip(TITLES, CUMULATIVE)))
+    for tool, result in results.items():
+        values = (points[-1][1] if cumulative else sum(value for _, value in points) / len(points) for points, cumulative in zip(result, CUMULATIVE))
+        print_row(tool, *(f"{value:,.0f}" for value in values))
+    plot(results, chart := os.environ.get("BENCH_CHART", harness.ROOT / "steady.svg"))
+    print(f"\nThe chart is in {chart}.")
+
+
+if __name__ == "__main__":
+    main()
