@@ -32,7 +32,7 @@ func findBacklog(s *snapshot.Snapshot, o Options, keys equalityRules) *backlog {
 	for _, data := range s.Data {
 		scope := data.Scope()
 		scopes[scope] = append(scopes[scope], data)
-		if isOutput(data) {
+		if IsOutput(data) {
 			b.lastOutput[scope], b.lastOutput[globalScope] = max(b.lastOutput[scope], data.Sequence), max(b.lastOutput[globalScope], data.Sequence)
 		}
 	}
@@ -94,7 +94,7 @@ func (b *backlog) markPartition(data, positionDeletes []*snapshot.Entry, scale i
 	if Ratio(deleted, rows*scale) >= b.options.DeleteRatioThreshold {
 		// The deletes can outlive the rewrite, but they cannot reference its outputs.
 		for _, e := range data {
-			b.marked[e] = e.Sequence < newest || e.Sequence == newest && !isOutput(e)
+			b.marked[e] = e.Sequence < newest || e.Sequence == newest && !IsOutput(e)
 		}
 	}
 }
@@ -110,9 +110,7 @@ func (b *backlog) markOldest(data, deletes []*snapshot.Entry, scope string) {
 	for {
 		selected := b.selectFiles(data, deletes, scope, scale)
 		if len(selected) == 0 {
-			wellSized := slices.DeleteFunc(slices.Clone(data), func(e *snapshot.Entry) bool {
-				return e.File.FileSizeBytes() < b.options.MinFileSize || b.options.isOversized(e.File)
-			})
+			wellSized := slices.DeleteFunc(slices.Clone(data), func(e *snapshot.Entry) bool { return b.options.HasWrongSize(e.File) })
 			selected = b.selectFiles(wellSized, deletes, scope, scale)
 		}
 		if len(selected) == 0 {

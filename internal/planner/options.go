@@ -186,6 +186,11 @@ func (o Options) isOversized(df iceberg.DataFile) bool {
 	return df.FileSizeBytes() > o.MaxFileSize && df.Count() > 1
 }
 
+// HasWrongSize reports whether a data file is a candidate because of its size.
+func (o Options) HasWrongSize(df iceberg.DataFile) bool {
+	return df.FileSizeBytes() < o.MinFileSize || o.isOversized(df)
+}
+
 // memoryNeed returns the smallest limit, in bytes, with which g can be rewritten, and whether o allows that.
 func (o Options) memoryNeed(g Group) (need int64, fits bool) {
 	need = o.Reserved + MinMemory(g)

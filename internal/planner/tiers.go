@@ -65,7 +65,8 @@ func (g Group) OutputSuffix() string {
 	return mergedSuffix
 }
 
-func isOutput(e *snapshot.Entry) bool {
+// IsOutput reports whether the name of a data file marks it as the output of an earlier run.
+func IsOutput(e *snapshot.Entry) bool {
 	return strings.HasSuffix(e.Path(), mergedSuffix) || strings.HasSuffix(e.Path(), settledSuffix)
 }
 
@@ -91,7 +92,7 @@ func (s tierSelector) apply(g *Group) Postponed {
 		return Postponed{}
 	}
 
-	isMaintained := slices.ContainsFunc(g.Files, func(f snapshot.File) bool { return isOutput(f.Entry) })
+	isMaintained := slices.ContainsFunc(g.Files, func(f snapshot.File) bool { return IsOutput(f.Entry) })
 	isNeglected := !isMaintained && len(g.Files) >= neglectedFiles
 	_, worthwhile := g.WithFiles(g.Files)
 	g.settles = (isMaintained || worthwhile) && s.isQuiet(g.Files) && (isNeglected || needsSettling(g.Files))

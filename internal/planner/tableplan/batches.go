@@ -13,7 +13,7 @@ import (
 
 // Batches plans a table of any size within Options.Memory, as a sequence of plans.
 //
-// A table that fits has one plan, the same as that of New. A larger table is surveyed once and divided
+// A table that fits or has no work has one plan, the same as that of New. A larger table is surveyed once and divided
 // into batches of whole partitions, or slices of one partition. Files that are added after the survey
 // belong to no batch. The sequence is deterministic, and group IDs are unique across it.
 //
@@ -69,6 +69,9 @@ func (b *Batches) Next(ctx context.Context, tbl *table.Table) (*planner.Plan, er
 	}
 	if b.survey == nil {
 		if p, err := build(ctx, tbl, r, snapshot.NewLoader(), b.options.FilesPerBatch()); !errors.Is(err, snapshot.ErrTooLarge) {
+			return p, err
+		}
+		if p, err := planIdle(ctx, tbl, r); !errors.Is(err, snapshot.ErrNotScreened) {
 			return p, err
 		}
 		b.options.Now = r.Options.Now // All batches use the same reference time.
