@@ -246,7 +246,7 @@ func (i inspector) inspectTable(ctx context.Context, tgt target, orphanMemory in
 			return h, fmt.Errorf("%s: estimate orphans: %w", tgt.Name, err)
 		}
 	}
-	h.Steps = i.predictSteps(ctx, tgt, h.Orphans)
+	h.Steps = i.predictSteps(ctx, tgt, h)
 	return h, nil
 }
 
@@ -267,14 +267,14 @@ func (t target) health(ctx context.Context, where string) (inspect.Health, error
 }
 
 // predictSteps predicts what a run would do by planning each step from metadata alone.
-func (i inspector) predictSteps(ctx context.Context, tgt target, orphans *inspect.Orphans) []inspect.StepPrediction {
+func (i inspector) predictSteps(ctx context.Context, tgt target, h inspect.Health) []inspect.StepPrediction {
 	tgt.ManifestsOnly = true
 	var out []inspect.StepPrediction
 	for _, st := range i.steps.in(i.session) {
 		rep, disabled := tgt.Disabled(st)
 		v := inspect.StepPrediction{Step: st.Name, Reason: rep.Reason, Disabled: disabled}
 		if !disabled {
-			rep, err := tgt.predictStep(ctx, st, orphans)
+			rep, err := tgt.predictStep(ctx, st, h)
 			v.Due, v.Fails, v.Reason = err == nil && rep.Status == outcome.Planned, err != nil, tablename.EscapeAndJoinLines(rep.Reason)
 			if v.Notes = rep.Notes; err != nil {
 				v.Reason = tablename.EscapeAndJoinLines(cmp.Or(rep.Reason, err.Error()))
@@ -285,22 +285,41 @@ func (i inspector) predictSteps(ctx context.Context, tgt target, orphans *inspec
 	return out
 }
 
-func (t target) predictStep(ctx context.Context, st runner.Step, orphans *inspect.Orphans) (result.Step, error) {
-	err := t.ValidateProperties(st.Name)
-	switch {
+func (t target) predictStep(ctx context.Context, st runner.Step, h inspect.Health) (result.Step, error) {
+	switch err := t.ValidateProperties(st.Name); {
 	case err != nil:
 		return result.Step{}, err
-	case st.Name != result.StepOrphans, !gc.NextSearch(ctx, t.Table, time.Duration(t.Policy.Orphans.OlderThan)).IsZero():
-		return t.RunIfApplicable(ctx, st)
-	}
-
-	st.Run = func(context.Context, runner.Target) (result.Step, error) {
-		if err := gc.MayDelete(t.Table.Properties()); err != nil {
-			return result.Step{}, err
+	case st.Name == result.StepCompact && t.canEstimateCompaction(h):
+		return estimateCompaction(h), nil
+	case st.Name == result.StepOrphans && gc.NextSearch(ctx, t.Table, time.Duration(t.Policy.Orphans.OlderThan)).IsZero():
+		st.Run = func(context.Context, runner.Target) (result.Step, error) {
+			if err := gc.MayDelete(t.Table.Properties()); err != nil {
+				return result.Step{}, err
+			}
+			return predictOrphansStep(h.Orphans)
 		}
-		return predictOrphansStep(orphans)
 	}
 	return t.RunIfApplicable(ctx, st)
+}
+
+// maxPlannedFiles is the number of data files above which planning takes seconds.
+const maxPlannedFiles = 100_000
+
+// canEstimateCompaction reports whether a table is too large to plan, and only its small files can need work.
+func (t target) canEstimateCompaction(h inspect.Health) bool {
+	p, d := t.Policy.Compact, h.Deletes
+	hasOtherWork := d.PositionFiles+d.Vectors+d.EqualityFiles+h.Data.LargeFiles+h.Partitions.UnattributedFiles > 0 || h.Manifests.Corrupt > 0
+	hasOrder := h.Sort.OrderID != table.UnsortedSortOrderID || p.SortOrder != "" || p.ClusterBy != ""
+	return h.Data.Files > maxPlannedFiles && !hasOtherWork && !hasOrder && p.Where == "" && p.MinPartitionIdle == 0
+}
+
+// estimateCompaction predicts the compact step from the counts of small files.
+func estimateCompaction(h inspect.Health) result.Step {
+	const caveat = " (estimated; compact --dry-run prints the plan)"
+	if saved := h.Compaction.FilesBefore - h.Compaction.FilesAfter; saved > 0 {
+		return result.Step{Status: outcome.Planned, Reason: "would leave " + textfmt.Count(saved, "fewer data file") + caveat}
+	}
+	return result.Step{Status: outcome.NothingToDo, Reason: "no partition has enough small files to merge" + caveat}
 }
 
 // predictOrphansStep predicts the orphans step from an estimate, which may be nil.
