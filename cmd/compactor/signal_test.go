@@ -61,7 +61,7 @@ func signalSteps() []signalStep {
 	}
 }
 
-// createCopyableTable creates a table with a small file and a file eligible for server-side copy.
+// createCopyableTable creates a table with a smaller file and a file eligible for server-side copy.
 // The latter needs page indexes, so compactor writes it.
 func createCopyableTable(f *fixture) {
 	sc := iceberg.NewSchema(0, iceberg.NestedField{ID: 1, Name: "id", Type: iceberg.PrimitiveTypes.Int64},
@@ -82,7 +82,7 @@ func createCopyableTable(f *fixture) {
 
 	add(6 << 10)
 	require.Zero(f.t, f.compact("--rewrite-all").code)
-	add(1)
+	add(4 << 10) // A much smaller file would be in another tier.
 }
 
 // signalCase is a combination of signal, state, step and claim mode.

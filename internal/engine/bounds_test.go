@@ -48,7 +48,7 @@ func TestBounds_CoverOversizedValues(t *testing.T) {
 					e.AppendJSON(rows...)
 				}
 
-				out := e.compactAndCompare(planner.Options{MinInputFiles: 2}, Options{})
+				out := e.compactAndCompare(planner.Options{RewriteAll: true}, Options{})
 
 				require.Len(t, out.results, 1)
 				require.Len(t, out.results[0].Outputs, 1)

@@ -116,7 +116,7 @@ func rewriteExternalFiles(t *testing.T, name string, paths []string) corpusJob {
 		require.NoError(t, err)
 		e.addRawFile(raw, int64(30+40*n))
 	}
-	tbl, planned := e.Load(), e.plan(planner.Options{MinInputFiles: 2})
+	tbl, planned := e.Load(), e.plan(planner.Options{RewriteAll: true})
 	require.Len(t, planned.Groups, 1, planned.Reason)
 	slices.SortFunc(planned.Groups[0].Files, func(a, b snapshot.File) int { return strings.Compare(a.Data.FilePath(), b.Data.FilePath()) })
 

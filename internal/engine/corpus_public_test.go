@@ -193,7 +193,7 @@ func compareWithInputs(t *testing.T, e *fixture, sc *iceberg.Schema, files ...[]
 	for _, raw := range files {
 		e.addRawFile(raw, parquetRowCount(t, raw))
 	}
-	tbl, planned, r := e.Load(), e.plan(planner.Options{MinInputFiles: 2}), New(Options{Verify: true})
+	tbl, planned, r := e.Load(), e.plan(planner.Options{RewriteAll: true}), New(Options{Verify: true})
 	if len(planned.Groups) == 0 {
 		return comparison{outcome: "skipped table"}
 	}

@@ -77,7 +77,7 @@ func TestRewrite_PreservesPartitionValues(t *testing.T) {
 					e.AppendBatch(withSpecialFloats(localtable.BatchJSON(t, e.Load(), wideRow(3), wideRow(4)), 4))
 				}
 
-				e.compactAndCompare(planner.Options{MinInputFiles: 2}, Options{})
+				e.compactAndCompare(planner.Options{RewriteAll: true}, Options{})
 				data, _ := e.Files()
 				assert.LessOrEqual(t, len(data), 2)
 			})

@@ -62,7 +62,7 @@ func TestDefaults_FillMissingColumn(t *testing.T) {
 				}
 				require.NotContains(t, e.rows()[0], "x=(null)")
 
-				out := e.compactAndCompare(planner.Options{MinInputFiles: 2}, Options{})
+				out := e.compactAndCompare(planner.Options{RewriteAll: true}, Options{})
 
 				require.Len(t, out.results, 1)
 				assertExactMetrics(t, e.Load(), out.results[0].Outputs)
@@ -84,7 +84,7 @@ func TestDefaults_IgnoreWriteDefault(t *testing.T) {
 		require.NoError(t, u.Commit())
 	})
 
-	e.compactAndCompare(planner.Options{MinInputFiles: 2}, Options{})
+	e.compactAndCompare(planner.Options{RewriteAll: true}, Options{})
 
 	rows := strings.Join(e.rows(), "\n")
 	for _, want := range []string{"id=0/false s=41055/false x=7/false", "id=10/false s=a/false x=(null)/true", "id=11/false s=a/false x=8/false"} {
@@ -101,7 +101,7 @@ func TestDefaults_ApplyToV2Files(t *testing.T) {
 	e.addColumnWithDefault(iceberg.PrimitiveTypes.String, iceberg.NewLiteral("default"), true)
 	require.Contains(t, e.rows()[0], "x=default")
 
-	out := e.compactAndCompare(planner.Options{MinInputFiles: 2}, Options{})
+	out := e.compactAndCompare(planner.Options{RewriteAll: true}, Options{})
 
 	require.Len(t, out.results, 1)
 	assert.False(t, out.plan.Groups[0].Lineage)
@@ -118,7 +118,7 @@ func TestEqualityDeletes_AddedColumn(t *testing.T) {
 	}
 	e.DeleteByColumns([]int{1, 3}, `{"id":2,"x":7}`, `{"id":4,"x":null}`, `{"id":10,"x":null}`)
 
-	e.compact(planner.Options{MinInputFiles: 2}, Options{Verify: true})
+	e.compact(planner.Options{RewriteAll: true}, Options{Verify: true})
 
 	require.Len(t, e.rows(), 13)
 	rows := strings.Join(e.rows(), "\n")
@@ -142,7 +142,7 @@ func TestEqualityDeletes_DroppedColumn(t *testing.T) {
 			})
 			require.Equal(t, []string{"id=2/false", "id=5/false"}, e.rows())
 
-			out := e.compactAndCompare(planner.Options{MinInputFiles: 2}, Options{})
+			out := e.compactAndCompare(planner.Options{RewriteAll: true}, Options{})
 
 			assert.EqualValues(t, 3, out.check.RowsDeleted)
 			_, deletes := e.Files()

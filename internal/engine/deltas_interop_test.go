@@ -85,7 +85,7 @@ func TestSplice_ExternalTinyDeltaPages(t *testing.T) {
 				require.NoError(t, err)
 				e.addRawFile(raw, rows)
 			}
-			tbl, planned := e.Load(), e.plan(planner.Options{MinInputFiles: 2})
+			tbl, planned := e.Load(), e.plan(planner.Options{RewriteAll: true})
 			require.Len(t, planned.Groups, 1, planned.Reason)
 
 			res := rewriteWith(t, tbl, planned, Options{})[0]

@@ -54,7 +54,7 @@ func TestFixedLengthDeltas_Decoded(t *testing.T) {
 				t.Run(cell.String(), func(t *testing.T) {
 					t.Parallel()
 					e, want := newFixedDeltaTable(t, cell, nil)
-					res := rewriteWith(t, e.Load(), e.plan(planner.Options{MinInputFiles: 2}), Options{Verify: true})[0]
+					res := rewriteWith(t, e.Load(), e.plan(planner.Options{RewriteAll: true}), Options{Verify: true})[0]
 					assert.Equal(t, want, orderedRows(t, e.Load(), res.Outputs, false))
 				})
 			}
@@ -65,10 +65,10 @@ func TestFixedLengthDeltas_Decoded(t *testing.T) {
 func TestFixedLengthDeltas_WithDeletesAndBloomFilter(t *testing.T) {
 	cell := rewritetest.Cell{Version: "v2", Encoding: "prefixed", Codec: "zstd", Nulls: "some"}
 	e, rows := newFixedDeltaTable(t, cell, iceberg.Properties{table.ParquetBloomFilterColumnEnabledKeyPrefix + ".long": "true"})
-	first := e.plan(planner.Options{MinInputFiles: 2}).Groups[0].Files[0].Data
+	first := e.plan(planner.Options{RewriteAll: true}).Groups[0].Files[0].Data
 	e.deletePositions(first, position{first.FilePath(), 3}, position{first.FilePath(), 59})
 
-	res := rewriteWith(t, e.Load(), e.plan(planner.Options{MinInputFiles: 2}), Options{Verify: true})[0]
+	res := rewriteWith(t, e.Load(), e.plan(planner.Options{RewriteAll: true}), Options{Verify: true})[0]
 	assert.Equal(t, slices.Concat(rows[:3], rows[4:59], rows[60:]), orderedRows(t, e.Load(), res.Outputs, false))
 }
 

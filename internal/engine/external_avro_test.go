@@ -106,7 +106,7 @@ func TestRewrite_DuckDBManifests(t *testing.T) {
 			want := e.rows()
 			e.mimicDuckDBMetadata()
 
-			out := e.compact(planner.Options{MinInputFiles: 2}, Options{})
+			out := e.compact(planner.Options{RewriteAll: true}, Options{})
 
 			require.Len(t, out.results, 1)
 			assert.Equal(t, want, e.rows())

@@ -70,7 +70,7 @@ func TestRewrite_SkipsHostileFile(t *testing.T) {
 				add(e)
 				e.DeleteByColumn(1, `{"id":3}`)
 
-				res := rewriteWith(t, e.Load(), e.plan(planner.Options{SortBy: sortBy}), Options{Memory: 256 * mib, Verify: true})[0]
+				res := rewriteWith(t, e.Load(), e.plan(planner.Options{SortBy: sortBy, RewriteAll: true}), Options{Memory: 256 * mib, Verify: true})[0]
 				assert.Len(t, res.Skipped, 1)
 				assert.EqualValues(t, 59, res.RowsOut)
 			})
@@ -121,7 +121,7 @@ func TestRewrite_ManyMissingDeletesTakeThreeAttempts(t *testing.T) {
 	}
 
 	var opens atomic.Int64
-	tbl, planned := e.Load(), e.plan(planner.Options{MinInputFiles: 2})
+	tbl, planned := e.Load(), e.plan(planner.Options{RewriteAll: true})
 	counting := storetest.New(func(c storetest.Call) storetest.Fault {
 		if c.Op == storetest.Open && c.Path == data[5].FilePath() {
 			opens.Add(1)

@@ -45,7 +45,7 @@ assert pq.ParquetFile(sys.argv[1]).schema.column(0).physical_type == "INT96"
 				e.addRawFile(raw, 2800)
 			}
 
-			out := e.compact(planner.Options{MinInputFiles: 2}, Options{Verify: true})
+			out := e.compact(planner.Options{RewriteAll: true}, Options{Verify: true})
 
 			require.Len(t, out.results[0].Outputs, 1)
 			assert.EqualValues(t, 5600, out.results[0].RowsOut)

@@ -77,7 +77,7 @@ func TestInt96_TruncatedToMicroseconds(t *testing.T) {
 			expected := e.expectedRows(2, withZoneSuffix(typ, want)...)
 			tempDir := t.TempDir()
 
-			out := e.compact(planner.Options{MinInputFiles: 2}, Options{Verify: true, TempDir: tempDir})
+			out := e.compact(planner.Options{RewriteAll: true}, Options{Verify: true, TempDir: tempDir})
 
 			assert.Equal(t, expected, e.rows())
 			assertExactMetrics(t, e.Load(), out.results[0].Outputs)
@@ -141,7 +141,7 @@ func (e *fixture) requireUnsupportedValue(reason string) {
 	e.T.Helper()
 	disk, dir := e.FilesOnDisk(), e.T.TempDir()
 
-	results, err := New(Options{TempDir: dir}).Rewrite(e.T.Context(), e.Load(), tableio.New(), e.plan(planner.Options{MinInputFiles: 2}).Groups)
+	results, err := New(Options{TempDir: dir}).Rewrite(e.T.Context(), e.Load(), tableio.New(), e.plan(planner.Options{RewriteAll: true}).Groups)
 	require.NoError(e.T, err)
 
 	require.ErrorIs(e.T, results[0].Err, datafile.ErrUnsupported)
@@ -200,7 +200,7 @@ func TestInt96_NestedWithDeletes(t *testing.T) {
 	e.DeleteByColumn(2, `{"at":"1901-01-02 03:04:05.000101Z"}`)
 	expected := e.expectedRows(2, want...)
 
-	out := e.compact(planner.Options{MinInputFiles: 2}, Options{Verify: true})
+	out := e.compact(planner.Options{RewriteAll: true}, Options{Verify: true})
 
 	require.Len(t, out.results, 1)
 	assert.Equal(t, expected, e.rows())
@@ -217,7 +217,7 @@ func TestInt96_EqualityDeletesInRemoteResult(t *testing.T) {
 		e.addRawFile(int96File(t, int96(julianEpoch, 0), int96(julianEpoch, 1999)), 2)
 	}
 	e.DeleteByColumn(1, `{"x":"1970-01-01 00:00:00"}`)
-	tbl, p, r := e.Load(), e.plan(planner.Options{MinInputFiles: 2}), New(Options{})
+	tbl, p, r := e.Load(), e.plan(planner.Options{RewriteAll: true}), New(Options{})
 	results, err := r.Rewrite(t.Context(), tbl, tableio.New(), p.Groups)
 	require.NoError(t, err)
 	require.NoError(t, results[0].Err)

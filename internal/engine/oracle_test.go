@@ -110,7 +110,7 @@ func orderedRows(t *testing.T, tbl *table.Table, files []iceberg.DataFile, linea
 // result. The outputs must pass Verify, and have exact metrics and the rows and row IDs of the inputs.
 func (e *fixture) compareWithInputs() Result {
 	e.T.Helper()
-	return e.compareWithInputsOf(planner.Options{MinInputFiles: 2})
+	return e.compareWithInputsOf(planner.Options{RewriteAll: true})
 }
 
 // compareWithInputsOf is like compareWithInputs but takes the options of the plan.

@@ -85,7 +85,7 @@ func TestRefresh_KeepsOverlappingFiles(t *testing.T) {
 		count: func(n int64) int64 { return n - 1 },
 	})
 
-	o := planner.Options{SortBy: "id", MaxOverlap: 2, MinFileSize: size / 2, TargetFileSize: size, MaxFileSize: 9 * size}
+	o := planner.Options{SortBy: "id", MaxOverlap: 2, MinFileSize: 1, TargetFileSize: size, MaxFileSize: 9 * size}
 	planned := e.plan(o)
 	refreshed, err := tableplan.Refresh(t.Context(), e.Load(), planned)
 	require.NoError(t, err)

@@ -50,7 +50,7 @@ func TestRewrite_AllFieldsReplaced(t *testing.T) {
 				}
 			}
 
-			o := planner.Options{MinInputFiles: 2}
+			o := planner.Options{RewriteAll: true}
 			tbl, planned := e.Load(), e.plan(o)
 			require.NoError(t, Inspect(t.Context(), tbl, planned))
 			require.Empty(t, planned.Skipped)

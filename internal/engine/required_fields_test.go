@@ -32,7 +32,7 @@ func TestRequiredFields_Nested(t *testing.T) {
 	e := newFixture(t, requiredFieldsSchema(), *iceberg.UnpartitionedSpec, nil)
 	want := e.addFileTwice()
 
-	out := e.compactAndCompare(planner.Options{MinInputFiles: 2}, Options{})
+	out := e.compactAndCompare(planner.Options{RewriteAll: true}, Options{})
 	require.Len(t, out.results, 1)
 	assert.Equal(t, want, e.rows())
 	assertExactMetrics(t, e.Load(), out.results[0].Outputs)
@@ -59,7 +59,7 @@ func TestRequiredFields_PartitionEvolution(t *testing.T) {
 		require.NoError(t, tx.UpdateSpec(true).AddField("id", iceberg.BucketTransform{NumBuckets: 2}, "b").Commit())
 	})
 
-	e.compact(planner.Options{MinInputFiles: 2}, Options{})
+	e.compact(planner.Options{RewriteAll: true}, Options{})
 	assert.Equal(t, want, e.rows())
 }
 

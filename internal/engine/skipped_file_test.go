@@ -44,7 +44,7 @@ func TestRewrite_SkipsOneFileOfGroup(t *testing.T) {
 	require.NoError(t, Inspect(t.Context(), e.Load(), planned))
 	require.Len(t, planned.Groups, 1)
 	assert.Len(t, planned.Groups[0].Files, 5)
-	assert.Equal(t, "5 files are outside the target size range", planned.Groups[0].Reason)
+	assert.Equal(t, "too many deletes in 5 of 5 files", planned.Groups[0].Reason)
 
 	out := e.compactAndCompare(planner.Options{}, Options{})
 	require.Len(t, out.results, 1)

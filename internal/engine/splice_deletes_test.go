@@ -90,7 +90,7 @@ func TestSplice_DeletionVectorsAndRowLineage(t *testing.T) {
 	assert.EqualValues(t, 87, res.RowsOut)
 	first := orderedRows(t, e.Load(), res.Outputs, true)
 
-	out := e.compact(planner.Options{MinInputFiles: 2}, Options{Verify: true})
+	out := e.compact(planner.Options{RewriteAll: true}, Options{Verify: true})
 	assert.Equal(t, first, orderedRows(t, e.Load(), out.results[0].Outputs, true))
 
 	e.appendNestedSeries(2) // The compacted file stores its row IDs; these files inherit theirs.
@@ -147,7 +147,7 @@ func TestSplice_EqualityDeletes(t *testing.T) {
 			e.AppendJSON(`{"id":6,"s":"s6","l":null}`)
 
 			assert.Len(t, e.compareWithInputs().Outputs, 1)
-			e.compactAndCompare(planner.Options{MinInputFiles: 2}, Options{})
+			e.compactAndCompare(planner.Options{RewriteAll: true}, Options{})
 			_, deletes := e.Files()
 			assert.Empty(t, deletes)
 		})

@@ -38,7 +38,7 @@ func TestServerSideCopy_MixedPageIndexes(t *testing.T) {
 				e.addFile(f)
 			}
 
-			res := rewriteWith(t, withCopyingStore(t, e.Load()), e.plan(planner.Options{MinInputFiles: 2}), Options{Verify: true, ServerSideCopy: splice.CopyAlways})[0]
+			res := rewriteWith(t, withCopyingStore(t, e.Load()), e.plan(planner.Options{RewriteAll: true}), Options{Verify: true, ServerSideCopy: splice.CopyAlways})[0]
 			assert.Positive(t, res.Pages.BytesCopied)
 			assert.Equal(t, c.notCopied, res.NotCopied)
 

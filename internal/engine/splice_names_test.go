@@ -149,7 +149,7 @@ func TestSplice_NameMappingRenamedColumns(t *testing.T) {
 	}
 	assert.GreaterOrEqual(t, nulls[6], int64(70), "two files lack the column")
 
-	e.compact(planner.Options{MinInputFiles: 2}, Options{Verify: true})
+	e.compact(planner.Options{RewriteAll: true}, Options{Verify: true})
 	assert.Equal(t, before, e.rows())
 
 	e.Commit(func(tx *table.Transaction) {
@@ -175,7 +175,7 @@ func TestSplice_InvalidNameMapping(t *testing.T) {
 				e.addWithoutIDs(schemaWithNames("id", "st", "a", extra), 10+n)
 			}
 			disk := e.FilesOnDisk()
-			plan := e.plan(planner.Options{MinInputFiles: 2})
+			plan := e.plan(planner.Options{RewriteAll: true})
 			require.Len(t, plan.Groups, 1, plan.Reason)
 
 			results, err := New(Options{}).Rewrite(t.Context(), e.Load(), tableio.New(), plan.Groups)

@@ -139,7 +139,7 @@ func TestSplice_PartialServerSideCopy(t *testing.T) {
 	})
 
 	tbl := withCopyingStore(t, e.Load())
-	res := rewriteWith(t, tbl, e.plan(planner.Options{MinInputFiles: 2}), Options{Verify: true, ServerSideCopy: splice.CopyAlways})[0]
+	res := rewriteWith(t, tbl, e.plan(planner.Options{RewriteAll: true}), Options{Verify: true, ServerSideCopy: splice.CopyAlways})[0]
 	require.Positive(t, res.Pages.BytesCopied)
 	require.Equal(t, map[string]int{string(splice.RuleRepresentation): 2, string(ruleCopyUnsupported): 1}, res.NotCopied)
 }

@@ -134,7 +134,7 @@ func checkBounds(t *testing.T, sc *iceberg.Schema, outputs []iceberg.DataFile) {
 // Both writers use the same file locations as Iceberg's Java library.
 func TestRewrite_OutputLocations(t *testing.T) {
 	testenv.SkipIfShort(t)
-	const hash, file = `[01]{4}/[01]{4}/[01]{4}/[01]{8}`, `00000-[-0-9a-f]+\.parquet`
+	const hash, file = `[01]{4}/[01]{4}/[01]{4}/[01]{8}`, `00000-[-0-9a-f]+-merged\.parquet`
 	enabled := iceberg.Properties{"write.object-storage.enabled": "true"}
 	flat := iceberg.Properties{"write.object-storage.enabled": "true", "write.object-storage.partitioned-paths": "false"}
 

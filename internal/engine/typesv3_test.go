@@ -196,7 +196,7 @@ func TestRewrite_NestedV3Types(t *testing.T) {
 					e.appendV3(7*i, 7)
 				}
 
-				o := planner.Options{MinInputFiles: 2}
+				o := planner.Options{RewriteAll: true}
 				if strings.HasPrefix(name, "geo") && container == "list" || name == "variant" && container != "struct" { // iceberg-go cannot read it.
 					assert.EqualValues(t, 14, e.compact(o, Options{}).results[0].RowsOut)
 					return

@@ -111,3 +111,18 @@ func TestRewriteManifests_Where(t *testing.T) {
 		require.Equal(t, rows, tabletest.Rows(t, f.Load()))
 	}
 }
+
+func TestRewriteManifests_LeavesLargeManifestAlone(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	tabletest.AppendFiles(t, tabletest.AppendFilesInOneCommit(t, f.CreateTable(f.Ident), 20, 1), 3, 1)
+
+	rep, err := f.RewriteManifests(manifests.Options{})
+	require.NoError(t, err)
+	require.Equal(t, []int{4, 3, 2}, []int{rep.Manifests.Before, rep.Manifests.Rewritten, rep.Manifests.After})
+
+	// The large manifest is merged once the others have half as many entries.
+	tabletest.AppendFiles(t, f.Load(), 4, 1)
+	rep, err = f.RewriteManifests(manifests.Options{})
+	require.NoError(t, err)
+	require.Equal(t, 1, rep.Manifests.After)
+}

@@ -71,6 +71,28 @@ var rewriteGuards = []guard{
 		test:        "TestConvertDeletes_DetectsWrongRow",
 	},
 	{
+		name:        "equality deletes are merged only if they apply to the same data files",
+		file:        "internal/engine/mergedeletes_rebase.go",
+		snippet:     " && findDivided(head, current) == nil",
+		replacement: "",
+		test:        "TestCompact_DropsMergeOfDividedEqualityDeletes",
+		pkg:         "internal/step/compact",
+	},
+	{
+		name:        "equality deletes are not merged while rows can move into their partition",
+		file:        "internal/planner/mergeequality.go",
+		snippet:     "len(r.dataSpecs) == 1 && r.dataSpecs[d.Spec()]",
+		replacement: "true",
+		test:        "TestNewMerges_SkipsUnsafeEqualityDeletes",
+	},
+	{
+		name:        "merged equality deletes have exactly the keys of their inputs",
+		file:        "internal/engine/mergekeys.go",
+		snippet:     "if len(unwritten) > 0 || written != distinct {",
+		replacement: "if false {",
+		test:        "TestMergeKeys_DetectsMismatch",
+	},
+	{
 		name:        "a file is skipped if its equality keys cannot be resolved",
 		file:        "internal/engine/datafile/keys.go",
 		snippet:     "case origin.Source < 0 || origin.Ancestor != nil:",
