@@ -1,4 +1,4 @@
-# Maintains every table in the catalog nightly. See docs/guides/kubernetes.md.
+# Maintains every table in the catalog hourly. See docs/guides/kubernetes.md.
 apiVersion: batch/v1
 kind: CronJob
 metadata:
@@ -6,7 +6,7 @@ metadata:
   labels:
     app.kubernetes.io/name: compactor
 spec:
-  schedule: "17 2 * * *"
+  schedule: "17 * * * *"
   timeZone: Etc/UTC
   # Overlapping runs are safe, but the second would have little to do.
   concurrencyPolicy: Forbid
@@ -54,7 +54,7 @@ spec:
                 - --config=/etc/compactor/compactor.yaml
                 - --all
                 - --parallel=2
-                - --max-duration=4h
+                - --max-duration=50m
                 - --output=json
               # The Secret's keys are environment variables; see
               # docs/reference/configuration.md.

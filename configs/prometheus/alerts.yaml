@@ -1,5 +1,5 @@
-# Prometheus alerting rules. The durations assume a nightly job; adjust them to
-# your schedule. See docs/reference/metrics.md for the metrics and alerts_test.yaml for
+# Prometheus alerting rules. The durations suit a job that runs at least daily.
+# See docs/reference/metrics.md for the metrics and alerts_test.yaml for
 # examples of when each rule fires.
 groups:
   - name: compactor

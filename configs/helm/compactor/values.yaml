@@ -26,9 +26,9 @@ existingSecret: compactor
 # override jobDefaults. Set "processes: 4" to shard the compaction of one table
 # across four pods.
 jobs:
-  - name: nightly
-    schedule: "17 2 * * *"
-    args: [run, --all, --parallel=2, --max-duration=4h]
+  - name: hourly
+    schedule: "17 * * * *"
+    args: [run, --all, --parallel=2, --max-duration=50m]
 
 jobDefaults:
   timeZone: Etc/UTC

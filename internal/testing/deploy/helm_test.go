@@ -56,7 +56,7 @@ func TestChart_Defaults(t *testing.T) {
 
 	jobs := ofType[*batchv1.CronJob](all)
 	require.Len(t, jobs, 1)
-	require.Equal(t, "compactor-nightly", jobs[0].Name)
+	require.Equal(t, "compactor-hourly", jobs[0].Name)
 	c := jobs[0].Spec.JobTemplate.Spec.Template.Spec.Containers[0]
 	require.Equal(t, "compactor:0.1.0", c.Image)
 	require.Equal(t, "compactor", c.EnvFrom[0].SecretRef.Name)
