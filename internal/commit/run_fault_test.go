@@ -143,6 +143,7 @@ var faultTestSteps = map[string]struct {
 	"convert to position deletes": {setup: func(f *steptest.Fixture) { f.CreateWithEqualityDeletes("2") }, run: compactStep(steptest.ConvertOptions())},
 	"convert to deletion vectors": {setup: func(f *steptest.Fixture) { f.CreateWithEqualityDeletes("3") }, run: compactStep(steptest.ConvertOptions())},
 	"merge position deletes":      {setup: func(f *steptest.Fixture) { f.CreateWithPositionDeletes() }, run: compactStep(compact.Options{RewriteDeletes: true})},
+	"merge equality deletes":      {setup: (*steptest.Fixture).CreateWithDeletedKeys, run: compactStep(compact.Options{})},
 	"manifests": {setup: func(f *steptest.Fixture) { f.CreateWithSnapshots(4) }, run: func(ctx context.Context, f *steptest.Fixture, tbl *table.Table) (result.Step, error) {
 		return f.Steps.RewriteManifests(ctx, tbl, manifests.Options{})
 	}},

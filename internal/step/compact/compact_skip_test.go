@@ -87,12 +87,12 @@ func TestCompact_DryRunReportsSkippedFiles(t *testing.T) {
 // If skipping files leaves a group too small, the step reports them and rewrites nothing.
 func TestCompact_GroupTooSmallAfterSkipping(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
-	f.CreateWithFiles(1)
+	f.CreateWithFiles(2)
 	addFileWithoutFieldIDs(f)
 	before := f.Files()
 
 	for _, dry := range []bool{true, false} {
-		rep, err := f.Compact(compact.Options{Plan: planner.Options{MinInputFiles: 2}, DryRun: dry})
+		rep, err := f.Compact(compact.Options{Plan: planner.Options{MinInputFiles: 3}, DryRun: dry})
 		require.Error(t, err)
 		require.Len(t, rep.Skipped, 1)
 		assert.Equal(t, 1, rep.Skipped[0].Files)

@@ -24,17 +24,9 @@ func onlyDeletes() compact.Options {
 	return compact.Options{Plan: planner.Options{MinFileSize: 1, DeleteRatioThreshold: 2}}
 }
 
-// createWithDeletedKeys creates a data file with 100 rows, and five equality delete files for IDs 0 to 5.
-func createWithDeletedKeys(f *steptest.Fixture) {
-	tabletest.AppendFiles(f.T, f.CreateTable(f.Ident), 1, 100)
-	for id := range 5 {
-		f.DeleteKeys(id, 2)
-	}
-}
-
 func TestCompact_MergesEqualityDeletes(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
-	createWithDeletedKeys(f)
+	f.CreateWithDeletedKeys()
 	tabletest.Append(t, f.Load(), tabletest.SequentialRows(0, 10)) // Only the following deletes apply to these rows.
 	f.DeleteKeys(7, 1)
 	f.DeleteKeys(8, 1)
@@ -61,7 +53,7 @@ func TestCompact_MergesEqualityDeletes(t *testing.T) {
 
 func TestCompact_RebasesMergedEqualityDeletes(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
-	createWithDeletedKeys(f)
+	f.CreateWithDeletedKeys()
 	var rows []string
 	f.AfterRoundLoads(func() {
 		tabletest.Append(t, f.Load(), tabletest.SequentialRows(0, 3))
@@ -78,7 +70,7 @@ func TestCompact_RebasesMergedEqualityDeletes(t *testing.T) {
 // A rewrite can add a file whose sequence number lies between those of the merged deletes.
 func TestCompact_DropsMergeOfDividedEqualityDeletes(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
-	createWithDeletedKeys(f)
+	f.CreateWithDeletedKeys()
 	var rows []string
 	f.AfterRoundLoads(func() {
 		tbl := f.Load()
@@ -98,7 +90,7 @@ func TestCompact_DropsMergeOfDividedEqualityDeletes(t *testing.T) {
 
 func TestCompact_SkipsMergeOfCorruptDeletes(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
-	createWithDeletedKeys(f)
+	f.CreateWithDeletedKeys()
 	corrupt := tabletest.DeleteFilePaths(t, f.Load())[2]
 	tabletest.Append(t, f.Load(), tabletest.SequentialRows(0, 10))
 	f.DeleteKeys(7, 1)

@@ -115,7 +115,7 @@ func TestCompact_RemovesMergedDeletesAfterConflict(t *testing.T) {
 	rep, err = f.Compact(compact.Options{RewriteDeletes: true})
 	require.NoError(t, err)
 	assert.Equal(t, 1, rep.DeletesAdded)
-	assert.Len(t, tabletest.Rows(t, f.Load()), 4)
+	assert.Len(t, tabletest.Rows(t, f.Load()), 18)
 }
 
 func TestCompact_RebasesMergedDeletes(t *testing.T) {

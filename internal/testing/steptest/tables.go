@@ -60,9 +60,18 @@ func (f *Fixture) PathsByStatus() (live, deleted []string) {
 // CreateWithPositionDeletes creates a table with two data files and three position delete files.
 func (f *Fixture) CreateWithPositionDeletes() {
 	f.T.Helper()
-	tbl := f.CreateWithFiles(2)
-	for _, id := range []int64{4, 1, 0} { // Descending, because the helper derives positions from live rows.
+	tbl := tabletest.AppendFiles(f.T, f.CreateTable(f.Ident), 2, 10)
+	for _, id := range []int64{14, 1, 0} { // Descending, because the helper derives positions from live rows.
 		tbl = tabletest.CommitSharedPositionDelete(f.T, tbl, []int64{id})
+	}
+}
+
+// CreateWithDeletedKeys creates a data file with 100 rows, and five equality delete files for IDs 0 to 5.
+func (f *Fixture) CreateWithDeletedKeys() {
+	f.T.Helper()
+	tabletest.AppendFiles(f.T, f.CreateTable(f.Ident), 1, 100)
+	for id := range 5 {
+		f.DeleteKeys(id, 2)
 	}
 }
 
