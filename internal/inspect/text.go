@@ -60,6 +60,12 @@ func (h Health) WriteText(w io.Writer, o TextOptions) error {
 		p.addLine("orphan files", "%s", h.Orphans.describe())
 	}
 
+	h.writeSteps(p)
+	p.addLine("integrity", "not checked; use compactor check")
+	return p.write(w, h.Title())
+}
+
+func (h Health) writeSteps(p *textLayout) {
 	for _, v := range h.Steps {
 		due, rowStyle := "nothing to do", styleDim
 		switch {
@@ -78,8 +84,6 @@ func (h Health) WriteText(w io.Writer, o TextOptions) error {
 			p.addLine("  note", "%s", note)
 		}
 	}
-	p.addLine("integrity", "not checked; use compactor check")
-	return p.write(w, h.Title())
 }
 
 func (d Deletes) describe() string {

@@ -149,9 +149,15 @@ func (r *grouper) collectCandidates(skipped *Skips) ([]*Group, error) {
 		}
 	}
 
+	return r.refine(out, others), nil
+}
+
+// refine leaves out the candidates that are too large for their tier, adds those of others that overlap too
+// deeply, and puts the files in order.
+func (r *grouper) refine(out []*Group, others map[*Group][]snapshot.File) []*Group {
 	tiers := tierSelector{options: r.options, addedAt: snapshot.AddedAt(r.tbl)}
 	for _, g := range slices.Clone(out) {
-		p.Postponed.Add(tiers.apply(g))
+		r.plan.Postponed.Add(tiers.apply(g))
 		if separate := r.overlaps.addTo(g, others[g]); separate != nil {
 			out = append(out, separate)
 		}
@@ -160,7 +166,7 @@ func (r *grouper) collectCandidates(skipped *Skips) ([]*Group, error) {
 	for _, g := range out {
 		g.sortFiles()
 	}
-	return slices.DeleteFunc(out, func(g *Group) bool { return len(g.Files)+g.postponed.Files == 0 }), nil
+	return slices.DeleteFunc(out, func(g *Group) bool { return len(g.Files)+g.postponed.Files == 0 })
 }
 
 // isActive reports whether g's partition was written to too recently to be compacted.

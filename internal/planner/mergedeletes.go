@@ -21,7 +21,8 @@ type Merges struct {
 	// Partitions can be merged. TooLarge were requested, but are skipped for lack of memory.
 	Partitions []*PartitionDeletes
 	TooLarge   []Skip
-	// EqualityLeft is the largest number of equality delete files that a partition has after the merges.
+	// EqualityLeft is the largest number of equality delete files that a partition has after the merges, or
+	// that only the rewrite of its data files removes.
 	EqualityLeft int
 
 	memory, reserved int64 // see Options

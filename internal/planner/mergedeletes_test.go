@@ -66,6 +66,19 @@ func TestNewMerges_SkipsUnsafeEqualityDeletes(t *testing.T) {
 	assert.Empty(t, r.mergeSizes(MergeOptions{}), "a file is listed twice, and too few others remain")
 }
 
+func TestNewMerges_CountsUnmergeableDeletesBeforeRewrite(t *testing.T) {
+	r := newReplay(t, false)
+	r.addLayer(1)
+	r.commit(time.Minute)
+	for range 200 {
+		r.add(iceberg.EntryContentEqDeletes, "0", ".parquet", 1, func(b *iceberg.DataFileBuilder) { b.EqualityFieldIDs([]int{99}) })
+	}
+
+	tbl, p := r.plan()
+	require.Len(t, p.Groups, 1)
+	assert.Equal(t, 200, NewMerges(tbl, p, MergeOptions{Rewritten: p.Groups}).EqualityLeft)
+}
+
 func TestNewMerges_PredictsMergesAfterRewrite(t *testing.T) {
 	r := newReplay(t, false)
 	r.addLayer(1)

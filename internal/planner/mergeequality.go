@@ -73,7 +73,7 @@ func (m *mergeSelector) dataInScopeOf(d *snapshot.Entry) []*snapshot.Entry {
 	return m.data[d.Scope()]
 }
 
-// equalityMerges returns the merges of equality deletes, and the most files that they leave in a scope.
+// equalityMerges returns the merges of equality deletes, and the value of Merges.EqualityLeft.
 func (m *mergeSelector) equalityMerges() (out []*PartitionDeletes, mostLeft int) {
 	byScope := m.plan.Snapshot.Deletes.EqualityByScope()
 	if len(byScope) == 0 {
@@ -82,6 +82,12 @@ func (m *mergeSelector) equalityMerges() (out []*PartitionDeletes, mostLeft int)
 
 	sequences := m.dataSequences()
 	for _, scope := range slices.Sorted(maps.Keys(byScope)) {
+		unmergeable := 0
+		for _, d := range byScope[scope] {
+			unmergeable += boolToInt(!m.canMergeKeys(d))
+		}
+		mostLeft = max(mostLeft, unmergeable)
+
 		bounds := sequences[scope]
 		deletes := slices.DeleteFunc(oldestFirst(byScope[scope]), func(d *snapshot.Entry) bool { return len(bounds) == 0 || d.Sequence <= bounds[0] })
 		if len(deletes) == 0 {

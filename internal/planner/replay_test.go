@@ -148,7 +148,7 @@ func (r *replay) remove(entries []*snapshot.Entry) {
 
 // run does what the compact step does, and returns the number of files that it replaced.
 func (r *replay) run() (replaced int) {
-	tbl, p := r.plan()
+	_, p := r.plan()
 	for _, g := range p.Groups {
 		r.rewrite(g)
 		replaced += len(g.Files)
@@ -158,7 +158,7 @@ func (r *replay) run() (replaced int) {
 	}
 
 	r.removeUnusedDeletes()
-	tbl, p = r.plan()
+	tbl, p := r.plan()
 	for _, s := range NewMerges(tbl, p, MergeOptions{}).Partitions {
 		r.merge(s)
 		replaced += len(s.Deletes)

@@ -81,7 +81,7 @@ func conversionAdvice(s result.Step) string {
 	if s.EqualityPerQuery < manyEqualityFiles {
 		return ""
 	}
-	return fmt.Sprintf("a query can open %d equality delete files that cannot be merged; "+
+	return fmt.Sprintf("%d equality delete files of a partition cannot be merged, so queries open them until its data files are rewritten; "+
 		"--rewrite-deletes would replace them with one or two position delete files", s.EqualityPerQuery)
 }
 

@@ -123,5 +123,5 @@ func TestCompact_RecommendsConversion(t *testing.T) {
 	require.NoError(t, err)
 	assert.Equal(t, outcome.NothingToDo, rep.Status)
 	require.Len(t, rep.Notes, 1)
-	assert.Regexp(t, "can open 10 equality delete files .* --rewrite-deletes", rep.Notes[0])
+	assert.Regexp(t, "^10 equality delete files .* --rewrite-deletes", rep.Notes[0])
 }
