@@ -119,7 +119,7 @@ linters:
           allow: [
             compactor/internal/audit, compactor/internal/catalog, compactor/internal/engine, compactor/internal/gc,
             compactor/internal/iceberg, compactor/internal/outcome, compactor/internal/parallel, compactor/internal/parquet,
-            compactor/internal/scalar, compactor/internal/store, compactor/internal/tableio,
+            compactor/internal/planner, compactor/internal/scalar, compactor/internal/store, compactor/internal/tableio,
             compactor/internal/tablename, compactor/internal/textfmt]
           deny: *module
         config:

@@ -20,6 +20,7 @@ import (
 	"compactor/internal/config"
 	"compactor/internal/gc"
 	"compactor/internal/iceberg/sortorder"
+	"compactor/internal/iceberg/support"
 	"compactor/internal/inspect"
 	"compactor/internal/outcome"
 	"compactor/internal/parallel"
@@ -302,15 +303,22 @@ func (t target) predictStep(ctx context.Context, st runner.Step, h inspect.Healt
 	return t.RunIfApplicable(ctx, st)
 }
 
-// maxPlannedFiles is the number of data files above which planning takes seconds.
-const maxPlannedFiles = 100_000
+// largeTableFiles is the number of data files from which planning takes seconds.
+const largeTableFiles = 100_000
 
-// canEstimateCompaction reports whether a table is too large to plan, and only its small files can need work.
+// canEstimateCompaction reports whether a table is large, and its small files decide whether compaction is due.
+// A table with equality deletes is always planned, because the plan may recommend a conversion.
 func (t target) canEstimateCompaction(h inspect.Health) bool {
 	p, d := t.Policy.Compact, h.Deletes
-	hasOtherWork := d.PositionFiles+d.Vectors+d.EqualityFiles+h.Data.LargeFiles+h.Partitions.UnattributedFiles > 0 || h.Manifests.Corrupt > 0
+	isRestricted := p.Where != "" || p.MinPartitionIdle > 0 || support.UnwritableReason(t.Table) != ""
+	if h.Data.Files < largeTableFiles || d.EqualityFiles > 0 || isRestricted {
+		return false
+	}
+
+	isDue := h.Compaction.FilesAfter < h.Compaction.FilesBefore
+	hasOtherWork := d.PositionFiles+d.Vectors+h.Data.LargeFiles+h.Partitions.UnattributedFiles > 0 || h.Manifests.Corrupt > 0
 	hasOrder := h.Sort.OrderID != table.UnsortedSortOrderID || p.SortOrder != "" || p.ClusterBy != ""
-	return h.Data.Files > maxPlannedFiles && !hasOtherWork && !hasOrder && p.Where == "" && p.MinPartitionIdle == 0
+	return isDue || !hasOtherWork && !hasOrder
 }
 
 // estimateCompaction predicts the compact step from the counts of small files.

@@ -29,6 +29,7 @@ import (
 type fileCounts struct {
 	total      inspect.Data
 	partitions map[string]*inspect.Partition
+	smallSizes map[string][]int64 // by partition
 }
 
 // createMetadataOnlyTable creates a table whose data files exist only in its manifests. It commits
@@ -44,7 +45,7 @@ func createMetadataOnlyTable(t *testing.T, cat *catalog.Catalog, ident table.Ide
 	tbl, err := cat.LoadTable(context.Background(), ident)
 	require.NoError(t, err)
 
-	sum := fileCounts{partitions: map[string]*inspect.Partition{}}
+	sum := fileCounts{partitions: map[string]*inspect.Partition{}, smallSizes: map[string][]int64{}}
 	for c := range files / perCommit {
 		var added []iceberg.DataFile
 		for i := range perCommit {
@@ -67,6 +68,7 @@ func createMetadataOnlyTable(t *testing.T, cat *catalog.Catalog, ident table.Ide
 			if size < small {
 				sum.total.SmallFiles, partition.SmallFiles = sum.total.SmallFiles+1, partition.SmallFiles+1
 				sum.total.SmallBytes, partition.SmallBytes = sum.total.SmallBytes+size, partition.SmallBytes+size
+				sum.smallSizes[partition.Name] = append(sum.smallSizes[partition.Name], size)
 			}
 			if size > (128<<20)*180/100 {
 				sum.total.LargeFiles++
@@ -121,13 +123,20 @@ func TestInspect_100000Files(t *testing.T) {
 
 	saved := int64(0)
 	for _, partition := range want.partitions {
-		if after := (partition.SmallBytes + 128<<20 - 1) / (128 << 20); partition.SmallFiles >= 5 {
-			saved += partition.SmallFiles - after
+		sizes := slices.Sorted(slices.Values(want.smallSizes[partition.Name]))
+		n, total := partition.SmallFiles, partition.SmallBytes
+		for n > 0 && sizes[n-1] > 2*(total-sizes[n-1]) {
+			n, total = n-1, total-sizes[n-1]
+		}
+		if n >= 5 {
+			saved += n - (total+128<<20-1)/(128<<20)
 		}
 	}
 	require.Positive(t, saved)
 	require.Equal(t, h.Compaction.FilesBefore-saved, h.Compaction.FilesAfter)
 	require.Equal(t, 4, h.Snapshots.Count)
+	require.True(t, h.Steps[0].Due)
+	require.Contains(t, h.Steps[0].Reason, "estimated", "the manifests are not read again for a plan")
 
 	html, err := os.ReadFile(page)
 	require.NoError(t, err)

@@ -26,6 +26,7 @@ import (
 	"compactor/internal/iceberg/partition"
 	"compactor/internal/iceberg/sortorder"
 	"compactor/internal/parquet/rowsort"
+	"compactor/internal/planner"
 )
 
 // Options configures an inspection. Sizes are in bytes.
@@ -78,7 +79,7 @@ func Table(ctx context.Context, tbl *table.Table, o Options) (Health, error) {
 	}
 
 	sorting, _ := sortorder.Resolve(tbl, o.Order) // An invalid order has no overlap.
-	t := &healthCollector{Health: &h, meta: md, schema: md.CurrentSchema(), opts: o, partitions: map[string]*Partition{}, overlap: sortorder.NewOverlap(md, sorting)}
+	t := &healthCollector{Health: &h, meta: md, schema: md.CurrentSchema(), opts: o, partitions: map[string]*partitionTally{}, overlap: sortorder.NewOverlap(md, sorting)}
 	from := int64(0)
 	for _, to := range []int64{1 << 20, 8 << 20, 32 << 20, 64 << 20, 128 << 20, 256 << 20, 512 << 20, 1 << 30, 0} {
 		h.Sizes = append(h.Sizes, SizeBucket{From: from, To: to})
@@ -151,9 +152,16 @@ type healthCollector struct {
 	opts       Options
 	matching   *filter.PathSet // data files that match Where; nil means all
 	mu         sync.Mutex
-	partitions map[string]*Partition
+	partitions map[string]*partitionTally
 	overlap    *sortorder.Overlap // nil without an order
 	sample     *overlapSample
+}
+
+// partitionTally accumulates the data files of one partition.
+type partitionTally struct {
+	Partition
+
+	tiers planner.TierEstimate
 }
 
 func (t *healthCollector) addManifest(m iceberg.ManifestFile) {
@@ -229,7 +237,7 @@ func (t *healthCollector) addDataFile(key string, spec iceberg.PartitionSpec, df
 		return
 	}
 	if p == nil {
-		p = &Partition{Name: partition.Name(spec, t.schema, df)}
+		p = &partitionTally{Partition: Partition{Name: partition.Name(spec, t.schema, df)}}
 		t.partitions[key] = p
 	}
 	p.Files++
@@ -237,6 +245,7 @@ func (t *healthCollector) addDataFile(key string, spec iceberg.PartitionSpec, df
 	if small {
 		p.SmallFiles++
 		p.SmallBytes += size
+		p.tiers.Add(size)
 	}
 }
 
@@ -262,8 +271,9 @@ func (t *healthCollector) finish() {
 	t.Partitions.Count, t.Partitions.Worst = len(t.partitions), t.worstPartitions()
 	saved := int64(0)
 	for _, p := range t.partitions {
-		if after := (p.SmallBytes + t.opts.TargetFileSize - 1) / t.opts.TargetFileSize; p.SmallFiles >= int64(t.opts.MinInputFiles) && after < p.SmallFiles {
-			saved += p.SmallFiles - max(1, after)
+		files, bytes := p.tiers.Mergeable()
+		if after := (bytes + t.opts.TargetFileSize - 1) / t.opts.TargetFileSize; files >= int64(t.opts.MinInputFiles) && after < files {
+			saved += files - max(1, after)
 		}
 	}
 	deletes := t.Deletes.PositionFiles + t.Deletes.Vectors + t.Deletes.EqualityFiles
@@ -277,7 +287,7 @@ func (t *healthCollector) finish() {
 func (t *healthCollector) worstPartitions() []Partition {
 	out := make([]Partition, 0, len(t.partitions))
 	for _, p := range t.partitions {
-		out = append(out, *p)
+		out = append(out, p.Partition)
 	}
 	slices.SortFunc(out, func(a, b Partition) int {
 		return cmp.Or(cmp.Compare(b.SmallFiles, a.SmallFiles), cmp.Compare(b.Files, a.Files), cmp.Compare(a.Name, b.Name))

@@ -50,6 +50,33 @@ func SplitByTier[T any](items []T, size func(T) int64) (merge, leave []T) {
 	return merge, leave
 }
 
+// TierEstimate predicts which small files of a partition are merged, from their sizes alone and in constant
+// memory. It treats a partition with many small files as neglected, and no partition as quiet.
+type TierEstimate struct {
+	files, bytes int64
+	sizes        []int64 // nil for a neglected partition
+}
+
+// Add adds a small file of the given size in bytes.
+func (e *TierEstimate) Add(size int64) {
+	e.files, e.bytes = e.files+1, e.bytes+size
+	if e.files < neglectedFiles {
+		e.sizes = append(e.sizes, size)
+	} else {
+		e.sizes = nil
+	}
+}
+
+// Mergeable returns the number and total size of the files that are not too large for the others.
+func (e *TierEstimate) Mergeable() (files, bytes int64) {
+	files, bytes = e.files, e.bytes
+	_, leave := SplitByTier(e.sizes, func(size int64) int64 { return size })
+	for _, size := range leave {
+		files, bytes = files-1, bytes-size
+	}
+	return files, bytes
+}
+
 // The names of outputs end in one of these suffixes. They tell later runs how far a partition has been
 // compacted, even after its snapshots have expired. A false name can only cause or delay a rewrite.
 const (

@@ -49,6 +49,21 @@ func TestTiers_PostponeLargeFile(t *testing.T) {
 	assert.Equal(t, 6, r.run())
 }
 
+func TestTierEstimate_AgreesWithPlan(t *testing.T) {
+	for files := 5; files < 2*neglectedFiles; files++ {
+		r := newReplayWithLargeFile(t, files)
+		var estimate TierEstimate
+		for _, e := range r.entries {
+			estimate.Add(entrySize(e))
+		}
+
+		_, p := r.plan()
+		merged, bytes := estimate.Mergeable()
+		assert.Len(t, p.Groups[0].Files, int(merged))
+		assert.Equal(t, p.Groups[0].Bytes, bytes)
+	}
+}
+
 func TestTiers_KeepFileWithDeletes(t *testing.T) {
 	r := newReplayWithLargeFile(t, 2)
 	large := r.entries[0]
