@@ -132,6 +132,16 @@ func (s *PartitionDeletes) Bytes() (sum int64) {
 
 func entrySize(e *snapshot.Entry) int64 { return e.File.FileSizeBytes() }
 
+// minDeleteTier is the size in bytes below which a delete file costs no more than its request. Tiers of
+// smaller files would save no work, and add files to every query.
+const minDeleteTier = 32 << 10
+
+// mergeableDeletes returns the delete files that are not too large for the others.
+func mergeableDeletes(deletes []*snapshot.Entry) []*snapshot.Entry {
+	merge, _ := SplitByTier(deletes, func(e *snapshot.Entry) int64 { return max(minDeleteTier, entrySize(e)) })
+	return merge
+}
+
 // mergeMemory returns the bytes needed to hold the records of a merge.
 func (s *PartitionDeletes) mergeMemory() int64 {
 	var records int64
@@ -244,13 +254,13 @@ func (m *mergeSelector) selectPositions(all *PartitionDeletes) (out []*Partition
 	}
 
 	wide, narrow := *all, PartitionDeletes{Spec: all.Spec, FileScoped: true}
-	if wide.Deletes, _ = SplitByTier(byFile[""], entrySize); len(wide.Deletes) > 1 {
+	if wide.Deletes = mergeableDeletes(byFile[""]); len(wide.Deletes) > 1 {
 		out = append(out, &wide)
 	}
 
 	// Writers replace file-scoped deletes, and planners compute delete ratios from them, so they stay file-scoped.
 	for _, data := range all.Data {
-		if deletes, _ := SplitByTier(byFile[data.Path()], entrySize); len(deletes) > 1 {
+		if deletes := mergeableDeletes(byFile[data.Path()]); len(deletes) > 1 {
 			narrow.Deletes, narrow.Data = append(narrow.Deletes, deletes...), append(narrow.Data, data)
 		}
 	}

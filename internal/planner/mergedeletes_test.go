@@ -108,6 +108,15 @@ func TestNewMerges_PositionDeletesKeepTheirScope(t *testing.T) {
 	assert.Equal(t, []int{2, 4}, r.mergeSizes(MergeOptions{}))
 }
 
+func TestNewMerges_TinyDeletesShareOneTier(t *testing.T) {
+	r := newReplay(t, false)
+	r.addLayer(1)
+	for _, rows := range []int64{1, 1, 1, 1, 10_000, 200_000} {
+		r.addPositions("0", r.entries[0].Path(), rows)
+	}
+	assert.Equal(t, []int{5}, r.mergeSizes(MergeOptions{}))
+}
+
 func TestPlan_WeighsPartitionScopedDeletes(t *testing.T) {
 	r := newReplay(t, false)
 	r.addLayer(2)

@@ -143,7 +143,7 @@ func (m *mergeSelector) selectEquality(deletes []*snapshot.Entry, dataSequences 
 
 	for _, key := range order {
 		for _, run := range m.packKeys(alike[key]) {
-			if run, _ = SplitByTier(run, entrySize); len(run) > 1 {
+			if run = mergeableDeletes(run); len(run) > 1 {
 				out = append(out, &PartitionDeletes{Spec: m.specs[run[0].Spec()].PartitionSpec, Deletes: run, Data: m.dataInScopeOf(run[0])})
 			}
 		}
