@@ -188,7 +188,7 @@ func schemaOf(t reflect.Type) map[string]any {
 	}
 }
 
-// schemaOfStruct returns the schema of a struct, based on its JSON tags. An omitempty field is
+// schemaOfStruct returns the schema of a struct, based on its JSON tags. An optional field is
 // never null.
 func schemaOfStruct(t reflect.Type) map[string]any {
 	properties, required := map[string]any{}, []string{}
@@ -200,7 +200,7 @@ func schemaOfStruct(t reflect.Type) map[string]any {
 
 		name, options, _ := strings.Cut(f.Tag.Get("json"), ",")
 		property := schemaOf(f.Type)
-		if strings.Contains(options, "omitempty") {
+		if strings.Contains(options, "omitempty") || strings.Contains(options, "omitzero") {
 			property = nonNullSchemaOf(f.Type)
 		} else {
 			required = append(required, name)
