@@ -141,7 +141,7 @@ func (e *fixture) requireUnsupportedValue(reason string) {
 	e.T.Helper()
 	disk, dir := e.FilesOnDisk(), e.T.TempDir()
 
-	results, err := New(Options{TempDir: dir}).Rewrite(e.T.Context(), e.Load(), tableio.New(), e.plan(planner.Options{RewriteAll: true}).Groups)
+	results, err := New(Options{TempDir: dir}).Rewrite(e.T.Context(), e.Load(), tableio.New(), e.plan(planner.Options{MinInputFiles: 2}).Groups)
 	require.NoError(e.T, err)
 
 	require.ErrorIs(e.T, results[0].Err, datafile.ErrUnsupported)
