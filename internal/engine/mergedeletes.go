@@ -322,7 +322,7 @@ func (m *deleteMerger) writeVector(ctx context.Context, s *planner.PartitionDele
 // writeParquet writes one position delete file for paths, sorted by path and position as the
 // specification requires.
 func (m *deleteMerger) writeParquet(ctx context.Context, s *planner.PartitionDeletes, rows deletefile.Positions, paths []string) (iceberg.DataFile, error) {
-	location := m.newPath("-deletes.parquet")
+	location := m.newPath("-deletes" + planner.MergedSuffix)
 	opts, err := m.writerOptions()
 	if err != nil {
 		return nil, err

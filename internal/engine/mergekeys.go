@@ -37,7 +37,7 @@ func (m *deleteMerger) mergeKeys(ctx context.Context, s *planner.PartitionDelete
 	}
 
 	output := datafile.Output{
-		Path: m.newPath("-eq-deletes.parquet"), Spec: s.Spec, Partition: s.Deletes[0].File.Partition(), EqualityIDs: ids,
+		Path: m.newPath("-eq-deletes" + planner.MergedSuffix), Spec: s.Spec, Partition: s.Deletes[0].File.Partition(), EqualityIDs: ids,
 		Modes: property.MetricsModes(m.tbl, property.Outputs{}), DefaultMode: property.DefaultMetricsMode(m.tbl.Properties()),
 	}
 	file, err := m.storage.Create(output.Path)

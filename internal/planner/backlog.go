@@ -32,8 +32,11 @@ func findBacklog(s *snapshot.Snapshot, o Options, keys equalityRules) *backlog {
 	for _, data := range s.Data {
 		scope := data.Scope()
 		scopes[scope] = append(scopes[scope], data)
-		if IsOutput(data) {
-			b.lastOutput[scope], b.lastOutput[globalScope] = max(b.lastOutput[scope], data.Sequence), max(b.lastOutput[globalScope], data.Sequence)
+	}
+	for _, e := range slices.Concat(s.Data, s.Deletes.All) {
+		if IsOutput(e) {
+			scope := e.Scope()
+			b.lastOutput[scope], b.lastOutput[globalScope] = max(b.lastOutput[scope], e.Sequence), max(b.lastOutput[globalScope], e.Sequence)
 		}
 	}
 

@@ -80,7 +80,7 @@ func (e *TierEstimate) Mergeable() (files, bytes int64) {
 // The names of outputs end in one of these suffixes. They tell later runs how far a partition has been
 // compacted, even after its snapshots have expired. A false name can only cause or delay a rewrite.
 const (
-	mergedSuffix  = "-merged.parquet"
+	MergedSuffix  = "-merged.parquet"  // also of delete files
 	settledSuffix = "-settled.parquet" // from the merge of a quiet partition
 )
 
@@ -89,12 +89,12 @@ func (g Group) OutputSuffix() string {
 	if g.settles {
 		return settledSuffix
 	}
-	return mergedSuffix
+	return MergedSuffix
 }
 
-// IsOutput reports whether the name of a data file marks it as the output of an earlier run.
+// IsOutput reports whether the name of a data or delete file marks it as the output of an earlier run.
 func IsOutput(e *snapshot.Entry) bool {
-	return strings.HasSuffix(e.Path(), mergedSuffix) || strings.HasSuffix(e.Path(), settledSuffix)
+	return strings.HasSuffix(e.Path(), MergedSuffix) || strings.HasSuffix(e.Path(), settledSuffix)
 }
 
 // Postponed counts the small files that a plan leaves alone to save work.

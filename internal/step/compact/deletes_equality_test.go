@@ -51,6 +51,24 @@ func TestCompact_MergesEqualityDeletes(t *testing.T) {
 	assert.Equal(t, outcome.NothingToDo, rep.Status)
 }
 
+func TestCompact_KeepsMergingWhenOnlyDeletesArrive(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	f.CreateWithDeletedKeys()
+	data := tabletest.Files(t, f.Load())
+	o := onlyDeletes()
+	o.Plan.DeleteRatioThreshold = 100
+	_, err := f.Compact(o)
+	require.NoError(t, err)
+
+	for range 25 { // In a first run, this many delete files would cause a rewrite.
+		f.DeleteKeys(7, 1)
+	}
+	_, err = f.Compact(o)
+	require.NoError(t, err)
+	assert.Equal(t, data, tabletest.Files(t, f.Load()))
+	assert.Len(t, tabletest.DeleteFilePaths(t, f.Load()), 1)
+}
+
 func TestCompact_RebasesMergedEqualityDeletes(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
 	f.CreateWithDeletedKeys()

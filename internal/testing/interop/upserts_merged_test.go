@@ -55,7 +55,7 @@ func TestUpserts_MergedEqualityDeletes(t *testing.T) {
 
 			code, steps, log := h.compactor("t", "compact", "--delete-ratio-threshold", "1")
 			require.Zero(t, code, "%+v\n%s", steps, log)
-			require.Contains(t, strings.Join(tabletest.DeleteFilePaths(t, h.load("t")), " "), "-eq-deletes.parquet", steps[0].Reason)
+			require.Contains(t, strings.Join(tabletest.DeleteFilePaths(t, h.load("t")), " "), "-eq-deletes-merged.parquet", steps[0].Reason)
 			require.Equal(t, before, ids())
 		})
 	}
