@@ -26,7 +26,7 @@ type ExpireOptions struct {
 	RetainLast  int           // Snapshots to retain per branch regardless of age; at least 1.
 	SnapshotIDs []int64       // If set, exactly these snapshots expire, regardless of age.
 	// Scheduled declares that the call is repeated regularly. A table with over 50 snapshots is then left
-	// alone until a sixth of them can expire, or until one has waited for a day.
+	// alone until a sixth of them can expire, or until one has waited for a day. A delete limit disables this.
 	Scheduled bool
 	// Cutoff, if set, replaces OlderThan with a fixed time that does not move while the step waits.
 	Cutoff time.Time

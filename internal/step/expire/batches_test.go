@@ -9,6 +9,8 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
+
+	"compactor/internal/gc"
 )
 
 // regularHistory returns metadata whose snapshots were committed at a fixed interval, the last one at now.
@@ -27,6 +29,7 @@ func regularHistory(t *testing.T, snapshots int, interval time.Duration, now tim
 
 func TestIsBatchDue(t *testing.T) {
 	const day = 24 * time.Hour
+	limited := gc.CleanupOptions{DeleteOptions: gc.DeleteOptions{Budget: gc.NewBudget(10)}}
 	for name, c := range map[string]struct {
 		snapshots int
 		interval  time.Duration
@@ -35,6 +38,7 @@ func TestIsBatchDue(t *testing.T) {
 	}{
 		"a short history":                {50, time.Hour, Options{OlderThan: 47 * time.Hour}, true},
 		"hours overdue":                  {130, time.Hour, Options{OlderThan: 5 * day}, false},
+		"a delete limit":                 {130, time.Hour, Options{OlderThan: 5 * day, Cleanup: limited}, true},
 		"a sixth of the history":         {120, time.Minute, Options{OlderThan: 95 * time.Minute}, true},
 		"a day overdue":                  {750, time.Hour, Options{OlderThan: 30 * day}, true},
 		"hours beyond the retained ones": {510, time.Hour, Options{OlderThan: day, RetainLast: 500}, false},
