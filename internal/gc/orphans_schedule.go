@@ -21,7 +21,8 @@ const searchRecord = "/_compactor/last-orphan-search"
 const (
 	// searchesPerMinimumAge bounds how much longer than its minimum age an orphan stays.
 	searchesPerMinimumAge = 3
-	maxSearchInterval     = 24 * time.Hour
+	// maxSearchInterval is less than a day, so that every run of a nightly job searches.
+	maxSearchInterval = 20 * time.Hour
 	// maxCheapFiles is the number of files that about ten requests can list.
 	maxCheapFiles = 10_000
 )

@@ -44,7 +44,7 @@ func TestOrphans_ScheduledSearchesAreSpaced(t *testing.T) {
 	run(gc.OrphanOptions{}, result.OrphansDeleted)
 
 	for age, want := range map[time.Duration]result.Code{
-		23 * time.Hour: result.SearchNotDue, 25 * time.Hour: result.OrphansDeleted, steptest.TenDays: result.OrphansDeleted, -steptest.TenDays: result.OrphansDeleted,
+		19 * time.Hour: result.SearchNotDue, 23 * time.Hour: result.OrphansDeleted, steptest.TenDays: result.OrphansDeleted, -steptest.TenDays: result.OrphansDeleted,
 	} {
 		f.SetAge(record, age)
 		run(scheduled, want)
