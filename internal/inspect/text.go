@@ -22,9 +22,6 @@ func (h Health) WriteText(w io.Writer, o TextOptions) error {
 	h.writeSizeHistogram(p)
 	h.writePartitions(p)
 	p.addLine("deletes", "%s", h.Deletes.describe())
-	if h.Deletes.EqualityFiles > 0 {
-		p.addLine("  advice", "compact --rewrite-deletes converts equality deletes without rewriting data files")
-	}
 	h.writeSnapshots(p)
 
 	m := h.Manifests

@@ -172,10 +172,11 @@ func TestWriteText_SnapshotAgesAndEstimate(t *testing.T) {
 	require.Regexp(t, `if compacted +files: 100 -> ~10`, b.String())
 }
 
-func TestWriteText_AdvisesConversion(t *testing.T) {
-	for files := range int64(2) {
+func TestWriteText_AdvisesConversionOnlyInNotes(t *testing.T) {
+	for _, notes := range [][]string{nil, {"use --rewrite-deletes"}} {
 		var b strings.Builder
-		require.NoError(t, Health{Deletes: Deletes{EqualityFiles: files}}.WriteText(&b, TextOptions{}))
-		require.Equal(t, files > 0, strings.Contains(b.String(), "--rewrite-deletes"))
+		h := Health{Deletes: Deletes{EqualityFiles: 5}, Steps: []StepPrediction{{Step: "compact", Notes: notes}}}
+		require.NoError(t, h.WriteText(&b, TextOptions{}))
+		require.Equal(t, notes != nil, strings.Contains(b.String(), "--rewrite-deletes"))
 	}
 }

@@ -42,6 +42,8 @@ func TestNewMerges_EqualityDeletesStopAtDataFiles(t *testing.T) {
 
 	r.options.MinPartitionIdle = time.Hour
 	assert.Empty(t, r.mergeSizes(MergeOptions{}), "the partition is active")
+	tbl, p := r.plan()
+	assert.Zero(t, NewMerges(tbl, p, MergeOptions{}).EqualityLeft, "its deletes can be merged later")
 }
 
 func TestNewMerges_SkipsUnsafeEqualityDeletes(t *testing.T) {

@@ -90,12 +90,12 @@ func (m *mergeSelector) equalityMerges() (out []*PartitionDeletes, mostLeft int)
 
 		bounds := sequences[scope]
 		deletes := slices.DeleteFunc(oldestFirst(byScope[scope]), func(d *snapshot.Entry) bool { return len(bounds) == 0 || d.Sequence <= bounds[0] })
-		if len(deletes) == 0 {
+		if len(deletes) == 0 || !m.isSelected(m.dataInScopeOf(deletes[0])) {
 			continue
 		}
 
 		left, merges := len(deletes), m.selectEquality(deletes, bounds)
-		if m.isWorthwhile(merges) && m.isSelected(merges[0].Data) {
+		if m.isWorthwhile(merges) {
 			out = append(out, merges...)
 		}
 		mostLeft = max(mostLeft, left-countDeletes(merges)+len(merges))

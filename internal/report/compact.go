@@ -82,7 +82,7 @@ func conversionAdvice(s result.Step) string {
 		return ""
 	}
 	return fmt.Sprintf("%d equality delete files of a partition cannot be merged, so queries open them until its data files are rewritten; "+
-		"--rewrite-deletes would replace them with one or two position delete files", s.EqualityPerQuery)
+		"--rewrite-deletes would replace them with one or two position delete files, but can fail Spark streams and a concurrent MERGE", s.EqualityPerQuery)
 }
 
 func postponedClause(s result.Step) string {
