@@ -28,7 +28,7 @@ func compactReason(s result.Step, err error) string {
 	case result.CompactionPlanned:
 		return "would rewrite " + textfmt.Count(s.Plan.Total.Files, "data file") +
 			countClause(" and convert %s", s.Plan.EqualityFiles, "equality delete file") +
-			countClause(" and remove or replace %s", s.Plan.DeleteFiles, "delete file") +
+			countClause(" and merge or remove %s", s.Plan.DeleteFiles, "delete file") +
 			countClause(" and repair %s", s.Plan.Malformed, "malformed manifest") + postponedClause(s)
 	case result.Compacted:
 		return compactedReason(s, missing, err)
@@ -86,7 +86,7 @@ func conversionAdvice(s result.Step) string {
 }
 
 func postponedClause(s result.Step) string {
-	return countClause("; %s ("+textfmt.Bytes(s.Postponed.Bytes)+") left alone to save work, until more data arrives", s.Postponed.Files, "small file")
+	return countClause("; %s ("+textfmt.Bytes(s.Postponed.Bytes)+") left alone to save work", s.Postponed.Files, "small file")
 }
 
 func roundLimitClause(s result.Step) string {

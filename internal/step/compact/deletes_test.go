@@ -51,7 +51,7 @@ func TestCompact_RemovesDanglingDeletes(t *testing.T) {
 	require.NoError(t, err)
 	assert.Equal(t, outcome.Planned, rep.Status)
 	assert.Equal(t, 1, rep.Plan.DeleteFiles)
-	assert.Equal(t, "would rewrite 0 data files and remove or replace 1 delete file", rep.Reason)
+	assert.Equal(t, "would rewrite 0 data files and merge or remove 1 delete file", rep.Reason)
 	require.Zero(t, f.Claim.Acquired())
 
 	rep, err = f.Compact(compact.Options{})
