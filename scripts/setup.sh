@@ -6,7 +6,7 @@
 #   scripts/setup.sh test         PostgreSQL, MinIO, Java, the reference catalog and the test runner
 #   scripts/setup.sh check        linters (*)
 #   scripts/setup.sh model        Spin and a C compiler (*)
-#   scripts/setup.sh integration  the remaining servers, a browser, PyIceberg and DuckDB (*)
+#   scripts/setup.sh integration  the remaining servers, a browser, Iceberg Java, PyIceberg and DuckDB (*)
 #   scripts/setup.sh spark        Spark with the Iceberg runtime
 #   scripts/setup.sh spark-latest the same with the latest releases
 #   scripts/setup.sh engines      Trino, Nessie, ClickHouse, Velox, fastparquet and older DuckDB releases
@@ -375,6 +375,8 @@ setup_integration() {
 	setup_test
 	engines_env engines-python requirements-python.txt
 	setup_hive
+	local oracle=$root/internal/testing/oracle/pom.xml
+	install_if_changed oracle "$oracle" pom_dependencies "$oracle"
 	from_conda "nodejs=$node_version" "nodejs-$node_version"
 	if [ ! -d "$cache/azurite-$azurite_version" ]; then
 		log "installing Azurite $azurite_version"

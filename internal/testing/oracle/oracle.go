@@ -1,0 +1,82 @@
+// Package oracle reads and writes local tables with Iceberg Java, the judge of what a table means.
+// It needs no Spark, and runs in the integration tier.
+package oracle
+
+import (
+	"errors"
+	"io"
+	"net/http"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"compactor/internal/testing/localtable"
+	"compactor/internal/testing/testenv"
+)
+
+// Java is a JVM that handles one call at a time. It takes seconds to start, so subtests should share it.
+type Java struct{ url string }
+
+// Start starts a JVM that ends with the test.
+func Start(t *testing.T) *Java {
+	t.Helper()
+	_, source, _, _ := runtime.Caller(0)
+	dir := filepath.Dir(source)
+	server := testenv.NewJavaServer(t, testenv.JavaOptions{
+		Jars: "oracle", Args: []string{"Oracle"},
+		Sources: []string{filepath.Join(dir, "Oracle.java"), filepath.Join(dir, "../interop/engines/Commands.java")},
+	})
+	server.Start(t)
+	return &Java{url: server.URL}
+}
+
+// Create writes a table of format version 2 or 3 with the columns id, p and s, partitioned by p.
+// Each data file has four consecutive IDs in two row groups. There are four commits:
+//
+//  1. Append 10-13 to partition a and 20-23 to b.
+//  2. Append 30-33 to a and 40-43 to b.
+//  3. Delete 11 with a position delete file or a deletion vector.
+//  4. Delete 21 with an equality delete file, and append 50-53 to b.
+func (j *Java) Create(t *testing.T, version int) *localtable.Table {
+	t.Helper()
+	dir := t.TempDir()
+	_, err := j.call(t, "create", dir, strconv.Itoa(version))
+	require.NoError(t, err)
+	return localtable.Open(t, dir)
+}
+
+// Read returns the sorted rows of a table, such as "10,a,s10", or Java's stack trace as an error.
+// The filter is empty or has the form "column=value". Files are split as query engines split large ones.
+func (j *Java) Read(t *testing.T, metadataLocation, filter string) ([]string, error) {
+	t.Helper()
+	out, err := j.call(t, "read", metadataLocation, filter)
+	return slices.Sorted(strings.FieldsFuncSeq(out, func(r rune) bool { return r == '\n' })), err
+}
+
+// Rows returns all rows of the table's current version, which must be readable.
+func (j *Java) Rows(t *testing.T, tbl *localtable.Table) []string {
+	t.Helper()
+	rows, err := j.Read(t, tbl.Load().MetadataLocation(), "")
+	require.NoError(t, err)
+	return rows
+}
+
+func (j *Java) call(t *testing.T, command string, arguments ...string) (string, error) {
+	t.Helper()
+	request, err := http.NewRequestWithContext(t.Context(), http.MethodPost, j.url+"/"+command, strings.NewReader(strings.Join(arguments, "\n")))
+	require.NoError(t, err)
+	response, err := http.DefaultClient.Do(request)
+	require.NoError(t, err)
+	body, err := io.ReadAll(response.Body)
+	require.NoError(t, errors.Join(err, response.Body.Close()))
+
+	if response.StatusCode != http.StatusOK {
+		return "", errors.New(string(body))
+	}
+	return string(body), nil
+}
