@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"slices"
 	"strings"
 	"time"
@@ -141,13 +140,14 @@ func (s *session) checkIntegrity(ctx context.Context, ident table.Identifier, o 
 	o.Memory, o.Progress = s.budget.Memory-runner.BaseMemory, task.SetFiles
 	o.Reload = func(ctx context.Context) (*table.Table, error) { return s.catalog.LoadTable(ctx, ident) }
 	tbl, err := o.Reload(ctx)
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, table.ErrInvalidMetadata) {
+	if errors.Is(err, table.ErrInvalidMetadata) {
 		err = fmt.Errorf("%w; restore the metadata file, or register the table again with an earlier one", err)
 	}
 	if err != nil {
-		return check.Report{}, err
+		return check.Unloadable(ctx, s.catalog, ident, err)
 	}
 
+	o.CanRepoint = s.catalog.CanRepoint()
 	rep, err := check.Table(ctx, tbl, o)
 	if errors.Is(err, check.ErrUnknownRef) {
 		err = outcome.Usagef("--branch %v", err)

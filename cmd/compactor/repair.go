@@ -1,9 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
+	"strconv"
 
 	"github.com/urfave/cli/v2"
 
@@ -22,8 +24,12 @@ func repairCommand(env environment) *cli.Command {
 			dryRunFlag(),
 			&cli.StringFlag{Name: "branch", Usage: "repair branch `NAME`", DefaultText: "main"},
 			&cli.BoolFlag{Name: "read-data", Usage: "read all files, and also correct row counts and bounds"},
+			&cli.BoolFlag{Name: "expire-broken", Usage: "also expire broken history; permits undoing compactions"},
+			&cli.StringFlag{Name: "rollback-to", Category: drops, Usage: "move the branch to `SNAPSHOT`; later commits are lost"},
+			&cli.StringFlag{Name: "repoint-to", Category: drops, Usage: "point the catalog at metadata file `LOCATION`"},
 			&cli.BoolFlag{Name: "drop-missing-files", Category: drops, Usage: "remove missing data files; their rows are lost"},
 			&cli.BoolFlag{Name: "drop-missing-delete-files", Category: drops, Usage: "remove missing delete files; deleted rows return"},
+			&cli.BoolFlag{Name: "drop-missing-manifests", Category: drops, Usage: "remove missing manifests; their rows are lost"},
 			&cli.BoolFlag{Name: "drop-duplicate-files", Category: drops, Usage: "keep one entry of each file that is listed twice"},
 			&cli.BoolFlag{Name: "ignore-versions", Category: drops, Usage: "proceed even if the bucket has earlier versions of files"},
 			&cli.StringFlag{
@@ -44,7 +50,8 @@ func runRepair(c *cli.Context, env environment) (document, error) {
 		return nil, err
 	}
 
-	rep, err := runSteps(c, env, job{Job: runner.Job{Tables: tables, Explicit: true}}, repairStep())
+	location, _ := stringFlag(c, "repoint-to")
+	rep, err := runSteps(c, env, job{Job: runner.Job{Tables: tables, Explicit: true}, metadataLocation: location}, repairStep())
 	if rep == nil {
 		return nil, err
 	}
@@ -66,8 +73,13 @@ func parseRepair(c *cli.Context) (stepFunc, error) {
 	o := maintenance.RepairOptions{
 		DropMissingFiles: boolFlag(c, "drop-missing-files"), DropMissingDeleteFiles: boolFlag(c, "drop-missing-delete-files"),
 		DropDuplicateFiles: boolFlag(c, "drop-duplicate-files"), IgnoreVersions: boolFlag(c, "ignore-versions"), MaxMissingRatio: ratio,
-		ReadData: boolFlag(c, "read-data"),
+		DropMissingManifests: boolFlag(c, "drop-missing-manifests"), ReadData: boolFlag(c, "read-data"), ExpireBroken: boolFlag(c, "expire-broken"),
 	}
+	snapshotID, rollsBack, rollbackErr := parseFlag(c, "rollback-to", parseRollbackTarget)
+	if rollsBack {
+		o.RollbackTo = &snapshotID
+	}
+	location, _ := stringFlag(c, "repoint-to")
 
 	return func(ctx context.Context, tgt target) (result.Step, error) {
 		view, err := tgt.OnBranch(branch)
@@ -79,8 +91,34 @@ func parseRepair(c *cli.Context) (stepFunc, error) {
 		m, o := tgt.maintainer(), o
 		m.Memory -= runner.BaseMemory
 		o.DryRun, o.Progress = tgt.DryRun, tgt.Task.SetFiles
+		if location != "" {
+			return m.Repoint(ctx, tgt.session.catalog, tgt.Table, o)
+		}
+		o.StreamMaxAge, o.AllowFlinkV3Upsert = streamMaxAge(tgt.Policy.Expire), tgt.Policy.Expire.AllowFlinkV3Upsert
 		return m.Repair(ctx, view.Table, o)
-	}, err
+	}, cmp.Or(err, rollbackErr, checkRepairFlags(c))
+}
+
+// checkRepairFlags rejects the flags that a rollback or a repointing would ignore.
+func checkRepairFlags(c *cli.Context) error {
+	drops := []string{"drop-missing-files", "drop-missing-delete-files", "drop-missing-manifests", "drop-duplicate-files", "ignore-versions", "max-missing-ratio"}
+	for flag, others := range map[string][]string{"rollback-to": drops, "repoint-to": append(drops, "rollback-to", "branch", "expire-broken")} {
+		if i := slices.IndexFunc(others, c.IsSet); c.IsSet(flag) && i >= 0 {
+			return outcome.Usagef("--%s cannot be combined with --%s", flag, others[i])
+		}
+	}
+	if location, set := stringFlag(c, "repoint-to"); set && location == "" {
+		return outcome.Usagef("--repoint-to has an empty value; specify a metadata file")
+	}
+	return nil
+}
+
+func parseRollbackTarget(raw string) (int64, error) {
+	id, err := strconv.ParseInt(raw, 10, 64)
+	if err != nil {
+		return 0, fmt.Errorf("%q: expected a snapshot ID", raw)
+	}
+	return id, nil
 }
 
 func parseMissingRatio(raw string) (float64, error) {

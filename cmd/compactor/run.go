@@ -27,6 +27,8 @@ type job struct {
 	coldFront bool
 	// ignoreError, if set, reports whether a table's error should count as success.
 	ignoreError func(result.Table) bool
+	// metadataLocation is as in runner.Runner.
+	metadataLocation string
 }
 
 // tableCommand adds the flags and the action that apply steps to the selected tables.
@@ -74,6 +76,7 @@ func runSteps(c *cli.Context, env environment, j job, kinds ...stepKind) (*resul
 	if j.Steps = parsed.in(s); j.coldFront {
 		j.Tables.Names[0] = s.resolveColdFrontView(c.Context, j.Tables.Names[0])
 	}
+	s.runner.MetadataLocation = j.metadataLocation
 	tables, errs, err := s.runner.Run(c.Context, j.Job)
 	if err != nil {
 		s.publishMetrics(c.Context, finishReport(rep, s.now(), err))

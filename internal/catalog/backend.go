@@ -46,8 +46,8 @@ type InvalidSetting struct{ Key, Problem string }
 // concurrent use. A catalog that stores only a pointer to each table's metadata file gets most of
 // these methods by embedding metastore.Tables.
 //
-// A Backend may also implement Hinter, Timeouter, Signer, WritableChecker, AtomicityChecker and
-// ServerDescriber.
+// A Backend may also implement Hinter, Timeouter, Signer, WritableChecker, AtomicityChecker,
+// Repointer and ServerDescriber.
 type Backend interface {
 	// Connect is called once, first. storage serves the catalog's tables and has the AWS configuration.
 	Connect(ctx context.Context, storage *store.Store) error

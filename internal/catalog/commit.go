@@ -90,10 +90,14 @@ func (c *Catalog) CommitTable(
 		return meta, location, nil
 	}
 
-	ce := &CommitError{Ident: ident, Status: int(a.Status.Load()), Sent: a.Sent.Load(), Err: err}
+	return nil, "", c.commitError(a, err)
+}
+
+func (c *Catalog) commitError(a *Attempt, err error) *CommitError {
+	ce := &CommitError{Ident: a.Ident, Status: int(a.Status.Load()), Sent: a.Sent.Load(), Err: err}
 	ce.RetryAfter = time.Duration(a.RetryAfter.Load())
 	ce.Outcome = c.backend.Classify(ce)
-	return nil, "", ce
+	return ce
 }
 
 // CheckWritable returns an error if Open found that the catalog rejects all commits. It performs no I/O.

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math/big"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -46,6 +47,7 @@ type Options struct {
 	ReadData     float64 // fraction of the files to read, chosen at random; 1 reads all
 	FindIntact   bool    // search the ancestors of each broken ref for an intact snapshot
 	Memory       int64   // bytes; 0 means 1 GiB
+	CanRepoint   bool    // the catalog supports catalog.Catalog.Repoint, so fixes may recommend it
 
 	// ForRepair also checks the statistics of all snapshots, because planners fall back to older ones.
 	// It also reads the files of manifests with a wrong row count, because an entry may be at fault.
@@ -193,6 +195,7 @@ func (c *checker) run(ctx context.Context) (rep Report, newer *table.Table, err 
 	rep.Findings = append(rep.Findings, c.checkPointer(metadata, latest)...)
 	rep.Findings = append(rep.Findings, checkLocation(latest)...)
 
+	rep.Unreadable, rep.canRepoint = unreadableSnapshots(found, selected, retained), c.opts.CanRepoint
 	rep.Status, rep.Checked = statusOf(rep.Findings), c.totals
 	rep.Checked.FilesRead, rep.Checked.BytesRead = c.contents.files.Load(), c.contents.bytes.Load()
 	rep.NotChecked = slices.Sorted(maps.Keys(c.notChecked))
@@ -269,6 +272,22 @@ func (c *checker) attribute(found findingSet, selected []*table.Snapshot, retain
 		out = append(out, f.Finding)
 	}
 	return out
+}
+
+// unreadableSnapshots returns the retained snapshots with a finding that hides some of their files.
+func unreadableSnapshots(found findingSet, selected []*table.Snapshot, retained map[int64]*table.Snapshot) (ids []int64) {
+	var affected big.Int
+	for _, f := range found {
+		if f.hidesFiles() {
+			affected.Or(&affected, &f.snapshots)
+		}
+	}
+	for i, s := range selected {
+		if affected.Bit(i) == 1 && retained[s.SnapshotID] != nil {
+			ids = append(ids, s.SnapshotID)
+		}
+	}
+	return ids
 }
 
 // findIntact returns head or its newest intact ancestor. It returns nil if there is none, or if a

@@ -116,8 +116,7 @@ func TestTable_FindsEveryCorruption(t *testing.T) {
 				require.Equal(t, check.Broken, rep.Status, rep.Text(true))
 				for _, got := range rep.Findings {
 					assert.Equal(t, []any{c.Kind, file, c.Repairable}, []any{got.Kind, got.File, got.Repairable}, got.Message)
-					droppable := c.Kind == check.Corrupt && len(got.Entries) > 0
-					assert.Equal(t, c.Repairable || droppable, strings.Contains(got.Fix, "compactor repair ns.t"), got.Fix)
+					assert.Equal(t, c.Kind != check.StalePointer, strings.Contains(got.Fix, "compactor repair ns.t"), got.Fix)
 				}
 			})
 		}
@@ -149,7 +148,7 @@ func TestTable_DescribesFindingAndIntactSnapshot(t *testing.T) {
 	assert.Contains(t, f.check(check.Options{Ref: "audit"}).Findings[0].Fix, "compactor repair ns.t --branch audit --drop-missing-files")
 
 	victim.Remove(file.Manifest)
-	assert.Contains(t, f.check(check.Options{}).Findings[0].Fix, fmt.Sprintf("rollback_to_snapshot('ns.t', %d)", f.first))
+	assert.Contains(t, f.check(check.Options{}).Findings[0].Fix, fmt.Sprintf("compactor repair ns.t --rollback-to %d --expire-broken", f.first))
 }
 
 func TestTable_OverwrittenManifestIsNotRepairable(t *testing.T) {

@@ -114,8 +114,7 @@ func (r *Report) fix(f Finding) string {
 	case f.Kind == Unchecked:
 		return "resolve the cause and check again; compactor doctor " + textfmt.ShellQuote(r.Table) + " tests access to the table"
 	case f.Kind == StalePointer:
-		return "if writers use another name or catalog, use that entry; if the catalog lost commits, stop the writers, remove the entry " +
-			fmt.Sprintf("without purging files, and run in Spark: CALL system.register_table(%s, %s)", sqlQuote(sparkName(r.Table)), sqlQuote(f.File))
+		return "if writers use another name or catalog, use that entry; if the catalog lost commits, " + r.repoint(f.File)
 	case f.Kind == CopiedMetadata:
 		return gc.CopyFix
 	case f.Kind == WrongTotals && f.Severity == Warning:
@@ -131,6 +130,9 @@ func (r *Report) fix(f Finding) string {
 	i := slices.IndexFunc(r.Refs, func(ref Ref) bool { return ref.Type == string(table.BranchRef) && slices.Contains(f.Refs, ref.Name) })
 	if i < 0 {
 		discard := "drop any tags of the affected snapshots and expire them: compactor expire " + textfmt.ShellQuote(r.Table)
+		if f.hidesFiles() {
+			discard = "drop any tags of the affected snapshots and expire them: compactor repair " + textfmt.ShellQuote(r.Table) + expireBroken
+		}
 		if f.Kind == Missing || f.Kind == Corrupt {
 			return restore + ", or " + discard
 		}
@@ -141,10 +143,7 @@ func (r *Report) fix(f Finding) string {
 
 // fixOnBranch returns the fix for a finding in the head of a branch. restore is the advice to restore the file.
 func (r *Report) fixOnBranch(f Finding, branch Ref, restore string) string {
-	repair := "compactor repair " + textfmt.ShellQuote(r.Table)
-	if branch.Name != table.MainBranch {
-		repair += " --branch " + textfmt.ShellQuote(branch.Name)
-	}
+	repair := r.repairCommand(branch)
 	switch {
 	case f.Kind == WrongPartition:
 		return "remove the file from the table and insert its rows with a query engine" + r.orRollBack(branch)
@@ -152,14 +151,23 @@ func (r *Report) fixOnBranch(f Finding, branch Ref, restore string) string {
 		return "rewrite the file's partition with a query engine, without a filter on other columns" + r.orRollBack(branch)
 	case f.Kind == WrongTotals:
 		return "copy the lost rows from an earlier snapshot" + r.orRollBack(branch)
+	case f.Kind == Corrupt && f.FileType == DataFile && f.isRewrite:
+		return restore + ", or move it away and put back the files that it replaced (" + repair + expireBroken + ")" + r.orRollBack(branch)
 	case f.Kind == Corrupt && f.FileType == DataFile:
 		return restore + ", or move it away and give up its rows (" + repair + " --drop-missing-files)" + r.orRollBack(branch)
 	case f.Kind == Corrupt && len(f.Entries) > 0:
 		return restore + ", or move it away and let the rows that it deletes return (" + repair + " --drop-missing-delete-files)" + r.orRollBack(branch)
+	case f.FileType == Manifest && f.Kind == Missing && f.Repairable:
+		return restore + r.orRollBack(branch) + ", or " + dropManifest(f, repair)
+	case f.FileType == Manifest && f.Kind == Corrupt:
+		return restore + r.orRollBack(branch) + ", or move it away and " + dropManifest(f, repair)
 	case f.Kind == Duplicate && !f.Repairable:
 		return "overwrite the partition with the correct rows in a query engine, which removes all entries of the file"
 	case !f.Repairable:
 		return restore + r.orRollBack(branch)
+	case f.MayHaveInputs():
+		return restore + ", or put back the files that it replaced (" + repair + expireBroken + "); if that is impossible, give up its rows: " +
+			repair + " --drop-missing-files"
 	case f.Kind == Missing && f.FileType != DataFile:
 		return restore + ", or let the rows that it deletes return: " + repair + " --drop-missing-delete-files"
 	case f.Kind == Missing:
@@ -168,6 +176,10 @@ func (r *Report) fixOnBranch(f Finding, branch Ref, restore string) string {
 		return repair + " --drop-duplicate-files"
 	case f.maybeOverwritten:
 		return restore + ", or accept its current rows: " + repair + " --read-data"
+	case f.hidesFiles() && f.needsData:
+		return repair + " --read-data" + expireBroken
+	case f.hidesFiles():
+		return repair + expireBroken
 	case f.needsData:
 		return repair + " --read-data"
 	default:
@@ -175,18 +187,54 @@ func (r *Report) fixOnBranch(f Finding, branch Ref, restore string) string {
 	}
 }
 
-func (r *Report) orRollBack(branch Ref) string {
-	const advice = ", or roll back, which discards later commits; in Spark: "
-	switch {
-	case branch.NewestIntact == nil:
-		return ""
-	case branch.Name == table.MainBranch:
-		return fmt.Sprintf(advice+"CALL system.rollback_to_snapshot(%s, %d); in Trino: ALTER TABLE %s EXECUTE rollback_to_snapshot(%[2]d)"+
-			"; in PyIceberg: table.manage_snapshots().rollback_to_snapshot(%[2]d).commit()",
-			sqlQuote(sparkName(r.Table)), branch.NewestIntact.ID, trinoName(r.Table))
-	default:
-		return fmt.Sprintf(advice+"ALTER TABLE %s REPLACE BRANCH %s AS OF VERSION %d", sparkName(r.Table), quoteIdentifier(branch.Name, "`"), branch.NewestIntact.ID)
+// expireBroken completes a fix that leaves snapshots behind which must expire.
+const expireBroken = " --expire-broken"
+
+// hidesFiles reports whether the files of the affected snapshots cannot be determined. While the table
+// retains such a snapshot, expiration and orphan removal stop.
+func (f Finding) hidesFiles() bool {
+	isManifest := f.FileType == Manifest || f.FileType == ManifestList
+	return isManifest && f.Severity == Error && (f.Kind == Missing || f.Kind == Corrupt || f.Kind == WrongCounts)
+}
+
+// MayHaveInputs reports whether f is about a missing output of a compaction whose inputs may still exist.
+func (f Finding) MayHaveInputs() bool {
+	return f.Kind == Missing && f.FileType == DataFile && f.isRewrite
+}
+
+func (r *Report) repairCommand(branch Ref) string {
+	repair := "compactor repair " + textfmt.ShellQuote(r.Table)
+	if branch.Name != table.MainBranch {
+		repair += " --branch " + textfmt.ShellQuote(branch.Name)
 	}
+	return repair
+}
+
+func dropManifest(f Finding, repair string) string {
+	if f.listsDeletes {
+		return "let the rows that its files delete return: " + repair + " --drop-missing-manifests --drop-missing-delete-files" + expireBroken
+	}
+	return "give up the rows of its files: " + repair + " --drop-missing-manifests" + expireBroken
+}
+
+func (r *Report) orRollBack(branch Ref) string {
+	if branch.NewestIntact == nil {
+		return ""
+	}
+	command := fmt.Sprintf("%s --rollback-to %d", r.repairCommand(branch), branch.NewestIntact.ID)
+	if slices.Contains(r.Unreadable, branch.SnapshotID) {
+		command += expireBroken
+	}
+	return ", or roll back, which gives up later commits (" + command + ")"
+}
+
+// repoint tells the operator how to point the catalog at a metadata file.
+func (r *Report) repoint(file string) string {
+	if r.canRepoint {
+		return "run compactor repair " + textfmt.ShellQuote(r.Table) + " --repoint-to " + textfmt.ShellQuote(file)
+	}
+	return "stop the writers, remove the entry without purging files, " +
+		fmt.Sprintf("and run in Spark: CALL system.register_table(%s, %s)", sqlQuote(sparkName(r.Table)), sqlQuote(file))
 }
 
 // sqlQuote returns a string literal of Spark SQL.

@@ -17,7 +17,12 @@ import (
 
 // Suggest adds the check command to an error that indicates a missing or corrupt file of the named
 // table. It returns other errors unchanged.
-func Suggest(err error, name string) error {
+func Suggest(err error, name string) error { return suggest(err, name, "") }
+
+// SuggestAllSnapshots is like Suggest for a step that reads older snapshots too.
+func SuggestAllSnapshots(err error, name string) error { return suggest(err, name, " --all-snapshots") }
+
+func suggest(err error, name, scope string) error {
 	command := "compactor check " + textfmt.ShellQuote(name)
 	switch {
 	case err == nil || strings.Contains(err.Error(), command):
@@ -25,6 +30,7 @@ func Suggest(err error, name string) error {
 	case errors.Is(err, audit.ErrCorrupt), errors.Is(err, parquet.ErrCorrupt), errors.Is(err, parquet.ErrChecksum), errors.Is(err, deletefile.ErrCorruptVector):
 		command += " --read-data"
 	case isMissingTableFile(err), errors.Is(err, manifest.ErrCorrupt), errors.Is(err, manifest.ErrCorruptPath):
+		command += scope
 	default:
 		return err
 	}

@@ -97,6 +97,8 @@ type Finding struct {
 	RecordedSize int64 `json:"-"`
 
 	maybeOverwritten bool // the file may be at fault instead of its entry
+	isRewrite        bool // a replace snapshot added the file, and its parent is retained
+	listsDeletes     bool // the file is a delete manifest
 	needsData        bool // a repair must read data files to find the true values
 }
 
@@ -154,6 +156,11 @@ type Report struct {
 	Refs             []Ref     `json:"refs"`
 	Findings         []Finding `json:"findings"` // errors first
 	NotChecked       []string  `json:"not_checked,omitempty"`
+
+	// Unreadable lists the checked snapshots whose files cannot be determined.
+	Unreadable []int64 `json:"-"`
+
+	canRepoint bool
 }
 
 func statusOf(findings []Finding) Status {

@@ -199,7 +199,9 @@ func (c *checker) scanManifest(ctx context.Context, m *manifestResult) {
 			err = tally.Add(e)
 		}
 		if err != nil {
-			c.report(m, c.failedRead(c.manifestSubject(m), storage, err))
+			f := c.failedRead(c.manifestSubject(m), storage, err)
+			f.Repairable = f.Kind == Missing
+			c.report(m, f)
 			return
 		}
 
@@ -223,6 +225,7 @@ func (c *checker) readerFor(m iceberg.ManifestFile) (manifest.Reader, *tableio.W
 
 func (c *checker) manifestSubject(m iceberg.ManifestFile) Finding {
 	subject := Finding{FileType: Manifest, File: m.FilePath(), RecordedSize: m.Length(), AddedBy: c.describeSnapshot(m.SnapshotID())}
+	subject.listsDeletes = m.ManifestContent() == iceberg.ManifestContentDeletes
 	if m.AddedDataFiles() >= 0 && m.AddedRows() >= 0 && m.ExistingRows() >= 0 {
 		subject.Rows = new(m.AddedRows() + m.ExistingRows())
 	}

@@ -20,14 +20,6 @@ func sparkName(name string) string {
 	return strings.Join(parts, ".")
 }
 
-// trinoName converts a table name to Trino SQL, where a nested namespace is a single schema. It always
-// quotes, because Trino reserves words such as "order".
-func trinoName(name string) string {
-	parts := nameParts(name)
-	last := len(parts) - 1
-	return quoteIdentifier(strings.Join(parts[:last], "."), `"`) + "." + quoteIdentifier(parts[last], `"`)
-}
-
 func nameParts(name string) []string {
 	if parts, err := tablename.Parse(name); err == nil {
 		return parts

@@ -94,7 +94,11 @@ func (c *Cleanup) Unfinished(ctx context.Context, tbl *table.Table) Expired {
 	}
 
 	pending, err := findUnfinishedCleanup(ctx, tbl, tableDirs(tbl, c.opts.Locations))
+	if err == nil {
+		err = checkNotCorrupt(ctx, tbl, pending.Snapshots)
+	}
 	if err != nil {
+		pending = Expired{}
 		c.ownership.opts.Log.Warn().Err(err).Str("table", tablename.Of(tbl)).Msg("cannot resume the cleanup of an earlier expiration; keeping its files")
 	}
 	return pending

@@ -12,6 +12,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/iceberg/history"
+	"compactor/internal/iceberg/manifest"
 	"compactor/internal/tableio"
 )
 
@@ -73,6 +74,24 @@ func findUnfinishedCleanup(ctx context.Context, tbl *table.Table, ownDirs []obje
 		}
 	}
 	return set, nil
+}
+
+// checkNotCorrupt returns an error if expired snapshots have a corrupt manifest or manifest list. Their
+// cleanup can never finish, and must not keep other snapshots from expiring.
+func checkNotCorrupt(ctx context.Context, tbl *table.Table, expired []table.Snapshot) error {
+	if len(expired) == 0 {
+		return nil
+	}
+	files, err := tableio.Open(ctx, tbl)
+	if err != nil {
+		return err
+	}
+
+	reader := manifest.Reader{Storage: files, IgnoreMissing: true, IgnoreCounts: true}
+	if err := visitFiles(ctx, reader, expired, newReferences(nil).markVisited, func(string, bool) {}); errors.Is(err, manifest.ErrCorrupt) {
+		return err
+	}
+	return nil // The sweep reports other failures.
 }
 
 // metadataBeforeExpiration returns the newest logged version that contains an expired parent, or

@@ -17,7 +17,11 @@ import (
 // with that reason and, for a broken table, the command that checks it. name is that table's name.
 func Explain(s *result.Step, name string, err error) error {
 	if err != nil && !errors.Is(err, outcome.ErrSkipped) {
-		err = check.Suggest(err, name)
+		suggest := check.Suggest
+		if s.Step == result.StepExpire || s.Step == result.StepOrphans {
+			suggest = check.SuggestAllSnapshots
+		}
+		err = suggest(err, name)
 	}
 	if s.Expire != nil {
 		s.Expire.Files.LeftReason = leftReason(*s)

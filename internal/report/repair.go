@@ -19,6 +19,13 @@ func writeRepair(line lineFunc, s result.Step, verbose bool) {
 	}
 	writeRepairProblems(line, fixed, s.Repair.Fixes, verbose)
 	writeRepairProblems(line, "left", s.Repair.Remaining, verbose)
+	for i, c := range s.Repair.GivenUp {
+		if i == maxListLines && !verbose {
+			line("", "and %d more (use --verbose)", len(s.Repair.GivenUp)-i)
+			break
+		}
+		line("gives up", "%s, committed at %s", c.Description, c.Committed.Format(time.RFC3339))
+	}
 	for _, note := range s.Repair.Notes {
 		line("note", "%s", note)
 	}
@@ -59,16 +66,25 @@ func writeRepairProblems(line lineFunc, label string, problems []result.Problem,
 
 // repairReason describes a repair and its effect on rows in one line.
 func repairReason(p *result.Repair) string {
-	fix, drop := "fixed ", "; dropped "
-	if p.DryRun {
-		fix, drop = "would fix ", "; would drop "
+	verb := func(past, plain string) string {
+		if p.DryRun {
+			return "would " + plain + " "
+		}
+		return past + " "
 	}
+	drop := "; " + verb("dropped", "drop")
 
-	reason := fix + textfmt.Count(len(p.Fixes), "problem")
+	reason := verb("fixed", "fix") + textfmt.Count(len(p.Fixes), "problem")
 	switch {
 	case p.Obstacle != "":
 		return "nothing was changed: " + p.Obstacle
+	case p.RolledBackTo != nil:
+		reason = verb("rolled", "roll") + "back to snapshot " + formatSnapshotID(p.RolledBackTo)
+	case p.RepointedTo != "":
+		reason = verb("pointed", "point") + "the catalog at " + p.RepointedTo
 	case len(p.Fixes) > 0:
+	case len(p.Expired) > 0:
+		reason = "the branch needs no fix"
 	case len(p.Remaining) > 0:
 		reason = "nothing was changed"
 	case p.ReadData:
@@ -77,6 +93,9 @@ func repairReason(p *result.Repair) string {
 		return "no problems found; use --read-data to check the contents of files"
 	}
 
+	reason += countClause("; "+verb("put", "put")+"back %s", int(p.FilesPutBack), "file")
+	reason += countClause("; "+verb("gave", "give")+"up %s", len(p.GivenUp), "commit")
+	reason += countClause("; "+verb("expired", "expire")+"%s", len(p.Expired), "snapshot")
 	if p.MissingRows > 0 {
 		reason += drop + textfmt.Count(p.MissingRows, "row") + " of missing files"
 	}

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/apache/iceberg-go/table"
+
 	"compactor/internal/planner"
 )
 
@@ -29,6 +31,15 @@ type ExpiredSnapshot struct {
 	ID        int64     `json:"id"`
 	Committed time.Time `json:"committed"`
 	Operation string    `json:"operation,omitempty"`
+}
+
+// NewExpiredSnapshot describes a snapshot.
+func NewExpiredSnapshot(s table.Snapshot) ExpiredSnapshot {
+	out := ExpiredSnapshot{ID: s.SnapshotID, Committed: time.UnixMilli(s.TimestampMs).UTC()}
+	if s.Summary != nil {
+		out.Operation = string(s.Summary.Operation)
+	}
+	return out
 }
 
 // FileSweep counts the unreachable files that an expiration found and deleted.

@@ -1,6 +1,12 @@
 package result
 
-import "time"
+import (
+	"time"
+
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/iceberg/history"
+)
 
 // Repair describes a repair.
 type Repair struct {
@@ -14,9 +20,35 @@ type Repair struct {
 	DuplicateRows  int64 `json:"duplicate_rows_dropped"`
 	DeletesDropped int64 `json:"delete_records_dropped"` // the rows that they deleted may return
 
+	FilesPutBack int64 `json:"files_put_back,omitempty"` // the inputs of compactions, and their deletes
+
+	RolledBackTo  *int64   `json:"rolled_back_to,omitempty"` // the new head of the branch
+	RepointedFrom string   `json:"repointed_from,omitempty"` // metadata file
+	RepointedTo   string   `json:"repointed_to,omitempty"`
+	GivenUp       []Commit `json:"commits_given_up,omitempty"`
+
+	Expired []ExpiredSnapshot `json:"broken_snapshots_expired,omitempty"`
+
 	Obstacle string `json:"-"` // why nothing can be fixed
 	DryRun   bool   `json:"-"`
 	ReadData bool   `json:"-"` // the contents of files were checked
+}
+
+// Changes reports whether the repair changes a branch, its statistics or the catalog entry.
+func (r *Repair) Changes() bool {
+	return len(r.Fixes) > 0 || r.RolledBackTo != nil || r.RepointedTo != ""
+}
+
+// Commit is a snapshot that a repair gives up.
+type Commit struct {
+	SnapshotID  int64     `json:"snapshot_id"`
+	Committed   time.Time `json:"committed"`
+	Description string    `json:"description"`
+}
+
+// NewCommit describes a snapshot.
+func NewCommit(s *table.Snapshot) Commit {
+	return Commit{SnapshotID: s.SnapshotID, Committed: time.UnixMilli(s.TimestampMs).UTC(), Description: history.Describe(s)}
 }
 
 // Problem is a finding of the check, and what the repair or the operator does about it.

@@ -31,6 +31,8 @@ type Runner struct {
 	Progress *progress.Sink // may be nil unless steps run
 	// QuietErrors omits the errors of steps from the log, because the report shows them on the same terminal.
 	QuietErrors bool
+	// MetadataLocation, if set, is the version of the job's only table that is loaded instead of the current one.
+	MetadataLocation string
 }
 
 // Step is a maintenance operation that can be applied to any table.

@@ -42,7 +42,12 @@ type Target struct {
 // Load loads a table and resolves its policy.
 func (r *Runner) Load(ctx context.Context, ident table.Identifier) (t Target, err error) {
 	t = Target{Name: tablename.String(ident), RunID: r.RunID, Memory: r.Budget.Memory, DryRun: r.DryRun, Log: r.Log, runner: r, loadedAt: r.Budget.Now()}
-	if t.Table, err = r.Catalog.LoadTable(ctx, ident); err != nil {
+	if r.MetadataLocation != "" {
+		t.Table, err = r.Catalog.LoadVersion(ctx, ident, r.MetadataLocation)
+	} else {
+		t.Table, err = r.Catalog.LoadTable(ctx, ident)
+	}
+	if err != nil {
 		return t, fmt.Errorf("%s: %w", t.Name, err)
 	}
 	t.Policy = r.Config.PolicyFor(policyName(ident), t.Table.Properties())

@@ -2,9 +2,15 @@ package maintenance
 
 import (
 	"context"
+	"time"
 
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/commit"
+	"compactor/internal/iceberg/history"
+	"compactor/internal/outcome"
+	"compactor/internal/result"
+	"compactor/internal/step/expire"
 	"compactor/internal/step/repair"
 )
 
@@ -12,11 +18,22 @@ import (
 type RepairOptions struct {
 	DropMissingFiles       bool // remove missing data files, which loses their rows
 	DropMissingDeleteFiles bool // remove missing delete files, which brings deleted rows back
+	DropMissingManifests   bool // remove missing manifests, which loses the rows of their files
 	DropDuplicateFiles     bool // keep one entry of each file that is listed several times
 	IgnoreVersions         bool // remove missing files and accept overwritten ones even if they can be restored
 	// MaxMissingRatio is the fraction of missing data files above which the repair stops instead of
 	// removing files. Zero means a tenth, or half if at most 10 files are missing.
 	MaxMissingRatio float64
+
+	// RollbackTo, if not nil, moves the branch to this ancestor instead of fixing its head.
+	RollbackTo *int64
+	// ExpireBroken adds a second commit once the branch has no errors. It expires the older snapshots whose
+	// manifests are missing or corrupt, which stop Expire and Orphans, and their ancestors. It deletes no files.
+	// It also permits replacing a compaction's missing output with its inputs, and then expires all earlier snapshots.
+	ExpireBroken bool
+	// StreamMaxAge and AllowFlinkV3Upsert apply to that commit as in ExpireOptions.
+	StreamMaxAge       time.Duration
+	AllowFlinkV3Upsert bool
 
 	ReadData bool // read all files, to correct record counts and column metrics
 	DryRun   bool // only plan, without acquiring the claim or writing
@@ -32,12 +49,68 @@ type RepairOptions struct {
 // predicts both. The error may also wrap ErrClaimHeld, ErrClaimLost, ErrConflict, ErrAmbiguous,
 // ErrIntegrity, ErrSkipped or ErrStopped. The result is valid even with an error. Calling Repair again is safe.
 func (m *Maintainer) Repair(ctx context.Context, tbl *table.Table, o RepairOptions) (Result, error) {
-	rep, err := repair.Run(ctx, m.commitConfig(), tbl, repair.Options{
+	var rep Result
+	var err error
+	if o.RollbackTo != nil {
+		rep, err = repair.RollBack(ctx, m.commitConfig(), tbl, *o.RollbackTo, m.repairOptions(o))
+	} else {
+		rep, err = repair.Run(ctx, m.commitConfig(), tbl, m.repairOptions(o))
+	}
+
+	// While the branch is broken, its history may be the only way back.
+	if err == nil && o.ExpireBroken {
+		if err = m.expireBroken(ctx, tbl, o, &rep); err != nil {
+			rep.Status = outcome.Of(err).Status
+			rep.Repair.Notes = append(rep.Repair.Notes, "the broken snapshots remain, so do not expire snapshots with another engine yet: "+err.Error())
+		}
+	}
+	return explain(tbl, rep, err)
+}
+
+// Repoint points a table's catalog entry at target, with one compare-and-swap under the claim. The
+// current metadata file may be missing or corrupt. target must have no successor in storage. Only
+// ReadData, DryRun and Progress of o apply. The errors are those of Repair.
+func (m *Maintainer) Repoint(ctx context.Context, cat Repointer, target *table.Table, o RepairOptions) (Result, error) {
+	rep, err := repair.Repoint(ctx, m.commitConfig(), cat, target, m.repairOptions(o))
+	return explain(target, rep, err)
+}
+
+// Repointer reads and swaps the metadata location of a catalog entry.
+type Repointer = commit.Repointer
+
+func (m *Maintainer) repairOptions(o RepairOptions) repair.Options {
+	return repair.Options{
 		Drops: repair.Drops{
 			DropMissingFiles: o.DropMissingFiles, DropMissingDeleteFiles: o.DropMissingDeleteFiles, DropDuplicateFiles: o.DropDuplicateFiles,
-			IgnoreVersions: o.IgnoreVersions, MaxMissingRatio: o.MaxMissingRatio,
+			IgnoreVersions: o.IgnoreVersions, MaxMissingRatio: o.MaxMissingRatio, DropMissingManifests: o.DropMissingManifests, PutInputsBack: o.ExpireBroken,
 		},
 		ReadData: o.ReadData, Memory: m.Memory, DryRun: o.DryRun, Progress: o.Progress,
+	}
+}
+
+// expireBroken implements RepairOptions.ExpireBroken, and adds its result to rep.
+func (m *Maintainer) expireBroken(ctx context.Context, tbl *table.Table, o RepairOptions, rep *Result) error {
+	session := commit.Begin(m.commitConfig(), rep.Step, tbl)
+	broken, err := repair.BrokenSnapshots(ctx, tbl, session.ReloadMain, rep.Repair, m.repairOptions(o))
+	if err != nil || len(broken) == 0 {
+		return err
+	}
+	if o.DryRun {
+		rep.Status = outcome.Planned
+		for _, s := range broken {
+			rep.Repair.Expired = append(rep.Repair.Expired, result.NewExpiredSnapshot(s))
+		}
+		return nil
+	}
+
+	if tbl, err = session.ReloadMain(ctx); err != nil {
+		return err
+	}
+	expired, err := expire.Run(ctx, m.commitConfig(), tbl, expire.Options{
+		SnapshotIDs: history.IDs(broken), KeepFiles: true, StreamMaxAge: o.StreamMaxAge, AllowFlinkV3Upsert: o.AllowFlinkV3Upsert,
 	})
-	return explain(tbl, rep, err)
+	if err == nil {
+		rep.Status, rep.Repair.Expired = outcome.Done, expired.Expire.Snapshots
+	}
+	return err
 }

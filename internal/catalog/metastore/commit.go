@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"strings"
 
 	icecat "github.com/apache/iceberg-go/catalog"
@@ -13,7 +12,6 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/iceberg/metadatajson"
-	"compactor/internal/store"
 )
 
 // CanCommit returns an error if the table's next metadata file cannot be named.
@@ -35,10 +33,7 @@ func (t *Tables) CommitTable(ctx context.Context, a *catalog.Attempt, reqs []tab
 		return nil, "", err
 	}
 
-	files := t.store.FS(ctx, maps.Clone(t.properties))
-	if !store.IsLocal(pointer.Location) {
-		files = files.WithoutLocalFiles() // write.metadata.path must not move a table to this machine's disk.
-	}
+	files := t.Files(ctx, pointer.Location)
 	document, err := metadatafile.Read(files, pointer.Location)
 	if err != nil {
 		return nil, "", err

@@ -124,16 +124,18 @@ func (c *Commit) Stage(ctx context.Context, now time.Time, manifests []File, sum
 		return table.TableCommit{}, fmt.Errorf("write manifest list %s: %w", snap.ManifestList, err)
 	}
 
-	branch, ref := branchview.Name(c.tbl), c.meta.Ref()
 	return table.TableCommit{
 		Identifier:   c.tbl.Identifier(),
-		Requirements: []table.Requirement{table.AssertTableUUID(c.meta.TableUUID()), table.AssertRefSnapshotID(branch, &c.parent.SnapshotID)},
-		Updates: []table.Update{
-			table.NewAddSnapshotUpdate(snap),
-			table.NewSetSnapshotRefUpdate(branch, c.id, table.BranchRef,
-				valueOrZero(ref.MaxRefAgeMs), valueOrZero(ref.MaxSnapshotAgeMs), valueOrZero(ref.MinSnapshotsToKeep)),
-		},
+		Requirements: []table.Requirement{table.AssertTableUUID(c.meta.TableUUID()), table.AssertRefSnapshotID(branchview.Name(c.tbl), &c.parent.SnapshotID)},
+		Updates:      []table.Update{table.NewAddSnapshotUpdate(snap), MoveBranch(c.tbl, c.id)},
 	}, nil
+}
+
+// MoveBranch returns the update that points the branch of tbl at a snapshot, and preserves its retention settings.
+func MoveBranch(tbl *table.Table, snapshotID int64) table.Update {
+	ref := tbl.Metadata().Ref()
+	return table.NewSetSnapshotRefUpdate(branchview.Name(tbl), snapshotID, table.BranchRef,
+		valueOrZero(ref.MaxRefAgeMs), valueOrZero(ref.MaxSnapshotAgeMs), valueOrZero(ref.MinSnapshotsToKeep))
 }
 
 func valueOrZero[T any](p *T) T {

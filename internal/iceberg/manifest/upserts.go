@@ -129,7 +129,7 @@ func (r Reader) upsertOfLiveDeletes(ctx context.Context, oldestMs int64) (Upsert
 	var mu sync.Mutex
 	var newest int64
 	reader := r.PathsOnly()
-	reader.IgnoreCounts = true // A repair may be about to correct them.
+	reader.IgnoreCounts, reader.IgnoreMissing = true, true // A repair may be about to correct or drop the manifest.
 	err = reader.All(ctx, manifests, func(i int, e iceberg.ManifestEntry) {
 		mu.Lock()
 		defer mu.Unlock()

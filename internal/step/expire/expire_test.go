@@ -139,7 +139,7 @@ func TestExpire_StopsIfHeadLostManifests(t *testing.T) {
 			rep, err := f.Repair(steptest.DropAll)
 			require.ErrorIs(t, err, outcome.ErrBroken, proof)
 			require.Equal(t, string(kind), rep.Repair.Remaining[0].Kind)
-			require.Contains(t, rep.Repair.Remaining[0].Action, "in PyIceberg")
+			require.Contains(t, rep.Repair.Remaining[0].Action, "--rollback-to")
 
 			before := f.Files()
 			_, err = f.Expire(expire.Options{})

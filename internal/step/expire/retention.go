@@ -33,10 +33,7 @@ func (p expirationPlan) empty() bool {
 func (p expirationPlan) addTo(rep *result.Expire, tbl *table.Table) {
 	rep.Snapshots = make([]result.ExpiredSnapshot, len(p.snapshots))
 	for i, s := range p.snapshots {
-		rep.Snapshots[i] = result.ExpiredSnapshot{ID: s.SnapshotID, Committed: time.UnixMilli(s.TimestampMs).UTC()}
-		if s.Summary != nil {
-			rep.Snapshots[i].Operation = string(s.Summary.Operation)
-		}
+		rep.Snapshots[i] = result.NewExpiredSnapshot(s)
 	}
 	rep.Retained = len(tbl.Metadata().Snapshots()) - len(p.snapshots)
 	rep.Refs, rep.Schemas, rep.Specs = p.refs, p.schemas, p.specs

@@ -19,6 +19,7 @@ const (
 	removedMissing   removal = "remove the file from the table"
 	removedDuplicate removal = "keep one entry"
 	removedDangling  removal = "remove the deletes together with their data file"
+	removedOutput    removal = "put back the inputs of the compaction that wrote the file"
 	removedMerged    removal = "merge the deletion vectors"
 )
 
@@ -32,9 +33,11 @@ type plan struct {
 	planner *planner
 	tbl     *table.Table
 	head    *snapshot
-	rewrite map[int]bool    // indexes of manifests
-	merges  [][]*entry      // each holds the deletion vectors of one data file, oldest first
-	fixed   []check.Finding // the findings behind Fixes
+	putBack *putBack
+	added   []iceberg.ManifestEntry // the entries that are put back
+	rewrite map[int]bool            // indexes of manifests
+	merges  [][]*entry              // each holds the deletion vectors of one data file, oldest first
+	fixed   []check.Finding         // the findings behind Fixes
 
 	previous, current attempt
 }
@@ -51,6 +54,8 @@ func (p *plan) decide() {
 		}
 	}
 
+	p.putInputsBack()
+	p.dropManifests()
 	p.dropMissing()
 	if p.planner.opts.DropDuplicateFiles {
 		p.forEachGroup(check.Duplicate, check.DeleteFile, p.dropDuplicates)
@@ -71,7 +76,7 @@ func (p *plan) decide() {
 	switch {
 	case p.DeletesDropped > 0:
 		p.Operation = string(table.OpOverwrite)
-	case p.MissingRows+p.DuplicateRows > 0:
+	case p.MissingRows+p.DuplicateRows > 0, len(p.head.missing) > 0:
 		p.Operation = string(table.OpDelete)
 	case len(p.rewrite) > 0:
 		p.Operation = string(table.OpReplace)
@@ -86,6 +91,7 @@ func (p *plan) remove(e *entry, why removal) {
 	e.removal, p.rewrite[e.place.manifest] = why, true
 
 	switch rows := e.correction.apply(e.file).Count(); {
+	case why == removedOutput:
 	case isData(e) && why == removedMissing:
 		p.MissingRows += rows
 	case isData(e):
@@ -164,6 +170,20 @@ func (p *plan) dropDuplicates(group []*entry) {
 			p.remove(e, removedDuplicate)
 		}
 	}
+	if isData(keep) && keep.sequence > group[0].sequence {
+		p.keepPositionDeletes(group[0], keep)
+	}
+}
+
+// keepPositionDeletes makes the position deletes of a data file's oldest entry apply to the entry that stays.
+// With a lower sequence number than their data file, Iceberg Java ignores them or, for a deletion vector,
+// fails. They name their rows by path, so a higher number affects no other file.
+func (p *plan) keepPositionDeletes(oldest, keep *entry) {
+	for _, e := range slices.Concat(p.head.byTarget[keep.file.FilePath()], p.head.byTarget[""]) {
+		if e.file.ContentType() == iceberg.EntryContentPosDeletes && e.sequence >= oldest.sequence && e.sequence < keep.sequence {
+			e.sequence, p.rewrite[e.place.manifest] = keep.sequence, true
+		}
+	}
 }
 
 func (p *plan) mergeVectors(group []*entry) {
@@ -184,6 +204,9 @@ func (p *plan) resolve(f check.Finding) (action string, applies bool) {
 		return p.resolveEntries(f)
 	case !f.Repairable:
 		return "", true
+	case isMissingManifest(f):
+		return "remove the manifest and its files from the table",
+			slices.ContainsFunc(p.head.missing, func(m iceberg.ManifestFile) bool { return m.FilePath() == f.File })
 	case f.FileType == check.StatisticsFile:
 		p.Statistics = append(p.Statistics, f.File)
 		return "remove the statistics; compactor statistics computes new ones", len(removeStatistics(p.tbl, f.File)) > 0

@@ -17,7 +17,9 @@ import (
 type Drops struct {
 	DropMissingFiles       bool // remove missing data files, which loses their rows
 	DropMissingDeleteFiles bool // remove missing delete files, which brings deleted rows back
+	DropMissingManifests   bool // remove missing manifests, which loses the rows of their files
 	DropDuplicateFiles     bool // keep one entry of each file that is listed several times
+	PutInputsBack          bool // undo the compactions that wrote missing files; BrokenSnapshots must then expire
 	IgnoreVersions         bool // remove missing files and accept overwritten ones even if they can be restored
 	// MaxMissingRatio is the fraction of missing data files above which the repair stops instead of
 	// removing files. 0 means a tenth, or half if at most 10 files are missing.
@@ -33,6 +35,8 @@ type planner struct {
 	versions  versionIndex
 	emptyDirs map[string]bool
 	scans     map[string]*manifestScan // by path; later plans read only new manifests
+
+	hasDuplicates bool // of data files
 }
 
 // newPlanner takes the findings for the head of one branch, and looks for recoverable object versions.
@@ -44,6 +48,7 @@ func newPlanner(ctx context.Context, files *store.FS, findings []check.Finding, 
 	for _, f := range findings {
 		if f.FileType == check.DataFile {
 			p.suspects[fileID{path: f.File}] = true
+			p.hasDuplicates = p.hasDuplicates || f.Kind == check.Duplicate
 		}
 		for _, e := range f.Entries {
 			p.suspects[fileID{e.File, e.Offset}] = true
@@ -54,15 +59,19 @@ func newPlanner(ctx context.Context, files *store.FS, findings []check.Finding, 
 
 // Plan plans a repair of tbl's current snapshot. It only reads.
 func (p *planner) Plan(ctx context.Context, tbl *table.Table) (*plan, error) {
-	if obstacle := findObstacle(p.findings); obstacle != "" || !slices.ContainsFunc(p.findings, func(f check.Finding) bool { return f.Repairable }) {
+	if obstacle := findObstacle(p.findings, p.opts); obstacle != "" || !slices.ContainsFunc(p.findings, func(f check.Finding) bool { return f.Repairable }) {
 		return p.Unchanged(obstacle), nil
 	}
 
+	inputs, err := p.findPutBack(ctx, tbl)
+	if err != nil {
+		return nil, fmt.Errorf("plan repair: %w", err)
+	}
 	head, err := p.readSnapshot(ctx, tbl)
 	if err != nil {
 		return nil, fmt.Errorf("plan repair: %w", err)
 	}
-	plan := &plan{Repair: p.newReport(), planner: p, tbl: tbl, head: head, rewrite: map[int]bool{}}
+	plan := &plan{Repair: p.newReport(), planner: p, tbl: tbl, head: head, putBack: inputs, rewrite: map[int]bool{}}
 	plan.decide()
 	if obstacle := cmp.Or(plan.checkDrops(), plan.checkCorrections()); obstacle != "" {
 		return p.Unchanged(obstacle), nil

@@ -58,7 +58,7 @@ func (p *plan) manifestKey(index int, vectors map[place]iceberg.DataFile) string
 
 	for _, e := range p.planner.scans[m.Path].entries {
 		at := place{index, e.place.position}
-		fmt.Fprintln(&key, at.position, p.head.entries[at].removal, p.current.commit.StaysInUse(e.file))
+		fmt.Fprintln(&key, at.position, p.head.entries[at].removal, p.head.entries[at].sequence, p.current.commit.StaysInUse(e.file))
 		if vector := vectors[at]; vector != nil {
 			fmt.Fprintln(&key, vector.FilePath())
 		}

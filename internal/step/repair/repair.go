@@ -29,6 +29,14 @@ type Options struct {
 	Progress func(activity string, done, total int)
 }
 
+func (o Options) checkOptions(reload func(context.Context) (*table.Table, error)) check.Options {
+	out := check.Options{Memory: o.Memory, Progress: o.Progress, Reload: reload}
+	if o.ReadData {
+		out.ReadData = 1
+	}
+	return out
+}
+
 // Run checks the branch that tbl presents without the claim. Under the claim, it plans again on the
 // latest snapshot and confirms that the missing files are still missing.
 func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (result.Step, error) {
@@ -39,19 +47,16 @@ func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (r
 	}
 
 	// Problems that remain do not undo the fixes, so they decide the error but not the status alone.
-	err = conclude(s, p, o)
+	err = conclude(s, p.Repair, o)
 	rep, _ := s.End(ctx, nil)
 	return rep, err
 }
 
 // run returns the plan that was committed, or that there was no reason to commit.
 func run(ctx context.Context, s *commit.Session, tbl *table.Table, o Options) (*plan, error) {
-	checkOptions := check.Options{
-		Ref: branchview.Name(tbl), ForRepair: true, FindIntact: true, Memory: o.Memory, Progress: o.Progress, Reload: s.ReloadMain,
-	}
-	if o.ReadData {
-		checkOptions.ReadData = 1
-	}
+	checkOptions := o.checkOptions(s.ReloadMain)
+	checkOptions.Ref, checkOptions.ForRepair, checkOptions.FindIntact = branchview.Name(tbl), true, true
+	checkOptions.CanRepoint = s.Config().Catalog.IsMetastore()
 	checked, err := check.Table(ctx, branchview.Main(tbl), checkOptions)
 	if err != nil {
 		return nil, fmt.Errorf("check %s: %w", s.Name(), err)
@@ -82,8 +87,7 @@ func run(ctx context.Context, s *commit.Session, tbl *table.Table, o Options) (*
 }
 
 // conclude reports the plan, and returns the error for the problems that it leaves.
-func conclude(s *commit.Session, p *plan, o Options) (remaining error) {
-	rep := p.Repair
+func conclude(s *commit.Session, rep result.Repair, o Options) (remaining error) {
 	rep.DryRun, rep.ReadData = o.DryRun, o.ReadData
 	s.Result.Repair = &rep
 
@@ -95,7 +99,7 @@ func conclude(s *commit.Session, p *plan, o Options) (remaining error) {
 	}
 
 	status := outcome.Skipped
-	switch fixes := len(rep.Fixes) > 0; {
+	switch fixes := rep.Changes(); {
 	case fixes && o.DryRun:
 		status = outcome.Planned
 	case fixes && remaining == nil:

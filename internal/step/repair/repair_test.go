@@ -56,7 +56,7 @@ func TestRepair_EveryCorruption(t *testing.T) {
 
 				o, operation := repair.Options{ReadData: c.ReadData}, table.OpReplace
 				switch {
-				case !c.Repairable:
+				case !c.Repairable, c.Name == "missing manifest":
 					o.Drops = steptest.DropAll.Drops
 					requireStaysBroken(f, o, "nothing was changed")
 					return

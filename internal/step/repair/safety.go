@@ -24,12 +24,13 @@ const (
 )
 
 // findObstacle returns the reason why no commit may build on the checked snapshot, or "".
-func findObstacle(findings []check.Finding) string {
+func findObstacle(findings []check.Finding, o Drops) string {
 	for _, f := range findings {
 		switch {
 		case f.Kind == check.StalePointer && f.Severity == check.Error:
 			return "the catalog points to outdated metadata, so a commit would fork the table's history"
-		case f.FileType == check.Manifest && !f.Repairable, f.FileType == check.ManifestList && f.Severity == check.Error:
+		case f.FileType == check.Manifest && !f.Repairable, isMissingManifest(f) && !o.DropMissingManifests,
+			f.FileType == check.ManifestList && f.Severity == check.Error:
 			return fmt.Sprintf("a %s cannot be read or is incomplete, so the table's files are unknown", f.FileType)
 		}
 	}
@@ -40,19 +41,25 @@ func findObstacle(findings []check.Finding) string {
 func (p *plan) checkDrops() string {
 	o, versions := p.planner.opts, p.planner.versions
 	var missing int64
-	var drops, recoverable bool
+	var drops, recoverable, hasInputs bool
 	droppedCommits := map[int64]bool{} // sequence numbers of dropped data files
 	for _, e := range p.head.entries {
-		if e.missing && isData(e) {
+		if e.missing && isData(e) && e.removal != removedOutput {
 			missing++
 			droppedCommits[e.sequence] = e.removal == removedMissing
 		}
 		if e.removal == removedMissing {
 			drops, recoverable = true, recoverable || versions.byPath[e.file.FilePath()] != nil
+			hasInputs = hasInputs || p.putBack.outputs[idOf(e.file)] != nil
 		}
 	}
 
-	total := p.head.totals.files[iceberg.EntryContentData]
+	for _, m := range p.head.missing {
+		drops, recoverable = true, recoverable || versions.byPath[m.FilePath()] != nil
+	}
+	missing += p.head.missingDataFiles()
+
+	total := p.head.totals.files[iceberg.EntryContentData] + p.head.missingDataFiles()
 	ratio, limit := float64(missing)/float64(max(total, 1)), cmp.Or(o.MaxMissingRatio, defaultMissingRatio)
 	if missing <= fewFiles {
 		limit = cmp.Or(o.MaxMissingRatio, fewFilesRatio)
@@ -62,6 +69,8 @@ func (p *plan) checkDrops() string {
 	switch unmounted := p.unmountedDir(); {
 	case !drops:
 		return ""
+	case hasInputs:
+		return "a compaction wrote missing files, and its inputs still exist; --expire-broken puts them back without losing rows"
 	case recoverable && !o.IgnoreVersions:
 		return "the bucket has earlier versions of missing files; restore them, or drop the files anyway with --ignore-versions"
 	case versions.failed && !o.IgnoreVersions:
@@ -73,6 +82,8 @@ func (p *plan) checkDrops() string {
 	case ratio > limit:
 		return fmt.Sprintf("%d of %d data files are missing, which suggests a wrong endpoint or an unfinished copy; "+
 			"if they are really lost, use --max-missing-ratio %g", missing, total, math.Ceil(100*ratio)/100)
+	case slices.ContainsFunc(p.head.missing, isDeleteManifest) && !o.DropMissingDeleteFiles:
+		return "a missing manifest lists delete files, so deleted rows would return; add --drop-missing-delete-files"
 	case p.keepsRepeatedDeletes(droppedCommits):
 		return "missing files belong to a repeated upsert, whose equality deletes would hide the original rows; add --drop-duplicate-files"
 	default:

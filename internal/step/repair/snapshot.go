@@ -30,7 +30,7 @@ func idOf(df iceberg.DataFile) fileID {
 // would be ambiguous, because a snapshot can list a manifest twice.
 type place struct{ manifest, position int }
 
-// entry is a live entry of a file with a finding, or of a delete that applies only to such a file.
+// entry is a live entry of a file with a finding, or of position deletes that may apply to such a file.
 type entry struct {
 	place    place
 	file     iceberg.DataFile // without statistics
@@ -151,7 +151,9 @@ func (p *planner) scanManifest(ctx context.Context, reader manifest.Reader, m ic
 		if df.ContentType() == iceberg.EntryContentEqDeletes {
 			scan.equality = append(scan.equality, e.SequenceNum())
 		}
-		if target := targetOf(df); p.suspects[idOf(df)] || p.suspects[fileID{path: target}] {
+		target := targetOf(df)
+		mayDeleteFromDuplicate := p.hasDuplicates && target == "" && df.ContentType() == iceberg.EntryContentPosDeletes
+		if p.suspects[idOf(df)] || p.suspects[fileID{path: target}] || mayDeleteFromDuplicate {
 			scan.entries = append(scan.entries, entry{
 				place: place{position: position}, file: manifest.WithoutStatistics(df, df.Partition()), sequence: e.SequenceNum(), target: target,
 			})
@@ -164,7 +166,8 @@ func (p *planner) scanManifest(ctx context.Context, reader manifest.Reader, m ic
 // snapshot holds one plan's copy of the entries that it may change.
 type snapshot struct {
 	manifests []iceberg.ManifestFile
-	indexes   map[string][]int // of manifests, by path
+	missing   []iceberg.ManifestFile // not in manifests
+	indexes   map[string][]int       // of manifests, by path
 	totals    totals
 	equality  map[int64]int // number of equality deletes that stay, by sequence number
 
@@ -185,6 +188,7 @@ func (p *planner) readSnapshot(ctx context.Context, tbl *table.Table) (_ *snapsh
 	if _, s.manifests, err = manifest.OpenSnapshot(ctx, tbl, tbl.CurrentSnapshot()); err != nil {
 		return nil, err
 	}
+	s.manifests, s.missing = p.splitMissing(s.manifests)
 	if err := p.scan(ctx, tbl, s.manifests); err != nil {
 		return nil, err
 	}

@@ -18,6 +18,12 @@ import (
 	"compactor/internal/tableio"
 )
 
+// Keys of a repair's snapshot summary.
+const (
+	summaryPrefix   = "compactor.repair."
+	keyFilesPutBack = "files-put-back"
+)
+
 var errMismatch = outcome.WithClass(outcome.ErrIntegrity, nil, errors.New("the written files do not match the plan"))
 
 // Stage writes the plan's files and returns the commit request. properties go into the snapshot summary.
@@ -55,7 +61,17 @@ func (p *plan) stageSnapshot(ctx context.Context, files *tableio.Files, now time
 		return table.TableCommit{}, err
 	}
 
-	summary, expected := p.summarize(slices.Collect(maps.Values(vectors)))
+	inputs, err := p.writeInputs(commit)
+	if err != nil {
+		return table.TableCommit{}, err
+	}
+	manifests = append(manifests, inputs...)
+
+	added := slices.Collect(maps.Values(vectors))
+	for _, e := range p.added {
+		added = append(added, e.DataFile())
+	}
+	summary, expected := p.summarize(added)
 	if err := p.verify(ctx, manifests, expected); err != nil {
 		return table.TableCommit{}, err
 	}
@@ -160,6 +176,7 @@ func (p *plan) summarize(added []iceberg.DataFile) (iceberg.Properties, totals) 
 	}
 
 	counts := map[string]int64{"missing-rows-dropped": p.MissingRows, "duplicate-rows-dropped": p.DuplicateRows, "delete-records-dropped": p.DeletesDropped}
+	counts[keyFilesPutBack] = p.FilesPutBack
 	for _, f := range p.fixed {
 		counts[string(f.Kind)]++
 	}
@@ -167,7 +184,7 @@ func (p *plan) summarize(added []iceberg.DataFile) (iceberg.Properties, totals) 
 	after.addToSummary(summary)
 	for key, n := range counts {
 		if n > 0 {
-			summary["compactor.repair."+key] = strconv.FormatInt(n, 10)
+			summary[summaryPrefix+key] = strconv.FormatInt(n, 10)
 		}
 	}
 	return summary, after

@@ -68,7 +68,7 @@ func (p *plan) checkCorrections() string {
 
 // advice returns what the operator can do about a finding that remains.
 func (p *planner) advice(f check.Finding) string {
-	needsOverride := f.Repairable && len(f.Entries) > 0 && (f.Kind == check.Missing || contradictsRows(f))
+	needsOverride := isMissingManifest(f) || f.Repairable && len(f.Entries) > 0 && (f.Kind == check.Missing || contradictsRows(f))
 	if needsOverride && p.versions.byPath[f.File] != nil {
 		return f.Fix + " --ignore-versions"
 	}

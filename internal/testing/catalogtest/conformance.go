@@ -55,6 +55,7 @@ func RunConformance(t *testing.T, start func(*testing.T) Backend) {
 		"storage":               conformance.checkStorage,
 		"commit":                conformance.checkCommit,
 		"stale commit":          conformance.checkStaleCommit,
+		"repoint":               conformance.checkRepoint,
 		"race":                  conformance.checkRace,
 		"dropped and recreated": conformance.checkDroppedAndRecreated,
 		"lost request":          func(c conformance, t *testing.T) { c.checkLostMessage(t, c.LoseRequest, 0) },
@@ -143,6 +144,23 @@ func (c conformance) checkStaleCommit(t *testing.T) {
 	err := commitSnapshot(t.Context(), c.catalog, c.base, 2)
 	require.Equal(t, catalog.Conflict, catalog.Classify(err), "%v", err)
 	require.Equal(t, before, Load(t, c.catalog, c.ident).MetadataLocation())
+}
+
+func (c conformance) checkRepoint(t *testing.T) {
+	require.NoError(t, commitSnapshot(t.Context(), c.catalog, c.base, 1))
+	lost := Load(t, c.catalog, c.ident).MetadataLocation()
+	target, err := c.catalog.LoadVersion(t.Context(), c.ident, c.base.MetadataLocation())
+	if !c.catalog.CanRepoint() {
+		require.ErrorContains(t, err, "cannot replace a table's metadata location atomically")
+		return
+	}
+	require.NoError(t, err)
+	require.NoError(t, c.catalog.Files(t.Context(), lost).Remove(lost))
+
+	err = c.catalog.Repoint(t.Context(), c.base.MetadataLocation(), target)
+	require.Equal(t, catalog.Conflict, catalog.Classify(err), "%v", err)
+	require.NoError(t, c.catalog.Repoint(t.Context(), lost, target))
+	require.Equal(t, c.base.MetadataLocation(), Load(t, c.catalog, c.ident).MetadataLocation())
 }
 
 func (c conformance) checkRace(t *testing.T) {

@@ -39,7 +39,7 @@ func Corruptions() []Corruption {
 	return []Corruption{
 		{Name: "missing manifest list", Kind: check.Missing, Inject: func(t *Table) string { return t.Remove(t.tbl.CurrentSnapshot().ManifestList) }},
 		{Name: "truncated manifest list", Kind: check.Corrupt, Inject: func(t *Table) string { return t.Truncate(t.tbl.CurrentSnapshot().ManifestList) }},
-		{Name: "missing manifest", Kind: check.Missing, Inject: onFirst(IsData, func(t *Table, f File) string { return t.Remove(f.Manifest) })},
+		{Name: "missing manifest", Kind: check.Missing, Repairable: true, Inject: onFirst(IsData, func(t *Table, f File) string { return t.Remove(f.Manifest) })},
 		{Name: "truncated manifest", Kind: check.Corrupt, Inject: onFirst(IsData, func(t *Table, f File) string { return t.Truncate(f.Manifest) })},
 		{Name: "manifest without its blocks", Kind: check.Corrupt, Inject: onFirst(IsData, dropBlocks)},
 		{Name: "missing data file", Kind: check.Missing, Repairable: true, Inject: onFirst(IsData, remove)},

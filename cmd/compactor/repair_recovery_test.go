@@ -1,0 +1,295 @@
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+	"github.com/stretchr/testify/require"
+
+	"compactor/internal/catalog"
+	"compactor/internal/check"
+	"compactor/internal/iceberg/history"
+	"compactor/internal/iceberg/manifest"
+	"compactor/internal/testing/catalogtest"
+	"compactor/internal/testing/checktest"
+	"compactor/internal/testing/oracle"
+	"compactor/internal/testing/tabletest"
+	"compactor/internal/testing/testenv"
+)
+
+// recovery is a table of oracle.Java.Create that a test breaks, and then recovers as check advises.
+type recovery struct {
+	*fixture
+
+	java    *oracle.Java
+	catalog *catalog.Catalog
+	dir     string
+	rows    []string // before the table was broken
+}
+
+func newRecovery(t *testing.T, java *oracle.Java, version int) *recovery {
+	tbl := java.Create(t, version)
+	require.NoError(t, tbl.Catalog.(io.Closer).Close()) // compactor's own catalog takes its place.
+	config := filepath.Join(t.TempDir(), "compactor.yaml")
+	writeTextFile(t, config, fmt.Sprintf("catalog: {type: sql, name: test, uri: %s/catalog.db, warehouse: 'file://%[1]s'}\nclaim: {mode: file, dir: %s}\n"+
+		"defaults: {expire: {enabled: true}, orphans: {enabled: true}}\n", tbl.Dir, filepath.Dir(config)))
+	r := &recovery{fixture: &fixture{t: t, env: map[string]string{"COMPACTOR_CONFIG": config}}, java: java, dir: tbl.Dir}
+	r.catalog = catalogtest.Open(t, catalog.Options{Catalog: catalog.Settings{Type: "sql", Name: "test", URI: tbl.Dir + "/catalog.db"}})
+	r.rows = r.read()
+	return r
+}
+
+func (r *recovery) read() []string {
+	rows, err := r.java.Read(r.t, r.current().MetadataLocation(), "")
+	require.NoError(r.t, err)
+	return rows
+}
+
+func (r *recovery) victim() *checktest.Table { return checktest.Open(r.t, r.current()) }
+
+func (r *recovery) current() *table.Table {
+	return catalogtest.Load(r.t, r.catalog, table.Identifier{"db", "t"})
+}
+
+func (r *recovery) requireExit(code int, args string) string {
+	r.t.Helper()
+	out := r.compactor(strings.Fields(args)...)
+	require.Equal(r.t, code, out.code, "%s: %s", args, out.stdout+out.stderr)
+	return out.stdout
+}
+
+var printedRepair = regexp.MustCompile(`(move it away)?[^,;]*?compactor (repair [^);]*)`)
+
+// followFix applies the first printed fix that contains choice, after a dry run. It returns the command.
+func (r *recovery) followFix(checkFlags, choice string) string {
+	r.t.Helper()
+	var doc struct{ Tables []check.Report }
+	require.NoError(r.t, json.Unmarshal([]byte(r.requireExit(6, "check -o json db.t "+checkFlags)), &doc))
+	finding := doc.Tables[0].Findings[0]
+
+	fixes := printedRepair.FindAllStringSubmatch(finding.Fix, -1)
+	i := slices.IndexFunc(fixes, func(fix []string) bool { return strings.Contains(fix[2], choice) })
+	require.GreaterOrEqual(r.t, i, 0, finding.Fix)
+	if strings.Contains(fixes[i][0], "move it away") {
+		require.NoError(r.t, os.Remove(strings.TrimPrefix(finding.File, "file://")))
+	}
+
+	command := strings.ReplaceAll(fixes[i][2], "'", "")
+	var planned, done struct {
+		Tables []struct {
+			Steps []struct{ Repair map[string]any }
+		}
+	}
+	require.NoError(r.t, json.Unmarshal([]byte(r.requireExit(0, command+" -o json --dry-run")), &planned))
+	r.requireExit(6, "check db.t "+checkFlags)
+	report := r.requireExit(0, command+" -o json")
+	requireValidReport(r.t, report)
+	require.NoError(r.t, json.Unmarshal([]byte(report), &done))
+	require.Equal(r.t, planned, done)
+	return command
+}
+
+// requireWorking requires that Java reads want, also after maintenance with and without retention.
+func (r *recovery) requireWorking(want []string) {
+	r.t.Helper()
+	require.Equal(r.t, want, r.read())
+	r.requireExit(0, "check --read-data db.t")
+	r.requireExit(0, "run db.t --min-input-files 2 --min-partition-idle 0s")
+	require.Equal(r.t, want, r.read())
+
+	r.requireExit(0, "expire db.t --older-than 0s")
+	old := time.Now().Add(-30 * 24 * time.Hour)
+	require.NoError(r.t, filepath.WalkDir(r.dir, func(path string, _ fs.DirEntry, _ error) error { return os.Chtimes(path, old, old) }))
+	r.requireExit(0, "orphans db.t")
+	r.requireExit(0, "check --read-data --all-snapshots db.t")
+	require.Equal(r.t, want, r.read())
+}
+
+// edited returns the original rows without those that start with prefix, and with the rows in added.
+func (r *recovery) edited(prefix string, added ...string) []string {
+	rows := slices.DeleteFunc(slices.Clone(r.rows), func(row string) bool { return prefix != "" && strings.HasPrefix(row, prefix) })
+	return slices.Sorted(slices.Values(append(rows, added...)))
+}
+
+// commit adds and removes files without validation, as Flink does.
+func (r *recovery) commit(remove []checktest.File, add ...checktest.File) {
+	tbl := r.current()
+	changes := manifest.FileChanges{SnapshotID: *history.Head(tbl), Operation: table.OpOverwrite}
+	for _, f := range remove {
+		changes.Remove = append(changes.Remove, f.DataFile)
+	}
+	for _, f := range add {
+		changes.Add = append(changes.Add, manifest.AddedFile{File: f.DataFile})
+	}
+	staged, err := manifest.Replace(r.t.Context(), tbl, changes, nil)
+	require.NoError(r.t, err)
+	_, _, err = r.catalog.CommitTable(r.t.Context(), staged.Identifier, staged.Requirements, staged.Updates)
+	require.NoError(r.t, err)
+}
+
+const deletedByKey = "21,b,s21"
+
+func TestRecovery_PrintedFixesEndInAWorkingTable(t *testing.T) {
+	t.Parallel()
+	java := oracle.Start(t)
+	cases := disasters()
+	for _, c := range checktest.Corruptions() {
+		cases[c.Name] = func(r *recovery) []string {
+			if c.Inject(r.victim()) == "" {
+				return r.rows
+			}
+
+			// The corruptions affect the files of the last commit.
+			switch command := r.followFix(fmt.Sprint("--read-data=", c.ReadData), ""); {
+			case strings.Contains(command, "--rollback-to"):
+				return r.edited("5", deletedByKey)
+			case strings.Contains(command, "--drop-missing-files"):
+				return r.edited("5")
+			case strings.Contains(command, "--drop-missing-delete-files"):
+				return r.edited("", deletedByKey)
+			}
+			return r.rows
+		}
+	}
+
+	for name, breakAndFix := range cases {
+		for _, version := range []int{2, 3} {
+			if _, isDisaster := disasters()[name]; version == 2 && !isDisaster && !testenv.FullSweeps {
+				continue
+			}
+			t.Run(fmt.Sprintf("v%d %s", version, name), func(t *testing.T) {
+				r := newRecovery(t, java, version)
+				r.requireWorking(breakAndFix(r))
+			})
+		}
+	}
+}
+
+// disasters returns functions that break and fix a table, and return its expected rows.
+func disasters() map[string]func(*recovery) []string {
+	const compact = "compact db.t --rewrite-all --min-partition-idle 0s"
+	return map[string]func(*recovery) []string{
+		"old manifest and its files deleted": func(r *recovery) []string {
+			victim := r.victim()
+			files := victim.Files(checktest.IsData)
+			for _, f := range files[len(files)-2:] {
+				victim.Remove(f.FilePath())
+			}
+			victim.Remove(files[len(files)-1].Manifest)
+			require.Contains(r.t, r.requireExit(6, "repair db.t --drop-missing-manifests --max-missing-ratio 0.3"), "2 of 5 data files")
+
+			r.followFix("", "--drop-missing-manifests")
+			r.rows = r.edited("1")
+			return r.edited("2")
+		},
+		"delete manifest deleted": func(r *recovery) []string {
+			r.victim().Remove(r.victim().Files(isEqualityDelete)[0].Manifest)
+			require.Contains(r.t, r.requireExit(6, "repair db.t --drop-missing-manifests"), "would return")
+			r.followFix("", "--drop-missing-manifests")
+			return r.edited("", deletedByKey)
+		},
+		"older manifest list truncated": func(r *recovery) []string {
+			r.victim().Truncate(history.Current(r.current().Metadata())[1].ManifestList)
+			require.Contains(r.t, r.requireExit(1, "orphans db.t -o json"), "compactor check db.t --all-snapshots")
+			r.followFix("--all-snapshots", "")
+			require.Len(r.t, r.current().Metadata().Snapshots(), 1, "no ancestor is left detached")
+			return r.rows
+		},
+		"metadata file deleted": func(r *recovery) []string {
+			r.victim().Remove(r.current().MetadataLocation())
+			r.followFix("", "--repoint-to")
+			return r.edited("5", deletedByKey)
+		},
+		"metadata file truncated": func(r *recovery) []string {
+			r.victim().Truncate(r.current().MetadataLocation())
+			r.followFix("", "--repoint-to")
+			return r.edited("5", deletedByKey)
+		},
+		"all files committed twice": func(r *recovery) []string {
+			r.commit(nil, r.victim().Files(func(iceberg.DataFile) bool { return true })...)
+			r.followFix("", "--drop-duplicate-files")
+			return r.rows
+		},
+		"upsert committed twice": func(r *recovery) []string {
+			// Maintenance has removed the upsert's equality deletes, and a row of its data file was deleted since.
+			keys := r.victim().Files(isEqualityDelete)
+			data := r.victim().Files(checktest.IsData)
+			r.commit(keys)
+			r.commit(nil, append(keys, data[len(data)-2], data[len(data)-1])...)
+			r.followFix("", "--drop-duplicate-files")
+			return r.edited("", deletedByKey) // The equality deletes do not apply to the files of their own commit.
+		},
+		"compaction output deleted": func(r *recovery) []string {
+			r.requireExit(0, compact)
+			victim := r.victim()
+			outputs := victim.Files(checktest.IsData)
+			tabletest.Append(r.t, r.current(), `[{"id": 60, "p": "b", "s": "s60"}]`)
+			for _, f := range outputs {
+				victim.Remove(f.FilePath())
+			}
+			require.Contains(r.t, r.requireExit(6, "repair db.t --drop-missing-files --max-missing-ratio 1 -o json"), "its inputs still exist")
+
+			r.followFix("", "")
+			require.Len(r.t, r.current().Metadata().Snapshots(), 1, "no snapshot has DELETED entries for live files")
+			return r.edited("", "60,b,s60")
+		},
+	}
+}
+
+func isEqualityDelete(df iceberg.DataFile) bool {
+	return df.ContentType() == iceberg.EntryContentEqDeletes
+}
+
+func TestRepair_RollbackAndRepointStateTheLoss(t *testing.T) {
+	t.Parallel()
+	config, first := sampleTable(t)
+	onBranch := tabletest.AppendToBranch(t, first, "audit", tabletest.SequentialRows(100, 1))
+	last := tabletest.Append(t, onBranch, tabletest.SequentialRows(200, 1))
+	r := &recovery{fixture: &fixture{t: t, env: map[string]string{"COMPACTOR_CONFIG": config}}}
+	audit, rollBack := onBranch.SnapshotByName("audit").SnapshotID, "repair watched.events --rollback-to "
+
+	require.Contains(t, r.requireExit(2, rollBack+"1 --drop-missing-files -o json"), "cannot be combined")
+	require.Contains(t, r.compactor(strings.Fields(fmt.Sprint(rollBack, audit, " -o json"))...).stdout, "is not a retained ancestor")
+	require.Contains(t, r.compactor("repair", "watched.events", "-o", "json", "--repoint-to", first.MetadataLocation()).stdout, "storage has commits")
+	_, other := sampleTable(t)
+	require.Contains(t, r.compactor("repair", "watched.events", "-o", "json", "--repoint-to", other.MetadataLocation()).stdout, "another table")
+
+	out := r.requireExit(0, fmt.Sprint(rollBack, *history.Head(first), " --branch audit"))
+	require.Contains(t, out, "gave up 1 commit")
+	require.Contains(t, out, fmt.Sprint("snapshot ", audit))
+	head := *history.Head(last)
+	require.NoError(t, last.Refresh(t.Context()))
+	require.Equal(t, []int64{head, *history.Head(first)}, []int64{*history.Head(last), last.SnapshotByName("audit").SnapshotID})
+}
+
+func TestRepair_RESTCatalog(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	first := tabletest.AppendFilesInOneCommit(t, f.create(), 1, 2)
+	rows := tabletest.Rows(t, first)
+	tabletest.Append(t, first, tabletest.SequentialRows(10, 1))
+
+	rolledBack := f.runOnTable("repair", "--rollback-to", fmt.Sprint(*history.Head(first)))
+	require.Zero(t, rolledBack.code, rolledBack.stdout)
+	require.Equal(t, rows, tabletest.Rows(t, f.load()))
+	require.Contains(t, f.runOnTable("repair", "--repoint-to", first.MetadataLocation()).stdout, "cannot replace a table's metadata location atomically")
+
+	victim := checktest.Open(t, f.load())
+	defer victim.Restore()
+	previous := history.MetadataLog(f.load().Metadata())
+	victim.Remove(f.load().MetadataLocation())
+	checked := f.runOnTable("check")
+	require.Equal(t, 6, checked.code, checked.stdout)
+	require.Contains(t, checked.stdout, "the newest usable version is "+previous[len(previous)-1])
+}

@@ -1,0 +1,41 @@
+package metastore
+
+import (
+	"context"
+	"fmt"
+	"maps"
+
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/catalog"
+	"compactor/internal/store"
+)
+
+var _ catalog.Repointer = (*Tables)(nil)
+
+// MetadataLocation returns the file that a table's entry points to.
+func (t *Tables) MetadataLocation(ctx context.Context, ident table.Identifier) (string, error) {
+	pointer, err := t.pointers.ReadPointer(ctx, ident)
+	return pointer.Location, err
+}
+
+// Files returns the storage of a table whose entry points to location.
+func (t *Tables) Files(ctx context.Context, location string) *store.FS {
+	files := t.store.FS(ctx, maps.Clone(t.properties))
+	if !store.IsLocal(location) {
+		return files.WithoutLocalFiles() // write.metadata.path must not move a table to this machine's disk.
+	}
+	return files
+}
+
+// Repoint swaps the pointer to an existing metadata file.
+func (t *Tables) Repoint(ctx context.Context, a *catalog.Attempt, from string, target *table.Table) error {
+	pointer, err := t.pointers.ReadPointer(ctx, a.Ident)
+	if err != nil {
+		return err
+	}
+	if pointer.Location != from {
+		return fmt.Errorf("%w: the metadata location is no longer %s", table.ErrCommitFailed, from)
+	}
+	return pointer.Swap(ctx, a, target.MetadataLocation(), target.Metadata())
+}

@@ -1,0 +1,78 @@
+package commit
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/catalog"
+	"compactor/internal/gc"
+	"compactor/internal/outcome"
+)
+
+// Repointer is a catalog whose entries can be pointed at an existing metadata file. See [catalog.Catalog.Repoint].
+type Repointer interface {
+	MetadataLocation(ctx context.Context, ident table.Identifier) (string, error)
+	Repoint(ctx context.Context, from string, target *table.Table) error
+}
+
+// CheckRepointable is like CheckWritable for a catalog entry that points to target. In particular, it
+// rejects a version that has successors in storage, because the next commit would fork the history.
+func (s *Session) CheckRepointable(ctx context.Context, target *table.Table) error {
+	if err := s.CheckCommittable(ctx, target); err != nil {
+		return err
+	}
+	return gc.NewOwnership(s.cfg.Ownership, func(context.Context) (*table.Table, error) { return target, nil }).CheckCommit(ctx, target)
+}
+
+// Repoint acquires the claim, and sends one compare-and-swap of the table's metadata location. It does
+// not load the table. No file is written or deleted, so a crash leaves either location.
+//
+// The error may wrap ErrClaimHeld, ErrClaimLost, ErrConflict or ErrAmbiguous.
+func (s *Session) Repoint(ctx context.Context, cat Repointer, from string, target *table.Table) error {
+	r := &Round{Number: s.nextRound(), session: s, started: time.Now(), stepCtx: ctx}
+	r.Result.Round = r.Number
+	ctx, r.cancelWork = context.WithCancelCause(ctx)
+	defer r.end()
+
+	if err := r.acquire(true); err != nil {
+		return err
+	}
+	deadline, err := r.hold.verify(ctx)
+	if err != nil {
+		return fmt.Errorf("verify claim before commit: %w", err)
+	}
+	return r.hold.pin(func() error {
+		// Abandoning the response would leave the outcome unknown.
+		sendCtx, cancel := context.WithDeadline(context.WithoutCancel(ctx), deadline)
+		defer cancel()
+
+		r.Result.Attempts++
+		err := cat.Repoint(sendCtx, from, target)
+		if err != nil {
+			err = s.resolveRepoint(ctx, cat, target, err)
+		}
+		r.Result.Committed = err == nil
+		return err
+	})
+}
+
+// resolveRepoint returns nil if the entry points to target although the request failed with cause.
+func (s *Session) resolveRepoint(ctx context.Context, cat Repointer, target *table.Table, cause error) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.cfg.ResolveTimeout)
+	defer cancel()
+
+	switch location, err := cat.MetadataLocation(ctx, target.Identifier()); {
+	case catalog.Classify(cause) == catalog.Rejected:
+		return cause
+	case err == nil && location == target.MetadataLocation():
+		return nil
+	case err == nil && catalog.Classify(cause) == catalog.Conflict:
+		return fmt.Errorf("%w; run compactor check again: %w", cause, outcome.ErrConflict)
+	default:
+		return fmt.Errorf("repoint %s: %w: %w", s.Name(), outcome.ErrAmbiguous, errors.Join(cause, err))
+	}
+}

@@ -1,0 +1,297 @@
+package repair
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"math"
+	"slices"
+	"sync"
+
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/iceberg/manifest"
+	"compactor/internal/outcome"
+	"compactor/internal/parallel"
+	"compactor/internal/tableio"
+)
+
+// errLossy means that undoing a compaction cannot be shown to leave the table's rows unchanged.
+var errLossy = errors.New("the inputs cannot be put back")
+
+func lossyf(format string, args ...any) error {
+	return outcome.Mark(errLossy, fmt.Errorf(format, args...))
+}
+
+// entrySet holds live entries by file.
+type entrySet map[fileID]iceberg.ManifestEntry
+
+// without returns the entries that other lacks, or has with another sequence number.
+func (s entrySet) without(other entrySet) entrySet {
+	out := maps.Clone(s)
+	maps.DeleteFunc(out, func(id fileID, e iceberg.ManifestEntry) bool {
+		return other[id] != nil && other[id].SequenceNum() == e.SequenceNum()
+	})
+	return out
+}
+
+// putBack undoes the compactions that wrote missing files. Rows can move between the files of a
+// partition, so it replaces all of a compaction's outputs in that partition with its inputs.
+type putBack struct {
+	outputs entrySet
+	inputs  entrySet // with the deletes that applied to them and are no longer live
+	notes   []string // why other compactions cannot be undone
+}
+
+// findPutBack only reads. It makes the outputs suspects, so that plans have their entries.
+func (p *planner) findPutBack(ctx context.Context, tbl *table.Table) (*putBack, error) {
+	lost := map[int64][]string{}
+	for _, f := range p.findings {
+		if f.MayHaveInputs() {
+			lost[f.AddedBy.ID] = append(lost[f.AddedBy.ID], f.File)
+		}
+	}
+
+	out := &putBack{outputs: entrySet{}, inputs: entrySet{}}
+	for _, id := range slices.Sorted(maps.Keys(lost)) {
+		c := &compaction{tbl: tbl, partitions: map[string]bool{}}
+		err := c.read(ctx, id, lost[id])
+		if err == nil {
+			err = c.planUndo(ctx)
+		}
+		switch {
+		case errors.Is(err, errLossy), errors.Is(err, fs.ErrNotExist), errors.Is(err, manifest.ErrCorrupt):
+			out.notes = append(out.notes, fmt.Sprintf("the compaction in snapshot %d cannot be undone: %v", id, err))
+		case err != nil:
+			return nil, fmt.Errorf("find the inputs of the compaction in snapshot %d: %w", id, err)
+		default:
+			maps.Copy(out.outputs, c.outputs)
+			maps.Copy(out.inputs, c.inputs)
+		}
+	}
+
+	for id := range out.outputs {
+		if !p.suspects[id] {
+			p.suspects[id] = true
+			clear(p.scans)
+		}
+	}
+	return out, nil
+}
+
+// compaction is the part of a replace snapshot that concerns the partitions of missing files.
+type compaction struct {
+	tbl        *table.Table
+	spec       int32
+	partitions map[string]bool // by partitionKey
+
+	before, after, head entrySet
+	inputs, outputs     entrySet
+}
+
+func partitionKey(df iceberg.DataFile) string { return fmt.Sprint(df.SpecID(), df.Partition()) }
+
+// read reads the snapshot with the given ID, its parent and the head of the branch.
+func (c *compaction) read(ctx context.Context, id int64, lost []string) (err error) {
+	s := c.tbl.SnapshotByID(id)
+	if s == nil || s.ParentSnapshotID == nil || c.tbl.SnapshotByID(*s.ParentSnapshotID) == nil || c.tbl.CurrentSnapshot() == nil {
+		return lossyf("the snapshot before it has expired")
+	}
+
+	found, err := c.readEntries(ctx, s, func(df iceberg.DataFile) bool { return slices.Contains(lost, df.FilePath()) })
+	if err != nil {
+		return err
+	}
+	for _, e := range found {
+		c.spec, c.partitions[partitionKey(e.DataFile())] = e.DataFile().SpecID(), true
+	}
+
+	// A file of another spec can hold rows of any partition.
+	isRelevant := func(df iceberg.DataFile) bool { return df.SpecID() != c.spec || c.partitions[partitionKey(df)] }
+	if c.before, err = c.readEntries(ctx, c.tbl.SnapshotByID(*s.ParentSnapshotID), isRelevant); err != nil {
+		return err
+	}
+	if c.after, err = c.readEntries(ctx, s, isRelevant); err != nil {
+		return err
+	}
+	c.head, err = c.readEntries(ctx, c.tbl.CurrentSnapshot(), isRelevant)
+	return err
+}
+
+func (c *compaction) readEntries(ctx context.Context, s *table.Snapshot, match func(iceberg.DataFile) bool) (entrySet, error) {
+	reader, manifests, err := manifest.OpenSnapshot(ctx, c.tbl, s)
+	if err != nil {
+		return nil, err
+	}
+	reader.AllFields = true
+
+	var mu sync.Mutex
+	var repeated error
+	out := entrySet{}
+	err = reader.All(ctx, manifests, func(_ int, e iceberg.ManifestEntry) {
+		mu.Lock()
+		defer mu.Unlock()
+		if df := e.DataFile(); match(df) {
+			if out[idOf(df)] != nil {
+				repeated = lossyf("snapshot %d lists %s twice", s.SnapshotID, df.FilePath())
+			}
+			out[idOf(df)] = e
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	return out, repeated
+}
+
+// planUndo sets inputs and outputs, or returns errLossy.
+func (c *compaction) planUndo(ctx context.Context) error {
+	c.inputs, c.outputs = c.before.without(c.after), c.after.without(c.before)
+	for _, files := range []entrySet{c.inputs, c.outputs} {
+		maps.DeleteFunc(files, func(_ fileID, e iceberg.ManifestEntry) bool {
+			return e.DataFile().ContentType() != iceberg.EntryContentData
+		})
+		for _, e := range files {
+			if e.DataFile().SpecID() != c.spec { // Later equality deletes might not apply to the inputs.
+				return lossyf("it rewrote files of several partition specs")
+			}
+		}
+	}
+
+	oldestInput, newestOutput, surplus := int64(math.MaxInt64), int64(0), int64(0)
+	for id, e := range c.inputs {
+		if c.head[id] != nil {
+			return lossyf("its input %s was added again", id.path)
+		}
+		oldestInput, surplus = min(oldestInput, e.SequenceNum()), surplus+e.DataFile().Count()
+	}
+	for _, e := range c.outputs {
+		newestOutput, surplus = max(newestOutput, e.SequenceNum()), surplus-e.DataFile().Count()
+	}
+	switch {
+	case len(c.inputs) == 0 || surplus < 0:
+		return lossyf("it added more rows than it removed")
+	case len(c.outputs.without(c.head)) > 0:
+		return lossyf("a later commit removed another of its outputs")
+	}
+
+	if err := c.checkLaterDeletes(newestOutput); err != nil {
+		return err
+	}
+	if err := c.addRemovedDeletes(oldestInput); err != nil {
+		return err
+	}
+	return c.confirmInputs(ctx)
+}
+
+// mayApply reports whether deletes may apply to an input or an output, whatever their sequence numbers are.
+func (c *compaction) mayApply(df iceberg.DataFile) bool {
+	switch target := (fileID{path: targetOf(df)}); {
+	case df.ContentType() == iceberg.EntryContentData:
+		return false
+	case target.path != "":
+		return c.inputs[target] != nil || c.outputs[target] != nil
+	case df.ContentType() == iceberg.EntryContentEqDeletes:
+		spec := c.tbl.Metadata().PartitionSpecByID(int(df.SpecID()))
+		return spec == nil || spec.IsUnpartitioned() || c.partitions[partitionKey(df)]
+	default:
+		return c.partitions[partitionKey(df)]
+	}
+}
+
+// checkLaterDeletes requires that the deletes since the compaction remove the same rows from its inputs as
+// from its outputs. That is true of equality deletes that are newer than both.
+func (c *compaction) checkLaterDeletes(newestOutput int64) error {
+	for id, e := range c.head.without(c.before) {
+		switch df := e.DataFile(); {
+		case !c.mayApply(df):
+		case df.ContentType() == iceberg.EntryContentPosDeletes:
+			return lossyf("%s may delete rows of its outputs by position", id.path)
+		case e.SequenceNum() <= newestOutput:
+			return lossyf("the equality deletes in %s were merged since, and would apply only to its inputs", id.path)
+		}
+	}
+	return nil
+}
+
+// addRemovedDeletes adds the deletes that the inputs need. They keep their sequence numbers, so the other
+// files that they apply to have already lost the same rows.
+func (c *compaction) addRemovedDeletes(oldestInput int64) error {
+	for id, e := range c.before.without(c.head) {
+		if !c.mayApply(e.DataFile()) || e.SequenceNum() < oldestInput {
+			continue
+		}
+		for _, field := range e.DataFile().EqualityFieldIDs() {
+			if _, found := c.tbl.Schema().FindFieldByID(field); !found {
+				return lossyf("%s deletes by a column that was dropped", id.path)
+			}
+		}
+		c.inputs[id] = e
+	}
+	return nil
+}
+
+func (c *compaction) confirmInputs(ctx context.Context) error {
+	files, err := tableio.Open(ctx, c.tbl)
+	if err != nil {
+		return err
+	}
+	return parallel.ForEach(ctx, parallel.Requests, slices.Collect(maps.Values(c.inputs)), func(ctx context.Context, _ int, e iceberg.ManifestEntry) error {
+		df := e.DataFile()
+		size, err := files.WithContext(ctx).Size(df.FilePath())
+		if errors.Is(err, fs.ErrNotExist) || err == nil && size != df.FileSizeBytes() {
+			return lossyf("its input %s is missing or has the wrong size", df.FilePath())
+		}
+		return err
+	})
+}
+
+// putInputsBack removes the outputs of the compactions that can be undone, if that is permitted.
+func (p *plan) putInputsBack() {
+	p.Notes = append(p.Notes, p.putBack.notes...)
+	if !p.planner.opts.PutInputsBack {
+		return
+	}
+	for id := range p.putBack.outputs {
+		for _, e := range p.head.byFile[id] {
+			p.remove(e, removedOutput)
+		}
+	}
+	p.added = slices.Collect(maps.Values(p.putBack.inputs))
+	p.FilesPutBack = int64(len(p.added))
+}
+
+// writeInputs writes the entries that are put back, with their original sequence numbers and row IDs.
+func (p *plan) writeInputs(commit *manifest.Commit) (written []manifest.File, _ error) {
+	type kind struct {
+		spec    int
+		content iceberg.ManifestContent
+	}
+	groups := map[kind][]iceberg.ManifestEntry{}
+	for _, e := range p.added {
+		k := kind{int(e.DataFile().SpecID()), iceberg.ManifestContentDeletes}
+		if e.DataFile().ContentType() == iceberg.EntryContentData {
+			k.content = iceberg.ManifestContentData
+		}
+		groups[k] = append(groups[k], e)
+	}
+
+	for k, entries := range groups {
+		w, err := commit.Writer(k.spec, k.content, 0)
+		if err != nil {
+			return nil, err
+		}
+		for i := 0; i < len(entries) && err == nil; i++ {
+			err = w.Keep(entries[i])
+		}
+		files, closeErr := w.Close()
+		if err := errors.Join(err, closeErr); err != nil {
+			return nil, fmt.Errorf("put the inputs of a compaction back: %w", err)
+		}
+		written = append(written, files...)
+	}
+	return written, nil
+}

@@ -1,0 +1,96 @@
+package repair_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/apache/iceberg-go"
+	"github.com/stretchr/testify/require"
+
+	"compactor/internal/iceberg/history"
+	"compactor/internal/iceberg/manifest"
+	"compactor/internal/outcome"
+	"compactor/internal/step/compact"
+	"compactor/internal/step/repair"
+	"compactor/internal/testing/checktest"
+	"compactor/internal/testing/steptest"
+	"compactor/internal/testing/tabletest"
+)
+
+func TestRepair_PutsInputsBack(t *testing.T) {
+	for name, c := range map[string]struct {
+		later func(f *steptest.Fixture, inputs []string)
+		note  string // why the inputs stay out
+	}{
+		"later append and equality delete": {later: func(f *steptest.Fixture, _ []string) {
+			tabletest.Append(f.T, f.Load(), tabletest.SequentialRows(100, 1))
+			f.DeleteKeys(20, 1)
+		}},
+		"later position delete": {func(f *steptest.Fixture, _ []string) { f.DeleteByPosition(20) }, "by position"},
+		"missing input":         {func(f *steptest.Fixture, inputs []string) { f.Victim().Remove(inputs[0]) }, "is missing"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := steptest.New(t, steptest.Options{})
+			f.CreateWithEqualityDeletes("3")
+			inputs := tabletest.Files(t, f.Load())
+			_, err := f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
+			require.NoError(t, err)
+			output := tabletest.Files(t, f.Load())[0]
+			require.False(t, slices.Contains(inputs, output))
+
+			c.later(f, inputs)
+			rows := tabletest.Rows(t, f.Load())
+			f.Victim().Remove(output)
+
+			o := repair.Options{Drops: repair.Drops{PutInputsBack: true}}
+			if c.note == "" {
+				requireStaysBroken(f, repair.Options{Drops: repair.Drops{DropMissingFiles: true, MaxMissingRatio: 1}}, "its inputs still exist")
+				require.Equal(t, "replace", f.RequireRepaired(o, rows).Operation)
+				return
+			}
+			rep, err := f.Repair(o)
+			require.ErrorIs(t, err, outcome.ErrBroken)
+			require.Contains(t, strings.Join(rep.Repair.Notes, ""), c.note)
+			require.Empty(t, rep.Repair.Fixes)
+		})
+	}
+}
+
+func TestRepair_PutsInputsBackForAllOutputs(t *testing.T) {
+	replace := func(f *steptest.Fixture, remove []iceberg.DataFile, add ...manifest.AddedFile) {
+		changes := manifest.FileChanges{SnapshotID: *history.Head(f.Load()), Remove: remove, Add: add}
+		staged, err := manifest.Replace(f.T.Context(), f.Load(), changes, nil)
+		require.NoError(f.T, err)
+		f.CommitUpdates(staged.Updates...)
+	}
+	for note, later := range map[string]func(f *steptest.Fixture, sibling iceberg.DataFile){
+		"": func(*steptest.Fixture, iceberg.DataFile) {},
+		"removed another of its outputs": func(f *steptest.Fixture, sibling iceberg.DataFile) {
+			f.CommitUnchecked([]iceberg.DataFile{sibling})
+		},
+		"were merged since": func(f *steptest.Fixture, _ iceberg.DataFile) {
+			f.DeleteKeys(0, 1)
+			keys := f.Victim().Files(func(df iceberg.DataFile) bool { return !checktest.IsData(df) })[0]
+			f.CommitUnchecked([]iceberg.DataFile{keys.DataFile})
+			replace(f, nil, manifest.AddedFile{File: keys.DataFile, Sequence: new(int64(2))})
+		},
+	} {
+		f := steptest.New(t, steptest.Options{})
+		tbl := tabletest.AppendFilesInOneCommit(t, f.CreateTable(f.Ident), 1, 4)
+		lost, sibling := tabletest.WriteFile(t, tbl, tabletest.SequentialRows(0, 2)), tabletest.WriteFile(t, tbl, tabletest.SequentialRows(2, 2))
+		replace(f, []iceberg.DataFile{f.Victim().Files(checktest.IsData)[0].DataFile}, manifest.AddedFile{File: lost}, manifest.AddedFile{File: sibling})
+		later(f, sibling)
+		rows := tabletest.Rows(t, f.Load())
+		f.Victim().Remove(lost.FilePath())
+
+		o := repair.Options{Drops: repair.Drops{PutInputsBack: true}}
+		if note == "" {
+			f.RequireRepaired(o, rows)
+			continue
+		}
+		rep, err := f.Repair(o)
+		require.ErrorIs(t, err, outcome.ErrBroken)
+		require.Contains(t, strings.Join(rep.Repair.Notes, ""), note)
+	}
+}

@@ -1,0 +1,113 @@
+package repair
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/check"
+	"compactor/internal/commit"
+	"compactor/internal/iceberg/branchview"
+	"compactor/internal/iceberg/history"
+	"compactor/internal/iceberg/manifest"
+	"compactor/internal/outcome"
+	"compactor/internal/result"
+)
+
+// RollBack moves the branch that tbl presents to one of its ancestors. The later snapshots stay in the
+// table, and no file is written or deleted. o.Drops does not apply.
+func RollBack(ctx context.Context, cfg commit.Config, tbl *table.Table, snapshotID int64, o Options) (result.Step, error) {
+	s := commit.Begin(cfg, result.StepRepair, tbl)
+	r := &rollback{target: snapshotID}
+	if err := r.run(ctx, s, tbl, o); err != nil {
+		return s.End(ctx, err)
+	}
+
+	err := conclude(s, r.report, o)
+	rep, _ := s.End(ctx, nil)
+	return rep, err
+}
+
+// rollback is the commit.Prepared and the commit.Change of a rollback.
+type rollback struct {
+	target int64
+	report result.Repair
+}
+
+func (r *rollback) run(ctx context.Context, s *commit.Session, tbl *table.Table, o Options) error {
+	if err := r.Rebase(ctx, tbl); err != nil {
+		return err
+	}
+	findings, err := r.checkTarget(ctx, tbl, o)
+	if err != nil {
+		return fmt.Errorf("check snapshot %d of %s: %w", r.target, s.Name(), err)
+	}
+
+	unchanged := (&planner{findings: findings}).Unchanged(findObstacle(findings, Drops{})).Repair
+	if unchanged.Obstacle != "" || !r.report.Changes() {
+		r.report = unchanged
+		return nil
+	}
+	r.report.Fixes, r.report.Remaining = unchanged.Fixes, unchanged.Remaining
+	if err := s.CheckWritable(ctx, tbl); err != nil || o.DryRun {
+		return err
+	}
+
+	return s.RunOnce(ctx, commit.ClaimWork, func(ctx context.Context, round *commit.Round) (commit.Prepared, error) {
+		return r, r.Rebase(ctx, round.Table)
+	})
+}
+
+// checkTarget returns the problems that the branch has after the rollback.
+func (r *rollback) checkTarget(ctx context.Context, tbl *table.Table, o Options) ([]check.Finding, error) {
+	meta, err := manifest.ModifiedMetadata(branchview.Main(tbl), manifest.MoveBranch(tbl, r.target).Apply)
+	if err != nil {
+		return nil, err
+	}
+	after := table.New(tbl.Identifier(), meta, tbl.MetadataLocation(), tbl.FS, nil)
+
+	checkOptions := o.checkOptions(func(context.Context) (*table.Table, error) { return after, nil })
+	checkOptions.Ref, checkOptions.FindIntact = branchview.Name(tbl), true
+	checked, err := check.Table(ctx, after, checkOptions)
+	return checked.Findings, err
+}
+
+// Rebase lists the commits between the head of the branch and the target.
+func (r *rollback) Rebase(_ context.Context, tbl *table.Table) error {
+	r.report.RolledBackTo, r.report.GivenUp = nil, nil
+	for s := range history.Ancestry(tbl.Metadata(), tbl.CurrentSnapshot()) {
+		if s.SnapshotID == r.target {
+			return nil
+		}
+		r.report.RolledBackTo, r.report.GivenUp = &r.target, append(r.report.GivenUp, result.NewCommit(s))
+	}
+	return fmt.Errorf("snapshot %d is not a retained ancestor of branch %s; compactor check names the newest intact snapshot: %w",
+		r.target, branchview.Name(tbl), outcome.ErrSkipped)
+}
+
+func (r *rollback) Stage(_ context.Context, tbl *table.Table) (table.TableCommit, commit.Change, error) {
+	if !r.report.Changes() {
+		return table.TableCommit{}, nil, commit.ErrNothingToCommit
+	}
+	return commit.MetadataUpdates(tbl, manifest.MoveBranch(tbl, r.target)), r, nil
+}
+
+func (*rollback) Committed(int64)           {}
+func (*rollback) Unused([]string) []string  { return nil }
+func (*rollback) Allows(action string) bool { return action == table.UpdateSetSnapshotRef }
+func (*rollback) KeptFiles() string         { return "no file was written or deleted" }
+
+// IsApplied reports whether the branch descends from the target without a commit that was given up.
+func (r *rollback) IsApplied(_ context.Context, _ commit.Request, current *table.Table) (bool, int64, error) {
+	for s := range history.Ancestry(current.Metadata(), current.CurrentSnapshot()) {
+		if s.SnapshotID == r.target {
+			return true, r.target, nil
+		}
+		if slices.ContainsFunc(r.report.GivenUp, func(c result.Commit) bool { return c.SnapshotID == s.SnapshotID }) {
+			break
+		}
+	}
+	return false, 0, nil
+}

@@ -1,0 +1,38 @@
+package repair_test
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"compactor/internal/iceberg/history"
+	"compactor/internal/outcome"
+	"compactor/internal/step/repair"
+	"compactor/internal/testing/steptest"
+	"compactor/internal/testing/storetest"
+	"compactor/internal/testing/tabletest"
+)
+
+func TestRollBack_ListsConcurrentCommitAndResolvesLostResponse(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	target := *history.Head(f.CreateWithFiles(1))
+	tabletest.Append(t, f.Load(), tabletest.SequentialRows(10, 1))
+
+	f.AfterRoundLoads(func() { tabletest.Append(t, f.Load(), tabletest.SequentialRows(20, 1)) })
+	f.Catalog.ReplaceCommitErr = func(error) error { return storetest.ErrInjected }
+	rep, err := repair.RollBack(t.Context(), f.Steps.Config, f.Load(), target, repair.Options{})
+	require.NoError(t, err)
+	require.Len(t, rep.Repair.GivenUp, 2)
+	require.Equal(t, target, *history.Head(f.Load()))
+}
+
+func TestRollBack_RejectsUnreadableTarget(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	target := f.CreateWithFiles(1).CurrentSnapshot()
+	tabletest.Append(t, f.Load(), tabletest.SequentialRows(10, 1))
+	f.Victim().Truncate(target.ManifestList)
+
+	_, err := repair.RollBack(t.Context(), f.Steps.Config, f.Load(), target.SnapshotID, repair.Options{})
+	require.ErrorIs(t, err, outcome.ErrBroken)
+	require.Zero(t, f.Claim.Acquired())
+}
