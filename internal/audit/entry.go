@@ -95,14 +95,14 @@ func (m metrics) compareCounts(c *Column, leaf *node) (isWrong, hidesRows bool) 
 }
 
 // compareSplitOffsets checks that the offsets are those of the row groups. Iceberg Java reads a row group
-// with the split that contains its midpoint. It therefore skips those before the first offset, and can read
-// one twice if the offsets are out of order. It ignores offsets that end beyond the file.
+// with the split that contains its midpoint. It therefore skips those before the first offset, and fails
+// on a negative one. It ignores offsets that are out of order or end beyond the file.
 func (c *fileCheck) compareSplitOffsets(offsets []int64) {
 	if len(offsets) == 0 {
 		return
 	}
 
-	isExact, hidesRows := true, !slices.IsSorted(offsets)
+	isExact, hidesRows := true, offsets[0] < 0
 	for _, g := range c.file.footer.RowGroups {
 		start, size := g.Columns[0].Meta.start(), int64(0)
 		for _, chunk := range g.Columns {
@@ -111,8 +111,9 @@ func (c *fileCheck) compareSplitOffsets(offsets []int64) {
 		isExact, hidesRows = isExact && slices.Contains(offsets, start), hidesRows || start+size/2 < offsets[0]
 	}
 
-	if hidesRows || !isExact || len(offsets) != len(c.file.footer.RowGroups) {
-		c.add(Mismatch{Subject: SplitOffsets, Detail: "split offsets", HidesRows: hidesRows && offsets[len(offsets)-1] < c.file.size})
+	if hidesRows || !isExact || !slices.IsSorted(offsets) || len(offsets) != len(c.file.footer.RowGroups) {
+		isUsed := slices.IsSorted(offsets) && offsets[len(offsets)-1] < c.file.size
+		c.add(Mismatch{Subject: SplitOffsets, Detail: "split offsets", HidesRows: hidesRows && isUsed})
 	}
 }
 

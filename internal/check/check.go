@@ -194,6 +194,7 @@ func (c *checker) run(ctx context.Context) (rep Report, newer *table.Table, err 
 	rep.Findings = append(rep.Findings, stillReferenced(statistics, latest)...)
 	rep.Findings = append(rep.Findings, c.checkPointer(metadata, latest)...)
 	rep.Findings = append(rep.Findings, checkLocation(latest)...)
+	rep.Findings = c.explainMove(rep.Findings)
 
 	rep.Unreadable, rep.canRepoint = unreadableSnapshots(found, selected, retained), c.opts.CanRepoint
 	rep.Status, rep.Checked = statusOf(rep.Findings), c.totals

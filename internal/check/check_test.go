@@ -110,7 +110,9 @@ func TestTable_FindsEveryCorruption(t *testing.T) {
 
 				rep := f.check(check.Options{})
 				if c.ReadData {
-					require.Empty(t, rep.Findings)
+					if c.Kind != check.WrongPartition { // The file's deletes can reveal that.
+						require.Empty(t, rep.Findings)
+					}
 					rep = f.check(check.Options{ReadData: 1})
 				}
 				require.Equal(t, check.Broken, rep.Status, rep.Text(true))
@@ -121,7 +123,7 @@ func TestTable_FindsEveryCorruption(t *testing.T) {
 			})
 		}
 	}
-	assert.Len(t, injected, len(checktest.Corruptions())-1, "the tables have everything but statistics")
+	assert.Len(t, injected, len(checktest.Corruptions())-2, "the tables have everything but statistics and equality deletes")
 }
 
 func (f *fixture) checkLatest() check.Report {

@@ -65,7 +65,10 @@ func describeMismatches(subject Finding, df iceberg.DataFile, report audit.Repor
 	}
 
 	// Several writers record offsets that are merely imprecise.
-	wrong := slices.DeleteFunc(about(audit.SplitOffsets, audit.SortOrder, audit.Index), func(m audit.Mismatch) bool { return !m.HidesRows })
+	if wrong := about(audit.SplitOffsets); len(wrong) > 0 && wrong[0].HidesRows && subject.FileType == DataFile {
+		findings = append(findings, subject.problem(WrongOffsets, "its split offsets omit a row group, so queries fail or miss rows").asRepairable())
+	}
+	wrong := slices.DeleteFunc(about(audit.SortOrder, audit.Index), func(m audit.Mismatch) bool { return !m.HidesRows })
 	if len(wrong) > 0 {
 		findings = append(findings, subject.problem(WrongIndex, "its rows contradict the %s, so queries can return wrong results", joinDetails(wrong)))
 	}

@@ -28,6 +28,15 @@ type liveEntry struct {
 	snapshotID int64
 }
 
+func newLiveEntry(m iceberg.ManifestFile, e iceberg.ManifestEntry, position int) liveEntry {
+	df := manifest.Canonical(e.DataFile())
+	place := Entry{Manifest: m.FilePath(), Position: position, File: df.FilePath(), Sequence: e.SequenceNum()}
+	if offset := df.ContentOffset(); offset != nil {
+		place.Offset = *offset
+	}
+	return liveEntry{place, df, e.SnapshotID()}
+}
+
 // entries reads a manifest again. It reports a failure as a finding of the manifest.
 func (c *checker) entries(ctx context.Context, m *manifestResult) iter.Seq[liveEntry] {
 	return func(yield func(liveEntry) bool) {
@@ -43,12 +52,7 @@ func (c *checker) entries(ctx context.Context, m *manifestResult) iter.Seq[liveE
 				return
 			}
 
-			df := manifest.Canonical(e.DataFile())
-			place := Entry{Manifest: m.FilePath(), Position: position, File: df.FilePath(), Sequence: e.SequenceNum()}
-			if offset := df.ContentOffset(); offset != nil {
-				place.Offset = *offset
-			}
-			if !yield(liveEntry{place, df, e.SnapshotID()}) {
+			if !yield(newLiveEntry(m, e, position)) {
 				return
 			}
 			position++
@@ -99,7 +103,7 @@ func (c *checker) checkFiles(ctx context.Context, fresh []*manifestResult) error
 		}
 		recorded, actual := c.manifestSubject(m).Rows, m.tally.Counts
 		readAll := c.opts.ForRepair && recorded != nil && *recorded != actual.AddedRows+actual.ExistingRows
-		if !readAll && !slices.ContainsFunc(files, needsRequest) {
+		if !readAll && len(m.suspects) == 0 && !slices.ContainsFunc(files, needsRequest) {
 			advance(len(files))
 			return nil
 		}
@@ -109,8 +113,9 @@ func (c *checker) checkFiles(ctx context.Context, fresh []*manifestResult) error
 				break
 			}
 			requests.Go(func() error { // The request outlives manifestCtx.
-				if readAll || needsRequest(newSizedFile(e.File, e.file.FileSizeBytes())) {
-					c.report(m, c.checkFile(ctx, e, readAll)...)
+				file := newSizedFile(e.File, e.file.FileSizeBytes())
+				if read := readAll || m.suspects[file.path]; read || needsRequest(file) {
+					c.report(m, c.checkEntry(ctx, m, e, read)...)
 				}
 				advance(1)
 				return nil
@@ -122,6 +127,18 @@ func (c *checker) checkFiles(ctx context.Context, fresh []*manifestResult) error
 	err = errors.Join(err, requests.Wait())
 	c.totals.Files += done.Load()
 	return err
+}
+
+// checkEntry checks the file of an entry of m. read means even if the file is not in the subset to read.
+func (c *checker) checkEntry(ctx context.Context, m *manifestResult, e liveEntry, read bool) []Finding {
+	if c.validateEntry(m, e.file) != nil { // The entry would make a valid file appear corrupt.
+		return nil
+	}
+	findings := c.checkFile(ctx, e, read)
+	if len(findings) == 0 && c.contents.selects(newSizedFile(e.File, 0)) {
+		return c.readReferences(ctx, m, e)
+	}
+	return findings
 }
 
 func (c *checker) checkFile(ctx context.Context, e liveEntry, read bool) []Finding {
@@ -153,13 +170,17 @@ func (c *checker) checkFile(ctx context.Context, e liveEntry, read bool) []Findi
 func IdentityOf(df iceberg.DataFile) string {
 	switch {
 	case df.ContentType() == iceberg.EntryContentData:
-		root, key := store.SplitLocation(df.FilePath())
-		return root + "/" + key
+		return dataIdentity(df.FilePath())
 	case table.IsDeletionVector(manifest.Canonical(df)) && df.ReferencedDataFile() != nil:
 		return "\x00" + *df.ReferencedDataFile()
 	default:
 		return fmt.Sprint(df.FilePath(), "\x00", df.SpecID(), df.Partition())
 	}
+}
+
+func dataIdentity(path string) string {
+	root, key := store.SplitLocation(path)
+	return root + "/" + key
 }
 
 // repeatedIdentities returns the hashes that occur more than once in a snapshot.

@@ -117,6 +117,10 @@ func (r *Report) fix(f Finding) string {
 		return "if writers use another name or catalog, use that entry; if the catalog lost commits, " + r.repoint(f.File)
 	case f.Kind == CopiedMetadata:
 		return gc.CopyFix
+	case f.Kind == MovedLocation:
+		return r.moveBack(f)
+	case f.Kind == MisplacedDelete && f.Severity == Warning:
+		return "if deleted rows have returned, delete them again; otherwise no action is needed"
 	case f.Kind == WrongTotals && f.Severity == Warning:
 		return "if rows are missing, roll back before snapshots expire; otherwise no action is needed"
 	case f.FileType == MetadataFile:
@@ -149,6 +153,8 @@ func (r *Report) fixOnBranch(f Finding, branch Ref, restore string) string {
 		return "remove the file from the table and insert its rows with a query engine" + r.orRollBack(branch)
 	case f.Kind == WrongIndex:
 		return "rewrite the file's partition with a query engine, without a filter on other columns" + r.orRollBack(branch)
+	case f.Kind == InvalidEntry, f.Kind == MisplacedDelete && !f.Repairable:
+		return "restore the manifest " + f.Entries[0].Manifest + " if it was changed, or correct the entry with Iceberg's Java API" + r.orRollBack(branch)
 	case f.Kind == WrongTotals:
 		return "copy the lost rows from an earlier snapshot" + r.orRollBack(branch)
 	case f.Kind == Corrupt && f.FileType == DataFile && f.isRewrite:

@@ -10,6 +10,7 @@ import (
 
 	"compactor/internal/audit"
 	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/iceberg/partition"
 	"compactor/internal/scalar"
 )
 
@@ -51,8 +52,8 @@ func (c *checker) requireColumns(file *audit.File, df iceberg.DataFile, wrongSiz
 		spec, values, nulls, lower := c.specOf(df), df.ValueCounts(), df.NullValueCounts(), df.LowerBoundValues()
 		for _, id := range slices.Sorted(maps.Keys(c.columns.fields)) {
 			hasValues := values[id] > max(nulls[id], 0) || lower[id] != nil
-			isPartitionSource := spec != nil && len(spec.FieldsBySourceID(id)) > 0
-			if hasValues && (wrongSize || !isPartitionSource) { // Files may omit partition columns.
+			isConstant := spec != nil && slices.ContainsFunc(partition.IdentityFields(*spec), func(f iceberg.PartitionField) bool { return f.SourceID() == id })
+			if hasValues && !isConstant { // Readers take the values of an identity partition from the entry.
 				required = append(required, id)
 			}
 		}

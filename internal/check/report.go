@@ -16,7 +16,10 @@ const (
 	WrongRecordCount Kind = "wrong-record-count" // Sets Finding.Actual.
 	WrongMetrics     Kind = "wrong-metrics"      // Sets Finding.Metrics.
 	WrongPartition   Kind = "wrong-partition"
-	WrongIndex       Kind = "wrong-index" // Split offsets, or a file's statistics, page indexes, Bloom filters or sorting columns.
+	WrongIndex       Kind = "wrong-index" // A file's statistics, page indexes, Bloom filters or sorting columns.
+	WrongOffsets     Kind = "wrong-split-offsets"
+	InvalidEntry     Kind = "invalid-entry"
+	MisplacedDelete  Kind = "misplaced-delete" // If repairable, sets Finding.Actual or Finding.PartitionValues.
 	WrongCounts      Kind = "wrong-manifest-counts"
 	WrongSummary     Kind = "wrong-partition-summary"
 	WrongTotals      Kind = "wrong-snapshot-totals"
@@ -24,14 +27,15 @@ const (
 	MultipleVectors  Kind = "multiple-deletion-vectors" // File is the data file, and Entries are the vectors.
 	StalePointer     Kind = "stale-catalog-pointer"     // File is the newer metadata file.
 	CopiedMetadata   Kind = "copied-metadata"           // File is the current metadata file.
+	MovedLocation    Kind = "moved-location"            // File is the current metadata file.
 	Unchecked        Kind = "could-not-check"           // For example, a request was denied or timed out.
 )
 
 // Kinds returns every Kind.
 func Kinds() []Kind {
 	return []Kind{
-		Missing, Corrupt, WrongSize, WrongRecordCount, WrongMetrics, WrongPartition, WrongIndex,
-		WrongCounts, WrongSummary, WrongTotals, Duplicate, MultipleVectors, StalePointer, CopiedMetadata, Unchecked,
+		Missing, Corrupt, WrongSize, WrongRecordCount, WrongMetrics, WrongPartition, WrongIndex, WrongOffsets, InvalidEntry, MisplacedDelete,
+		WrongCounts, WrongSummary, WrongTotals, Duplicate, MultipleVectors, StalePointer, CopiedMetadata, MovedLocation, Unchecked,
 	}
 }
 
@@ -88,13 +92,17 @@ type Finding struct {
 	// Entries are the affected entries in the newest affected snapshot. For Duplicate and
 	// MultipleVectors, they are in order of their sequence numbers.
 	Entries []Entry `json:"entries,omitempty"`
-	// Actual is the true size in bytes or the true record count.
+	// Actual is the true size in bytes, record count or sequence number.
 	Actual *int64 `json:"actual,omitempty"`
 	// Metrics holds the true metrics of the columns whose recorded metrics are wrong, by field ID.
 	// They contain values of rows, so reports omit them.
 	Metrics map[int]ColumnMetrics `json:"-"`
+	// PartitionValues holds the partition that a delete file belongs in, by field ID.
+	PartitionValues map[int]any `json:"-"`
 	// RecordedSize is the file's size according to the table, or 0.
 	RecordedSize int64 `json:"-"`
+
+	movedFrom, movedTo, movedMetadata string // the recorded and actual locations, and File in the former
 
 	maybeOverwritten bool // the file may be at fault instead of its entry
 	isRewrite        bool // a replace snapshot added the file, and its parent is retained

@@ -26,7 +26,7 @@ import (
 const (
 	// listsAhead is the number of manifest lists that are read concurrently.
 	listsAhead = 16
-	// memoryPerEntry gives the 32 bytes that are kept for each entry a third of the memory.
+	// memoryPerEntry gives the 40 bytes that are kept for each entry less than half of the memory.
 	memoryPerEntry = 96
 )
 
@@ -49,9 +49,12 @@ type manifestResult struct {
 	size       int64           // 0 if unknown
 	files      []sizedFile     // of live entries; released after checkFiles
 	identities []uint64        // hashes of IdentityOf, for live entries
+	placements []placement     // in the order of identities
+	suspects   map[uint64]bool // hashes of the paths of files that must be read
 
-	mu       sync.Mutex
-	findings []Finding
+	mu         sync.Mutex
+	findings   []Finding
+	references []reference
 }
 
 func (c *checker) report(m *manifestResult, findings ...Finding) {
@@ -136,7 +139,7 @@ func (c *checker) checkSnapshot(ctx context.Context, list manifestList) ([]Findi
 		return nil, err
 	}
 
-	findings := slices.Concat(list.findings, c.findDuplicates(ctx, list))
+	findings := slices.Concat(list.findings, c.findDuplicates(ctx, list), c.findMisplacedDeletes(ctx, list))
 	for _, m := range list.manifests {
 		findings = append(findings, c.checkListRecord(m, results[m.FilePath()])...)
 	}
@@ -186,11 +189,13 @@ func (c *checker) scanManifests(ctx context.Context, fresh []*manifestResult) er
 
 func (c *checker) scanManifest(ctx context.Context, m *manifestResult) {
 	reader, storage := c.readerFor(m)
-	reader.Deleted = true
+	reader.Deleted, reader.Bounds = true, m.ManifestContent() == iceberg.ManifestContentDeletes
 	tally := reader.NewTally(m)
 
 	var files []sizedFile
 	var identities []uint64
+	var placements []placement
+	m.suspects = map[uint64]bool{}
 	for e, err := range reader.Entries(ctx, m.ManifestFile) {
 		if errors.Is(err, manifest.ErrWrongCounts) { // checkListRecord reports it.
 			break
@@ -205,12 +210,24 @@ func (c *checker) scanManifest(ctx context.Context, m *manifestResult) {
 			return
 		}
 
-		if df := e.DataFile(); e.Status() != iceberg.EntryStatusDELETED {
-			files = append(files, newSizedFile(df.FilePath(), df.FileSizeBytes()))
-			identities = append(identities, xxh3.HashString(IdentityOf(df)))
+		if e.Status() == iceberg.EntryStatusDELETED {
+			continue
+		}
+
+		live := newLiveEntry(m, e, len(files))
+		df, file := live.file, newSizedFile(live.File, live.file.FileSizeBytes())
+		files, identities = append(files, file), append(identities, xxh3.HashString(IdentityOf(df)))
+		placements = append(placements, c.placementOf(df, live.Sequence))
+		if err := c.validateEntry(m, df); err != nil {
+			c.report(m, c.entrySubject(live).problem(InvalidEntry, "its entry %v, so queries fail or return wrong results", err))
+		} else if target := targetOf(df); target != "" {
+			c.addReference(m, live, target)
+		} else if hasSuspectOffsets(df) {
+			m.suspects[file.path] = true
 		}
 	}
 	m.tally, m.files, m.identities = tally, slices.Clone(files), slices.Clone(identities) // Without spare capacity.
+	m.placements = slices.Clone(placements)
 }
 
 func (c *checker) readerFor(m iceberg.ManifestFile) (manifest.Reader, *tableio.Watched) {

@@ -16,6 +16,9 @@ import (
 type correction struct {
 	size, count *int64
 	metrics     map[int]check.ColumnMetrics
+	partition   map[int]any
+	sequence    int64 // 0 if it is correct
+	dropOffsets bool  // readers then split the file by size
 }
 
 // add takes the true values from a finding, and reports whether it has any.
@@ -25,6 +28,14 @@ func (c *correction) add(f check.Finding) bool {
 		c.size = f.Actual
 	case check.WrongRecordCount:
 		c.count = f.Actual
+	case check.WrongOffsets:
+		c.dropOffsets = true
+	case check.MisplacedDelete:
+		if f.Actual != nil {
+			c.sequence = *f.Actual
+		} else {
+			c.partition = f.PartitionValues
+		}
 	case check.WrongMetrics:
 		if c.metrics == nil {
 			c.metrics = map[int]check.ColumnMetrics{}
@@ -57,6 +68,20 @@ func (f correctedFile) Count() int64 {
 		return *f.actual.count
 	}
 	return f.DataFile.Count()
+}
+
+func (f correctedFile) Partition() map[int]any {
+	if f.actual.partition != nil {
+		return f.actual.partition
+	}
+	return f.DataFile.Partition()
+}
+
+func (f correctedFile) SplitOffsets() []int64 {
+	if f.actual.dropOffsets {
+		return nil
+	}
+	return f.DataFile.SplitOffsets()
 }
 
 // FirstRowID lets the commit assign a new range to a file whose rows extend into another file's range.

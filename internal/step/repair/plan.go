@@ -49,7 +49,7 @@ func (p *plan) decide() {
 			e.missing = e.missing || f.Kind == check.Missing
 			e.unreadable = e.unreadable || e.missing || f.Kind == check.Corrupt || f.Kind == check.Unchecked
 			if f.Repairable && e.correction.add(f) {
-				p.rewrite[e.place.manifest] = true
+				e.sequence, p.rewrite[e.place.manifest] = max(e.sequence, e.correction.sequence), true
 			}
 		}
 	}

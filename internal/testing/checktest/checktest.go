@@ -151,8 +151,13 @@ func (t *Table) EditListRecord(location string, edit func(Record)) string {
 
 // EditEntry changes the data_file record of an entry, and returns the file's original location.
 func (t *Table) EditEntry(f File, edit func(Record)) string {
+	return t.EditWholeEntry(f, func(entry Record) { edit(entry["data_file"].(Record)) })
+}
+
+// EditWholeEntry is like EditEntry for the record that contains data_file.
+func (t *Table) EditWholeEntry(f File, edit func(Record)) string {
 	t.editManifest(f.Manifest, func(entries []Record) []Record {
-		edit(entries[f.index]["data_file"].(Record))
+		edit(entries[f.index])
 		return entries
 	})
 	return f.FilePath()

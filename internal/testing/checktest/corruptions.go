@@ -53,6 +53,11 @@ func Corruptions() []Corruption {
 		{Name: "wrong partition summary", Kind: check.WrongSummary, Repairable: true, Inject: onFirst(hasPartition, clearSummaries)},
 		{Name: "duplicate data file", Kind: check.Duplicate, Repairable: true, Inject: onFirst(IsData, func(t *Table, f File) string { return t.CopyEntry(f, nil) })},
 		{Name: "second deletion vector", Kind: check.MultipleVectors, Repairable: true, Inject: onFirst(table.IsDeletionVector, repeatVector)},
+		{Name: "wrong split offsets", Kind: check.WrongOffsets, Repairable: true, Inject: onFirst(IsData, skipRowGroups)},
+		{Name: "vector in another partition", Kind: check.MisplacedDelete, Repairable: true, Inject: onFirst(isPartitionedVector, clearPartition)},
+		{Name: "vector older than its data file", Kind: check.MisplacedDelete, Repairable: true, Inject: onFirst(table.IsDeletionVector, clearSequence)},
+		{Name: "vector without a data file", Kind: check.InvalidEntry, Inject: onFirst(table.IsDeletionVector, set("referenced_data_file", nil))},
+		{Name: "unknown equality field", Kind: check.InvalidEntry, Inject: onFirst(isEquality, set("equality_ids", []any{int32(9999)}))},
 		{Name: "stale catalog pointer", Kind: check.StalePointer, Inject: func(t *Table) string { return t.WriteNewerMetadata(2) }},
 		{Name: "corrupt page", Kind: check.Corrupt, ReadData: true, Inject: onFirst(IsData, overwriteContent)},
 		{Name: "corrupt delete file", Kind: check.Corrupt, ReadData: true, Inject: onFirst(isDelete, overwriteContent)},
@@ -72,8 +77,16 @@ func onFirst(match func(iceberg.DataFile) bool, inject func(*Table, File) string
 	}
 }
 
-func hasPartition(df iceberg.DataFile) bool {
-	return IsData(df) && slices.ContainsFunc(slices.Collect(maps.Values(df.Partition())), func(v any) bool { return v != nil })
+func isEquality(df iceberg.DataFile) bool { return df.ContentType() == iceberg.EntryContentEqDeletes }
+
+func isPartitionedVector(df iceberg.DataFile) bool {
+	return table.IsDeletionVector(df) && hasPartitionValue(df)
+}
+
+func hasPartition(df iceberg.DataFile) bool { return IsData(df) && hasPartitionValue(df) }
+
+func hasPartitionValue(df iceberg.DataFile) bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(df.Partition())), func(v any) bool { return v != nil })
 }
 
 // dropBlocks leaves a valid Avro file without records. The header ends with the first sync marker.
@@ -98,6 +111,18 @@ func increment(field string) func(*Table, File) string {
 	return func(t *Table, f File) string {
 		return t.EditEntry(f, func(r Record) { r[field] = number(r[field]) + 1 })
 	}
+}
+
+func set(field string, value any) func(*Table, File) string {
+	return func(t *Table, f File) string { return t.EditEntry(f, func(r Record) { r[field] = value }) }
+}
+
+func skipRowGroups(t *Table, f File) string {
+	return set("split_offsets", []any{f.FileSizeBytes() - 1})(t, f)
+}
+
+func clearSequence(t *Table, f File) string {
+	return t.EditWholeEntry(f, func(r Record) { r["sequence_number"] = int64(0) })
 }
 
 func changeLength(t *Table, f File) string {
