@@ -193,3 +193,14 @@ func TestShreddedType_ReadsConvertedTypes(t *testing.T) {
 		assert.Equal(t, c.want, id, "converted type %d", converted)
 	}
 }
+
+func TestCheck_LegacyBounds(t *testing.T) {
+	sc := pairSchema(t, iceberg.PrimitiveTypes.Int32)
+	for upper, mismatches := range map[byte]int{1: 1, 2: 0} {
+		f := fileOf(t, sc, plainCell, batchOf(t, sc, `{"a":1}`, `{"a":2}`))
+		f.footer.RowGroups[0].Columns[0].Meta.Statistics = statistics{LegacyMin: []byte{1, 0, 0, 0}, LegacyMax: []byte{upper, 0, 0, 0}}
+		report, err := f.Check(t.Context(), Entry{}, nil)
+		require.NoError(t, err)
+		assert.Len(t, report.Mismatches, mismatches)
+	}
+}

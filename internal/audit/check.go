@@ -35,6 +35,7 @@ const (
 	SplitOffsets                // of the entry
 	SortOrder                   // of the entry or of a row group
 	Index                       // statistics, page indexes and Bloom filters in the file, and the bounds of a geometry
+	Format                      // violations of the Parquet format that readers tolerate
 )
 
 // Mismatch is metadata that the rows contradict.
@@ -162,6 +163,9 @@ func (c *fileCheck) checkChunk(ctx context.Context, g *rowGroup, leaf *node, has
 	column := &c.columns[leaf.leaf]
 	err = c.file.forEachPage(ctx, g, leaf, func(p *page) {
 		chunk.addPage(p, c.summarizer.summarize(leaf.kind, p), c.summarizer.used)
+		if !p.hasValidHeader(leaf) {
+			c.add(Mismatch{Subject: Format, Detail: "page header in column " + leaf.path})
+		}
 		for _, partition := range column.partitions {
 			partition.addValues(leaf, p.values, c.summarizer.used)
 		}

@@ -137,7 +137,7 @@ func (c *chunkCheck) addPage(p *page, s summary, used []int32) {
 
 // finish checks what describes the whole chunk.
 func (c *chunkCheck) finish() {
-	if !c.admits(c.chunk.Meta.Statistics, c.summary) {
+	if !c.admits(c.chunk.Meta.Statistics, c.summary) || !c.javaBoundsAdmit() {
 		c.mismatch("footer statistics")
 	}
 	if c.columnIndex != nil && (len(c.columnIndex.NullPages) != c.pages || !c.hasBoundaryOrder()) {
@@ -149,6 +149,29 @@ func (c *chunkCheck) finish() {
 	if c.fellBack && c.claimsDictionaryOnly() {
 		c.mismatch("list of encodings")
 	}
+}
+
+// javaBoundsAdmit checks the bounds by which parquet-java skips a row group. It needs no column orders, and
+// falls back to the legacy bounds of signed numbers.
+func (c *chunkCheck) javaBoundsAdmit() bool {
+	s := c.chunk.Meta.Statistics
+	isNumber := c.leaf.Type.V != format.ByteArray && c.leaf.Type.V != format.FixedLenByteArray
+	if isNumber && (s.Min == nil || s.Max == nil) {
+		s.Min, s.Max = s.LegacyMin, s.LegacyMax
+	}
+	if s.Min == nil || s.Max == nil || !c.leaf.hasKindOrder() || !c.summary.hasBounds() {
+		return true
+	}
+	return c.isBound(s.Min, c.summary.min, -1) && c.isBound(s.Max, c.summary.max, 1)
+}
+
+// hasValidHeader checks the counts of a version 2 page that decoding does not need.
+func (p *page) hasValidHeader(leaf *node) bool {
+	h, rows := &p.DataPageHeaderV2.V, p.entries()
+	if leaf.rep > 0 {
+		rows = bytes.Count(p.rep, []byte{0})
+	}
+	return p.Type != format.DataPageV2 || int(h.NumRows) == rows && h.NumNulls >= 0 && h.NumNulls <= h.NumValues
 }
 
 // claimsDictionaryOnly reports whether a reader would filter the chunk by its dictionary alone.

@@ -63,6 +63,10 @@ type chunkMetadata struct {
 }
 
 type statistics struct {
+	// The legacy bounds are in signed order, whatever the type.
+	LegacyMax []byte `thrift:"1,optional"`
+	LegacyMin []byte `thrift:"2,optional"`
+
 	Nulls thrift.Null[int64] `thrift:"3,optional"`
 	Max   []byte             `thrift:"5,optional"`
 	Min   []byte             `thrift:"6,optional"`

@@ -70,7 +70,11 @@ func describeMismatches(subject Finding, df iceberg.DataFile, report audit.Repor
 	}
 	wrong := slices.DeleteFunc(about(audit.SortOrder, audit.Index), func(m audit.Mismatch) bool { return !m.HidesRows })
 	if len(wrong) > 0 {
+		subject.hasWrongBounds = len(about(audit.Bounds)) > 0
 		findings = append(findings, subject.problem(WrongIndex, "its rows contradict the %s, so queries can return wrong results", joinDetails(wrong)))
+	}
+	if wrong := about(audit.Format); len(wrong) > 0 {
+		findings = append(findings, subject.problem(Unrewritable, "compaction skips it because of its invalid %s", joinDetails(wrong)).asWarning())
 	}
 	return findings
 }

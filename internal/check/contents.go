@@ -177,6 +177,9 @@ func (c *checker) checkContents(ctx context.Context, subject Finding, df iceberg
 	c.contents.files.Add(1)
 
 	subject.needsData = true
+	if len(report.Mismatches) > 0 {
+		subject.reencodeFlags = c.reencodeFlags(df)
+	}
 	findings = describeMismatches(subject, df, report)
 	if rows := report.Rows; rows != df.Count() {
 		subject.Actual = &rows
@@ -207,6 +210,7 @@ func (c *checker) auditParquet(ctx context.Context, src io.ReaderAt, size int64,
 	for _, what := range report.Unchecked {
 		c.skip(what)
 	}
+	c.auditFooter(src, size, &report)
 	c.contents.bytes.Add(size)
 	return report, nil
 }

@@ -20,6 +20,7 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/check"
+	"compactor/internal/store"
 	"compactor/internal/testing/catalogtest"
 	"compactor/internal/testing/checktest"
 	"compactor/internal/testing/oracle"
@@ -171,7 +172,9 @@ func listedDisagreements(t *testing.T, prefix string) (rows string) {
 // disagreement returns "Missed" if Java fails or returns wrong rows and check reports no error, and "Stricter"
 // if Java reads the table correctly and check reports an error that has no lossless repair.
 func disagreement(t *testing.T, cat *catalog.Catalog, javaProblem string) (kind, detail string) {
-	load := func(ctx context.Context) (*table.Table, error) { return cat.LoadTable(ctx, table.Identifier{"db", "t"}) }
+	load := func(ctx context.Context) (*table.Table, error) {
+		return cat.LoadTable(ctx, table.Identifier{"db", "t"})
+	}
 	var rep check.Report
 	tbl, err := load(t.Context())
 	if err == nil {
@@ -193,6 +196,7 @@ func disagreement(t *testing.T, cat *catalog.Catalog, javaProblem string) (kind,
 }
 
 func TestTable_AgreesWithJava(t *testing.T) {
+	store.Register()
 	java, seed := oracle.Start(t), rand.Uint64()
 	t.Log("seed", seed)
 	random := rand.New(rand.NewPCG(seed, 0))

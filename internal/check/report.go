@@ -18,6 +18,7 @@ const (
 	WrongPartition   Kind = "wrong-partition"
 	WrongIndex       Kind = "wrong-index" // A file's statistics, page indexes, Bloom filters or sorting columns.
 	WrongOffsets     Kind = "wrong-split-offsets"
+	Unrewritable     Kind = "unrewritable" // The file can be decoded, but compaction rejects it as corrupt.
 	InvalidEntry     Kind = "invalid-entry"
 	MisplacedDelete  Kind = "misplaced-delete" // If repairable, sets Finding.Actual or Finding.PartitionValues.
 	WrongCounts      Kind = "wrong-manifest-counts"
@@ -34,7 +35,7 @@ const (
 // Kinds returns every Kind.
 func Kinds() []Kind {
 	return []Kind{
-		Missing, Corrupt, WrongSize, WrongRecordCount, WrongMetrics, WrongPartition, WrongIndex, WrongOffsets, InvalidEntry, MisplacedDelete,
+		Missing, Corrupt, WrongSize, WrongRecordCount, WrongMetrics, WrongPartition, WrongIndex, WrongOffsets, Unrewritable, InvalidEntry, MisplacedDelete,
 		WrongCounts, WrongSummary, WrongTotals, Duplicate, MultipleVectors, StalePointer, CopiedMetadata, MovedLocation, Unchecked,
 	}
 }
@@ -103,6 +104,8 @@ type Finding struct {
 	RecordedSize int64 `json:"-"`
 
 	movedFrom, movedTo, movedMetadata string // the recorded and actual locations, and File in the former
+	reencodeFlags                     string // see checker.reencodeFlags
+	hasWrongBounds                    bool   // the entry of a file with a wrong index also has wrong bounds
 
 	maybeOverwritten bool // the file may be at fault instead of its entry
 	isRewrite        bool // a replace snapshot added the file, and its parent is retained

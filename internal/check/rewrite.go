@@ -1,0 +1,74 @@
+package check
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/apache/iceberg-go"
+
+	"compactor/internal/audit"
+	"compactor/internal/iceberg/sortorder"
+	"compactor/internal/parquet"
+	"compactor/internal/parquet/rowsort"
+	"compactor/internal/parquet/schema"
+	"compactor/internal/parquet/splice"
+	"compactor/internal/scalar"
+	"compactor/internal/textfmt"
+)
+
+// auditFooter adds to report if compaction rejects the footer of a file that package audit has decoded.
+func (c *checker) auditFooter(src io.ReaderAt, size int64, report *audit.Report) {
+	_, err := splice.OpenFile(src, size, &schema.Resolver{Schema: c.columns.schema, NameMapping: c.columns.mapping}, nil)
+	if errors.Is(err, parquet.ErrCorrupt) {
+		report.Mismatches = append(report.Mismatches, audit.Mismatch{Subject: audit.Format, Detail: fmt.Sprintf("footer (%v)", err)})
+	}
+}
+
+// reencodeFlags returns the flags with which compact encodes a data file again, or "" if there are none.
+// Only a sort does that: bin-packing moves pages together with their statistics.
+func (c *checker) reencodeFlags(df iceberg.DataFile) string {
+	spec := c.specOf(df)
+	if spec == nil {
+		return ""
+	}
+
+	var key, where string
+	for _, f := range slices.Backward(c.schema.Fields()) {
+		if _, isPrimitive := f.Type.(iceberg.PrimitiveType); !isPrimitive || !isPlainName(f.Name) {
+			continue
+		}
+		if _, err := rowsort.Parse(f.Name, c.schema); err == nil {
+			key = f.Name
+		}
+
+		// The file's own bound selects it even if the bound is wrong, unless a partition value contradicts it.
+		lower, hasLower := scalar.DecodeBound(f.Type, df.LowerBoundValues()[f.ID]).(int64)
+		upper, hasUpper := scalar.DecodeBound(f.Type, df.UpperBoundValues()[f.ID]).(int64)
+		isInteger := f.Type == iceberg.PrimitiveTypes.Int32 || f.Type == iceberg.PrimitiveTypes.Int64
+		if isInteger && hasLower && hasUpper && lower <= upper && len(spec.FieldsBySourceID(f.ID)) == 0 {
+			where = " --where " + textfmt.ShellQuote(fmt.Sprintf("%s=%d", f.Name, lower))
+		}
+	}
+
+	const flags = " --rewrite-all --min-partition-idle 0s --verify --strategy sort"
+	switch sorting, _ := sortorder.Resolve(c.tbl, sortorder.Request{}); {
+	case len(sorting.Keys) > 0:
+		return flags + where
+	case key != "":
+		return flags + " --sort-order " + key + where
+	default:
+		return ""
+	}
+}
+
+// isPlainName reports whether a column name needs no quotes in a filter, a sort order or a shell.
+func isPlainName(name string) bool {
+	for i, r := range name {
+		if isLetter := r == '_' || 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z'; !isLetter && (i == 0 || r < '0' || r > '9') {
+			return false
+		}
+	}
+	return name != ""
+}
