@@ -72,7 +72,8 @@ func (c *checker) readReferences(ctx context.Context, m *manifestResult, e liveE
 
 	paths := map[string]bool{}
 	if err := deletefile.ReadPositions(ctx, c.files, e.File, func(path string, _ int64) { paths[path] = true }); err != nil {
-		return []Finding{c.entrySubject(e).unchecked(err)}
+		c.skip("the data files of position delete files that could not be read by field ID")
+		return nil
 	}
 	for _, path := range slices.Sorted(maps.Keys(paths)) {
 		switch recorded := targetOf(e.file); {

@@ -10,12 +10,17 @@ import (
 )
 
 // validateEntry returns an error if a live entry of m contradicts itself, m or the table's schemas.
-func (c *checker) validateEntry(m iceberg.ManifestFile, df iceberg.DataFile) error {
+func (c *checker) validateEntry(m iceberg.ManifestFile, e liveEntry) error {
+	df, last := e.file, c.tbl.Metadata().LastSequenceNumber()
 	isData, isVector := df.ContentType() == iceberg.EntryContentData, table.IsDeletionVector(df)
 	hasRows := slices.Contains([]iceberg.FileFormat{iceberg.ParquetFile, iceberg.OrcFile, iceberg.AvroFile}, df.FileFormat())
 	switch {
 	case isData != (m.ManifestContent() == iceberg.ManifestContentData):
 		return errors.New("and the manifest list disagree on whether it holds data or deletes")
+	case e.Sequence > last:
+		return fmt.Errorf("has the sequence number %d, but the table's last one is %d", e.Sequence, last)
+	case e.Sequence < 0 && m.SequenceNum() > 0:
+		return errors.New("lacks a sequence number")
 	case !hasRows && !isVector:
 		return fmt.Errorf("has the file format %q", df.FileFormat())
 	case isVector && df.ReferencedDataFile() == nil:

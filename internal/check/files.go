@@ -131,7 +131,7 @@ func (c *checker) checkFiles(ctx context.Context, fresh []*manifestResult) error
 
 // checkEntry checks the file of an entry of m. read means even if the file is not in the subset to read.
 func (c *checker) checkEntry(ctx context.Context, m *manifestResult, e liveEntry, read bool) []Finding {
-	if c.validateEntry(m, e.file) != nil { // The entry would make a valid file appear corrupt.
+	if c.validateEntry(m, e) != nil { // The entry would make a valid file appear corrupt.
 		return nil
 	}
 	findings := c.checkFile(ctx, e, read)

@@ -46,7 +46,7 @@ func (c *checker) requireColumns(file *audit.File, df iceberg.DataFile, wrongSiz
 	switch content := df.ContentType(); {
 	case content == iceberg.EntryContentEqDeletes:
 		required = df.EqualityFieldIDs()
-	case content == iceberg.EntryContentPosDeletes && wrongSize:
+	case content == iceberg.EntryContentPosDeletes && (wrongSize || len(df.EqualityFieldIDs()) > 0):
 		required = []int{deletefile.FilePathFieldID, deletefile.PosFieldID}
 	case content == iceberg.EntryContentData:
 		spec, values, nulls, lower := c.specOf(df), df.ValueCounts(), df.NullValueCounts(), df.LowerBoundValues()

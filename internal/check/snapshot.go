@@ -218,7 +218,7 @@ func (c *checker) scanManifest(ctx context.Context, m *manifestResult) {
 		df, file := live.file, newSizedFile(live.File, live.file.FileSizeBytes())
 		files, identities = append(files, file), append(identities, xxh3.HashString(IdentityOf(df)))
 		placements = append(placements, c.placementOf(df, live.Sequence))
-		if err := c.validateEntry(m, df); err != nil {
+		if err := c.validateEntry(m, live); err != nil {
 			c.report(m, c.entrySubject(live).problem(InvalidEntry, "its entry %v, so queries fail or return wrong results", err))
 		} else if target := targetOf(df); target != "" {
 			c.addReference(m, live, target)

@@ -28,7 +28,9 @@ func Start(t *testing.T) *Java {
 	_, source, _, _ := runtime.Caller(0)
 	dir := filepath.Dir(source)
 	server := testenv.NewJavaServer(t, testenv.JavaOptions{
-		Jars: "oracle", Args: []string{"Oracle"},
+		// Without these options, each call spends most of its time waiting.
+		Args:    []string{"-Diceberg.scan.plan-in-worker-pool=false", "-Dsun.net.httpserver.nodelay=true", "Oracle"},
+		Jars:    "oracle",
 		Sources: []string{filepath.Join(dir, "Oracle.java"), filepath.Join(dir, "../interop/engines/Commands.java")},
 	})
 	server.Start(t)
