@@ -91,6 +91,9 @@ func (m metrics) compareCounts(c *Column, leaf *node) (isWrong, hidesRows bool) 
 		return hidesRows, hidesRows
 	}
 	isWrong = differs(m.values, c.Values) || differs(m.nulls, c.Nulls) || differs(m.nans, c.NaNs)
+	if values, found := m.values[id]; found && values == 0 && c.Values > 0 { // Readers conclude that all values are null.
+		return true, true
+	}
 	return isWrong, claimsNone(m.nulls, c.Nulls) || claimsAll(m.nulls, c.Nulls) || claimsNone(m.nans, c.NaNs) || claimsAll(m.nans, c.NaNs)
 }
 

@@ -117,6 +117,8 @@ func (r *Report) fix(f Finding) string {
 		return "if writers use another name or catalog, use that entry; if the catalog lost commits, " + r.repoint(f.File)
 	case f.Kind == CopiedMetadata:
 		return gc.CopyFix
+	case f.Kind == Unrewritable:
+		return "rewrite the file's partition with a query engine, for example with Spark's rewrite_data_files"
 	case f.Kind == MovedLocation:
 		return r.moveBack(f)
 	case f.Kind == MisplacedDelete && f.Severity == Warning:
@@ -151,14 +153,8 @@ func (r *Report) fixOnBranch(f Finding, branch Ref, restore string) string {
 	switch {
 	case f.Kind == WrongPartition:
 		return "remove the file from the table and insert its rows with a query engine" + r.orRollBack(branch)
-	case f.Kind == Unrewritable:
-		return "rewrite the file's partition with a query engine, for example with Spark's rewrite_data_files"
 	case f.Kind == WrongIndex && f.reencodeFlags != "":
-		compact := "compactor compact" + strings.TrimPrefix(repair, "compactor repair") + f.reencodeFlags
-		if f.hasWrongBounds { // Compaction selects equality deletes by the bounds in the manifest.
-			return "correct the manifest (" + repair + " --read-data), then encode the file again (" + compact + ")"
-		}
-		return "encode the file again (" + compact + ")"
+		return reencode(f, repair)
 	case f.Kind == WrongIndex:
 		return "rewrite the file's partition with a query engine, without a filter on other columns" + r.orRollBack(branch)
 	case f.Kind == InvalidEntry, f.Kind == MisplacedDelete && !f.Repairable:

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 
 	"github.com/apache/iceberg-go"
 
@@ -61,6 +62,15 @@ func (c *checker) reencodeFlags(df iceberg.DataFile) string {
 	default:
 		return ""
 	}
+}
+
+// reencode returns the fix for a file with reencodeFlags. repair is the command that repairs its branch.
+func reencode(f Finding, repair string) string {
+	fix := "encode the file again (compactor compact" + strings.TrimPrefix(repair, "compactor repair") + f.reencodeFlags + ")"
+	if f.hasWrongBounds { // Compaction selects equality deletes by the bounds in the manifest.
+		return "correct the manifest (" + repair + " --read-data), then " + fix
+	}
+	return fix
 }
 
 // isPlainName reports whether a column name needs no quotes in a filter, a sort order or a shell.
