@@ -1,7 +1,6 @@
 package check_test
 
 import (
-	"bytes"
 	"os"
 	"testing"
 
@@ -10,9 +9,9 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/audit"
 	"compactor/internal/check"
 	"compactor/internal/parquet"
+	"compactor/internal/testing/checktest"
 	"compactor/internal/testing/localtable"
 	"compactor/internal/testing/rewritetest"
 )
@@ -51,12 +50,24 @@ func TestTable_ReportsFilesThatCompactionSkips(t *testing.T) {
 }
 
 // The file is from apache/parquet-testing (Apache License 2.0).
-func TestAudit_RLEBooleans(t *testing.T) {
+func TestTable_RLEBooleans(t *testing.T) {
 	raw, err := os.ReadFile("testdata/rle_boolean_encoding.parquet")
 	require.NoError(t, err)
-	file, err := audit.Open(bytes.NewReader(raw), int64(len(raw)), audit.Options{})
+	f := newFixture(t, 2)
+	tx := f.tbl.NewTransaction()
+	require.NoError(t, tx.UpdateSchema(true, false).AddColumn([]string{"datatype_boolean"}, iceberg.PrimitiveTypes.Bool, "", false, nil).Commit())
+	require.NoError(t, tx.SetProperties(iceberg.Properties{table.DefaultNameMappingKey: `[{"field-id":4,"names":["datatype_boolean"]}]`}))
+	_, err = tx.Commit(t.Context())
 	require.NoError(t, err)
-	report, err := file.Check(t.Context(), audit.Entry{}, nil)
-	require.NoError(t, err)
-	require.Equal(t, audit.Report{Rows: 68}, report)
+	f.load()
+
+	victim, file := f.fileOf("b")
+	victim.Write(file.FilePath(), raw)
+	victim.EditEntry(file, func(r checktest.Record) {
+		r["file_size_in_bytes"], r["record_count"] = int64(len(raw)), int64(68)
+		r["value_counts"], r["null_value_counts"], r["lower_bounds"], r["upper_bounds"] = nil, nil, nil, nil
+	})
+	rep := f.check(check.Options{ReadData: 1})
+	require.Empty(t, rep.Findings)
+	require.EqualValues(t, 2, rep.Checked.FilesRead)
 }

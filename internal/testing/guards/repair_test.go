@@ -20,6 +20,13 @@ var repairGuards = []guard{
 		pkg:         "internal/step/repair",
 	},
 	{
+		name:        "a deletion vector that readers do not apply is a finding",
+		file:        "internal/check/deletes.go",
+		snippet:     "if deletes.Sequence < data.Sequence {",
+		replacement: "if false {",
+		test:        "TestTable_FindsEveryCorruption",
+	},
+	{
 		name:        "repair commits nothing on outdated metadata",
 		file:        "internal/step/repair/safety.go",
 		snippet:     "case f.Kind == check.StalePointer && f.Severity == check.Error:",
