@@ -75,7 +75,7 @@ func newApp(env environment) *cli.App {
 		Commands: slices.Concat(
 			withCategory("Common commands", runCommand(env), inspectCommand(env), compactCommand(env)),
 			withCategory("Other maintenance", expireCommand(env), orphansCommand(env), manifestsCommand(env), statisticsCommand(env)),
-			withCategory("Recovery", checkCommand(env), repairCommand(env)),
+			withCategory("Recovery", checkCommand(env), repairCommand(env), restoreCommand(env)),
 			withCategory("Distributed compaction", tasksCommand(env), workCommand(env), publishCommand(env)),
 			withCategory("Locking", claimCommand(env)),
 			withCategory("Setup", demoCommand(env), doctorCommand(env), configCommand(env), completionCommand(env), versionCommand(env), helpCommand(env)),

@@ -83,6 +83,14 @@ func applyColdFrontFlags(c *cli.Context, values, names map[string]string) error 
 	if boolFlag(c, coldFrontKeepFlag) && boolFlag(c, coldFrontExpireFlag) {
 		set(coldFrontKeepFlag, "defaults.expire.keep_files", "true")
 	}
+
+	// ColdFront's compactor deletes files at once.
+	if boolFlag(c, coldFrontExpireFlag) {
+		set(coldFrontExpireFlag, "defaults.expire.use_trash", "false")
+	}
+	if boolFlag(c, coldFrontOrphansFlag) {
+		set(coldFrontOrphansFlag, "defaults.orphans.grace_period", "0")
+	}
 	return nil
 }
 

@@ -60,7 +60,7 @@ func parseExpire(c *cli.Context) (stepFunc, error) {
 		rep, err := tgt.maintainer().Expire(ctx, tgt.Table, maintenance.ExpireOptions{
 			OlderThan: time.Duration(p.OlderThan), Cutoff: cutoff, RetainLast: p.RetainLast, SnapshotIDs: ids, Scheduled: tgt.IsScheduled(),
 			StreamMaxAge: streamMaxAge(p), AllowFlinkV3Upsert: p.AllowFlinkV3Upsert,
-			KeepFiles: p.KeepFiles || tgt.ManifestsOnly, CleanExpiredMetadata: p.CleanExpiredMetadata,
+			KeepFiles: p.KeepFiles || tgt.ManifestsOnly, UseTrash: p.UseTrash, CleanExpiredMetadata: p.CleanExpiredMetadata,
 			Deletes: tgt.deleteOptions(), DryRun: tgt.DryRun, Locations: append(p.LocationList(), locations...),
 		})
 
@@ -74,10 +74,12 @@ func parseExpire(c *cli.Context) (stepFunc, error) {
 	}, nil
 }
 
-// streamMaxAge converts the setting, where zero means disabled, to the option, where zero means the default.
-func streamMaxAge(p config.Expire) time.Duration {
-	if p.StreamMaxAge == 0 {
+func streamMaxAge(p config.Expire) time.Duration { return periodOption(p.StreamMaxAge) }
+
+// periodOption converts a setting, where zero means disabled, to an option, where zero means the default.
+func periodOption(setting config.Duration) time.Duration {
+	if setting == 0 {
 		return -1
 	}
-	return time.Duration(p.StreamMaxAge)
+	return time.Duration(setting)
 }

@@ -357,7 +357,7 @@ func (i inspector) estimateOrphans(ctx context.Context, tgt target, memory int64
 	m.Memory = memory
 	m.Log = m.Log.Level(zerolog.WarnLevel) // Do not log the estimate as a step.
 	rep, err := m.Orphans(ctx, tgt.Table, maintenance.OrphanOptions{
-		OlderThan: time.Duration(p.OlderThan), MaxRatio: 1, Deletes: maintenance.DeleteOptions{OverrideDisabled: i.cfg.Storage.OverrideDeleteDisabled},
+		OlderThan: time.Duration(p.OlderThan), MaxRatio: 1, Deletes: maintenance.DeleteOptions{GracePeriod: periodOption(p.GracePeriod), OverrideDisabled: i.cfg.Storage.OverrideDeleteDisabled},
 		DryRun: true, StreamMaxAge: streamMaxAge(tgt.Policy.Expire),
 	})
 

@@ -117,6 +117,7 @@ func expireKeyFlags() []keyFlag {
 		{"stream-max-age", "defaults.expire.stream_max_age", "keep a streaming writer restorable for `DURATION` after its last commit; 0 disables this"},
 		{"allow-flink-v3-upsert", "defaults.expire.allow_flink_v3_upsert", "expire snapshots of a format v3 table that Flink upserts into; with Iceberg 1.11 and 1.12, this stops the Flink job permanently"},
 		{"keep-files", "defaults.expire.keep_files", "expire snapshots without deleting files"},
+		{"use-trash", "defaults.expire.use_trash", "move the files to the trash instead of deleting them at once"},
 		{"clean-expired-metadata", "defaults.expire.clean_expired_metadata", "also remove unused schemas and partition specs"},
 		overrideDeleteDisabledFlag(),
 	}
@@ -125,6 +126,7 @@ func expireKeyFlags() []keyFlag {
 func orphanKeyFlags() []keyFlag {
 	return []keyFlag{
 		{"stream-max-age", "defaults.expire.stream_max_age", "keep files that a streaming writer may still commit for `DURATION`; 0 disables this"},
+		{"grace-period", "defaults.orphans.grace_period", "keep removed files in the trash for `DURATION`; 0 deletes them at once and empties the trash"},
 		{"max-orphan-ratio", "defaults.orphans.max_ratio", "stop if more than this `RATIO` of a location's files are orphans; ignored below 100 orphans"},
 		overrideDeleteDisabledFlag(),
 	}

@@ -42,8 +42,13 @@ func repairCommand(env environment) *cli.Command {
 }
 
 func runRepair(c *cli.Context, env environment) (document, error) {
+	return runOnOneTable(c, env, repairStep())
+}
+
+// runOnOneTable runs a step that recovers the table which the command line names.
+func runOnOneTable(c *cli.Context, env environment, kind stepKind) (document, error) {
 	if c.Args().Len() != 1 || isGlob(c.Args().First()) {
-		return nil, outcome.Usagef("repair requires the name of exactly one TABLE")
+		return nil, outcome.Usagef("%s requires the name of exactly one TABLE", kind.Name)
 	}
 	tables, err := selectTables(c)
 	if err != nil {
@@ -51,7 +56,7 @@ func runRepair(c *cli.Context, env environment) (document, error) {
 	}
 
 	location, _ := stringFlag(c, "repoint-to")
-	rep, err := runSteps(c, env, job{Job: runner.Job{Tables: tables, Explicit: true}, metadataLocation: location}, repairStep())
+	rep, err := runSteps(c, env, job{Job: runner.Job{Tables: tables, Explicit: true}, metadataLocation: location}, kind)
 	if rep == nil {
 		return nil, err
 	}

@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"github.com/aws/aws-sdk-go-v2/service/s3"
-	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/testing/checktest"
@@ -51,28 +50,28 @@ func TestRepair_RecommendedCommandsFixEveryBranch(t *testing.T) {
 
 func TestRepair_VersionedBucket(t *testing.T) {
 	t.Parallel()
-	testenv.Integration(t)
-	f := newFixtureOn(t, testenv.NewLake(t)) // Versioning must not affect other tests.
-	_, err := f.s3Client().PutBucketVersioning(t.Context(), &s3.PutBucketVersioningInput{
-		Bucket: &f.lake.Bucket, VersioningConfiguration: &types.VersioningConfiguration{Status: types.BucketVersioningStatusEnabled},
-	})
-	require.NoError(t, err)
+	f := newVersionedFixture(t)
 	rows := tabletest.Rows(t, tabletest.AppendFilesInOneCommit(t, f.create(), 3, 2))
 	victim := checktest.Open(t, f.load())
 
-	for _, corruption := range []string{"missing data file", "truncated data file", "missing manifest"} {
-		if file := victim.Inject(corruption); corruption == "truncated data file" {
-			victim.Truncate(file) // The previous version is now damaged too.
-		}
-		r := f.runOnTable("repair", "--drop-missing-files")
-		require.Equal(t, 6, r.code, r.stdout)
-		args := regexp.MustCompile(`copy-object --bucket (\S+) --key (\S+) --copy-source '(\S+)'`).FindStringSubmatch(r.stdout)
-		require.NotNil(t, args, r.stdout)
-
-		_, err = f.s3Client().CopyObject(t.Context(), &s3.CopyObjectInput{Bucket: &args[1], Key: &args[2], CopySource: &args[3]})
-		require.NoError(t, err)
+	// Missing files are restored, even if the flags allow dropping them.
+	for _, corruption := range []string{"missing data file", "missing manifest"} {
+		victim.Inject(corruption)
+		r := f.runOnTable("repair", "--drop-missing-files", "--drop-missing-manifests")
+		require.Zero(t, r.code, r.stdout)
+		require.Contains(t, r.stdout, "restore its previous version")
 		require.Equal(t, rows, tabletest.Rows(t, f.load()), corruption)
 	}
+
+	// A corrupt file is not replaced, but the printed command restores it.
+	victim.Truncate(victim.Inject("truncated data file")) // The previous version is now damaged too.
+	truncated := f.runOnTable("repair", "--drop-missing-files")
+	require.Equal(t, 6, truncated.code, truncated.stdout)
+	args := regexp.MustCompile(`copy-object --bucket (\S+) --key (\S+) --copy-source '(\S+)'`).FindStringSubmatch(truncated.stdout)
+	require.NotNil(t, args, truncated.stdout)
+	_, err := f.s3Client().CopyObject(t.Context(), &s3.CopyObjectInput{Bucket: &args[1], Key: &args[2], CopySource: &args[3]})
+	require.NoError(t, err)
+	require.Equal(t, rows, tabletest.Rows(t, f.load()))
 
 	// The first file has earlier versions by now.
 	victim = checktest.Open(t, f.load())

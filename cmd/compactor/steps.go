@@ -124,6 +124,7 @@ func (t target) maintainer() *maintenance.Maintainer {
 func (t target) deleteOptions() maintenance.DeleteOptions {
 	return maintenance.DeleteOptions{
 		Budget: t.session.deleteBudget, OverrideDisabled: t.session.cfg.Storage.OverrideDeleteDisabled,
-		Progress: func(done, total int) { t.Task.SetFiles("deleting", done, total) },
+		GracePeriod: periodOption(t.Policy.Orphans.GracePeriod),
+		Progress:    func(done, total int) { t.Task.SetFiles("deleting", done, total) },
 	}
 }

@@ -109,7 +109,7 @@ func compareFindings(a, b Finding) int {
 
 // fix tells the operator what to do about a finding.
 func (r *Report) fix(f Finding) string {
-	const restore = "restore the file from a backup or an earlier object version"
+	const restore = "restore the file from a backup, the trash or an earlier object version"
 	switch {
 	case f.Kind == Unchecked:
 		return "resolve the cause and check again; compactor doctor " + textfmt.ShellQuote(r.Table) + " tests access to the table"
@@ -251,3 +251,6 @@ func (r *Report) repoint(file string) string {
 func sqlQuote(s string) string {
 	return "'" + strings.NewReplacer(`\`, `\\`, "'", `\'`).Replace(s) + "'"
 }
+
+// IsFlink reports whether Flink committed the snapshot. At is then set.
+func (s *Snapshot) IsFlink() bool { return strings.HasPrefix(s.Engine, "flink") }

@@ -21,6 +21,7 @@ import (
 	"compactor/internal/step/expire"
 	"compactor/internal/step/manifests"
 	"compactor/internal/step/repair"
+	"compactor/internal/step/restore"
 	"compactor/internal/step/statistics"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/storetest"
@@ -289,6 +290,49 @@ func TestRepair_FaultAtEveryCall(t *testing.T) {
 				}
 				if calls < n {
 					require.NoError(t, err)
+					return
+				}
+			}
+		})
+	}
+}
+
+// One run purges an old file, moves two orphans to the trash and restores them. Whichever call fails, each orphan is
+// still in place or can be restored.
+func TestTrash_FaultAtEveryCall(t *testing.T) {
+	testenv.Integration(t)
+	for i, kind := range []fault{callFails, responseLost, claimLost, runStopped, totalOutage} {
+		t.Run(string(kind), func(t *testing.T) {
+			t.Parallel()
+			for n := 1 + 3*i%faultStride; ; n += faultStride {
+				inj := &faultInjector{kind: kind, faultAt: n}
+				inj.Fixture = steptest.New(t, steptest.Options{Wrap: storetest.New(inj.storeCall).Wrap})
+				location := inj.CreateWithFiles(2).Location()
+				inj.WriteOrphan(location, "data/a.parquet", steptest.TenDays)
+				inj.WriteOrphan(location, "metadata/b.avro", steptest.TenDays)
+				rows, before := inj.RowsOfRefs(), inj.Files()
+				due := inj.WriteOrphan(location, "_compactor/trash/20200101T000000Z-old/table/data/c.parquet.trashed", steptest.TenDays)
+
+				tbl, err := inj.Catalog.LoadTable(t.Context(), inj.Ident)
+				require.NoError(t, err)
+				inj.Steps.Catalog = faultyCatalog{inj.Catalog, inj}
+				inj.Claim.OnVerify = func() { _, _ = inj.intercept(false) }
+				ctx, stop := context.WithCancelCause(t.Context())
+				inj.stop = stop
+
+				inj.arm(true)
+				rep, removeErr := inj.Steps.Orphans(ctx, tbl, steptest.WithGracePeriod(gc.DefaultGracePeriod))
+				_, restoreErr := inj.Steps.Restore(ctx, tbl, restore.Options{AllRuns: true})
+				calls := inj.arm(false)
+				inj.requireConsistent(n, rows)
+
+				_, err = inj.Restore(restore.Options{AllRuns: true})
+				require.NoError(t, err, "call %d", n)
+				require.Subset(t, inj.Files(), before, "call %d", n)
+				if calls < n {
+					require.NoError(t, errors.Join(removeErr, restoreErr))
+					require.Equal(t, 2, rep.Orphans.Deleted)
+					require.NoFileExists(t, due)
 					return
 				}
 			}

@@ -205,6 +205,7 @@ type Expire struct {
 	StreamMaxAge         Duration
 	AllowFlinkV3Upsert   bool
 	KeepFiles            bool
+	UseTrash             bool
 	Locations            string // Comma-separated external locations in which files may be deleted.
 	CleanExpiredMetadata bool
 }
@@ -217,9 +218,10 @@ func (e Expire) LocationList() []string {
 
 // Orphans configures orphan file removal.
 type Orphans struct {
-	Enabled   bool
-	OlderThan Duration
-	MaxRatio  float64
+	Enabled     bool
+	OlderThan   Duration
+	MaxRatio    float64
+	GracePeriod Duration // Zero: files are deleted at once.
 }
 
 // TablePolicy overrides the policy of matching tables. Only the keys in Set apply.

@@ -235,8 +235,13 @@ func orphansKeys() []*key {
 			low: "24h", high: "36500d", lowReason: minOrphanAgeReason},
 		{name: "orphans.max_ratio", doc: "Stop if more than this ratio of the listed files appear to be orphans.",
 			def: "0.5", low: "0.0001", high: "1"},
+		{name: keyGracePeriod, doc: "How long removed files stay in the table's trash, from which compactor restore puts them back. With 0, orphan removal also empties the trash.",
+			def: "7d", low: "1s", high: "36500d", zeroDoc: "delete files at once"},
 	}
 }
+
+// keyGracePeriod also applies to an expiration that uses the trash.
+const keyGracePeriod = "orphans.grace_period"
 
 func compactKeys() []*key {
 	return []*key{
@@ -297,6 +302,8 @@ func expireKeys() []*key {
 		{name: "expire.allow_flink_v3_upsert", doc: "Expire snapshots of a format v3 table that Flink upserts into. With Iceberg 1.11 and 1.12, this stops the Flink job permanently.",
 			def: "false"},
 		{name: "expire.keep_files", doc: "Expire metadata only and leave the files to a later orphan removal.",
+			def: "false"},
+		{name: "expire.use_trash", doc: "Move the files of expired snapshots to the trash for orphans.grace_period, instead of deleting them at once.",
 			def: "false"},
 		{name: "expire.locations", doc: "External locations, such as \"s3://landing/orders, s3://old/orders\", in which the files of expired snapshots may be deleted.",
 			defDoc: "external files are kept and reported", operatorOnly: true, validate: func(raw string) error { _, err := ParseLocations(raw); return err }},

@@ -90,6 +90,9 @@ func appliesTo(part, key string) bool {
 	if key == "expire.stream_max_age" && (part == "compact" || part == "orphans") {
 		return true
 	}
+	if key == keyGracePeriod && part == "expire" {
+		return true
+	}
 	return part == "" || (key == keyDisabled || key == keyExternal) && !strings.Contains(part, ".") || key == part || strings.HasPrefix(key, part+".")
 }
 

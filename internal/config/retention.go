@@ -20,6 +20,10 @@ func (t *TablePolicy) retainsMore(k *key, p Policy) bool {
 		return !t.Expire.AllowFlinkV3Upsert && p.Expire.AllowFlinkV3Upsert
 	case "expire.keep_files":
 		return t.Expire.KeepFiles && !p.Expire.KeepFiles
+	case "expire.use_trash":
+		return t.Expire.UseTrash && !p.Expire.UseTrash
+	case keyGracePeriod:
+		return t.Orphans.GracePeriod > p.Orphans.GracePeriod
 	case "orphans.enabled":
 		return !t.Orphans.Enabled && p.Orphans.Enabled
 	case "orphans.older_than":

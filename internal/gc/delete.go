@@ -28,6 +28,8 @@ func CleanupContext(ctx context.Context) (context.Context, context.CancelFunc) {
 type DeleteOptions struct {
 	// Locations are directories, in addition to the table's own, in which files may be deleted.
 	Locations []string
+	// GracePeriod is how long dead files stay in the Trash. Zero deletes them at once.
+	GracePeriod time.Duration
 	// OverrideDeleteDisabled deletes files even if the catalog sets s3.delete-enabled=false.
 	OverrideDeleteDisabled bool
 	Budget                 *Budget // nil means no limit

@@ -8,6 +8,7 @@
 //     before it commits or deletes.
 //   - [Cleanup] plans a [Sweep] of the files that only expired snapshots reference.
 //   - [FindOrphans] plans the removal of [Orphans], which nothing references.
+//   - [Trash] keeps such files for a grace period, and restores them.
 //   - [DeleteUncommitted] and [Ownership.DeleteOldMetadata] clean up after a commit attempt.
 //   - [Budget] limits the deletes of a run.
 package gc

@@ -42,6 +42,7 @@ type listing struct {
 	memoryLimit       int64     // Maximum bytes for candidates; 0 means no limit.
 	partitionPrefixes []string  // Result of hiddenPartitionPrefixes.
 	droppedUUIDs      []string  // UUIDs of dropped tables whose files may be deleted.
+	trashDir          string    // With a trailing slash. Its objects are not counted.
 	rep               *result.Orphans
 	pending           *streams.Pending
 
@@ -52,7 +53,8 @@ type listing struct {
 	aliases         map[uint64]struct{}    // Loose hashes of references that were listed under another spelling.
 	metadata        map[string][]candidate // Unreferenced metadata files, by directory.
 	otherFormats    map[string]string      // Format name, by location of a table that is not an Iceberg table.
-	hintDirs        []string               // Directories that have a version hint.
+	hasTrash        bool
+	hintDirs        []string // Directories that have a version hint.
 }
 
 // metadataCompressionRatio is a high estimate of how well a metadata file compresses.
@@ -86,11 +88,16 @@ func (l *listing) list(ctx context.Context, files *store.FS) error {
 	}
 	slices.Sort(l.referencedLoose)
 
+	_, trashKey := store.SplitLocation(l.trashDir)
 	l.perRoot = make([]int, len(l.roots))
 	for i, root := range l.roots {
 		for o, err := range files.List(ctx, root) {
 			if err != nil {
 				return fmt.Errorf("list %s: %w", root, err)
+			}
+			if _, key := store.SplitLocation(o.Path); i == 0 && l.trashDir != "" && strings.HasPrefix(key, trashKey) {
+				l.hasTrash = true
+				continue
 			}
 			l.perRoot[i]++
 			l.rep.Listed++

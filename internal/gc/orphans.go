@@ -77,6 +77,11 @@ type Orphans struct {
 	batchSize int                 // how many of them one request deletes
 	planned   int
 
+	trash      *Trash
+	hasTrash   bool                // the listing found objects in it
+	spared     []result.OrphanFile // referenced since planning
+	overBudget int                 // orphans that were taken from the queue, but not copied to the trash
+
 	unanswered []result.OrphanFile // whose delete was canceled, but can still be executed
 	recheckErr error
 }
@@ -91,6 +96,7 @@ func FindOrphans(ctx context.Context, ownership *Ownership, tbl *table.Table, o 
 	if err := s.openForDelete(ctx, tbl); err != nil {
 		return nil, err
 	}
+	s.trash, rep.Trash.IsUsed = NewTrash(s.storage, tbl, o.Locations), o.GracePeriod > 0
 	if err := s.find(ctx, tbl, s.storage); err != nil {
 		return nil, err
 	}
@@ -98,7 +104,7 @@ func FindOrphans(ctx context.Context, ownership *Ownership, tbl *table.Table, o 
 }
 
 // Remaining returns the number of orphans that are not yet deleted.
-func (s *Orphans) Remaining() int { return len(s.batch) + s.orphans.count }
+func (s *Orphans) Remaining() int { return len(s.batch) + s.orphans.count + s.overBudget }
 
 // List adds the first planned deletes to the report, and logs the others.
 func (s *Orphans) List() {
@@ -152,13 +158,14 @@ func (s *Orphans) find(ctx context.Context, tbl *table.Table, files *store.FS) e
 
 	l := &listing{
 		roots: roots, refs: s.refs, minAge: s.opts.OlderThan, cutoff: s.opts.Cutoff, memoryLimit: s.opts.Memory / candidateMemoryDivisor,
-		partitionPrefixes: hiddenPartitionPrefixes(tbl.Metadata()), rep: rep, droppedUUIDs: s.opts.DroppedTables,
+		trashDir: s.trash.dir() + "/", partitionPrefixes: hiddenPartitionPrefixes(tbl.Metadata()), rep: rep, droppedUUIDs: s.opts.DroppedTables,
 		pending: streams.NewPending(tbl, s.opts.StreamMaxAge, func(path string) { s.uncommitted[parsePath(path).hash()] = true }),
 	}
 	s.log.Info().Str("table", tablename.Of(tbl)).Int("references", rep.References).Strs("roots", roots).Msg("listing files")
 	if err := l.list(ctx, files); err != nil {
 		return err
 	}
+	s.hasTrash = l.hasTrash
 
 	// A file that this table does not reference may still belong to another table, to a streaming
 	// writer's pending commit, or to another catalog entry for this table.

@@ -59,12 +59,12 @@ func (s *Orphans) isReferenced(o result.OrphanFile) bool {
 // prepareBatch fills batch and drops the files that were referenced since planning.
 // Checking one batch at a time makes the time under the claim independent of the number of orphans.
 func (s *Orphans) prepareBatch() {
-	if len(s.batch) == 0 {
+	if len(s.batch) == 0 && s.opts.GracePeriod == 0 { // Otherwise only Stage may fill the batch.
 		s.batch = s.orphans.takeBlock()
 	}
 
 	before := len(s.batch)
-	s.batch = slices.DeleteFunc(s.batch, s.isReferenced)
+	s.batch = slices.DeleteFunc(s.batch, s.spare)
 	s.rep.NewlyReferenced += before - len(s.batch)
 }
 

@@ -1,11 +1,14 @@
 package gc
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
+	"sync"
 
 	"compactor/internal/result"
+	"compactor/internal/store"
 	"compactor/internal/tablename"
 )
 
@@ -29,7 +32,8 @@ func (s *Sweep) Execute(ctx context.Context, files *result.FileSweep) error {
 		return err
 	}
 
-	d := &deletion{sweep: s, files: files}
+	d := &deletion{sweep: s, files: files, trash: NewTrash(s.storage, s.current, s.opts.Locations)}
+	files.Trash.IsUsed = s.opts.GracePeriod > 0
 	complete, passComplete := true, true
 	err := s.forEachBatch(ctx, files, maxFailuresShown, func(b batch) {
 		switch b.stage {
@@ -54,14 +58,48 @@ func (s *Sweep) Execute(ctx context.Context, files *result.FileSweep) error {
 	if stoppedByBudget := d.overBudget && files.Failed == 0; err == nil && !complete && !stoppedByBudget {
 		return errDeletesFailed
 	}
-	return err
+	if err != nil || !files.Trash.IsUsed {
+		return err
+	}
+
+	// Orphan removal may be disabled, so a sweep that fills the trash also empties it.
+	load := sync.OnceValues(func() (*references, error) {
+		refs := newReferences(nil)
+		return refs, refs.load(ctx, s.current)
+	})
+	return (&purge{trash: d.trash, opts: s.opts.DeleteOptions, references: load, rep: &files.Trash}).run(ctx)
 }
 
 // deletion is the progress of Sweep.Execute.
 type deletion struct {
 	sweep      *Sweep
 	files      *result.FileSweep
+	trash      *Trash
 	overBudget bool
+}
+
+// dispose deletes files, after adding them to the trash if there is a grace period. It returns the failures.
+func (d *deletion) dispose(ctx context.Context, paths []string) (failures []store.DeleteFailure) {
+	if !d.files.Trash.IsUsed {
+		return deletePaths(ctx, d.sweep.storage, paths)
+	}
+
+	objects := make([]store.Object, len(paths))
+	for i, p := range paths {
+		objects[i] = store.Object{Path: p, Size: unknownSize}
+	}
+	causes, err := d.trash.add(ctx, objects)
+	d.files.Trash.Run = d.trash.run
+
+	var added []string
+	for _, p := range paths {
+		if cause := cmp.Or(err, causes[p]); cause != nil {
+			failures = append(failures, store.DeleteFailure{Path: p, Err: cause})
+		} else {
+			added = append(added, p)
+		}
+	}
+	return append(failures, deletePaths(ctx, d.sweep.storage, added)...)
 }
 
 // delete deletes files and reports whether all of them are gone.
@@ -83,7 +121,7 @@ func (d *deletion) delete(ctx context.Context, paths []string) bool {
 			}
 		}
 
-		failures := deletePaths(ctx, s.storage, chunk)
+		failures := d.dispose(ctx, chunk)
 		files.Deleted += len(chunk) - len(failures)
 		files.Failed += len(failures)
 		files.Left -= len(chunk)

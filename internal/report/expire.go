@@ -43,7 +43,7 @@ func expireReason(s result.Step) string {
 		if files.LeftCode == result.LeftOnRequest {
 			return expired
 		}
-		reason := fmt.Sprintf("%s, %s deleted", expired, textfmt.Count(files.Deleted, "unreachable file"))
+		reason := fmt.Sprintf("%s, %s %s", expired, textfmt.Count(files.Deleted, "unreachable file"), disposal(files.Trash)) + trashNotes(files.Trash, false)
 		if files.LeftCode != 0 {
 			reason += fmt.Sprintf(", %d left: %s", files.Left, leftReason(s))
 		}

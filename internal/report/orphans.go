@@ -25,7 +25,11 @@ func orphansReason(s result.Step, err error) string {
 	case result.NoOrphans:
 		return "no orphans found (" + textfmt.Count(r.Listed, "file") + " checked)" + orphanNotes(r)
 	case result.OrphansPlanned:
-		return "would delete " + textfmt.Count(r.Found, "orphan") + " among " + textfmt.Count(r.Listed, "file") + deleteLimitClause(s, r.Found) + orphanNotes(r)
+		action := "would delete %s among %s"
+		if r.Trash.IsUsed {
+			action = "would move %s among %s to the trash"
+		}
+		return fmt.Sprintf(action, textfmt.Count(r.Found, "orphan"), textfmt.Count(r.Listed, "file")) + deleteLimitClause(s, r.Found) + orphanNotes(r)
 	case result.OrphansDeleted:
 		return orphansDeletedReason(s, err)
 	default:
@@ -35,7 +39,7 @@ func orphansReason(s result.Step, err error) string {
 
 func orphansDeletedReason(s result.Step, err error) string {
 	r := s.Orphans
-	reason := countOfTotal(r.Deleted, r.Found, "orphan") + " deleted" + countClause("; kept %s referenced by concurrent commits", r.NewlyReferenced, "file")
+	reason := countOfTotal(r.Deleted, r.Found, "orphan") + " " + disposal(r.Trash) + countClause("; kept %s referenced by concurrent commits", r.NewlyReferenced, "file")
 	switch {
 	case r.Left == 0:
 	case s.Limits.Deletes > 0:
@@ -53,6 +57,7 @@ func orphansDeletedReason(s result.Step, err error) string {
 
 // orphanNotes returns the clauses about unlisted directories, uploads and kept files.
 func orphanNotes(r *result.Orphans) (notes string) {
+	notes = trashNotes(r.Trash, r.DryRun)
 	if len(r.Unlisted) > 0 {
 		notes += "; not listed (add with --location): " + textfmt.JoinTruncated(r.Unlisted)
 	}
@@ -95,6 +100,9 @@ func writeOrphans(line lineFunc, r *result.Orphans) {
 	line("orphans", "%s, %s", n(r.Found), textfmt.Bytes(r.FoundBytes))
 	if r.Deleted+r.Failed+r.Left+r.NewlyReferenced > 0 {
 		line("deleted", "%s, %s; %s failed, %s deferred, %s newly referenced", n(r.Deleted), textfmt.Bytes(r.Bytes), n(r.Failed), n(r.Left), n(r.NewlyReferenced))
+	}
+	if r.Trash.Run != "" {
+		line("trash run", "%s", r.Trash.Run)
 	}
 	for _, f := range r.Files {
 		line("orphan", "%s (%s, %s)", f.Path, textfmt.Bytes(f.Bytes), f.Modified.Format(time.RFC3339))

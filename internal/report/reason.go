@@ -61,6 +61,8 @@ func reasonOf(s result.Step, err error) string {
 		return expireReason(s)
 	case s.Orphans != nil:
 		return orphansReason(s, err)
+	case s.Restore != nil:
+		return restoreReason(s)
 	case s.Repair != nil:
 		return repairReason(s.Repair)
 	}

@@ -19,6 +19,7 @@ func TestExplain_EveryCodeHasASentence(t *testing.T) {
 		{Statistics: &result.Statistics{}},
 		{Expire: &result.Expire{}},
 		{Orphans: &result.Orphans{}},
+		{Restore: &result.Restore{}},
 	}
 
 	for code := result.Interrupted + 1; code < result.NumCodes; code++ {

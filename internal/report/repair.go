@@ -53,9 +53,12 @@ func writeRepairProblems(line lineFunc, label string, problems []result.Problem,
 		}
 
 		if v := p.Version; v != nil {
-			if v.ID == "" {
+			switch {
+			case v.TrashRun != "":
+				line("  recoverable", "from the trash (%s, run %s)", textfmt.Bytes(v.Bytes), v.TrashRun)
+			case v.ID == "":
 				line("  recoverable", "probably: it has a delete marker, but listing its versions requires s3:ListBucketVersions")
-			} else {
+			default:
 				line("  recoverable", "version %s (%s, %s)", v.ID, textfmt.Bytes(v.Bytes), v.Modified.Format(time.RFC3339))
 			}
 			line("  "+commandLabel, "%s", v.Command)

@@ -115,6 +115,7 @@ func formatTable(t result.Table, opts TextOptions) string {
 			detail("snapshot", "%d", s.Plan.SnapshotID)
 		}
 		writeRepair(detail, s, opts.Verbose)
+		writeRestore(detail, s.Restore, opts.Verbose)
 		writeProblems(detail, s)
 	}
 	if t.Error != "" {
@@ -179,20 +180,30 @@ func total(r result.Run) string {
 		return "no changes (dry run)"
 	}
 
-	var rewritten, expired, deleted, commits int
+	var rewritten, expired, trashed, deleted, restored, commits int
+	countDead := func(files int, trash result.Trash) {
+		if deleted += trash.Purged; trash.IsUsed {
+			trashed += files
+		} else {
+			deleted += files
+		}
+	}
 	for _, t := range r.Tables {
 		for _, s := range t.Steps {
 			committed, _ := s.Committed()
 			commits += committed
 			rewritten += s.Rewritten.FilesIn
 			if s.Expire != nil {
-				deleted += s.Expire.Files.Deleted
+				countDead(s.Expire.Files.Deleted, s.Expire.Files.Trash)
 				if committed > 0 {
 					expired += len(s.Expire.Snapshots)
 				}
 			}
 			if s.Orphans != nil {
-				deleted += s.Orphans.Deleted
+				countDead(s.Orphans.Deleted, s.Orphans.Trash)
+			}
+			if s.Restore != nil {
+				restored += s.Restore.Restored
 			}
 		}
 	}
@@ -206,6 +217,8 @@ func total(r result.Run) string {
 	add(rewritten, "file", "compacted")
 	add(expired, "snapshot", "expired")
 	add(deleted, "file", "deleted")
+	add(trashed, "file", "moved to the trash")
+	add(restored, "file", "restored")
 	if len(parts) == 0 {
 		add(commits, "commit", "made")
 	}

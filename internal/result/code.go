@@ -9,6 +9,7 @@ const (
 	StepExpire     = "expire"
 	StepOrphans    = "orphans"
 	StepRepair     = "repair"
+	StepRestore    = "restore"
 )
 
 // ScheduledSteps returns the names of the steps that the run command runs, in order.
@@ -70,6 +71,10 @@ const (
 	OrphansDeleted
 
 	RepairFinished
+
+	TrashListed
+	RestorePlanned
+	Restored
 
 	// NumCodes is the number of codes.
 	NumCodes

@@ -52,6 +52,7 @@ type FileSweep struct {
 	Manifests     int    `json:"manifests"`
 	ManifestLists int    `json:"manifest_lists"`
 	Statistics    int    `json:"statistics_files"`
+	Trash         Trash  `json:"trash"`
 	LeftReason    string `json:"left_reason,omitempty"`
 
 	LeftCode LeftCode `json:"-"` // the source of LeftReason

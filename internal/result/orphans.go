@@ -20,10 +20,11 @@ type Orphans struct {
 	Found           int            `json:"found"`
 	FoundBytes      int64          `json:"found_bytes"`
 	NewlyReferenced int            `json:"newly_referenced"` // kept because a concurrent commit referenced them
-	Deleted         int            `json:"deleted"`
+	Deleted         int            `json:"deleted"`          // from their paths; Trash says whether they can be restored
 	Bytes           int64          `json:"deleted_bytes"`
 	Failed          int            `json:"failed"`
-	Left            int            `json:"left"`                         // deletes that were not attempted
+	Left            int            `json:"left"` // deletes that were not attempted
+	Trash           Trash          `json:"trash"`
 	Uploads         []string       `json:"unfinished_uploads,omitempty"` // abandoned multipart uploads; aborted except in a dry run
 	Files           []OrphanFile   `json:"files,omitempty"`              // the first 10,000 planned deletes, in order; set only in a dry run
 	NextSearch      time.Time      `json:"next_search,omitzero"`         // set if a scheduled run did not search, because an earlier one has

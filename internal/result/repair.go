@@ -68,6 +68,7 @@ type Problem struct {
 // visible, ID is empty and Command lists the versions. Otherwise Command restores the version.
 type ObjectVersion struct {
 	ID       string     `json:"id,omitempty"`
+	TrashRun string     `json:"trash_run,omitempty"` // set instead of ID if the file is in the trash
 	Bytes    int64      `json:"bytes,omitempty"`
 	Modified *time.Time `json:"modified,omitempty"`
 	Command  string     `json:"command"`

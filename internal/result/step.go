@@ -55,6 +55,7 @@ type Step struct {
 	Expire            *Expire            `json:"expire,omitempty"`
 	Orphans           *Orphans           `json:"orphans,omitempty"`
 	Repair            *Repair            `json:"repair,omitempty"`
+	Restore           *Restore           `json:"restore,omitempty"`
 	Duration          Seconds            `json:"duration_seconds"`
 	ClaimWait         Seconds            `json:"claim_wait_seconds"`
 	ClaimHold         Seconds            `json:"claim_hold_seconds"`

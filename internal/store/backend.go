@@ -14,6 +14,8 @@ type Object struct {
 	Size     int64     // bytes
 	ModTime  time.Time // by the object store's clock; zero if unknown
 	ListedAt time.Time // time of the listing by the same clock; zero if unknown or not from List
+	// VersionID is set by Stat if the S3 bucket keeps this version when the object is deleted.
+	VersionID string
 }
 
 // Writer writes one object, which exists once Close has returned nil. Abort discards the write.
@@ -45,6 +47,8 @@ type Backend interface {
 	// CanCopy returns nil if server-side range copies are supported, and otherwise the reason.
 	// from must exist and to must be writable. The probe leaves nothing behind.
 	CanCopy(ctx context.Context, from, to string) error
+	// Copy copies a whole object, as FS.Copy describes.
+	Copy(ctx context.Context, c Copy) error
 	// Create starts writing an object. Close replaces any existing object. If ctx is done before
 	// Close, the write is aborted.
 	Create(ctx context.Context, path string) (Writer, error)

@@ -122,8 +122,8 @@ func (f *FS) OpenTail(name string, size int64) (icebergio.File, string, error) {
 // so that CopyRange need not download the data. Otherwise it returns the reason. The object store is
 // probed only once.
 func (f *FS) CanCopy(from, to string) error {
-	if a, b := schemeOf(from), schemeOf(to); a != b && (!isS3(a) || !isS3(b)) {
-		return pathError("copy", from, errors.New("source and target are in different stores"))
+	if !isSameStore(from, to) {
+		return pathError("copy", from, errDifferentStores)
 	}
 
 	b, err := f.backend("copy", to)
@@ -268,15 +268,21 @@ func (f *FS) AbortUploads(prefix string, age time.Duration, dryRun bool) ([]stri
 
 // Stat returns the size and modification time of an object.
 func (f *FS) Stat(name string) (fs.FileInfo, error) {
-	b, err := f.backend("stat", name)
+	o, err := f.Describe(name)
 	if err != nil {
 		return nil, err
 	}
-	o, err := b.Stat(f.ctx, name)
-	if err != nil {
-		return nil, pathError("stat", name, err)
-	}
 	return fileInfo{Object: o}, nil
+}
+
+// Describe is like Stat, but its result also has the object's version.
+func (f *FS) Describe(name string) (Object, error) {
+	b, err := f.backend("stat", name)
+	if err != nil {
+		return Object{}, err
+	}
+	o, err := b.Stat(f.ctx, name)
+	return o, pathError("stat", name, err)
 }
 
 // List yields every object under prefix, recursively. The prefix is treated as a directory: "s3://b/t"

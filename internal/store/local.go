@@ -225,6 +225,8 @@ type localWriter struct {
 	writerState
 	target string
 	file   *os.File
+
+	isExclusive bool // Close fails with fs.ErrExist if the target exists and the file system can tell
 }
 
 func (w *localWriter) Write(p []byte) (int, error) {
@@ -308,10 +310,28 @@ func (w *localWriter) publish() error {
 		return unwrapPathError(err)
 	}
 
-	if err := os.Rename(w.file.Name(), w.target); err != nil {
+	if err := w.rename(); err != nil {
 		return fmt.Errorf("rename: %w", err)
 	}
-	dir, err := os.Open(filepath.Dir(w.target))
+	return syncDirectory(filepath.Dir(w.target))
+}
+
+//nolint:wrapcheck // The caller adds the operation.
+func (w *localWriter) rename() error {
+	if w.isExclusive {
+		// Unlike a rename, a link never replaces its target. Not every file system has links.
+		switch err := os.Link(w.file.Name(), w.target); {
+		case err == nil:
+			return os.Remove(w.file.Name())
+		case errors.Is(err, fs.ErrExist):
+			return err
+		}
+	}
+	return os.Rename(w.file.Name(), w.target)
+}
+
+func syncDirectory(path string) error {
+	dir, err := os.Open(path)
 	if err != nil {
 		return unwrapPathError(err)
 	}

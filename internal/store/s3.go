@@ -185,7 +185,12 @@ func (b *s3Backend) Stat(ctx context.Context, path string) (Object, error) {
 	if err != nil {
 		return Object{}, translateError(err)
 	}
-	return Object{Path: path, Size: aws.ToInt64(out.ContentLength), ModTime: aws.ToTime(out.LastModified)}, nil
+
+	o := Object{Path: path, Size: aws.ToInt64(out.ContentLength), ModTime: aws.ToTime(out.LastModified)}
+	if id := aws.ToString(out.VersionId); id != "null" { // A delete replaces the null version while versioning is suspended.
+		o.VersionID = id
+	}
+	return o, nil
 }
 
 // waitBeforeRetry sleeps before attempt n+1. It returns early if ctx is done.

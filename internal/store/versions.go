@@ -90,3 +90,23 @@ func (b *s3Backend) findDeleteMarker(ctx context.Context, loc s3Location) (*Vers
 	}
 	return nil, fmt.Errorf("%w without the permission s3:ListBucketVersions", ErrVersionsUnknown)
 }
+
+// CanReadVersions reports whether an object is in a versioned S3 bucket, and the credentials may read it by its
+// version ID. Any error means false.
+func (f *FS) CanReadVersions(name string) bool {
+	b, err := f.backend("stat", name)
+	backend, ok := b.(*s3Backend)
+	if err != nil || !ok || !isS3(schemeOf(name)) {
+		return false
+	}
+	o, err := backend.Stat(f.ctx, name)
+	if err != nil || o.VersionID == "" {
+		return false
+	}
+
+	loc, err := parseS3Object(name)
+	if err == nil {
+		_, err = backend.api.HeadObject(f.ctx, &s3.HeadObjectInput{Bucket: &loc.bucket, Key: &loc.key, VersionId: &o.VersionID})
+	}
+	return err == nil
+}

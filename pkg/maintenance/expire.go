@@ -38,6 +38,8 @@ type ExpireOptions struct {
 	AllowFlinkV3Upsert bool
 	// KeepFiles removes snapshots from the metadata without deleting their files.
 	KeepFiles bool
+	// UseTrash moves the files to the table's trash for Deletes.GracePeriod, instead of deleting them at once.
+	UseTrash bool
 
 	// Locations are additional directories, outside the table's own, in which files of expired
 	// snapshots may be deleted.
@@ -66,7 +68,7 @@ func (m *Maintainer) Expire(ctx context.Context, tbl *table.Table, o ExpireOptio
 	rep, err := expire.Run(ctx, m.commitConfig(), tbl, expire.Options{
 		OlderThan: o.OlderThan, Cutoff: o.Cutoff, RetainLast: o.RetainLast, SnapshotIDs: o.SnapshotIDs, Scheduled: o.Scheduled,
 		StreamMaxAge: o.StreamMaxAge, AllowFlinkV3Upsert: o.AllowFlinkV3Upsert, CleanExpiredMetadata: o.CleanExpiredMetadata,
-		Cleanup:   gc.CleanupOptions{DeleteOptions: o.Deletes.within(o.Locations), Batch: cmp.Or(m.Memory, 1<<30) / bytesPerCleanupCandidate},
+		Cleanup:   gc.CleanupOptions{DeleteOptions: o.Deletes.within(o.Locations, o.UseTrash), Batch: cmp.Or(m.Memory, 1<<30) / bytesPerCleanupCandidate},
 		KeepFiles: o.KeepFiles, DryRun: o.DryRun,
 	})
 	return explain(tbl, rep, err)

@@ -51,11 +51,12 @@ type OrphanOptions struct {
 	MetadataOnly bool
 }
 
-// Orphans deletes unreferenced files under the table's location. It commits nothing. tbl may have
-// been loaded without the claim. The order of effects is:
+// Orphans moves unreferenced files under the table's location to its trash. It commits nothing. tbl may
+// have been loaded without the claim. The order of effects is:
 //
 //  1. Without the claim, collect the referenced files and then list the directories. Stop if a
-//     branch or tag was lost in a race with an expiration.
+//     branch or tag was lost in a race with an expiration. Delete the files of the trash whose grace
+//     period has ended, and copy the orphans to the trash.
 //  2. Acquire the claim and reload the table. Drop newly referenced files from the plan, and check
 //     for lost refs again.
 //  3. Delete in batches, verifying the claim before each batch. After Maintainer.MaxHold, release the claim
@@ -66,7 +67,7 @@ type OrphanOptions struct {
 // errors may wrap ErrClaimHeld, ErrClaimLost or ErrStopped. The result is valid even on error.
 func (m *Maintainer) Orphans(ctx context.Context, tbl *table.Table, o OrphanOptions) (Result, error) {
 	rep, err := orphans.Run(ctx, m.commitConfig(), tbl, gc.OrphanOptions{
-		DeleteOptions: o.Deletes.within(o.Locations), OlderThan: o.OlderThan, Cutoff: o.Cutoff, MaxRatio: o.MaxRatio, RiskInFlight: o.RiskInFlight,
+		DeleteOptions: o.Deletes.within(o.Locations, true), OlderThan: o.OlderThan, Cutoff: o.Cutoff, MaxRatio: o.MaxRatio, RiskInFlight: o.RiskInFlight,
 		StreamMaxAge: o.StreamMaxAge, AcceptLostRefs: o.AcceptLostRefs, DroppedTables: o.DroppedTables, IncludeOtherFiles: o.IncludeOtherFiles,
 		Memory: m.Memory, Scheduled: o.Scheduled, DryRun: o.DryRun, MetadataOnly: o.MetadataOnly,
 	})

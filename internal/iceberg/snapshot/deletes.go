@@ -84,8 +84,9 @@ func (x *DeleteIndex) ForFile(data *Entry) (Applied, error) {
 	}
 
 	for _, v := range x.byScope[vectorScope+data.Path()] {
+		// Iceberg Java rejects such a table. Ignoring the vector would let a rewrite bring its rows back.
 		if v.Sequence < data.Sequence {
-			continue
+			return out, fmt.Errorf("data file %s: its deletion vector %s has a lower sequence number; run compactor check", data.Path(), v.Path())
 		}
 		if out.Vector != nil && !sameVector(out.Vector, v) {
 			return out, fmt.Errorf("data file %s: two deletion vectors, %s and %s", data.Path(), out.Vector.Path(), v.Path())

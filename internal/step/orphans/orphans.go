@@ -3,6 +3,7 @@
 package orphans
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -63,8 +64,18 @@ func search(ctx context.Context, s *commit.Session, tbl *table.Table, o gc.Orpha
 		return err
 	}
 
+	// A trash that cannot be emptied does not stop the removal of orphans.
 	plan.AbortUploads()
-	switch {
+	purgeErr := plan.PurgeTrash(ctx)
+	return cmp.Or(remove(ctx, s, plan, o), purgeErr)
+}
+
+func remove(ctx context.Context, s *commit.Session, plan *gc.Orphans, o gc.OrphanOptions) error {
+	switch purged := s.Result.Orphans.Trash.Purged > 0; {
+	case plan.Remaining() == 0 && purged && o.DryRun:
+		return s.Conclude(outcome.Planned, result.NoOrphans)
+	case plan.Remaining() == 0 && purged:
+		return s.Conclude(outcome.Done, result.NoOrphans)
 	case plan.Remaining() == 0:
 		return s.Conclude(outcome.NothingToDo, result.NoOrphans)
 	case o.DryRun:
@@ -79,6 +90,7 @@ func search(ctx context.Context, s *commit.Session, tbl *table.Table, o gc.Orpha
 func execute(ctx context.Context, s *commit.Session, plan *gc.Orphans, budget *gc.Budget) error {
 	rep := s.Result.Orphans
 	err := s.Run(ctx, commit.ClaimWork, &rounds{session: s, plan: plan, budget: budget})
+	plan.Close(ctx)
 	if rep.Left = plan.Remaining(); err != nil {
 		return err
 	}
@@ -103,8 +115,14 @@ type rounds struct {
 	budget  *gc.Budget
 }
 
-func (w *rounds) Pending(context.Context) (bool, error) { return w.hasWork(), nil }
-func (w *rounds) hasWork() bool                         { return w.plan.Remaining() > 0 && !w.budget.IsExhausted() }
+// Pending copies the next orphans to the trash while the claim is free.
+func (w *rounds) Pending(ctx context.Context) (bool, error) {
+	failures, err := w.plan.Stage(ctx)
+	w.report(failures)
+	return w.hasWork(), err
+}
+
+func (w *rounds) hasWork() bool { return w.plan.IsReady() && !w.budget.IsExhausted() }
 
 // Prepare rechecks the plan and deletes batches. It stops when another batch would exceed MaxHold, or
 // when the round yields. A file is deleted only during the hold in which the table was rechecked.
@@ -129,11 +147,15 @@ func (w *rounds) Prepare(ctx context.Context, r *commit.Round) (commit.Prepared,
 
 func (w *rounds) deleteBatch(ctx context.Context, deadline time.Time) error {
 	failures, err := w.plan.DeleteBatch(ctx, deadline)
+	w.report(failures)
+	return err
+}
+
+func (w *rounds) report(failures []store.DeleteFailure) {
 	rep := &w.session.Result
 	for _, f := range failures[:min(len(failures), maxFailuresShown-len(rep.Failed))] {
 		rep.Failed = append(rep.Failed, planner.Skip{Subject: f.Path, Reason: f.Err.Error(), Files: 1})
 	}
-	return err
 }
 
 // explainUnlistable reports a catalog that signs no list requests as a limitation of the setup

@@ -40,10 +40,10 @@ type planner struct {
 }
 
 // newPlanner takes the findings for the head of one branch, and looks for recoverable object versions.
-func newPlanner(ctx context.Context, files *store.FS, findings []check.Finding, o Drops) *planner {
+func newPlanner(ctx context.Context, files *store.FS, tbl *table.Table, findings []check.Finding, o Drops) *planner {
 	p := &planner{
 		opts: o, findings: findings, suspects: map[fileID]bool{},
-		versions: findVersions(ctx, files, findings), emptyDirs: findEmptyDirs(ctx, files, findings), scans: map[string]*manifestScan{},
+		versions: findVersions(ctx, files, tbl, findings), emptyDirs: findEmptyDirs(ctx, files, findings), scans: map[string]*manifestScan{},
 	}
 	for _, f := range findings {
 		if f.FileType == check.DataFile {

@@ -52,25 +52,63 @@ func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (r
 	return rep, err
 }
 
-// run returns the plan that was committed, or that there was no reason to commit.
-func run(ctx context.Context, s *commit.Session, tbl *table.Table, o Options) (*plan, error) {
+// examine checks the branch, and returns a planner for the findings and the table's latest version.
+func examine(ctx context.Context, s *commit.Session, tbl *table.Table, o Options) (*planner, *table.Table, error) {
 	checkOptions := o.checkOptions(s.ReloadMain)
 	checkOptions.Ref, checkOptions.ForRepair, checkOptions.FindIntact = branchview.Name(tbl), true, true
 	checkOptions.CanRepoint = s.Config().Catalog.IsMetastore()
 	checked, err := check.Table(ctx, branchview.Main(tbl), checkOptions)
 	if err != nil {
-		return nil, fmt.Errorf("check %s: %w", s.Name(), err)
+		return nil, nil, fmt.Errorf("check %s: %w", s.Name(), err)
 	}
 
 	// The check may have taken long enough for its snapshot to expire.
 	if tbl, err = s.Reload(ctx); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	files, err := tableio.Open(ctx, tbl)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	c := &repairCommit{session: s, planner: newPlanner(ctx, files, checked.Findings, o.Drops)}
+	return newPlanner(ctx, files, tbl, checked.Findings, o.Drops), tbl, nil
+}
+
+// run restores missing files and then fixes the rest. It returns the plan that was committed, or that there
+// was no reason to commit.
+func run(ctx context.Context, s *commit.Session, tbl *table.Table, o Options) (*plan, error) {
+	var restored []result.Problem
+	for pass := 1; ; pass++ {
+		planner, latest, err := examine(ctx, s, tbl, o)
+		if tbl = latest; err != nil {
+			return nil, err
+		}
+		missing, others := planner.restorable()
+		if pass > maxRestorePasses {
+			missing, others = nil, planner.findings
+		}
+		fixes, err := planner.restoreFiles(ctx, missing, o.DryRun)
+		if restored = append(restored, fixes...); err != nil {
+			return nil, err
+		}
+		if len(missing) > 0 && !o.DryRun {
+			continue // The restored files have not been checked, and may list others.
+		}
+
+		planner.findings = others
+		p := planner.Unchanged("")
+		if hidesFiles(missing) {
+			p.Notes = append(p.Notes, "the files that the missing manifests list are checked once those are restored")
+		} else if p, err = commitFixes(ctx, s, planner, tbl, o); err != nil {
+			return nil, err
+		}
+		p.Fixes = append(p.Fixes, restored...)
+		return p, nil
+	}
+}
+
+// commitFixes plans the fixes of the metadata and, except in a dry run, commits them.
+func commitFixes(ctx context.Context, s *commit.Session, planner *planner, tbl *table.Table, o Options) (_ *plan, err error) {
+	c := &repairCommit{session: s, planner: planner}
 	s.Result.Repair = &c.planner.Unchanged("").Repair // A step that fails reports no fixes.
 	if c.plan, err = c.planner.Plan(ctx, tbl); err != nil {
 		return nil, err

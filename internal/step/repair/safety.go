@@ -72,7 +72,7 @@ func (p *plan) checkDrops() string {
 	case hasInputs:
 		return "a compaction wrote missing files, and its inputs still exist; --expire-broken puts them back without losing rows"
 	case recoverable && !o.IgnoreVersions:
-		return "the bucket has earlier versions of missing files; restore them, or drop the files anyway with --ignore-versions"
+		return "the trash or the bucket has earlier versions of missing files; restore them, or drop the files anyway with --ignore-versions"
 	case versions.failed && !o.IgnoreVersions:
 		return "the search for earlier versions of missing files failed; try again, or use --ignore-versions"
 	case incomplete && limit < 1:

@@ -1,26 +1,35 @@
 package repair
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"sync"
 
+	"github.com/apache/iceberg-go/table"
+
 	"compactor/internal/check"
+	"compactor/internal/gc"
 	"compactor/internal/parallel"
 	"compactor/internal/result"
 	"compactor/internal/store"
+	"compactor/internal/tablename"
 	"compactor/internal/textfmt"
 )
 
 type versionIndex struct {
+	trash  *gc.Trash
+	copies map[string]gc.TrashedFile // of the missing files that a repair restores by itself
 	byPath map[string]*result.ObjectVersion
 	err    error // why the index may be incomplete
 	failed bool  // another attempt could find more
 }
 
-func findVersions(ctx context.Context, files *store.FS, findings []check.Finding) versionIndex {
-	index := versionIndex{byPath: map[string]*result.ObjectVersion{}}
+// findVersions looks in the trash and among the bucket's object versions for the files of findings.
+func findVersions(ctx context.Context, files *store.FS, tbl *table.Table, findings []check.Finding) versionIndex {
+	index := versionIndex{trash: gc.NewTrash(files, tbl, nil), copies: map[string]gc.TrashedFile{}, byPath: map[string]*result.ObjectVersion{}}
 	var mu sync.Mutex
 	err := parallel.ForEach(ctx, parallel.Requests, findings, func(ctx context.Context, _ int, f check.Finding) error {
 		if f.Kind != check.Missing && f.Kind != check.Corrupt && !contradictsRows(f) {
@@ -38,13 +47,46 @@ func findVersions(ctx context.Context, files *store.FS, findings []check.Finding
 		// Any version of a missing file is worth a look before the file is dropped.
 		if version != nil && (f.Kind == check.Missing || f.RecordedSize == 0 || version.Size == f.RecordedSize) {
 			index.byPath[f.File] = newVersion(version)
+			if c := gc.PreviousVersion(f.File, version); version.ID != "" && isExactCopy(f, c) {
+				index.copies[f.File] = c
+			}
 		}
 		return err
 	})
 	if err != nil {
 		index.err, index.failed = err, true
 	}
+	index.searchTrash(ctx, tablename.Of(tbl), findings)
 	return index
+}
+
+func (index *versionIndex) searchTrash(ctx context.Context, name string, findings []check.Finding) {
+	var paths []string
+	for _, f := range findings {
+		if f.Kind == check.Missing {
+			paths = append(paths, f.File)
+		}
+	}
+	if len(paths) == 0 {
+		return
+	}
+
+	// Credentials that cannot list have never let orphan removal fill the trash.
+	found, err := index.trash.Find(ctx, paths)
+	if cannotList := errors.Is(err, fs.ErrPermission) || errors.Is(err, store.ErrListNotSigned); err != nil {
+		index.err, index.failed = cmp.Or(index.err, err), index.failed || !cannotList
+	}
+	for _, f := range findings {
+		c, ok := found[f.File]
+		if !ok {
+			continue
+		}
+		command := "compactor restore " + textfmt.ShellQuote(name) + " --run " + textfmt.ShellQuote(c.Run)
+		index.byPath[f.File] = &result.ObjectVersion{TrashRun: c.Run, Bytes: c.Bytes, Command: command}
+		if isExactCopy(f, c) {
+			index.copies[f.File] = c
+		}
+	}
 }
 
 // contradictsRows reports whether an overwrite with a file of the same size would explain a finding.

@@ -41,4 +41,26 @@ var orphansGuards = []guard{
 		replacement: "if true {",
 		test:        "TestOrphans_KeepsOtherKindsOfFile",
 	},
+	{
+		name:        "an orphan is kept unless it is in the trash",
+		file:        "internal/gc/orphans_trash.go",
+		snippet:     "if cause := causes[o.Path]; cause != nil {",
+		replacement: "if cause := causes[o.Path]; false {",
+		test:        "TestTrash_KeepsFileThatCannotBeCopied",
+	},
+	{
+		name:        "the trash keeps a file that the table needs",
+		file:        "internal/gc/trash_purge.go",
+		snippet:     "if needed > 0 {",
+		replacement: "if false {",
+		test:        "TestTrash_KeepsFileThatTheTableNeeds",
+	},
+	{
+		name:        "a restore writes only inside the table's directories",
+		file:        "internal/gc/trash_restore.go",
+		snippet:     "!p.isConfinedTo(t.ownDirs) || ",
+		replacement: "",
+		test:        "TestRestore_WritesOnlyInsideTheTable",
+		pkg:         "internal/step/restore",
+	},
 }

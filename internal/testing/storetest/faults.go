@@ -25,6 +25,7 @@ const (
 	Create Op = "create"
 	Write  Op = "write"
 	Close  Op = "close"
+	Copy   Op = "copy"
 	Delete Op = "delete"
 	List   Op = "list"
 	Stat   Op = "stat"
@@ -43,7 +44,7 @@ type Call struct {
 // Fault describes how a call fails. The zero value injects nothing.
 type Fault struct {
 	Err            error         // returned instead of calling the backend
-	AfterOperation bool          // Close and Delete only: perform the operation, then return Err
+	AfterOperation bool          // Close, Copy and Delete only: perform the operation, then return Err
 	Delay          time.Duration // wait before the call, unless the context is done
 	Truncate       int64         // Open only: truncate the file to this many bytes; 0 disables truncation
 }
@@ -121,6 +122,14 @@ func (b *faultyBackend) Create(ctx context.Context, path string) (store.Writer, 
 		return nil, err
 	}
 	return &faultyWriter{Writer: w, backend: b, ctx: ctx, path: path}, nil
+}
+
+func (b *faultyBackend) Copy(ctx context.Context, c store.Copy) error {
+	fault, err := b.faults.inject(ctx, Copy, c.From)
+	if err != nil && !fault.AfterOperation {
+		return err
+	}
+	return errors.Join(err, b.Backend.Copy(ctx, c))
 }
 
 func (b *faultyBackend) Delete(ctx context.Context, paths []string) []store.DeleteFailure {

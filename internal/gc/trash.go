@@ -1,0 +1,183 @@
+package gc
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/parallel"
+	"compactor/internal/store"
+)
+
+// The trash is a hidden directory in the table's location, with one directory per run:
+//
+//	RUN/table/PATH.trashed         a copy of the file at PATH in the table's location
+//	RUN/other/STORE/KEY.trashed    a copy of a file in another directory of the table
+//	RUN/versions/ID.json           a list of object versions, in place of copies
+//
+// The suffix keeps other tools from taking a copy for a data file or a metadata file.
+const (
+	ownDirectory   = "/_compactor"
+	trashDirectory = ownDirectory + "/trash"
+	copySuffix     = ".trashed"
+
+	tableSection    = "table"
+	otherSection    = "other"
+	versionsSection = "versions"
+
+	runTimeLayout = "20060102T150405Z" // starts the name of a run
+)
+
+// DefaultGracePeriod is how long files stay in the trash unless a policy says otherwise.
+const DefaultGracePeriod = 7 * 24 * time.Hour
+
+// Trash holds dead files of a table for a grace period. Its contents are untrusted, like the rest of the
+// table. Its methods that only read or restore are safe for concurrent use.
+//
+// A file is moved in two steps: it is copied, and then deleted like any other dead file. Restoring copies it
+// back. A crash at any point therefore leaves each file in at least one place.
+type Trash struct {
+	storage  *store.FS
+	location string       // of the table
+	ownDirs  []objectPath // the only directories to which files are restored
+
+	run         string // of the files that this value adds; empty before the first
+	isVersioned bool   // the bucket keeps deleted versions; valid once run is set
+}
+
+// NewTrash returns the trash of tbl. locations are directories of the table in addition to its location
+// and write paths. It sends no request.
+func NewTrash(files *store.FS, tbl *table.Table, locations []string) *Trash {
+	return &Trash{storage: files, location: strings.TrimRight(tbl.Location(), "/"), ownDirs: tableDirs(tbl, locations)}
+}
+
+func (t *Trash) dir() string { return t.location + trashDirectory }
+
+// copyPath returns where the current run keeps its copy of a file.
+func (t *Trash) copyPath(path string) string {
+	p, location := parsePath(path), parseDir(t.location)
+	name := otherSection + "/" + url.QueryEscape(p.store) + "/" + p.key
+	if p.isUnder(location) {
+		name = tableSection + "/" + strings.TrimPrefix(p.key[len(location.key):], "/")
+	}
+	return t.dir() + "/" + t.run + "/" + name + copySuffix
+}
+
+// unknownSize is the size of a file that was not listed.
+const unknownSize = -1
+
+// add makes files restorable, and leaves them in place. It returns the files that must not be deleted, by
+// path. A missing file is not among them. After an error, no file may be deleted.
+func (t *Trash) add(ctx context.Context, files []store.Object) (map[string]error, error) {
+	if t.run == "" {
+		if err := t.startRun(ctx, files[0].Path); err != nil {
+			return nil, fmt.Errorf("prepare the trash in %s: %w; to delete files at once, set orphans.grace_period to 0", t.dir(), err)
+		}
+	}
+
+	causes, versions := make([]error, len(files)), make([]*versionRecord, len(files))
+	err := parallel.ForEach(ctx, parallel.Requests, files, func(ctx context.Context, i int, o store.Object) error {
+		storage := t.storage.WithContext(ctx)
+		versions[i], causes[i] = t.addFile(storage, o)
+		if errors.Is(causes[i], fs.ErrNotExist) {
+			if found, err := exists(storage, o.Path); err == nil && !found {
+				causes[i] = nil
+			}
+		}
+		return context.Cause(ctx)
+	})
+	if err != nil {
+		return nil, fmt.Errorf("move files to the trash: %w", err)
+	}
+
+	failures := map[string]error{}
+	var records []*versionRecord
+	for i, o := range files {
+		if causes[i] != nil {
+			failures[o.Path] = fmt.Errorf("kept, because it cannot be moved to the trash: %w", causes[i])
+		} else if versions[i] != nil {
+			records = append(records, versions[i])
+		}
+	}
+	return failures, t.writeRecords(ctx, records)
+}
+
+// startRun names the run, and tests that the trash can be written and emptied. Without permission to delete,
+// every run would otherwise copy the same files again.
+func (t *Trash) startRun(ctx context.Context, example string) error {
+	if err := store.CheckNoSymlinks(t.location, t.dir()); err != nil {
+		return err
+	}
+
+	storage := t.storage.WithContext(ctx)
+	run := time.Now().UTC().Format(runTimeLayout) + "-" + strings.ToLower(rand.Text()[:8])
+	probe := t.dir() + "/probe"
+	if err := storage.WriteFile(probe, nil); err != nil {
+		return err
+	}
+	if err := storage.Remove(probe); err != nil {
+		return err
+	}
+	t.run, t.isVersioned = run, storage.CanReadVersions(example)
+	return nil
+}
+
+// addFile copies a file, or returns its version if deleting the file will keep that version.
+func (t *Trash) addFile(storage *store.FS, o store.Object) (record *versionRecord, err error) {
+	if t.isVersioned || o.Size == unknownSize {
+		if o, err = storage.Describe(o.Path); err != nil {
+			return nil, err
+		}
+	}
+	if t.isVersioned && o.VersionID != "" && o.Size <= store.MaxVersionCopySize {
+		return &versionRecord{Path: o.Path, VersionID: o.VersionID, Bytes: o.Size}, nil
+	}
+
+	err = storage.Copy(store.Copy{From: o.Path, Size: o.Size, To: t.copyPath(o.Path), Link: true})
+	if errors.Is(err, fs.ErrExist) {
+		err = nil // Only this run writes that path, so an earlier attempt has succeeded.
+	}
+	return nil, err
+}
+
+// versionRecord is an element of a list of object versions.
+type versionRecord struct {
+	Path      string `json:"path"`
+	VersionID string `json:"version_id"`
+	Bytes     int64  `json:"bytes"`
+}
+
+func (t *Trash) writeRecords(ctx context.Context, records []*versionRecord) error {
+	if len(records) == 0 {
+		return nil
+	}
+	data, err := json.Marshal(records)
+	if err == nil {
+		err = t.storage.WithContext(ctx).WriteFile(t.dir()+"/"+t.run+"/"+versionsSection+"/"+rand.Text()+".json", data)
+	}
+	if err != nil {
+		return fmt.Errorf("record object versions in the trash: %w", err)
+	}
+	return nil
+}
+
+// discard deletes this run's copies of files that were certainly not deleted. A copy that remains is
+// harmless, and is purged like the others.
+func (t *Trash) discard(ctx context.Context, paths []string) {
+	ctx, cancel := CleanupContext(ctx)
+	defer cancel()
+
+	copies := make([]string, len(paths))
+	for i, p := range paths {
+		copies[i] = t.copyPath(p)
+	}
+	deletePaths(ctx, t.storage.WithContext(ctx), copies)
+}

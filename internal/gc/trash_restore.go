@@ -1,0 +1,193 @@
+package gc
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"iter"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"compactor/internal/store"
+)
+
+// maxRecordBytes limits the size of a list of object versions, which has a few thousand paths.
+const maxRecordBytes = 32 << 20
+
+// TrashedFile is a file that the trash has kept.
+type TrashedFile struct {
+	Path      string // where the file was
+	Bytes     int64
+	Run       string
+	TrashedAt time.Time // when the run started
+
+	copyPath  string // empty for an object version
+	versionID string
+}
+
+// PreviousVersion returns a TrashedFile for a noncurrent version of the object at path.
+func PreviousVersion(path string, v *store.Version) TrashedFile {
+	return TrashedFile{Path: path, Bytes: v.Size, versionID: v.ID}
+}
+
+// trashObject is a copy or a list of object versions.
+type trashObject struct {
+	store.Object
+
+	run           string
+	trashedAt     time.Time
+	section, name string
+}
+
+// objects lists the trash. It omits the objects that compactor would not have written.
+func (t *Trash) objects(ctx context.Context) iter.Seq2[trashObject, error] {
+	return func(yield func(trashObject, error) bool) {
+		if err := store.CheckNoSymlinks(t.location, t.dir()); err != nil {
+			yield(trashObject{}, fmt.Errorf("list the trash: %w", err))
+			return
+		}
+		for o, err := range t.storage.List(ctx, t.dir()) {
+			if err != nil {
+				yield(trashObject{}, fmt.Errorf("list the trash: %w", err))
+				return
+			}
+			if object, ok := t.parseObject(o); ok && !yield(object, nil) {
+				return
+			}
+		}
+	}
+}
+
+func (t *Trash) parseObject(o store.Object) (_ trashObject, ok bool) {
+	parts := strings.SplitN(strings.TrimPrefix(o.Path, t.dir()+"/"), "/", 3)
+	if len(parts) < 3 || !parsePath(o.Path).isConfinedTo([]objectPath{parseDir(t.dir())}) {
+		return trashObject{}, false
+	}
+
+	run, section, name := parts[0], parts[1], parts[2]
+	timestamp, _, _ := strings.Cut(run, "-")
+	trashedAt, err := time.Parse(runTimeLayout, timestamp)
+	isCopy := (section == tableSection || section == otherSection) && strings.HasSuffix(name, copySuffix)
+	return trashObject{o, run, trashedAt, section, name}, err == nil && (isCopy || section == versionsSection)
+}
+
+// errCorruptRecord means that a list of object versions cannot be decoded.
+var errCorruptRecord = errors.New("corrupt list of object versions")
+
+// filesOf returns the files that an object of the trash stands for.
+func (t *Trash) filesOf(ctx context.Context, o trashObject) ([]TrashedFile, error) {
+	file := TrashedFile{Bytes: o.Size, Run: o.run, TrashedAt: o.trashedAt, copyPath: o.Path}
+	switch name := strings.TrimSuffix(o.name, copySuffix); o.section {
+	case tableSection:
+		file.Path = t.location + "/" + name
+		return []TrashedFile{file}, nil
+	case otherSection:
+		escaped, key, _ := strings.Cut(name, "/")
+		root, _ := url.QueryUnescape(escaped) // Restore rejects the path if this fails.
+		file.Path = objectPath{root, key}.String()
+		return []TrashedFile{file}, nil
+	}
+
+	if o.Size > maxRecordBytes {
+		return nil, fmt.Errorf("%w: %s is too large", errCorruptRecord, o.Path)
+	}
+	data, err := t.storage.WithContext(ctx).ReadFile(o.Path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil // It was purged after the listing.
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read the trash: %w", err)
+	}
+	var records []versionRecord
+	if err := json.Unmarshal(data, &records); err != nil {
+		return nil, fmt.Errorf("%w: %s: %w", errCorruptRecord, o.Path, err)
+	}
+
+	files := make([]TrashedFile, len(records))
+	for i, r := range records {
+		files[i] = TrashedFile{Path: r.Path, Bytes: r.Bytes, Run: o.run, TrashedAt: o.trashedAt, versionID: r.VersionID}
+	}
+	return files, nil
+}
+
+// Files yields the files of all runs, in no particular order. Several runs can have the same path. Iteration
+// continues after an object that cannot be read, and ends if the listing fails.
+func (t *Trash) Files(ctx context.Context) iter.Seq2[TrashedFile, error] {
+	return func(yield func(TrashedFile, error) bool) {
+		for o, err := range t.objects(ctx) {
+			var files []TrashedFile
+			if err == nil {
+				files, err = t.filesOf(ctx, o)
+			}
+			if err != nil && !yield(TrashedFile{}, err) {
+				return
+			}
+			for _, f := range files {
+				if !yield(f, nil) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// Find returns the most recently trashed file for each of the paths that the trash has, under any
+// equivalent spelling. The result is valid but may be incomplete after an error.
+func (t *Trash) Find(ctx context.Context, paths []string) (found map[string]TrashedFile, firstErr error) {
+	wanted := map[string]string{}
+	for _, p := range paths {
+		wanted[objectKey(p)] = p
+	}
+
+	found = map[string]TrashedFile{}
+	for f, err := range t.Files(ctx) {
+		if err != nil && firstErr == nil {
+			firstErr = err
+		}
+		if p, ok := wanted[objectKey(f.Path)]; ok && f.Run > found[p].Run {
+			found[p] = f
+		}
+	}
+	return found, firstErr
+}
+
+// CheckRestorable returns fs.ErrExist if a file exists at f's path, and another error if that path is not in
+// a directory of the table.
+func (t *Trash) CheckRestorable(ctx context.Context, f TrashedFile) error {
+	p := parsePath(f.Path)
+	if !p.isConfinedTo(t.ownDirs) || p.isUnder(parseDir(t.location+ownDirectory)) {
+		return fmt.Errorf("%s is outside the table's directories; if it belongs to the table, add its directory with --location", f.Path)
+	}
+	for _, dir := range slices.Backward(t.ownDirs) { // The operator's directories come last, and may be links themselves.
+		if p.isUnder(dir) {
+			if err := store.CheckNoSymlinks(dir.String(), p.String()); err != nil {
+				return fmt.Errorf("%w; if it belongs to the table, add it with --location", err)
+			}
+			break
+		}
+	}
+
+	found, err := exists(t.storage.WithContext(ctx), f.Path)
+	if found {
+		return &fs.PathError{Op: "restore", Path: f.Path, Err: fs.ErrExist}
+	}
+	return err
+}
+
+// Restore copies a file back to its path, unless CheckRestorable returns an error. The file gets a new
+// modification time, so orphan removal keeps it for the minimum age. The trash keeps its own copy.
+func (t *Trash) Restore(ctx context.Context, f TrashedFile) error {
+	if err := t.CheckRestorable(ctx, f); err != nil {
+		return err
+	}
+
+	c := store.Copy{From: f.copyPath, Size: f.Bytes, To: f.Path}
+	if f.copyPath == "" {
+		c.From, c.VersionID = f.Path, f.versionID
+	}
+	return t.storage.WithContext(ctx).Copy(c)
+}

@@ -1,0 +1,136 @@
+package gc_test
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"compactor/internal/gc"
+	"compactor/internal/outcome"
+	"compactor/internal/step/expire"
+	"compactor/internal/step/repair"
+	"compactor/internal/step/restore"
+	"compactor/internal/testing/steptest"
+	"compactor/internal/testing/storetest"
+	"compactor/internal/testing/tabletest"
+)
+
+// writeTrashed puts a file into the trash, as a run of the given age would have.
+func writeTrashed(f *steptest.Fixture, name string, runAge, fileAge time.Duration) string {
+	run := time.Now().Add(-runAge).UTC().Format("20060102T150405Z") + "-test"
+	return f.WriteOrphan(f.Load().Location(), "_compactor/trash/"+run+"/table/"+name+".trashed", fileAge)
+}
+
+func TestTrash_PurgesOnlyAfterGracePeriod(t *testing.T) {
+	t.Parallel()
+	f := steptest.New(t, steptest.Options{})
+	location := f.CreateWithFiles(2).Location()
+	due := writeTrashed(f, "data/a.parquet", steptest.TenDays, steptest.TenDays)
+	recent := []string{
+		writeTrashed(f, "data/b.parquet", time.Hour, steptest.TenDays),   // a hard link
+		writeTrashed(f, "data/c.parquet", 2*steptest.TenDays, time.Hour), // a slow clock
+	}
+	f.WriteOrphan(location, "_compactor/trash/notes.txt", steptest.TenDays)
+	before := f.AllFiles()
+
+	o := steptest.WithGracePeriod(gc.DefaultGracePeriod)
+	o.DryRun = true
+	rep, err := f.RemoveOrphans(o)
+	require.NoError(t, err)
+	require.Equal(t, outcome.Planned, rep.Status)
+	f.RequireDeleted(before)
+
+	require.Equal(t, 1, f.TrashOrphans().Trash.Purged)
+	f.RequireDeleted(before, due)
+	require.NoDirExists(t, strings.TrimSuffix(due, "/table/data/a.parquet.trashed"))
+
+	_, err = f.RemoveOrphans(steptest.WithGracePeriod(0))
+	require.NoError(t, err)
+	f.RequireDeleted(before, append(recent, due)...)
+}
+
+func TestTrash_KeepsFileThatTheTableNeeds(t *testing.T) {
+	t.Parallel()
+	f := steptest.New(t, steptest.Options{})
+	tbl := f.CreateWithFiles(2)
+	late := tabletest.WriteFile(t, tbl, tabletest.SequentialRows(100, 3))
+	f.AgeAllFiles()
+	require.Equal(t, 1, f.TrashOrphans().Deleted)
+	f.CommitUnchecked(nil, late)
+
+	rep, err := f.RemoveOrphans(steptest.WithGracePeriod(0))
+	require.NoError(t, err)
+	require.Equal(t, 1, rep.Orphans.Trash.Needed)
+
+	// The lossless fix comes first, although the options allow dropping the file.
+	o := repair.Options{Drops: repair.Drops{DropMissingFiles: true}, DryRun: true}
+	rep, err = f.Repair(o)
+	require.NoError(t, err)
+	require.Equal(t, "restore it from the trash", rep.Repair.Fixes[0].Action)
+	require.NoFileExists(t, strings.TrimPrefix(late.FilePath(), "file://"))
+
+	o.DryRun = false
+	rep, err = f.Repair(o)
+	require.NoError(t, err)
+	require.Equal(t, outcome.Done, rep.Status)
+	require.Contains(t, tabletest.Files(t, f.Load()), late.FilePath())
+	require.Greater(t, len(tabletest.Rows(t, f.Load())), 3)
+}
+
+func TestTrash_KeepsFileThatCannotBeCopied(t *testing.T) {
+	t.Parallel()
+	var f *steptest.Fixture
+	f = steptest.New(t, steptest.Options{Wrap: storetest.New(func(c storetest.Call) storetest.Fault {
+		if c.Op == storetest.Copy && (f.Claim.IsHeld() || strings.HasSuffix(c.Path, "a.parquet")) {
+			return storetest.Fault{Err: os.ErrNotExist} // The target's directory may be what is missing.
+		}
+		return storetest.Fault{}
+	}).Wrap})
+	location := f.CreateWithFiles(2).Location()
+	f.WriteOrphan(location, "data/a.parquet", steptest.TenDays)
+	moved := f.WriteOrphan(location, "data/b.parquet", steptest.TenDays)
+	before := f.AllFiles()
+
+	rep, err := f.RemoveOrphans(steptest.WithGracePeriod(time.Hour))
+	require.ErrorIs(t, err, outcome.ErrPartial)
+	require.Contains(t, rep.Failed[0].Reason, "cannot be moved to the trash")
+	f.RequireDeleted(before, moved)
+}
+
+func TestTrash_CopiesOnlyWhatTheBudgetAllows(t *testing.T) {
+	t.Parallel()
+	f := steptest.New(t, steptest.Options{})
+	location := f.CreateWithFiles(2).Location()
+	for i := range 5 {
+		f.WriteOrphan(location, fmt.Sprintf("data/%d.parquet", i), steptest.TenDays)
+	}
+
+	o := steptest.WithGracePeriod(time.Hour)
+	o.Budget = gc.NewBudget(2)
+	rep, err := f.RemoveOrphans(o)
+	require.NoError(t, err)
+	require.Equal(t, 3, rep.Orphans.Left)
+	require.Len(t, f.TrashFiles(), 2)
+}
+
+func TestTrash_ExpirationCanOptIn(t *testing.T) {
+	t.Parallel()
+	f := steptest.New(t, steptest.Options{})
+	f.CreateExpirable(3)
+	before := f.Files()
+	due := writeTrashed(f, "data/a.parquet", steptest.TenDays, steptest.TenDays)
+
+	rep, err := f.Expire(expire.Options{RetainLast: 1, Cleanup: gc.CleanupOptions{DeleteOptions: gc.DeleteOptions{GracePeriod: time.Hour}}})
+	require.NoError(t, err)
+	require.NotZero(t, rep.Expire.Files.Deleted)
+	require.Len(t, f.TrashFiles(), rep.Expire.Files.Deleted)
+	require.NoFileExists(t, due)
+
+	_, err = f.Restore(restore.Options{Run: rep.Expire.Files.Trash.Run})
+	require.NoError(t, err)
+	require.Subset(t, f.Files(), before)
+}

@@ -1,0 +1,69 @@
+package report
+
+import (
+	"fmt"
+	"time"
+
+	"compactor/internal/result"
+	"compactor/internal/textfmt"
+)
+
+// disposal says what has happened to dead files.
+func disposal(t result.Trash) string {
+	if t.IsUsed {
+		return "moved to the trash"
+	}
+	return "deleted"
+}
+
+// trashNotes returns the clauses about the files whose grace period has ended.
+func trashNotes(t result.Trash, dryRun bool) string {
+	purged := "; %s deleted from the trash"
+	if dryRun {
+		purged = "; would delete %s from the trash"
+	}
+	return countClause(purged, t.Purged, "file") +
+		countClause("; the trash has %s that the table needs: run compactor repair", t.Needed, "missing file")
+}
+
+func restoreReason(s result.Step) string {
+	r := s.Restore
+	var files int
+	var bytes int64
+	for _, run := range r.Runs {
+		files, bytes = files+run.Files, bytes+run.Bytes
+	}
+	amount := fmt.Sprintf("%s (%s)", textfmt.Count(files, "file"), textfmt.Bytes(bytes))
+	notes := countClause("; %s already in place", r.InPlace, "file") + countClause("; %s could not be restored", r.Failed, "file")
+
+	switch {
+	case s.Code != result.TrashListed && s.Code != result.RestorePlanned && s.Code != result.Restored:
+		return ""
+	case files == 0 && notes == "":
+		return "the trash is empty"
+	case files == 0:
+		return "nothing to restore" + notes
+	case s.Code == result.TrashListed:
+		return amount + " can be restored with --run RUN or --all-runs" + notes
+	case s.Code == result.RestorePlanned:
+		return "would restore " + amount + notes
+	default:
+		return "restored " + amount + notes
+	}
+}
+
+func writeRestore(line lineFunc, r *result.Restore, verbose bool) {
+	if r == nil {
+		return
+	}
+	for _, run := range r.Runs {
+		line("run", "%s: %s, %s, %s", run.Run, textfmt.Count(run.Files, "file"), textfmt.Bytes(run.Bytes), run.TrashedAt.Format(time.RFC3339))
+	}
+	for i, path := range r.Files {
+		if i == maxListLines && !verbose {
+			line("", "and more (use --verbose)")
+			break
+		}
+		line("file", "%s", path)
+	}
+}

@@ -1,0 +1,163 @@
+// Package restore is the step that lists a table's trash and copies files back from it. It commits
+// nothing, deletes nothing and needs no claim.
+package restore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"slices"
+
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/commit"
+	"compactor/internal/gc"
+	"compactor/internal/iceberg/branchview"
+	"compactor/internal/outcome"
+	"compactor/internal/parallel"
+	"compactor/internal/planner"
+	"compactor/internal/result"
+	"compactor/internal/tableio"
+	"compactor/internal/textfmt"
+)
+
+const (
+	// batchSize is the number of files that are in memory at once.
+	batchSize = 4000
+	// maxFailuresShown is the maximum number of failures that a result lists.
+	maxFailuresShown = 100
+)
+
+// Options configures Run. maintenance.RestoreOptions describes the fields.
+type Options struct {
+	Run       string
+	AllRuns   bool
+	Locations []string
+	DryRun    bool
+}
+
+// Run restores the selected files. Without a selection, it only lists the trash.
+func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (result.Step, error) {
+	s := commit.Begin(cfg, result.StepRestore, branchview.Main(tbl))
+	s.Result.Restore = &result.Restore{Runs: []result.TrashRun{}}
+
+	files, err := tableio.Open(ctx, tbl)
+	if err != nil {
+		return s.End(ctx, err)
+	}
+	r := &restoration{session: s, trash: gc.NewTrash(files, tbl, o.Locations), opts: o, rep: s.Result.Restore, runs: map[string]result.TrashRun{}}
+	if err := r.run(ctx); err != nil {
+		return s.End(ctx, err)
+	}
+	return s.End(ctx, r.conclude())
+}
+
+// restoration is the progress of Run.
+type restoration struct {
+	session *commit.Session
+	trash   *gc.Trash
+	opts    Options
+	rep     *result.Restore
+	runs    map[string]result.TrashRun // every selected run, even if all of its files are in place
+}
+
+func (r *restoration) isListing() bool { return r.opts.Run == "" && !r.opts.AllRuns }
+func (r *restoration) writes() bool    { return !r.isListing() && !r.opts.DryRun }
+
+func (r *restoration) run(ctx context.Context) error {
+	// A batch has each path once, so that two runs' copies of a file are not restored concurrently.
+	batch := map[string]gc.TrashedFile{}
+	for f, err := range r.trash.Files(ctx) {
+		if err != nil {
+			r.fail("trash", err)
+			continue
+		}
+		if r.opts.Run != "" && f.Run != r.opts.Run {
+			continue
+		}
+
+		if _, isRepeated := batch[f.Path]; isRepeated || len(batch) == batchSize {
+			if err := r.restore(ctx, batch); err != nil {
+				return err
+			}
+			clear(batch)
+		}
+		batch[f.Path] = f
+	}
+	return cmp.Or(r.restore(ctx, batch), context.Cause(ctx))
+}
+
+// restore restores a batch, or only checks that it can be restored, and counts the results.
+func (r *restoration) restore(ctx context.Context, batch map[string]gc.TrashedFile) error {
+	action := r.trash.CheckRestorable
+	if r.writes() {
+		action = r.trash.Restore
+	}
+	paths := slices.Sorted(maps.Keys(batch))
+	errs := make([]error, len(paths))
+	err := parallel.ForEach(ctx, parallel.Requests, paths, func(ctx context.Context, i int, path string) error {
+		errs[i] = action(ctx, batch[path])
+		return context.Cause(ctx)
+	})
+	if err != nil {
+		return fmt.Errorf("restore files: %w", err)
+	}
+
+	for i, path := range paths {
+		f := batch[path]
+		run := r.runs[f.Run]
+		run.Run, run.TrashedAt = f.Run, f.TrashedAt
+		switch {
+		case errors.Is(errs[i], fs.ErrExist):
+			r.rep.InPlace++
+		case errs[i] != nil:
+			r.fail(path, errs[i])
+		default:
+			run.Files, run.Bytes = run.Files+1, run.Bytes+f.Bytes
+			if !r.writes() && len(r.rep.Files) < result.MaxPaths {
+				r.rep.Files = append(r.rep.Files, path)
+			}
+		}
+		r.runs[f.Run] = run
+	}
+	return nil
+}
+
+func (r *restoration) fail(subject string, err error) {
+	if r.rep.Failed++; r.rep.Failed <= maxFailuresShown {
+		r.session.Result.Failed = append(r.session.Result.Failed, planner.Skip{Subject: subject, Reason: err.Error(), Files: 1})
+	}
+}
+
+func (r *restoration) conclude() error {
+	s, rep := r.session, r.rep
+	if r.opts.Run != "" && len(r.runs) == 0 && rep.Failed == 0 {
+		return outcome.Usagef("the trash has no run %q; list its runs with compactor restore %s", r.opts.Run, textfmt.ShellQuote(s.Name()))
+	}
+	for _, name := range slices.Sorted(maps.Keys(r.runs)) {
+		run := r.runs[name]
+		if run.Files > 0 {
+			rep.Runs = append(rep.Runs, run)
+		}
+		if !r.isListing() {
+			rep.Restored, rep.Bytes = rep.Restored+run.Files, rep.Bytes+run.Bytes
+		}
+	}
+
+	status, code := outcome.Done, result.Restored
+	switch {
+	case r.isListing():
+		status, code = outcome.NothingToDo, result.TrashListed
+	case rep.Restored == 0:
+		status = outcome.NothingToDo
+	case r.opts.DryRun:
+		status, code = outcome.Planned, result.RestorePlanned
+	}
+	if rep.Failed > 0 {
+		return s.ConcludeWithError(code, outcome.ErrPartial)
+	}
+	return s.Conclude(status, code)
+}

@@ -1,0 +1,46 @@
+package steptest
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/apache/iceberg-go/table"
+	"github.com/stretchr/testify/require"
+
+	"compactor/internal/gc"
+	"compactor/internal/result"
+	"compactor/internal/step/restore"
+)
+
+// WithGracePeriod returns the options of an orphan removal that uses the trash.
+func WithGracePeriod(period time.Duration) gc.OrphanOptions {
+	return gc.OrphanOptions{OlderThan: gc.MinOrphanAge, DeleteOptions: gc.DeleteOptions{GracePeriod: period}}
+}
+
+// TrashOrphans moves the table's orphans to its trash, which must succeed.
+func (f *Fixture) TrashOrphans() *result.Orphans {
+	f.T.Helper()
+	rep, err := f.RemoveOrphans(WithGracePeriod(gc.DefaultGracePeriod))
+	require.NoError(f.T, err)
+	return rep.Orphans
+}
+
+// TrashFiles returns the sorted paths of the files in the table's trash.
+func (f *Fixture) TrashFiles() []string {
+	f.T.Helper()
+	return slices.DeleteFunc(f.Files(), func(p string) bool { return !strings.Contains(p, "/_compactor/trash/") })
+}
+
+// Restore loads the table and restores files from its trash.
+func (f *Fixture) Restore(o restore.Options) (result.Step, error) {
+	f.T.Helper()
+	return f.Steps.Restore(f.T.Context(), f.Load(), o)
+}
+
+// Restore calls restore.Run.
+func (s *Steps) Restore(ctx context.Context, tbl *table.Table, o restore.Options) (result.Step, error) {
+	rep, err := restore.Run(ctx, s.Config, tbl, o)
+	return explain(tbl, rep, err)
+}
