@@ -175,12 +175,12 @@ func TestExpire_DeleteDenied(t *testing.T) {
 }
 
 // requireOnlyLiveObjects checks that the table's location contains exactly the files reachable from
-// its snapshots, apart from metadata JSON files.
+// its snapshots, apart from metadata JSON files and the trash.
 func (f *fixture) requireOnlyLiveObjects() {
 	f.t.Helper()
 	tbl := f.load()
 	live := f.reachableFiles(tbl, snapshotIDs(tbl)...)
-	require.Equal(f.t, slices.Sorted(maps.Keys(live)), withoutMetadataJSON(f.objects()))
+	require.Equal(f.t, slices.Sorted(maps.Keys(live)), withoutMetadataJSON(f.objectsOutsideTrash()))
 }
 
 func TestExpire_WaitsForRunningCompaction(t *testing.T) {

@@ -88,7 +88,7 @@ func TestMaxDeletes_LimitsOrphanRemoval(t *testing.T) {
 		step := r.orphanStep(t)
 		require.Equal(t, want, step.Orphans.Deleted)
 		objects -= want
-		require.Len(t, f.objects(), objects)
+		require.Len(t, f.objectsOutsideTrash(), objects)
 		if step.Orphans.Left > 0 {
 			require.Contains(t, step.Reason, "left for the next run (--max-deletes 2)")
 		}
@@ -121,7 +121,7 @@ func TestMaxDeletes_SharedByTables(t *testing.T) {
 	count := func() (n int) {
 		for _, ident := range idents {
 			f.ident = ident
-			n += len(f.objects())
+			n += len(f.objectsOutsideTrash())
 		}
 		return n
 	}

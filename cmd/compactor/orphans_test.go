@@ -180,14 +180,15 @@ func TestOrphans_20000Objects(t *testing.T) {
 	f.s3.ResetRequests()
 	r := f.orphans("--max-hold", "0")
 	require.Equal(t, 0, r.code, r.stderr)
+	require.Len(t, f.trash(), len(orphans))
 	require.Equal(t, len(orphans), r.orphanStep(t).Orphans.Deleted)
 	want := slices.DeleteFunc(before, func(p string) bool { _, found := slices.BinarySearch(orphans, p); return found })
-	require.Equal(t, want, f.objects())
+	require.Equal(t, want, f.objectsOutsideTrash())
 
 	deletes := f.s3.Count(func(r testenv.Request) bool {
 		return r.Method == "POST" && r.Query.Has("delete") || r.Method == "DELETE"
 	})
-	require.LessOrEqual(t, deletes, 10, "each request deletes 1,000 objects")
+	require.LessOrEqual(t, deletes, 11, "each request deletes 1,000 objects, and one tests the trash")
 	require.Zero(t, f.commitCount())
 	require.True(t, f.isClaimFree())
 	require.Equal(t, "nothing-to-do", f.orphans().orphanStep(t).Status)

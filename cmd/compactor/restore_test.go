@@ -42,15 +42,12 @@ func TestRestore_TrashPurgeAndRestore(t *testing.T) {
 				r := f.runOnTable(command, flags...)
 				require.Zero(t, r.code, r.stdout+r.stderr)
 			}
-			trash := func() []string {
-				return slices.DeleteFunc(f.objects(), func(p string) bool { return !strings.Contains(p, "/_compactor/trash/") })
-			}
 
 			run("orphans", "--older-than", "0s", "--"+riskFlag)
 			run("restore")
 			require.NotContains(t, f.objects(), orphan)
-			require.Len(t, trash(), 1)
-			require.True(t, strings.HasSuffix(trash()[0], c.suffix), trash())
+			require.Len(t, f.trash(), 1)
+			require.True(t, strings.HasSuffix(f.trash()[0], c.suffix), f.trash())
 
 			run("restore", "--all-runs")
 			content, err := f.directCatalog.Store().FS(t.Context(), nil).ReadFile(orphan)
@@ -58,7 +55,7 @@ func TestRestore_TrashPurgeAndRestore(t *testing.T) {
 			require.Equal(t, "content", string(content))
 
 			run("orphans", "--grace-period", "0")
-			require.Empty(t, trash())
+			require.Empty(t, f.trash())
 			require.Contains(t, f.objects(), orphan)
 		})
 	}
@@ -74,4 +71,16 @@ func newVersionedFixture(t *testing.T) *fixture {
 	})
 	require.NoError(t, err)
 	return f
+}
+
+func isInTrash(path string) bool { return strings.Contains(path, "/_compactor/trash/") }
+
+func (f *fixture) trash() []string {
+	f.t.Helper()
+	return slices.DeleteFunc(f.objects(), func(p string) bool { return !isInTrash(p) })
+}
+
+func (f *fixture) objectsOutsideTrash() []string {
+	f.t.Helper()
+	return slices.DeleteFunc(f.objects(), isInTrash)
 }

@@ -246,7 +246,7 @@ func (s *Orphans) confirmOwnership(ctx context.Context, tbl *table.Table, files 
 		}
 	}
 	hasOldMetadata := slices.ContainsFunc(versions, func(c candidate) bool { return c.oldEnough })
-	if s.orphans.count == 0 && !hasOldMetadata {
+	if s.orphans.count == 0 && !hasOldMetadata && !l.hasTrash {
 		return nil
 	}
 

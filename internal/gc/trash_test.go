@@ -53,6 +53,17 @@ func TestTrash_PurgesOnlyAfterGracePeriod(t *testing.T) {
 	f.RequireDeleted(before, append(recent, due)...)
 }
 
+func TestTrash_IsNotPurgedWithoutOwnership(t *testing.T) {
+	t.Parallel()
+	f := steptest.New(t, steptest.Options{})
+	f.WriteOrphan(f.CreateWithFiles(2).Location(), "_delta_log/00000000000000000000.json", 0)
+	due := writeTrashed(f, "data/a.parquet", steptest.TenDays, steptest.TenDays)
+
+	_, err := f.RemoveOrphans(steptest.WithGracePeriod(time.Hour))
+	require.ErrorIs(t, err, outcome.ErrSkipped)
+	require.FileExists(t, due)
+}
+
 func TestTrash_KeepsFileThatTheTableNeeds(t *testing.T) {
 	t.Parallel()
 	f := steptest.New(t, steptest.Options{})

@@ -54,7 +54,8 @@ func TestDeletes_PositionDeleteScope(t *testing.T) {
 	}
 }
 
-// A deletion vector supersedes position delete files. Two vectors for one data file are an error.
+// A deletion vector supersedes position delete files. Two vectors for one data file are an error, and so
+// is one that is older than its data file.
 func TestDeletes_DeletionVectors(t *testing.T) {
 	tbl := newTestTable(t, *iceberg.UnpartitionedSpec, nil)
 	data := dataEntry(t, tbl, "f", 1, 5)
@@ -77,4 +78,9 @@ func TestDeletes_DeletionVectors(t *testing.T) {
 	require.NoError(t, err)
 	_, err = set.Deletes.ForFile(data)
 	require.ErrorContains(t, err, "two deletion vectors")
+
+	set, err = New(tbl.Metadata(), []*Entry{vector(4), data})
+	require.NoError(t, err)
+	_, err = set.Deletes.ForFile(data)
+	require.ErrorContains(t, err, "lower sequence number")
 }
