@@ -147,7 +147,7 @@ func (s *session) checkIntegrity(ctx context.Context, ident table.Identifier, o 
 		return check.Unloadable(ctx, s.catalog, ident, err)
 	}
 
-	o.CanRepoint = s.catalog.CanRepoint()
+	o.CanRepoint = s.catalog.IsMetastore()
 	rep, err := check.Table(ctx, tbl, o)
 	if errors.Is(err, check.ErrUnknownRef) {
 		err = outcome.Usagef("--branch %v", err)

@@ -46,9 +46,9 @@ func parseExpire(c *cli.Context) (stepFunc, error) {
 		}
 	}
 
-	locations, err := config.ParseLocations(strings.Join(c.StringSlice("location"), ","))
+	locations, err := locationsFlag(c)
 	if err != nil {
-		return nil, outcome.Usagef("--location: %w", err)
+		return nil, err
 	}
 	cutoff, err := cutoffFlag(c, time.Now())
 	if err != nil {
@@ -72,6 +72,14 @@ func parseExpire(c *cli.Context) (stepFunc, error) {
 		}
 		return rep, err
 	}, nil
+}
+
+func locationsFlag(c *cli.Context) ([]string, error) {
+	locations, err := config.ParseLocations(strings.Join(c.StringSlice("location"), ","))
+	if err != nil {
+		return nil, outcome.Usagef("--location: %w", err)
+	}
+	return locations, nil
 }
 
 func streamMaxAge(p config.Expire) time.Duration { return periodOption(p.StreamMaxAge) }

@@ -31,7 +31,7 @@ func repairCommand(env environment) *cli.Command {
 			&cli.BoolFlag{Name: "drop-missing-delete-files", Category: drops, Usage: "remove missing delete files; deleted rows return"},
 			&cli.BoolFlag{Name: "drop-missing-manifests", Category: drops, Usage: "remove missing manifests; their rows are lost"},
 			&cli.BoolFlag{Name: "drop-duplicate-files", Category: drops, Usage: "keep one entry of each file that is listed twice"},
-			&cli.BoolFlag{Name: "ignore-versions", Category: drops, Usage: "proceed even if the bucket has earlier versions of files"},
+			&cli.BoolFlag{Name: "ignore-versions", Category: drops, Usage: "proceed even if broken files could be restored"},
 			&cli.StringFlag{
 				Name: "max-missing-ratio", Category: drops, DefaultText: "0.1, or 0.5 up to 10 files",
 				Usage: "stop if more than this `RATIO` of the data files are missing",
@@ -106,7 +106,7 @@ func parseRepair(c *cli.Context) (stepFunc, error) {
 
 // checkRepairFlags rejects the flags that a rollback or a repointing would ignore.
 func checkRepairFlags(c *cli.Context) error {
-	drops := []string{"drop-missing-files", "drop-missing-delete-files", "drop-missing-manifests", "drop-duplicate-files", "ignore-versions", "max-missing-ratio"}
+	drops := []string{"drop-missing-files", "drop-missing-delete-files", "drop-missing-manifests", "drop-duplicate-files", "max-missing-ratio"}
 	for flag, others := range map[string][]string{"rollback-to": drops, "repoint-to": append(drops, "rollback-to", "branch", "expire-broken")} {
 		if i := slices.IndexFunc(others, c.IsSet); c.IsSet(flag) && i >= 0 {
 			return outcome.Usagef("--%s cannot be combined with --%s", flag, others[i])

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"net/http"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -285,13 +286,44 @@ func TestRepair_RESTCatalog(t *testing.T) {
 	rolledBack := f.runOnTable("repair", "--rollback-to", fmt.Sprint(*history.Head(first)))
 	require.Zero(t, rolledBack.code, rolledBack.stdout)
 	require.Equal(t, rows, tabletest.Rows(t, f.load()))
-	require.Contains(t, f.runOnTable("repair", "--repoint-to", first.MetadataLocation()).stdout, "cannot replace a table's metadata location atomically")
+	require.Contains(t, f.runOnTable("repair", "--repoint-to", first.MetadataLocation()).stdout, "of a working table atomically")
 
 	victim := checktest.Open(t, f.load())
-	defer victim.Restore()
 	previous := history.MetadataLog(f.load().Metadata())
 	victim.Remove(f.load().MetadataLocation())
 	checked := f.runOnTable("check")
 	require.Equal(t, 6, checked.code, checked.stdout)
-	require.Contains(t, checked.stdout, "the newest usable version is "+previous[len(previous)-1])
+	require.Contains(t, checked.stdout, "--repoint-to "+previous[len(previous)-1])
+
+	f.catalog.Handle(testenv.Rule{
+		Match: func(r *http.Request) bool { return strings.HasSuffix(r.URL.Path, "/register") }, Times: 1,
+		Action: testenv.RespondWithoutForward(http.StatusForbidden, `{"error": {"code": 403, "message": "denied"}}`),
+	})
+	require.Equal(t, 1, f.runOnTable("repair", "--repoint-to", previous[len(previous)-1]).code)
+	require.Equal(t, 6, f.runOnTable("check").code, "a table that could not be registered is not dropped")
+
+	repointed := f.runOnTable("repair", "--repoint-to", previous[len(previous)-1])
+	require.Zero(t, repointed.code, repointed.stdout)
+	require.Len(t, tabletest.Rows(t, f.load()), len(rows)+1)
+	require.Zero(t, f.runOnTable("run").code)
+}
+
+func TestRepair_KeepsCommitsWhileFilesCanBeRestored(t *testing.T) {
+	t.Parallel()
+	f := newVersionedFixture(t)
+	first := tabletest.AppendFilesInOneCommit(t, f.create(), 1, 2)
+	last := tabletest.Append(t, first, tabletest.SequentialRows(10, 1))
+	victim := checktest.Open(t, last)
+
+	for _, c := range []struct{ lost, flag, target string }{
+		{last.CurrentSnapshot().ManifestList, "--rollback-to", fmt.Sprint(*history.Head(first))},
+		{last.MetadataLocation(), "--repoint-to", first.MetadataLocation()},
+	} {
+		victim.Remove(c.lost)
+		refused := f.runOnTable("repair", c.flag, c.target)
+		require.Equal(t, 6, refused.code, refused.stdout)
+		require.Contains(t, refused.stdout, "copy-object")
+		forced := f.runOnTable("repair", c.flag, c.target, "--ignore-versions", "--dry-run")
+		require.Zero(t, forced.code, forced.stdout)
+	}
 }

@@ -3,11 +3,9 @@ package main
 import (
 	"context"
 	"slices"
-	"strings"
 
 	"github.com/urfave/cli/v2"
 
-	"compactor/internal/config"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
 	"compactor/internal/runner"
@@ -38,9 +36,9 @@ func parseRestore(c *cli.Context) (stepFunc, error) {
 	case hasRun && o.AllRuns:
 		return nil, outcome.Usagef("--run cannot be combined with --all-runs")
 	}
-	locations, err := config.ParseLocations(strings.Join(c.StringSlice("location"), ","))
+	locations, err := locationsFlag(c)
 	if err != nil {
-		return nil, outcome.Usagef("--location: %w", err)
+		return nil, err
 	}
 
 	return func(ctx context.Context, tgt target) (result.Step, error) {

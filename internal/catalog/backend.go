@@ -46,8 +46,8 @@ type InvalidSetting struct{ Key, Problem string }
 // concurrent use. A catalog that stores only a pointer to each table's metadata file gets most of
 // these methods by embedding metastore.Tables.
 //
-// A Backend may also implement Hinter, Timeouter, Signer, WritableChecker, AtomicityChecker,
-// Repointer and ServerDescriber.
+// A Backend may also implement Hinter, Timeouter, Signer, WritableChecker, AtomicityChecker and
+// ServerDescriber.
 type Backend interface {
 	// Connect is called once, first. storage serves the catalog's tables and has the AWS configuration.
 	Connect(ctx context.Context, storage *store.Store) error
@@ -74,6 +74,11 @@ type Backend interface {
 	CommitTable(ctx context.Context, a *Attempt, reqs []table.Requirement, updates []table.Update) (table.Metadata, string, error)
 	// Classify returns the outcome of a failed commit: Unknown, unless the error proves another.
 	Classify(e *CommitError) Outcome
+
+	// These implement the methods of Catalog. Repoint records its request in a.
+	MetadataLocation(ctx context.Context, ident table.Identifier) (string, error)
+	Files(ctx context.Context, location string) *store.FS
+	Repoint(ctx context.Context, a *Attempt, from string, target *table.Table) error
 }
 
 // Hinter is a Backend that has advice for its own errors.

@@ -13,44 +13,25 @@ import (
 	"compactor/internal/tablename"
 )
 
-// Repointer is a Backend that can swap a table's metadata location without reading the current file.
-type Repointer interface {
-	// MetadataLocation returns the file that the table's entry points to.
-	MetadataLocation(ctx context.Context, ident table.Identifier) (string, error)
-	// Files returns the storage of a table whose entry points to location.
-	Files(ctx context.Context, location string) *store.FS
-	// Repoint implements Catalog.Repoint, and records the request in a.
-	Repoint(ctx context.Context, a *Attempt, from string, target *table.Table) error
-}
-
-// The REST protocol can only register a table again. That overwrites concurrent commits, and dropping
-// the entry first makes some servers purge the files.
-var errCannotRepoint = fmt.Errorf("a REST catalog cannot replace a table's metadata location atomically; if it is backed by a SQL, Glue "+
-	"or Hive catalog, configure that catalog instead; otherwise stop the writers, remove the entry without purging files, "+
+// ErrLoadsThroughServer means that a table cannot be repointed, because the commit of a concurrent writer
+// could be overwritten.
+var ErrLoadsThroughServer = fmt.Errorf("a REST catalog cannot replace the metadata location of a working table atomically; if it is backed "+
+	"by a SQL, Glue or Hive catalog, configure that catalog instead; otherwise stop the writers, remove the entry without purging files, "+
 	"and register the metadata file: %w", outcome.ErrSkipped)
 
-// CanRepoint reports whether MetadataLocation, Files, LoadVersion and Repoint are supported.
-func (c *Catalog) CanRepoint() bool {
-	_, ok := c.backend.(Repointer)
-	return ok
+// MovedError returns the conflict of a Repoint whose entry no longer points to from.
+func MovedError(from string) error {
+	return fmt.Errorf("%w: the metadata location is no longer %s", table.ErrCommitFailed, from)
 }
 
-// MetadataLocation returns the file that a table's entry points to, without reading that file.
+// MetadataLocation returns the file that a table's entry points to, even if that file is lost.
 func (c *Catalog) MetadataLocation(ctx context.Context, ident table.Identifier) (string, error) {
-	backend, ok := c.backend.(Repointer)
-	if !ok {
-		return "", errCannotRepoint
-	}
-	return backend.MetadataLocation(c.Context(ctx), ident)
+	return c.backend.MetadataLocation(c.Context(ctx), ident)
 }
 
-// Files returns the storage of a table whose entry points to location. It uses only the operator's
-// credentials, because a catalog vends none for a table that does not load.
+// Files returns the storage of a table whose entry points to location, without loading the table.
 func (c *Catalog) Files(ctx context.Context, location string) *store.FS {
-	if backend, ok := c.backend.(Repointer); ok {
-		return backend.Files(ctx, location)
-	}
-	return c.store.FS(ctx, nil).WithoutLocalFiles()
+	return c.backend.Files(ctx, location)
 }
 
 // LoadVersion returns a table as it would be if its entry pointed to the metadata file at location.
@@ -67,14 +48,11 @@ func (c *Catalog) LoadVersion(ctx context.Context, ident table.Identifier, locat
 }
 
 // Repoint points a table's entry at target, a result of LoadVersion, if the entry still points to from.
-// It sends one request. Classify returns the outcome of its error.
+// A REST catalog returns ErrLoadsThroughServer unless it fails to load the table. No request is repeated.
+// Classify returns the outcome of the error.
 func (c *Catalog) Repoint(ctx context.Context, from string, target *table.Table) error {
 	a := &Attempt{Ident: target.Identifier()}
-	backend, ok := c.backend.(Repointer)
-	if !ok {
-		return &CommitError{Ident: a.Ident, Outcome: Rejected, Err: errCannotRepoint}
-	}
-	if err := backend.Repoint(c.Context(ctx), a, from, target); err != nil {
+	if err := c.backend.Repoint(c.Context(ctx), a, from, target); err != nil {
 		return c.commitError(a, err)
 	}
 	return nil

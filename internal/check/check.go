@@ -47,7 +47,7 @@ type Options struct {
 	ReadData     float64 // fraction of the files to read, chosen at random; 1 reads all
 	FindIntact   bool    // search the ancestors of each broken ref for an intact snapshot
 	Memory       int64   // bytes; 0 means 1 GiB
-	CanRepoint   bool    // the catalog supports catalog.Catalog.Repoint, so fixes may recommend it
+	CanRepoint   bool    // the catalog can repoint a table that loads, so fixes may recommend it
 
 	// ForRepair also checks the statistics of all snapshots, because planners fall back to older ones.
 	// It also reads the files of manifests with a wrong row count, because an entry may be at fault.

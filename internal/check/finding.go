@@ -109,7 +109,12 @@ func compareFindings(a, b Finding) int {
 
 // fix tells the operator what to do about a finding.
 func (r *Report) fix(f Finding) string {
-	const restore = "restore the file from a backup, the trash or an earlier object version"
+	const restoreByHand = "restore the file from a backup, the trash (compactor restore) or an earlier object version"
+	restore := "restore the file from a backup or an earlier object version"
+	if f.Kind == Missing && f.FileType != MetadataFile {
+		restore = "restore the file (every repair first looks in the trash and among the bucket's object versions)"
+	}
+
 	switch {
 	case f.Kind == Unchecked:
 		return "resolve the cause and check again; compactor doctor " + textfmt.ShellQuote(r.Table) + " tests access to the table"
@@ -140,7 +145,7 @@ func (r *Report) fix(f Finding) string {
 			discard = "drop any tags of the affected snapshots and expire them: compactor repair " + textfmt.ShellQuote(r.Table) + expireBroken
 		}
 		if f.Kind == Missing || f.Kind == Corrupt {
-			return restore + ", or " + discard
+			return restoreByHand + ", or " + discard
 		}
 		return discard
 	}
@@ -243,13 +248,7 @@ func (r *Report) repoint(file string) string {
 	if r.canRepoint {
 		return "run compactor repair " + textfmt.ShellQuote(r.Table) + " --repoint-to " + textfmt.ShellQuote(file)
 	}
-	return "stop the writers, remove the entry without purging files, " +
-		fmt.Sprintf("and run in Spark: CALL system.register_table(%s, %s)", sqlQuote(sparkName(r.Table)), sqlQuote(file))
-}
-
-// sqlQuote returns a string literal of Spark SQL.
-func sqlQuote(s string) string {
-	return "'" + strings.NewReplacer(`\`, `\\`, "'", `\'`).Replace(s) + "'"
+	return "stop the writers, remove the entry without purging files, and register " + file + " with any Iceberg client"
 }
 
 // IsFlink reports whether Flink committed the snapshot. At is then set.

@@ -11,8 +11,3 @@ func TestFix_CorruptStatisticsNeedReadData(t *testing.T) {
 	assert.Contains(t, r.fix(Finding{Kind: Corrupt, FileType: StatisticsFile}), "compactor repair ns.t --read-data")
 	assert.NotContains(t, r.fix(Finding{Kind: Missing, FileType: StatisticsFile}), "--read-data")
 }
-
-func TestFix_QuotesSQLNames(t *testing.T) {
-	r := Report{Table: `a.my-db."t.1"`}
-	assert.Contains(t, r.fix(Finding{Kind: StalePointer, File: "f"}), "register_table('a.`my-db`.`t.1`', 'f')")
-}

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io/fs"
 	"path"
-	"regexp"
 	"slices"
 	"time"
 
@@ -21,17 +20,11 @@ import (
 	"compactor/internal/tablename"
 )
 
-// metadataFileInError finds the location in the error of a REST server, which does not otherwise reveal it.
-var metadataFileInError = regexp.MustCompile(`\w+://[^\s"']+\.metadata\.json(?:\.gz)?`)
-
 // Unloadable checks a table that the catalog failed to load with loadErr. It returns a report if the
 // store confirms that the current metadata file is missing or corrupt, and otherwise loadErr.
 func Unloadable(ctx context.Context, cat *catalog.Catalog, ident table.Identifier, loadErr error) (Report, error) {
-	location := metadataFileInError.FindString(loadErr.Error())
-	if cat.CanRepoint() {
-		location, _ = cat.MetadataLocation(ctx, ident) // loadErr has the same cause.
-	}
-	if location == "" {
+	location, err := cat.MetadataLocation(ctx, ident)
+	if err != nil {
 		return Report{}, loadErr
 	}
 	files := cat.Files(ctx, location)
@@ -40,8 +33,8 @@ func Unloadable(ctx context.Context, cat *catalog.Catalog, ident table.Identifie
 		return Report{}, loadErr
 	}
 
-	rep := Report{Table: tablename.String(ident), MetadataLocation: location, Status: Broken, Refs: []Ref{}, canRepoint: cat.CanRepoint()}
-	f.Fix = "check the storage endpoint, or restore the file from a backup or an earlier object version"
+	rep := Report{Table: tablename.String(ident), MetadataLocation: location, Status: Broken, Refs: []Ref{}, canRepoint: true}
+	f.Fix = rep.fix(*f)
 	switch earlier, meta, err := findEarlierVersion(ctx, files, location); {
 	case err != nil:
 		f.Message += "; no earlier version can be named: " + err.Error()

@@ -2,7 +2,9 @@ package engine
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -22,10 +24,20 @@ import (
 // withCopyingStore returns tbl backed by a store that supports server-side range copies.
 func withCopyingStore(t *testing.T, tbl *table.Table) *table.Table {
 	t.Helper()
-	s, err := store.New(store.Options{})
+	s, err := store.New(store.Options{Wrap: func(b store.Backend) store.Backend { return copiesOnlyURIs{b} }})
 	require.NoError(t, err)
 	return table.New(tbl.Identifier(), tbl.Metadata(), tbl.MetadataLocation(),
 		func(ctx context.Context) (iceio.IO, error) { return s.FS(ctx, nil), nil }, nil)
+}
+
+// copiesOnlyURIs treats a path without a scheme like a file in another store.
+type copiesOnlyURIs struct{ store.Backend }
+
+func (b copiesOnlyURIs) CanCopy(ctx context.Context, from, to string) error {
+	if !strings.Contains(from, "://") {
+		return errors.ErrUnsupported
+	}
+	return b.Backend.CanCopy(ctx, from, to)
 }
 
 func promoteColumn(path string, to iceberg.Type) func(u *table.UpdateSchema) {

@@ -117,6 +117,7 @@ func (s *Sweep) batches(ctx context.Context) iter.Seq2[batch, error] {
 // forEachBatch passes visit the files of each batch that the table owns, and counts them in files as
 // planned and left. It lists up to maxOutside of the other files.
 func (s *Sweep) forEachBatch(ctx context.Context, files *result.FileSweep, maxOutside int, visit func(batch)) error {
+	files.Trash.IsUsed = s.opts.GracePeriod > 0
 	counters := map[stage]*int{
 		stageContent: &files.ContentFiles, stageManifests: &files.Manifests, stageStatistics: &files.Statistics, stageManifestLists: &files.ManifestLists,
 	}

@@ -33,7 +33,6 @@ func (s *Sweep) Execute(ctx context.Context, files *result.FileSweep) error {
 	}
 
 	d := &deletion{sweep: s, files: files, trash: NewTrash(s.storage, s.current, s.opts.Locations)}
-	files.Trash.IsUsed = s.opts.GracePeriod > 0
 	complete, passComplete := true, true
 	err := s.forEachBatch(ctx, files, maxFailuresShown, func(b batch) {
 		switch b.stage {

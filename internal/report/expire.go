@@ -29,7 +29,7 @@ func expireReason(s result.Step) string {
 		if files.LeftCode == result.LeftOnRequest {
 			return reason
 		}
-		return reason + " and delete " + textfmt.Count(files.Planned, "file") + deleteLimitClause(s, files.Planned) + outsideClause(files)
+		return reason + " and " + plannedDisposal(files.Trash, textfmt.Count(files.Planned, "file")) + deleteLimitClause(s, files.Planned) + outsideClause(files)
 	case result.DeleteLimitReached:
 		return fmt.Sprintf("the run has reached its delete limit (--max-deletes %d)", s.Limits.Deletes)
 	case result.OnlyMetadataExpired:

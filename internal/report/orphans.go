@@ -25,11 +25,8 @@ func orphansReason(s result.Step, err error) string {
 	case result.NoOrphans:
 		return "no orphans found (" + textfmt.Count(r.Listed, "file") + " checked)" + orphanNotes(r)
 	case result.OrphansPlanned:
-		action := "would delete %s among %s"
-		if r.Trash.IsUsed {
-			action = "would move %s among %s to the trash"
-		}
-		return fmt.Sprintf(action, textfmt.Count(r.Found, "orphan"), textfmt.Count(r.Listed, "file")) + deleteLimitClause(s, r.Found) + orphanNotes(r)
+		files := textfmt.Count(r.Found, "orphan") + " among " + textfmt.Count(r.Listed, "file")
+		return "would " + plannedDisposal(r.Trash, files) + deleteLimitClause(s, r.Found) + orphanNotes(r)
 	case result.OrphansDeleted:
 		return orphansDeletedReason(s, err)
 	default:

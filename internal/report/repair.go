@@ -79,6 +79,8 @@ func repairReason(p *result.Repair) string {
 
 	reason := verb("fixed", "fix") + textfmt.Count(len(p.Fixes), "problem")
 	switch {
+	case p.Obstacle != "" && len(p.Fixes) > 0:
+		return verb("restored", "restore") + textfmt.Count(len(p.Fixes), "file") + ", and nothing else: " + p.Obstacle
 	case p.Obstacle != "":
 		return "nothing was changed: " + p.Obstacle
 	case p.RolledBackTo != nil:

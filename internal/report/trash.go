@@ -16,6 +16,14 @@ func disposal(t result.Trash) string {
 	return "deleted"
 }
 
+// plannedDisposal says what a dry run would do with dead files.
+func plannedDisposal(t result.Trash, files string) string {
+	if t.IsUsed {
+		return "move " + files + " to the trash"
+	}
+	return "delete " + files
+}
+
 // trashNotes returns the clauses about the files whose grace period has ended.
 func trashNotes(t result.Trash, dryRun bool) string {
 	purged := "; %s deleted from the trash"

@@ -20,7 +20,7 @@ type RepairOptions struct {
 	DropMissingDeleteFiles bool // remove missing delete files, which brings deleted rows back
 	DropMissingManifests   bool // remove missing manifests, which loses the rows of their files
 	DropDuplicateFiles     bool // keep one entry of each file that is listed several times
-	IgnoreVersions         bool // remove missing files and accept overwritten ones even if they can be restored
+	IgnoreVersions         bool // give up rows or commits, and accept overwritten files, even if files can be restored
 	// MaxMissingRatio is the fraction of missing data files above which the repair stops instead of
 	// removing files. Zero means a tenth, or half if at most 10 files are missing.
 	MaxMissingRatio float64
@@ -67,9 +67,10 @@ func (m *Maintainer) Repair(ctx context.Context, tbl *table.Table, o RepairOptio
 	return explain(tbl, rep, err)
 }
 
-// Repoint points a table's catalog entry at target, with one compare-and-swap under the claim. The
+// Repoint points a table's catalog entry at target, with one compare-and-swap under the claim. In a REST
+// catalog, the table must fail to load, and is dropped without purging and registered again. The
 // current metadata file may be missing or corrupt. target must have no successor in storage. Only
-// ReadData, DryRun and Progress of o apply. The errors are those of Repair.
+// IgnoreVersions, ReadData, DryRun and Progress of o apply. The errors are those of Repair.
 func (m *Maintainer) Repoint(ctx context.Context, cat Repointer, target *table.Table, o RepairOptions) (Result, error) {
 	rep, err := repair.Repoint(ctx, m.commitConfig(), cat, target, m.repairOptions(o))
 	return explain(target, rep, err)

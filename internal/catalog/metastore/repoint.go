@@ -2,7 +2,6 @@ package metastore
 
 import (
 	"context"
-	"fmt"
 	"maps"
 
 	"github.com/apache/iceberg-go/table"
@@ -10,8 +9,6 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/store"
 )
-
-var _ catalog.Repointer = (*Tables)(nil)
 
 // MetadataLocation returns the file that a table's entry points to.
 func (t *Tables) MetadataLocation(ctx context.Context, ident table.Identifier) (string, error) {
@@ -35,7 +32,7 @@ func (t *Tables) Repoint(ctx context.Context, a *catalog.Attempt, from string, t
 		return err
 	}
 	if pointer.Location != from {
-		return fmt.Errorf("%w: the metadata location is no longer %s", table.ErrCommitFailed, from)
+		return catalog.MovedError(from)
 	}
 	return pointer.Swap(ctx, a, target.MetadataLocation(), target.Metadata())
 }

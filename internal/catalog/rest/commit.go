@@ -2,6 +2,7 @@ package rest
 
 import (
 	"context"
+	"errors"
 	"net/http"
 
 	"github.com/apache/iceberg-go/table"
@@ -54,6 +55,9 @@ func (b *backend) Classify(e *catalog.CommitError) catalog.Outcome {
 	case http.StatusConflict:
 		return catalog.Conflict
 	case 0:
+		if !e.Sent && errors.Is(e.Err, table.ErrCommitFailed) {
+			return catalog.Conflict
+		}
 		if !e.Sent {
 			return catalog.Rejected
 		}

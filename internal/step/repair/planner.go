@@ -20,7 +20,7 @@ type Drops struct {
 	DropMissingManifests   bool // remove missing manifests, which loses the rows of their files
 	DropDuplicateFiles     bool // keep one entry of each file that is listed several times
 	PutInputsBack          bool // undo the compactions that wrote missing files; BrokenSnapshots must then expire
-	IgnoreVersions         bool // remove missing files and accept overwritten ones even if they can be restored
+	IgnoreVersions         bool // give up rows or commits, and accept overwritten files, even if files can be restored
 	// MaxMissingRatio is the fraction of missing data files above which the repair stops instead of
 	// removing files. 0 means a tenth, or half if at most 10 files are missing.
 	MaxMissingRatio float64

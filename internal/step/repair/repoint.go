@@ -6,6 +6,7 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/catalog"
 	"compactor/internal/check"
 	"compactor/internal/commit"
 	"compactor/internal/iceberg/metadatafile"
@@ -15,7 +16,8 @@ import (
 )
 
 // Repoint points the catalog entry of a table at target, which comes from catalog.LoadVersion. The
-// current metadata file may be missing or corrupt. No file is written or deleted. o.Drops does not apply.
+// current metadata file may be missing or corrupt. No file is written or deleted. Of o.Drops, only
+// IgnoreVersions applies.
 func Repoint(ctx context.Context, cfg commit.Config, cat commit.Repointer, target *table.Table, o Options) (result.Step, error) {
 	s := commit.Begin(cfg, result.StepRepair, target)
 	report, err := repoint(ctx, s, cat, target, o)
@@ -34,7 +36,7 @@ func repoint(ctx context.Context, s *commit.Session, cat commit.Repointer, targe
 		return report, err
 	}
 	checkOptions := o.checkOptions(func(context.Context) (*table.Table, error) { return target, nil })
-	checkOptions.FindIntact, checkOptions.CanRepoint = true, true
+	checkOptions.FindIntact = true
 	checked, err := check.Table(ctx, target, checkOptions)
 	if err != nil {
 		return report, fmt.Errorf("check %s: %w", target.MetadataLocation(), err)
@@ -45,8 +47,24 @@ func repoint(ctx context.Context, s *commit.Session, cat commit.Repointer, targe
 	if from == target.MetadataLocation() {
 		return report, nil
 	}
+
+	files, err := tableio.Open(ctx, target)
+	if err != nil {
+		return report, err
+	}
+	lost, err := check.MetadataIsLost(files, from)
+	if err != nil {
+		return report, err
+	}
 	report.RepointedFrom, report.RepointedTo = from, target.MetadataLocation()
-	if err := compareVersions(ctx, s, target, &report); err != nil {
+	if lost == nil {
+		err = compareVersions(ctx, s, target, &report)
+	} else if p := newPlanner(ctx, files, target, []check.Finding{*lost}, o.Drops); p.checkGivingUp() != "" {
+		return p.Unchanged(p.checkGivingUp()).Repair, nil
+	} else {
+		err = describeLoss(s, target, lost, &report)
+	}
+	if err != nil {
 		return report, err
 	}
 
@@ -56,23 +74,26 @@ func repoint(ctx context.Context, s *commit.Session, cat commit.Repointer, targe
 	return report, s.Repoint(ctx, cat, from, target)
 }
 
-// compareVersions confirms that target is a version of the same table, and reports the commits that it lacks.
-func compareVersions(ctx context.Context, s *commit.Session, target *table.Table, report *result.Repair) error {
-	files, err := tableio.Open(ctx, target)
-	if err != nil {
-		return err
-	}
-	switch lost, err := check.MetadataIsLost(files, report.RepointedFrom); {
-	case err != nil:
-		return err
-	case lost != nil && !check.InSameDirectory(report.RepointedFrom, report.RepointedTo):
-		return fmt.Errorf("%s is not in the directory of %s, so it may belong to another table: %w", report.RepointedTo, report.RepointedFrom, outcome.ErrSkipped)
-	case lost != nil:
-		report.Notes = append(report.Notes, fmt.Sprintf("gives up every commit after %s (version %d) up to version %d; their snapshots are unknown, because %s is %s",
-			check.UpdatedAt(target.Metadata()), metadatafile.Version(report.RepointedTo), metadatafile.Version(report.RepointedFrom), report.RepointedFrom, lost.Kind))
-		return nil
+// describeLoss confirms that target is next to the lost metadata file, and reports what is given up.
+func describeLoss(s *commit.Session, target *table.Table, lost *check.Finding, report *result.Repair) error {
+	from, to := lost.File, target.MetadataLocation()
+	if !check.InSameDirectory(from, to) {
+		return fmt.Errorf("%s is not in the directory of %s, so it may belong to another table: %w", to, from, outcome.ErrSkipped)
 	}
 
+	report.Notes = append(report.Notes, fmt.Sprintf("gives up every commit after %s (version %d) up to version %d; their snapshots are unknown, because %s is %s",
+		check.UpdatedAt(target.Metadata()), metadatafile.Version(to), metadatafile.Version(from), from, lost.Kind))
+	if !s.Config().Catalog.IsMetastore() {
+		report.Notes = append(report.Notes, "the table is dropped without purging and registered again, so grants on it may have to be renewed")
+	}
+	return nil
+}
+
+// compareVersions confirms that target is a version of the same table, and reports the commits that it lacks.
+func compareVersions(ctx context.Context, s *commit.Session, target *table.Table, report *result.Repair) error {
+	if !s.Config().Catalog.IsMetastore() {
+		return catalog.ErrLoadsThroughServer
+	}
 	current, err := s.ReloadMain(ctx) // It rejects a table with another UUID.
 	if err != nil {
 		return fmt.Errorf("compare %s with the current version: %w", report.RepointedTo, err)

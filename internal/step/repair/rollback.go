@@ -17,7 +17,7 @@ import (
 )
 
 // RollBack moves the branch that tbl presents to one of its ancestors. The later snapshots stay in the
-// table, and no file is written or deleted. o.Drops does not apply.
+// table, and no file is written or deleted. Of o.Drops, only IgnoreVersions applies.
 func RollBack(ctx context.Context, cfg commit.Config, tbl *table.Table, snapshotID int64, o Options) (result.Step, error) {
 	s := commit.Begin(cfg, result.StepRepair, tbl)
 	r := &rollback{target: snapshotID}
@@ -51,6 +51,17 @@ func (r *rollback) run(ctx context.Context, s *commit.Session, tbl *table.Table,
 		return nil
 	}
 	r.report.Fixes, r.report.Remaining = unchanged.Fixes, unchanged.Remaining
+
+	if !o.Drops.IgnoreVersions {
+		head, _, err := examine(ctx, s, tbl, Options{Memory: o.Memory, Progress: o.Progress})
+		if err != nil {
+			return err
+		}
+		if obstacle := head.checkGivingUp(); obstacle != "" {
+			r.report = head.Unchanged(obstacle).Repair
+			return nil
+		}
+	}
 	if err := s.CheckWritable(ctx, tbl); err != nil || o.DryRun {
 		return err
 	}

@@ -74,7 +74,7 @@ func (p *plan) checkDrops() string {
 	case recoverable && !o.IgnoreVersions:
 		return "the trash or the bucket has earlier versions of missing files; restore them, or drop the files anyway with --ignore-versions"
 	case versions.failed && !o.IgnoreVersions:
-		return "the search for earlier versions of missing files failed; try again, or use --ignore-versions"
+		return searchFailed
 	case incomplete && limit < 1:
 		return "the check was incomplete, so the number of missing files is unknown; resolve the cause, or use --max-missing-ratio 1"
 	case unmounted != "" && limit < 1:

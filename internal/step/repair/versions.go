@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"slices"
 	"sync"
 
 	"github.com/apache/iceberg-go/table"
@@ -102,11 +103,28 @@ func (p *plan) checkCorrections() string {
 		case versions.byPath[f.File] != nil:
 			return "files that contradict their entries may have been overwritten; restore their earlier versions, or accept their rows with --ignore-versions"
 		case versions.failed:
-			return "the search for earlier versions of files failed; try again, or use --ignore-versions"
+			return searchFailed
 		}
 	}
 	return ""
 }
+
+// checkGivingUp returns the reason why commits must not be given up to get rid of the findings, or "".
+func (p *planner) checkGivingUp() string {
+	canRestore := func(f check.Finding) bool { return f.Severity == check.Error && p.versions.byPath[f.File] != nil }
+	switch {
+	case p.opts.IgnoreVersions:
+		return ""
+	case slices.ContainsFunc(p.findings, canRestore):
+		return "the trash or the bucket has earlier versions of broken files; restore them, or give up the commits anyway with --ignore-versions"
+	case p.versions.failed:
+		return searchFailed
+	default:
+		return ""
+	}
+}
+
+const searchFailed = "the search for earlier versions of files failed; try again, or use --ignore-versions"
 
 // advice returns what the operator can do about a finding that remains.
 func (p *planner) advice(f check.Finding) string {

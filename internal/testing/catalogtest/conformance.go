@@ -150,11 +150,10 @@ func (c conformance) checkRepoint(t *testing.T) {
 	require.NoError(t, commitSnapshot(t.Context(), c.catalog, c.base, 1))
 	lost := Load(t, c.catalog, c.ident).MetadataLocation()
 	target, err := c.catalog.LoadVersion(t.Context(), c.ident, c.base.MetadataLocation())
-	if !c.catalog.CanRepoint() {
-		require.ErrorContains(t, err, "cannot replace a table's metadata location atomically")
-		return
-	}
 	require.NoError(t, err)
+	if !c.catalog.IsMetastore() {
+		require.ErrorIs(t, c.catalog.Repoint(t.Context(), lost, target), catalog.ErrLoadsThroughServer)
+	}
 	require.NoError(t, c.catalog.Files(t.Context(), lost).Remove(lost))
 
 	err = c.catalog.Repoint(t.Context(), c.base.MetadataLocation(), target)
