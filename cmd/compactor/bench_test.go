@@ -56,7 +56,7 @@ func TestBenchMaintenance(t *testing.T) {
 	}}}
 
 	orphans := []benchEngine{{"compactor", func(f *fixture) {
-		r := f.runOnTable("orphans", "--max-orphan-ratio", "1")
+		r := f.runOnTable("orphans", "--max-orphan-ratio", "1", "--grace-period", "0")
 		require.Equal(f.t, 0, r.code, r.stdout+r.stderr)
 	}}, {"iceberg-go", func(f *fixture) {
 		tbl := f.loadThroughProxies()

@@ -293,7 +293,7 @@ func TestRepair_RESTCatalog(t *testing.T) {
 	victim.Remove(f.load().MetadataLocation())
 	checked := f.runOnTable("check")
 	require.Equal(t, 6, checked.code, checked.stdout)
-	require.Contains(t, checked.stdout, "--repoint-to "+previous[len(previous)-1])
+	require.Regexp(t, "--repoint-to '?"+regexp.QuoteMeta(previous[len(previous)-1]), checked.stdout)
 
 	f.catalog.Handle(testenv.Rule{
 		Match: func(r *http.Request) bool { return strings.HasSuffix(r.URL.Path, "/register") }, Times: 1,

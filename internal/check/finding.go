@@ -166,12 +166,8 @@ func (r *Report) fixOnBranch(f Finding, branch Ref, restore string) string {
 		return "restore the manifest " + f.Entries[0].Manifest + " if it was changed, or correct the entry with Iceberg's Java API" + r.orRollBack(branch)
 	case f.Kind == WrongTotals:
 		return "copy the lost rows from an earlier snapshot" + r.orRollBack(branch)
-	case f.Kind == Corrupt && f.FileType == DataFile && f.isRewrite:
-		return restore + ", or move it away and put back the files that it replaced (" + repair + expireBroken + ")" + r.orRollBack(branch)
-	case f.Kind == Corrupt && f.FileType == DataFile:
-		return restore + ", or move it away and give up its rows (" + repair + " --drop-missing-files)" + r.orRollBack(branch)
-	case f.Kind == Corrupt && len(f.Entries) > 0:
-		return restore + ", or move it away and let the rows that it deletes return (" + repair + " --drop-missing-delete-files)" + r.orRollBack(branch)
+	case f.Kind == Corrupt && (f.FileType == DataFile || len(f.Entries) > 0):
+		return restore + ", or move it away and " + removeLostFile(f, repair) + r.orRollBack(branch)
 	case f.FileType == Manifest && f.Kind == Missing && f.Repairable:
 		return restore + r.orRollBack(branch) + ", or " + dropManifest(f, repair)
 	case f.FileType == Manifest && f.Kind == Corrupt:
@@ -180,13 +176,8 @@ func (r *Report) fixOnBranch(f Finding, branch Ref, restore string) string {
 		return "overwrite the partition with the correct rows in a query engine, which removes all entries of the file"
 	case !f.Repairable:
 		return restore + r.orRollBack(branch)
-	case f.MayHaveInputs():
-		return restore + ", or put back the files that it replaced (" + repair + expireBroken + "); if that is impossible, give up its rows: " +
-			repair + " --drop-missing-files"
-	case f.Kind == Missing && f.FileType != DataFile:
-		return restore + ", or let the rows that it deletes return: " + repair + " --drop-missing-delete-files"
 	case f.Kind == Missing:
-		return restore + ", or give up its rows: " + repair + " --drop-missing-files"
+		return restore + ", or " + removeLostFile(f, repair) + r.orRollBack(branch)
 	case f.Kind == Duplicate:
 		return repair + " --drop-duplicate-files"
 	case f.maybeOverwritten:
@@ -202,6 +193,18 @@ func (r *Report) fixOnBranch(f Finding, branch Ref, restore string) string {
 	}
 }
 
+// removeLostFile returns the advice for a data or delete file that cannot be restored.
+func removeLostFile(f Finding, repair string) string {
+	drop := "give up its rows (" + repair + " --drop-missing-files)"
+	if f.FileType != DataFile {
+		drop = "let the rows that it deletes return (" + repair + " --drop-missing-delete-files)"
+	}
+	if !f.isRewrite {
+		return drop
+	}
+	return "put back the files that it replaced, which expires all earlier snapshots (" + repair + expireBroken + "); if that is impossible, " + drop
+}
+
 // expireBroken completes a fix that leaves snapshots behind which must expire.
 const expireBroken = " --expire-broken"
 
@@ -214,7 +217,7 @@ func (f Finding) hidesFiles() bool {
 
 // MayHaveInputs reports whether f is about a missing output of a compaction whose inputs may still exist.
 func (f Finding) MayHaveInputs() bool {
-	return f.Kind == Missing && f.FileType == DataFile && f.isRewrite
+	return f.Kind == Missing && f.isRewrite
 }
 
 func (r *Report) repairCommand(branch Ref) string {

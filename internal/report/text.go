@@ -145,7 +145,7 @@ func stepSummary(s result.Step) string {
 	case outcome.Planned:
 		return s.Reason
 	case outcome.NothingToDo:
-		if strings.HasPrefix(s.Reason, "no") || strings.Contains(s.Reason, "disabled") {
+		if strings.HasPrefix(s.Reason, "no") || strings.Contains(s.Reason, "disabled") || s.Code == result.TrashListed {
 			return s.Reason
 		}
 		return "nothing to do: " + s.Reason

@@ -53,6 +53,7 @@ func runConformance(t *testing.T, open func(t *testing.T) fixture) {
 		"missing object":         testMissingObject,
 		"invisible until closed": testInvisibleUntilClosed,
 		"copy range":             testCopyRange,
+		"copy":                   testCopy,
 		"abort":                  testAbort,
 		"cancel during write":    testCancelDuringWrite,
 		"canceled context":       testCanceledContext,
@@ -201,6 +202,25 @@ func testInvisibleUntilClosed(t *testing.T, target fixture, f *store.FS) {
 
 // testCopyRange builds objects from copied ranges and written bytes. It mixes sizes that are valid
 // and invalid for a part of a multipart upload.
+func testCopy(t *testing.T, target fixture, f *store.FS) {
+	for _, size := range []int{0, 10, 6 << 20} {
+		from, want := fmt.Sprintf("%s/p=a%%2Fb/x y+%d", target.Root, size), randomBytes(size)
+		require.NoError(t, f.WriteFile(from, want))
+
+		// An object store copies in parts if it is told that the source is too large for one request.
+		for _, claimed := range []int64{int64(size), store.MaxVersionCopySize + 1} {
+			to := fmt.Sprintf("%s.%d", from, claimed)
+			require.NoError(t, f.Copy(store.Copy{From: from, Size: claimed, To: to}))
+			got, err := f.ReadFile(to)
+			require.NoError(t, err)
+			require.True(t, bytes.Equal(want, got), to)
+		}
+	}
+
+	require.ErrorIs(t, f.Copy(store.Copy{From: target.Root + "/missing", Size: 1, To: target.Root + "/copy"}), fs.ErrNotExist)
+	target.requireNoPendingWrites(t)
+}
+
 func testCopyRange(t *testing.T, target fixture, f *store.FS) {
 	from := target.Root + "/source"
 	source := randomBytes(45 << 20)

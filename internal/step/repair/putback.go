@@ -87,6 +87,8 @@ type compaction struct {
 	tbl        *table.Table
 	spec       int32
 	partitions map[string]bool // by partitionKey
+	// lostDeletes means that one of the missing files is a delete file.
+	lostDeletes bool
 
 	before, after, head entrySet
 	inputs, outputs     entrySet
@@ -107,6 +109,7 @@ func (c *compaction) read(ctx context.Context, id int64, lost []string) (err err
 	}
 	for _, e := range found {
 		c.spec, c.partitions[partitionKey(e.DataFile())] = e.DataFile().SpecID(), true
+		c.lostDeletes = c.lostDeletes || e.DataFile().ContentType() != iceberg.EntryContentData
 	}
 
 	// A file of another spec can hold rows of any partition.
@@ -152,13 +155,17 @@ func (c *compaction) planUndo(ctx context.Context) error {
 	c.inputs, c.outputs = c.before.without(c.after), c.after.without(c.before)
 	for _, files := range []entrySet{c.inputs, c.outputs} {
 		maps.DeleteFunc(files, func(_ fileID, e iceberg.ManifestEntry) bool {
-			return e.DataFile().ContentType() != iceberg.EntryContentData
+			return !c.lostDeletes && e.DataFile().ContentType() != iceberg.EntryContentData
 		})
 		for _, e := range files {
 			if e.DataFile().SpecID() != c.spec { // Later equality deletes might not apply to the inputs.
 				return lossyf("it rewrote files of several partition specs")
 			}
 		}
+	}
+
+	if c.lostDeletes {
+		return c.checkDeleteRewrite(ctx)
 	}
 
 	oldestInput, newestOutput, surplus := int64(math.MaxInt64), int64(0), int64(0)
@@ -181,8 +188,25 @@ func (c *compaction) planUndo(ctx context.Context) error {
 	if err := c.checkLaterDeletes(newestOutput); err != nil {
 		return err
 	}
-	if err := c.addRemovedDeletes(oldestInput); err != nil {
-		return err
+	c.addRemovedDeletes(oldestInput)
+	return c.confirmInputs(ctx)
+}
+
+// checkDeleteRewrite requires that only delete files were rewritten, and that the partitions have only grown since.
+// The inputs then apply to the same data files as before.
+func (c *compaction) checkDeleteRewrite(ctx context.Context) error {
+	for _, files := range []entrySet{c.inputs, c.outputs} {
+		for _, e := range files {
+			if e.DataFile().ContentType() == iceberg.EntryContentData {
+				return lossyf("it rewrote data files along with the missing delete files")
+			}
+		}
+	}
+	switch {
+	case len(c.inputs) == 0:
+		return lossyf("it removed no delete files")
+	case len(c.after.without(c.head)) > 0:
+		return lossyf("a later commit removed files of the same partitions")
 	}
 	return c.confirmInputs(ctx)
 }
@@ -219,22 +243,24 @@ func (c *compaction) checkLaterDeletes(newestOutput int64) error {
 
 // addRemovedDeletes adds the deletes that the inputs need. They keep their sequence numbers, so the other
 // files that they apply to have already lost the same rows.
-func (c *compaction) addRemovedDeletes(oldestInput int64) error {
+func (c *compaction) addRemovedDeletes(oldestInput int64) {
 	for id, e := range c.before.without(c.head) {
-		if !c.mayApply(e.DataFile()) || e.SequenceNum() < oldestInput {
-			continue
+		if c.mayApply(e.DataFile()) && e.SequenceNum() >= oldestInput {
+			c.inputs[id] = e
 		}
+	}
+}
+
+// confirmInputs requires that readers can use the inputs.
+func (c *compaction) confirmInputs(ctx context.Context) error {
+	for id, e := range c.inputs {
 		for _, field := range e.DataFile().EqualityFieldIDs() {
 			if _, found := c.tbl.Schema().FindFieldByID(field); !found {
 				return lossyf("%s deletes by a column that was dropped", id.path)
 			}
 		}
-		c.inputs[id] = e
 	}
-	return nil
-}
 
-func (c *compaction) confirmInputs(ctx context.Context) error {
 	files, err := tableio.Open(ctx, c.tbl)
 	if err != nil {
 		return err

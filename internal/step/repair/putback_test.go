@@ -11,6 +11,7 @@ import (
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
+	"compactor/internal/planner"
 	"compactor/internal/step/compact"
 	"compactor/internal/step/repair"
 	"compactor/internal/testing/checktest"
@@ -87,6 +88,37 @@ func TestRepair_PutsInputsBackForAllOutputs(t *testing.T) {
 		o := repair.Options{Drops: repair.Drops{PutInputsBack: true}}
 		if note == "" {
 			f.RequireRepaired(o, rows)
+			continue
+		}
+		rep, err := f.Repair(o)
+		require.ErrorIs(t, err, outcome.ErrBroken)
+		require.Contains(t, strings.Join(rep.Repair.Notes, ""), note)
+	}
+}
+
+func TestRepair_PutsMergedDeletesBack(t *testing.T) {
+	for note, later := range map[string]func(*steptest.Fixture){
+		"": func(f *steptest.Fixture) {
+			tabletest.Append(f.T, f.Load(), tabletest.SequentialRows(0, 10))
+			f.DeleteKeys(7, 1)
+		},
+		"a later commit removed files": func(f *steptest.Fixture) {
+			f.CommitUnchecked([]iceberg.DataFile{f.Victim().Files(checktest.IsData)[0].DataFile})
+		},
+	} {
+		f := steptest.New(t, steptest.Options{})
+		f.CreateWithDeletedKeys()
+		_, err := f.Compact(compact.Options{Plan: planner.Options{MinFileSize: 1, DeleteRatioThreshold: 2}})
+		require.NoError(t, err)
+		merged := tabletest.DeleteFilePaths(t, f.Load())
+		later(f)
+		rows := tabletest.Rows(t, f.Load())
+		f.Victim().Remove(merged[0])
+
+		o := repair.Options{Drops: repair.Drops{PutInputsBack: true}}
+		if note == "" {
+			requireStaysBroken(f, repair.Options{Drops: repair.Drops{DropMissingDeleteFiles: true}}, "its inputs still exist")
+			require.Equal(t, "replace", f.RequireRepaired(o, rows).Operation)
 			continue
 		}
 		rep, err := f.Repair(o)

@@ -78,7 +78,7 @@ func repoint(ctx context.Context, s *commit.Session, cat commit.Repointer, targe
 func describeLoss(s *commit.Session, target *table.Table, lost *check.Finding, report *result.Repair) error {
 	from, to := lost.File, target.MetadataLocation()
 	if !check.InSameDirectory(from, to) {
-		return fmt.Errorf("%s is not in the directory of %s, so it may belong to another table: %w", to, from, outcome.ErrSkipped)
+		return fmt.Errorf("%s must differ from %s only in the file name, including the scheme, or it may belong to another table: %w", to, from, outcome.ErrSkipped)
 	}
 
 	report.Notes = append(report.Notes, fmt.Sprintf("gives up every commit after %s (version %d) up to version %d; their snapshots are unknown, because %s is %s",

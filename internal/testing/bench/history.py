@@ -63,7 +63,7 @@ def expire(row, source, count):
 
 def orphans(row, source, count):
     before = file_names(source)
-    row.compactor(source, "orphans", "db.t")
+    row.compactor(source, "orphans", "--grace-period", "0", "db.t")
     deleted = before - file_names(source)
     expect("deleted orphans", sum(name.startswith("orphan-") for name in deleted), ORPHANS)
     expect("deleted files", len(deleted), ORPHANS)
