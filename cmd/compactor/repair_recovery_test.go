@@ -72,7 +72,7 @@ func (r *recovery) requireExit(code int, args string) string {
 	return out.stdout
 }
 
-var printedRepair = regexp.MustCompile(`(move it away)?[^,;]*?compactor (repair [^);]*)`)
+var printedRepair = regexp.MustCompile(`(move it away)?[^,;]*?compactor (repair [^),;]*)`)
 
 // followFix applies the first printed fix that contains choice, after a dry run. It returns the command.
 func (r *recovery) followFix(checkFlags, choice string) string {

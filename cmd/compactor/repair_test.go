@@ -90,7 +90,7 @@ func TestRepair_VersionedBucket(t *testing.T) {
 	r := f.runOnTable("repair", "--drop-missing-files")
 	require.Equal(t, 6, r.code, r.stdout)
 	require.Contains(t, r.stdout, "list-object-versions")
-	require.Contains(t, r.stdout, "add --ignore-versions")
+	require.Contains(t, r.stdout, "--drop-missing-files --ignore-versions")
 	require.Zero(t, f.commitCount())
 	require.Equal(t, "done", f.runOnTable("repair", "--drop-missing-files", "--ignore-versions").step(t).Status)
 

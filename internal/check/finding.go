@@ -166,8 +166,10 @@ func (r *Report) fixOnBranch(f Finding, branch Ref, restore string) string {
 		return "restore the manifest " + f.Entries[0].Manifest + " if it was changed, or correct the entry with Iceberg's Java API" + r.orRollBack(branch)
 	case f.Kind == WrongTotals:
 		return "copy the lost rows from an earlier snapshot" + r.orRollBack(branch)
+	case f.Kind == Corrupt && f.isRewrite:
+		return restore + ", or move it away and " + r.removeLostFile(f, branch)
 	case f.Kind == Corrupt && (f.FileType == DataFile || len(f.Entries) > 0):
-		return restore + ", or move it away and " + removeLostFile(f, repair) + r.orRollBack(branch)
+		return restore + ", or move it away and " + r.removeLostFile(f, branch) + r.orRollBack(branch)
 	case f.FileType == Manifest && f.Kind == Missing && f.Repairable:
 		return restore + r.orRollBack(branch) + ", or " + dropManifest(f, repair)
 	case f.FileType == Manifest && f.Kind == Corrupt:
@@ -177,7 +179,7 @@ func (r *Report) fixOnBranch(f Finding, branch Ref, restore string) string {
 	case !f.Repairable:
 		return restore + r.orRollBack(branch)
 	case f.Kind == Missing:
-		return restore + ", or " + removeLostFile(f, repair) + r.orRollBack(branch)
+		return restore + ", or " + r.removeLostFile(f, branch)
 	case f.Kind == Duplicate:
 		return repair + " --drop-duplicate-files"
 	case f.maybeOverwritten:
@@ -193,16 +195,18 @@ func (r *Report) fixOnBranch(f Finding, branch Ref, restore string) string {
 	}
 }
 
-// removeLostFile returns the advice for a data or delete file that cannot be restored.
-func removeLostFile(f Finding, repair string) string {
-	drop := "give up its rows (" + repair + " --drop-missing-files)"
+// removeLostFile returns the advice for a data or delete file that cannot be restored. It ends with a command.
+func (r *Report) removeLostFile(f Finding, branch Ref) string {
+	repair := r.repairCommand(branch)
+	drop := "give up its rows: " + repair + " --drop-missing-files"
 	if f.FileType != DataFile {
-		drop = "let the rows that it deletes return (" + repair + " --drop-missing-delete-files)"
+		drop = "let the rows that it deletes return: " + repair + " --drop-missing-delete-files"
 	}
 	if !f.isRewrite {
 		return drop
 	}
-	return "put back the files that it replaced, which expires all earlier snapshots (" + repair + expireBroken + "); if that is impossible, " + drop
+	return "put back the files that it replaced, which expires all earlier snapshots (" + repair + expireBroken + ")" +
+		r.orRollBack(branch) + "; as a last resort, " + drop
 }
 
 // expireBroken completes a fix that leaves snapshots behind which must expire.

@@ -38,6 +38,7 @@ func Unloadable(ctx context.Context, cat *catalog.Catalog, ident table.Identifie
 	switch earlier, meta, err := findEarlierVersion(ctx, files, location); {
 	case err != nil:
 		f.Message += "; no earlier version can be named: " + err.Error()
+		f.Fix = "if the table's directory or bucket was renamed, rename it back; otherwise " + f.Fix
 	default:
 		f.Message += "; the newest usable version is " + earlier
 		f.Fix += ", or give up the commits after " + UpdatedAt(meta) + ": " + rep.repoint(earlier)

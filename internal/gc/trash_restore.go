@@ -155,8 +155,8 @@ func (t *Trash) Find(ctx context.Context, paths []string) (found map[string]Tras
 	return found, firstErr
 }
 
-// CheckRestorable returns fs.ErrExist if a file exists at f's path, and another error if that path is not in
-// a directory of the table.
+// CheckRestorable returns fs.ErrExist if a file of the same size exists at f's path. It returns another
+// error for a file of another size, and for a path that is not in a directory of the table.
 func (t *Trash) CheckRestorable(ctx context.Context, f TrashedFile) error {
 	p := parsePath(f.Path)
 	if !p.isConfinedTo(t.ownDirs) || p.isUnder(parseDir(t.location+ownDirectory)) {
@@ -171,11 +171,22 @@ func (t *Trash) CheckRestorable(ctx context.Context, f TrashedFile) error {
 		}
 	}
 
-	found, err := exists(t.storage.WithContext(ctx), f.Path)
-	if found {
+	if f.copyPath != "" {
+		if err := store.CheckNoSymlinks(t.dir(), f.copyPath); err != nil {
+			return err
+		}
+	}
+
+	switch size, err := t.storage.WithContext(ctx).Size(f.Path); {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil
+	case err != nil:
+		return err
+	case size != f.Bytes:
+		return fmt.Errorf("%s exists with %d bytes instead of %d; to restore the copy, move that file away first", f.Path, size, f.Bytes)
+	default:
 		return &fs.PathError{Op: "restore", Path: f.Path, Err: fs.ErrExist}
 	}
-	return err
 }
 
 // Restore copies a file back to its path, unless CheckRestorable returns an error. The file gets a new

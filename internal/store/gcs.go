@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"time"
 
@@ -38,6 +39,7 @@ func (s *Store) gcsFactory(ctx context.Context, props map[string]string) (Backen
 	}
 
 	client := *s.http
+	client.Transport = gcsTransport{cmp.Or(client.Transport, http.DefaultTransport)}
 	if source != nil {
 		client.Transport = &oauth2.Transport{Source: source, Base: client.Transport}
 	}
@@ -50,6 +52,19 @@ func (s *Store) gcsFactory(ctx context.Context, props map[string]string) (Backen
 		_ = b.copies.record(errors.New("Google Cloud Storage only copies whole objects")) //nolint:staticcheck // The message begins with a proper noun.
 	}
 	return b, err
+}
+
+// gcsTransport gives the source of a copy the header that the XML API documents.
+type gcsTransport struct{ base http.RoundTripper }
+
+func (t gcsTransport) RoundTrip(req *http.Request) (*http.Response, error) {
+	const s3Header = "X-Amz-Copy-Source"
+	if source := req.Header.Get(s3Header); source != "" {
+		req = req.Clone(req.Context())
+		req.Header.Del(s3Header)
+		req.Header.Set("X-Goog-Copy-Source", source)
+	}
+	return t.base.RoundTrip(req) //nolint:wrapcheck // http.Client adds the method and URL.
 }
 
 // gcsTokenSource returns nil if authentication is disabled. Otherwise it uses the first available of

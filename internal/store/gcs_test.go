@@ -42,10 +42,14 @@ func startFakeGCS(t *testing.T, lake *testenv.Lake) string {
 			return
 		}
 
+		copySource := r.Header.Get("X-Goog-Copy-Source")
 		for name := range r.Header { // Keep connection-specific headers out of the signature.
 			if name != "Range" && !strings.HasPrefix(name, "If-") && !strings.HasPrefix(name, "Content-") {
 				r.Header.Del(name)
 			}
+		}
+		if copySource != "" {
+			r.Header.Set("X-Amz-Copy-Source", copySource)
 		}
 		r.Host, r.URL.Scheme, r.URL.Host = target.Host, target.Scheme, target.Host
 

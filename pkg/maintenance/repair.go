@@ -112,6 +112,10 @@ func (m *Maintainer) expireBroken(ctx context.Context, tbl *table.Table, o Repai
 	})
 	if err == nil {
 		rep.Status, rep.Repair.Expired = outcome.Done, expired.Expire.Snapshots
+		for _, round := range expired.Rounds {
+			round.Round = len(rep.Rounds) + 1
+			rep.Rounds = append(rep.Rounds, round)
+		}
 	}
 	return err
 }

@@ -130,7 +130,7 @@ const searchFailed = "the search for earlier versions of files failed; try again
 func (p *planner) advice(f check.Finding) string {
 	needsOverride := isMissingManifest(f) || f.Repairable && len(f.Entries) > 0 && (f.Kind == check.Missing || contradictsRows(f))
 	if needsOverride && p.versions.byPath[f.File] != nil {
-		return f.Fix + "; to proceed without the copy, add --ignore-versions"
+		return f.Fix + " --ignore-versions"
 	}
 	return f.Fix
 }

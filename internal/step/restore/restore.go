@@ -7,9 +7,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/maphash"
 	"io/fs"
 	"maps"
 	"slices"
+	"unique"
 
 	"github.com/apache/iceberg-go/table"
 
@@ -68,14 +70,14 @@ func (r *restoration) isListing() bool { return r.opts.Run == "" && !r.opts.AllR
 func (r *restoration) writes() bool    { return !r.isListing() && !r.opts.DryRun }
 
 func (r *restoration) run(ctx context.Context) error {
-	// A batch has each path once, so that two runs' copies of a file are not restored concurrently.
-	batch := map[string]gc.TrashedFile{}
+	isSelected := r.selection(ctx)
+	batch := map[string]gc.TrashedFile{} // by path, so that a file is not restored twice concurrently
 	for f, err := range r.trash.Files(ctx) {
 		if err != nil {
 			r.fail("trash", err)
 			continue
 		}
-		if r.opts.Run != "" && f.Run != r.opts.Run {
+		if !isSelected(f) {
 			continue
 		}
 
@@ -88,6 +90,25 @@ func (r *restoration) run(ctx context.Context) error {
 		batch[f.Path] = f
 	}
 	return cmp.Or(r.restore(ctx, batch), context.Cause(ctx))
+}
+
+// selection returns the filter for the options. Of the copies of a path in all runs, it selects the newest.
+func (r *restoration) selection(ctx context.Context) func(gc.TrashedFile) bool {
+	if !r.opts.AllRuns {
+		return func(f gc.TrashedFile) bool { return r.opts.Run == "" || f.Run == r.opts.Run }
+	}
+
+	seed, newest := maphash.MakeSeed(), map[uint64]unique.Handle[string]{}
+	isNewest := func(f gc.TrashedFile) bool {
+		run, found := newest[maphash.String(seed, f.Path)]
+		return !found || f.Run >= run.Value()
+	}
+	for f, err := range r.trash.Files(ctx) {
+		if err == nil && isNewest(f) { // The second listing reports the errors.
+			newest[maphash.String(seed, f.Path)] = unique.Make(f.Run)
+		}
+	}
+	return isNewest
 }
 
 // restore restores a batch, or only checks that it can be restored, and counts the results.

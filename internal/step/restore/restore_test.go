@@ -51,6 +51,29 @@ func TestRestore_NeverOverwrites(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, 1, rep.Restore.InPlace)
 	requireContent(t, orphan, "newer")
+
+	require.NoError(t, os.Truncate(orphan, 0))
+	rep, err = f.Restore(restore.Options{AllRuns: true})
+	require.ErrorIs(t, err, outcome.ErrPartial, "a file of another size is not the one in the trash")
+	require.Zero(t, rep.Restore.InPlace)
+	requireContent(t, orphan, "")
+}
+
+func TestRestore_PrefersTheNewestCopy(t *testing.T) {
+	t.Parallel()
+	f := steptest.New(t, steptest.Options{})
+	location := strings.TrimPrefix(f.CreateWithFiles(2).Location(), "file://")
+	for _, day := range []string{"01", "03", "02"} {
+		trashed := f.WriteOrphan(location, "_compactor/trash/202601"+day+"T000000Z-a/table/data/a.parquet.trashed", 0)
+		require.NoError(t, os.WriteFile(trashed, []byte(day), 0o600))
+	}
+
+	for _, dryRun := range []bool{true, false} {
+		rep, err := f.Restore(restore.Options{AllRuns: true, DryRun: dryRun})
+		require.NoError(t, err)
+		require.Equal(t, 1, rep.Restore.Restored)
+	}
+	requireContent(t, location+"/data/a.parquet", "03")
 }
 
 func TestRestore_WritesOnlyInsideTheTable(t *testing.T) {
@@ -72,9 +95,11 @@ func TestRestore_WritesOnlyInsideTheTable(t *testing.T) {
 	f.WriteOrphan(run, "versions/corrupt.json", 0)
 	before := f.AllFiles()
 
-	rep, err := f.Restore(restore.Options{AllRuns: true})
-	require.ErrorIs(t, err, outcome.ErrPartial)
-	require.Equal(t, 6, rep.Restore.Failed)
+	for _, dryRun := range []bool{true, false} {
+		rep, err := f.Restore(restore.Options{AllRuns: true, DryRun: dryRun})
+		require.ErrorIs(t, err, outcome.ErrPartial)
+		require.Equal(t, 6, rep.Restore.Failed)
+	}
 	require.Equal(t, before, f.AllFiles())
 	written, err := os.ReadDir(outside)
 	require.NoError(t, err)
