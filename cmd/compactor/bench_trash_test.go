@@ -42,7 +42,8 @@ func TestBenchTrash(t *testing.T) {
 	f.s3.ResetRequests()
 
 	stop, started := f.contendForClaim(), time.Now()
-	r := f.start("orphans", "--config", f.config, "-o", "json", "--older-than", "0s", "--"+riskFlag, "--max-hold", maxHold, f.name()).result(benchRunTimeout)
+	r := f.start("orphans", "--config", f.config, "-o", "json", "--older-than", "0s", "--"+riskFlag, "--max-orphan-ratio", "1",
+		"--max-hold", maxHold, f.name()).result(benchRunTimeout)
 	total, waits := time.Since(started), stop()
 	fmt.Printf("  %-14s %6.1f s, %d requests; longest writer wait %.2f s\n",
 		"compactor", total.Seconds(), f.s3.Count(func(testenv.Request) bool { return true }), slices.Max(waits).Seconds())
