@@ -200,5 +200,9 @@ func (t *Trash) Restore(ctx context.Context, f TrashedFile) error {
 	if f.copyPath == "" {
 		c.From, c.VersionID = f.Path, f.versionID
 	}
-	return t.storage.WithContext(ctx).Copy(c)
+	err := t.storage.WithContext(ctx).Copy(c)
+	if errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("a purge or a lifecycle rule has deleted the copy: %w", err)
+	}
+	return err
 }
