@@ -1,7 +1,6 @@
 package check
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,7 +18,6 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"compactor/internal/audit"
-	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/iceberg/support"
 	"compactor/internal/parallel"
@@ -65,16 +63,17 @@ type contentReader struct {
 	mu       sync.Mutex
 	verified map[uint64]bool // hashes of the entries that match their files
 	capacity int
+	footers  map[string]puffinFooter // of the last few Puffin files, by path
 }
 
 func newContentReader(o Options) *contentReader {
 	return &contentReader{
 		fraction: o.ReadData, seed: maphash.MakeSeed(),
-		open:     newMemoryPool(o.Memory/8, parallel.Requests),
-		rows:     newMemoryPool(o.Memory/32, parallel.Requests),
-		chunks:   newMemoryPool(o.Memory/6, parallel.Requests),
-		pages:    newMemoryPool(o.Memory/8, runtime.GOMAXPROCS(0)),
-		verified: map[uint64]bool{}, capacity: int(o.Memory / memoryPerIndexedFile / 2),
+		open:    newMemoryPool(o.Memory/8, parallel.Requests),
+		rows:    newMemoryPool(o.Memory/32, parallel.Requests),
+		chunks:  newMemoryPool(o.Memory/6, parallel.Requests),
+		pages:   newMemoryPool(o.Memory/8, runtime.GOMAXPROCS(0)),
+		footers: map[string]puffinFooter{}, verified: map[uint64]bool{}, capacity: int(o.Memory / memoryPerIndexedFile / 2),
 	}
 }
 
@@ -93,7 +92,7 @@ func (r *contentReader) entryHash(df iceberg.DataFile) uint64 {
 	if offset, size := df.ContentOffset(), df.ContentSizeInBytes(); offset != nil && size != nil {
 		blob = [2]int64{*offset, *size}
 	}
-	return maphash.String(r.seed, fmt.Sprintln(df.FilePath(), blob, df.Count(), df.SpecID(), df.Partition(), df.SplitOffsets(), manifest.HashStatistics(df)))
+	return maphash.String(r.seed, fmt.Sprintln(df.FilePath(), blob, targetOf(df), df.Count(), df.SpecID(), df.Partition(), df.SplitOffsets(), manifest.HashStatistics(df)))
 }
 
 func (r *contentReader) isVerified(entry uint64) bool {
@@ -155,7 +154,7 @@ func (c *checker) read(ctx context.Context, subject Finding, size int64, decode 
 func (c *checker) checkContents(ctx context.Context, subject Finding, df iceberg.DataFile, size int64) (findings []Finding, readable bool) {
 	if support.FileLimitation(df) != "" {
 		c.skip("the contents of ORC, Avro and encrypted files")
-		return nil, false
+		return c.checkFormat(ctx, subject, df, size), false
 	}
 	hash := c.contents.entryHash(df)
 	if c.contents.isVerified(hash) {
@@ -181,6 +180,11 @@ func (c *checker) checkContents(ctx context.Context, subject Finding, df iceberg
 		subject.reencodeFlags = c.reencodeFlags(df)
 	}
 	findings = describeMismatches(subject, df, report)
+	if table.IsDeletionVector(df) {
+		if findings = c.checkPuffinFooter(ctx, subject, df, size, report.Rows); statusOf(findings) == Broken {
+			return findings, true
+		}
+	}
 	if rows := report.Rows; rows != df.Count() {
 		subject.Actual = &rows
 		findings = append(findings, subject.problem(WrongRecordCount, "its row count is %d, but the manifest records %d", rows, df.Count()).asRepairable())
@@ -189,6 +193,22 @@ func (c *checker) checkContents(ctx context.Context, subject Finding, df iceberg
 		c.contents.setVerified(hash)
 	}
 	return findings, true
+}
+
+// checkFormat finds a Parquet file whose entry says that it is in a format that the check cannot decode.
+func (c *checker) checkFormat(ctx context.Context, subject Finding, df iceberg.DataFile, size int64) []Finding {
+	if len(df.KeyMetadata()) > 0 {
+		return nil
+	}
+	magic := make([]byte, len("PAR1"))
+	findings, _ := c.read(ctx, subject, size, func(file icebergio.File) error {
+		_, err := file.ReadAt(magic, 0)
+		return err
+	})
+	if string(magic) == "PAR1" {
+		return []Finding{subject.problem(InvalidEntry, "it is a Parquet file, but its entry has the file format %s, so queries fail", df.FileFormat())}
+	}
+	return findings
 }
 
 // auditParquet decodes a whole file, and compares it with its entry and its own metadata.
@@ -213,21 +233,4 @@ func (c *checker) auditParquet(ctx context.Context, src io.ReaderAt, size int64,
 	c.auditFooter(src, size, &report)
 	c.contents.bytes.Add(size)
 	return report, nil
-}
-
-// countVector verifies a deletion vector's checksum and returns its cardinality.
-func (r *contentReader) countVector(ctx context.Context, file io.ReaderAt, size int64, df iceberg.DataFile) (int64, error) {
-	length := min(max(0, *cmp.Or(df.ContentSizeInBytes(), new(int64))), size)
-	release, err := r.chunks.reserve(ctx, 2*length)
-	if err != nil {
-		return 0, err
-	}
-	defer release()
-
-	vector, err := deletefile.ReadVectorBlob(file, size, df)
-	if err != nil {
-		return 0, err
-	}
-	r.bytes.Add(length)
-	return vector.Cardinality(), nil
 }

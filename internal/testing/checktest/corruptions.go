@@ -63,6 +63,8 @@ func Corruptions() []Corruption {
 		{Name: "corrupt delete file", Kind: check.Corrupt, ReadData: true, Inject: onFirst(isDelete, overwriteContent)},
 		{Name: "wrong record count", Kind: check.WrongRecordCount, ReadData: true, Repairable: true, Inject: onFirst(IsData, increment("record_count"))},
 		{Name: "wrong bounds", Kind: check.WrongMetrics, ReadData: true, Repairable: true, Inject: onFirst(IsData, shiftBounds)},
+		{Name: "wrong file format", Kind: check.InvalidEntry, ReadData: true, Inject: onFirst(IsData, set("file_format", "ORC"))},
+		{Name: "vector of another data file", Kind: check.InvalidEntry, ReadData: true, Inject: onFirst(table.IsDeletionVector, set("referenced_data_file", "other"))},
 		{Name: "wrong partition value", Kind: check.WrongPartition, ReadData: true, Inject: onFirst(hasPartition, clearPartition)},
 	}
 }
