@@ -12,6 +12,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/catalog"
+	"compactor/internal/check"
 	"compactor/internal/outcome"
 	"compactor/internal/parallel"
 	"compactor/internal/report"
@@ -57,6 +58,9 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, cu
 			out.Steps = append(out.Steps, rep)
 			break
 		}
+		if err != nil && st.Recovers {
+			err = r.explainUnloadable(ctx, ident, err)
+		}
 		if err = outcome.WithCancelCause(ctx, err); err != nil {
 			fail(err)
 			break
@@ -98,6 +102,16 @@ func (r *Runner) refresh(ctx context.Context, tgt *Target, ident table.Identifie
 		*tgt, err = r.Load(ctx, ident)
 	}
 	return err
+}
+
+// explainUnloadable replaces loadErr with the finding and its fix if the table's metadata file is lost.
+func (r *Runner) explainUnloadable(ctx context.Context, ident table.Identifier, loadErr error) error {
+	rep, err := check.Unloadable(ctx, r.Catalog, ident, loadErr)
+	if err != nil || r.MetadataLocation != "" {
+		return loadErr
+	}
+	f := rep.Findings[0]
+	return outcome.Mark(outcome.ErrBroken, fmt.Errorf("metadata file %s: %s; %s", f.File, f.Message, f.Fix))
 }
 
 // runAfter runs a step that follows the given steps on the same table.
