@@ -211,6 +211,7 @@ func disasters() map[string]func(*recovery) []string {
 		},
 		"metadata file deleted": func(r *recovery) []string {
 			r.victim().Remove(r.current().MetadataLocation())
+			require.Contains(r.t, r.requireExit(6, "repair db.t -o json"), "--repoint-to")
 			r.followFix("", "--repoint-to")
 			return r.edited("5", deletedByKey)
 		},
@@ -237,7 +238,7 @@ func disasters() map[string]func(*recovery) []string {
 			r.requireExit(0, compact)
 			victim := r.victim()
 			outputs := victim.Files(checktest.IsData)
-			tabletest.Append(r.t, r.current(), `[{"id": 60, "p": "b", "s": "s60"}]`)
+			r.append()
 			for _, f := range outputs {
 				victim.Remove(f.FilePath())
 			}
@@ -247,7 +248,52 @@ func disasters() map[string]func(*recovery) []string {
 			require.Len(r.t, r.current().Metadata().Snapshots(), 1, "no snapshot has DELETED entries for live files")
 			return r.edited("", "60,b,s60")
 		},
+		"compaction output and a later manifest deleted": func(r *recovery) []string {
+			r.requireExit(0, compact)
+			output := r.victim().Files(checktest.IsData)[0]
+			appended := r.append()
+			victim := r.victim()
+			victim.Remove(output.FilePath())
+			victim.Remove(appended)
+			require.Contains(r.t, r.requireExit(6, "repair db.t --drop-missing-files --drop-missing-manifests --max-missing-ratio 1"), "its inputs still exist")
+
+			r.requireExit(0, "repair db.t --drop-missing-files --drop-missing-manifests --expire-broken")
+			return r.rows
+		},
+		"manifest of a compaction deleted": func(r *recovery) []string {
+			r.requireExit(0, compact)
+			return r.loseManifest()
+		},
+		"rewritten manifest deleted": func(r *recovery) []string {
+			r.requireExit(0, "manifests db.t")
+			return r.loseManifest()
+		},
+		"manifest without live entries deleted": func(r *recovery) []string {
+			r.requireExit(0, compact)
+			_, manifests, err := manifest.OpenSnapshot(r.t.Context(), r.current(), r.current().CurrentSnapshot())
+			require.NoError(r.t, err)
+			i := slices.IndexFunc(manifests, func(m iceberg.ManifestFile) bool { return m.AddedDataFiles()+m.ExistingDataFiles() == 0 })
+			r.victim().Remove(manifests[i].FilePath())
+			require.Equal(r.t, "repair db.t --expire-broken", r.followFix("", ""))
+			return r.rows
+		},
 	}
+}
+
+// append appends one row, and returns its manifest.
+func (r *recovery) append() string {
+	tabletest.Append(r.t, r.current(), `[{"id": 60, "p": "b", "s": "s60"}]`)
+	return r.victim().Files(func(df iceberg.DataFile) bool { return checktest.IsData(df) && df.LowerBoundValues()[1][0] == 60 })[0].Manifest
+}
+
+// loseManifest appends a row, deletes the manifest of an earlier file, and follows the first fix.
+func (r *recovery) loseManifest() []string {
+	lost := r.victim().Files(checktest.IsData)[0].Manifest
+	r.append()
+	r.victim().Remove(lost)
+	require.Contains(r.t, r.requireExit(6, "repair db.t --drop-missing-manifests --max-missing-ratio 1"), "its inputs still exist")
+	r.followFix("", "")
+	return r.edited("", "60,b,s60")
 }
 
 func isEqualityDelete(df iceberg.DataFile) bool {

@@ -62,10 +62,7 @@ func (c *checker) entries(ctx context.Context, m *manifestResult) iter.Seq[liveE
 
 func (c *checker) entrySubject(e liveEntry) Finding {
 	subject := Finding{FileType: DataFile, File: e.File, Rows: new(e.file.Count()), AddedBy: c.describeSnapshot(e.snapshotID), Entries: []Entry{e.Entry}}
-	subject.RecordedSize = e.file.FileSizeBytes()
-	if s := c.snapshots[e.snapshotID]; s != nil && s.Summary != nil && s.ParentSnapshotID != nil {
-		subject.isRewrite = s.Summary.Operation == table.OpReplace && c.snapshots[*s.ParentSnapshotID] != nil
-	}
+	subject.RecordedSize, subject.isRewrite = e.file.FileSizeBytes(), c.isRewrite(e.snapshotID)
 	if table.IsDeletionVector(e.file) {
 		subject.FileType = DeletionVector
 	} else if e.file.ContentType() != iceberg.EntryContentData {

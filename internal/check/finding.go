@@ -62,6 +62,12 @@ func (c *checker) describeSnapshot(id int64) *Snapshot {
 	return out
 }
 
+// isRewrite reports whether a snapshot has the operation replace, and its parent is retained.
+func (c *checker) isRewrite(id int64) bool {
+	s := c.snapshots[id]
+	return s != nil && s.Summary != nil && s.Summary.Operation == table.OpReplace && s.ParentSnapshotID != nil && c.snapshots[*s.ParentSnapshotID] != nil
+}
+
 func summaryValue(s *table.Snapshot, key string) string {
 	if s.Summary == nil {
 		return ""
@@ -166,14 +172,14 @@ func (r *Report) fixOnBranch(f Finding, branch Ref, restore string) string {
 		return "restore the manifest " + f.Entries[0].Manifest + " if it was changed, or correct the entry with Iceberg's Java API" + r.orRollBack(branch)
 	case f.Kind == WrongTotals:
 		return "copy the lost rows from an earlier snapshot" + r.orRollBack(branch)
-	case f.Kind == Corrupt && f.isRewrite:
+	case f.Kind == Corrupt && (f.isRewrite || f.isEmpty):
 		return restore + ", or move it away and " + r.removeLostFile(f, branch)
 	case f.Kind == Corrupt && (f.FileType == DataFile || len(f.Entries) > 0):
 		return restore + ", or move it away and " + r.removeLostFile(f, branch) + r.orRollBack(branch)
-	case f.FileType == Manifest && f.Kind == Missing && f.Repairable:
-		return restore + r.orRollBack(branch) + ", or " + dropManifest(f, repair)
+	case f.FileType == Manifest && f.Kind == Missing && f.Repairable && !f.isRewrite && !f.isEmpty:
+		return restore + r.orRollBack(branch) + ", or " + r.removeLostFile(f, branch)
 	case f.FileType == Manifest && f.Kind == Corrupt:
-		return restore + r.orRollBack(branch) + ", or move it away and " + dropManifest(f, repair)
+		return restore + r.orRollBack(branch) + ", or move it away and " + r.removeLostFile(f, branch)
 	case f.Kind == Duplicate && !f.Repairable:
 		return "overwrite the partition with the correct rows in a query engine, which removes all entries of the file"
 	case !f.Repairable:
@@ -195,12 +201,19 @@ func (r *Report) fixOnBranch(f Finding, branch Ref, restore string) string {
 	}
 }
 
-// removeLostFile returns the advice for a data or delete file that cannot be restored. It ends with a command.
+// removeLostFile returns the advice for a manifest, data or delete file that cannot be restored. It ends with a command.
 func (r *Report) removeLostFile(f Finding, branch Ref) string {
 	repair := r.repairCommand(branch)
-	drop := "give up its rows: " + repair + " --drop-missing-files"
-	if f.FileType != DataFile {
-		drop = "let the rows that it deletes return: " + repair + " --drop-missing-delete-files"
+	drop := "let the rows that it deletes return: " + repair + " --drop-missing-delete-files"
+	switch {
+	case f.isEmpty:
+		return "remove it from the table, which loses no rows: " + repair + expireBroken
+	case f.listsDeletes:
+		drop = "let the rows that its files delete return: " + repair + " --drop-missing-manifests --drop-missing-delete-files" + expireBroken
+	case f.FileType == Manifest:
+		drop = "give up the rows of its files: " + repair + " --drop-missing-manifests" + expireBroken
+	case f.FileType == DataFile:
+		drop = "give up its rows: " + repair + " --drop-missing-files"
 	}
 	if !f.isRewrite {
 		return drop
@@ -219,7 +232,7 @@ func (f Finding) hidesFiles() bool {
 	return isManifest && f.Severity == Error && (f.Kind == Missing || f.Kind == Corrupt || f.Kind == WrongCounts)
 }
 
-// MayHaveInputs reports whether f is about a missing output of a compaction whose inputs may still exist.
+// MayHaveInputs reports whether f is about a missing output of a rewrite whose inputs may still exist.
 func (f Finding) MayHaveInputs() bool {
 	return f.Kind == Missing && f.isRewrite
 }
@@ -230,13 +243,6 @@ func (r *Report) repairCommand(branch Ref) string {
 		repair += " --branch " + textfmt.ShellQuote(branch.Name)
 	}
 	return repair
-}
-
-func dropManifest(f Finding, repair string) string {
-	if f.listsDeletes {
-		return "let the rows that its files delete return: " + repair + " --drop-missing-manifests --drop-missing-delete-files" + expireBroken
-	}
-	return "give up the rows of its files: " + repair + " --drop-missing-manifests" + expireBroken
 }
 
 func (r *Report) orRollBack(branch Ref) string {

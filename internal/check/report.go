@@ -110,6 +110,7 @@ type Finding struct {
 	maybeOverwritten bool // the file may be at fault instead of its entry
 	isRewrite        bool // a replace snapshot added the file, and its parent is retained
 	listsDeletes     bool // the file is a delete manifest
+	isEmpty          bool // the file is a manifest without live entries
 	needsData        bool // a repair must read data files to find the true values
 }
 

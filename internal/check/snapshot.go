@@ -243,6 +243,8 @@ func (c *checker) readerFor(m iceberg.ManifestFile) (manifest.Reader, *tableio.W
 func (c *checker) manifestSubject(m iceberg.ManifestFile) Finding {
 	subject := Finding{FileType: Manifest, File: m.FilePath(), RecordedSize: m.Length(), AddedBy: c.describeSnapshot(m.SnapshotID())}
 	subject.listsDeletes = m.ManifestContent() == iceberg.ManifestContentDeletes
+	subject.isEmpty = m.AddedDataFiles() == 0 && m.ExistingDataFiles() == 0
+	subject.isRewrite = !subject.isEmpty && c.isRewrite(m.SnapshotID())
 	if m.AddedDataFiles() >= 0 && m.AddedRows() >= 0 && m.ExistingRows() >= 0 {
 		subject.Rows = new(m.AddedRows() + m.ExistingRows())
 	}

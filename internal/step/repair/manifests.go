@@ -28,9 +28,16 @@ func (p *planner) splitMissing(manifests []iceberg.ManifestFile) (present, missi
 	return present, missing
 }
 
+func hasNoLiveEntries(m iceberg.ManifestFile) bool {
+	return m.AddedDataFiles() == 0 && m.ExistingDataFiles() == 0
+}
+
 // dropManifests counts what is lost with the missing manifests. Only the manifest list still knows.
 func (p *plan) dropManifests() {
-	for _, m := range p.head.missing {
+	p.dropped = slices.DeleteFunc(slices.Clone(p.head.missing), func(m iceberg.ManifestFile) bool {
+		return hasNoLiveEntries(m) || p.planner.opts.PutInputsBack && p.putBack.manifests[m.FilePath()]
+	})
+	for _, m := range p.dropped {
 		rows := max(m.AddedRows(), 0) + max(m.ExistingRows(), 0)
 		if isDeleteManifest(m) {
 			p.DeletesDropped += rows
@@ -38,7 +45,7 @@ func (p *plan) dropManifests() {
 			p.MissingRows += rows
 		}
 	}
-	if len(p.head.missing) > 0 {
+	if len(p.dropped) > 0 {
 		p.Notes = append(p.Notes, "files of a dropped manifest may still exist; copy the rows that you need before expiration or orphan removal deletes them")
 	}
 }
@@ -47,10 +54,23 @@ func isDeleteManifest(m iceberg.ManifestFile) bool {
 	return m.ManifestContent() == iceberg.ManifestContentDeletes
 }
 
-// missingDataFiles returns the number of data files in the missing manifests.
-func (s *snapshot) missingDataFiles() (n int64) {
-	for _, m := range slices.DeleteFunc(slices.Clone(s.missing), isDeleteManifest) {
+// countDataFiles returns the number of live data files in manifests.
+func countDataFiles(manifests []iceberg.ManifestFile) (n int64) {
+	for _, m := range slices.DeleteFunc(slices.Clone(manifests), isDeleteManifest) {
 		n += int64(max(m.AddedDataFiles(), 0)) + int64(max(m.ExistingDataFiles(), 0))
 	}
 	return n
+}
+
+// resolveManifest is plan.resolve for a missing manifest.
+func (p *plan) resolveManifest(path string) (action string, applies bool) {
+	hasPath := func(m iceberg.ManifestFile) bool { return m.FilePath() == path }
+	switch {
+	case slices.ContainsFunc(p.dropped, hasPath):
+		return "remove the manifest and its files from the table", true
+	case p.putBack.manifests[path]:
+		return "put back the entries that it replaced", true
+	default:
+		return "remove the manifest, which lists no live files", slices.ContainsFunc(p.head.missing, hasPath)
+	}
 }

@@ -35,6 +35,7 @@ type plan struct {
 	head    *snapshot
 	putBack *putBack
 	added   []iceberg.ManifestEntry // the entries that are put back
+	dropped []iceberg.ManifestFile  // the missing manifests whose live entries are lost
 	rewrite map[int]bool            // indexes of manifests
 	merges  [][]*entry              // each holds the deletion vectors of one data file, oldest first
 	fixed   []check.Finding         // the findings behind Fixes
@@ -76,9 +77,9 @@ func (p *plan) decide() {
 	switch {
 	case p.DeletesDropped > 0:
 		p.Operation = string(table.OpOverwrite)
-	case p.MissingRows+p.DuplicateRows > 0, len(p.head.missing) > 0:
+	case p.MissingRows+p.DuplicateRows > 0, len(p.dropped) > 0:
 		p.Operation = string(table.OpDelete)
-	case len(p.rewrite) > 0:
+	case len(p.rewrite) > 0, len(p.head.missing) > 0:
 		p.Operation = string(table.OpReplace)
 	}
 }
@@ -205,8 +206,7 @@ func (p *plan) resolve(f check.Finding) (action string, applies bool) {
 	case !f.Repairable:
 		return "", true
 	case isMissingManifest(f):
-		return "remove the manifest and its files from the table",
-			slices.ContainsFunc(p.head.missing, func(m iceberg.ManifestFile) bool { return m.FilePath() == f.File })
+		return p.resolveManifest(f.File)
 	case f.FileType == check.StatisticsFile:
 		p.Statistics = append(p.Statistics, f.File)
 		return "remove the statistics; compactor statistics computes new ones", len(removeStatistics(p.tbl, f.File)) > 0

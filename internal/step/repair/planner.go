@@ -19,7 +19,7 @@ type Drops struct {
 	DropMissingDeleteFiles bool // remove missing delete files, which brings deleted rows back
 	DropMissingManifests   bool // remove missing manifests, which loses the rows of their files
 	DropDuplicateFiles     bool // keep one entry of each file that is listed several times
-	PutInputsBack          bool // undo the compactions that wrote missing files; BrokenSnapshots must then expire
+	PutInputsBack          bool // undo the rewrites that wrote missing files; BrokenSnapshots must then expire
 	IgnoreVersions         bool // give up rows or commits, and accept overwritten files, even if files can be restored
 	// MaxMissingRatio is the fraction of missing data files above which the repair stops instead of
 	// removing files. 0 means a tenth, or half if at most 10 files are missing.
@@ -59,7 +59,7 @@ func newPlanner(ctx context.Context, files *store.FS, tbl *table.Table, findings
 
 // Plan plans a repair of tbl's current snapshot. It only reads.
 func (p *planner) Plan(ctx context.Context, tbl *table.Table) (*plan, error) {
-	if obstacle := findObstacle(p.findings, p.opts); obstacle != "" || !slices.ContainsFunc(p.findings, func(f check.Finding) bool { return f.Repairable }) {
+	if obstacle := findObstacle(p.findings); obstacle != "" || !slices.ContainsFunc(p.findings, func(f check.Finding) bool { return f.Repairable }) {
 		return p.Unchanged(obstacle), nil
 	}
 
@@ -74,7 +74,8 @@ func (p *planner) Plan(ctx context.Context, tbl *table.Table) (*plan, error) {
 	plan := &plan{Repair: p.newReport(), planner: p, tbl: tbl, head: head, putBack: inputs, rewrite: map[int]bool{}}
 	plan.decide()
 	if obstacle := cmp.Or(plan.checkDrops(), plan.checkCorrections()); obstacle != "" {
-		return p.Unchanged(obstacle), nil
+		plan = p.Unchanged(obstacle)
+		plan.Notes = append(plan.Notes, inputs.notes...)
 	}
 	return plan, nil
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
 	"compactor/internal/parallel"
@@ -38,12 +39,13 @@ func (s entrySet) without(other entrySet) entrySet {
 	return out
 }
 
-// putBack undoes the compactions that wrote missing files. Rows can move between the files of a
+// putBack undoes the rewrites that wrote missing files or manifests. Rows can move between the files of a
 // partition, so it replaces all of a compaction's outputs in that partition with its inputs.
 type putBack struct {
-	outputs entrySet
-	inputs  entrySet // with the deletes that applied to them and are no longer live
-	notes   []string // why other compactions cannot be undone
+	outputs   entrySet
+	inputs    entrySet        // with the deletes that applied to them and are no longer live
+	manifests map[string]bool // the missing manifests that inputs make up for, by path
+	notes     []string        // why other rewrites cannot be undone
 }
 
 // findPutBack only reads. It makes the outputs suspects, so that plans have their entries.
@@ -55,21 +57,24 @@ func (p *planner) findPutBack(ctx context.Context, tbl *table.Table) (*putBack, 
 		}
 	}
 
-	out := &putBack{outputs: entrySet{}, inputs: entrySet{}}
-	for _, id := range slices.Sorted(maps.Keys(lost)) {
-		c := &compaction{tbl: tbl, partitions: map[string]bool{}}
-		err := c.read(ctx, id, lost[id])
+	// The newest rewrite comes first, because its inputs may be the outputs of an older one.
+	out := &putBack{outputs: entrySet{}, inputs: entrySet{}, manifests: map[string]bool{}}
+	for s := range history.Ancestry(tbl.Metadata(), tbl.CurrentSnapshot()) {
+		if lost[s.SnapshotID] == nil {
+			continue
+		}
+		c := &compaction{planner: p, tbl: tbl, snapshot: s, partitions: map[string]bool{}}
+		err := c.read(ctx, lost[s.SnapshotID], out)
 		if err == nil {
 			err = c.planUndo(ctx)
 		}
 		switch {
 		case errors.Is(err, errLossy), errors.Is(err, fs.ErrNotExist), errors.Is(err, manifest.ErrCorrupt):
-			out.notes = append(out.notes, fmt.Sprintf("the compaction in snapshot %d cannot be undone: %v", id, err))
+			out.notes = append(out.notes, fmt.Sprintf("the rewrite in snapshot %d cannot be undone: %v", s.SnapshotID, err))
 		case err != nil:
-			return nil, fmt.Errorf("find the inputs of the compaction in snapshot %d: %w", id, err)
+			return nil, fmt.Errorf("find the inputs of the rewrite in snapshot %d: %w", s.SnapshotID, err)
 		default:
-			maps.Copy(out.outputs, c.outputs)
-			maps.Copy(out.inputs, c.inputs)
+			out.add(c)
 		}
 	}
 
@@ -82,28 +87,53 @@ func (p *planner) findPutBack(ctx context.Context, tbl *table.Table) (*putBack, 
 	return out, nil
 }
 
+func (b *putBack) add(c *compaction) {
+	maps.Copy(b.outputs, c.outputs.without(b.inputs))
+	b.inputs = b.inputs.without(c.outputs)
+	maps.Copy(b.inputs, c.inputs)
+	for _, m := range c.lostManifests {
+		b.manifests[m.FilePath()] = true
+	}
+}
+
 // compaction is the part of a replace snapshot that concerns the partitions of missing files.
 type compaction struct {
+	planner    *planner
 	tbl        *table.Table
+	snapshot   *table.Snapshot
 	spec       int32
 	partitions map[string]bool // by partitionKey
-	// lostDeletes means that one of the missing files is a delete file.
+	// lostManifests are the missing manifests that the snapshot wrote. They may concern any partition.
+	lostManifests []iceberg.ManifestFile
+	// lostDeletes means that one of the missing files is, or lists, a delete file.
 	lostDeletes bool
 
-	before, after, head entrySet
+	before, after, head entrySet // without the entries of missing manifests
 	inputs, outputs     entrySet
 }
 
 func partitionKey(df iceberg.DataFile) string { return fmt.Sprint(df.SpecID(), df.Partition()) }
 
-// read reads the snapshot with the given ID, its parent and the head of the branch.
-func (c *compaction) read(ctx context.Context, id int64, lost []string) (err error) {
-	s := c.tbl.SnapshotByID(id)
-	if s == nil || s.ParentSnapshotID == nil || c.tbl.SnapshotByID(*s.ParentSnapshotID) == nil || c.tbl.CurrentSnapshot() == nil {
+func (c *compaction) coversPartition(df iceberg.DataFile) bool {
+	return len(c.lostManifests) > 0 || c.partitions[partitionKey(df)]
+}
+
+// read reads the snapshot, its parent, and the head of the branch as it is once the later rewrites are undone.
+func (c *compaction) read(ctx context.Context, lost []string, later *putBack) error {
+	if c.snapshot.ParentSnapshotID == nil || c.tbl.SnapshotByID(*c.snapshot.ParentSnapshotID) == nil {
 		return lossyf("the snapshot before it has expired")
 	}
 
-	found, err := c.readEntries(ctx, s, func(df iceberg.DataFile) bool { return slices.Contains(lost, df.FilePath()) })
+	_, manifests, err := manifest.OpenSnapshot(ctx, c.tbl, c.snapshot)
+	if err != nil {
+		return err
+	}
+	for _, m := range manifests {
+		if slices.Contains(lost, m.FilePath()) {
+			c.spec, c.lostManifests, c.lostDeletes = m.PartitionSpecID(), append(c.lostManifests, m), c.lostDeletes || isDeleteManifest(m)
+		}
+	}
+	found, err := c.readEntries(ctx, c.snapshot, func(df iceberg.DataFile) bool { return slices.Contains(lost, df.FilePath()) })
 	if err != nil {
 		return err
 	}
@@ -113,23 +143,29 @@ func (c *compaction) read(ctx context.Context, id int64, lost []string) (err err
 	}
 
 	// A file of another spec can hold rows of any partition.
-	isRelevant := func(df iceberg.DataFile) bool { return df.SpecID() != c.spec || c.partitions[partitionKey(df)] }
-	if c.before, err = c.readEntries(ctx, c.tbl.SnapshotByID(*s.ParentSnapshotID), isRelevant); err != nil {
+	isRelevant := func(df iceberg.DataFile) bool { return df.SpecID() != c.spec || c.coversPartition(df) }
+	if c.before, err = c.readEntries(ctx, c.tbl.SnapshotByID(*c.snapshot.ParentSnapshotID), isRelevant); err != nil {
 		return err
 	}
-	if c.after, err = c.readEntries(ctx, s, isRelevant); err != nil {
+	if c.after, err = c.readEntries(ctx, c.snapshot, isRelevant); err != nil {
 		return err
 	}
-	c.head, err = c.readEntries(ctx, c.tbl.CurrentSnapshot(), isRelevant)
-	return err
+	if c.head, err = c.readEntries(ctx, c.tbl.CurrentSnapshot(), isRelevant); err != nil {
+		return err
+	}
+	c.head = c.head.without(later.outputs)
+	maps.Copy(c.head, later.inputs)
+	return nil
 }
 
+// readEntries omits the manifests that the plan leaves out of its snapshot, and those without live entries.
 func (c *compaction) readEntries(ctx context.Context, s *table.Snapshot, match func(iceberg.DataFile) bool) (entrySet, error) {
 	reader, manifests, err := manifest.OpenSnapshot(ctx, c.tbl, s)
 	if err != nil {
 		return nil, err
 	}
 	reader.AllFields = true
+	manifests, _ = c.planner.splitMissing(slices.DeleteFunc(manifests, hasNoLiveEntries))
 
 	var mu sync.Mutex
 	var repeated error
@@ -150,9 +186,32 @@ func (c *compaction) readEntries(ctx context.Context, s *table.Snapshot, match f
 	return out, repeated
 }
 
+// lostEntries returns the sums of the counts of the lost manifests.
+func (c *compaction) lostEntries() (sum manifest.File, _ error) {
+	for _, m := range c.lostManifests {
+		f := manifest.NewFile(m)
+		if f.AddedFiles < 0 || f.ExistingFiles < 0 || f.AddedRows < 0 || f.ExistingRows < 0 {
+			return sum, lossyf("the manifest list has no counts for %s", f.Path)
+		}
+		sum.AddedFiles, sum.ExistingFiles = sum.AddedFiles+f.AddedFiles, sum.ExistingFiles+f.ExistingFiles
+		sum.AddedRows, sum.ExistingRows = sum.AddedRows+f.AddedRows, sum.ExistingRows+f.ExistingRows
+	}
+	return sum, nil
+}
+
 // planUndo sets inputs and outputs, or returns errLossy.
 func (c *compaction) planUndo(ctx context.Context) error {
 	c.inputs, c.outputs = c.before.without(c.after), c.after.without(c.before)
+	lost, err := c.lostEntries()
+	if err != nil {
+		return err
+	}
+
+	// After a rewrite of manifests, the inputs are the lost entries themselves, so later commits do not matter.
+	if len(c.lostManifests) > 0 && len(c.outputs) == 0 && lost.AddedFiles == 0 && len(c.inputs) == int(lost.ExistingFiles) {
+		return c.confirmInputs(ctx)
+	}
+
 	for _, files := range []entrySet{c.inputs, c.outputs} {
 		maps.DeleteFunc(files, func(_ fileID, e iceberg.ManifestEntry) bool {
 			return !c.lostDeletes && e.DataFile().ContentType() != iceberg.EntryContentData
@@ -168,7 +227,10 @@ func (c *compaction) planUndo(ctx context.Context) error {
 		return c.checkDeleteRewrite(ctx)
 	}
 
-	oldestInput, newestOutput, surplus := int64(math.MaxInt64), int64(0), int64(0)
+	oldestInput, newestOutput, surplus := int64(math.MaxInt64), int64(0), -lost.AddedRows-lost.ExistingRows
+	if lost.AddedFiles > 0 {
+		newestOutput = c.snapshot.SequenceNumber
+	}
 	for id, e := range c.inputs {
 		if c.head[id] != nil {
 			return lossyf("its input %s was added again", id.path)
@@ -217,12 +279,12 @@ func (c *compaction) mayApply(df iceberg.DataFile) bool {
 	case df.ContentType() == iceberg.EntryContentData:
 		return false
 	case target.path != "":
-		return c.inputs[target] != nil || c.outputs[target] != nil
+		return c.inputs[target] != nil || c.outputs[target] != nil || len(c.lostManifests) > 0 && c.head[target] == nil
 	case df.ContentType() == iceberg.EntryContentEqDeletes:
 		spec := c.tbl.Metadata().PartitionSpecByID(int(df.SpecID()))
-		return spec == nil || spec.IsUnpartitioned() || c.partitions[partitionKey(df)]
+		return spec == nil || spec.IsUnpartitioned() || c.coversPartition(df)
 	default:
-		return c.partitions[partitionKey(df)]
+		return c.coversPartition(df)
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/step/compact"
+	"compactor/internal/step/manifests"
 	"compactor/internal/step/repair"
 	"compactor/internal/testing/checktest"
 	"compactor/internal/testing/steptest"
@@ -124,5 +125,54 @@ func TestRepair_PutsMergedDeletesBack(t *testing.T) {
 		rep, err := f.Repair(o)
 		require.ErrorIs(t, err, outcome.ErrBroken)
 		require.Contains(t, strings.Join(rep.Repair.Notes, ""), note)
+	}
+}
+
+func TestRepair_ReplacesLostManifests(t *testing.T) {
+	for name, c := range map[string]struct {
+		later func(f *steptest.Fixture)
+		note  string
+	}{
+		"later equality delete": {later: func(f *steptest.Fixture) { f.DeleteKeys(20, 1) }},
+		"later position delete": {func(f *steptest.Fixture) { f.DeleteByPosition(20) }, "by position"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := steptest.New(t, steptest.Options{})
+			f.CreateWithEqualityDeletes("3")
+			_, err := f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
+			require.NoError(t, err)
+			lost := f.Victim().Files(checktest.IsData)[0].Manifest
+			c.later(f)
+			rows := tabletest.Rows(t, f.Load())
+			f.Victim().Remove(lost)
+
+			o := repair.Options{Drops: repair.Drops{PutInputsBack: true}}
+			if c.note == "" {
+				require.Equal(t, "replace", f.RequireRepaired(o, rows).Operation)
+				return
+			}
+			rep, err := f.Repair(o)
+			require.ErrorIs(t, err, outcome.ErrBroken)
+			require.Contains(t, strings.Join(rep.Repair.Notes, ""), c.note)
+			require.Empty(t, rep.Repair.Fixes)
+		})
+	}
+}
+
+func TestRepair_ReplacesMergedManifests(t *testing.T) {
+	for _, content := range []iceberg.ManifestEntryContent{iceberg.EntryContentData, iceberg.EntryContentEqDeletes} {
+		f := steptest.New(t, steptest.Options{})
+		tabletest.AppendFiles(t, f.CreateTable(f.Ident), 5, 10)
+		for key := range 5 {
+			f.DeleteKeys(key, 1)
+		}
+		_, err := f.RewriteManifests(manifests.Options{})
+		require.NoError(t, err)
+		lost := f.Victim().Files(func(df iceberg.DataFile) bool { return df.ContentType() == content })[0].Manifest
+		f.DeleteByPosition(20)
+		rows := tabletest.Rows(t, f.Load())
+		f.Victim().Remove(lost)
+
+		require.EqualValues(t, 5, f.RequireRepaired(repair.Options{Drops: repair.Drops{PutInputsBack: true}}, rows).FilesPutBack)
 	}
 }

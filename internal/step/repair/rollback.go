@@ -45,7 +45,11 @@ func (r *rollback) run(ctx context.Context, s *commit.Session, tbl *table.Table,
 		return fmt.Errorf("check snapshot %d of %s: %w", r.target, s.Name(), err)
 	}
 
-	unchanged := (&planner{findings: findings}).Unchanged(findObstacle(findings, Drops{})).Repair
+	obstacle := findObstacle(findings)
+	if slices.ContainsFunc(findings, isMissingManifest) {
+		obstacle = fmt.Sprintf(unknownFiles, check.Manifest)
+	}
+	unchanged := (&planner{findings: findings}).Unchanged(obstacle).Repair
 	if unchanged.Obstacle != "" || !r.report.Changes() {
 		r.report = unchanged
 		return nil

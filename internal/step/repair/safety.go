@@ -23,15 +23,17 @@ const (
 	fewFilesRatio       = 0.5
 )
 
-// findObstacle returns the reason why no commit may build on the checked snapshot, or "".
-func findObstacle(findings []check.Finding, o Drops) string {
+const unknownFiles = "a %s cannot be read or is incomplete, so the table's files are unknown"
+
+// findObstacle returns the reason why no commit may build on the checked snapshot, or "". Missing
+// manifests are left to checkDrops.
+func findObstacle(findings []check.Finding) string {
 	for _, f := range findings {
 		switch {
 		case f.Kind == check.StalePointer && f.Severity == check.Error:
 			return "the catalog points to outdated metadata, so a commit would fork the table's history"
-		case f.FileType == check.Manifest && !f.Repairable, isMissingManifest(f) && !o.DropMissingManifests,
-			f.FileType == check.ManifestList && f.Severity == check.Error:
-			return fmt.Sprintf("a %s cannot be read or is incomplete, so the table's files are unknown", f.FileType)
+		case f.FileType == check.Manifest && !f.Repairable, f.FileType == check.ManifestList && f.Severity == check.Error:
+			return fmt.Sprintf(unknownFiles, f.FileType)
 		}
 	}
 	return ""
@@ -54,12 +56,13 @@ func (p *plan) checkDrops() string {
 		}
 	}
 
-	for _, m := range p.head.missing {
+	for _, m := range p.dropped {
 		drops, recoverable = true, recoverable || versions.byPath[m.FilePath()] != nil
+		hasInputs = hasInputs || p.putBack.manifests[m.FilePath()]
 	}
-	missing += p.head.missingDataFiles()
+	missing += countDataFiles(p.dropped)
 
-	total := p.head.totals.files[iceberg.EntryContentData] + p.head.missingDataFiles()
+	total := p.head.totals.files[iceberg.EntryContentData] + countDataFiles(p.head.missing)
 	ratio, limit := float64(missing)/float64(max(total, 1)), cmp.Or(o.MaxMissingRatio, defaultMissingRatio)
 	if missing <= fewFiles {
 		limit = cmp.Or(o.MaxMissingRatio, fewFilesRatio)
@@ -70,7 +73,9 @@ func (p *plan) checkDrops() string {
 	case !drops:
 		return ""
 	case hasInputs:
-		return "a compaction wrote missing files, and its inputs still exist; --expire-broken puts them back without losing rows"
+		return "a rewrite wrote missing files, and its inputs still exist; --expire-broken puts them back without losing rows"
+	case len(p.dropped) > 0 && !o.DropMissingManifests:
+		return fmt.Sprintf(unknownFiles, check.Manifest)
 	case recoverable && !o.IgnoreVersions:
 		return "the trash or the bucket has earlier versions of missing files; restore them, or drop the files anyway with --ignore-versions"
 	case versions.failed && !o.IgnoreVersions:
@@ -82,7 +87,7 @@ func (p *plan) checkDrops() string {
 	case ratio > limit:
 		return fmt.Sprintf("%d of %d data files are missing, which suggests a wrong endpoint or an unfinished copy; "+
 			"if they are really lost, use --max-missing-ratio %g", missing, total, math.Ceil(100*ratio)/100)
-	case slices.ContainsFunc(p.head.missing, isDeleteManifest) && !o.DropMissingDeleteFiles:
+	case slices.ContainsFunc(p.dropped, isDeleteManifest) && !o.DropMissingDeleteFiles:
 		return "a missing manifest lists delete files, so deleted rows would return; add --drop-missing-delete-files"
 	case p.keepsRepeatedDeletes(droppedCommits):
 		return "missing files belong to a repeated upsert, whose equality deletes would hide the original rows; add --drop-duplicate-files"

@@ -34,6 +34,13 @@ var repairGuards = []guard{
 		test:        "TestRepair_StopsOnStalePointer",
 	},
 	{
+		name:        "repair drops no files whose inputs can be put back",
+		file:        "internal/step/repair/safety.go",
+		snippet:     "case hasInputs:",
+		replacement: "case hasInputs && false:",
+		test:        "TestRepair_PutsInputsBack",
+	},
+	{
 		name:        "repair drops no files if too many are missing",
 		file:        "internal/step/repair/safety.go",
 		snippet:     "case ratio > limit:",
