@@ -7,8 +7,11 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/apache/iceberg-go/table"
 	"github.com/urfave/cli/v2"
 
+	"compactor/internal/catalog"
+	"compactor/internal/check"
 	"compactor/internal/config"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
@@ -65,9 +68,19 @@ func runOnOneTable(c *cli.Context, env environment, kind stepKind) (document, er
 
 func repairStep() stepKind {
 	return stepKind{
-		Step:  runner.Step{Name: result.StepRepair, Recovers: true},
+		Step:  runner.Step{Name: result.StepRepair, Recovers: true, ExplainLoadError: explainLostMetadata},
 		parse: parseRepair,
 	}
+}
+
+// explainLostMetadata replaces loadErr with the finding and its fix if the table's metadata file is lost.
+func explainLostMetadata(ctx context.Context, cat *catalog.Catalog, ident table.Identifier, loadErr error) error {
+	rep, err := check.Unloadable(ctx, cat, ident, loadErr)
+	if err != nil {
+		return err
+	}
+	f := rep.Findings[0]
+	return outcome.Mark(outcome.ErrBroken, fmt.Errorf("metadata file %s: %s; %s", f.File, f.Message, f.Fix))
 }
 
 // parseRepair takes its settings only from flags, so that no policy can drop rows or select another

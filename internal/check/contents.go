@@ -202,8 +202,10 @@ func (c *checker) checkFormat(ctx context.Context, subject Finding, df iceberg.D
 	}
 	magic := make([]byte, len("PAR1"))
 	findings, _ := c.read(ctx, subject, size, func(file icebergio.File) error {
-		_, err := file.ReadAt(magic, 0)
-		return err
+		if _, err := file.ReadAt(magic, 0); err != nil {
+			return fmt.Errorf("read header: %w", err)
+		}
+		return nil
 	})
 	if string(magic) == "PAR1" {
 		return []Finding{subject.problem(InvalidEntry, "it is a Parquet file, but its entry has the file format %s, so queries fail", df.FileFormat())}

@@ -28,6 +28,14 @@ func (s *Session) CheckRepointable(ctx context.Context, target *table.Table) err
 	return gc.NewOwnership(s.cfg.Ownership, func(context.Context) (*table.Table, error) { return target, nil }).CheckCommit(ctx, target)
 }
 
+// CheckSwapsLocation returns an error unless the catalog can repoint a table that it is able to load.
+func (s *Session) CheckSwapsLocation() error {
+	if !s.cfg.Catalog.IsMetastore() {
+		return catalog.ErrLoadsThroughServer
+	}
+	return nil
+}
+
 // Repoint acquires the claim, and sends one compare-and-swap of the table's metadata location. It does
 // not load the table. No file is written or deleted, so a crash leaves either location.
 //

@@ -44,6 +44,8 @@ type Step struct {
 	Enabled func(*config.Policy) *bool
 	// Recovers is true if the step also runs on a disabled table, as operators need while they recover it.
 	Recovers bool
+	// ExplainLoadError, if not nil, returns the error to report for a table that the catalog failed to load.
+	ExplainLoadError func(ctx context.Context, cat *catalog.Catalog, ident table.Identifier, err error) error
 	// FollowsBranch is true if the step works on the policy's branch rather than on main.
 	FollowsBranch bool
 	// TakesTurns is true if the step can stop between rounds and be resumed. It must be the job's first.

@@ -12,7 +12,6 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/catalog"
-	"compactor/internal/check"
 	"compactor/internal/outcome"
 	"compactor/internal/parallel"
 	"compactor/internal/report"
@@ -49,7 +48,7 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, cu
 			continue
 		}
 
-		err := r.refresh(ctx, &tgt, ident)
+		err := r.refresh(ctx, &tgt, ident, st)
 		if errors.Is(err, icebergcatalog.ErrNoSuchTable) && !j.Tables.IsNamed(ident) && r.isDropped(ctx, ident) {
 			out.Steps = append(out.Steps, notStarted(st, result.TableDropped))
 			break
@@ -57,9 +56,6 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, cu
 		if rep, skipped := j.skipUnloadable(st, err); skipped {
 			out.Steps = append(out.Steps, rep)
 			break
-		}
-		if err != nil && st.Recovers {
-			err = r.explainUnloadable(ctx, ident, err)
 		}
 		if err = outcome.WithCancelCause(ctx, err); err != nil {
 			fail(err)
@@ -97,21 +93,14 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, cu
 }
 
 // refresh loads the table into tgt, unless the previous step has passed on a recent one.
-func (r *Runner) refresh(ctx context.Context, tgt *Target, ident table.Identifier) (err error) {
+func (r *Runner) refresh(ctx context.Context, tgt *Target, ident table.Identifier, st Step) (err error) {
 	if tgt.Table == nil || ctx.Err() != nil || r.Budget.Now().Sub(tgt.loadedAt) > maxTableAge {
 		*tgt, err = r.Load(ctx, ident)
 	}
-	return err
-}
-
-// explainUnloadable replaces loadErr with the finding and its fix if the table's metadata file is lost.
-func (r *Runner) explainUnloadable(ctx context.Context, ident table.Identifier, loadErr error) error {
-	rep, err := check.Unloadable(ctx, r.Catalog, ident, loadErr)
-	if err != nil || r.MetadataLocation != "" {
-		return loadErr
+	if err != nil && st.ExplainLoadError != nil && r.MetadataLocation == "" {
+		return st.ExplainLoadError(ctx, r.Catalog, ident, err)
 	}
-	f := rep.Findings[0]
-	return outcome.Mark(outcome.ErrBroken, fmt.Errorf("metadata file %s: %s; %s", f.File, f.Message, f.Fix))
+	return err
 }
 
 // runAfter runs a step that follows the given steps on the same table.

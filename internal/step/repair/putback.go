@@ -208,7 +208,7 @@ func (c *compaction) planUndo(ctx context.Context) error {
 	}
 
 	// After a rewrite of manifests, the inputs are the lost entries themselves, so later commits do not matter.
-	if len(c.lostManifests) > 0 && len(c.outputs) == 0 && lost.AddedFiles == 0 && len(c.inputs) == int(lost.ExistingFiles) {
+	if len(c.lostManifests) > 0 && len(c.outputs) == 0 && lost.AddedFiles == 0 && len(c.inputs) == lost.ExistingFiles {
 		return c.confirmInputs(ctx)
 	}
 

@@ -6,7 +6,6 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/catalog"
 	"compactor/internal/check"
 	"compactor/internal/commit"
 	"compactor/internal/iceberg/metadatafile"
@@ -91,8 +90,8 @@ func describeLoss(s *commit.Session, target *table.Table, lost *check.Finding, r
 
 // compareVersions confirms that target is a version of the same table, and reports the commits that it lacks.
 func compareVersions(ctx context.Context, s *commit.Session, target *table.Table, report *result.Repair) error {
-	if !s.Config().Catalog.IsMetastore() {
-		return catalog.ErrLoadsThroughServer
+	if err := s.CheckSwapsLocation(); err != nil {
+		return err
 	}
 	current, err := s.ReloadMain(ctx) // It rejects a table with another UUID.
 	if err != nil {
