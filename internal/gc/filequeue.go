@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"iter"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -85,22 +86,34 @@ func (q *fileQueue) all(yield func(result.OrphanFile) bool) {
 	slices.Values(q.tail)(yield)
 }
 
-// pathChunks yields the paths that include accepts, in sorted chunks of at most maxUnpackedFiles.
-func (q *fileQueue) pathChunks(include func(path string) bool) iter.Seq[[]string] {
-	return func(yield func([]string) bool) {
-		var chunk []string
+// fileSizes holds the sizes of files in bytes, by path.
+type fileSizes map[string]int64
+
+func (s fileSizes) paths() []string { return slices.Sorted(maps.Keys(s)) }
+
+// sum returns the total size of the files at paths. A file of unknown size counts as empty.
+func (s fileSizes) sum(paths []string) (bytes int64) {
+	for _, p := range paths {
+		bytes += max(s[p], 0)
+	}
+	return bytes
+}
+
+// chunks yields the files that include accepts, in chunks of at most maxUnpackedFiles.
+func (q *fileQueue) chunks(include func(path string) bool) iter.Seq[fileSizes] {
+	return func(yield func(fileSizes) bool) {
+		chunk := fileSizes{}
 		remaining := q.count
 		for f := range q.all {
 			remaining--
 			if include(f.Path) {
-				chunk = append(chunk, f.Path)
+				chunk[f.Path] = f.Bytes
 			}
 			if len(chunk) == maxUnpackedFiles || remaining == 0 && len(chunk) > 0 {
-				slices.Sort(chunk)
 				if !yield(chunk) {
 					return
 				}
-				chunk = nil
+				chunk = fileSizes{}
 			}
 		}
 	}

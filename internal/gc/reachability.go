@@ -59,7 +59,7 @@ func (s *Sweep) readManifestLists(ctx context.Context, earlier *reachability) (*
 // unreachableContent returns, in chunks, the data and delete files that are live in a manifest of pass
 // but in no retained manifest. It returns ErrIntegrity if a retained entry appears to have a corrupt path
 // to such a file (see manifest.CheckCorruptPaths).
-func (r *reachability) unreachableContent(ctx context.Context, storage *store.FS, pass []iceberg.ManifestFile) (iter.Seq[[]string], error) {
+func (r *reachability) unreachableContent(ctx context.Context, storage *store.FS, pass []iceberg.ManifestFile) (iter.Seq[fileSizes], error) {
 	c := r.content
 	if c == nil {
 		c = &contentCandidates{unreachable: map[uint64]bool{}}
@@ -75,11 +75,11 @@ func (r *reachability) unreachableContent(ctx context.Context, storage *store.FS
 	if err != nil {
 		return nil, err
 	}
-	chunks := c.files.pathChunks(func(path string) bool { return c.unreachable[candidateKey(path)] && !r.referenced[objectKey(path)] })
+	chunks := c.files.chunks(func(path string) bool { return c.unreachable[candidateKey(path)] && !r.referenced[objectKey(path)] })
 
-	for live := range similar.pathChunks(func(string) bool { return true }) {
-		for paths := range chunks {
-			err = manifest.CheckCorruptPaths(ctx, storage, live, paths)
+	for live := range similar.chunks(func(string) bool { return true }) {
+		for unreachable := range chunks {
+			err = manifest.CheckCorruptPaths(ctx, storage, live.paths(), unreachable.paths())
 			if errors.Is(err, manifest.ErrCorruptPath) {
 				err = fmt.Errorf("expiration would delete a live file: %w: %w", err, outcome.ErrIntegrity)
 			}
@@ -113,7 +113,7 @@ func (c *contentCandidates) addExpired(ctx context.Context, storage *store.FS, m
 		defer c.mu.Unlock()
 		if !c.unreachable[key] {
 			c.unreachable[key] = true
-			c.files.add(result.OrphanFile{Path: path})
+			c.files.add(result.OrphanFile{Path: path, Bytes: e.DataFile().FileSizeBytes()})
 			fingerprints := pathFingerprints(e.DataFile())
 			c.fingerprints = append(c.fingerprints, fingerprints[:]...)
 		}

@@ -69,6 +69,7 @@ const (
 type batch struct {
 	stage stage
 	paths []string
+	sizes fileSizes // nil if the table does not record them
 }
 
 // batches yields the unreachable files in the order of their deletion. It ends with the first read
@@ -78,8 +79,8 @@ func (s *Sweep) batches(ctx context.Context) iter.Seq2[batch, error] {
 		return int64(max(0, m.AddedDataFiles())) + int64(max(0, m.ExistingDataFiles()))
 	}
 	return func(yield func(batch, error) bool) {
-		yieldUnreferenced := func(stage stage, paths []string) bool {
-			return yield(batch{stage, unreferencedPaths(paths, s.scan.referenced)}, nil)
+		yieldUnreferenced := func(stage stage, paths []string, sizes fileSizes) bool {
+			return yield(batch{stage, unreferencedPaths(paths, s.scan.referenced), sizes}, nil)
 		}
 
 		// Each pass reads all retained manifests. Only very large expirations need several passes.
@@ -89,12 +90,17 @@ func (s *Sweep) batches(ctx context.Context) iter.Seq2[batch, error] {
 				yield(batch{}, err)
 				return
 			}
-			for paths := range content {
-				if !yield(batch{stageContent, paths}, nil) {
+			for files := range content {
+				if !yield(batch{stageContent, files.paths(), files}, nil) {
 					return
 				}
 			}
-			if !yieldUnreferenced(stageManifests, manifest.Paths(pass)) {
+
+			manifests := fileSizes{}
+			for _, m := range pass {
+				manifests[m.FilePath()] = m.Length()
+			}
+			if !yieldUnreferenced(stageManifests, manifests.paths(), manifests) {
 				return
 			}
 		}
@@ -108,8 +114,8 @@ func (s *Sweep) batches(ctx context.Context) iter.Seq2[batch, error] {
 				lists = append(lists, snap.ManifestList)
 			}
 		}
-		if yieldUnreferenced(stageStatistics, s.expired.statistics) && yieldUnreferenced(stageManifestLists, lists) {
-			yieldUnreferenced(stageManifestLists, markers)
+		if yieldUnreferenced(stageStatistics, s.expired.statistics, nil) && yieldUnreferenced(stageManifestLists, lists, nil) {
+			yieldUnreferenced(stageManifestLists, markers, nil)
 		}
 	}
 }
@@ -128,6 +134,7 @@ func (s *Sweep) forEachBatch(ctx context.Context, files *result.FileSweep, maxOu
 		b.paths = s.filterOwned(b.paths, files, maxOutside)
 		*counters[b.stage] += len(b.paths)
 		files.Planned += len(b.paths)
+		files.PlannedBytes += b.sizes.sum(b.paths)
 		files.Left += len(b.paths)
 
 		visit(b)

@@ -37,13 +37,13 @@ func (s *Sweep) Execute(ctx context.Context, files *result.FileSweep) error {
 	err := s.forEachBatch(ctx, files, maxFailuresShown, func(b batch) {
 		switch b.stage {
 		case stageContent:
-			deleted := !d.overBudget && d.delete(ctx, b.paths)
+			deleted := !d.overBudget && d.delete(ctx, b)
 			passComplete = passComplete && deleted
 		case stageManifests:
-			deleted := passComplete && d.delete(ctx, b.paths)
+			deleted := passComplete && d.delete(ctx, b)
 			complete, passComplete = complete && deleted, true
 		default:
-			complete = complete && d.delete(ctx, b.paths)
+			complete = complete && d.delete(ctx, b)
 		}
 	})
 
@@ -102,9 +102,9 @@ func (d *deletion) dispose(ctx context.Context, paths []string) (failures []stor
 }
 
 // delete deletes files and reports whether all of them are gone.
-func (d *deletion) delete(ctx context.Context, paths []string) bool {
+func (d *deletion) delete(ctx context.Context, b batch) bool {
 	s, files := d.sweep, d.files
-	paths, complete := d.limitToBudget(ctx, paths)
+	paths, complete := d.limitToBudget(ctx, b)
 	for chunk := range slices.Chunk(paths, deleteChunkSize) {
 		if ctx.Err() != nil {
 			return false
@@ -122,12 +122,14 @@ func (d *deletion) delete(ctx context.Context, paths []string) bool {
 
 		failures := d.dispose(ctx, chunk)
 		files.Deleted += len(chunk) - len(failures)
+		files.DeletedBytes += b.sizes.sum(chunk)
 		files.Failed += len(failures)
 		files.Left -= len(chunk)
 		complete = complete && len(failures) == 0
 		s.opts.reportProgress(files.Deleted+files.Failed, files.Planned)
 
 		for _, f := range failures {
+			files.DeletedBytes -= b.sizes.sum([]string{f.Path})
 			if len(files.Failures) < maxFailuresShown {
 				files.Failures = append(files.Failures, f.Err.Error())
 			}
@@ -141,8 +143,8 @@ func (d *deletion) delete(ctx context.Context, paths []string) bool {
 // limitToBudget returns the paths that fit in the delete budget and reports whether all of them fit.
 // With a limit, it skips missing files, so that the budget is not spent on files that an earlier run
 // already deleted.
-func (d *deletion) limitToBudget(ctx context.Context, paths []string) (selected []string, complete bool) {
-	budget := d.sweep.opts.Budget
+func (d *deletion) limitToBudget(ctx context.Context, b batch) (selected []string, complete bool) {
+	budget, paths := d.sweep.opts.Budget, b.paths
 	if budget == nil {
 		return paths, true
 	}
@@ -157,6 +159,7 @@ func (d *deletion) limitToBudget(ctx context.Context, paths []string) (selected 
 		}
 		missing := len(chunk) - len(found)
 		d.files.Planned, d.files.Left = d.files.Planned-missing, d.files.Left-missing
+		d.files.PlannedBytes -= b.sizes.sum(chunk) - b.sizes.sum(found)
 		selected = append(selected, found...)
 		if len(selected) > available {
 			d.overBudget = true

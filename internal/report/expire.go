@@ -29,7 +29,8 @@ func expireReason(s result.Step) string {
 		if files.LeftCode == result.LeftOnRequest {
 			return reason
 		}
-		return reason + " and " + plannedDisposal(files.Trash, textfmt.Count(files.Planned, "file")) + deleteLimitClause(s, files.Planned) + outsideClause(files)
+		return reason + " and " + plannedDisposal(files.Trash, textfmt.Count(files.Planned, "file")+sizeClause(files.PlannedBytes)) +
+			deleteLimitClause(s, files.Planned) + outsideClause(files)
 	case result.DeleteLimitReached:
 		return fmt.Sprintf("the run has reached its delete limit (--max-deletes %d)", s.Limits.Deletes)
 	case result.OnlyMetadataExpired:
@@ -43,7 +44,8 @@ func expireReason(s result.Step) string {
 		if files.LeftCode == result.LeftOnRequest {
 			return expired
 		}
-		reason := fmt.Sprintf("%s, %s %s", expired, textfmt.Count(files.Deleted, "unreachable file"), disposal(files.Trash)) + trashNotes(files.Trash, false)
+		reason := fmt.Sprintf("%s, %s %s", expired, textfmt.Count(files.Deleted, "unreachable file"), disposal(files.Trash)) +
+			sizeClause(files.DeletedBytes) + trashNotes(files.Trash, false)
 		if files.LeftCode != 0 {
 			reason += fmt.Sprintf(", %d left: %s", files.Left, leftReason(s))
 		}

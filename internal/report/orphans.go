@@ -25,7 +25,7 @@ func orphansReason(s result.Step, err error) string {
 	case result.NoOrphans:
 		return "no orphans found (" + textfmt.Count(r.Listed, "file") + " checked)" + orphanNotes(r)
 	case result.OrphansPlanned:
-		files := textfmt.Count(r.Found, "orphan") + " among " + textfmt.Count(r.Listed, "file")
+		files := textfmt.Count(r.Found, "orphan") + sizeClause(r.FoundBytes) + " among " + textfmt.Count(r.Listed, "file")
 		return "would " + plannedDisposal(r.Trash, files) + deleteLimitClause(s, r.Found) + orphanNotes(r)
 	case result.OrphansDeleted:
 		return orphansDeletedReason(s, err)
@@ -36,7 +36,8 @@ func orphansReason(s result.Step, err error) string {
 
 func orphansDeletedReason(s result.Step, err error) string {
 	r := s.Orphans
-	reason := countOfTotal(r.Deleted, r.Found, "orphan") + " " + disposal(r.Trash) + countClause("; kept %s referenced by concurrent commits", r.NewlyReferenced, "file")
+	reason := countOfTotal(r.Deleted, r.Found, "orphan") + " " + disposal(r.Trash) + sizeClause(r.Bytes) +
+		countClause("; kept %s referenced by concurrent commits", r.NewlyReferenced, "file")
 	switch {
 	case r.Left == 0:
 	case s.Limits.Deletes > 0:

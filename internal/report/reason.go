@@ -77,6 +77,14 @@ func countClause(format string, n int, noun string) string {
 	return fmt.Sprintf(format, textfmt.Count(n, noun))
 }
 
+// sizeClause returns a size in parentheses, after a space. It returns "" if bytes is zero.
+func sizeClause(bytes int64) string {
+	if bytes == 0 {
+		return ""
+	}
+	return " (" + textfmt.Bytes(bytes) + ")"
+}
+
 // countOfTotal formats a partial count, such as "3 of 1,200 snapshots".
 func countOfTotal(n, total int, noun string) string {
 	return humanize.Comma(int64(n)) + " of " + textfmt.Count(total, noun)

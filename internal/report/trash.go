@@ -30,7 +30,7 @@ func trashNotes(t result.Trash, dryRun bool) string {
 	if dryRun {
 		purged = "; would delete %s from the trash"
 	}
-	return countClause(purged, t.Purged, "file") +
+	return countClause(purged, t.Purged, "file") + sizeClause(t.PurgedBytes) +
 		countClause("; the trash has %s that the table needs: run compactor repair", t.Needed, "missing file")
 }
 

@@ -44,8 +44,12 @@ func NewExpiredSnapshot(s table.Snapshot) ExpiredSnapshot {
 
 // FileSweep counts the unreachable files that an expiration found and deleted.
 type FileSweep struct {
-	Planned       int    `json:"planned"`
-	Deleted       int    `json:"deleted"`
+	Planned int `json:"planned"`
+	Deleted int `json:"deleted"`
+	// PlannedBytes and DeletedBytes are the recorded sizes of the data files, delete files and manifests.
+	PlannedBytes int64 `json:"planned_bytes"`
+	DeletedBytes int64 `json:"deleted_bytes"`
+
 	Failed        int    `json:"failed"`
 	Left          int    `json:"left"` // Deletes that were not attempted.
 	ContentFiles  int    `json:"content_files"`
