@@ -90,7 +90,7 @@ func runSteps(c *cli.Context, env environment, j job, kinds ...stepKind) (*resul
 		}
 	}
 
-	rep.WorkLeft = rep.CountWorkLeft()
+	rep.Totals, rep.WorkLeft = rep.CountTotals(), rep.CountWorkLeft()
 	worst := outcome.MostSevere(errs...)
 	rep = finishReport(rep, time.Now(), worst)
 	s.progress.Close()

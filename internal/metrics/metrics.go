@@ -72,6 +72,8 @@ func Definitions() []Definition {
 		{"compactor_snapshots_expired", gauge, nil, "Snapshots the last run expired."},
 		{"compactor_snapshots_left", gauge, nil, "Snapshots that remain after expiration."},
 		{"compactor_deletes", gauge, []string{"result"}, "Files selected by expiration and orphan removal, by result: deleted, failed, or left for the next run."},
+		{"compactor_deleted_bytes", gauge, []string{"result"}, "Bytes that expiration and orphan removal freed, or moved to the trash (trashed)."},
+		{"compactor_reclaimable_bytes", gauge, nil, "The least number of bytes that expiration would free in the tables where it is disabled."},
 		{"compactor_conflicts", gauge, nil, "Steps that ended with a conflict."},
 		{"compactor_foreign_commits", gauge, nil, "Snapshots committed by other writers while the last run held the claim."},
 		{"compactor_claims_lost", gauge, nil, "Steps that ended because the claim was lost."},
@@ -85,7 +87,7 @@ func labelValues() map[string][]string {
 	out := map[string][]string{
 		"compactor_files": {"in", "out"}, "compactor_bytes": {"in", "out"}, "compactor_rows": {"in", "out", "deleted"},
 		"compactor_manifests": {"in", "out"}, "compactor_deletes": {"deleted", "failed", "left"}, nameTableExitCode: {""},
-		"compactor_step_duration_seconds": result.ScheduledSteps(),
+		"compactor_deleted_bytes": {"freed", "trashed"}, "compactor_step_duration_seconds": result.ScheduledSteps(),
 	}
 	for _, status := range outcome.Statuses() {
 		out["compactor_tables"] = append(out["compactor_tables"], string(status))
@@ -182,7 +184,9 @@ func collect(rep result.Run, lastSuccess time.Time) *collector {
 		c.set(nameLastSuccess, unixSeconds(lastSuccess))
 	}
 
-	left := rep.CountWorkLeft()
+	totals, left := rep.CountTotals(), rep.CountWorkLeft()
+	addToGauge(c, "compactor_deleted_bytes", totals.BytesFreed, totals.BytesTrashed)
+	addToGauge(c, "compactor_reclaimable_bytes", totals.ReclaimableBytes)
 	addToGauge(c, "compactor_groups_left", left.Groups)
 	addToGauge(c, "compactor_files_left", left.Files)
 	addToGauge(c, "compactor_bytes_left", left.Bytes)

@@ -32,6 +32,8 @@ type Group struct {
 	Bytes, Rows int64
 	// Outputs is the expected number of output files.
 	Outputs int
+	// OutputBytes estimates their total size as that of the input rows that are not deleted by position.
+	OutputBytes int64
 	// Reason explains why the group was selected.
 	Reason string
 	// SmallFiles counts inputs below the minimum size.
@@ -114,7 +116,7 @@ func (g *Group) evaluate() string {
 	}
 
 	files := len(g.Files)
-	g.SmallFiles, g.Outputs = small, g.Target().OutputCount(live)
+	g.SmallFiles, g.Outputs, g.OutputBytes = small, g.Target().OutputCount(live), live
 	progress := g.Outputs < files || (large > 0 && g.Outputs > files) || tooManyDeletes > 0 || overlaps > 0 || g.oldSpec
 	switch {
 	case files == 0:

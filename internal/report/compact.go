@@ -26,7 +26,7 @@ func compactReason(s result.Step, err error) string {
 	case result.AllFilesSkipped:
 		return s.Skipped[0].String()
 	case result.CompactionPlanned:
-		return "would rewrite " + textfmt.Count(s.Plan.Total.Files, "data file") +
+		return "would rewrite " + textfmt.Count(s.Plan.Total.Files, "data file") + sizeClause(s.Plan.Total.Bytes) + countClause(" into %s", s.Plan.Total.Outputs, "file") +
 			countClause(" and convert %s", s.Plan.EqualityFiles, "equality delete file") +
 			countClause(" and merge or remove %s", s.Plan.DeleteFiles, "delete file") +
 			countClause(" and repair %s", s.Plan.Malformed, "malformed manifest") + postponedClause(s)

@@ -24,7 +24,7 @@ type TextOptions struct {
 }
 
 // Write writes one line per step of each table, followed by a total. Skipped and failed files are
-// always listed, and so is the plan of a dry run. Among several tables, an idle table gets a single line.
+// always listed, and so is the plan of a dry run on one table. Among several tables, an idle table gets a single line.
 func Write(w io.Writer, r result.Run, opts TextOptions) error {
 	var blocks []string
 	var idle strings.Builder
@@ -32,7 +32,7 @@ func Write(w io.Writer, r result.Run, opts TextOptions) error {
 		if len(r.Tables) > 1 && !opts.Verbose && isIdle(t) {
 			idle.WriteString(formatIdleTable(t, opts.Width))
 		} else {
-			blocks = append(blocks, formatTable(t, opts))
+			blocks = append(blocks, formatTable(t, opts, len(r.Tables) == 1))
 		}
 	}
 	if idle.Len() > 0 {
@@ -93,7 +93,7 @@ func briefReason(s result.Step) string {
 	return strings.TrimSuffix(s.Reason, ": "+s.Failed[0].Reason)
 }
 
-func formatTable(t result.Table, opts TextOptions) string {
+func formatTable(t result.Table, opts TextOptions, isOnlyTable bool) string {
 	var labels, values []string
 	labelWidth := 0
 	line := func(label, format string, args ...any) {
@@ -108,7 +108,7 @@ func formatTable(t result.Table, opts TextOptions) string {
 			detail("branch", "%s", s.Branch)
 		}
 		// The summary of a manifest merge already states its plan.
-		if opts.Verbose || s.Status == outcome.Planned && s.Manifests == nil {
+		if opts.Verbose || isOnlyTable && s.Status == outcome.Planned && s.Manifests == nil {
 			writeDetails(detail, s)
 		}
 		if opts.Verbose && s.Plan != nil {
@@ -171,61 +171,6 @@ func doneSummary(s result.Step) string {
 		summary += "; " + s.Reason
 	}
 	return summary
-}
-
-// total sums up the changes to all tables. It returns "" for a failed run without confirmed
-// changes, because a failed commit may still have been applied.
-func total(r result.Run) string {
-	if r.DryRun {
-		return "no changes (dry run)"
-	}
-
-	var rewritten, expired, trashed, deleted, restored, commits int
-	countDead := func(files int, trash result.Trash) {
-		if deleted += trash.Purged; trash.IsUsed {
-			trashed += files
-		} else {
-			deleted += files
-		}
-	}
-	for _, t := range r.Tables {
-		for _, s := range t.Steps {
-			committed, _ := s.Committed()
-			commits += committed
-			rewritten += s.Rewritten.FilesIn
-			if s.Expire != nil {
-				countDead(s.Expire.Files.Deleted, s.Expire.Files.Trash)
-				if committed > 0 {
-					expired += len(s.Expire.Snapshots)
-				}
-			}
-			if s.Orphans != nil {
-				countDead(s.Orphans.Deleted, s.Orphans.Trash)
-			}
-			if s.Restore != nil {
-				restored += s.Restore.Restored
-			}
-		}
-	}
-
-	var parts []string
-	add := func(n int, noun, verb string) {
-		if n > 0 {
-			parts = append(parts, textfmt.Count(n, noun)+" "+verb)
-		}
-	}
-	add(rewritten, "file", "compacted")
-	add(expired, "snapshot", "expired")
-	add(deleted, "file", "deleted")
-	add(trashed, "file", "moved to the trash")
-	add(restored, "file", "restored")
-	if len(parts) == 0 {
-		add(commits, "commit", "made")
-	}
-	if len(parts) == 0 && r.ExitCode != 0 {
-		return ""
-	}
-	return fmt.Sprintf("%s (%s)", cmp.Or(strings.Join(parts, ", "), "nothing committed"), formatDuration(result.Seconds(r.FinishedAt.Sub(r.StartedAt))))
 }
 
 // writeDetails writes a step's plan, counters and IDs.

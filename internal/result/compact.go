@@ -89,6 +89,8 @@ type GroupTotals struct {
 	Files   int   `json:"files"`
 	Bytes   int64 `json:"bytes"`
 	Outputs int   `json:"expected_outputs"`
+
+	OutputBytes int64 `json:"expected_output_bytes"` // assumes that the outputs compress like the inputs
 }
 
 // GroupPlan is one planned group.

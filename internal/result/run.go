@@ -23,6 +23,7 @@ type Run struct {
 	Error      string    `json:"error,omitempty"`      // set if the run could not start
 	ExitCode   int       `json:"exit_code"`            // the most severe exit code of any table
 	Tables     []Table   `json:"tables"`               // the table with the most bytes in small files comes first
+	Totals     Totals    `json:"totals"`               // see CountTotals
 	WorkLeft   WorkLeft  `json:"work_left"`            // see CountWorkLeft
 }
 

@@ -274,6 +274,7 @@ func addGroups(r *result.Plan, p *planner.Plan) {
 		r.Total.Files += len(g.Files)
 		r.Total.Bytes += g.Bytes
 		r.Total.Outputs += g.Outputs
+		r.Total.OutputBytes += g.OutputBytes
 		if full {
 			continue
 		}

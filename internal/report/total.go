@@ -1,0 +1,48 @@
+package report
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+
+	"compactor/internal/result"
+	"compactor/internal/textfmt"
+)
+
+// total sums up the changes to all tables. It returns "" for a failed run without confirmed
+// changes, because a failed commit may still have been applied.
+func total(r result.Run) string {
+	t := r.CountTotals()
+	if r.DryRun {
+		return plannedTotal(t, len(r.Tables))
+	}
+
+	changes := countClause(", %s compacted", t.FilesRead, "file") + countClause(", %s expired", t.SnapshotsExpired, "snapshot") +
+		countClause(", %s deleted", t.FilesDeleted, "file") + countClause(", %s moved to the trash", t.FilesTrashed, "file") +
+		countClause(", %s restored", t.FilesRestored, "file")
+	if t.BytesFreed > 0 {
+		changes += ", " + textfmt.Bytes(t.BytesFreed) + " freed"
+	}
+	changes = cmp.Or(strings.TrimPrefix(changes, ", "), countClause("%s made", t.Commits, "commit"))
+	if changes == "" && r.ExitCode != 0 {
+		return ""
+	}
+	return fmt.Sprintf("%s (%s)", cmp.Or(changes, "nothing committed"), formatDuration(result.Seconds(r.FinishedAt.Sub(r.StartedAt))))
+}
+
+func plannedTotal(t result.Totals, tables int) string {
+	if t.Tables == 0 {
+		return "no changes (dry run)"
+	}
+
+	text := "would change " + countOfTotal(t.Tables, tables, "table")
+	if t.FilesRead > 0 {
+		text += fmt.Sprintf(", read %s (%s), write %s (about %s)",
+			textfmt.Count(t.FilesRead, "data file"), textfmt.Bytes(t.BytesRead), textfmt.Count(t.FilesWritten, "file"), textfmt.Bytes(t.BytesWritten))
+	}
+	text += countClause(", expire %s", t.SnapshotsExpired, "snapshot") + countClause(", restore %s", t.FilesRestored, "file")
+	if t.FilesTrashed > 0 {
+		text += ", move " + textfmt.Count(t.FilesTrashed, "file") + sizeClause(t.BytesTrashed) + " to the trash"
+	}
+	return text + countClause(", delete %s", t.FilesDeleted, "file") + " and free " + textfmt.Bytes(t.BytesFreed) + " (dry run)"
+}
