@@ -8,9 +8,11 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"compactor/internal/config"
+	"compactor/internal/iceberg/branchview"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
 	"compactor/internal/runner"
+	"compactor/internal/step/expire"
 	"compactor/pkg/maintenance"
 )
 
@@ -33,9 +35,23 @@ func expireStep() stepKind {
 		Step: runner.Step{
 			Name: result.StepExpire, Precheck: runner.ReadsMetadata,
 			Enabled: func(p *config.Policy) *bool { return &p.Expire.Enabled },
+			Reclaimable: func(t runner.Target) int64 {
+				if t.Policy.Expire.KeepFiles {
+					return 0
+				}
+				return forecastExpiration(t, time.Now()).MinBytesFreed()
+			},
 		},
 		keyFlags: expireKeyFlags, parse: parseExpire,
 	}
+}
+
+// forecastExpiration applies the retention of the table's policy, even if expiration is disabled.
+func forecastExpiration(t runner.Target, now time.Time) expire.Forecast {
+	p := t.Policy.Expire
+	return expire.NewForecast(branchview.Main(t.Table), expire.Options{
+		OlderThan: time.Duration(p.OlderThan), RetainLast: p.RetainLast, StreamMaxAge: streamMaxAge(p), AllowFlinkV3Upsert: p.AllowFlinkV3Upsert,
+	}, now)
 }
 
 func parseExpire(c *cli.Context) (stepFunc, error) {

@@ -41,7 +41,7 @@ func helpTextFor(path ...string) helpText {
 }
 
 // helpTopics returns the help pages that do not belong to a command.
-func helpTopics() []string { return []string{"flags", "syntax", "exit-codes", "coldfront"} }
+func helpTopics() []string { return []string{"flags", "policy", "syntax", "exit-codes", "coldfront"} }
 
 func helpCommand(env environment) *cli.Command {
 	return &cli.Command{

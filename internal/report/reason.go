@@ -52,7 +52,7 @@ func reasonOf(s result.Step, err error) string {
 	case s.Code == result.NoSnapshot:
 		return "the table has no snapshot"
 	case notStartedReason(s.Code) != "":
-		return notStartedReason(s.Code)
+		return notStartedReason(s.Code) + reclaimableClause(s)
 	case s.Manifests != nil:
 		return manifestsReason(s)
 	case s.Statistics != nil:

@@ -41,6 +41,10 @@ func Write(w io.Writer, r result.Run, opts TextOptions) error {
 	if len(r.Tables) > 1 {
 		blocks = append(blocks, formatTableSummary(r.Tables, opts.Width))
 	}
+	if bytes := r.CountTotals().ReclaimableBytes; bytes > 0 && len(r.Tables) > 1 {
+		advice := "at least " + textfmt.Bytes(bytes) + ", if you set expire.enabled (see compactor help policy)"
+		blocks = append(blocks, hangingIndent("Reclaimable: ", advice, opts.Width))
+	}
 	if left := describeWorkLeft(r.CountWorkLeft()); left != "" {
 		blocks = append(blocks, hangingIndent("Left for the next run: ", left, opts.Width))
 	}
@@ -81,6 +85,11 @@ func formatIdleTable(t result.Table, width int) string {
 	summary := stepSummary(t.Steps[0])
 	if slices.ContainsFunc(t.Steps, func(s result.Step) bool { return s.Reason != t.Steps[0].Reason }) {
 		summary = "nothing to do"
+	}
+	for _, s := range t.Steps {
+		if s.ReclaimableBytes > 0 {
+			summary += fmt.Sprintf("; %s would free at least %s", s.Step, textfmt.Bytes(s.ReclaimableBytes))
+		}
 	}
 	return hangingIndent(t.Table+"  ", summary, width)
 }

@@ -42,6 +42,8 @@ type Step struct {
 
 	// Enabled returns the policy's switch for the step. Nil means that the step has none.
 	Enabled func(*config.Policy) *bool
+	// Reclaimable, if not nil, returns the least number of bytes that the step would free. It reads nothing.
+	Reclaimable func(Target) int64
 	// Recovers is true if the step also runs on a disabled table, as operators need while they recover it.
 	Recovers bool
 	// ExplainLoadError, if not nil, returns the error to report for a table that the catalog failed to load.

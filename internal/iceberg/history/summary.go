@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"iter"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/apache/iceberg-go/table"
@@ -62,15 +63,33 @@ func Engine(summary map[string]string) string {
 	return cmp.Or(summary["engine-name"], summary["app-name"], summary["spark.app.id"], summary["app-id"])
 }
 
+// Count returns a count or a size in the summary of a snapshot, or 0 if it is absent or invalid.
+func Count(s *table.Snapshot, key string) int64 {
+	if s.Summary == nil {
+		return 0
+	}
+	return max(0, s.Summary.Properties.GetInt64(key, 0))
+}
+
+// StepOf returns the name of the step with which compactor committed a snapshot, or "" if another writer did.
+func StepOf(s *table.Snapshot) string {
+	if s.Summary == nil || s.Summary.Properties[KeyRunID] == "" {
+		return ""
+	}
+	step, _, _ := strings.Cut(s.Summary.Properties[KeyRound], "-")
+	if _, err := strconv.Atoi(step); err == nil {
+		return stepCompact
+	}
+	return step
+}
+
+const stepCompact = "compact"
+
 // LastCompaction returns when compactor last committed a compaction, according to the retained history of
 // the current snapshot. It returns the zero time if there is no such snapshot.
 func LastCompaction(meta table.Metadata) (last time.Time) {
 	for s := range Ancestry(meta, meta.CurrentSnapshot()) {
-		if s.Summary == nil || !PreservesRows(s.Summary) || s.Summary.Properties[KeyRunID] == "" {
-			continue
-		}
-		_, err := strconv.Atoi(s.Summary.Properties[KeyRound])
-		if at := time.UnixMilli(s.TimestampMs); err == nil && at.After(last) {
+		if at := time.UnixMilli(s.TimestampMs); StepOf(s) == stepCompact && PreservesRows(s.Summary) && at.After(last) {
 			last = at
 		}
 	}
