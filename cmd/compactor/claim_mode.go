@@ -48,10 +48,9 @@ func (s *session) explainAmbientClaim(err error) error {
 	return fmt.Errorf("%w (%s selects the claim database; if it is meant for another program, use --claim-mode none)", err, variable)
 }
 
-// warnIfClaimUnconfigured logs a warning, which is the lowest level that a terminal shows by default.
-func (s *session) warnIfClaimUnconfigured() {
+func (s *session) logIfClaimUnconfigured() {
 	if s.cfg.ClaimUnconfigured() {
-		s.log.Warn().Str("claim_mode", string(claim.ModeNone)).Msg(config.NoClaimMessage)
+		s.log.Info().Str("claim_mode", string(claim.ModeNone)).Msg(config.NoClaimMessage)
 	}
 }
 

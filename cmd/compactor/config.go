@@ -63,7 +63,7 @@ func validateConfig(c *cli.Context, env environment) (document, error) {
 	if err := s.cfg.ValidateClaim(); err != nil {
 		return nil, outcome.Mark(outcome.ErrUsage, err)
 	}
-	s.warnIfClaimUnconfigured()
+	s.logIfClaimUnconfigured()
 	return validationResult{Valid: true, Format: s.cfg.Format, Path: s.cfg.Path, Discovered: s.cfg.Discovery.String()}, nil
 }
 

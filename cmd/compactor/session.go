@@ -104,7 +104,7 @@ func openSession(c *cli.Context, env environment, opts sessionOptions) (*session
 	}
 
 	if opts.claim {
-		s.warnIfClaimUnconfigured()
+		s.logIfClaimUnconfigured()
 	}
 	return s, nil
 }
