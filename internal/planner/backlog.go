@@ -21,6 +21,15 @@ type backlog struct {
 	// lastOutput has the highest sequence number of an earlier run's output, by scope. Delete files that
 	// have arrived since are merged, so their number is no reason to rewrite data.
 	lastOutput map[string]int64
+
+	highestRatio float64 // of deleted rows in a scope
+}
+
+// reachesRatio reports whether enough rows are deleted for a rewrite.
+func (b *backlog) reachesRatio(deleted, rows int64) bool {
+	ratio := Ratio(deleted, rows)
+	b.highestRatio = max(b.highestRatio, ratio)
+	return ratio >= b.options.DeleteRatioThreshold
 }
 
 // globalScope is the scope of the equality deletes that apply to all partitions.
@@ -94,7 +103,7 @@ func (b *backlog) markPartition(data, positionDeletes []*snapshot.Entry, scale i
 		deleted, newest = deleted+d.File.Count(), max(newest, d.Sequence)
 	}
 
-	if Ratio(deleted, rows*scale) >= b.options.DeleteRatioThreshold {
+	if b.reachesRatio(deleted, rows*scale) {
 		// The deletes can outlive the rewrite, but they cannot reference its outputs.
 		for _, e := range data {
 			b.marked[e] = e.Sequence < newest || e.Sequence == newest && !IsOutput(e)
@@ -148,7 +157,7 @@ func (b *backlog) selectFiles(data, deletes []*snapshot.Entry, scope string, sca
 			records, files = records-deletes[0].File.Count(), files-b.countEquality(deletes[0], scope)
 			deletes = deletes[1:]
 		}
-		if Ratio(records, rows*scale) < b.options.DeleteRatioThreshold && !b.options.exceedsDefaultLimit(files, bytes*scale) {
+		if !b.reachesRatio(records, rows*scale) && !b.options.exceedsDefaultLimit(files, bytes*scale) {
 			return data[:i]
 		}
 		rows -= e.File.Count()

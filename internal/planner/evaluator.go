@@ -27,6 +27,8 @@ type evaluator struct {
 	specs    manifest.Specs
 	schema   *iceberg.Schema
 
+	highestRatio float64 // of deleted rows, in the files that were evaluated
+
 	// These are computed on first use.
 	backlog   *backlog
 	lastWrite map[string]int64
@@ -44,10 +46,19 @@ func (v *evaluator) evaluate(e *snapshot.Entry) (snapshot.File, mark, error) {
 	deleteRatio := Ratio(deleted, e.File.Count())
 	m := mark{liveBytes: size - int64(float64(size)*deleteRatio), small: size < o.MinFileSize, large: o.isOversized(e.File)}
 
+	v.highestRatio = max(v.highestRatio, deleteRatio)
 	tooMany := o.DeleteFileThreshold > 0 && applied.FileCount() >= o.DeleteFileThreshold
 	backlog := len(applied.Positional)+len(applied.Equality) > 0 && v.hasBacklog(e, applied)
 	m.tooManyDeletes = tooMany || backlog || deleted > 0 && deleteRatio >= o.DeleteRatioThreshold
 	return snapshot.File{Data: e.File, SequenceNumber: e.Sequence, FirstRowID: e.File.FirstRowID(), Entry: e, Applied: applied}, m, nil
+}
+
+// highestDeleteRatio returns the ratio that came closest to Options.DeleteRatioThreshold.
+func (v *evaluator) highestDeleteRatio() float64 {
+	if v.backlog == nil {
+		return v.highestRatio
+	}
+	return max(v.highestRatio, v.backlog.highestRatio)
 }
 
 // isCandidate reports whether a file is selected regardless of its overlap with others.

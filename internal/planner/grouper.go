@@ -8,7 +8,6 @@ import (
 
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
-	"github.com/dustin/go-humanize"
 
 	"compactor/internal/iceberg/partition"
 	"compactor/internal/iceberg/snapshot"
@@ -50,9 +49,9 @@ func (r *grouper) run() error {
 		return skip
 	})
 
-	candidates := 0
+	mostCandidates := 0
 	for _, all := range partitions {
-		candidates += len(all.Files) + all.postponed.Files
+		mostCandidates = max(mostCandidates, len(all.Files)+all.postponed.Files)
 		runs, memoryBound := all.packPartition()
 		before := len(p.Groups)
 		for _, files := range runs {
@@ -76,7 +75,7 @@ func (r *grouper) run() error {
 	r.orderGroups()
 	p.Skipped = skipped
 	if len(p.Groups) == 0 {
-		p.Reason = r.emptyReason(candidates, active)
+		p.Reason = r.emptyReason(mostCandidates, active)
 		if found > 0 {
 			p.Reason = fmt.Sprintf("no group is worth rewriting within the limit of %s (--max-files-to-rewrite)", textfmt.Count(r.options.MaxFiles, "data file"))
 		}
@@ -220,29 +219,6 @@ func (r *grouper) orderGroups() {
 
 	for i := range p.Groups {
 		p.Groups[i].ID = fmt.Sprintf("group-%04d", p.Request.EarlierGroups+1+i)
-	}
-}
-
-func (r *grouper) emptyReason(candidates, active int) string {
-	p, o := r.plan, r.options
-	switch {
-	case p.Live.Files+p.Live.PrunedFiles == 0:
-		return "the table has no data files"
-	case len(p.Skipped) > 0:
-		return "all candidate files were skipped"
-	case p.Snapshot.IsBatch(): // The reasons below would describe only this batch.
-		return fmt.Sprintf("no group is worth rewriting among %d data files", p.Live.Files)
-	case active > 0:
-		return fmt.Sprintf("skipped %s written to in the last %s", textfmt.Count(active, "active partition"), o.MinPartitionIdle)
-	case p.Postponed.Files > 0:
-		return fmt.Sprintf("no partition has %d or more small files of similar size", max(2, o.MinInputFiles)) + r.overlaps.explain(p.Overlap(r.tbl).Depths())
-	case candidates == 0 && o.Where != "":
-		return fmt.Sprintf("no file to rewrite among the %d of %d that may match %q", p.Snapshot.CountMatching(), p.Live.Files, o.Where)
-	case candidates == 0:
-		return fmt.Sprintf("all data files are between %s and %s and have few deletes",
-			humanize.IBytes(uint64(o.MinFileSize)), humanize.IBytes(uint64(o.MaxFileSize))) + r.overlaps.explain(p.Overlap(r.tbl).Depths())
-	default:
-		return fmt.Sprintf("no partition has %d or more small files to merge", max(2, o.MinInputFiles)) + r.overlaps.explain(p.Overlap(r.tbl).Depths())
 	}
 }
 

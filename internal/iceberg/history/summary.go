@@ -2,6 +2,7 @@ package history
 
 import (
 	"cmp"
+	"fmt"
 	"iter"
 	"strconv"
 	"strings"
@@ -94,4 +95,23 @@ func LastCompaction(meta table.Metadata) (last time.Time) {
 		}
 	}
 	return last
+}
+
+// optimizerPeriod is how recent another engine's compaction must be to suggest that it is scheduled.
+const optimizerPeriod = 7 * 24 * time.Hour
+
+// OtherOptimizer returns a note if another engine has compacted the table after the time since and in the week
+// before now. Otherwise it returns "".
+func OtherOptimizer(meta table.Metadata, since, now time.Time) string {
+	for s := range Ancestry(meta, meta.CurrentSnapshot()) {
+		at := time.UnixMilli(s.TimestampMs).UTC()
+		if !at.After(since) || now.Sub(at) > optimizerPeriod {
+			break
+		}
+		if Count(s, "deleted-data-files") > 0 && s.Summary.Operation == table.OpReplace && s.Summary.Properties[KeyRunID] == "" {
+			return fmt.Sprintf("%s also compacted this table at %s; two optimizers repeat each other's work and cause conflicts, so schedule only one",
+				cmp.Or(Engine(s.Summary.Properties), "another engine"), at.Format(time.RFC3339))
+		}
+	}
+	return ""
 }

@@ -13,6 +13,7 @@ import (
 
 	"compactor/internal/commit"
 	"compactor/internal/engine"
+	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
@@ -125,6 +126,9 @@ func (c *Compaction) Plan(ctx context.Context, tbl *table.Table) (due bool, err 
 	case err != nil:
 		return false, err
 	case found:
+		if note := history.OtherOptimizer(tbl.Metadata(), history.LastCompaction(tbl.Metadata()), s.Started()); note != "" {
+			s.Result.Notes = append(s.Result.Notes, note)
+		}
 		return true, s.CheckWritable(ctx, tbl)
 	case len(s.Result.Skipped) > 0:
 		return false, s.ConcludeWithError(result.AllFilesSkipped, outcome.WithLimitation(s.Result.SkipLimitation(), outcome.ErrSkipped))

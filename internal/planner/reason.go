@@ -1,0 +1,74 @@
+package planner
+
+import (
+	"fmt"
+	"math"
+
+	"compactor/internal/textfmt"
+)
+
+// A table is over-partitioned if it has many partitions, and their mean size is a small fraction of the target file size.
+const (
+	manyPartitions   = 20
+	tinyPartitionsIn = 64 // partitions per file of the target size
+)
+
+// OverPartitioning describes a table whose partitions are too small for compaction to help, or returns "".
+// bytes is the size of its data files, and target is the target file size.
+func OverPartitioning(partitions int, bytes, target int64) string {
+	if partitions < manyPartitions || bytes/int64(partitions) >= target/tinyPartitionsIn {
+		return ""
+	}
+	return fmt.Sprintf("%s hold only %s each on average, and files cannot be merged across partitions: consider a coarser partition spec",
+		textfmt.Count(partitions, "partition"), textfmt.Bytes(bytes/int64(partitions)))
+}
+
+// emptyReason explains why there are no groups, and names the nearest thresholds with their flags.
+// mostCandidates is the largest number of candidates in a partition. active counts the skipped partitions.
+func (r *grouper) emptyReason(mostCandidates, active int) string {
+	p, o := r.plan, r.options
+	var reason string
+	switch minFiles := max(2, o.MinInputFiles); {
+	case p.Live.Files+p.Live.PrunedFiles == 0:
+		return "the table has no data files"
+	case len(p.Skipped) > 0:
+		return "all candidate files were skipped"
+	case p.Snapshot.IsBatch(): // The reasons below would describe only this batch.
+		return fmt.Sprintf("no group is worth rewriting among %d data files", p.Live.Files)
+	case active > 0:
+		return fmt.Sprintf("skipped %s written to in the last %s (--min-partition-idle)", textfmt.Count(active, "active partition"), o.MinPartitionIdle)
+	case p.Postponed.Files > 0:
+		reason = fmt.Sprintf("no partition has %d or more small files of similar size (--min-input-files, or --rewrite-all)", minFiles)
+	case mostCandidates == 0 && o.Where != "":
+		return fmt.Sprintf("no file to rewrite among the %d of %d that may match %q", p.Snapshot.CountMatching(), p.Live.Files, o.Where)
+	case mostCandidates == 0:
+		reason = fmt.Sprintf("all data files are between %s and %s (--min-file-size, --max-file-size)", textfmt.Bytes(o.MinFileSize), textfmt.Bytes(o.MaxFileSize))
+	case mostCandidates >= minFiles:
+		reason = "merging the small files would not leave fewer files (--target-file-size)"
+	default:
+		reason = fmt.Sprintf("no partition has %d or more small files to merge (--min-input-files); the most is %d", minFiles, mostCandidates)
+	}
+	return reason + r.explainDeletes() + r.explainPartitions() + r.overlaps.explain(p.Overlap(r.tbl).Depths())
+}
+
+func (r *grouper) explainDeletes() string {
+	ratio, threshold := r.plan.files.highestDeleteRatio(), r.options.DeleteRatioThreshold
+	if ratio == 0 || ratio >= threshold {
+		return ""
+	}
+
+	// Rounding up could make the ratio appear to reach the threshold.
+	percent := max(math.Floor(1000*ratio+1e-9)/10, 0.1)
+	return fmt.Sprintf("; up to %g%% of a file's rows are deleted, and the threshold is %.4g%% (--delete-ratio-threshold)", percent, 100*threshold)
+}
+
+func (r *grouper) explainPartitions() string {
+	partitions, bytes := map[string]bool{}, int64(0)
+	for _, e := range r.plan.Snapshot.Data {
+		partitions[e.Scope()], bytes = true, bytes+e.File.FileSizeBytes()
+	}
+	if advice := OverPartitioning(len(partitions), bytes, r.options.TargetFileSize); advice != "" {
+		return "; " + advice
+	}
+	return ""
+}
