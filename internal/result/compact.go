@@ -83,6 +83,25 @@ type Plan struct {
 	Malformed       int         `json:"-"` // manifests to repair
 }
 
+// commitBytes is the fixed cost of planning and committing a compaction, as the bytes that could be rewritten
+// in the same time. Without it, a few tiny files would be the best work of all.
+const commitBytes = 64 << 20
+
+// FilesSaved returns how many fewer data and delete files a full scan opens afterward, at least. It is negative
+// if files are split.
+func (p *Plan) FilesSaved() int {
+	return p.Total.Files - p.Total.Outputs + p.DeleteFiles + p.EqualityFiles
+}
+
+// Benefit returns the files saved per MiB rewritten, by which tables are ranked. A group that applies
+// deletes or sorts counts as one file at least. The benefit of a nil plan is 0.
+func (p *Plan) Benefit() float64 {
+	if p == nil {
+		return 0
+	}
+	return float64(max(p.FilesSaved(), p.Total.Groups, p.Malformed)) * (1 << 20) / (float64(p.Total.Bytes) + commitBytes)
+}
+
 // GroupTotals sums up all planned groups.
 type GroupTotals struct {
 	Groups  int   `json:"groups"`

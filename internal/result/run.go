@@ -22,7 +22,7 @@ type Run struct {
 	ClaimMode  string    `json:"claim_mode,omitempty"` // the mode in use, never auto; empty in a dry run
 	Error      string    `json:"error,omitempty"`      // set if the run could not start
 	ExitCode   int       `json:"exit_code"`            // the most severe exit code of any table
-	Tables     []Table   `json:"tables"`               // the table with the most bytes in small files comes first
+	Tables     []Table   `json:"tables"`               // by Plan.Benefit, largest first
 	Totals     Totals    `json:"totals"`               // see CountTotals
 	WorkLeft   WorkLeft  `json:"work_left"`            // see CountWorkLeft
 }

@@ -93,7 +93,7 @@ func (r *Runner) precheckTables(ctx context.Context, runs []*tableRun, j Job) {
 
 		run.rank(tgt)
 		if j.Local {
-			run.report, run.idle = tgt.precheckIdle(ctx, j, memory)
+			run.report, run.idle = tgt.precheckIdle(ctx, run, j, memory)
 		}
 	})
 
@@ -108,14 +108,17 @@ func (r *Runner) precheckTables(ctx context.Context, runs []*tableRun, j Job) {
 }
 
 // precheckIdle returns the table's report if a dry run shows that no step has work. A table that is too
-// large for the precheck does not count as idle.
-func (t Target) precheckIdle(ctx context.Context, j Job, memory int64) (_ result.Table, idle bool) {
+// large for the precheck does not count as idle. The plan of a compaction replaces the run's estimated benefit.
+func (t Target) precheckIdle(ctx context.Context, run *tableRun, j Job, memory int64) (_ result.Table, idle bool) {
 	task := t.runner.Progress.StartPhase(t.Name, "checking")
 	defer task.Done()
 
 	out := result.Table{Table: t.Name}
 	for _, st := range j.Steps {
 		rep, idle := t.forStep(st, j).precheckStep(ctx, st, memory)
+		if rep.Step == result.StepCompact {
+			run.benefit = rep.Plan.Benefit()
+		}
 		if !idle {
 			return result.Table{}, false
 		}

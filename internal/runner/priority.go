@@ -8,19 +8,18 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/iceberg/history"
+	"compactor/internal/result"
 )
 
 // rank records the values that determine the table's priority. They come from snapshot summaries.
 func (r *tableRun) rank(tgt Target) {
 	md := tgt.policyView().Metadata()
-	r.benefit = estimateBenefit(md, int64(tgt.Policy.Compact.TargetFileSize))
+	r.benefit = estimatePlan(md, int64(tgt.Policy.Compact.TargetFileSize)).Benefit()
 	r.lastCompacted = history.LastCompaction(md)
 }
 
-// compareNeed orders tables by their bytes in small files, largest first.
-func compareNeed(a, b *tableRun) int {
-	return cmp.Or(cmp.Compare(b.benefit.SmallBytes, a.benefit.SmallBytes), cmp.Compare(b.benefit.Files, a.benefit.Files))
-}
+// compareNeed orders tables by the benefit of compacting them, largest first.
+func compareNeed(a, b *tableRun) int { return cmp.Compare(b.benefit, a.benefit) }
 
 // fairOrder reorders tables for a run that may not reach them all. It alternates between the neediest
 // table, the least recently compacted table and a random table. The random choice is for steps such as
@@ -56,29 +55,19 @@ func fairOrder(neediest []*tableRun) []*tableRun {
 	return out
 }
 
-// compactionBenefit estimates how much a table would benefit from compaction.
-type compactionBenefit struct {
-	SmallBytes  int64 // estimated bytes in surplus files
-	Files       int64 // live data files
-	DeleteFiles int64 // live delete files
-}
-
-// estimateBenefit uses only the current snapshot's summary, so that many tables can be ranked
-// without reading any file. target is the target data file size in bytes. It returns the zero value if
-// the summary has no totals, even though planning may find work.
-func estimateBenefit(md table.Metadata, target int64) compactionBenefit {
+// estimatePlan stands in for the plan of a table that a precheck does not plan. It uses only the current
+// snapshot's summary, and returns nil if that shows no surplus files. target is the target file size in bytes.
+func estimatePlan(md table.Metadata, target int64) *result.Plan {
 	snap := md.CurrentSnapshot()
-	if snap == nil || snap.Summary == nil || target < 1 {
-		return compactionBenefit{}
+	if snap == nil || target < 1 {
+		return nil
 	}
 
-	total := func(key string) int64 { return max(0, snap.Summary.Properties.GetInt64(key, 0)) }
-	n := compactionBenefit{Files: total("total-data-files"), DeleteFiles: total("total-delete-files")}
-	bytes := total("total-files-size")
-	ideal := max(1, (bytes+target-1)/target)
-	if surplus := n.Files - ideal + n.DeleteFiles; surplus > 0 && n.Files > 0 {
-		surplusRatio := float64(surplus) / float64(max(n.Files, surplus))
-		n.SmallBytes = int64(float64(bytes) * surplusRatio)
+	files, bytes := history.Count(snap, "total-data-files"), history.Count(snap, "total-files-size")
+	surplus := files - max(1, (bytes+target-1)/target) + history.Count(snap, "total-delete-files")
+	if surplus <= 0 || files == 0 {
+		return nil
 	}
-	return n
+	ratio := min(1, float64(surplus)/float64(files))
+	return &result.Plan{Total: result.GroupTotals{Files: int(surplus), Bytes: int64(float64(bytes) * ratio)}}
 }

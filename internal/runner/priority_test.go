@@ -1,6 +1,7 @@
 package runner
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -55,29 +56,18 @@ func metadataWithSummary(t *testing.T, props iceberg.Properties) table.Metadata 
 	return md
 }
 
-func TestEstimateBenefit(t *testing.T) {
+func TestEstimatePlan_RanksByFilesSavedPerByte(t *testing.T) {
 	t.Parallel()
-	const target = 100
-	for name, c := range map[string]struct {
-		props iceberg.Properties
-		want  compactionBenefit
-	}{
-		"no snapshot":    {nil, compactionBenefit{}},
-		"no totals":      {iceberg.Properties{}, compactionBenefit{}},
-		"invalid totals": {iceberg.Properties{"total-data-files": "many", "total-files-size": "-5"}, compactionBenefit{}},
-		"one file":       {iceberg.Properties{"total-data-files": "1", "total-files-size": "40"}, compactionBenefit{Files: 1}},
-		"full files":     {iceberg.Properties{"total-data-files": "10", "total-files-size": "1000"}, compactionBenefit{Files: 10}},
-		"few bytes in ten files": {
-			iceberg.Properties{"total-data-files": "10", "total-files-size": "100"}, compactionBenefit{SmallBytes: 90, Files: 10},
-		},
-		"files of half the target size": {
-			iceberg.Properties{"total-data-files": "20", "total-files-size": "1000"}, compactionBenefit{SmallBytes: 500, Files: 20},
-		},
-		"full files with deletes": {
-			iceberg.Properties{"total-data-files": "10", "total-files-size": "1000", "total-delete-files": "5"},
-			compactionBenefit{SmallBytes: 500, Files: 10, DeleteFiles: 5},
-		},
-	} {
-		require.Equal(t, c.want, estimateBenefit(metadataWithSummary(t, c.props), target), name)
+	const target = 512 << 20
+	benefit := func(files, deleteFiles, bytes int64) float64 {
+		totals := iceberg.Properties{"total-data-files": fmt.Sprint(files), "total-delete-files": fmt.Sprint(deleteFiles), "total-files-size": fmt.Sprint(bytes)}
+		return estimatePlan(metadataWithSummary(t, totals), target).Benefit()
 	}
+
+	for _, props := range []iceberg.Properties{nil, {}, {"total-data-files": "many", "total-files-size": "-5"}} {
+		require.Nil(t, estimatePlan(metadataWithSummary(t, props), target), props)
+	}
+	require.Zero(t, benefit(1, 0, 100<<20), "one small file")
+	require.Zero(t, benefit(10, 0, 10*target), "full files")
+	require.IsDecreasing(t, []float64{benefit(120, 0, 4<<20), benefit(5, 0, 5<<10), benefit(120, 0, 12<<30), benefit(10, 5, 10*target), 0})
 }

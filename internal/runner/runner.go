@@ -92,7 +92,7 @@ func (r *Runner) Run(ctx context.Context, j Job) (tables []result.Table, errs []
 // tableRun is the state of one table in a run.
 type tableRun struct {
 	ident         table.Identifier
-	benefit       compactionBenefit
+	benefit       float64   // see result.Plan.Benefit
 	lastCompacted time.Time // zero if compactor has never compacted the table
 
 	idle   bool // see precheckTables
