@@ -161,7 +161,7 @@ func (i inspector) inspectAll(ctx context.Context) (doc inspection, worst, err e
 }
 
 // document attaches the terminal's text options to an inspection.
-func (i inspector) document(d inspection) document { return inspectionText{d, i.textOptions()} }
+func (i inspector) document(d inspection) document { return inspectionText{d, i.env.textOptions()} }
 
 type inspectionText struct {
 	inspection
@@ -186,12 +186,12 @@ func (d inspectionText) WriteText(w io.Writer) error {
 }
 
 // textOptions returns the capabilities of stdout.
-func (i inspector) textOptions() inspect.TextOptions {
-	_, noColor := i.env.getenv("NO_COLOR")
-	kind, _ := i.env.getenv("TERM")
+func (e environment) textOptions() inspect.TextOptions {
+	_, noColor := e.getenv("NO_COLOR")
+	kind, _ := e.getenv("TERM")
 	o := inspect.TextOptions{Plain: noColor || kind == "dumb"}
-	if isTerminal(i.env.stdout) {
-		o.Color, o.Width = !o.Plain, terminalWidth(i.env.stdout)
+	if isTerminal(e.stdout) {
+		o.Color, o.Width = !o.Plain, terminalWidth(e.stdout)
 	}
 	return o
 }
@@ -246,8 +246,9 @@ func (i inspector) inspectTable(ctx context.Context, tgt target, orphanMemory in
 		if h.Orphans, err = i.estimateOrphans(ctx, tgt, orphanMemory); err != nil {
 			return h, fmt.Errorf("%s: estimate orphans: %w", tgt.Name, err)
 		}
+		h.Storage.Reclaimable += h.Orphans.Bytes
 	}
-	h.Steps = i.predictSteps(ctx, tgt, h)
+	i.predictSteps(ctx, tgt, &h)
 	return h, nil
 }
 
@@ -259,31 +260,43 @@ func (t target) health(ctx context.Context, where string) (inspect.Health, error
 		return inspect.Health{}, err
 	}
 
-	p := t.Policy
+	p, forecast := t.Policy, forecastExpiration(t.Target, t.session.now())
 	return inspect.Table(ctx, view.Table, inspect.Options{
+		Expiring: forecast.Expiring, ForStreams: forecast.ForStreams,
 		TargetFileSize: int64(p.Compact.TargetFileSize), MinFileSize: int64(p.Compact.MinFileSize), MaxFileSize: int64(p.Compact.MaxFileSize),
 		MinInputFiles: p.Compact.MinInputFiles, ManifestSize: int64(p.Manifests.TargetSize), Where: where, Now: t.session.now(),
 		Order: sortorder.Request{Strategy: p.Compact.Strategy, SortBy: p.Compact.SortOrder, ClusterBy: p.Compact.ClusterBy}, Memory: t.Memory,
 	})
 }
 
-// predictSteps predicts what a run would do by planning each step from metadata alone.
-func (i inspector) predictSteps(ctx context.Context, tgt target, h inspect.Health) []inspect.StepPrediction {
+// predictSteps adds to h what a run would do, by planning each step from metadata alone.
+func (i inspector) predictSteps(ctx context.Context, tgt target, h *inspect.Health) {
 	tgt.ManifestsOnly = true
-	var out []inspect.StepPrediction
 	for _, st := range i.steps.in(i.session) {
+		if st.Reclaimable != nil { // The storage was measured, so no estimate is needed.
+			st.Reclaimable = func(runner.Target) int64 { return h.ExpirableBytes() }
+		}
 		rep, disabled := tgt.Disabled(st)
 		v := inspect.StepPrediction{Step: st.Name, Reason: rep.Reason, Disabled: disabled}
 		if !disabled {
-			rep, err := tgt.predictStep(ctx, st, h)
+			rep, err := tgt.predictStep(ctx, st, *h)
 			v.Due, v.Fails, v.Reason = err == nil && rep.Status == outcome.Planned, err != nil, tablename.EscapeAndJoinLines(rep.Reason)
 			if v.Notes = rep.Notes; err != nil {
 				v.Reason = tablename.EscapeAndJoinLines(cmp.Or(rep.Reason, err.Error()))
 			}
+			if st.Name == result.StepCompact {
+				h.Compaction = compactionEffect(h.Compaction, cmp.Or(rep.Plan, &result.Plan{}))
+			}
 		}
-		out = append(out, v)
+		h.Steps = append(h.Steps, v)
 	}
-	return out
+}
+
+// compactionEffect replaces an estimate with the effect of a plan.
+func compactionEffect(c inspect.CompactionEstimate, p *result.Plan) inspect.CompactionEstimate {
+	c.FilesAfter, c.RequestsAfter = c.FilesBefore-int64(p.Total.Files-p.Total.Outputs), c.RequestsBefore-int64(p.FilesSaved())
+	c.Bytes, c.Benefit = p.Total.Bytes, p.Benefit()
+	return c
 }
 
 func (t target) predictStep(ctx context.Context, st runner.Step, h inspect.Health) (result.Step, error) {
@@ -325,7 +338,8 @@ func (t target) canEstimateCompaction(h inspect.Health) bool {
 func estimateCompaction(h inspect.Health) result.Step {
 	const caveat = " (estimated; compact --dry-run prints the plan)"
 	if saved := h.Compaction.FilesBefore - h.Compaction.FilesAfter; saved > 0 {
-		return result.Step{Status: outcome.Planned, Reason: "would leave " + textfmt.Count(saved, "fewer data file") + caveat}
+		plan := &result.Plan{Total: result.GroupTotals{Files: int(saved), Bytes: h.Compaction.Bytes}}
+		return result.Step{Status: outcome.Planned, Plan: plan, Reason: "would leave " + textfmt.Count(saved, "fewer data file") + caveat}
 	}
 	return result.Step{Status: outcome.NothingToDo, Reason: "no partition has enough small files to merge" + caveat}
 }

@@ -15,6 +15,7 @@ type Health struct {
 	SnapshotID     *int64             `json:"snapshot"`
 	TargetFileSize int64              `json:"target_file_size"`
 	MinFileSize    int64              `json:"min_file_size"` // smaller data files count as small
+	Storage        Storage            `json:"storage"`
 	Data           Data               `json:"data"`
 	Sizes          []SizeBucket       `json:"sizes"` // histogram of data files
 	Partitions     Partitions         `json:"partitions"`
@@ -26,6 +27,8 @@ type Health struct {
 	Compaction     CompactionEstimate `json:"compaction"`
 	Orphans        *Orphans           `json:"orphans,omitempty"` // nil unless an estimate was requested
 	Steps          []StepPrediction   `json:"steps,omitempty"`
+	Notes          []string           `json:"notes,omitempty"` // problems that maintenance cannot fix
+	History        []Point            `json:"-"`               // for the charts of the HTML report
 }
 
 // Title returns the name of the table, and its branch unless that is main.
@@ -34,6 +37,14 @@ func (h Health) Title() string {
 		return h.Table
 	}
 	return h.Table + " (branch " + h.Branch + ")"
+}
+
+// ExpirableBytes returns the reclaimable bytes other than orphans.
+func (h Health) ExpirableBytes() int64 {
+	if h.Orphans == nil {
+		return h.Storage.Reclaimable
+	}
+	return h.Storage.Reclaimable - h.Orphans.Bytes
 }
 
 // Data counts live data files.
@@ -97,7 +108,7 @@ type Snapshots struct {
 	RewrittenBytes int64 `json:"rewritten_bytes"`
 }
 
-// AgeBucket is a histogram bucket for snapshots younger than Under, which is empty in the last bucket.
+// AgeBucket counts the snapshots that are younger than Under and in no earlier bucket. Under is empty in the last.
 type AgeBucket struct {
 	Under     string `json:"under,omitempty"`
 	Snapshots int    `json:"snapshots"`
@@ -155,6 +166,9 @@ type CompactionEstimate struct {
 	FilesAfter     int64 `json:"files_after"`
 	RequestsBefore int64 `json:"requests_per_scan_before"`
 	RequestsAfter  int64 `json:"requests_per_scan_after"`
+	Bytes          int64 `json:"bytes_to_rewrite"`
+	// Benefit is the number of files saved per MiB rewritten, including a fixed cost. It is 0 unless compaction is due.
+	Benefit float64 `json:"benefit"`
 }
 
 // Orphans counts the files under the table location that no snapshot references. It is an estimate,

@@ -2,8 +2,8 @@
 // partitions, deletes, snapshots and manifests. It reads no data files, acquires no claim and
 // writes nothing.
 //
-// Manifests are streamed, so memory use grows with the number of partitions (see maxPartitions)
-// rather than files. Measuring overlap keeps two bounds per file, so it samples very large tables.
+// Manifests are streamed, so memory use grows with the number of partitions (see maxPartitions) and of
+// replaced files, rather than live files. Measuring overlap keeps two bounds per file, so it samples very large tables.
 package inspect
 
 import (
@@ -22,6 +22,7 @@ import (
 
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/iceberg/filter"
+	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/iceberg/partition"
 	"compactor/internal/iceberg/sortorder"
@@ -43,8 +44,10 @@ type Options struct {
 	// Order selects the sort order or clustering in which overlap is measured. The default is the
 	// table's sort order.
 	Order sortorder.Request
-	// Memory is the memory budget, which limits the files whose overlap is measured. 0 means 1 GiB.
+	// Memory is the memory budget, which limits the files whose overlap or storage is measured. 0 means 1 GiB.
 	Memory int64
+	// Expiring has the IDs of the snapshots that can expire, and ForStreams those that only streaming writers keep.
+	Expiring, ForStreams map[int64]bool
 }
 
 const (
@@ -52,12 +55,12 @@ const (
 	largePercent = 180
 )
 
-// Table reads the manifests of the current snapshot and describes the table. It returns an error
-// if a manifest cannot be read or ctx is canceled. It is safe for concurrent use.
+// Table reads the manifests of all snapshots and describes the table. It returns an error
+// if a manifest of the current snapshot cannot be read or ctx is canceled. It is safe for concurrent use.
 func Table(ctx context.Context, tbl *table.Table, o Options) (Health, error) {
 	o.MinFileSize = cmp.Or(o.MinFileSize, o.TargetFileSize*smallPercent/100)
 	o.MaxFileSize = cmp.Or(o.MaxFileSize, o.TargetFileSize*largePercent/100)
-	o.MinInputFiles = max(2, o.MinInputFiles)
+	o.MinInputFiles, o.Memory = max(2, o.MinInputFiles), cmp.Or(o.Memory, 1<<30)
 
 	md := tbl.Metadata()
 	h := Health{
@@ -91,8 +94,14 @@ func Table(ctx context.Context, tbl *table.Table, o Options) (Health, error) {
 		if err := t.addSnapshot(ctx, tbl); err != nil {
 			return h, fmt.Errorf("inspect %v: %w", tbl.Identifier(), err)
 		}
+	} else {
+		t.storage.addOlderSnapshots(ctx, tbl, nil, o)
 	}
 	t.finish()
+
+	h.Storage, h.History = t.storage.finish(ctx, tbl), historyPoints(md)
+	notes := []string{planner.OverPartitioning(h.Partitions.Count, h.Data.Bytes, o.TargetFileSize), history.OtherOptimizer(md, time.Time{}, o.Now)}
+	h.Notes = slices.DeleteFunc(notes, func(note string) bool { return note == "" })
 	return h, nil
 }
 
@@ -121,8 +130,9 @@ func (t *healthCollector) addSnapshot(ctx context.Context, tbl *table.Table) err
 		}
 	}
 
+	t.storage.addOlderSnapshots(ctx, tbl, manifests, t.opts)
 	reader.Bounds = t.overlap != nil
-	t.sample = newOverlapSample(manifests, cmp.Or(t.opts.Memory, 1<<30))
+	t.sample = newOverlapSample(manifests, t.opts.Memory)
 	specs := manifest.NewSpecs(t.meta)
 	keys := make([]partition.Keys, len(manifests))
 	for i, m := range manifests {
@@ -155,6 +165,7 @@ type healthCollector struct {
 	partitions map[string]*partitionTally
 	overlap    *sortorder.Overlap // nil without an order
 	sample     *overlapSample
+	storage    storageTally
 }
 
 // partitionTally accumulates the data files of one partition.
@@ -177,6 +188,7 @@ func (t *healthCollector) addManifest(m iceberg.ManifestFile) {
 
 // addEntry counts one live file.
 func (t *healthCollector) addEntry(keys *partition.Keys, df iceberg.DataFile) {
+	t.storage.addLive(df)
 	if t.matching != nil && df.ContentType() == iceberg.EntryContentData && !t.matching.Contains(df.FilePath()) {
 		return
 	}
@@ -269,17 +281,17 @@ func (t *healthCollector) finish() {
 	}
 
 	t.Partitions.Count, t.Partitions.Worst = len(t.partitions), t.worstPartitions()
-	saved := int64(0)
+	var saved, rewritten int64
 	for _, p := range t.partitions {
 		files, bytes := p.tiers.Mergeable()
 		if after := (bytes + t.opts.TargetFileSize - 1) / t.opts.TargetFileSize; files >= int64(t.opts.MinInputFiles) && after < files {
-			saved += files - max(1, after)
+			saved, rewritten = saved+files-max(1, after), rewritten+bytes
 		}
 	}
 	deletes := t.Deletes.PositionFiles + t.Deletes.Vectors + t.Deletes.EqualityFiles
 	requests := t.Data.Files + deletes + int64(t.Manifests.Count)
 	t.Compaction = CompactionEstimate{
-		FilesBefore: t.Data.Files, FilesAfter: t.Data.Files - saved, RequestsBefore: requests, RequestsAfter: requests - saved,
+		FilesBefore: t.Data.Files, FilesAfter: t.Data.Files - saved, RequestsBefore: requests, RequestsAfter: requests - saved, Bytes: rewritten,
 	}
 }
 
@@ -318,7 +330,7 @@ func summarizeSnapshots(md table.Metadata, now time.Time) Snapshots {
 		}
 		out.Count++
 		if s.Summary != nil {
-			added, _ := strconv.ParseInt(s.Summary.Properties["added-files-size"], 10, 64) // The property is optional.
+			added := history.Count(&s, "added-files-size")
 			if s.Summary.Operation == table.OpReplace {
 				out.RewrittenBytes += added
 			} else {

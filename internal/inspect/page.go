@@ -6,7 +6,9 @@ import (
 	"html/template"
 	"io"
 	"reflect"
+	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"compactor/internal/textfmt"
@@ -35,6 +37,7 @@ var pageTemplate string
 func (p Page) WriteHTML(w io.Writer) error {
 	t, err := template.New("page").Funcs(template.FuncMap{
 		"comma": formatCount, "num": numberElement, "size": sizeElement, "pct": percent, "mean": mean, "bar": newChart, "at": indexedPath, "time": formatUTC, "maxima": chartMaxima,
+		"bytes": formatBytes, "sum": Sum, "plots": newPlots, "ratio": ratioElement,
 		"noun": func(n any, noun string) string { return textfmt.Noun(toInt64(n), noun) },
 	}).Parse(pageTemplate)
 	if err != nil {
@@ -66,6 +69,10 @@ func mean(field string, n float64) dataElement {
 	return dataElement{field, strconv.FormatFloat(n, 'g', -1, 64), strconv.FormatFloat(n, 'f', 1, 64)}
 }
 
+func ratioElement(field string, n float64) dataElement {
+	return dataElement{field, strconv.FormatFloat(n, 'f', -1, 64), strconv.FormatFloat(n, 'g', 2, 64)}
+}
+
 // toInt64 converts any signed integer to int64. The template reports other types as an error.
 func toInt64(n any) int64 { return reflect.ValueOf(n).Int() }
 
@@ -85,6 +92,40 @@ func newChart(part, whole, largest any) chart {
 		return strconv.FormatFloat(max(0.5, 100*float64(n)/float64(toInt64(largest))), 'f', 2, 64)
 	}
 	return chart{scale(toInt64(whole)), scale(toInt64(part))}
+}
+
+// plot is a step chart of a table's history, in a box of 100 by 100 units.
+type plot struct {
+	Title, Max, Last string
+	Path             string // SVG path data
+	From, To         time.Time
+}
+
+// newPlots returns the plots of file count and size up to the time now, or none if there is no change to show.
+func newPlots(points []Point, now time.Time) []plot {
+	if len(points) < 2 {
+		return nil
+	}
+	from, last := points[0].At, points[len(points)-1]
+	to := slices.MaxFunc([]time.Time{now, last.At, from.Add(time.Millisecond)}, time.Time.Compare)
+
+	draw := func(title string, value func(Point) int64, format func(int64) string) plot {
+		var largest int64
+		for _, p := range points {
+			largest = max(largest, value(p))
+		}
+		var path strings.Builder
+		path.WriteString("M0 100")
+		for _, p := range points {
+			x, y := float64(p.At.Sub(from))/float64(to.Sub(from)), float64(value(p))/float64(max(largest, 1))
+			fmt.Fprintf(&path, "H%.2fV%.2f", 100*x, 100-100*y)
+		}
+		return plot{Title: title, Max: format(largest), Last: format(value(last)), Path: path.String() + "H100V100", From: from, To: to}
+	}
+	return []plot{
+		draw("Data and delete files", func(p Point) int64 { return p.Files }, formatCount),
+		draw("Size", func(p Point) int64 { return p.Bytes }, formatBytes),
+	}
 }
 
 // chartMaxima returns the largest value of each chart.

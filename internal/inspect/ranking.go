@@ -6,124 +6,94 @@ import (
 	"io"
 	"slices"
 	"strings"
-	"unicode/utf8"
 
 	"compactor/internal/tablename"
+	"compactor/internal/textfmt"
 )
 
-// Ranked returns a copy of tables sorted by bytes in small files, largest first.
+// Ranked returns a copy of tables sorted by the benefit of compaction, and then by reclaimable bytes.
 func Ranked(tables []Health) []Health {
 	sorted := slices.Clone(tables)
-	slices.SortStableFunc(sorted, func(a, b Health) int { return cmp.Compare(b.Data.SmallBytes, a.Data.SmallBytes) })
+	slices.SortStableFunc(sorted, func(a, b Health) int {
+		return cmp.Or(cmp.Compare(b.Compaction.Benefit, a.Compaction.Benefit), cmp.Compare(b.Storage.Reclaimable, a.Storage.Reclaimable))
+	})
 	return sorted
 }
 
-// column is a column of the ranking. On a narrow terminal, columns with the highest dropOrder are
-// dropped first. Columns with dropOrder 0 are always shown.
-type column struct {
-	title     string
-	dropOrder int
-	alignLeft bool
-	cell      func(Health) string
+// Totals sums up tables. Sizes are in bytes.
+type Totals struct {
+	Tables, Due                 int
+	Files, FilesAfter           int64
+	Rewrite                     int64
+	Live, Retained, Reclaimable int64
 }
 
-func rankingColumns(orphans bool) []column {
-	out := []column{
-		{"TABLE", 0, true, func(h Health) string { return tablename.Escape(h.Title()) }},
-		{"FILES", 2, false, func(h Health) string { return formatCount(h.Data.Files) }},
-		{"SMALL", 3, false, func(h Health) string { return formatCount(h.Data.SmallFiles) }},
-		{"SMALL BYTES", 0, false, func(h Health) string { return formatBytes(h.Data.SmallBytes) }},
-		{"DELETED", 4, false, func(h Health) string { return h.Deletes.percentage() }},
-		{"SNAPSHOTS", 5, false, func(h Health) string { return formatCount(int64(h.Snapshots.Count)) }},
-		{"MANIFESTS", 6, false, func(h Health) string { return formatCount(int64(h.Manifests.Count)) }},
+// Sum returns the totals of tables.
+func Sum(tables []Health) Totals {
+	t := Totals{Tables: len(tables)}
+	for _, h := range tables {
+		if slices.ContainsFunc(h.Steps, func(v StepPrediction) bool { return v.Due }) {
+			t.Due++
+		}
+		t.Files, t.FilesAfter, t.Rewrite = t.Files+h.Data.Files, t.FilesAfter+h.Compaction.FilesAfter, t.Rewrite+h.Compaction.Bytes
+		t.Live, t.Retained, t.Reclaimable = t.Live+h.Storage.Live, t.Retained+h.Storage.Retained, t.Reclaimable+h.Storage.Reclaimable
 	}
-	if orphans {
-		out = append(out, column{"ORPHANS", 4, false, func(h Health) string {
+	return t
+}
+
+func rankingColumns(tables []Health) []column {
+	number := func(title string, dropOrder int, format func(int64) string, value func(Health) int64) column {
+		return column{dropOrder: dropOrder, cells: cellsOf(title, tables, func(h Health) string { return format(value(h)) })}
+	}
+	out := []column{
+		{alignLeft: true, flexible: true, cells: cellsOf("TABLE", tables, func(h Health) string { return tablename.Escape(h.Title()) })},
+		number("FILES", 2, formatCount, func(h Health) int64 { return h.Data.Files }),
+		number("AFTER", 4, formatCount, func(h Health) int64 { return h.Compaction.FilesAfter }),
+		number("LIVE", 5, formatBytes, func(h Health) int64 { return h.Storage.Live }),
+		number("RETAINED", 6, formatBytes, func(h Health) int64 { return h.Storage.Retained }),
+		number("RECLAIMABLE", 3, formatBytes, func(h Health) int64 { return h.Storage.Reclaimable }),
+		{dropOrder: 7, cells: cellsOf("DELETED", tables, func(h Health) string { return h.Deletes.percentage() })},
+		number("SNAPSHOTS", 8, formatCount, func(h Health) int64 { return int64(h.Snapshots.Count) }),
+		number("MANIFESTS", 9, formatCount, func(h Health) int64 { return int64(h.Manifests.Count) }),
+	}
+
+	// The user has asked for this column, so it always stays.
+	if slices.ContainsFunc(tables, func(h Health) bool { return h.Orphans != nil }) {
+		out = append(out, column{cells: cellsOf("ORPHANS", tables, func(h Health) string {
 			if h.Orphans == nil || h.Orphans.Reason != "" {
 				return "?"
 			}
 			return formatCount(int64(h.Orphans.Files))
-		}})
+		})})
 	}
-	return append(out, column{"DUE", 1, true, Health.dueSteps})
+	return append(out, column{alignLeft: true, dropOrder: 1, cells: cellsOf("DUE", tables, Health.dueSteps)})
 }
 
-// WriteRanking writes one line per table in [Ranked] order. It drops less important columns to fit
-// the terminal.
+// WriteRanking writes one line per table in [Ranked] order, the tables' notes and the totals. It shortens
+// names and drops less important columns to fit the terminal.
 func WriteRanking(w io.Writer, tables []Health, o TextOptions) error {
-	ranked := Ranked(tables)
-	columns := rankingColumns(slices.ContainsFunc(tables, func(h Health) bool { return h.Orphans != nil }))
-	lines := buildGrid(columns, ranked)
-
-	for o.Width > 0 && gridWidth(lines) > o.Width {
-		drop := slices.MaxFunc(columns, func(a, b column) int { return cmp.Compare(a.dropOrder, b.dropOrder) })
-		if drop.dropOrder == 0 {
-			break
-		}
-		columns = slices.DeleteFunc(columns, func(c column) bool { return c.title == drop.title })
-		lines = buildGrid(columns, ranked)
-	}
-	if over := gridWidth(lines) - o.Width; o.Width > 0 && over > 0 {
-		width := max(minTextWidth, columnWidths(lines)[0]-over)
-		for i := range lines {
-			lines[i][0] = elide(lines[i][0], width)
-		}
-	}
-
-	s := textLayout{opts: o}
+	ranked, t := Ranked(tables), Sum(tables)
 	var b strings.Builder
-	widths := columnWidths(lines)
-	for i, line := range lines {
-		text := ""
-		for j, cell := range line {
-			if j > 0 {
-				text += "  "
-			}
-			if columns[j].alignLeft {
-				text += pad(cell, widths[j])
-			} else {
-				text += strings.Repeat(" ", widths[j]-utf8.RuneCountInString(cell)) + cell
-			}
-		}
-		text = strings.TrimRight(text, " ")
-		if i == 0 {
-			text = s.colorize(styleTitle, text)
-		}
-		b.WriteString(text + "\n")
+	b.WriteString(formatGrid(rankingColumns(ranked), o) + "\n")
+	paragraph := func(format string, args ...any) {
+		lines := textfmt.Wrap(tablename.Escape(fmt.Sprintf(format, args...)), o.Width-2)
+		b.WriteString(strings.Join(lines, "\n  ") + "\n")
 	}
+
+	for _, h := range ranked {
+		for _, note := range h.Notes {
+			paragraph("%s: %s", h.Title(), note)
+		}
+		if h.Storage.Reason != "" {
+			paragraph("%s: the storage is incomplete: %s", h.Title(), h.Storage.Reason)
+		}
+	}
+	paragraph("Storage: %s live, %s retained, %s reclaimable", formatBytes(t.Live), formatBytes(t.Retained), formatBytes(t.Reclaimable))
+	paragraph("Due: %d of %s; compaction would rewrite %s and leave about %s of %s", t.Due, textfmt.Count(t.Tables, "table"),
+		formatBytes(t.Rewrite), formatCount(t.FilesAfter), textfmt.Count(t.Files, "data file"))
 
 	if _, err := io.WriteString(w, b.String()); err != nil {
 		return fmt.Errorf("write ranking: %w", err)
 	}
 	return nil
-}
-
-// buildGrid returns the header row followed by one row per table.
-func buildGrid(columns []column, tables []Health) [][]string {
-	lines := make([][]string, 1+len(tables))
-	for _, c := range columns {
-		lines[0] = append(lines[0], c.title)
-		for i, h := range tables {
-			lines[1+i] = append(lines[1+i], c.cell(h))
-		}
-	}
-	return lines
-}
-
-func columnWidths(lines [][]string) []int {
-	out := make([]int, len(lines[0]))
-	for _, line := range lines {
-		for j, cell := range line {
-			out[j] = max(out[j], utf8.RuneCountInString(cell))
-		}
-	}
-	return out
-}
-
-func gridWidth(lines [][]string) int {
-	sum := 0
-	for _, w := range columnWidths(lines) {
-		sum += w + 2
-	}
-	return sum - 2
 }

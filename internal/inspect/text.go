@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -16,6 +17,7 @@ import (
 func (h Health) WriteText(w io.Writer, o TextOptions) error {
 	p := &textLayout{opts: o}
 	p.addLine("location", "%s (format version %d)", h.Location, h.FormatVersion)
+	h.writeStorage(p)
 	d := h.Data
 	p.addLine("data", "%s, %s, %s", textfmt.Count(d.Files, "file"), formatBytes(d.Bytes), textfmt.Count(d.Rows, "row"))
 	p.addLine("small", "%s, %s (below %s); %s oversized", textfmt.Count(d.SmallFiles, "file"), formatBytes(d.SmallBytes), formatBytes(h.MinFileSize), formatCount(d.LargeFiles))
@@ -51,15 +53,63 @@ func (h Health) WriteText(w io.Writer, o TextOptions) error {
 	}
 
 	c := h.Compaction
-	p.addLine("if compacted", "files: %s -> ~%s; requests per full scan: %s -> ~%s",
-		formatCount(c.FilesBefore), formatCount(c.FilesAfter), formatCount(c.RequestsBefore), formatCount(c.RequestsAfter))
+	p.addLine("if compacted", "files: %s -> ~%s; requests per full scan: %s -> ~%s; %s rewritten",
+		formatCount(c.FilesBefore), formatCount(c.FilesAfter), formatCount(c.RequestsBefore), formatCount(c.RequestsAfter), formatBytes(c.Bytes))
 	if h.Orphans != nil {
 		p.addLine("orphan files", "%s", h.Orphans.describe())
 	}
 
 	h.writeSteps(p)
+	for _, note := range h.Notes {
+		if !slices.ContainsFunc(h.Steps, func(v StepPrediction) bool { return strings.Contains(v.Reason, note) || slices.Contains(v.Notes, note) }) {
+			p.addLine("note", "%s", note)
+		}
+	}
 	p.addLine("integrity", "not checked; use compactor check")
 	return p.write(w, h.Title())
+}
+
+func (h Health) writeStorage(p *textLayout) {
+	s := h.Storage
+	p.addLine("storage", "%s: %s live, %s retained, %s reclaimable", formatBytes(s.Total()), formatBytes(s.Live), formatBytes(s.Retained), formatBytes(s.Reclaimable))
+	for _, holder := range s.Holders[:min(len(s.Holders), maxListed)] {
+		p.addLine("  "+holder.Label(), "%s, %s", formatBytes(holder.Bytes), holder.Until())
+	}
+	if s.Reclaimable > 0 {
+		p.addLine("  reclaimable", "%s, %s", formatBytes(s.Reclaimable), h.ReclaimedBy())
+	}
+	if s.Reason != "" {
+		p.addLine("  incomplete", "%s", s.Reason)
+	}
+}
+
+// ReclaimedBy names the commands that free the reclaimable bytes.
+func (h Health) ReclaimedBy() string {
+	switch h.ExpirableBytes() {
+	case h.Storage.Reclaimable:
+		return "with compactor expire"
+	case 0:
+		return "with compactor orphans"
+	default:
+		return "with compactor expire and compactor orphans"
+	}
+}
+
+// Label names the holder.
+func (h Holder) Label() string { return strings.TrimSpace(h.Kind + " " + h.Name) }
+
+// Until says when the holder releases its files.
+func (h Holder) Until() string {
+	switch h.Kind {
+	case heldByRetention:
+		return "until its snapshots can expire (expire.older_than, expire.retain_last)"
+	case heldByStream:
+		return "while a streaming writer may need its snapshots (expire.stream_max_age)"
+	case heldByTrash:
+		return "until orphan removal purges it (orphans.grace_period)"
+	default:
+		return "until the " + h.Kind + " is dropped"
+	}
 }
 
 func (h Health) writeSteps(p *textLayout) {
@@ -143,15 +193,15 @@ func (h Health) writePartitions(p *textLayout) {
 func (h Health) writeSnapshots(p *textLayout) {
 	s := h.Snapshots
 	var ages []string
-	for _, a := range s.Ages {
+	for i, a := range s.Ages {
 		if a.Snapshots > 0 {
-			ages = append(ages, fmt.Sprintf("%d %s", a.Snapshots, a.label()))
+			ages = append(ages, fmt.Sprintf("%s: %d", s.AgeLabel(i), a.Snapshots))
 		}
 	}
 
 	text := formatCount(int64(s.Count))
 	if len(ages) > 0 {
-		text += " (by age: " + strings.Join(ages, ", ") + ")"
+		text += " (" + strings.Join(ages, ", ") + ")"
 	}
 	if s.Oldest != nil {
 		text += "; oldest " + s.Oldest.Format(time.RFC3339)
@@ -170,11 +220,16 @@ func (h Health) writeSnapshots(p *textLayout) {
 	}
 }
 
-func (a AgeBucket) label() string {
-	if a.Under == "" {
-		return "older"
+// AgeLabel returns the range of ages in the bucket with the given index.
+func (s Snapshots) AgeLabel(i int) string {
+	switch {
+	case i == 0:
+		return "under " + s.Ages[i].Under
+	case s.Ages[i].Under == "":
+		return "over " + s.Ages[i-1].Under
+	default:
+		return s.Ages[i-1].Under + " to " + s.Ages[i].Under
 	}
-	return "newer than " + a.Under
 }
 
 func (s Sort) describe(files int64) string {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"slices"
 	"sync"
 
@@ -72,10 +71,9 @@ func (index *versionIndex) searchTrash(ctx context.Context, name string, finding
 		return
 	}
 
-	// Credentials that cannot list have never let orphan removal fill the trash.
 	found, err := index.trash.Find(ctx, paths)
-	if cannotList := errors.Is(err, fs.ErrPermission) || errors.Is(err, store.ErrListNotSigned); err != nil {
-		index.err, index.failed = cmp.Or(index.err, err), index.failed || !cannotList
+	if err != nil {
+		index.err, index.failed = cmp.Or(index.err, err), index.failed || !gc.IsTrashUnused(err)
 	}
 	for _, f := range findings {
 		c, ok := found[f.File]

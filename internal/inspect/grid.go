@@ -1,0 +1,84 @@
+package inspect
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"unicode/utf8"
+)
+
+// minNameWidth is the width to which a flexible column shrinks before other columns are dropped.
+const minNameWidth = 24
+
+// column is a column of a grid.
+type column struct {
+	cells     []string // the title comes first
+	alignLeft bool
+	// dropOrder decides which columns a narrow terminal omits: the highest first, and none with 0.
+	dropOrder int
+	flexible  bool // its cells may be shortened; at most one column is flexible
+}
+
+func (c column) width() (width int) {
+	for _, cell := range c.cells {
+		width = max(width, utf8.RuneCountInString(cell))
+	}
+	return width
+}
+
+// fitColumns returns the columns that fit in a terminal, and the width of the flexible one.
+func fitColumns(columns []column, terminal int) (_ []column, flexibleWidth int) {
+	for {
+		left, wanted := terminal+2, 0
+		for _, c := range columns {
+			if left -= 2; c.flexible {
+				wanted = c.width()
+			} else {
+				left -= c.width()
+			}
+		}
+
+		drop := slices.MaxFunc(columns, func(a, b column) int { return cmp.Compare(a.dropOrder, b.dropOrder) }).dropOrder
+		switch {
+		case terminal == 0:
+			return columns, wanted
+		case left >= min(wanted, minNameWidth) || drop == 0:
+			return columns, min(wanted, max(left, minTextWidth))
+		}
+		columns = slices.DeleteFunc(slices.Clone(columns), func(c column) bool { return c.dropOrder == drop })
+	}
+}
+
+// formatGrid aligns columns of equal length, with the titles in bold.
+func formatGrid(columns []column, o TextOptions) string {
+	columns, flexibleWidth := fitColumns(columns, o.Width)
+	lines := make([]string, len(columns[0].cells))
+	for _, c := range columns {
+		width := c.width()
+		if c.flexible {
+			width = flexibleWidth
+		}
+		for i, cell := range c.cells {
+			if cell = elide(cell, width); c.alignLeft {
+				lines[i] += pad(cell, width) + "  "
+			} else {
+				lines[i] += pad("", width-utf8.RuneCountInString(cell)) + cell + "  "
+			}
+		}
+	}
+
+	for i, line := range lines {
+		lines[i] = strings.TrimRight(line, " ")
+	}
+	lines[0] = (&textLayout{opts: o}).colorize(styleTitle, lines[0])
+	return strings.Join(lines, "\n") + "\n"
+}
+
+// cellsOf returns the title followed by one cell for each row.
+func cellsOf[T any](title string, rows []T, cell func(T) string) []string {
+	cells := []string{title}
+	for _, row := range rows {
+		cells = append(cells, cell(row))
+	}
+	return cells
+}
