@@ -73,7 +73,7 @@ func newApp(env environment) *cli.App {
 		HideVersion: true,
 		Flags:       append(globalFlags(), coldFrontFlags()...),
 		Commands: slices.Concat(
-			withCategory("Common commands", runCommand(env), inspectCommand(env), compactCommand(env)),
+			withCategory("Common commands", runCommand(env), inspectCommand(env), historyCommand(env), compactCommand(env)),
 			withCategory("Other maintenance", expireCommand(env), orphansCommand(env), manifestsCommand(env), statisticsCommand(env)),
 			withCategory("Recovery", checkCommand(env), repairCommand(env), restoreCommand(env)),
 			withCategory("Distributed compaction", tasksCommand(env), workCommand(env), publishCommand(env)),

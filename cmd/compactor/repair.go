@@ -50,10 +50,7 @@ func runRepair(c *cli.Context, env environment) (document, error) {
 
 // runOnOneTable runs a step that recovers the table which the command line names.
 func runOnOneTable(c *cli.Context, env environment, kind stepKind) (document, error) {
-	if c.Args().Len() != 1 || isGlob(c.Args().First()) {
-		return nil, outcome.Usagef("%s requires the name of exactly one TABLE", kind.Name)
-	}
-	tables, err := selectTables(c)
+	tables, err := selectOneTable(c)
 	if err != nil {
 		return nil, err
 	}

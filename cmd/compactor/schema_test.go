@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/doctor"
+	"compactor/internal/inspect"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
 )
@@ -23,6 +24,7 @@ import (
 const (
 	reportSchemaPath = "../../docs/reference/report.schema.json"
 	inspectSchema    = "../../docs/reference/inspect.schema.json"
+	historySchema    = "../../docs/reference/history.schema.json"
 	checkSchema      = "../../docs/reference/check.schema.json"
 	doctorSchema     = "../../docs/reference/doctor.schema.json"
 )
@@ -35,6 +37,9 @@ func TestDocs_JSONSchemas(t *testing.T) {
 		},
 		inspectSchema: func(w io.Writer) error {
 			return writeSchemaOf(w, "compactor inspect report", inspection{})
+		},
+		historySchema: func(w io.Writer) error {
+			return writeSchemaOf(w, "compactor history report", inspect.History{})
 		},
 		checkSchema: func(w io.Writer) error {
 			return writeSchemaOf(w, "compactor check report", checkReport{})
@@ -92,6 +97,8 @@ func TestReportSchema_RejectsInvalidReports(t *testing.T) {
 	schema, err := reportSchema()
 	require.NoError(t, err)
 	const valid = `{"program":"compactor","version":"v","run_id":"r","started_at":"2026-01-02T03:04:05Z","finished_at":"2026-01-02T03:04:05Z","exit_code":0,
+		"totals":{"tables":0,"commits":0,"files_read":0,"bytes_read":0,"files_written":0,"bytes_written":0,"snapshots_expired":0,
+			"files_deleted":0,"bytes_freed":0,"files_trashed":0,"bytes_trashed":0,"files_restored":0,"reclaimable_bytes":0},
 		"work_left":{"groups":0,"files":0,"bytes":0,"tables_not_reached":0},
 		"tables":[{"table":"a.b","status":"done","exit_code":0,"steps":[]}]}`
 	requireValidReport(t, valid)

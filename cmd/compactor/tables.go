@@ -134,3 +134,11 @@ func parseGlob(arg string) (string, error) {
 
 // allNamespaces is the Walk filter that visits the whole catalog.
 func allNamespaces(table.Identifier) bool { return true }
+
+// selectOneTable is selectTables for a command that takes exactly one name.
+func selectOneTable(c *cli.Context) (runner.Selection, error) {
+	if c.Args().Len() != 1 || isGlob(c.Args().First()) {
+		return runner.Selection{}, outcome.Usagef("%s requires the name of exactly one TABLE", c.Command.Name)
+	}
+	return selectTables(c)
+}
