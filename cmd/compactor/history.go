@@ -39,7 +39,7 @@ func listHistory(c *cli.Context, env environment) (document, error) {
 	}
 	defer s.close()
 
-	tgt, err := s.load(c.Context, tables.Names[0])
+	tgt, err := s.load(c.Context, s.runner.CanonicalName(c.Context, tables.Names[0]))
 	if err != nil {
 		return nil, err
 	}

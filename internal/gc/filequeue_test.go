@@ -49,8 +49,8 @@ func TestFileQueue_FiveMillionOrphansFitInOneGiB(t *testing.T) {
 func TestFileQueue_BoundsChunks(t *testing.T) {
 	queue, files := newFileQueue(maxUnpackedFiles + 3)
 
-	chunks := slices.Collect(queue.pathChunks(func(path string) bool { return path != files[len(files)-1].Path }))
+	chunks := slices.Collect(queue.chunks(func(path string) bool { return path != files[len(files)-1].Path }))
 	require.Len(t, chunks, 2)
 	require.Len(t, chunks[0], maxUnpackedFiles)
-	require.ElementsMatch(t, []string{files[maxUnpackedFiles].Path, files[maxUnpackedFiles+1].Path}, chunks[1])
+	require.ElementsMatch(t, []string{files[maxUnpackedFiles].Path, files[maxUnpackedFiles+1].Path}, chunks[1].paths())
 }

@@ -31,7 +31,9 @@ func sampleHealth() Health {
 		Deletes:   Deletes{PositionFiles: 1, Vectors: 2, EqualityFiles: 3, Rows: 4, Ratio: 0.1234},
 		Snapshots: Snapshots{Count: 3, Oldest: &at, Newest: &at, Ages: []AgeBucket{{"1h", 1}, {"", 2}}, Refs: []Ref{{unsafeName, "tag", id, &at}, {"gone", "branch", 5, nil}}},
 		Manifests: Manifests{Count: 9, DeleteCount: 2, Bytes: 12345, Small: 8, Target: 8 << 20, Corrupt: 1, Worst: []CorruptManifest{{unsafeName, unsafeName}}}, Metadata: MetadataFile{Location: unsafeName, Previous: 4},
-		Sort: Sort{OrderID: 2, Order: unsafeName, SortedFiles: 11}, Compaction: CompactionEstimate{100, 10, 120, 30},
+		Sort: Sort{OrderID: 2, Order: unsafeName, SortedFiles: 11}, Compaction: CompactionEstimate{100, 10, 120, 30, 1 << 30, 0.08},
+		Storage: Storage{Live: 1 << 40, Retained: 30, Reclaimable: 5, Holders: []Holder{{"tag", unsafeName, 20}, {"trash", "", 10}}, Reason: unsafeName},
+		Notes:   []string{unsafeName}, History: []Point{{at.Add(-time.Hour), 5, 50}, {at, 10, 100}},
 		Orphans: &Orphans{Files: 1, Bytes: 2, Recent: 3, Age: "3d", Listed: 4, ListedBytes: 5, Reason: unsafeName},
 		Steps:   []StepPrediction{{Step: "compact", Due: true, Reason: unsafeName}, {Step: "expire", Fails: true, Reason: strings.Repeat("word ", 40)}},
 	}
@@ -77,23 +79,39 @@ func TestTextLayout_BarsAndWrapping(t *testing.T) {
 	require.Equal(t, []string{"unbreakably", "x"}, textfmt.Wrap("unbreakably x", 4))
 }
 
-// On narrow terminals, only the table name and the most important columns are shown.
-func TestWriteRanking_DropsColumns(t *testing.T) {
+func TestWriteRanking_OrderAndColumns(t *testing.T) {
 	t.Parallel()
-	small, big := Health{Table: "ns.small"}, Health{Table: "ns.big", Data: Data{SmallBytes: 5 << 30}, Steps: []StepPrediction{{Step: "compact", Due: true}}}
-	big.Orphans = &Orphans{Files: 12}
+	idle := Health{Table: "ns." + strings.Repeat("long", 20), Storage: Storage{Live: 5 << 30, Reclaimable: 1 << 30}}
+	due := Health{
+		Table: "ns.due", Data: Data{Files: 120}, Compaction: CompactionEstimate{FilesAfter: 1, Bytes: 1 << 20, Benefit: 1.8},
+		Orphans: &Orphans{Files: 12}, Steps: []StepPrediction{{Step: "compact", Due: true}},
+	}
 	show := func(width int) []string {
 		var b bytes.Buffer
-		require.NoError(t, WriteRanking(&b, []Health{small, big}, TextOptions{Width: width}))
+		require.NoError(t, WriteRanking(&b, []Health{{Table: "ns.empty"}, idle, due}, TextOptions{Width: width}))
 		return strings.Split(strings.TrimSpace(b.String()), "\n")
 	}
 
 	all := show(0)
-	require.Equal(t, strings.Fields("TABLE FILES SMALL SMALL BYTES DELETED SNAPSHOTS MANIFESTS ORPHANS DUE"), strings.Fields(all[0]))
-	require.Equal(t, strings.Fields("ns.big 0 0 5.0 GiB 0.0 % 0 0 12 compact"), strings.Fields(all[1]), "tables are sorted by bytes in small files")
-	require.Equal(t, strings.Fields("ns.small 0 0 0 B 0.0 % 0 0 ? -"), strings.Fields(all[2]))
-	require.Equal(t, strings.Fields("TABLE SMALL BYTES DUE"), strings.Fields(show(32)[0]))
-	require.Equal(t, strings.Fields("TABLE SMALL BYTES"), strings.Fields(show(25)[0]))
+	require.Equal(t, strings.Fields("TABLE FILES AFTER LIVE RETAINED RECLAIMABLE DELETED SNAPSHOTS MANIFESTS ORPHANS DUE"), strings.Fields(all[0]))
+	require.Equal(t, strings.Fields("ns.due 120 1 0 B 0 B 0 B 0.0 % 0 0 12 compact"), strings.Fields(all[1]))
+	require.Equal(t, idle.Table, strings.Fields(all[2])[0])
+	require.Equal(t, []string{
+		"Storage: 5.0 GiB live, 0 B retained, 1.0 GiB reclaimable", "Due: 1 of 3 tables; compaction would rewrite 1.0 MiB and leave about 1 of 120 data files",
+	}, all[5:])
+
+	require.Equal(t, strings.Fields("TABLE FILES AFTER LIVE RECLAIMABLE ORPHANS DUE"), strings.Fields(show(80)[0]), "a long name is shortened first")
+	require.Equal(t, strings.Fields("TABLE ORPHANS"), strings.Fields(show(30)[0]))
+}
+
+func TestNewPlots_ScalesTimeAndValues(t *testing.T) {
+	t.Parallel()
+	at := func(hour int) time.Time { return time.Date(2026, 1, 1, hour, 0, 0, 0, time.UTC) }
+	plots := newPlots([]Point{{at(0), 50, 1 << 20}, {at(1), 100, 2 << 20}, {at(2), 1, 1 << 20}}, at(4))
+
+	require.Equal(t, plot{"Data and delete files", "100", "1", "M0 100H0.00V50.00H25.00V0.00H50.00V99.00H100V100", at(0), at(4)}, plots[0])
+	require.Equal(t, []string{"2.0 MiB", "1.0 MiB"}, []string{plots[1].Max, plots[1].Last})
+	require.Empty(t, newPlots([]Point{{at(0), 1, 1}}, at(1)))
 }
 
 // limitedWriter fails with errFull once its capacity is exceeded.
@@ -168,7 +186,7 @@ func TestWriteText_SnapshotAgesAndEstimate(t *testing.T) {
 	var b bytes.Buffer
 	require.NoError(t, sampleHealth().WriteText(&b, TextOptions{Width: 200}))
 
-	require.Contains(t, b.String(), "3 (by age: 1 newer than 1h, 2 older)")
+	require.Contains(t, b.String(), "3 (under 1h: 1, over 1h: 2)")
 	require.Regexp(t, `if compacted +files: 100 -> ~10`, b.String())
 }
 
