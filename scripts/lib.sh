@@ -22,6 +22,7 @@ actionlint_version=v1.7.12
 # Release tools. The compiler is pinned for reproducible builds; go.mod has only the minimum version.
 go_version=1.26.8
 cyclonedx_version=v1.10.0
+hatchling_version=1.33.0
 govulncheck_version=v1.11.0
 licenses_version=v2.0.1
 
@@ -65,6 +66,7 @@ golangci_lint=$cache/golangci-lint-$golangci_version/golangci-lint
 gotestsum=$cache/gotestsum-$gotestsum_version/gotestsum
 actionlint=$cache/actionlint-$actionlint_version/actionlint
 shellcheck=$cache/shellcheck-$shellcheck_version/bin/shellcheck
+hatchling=$cache/hatchling-$hatchling_version
 java_home=$cache/java-$java_version/lib/jvm
 
 kube_apiserver=$cache/kubernetes-server-$kubernetes_version/bin/kube-apiserver

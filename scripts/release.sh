@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Builds an archive of compactor and its shell completions for each platform, with a CycloneDX
-# software bill of materials (SBOM) and a checksum file. The builds are reproducible.
+# Builds an archive of compactor and its shell completions for each platform, with a Python wheel, a
+# CycloneDX software bill of materials (SBOM) and a checksum file. The builds are reproducible.
 #
 #   scripts/release.sh DIR [OS/ARCH...]
 set -euo pipefail
@@ -14,6 +14,7 @@ shift
 [ "$#" -gt 0 ] || set -- linux/amd64 linux/arm64 darwin/arm64
 cd "$root"
 export GOTOOLCHAIN=go$go_version
+scripts/setup.sh release
 for platform in "$@"; do
 	name=compactor-${platform/\//-}
 	log "building $name"
@@ -21,6 +22,8 @@ for platform in "$@"; do
 		go build -trimpath -buildvcs=auto -ldflags '-s -w' -o "$out/$name" ./cmd/compactor
 	go run "github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@$cyclonedx_version" bin -json -noserial -notimestamp -output "$out/$name.cdx.json" "$out/$name"
 	scripts/package.sh archive "$out/$name" "$out/$name.tar.gz"
+	version=$(go version -m "$out/$name" | awk '$1 == "mod" { print $3 }')
+	scripts/package.sh wheel "$out/$name" "$platform" "$version" "$out"
 	rm "$out/$name"
 done
 cd "$out"

@@ -4,7 +4,7 @@
 # client (micromamba, mamba or conda). On Debian and Ubuntu, it offers to install Python.
 #
 #   scripts/setup.sh test         PostgreSQL, MinIO, Java, the reference catalog and the test runner
-#   scripts/setup.sh check        linters (*)
+#   scripts/setup.sh check        linters and packaging tools (*)
 #   scripts/setup.sh model        Spin and a C compiler (*)
 #   scripts/setup.sh integration  the remaining servers, a browser, Iceberg Java, PyIceberg and DuckDB (*)
 #   scripts/setup.sh spark        Spark with the Iceberg runtime
@@ -12,6 +12,7 @@
 #   scripts/setup.sh engines      Trino, Nessie, ClickHouse, Velox, fastparquet and older DuckDB releases
 #   scripts/setup.sh streams      Flink and Kafka Connect with their Iceberg sinks
 #   scripts/setup.sh bench        the TPC-H generator, and the tools that the benchmarks compare with
+#   scripts/setup.sh release      Hatchling, which builds the Python wheels
 #   scripts/setup.sh              test, check, model and integration
 #
 # (*) Also needs system packages. The script asks before it runs apt-get, unless
@@ -218,11 +219,12 @@ install_if_changed() {
 	fi
 }
 
+# require_venv installs the venv module, which Debian and Ubuntu package separately.
+require_venv() { python3 -c 'import ensurepip, venv' 2>/dev/null || install_packages python3-venv; }
+
 # engines_env installs an environment of Python packages.
 engines_env() {
-	if ! python3 -c 'import ensurepip, venv' 2>/dev/null; then
-		install_packages python3-venv
-	fi
+	require_venv
 	install_if_changed "$1" "$root/internal/testing/interop/engines/$2" python_env "$2"
 }
 
@@ -288,10 +290,19 @@ setup_engines() {
 	fi
 }
 
+setup_release() {
+	[ ! -d "$hatchling" ] || return 0
+	log "installing Hatchling $hatchling_version"
+	install_cached "hatchling-$hatchling_version" from_pypi "hatchling==$hatchling_version" ||
+		die "Hatchling could not be installed; it needs Python 3.10 or newer with pip"
+}
+
 setup_check() {
 	from_conda "shellcheck=$shellcheck_version" "shellcheck-$shellcheck_version"
 	[ "$(uname)" != Linux ] || require_package systemd systemd-analyze
 	install_missing
+	require_venv
+	setup_release
 	setup_kubernetes
 	if [ ! -x "$golangci_lint" ]; then
 		log "building golangci-lint $golangci_version (first run only, takes a few minutes)"
@@ -394,6 +405,7 @@ spark) setup_spark spark "$spark_scala" "$iceberg_version" ;;
 spark-latest) setup_spark spark-latest "$latest_spark_scala" "$latest_iceberg_version" ;;
 engines) setup_engines ;;
 streams) setup_streams ;;
+release) setup_release ;;
 bench)
 	from_conda "rclone=$rclone_version" rclone
 	engines_env engines-bench requirements-bench.txt
@@ -403,5 +415,5 @@ all)
 	setup_model
 	setup_integration
 	;;
-*) die "usage: scripts/setup.sh [test|check|model|integration|spark|spark-latest|engines|streams|bench]" ;;
+*) die "usage: scripts/setup.sh [test|check|model|integration|spark|spark-latest|engines|streams|bench|release]" ;;
 esac

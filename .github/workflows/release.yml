@@ -1,5 +1,5 @@
-# Publishes a release for a tag such as v1.2.3: archives with checksums and SBOMs, and a container
-# image for amd64 and arm64. Nothing is published until the tests and the audit have passed.
+# Publishes a release for a tag such as v1.2.3: archives and Python wheels with checksums and SBOMs,
+# and a container image for amd64 and arm64. Nothing is published until the tests and the audit have passed.
 name: release
 on:
   push:
