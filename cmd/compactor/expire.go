@@ -48,6 +48,9 @@ func expireStep() stepKind {
 
 // forecastExpiration applies the retention of the table's policy, even if expiration is disabled.
 func forecastExpiration(t runner.Target, now time.Time) expire.Forecast {
+	if t.ValidateProperties(result.StepExpire) != nil {
+		return expire.Forecast{}
+	}
 	p := t.Policy.Expire
 	return expire.NewForecast(branchview.Main(t.Table), expire.Options{
 		OlderThan: time.Duration(p.OlderThan), RetainLast: p.RetainLast, StreamMaxAge: streamMaxAge(p), AllowFlinkV3Upsert: p.AllowFlinkV3Upsert,

@@ -63,8 +63,8 @@ func TestFormatTable_DryRunDetailsNeedVerbose(t *testing.T) {
 	}}
 
 	for _, detail := range []string{"987", "8 -> 1"} {
-		require.NotContains(t, formatTable(report, TextOptions{}), detail)
-		require.Contains(t, formatTable(report, TextOptions{Verbose: true}), detail)
+		require.NotContains(t, formatTable(report, TextOptions{}, true), detail)
+		require.Contains(t, formatTable(report, TextOptions{Verbose: true}, true), detail)
 	}
 }
 

@@ -40,6 +40,10 @@ func NewForecast(tbl *table.Table, o Options, now time.Time) Forecast {
 // MinBytesFreed returns a lower bound on the size of the files that the expiration would delete, according
 // to the summaries of the snapshots.
 func (f Forecast) MinBytesFreed() (bytes int64) {
+	if len(f.Expiring) == 0 {
+		return 0
+	}
+
 	// A file that a commit removed is freed with the commit's parent, unless a snapshot outside the unbroken
 	// recent history of main still has the file.
 	isRecent, recent := true, map[int64]bool{}

@@ -1,0 +1,42 @@
+package planner
+
+import (
+	"testing"
+
+	"github.com/apache/iceberg-go"
+	"github.com/stretchr/testify/assert"
+)
+
+func TestPlan_ReasonNamesNearestThreshold(t *testing.T) {
+	tbl := newTestTable(t, *iceberg.UnpartitionedSpec, nil)
+	assert.Equal(t, "no partition has 5 or more small files to merge (--min-input-files); the most is 3",
+		planEntries(t, tbl, dataEntries(t, tbl, mib, mib, mib), Options{}).Reason)
+
+	// The data file has 1,000 rows.
+	entries := append(dataEntries(t, tbl, 512*mib), equalityEntry(t, "keys", 250, 9))
+	assert.Contains(t, planEntries(t, tbl, entries, Options{}).Reason, "; up to 25% of a file's rows are deleted, and the threshold is 30% (--delete-ratio-threshold)")
+
+	r := newReplay(t, false)
+	r.commit(0)
+	r.ingest(0, 1, 1)
+	data := r.data()[0].File
+	r.addPositions("0", data.FilePath(), data.Count()*2999/10000)
+	_, p := r.plan()
+	assert.Contains(t, p.Reason, "up to 29.9% of a file's rows")
+}
+
+func TestPlan_ReasonPointsOutTinyPartitions(t *testing.T) {
+	for size, isTiny := range map[float64]bool{2.5 / 512: true, 0.1: false} {
+		r := newReplay(t, false)
+		r.commit(0)
+		for part := range 30 {
+			r.ingest(part, 1, size)
+		}
+
+		if _, p := r.plan(); isTiny {
+			assert.Contains(t, p.Reason, "30 partitions hold only 2.5 MiB each on average")
+		} else {
+			assert.NotContains(t, p.Reason, "partition spec")
+		}
+	}
+}
