@@ -93,6 +93,8 @@ func TestDocBlocks(t *testing.T) {
 				if reason := b.skipReason(t); reason != "" {
 					t.Logf("%s is not run: %s", b.position(), reason)
 				}
+			case "python":
+				require.NotEmpty(t, b.skipReason(t), "%s: no test runs Python blocks; add `not-run: REASON`", b.position())
 			case "yaml":
 				var doc map[string]any
 				require.NoError(t, yaml.Unmarshal([]byte(b.body), &doc), b.position())
@@ -100,7 +102,7 @@ func TestDocBlocks(t *testing.T) {
 				require.True(t, json.Valid([]byte(b.body)), b.position())
 			case "sql", "text", "mermaid":
 			default:
-				t.Errorf("%s: unsupported code block language %q; use sh, yaml, json, sql, mermaid or text", b.position(), b.lang)
+				t.Errorf("%s: unsupported code block language %q; use sh, python, yaml, json, sql, mermaid or text", b.position(), b.lang)
 			}
 		}
 	}
