@@ -8,7 +8,7 @@ import (
 )
 
 // minNameWidth is the width to which a flexible column shrinks before other columns are dropped.
-const minNameWidth = 24
+const minNameWidth = 20
 
 // column is a column of a grid.
 type column struct {

@@ -96,7 +96,7 @@ func (h History) columns() []column {
 	return []column{
 		{alignLeft: true, cells: cellsOf("TIME (UTC)", h.Commits, func(c Commit) string { return c.At.Format("2006-01-02 15:04") })},
 		{alignLeft: true, cells: cellsOf("STEP", h.Commits, func(c Commit) string { return tablename.Escape(c.Step) })},
-		{flexible: true, cells: cellsOf("SNAPSHOT", h.Commits, func(c Commit) string { return strconv.FormatInt(c.SnapshotID, 10) })},
+		{alignLeft: true, cells: cellsOf("SNAPSHOT", h.Commits, func(c Commit) string { return strconv.FormatInt(c.SnapshotID, 10) })},
 		arrow("FILES", func(s Size) string { return formatCount(s.files()) }),
 		arrow("SIZE", func(s Size) string { return formatBytes(s.Bytes) }),
 	}

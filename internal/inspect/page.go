@@ -6,7 +6,6 @@ import (
 	"html/template"
 	"io"
 	"reflect"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -101,13 +100,15 @@ type plot struct {
 	From, To         time.Time
 }
 
-// newPlots returns the plots of file count and size up to the time now, or none if there is no change to show.
-func newPlots(points []Point, now time.Time) []plot {
+// newPlots returns the plots of file count and size between the first and the last commit, or none if there
+// is no change to show.
+func newPlots(points []Point) []plot {
 	if len(points) < 2 {
 		return nil
 	}
 	from, last := points[0].At, points[len(points)-1]
-	to := slices.MaxFunc([]time.Time{now, last.At, from.Add(time.Millisecond)}, time.Time.Compare)
+	span := max(last.At.Sub(from), time.Millisecond)
+	const lastX = 90 // The rest of the width shows the current value.
 
 	draw := func(title string, value func(Point) int64, format func(int64) string) plot {
 		var largest int64
@@ -117,10 +118,10 @@ func newPlots(points []Point, now time.Time) []plot {
 		var path strings.Builder
 		path.WriteString("M0 100")
 		for _, p := range points {
-			x, y := float64(p.At.Sub(from))/float64(to.Sub(from)), float64(value(p))/float64(max(largest, 1))
-			fmt.Fprintf(&path, "H%.2fV%.2f", 100*x, 100-100*y)
+			x, y := float64(p.At.Sub(from))/float64(span), float64(value(p))/float64(max(largest, 1))
+			fmt.Fprintf(&path, "H%.2fV%.2f", lastX*x, 100-100*y)
 		}
-		return plot{Title: title, Max: format(largest), Last: format(value(last)), Path: path.String() + "H100V100", From: from, To: to}
+		return plot{Title: title, Max: format(largest), Last: format(value(last)), Path: path.String() + "H100V100", From: from, To: last.At}
 	}
 	return []plot{
 		draw("Data and delete files", func(p Point) int64 { return p.Files }, formatCount),

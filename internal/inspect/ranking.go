@@ -11,13 +11,24 @@ import (
 	"compactor/internal/textfmt"
 )
 
-// Ranked returns a copy of tables sorted by the benefit of compaction, and then by reclaimable bytes.
+// Ranked returns a copy of tables sorted by the benefit of compaction, and then by the steps that are due
+// and the bytes that are not live.
 func Ranked(tables []Health) []Health {
 	sorted := slices.Clone(tables)
 	slices.SortStableFunc(sorted, func(a, b Health) int {
-		return cmp.Or(cmp.Compare(b.Compaction.Benefit, a.Compaction.Benefit), cmp.Compare(b.Storage.Reclaimable, a.Storage.Reclaimable))
+		return cmp.Or(cmp.Compare(b.Compaction.Benefit, a.Compaction.Benefit), cmp.Compare(b.countDue(), a.countDue()),
+			cmp.Compare(b.Storage.Reclaimable, a.Storage.Reclaimable), cmp.Compare(b.Storage.Retained, a.Storage.Retained))
 	})
 	return sorted
+}
+
+func (h Health) countDue() (steps int) {
+	for _, v := range h.Steps {
+		if v.Due {
+			steps++
+		}
+	}
+	return steps
 }
 
 // Totals sums up tables. Sizes are in bytes.
@@ -32,9 +43,7 @@ type Totals struct {
 func Sum(tables []Health) Totals {
 	t := Totals{Tables: len(tables)}
 	for _, h := range tables {
-		if slices.ContainsFunc(h.Steps, func(v StepPrediction) bool { return v.Due }) {
-			t.Due++
-		}
+		t.Due += min(h.countDue(), 1)
 		t.Files, t.FilesAfter, t.Rewrite = t.Files+h.Data.Files, t.FilesAfter+h.Compaction.FilesAfter, t.Rewrite+h.Compaction.Bytes
 		t.Live, t.Retained, t.Reclaimable = t.Live+h.Storage.Live, t.Retained+h.Storage.Retained, t.Reclaimable+h.Storage.Reclaimable
 	}
@@ -48,9 +57,9 @@ func rankingColumns(tables []Health) []column {
 	out := []column{
 		{alignLeft: true, flexible: true, cells: cellsOf("TABLE", tables, func(h Health) string { return tablename.Escape(h.Title()) })},
 		number("FILES", 2, formatCount, func(h Health) int64 { return h.Data.Files }),
-		number("AFTER", 4, formatCount, func(h Health) int64 { return h.Compaction.FilesAfter }),
+		number("AFTER", 6, formatCount, func(h Health) int64 { return h.Compaction.FilesAfter }),
 		number("LIVE", 5, formatBytes, func(h Health) int64 { return h.Storage.Live }),
-		number("RETAINED", 6, formatBytes, func(h Health) int64 { return h.Storage.Retained }),
+		number("RETAINED", 4, formatBytes, func(h Health) int64 { return h.Storage.Retained }),
 		number("RECLAIMABLE", 3, formatBytes, func(h Health) int64 { return h.Storage.Reclaimable }),
 		{dropOrder: 7, cells: cellsOf("DELETED", tables, func(h Health) string { return h.Deletes.percentage() })},
 		number("SNAPSHOTS", 8, formatCount, func(h Health) int64 { return int64(h.Snapshots.Count) }),

@@ -100,18 +100,18 @@ func TestWriteRanking_OrderAndColumns(t *testing.T) {
 		"Storage: 5.0 GiB live, 0 B retained, 1.0 GiB reclaimable", "Due: 1 of 3 tables; compaction would rewrite 1.0 MiB and leave about 1 of 120 data files",
 	}, all[5:])
 
-	require.Equal(t, strings.Fields("TABLE FILES AFTER LIVE RECLAIMABLE ORPHANS DUE"), strings.Fields(show(80)[0]), "a long name is shortened first")
+	require.Equal(t, strings.Fields("TABLE FILES LIVE RETAINED RECLAIMABLE ORPHANS DUE"), strings.Fields(show(80)[0]), "a long name is shortened first")
 	require.Equal(t, strings.Fields("TABLE ORPHANS"), strings.Fields(show(30)[0]))
 }
 
 func TestNewPlots_ScalesTimeAndValues(t *testing.T) {
 	t.Parallel()
 	at := func(hour int) time.Time { return time.Date(2026, 1, 1, hour, 0, 0, 0, time.UTC) }
-	plots := newPlots([]Point{{at(0), 50, 1 << 20}, {at(1), 100, 2 << 20}, {at(2), 1, 1 << 20}}, at(4))
+	plots := newPlots([]Point{{at(0), 50, 1 << 20}, {at(1), 100, 2 << 20}, {at(2), 1, 1 << 20}})
 
-	require.Equal(t, plot{"Data and delete files", "100", "1", "M0 100H0.00V50.00H25.00V0.00H50.00V99.00H100V100", at(0), at(4)}, plots[0])
+	require.Equal(t, plot{"Data and delete files", "100", "1", "M0 100H0.00V50.00H45.00V0.00H90.00V99.00H100V100", at(0), at(2)}, plots[0])
 	require.Equal(t, []string{"2.0 MiB", "1.0 MiB"}, []string{plots[1].Max, plots[1].Last})
-	require.Empty(t, newPlots([]Point{{at(0), 1, 1}}, at(1)))
+	require.Empty(t, newPlots([]Point{{at(0), 1, 1}}))
 }
 
 // limitedWriter fails with errFull once its capacity is exceeded.

@@ -24,7 +24,8 @@ type TextOptions struct {
 }
 
 // Write writes one line per step of each table, followed by a total. Skipped and failed files are
-// always listed, and so is the plan of a dry run on one table. Among several tables, an idle table gets a single line.
+// always listed, and so is the plan of a dry run on one table. Among several tables, disabled steps
+// are omitted, and an idle table gets a single line.
 func Write(w io.Writer, r result.Run, opts TextOptions) error {
 	var blocks []string
 	var idle strings.Builder
@@ -91,6 +92,9 @@ func formatIdleTable(t result.Table, width int) string {
 			summary += fmt.Sprintf("; %s would free at least %s", s.Step, textfmt.Bytes(s.ReclaimableBytes))
 		}
 	}
+	if width > 0 && len(t.Table) > width/2 {
+		return t.Table + "\n" + hangingIndent("  ", summary, width)
+	}
 	return hangingIndent(t.Table+"  ", summary, width)
 }
 
@@ -112,6 +116,9 @@ func formatTable(t result.Table, opts TextOptions, isOnlyTable bool) string {
 	detail := func(label, format string, args ...any) { line("  "+label, format, args...) }
 
 	for _, s := range t.Steps {
+		if s.Code == result.StepDisabled && s.ReclaimableBytes == 0 && !isOnlyTable && !opts.Verbose {
+			continue
+		}
 		line(s.Step, "%s", stepSummary(s))
 		if s.Branch != "" {
 			detail("branch", "%s", s.Branch)
