@@ -9,7 +9,7 @@ usage() {
 	cat <<'EOF'
 Usage: make bench NAME=...
 
-  tpch         Compaction of TPC-H data, against DuckDB, Polars, Spark and iceberg-go
+  tpch         Compaction of TPC-H data, against DuckDB, Polars, Spark, iceberg-go and Zamboni
   steady       The cost of scheduled runs on a growing table, against Spark
   scheduled    The reads and CPU time of a day of runs on a table with a long history
   latency      Small files on S3 with 30 ms of latency, throttling and stalls, against rclone

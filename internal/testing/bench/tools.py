@@ -1,8 +1,10 @@
 """Runs one tool on one input, checks the output and restores the input."""
+import contextlib
 import dataclasses
 import json
 import os
 import shutil
+import sqlite3
 import subprocess
 import sys
 import tempfile
@@ -49,6 +51,8 @@ def run(tool, table, order, flags):
                 result = run_compactor(table, order, flags, scratch)
             elif tool == "iceberg-go":
                 result = run_iceberg_go(table, scratch)
+            elif tool == "Zamboni":
+                result = run_zamboni(table, order, scratch)
             elif tool == "Spark":
                 result = run_spark(table, order, scratch)
             else:
@@ -93,6 +97,16 @@ def run_iceberg_go(table, scratch):
     catalog = shutil.copy(table.catalog, scratch)
     result, _ = measure([os.environ["TPCH_ICEBERG_GO"], catalog], scratch)
     result.files = tables.data_files(tables.metadata_file(catalog))
+    return result
+
+
+def run_zamboni(table, order, scratch):
+    # Zamboni opens the catalog named "local" in the file catalog.db of a warehouse.
+    with contextlib.closing(sqlite3.connect(shutil.copy(table.catalog, f"{scratch}/catalog.db"), isolation_level=None)) as catalog:
+        catalog.execute("UPDATE iceberg_tables SET catalog_name = 'local'")
+        command = [sys.executable, Path(sys.executable).with_name("zamboni"), "compact", "db.t", "--local-warehouse", scratch, "--yes"]
+        result, _ = measure(command + [f"--sort-by={column}" for column in order], scratch)
+        result.files = tables.data_files(catalog.execute("SELECT metadata_location FROM iceberg_tables").fetchone()[0])
     return result
 
 

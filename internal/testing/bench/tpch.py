@@ -37,7 +37,7 @@ JOBS = {
     "nested-deletes": Job("Nested, 2% deleted", "nested-deletes", 1),
     "nested-sort": Job("Nested, sorted", "nested", 1.3, ("last_orderdate",)),
 }
-SLOW_TOOLS = ("Spark", "iceberg-go")
+SLOW_TOOLS = ("Spark", "iceberg-go", "Zamboni")
 TOOLS = ("compactor", *tools.MERGERS, *SLOW_TOOLS)
 RUNS = int(os.environ.get("TPCH_RUNS", 3))
 
@@ -46,6 +46,8 @@ def run_once(tool, table, order, flags):
     """Returns a Result, or a string that explains why there is none."""
     if tool == "iceberg-go" and order:
         return "unsupported"
+    if tool == "Zamboni" and len(order) > 1:  # Its command line has no flag for clustering.
+        return "not run"
 
     try:
         return tools.run(tool, table, order, flags)
