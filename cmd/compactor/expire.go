@@ -34,13 +34,8 @@ func expireStep() stepKind {
 	return stepKind{
 		Step: runner.Step{
 			Name: result.StepExpire, Precheck: runner.ReadsMetadata,
-			Enabled: func(p *config.Policy) *bool { return &p.Expire.Enabled },
-			Reclaimable: func(t runner.Target) int64 {
-				if t.Policy.Expire.KeepFiles {
-					return 0
-				}
-				return forecastExpiration(t, time.Now()).MinBytesFreed()
-			},
+			Enabled:     func(p *config.Policy) *bool { return &p.Expire.Enabled },
+			Reclaimable: func(t runner.Target) int64 { return forecastExpiration(t, time.Now()).EstimateBytesFreed() },
 		},
 		keyFlags: expireKeyFlags, parse: parseExpire,
 	}
@@ -49,11 +44,12 @@ func expireStep() stepKind {
 // forecastExpiration applies the retention of the table's policy, even if expiration is disabled.
 func forecastExpiration(t runner.Target, now time.Time) expire.Forecast {
 	if t.ValidateProperties(result.StepExpire) != nil {
-		return expire.Forecast{}
+		return expire.Forecast{BlockedBy: expire.InvalidRetention}
 	}
 	p := t.Policy.Expire
 	return expire.NewForecast(branchview.Main(t.Table), expire.Options{
-		OlderThan: time.Duration(p.OlderThan), RetainLast: p.RetainLast, StreamMaxAge: streamMaxAge(p), AllowFlinkV3Upsert: p.AllowFlinkV3Upsert,
+		OlderThan: time.Duration(p.OlderThan), RetainLast: p.RetainLast, KeepFiles: p.KeepFiles,
+		StreamMaxAge: streamMaxAge(p), AllowFlinkV3Upsert: p.AllowFlinkV3Upsert,
 	}, now)
 }
 

@@ -156,7 +156,7 @@ func (i inspector) inspectAll(ctx context.Context) (doc inspection, worst, err e
 		return doc, nil, context.Cause(ctx) // Errors caused by cancellation are not table failures.
 	}
 	worst = outcome.MostSevere(errs...)
-	doc.ExitCode = exitCode(worst)
+	doc.Tables, doc.ExitCode = inspect.Ranked(doc.Tables), exitCode(worst)
 	return doc, worst, nil
 }
 
@@ -262,7 +262,7 @@ func (t target) health(ctx context.Context, where string) (inspect.Health, error
 
 	p, forecast := t.Policy, forecastExpiration(t.Target, t.session.now())
 	return inspect.Table(ctx, view.Table, inspect.Options{
-		Expiring: forecast.Expiring, ForStreams: forecast.ForStreams,
+		Expiring: forecast.Expiring, ForStreams: forecast.ForStreams, BlockedBy: forecast.BlockedBy, Locations: p.Expire.LocationList(),
 		TargetFileSize: int64(p.Compact.TargetFileSize), MinFileSize: int64(p.Compact.MinFileSize), MaxFileSize: int64(p.Compact.MaxFileSize),
 		MinInputFiles: p.Compact.MinInputFiles, ManifestSize: int64(p.Manifests.TargetSize), Where: where, Now: t.session.now(),
 		Order: sortorder.Request{Strategy: p.Compact.Strategy, SortBy: p.Compact.SortOrder, ClusterBy: p.Compact.ClusterBy}, Memory: t.Memory,
@@ -281,7 +281,7 @@ func (i inspector) predictSteps(ctx context.Context, tgt target, h *inspect.Heal
 		if !disabled {
 			rep, err := tgt.predictStep(ctx, st, *h)
 			v.Due, v.Fails, v.Reason = err == nil && rep.Status == outcome.Planned, err != nil, tablename.EscapeAndJoinLines(rep.Reason)
-			if v.Notes = rep.Notes; err != nil {
+			if v.Notes, v.Unknown = rep.Notes, rep.Reason == orphansNotChecked; err != nil {
 				v.Reason = tablename.EscapeAndJoinLines(cmp.Or(rep.Reason, err.Error()))
 			}
 			if st.Name == result.StepCompact {
@@ -344,12 +344,14 @@ func estimateCompaction(h inspect.Health) result.Step {
 	return result.Step{Status: outcome.NothingToDo, Reason: "no partition has enough small files to merge" + caveat}
 }
 
+const orphansNotChecked = "not checked; use --estimate-orphans to count orphan files"
+
 // predictOrphansStep predicts the orphans step from an estimate, which may be nil.
 func predictOrphansStep(o *inspect.Orphans) (result.Step, error) {
 	rep := result.Step{Status: outcome.NothingToDo}
 	switch {
 	case o == nil:
-		rep.Status, rep.Reason = outcome.Planned, "not checked; use --estimate-orphans to count orphan files"
+		rep.Reason = orphansNotChecked
 	case o.Limitation != "":
 		rep.Status, rep.Reason = outcome.Skipped, o.Reason
 	case o.Reason != "":

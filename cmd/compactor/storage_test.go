@@ -93,10 +93,10 @@ func TestStorage_PredictionsMatchTheDisk(t *testing.T) {
 	l.setProperties(iceberg.Properties{"compactor.expire.older-than": "0s"})
 	old, before := l.storage(), l.bytesOnDisk()
 	require.Equal(t, []string{"branch audit"}, holderKinds(old))
-	lowerBound := l.totals("run").ReclaimableBytes
-	require.Positive(t, lowerBound)
-	require.LessOrEqual(t, lowerBound, old.Reclaimable)
-	require.Regexp(t, `expire +disabled by the policy; it would free at least \d.*: set expire.enabled`, l.requireExit(0, "run watched.events"))
+	estimate := l.totals("run").ReclaimableBytes
+	require.Positive(t, estimate)
+	require.LessOrEqual(t, estimate, old.Reclaimable)
+	require.Regexp(t, `expire +disabled by the policy; it would free about \d.*: set expire.enabled`, l.requireExit(0, "run watched.events"))
 
 	require.Equal(t, old.Reclaimable, l.totals("expire -n").BytesFreed)
 	require.Equal(t, old.Reclaimable, l.totals("expire --use-trash").BytesTrashed)
@@ -122,10 +122,38 @@ func TestStorage_NamesStreams(t *testing.T) {
 	require.Equal(t, l.storage().Reclaimable, l.totals("expire").BytesFreed)
 }
 
+func TestStorage_NamesWhatExpirationKeeps(t *testing.T) {
+	t.Parallel()
+	for want, props := range map[string]iceberg.Properties{
+		"gc.enabled":        {"gc.enabled": "false"},
+		"expire.keep_files": {"compactor.expire.keep-files": "true"},
+		"invalid retention": {"compactor.expire.retain-last": "many"},
+	} {
+		l := newLocalTable(t)
+		l.requireExit(0, "compact watched.events")
+		props["compactor.expire.older-than"] = "0s"
+		l.setProperties(props)
+
+		require.Equal(t, []string{want}, holderKinds(l.storage()))
+		require.Zero(t, l.storage().Reclaimable+l.totals("run").ReclaimableBytes, want)
+	}
+
+	l := newLocalTable(t)
+	l.setProperties(iceberg.Properties{"write.data.path": "file://" + t.TempDir()})
+	require.NoError(t, l.tbl.Refresh(t.Context()))
+	tabletest.AppendFiles(t, l.tbl, 1, 1)
+	l.setProperties(iceberg.Properties{"write.data.path": l.tbl.Location() + "/data", "compactor.expire.older-than": "0s"})
+	l.requireExit(0, "compact watched.events")
+
+	before := l.storage()
+	require.Equal(t, []string{"outside"}, holderKinds(before))
+	require.Equal(t, before.Reclaimable, l.totals("expire").BytesFreed)
+}
+
 func TestHistory_ListsOurCommits(t *testing.T) {
 	t.Parallel()
 	l := newLocalTable(t)
-	require.Equal(t, "watched.events: no commit by compactor in 1 retained snapshot\n", l.requireExit(0, "history watched.events"))
+	require.Equal(t, "watched.events: no commit by compactor in 1 retained snapshot of branch main\n", l.requireExit(0, "history watched.events"))
 	done := l.totals("compact")
 	l.requireExit(0, "expire watched.events --older-than 0s")
 	require.NoError(t, l.tbl.Refresh(t.Context()))

@@ -145,6 +145,13 @@ func (s *Sweep) forEachBatch(ctx context.Context, files *result.FileSweep, maxOu
 	return nil
 }
 
+// InTableDirs returns a function that reports whether a path is in a directory in which a sweep of tbl may
+// delete files. locations are as in DeleteOptions.
+func InTableDirs(tbl *table.Table, locations []string) func(path string) bool {
+	dirs := tableDirs(tbl, locations)
+	return func(path string) bool { return parsePath(path).isConfinedTo(dirs) }
+}
+
 // filterOwned returns the paths that may be deleted, and reports the other paths.
 func (s *Sweep) filterOwned(paths []string, files *result.FileSweep, maxOutside int) (own []string) {
 	for _, p := range paths {

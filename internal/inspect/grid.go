@@ -16,7 +16,7 @@ type column struct {
 	alignLeft bool
 	// dropOrder decides which columns a narrow terminal omits: the highest first, and none with 0.
 	dropOrder int
-	flexible  bool // its cells may be shortened; at most one column is flexible
+	flexible  bool // a cell that is too wide gets its own line; only for the first column
 }
 
 func (c column) width() (width int) {
@@ -59,10 +59,13 @@ func formatGrid(columns []column, o TextOptions) string {
 			width = flexibleWidth
 		}
 		for i, cell := range c.cells {
-			if cell = elide(cell, width); c.alignLeft {
-				lines[i] += pad(cell, width) + "  "
-			} else {
-				lines[i] += pad("", width-utf8.RuneCountInString(cell)) + cell + "  "
+			switch space := width - utf8.RuneCountInString(cell); {
+			case space < 0:
+				lines[i] += cell + "\n" + pad("", width) + "  "
+			case c.alignLeft:
+				lines[i] += cell + pad("", space) + "  "
+			default:
+				lines[i] += pad("", space) + cell + "  "
 			}
 		}
 	}

@@ -192,6 +192,8 @@ type StepPrediction struct {
 	Reason string `json:"reason"`
 	// Notes are the step's recommendations, and its decisions that the operator may not expect.
 	Notes []string `json:"notes,omitempty"`
+	// Unknown is true if only a listing of the table's files could tell whether the step has work.
+	Unknown bool `json:"unknown,omitempty"`
 	// Disabled is true if the step or the whole table is turned off, so the step was not evaluated.
 	Disabled bool `json:"disabled,omitempty"`
 }

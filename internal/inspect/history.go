@@ -1,6 +1,7 @@
 package inspect
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"slices"
@@ -45,7 +46,7 @@ func (s Size) files() int64 { return s.DataFiles + s.DeleteFiles }
 // sizesOf returns the size of a snapshot's parent and its own. It needs only the snapshot's summary, because
 // the parent may have expired.
 func sizesOf(s *table.Snapshot) (before, after *Size) {
-	if s.Summary == nil || s.Summary.Properties["total-data-files"] == "" || s.Summary.Properties["total-files-size"] == "" {
+	if s.Summary == nil || min(s.Summary.Properties.GetInt64("total-data-files", -1), s.Summary.Properties.GetInt64("total-files-size", -1)) < 0 {
 		return nil, nil
 	}
 	count := func(key string) int64 { return history.Count(s, key) }
@@ -74,7 +75,8 @@ func NewHistory(meta table.Metadata) History {
 
 // WriteText writes one line for each commit, followed by their combined effect.
 func (h History) WriteText(w io.Writer, o TextOptions) error {
-	text := fmt.Sprintf("%s: no commit by compactor in %s\n", tablename.Escape(h.Table), textfmt.Count(h.Snapshots, "retained snapshot"))
+	text := fmt.Sprintf("%s: no commit by compactor in %s of branch %s\n",
+		tablename.Escape(h.Table), textfmt.Count(h.Snapshots, "retained snapshot"), tablename.Escape(cmp.Or(h.Branch, table.MainBranch)))
 	if len(h.Commits) > 0 {
 		text = formatGrid(h.columns(), o) + "\n" + h.total() + "\n"
 	}
@@ -105,9 +107,10 @@ func (h History) columns() []column {
 func (h History) total() string {
 	var files, bytes int64
 	for _, c := range h.Commits {
-		if c.After != nil {
-			files, bytes = files+c.Before.files()-c.After.files(), bytes+c.Before.Bytes-c.After.Bytes
+		if c.After == nil {
+			return "Total: " + textfmt.Count(len(h.Commits), "commit")
 		}
+		files, bytes = files+c.Before.files()-c.After.files(), bytes+c.Before.Bytes-c.After.Bytes
 	}
 
 	fewer, less := textfmt.Count(files, "fewer file"), formatBytes(bytes)+" less"

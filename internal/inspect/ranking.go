@@ -78,8 +78,8 @@ func rankingColumns(tables []Health) []column {
 	return append(out, column{alignLeft: true, dropOrder: 1, cells: cellsOf("DUE", tables, Health.dueSteps)})
 }
 
-// WriteRanking writes one line per table in [Ranked] order, the tables' notes and the totals. It shortens
-// names and drops less important columns to fit the terminal.
+// WriteRanking writes one line per table in [Ranked] order, the tables' notes and the totals. To fit the terminal,
+// it puts long names on their own lines and drops less important columns.
 func WriteRanking(w io.Writer, tables []Health, o TextOptions) error {
 	ranked, t := Ranked(tables), Sum(tables)
 	var b strings.Builder

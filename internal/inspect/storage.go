@@ -34,14 +34,16 @@ func (s Storage) Total() int64 { return s.Live + s.Retained + s.Reclaimable }
 // Holder is something that keeps files which are not in the current snapshot. A file counts for its first
 // holder in this order: branches and tags, retention, streams.
 type Holder struct {
-	Kind  string `json:"kind"`           // branch, tag, retention, stream or trash
-	Name  string `json:"name,omitempty"` // of a branch or tag
+	Kind  string `json:"kind"`           // branch, tag, retention, stream, setting, outside or trash
+	Name  string `json:"name,omitempty"` // of a branch, tag or setting
 	Bytes int64  `json:"bytes"`
 }
 
 const (
 	heldByRetention = "retention"
 	heldByStream    = "stream"
+	heldBySetting   = "setting"
+	heldOutside     = "outside"
 	heldByTrash     = "trash"
 	heldByNothing   = ""
 )
@@ -56,6 +58,7 @@ var errTooManyFiles = errors.New("older snapshots have too many files; raise --m
 type storageTally struct {
 	holders []Holder
 	limit   int
+	isOwn   func(path string) bool
 
 	mu    sync.Mutex
 	files map[uint64]heldFile // by the hash of the path
@@ -72,6 +75,7 @@ type heldFile struct {
 // makes the result incomplete.
 func (t *storageTally) addOlderSnapshots(ctx context.Context, tbl *table.Table, current []iceberg.ManifestFile, o Options) {
 	t.files, t.limit = map[uint64]heldFile{}, int(o.Memory/memoryPerHeldFile)
+	t.isOwn = gc.InTableDirs(tbl, o.Locations)
 	seen := map[string]bool{}
 	for _, m := range current {
 		seen[m.FilePath()], t.live = true, t.live+m.Length()
@@ -101,7 +105,7 @@ func (t *storageTally) addOlderSnapshots(ctx context.Context, tbl *table.Table, 
 	}
 }
 
-// groupSnapshots sets holders, and returns the snapshots of each.
+// groupSnapshots sets holders, and returns the snapshots of each but the last, which is heldOutside.
 func (t *storageTally) groupSnapshots(tbl *table.Table, o Options) (groups [][]table.Snapshot) {
 	grouped := map[int64]bool{}
 	if current := tbl.CurrentSnapshot(); current != nil {
@@ -122,9 +126,11 @@ func (t *storageTally) groupSnapshots(tbl *table.Table, o Options) (groups [][]t
 		ref := refs[name]
 		add(Holder{Kind: string(ref.SnapshotRefType), Name: name}, func(id int64) bool { return id == ref.SnapshotID && !o.Expiring[id] })
 	}
+	add(Holder{Kind: heldBySetting, Name: o.BlockedBy}, func(int64) bool { return o.BlockedBy != "" })
 	add(Holder{Kind: heldByRetention}, func(id int64) bool { return !o.Expiring[id] && !o.ForStreams[id] })
 	add(Holder{Kind: heldByStream}, func(id int64) bool { return !o.Expiring[id] })
 	add(Holder{Kind: heldByNothing}, func(int64) bool { return true })
+	t.holders = append(t.holders, Holder{Kind: heldOutside})
 	return groups
 }
 
@@ -135,6 +141,10 @@ func fileKey(df iceberg.DataFile) uint64 {
 }
 
 func (t *storageTally) addHeld(holder int, df iceberg.DataFile) {
+	if t.holders[holder].Kind == heldByNothing && !t.isOwn(df.FilePath()) {
+		holder = len(t.holders) - 1
+	}
+
 	key := fileKey(df)
 	t.mu.Lock()
 	defer t.mu.Unlock()

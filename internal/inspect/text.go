@@ -96,7 +96,12 @@ func (h Health) ReclaimedBy() string {
 }
 
 // Label names the holder.
-func (h Holder) Label() string { return strings.TrimSpace(h.Kind + " " + h.Name) }
+func (h Holder) Label() string {
+	if h.Kind == heldBySetting {
+		return h.Name
+	}
+	return strings.TrimSpace(h.Kind + " " + h.Name)
+}
 
 // Until says when the holder releases its files.
 func (h Holder) Until() string {
@@ -107,8 +112,12 @@ func (h Holder) Until() string {
 		return "while a streaming writer may need its snapshots (expire.stream_max_age)"
 	case heldByTrash:
 		return "until orphan removal purges it (orphans.grace_period)"
+	case heldBySetting:
+		return "because expiration deletes no files; see compactor config show"
+	case heldOutside:
+		return "because expiration keeps files outside the table's directories (expire.locations)"
 	default:
-		return "until the " + h.Kind + " is dropped"
+		return "as long as this or another branch or tag has the files"
 	}
 }
 
@@ -121,7 +130,7 @@ func (h Health) writeSteps(p *textLayout) {
 		case v.Fails:
 			due, rowStyle = "would fail", styleWarn
 		}
-		if v.Disabled || strings.HasPrefix(v.Reason, "nothing ") { // The reason already states the verdict.
+		if v.Disabled || v.Unknown || strings.HasPrefix(v.Reason, "nothing ") { // The reason already states the verdict.
 			p.addLine(v.Step, "%s", v.Reason)
 		} else {
 			p.addLine(v.Step, "%s: %s", due, v.Reason)

@@ -100,7 +100,8 @@ func TestWriteRanking_OrderAndColumns(t *testing.T) {
 		"Storage: 5.0 GiB live, 0 B retained, 1.0 GiB reclaimable", "Due: 1 of 3 tables; compaction would rewrite 1.0 MiB and leave about 1 of 120 data files",
 	}, all[5:])
 
-	require.Equal(t, strings.Fields("TABLE FILES LIVE RETAINED RECLAIMABLE ORPHANS DUE"), strings.Fields(show(80)[0]), "a long name is shortened first")
+	require.Equal(t, strings.Fields("TABLE FILES LIVE RETAINED RECLAIMABLE ORPHANS DUE"), strings.Fields(show(80)[0]), "a long name takes no room")
+	require.Equal(t, idle.Table, show(80)[2])
 	require.Equal(t, strings.Fields("TABLE ORPHANS"), strings.Fields(show(30)[0]))
 }
 

@@ -27,7 +27,7 @@ func reclaimableClause(s result.Step) string {
 	if s.ReclaimableBytes == 0 {
 		return ""
 	}
-	return fmt.Sprintf("; it would free at least %s: set %s.enabled (see compactor help policy)", textfmt.Bytes(s.ReclaimableBytes), s.Step)
+	return fmt.Sprintf("; it would free about %s: set %s.enabled (see compactor help policy)", textfmt.Bytes(s.ReclaimableBytes), s.Step)
 }
 
 // Deferred returns the reason of a step that ended with err because the run has reached a limit.

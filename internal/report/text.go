@@ -43,7 +43,7 @@ func Write(w io.Writer, r result.Run, opts TextOptions) error {
 		blocks = append(blocks, formatTableSummary(r.Tables, opts.Width))
 	}
 	if bytes := r.CountTotals().ReclaimableBytes; bytes > 0 && len(r.Tables) > 1 {
-		advice := "at least " + textfmt.Bytes(bytes) + ", if you set expire.enabled (see compactor help policy)"
+		advice := "about " + textfmt.Bytes(bytes) + ", if you set expire.enabled (see compactor help policy)"
 		blocks = append(blocks, hangingIndent("Reclaimable: ", advice, opts.Width))
 	}
 	if left := describeWorkLeft(r.CountWorkLeft()); left != "" {
@@ -89,7 +89,7 @@ func formatIdleTable(t result.Table, width int) string {
 	}
 	for _, s := range t.Steps {
 		if s.ReclaimableBytes > 0 {
-			summary += fmt.Sprintf("; %s would free at least %s", s.Step, textfmt.Bytes(s.ReclaimableBytes))
+			summary += fmt.Sprintf("; %s would free about %s", s.Step, textfmt.Bytes(s.ReclaimableBytes))
 		}
 	}
 	if width > 0 && len(t.Table) > width/2 {

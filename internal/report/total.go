@@ -14,7 +14,7 @@ import (
 func total(r result.Run) string {
 	t := r.CountTotals()
 	if r.DryRun {
-		return plannedTotal(t, len(r.Tables))
+		return plannedTotal(t, len(r.Tables)) + plannedLimit(r, t) + " (dry run)"
 	}
 
 	changes := countClause(", %s compacted", t.FilesRead, "file") + countClause(", %s expired", t.SnapshotsExpired, "snapshot") +
@@ -32,7 +32,7 @@ func total(r result.Run) string {
 
 func plannedTotal(t result.Totals, tables int) string {
 	if t.Tables == 0 {
-		return "no changes (dry run)"
+		return "no changes"
 	}
 
 	text := "would change " + countOfTotal(t.Tables, tables, "table")
@@ -44,5 +44,17 @@ func plannedTotal(t result.Totals, tables int) string {
 	if t.FilesTrashed > 0 {
 		text += ", move " + textfmt.Count(t.FilesTrashed, "file") + sizeClause(t.BytesTrashed) + " to the trash"
 	}
-	return text + countClause(", delete %s", t.FilesDeleted, "file") + " and free " + textfmt.Bytes(t.BytesFreed) + " (dry run)"
+	return text + countClause(", delete %s", t.FilesDeleted, "file") + " and free " + textfmt.Bytes(t.BytesFreed)
+}
+
+// plannedLimit returns a note if the tables together plan more deletes than the run's limit.
+func plannedLimit(r result.Run, t result.Totals) string {
+	for _, table := range r.Tables {
+		for _, s := range table.Steps {
+			if clause := deleteLimitClause(s, t.FilesDeleted+t.FilesTrashed); clause != "" {
+				return clause
+			}
+		}
+	}
+	return ""
 }

@@ -43,7 +43,7 @@ type Step struct {
 	BytesLeft         int64              `json:"bytes_left"`
 	SmallFilesLeft    *int               `json:"small_files_left,omitempty"`  // live data files below the minimum size after a compaction
 	Postponed         planner.Postponed  `json:"postponed,omitzero"`          // small files that are left alone to save work
-	ReclaimableBytes  int64              `json:"reclaimable_bytes,omitempty"` // the least that a disabled step would free
+	ReclaimableBytes  int64              `json:"reclaimable_bytes,omitempty"` // an estimate of what a disabled step would free
 	Notes             []string           `json:"notes,omitempty"`             // decisions that the operator may not expect
 	Skipped           []planner.Skip     `json:"skipped,omitempty"`
 	Failed            []planner.Skip     `json:"failed,omitempty"`

@@ -42,7 +42,7 @@ type Step struct {
 
 	// Enabled returns the policy's switch for the step. Nil means that the step has none.
 	Enabled func(*config.Policy) *bool
-	// Reclaimable, if not nil, returns the least number of bytes that the step would free. It reads nothing.
+	// Reclaimable, if not nil, estimates the bytes that the step would free. It reads nothing.
 	Reclaimable func(Target) int64
 	// Recovers is true if the step also runs on a disabled table, as operators need while they recover it.
 	Recovers bool

@@ -13,21 +13,30 @@ import (
 type Forecast struct {
 	Expiring   map[int64]bool
 	ForStreams map[int64]bool // old enough to expire, but needed by streaming writers
+	// BlockedBy names the setting because of which no file would be deleted, or is empty.
+	BlockedBy string
 
 	meta table.Metadata
 }
 
-// NewForecast plans an expiration of tbl at the time now. If the table rules expiration out, nothing expires.
+// InvalidRetention is the Forecast.BlockedBy of a table whose retention settings are invalid.
+const InvalidRetention = "invalid retention"
+
+// NewForecast plans an expiration of tbl at the time now.
 func NewForecast(tbl *table.Table, o Options, now time.Time) Forecast {
 	f := Forecast{meta: tbl.Metadata()}
-	old, err := planByAge(f.meta, o, now)
-	if err != nil || gc.MayDelete(tbl.Properties()) != nil {
-		return f
+	plan, err := planByAge(f.meta, o, now)
+	oldIDs := plan.ids()
+	if err == nil {
+		plan, err = protectStreams(f.meta, plan, o, now)
 	}
-	oldIDs := old.ids()
-	plan, err := protectStreams(f.meta, old, o, now)
-	if err != nil {
-		return f
+	switch {
+	case gc.MayDelete(tbl.Properties()) != nil:
+		return Forecast{BlockedBy: "gc.enabled"}
+	case o.KeepFiles:
+		return Forecast{BlockedBy: "expire.keep_files"}
+	case err != nil:
+		return Forecast{BlockedBy: InvalidRetention}
 	}
 
 	f.Expiring, f.ForStreams = history.IDSet(plan.ids()), history.IDSet(oldIDs)
@@ -37,20 +46,19 @@ func NewForecast(tbl *table.Table, o Options, now time.Time) Forecast {
 	return f
 }
 
-// MinBytesFreed returns a lower bound on the size of the files that the expiration would delete, according
-// to the summaries of the snapshots.
-func (f Forecast) MinBytesFreed() (bytes int64) {
+// EstimateBytesFreed estimates the size of the files that the expiration would delete from the summaries of
+// the snapshots. The result is too low, unless removed files were added again or are outside the table's location.
+func (f Forecast) EstimateBytesFreed() (bytes int64) {
 	if len(f.Expiring) == 0 {
 		return 0
 	}
 
-	// A file that a commit removed is freed with the commit's parent, unless a snapshot outside the unbroken
-	// recent history of main still has the file.
+	// The files that were removed before the retained history of main are freed, unless another snapshot has them.
 	isRecent, recent := true, map[int64]bool{}
 	for s := range history.Ancestry(f.meta, f.meta.CurrentSnapshot()) {
 		isRecent = isRecent && !f.Expiring[s.SnapshotID]
 		recent[s.SnapshotID] = isRecent
-		if s.ParentSnapshotID != nil && f.Expiring[*s.ParentSnapshotID] {
+		if parent := s.ParentSnapshotID; parent != nil && (f.Expiring[*parent] || !isRecent && f.meta.SnapshotByID(*parent) != nil) {
 			bytes += history.Count(s, "removed-files-size")
 		}
 	}
