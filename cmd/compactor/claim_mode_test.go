@@ -45,7 +45,7 @@ func TestAutoClaim_NoSettings(t *testing.T) {
 
 	r := f.compact()
 	requireDoneInMode(t, r, "none")
-	require.Equal(t, 1, strings.Count(r.stderr, `"level":"warn"`), r.stderr)
+	require.NotContains(t, r.stderr, `"level":"warn"`)
 	require.Contains(t, r.stderr, config.NoClaimMessage)
 
 	r = f.compactor("config", "validate")

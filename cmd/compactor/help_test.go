@@ -60,7 +60,7 @@ func TestHelp_PagesFitAndHaveValidExamples(t *testing.T) {
 func TestHelp_ListsEveryCommand(t *testing.T) {
 	t.Parallel()
 	mainPage := mustRunCLI(t, "--help")
-	require.Regexp(t, `Common commands:\n  run .*\n  inspect .*\n  compact `, mainPage)
+	require.Regexp(t, `Common commands:\n  run .*\n  inspect .*\n  history .*\n  compact `, mainPage)
 	require.NotContains(t, mainPage, coldFrontTargetFlag)
 
 	for _, name := range commandNames() {

@@ -46,7 +46,7 @@ func TestMaxDuration_DefersRemainingWork(t *testing.T) {
 
 	doc := r.multiTableReport(t)
 	require.Len(t, doc.Tables, 2)
-	require.Equal(t, f.name(), doc.Tables[0].Table, "the table with more bytes in small files goes first")
+	require.Equal(t, f.name(), doc.Tables[0].Table, "the table with the higher benefit goes first")
 	compact := doc.Tables[0].Steps[0]
 	require.Len(t, doc.Tables[0].Steps, 1, "no further step begins")
 	require.Equal(t, "done", compact.Status)

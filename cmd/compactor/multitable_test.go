@@ -180,7 +180,7 @@ func testMultiTableRun(t *testing.T, tables int) {
 	for i, tr := range doc.Tables {
 		position[tr.Table] = i
 	}
-	require.Less(t, position[f.nameOf(tables-1)], position[f.nameOf(0)], "the table with more bytes in small files comes first")
+	require.Less(t, position[f.nameOf(0)], position[f.nameOf(tables-1)], "the table that saves as many files with fewer bytes comes first")
 
 	release()
 	r, doc = run()

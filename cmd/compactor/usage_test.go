@@ -43,7 +43,7 @@ func TestUsage_ErrorMessages(t *testing.T) {
 		{"orphans --catalog-uri http://h --older-than 7 a.b", 2, `--older-than: "7" needs a unit`},
 		{"compact --catalog-uri http://h --spark-remote sc://h --shard 0/2 --shard-run-id r a.b", 2, "--spark-remote cannot be combined with --shard"},
 		{"expire --catalog-uri http://h --older-than 7 a.b", 2, `--older-than: "7" needs a unit`},
-		{"compact -q a.b", 2, "unknown flag -q"},
+		{"compact -z a.b", 2, "unknown flag -z"},
 		{"compact a.b -c", 2, "-c needs a value; see compactor compact --help"},
 		{"compact a.b --config", 2, "--config needs a value; see compactor compact --help"},
 		{"claim doctor --max-skew 5", 2, `--max-skew "5": use a number with a unit, such as 500ms, 15s or 2m; see compactor claim doctor --help`},

@@ -60,8 +60,8 @@ func ExampleMaintainer_Compact_dryRun() {
 	report, err := maintenance.New(cat, nil).Compact(ctx, tbl, maintenance.CompactOptions{DryRun: true})
 	check(err)
 
-	fmt.Println(report.Reason)
-	// Output: would rewrite 6 data files
+	fmt.Println(report.Plan.Total.Files, "files into", report.Plan.Total.Outputs)
+	// Output: 6 files into 1
 }
 
 // tableClaimer adapts package claim to maintenance.Claimer.
