@@ -51,7 +51,7 @@ func TestSpark_PartitionFilters(t *testing.T) {
 // Rewritten files get the paths that Spark would choose, including in the object storage layout.
 func TestOutputPaths_MatchSpark(t *testing.T) {
 	h := newHarness(t)
-	names := regexp.MustCompile(`\d{5}-\d+-[-0-9a-f]+\.parquet$`)
+	names := regexp.MustCompile(`\d{5}-\d+-[-0-9a-f]+(-merged)?\.parquet$`)
 	pathPatterns := func(name string) (out []string) {
 		for _, path := range tabletest.Files(t, h.load(name)) {
 			out = append(out, regexp.MustCompile(`[01]{4}/[01]{4}/[01]{4}/[01]{8}`).ReplaceAllString(names.ReplaceAllString(path, "FILE"), "HASH"))
