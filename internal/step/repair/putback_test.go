@@ -20,6 +20,15 @@ import (
 	"compactor/internal/testing/tabletest"
 )
 
+// requireNotUndone requires that a repair fixes nothing, and gives the reason in a note.
+func requireNotUndone(f *steptest.Fixture, o repair.Options, note string) {
+	f.T.Helper()
+	rep, err := f.Repair(o)
+	require.ErrorIs(f.T, err, outcome.ErrBroken)
+	require.Contains(f.T, strings.Join(rep.Repair.Notes, ""), note)
+	require.Empty(f.T, rep.Repair.Fixes)
+}
+
 func TestRepair_PutsInputsBack(t *testing.T) {
 	for name, c := range map[string]struct {
 		later func(f *steptest.Fixture, inputs []string)
@@ -51,10 +60,7 @@ func TestRepair_PutsInputsBack(t *testing.T) {
 				require.Equal(t, "replace", f.RequireRepaired(o, rows).Operation)
 				return
 			}
-			rep, err := f.Repair(o)
-			require.ErrorIs(t, err, outcome.ErrBroken)
-			require.Contains(t, strings.Join(rep.Repair.Notes, ""), c.note)
-			require.Empty(t, rep.Repair.Fixes)
+			requireNotUndone(f, o, c.note)
 		})
 	}
 }
@@ -91,9 +97,7 @@ func TestRepair_PutsInputsBackForAllOutputs(t *testing.T) {
 			f.RequireRepaired(o, rows)
 			continue
 		}
-		rep, err := f.Repair(o)
-		require.ErrorIs(t, err, outcome.ErrBroken)
-		require.Contains(t, strings.Join(rep.Repair.Notes, ""), note)
+		requireNotUndone(f, o, note)
 	}
 }
 
@@ -122,9 +126,7 @@ func TestRepair_PutsMergedDeletesBack(t *testing.T) {
 			require.Equal(t, "replace", f.RequireRepaired(o, rows).Operation)
 			continue
 		}
-		rep, err := f.Repair(o)
-		require.ErrorIs(t, err, outcome.ErrBroken)
-		require.Contains(t, strings.Join(rep.Repair.Notes, ""), note)
+		requireNotUndone(f, o, note)
 	}
 }
 
@@ -151,10 +153,7 @@ func TestRepair_ReplacesLostManifests(t *testing.T) {
 				require.Equal(t, "replace", f.RequireRepaired(o, rows).Operation)
 				return
 			}
-			rep, err := f.Repair(o)
-			require.ErrorIs(t, err, outcome.ErrBroken)
-			require.Contains(t, strings.Join(rep.Repair.Notes, ""), c.note)
-			require.Empty(t, rep.Repair.Fixes)
+			requireNotUndone(f, o, c.note)
 		})
 	}
 }
