@@ -24,18 +24,20 @@ const InvalidRetention = "invalid retention"
 
 // NewForecast plans an expiration of tbl at the time now.
 func NewForecast(tbl *table.Table, o Options, now time.Time) Forecast {
+	switch {
+	case gc.MayDelete(tbl.Properties()) != nil:
+		return Forecast{BlockedBy: "gc.enabled"}
+	case o.KeepFiles:
+		return Forecast{BlockedBy: "expire.keep_files"}
+	}
+
 	f := Forecast{meta: tbl.Metadata()}
 	plan, err := planByAge(f.meta, o, now)
 	oldIDs := plan.ids()
 	if err == nil {
 		plan, err = protectStreams(f.meta, plan, o, now)
 	}
-	switch {
-	case gc.MayDelete(tbl.Properties()) != nil:
-		return Forecast{BlockedBy: "gc.enabled"}
-	case o.KeepFiles:
-		return Forecast{BlockedBy: "expire.keep_files"}
-	case err != nil:
+	if err != nil {
 		return Forecast{BlockedBy: InvalidRetention}
 	}
 
