@@ -30,7 +30,7 @@ const (
 // IsSearchExpensive reports whether a table is large enough for its searches for orphans to be spaced.
 func IsSearchExpensive(tbl *table.Table) bool {
 	head := tbl.CurrentSnapshot()
-	hasManyFiles := head != nil && head.Summary != nil && head.Summary.Properties.GetInt64("total-data-files", 0) > maxCheapFiles
+	hasManyFiles := head != nil && history.Count(head, "total-data-files") > maxCheapFiles
 	return hasManyFiles || history.IsLong(tbl.Metadata())
 }
 

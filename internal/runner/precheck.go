@@ -7,6 +7,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/rs/zerolog"
 
+	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
 	"compactor/internal/parallel"
@@ -56,9 +57,7 @@ func (t Target) snapshotFits(ctx context.Context, head *table.Snapshot, memory i
 	// Older snapshots still refer to removed files.
 	var need int64
 	for _, s := range t.Table.Metadata().Snapshots() {
-		if s.Summary != nil {
-			need += max(0, s.Summary.Properties.GetInt64("deleted-data-files", 0)) * precheckBytesPerEntry
-		}
+		need += history.Count(&s, "deleted-data-files") * precheckBytesPerEntry
 	}
 
 	reader, err := manifest.NewReader(ctx, t.Table)
