@@ -92,7 +92,7 @@ func (r *contentReader) entryHash(df iceberg.DataFile) uint64 {
 	if offset, size := df.ContentOffset(), df.ContentSizeInBytes(); offset != nil && size != nil {
 		blob = [2]int64{*offset, *size}
 	}
-	return maphash.String(r.seed, fmt.Sprintln(df.FilePath(), blob, targetOf(df), df.Count(), df.SpecID(), df.Partition(), df.SplitOffsets(), manifest.HashStatistics(df)))
+	return maphash.String(r.seed, fmt.Sprintln(df.FilePath(), blob, TargetOf(df), df.Count(), df.SpecID(), df.Partition(), df.SplitOffsets(), manifest.HashStatistics(df)))
 }
 
 func (r *contentReader) isVerified(entry uint64) bool {

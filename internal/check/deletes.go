@@ -38,8 +38,8 @@ func (c *checker) placementOf(df iceberg.DataFile, sequence int64) placement {
 	return placement{uint32(xxh3.HashString(c.partitionOf(df))), uint32(min(sequence, math.MaxUint32))}
 }
 
-// targetOf returns the only data file of position deletes according to their entry, or "".
-func targetOf(df iceberg.DataFile) string {
+// TargetOf returns the only data file of position deletes according to their entry, or "".
+func TargetOf(df iceberg.DataFile) string {
 	if df.ContentType() != iceberg.EntryContentPosDeletes {
 		return ""
 	}
@@ -76,7 +76,7 @@ func (c *checker) readReferences(ctx context.Context, m *manifestResult, e liveE
 		return nil
 	}
 	for _, path := range slices.Sorted(maps.Keys(paths)) {
-		switch recorded := targetOf(e.file); {
+		switch recorded := TargetOf(e.file); {
 		case recorded == "":
 			c.addReference(m, e, path)
 		case recorded != path && e.file.ReferencedDataFile() != nil:
@@ -162,7 +162,7 @@ func (c *checker) findMisplacedDeletes(ctx context.Context, list manifestList) (
 func (c *checker) comparePlacement(ctx context.Context, deletes, data liveEntry) (out []Finding) {
 	spec, supported := c.specs[deletes.file.SpecID()]
 	_, dataSupported := c.specs[data.file.SpecID()]
-	subject, hasOneTarget := c.entrySubject(deletes), targetOf(deletes.file) != ""
+	subject, hasOneTarget := c.entrySubject(deletes), TargetOf(deletes.file) != ""
 
 	if deletes.Sequence < data.Sequence {
 		f := subject.problem(MisplacedDelete, "its sequence number %d is lower than %d, that of its data file %s, so ", deletes.Sequence, data.Sequence, data.File)

@@ -220,7 +220,7 @@ func (c *checker) scanManifest(ctx context.Context, m *manifestResult) {
 		placements = append(placements, c.placementOf(df, live.Sequence))
 		if err := c.validateEntry(m, live); err != nil {
 			c.report(m, c.entrySubject(live).problem(InvalidEntry, "its entry %v, so queries fail or return wrong results", err))
-		} else if target := targetOf(df); target != "" {
+		} else if target := TargetOf(df); target != "" {
 			c.addReference(m, live, target)
 		} else if hasSuspectOffsets(df) {
 			m.suspects[file.path] = true
@@ -243,7 +243,7 @@ func (c *checker) readerFor(m iceberg.ManifestFile) (manifest.Reader, *tableio.W
 func (c *checker) manifestSubject(m iceberg.ManifestFile) Finding {
 	subject := Finding{FileType: Manifest, File: m.FilePath(), RecordedSize: m.Length(), AddedBy: c.describeSnapshot(m.SnapshotID())}
 	subject.listsDeletes = m.ManifestContent() == iceberg.ManifestContentDeletes
-	subject.isEmpty = m.AddedDataFiles() == 0 && m.ExistingDataFiles() == 0
+	subject.isEmpty = manifest.HasNoLiveEntries(m)
 	subject.isRewrite = !subject.isEmpty && c.isRewrite(m.SnapshotID())
 	if m.AddedDataFiles() >= 0 && m.AddedRows() >= 0 && m.ExistingRows() >= 0 {
 		subject.Rows = new(m.AddedRows() + m.ExistingRows())

@@ -50,8 +50,8 @@ func (c *checker) checkPuffinFooter(ctx context.Context, subject Finding, df ice
 	target := blob.Properties["referenced-data-file"]
 	count, hasCount := blob.Properties["cardinality"]
 	switch {
-	case target != "" && target != targetOf(df):
-		return []Finding{subject.problem(InvalidEntry, "its entry applies it to %s, but it was written for %s, so queries can return wrong rows", targetOf(df), target)}
+	case target != "" && target != TargetOf(df):
+		return []Finding{subject.problem(InvalidEntry, "its entry applies it to %s, but it was written for %s, so queries can return wrong rows", TargetOf(df), target)}
 	case target == "", blob.Length != *df.ContentSizeInBytes(), hasCount && count != strconv.FormatInt(cardinality, 10):
 		return []Finding{subject.problem(Unrewritable, "compaction skips it because of its invalid Puffin footer").asWarning()}
 	default:

@@ -157,16 +157,15 @@ func (t *storageTally) addHeld(holder int, df iceberg.DataFile) {
 	}
 }
 
-// addLive counts a file of the current snapshot. Deletion vectors share files, so only their own bytes count.
+// addLive counts a file of the current snapshot.
 func (t *storageTally) addLive(df iceberg.DataFile) {
-	key, size := fileKey(df), df.FileSizeBytes()
-	if blob := df.ContentSizeInBytes(); blob != nil {
-		size = *blob
-	}
+	size := manifest.ContentSize(df)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.live += size
-	delete(t.files, key)
+	if len(t.files) > 0 {
+		delete(t.files, fileKey(df))
+	}
 }
 
 // finish lists the trash, and returns the result.

@@ -35,7 +35,7 @@ func (r *Replacement) filter(ctx context.Context, c *Commit, manifests []iceberg
 	r.discardStale(manifests, toRemove)
 	uncached := slices.DeleteFunc(slices.Clone(manifests), func(m iceberg.ManifestFile) bool {
 		_, known := r.filtered[m.FilePath()]
-		onlyDeletedEntries := m.AddedDataFiles() == 0 && m.ExistingDataFiles() == 0
+		onlyDeletedEntries := HasNoLiveEntries(m)
 		return known || onlyDeletedEntries
 	})
 

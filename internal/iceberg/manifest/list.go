@@ -126,6 +126,11 @@ func (s *summaryBuilder) build() fieldSummary {
 // storedEntryBytes is a low estimate of an entry's size in a manifest.
 const storedEntryBytes = 32
 
+// HasNoLiveEntries reports whether the manifest list records that m has only DELETED entries, or none.
+func HasNoLiveEntries(m iceberg.ManifestFile) bool {
+	return m.AddedDataFiles() == 0 && m.ExistingDataFiles() == 0
+}
+
 // CountEntries returns the number of live entries of manifests. It overestimates if the list has no counts.
 func CountEntries(manifests ...iceberg.ManifestFile) (n int) {
 	for _, m := range manifests {

@@ -22,10 +22,7 @@ func (c *changeCounter) count(verb string, df iceberg.DataFile) {
 
 	df = Canonical(df)
 	removed := verb == "removed"
-	size := df.FileSizeBytes()
-	if contentSize := df.ContentSizeInBytes(); contentSize != nil { // A Puffin file has the deletion vectors of many data files.
-		size = *contentSize
-	}
+	size := ContentSize(df)
 	c.sums[verb+"-files-size"] += size
 	c.partitions[fmt.Sprint(df.SpecID(), df.Partition())] = true
 
@@ -90,4 +87,13 @@ func withTotals(parent *table.Snapshot, summary iceberg.Properties) iceberg.Prop
 		}
 	}
 	return out
+}
+
+// ContentSize returns the bytes that an entry accounts for: those of its file, or of its deletion vector,
+// because a Puffin file has the vectors of many data files.
+func ContentSize(df iceberg.DataFile) int64 {
+	if size := df.ContentSizeInBytes(); size != nil {
+		return *size
+	}
+	return df.FileSizeBytes()
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/apache/iceberg-go"
 
 	"compactor/internal/check"
+	"compactor/internal/iceberg/manifest"
 )
 
 func isMissingManifest(f check.Finding) bool {
@@ -28,14 +29,10 @@ func (p *planner) splitMissing(manifests []iceberg.ManifestFile) (present, missi
 	return present, missing
 }
 
-func hasNoLiveEntries(m iceberg.ManifestFile) bool {
-	return m.AddedDataFiles() == 0 && m.ExistingDataFiles() == 0
-}
-
 // dropManifests counts what is lost with the missing manifests. Only the manifest list still knows.
 func (p *plan) dropManifests() {
 	p.dropped = slices.DeleteFunc(slices.Clone(p.head.missing), func(m iceberg.ManifestFile) bool {
-		return hasNoLiveEntries(m) || p.planner.opts.PutInputsBack && p.putBack.manifests[m.FilePath()]
+		return manifest.HasNoLiveEntries(m) || p.planner.opts.PutInputsBack && p.putBack.manifests[m.FilePath()]
 	})
 	for _, m := range p.dropped {
 		rows := max(m.AddedRows(), 0) + max(m.ExistingRows(), 0)

@@ -13,6 +13,7 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/check"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
@@ -165,7 +166,7 @@ func (c *compaction) readEntries(ctx context.Context, s *table.Snapshot, match f
 		return nil, err
 	}
 	reader.AllFields = true
-	manifests, _ = c.planner.splitMissing(slices.DeleteFunc(manifests, hasNoLiveEntries))
+	manifests, _ = c.planner.splitMissing(slices.DeleteFunc(manifests, manifest.HasNoLiveEntries))
 
 	var mu sync.Mutex
 	var repeated error
@@ -275,7 +276,7 @@ func (c *compaction) checkDeleteRewrite(ctx context.Context) error {
 
 // mayApply reports whether deletes may apply to an input or an output, whatever their sequence numbers are.
 func (c *compaction) mayApply(df iceberg.DataFile) bool {
-	switch target := (fileID{path: targetOf(df)}); {
+	switch target := (fileID{path: check.TargetOf(df)}); {
 	case df.ContentType() == iceberg.EntryContentData:
 		return false
 	case target.path != "":

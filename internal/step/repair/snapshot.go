@@ -1,7 +1,6 @@
 package repair
 
 import (
-	"bytes"
 	"context"
 	"strconv"
 
@@ -9,7 +8,6 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/check"
-	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/iceberg/manifest"
 )
 
@@ -35,26 +33,12 @@ type entry struct {
 	place    place
 	file     iceberg.DataFile // without statistics
 	sequence int64
-	target   string // result of targetOf
+	target   string // result of check.TargetOf
 
 	// A plan sets these.
 	missing, unreadable bool
 	correction          correction
 	removal             removal
-}
-
-// targetOf returns the only data file that position deletes apply to, or "".
-func targetOf(df iceberg.DataFile) string {
-	if df.ContentType() != iceberg.EntryContentPosDeletes {
-		return ""
-	}
-	if path := df.ReferencedDataFile(); path != nil {
-		return *path
-	}
-	if lower := df.LowerBoundValues()[deletefile.FilePathFieldID]; bytes.Equal(lower, df.UpperBoundValues()[deletefile.FilePathFieldID]) {
-		return string(lower)
-	}
-	return ""
 }
 
 // totals holds the totals of a snapshot summary. The arrays are indexed by content type.
@@ -65,10 +49,7 @@ type totals struct {
 
 // add counts a file n times. n may be negative.
 func (t *totals) add(df iceberg.DataFile, n int64) {
-	size := df.FileSizeBytes()
-	if blob := df.ContentSizeInBytes(); blob != nil {
-		size = *blob
-	}
+	size := manifest.ContentSize(df)
 	t.files[df.ContentType()] += n
 	t.records[df.ContentType()] += n * df.Count()
 	t.bytes += n * size
@@ -151,7 +132,7 @@ func (p *planner) scanManifest(ctx context.Context, reader manifest.Reader, m ic
 		if df.ContentType() == iceberg.EntryContentEqDeletes {
 			scan.equality = append(scan.equality, e.SequenceNum())
 		}
-		target := targetOf(df)
+		target := check.TargetOf(df)
 		mayDeleteFromDuplicate := p.hasDuplicates && target == "" && df.ContentType() == iceberg.EntryContentPosDeletes
 		if p.suspects[idOf(df)] || p.suspects[fileID{path: target}] || mayDeleteFromDuplicate {
 			scan.entries = append(scan.entries, entry{
