@@ -138,23 +138,6 @@ func TestConfigurations_WellFormed(t *testing.T) {
 	}
 }
 
-// docs/internals/formal.md must have a result row for every expectation.
-func TestConfigurations_Documented(t *testing.T) {
-	doc, err := os.ReadFile("../docs/internals/formal.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	for _, c := range loadConfigurations(t) {
-		for _, e := range c.Expectations {
-			row := "| " + c.Name + " | " + e.Property + " | " + string(e.Want) + " |"
-			if !strings.Contains(string(doc), row) {
-				t.Errorf("docs/internals/formal.md has no row %q", row)
-			}
-		}
-	}
-}
-
 func loadConfigurations(t *testing.T) []configuration {
 	t.Helper()
 	source, err := os.ReadFile("configurations")

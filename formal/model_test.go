@@ -4,7 +4,7 @@ package formal
 
 import "testing"
 
-// TestModel checks every configuration not tagged [long] and logs the result rows for docs/internals/formal.md.
+// TestModel checks every configuration not tagged [long], and logs the size of each search.
 func TestModel(t *testing.T) { searchAll(t, false) }
 
 // TestLargeModels checks the configurations tagged [long].
