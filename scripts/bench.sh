@@ -21,12 +21,10 @@ Usage: make bench NAME=...
   go           All Go microbenchmarks
   claim        Bakery latency and throughput on 1 and 3 nodes
   cluster      Data skipping after sorting, against Spark and DuckDB
-  nights       Write amplification and quality of nightly sorts
   maintenance  Expiration and orphan removal, against iceberg-go
   trash        Moving 10,000 orphans to the trash, against rclone
   memory       Peak memory use relative to --memory
   hold         Claim hold times while compacting a 1 GiB table
-  quiet        The effect of --min-partition-idle on a streaming table
   conflict     Concurrent writes, against iceberg-go and Spark
   machines     Sorting on 1, 2 and 4 processes and on Spark
 EOF
@@ -91,12 +89,10 @@ convert) TPCH_TOOLS=compactor tpch convert ;;
 go) run 'test' ./... -run '^$' -bench . -benchmem ;;
 claim) run 'test' ./pkg/claim -run '^$' -bench Bakery -benchtime 500x ;;
 cluster) run 'integration spark' ./internal/engine -run '^TestBenchCluster$' ;;
-nights) run '' ./internal/engine -run '^TestBenchNights$' ;;
 maintenance) run 'test' ./cmd/compactor -run '^TestBenchMaintenance$' ;;
 trash) run 'test bench' ./cmd/compactor -run '^TestBenchTrash$' ;;
 memory) run 'test' ./cmd/compactor -run '^TestBenchMemory$' ;;
 hold) run 'test integration bench' ./cmd/compactor -run '^TestBenchHold$' ;;
-quiet) run 'test' ./cmd/compactor -run '^TestBenchPartitionIdle$' ;;
 conflict) run 'test integration spark' ./internal/testing/interop -run '^TestBenchConflict$' ;;
 machines) run 'test integration spark' ./internal/testing/interop -run '^TestBenchMachines$' ;;
 "") usage ;;
