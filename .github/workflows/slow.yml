@@ -1,4 +1,4 @@
-# Runs the tests that are too slow for every change: real engines, full sweeps and the race detector.
+# Runs the tests that are too slow for every change: real engines, full sweeps, the race detector and Spin.
 name: slow
 on:
   schedule:
@@ -16,7 +16,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [interop, test-long]
+        target: [interop, test-long, model]
     env:
       COMPACTOR_INSTALL_PACKAGES: "1"
     steps:
