@@ -71,7 +71,7 @@ func (s *sizer) rowsIn(bytes int64) int64 { return int64(max(1, float64(bytes)/s
 
 // A row group is complete when it reaches both this row count and this compressed size. Small row
 // groups help readers that prune or parallelize by row group. The size keeps object store requests
-// efficient for narrow rows. See docs/performance.md for measurements.
+// efficient for narrow rows.
 const (
 	targetRowGroupRows  = 128 << 10
 	targetRowGroupBytes = 4 << 20

@@ -25,8 +25,8 @@ const (
 	// reject some DELTA_BYTE_ARRAY pages from any writer with no version or a version below 1.8
 	// (PARQUET-246). Files written by version 2.0 may have incorrect bounds.
 	createdBy = "compactor version 2.1.0 (build splice)"
-	// smallPageBytes is the compressed size below which pages are merged. See docs/performance.md for
-	// measurements.
+	// smallPageBytes is the compressed size below which pages are merged. Readers pay a fixed cost for
+	// each page, which dominates the scan of smaller ones.
 	smallPageBytes = 16 << 10
 	// defaultZstdLevel is the fastest level, which takes 25% less time and produces files that are just as small.
 	defaultZstdLevel = 1
