@@ -11,6 +11,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/memory"
+	"github.com/apache/arrow-go/v18/parquet/pqarrow"
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/assert"
@@ -29,7 +32,7 @@ type corruptionFixture struct {
 	fixture
 
 	dir, backupDir string
-	dataFiles      []string // paths of the table's data files
+	liveIDs        []int64 // IDs of the intact table's rows
 }
 
 // newCorruptionFixture creates a table with deletion vectors and snapshots that can expire.
@@ -41,14 +44,14 @@ func newCorruptionFixture(t *testing.T) *corruptionFixture {
 	tabletest.Create(cat.Context(t.Context()), t, cat.Client(), ident, tabletest.Schema(), props("format-version", "3"))
 	tbl, err := cat.LoadTable(t.Context(), ident)
 	require.NoError(t, err)
-	tbl = tabletest.DeleteWhere(t, tabletest.AppendFiles(t, tbl, 3, 10), iceberg.EqualTo(iceberg.Reference("id"), int64(5)))
+	const deletedID = int64(5)
+	tbl = tabletest.DeleteWhere(t, tabletest.AppendFiles(t, tbl, 3, 10), iceberg.EqualTo(iceberg.Reference("id"), deletedID))
 	require.NotEmpty(t, tabletest.DeleteFilePaths(t, tbl))
 	require.NoError(t, cat.Close())
 
 	d := &corruptionFixture{fixture: fixture{t: t, env: map[string]string{}, config: config}, dir: filepath.Dir(config), backupDir: t.TempDir()}
-	for _, path := range tabletest.Files(t, tbl) {
-		d.dataFiles = append(d.dataFiles, strings.TrimPrefix(path, "file://"))
-	}
+	d.liveIDs = slices.DeleteFunc(d.storedIDs(), func(id int64) bool { return id == deletedID })
+	require.Len(t, d.liveIDs, 29)
 	for _, path := range listFilesUnder(t, d.dir) {
 		if filepath.Ext(path) == ".avro" {
 			raw, err := os.ReadFile(path)
@@ -59,6 +62,25 @@ func newCorruptionFixture(t *testing.T) *corruptionFixture {
 
 	require.NoError(t, os.CopyFS(d.backupDir, os.DirFS(d.dir)))
 	return d
+}
+
+// storedIDs returns the IDs of the rows in all Parquet files, whether or not the table references them.
+func (d *corruptionFixture) storedIDs() (ids []int64) {
+	for _, path := range listFilesUnder(d.t, d.dir) {
+		if filepath.Ext(path) != ".parquet" {
+			continue
+		}
+
+		raw, err := os.ReadFile(path)
+		require.NoError(d.t, err)
+		rows, err := pqarrow.ReadTable(d.t.Context(), bytes.NewReader(raw), nil, pqarrow.ArrowReadProperties{}, memory.DefaultAllocator)
+		require.NoError(d.t, err)
+		for _, chunk := range rows.Column(0).Data().Chunks() {
+			ids = append(ids, arrow.GetValues[int64](chunk.Data(), 1)...)
+		}
+		rows.Release()
+	}
+	return ids
 }
 
 // readRows returns the rows that a reader of the table sees. It converts a panic into an error.
@@ -99,7 +121,8 @@ func (d *corruptionFixture) readRows() (rows []string, err error) {
 
 // TestCorruptMetadata truncates each metadata file and flips bits in it, one corruption at a time.
 // Every step must exit cleanly and use bounded memory. If the corrupt table was still readable, its
-// rows must not change. Otherwise, none of its data files may be deleted.
+// rows must not change. Otherwise, every row must still be in a data file. That may be a new file,
+// because the intact files of such a table are still compacted.
 func TestCorruptMetadata(t *testing.T) {
 	testenv.SkipIfShort(t)
 	d := newCorruptionFixture(t)
@@ -156,7 +179,7 @@ func (d *corruptionFixture) checkCorruption(file string, corrupted []byte, desc 
 	}
 
 	if readErr != nil {
-		assert.Subset(t, listFilesUnder(t, d.dir), d.dataFiles, "%s: %v", desc, readErr)
+		assert.Subset(t, d.storedIDs(), d.liveIDs, "%s: %v", desc, readErr)
 		return
 	}
 
