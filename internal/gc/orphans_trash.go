@@ -84,7 +84,7 @@ func (s *Orphans) Close(ctx context.Context) {
 	var unused []string
 	for _, o := range slices.Concat(s.spared, s.batch) {
 		if !mayBeDeleted[o.Path] {
-			unused = append(unused, o.Path)
+			unused = append(unused, s.trash.copyPath(o.Path))
 		}
 	}
 	s.trash.discard(ctx, unused)

@@ -120,10 +120,12 @@ func (t *Trash) startRun(ctx context.Context, example string) error {
 	storage := t.storage.WithContext(ctx)
 	run := time.Now().UTC().Format(runTimeLayout) + "-" + strings.ToLower(rand.Text()[:8])
 	probe := t.dir() + "/probe"
-	if err := storage.WriteFile(probe, nil); err != nil {
-		return err
+	err := storage.WriteFile(probe, nil)
+	if err == nil {
+		err = storage.Remove(probe)
 	}
-	if err := storage.Remove(probe); err != nil {
+	if err != nil {
+		t.discard(ctx, []string{probe})
 		return err
 	}
 	t.run, t.isVersioned = run, storage.CanReadVersions(example)
@@ -169,15 +171,10 @@ func (t *Trash) writeRecords(ctx context.Context, records []*versionRecord) erro
 	return nil
 }
 
-// discard deletes this run's copies of files that were certainly not deleted. A copy that remains is
-// harmless, and is purged like the others.
+// discard deletes objects that this run wrote to the trash and does not need, even if ctx is done. An object
+// that remains is harmless.
 func (t *Trash) discard(ctx context.Context, paths []string) {
 	ctx, cancel := CleanupContext(ctx)
 	defer cancel()
-
-	copies := make([]string, len(paths))
-	for i, p := range paths {
-		copies[i] = t.copyPath(p)
-	}
-	deletePaths(ctx, t.storage.WithContext(ctx), copies)
+	deletePaths(ctx, t.storage.WithContext(ctx), paths)
 }

@@ -1,6 +1,7 @@
 package gc_test
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"strings"
@@ -110,6 +111,28 @@ func TestTrash_KeepsFileThatCannotBeCopied(t *testing.T) {
 	require.ErrorIs(t, err, outcome.ErrPartial)
 	require.Contains(t, rep.Failed[0].Reason, "cannot be moved to the trash")
 	f.RequireDeleted(before, moved)
+}
+
+func TestTrash_InterruptedRunLeavesNoProbe(t *testing.T) {
+	t.Parallel()
+	for op, isApplied := range map[storetest.Op]bool{storetest.Close: true, storetest.Delete: false} {
+		ctx, interrupt := context.WithCancel(t.Context())
+		f := steptest.New(t, steptest.Options{Wrap: storetest.New(func(c storetest.Call) storetest.Fault {
+			if c.Op != op || !strings.HasSuffix(c.Path, "/probe") || ctx.Err() != nil {
+				return storetest.Fault{}
+			}
+			interrupt()
+			return storetest.Fault{Err: context.Canceled, AfterOperation: isApplied}
+		}).Wrap})
+		f.WriteOrphan(f.CreateWithFiles(2).Location(), "data/a.parquet", steptest.TenDays)
+		before := f.Files()
+		tbl, err := f.Catalog.LoadTable(ctx, f.Ident)
+		require.NoError(t, err)
+
+		_, err = f.Steps.Orphans(ctx, tbl, steptest.WithGracePeriod(time.Hour))
+		require.ErrorIs(t, err, context.Canceled, op)
+		require.Equal(t, before, f.Files(), op)
+	}
 }
 
 func TestTrash_CopiesOnlyWhatTheBudgetAllows(t *testing.T) {
