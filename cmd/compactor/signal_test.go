@@ -57,7 +57,7 @@ func signalSteps() []signalStep {
 		{"orphans", []string{"orphans"}, func(f *fixture) {
 			createSmallFiles(f)
 			f.addOrphanFile()
-		}, (*signalCase).blockAtDelete, false},
+		}, func(c *signalCase) { c.blockAtDelete(2) }, false}, // The first delete only probes the trash.
 	}
 }
 
@@ -123,7 +123,7 @@ func signalStates() []signalState {
 		{"committing", func(c *signalCase) { c.blockAtCommit(true) }, commits, true},
 		{"committed", func(c *signalCase) { c.blockAtCommit(false) }, commits, true},
 		{"releasing", (*signalCase).blockAtRelease, func(_ signalStep, m matrixMode) bool { return m.db != nil }, true},
-		{"cleaning up", (*signalCase).blockAtDelete, func(step signalStep, _ matrixMode) bool { return step.name == "expire" }, false},
+		{"cleaning up", func(c *signalCase) { c.blockAtDelete(1) }, func(step signalStep, _ matrixMode) bool { return step.name == "expire" }, false},
 	}
 }
 
@@ -198,8 +198,12 @@ func (c *signalCase) blockAtCopy() {
 	}, true, testenv.DropWithoutForward())
 }
 
-func (c *signalCase) blockAtDelete() {
-	c.blockRequest(c.s3, func(r *http.Request) bool { return r.Method == http.MethodDelete || r.URL.Query().Has("delete") }, true, testenv.Forward())
+// blockAtDelete blocks the nth delete request.
+func (c *signalCase) blockAtDelete(n int32) {
+	var deletes atomic.Int32
+	c.blockRequest(c.s3, func(r *http.Request) bool {
+		return (r.Method == http.MethodDelete || r.URL.Query().Has("delete")) && deletes.Add(1) == n
+	}, true, testenv.Forward())
 }
 
 func (c *signalCase) blockAtCommit(beforeForward bool) {
@@ -287,9 +291,11 @@ func (c *signalCase) requireExit(p *process, before []string) {
 
 	tbl := c.load()
 	live := c.reachableFiles(tbl, snapshotIDs(tbl)...)
-	known := slices.Concat(before, r.step(t).Kept)
+	step := r.step(t)
+	known := slices.Concat(before, step.Kept)
 	for _, path := range withoutMetadataJSON(c.objects()) {
-		require.True(t, live[path] || slices.Contains(known, path), "%s was left behind but not reported", path)
+		isTrashed := step.Orphans != nil && strings.Contains(path, "/trash/"+step.Orphans.Trash.Run+"/")
+		require.True(t, live[path] || slices.Contains(known, path) || isTrashed, "%s was left behind but not reported", path)
 	}
 }
 
