@@ -21,11 +21,12 @@ import (
 )
 
 // listingProxy is an S3 proxy that lists a million synthetic objects in addition to the table's
-// files. It acknowledges delete requests without forwarding them.
+// files. It acknowledges copy and delete requests without forwarding them.
 type listingProxy struct {
 	next      http.Handler
 	prefix    string
 	tableKeys []string
+	copies    atomic.Int64
 	deletes   atomic.Int64
 }
 
@@ -43,6 +44,9 @@ func (c *listingProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		c.deletes.Add(1)
 		w.Header().Set("Content-Type", "application/xml")
 		_, _ = w.Write([]byte(`<?xml version="1.0"?><DeleteResult></DeleteResult>`)) // The client detects write errors.
+	case isCopy(r):
+		c.copies.Add(1)
+		_, _ = w.Write([]byte(`<?xml version="1.0"?><CopyObjectResult><ETag>"0"</ETag></CopyObjectResult>`)) // The client detects write errors.
 	default:
 		c.next.ServeHTTP(w, r)
 	}
@@ -80,9 +84,8 @@ func (c *listingProxy) list(w http.ResponseWriter, r *http.Request) {
 }
 
 // Orphan removal handles a million objects, including 400,000 orphans, in less than 512 MiB of
-// process memory.
+// process memory. The test is not parallel, because copying the orphans to the trash needs the CPUs.
 func TestOrphans_MemoryWithMillionObjects(t *testing.T) {
-	t.Parallel()
 	f := newFixture(t)
 	tbl := tabletest.AppendFiles(t, f.create(), 3, 3)
 
@@ -108,6 +111,7 @@ func TestOrphans_MemoryWithMillionObjects(t *testing.T) {
 	require.Equal(t, listingPages*objectsPerPage+len(c.tableKeys), step.Orphans.Listed)
 	require.Equal(t, listingPages*oldObjectsPerPage, step.Orphans.Deleted)
 	require.Equal(t, listingPages*(objectsPerPage-oldObjectsPerPage), step.Orphans.Kept.TooRecent)
+	require.EqualValues(t, listingPages*oldObjectsPerPage, c.copies.Load())
 	require.EqualValues(t, listingPages*oldObjectsPerPage/1000, c.deletes.Load(), "each request deletes 1,000 objects")
 	t.Logf("largest resident set: %d MiB", peak>>20)
 	require.Less(t, peak, int64(512<<20))
