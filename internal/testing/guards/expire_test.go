@@ -21,8 +21,8 @@ var expireGuards = []guard{
 	{
 		name:        "data files are kept if their path in a newer manifest may be corrupt",
 		file:        "internal/gc/reachability.go",
-		snippet:     "err = manifest.CheckCorruptPaths(ctx, storage, live, paths)",
-		replacement: "_, _ = live, paths",
+		snippet:     "err = manifest.CheckCorruptPaths(ctx, storage, live.paths(), unreachable.paths())",
+		replacement: "_, _ = live, unreachable",
 		test:        "TestCorruptPath_HaltsExpiration",
 	},
 	{
