@@ -1,5 +1,3 @@
-//go:build long
-
 package guards
 
 // expireGuards protect snapshots and their files from expiration.

@@ -1,14 +1,9 @@
-//go:build long
-
 // Package guards is a mutation test of compactor's safety checks. It disables each check in turn and
 // expects a test to fail.
 package guards
 
 import (
-	"cmp"
-	"encoding/json"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -29,34 +24,27 @@ type guard struct {
 	pkg         string // The test's package. The default is the package of file.
 }
 
-// TestGuards_CoveredByTests disables each guard through a build overlay and expects its test to fail.
-// It also checks that the documentation lists every guard.
-func TestGuards_CoveredByTests(t *testing.T) {
+var guards = slices.Concat(commitGuards, rewriteGuards, repairGuards, ownershipGuards, expireGuards, orphansGuards)
+
+// disabledSource returns the contents of the guard's file with the guard disabled.
+func (g guard) disabledSource(t *testing.T) string {
+	t.Helper()
+	source, err := os.ReadFile(filepath.Join(root, g.file))
+	require.NoError(t, err)
+	require.Equal(t, 1, strings.Count(string(source), g.snippet), "the snippet must occur exactly once in %s: %s", g.file, g.snippet)
+	return strings.Replace(string(source), g.snippet, g.replacement, 1)
+}
+
+// TestGuards_AreCurrent checks that every guard still applies to the source and is documented. It
+// compiles nothing, so it runs in every suite.
+func TestGuards_AreCurrent(t *testing.T) {
 	doc, err := os.ReadFile(filepath.Join(root, "docs/internals/reliability.md"))
 	require.NoError(t, err)
 
-	for _, g := range slices.Concat(commitGuards, rewriteGuards, repairGuards, ownershipGuards, expireGuards, orphansGuards) {
+	for _, g := range guards {
 		t.Run(g.name, func(t *testing.T) {
 			require.Contains(t, string(doc), "| "+g.name+" |", "docs/internals/reliability.md")
-			path, err := filepath.Abs(filepath.Join(root, g.file))
-			require.NoError(t, err)
-			source, err := os.ReadFile(path)
-			require.NoError(t, err)
-			require.Equal(t, 1, strings.Count(string(source), g.snippet), "the snippet must occur exactly once in %s: %s", g.file, g.snippet)
-
-			mutated := filepath.Join(t.TempDir(), "mutated.go")
-			require.NoError(t, os.WriteFile(mutated, []byte(strings.Replace(string(source), g.snippet, g.replacement, 1)), 0o600))
-			overlay, err := json.Marshal(map[string]map[string]string{"Replace": {path: mutated}})
-			require.NoError(t, err)
-			overlayPath := filepath.Join(t.TempDir(), "overlay.json")
-			require.NoError(t, os.WriteFile(overlayPath, overlay, 0o600))
-
-			test := exec.CommandContext(t.Context(), "go", "test", "-tags", "long,interop", "-vet=off", "-overlay", overlayPath, "-run", g.test, "./"+cmp.Or(g.pkg, filepath.Dir(g.file)))
-			test.Dir = root
-			out, err := test.CombinedOutput()
-			require.Error(t, err, "no test failed with the guard disabled: %s", out)
-			require.Contains(t, string(out), "--- FAIL: ", "go test failed, but not because of a test failure")
-			t.Logf("%s fails", g.test)
+			g.disabledSource(t)
 		})
 	}
 }

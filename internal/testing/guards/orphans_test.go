@@ -1,5 +1,3 @@
-//go:build long
-
 package guards
 
 // orphansGuards protect live files from orphan removal.

@@ -1,5 +1,3 @@
-//go:build long
-
 package guards
 
 // ownershipGuards protect the files and commits of other tables, catalog entries and systems.

@@ -1,5 +1,3 @@
-//go:build long
-
 package guards
 
 // repairGuards protect the rows that check, repair and the conversion of equality deletes could lose or restore.

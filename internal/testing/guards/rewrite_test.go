@@ -1,5 +1,3 @@
-//go:build long
-
 package guards
 
 // rewriteGuards protect the rows of rewritten files.
