@@ -11,10 +11,10 @@ set -euo pipefail
 
 "$root/scripts/setup.sh" test
 mkdir -p "$cache/bin"
-# Build and rename, so that a running binary is not overwritten.
+# Build under a unique name and rename, because other runs may be building or running the program.
 program=$cache/bin/testenv-$(id -u)
-(cd "$root" && go build -o "$program.new" ./internal/testing/testenv/cmd/devenv)
-mv "$program.new" "$program"
+(cd "$root" && go build -o "$program.$$" ./internal/testing/testenv/cmd/devenv)
+mv "$program.$$" "$program"
 
 state=${1:-$dev_state}
 [[ $state == /* ]] || state=$PWD/$state

@@ -10,10 +10,12 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strconv"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
 
@@ -79,6 +81,28 @@ func TestServe_SharesServers(t *testing.T) {
 	_, err = (&sharedServers{}).postgresServer()
 	require.ErrorIs(t, err, fs.ErrNotExist)
 	require.ErrorContains(t, err, "scripts/dev-up.sh")
+}
+
+// Test suites that start together all run dev-up.sh, which builds its program in a shared directory.
+func TestDevUp_RunsConcurrently(t *testing.T) {
+	Integration(t)
+	path := filepath.Join(t.TempDir(), "servers.json")
+	state, stop, done := startServe(t, path, 0)
+
+	var runs sync.WaitGroup
+	for range 8 {
+		runs.Go(func() {
+			devUp := exec.Command("../../../scripts/dev-up.sh", path)
+			devUp.Env = append(os.Environ(), "CGO_ENABLED=0") // Reuses the Makefile's build cache.
+			output, err := devUp.CombinedOutput()
+			assert.NoError(t, err, "%s", output)
+			assert.Contains(t, string(output), state.Lake.CatalogURI)
+		})
+	}
+	runs.Wait()
+
+	stop()
+	require.NoError(t, <-done)
 }
 
 func TestServe_StopsWhenOwnerExits(t *testing.T) {
