@@ -11,7 +11,7 @@ set -euo pipefail
 
 "$root/scripts/setup.sh" test
 mkdir -p "$cache/bin"
-# Build under a unique name and rename, because other runs may be building or running the program.
+# Concurrent runs of this script share the devenv binary, so replace it with an atomic rename.
 program=$cache/bin/testenv-$(id -u)
 (cd "$root" && go build -o "$program.$$" ./internal/testing/testenv/cmd/devenv)
 mv "$program.$$" "$program"

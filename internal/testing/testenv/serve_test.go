@@ -83,7 +83,7 @@ func TestServe_SharesServers(t *testing.T) {
 	require.ErrorContains(t, err, "scripts/dev-up.sh")
 }
 
-// Test suites that start together all run dev-up.sh, which builds its program in a shared directory.
+// Concurrent test suites each run dev-up.sh, which builds devenv into a shared directory.
 func TestDevUp_RunsConcurrently(t *testing.T) {
 	Integration(t)
 	path := filepath.Join(t.TempDir(), "servers.json")
