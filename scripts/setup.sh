@@ -52,7 +52,7 @@ install_packages() {
 	{
 		as_root apt-get update -q &&
 			as_root env DEBIAN_FRONTEND=noninteractive apt-get install -y -q --no-install-recommends "$@"
-	} >&2 || status=$?
+	} >&2 9<&- || status=$? # A service must not inherit the lock of the cache.
 	if [ "$created_policy" = yes ]; then
 		as_root rm -f "$policy"
 	fi
@@ -82,12 +82,23 @@ check_go() {
 	(cd "$root" && go version >/dev/null) || die "this Go is too old, see the message above"
 }
 
+# lock_cache waits until no other run of this script uses the cache, and locks it until this run
+# exits. Without flock, which macOS lacks, runs that install the same tool must not overlap.
+lock_cache() {
+	mkdir -p "$cache"
+	command -v flock >/dev/null || return 0
+	exec 9<"$cache"
+	if ! flock --nonblock 9; then
+		log "waiting for another installation in $cache"
+		flock 9
+	fi
+}
+
 # install_cached NAME COMMAND... runs COMMAND with a temporary directory as its last argument, then
 # renames that directory to $cache/NAME. An interrupted installation therefore never looks complete.
 install_cached() {
 	local name=$1
 	shift
-	mkdir -p "$cache"
 	local temporary
 	temporary=$(mktemp -d "$cache/.$name.XXXXXX")
 	if ! "$@" "$temporary" >&2; then
@@ -396,6 +407,7 @@ setup_integration() {
 }
 
 check_go
+lock_cache
 case ${1:-all} in
 check) setup_check ;;
 test) setup_test ;;
