@@ -53,10 +53,10 @@ linters:
           list-mode: lax
           allow: [
             compactor/internal/catalog, compactor/internal/commit, compactor/internal/engine, compactor/internal/gc,
-            compactor/internal/iceberg, compactor/internal/outcome, compactor/internal/parquet,
-            compactor/internal/planner, compactor/internal/report, compactor/internal/result, compactor/internal/step,
-            compactor/internal/store, compactor/internal/streams, compactor/internal/tablename,
-            compactor/internal/version]
+            compactor/internal/iceberg, compactor/internal/outcome, compactor/internal/ownership,
+            compactor/internal/parquet, compactor/internal/planner, compactor/internal/report,
+            compactor/internal/result, compactor/internal/step, compactor/internal/store, compactor/internal/streams,
+            compactor/internal/tablename, compactor/internal/trash, compactor/internal/version]
           deny: *module
         rewrite:
           files: ["**/pkg/rewrite/**", "!$test"]
@@ -71,8 +71,8 @@ linters:
           list-mode: lax
           allow: [
             compactor/internal/catalog, compactor/internal/config, compactor/internal/iceberg,
-            compactor/internal/outcome, compactor/internal/parallel, compactor/internal/progress,
-            compactor/internal/report, compactor/internal/result, compactor/internal/store,
+            compactor/internal/outcome, compactor/internal/ownership, compactor/internal/parallel,
+            compactor/internal/progress, compactor/internal/report, compactor/internal/result, compactor/internal/store,
             compactor/internal/tablename]
           deny: *module
         report:
@@ -99,10 +99,10 @@ linters:
           list-mode: lax
           allow: [
             compactor/internal/check, compactor/internal/commit, compactor/internal/engine, compactor/internal/gc,
-            compactor/internal/iceberg, compactor/internal/outcome, compactor/internal/parallel,
-            compactor/internal/planner, compactor/internal/result, compactor/internal/scalar,
-            compactor/internal/store, compactor/internal/streams, compactor/internal/tableio,
-            compactor/internal/tablename, compactor/internal/textfmt]
+            compactor/internal/iceberg, compactor/internal/outcome, compactor/internal/ownership,
+            compactor/internal/parallel, compactor/internal/planner, compactor/internal/result,
+            compactor/internal/scalar, compactor/internal/store, compactor/internal/streams, compactor/internal/tableio,
+            compactor/internal/tablename, compactor/internal/textfmt, compactor/internal/trash]
           deny: *module
         doctor:
           files: ["**/internal/doctor/**", "!$test"]
@@ -117,10 +117,11 @@ linters:
           files: ["**/internal/{check,inspect}/**", "!$test"]
           list-mode: lax
           allow: [
-            compactor/internal/audit, compactor/internal/catalog, compactor/internal/engine, compactor/internal/gc,
-            compactor/internal/iceberg, compactor/internal/outcome, compactor/internal/parallel, compactor/internal/parquet,
-            compactor/internal/planner, compactor/internal/scalar, compactor/internal/store, compactor/internal/tableio,
-            compactor/internal/tablename, compactor/internal/textfmt]
+            compactor/internal/audit, compactor/internal/catalog, compactor/internal/engine, compactor/internal/iceberg,
+            compactor/internal/outcome, compactor/internal/ownership, compactor/internal/parallel,
+            compactor/internal/parquet, compactor/internal/planner, compactor/internal/scalar, compactor/internal/store,
+            compactor/internal/tableio, compactor/internal/tablename, compactor/internal/tablepath,
+            compactor/internal/textfmt, compactor/internal/trash]
           deny: *module
         config:
           files: ["**/internal/config/**", "!$test"]
@@ -132,17 +133,47 @@ linters:
           list-mode: lax
           allow: [
             compactor/internal/backoff, compactor/internal/catalog, compactor/internal/gc, compactor/internal/iceberg,
-            compactor/internal/outcome, compactor/internal/parallel, compactor/internal/result,
-            compactor/internal/tableio, compactor/internal/tablename]
+            compactor/internal/outcome, compactor/internal/ownership, compactor/internal/parallel,
+            compactor/internal/result, compactor/internal/tableio, compactor/internal/tablename]
           deny: *module
         gc:
           files: ["**/internal/gc/**", "!$test"]
           list-mode: lax
           allow: [
+            compactor/internal/iceberg, compactor/internal/outcome, compactor/internal/ownership,
+            compactor/internal/parallel, compactor/internal/planner, compactor/internal/records,
+            compactor/internal/result, compactor/internal/store, compactor/internal/streams, compactor/internal/tableio,
+            compactor/internal/tablename, compactor/internal/tablepath, compactor/internal/textfmt,
+            compactor/internal/trash]
+          deny: *module
+        ownership:
+          files: ["**/internal/ownership/**", "!$test"]
+          list-mode: lax
+          allow: [
             compactor/internal/backoff, compactor/internal/catalog, compactor/internal/iceberg,
-            compactor/internal/outcome, compactor/internal/parallel, compactor/internal/planner,
-            compactor/internal/result, compactor/internal/store, compactor/internal/streams,
-            compactor/internal/tableio, compactor/internal/tablename, compactor/internal/textfmt]
+            compactor/internal/outcome, compactor/internal/parallel, compactor/internal/store,
+            compactor/internal/tableio, compactor/internal/tablename, compactor/internal/tablepath,
+            compactor/internal/textfmt]
+          deny: *module
+        trash:
+          files: ["**/internal/trash/**", "!$test"]
+          list-mode: lax
+          allow: [
+            compactor/internal/outcome, compactor/internal/parallel, compactor/internal/records,
+            compactor/internal/result, compactor/internal/store, compactor/internal/tablepath,
+            compactor/internal/textfmt]
+          deny: *module
+        records:
+          files: ["**/internal/records/**", "!$test"]
+          list-mode: lax
+          allow: [
+            compactor/internal/store]
+          deny: *module
+        tablepath:
+          files: ["**/internal/tablepath/**", "!$test"]
+          list-mode: lax
+          allow: [
+            compactor/internal/store]
           deny: *module
         streams:
           files: ["**/internal/streams/**", "!$test"]
@@ -185,9 +216,10 @@ linters:
           files: ["**/internal/iceberg/**", "!$test"]
           list-mode: lax
           allow: [
-            compactor/internal/audit, compactor/internal/avrofile, compactor/internal/iceberg, compactor/internal/outcome,
-            compactor/internal/parallel, compactor/internal/parquet, compactor/internal/scalar,
-            compactor/internal/tableio, compactor/internal/tablename, compactor/internal/textfmt]
+            compactor/internal/audit, compactor/internal/avrofile, compactor/internal/iceberg,
+            compactor/internal/outcome, compactor/internal/parallel, compactor/internal/parquet,
+            compactor/internal/scalar, compactor/internal/tableio, compactor/internal/tablename,
+            compactor/internal/tablepath, compactor/internal/textfmt]
           deny: *module
         tableio:
           files: ["**/internal/tableio/**", "!$test"]
@@ -218,7 +250,7 @@ linters:
           allow: [compactor/internal/spark]
           deny: *module
         libraries:
-          files: ["**/internal/{avrofile,commit,engine,gc,iceberg,parquet,planner,step,store,tableio}/**", "**/pkg/{maintenance,rewrite}/**", "!$test"]
+          files: ["**/internal/{avrofile,commit,engine,gc,iceberg,ownership,parquet,planner,records,step,store,tableio,tablepath,trash}/**", "**/pkg/{maintenance,rewrite}/**", "!$test"]
           deny: [{pkg: github.com/jackc/pgx, desc: maintenance must not depend on PostgreSQL}]
         standalone:
           files: ["**/pkg/claim/**", "!$test"]

@@ -23,6 +23,7 @@ import (
 	"compactor/internal/iceberg/support"
 	"compactor/internal/inspect"
 	"compactor/internal/outcome"
+	"compactor/internal/ownership"
 	"compactor/internal/parallel"
 	"compactor/internal/redact"
 	"compactor/internal/result"
@@ -307,7 +308,7 @@ func (t target) predictStep(ctx context.Context, st runner.Step, h inspect.Healt
 		return estimateCompaction(h), nil
 	case st.Name == result.StepOrphans && gc.NextSearch(ctx, t.Table, time.Duration(t.Policy.Orphans.OlderThan)).IsZero():
 		st.Run = func(context.Context, runner.Target) (result.Step, error) {
-			if err := gc.MayDelete(t.Table.Properties()); err != nil {
+			if err := ownership.MayDelete(t.Table.Properties()); err != nil {
 				return result.Step{}, err
 			}
 			return predictOrphansStep(h.Orphans)

@@ -10,7 +10,7 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/gc"
+	"compactor/internal/ownership"
 	"compactor/internal/textfmt"
 )
 
@@ -127,7 +127,7 @@ func (r *Report) fix(f Finding) string {
 	case f.Kind == StalePointer:
 		return "if writers use another name or catalog, use that entry; if the catalog lost commits, " + r.repoint(f.File)
 	case f.Kind == CopiedMetadata:
-		return gc.CopyFix
+		return ownership.CopyFix
 	case f.Kind == Unrewritable:
 		return "rewrite the file's partition with a query engine, for example with Spark's rewrite_data_files"
 	case f.Kind == MovedLocation:

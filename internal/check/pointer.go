@@ -11,9 +11,9 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/gc"
 	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/iceberg/metadatajson"
+	"compactor/internal/ownership"
 	"compactor/internal/store"
 )
 
@@ -22,7 +22,7 @@ const maxUnknownVersions = 8
 
 // checkLocation reports a table whose metadata file was copied out of its location.
 func checkLocation(tbl *table.Table) []Finding {
-	if !gc.MetadataIsOutsideLocation(tbl.MetadataLocation(), tbl.Location(), tbl.Properties()) {
+	if !ownership.MetadataIsOutsideLocation(tbl.MetadataLocation(), tbl.Location(), tbl.Properties()) {
 		return nil
 	}
 	subject := Finding{FileType: MetadataFile, File: tbl.MetadataLocation()}
@@ -119,7 +119,7 @@ func (c *checker) findUnknownCommits(files []store.Object, latest *table.Table) 
 		}
 
 		parent := v.Log[len(v.Log)-1]
-		committedElsewhere := gc.WasCommittedElsewhere(parent, known[path.Base(parent.MetadataFile)], knownSinceMs)
+		committedElsewhere := ownership.WasCommittedElsewhere(parent, known[path.Base(parent.MetadataFile)], knownSinceMs)
 		switch {
 		case committedElsewhere && v.UpdatedMs >= meta.LastUpdatedMillis():
 			return []Finding{subject.problem(StalePointer, "it has newer commits than %s, to which the catalog points", current)}

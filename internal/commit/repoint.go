@@ -9,8 +9,8 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/catalog"
-	"compactor/internal/gc"
 	"compactor/internal/outcome"
+	"compactor/internal/ownership"
 )
 
 // Repointer is a catalog whose entries can be pointed at an existing metadata file. See [catalog.Catalog.Repoint].
@@ -25,7 +25,7 @@ func (s *Session) CheckRepointable(ctx context.Context, target *table.Table) err
 	if err := s.CheckCommittable(ctx, target); err != nil {
 		return err
 	}
-	return gc.NewOwnership(s.cfg.Ownership, func(context.Context) (*table.Table, error) { return target, nil }).CheckCommit(ctx, target)
+	return ownership.NewChecker(s.cfg.Ownership, func(context.Context) (*table.Table, error) { return target, nil }).CheckCommit(ctx, target)
 }
 
 // CheckSwapsLocation returns an error unless the catalog can repoint a table that it is able to load.

@@ -27,6 +27,7 @@ import (
 	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
+	"compactor/internal/trash"
 )
 
 // fault is a failure injected at one of a step's calls to the object store, catalog or claim.
@@ -321,7 +322,7 @@ func TestTrash_FaultAtEveryCall(t *testing.T) {
 				inj.stop = stop
 
 				inj.arm(true)
-				rep, removeErr := inj.Steps.Orphans(ctx, tbl, steptest.WithGracePeriod(gc.DefaultGracePeriod))
+				rep, removeErr := inj.Steps.Orphans(ctx, tbl, steptest.WithGracePeriod(trash.DefaultGracePeriod))
 				_, restoreErr := inj.Steps.Restore(ctx, tbl, restore.Options{AllRuns: true})
 				calls := inj.arm(false)
 				inj.requireConsistent(n, rows)

@@ -11,10 +11,10 @@ import (
 	"github.com/rs/zerolog"
 
 	"compactor/internal/catalog"
-	"compactor/internal/gc"
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/outcome"
+	"compactor/internal/ownership"
 	"compactor/internal/result"
 	"compactor/internal/tablename"
 )
@@ -23,7 +23,7 @@ import (
 // error, without sending a request, if no commit to the table can succeed. CheckAtomicCommits returns
 // an error if the server cannot guarantee a compare-and-swap.
 type Catalog interface {
-	gc.Catalog
+	ownership.Catalog
 
 	CanCommit(tbl *table.Table) error
 	CheckAtomicCommits(ctx context.Context, ident table.Identifier) error
@@ -55,14 +55,14 @@ type Config struct {
 	RetryTimeout   time.Duration // for a round's requests, from the first; 0 means DefaultRetryTimeout
 	ResolveTimeout time.Duration // for determining an outcome; 0 means DefaultResolveTimeout
 
-	Ownership gc.OwnershipOptions // its catalog and log are those above
+	Ownership ownership.Options // its catalog and log are those above
 }
 
 // Session is one step's access to one branch of a table. It is not safe for concurrent use.
 type Session struct {
 	// Result collects the rounds. The step adds its own counts.
 	Result    result.Step
-	Ownership *gc.Ownership
+	Ownership *ownership.Checker
 	Log       zerolog.Logger // names the table
 
 	cfg      Config
@@ -88,7 +88,7 @@ func Begin(cfg Config, step string, tbl *table.Table) *Session {
 		Log:    cfg.Log.With().Str("table", tablename.Of(tbl)).Logger(),
 		cfg:    cfg, tbl: tbl, identity: catalog.IdentityOf(tbl), started: time.Now(),
 	}
-	s.Ownership = gc.NewOwnership(cfg.Ownership, s.Reload)
+	s.Ownership = ownership.NewChecker(cfg.Ownership, s.Reload)
 	return s
 }
 

@@ -284,8 +284,10 @@ func (t *transaction) cleanUp(ctx context.Context) {
 		// Without a success response, the request that was applied may be an earlier one, which references
 		// files that the last request does not.
 		unused, isCertain = t.work.Unused(t.superseded), t.applied.metadata != nil
-		if isCertain {
-			s.Ownership.DeleteOldMetadata(ctx, t.base, t.applied.metadata)
+		if isCertain && s.cfg.Catalog.IsMetastore() {
+			if err := gc.DeleteOldMetadata(ctx, s.Ownership, t.base, t.applied.metadata); err != nil {
+				s.Log.Warn().Err(err).Msg("cannot delete old metadata files after the commit")
+			}
 		}
 	}
 

@@ -25,8 +25,8 @@ func (b *Budget) available(n int) int {
 	return min(n, int(b.remaining.Load()))
 }
 
-// reserve deducts up to n deletes from the budget and returns the number deducted.
-func (b *Budget) reserve(n int) int {
+// Reserve deducts up to n deletes from the budget and returns the number deducted.
+func (b *Budget) Reserve(n int) int {
 	if b == nil {
 		return n
 	}

@@ -8,9 +8,12 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/iceberg/history"
+	"compactor/internal/iceberg/metadatafile"
+	"compactor/internal/ownership"
 	"compactor/internal/result"
 	"compactor/internal/tableio"
 	"compactor/internal/tablename"
+	"compactor/internal/tablepath"
 )
 
 // Expired is a set of snapshots that were removed from a table but whose files may still exist.
@@ -60,16 +63,16 @@ type CleanupOptions struct {
 // Cleanup plans the deletion of files for one expiration. Each plan continues from what the previous
 // plan has read. It is not safe for concurrent use.
 type Cleanup struct {
-	ownership *Ownership
-	opts      CleanupOptions
+	owner *ownership.Checker
+	opts  CleanupOptions
 
-	unresolved []*metadataVersion // versions that another catalog may use
-	predicted  *reachability      // what Predict has read, until the next plan takes it over
+	unresolved []*metadatafile.Outline // versions that another catalog may use
+	predicted  *reachability           // what Predict has read, until the next plan takes it over
 }
 
-// NewCleanup returns a Cleanup for the table that ownership checks.
-func NewCleanup(ownership *Ownership, o CleanupOptions) *Cleanup {
-	return &Cleanup{ownership: ownership, opts: o}
+// NewCleanup returns a Cleanup for the table that owner checks.
+func NewCleanup(owner *ownership.Checker, o CleanupOptions) *Cleanup {
+	return &Cleanup{owner: owner, opts: o}
 }
 
 // CheckOwnership returns ErrSkipped unless an expiration may commit and then delete files. It records
@@ -79,9 +82,9 @@ func (c *Cleanup) CheckOwnership(ctx context.Context, tbl *table.Table) error {
 	if err != nil {
 		return err
 	}
-	found, err := c.ownership.check(ctx, tbl, ownershipCheck{commits: true, deletes: !c.opts.isForbidden(files)})
+	found, err := c.owner.Check(ctx, tbl, ownership.Request{Commits: true, Deletes: !c.opts.isForbidden(files)})
 	if err == nil {
-		c.unresolved = found.lineage.unresolved
+		c.unresolved = found.Unresolved
 	}
 	return err
 }
@@ -93,13 +96,14 @@ func (c *Cleanup) Unfinished(ctx context.Context, tbl *table.Table) Expired {
 		return Expired{}
 	}
 
-	pending, err := findUnfinishedCleanup(ctx, tbl, tableDirs(tbl, c.opts.Locations))
+	pending, err := findUnfinishedCleanup(ctx, tbl, tablepath.TableDirs(tbl, c.opts.Locations))
 	if err == nil {
 		err = checkNotCorrupt(ctx, tbl, pending.Snapshots)
 	}
 	if err != nil {
 		pending = Expired{}
-		c.ownership.opts.Log.Warn().Err(err).Str("table", tablename.Of(tbl)).Msg("cannot resume the cleanup of an earlier expiration; keeping its files")
+		log := c.owner.Log()
+		log.Warn().Err(err).Str("table", tablename.Of(tbl)).Msg("cannot resume the cleanup of an earlier expiration; keeping its files")
 	}
 	return pending
 }
@@ -131,7 +135,7 @@ func (c *Cleanup) Plan(ctx context.Context, current *table.Table, expired Expire
 		return nil, err
 	}
 	fromCatalog := current.Metadata().Snapshots()
-	return c.newSweep(ctx, current, slices.Concat(fromCatalog, history.Without(stored.tableSnapshots(), history.IDs(fromCatalog))), expired)
+	return c.newSweep(ctx, current, slices.Concat(fromCatalog, history.Without(stored.TableSnapshots(), history.IDs(fromCatalog))), expired)
 }
 
 func (c *Cleanup) newSweep(ctx context.Context, current *table.Table, retained []table.Snapshot, expired Expired) (_ *Sweep, err error) {
@@ -144,12 +148,13 @@ func (c *Cleanup) newSweep(ctx context.Context, current *table.Table, retained [
 	}
 
 	s := &Sweep{
-		opts: c.opts, log: c.ownership.opts.Log, expired: expired, current: current, retained: retained, unresolved: c.unresolved,
-		ownDirs: tableDirs(current, c.opts.Locations), parents: expiredParents(current.Metadata()),
+		opts: c.opts, log: c.owner.Log(), expired: expired, current: current, retained: retained, unresolved: c.unresolved,
+		ownDirs: tablepath.TableDirs(current, c.opts.Locations), parents: expiredParents(current.Metadata()),
 	}
 	if s.storage, err = tableio.Open(ctx, current); err != nil {
 		return nil, err
 	}
+	s.foreign = c.owner.ForeignDirs(s.storage, current, c.opts.Locations)
 	if s.protected, err = filesOfVersions(ctx, s.storage, c.unresolved, retained); err != nil {
 		return nil, err
 	}

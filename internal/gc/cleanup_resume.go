@@ -14,6 +14,7 @@ import (
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/tableio"
+	"compactor/internal/tablepath"
 )
 
 // expiredParents maps each parent snapshot that is no longer in the table to one of its children.
@@ -33,7 +34,7 @@ func expiredParents(meta table.Metadata) map[int64]int64 {
 // findUnfinishedCleanup returns the snapshots of the most recent expiration if its cleanup was
 // interrupted or failed. If that expiration lost a ref, it returns an error, so that the files
 // remain available for recovery.
-func findUnfinishedCleanup(ctx context.Context, tbl *table.Table, ownDirs []objectPath) (Expired, error) {
+func findUnfinishedCleanup(ctx context.Context, tbl *table.Table, ownDirs []tablepath.Path) (Expired, error) {
 	parents := expiredParents(tbl.Metadata())
 	if len(parents) == 0 {
 		return Expired{}, nil
@@ -56,7 +57,7 @@ func findUnfinishedCleanup(ctx context.Context, tbl *table.Table, ownDirs []obje
 	// markers. A list outside ownDirs is never deleted and therefore indicates nothing.
 	var markers []string
 	for id := range parents {
-		if s := before.byID[id]; s != nil && parsePath(s.ManifestList).isConfinedTo(ownDirs) {
+		if s := before.byID[id]; s != nil && tablepath.Parse(s.ManifestList).IsConfinedTo(ownDirs) {
 			markers = append(markers, s.ManifestList)
 		}
 	}
@@ -65,7 +66,7 @@ func findUnfinishedCleanup(ctx context.Context, tbl *table.Table, ownDirs []obje
 		return Expired{}, err
 	}
 
-	snapshots := history.Without(before.tableSnapshots(), current.snapshots)
+	snapshots := history.Without(before.TableSnapshots(), current.snapshots)
 	set := Expired{Snapshots: snapshots, Resumed: len(snapshots)}
 	expired := history.IDSet(history.IDs(snapshots))
 	for _, s := range slices.Concat(before.Statistics, before.PartitionStatistics) {

@@ -2,9 +2,7 @@ package gc
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
 	"time"
 
 	"github.com/apache/iceberg-go/table"
@@ -14,15 +12,9 @@ import (
 	"compactor/internal/store"
 	"compactor/internal/tableio"
 	"compactor/internal/tablename"
+	"compactor/internal/tablepath"
+	"compactor/internal/trash"
 )
-
-// cleanupTimeout limits cleanup that continues after cancellation.
-const cleanupTimeout = 30 * time.Second
-
-// CleanupContext returns a context that ignores the cancellation of ctx and ends after 30 seconds.
-func CleanupContext(ctx context.Context) (context.Context, context.CancelFunc) {
-	return context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
-}
 
 // DeleteOptions configures the deletion of dead files.
 type DeleteOptions struct {
@@ -50,7 +42,7 @@ func (o DeleteOptions) reportProgress(done, total int) {
 // DeleteUncommitted deletes files that this process wrote and that no commit can reference. It
 // continues after ctx is canceled, and does not count against a Budget.
 func DeleteUncommitted(ctx context.Context, tbl *table.Table, paths []string) error {
-	ctx, cancel := CleanupContext(ctx)
+	ctx, cancel := store.CleanupContext(ctx)
 	defer cancel()
 
 	files, err := tableio.Open(ctx, tbl)
@@ -58,15 +50,6 @@ func DeleteUncommitted(ctx context.Context, tbl *table.Table, paths []string) er
 		_, err = files.DeleteFiles(ctx, paths)
 	}
 	return err
-}
-
-// deletePaths deletes files and returns the failures. A missing file counts as deleted.
-func deletePaths(ctx context.Context, files *store.FS, paths []string) []store.DeleteFailure {
-	_, err := files.DeleteFiles(ctx, paths)
-	if deleteErr, ok := errors.AsType[*store.DeleteError](err); ok {
-		return deleteErr.Failed
-	}
-	return nil
 }
 
 // logPlannedDelete logs a path that does not fit in the report.
@@ -80,7 +63,7 @@ func logPlannedDelete(log zerolog.Logger, tbl *table.Table, path string) {
 func filterExisting(ctx context.Context, files *store.FS, paths []string) ([]string, error) {
 	found := make([]bool, len(paths))
 	err := parallel.ForEach(ctx, parallel.Requests, paths, func(_ context.Context, i int, p string) (err error) {
-		if found[i], err = exists(files, p); err != nil {
+		if found[i], err = files.Exists(p); err != nil {
 			return fmt.Errorf("stat %s: %w", p, err)
 		}
 		return nil
@@ -98,15 +81,10 @@ func filterExisting(ctx context.Context, files *store.FS, paths []string) ([]str
 	return out, nil
 }
 
-// exists reports whether a file exists. It returns false for an empty path, such as the manifest
-// list of a snapshot that has none.
-func exists(files *store.FS, path string) (bool, error) {
-	if path == "" {
-		return false, nil
-	}
-	_, err := files.Stat(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return false, nil
-	}
-	return err == nil, err
+func (o DeleteOptions) purgeOptions(load func() (*references, error), dryRun bool) trash.PurgeOptions {
+	return trash.PurgeOptions{GracePeriod: o.GracePeriod, DryRun: dryRun, Budget: o.Budget, IsReferenced: func(path string) (bool, error) {
+		refs, err := load()
+		_, isReferenced := refs.files[tablepath.Parse(path).Hash()]
+		return isReferenced, err
+	}}
 }

@@ -11,8 +11,10 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/ownership"
 	"compactor/internal/result"
 	"compactor/internal/store"
+	"compactor/internal/tablepath"
 	"compactor/internal/testing/tabletest"
 )
 
@@ -33,8 +35,8 @@ func TestDryRun_LogsPathsBeyondReportLimit(t *testing.T) {
 	var log bytes.Buffer
 	var files result.FileSweep
 	sweep := Sweep{
-		log: zerolog.New(&log), storage: s.FS(t.Context(), nil), current: tbl, ownDirs: tableDirs(tbl, nil),
-		expired: Expired{statistics: paths}, scan: &reachability{}, otherTableDirs: map[string]bool{},
+		log: zerolog.New(&log), storage: s.FS(t.Context(), nil), current: tbl, ownDirs: tablepath.TableDirs(tbl, nil),
+		expired: Expired{statistics: paths}, scan: &reachability{}, foreign: ownership.NewChecker(ownership.Options{}, nil).ForeignDirs(nil, tbl, nil),
 	}
 	require.NoError(t, sweep.list(t.Context(), &files))
 	require.Len(t, paths, files.Planned)

@@ -18,20 +18,15 @@ import (
 
 	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/outcome"
+	"compactor/internal/ownership"
 	"compactor/internal/parallel"
 	"compactor/internal/result"
 	"compactor/internal/store"
 	"compactor/internal/streams"
 	"compactor/internal/tablename"
+	"compactor/internal/tablepath"
 	"compactor/internal/textfmt"
 )
-
-// candidate is a listed object that nothing references.
-type candidate struct {
-	result.OrphanFile
-
-	oldEnough bool // The object has reached the minimum age for an orphan.
-}
 
 // listing holds the state of one pass over a table's directories.
 type listing struct {
@@ -47,12 +42,12 @@ type listing struct {
 	pending           *streams.Pending
 
 	candidates      fileQueue
-	largestMetadata int64                  // Estimated uncompressed size of the largest metadata file.
-	perRoot         []int                  // Number of listed objects per root.
-	referencedLoose []uint64               // Sorted loose hashes of the referenced files.
-	aliases         map[uint64]struct{}    // Loose hashes of references that were listed under another spelling.
-	metadata        map[string][]candidate // Unreferenced metadata files, by directory.
-	otherFormats    map[string]string      // Format name, by location of a table that is not an Iceberg table.
+	largestMetadata int64                     // Estimated uncompressed size of the largest metadata file.
+	perRoot         []int                     // Number of listed objects per root.
+	referencedLoose []uint64                  // Sorted loose hashes of the referenced files.
+	aliases         map[uint64]struct{}       // Loose hashes of references that were listed under another spelling.
+	metadata        map[string][]store.Object // Unreferenced metadata files, by directory.
+	otherFormats    map[string]string         // Format name, by location of a table that is not an Iceberg table.
 	hasTrash        bool
 	hintDirs        []string // Directories that have a version hint.
 }
@@ -81,7 +76,7 @@ func (l *listing) metadataReads() int {
 
 // list lists every root once and retains only the objects that may be orphans.
 func (l *listing) list(ctx context.Context, files *store.FS) error {
-	l.metadata, l.otherFormats, l.aliases = map[string][]candidate{}, map[string]string{}, map[uint64]struct{}{}
+	l.metadata, l.otherFormats, l.aliases = map[string][]store.Object{}, map[string]string{}, map[uint64]struct{}{}
 	l.referencedLoose = make([]uint64, 0, len(l.refs.files))
 	for _, ref := range l.refs.files {
 		l.referencedLoose = append(l.referencedLoose, ref.looseHash)
@@ -116,23 +111,23 @@ func (l *listing) list(ctx context.Context, files *store.FS) error {
 // classify examines an object's path and age. The object becomes a candidate unless:
 //
 //   - the table references it;
-//   - it is a version hint or a metadata file (Ownership.check adds obsolete metadata files later);
+//   - it is a version hint or a metadata file (ownership.Checker.Check adds obsolete metadata files later);
 //   - its name or a parent directory is hidden, that is, starts with "_" or ".";
 //   - the object store does not report its age; or
 //   - it is younger than the minimum age, by the object store's clock.
 func (l *listing) classify(root string, o store.Object) error {
-	p := parsePath(o.Path)
-	referenced := l.refs.markListed(p.hash())
+	p := tablepath.Parse(o.Path)
+	referenced := l.refs.markListed(p.Hash())
 	if referenced {
 		l.rep.Referenced++
 		return nil
 	}
 
 	l.pending.Observe(o)
-	if dir, format := parseOtherFormatPath(o.Path); format != "" {
+	if dir, format := ownership.ParseOtherFormatPath(o.Path); format != "" {
 		l.otherFormats[dir] = format
 	}
-	for _, h := range p.looseHashes() {
+	for _, h := range p.LooseHashes() {
 		if _, matches := slices.BinarySearch(l.referencedLoose, h); matches {
 			l.aliases[h] = struct{}{}
 		}
@@ -140,33 +135,39 @@ func (l *listing) classify(root string, o store.Object) error {
 
 	relative := strings.Trim(strings.TrimPrefix(o.Path, root), "/")
 	base := relative[strings.LastIndexByte(relative, '/')+1:]
-	hasAge := !o.ModTime.IsZero() && !o.ListedAt.IsZero()
-	beforeCutoff := l.cutoff.IsZero() || o.ModTime.Before(l.cutoff)
-	old := hasAge && o.ListedAt.Sub(o.ModTime) >= l.minAge && beforeCutoff
-	file := candidate{OrphanFile: result.OrphanFile{Path: o.Path, Bytes: o.Size, Modified: o.ModTime.UTC()}, oldEnough: old}
 	switch {
 	case metadatafile.IsName(base):
-		l.metadata[parentDir(o.Path)] = append(l.metadata[parentDir(o.Path)], file)
+		l.metadata[tablepath.Parent(o.Path)] = append(l.metadata[tablepath.Parent(o.Path)], o)
 		l.rep.Kept.Metadata++
 	case strings.HasPrefix(base, "version-hint"):
-		if base == versionHintFile {
-			l.hintDirs = append(l.hintDirs, parentDir(o.Path))
+		if base == ownership.VersionHintFile {
+			l.hintDirs = append(l.hintDirs, tablepath.Parent(o.Path))
 		}
 		l.rep.Kept.Metadata++
 	case strings.HasSuffix(o.Path, "/"), l.isHidden(relative):
 		l.rep.Kept.Hidden++
-	case !hasAge:
+	case !o.HasAge():
 		l.rep.Kept.UnknownAge++
-	case !file.oldEnough:
+	case !l.isOld(o):
 		l.rep.Kept.TooRecent++
 	default:
-		l.candidates.add(file.OrphanFile)
+		l.candidates.add(orphanFile(o))
 		if l.memoryLimit > 0 && l.candidates.size > l.memoryLimit {
 			return fmt.Errorf("more than %d files look like orphans, which exceeds the memory budget; "+
 				"at least %s are needed: %w", l.candidates.count, textfmt.Bytes(candidateMemoryDivisor*l.candidates.size), outcome.ErrSkipped)
 		}
 	}
 	return nil
+}
+
+// isOld reports whether an object has reached the minimum age for an orphan.
+func (l *listing) isOld(o store.Object) bool {
+	beforeCutoff := l.cutoff.IsZero() || o.ModTime.Before(l.cutoff)
+	return o.HasAge() && o.ListedAt.Sub(o.ModTime) >= l.minAge && beforeCutoff
+}
+
+func orphanFile(o store.Object) result.OrphanFile {
+	return result.OrphanFile{Path: o.Path, Bytes: o.Size, Modified: o.ModTime.UTC()}
 }
 
 // isHidden reports whether a segment of a path relative to the root starts with "_" or ".".
@@ -215,13 +216,13 @@ func (l *listing) orphans(otherTrees []string) (*fileQueue, error) {
 	var storeMismatches int
 	var examples []string
 	l.candidates.removeFunc(func(c result.OrphanFile) bool {
-		p := parsePath(c.Path)
+		p := tablepath.Parse(c.Path)
 		switch referencedStore, isAlias := lookupLoose(missing, p); {
-		case isUnderAny(c.Path, otherTrees):
+		case tablepath.IsUnderAny(c.Path, otherTrees):
 			l.rep.Kept.OtherTables++
 		case !isAlias:
 			return false
-		case referencedStore == p.store:
+		case referencedStore == p.Store:
 			l.rep.Kept.AmbiguousPaths++
 		default:
 			storeMismatches++
@@ -254,7 +255,7 @@ func (l *listing) checkLiveFilesExist(ctx context.Context, files *store.FS, load
 	// Outside the listed roots, check one live file per directory.
 	var mu sync.Mutex
 	err := parallel.ForEach(ctx, parallel.Requests, slices.Collect(maps.Values(l.refs.outsideSamples)), func(_ context.Context, _ int, path string) error {
-		found, err := exists(files, path)
+		found, err := files.Exists(path)
 		if found && l.resolvesIntoRoots(path) {
 			return fmt.Errorf("%s is in a listed directory under another name, so live files look like orphans; nothing was deleted: %w", path, outcome.ErrSkipped)
 		}
@@ -263,7 +264,7 @@ func (l *listing) checkLiveFilesExist(ctx context.Context, files *store.FS, load
 		}
 		mu.Lock()
 		defer mu.Unlock()
-		l.refs.setAbsent(parsePath(path).hash(), true)
+		l.refs.setAbsent(tablepath.Parse(path).Hash(), true)
 		anyAbsent = true
 		return err
 	})
@@ -283,7 +284,7 @@ func (l *listing) checkLiveFilesExist(ctx context.Context, files *store.FS, load
 
 	lost, example := 0, ""
 	currentRefs := newReferences(nil)
-	currentRefs.divert = func(h pathHash, path string, live bool) {
+	currentRefs.divert = func(h tablepath.Hash, path string, live bool) {
 		if live && l.refs.files[h].absent {
 			l.refs.setAbsent(h, false) // Count each file once.
 			lost++
@@ -302,20 +303,20 @@ func (l *listing) checkLiveFilesExist(ctx context.Context, files *store.FS, load
 
 // resolvesIntoRoots reports whether a local path is in a listed root once symbolic links are resolved.
 func (l *listing) resolvesIntoRoots(path string) bool {
-	p := parsePath(path)
-	if p.store != localStore {
+	p := tablepath.Parse(path)
+	if p.Store != store.LocalRoot {
 		return false
 	}
-	resolved, err := filepath.EvalSymlinks("/" + p.key)
+	resolved, err := filepath.EvalSymlinks("/" + p.Key)
 	return err == nil && slices.ContainsFunc(l.roots, func(root string) bool {
-		dir, err := filepath.EvalSymlinks("/" + parseDir(root).key)
-		return err == nil && isUnderAny(resolved, []string{dir})
+		dir, err := filepath.EvalSymlinks("/" + tablepath.ParseDir(root).Key)
+		return err == nil && tablepath.IsUnderAny(resolved, []string{dir})
 	})
 }
 
 // lookupLoose looks up p in a map keyed by loose hash.
-func lookupLoose[V any](set map[uint64]V, p objectPath) (V, bool) {
-	for _, h := range p.looseHashes() {
+func lookupLoose[V any](set map[uint64]V, p tablepath.Path) (V, bool) {
+	for _, h := range p.LooseHashes() {
 		if v, ok := set[h]; ok {
 			return v, true
 		}

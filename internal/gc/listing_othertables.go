@@ -14,12 +14,12 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/iceberg/metadatafile"
-	"compactor/internal/iceberg/metadatajson"
 	"compactor/internal/outcome"
 	"compactor/internal/parallel"
 	"compactor/internal/planner"
 	"compactor/internal/store"
 	"compactor/internal/tablename"
+	"compactor/internal/tablepath"
 )
 
 // findOtherTables returns the listed directory trees that belong to other tables. It returns
@@ -28,10 +28,10 @@ import (
 // It reads the start of every unreferenced metadata file, because any of them could reveal another
 // table. Files that are not table metadata are ignored.
 func (l *listing) findOtherTables(ctx context.Context, files *store.FS, tbl *table.Table) ([]string, error) {
-	own := []objectPath{parseDir(parentDir(tbl.MetadataLocation())), parseDir(tbl.Location() + "/metadata")}
+	own := []tablepath.Path{tablepath.ParseDir(tablepath.Parent(tbl.MetadataLocation())), tablepath.ParseDir(tbl.Location() + "/metadata")}
 	var trees []string
 	for _, dir := range slices.Sorted(maps.Keys(l.metadata)) {
-		if isUnderAny(dir, trees) {
+		if tablepath.IsUnderAny(dir, trees) {
 			continue
 		}
 		found, err := l.otherTablesIn(ctx, files, dir, tbl)
@@ -39,8 +39,8 @@ func (l *listing) findOtherTables(ctx context.Context, files *store.FS, tbl *tab
 			return nil, err
 		}
 		for _, d := range found {
-			otherDirs := d.directories(dir)
-			if slices.Contains(own, parseDir(dir)) {
+			otherDirs := d.Directories(dir)
+			if slices.Contains(own, tablepath.ParseDir(dir)) {
 				otherDirs = append(otherDirs, tbl.Location())
 			}
 			excluded, err := l.excludeOtherTableDirs(tbl, d, otherDirs)
@@ -51,9 +51,9 @@ func (l *listing) findOtherTables(ctx context.Context, files *store.FS, tbl *tab
 		}
 	}
 
-	// Ownership.check rejects another format in the table's own location.
+	// ownership.Checker.Check rejects another format in the table's own location.
 	for _, dir := range slices.Sorted(maps.Keys(l.otherFormats)) {
-		if !isUnderAny(tbl.Location(), []string{dir}) && !isUnderAny(dir, trees) {
+		if !tablepath.IsUnderAny(tbl.Location(), []string{dir}) && !tablepath.IsUnderAny(dir, trees) {
 			trees = append(trees, dir)
 			l.rep.Skipped = append(l.rep.Skipped, planner.Skip{Subject: dir, Reason: "it holds a " + l.otherFormats[dir] + " table"})
 		}
@@ -63,62 +63,32 @@ func (l *listing) findOtherTables(ctx context.Context, files *store.FS, tbl *tab
 
 // excludeOtherTableDirs returns the directories of another table that are under the roots, and reports them
 // as skipped. It returns ErrSkipped if such a directory contains this table's location or a root.
-func (l *listing) excludeOtherTableDirs(tbl *table.Table, d *tableIdentity, otherDirs []string) (trees []string, err error) {
+func (l *listing) excludeOtherTableDirs(tbl *table.Table, d *metadatafile.Header, otherDirs []string) (trees []string, err error) {
 	for _, t := range otherDirs {
-		inside := isUnderAny(t, l.roots)
-		containsTable := inside && isUnderAny(tbl.Location(), []string{t})
-		containsRoot := !inside && containsAnyDir(t, l.roots)
+		inside := tablepath.IsUnderAny(t, l.roots)
+		containsTable := inside && tablepath.IsUnderAny(tbl.Location(), []string{t})
+		containsRoot := !inside && tablepath.ContainsAnyDir(t, l.roots)
 		switch {
 		case containsTable || containsRoot:
 			return nil, fmt.Errorf("shared location: %s also belongs to another table (uuid %s, location %s, metadata %s), "+
 				"whose files cannot be distinguished from orphans of %s; if that table was permanently dropped, and not just renamed, pass --dropped-table %s to delete its files: %w",
-				t, d.UUID, d.Location, d.path, tablename.Of(tbl), d.UUID, outcome.ErrSkipped)
+				t, d.UUID, d.Location, d.Path, tablename.Of(tbl), d.UUID, outcome.ErrSkipped)
 		case !inside:
 			continue
 		}
 		trees = append(trees, t)
-		reason := fmt.Sprintf("it holds another table (uuid %s, metadata %s)", d.UUID, d.path)
+		reason := fmt.Sprintf("it holds another table (uuid %s, metadata %s)", d.UUID, d.Path)
 		l.rep.Skipped = append(l.rep.Skipped, planner.Skip{Subject: t, Reason: reason})
 	}
 	return trees, nil
 }
 
-// tableIdentity is the part of a metadata file that identifies a table.
-type tableIdentity struct {
-	path       string
-	UUID       string            `json:"table-uuid"`
-	Location   string            `json:"location"`
-	Format     int               `json:"format-version"`
-	Properties map[string]string `json:"properties"`
-}
-
-// directories returns the directories that the table may use: the directory in which its metadata was
-// found, its location and its write paths.
-func (d *tableIdentity) directories(dir string) []string {
-	out := []string{strings.TrimSuffix(dir, "/metadata")}
-	for _, t := range []string{d.Location, d.Properties[table.WriteDataPathKey], d.Properties[table.WriteMetadataPathKey]} {
-		if t != "" && !isUnderAny(t, out) {
-			out = append(out, strings.TrimRight(t, "/"))
-		}
-	}
-	return out
-}
-
-// belongsTo reports whether d is metadata of tbl. The UUID is optional in format version 1; without
-// it, the locations are compared.
-func (d *tableIdentity) belongsTo(tbl *table.Table) bool {
-	if d.UUID == "" {
-		return parseDir(d.Location) == parseDir(tbl.Location())
-	}
-	return strings.EqualFold(d.UUID, tbl.Metadata().TableUUID().String())
-}
-
 // otherTablesIn returns the newest metadata of each other table in dir. Old metadata files of
 // dropped tables become candidates instead.
-func (l *listing) otherTablesIn(ctx context.Context, files *store.FS, dir string, tbl *table.Table) ([]*tableIdentity, error) {
-	list := slices.SortedFunc(slices.Values(l.metadata[dir]), func(a, b candidate) int { return b.Modified.Compare(a.Modified) })
+func (l *listing) otherTablesIn(ctx context.Context, files *store.FS, dir string, tbl *table.Table) ([]*metadatafile.Header, error) {
+	list := slices.SortedFunc(slices.Values(l.metadata[dir]), func(a, b store.Object) int { return b.ModTime.Compare(a.ModTime) })
 	ids := make([]string, len(list))
-	err := parallel.ForEach(ctx, parallel.Requests, list, func(_ context.Context, i int, c candidate) (err error) {
+	err := parallel.ForEach(ctx, parallel.Requests, list, func(_ context.Context, i int, c store.Object) (err error) {
 		ids[i], err = peekTableUUID(files, c.Path)
 		return err
 	})
@@ -128,30 +98,30 @@ func (l *listing) otherTablesIn(ctx context.Context, files *store.FS, dir string
 
 	// Read a file in full only if it is unidentified, is the newest of another table, or may be deleted.
 	seen := map[string]bool{tbl.Metadata().TableUUID().String(): true}
-	var unknown []candidate
+	var unknown []store.Object
 	for i, id := range ids {
 		if id == "" || !seen[id] || l.isDropped(id) {
 			unknown = append(unknown, list[i])
 		}
 		seen[id] = true
 	}
-	docs := make([]*tableIdentity, len(unknown))
-	err = parallel.ForEach(ctx, l.metadataReads(), unknown, func(_ context.Context, i int, c candidate) (err error) {
-		docs[i], err = readTableIdentity(files, c.Path)
+	docs := make([]*metadatafile.Header, len(unknown))
+	err = parallel.ForEach(ctx, l.metadataReads(), unknown, func(_ context.Context, i int, c store.Object) (err error) {
+		docs[i], err = metadatafile.ReadHeader(files, c.Path)
 		return err
 	})
 	if err != nil {
 		return nil, fmt.Errorf("read unreferenced metadata in %s: %w", dir, err)
 	}
 
-	var found []*tableIdentity
+	var found []*metadatafile.Header
 	for i, d := range docs {
 		switch {
-		case d == nil || d.belongsTo(tbl):
+		case d == nil || d.BelongsTo(tbl):
 		case !l.isDropped(d.UUID):
 			found = append(found, d)
-		case unknown[i].oldEnough:
-			l.candidates.add(unknown[i].OrphanFile)
+		case l.isOld(unknown[i]):
+			l.candidates.add(orphanFile(unknown[i]))
 			l.rep.Kept.Metadata--
 		}
 	}
@@ -195,24 +165,4 @@ func peekTableUUID(files *store.FS, path string) (id string, err error) {
 		}
 	}
 	return "", nil
-}
-
-// readTableIdentity reads a metadata file. It returns nil if the file is missing or is not table metadata.
-// Unlike readMetadataVersion, it recognizes a table whose other fields cannot be decoded.
-func readTableIdentity(files *store.FS, path string) (*tableIdentity, error) {
-	data, err := metadatafile.Read(files, path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil // The file was deleted after the listing.
-	}
-	if err != nil {
-		return nil, err
-	}
-
-	doc := &tableIdentity{path: path}
-	isJSON := metadatajson.Decode(data, doc) == nil
-	hasTableFields := doc.UUID != "" || doc.Location != "" || doc.Format != 0
-	if !isJSON || !hasTableFields {
-		return nil, nil
-	}
-	return doc, nil
 }

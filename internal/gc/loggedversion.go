@@ -19,15 +19,15 @@ const defaultMetadataReads = 4
 // loggedVersion holds the snapshots, refs and statistics files of a table's current metadata file or
 // of a file in its metadata log. It is much cheaper to decode than table.Metadata.
 type loggedVersion struct {
-	metadataVersion
+	metadatafile.Outline
 
 	Refs map[string]table.SnapshotRef `json:"refs"`
 
-	byID map[int64]*versionSnapshot
+	byID map[int64]*metadatafile.Snapshot
 }
 
 // readLoggedVersion reads a metadata file and verifies that it belongs to tbl. Unlike
-// readMetadataVersion, it fails if the file is missing or corrupt.
+// metadatafile.ReadOutline, it fails if the file is missing or corrupt.
 func readLoggedVersion(ctx context.Context, tbl *table.Table, location string) (*loggedVersion, error) {
 	storage, err := tbl.FS(ctx)
 	if err != nil {
@@ -39,7 +39,7 @@ func readLoggedVersion(ctx context.Context, tbl *table.Table, location string) (
 	}
 
 	v := &loggedVersion{}
-	v.path = location
+	v.Path = location
 	if err := v.decode(document); err != nil {
 		return nil, fmt.Errorf("read metadata file %s: %w: %w", location, table.ErrInvalidMetadata, err)
 	}
@@ -60,7 +60,7 @@ func (v *loggedVersion) decode(document []byte) error {
 		return fmt.Errorf("format-version is %d and table-uuid is %q", v.Format, v.UUID)
 	}
 
-	v.byID = make(map[int64]*versionSnapshot, len(v.Snapshots))
+	v.byID = make(map[int64]*metadatafile.Snapshot, len(v.Snapshots))
 	for i := range v.Snapshots {
 		v.byID[v.Snapshots[i].ID] = &v.Snapshots[i]
 	}
@@ -82,5 +82,5 @@ func (v *loggedVersion) decode(document []byte) error {
 }
 
 func (v *loggedVersion) refState() *refState {
-	return newRefState(v.tableSnapshots(), v.Refs, v.Properties, v.path)
+	return newRefState(v.TableSnapshots(), v.Refs, v.Properties, v.Path)
 }

@@ -44,6 +44,6 @@ func TestLoggedVersion_ReadsFormatVersion1(t *testing.T) {
 	require.NoError(t, v.decode([]byte(`{"format-version":1,"properties":null,"current-snapshot-id":9007199254740993,
 		"snapshots":[{"snapshot-id":9007199254740993,"timestamp-ms":5,"manifests":["m.avro"]}]}`)))
 
-	require.Equal(t, []table.Snapshot{{SnapshotID: 1<<53 + 1, TimestampMs: 5, ManifestLocations: []string{"m.avro"}}}, v.tableSnapshots())
+	require.Equal(t, []table.Snapshot{{SnapshotID: 1<<53 + 1, TimestampMs: 5, ManifestLocations: []string{"m.avro"}}}, v.TableSnapshots())
 	require.Equal(t, int64(1<<53+1), v.refState().refs[table.MainBranch].SnapshotID)
 }

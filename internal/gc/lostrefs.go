@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -19,6 +20,7 @@ import (
 	"compactor/internal/parallel"
 	"compactor/internal/store"
 	"compactor/internal/tablename"
+	"compactor/internal/tablepath"
 )
 
 // errOtherTableMetadata means that the catalog or the metadata log points to another table's metadata.
@@ -144,7 +146,7 @@ func (h refHistory) checkLostRefs(ctx context.Context, tbl *table.Table, files *
 		if slices.Contains(accepted, ref.name) {
 			continue
 		}
-		recoverable, err := exists(files, ref.manifestList)
+		recoverable, err := files.Exists(ref.manifestList)
 		if err != nil {
 			return fmt.Errorf("check the manifest list of snapshot %d: %w", ref.SnapshotID, err)
 		}
@@ -165,7 +167,7 @@ var errIncompleteHistory = errors.New("the metadata history is incomplete, so a 
 // errIncompleteHistory if the metadata log does not reach back to base or a version is unreadable.
 func refsLostBetween(ctx context.Context, base, after *table.Table) ([]namedRef, error) {
 	log := history.MetadataLog(after.Metadata())
-	baseIndex := slices.IndexFunc(log, func(p string) bool { return objectKey(p) == objectKey(base.MetadataLocation()) })
+	baseIndex := slices.IndexFunc(log, func(p string) bool { return tablepath.Canonical(p) == tablepath.Canonical(base.MetadataLocation()) })
 	switch {
 	case base.MetadataLocation() == after.MetadataLocation():
 		return nil, nil
@@ -193,4 +195,21 @@ func CheckLostRefs(ctx context.Context, base, after *table.Table) error {
 	}
 	return fmt.Errorf("expire %s: %s %s was set to snapshot %d while that snapshot was being expired, and is lost; no file was deleted: %w",
 		tablename.Of(base), lost[0].SnapshotRefType, lost[0].name, lost[0].SnapshotID, outcome.ErrConflict)
+}
+
+// MaxRefAge returns the table's maximum ref age in milliseconds. An invalid value is an error,
+// because it may have been meant to retain a tag.
+func MaxRefAge(props iceberg.Properties) (int64, error) {
+	for _, key := range []string{table.MaxRefAgeMsKey, "max-ref-age-ms"} { // Older versions of iceberg-go set the second key.
+		value, ok := props[key]
+		if !ok {
+			continue
+		}
+		n, err := strconv.ParseInt(value, 10, 64)
+		if err != nil || n <= 0 {
+			return 0, fmt.Errorf("table property %s=%q is not a number of milliseconds: %w", key, value, outcome.ErrSkipped)
+		}
+		return n, nil
+	}
+	return int64(^uint64(0) >> 1), nil
 }

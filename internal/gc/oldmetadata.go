@@ -10,9 +10,11 @@ import (
 
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/metadatafile"
+	"compactor/internal/ownership"
 	"compactor/internal/parallel"
+	"compactor/internal/store"
 	"compactor/internal/tableio"
-	"compactor/internal/tablename"
+	"compactor/internal/tablepath"
 )
 
 // duplicateSearchTimeout limits the catalog search after a commit.
@@ -22,33 +24,23 @@ const duplicateSearchTimeout = 5 * time.Second
 // client writes metadata files. A REST catalog does this on the server, and iceberg-go does it only
 // in Transaction.Commit, which compactor does not use.
 //
-// The commit has already succeeded, so a failure is only logged. Orphan removal deletes what remains.
-func (o *Ownership) DeleteOldMetadata(ctx context.Context, base *table.Table, committed table.Metadata) {
-	if !o.opts.Catalog.IsMetastore() {
-		return
-	}
+// After an error, orphan removal deletes what remains.
+func DeleteOldMetadata(ctx context.Context, owner *ownership.Checker, base *table.Table, committed table.Metadata) error {
 	props := committed.Properties()
-	if !strings.EqualFold(props[table.MetadataDeleteAfterCommitEnabledKey], "true") || MayDelete(props) != nil {
-		return
+	if !strings.EqualFold(props[table.MetadataDeleteAfterCommitEnabledKey], "true") || ownership.MayDelete(props) != nil {
+		return nil
 	}
 
-	ctx, cancel := CleanupContext(ctx)
+	ctx, cancel := store.CleanupContext(ctx)
 	defer cancel()
 
 	// An old version of this table can be the current version of a duplicate registration.
 	searchCtx, cancelSearch := context.WithTimeout(ctx, duplicateSearchTimeout)
 	defer cancelSearch()
-	others, err := o.catalogEntries(searchCtx, base, false)
-	if err == nil {
-		err = rejectDuplicateRegistration(base, others)
+	if err := owner.CheckRegistration(searchCtx, base); err != nil {
+		return err
 	}
-
-	if err == nil {
-		err = deleteDroppedVersions(ctx, base, committed)
-	}
-	if err != nil {
-		o.opts.Log.Warn().Err(err).Str("table", tablename.Of(base)).Msg("cannot delete old metadata files after the commit")
-	}
+	return deleteDroppedVersions(ctx, base, committed)
 }
 
 // deleteDroppedVersions deletes the files that are in the metadata log of base but not of committed.
@@ -63,16 +55,16 @@ func deleteDroppedVersions(ctx context.Context, base *table.Table, committed tab
 
 	logged := map[uint64]bool{}
 	for _, location := range history.MetadataLog(committed) {
-		logged[versionKey(location)] = true
+		logged[ownership.VersionKey(location)] = true
 	}
 
 	// The log is untrusted input: only this table's metadata, in its own directories, is deleted.
 	dropped := slices.DeleteFunc(history.MetadataLog(base.Metadata()), func(location string) bool {
-		return logged[versionKey(location)] || !metadatafile.IsName(location) || !inMetadataDirectory(base, location)
+		return logged[ownership.VersionKey(location)] || !metadatafile.IsName(location) || !tablepath.InMetadataDir(base, location)
 	})
 	return parallel.ForEach(ctx, defaultMetadataReads, dropped, func(_ context.Context, _ int, location string) error {
-		doc, err := readTableIdentity(files, location)
-		if err != nil || doc == nil || !doc.belongsTo(base) {
+		doc, err := metadatafile.ReadHeader(files, location)
+		if err != nil || doc == nil || !doc.BelongsTo(base) {
 			return err
 		}
 		return files.Remove(location)

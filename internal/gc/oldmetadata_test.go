@@ -16,7 +16,7 @@ func TestDeleteAfterCommit_KeepsMetadataOfDuplicateRegistration(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
 	props := steptest.WithProps(table.MetadataDeleteAfterCommitEnabledKey, "true", "write.metadata.previous-versions-max", "1")
 	tbl := tabletest.AppendFiles(t, f.CreateTable(f.Ident, props), 2, 2)
-	registerMetadata(f, table.Identifier{"ns", "alias"}, tbl.MetadataLocation())
+	f.RegisterMetadata(table.Identifier{"ns", "alias"}, tbl.MetadataLocation())
 	tabletest.AppendFiles(t, tbl, 1, 2)
 	before := f.AllFiles()
 
@@ -40,7 +40,7 @@ func TestDeleteAfterCommit_FollowsTableProperties(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f := steptest.New(t, steptest.Options{})
 			tabletest.AppendFiles(t, f.CreateTable(f.Ident, steptest.WithProps(append(c.props, "write.metadata.previous-versions-max", "2")...)), 2, 2)
-			before, logged := f.AllFiles(), loggedVersions(f)
+			before, logged := f.AllFiles(), f.LoggedVersions()
 
 			rep, err := f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
 			require.NoError(t, err)

@@ -13,12 +13,15 @@ import (
 
 	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/outcome"
+	"compactor/internal/ownership"
 	"compactor/internal/planner"
 	"compactor/internal/result"
 	"compactor/internal/store"
 	"compactor/internal/streams"
 	"compactor/internal/tableio"
 	"compactor/internal/tablename"
+	"compactor/internal/tablepath"
+	"compactor/internal/trash"
 )
 
 // MinOrphanAge is the lowest OrphanOptions.OlderThan that is accepted without RiskInFlight. Younger
@@ -55,29 +58,29 @@ type OrphanOptions struct {
 //   - under a listed directory of this table and outside every other table's directories;
 //   - not referenced, under any spelling, by a snapshot, statistics entry or metadata log entry of
 //     the table as of the latest Recheck;
-//   - not in use by another catalog entry, as far as Ownership can tell;
+//   - not in use by another catalog entry, as far as ownership.Checker can tell;
 //   - not waiting to be committed by a streaming writer;
 //   - neither a version hint nor hidden;
 //   - a kind of file that Iceberg writes, unless IncludeOtherFiles is set; and
 //   - older than the minimum age, by the object store's clock at the time of the listing.
 type Orphans struct {
-	ownership *Ownership
-	opts      OrphanOptions
-	log       zerolog.Logger
-	tbl       *table.Table
-	storage   *store.FS
-	rep       *result.Orphans
+	owner   *ownership.Checker
+	opts    OrphanOptions
+	log     zerolog.Logger
+	tbl     *table.Table
+	storage *store.FS
+	rep     *result.Orphans
 
 	refs        *references
 	history     refHistory
-	uncommitted map[pathHash]bool // files that a streaming writer may still commit
+	uncommitted map[tablepath.Hash]bool // files that a streaming writer may still commit
 
 	orphans   *fileQueue          // not yet deleted, apart from batch
 	batch     []result.OrphanFile // the next files to delete
 	batchSize int                 // how many of them one request deletes
 	planned   int
 
-	trash      *Trash
+	trash      *trash.Trash
 	hasTrash   bool                // the listing found objects in it
 	spared     []result.OrphanFile // referenced since planning
 	overBudget int                 // orphans that were taken from the queue, but not copied to the trash
@@ -89,14 +92,14 @@ type Orphans struct {
 // FindOrphans collects the files that tbl references, and then lists its directories. It only reads, and
 // needs no claim. The plan keeps rep up to date, which is also valid after an error. The error wraps
 // ErrSkipped if a safety check failed.
-func FindOrphans(ctx context.Context, ownership *Ownership, tbl *table.Table, o OrphanOptions, rep *result.Orphans) (*Orphans, error) {
+func FindOrphans(ctx context.Context, owner *ownership.Checker, tbl *table.Table, o OrphanOptions, rep *result.Orphans) (*Orphans, error) {
 	s := &Orphans{
-		ownership: ownership, opts: o, log: ownership.opts.Log, rep: rep, uncommitted: map[pathHash]bool{}, batchSize: fileBlockSize,
+		owner: owner, opts: o, log: owner.Log(), rep: rep, uncommitted: map[tablepath.Hash]bool{}, batchSize: fileBlockSize,
 	}
 	if err := s.openForDelete(ctx, tbl); err != nil {
 		return nil, err
 	}
-	s.trash, rep.Trash.IsUsed = NewTrash(s.storage, tbl, o.Locations), o.GracePeriod > 0
+	s.trash, rep.Trash.IsUsed = trash.New(s.storage, tbl, o.Locations), o.GracePeriod > 0
 	if err := s.find(ctx, tbl, s.storage); err != nil {
 		return nil, err
 	}
@@ -120,7 +123,7 @@ func (s *Orphans) List() {
 // openForDelete opens the table's storage. It returns ErrSkipped if the table's properties, the
 // catalog or the requested age forbid deletes.
 func (s *Orphans) openForDelete(ctx context.Context, tbl *table.Table) error {
-	if err := MayDelete(tbl.Properties()); err != nil {
+	if err := ownership.MayDelete(tbl.Properties()); err != nil {
 		return err
 	}
 	if s.opts.OlderThan < MinOrphanAge && !s.opts.RiskInFlight {
@@ -158,8 +161,8 @@ func (s *Orphans) find(ctx context.Context, tbl *table.Table, files *store.FS) e
 
 	l := &listing{
 		roots: roots, refs: s.refs, minAge: s.opts.OlderThan, cutoff: s.opts.Cutoff, memoryLimit: s.opts.Memory / candidateMemoryDivisor,
-		trashDir: s.trash.dir() + "/", partitionPrefixes: hiddenPartitionPrefixes(tbl.Metadata()), rep: rep, droppedUUIDs: s.opts.DroppedTables,
-		pending: streams.NewPending(tbl, s.opts.StreamMaxAge, func(path string) { s.uncommitted[parsePath(path).hash()] = true }),
+		trashDir: s.trash.Dir() + "/", partitionPrefixes: hiddenPartitionPrefixes(tbl.Metadata()), rep: rep, droppedUUIDs: s.opts.DroppedTables,
+		pending: streams.NewPending(tbl, s.opts.StreamMaxAge, func(path string) { s.uncommitted[tablepath.Parse(path).Hash()] = true }),
 	}
 	s.log.Info().Str("table", tablename.Of(tbl)).Int("references", rep.References).Strs("roots", roots).Msg("listing files")
 	if err := l.list(ctx, files); err != nil {
@@ -200,7 +203,7 @@ func (s *Orphans) find(ctx context.Context, tbl *table.Table, files *store.FS) e
 	if err := s.checkOrphanRatio(l); err != nil {
 		return err
 	}
-	if err := l.checkLiveFilesExist(ctx, files, s.ownership.reload); err != nil {
+	if err := l.checkLiveFilesExist(ctx, files, s.owner.Reload); err != nil {
 		return err
 	}
 	s.history = newRefHistory(l.metadataReads())
@@ -216,7 +219,7 @@ func (s *Orphans) checkOrphanRatio(l *listing) error {
 		if metadatafile.IsName(o.Path) {
 			continue // Old metadata files often outnumber all other files of a healthy table.
 		}
-		if i := slices.IndexFunc(l.roots, func(root string) bool { return isUnderAny(o.Path, []string{root}) }); i >= 0 {
+		if i := slices.IndexFunc(l.roots, func(root string) bool { return tablepath.IsUnderAny(o.Path, []string{root}) }); i >= 0 {
 			orphans[i]++
 		}
 	}
@@ -239,32 +242,32 @@ func (s *Orphans) checkOrphanRatio(l *listing) error {
 // confirmOwnership checks ownership before orphan removal, and completes the plan. otherTrees are the
 // listed directories that belong to other tables.
 func (s *Orphans) confirmOwnership(ctx context.Context, tbl *table.Table, files *store.FS, l *listing, otherTrees []string) error {
-	var versions []candidate
+	var versions []store.Object
 	for dir, inDir := range l.metadata {
-		if !isUnderAny(dir, otherTrees) {
+		if !tablepath.IsUnderAny(dir, otherTrees) {
 			versions = append(versions, inDir...)
 		}
 	}
-	hasOldMetadata := slices.ContainsFunc(versions, func(c candidate) bool { return c.oldEnough })
+	hasOldMetadata := slices.ContainsFunc(versions, func(c store.Object) bool { return l.isOld(c) })
 	if s.orphans.count == 0 && !hasOldMetadata && !l.hasTrash {
 		return nil
 	}
 
-	found, err := s.ownership.check(ctx, tbl, ownershipCheck{deletes: true, listedRoots: l.roots, versions: versions, hintDirs: l.hintDirs})
+	found, err := s.owner.Check(ctx, tbl, ownership.Request{Deletes: true, ListedRoots: l.roots, Versions: versions, HintDirs: l.hintDirs})
 	if err != nil {
 		return err
 	}
-	if err := rejectSharedDirectory(s.orphans, l.roots, found.others); err != nil {
+	if err := rejectSharedDirectory(s.orphans, l.roots, found.Neighbors); err != nil {
 		return err
 	}
 
 	// Old versions stay while a version is unresolved: the next run needs them to classify it.
-	if len(found.lineage.unresolved) > 0 {
-		return s.keepUnresolved(ctx, tbl, files, found.lineage.unresolved)
+	if len(found.Unresolved) > 0 {
+		return s.keepUnresolved(ctx, tbl, files, found.Unresolved)
 	}
-	for _, c := range found.lineage.obsolete {
-		if c.oldEnough && inMetadataDirectory(tbl, c.Path) && !l.isHidden(path.Base(c.Path)) {
-			s.orphans.add(c.OrphanFile)
+	for _, c := range found.Obsolete {
+		if l.isOld(c) && tablepath.InMetadataDir(tbl, c.Path) && !l.isHidden(path.Base(c.Path)) {
+			s.orphans.add(orphanFile(c))
 			s.rep.Kept.Metadata--
 		}
 	}
@@ -272,7 +275,7 @@ func (s *Orphans) confirmOwnership(ctx context.Context, tbl *table.Table, files 
 }
 
 // keepUnresolved removes the files of the given versions from the plan and reports why.
-func (s *Orphans) keepUnresolved(ctx context.Context, tbl *table.Table, files *store.FS, versions []*metadataVersion) error {
+func (s *Orphans) keepUnresolved(ctx context.Context, tbl *table.Table, files *store.FS, versions []*metadatafile.Outline) error {
 	protected, err := filesOfVersions(ctx, files, versions, tbl.Metadata().Snapshots())
 	if err != nil {
 		return err
@@ -281,7 +284,7 @@ func (s *Orphans) keepUnresolved(ctx context.Context, tbl *table.Table, files *s
 	rep := s.rep
 	rep.Kept.OtherTables += s.orphans.removeFunc(func(f result.OrphanFile) bool { return protected.contains(f.Path) })
 	for _, v := range versions {
-		rep.Skipped = append(rep.Skipped, planner.Skip{Subject: v.path, Reason: unresolvedReason})
+		rep.Skipped = append(rep.Skipped, planner.Skip{Subject: v.Path, Reason: ownership.UnresolvedReason})
 	}
 	return nil
 }
@@ -295,7 +298,26 @@ func (s *Orphans) keepPending(ctx context.Context, files *store.FS, pending *str
 		return fmt.Errorf("find the files that Flink has checkpointed but not committed: %w; nothing was deleted; %s", err, streams.OverrideHint)
 	}
 	if len(s.uncommitted) > 0 {
-		s.rep.Kept.Uncommitted = s.orphans.removeFunc(func(f result.OrphanFile) bool { return s.uncommitted[parsePath(f.Path).hash()] })
+		s.rep.Kept.Uncommitted = s.orphans.removeFunc(func(f result.OrphanFile) bool { return s.uncommitted[tablepath.Parse(f.Path).Hash()] })
+	}
+	return nil
+}
+
+// rejectSharedDirectory returns ErrSkipped if an orphan is in a listed directory that another table
+// writes to. The listing alone does not reveal a table that stores its metadata elsewhere.
+func rejectSharedDirectory(orphans *fileQueue, roots []string, others []*ownership.Neighbor) error {
+	for _, other := range others {
+		for _, dir := range other.Directories {
+			if !slices.ContainsFunc(roots, func(root string) bool { return store.IsInDirectory(dir, root) }) {
+				continue
+			}
+			for orphan := range orphans.all {
+				if store.IsInDirectory(orphan.Path, dir) {
+					return fmt.Errorf("shared location: table %s also stores files in %s, where they cannot be distinguished from orphans; "+
+						"give that table another directory, and then move its files with compact --rewrite-all and expire before you remove orphans: %w", other.Name, dir, outcome.ErrSkipped)
+				}
+			}
+		}
 	}
 	return nil
 }

@@ -13,6 +13,7 @@ import (
 	"compactor/internal/result"
 	"compactor/internal/store"
 	"compactor/internal/tablename"
+	"compactor/internal/tablepath"
 	"compactor/internal/textfmt"
 )
 
@@ -31,7 +32,7 @@ func (s *Orphans) recheck(ctx context.Context, tbl *table.Table) error {
 	if err := s.openForDelete(ctx, tbl); err != nil {
 		return err
 	}
-	if parseDir(tbl.Location()) != s.refs.roots[0] {
+	if tablepath.ParseDir(tbl.Location()) != s.refs.roots[0] {
 		return fmt.Errorf("the table moved to %s since its files were listed: %w", tbl.Location(), outcome.ErrSkipped)
 	}
 
@@ -50,8 +51,8 @@ func (s *Orphans) recheck(ctx context.Context, tbl *table.Table) error {
 
 // isReferenced reports whether a file was referenced since planning, under any spelling.
 func (s *Orphans) isReferenced(o result.OrphanFile) bool {
-	p := parsePath(o.Path)
-	_, referenced := s.refs.files[p.hash()]
+	p := tablepath.Parse(o.Path)
+	_, referenced := s.refs.files[p.Hash()]
 	_, isAlias := lookupLoose(s.refs.added, p)
 	return referenced || isAlias
 }
@@ -75,7 +76,7 @@ func (s *Orphans) prepareBatch() {
 // batches are then smaller, so that a slow object store can finish them.
 func (s *Orphans) DeleteBatch(ctx context.Context, deadline time.Time) ([]store.DeleteFailure, error) {
 	s.prepareBatch()
-	batch := s.batch[:s.opts.Budget.reserve(min(len(s.batch), s.batchSize))]
+	batch := s.batch[:s.opts.Budget.Reserve(min(len(s.batch), s.batchSize))]
 	if len(batch) == 0 {
 		return nil, nil // The whole batch is referenced now, or another table used the rest of the budget.
 	}
@@ -87,7 +88,7 @@ func (s *Orphans) DeleteBatch(ctx context.Context, deadline time.Time) ([]store.
 	deleteCtx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
 	causes := map[string]error{}
-	for _, f := range deletePaths(deleteCtx, s.storage, paths) {
+	for _, f := range s.storage.TryDelete(deleteCtx, paths) {
 		causes[f.Path] = f.Err
 	}
 

@@ -10,6 +10,7 @@ import (
 
 	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/result"
+	"compactor/internal/tablepath"
 )
 
 // icebergExtensions are the extensions of data, delete, manifest and statistics files.
@@ -24,11 +25,11 @@ func (s *Orphans) keepOtherFiles(tbl *table.Table) {
 
 	rep := s.rep
 	location := rep.Roots[0]
-	writeDirs := slices.Concat([]string{location + "/data", location + "/metadata"}, configuredWritePaths(tbl), s.opts.Locations)
+	writeDirs := slices.Concat([]string{location + "/data", location + "/metadata"}, tablepath.WritePaths(tbl), s.opts.Locations)
 	rep.Kept.OtherFiles = s.orphans.removeFunc(func(f result.OrphanFile) bool {
 		// A migrated table has its files directly in the location, or in partition directories.
 		topDir, _, isNested := strings.Cut(strings.TrimPrefix(f.Path, location+"/"), "/")
-		inWriteDir := !isNested || strings.Contains(topDir, "=") || isUnderAny(f.Path, writeDirs)
+		inWriteDir := !isNested || strings.Contains(topDir, "=") || tablepath.IsUnderAny(f.Path, writeDirs)
 		if metadatafile.IsName(f.Path) || inWriteDir && slices.Contains(icebergExtensions, strings.ToLower(path.Ext(f.Path))) {
 			return false
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/outcome"
+	"compactor/internal/tablepath"
 )
 
 // orphanRoots returns the directories to list, which are the table's location and extra. It also
@@ -22,21 +23,21 @@ func orphanRoots(tbl *table.Table, extra []string) (roots, unlisted []string, er
 	roots = []string{location}
 	for _, e := range extra {
 		e = strings.TrimRight(e, "/")
-		isStoreRoot := parsePath(e).key == "" && parseDir(e) != parseDir(location)
+		isStoreRoot := tablepath.Parse(e).Key == "" && tablepath.ParseDir(e) != tablepath.ParseDir(location)
 		if e == "" || isStoreRoot {
 			return nil, nil, fmt.Errorf("location %q is a whole store, not a directory of the table: %w", e, outcome.ErrSkipped)
 		}
-		if isUnderAny(e, roots) {
+		if tablepath.IsUnderAny(e, roots) {
 			continue
 		}
-		if containsAnyDir(e, roots) {
+		if tablepath.ContainsAnyDir(e, roots) {
 			return nil, nil, fmt.Errorf("location %q is a parent of the table's own directory: %w", e, outcome.ErrSkipped)
 		}
 		roots = append(roots, e)
 	}
 
-	for _, p := range configuredWritePaths(tbl) {
-		if !isUnderAny(p, roots) && !slices.Contains(unlisted, p) {
+	for _, p := range tablepath.WritePaths(tbl) {
+		if !tablepath.IsUnderAny(p, roots) && !slices.Contains(unlisted, p) {
 			unlisted = append(unlisted, p)
 		}
 	}
@@ -47,12 +48,12 @@ func orphanRoots(tbl *table.Table, extra []string) (roots, unlisted []string, er
 // must be under the table's location or a write path, or else contain files of the table without
 // being a parent of a write path.
 func (r *references) checkExtraLocations(tbl *table.Table, extra []string) error {
-	declared := configuredWritePaths(tbl)
+	declared := tablepath.WritePaths(tbl)
 	for _, e := range extra {
-		if isUnderAny(e, append(declared, tbl.Location())) {
+		if tablepath.IsUnderAny(e, append(declared, tbl.Location())) {
 			continue
 		}
-		if containsAnyDir(e, declared) || r.perRoot[parseDir(e)] == 0 {
+		if tablepath.ContainsAnyDir(e, declared) || r.perRoot[tablepath.ParseDir(e)] == 0 {
 			return fmt.Errorf("location %q is not a directory of this table; specify one of its write paths or a directory that holds its files: %w", e, outcome.ErrSkipped)
 		}
 	}
@@ -64,7 +65,7 @@ func (r *references) checkExtraLocations(tbl *table.Table, extra []string) error
 func (r *references) unlistedDirs(declared []string) []string {
 	out := slices.Clone(declared)
 	for _, store := range slices.Sorted(maps.Keys(r.outside)) {
-		if f := (objectPath{store, r.outside[store]}).String(); !isUnderAny(f, out) {
+		if f := (tablepath.Path{Store: store, Key: r.outside[store]}).String(); !tablepath.IsUnderAny(f, out) {
 			out = append(out, f)
 		}
 	}

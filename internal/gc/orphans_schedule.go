@@ -16,7 +16,7 @@ import (
 // their searches, using the modification time of an empty file. That file can only postpone a search.
 
 // searchRecord is the path of that file in the table's location. It is hidden, so no tool takes it for an orphan.
-const searchRecord = ownDirectory + "/last-orphan-search"
+const searchRecord = "/_compactor/last-orphan-search"
 
 const (
 	// searchesPerMinimumAge bounds how much longer than its minimum age an orphan stays.

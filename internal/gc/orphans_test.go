@@ -3,6 +3,8 @@ package gc_test
 import (
 	"context"
 	"fmt"
+	"os"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -197,4 +199,52 @@ func TestOrphans_KeepsOtherKindsOfFile(t *testing.T) {
 	_, err = f.RemoveOrphans(gc.OrphanOptions{IncludeOtherFiles: true})
 	require.NoError(t, err)
 	f.RequireDeleted(before, append(others, orphan)...)
+}
+
+func TestOrphans_DeletesOldMetadata(t *testing.T) {
+	for name, c := range map[string]struct {
+		codec        string
+		commits, gap int
+	}{
+		"above the ratio limit": {codec: "none", commits: 110},
+		"gzip":                  {codec: "gzip", commits: 10},
+		"gap in the history":    {codec: "none", commits: 20, gap: 8},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := steptest.New(t, steptest.Options{})
+			tbl := f.CreateTable(f.Ident, steptest.WithProps("write.metadata.previous-versions-max", "3", table.MetadataCompressionKey, c.codec))
+			rows := tabletest.Rows(t, tabletest.AppendFiles(t, tbl, 2, 2))
+			for i := range c.commits {
+				f.CommitUpdates(table.NewSetPropertiesUpdate(iceberg.Properties{"n": strconv.Itoa(i)}))
+			}
+			for _, p := range f.StoredVersions()[5 : 5+c.gap] {
+				require.NoError(t, os.Remove(p))
+			}
+			f.AgeAllFiles()
+			recent := f.StoredVersions()[1]
+			f.SetAge(recent, time.Hour)
+
+			_, err := f.RemoveOrphans(gc.OrphanOptions{})
+			require.NoError(t, err)
+			require.Len(t, f.LoggedVersions(), 4)
+			require.ElementsMatch(t, append(f.LoggedVersions(), recent), f.StoredVersions())
+			require.Equal(t, rows, tabletest.Rows(t, f.Load()))
+		})
+	}
+}
+
+func TestOrphans_DryRunAboveRatioLimitListsFiles(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	tbl := f.CreateWithFiles(2)
+	for i := range 100 {
+		f.WriteOrphan(tbl.Location(), fmt.Sprintf("data/stray-%d.parquet", i), steptest.TenDays)
+	}
+	before := f.AllFiles()
+
+	rep, err := f.RemoveOrphans(gc.OrphanOptions{DryRun: true})
+	require.ErrorIs(t, err, outcome.ErrSkipped)
+	require.Len(t, rep.Orphans.Files, 100)
+	require.Contains(t, rep.Reason, "--max-orphan-ratio")
+	require.NotRegexp(t, "dry.run", rep.Reason)
+	f.RequireDeleted(before)
 }

@@ -44,7 +44,7 @@ func (s *Orphans) Stage(ctx context.Context) (failures []store.DeleteFailure, _ 
 		for i, o := range block {
 			objects[i], bytes = store.Object{Path: o.Path, Size: o.Bytes}, bytes+o.Bytes
 		}
-		causes, err := s.trash.add(ctx, objects)
+		causes, err := s.trash.Add(ctx, objects)
 		if err != nil {
 			s.overBudget += len(block)
 			return failures, outcome.WithClass(outcome.ErrPartial, nil, err)
@@ -70,11 +70,11 @@ func (s *Orphans) Stage(ctx context.Context) (failures []store.DeleteFailure, _ 
 
 // Close deletes the copies of the files that stay in place because no request to delete them was sent.
 func (s *Orphans) Close(ctx context.Context) {
-	if s.trash.run == "" {
+	if s.trash.Run() == "" {
 		return
 	}
 	if s.rep.Deleted+s.rep.Failed+len(s.unanswered) > 0 {
-		s.rep.Trash.Run = s.trash.run
+		s.rep.Trash.Run = s.trash.Run()
 	}
 
 	mayBeDeleted := map[string]bool{}
@@ -84,10 +84,10 @@ func (s *Orphans) Close(ctx context.Context) {
 	var unused []string
 	for _, o := range slices.Concat(s.spared, s.batch) {
 		if !mayBeDeleted[o.Path] {
-			unused = append(unused, s.trash.copyPath(o.Path))
+			unused = append(unused, o.Path)
 		}
 	}
-	s.trash.discard(ctx, unused)
+	s.trash.Withdraw(ctx, unused)
 }
 
 // PurgeTrash deletes the files whose grace period has ended, or only counts them in a dry run. It keeps those
@@ -97,7 +97,7 @@ func (s *Orphans) PurgeTrash(ctx context.Context) error {
 		return nil
 	}
 	loaded := func() (*references, error) { return s.refs, nil }
-	return (&purge{trash: s.trash, opts: s.opts.DeleteOptions, dryRun: s.opts.DryRun, references: loaded, rep: &s.rep.Trash}).run(ctx)
+	return s.trash.Purge(ctx, s.opts.purgeOptions(loaded, s.opts.DryRun), &s.rep.Trash)
 }
 
 // spare reports whether a file was referenced since planning, and remembers it for Close.

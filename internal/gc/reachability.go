@@ -18,6 +18,7 @@ import (
 	"compactor/internal/outcome"
 	"compactor/internal/result"
 	"compactor/internal/store"
+	"compactor/internal/tablepath"
 )
 
 // reachability holds what a sweep has read. Manifest lists and manifests are immutable, so the sweep
@@ -75,7 +76,9 @@ func (r *reachability) unreachableContent(ctx context.Context, storage *store.FS
 	if err != nil {
 		return nil, err
 	}
-	chunks := c.files.chunks(func(path string) bool { return c.unreachable[candidateKey(path)] && !r.referenced[objectKey(path)] })
+	chunks := c.files.chunks(func(path string) bool {
+		return c.unreachable[candidateKey(path)] && !r.referenced[tablepath.Canonical(path)]
+	})
 
 	for live := range similar.chunks(func(string) bool { return true }) {
 		for unreachable := range chunks {
@@ -101,7 +104,7 @@ type contentCandidates struct {
 }
 
 // candidateKey identifies an object in 8 bytes. A collision can only cause a file to be kept.
-func candidateKey(path string) uint64 { return parsePath(path).hash().Lo }
+func candidateKey(path string) uint64 { return tablepath.Parse(path).Hash().Lo }
 
 func (c *contentCandidates) addExpired(ctx context.Context, storage *store.FS, manifests []iceberg.ManifestFile) error {
 	// The snapshots before a repair must be able to expire. An overlooked entry only keeps its file.

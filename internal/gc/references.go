@@ -13,6 +13,7 @@ import (
 
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
+	"compactor/internal/tablepath"
 )
 
 // references is the set of files that a table references: metadata files, statistics files,
@@ -20,19 +21,19 @@ import (
 // hashes. Loading a newer version of the table is incremental, because manifest lists and manifests
 // are immutable.
 type references struct {
-	roots []objectPath // Directories that are listed.
+	roots []tablepath.Path // Directories that are listed.
 
 	mu             sync.Mutex
-	files          map[pathHash]reference
+	files          map[tablepath.Hash]reference
 	stores         []string
-	visited        map[pathHash]bool   // Metadata files, manifest lists and manifests that were already read.
-	perRoot        map[objectPath]int  // Number of files under each root.
-	outside        map[string]string   // Common directory of the files outside the roots, by object store.
-	outsideSamples map[pathHash]string // One live file per directory outside the roots.
-	added          map[uint64]struct{} // If non-nil, collects the loose hashes of newly added files.
+	visited        map[tablepath.Hash]bool   // Metadata files, manifest lists and manifests that were already read.
+	perRoot        map[tablepath.Path]int    // Number of files under each root.
+	outside        map[string]string         // Common directory of the files outside the roots, by object store.
+	outsideSamples map[tablepath.Hash]string // One live file per directory outside the roots.
+	added          map[uint64]struct{}       // If non-nil, collects the loose hashes of newly added files.
 
 	// divert, if non-nil, receives each file instead of the set. Calls are serialized.
-	divert func(h pathHash, path string, live bool)
+	divert func(h tablepath.Hash, path string, live bool)
 }
 
 type reference struct {
@@ -45,13 +46,13 @@ type reference struct {
 }
 
 func newReferences(roots []string) *references {
-	dirs := make([]objectPath, len(roots))
+	dirs := make([]tablepath.Path, len(roots))
 	for i, root := range roots {
-		dirs[i] = parseDir(root)
+		dirs[i] = tablepath.ParseDir(root)
 	}
 	return &references{
-		roots: dirs, files: map[pathHash]reference{}, outside: map[string]string{},
-		visited: map[pathHash]bool{}, perRoot: map[objectPath]int{}, outsideSamples: map[pathHash]string{},
+		roots: dirs, files: map[tablepath.Hash]reference{}, outside: map[string]string{},
+		visited: map[tablepath.Hash]bool{}, perRoot: map[tablepath.Path]int{}, outsideSamples: map[tablepath.Hash]string{},
 	}
 }
 
@@ -75,7 +76,7 @@ func (r *references) load(ctx context.Context, tbl *table.Table) error {
 			return err
 		}
 		r.addVersion(stored)
-		snapshots = append(snapshots, stored.tableSnapshots()...)
+		snapshots = append(snapshots, stored.TableSnapshots()...)
 	}
 
 	reader, err := manifest.NewReader(ctx, tbl)
@@ -125,7 +126,7 @@ func visitFiles(ctx context.Context, reader manifest.Reader, snapshots []table.S
 
 // markVisited records an immutable file and reports whether it still has to be read.
 func (r *references) markVisited(path string) bool {
-	h := parsePath(path).hash()
+	h := tablepath.Parse(path).Hash()
 	known := r.visited[h]
 	r.visited[h] = true
 	return !known
@@ -144,7 +145,7 @@ func (r *references) addMetadata(meta table.Metadata) {
 }
 
 func (r *references) addVersion(v *loggedVersion) {
-	r.add(v.path, false)
+	r.add(v.Path, false)
 	for _, e := range v.Log {
 		r.add(e.MetadataFile, false)
 	}
@@ -158,8 +159,8 @@ func (r *references) add(path string, live bool) {
 	if path == "" {
 		return
 	}
-	p := parsePath(path)
-	h := p.hash()
+	p := tablepath.Parse(path)
+	h := p.Hash()
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -174,12 +175,12 @@ func (r *references) add(path string, live bool) {
 		return
 	}
 
-	loose, underRoot := looseHash(p.key), slices.ContainsFunc(r.roots, p.isUnder)
+	loose, underRoot := tablepath.LooseHash(p.Key), slices.ContainsFunc(r.roots, p.IsUnder)
 	if !known {
-		if !slices.Contains(r.stores, p.store) {
-			r.stores = append(r.stores, p.store)
+		if !slices.Contains(r.stores, p.Store) {
+			r.stores = append(r.stores, p.Store)
 		}
-		ref = reference{looseHash: loose, store: uint16(slices.Index(r.stores, p.store)), underRoot: underRoot}
+		ref = reference{looseHash: loose, store: uint16(slices.Index(r.stores, p.Store)), underRoot: underRoot}
 		if r.added != nil {
 			r.added[loose] = struct{}{}
 		}
@@ -187,7 +188,7 @@ func (r *references) add(path string, live bool) {
 			r.recordOutsideRoots(p)
 		}
 		for _, root := range r.roots {
-			if p.isUnder(root) {
+			if p.IsUnder(root) {
 				r.perRoot[root]++
 			}
 		}
@@ -196,26 +197,26 @@ func (r *references) add(path string, live bool) {
 	ref.live = live
 	r.files[h] = ref
 	if live && !underRoot && len(r.outsideSamples) < maxOutsideSamples {
-		r.outsideSamples[objectPath{p.store, parentDir(p.key)}.hash()] = path
+		r.outsideSamples[tablepath.Path{Store: p.Store, Key: tablepath.Parent(p.Key)}.Hash()] = path
 	}
 }
 
 // recordOutsideRoots widens the common directory of the files outside the roots to include p.
-func (r *references) recordOutsideRoots(p objectPath) {
-	dir := p.key[:strings.LastIndexByte("/"+p.key, '/')]
-	common, known := r.outside[p.store]
+func (r *references) recordOutsideRoots(p tablepath.Path) {
+	dir := p.Key[:strings.LastIndexByte("/"+p.Key, '/')]
+	common, known := r.outside[p.Store]
 	if !known {
-		r.outside[p.store] = dir
+		r.outside[p.Store] = dir
 		return
 	}
-	for common != "" && !(objectPath{p.store, dir}).isUnder(objectPath{p.store, common}) {
+	for common != "" && !(tablepath.Path{Store: p.Store, Key: dir}).IsUnder(tablepath.Path{Store: p.Store, Key: common}) {
 		common = common[:max(0, strings.LastIndexByte(common, '/'))]
 	}
-	r.outside[p.store] = common
+	r.outside[p.Store] = common
 }
 
 // markListed records that an object was listed and reports whether its exact path is referenced.
-func (r *references) markListed(h pathHash) bool {
+func (r *references) markListed(h tablepath.Hash) bool {
 	ref, referenced := r.files[h]
 	if referenced && !ref.listed {
 		ref.listed = true
@@ -225,7 +226,7 @@ func (r *references) markListed(h pathHash) bool {
 }
 
 // setAbsent sets whether a referenced file is absent.
-func (r *references) setAbsent(h pathHash, absent bool) {
+func (r *references) setAbsent(h tablepath.Hash, absent bool) {
 	ref := r.files[h]
 	ref.absent = absent
 	r.files[h] = ref

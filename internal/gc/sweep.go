@@ -13,9 +13,12 @@ import (
 
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/iceberg/metadatafile"
+	"compactor/internal/ownership"
 	"compactor/internal/planner"
 	"compactor/internal/result"
 	"compactor/internal/store"
+	"compactor/internal/tablepath"
 )
 
 // Sweep is the plan to delete the files that are reachable only from expired snapshots.
@@ -25,10 +28,10 @@ import (
 //
 //   - An expired snapshot references the file as its manifest list, a manifest, a live manifest
 //     entry or a statistics file.
-//   - The file is in a directory of the table or a directory given by the operator (tableDirs). A
+//   - The file is in a directory of the table or a directory given by the operator (tablepath.TableDirs). A
 //     corrupt or malicious table could reference anyone's files elsewhere.
 //   - No metadata file that another catalog may use references it (Cleanup.CheckOwnership).
-//   - It is not in the data or metadata directory of another table (inOtherTable).
+//   - It is not in the data or metadata directory of another table (ownership.ForeignDirs).
 //   - The table contains none of the expired snapshots, and no ref was lost (CheckLostRefs).
 //   - No snapshot of the table references the file, and it is not a current or logged metadata file.
 //     Equivalent spellings of a location count as the same file.
@@ -49,10 +52,10 @@ type Sweep struct {
 	parents  map[int64]int64  // result of expiredParents
 	scan     *reachability
 
-	ownDirs        []objectPath // directories in which files may be deleted
-	unresolved     []*metadataVersion
-	protected      protectedFiles  // referenced by an unresolved version
-	otherTableDirs map[string]bool // cache of isOtherTableMetadataDir
+	ownDirs    []tablepath.Path // directories in which files may be deleted
+	unresolved []*metadatafile.Outline
+	protected  protectedFiles // referenced by an unresolved version
+	foreign    *ownership.ForeignDirs
 }
 
 // stage is the kind of the files in a batch, in the order of their deletion.
@@ -148,21 +151,21 @@ func (s *Sweep) forEachBatch(ctx context.Context, files *result.FileSweep, maxOu
 // InTableDirs returns a function that reports whether a path is in a directory in which a sweep of tbl may
 // delete files. locations are as in DeleteOptions.
 func InTableDirs(tbl *table.Table, locations []string) func(path string) bool {
-	dirs := tableDirs(tbl, locations)
-	return func(path string) bool { return parsePath(path).isConfinedTo(dirs) }
+	dirs := tablepath.TableDirs(tbl, locations)
+	return func(path string) bool { return tablepath.Parse(path).IsConfinedTo(dirs) }
 }
 
 // filterOwned returns the paths that may be deleted, and reports the other paths.
 func (s *Sweep) filterOwned(paths []string, files *result.FileSweep, maxOutside int) (own []string) {
 	for _, p := range paths {
-		switch isInside := parsePath(p).isConfinedTo(s.ownDirs) && !s.inOtherTable(p); {
+		switch isInside := tablepath.Parse(p).IsConfinedTo(s.ownDirs) && !s.foreign.Contains(p); {
 		case !isInside:
 			files.Outside++
 			if len(files.OutsidePaths) < maxOutside {
 				files.OutsidePaths = append(files.OutsidePaths, p)
 			}
 		case s.protected.contains(p):
-			files.Protected = &planner.Skip{Subject: s.unresolved[0].path, Reason: unresolvedReason}
+			files.Protected = &planner.Skip{Subject: s.unresolved[0].Path, Reason: ownership.UnresolvedReason}
 		default:
 			own = append(own, p)
 		}
@@ -187,7 +190,7 @@ func (s *Sweep) list(ctx context.Context, files *result.FileSweep) error {
 // isResumeMarker reports whether findUnfinishedCleanup checks the manifest list of snap.
 func (s *Sweep) isResumeMarker(snap table.Snapshot) bool {
 	_, isParent := s.parents[snap.SnapshotID]
-	return isParent && parsePath(snap.ManifestList).isConfinedTo(s.ownDirs)
+	return isParent && tablepath.Parse(snap.ManifestList).IsConfinedTo(s.ownDirs)
 }
 
 // defaultSweepBatch is the number of live entries of expired manifests that are examined per pass.
@@ -200,7 +203,7 @@ func collectUnseen(out *[]iceberg.ManifestFile, seen map[string]bool) func(icebe
 		if seen[m.FilePath()] {
 			return // Most manifests are in many lists, and most paths equal their key.
 		}
-		if key := objectKey(m.FilePath()); !seen[key] {
+		if key := tablepath.Canonical(m.FilePath()); !seen[key] {
 			seen[key] = true
 			*out = append(*out, m)
 		}
@@ -211,18 +214,18 @@ func collectUnseen(out *[]iceberg.ManifestFile, seen map[string]bool) func(icebe
 // statistics files.
 func (s *Sweep) referencedMetadata() map[string]bool {
 	meta := s.current.Metadata()
-	referenced := map[string]bool{objectKey(s.current.MetadataLocation()): true}
+	referenced := map[string]bool{tablepath.Canonical(s.current.MetadataLocation()): true}
 	for _, k := range s.retained {
-		referenced[objectKey(k.ManifestList)] = true
+		referenced[tablepath.Canonical(k.ManifestList)] = true
 	}
 	for st := range meta.Statistics() {
-		referenced[objectKey(st.StatisticsPath)] = true
+		referenced[tablepath.Canonical(st.StatisticsPath)] = true
 	}
 	for st := range meta.PartitionStatistics() {
-		referenced[objectKey(st.StatisticsPath)] = true
+		referenced[tablepath.Canonical(st.StatisticsPath)] = true
 	}
 	for _, location := range history.MetadataLog(meta) {
-		referenced[objectKey(location)] = true
+		referenced[tablepath.Canonical(location)] = true
 	}
 	return referenced
 }
@@ -232,7 +235,7 @@ func unreferencedPaths(paths []string, referenced map[string]bool) []string {
 	var out []string
 	seen := map[string]bool{}
 	for _, p := range paths {
-		if key := objectKey(p); p != "" && !referenced[key] && !seen[key] {
+		if key := tablepath.Canonical(p); p != "" && !referenced[key] && !seen[key] {
 			seen[key] = true
 			out = append(out, p)
 		}

@@ -10,6 +10,7 @@ import (
 	"compactor/internal/result"
 	"compactor/internal/store"
 	"compactor/internal/tablename"
+	"compactor/internal/trash"
 )
 
 const (
@@ -32,7 +33,7 @@ func (s *Sweep) Execute(ctx context.Context, files *result.FileSweep) error {
 		return err
 	}
 
-	d := &deletion{sweep: s, files: files, trash: NewTrash(s.storage, s.current, s.opts.Locations)}
+	d := &deletion{sweep: s, files: files, trash: trash.New(s.storage, s.current, s.opts.Locations)}
 	complete, passComplete := true, true
 	err := s.forEachBatch(ctx, files, maxFailuresShown, func(b batch) {
 		switch b.stage {
@@ -66,29 +67,29 @@ func (s *Sweep) Execute(ctx context.Context, files *result.FileSweep) error {
 		refs := newReferences(nil)
 		return refs, refs.load(ctx, s.current)
 	})
-	return (&purge{trash: d.trash, opts: s.opts.DeleteOptions, references: load, rep: &files.Trash}).run(ctx)
+	return d.trash.Purge(ctx, s.opts.purgeOptions(load, false), &files.Trash)
 }
 
 // deletion is the progress of Sweep.Execute.
 type deletion struct {
 	sweep      *Sweep
 	files      *result.FileSweep
-	trash      *Trash
+	trash      *trash.Trash
 	overBudget bool
 }
 
 // dispose deletes files, after adding them to the trash if there is a grace period. It returns the failures.
 func (d *deletion) dispose(ctx context.Context, paths []string) (failures []store.DeleteFailure) {
 	if !d.files.Trash.IsUsed {
-		return deletePaths(ctx, d.sweep.storage, paths)
+		return d.sweep.storage.TryDelete(ctx, paths)
 	}
 
 	objects := make([]store.Object, len(paths))
 	for i, p := range paths {
-		objects[i] = store.Object{Path: p, Size: unknownSize}
+		objects[i] = store.Object{Path: p, Size: trash.UnknownSize}
 	}
-	causes, err := d.trash.add(ctx, objects)
-	d.files.Trash.Run = d.trash.run
+	causes, err := d.trash.Add(ctx, objects)
+	d.files.Trash.Run = d.trash.Run()
 
 	var added []string
 	for _, p := range paths {
@@ -98,7 +99,7 @@ func (d *deletion) dispose(ctx context.Context, paths []string) (failures []stor
 			added = append(added, p)
 		}
 	}
-	return append(failures, deletePaths(ctx, d.sweep.storage, added)...)
+	return append(failures, d.sweep.storage.TryDelete(ctx, added)...)
 }
 
 // delete deletes files and reports whether all of them are gone.
@@ -111,7 +112,7 @@ func (d *deletion) delete(ctx context.Context, b batch) bool {
 		}
 
 		// Tables share the budget, so it may have shrunk since limitToBudget.
-		granted := s.opts.Budget.reserve(len(chunk))
+		granted := s.opts.Budget.Reserve(len(chunk))
 		if granted < len(chunk) {
 			d.overBudget, complete = true, false
 			chunk = chunk[:granted]

@@ -16,6 +16,7 @@ import (
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/store"
 	"compactor/internal/tableio"
+	"compactor/internal/trash"
 )
 
 // Storage divides the bytes of a table's data files, delete files and manifests by what keeps them.
@@ -196,8 +197,8 @@ func measureTrash(ctx context.Context, tbl *table.Table) (bytes int64, _ error) 
 	if err != nil {
 		return 0, err
 	}
-	for f, err := range gc.NewTrash(files, tbl, nil).Files(ctx) {
-		if gc.IsTrashUnused(err) {
+	for f, err := range trash.New(files, tbl, nil).Files(ctx) {
+		if trash.IsUnused(err) {
 			break
 		}
 		if err != nil {

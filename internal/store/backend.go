@@ -18,6 +18,9 @@ type Object struct {
 	VersionID string
 }
 
+// HasAge reports whether the object store has reported both ModTime and ListedAt.
+func (o Object) HasAge() bool { return !o.ModTime.IsZero() && !o.ListedAt.IsZero() }
+
 // Writer writes one object, which exists once Close has returned nil. Abort discards the write.
 // It may be called at any time, from any goroutine and more than once. After Close it does nothing.
 type Writer interface {

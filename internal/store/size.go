@@ -23,3 +23,16 @@ func (f *FS) Size(path string) (int64, error) {
 	}
 	return 0, errors.Join(errors.New("the object store reports the file as both missing and present"), file.Close())
 }
+
+// Exists reports whether a file exists. It returns false for an empty path, such as the manifest
+// list of a snapshot that has none.
+func (f *FS) Exists(path string) (bool, error) {
+	if path == "" {
+		return false, nil
+	}
+	_, err := f.Stat(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, nil
+	}
+	return err == nil, err
+}

@@ -5,10 +5,11 @@ import (
 	"time"
 
 	"compactor/internal/gc"
+	"compactor/internal/trash"
 )
 
 // DefaultGracePeriod is how long files stay in a table's trash: 7 days.
-const DefaultGracePeriod = gc.DefaultGracePeriod
+const DefaultGracePeriod = trash.DefaultGracePeriod
 
 // DeleteOptions configures how [Maintainer.Expire] and [Maintainer.Orphans] delete files.
 type DeleteOptions struct {

@@ -8,8 +8,8 @@ import (
 	"github.com/rs/zerolog"
 
 	"compactor/internal/commit"
-	"compactor/internal/gc"
 	"compactor/internal/iceberg/branchview"
+	"compactor/internal/ownership"
 	"compactor/internal/report"
 	"compactor/internal/tablename"
 	"compactor/internal/version"
@@ -59,13 +59,13 @@ func New(cat Catalog, claimer Claimer) *Maintainer {
 // CatalogIndex caches the UUIDs and locations of a catalog's tables, so that a run over many tables
 // loads each of them once. It never refreshes, so use one per run. The zero value is ready to use,
 // and it is safe for concurrent use.
-type CatalogIndex = gc.CatalogIndex
+type CatalogIndex = ownership.Index
 
 func (m *Maintainer) commitConfig() commit.Config {
 	return commit.Config{
 		Catalog: m.Catalog, Claimer: claimAdapter{m.Claimer}, Version: version.Get().Version, RunID: m.RunID, Log: m.Log,
 		MaxHold: m.MaxHold, MaxRounds: m.MaxRounds, BeforeRound: m.BeforeRound, RetryTimeout: m.CommitRetryTimeout,
-		Ownership: gc.OwnershipOptions{Index: m.CatalogIndex, AllowExternallyManaged: m.AllowExternallyManaged},
+		Ownership: ownership.Options{Index: m.CatalogIndex, AllowExternallyManaged: m.AllowExternallyManaged},
 	}
 }
 

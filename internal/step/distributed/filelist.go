@@ -150,7 +150,7 @@ func (c *coordinator) removeFileLists(ctx context.Context, current *table.Table,
 	if len(tasks) == 0 {
 		return
 	}
-	ctx, cancel := gc.CleanupContext(ctx)
+	ctx, cancel := store.CleanupContext(ctx)
 	defer cancel()
 
 	lists, err := openFileLists(ctx, current)

@@ -21,7 +21,9 @@ import (
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/outcome"
+	"compactor/internal/ownership"
 	"compactor/internal/result"
+	"compactor/internal/store"
 )
 
 // Options configures Run. maintenance.ExpireOptions describes the fields.
@@ -118,7 +120,7 @@ func (e *expiration) run(ctx context.Context, tbl *table.Table) error {
 
 // planSnapshots selects the snapshots and refs to remove. It reads nothing.
 func (e *expiration) planSnapshots(tbl *table.Table) (expirationPlan, error) {
-	if err := gc.MayDelete(tbl.Properties()); err != nil {
+	if err := ownership.MayDelete(tbl.Properties()); err != nil {
 		return expirationPlan{}, err
 	}
 	plan, err := planExpiration(tbl.Metadata(), e.opts, e.planningTime())
@@ -255,7 +257,7 @@ func (e *expiration) commit(ctx context.Context) (gc.Expired, error) {
 		return gc.Expired{}, err
 	}
 
-	ctx, cancel := gc.CleanupContext(ctx)
+	ctx, cancel := store.CleanupContext(ctx)
 	defer cancel()
 	after, err := s.Reload(ctx)
 	if err == nil {

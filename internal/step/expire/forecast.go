@@ -5,8 +5,8 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/gc"
 	"compactor/internal/iceberg/history"
+	"compactor/internal/ownership"
 )
 
 // Forecast is what an expiration by age would do with a table's snapshots. It rests on the metadata file alone.
@@ -25,7 +25,7 @@ const InvalidRetention = "invalid retention"
 // NewForecast plans an expiration of tbl at the time now.
 func NewForecast(tbl *table.Table, o Options, now time.Time) Forecast {
 	switch {
-	case gc.MayDelete(tbl.Properties()) != nil:
+	case ownership.MayDelete(tbl.Properties()) != nil:
 		return Forecast{BlockedBy: "gc.enabled"}
 	case o.KeepFiles:
 		return Forecast{BlockedBy: "expire.keep_files"}

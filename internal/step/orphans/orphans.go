@@ -15,6 +15,7 @@ import (
 	"compactor/internal/gc"
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/outcome"
+	"compactor/internal/ownership"
 	"compactor/internal/planner"
 	"compactor/internal/result"
 	"compactor/internal/store"
@@ -35,7 +36,7 @@ func run(ctx context.Context, s *commit.Session, tbl *table.Table, o gc.OrphanOp
 	if !o.Scheduled || !gc.IsSearchExpensive(tbl) {
 		return search(ctx, s, tbl, o)
 	}
-	if err := gc.MayDelete(tbl.Properties()); err != nil {
+	if err := ownership.MayDelete(tbl.Properties()); err != nil {
 		return err
 	}
 

@@ -8,9 +8,9 @@ import (
 	"slices"
 
 	"compactor/internal/check"
-	"compactor/internal/gc"
 	"compactor/internal/parallel"
 	"compactor/internal/result"
+	"compactor/internal/trash"
 )
 
 // maxRestorePasses allows for a manifest list, its manifests and their files.
@@ -32,7 +32,7 @@ func (p *planner) restorable() (missing, others []check.Finding) {
 //
 // A restored Flink job can commit files again that were compacted and deleted. Restoring those would duplicate
 // their rows, so a file from Flink qualifies only if it is known to have been removed after its commit.
-func isExactCopy(f check.Finding, c gc.TrashedFile) bool {
+func isExactCopy(f check.Finding, c trash.File) bool {
 	isFromFlink := f.AddedBy != nil && f.AddedBy.IsFlink()
 	mayBeRepeated := isFromFlink && !c.TrashedAt.After(*f.AddedBy.At)
 	return f.Kind == check.Missing && !mayBeRepeated && (f.RecordedSize == 0 || f.RecordedSize == c.Bytes)

@@ -11,17 +11,17 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/check"
-	"compactor/internal/gc"
 	"compactor/internal/parallel"
 	"compactor/internal/result"
 	"compactor/internal/store"
 	"compactor/internal/tablename"
 	"compactor/internal/textfmt"
+	"compactor/internal/trash"
 )
 
 type versionIndex struct {
-	trash  *gc.Trash
-	copies map[string]gc.TrashedFile // of the missing files that a repair restores by itself
+	trash  *trash.Trash
+	copies map[string]trash.File // of the missing files that a repair restores by itself
 	byPath map[string]*result.ObjectVersion
 	err    error // why the index may be incomplete
 	failed bool  // another attempt could find more
@@ -29,7 +29,7 @@ type versionIndex struct {
 
 // findVersions looks in the trash and among the bucket's object versions for the files of findings.
 func findVersions(ctx context.Context, files *store.FS, tbl *table.Table, findings []check.Finding) versionIndex {
-	index := versionIndex{trash: gc.NewTrash(files, tbl, nil), copies: map[string]gc.TrashedFile{}, byPath: map[string]*result.ObjectVersion{}}
+	index := versionIndex{trash: trash.New(files, tbl, nil), copies: map[string]trash.File{}, byPath: map[string]*result.ObjectVersion{}}
 	var mu sync.Mutex
 	err := parallel.ForEach(ctx, parallel.Requests, findings, func(ctx context.Context, _ int, f check.Finding) error {
 		if f.Kind != check.Missing && f.Kind != check.Corrupt && !contradictsRows(f) {
@@ -47,7 +47,7 @@ func findVersions(ctx context.Context, files *store.FS, tbl *table.Table, findin
 		// Any version of a missing file is worth a look before the file is dropped.
 		if version != nil && (f.Kind == check.Missing || f.RecordedSize == 0 || version.Size == f.RecordedSize) {
 			index.byPath[f.File] = newVersion(version)
-			if c := gc.PreviousVersion(f.File, version); version.ID != "" && isExactCopy(f, c) {
+			if c := trash.PreviousVersion(f.File, version); version.ID != "" && isExactCopy(f, c) {
 				index.copies[f.File] = c
 			}
 		}
@@ -73,7 +73,7 @@ func (index *versionIndex) searchTrash(ctx context.Context, name string, finding
 
 	found, err := index.trash.Find(ctx, paths)
 	if err != nil {
-		index.err, index.failed = cmp.Or(index.err, err), index.failed || !gc.IsTrashUnused(err)
+		index.err, index.failed = cmp.Or(index.err, err), index.failed || !trash.IsUnused(err)
 	}
 	for _, f := range findings {
 		c, ok := found[f.File]

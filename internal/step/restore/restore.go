@@ -16,7 +16,6 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/commit"
-	"compactor/internal/gc"
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/outcome"
 	"compactor/internal/parallel"
@@ -24,6 +23,7 @@ import (
 	"compactor/internal/result"
 	"compactor/internal/tableio"
 	"compactor/internal/textfmt"
+	"compactor/internal/trash"
 )
 
 const (
@@ -50,7 +50,7 @@ func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (r
 	if err != nil {
 		return s.End(ctx, err)
 	}
-	r := &restoration{session: s, trash: gc.NewTrash(files, tbl, o.Locations), opts: o, rep: s.Result.Restore, runs: map[string]result.TrashRun{}}
+	r := &restoration{session: s, trash: trash.New(files, tbl, o.Locations), opts: o, rep: s.Result.Restore, runs: map[string]result.TrashRun{}}
 	if err := r.run(ctx); err != nil {
 		return s.End(ctx, err)
 	}
@@ -60,7 +60,7 @@ func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (r
 // restoration is the progress of Run.
 type restoration struct {
 	session *commit.Session
-	trash   *gc.Trash
+	trash   *trash.Trash
 	opts    Options
 	rep     *result.Restore
 	runs    map[string]result.TrashRun // every selected run, even if all of its files are in place
@@ -71,7 +71,7 @@ func (r *restoration) writes() bool    { return !r.isListing() && !r.opts.DryRun
 
 func (r *restoration) run(ctx context.Context) error {
 	isSelected := r.selection(ctx)
-	batch := map[string]gc.TrashedFile{} // by path, so that a file is not restored twice concurrently
+	batch := map[string]trash.File{} // by path, so that a file is not restored twice concurrently
 	for f, err := range r.trash.Files(ctx) {
 		if err != nil {
 			r.fail("trash", err)
@@ -93,13 +93,13 @@ func (r *restoration) run(ctx context.Context) error {
 }
 
 // selection returns the filter for the options. Of the copies of a path in all runs, it selects the newest.
-func (r *restoration) selection(ctx context.Context) func(gc.TrashedFile) bool {
+func (r *restoration) selection(ctx context.Context) func(trash.File) bool {
 	if !r.opts.AllRuns {
-		return func(f gc.TrashedFile) bool { return r.opts.Run == "" || f.Run == r.opts.Run }
+		return func(f trash.File) bool { return r.opts.Run == "" || f.Run == r.opts.Run }
 	}
 
 	seed, newest := maphash.MakeSeed(), map[uint64]unique.Handle[string]{}
-	isNewest := func(f gc.TrashedFile) bool {
+	isNewest := func(f trash.File) bool {
 		run, found := newest[maphash.String(seed, f.Path)]
 		return !found || f.Run >= run.Value()
 	}
@@ -112,7 +112,7 @@ func (r *restoration) selection(ctx context.Context) func(gc.TrashedFile) bool {
 }
 
 // restore restores a batch, or only checks that it can be restored, and counts the results.
-func (r *restoration) restore(ctx context.Context, batch map[string]gc.TrashedFile) error {
+func (r *restoration) restore(ctx context.Context, batch map[string]trash.File) error {
 	action := r.trash.CheckRestorable
 	if r.writes() {
 		action = r.trash.Restore

@@ -12,7 +12,7 @@ var expireGuards = []guard{
 	{
 		name:        "expiration deletes nothing outside the table's directories",
 		file:        "internal/gc/sweep.go",
-		snippet:     "isInside := parsePath(p).isConfinedTo(s.ownDirs) && !s.inOtherTable(p);",
+		snippet:     "isInside := tablepath.Parse(p).IsConfinedTo(s.ownDirs) && !s.foreign.Contains(p);",
 		replacement: "isInside := true;",
 		test:        "TestExpire_KeepsExternalFiles",
 	},

@@ -13,13 +13,14 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Only one package may commit, and only one may delete files in bulk. depguard cannot check that, because
+// Only one package may commit, and only two may delete files in bulk. depguard cannot check that, because
 // many packages need the catalog and the object store for reading.
 func TestEffects_StayInTheirPackages(t *testing.T) {
 	t.Parallel()
 	allowed := map[string][]string{
 		"CommitTable": {"internal/commit/send.go", "internal/catalog/", "pkg/maintenance/catalog.go", "internal/demo/"}, // demo builds its own table.
-		"DeleteFiles": {"internal/gc/delete.go", "internal/store/", "internal/doctor/"},                                 // doctor deletes its own test object.
+		"TryDelete":   {"internal/gc/", "internal/trash/"},
+		"DeleteFiles": {"internal/gc/delete.go", "internal/store/", "internal/doctor/"}, // doctor deletes its own test object.
 	}
 
 	calls := map[string]int{}

@@ -10,6 +10,7 @@ import (
 	"compactor/internal/commit"
 	"compactor/internal/engine"
 	"compactor/internal/gc"
+	"compactor/internal/ownership"
 	"compactor/internal/report"
 	"compactor/internal/result"
 	"compactor/internal/step/compact"
@@ -35,7 +36,7 @@ func NewSteps(cat commit.Catalog, claimer commit.Claimer, runID string) *Steps {
 	return &Steps{
 		Config: commit.Config{
 			Catalog: cat, Claimer: claimer, Version: "test", RunID: runID, Log: zerolog.Nop(),
-			ResolveTimeout: time.Second, Ownership: gc.OwnershipOptions{CommitWait: time.Millisecond},
+			ResolveTimeout: time.Second, Ownership: ownership.Options{CommitWait: time.Millisecond},
 		},
 		Rewriter: engine.New(engine.Options{}),
 	}

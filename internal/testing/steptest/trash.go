@@ -12,6 +12,7 @@ import (
 	"compactor/internal/gc"
 	"compactor/internal/result"
 	"compactor/internal/step/restore"
+	"compactor/internal/trash"
 )
 
 // WithGracePeriod returns the options of an orphan removal that uses the trash.
@@ -22,7 +23,7 @@ func WithGracePeriod(period time.Duration) gc.OrphanOptions {
 // TrashOrphans moves the table's orphans to its trash, which must succeed.
 func (f *Fixture) TrashOrphans() *result.Orphans {
 	f.T.Helper()
-	rep, err := f.RemoveOrphans(WithGracePeriod(gc.DefaultGracePeriod))
+	rep, err := f.RemoveOrphans(WithGracePeriod(trash.DefaultGracePeriod))
 	require.NoError(f.T, err)
 	return rep.Orphans
 }

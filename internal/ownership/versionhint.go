@@ -1,4 +1,4 @@
-package gc
+package ownership
 
 import (
 	"fmt"
@@ -9,12 +9,14 @@ import (
 	"strings"
 
 	"compactor/internal/iceberg/history"
+	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/outcome"
 	"compactor/internal/store"
+	"compactor/internal/tablepath"
 )
 
-// versionHintFile names the current version of a table that is used without a catalog.
-const versionHintFile = "version-hint.text"
+// VersionHintFile names the current version of a table that is used without a catalog.
+const VersionHintFile = "version-hint.text"
 
 // versionHints holds the contents of version hints, by directory.
 type versionHints map[string]string
@@ -23,7 +25,7 @@ type versionHints map[string]string
 func readVersionHints(files *store.FS, dirs []string) (versionHints, error) {
 	hints := versionHints{}
 	for _, dir := range dirs {
-		raw, err := files.ReadFile(dir + "/" + versionHintFile)
+		raw, err := files.ReadFile(dir + "/" + VersionHintFile)
 		switch {
 		case err == nil:
 			hints[dir] = strings.TrimSpace(string(raw))
@@ -39,7 +41,7 @@ func readVersionHints(files *store.FS, dirs []string) (versionHints, error) {
 func (h versionHints) leadTo(location string) bool {
 	hint, base := "", path.Base(location)
 	for dir, content := range h {
-		if parseDir(dir) == parseDir(parentDir(location)) {
+		if tablepath.ParseDir(dir) == tablepath.ParseDir(tablepath.Parent(location)) {
 			hint = content
 		}
 	}
@@ -56,7 +58,7 @@ func (h versionHints) leadTo(location string) bool {
 }
 
 // hintedVersion returns the newest version of the table to which a version hint leads, or nil.
-func (l *metadataLineage) hintedVersion() (*metadataVersion, error) {
+func (l *metadataLineage) hintedVersion() (*metadatafile.Outline, error) {
 	var names []string
 	for _, c := range slices.Backward(l.unlogged) {
 		names = append(names, c.Path)
@@ -84,14 +86,14 @@ func (l *metadataLineage) rejectVersionHint(deletes bool) error {
 	if hinted == nil {
 		return err
 	}
-	hint := parentDir(hinted.path) + "/" + versionHintFile
+	hint := tablepath.Parent(hinted.Path) + "/" + VersionHintFile
 	const advice = "if nothing uses the hint, delete it or " + externalOverrideHint
 
 	current, err := l.readAncestor(l.tbl.MetadataLocation())
 	switch {
 	case err != nil:
 		return err
-	case current == nil || !current.hasForeignChange(hinted):
+	case current == nil || !current.HasForeignChange(hinted):
 		return outcome.WithLimitation(outcome.LimitationExternal, fmt.Errorf("readers and writers without a catalog find this table through %s, "+
 			"which compactor does not update; %s: %w", hint, advice, outcome.ErrSkipped))
 	case !deletes:
@@ -102,5 +104,5 @@ func (l *metadataLineage) rejectVersionHint(deletes bool) error {
 	if err != nil || !readable {
 		return err
 	}
-	return fmt.Errorf("%s leads readers to the old version %s, whose files would be deleted; %s: %w", hint, path.Base(hinted.path), advice, outcome.ErrSkipped)
+	return fmt.Errorf("%s leads readers to the old version %s, whose files would be deleted; %s: %w", hint, path.Base(hinted.Path), advice, outcome.ErrSkipped)
 }

@@ -1,8 +1,7 @@
-package gc
+package ownership
 
 import (
 	"fmt"
-	"strconv"
 	"strings"
 
 	"github.com/apache/iceberg-go"
@@ -38,21 +37,4 @@ func rejectNessie(props iceberg.Properties) error {
 	}
 	return outcome.WithLimitation(outcome.LimitationNessie, fmt.Errorf("the table is managed by Nessie (table property %s), where other branches and tags may use its files; "+
 		"use Nessie GC (nessie-gc) to delete files, regardless of %s: %w", nessieCommitKey, table.GCEnabledKey, outcome.ErrSkipped))
-}
-
-// MaxRefAge returns the table's maximum ref age in milliseconds. An invalid value is an error,
-// because it may have been meant to retain a tag.
-func MaxRefAge(props iceberg.Properties) (int64, error) {
-	for _, key := range []string{table.MaxRefAgeMsKey, "max-ref-age-ms"} { // Older versions of iceberg-go set the second key.
-		value, ok := props[key]
-		if !ok {
-			continue
-		}
-		n, err := strconv.ParseInt(value, 10, 64)
-		if err != nil || n <= 0 {
-			return 0, fmt.Errorf("table property %s=%q is not a number of milliseconds: %w", key, value, outcome.ErrSkipped)
-		}
-		return n, nil
-	}
-	return int64(^uint64(0) >> 1), nil
 }

@@ -1,4 +1,6 @@
-package gc
+// Package trash keeps the dead files of a table for a grace period. It moves, lists, restores and purges them.
+// Its callers decide which files are dead. See docs/adr/0031-orphans-go-to-a-trash.md.
+package trash
 
 import (
 	"context"
@@ -15,6 +17,7 @@ import (
 
 	"compactor/internal/parallel"
 	"compactor/internal/store"
+	"compactor/internal/tablepath"
 )
 
 // The trash is a hidden directory in the table's location, with one directory per run:
@@ -46,40 +49,44 @@ const DefaultGracePeriod = 7 * 24 * time.Hour
 // back. A crash at any point therefore leaves each file in at least one place.
 type Trash struct {
 	storage  *store.FS
-	location string       // of the table
-	ownDirs  []objectPath // the only directories to which files are restored
+	location string           // of the table
+	ownDirs  []tablepath.Path // the only directories to which files are restored
 
 	run         string // of the files that this value adds; empty before the first
 	isVersioned bool   // the bucket keeps deleted versions; valid once run is set
 }
 
-// NewTrash returns the trash of tbl. locations are directories of the table in addition to its location
+// New returns the trash of tbl. locations are directories of the table in addition to its location
 // and write paths. It sends no request.
-func NewTrash(files *store.FS, tbl *table.Table, locations []string) *Trash {
-	return &Trash{storage: files, location: strings.TrimRight(tbl.Location(), "/"), ownDirs: tableDirs(tbl, locations)}
+func New(files *store.FS, tbl *table.Table, locations []string) *Trash {
+	return &Trash{storage: files, location: strings.TrimRight(tbl.Location(), "/"), ownDirs: tablepath.TableDirs(tbl, locations)}
 }
 
-func (t *Trash) dir() string { return t.location + trashDirectory }
+// Run returns the name of the run to which Add has added files, or "".
+func (t *Trash) Run() string { return t.run }
+
+// Dir returns the directory of the trash.
+func (t *Trash) Dir() string { return t.location + trashDirectory }
 
 // copyPath returns where the current run keeps its copy of a file.
 func (t *Trash) copyPath(path string) string {
-	p, location := parsePath(path), parseDir(t.location)
-	name := otherSection + "/" + url.QueryEscape(p.store) + "/" + p.key
-	if p.isUnder(location) {
-		name = tableSection + "/" + strings.TrimPrefix(p.key[len(location.key):], "/")
+	p, location := tablepath.Parse(path), tablepath.ParseDir(t.location)
+	name := otherSection + "/" + url.QueryEscape(p.Store) + "/" + p.Key
+	if p.IsUnder(location) {
+		name = tableSection + "/" + strings.TrimPrefix(p.Key[len(location.Key):], "/")
 	}
-	return t.dir() + "/" + t.run + "/" + name + copySuffix
+	return t.Dir() + "/" + t.run + "/" + name + copySuffix
 }
 
-// unknownSize is the size of a file that was not listed.
-const unknownSize = -1
+// UnknownSize is the size of a file that was not listed.
+const UnknownSize = -1
 
-// add makes files restorable, and leaves them in place. It returns the files that must not be deleted, by
+// Add makes files restorable, and leaves them in place. It returns the files that must not be deleted, by
 // path. A missing file is not among them. After an error, no file may be deleted.
-func (t *Trash) add(ctx context.Context, files []store.Object) (map[string]error, error) {
+func (t *Trash) Add(ctx context.Context, files []store.Object) (map[string]error, error) {
 	if t.run == "" {
 		if err := t.startRun(ctx, files[0].Path); err != nil {
-			return nil, fmt.Errorf("prepare the trash in %s: %w; to delete files at once, set orphans.grace_period to 0", t.dir(), err)
+			return nil, fmt.Errorf("prepare the trash in %s: %w; to delete files at once, set orphans.grace_period to 0", t.Dir(), err)
 		}
 	}
 
@@ -88,7 +95,7 @@ func (t *Trash) add(ctx context.Context, files []store.Object) (map[string]error
 		storage := t.storage.WithContext(ctx)
 		versions[i], causes[i] = t.addFile(storage, o)
 		if errors.Is(causes[i], fs.ErrNotExist) {
-			if found, err := exists(storage, o.Path); err == nil && !found {
+			if found, err := storage.Exists(o.Path); err == nil && !found {
 				causes[i] = nil
 			}
 		}
@@ -113,13 +120,13 @@ func (t *Trash) add(ctx context.Context, files []store.Object) (map[string]error
 // startRun names the run, and tests that the trash can be written and emptied. Without permission to delete,
 // every run would otherwise copy the same files again.
 func (t *Trash) startRun(ctx context.Context, example string) error {
-	if err := store.CheckNoSymlinks(t.location, t.dir()); err != nil {
+	if err := store.CheckNoSymlinks(t.location, t.Dir()); err != nil {
 		return err
 	}
 
 	storage := t.storage.WithContext(ctx)
 	run := time.Now().UTC().Format(runTimeLayout) + "-" + strings.ToLower(rand.Text()[:8])
-	probe := t.dir() + "/probe"
+	probe := t.Dir() + "/probe"
 	err := storage.WriteFile(probe, nil)
 	if err == nil {
 		err = storage.Remove(probe)
@@ -134,7 +141,7 @@ func (t *Trash) startRun(ctx context.Context, example string) error {
 
 // addFile copies a file, or returns its version if deleting the file will keep that version.
 func (t *Trash) addFile(storage *store.FS, o store.Object) (record *versionRecord, err error) {
-	if t.isVersioned || o.Size == unknownSize {
+	if t.isVersioned || o.Size == UnknownSize {
 		if o, err = storage.Describe(o.Path); err != nil {
 			return nil, err
 		}
@@ -163,7 +170,7 @@ func (t *Trash) writeRecords(ctx context.Context, records []*versionRecord) erro
 	}
 	data, err := json.Marshal(records)
 	if err == nil {
-		err = t.storage.WithContext(ctx).WriteFile(t.dir()+"/"+t.run+"/"+versionsSection+"/"+rand.Text()+".json", data)
+		err = t.storage.WithContext(ctx).WriteFile(t.Dir()+"/"+t.run+"/"+versionsSection+"/"+rand.Text()+".json", data)
 	}
 	if err != nil {
 		return fmt.Errorf("record object versions in the trash: %w", err)
@@ -171,10 +178,19 @@ func (t *Trash) writeRecords(ctx context.Context, records []*versionRecord) erro
 	return nil
 }
 
+// Withdraw deletes the copies of added files that stay in place after all.
+func (t *Trash) Withdraw(ctx context.Context, paths []string) {
+	copies := make([]string, len(paths))
+	for i, path := range paths {
+		copies[i] = t.copyPath(path)
+	}
+	t.discard(ctx, copies)
+}
+
 // discard deletes objects that this run wrote to the trash and does not need, even if ctx is done. An object
 // that remains is harmless.
 func (t *Trash) discard(ctx context.Context, paths []string) {
-	ctx, cancel := CleanupContext(ctx)
+	ctx, cancel := store.CleanupContext(ctx)
 	defer cancel()
-	deletePaths(ctx, t.storage.WithContext(ctx), paths)
+	t.storage.WithContext(ctx).TryDelete(ctx, paths)
 }

@@ -1,4 +1,4 @@
-package gc
+package trash
 
 import (
 	"context"
@@ -12,15 +12,30 @@ import (
 	"compactor/internal/textfmt"
 )
 
+// purgeBatchSize is the number of due objects that are held in memory.
+const purgeBatchSize = 4000
+
+// Budget limits deletes. gc.Budget describes the methods.
+type Budget interface {
+	Reserve(n int) int
+	IsExhausted() bool
+}
+
+// PurgeOptions configures Trash.Purge.
+type PurgeOptions struct {
+	GracePeriod time.Duration
+	DryRun      bool
+	Budget      Budget
+	// IsReferenced reports whether the table references a path. It is called only if an object is due.
+	IsReferenced func(path string) (bool, error)
+}
+
 // purge deletes the objects of the trash whose grace period has ended. It needs no claim, because no
 // table references them. Purging a list of object versions leaves the versions to the bucket's lifecycle rules.
 type purge struct {
-	trash  *Trash
-	opts   DeleteOptions
-	dryRun bool
-	// references returns the files that the table references. It is called only if an object is due.
-	references func() (*references, error)
-	rep        *result.Trash
+	trash *Trash
+	opts  PurgeOptions
+	rep   *result.Trash
 
 	due []dueObject // not yet deleted
 }
@@ -31,8 +46,9 @@ type dueObject struct {
 	files int
 }
 
-// run purges as many objects as the budget allows. The error wraps ErrPartial.
-func (p *purge) run(ctx context.Context) error {
+// Purge purges as many objects as the budget allows. The error wraps ErrPartial.
+func (t *Trash) Purge(ctx context.Context, o PurgeOptions, rep *result.Trash) error {
+	p := &purge{trash: t, opts: o, rep: rep}
 	err := p.scan(ctx)
 	if err == nil {
 		err = p.flush(ctx)
@@ -65,7 +81,7 @@ func (p *purge) scan(ctx context.Context) error {
 			continue
 		}
 
-		if p.due = append(p.due, dueObject{o, len(files)}); len(p.due) == deleteChunkSize {
+		if p.due = append(p.due, dueObject{o, len(files)}); len(p.due) == purgeBatchSize {
 			if err := p.flush(ctx); err != nil || p.opts.Budget.IsExhausted() {
 				return err
 			}
@@ -84,16 +100,16 @@ func (p *purge) isDue(o trashObject) bool {
 
 // countNeeded counts the files that the table references and lacks. A writer can commit a file after it was
 // taken for an orphan, and the trash then has the only copy.
-func (p *purge) countNeeded(files []TrashedFile) (needed int, _ error) {
-	refs, err := p.references()
-	if err != nil {
-		return 0, err
-	}
+func (p *purge) countNeeded(files []File) (needed int, _ error) {
 	for _, f := range files {
-		if _, isReferenced := refs.files[parsePath(f.Path).hash()]; !isReferenced {
+		isReferenced, err := p.opts.IsReferenced(f.Path)
+		if err != nil {
+			return 0, err
+		}
+		if !isReferenced {
 			continue
 		}
-		found, err := exists(p.trash.storage, f.Path)
+		found, err := p.trash.storage.Exists(f.Path)
 		if err != nil {
 			return 0, err
 		}
@@ -111,14 +127,14 @@ func (p *purge) flush(ctx context.Context) error {
 
 	failed := map[string]bool{}
 	var failures []store.DeleteFailure
-	if !p.dryRun {
-		due = due[:p.opts.Budget.reserve(len(due))]
+	if !p.opts.DryRun {
+		due = due[:p.opts.Budget.Reserve(len(due))]
 		paths := make([]string, len(due))
 		for i, o := range due {
 			paths[i] = o.Path
 		}
-		failures = deletePaths(ctx, p.trash.storage, paths)
-		store.RemoveEmptyParents(p.trash.dir(), paths)
+		failures = p.trash.storage.TryDelete(ctx, paths)
+		store.RemoveEmptyParents(p.trash.Dir(), paths)
 	}
 
 	for _, f := range failures {

@@ -1,4 +1,4 @@
-package gc_test
+package ownership_test
 
 import (
 	"errors"

@@ -1,4 +1,4 @@
-package gc
+package ownership
 
 import (
 	"context"
@@ -17,37 +17,37 @@ import (
 	"compactor/internal/iceberg/history"
 	"compactor/internal/outcome"
 	"compactor/internal/parallel"
-	"compactor/internal/store"
 	"compactor/internal/tablename"
+	"compactor/internal/tablepath"
 	"compactor/internal/textfmt"
 )
 
 // catalogSearchConcurrency is how many tables are loaded concurrently. Each holds its metadata in memory.
 const catalogSearchConcurrency = 4
 
-// CatalogIndex caches the UUIDs and locations of a catalog's tables, so that a run over many tables
+// Index caches the UUIDs and locations of a catalog's tables, so that a run over many tables
 // loads each of them once. It never refreshes, so use one per run. The zero value is ready to use,
 // and it is safe for concurrent use.
-type CatalogIndex struct {
+type Index struct {
 	mu      sync.Mutex
 	names   map[string][]table.Identifier // by namespace; "" is the whole catalog
-	entries map[string]*catalogEntry      // by table name
+	entries map[string]*Neighbor          // by table name
 }
 
-// catalogEntry records where a table of the catalog stores its files.
-type catalogEntry struct {
-	name         string
+// Neighbor records where a table of the catalog stores its files.
+type Neighbor struct {
+	Name         string
 	uuid         uuid.UUID
-	directories  []string // the location, the default data directory and the configured write paths
+	Directories  []string // the location, the default data directory and the configured write paths
 	metadataDirs []string // the directories of the current and the logged metadata files
 	loadErr      error    // if not nil, only name is set
 }
 
-func newCatalogEntry(tbl *table.Table) *catalogEntry {
-	entry := &catalogEntry{name: tablename.Of(tbl), uuid: tbl.Metadata().TableUUID()}
-	entry.directories = append(configuredWritePaths(tbl), tbl.Location(), strings.TrimRight(tbl.Location(), "/")+"/data")
+func newCatalogEntry(tbl *table.Table) *Neighbor {
+	entry := &Neighbor{Name: tablename.Of(tbl), uuid: tbl.Metadata().TableUUID()}
+	entry.Directories = append(tablepath.WritePaths(tbl), tbl.Location(), strings.TrimRight(tbl.Location(), "/")+"/data")
 	for _, location := range append(history.MetadataLog(tbl.Metadata()), tbl.MetadataLocation()) {
-		if dir := parentDir(location); dir != "" && !slices.Contains(entry.metadataDirs, dir) {
+		if dir := tablepath.Parent(location); dir != "" && !slices.Contains(entry.metadataDirs, dir) {
 			entry.metadataDirs = append(entry.metadataDirs, dir)
 		}
 	}
@@ -58,16 +58,16 @@ func newCatalogEntry(tbl *table.Table) *catalogEntry {
 //
 // A table that the job can never load has an entry with loadErr, because a job often has permissions
 // on its own tables only. Any other failure is an error: that table may share files.
-func (o *Ownership) catalogEntries(ctx context.Context, tbl *table.Table, allNamespaces bool) ([]*catalogEntry, error) {
+func (o *Checker) catalogEntries(ctx context.Context, tbl *table.Table, allNamespaces bool) ([]*Neighbor, error) {
 
 	index := o.opts.Index
 	if index == nil {
-		index = &CatalogIndex{}
+		index = &Index{}
 	}
 	index.mu.Lock()
 	defer index.mu.Unlock()
 	if index.names == nil {
-		index.names, index.entries = map[string][]table.Identifier{}, map[string]*catalogEntry{}
+		index.names, index.entries = map[string][]table.Identifier{}, map[string]*Neighbor{}
 	}
 
 	// The namespace is listed on its own, because the job may not be allowed to list namespaces.
@@ -78,7 +78,7 @@ func (o *Ownership) catalogEntries(ctx context.Context, tbl *table.Table, allNam
 		all, err = o.cachedTableNames(ctx, index, "", o.opts.Catalog.Walk(ctx, func(table.Identifier) bool { return true }))
 	}
 
-	var entries []*catalogEntry
+	var entries []*Neighbor
 	if err == nil {
 		idents := slices.Concat(withoutTable(siblings, tbl.Identifier()), withoutTable(all, tbl.Identifier()))
 		slices.SortFunc(idents, slices.Compare)
@@ -106,8 +106,8 @@ func withoutTable(listed []table.Identifier, ident table.Identifier) []table.Ide
 
 // cachedTableNames returns the cached table names of a scope, consuming tables on first use. The caller
 // holds the index's lock.
-func (o *Ownership) cachedTableNames(
-	ctx context.Context, index *CatalogIndex, scope string, tables iter.Seq2[table.Identifier, error],
+func (o *Checker) cachedTableNames(
+	ctx context.Context, index *Index, scope string, tables iter.Seq2[table.Identifier, error],
 ) ([]table.Identifier, error) {
 	idents, cached := index.names[scope]
 	if cached {
@@ -134,10 +134,10 @@ func (o *Ownership) cachedTableNames(
 
 // cachedEntries returns the entries of the tables, loading each on first use. The caller holds the
 // index's lock.
-func (o *Ownership) cachedEntries(ctx context.Context, index *CatalogIndex, tbl *table.Table, idents []table.Identifier) ([]*catalogEntry, error) {
+func (o *Checker) cachedEntries(ctx context.Context, index *Index, tbl *table.Table, idents []table.Identifier) ([]*Neighbor, error) {
 	isTolerated := func(err error) bool { return catalog.IsLastingError(err) || isOnOtherService(err, tbl) }
 
-	entries := make([]*catalogEntry, len(idents))
+	entries := make([]*Neighbor, len(idents))
 	for i, id := range idents {
 		entries[i] = index.entries[tablename.String(id)]
 	}
@@ -150,7 +150,7 @@ func (o *Ownership) cachedEntries(ctx context.Context, index *CatalogIndex, tbl 
 			entries[i] = newCatalogEntry(other)
 		case ctx.Err() == nil && isTolerated(err):
 			o.opts.Log.Info().Err(err).Msg("cannot check another table for shared files")
-			entries[i] = &catalogEntry{name: tablename.String(id), loadErr: err}
+			entries[i] = &Neighbor{Name: tablename.String(id), loadErr: err}
 		default:
 			return err
 		}
@@ -167,7 +167,7 @@ func (o *Ownership) cachedEntries(ctx context.Context, index *CatalogIndex, tbl 
 // such as S3 for a local table. The job need not have access to it.
 func isOnOtherService(err error, tbl *table.Table) bool {
 	scheme := func(location string) string {
-		scheme, _, _ := strings.Cut(parsePath(location).store, ":")
+		scheme, _, _ := strings.Cut(tablepath.Parse(location).Store, ":")
 		return scheme
 	}
 	failed, ok := errors.AsType[*fs.PathError](err)
@@ -175,46 +175,27 @@ func isOnOtherService(err error, tbl *table.Table) bool {
 }
 
 // uncheckedNote returns a note about the entries that could not be loaded, or "".
-func uncheckedNote(entries []*catalogEntry) string {
-	unchecked := slices.DeleteFunc(slices.Clone(entries), func(e *catalogEntry) bool { return e.loadErr == nil })
+func uncheckedNote(entries []*Neighbor) string {
+	unchecked := slices.DeleteFunc(slices.Clone(entries), func(e *Neighbor) bool { return e.loadErr == nil })
 	if len(unchecked) == 0 {
 		return ""
 	}
 	return fmt.Sprintf("%s could not be loaded to check for shared files, such as %s",
-		textfmt.Count(len(unchecked), "other table"), unchecked[0].name)
+		textfmt.Count(len(unchecked), "other table"), unchecked[0].Name)
 }
 
 // rejectDuplicateRegistration returns ErrSkipped if tbl is also registered as one of the others. The UUID alone
 // is not enough: a copy of a table in another location keeps it.
-func rejectDuplicateRegistration(tbl *table.Table, others []*catalogEntry) error {
+func rejectDuplicateRegistration(tbl *table.Table, others []*Neighbor) error {
 	own := newCatalogEntry(tbl)
-	ownDirs := slices.Concat(own.directories, own.metadataDirs)
+	ownDirs := slices.Concat(own.Directories, own.metadataDirs)
 	for _, other := range others {
 		if other.uuid != own.uuid {
 			continue
 		}
-		if slices.ContainsFunc(slices.Concat(other.directories, other.metadataDirs), func(dir string) bool { return isUnderAny(dir, ownDirs) }) {
+		if slices.ContainsFunc(slices.Concat(other.Directories, other.metadataDirs), func(dir string) bool { return tablepath.IsUnderAny(dir, ownDirs) }) {
 			return fmt.Errorf("%s is also registered as %s (uuid %s), and deleting files through one name would corrupt the other table; "+
-				"remove the stale name from the catalog without purging its files: %w", own.name, other.name, own.uuid, outcome.ErrSkipped)
-		}
-	}
-	return nil
-}
-
-// rejectSharedDirectory returns ErrSkipped if an orphan is in a listed directory that another table
-// writes to. The listing alone does not reveal a table that stores its metadata elsewhere.
-func rejectSharedDirectory(orphans *fileQueue, roots []string, others []*catalogEntry) error {
-	for _, other := range others {
-		for _, dir := range other.directories {
-			if !slices.ContainsFunc(roots, func(root string) bool { return store.IsInDirectory(dir, root) }) {
-				continue
-			}
-			for orphan := range orphans.all {
-				if store.IsInDirectory(orphan.Path, dir) {
-					return fmt.Errorf("shared location: table %s also stores files in %s, where they cannot be distinguished from orphans; "+
-						"give that table another directory, and then move its files with compact --rewrite-all and expire before you remove orphans: %w", other.name, dir, outcome.ErrSkipped)
-				}
-			}
+				"remove the stale name from the catalog without purging its files: %w", own.Name, other.Name, own.uuid, outcome.ErrSkipped)
 		}
 	}
 	return nil

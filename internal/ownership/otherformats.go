@@ -1,4 +1,4 @@
-package gc
+package ownership
 
 import (
 	"context"
@@ -31,9 +31,9 @@ var otherFormats = []otherFormat{
 	{"Paimon", "", []string{"schema/schema-0", "snapshot/LATEST"}},
 }
 
-// parseOtherFormatPath returns the location and format of the table whose metadata includes path. It
+// ParseOtherFormatPath returns the location and format of the table whose metadata includes path. It
 // returns empty strings for any other path.
-func parseOtherFormatPath(path string) (location, format string) {
+func ParseOtherFormatPath(path string) (location, format string) {
 	for _, f := range otherFormats {
 		if location, _, found := strings.Cut(path, "/"+f.logDir+"/"); found && f.logDir != "" {
 			return location, f.name

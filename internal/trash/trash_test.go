@@ -1,4 +1,4 @@
-package gc_test
+package trash_test
 
 import (
 	"context"
@@ -18,6 +18,7 @@ import (
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
+	"compactor/internal/trash"
 )
 
 // writeTrashed puts a file into the trash, as a run of the given age would have.
@@ -38,7 +39,7 @@ func TestTrash_PurgesOnlyAfterGracePeriod(t *testing.T) {
 	f.WriteOrphan(location, "_compactor/trash/notes.txt", steptest.TenDays)
 	before := f.AllFiles()
 
-	o := steptest.WithGracePeriod(gc.DefaultGracePeriod)
+	o := steptest.WithGracePeriod(trash.DefaultGracePeriod)
 	o.DryRun = true
 	rep, err := f.RemoveOrphans(o)
 	require.NoError(t, err)

@@ -1,4 +1,4 @@
-package gc_test
+package ownership_test
 
 import (
 	"bytes"
@@ -19,6 +19,7 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/catalog/registry"
 	"compactor/internal/gc"
+	"compactor/internal/ownership"
 	"compactor/internal/step/expire"
 	"compactor/internal/tablename"
 	"compactor/internal/testing/steptest"
@@ -55,11 +56,11 @@ func TestCatalogSearch_FailureIsNotEvidence(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f := steptest.New(t, steptest.Options{})
 			tbl := f.CreateExpirable(3)
-			registerMetadata(f, table.Identifier{"other", "alias"}, tbl.MetadataLocation())
+			f.RegisterMetadata(table.Identifier{"other", "alias"}, tbl.MetadataLocation())
 			f.WriteOrphan(tbl.Location(), "data/stray.parquet", steptest.TenDays)
 			before := f.AllFiles()
 			failing.Catalog, failing.own = f.Catalog, f.Ident
-			f.Steps.Catalog, f.Steps.Ownership.Index = &failing, &gc.CatalogIndex{}
+			f.Steps.Catalog, f.Steps.Ownership.Index = &failing, &ownership.Index{}
 
 			_, err := f.Expire(expire.Options{RetainLast: 1})
 			require.ErrorContains(t, err, "cannot rule out")

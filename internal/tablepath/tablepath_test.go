@@ -1,4 +1,4 @@
-package gc
+package tablepath
 
 import (
 	"path"
@@ -11,7 +11,7 @@ import (
 
 func TestParseLocalPath_MatchesClean(t *testing.T) {
 	for _, p := range []string{"", ".", "/", "a", "/a/b.avro", "/a/", "//a", "/a/./b", "/a/../b", "/a/.", "/a/..", "/../a", "/a./.b"} {
-		assert.Equal(t, strings.TrimPrefix(path.Clean(p), "/"), parsePath(p).key, p)
+		assert.Equal(t, strings.TrimPrefix(path.Clean(p), "/"), Parse(p).Key, p)
 	}
 }
 
@@ -26,7 +26,7 @@ func TestObjectKey_NormalizesLocations(t *testing.T) {
 		"gs://b/x":       {"gs://b/x"},
 	} {
 		for _, s := range spellings {
-			require.Equal(t, want, objectKey(s), s)
+			require.Equal(t, want, Canonical(s), s)
 		}
 	}
 }

@@ -1,4 +1,4 @@
-package gc
+package ownership
 
 import (
 	"cmp"
@@ -15,15 +15,13 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"compactor/internal/backoff"
-	"compactor/internal/catalog"
-	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/outcome"
 	"compactor/internal/parallel"
-	"compactor/internal/result"
 	"compactor/internal/store"
 	"compactor/internal/tableio"
 	"compactor/internal/tablename"
+	"compactor/internal/tablepath"
 )
 
 const (
@@ -41,7 +39,7 @@ const (
 	// them, so without a limit every run would be slower than the last.
 	lineageLimit = 1000
 
-	unresolvedReason = "this metadata file is either a failed commit or in use by another catalog; " +
+	UnresolvedReason = "this metadata file is either a failed commit or in use by another catalog; " +
 		"its files are kept until a writer commits to this table or the metadata file is removed"
 )
 
@@ -60,10 +58,10 @@ type Catalog interface {
 	IsMetastore() bool
 }
 
-// OwnershipOptions configures an Ownership.
-type OwnershipOptions struct {
+// Options configures an Checker.
+type Options struct {
 	Catalog Catalog
-	Index   *CatalogIndex // nil searches the catalog again for every check
+	Index   *Index // nil searches the catalog again for every check
 	Log     zerolog.Logger
 
 	// AllowExternallyManaged accepts a location that holds another table format or a version hint.
@@ -72,144 +70,109 @@ type OwnershipOptions struct {
 	CommitWait time.Duration
 }
 
-// Ownership checks who else uses the files of one table, for the duration of one step. It is not safe
+// Checker checks who else uses the files of one table, for the duration of one step. It is not safe
 // for concurrent use.
-type Ownership struct {
-	opts   OwnershipOptions
+type Checker struct {
+	opts   Options
 	reload func(context.Context) (*table.Table, error)
 
 	managerChecked bool // check has found no other system that manages the table
 	notes          []string
 }
 
-// NewOwnership returns an Ownership for the table that reload loads.
-func NewOwnership(o OwnershipOptions, reload func(context.Context) (*table.Table, error)) *Ownership {
+// NewChecker returns an Checker for the table that reload loads.
+func NewChecker(o Options, reload func(context.Context) (*table.Table, error)) *Checker {
 	o.CommitWait = cmp.Or(o.CommitWait, inFlightCommitWait)
-	return &Ownership{opts: o, reload: reload}
+	return &Checker{opts: o, reload: reload}
 }
 
 // Notes lists the tables that the checks so far could not examine.
-func (o *Ownership) Notes() []string { return o.notes }
+func (o *Checker) Notes() []string { return o.notes }
 
 // CheckCommit returns ErrSkipped if a commit could lose the work of another catalog entry or system.
 // It costs a few requests, regardless of the size of the table and the catalog.
-func (o *Ownership) CheckCommit(ctx context.Context, tbl *table.Table) error {
-	_, err := o.check(ctx, tbl, ownershipCheck{commits: true})
+func (o *Checker) CheckCommit(ctx context.Context, tbl *table.Table) error {
+	_, err := o.Check(ctx, tbl, Request{Commits: true})
 	return err
 }
 
-// ownershipCheck says what a step is about to do, and what it already knows about storage.
-type ownershipCheck struct {
-	commits, deletes bool
+// Request says what a step is about to do, and what it already knows about storage.
+type Request struct {
+	Commits, Deletes bool
 
-	listedRoots []string    // directories that the step has listed
-	versions    []candidate // the metadata files in them that the table does not reference
-	hintDirs    []string    // the directories in them that have a version hint
+	ListedRoots []string       // directories that the step has listed
+	Versions    []store.Object // the metadata files in them that the table does not reference
+	HintDirs    []string       // the directories in them that have a version hint
 }
 
-// owners is what Ownership.check has learned about other users of a table's files.
-type owners struct {
-	lineage *metadataLineage
-	others  []*catalogEntry // the other tables of the catalog; set only before deletes
+// Verdict is what Checker.Check has learned about other users of a table's files.
+type Verdict struct {
+	lineage    *metadataLineage
+	Unresolved []*metadatafile.Outline
+	Obsolete   []store.Object
+	Neighbors  []*Neighbor // the other tables of the catalog; set only before deletes
 }
 
-// check returns ErrSkipped unless this catalog entry alone controls the table's files. Every
+// Check returns ErrSkipped unless this catalog entry alone controls the table's files. Every
 // step calls it before it commits or deletes, but only once it has work. The rules are in
 // docs/adr/0013-shared-tables-are-detected-before-deleting.md.
-func (o *Ownership) check(ctx context.Context, tbl *table.Table, c ownershipCheck) (owners, error) {
+func (o *Checker) Check(ctx context.Context, tbl *table.Table, c Request) (Verdict, error) {
 	files, err := tableio.Open(ctx, tbl)
 	if err != nil {
-		return owners{}, err
+		return Verdict{}, err
 	}
 
 	// Who manages the table does not change between rounds, unlike the newest metadata file.
-	checkManager := !o.opts.AllowExternallyManaged && (!o.managerChecked || c.deletes)
+	checkManager := !o.opts.AllowExternallyManaged && (!o.managerChecked || c.Deletes)
 	if checkManager {
 		if err := rejectOtherFormats(ctx, tbl, files); err != nil {
-			return owners{}, err
+			return Verdict{}, err
 		}
 	}
-	if err := rejectCopy(tbl, files, c.deletes); err != nil {
-		return owners{}, err
+	if err := rejectCopy(tbl, files, c.Deletes); err != nil {
+		return Verdict{}, err
 	}
 
-	found := owners{}
+	found := Verdict{}
 	if found.lineage, err = o.traceLineage(ctx, tbl, files, c); err != nil {
-		return owners{}, err
+		return Verdict{}, err
 	}
-	if c.deletes {
-		if found.others, err = o.catalogEntries(ctx, tbl, true); err != nil {
-			return owners{}, err
+	if c.Deletes {
+		if found.Neighbors, err = o.catalogEntries(ctx, tbl, true); err != nil {
+			return Verdict{}, err
 		}
-		if note := uncheckedNote(found.others); note != "" && !slices.Contains(o.notes, note) {
+		if note := uncheckedNote(found.Neighbors); note != "" && !slices.Contains(o.notes, note) {
 			o.notes = append(o.notes, note)
 		}
-		if err := rejectDuplicateRegistration(tbl, found.others); err != nil {
-			return owners{}, err
+		if err := rejectDuplicateRegistration(tbl, found.Neighbors); err != nil {
+			return Verdict{}, err
 		}
 	}
-	if err := o.rejectStaleEntry(ctx, found.lineage, c.commits); err != nil {
-		return owners{}, err
+	if err := o.rejectStaleEntry(ctx, found.lineage, c.Commits); err != nil {
+		return Verdict{}, err
 	}
 
 	if checkManager {
-		err = found.lineage.rejectVersionHint(c.deletes)
+		err = found.lineage.rejectVersionHint(c.Deletes)
 		o.managerChecked = err == nil
 	}
+	found.Unresolved, found.Obsolete = found.lineage.unresolved, found.lineage.obsolete
 	return found, err
 }
 
-// rejectCopy returns ErrSkipped for what seems to be a copy of a table's directory. The paths in a
-// copy still name the original, so every step would write to and delete from the original.
-//
-// Another engine's first commit to the copy puts the next metadata file in the original's location.
-// Before deletes, the log is therefore examined too. Unlike the old versions of a table that has moved,
-// a copied version is outside the location that it specifies.
-func rejectCopy(tbl *table.Table, files *store.FS, deletes bool) error {
-	isOutside := func(file string) bool { return MetadataIsOutsideLocation(file, tbl.Location(), tbl.Properties()) }
-	copyError := func(file string) error {
-		return fmt.Errorf("the metadata file %s is outside the location of %s, %s, so the table seems to be a copy that still uses the files of the original; %s: %w",
-			file, tablename.Of(tbl), tbl.Location(), CopyFix, outcome.ErrSkipped)
-	}
-	if isOutside(tbl.MetadataLocation()) {
-		return copyError(tbl.MetadataLocation())
-	}
-	if !deletes {
-		return nil
-	}
-
-	examined := map[string]bool{}
-	for _, file := range slices.Backward(history.MetadataLog(tbl.Metadata())) {
-		if examined[parentDir(file)] || !isOutside(file) {
-			continue
-		}
-		examined[parentDir(file)] = true
-
-		// The log of a table that has moved may name a location that the job can no longer read.
-		v, err := readTableIdentity(files, file)
-		if err != nil && !catalog.IsLastingError(err) && !isOnOtherService(err, tbl) {
-			return err
-		}
-		if v != nil && v.belongsTo(tbl) && MetadataIsOutsideLocation(file, v.Location, v.Properties) {
-			return copyError(file)
-		}
-	}
-	return nil
-}
-
 // traceLineage classifies the metadata files that are in storage but not in the table's metadata log.
-func (o *Ownership) traceLineage(ctx context.Context, tbl *table.Table, files *store.FS, c ownershipCheck) (*metadataLineage, error) {
+func (o *Checker) traceLineage(ctx context.Context, tbl *table.Table, files *store.FS, c Request) (*metadataLineage, error) {
 	// Each Nessie branch has its own series of metadata files in the same directory.
 	if rejectNessie(tbl.Properties()) != nil {
 		return newMetadataLineage(tbl, files, nil, nil), nil
 	}
 
 	var hints versionHints
-	var listed []candidate
+	var listed []store.Object
 	requests, listCtx := errgroup.WithContext(ctx)
 	requests.Go(func() (err error) {
 		defer parallel.Recover(&err)
-		hints, err = readVersionHints(files, distinctDirs(slices.Concat(metadataDirectories(tbl), c.hintDirs)))
+		hints, err = readVersionHints(files, tablepath.DistinctDirs(slices.Concat(tablepath.MetadataDirs(tbl), c.HintDirs)))
 		return err
 	})
 	requests.Go(func() (err error) {
@@ -221,8 +184,8 @@ func (o *Ownership) traceLineage(ctx context.Context, tbl *table.Table, files *s
 		return nil, fmt.Errorf("look for commits to %s that bypassed the catalog: %w", tablename.Of(tbl), err)
 	}
 
-	lineage := newMetadataLineage(tbl, files, slices.Concat(c.versions, listed), hints)
-	if c.commits {
+	lineage := newMetadataLineage(tbl, files, slices.Concat(c.Versions, listed), hints)
+	if c.Commits {
 		lineage.unlogged = lineage.unlogged[:min(len(lineage.unlogged), lineageLimit)]
 	}
 	return lineage, lineage.resolve(ctx, o.reload)
@@ -232,21 +195,21 @@ func (o *Ownership) traceLineage(ctx context.Context, tbl *table.Table, files *s
 // evidence only, and are never marked as old. Unless the step deletes, only the next versions matter.
 //
 // A denied listing is not an error, because some catalogs sign requests for objects only.
-func (o *Ownership) listMetadata(ctx context.Context, tbl *table.Table, files *store.FS, c ownershipCheck) ([]candidate, error) {
+func (o *Checker) listMetadata(ctx context.Context, tbl *table.Table, files *store.FS, c Request) ([]store.Object, error) {
 	namePrefixes, minVersion, deniedLevel := []string{""}, 0, zerolog.WarnLevel
-	if !c.deletes {
+	if !c.Deletes {
 		// Names are 00012-UUID.metadata.json or v12.metadata.json. The first prefix covers 100 versions.
 		minVersion = metadatafile.Version(tbl.MetadataLocation()) + 1
 		namePrefixes, deniedLevel = []string{fmt.Sprintf("%03d", minVersion/100), "v"}, zerolog.DebugLevel
 	}
 
-	var found []candidate
-	covered := slices.Clone(c.listedRoots)
-	for _, dir := range metadataDirectories(tbl) {
-		if isUnderAny(dir, covered) {
+	var found []store.Object
+	covered := slices.Clone(c.ListedRoots)
+	for _, dir := range tablepath.MetadataDirs(tbl) {
+		if tablepath.IsUnderAny(dir, covered) {
 			continue
 		}
-		if c.deletes {
+		if c.Deletes {
 			covered = append(covered, dir)
 		}
 
@@ -259,7 +222,7 @@ func (o *Ownership) listMetadata(ctx context.Context, tbl *table.Table, files *s
 				case err != nil:
 					return nil, err
 				case metadatafile.IsName(object.Path) && metadatafile.Version(object.Path) >= minVersion:
-					found = append(found, candidate{OrphanFile: result.OrphanFile{Path: object.Path, Modified: object.ModTime}})
+					found = append(found, object)
 				}
 			}
 		}
@@ -270,7 +233,7 @@ func (o *Ownership) listMetadata(ctx context.Context, tbl *table.Table, files *s
 // rejectStaleEntry returns ErrSkipped if storage has a commit on top of the table's current version
 // that the catalog does not know about. If the step commits, the age of that commit is irrelevant:
 // a writer that opens the highest-numbered metadata file would lose it.
-func (o *Ownership) rejectStaleEntry(ctx context.Context, l *metadataLineage, commits bool) error {
+func (o *Checker) rejectStaleEntry(ctx context.Context, l *metadataLineage, commits bool) error {
 	newer, err := l.findMissedCommit()
 	if err != nil || newer == nil {
 		return err
@@ -295,7 +258,7 @@ func (o *Ownership) rejectStaleEntry(ctx context.Context, l *metadataLineage, co
 			break
 		}
 	}
-	stillStored, err := exists(l.files, newer.path)
+	stillStored, err := l.files.Exists(newer.Path)
 	if err != nil || !stillStored {
 		return err
 	}
@@ -303,5 +266,20 @@ func (o *Ownership) rejectStaleEntry(ctx context.Context, l *metadataLineage, co
 	return fmt.Errorf("the catalog entry of %s may be stale: it points to %s, but storage has the newer metadata file %s; "+
 		"if writers use another name, another catalog or no catalog, maintain the table there or register the newer file; "+
 		"if the file is from a failed commit, delete it or wait for the table's next commit: %w",
-		tablename.Of(l.tbl), l.tbl.MetadataLocation(), newer.path, outcome.ErrSkipped)
+		tablename.Of(l.tbl), l.tbl.MetadataLocation(), newer.Path, outcome.ErrSkipped)
+}
+
+// Log returns the logger of the step.
+func (o *Checker) Log() zerolog.Logger { return o.opts.Log }
+
+// Reload loads the table's current version.
+func (o *Checker) Reload(ctx context.Context) (*table.Table, error) { return o.reload(ctx) }
+
+// CheckRegistration returns ErrSkipped if the table has a second name in its namespace.
+func (o *Checker) CheckRegistration(ctx context.Context, tbl *table.Table) error {
+	others, err := o.catalogEntries(ctx, tbl, false)
+	if err != nil {
+		return err
+	}
+	return rejectDuplicateRegistration(tbl, others)
 }

@@ -1,14 +1,11 @@
-package gc_test
+package ownership_test
 
 import (
 	"context"
-	"database/sql"
-	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -17,12 +14,10 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
-	"github.com/uptrace/bun/driver/sqliteshim"
 
 	"compactor/internal/catalog"
 	"compactor/internal/check"
 	"compactor/internal/gc"
-	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
@@ -37,46 +32,6 @@ import (
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 )
-
-// registerMetadata adds a catalog entry for an existing metadata file. iceberg-go's SQL catalog has
-// no RegisterTable.
-func registerMetadata(f *steptest.Fixture, ident table.Identifier, location string) {
-	f.T.Helper()
-	f.CreateTable(ident)
-	pointEntry(f, ident, location)
-}
-
-// pointEntry points an existing catalog entry at a metadata file.
-func pointEntry(f *steptest.Fixture, ident table.Identifier, location string) {
-	f.T.Helper()
-	db, err := sql.Open(sqliteshim.ShimName, "file:"+filepath.Join(f.Dir, "catalog.db"))
-	require.NoError(f.T, err)
-	defer func() { require.NoError(f.T, db.Close()) }()
-	_, err = db.ExecContext(f.T.Context(),
-		"UPDATE iceberg_tables SET metadata_location = ? WHERE table_namespace = ? AND table_name = ?", location, ident[0], ident[1])
-	require.NoError(f.T, err)
-}
-
-// inSecondCatalog registers the table's current version in a catalog that f cannot see.
-func inSecondCatalog(f *steptest.Fixture) *steptest.Fixture {
-	f.T.Helper()
-	second := steptest.New(f.T, steptest.Options{})
-	registerMetadata(second, second.Ident, f.Load().MetadataLocation())
-	return second
-}
-
-func storedVersions(f *steptest.Fixture) []string {
-	return slices.DeleteFunc(f.AllFiles(), func(p string) bool { return !metadatafile.IsName(p) })
-}
-
-func loggedVersions(f *steptest.Fixture) []string {
-	tbl := f.Load()
-	logged := append(history.MetadataLog(tbl.Metadata()), tbl.MetadataLocation())
-	for i := range logged {
-		logged[i] = strings.TrimPrefix(logged[i], "file://")
-	}
-	return logged
-}
 
 // requireDeletesRejected checks that orphans and expire stop, and that no file of owner changes.
 func requireDeletesRejected(f *steptest.Fixture, owner *steptest.Fixture, reason string) {
@@ -151,7 +106,7 @@ func TestOwnership_MissedCommitStopsEveryStep(t *testing.T) {
 			t.Parallel()
 			f := steptest.New(t, steptest.Options{})
 			tabletest.AppendFiles(t, f.CreateTable(f.Ident), 3, 2)
-			commit(inSecondCatalog(f))
+			commit(f.InSecondCatalog())
 			requireCommitsRejected(f, f, "may be stale")
 		})
 	}
@@ -160,7 +115,7 @@ func TestOwnership_MissedCommitStopsEveryStep(t *testing.T) {
 func TestOwnership_MissedCommitDuringRewrite(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
 	f.CreateWithFiles(3)
-	writer := inSecondCatalog(f)
+	writer := f.InSecondCatalog()
 	f.Steps.BeforeRound = func() error {
 		tabletest.AppendFiles(t, writer.Load(), 1, 2)
 		return nil
@@ -176,13 +131,13 @@ func TestOwnership_WaitsForCommitInFlight(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
 	f.Steps.Ownership.CommitWait = time.Minute
 	f.CreateWithFiles(3)
-	written := tabletest.AppendFiles(t, inSecondCatalog(f).Load(), 1, 2)
+	written := tabletest.AppendFiles(t, f.InSecondCatalog().Load(), 1, 2)
 
 	// The writer has stored its metadata file, and updates the catalog after several reloads.
 	loads := 0
 	f.Catalog.BeforeLoad = func() {
 		if loads++; loads == 5 {
-			pointEntry(f, f.Ident, written.MetadataLocation())
+			f.PointEntry(f.Ident, written.MetadataLocation())
 		}
 	}
 
@@ -201,7 +156,7 @@ func TestOwnership_OwnFailedCommitsDoNotBlock(t *testing.T) {
 	require.NoError(t, err)
 
 	for range 2 {
-		pointEntry(f, f.Ident, base)
+		f.PointEntry(f.Ident, base)
 		rep, err := f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
 		require.NoError(t, err)
 		require.Equal(t, outcome.Done, rep.Status)
@@ -238,7 +193,7 @@ func TestOwnership_CopiedDirectory(t *testing.T) {
 	tbl := tabletest.AppendFiles(t, original.CreateTable(original.Ident), 3, 2)
 	f := steptest.New(t, steptest.Options{})
 	require.NoError(t, os.CopyFS(f.Dir+"/copy", os.DirFS(strings.TrimPrefix(tbl.Location(), "file://"))))
-	registerMetadata(f, f.Ident, "file://"+f.Dir+"/copy/metadata/"+filepath.Base(tbl.MetadataLocation()))
+	f.RegisterMetadata(f.Ident, "file://"+f.Dir+"/copy/metadata/"+filepath.Base(tbl.MetadataLocation()))
 
 	requireDeletesRejected(f, original, "seems to be a copy")
 	requireCommitsRejected(f, original, "seems to be a copy")
@@ -298,7 +253,7 @@ func TestOwnership_VersionHint(t *testing.T) {
 		if hadoopNames {
 			hint = "4\n"
 			require.NoError(t, os.Rename(file, filepath.Dir(file)+"/v4.metadata.json"))
-			pointEntry(f, f.Ident, "file://"+filepath.Dir(file)+"/v4.metadata.json")
+			f.PointEntry(f.Ident, "file://"+filepath.Dir(file)+"/v4.metadata.json")
 		}
 		require.NoError(t, os.WriteFile(hintFile, []byte(hint), 0o600))
 		return f, hintFile
@@ -362,7 +317,7 @@ func TestOwnership_StaleEntryInAnotherCatalog(t *testing.T) {
 				props = append(props, table.WriteMetadataPathKey, "file://"+first.Dir+"/elsewhere")
 			}
 			tbl := tabletest.AppendFiles(t, first.CreateTable(first.Ident, steptest.WithProps(props...)), 3, 2)
-			second := inSecondCatalog(first)
+			second := first.InSecondCatalog()
 			if c.compact {
 				_, err := second.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
 				require.NoError(t, err)
@@ -370,8 +325,8 @@ func TestOwnership_StaleEntryInAnotherCatalog(t *testing.T) {
 			tabletest.AppendFiles(t, tbl, c.commits, 2)
 
 			if c.unlink {
-				logged := slices.Concat(loggedVersions(first), loggedVersions(second))
-				for _, p := range storedVersions(first) {
+				logged := slices.Concat(first.LoggedVersions(), second.LoggedVersions())
+				for _, p := range first.StoredVersions() {
 					if !slices.Contains(logged, p) {
 						require.NoError(t, os.Remove(p))
 					}
@@ -389,7 +344,7 @@ func TestOwnership_StaleEntryInAnotherCatalog(t *testing.T) {
 func TestOwnership_HadoopWriterIsAhead(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
 	f.CreateExpirable(3)
-	ahead := tabletest.AppendFiles(t, inSecondCatalog(f).Load(), 1, 2)
+	ahead := tabletest.AppendFiles(t, f.InSecondCatalog().Load(), 1, 2)
 	file := strings.TrimPrefix(ahead.MetadataLocation(), "file://")
 	require.NoError(t, os.Rename(file, filepath.Dir(file)+"/v5.metadata.json"))
 	require.NoError(t, os.WriteFile(filepath.Dir(file)+"/version-hint.text", []byte("5\n"), 0o600))
@@ -402,7 +357,7 @@ func TestOwnership_HadoopWriterIsAhead(t *testing.T) {
 func TestOwnership_DivergedByOneCommit(t *testing.T) {
 	first := steptest.New(t, steptest.Options{})
 	tbl := first.CreateWithFiles(3)
-	second := inSecondCatalog(first)
+	second := first.InSecondCatalog()
 	_, err := second.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
 	require.NoError(t, err)
 	tbl = tabletest.AppendFiles(t, tbl, 1, 2)
@@ -427,7 +382,7 @@ func TestOwnership_DuplicateRegistration(t *testing.T) {
 	for _, alias := range []table.Identifier{{"ns", "alias"}, {"ns", "EVENTS"}, {"NS", "events"}, {"other", "alias"}} {
 		t.Run("same version as "+tablename.String(alias), func(t *testing.T) {
 			f := steptest.New(t, steptest.Options{})
-			registerMetadata(f, alias, f.CreateExpirable(3).MetadataLocation())
+			f.RegisterMetadata(alias, f.CreateExpirable(3).MetadataLocation())
 			requireDeletesRejected(f, f, tablename.String(alias))
 		})
 	}
@@ -435,8 +390,8 @@ func TestOwnership_DuplicateRegistration(t *testing.T) {
 	t.Run("another namespace, both written once", func(t *testing.T) {
 		f := steptest.New(t, steptest.Options{})
 		tbl := f.CreateExpirable(3)
-		ahead := tabletest.AppendFiles(t, inSecondCatalog(f).Load(), 1, 2)
-		registerMetadata(f, table.Identifier{"other", "alias"}, ahead.MetadataLocation())
+		ahead := tabletest.AppendFiles(t, f.InSecondCatalog().Load(), 1, 2)
+		f.RegisterMetadata(table.Identifier{"other", "alias"}, ahead.MetadataLocation())
 		tabletest.AppendFiles(t, tbl, 1, 2)
 		requireDeletesRejected(f, f, "other.alias")
 	})
@@ -481,7 +436,7 @@ func TestOwnership_FailedCommitDoesNotBlockCleanup(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f := steptest.New(t, steptest.Options{})
 			f.CreateWithFiles(3)
-			after(f, tabletest.AppendFiles(t, inSecondCatalog(f).Load(), 1, 2))
+			after(f, tabletest.AppendFiles(t, f.InSecondCatalog().Load(), 1, 2))
 
 			_, err := f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
 			require.NoError(t, err)
@@ -492,14 +447,14 @@ func TestOwnership_FailedCommitDoesNotBlockCleanup(t *testing.T) {
 			require.NoError(t, err)
 
 			require.Equal(t, f.ReachableFiles(), f.Files())
-			require.ElementsMatch(t, loggedVersions(f), storedVersions(f))
+			require.ElementsMatch(t, f.LoggedVersions(), f.StoredVersions())
 		})
 	}
 
 	t.Run("the table stayed idle", func(t *testing.T) {
 		f := steptest.New(t, steptest.Options{})
 		tbl := f.CreateWithFiles(3)
-		second := inSecondCatalog(f)
+		second := f.InSecondCatalog()
 		tabletest.AppendFiles(t, second.Load(), 1, 2)
 		second.EditMetadata(func(meta map[string]any) { meta["last-updated-ms"] = time.Now().Add(-steptest.TenDays).UnixMilli() })
 		f.AgeAllFiles()
@@ -528,15 +483,15 @@ func TestOwnership_ConcurrentCommitsAreNotDivergence(t *testing.T) {
 func TestOwnership_FailedCommitWhileWriterDeletesOldVersions(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
 	loaded := tabletest.AppendFiles(t, f.CreateTable(f.Ident, steptest.WithProps("write.metadata.previous-versions-max", "1")), 1, 2)
-	kept := loggedVersions(f)
+	kept := f.LoggedVersions()
 
 	tabletest.AppendFiles(t, f.Load(), 2, 2)
-	failed := tabletest.AppendFiles(t, inSecondCatalog(f).Load(), 1, 2)
+	failed := tabletest.AppendFiles(t, f.InSecondCatalog().Load(), 1, 2)
 	tabletest.AppendFiles(t, f.Load(), 5, 2)
 
 	// As with delete-after-commit, nothing links the current version to the failed commit's base.
-	kept = slices.Concat(kept, loggedVersions(f), []string{strings.TrimPrefix(failed.MetadataLocation(), "file://")})
-	for _, p := range storedVersions(f) {
+	kept = slices.Concat(kept, f.LoggedVersions(), []string{strings.TrimPrefix(failed.MetadataLocation(), "file://")})
+	for _, p := range f.StoredVersions() {
 		if !slices.Contains(kept, p) {
 			require.NoError(t, os.Remove(p))
 		}
@@ -569,52 +524,4 @@ func TestOwnership_NessieTable(t *testing.T) {
 	f.CreateExpirable(3)
 	f.CommitUpdates(table.NewSetPropertiesUpdate(iceberg.Properties{"nessie.commit.id": "2e1cfa82", table.GCEnabledKey: "true"}))
 	requireDeletesRejected(f, f, "Nessie GC")
-}
-
-func TestOrphans_DeletesOldMetadata(t *testing.T) {
-	for name, c := range map[string]struct {
-		codec        string
-		commits, gap int
-	}{
-		"above the ratio limit": {codec: "none", commits: 110},
-		"gzip":                  {codec: "gzip", commits: 10},
-		"gap in the history":    {codec: "none", commits: 20, gap: 8},
-	} {
-		t.Run(name, func(t *testing.T) {
-			f := steptest.New(t, steptest.Options{})
-			tbl := f.CreateTable(f.Ident, steptest.WithProps("write.metadata.previous-versions-max", "3", table.MetadataCompressionKey, c.codec))
-			rows := tabletest.Rows(t, tabletest.AppendFiles(t, tbl, 2, 2))
-			for i := range c.commits {
-				f.CommitUpdates(table.NewSetPropertiesUpdate(iceberg.Properties{"n": strconv.Itoa(i)}))
-			}
-			for _, p := range storedVersions(f)[5 : 5+c.gap] {
-				require.NoError(t, os.Remove(p))
-			}
-			f.AgeAllFiles()
-			recent := storedVersions(f)[1]
-			f.SetAge(recent, time.Hour)
-
-			_, err := f.RemoveOrphans(gc.OrphanOptions{})
-			require.NoError(t, err)
-			require.Len(t, loggedVersions(f), 4)
-			require.ElementsMatch(t, append(loggedVersions(f), recent), storedVersions(f))
-			require.Equal(t, rows, tabletest.Rows(t, f.Load()))
-		})
-	}
-}
-
-func TestOrphans_DryRunAboveRatioLimitListsFiles(t *testing.T) {
-	f := steptest.New(t, steptest.Options{})
-	tbl := f.CreateWithFiles(2)
-	for i := range 100 {
-		f.WriteOrphan(tbl.Location(), fmt.Sprintf("data/stray-%d.parquet", i), steptest.TenDays)
-	}
-	before := f.AllFiles()
-
-	rep, err := f.RemoveOrphans(gc.OrphanOptions{DryRun: true})
-	require.ErrorIs(t, err, outcome.ErrSkipped)
-	require.Len(t, rep.Orphans.Files, 100)
-	require.Contains(t, rep.Reason, "--max-orphan-ratio")
-	require.NotRegexp(t, "dry.run", rep.Reason)
-	f.RequireDeleted(before)
 }

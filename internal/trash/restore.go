@@ -1,4 +1,4 @@
-package gc
+package trash
 
 import (
 	"context"
@@ -13,13 +13,14 @@ import (
 	"time"
 
 	"compactor/internal/store"
+	"compactor/internal/tablepath"
 )
 
 // maxRecordBytes limits the size of a list of object versions, which has a few thousand paths.
 const maxRecordBytes = 32 << 20
 
-// TrashedFile is a file that the trash has kept.
-type TrashedFile struct {
+// File is a file that the trash has kept.
+type File struct {
 	Path      string // where the file was
 	Bytes     int64
 	Run       string
@@ -29,9 +30,9 @@ type TrashedFile struct {
 	versionID string
 }
 
-// PreviousVersion returns a TrashedFile for a noncurrent version of the object at path.
-func PreviousVersion(path string, v *store.Version) TrashedFile {
-	return TrashedFile{Path: path, Bytes: v.Size, versionID: v.ID}
+// PreviousVersion returns a File for a noncurrent version of the object at path.
+func PreviousVersion(path string, v *store.Version) File {
+	return File{Path: path, Bytes: v.Size, versionID: v.ID}
 }
 
 // trashObject is a copy or a list of object versions.
@@ -46,11 +47,11 @@ type trashObject struct {
 // objects lists the trash. It omits the objects that compactor would not have written.
 func (t *Trash) objects(ctx context.Context) iter.Seq2[trashObject, error] {
 	return func(yield func(trashObject, error) bool) {
-		if err := store.CheckNoSymlinks(t.location, t.dir()); err != nil {
+		if err := store.CheckNoSymlinks(t.location, t.Dir()); err != nil {
 			yield(trashObject{}, fmt.Errorf("list the trash: %w", err))
 			return
 		}
-		for o, err := range t.storage.List(ctx, t.dir()) {
+		for o, err := range t.storage.List(ctx, t.Dir()) {
 			if err != nil {
 				yield(trashObject{}, fmt.Errorf("list the trash: %w", err))
 				return
@@ -63,8 +64,8 @@ func (t *Trash) objects(ctx context.Context) iter.Seq2[trashObject, error] {
 }
 
 func (t *Trash) parseObject(o store.Object) (_ trashObject, ok bool) {
-	parts := strings.SplitN(strings.TrimPrefix(o.Path, t.dir()+"/"), "/", 3)
-	if len(parts) < 3 || !parsePath(o.Path).isConfinedTo([]objectPath{parseDir(t.dir())}) {
+	parts := strings.SplitN(strings.TrimPrefix(o.Path, t.Dir()+"/"), "/", 3)
+	if len(parts) < 3 || !tablepath.Parse(o.Path).IsConfinedTo([]tablepath.Path{tablepath.ParseDir(t.Dir())}) {
 		return trashObject{}, false
 	}
 
@@ -79,17 +80,17 @@ func (t *Trash) parseObject(o store.Object) (_ trashObject, ok bool) {
 var errCorruptRecord = errors.New("corrupt list of object versions")
 
 // filesOf returns the files that an object of the trash stands for.
-func (t *Trash) filesOf(ctx context.Context, o trashObject) ([]TrashedFile, error) {
-	file := TrashedFile{Bytes: o.Size, Run: o.run, TrashedAt: o.trashedAt, copyPath: o.Path}
+func (t *Trash) filesOf(ctx context.Context, o trashObject) ([]File, error) {
+	file := File{Bytes: o.Size, Run: o.run, TrashedAt: o.trashedAt, copyPath: o.Path}
 	switch name := strings.TrimSuffix(o.name, copySuffix); o.section {
 	case tableSection:
 		file.Path = t.location + "/" + name
-		return []TrashedFile{file}, nil
+		return []File{file}, nil
 	case otherSection:
 		escaped, key, _ := strings.Cut(name, "/")
 		root, _ := url.QueryUnescape(escaped) // Restore rejects the path if this fails.
-		file.Path = objectPath{root, key}.String()
-		return []TrashedFile{file}, nil
+		file.Path = tablepath.Path{Store: root, Key: key}.String()
+		return []File{file}, nil
 	}
 
 	if o.Size > maxRecordBytes {
@@ -107,23 +108,23 @@ func (t *Trash) filesOf(ctx context.Context, o trashObject) ([]TrashedFile, erro
 		return nil, fmt.Errorf("%w: %s: %w", errCorruptRecord, o.Path, err)
 	}
 
-	files := make([]TrashedFile, len(records))
+	files := make([]File, len(records))
 	for i, r := range records {
-		files[i] = TrashedFile{Path: r.Path, Bytes: r.Bytes, Run: o.run, TrashedAt: o.trashedAt, versionID: r.VersionID}
+		files[i] = File{Path: r.Path, Bytes: r.Bytes, Run: o.run, TrashedAt: o.trashedAt, versionID: r.VersionID}
 	}
 	return files, nil
 }
 
 // Files yields the files of all runs, in no particular order. Several runs can have the same path. Iteration
 // continues after an object that cannot be read, and ends if the listing fails.
-func (t *Trash) Files(ctx context.Context) iter.Seq2[TrashedFile, error] {
-	return func(yield func(TrashedFile, error) bool) {
+func (t *Trash) Files(ctx context.Context) iter.Seq2[File, error] {
+	return func(yield func(File, error) bool) {
 		for o, err := range t.objects(ctx) {
-			var files []TrashedFile
+			var files []File
 			if err == nil {
 				files, err = t.filesOf(ctx, o)
 			}
-			if err != nil && !yield(TrashedFile{}, err) {
+			if err != nil && !yield(File{}, err) {
 				return
 			}
 			for _, f := range files {
@@ -135,26 +136,26 @@ func (t *Trash) Files(ctx context.Context) iter.Seq2[TrashedFile, error] {
 	}
 }
 
-// IsTrashUnused reports whether an error of Files or Find shows that the credentials cannot list. Orphan
+// IsUnused reports whether an error of Files or Find shows that the credentials cannot list. Orphan
 // removal has then never filled the trash with them.
-func IsTrashUnused(err error) bool {
+func IsUnused(err error) bool {
 	return errors.Is(err, fs.ErrPermission) || errors.Is(err, store.ErrListNotSigned)
 }
 
 // Find returns the most recently trashed file for each of the paths that the trash has, under any
 // equivalent spelling. The result is valid but may be incomplete after an error.
-func (t *Trash) Find(ctx context.Context, paths []string) (found map[string]TrashedFile, firstErr error) {
+func (t *Trash) Find(ctx context.Context, paths []string) (found map[string]File, firstErr error) {
 	wanted := map[string]string{}
 	for _, p := range paths {
-		wanted[objectKey(p)] = p
+		wanted[tablepath.Canonical(p)] = p
 	}
 
-	found = map[string]TrashedFile{}
+	found = map[string]File{}
 	for f, err := range t.Files(ctx) {
 		if err != nil && firstErr == nil {
 			firstErr = err
 		}
-		if p, ok := wanted[objectKey(f.Path)]; ok && f.Run > found[p].Run {
+		if p, ok := wanted[tablepath.Canonical(f.Path)]; ok && f.Run > found[p].Run {
 			found[p] = f
 		}
 	}
@@ -163,13 +164,13 @@ func (t *Trash) Find(ctx context.Context, paths []string) (found map[string]Tras
 
 // CheckRestorable returns fs.ErrExist if a file of the same size exists at f's path. It returns another
 // error for a file of another size, and for a path that is not in a directory of the table.
-func (t *Trash) CheckRestorable(ctx context.Context, f TrashedFile) error {
-	p := parsePath(f.Path)
-	if !p.isConfinedTo(t.ownDirs) || p.isUnder(parseDir(t.location+ownDirectory)) {
+func (t *Trash) CheckRestorable(ctx context.Context, f File) error {
+	p := tablepath.Parse(f.Path)
+	if !p.IsConfinedTo(t.ownDirs) || p.IsUnder(tablepath.ParseDir(t.location+ownDirectory)) {
 		return fmt.Errorf("%s is outside the table's directories; if it belongs to the table, add its directory with --location", f.Path)
 	}
 	for _, dir := range slices.Backward(t.ownDirs) { // The operator's directories come last, and may be links themselves.
-		if p.isUnder(dir) {
+		if p.IsUnder(dir) {
 			if err := store.CheckNoSymlinks(dir.String(), p.String()); err != nil {
 				return fmt.Errorf("%w; if it belongs to the table, add it with --location", err)
 			}
@@ -178,7 +179,7 @@ func (t *Trash) CheckRestorable(ctx context.Context, f TrashedFile) error {
 	}
 
 	if f.copyPath != "" {
-		if err := store.CheckNoSymlinks(t.dir(), f.copyPath); err != nil {
+		if err := store.CheckNoSymlinks(t.Dir(), f.copyPath); err != nil {
 			return err
 		}
 	}
@@ -197,7 +198,7 @@ func (t *Trash) CheckRestorable(ctx context.Context, f TrashedFile) error {
 
 // Restore copies a file back to its path, unless CheckRestorable returns an error. The file gets a new
 // modification time, so orphan removal keeps it for the minimum age. The trash keeps its own copy.
-func (t *Trash) Restore(ctx context.Context, f TrashedFile) error {
+func (t *Trash) Restore(ctx context.Context, f File) error {
 	if err := t.CheckRestorable(ctx, f); err != nil {
 		return err
 	}

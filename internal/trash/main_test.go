@@ -1,0 +1,9 @@
+package trash_test
+
+import (
+	"testing"
+
+	"compactor/internal/testing/steptest"
+)
+
+func TestMain(m *testing.M) { steptest.Main(m) }
