@@ -53,7 +53,7 @@ func (c *checker) listMetadata(ctx context.Context) (out metadataListing) {
 	for _, root := range outermost(dir, c.tbl.Properties()[table.WriteMetadataPathKey]) {
 		for o, err := range c.files.List(ctx, root) {
 			switch {
-			case errors.Is(err, fs.ErrPermission) || errors.Is(err, store.ErrListNotSigned):
+			case store.CannotList(err):
 				c.skip("the catalog pointer, because listing is not permitted")
 			case err != nil:
 				out.err = err

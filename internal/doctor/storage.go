@@ -104,6 +104,10 @@ func (d *doctor) checkListing(ctx context.Context, files *store.FS, prefix, obje
 
 	found := object == ""
 	for o, err := range files.List(ctx, prefix) {
+		if errors.Is(err, store.ErrListUnsupported) {
+			d.add(componentStore, name, Warning, "the object store does not list "+prefix+": every step works except orphans", "leave unreferenced files to the store's own maintenance")
+			return
+		}
 		if errors.Is(err, store.ErrListNotSigned) {
 			d.add(componentStore, name, Warning, "the catalog does not sign list requests for "+prefix+": every step works except orphans", store.HintListNotSigned)
 			return

@@ -198,7 +198,7 @@ func measureTrash(ctx context.Context, tbl *table.Table) (bytes int64, _ error) 
 		return 0, err
 	}
 	for f, err := range trash.New(files, tbl, nil).Files(ctx) {
-		if trash.IsUnused(err) {
+		if store.CannotList(err) {
 			break
 		}
 		if err != nil {

@@ -14,7 +14,7 @@ const (
 	LimitationGCDisabled      Limitation = "gc-disabled"        // gc.enabled=false
 	LimitationNessie          Limitation = "nessie"             // only Nessie GC may delete files
 	LimitationDeletesDisabled Limitation = "deletes-disabled"   // s3.delete-enabled=false
-	LimitationListing         Limitation = "listing"            // the catalog signs no list requests
+	LimitationListing         Limitation = "listing"            // the catalog or the store does not support listing
 	LimitationFileSystem      Limitation = "file-system"        // the table is on HDFS, for example
 	LimitationFormatVersion   Limitation = "format-version"     // the table format is too new
 	LimitationNoBranch        Limitation = "no-branch"          // the table lacks the selected branch

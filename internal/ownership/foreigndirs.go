@@ -68,7 +68,7 @@ func (f *ForeignDirs) isOtherTableMetadataDir(dir string) bool {
 
 	// Credentials that are scoped to this table cannot list dir. That is no evidence of another table.
 	err := f.checkMetadataDir(dir)
-	isOtherTable := err != nil && !isAccessDenied(err)
+	isOtherTable := err != nil && !store.CannotList(err)
 	if isOtherTable {
 		f.log.Warn().Err(err).Str("table", tablename.Of(f.current)).Msg("keeping expired files that may belong to another table")
 	}

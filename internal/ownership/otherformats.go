@@ -58,7 +58,7 @@ func (f otherFormat) isIn(ctx context.Context, files *store.FS, location string)
 			}
 			listErr = err
 		}
-		if !isAccessDenied(listErr) {
+		if !store.CannotList(listErr) {
 			return false, listErr
 		}
 	}

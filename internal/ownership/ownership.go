@@ -3,9 +3,7 @@ package ownership
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
 	"iter"
 	"slices"
 	"time"
@@ -42,9 +40,6 @@ const (
 	UnresolvedReason = "this metadata file is either a failed commit or in use by another catalog; " +
 		"its files are kept until a writer commits to this table or the metadata file is removed"
 )
-
-// isAccessDenied reports whether the store denied a request or the catalog declined to sign it.
-func isAccessDenied(err error) bool { return errors.Is(err, fs.ErrPermission) || store.IsUnsigned(err) }
 
 // isAbsentOrDenied reports whether a probe for another system's file found nothing.
 func isAbsentOrDenied(err error) bool { return store.MayBeAbsent(err) || store.IsUnsigned(err) }
@@ -216,7 +211,7 @@ func (o *Checker) listMetadata(ctx context.Context, tbl *table.Table, files *sto
 		for _, namePrefix := range namePrefixes {
 			for object, err := range files.ListNamed(ctx, dir, namePrefix) {
 				switch {
-				case isAccessDenied(err):
+				case store.CannotList(err):
 					o.opts.Log.WithLevel(deniedLevel).Err(err).Str("table", tablename.Of(tbl)).
 						Msg("cannot list metadata files; commits through another catalog will not be detected")
 				case err != nil:

@@ -134,11 +134,23 @@ var ErrListNotSigned = errors.New("the catalog does not sign list requests")
 const HintListNotSigned = "remote signing does not cover listing in some catalogs, such as Lakekeeper 0.13.3: " +
 	"set credentials in storage.s3, or have the catalog vend credentials"
 
+// ErrListUnsupported means that the object store implements no list requests, like Amazon S3 Tables.
+var ErrListUnsupported = errors.New("the object store does not support listing")
+
+// CannotList reports whether the error of a listing shows that this job can never list the location.
+// Requests for individual objects may still work.
+func CannotList(err error) bool {
+	return errors.Is(err, fs.ErrPermission) || errors.Is(err, ErrListNotSigned) || IsUnsigned(err) || errors.Is(err, ErrListUnsupported)
+}
+
 // translateListError is like translateError, for the error of a list request.
 func translateListError(err error) error {
 	rejected, ok := errors.AsType[*SignError](err)
 	if ok && (rejected.Status == http.StatusBadRequest || rejected.Status == http.StatusForbidden) {
 		return &storageError{kind: ErrListNotSigned, err: rejected, hint: HintListNotSigned}
+	}
+	if status := httpStatus(err); status == http.StatusMethodNotAllowed || status == http.StatusNotImplemented {
+		return fmt.Errorf("%w (HTTP status %d)", ErrListUnsupported, status)
 	}
 	return translateError(err)
 }

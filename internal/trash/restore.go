@@ -136,12 +136,6 @@ func (t *Trash) Files(ctx context.Context) iter.Seq2[File, error] {
 	}
 }
 
-// IsUnused reports whether an error of Files or Find shows that the credentials cannot list. Orphan
-// removal has then never filled the trash with them.
-func IsUnused(err error) bool {
-	return errors.Is(err, fs.ErrPermission) || errors.Is(err, store.ErrListNotSigned)
-}
-
 // Find returns the most recently trashed file for each of the paths that the trash has, under any
 // equivalent spelling. The result is valid but may be incomplete after an error.
 func (t *Trash) Find(ctx context.Context, paths []string) (found map[string]File, firstErr error) {

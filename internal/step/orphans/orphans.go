@@ -159,10 +159,10 @@ func (w *rounds) report(failures []store.DeleteFailure) {
 	}
 }
 
-// explainUnlistable reports a catalog that signs no list requests as a limitation of the setup
+// explainUnlistable reports a catalog or store without list requests as a limitation of the setup
 // rather than a failure, because a retry cannot help. Other errors are returned unchanged.
 func explainUnlistable(err error) error {
-	if !errors.Is(err, store.ErrListNotSigned) {
+	if !errors.Is(err, store.ErrListNotSigned) && !errors.Is(err, store.ErrListUnsupported) {
 		return err
 	}
 	return outcome.WithLimitation(outcome.LimitationListing, fmt.Errorf("orphan removal needs to list the table's files: %w: %w", err, outcome.ErrSkipped))

@@ -73,7 +73,7 @@ func (index *versionIndex) searchTrash(ctx context.Context, name string, finding
 
 	found, err := index.trash.Find(ctx, paths)
 	if err != nil {
-		index.err, index.failed = cmp.Or(index.err, err), index.failed || !trash.IsUnused(err)
+		index.err, index.failed = cmp.Or(index.err, err), index.failed || !store.CannotList(err)
 	}
 	for _, f := range findings {
 		c, ok := found[f.File]
