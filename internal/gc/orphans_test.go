@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -17,6 +18,7 @@ import (
 	"compactor/internal/outcome"
 	"compactor/internal/result"
 	"compactor/internal/step/compact"
+	"compactor/internal/tableio"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
@@ -247,4 +249,29 @@ func TestOrphans_DryRunAboveRatioLimitListsFiles(t *testing.T) {
 	require.Contains(t, rep.Reason, "--max-orphan-ratio")
 	require.NotRegexp(t, "dry.run", rep.Reason)
 	f.RequireDeleted(before)
+}
+
+func TestOrphans_DeletesUnfinishedLocalWrites(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	tbl := f.CreateWithFiles(2)
+	files, err := tableio.Open(t.Context(), tbl)
+	require.NoError(t, err)
+	startWrite := func(name string) string {
+		w, err := files.CreateWriter(tbl.Location() + "/data/" + name)
+		require.NoError(t, err)
+		t.Cleanup(func() { require.NoError(t, w.Abort()) })
+		all := f.Files()
+		return all[slices.IndexFunc(all, func(p string) bool { return strings.Contains(p, name) })]
+	}
+	abandoned := startWrite("abandoned.parquet")
+	f.AgeAllFiles()
+	startWrite("active.parquet")
+	f.WriteOrphan(tbl.Location(), "data/.download.part", steptest.TenDays)
+	before := f.AllFiles()
+
+	_, err = f.RemoveOrphans(gc.OrphanOptions{DryRun: true})
+	require.NoError(t, err)
+	f.RequireDeleted(before)
+	f.TrashOrphans()
+	f.RequireDeleted(before, abandoned)
 }

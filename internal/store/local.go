@@ -10,6 +10,7 @@ import (
 	"iter"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"time"
 
@@ -74,9 +75,26 @@ func (b localBackend) Stat(_ context.Context, path string) (Object, error) {
 	return Object{Path: path, Size: info.Size(), ModTime: info.ModTime()}, nil
 }
 
-// AbortUploads does nothing, because unfinished local writes appear in listings.
-func (b localBackend) AbortUploads(context.Context, string, time.Duration, bool) ([]string, error) {
-	return nil, nil
+// temporaryName matches the names under which Create writes files.
+var temporaryName = regexp.MustCompile(`^\..+\.\d+\.part$`)
+
+// AbortUploads deletes the temporary files of writers that were killed.
+func (b localBackend) AbortUploads(ctx context.Context, prefix string, age time.Duration, dryRun bool) (paths []string, _ error) {
+	for o, err := range b.List(ctx, prefix, "") {
+		if err != nil {
+			return paths, err
+		}
+		if !temporaryName.MatchString(filepath.Base(o.Path)) || o.ListedAt.Sub(o.ModTime) < age {
+			continue
+		}
+		if !dryRun {
+			if err := b.deleteFile(ctx, o.Path); err != nil {
+				return paths, err
+			}
+		}
+		paths = append(paths, o.Path)
+	}
+	return paths, nil
 }
 
 func (b localBackend) Delete(ctx context.Context, paths []string) []DeleteFailure {
