@@ -86,6 +86,9 @@ func (a azureAPI) ListObjectsV2(ctx context.Context, in *s3.ListObjectsV2Input, 
 	if err != nil {
 		return nil, err
 	}
+	if in.Delimiter != nil {
+		return listBlobPrefixes(ctx, c, in)
+	}
 
 	page, err := c.NewListBlobsFlatPager(&container.ListBlobsFlatOptions{
 		Prefix: in.Prefix, Marker: in.ContinuationToken, Include: container.ListBlobsInclude{Metadata: true},
@@ -99,6 +102,20 @@ func (a azureAPI) ListObjectsV2(ctx context.Context, in *s3.ListObjectsV2Input, 
 		if aws.ToString(o.Metadata["hdi_isfolder"]) != "true" {
 			out.Contents = append(out.Contents, types.Object{Key: o.Name, Size: o.Properties.ContentLength, LastModified: o.Properties.LastModified})
 		}
+	}
+	return out, nil
+}
+
+// listBlobPrefixes returns a page of common prefixes, without the blobs next to them.
+func listBlobPrefixes(ctx context.Context, c *container.Client, in *s3.ListObjectsV2Input) (*s3.ListObjectsV2Output, error) {
+	page, err := c.NewListBlobsHierarchyPager(*in.Delimiter, &container.ListBlobsHierarchyOptions{Prefix: in.Prefix, Marker: in.ContinuationToken}).NextPage(ctx)
+	if err != nil {
+		return nil, adaptAzureError(err)
+	}
+
+	out := &s3.ListObjectsV2Output{NextContinuationToken: page.NextMarker, IsTruncated: aws.Bool(aws.ToString(page.NextMarker) != "")}
+	for _, p := range page.Segment.BlobPrefixes {
+		out.CommonPrefixes = append(out.CommonPrefixes, types.CommonPrefix{Prefix: p.Name})
 	}
 	return out, nil
 }

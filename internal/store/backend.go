@@ -65,6 +65,8 @@ type Backend interface {
 	// directories and stops after an error. It may also omit the objects whose path below prefix does
 	// not start with namePrefix.
 	List(ctx context.Context, prefix, namePrefix string) iter.Seq2[Object, error]
+	// ListDirs returns the directories directly under prefix. Only Path and ListedAt are set.
+	ListDirs(ctx context.Context, prefix string) ([]Object, error)
 	// Stat describes an object. It returns fs.ErrNotExist if the object is missing.
 	Stat(ctx context.Context, path string) (Object, error)
 }

@@ -58,6 +58,7 @@ func runConformance(t *testing.T, open func(t *testing.T) fixture) {
 		"cancel during write":    testCancelDuringWrite,
 		"canceled context":       testCanceledContext,
 		"overwrite":              testOverwrite,
+		"list directories":       testListDirs,
 		"list":                   testList,
 		"delete":                 testDelete,
 		"special characters":     testSpecialCharacters,
@@ -435,6 +436,22 @@ func testList(t *testing.T, target fixture, f *store.FS) {
 		break
 	}
 	require.Equal(t, 1, seen, "iteration can stop early")
+}
+
+func testListDirs(t *testing.T, target fixture, f *store.FS) {
+	root := target.Root + "/dirs"
+	dirs, err := f.ListDirs(root)
+	require.NoError(t, err)
+	require.Empty(t, dirs)
+
+	for _, name := range []string{"/a/1", "/a/deep/2", "/b/3", "/file", "2/c/4"} {
+		require.NoError(t, f.WriteFile(root+name, []byte("x")))
+	}
+	dirs, err = f.ListDirs(root + "/")
+	require.NoError(t, err)
+	require.Len(t, dirs, 2)
+	require.Equal(t, []string{root + "/a", root + "/b"}, []string{dirs[0].Path, dirs[1].Path})
+	require.NotZero(t, dirs[0].ListedAt)
 }
 
 func testDelete(t *testing.T, target fixture, f *store.FS) {

@@ -318,6 +318,17 @@ func (f *FS) ListNamed(ctx context.Context, prefix, namePrefix string) iter.Seq2
 	}
 }
 
+// ListDirs returns the directories directly under prefix, at a cost that does not depend on their contents.
+// Only Path and ListedAt are set. A missing prefix is empty.
+func (f *FS) ListDirs(prefix string) ([]Object, error) {
+	b, err := f.backend("list", prefix)
+	if err != nil {
+		return nil, err
+	}
+	dirs, err := b.ListDirs(f.ctx, strings.TrimRight(prefix, "/"))
+	return dirs, pathError("list", prefix, err)
+}
+
 // WalkDir calls fn for root and then for every object under it. It does not visit subdirectories
 // themselves. The walk stops if fn returns fs.SkipAll, or fs.SkipDir for root.
 func (f *FS) WalkDir(root string, fn fs.WalkDirFunc) error {

@@ -178,6 +178,24 @@ func (b localBackend) List(ctx context.Context, prefix, namePrefix string) iter.
 	}
 }
 
+func (b localBackend) ListDirs(_ context.Context, prefix string) (dirs []Object, _ error) {
+	loc, err := parseLocal(prefix)
+	if err != nil {
+		return nil, err
+	}
+	entries, err := os.ReadDir(loc.path)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, unwrapPathError(err)
+	}
+
+	for _, entry := range entries {
+		if entry.IsDir() {
+			dirs = append(dirs, Object{Path: prefix + "/" + entry.Name(), ListedAt: time.Now()})
+		}
+	}
+	return dirs, nil
+}
+
 // unwrapPathError strips the operation and path from an os error, because FS adds its own.
 func unwrapPathError(err error) error {
 	if pe, ok := errors.AsType[*fs.PathError](err); ok {

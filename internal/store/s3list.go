@@ -44,6 +44,27 @@ func (b *s3Backend) List(ctx context.Context, prefix, namePrefix string) iter.Se
 	}
 }
 
+// ListDirs pages through ListObjectsV2 with a delimiter.
+func (b *s3Backend) ListDirs(ctx context.Context, prefix string) (dirs []Object, _ error) {
+	loc, err := parseS3(prefix + "/")
+	if err != nil {
+		return nil, err
+	}
+
+	in := &s3.ListObjectsV2Input{Bucket: &loc.bucket, Prefix: &loc.key, Delimiter: aws.String("/")}
+	pages := s3.NewListObjectsV2Paginator(b.api, in, func(o *s3.ListObjectsV2PaginatorOptions) { o.StopOnDuplicateToken = true })
+	for pages.HasMorePages() {
+		page, err := pages.NextPage(ctx)
+		if err != nil {
+			return nil, translateListError(err)
+		}
+		for _, dir := range page.CommonPrefixes {
+			dirs = append(dirs, Object{Path: loc.root + "/" + strings.TrimSuffix(aws.ToString(dir.Prefix), "/"), ListedAt: b.clock.now()})
+		}
+	}
+	return dirs, nil
+}
+
 // listOperation holds the state of one call to List. Only the caller's goroutine modifies it. The
 // ranges that are pending or in flight are disjoint, and cover all keys that are not yet listed.
 type listOperation struct {

@@ -158,6 +158,13 @@ func (b *faultyBackend) List(ctx context.Context, prefix, namePrefix string) ite
 	}
 }
 
+func (b *faultyBackend) ListDirs(ctx context.Context, prefix string) ([]store.Object, error) {
+	if _, err := b.faults.inject(ctx, List, prefix); err != nil {
+		return nil, err
+	}
+	return b.Backend.ListDirs(ctx, prefix)
+}
+
 func (b *faultyBackend) Stat(ctx context.Context, path string) (store.Object, error) {
 	if _, err := b.faults.inject(ctx, Stat, path); err != nil {
 		return store.Object{}, err
