@@ -8,6 +8,7 @@ import (
 	icecat "github.com/apache/iceberg-go/catalog"
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/store"
 )
 
@@ -64,6 +65,10 @@ type Backend interface {
 	// LoadTable returns a table's current version and the configuration of its FileIO, which must not
 	// depend on table properties. For a missing table, the error wraps ErrNoSuchTable.
 	LoadTable(ctx context.Context, ident table.Identifier) (*table.Table, map[string]string, error)
+	// LoadHeader implements Catalog.LoadHeader.
+	LoadHeader(ctx context.Context, ident table.Identifier) (*metadatafile.Header, error)
+	// EntryID implements Catalog.EntryID.
+	EntryID(ctx context.Context, ident table.Identifier) (string, error)
 	// TableExists reports whether ident names a table.
 	TableExists(ctx context.Context, ident table.Identifier) (bool, error)
 

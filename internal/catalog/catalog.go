@@ -15,6 +15,7 @@ import (
 	"github.com/rs/zerolog"
 	"golang.org/x/sync/semaphore"
 
+	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/redact"
 	"compactor/internal/store"
 	"compactor/internal/tablename"
@@ -122,6 +123,19 @@ func (c *Catalog) LoadTable(ctx context.Context, ident table.Identifier) (*table
 		return nil, fmt.Errorf("load table %s: %w", tablename.String(ident), err)
 	}
 	return table.New(ident, meta, tbl.MetadataLocation(), files.fs, c), nil
+}
+
+// LoadHeader returns the UUID, location and properties of a table. It requests neither credentials nor
+// history, and its memory does not depend on the size of the metadata. If the entry is missing or has no
+// metadata location, the error wraps iceberg-go's ErrNoSuchTable.
+func (c *Catalog) LoadHeader(ctx context.Context, ident table.Identifier) (*metadatafile.Header, error) {
+	callCtx, cancel := c.withTimeout(ctx)
+	defer cancel()
+	header, err := RunCancelable(callCtx, func() (*metadatafile.Header, error) { return c.backend.LoadHeader(c.Context(callCtx), ident) }, nil)
+	if err != nil {
+		return nil, fmt.Errorf("load table %s: %w", tablename.String(ident), c.annotateError(ctx, err))
+	}
+	return header, nil
 }
 
 // loadWithTimeout loads a table within the catalog's timeout. It returns promptly if ctx is done.

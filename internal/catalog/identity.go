@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"context"
 	"errors"
 	"fmt"
 
@@ -44,4 +45,11 @@ func (id Identity) Verify(reloaded *table.Table) error {
 		return fmt.Errorf("%w (UUID %s instead of %s)", ErrTableReplaced, got.uuid, id.uuid)
 	}
 	return nil
+}
+
+// EntryID returns an opaque string that identifies a table's entry among the entries of all catalogs. A link
+// has the ID of its target, whereas a second registration has its own. The ID may change when the table is
+// renamed or the catalog's address changes.
+func (c *Catalog) EntryID(ctx context.Context, ident table.Identifier) (string, error) {
+	return c.backend.EntryID(c.Context(ctx), ident)
 }

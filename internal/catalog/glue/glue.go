@@ -114,7 +114,7 @@ func (b *backend) Connect(ctx context.Context, storage *store.Store) error {
 	if id := props[iceglue.CatalogIdKey]; id != "" {
 		b.catalogID = &id
 	}
-	b.Tables = metastore.NewTables(inner, b, storage, props)
+	b.Tables = metastore.NewTables(withoutLinks{Catalog: inner, backend: b}, b, storage, props)
 	return nil
 }
 
@@ -155,9 +155,10 @@ const (
 	paramPreviousLocation = "previous_metadata_location"
 )
 
-func (b *backend) ReadPointer(ctx context.Context, ident table.Identifier) (metastore.Pointer, error) {
+// getTable returns the definition of an Iceberg table.
+func (b *backend) getTable(ctx context.Context, ident table.Identifier) (*types.Table, error) {
 	if len(ident) != 2 {
-		return metastore.Pointer{}, fmt.Errorf("%w: a Glue table is named DATABASE.TABLE", icecat.ErrNoSuchTable)
+		return nil, fmt.Errorf("%w: a Glue table is named DATABASE.TABLE", icecat.ErrNoSuchTable)
 	}
 
 	response, err := b.api.GetTable(ctx, &awsglue.GetTableInput{CatalogId: b.catalogID, DatabaseName: &ident[0], Name: &ident[1]})
@@ -165,14 +166,20 @@ func (b *backend) ReadPointer(ctx context.Context, ident table.Identifier) (meta
 		err = icecat.ErrNoSuchTable
 	}
 	if err != nil {
-		return metastore.Pointer{}, fmt.Errorf("get Glue table: %w", err)
+		return nil, fmt.Errorf("get Glue table: %w", err)
 	}
+	if response.Table == nil || !strings.EqualFold(response.Table.Parameters[paramTableType], "iceberg") {
+		return nil, fmt.Errorf("%w: the Glue table is not an Iceberg table", icecat.ErrNoSuchTable)
+	}
+	return response.Table, nil
+}
 
-	current := response.Table
-	switch {
-	case current == nil || !strings.EqualFold(current.Parameters[paramTableType], "iceberg"):
-		return metastore.Pointer{}, fmt.Errorf("%w: the Glue table is not an Iceberg table", icecat.ErrNoSuchTable)
-	case aws.ToString(current.VersionId) == "":
+func (b *backend) ReadPointer(ctx context.Context, ident table.Identifier) (metastore.Pointer, error) {
+	current, err := b.getTable(ctx, ident)
+	if err != nil {
+		return metastore.Pointer{}, err
+	}
+	if aws.ToString(current.VersionId) == "" {
 		return metastore.Pointer{}, errors.New("the Glue table has no version ID, so it cannot be updated atomically")
 	}
 
@@ -193,7 +200,7 @@ func (b *backend) ReadPointer(ctx context.Context, ident table.Identifier) (meta
 		}
 		return nil
 	}
-	return metastore.Pointer{Location: current.Parameters[paramLocation], Swap: swap}, nil
+	return metastore.Pointer{Location: current.Parameters[paramLocation], EntryID: b.entryID(current), Swap: swap}, nil
 }
 
 // IsRejection accepts only known, final error codes. Glue returns status 400 for almost every error,

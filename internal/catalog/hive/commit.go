@@ -15,6 +15,7 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/catalog/metastore"
+	"compactor/internal/tablename"
 )
 
 // lockKey is the table property that turns off metastore locks for all writers of a table.
@@ -33,7 +34,8 @@ func (b *backend) ReadPointer(ctx context.Context, ident table.Identifier) (meta
 		}
 		return s.sendUnderLock(ctx)
 	}
-	return metastore.Pointer{Location: base.location(), Swap: swap}, nil
+	id := metastore.NewEntryID(b.settings.URI, strings.ToLower(tablename.String(ident)))
+	return metastore.Pointer{Location: base.location(), EntryID: id, Swap: swap}, nil
 }
 
 // getIcebergTable returns a table's entry, or an error that wraps ErrNoSuchTable.

@@ -62,6 +62,7 @@ func (t *Tables) CommitTable(ctx context.Context, a *catalog.Attempt, reqs []tab
 	if err != nil {
 		return nil, "", err
 	}
+	next = metadatafile.Mark(next, pointer.EntryID)
 	if err := metadatafile.Write(files, next, document, updated); err != nil {
 		return nil, "", err
 	}

@@ -5,12 +5,15 @@ package metastore
 
 import (
 	"context"
+	"fmt"
 	"maps"
+	"strings"
 
 	icecat "github.com/apache/iceberg-go/catalog"
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/catalog"
+	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/store"
 )
 
@@ -29,6 +32,8 @@ type Pointers interface {
 type Pointer struct {
 	// Location is the table's current metadata file.
 	Location string
+	// EntryID is as in catalog.Catalog.EntryID.
+	EntryID string
 	// Swap atomically points the entry at next, the file that holds meta. It changes nothing else,
 	// apart from the previous location and any summary of meta that the entry keeps.
 	// If the entry was modified concurrently, the error wraps ErrCommitFailed.
@@ -93,3 +98,29 @@ func (t *Tables) LoadTable(ctx context.Context, ident table.Identifier) (*table.
 	t.parsed.remember(ident, tbl)
 	return tbl, t.properties, nil
 }
+
+// LoadHeader reads the start of a table's current metadata file.
+func (t *Tables) LoadHeader(ctx context.Context, ident table.Identifier) (*metadatafile.Header, error) {
+	location, err := t.MetadataLocation(ctx, ident)
+	if err != nil {
+		return nil, err
+	}
+	if location == "" {
+		return nil, fmt.Errorf("%w: the entry has no metadata location", icecat.ErrNoSuchTable)
+	}
+
+	header, err := metadatafile.ReadHeader(t.Files(ctx, location), location)
+	if err == nil && header == nil {
+		return nil, fmt.Errorf("%w: %s is missing or corrupt", table.ErrInvalidMetadata, location)
+	}
+	return header, err
+}
+
+// EntryID identifies a table's entry.
+func (t *Tables) EntryID(ctx context.Context, ident table.Identifier) (string, error) {
+	pointer, err := t.pointers.ReadPointer(ctx, ident)
+	return pointer.EntryID, err
+}
+
+// NewEntryID joins the values that identify an entry. They must not include credentials.
+func NewEntryID(parts ...string) string { return strings.Join(parts, "\x00") }

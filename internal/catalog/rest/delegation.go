@@ -106,14 +106,19 @@ func withDelegation(ctx context.Context) context.Context {
 // sigV4Scope captures the region and service of a SigV4 Authorization header.
 var sigV4Scope = regexp.MustCompile(`^AWS4-HMAC-SHA256 .*/([^/]*)/([^/]*)/aws4_request`)
 
-// apply returns req, or a copy that declines delegation if the policy says so.
+// apply returns req, or a copy that declines delegation if the policy says so. A request of LoadHeader
+// always declines it, and also the table's history.
 func (p delegationPolicy) apply(req *http.Request) (*http.Request, error) {
 	ctx := req.Context()
-	if !p.declines() || ctx.Value(delegationKey{}) != nil {
+	isForHeader := requestedHeader(req) != nil
+	if wantsDelegation := !p.declines() || ctx.Value(delegationKey{}) != nil; wantsDelegation && !isForHeader {
 		return req, nil
 	}
 
 	declined := req.Clone(ctx)
+	if isForHeader {
+		declined.URL.RawQuery = "snapshots=refs"
+	}
 	declined.Header.Del(httpapi.DelegationHeader)
 	if p.decline != "" {
 		declined.Header.Set(httpapi.DelegationHeader, p.decline)
@@ -126,7 +131,7 @@ func (p delegationPolicy) apply(req *http.Request) (*http.Request, error) {
 		return req, nil // A property enabled SigV4, with credentials that only iceberg-go has.
 	}
 
-	// The signature covered the original header.
+	// The signature covered the original request.
 	credentials, err := p.sigV4.Retrieve(ctx)
 	if err == nil {
 		err = v4.NewSigner().SignHTTP(ctx, credentials, declined, req.Header.Get("X-Amz-Content-Sha256"), scope[2], scope[1], time.Now())

@@ -115,7 +115,7 @@ func (t *transport) newRetryingTransport() *retryablehttp.RoundTripper {
 		RetryMax: maxAttempts - 1, RetryWaitMin: minBackoff, RetryWaitMax: maxBackoff,
 		CheckRetry: func(ctx context.Context, resp *http.Response, err error) (bool, error) {
 			terminal := errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) ||
-				errors.Is(err, httpapi.ErrResponseTooLarge) || errors.Is(err, store.ErrReadLimit) || errors.Is(err, errDowngrade)
+				errors.Is(err, httpapi.ErrResponseTooLarge) || errors.Is(err, store.ErrReadLimit) || errors.Is(err, errDowngrade) || errors.Is(err, errHeaderRead)
 			_, hasResponded := t.http.Server()
 			neverReached := err != nil && !hasResponded && !errors.Is(err, io.EOF)
 			if terminal || neverReached {
@@ -140,6 +140,10 @@ func (t *transport) sendBuffered(req *http.Request) (*http.Response, error) {
 	if err != nil {
 		return nil, err
 	}
+	if header := requestedHeader(req); header != nil && resp.StatusCode == http.StatusOK {
+		return nil, readHeader(resp.Body, header)
+	}
+
 	body, err := readWithinLimit(req.Context(), resp.Body)
 	if err = errors.Join(err, resp.Body.Close()); err != nil {
 		return nil, fmt.Errorf("read response: %w", err)

@@ -58,6 +58,7 @@ func (b *backend) openPostgres(ctx context.Context, uri databaseURI) error {
 	if err := b.db.QueryRowContext(ctx, inspectPostgresSQL).Scan(&role, &schema, &isV0InLaterSchema, &canUpdate, &isReadOnly); err != nil {
 		return fmt.Errorf("inspect database: %w", err)
 	}
+	b.database = fmt.Sprintf("%s:%d/%s/%s", config.Host, config.Port, config.Database, schema)
 
 	switch {
 	case isReadOnly:

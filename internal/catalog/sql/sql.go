@@ -48,6 +48,7 @@ type backend struct {
 	settings    catalog.Settings
 	db          *sql.DB
 	dialect     icesql.SupportedDialect
+	database    string // its address, for entry IDs
 	catalogName string
 	hasViews    bool          // the V1 schema
 	timeout     time.Duration // 0 for SQLite, which has busyTimeout
@@ -263,7 +264,7 @@ func (b *backend) ReadPointer(ctx context.Context, ident table.Identifier) (meta
 		}
 		return nil
 	}
-	return metastore.Pointer{Location: current, Swap: swap}, nil
+	return metastore.Pointer{Location: current, EntryID: metastore.NewEntryID(b.database, b.catalogName, namespace, name), Swap: swap}, nil
 }
 
 func (b *backend) IsRejection(err error) bool {

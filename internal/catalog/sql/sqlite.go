@@ -42,6 +42,9 @@ func (b *backend) openSQLite(ctx context.Context, uri databaseURI) error {
 		return fmt.Errorf("open database: %w", err)
 	}
 
+	if b.database, err = filepath.Abs(path); err != nil {
+		return fmt.Errorf("open database: %w", err)
+	}
 	b.db, err = sql.Open(sqliteshim.ShimName, sqliteDSN(path, b.settings.MustExist))
 	if err != nil {
 		return fmt.Errorf("open database: %w", err)

@@ -2,6 +2,8 @@ package metadatafile
 
 import (
 	"errors"
+	"fmt"
+	"io"
 	"io/fs"
 	"strings"
 
@@ -23,9 +25,9 @@ type Header struct {
 
 // Directories returns the directories that the table may use: the directory in which its metadata was
 // found, its location and its write paths.
-func (d *Header) Directories(dir string) []string {
+func (h *Header) Directories(dir string) []string {
 	out := []string{strings.TrimSuffix(dir, "/metadata")}
-	for _, t := range []string{d.Location, d.Properties[table.WriteDataPathKey], d.Properties[table.WriteMetadataPathKey]} {
+	for _, t := range []string{h.Location, h.Properties[table.WriteDataPathKey], h.Properties[table.WriteMetadataPathKey]} {
 		if t != "" && !tablepath.IsUnderAny(t, out) {
 			out = append(out, strings.TrimRight(t, "/"))
 		}
@@ -33,31 +35,64 @@ func (d *Header) Directories(dir string) []string {
 	return out
 }
 
-// BelongsTo reports whether d is metadata of tbl. The UUID is optional in format version 1; without
+// BelongsTo reports whether h is metadata of tbl. The UUID is optional in format version 1; without
 // it, the locations are compared.
-func (d *Header) BelongsTo(tbl *table.Table) bool {
-	if d.UUID == "" {
-		return tablepath.ParseDir(d.Location) == tablepath.ParseDir(tbl.Location())
+func (h *Header) BelongsTo(tbl *table.Table) bool {
+	if h.UUID == "" {
+		return tablepath.ParseDir(h.Location) == tablepath.ParseDir(tbl.Location())
 	}
-	return strings.EqualFold(d.UUID, tbl.Metadata().TableUUID().String())
+	return strings.EqualFold(h.UUID, tbl.Metadata().TableUUID().String())
 }
 
-// ReadHeader reads a metadata file. It returns nil if the file is missing or is not table metadata.
-// Unlike ReadOutline, it recognizes a table whose other fields cannot be decoded.
-func ReadHeader(files icebergio.IO, path string) (*Header, error) {
-	data, err := Read(files, path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil // The file was deleted after the listing.
-	}
-	if err != nil {
-		return nil, err
-	}
+// HeaderOf returns the header of a loaded table.
+func HeaderOf(tbl *table.Table) *Header {
+	meta := tbl.Metadata()
+	return &Header{Path: tbl.MetadataLocation(), UUID: meta.TableUUID().String(), Location: meta.Location(), Format: meta.Version(), Properties: meta.Properties()}
+}
 
-	doc := &Header{Path: path}
-	isJSON := metadatajson.Decode(data, doc) == nil
-	hasTableFields := doc.UUID != "" || doc.Location != "" || doc.Format != 0
-	if !isJSON || !hasTableFields {
+// Members returns the members of table metadata from which metadatajson.Scan fills h.
+func (h *Header) Members() metadatajson.Members {
+	return metadatajson.Members{"table-uuid": &h.UUID, "location": &h.Location, "format-version": &h.Format, "properties": &h.Properties}
+}
+
+// ReadHeader reads as much of a metadata file as its header needs, in constant memory. It returns nil if the
+// file is missing or is not table metadata. Unlike ReadOutline, it recognizes a table whose other fields
+// cannot be decoded.
+func ReadHeader(files icebergio.IO, path string) (*Header, error) {
+	file, err := files.Open(path)
+	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
-	return doc, nil
+	if err != nil {
+		return nil, fmt.Errorf("read metadata file %s: %w", path, err)
+	}
+
+	header := &Header{Path: path}
+	source := &errorRecorder{reader: file}
+	plain, decodeErr := newDecompressor(source)
+	if decodeErr == nil {
+		decodeErr = errors.Join(metadatajson.Scan(io.LimitReader(plain, maxMetadataBytes), header.Members()), plain.Close())
+	}
+	if err := errors.Join(source.err, file.Close()); err != nil {
+		return nil, fmt.Errorf("read metadata file %s: %w", path, err)
+	}
+
+	if isTable := decodeErr == nil && (header.UUID != "" || header.Location != "" || header.Format != 0); !isTable {
+		return nil, nil
+	}
+	return header, nil
+}
+
+// errorRecorder tells a failed read from invalid contents, which decoders report alike.
+type errorRecorder struct {
+	reader io.Reader
+	err    error
+}
+
+func (r *errorRecorder) Read(p []byte) (int, error) {
+	n, err := r.reader.Read(p)
+	if err != nil && err != io.EOF { //nolint:errorlint // A wrapped EOF is a broken connection.
+		r.err = err
+	}
+	return n, err //nolint:wrapcheck // io.EOF must not be wrapped.
 }

@@ -2,6 +2,7 @@
 package metadatafile
 
 import (
+	"bufio"
 	"bytes"
 	"compress/gzip"
 	"errors"
@@ -68,12 +69,10 @@ func decompress(raw []byte, limit int64) ([]byte, error) {
 	}
 
 	var plain []byte
-	zr, err := gzip.NewReader(bytes.NewReader(raw))
+	zr, err := newDecompressor(bytes.NewReader(raw))
 	if err == nil {
 		plain, err = io.ReadAll(io.LimitReader(zr, limit+1))
-	} else if zr, zerr := zstd.NewReader(bytes.NewReader(raw)); zerr == nil {
-		defer zr.Close()
-		plain, err = io.ReadAll(io.LimitReader(zr, limit+1))
+		err = errors.Join(err, zr.Close())
 	}
 
 	switch {
@@ -83,6 +82,25 @@ func decompress(raw []byte, limit int64) ([]byte, error) {
 		return raw, nil //nolint:nilerr // It is not compressed.
 	}
 	return plain, nil
+}
+
+// newDecompressor selects gzip, zstd or no codec by the first bytes of r.
+//
+//nolint:wrapcheck // Callers name the file.
+func newDecompressor(r io.Reader) (io.ReadCloser, error) {
+	buffered := bufio.NewReader(r)
+	switch magic, err := buffered.Peek(2); string(magic) {
+	case "\x1f\x8b":
+		return gzip.NewReader(buffered)
+	case "\x28\xb5":
+		decoder, err := zstd.NewReader(buffered, zstd.WithDecoderConcurrency(1))
+		if err != nil {
+			return nil, err
+		}
+		return decoder.IOReadCloser(), nil
+	default:
+		return io.NopCloser(buffered), err
+	}
 }
 
 // Write stores document, the JSON form of meta, with the compression that the table's properties select.

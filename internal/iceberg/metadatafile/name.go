@@ -1,6 +1,8 @@
 package metadatafile
 
 import (
+	"crypto/sha256"
+	"encoding/hex"
 	"fmt"
 	"maps"
 	"path"
@@ -69,4 +71,22 @@ func NextLocation(meta table.Metadata, current string) (string, error) {
 		return "", fmt.Errorf("choose location of metadata file: %w", err)
 	}
 	return provider.NewTableMetadataFileLocation(version + 1) //nolint:wrapcheck // The error names the codec.
+}
+
+// markDigits is how many hexadecimal digits of a name's UUID Mark replaces. 74 bits remain random.
+const markDigits = 12
+
+// Mark changes the end of the UUID in a result of NextLocation, so that the name records the catalog entry
+// for which the file is written. If that entry does not point to the file later, its commit has failed.
+func Mark(location, entryID string) string {
+	dir, name := path.Split(location)
+	stem, extensions, _ := strings.Cut(name, ".")
+	random := stem[:len(stem)-markDigits]
+	sum := sha256.Sum256([]byte(random + entryID))
+	return dir + random + hex.EncodeToString(sum[:])[:markDigits] + "." + extensions
+}
+
+// IsMarked reports whether location is a result of Mark for the catalog entry.
+func IsMarked(location, entryID string) bool {
+	return HasUniqueName(location) && Mark(location, entryID) == location
 }

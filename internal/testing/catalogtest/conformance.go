@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/catalog"
+	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/store"
 	"compactor/internal/testing/testenv"
 )
@@ -52,6 +53,8 @@ func RunConformance(t *testing.T, start func(*testing.T) Backend) {
 	for name, check := range map[string]func(conformance, *testing.T){
 		"listing":               conformance.checkListing,
 		"not found":             conformance.checkNotFound,
+		"header":                conformance.checkHeader,
+		"entry ID":              conformance.checkEntryID,
 		"storage":               conformance.checkStorage,
 		"commit":                conformance.checkCommit,
 		"stale commit":          conformance.checkStaleCommit,
@@ -209,4 +212,30 @@ func (c conformance) checkLostMessage(t *testing.T, lose func(), wantSnapshots i
 	current := Load(t, c.catalog, c.ident)
 	require.Len(t, current.Metadata().Snapshots(), wantSnapshots)
 	require.NoError(t, commitSnapshot(t.Context(), c.catalog, current, 2), "the client recovers")
+}
+
+func (c conformance) checkHeader(t *testing.T) {
+	header, err := c.catalog.LoadHeader(t.Context(), c.ident)
+	require.NoError(t, err)
+	require.Equal(t, c.base.Metadata().TableUUID().String(), header.UUID)
+	require.Equal(t, c.base.Location(), header.Location)
+	require.Equal(t, c.base.MetadataLocation(), header.Path)
+	require.Len(t, header.Properties, len(c.base.Properties()))
+
+	_, err = c.catalog.LoadHeader(t.Context(), table.Identifier{c.Namespace, "absent"})
+	require.ErrorIs(t, err, icecat.ErrNoSuchTable)
+}
+
+func (c conformance) checkEntryID(t *testing.T) {
+	require.NoError(t, commitSnapshot(t.Context(), c.catalog, c.base, 1))
+	written := Load(t, c.catalog, c.ident).MetadataLocation()
+	id, err := Open(t, c.Options).EntryID(t.Context(), c.ident)
+	require.NoError(t, err)
+	otherID, err := c.catalog.EntryID(t.Context(), CreateTable(t, c.catalog, c.Namespace, "other"))
+	require.NoError(t, err)
+
+	require.NotEqual(t, id, otherID)
+	require.Equal(t, c.catalog.IsMetastore(), metadatafile.IsMarked(written, id))
+	require.False(t, metadatafile.IsMarked(written, otherID))
+	require.False(t, metadatafile.IsMarked(c.base.MetadataLocation(), id))
 }
