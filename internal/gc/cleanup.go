@@ -82,10 +82,15 @@ func (c *Cleanup) CheckOwnership(ctx context.Context, tbl *table.Table) error {
 	if err != nil {
 		return err
 	}
-	found, err := c.owner.Check(ctx, tbl, ownership.Request{Commits: true, Deletes: !c.opts.isForbidden(files)})
-	if err == nil {
-		c.unresolved = found.Unresolved
+	if !c.opts.isForbidden(files) {
+		neighbors, err := c.owner.Search(ctx, tbl, ownership.Nearest)
+		if err != nil {
+			return err
+		}
+		c.opts.useTrashFor(neighbors.Doubt)
 	}
+	found, err := c.owner.Check(ctx, tbl, ownership.Request{Commits: true, Deletes: !c.opts.isForbidden(files)})
+	c.unresolved = found.Unresolved
 	return err
 }
 

@@ -1,6 +1,7 @@
 package gc
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -22,6 +23,9 @@ type DeleteOptions struct {
 	Locations []string
 	// GracePeriod is how long dead files stay in the Trash. Zero deletes them at once.
 	GracePeriod time.Duration
+	// FallbackGracePeriod applies instead of a zero GracePeriod where the trash is needed anyway. Zero means
+	// trash.DefaultGracePeriod.
+	FallbackGracePeriod time.Duration
 	// OverrideDeleteDisabled deletes files even if the catalog sets s3.delete-enabled=false.
 	OverrideDeleteDisabled bool
 	Budget                 *Budget // nil means no limit
@@ -31,6 +35,21 @@ type DeleteOptions struct {
 
 func (o DeleteOptions) isForbidden(files *store.FS) bool {
 	return files.DeletesDisabled() && !o.OverrideDeleteDisabled
+}
+
+// trashPeriod returns the grace period of files that are in the trash, whether or not the options ask for it.
+func (o DeleteOptions) trashPeriod() time.Duration {
+	return cmp.Or(o.GracePeriod, o.FallbackGracePeriod, trash.DefaultGracePeriod)
+}
+
+// useTrashFor keeps deleted files restorable because of a doubt, which may be empty. It returns a note if that
+// changes the options.
+func (o *DeleteOptions) useTrashFor(doubt string) (notes []string) {
+	if doubt == "" || o.GracePeriod > 0 {
+		return nil
+	}
+	o.GracePeriod = o.trashPeriod()
+	return []string{"files go to the trash instead of being deleted, because " + doubt}
 }
 
 func (o DeleteOptions) reportProgress(done, total int) {

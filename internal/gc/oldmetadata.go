@@ -24,7 +24,7 @@ const duplicateSearchTimeout = 5 * time.Second
 // client writes metadata files. A REST catalog does this on the server, and iceberg-go does it only
 // in Transaction.Commit, which compactor does not use.
 //
-// After an error, orphan removal deletes what remains.
+// After an error or in doubt, orphan removal deletes what remains.
 func DeleteOldMetadata(ctx context.Context, owner *ownership.Checker, base *table.Table, committed table.Metadata) error {
 	props := committed.Properties()
 	if !strings.EqualFold(props[table.MetadataDeleteAfterCommitEnabledKey], "true") || ownership.MayDelete(props) != nil {
@@ -34,17 +34,6 @@ func DeleteOldMetadata(ctx context.Context, owner *ownership.Checker, base *tabl
 	ctx, cancel := store.CleanupContext(ctx)
 	defer cancel()
 
-	// An old version of this table can be the current version of a duplicate registration.
-	searchCtx, cancelSearch := context.WithTimeout(ctx, duplicateSearchTimeout)
-	defer cancelSearch()
-	if err := owner.CheckRegistration(searchCtx, base); err != nil {
-		return err
-	}
-	return deleteDroppedVersions(ctx, base, committed)
-}
-
-// deleteDroppedVersions deletes the files that are in the metadata log of base but not of committed.
-func deleteDroppedVersions(ctx context.Context, base *table.Table, committed table.Metadata) error {
 	files, err := tableio.Open(ctx, base)
 	if err != nil {
 		return err
@@ -62,6 +51,17 @@ func deleteDroppedVersions(ctx context.Context, base *table.Table, committed tab
 	dropped := slices.DeleteFunc(history.MetadataLog(base.Metadata()), func(location string) bool {
 		return logged[ownership.VersionKey(location)] || !metadatafile.IsName(location) || !tablepath.InMetadataDir(base, location)
 	})
+	if len(dropped) == 0 {
+		return nil
+	}
+
+	// An old version of this table can be the current version of a second registration.
+	searchCtx, cancelSearch := context.WithTimeout(ctx, duplicateSearchTimeout)
+	defer cancelSearch()
+	if neighbors, err := owner.Search(searchCtx, base, ownership.Nearest); err != nil || neighbors.Doubt != "" {
+		return err
+	}
+
 	return parallel.ForEach(ctx, defaultMetadataReads, dropped, func(_ context.Context, _ int, location string) error {
 		doc, err := metadatafile.ReadHeader(files, location)
 		if err != nil || doc == nil || !doc.BelongsTo(base) {

@@ -257,7 +257,12 @@ func (s *Orphans) confirmOwnership(ctx context.Context, tbl *table.Table, files 
 	if err != nil {
 		return err
 	}
-	if err := rejectSharedDirectory(s.orphans, l.roots, found.Neighbors); err != nil {
+	neighbors, err := s.owner.Search(ctx, tbl, ownership.Nearest)
+	if err != nil {
+		return err
+	}
+	s.opts.useTrashFor(neighbors.Doubt)
+	if err := rejectSharedDirectory(s.orphans, neighbors.Guests(tbl, l.roots)); err != nil {
 		return err
 	}
 
@@ -284,7 +289,7 @@ func (s *Orphans) keepUnresolved(ctx context.Context, tbl *table.Table, files *s
 	rep := s.rep
 	rep.Kept.OtherTables += s.orphans.removeFunc(func(f result.OrphanFile) bool { return protected.contains(f.Path) })
 	for _, v := range versions {
-		rep.Skipped = append(rep.Skipped, planner.Skip{Subject: v.Path, Reason: ownership.UnresolvedReason})
+		rep.Skipped = append(rep.Skipped, planner.Skip{Subject: v.Path, Reason: ownership.UnresolvedReason(tbl, []string{v.Path})})
 	}
 	return nil
 }
@@ -303,19 +308,12 @@ func (s *Orphans) keepPending(ctx context.Context, files *store.FS, pending *str
 	return nil
 }
 
-// rejectSharedDirectory returns ErrSkipped if an orphan is in a listed directory that another table
-// writes to. The listing alone does not reveal a table that stores its metadata elsewhere.
-func rejectSharedDirectory(orphans *fileQueue, roots []string, others []*ownership.Neighbor) error {
-	for _, other := range others {
-		for _, dir := range other.Directories {
-			if !slices.ContainsFunc(roots, func(root string) bool { return store.IsInDirectory(dir, root) }) {
-				continue
-			}
-			for orphan := range orphans.all {
-				if store.IsInDirectory(orphan.Path, dir) {
-					return fmt.Errorf("shared location: table %s also stores files in %s, where they cannot be distinguished from orphans; "+
-						"give that table another directory, and then move its files with compact --rewrite-all and expire before you remove orphans: %w", other.Name, dir, outcome.ErrSkipped)
-				}
+// rejectSharedDirectory returns ErrSkipped if an orphan is in a directory that another table writes to.
+func rejectSharedDirectory(orphans *fileQueue, guests []ownership.Guest) error {
+	for _, guest := range guests {
+		for orphan := range orphans.all {
+			if store.IsInDirectory(orphan.Path, guest.Dir) {
+				return ownership.SharedLocationError(guest.Name, guest.Dir)
 			}
 		}
 	}

@@ -25,7 +25,7 @@ func (s *Orphans) keepOtherFiles(tbl *table.Table) {
 
 	rep := s.rep
 	location := rep.Roots[0]
-	writeDirs := slices.Concat([]string{location + "/data", location + "/metadata"}, tablepath.WritePaths(tbl), s.opts.Locations)
+	writeDirs := slices.Concat([]string{location + "/data", location + "/metadata"}, tablepath.WritePaths(tbl.Properties()), s.opts.Locations)
 	rep.Kept.OtherFiles = s.orphans.removeFunc(func(f result.OrphanFile) bool {
 		// A migrated table has its files directly in the location, or in partition directories.
 		topDir, _, isNested := strings.Cut(strings.TrimPrefix(f.Path, location+"/"), "/")

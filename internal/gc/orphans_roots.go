@@ -36,7 +36,7 @@ func orphanRoots(tbl *table.Table, extra []string) (roots, unlisted []string, er
 		roots = append(roots, e)
 	}
 
-	for _, p := range tablepath.WritePaths(tbl) {
+	for _, p := range tablepath.WritePaths(tbl.Properties()) {
 		if !tablepath.IsUnderAny(p, roots) && !slices.Contains(unlisted, p) {
 			unlisted = append(unlisted, p)
 		}
@@ -48,7 +48,7 @@ func orphanRoots(tbl *table.Table, extra []string) (roots, unlisted []string, er
 // must be under the table's location or a write path, or else contain files of the table without
 // being a parent of a write path.
 func (r *references) checkExtraLocations(tbl *table.Table, extra []string) error {
-	declared := tablepath.WritePaths(tbl)
+	declared := tablepath.WritePaths(tbl.Properties())
 	for _, e := range extra {
 		if tablepath.IsUnderAny(e, append(declared, tbl.Location())) {
 			continue

@@ -165,7 +165,7 @@ func (s *Sweep) filterOwned(paths []string, files *result.FileSweep, maxOutside 
 				files.OutsidePaths = append(files.OutsidePaths, p)
 			}
 		case s.protected.contains(p):
-			files.Protected = &planner.Skip{Subject: s.unresolved[0].Path, Reason: ownership.UnresolvedReason}
+			files.Protected = &planner.Skip{Subject: s.unresolved[0].Path, Reason: ownership.UnresolvedReason(s.current, []string{s.unresolved[0].Path})}
 		default:
 			own = append(own, p)
 		}

@@ -20,6 +20,9 @@ const (
 	LimitationNoBranch        Limitation = "no-branch"          // the table lacks the selected branch
 	LimitationExternal        Limitation = "externally-managed" // another system manages the table
 	LimitationStagingBranch   Limitation = "staging-branch"     // Flink converts the equality deletes of the branch
+
+	LimitationUnregisteredCommit Limitation = "unregistered-commit" // storage has one commit that the catalog lacks
+	LimitationSharedLocation     Limitation = "shared-location"     // another table stores its own files in the location
 )
 
 // Limitations returns every Limitation.
@@ -27,7 +30,7 @@ func Limitations() []Limitation {
 	return []Limitation{
 		LimitationFileFormat, LimitationEncryption, LimitationGCDisabled, LimitationNessie,
 		LimitationDeletesDisabled, LimitationListing, LimitationFileSystem, LimitationFormatVersion, LimitationNoBranch,
-		LimitationExternal, LimitationStagingBranch,
+		LimitationExternal, LimitationStagingBranch, LimitationUnregisteredCommit, LimitationSharedLocation,
 	}
 }
 

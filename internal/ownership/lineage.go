@@ -42,8 +42,9 @@ func VersionKey(location string) uint64 {
 // metadataLineage classifies the metadata files that are in storage but not in a table's metadata
 // log. docs/adr/0013-shared-tables-are-detected-before-deleting.md explains the rules.
 type metadataLineage struct {
-	tbl   *table.Table
-	files *store.FS
+	tbl     *table.Table
+	files   *store.FS
+	entryID func() (string, error) // of the table's catalog entry
 
 	unlogged       []store.Object // newest first
 	hints          versionHints
@@ -203,17 +204,9 @@ func (l *metadataLineage) classify(c store.Object, v *metadatafile.Outline) erro
 		return l.divergedError(v)
 	}
 
-	obsolete, err := l.isSuperseded(v, predatesHistory)
+	obsolete, err := l.isObsolete(v, predatesHistory)
 	if err != nil {
 		return err
-	}
-	if !obsolete {
-		// A writer that learns that its commit failed deletes the manifest list.
-		readable, err := l.isReadable(v)
-		if err != nil {
-			return err
-		}
-		obsolete = !readable
 	}
 	if !obsolete {
 		l.unresolved = append(l.unresolved, v)
@@ -231,6 +224,21 @@ func (l *metadataLineage) classify(c store.Object, v *metadatafile.Outline) erro
 	return nil
 }
 
+// isObsolete reports whether v is an old version or a failed commit.
+func (l *metadataLineage) isObsolete(v *metadatafile.Outline, predatesHistory bool) (bool, error) {
+	// compactor wrote the file for this entry, so no other entry can have committed it.
+	if id, err := l.entryID(); err != nil || metadatafile.IsMarked(v.Path, id) {
+		return err == nil, err
+	}
+	if isSuperseded, err := l.isSuperseded(v, predatesHistory); err != nil || isSuperseded {
+		return isSuperseded, err
+	}
+
+	// A writer that learns that its commit failed deletes the manifest list.
+	isReadable, err := l.isReadable(v)
+	return !isReadable, err
+}
+
 // isReadable reports whether the manifest list of v's current snapshot, if it has one, still exists.
 func (l *metadataLineage) isReadable(v *metadatafile.Outline) (bool, error) {
 	head := v.Snapshot(v.CurrentSnapshotID)
@@ -242,27 +250,6 @@ func (l *metadataLineage) isReadable(v *metadatafile.Outline) (bool, error) {
 		return false, fmt.Errorf("check the current snapshot of %s: %w", v.Path, err)
 	}
 	return found, nil
-}
-
-// findMissedCommit returns an unresolved version that directly follows the current version and holds
-// another engine's change, or nil. That commit is in flight, has failed, or has bypassed the catalog entry.
-func (l *metadataLineage) findMissedCommit() (*metadatafile.Outline, error) {
-	for _, v := range l.unresolved {
-		base := v.Base()
-		followsCurrent := VersionKey(base.MetadataFile) == VersionKey(l.tbl.MetadataLocation())
-		if base.MetadataFile == "" { // Some writers keep no metadata log.
-			followsCurrent = v.UpdatedMs > l.tbl.Metadata().LastUpdatedMillis()
-		}
-		if !followsCurrent {
-			continue
-		}
-
-		current, err := l.readAncestor(l.tbl.MetadataLocation())
-		if err != nil || current == nil || v.HasForeignChange(current) {
-			return v, err
-		}
-	}
-	return nil, nil
 }
 
 // isSuperseded reports whether the table's writers continued through this catalog entry after v.

@@ -57,7 +57,7 @@ func (p Path) IsConfinedTo(dirs []Path) bool {
 // TableDirs returns the table's location, its write paths and the extra directories.
 func TableDirs(tbl *table.Table, extra []string) []Path {
 	var out []Path
-	for _, f := range slices.Concat([]string{tbl.Location()}, WritePaths(tbl), extra) {
+	for _, f := range slices.Concat([]string{tbl.Location()}, WritePaths(tbl.Properties()), extra) {
 		if f != "" {
 			out = append(out, ParseDir(f))
 		}
@@ -100,10 +100,10 @@ func (p Path) LooseHashes() [2]uint64 {
 
 // WritePaths returns the write paths set in the table's properties. The last two properties are
 // deprecated names of write.data.path.
-func WritePaths(tbl *table.Table) []string {
+func WritePaths(properties map[string]string) []string {
 	var out []string
 	for _, key := range []string{table.WriteDataPathKey, table.WriteMetadataPathKey, "write.object-storage.path", "write.folder-storage.path"} {
-		if v := strings.TrimRight(tbl.Properties()[key], "/"); v != "" {
+		if v := strings.TrimRight(properties[key], "/"); v != "" {
 			out = append(out, v)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/catalog/registry"
+	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/store"
 )
 
@@ -18,6 +19,8 @@ import (
 // commit errors.
 type Catalog interface {
 	LoadTable(ctx context.Context, ident table.Identifier) (*table.Table, error)
+	LoadHeader(ctx context.Context, ident table.Identifier) (*TableHeader, error)
+	EntryID(ctx context.Context, ident table.Identifier) (string, error)
 	ListTables(ctx context.Context, namespace table.Identifier) iter.Seq2[table.Identifier, error]
 	Walk(ctx context.Context, within func(namespace table.Identifier) bool) iter.Seq2[table.Identifier, error]
 	IsMetastore() bool
@@ -91,6 +94,20 @@ func (c *CatalogClient) IsMetastore() bool { return c.inner.IsMetastore() }
 // error wraps iceberg-go's catalog.ErrNoSuchTable.
 func (c *CatalogClient) LoadTable(ctx context.Context, ident table.Identifier) (*table.Table, error) {
 	return c.inner.LoadTable(ctx, ident)
+}
+
+// TableHeader holds the UUID, Location and Properties of a table, and the Path of its metadata file.
+type TableHeader = metadatafile.Header
+
+// LoadHeader is like LoadTable, but requests neither storage credentials nor the table's history.
+func (c *CatalogClient) LoadHeader(ctx context.Context, ident table.Identifier) (*TableHeader, error) {
+	return c.inner.LoadHeader(ctx, ident)
+}
+
+// EntryID returns an opaque string that identifies a table's catalog entry. A Glue resource link has the ID
+// of its target, whereas a second registration of the table has its own.
+func (c *CatalogClient) EntryID(ctx context.Context, ident table.Identifier) (string, error) {
+	return c.inner.EntryID(ctx, ident)
 }
 
 // CanCommit returns an error if no commit to tbl can succeed. It sends no request.

@@ -28,8 +28,9 @@ type DeleteOptions struct {
 
 func (o DeleteOptions) within(locations []string, useTrash bool) gc.DeleteOptions {
 	out := gc.DeleteOptions{Locations: locations, OverrideDeleteDisabled: o.OverrideDisabled, Budget: o.Budget, Progress: o.Progress}
+	out.FallbackGracePeriod = max(0, cmp.Or(o.GracePeriod, DefaultGracePeriod))
 	if useTrash {
-		out.GracePeriod = max(0, cmp.Or(o.GracePeriod, DefaultGracePeriod))
+		out.GracePeriod = out.FallbackGracePeriod
 	}
 	return out
 }

@@ -1,0 +1,207 @@
+package ownership
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+	"strings"
+
+	icecat "github.com/apache/iceberg-go/catalog"
+	"github.com/apache/iceberg-go/table"
+	"github.com/google/uuid"
+
+	"compactor/internal/catalog"
+	"compactor/internal/iceberg/history"
+	"compactor/internal/outcome"
+	"compactor/internal/store"
+	"compactor/internal/tablename"
+	"compactor/internal/tablepath"
+	"compactor/internal/textfmt"
+)
+
+// Scope is how much of the catalog a search covers.
+type Scope int
+
+// Scope values.
+const (
+	Nearest  Scope = iota // as many tables as about 240 requests reach, and all that the Index knows
+	Complete              // every table
+)
+
+// Neighbors is what a search has learned about the other tables of the catalog.
+type Neighbors struct {
+	// SecondName is another catalog entry for the table that uses the same files, or "".
+	SecondName string
+	// Doubt says why such an entry may be hidden, or is "". Deleted files must then remain restorable.
+	Doubt string
+	// Gaps describes the tables that the search has not examined.
+	Gaps []string
+
+	catalog  Catalog
+	entries  []*entry
+	isListed bool // no limit has cut the listing short
+	listErrs []error
+}
+
+// SecondNameFix tells the operator what to do about Neighbors.SecondName.
+const SecondNameFix = "if both names are needed, or one is a link to the other, set the table property gc.enabled=false under both; " +
+	"otherwise unregister the unused name without purging its files"
+
+// Search looks for other users of tbl's files in the catalog. It fails only if ctx ends.
+func (x *Index) Search(ctx context.Context, cat Catalog, tbl *table.Table, scope Scope) (*Neighbors, error) {
+	n, err := x.search(ctx, cat, tbl.Identifier(), scope)
+	if err != nil {
+		return nil, fmt.Errorf("search the catalog for tables that share files with %s: %w", tablename.Of(tbl), err)
+	}
+
+	// Missing permissions and corrupt tables are lasting traits of a catalog. Only an outage is a doubt, because
+	// it hides a table that the search would have examined at any other time.
+	isOutage := func(err error) bool { return !catalog.IsLastingError(err) && !isOnOtherService(err, tbl) }
+	if len(n.listErrs) > 0 {
+		n.Gaps = append(n.Gaps, "some tables could not be listed to check for shared files: "+outcome.OneLine(n.listErrs[0]))
+	}
+	if slices.ContainsFunc(n.listErrs, isOutage) {
+		n.Doubt = "the catalog failed to list its tables"
+	}
+
+	var failed, unavailable []string
+	isPartial := !n.isListed
+	for _, e := range n.entries {
+		switch {
+		case e.isPending():
+			isPartial = true
+		case errors.Is(e.err, icecat.ErrNoSuchTable):
+		case e.err != nil:
+			failed = append(failed, e.name())
+			if isOutage(e.err) {
+				unavailable = append(unavailable, e.name())
+			}
+		case n.SecondName == "" && isSecondName(ctx, cat, tbl, e):
+			n.SecondName = e.name()
+		}
+	}
+
+	if len(failed) > 0 {
+		n.Gaps = append(n.Gaps, fmt.Sprintf("%s could not be loaded to check for shared files, such as %s", textfmt.Count(len(failed), "other table"), slices.Min(failed)))
+	}
+	if len(unavailable) > 0 {
+		n.Doubt = "table " + slices.Min(unavailable) + " is unavailable"
+	}
+	if isPartial {
+		n.Gaps = append(n.Gaps, "the search for tables that share files was partial and covered the nearest tables; compactor check --all covers all")
+	}
+	return n, context.Cause(ctx)
+}
+
+// Search is like Index.Search, but returns ErrSkipped if the table has a second name, and adds the gaps to Notes.
+// Every step calls it before it deletes files, but only once it has files to delete.
+func (o *Checker) Search(ctx context.Context, tbl *table.Table, scope Scope) (*Neighbors, error) {
+	n, err := o.opts.Index.Search(ctx, o.opts.Catalog, tbl, scope)
+	if err != nil {
+		return nil, err
+	}
+	o.gaps = n.Gaps
+	if n.SecondName != "" {
+		return nil, fmt.Errorf("%s is also registered as %s (uuid %s), and deleting files through one name would corrupt the other table; %s: %w",
+			tablename.Of(tbl), n.SecondName, tbl.Metadata().TableUUID(), SecondNameFix, outcome.ErrSkipped)
+	}
+	return n, nil
+}
+
+// isSecondName reports whether other is a second registration of tbl. The UUID alone is not enough: a copy
+// of a table in another location keeps it, and a link has no pointer of its own.
+func isSecondName(ctx context.Context, cat Catalog, tbl *table.Table, other *entry) bool {
+	if other.uuid != tbl.Metadata().TableUUID() {
+		return false
+	}
+	ownDirs := usedDirs(tbl)
+	isOwnDir := func(dir string) bool { return tablepath.IsUnderAny(dir, ownDirs) }
+	overlaps := slices.ContainsFunc(other.directories, isOwnDir)
+	if other.uuid == uuid.Nil && !overlaps {
+		return false
+	}
+
+	// The index may predate a rename, and lacks the directories of the metadata log.
+	switch current, err := cat.LoadTable(catalog.WithoutWarnings(ctx), other.ident); {
+	case errors.Is(err, icecat.ErrNoSuchTable):
+		return false
+	case err != nil:
+		overlaps = overlaps || !catalog.IsLastingError(err)
+	default:
+		overlaps = current.Metadata().TableUUID() == other.uuid && slices.ContainsFunc(usedDirs(current), isOwnDir)
+	}
+	if !overlaps {
+		return false
+	}
+
+	ownID, ownErr := cat.EntryID(ctx, tbl.Identifier())
+	otherID, otherErr := cat.EntryID(ctx, other.ident)
+	return ownErr != nil || otherErr != nil || ownID != otherID
+}
+
+// usedDirs returns a table's location, its write paths and the directories of its logged metadata files.
+func usedDirs(tbl *table.Table) []string {
+	dirs := append(tablepath.WritePaths(tbl.Properties()), tbl.Location())
+	for _, file := range append(history.MetadataLog(tbl.Metadata()), tbl.MetadataLocation()) {
+		dirs = append(dirs, tablepath.Parent(file))
+	}
+	return tablepath.DistinctDirs(dirs)
+}
+
+// Guest is another table of the catalog that stores files in a directory of this table.
+type Guest struct {
+	Name string
+	Dir  string
+	// Load loads the table's current version.
+	Load func(context.Context) (*table.Table, error)
+}
+
+// Guests returns the directories inside roots to which other tables than tbl write. A listing alone does not
+// reveal a table that stores its metadata elsewhere.
+func (n *Neighbors) Guests(tbl *table.Table, roots []string) (guests []Guest) {
+	for _, e := range n.entries {
+		if e.uuid != uuid.Nil && e.uuid == tbl.Metadata().TableUUID() && slices.Contains(e.directories, tbl.Location()) {
+			continue // It is a link or an earlier name. Otherwise it would be the SecondName.
+		}
+		load := func(ctx context.Context) (*table.Table, error) {
+			return n.catalog.LoadTable(catalog.WithoutWarnings(ctx), e.ident)
+		}
+		for _, dir := range e.directories {
+			if slices.ContainsFunc(roots, func(root string) bool { return store.IsInDirectory(dir, root) }) {
+				guests = append(guests, Guest{Name: e.name(), Dir: dir, Load: load})
+			}
+		}
+	}
+	return guests
+}
+
+// NameOf returns the name of the table with the given UUID, or "" if the search has found none.
+func (n *Neighbors) NameOf(id string) string {
+	for _, e := range n.entries {
+		if strings.EqualFold(e.uuid.String(), id) {
+			return e.name()
+		}
+	}
+	return ""
+}
+
+// isOnOtherService reports whether err is about a file on another kind of storage than that of tbl,
+// such as S3 for a local table. The job need not have access to it.
+func isOnOtherService(err error, tbl *table.Table) bool {
+	scheme := func(location string) string {
+		scheme, _, _ := strings.Cut(tablepath.Parse(location).Store, ":")
+		return scheme
+	}
+	failed, ok := errors.AsType[*fs.PathError](err)
+	return ok && scheme(failed.Path) != scheme(tbl.Location())
+}
+
+// SharedLocationError returns the error of an orphan removal in dir, where the named table also stores files.
+// Both tables are healthy, so it is a limitation.
+func SharedLocationError(name, dir string) error {
+	return outcome.WithLimitation(outcome.LimitationSharedLocation, fmt.Errorf("shared location: table %s also stores files in %s, where they "+
+		"cannot be distinguished from orphans; to remove orphans, drop that table, or give it another directory and move its files with "+
+		"compact --rewrite-all and expire: %w", name, dir, outcome.ErrSkipped))
+}

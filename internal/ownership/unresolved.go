@@ -1,0 +1,151 @@
+package ownership
+
+import (
+	"context"
+	"fmt"
+	"path"
+	"slices"
+	"time"
+
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/backoff"
+	"compactor/internal/iceberg/metadatafile"
+	"compactor/internal/outcome"
+	"compactor/internal/tableio"
+	"compactor/internal/tablename"
+	"compactor/internal/tablepath"
+	"compactor/internal/textfmt"
+)
+
+// A writer that dies after storing its metadata file leaves exactly what a writer without a catalog leaves
+// after a successful commit. Only the table's next write, or the operator, can tell them apart.
+
+// DiscardCommand returns the command with which the operator declares metadata files to be failed commits.
+func DiscardCommand(tableName string, files ...string) string {
+	command := "compactor repair " + textfmt.ShellQuote(tableName)
+	for _, file := range files {
+		command += " --discard-commit " + textfmt.ShellQuote(path.Base(file))
+	}
+	return command
+}
+
+// UnresolvedReason explains why the files of unresolved versions are kept, and what ends that.
+func UnresolvedReason(tbl *table.Table, files []string) string {
+	return "this metadata file is either a failed commit or in use by another catalog, so its files are kept until a writer commits to this table; " +
+		"if the commit failed, run: " + DiscardCommand(tablename.Of(tbl), files...)
+}
+
+// UnresolvedFiles returns the locations of the unresolved versions.
+func (v Verdict) UnresolvedFiles() (files []string) {
+	for _, version := range v.Unresolved {
+		files = append(files, version.Path)
+	}
+	return files
+}
+
+// findMissedCommit returns an unresolved version that directly follows the current version and holds
+// another engine's change, or nil. That commit is in flight, has failed, or has bypassed the catalog entry.
+func (l *metadataLineage) findMissedCommit() (*metadatafile.Outline, error) {
+	for _, v := range l.unresolved {
+		base := v.Base()
+		followsCurrent := VersionKey(base.MetadataFile) == VersionKey(l.tbl.MetadataLocation())
+		if base.MetadataFile == "" { // Some writers keep no metadata log.
+			followsCurrent = v.UpdatedMs > l.tbl.Metadata().LastUpdatedMillis()
+		}
+		if !followsCurrent {
+			continue
+		}
+
+		current, err := l.readAncestor(l.tbl.MetadataLocation())
+		if err != nil || current == nil || v.HasForeignChange(current) {
+			return v, err
+		}
+	}
+	return nil, nil
+}
+
+// rejectMissedCommit returns ErrSkipped if storage has a commit on top of the table's current version that
+// the catalog does not know about. Its age is irrelevant: a writer that opens the highest-numbered metadata
+// file would lose it to the step's commit.
+func (o *Checker) rejectMissedCommit(ctx context.Context, l *metadataLineage) error {
+	newer, err := l.findMissedCommit()
+	if err != nil || newer == nil {
+		return err
+	}
+	if hasMoved, err := o.awaitCommit(ctx, l.tbl, newer); err != nil || hasMoved {
+		return err
+	}
+	if stillStored, err := l.files.Exists(newer.Path); err != nil || !stillStored {
+		return err
+	}
+
+	// A second name turns the doubt into evidence.
+	if _, err := o.Search(ctx, l.tbl, Nearest); err != nil {
+		return err
+	}
+	name := tablename.Of(l.tbl)
+	return outcome.WithLimitation(outcome.LimitationUnregisteredCommit, fmt.Errorf("the catalog entry of %s may be stale: storage has the newer "+
+		"metadata file %s, so nothing is committed before the table's next write; if writers use another catalog or none, maintain the table there; "+
+		"if the commit failed, run: %s: %w", name, newer.Path, DiscardCommand(name, Verdict{Unresolved: l.unresolved}.UnresolvedFiles()...), outcome.ErrSkipped))
+}
+
+// awaitCommit waits for as long as the commit of v may be in flight. It reports whether the catalog has left tbl.
+func (o *Checker) awaitCommit(ctx context.Context, tbl *table.Table, v *metadatafile.Outline) (hasMoved bool, _ error) {
+	age := max(0, time.Since(time.UnixMilli(v.UpdatedMs)))
+	deadline := time.Now().Add(o.opts.CommitWait - age)
+	for delay := 100 * time.Millisecond; ; delay = min(2*delay, time.Second) {
+		if err := backoff.Wait(ctx, delay); err != nil {
+			return false, err
+		}
+		current, err := o.reload(ctx)
+		if err != nil {
+			return false, err
+		}
+		if hasMoved = current.MetadataLocation() != tbl.MetadataLocation(); hasMoved || time.Now().After(deadline) {
+			return hasMoved, nil
+		}
+	}
+}
+
+// FindDiscardable returns the locations of the named metadata files, which the operator takes for failed commits.
+// A name may omit the directory. The error wraps ErrSkipped if there is evidence of another catalog entry, and
+// ErrUsage if a file is in use or is not a version of tbl. The result is valid while tbl is the current version.
+func (o *Checker) FindDiscardable(ctx context.Context, tbl *table.Table, names []string) (found []string, _ error) {
+	files, err := tableio.Open(ctx, tbl)
+	if err != nil {
+		return nil, err
+	}
+	if err := rejectCopy(tbl, files, true); err != nil {
+		return nil, err
+	}
+	lineage, err := o.traceLineage(ctx, tbl, files, Request{Deletes: true})
+	if err != nil {
+		return nil, err
+	}
+	for _, v := range lineage.unresolved {
+		if _, err := o.awaitCommit(ctx, tbl, v); err != nil {
+			return nil, err
+		}
+	}
+
+	candidates := Verdict{Unresolved: lineage.unresolved}.UnresolvedFiles()
+	for _, object := range lineage.obsolete {
+		candidates = append(candidates, object.Path)
+	}
+	for _, name := range names {
+		i := slices.IndexFunc(candidates, func(file string) bool {
+			return name == path.Base(file) || tablepath.Parse(name) == tablepath.Parse(file)
+		})
+		if i < 0 {
+			return nil, outcome.Usagef("%s is not a failed commit of %s: the file is missing, is in the table's history or belongs to another table; "+
+				"copy the name from the report of the latest run", name, tablename.Of(tbl))
+		}
+		if !slices.Contains(found, candidates[i]) {
+			found = append(found, candidates[i])
+		}
+	}
+
+	_, err = o.Search(ctx, tbl, Complete)
+	return found, err
+}
