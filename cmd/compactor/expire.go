@@ -49,7 +49,7 @@ func forecastExpiration(t runner.Target, now time.Time) expire.Forecast {
 	p := t.Policy.Expire
 	return expire.NewForecast(branchview.Main(t.Table), expire.Options{
 		OlderThan: time.Duration(p.OlderThan), RetainLast: p.RetainLast, KeepFiles: p.KeepFiles,
-		StreamMaxAge: streamMaxAge(p), AllowFlinkV3Upsert: p.AllowFlinkV3Upsert,
+		StreamMaxAge: streamMaxAge(p), HarmlessSummaryKeys: p.HarmlessSummaryKeyList(), AllowFlinkV3Upsert: p.AllowFlinkV3Upsert,
 	}, now)
 }
 
@@ -74,7 +74,7 @@ func parseExpire(c *cli.Context) (stepFunc, error) {
 		p := tgt.Policy.Expire
 		rep, err := tgt.maintainer().Expire(ctx, tgt.Table, maintenance.ExpireOptions{
 			OlderThan: time.Duration(p.OlderThan), Cutoff: cutoff, RetainLast: p.RetainLast, SnapshotIDs: ids, Scheduled: tgt.IsScheduled(),
-			StreamMaxAge: streamMaxAge(p), AllowFlinkV3Upsert: p.AllowFlinkV3Upsert,
+			StreamMaxAge: streamMaxAge(p), HarmlessSummaryKeys: p.HarmlessSummaryKeyList(), AllowFlinkV3Upsert: p.AllowFlinkV3Upsert,
 			KeepFiles: p.KeepFiles || tgt.ManifestsOnly, UseTrash: p.UseTrash, CleanExpiredMetadata: p.CleanExpiredMetadata,
 			Deletes: tgt.deleteOptions(), DryRun: tgt.DryRun, Locations: append(p.LocationList(), locations...),
 		})

@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"maps"
+	"regexp"
 	"testing"
 
 	"github.com/apache/iceberg-go"
@@ -10,6 +11,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/testing/checktest"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 )
@@ -17,16 +19,22 @@ import (
 // createStoppedFlinkTable creates a table with three Flink commits and two other commits. It returns the snapshot IDs in order.
 func (f *fixture) createStoppedFlinkTable(properties iceberg.Properties) []int64 {
 	f.t.Helper()
+	summaries := make([]iceberg.Properties, 5)
+	for i := range 3 {
+		summaries[i] = iceberg.Properties{"flink.job-id": "job-a", "flink.operator-id": "sink", "flink.max-committed-checkpoint-id": fmt.Sprint(i + 1)}
+	}
+	return f.createWithSummaries(properties, summaries)
+}
+
+// createWithSummaries creates a table with one expirable commit per summary. It returns the snapshot IDs in order.
+func (f *fixture) createWithSummaries(properties iceberg.Properties, summaries []iceberg.Properties) []int64 {
+	f.t.Helper()
 	all := iceberg.Properties{"compactor.expire.enabled": "true", "compactor.expire.older-than": "0s"}
 	maps.Copy(all, properties)
 	tbl := f.create(icebergcatalog.WithProperties(all))
 
 	var ids []int64
-	for i := range 5 {
-		var summary iceberg.Properties
-		if i < 3 {
-			summary = iceberg.Properties{"flink.job-id": "job-a", "flink.operator-id": "sink", "flink.max-committed-checkpoint-id": fmt.Sprint(i + 1)}
-		}
+	for i, summary := range summaries {
 		tx := tbl.NewTransaction()
 		require.NoError(f.t, tx.AddDataFiles(f.t.Context(), []iceberg.DataFile{tabletest.WriteFile(f.t, tbl, tabletest.SequentialRows(i, 1))}, summary))
 		_, err := tx.Commit(f.t.Context())
@@ -100,4 +108,57 @@ func TestExpire_SkipsFlinkV3Upserts(t *testing.T) {
 
 	require.Zero(t, f.runOnTable("expire", "--allow-flink-v3-upsert").code)
 	require.ElementsMatch(t, ids[2:], snapshotIDs(f.load()))
+}
+
+// followSummaryKeyAdvice configures the harmless summary keys that a report suggests.
+func (f *fixture) followSummaryKeyAdvice(reason string) {
+	f.t.Helper()
+	require.NotContains(f.t, reason, "stream_max_age")
+	advice := regexp.MustCompile(`add (".*") to expire\.(\w+)`).FindStringSubmatch(reason)
+	require.NotNil(f.t, advice, reason)
+	f.writeConfig(string(f.mode), fmt.Sprintf("defaults: {expire: {%s: %s}}\n", advice[2], advice[1]))
+}
+
+func TestHarmlessSummaryKeys_AdviceReleasesSnapshots(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	ids := f.createWithSummaries(nil, []iceberg.Properties{{"ticket": "DATA-1", "author": "kim"}, {"reason": "backfill"}, nil})
+	require.Zero(t, f.compact("--min-input-files", "2").code)
+
+	r := f.runOnTable("expire")
+	require.Subset(t, snapshotIDs(f.load()), ids)
+	require.Contains(t, f.runOnTable("inspect").stdout, `"stream"`)
+
+	f.followSummaryKeyAdvice(r.step(t).Reason)
+	require.NotContains(t, f.runOnTable("inspect").stdout, `"stream"`)
+	require.Zero(t, f.runOnTable("run").code)
+	require.Len(t, snapshotIDs(f.load()), 1)
+}
+
+func TestHarmlessSummaryKeys_ApplyToRepair(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	ids := f.createWithSummaries(nil, []iceberg.Properties{{"ticket": "DATA-1"}, nil})
+	checktest.Open(t, f.load()).Remove(f.load().SnapshotByID(ids[0]).ManifestList)
+
+	f.followSummaryKeyAdvice(f.compactor("repair", "--config", f.config, "--expire-broken", f.name()).stdout)
+	r := f.runOnTable("repair", "--expire-broken")
+	require.Zero(t, r.code, r.stdout)
+	require.Equal(t, ids[1:], snapshotIDs(f.load()))
+}
+
+func TestHarmlessSummaryKeys_NeverUnprotectAnEngine(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	for i, key := range []string{
+		"flink.max-committed-checkpoint-id", "equality-convert-staging-snapshot", "spark.sql.streaming.epochId",
+		"kafka.connect.offsets.topic.group", "kafka.connect.control.offsets.topic",
+	} {
+		f.ident = table.Identifier{f.ident[0], fmt.Sprint("t", i)}
+		ids := f.createWithSummaries(iceberg.Properties{"compactor.expire.harmless-summary-keys": "ticket, " + key},
+			[]iceberg.Properties{{"ticket": "DATA-1"}, {key: "7"}, nil})
+
+		require.NotContains(t, f.runOnTable("expire").step(t).Reason, "harmless_summary_keys")
+		require.ElementsMatch(t, ids[1:], snapshotIDs(f.load()), key)
+	}
 }

@@ -109,7 +109,9 @@ func parseRepair(c *cli.Context) (stepFunc, error) {
 		if location != "" {
 			return m.Repoint(ctx, tgt.session.catalog, tgt.Table, o)
 		}
-		o.StreamMaxAge, o.AllowFlinkV3Upsert = streamMaxAge(tgt.Policy.Expire), tgt.Policy.Expire.AllowFlinkV3Upsert
+		o.StreamMaxAge = streamMaxAge(tgt.Policy.Expire)
+		o.HarmlessSummaryKeys = tgt.Policy.Expire.HarmlessSummaryKeyList()
+		o.AllowFlinkV3Upsert = tgt.Policy.Expire.AllowFlinkV3Upsert
 		return m.Repair(ctx, view.Table, o)
 	}, cmp.Or(err, rollbackErr, checkRepairFlags(c))
 }

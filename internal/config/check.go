@@ -93,15 +93,22 @@ func checkDSN(dsn DSN) error {
 	}
 }
 
+// splitList returns the nonempty elements of a comma-separated list, without surrounding spaces.
+func splitList(raw string) (elements []string) {
+	for element := range strings.SplitSeq(raw, ",") {
+		if element = strings.TrimSpace(element); element != "" {
+			elements = append(elements, element)
+		}
+	}
+	return elements
+}
+
 // ParseLocations splits a comma-separated list. Each element must be a URI or an absolute path.
-func ParseLocations(raw string) (locations []string, err error) {
-	for f := range strings.SplitSeq(raw, ",") {
-		switch f = strings.TrimSpace(f); {
-		case f == "":
-		case !strings.Contains(f, "://") && f[0] != '/':
-			return nil, fmt.Errorf("%q is not a location such as s3://bucket/prefix", f)
-		default:
-			locations = append(locations, f)
+func ParseLocations(raw string) ([]string, error) {
+	locations := splitList(raw)
+	for _, location := range locations {
+		if !strings.Contains(location, "://") && location[0] != '/' {
+			return nil, fmt.Errorf("%q is not a location such as s3://bucket/prefix", location)
 		}
 	}
 	return locations, nil

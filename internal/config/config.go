@@ -203,12 +203,16 @@ type Expire struct {
 	OlderThan            Duration
 	RetainLast           int
 	StreamMaxAge         Duration
+	HarmlessSummaryKeys  string // Comma-separated.
 	AllowFlinkV3Upsert   bool
 	KeepFiles            bool
 	UseTrash             bool
 	Locations            string // Comma-separated external locations in which files may be deleted.
 	CleanExpiredMetadata bool
 }
+
+// HarmlessSummaryKeyList returns HarmlessSummaryKeys as a list.
+func (e Expire) HarmlessSummaryKeyList() []string { return splitList(e.HarmlessSummaryKeys) }
 
 // LocationList returns Locations as a list.
 func (e Expire) LocationList() []string {

@@ -299,6 +299,8 @@ func expireKeys() []*key {
 			properties: []string{"history.expire.min-snapshots-to-keep", "min-snapshots-to-keep"}},
 		{name: "expire.stream_max_age", doc: "How long a stopped streaming writer, such as Flink, Kafka Connect or Spark, stays restorable. Expiration retains its last commit and all later snapshots, orphan removal keeps its uncommitted files, and compaction keeps files in the partition spec that it upserts with.",
 			def: "30d", low: "1s", high: "36500d", zeroDoc: "streams are not protected"},
+		{name: "expire.harmless_summary_keys", doc: "Snapshot summary keys, such as \"ticket, author\", in which no writer records its progress. Expiration retains no snapshots for them. Keys of Flink, Kafka Connect and Spark streaming have no effect here.",
+			defDoc: "every unknown key counts as a streaming writer"},
 		{name: "expire.allow_flink_v3_upsert", doc: "Expire snapshots of a format v3 table that Flink upserts into. With Iceberg 1.11 and 1.12, this stops the Flink job permanently.",
 			def: "false"},
 		{name: "expire.keep_files", doc: "Expire metadata only and leave the files to a later orphan removal.",

@@ -1,6 +1,9 @@
 package config
 
-import "fmt"
+import (
+	"fmt"
+	"slices"
+)
 
 // retainsMore reports whether t sets a key to a value that keeps snapshots or files longer than p does.
 func (t *TablePolicy) retainsMore(k *key, p Policy) bool {
@@ -16,6 +19,9 @@ func (t *TablePolicy) retainsMore(k *key, p Policy) bool {
 		return t.Expire.RetainLast > max(1, p.Expire.RetainLast)
 	case "expire.stream_max_age":
 		return t.Expire.StreamMaxAge > p.Expire.StreamMaxAge
+	case "expire.harmless_summary_keys":
+		own := t.Expire.HarmlessSummaryKeyList()
+		return slices.ContainsFunc(p.Expire.HarmlessSummaryKeyList(), func(name string) bool { return !slices.Contains(own, name) })
 	case "expire.allow_flink_v3_upsert":
 		return !t.Expire.AllowFlinkV3Upsert && p.Expire.AllowFlinkV3Upsert
 	case "expire.keep_files":

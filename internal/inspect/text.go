@@ -109,7 +109,7 @@ func (h Holder) Until() string {
 	case heldByRetention:
 		return "until its snapshots can expire (expire.older_than, expire.retain_last)"
 	case heldByStream:
-		return "while a streaming writer may need its snapshots (expire.stream_max_age)"
+		return "while a streaming writer may need its snapshots (expire.harmless_summary_keys, expire.stream_max_age)"
 	case heldByTrash:
 		return "until orphan removal purges it (orphans.grace_period)"
 	case heldBySetting:

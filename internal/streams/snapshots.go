@@ -14,9 +14,10 @@ import (
 // Branches is the history of a table's branches, as restored writers would search it.
 type Branches []branchHistory
 
-// BranchesOf returns the branches of a table, except those in dropped.
-func BranchesOf(meta table.Metadata, dropped []string) Branches {
-	return slices.DeleteFunc(branchHistories(meta), func(h branchHistory) bool { return slices.Contains(dropped, h.name) })
+// BranchesOf returns the branches of a table, except those in dropped. harmlessKeys are the summary keys
+// that the operator has declared not to be bookmarks. Keys of the known engines are ignored there.
+func BranchesOf(meta table.Metadata, dropped, harmlessKeys []string) Branches {
+	return slices.DeleteFunc(branchHistories(meta, harmlessKeys...), func(h branchHistory) bool { return slices.Contains(dropped, h.name) })
 }
 
 // NeedsCompleteHistory returns a branch on which a Flink job could no longer commit if the expiring

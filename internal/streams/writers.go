@@ -71,8 +71,8 @@ type branchHistory struct {
 	writers []*streamWriter   // Most recently active first.
 }
 
-// branchHistories returns the history of every branch, sorted by name.
-func branchHistories(meta table.Metadata) []branchHistory {
+// branchHistories returns the history of every branch, sorted by name. harmlessKeys is as in BranchesOf.
+func branchHistories(meta table.Metadata, harmlessKeys ...string) []branchHistory {
 	var histories []branchHistory
 	refs := maps.Collect(meta.Refs())
 	for _, branch := range slices.Sorted(maps.Keys(refs)) {
@@ -81,17 +81,17 @@ func branchHistories(meta table.Metadata) []branchHistory {
 		}
 
 		chain := slices.Collect(history.Ancestry(meta, meta.SnapshotByID(refs[branch].SnapshotID)))
-		histories = append(histories, branchHistory{name: branch, chain: chain, writers: streamWriters(chain)})
+		histories = append(histories, branchHistory{name: branch, chain: chain, writers: streamWriters(chain, harmlessKeys)})
 	}
 	addConverterSources(histories)
 	return histories
 }
 
-func streamWriters(chain []*table.Snapshot) []*streamWriter {
+func streamWriters(chain []*table.Snapshot, harmlessKeys []string) []*streamWriter {
 	var writers []*streamWriter
 	byID, seenKeys := map[streamID]*streamWriter{}, map[string]bool{}
 	for depth, s := range chain {
-		for _, id := range streamIDs(s, seenKeys) {
+		for _, id := range streamIDs(s, harmlessKeys, seenKeys) {
 			if byID[id] == nil {
 				byID[id] = &streamWriter{streamID: id, last: s}
 				writers = append(writers, byID[id])
@@ -104,7 +104,7 @@ func streamWriters(chain []*table.Snapshot) []*streamWriter {
 
 // streamIDs returns the streaming writers that would recognize a snapshot as their commit. Only the
 // newest snapshot with an unknown key matters, so such keys count once and are then added to seenKeys.
-func streamIDs(s *table.Snapshot, seenKeys map[string]bool) []streamID {
+func streamIDs(s *table.Snapshot, harmlessKeys []string, seenKeys map[string]bool) []streamID {
 	if s.Summary == nil {
 		return nil
 	}
@@ -122,14 +122,14 @@ func streamIDs(s *table.Snapshot, seenKeys map[string]bool) []streamID {
 			ids = append(ids, streamID{engine: result.StreamConnect, name: strings.TrimPrefix(key, connectOffsetsKey)})
 		case key == converterKey:
 			ids = append(ids, streamID{engine: result.StreamConverter, name: key})
-		case !isHarmlessKey(key) && !seenKeys[key]:
+		case !isHarmlessKey(key, harmlessKeys) && !seenKeys[key]:
 			unknown, seenKeys[key] = append(unknown, key), true
 		}
 	}
 
 	if len(unknown) > 0 {
 		slices.Sort(unknown)
-		ids = append(ids, streamID{engine: result.StreamUnknown, name: strings.Join(unknown, ", ")})
+		ids = append(ids, streamID{engine: result.StreamUnknown, name: strings.Join(unknown, keySeparator)})
 	}
 	slices.SortFunc(ids, func(a, b streamID) int { return cmp.Or(cmp.Compare(a.engine, b.engine), cmp.Compare(a.name, b.name)) })
 	return ids

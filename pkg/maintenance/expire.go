@@ -33,6 +33,9 @@ type ExpireOptions struct {
 	// StreamMaxAge is how long after a streaming writer's last commit the snapshots needed to restore
 	// it are retained. Zero means DefaultStreamMaxAge. A negative value disables the protection.
 	StreamMaxAge time.Duration
+	// HarmlessSummaryKeys are snapshot summary keys, such as "ticket", in which no writer records its progress.
+	// Any other unknown key counts as a streaming writer. Keys of Flink, Kafka Connect and Spark streaming have no effect.
+	HarmlessSummaryKeys []string
 	// AllowFlinkV3Upsert expires snapshots of a format v3 table that Flink upserts into. With
 	// Iceberg 1.11 and 1.12, the job can no longer commit afterward.
 	AllowFlinkV3Upsert bool
@@ -67,7 +70,8 @@ type ExpireOptions struct {
 func (m *Maintainer) Expire(ctx context.Context, tbl *table.Table, o ExpireOptions) (Result, error) {
 	rep, err := expire.Run(ctx, m.commitConfig(), tbl, expire.Options{
 		OlderThan: o.OlderThan, Cutoff: o.Cutoff, RetainLast: o.RetainLast, SnapshotIDs: o.SnapshotIDs, Scheduled: o.Scheduled,
-		StreamMaxAge: o.StreamMaxAge, AllowFlinkV3Upsert: o.AllowFlinkV3Upsert, CleanExpiredMetadata: o.CleanExpiredMetadata,
+		StreamMaxAge: o.StreamMaxAge, HarmlessSummaryKeys: o.HarmlessSummaryKeys,
+		AllowFlinkV3Upsert: o.AllowFlinkV3Upsert, CleanExpiredMetadata: o.CleanExpiredMetadata,
 		Cleanup:   gc.CleanupOptions{DeleteOptions: o.Deletes.within(o.Locations, o.UseTrash), Batch: cmp.Or(m.Memory, 1<<30) / bytesPerCleanupCandidate},
 		KeepFiles: o.KeepFiles, DryRun: o.DryRun,
 	})

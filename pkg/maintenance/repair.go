@@ -31,9 +31,10 @@ type RepairOptions struct {
 	// manifests are missing or corrupt, which stop Expire and Orphans, and their ancestors. It deletes no files.
 	// It also permits replacing a compaction's missing output with its inputs, and then expires all earlier snapshots.
 	ExpireBroken bool
-	// StreamMaxAge and AllowFlinkV3Upsert apply to that commit as in ExpireOptions.
-	StreamMaxAge       time.Duration
-	AllowFlinkV3Upsert bool
+	// StreamMaxAge, HarmlessSummaryKeys and AllowFlinkV3Upsert apply to that commit as in ExpireOptions.
+	StreamMaxAge        time.Duration
+	HarmlessSummaryKeys []string
+	AllowFlinkV3Upsert  bool
 
 	ReadData bool // read all files, to correct record counts and column metrics
 	DryRun   bool // only plan, without acquiring the claim or writing
@@ -108,7 +109,8 @@ func (m *Maintainer) expireBroken(ctx context.Context, tbl *table.Table, o Repai
 		return err
 	}
 	expired, err := expire.Run(ctx, m.commitConfig(), tbl, expire.Options{
-		SnapshotIDs: history.IDs(broken), KeepFiles: true, StreamMaxAge: o.StreamMaxAge, AllowFlinkV3Upsert: o.AllowFlinkV3Upsert,
+		SnapshotIDs: history.IDs(broken), KeepFiles: true,
+		StreamMaxAge: o.StreamMaxAge, HarmlessSummaryKeys: o.HarmlessSummaryKeys, AllowFlinkV3Upsert: o.AllowFlinkV3Upsert,
 	})
 	if err == nil {
 		rep.Status, rep.Repair.Expired = outcome.Done, expired.Expire.Snapshots

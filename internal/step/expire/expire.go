@@ -35,6 +35,7 @@ type Options struct {
 	Scheduled   bool
 
 	StreamMaxAge         time.Duration
+	HarmlessSummaryKeys  []string
 	AllowFlinkV3Upsert   bool
 	CleanExpiredMetadata bool
 

@@ -19,7 +19,8 @@ func protectStreams(meta table.Metadata, plan expirationPlan, o Options, now tim
 		return plan, nil
 	}
 	named := len(o.SnapshotIDs) > 0
-	expiring, branches := history.IDSet(plan.ids()), streams.BranchesOf(meta, plan.refs)
+	expiring := history.IDSet(plan.ids())
+	branches := streams.BranchesOf(meta, plan.refs, o.HarmlessSummaryKeys)
 
 	if branch := branches.NeedsCompleteHistory(meta, expiring, o.StreamMaxAge, now); branch != "" && !o.AllowFlinkV3Upsert {
 		reason := fmt.Sprintf("Flink upserts into branch %s of this format v3 table, and with Iceberg 1.11 and 1.12 its commits fail permanently "+
@@ -34,7 +35,7 @@ func protectStreams(meta table.Metadata, plan expirationPlan, o Options, now tim
 	required, writers := branches.Required(expiring, o.StreamMaxAge, now)
 	if named && len(writers) > 0 {
 		return expirationPlan{}, fmt.Errorf("restoring %s requires %d of the named snapshots; %s: %w",
-			writers[0], writers[0].Snapshots, streams.OverrideHint, outcome.ErrSkipped)
+			writers[0], writers[0].Snapshots, streams.ReleaseHint(writers), outcome.ErrSkipped)
 	}
 	plan.streams = writers
 	plan.snapshots = slices.DeleteFunc(plan.snapshots, func(s table.Snapshot) bool { return required[s.SnapshotID] })

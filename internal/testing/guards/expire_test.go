@@ -33,7 +33,7 @@ var expireGuards = []guard{
 	{
 		name:        "an unknown summary key is treated as a bookmark",
 		file:        "internal/streams/writers.go",
-		snippet:     "case !isHarmlessKey(key) && !seenKeys[key]:",
+		snippet:     "case !isHarmlessKey(key, harmlessKeys) && !seenKeys[key]:",
 		replacement: "case false:",
 		test:        "TestPlanExpiration_RetainsStreams",
 		pkg:         "internal/step/expire",
