@@ -97,3 +97,7 @@ func (d doctorSetup) OpenCatalog(ctx context.Context, o catalog.Options) (*catal
 	err := d.session.openCatalog(ctx, o)
 	return d.session.catalog, err
 }
+
+func (d doctorSetup) UnmatchedEntries(ctx context.Context) ([]config.TablePolicy, error) {
+	return d.session.runner.UnmatchedEntries(ctx)
+}

@@ -278,3 +278,28 @@ func TestDoctor_EmbeddedCatalog(t *testing.T) {
 		require.Equal(t, 2, r.code, "%s: %s", args, r.stderr)
 	}
 }
+
+func TestDoctor_ReportsUnmatchedEntry(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	tabletest.AppendFilesInOneCommit(t, f.create(), 1, 1)
+
+	// A namespace that cannot be listed excuses only the entries that could match its tables.
+	closed := f.ident[0] + "_closed"
+	require.NoError(t, f.directCatalog.Client().CreateNamespace(f.directCatalog.Context(t.Context()), []string{closed}, nil))
+	f.catalog.Handle(testenv.Rule{
+		Match:  func(r *http.Request) bool { return strings.HasSuffix(r.URL.Path, "/namespaces/"+closed+"/tables") },
+		Action: testenv.RespondWithoutForward(http.StatusForbidden, `{"error":{"message":"no","type":"ForbiddenException","code":403}}`),
+	})
+	doctorWith := func(match string) execution {
+		f.writeConfig(string(f.mode), "tables: [{match: "+match+", expire: {older_than: 365d}}, {match: "+closed+".a, disabled: true}]\n")
+		return f.compactor("doctor", "--config", f.config, "--timeout", "2m", f.name())
+	}
+
+	r := doctorWith(f.name() + "z")
+	require.Equal(t, 3, r.code, r.stdout)
+	require.Regexp(t, `eventsz" \(.*compactor.yaml.*\) matches no table`, r.stdout)
+
+	r = doctorWith(f.name())
+	require.Zero(t, r.code, r.stdout)
+}

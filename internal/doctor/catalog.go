@@ -84,6 +84,26 @@ func (d *doctor) checkTable(ctx context.Context, cat *catalog.Catalog) {
 	}
 }
 
+// checkTableEntries reports the entries that match no table. After a typo, the intended table silently
+// gets the default retention.
+func (d *doctor) checkTableEntries(ctx context.Context) {
+	if connected := d.store != nil; !connected || len(d.cfg.Tables) == 0 {
+		return
+	}
+	ctx, cancel := d.withTimeout(ctx)
+	defer cancel()
+
+	unmatched, err := d.setup.UnmatchedEntries(ctx)
+	if err != nil {
+		d.add(componentCatalog, "policies", Warning, "cannot check the tables entries: "+err.Error(),
+			"check that these credentials can list the tables, or raise --timeout")
+	}
+	for _, entry := range unmatched {
+		d.add(componentCatalog, "policies", Warning, fmt.Sprintf("%q (%s) matches no table, so its settings have no effect", entry.Match, entry.Origin),
+			"correct or remove the entry; compactor config show --table TABLE prints a table's policy")
+	}
+}
+
 // warnIfUnencrypted warns if credentials would be sent to a remote host over plain HTTP.
 func (d *doctor) warnIfUnencrypted(component, setting, address string) {
 	u, err := url.Parse(address)

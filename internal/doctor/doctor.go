@@ -38,6 +38,8 @@ type Setup interface {
 	OpenClaim(ctx context.Context) (claim.Mode, error)
 	CatalogOptions() catalog.Options
 	OpenCatalog(ctx context.Context, o catalog.Options) (*catalog.Catalog, error)
+	// UnmatchedEntries returns the tables entries of the configuration that match no table of the open catalog.
+	UnmatchedEntries(ctx context.Context) ([]config.TablePolicy, error)
 }
 
 // doctor holds the state of one Run. Checks record failures in the report.
@@ -66,6 +68,7 @@ func Run(ctx context.Context, o Options, configure func(context.Context) (Setup,
 	if d.checkConfig(ctx, configure) {
 		d.checkClaim(ctx)
 		d.checkCatalog(ctx)
+		d.checkTableEntries(ctx)
 		d.checkStorage(ctx)
 	}
 

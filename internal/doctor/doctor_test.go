@@ -39,6 +39,8 @@ func (s localSetup) OpenCatalog(ctx context.Context, o catalog.Options) (*catalo
 	return cat, err
 }
 
+func (s localSetup) UnmatchedEntries(context.Context) ([]config.TablePolicy, error) { return nil, nil }
+
 func verdicts(rep Report) map[string]Verdict {
 	out := map[string]Verdict{}
 	for _, c := range rep.Checks {

@@ -75,9 +75,7 @@ func (r *Runner) Run(ctx context.Context, j Job) (tables []result.Table, errs []
 	if err != nil {
 		return nil, nil, outcome.WithCancelCause(ctx, err)
 	}
-	if len(failures) == 0 {
-		r.warnUnmatchedGlobs(j.Tables)
-	}
+	r.warnUnmatchedGlobs(j.Tables)
 
 	tables, errs = r.runTables(ctx, idents, j)
 	for _, f := range failures {

@@ -22,7 +22,7 @@ type Selection struct {
 	Exclude []string // globs
 
 	// matched records, for each glob, whether it matched a listed table or could match a table in
-	// an excluded namespace.
+	// a namespace that is excluded or cannot be listed.
 	matched map[string]bool
 }
 
@@ -63,7 +63,7 @@ func (r *Runner) Select(ctx context.Context, s *Selection) (chosen []table.Ident
 			if !s.excludes(ns) {
 				return canMatchWithin(globs, ns)
 			}
-			s.recordMatches(func(glob string) bool { return canMatchWithin([]string{glob}, ns) })
+			s.recordUnlisted(ns)
 			return false
 		}) {
 			if err != nil && ident == nil {
@@ -71,6 +71,7 @@ func (r *Runner) Select(ctx context.Context, s *Selection) (chosen []table.Ident
 			}
 			if err != nil {
 				failures = append(failures, ListFailure{tablename.String(ident) + ".*", err})
+				s.recordUnlisted(ident)
 				continue
 			}
 			r.detectCaseSensitivity(ctx, ident, globs...)
@@ -124,6 +125,34 @@ func (s Selection) recordMatches(matches func(glob string) bool) {
 	}
 }
 
+// recordUnlisted marks the globs that could match a table in a namespace whose tables are unknown.
+func (s Selection) recordUnlisted(ns table.Identifier) {
+	s.recordMatches(func(glob string) bool { return canMatchWithin([]string{glob}, ns) })
+}
+
+// unmatchedEntries returns the tables entries of the configuration that match no table. Only a selection
+// of all tables can find any.
+func (s Selection) unmatchedEntries(cfg *config.Config) (unmatched []config.TablePolicy) {
+	for _, entry := range cfg.Tables {
+		if s.All && !s.matched[entry.Match] {
+			unmatched = append(unmatched, entry)
+		}
+	}
+	return unmatched
+}
+
+// UnmatchedEntries lists the catalog and returns the tables entries of the configuration that match no table.
+func (r *Runner) UnmatchedEntries(ctx context.Context) ([]config.TablePolicy, error) {
+	all := Selection{All: true}
+	if _, _, err := r.Select(ctx, &all); err != nil {
+		return nil, err
+	}
+	if ctx.Err() != nil {
+		return nil, fmt.Errorf("find tables: %w", context.Cause(ctx))
+	}
+	return all.unmatchedEntries(r.Config), nil
+}
+
 // warnUnmatchedGlobs warns about globs that match no listed table, since they may be misspelled.
 func (r *Runner) warnUnmatchedGlobs(sel Selection) {
 	for _, glob := range sel.Exclude {
@@ -131,10 +160,8 @@ func (r *Runner) warnUnmatchedGlobs(sel Selection) {
 			r.Log.Warn().Str("glob", glob).Msg("--exclude matches no table")
 		}
 	}
-	for _, t := range r.Config.Tables {
-		if !sel.matched[t.Match] && sel.All {
-			r.Log.Warn().Str("glob", t.Match).Stringer("origin", t.Origin).Msg("a tables entry in the configuration matches no table")
-		}
+	for _, t := range sel.unmatchedEntries(r.Config) {
+		r.Log.Warn().Str("glob", t.Match).Stringer("origin", t.Origin).Msg("a tables entry in the configuration matches no table")
 	}
 }
 
