@@ -19,6 +19,7 @@ import (
 	"compactor/internal/metrics"
 	"compactor/internal/outcome"
 	"compactor/internal/redact"
+	"compactor/internal/report"
 	"compactor/internal/runner"
 	"compactor/internal/tablename"
 	"compactor/internal/version"
@@ -33,18 +34,11 @@ type checkReport struct {
 	Tables   []check.Report    `json:"tables"`
 	Failed   []inspect.Failure `json:"failed,omitempty"`
 
-	verbose bool
+	outcomes []report.CheckedTable // Tables and Failed, for the text report
 }
 
 func (r checkReport) WriteText(w io.Writer) error {
-	var sections []string
-	for _, t := range r.Tables {
-		sections = append(sections, t.Text(r.verbose))
-	}
-	for _, f := range r.Failed {
-		sections = append(sections, fmt.Sprintf("%s: could not check: %s\n", f.Table, tablename.EscapeAndJoinLines(f.Error)))
-	}
-	return writeLines(w, strings.Join(sections, "\n"))
+	return writeLines(w, report.FormatChecks(r.outcomes, report.TextOptions{}))
 }
 
 func checkCommand(env environment) *cli.Command {
@@ -110,10 +104,11 @@ func runCheck(c *cli.Context, env environment) (document, error) {
 		return nil, err
 	}
 
-	doc := checkReport{Program: "compactor", Version: version.Get().Version, At: s.started, Tables: []check.Report{}, verbose: boolFlag(c, "verbose")}
+	doc := checkReport{Program: "compactor", Version: version.Get().Version, At: s.started, Tables: []check.Report{}}
 	var errs []error
 	fail := func(name string, err error) {
 		doc.Failed = append(doc.Failed, inspect.Failure{Table: name, Error: redact.String(err.Error())})
+		doc.outcomes = append(doc.outcomes, report.CheckedTable{Report: check.Report{Table: name}, Err: err})
 		errs = append(errs, outcome.WithCancelCause(c.Context, err))
 	}
 	for _, failure := range listFailures {
@@ -123,7 +118,9 @@ func runCheck(c *cli.Context, env environment) (document, error) {
 		if rep, err := s.checkIntegrity(c.Context, ident, o); err != nil {
 			fail(tablename.String(ident), err)
 		} else {
-			doc.Tables, errs = append(doc.Tables, rep), append(errs, checkOutcome(rep))
+			doc.Tables = append(doc.Tables, rep)
+			doc.outcomes = append(doc.outcomes, report.CheckedTable{Report: rep})
+			errs = append(errs, checkOutcome(rep))
 		}
 	}
 

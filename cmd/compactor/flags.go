@@ -20,7 +20,7 @@ func globalFlags() []cli.Flag {
 		coldFrontDSNFlag("Catalog and storage:"),
 		outputFlag(),
 		&cli.BoolFlag{Name: "verbose", Aliases: []string{"v"}, Usage: "show page counters, IDs and info logs"},
-		&cli.BoolFlag{Name: "quiet", Aliases: []string{"q"}, Usage: "hide progress and log only warnings and errors"},
+		&cli.BoolFlag{Name: "quiet", Aliases: []string{"q"}, Usage: "hide progress, warnings and the text report of tables that succeed"},
 		&cli.StringFlag{Name: "log-level", Category: logging, Usage: "minimum log `LEVEL`: debug, info, warn or error", DefaultText: "warn on a terminal, otherwise info"},
 		&cli.StringFlag{Name: "log-format", Category: logging, Usage: "log `FORMAT`: console, json, or auto, which uses console on a terminal", DefaultText: "auto"},
 		&cli.StringFlag{Name: "memory", Category: resources, Usage: "limit memory use to about `SIZE`, at least 256MiB", DefaultText: "75% of the container's or machine's memory, at most 4GiB"},

@@ -13,11 +13,14 @@ import (
 )
 
 // newLogger returns a logger that writes to out, in console format if stderr is a terminal and as
-// JSON lines otherwise. --log-level overrides minLevel.
+// JSON lines otherwise. --log-level overrides minLevel and --quiet.
 func newLogger(c *cli.Context, env environment, out io.Writer, minLevel zerolog.Level) (zerolog.Logger, error) {
 	level := max(minLevel, zerolog.InfoLevel)
 	if isConcise(c, env) {
 		level = max(level, zerolog.WarnLevel)
+	}
+	if boolFlag(c, "quiet") {
+		level = max(level, zerolog.ErrorLevel) // Many warnings describe a lasting setup and would recur in every run.
 	}
 	if v, ok := stringFlag(c, "log-level"); ok {
 		requested, err := zerolog.ParseLevel(v)
@@ -25,9 +28,6 @@ func newLogger(c *cli.Context, env environment, out io.Writer, minLevel zerolog.
 			return zerolog.Nop(), outcome.Usagef("--log-level %q: use debug, info, warn or error", v)
 		}
 		level = requested
-	}
-	if boolFlag(c, "quiet") {
-		level = max(level, zerolog.WarnLevel)
 	}
 
 	format, _ := stringFlag(c, "log-format")

@@ -75,13 +75,15 @@ type textFunc func(io.Writer) error
 
 func (f textFunc) WriteText(w io.Writer) error { return f(w) }
 
-// formatForTerminal applies --verbose and the terminal width to the documents that support them.
+// formatForTerminal applies --verbose, --quiet and the terminal width to the documents that support them.
 func formatForTerminal(c *cli.Context, env environment, doc document) document {
 	width := terminalWidth(env.stdout)
+	opts := report.TextOptions{Verbose: boolFlag(c, "verbose"), Quiet: boolFlag(c, "quiet"), Width: width}
 	switch doc := doc.(type) {
 	case runDocument:
-		opts := report.TextOptions{Verbose: boolFlag(c, "verbose"), Width: width}
 		return textFunc(func(w io.Writer) error { return report.Write(w, *doc.Run, opts) })
+	case checkReport:
+		return textFunc(func(w io.Writer) error { return writeLines(w, report.FormatChecks(doc.outcomes, opts)) })
 	case doctor.Report:
 		return textFunc(func(w io.Writer) error { return doc.Render(w, width) })
 	}
@@ -101,10 +103,26 @@ func terminalWidth(w io.Writer) int {
 // isConcise reports whether the log goes to a terminal and no flag asks for details.
 // The log then omits informational messages and the run ID.
 func isConcise(c *cli.Context, env environment) bool {
+	return isTerminal(env.stderr) && !wantsFullLog(c)
+}
+
+func wantsFullLog(c *cli.Context) bool {
 	_, hasLevel := stringFlag(c, "log-level")
 	format, _ := stringFlag(c, "log-format")
-	wantsLog := hasLevel || boolFlag(c, "verbose") || format == outputJSON
-	return isTerminal(env.stderr) && !wantsLog
+	return hasLevel || boolFlag(c, "verbose") || format == outputJSON
+}
+
+// isSameDestination reports whether two streams lead to the same terminal, pipe or file, as after 2>&1.
+func isSameDestination(a, b io.Writer) bool {
+	fileA, isFileA := a.(*os.File)
+	fileB, isFileB := b.(*os.File)
+	if !isFileA || !isFileB {
+		return false
+	}
+
+	infoA, errA := fileA.Stat()
+	infoB, errB := fileB.Stat()
+	return errA == nil && errB == nil && os.SameFile(infoA, infoB)
 }
 
 // jsonOnlyError is an error that appears in the JSON form of a document but not in its text form.

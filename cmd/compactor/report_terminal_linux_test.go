@@ -38,7 +38,7 @@ func TestRun_TerminalOutput(t *testing.T) {
 	require.Contains(t, concise, "Total: ")
 	require.NotContains(t, concise, "run_id")
 	require.NotContains(t, concise, "step finished")
-	require.Contains(t, screen(nil, "-v"), "step finished")
+	require.Contains(t, screen(nil, "--log-level", "debug"), "step finished")
 
 	require.Equal(t, 1, strings.Count(screen(nil, "--where", "nope = 1"), "--where"), "an error is shown once")
 	require.Contains(t, screen(&bytes.Buffer{}, "--where", "nope = 1"), "--where", "an error is logged if the report is redirected")

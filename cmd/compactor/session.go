@@ -31,7 +31,7 @@ type session struct {
 	started      time.Time
 	dryRun       bool
 	log          zerolog.Logger
-	concise      bool // the log and the report share a terminal, so errors are not logged as well
+	quietErrors  bool // the log and the report go to the same place, so errors are not logged as well
 	budget       *runner.Budget
 	maxRequests  int // object store requests in flight, for all tables
 	tempDir      string
@@ -134,7 +134,7 @@ func (s *session) configure(c *cli.Context, opts sessionOptions) error {
 		return err
 	}
 	s.log = log.With().Str("run_id", s.runID).Logger()
-	s.concise = isConcise(c, env) && isTerminal(env.stdout)
+	s.quietErrors = !wantsFullLog(c) && isSameDestination(env.stdout, env.stderr)
 	if opts.runsSteps && s.progress == nil {
 		s.progress = progress.New(progress.Options{Quiet: quiet, Log: s.log})
 	}
@@ -178,7 +178,7 @@ func (s *session) openCatalog(ctx context.Context, o catalog.Options) error {
 	s.catalog = cat
 	s.catalogIndex = &maintenance.CatalogIndex{}
 	s.runner = &runner.Runner{
-		Config: s.cfg, Catalog: cat, Budget: s.budget, RunID: s.runID, DryRun: s.dryRun, Log: s.log, Progress: s.progress, QuietErrors: s.concise,
+		Config: s.cfg, Catalog: cat, Budget: s.budget, RunID: s.runID, DryRun: s.dryRun, Log: s.log, Progress: s.progress, QuietErrors: s.quietErrors,
 	}
 	return nil
 }

@@ -55,7 +55,6 @@ spec:
                 - --all
                 - --parallel=2
                 - --max-duration=50m
-                - --output=json
               # The Secret's keys are environment variables; see
               # docs/reference/configuration.md.
               envFrom:

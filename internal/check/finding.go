@@ -31,6 +31,7 @@ func (f Finding) asRepairable() Finding {
 }
 
 func (f Finding) unchecked(err error) Finding {
+	f.Err = err
 	return f.problem(Unchecked, "could not check: %v", err).asWarning()
 }
 

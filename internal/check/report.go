@@ -102,6 +102,8 @@ type Finding struct {
 	PartitionValues map[int]any `json:"-"`
 	// RecordedSize is the file's size according to the table, or 0.
 	RecordedSize int64 `json:"-"`
+	// Err is the cause of a finding of kind Unchecked.
+	Err error `json:"-"`
 
 	movedFrom, movedTo, movedMetadata string // the recorded and actual locations, and File in the former
 	reencodeFlags                     string // see checker.reencodeFlags

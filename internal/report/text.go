@@ -20,29 +20,23 @@ import (
 // TextOptions controls the human-readable form of a report.
 type TextOptions struct {
 	Verbose bool // include page counters, snapshot IDs and claim timings
+	Quiet   bool // omit the tables that need no attention
 	Width   int  // wrap lines at this many columns; 0 disables wrapping
 }
 
 // Write writes one line per step of each table, followed by a total. Skipped and failed files are
 // always listed, and so is the plan of a dry run on one table. Among several tables, disabled steps
-// are omitted, and an idle table gets a single line.
+// are omitted, an idle table gets a single line, and a note or a cause of failure that tables share
+// appears once.
 func Write(w io.Writer, r result.Run, opts TextOptions) error {
-	var blocks []string
-	var idle strings.Builder
-	for _, t := range r.Tables {
-		if len(r.Tables) > 1 && !opts.Verbose && isIdle(t) {
-			idle.WriteString(formatIdleTable(t, opts.Width))
-		} else {
-			blocks = append(blocks, formatTable(t, opts, len(r.Tables) == 1))
-		}
+	// The report of a dry run or a listing is the purpose of the command.
+	opts.Quiet = opts.Quiet && !r.DryRun && !slices.ContainsFunc(r.Tables, listsTrash)
+	if opts.Quiet && r.ExitCode == 0 {
+		return nil
 	}
-	if idle.Len() > 0 {
-		blocks = append(blocks, idle.String())
-	}
-	if len(r.Tables) > 1 {
-		blocks = append(blocks, formatTableSummary(r.Tables, opts.Width))
-	}
-	if bytes := r.CountTotals().ReclaimableBytes; bytes > 0 && len(r.Tables) > 1 {
+
+	blocks := formatTables(r.Tables, opts)
+	if bytes := r.CountTotals().ReclaimableBytes; bytes > 0 && len(r.Tables) > 1 && !opts.Quiet {
 		advice := "about " + textfmt.Bytes(bytes) + ", if you set expire.enabled (see compactor help policy)"
 		blocks = append(blocks, hangingIndent("Reclaimable: ", advice, opts.Width))
 	}
@@ -59,6 +53,46 @@ func Write(w io.Writer, r result.Run, opts TextOptions) error {
 	return nil
 }
 
+func listsTrash(t result.Table) bool {
+	return slices.ContainsFunc(t.Steps, func(s result.Step) bool { return s.Code == result.TrashListed })
+}
+
+// formatTables returns the paragraphs that describe the tables.
+func formatTables(all []result.Table, opts TextOptions) (blocks []string) {
+	switch len(all) {
+	case 0:
+		return nil
+	case 1:
+		return []string{formatTable(all[0], opts, true)}
+	}
+
+	shown := slices.DeleteFunc(slices.Clone(all), func(t result.Table) bool { return opts.Quiet && t.ExitCode == 0 })
+	groups := slices.Collect(slices.Chunk(shown, 1))
+	var remarks []remark
+	if !opts.Verbose {
+		shown, remarks = extractRemarks(shown)
+		groups = groupBy(shown, failureKeyOf)
+	}
+
+	var idle strings.Builder
+	for _, group := range groups {
+		switch t := group[0]; {
+		case len(group) > 1: // The summary describes the failure.
+		case !opts.Verbose && isIdle(t):
+			idle.WriteString(formatIdleTable(t, opts.Width))
+		default:
+			blocks = append(blocks, formatTable(t, opts, false))
+		}
+	}
+	if idle.Len() > 0 {
+		blocks = append(blocks, idle.String())
+	}
+	if len(remarks) > 0 {
+		blocks = append(blocks, formatRemarks(remarks, opts.Width))
+	}
+	return append(blocks, formatTableCounts(all, opts.Width)+formatUnfinished(groups, opts.Width))
+}
+
 // lineFunc adds a labeled line to a table's report.
 type lineFunc func(label, format string, args ...any)
 
@@ -71,14 +105,14 @@ func hangingIndent(prefix, s string, width int) string {
 
 // isIdle reports whether a table had nothing to do and nothing that needs attention.
 func isIdle(t result.Table) bool {
-	idle := t.Status == outcome.NothingToDo && len(t.Steps) > 0
-	for _, s := range t.Steps {
-		writeProblems(func(string, string, ...any) { idle = false }, s)
-		if s.Repair != nil || s.Expire != nil && s.Expire.Skipped != "" {
-			return false
-		}
-	}
-	return idle
+	return t.FoundNoWork() && len(t.Steps) > 0 && !slices.ContainsFunc(t.Steps, hasProblems)
+}
+
+// hasProblems reports whether a step has more to show than its status.
+func hasProblems(s result.Step) bool {
+	found := s.Repair != nil || s.Expire != nil && s.Expire.Skipped != ""
+	writeProblems(func(string, string, ...any) { found = true }, s)
+	return found
 }
 
 // formatIdleTable includes the reason if all steps have the same, as in a disabled table.
@@ -86,6 +120,11 @@ func formatIdleTable(t result.Table, width int) string {
 	summary := stepSummary(t.Steps[0])
 	if slices.ContainsFunc(t.Steps, func(s result.Step) bool { return s.Reason != t.Steps[0].Reason }) {
 		summary = "nothing to do"
+		for _, s := range t.Steps {
+			if s.IsNotApplicable() {
+				summary += "; " + s.Step + " " + stepSummary(s)
+			}
+		}
 	}
 	for _, s := range t.Steps {
 		if s.ReclaimableBytes > 0 {
@@ -116,7 +155,8 @@ func formatTable(t result.Table, opts TextOptions, isOnlyTable bool) string {
 	detail := func(label, format string, args ...any) { line("  "+label, format, args...) }
 
 	for _, s := range t.Steps {
-		if s.Code == result.StepDisabled && s.ReclaimableBytes == 0 && !isOnlyTable && !opts.Verbose {
+		isRoutine := s.Code == result.StepDisabled || t.FoundNoWork() && s.Status == outcome.NothingToDo && !hasProblems(s)
+		if isRoutine && s.ReclaimableBytes == 0 && !isOnlyTable && !opts.Verbose {
 			continue
 		}
 		line(s.Step, "%s", stepSummary(s))
@@ -268,18 +308,12 @@ func statusReason(t result.Table) string {
 	return cmp.Or(t.Error, t.Reason)
 }
 
-// formatTableSummary counts the tables by status and lists the tables that need attention, most
-// severe first, each with its exit code.
-func formatTableSummary(tables []result.Table, width int) string {
+// formatTableCounts counts the tables by status.
+func formatTableCounts(tables []result.Table, width int) string {
 	counts := map[outcome.Status]int{}
-	var unfinished []result.Table
 	for _, t := range tables {
 		counts[t.Status]++
-		if t.ExitCode != 0 || t.Status == outcome.Deferred {
-			unfinished = append(unfinished, t)
-		}
 	}
-	slices.SortStableFunc(unfinished, func(a, b result.Table) int { return outcome.Compare(a.Status, b.Status) })
 
 	var parts []string
 	for _, s := range slices.Backward(outcome.Statuses()) {
@@ -291,12 +325,26 @@ func formatTableSummary(tables []result.Table, width int) string {
 			parts = append(parts, fmt.Sprintf("%d %s", counts[s], label))
 		}
 	}
+	return hangingIndent(textfmt.Count(len(tables), "table")+": ", strings.Join(parts, ", "), width)
+}
+
+// formatUnfinished lists the tables that need attention, most severe first, each with its exit code.
+// The tables of a group failed for the same cause.
+func formatUnfinished(groups [][]result.Table, width int) string {
+	bySeverity := func(a, b []result.Table) int { return outcome.Compare(a[0].Status, b[0].Status) }
 
 	var b strings.Builder
-	b.WriteString(hangingIndent(textfmt.Count(len(tables), "table")+": ", strings.Join(parts, ", "), width))
-	for _, t := range unfinished {
-		entry := fmt.Sprintf("%s (exit code %d): %s", t.Table, t.ExitCode, statusReason(t))
-		b.WriteString(hangingIndent(fmt.Sprintf("  %-9s  ", t.Status), entry, width))
+	for _, group := range slices.SortedStableFunc(slices.Values(groups), bySeverity) {
+		t := group[0]
+		if t.ExitCode == 0 && t.Status != outcome.Deferred {
+			continue
+		}
+
+		label := fmt.Sprintf("  %-9s  ", t.Status)
+		b.WriteString(hangingIndent(label, fmt.Sprintf("%s (exit code %d): %s", t.Table, t.ExitCode, statusReason(t)), width))
+		if len(group) > 1 {
+			b.WriteString(hangingIndent(label, sameCause(group[1:], func(t result.Table) string { return t.Table }), width))
+		}
 	}
 	return b.String()
 }

@@ -35,6 +35,9 @@ type Table struct {
 	Steps    []Step         `json:"steps"`
 	Error    string         `json:"error,omitempty"`  // set when no step could start
 	Reason   string         `json:"reason,omitempty"` // why the remaining steps were not started
+
+	// Cause is equal for tables that failed for the same, single cause. It is empty if that is unknown.
+	Cause string `json:"-"`
 }
 
 // Close records the exit code of err, the table's most severe error, and sets its status to the most severe status of its steps.
@@ -61,6 +64,11 @@ func (t *Table) Close(err error) {
 	if t.Status == outcome.NothingToDo && slices.ContainsFunc(t.Steps, Step.IsNotApplicable) {
 		t.Status = outcome.Skipped
 	}
+}
+
+// FoundNoWork reports whether every step had nothing to do or does not apply to the table.
+func (t *Table) FoundNoWork() bool {
+	return t.ExitCode == 0 && (t.Status == outcome.NothingToDo || t.Status == outcome.Skipped)
 }
 
 // WorkLeft is the work that a run leaves for the next run. Groups, Files and Bytes count the planned

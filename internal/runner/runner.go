@@ -7,6 +7,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/apache/iceberg-go/table"
@@ -29,10 +30,12 @@ type Runner struct {
 	DryRun   bool
 	Log      zerolog.Logger
 	Progress *progress.Sink // may be nil unless steps run
-	// QuietErrors omits the errors of steps from the log, because the report shows them on the same terminal.
+	// QuietErrors omits the errors of steps from the log, because the report shows them in the same place.
 	QuietErrors bool
 	// MetadataLocation, if set, is the version of the job's only table that is loaded instead of the current one.
 	MetadataLocation string
+
+	causes *sync.Map // of the failures so far; set by Run
 }
 
 // Step is a maintenance operation that can be applied to any table.
@@ -77,10 +80,12 @@ func (r *Runner) Run(ctx context.Context, j Job) (tables []result.Table, errs []
 	}
 	r.warnUnmatchedGlobs(j.Tables)
 
+	r.causes = &sync.Map{}
 	tables, errs = r.runTables(ctx, idents, j)
 	for _, f := range failures {
 		err := outcome.WithCancelCause(ctx, fmt.Errorf("list tables: %w", f.Err))
 		namespace := result.Table{Table: f.Name, Steps: []result.Step{}, Error: err.Error()}
+		namespace.Cause = soleCause([]error{err})
 		namespace.Close(err)
 		tables, errs = append(tables, namespace), append(errs, err)
 	}
@@ -123,7 +128,7 @@ func (r *Runner) runTables(ctx context.Context, idents []table.Identifier, j Job
 	ForEachTable(r.Budget.ParallelTables, queue, func(i int, run *tableRun) {
 		run.turn = r.nextTurn(len(queue)-i, len(j.Steps) > 1)
 		run.report, run.errs = r.runTable(ctx, run.ident, j, &run.turn)
-		if len(runs) > 1 {
+		if len(runs) > 1 && !run.report.FoundNoWork() {
 			r.Log.Info().Str("table", run.report.Table).Str("status", string(run.report.Status)).
 				Int("exit_code", run.report.ExitCode).Int("tables", len(runs)).Msg("table ended")
 		}

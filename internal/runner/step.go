@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/apache/iceberg-go/table"
+	"github.com/rs/zerolog"
 
 	"compactor/internal/catalog"
 	"compactor/internal/iceberg/branchview"
@@ -73,12 +74,18 @@ func (t Target) runStep(ctx context.Context, st Step) (result.Step, error) {
 
 	log := t.Log.With().Str("table", t.Name).Str("step", rep.Step).Str("status", string(rep.Status)).Logger()
 	if err != nil {
-		if !t.runner.QuietErrors {
+		isNew := t.runner.recordCause(err)
+		if isNew && !t.runner.QuietErrors {
 			log.Error().Err(err).Msg("step failed")
 		}
 		return rep, fmt.Errorf("%s: %w", t.Name, err)
 	}
-	log.Info().Str("reason", rep.Reason).Msg("step finished")
+
+	level := zerolog.InfoLevel
+	if rep.Status == outcome.NothingToDo || rep.IsNotApplicable() {
+		level = zerolog.DebugLevel // The report says the same in fewer lines.
+	}
+	log.WithLevel(level).Str("reason", rep.Reason).Msg("step finished")
 	return rep, nil
 }
 

@@ -88,6 +88,7 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, cu
 		}
 	}
 
+	out.Cause = soleCause(errs)
 	out.Close(outcome.MostSevere(errs...))
 	return out, errs
 }

@@ -103,5 +103,6 @@ func (r *tableRun) addResumed(resumed result.Table, errs []error) {
 		}
 		r.errs[0] = outcome.MostSevere(errs...)
 	}
+	r.report.Cause = soleCause(r.errs)
 	r.report.Close(outcome.MostSevere(r.errs...))
 }
