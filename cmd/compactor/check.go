@@ -34,7 +34,7 @@ type checkReport struct {
 	Tables   []check.Report    `json:"tables"`
 	Failed   []inspect.Failure `json:"failed,omitempty"`
 
-	outcomes []report.CheckedTable // Tables and Failed, for the text report
+	outcomes []report.CheckedTable // Tables and Failed, with their errors
 }
 
 func (r checkReport) WriteText(w io.Writer) error {
@@ -92,7 +92,7 @@ func runCheck(c *cli.Context, env environment) (document, error) {
 	s, err := openSession(c, env, sessionOptions{runsSteps: true, catalog: true})
 	if err != nil {
 		if offline, openErr := openSession(c, env, sessionOptions{logLevel: zerolog.ErrorLevel, catalogOptional: true}); openErr == nil {
-			offline.publishCheckMetrics(c.Context, checkReport{ExitCode: exitCode(outcome.WithCancelCause(c.Context, err))})
+			offline.publishCheckMetrics(c.Context, metrics.CheckRun{ExitCode: exitCode(outcome.WithCancelCause(c.Context, err))})
 		}
 		return nil, err
 	}
@@ -100,7 +100,7 @@ func runCheck(c *cli.Context, env environment) (document, error) {
 
 	idents, listFailures, err := s.runner.Select(c.Context, &tables)
 	if err != nil {
-		s.publishCheckMetrics(c.Context, checkReport{ExitCode: exitCode(outcome.WithCancelCause(c.Context, err))})
+		s.publishCheckMetrics(c.Context, metrics.CheckRun{ExitCode: exitCode(outcome.WithCancelCause(c.Context, err))})
 		return nil, err
 	}
 
@@ -115,9 +115,11 @@ func runCheck(c *cli.Context, env environment) (document, error) {
 		fail(failure.Name, failure.Err)
 	}
 	for _, ident := range idents {
-		if rep, err := s.checkIntegrity(c.Context, ident, o); err != nil {
+		switch rep, err := s.checkIntegrity(c.Context, ident, o); {
+		case s.runner.WasDropped(c.Context, tables, ident, err):
+		case err != nil:
 			fail(tablename.String(ident), err)
-		} else {
+		default:
 			doc.Tables = append(doc.Tables, rep)
 			doc.outcomes = append(doc.outcomes, report.CheckedTable{Report: rep})
 			errs = append(errs, checkOutcome(rep))
@@ -126,7 +128,7 @@ func runCheck(c *cli.Context, env environment) (document, error) {
 
 	worst := outcome.MostSevere(errs...)
 	doc.ExitCode = exitCode(worst)
-	s.publishCheckMetrics(c.Context, doc)
+	s.publishCheckMetrics(c.Context, s.checkMetrics(c.Context, doc, tables, o))
 	return doc, worst
 }
 
@@ -164,7 +166,22 @@ func checkOutcome(rep check.Report) error {
 	}
 }
 
-func (s *session) publishCheckMetrics(ctx context.Context, doc checkReport) {
-	run := metrics.CheckRun{Started: s.started, Finished: time.Now(), ExitCode: doc.ExitCode, Tables: doc.Tables, Failed: len(doc.Failed)}
+// checkMetrics describes a check that has selected its tables.
+func (s *session) checkMetrics(ctx context.Context, doc checkReport, tables runner.Selection, o check.Options) metrics.CheckRun {
+	run := metrics.CheckRun{ExitCode: doc.ExitCode, Tables: doc.Tables, AllTables: tables.All && ctx.Err() == nil, AllRefs: o.Ref == ""}
+	outcomes := map[string]error{}
+	for _, t := range doc.outcomes {
+		outcomes[t.Report.Table] = t.Err
+		if t.Err != nil {
+			run.Failed = append(run.Failed, t.Report.Table)
+		}
+	}
+	run.Gone = s.runner.Gone(tables, outcomes)
+	return run
+}
+
+func (s *session) publishCheckMetrics(ctx context.Context, run metrics.CheckRun) {
+	run.Started = s.started
+	run.Finished = time.Now()
 	s.exportMetrics(ctx, func(ctx context.Context, to metrics.Target) error { return metrics.PublishCheck(ctx, to, run) })
 }

@@ -1,14 +1,17 @@
 package main
 
 import (
+	"net/http"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/testing/checktest"
 	"compactor/internal/testing/tabletest"
+	"compactor/internal/testing/testenv"
 )
 
 func TestCheck_ReportsMissingFile(t *testing.T) {
@@ -71,4 +74,19 @@ func TestCheck_Branch(t *testing.T) {
 	for branch, code := range map[string]int{"main": 0, "audit": 6, "unknown": 2} {
 		require.Equal(t, code, f.compactor("check", "--branch", branch, "watched.events").code, branch)
 	}
+}
+
+func TestCheck_IgnoresConcurrentlyDroppedTable(t *testing.T) {
+	t.Parallel()
+	f := newIdleLake(t, 2)
+	f.catalog.Handle(testenv.Rule{
+		Match: func(r *http.Request) bool { return strings.HasSuffix(r.URL.Path, "/tables/"+f.ident[1]) }, Times: 1,
+		Before: func(*http.Request) {
+			require.NoError(t, f.directCatalog.Client().DropTable(f.directCatalog.Context(t.Context()), f.ident))
+		},
+	})
+
+	code, output := f.runLikeCron("check")
+	require.Zero(t, code, output)
+	require.Equal(t, 1, f.runOnTable("check").code, "a named table must exist")
 }

@@ -192,9 +192,9 @@ func isTerminal(stream any) bool {
 }
 
 // publishMetrics exports the metrics of a run. A failure is logged and does not fail the run.
-func (s *session) publishMetrics(ctx context.Context, rep result.Run) {
+func (s *session) publishMetrics(ctx context.Context, rep result.Run, gone metrics.Gone) {
 	if !rep.DryRun {
-		s.exportMetrics(ctx, func(ctx context.Context, to metrics.Target) error { return metrics.Publish(ctx, to, rep) })
+		s.exportMetrics(ctx, func(ctx context.Context, to metrics.Target) error { return metrics.Publish(ctx, to, rep, gone) })
 	}
 }
 

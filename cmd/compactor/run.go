@@ -79,12 +79,14 @@ func runSteps(c *cli.Context, env environment, j job, kinds ...stepKind) (*resul
 	s.runner.MetadataLocation = j.metadataLocation
 	tables, errs, err := s.runner.Run(c.Context, j.Job)
 	if err != nil {
-		s.publishMetrics(c.Context, finishReport(rep, s.now(), err))
+		s.publishMetrics(c.Context, finishReport(rep, s.now(), err), nil)
 		return nil, err
 	}
 
 	rep.Tables = tables
+	outcomes := map[string]error{}
 	for i, t := range rep.Tables {
+		outcomes[t.Table] = errs[i]
 		if errs[i] != nil && j.ignoreError != nil && j.ignoreError(t) {
 			rep.Tables[i].ExitCode, errs[i] = 0, nil
 		}
@@ -94,7 +96,7 @@ func runSteps(c *cli.Context, env environment, j job, kinds ...stepKind) (*resul
 	worst := outcome.MostSevere(errs...)
 	rep = finishReport(rep, time.Now(), worst)
 	s.progress.Close()
-	s.publishMetrics(c.Context, rep)
+	s.publishMetrics(c.Context, rep, s.runner.Gone(j.Tables, outcomes))
 	return &rep, worst
 }
 
@@ -102,6 +104,6 @@ func runSteps(c *cli.Context, env environment, j job, kinds ...stepKind) (*resul
 // the configuration is unreadable.
 func publishFailure(c *cli.Context, env environment, err error) {
 	if s, openErr := openSession(c, env, sessionOptions{logLevel: zerolog.ErrorLevel, catalogOptional: true}); openErr == nil && !s.dryRun {
-		s.publishMetrics(c.Context, finishReport(newReport(s.now()), s.now(), err))
+		s.publishMetrics(c.Context, finishReport(newReport(s.now()), s.now(), err), nil)
 	}
 }

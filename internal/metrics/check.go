@@ -1,36 +1,31 @@
 package metrics
 
 import (
-	"bytes"
 	"context"
-	"fmt"
-	"maps"
-	"os"
-	"slices"
-	"strings"
 	"time"
-
-	"github.com/prometheus/client_golang/prometheus"
-	dto "github.com/prometheus/client_model/go"
-	"github.com/prometheus/common/expfmt"
-	"github.com/prometheus/common/model"
 
 	"compactor/internal/check"
 )
 
-// checkPrefix separates the metrics of checks from those of maintenance, so that a successful check
-// cannot hide failing maintenance, or the reverse.
-const checkPrefix = "compactor_check_"
+// Names of the metrics that outlast a check.
+const (
+	nameLastCheckOfAll = "compactor_check_all_timestamp_seconds"
+	nameTableBroken    = "compactor_check_table_broken"
+	nameTableUnchecked = "compactor_check_table_unchecked"
+)
 
-// CheckDefinitions lists the metrics of the check command.
+// CheckDefinitions lists the metrics of the check command. They are separate from those of maintenance, so
+// that a successful check cannot hide failing maintenance, or the reverse.
 func CheckDefinitions() []Definition {
 	const gauge = "gauge"
 	return []Definition{
 		{"compactor_check_timestamp_seconds", gauge, nil, "When the last check ended, Unix time."},
+		{nameLastCheckOfAll, gauge, nil, "When the last check with --all ended, Unix time. A check that fails to start or is interrupted keeps the value."},
 		{"compactor_check_duration_seconds", gauge, nil, "How long the last check took."},
 		{"compactor_check_exit_code", gauge, nil, "Exit code of the last check."},
 		{"compactor_check_tables", gauge, []string{"status"}, "Tables of the last check by status: intact, broken, incomplete or failed."},
-		{"compactor_check_table_broken", gauge, []string{"table"}, "1 for each broken table, for up to 50 tables. The series with an empty table label is always 0."},
+		{nameTableBroken, gauge, []string{"table"}, "1 for each broken table, for up to 50 tables. The series with an empty table label is always 0."},
+		{nameTableUnchecked, gauge, []string{"table"}, "1 for each table whose latest check failed or was incomplete, for up to 50 tables. The series with an empty table label is always 0."},
 		{"compactor_check_findings", gauge, []string{"kind", "severity"}, "Findings of the last check."},
 		{"compactor_check_files", gauge, nil, "Data and delete files whose existence and size were checked."},
 		{"compactor_check_read_bytes", gauge, nil, "Bytes of data and delete files whose contents were checked."},
@@ -42,33 +37,40 @@ type CheckRun struct {
 	Started, Finished time.Time
 	ExitCode          int
 	Tables            []check.Report
-	Failed            int // tables without a report
+	Failed            []string // tables without a report
+	AllTables         bool     // the check selected the whole catalog and was not interrupted
+	AllRefs           bool     // the check was not limited to one branch or tag
+	Gone              Gone
 }
 
 // PublishCheck is like Publish for a check. It preserves the metrics of maintenance.
 func PublishCheck(ctx context.Context, target Target, run CheckRun) error {
-	registry := collectCheck(run).registry
-	return publish(ctx, target, registry, func(path string) error {
-		return replaceTextfile(path, registry, func(name string) bool { return !isCheckMetric(name) })
-	})
+	return publish(ctx, target, func(earlier published) *collector { return collectCheck(run, earlier) })
 }
 
-func isCheckMetric(name string) bool { return strings.HasPrefix(name, checkPrefix) }
-
-func collectCheck(run CheckRun) *collector {
+func collectCheck(run CheckRun, earlier published) *collector {
 	c := register(CheckDefinitions(), map[string][]string{
-		"compactor_check_tables": {string(check.Intact), string(check.Broken), string(check.Incomplete)}, "compactor_check_table_broken": {""},
+		"compactor_check_tables": {string(check.Intact), string(check.Broken), string(check.Incomplete)},
+		nameTableBroken:          {""}, nameTableUnchecked: {""},
 	})
 	c.set("compactor_check_timestamp_seconds", unixSeconds(run.Finished))
 	c.set("compactor_check_duration_seconds", run.Finished.Sub(run.Started).Seconds())
 	c.set("compactor_check_exit_code", float64(run.ExitCode))
-	c.set("compactor_check_tables", float64(run.Failed), "failed")
+	c.set("compactor_check_tables", float64(len(run.Failed)), "failed")
 	for _, kind := range check.Kinds() {
 		c.set("compactor_check_findings", 0, string(kind), string(check.Error))
 		c.set("compactor_check_findings", 0, string(kind), string(check.Warning))
 	}
 
-	named := 0
+	if run.AllTables && run.AllRefs {
+		c.set(nameLastCheckOfAll, unixSeconds(run.Finished))
+	}
+
+	broken := map[string]float64{}
+	unchecked := map[string]float64{}
+	for _, table := range run.Failed {
+		unchecked[table] = 1
+	}
 	for _, t := range run.Tables {
 		c.gauges["compactor_check_tables"].WithLabelValues(string(t.Status)).Inc()
 		addToGauge(c, "compactor_check_files", t.Checked.Files)
@@ -76,25 +78,19 @@ func collectCheck(run CheckRun) *collector {
 		for _, f := range t.Findings {
 			c.gauges["compactor_check_findings"].WithLabelValues(string(f.Kind), string(f.Severity)).Inc()
 		}
-		if t.Status == check.Broken && named < maxTables {
-			named++
-			c.set("compactor_check_table_broken", 1, t.Table)
+
+		switch {
+		case t.Status == check.Broken:
+			broken[t.Table] = 1
+			unchecked[t.Table] = 0
+		case t.Status == check.Incomplete:
+			unchecked[t.Table] = 1
+		case run.AllRefs:
+			broken[t.Table] = 0
+			unchecked[t.Table] = 0
 		}
 	}
+	c.setTables(nameTableBroken, earlier, broken, run.Gone)
+	c.setTables(nameTableUnchecked, earlier, unchecked, run.Gone)
 	return c
-}
-
-// replaceTextfile writes metrics together with the file's earlier metrics that keep selects. An
-// unreadable file has none to keep, and must not prevent the export.
-func replaceTextfile(path string, metrics prometheus.Gatherer, keep func(name string) bool) error {
-	raw, _ := os.ReadFile(path)
-	parser := expfmt.NewTextParser(model.UTF8Validation)
-	families, err := parser.TextToMetricFamilies(bytes.NewReader(raw))
-	maps.DeleteFunc(families, func(name string, _ *dto.MetricFamily) bool { return err != nil || !keep(name) })
-	earlier := prometheus.GathererFunc(func() ([]*dto.MetricFamily, error) { return slices.Collect(maps.Values(families)), nil })
-
-	if err := prometheus.WriteToTextfile(path, prometheus.Gatherers{metrics, earlier}); err != nil {
-		return fmt.Errorf("write metrics to %s: %w", path, err)
-	}
-	return nil
 }

@@ -2,30 +2,19 @@
 // node exporter textfile or a Pushgateway.
 //
 // The process has exited by the time it is scraped, so the metrics are gauges and histograms of the
-// last run rather than counters. To bound cardinality, only compactor_table_exit_code and
-// compactor_check_table_broken have a table label, and only for a limited number of tables.
+// last run rather than counters. To bound cardinality, only the metrics of failing tables have a table
+// label, and only for a limited number of tables.
 package metrics
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"io/fs"
-	"net/http"
-	"os"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/push"
-	"github.com/prometheus/common/expfmt"
-	"github.com/prometheus/common/model"
 
 	"compactor/internal/outcome"
 	"compactor/internal/result"
 )
-
-// maxTables limits the number of values of the table label.
-const maxTables = 50
 
 // Definition describes a metric.
 type Definition struct {
@@ -52,7 +41,7 @@ func Definitions() []Definition {
 		{"compactor_run_exit_code", gauge, nil, "Exit code of the last run."},
 		{"compactor_build_info", gauge, []string{"version"}, "Always 1, labeled with the compactor version."},
 		{"compactor_tables", gauge, []string{"status"}, "Tables of the last run by status."},
-		{nameTableExitCode, gauge, []string{"table"}, "Exit code of each unsuccessful table, for up to 50 tables. The series with an empty table label is always 0."},
+		{nameTableExitCode, gauge, []string{"table"}, "Exit code of each table whose latest maintenance was unsuccessful, for up to 50 tables. The series with an empty table label is always 0."},
 		{"compactor_steps", gauge, []string{"step", "status"}, "Steps of the last run by status."},
 		{nameNotApplicable, gauge, []string{"step", "reason"}, "Steps of the last run that skipped a table, or some of its files, because they do not apply. These are not failures."},
 		{"compactor_step_duration_seconds", gauge, []string{"step"}, "Time the last run spent in a step, over all tables."},
@@ -102,7 +91,7 @@ type collector struct {
 	values     map[string][]string
 }
 
-// register registers metrics and initializes them to 0. A Pushgateway would otherwise keep
+// register registers metrics and initializes them to 0. A destination would otherwise keep
 // the previous value of a metric that this run does not set.
 func register(definitions []Definition, values map[string][]string) *collector {
 	c := &collector{prometheus.NewRegistry(), map[string]*prometheus.GaugeVec{}, map[string]prometheus.Histogram{}, values}
@@ -115,7 +104,7 @@ func register(definitions []Definition, values map[string][]string) *collector {
 		g := prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: d.Name, Help: d.Help}, d.Labels)
 		c.gauges[d.Name] = g
 		c.registry.MustRegister(g)
-		if len(d.Labels) == 0 && d.Name != nameLastSuccess {
+		if len(d.Labels) == 0 && d.Name != nameLastSuccess && d.Name != nameLastCheckOfAll {
 			g.WithLabelValues()
 		}
 		for _, v := range c.values[d.Name] {
@@ -168,9 +157,8 @@ func deferredAllWork(rep result.Run) bool {
 	return deferred
 }
 
-// collect computes the metrics of a report. lastSuccess is the end of the previous successful run,
-// or zero if unknown.
-func collect(rep result.Run, lastSuccess time.Time) *collector {
+// collect computes the metrics of a report.
+func collect(rep result.Run, earlier published, gone Gone) *collector {
 	c := newCollector()
 	c.set("compactor_last_run_timestamp_seconds", unixSeconds(rep.FinishedAt))
 	c.set("compactor_run_duration_seconds", rep.FinishedAt.Sub(rep.StartedAt).Seconds())
@@ -178,10 +166,7 @@ func collect(rep result.Run, lastSuccess time.Time) *collector {
 	c.set("compactor_build_info", 1, rep.Version)
 
 	if rep.ExitCode == 0 && !deferredAllWork(rep) {
-		lastSuccess = rep.FinishedAt
-	}
-	if !lastSuccess.IsZero() {
-		c.set(nameLastSuccess, unixSeconds(lastSuccess))
+		c.set(nameLastSuccess, unixSeconds(rep.FinishedAt))
 	}
 
 	totals, left := rep.CountTotals(), rep.CountWorkLeft()
@@ -192,17 +177,17 @@ func collect(rep result.Run, lastSuccess time.Time) *collector {
 	addToGauge(c, "compactor_bytes_left", left.Bytes)
 	addToGauge(c, "compactor_tables_not_reached", left.TablesNotReached)
 
-	named := 0
+	exitCodes := map[string]float64{}
 	for _, t := range rep.Tables {
 		c.gauges["compactor_tables"].WithLabelValues(string(t.Status)).Inc()
-		if t.ExitCode != 0 && named < maxTables {
-			named++
-			c.set(nameTableExitCode, float64(t.ExitCode), t.Table)
+		if t.Status != outcome.Deferred || len(t.Steps) > 0 {
+			exitCodes[t.Table] = float64(t.ExitCode)
 		}
 		for _, s := range t.Steps {
 			c.addStep(s)
 		}
 	}
+	c.setTables(nameTableExitCode, earlier, exitCodes, gone)
 	return c
 }
 
@@ -250,69 +235,9 @@ func (c *collector) addStep(s result.Step) {
 	}
 }
 
-// pushTimeout keeps a slow Pushgateway from delaying the exit.
-const pushTimeout = 10 * time.Second
-
-// Target specifies where metrics are exported. Empty destinations are ignored.
-type Target struct {
-	Textfile    string // a file that the node exporter's textfile collector reads
-	Pushgateway string // base URL
-	Job         string // job label for the Pushgateway
-}
-
 // Publish exports a report's metrics to every destination and returns the joined errors. The
 // textfile is replaced atomically. Both destinations keep the time of the last success after a
 // failed run. Publish is idempotent.
-func Publish(ctx context.Context, target Target, rep result.Run) error {
-	return publish(ctx, target, collect(rep, time.Time{}).registry, func(path string) error { return writeTextfile(path, rep) })
-}
-
-// publish pushes metrics and calls write with the textfile. An existing path must be a regular
-// file, because the rename would destroy a device or a pipe.
-func publish(ctx context.Context, target Target, metrics prometheus.Gatherer, write func(path string) error) error {
-	var errs []error
-	if info, err := os.Stat(target.Textfile); err == nil && !info.Mode().IsRegular() {
-		errs = append(errs, fmt.Errorf("write metrics to %s: not a regular file", target.Textfile))
-	} else if target.Textfile != "" {
-		errs = append(errs, write(target.Textfile))
-	}
-	if target.Pushgateway != "" {
-		client := &http.Client{Timeout: pushTimeout}
-		pusher := push.New(target.Pushgateway, target.Job).Client(client).Gatherer(metrics)
-		if err := pusher.AddContext(ctx); err != nil {
-			errs = append(errs, fmt.Errorf("push metrics to %s: %w", target.Pushgateway, err))
-		}
-		client.CloseIdleConnections()
-	}
-	return errors.Join(errs...)
-}
-
-// writeTextfile replaces the file, preserving the time of the last success and the last check.
-func writeTextfile(path string, rep result.Run) error {
-	last, err := readLastSuccess(path)
-	return errors.Join(err, replaceTextfile(path, collect(rep, last).registry, isCheckMetric))
-}
-
-// readLastSuccess reads the time of the last success from a textfile. It returns zero if there is none.
-func readLastSuccess(path string) (time.Time, error) {
-	f, err := os.Open(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return time.Time{}, nil
-	}
-	if err != nil {
-		return time.Time{}, fmt.Errorf("read earlier metrics: %w", err)
-	}
-
-	parser := expfmt.NewTextParser(model.UTF8Validation)
-	families, err := parser.TextToMetricFamilies(f)
-	if err := errors.Join(err, f.Close()); err != nil {
-		return time.Time{}, fmt.Errorf("read earlier metrics in %s: %w", path, err)
-	}
-
-	for _, m := range families[nameLastSuccess].GetMetric() {
-		if v := m.GetGauge().GetValue(); v > 0 {
-			return time.UnixMilli(int64(v * 1000)), nil
-		}
-	}
-	return time.Time{}, nil
+func Publish(ctx context.Context, target Target, rep result.Run, gone Gone) error {
+	return publish(ctx, target, func(earlier published) *collector { return collect(rep, earlier, gone) })
 }

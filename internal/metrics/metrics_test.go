@@ -83,7 +83,7 @@ func TestPublish_Textfile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "compactor.prom")
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 
-	require.NoError(t, Publish(context.Background(), Target{Textfile: path}, sampleReport(at, 4)))
+	require.NoError(t, Publish(context.Background(), Target{Textfile: path}, sampleReport(at, 4), nil))
 
 	got := readFile(t, path)
 	for _, c := range []struct {
@@ -126,7 +126,7 @@ func TestPublish_KeepsLastSuccess(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "compactor.prom")
 	lastSuccess := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	for i, code := range []int{0, 1, 10} {
-		require.NoError(t, Publish(context.Background(), Target{Textfile: path}, sampleReport(lastSuccess.Add(time.Duration(i)*time.Hour), code)))
+		require.NoError(t, Publish(context.Background(), Target{Textfile: path}, sampleReport(lastSuccess.Add(time.Duration(i)*time.Hour), code), nil))
 	}
 
 	got := readFile(t, path)
@@ -134,7 +134,7 @@ func TestPublish_KeepsLastSuccess(t *testing.T) {
 	require.InDelta(t, float64(lastSuccess.Add(2*time.Hour).Unix()), gaugeValue(t, got, "compactor_last_run_timestamp_seconds"), 1e-3)
 
 	require.NoError(t, os.WriteFile(path, []byte("not metrics{"), 0o600))
-	err := Publish(context.Background(), Target{Textfile: path}, sampleReport(lastSuccess, 1))
+	err := Publish(context.Background(), Target{Textfile: path}, sampleReport(lastSuccess, 1), nil)
 	require.ErrorContains(t, err, "read earlier metrics")
 	require.InDelta(t, 1, gaugeValue(t, readFile(t, path), "compactor_run_exit_code"), 1e-9, "the corrupt file is still replaced")
 }
@@ -159,16 +159,16 @@ func TestPublish_Pushgateway(t *testing.T) {
 	defer gateway.Close()
 
 	target := Target{Pushgateway: gateway.URL, Job: "compactor"}
-	require.NoError(t, Publish(context.Background(), target, sampleReport(time.Now(), 3)))
+	require.NoError(t, Publish(context.Background(), target, sampleReport(time.Now(), 3), nil))
 	require.Equal(t, []string{"POST", "/metrics/job/compactor"}, []string{method, url}, "POST preserves the group's other metrics")
 	require.InDelta(t, 3, gaugeValue(t, body, "compactor_run_exit_code"), 1e-9)
 	require.NotContains(t, body, nameLastSuccess)
 
-	require.NoError(t, Publish(context.Background(), target, sampleReport(time.Now(), 0)))
+	require.NoError(t, Publish(context.Background(), target, sampleReport(time.Now(), 0), nil))
 	require.Contains(t, body, nameLastSuccess)
 
 	gateway.Close()
-	require.ErrorContains(t, Publish(context.Background(), target, sampleReport(time.Now(), 0)), "push metrics to "+gateway.URL)
+	require.ErrorContains(t, Publish(context.Background(), target, sampleReport(time.Now(), 0), nil), "push metrics to "+gateway.URL)
 }
 
 func TestCollect_LimitsTableLabels(t *testing.T) {
@@ -178,7 +178,7 @@ func TestCollect_LimitsTableLabels(t *testing.T) {
 		rep.Tables = append(rep.Tables, result.Table{Table: strings.Repeat("x", i+1), ExitCode: 1})
 	}
 
-	families, err := collect(rep, time.Time{}).registry.Gather()
+	families, err := collect(rep, nil, nil).registry.Gather()
 	require.NoError(t, err)
 	for _, f := range families {
 		tables := map[string]bool{}
@@ -201,7 +201,7 @@ func TestPublish_RequiresRegularFile(t *testing.T) {
 	require.NoError(t, os.Symlink(os.DevNull, link))
 
 	for _, path := range []string{link, dir} {
-		require.ErrorContains(t, Publish(context.Background(), Target{Textfile: path}, sampleReport(time.Now(), 0)), "not a regular file")
+		require.ErrorContains(t, Publish(context.Background(), Target{Textfile: path}, sampleReport(time.Now(), 0), nil), "not a regular file")
 	}
 
 	info, err := os.Lstat(link)
@@ -264,10 +264,10 @@ func TestPublish_DeferringAllWorkIsNoSuccess(t *testing.T) {
 	t.Parallel()
 	to := Target{Textfile: filepath.Join(t.TempDir(), "compactor.prom")}
 	rep := result.Run{FinishedAt: time.Now(), Tables: []result.Table{{Status: outcome.Deferred}}}
-	require.NoError(t, Publish(t.Context(), to, rep))
+	require.NoError(t, Publish(t.Context(), to, rep, nil))
 	require.NotContains(t, readFile(t, to.Textfile), nameLastSuccess)
 
 	rep.Tables[0].Steps = []result.Step{{Step: result.StepCompact, Status: outcome.Done}}
-	require.NoError(t, Publish(t.Context(), to, rep))
+	require.NoError(t, Publish(t.Context(), to, rep, nil))
 	require.Contains(t, readFile(t, to.Textfile), nameLastSuccess)
 }

@@ -19,6 +19,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.yaml.in/yaml/v3"
 
+	"compactor/internal/outcome"
+	"compactor/internal/result"
 	"compactor/internal/testing/testenv"
 )
 
@@ -35,7 +37,7 @@ func promtool(t *testing.T, stdin io.Reader, args ...string) (string, error) {
 func sampleTextfile(t *testing.T) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "compactor.prom")
-	require.NoError(t, Publish(t.Context(), Target{Textfile: path}, sampleReport(time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC), 0)))
+	require.NoError(t, Publish(t.Context(), Target{Textfile: path}, sampleReport(time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC), 0), nil))
 	content, err := os.ReadFile(path)
 	require.NoError(t, err)
 	return string(content)
@@ -212,9 +214,9 @@ func TestPushgateway_DropsStaleSeries(t *testing.T) {
 
 	target := Target{Pushgateway: gateway, Job: "compactor"}
 	lastSuccess := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
-	require.NoError(t, Publish(context.Background(), target, sampleReport(lastSuccess, 0)))
+	require.NoError(t, Publish(context.Background(), target, sampleReport(lastSuccess, 0), nil))
 	rep := sampleReport(lastSuccess.Add(time.Hour), 4)
-	require.NoError(t, Publish(context.Background(), target, rep))
+	require.NoError(t, Publish(context.Background(), target, rep, nil))
 
 	success := fmt.Sprintf(`compactor_last_success_timestamp_seconds{instance="",job="compactor"} %.9e`, float64(lastSuccess.Unix()))
 	require.Contains(t, scrape(), success)
@@ -223,9 +225,20 @@ func TestPushgateway_DropsStaleSeries(t *testing.T) {
 
 	rep.Tables = nil
 	rep.ExitCode = 1
-	require.NoError(t, Publish(context.Background(), target, rep), "a run that ended before its first table")
+	require.NoError(t, Publish(context.Background(), target, rep, nil), "a run that ended before its first table")
 	require.Contains(t, scrape(), success)
-	require.NotContains(t, scrape(), "a.bad")
+	require.Contains(t, scrape(), "a.bad")
 	require.Contains(t, scrape(), `compactor_tables{instance="",job="compactor",status="conflict"} 0`)
 	require.Contains(t, scrape(), `compactor_files{direction="in",instance="",job="compactor"} 0`)
+
+	rep.Tables = []result.Table{{Table: "a.bad", Status: outcome.Deferred}}
+	require.NoError(t, Publish(t.Context(), target, rep, nil), "a run that did not reach the table")
+	require.Contains(t, scrape(), "a.bad")
+
+	require.NoError(t, Publish(t.Context(), Target{Pushgateway: gateway, Job: "other"}, result.Run{}, nil))
+	require.Equal(t, 1, strings.Count(scrape(), "a.bad"), "jobs are separate")
+
+	rep.Tables[0].Status = outcome.Done
+	require.NoError(t, Publish(t.Context(), target, rep, nil))
+	require.NotContains(t, scrape(), "a.bad")
 }

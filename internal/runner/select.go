@@ -2,10 +2,12 @@ package runner
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
+	icebergcatalog "github.com/apache/iceberg-go/catalog"
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/catalog"
@@ -70,7 +72,7 @@ func (r *Runner) Select(ctx context.Context, s *Selection) (chosen []table.Ident
 				return nil, nil, fmt.Errorf("find tables: %w", err)
 			}
 			if err != nil {
-				failures = append(failures, ListFailure{tablename.String(ident) + ".*", err})
+				failures = append(failures, ListFailure{namespaceGlob(ident), err})
 				s.recordUnlisted(ident)
 				continue
 			}
@@ -164,6 +166,30 @@ func (r *Runner) warnUnmatchedGlobs(sel Selection) {
 		r.Log.Warn().Str("glob", t.Match).Stringer("origin", t.Origin).Msg("a tables entry in the configuration matches no table")
 	}
 }
+
+// Gone returns a function that reports whether a command has shown that a table was dropped or is
+// excluded. outcomes has the error, or nil, of each table and each ListFailure of the selection, by name.
+func (r *Runner) Gone(s Selection, outcomes map[string]error) func(name string) bool {
+	return func(name string) bool {
+		if err, selected := outcomes[name]; selected {
+			return errors.Is(err, icebergcatalog.ErrNoSuchTable) || errors.Is(err, icebergcatalog.ErrNoSuchNamespace)
+		}
+
+		ident, err := tablename.Parse(name)
+		if err != nil {
+			return s.All
+		}
+		for depth := 1; depth < len(ident); depth++ {
+			if outcomes[namespaceGlob(ident[:depth])] != nil {
+				return false
+			}
+		}
+		return slices.ContainsFunc(s.included(), func(glob string) bool { return r.Config.Matches(glob, policyName(ident)) })
+	}
+}
+
+// namespaceGlob returns the name of a ListFailure.
+func namespaceGlob(ns table.Identifier) string { return tablename.String(ns) + ".*" }
 
 // IsNamed reports whether a table was named explicitly rather than matched by a glob.
 func (s Selection) IsNamed(ident table.Identifier) bool {

@@ -49,7 +49,7 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, cu
 		}
 
 		err := r.refresh(ctx, &tgt, ident, st)
-		if errors.Is(err, icebergcatalog.ErrNoSuchTable) && !j.Tables.IsNamed(ident) && r.isDropped(ctx, ident) {
+		if r.WasDropped(ctx, j.Tables, ident, err) {
 			out.Steps = append(out.Steps, notStarted(st, result.TableDropped))
 			break
 		}
@@ -122,8 +122,12 @@ func (j Job) notStartedError(ctx context.Context, name string) error {
 	return fmt.Errorf("%s was not %s: %w", name, verb, context.Cause(ctx))
 }
 
-// isDropped reports whether the catalog no longer lists a table.
-func (r *Runner) isDropped(ctx context.Context, ident table.Identifier) bool {
+// WasDropped reports whether loadErr means only that a table was dropped after a glob had selected it.
+func (r *Runner) WasDropped(ctx context.Context, s Selection, ident table.Identifier, loadErr error) bool {
+	if !errors.Is(loadErr, icebergcatalog.ErrNoSuchTable) || s.IsNamed(ident) {
+		return false
+	}
+
 	namespace := strings.Join(ident[:len(ident)-1], ".")
 	for found, err := range r.Catalog.Walk(ctx, func(ns table.Identifier) bool { return strings.HasPrefix(namespace+".", strings.Join(ns, ".")+".") }) {
 		if err != nil || slices.Equal(found, ident) {
