@@ -135,7 +135,7 @@ func metricsReference() string {
 	var b strings.Builder
 	b.WriteString("# Metrics\n\n" +
 		"compactor exports Prometheus metrics after each run, except dry runs. Configure either or both destinations:\n\n" +
-		"- `metrics.textfile`: a file for the node exporter's textfile collector. Use a separate file for each scheduled job.\n" +
+		"- `metrics.textfile`: a file for the node exporter's textfile collector. Use a separate file for each maintenance job.\n" +
 		"- `metrics.pushgateway`: a Pushgateway URL. `metrics.job` sets the job name (default: `compactor`).\n\n" +
 		"A failed export is logged and does not change the exit code. Counts with nothing to report are exported as 0, so that\n" +
 		"they replace earlier values in the Pushgateway. Totals include only the tables that the run processed.\n\n" +

@@ -7,7 +7,10 @@ groups:
       - alert: CompactorNeedsAttention
         # Row verification failed (12), a commit's outcome is unknown (5), or a
         # commit conflicted with a writer that does not acquire the claim (4).
-        expr: compactor_run_exit_code == 12 or compactor_run_exit_code == 5 or compactor_run_exit_code == 4
+        # A table's exit code outlasts runs on other tables.
+        expr: >-
+          compactor_run_exit_code == 12 or compactor_run_exit_code == 5 or compactor_run_exit_code == 4
+          or max without (table) (compactor_table_exit_code == 12 or compactor_table_exit_code == 5 or compactor_table_exit_code == 4)
         labels: {severity: page}
         annotations:
           summary: "compactor exited with code {{ $value }}: read its report before the next run"
@@ -16,6 +19,25 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "table {{ $labels.table }} is broken: run compactor check for the fixes"
+      - alert: CompactorCannotCheckTable
+        # Two daily checks in a row failed or were incomplete.
+        expr: compactor_check_table_unchecked == 1
+        for: 26h
+        labels: {severity: ticket}
+        annotations:
+          summary: "table {{ $labels.table }} could not be checked for more than a day"
+      - alert: CompactorDidNotCheck
+        # The daily check does not run, fails to start or is interrupted.
+        expr: time() - compactor_check_all_timestamp_seconds > 129600
+        labels: {severity: ticket}
+        annotations:
+          summary: "compactor check --all has not finished in 36 hours"
+      - alert: CompactorNeverChecked
+        expr: absent(compactor_check_all_timestamp_seconds)
+        for: 36h
+        labels: {severity: ticket}
+        annotations:
+          summary: "no compactor check --all has been reported: schedule it daily"
       - alert: CompactorDidNotRun
         expr: time() - compactor_last_run_timestamp_seconds > 129600
         labels: {severity: ticket}

@@ -118,6 +118,12 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket}
             exp_annotations: {summary: "compactor has reported no metrics for more than a day"}
+      - {eval_time: 35h, alertname: CompactorNeverChecked}
+      - eval_time: 37h
+        alertname: CompactorNeverChecked
+        exp_alerts:
+          - exp_labels: {severity: ticket}
+            exp_annotations: {summary: "no compactor check --all has been reported: schedule it daily"}
   - name: broken table
     interval: 10m
     input_series:
@@ -129,3 +135,39 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, table: a.b}
             exp_annotations: {summary: "table a.b is broken: run compactor check for the fixes"}
+  - name: only single tables are checked
+    interval: 10m
+    input_series:
+      - {series: compactor_check_timestamp_seconds, values: "0+600x300"}
+      - {series: compactor_check_all_timestamp_seconds, values: "0x300"}
+    alert_rule_test:
+      - {eval_time: 35h, alertname: CompactorDidNotCheck}
+      - {eval_time: 37h, alertname: CompactorNeverChecked}
+      - eval_time: 37h
+        alertname: CompactorDidNotCheck
+        exp_alerts:
+          - exp_labels: {severity: ticket}
+            exp_annotations: {summary: "compactor check --all has not finished in 36 hours"}
+  - name: unchecked tables
+    interval: 10m
+    input_series:
+      - {series: compactor_check_table_unchecked, values: "0x300"}
+      - {series: 'compactor_check_table_unchecked{table="a.once"}', values: "1x144"}
+      - {series: 'compactor_check_table_unchecked{table="a.b"}', values: "1x300"}
+    alert_rule_test:
+      - eval_time: 27h
+        alertname: CompactorCannotCheckTable
+        exp_alerts:
+          - exp_labels: {severity: ticket, table: a.b}
+            exp_annotations: {summary: "table a.b could not be checked for more than a day"}
+  - name: a run on another table follows a halt
+    interval: 10m
+    input_series:
+      - {series: compactor_run_exit_code, values: "12 0x12"}
+      - {series: 'compactor_table_exit_code{table="a.b"}', values: "12x12"}
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: CompactorNeedsAttention
+        exp_alerts:
+          - exp_labels: {severity: page}
+            exp_annotations: {summary: "compactor exited with code 12: read its report before the next run"}

@@ -121,7 +121,7 @@ func metricsKeys() []*key {
 		{name: "metrics.textfile", doc: "File for the Prometheus node exporter's textfile collector, replaced after each run."},
 		{name: "metrics.pushgateway", doc: "URL of a Prometheus Pushgateway that receives metrics after each run.",
 			validate: checkURL},
-		{name: "metrics.job", doc: "Pushgateway job name. Use a different name for each schedule, because a run replaces the job's metrics.",
+		{name: "metrics.job", doc: "Pushgateway job name. Use a different name for each maintenance schedule, because a run replaces the job's metrics.",
 			def: "compactor"},
 	}
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.yaml.in/yaml/v3"
 
+	"compactor/internal/check"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
 	"compactor/internal/testing/testenv"
@@ -38,6 +39,9 @@ func sampleTextfile(t *testing.T) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "compactor.prom")
 	require.NoError(t, Publish(t.Context(), Target{Textfile: path}, sampleReport(time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC), 0), nil))
+	require.NoError(t, PublishCheck(t.Context(), Target{Textfile: path}, CheckRun{
+		Tables: []check.Report{{Table: "a.bad", Status: check.Broken}}, Failed: []string{"a.denied"}, AllTables: true, AllRefs: true,
+	}))
 	content, err := os.ReadFile(path)
 	require.NoError(t, err)
 	return string(content)
@@ -177,6 +181,9 @@ func TestDashboard_QueriesReturnData(t *testing.T) {
 	for _, def := range Definitions() {
 		require.True(t, used[def.Name], "no panel shows %s", def.Name)
 	}
+	for _, name := range []string{nameLastCheckOfAll, nameTableBroken, nameTableUnchecked} {
+		require.True(t, used[name], "no panel shows %s", name)
+	}
 
 	var series []map[string]string
 	for line := range strings.Lines(sampleTextfile(t) + "compactor_table_exit_code{table=\"a.bad\"} 4\n") {
@@ -185,8 +192,8 @@ func TestDashboard_QueriesReturnData(t *testing.T) {
 		}
 	}
 
-	check := map[string]any{"tests": []any{map[string]any{"interval": "1m", "input_series": series, "promql_expr_test": want}}}
-	raw, err := yaml.Marshal(check)
+	suite := map[string]any{"tests": []any{map[string]any{"interval": "1m", "input_series": series, "promql_expr_test": want}}}
+	raw, err := yaml.Marshal(suite)
 	require.NoError(t, err)
 	path := filepath.Join(t.TempDir(), "panels.yaml")
 	require.NoError(t, os.WriteFile(path, raw, 0o600))

@@ -29,6 +29,10 @@ jobs:
   - name: hourly
     schedule: "17 * * * *"
     args: [run, --all, --parallel=2, --max-duration=50m]
+  # Finds missing and corrupt files. Keep this job if you replace the list.
+  - name: check
+    schedule: "43 3 * * *"
+    args: [check, --all]
 
 jobDefaults:
   timeZone: Etc/UTC

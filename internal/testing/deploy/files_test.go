@@ -94,16 +94,29 @@ func TestCompose(t *testing.T) {
 }
 
 func TestSystemdUnits(t *testing.T) {
+	checkSystemdUnits(t, "compactor")
+	checkSystemdUnits(t, "compactor-check")
+
+	content := readFile(t, "configs/systemd/compactor.service")
+	require.Contains(t, content, "\nEnvironment=TMPDIR=/var/tmp\n", "sorts must not spill to a tmpfs")
+	seconds, err := strconv.Atoi(regexp.MustCompile(`TimeoutStopSec=(\d+)`).FindStringSubmatch(content)[1])
+	require.NoError(t, err)
+	require.GreaterOrEqual(t, seconds, gracePeriodSeconds)
+}
+
+// checkSystemdUnits checks a service and its timer.
+func checkSystemdUnits(t *testing.T, name string) {
+	t.Helper()
 	dir := t.TempDir()
-	for _, unit := range []string{"compactor.service", "compactor.timer"} {
+	for _, unit := range []string{name + ".service", name + ".timer"} {
 		content := readFile(t, "configs/systemd", unit)
 		// systemd-analyze requires the executable to exist.
 		content = strings.Replace(content, "ExecStart=/usr/local/bin/compactor", "ExecStart=/bin/true", 1)
 		require.NoError(t, os.WriteFile(filepath.Join(dir, unit), []byte(content), 0o600))
 	}
 
-	service := filepath.Join(dir, "compactor.service")
-	status, out := runCommand(t, nil, "systemd-analyze", "verify", "--man=no", "--recursive-errors=no", service, filepath.Join(dir, "compactor.timer"))
+	service := filepath.Join(dir, name+".service")
+	status, out := runCommand(t, nil, "systemd-analyze", "verify", "--man=no", "--recursive-errors=no", service, filepath.Join(dir, name+".timer"))
 	require.Zero(t, status, out)
 	require.Empty(t, out)
 
@@ -111,31 +124,28 @@ func TestSystemdUnits(t *testing.T) {
 	status, out = runCommand(t, nil, "systemd-analyze", "security", "--offline=yes", "--no-pager", "--threshold=13", service)
 	require.Zero(t, status, out)
 
-	content := readFile(t, "configs/systemd/compactor.service")
-	require.Contains(t, content, "\nEnvironment=TMPDIR=/var/tmp\n", "sorts must not spill to a tmpfs")
-	seconds, err := strconv.Atoi(regexp.MustCompile(`TimeoutStopSec=(\d+)`).FindStringSubmatch(content)[1])
-	require.NoError(t, err)
-	require.GreaterOrEqual(t, seconds, gracePeriodSeconds)
+	content := readFile(t, "configs/systemd", name+".service")
 	command := regexp.MustCompile(`ExecStart=\S+ (.*)`).FindStringSubmatch(content)[1]
 	requireAccepted(t, strings.Fields(command), readFile(t, "configs/lakekeeper-minio.yaml"))
 }
 
 func TestCronLine(t *testing.T) {
-	seen := 0
+	var commands []string
 	for line := range strings.Lines(readFile(t, "configs/cron/compactor")) {
 		fields := strings.Fields(line)
 		if len(fields) == 0 || strings.HasPrefix(line, "#") || regexp.MustCompile(`^[A-Z]+=`).MatchString(line) {
 			continue
 		}
-		seen++
 		_, err := cron.ParseStandard(strings.Join(fields[:5], " "))
 		require.NoError(t, err)
 		require.Equal(t, "compactor", fields[5], "the user")
 		require.NotContains(t, line, "%", "cron would end the command there")
-		begin, end := slices.Index(fields, "run"), slices.Index(fields, "2>&1")
+		begin, end := slices.Index(fields, "--config")-1, slices.Index(fields, "2>&1")
+		commands = append(commands, fields[begin])
+		require.NotContains(t, line, "json", "the JSON report would log hundreds of lines per table")
 		requireAccepted(t, fields[begin:end], readFile(t, "configs/lakekeeper-minio.yaml"))
 		status, out := runCommand(t, nil, "bash", "-n", "-c", strings.Join(fields[6:], " "))
 		require.Zero(t, status, out)
 	}
-	require.Equal(t, 1, seen)
+	require.Equal(t, []string{"run", "check"}, commands)
 }

@@ -55,7 +55,8 @@ func TestChart_Defaults(t *testing.T) {
 	require.YAMLEq(t, strings.TrimPrefix(requiredValues, "config: "), ofType[*corev1.ConfigMap](all)[0].Data["compactor.yaml"], "the chart must not add settings")
 
 	jobs := ofType[*batchv1.CronJob](all)
-	require.Len(t, jobs, 1)
+	require.Len(t, jobs, 2)
+	require.Equal(t, []string{"check", "--all"}, jobs[1].Spec.JobTemplate.Spec.Template.Spec.Containers[0].Args)
 	require.Equal(t, "compactor-hourly", jobs[0].Name)
 	c := jobs[0].Spec.JobTemplate.Spec.Template.Spec.Containers[0]
 	require.Equal(t, "compactor:0.1.0", c.Image)

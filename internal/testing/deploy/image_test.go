@@ -55,6 +55,7 @@ func TestMakeImage_SelectsEngine(t *testing.T) {
 	require.Contains(t, out, "install Docker or Podman")
 
 	image := regexp.MustCompile(`image: (\S+)`).FindStringSubmatch(readFile(t, "configs/kubernetes/cronjob.yaml"))[1]
+	require.Contains(t, readFile(t, "configs/kubernetes/cronjob-check.yaml"), "image: "+image+"\n")
 	for _, engine := range []string{"podman", "docker"} {
 		require.NoError(t, os.WriteFile(filepath.Join(path, engine), nil, 0o700))
 		status, out = dryRun()

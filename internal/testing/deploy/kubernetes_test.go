@@ -67,7 +67,8 @@ func TestKubernetesManifests(t *testing.T) {
 	}
 
 	require.Len(t, ofType[*corev1.ServiceAccount](all), 1)
-	require.Len(t, ofType[*batchv1.CronJob](all), 1)
+	require.Len(t, ofType[*batchv1.CronJob](all), 2)
+	require.Subset(t, ofType[*batchv1.CronJob](all)[0].Spec.JobTemplate.Spec.Template.Spec.Containers[0].Args, []string{"check", "--all"})
 	checkCronJobs(t, all)
 }
 

@@ -102,8 +102,11 @@ func requireAccepted(t *testing.T, args []string, config string) {
 	for i, arg := range args {
 		args[i] = strings.ReplaceAll(arg, "/etc/compactor/compactor.yaml", file)
 	}
+	if args[0] != "check" { // It only reads.
+		args = append(args, "--dry-run")
+	}
 	env := append(testEnv(), "COMPACTOR_CONFIG="+file)
-	status, out = runCommand(t, env, bin, append(args, "--dry-run")...)
+	status, out = runCommand(t, env, bin, args...)
 	require.Equal(t, 1, status, "%v: %s", args, out)
 	require.Contains(t, out, "connection refused")
 }
