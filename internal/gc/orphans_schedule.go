@@ -3,20 +3,17 @@ package gc
 import (
 	"context"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/iceberg/history"
+	"compactor/internal/records"
 	"compactor/internal/tableio"
 )
 
 // A search for orphans reads a table's whole history and lists all of its files. Scheduled runs therefore space
 // their searches, using the modification time of an empty file. That file can only postpone a search.
-
-// searchRecord is the path of that file in the table's location. It is hidden, so no tool takes it for an orphan.
-const searchRecord = "/_compactor/last-orphan-search"
 
 const (
 	// searchesPerMinimumAge bounds how much longer than its minimum age an orphan stays.
@@ -44,31 +41,27 @@ func NextSearch(ctx context.Context, tbl *table.Table, minAge time.Duration) tim
 	if err != nil {
 		return time.Time{}
 	}
-	record, err := files.Stat(searchRecordOf(tbl))
+	searched, err := records.Open(files, tbl.Location(), records.LastOrphanSearch).ModTime(ctx)
 	if err != nil {
 		return time.Time{}
 	}
 
 	// A record from the future must not postpone searches forever.
 	interval := min(minAge/searchesPerMinimumAge, maxSearchInterval)
-	if time.Since(record.ModTime()).Abs() >= interval {
+	if time.Since(searched).Abs() >= interval {
 		return time.Time{}
 	}
-	return record.ModTime().Add(interval).UTC()
+	return searched.Add(interval).UTC()
 }
 
 // RecordSearch records for NextSearch that a search of tbl has just left no orphan behind.
 func RecordSearch(ctx context.Context, tbl *table.Table) error {
 	files, err := tableio.Open(ctx, tbl)
 	if err == nil {
-		err = files.WriteFile(searchRecordOf(tbl), nil)
+		err = records.Open(files, tbl.Location(), records.LastOrphanSearch).Touch(ctx)
 	}
 	if err != nil {
 		return fmt.Errorf("record the search for orphans: %w", err)
 	}
 	return nil
-}
-
-func searchRecordOf(tbl *table.Table) string {
-	return strings.TrimRight(tbl.Location(), "/") + searchRecord
 }

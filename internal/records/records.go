@@ -1,0 +1,104 @@
+// Package records stores the small files in which compactor notes its own intent, under _compactor/ in a
+// table's location. Other tools ignore that directory because it is hidden.
+//
+// Anyone who can write to the table can forge a record, and some catalogs let nobody write one. A record may
+// therefore say where to look or when, but never that a file is dead, and every step must work without it.
+// Records have fixed names, so they need no listing. Of concurrent writes, the last one wins.
+package records
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"strings"
+	"time"
+
+	"compactor/internal/store"
+)
+
+// Name identifies a record of a table.
+type Name string
+
+// The records of a table.
+const (
+	// Cleanup lists the expirations whose files are not all deleted yet.
+	Cleanup Name = "cleanup.json"
+	// LastOrphanSearch is empty. Its modification time is that of the last complete search for orphans.
+	LastOrphanSearch Name = "last-orphan-search"
+)
+
+// maxBytes limits the size of a record. It is enough for a cleanup of about 75,000 snapshots.
+const maxBytes = 16 << 20
+
+// ErrInvalid means that a record cannot be decoded or is too large.
+var ErrInvalid = errors.New("invalid record")
+
+// Dir returns compactor's directory in a table's location.
+func Dir(location string) string { return strings.TrimRight(location, "/") + "/_compactor" }
+
+// Record is one record of one table, which need not exist.
+type Record struct {
+	files    *store.FS
+	location string // of the table
+	path     string
+}
+
+// Open returns a record of the table at location. It sends no request.
+func Open(files *store.FS, location string, name Name) Record {
+	return Record{files: files, location: location, path: Dir(location) + "/" + string(name)}
+}
+
+// Read decodes the record into value. It leaves value unchanged if the record is missing or the job may not read it.
+func (r Record) Read(ctx context.Context, value any) error {
+	data, err := r.files.WithContext(store.WithReadLimit(ctx, maxBytes)).ReadFile(r.path)
+	switch {
+	case store.MayBeAbsent(err) || store.IsUnsigned(err):
+		return nil
+	case err == nil:
+		err = json.Unmarshal(data, value)
+	case !errors.Is(err, store.ErrReadLimit) && !errors.Is(err, fs.ErrInvalid):
+		return err
+	}
+	if err != nil {
+		return fmt.Errorf("%w %s: %w", ErrInvalid, r.path, err)
+	}
+	return nil
+}
+
+// Write replaces the record with value, atomically.
+func (r Record) Write(ctx context.Context, value any) error {
+	data, err := json.Marshal(value)
+	if err != nil {
+		return fmt.Errorf("encode %s: %w", r.path, err)
+	}
+	if len(data) > maxBytes {
+		return fmt.Errorf("%w %s: it would exceed %d bytes", ErrInvalid, r.path, maxBytes)
+	}
+	return r.write(ctx, data)
+}
+
+// Touch replaces the record with an empty file.
+func (r Record) Touch(ctx context.Context) error { return r.write(ctx, nil) }
+
+func (r Record) write(ctx context.Context, data []byte) error {
+	if err := store.CheckNoSymlinks(r.location, r.path); err != nil {
+		return err
+	}
+	return r.files.WithContext(ctx).WriteFile(r.path, data)
+}
+
+// ModTime returns when the record was written, by the object store's clock.
+func (r Record) ModTime(ctx context.Context) (time.Time, error) {
+	object, err := r.files.WithContext(ctx).Describe(r.path)
+	return object.ModTime, err
+}
+
+// Remove deletes the record if it exists.
+func (r Record) Remove(ctx context.Context) error {
+	if err := store.CheckNoSymlinks(r.location, r.path); err != nil {
+		return err
+	}
+	return r.files.WithContext(ctx).Remove(r.path)
+}
