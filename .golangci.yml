@@ -140,6 +140,7 @@ linters:
           files: ["**/internal/gc/**", "!$test"]
           list-mode: lax
           allow: [
+            compactor/internal/catalog,
             compactor/internal/iceberg, compactor/internal/outcome, compactor/internal/ownership,
             compactor/internal/parallel, compactor/internal/planner, compactor/internal/records,
             compactor/internal/result, compactor/internal/store, compactor/internal/streams, compactor/internal/tableio,

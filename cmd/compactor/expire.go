@@ -75,7 +75,8 @@ func parseExpire(c *cli.Context) (stepFunc, error) {
 		rep, err := tgt.maintainer().Expire(ctx, tgt.Table, maintenance.ExpireOptions{
 			OlderThan: time.Duration(p.OlderThan), Cutoff: cutoff, RetainLast: p.RetainLast, SnapshotIDs: ids, Scheduled: tgt.IsScheduled(),
 			StreamMaxAge: streamMaxAge(p), HarmlessSummaryKeys: p.HarmlessSummaryKeyList(), AllowFlinkV3Upsert: p.AllowFlinkV3Upsert,
-			KeepFiles: p.KeepFiles || tgt.ManifestsOnly, UseTrash: p.UseTrash, CleanExpiredMetadata: p.CleanExpiredMetadata,
+			KeepFiles: p.KeepFiles, UseTrash: p.UseTrash, CleanExpiredMetadata: p.CleanExpiredMetadata,
+			SkipPurge: tgt.IsScheduled() && tgt.Policy.Orphans.Enabled, MetadataOnly: tgt.ManifestsOnly,
 			Deletes: tgt.deleteOptions(), DryRun: tgt.DryRun, Locations: append(p.LocationList(), locations...),
 		})
 

@@ -375,12 +375,12 @@ func (i inspector) estimateOrphans(ctx context.Context, tgt target, memory int64
 	m.Log = m.Log.Level(zerolog.WarnLevel) // Do not log the estimate as a step.
 	rep, err := m.Orphans(ctx, tgt.Table, maintenance.OrphanOptions{
 		OlderThan: time.Duration(p.OlderThan), MaxRatio: 1, Deletes: maintenance.DeleteOptions{GracePeriod: periodOption(p.GracePeriod), OverrideDisabled: i.cfg.Storage.OverrideDeleteDisabled},
-		DryRun: true, StreamMaxAge: streamMaxAge(tgt.Policy.Expire),
+		DryRun: true, TrashDroppedTables: p.TrashDroppedTables, StreamMaxAge: streamMaxAge(tgt.Policy.Expire),
 	})
 
 	o := &inspect.Orphans{Age: p.OlderThan.String()}
 	switch {
-	case errors.Is(err, outcome.ErrSkipped):
+	case errors.Is(err, outcome.ErrSkipped), errors.Is(err, outcome.ErrBroken):
 		o.Reason, o.Limitation = err.Error(), string(catalog.LimitationOf(err))
 		return o, nil
 	case err != nil:

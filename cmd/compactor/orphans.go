@@ -58,6 +58,9 @@ func parseOrphans(c *cli.Context) (stepFunc, error) {
 		}
 	}
 
+	// Only the flag empties the trash. A policy must not shorten the period that files were trashed with.
+	_, hasGracePeriod := stringFlag(c, "grace-period")
+
 	now := time.Now()
 	var err error
 	if o.Cutoff, err = cutoffFlag(c, now); err != nil {
@@ -82,6 +85,8 @@ func parseOrphans(c *cli.Context) (stepFunc, error) {
 			p.OlderThan = age
 		}
 		o.OlderThan, o.MaxRatio, o.DryRun = time.Duration(p.OlderThan), p.MaxRatio, tgt.DryRun
+		o.TrashDroppedTables = p.TrashDroppedTables
+		o.EmptyTrash = hasGracePeriod && p.GracePeriod == 0
 		o.StreamMaxAge = streamMaxAge(tgt.Policy.Expire)
 		o.Deletes, o.Scheduled, o.MetadataOnly = tgt.deleteOptions(), tgt.IsScheduled(), tgt.ManifestsOnly
 		rep, err := tgt.maintainer().Orphans(ctx, tgt.Table, o)

@@ -224,8 +224,10 @@ func (e Expire) LocationList() []string {
 type Orphans struct {
 	Enabled     bool
 	OlderThan   Duration
-	MaxRatio    float64
+	MaxRatio    float64  // Zero: depends on GracePeriod.
 	GracePeriod Duration // Zero: files are deleted at once.
+
+	TrashDroppedTables bool
 }
 
 // TablePolicy overrides the policy of matching tables. Only the keys in Set apply.

@@ -234,9 +234,11 @@ func orphansKeys() []*key {
 			def: "72h",
 			low: "24h", high: "36500d", lowReason: minOrphanAgeReason},
 		{name: "orphans.max_ratio", doc: "Stop if more than this ratio of the listed files appear to be orphans.",
-			def: "0.5", low: "0.0001", high: "1"},
-		{name: keyGracePeriod, doc: "How long removed files stay in the table's trash, from which compactor restore puts them back. With 0, orphan removal also empties the trash.",
+			def: "0", low: "0.0001", high: "1", zeroDoc: "no limit with the trash, otherwise 0.5"},
+		{name: keyGracePeriod, doc: "How long removed files stay in the table's trash, from which compactor restore puts them back. Files keep the period that they were trashed with.",
 			def: "7d", low: "1s", high: "36500d", zeroDoc: "delete files at once"},
+		{name: "orphans.trash_dropped_tables", doc: "Move to the trash the files of tables that had the same location and are no longer in the catalog.",
+			def: "false", operatorOnly: true},
 	}
 }
 

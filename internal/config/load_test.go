@@ -76,7 +76,7 @@ func TestLoad_Defaults(t *testing.T) {
 		Manifests:  Manifests{Enabled: true, TargetSize: 8 << 20},
 		Statistics: Statistics{Partitions: true},
 		Expire:     Expire{OlderThan: Duration(5 * 24 * time.Hour), RetainLast: 1, StreamMaxAge: Duration(30 * 24 * time.Hour)},
-		Orphans:    Orphans{OlderThan: Duration(72 * time.Hour), MaxRatio: 0.5, GracePeriod: Duration(7 * 24 * time.Hour)},
+		Orphans:    Orphans{OlderThan: Duration(72 * time.Hour), GracePeriod: Duration(7 * 24 * time.Hour)},
 	}, c.Defaults)
 	assert.Empty(t, c.Warnings)
 }

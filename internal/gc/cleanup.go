@@ -1,56 +1,26 @@
 package gc
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/apache/iceberg-go/table"
+	"github.com/rs/zerolog"
 
+	"compactor/internal/catalog"
 	"compactor/internal/iceberg/history"
-	"compactor/internal/iceberg/metadatafile"
+	"compactor/internal/outcome"
 	"compactor/internal/ownership"
 	"compactor/internal/result"
+	"compactor/internal/store"
 	"compactor/internal/tableio"
-	"compactor/internal/tablename"
 	"compactor/internal/tablepath"
+	"compactor/internal/trash"
 )
-
-// Expired is a set of snapshots that were removed from a table but whose files may still exist.
-type Expired struct {
-	Snapshots []table.Snapshot
-	Resumed   int // number of snapshots that an earlier run expired
-
-	statistics []string // files of the snapshots
-}
-
-// NewExpired returns the set of snapshots, which meta still has.
-func NewExpired(meta table.Metadata, snapshots []table.Snapshot) Expired {
-	set := Expired{Snapshots: snapshots}
-	expiring := history.IDSet(history.IDs(snapshots))
-	for s := range meta.Statistics() {
-		if expiring[s.SnapshotID] {
-			set.statistics = append(set.statistics, s.StatisticsPath)
-		}
-	}
-	for s := range meta.PartitionStatistics() {
-		if expiring[s.SnapshotID] {
-			set.statistics = append(set.statistics, s.StatisticsPath)
-		}
-	}
-	return set
-}
-
-// IsEmpty reports whether the set has no snapshots.
-func (e Expired) IsEmpty() bool { return len(e.Snapshots) == 0 }
-
-// Merge returns the union of two sets.
-func (e Expired) Merge(other Expired) Expired {
-	return Expired{
-		Snapshots: slices.Concat(e.Snapshots, other.Snapshots), Resumed: e.Resumed + other.Resumed,
-		statistics: slices.Concat(e.statistics, other.statistics),
-	}
-}
 
 // CleanupOptions configures a Cleanup.
 type CleanupOptions struct {
@@ -60,113 +30,371 @@ type CleanupOptions struct {
 	Batch int64
 }
 
-// Cleanup plans the deletion of files for one expiration. Each plan continues from what the previous
-// plan has read. It is not safe for concurrent use.
+// Cleanup deletes the files that compactor's own expirations have released, and no others. A step calls:
+//
+//  1. Resume and Validate, for the releases that earlier runs have recorded and not finished.
+//  2. CheckOwnership and Predict, before anything changes.
+//  3. Record before the commit, and Confirm or Abandon after it.
+//  4. Sweep.
+//  5. Close.
+//
+// If the record cannot be written, all of this still works, and the files that an interruption leaves wait for
+// orphan removal. A Cleanup is not safe for concurrent use.
 type Cleanup struct {
 	owner *ownership.Checker
 	opts  CleanupOptions
+	log   zerolog.Logger
 
-	unresolved []*metadatafile.Outline // versions that another catalog may use
-	predicted  *reachability           // what Predict has read, until the next plan takes it over
+	intent    *release   // recorded, but not yet confirmed
+	due       []*release // for the next sweep
+	obsolete  []*release // to be removed from the record
+	recordErr error      // of the latest update of the record
+
+	verdict   ownership.Verdict
+	predicted *reachability // what Predict has read, until the next sweep takes it over
+	trash     *trash.Trash
+
+	swept result.FileSweep
+	notes []string
 }
 
 // NewCleanup returns a Cleanup for the table that owner checks.
-func NewCleanup(owner *ownership.Checker, o CleanupOptions) *Cleanup {
-	return &Cleanup{owner: owner, opts: o}
+func NewCleanup(owner *ownership.Checker, o CleanupOptions, log zerolog.Logger) *Cleanup {
+	return &Cleanup{owner: owner, opts: o, log: log}
 }
 
-// CheckOwnership returns ErrSkipped unless an expiration may commit and then delete files. It records
-// the versions whose files a sweep must keep.
-func (c *Cleanup) CheckOwnership(ctx context.Context, tbl *table.Table) error {
+// Notes explains why files are kept, or go to the trash although the options do not ask for it.
+func (c *Cleanup) Notes() []string { return c.notes }
+
+func (c *Cleanup) note(text string) {
+	if !slices.Contains(c.notes, text) {
+		c.notes = append(c.notes, text)
+	}
+}
+
+// Unfinished returns the snapshots whose files the next Sweep deletes.
+func (c *Cleanup) Unfinished() (snapshots []table.Snapshot) {
+	for _, r := range c.due {
+		snapshots = append(snapshots, tableSnapshots(r.Snapshots)...)
+	}
+	return snapshots
+}
+
+// Resume reads the record, and adds the releases that are due to Unfinished. It only reads. Without a record, it
+// sends one request. isExpiring says whether the step will expire more snapshots, and so sweep in any case.
+// If the record cannot be read, Notes says so, because leftover files are harmless.
+func (c *Cleanup) Resume(ctx context.Context, tbl *table.Table, isExpiring bool) {
+	c.due = nil
+	files, err := tableio.Open(ctx, tbl)
+	if err != nil || c.opts.isForbidden(files) {
+		return
+	}
+	_, releases, err := readReleases(ctx, tbl)
+	if err != nil {
+		c.noteUnresumed(err)
+		return
+	}
+
+	for _, r := range releases {
+		if r.TableUUID != catalog.IdentityOf(tbl).UUID() || time.Now().Before(r.HeldUntil) {
+			continue
+		}
+		if len(r.KeptFor) > 0 && !isExpiring {
+			if remaining, err := filterExisting(ctx, files, r.KeptFor); err == nil && len(remaining) > 0 {
+				c.note("kept expired files for " + remaining[0] + ": " + ownership.UnresolvedReason(tbl, remaining))
+				continue
+			}
+		}
+		r.isResumed = true
+		c.due = append(c.due, r)
+	}
+}
+
+func (c *Cleanup) noteUnresumed(err error) {
+	c.note("the cleanup of earlier expirations was not resumed: " + outcome.OneLine(err))
+}
+
+// Validate compares the resumed releases with the table, and takes those that it cannot confirm out of Unfinished.
+// It only reads, and must precede Predict and Sweep.
+func (c *Cleanup) Validate(ctx context.Context) error {
+	if len(c.due) == 0 {
+		return nil
+	}
+	current, err := c.owner.Reload(ctx) // It must be newer than the record.
+	if err != nil {
+		return err
+	}
+	retained, err := allSnapshots(ctx, current)
+	if err != nil {
+		return err
+	}
+
+	resumed := c.due
+	c.due = nil
+	for _, r := range resumed {
+		switch isValid, err := r.isValid(ctx, current, retained); {
+		case err != nil:
+			c.noteUnresumed(err)
+		case isValid:
+			r.UnconfirmedOn = ""
+			c.due = append(c.due, r)
+		default:
+			c.obsolete = append(c.obsolete, r)
+		}
+	}
+	return nil
+}
+
+// CheckOwnership returns ErrSkipped unless the step may delete files and, if commits is true, commit first.
+func (c *Cleanup) CheckOwnership(ctx context.Context, tbl *table.Table, commits bool) error {
 	files, err := tableio.Open(ctx, tbl)
 	if err != nil {
 		return err
 	}
-	if !c.opts.isForbidden(files) {
-		neighbors, err := c.owner.Search(ctx, tbl, ownership.Nearest)
-		if err != nil {
-			return err
-		}
-		c.opts.useTrashFor(neighbors.Doubt)
-	}
-	found, err := c.owner.Check(ctx, tbl, ownership.Request{Commits: true, Deletes: !c.opts.isForbidden(files)})
-	c.unresolved = found.Unresolved
-	return err
-}
-
-// Unfinished returns the snapshots of an earlier expiration whose files were not all deleted. It
-// returns none if deletes are disabled. Errors are only logged, because leftover files are harmless.
-func (c *Cleanup) Unfinished(ctx context.Context, tbl *table.Table) Expired {
-	if files, err := tableio.Open(ctx, tbl); err == nil && c.opts.isForbidden(files) {
-		return Expired{}
+	deletes := !c.opts.isForbidden(files)
+	if c.verdict, err = c.owner.Check(ctx, tbl, ownership.Request{Commits: commits, Deletes: deletes}); err != nil || !deletes {
+		return err
 	}
 
-	pending, err := findUnfinishedCleanup(ctx, tbl, tablepath.TableDirs(tbl, c.opts.Locations))
-	if err == nil {
-		err = checkNotCorrupt(ctx, tbl, pending.Snapshots)
-	}
-	if err != nil {
-		pending = Expired{}
-		log := c.owner.Log()
-		log.Warn().Err(err).Str("table", tablename.Of(tbl)).Msg("cannot resume the cleanup of an earlier expiration; keeping its files")
-	}
-	return pending
-}
-
-// Predict counts and lists the files that a sweep would delete. simulated is the table with the
-// expiration applied in memory. It only reads, and fails wherever the sweep would fail to read.
-func (c *Cleanup) Predict(ctx context.Context, simulated *table.Table, expired Expired, files *result.FileSweep) error {
-	s, err := c.newSweep(ctx, simulated, simulated.Metadata().Snapshots(), expired)
+	neighbors, err := c.owner.Search(ctx, tbl, ownership.Nearest)
 	if err != nil {
 		return err
 	}
-	c.predicted = s.scan
-	return s.list(ctx, files)
+	c.notes = append(c.notes, c.opts.useTrashFor(neighbors.Doubt)...)
+	return nil
 }
 
-// Plan plans the sweep after a commit. It only reads. current must have been loaded after the commit,
-// so that it includes concurrent commits.
-func (c *Cleanup) Plan(ctx context.Context, current *table.Table, expired Expired) (*Sweep, error) {
+// Predict counts and lists the files that Sweep would delete after the expiring snapshots are removed from tbl.
+// simulated is that result. It only reads, and fails wherever the sweep would fail to read.
+func (c *Cleanup) Predict(ctx context.Context, tbl, simulated *table.Table, expiring []table.Snapshot) (files result.FileSweep, _ error) {
+	releases := slices.Clone(c.due)
+	if len(expiring) > 0 {
+		releases = append(releases, newRelease(tbl, expiring, c.opts.GracePeriod))
+	}
+	list := func(releases []*release) (files result.FileSweep, _ error) {
+		s, err := c.newSweep(ctx, simulated, simulated.Metadata().Snapshots(), releases)
+		if err != nil {
+			return files, err
+		}
+		c.predicted = s.scan
+		err = s.list(ctx, &files)
+		return files, err
+	}
+
+	ready, held, err := c.splitHeld(ctx, tbl, releases)
+	if err == nil && len(held) > 0 {
+		_, err = list(held) // A later sweep must be able to read them.
+	}
+	if err != nil {
+		return files, err
+	}
+	return list(ready)
+}
+
+// Record notes the intent to delete the files of the expiring snapshots, before the commit that removes them from
+// base is sent. It replaces the intent of an earlier attempt.
+func (c *Cleanup) Record(ctx context.Context, base *table.Table, expiring []table.Snapshot) {
+	c.Abandon()
+	if len(expiring) > 0 {
+		c.intent = newRelease(base, expiring, c.opts.GracePeriod)
+		c.save(ctx, base, c.intent)
+	}
+}
+
+// Disclaim takes the place of Record before a commit that keeps the files of the expiring snapshots. A killed
+// run may have recorded the same snapshots, and the commit would then pass for its own.
+func (c *Cleanup) Disclaim(ctx context.Context, base *table.Table, expiring []table.Snapshot) error {
+	_, releases, err := readReleases(ctx, base)
+	if err == nil {
+		err = updateReleases(ctx, base, nil, slices.DeleteFunc(releases, func(r *release) bool { return !r.hasAny(history.IDs(expiring)) }))
+	}
+	if err != nil {
+		return fmt.Errorf("ensure that no later run deletes the kept files: %w", err)
+	}
+	return nil
+}
+
+// Abandon withdraws the recorded intent, because its commit has failed or has lost a ref.
+func (c *Cleanup) Abandon() {
+	if c.intent != nil {
+		c.obsolete = append(c.obsolete, c.intent)
+		c.intent = nil
+	}
+}
+
+// Confirm adds the recorded intent to Unfinished. Its commit must have applied and passed CheckLostRefs.
+func (c *Cleanup) Confirm(ctx context.Context, tbl *table.Table) {
+	if r := c.intent; r != nil {
+		c.intent = nil
+		r.UnconfirmedOn = ""
+		c.due = append(c.due, r)
+		c.save(ctx, tbl, r)
+	}
+}
+
+// Sweep deletes the files of the Unfinished snapshots. Running out of budget is not an error. It returns the counts
+// of all sweeps so far, also with an error. It needs no claim, because later commits build only on retained snapshots.
+func (c *Cleanup) Sweep(ctx context.Context) (result.FileSweep, error) {
+	err := c.sweep(ctx)
+	if len(c.due) > 0 && c.recordErr != nil {
+		c.swept.LeftCode = result.LeftForOrphanRemoval
+	}
+	return c.swept, err
+}
+
+func (c *Cleanup) sweep(ctx context.Context) error {
+	current, err := c.owner.Reload(ctx)
+	if err != nil {
+		return err
+	}
+
 	// A commit that was in progress during the first check has been decided by now.
-	if len(c.unresolved) > 0 {
-		if err := c.CheckOwnership(ctx, current); err != nil {
-			return nil, err
+	if len(c.verdict.Unresolved) > 0 {
+		if err := c.CheckOwnership(ctx, current, false); err != nil {
+			return err
 		}
 	}
 
-	// A catalog may omit snapshots from its response, and their files must not look unreachable.
-	stored, err := readLoggedVersion(ctx, current, current.MetadataLocation())
+	// Earlier runs' releases are stored again, because Validate may have confirmed them.
+	ready, held, err := c.splitHeld(ctx, current, c.due)
+	if err != nil {
+		return err
+	}
+	for _, r := range held {
+		r.HeldUntil = time.Now().Add(c.gracePeriod(r)).UTC()
+	}
+	if len(held) > 0 || slices.ContainsFunc(ready, func(r *release) bool { return r.isResumed }) {
+		c.save(ctx, current, c.due...)
+	}
+	if len(held) > 0 && c.recordErr != nil {
+		c.note("no later expiration can delete these files: " + outcome.OneLine(c.recordErr))
+	}
+	if c.due = ready; len(ready) == 0 {
+		return nil
+	}
+
+	var s *sweep
+	err = ReadStable(ctx, c.owner.Reload, current, func(current *table.Table) error {
+		retained, err := allSnapshots(ctx, current)
+		if err == nil {
+			s, err = c.newSweep(ctx, current, retained, ready)
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	if isComplete, err := s.execute(ctx, c.trash, &c.swept); !isComplete {
+		return err
+	}
+
+	// Files that were kept for an unresolved version are swept again once it is settled.
+	c.due = nil
+	if !s.hasKeptUnresolved {
+		c.obsolete = append(c.obsolete, ready...)
+		return nil
+	}
+	for _, r := range ready {
+		r.KeptFor = c.verdict.UnresolvedFiles()
+	}
+	c.save(ctx, current, ready...)
+	return nil
+}
+
+// Close removes the finished and abandoned releases from the record, even if ctx is done. A dry run must not call it.
+func (c *Cleanup) Close(ctx context.Context, tbl *table.Table) {
+	ctx, cancel := store.CleanupContext(ctx)
+	defer cancel()
+	c.save(ctx, tbl)
+}
+
+// save stores releases in the record and removes the obsolete ones. It records nothing if no sweep may delete files.
+func (c *Cleanup) save(ctx context.Context, tbl *table.Table, releases ...*release) {
+	if files, err := tableio.Open(ctx, tbl); err == nil && c.opts.isForbidden(files) {
+		return
+	}
+	if c.recordErr = updateReleases(ctx, tbl, releases, c.obsolete); c.recordErr != nil {
+		c.log.Debug().Err(c.recordErr).Msg("cannot record the cleanup")
+		return
+	}
+	c.obsolete = nil
+}
+
+// gracePeriod returns how long the files of r must still remain restorable.
+func (c *Cleanup) gracePeriod(r *release) time.Duration {
+	if !r.HeldUntil.IsZero() {
+		return 0
+	}
+	return max(r.GracePeriod, c.opts.GracePeriod)
+}
+
+// splitHeld separates the releases whose files must spend their grace period in place.
+func (c *Cleanup) splitHeld(ctx context.Context, tbl *table.Table, releases []*release) (ready, held []*release, _ error) {
+	files, err := tableio.Open(ctx, tbl)
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, r := range releases {
+		if c.gracePeriod(r) > 0 && !c.opts.isForbidden(files) {
+			held = append(held, r)
+		} else {
+			ready = append(ready, r)
+		}
+	}
+	if len(held) == 0 {
+		return ready, nil, nil
+	}
+
+	c.trash = cmp.Or(c.trash, trash.New(files, tbl, c.opts.Locations))
+	if canList, err := c.trash.CanList(ctx); canList || err != nil {
+		return releases, nil, err
+	}
+	c.note("the trash cannot be listed, so expired files stay in place until their grace period has ended")
+	return ready, held, nil
+}
+
+// allSnapshots returns the snapshots in the catalog's response and in the metadata file. A catalog may omit
+// snapshots from its response, and their files must not look unreachable.
+func allSnapshots(ctx context.Context, tbl *table.Table) ([]table.Snapshot, error) {
+	stored, err := readLoggedVersion(ctx, tbl, tbl.MetadataLocation())
 	if err != nil {
 		return nil, err
 	}
-	fromCatalog := current.Metadata().Snapshots()
-	return c.newSweep(ctx, current, slices.Concat(fromCatalog, history.Without(stored.TableSnapshots(), history.IDs(fromCatalog))), expired)
+	fromCatalog := tbl.Metadata().Snapshots()
+	return slices.Concat(fromCatalog, history.Without(stored.TableSnapshots(), history.IDs(fromCatalog))), nil
 }
 
-func (c *Cleanup) newSweep(ctx context.Context, current *table.Table, retained []table.Snapshot, expired Expired) (_ *Sweep, err error) {
-	// The table may have been restored since the commit.
-	ids := history.IDSet(history.IDs(expired.Snapshots))
-	for _, s := range retained {
-		if ids[s.SnapshotID] {
-			return nil, fmt.Errorf("expired snapshot %d is in the table again, so nothing was deleted", s.SnapshotID)
-		}
+func (c *Cleanup) newSweep(ctx context.Context, current *table.Table, retained []table.Snapshot, releases []*release) (*sweep, error) {
+	storage, err := tableio.Open(ctx, current)
+	if err != nil {
+		return nil, err
+	}
+	s := &sweep{
+		opts: c.opts, log: c.log, storage: storage, current: current, retained: retained, unresolved: c.verdict.UnresolvedFiles(),
+		ownDirs: tablepath.TableDirs(current, c.opts.Locations), foreign: c.owner.ForeignDirs(storage, current, c.opts.Locations),
 	}
 
-	s := &Sweep{
-		opts: c.opts, log: c.owner.Log(), expired: expired, current: current, retained: retained, unresolved: c.unresolved,
-		ownDirs: tablepath.TableDirs(current, c.opts.Locations), parents: expiredParents(current.Metadata()),
+	var boundary []table.Snapshot
+	for _, r := range releases {
+		if r.hasAny(history.IDs(retained)) { // The table may have been restored since the commit.
+			return nil, errors.New("an expired snapshot is in the table again, so nothing was deleted")
+		}
+		s.expired = append(s.expired, tableSnapshots(r.Snapshots)...)
+		s.statistics = append(s.statistics, r.Statistics...)
+		s.gracePeriod = max(s.gracePeriod, c.gracePeriod(r))
+		boundary = append(boundary, tableSnapshots(r.Boundary)...)
 	}
-	if s.storage, err = tableio.Open(ctx, current); err != nil {
+
+	if s.protected, err = filesOfVersions(ctx, storage, c.verdict.Unresolved, retained); err != nil {
 		return nil, err
 	}
-	s.foreign = c.owner.ForeignDirs(s.storage, current, c.opts.Locations)
-	if s.protected, err = filesOfVersions(ctx, s.storage, c.unresolved, retained); err != nil {
+	s.unreleased = protectedFiles{}
+	if err := s.unreleased.addSnapshots(ctx, storage, boundary, slices.Concat(retained, s.expired)); err != nil {
 		return nil, err
 	}
+
 	earlier := c.predicted
 	c.predicted = nil
-	if s.scan, err = s.readManifestLists(ctx, earlier); err != nil {
-		return nil, err
-	}
-	return s, nil
+	s.scan, err = s.readManifestLists(ctx, earlier)
+	return s, err
 }

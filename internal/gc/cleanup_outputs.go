@@ -39,12 +39,7 @@ func ConfirmOutputsExist(ctx context.Context, tbl *table.Table, expiring []table
 	}
 
 	// Only heads count, so that history can expire again once a repair has dropped the file.
-	var heads []table.Snapshot
-	for _, ref := range tbl.Metadata().Refs() {
-		if head := tbl.SnapshotByID(ref.SnapshotID); head != nil && !expires[ref.SnapshotID] {
-			heads = append(heads, *head)
-		}
-	}
+	heads := history.Without(refHeads(tbl), history.IDs(expiring))
 
 	files, err := tableio.Open(ctx, tbl)
 	if err != nil {
@@ -87,15 +82,9 @@ func mayRemoveFiles(s table.Snapshot) bool {
 // filesAddedBy returns the recorded sizes, by path, of the files that are live in one of heads and were
 // added by one of the given snapshots.
 func filesAddedBy(ctx context.Context, files *store.FS, heads []table.Snapshot, addedBy map[int64]bool) (map[string]int64, error) {
-	reader := manifest.Reader{Storage: files}
-	var manifests []iceberg.ManifestFile
-	if err := reader.Lists(ctx, heads, collectUnseen(&manifests, map[string]bool{})); err != nil {
-		return nil, err
-	}
-
 	var mu sync.Mutex
 	sizes := map[string]int64{}
-	err := reader.All(ctx, manifests, func(_ int, e iceberg.ManifestEntry) {
+	err := visitEntries(ctx, manifest.Reader{Storage: files}, heads, func(e iceberg.ManifestEntry) {
 		if addedBy[e.SnapshotID()] {
 			mu.Lock()
 			defer mu.Unlock()

@@ -12,8 +12,6 @@ import (
 	"compactor/internal/parallel"
 	"compactor/internal/store"
 	"compactor/internal/tableio"
-	"compactor/internal/tablename"
-	"compactor/internal/tablepath"
 	"compactor/internal/trash"
 )
 
@@ -72,10 +70,8 @@ func DeleteUncommitted(ctx context.Context, tbl *table.Table, paths []string) er
 }
 
 // logPlannedDelete logs a path that does not fit in the report.
-func logPlannedDelete(log zerolog.Logger, tbl *table.Table, path string) {
-	if event := log.Debug(); event.Enabled() {
-		event.Str("table", tablename.Of(tbl)).Str("path", path).Msg("delete planned")
-	}
+func logPlannedDelete(log zerolog.Logger, path string) {
+	log.Debug().Str("path", path).Msg("delete planned")
 }
 
 // filterExisting returns the paths that exist, in order.
@@ -98,12 +94,4 @@ func filterExisting(ctx context.Context, files *store.FS, paths []string) ([]str
 		}
 	}
 	return out, nil
-}
-
-func (o DeleteOptions) purgeOptions(load func() (*references, error), dryRun bool) trash.PurgeOptions {
-	return trash.PurgeOptions{GracePeriod: o.GracePeriod, DryRun: dryRun, Budget: o.Budget, IsReferenced: func(path string) (bool, error) {
-		refs, err := load()
-		_, isReferenced := refs.files[tablepath.Parse(path).Hash()]
-		return isReferenced, err
-	}}
 }

@@ -34,11 +34,11 @@ func TestDryRun_LogsPathsBeyondReportLimit(t *testing.T) {
 
 	var log bytes.Buffer
 	var files result.FileSweep
-	sweep := Sweep{
+	plan := sweep{
 		log: zerolog.New(&log), storage: s.FS(t.Context(), nil), current: tbl, ownDirs: tablepath.TableDirs(tbl, nil),
-		expired: Expired{statistics: paths}, scan: &reachability{}, foreign: ownership.NewChecker(ownership.Options{}, nil).ForeignDirs(nil, tbl, nil),
+		statistics: paths, scan: &reachability{}, foreign: ownership.NewChecker(ownership.Options{}, nil).ForeignDirs(nil, tbl, nil),
 	}
-	require.NoError(t, sweep.list(t.Context(), &files))
+	require.NoError(t, plan.list(t.Context(), &files))
 	require.Len(t, paths, files.Planned)
 	require.Equal(t, paths[:result.MaxPaths], files.Paths)
 	require.Equal(t, 2, strings.Count(log.String(), "delete planned"))

@@ -1,17 +1,11 @@
 package gc
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
-	"maps"
 	"net/url"
-	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/apache/iceberg-go/table"
@@ -23,7 +17,6 @@ import (
 	"compactor/internal/result"
 	"compactor/internal/store"
 	"compactor/internal/streams"
-	"compactor/internal/tablename"
 	"compactor/internal/tablepath"
 	"compactor/internal/textfmt"
 )
@@ -36,20 +29,19 @@ type listing struct {
 	cutoff            time.Time // See OrphanOptions.Cutoff.
 	memoryLimit       int64     // Maximum bytes for candidates; 0 means no limit.
 	partitionPrefixes []string  // Result of hiddenPartitionPrefixes.
-	droppedUUIDs      []string  // UUIDs of dropped tables whose files may be deleted.
 	trashDir          string    // With a trailing slash. Its objects are not counted.
 	rep               *result.Orphans
 	pending           *streams.Pending
 
 	candidates      fileQueue
+	recent          fileQueue                 // Files that are too young to be candidates, as many as fit. They are only counted.
 	largestMetadata int64                     // Estimated uncompressed size of the largest metadata file.
 	perRoot         []int                     // Number of listed objects per root.
 	referencedLoose []uint64                  // Sorted loose hashes of the referenced files.
 	aliases         map[uint64]struct{}       // Loose hashes of references that were listed under another spelling.
 	metadata        map[string][]store.Object // Unreferenced metadata files, by directory.
 	otherFormats    map[string]string         // Format name, by location of a table that is not an Iceberg table.
-	hasTrash        bool
-	hintDirs        []string // Directories that have a version hint.
+	hintDirs        []string                  // Directories that have a version hint.
 }
 
 // metadataCompressionRatio is a high estimate of how well a metadata file compresses.
@@ -91,7 +83,6 @@ func (l *listing) list(ctx context.Context, files *store.FS) error {
 				return fmt.Errorf("list %s: %w", root, err)
 			}
 			if _, key := store.SplitLocation(o.Path); i == 0 && l.trashDir != "" && strings.HasPrefix(key, trashKey) {
-				l.hasTrash = true
 				continue
 			}
 			l.perRoot[i]++
@@ -150,6 +141,9 @@ func (l *listing) classify(root string, o store.Object) error {
 		l.rep.Kept.UnknownAge++
 	case !l.isOld(o):
 		l.rep.Kept.TooRecent++
+		if l.memoryLimit == 0 || l.recent.size < l.memoryLimit/2 {
+			l.recent.add(orphanFile(o))
+		}
 	default:
 		l.candidates.add(orphanFile(o))
 		if l.memoryLimit > 0 && l.candidates.size > l.memoryLimit {
@@ -237,81 +231,6 @@ func (l *listing) orphans(otherTrees []string) (*fileQueue, error) {
 			textfmt.Count(storeMismatches, "file"), strings.Join(examples, ", "), outcome.ErrSkipped)
 	}
 	return &l.candidates, nil
-}
-
-// checkLiveFilesExist returns ErrSkipped if the table references missing files. A missing file may
-// indicate a corrupt path, in which case the real file looks like an orphan.
-func (l *listing) checkLiveFilesExist(ctx context.Context, files *store.FS, load func(context.Context) (*table.Table, error)) error {
-	anyAbsent := false
-	for h, ref := range l.refs.files {
-		_, listedAsAlias := l.aliases[ref.looseHash]
-		expectedInListing := ref.live && ref.underRoot
-		if expectedInListing && !ref.listed && !listedAsAlias {
-			l.refs.setAbsent(h, true)
-			anyAbsent = true
-		}
-	}
-
-	// Outside the listed roots, check one live file per directory.
-	var mu sync.Mutex
-	err := parallel.ForEach(ctx, parallel.Requests, slices.Collect(maps.Values(l.refs.outsideSamples)), func(_ context.Context, _ int, path string) error {
-		found, err := files.Exists(path)
-		if found && l.resolvesIntoRoots(path) {
-			return fmt.Errorf("%s is in a listed directory under another name, so live files look like orphans; nothing was deleted: %w", path, outcome.ErrSkipped)
-		}
-		if found || errors.Is(err, fs.ErrPermission) { // The credentials need not cover every location of the table.
-			return nil
-		}
-		mu.Lock()
-		defer mu.Unlock()
-		l.refs.setAbsent(tablepath.Parse(path).Hash(), true)
-		anyAbsent = true
-		return err
-	})
-	if err != nil {
-		return fmt.Errorf("check live files outside %s: %w", strings.Join(l.roots, ", "), err)
-	}
-	if !anyAbsent {
-		return nil
-	}
-
-	// A concurrent expiration may have deleted the files. They are lost only if the table
-	// references them both before and after the listing.
-	current, err := load(ctx)
-	if err != nil {
-		return err
-	}
-
-	lost, example := 0, ""
-	currentRefs := newReferences(nil)
-	currentRefs.divert = func(h tablepath.Hash, path string, live bool) {
-		if live && l.refs.files[h].absent {
-			l.refs.setAbsent(h, false) // Count each file once.
-			lost++
-			example = min(cmp.Or(example, path), path)
-		}
-	}
-	if err := currentRefs.load(ctx, current); err != nil {
-		return fmt.Errorf("read references of %s after the listing: %w", tablename.Of(current), err)
-	}
-	if lost > 0 {
-		return fmt.Errorf("the table is missing %s, such as %s; a corrupt path makes a live file look like an orphan, "+
-			"so nothing was deleted: %w", textfmt.Count(lost, "live file"), example, outcome.ErrSkipped)
-	}
-	return nil
-}
-
-// resolvesIntoRoots reports whether a local path is in a listed root once symbolic links are resolved.
-func (l *listing) resolvesIntoRoots(path string) bool {
-	p := tablepath.Parse(path)
-	if p.Store != store.LocalRoot {
-		return false
-	}
-	resolved, err := filepath.EvalSymlinks("/" + p.Key)
-	return err == nil && slices.ContainsFunc(l.roots, func(root string) bool {
-		dir, err := filepath.EvalSymlinks("/" + tablepath.ParseDir(root).Key)
-		return err == nil && tablepath.IsUnderAny(resolved, []string{dir})
-	})
 }
 
 // lookupLoose looks up p in a map keyed by loose hash.

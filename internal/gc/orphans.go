@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"path"
 	"slices"
 	"time"
 
@@ -14,12 +13,10 @@ import (
 	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/outcome"
 	"compactor/internal/ownership"
-	"compactor/internal/planner"
 	"compactor/internal/result"
 	"compactor/internal/store"
 	"compactor/internal/streams"
 	"compactor/internal/tableio"
-	"compactor/internal/tablename"
 	"compactor/internal/tablepath"
 	"compactor/internal/trash"
 )
@@ -34,22 +31,24 @@ const ratioCheckMinOrphans = 100
 // candidateMemoryDivisor limits orphan candidates to a quarter of the memory budget.
 const candidateMemoryDivisor = 4
 
-// OrphanOptions configures FindOrphans. maintenance.OrphanOptions describes the fields.
+// OrphanOptions configures Orphans. maintenance.OrphanOptions describes the fields.
 type OrphanOptions struct {
 	DeleteOptions
 
-	OlderThan         time.Duration
-	Cutoff            time.Time
-	MaxRatio          float64
-	RiskInFlight      bool
-	StreamMaxAge      time.Duration
-	AcceptLostRefs    []string
-	DroppedTables     []string
-	IncludeOtherFiles bool
-	Memory            int64
-	Scheduled         bool
-	DryRun            bool
-	MetadataOnly      bool
+	OlderThan          time.Duration
+	Cutoff             time.Time
+	MaxRatio           float64
+	RiskInFlight       bool
+	StreamMaxAge       time.Duration
+	AcceptLostRefs     []string
+	DroppedTables      []string
+	TrashDroppedTables bool
+	EmptyTrash         bool
+	IncludeOtherFiles  bool
+	Memory             int64
+	Scheduled          bool
+	DryRun             bool
+	MetadataOnly       bool
 }
 
 // Orphans is the plan to delete the files that a table does not reference. It is not safe for
@@ -70,6 +69,8 @@ type Orphans struct {
 	tbl     *table.Table
 	storage *store.FS
 	rep     *result.Orphans
+	notes   []string
+	doubt   string // why deleted files must remain restorable, or ""
 
 	refs        *references
 	history     refHistory
@@ -81,7 +82,6 @@ type Orphans struct {
 	planned   int
 
 	trash      *trash.Trash
-	hasTrash   bool                // the listing found objects in it
 	spared     []result.OrphanFile // referenced since planning
 	overBudget int                 // orphans that were taken from the queue, but not copied to the trash
 
@@ -89,22 +89,26 @@ type Orphans struct {
 	recheckErr error
 }
 
-// FindOrphans collects the files that tbl references, and then lists its directories. It only reads, and
-// needs no claim. The plan keeps rep up to date, which is also valid after an error. The error wraps
-// ErrSkipped if a safety check failed.
-func FindOrphans(ctx context.Context, owner *ownership.Checker, tbl *table.Table, o OrphanOptions, rep *result.Orphans) (*Orphans, error) {
-	s := &Orphans{
-		owner: owner, opts: o, log: owner.Log(), rep: rep, uncommitted: map[tablepath.Hash]bool{}, batchSize: fileBlockSize,
+// NewOrphans returns an empty plan for the table that owner checks.
+func NewOrphans(owner *ownership.Checker, o OrphanOptions, log zerolog.Logger) *Orphans {
+	return &Orphans{
+		owner: owner, opts: o, log: log, rep: &result.Orphans{Roots: []string{}, DryRun: o.DryRun},
+		orphans: &fileQueue{}, uncommitted: map[tablepath.Hash]bool{}, batchSize: fileBlockSize,
 	}
-	if err := s.openForDelete(ctx, tbl); err != nil {
-		return nil, err
-	}
-	s.trash, rep.Trash.IsUsed = trash.New(s.storage, tbl, o.Locations), o.GracePeriod > 0
-	if err := s.find(ctx, tbl, s.storage); err != nil {
-		return nil, err
-	}
-	return s, nil
 }
+
+// Counts returns what was found and deleted so far. It is also valid after an error.
+func (s *Orphans) Counts() result.Orphans {
+	counts := *s.rep
+	counts.Trash.IsUsed = s.opts.GracePeriod > 0
+	return counts
+}
+
+// Notes describes what needs no action, but an operator may want to know.
+func (s *Orphans) Notes() []string { return s.notes }
+
+// isEstimate reports whether the caller only asks whether there is work.
+func (s *Orphans) isEstimate() bool { return s.opts.DryRun && s.opts.MetadataOnly }
 
 // Remaining returns the number of orphans that are not yet deleted.
 func (s *Orphans) Remaining() int { return len(s.batch) + s.orphans.count + s.overBudget }
@@ -115,7 +119,7 @@ func (s *Orphans) List() {
 		if len(s.rep.Files) < result.MaxPaths {
 			s.rep.Files = append(s.rep.Files, o)
 		} else {
-			logPlannedDelete(s.log, s.tbl, o.Path)
+			logPlannedDelete(s.log, o.Path)
 		}
 	}
 }
@@ -139,80 +143,122 @@ func (s *Orphans) openForDelete(ctx context.Context, tbl *table.Table) error {
 	return err
 }
 
-func (s *Orphans) find(ctx context.Context, tbl *table.Table, files *store.FS) error {
-	roots, unlisted, err := orphanRoots(tbl, s.opts.Locations)
+// Find fills the plan. It only reads, and needs no claim. The error wraps ErrBroken if live files are missing,
+// and ErrSkipped if another safety check failed.
+func (s *Orphans) Find(ctx context.Context, tbl *table.Table) error {
+	l, err := s.list(ctx, tbl)
 	if err != nil {
 		return err
 	}
-	rep := s.rep
-	rep.Roots = roots
-
-	// References are collected before the listing, so every live file under the roots should be
-	// listed. Files committed later are protected by the minimum age and by Recheck.
-	s.refs = newReferences(roots)
-	if err := s.refs.load(ctx, tbl); err != nil {
-		return fmt.Errorf("read references of %s: %w", tablename.Of(tbl), err)
-	}
-	if err := s.refs.checkExtraLocations(tbl, s.opts.Locations); err != nil {
+	unlisted, err := s.checkAbsent(ctx, l.absentFromRoots())
+	if err != nil {
 		return err
 	}
-	rep.Unlisted = s.refs.unlistedDirs(unlisted)
-	rep.References = len(s.refs.files)
-
-	l := &listing{
-		roots: roots, refs: s.refs, minAge: s.opts.OlderThan, cutoff: s.opts.Cutoff, memoryLimit: s.opts.Memory / candidateMemoryDivisor,
-		trashDir: s.trash.Dir() + "/", partitionPrefixes: hiddenPartitionPrefixes(tbl.Metadata()), rep: rep, droppedUUIDs: s.opts.DroppedTables,
-		pending: streams.NewPending(tbl, s.opts.StreamMaxAge, func(path string) { s.uncommitted[tablepath.Parse(path).Hash()] = true }),
-	}
-	s.log.Info().Str("table", tablename.Of(tbl)).Int("references", rep.References).Strs("roots", roots).Msg("listing files")
-	if err := l.list(ctx, files); err != nil {
-		return err
-	}
-	s.hasTrash = l.hasTrash
 
 	// A file that this table does not reference may still belong to another table, to a streaming
 	// writer's pending commit, or to another catalog entry for this table.
-	otherTrees, err := l.findOtherTables(ctx, files, tbl)
+	others, err := ownership.FindOtherTables(ctx, s.storage, s.tbl, ownership.Listing{
+		Roots: l.roots, Metadata: l.metadata, Dropped: s.opts.DroppedTables, Reads: l.metadataReads(),
+	})
 	if err != nil {
 		return err
 	}
-	s.orphans, err = l.orphans(otherTrees)
-	if err != nil {
+	otherTrees := l.excludeOtherTables(s.tbl, others.Nested)
+	if s.orphans, err = l.orphans(otherTrees); err != nil {
 		return err
 	}
-	s.keepOtherFiles(tbl)
-	if err := s.keepPending(ctx, files, l.pending); err != nil {
+	if err := s.planPredecessors(ctx, l, others.Predecessors); err != nil {
 		return err
 	}
-	if err := s.confirmOwnership(ctx, tbl, files, l, otherTrees); err != nil {
+	s.keepOtherFiles(s.tbl)
+	if err := s.keepPending(ctx, l); err != nil {
+		return err
+	}
+	if err := s.planVersions(ctx, l, otherTrees); err != nil {
 		return err
 	}
 
 	s.orphans.sortIfShort()
 	s.planned = s.Remaining()
-	rep.Found = s.planned
+	s.rep.Found = s.planned
 	for o := range s.orphans.all {
-		rep.FoundBytes += o.Bytes
+		s.rep.FoundBytes += o.Bytes
 	}
-	if s.planned == 0 {
+	switch {
+	case s.planned == 0 || s.isEstimate():
 		return nil
+	case unlisted != "":
+		return otherNameError(unlisted)
+	}
+	return s.checkPlan(ctx, l, others.Predecessors)
+}
+
+// list collects the table's references and then lists its directories. In that order, every live file under the
+// roots should be listed. Files that are committed later are protected by the minimum age and by Recheck.
+func (s *Orphans) list(ctx context.Context, tbl *table.Table) (*listing, error) {
+	if err := s.openForDelete(ctx, tbl); err != nil {
+		return nil, err
+	}
+	roots, unlisted, err := orphanRoots(tbl, s.opts.Locations)
+	if err != nil {
+		return nil, err
+	}
+	s.trash = trash.New(s.storage, tbl, s.opts.Locations)
+	s.rep.Roots = roots
+
+	if s.refs, s.tbl, err = loadReferences(ctx, s.owner, tbl, roots); err != nil {
+		return nil, err
+	}
+	if err := s.refs.checkExtraLocations(s.tbl, s.opts.Locations); err != nil {
+		return nil, err
+	}
+	s.rep.Unlisted = s.refs.unlistedDirs(unlisted)
+	s.rep.References = len(s.refs.files)
+
+	l := &listing{
+		roots: roots, refs: s.refs, minAge: s.opts.OlderThan, cutoff: s.opts.Cutoff, memoryLimit: s.opts.Memory / candidateMemoryDivisor,
+		trashDir: s.trash.Dir() + "/", partitionPrefixes: hiddenPartitionPrefixes(s.tbl.Metadata()), rep: s.rep,
+		pending: streams.NewPending(s.tbl, s.opts.StreamMaxAge, func(path string) { s.uncommitted[tablepath.Parse(path).Hash()] = true }),
+	}
+	s.log.Debug().Int("references", len(s.refs.files)).Strs("roots", roots).Msg("listing files")
+	return l, l.list(ctx, s.storage)
+}
+
+// checkPlan runs the checks whose requests only a plan with files justifies. It stops on evidence of another
+// user or of incomplete references, and chooses the trash in doubt.
+func (s *Orphans) checkPlan(ctx context.Context, l *listing, predecessors []*ownership.Predecessor) error {
+	neighbors, err := s.searchCatalog(ctx, predecessors, ownership.Nearest)
+	if err != nil {
+		return err
+	}
+	if err := rejectSharedDirectory(s.orphans, neighbors.Guests(s.tbl, l.roots)); err != nil {
+		return err
 	}
 
-	// Stop on any sign that the references are incomplete: too many orphans, missing live files,
-	// or a lost branch or tag.
+	absent, err := l.absentOutsideRoots(ctx, s.storage)
+	if err != nil {
+		return err
+	}
+	if _, err := s.checkAbsent(ctx, absent); err != nil {
+		return err
+	}
+
+	s.notes = append(s.notes, s.opts.useTrashFor(cmp.Or(s.doubt, neighbors.Doubt))...)
 	if err := s.checkOrphanRatio(l); err != nil {
 		return err
 	}
-	if err := l.checkLiveFilesExist(ctx, files, s.owner.Reload); err != nil {
-		return err
-	}
 	s.history = newRefHistory(l.metadataReads())
-	return s.history.checkLostRefs(ctx, tbl, files, s.opts.AcceptLostRefs)
+	return s.history.checkLostRefs(ctx, s.tbl, s.storage, s.opts.AcceptLostRefs)
 }
 
 // checkOrphanRatio stops the step if the ratio of orphans suggests a mistake, such as a wrong location or a
-// catalog that lost snapshots. A dry run stops too, but lists the files.
+// catalog that lost snapshots. A dry run stops too, but lists the files. A healthy table can have any ratio,
+// so the default limit applies only to deletes that cannot be undone.
 func (s *Orphans) checkOrphanRatio(l *listing) error {
+	if s.opts.MaxRatio == 0 && s.opts.GracePeriod > 0 {
+		return nil
+	}
+
 	maxRatio := cmp.Or(s.opts.MaxRatio, 0.5)
 	orphans := make([]int, len(l.roots))
 	for o := range s.orphans.all {
@@ -227,95 +273,28 @@ func (s *Orphans) checkOrphanRatio(l *listing) error {
 	for i, n := range orphans {
 		exceedsRatio := float64(n) > maxRatio*float64(l.perRoot[i])
 		if n >= ratioCheckMinOrphans && exceedsRatio {
-			advice := "review them with --dry-run"
+			advice := "review them with compactor orphans --dry-run"
 			if s.opts.DryRun {
 				s.List()
 				advice = "a real run would delete nothing; review the listed files"
 			}
 			return fmt.Errorf("%d of %d files in %s look like orphans, which exceeds the ratio limit of %g: "+
-				"%s, and raise --max-orphan-ratio if they can be deleted: %w", n, l.perRoot[i], l.roots[i], maxRatio, advice, outcome.ErrSkipped)
+				"%s, and set orphans.max_ratio (--max-orphan-ratio) to 1 if they can be deleted: %w", n, l.perRoot[i], l.roots[i], maxRatio, advice, outcome.ErrSkipped)
 		}
-	}
-	return nil
-}
-
-// confirmOwnership checks ownership before orphan removal, and completes the plan. otherTrees are the
-// listed directories that belong to other tables.
-func (s *Orphans) confirmOwnership(ctx context.Context, tbl *table.Table, files *store.FS, l *listing, otherTrees []string) error {
-	var versions []store.Object
-	for dir, inDir := range l.metadata {
-		if !tablepath.IsUnderAny(dir, otherTrees) {
-			versions = append(versions, inDir...)
-		}
-	}
-	hasOldMetadata := slices.ContainsFunc(versions, func(c store.Object) bool { return l.isOld(c) })
-	if s.orphans.count == 0 && !hasOldMetadata && !l.hasTrash {
-		return nil
-	}
-
-	found, err := s.owner.Check(ctx, tbl, ownership.Request{Deletes: true, ListedRoots: l.roots, Versions: versions, HintDirs: l.hintDirs})
-	if err != nil {
-		return err
-	}
-	neighbors, err := s.owner.Search(ctx, tbl, ownership.Nearest)
-	if err != nil {
-		return err
-	}
-	s.opts.useTrashFor(neighbors.Doubt)
-	if err := rejectSharedDirectory(s.orphans, neighbors.Guests(tbl, l.roots)); err != nil {
-		return err
-	}
-
-	// Old versions stay while a version is unresolved: the next run needs them to classify it.
-	if len(found.Unresolved) > 0 {
-		return s.keepUnresolved(ctx, tbl, files, found.Unresolved)
-	}
-	for _, c := range found.Obsolete {
-		if l.isOld(c) && tablepath.InMetadataDir(tbl, c.Path) && !l.isHidden(path.Base(c.Path)) {
-			s.orphans.add(orphanFile(c))
-			s.rep.Kept.Metadata--
-		}
-	}
-	return nil
-}
-
-// keepUnresolved removes the files of the given versions from the plan and reports why.
-func (s *Orphans) keepUnresolved(ctx context.Context, tbl *table.Table, files *store.FS, versions []*metadatafile.Outline) error {
-	protected, err := filesOfVersions(ctx, files, versions, tbl.Metadata().Snapshots())
-	if err != nil {
-		return err
-	}
-
-	rep := s.rep
-	rep.Kept.OtherTables += s.orphans.removeFunc(func(f result.OrphanFile) bool { return protected.contains(f.Path) })
-	for _, v := range versions {
-		rep.Skipped = append(rep.Skipped, planner.Skip{Subject: v.Path, Reason: ownership.UnresolvedReason(tbl, []string{v.Path})})
 	}
 	return nil
 }
 
 // keepPending removes the files of pending commits from the plan.
-func (s *Orphans) keepPending(ctx context.Context, files *store.FS, pending *streams.Pending) error {
+func (s *Orphans) keepPending(ctx context.Context, l *listing) error {
 	if s.orphans.count == 0 {
 		return nil
 	}
-	if err := pending.Resolve(ctx, files, s.rep.Roots); err != nil {
+	if err := l.pending.Resolve(ctx, s.storage, l.roots); err != nil {
 		return fmt.Errorf("find the files that Flink has checkpointed but not committed: %w; nothing was deleted; %s", err, streams.OverrideHint)
 	}
 	if len(s.uncommitted) > 0 {
 		s.rep.Kept.Uncommitted = s.orphans.removeFunc(func(f result.OrphanFile) bool { return s.uncommitted[tablepath.Parse(f.Path).Hash()] })
-	}
-	return nil
-}
-
-// rejectSharedDirectory returns ErrSkipped if an orphan is in a directory that another table writes to.
-func rejectSharedDirectory(orphans *fileQueue, guests []ownership.Guest) error {
-	for _, guest := range guests {
-		for orphan := range orphans.all {
-			if store.IsInDirectory(orphan.Path, guest.Dir) {
-				return ownership.SharedLocationError(guest.Name, guest.Dir)
-			}
-		}
 	}
 	return nil
 }

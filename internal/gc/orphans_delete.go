@@ -101,7 +101,7 @@ func (s *Orphans) DeleteBatch(ctx context.Context, deadline time.Time) ([]store.
 		}
 		s.rep.Deleted++
 		s.rep.Bytes += o.Bytes
-		s.log.Debug().Str("table", tablename.Of(s.tbl)).Str("path", o.Path).Msg("orphan deleted")
+		s.log.Debug().Str("path", o.Path).Msg("orphan deleted")
 	}
 	s.batch = s.batch[len(batch):]
 
@@ -134,7 +134,7 @@ func (s *Orphans) AbortUploads() {
 
 		aborted, err := s.storage.AbortUploads(root, minAge, s.opts.DryRun)
 		if err != nil {
-			s.log.Info().Err(err).Str("table", tablename.Of(s.tbl)).Msg("unfinished uploads may remain")
+			s.log.Debug().Err(err).Msg("unfinished uploads may remain")
 			s.rep.UploadErr = cmp.Or(s.rep.UploadErr, err)
 		}
 		s.rep.Uploads = append(s.rep.Uploads, aborted...)

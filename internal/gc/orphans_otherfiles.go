@@ -13,8 +13,10 @@ import (
 	"compactor/internal/tablepath"
 )
 
-// icebergExtensions are the extensions of data, delete, manifest and statistics files.
-var icebergExtensions = []string{".parquet", ".avro", ".orc", ".puffin", ".stats"}
+// hasIcebergExtension reports whether a file is named like a data, delete, manifest or statistics file.
+func hasIcebergExtension(file string) bool {
+	return slices.Contains([]string{".parquet", ".avro", ".orc", ".puffin", ".stats"}, strings.ToLower(path.Ext(file)))
+}
 
 // keepOtherFiles removes from the plan, and reports, the files that no Iceberg writer would create,
 // judging by their extension and their directory.
@@ -24,13 +26,13 @@ func (s *Orphans) keepOtherFiles(tbl *table.Table) {
 	}
 
 	rep := s.rep
-	location := rep.Roots[0]
+	location := strings.TrimRight(tbl.Location(), "/")
 	writeDirs := slices.Concat([]string{location + "/data", location + "/metadata"}, tablepath.WritePaths(tbl.Properties()), s.opts.Locations)
 	rep.Kept.OtherFiles = s.orphans.removeFunc(func(f result.OrphanFile) bool {
 		// A migrated table has its files directly in the location, or in partition directories.
 		topDir, _, isNested := strings.Cut(strings.TrimPrefix(f.Path, location+"/"), "/")
 		inWriteDir := !isNested || strings.Contains(topDir, "=") || tablepath.IsUnderAny(f.Path, writeDirs)
-		if metadatafile.IsName(f.Path) || inWriteDir && slices.Contains(icebergExtensions, strings.ToLower(path.Ext(f.Path))) {
+		if metadatafile.IsName(f.Path) || inWriteDir && hasIcebergExtension(f.Path) {
 			return false
 		}
 

@@ -44,7 +44,7 @@ func (s *Orphans) Stage(ctx context.Context) (failures []store.DeleteFailure, _ 
 		for i, o := range block {
 			objects[i], bytes = store.Object{Path: o.Path, Size: o.Bytes}, bytes+o.Bytes
 		}
-		causes, err := s.trash.Add(ctx, objects)
+		causes, err := s.trash.Add(ctx, objects, s.opts.GracePeriod)
 		if err != nil {
 			s.overBudget += len(block)
 			return failures, outcome.WithClass(outcome.ErrPartial, nil, err)
@@ -68,8 +68,9 @@ func (s *Orphans) Stage(ctx context.Context) (failures []store.DeleteFailure, _ 
 	return failures, nil
 }
 
-// Close deletes the copies of the files that stay in place because no request to delete them was sent.
+// Close ends the deletes. It removes the copies of the files that stay in place because no request to delete them was sent.
 func (s *Orphans) Close(ctx context.Context) {
+	s.rep.Left = s.Remaining()
 	if s.trash.Run() == "" {
 		return
 	}
@@ -88,16 +89,6 @@ func (s *Orphans) Close(ctx context.Context) {
 		}
 	}
 	s.trash.Withdraw(ctx, unused)
-}
-
-// PurgeTrash deletes the files whose grace period has ended, or only counts them in a dry run. It keeps those
-// that the table references. The error wraps ErrPartial.
-func (s *Orphans) PurgeTrash(ctx context.Context) error {
-	if !s.hasTrash {
-		return nil
-	}
-	loaded := func() (*references, error) { return s.refs, nil }
-	return s.trash.Purge(ctx, s.opts.purgeOptions(loaded, s.opts.DryRun), &s.rep.Trash)
 }
 
 // spare reports whether a file was referenced since planning, and remembers it for Close.

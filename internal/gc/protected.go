@@ -8,6 +8,7 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/store"
@@ -22,36 +23,43 @@ func (p protectedFiles) contains(location string) bool {
 	return found
 }
 
-// filesOfVersions returns the files that the versions reference. It skips the retained snapshots,
-// whose files the caller keeps anyway, and tolerates manifests that were already deleted.
-func filesOfVersions(ctx context.Context, files *store.FS, versions []*metadatafile.Outline, retained []table.Snapshot) (protectedFiles, error) {
+func (p protectedFiles) add(location string) {
+	p[tablepath.LooseHash(tablepath.Parse(location).Key)] = struct{}{}
+}
+
+// addSnapshots adds the files of the snapshots that are not among skipped. It tolerates manifests that were
+// already deleted.
+func (p protectedFiles) addSnapshots(ctx context.Context, files *store.FS, snapshots, skipped []table.Snapshot) error {
+	visited := newReferences(nil)
+	for _, s := range skipped {
+		visited.markVisited(s.ManifestList)
+	}
+
+	// A snapshot of format version 1 may have no manifest list that identifies it.
+	skippedIDs := history.IDSet(history.IDs(skipped))
+	snapshots = slices.DeleteFunc(slices.Clone(snapshots), func(s table.Snapshot) bool { return s.ManifestList == "" && skippedIDs[s.SnapshotID] })
+
 	var mu sync.Mutex
-	protected := protectedFiles{}
-	protect := func(location string, _ bool) {
+	return visitFiles(ctx, manifest.Reader{Storage: files, IgnoreMissing: true, IgnoreCounts: true}, snapshots, visited.markVisited, func(location string, _ bool) {
 		mu.Lock()
 		defer mu.Unlock()
-		protected[tablepath.LooseHash(tablepath.Parse(location).Key)] = struct{}{}
-	}
+		p.add(location)
+	})
+}
 
-	seen := map[string]bool{}
-	isNew := func(location string) bool {
-		key := tablepath.Canonical(location)
-		known := seen[key]
-		seen[key] = true
-		return !known
-	}
-	for _, s := range retained {
-		isNew(s.ManifestList)
-	}
-
-	reader := manifest.Reader{Storage: files, IgnoreMissing: true}
+// filesOfVersions returns the files that the versions reference. It skips the retained snapshots, whose
+// files the caller keeps anyway.
+func filesOfVersions(ctx context.Context, files *store.FS, versions []*metadatafile.Outline, retained []table.Snapshot) (protectedFiles, error) {
+	protected := protectedFiles{}
+	skipped := slices.Clone(retained)
 	for _, v := range versions {
 		for _, s := range slices.Concat(v.Statistics, v.PartitionStatistics) {
-			protect(s.Path, false)
+			protected.add(s.Path)
 		}
-		if err := visitFiles(ctx, reader, v.TableSnapshots(), isNew, protect); err != nil {
+		if err := protected.addSnapshots(ctx, files, v.TableSnapshots(), skipped); err != nil {
 			return nil, fmt.Errorf("collect the files of %s, which another catalog may use (remove it if none does): %w", v.Path, err)
 		}
+		skipped = append(skipped, v.TableSnapshots()...)
 	}
 	return protected, nil
 }

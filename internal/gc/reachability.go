@@ -34,8 +34,8 @@ type reachability struct {
 
 // readManifestLists finds the manifests of the retained and the expired snapshots. It continues from
 // earlier, which may be nil, if that has the same expired snapshots.
-func (s *Sweep) readManifestLists(ctx context.Context, earlier *reachability) (*reachability, error) {
-	r, expired := earlier, history.NewSet(s.expired.Snapshots)
+func (s *sweep) readManifestLists(ctx context.Context, earlier *reachability) (*reachability, error) {
+	r, expired := earlier, history.NewSet(s.expired)
 	reusable := r != nil && maps.Equal(r.expiredSnapshots, expired)
 	if !reusable {
 		r = &reachability{expiredSnapshots: expired, referenced: map[string]bool{}}
@@ -54,7 +54,7 @@ func (s *Sweep) readManifestLists(ctx context.Context, earlier *reachability) (*
 
 	// An expired manifest list may be missing: an earlier run deleted it after all of its files.
 	reader.IgnoreMissing = true
-	return r, reader.Lists(ctx, s.expired.Snapshots, collectUnseen(&r.expiredManifests, maps.Clone(r.referenced)))
+	return r, reader.Lists(ctx, s.expired, collectUnseen(&r.expiredManifests, maps.Clone(r.referenced)))
 }
 
 // unreachableContent returns, in chunks, the data and delete files that are live in a manifest of pass

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
 	"strings"
 	"sync"
@@ -13,6 +14,8 @@ import (
 
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
+	"compactor/internal/ownership"
+	"compactor/internal/tablename"
 	"compactor/internal/tablepath"
 )
 
@@ -31,9 +34,6 @@ type references struct {
 	outside        map[string]string         // Common directory of the files outside the roots, by object store.
 	outsideSamples map[tablepath.Hash]string // One live file per directory outside the roots.
 	added          map[uint64]struct{}       // If non-nil, collects the loose hashes of newly added files.
-
-	// divert, if non-nil, receives each file instead of the set. Calls are serialized.
-	divert func(h tablepath.Hash, path string, live bool)
 }
 
 type reference struct {
@@ -42,7 +42,6 @@ type reference struct {
 	live      bool   // The file must exist: it is a manifest list, manifest, data file or delete file.
 	underRoot bool   // The file is under a listed root.
 	listed    bool   // The listing contained its exact path.
-	absent    bool   // The file is live but was not found; see checkLiveFilesExist.
 }
 
 func newReferences(roots []string) *references {
@@ -53,6 +52,35 @@ func newReferences(roots []string) *references {
 	return &references{
 		roots: dirs, files: map[tablepath.Hash]reference{}, outside: map[string]string{},
 		visited: map[tablepath.Hash]bool{}, perRoot: map[tablepath.Path]int{}, outsideSamples: map[tablepath.Hash]string{},
+	}
+}
+
+// loadReferences returns the references of tbl or of a later version, and that version.
+func loadReferences(ctx context.Context, owner *ownership.Checker, tbl *table.Table, roots []string) (refs *references, _ *table.Table, err error) {
+	err = ReadStable(ctx, owner.Reload, tbl, func(version *table.Table) error {
+		refs, tbl = newReferences(roots), version
+		return refs.load(ctx, version)
+	})
+	if err != nil {
+		return nil, nil, fmt.Errorf("read references of %s: %w", tablename.Of(tbl), err)
+	}
+	return refs, tbl, nil
+}
+
+// ReadStable calls read with tbl. If a file is missing and the table has changed since it was loaded, a
+// concurrent expiration may have deleted the file, so ReadStable calls read again with the current version.
+func ReadStable(ctx context.Context, reload func(context.Context) (*table.Table, error), tbl *table.Table, read func(*table.Table) error) error {
+	const maxAttempts = 3
+	for attempt := 1; ; attempt++ {
+		err := read(tbl)
+		if !errors.Is(err, fs.ErrNotExist) || attempt == maxAttempts {
+			return err
+		}
+		current, reloadErr := reload(ctx)
+		if reloadErr != nil || current.MetadataLocation() == tbl.MetadataLocation() {
+			return err
+		}
+		tbl = current
 	}
 }
 
@@ -124,6 +152,25 @@ func visitFiles(ctx context.Context, reader manifest.Reader, snapshots []table.S
 	})
 }
 
+// visitEntries calls visit, concurrently, for the live entries of the snapshots. It reads each manifest once.
+func visitEntries(ctx context.Context, reader manifest.Reader, snapshots []table.Snapshot, visit func(iceberg.ManifestEntry)) error {
+	var manifests []iceberg.ManifestFile
+	if err := reader.Lists(ctx, snapshots, collectUnseen(&manifests, map[string]bool{})); err != nil {
+		return err
+	}
+	return reader.All(ctx, manifests, func(_ int, e iceberg.ManifestEntry) { visit(e) })
+}
+
+// refHeads returns the snapshots to which the branches and tags of tbl point.
+func refHeads(tbl *table.Table) (heads []table.Snapshot) {
+	for _, ref := range tbl.Metadata().Refs() {
+		if head := tbl.SnapshotByID(ref.SnapshotID); head != nil {
+			heads = append(heads, *head)
+		}
+	}
+	return heads
+}
+
 // markVisited records an immutable file and reports whether it still has to be read.
 func (r *references) markVisited(path string) bool {
 	h := tablepath.Parse(path).Hash()
@@ -164,11 +211,6 @@ func (r *references) add(path string, live bool) {
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.divert != nil {
-		r.divert(h, path, live)
-		return
-	}
-
 	ref, known := r.files[h]
 	becomesLive := live && !ref.live
 	if known && !becomesLive {
@@ -223,13 +265,6 @@ func (r *references) markListed(h tablepath.Hash) bool {
 		r.files[h] = ref
 	}
 	return referenced
-}
-
-// setAbsent sets whether a referenced file is absent.
-func (r *references) setAbsent(h tablepath.Hash, absent bool) {
-	ref := r.files[h]
-	ref.absent = absent
-	r.files[h] = ref
 }
 
 // missing returns the object store of each referenced file that was listed only under one of

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"iter"
 	"slices"
+	"time"
 
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
@@ -13,21 +14,22 @@ import (
 
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
-	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/ownership"
 	"compactor/internal/planner"
+	"compactor/internal/records"
 	"compactor/internal/result"
 	"compactor/internal/store"
 	"compactor/internal/tablepath"
 )
 
-// Sweep is the plan to delete the files that are reachable only from expired snapshots.
+// sweep is the plan to delete the files that are reachable only from expired snapshots.
 //
 // A file is deleted if and only if all of the following hold. "The table" is the table as loaded
 // after the commit, according to both the catalog's response and the metadata file.
 //
 //   - An expired snapshot references the file as its manifest list, a manifest, a live manifest
 //     entry or a statistics file.
+//   - No snapshot that the expiration retained, and that someone else has since expired, references it.
 //   - The file is in a directory of the table or a directory given by the operator (tablepath.TableDirs). A
 //     corrupt or malicious table could reference anyone's files elsewhere.
 //   - No metadata file that another catalog may use references it (Cleanup.CheckOwnership).
@@ -38,24 +40,28 @@ import (
 //
 // Later snapshots inherit from a retained snapshot, so they cannot make such a file reachable again.
 //
-// Files are deleted in stages: data and delete files, their manifests, statistics files, manifest
-// lists, and finally the manifest lists that serve as resume markers. A stage starts only if the
+// Files are deleted in stages: data and delete files, their manifests, statistics files, and manifest
+// lists. A stage starts only if the
 // previous stage is complete, so a later run can still find every remaining file.
-type Sweep struct {
+type sweep struct {
 	opts    CleanupOptions
 	log     zerolog.Logger
 	storage *store.FS
 
-	expired  Expired
-	current  *table.Table     // loaded after the commit
-	retained []table.Snapshot // snapshots of current
-	parents  map[int64]int64  // result of expiredParents
-	scan     *reachability
+	gracePeriod time.Duration // 0 deletes files at once
+	expired     []table.Snapshot
+	statistics  []string         // files of the expired snapshots
+	current     *table.Table     // loaded after the commit
+	retained    []table.Snapshot // snapshots of current
+	scan        *reachability
 
 	ownDirs    []tablepath.Path // directories in which files may be deleted
-	unresolved []*metadatafile.Outline
-	protected  protectedFiles // referenced by an unresolved version
+	unreleased protectedFiles   // see release.Boundary
+	unresolved []string         // metadata files that another catalog may use
+	protected  protectedFiles   // referenced by an unresolved version
 	foreign    *ownership.ForeignDirs
+
+	hasKeptUnresolved bool
 }
 
 // stage is the kind of the files in a batch, in the order of their deletion.
@@ -77,7 +83,7 @@ type batch struct {
 
 // batches yields the unreachable files in the order of their deletion. It ends with the first read
 // error, because a partial view of the table cannot show that a file is unreachable.
-func (s *Sweep) batches(ctx context.Context) iter.Seq2[batch, error] {
+func (s *sweep) batches(ctx context.Context) iter.Seq2[batch, error] {
 	liveEntries := func(m iceberg.ManifestFile) int64 {
 		return int64(max(0, m.AddedDataFiles())) + int64(max(0, m.ExistingDataFiles()))
 	}
@@ -108,25 +114,20 @@ func (s *Sweep) batches(ctx context.Context) iter.Seq2[batch, error] {
 			}
 		}
 
-		// The resume markers are deleted last, so that an interrupted cleanup remains detectable.
-		var lists, markers []string
-		for _, snap := range s.expired.Snapshots {
-			if s.isResumeMarker(snap) {
-				markers = append(markers, snap.ManifestList)
-			} else {
-				lists = append(lists, snap.ManifestList)
-			}
+		var lists []string
+		for _, snap := range s.expired {
+			lists = append(lists, snap.ManifestList)
 		}
-		if yieldUnreferenced(stageStatistics, s.expired.statistics, nil) && yieldUnreferenced(stageManifestLists, lists, nil) {
-			yieldUnreferenced(stageManifestLists, markers, nil)
+		if yieldUnreferenced(stageStatistics, s.statistics, nil) {
+			yieldUnreferenced(stageManifestLists, lists, nil)
 		}
 	}
 }
 
 // forEachBatch passes visit the files of each batch that the table owns, and counts them in files as
 // planned and left. It lists up to maxOutside of the other files.
-func (s *Sweep) forEachBatch(ctx context.Context, files *result.FileSweep, maxOutside int, visit func(batch)) error {
-	files.Trash.IsUsed = s.opts.GracePeriod > 0
+func (s *sweep) forEachBatch(ctx context.Context, files *result.FileSweep, maxOutside int, visit func(batch)) error {
+	files.Trash.IsUsed = s.gracePeriod > 0
 	counters := map[stage]*int{
 		stageContent: &files.ContentFiles, stageManifests: &files.Manifests, stageStatistics: &files.Statistics, stageManifestLists: &files.ManifestLists,
 	}
@@ -156,7 +157,7 @@ func InTableDirs(tbl *table.Table, locations []string) func(path string) bool {
 }
 
 // filterOwned returns the paths that may be deleted, and reports the other paths.
-func (s *Sweep) filterOwned(paths []string, files *result.FileSweep, maxOutside int) (own []string) {
+func (s *sweep) filterOwned(paths []string, files *result.FileSweep, maxOutside int) (own []string) {
 	for _, p := range paths {
 		switch isInside := tablepath.Parse(p).IsConfinedTo(s.ownDirs) && !s.foreign.Contains(p); {
 		case !isInside:
@@ -164,8 +165,10 @@ func (s *Sweep) filterOwned(paths []string, files *result.FileSweep, maxOutside 
 			if len(files.OutsidePaths) < maxOutside {
 				files.OutsidePaths = append(files.OutsidePaths, p)
 			}
+		case s.unreleased.contains(p), tablepath.IsUnderAny(p, []string{records.Dir(s.current.Location())}):
 		case s.protected.contains(p):
-			files.Protected = &planner.Skip{Subject: s.unresolved[0].Path, Reason: ownership.UnresolvedReason(s.current, []string{s.unresolved[0].Path})}
+			s.hasKeptUnresolved = true
+			files.Protected = &planner.Skip{Subject: s.unresolved[0], Reason: ownership.UnresolvedReason(s.current, s.unresolved)}
 		default:
 			own = append(own, p)
 		}
@@ -174,7 +177,7 @@ func (s *Sweep) filterOwned(paths []string, files *result.FileSweep, maxOutside 
 }
 
 // list counts the files and lists the first of them. The debug log has the others.
-func (s *Sweep) list(ctx context.Context, files *result.FileSweep) error {
+func (s *sweep) list(ctx context.Context, files *result.FileSweep) error {
 	if s.opts.isForbidden(s.storage) {
 		files.LeftCode = result.LeftDeletesDisabled
 	}
@@ -182,15 +185,9 @@ func (s *Sweep) list(ctx context.Context, files *result.FileSweep) error {
 		shown := min(len(b.paths), result.MaxPaths-len(files.Paths))
 		files.Paths = append(files.Paths, b.paths[:shown]...)
 		for _, p := range b.paths[shown:] {
-			logPlannedDelete(s.log, s.current, p)
+			logPlannedDelete(s.log, p)
 		}
 	})
-}
-
-// isResumeMarker reports whether findUnfinishedCleanup checks the manifest list of snap.
-func (s *Sweep) isResumeMarker(snap table.Snapshot) bool {
-	_, isParent := s.parents[snap.SnapshotID]
-	return isParent && tablepath.Parse(snap.ManifestList).IsConfinedTo(s.ownDirs)
 }
 
 // defaultSweepBatch is the number of live entries of expired manifests that are examined per pass.
@@ -212,7 +209,7 @@ func collectUnseen(out *[]iceberg.ManifestFile, seen map[string]bool) func(icebe
 
 // referencedMetadata returns the object keys of the table's metadata files, manifest lists and
 // statistics files.
-func (s *Sweep) referencedMetadata() map[string]bool {
+func (s *sweep) referencedMetadata() map[string]bool {
 	meta := s.current.Metadata()
 	referenced := map[string]bool{tablepath.Canonical(s.current.MetadataLocation()): true}
 	for _, k := range s.retained {

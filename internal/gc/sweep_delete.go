@@ -1,15 +1,12 @@
 package gc
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
-	"sync"
 
 	"compactor/internal/result"
 	"compactor/internal/store"
-	"compactor/internal/tablename"
 	"compactor/internal/trash"
 )
 
@@ -24,16 +21,16 @@ const (
 // errDeletesFailed means that a stage of a sweep was incomplete.
 var errDeletesFailed = errors.New("some files could not be deleted")
 
-// Execute deletes the files, and adds the counts to files. It needs no claim, because later commits
-// build only on retained snapshots. Running out of budget is not an error.
-func (s *Sweep) Execute(ctx context.Context, files *result.FileSweep) error {
+// execute deletes the files, or moves them to bin if there is a grace period, and adds the counts to files. It
+// reports whether no work remains for a later run.
+func (s *sweep) execute(ctx context.Context, bin *trash.Trash, files *result.FileSweep) (isComplete bool, _ error) {
 	if s.opts.isForbidden(s.storage) {
 		err := s.list(ctx, files)
 		files.Paths = nil
-		return err
+		return err == nil, err
 	}
 
-	d := &deletion{sweep: s, files: files, trash: trash.New(s.storage, s.current, s.opts.Locations)}
+	d := &deletion{sweep: s, files: files, trash: bin}
 	complete, passComplete := true, true
 	err := s.forEachBatch(ctx, files, maxFailuresShown, func(b batch) {
 		switch b.stage {
@@ -49,57 +46,31 @@ func (s *Sweep) Execute(ctx context.Context, files *result.FileSweep) error {
 	})
 
 	if d.overBudget {
-		// Without a resume marker, findUnfinishedCleanup cannot detect the remaining files.
-		files.LeftCode = result.LeftForOrphanRemoval
-		if slices.ContainsFunc(s.expired.Snapshots, s.isResumeMarker) {
-			files.LeftCode = result.LeftForNextExpiration
-		}
+		files.LeftCode = result.LeftForNextExpiration
 	}
-	if stoppedByBudget := d.overBudget && files.Failed == 0; err == nil && !complete && !stoppedByBudget {
-		return errDeletesFailed
+	if err == nil && d.hasFailed {
+		err = errDeletesFailed
 	}
-	if err != nil || !files.Trash.IsUsed {
-		return err
-	}
-
-	// Orphan removal may be disabled, so a sweep that fills the trash also empties it.
-	load := sync.OnceValues(func() (*references, error) {
-		refs := newReferences(nil)
-		return refs, refs.load(ctx, s.current)
-	})
-	return d.trash.Purge(ctx, s.opts.purgeOptions(load, false), &files.Trash)
+	return complete && err == nil, err
 }
 
-// deletion is the progress of Sweep.Execute.
+// deletion is the progress of sweep.execute.
 type deletion struct {
-	sweep      *Sweep
+	sweep      *sweep
 	files      *result.FileSweep
 	trash      *trash.Trash
 	overBudget bool
+	hasFailed  bool
 }
 
 // dispose deletes files, after adding them to the trash if there is a grace period. It returns the failures.
 func (d *deletion) dispose(ctx context.Context, paths []string) (failures []store.DeleteFailure) {
-	if !d.files.Trash.IsUsed {
+	if d.sweep.gracePeriod == 0 {
 		return d.sweep.storage.TryDelete(ctx, paths)
 	}
-
-	objects := make([]store.Object, len(paths))
-	for i, p := range paths {
-		objects[i] = store.Object{Path: p, Size: trash.UnknownSize}
-	}
-	causes, err := d.trash.Add(ctx, objects)
+	failures = d.trash.Move(ctx, paths, d.sweep.gracePeriod)
 	d.files.Trash.Run = d.trash.Run()
-
-	var added []string
-	for _, p := range paths {
-		if cause := cmp.Or(err, causes[p]); cause != nil {
-			failures = append(failures, store.DeleteFailure{Path: p, Err: cause})
-		} else {
-			added = append(added, p)
-		}
-	}
-	return append(failures, d.sweep.storage.TryDelete(ctx, added)...)
+	return failures
 }
 
 // delete deletes files and reports whether all of them are gone.
@@ -130,12 +101,13 @@ func (d *deletion) delete(ctx context.Context, b batch) bool {
 		s.opts.reportProgress(files.Deleted+files.Failed, files.Planned)
 
 		for _, f := range failures {
+			d.hasFailed = true
 			files.DeletedBytes -= b.sizes.sum([]string{f.Path})
 			if len(files.Failures) < maxFailuresShown {
 				files.Failures = append(files.Failures, f.Err.Error())
 			}
 		}
-		s.log.Info().Str("table", tablename.Of(s.current)).Int("deleted", files.Deleted).Int("failed", files.Failed).
+		s.log.Info().Int("deleted", files.Deleted).Int("failed", files.Failed).
 			Int("planned", files.Planned).Msg("unreachable files deleted")
 	}
 	return complete
@@ -156,6 +128,7 @@ func (d *deletion) limitToBudget(ctx context.Context, b batch) (selected []strin
 		if err != nil {
 			d.files.Failures = append(d.files.Failures, err.Error())
 			d.files.Failed++
+			d.hasFailed = true
 			return nil, false
 		}
 		missing := len(chunk) - len(found)

@@ -83,7 +83,7 @@ func classes() []Class {
 		{Stopped, 130, "SIGINT: stopped cleanly", Signal(syscall.SIGINT)},
 		{Stopped, 1, "", ErrStopped},
 		{Held, 10, "held: timed out waiting for the claim; the error names the holder", ErrClaimHeld},
-		{Failed, 6, "broken: check found, or repair left, missing or corrupt files or wrong metadata", ErrBroken},
+		{Failed, 6, "broken: a table has missing or corrupt files or wrong metadata", ErrBroken},
 		{Failed, 2, "invalid usage or configuration, including PostgreSQL setup (standby, TLS, pooler, grants)", ErrUsage},
 		{Failed, 1, "failed, for example because a server is unreachable; earlier commits remain", nil},
 		{Skipped, 3, "", ErrSkipped},

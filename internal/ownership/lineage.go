@@ -1,7 +1,6 @@
 package ownership
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,7 +8,6 @@ import (
 	"path"
 	"regexp"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/apache/iceberg-go/table"
@@ -64,9 +62,7 @@ func newMetadataLineage(tbl *table.Table, files *store.FS, listed []store.Object
 	}
 
 	unlogged := slices.DeleteFunc(slices.Clone(listed), func(c store.Object) bool { return logged[VersionKey(c.Path)] })
-	slices.SortFunc(unlogged, func(a, b store.Object) int {
-		return cmp.Or(b.ModTime.Compare(a.ModTime), strings.Compare(b.Path, a.Path))
-	})
+	slices.SortFunc(unlogged, newestFirst)
 
 	return &metadataLineage{
 		tbl: tbl, files: files, unlogged: unlogged, oldestLinkedMs: tbl.Metadata().LastUpdatedMillis(),

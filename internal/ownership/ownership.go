@@ -39,7 +39,7 @@ const (
 	// inFlightCommitWait is the time a writer gets between storing a metadata file and updating the catalog.
 	inFlightCommitWait = 20 * time.Second
 
-	// lineageLimit is how many unlogged metadata files a step that commits examines. It deletes none of
+	// lineageLimit is how many unlogged metadata files any step but orphan removal examines. It deletes none of
 	// them, so without a limit every run would be slower than the last.
 	lineageLimit = 1000
 )
@@ -181,7 +181,7 @@ func (o *Checker) traceLineage(ctx context.Context, tbl *table.Table, files *sto
 	}
 
 	lineage := newMetadataLineage(tbl, files, slices.Concat(c.Versions, listed), hints)
-	if c.Commits {
+	if len(c.ListedRoots) == 0 {
 		lineage.unlogged = lineage.unlogged[:min(len(lineage.unlogged), lineageLimit)]
 	}
 	lineage.entryID = sync.OnceValues(func() (string, error) { return o.opts.Catalog.EntryID(ctx, tbl.Identifier()) })
@@ -225,9 +225,6 @@ func (o *Checker) listMetadata(ctx context.Context, tbl *table.Table, files *sto
 	}
 	return found, nil
 }
-
-// Log returns the logger of the step.
-func (o *Checker) Log() zerolog.Logger { return o.opts.Log }
 
 // Reload loads the table's current version.
 func (o *Checker) Reload(ctx context.Context) (*table.Table, error) { return o.reload(ctx) }

@@ -1,6 +1,7 @@
 package report
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -45,7 +46,7 @@ func expireReason(s result.Step) string {
 			return expired
 		}
 		reason := fmt.Sprintf("%s, %s %s", expired, textfmt.Count(files.Deleted, "unreachable file"), disposal(files.Trash)) +
-			sizeClause(files.DeletedBytes) + trashNotes(files.Trash, false)
+			sizeClause(files.DeletedBytes)
 		if files.LeftCode != 0 {
 			reason += fmt.Sprintf(", %d left: %s", files.Left, leftReason(s))
 		}
@@ -53,8 +54,8 @@ func expireReason(s result.Step) string {
 	case result.CleanupUnsafe:
 		return expired + ", but no file was deleted: " + s.Detail
 	case result.CleanupIncomplete:
-		return fmt.Sprintf("%s, %s deleted: %s; the next expiration resumes the cleanup",
-			expired, countOfTotal(files.Deleted, files.Planned, "unreachable file"), s.Detail)
+		return fmt.Sprintf("%s, %s deleted: %s; %s",
+			expired, countOfTotal(files.Deleted, files.Planned, "unreachable file"), s.Detail, cmp.Or(leftReason(s), "the next expiration resumes the cleanup"))
 	default:
 		return ""
 	}
@@ -67,11 +68,11 @@ func leftReason(s result.Step) string {
 		return "keeping the files was requested"
 	case result.LeftDeletesDisabled:
 		return "the catalog sends s3.delete-enabled=false and does not delete them either; " +
-			"to delete them, set storage.override_delete_disabled (--override-delete-disabled true)"
+			"to delete them, set storage.override_delete_disabled (--override-delete-disabled true) and remove orphans"
 	case result.LeftForNextExpiration:
 		return fmt.Sprintf("--max-deletes %d was reached; the next expiration resumes the cleanup", s.Limits.Deletes)
 	case result.LeftForOrphanRemoval:
-		return fmt.Sprintf("--max-deletes %d was reached; a later expiration cannot find these files, but orphan removal deletes them", s.Limits.Deletes)
+		return "the cleanup could not be recorded under _compactor/, so the remaining files wait for orphan removal"
 	default:
 		return ""
 	}

@@ -30,8 +30,7 @@ func trashNotes(t result.Trash, dryRun bool) string {
 	if dryRun {
 		purged = "; would delete %s from the trash"
 	}
-	return countClause(purged, t.Purged, "file") + sizeClause(t.PurgedBytes) +
-		countClause("; the trash has %s that the table needs: run compactor repair", t.Needed, "missing file")
+	return countClause(purged, t.Purged, "file") + sizeClause(t.PurgedBytes)
 }
 
 func restoreReason(s result.Step) string {
@@ -66,6 +65,9 @@ func writeRestore(line lineFunc, r *result.Restore, verbose bool) {
 	}
 	for _, run := range r.Runs {
 		line("run", "%s: %s, %s, %s", run.Run, textfmt.Count(run.Files, "file"), textfmt.Bytes(run.Bytes), run.TrashedAt.Format(time.RFC3339))
+		if !run.Due.IsZero() {
+			line("", "kept until %s", run.Due.Format(time.RFC3339))
+		}
 	}
 	for i, path := range r.Files {
 		if i == maxListLines && !verbose {

@@ -109,5 +109,5 @@ const (
 	LeftOnRequest         LeftCode = iota + 1 // the options keep all files
 	LeftDeletesDisabled                       // the catalog sends s3.delete-enabled=false
 	LeftForNextExpiration                     // the delete limit was reached
-	LeftForOrphanRemoval                      // the same, but no later expiration can find the files
+	LeftForOrphanRemoval                      // the cleanup is unfinished, and could not be recorded
 )

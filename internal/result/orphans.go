@@ -16,6 +16,7 @@ type Orphans struct {
 	ListedBytes     int64          `json:"listed_bytes"`
 	Referenced      int            `json:"referenced"` // listed files that the table references
 	Kept            OrphansKept    `json:"kept"`
+	DroppedTables   *DroppedTables `json:"dropped_tables,omitempty"`
 	OtherFile       string         `json:"other_file,omitempty"` // an example of Kept.OtherFiles
 	Found           int            `json:"found"`
 	FoundBytes      int64          `json:"found_bytes"`
@@ -45,6 +46,19 @@ type OrphansKept struct {
 
 	// Uncommitted counts the files that a streaming writer may still commit.
 	Uncommitted int `json:"uncommitted,omitempty"`
+}
+
+// DroppedTables describes the kept files of tables that had the same location, and were dropped or renamed.
+type DroppedTables struct {
+	UUIDs []string `json:"uuids"`
+	Files int      `json:"files"`
+	Bytes int64    `json:"bytes"`
+}
+
+// Add counts a file.
+func (d *DroppedTables) Add(bytes int64) {
+	d.Files++
+	d.Bytes += bytes
 }
 
 // OrphanFile is one planned delete.

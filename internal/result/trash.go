@@ -1,15 +1,36 @@
 package result
 
-import "time"
+import (
+	"time"
+
+	"compactor/internal/outcome"
+)
 
 // Trash describes how a step used a table's trash.
 type Trash struct {
-	Run         string `json:"run,omitempty"` // names the files that the step moved to the trash
-	Purged      int    `json:"purged"`        // files whose grace period has ended; a dry run only counts them
-	PurgedBytes int64  `json:"purged_bytes"`
-	Needed      int    `json:"needed,omitempty"` // kept beyond the grace period, because the table references them
+	Run string `json:"run,omitempty"` // names the files that the step moved to the trash
+	Purge
 
 	IsUsed bool `json:"-"` // dead files are moved to the trash instead of being deleted
+}
+
+// Purge counts the files of the trash whose grace period has ended.
+type Purge struct {
+	Purged      int   `json:"purged"` // a dry run only counts them
+	PurgedBytes int64 `json:"purged_bytes"`
+	Needed      int   `json:"needed,omitempty"` // kept, because a table references them
+}
+
+// Status returns the status of a step that has purged these files, given its status without them.
+func (p Purge) Status(status outcome.Status, dryRun bool) outcome.Status {
+	switch {
+	case p.Purged == 0 || status != outcome.NothingToDo:
+		return status
+	case dryRun:
+		return outcome.Planned
+	default:
+		return outcome.Done
+	}
 }
 
 // Restore describes the trash of a table, and the files that were restored from it.
@@ -26,6 +47,7 @@ type Restore struct {
 type TrashRun struct {
 	Run       string    `json:"run"`
 	TrashedAt time.Time `json:"trashed_at"`
+	Due       time.Time `json:"due,omitzero"` // when the grace period ends
 	Files     int       `json:"files"`
 	Bytes     int64     `json:"bytes"`
 }

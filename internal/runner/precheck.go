@@ -138,8 +138,7 @@ const (
 	ReadsManifests Precheck = iota
 	// ListsFiles also reads manifests, but its plan does not depend on the memory.
 	ListsFiles
-	// ReadsMetadata plans from the table's metadata. Only if that shows no work does a second dry run
-	// look for files that an interrupted run has left.
+	// ReadsMetadata plans from the table's metadata.
 	ReadsMetadata
 )
 
@@ -157,10 +156,6 @@ func (t Target) precheckStep(ctx context.Context, st Step, memory int64) (_ resu
 		t.Memory = memory
 	}
 	rep, err := t.RunIfApplicable(ctx, st)
-	if st.Precheck == ReadsMetadata && err == nil && foundNoWork(rep) {
-		t.ManifestsOnly = false
-		rep, err = t.RunIfApplicable(ctx, st)
-	}
 	return rep, err == nil && foundNoWork(rep)
 }
 

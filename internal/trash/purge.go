@@ -1,9 +1,12 @@
 package trash
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"path"
+	"slices"
 	"time"
 
 	"compactor/internal/outcome"
@@ -23,10 +26,13 @@ type Budget interface {
 
 // PurgeOptions configures Trash.Purge.
 type PurgeOptions struct {
+	// All also purges the files whose grace period has not ended.
+	All bool
+	// GracePeriod applies to the runs of release 0.1, which stored none.
 	GracePeriod time.Duration
 	DryRun      bool
 	Budget      Budget
-	// IsReferenced reports whether the table references a path. It is called only if an object is due.
+	// IsReferenced reports whether a table references a path. It is called only if an object is due.
 	IsReferenced func(path string) (bool, error)
 }
 
@@ -35,7 +41,7 @@ type PurgeOptions struct {
 type purge struct {
 	trash *Trash
 	opts  PurgeOptions
-	rep   *result.Trash
+	rep   result.Purge
 
 	due []dueObject // not yet deleted
 }
@@ -46,25 +52,38 @@ type dueObject struct {
 	files int
 }
 
-// Purge purges as many objects as the budget allows. The error wraps ErrPartial.
-func (t *Trash) Purge(ctx context.Context, o PurgeOptions, rep *result.Trash) error {
-	p := &purge{trash: t, opts: o, rep: rep}
+// Purge deletes as many due files as the budget allows. If none is due, it sends one request. The counts are
+// valid after an error, which wraps ErrPartial.
+func (t *Trash) Purge(ctx context.Context, o PurgeOptions) (result.Purge, error) {
+	p := &purge{trash: t, opts: o}
 	err := p.scan(ctx)
 	if err == nil {
 		err = p.flush(ctx)
 	}
 	if err != nil {
-		return fmt.Errorf("empty the trash: %w", outcome.WithClass(outcome.ErrPartial, nil, err))
+		return p.rep, fmt.Errorf("empty the trash: %w", outcome.Mark(outcome.ErrPartial, err))
 	}
-	return nil
+	return p.rep, nil
 }
 
 func (p *purge) scan(ctx context.Context) error {
+	runs, err := p.trash.storage.WithContext(ctx).ListDirs(p.trash.Dir())
+	if err != nil && !store.CannotList(err) {
+		return err
+	}
+	hasDueRun := slices.ContainsFunc(runs, func(dir store.Object) bool {
+		r, ok := parseRun(path.Base(dir.Path))
+		return ok && p.isDue(r, r.started, dir.ListedAt)
+	})
+	if !hasDueRun {
+		return nil
+	}
+
 	for o, err := range p.trash.objects(ctx) {
 		if err != nil {
 			return err
 		}
-		if !p.isDue(o) {
+		if !p.isDue(o.run, o.ModTime, o.ListedAt) {
 			continue
 		}
 
@@ -90,12 +109,12 @@ func (p *purge) scan(ctx context.Context) error {
 	return nil
 }
 
-// isDue reports whether the grace period of an object has ended. The run's name has the time by this
-// machine's clock, and the object by the store's, except that a hard link keeps its old time. Both must be old.
-func (p *purge) isDue(o trashObject) bool {
-	age := func(t time.Time) time.Duration { return max(0, o.ListedAt.Sub(t)) }
-	hasAge := !o.ModTime.IsZero() && !o.ListedAt.IsZero()
-	return hasAge && o.run != p.trash.run && min(age(o.trashedAt), age(o.ModTime)) >= p.opts.GracePeriod
+// isDue reports whether the grace period of an object of r has ended. The run has its time by a client's
+// clock, and the object by the store's, except that a hard link keeps its old time. Both must be old.
+func (p *purge) isDue(r run, modified, now time.Time) bool {
+	hasAge := !modified.IsZero() && !now.IsZero()
+	age := min(now.Sub(r.started), now.Sub(modified))
+	return p.opts.All || hasAge && age >= cmp.Or(r.gracePeriod, p.opts.GracePeriod)
 }
 
 // countNeeded counts the files that the table references and lacks. A writer can commit a file after it was

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"compactor/internal/records"
 	"compactor/internal/store"
 	"compactor/internal/tablepath"
 )
@@ -25,6 +26,7 @@ type File struct {
 	Bytes     int64
 	Run       string
 	TrashedAt time.Time // when the run started
+	Due       time.Time // when its grace period ends; zero if the run has not stored that
 
 	copyPath  string // empty for an object version
 	versionID string
@@ -39,8 +41,7 @@ func PreviousVersion(path string, v *store.Version) File {
 type trashObject struct {
 	store.Object
 
-	run           string
-	trashedAt     time.Time
+	run           run
 	section, name string
 }
 
@@ -69,11 +70,10 @@ func (t *Trash) parseObject(o store.Object) (_ trashObject, ok bool) {
 		return trashObject{}, false
 	}
 
-	run, section, name := parts[0], parts[1], parts[2]
-	timestamp, _, _ := strings.Cut(run, "-")
-	trashedAt, err := time.Parse(runTimeLayout, timestamp)
+	run, isRun := parseRun(parts[0])
+	section, name := parts[1], parts[2]
 	isCopy := (section == tableSection || section == otherSection) && strings.HasSuffix(name, copySuffix)
-	return trashObject{o, run, trashedAt, section, name}, err == nil && (isCopy || section == versionsSection)
+	return trashObject{o, run, section, name}, isRun && (isCopy || section == versionsSection)
 }
 
 // errCorruptRecord means that a list of object versions cannot be decoded.
@@ -81,7 +81,7 @@ var errCorruptRecord = errors.New("corrupt list of object versions")
 
 // filesOf returns the files that an object of the trash stands for.
 func (t *Trash) filesOf(ctx context.Context, o trashObject) ([]File, error) {
-	file := File{Bytes: o.Size, Run: o.run, TrashedAt: o.trashedAt, copyPath: o.Path}
+	file := File{Bytes: o.Size, Run: o.run.name, TrashedAt: o.run.started, Due: o.run.due(), copyPath: o.Path}
 	switch name := strings.TrimSuffix(o.name, copySuffix); o.section {
 	case tableSection:
 		file.Path = t.location + "/" + name
@@ -103,14 +103,14 @@ func (t *Trash) filesOf(ctx context.Context, o trashObject) ([]File, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the trash: %w", err)
 	}
-	var records []versionRecord
-	if err := json.Unmarshal(data, &records); err != nil {
+	var list []versionRecord
+	if err := json.Unmarshal(data, &list); err != nil {
 		return nil, fmt.Errorf("%w: %s: %w", errCorruptRecord, o.Path, err)
 	}
 
-	files := make([]File, len(records))
-	for i, r := range records {
-		files[i] = File{Path: r.Path, Bytes: r.Bytes, Run: o.run, TrashedAt: o.trashedAt, versionID: r.VersionID}
+	files := make([]File, len(list))
+	for i, r := range list {
+		files[i] = File{Path: r.Path, Bytes: r.Bytes, Run: o.run.name, TrashedAt: o.run.started, Due: o.run.due(), versionID: r.VersionID}
 	}
 	return files, nil
 }
@@ -160,7 +160,7 @@ func (t *Trash) Find(ctx context.Context, paths []string) (found map[string]File
 // error for a file of another size, and for a path that is not in a directory of the table.
 func (t *Trash) CheckRestorable(ctx context.Context, f File) error {
 	p := tablepath.Parse(f.Path)
-	if !p.IsConfinedTo(t.ownDirs) || p.IsUnder(tablepath.ParseDir(t.location+ownDirectory)) {
+	if !p.IsConfinedTo(t.ownDirs) || p.IsUnder(tablepath.ParseDir(records.Dir(t.location))) {
 		return fmt.Errorf("%s is outside the table's directories; if it belongs to the table, add its directory with --location", f.Path)
 	}
 	for _, dir := range slices.Backward(t.ownDirs) { // The operator's directories come last, and may be links themselves.

@@ -3,6 +3,7 @@
 package trash
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -16,6 +17,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/parallel"
+	"compactor/internal/records"
 	"compactor/internal/store"
 	"compactor/internal/tablepath"
 )
@@ -28,15 +30,11 @@ import (
 //
 // The suffix keeps other tools from taking a copy for a data file or a metadata file.
 const (
-	ownDirectory   = "/_compactor"
-	trashDirectory = ownDirectory + "/trash"
-	copySuffix     = ".trashed"
+	copySuffix = ".trashed"
 
 	tableSection    = "table"
 	otherSection    = "other"
 	versionsSection = "versions"
-
-	runTimeLayout = "20060102T150405Z" // starts the name of a run
 )
 
 // DefaultGracePeriod is how long files stay in the trash unless a policy says otherwise.
@@ -66,7 +64,7 @@ func New(files *store.FS, tbl *table.Table, locations []string) *Trash {
 func (t *Trash) Run() string { return t.run }
 
 // Dir returns the directory of the trash.
-func (t *Trash) Dir() string { return t.location + trashDirectory }
+func (t *Trash) Dir() string { return records.Dir(t.location) + "/trash" }
 
 // copyPath returns where the current run keeps its copy of a file.
 func (t *Trash) copyPath(path string) string {
@@ -78,14 +76,15 @@ func (t *Trash) copyPath(path string) string {
 	return t.Dir() + "/" + t.run + "/" + name + copySuffix
 }
 
-// UnknownSize is the size of a file that was not listed.
-const UnknownSize = -1
+// unknownSize is the size of a file that was not listed.
+const unknownSize = -1
 
 // Add makes files restorable, and leaves them in place. It returns the files that must not be deleted, by
-// path. A missing file is not among them. After an error, no file may be deleted.
-func (t *Trash) Add(ctx context.Context, files []store.Object) (map[string]error, error) {
+// path. A missing file is not among them. After an error, no file may be deleted. The first call
+// fixes the grace period of the run.
+func (t *Trash) Add(ctx context.Context, files []store.Object, gracePeriod time.Duration) (map[string]error, error) {
 	if t.run == "" {
-		if err := t.startRun(ctx, files[0].Path); err != nil {
+		if err := t.startRun(ctx, files[0].Path, gracePeriod); err != nil {
 			return nil, fmt.Errorf("prepare the trash in %s: %w; to delete files at once, set orphans.grace_period to 0", t.Dir(), err)
 		}
 	}
@@ -106,26 +105,55 @@ func (t *Trash) Add(ctx context.Context, files []store.Object) (map[string]error
 	}
 
 	failures := map[string]error{}
-	var records []*versionRecord
+	var list []*versionRecord
 	for i, o := range files {
 		if causes[i] != nil {
 			failures[o.Path] = fmt.Errorf("kept, because it cannot be moved to the trash: %w", causes[i])
 		} else if versions[i] != nil {
-			records = append(records, versions[i])
+			list = append(list, versions[i])
 		}
 	}
-	return failures, t.writeRecords(ctx, records)
+	return failures, t.writeRecords(ctx, list)
+}
+
+// Move adds files to the trash and deletes them. It returns the files that remain in place.
+func (t *Trash) Move(ctx context.Context, paths []string, gracePeriod time.Duration) (failures []store.DeleteFailure) {
+	objects := make([]store.Object, len(paths))
+	for i, p := range paths {
+		objects[i] = store.Object{Path: p, Size: unknownSize}
+	}
+	causes, err := t.Add(ctx, objects, gracePeriod)
+
+	var added []string
+	for _, p := range paths {
+		if cause := cmp.Or(err, causes[p]); cause != nil {
+			failures = append(failures, store.DeleteFailure{Path: p, Err: cause})
+		} else {
+			added = append(added, p)
+		}
+	}
+	return append(failures, t.storage.TryDelete(ctx, added)...)
+}
+
+// CanList reports whether the job can list the trash. If it cannot, files that are added could be neither
+// restored nor purged.
+func (t *Trash) CanList(ctx context.Context) (bool, error) {
+	_, err := t.storage.WithContext(ctx).ListDirs(t.Dir())
+	if store.CannotList(err) {
+		return false, nil
+	}
+	return err == nil, err
 }
 
 // startRun names the run, and tests that the trash can be written and emptied. Without permission to delete,
 // every run would otherwise copy the same files again.
-func (t *Trash) startRun(ctx context.Context, example string) error {
+func (t *Trash) startRun(ctx context.Context, example string, gracePeriod time.Duration) error {
 	if err := store.CheckNoSymlinks(t.location, t.Dir()); err != nil {
 		return err
 	}
 
 	storage := t.storage.WithContext(ctx)
-	run := time.Now().UTC().Format(runTimeLayout) + "-" + strings.ToLower(rand.Text()[:8])
+	run := newRunName(time.Now(), gracePeriod)
 	probe := t.Dir() + "/probe"
 	err := storage.WriteFile(probe, nil)
 	if err == nil {
@@ -135,13 +163,14 @@ func (t *Trash) startRun(ctx context.Context, example string) error {
 		t.discard(ctx, []string{probe})
 		return err
 	}
-	t.run, t.isVersioned = run, storage.CanReadVersions(example)
+	t.run = run
+	t.isVersioned = storage.CanReadVersions(example)
 	return nil
 }
 
 // addFile copies a file, or returns its version if deleting the file will keep that version.
 func (t *Trash) addFile(storage *store.FS, o store.Object) (record *versionRecord, err error) {
-	if t.isVersioned || o.Size == UnknownSize {
+	if t.isVersioned || o.Size == unknownSize {
 		if o, err = storage.Describe(o.Path); err != nil {
 			return nil, err
 		}
@@ -164,11 +193,11 @@ type versionRecord struct {
 	Bytes     int64  `json:"bytes"`
 }
 
-func (t *Trash) writeRecords(ctx context.Context, records []*versionRecord) error {
-	if len(records) == 0 {
+func (t *Trash) writeRecords(ctx context.Context, list []*versionRecord) error {
+	if len(list) == 0 {
 		return nil
 	}
-	data, err := json.Marshal(records)
+	data, err := json.Marshal(list)
 	if err == nil {
 		err = t.storage.WithContext(ctx).WriteFile(t.Dir()+"/"+t.run+"/"+versionsSection+"/"+rand.Text()+".json", data)
 	}

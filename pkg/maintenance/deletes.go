@@ -17,8 +17,8 @@ type DeleteOptions struct {
 	// deletes the remaining files before it expires more snapshots.
 	Budget *DeleteBudget
 	// GracePeriod is how long files stay in the table's trash, from which [Maintainer.Restore] puts them back.
-	// Zero means DefaultGracePeriod. A negative value deletes files at once, and Orphans then empties the trash.
-	// Expire uses the trash only with ExpireOptions.UseTrash.
+	// Zero means DefaultGracePeriod. A negative value deletes files at once. Files keep the period that they were trashed with.
+	// Expire uses the trash only with ExpireOptions.UseTrash. Both steps use it if they doubt that a file is dead.
 	GracePeriod time.Duration
 	// OverrideDisabled deletes files even if the catalog sets s3.delete-enabled=false.
 	OverrideDisabled bool

@@ -26,7 +26,7 @@ type ExpireOptions struct {
 	RetainLast  int           // Snapshots to retain per branch regardless of age; at least 1.
 	SnapshotIDs []int64       // If set, exactly these snapshots expire, regardless of age.
 	// Scheduled declares that the call is repeated regularly. A table with over 50 snapshots is then left
-	// alone until a sixth of them can expire, or until one has waited for a day. A delete limit disables this.
+	// alone until a sixth of them can expire, or until one has waited for a day.
 	Scheduled bool
 	// Cutoff, if set, replaces OlderThan with a fixed time that does not move while the step waits.
 	Cutoff time.Time
@@ -42,7 +42,10 @@ type ExpireOptions struct {
 	// KeepFiles removes snapshots from the metadata without deleting their files.
 	KeepFiles bool
 	// UseTrash moves the files to the table's trash for Deletes.GracePeriod, instead of deleting them at once.
+	// If the trash cannot be listed, they stay in place for that period, and a later call deletes them.
 	UseTrash bool
+	// SkipPurge leaves the due files of the trash to a call of Orphans that follows.
+	SkipPurge bool
 
 	// Locations are additional directories, outside the table's own, in which files of expired
 	// snapshots may be deleted.
@@ -52,6 +55,8 @@ type ExpireOptions struct {
 
 	Deletes DeleteOptions
 	DryRun  bool // Plan only, without acquiring the claim or writing.
+	// MetadataOnly makes a dry run report whether there is work, without finding out which files are dead.
+	MetadataOnly bool
 }
 
 // Expire removes old snapshots and refs from a table's metadata in one commit under the table's
@@ -60,7 +65,7 @@ type ExpireOptions struct {
 //
 // The order of effects is: acquire the claim, load, plan, commit, release the claim, verify that no
 // concurrently created ref was lost, load, delete. A crash before the commit changes nothing. A
-// crash after it leaves unreachable files, which the next call finds through the metadata log. No
+// crash after it leaves unreachable files, which the next call finds through a record in _compactor/. No
 // file is deleted if the commit outcome is unknown or a ref was lost.
 //
 // The error wraps ErrSkipped if gc.enabled is false, the table shares files with Nessie branches or
@@ -73,7 +78,7 @@ func (m *Maintainer) Expire(ctx context.Context, tbl *table.Table, o ExpireOptio
 		StreamMaxAge: o.StreamMaxAge, HarmlessSummaryKeys: o.HarmlessSummaryKeys,
 		AllowFlinkV3Upsert: o.AllowFlinkV3Upsert, CleanExpiredMetadata: o.CleanExpiredMetadata,
 		Cleanup:   gc.CleanupOptions{DeleteOptions: o.Deletes.within(o.Locations, o.UseTrash), Batch: cmp.Or(m.Memory, 1<<30) / bytesPerCleanupCandidate},
-		KeepFiles: o.KeepFiles, DryRun: o.DryRun,
+		KeepFiles: o.KeepFiles, SkipPurge: o.SkipPurge, DryRun: o.DryRun, MetadataOnly: o.MetadataOnly,
 	})
 	return explain(tbl, rep, err)
 }

@@ -20,7 +20,8 @@ type OrphanOptions struct {
 	OlderThan time.Duration
 	// Cutoff, if set, also keeps every file that was modified at or after this time.
 	Cutoff time.Time
-	// MaxRatio stops the step if a larger fraction of the listed files look like orphans. Zero means 0.5.
+	// MaxRatio stops the step if a larger fraction of the listed files look like orphans. Zero means no
+	// limit if they go to the trash, and otherwise 0.5.
 	MaxRatio float64
 	// RiskInFlight allows OlderThan to be less than MinOrphanAge.
 	RiskInFlight bool
@@ -34,8 +35,13 @@ type OrphanOptions struct {
 	// files may be deleted.
 	AcceptLostRefs []string
 	// DroppedTables are the UUIDs of tables that were dropped without purging and whose files may be
-	// deleted. Listing a table that still exists destroys it.
+	// deleted. Listing a table that another catalog still uses destroys it.
 	DroppedTables []string
+	// TrashDroppedTables moves to the trash the files of every table that had this location and is no longer in
+	// the catalog. By default, they are kept and their size is reported.
+	TrashDroppedTables bool
+	// EmptyTrash also deletes the files of the trash whose grace period has not ended.
+	EmptyTrash bool
 	// IncludeOtherFiles also deletes files that Iceberg does not write, such as a stream's checkpoints.
 	// By default, they are only counted.
 	IncludeOtherFiles bool
@@ -48,6 +54,7 @@ type OrphanOptions struct {
 	Deletes DeleteOptions
 	DryRun  bool // Plan only, without acquiring the claim or deleting.
 	// MetadataOnly makes a dry run report that a scheduled search of such a table is due, instead of searching.
+	// For other tables, it skips the checks that precede a delete.
 	MetadataOnly bool
 }
 
@@ -64,11 +71,13 @@ type OrphanOptions struct {
 //
 // A crash can leave orphans but never loses a live file, and the next call continues the work. The
 // error wraps ErrSkipped if a safety check failed, and ErrPartial if some deletes failed. Other
-// errors may wrap ErrClaimHeld, ErrClaimLost or ErrStopped. The result is valid even on error.
+// errors may wrap ErrBroken (live files are missing), ErrClaimHeld, ErrClaimLost or ErrStopped.
+// The result is valid even on error.
 func (m *Maintainer) Orphans(ctx context.Context, tbl *table.Table, o OrphanOptions) (Result, error) {
 	rep, err := orphans.Run(ctx, m.commitConfig(), tbl, gc.OrphanOptions{
 		DeleteOptions: o.Deletes.within(o.Locations, true), OlderThan: o.OlderThan, Cutoff: o.Cutoff, MaxRatio: o.MaxRatio, RiskInFlight: o.RiskInFlight,
 		StreamMaxAge: o.StreamMaxAge, AcceptLostRefs: o.AcceptLostRefs, DroppedTables: o.DroppedTables, IncludeOtherFiles: o.IncludeOtherFiles,
+		TrashDroppedTables: o.TrashDroppedTables, EmptyTrash: o.EmptyTrash,
 		Memory: m.Memory, Scheduled: o.Scheduled, DryRun: o.DryRun, MetadataOnly: o.MetadataOnly,
 	})
 	return explain(tbl, rep, err)

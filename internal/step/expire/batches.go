@@ -19,11 +19,6 @@ const (
 
 // isBatchDue reports whether a scheduled run should execute plan, which was made for meta at the time now.
 func isBatchDue(meta table.Metadata, plan expirationPlan, o Options, now time.Time) bool {
-	// The cleanup of a batch could exceed a delete limit for longer than later runs can resume it.
-	if o.Cleanup.Budget != nil {
-		return true
-	}
-
 	expiring := len(plan.snapshots)
 	if !history.IsLong(meta) || expiring*retainedPerExpired >= len(meta.Snapshots())-expiring {
 		return true

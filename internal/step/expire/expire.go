@@ -1,13 +1,14 @@
 // Package expire is the step that removes old snapshots and refs from a table's metadata, and then has
 // package gc delete the files that only those snapshots referenced.
 //
-// The order of effects is: acquire the claim, load, plan, commit, release the claim, verify that no
-// concurrently created ref was lost, load, delete. A crash before the commit changes nothing. A crash
-// after it leaves unreachable files, which the next run finds through the metadata log. No file is
+// The order of effects is: acquire the claim, load, plan, record the intent, commit, release the claim, verify
+// that no concurrently created ref was lost, load, delete, purge the trash. A crash before the commit changes
+// nothing. A crash after it leaves unreachable files, which the next run finds through the record. No file is
 // deleted if the commit outcome is unknown or a ref was lost.
 package expire
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -39,9 +40,11 @@ type Options struct {
 	AllowFlinkV3Upsert   bool
 	CleanExpiredMetadata bool
 
-	Cleanup   gc.CleanupOptions
-	KeepFiles bool
-	DryRun    bool
+	Cleanup      gc.CleanupOptions
+	KeepFiles    bool
+	SkipPurge    bool
+	DryRun       bool
+	MetadataOnly bool
 }
 
 // Run expires the snapshots of a table. tbl may have been loaded without the claim: the committed plan is
@@ -52,8 +55,16 @@ func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (r
 	details := &result.Expire{}
 	s.Result.Expire, s.Result.Limits.Deletes = details, o.Cleanup.Budget.Limit()
 
-	e := &expiration{session: s, opts: o, rep: details, cleanup: gc.NewCleanup(s.Ownership, o.Cleanup), usage: manifestUsage{specs: map[int]bool{}}}
-	rep, err := s.End(ctx, e.run(ctx, tbl))
+	e := &expiration{session: s, opts: o, rep: details, cleanup: gc.NewCleanup(s.Ownership, o.Cleanup, s.Log), usage: manifestUsage{specs: map[int]bool{}}}
+	err := e.run(ctx, tbl)
+	if !o.DryRun {
+		e.cleanup.Close(ctx, tbl)
+	}
+	if isHealthy := err == nil || outcome.LimitationOf(err) != ""; isHealthy && !o.KeepFiles && !o.SkipPurge {
+		err = cmp.Or(e.purgeTrash(ctx, tbl), err)
+	}
+	s.Result.Notes = append(s.Result.Notes, e.cleanup.Notes()...)
+	rep, err := s.End(ctx, err)
 
 	// A step that failed without committing expired nothing. If the outcome is unknown, the result
 	// keeps the plan, so that the operator can see what may have expired.
@@ -76,27 +87,30 @@ type expiration struct {
 
 func (e *expiration) run(ctx context.Context, tbl *table.Table) error {
 	s := e.session
-	plan, err := e.planSnapshots(tbl)
-	if err != nil {
+	var plan expirationPlan
+	var predicted result.FileSweep
+	err := gc.ReadStable(ctx, s.Reload, tbl, func(version *table.Table) (err error) {
+		tbl = version
+		if plan, err = e.findWork(ctx, tbl); err != nil || !e.hasWork(plan) {
+			return err
+		}
+		if err := e.check(ctx, tbl, plan); err != nil {
+			expirationPlan{}.addTo(e.rep, tbl)
+			return err
+		}
+		predicted, err = e.predict(ctx, tbl, plan)
 		return err
-	}
-	if plan.skipReason != "" && !e.opts.DryRun {
-		s.Log.Warn().Str("reason", plan.skipReason).Msg("expiration skipped")
-	}
-
-	var unfinished gc.Expired
-	if !e.opts.KeepFiles {
-		unfinished = e.cleanup.Unfinished(ctx, tbl)
-	}
-	if e.opts.Scheduled && unfinished.IsEmpty() && !isBatchDue(tbl.Metadata(), plan, e.opts, e.planningTime()) {
-		e.rep.Waiting, plan.snapshots, plan.refs = len(plan.snapshots), nil, nil
-		plan.addTo(e.rep, tbl)
-	} else if plan, err = e.completePlan(ctx, tbl, plan); err != nil {
-		return err
-	}
+	})
 
 	switch {
-	case !plan.empty() || !unfinished.IsEmpty():
+	case err != nil:
+		return err
+	case e.hasWork(plan) && e.opts.DryRun:
+		e.rep.Files = predicted
+		e.rep.Resumed = len(e.cleanup.Unfinished())
+		return s.Conclude(outcome.Planned, result.ExpirationPlanned)
+	case e.hasWork(plan):
+		return e.execute(ctx, tbl, plan)
 	case e.rep.Waiting > 0:
 		return s.Conclude(outcome.NothingToDo, result.WaitingForBatch)
 	case plan.skipReason != "" || len(plan.streams) > 0:
@@ -104,19 +118,43 @@ func (e *expiration) run(ctx context.Context, tbl *table.Table) error {
 	default:
 		return s.Conclude(outcome.NothingToDo, result.NothingOldEnough)
 	}
+}
 
-	if err := e.check(ctx, tbl, plan, unfinished); err != nil {
-		return err
+// findWork plans the commit, and resumes the cleanup of earlier commits.
+func (e *expiration) findWork(ctx context.Context, tbl *table.Table) (expirationPlan, error) {
+	plan, err := e.planSnapshots(tbl)
+	if err != nil {
+		return plan, err
 	}
-	if !e.opts.DryRun {
-		return e.execute(ctx, tbl, plan, unfinished)
+	if plan.skipReason != "" && !e.opts.DryRun {
+		e.session.Log.Warn().Str("reason", plan.skipReason).Msg("expiration skipped")
 	}
 
-	e.rep.Resumed = len(unfinished.Snapshots)
-	if err := e.predict(ctx, tbl, plan, unfinished, &e.rep.Files); err != nil {
-		return err
+	if e.opts.Scheduled && !isBatchDue(tbl.Metadata(), plan, e.opts, e.planningTime()) {
+		e.rep.Waiting = len(plan.snapshots)
+		plan.snapshots, plan.refs = nil, nil
+		plan.addTo(e.rep, tbl)
+	} else if plan, err = e.completePlan(ctx, tbl, plan); err != nil {
+		return plan, err
 	}
-	return s.Conclude(outcome.Planned, result.ExpirationPlanned)
+
+	if !e.opts.KeepFiles {
+		e.cleanup.Resume(ctx, tbl, len(plan.snapshots) > 0)
+	}
+	if !e.readsManifests() {
+		return plan, nil
+	}
+	return plan, e.cleanup.Validate(ctx)
+}
+
+func (e *expiration) hasWork(plan expirationPlan) bool {
+	return !plan.empty() || len(e.cleanup.Unfinished()) > 0
+}
+
+// readsManifests reports whether the step finds out which files are dead.
+func (e *expiration) readsManifests() bool {
+	isEstimate := e.opts.DryRun && e.opts.MetadataOnly
+	return !e.opts.KeepFiles && !isEstimate
 }
 
 // planSnapshots selects the snapshots and refs to remove. It reads nothing.
@@ -158,85 +196,78 @@ func (e *expiration) planningTime() time.Time {
 }
 
 // check runs the safety checks before the commit, because expiring snapshots cannot be undone.
-func (e *expiration) check(ctx context.Context, tbl *table.Table, plan expirationPlan, unfinished gc.Expired) error {
-	checkOwnership := e.cleanup.CheckOwnership
-	if e.opts.KeepFiles {
-		checkOwnership = e.session.Ownership.CheckCommit
+func (e *expiration) check(ctx context.Context, tbl *table.Table, plan expirationPlan) (err error) {
+	if e.readsManifests() {
+		err = e.cleanup.CheckOwnership(ctx, tbl, !plan.empty())
+	} else if !plan.empty() {
+		err = e.session.Ownership.CheckCommit(ctx, tbl)
 	}
-	if err := checkOwnership(ctx, tbl); err != nil {
-		expirationPlan{}.addTo(e.rep, tbl)
+	if err == nil && !plan.empty() {
+		err = e.session.CheckCommittable(ctx, tbl)
+	}
+	if err != nil || !e.readsManifests() {
 		return err
 	}
-	if err := e.session.CheckCommittable(ctx, tbl); err != nil && !plan.empty() {
-		return err
-	}
-
-	if e.opts.KeepFiles {
-		return nil
-	}
-	err := gc.ConfirmOutputsExist(ctx, tbl, slices.Concat(unfinished.Snapshots, plan.snapshots))
-	if err != nil {
-		expirationPlan{}.addTo(e.rep, tbl)
-	}
-	return err
+	return gc.ConfirmOutputsExist(ctx, tbl, slices.Concat(e.cleanup.Unfinished(), plan.snapshots))
 }
 
-// predict counts in files what the cleanup would delete after the plan is committed. It only reads.
-func (e *expiration) predict(ctx context.Context, tbl *table.Table, plan expirationPlan, unfinished gc.Expired, files *result.FileSweep) error {
-	if e.opts.KeepFiles {
-		files.LeftCode = result.LeftOnRequest
-		return nil
+// predict counts what the cleanup would delete after the plan is committed. It only reads. A real run needs it
+// too: if a manifest is unreadable, no file could be deleted, and the table would lose its history for no benefit.
+func (e *expiration) predict(ctx context.Context, tbl *table.Table, plan expirationPlan) (files result.FileSweep, _ error) {
+	if !e.readsManifests() {
+		return result.FileSweep{LeftCode: result.LeftOnRequest}, nil
+	}
+	if plan.empty() && !e.opts.DryRun {
+		return files, nil
 	}
 	if !plan.empty() {
 		if err := gc.AuditHeads(ctx, tbl, plan.snapshots); err != nil {
-			return err
+			return files, err
 		}
 	}
 
 	after, err := simulateExpiration(tbl, plan)
 	if err != nil {
-		return err
+		return files, err
 	}
-	if err := e.cleanup.Predict(ctx, after, unfinished.Merge(gc.NewExpired(tbl.Metadata(), plan.snapshots)), files); err != nil {
-		return fmt.Errorf("find unreachable files of %s: %w", e.session.Name(), err)
+	if files, err = e.cleanup.Predict(ctx, tbl, after, plan.snapshots); err != nil {
+		return files, fmt.Errorf("find unreachable files of %s: %w", e.session.Name(), err)
 	}
-	return nil
+	return files, nil
 }
 
-// execute commits a new version of plan, and deletes its files and those of unfinished.
-func (e *expiration) execute(ctx context.Context, tbl *table.Table, plan expirationPlan, unfinished gc.Expired) error {
+// execute commits a new version of plan, and deletes its files and those that earlier runs have left.
+func (e *expiration) execute(ctx context.Context, tbl *table.Table, plan expirationPlan) error {
 	s, budget := e.session, e.opts.Cleanup.Budget
-
-	// A later run can resume only the most recent expiration. With a delete limit, the previous
-	// cleanup must therefore finish before more snapshots expire.
-	if budget != nil && !e.opts.KeepFiles && (!unfinished.IsEmpty() || budget.IsExhausted()) {
+	if budget.IsExhausted() && !e.opts.KeepFiles {
 		expirationPlan{}.addTo(e.rep, tbl)
-		if budget.IsExhausted() {
-			return s.Conclude(outcome.Deferred, result.DeleteLimitReached)
-		}
-		if err := e.cleanUp(ctx, unfinished); err != nil || plan.empty() || e.rep.Files.Left > 0 || budget.IsExhausted() {
-			return err
-		}
-		unfinished = gc.Expired{}
+		return s.Conclude(outcome.Deferred, result.DeleteLimitReached)
 	}
 
+	// With a delete limit, the previous cleanup finishes first. The record could otherwise grow without bound.
+	e.rep.Resumed = len(e.cleanup.Unfinished())
+	if budget != nil && len(e.cleanup.Unfinished()) > 0 {
+		expirationPlan{}.addTo(e.rep, tbl)
+		if err := e.sweep(ctx); err != nil || plan.empty() || budget.IsExhausted() {
+			return err
+		}
+	}
+
+	var committed expirationPlan
 	if !plan.empty() {
-		// If a manifest is unreadable, no file could be deleted after the commit, and the table would lose
-		// its history for no benefit.
-		if err := e.predict(ctx, tbl, plan, unfinished, &result.FileSweep{}); err != nil {
+		var err error
+		if committed, err = e.commit(ctx); err != nil {
 			return err
 		}
-		expired, err := e.commit(ctx)
-		if err != nil {
-			return err
-		}
-		unfinished = unfinished.Merge(expired)
 	}
 
 	switch {
-	case !unfinished.IsEmpty():
-		return e.cleanUp(ctx, unfinished)
-	case len(e.rep.Refs)+len(e.rep.Schemas)+len(e.rep.Specs) > 0:
+	case len(e.cleanup.Unfinished()) > 0:
+		return e.sweep(ctx)
+	case len(committed.snapshots) > 0:
+		e.rep.Files.LeftCode = result.LeftOnRequest
+		return s.Conclude(outcome.Done, result.Expired)
+	case !committed.empty():
 		return s.Conclude(outcome.Done, result.OnlyMetadataExpired)
 	case e.rep.MetadataErr != nil:
 		return s.Conclude(outcome.NothingToDo, result.MetadataKept)
@@ -244,9 +275,9 @@ func (e *expiration) execute(ctx context.Context, tbl *table.Table, plan expirat
 	return s.Conclude(outcome.NothingToDo, result.ExpiredConcurrently)
 }
 
-// commit plans again under the claim and commits. If it returns no error, the returned snapshots were
-// removed and no ref was lost, so their files may be deleted.
-func (e *expiration) commit(ctx context.Context) (gc.Expired, error) {
+// commit plans again under the claim, commits, and returns that plan. If it returns no error, no ref was lost,
+// and the cleanup has taken over the files.
+func (e *expiration) commit(ctx context.Context) (expirationPlan, error) {
 	s, c := e.session, &expirationCommit{expiration: e}
 	err := s.RunOnce(ctx, commit.ClaimWork, c.prepare)
 	if commit.IsUnsupportedUpdate(err) && len(c.plan.schemas)+len(c.plan.specs) > 0 {
@@ -254,8 +285,11 @@ func (e *expiration) commit(ctx context.Context) (gc.Expired, error) {
 		e.opts.CleanExpiredMetadata, e.rep.MetadataErr = false, err
 		err = s.RunOnce(ctx, commit.ClaimWork, c.prepare)
 	}
+	if !c.isCommitted && !errors.Is(err, outcome.ErrAmbiguous) {
+		e.cleanup.Abandon()
+	}
 	if err != nil || !c.isCommitted {
-		return gc.Expired{}, err
+		return expirationPlan{}, err
 	}
 
 	ctx, cancel := store.CleanupContext(ctx)
@@ -264,30 +298,22 @@ func (e *expiration) commit(ctx context.Context) (gc.Expired, error) {
 	if err == nil {
 		err = gc.CheckLostRefs(ctx, c.base, after)
 	}
-	if err != nil && !errors.Is(err, outcome.ErrConflict) {
+	switch {
+	case err == nil:
+		e.cleanup.Confirm(ctx, after)
+	case errors.Is(err, outcome.ErrConflict):
+		e.cleanup.Abandon()
+	default:
 		err = e.concludePartly(result.CleanupUnsafe, err)
 	}
-	return gc.NewExpired(c.base.Metadata(), c.plan.snapshots), err
+	return c.plan, err
 }
 
-// cleanUp deletes the files that only the expired snapshots reference, and concludes the step.
-func (e *expiration) cleanUp(ctx context.Context, expired gc.Expired) error {
-	s, files := e.session, &e.rep.Files
-	e.rep.Resumed += expired.Resumed
-	if e.opts.KeepFiles {
-		files.LeftCode = result.LeftOnRequest
-		return s.Conclude(outcome.Done, result.Expired)
-	}
-
-	var sweep *gc.Sweep
-	current, err := s.Reload(ctx)
-	if err == nil {
-		sweep, err = e.cleanup.Plan(ctx, current, expired)
-	}
-	if err == nil {
-		err = sweep.Execute(ctx, files)
-	}
-	if err != nil {
+// sweep deletes the files that only expired snapshots reference, and concludes the step.
+func (e *expiration) sweep(ctx context.Context) error {
+	s := e.session
+	files, err := e.cleanup.Sweep(ctx)
+	if e.rep.Files = files; err != nil {
 		return e.concludePartly(result.CleanupIncomplete, err)
 	}
 
@@ -300,13 +326,22 @@ func (e *expiration) cleanUp(ctx context.Context, expired gc.Expired) error {
 	return s.Conclude(outcome.Done, result.Expired)
 }
 
+// purgeTrash deletes the due files of the trash. Orphan removal may be disabled, so expiration does it too.
+func (e *expiration) purgeTrash(ctx context.Context, tbl *table.Table) error {
+	s, o := e.session, e.opts
+	purged, err := gc.PurgeTrash(ctx, s.Ownership, tbl, gc.PurgeOptions{DeleteOptions: o.Cleanup.DeleteOptions, DryRun: o.DryRun, MetadataOnly: o.MetadataOnly})
+	e.rep.Files.Trash.Purge = purged
+	s.Result.Status = purged.Status(s.Result.Status, o.DryRun)
+	return err
+}
+
 // concludePartly ends a step whose snapshots have expired, but whose files remain because of err.
 func (e *expiration) concludePartly(code result.Code, err error) error {
 	e.session.Result.Detail = err.Error()
 	return e.session.ConcludeWithError(code, outcome.WithClass(outcome.ErrPartial, nil, err))
 }
 
-// expirationCommit is the commit.Prepared of an expiration. It writes no file, so it rebases by planning again.
+// expirationCommit is the commit.Prepared of an expiration. It adds no file to the table, so it rebases by planning again.
 type expirationCommit struct {
 	expiration *expiration
 
@@ -334,8 +369,13 @@ func (c *expirationCommit) Rebase(ctx context.Context, tbl *table.Table) (err er
 	return err
 }
 
-func (c *expirationCommit) Stage(_ context.Context, tbl *table.Table) (table.TableCommit, commit.Change, error) {
-	return newRequest(tbl, c.plan), expirationChange{c.plan}, nil
+func (c *expirationCommit) Stage(ctx context.Context, tbl *table.Table) (_ table.TableCommit, _ commit.Change, err error) {
+	if e := c.expiration; e.opts.KeepFiles {
+		err = e.cleanup.Disclaim(ctx, tbl, c.plan.snapshots)
+	} else {
+		e.cleanup.Record(ctx, tbl, c.plan.snapshots)
+	}
+	return newRequest(tbl, c.plan), expirationChange{c.plan}, err
 }
 
 func (c *expirationCommit) Committed(int64)        { c.isCommitted = true }

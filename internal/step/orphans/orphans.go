@@ -3,7 +3,6 @@
 package orphans
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -29,7 +28,18 @@ func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o gc.OrphanOp
 	tbl = branchview.Main(tbl)
 	s := commit.Begin(cfg, result.StepOrphans, tbl)
 	s.Result.Orphans = &result.Orphans{Roots: []string{}, DryRun: o.DryRun}
-	return s.End(ctx, explainUnlistable(run(ctx, s, tbl, o)))
+
+	// The trash and the orphans are independent, so a problem with one does not stop the work on the other.
+	purged, purgeErr := gc.PurgeTrash(ctx, s.Ownership, tbl, gc.PurgeOptions{
+		DeleteOptions: o.DeleteOptions, All: o.EmptyTrash, DryRun: o.DryRun, MetadataOnly: o.MetadataOnly,
+	})
+	err := explainUnlistable(run(ctx, s, tbl, o))
+	if purgeErr != nil && (err == nil || outcome.LimitationOf(err) != "") {
+		err = purgeErr
+	}
+	s.Result.Orphans.Trash.Purge = purged
+	s.Result.Status = purged.Status(s.Result.Status, o.DryRun)
+	return s.End(ctx, err)
 }
 
 func run(ctx context.Context, s *commit.Session, tbl *table.Table, o gc.OrphanOptions) error {
@@ -53,30 +63,26 @@ func run(ctx context.Context, s *commit.Session, tbl *table.Table, o gc.OrphanOp
 		return err
 	}
 	if err := gc.RecordSearch(ctx, tbl); err != nil {
-		s.Log.Warn().Err(err).Msg("the next run will search for orphans again")
+		s.Log.Debug().Err(err).Msg("the next run will search for orphans again")
 	}
 	return nil
 }
 
 // search finds the orphans and, except in a dry run, deletes them.
 func search(ctx context.Context, s *commit.Session, tbl *table.Table, o gc.OrphanOptions) error {
-	plan, err := gc.FindOrphans(ctx, s.Ownership, tbl, o, s.Result.Orphans)
-	if err != nil {
-		return err
+	plan := gc.NewOrphans(s.Ownership, o, s.Log)
+	err := plan.Find(ctx, tbl)
+	if err == nil {
+		plan.AbortUploads()
+		err = remove(ctx, s, plan, o)
 	}
-
-	// A trash that cannot be emptied does not stop the removal of orphans.
-	plan.AbortUploads()
-	purgeErr := plan.PurgeTrash(ctx)
-	return cmp.Or(remove(ctx, s, plan, o), purgeErr)
+	*s.Result.Orphans = plan.Counts()
+	s.Result.Notes = append(s.Result.Notes, plan.Notes()...)
+	return err
 }
 
 func remove(ctx context.Context, s *commit.Session, plan *gc.Orphans, o gc.OrphanOptions) error {
-	switch purged := s.Result.Orphans.Trash.Purged > 0; {
-	case plan.Remaining() == 0 && purged && o.DryRun:
-		return s.Conclude(outcome.Planned, result.NoOrphans)
-	case plan.Remaining() == 0 && purged:
-		return s.Conclude(outcome.Done, result.NoOrphans)
+	switch {
 	case plan.Remaining() == 0:
 		return s.Conclude(outcome.NothingToDo, result.NoOrphans)
 	case o.DryRun:
@@ -89,10 +95,9 @@ func remove(ctx context.Context, s *commit.Session, plan *gc.Orphans, o gc.Orpha
 
 // execute deletes orphans until none remain, a round fails, or a round or delete limit is reached.
 func execute(ctx context.Context, s *commit.Session, plan *gc.Orphans, budget *gc.Budget) error {
-	rep := s.Result.Orphans
 	err := s.Run(ctx, commit.ClaimWork, &rounds{session: s, plan: plan, budget: budget})
 	plan.Close(ctx)
-	if rep.Left = plan.Remaining(); err != nil {
+	if err != nil {
 		return err
 	}
 
@@ -101,7 +106,7 @@ func execute(ctx context.Context, s *commit.Session, plan *gc.Orphans, budget *g
 		s.Result.Limits.Deletes = budget.Limit()
 	}
 	switch {
-	case rep.Failed > 0:
+	case plan.Counts().Failed > 0:
 		return s.ConcludeWithError(result.OrphansDeleted, outcome.ErrPartial)
 	case len(s.Result.Rounds) == 0:
 		return s.Conclude(outcome.Deferred, result.OrphansDeleted)

@@ -130,7 +130,8 @@ func (r *restoration) restore(ctx context.Context, batch map[string]trash.File) 
 	for i, path := range paths {
 		f := batch[path]
 		run := r.runs[f.Run]
-		run.Run, run.TrashedAt = f.Run, f.TrashedAt
+		run.Run = f.Run
+		run.TrashedAt, run.Due = f.TrashedAt, f.Due
 		switch {
 		case errors.Is(errs[i], fs.ErrExist):
 			r.rep.InPlace++

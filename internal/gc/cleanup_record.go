@@ -1,0 +1,218 @@
+package gc
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"maps"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/catalog"
+	"compactor/internal/iceberg/history"
+	"compactor/internal/iceberg/manifest"
+	"compactor/internal/records"
+	"compactor/internal/tableio"
+	"compactor/internal/tablepath"
+)
+
+// release is an entry of the cleanup record: the snapshots that one of compactor's commits removes, with the
+// intent to delete their files. It is written before the commit, confirmed after it, and removed after the sweep.
+//
+// The record is untrusted. It names the manifest lists from which a sweep starts, and Sweep decides what is dead.
+type release struct {
+	ID        string `json:"id"`
+	TableUUID string `json:"table-uuid"` // Tables can share a location.
+
+	Snapshots  []recordedSnapshot `json:"snapshots"`
+	Statistics []string           `json:"statistics,omitempty"`
+	// Boundary holds the first and last snapshots of each stretch of history that the commit retains. It does not
+	// release their files, even if an expiration that keeps its files removes them before the sweep.
+	Boundary []recordedSnapshot `json:"boundary,omitempty"`
+
+	// UnconfirmedOn is the metadata file that the commit builds on, until it is known to have applied and lost no ref.
+	UnconfirmedOn string `json:"unconfirmed-on,omitempty"`
+	// GracePeriod is how long the files must remain restorable.
+	GracePeriod time.Duration `json:"grace-period-ns,omitempty"`
+	// HeldUntil is the end of that period if the files spend it in place, because the trash cannot be listed.
+	HeldUntil time.Time `json:"held-until,omitzero"`
+	// KeptFor names the unresolved metadata files for which the last sweep has kept files.
+	KeptFor []string `json:"kept-for,omitempty"`
+
+	isResumed bool // an earlier run has written it
+}
+
+// recordedSnapshot is as much of a snapshot as a sweep needs.
+type recordedSnapshot struct {
+	ID           int64    `json:"snapshot-id"`
+	ParentID     *int64   `json:"parent-snapshot-id,omitempty"`
+	ManifestList string   `json:"manifest-list,omitempty"`
+	Manifests    []string `json:"manifests,omitempty"` // Format version 1 allows this instead of a manifest list.
+}
+
+// newRelease describes a commit that removes the expiring snapshots from base.
+func newRelease(base *table.Table, expiring []table.Snapshot, gracePeriod time.Duration) *release {
+	meta := base.Metadata()
+	r := &release{ID: rand.Text(), TableUUID: catalog.IdentityOf(base).UUID(), UnconfirmedOn: base.MetadataLocation(), GracePeriod: gracePeriod}
+
+	expires := history.IDSet(history.IDs(expiring))
+	present := history.IDSet(history.IDs(meta.Snapshots()))
+	hasRetainedChild, hasExpiringChild := map[int64]bool{}, map[int64]bool{}
+	for _, s := range meta.Snapshots() {
+		if s.ParentSnapshotID != nil && expires[s.SnapshotID] {
+			hasExpiringChild[*s.ParentSnapshotID] = true
+		} else if s.ParentSnapshotID != nil {
+			hasRetainedChild[*s.ParentSnapshotID] = true
+		}
+	}
+	for _, s := range meta.Snapshots() {
+		recorded := recordedSnapshot{ID: s.SnapshotID, ParentID: s.ParentSnapshotID, ManifestList: s.ManifestList, Manifests: s.ManifestLocations}
+		hasRetainedParent := s.ParentSnapshotID != nil && present[*s.ParentSnapshotID] && !expires[*s.ParentSnapshotID]
+		switch {
+		case expires[s.SnapshotID]:
+			r.Snapshots = append(r.Snapshots, recorded)
+		case !hasRetainedParent || !hasRetainedChild[s.SnapshotID] || hasExpiringChild[s.SnapshotID]:
+			r.Boundary = append(r.Boundary, recorded)
+		}
+	}
+
+	for s := range meta.Statistics() {
+		if expires[s.SnapshotID] {
+			r.Statistics = append(r.Statistics, s.StatisticsPath)
+		}
+	}
+	for s := range meta.PartitionStatistics() {
+		if expires[s.SnapshotID] {
+			r.Statistics = append(r.Statistics, s.StatisticsPath)
+		}
+	}
+	return r
+}
+
+func tableSnapshots(recorded []recordedSnapshot) []table.Snapshot {
+	snapshots := make([]table.Snapshot, len(recorded))
+	for i, s := range recorded {
+		snapshots[i] = table.Snapshot{SnapshotID: s.ID, ParentSnapshotID: s.ParentID, ManifestList: s.ManifestList, ManifestLocations: s.Manifests}
+	}
+	return snapshots
+}
+
+// hasAny reports whether r releases one of the snapshots with the given IDs.
+func (r *release) hasAny(ids []int64) bool {
+	set := history.IDSet(ids)
+	return slices.ContainsFunc(r.Snapshots, func(s recordedSnapshot) bool { return set[s.ID] })
+}
+
+// readReleases returns the entries of the cleanup record in tbl's location. An invalid record has none.
+func readReleases(ctx context.Context, tbl *table.Table) (records.Record, []*release, error) {
+	files, err := tableio.Open(ctx, tbl)
+	if err != nil {
+		return records.Record{}, nil, err
+	}
+
+	var releases []*release
+	record := records.Open(files, tbl.Location(), records.Cleanup)
+	if err = record.Read(ctx, &releases); errors.Is(err, records.ErrInvalid) {
+		return record, nil, nil
+	}
+	return record, slices.DeleteFunc(releases, func(r *release) bool { return r == nil }), err
+}
+
+// updateReleases stores and removes entries. It reads the record again, so that it keeps those of concurrent runs.
+func updateReleases(ctx context.Context, tbl *table.Table, stored, removed []*release) error {
+	changed := slices.Concat(stored, removed)
+	if len(changed) == 0 {
+		return nil
+	}
+	record, before, err := readReleases(ctx, tbl)
+	if err != nil {
+		return err
+	}
+
+	after := slices.DeleteFunc(slices.Clone(before), func(r *release) bool {
+		return slices.ContainsFunc(changed, func(other *release) bool { return other.ID == r.ID })
+	})
+	switch {
+	case len(stored) == 0 && len(after) == len(before):
+		return nil
+	case len(stored)+len(after) == 0:
+		return record.Remove(ctx)
+	default:
+		return record.Write(ctx, append(after, stored...))
+	}
+}
+
+// isValid reports whether a recorded release can be swept. It is false for good if the commit did not apply, has
+// lost a ref, or if the release names corrupt manifests or live files. retained are all snapshots of current.
+func (r *release) isValid(ctx context.Context, current *table.Table, retained []table.Snapshot) (bool, error) {
+	if len(r.Snapshots) == 0 || r.hasAny(history.IDs(retained)) {
+		return false, nil
+	}
+	if r.UnconfirmedOn != "" {
+		if isConfirmed, err := r.isInMetadataLog(ctx, current); !isConfirmed {
+			return false, err
+		}
+	}
+
+	files, err := tableio.Open(ctx, current)
+	if err != nil {
+		return false, err
+	}
+
+	// Collect what the record presents as statistics files, manifest lists and manifests.
+	r.Statistics = slices.DeleteFunc(r.Statistics, func(path string) bool { return !hasIcebergExtension(path) })
+	named := newReferences(nil)
+	reader := manifest.Reader{Storage: files, IgnoreMissing: true, IgnoreCounts: true}
+	snapshots := history.Without(tableSnapshots(slices.Concat(r.Snapshots, r.Boundary)), history.IDs(retained))
+	switch err := visitFiles(ctx, reader, snapshots, named.markVisited, func(string, bool) {}); {
+	case errors.Is(err, manifest.ErrCorrupt):
+		return false, nil
+	case err != nil:
+		return false, err
+	}
+	for _, path := range r.Statistics {
+		named.markVisited(path)
+	}
+
+	// A sweep compares these files only with the table's metadata, so none of them may be a live data or delete file.
+	var isForged atomic.Bool
+	err = visitEntries(ctx, manifest.Reader{Storage: files}.PathsOnly(), retained, func(e iceberg.ManifestEntry) {
+		if named.visited[tablepath.Parse(e.DataFile().FilePath()).Hash()] {
+			isForged.Store(true)
+		}
+	})
+	return err == nil && !isForged.Load(), err
+}
+
+// isInMetadataLog reports whether the log shows one commit that has removed exactly r's snapshots and lost no ref.
+// It settles a release whose run ended between sending the commit and confirming it.
+func (r *release) isInMetadataLog(ctx context.Context, current *table.Table) (bool, error) {
+	log := append(history.MetadataLog(current.Metadata()), current.MetadataLocation())
+	base := slices.IndexFunc(log, func(file string) bool { return tablepath.Parse(file) == tablepath.Parse(r.UnconfirmedOn) })
+	if base < 0 {
+		return false, nil
+	}
+
+	var before *refState
+	for _, file := range log[base:] {
+		states, err := newRefHistory(1).states(ctx, current, []string{file})
+		if err != nil || states[0] == nil {
+			return false, err
+		}
+		after := states[0]
+		if before != nil && !r.hasAny(after.snapshots) {
+			removed := history.IDSet(before.snapshots)
+			for _, id := range after.snapshots {
+				delete(removed, id)
+			}
+			isSameCommit := maps.Equal(removed, history.IDSet(history.IDs(tableSnapshots(r.Snapshots))))
+			return isSameCommit && len(lostRefs(before, after)) == 0, nil
+		}
+		before = after
+	}
+	return false, nil
+}

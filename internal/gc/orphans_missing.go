@@ -1,0 +1,157 @@
+package gc
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/iceberg/manifest"
+	"compactor/internal/outcome"
+	"compactor/internal/parallel"
+	"compactor/internal/store"
+	"compactor/internal/tablename"
+	"compactor/internal/tablepath"
+	"compactor/internal/textfmt"
+)
+
+// A live file that is missing makes the table broken. It also makes orphan removal unsafe: the path in the
+// manifest may be corrupt, and the real file then looks like an orphan.
+
+// maxConfirmedFiles is how many absent files are looked up one by one.
+const maxConfirmedFiles = 100
+
+// absentFromRoots returns the live files that the listing should have contained.
+func (l *listing) absentFromRoots() map[tablepath.Hash]bool {
+	absent := map[tablepath.Hash]bool{}
+	for h, ref := range l.refs.files {
+		if _, listedAsAlias := l.aliases[ref.looseHash]; ref.live && ref.underRoot && !ref.listed && !listedAsAlias {
+			absent[h] = true
+		}
+	}
+	return absent
+}
+
+// absentOutsideRoots looks up one live file per directory that was not listed, and returns the missing files.
+func (l *listing) absentOutsideRoots(ctx context.Context, files *store.FS) (map[tablepath.Hash]bool, error) {
+	var mu sync.Mutex
+	absent := map[tablepath.Hash]bool{}
+	err := parallel.ForEach(ctx, parallel.Requests, slices.Collect(maps.Values(l.refs.outsideSamples)), func(_ context.Context, _ int, path string) error {
+		found, err := files.Exists(path)
+		if found && l.resolvesIntoRoots(path) {
+			return otherNameError(path)
+		}
+		if found || errors.Is(err, fs.ErrPermission) { // The credentials need not cover every location of the table.
+			return nil
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		absent[tablepath.Parse(path).Hash()] = true
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("check live files outside %s: %w", strings.Join(l.roots, ", "), err)
+	}
+	return absent, nil
+}
+
+func otherNameError(path string) error {
+	return fmt.Errorf("%s exists, but is listed under another name or not at all, so live files may look like orphans; nothing was deleted: %w", path, outcome.ErrSkipped)
+}
+
+// checkAbsent returns ErrBroken if the head of a branch or tag lacks one of the absent files. If only older
+// snapshots lack files, as after a repair, nobody needs to act. That is a note and a doubt.
+//
+// It returns a file that exists although it was absent, such as one behind a symbolic link, or "".
+func (s *Orphans) checkAbsent(ctx context.Context, absent map[tablepath.Hash]bool) (unlisted string, _ error) {
+	if len(absent) == 0 {
+		return "", nil
+	}
+
+	// A concurrent expiration may have deleted the files. They are lost only if the table references them both
+	// before and after the listing.
+	current, err := s.owner.Reload(ctx)
+	if err != nil {
+		return "", err
+	}
+	check := "run compactor check " + textfmt.ShellQuote(tablename.Of(current))
+
+	inHeads, err := s.findLost(ctx, refHeads(current), absent)
+	if err != nil {
+		return "", err
+	}
+	if inHeads.example != "" {
+		return "", outcome.Mark(outcome.ErrBroken, fmt.Errorf("the table is missing %s, such as %s, so no orphan was removed; %s",
+			textfmt.Count(inHeads.count, "live file"), inHeads.example, check))
+	}
+
+	inHistory, err := s.findLost(ctx, current.Metadata().Snapshots(), absent)
+	if inHistory.example != "" {
+		s.notes = append(s.notes, fmt.Sprintf("older snapshots are missing %s, such as %s; %s --all-snapshots", textfmt.Count(inHistory.count, "file"), inHistory.example, check))
+		s.doubt = "older snapshots are missing files"
+	}
+	return cmp.Or(inHeads.unlisted, inHistory.unlisted), err
+}
+
+// lostFiles describes the absent files of some snapshots.
+type lostFiles struct {
+	count    int
+	example  string // a file that is definitely missing, or ""
+	unlisted string // a file that exists after all, or ""
+}
+
+// findLost takes the files that the snapshots need out of absent, and looks up the first of them.
+func (s *Orphans) findLost(ctx context.Context, snapshots []table.Snapshot, absent map[tablepath.Hash]bool) (lost lostFiles, _ error) {
+	var mu sync.Mutex
+	var sample []string
+	reader := manifest.Reader{Storage: s.storage, IgnoreMissing: true}.PathsOnly()
+	err := visitFiles(ctx, reader, snapshots, newReferences(nil).markVisited, func(path string, live bool) {
+		h := tablepath.Parse(path).Hash()
+		mu.Lock()
+		defer mu.Unlock()
+		if live && absent[h] {
+			delete(absent, h)
+			if lost.count++; lost.count <= maxConfirmedFiles {
+				sample = append(sample, path)
+			}
+		}
+	})
+	if err != nil {
+		return lost, fmt.Errorf("read references of %s after the listing: %w", tablename.Of(s.tbl), err)
+	}
+
+	existing, err := filterExisting(ctx, s.storage, sample)
+	if err != nil {
+		return lost, err
+	}
+	for _, path := range sample {
+		if slices.Contains(existing, path) {
+			lost.count--
+			lost.unlisted = path
+		} else {
+			lost.example = min(cmp.Or(lost.example, path), path)
+		}
+	}
+	return lost, nil
+}
+
+// resolvesIntoRoots reports whether a local path is in a listed root once symbolic links are resolved.
+func (l *listing) resolvesIntoRoots(path string) bool {
+	p := tablepath.Parse(path)
+	if p.Store != store.LocalRoot {
+		return false
+	}
+	resolved, err := filepath.EvalSymlinks("/" + p.Key)
+	return err == nil && slices.ContainsFunc(l.roots, func(root string) bool {
+		dir, err := filepath.EvalSymlinks("/" + tablepath.ParseDir(root).Key)
+		return err == nil && tablepath.IsUnderAny(resolved, []string{dir})
+	})
+}

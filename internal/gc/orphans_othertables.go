@@ -1,0 +1,179 @@
+package gc
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/iceberg/manifest"
+	"compactor/internal/iceberg/metadatafile"
+	"compactor/internal/outcome"
+	"compactor/internal/ownership"
+	"compactor/internal/planner"
+	"compactor/internal/result"
+	"compactor/internal/store"
+	"compactor/internal/tablepath"
+	"compactor/internal/textfmt"
+)
+
+// excludeOtherTables returns the listed directories that belong to other tables, and reports them as skipped.
+func (l *listing) excludeOtherTables(tbl *table.Table, nested map[string]*metadatafile.Header) (trees []string) {
+	exclude := func(dir, reason string) {
+		trees = append(trees, dir)
+		l.rep.Skipped = append(l.rep.Skipped, planner.Skip{Subject: dir, Reason: reason})
+	}
+	for _, dir := range slices.Sorted(maps.Keys(nested)) {
+		exclude(dir, fmt.Sprintf("it holds another table (uuid %s, metadata %s)", nested[dir].UUID, nested[dir].Path))
+	}
+
+	// The ownership check rejects another format in the table's own location.
+	for _, dir := range slices.Sorted(maps.Keys(l.otherFormats)) {
+		if !tablepath.IsUnderAny(tbl.Location(), []string{dir}) && !tablepath.IsUnderAny(dir, trees) {
+			exclude(dir, "it holds a "+l.otherFormats[dir]+" table")
+		}
+	}
+	return trees
+}
+
+// planPredecessors adds the metadata files of dropped tables to the plan, which already has their other files. If
+// neither the operator nor the policy gives such a table up, it takes its files out of the plan and reports their size.
+func (s *Orphans) planPredecessors(ctx context.Context, l *listing, predecessors []*ownership.Predecessor) error {
+	// Only a search without gaps shows that a table was dropped and not renamed.
+	isIdle := func(p *ownership.Predecessor) bool { return l.isOld(p.Metadata[0]) }
+	hasGaps := false
+	if s.opts.TrashDroppedTables && slices.ContainsFunc(predecessors, isIdle) && !s.isEstimate() {
+		for _, scope := range []ownership.Scope{ownership.Nearest, ownership.Complete} {
+			neighbors, err := s.searchCatalog(ctx, predecessors, scope)
+			if err != nil {
+				return err
+			}
+			hasGaps = len(neighbors.Gaps) > 0
+		}
+	}
+
+	var kept result.DroppedTables
+	var versions []*metadatafile.Outline
+	for _, p := range predecessors {
+		if !p.IsDeclared {
+			s.doubt = "another catalog may use a table that had this location"
+		}
+		if p.IsDeclared || s.opts.TrashDroppedTables && isIdle(p) && !hasGaps {
+			s.addMetadataFiles(l, p.Metadata)
+			continue
+		}
+
+		kept.UUIDs = append(kept.UUIDs, p.UUID)
+		versions = append(versions, p.Versions...)
+		for _, file := range p.Metadata {
+			kept.Add(file.Size)
+		}
+	}
+	if len(kept.UUIDs) == 0 {
+		return nil
+	}
+
+	command := ownership.DroppedTablesCommand(s.tbl, kept.UUIDs)
+	protected, err := filesOfVersions(ctx, s.storage, versions, nil)
+	if errors.Is(err, manifest.ErrCorrupt) {
+		return outcome.WithLimitation(outcome.LimitationSharedLocation, fmt.Errorf("shared location: an earlier table in %s has a corrupt manifest, "+
+			"so its files cannot be distinguished from orphans; if it was permanently dropped, run: %s: %w", s.tbl.Location(), command, outcome.ErrSkipped))
+	}
+	if err != nil {
+		return err
+	}
+	keep := func(f result.OrphanFile) bool {
+		isKept := protected.contains(f.Path)
+		if isKept {
+			kept.Add(f.Bytes)
+		}
+		return isKept
+	}
+	s.rep.Kept.OtherTables += s.orphans.removeFunc(keep)
+	l.recent.removeFunc(keep)
+
+	advice := "to move the files of dropped tables to the trash, set orphans.trash_dropped_tables: true"
+	if hasGaps {
+		advice = "the catalog could not be searched completely; if they were dropped, run: " + command
+	} else if s.opts.TrashDroppedTables {
+		advice = "those of dropped tables go to the trash once they are older than orphans.older_than"
+	}
+	s.rep.DroppedTables = &kept
+	s.notes = append(s.notes, fmt.Sprintf("kept %s (%s) of %s that had this location; %s",
+		textfmt.Count(kept.Files, "file"), textfmt.Bytes(kept.Bytes), textfmt.Count(len(kept.UUIDs), "dropped or renamed table"), advice))
+	return nil
+}
+
+// addMetadataFiles adds to the plan the dead metadata files that are old enough.
+func (s *Orphans) addMetadataFiles(l *listing, files []store.Object) {
+	for _, file := range files {
+		if l.isOld(file) && tablepath.IsUnderAny(file.Path, l.roots) && !l.isHidden(path.Base(file.Path)) {
+			s.orphans.add(orphanFile(file))
+			s.rep.Kept.Metadata--
+		}
+	}
+}
+
+// planVersions checks storage for other catalog entries of this table. It adds the obsolete metadata files to the
+// plan, and takes the files of unresolved versions out of it. otherTrees are the directories of other tables.
+func (s *Orphans) planVersions(ctx context.Context, l *listing, otherTrees []string) error {
+	var versions []store.Object
+	for dir, inDir := range l.metadata {
+		if !tablepath.IsUnderAny(dir, otherTrees) {
+			versions = append(versions, inDir...)
+		}
+	}
+	if s.orphans.count == 0 && !slices.ContainsFunc(versions, l.isOld) {
+		return nil
+	}
+	verdict, err := s.owner.Check(ctx, s.tbl, ownership.Request{Deletes: true, ListedRoots: l.roots, Versions: versions, HintDirs: l.hintDirs})
+	if err != nil {
+		return err
+	}
+
+	// Old versions stay while a version is unresolved: the next run needs them to classify it.
+	if len(verdict.Unresolved) == 0 {
+		s.addMetadataFiles(l, slices.DeleteFunc(verdict.Obsolete, func(o store.Object) bool { return !tablepath.InMetadataDir(s.tbl, o.Path) }))
+		return nil
+	}
+
+	protected, err := filesOfVersions(ctx, s.storage, verdict.Unresolved, s.tbl.Metadata().Snapshots())
+	if err != nil {
+		return err
+	}
+	unresolved := verdict.UnresolvedFiles()
+	s.rep.Kept.OtherTables += s.orphans.removeFunc(func(f result.OrphanFile) bool { return protected.contains(f.Path) })
+	s.rep.Skipped = append(s.rep.Skipped, planner.Skip{Subject: unresolved[0], Reason: ownership.UnresolvedReason(s.tbl, unresolved)})
+	s.doubt = "another catalog may use " + unresolved[0]
+	return nil
+}
+
+// searchCatalog returns ErrSkipped if the table has a second name, or if a predecessor is still in the catalog.
+func (s *Orphans) searchCatalog(ctx context.Context, predecessors []*ownership.Predecessor, scope ownership.Scope) (*ownership.Neighbors, error) {
+	neighbors, err := s.owner.Search(ctx, s.tbl, scope)
+	if err != nil {
+		return nil, err
+	}
+	for _, p := range predecessors {
+		if name := neighbors.NameOf(p.UUID); name != "" {
+			return nil, ownership.SharedLocationError(name, s.tbl.Location())
+		}
+	}
+	return neighbors, nil
+}
+
+// rejectSharedDirectory returns ErrSkipped if an orphan is in a directory that another table writes to.
+func rejectSharedDirectory(orphans *fileQueue, guests []ownership.Guest) error {
+	for _, guest := range guests {
+		for orphan := range orphans.all {
+			if store.IsInDirectory(orphan.Path, guest.Dir) {
+				return ownership.SharedLocationError(guest.Name, guest.Dir)
+			}
+		}
+	}
+	return nil
+}
