@@ -28,6 +28,7 @@ func repairCommand(env environment) *cli.Command {
 			&cli.StringFlag{Name: "branch", Usage: "repair branch `NAME`", DefaultText: "main"},
 			&cli.BoolFlag{Name: "read-data", Usage: "read all files, and also correct row counts and bounds"},
 			&cli.BoolFlag{Name: "expire-broken", Usage: "also expire broken history; permits undoing compactions"},
+			&cli.StringSliceFlag{Name: "discard-commit", Usage: "trash metadata `FILE` of a failed commit; may be repeated"},
 			&cli.StringFlag{Name: "rollback-to", Category: drops, Usage: "move the branch to `SNAPSHOT`; later commits are lost"},
 			&cli.StringFlag{Name: "repoint-to", Category: drops, Usage: "point the catalog at metadata file `LOCATION`"},
 			&cli.BoolFlag{Name: "drop-missing-files", Category: drops, Usage: "remove missing data files; their rows are lost"},
@@ -106,6 +107,9 @@ func parseRepair(c *cli.Context) (stepFunc, error) {
 		m, o := tgt.maintainer(), o
 		m.Memory -= runner.BaseMemory
 		o.DryRun, o.Progress = tgt.DryRun, tgt.Task.SetFiles
+		if names := c.StringSlice("discard-commit"); len(names) > 0 {
+			return m.DiscardCommits(ctx, tgt.Table, names, o)
+		}
 		if location != "" {
 			return m.Repoint(ctx, tgt.session.catalog, tgt.Table, o)
 		}
@@ -116,10 +120,14 @@ func parseRepair(c *cli.Context) (stepFunc, error) {
 	}, cmp.Or(err, rollbackErr, checkRepairFlags(c))
 }
 
-// checkRepairFlags rejects the flags that a rollback or a repointing would ignore.
+// checkRepairFlags rejects the flags that a rollback, a repointing or discarding commits would ignore.
 func checkRepairFlags(c *cli.Context) error {
 	drops := []string{"drop-missing-files", "drop-missing-delete-files", "drop-missing-manifests", "drop-duplicate-files", "max-missing-ratio"}
-	for flag, others := range map[string][]string{"rollback-to": drops, "repoint-to": append(drops, "rollback-to", "branch", "expire-broken")} {
+	for flag, others := range map[string][]string{
+		"rollback-to":    drops,
+		"repoint-to":     append(drops, "rollback-to", "branch", "expire-broken"),
+		"discard-commit": append(drops, "rollback-to", "branch", "expire-broken", "repoint-to", "read-data"),
+	} {
 		if i := slices.IndexFunc(others, c.IsSet); c.IsSet(flag) && i >= 0 {
 			return outcome.Usagef("--%s cannot be combined with --%s", flag, others[i])
 		}

@@ -125,6 +125,8 @@ func (r *Report) fix(f Finding) string {
 	switch {
 	case f.Kind == Unchecked:
 		return "resolve the cause and check again; compactor doctor " + textfmt.ShellQuote(r.Table) + " tests access to the table"
+	case f.Kind == StalePointer && f.mayHaveFailed:
+		return "if the commit failed, run " + ownership.DiscardCommand(r.Table, f.File) + "; if the catalog lost it, " + r.repoint(f.File)
 	case f.Kind == StalePointer:
 		return "if writers use another name or catalog, use that entry; if the catalog lost commits, " + r.repoint(f.File)
 	case f.Kind == CopiedMetadata:

@@ -126,6 +126,7 @@ func (c *checker) findUnknownCommits(files []store.Object, latest *table.Table) 
 		case committedElsewhere:
 			return []Finding{subject.problem(StalePointer, "it has commits that the catalog lacks, and the table has since continued without them").asWarning()}
 		case path.Base(parent.MetadataFile) == current && out == nil:
+			subject.mayHaveFailed = true
 			out = append(out, subject.problem(StalePointer, "it follows %s, to which the catalog points; "+
 				"that is harmless if its commit failed or is still in progress", current).asWarning())
 		}

@@ -110,6 +110,7 @@ type Finding struct {
 	hasWrongBounds                    bool   // the entry of a file with a wrong index also has wrong bounds
 
 	maybeOverwritten bool // the file may be at fault instead of its entry
+	mayHaveFailed    bool // the file is a single commit that the catalog lacks
 	isRewrite        bool // a replace snapshot added the file, and its parent is retained
 	listsDeletes     bool // the file is a delete manifest
 	isEmpty          bool // the file is a manifest without live entries

@@ -87,6 +87,8 @@ func repairReason(p *result.Repair) string {
 		reason = verb("rolled", "roll") + "back to snapshot " + formatSnapshotID(p.RolledBackTo)
 	case p.RepointedTo != "":
 		reason = verb("pointed", "point") + "the catalog at " + p.RepointedTo
+	case len(p.Discarded) > 0:
+		reason = verb("moved", "move") + "the metadata of " + textfmt.Count(len(p.Discarded), "failed commit") + " to the trash"
 	case len(p.Fixes) > 0:
 	case len(p.Expired) > 0:
 		reason = "the branch needs no fix"

@@ -25,6 +25,7 @@ type Repair struct {
 	RolledBackTo  *int64   `json:"rolled_back_to,omitempty"` // the new head of the branch
 	RepointedFrom string   `json:"repointed_from,omitempty"` // metadata file
 	RepointedTo   string   `json:"repointed_to,omitempty"`
+	Discarded     []string `json:"commits_discarded,omitempty"` // metadata files of failed commits
 	GivenUp       []Commit `json:"commits_given_up,omitempty"`
 
 	Expired []ExpiredSnapshot `json:"broken_snapshots_expired,omitempty"`
@@ -34,9 +35,9 @@ type Repair struct {
 	ReadData bool   `json:"-"` // the contents of files were checked
 }
 
-// Changes reports whether the repair changes a branch, its statistics or the catalog entry.
+// Changes reports whether the repair changes a branch, its statistics, the catalog entry or a metadata file.
 func (r *Repair) Changes() bool {
-	return len(r.Fixes) > 0 || r.RolledBackTo != nil || r.RepointedTo != ""
+	return len(r.Fixes) > 0 || r.RolledBackTo != nil || r.RepointedTo != "" || len(r.Discarded) > 0
 }
 
 // Commit is a snapshot that a repair gives up.

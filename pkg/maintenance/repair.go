@@ -77,6 +77,16 @@ func (m *Maintainer) Repoint(ctx context.Context, cat Repointer, target *table.T
 	return explain(target, rep, err)
 }
 
+// DiscardCommits declares metadata files to be failed commits, and moves them to the trash under the claim. Until
+// then, no step commits on top of such a file or deletes what it references, because a writer without a catalog
+// could depend on it. names are locations or file names. Only DryRun of o applies.
+//
+// The error wraps ErrSkipped if another catalog entry uses the table, or if the table has changed since tbl was loaded.
+func (m *Maintainer) DiscardCommits(ctx context.Context, tbl *table.Table, names []string, o RepairOptions) (Result, error) {
+	rep, err := repair.DiscardCommits(ctx, m.commitConfig(), tbl, names, m.repairOptions(o))
+	return explain(tbl, rep, err)
+}
+
 // Repointer reads and swaps the metadata location of a catalog entry.
 type Repointer = commit.Repointer
 

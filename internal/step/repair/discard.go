@@ -1,0 +1,53 @@
+package repair
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/commit"
+	"compactor/internal/outcome"
+	"compactor/internal/result"
+	"compactor/internal/store"
+	"compactor/internal/tableio"
+	"compactor/internal/trash"
+)
+
+// DiscardCommits moves the named metadata files of failed commits to the trash for a week. The files that
+// only those commits reference become orphans. It commits nothing. Of o, only DryRun applies.
+func DiscardCommits(ctx context.Context, cfg commit.Config, tbl *table.Table, names []string, o Options) (result.Step, error) {
+	s := commit.Begin(cfg, result.StepRepair, tbl)
+	paths, err := s.Ownership.FindDiscardable(ctx, tbl, names)
+	if err != nil {
+		return s.End(ctx, err)
+	}
+
+	// Under the claim, no writer that uses it is between storing its metadata file and updating the catalog.
+	isDiscarded := false
+	discard := func(ctx context.Context, r *commit.Round) (commit.Prepared, error) {
+		if r.Table.MetadataLocation() != tbl.MetadataLocation() {
+			return nil, fmt.Errorf("%s has a new commit, so nothing was discarded; maintenance can continue without this command: %w", s.Name(), outcome.ErrSkipped)
+		}
+		return nil, r.Guard(ctx, func(ctx context.Context, deadline time.Time) error {
+			ctx, cancel := context.WithDeadline(ctx, deadline)
+			defer cancel()
+			files, err := tableio.Open(ctx, r.Table)
+			if err != nil {
+				return err
+			}
+			if failures := trash.New(files, r.Table, nil).Move(ctx, paths, trash.DefaultGracePeriod); len(failures) > 0 {
+				return &store.DeleteError{Failed: failures}
+			}
+			isDiscarded = true
+			return nil
+		})
+	}
+	for !o.DryRun && !isDiscarded { // A round may yield first.
+		if err := s.RunOnce(ctx, commit.ClaimWork, discard); err != nil {
+			return s.End(ctx, err)
+		}
+	}
+	return s.End(ctx, conclude(s, result.Repair{Fixes: []result.Problem{}, Remaining: []result.Problem{}, Discarded: paths}, o))
+}
