@@ -18,6 +18,7 @@ import (
 	"compactor/internal/inspect"
 	"compactor/internal/metrics"
 	"compactor/internal/outcome"
+	"compactor/internal/ownership"
 	"compactor/internal/redact"
 	"compactor/internal/report"
 	"compactor/internal/runner"
@@ -102,6 +103,12 @@ func runCheck(c *cli.Context, env environment) (document, error) {
 	if err != nil {
 		s.publishCheckMetrics(c.Context, metrics.CheckRun{ExitCode: exitCode(outcome.WithCancelCause(c.Context, err))})
 		return nil, err
+	}
+
+	if tables.All {
+		o.Search = func(ctx context.Context, tbl *table.Table) (*ownership.Neighbors, error) {
+			return s.runner.Index.Search(ctx, s.catalog, tbl, ownership.Complete)
+		}
 	}
 
 	doc := checkReport{Program: "compactor", Version: version.Get().Version, At: s.started, Tables: []check.Report{}}

@@ -15,6 +15,7 @@ import (
 	"compactor/internal/catalog/registry"
 	"compactor/internal/config"
 	"compactor/internal/outcome"
+	"compactor/internal/ownership"
 	"compactor/internal/progress"
 	"compactor/internal/runner"
 	"compactor/internal/store"
@@ -47,8 +48,6 @@ type session struct {
 	// claimLossGrace is how long work may continue after its claim is lost.
 	claimLossGrace time.Duration
 	graceIsDefault bool // claimLossGrace may be shortened to fit the mesh's window
-
-	catalogIndex *maintenance.CatalogIndex
 
 	// The results of watchShutdown; nil for commands that run no steps.
 	lifetime    context.Context
@@ -176,9 +175,8 @@ func (s *session) openCatalog(ctx context.Context, o catalog.Options) error {
 		return s.withConfigSource(err)
 	}
 	s.catalog = cat
-	s.catalogIndex = &maintenance.CatalogIndex{}
 	s.runner = &runner.Runner{
-		Config: s.cfg, Catalog: cat, Budget: s.budget, RunID: s.runID, DryRun: s.dryRun, Log: s.log, Progress: s.progress, QuietErrors: s.quietErrors,
+		Config: s.cfg, Catalog: cat, Index: &ownership.Index{}, Budget: s.budget, RunID: s.runID, DryRun: s.dryRun, Log: s.log, Progress: s.progress, QuietErrors: s.quietErrors,
 	}
 	return nil
 }

@@ -116,7 +116,7 @@ func (t target) maintainer() *maintenance.Maintainer {
 		MaxHold: time.Duration(claims.MaxHold), MaxRounds: claims.MaxRounds, BeforeRound: t.BeforeRound,
 		CommitRetryTimeout: time.Duration(claims.CommitRetryTimeout),
 
-		Memory: t.Memory, TempDir: s.tempDir, CatalogIndex: s.catalogIndex, AllowExternallyManaged: t.Policy.AllowExternallyManaged,
+		Memory: t.Memory, TempDir: s.tempDir, CatalogIndex: s.runner.Index, AllowExternallyManaged: t.Policy.AllowExternallyManaged,
 	}
 }
 

@@ -20,6 +20,7 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/ownership"
 	"compactor/internal/store"
 	"compactor/internal/tableio"
 	"compactor/internal/tablename"
@@ -41,6 +42,9 @@ var ErrUnknownRef = errors.New("no such branch or tag")
 type Options struct {
 	// Reload returns the table's latest version from the catalog. It is required.
 	Reload func(context.Context) (*table.Table, error)
+
+	// Search, if not nil, looks for other tables of the catalog that use the same files.
+	Search func(context.Context, *table.Table) (*ownership.Neighbors, error)
 
 	Ref          string  // check only this branch or tag; empty means all
 	AllSnapshots bool    // check every snapshot, not only the heads of refs
@@ -194,6 +198,7 @@ func (c *checker) run(ctx context.Context) (rep Report, newer *table.Table, err 
 	rep.Findings = append(rep.Findings, stillReferenced(statistics, latest)...)
 	rep.Findings = append(rep.Findings, c.checkPointer(metadata, latest)...)
 	rep.Findings = append(rep.Findings, checkLocation(latest)...)
+	rep.Findings = append(rep.Findings, c.checkSharing(ctx, latest)...)
 	rep.Findings = c.explainMove(rep.Findings)
 
 	rep.Unreadable, rep.canRepoint = unreadableSnapshots(found, selected, retained), c.opts.CanRepoint

@@ -129,6 +129,10 @@ func (r *Report) fix(f Finding) string {
 		return "if the commit failed, run " + ownership.DiscardCommand(r.Table, f.File) + "; if the catalog lost it, " + r.repoint(f.File)
 	case f.Kind == StalePointer:
 		return "if writers use another name or catalog, use that entry; if the catalog lost commits, " + r.repoint(f.File)
+	case f.Kind == SharedFiles:
+		return ownership.SecondNameFix
+	case f.Kind == SharedLocation:
+		return "do not remove orphans from this table with other tools, or give the other table a directory of its own"
 	case f.Kind == CopiedMetadata:
 		return ownership.CopyFix
 	case f.Kind == Unrewritable:

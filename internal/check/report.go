@@ -29,6 +29,8 @@ const (
 	StalePointer     Kind = "stale-catalog-pointer"     // File is the newer metadata file.
 	CopiedMetadata   Kind = "copied-metadata"           // File is the current metadata file.
 	MovedLocation    Kind = "moved-location"            // File is the current metadata file.
+	SharedFiles      Kind = "shared-files"              // File is the current metadata file.
+	SharedLocation   Kind = "shared-location"           // File is the current metadata file.
 	Unchecked        Kind = "could-not-check"           // For example, a request was denied or timed out.
 )
 
@@ -36,7 +38,8 @@ const (
 func Kinds() []Kind {
 	return []Kind{
 		Missing, Corrupt, WrongSize, WrongRecordCount, WrongMetrics, WrongPartition, WrongIndex, WrongOffsets, Unrewritable, InvalidEntry, MisplacedDelete,
-		WrongCounts, WrongSummary, WrongTotals, Duplicate, MultipleVectors, StalePointer, CopiedMetadata, MovedLocation, Unchecked,
+		WrongCounts, WrongSummary, WrongTotals, Duplicate, MultipleVectors, StalePointer, CopiedMetadata, MovedLocation,
+		SharedFiles, SharedLocation, Unchecked,
 	}
 }
 

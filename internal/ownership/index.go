@@ -16,6 +16,7 @@ import (
 
 	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/parallel"
+	"compactor/internal/store"
 	"compactor/internal/tablename"
 	"compactor/internal/tablepath"
 )
@@ -51,13 +52,18 @@ type Index struct {
 type entry struct {
 	ident       table.Identifier
 	uuid        uuid.UUID
-	directories []string // the location, the default data directory and the write paths
-	err         error    // why the table could not be loaded
+	directories []string          // the location, the default data directory and the write paths
+	prepared    []store.Directory // the same, because a run compares every pair of tables
+	err         error             // why the table could not be loaded
 }
 
 func newEntry(ident table.Identifier, h *metadatafile.Header) *entry {
 	id, _ := uuid.Parse(h.UUID) // Format version 1 may omit the UUID, which iceberg-go also reads as zero.
-	return &entry{ident: ident, uuid: id, directories: append(tablepath.WritePaths(h.Properties), h.Location, strings.TrimRight(h.Location, "/")+"/data")}
+	e := &entry{ident: ident, uuid: id, directories: append(tablepath.WritePaths(h.Properties), h.Location, strings.TrimRight(h.Location, "/")+"/data")}
+	for _, dir := range e.directories {
+		e.prepared = append(e.prepared, store.NewDirectory(dir))
+	}
+	return e
 }
 
 func (e *entry) name() string    { return tablename.String(e.ident) }

@@ -161,19 +161,24 @@ type Guest struct {
 // Guests returns the directories inside roots to which other tables than tbl write. A listing alone does not
 // reveal a table that stores its metadata elsewhere.
 func (n *Neighbors) Guests(tbl *table.Table, roots []string) (guests []Guest) {
+	var prepared []store.Directory
+	for _, root := range roots {
+		prepared = append(prepared, store.NewDirectory(root))
+	}
+
 	for _, e := range n.entries {
 		if e.uuid != uuid.Nil && e.uuid == tbl.Metadata().TableUUID() && slices.Contains(e.directories, tbl.Location()) {
 			continue // It is a link or an earlier name. Otherwise it would be the SecondName.
 		}
-		load := func(ctx context.Context) (*table.Table, error) {
-			return n.catalog.LoadTable(catalog.WithoutWarnings(ctx), e.ident)
-		}
-		for _, dir := range e.directories {
-			if slices.ContainsFunc(roots, func(root string) bool { return store.IsInDirectory(dir, root) }) {
-				guests = append(guests, Guest{Name: e.name(), Dir: dir, Load: load})
+		for i, dir := range e.prepared {
+			if slices.ContainsFunc(prepared, dir.IsIn) {
+				guests = append(guests, Guest{Name: e.name(), Dir: e.directories[i], Load: func(ctx context.Context) (*table.Table, error) {
+					return n.catalog.LoadTable(catalog.WithoutWarnings(ctx), e.ident)
+				}})
 			}
 		}
 	}
+	slices.SortStableFunc(guests, func(a, b Guest) int { return strings.Compare(a.Name, b.Name) })
 	return guests
 }
 

@@ -17,6 +17,7 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/config"
 	"compactor/internal/outcome"
+	"compactor/internal/ownership"
 	"compactor/internal/progress"
 	"compactor/internal/result"
 )
@@ -25,6 +26,7 @@ import (
 type Runner struct {
 	Config   *config.Config
 	Catalog  *catalog.Catalog
+	Index    *ownership.Index // receives the tables that are listed and loaded
 	Budget   *Budget
 	RunID    string
 	DryRun   bool

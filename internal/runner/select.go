@@ -25,7 +25,8 @@ type Selection struct {
 
 	// matched records, for each glob, whether it matched a listed table or could match a table in
 	// a namespace that is excluded or cannot be listed.
-	matched map[string]bool
+	matched     map[string]bool
+	hasUnlisted bool // there is such a namespace
 }
 
 // ListFailure is a namespace that could not be listed.
@@ -61,6 +62,7 @@ func (r *Runner) Select(ctx context.Context, s *Selection) (chosen []table.Ident
 
 	globs := s.included()
 	if len(globs) > 0 {
+		var listed []table.Identifier
 		for ident, err := range r.Catalog.Walk(ctx, func(ns table.Identifier) bool {
 			if !s.excludes(ns) {
 				return canMatchWithin(globs, ns)
@@ -76,10 +78,14 @@ func (r *Runner) Select(ctx context.Context, s *Selection) (chosen []table.Ident
 				s.recordUnlisted(ident)
 				continue
 			}
+			listed = append(listed, ident)
 			r.detectCaseSensitivity(ctx, ident, globs...)
 			if slices.ContainsFunc(globs, func(glob string) bool { return r.Config.Matches(glob, policyName(ident)) }) {
 				add(ident)
 			}
+		}
+		if s.All && !s.hasUnlisted {
+			r.Index.AddListing(listed)
 		}
 	}
 
@@ -128,7 +134,8 @@ func (s Selection) recordMatches(matches func(glob string) bool) {
 }
 
 // recordUnlisted marks the globs that could match a table in a namespace whose tables are unknown.
-func (s Selection) recordUnlisted(ns table.Identifier) {
+func (s *Selection) recordUnlisted(ns table.Identifier) {
+	s.hasUnlisted = true
 	s.recordMatches(func(glob string) bool { return canMatchWithin([]string{glob}, ns) })
 }
 

@@ -50,6 +50,7 @@ func (r *Runner) Load(ctx context.Context, ident table.Identifier) (t Target, er
 	if err != nil {
 		return t, fmt.Errorf("%s: %w", t.Name, err)
 	}
+	r.Index.Add(t.Table)
 	t.Policy = r.Config.PolicyFor(policyName(ident), t.Table.Properties())
 	return t, nil
 }

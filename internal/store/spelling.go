@@ -49,19 +49,32 @@ func splitLocalPath(p string) (root, key string) {
 // It errs toward true, so it may keep a file but must never permit a delete. That requires comparing the
 // exact keys from SplitLocation: "a%20b" and "a b" are different objects.
 func IsInDirectory(location, dir string) bool {
-	root, key := cleanLocation(location)
-	dirRoot, dirKey := cleanLocation(dir)
-	if dir == "" || root != dirRoot {
-		return false
-	}
+	return NewDirectory(location).IsIn(NewDirectory(dir))
+}
 
-	contains := func(dir, key string) bool { return strings.HasPrefix(key+"/", strings.TrimSuffix(dir, "/")+"/") }
-	if contains(dirKey, key) || root != LocalRoot {
-		return contains(dirKey, key)
+// Directory is a location that is prepared for many comparisons like those of IsInDirectory.
+type Directory struct {
+	spelled, resolved string // with a trailing slash; resolved is empty unless the directory exists locally
+}
+
+// NewDirectory normalizes a location and resolves its symbolic links.
+func NewDirectory(location string) (d Directory) {
+	if location == "" {
+		return d
 	}
-	key, keyErr := filepath.EvalSymlinks(key)
-	dirKey, dirErr := filepath.EvalSymlinks(dirKey)
-	return keyErr == nil && dirErr == nil && contains(dirKey, key)
+	root, key := cleanLocation(location)
+	d.spelled = root + strings.TrimSuffix(key, "/") + "/"
+	if root == LocalRoot {
+		if resolved, err := filepath.EvalSymlinks(key); err == nil {
+			d.resolved = strings.TrimSuffix(resolved, "/") + "/"
+		}
+	}
+	return d
+}
+
+// IsIn reports whether d is parent or is inside it.
+func (d Directory) IsIn(parent Directory) bool {
+	return parent.spelled != "" && strings.HasPrefix(d.spelled, parent.spelled) || parent.resolved != "" && strings.HasPrefix(d.resolved, parent.resolved)
 }
 
 // cleanLocation returns the object store of a location, and its key as an unescaped, absolute path.

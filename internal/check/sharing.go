@@ -1,0 +1,33 @@
+package check
+
+import (
+	"context"
+
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/ownership"
+)
+
+// checkSharing reports other tables of the catalog whose files a cleanup of tbl could delete. A scheduled run
+// searches only the nearest tables, so a second registration is an error unless deletes are disabled.
+func (c *checker) checkSharing(ctx context.Context, tbl *table.Table) []Finding {
+	if c.opts.Search == nil || ownership.MayDelete(tbl.Properties()) != nil {
+		return nil
+	}
+	subject := Finding{FileType: MetadataFile, File: tbl.MetadataLocation()}
+	neighbors, err := c.opts.Search(ctx, tbl)
+	if err != nil {
+		return []Finding{subject.unchecked(err)}
+	}
+	if len(neighbors.Gaps) > 0 {
+		c.skip("files shared with tables that cannot be listed or loaded")
+	}
+
+	if neighbors.SecondName != "" {
+		return []Finding{subject.problem(SharedFiles, "the table is also registered as %s, and deleting files through one name corrupts the other", neighbors.SecondName)}
+	}
+	if guests := neighbors.Guests(tbl, []string{tbl.Location()}); len(guests) > 0 {
+		return []Finding{subject.problem(SharedLocation, "table %s also stores files in %s", guests[0].Name, guests[0].Dir).asWarning()}
+	}
+	return nil
+}
