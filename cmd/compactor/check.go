@@ -13,6 +13,7 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/urfave/cli/v2"
 
+	"compactor/internal/catalog"
 	"compactor/internal/check"
 	"compactor/internal/config"
 	"compactor/internal/inspect"
@@ -124,6 +125,8 @@ func runCheck(c *cli.Context, env environment) (document, error) {
 	for _, ident := range idents {
 		switch rep, err := s.checkIntegrity(c.Context, ident, o); {
 		case s.runner.WasDropped(c.Context, tables, ident, err):
+		case !tables.IsNamed(ident) && checkLimitation(rep, err) != "":
+			s.log.Info().Str("table", tablename.String(ident)).Str("limitation", string(checkLimitation(rep, err))).Msg("table cannot be checked")
 		case err != nil:
 			fail(tablename.String(ident), err)
 		default:
@@ -159,6 +162,16 @@ func (s *session) checkIntegrity(ctx context.Context, ident table.Identifier, o 
 		err = outcome.Usagef("--branch %v", err)
 	}
 	return rep, err
+}
+
+// checkLimitation returns the trait of a healthy table that has prevented its check, or "". As in run, such a
+// table must not fail every scheduled check.
+func checkLimitation(rep check.Report, err error) outcome.Limitation {
+	isEncrypted := slices.ContainsFunc(rep.Findings, func(f check.Finding) bool { return errors.Is(f.Err, check.ErrEncrypted) })
+	if isEncrypted && rep.Status == check.Incomplete {
+		return outcome.LimitationEncryption
+	}
+	return catalog.LimitationOf(err)
 }
 
 // checkOutcome returns the error that determines the exit code for a report.

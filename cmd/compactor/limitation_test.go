@@ -83,6 +83,7 @@ func TestLimitation_FailsOnlyExplicitSteps(t *testing.T) {
 
 			require.Regexp(t, c.step+` +skipped: \w`, f.compactor("run", "--config", f.config, "--all").stdout)
 			require.Equal(t, 3, f.runOnTable(c.step).code)
+			require.Zero(t, f.compactor("check", "--config", f.config, "--all").code)
 		})
 	}
 }
@@ -120,6 +121,8 @@ func TestLimitation_NewerMetadataFile(t *testing.T) {
 	writeTextFile(t, path, `{"format-version":4}`)
 	require.Equal(t, "skipped format-version", f.runEveryStep(0, "--all")["compact"])
 	require.Equal(t, 1, f.compact().code)
+	require.Zero(t, f.compactor("check", "--config", f.config, "--all").code)
+	require.NotZero(t, f.runOnTable("check").code)
 
 	writeTextFile(t, path, `{}`)
 	require.Empty(t, f.runEveryStep(1, "--all"), "corrupt metadata is a failure")

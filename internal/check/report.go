@@ -1,6 +1,7 @@
 package check
 
 import (
+	"errors"
 	"slices"
 	"time"
 )
@@ -191,3 +192,6 @@ func statusOf(findings []Finding) Status {
 		return Intact
 	}
 }
+
+// ErrEncrypted is the Finding.Err of a table whose manifests cannot be read because they are encrypted.
+var ErrEncrypted = errors.New("the table is encrypted")

@@ -95,7 +95,7 @@ func (c *checker) readList(s *table.Snapshot, encrypted bool) manifestList {
 	}
 	switch {
 	case encrypted:
-		return failed(subject.unchecked(errors.New("the table is encrypted")))
+		return failed(subject.unchecked(ErrEncrypted))
 	case c.storeFailures.Load() >= maxStoreFailures:
 		return failed(subject.unchecked(c.checkLimits()))
 	}
