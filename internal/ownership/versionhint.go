@@ -86,6 +86,12 @@ func (l *metadataLineage) rejectVersionHint(deletes bool) error {
 	if hinted == nil {
 		return err
 	}
+	if VersionKey(hinted.Path) != VersionKey(l.tbl.MetadataLocation()) {
+		if readable, err := l.isReadable(hinted); err != nil || !readable {
+			return err
+		}
+	}
+
 	hint := tablepath.Parent(hinted.Path) + "/" + VersionHintFile
 	const advice = "if nothing uses the hint, delete it or " + externalOverrideHint
 
@@ -100,9 +106,5 @@ func (l *metadataLineage) rejectVersionHint(deletes bool) error {
 		return nil
 	}
 
-	readable, err := l.isReadable(hinted)
-	if err != nil || !readable {
-		return err
-	}
 	return fmt.Errorf("%s leads readers to the old version %s, whose files would be deleted; %s: %w", hint, path.Base(hinted.Path), advice, outcome.ErrSkipped)
 }
