@@ -25,6 +25,7 @@ import (
 const (
 	searchRequests  = 240
 	listingRequests = 140 // the part of searchRequests that listings may use
+	nearestTables   = 80  // how many are loaded if searchRequests cannot cover all
 	namesPerPage    = 100 // of Glue and Lakekeeper
 
 	// searchTimeout limits the listings, and then the time during which loads start.
@@ -118,7 +119,9 @@ func (x *Index) search(ctx context.Context, cat Catalog, own table.Identifier, s
 			if cat.IsMetastore() {
 				loads /= 2 // One request reads the pointer, and another the file.
 			}
-			pending = pending[:min(len(pending), loads)]
+			if len(pending) > loads {
+				pending = pending[:min(loads, nearestTables)]
+			}
 		}
 		if err := cmp.Or(x.load(ctx, cat, pending, scope), context.Cause(ctx)); err != nil {
 			return nil, err

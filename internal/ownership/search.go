@@ -26,7 +26,7 @@ type Scope int
 
 // Scope values.
 const (
-	Nearest  Scope = iota // as many tables as about 240 requests reach, and all that the Index knows
+	Nearest  Scope = iota // a small catalog, or the nearest tables of a large one and all that the Index knows
 	Complete              // every table
 )
 
