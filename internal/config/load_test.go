@@ -188,7 +188,7 @@ tables:
 		`c.yaml:11: storage.s3.max_retries: "many" is not a whole number`,
 		`c.yaml:12: storage.gcs.no_auth: "perhaps" is neither true nor false`,
 		"c.yaml:14: defaults.orphans.older_than: 1h is out of range: 24h to 36500d; " + minOrphanAgeReason,
-		"c.yaml:14: defaults.orphans.max_ratio: 1.5 is out of range: 0.0001 to 1",
+		"c.yaml:14: defaults.orphans.max_ratio: 1.5 is out of range: 0.0001 to 1, or 0 (no limit with the trash, otherwise 0.5)",
 		`c.yaml:15: defaults.compact.target_file_size: "128M" has an ambiguous unit: use MB (powers of 1000) or MiB (powers of 1024)`,
 		"c.yaml:15: defaults.compact.min_input_files: 1 is out of range: 2 to 100000",
 		"c.yaml:17: tables[0]: needs a match key: a table name or a glob such as sales.*",

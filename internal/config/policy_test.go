@@ -151,7 +151,7 @@ func TestCheckTable_ReportsInvalidProperties(t *testing.T) {
 	assert.ElementsMatch(t, []string{
 		`table property history.expire.max-snapshot-age-ms: expire.older_than: "a week" is not a number of milliseconds`,
 		"table property compactor.orphans.older-then: unknown property; did you mean compactor.orphans.older-than?",
-		"table property compactor.orphans.max-ratio: orphans.max_ratio: 2 is out of range: 0.0001 to 1",
+		"table property compactor.orphans.max-ratio: orphans.max_ratio: 2 is out of range: 0.0001 to 1, or 0 (no limit with the trash, otherwise 0.5)",
 		"table property compactor.orphans.older-than: orphans.older_than: 1h is out of range: 24h to 36500d; " + minOrphanAgeReason,
 	}, got)
 	assert.Equal(t, "3d", c.PolicyFor("a.b", props).Orphans.OlderThan.String(), "an invalid property is ignored")

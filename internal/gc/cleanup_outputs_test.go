@@ -39,7 +39,7 @@ func TestExpire_KeepsInputsOfLostOutput(t *testing.T) {
 		}},
 		"an earlier expiration left its files": {problem: "missing", after: func(f *steptest.Fixture) {
 			tabletest.AppendFiles(f.T, f.Load(), 1, 2)
-			_, err := f.Expire(expire.Options{RetainLast: 1, KeepFiles: true})
+			_, err := f.Expire(withDeleteLimit(1))
 			require.NoError(f.T, err)
 		}},
 	} {

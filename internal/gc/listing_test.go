@@ -35,7 +35,7 @@ func TestOrphans_SkipsTableWithMissingFiles(t *testing.T) {
 			before := f.AllFiles()
 
 			rep, err := f.RemoveOrphans(gc.OrphanOptions{})
-			require.ErrorIs(t, err, outcome.ErrSkipped)
+			require.ErrorIs(t, err, outcome.ErrBroken)
 			require.Contains(t, rep.Reason, lost)
 			f.RequireDeleted(before)
 

@@ -64,7 +64,8 @@ func (l *listing) absentOutsideRoots(ctx context.Context, files *store.FS) (map[
 }
 
 func otherNameError(path string) error {
-	return fmt.Errorf("%s exists, but is listed under another name or not at all, so live files may look like orphans; nothing was deleted: %w", path, outcome.ErrSkipped)
+	return fmt.Errorf("%s exists, but is listed under another name or not at all, so live files may look like orphans; "+
+		"if a directory was moved, replace the symbolic link with it: %w", path, outcome.ErrSkipped)
 }
 
 // checkAbsent returns ErrBroken if the head of a branch or tag lacks one of the absent files. If only older

@@ -257,11 +257,6 @@ func TestExpire_AfterLocationChange(t *testing.T) {
 		require.Equal(t, outcome.NothingToDo, rep.Status, rep.Reason)
 	}
 	require.Equal(t, files, f.Files())
-
-	rep, err = f.Expire(expire.Options{Cleanup: gc.CleanupOptions{DeleteOptions: gc.DeleteOptions{Locations: []string{"file://" + f.Dir + "/warehouse"}}}})
-	require.NoError(t, err)
-	require.Equal(t, 3, rep.Expire.Resumed, "Locations now includes their directory")
-	require.Equal(t, f.ReachableFiles(), f.Files())
 }
 
 // The files of a tagged snapshot are kept even if the catalog omits the snapshot from its response

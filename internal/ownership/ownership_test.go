@@ -2,6 +2,7 @@ package ownership_test
 
 import (
 	"context"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -161,6 +162,41 @@ func TestOwnership_OwnFailedCommitsDoNotBlock(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, outcome.Done, rep.Status)
 	}
+
+	inputs := slices.DeleteFunc(f.ReachableFiles(), func(p string) bool { return !strings.HasSuffix(p, ".parquet") })
+	rep, err := f.Expire(expire.Options{RetainLast: 1})
+	require.NoError(t, err)
+	require.Equal(t, len(inputs)-1, rep.Expire.Files.ContentFiles, "only the output remains")
+
+	f.AgeAllFiles()
+	_, err = f.RemoveOrphans(gc.OrphanOptions{})
+	require.NoError(t, err)
+	require.Equal(t, f.ReachableFiles(), f.Files())
+	require.ElementsMatch(t, f.LoggedVersions(), f.StoredVersions())
+}
+
+// The same file is no failed commit if compactor has written it for another catalog.
+func TestOwnership_OwnCommitInAnotherCatalogKeepsItsFiles(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	rows := f.CreateWithSnapshots(3)
+	second := f.InSecondCatalog()
+	_, err := second.Expire(expire.Options{RetainLast: 1, KeepFiles: true})
+	require.NoError(t, err)
+	f.RewriteAll(planner.Options{})
+
+	for _, want := range []outcome.Status{outcome.Done, outcome.NothingToDo} {
+		rep, err := f.Expire(expire.Options{RetainLast: 1})
+		require.NoError(t, err)
+		require.Equal(t, want, rep.Status)
+		require.Contains(t, fmt.Sprint(rep.Reason, rep.Notes), "--discard-commit")
+		require.Equal(t, rows, tabletest.Rows(t, second.Load()))
+	}
+
+	// Once the doubt is settled, expiration alone frees the files.
+	require.NoError(t, os.Remove(strings.TrimPrefix(second.Load().MetadataLocation(), "file://")))
+	_, err = f.Expire(expire.Options{RetainLast: 1})
+	require.NoError(t, err)
+	require.Equal(t, f.ReachableFiles(), f.Files())
 }
 
 func TestOwnership_CostBeforeCommit(t *testing.T) {
@@ -333,7 +369,16 @@ func TestOwnership_StaleEntryInAnotherCatalog(t *testing.T) {
 				}
 			}
 
-			requireDeletesRejected(second, first, "stale")
+			if c.commits == 1 { // It may have failed, so orphan removal keeps its files and continues.
+				first.AgeAllFiles()
+				before := first.AllFiles()
+				second.TrashOrphans()
+				_, err := second.Expire(expire.Options{RetainLast: 1})
+				require.ErrorIs(t, err, outcome.ErrSkipped)
+				require.Equal(t, before, first.AllFiles())
+			} else {
+				requireDeletesRejected(second, first, "stale")
+			}
 			if !c.compact { // Otherwise there is no work.
 				requireCommitsRejected(second, first, "stale")
 			}

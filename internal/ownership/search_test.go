@@ -19,8 +19,9 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/catalog/registry"
 	"compactor/internal/gc"
-	"compactor/internal/ownership"
+	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/step/expire"
+	"compactor/internal/step/restore"
 	"compactor/internal/tablename"
 	"compactor/internal/testing/steptest"
 )
@@ -33,11 +34,11 @@ type otherTablesFail struct {
 	loadErr, walkErr error
 }
 
-func (c *otherTablesFail) LoadTable(ctx context.Context, ident table.Identifier) (*table.Table, error) {
+func (c *otherTablesFail) LoadHeader(ctx context.Context, ident table.Identifier) (*metadatafile.Header, error) {
 	if c.loadErr != nil && !slices.Equal(ident, c.own) {
 		return nil, fmt.Errorf("load table %s: %w", tablename.String(ident), c.loadErr)
 	}
-	return c.Catalog.LoadTable(ctx, ident)
+	return c.Catalog.LoadHeader(ctx, ident)
 }
 
 func (c *otherTablesFail) Walk(ctx context.Context, within func(table.Identifier) bool) iter.Seq2[table.Identifier, error] {
@@ -47,7 +48,7 @@ func (c *otherTablesFail) Walk(ctx context.Context, within func(table.Identifier
 	return c.Catalog.Walk(ctx, within)
 }
 
-func TestCatalogSearch_FailureIsNotEvidence(t *testing.T) {
+func TestCatalogSearch_OutageSendsFilesToTrash(t *testing.T) {
 	for name, failing := range map[string]otherTablesFail{
 		"load times out":         {loadErr: context.DeadlineExceeded},
 		"load is unavailable":    {loadErr: rest.ErrServiceUnavailable},
@@ -60,17 +61,23 @@ func TestCatalogSearch_FailureIsNotEvidence(t *testing.T) {
 			f.WriteOrphan(tbl.Location(), "data/stray.parquet", steptest.TenDays)
 			before := f.AllFiles()
 			failing.Catalog, failing.own = f.Catalog, f.Ident
-			f.Steps.Catalog, f.Steps.Ownership.Index = &failing, &ownership.Index{}
+			f.Steps.Catalog = &failing
 
-			_, err := f.Expire(expire.Options{RetainLast: 1})
-			require.ErrorContains(t, err, "cannot rule out")
-			_, err = f.RemoveOrphans(gc.OrphanOptions{})
-			require.ErrorContains(t, err, "cannot rule out")
-			f.RequireDeleted(before)
+			rep, err := f.Expire(expire.Options{RetainLast: 1})
+			require.NoError(t, err)
+			require.Contains(t, rep.Notes[0], "go to the trash")
+			rep, err = f.RemoveOrphans(gc.OrphanOptions{})
+			require.NoError(t, err)
+			require.Equal(t, 1, rep.Orphans.Deleted)
 
-			// The failure is not cached.
+			// After the outage, the second name stops the purge, and everything can be put back.
 			failing.loadErr, failing.walkErr = nil, nil
-			requireDeletesRejected(f, f, "other.alias")
+			f.AgeTrash(steptest.TenDays)
+			_, err = f.Expire(expire.Options{RetainLast: 1})
+			require.ErrorContains(t, err, "other.alias")
+			_, err = f.Restore(restore.Options{AllRuns: true})
+			require.NoError(t, err)
+			require.Subset(t, f.AllFiles(), before)
 		})
 	}
 }
@@ -88,8 +95,6 @@ func TestCatalogSearch_SkipsUnusableTables(t *testing.T) {
 	for name, breakTable := range map[string]func(f *steptest.Fixture, metadataFile string){
 		"missing metadata": func(f *steptest.Fixture, path string) { require.NoError(f.T, os.Remove(path)) },
 		"invalid JSON":     overwrite("{", "?"),
-		"unknown type":     overwrite(`"long"`, `"quaternion"`),
-		"newer format":     overwrite(`"format-version":2`, `"format-version":9`),
 		"another kind of storage": func(f *steptest.Fixture, _ string) {
 			unreachable := &fs.PathError{Op: "open", Path: "s3://b/t/metadata/v1.metadata.json", Err: context.DeadlineExceeded}
 			f.Steps.Catalog = &otherTablesFail{Catalog: f.Catalog, own: f.Ident, loadErr: unreachable}

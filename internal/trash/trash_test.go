@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/gc"
@@ -50,7 +51,7 @@ func TestTrash_PurgesOnlyAfterGracePeriod(t *testing.T) {
 	f.RequireDeleted(before, due)
 	require.NoDirExists(t, strings.TrimSuffix(due, "/table/data/a.parquet.trashed"))
 
-	_, err = f.RemoveOrphans(steptest.WithGracePeriod(0))
+	_, err = f.RemoveOrphans(gc.OrphanOptions{EmptyTrash: true})
 	require.NoError(t, err)
 	f.RequireDeleted(before, append(recent, due)...)
 }
@@ -75,8 +76,8 @@ func TestTrash_KeepsFileThatTheTableNeeds(t *testing.T) {
 	require.Equal(t, 1, f.TrashOrphans().Deleted)
 	f.CommitUnchecked(nil, late)
 
-	rep, err := f.RemoveOrphans(steptest.WithGracePeriod(0))
-	require.NoError(t, err)
+	rep, err := f.RemoveOrphans(gc.OrphanOptions{EmptyTrash: true})
+	require.ErrorIs(t, err, outcome.ErrBroken)
 	require.Equal(t, 1, rep.Orphans.Trash.Needed)
 
 	// The lossless fix comes first, although the options allow dropping the file.
@@ -168,4 +169,48 @@ func TestTrash_ExpirationCanOptIn(t *testing.T) {
 	_, err = f.Restore(restore.Options{Run: rep.Expire.Files.Trash.Run})
 	require.NoError(t, err)
 	require.Subset(t, f.Files(), before)
+}
+
+func TestTrash_KeepsItsDueDate(t *testing.T) {
+	t.Parallel()
+	f := steptest.New(t, steptest.Options{})
+	f.WriteOrphan(f.CreateWithFiles(2).Location(), "data/a.parquet", steptest.TenDays)
+	_, err := f.RemoveOrphans(steptest.WithGracePeriod(9 * steptest.TenDays))
+	require.NoError(t, err)
+
+	f.AgeTrash(8 * steptest.TenDays)
+	for _, period := range []time.Duration{trash.DefaultGracePeriod, 0} {
+		_, err = f.RemoveOrphans(steptest.WithGracePeriod(period))
+		require.NoError(t, err)
+		require.Len(t, f.TrashFiles(), 1)
+	}
+	rep, err := f.Restore(restore.Options{})
+	require.NoError(t, err)
+	require.WithinDuration(t, time.Now().Add(steptest.TenDays), rep.Restore.Runs[0].Due, time.Hour)
+
+	// Expiration purges the trash although nothing expires.
+	f.AgeTrash(10 * steptest.TenDays)
+	rep, err = f.Expire(expire.Options{RetainLast: 1})
+	require.NoError(t, err)
+	require.Equal(t, outcome.Done, rep.Status)
+	require.Empty(t, f.TrashFiles())
+}
+
+func TestTrash_KeepsFileOfTableThatWasFoundLater(t *testing.T) {
+	t.Parallel()
+	f, hidden := steptest.New(t, steptest.Options{}), steptest.New(t, steptest.Options{})
+	dataPath := steptest.WithProps(table.WriteDataPathKey, f.CreateWithFiles(2).Location()+"/data")
+	guest := tabletest.AppendFiles(t, hidden.CreateTable(hidden.Ident, dataPath), 1, 2)
+	f.AgeAllFiles()
+	require.Equal(t, 1, f.TrashOrphans().Deleted)
+
+	f.RegisterMetadata(table.Identifier{"other", "guest"}, guest.MetadataLocation())
+	f.AgeTrash(steptest.TenDays)
+	_, err := f.RemoveOrphans(gc.OrphanOptions{})
+	require.ErrorIs(t, err, outcome.ErrBroken)
+
+	_, err = f.Restore(restore.Options{AllRuns: true})
+	require.NoError(t, err)
+	require.Equal(t, 1, f.TrashOrphans().Trash.Purged)
+	require.Len(t, tabletest.Rows(t, guest), 2)
 }

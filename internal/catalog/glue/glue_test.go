@@ -32,6 +32,7 @@ type fakeGlue struct {
 	inputs  []map[string]any
 	tables  map[any]map[string]any // by name
 	version int
+	hasLink bool // the database "link" is a resource link to n
 }
 
 func (g *fakeGlue) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -65,19 +66,25 @@ func (g *fakeGlue) serveTables(w http.ResponseWriter, call string, input map[str
 	defer g.mu.Unlock()
 
 	database, output := map[string]any{"Name": "n"}, map[string]any{}
+	link := map[string]any{"Name": "link", "TargetDatabase": map[string]any{"DatabaseName": "n"}}
 	switch call {
 	case "GetDatabase":
-		output["Database"] = database
+		output["Database"] = map[any]any{"n": database, "link": link}[input["Name"]]
 	case "GetDatabases":
 		output["DatabaseList"] = []any{database}
+		if g.hasLink {
+			output["DatabaseList"] = []any{database, link}
+		}
 	case "GetTables":
 		output["TableList"] = slices.Collect(maps.Values(g.tables))
 	case "GetTable":
-		if input["DatabaseName"] != "n" || g.tables[input["Name"]] == nil {
+		if input["DatabaseName"] != "n" && !g.hasLink || g.tables[input["Name"]] == nil {
 			glueFault(400, "EntityNotFoundException")(w)
 			return
 		}
-		output["Table"] = g.tables[input["Name"]]
+		entry := maps.Clone(g.tables[input["Name"]])
+		entry["DatabaseName"] = input["DatabaseName"]
+		output["Table"] = entry
 	case "CreateTable", "UpdateTable":
 		next := maps.Clone(input["TableInput"].(map[string]any))
 		if version, asserted := input["VersionId"]; asserted && version != g.tables[next["Name"]]["VersionId"] {

@@ -38,7 +38,7 @@ func TestIsBatchDue(t *testing.T) {
 	}{
 		"a short history":                {50, time.Hour, Options{OlderThan: 47 * time.Hour}, true},
 		"hours overdue":                  {130, time.Hour, Options{OlderThan: 5 * day}, false},
-		"a delete limit":                 {130, time.Hour, Options{OlderThan: 5 * day, Cleanup: limited}, true},
+		"a delete limit":                 {130, time.Hour, Options{OlderThan: 5 * day, Cleanup: limited}, false},
 		"a sixth of the history":         {120, time.Minute, Options{OlderThan: 95 * time.Minute}, true},
 		"a day overdue":                  {750, time.Hour, Options{OlderThan: 30 * day}, true},
 		"hours beyond the retained ones": {510, time.Hour, Options{OlderThan: day, RetainLast: 500}, false},

@@ -158,6 +158,9 @@ func TestOrphans_FaultAtEveryRead(t *testing.T) {
 			if !armed || c.Op == storetest.Delete {
 				return storetest.Fault{}
 			}
+			if strings.HasSuffix(c.Path, "/trash") {
+				return storetest.Fault{} // A failed purge does not stop the search.
+			}
 			seen++
 			if seen-1 != n {
 				return storetest.Fault{}

@@ -60,4 +60,32 @@ var expireGuards = []guard{
 		replacement: "if !ok {",
 		test:        "TestPolicy_PropertyCannotOpenLocations",
 	},
+	{
+		name:        "a resumed cleanup leaves the files that a later expiration has kept",
+		file:        "internal/gc/sweep.go",
+		snippet:     "case s.unreleased.contains(p), ",
+		replacement: "case ",
+		test:        "TestCleanup_LeavesKeptFiles",
+	},
+	{
+		name:        "keeping files withdraws the intent of a killed expiration",
+		file:        "internal/gc/cleanup.go",
+		snippet:     "return !r.hasAny(history.IDs(expiring))",
+		replacement: "return true",
+		test:        "TestCleanup_LeavesKeptFiles",
+	},
+	{
+		name:        "an unconfirmed cleanup is resumed only if its own commit applied",
+		file:        "internal/gc/cleanup_record.go",
+		snippet:     "if r.UnconfirmedOn != \"\" {",
+		replacement: "if false {",
+		test:        "TestCleanup_LeavesKeptFiles",
+	},
+	{
+		name:        "a forged cleanup record deletes no live file",
+		file:        "internal/gc/cleanup_record.go",
+		snippet:     "isForged.Store(true)",
+		replacement: "isForged.Store(false)",
+		test:        "TestCleanup_ForgedRecordDeletesNothing",
+	},
 }

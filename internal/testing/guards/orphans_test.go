@@ -62,4 +62,26 @@ var orphansGuards = []guard{
 		test:        "TestRestore_WritesOnlyInsideTheTable",
 		pkg:         "internal/step/restore",
 	},
+	{
+		name:        "a later policy does not shorten a grace period",
+		file:        "internal/trash/purge.go",
+		snippet:     "cmp.Or(r.gracePeriod, p.opts.GracePeriod)",
+		replacement: "cmp.Or(p.opts.GracePeriod, r.gracePeriod)",
+		test:        "TestTrash_KeepsItsDueDate",
+	},
+	{
+		name:        "a missing live file stops orphan removal",
+		file:        "internal/gc/orphans_missing.go",
+		snippet:     "if inHeads.example != \"\" {",
+		replacement: "if false {",
+		test:        "TestOrphans_SkipsTableWithMissingFiles",
+	},
+	{
+		name:        "the files of a dropped table are kept",
+		file:        "internal/gc/orphans_othertables.go",
+		snippet:     "isKept := protected.contains(f.Path)",
+		replacement: "isKept := false && protected.contains(f.Path)",
+		test:        "TestDroppedTables_AreKeptUntilThePolicyTrashesThem",
+		pkg:         "cmd/compactor",
+	},
 }

@@ -2,6 +2,8 @@ package steptest
 
 import (
 	"context"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -44,4 +46,18 @@ func (f *Fixture) Restore(o restore.Options) (result.Step, error) {
 func (s *Steps) Restore(ctx context.Context, tbl *table.Table, o restore.Options) (result.Step, error) {
 	rep, err := restore.Run(ctx, s.Config, tbl, o)
 	return explain(tbl, rep, err)
+}
+
+// AgeTrash lets time pass for the files of the trash.
+func (f *Fixture) AgeTrash(age time.Duration) {
+	f.T.Helper()
+	for _, file := range f.TrashFiles() {
+		f.SetAge(file, age)
+	}
+	runs, err := filepath.Glob(strings.TrimPrefix(f.Load().Location(), "file://") + "/_compactor/trash/*")
+	require.NoError(f.T, err)
+	for _, run := range runs {
+		_, suffix, _ := strings.Cut(filepath.Base(run), "-")
+		require.NoError(f.T, os.Rename(run, filepath.Dir(run)+"/"+time.Now().Add(-age).UTC().Format("20060102T150405Z")+"-"+suffix))
+	}
 }

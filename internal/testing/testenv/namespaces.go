@@ -10,7 +10,7 @@ import (
 )
 
 // dropNamespaces drops the namespaces of the reference catalog whose names contain name, with their
-// tables. compactor loads every table of a catalog before it deletes files, so leftover tables would
+// tables. compactor searches the catalog before it deletes files, so leftover tables would
 // slow down all later tests. That is their only effect, so errors are ignored.
 func dropNamespaces(catalogURI, name string) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)

@@ -1,0 +1,192 @@
+package gc_test
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+	"github.com/stretchr/testify/require"
+
+	"compactor/internal/gc"
+	"compactor/internal/iceberg/history"
+	"compactor/internal/outcome"
+	"compactor/internal/result"
+	"compactor/internal/step/expire"
+	"compactor/internal/store"
+	"compactor/internal/testing/steptest"
+	"compactor/internal/testing/storetest"
+	"compactor/internal/testing/tabletest"
+)
+
+func withDeleteLimit(limit int) expire.Options {
+	return expire.Options{RetainLast: 1, Cleanup: gc.CleanupOptions{DeleteOptions: gc.DeleteOptions{Budget: gc.NewBudget(limit)}}}
+}
+
+func mustExpire(f *steptest.Fixture, o expire.Options) result.Step {
+	f.T.Helper()
+	rep, err := f.Expire(o)
+	require.NoError(f.T, err)
+	return rep
+}
+
+func cleanupRecord(f *steptest.Fixture) string {
+	return strings.TrimPrefix(f.Load().Location(), "file://") + "/_compactor/cleanup.json"
+}
+
+// killBeforeCommit leaves what an expiration leaves if it is killed just before it sends its commit.
+func killBeforeCommit(f *steptest.Fixture, o expire.Options) {
+	f.T.Helper()
+	f.Catalog.NextCommitErr = errors.New("no response")
+	_, err := f.Expire(o)
+	require.ErrorIs(f.T, err, outcome.ErrAmbiguous)
+	require.FileExists(f.T, cleanupRecord(f))
+}
+
+func TestCleanup_LeavesKeptFiles(t *testing.T) {
+	t.Parallel()
+	keepFiles := func(f *steptest.Fixture) { mustExpire(f, expire.Options{RetainLast: 1, KeepFiles: true}) }
+	anotherTool := func(f *steptest.Fixture) {
+		ids := history.IDs(f.Load().Metadata().Snapshots())
+		f.CommitUpdates(table.NewRemoveSnapshotsUpdate(ids[:len(ids)-1], false))
+	}
+	unfinished := func(f *steptest.Fixture) {
+		o := withDeleteLimit(1)
+		o.RetainLast = 2
+		require.Positive(f.T, mustExpire(f, o).Expire.Files.Left)
+	}
+	for name, steps := range map[string][]func(*steptest.Fixture){
+		"keep files":                               {keepFiles},
+		"another tool":                             {anotherTool},
+		"keep files after an unfinished cleanup":   {unfinished, keepFiles},
+		"another tool after an unfinished cleanup": {unfinished, anotherTool},
+		"keep files after a kill":                  {func(f *steptest.Fixture) { killBeforeCommit(f, expire.Options{RetainLast: 1}) }, keepFiles},
+		"another tool after a kill":                {func(f *steptest.Fixture) { killBeforeCommit(f, expire.Options{RetainLast: 2}) }, anotherTool},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := steptest.New(t, steptest.Options{})
+			f.CreateExpirable(5)
+			var kept []string
+			for _, step := range steps {
+				kept = f.ReachableFiles()
+				step(f)
+			}
+
+			mustExpire(f, expire.Options{RetainLast: 1})
+			require.Equal(t, kept, f.Files())
+		})
+	}
+}
+
+func TestCleanup_ResumesBeyondTheMetadataLog(t *testing.T) {
+	t.Parallel()
+	f := steptest.New(t, steptest.Options{})
+	f.CreateExpirable(4)
+	o := withDeleteLimit(1)
+	o.Cleanup.GracePeriod = time.Hour
+	before := f.Files()
+	mustExpire(f, o)
+	for i := range 3 {
+		f.CommitUpdates(table.NewSetPropertiesUpdate(iceberg.Properties{"write.metadata.previous-versions-max": "1", "n": strconv.Itoa(i)}))
+	}
+
+	require.Equal(t, 3, mustExpire(f, expire.Options{RetainLast: 1}).Expire.Resumed)
+	require.ElementsMatch(t, append(f.ReachableFiles(), f.TrashFiles()...), f.Files())
+	require.Len(t, f.Files(), len(before), "the first run asked for the trash")
+}
+
+func TestCleanup_ResumesUnconfirmedCommit(t *testing.T) {
+	t.Parallel()
+	f := steptest.New(t, steptest.Options{})
+	f.CreateExpirable(3)
+	f.Catalog.AfterCommit = func() { f.Catalog.FailingLoads = 1 }
+	_, err := f.Expire(expire.Options{RetainLast: 1})
+	require.ErrorIs(t, err, outcome.ErrPartial)
+
+	require.Equal(t, 2, mustExpire(f, expire.Options{RetainLast: 1}).Expire.Resumed)
+	require.Equal(t, f.ReachableFiles(), f.Files())
+}
+
+func TestCleanup_WorksWithoutRecord(t *testing.T) {
+	t.Parallel()
+	f := steptest.New(t, steptest.Options{Wrap: storetest.New(func(c storetest.Call) storetest.Fault {
+		if strings.Contains(c.Path, "/_compactor/") {
+			return storetest.Fault{Err: fs.ErrPermission}
+		}
+		return storetest.Fault{}
+	}).Wrap})
+	f.CreateExpirable(3)
+	rep := mustExpire(f, withDeleteLimit(2))
+	require.Equal(t, 2, rep.Expire.Files.Deleted)
+	require.Contains(t, rep.Reason, "wait for orphan removal")
+
+	f.AgeAllFiles()
+	_, err := f.RemoveOrphans(gc.OrphanOptions{})
+	require.NoError(t, err)
+	require.Equal(t, f.ReachableFiles(), f.Files())
+}
+
+func TestCleanup_ForgedRecordDeletesNothing(t *testing.T) {
+	t.Parallel()
+	f := steptest.New(t, steptest.Options{})
+	tbl := f.CreateWithFiles(2)
+	other := tabletest.AppendFiles(t, f.CreateTable(table.Identifier{"ns", "other"}), 1, 2)
+	export := f.WriteOrphan(tbl.Location(), "export.csv", 0)
+	before := f.AllFiles()
+
+	forgeries := []string{"", "{", "[null]", "[{}]"}
+	for _, victim := range []string{tabletest.Files(t, tbl)[0], tbl.CurrentSnapshot().ManifestList, tbl.MetadataLocation(), other.CurrentSnapshot().ManifestList, export} {
+		for _, format := range []string{`"manifest-list":%q}]`, `"manifests":[%q]}]`, `"manifest-list":"/absent.avro"}],"statistics":[%q]`} {
+			forgeries = append(forgeries, fmt.Sprintf(`[{"table-uuid":%q,"snapshots":[{"snapshot-id":1,`+format+`}]`, tbl.Metadata().TableUUID(), victim))
+		}
+	}
+	for _, forgery := range forgeries {
+		t.Log(forgery)
+		require.NoError(t, os.WriteFile(f.WriteOrphan(tbl.Location(), "_compactor/cleanup.json", 0), []byte(forgery), 0o600))
+		mustExpire(f, expire.Options{RetainLast: 1})
+		f.RequireDeleted(before)
+	}
+}
+
+func TestCleanup_HoldsFilesInPlaceWithoutListing(t *testing.T) {
+	t.Parallel()
+	f := steptest.New(t, steptest.Options{Wrap: storetest.New(func(c storetest.Call) storetest.Fault {
+		if c.Op == storetest.List {
+			return storetest.Fault{Err: store.ErrListNotSigned}
+		}
+		return storetest.Fault{}
+	}).Wrap})
+	f.CreateExpirable(3)
+	before := f.Files()
+
+	o := expire.Options{RetainLast: 1, Cleanup: gc.CleanupOptions{DeleteOptions: gc.DeleteOptions{GracePeriod: time.Hour}}}
+	require.Contains(t, mustExpire(f, o).Notes[0], "stay in place")
+	require.Equal(t, outcome.NothingToDo, mustExpire(f, expire.Options{RetainLast: 1}).Status)
+	require.ElementsMatch(t, append(before, cleanupRecord(f)), f.Files())
+
+	record, err := os.ReadFile(cleanupRecord(f))
+	require.NoError(t, err)
+	require.NoError(t, os.WriteFile(cleanupRecord(f), regexp.MustCompile(`"held-until":"\d+-\d+-\d+`).ReplaceAll(record, []byte(`"held-until":"2001-01-01`)), 0o600))
+	mustExpire(f, o)
+	require.Equal(t, f.ReachableFiles(), f.Files())
+}
+
+func TestCleanup_ConcurrentExpirationIsNoFailure(t *testing.T) {
+	t.Parallel()
+	f := steptest.New(t, steptest.Options{})
+	stale := f.CreateExpirable(4)
+	mustExpire(f, expire.Options{RetainLast: 1})
+
+	_, err := f.Steps.Expire(t.Context(), stale, expire.Options{RetainLast: 2})
+	require.NoError(t, err)
+	_, err = f.Steps.Orphans(t.Context(), stale, steptest.WithGracePeriod(time.Hour))
+	require.NoError(t, err)
+}
