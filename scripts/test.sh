@@ -2,7 +2,7 @@
 # Runs Go tests against shared servers, and always stops the servers afterward. Arguments are passed
 # to go test. Each "--" starts the arguments of another go test run, for packages that need
 # different flags. A single summary covers all runs. With HIDE_SKIPPED=1, it counts skipped tests
-# but does not list them.
+# but does not list them. With PASSED_TESTS=FILE, it runs the tests through test-once.sh.
 set -euo pipefail
 # shellcheck source=scripts/lib.sh
 . "$(dirname "$0")/lib.sh"
@@ -21,7 +21,8 @@ trap 'exit 143' TERM
 export COMPACTOR_TESTENV=$state
 cd "$root"
 go_tests() {
-	local failed=0 args=() cgo
+	local failed=0 args=() cgo go_test=(go test -json)
+	[ -z "${PASSED_TESTS:-}" ] || go_test=(scripts/test-once.sh "$PASSED_TESTS")
 	for arg in "$@" --; do
 		if [ "$arg" != -- ]; then
 			args+=("$arg")
@@ -30,7 +31,7 @@ go_tests() {
 		cgo=0 # Matches the Makefile. Only the race detector needs cgo.
 		[[ " ${args[*]} " != *" -race "* ]] || cgo=1
 		# More than two packages at a time would compete for servers and CPUs and distort timing tests.
-		CGO_ENABLED=$cgo go test -json -p 2 -timeout 60m "${args[@]}" || failed=1
+		CGO_ENABLED=$cgo "${go_test[@]}" -p 2 -timeout 60m "${args[@]}" || failed=1
 		args=()
 	done
 	return $failed
