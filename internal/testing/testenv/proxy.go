@@ -226,7 +226,7 @@ func (x *exchange) forward(onForwarded func(*http.Request, int), rewrite func(st
 		// The request is complete, so deliver it even if the client cancels.
 		in = in.WithContext(context.WithValue(x.proxy.ctx, http.ServerContextKey, in.Context().Value(http.ServerContextKey)))
 	} else {
-		in.Body = &countingBody{in.Body, x.proxy, &x.record.BodyBytes}
+		in.Body = &countingBody{ReadCloser: in.Body, proxy: x.proxy, total: &x.record.BodyBytes}
 	}
 	x.proxy.update(func() { x.record.Forwarded = true })
 
@@ -253,7 +253,7 @@ func (x *exchange) forward(onForwarded func(*http.Request, int), rewrite func(st
 		}
 
 		x.proxy.update(func() { x.record.Status = response.StatusCode })
-		response.Body = &countingBody{response.Body, x.proxy, &x.record.ResponseBytes}
+		response.Body = &countingBody{ReadCloser: response.Body, proxy: x.proxy, total: &x.record.ResponseBytes}
 		return nil
 	}
 
@@ -277,10 +277,18 @@ type countingBody struct {
 
 	proxy *Proxy
 	total *int64
+	atEOF bool
 }
 
 func (b *countingBody) Read(buffer []byte) (int, error) {
+	// The transport reads once more after sending a request's body. If the response has started by
+	// then, net/http has closed the body, and the resulting error would cut the response short.
+	if b.atEOF {
+		return 0, io.EOF
+	}
+
 	n, err := b.ReadCloser.Read(buffer)
+	b.atEOF = errors.Is(err, io.EOF)
 	b.proxy.update(func() { *b.total += int64(n) })
 	return n, err
 }

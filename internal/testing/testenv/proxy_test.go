@@ -244,3 +244,15 @@ func TestPathMatches(t *testing.T) {
 		require.Equal(t, c.want, pathMatches(c.path, c.pattern), "%s against %s", c.path, c.pattern)
 	}
 }
+
+func TestCountingBody_StaysAtEOFAfterClose(t *testing.T) {
+	reader, writer := io.Pipe()
+	require.NoError(t, writer.Close())
+	body := &countingBody{ReadCloser: reader, proxy: &Proxy{}, total: new(int64)}
+	_, err := io.ReadAll(body)
+	require.NoError(t, err)
+
+	require.NoError(t, reader.Close())
+	_, err = body.Read(make([]byte, 1))
+	require.ErrorIs(t, err, io.EOF)
+}
