@@ -27,6 +27,7 @@ type engine struct {
 	script string
 	home   string // Directory of the Python environment in the tool cache, as in scripts/setup.sh.
 	env    func(testing.TB) []string
+	lake   *testenv.Lake // Defaults to the shared lake.
 
 	mu        sync.Mutex
 	started   bool
@@ -85,16 +86,27 @@ func (e *engine) receive(tb testing.TB) (line []byte) {
 	return line
 }
 
-func (e *engine) start(tb testing.TB) {
+// command returns an unstarted process of the engine.
+func (e *engine) command(tb testing.TB) *exec.Cmd {
 	tb.Helper()
-	lake, err := json.Marshal(testenv.SharedLake(tb))
+	lake := e.lake
+	if lake == nil {
+		lake = testenv.SharedLake(tb)
+	}
+	settings, err := json.Marshal(lake)
 	require.NoError(tb, err)
 
 	cmd := exec.Command(testenv.ToolPath(tb, e.home, "bin", "python"), e.script)
-	cmd.Env = append(os.Environ(), "INTEROP_LAKE="+string(lake), "PYTHONDONTWRITEBYTECODE=1", "TZ=UTC")
+	cmd.Env = append(os.Environ(), "INTEROP_LAKE="+string(settings), "PYTHONDONTWRITEBYTECODE=1", "TZ=UTC")
 	if e.env != nil {
 		cmd.Env = append(cmd.Env, e.env(tb)...)
 	}
+	return cmd
+}
+
+func (e *engine) start(tb testing.TB) {
+	tb.Helper()
+	cmd := e.command(tb)
 	e.log = &lockedLog{}
 	cmd.Stderr = e.log
 	output, err := cmd.StdoutPipe()

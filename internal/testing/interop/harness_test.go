@@ -45,15 +45,18 @@ func newHarness(t *testing.T) *harness {
 	h := &harness{t: t, lake: testenv.SharedLake(t), claim: claim.ModeNone}
 	h.bucket = strings.ReplaceAll(h.lake.Namespace, "_", "-")
 
-	client := s3.New(s3.Options{
-		BaseEndpoint: aws.String(h.lake.S3Endpoint), Region: h.lake.Region, UsePathStyle: true,
-		Credentials: credentials.NewStaticCredentialsProvider(h.lake.AccessKey, h.lake.SecretKey, ""),
-	})
-	_, err := client.CreateBucket(t.Context(), &s3.CreateBucketInput{Bucket: &h.bucket})
+	_, err := s3Client(h.lake).CreateBucket(t.Context(), &s3.CreateBucketInput{Bucket: &h.bucket})
 	require.NoError(t, err)
 
 	h.run(python, fmt.Sprintf("catalog.create_namespace(%q)", h.lake.Namespace))
 	return h
+}
+
+func s3Client(lake *testenv.Lake) *s3.Client {
+	return s3.New(s3.Options{
+		BaseEndpoint: aws.String(lake.S3Endpoint), Region: lake.Region, UsePathStyle: true,
+		Credentials: credentials.NewStaticCredentialsProvider(lake.AccessKey, lake.SecretKey, ""),
+	})
 }
 
 // setClaimMode makes compactor acquire claims in the given mode, in a new database.

@@ -107,6 +107,16 @@ func (l *Lake) deleteObject(ctx context.Context, location string) error {
 	return nil
 }
 
+// Rename moves an object or a prefix within the bucket of a dedicated lake. It bypasses the S3 API
+// to preserve modification times, so no client may be using the objects. The parent of to must exist.
+func (l *Lake) Rename(tb testing.TB, from, to string) {
+	tb.Helper()
+	bucket := filepath.Join(l.store.dir, "data", l.Bucket)
+	if err := os.Rename(filepath.Join(bucket, from), filepath.Join(bucket, to)); err != nil {
+		tb.Fatal(err)
+	}
+}
+
 // AwaitStoreClock prepares for running compactor with args. If they allow removing recent orphans,
 // it waits until everything written so far is in the past by the store's clock. MinIO reports
 // modification times in milliseconds, but the current time only in whole seconds.

@@ -11,6 +11,7 @@ from pyiceberg.catalog import load_catalog
 import rpc
 import filters
 import midsized
+import unattended
 
 lake = rpc.LAKE
 endpoint = lake["S3Endpoint"].removeprefix("http://")
@@ -83,4 +84,5 @@ def append(table, **columns):
 
 
 rpc.serve(dict(catalog=catalog, pyiceberg=pyiceberg, duck=duck, pa=pa, duck_rows=duck_rows, pyiceberg_rows=pyiceberg_rows, append=append,
-               probes=probes, pyiceberg_ids=pyiceberg_ids, filters=filters, midsized=midsized))
+               probes=probes, pyiceberg_ids=pyiceberg_ids, filters=filters, midsized=midsized,
+               unattended=unattended.Lake(catalog, duck)))
