@@ -200,7 +200,7 @@ func safeguards() map[string]safeguard {
 			lookAlike: func(f *scheduledTable) {
 				f.CreateTable(other, steptest.WithProps(table.WriteDataPathKey, f.Load().Location()+"2/data"))
 			},
-			advice: "drop that table", follow: dropOther,
+			advice: "only one table uses", follow: dropOther,
 		},
 		"renamed and recreated": {
 			danger: func(f *scheduledTable) {
@@ -208,7 +208,7 @@ func safeguards() map[string]safeguard {
 				setEnv("ORPHANS_TRASH_DROPPED_TABLES", "true")(f, "")
 			},
 			lookAlike: func(f *scheduledTable) { f.recreate() },
-			advice:    "drop that table", follow: dropOther,
+			advice:    "only one table uses", follow: dropOther,
 		},
 		"location shared with another catalog": {
 			danger: func(f *scheduledTable) {
@@ -369,4 +369,24 @@ func TestRun_StoreWithoutListing(t *testing.T) {
 		r := f.runOnTable(command)
 		require.Zero(t, r.code, r.stdout+r.stderr)
 	}
+}
+
+func TestSecondName_BothNamesCanStay(t *testing.T) {
+	t.Parallel()
+	f := newScheduledTable(t)
+	f.RegisterMetadata(table.Identifier{"ns", "other"}, f.Load().MetadataLocation())
+	tabletest.AppendFiles(t, f.Load(), 4, 2)
+	require.Contains(t, f.run(3, "expire ns.other"), "--exclude the name that writers do not use")
+
+	f.CommitUpdates(table.NewSetPropertiesUpdate(iceberg.Properties{table.GCEnabledKey: "false"}))
+	f.run(0, "run --all --exclude ns.other")
+	f.run(0, "check --all --exclude ns.other")
+}
+
+func TestRun_RecordDirectoryIsAFile(t *testing.T) {
+	t.Parallel()
+	f := newScheduledTable(t)
+	f.write("_compactor")
+	f.run(0, "run ns.events")
+	require.Len(t, f.Load().Metadata().Snapshots(), 1)
 }

@@ -22,6 +22,8 @@ import (
 	"compactor/internal/trash"
 )
 
+const heldNote = "the trash cannot be listed, so expired files stay in place until their grace period has ended"
+
 // CleanupOptions configures a Cleanup.
 type CleanupOptions struct {
 	DeleteOptions
@@ -51,6 +53,7 @@ type Cleanup struct {
 	recordErr error      // of the latest update of the record
 
 	verdict   ownership.Verdict
+	guests    []ownership.Guest
 	predicted *reachability // what Predict has read, until the next sweep takes it over
 	trash     *trash.Trash
 
@@ -96,7 +99,11 @@ func (c *Cleanup) Resume(ctx context.Context, tbl *table.Table, isExpiring bool)
 	}
 
 	for _, r := range releases {
-		if r.TableUUID != catalog.IdentityOf(tbl).UUID() || time.Now().Before(r.HeldUntil) {
+		if r.TableUUID != catalog.IdentityOf(tbl).UUID() {
+			continue
+		}
+		if time.Now().Before(r.HeldUntil) {
+			c.note(heldNote)
 			continue
 		}
 		if len(r.KeptFor) > 0 && !isExpiring {
@@ -156,10 +163,15 @@ func (c *Cleanup) CheckOwnership(ctx context.Context, tbl *table.Table, commits 
 		return err
 	}
 
+	if c.verdict.HasAbandonedOutputs {
+		c.note("kept the files that an interrupted compaction has written; orphan removal deletes them")
+	}
+
 	neighbors, err := c.owner.Search(ctx, tbl, ownership.Nearest)
 	if err != nil {
 		return err
 	}
+	c.guests = neighbors.Guests(tbl, []string{tbl.Location()})
 	c.notes = append(c.notes, c.opts.useTrashFor(neighbors.Doubt)...)
 	return nil
 }
@@ -349,7 +361,7 @@ func (c *Cleanup) splitHeld(ctx context.Context, tbl *table.Table, releases []*r
 	if canList, err := c.trash.CanList(ctx); canList || err != nil {
 		return releases, nil, err
 	}
-	c.note("the trash cannot be listed, so expired files stay in place until their grace period has ended")
+	c.note(heldNote)
 	return ready, held, nil
 }
 
@@ -372,6 +384,7 @@ func (c *Cleanup) newSweep(ctx context.Context, current *table.Table, retained [
 	s := &sweep{
 		opts: c.opts, log: c.log, storage: storage, current: current, retained: retained, unresolved: c.verdict.UnresolvedFiles(),
 		ownDirs: tablepath.TableDirs(current, c.opts.Locations), foreign: c.owner.ForeignDirs(storage, current, c.opts.Locations),
+		guests: newGuestFiles(c.guests), note: c.note,
 	}
 
 	var boundary []table.Snapshot

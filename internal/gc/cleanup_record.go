@@ -16,6 +16,7 @@ import (
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/records"
+	"compactor/internal/store"
 	"compactor/internal/tableio"
 	"compactor/internal/tablepath"
 )
@@ -163,12 +164,20 @@ func (r *release) isValid(ctx context.Context, current *table.Table, retained []
 		return false, err
 	}
 
+	// A symbolic link would give a live file a second path, which nothing references.
+	var isForged atomic.Bool
+	rejectLink := func(path string, _ bool) {
+		if store.CheckNoSymlinks(current.Location(), path) != nil {
+			isForged.Store(true)
+		}
+	}
+
 	// Collect what the record presents as statistics files, manifest lists and manifests.
 	r.Statistics = slices.DeleteFunc(r.Statistics, func(path string) bool { return !hasIcebergExtension(path) })
 	named := newReferences(nil)
 	reader := manifest.Reader{Storage: files, IgnoreMissing: true, IgnoreCounts: true}
 	snapshots := history.Without(tableSnapshots(slices.Concat(r.Snapshots, r.Boundary)), history.IDs(retained))
-	switch err := visitFiles(ctx, reader, snapshots, named.markVisited, func(string, bool) {}); {
+	switch err := visitFiles(ctx, reader, snapshots, named.markVisited, rejectLink); {
 	case errors.Is(err, manifest.ErrCorrupt):
 		return false, nil
 	case err != nil:
@@ -176,10 +185,10 @@ func (r *release) isValid(ctx context.Context, current *table.Table, retained []
 	}
 	for _, path := range r.Statistics {
 		named.markVisited(path)
+		rejectLink(path, false)
 	}
 
 	// A sweep compares these files only with the table's metadata, so none of them may be a live data or delete file.
-	var isForged atomic.Bool
 	err = visitEntries(ctx, manifest.Reader{Storage: files}.PathsOnly(), retained, func(e iceberg.ManifestEntry) {
 		if named.visited[tablepath.Parse(e.DataFile().FilePath()).Hash()] {
 			isForged.Store(true)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
@@ -18,6 +19,7 @@ import (
 	"compactor/internal/gc"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/outcome"
+	"compactor/internal/planner"
 	"compactor/internal/result"
 	"compactor/internal/step/expire"
 	"compactor/internal/store"
@@ -140,10 +142,12 @@ func TestCleanup_ForgedRecordDeletesNothing(t *testing.T) {
 	tbl := f.CreateWithFiles(2)
 	other := tabletest.AppendFiles(t, f.CreateTable(table.Identifier{"ns", "other"}), 1, 2)
 	export := f.WriteOrphan(tbl.Location(), "export.csv", 0)
+	require.NoError(t, os.Symlink("metadata", filepath.Dir(export)+"/link"))
+	linked := strings.Replace(tbl.CurrentSnapshot().ManifestList, "/metadata/", "/link/", 1)
 	before := f.AllFiles()
 
 	forgeries := []string{"", "{", "[null]", "[{}]"}
-	for _, victim := range []string{tabletest.Files(t, tbl)[0], tbl.CurrentSnapshot().ManifestList, tbl.MetadataLocation(), other.CurrentSnapshot().ManifestList, export} {
+	for _, victim := range []string{tabletest.Files(t, tbl)[0], tbl.CurrentSnapshot().ManifestList, tbl.MetadataLocation(), other.CurrentSnapshot().ManifestList, export, linked} {
 		for _, format := range []string{`"manifest-list":%q}]`, `"manifests":[%q]}]`, `"manifest-list":"/absent.avro"}],"statistics":[%q]`} {
 			forgeries = append(forgeries, fmt.Sprintf(`[{"table-uuid":%q,"snapshots":[{"snapshot-id":1,`+format+`}]`, tbl.Metadata().TableUUID(), victim))
 		}
@@ -189,4 +193,33 @@ func TestCleanup_ConcurrentExpirationIsNoFailure(t *testing.T) {
 	require.NoError(t, err)
 	_, err = f.Steps.Orphans(t.Context(), stale, steptest.WithGracePeriod(time.Hour))
 	require.NoError(t, err)
+}
+
+func TestCleanup_KeepsFilesOfRenamedTable(t *testing.T) {
+	t.Parallel()
+	f := steptest.New(t, steptest.Options{})
+	old := f.CreateWithFiles(3)
+	rows := tabletest.Rows(t, old)
+	_, err := f.Catalog.Client().RenameTable(f.Catalog.Context(t.Context()), f.Ident, table.Identifier{"ns", "old"})
+	require.NoError(t, err)
+	require.Equal(t, old.Location(), f.CreateTable(f.Ident).Location())
+	f.CommitUnchecked(nil, steptest.CurrentFiles(t, old)...)
+	f.RewriteAll(planner.Options{})
+
+	require.Positive(t, mustExpire(f, expire.Options{RetainLast: 1}).Expire.Files.Deleted)
+	require.Equal(t, rows, tabletest.Rows(t, old))
+}
+
+func TestCleanup_OrphanRemovalKeepsItsGracePeriod(t *testing.T) {
+	t.Parallel()
+	f := steptest.New(t, steptest.Options{})
+	f.CreateExpirable(3)
+	o := withDeleteLimit(1)
+	o.Cleanup.GracePeriod = 9 * steptest.TenDays
+	mustExpire(f, o)
+	f.AgeAllFiles()
+	require.Positive(t, f.TrashOrphans().Deleted)
+
+	f.AgeTrash(steptest.TenDays)
+	require.Zero(t, f.TrashOrphans().Trash.Purged)
 }

@@ -36,7 +36,7 @@ func TestDryRun_LogsPathsBeyondReportLimit(t *testing.T) {
 	var files result.FileSweep
 	plan := sweep{
 		log: zerolog.New(&log), storage: s.FS(t.Context(), nil), current: tbl, ownDirs: tablepath.TableDirs(tbl, nil),
-		statistics: paths, scan: &reachability{}, foreign: ownership.NewChecker(ownership.Options{}, nil).ForeignDirs(nil, tbl, nil),
+		statistics: paths, guests: newGuestFiles(nil), scan: &reachability{}, foreign: ownership.NewChecker(ownership.Options{}, nil).ForeignDirs(nil, tbl, nil),
 	}
 	require.NoError(t, plan.list(t.Context(), &files))
 	require.Len(t, paths, files.Planned)

@@ -157,7 +157,7 @@ func (s *Orphans) Find(ctx context.Context, tbl *table.Table) error {
 
 	// A file that this table does not reference may still belong to another table, to a streaming
 	// writer's pending commit, or to another catalog entry for this table.
-	others, err := ownership.FindOtherTables(ctx, s.storage, s.tbl, ownership.Listing{
+	others, err := s.owner.FindOtherTables(ctx, s.storage, s.tbl, ownership.Listing{
 		Roots: l.roots, Metadata: l.metadata, Dropped: s.opts.DroppedTables, Reads: l.metadataReads(),
 	})
 	if err != nil {
@@ -241,6 +241,17 @@ func (s *Orphans) checkPlan(ctx context.Context, l *listing, predecessors []*own
 	}
 	if _, err := s.checkAbsent(ctx, absent); err != nil {
 		return err
+	}
+
+	// The files of an unfinished cleanup are among the orphans, and keep the grace period that they were promised.
+	_, releases, err := readReleases(ctx, s.tbl)
+	if err != nil {
+		return err
+	}
+	for _, r := range releases {
+		if !s.opts.EmptyTrash {
+			s.opts.GracePeriod = max(s.opts.GracePeriod, r.GracePeriod)
+		}
 	}
 
 	s.notes = append(s.notes, s.opts.useTrashFor(cmp.Or(s.doubt, neighbors.Doubt))...)

@@ -2,17 +2,18 @@ package gc
 
 import (
 	"context"
+	"errors"
 	"fmt"
-	"sync"
 
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/outcome"
 	"compactor/internal/ownership"
+	"compactor/internal/records"
 	"compactor/internal/result"
+	"compactor/internal/store"
 	"compactor/internal/tableio"
 	"compactor/internal/tablename"
-	"compactor/internal/tablepath"
 	"compactor/internal/textfmt"
 	"compactor/internal/trash"
 )
@@ -30,7 +31,8 @@ type PurgeOptions struct {
 // PurgeTrash deletes the files of tbl's trash whose grace period has ended. It needs no claim.
 //
 // A file may have been trashed in doubt, so PurgeTrash looks for other users again. Evidence of one stops it,
-// but a doubt that has lasted for the whole grace period does not. A missing file that tbl, or another table in
+// but a mere doubt does not, or one broken table would fill every trash.
+// A missing file that tbl, or another table in
 // its directories, references stays in the trash, and the error then wraps ErrBroken.
 func PurgeTrash(ctx context.Context, owner *ownership.Checker, tbl *table.Table, o PurgeOptions) (result.Purge, error) {
 	files, err := tableio.Open(ctx, tbl)
@@ -38,21 +40,14 @@ func PurgeTrash(ctx context.Context, owner *ownership.Checker, tbl *table.Table,
 		return result.Purge{}, err
 	}
 
-	load := sync.OnceValues(func() (*references, error) {
-		if o.DryRun && o.MetadataOnly {
-			return newReferences(nil), nil
-		}
-		return referencesOfAllUsers(ctx, owner, tbl)
-	})
+	users := &trashUsers{owner: owner, hold: records.Open(files, tbl.Location(), records.TrashHold), dryRun: o.DryRun}
 	purged, err := trash.New(files, tbl, o.Locations).Purge(ctx, trash.PurgeOptions{
 		All: o.All, GracePeriod: o.trashPeriod(), DryRun: o.DryRun, Budget: o.Budget,
 		IsReferenced: func(path string) (bool, error) {
-			refs, err := load()
-			if err != nil {
-				return false, err
+			if o.DryRun && o.MetadataOnly {
+				return false, nil
 			}
-			_, isReferenced := refs.files[tablepath.Parse(path).Hash()]
-			return isReferenced, nil
+			return users.reference(ctx, path)
 		},
 	})
 	if err == nil && purged.Needed > 0 {
@@ -62,31 +57,61 @@ func PurgeTrash(ctx context.Context, owner *ownership.Checker, tbl *table.Table,
 	return purged, err
 }
 
-// referencesOfAllUsers checks ownership, and returns the files of tbl and of the tables that write to its directories.
-func referencesOfAllUsers(ctx context.Context, owner *ownership.Checker, tbl *table.Table) (*references, error) {
-	neighbors, err := owner.Search(ctx, tbl, ownership.Nearest)
+// trashUsers are the tables that may need a file of the trash. They are read only once a file is due.
+type trashUsers struct {
+	owner  *ownership.Checker
+	hold   records.Record
+	dryRun bool
+
+	own    *references // nil before the first question
+	guests *guestFiles
+}
+
+// reference reports whether one of the tables references path.
+func (u *trashUsers) reference(ctx context.Context, path string) (bool, error) {
+	if u.own == nil {
+		if err := u.load(ctx); err != nil {
+			return false, err
+		}
+	}
+	if u.own.contains(path) {
+		return true, nil
+	}
+	return u.guests.contains(ctx, path)
+}
+
+// load checks ownership, and reads the references of the table's current version.
+func (u *trashUsers) load(ctx context.Context) error {
+	current, err := u.owner.Reload(ctx)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	if _, err := owner.Check(ctx, tbl, ownership.Request{Deletes: true}); err != nil {
-		return nil, err
+	advice := "another name of the table may need its files, which compactor restore " + textfmt.ShellQuote(tablename.Of(current)) + " --all-runs puts back"
+
+	// An outage must not hide a second name that an earlier run has seen.
+	neighbors, err := u.owner.Search(ctx, current, ownership.Nearest)
+	if errors.Is(err, outcome.ErrSkipped) && !u.dryRun {
+		err = errors.Join(u.hold.Touch(ctx), fmt.Errorf("%s: %w", advice, err))
 	}
-	if tbl, err = owner.Reload(ctx); err != nil {
-		return nil, err
-	}
-	refs, _, err := loadReferences(ctx, owner, tbl, nil)
 	if err != nil {
-		return nil, err
+		return err
+	}
+	switch _, err := u.hold.ModTime(ctx); {
+	case store.MayBeAbsent(err):
+	case err != nil:
+		return err
+	case neighbors.Doubt != "":
+		return fmt.Errorf("%s, and %s: %w", neighbors.Doubt, advice, outcome.ErrSkipped)
+	case !u.dryRun:
+		if err := u.hold.Remove(ctx); err != nil {
+			return err
+		}
 	}
 
-	for _, guest := range neighbors.Guests(tbl, []string{tbl.Location()}) {
-		other, err := guest.Load(ctx)
-		if err == nil {
-			err = refs.load(ctx, other)
-		}
-		if err != nil { // The error is not wrapped, because its class says nothing about tbl.
-			return nil, fmt.Errorf("read references of %s, which also stores files in %s: %s", guest.Name, guest.Dir, outcome.OneLine(err))
-		}
+	if _, err := u.owner.Check(ctx, current, ownership.Request{Deletes: true}); err != nil {
+		return err
 	}
-	return refs, nil
+	u.guests = newGuestFiles(neighbors.Guests(current, []string{current.Location()}))
+	u.own, _, err = loadReferences(ctx, u.owner, current, nil)
+	return err
 }

@@ -171,6 +171,12 @@ func refHeads(tbl *table.Table) (heads []table.Snapshot) {
 	return heads
 }
 
+// contains reports whether path is referenced, under an equivalent spelling.
+func (r *references) contains(path string) bool {
+	_, found := r.files[tablepath.Parse(path).Hash()]
+	return found
+}
+
 // markVisited records an immutable file and reports whether it still has to be read.
 func (r *references) markVisited(path string) bool {
 	h := tablepath.Parse(path).Hash()
@@ -284,4 +290,17 @@ func (r *references) missing(aliases map[uint64]struct{}) (missing map[uint64]st
 		}
 	}
 	return missing, live, found
+}
+
+// collectUnseen returns a callback that adds each manifest not yet in seen to both out and seen.
+func collectUnseen(out *[]iceberg.ManifestFile, seen map[string]bool) func(iceberg.ManifestFile) {
+	return func(m iceberg.ManifestFile) {
+		if seen[m.FilePath()] {
+			return // Most manifests are in many lists, and most paths equal their key.
+		}
+		if key := tablepath.Canonical(m.FilePath()); !seen[key] {
+			seen[key] = true
+			*out = append(*out, m)
+		}
+	}
 }

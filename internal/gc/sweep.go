@@ -34,6 +34,7 @@ import (
 //     corrupt or malicious table could reference anyone's files elsewhere.
 //   - No metadata file that another catalog may use references it (Cleanup.CheckOwnership).
 //   - It is not in the data or metadata directory of another table (ownership.ForeignDirs).
+//   - No table of the catalog that writes to the same location references it.
 //   - The table contains none of the expired snapshots, and no ref was lost (CheckLostRefs).
 //   - No snapshot of the table references the file, and it is not a current or logged metadata file.
 //     Equivalent spellings of a location count as the same file.
@@ -46,6 +47,7 @@ import (
 type sweep struct {
 	opts    CleanupOptions
 	log     zerolog.Logger
+	note    func(string) // see Cleanup.Notes
 	storage *store.FS
 
 	gracePeriod time.Duration // 0 deletes files at once
@@ -60,6 +62,7 @@ type sweep struct {
 	unresolved []string         // metadata files that another catalog may use
 	protected  protectedFiles   // referenced by an unresolved version
 	foreign    *ownership.ForeignDirs
+	guests     *guestFiles
 
 	hasKeptUnresolved bool
 }
@@ -135,7 +138,7 @@ func (s *sweep) forEachBatch(ctx context.Context, files *result.FileSweep, maxOu
 		if err != nil {
 			return err
 		}
-		b.paths = s.filterOwned(b.paths, files, maxOutside)
+		b.paths = s.filterOwned(ctx, b.paths, files, maxOutside)
 		*counters[b.stage] += len(b.paths)
 		files.Planned += len(b.paths)
 		files.PlannedBytes += b.sizes.sum(b.paths)
@@ -157,7 +160,7 @@ func InTableDirs(tbl *table.Table, locations []string) func(path string) bool {
 }
 
 // filterOwned returns the paths that may be deleted, and reports the other paths.
-func (s *sweep) filterOwned(paths []string, files *result.FileSweep, maxOutside int) (own []string) {
+func (s *sweep) filterOwned(ctx context.Context, paths []string, files *result.FileSweep, maxOutside int) (own []string) {
 	for _, p := range paths {
 		switch isInside := tablepath.Parse(p).IsConfinedTo(s.ownDirs) && !s.foreign.Contains(p); {
 		case !isInside:
@@ -169,11 +172,23 @@ func (s *sweep) filterOwned(paths []string, files *result.FileSweep, maxOutside 
 		case s.protected.contains(p):
 			s.hasKeptUnresolved = true
 			files.Protected = &planner.Skip{Subject: s.unresolved[0], Reason: ownership.UnresolvedReason(s.current, s.unresolved)}
-		default:
+		case !s.keepsForGuest(ctx, p):
 			own = append(own, p)
 		}
 	}
 	return own
+}
+
+// keepsForGuest reports whether another table in the same location may need a file, and notes why.
+func (s *sweep) keepsForGuest(ctx context.Context, path string) bool {
+	isUsed, err := s.guests.contains(ctx, path)
+	switch {
+	case err != nil:
+		s.note("kept expired files for orphan removal: " + err.Error())
+	case isUsed:
+		s.note("kept expired files that another table in the same location references")
+	}
+	return isUsed || err != nil
 }
 
 // list counts the files and lists the first of them. The debug log has the others.
@@ -193,19 +208,6 @@ func (s *sweep) list(ctx context.Context, files *result.FileSweep) error {
 // defaultSweepBatch is the number of live entries of expired manifests that are examined per pass.
 // It limits a pass to about 100 MiB of memory.
 const defaultSweepBatch = 1_000_000
-
-// collectUnseen returns a callback that adds each manifest not yet in seen to both out and seen.
-func collectUnseen(out *[]iceberg.ManifestFile, seen map[string]bool) func(iceberg.ManifestFile) {
-	return func(m iceberg.ManifestFile) {
-		if seen[m.FilePath()] {
-			return // Most manifests are in many lists, and most paths equal their key.
-		}
-		if key := tablepath.Canonical(m.FilePath()); !seen[key] {
-			seen[key] = true
-			*out = append(*out, m)
-		}
-	}
-}
 
 // referencedMetadata returns the object keys of the table's metadata files, manifest lists and
 // statistics files.

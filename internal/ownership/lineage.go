@@ -52,6 +52,8 @@ type metadataLineage struct {
 
 	obsolete   []store.Object          // old versions and failed commits
 	unresolved []*metadatafile.Outline // either a failed commit or the current version of another entry
+
+	hasAbandonedOutputs bool
 }
 
 // newMetadataLineage starts from a listing, which may include files of other tables.
@@ -209,6 +211,16 @@ func (l *metadataLineage) classify(c store.Object, v *metadatafile.Outline) erro
 		return nil
 	}
 
+	head := v.Snapshot(v.CurrentSnapshotID)
+	addsOwnSnapshot := head != nil && head.Summary.RunID != "" && head.TimestampMs > base.TimestampMs
+	if addsOwnSnapshot && !predatesHistory {
+		// A run that survives a conflict deletes the manifest list.
+		isReadable, err := l.isReadable(v)
+		if err != nil {
+			return err
+		}
+		l.hasAbandonedOutputs = l.hasAbandonedOutputs || isReadable
+	}
 	if predatesHistory {
 		for _, entry := range v.Log {
 			l.ancestors[VersionKey(entry.MetadataFile)] = true

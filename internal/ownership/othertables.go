@@ -60,7 +60,7 @@ func DroppedTablesCommand(tbl *table.Table, uuids []string) string {
 
 // FindOtherTables reads the start of every listed metadata file, because any of them could reveal another
 // table. It returns ErrSkipped if such a table uses tbl's location and is not a predecessor.
-func FindOtherTables(ctx context.Context, files *store.FS, tbl *table.Table, l Listing) (OtherTables, error) {
+func (o *Checker) FindOtherTables(ctx context.Context, files *store.FS, tbl *table.Table, l Listing) (OtherTables, error) {
 	found := OtherTables{Nested: map[string]*metadatafile.Header{}}
 	var sharing []*metadatafile.Header
 	for _, dir := range slices.Sorted(maps.Keys(l.Metadata)) {
@@ -100,14 +100,25 @@ func FindOtherTables(ctx context.Context, files *store.FS, tbl *table.Table, l L
 	if len(sharing) == 0 {
 		return found, nil
 	}
+	return found, o.explainSharing(ctx, tbl, sharing, l.Dropped)
+}
 
-	var uuids []string
+// explainSharing returns the error for tables that use tbl's location. dropped is as in Listing.
+func (o *Checker) explainSharing(ctx context.Context, tbl *table.Table, sharing []*metadatafile.Header, dropped []string) error {
+	neighbors, err := o.Search(ctx, tbl, Nearest)
+	if err != nil {
+		return err
+	}
+	uuids := slices.Clone(dropped)
 	for _, other := range sharing {
+		if name := neighbors.NameOf(other.UUID); name != "" {
+			return SharedLocationError(name, tbl.Location())
+		}
 		uuids = append(uuids, other.UUID)
 	}
-	return found, outcome.WithLimitation(outcome.LimitationSharedLocation, fmt.Errorf("shared location: %s also belongs to another table (uuid %s, metadata %s), "+
+	return outcome.WithLimitation(outcome.LimitationSharedLocation, fmt.Errorf("shared location: %s also belongs to another table (uuid %s, metadata %s), "+
 		"whose files cannot be distinguished from orphans; if that table was permanently dropped, and not just renamed, run: %s: %w",
-		tbl.Location(), sharing[0].UUID, sharing[0].Path, DroppedTablesCommand(tbl, slices.Concat(l.Dropped, uuids)), outcome.ErrSkipped))
+		tbl.Location(), sharing[0].UUID, sharing[0].Path, DroppedTablesCommand(tbl, uuids), outcome.ErrSkipped))
 }
 
 // separateDirs returns the directories of another table that are under the roots. It returns false if one of its

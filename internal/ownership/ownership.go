@@ -14,6 +14,7 @@ package ownership
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"iter"
 	"slices"
@@ -25,6 +26,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"compactor/internal/iceberg/metadatafile"
+	"compactor/internal/outcome"
 	"compactor/internal/parallel"
 	"compactor/internal/store"
 	"compactor/internal/tableio"
@@ -118,6 +120,8 @@ type Verdict struct {
 	Obsolete []store.Object
 	// Unresolved are either failed commits or the current versions of other catalog entries. Their files must be kept.
 	Unresolved []*metadatafile.Outline
+	// HasAbandonedOutputs is true if a failed commit of compactor has left the files of a snapshot.
+	HasAbandonedOutputs bool
 }
 
 // Check returns ErrSkipped if storage shows that another catalog entry or system controls the table's files.
@@ -140,6 +144,11 @@ func (o *Checker) Check(ctx context.Context, tbl *table.Table, c Request) (Verdi
 	}
 
 	lineage, err := o.traceLineage(ctx, tbl, files, c)
+	if errors.Is(err, outcome.ErrSkipped) {
+		// The advice for a second name comes first, because its commits must not be discarded.
+		_, searchErr := o.Search(ctx, tbl, Nearest)
+		err = cmp.Or(searchErr, err)
+	}
 	if err != nil {
 		return Verdict{}, err
 	}
@@ -153,7 +162,7 @@ func (o *Checker) Check(ctx context.Context, tbl *table.Table, c Request) (Verdi
 		err = lineage.rejectVersionHint(c.Deletes)
 		o.managerChecked = err == nil
 	}
-	return Verdict{Obsolete: lineage.obsolete, Unresolved: lineage.unresolved}, err
+	return Verdict{Obsolete: lineage.obsolete, Unresolved: lineage.unresolved, HasAbandonedOutputs: lineage.hasAbandonedOutputs}, err
 }
 
 // traceLineage classifies the metadata files that are in storage but not in the table's metadata log.

@@ -167,6 +167,7 @@ func TestOwnership_OwnFailedCommitsDoNotBlock(t *testing.T) {
 	rep, err := f.Expire(expire.Options{RetainLast: 1})
 	require.NoError(t, err)
 	require.Equal(t, len(inputs)-1, rep.Expire.Files.ContentFiles, "only the output remains")
+	require.Contains(t, rep.Notes[0], "interrupted compaction")
 
 	f.AgeAllFiles()
 	_, err = f.RemoveOrphans(gc.OrphanOptions{})

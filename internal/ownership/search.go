@@ -46,8 +46,8 @@ type Neighbors struct {
 }
 
 // SecondNameFix tells the operator what to do about Neighbors.SecondName.
-const SecondNameFix = "if both names are needed, or one is a link to the other, set the table property gc.enabled=false under both; " +
-	"otherwise unregister the unused name without purging its files"
+const SecondNameFix = "if both names are needed, or one is a link to the other, set the table property gc.enabled=false under both, " +
+	"and --exclude the name that writers do not use; otherwise unregister the unused name without purging its files"
 
 // Search looks for other users of tbl's files in the catalog. It fails only if ctx ends.
 func (x *Index) Search(ctx context.Context, cat Catalog, tbl *table.Table, scope Scope) (*Neighbors, error) {
@@ -207,6 +207,5 @@ func isOnOtherService(err error, tbl *table.Table) bool {
 // Both tables are healthy, so it is a limitation.
 func SharedLocationError(name, dir string) error {
 	return outcome.WithLimitation(outcome.LimitationSharedLocation, fmt.Errorf("shared location: table %s also stores files in %s, where they "+
-		"cannot be distinguished from orphans; to remove orphans, drop that table, or give it another directory and move its files with "+
-		"compact --rewrite-all and expire: %w", name, dir, outcome.ErrSkipped))
+		"cannot be distinguished from orphans; orphan removal resumes once only one table uses that directory: %w", name, dir, outcome.ErrSkipped))
 }

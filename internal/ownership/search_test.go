@@ -21,9 +21,11 @@ import (
 	"compactor/internal/gc"
 	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/step/expire"
+	"compactor/internal/step/repair"
 	"compactor/internal/step/restore"
 	"compactor/internal/tablename"
 	"compactor/internal/testing/steptest"
+	"compactor/internal/testing/tabletest"
 )
 
 // otherTablesFail is a catalog in which only one table can be loaded, or no namespace can be listed.
@@ -71,10 +73,13 @@ func TestCatalogSearch_OutageSendsFilesToTrash(t *testing.T) {
 			require.Equal(t, 1, rep.Orphans.Deleted)
 
 			// After the outage, the second name stops the purge, and everything can be put back.
-			failing.loadErr, failing.walkErr = nil, nil
+			f.Steps.Catalog = f.Catalog
 			f.AgeTrash(steptest.TenDays)
 			_, err = f.Expire(expire.Options{RetainLast: 1})
 			require.ErrorContains(t, err, "other.alias")
+			f.Steps.Catalog = &failing
+			_, err = f.Expire(expire.Options{RetainLast: 1})
+			require.ErrorContains(t, err, "compactor restore", "another outage does not hide it again")
 			_, err = f.Restore(restore.Options{AllRuns: true})
 			require.NoError(t, err)
 			require.Subset(t, f.AllFiles(), before)
@@ -135,4 +140,16 @@ func TestCatalogSearch_LogsNoWarningsAboutOtherTables(t *testing.T) {
 	_, err = cat.LoadTable(t.Context(), table.Identifier{"other", "t"})
 	require.NoError(t, err)
 	require.Contains(t, log.String(), "ignoring storage setting")
+}
+
+func TestCatalogSearch_OutageStopsDiscard(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	f.CreateWithFiles(2)
+	ahead := tabletest.AppendFiles(t, f.InSecondCatalog().Load(), 1, 2).MetadataLocation()
+	f.RegisterMetadata(table.Identifier{"other", "alias"}, ahead)
+	f.Steps.Catalog = &otherTablesFail{Catalog: f.Catalog, own: f.Ident, loadErr: rest.ErrServiceUnavailable}
+
+	_, err := repair.DiscardCommits(t.Context(), f.Steps.Config, f.Load(), []string{ahead}, repair.Options{})
+	require.ErrorContains(t, err, "other.alias is unavailable")
+	require.Empty(t, f.TrashFiles())
 }

@@ -109,7 +109,7 @@ func (o *Checker) awaitCommit(ctx context.Context, tbl *table.Table, v *metadata
 }
 
 // FindDiscardable returns the locations of the named metadata files, which the operator takes for failed commits.
-// A name may omit the directory. The error wraps ErrSkipped if there is evidence of another catalog entry, and
+// A name may omit the directory. The error wraps ErrSkipped if another catalog entry may use a file, and
 // ErrUsage if a file is in use or is not a version of tbl. The result is valid while tbl is the current version.
 func (o *Checker) FindDiscardable(ctx context.Context, tbl *table.Table, names []string) (found []string, _ error) {
 	files, err := tableio.Open(ctx, tbl)
@@ -146,6 +146,10 @@ func (o *Checker) FindDiscardable(ctx context.Context, tbl *table.Table, names [
 		}
 	}
 
-	_, err = o.Search(ctx, tbl, Complete)
+	neighbors, err := o.Search(ctx, tbl, Complete)
+	if err == nil && neighbors.Doubt != "" {
+		return nil, fmt.Errorf("%s, so another entry may point to %s; try again later, or, if you know that none does, delete the file: %w",
+			neighbors.Doubt, textfmt.JoinTruncated(found), outcome.ErrSkipped)
+	}
 	return found, err
 }

@@ -13,6 +13,7 @@ import (
 	"fmt"
 	"io/fs"
 	"strings"
+	"syscall"
 	"time"
 
 	"compactor/internal/store"
@@ -27,6 +28,8 @@ const (
 	Cleanup Name = "cleanup.json"
 	// LastOrphanSearch is empty. Its modification time is that of the last complete search for orphans.
 	LastOrphanSearch Name = "last-orphan-search"
+	// TrashHold is empty. It exists while a second registration of the table may need the files of the trash.
+	TrashHold Name = "trash-hold"
 )
 
 // maxBytes limits the size of a record. It is enough for a cleanup of about 75,000 snapshots.
@@ -54,7 +57,7 @@ func Open(files *store.FS, location string, name Name) Record {
 func (r Record) Read(ctx context.Context, value any) error {
 	data, err := r.files.WithContext(store.WithReadLimit(ctx, maxBytes)).ReadFile(r.path)
 	switch {
-	case store.MayBeAbsent(err) || store.IsUnsigned(err):
+	case store.MayBeAbsent(err) || store.IsUnsigned(err) || errors.Is(err, syscall.ENOTDIR):
 		return nil
 	case err == nil:
 		err = json.Unmarshal(data, value)

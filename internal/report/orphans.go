@@ -68,6 +68,7 @@ func orphanNotes(r *result.Orphans) (notes string) {
 		notes += "; " + describeUploadError(r.UploadErr)
 	}
 
+	notes += countClause("; kept %s below the minimum age", r.Kept.TooRecent, "unreferenced file")
 	if n := r.Kept.Uncommitted; n > 0 {
 		notes += fmt.Sprintf("; kept %s that Flink or Kafka Connect may still commit; %s", textfmt.Count(n, "file"), streams.OverrideHint)
 	}

@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"syscall"
 	"time"
 
 	icebergio "github.com/apache/iceberg-go/io"
@@ -184,7 +185,7 @@ func (b localBackend) ListDirs(_ context.Context, prefix string) (dirs []Object,
 		return nil, err
 	}
 	entries, err := os.ReadDir(loc.path)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTDIR) {
 		return nil, unwrapPathError(err)
 	}
 

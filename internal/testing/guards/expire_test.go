@@ -84,8 +84,8 @@ var expireGuards = []guard{
 	{
 		name:        "a forged cleanup record deletes no live file",
 		file:        "internal/gc/cleanup_record.go",
-		snippet:     "isForged.Store(true)",
-		replacement: "isForged.Store(false)",
+		snippet:     "err == nil && !isForged.Load()",
+		replacement: "err == nil",
 		test:        "TestCleanup_ForgedRecordDeletesNothing",
 	},
 }
