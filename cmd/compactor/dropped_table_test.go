@@ -43,7 +43,7 @@ func TestCompact_TableDroppedOrRenamed(t *testing.T) {
 }
 
 // DROP without PURGE leaves a table's files behind, and a new table with the same name shares their
-// location. Orphan removal deletes the old files only with --dropped-table. It deletes the old
+// location. Orphan removal keeps the old files unless it is told otherwise. It deletes the old
 // metadata files too, so later runs do not need the flag.
 func TestOrphans_DroppedTableAtSameLocation(t *testing.T) {
 	t.Parallel()
@@ -57,9 +57,10 @@ func TestOrphans_DroppedTableAtSameLocation(t *testing.T) {
 	f.backdateObjects()
 
 	r := f.orphans()
-	require.Equal(t, 3, r.code, r.stdout+r.stderr)
+	require.Equal(t, 0, r.code, r.stdout+r.stderr)
 	uuid := old.Metadata().TableUUID().String()
-	require.Contains(t, r.orphanStep(t).Reason, "--dropped-table "+uuid)
+	require.Contains(t, r.stdout, uuid)
+	require.Subset(t, f.objects(), oldObjects)
 
 	r = f.orphans("--dropped-table", uuid)
 	require.Equal(t, 0, r.code, r.stdout+r.stderr)

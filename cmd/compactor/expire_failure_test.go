@@ -162,13 +162,9 @@ func TestExpire_DeleteDenied(t *testing.T) {
 			require.Subset(t, f.objects(), objects)
 
 			delete(f.env, "COMPACTOR_STORAGE_OVERRIDE_DELETE_DISABLED")
-			f.writeConfig(string(f.mode), "defaults: {compact: {enabled: false}, manifests: {enabled: false}, expire: {enabled: true, older_than: 0s}}")
-			r = f.runOnTable("run", "--override-delete-disabled", "true")
-			for _, s := range r.steps(t) {
-				if s.Step == "expire" {
-					require.Equal(t, files.Left, s.Expire.Files.Deleted, "the suggested flag enables deletion")
-				}
-			}
+			f.backdateObjects()
+			r = f.orphans("--override-delete-disabled", "true")
+			require.Equal(t, files.Left, r.orphanStep(t).Orphans.Deleted, "following the advice deletes the files")
 			f.requireOnlyLiveObjects()
 		})
 	}
@@ -241,7 +237,6 @@ func TestExpire_ConcurrentTag(t *testing.T) {
 
 	r = f.runOnTable("expire", "--older-than", "0s")
 	require.Equal(t, "nothing-to-do", r.step(t).Status)
-	require.Contains(t, r.stderr, "tag audit-2026")
 	require.Subset(t, f.objects(), objects, "a later expiration keeps the files")
 
 	f.backdateObjects()

@@ -87,6 +87,9 @@ func withoutMetadataJSON(objects []string) []string {
 	return slices.DeleteFunc(slices.Clone(objects), func(p string) bool { return strings.Contains(p, ".metadata.json") })
 }
 
+// isCleanupRecord reports whether path is the record from which the next expiration resumes.
+func isCleanupRecord(path string) bool { return strings.HasSuffix(path, "/_compactor/cleanup.json") }
+
 // rowsAt reads the table at a ref.
 func rowsAt(t *testing.T, tbl *table.Table, ref string) []string {
 	t.Helper()

@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -29,13 +30,14 @@ func TestMaxDeletes_ExpirationResumes(t *testing.T) {
 	planned := dry.Expire.Files.Planned
 	require.Greater(t, planned, 4*limit)
 
-	before := withoutMetadataJSON(f.objects())
+	tableFiles := func() []string { return slices.DeleteFunc(withoutMetadataJSON(f.objects()), isCleanupRecord) }
+	before := tableFiles()
 	runs := 0
 	for ; ; runs++ {
 		r := f.runOnTable("expire", "--older-than", "0s", "--max-deletes", "4")
 		require.Equal(t, 0, r.code, r.stdout+r.stderr)
 		step := r.step(t)
-		after := withoutMetadataJSON(f.objects())
+		after := tableFiles()
 		if step.Status == "nothing-to-do" {
 			require.Equal(t, before, after)
 			break
@@ -52,7 +54,7 @@ func TestMaxDeletes_ExpirationResumes(t *testing.T) {
 			for i := range 2 {
 				tbl = tabletest.Append(t, f.load(), tabletest.SequentialRows(100+10*i, 3))
 			}
-			after = withoutMetadataJSON(f.objects())
+			after = tableFiles()
 			rows = tabletest.Rows(t, tbl)
 		}
 		if runs == 2 {

@@ -295,7 +295,7 @@ func (c *signalCase) requireExit(p *process, before []string) {
 	known := slices.Concat(before, step.Kept)
 	for _, path := range withoutMetadataJSON(c.objects()) {
 		isTrashed := step.Orphans != nil && strings.Contains(path, "/trash/"+step.Orphans.Trash.Run+"/")
-		require.True(t, live[path] || slices.Contains(known, path) || isTrashed, "%s was left behind but not reported", path)
+		require.True(t, live[path] || slices.Contains(known, path) || isTrashed || isCleanupRecord(path), "%s was left behind but not reported", path)
 	}
 }
 

@@ -202,7 +202,7 @@ func TestCleanup_KeepsFilesOfRenamedTable(t *testing.T) {
 	rows := tabletest.Rows(t, old)
 	_, err := f.Catalog.Client().RenameTable(f.Catalog.Context(t.Context()), f.Ident, table.Identifier{"ns", "old"})
 	require.NoError(t, err)
-	require.Equal(t, old.Location(), f.CreateTable(f.Ident).Location())
+	require.Equal(t, old.Location(), f.CreateWithFiles(1).Location())
 	f.CommitUnchecked(nil, steptest.CurrentFiles(t, old)...)
 	f.RewriteAll(planner.Options{})
 

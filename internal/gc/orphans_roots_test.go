@@ -111,7 +111,7 @@ func TestOrphans_NestedTables(t *testing.T) {
 	t.Run("same location", func(t *testing.T) {
 		f := steptest.New(t, steptest.Options{})
 		a := tabletest.AppendFiles(t, f.CreateTable(f.Ident), 2, 2)
-		b := tabletest.AppendFiles(t, f.CreateTable(table.Identifier{"ns", "b"}, icebergcatalog.WithLocation(a.Location())), 3, 2)
+		tabletest.AppendFiles(t, f.CreateTable(table.Identifier{"ns", "b"}, icebergcatalog.WithLocation(a.Location())), 3, 2)
 		f.AgeAllFiles()
 		f.WriteOrphan(a.Location(), "data/stray.parquet", steptest.TenDays)
 		before := f.AllFiles()
@@ -119,7 +119,7 @@ func TestOrphans_NestedTables(t *testing.T) {
 		rep, err := f.RemoveOrphans(gc.OrphanOptions{})
 		require.ErrorIs(t, err, outcome.ErrSkipped)
 		require.Contains(t, rep.Reason, "shared location")
-		require.Contains(t, rep.Reason, b.Metadata().TableUUID().String())
+		require.Contains(t, rep.Reason, "table ns.b")
 		f.RequireDeleted(before)
 	})
 
