@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 
@@ -232,8 +233,9 @@ func TestSteps_FaultAtEveryCall(t *testing.T) {
 						return
 					}
 
+					record := strings.TrimPrefix(inj.Load().Location(), "file://") + "/_compactor/cleanup.json"
 					if !step.mayLeaveOrphans && rep.Status != outcome.Ambiguous {
-						known := slices.Concat(before, inj.ReachableFiles())
+						known := slices.Concat(before, inj.ReachableFiles(), []string{record})
 						left := slices.DeleteFunc(inj.Files(), func(p string) bool { return slices.Contains(known, p) || slices.Contains(rep.KeptFiles, "file://"+p) })
 						require.Empty(t, left, "call %d: %s left unreported files (%v)", n, rep.Status, err)
 					}
@@ -242,6 +244,7 @@ func TestSteps_FaultAtEveryCall(t *testing.T) {
 					rep, err = run()
 					require.NoError(t, err, "call %d: the next run", n)
 					require.Contains(t, []outcome.Status{outcome.Done, outcome.NothingToDo}, rep.Status, "call %d: the next run", n)
+					require.NoFileExists(t, record, "call %d: the next run", n)
 					inj.requireConsistent(n, rows)
 				}
 			})
