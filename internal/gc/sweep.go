@@ -152,13 +152,6 @@ func (s *sweep) forEachBatch(ctx context.Context, files *result.FileSweep, maxOu
 	return nil
 }
 
-// InTableDirs returns a function that reports whether a path is in a directory in which a sweep of tbl may
-// delete files. locations are as in DeleteOptions.
-func InTableDirs(tbl *table.Table, locations []string) func(path string) bool {
-	dirs := tablepath.TableDirs(tbl, locations)
-	return func(path string) bool { return tablepath.Parse(path).IsConfinedTo(dirs) }
-}
-
 // filterOwned returns the paths that may be deleted, and reports the other paths.
 func (s *sweep) filterOwned(ctx context.Context, paths []string, files *result.FileSweep, maxOutside int) (own []string) {
 	for _, p := range paths {

@@ -12,10 +12,10 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/zeebo/xxh3"
 
-	"compactor/internal/gc"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/store"
 	"compactor/internal/tableio"
+	"compactor/internal/tablepath"
 	"compactor/internal/trash"
 )
 
@@ -76,7 +76,8 @@ type heldFile struct {
 // makes the result incomplete.
 func (t *storageTally) addOlderSnapshots(ctx context.Context, tbl *table.Table, current []iceberg.ManifestFile, o Options) {
 	t.files, t.limit = map[uint64]heldFile{}, int(o.Memory/memoryPerHeldFile)
-	t.isOwn = gc.InTableDirs(tbl, o.Locations)
+	ownDirs := tablepath.TableDirs(tbl, o.Locations)
+	t.isOwn = func(path string) bool { return tablepath.Parse(path).IsConfinedTo(ownDirs) }
 	seen := map[string]bool{}
 	for _, m := range current {
 		seen[m.FilePath()], t.live = true, t.live+m.Length()

@@ -62,7 +62,7 @@ func (r Record) Read(ctx context.Context, value any) error {
 	case err == nil:
 		err = json.Unmarshal(data, value)
 	case !errors.Is(err, store.ErrReadLimit) && !errors.Is(err, fs.ErrInvalid):
-		return err
+		return fmt.Errorf("read record: %w", err)
 	}
 	if err != nil {
 		return fmt.Errorf("%w %s: %w", ErrInvalid, r.path, err)

@@ -91,7 +91,7 @@ type errorRecorder struct {
 
 func (r *errorRecorder) Read(p []byte) (int, error) {
 	n, err := r.reader.Read(p)
-	if err != nil && err != io.EOF { //nolint:errorlint // A wrapped EOF is a broken connection.
+	if err != nil && err != io.EOF { // A wrapped EOF is a broken connection.
 		r.err = err
 	}
 	return n, err //nolint:wrapcheck // io.EOF must not be wrapped.
