@@ -13,6 +13,7 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/iceberg/history"
+	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
 	"compactor/internal/ownership"
 	"compactor/internal/result"
@@ -401,8 +402,11 @@ func (c *Cleanup) newSweep(ctx context.Context, current *table.Table, retained [
 	if s.protected, err = filesOfVersions(ctx, storage, c.verdict.Unresolved, retained); err != nil {
 		return nil, err
 	}
+
+	// A repair may have expired a boundary snapshot because of its wrong counts.
+	reader := manifest.Reader{Storage: storage, IgnoreMissing: true, IgnoreCounts: true}
 	s.unreleased = protectedFiles{}
-	if err := s.unreleased.addSnapshots(ctx, storage, boundary, slices.Concat(retained, s.expired)); err != nil {
+	if err := s.unreleased.addSnapshots(ctx, reader, boundary, slices.Concat(retained, s.expired)); err != nil {
 		return nil, err
 	}
 

@@ -27,9 +27,8 @@ func (p protectedFiles) add(location string) {
 	p[tablepath.LooseHash(tablepath.Parse(location).Key)] = struct{}{}
 }
 
-// addSnapshots adds the files of the snapshots that are not among skipped. It tolerates manifests that were
-// already deleted.
-func (p protectedFiles) addSnapshots(ctx context.Context, files *store.FS, snapshots, skipped []table.Snapshot) error {
+// addSnapshots adds the files of the snapshots that are not among skipped.
+func (p protectedFiles) addSnapshots(ctx context.Context, reader manifest.Reader, snapshots, skipped []table.Snapshot) error {
 	visited := newReferences(nil)
 	for _, s := range skipped {
 		visited.markVisited(s.ManifestList)
@@ -40,7 +39,7 @@ func (p protectedFiles) addSnapshots(ctx context.Context, files *store.FS, snaps
 	snapshots = slices.DeleteFunc(slices.Clone(snapshots), func(s table.Snapshot) bool { return s.ManifestList == "" && skippedIDs[s.SnapshotID] })
 
 	var mu sync.Mutex
-	return visitFiles(ctx, manifest.Reader{Storage: files, IgnoreMissing: true, IgnoreCounts: true}, snapshots, visited.markVisited, func(location string, _ bool) {
+	return visitFiles(ctx, reader, snapshots, visited.markVisited, func(location string, _ bool) {
 		mu.Lock()
 		defer mu.Unlock()
 		p.add(location)
@@ -48,7 +47,7 @@ func (p protectedFiles) addSnapshots(ctx context.Context, files *store.FS, snaps
 }
 
 // filesOfVersions returns the files that the versions reference. It skips the retained snapshots, whose
-// files the caller keeps anyway.
+// files the caller keeps anyway, and tolerates manifests that were already deleted.
 func filesOfVersions(ctx context.Context, files *store.FS, versions []*metadatafile.Outline, retained []table.Snapshot) (protectedFiles, error) {
 	protected := protectedFiles{}
 	skipped := slices.Clone(retained)
@@ -56,7 +55,7 @@ func filesOfVersions(ctx context.Context, files *store.FS, versions []*metadataf
 		for _, s := range slices.Concat(v.Statistics, v.PartitionStatistics) {
 			protected.add(s.Path)
 		}
-		if err := protected.addSnapshots(ctx, files, v.TableSnapshots(), skipped); err != nil {
+		if err := protected.addSnapshots(ctx, manifest.Reader{Storage: files, IgnoreMissing: true}, v.TableSnapshots(), skipped); err != nil {
 			return nil, fmt.Errorf("collect the files of %s, which another catalog may use (remove it if none does): %w", v.Path, err)
 		}
 		skipped = append(skipped, v.TableSnapshots()...)
