@@ -18,7 +18,6 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/catalog"
-	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/ownership"
 	"compactor/internal/store"
@@ -157,15 +156,6 @@ func newChecker(ctx context.Context, tbl *table.Table, o Options, contents *cont
 	return c, nil
 }
 
-func snapshotsByID(tbl *table.Table) map[int64]*table.Snapshot {
-	all := tbl.Metadata().Snapshots()
-	out := make(map[int64]*table.Snapshot, len(all))
-	for i := range all {
-		out[all[i].SnapshotID] = &all[i]
-	}
-	return out
-}
-
 // run returns either a report, or a newer version of the table that must be checked instead.
 func (c *checker) run(ctx context.Context) (rep Report, newer *table.Table, err error) {
 	rep = Report{Table: tablename.String(c.tbl.Identifier()), MetadataLocation: c.tbl.MetadataLocation(), Refs: c.refs, Findings: []Finding{}}
@@ -244,19 +234,6 @@ func (c *checker) selectSnapshots() []*table.Snapshot {
 	})
 }
 
-func (c *checker) checkSnapshots(ctx context.Context, selected []*table.Snapshot) (findingSet, error) {
-	found := findingSet{}
-	for i, list := range c.readLists(ctx, selected) {
-		c.findings.Store(int64(len(found)))
-		findings, err := c.checkSnapshot(ctx, list)
-		if err != nil {
-			return nil, err
-		}
-		found.add(i, findings)
-	}
-	return found, nil
-}
-
 // attribute returns the findings that affect a retained snapshot, with the refs that they affect.
 func (c *checker) attribute(found findingSet, selected []*table.Snapshot, retained map[int64]*table.Snapshot) (out []Finding) {
 	heads := map[int64][]string{}
@@ -294,52 +271,4 @@ func unreadableSnapshots(found findingSet, selected []*table.Snapshot, retained 
 		}
 	}
 	return ids
-}
-
-// findIntact returns head or its newest intact ancestor. It returns nil if there is none, or if a
-// newer snapshot could not be checked: a rollback would then discard more than necessary.
-func (c *checker) findIntact(ctx context.Context, head int64, retained map[int64]*table.Snapshot) *Snapshot {
-	if c.verdicts[head] == Intact {
-		return c.describeSnapshot(head)
-	}
-
-	candidates := slices.DeleteFunc(slices.Collect(history.Ancestry(c.tbl.Metadata(), c.snapshots[head])), func(s *table.Snapshot) bool {
-		return retained[s.SnapshotID] == nil || c.verdicts[s.SnapshotID] == Broken
-	})
-	for i, list := range c.readLists(ctx, candidates) {
-		c.opts.Progress("finding an intact snapshot", i, len(candidates))
-		id := list.snapshot.SnapshotID
-		if slices.ContainsFunc(list.manifests, func(m iceberg.ManifestFile) bool { return c.brokenManifests[m.FilePath()] }) {
-			c.verdicts[id] = Broken
-			continue
-		}
-
-		c.findings.Store(0)
-		if _, err := c.checkSnapshot(ctx, list); err != nil || c.verdicts[id] == Incomplete {
-			break
-		}
-		if c.verdicts[id] == Intact {
-			return c.describeSnapshot(id)
-		}
-	}
-	return nil
-}
-
-// skip records something that the check leaves out by design.
-func (c *checker) skip(what string) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.notChecked[what] = true
-}
-
-// checkLimits returns the reason why no further files should be examined, or nil.
-func (c *checker) checkLimits() error {
-	switch {
-	case c.storeFailures.Load() >= maxStoreFailures:
-		return errors.New("stopped early because the object store keeps failing")
-	case c.findings.Load() >= c.opts.Memory/memoryPerFinding:
-		return errors.New("stopped early because there are too many findings; fix them or raise --memory")
-	default:
-		return nil
-	}
 }

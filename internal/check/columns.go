@@ -43,14 +43,6 @@ func (c fileColumns) addFields(prefix string, fields []iceberg.NestedField) {
 	}
 }
 
-// specOf returns the partition spec of a data file. It returns nil for an unsupported spec or a delete file.
-func (c *checker) specOf(df iceberg.DataFile) *iceberg.PartitionSpec {
-	if spec, supported := c.specs[df.SpecID()]; supported && df.ContentType() == iceberg.EntryContentData {
-		return &spec
-	}
-	return nil
-}
-
 // describeMismatches returns the findings about a file that was decoded.
 func describeMismatches(subject Finding, df iceberg.DataFile, report audit.Report) (findings []Finding) {
 	about := func(subjects ...audit.Subject) []audit.Mismatch {

@@ -21,7 +21,6 @@ import (
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/iceberg/support"
 	"compactor/internal/parallel"
-	"compactor/internal/tableio"
 )
 
 // openFileBytes is the most that an open file and its footer usually hold in memory.
@@ -133,21 +132,6 @@ func (r *contentReader) decodeFile(ctx context.Context, storage icebergio.IO, pa
 	defer func() { _ = file.Close() }() // The file was only read.
 	defer parallel.Recover(&err)
 	return decode(file)
-}
-
-// read decodes a file and reports whether that succeeded.
-func (c *checker) read(ctx context.Context, subject Finding, size int64, decode func(icebergio.File) error) (_ []Finding, readable bool) {
-	storage := &tableio.Watched{IO: c.files}
-	err := c.contents.decodeFile(ctx, storage, subject.File, size, decode)
-
-	switch {
-	case err == nil:
-		return nil, true
-	case errors.Is(err, audit.ErrUnsupported) || errors.Is(err, errMemory):
-		return []Finding{subject.unchecked(err)}, false
-	default:
-		return []Finding{c.failedRead(subject, storage, err)}, false
-	}
 }
 
 // checkContents compares a data or delete file with its entry.

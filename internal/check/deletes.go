@@ -3,7 +3,6 @@ package check
 import (
 	"context"
 	"maps"
-	"math"
 	"slices"
 	"sync"
 
@@ -13,7 +12,6 @@ import (
 
 	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/iceberg/manifest"
-	"compactor/internal/iceberg/partition"
 )
 
 // placement holds what decides whether position deletes reach their data file.
@@ -28,14 +26,6 @@ type reference struct {
 
 	target   uint64 // hash of the data file's identity
 	position int    // of the deletes among the live entries of their manifest
-}
-
-func (c *checker) partitionOf(df iceberg.DataFile) string {
-	return partition.Key(c.specs[df.SpecID()], df.Partition())
-}
-
-func (c *checker) placementOf(df iceberg.DataFile, sequence int64) placement {
-	return placement{uint32(xxh3.HashString(c.partitionOf(df))), uint32(min(sequence, math.MaxUint32))}
 }
 
 // TargetOf returns the only data file of position deletes according to their entry, or "".

@@ -6,12 +6,6 @@ import (
 	"math/big"
 	"slices"
 	"strings"
-	"time"
-
-	"github.com/apache/iceberg-go/table"
-
-	"compactor/internal/ownership"
-	"compactor/internal/textfmt"
 )
 
 // problem returns an error finding about the file that f describes.
@@ -38,42 +32,6 @@ func (f Finding) unchecked(err error) Finding {
 func (f Finding) wrongSize(actual, recorded int64) Finding {
 	f.Actual = &actual
 	return f.problem(WrongSize, "its size is %d bytes, but the table records %d", actual, recorded)
-}
-
-// describeSnapshot returns what the table still knows about a snapshot.
-func (c *checker) describeSnapshot(id int64) *Snapshot {
-	s := c.snapshots[id]
-	if s == nil {
-		return &Snapshot{ID: id}
-	}
-
-	out := &Snapshot{ID: id, At: new(time.UnixMilli(s.TimestampMs).UTC())}
-	switch {
-	case summaryValue(s, "engine-name") != "":
-		out.Engine = strings.TrimSpace(summaryValue(s, "engine-name") + " " + summaryValue(s, "engine-version"))
-	case summaryValue(s, "flink.job-id") != "":
-		out.Engine = "flink"
-	case summaryValue(s, "spark.app.id") != "":
-		out.Engine = "spark"
-	case summaryValue(s, "trino_query_id") != "":
-		out.Engine = "trino"
-	case summaryValue(s, "kafka.connect.commit-id") != "":
-		out.Engine = "kafka-connect"
-	}
-	return out
-}
-
-// isRewrite reports whether a snapshot has the operation replace, and its parent is retained.
-func (c *checker) isRewrite(id int64) bool {
-	s := c.snapshots[id]
-	return s != nil && s.Summary != nil && s.Summary.Operation == table.OpReplace && s.ParentSnapshotID != nil && c.snapshots[*s.ParentSnapshotID] != nil
-}
-
-func summaryValue(s *table.Snapshot, key string) string {
-	if s.Summary == nil {
-		return ""
-	}
-	return s.Summary.Properties[key]
 }
 
 // findingSet merges the findings that several snapshots or entries have in common.
@@ -114,124 +72,6 @@ func compareFindings(a, b Finding) int {
 	return cmp.Or(cmp.Compare(a.Severity, b.Severity), cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.File, b.File), cmp.Compare(a.Message, b.Message))
 }
 
-// fix tells the operator what to do about a finding.
-func (r *Report) fix(f Finding) string {
-	const restoreByHand = "restore the file from a backup, the trash (compactor restore) or an earlier object version"
-	restore := "restore the file from a backup or an earlier object version"
-	if f.Kind == Missing && f.FileType != MetadataFile {
-		restore = "restore the file (every repair first looks in the trash and among the bucket's object versions)"
-	}
-
-	switch {
-	case f.Kind == Unchecked:
-		return "resolve the cause and check again; compactor doctor " + textfmt.ShellQuote(r.Table) + " tests access to the table"
-	case f.Kind == StalePointer && f.mayHaveFailed:
-		return "if the commit failed, run " + ownership.DiscardCommand(r.Table, f.File) + "; if the catalog lost it, " + r.repoint(f.File)
-	case f.Kind == StalePointer:
-		return "if writers use another name or catalog, use that entry; if the catalog lost commits, " + r.repoint(f.File)
-	case f.Kind == SharedFiles:
-		return ownership.SecondNameFix
-	case f.Kind == SharedLocation:
-		return "do not remove orphans from this table with other tools, or give the other table a directory of its own"
-	case f.Kind == CopiedMetadata:
-		return ownership.CopyFix
-	case f.Kind == Unrewritable:
-		return "rewrite the file's partition with a query engine, for example with Spark's rewrite_data_files"
-	case f.Kind == MovedLocation:
-		return r.moveBack(f)
-	case f.Kind == MisplacedDelete && f.Severity == Warning:
-		return "if deleted rows have returned, delete them again; otherwise no action is needed"
-	case f.Kind == WrongTotals && f.Severity == Warning:
-		return "if rows are missing, roll back before snapshots expire; otherwise no action is needed"
-	case f.FileType == MetadataFile:
-		return "check the storage endpoint, or " + restore
-	case f.FileType == StatisticsFile && f.Kind == Corrupt:
-		return restore + ", or remove it from the table: compactor repair " + textfmt.ShellQuote(r.Table) + " --read-data"
-	case f.FileType == StatisticsFile:
-		return restore + ", or remove it from the table: compactor repair " + textfmt.ShellQuote(r.Table)
-	}
-
-	i := slices.IndexFunc(r.Refs, func(ref Ref) bool { return ref.Type == string(table.BranchRef) && slices.Contains(f.Refs, ref.Name) })
-	if i < 0 {
-		discard := "drop any tags of the affected snapshots and expire them: compactor expire " + textfmt.ShellQuote(r.Table)
-		if f.hidesFiles() {
-			discard = "drop any tags of the affected snapshots and expire them: compactor repair " + textfmt.ShellQuote(r.Table) + expireBroken
-		}
-		if f.Kind == Missing || f.Kind == Corrupt {
-			return restoreByHand + ", or " + discard
-		}
-		return discard
-	}
-	return r.fixOnBranch(f, r.Refs[i], restore)
-}
-
-// fixOnBranch returns the fix for a finding in the head of a branch. restore is the advice to restore the file.
-func (r *Report) fixOnBranch(f Finding, branch Ref, restore string) string {
-	repair := r.repairCommand(branch)
-	switch {
-	case f.Kind == WrongPartition:
-		return "remove the file from the table and insert its rows with a query engine" + r.orRollBack(branch)
-	case f.Kind == WrongIndex && f.reencodeFlags != "":
-		return reencode(f, repair)
-	case f.Kind == WrongIndex:
-		return "rewrite the file's partition with a query engine, without a filter on other columns" + r.orRollBack(branch)
-	case f.Kind == InvalidEntry, f.Kind == MisplacedDelete && !f.Repairable:
-		return "restore the manifest " + f.Entries[0].Manifest + " if it was changed, or correct the entry with Iceberg's Java API" + r.orRollBack(branch)
-	case f.Kind == WrongTotals:
-		return "copy the lost rows from an earlier snapshot" + r.orRollBack(branch)
-	case f.Kind == Corrupt && (f.isRewrite || f.isEmpty):
-		return restore + ", or move it away and " + r.removeLostFile(f, branch)
-	case f.Kind == Corrupt && (f.FileType == DataFile || len(f.Entries) > 0):
-		return restore + ", or move it away and " + r.removeLostFile(f, branch) + r.orRollBack(branch)
-	case f.FileType == Manifest && f.Kind == Missing && f.Repairable && !f.isRewrite && !f.isEmpty:
-		return restore + r.orRollBack(branch) + ", or " + r.removeLostFile(f, branch)
-	case f.FileType == Manifest && f.Kind == Corrupt:
-		return restore + r.orRollBack(branch) + ", or move it away and " + r.removeLostFile(f, branch)
-	case f.Kind == Duplicate && !f.Repairable:
-		return "overwrite the partition with the correct rows in a query engine, which removes all entries of the file"
-	case !f.Repairable:
-		return restore + r.orRollBack(branch)
-	case f.Kind == Missing:
-		return restore + ", or " + r.removeLostFile(f, branch)
-	case f.Kind == Duplicate:
-		return repair + " --drop-duplicate-files"
-	case f.maybeOverwritten:
-		return restore + ", or accept its current rows: " + repair + " --read-data"
-	case f.hidesFiles() && f.needsData:
-		return repair + " --read-data" + expireBroken
-	case f.hidesFiles():
-		return repair + expireBroken
-	case f.needsData:
-		return repair + " --read-data"
-	default:
-		return repair
-	}
-}
-
-// removeLostFile returns the advice for a manifest, data or delete file that cannot be restored. It ends with a command.
-func (r *Report) removeLostFile(f Finding, branch Ref) string {
-	repair := r.repairCommand(branch)
-	drop := "let the rows that it deletes return: " + repair + " --drop-missing-delete-files"
-	switch {
-	case f.isEmpty:
-		return "remove it from the table, which loses no rows: " + repair + expireBroken
-	case f.listsDeletes:
-		drop = "let the rows that its files delete return: " + repair + " --drop-missing-manifests --drop-missing-delete-files" + expireBroken
-	case f.FileType == Manifest:
-		drop = "give up the rows of its files: " + repair + " --drop-missing-manifests" + expireBroken
-	case f.FileType == DataFile:
-		drop = "give up its rows: " + repair + " --drop-missing-files"
-	}
-	if !f.isRewrite {
-		return drop
-	}
-	return "put back the files that it replaced, which expires all earlier snapshots (" + repair + expireBroken + ")" +
-		r.orRollBack(branch) + "; as a last resort, " + drop
-}
-
-// expireBroken completes a fix that leaves snapshots behind which must expire.
-const expireBroken = " --expire-broken"
-
 // hidesFiles reports whether the files of the affected snapshots cannot be determined. While the table
 // retains such a snapshot, expiration and orphan removal stop.
 func (f Finding) hidesFiles() bool {
@@ -242,33 +82,6 @@ func (f Finding) hidesFiles() bool {
 // MayHaveInputs reports whether f is about a missing output of a rewrite whose inputs may still exist.
 func (f Finding) MayHaveInputs() bool {
 	return f.Kind == Missing && f.isRewrite
-}
-
-func (r *Report) repairCommand(branch Ref) string {
-	repair := "compactor repair " + textfmt.ShellQuote(r.Table)
-	if branch.Name != table.MainBranch {
-		repair += " --branch " + textfmt.ShellQuote(branch.Name)
-	}
-	return repair
-}
-
-func (r *Report) orRollBack(branch Ref) string {
-	if branch.NewestIntact == nil {
-		return ""
-	}
-	command := fmt.Sprintf("%s --rollback-to %d", r.repairCommand(branch), branch.NewestIntact.ID)
-	if slices.Contains(r.Unreadable, branch.SnapshotID) {
-		command += expireBroken
-	}
-	return ", or roll back, which gives up later commits (" + command + ")"
-}
-
-// repoint tells the operator how to point the catalog at a metadata file.
-func (r *Report) repoint(file string) string {
-	if r.canRepoint {
-		return "run compactor repair " + textfmt.ShellQuote(r.Table) + " --repoint-to " + textfmt.ShellQuote(file)
-	}
-	return "stop the writers, remove the entry without purging files, and register " + file + " with any Iceberg client"
 }
 
 // IsFlink reports whether Flink committed the snapshot. At is then set.

@@ -3,24 +3,13 @@ package check
 import (
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
-	"iter"
 	"maps"
 	"slices"
-	"strconv"
-	"strings"
-	"sync"
-	"sync/atomic"
 
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
-	"github.com/zeebo/xxh3"
 
-	"compactor/internal/iceberg/manifest"
-	"compactor/internal/iceberg/support"
-	"compactor/internal/outcome"
-	"compactor/internal/tableio"
+	"compactor/internal/iceberg/history"
 )
 
 const (
@@ -39,81 +28,6 @@ type manifestList struct {
 	subject   Finding
 	manifests []iceberg.ManifestFile
 	findings  []Finding
-}
-
-// manifestResult is what is known about a manifest regardless of the snapshot that lists it.
-type manifestResult struct {
-	iceberg.ManifestFile
-
-	tally      *manifest.Tally // nil if the manifest could not be read
-	size       int64           // 0 if unknown
-	files      []sizedFile     // of live entries; released after checkFiles
-	identities []uint64        // hashes of IdentityOf, for live entries
-	placements []placement     // in the order of identities
-	suspects   map[uint64]bool // hashes of the paths of files that must be read
-
-	mu         sync.Mutex
-	findings   []Finding
-	references []reference
-}
-
-func (c *checker) report(m *manifestResult, findings ...Finding) {
-	c.findings.Add(int64(len(findings)))
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.findings = append(m.findings, findings...)
-}
-
-// readLists yields the index and the manifest list of each snapshot, in order.
-func (c *checker) readLists(ctx context.Context, snapshots []*table.Snapshot) iter.Seq2[int, manifestList] {
-	return func(yield func(int, manifestList) bool) {
-		limitation, _ := support.TableLimitation(c.tbl)
-		for first := 0; first < len(snapshots) && ctx.Err() == nil; first += listsAhead {
-			lists := make([]manifestList, min(listsAhead, len(snapshots)-first))
-			var reads sync.WaitGroup
-			for i := range lists {
-				reads.Go(func() { lists[i] = c.readList(snapshots[first+i], limitation == outcome.LimitationEncryption) })
-			}
-			reads.Wait()
-
-			for i, list := range lists {
-				if !yield(first+i, list) {
-					return
-				}
-			}
-		}
-	}
-}
-
-func (c *checker) readList(s *table.Snapshot, encrypted bool) manifestList {
-	subject := Finding{FileType: ManifestList, File: s.ManifestList, AddedBy: c.describeSnapshot(s.SnapshotID)}
-	if rows, err := strconv.ParseInt(summaryValue(s, "total-records"), 10, 64); err == nil {
-		subject.Rows = &rows
-	}
-	failed := func(f Finding) manifestList {
-		return manifestList{snapshot: s, subject: subject, findings: []Finding{f}}
-	}
-	switch {
-	case encrypted:
-		return failed(subject.unchecked(ErrEncrypted))
-	case c.storeFailures.Load() >= maxStoreFailures:
-		return failed(subject.unchecked(c.checkLimits()))
-	}
-
-	storage := &tableio.Watched{IO: c.files}
-	manifests, err := manifest.Reader{Storage: storage}.List(*s)
-	if err != nil {
-		if s.ManifestList == "" { // Format version 1 may list manifests in the snapshot.
-			subject.FileType, subject.File = Manifest, storage.LastPath
-		}
-		return failed(c.failedRead(subject, storage, err))
-	}
-
-	// An Avro file that ends after its header is valid.
-	if len(manifests) == 0 && subject.Rows != nil && *subject.Rows > 0 {
-		return failed(subject.problem(Corrupt, "it is empty, but the snapshot's summary records rows"))
-	}
-	return manifestList{snapshot: s, subject: subject, manifests: manifests}
 }
 
 // checkSnapshot returns the findings of a snapshot and records its verdict. It reuses the results
@@ -162,162 +76,44 @@ func (c *checker) checkSnapshot(ctx context.Context, list manifestList) ([]Findi
 	return findings, nil
 }
 
-// scanManifests reads manifests while it lists the table's files.
-func (c *checker) scanManifests(ctx context.Context, fresh []*manifestResult) error {
-	expected := len(fresh)
-	for _, m := range fresh {
-		expected += max(0, int(m.AddedDataFiles())+int(m.ExistingDataFiles()))
+func (c *checker) checkSnapshots(ctx context.Context, selected []*table.Snapshot) (findingSet, error) {
+	found := findingSet{}
+	for i, list := range c.readLists(ctx, selected) {
+		c.findings.Store(int64(len(found)))
+		findings, err := c.checkSnapshot(ctx, list)
+		if err != nil {
+			return nil, err
+		}
+		found.add(i, findings)
 	}
-	var listing sync.WaitGroup
-	listing.Go(func() { c.sizes.list(ctx, expected) })
-	defer listing.Wait()
-
-	var done, entries atomic.Int64
-	err := manifest.ForEach(ctx, fresh, func(ctx context.Context, _ int, m *manifestResult) error {
-		if c.checkLimits() == nil {
-			c.scanManifest(ctx, m)
-			c.opts.Progress("reading manifests", int(done.Add(1)), len(fresh))
-		}
-		if limit := c.opts.Memory / memoryPerEntry; entries.Add(int64(len(m.files))) > limit {
-			return fmt.Errorf("a snapshot has more than %d files; raise --memory by 100MiB for each further million", limit)
-		}
-		return nil
-	})
-	c.totals.Manifests += done.Load()
-	return err
+	return found, nil
 }
 
-func (c *checker) scanManifest(ctx context.Context, m *manifestResult) {
-	reader, storage := c.readerFor(m)
-	reader.Deleted, reader.Bounds = true, m.ManifestContent() == iceberg.ManifestContentDeletes
-	tally := reader.NewTally(m)
+// findIntact returns head or its newest intact ancestor. It returns nil if there is none, or if a
+// newer snapshot could not be checked: a rollback would then discard more than necessary.
+func (c *checker) findIntact(ctx context.Context, head int64, retained map[int64]*table.Snapshot) *Snapshot {
+	if c.verdicts[head] == Intact {
+		return c.describeSnapshot(head)
+	}
 
-	var files []sizedFile
-	var identities []uint64
-	var placements []placement
-	m.suspects = map[uint64]bool{}
-	for e, err := range reader.Entries(ctx, m.ManifestFile) {
-		if errors.Is(err, manifest.ErrWrongCounts) { // checkListRecord reports it.
+	candidates := slices.DeleteFunc(slices.Collect(history.Ancestry(c.tbl.Metadata(), c.snapshots[head])), func(s *table.Snapshot) bool {
+		return retained[s.SnapshotID] == nil || c.verdicts[s.SnapshotID] == Broken
+	})
+	for i, list := range c.readLists(ctx, candidates) {
+		c.opts.Progress("finding an intact snapshot", i, len(candidates))
+		id := list.snapshot.SnapshotID
+		if slices.ContainsFunc(list.manifests, func(m iceberg.ManifestFile) bool { return c.brokenManifests[m.FilePath()] }) {
+			c.verdicts[id] = Broken
+			continue
+		}
+
+		c.findings.Store(0)
+		if _, err := c.checkSnapshot(ctx, list); err != nil || c.verdicts[id] == Incomplete {
 			break
 		}
-		if err == nil {
-			err = tally.Add(e)
-		}
-		if err != nil {
-			f := c.failedRead(c.manifestSubject(m), storage, err)
-			f.Repairable = f.Kind == Missing
-			c.report(m, f)
-			return
-		}
-
-		if e.Status() == iceberg.EntryStatusDELETED {
-			continue
-		}
-
-		live := newLiveEntry(m, e, len(files))
-		df, file := live.file, newSizedFile(live.File, live.file.FileSizeBytes())
-		files, identities = append(files, file), append(identities, xxh3.HashString(IdentityOf(df)))
-		placements = append(placements, c.placementOf(df, live.Sequence))
-		if err := c.validateEntry(m, live); err != nil {
-			c.report(m, c.entrySubject(live).problem(InvalidEntry, "its entry %v, so queries fail or return wrong results", err))
-		} else if target := TargetOf(df); target != "" {
-			c.addReference(m, live, target)
-		} else if hasSuspectOffsets(df) {
-			m.suspects[file.path] = true
+		if c.verdicts[id] == Intact {
+			return c.describeSnapshot(id)
 		}
 	}
-	m.tally, m.files, m.identities = tally, slices.Clone(files), slices.Clone(identities) // Without spare capacity.
-	m.placements = slices.Clone(placements)
-}
-
-func (c *checker) readerFor(m iceberg.ManifestFile) (manifest.Reader, *tableio.Watched) {
-	reader, storage := c.reader, &tableio.Watched{IO: c.files}
-	reader.Storage = storage
-	if _, supported := c.specs[m.PartitionSpecID()]; !supported {
-		c.skip(fmt.Sprintf("the partition values of spec %d, which is unsupported", m.PartitionSpecID()))
-		reader = reader.PathsOnly()
-	}
-	return reader, storage
-}
-
-func (c *checker) manifestSubject(m iceberg.ManifestFile) Finding {
-	subject := Finding{FileType: Manifest, File: m.FilePath(), RecordedSize: m.Length(), AddedBy: c.describeSnapshot(m.SnapshotID())}
-	subject.listsDeletes = m.ManifestContent() == iceberg.ManifestContentDeletes
-	subject.isEmpty = manifest.HasNoLiveEntries(m)
-	subject.isRewrite = !subject.isEmpty && c.isRewrite(m.SnapshotID())
-	if m.AddedDataFiles() >= 0 && m.AddedRows() >= 0 && m.ExistingRows() >= 0 {
-		subject.Rows = new(m.AddedRows() + m.ExistingRows())
-	}
-	return subject
-}
-
-// checkListRecord compares a manifest with its record in a manifest list.
-func (c *checker) checkListRecord(m iceberg.ManifestFile, result *manifestResult) (out []Finding) {
-	if result.size == 0 {
-		return nil
-	}
-	subject, recorded, actual := c.manifestSubject(m), manifest.NewFile(m), result.tally.Counts
-	if _, supported := c.specs[m.PartitionSpecID()]; !supported && c.tbl.Metadata().PartitionSpecByID(recorded.SpecID) == nil {
-		return []Finding{subject.problem(Corrupt, "its partition spec %d is not in the table metadata", recorded.SpecID)}
-	}
-
-	// A manifest stays readable if it is cut between blocks, or if a status byte changes. Adjusting the
-	// manifest list would then make the loss permanent.
-	hasCounts := recorded.AddedFiles >= 0 && recorded.ExistingFiles >= 0
-	lost := recorded.AddedFiles + recorded.ExistingFiles - actual.AddedFiles - actual.ExistingFiles
-	switch {
-	case result.size < recorded.Length && (lost > 0 || !hasCounts):
-		return []Finding{subject.problem(Corrupt, "it is truncated to %d of %d bytes", result.size, recorded.Length)}
-	case result.size > recorded.Length && hasCounts && lost > 0:
-		return []Finding{subject.problem(Corrupt, "it was overwritten: it has %d bytes instead of %d, and lacks entries", result.size, recorded.Length)}
-	case hasCounts && lost != 0 && lost == actual.DeletedFiles-recorded.DeletedFiles:
-		return []Finding{subject.problem(Corrupt, "it and the manifest list disagree on which entries are deleted")}
-	}
-
-	subject = subject.asRepairable()
-	if result.size != recorded.Length {
-		out = append(out, subject.wrongSize(result.size, recorded.Length))
-	}
-	if err := result.tally.CheckSummaries(m); err != nil {
-		out = append(out, subject.problem(WrongSummary, "%v", err))
-	}
-	if hasCounts {
-		out = append(out, compareCounts(subject, recorded, actual)...)
-	}
-	return out
-}
-
-func compareCounts(subject Finding, recorded, actual manifest.File) []Finding {
-	// Readers ignore the row counts of delete manifests, and DuckDB 1.4 records them incorrectly.
-	isData := recorded.Content == int(iceberg.ManifestContentData)
-	var wrong []string
-	severity := Warning
-	for _, count := range []struct {
-		name             string
-		recorded, actual int64
-		matters          bool
-	}{
-		{"added_files_count", int64(recorded.AddedFiles), int64(actual.AddedFiles), true},
-		{"existing_files_count", int64(recorded.ExistingFiles), int64(actual.ExistingFiles), true},
-		{"deleted_files_count", int64(recorded.DeletedFiles), int64(actual.DeletedFiles), false},
-		{"added_rows_count", recorded.AddedRows, actual.AddedRows, isData},
-		{"existing_rows_count", recorded.ExistingRows, actual.ExistingRows, isData},
-		{"deleted_rows_count", recorded.DeletedRows, actual.DeletedRows, false},
-	} {
-		if count.recorded < 0 || count.recorded == count.actual { // Counts are optional in format version 1.
-			continue
-		}
-		wrong = append(wrong, fmt.Sprintf("%s %d instead of %d", count.name, count.recorded, count.actual))
-		if count.matters {
-			severity = Error
-		}
-	}
-	if len(wrong) == 0 {
-		return nil
-	}
-
-	// If the rows differ, the record count of an entry may be at fault instead.
-	f := subject.problem(WrongCounts, "the manifest list records %s", strings.Join(wrong, ", "))
-	f.Severity, f.needsData = severity, isData && subject.Rows != nil && *subject.Rows != actual.AddedRows+actual.ExistingRows
-	return []Finding{f}
+	return nil
 }

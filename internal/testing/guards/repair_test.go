@@ -4,7 +4,7 @@ package guards
 var repairGuards = []guard{
 	{
 		name:        "a failed request does not count as a missing file",
-		file:        "internal/check/storage.go",
+		file:        "internal/check/source.go",
 		snippet:     "if errors.Is(err, fs.ErrNotExist) {",
 		replacement: "if err != nil {",
 		test:        "TestTable_FailedRequestsAreNotErrors",

@@ -2,8 +2,6 @@ package check
 
 import (
 	"context"
-	"errors"
-	"io/fs"
 	"slices"
 	"strings"
 	"sync"
@@ -13,7 +11,6 @@ import (
 
 	"compactor/internal/parallel"
 	"compactor/internal/store"
-	"compactor/internal/tableio"
 )
 
 const (
@@ -26,26 +23,6 @@ const (
 	// maxStoreFailures is the number of requests that may fail after all retries.
 	maxStoreFailures = 2 * parallel.Requests
 )
-
-// failedRequest returns the finding for an error of Stat or of a download.
-func (c *checker) failedRequest(subject Finding, err error) Finding {
-	if errors.Is(err, fs.ErrNotExist) {
-		subject.Repairable = len(subject.Entries) > 0
-		return subject.problem(Missing, "it does not exist")
-	}
-	if !errors.Is(err, fs.ErrPermission) {
-		c.storeFailures.Add(1)
-	}
-	return subject.unchecked(err)
-}
-
-// failedRead returns the finding for a file that could not be decoded.
-func (c *checker) failedRead(subject Finding, storage *tableio.Watched, err error) Finding {
-	if storage.Err == nil {
-		return subject.problem(Corrupt, "it is unreadable: %v", err)
-	}
-	return c.failedRequest(subject, storage.Err)
-}
 
 // sizedFile is the hash of a path, and a size.
 type sizedFile struct {

@@ -1,0 +1,178 @@
+package check
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"github.com/apache/iceberg-go"
+	"github.com/zeebo/xxh3"
+
+	"compactor/internal/iceberg/manifest"
+)
+
+// manifestResult is what is known about a manifest regardless of the snapshot that lists it.
+type manifestResult struct {
+	iceberg.ManifestFile
+
+	tally      *manifest.Tally // nil if the manifest could not be read
+	size       int64           // 0 if unknown
+	files      []sizedFile     // of live entries; released after checkFiles
+	identities []uint64        // hashes of IdentityOf, for live entries
+	placements []placement     // in the order of identities
+	suspects   map[uint64]bool // hashes of the paths of files that must be read
+
+	mu         sync.Mutex
+	findings   []Finding
+	references []reference
+}
+
+func (c *checker) report(m *manifestResult, findings ...Finding) {
+	c.findings.Add(int64(len(findings)))
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.findings = append(m.findings, findings...)
+}
+
+// scanManifests reads manifests while it lists the table's files.
+func (c *checker) scanManifests(ctx context.Context, fresh []*manifestResult) error {
+	expected := len(fresh)
+	for _, m := range fresh {
+		expected += max(0, int(m.AddedDataFiles())+int(m.ExistingDataFiles()))
+	}
+	var listing sync.WaitGroup
+	listing.Go(func() { c.sizes.list(ctx, expected) })
+	defer listing.Wait()
+
+	var done, entries atomic.Int64
+	err := manifest.ForEach(ctx, fresh, func(ctx context.Context, _ int, m *manifestResult) error {
+		if c.checkLimits() == nil {
+			c.scanManifest(ctx, m)
+			c.opts.Progress("reading manifests", int(done.Add(1)), len(fresh))
+		}
+		if limit := c.opts.Memory / memoryPerEntry; entries.Add(int64(len(m.files))) > limit {
+			return fmt.Errorf("a snapshot has more than %d files; raise --memory by 100MiB for each further million", limit)
+		}
+		return nil
+	})
+	c.totals.Manifests += done.Load()
+	return err
+}
+
+func (c *checker) scanManifest(ctx context.Context, m *manifestResult) {
+	reader, storage := c.readerFor(m)
+	reader.Deleted, reader.Bounds = true, m.ManifestContent() == iceberg.ManifestContentDeletes
+	tally := reader.NewTally(m)
+
+	var files []sizedFile
+	var identities []uint64
+	var placements []placement
+	m.suspects = map[uint64]bool{}
+	for e, err := range reader.Entries(ctx, m.ManifestFile) {
+		if errors.Is(err, manifest.ErrWrongCounts) { // checkListRecord reports it.
+			break
+		}
+		if err == nil {
+			err = tally.Add(e)
+		}
+		if err != nil {
+			f := c.failedRead(c.manifestSubject(m), storage, err)
+			f.Repairable = f.Kind == Missing
+			c.report(m, f)
+			return
+		}
+
+		if e.Status() == iceberg.EntryStatusDELETED {
+			continue
+		}
+
+		live := newLiveEntry(m, e, len(files))
+		df, file := live.file, newSizedFile(live.File, live.file.FileSizeBytes())
+		files, identities = append(files, file), append(identities, xxh3.HashString(IdentityOf(df)))
+		placements = append(placements, c.placementOf(df, live.Sequence))
+		if err := c.validateEntry(m, live); err != nil {
+			c.report(m, c.entrySubject(live).problem(InvalidEntry, "its entry %v, so queries fail or return wrong results", err))
+		} else if target := TargetOf(df); target != "" {
+			c.addReference(m, live, target)
+		} else if hasSuspectOffsets(df) {
+			m.suspects[file.path] = true
+		}
+	}
+	m.tally, m.files, m.identities = tally, slices.Clone(files), slices.Clone(identities) // Without spare capacity.
+	m.placements = slices.Clone(placements)
+}
+
+// checkListRecord compares a manifest with its record in a manifest list.
+func (c *checker) checkListRecord(m iceberg.ManifestFile, result *manifestResult) (out []Finding) {
+	if result.size == 0 {
+		return nil
+	}
+	subject, recorded, actual := c.manifestSubject(m), manifest.NewFile(m), result.tally.Counts
+	if _, supported := c.specs[m.PartitionSpecID()]; !supported && c.tbl.Metadata().PartitionSpecByID(recorded.SpecID) == nil {
+		return []Finding{subject.problem(Corrupt, "its partition spec %d is not in the table metadata", recorded.SpecID)}
+	}
+
+	// A manifest stays readable if it is cut between blocks, or if a status byte changes. Adjusting the
+	// manifest list would then make the loss permanent.
+	hasCounts := recorded.AddedFiles >= 0 && recorded.ExistingFiles >= 0
+	lost := recorded.AddedFiles + recorded.ExistingFiles - actual.AddedFiles - actual.ExistingFiles
+	switch {
+	case result.size < recorded.Length && (lost > 0 || !hasCounts):
+		return []Finding{subject.problem(Corrupt, "it is truncated to %d of %d bytes", result.size, recorded.Length)}
+	case result.size > recorded.Length && hasCounts && lost > 0:
+		return []Finding{subject.problem(Corrupt, "it was overwritten: it has %d bytes instead of %d, and lacks entries", result.size, recorded.Length)}
+	case hasCounts && lost != 0 && lost == actual.DeletedFiles-recorded.DeletedFiles:
+		return []Finding{subject.problem(Corrupt, "it and the manifest list disagree on which entries are deleted")}
+	}
+
+	subject = subject.asRepairable()
+	if result.size != recorded.Length {
+		out = append(out, subject.wrongSize(result.size, recorded.Length))
+	}
+	if err := result.tally.CheckSummaries(m); err != nil {
+		out = append(out, subject.problem(WrongSummary, "%v", err))
+	}
+	if hasCounts {
+		out = append(out, compareCounts(subject, recorded, actual)...)
+	}
+	return out
+}
+
+func compareCounts(subject Finding, recorded, actual manifest.File) []Finding {
+	// Readers ignore the row counts of delete manifests, and DuckDB 1.4 records them incorrectly.
+	isData := recorded.Content == int(iceberg.ManifestContentData)
+	var wrong []string
+	severity := Warning
+	for _, count := range []struct {
+		name             string
+		recorded, actual int64
+		matters          bool
+	}{
+		{"added_files_count", int64(recorded.AddedFiles), int64(actual.AddedFiles), true},
+		{"existing_files_count", int64(recorded.ExistingFiles), int64(actual.ExistingFiles), true},
+		{"deleted_files_count", int64(recorded.DeletedFiles), int64(actual.DeletedFiles), false},
+		{"added_rows_count", recorded.AddedRows, actual.AddedRows, isData},
+		{"existing_rows_count", recorded.ExistingRows, actual.ExistingRows, isData},
+		{"deleted_rows_count", recorded.DeletedRows, actual.DeletedRows, false},
+	} {
+		if count.recorded < 0 || count.recorded == count.actual { // Counts are optional in format version 1.
+			continue
+		}
+		wrong = append(wrong, fmt.Sprintf("%s %d instead of %d", count.name, count.recorded, count.actual))
+		if count.matters {
+			severity = Error
+		}
+	}
+	if len(wrong) == 0 {
+		return nil
+	}
+
+	// If the rows differ, the record count of an entry may be at fault instead.
+	f := subject.problem(WrongCounts, "the manifest list records %s", strings.Join(wrong, ", "))
+	f.Severity, f.needsData = severity, isData && subject.Rows != nil && *subject.Rows != actual.AddedRows+actual.ExistingRows
+	return []Finding{f}
+}
