@@ -1,6 +1,10 @@
 // Package check finds missing and corrupt files in a table, and metadata that contradicts them. It
 // only reads, and needs no claim. docs/adr/0023-checks-report-only-confirmed-problems.md explains
 // what counts as an error.
+//
+// Each check is a function from its inputs to findings. A check that only compares metadata takes a tableInfo,
+// and a check that reads files takes a source. checkVersion calls the checks of a table, and walk.check those
+// of a snapshot. The fixes are added last, because they depend on the whole report.
 package check
 
 import (
@@ -12,18 +16,12 @@ import (
 	"math/big"
 	"slices"
 	"sync"
-	"sync/atomic"
 
-	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/catalog"
-	"compactor/internal/iceberg/manifest"
 	"compactor/internal/ownership"
-	"compactor/internal/store"
-	"compactor/internal/tableio"
 	"compactor/internal/tablename"
-	"compactor/internal/textfmt"
 )
 
 const (
@@ -70,11 +68,7 @@ func Table(ctx context.Context, tbl *table.Table, o Options) (Report, error) {
 
 	contents := newContentReader(o) // Shared, so that a new attempt reads only new files.
 	for attempt := 1; ; attempt++ {
-		c, err := newChecker(ctx, tbl, o, contents)
-		if err != nil {
-			return Report{}, err
-		}
-		rep, newer, err := c.run(ctx)
+		rep, newer, err := checkVersion(ctx, tbl, o, contents)
 		switch {
 		case ctx.Err() != nil:
 			return Report{}, context.Cause(ctx)
@@ -87,85 +81,25 @@ func Table(ctx context.Context, tbl *table.Table, o Options) (Report, error) {
 	}
 }
 
-// checker checks one version of a table, one snapshot at a time.
-type checker struct {
-	opts      Options
-	tbl       *table.Table
-	snapshots map[int64]*table.Snapshot
-	refs      []Ref                           // main first
-	specs     map[int32]iceberg.PartitionSpec // only the supported specs
-	schema    *iceberg.Schema
-	columns   fileColumns
-
-	files    *store.FS
-	reader   manifest.Reader
-	auditor  *manifest.Auditor
-	sizes    *sizeIndex
-	contents *contentReader
-
-	manifests       map[string]*manifestResult // of the previous snapshot, by path
-	brokenManifests map[string]bool
-	verdicts        map[int64]Status
-	totals          Totals
-
-	// These count toward the limits in checkLimits.
-	findings, storeFailures atomic.Int64
-
-	mu         sync.Mutex
-	notChecked map[string]bool
-}
-
-func newChecker(ctx context.Context, tbl *table.Table, o Options, contents *contentReader) (*checker, error) {
-	reader, err := manifest.NewReader(ctx, tbl)
+// checkVersion returns either a report, or a newer version of the table that must be checked instead.
+func checkVersion(ctx context.Context, tbl *table.Table, o Options, contents *contentReader) (rep Report, newer *table.Table, _ error) {
+	src, err := newSource(ctx, tbl, o, contents)
 	if err != nil {
-		return nil, err
+		return rep, nil, err
 	}
-	files, err := tableio.Open(ctx, tbl)
+	refs, err := selectRefs(src.info, o.Ref)
 	if err != nil {
-		return nil, err
+		return rep, nil, err
 	}
-
-	c := &checker{
-		opts: o, tbl: tbl, snapshots: snapshotsByID(tbl), refs: []Ref{}, specs: map[int32]iceberg.PartitionSpec{},
-		schema: tbl.Schema(), columns: newFileColumns(tbl), auditor: manifest.NewAuditor(files, tbl.Metadata()),
-		files: files, reader: reader, sizes: newSizeIndex(tbl, files, o.Memory), contents: contents,
-		brokenManifests: map[string]bool{}, verdicts: map[int64]Status{}, notChecked: map[string]bool{},
-	}
-	for _, spec := range tbl.Metadata().PartitionSpecs() {
-		if manifest.UnwritableReason(tbl.Metadata(), spec) == "" {
-			c.specs[int32(spec.ID())] = spec
-		}
-	}
-
-	refs := maps.Collect(tbl.Metadata().Refs())
-	for _, name := range slices.Sorted(maps.Keys(refs)) {
-		ref := Ref{Name: name, Type: string(refs[name].SnapshotRefType), SnapshotID: refs[name].SnapshotID}
-		switch {
-		case o.Ref != "" && name != o.Ref:
-		case c.snapshots[ref.SnapshotID] == nil:
-			return nil, fmt.Errorf("ref %q points to the unknown snapshot %d; register an earlier metadata file", name, ref.SnapshotID)
-		case name == table.MainBranch:
-			c.refs = slices.Insert(c.refs, 0, ref)
-		default:
-			c.refs = append(c.refs, ref)
-		}
-	}
-	if len(c.refs) == 0 && o.Ref != "" && o.Ref != table.MainBranch {
-		return nil, fmt.Errorf("%q: %w", o.Ref, ErrUnknownRef)
-	}
-	return c, nil
-}
-
-// run returns either a report, or a newer version of the table that must be checked instead.
-func (c *checker) run(ctx context.Context) (rep Report, newer *table.Table, err error) {
-	rep = Report{Table: tablename.String(c.tbl.Identifier()), MetadataLocation: c.tbl.MetadataLocation(), Refs: c.refs, Findings: []Finding{}}
-	selected := c.selectSnapshots()
+	selected := selectSnapshots(src.info, refs, o)
+	src.coverage.skipUnselected(len(src.info.snapshots)-len(selected), o.ReadData)
 
 	var background sync.WaitGroup
 	var metadata metadataListing
-	background.Go(func() { metadata = c.listMetadata(ctx) })
-	found, err := c.checkSnapshots(ctx, selected)
-	statistics := c.checkStatistics(ctx, selected)
+	background.Go(func() { metadata = listMetadata(ctx, src) })
+	snapshots := newWalk(src, o)
+	found, err := snapshots.checkAll(ctx, selected)
+	statistics := checkStatistics(ctx, src, selected, o)
 	background.Wait()
 	if err != nil {
 		return rep, nil, err
@@ -173,74 +107,98 @@ func (c *checker) run(ctx context.Context) (rep Report, newer *table.Table, err 
 
 	// Expiration commits before it deletes files. A snapshot that the catalog still has now was
 	// therefore entitled to all of its files during the check.
-	latest, err := c.opts.Reload(ctx)
+	latest, err := o.Reload(ctx)
 	if err == nil {
-		err = catalog.IdentityOf(c.tbl).Verify(latest)
+		err = catalog.IdentityOf(tbl).Verify(latest)
 	}
 	if err != nil {
 		return rep, nil, fmt.Errorf("reload table: %w", err)
 	}
 	retained := snapshotsByID(latest)
-	if slices.ContainsFunc(c.refs, func(r Ref) bool { return retained[r.SnapshotID] == nil && c.verdicts[r.SnapshotID] != Intact }) {
+	if slices.ContainsFunc(refs, func(r Ref) bool { return retained[r.SnapshotID] == nil && snapshots.verdicts[r.SnapshotID] != Intact }) {
 		return rep, latest, nil
 	}
-	rep.Findings = append(rep.Findings, c.attribute(found, selected, retained)...)
-	rep.Findings = append(rep.Findings, stillReferenced(statistics, latest)...)
-	rep.Findings = append(rep.Findings, c.checkPointer(metadata, latest)...)
-	rep.Findings = append(rep.Findings, checkLocation(latest)...)
-	rep.Findings = append(rep.Findings, c.checkSharing(ctx, latest)...)
-	rep.Findings = c.explainMove(rep.Findings)
-
-	rep.Unreadable, rep.canRepoint = unreadableSnapshots(found, selected, retained), c.opts.CanRepoint
-	rep.Status, rep.Checked = statusOf(rep.Findings), c.totals
-	rep.Checked.FilesRead, rep.Checked.BytesRead = c.contents.files.Load(), c.contents.bytes.Load()
-	rep.NotChecked = slices.Sorted(maps.Keys(c.notChecked))
-	for i := range rep.Refs {
-		ref := &rep.Refs[i]
-		ref.Status = c.verdicts[ref.SnapshotID]
-		if ref.Status == Intact || ref.Status == Broken && c.opts.FindIntact {
-			ref.NewestIntact = c.findIntact(ctx, ref.SnapshotID, retained)
-		}
+	findings := attribute(found, refs, selected, retained)
+	if len(findings) < len(found) {
+		src.coverage.skip("snapshots that expired during the check")
 	}
 
-	slices.SortFunc(rep.Findings, compareFindings)
+	findings = append(findings, stillReferenced(statistics, latest)...)
+	findings = append(findings, checkPointer(src, metadata, latest)...)
+	findings = append(findings, checkLocation(latest)...)
+	findings = append(findings, checkSharing(ctx, latest, o, src.coverage)...)
+	findings = explainMove(src.files, tbl, findings)
+	slices.SortFunc(findings, compareFindings)
+
+	rep = Report{
+		Table:            tablename.Of(tbl),
+		MetadataLocation: tbl.MetadataLocation(),
+		Status:           statusOf(findings),
+		Checked:          snapshots.totals,
+		Refs:             refs,
+		Findings:         findings,
+		NotChecked:       src.coverage.omissions(),
+		Unreadable:       unreadableSnapshots(found, selected, retained),
+		canRepoint:       o.CanRepoint,
+	}
+	rep.Checked.FilesRead, rep.Checked.BytesRead = contents.files.Load(), contents.bytes.Load()
+	for i := range rep.Refs {
+		ref := &rep.Refs[i]
+		ref.Status = snapshots.verdicts[ref.SnapshotID]
+		if ref.Status == Intact || ref.Status == Broken && o.FindIntact {
+			ref.NewestIntact = snapshots.findIntact(ctx, ref.SnapshotID, retained)
+		}
+	}
 	for i, f := range rep.Findings {
 		rep.Findings[i].Fix = rep.fix(f)
 	}
 	return rep, nil, nil
 }
 
-// selectSnapshots returns the snapshots to check, newest first. Neighbors share most manifests.
-func (c *checker) selectSnapshots() []*table.Snapshot {
-	chosen := c.snapshots
-	if !c.opts.AllSnapshots {
-		chosen = map[int64]*table.Snapshot{}
-		for _, ref := range c.refs {
-			chosen[ref.SnapshotID] = c.snapshots[ref.SnapshotID]
+// selectRefs returns the ref named only, or all refs if only is empty. Main comes first.
+func selectRefs(t *tableInfo, only string) ([]Ref, error) {
+	selected := []Ref{}
+	refs := maps.Collect(t.tbl.Metadata().Refs())
+	for _, name := range slices.Sorted(maps.Keys(refs)) {
+		ref := Ref{Name: name, Type: string(refs[name].SnapshotRefType), SnapshotID: refs[name].SnapshotID}
+		switch {
+		case only != "" && name != only:
+		case t.snapshots[ref.SnapshotID] == nil:
+			return nil, fmt.Errorf("ref %q points to the unknown snapshot %d; register an earlier metadata file", name, ref.SnapshotID)
+		case name == table.MainBranch:
+			selected = slices.Insert(selected, 0, ref)
+		default:
+			selected = append(selected, ref)
 		}
 	}
-
-	if others := len(c.snapshots) - len(chosen); others > 0 {
-		c.skip(textfmt.Count(others, "other snapshot") + " (use --all-snapshots)")
+	if len(selected) == 0 && only != "" && only != table.MainBranch {
+		return nil, fmt.Errorf("%q: %w", only, ErrUnknownRef)
 	}
-	if c.opts.ReadData == 0 {
-		c.skip("the contents of data, delete and statistics files (use --read-data)")
-	} else if c.opts.ReadData < 1 {
-		c.skip("the contents of files outside the random subset")
-	}
+	return selected, nil
+}
 
+// selectSnapshots returns the snapshots to check, newest first. Neighbors share most manifests.
+func selectSnapshots(t *tableInfo, refs []Ref, o Options) []*table.Snapshot {
+	chosen := t.snapshots
+	if !o.AllSnapshots {
+		chosen = map[int64]*table.Snapshot{}
+		for _, ref := range refs {
+			chosen[ref.SnapshotID] = t.snapshots[ref.SnapshotID]
+		}
+	}
 	return slices.SortedFunc(maps.Values(chosen), func(a, b *table.Snapshot) int {
 		return cmp.Or(cmp.Compare(b.SequenceNumber, a.SequenceNumber), cmp.Compare(b.TimestampMs, a.TimestampMs), cmp.Compare(b.SnapshotID, a.SnapshotID))
 	})
 }
 
 // attribute returns the findings that affect a retained snapshot, with the refs that they affect.
-func (c *checker) attribute(found findingSet, selected []*table.Snapshot, retained map[int64]*table.Snapshot) (out []Finding) {
+func attribute(found findingSet, refs []Ref, selected []*table.Snapshot, retained map[int64]*table.Snapshot) []Finding {
 	heads := map[int64][]string{}
-	for _, ref := range c.refs {
+	for _, ref := range refs {
 		heads[ref.SnapshotID] = append(heads[ref.SnapshotID], ref.Name)
 	}
 
+	out := []Finding{}
 	for _, f := range found {
 		for i, s := range selected {
 			if f.snapshots.Bit(i) == 1 && retained[s.SnapshotID] != nil {
@@ -248,11 +206,9 @@ func (c *checker) attribute(found findingSet, selected []*table.Snapshot, retain
 				f.Refs = append(f.Refs, heads[s.SnapshotID]...)
 			}
 		}
-		if f.Snapshots == 0 {
-			c.skip("snapshots that expired during the check")
-			continue
+		if f.Snapshots > 0 {
+			out = append(out, f.Finding)
 		}
-		out = append(out, f.Finding)
 	}
 	return out
 }

@@ -135,37 +135,37 @@ func (r *contentReader) decodeFile(ctx context.Context, storage icebergio.IO, pa
 }
 
 // checkContents compares a data or delete file with its entry.
-func (c *checker) checkContents(ctx context.Context, subject Finding, df iceberg.DataFile, size int64) (findings []Finding, readable bool) {
+func checkContents(ctx context.Context, src *source, subject Finding, df iceberg.DataFile, size int64) (findings []Finding, readable bool) {
 	if support.FileLimitation(df) != "" {
-		c.skip("the contents of ORC, Avro and encrypted files")
-		return c.checkFormat(ctx, subject, df, size), false
+		src.coverage.skip("the contents of ORC, Avro and encrypted files")
+		return checkFormat(ctx, src, subject, df, size), false
 	}
-	hash := c.contents.entryHash(df)
-	if c.contents.isVerified(hash) {
+	hash := src.contents.entryHash(df)
+	if src.contents.isVerified(hash) {
 		return nil, true
 	}
 
 	var report audit.Report
-	findings, readable = c.read(ctx, subject, size, func(file icebergio.File) (err error) {
+	findings, readable = src.read(ctx, subject, size, func(file icebergio.File) (err error) {
 		if table.IsDeletionVector(df) {
-			report.Rows, err = c.contents.countVector(ctx, file, size, df)
+			report.Rows, err = src.contents.countVector(ctx, file, size, df)
 		} else {
-			report, err = c.auditParquet(ctx, file, size, df)
+			report, err = auditParquet(ctx, src, file, size, df)
 		}
 		return err
 	})
 	if !readable {
 		return findings, false
 	}
-	c.contents.files.Add(1)
+	src.contents.files.Add(1)
 
 	subject.needsData = true
 	if len(report.Mismatches) > 0 {
-		subject.reencodeFlags = c.reencodeFlags(df)
+		subject.reencodeFlags = reencodeFlags(src.info, df)
 	}
 	findings = describeMismatches(subject, df, report)
 	if table.IsDeletionVector(df) {
-		if findings = c.checkPuffinFooter(ctx, subject, df, size, report.Rows); statusOf(findings) == Broken {
+		if findings = checkPuffinFooter(ctx, src, subject, df, size, report.Rows); statusOf(findings) == Broken {
 			return findings, true
 		}
 	}
@@ -174,18 +174,18 @@ func (c *checker) checkContents(ctx context.Context, subject Finding, df iceberg
 		findings = append(findings, subject.problem(WrongRecordCount, "its row count is %d, but the manifest records %d", rows, df.Count()).asRepairable())
 	}
 	if len(findings) == 0 {
-		c.contents.setVerified(hash)
+		src.contents.setVerified(hash)
 	}
 	return findings, true
 }
 
 // checkFormat finds a Parquet file whose entry says that it is in a format that the check cannot decode.
-func (c *checker) checkFormat(ctx context.Context, subject Finding, df iceberg.DataFile, size int64) []Finding {
+func checkFormat(ctx context.Context, src *source, subject Finding, df iceberg.DataFile, size int64) []Finding {
 	if len(df.KeyMetadata()) > 0 {
 		return nil
 	}
 	magic := make([]byte, len("PAR1"))
-	findings, _ := c.read(ctx, subject, size, func(file icebergio.File) error {
+	findings, _ := src.read(ctx, subject, size, func(file icebergio.File) error {
 		if _, err := file.ReadAt(magic, 0); err != nil {
 			return fmt.Errorf("read header: %w", err)
 		}
@@ -198,25 +198,25 @@ func (c *checker) checkFormat(ctx context.Context, subject Finding, df iceberg.D
 }
 
 // auditParquet decodes a whole file, and compares it with its entry and its own metadata.
-func (c *checker) auditParquet(ctx context.Context, src io.ReaderAt, size int64, df iceberg.DataFile) (audit.Report, error) {
-	o := c.contents.auditOptions(ctx)
-	o.Schema, o.NameMapping = c.columns.schema, c.columns.mapping
-	file, err := audit.Open(src, size, o)
+func auditParquet(ctx context.Context, src *source, data io.ReaderAt, size int64, df iceberg.DataFile) (audit.Report, error) {
+	o := src.contents.auditOptions(ctx)
+	o.Schema, o.NameMapping = src.info.columns.schema, src.info.columns.mapping
+	file, err := audit.Open(data, size, o)
 	if err == nil {
-		err = c.requireColumns(file, df, size != df.FileSizeBytes())
+		err = requireColumns(src.info, file, df, size != df.FileSizeBytes())
 	}
 	if err != nil {
 		return audit.Report{}, err
 	}
 
-	report, err := file.Check(ctx, audit.Entry{File: df, Spec: c.specOf(df)}, nil)
+	report, err := file.Check(ctx, audit.Entry{File: df, Spec: src.info.specOf(df)}, nil)
 	if err != nil {
 		return report, err
 	}
 	for _, what := range report.Unchecked {
-		c.skip(what)
+		src.coverage.skip(what)
 	}
-	c.auditFooter(src, size, &report)
-	c.contents.bytes.Add(size)
+	auditFooter(src.info, data, size, &report)
+	src.contents.bytes.Add(size)
 	return report, nil
 }

@@ -4,14 +4,12 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"sync"
 
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 	"github.com/zeebo/xxh3"
 
 	"compactor/internal/iceberg/deletefile"
-	"compactor/internal/iceberg/manifest"
 )
 
 // placement holds what decides whether position deletes reach their data file.
@@ -42,45 +40,43 @@ func TargetOf(df iceberg.DataFile) string {
 	return ""
 }
 
-func (c *checker) addReference(m *manifestResult, e liveEntry, target string) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.references = append(m.references, reference{c.placementOf(e.file, e.Sequence), xxh3.HashString(dataIdentity(target)), e.Position})
+func newReference(t *tableInfo, deletes liveEntry, target string) reference {
+	return reference{t.placementOf(deletes.file, deletes.Sequence), xxh3.HashString(dataIdentity(target)), deletes.Position}
 }
 
 // readReferences compares the data files that a valid position delete file names with its entry. If the entry
-// names none, it records them for findMisplacedDeletes.
-func (c *checker) readReferences(ctx context.Context, m *manifestResult, e liveEntry) []Finding {
+// names none, it returns them for findMisplacedDeletes.
+func readReferences(ctx context.Context, src *source, e liveEntry) (_ []Finding, references []reference) {
 	if e.file.ContentType() != iceberg.EntryContentPosDeletes || e.file.FileFormat() != iceberg.ParquetFile || len(e.file.KeyMetadata()) > 0 {
-		return nil
+		return nil, nil
 	}
-	release, err := c.contents.chunks.reserve(ctx, min(2*e.file.FileSizeBytes(), c.contents.chunks.size))
+	release, err := src.contents.chunks.reserve(ctx, min(2*e.file.FileSizeBytes(), src.contents.chunks.size))
 	if err != nil {
-		return []Finding{c.entrySubject(e).unchecked(err)}
+		return []Finding{src.info.entrySubject(e).unchecked(err)}, nil
 	}
 	defer release()
 
 	paths := map[string]bool{}
-	if err := deletefile.ReadPositions(ctx, c.files, e.File, func(path string, _ int64) { paths[path] = true }); err != nil {
-		c.skip("the data files of position delete files that could not be read by field ID")
-		return nil
+	if err := deletefile.ReadPositions(ctx, src.files, e.File, func(path string, _ int64) { paths[path] = true }); err != nil {
+		src.coverage.skip("the data files of position delete files that could not be read by field ID")
+		return nil, nil
 	}
 	for _, path := range slices.Sorted(maps.Keys(paths)) {
 		switch recorded := TargetOf(e.file); {
 		case recorded == "":
-			c.addReference(m, e, path)
+			references = append(references, newReference(src.info, e, path))
 		case recorded != path && e.file.ReferencedDataFile() != nil:
-			return []Finding{c.entrySubject(e).problem(InvalidEntry, "its entry has the referenced_data_file %s, but it deletes rows of %s", recorded, path)}
+			return []Finding{src.info.entrySubject(e).problem(InvalidEntry, "its entry has the referenced_data_file %s, but it deletes rows of %s", recorded, path)}, nil
 		}
 	}
-	return nil
+	return nil, references
 }
 
 // misplacedReferences returns, by manifest, the references whose placement differs from that of their data
 // file, and the hashes of those data files. It leaves out a data file that is listed several times.
-func (c *checker) misplacedReferences() (map[*manifestResult][]reference, map[uint64]bool) {
+func misplacedReferences(manifests []*manifestResult, limits *coverage) (map[*manifestResult][]reference, map[uint64]bool) {
 	entries := map[uint64][]placement{}
-	for _, m := range c.manifests {
+	for _, m := range manifests {
 		for _, r := range m.references {
 			entries[r.target] = nil
 		}
@@ -88,7 +84,7 @@ func (c *checker) misplacedReferences() (map[*manifestResult][]reference, map[ui
 	if len(entries) == 0 {
 		return nil, nil
 	}
-	for _, m := range c.manifests {
+	for _, m := range manifests {
 		for i, p := range m.placements {
 			if others, isTarget := entries[m.identities[i]]; isTarget {
 				entries[m.identities[i]] = append(others, p)
@@ -97,12 +93,13 @@ func (c *checker) misplacedReferences() (map[*manifestResult][]reference, map[ui
 	}
 
 	misplaced, targets := map[*manifestResult][]reference{}, map[uint64]bool{}
-	for _, m := range c.manifests {
+	for _, m := range manifests {
 		for _, r := range m.references {
 			data := entries[r.target]
-			if len(data) == 1 && (data[0].partition != r.partition || data[0].sequence > r.sequence) && c.checkLimits() == nil {
-				misplaced[m], targets[r.target] = append(misplaced[m], r), true
-				c.findings.Add(1)
+			if len(data) == 1 && (data[0].partition != r.partition || data[0].sequence > r.sequence) && limits.stopReason() == nil {
+				misplaced[m] = append(misplaced[m], r)
+				targets[r.target] = true
+				limits.findings.Add(1)
 			}
 		}
 	}
@@ -111,48 +108,41 @@ func (c *checker) misplacedReferences() (map[*manifestResult][]reference, map[ui
 
 // findMisplacedDeletes finds position deletes that readers do not apply to their live data file. Like
 // findDuplicates, it uses hashes only to select the candidates.
-func (c *checker) findMisplacedDeletes(ctx context.Context, list manifestList) (out []Finding) {
-	misplaced, targets := c.misplacedReferences()
+func findMisplacedDeletes(ctx context.Context, src *source, manifests []*manifestResult) []Finding {
+	misplaced, targets := misplacedReferences(manifests, src.coverage)
 	if len(misplaced) == 0 {
 		return nil
 	}
 
-	var mu sync.Mutex
-	data, deletes := map[uint64]liveEntry{}, map[uint64][]liveEntry{}
-	err := manifest.ForEach(ctx, slices.Collect(maps.Values(c.manifests)), func(ctx context.Context, _ int, m *manifestResult) error {
-		if misplaced[m] == nil && !slices.ContainsFunc(m.identities, func(h uint64) bool { return targets[h] }) {
-			return nil
+	data := map[uint64]liveEntry{}
+	known := map[uint64][]Finding{}
+	deletes := map[uint64][]liveEntry{}
+	isInvolved := func(m *manifestResult) bool { return misplaced[m] != nil || m.listsAny(targets) }
+	out := src.revisit(ctx, manifests, isInvolved, func(m *manifestResult, e liveEntry) {
+		if h := xxh3.HashString(IdentityOf(e.file)); targets[h] {
+			data[h] = e
+			known[h] = m.findings
 		}
-		for e := range c.entries(ctx, m) {
-			mu.Lock()
-			if h := xxh3.HashString(IdentityOf(e.file)); targets[h] {
-				data[h] = e
+		for _, r := range misplaced[m] {
+			if r.position == e.Position {
+				deletes[r.target] = append(deletes[r.target], e)
 			}
-			for _, r := range misplaced[m] {
-				if r.position == e.Position {
-					deletes[r.target] = append(deletes[r.target], e)
-				}
-			}
-			mu.Unlock()
 		}
-		return nil
 	})
-	if err != nil {
-		return []Finding{list.subject.unchecked(err)}
-	}
 
 	for h, target := range data {
 		for _, e := range deletes[h] {
-			out = append(out, c.comparePlacement(ctx, e, target)...)
+			out = append(out, comparePlacement(ctx, src, e, target, known[h])...)
 		}
 	}
 	return out
 }
 
-func (c *checker) comparePlacement(ctx context.Context, deletes, data liveEntry) (out []Finding) {
-	spec, supported := c.specs[deletes.file.SpecID()]
-	_, dataSupported := c.specs[data.file.SpecID()]
-	subject, hasOneTarget := c.entrySubject(deletes), TargetOf(deletes.file) != ""
+// comparePlacement compares position deletes with their data file. known holds the findings of the data file's manifest.
+func comparePlacement(ctx context.Context, src *source, deletes, data liveEntry, known []Finding) (out []Finding) {
+	spec, supported := src.info.specs[deletes.file.SpecID()]
+	_, dataSupported := src.info.specs[data.file.SpecID()]
+	subject, hasOneTarget := src.info.entrySubject(deletes), TargetOf(deletes.file) != ""
 
 	if deletes.Sequence < data.Sequence {
 		f := subject.problem(MisplacedDelete, "its sequence number %d is lower than %d, that of its data file %s, so ", deletes.Sequence, data.Sequence, data.File)
@@ -165,16 +155,16 @@ func (c *checker) comparePlacement(ctx context.Context, deletes, data liveEntry)
 	}
 
 	// No filter excludes an unpartitioned delete file, and readers match it by path.
-	if !supported || !dataSupported || c.partitionOf(deletes.file) == c.partitionOf(data.file) || hasOneTarget && spec.IsUnpartitioned() {
+	if !supported || !dataSupported || src.info.partitionOf(deletes.file) == src.info.partitionOf(data.file) || hasOneTarget && spec.IsUnpartitioned() {
 		return out
 	}
 
 	// The data file's entry may be the wrong one. checkFiles has reported that if it read the file.
-	if !c.contents.selects(newSizedFile(data.File, 0)) {
-		if found := c.checkFile(ctx, data, true); slices.ContainsFunc(found, isWrongPartition) {
+	if !src.contents.selects(newSizedFile(data.File, 0)) {
+		if found := checkFile(ctx, src, data, true); slices.ContainsFunc(found, isWrongPartition) {
 			return append(out, found...)
 		}
-	} else if slices.ContainsFunc(c.manifests[data.Manifest].findings, func(f Finding) bool { return f.File == data.File && isWrongPartition(f) }) {
+	} else if slices.ContainsFunc(known, func(f Finding) bool { return f.File == data.File && isWrongPartition(f) }) {
 		return out
 	}
 

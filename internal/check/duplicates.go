@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"sync"
 
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
@@ -34,68 +33,56 @@ func dataIdentity(path string) string {
 }
 
 // repeatedIdentities returns the hashes that occur more than once in a snapshot.
-func (c *checker) repeatedIdentities(list manifestList) map[uint64]bool {
-	parts := make([][]uint64, len(list.manifests))
-	for i, m := range list.manifests {
-		parts[i] = c.manifests[m.FilePath()].identities
+func repeatedIdentities(manifests []*manifestResult, limits *coverage) map[uint64]bool {
+	parts := make([][]uint64, len(manifests))
+	for i, m := range manifests {
+		parts[i] = m.identities
 	}
 	all := slices.Concat(parts...)
 	slices.Sort(all)
 
 	repeated := map[uint64]bool{}
 	for i := 1; i < len(all); i++ {
-		if all[i] == all[i-1] && !repeated[all[i]] && c.checkLimits() == nil {
+		if all[i] == all[i-1] && !repeated[all[i]] && limits.stopReason() == nil {
 			repeated[all[i]] = true
-			c.findings.Add(1)
+			limits.findings.Add(1)
 		}
 	}
 	return repeated
 }
 
 // findDuplicates finds the files that a snapshot lists twice, and those with several deletion vectors.
-func (c *checker) findDuplicates(ctx context.Context, list manifestList) (out []Finding) {
-	repeated := c.repeatedIdentities(list)
+func findDuplicates(ctx context.Context, src *source, manifests []*manifestResult) []Finding {
+	repeated := repeatedIdentities(manifests, src.coverage)
 	if len(repeated) == 0 {
 		return nil
 	}
 
 	// Hashes only select the candidates. Findings rest on the paths.
-	var mu sync.Mutex
 	groups := map[string][]liveEntry{}
-	err := manifest.ForEach(ctx, list.manifests, func(ctx context.Context, _ int, listed iceberg.ManifestFile) error {
-		m := c.manifests[listed.FilePath()]
-		if !slices.ContainsFunc(m.identities, func(h uint64) bool { return repeated[h] }) {
-			return nil
+	isInvolved := func(m *manifestResult) bool { return m.listsAny(repeated) }
+	out := src.revisit(ctx, manifests, isInvolved, func(_ *manifestResult, e liveEntry) {
+		if id := IdentityOf(e.file); repeated[xxh3.HashString(id)] {
+			e.file = manifest.WithoutStatistics(e.file, e.file.Partition())
+			groups[id] = append(groups[id], e)
 		}
-		for e := range c.entries(ctx, m) {
-			if id := IdentityOf(e.file); repeated[xxh3.HashString(id)] {
-				e.file = manifest.WithoutStatistics(e.file, e.file.Partition())
-				mu.Lock()
-				groups[id] = append(groups[id], e)
-				mu.Unlock()
-			}
-		}
-		return nil
 	})
-	if err != nil {
-		return []Finding{list.subject.unchecked(err)}
-	}
 
 	for _, group := range groups {
 		if len(group) > 1 {
-			out = append(out, c.duplicateFinding(group))
+			out = append(out, duplicateFinding(src.info, group))
 		}
 	}
 	return out
 }
 
 // duplicateFinding attributes a group of entries with the same identity to the newest of them.
-func (c *checker) duplicateFinding(group []liveEntry) Finding {
+func duplicateFinding(t *tableInfo, group []liveEntry) Finding {
 	slices.SortFunc(group, func(a, b liveEntry) int {
 		return cmp.Or(cmp.Compare(a.Sequence, b.Sequence), cmp.Compare(a.Manifest, b.Manifest), cmp.Compare(a.Position, b.Position))
 	})
 	newest := group[len(group)-1]
-	subject := c.entrySubject(newest).asRepairable()
+	subject := t.entrySubject(newest).asRepairable()
 	subject.Entries = nil
 	for _, e := range group {
 		subject.Entries = append(subject.Entries, e.Entry)

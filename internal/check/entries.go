@@ -10,8 +10,8 @@ import (
 )
 
 // validateEntry returns an error if a live entry of m contradicts itself, m or the table's schemas.
-func (c *checker) validateEntry(m iceberg.ManifestFile, e liveEntry) error {
-	df, last := e.file, c.tbl.Metadata().LastSequenceNumber()
+func validateEntry(t *tableInfo, m iceberg.ManifestFile, e liveEntry) error {
+	df, last := e.file, t.tbl.Metadata().LastSequenceNumber()
 	isData, isVector := df.ContentType() == iceberg.EntryContentData, table.IsDeletionVector(df)
 	hasRows := slices.Contains([]iceberg.FileFormat{iceberg.ParquetFile, iceberg.OrcFile, iceberg.AvroFile}, df.FileFormat())
 	switch {
@@ -28,14 +28,14 @@ func (c *checker) validateEntry(m iceberg.ManifestFile, e liveEntry) error {
 	case isVector && (df.ContentOffset() == nil || df.ContentSizeInBytes() == nil):
 		return errors.New("lacks content_offset or content_size_in_bytes")
 	case df.ContentType() == iceberg.EntryContentEqDeletes:
-		return c.validateEqualityIDs(df.EqualityFieldIDs())
+		return validateEqualityIDs(t, df.EqualityFieldIDs())
 	default:
 		return nil
 	}
 }
 
 // validateEqualityIDs accepts dropped columns, because their deletes still apply.
-func (c *checker) validateEqualityIDs(ids []int) error {
+func validateEqualityIDs(t *tableInfo, ids []int) error {
 	if len(ids) == 0 {
 		return errors.New("lacks equality_ids")
 	}
@@ -44,7 +44,7 @@ func (c *checker) validateEqualityIDs(ids []int) error {
 			_, found := sc.FindFieldByID(id)
 			return found
 		}
-		if !hasField(c.schema) && !slices.ContainsFunc(c.tbl.Metadata().Schemas(), hasField) {
+		if !hasField(t.schema) && !slices.ContainsFunc(t.tbl.Metadata().Schemas(), hasField) {
 			return fmt.Errorf("has field %d in equality_ids, which is in no schema of the table", id)
 		}
 	}

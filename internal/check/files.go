@@ -30,81 +30,83 @@ func newLiveEntry(m iceberg.ManifestFile, e iceberg.ManifestEntry, position int)
 }
 
 // checkFiles checks the sizes of manifests, and the files that they list. It reads a manifest again
-// only if one of its files needs a request.
-func (c *checker) checkFiles(ctx context.Context, fresh []*manifestResult) error {
+// only if one of its files needs a request. It adds the findings to the manifests, and returns the number of files.
+func checkFiles(ctx context.Context, src *source, fresh []*manifestResult, o Options) (int64, error) {
 	total := 0
 	for _, m := range fresh {
 		total += len(m.files)
 	}
 	var done atomic.Int64
-	advance := func(n int) { c.opts.Progress("checking", int(done.Add(int64(n))), total) }
-	needsRequest := func(f sizedFile) bool { return c.sizes.lacks(f) || c.contents.selects(f) }
+	advance := func(n int) { o.Progress("checking", int(done.Add(int64(n))), total) }
+	needsRequest := func(f sizedFile) bool { return src.sizes.lacks(f) || src.contents.selects(f) }
 
 	var requests errgroup.Group
 	requests.SetLimit(parallel.Requests)
 	err := manifest.ForEach(ctx, fresh, func(manifestCtx context.Context, _ int, m *manifestResult) error {
 		files := m.files
 		m.files = nil
-		if m.tally == nil || c.checkLimits() != nil {
+		if m.tally == nil || src.coverage.stopReason() != nil {
 			return nil
 		}
 
 		var err error
-		if m.size, err = c.sizes.sizeOf(m.FilePath(), m.Length()); err != nil {
-			c.report(m, c.failedRequest(c.manifestSubject(m), err))
+		if m.size, err = src.sizes.sizeOf(m.FilePath(), m.Length()); err != nil {
+			m.add(src.coverage.count(src.failedRequest(src.info.manifestSubject(m), err)))
 		}
-		recorded, actual := c.manifestSubject(m).Rows, m.tally.Counts
-		readAll := c.opts.ForRepair && recorded != nil && *recorded != actual.AddedRows+actual.ExistingRows
+		recorded, actual := src.info.manifestSubject(m).Rows, m.tally.Counts
+		readAll := o.ForRepair && recorded != nil && *recorded != actual.AddedRows+actual.ExistingRows
 		if !readAll && len(m.suspects) == 0 && !slices.ContainsFunc(files, needsRequest) {
 			advance(len(files))
 			return nil
 		}
 
-		for e := range c.entries(manifestCtx, m) {
-			if c.checkLimits() != nil {
-				break
+		failure := src.visitEntries(manifestCtx, m.ManifestFile, func(e liveEntry) bool {
+			if src.coverage.stopReason() != nil {
+				return false
 			}
 			requests.Go(func() error { // The request outlives manifestCtx.
 				file := newSizedFile(e.File, e.file.FileSizeBytes())
 				if read := readAll || m.suspects[file.path]; read || needsRequest(file) {
-					c.report(m, c.checkEntry(ctx, m, e, read)...)
+					findings, references := checkEntry(ctx, src, m, e, read)
+					m.add(src.coverage.count(findings...), references...)
 				}
 				advance(1)
 				return nil
 			})
-		}
+			return true
+		})
+		m.add(failure)
 		return nil
 	})
 
 	err = errors.Join(err, requests.Wait())
-	c.totals.Files += done.Load()
-	return err
+	return done.Load(), err
 }
 
 // checkEntry checks the file of an entry of m. read means even if the file is not in the subset to read.
-func (c *checker) checkEntry(ctx context.Context, m *manifestResult, e liveEntry, read bool) []Finding {
-	if c.validateEntry(m, e) != nil { // The entry would make a valid file appear corrupt.
-		return nil
+func checkEntry(ctx context.Context, src *source, m iceberg.ManifestFile, e liveEntry, read bool) ([]Finding, []reference) {
+	if validateEntry(src.info, m, e) != nil { // The entry would make a valid file appear corrupt.
+		return nil, nil
 	}
-	findings := c.checkFile(ctx, e, read)
-	if len(findings) == 0 && c.contents.selects(newSizedFile(e.File, 0)) {
-		return c.readReferences(ctx, m, e)
+	findings := checkFile(ctx, src, e, read)
+	if len(findings) == 0 && src.contents.selects(newSizedFile(e.File, 0)) {
+		return readReferences(ctx, src, e)
 	}
-	return findings
+	return findings, nil
 }
 
-func (c *checker) checkFile(ctx context.Context, e liveEntry, read bool) []Finding {
-	subject, recorded := c.entrySubject(e), e.file.FileSizeBytes()
-	size, err := c.sizes.sizeOf(e.File, recorded)
+func checkFile(ctx context.Context, src *source, e liveEntry, read bool) []Finding {
+	subject, recorded := src.info.entrySubject(e), e.file.FileSizeBytes()
+	size, err := src.sizes.sizeOf(e.File, recorded)
 	if err != nil {
-		return []Finding{c.failedRequest(subject, err)}
+		return []Finding{src.failedRequest(subject, err)}
 	}
-	if size == recorded && !read && !c.contents.selects(newSizedFile(e.File, size)) {
+	if size == recorded && !read && !src.contents.selects(newSizedFile(e.File, size)) {
 		return nil
 	}
 
 	// A file of the wrong size is always read. Only its contents tell a wrong entry from a corrupt file.
-	findings, readable := c.checkContents(ctx, subject, e.file, size)
+	findings, readable := checkContents(ctx, src, subject, e.file, size)
 	if size == recorded {
 		return findings
 	}

@@ -31,40 +31,45 @@ type manifestResult struct {
 	references []reference
 }
 
-func (c *checker) report(m *manifestResult, findings ...Finding) {
-	c.findings.Add(int64(len(findings)))
+func (m *manifestResult) add(findings []Finding, references ...reference) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.findings = append(m.findings, findings...)
+	m.references = append(m.references, references...)
 }
 
-// scanManifests reads manifests while it lists the table's files.
-func (c *checker) scanManifests(ctx context.Context, fresh []*manifestResult) error {
+// listsAny reports whether the manifest has a live entry with one of the hashes of identities.
+func (m *manifestResult) listsAny(identities map[uint64]bool) bool {
+	return slices.ContainsFunc(m.identities, func(h uint64) bool { return identities[h] })
+}
+
+// scanManifests reads manifests while it lists the table's files. It returns how many it has read.
+func scanManifests(ctx context.Context, src *source, fresh []*manifestResult, o Options) (int64, error) {
 	expected := len(fresh)
 	for _, m := range fresh {
 		expected += max(0, int(m.AddedDataFiles())+int(m.ExistingDataFiles()))
 	}
 	var listing sync.WaitGroup
-	listing.Go(func() { c.sizes.list(ctx, expected) })
+	listing.Go(func() { src.sizes.list(ctx, expected) })
 	defer listing.Wait()
 
 	var done, entries atomic.Int64
 	err := manifest.ForEach(ctx, fresh, func(ctx context.Context, _ int, m *manifestResult) error {
-		if c.checkLimits() == nil {
-			c.scanManifest(ctx, m)
-			c.opts.Progress("reading manifests", int(done.Add(1)), len(fresh))
+		if src.coverage.stopReason() == nil {
+			m.add(src.coverage.count(scanManifest(ctx, src, m)...))
+			o.Progress("reading manifests", int(done.Add(1)), len(fresh))
 		}
-		if limit := c.opts.Memory / memoryPerEntry; entries.Add(int64(len(m.files))) > limit {
+		if limit := o.Memory / memoryPerEntry; entries.Add(int64(len(m.files))) > limit {
 			return fmt.Errorf("a snapshot has more than %d files; raise --memory by 100MiB for each further million", limit)
 		}
 		return nil
 	})
-	c.totals.Manifests += done.Load()
-	return err
+	return done.Load(), err
 }
 
-func (c *checker) scanManifest(ctx context.Context, m *manifestResult) {
-	reader, storage := c.readerFor(m)
+// scanManifest fills in what the other checks need to know about m, and returns the findings about its entries.
+func scanManifest(ctx context.Context, src *source, m *manifestResult) (findings []Finding) {
+	reader, storage := src.readerFor(m)
 	reader.Deleted, reader.Bounds = true, m.ManifestContent() == iceberg.ManifestContentDeletes
 	tally := reader.NewTally(m)
 
@@ -80,10 +85,9 @@ func (c *checker) scanManifest(ctx context.Context, m *manifestResult) {
 			err = tally.Add(e)
 		}
 		if err != nil {
-			f := c.failedRead(c.manifestSubject(m), storage, err)
+			f := src.failedRead(src.info.manifestSubject(m), storage, err)
 			f.Repairable = f.Kind == Missing
-			c.report(m, f)
-			return
+			return append(findings, f)
 		}
 
 		if e.Status() == iceberg.EntryStatusDELETED {
@@ -92,27 +96,32 @@ func (c *checker) scanManifest(ctx context.Context, m *manifestResult) {
 
 		live := newLiveEntry(m, e, len(files))
 		df, file := live.file, newSizedFile(live.File, live.file.FileSizeBytes())
-		files, identities = append(files, file), append(identities, xxh3.HashString(IdentityOf(df)))
-		placements = append(placements, c.placementOf(df, live.Sequence))
-		if err := c.validateEntry(m, live); err != nil {
-			c.report(m, c.entrySubject(live).problem(InvalidEntry, "its entry %v, so queries fail or return wrong results", err))
+		files = append(files, file)
+		identities = append(identities, xxh3.HashString(IdentityOf(df)))
+		placements = append(placements, src.info.placementOf(df, live.Sequence))
+		if err := validateEntry(src.info, m, live); err != nil {
+			findings = append(findings, src.info.entrySubject(live).problem(InvalidEntry, "its entry %v, so queries fail or return wrong results", err))
 		} else if target := TargetOf(df); target != "" {
-			c.addReference(m, live, target)
+			m.references = append(m.references, newReference(src.info, live, target))
 		} else if hasSuspectOffsets(df) {
 			m.suspects[file.path] = true
 		}
 	}
-	m.tally, m.files, m.identities = tally, slices.Clone(files), slices.Clone(identities) // Without spare capacity.
+
+	m.tally = tally
+	m.files = slices.Clone(files) // Without spare capacity.
+	m.identities = slices.Clone(identities)
 	m.placements = slices.Clone(placements)
+	return findings
 }
 
 // checkListRecord compares a manifest with its record in a manifest list.
-func (c *checker) checkListRecord(m iceberg.ManifestFile, result *manifestResult) (out []Finding) {
+func checkListRecord(t *tableInfo, m iceberg.ManifestFile, result *manifestResult) (out []Finding) {
 	if result.size == 0 {
 		return nil
 	}
-	subject, recorded, actual := c.manifestSubject(m), manifest.NewFile(m), result.tally.Counts
-	if _, supported := c.specs[m.PartitionSpecID()]; !supported && c.tbl.Metadata().PartitionSpecByID(recorded.SpecID) == nil {
+	subject, recorded, actual := t.manifestSubject(m), manifest.NewFile(m), result.tally.Counts
+	if _, supported := t.specs[m.PartitionSpecID()]; !supported && t.tbl.Metadata().PartitionSpecByID(recorded.SpecID) == nil {
 		return []Finding{subject.problem(Corrupt, "its partition spec %d is not in the table metadata", recorded.SpecID)}
 	}
 

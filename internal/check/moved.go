@@ -6,14 +6,16 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/apache/iceberg-go/table"
+
 	"compactor/internal/store"
 	"compactor/internal/textfmt"
 )
 
 // explainMove replaces the findings about a table whose directory or bucket was renamed, and whose metadata
 // file was then registered at the new place. The evidence is a missing file that exists under the new prefix.
-func (c *checker) explainMove(findings []Finding) []Finding {
-	file, recorded := c.tbl.MetadataLocation(), strings.TrimRight(c.tbl.Location(), "/")
+func explainMove(files *store.FS, tbl *table.Table, findings []Finding) []Finding {
+	file, recorded := tbl.MetadataLocation(), strings.TrimRight(tbl.Location(), "/")
 	dir, name := path.Split(file)
 	actual, inMetadataDir := strings.CutSuffix(dir, "/metadata/")
 	isLost := func(f Finding) bool { return f.Kind == Missing && store.IsInDirectory(f.File, recorded) }
@@ -21,7 +23,7 @@ func (c *checker) explainMove(findings []Finding) []Finding {
 	if !inMetadataDir || i < 0 || store.IsInDirectory(file, recorded) {
 		return findings
 	}
-	if _, err := c.files.Size(actual + strings.TrimPrefix(findings[i].File, recorded)); err != nil {
+	if _, err := files.Size(actual + strings.TrimPrefix(findings[i].File, recorded)); err != nil {
 		return findings
 	}
 

@@ -10,14 +10,15 @@ import (
 
 	"compactor/internal/audit"
 	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/iceberg/manifest"
 	"compactor/internal/iceberg/partition"
 	"compactor/internal/scalar"
 )
 
 // auditList compares a readable manifest list with its snapshot.
-func (c *checker) auditList(list manifestList) []Finding {
+func auditList(auditor *manifest.Auditor, list manifestList) []Finding {
 	const short = "it has only %s that the snapshot's summary records"
-	switch audit, err := c.auditor.Audit(list.snapshot, list.manifests); {
+	switch audit, err := auditor.Audit(list.snapshot, list.manifests); {
 	case err != nil:
 		return []Finding{list.subject.unchecked(err)}
 	case audit.Corruption != "" && audit.CorruptID == list.snapshot.SnapshotID:
@@ -32,7 +33,7 @@ func (c *checker) auditList(list manifestList) []Finding {
 }
 
 // requireColumns returns an error if a file lacks a column that its entry shows it once had.
-func (c *checker) requireColumns(file *audit.File, df iceberg.DataFile, wrongSize bool) error {
+func requireColumns(t *tableInfo, file *audit.File, df iceberg.DataFile, wrongSize bool) error {
 	// Iceberg Java can read a file without field IDs by position, so that alone is not corruption.
 	if !file.HasFieldIDs() && !wrongSize {
 		return nil
@@ -49,8 +50,8 @@ func (c *checker) requireColumns(file *audit.File, df iceberg.DataFile, wrongSiz
 	case content == iceberg.EntryContentPosDeletes && (wrongSize || len(df.EqualityFieldIDs()) > 0):
 		required = []int{deletefile.FilePathFieldID, deletefile.PosFieldID}
 	case content == iceberg.EntryContentData:
-		spec, values, nulls, lower := c.specOf(df), df.ValueCounts(), df.NullValueCounts(), df.LowerBoundValues()
-		for _, id := range slices.Sorted(maps.Keys(c.columns.fields)) {
+		spec, values, nulls, lower := t.specOf(df), df.ValueCounts(), df.NullValueCounts(), df.LowerBoundValues()
+		for _, id := range slices.Sorted(maps.Keys(t.columns.fields)) {
 			hasValues := values[id] > max(nulls[id], 0) || lower[id] != nil
 			isConstant := spec != nil && slices.ContainsFunc(partition.IdentityFields(*spec), func(f iceberg.PartitionField) bool { return f.SourceID() == id })
 			if hasValues && !isConstant { // Readers take the values of an identity partition from the entry.
@@ -60,7 +61,7 @@ func (c *checker) requireColumns(file *audit.File, df iceberg.DataFile, wrongSiz
 	}
 
 	for _, id := range required {
-		field := c.columns.fields[id]
+		field := t.columns.fields[id]
 		switch field.Type.(type) {
 		case nil, iceberg.NestedType, iceberg.VariantType, iceberg.UnknownType: // Dropped, or not stored as a leaf.
 		default:

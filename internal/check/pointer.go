@@ -42,19 +42,19 @@ type metadataListing struct {
 	err   error
 }
 
-func (c *checker) listMetadata(ctx context.Context) (out metadataListing) {
-	current := c.tbl.MetadataLocation()
-	if _, nessie := c.tbl.Properties()["nessie.commit.id"]; nessie || current == "" {
-		c.skip("the catalog pointer, because the catalog does not keep a single series of metadata files")
+func listMetadata(ctx context.Context, src *source) (out metadataListing) {
+	current := src.info.tbl.MetadataLocation()
+	if _, nessie := src.info.tbl.Properties()["nessie.commit.id"]; nessie || current == "" {
+		src.coverage.skip("the catalog pointer, because the catalog does not keep a single series of metadata files")
 		return out
 	}
 
 	dir, _ := path.Split(current)
-	for _, root := range outermost(dir, c.tbl.Properties()[table.WriteMetadataPathKey]) {
-		for o, err := range c.files.List(ctx, root) {
+	for _, root := range outermost(dir, src.info.tbl.Properties()[table.WriteMetadataPathKey]) {
+		for o, err := range src.files.List(ctx, root) {
 			switch {
 			case store.CannotList(err):
-				c.skip("the catalog pointer, because listing is not permitted")
+				src.coverage.skip("the catalog pointer, because listing is not permitted")
 			case err != nil:
 				out.err = err
 			case metadatafile.IsName(o.Path) && metadatafile.Version(o.Path) >= metadatafile.Version(current):
@@ -71,18 +71,18 @@ func (c *checker) listMetadata(ctx context.Context) (out metadataListing) {
 
 // checkPointer compares the catalog's current metadata file with storage. latest was loaded after
 // the listing, so it includes every listed version that was committed in time to have a successor.
-func (c *checker) checkPointer(listing metadataListing, latest *table.Table) []Finding {
+func checkPointer(src *source, listing metadataListing, latest *table.Table) []Finding {
 	subject := Finding{FileType: MetadataFile, File: latest.MetadataLocation()}
 	if listing.err != nil {
 		return []Finding{subject.unchecked(listing.err)}
 	}
-	findings := c.findUnknownCommits(listing.files, latest)
+	findings := findUnknownCommits(src.files, listing.files, latest)
 
 	// A REST catalog can serve a table without the file.
 	listed := slices.ContainsFunc(listing.files, func(o store.Object) bool { return o.Path == subject.File })
-	if !listed && subject.File == c.tbl.MetadataLocation() {
-		if _, err := c.files.Size(subject.File); errors.Is(err, fs.ErrNotExist) {
-			findings = append(findings, c.failedRequest(subject, err).asWarning())
+	if !listed && subject.File == src.info.tbl.MetadataLocation() {
+		if _, err := src.files.Size(subject.File); errors.Is(err, fs.ErrNotExist) {
+			findings = append(findings, src.failedRequest(subject, err).asWarning())
 		}
 	}
 	return findings
@@ -91,7 +91,7 @@ func (c *checker) checkPointer(listing metadataListing, latest *table.Table) []F
 // findUnknownCommits returns the strongest evidence of commits that bypassed the catalog entry. It applies
 // the rule of package gc to the newest files only: gc must classify every file before it deletes one, and
 // fails on a file that it cannot read, whereas a check reports that file and continues.
-func (c *checker) findUnknownCommits(files []store.Object, latest *table.Table) (out []Finding) {
+func findUnknownCommits(storage *store.FS, files []store.Object, latest *table.Table) (out []Finding) {
 	meta, current := latest.Metadata(), path.Base(latest.MetadataLocation())
 	known, knownSinceMs := map[string]bool{current: true}, meta.LastUpdatedMillis()
 	for entry := range meta.PreviousFiles() {
@@ -104,7 +104,7 @@ func (c *checker) findUnknownCommits(files []store.Object, latest *table.Table) 
 
 	for _, o := range unknown[:min(len(unknown), maxUnknownVersions)] {
 		subject := Finding{FileType: MetadataFile, File: o.Path}
-		raw, err := metadatafile.Read(c.files, o.Path)
+		raw, err := metadatafile.Read(storage, o.Path)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return append(out, subject.unchecked(err))
 		}

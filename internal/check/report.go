@@ -110,7 +110,7 @@ type Finding struct {
 	Err error `json:"-"`
 
 	movedFrom, movedTo, movedMetadata string // the recorded and actual locations, and File in the former
-	reencodeFlags                     string // see checker.reencodeFlags
+	reencodeFlags                     string // see the function of that name
 	hasWrongBounds                    bool   // the entry of a file with a wrong index also has wrong bounds
 
 	maybeOverwritten bool // the file may be at fault instead of its entry

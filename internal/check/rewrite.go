@@ -20,8 +20,8 @@ import (
 )
 
 // auditFooter adds to report if compaction rejects the footer of a file that package audit has decoded.
-func (c *checker) auditFooter(src io.ReaderAt, size int64, report *audit.Report) {
-	_, err := splice.OpenFile(src, size, &schema.Resolver{Schema: c.columns.schema, NameMapping: c.columns.mapping}, nil)
+func auditFooter(t *tableInfo, src io.ReaderAt, size int64, report *audit.Report) {
+	_, err := splice.OpenFile(src, size, &schema.Resolver{Schema: t.columns.schema, NameMapping: t.columns.mapping}, nil)
 	if errors.Is(err, parquet.ErrCorrupt) {
 		report.Mismatches = append(report.Mismatches, audit.Mismatch{Subject: audit.Format, Detail: fmt.Sprintf("footer (%v)", err)})
 	}
@@ -29,18 +29,18 @@ func (c *checker) auditFooter(src io.ReaderAt, size int64, report *audit.Report)
 
 // reencodeFlags returns the flags with which compact encodes a data file again, or "" if there are none.
 // Only a sort does that: bin-packing moves pages together with their statistics.
-func (c *checker) reencodeFlags(df iceberg.DataFile) string {
-	spec := c.specOf(df)
+func reencodeFlags(t *tableInfo, df iceberg.DataFile) string {
+	spec := t.specOf(df)
 	if spec == nil {
 		return ""
 	}
 
 	var key, where string
-	for _, f := range slices.Backward(c.schema.Fields()) {
+	for _, f := range slices.Backward(t.schema.Fields()) {
 		if _, isPrimitive := f.Type.(iceberg.PrimitiveType); !isPrimitive || !isPlainName(f.Name) {
 			continue
 		}
-		if _, err := rowsort.Parse(f.Name, c.schema); err == nil {
+		if _, err := rowsort.Parse(f.Name, t.schema); err == nil {
 			key = f.Name
 		}
 
@@ -54,7 +54,7 @@ func (c *checker) reencodeFlags(df iceberg.DataFile) string {
 	}
 
 	const flags = " --rewrite-all --min-partition-idle 0s --verify --strategy sort"
-	switch sorting, _ := sortorder.Resolve(c.tbl, sortorder.Request{}); {
+	switch sorting, _ := sortorder.Resolve(t.tbl, sortorder.Request{}); {
 	case len(sorting.Keys) > 0:
 		return flags + where
 	case key != "":

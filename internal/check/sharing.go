@@ -10,17 +10,17 @@ import (
 
 // checkSharing reports other tables of the catalog whose files a cleanup of tbl could delete. A scheduled run
 // searches only the nearest tables, so a second registration is an error unless deletes are disabled.
-func (c *checker) checkSharing(ctx context.Context, tbl *table.Table) []Finding {
-	if c.opts.Search == nil || ownership.MayDelete(tbl.Properties()) != nil {
+func checkSharing(ctx context.Context, tbl *table.Table, o Options, covered *coverage) []Finding {
+	if o.Search == nil || ownership.MayDelete(tbl.Properties()) != nil {
 		return nil
 	}
 	subject := Finding{FileType: MetadataFile, File: tbl.MetadataLocation()}
-	neighbors, err := c.opts.Search(ctx, tbl)
+	neighbors, err := o.Search(ctx, tbl)
 	if err != nil {
 		return []Finding{subject.unchecked(err)}
 	}
 	if len(neighbors.Gaps) > 0 {
-		c.skip("files shared with tables that cannot be listed or loaded")
+		covered.skip("files shared with tables that cannot be listed or loaded")
 	}
 
 	if neighbors.SecondName != "" {

@@ -1,15 +1,14 @@
 package check
 
 import (
-	"cmp"
 	"context"
-	"maps"
 	"slices"
 
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/iceberg/history"
+	"compactor/internal/iceberg/manifest"
 )
 
 const (
@@ -30,57 +29,30 @@ type manifestList struct {
 	findings  []Finding
 }
 
-// checkSnapshot returns the findings of a snapshot and records its verdict. It reuses the results
-// for the manifests of the previous snapshot.
-func (c *checker) checkSnapshot(ctx context.Context, list manifestList) ([]Finding, error) {
-	var fresh []*manifestResult
-	results := make(map[string]*manifestResult, len(list.manifests))
-	for _, m := range list.manifests {
-		path := m.FilePath()
-		if results[path] = cmp.Or(results[path], c.manifests[path]); results[path] == nil {
-			results[path] = &manifestResult{ManifestFile: m}
-			fresh = append(fresh, results[path])
-		}
-	}
-	c.manifests = results
+// walk checks snapshots one at a time. It reuses the results for the manifests of the previous snapshot.
+type walk struct {
+	src     *source
+	opts    Options
+	auditor *manifest.Auditor
 
-	err := c.scanManifests(ctx, fresh)
-	if err == nil {
-		err = c.checkFiles(ctx, fresh)
-	}
-	if err != nil {
-		c.manifests = nil
-		return nil, err
-	}
-
-	findings := slices.Concat(list.findings, c.findDuplicates(ctx, list), c.findMisplacedDeletes(ctx, list))
-	for _, m := range list.manifests {
-		findings = append(findings, c.checkListRecord(m, results[m.FilePath()])...)
-	}
-	miscounted := slices.ContainsFunc(findings, func(f Finding) bool { return f.Kind == WrongCounts && f.Severity == Error })
-	if len(list.findings) == 0 && !miscounted {
-		findings = append(findings, c.auditList(list)...)
-	}
-	for _, path := range slices.Sorted(maps.Keys(results)) {
-		findings = append(findings, results[path].findings...)
-		if statusOf(results[path].findings) == Broken {
-			c.brokenManifests[path] = true
-		}
-	}
-	if err := c.checkLimits(); err != nil {
-		findings, c.manifests = append(findings, list.subject.unchecked(err)), nil // The results are incomplete.
-	}
-
-	c.totals.Snapshots++
-	c.verdicts[list.snapshot.SnapshotID] = statusOf(findings)
-	return findings, nil
+	previous        map[string]*manifestResult // by path
+	brokenManifests map[string]bool
+	verdicts        map[int64]Status
+	totals          Totals
 }
 
-func (c *checker) checkSnapshots(ctx context.Context, selected []*table.Snapshot) (findingSet, error) {
+func newWalk(src *source, o Options) *walk {
+	return &walk{
+		src: src, opts: o, auditor: manifest.NewAuditor(src.files, src.info.tbl.Metadata()),
+		brokenManifests: map[string]bool{}, verdicts: map[int64]Status{},
+	}
+}
+
+func (w *walk) checkAll(ctx context.Context, selected []*table.Snapshot) (findingSet, error) {
 	found := findingSet{}
-	for i, list := range c.readLists(ctx, selected) {
-		c.findings.Store(int64(len(found)))
-		findings, err := c.checkSnapshot(ctx, list)
+	for i, list := range w.src.readLists(ctx, selected) {
+		w.src.coverage.findings.Store(int64(len(found)))
+		findings, err := w.check(ctx, list)
 		if err != nil {
 			return nil, err
 		}
@@ -89,30 +61,86 @@ func (c *checker) checkSnapshots(ctx context.Context, selected []*table.Snapshot
 	return found, nil
 }
 
-// findIntact returns head or its newest intact ancestor. It returns nil if there is none, or if a
-// newer snapshot could not be checked: a rollback would then discard more than necessary.
-func (c *checker) findIntact(ctx context.Context, head int64, retained map[int64]*table.Snapshot) *Snapshot {
-	if c.verdicts[head] == Intact {
-		return c.describeSnapshot(head)
+// check returns the findings of a snapshot and records its verdict.
+func (w *walk) check(ctx context.Context, list manifestList) ([]Finding, error) {
+	var listed, distinct, fresh []*manifestResult // A list can have a manifest twice.
+	byPath := make(map[string]*manifestResult, len(list.manifests))
+	for _, m := range list.manifests {
+		path := m.FilePath()
+		if byPath[path] == nil {
+			if byPath[path] = w.previous[path]; byPath[path] == nil {
+				byPath[path] = &manifestResult{ManifestFile: m}
+				fresh = append(fresh, byPath[path])
+			}
+			distinct = append(distinct, byPath[path])
+		}
+		listed = append(listed, byPath[path])
+	}
+	w.previous = nil
+
+	// These checks depend only on a manifest, so their results hold in every snapshot that lists it.
+	manifests, err := scanManifests(ctx, w.src, fresh, w.opts)
+	if err != nil {
+		return nil, err
+	}
+	files, err := checkFiles(ctx, w.src, fresh, w.opts)
+	if err != nil {
+		return nil, err
 	}
 
-	candidates := slices.DeleteFunc(slices.Collect(history.Ancestry(c.tbl.Metadata(), c.snapshots[head])), func(s *table.Snapshot) bool {
-		return retained[s.SnapshotID] == nil || c.verdicts[s.SnapshotID] == Broken
+	// These compare the manifests with each other and with the list.
+	findings := slices.Concat(list.findings, findDuplicates(ctx, w.src, listed), findMisplacedDeletes(ctx, w.src, distinct))
+	for i, m := range list.manifests {
+		findings = append(findings, checkListRecord(w.src.info, m, listed[i])...)
+	}
+	miscounted := slices.ContainsFunc(findings, func(f Finding) bool { return f.Kind == WrongCounts && f.Severity == Error })
+	if len(list.findings) == 0 && !miscounted {
+		findings = append(findings, auditList(w.auditor, list)...)
+	}
+
+	for _, m := range distinct {
+		findings = append(findings, m.findings...)
+		if statusOf(m.findings) == Broken {
+			w.brokenManifests[m.FilePath()] = true
+		}
+	}
+	if err := w.src.coverage.stopReason(); err != nil {
+		findings = append(findings, list.subject.unchecked(err))
+	} else {
+		w.previous = byPath
+	}
+
+	w.totals.Snapshots++
+	w.totals.Manifests += manifests
+	w.totals.Files += files
+	w.verdicts[list.snapshot.SnapshotID] = statusOf(findings)
+	return findings, nil
+}
+
+// findIntact returns head or its newest intact ancestor. It returns nil if there is none, or if a
+// newer snapshot could not be checked: a rollback would then discard more than necessary.
+func (w *walk) findIntact(ctx context.Context, head int64, retained map[int64]*table.Snapshot) *Snapshot {
+	if w.verdicts[head] == Intact {
+		return w.src.info.describeSnapshot(head)
+	}
+
+	candidates := slices.DeleteFunc(slices.Collect(history.Ancestry(w.src.info.tbl.Metadata(), w.src.info.snapshots[head])), func(s *table.Snapshot) bool {
+		return retained[s.SnapshotID] == nil || w.verdicts[s.SnapshotID] == Broken
 	})
-	for i, list := range c.readLists(ctx, candidates) {
-		c.opts.Progress("finding an intact snapshot", i, len(candidates))
+	for i, list := range w.src.readLists(ctx, candidates) {
+		w.opts.Progress("finding an intact snapshot", i, len(candidates))
 		id := list.snapshot.SnapshotID
-		if slices.ContainsFunc(list.manifests, func(m iceberg.ManifestFile) bool { return c.brokenManifests[m.FilePath()] }) {
-			c.verdicts[id] = Broken
+		if slices.ContainsFunc(list.manifests, func(m iceberg.ManifestFile) bool { return w.brokenManifests[m.FilePath()] }) {
+			w.verdicts[id] = Broken
 			continue
 		}
 
-		c.findings.Store(0)
-		if _, err := c.checkSnapshot(ctx, list); err != nil || c.verdicts[id] == Incomplete {
+		w.src.coverage.findings.Store(0)
+		if _, err := w.check(ctx, list); err != nil || w.verdicts[id] == Incomplete {
 			break
 		}
-		if c.verdicts[id] == Intact {
-			return c.describeSnapshot(id)
+		if w.verdicts[id] == Intact {
+			return w.src.info.describeSnapshot(id)
 		}
 	}
 	return nil

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"iter"
+	"slices"
 	"strconv"
 	"sync"
 
@@ -17,18 +18,45 @@ import (
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/iceberg/support"
 	"compactor/internal/outcome"
+	"compactor/internal/store"
 	"compactor/internal/tableio"
 )
 
+// source reads the files of a table for the checks, and turns failed reads into findings. It is safe for
+// concurrent use.
+type source struct {
+	info     *tableInfo
+	files    *store.FS
+	reader   manifest.Reader
+	sizes    *sizeIndex
+	contents *contentReader
+	coverage *coverage
+}
+
+func newSource(ctx context.Context, tbl *table.Table, o Options, contents *contentReader) (*source, error) {
+	reader, err := manifest.NewReader(ctx, tbl)
+	if err != nil {
+		return nil, err
+	}
+	files, err := tableio.Open(ctx, tbl)
+	if err != nil {
+		return nil, err
+	}
+	return &source{
+		info: newTableInfo(tbl), files: files, reader: reader,
+		sizes: newSizeIndex(tbl, files, o.Memory), contents: contents, coverage: newCoverage(o.Memory),
+	}, nil
+}
+
 // readLists yields the index and the manifest list of each snapshot, in order.
-func (c *checker) readLists(ctx context.Context, snapshots []*table.Snapshot) iter.Seq2[int, manifestList] {
+func (src *source) readLists(ctx context.Context, snapshots []*table.Snapshot) iter.Seq2[int, manifestList] {
 	return func(yield func(int, manifestList) bool) {
-		limitation, _ := support.TableLimitation(c.tbl)
+		limitation, _ := support.TableLimitation(src.info.tbl)
 		for first := 0; first < len(snapshots) && ctx.Err() == nil; first += listsAhead {
 			lists := make([]manifestList, min(listsAhead, len(snapshots)-first))
 			var reads sync.WaitGroup
 			for i := range lists {
-				reads.Go(func() { lists[i] = c.readList(snapshots[first+i], limitation == outcome.LimitationEncryption) })
+				reads.Go(func() { lists[i] = src.readList(snapshots[first+i], limitation == outcome.LimitationEncryption) })
 			}
 			reads.Wait()
 
@@ -41,8 +69,8 @@ func (c *checker) readLists(ctx context.Context, snapshots []*table.Snapshot) it
 	}
 }
 
-func (c *checker) readList(s *table.Snapshot, encrypted bool) manifestList {
-	subject := Finding{FileType: ManifestList, File: s.ManifestList, AddedBy: c.describeSnapshot(s.SnapshotID)}
+func (src *source) readList(s *table.Snapshot, encrypted bool) manifestList {
+	subject := Finding{FileType: ManifestList, File: s.ManifestList, AddedBy: src.info.describeSnapshot(s.SnapshotID)}
 	if rows, err := strconv.ParseInt(summaryValue(s, "total-records"), 10, 64); err == nil {
 		subject.Rows = &rows
 	}
@@ -52,17 +80,17 @@ func (c *checker) readList(s *table.Snapshot, encrypted bool) manifestList {
 	switch {
 	case encrypted:
 		return failed(subject.unchecked(ErrEncrypted))
-	case c.storeFailures.Load() >= maxStoreFailures:
-		return failed(subject.unchecked(c.checkLimits()))
+	case src.coverage.storeFailures.Load() >= maxStoreFailures:
+		return failed(subject.unchecked(src.coverage.stopReason()))
 	}
 
-	storage := &tableio.Watched{IO: c.files}
+	storage := &tableio.Watched{IO: src.files}
 	manifests, err := manifest.Reader{Storage: storage}.List(*s)
 	if err != nil {
 		if s.ManifestList == "" { // Format version 1 may list manifests in the snapshot.
 			subject.FileType, subject.File = Manifest, storage.LastPath
 		}
-		return failed(c.failedRead(subject, storage, err))
+		return failed(src.failedRead(subject, storage, err))
 	}
 
 	// An Avro file that ends after its header is valid.
@@ -72,43 +100,63 @@ func (c *checker) readList(s *table.Snapshot, encrypted bool) manifestList {
 	return manifestList{snapshot: s, subject: subject, manifests: manifests}
 }
 
-func (c *checker) readerFor(m iceberg.ManifestFile) (manifest.Reader, *tableio.Watched) {
-	reader, storage := c.reader, &tableio.Watched{IO: c.files}
+func (src *source) readerFor(m iceberg.ManifestFile) (manifest.Reader, *tableio.Watched) {
+	reader, storage := src.reader, &tableio.Watched{IO: src.files}
 	reader.Storage = storage
-	if _, supported := c.specs[m.PartitionSpecID()]; !supported {
-		c.skip(fmt.Sprintf("the partition values of spec %d, which is unsupported", m.PartitionSpecID()))
+	if _, supported := src.info.specs[m.PartitionSpecID()]; !supported {
+		src.coverage.skip(fmt.Sprintf("the partition values of spec %d, which is unsupported", m.PartitionSpecID()))
 		reader = reader.PathsOnly()
 	}
 	return reader, storage
 }
 
-// entries reads a manifest again. It reports a failure as a finding of the manifest.
-func (c *checker) entries(ctx context.Context, m *manifestResult) iter.Seq[liveEntry] {
-	return func(yield func(liveEntry) bool) {
-		reader, storage := c.readerFor(m)
-		reader.Bounds = true
+// visitEntries reads a manifest again, and passes its live entries to visit until that returns false.
+func (src *source) visitEntries(ctx context.Context, m iceberg.ManifestFile, visit func(liveEntry) bool) (failure []Finding) {
+	reader, storage := src.readerFor(m)
+	reader.Bounds = true
 
-		position := 0
-		for e, err := range reader.Entries(ctx, m.ManifestFile) {
-			if err != nil {
-				if !errors.Is(err, manifest.ErrWrongCounts) {
-					c.report(m, c.failedRead(c.manifestSubject(m), storage, err))
-				}
-				return
-			}
-
-			if !yield(newLiveEntry(m, e, position)) {
-				return
-			}
-			position++
+	position := 0
+	for e, err := range reader.Entries(ctx, m) {
+		switch {
+		case errors.Is(err, manifest.ErrWrongCounts): // checkListRecord reports it.
+			return nil
+		case err != nil:
+			return []Finding{src.failedRead(src.info.manifestSubject(m), storage, err)}
+		case !visit(newLiveEntry(m, e, position)):
+			return nil
 		}
+		position++
 	}
+	return nil
+}
+
+// revisit reads the selected manifests again, and passes their live entries to visit, one at a time. The checks
+// that compare entries keep only hashes and numbers, which select the few entries that they need in full.
+func (src *source) revisit(ctx context.Context, manifests []*manifestResult, isSelected func(*manifestResult) bool, visit func(*manifestResult, liveEntry)) (failures []Finding) {
+	var mu sync.Mutex
+	failed := make([][]Finding, len(manifests))
+	err := manifest.ForEach(ctx, manifests, func(ctx context.Context, i int, m *manifestResult) error {
+		if !isSelected(m) {
+			return nil
+		}
+		failed[i] = src.visitEntries(ctx, m.ManifestFile, func(e liveEntry) bool {
+			mu.Lock()
+			defer mu.Unlock()
+			visit(m, e)
+			return true
+		})
+		return nil
+	})
+	if err != nil {
+		return []Finding{Finding{FileType: MetadataFile, File: src.info.tbl.MetadataLocation()}.unchecked(err)}
+	}
+	return slices.Concat(failed...)
 }
 
 // read decodes a file and reports whether that succeeded.
-func (c *checker) read(ctx context.Context, subject Finding, size int64, decode func(icebergio.File) error) (_ []Finding, readable bool) {
-	storage := &tableio.Watched{IO: c.files}
-	err := c.contents.decodeFile(ctx, storage, subject.File, size, decode)
+func (src *source) read(ctx context.Context, subject Finding, size int64, decode func(icebergio.File) error) (_ []Finding, readable bool) {
+	storage := &tableio.Watched{IO: src.files}
+	err := src.contents.decodeFile(ctx, storage, subject.File, size, decode)
 
 	switch {
 	case err == nil:
@@ -116,45 +164,26 @@ func (c *checker) read(ctx context.Context, subject Finding, size int64, decode 
 	case errors.Is(err, audit.ErrUnsupported) || errors.Is(err, errMemory):
 		return []Finding{subject.unchecked(err)}, false
 	default:
-		return []Finding{c.failedRead(subject, storage, err)}, false
+		return []Finding{src.failedRead(subject, storage, err)}, false
 	}
 }
 
 // failedRequest returns the finding for an error of Stat or of a download.
-func (c *checker) failedRequest(subject Finding, err error) Finding {
+func (src *source) failedRequest(subject Finding, err error) Finding {
 	if errors.Is(err, fs.ErrNotExist) {
 		subject.Repairable = len(subject.Entries) > 0
 		return subject.problem(Missing, "it does not exist")
 	}
 	if !errors.Is(err, fs.ErrPermission) {
-		c.storeFailures.Add(1)
+		src.coverage.storeFailures.Add(1)
 	}
 	return subject.unchecked(err)
 }
 
 // failedRead returns the finding for a file that could not be decoded.
-func (c *checker) failedRead(subject Finding, storage *tableio.Watched, err error) Finding {
+func (src *source) failedRead(subject Finding, storage *tableio.Watched, err error) Finding {
 	if storage.Err == nil {
 		return subject.problem(Corrupt, "it is unreadable: %v", err)
 	}
-	return c.failedRequest(subject, storage.Err)
-}
-
-// skip records something that the check leaves out by design.
-func (c *checker) skip(what string) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.notChecked[what] = true
-}
-
-// checkLimits returns the reason why no further files should be examined, or nil.
-func (c *checker) checkLimits() error {
-	switch {
-	case c.storeFailures.Load() >= maxStoreFailures:
-		return errors.New("stopped early because the object store keeps failing")
-	case c.findings.Load() >= c.opts.Memory/memoryPerFinding:
-		return errors.New("stopped early because there are too many findings; fix them or raise --memory")
-	default:
-		return nil
-	}
+	return src.failedRequest(subject, storage.Err)
 }

@@ -37,13 +37,13 @@ func statisticsOf(tbl *table.Table) map[int64][]statisticsFile {
 
 // checkStatistics checks the statistics that a planner would use for the selected snapshots: their
 // own, or those of the nearest ancestor that has any.
-func (c *checker) checkStatistics(ctx context.Context, selected []*table.Snapshot) []Finding {
-	if c.opts.ForRepair {
-		selected = slices.Collect(maps.Values(c.snapshots))
+func checkStatistics(ctx context.Context, src *source, selected []*table.Snapshot, o Options) []Finding {
+	if o.ForRepair {
+		selected = slices.Collect(maps.Values(src.info.snapshots))
 	}
-	all, used, visited := statisticsOf(c.tbl), map[string]statisticsFile{}, map[int64]bool{}
+	all, used, visited := statisticsOf(src.info.tbl), map[string]statisticsFile{}, map[int64]bool{}
 	for _, start := range selected {
-		for s := range history.Ancestry(c.tbl.Metadata(), start) {
+		for s := range history.Ancestry(src.info.tbl.Metadata(), start) {
 			for _, f := range all[s.SnapshotID] {
 				used[f.path] = f
 			}
@@ -57,7 +57,7 @@ func (c *checker) checkStatistics(ctx context.Context, selected []*table.Snapsho
 	// ForEach can only be canceled, which Table detects.
 	findings := make([][]Finding, len(used))
 	_ = parallel.ForEach(ctx, parallel.Requests, slices.Collect(maps.Values(used)), func(ctx context.Context, i int, f statisticsFile) error {
-		findings[i] = c.checkStatisticsFile(ctx, f)
+		findings[i] = checkStatisticsFile(ctx, src, f)
 		for j, found := range findings[i] {
 			findings[i][j].Repairable = found.Kind != Unchecked
 		}
@@ -66,31 +66,31 @@ func (c *checker) checkStatistics(ctx context.Context, selected []*table.Snapsho
 	return slices.Concat(findings...)
 }
 
-func (c *checker) checkStatisticsFile(ctx context.Context, f statisticsFile) []Finding {
-	subject := Finding{FileType: StatisticsFile, File: f.path, AddedBy: c.describeSnapshot(f.snapshotID)}
-	size, err := c.sizes.sizeOf(f.path, f.size)
+func checkStatisticsFile(ctx context.Context, src *source, f statisticsFile) []Finding {
+	subject := Finding{FileType: StatisticsFile, File: f.path, AddedBy: src.info.describeSnapshot(f.snapshotID)}
+	size, err := src.sizes.sizeOf(f.path, f.size)
 	switch {
 	case err != nil:
-		return []Finding{c.failedRequest(subject, err)}
+		return []Finding{src.failedRequest(subject, err)}
 	case size != f.size:
 		return []Finding{subject.wrongSize(size, f.size)}
-	case c.opts.ReadData == 0:
+	case src.contents.fraction == 0:
 		return nil
 	case !f.isPuffin && !strings.HasSuffix(f.path, ".parquet"):
-		c.skip("the contents of ORC, Avro and encrypted files")
+		src.coverage.skip("the contents of ORC, Avro and encrypted files")
 		return nil
 	}
 
-	findings, _ := c.read(ctx, subject, size, func(file icebergio.File) error {
+	findings, _ := src.read(ctx, subject, size, func(file icebergio.File) error {
 		if f.isPuffin {
-			c.skip("the sketches in statistics files")
+			src.coverage.skip("the sketches in statistics files")
 			if _, err := puffin.NewReader(file); err != nil {
 				return fmt.Errorf("read footer: %w", err)
 			}
 			return nil
 		}
 
-		parquetFile, err := audit.Open(file, size, c.contents.auditOptions(ctx))
+		parquetFile, err := audit.Open(file, size, src.contents.auditOptions(ctx))
 		if err == nil {
 			_, err = parquetFile.Check(ctx, audit.Entry{}, nil)
 		}

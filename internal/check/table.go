@@ -13,6 +13,26 @@ import (
 	"compactor/internal/iceberg/partition"
 )
 
+// tableInfo holds the metadata of the version that is checked, and describes its files for findings. It is
+// immutable and performs no I/O.
+type tableInfo struct {
+	tbl       *table.Table
+	snapshots map[int64]*table.Snapshot
+	specs     map[int32]iceberg.PartitionSpec // only the supported specs
+	schema    *iceberg.Schema
+	columns   fileColumns
+}
+
+func newTableInfo(tbl *table.Table) *tableInfo {
+	specs := map[int32]iceberg.PartitionSpec{}
+	for _, spec := range tbl.Metadata().PartitionSpecs() {
+		if manifest.UnwritableReason(tbl.Metadata(), spec) == "" {
+			specs[int32(spec.ID())] = spec
+		}
+	}
+	return &tableInfo{tbl: tbl, snapshots: snapshotsByID(tbl), specs: specs, schema: tbl.Schema(), columns: newFileColumns(tbl)}
+}
+
 func snapshotsByID(tbl *table.Table) map[int64]*table.Snapshot {
 	all := tbl.Metadata().Snapshots()
 	out := make(map[int64]*table.Snapshot, len(all))
@@ -23,8 +43,8 @@ func snapshotsByID(tbl *table.Table) map[int64]*table.Snapshot {
 }
 
 // describeSnapshot returns what the table still knows about a snapshot.
-func (c *checker) describeSnapshot(id int64) *Snapshot {
-	s := c.snapshots[id]
+func (t *tableInfo) describeSnapshot(id int64) *Snapshot {
+	s := t.snapshots[id]
 	if s == nil {
 		return &Snapshot{ID: id}
 	}
@@ -46,9 +66,9 @@ func (c *checker) describeSnapshot(id int64) *Snapshot {
 }
 
 // isRewrite reports whether a snapshot has the operation replace, and its parent is retained.
-func (c *checker) isRewrite(id int64) bool {
-	s := c.snapshots[id]
-	return s != nil && s.Summary != nil && s.Summary.Operation == table.OpReplace && s.ParentSnapshotID != nil && c.snapshots[*s.ParentSnapshotID] != nil
+func (t *tableInfo) isRewrite(id int64) bool {
+	s := t.snapshots[id]
+	return s != nil && s.Summary != nil && s.Summary.Operation == table.OpReplace && s.ParentSnapshotID != nil && t.snapshots[*s.ParentSnapshotID] != nil
 }
 
 func summaryValue(s *table.Snapshot, key string) string {
@@ -59,40 +79,40 @@ func summaryValue(s *table.Snapshot, key string) string {
 }
 
 // specOf returns the partition spec of a data file. It returns nil for an unsupported spec or a delete file.
-func (c *checker) specOf(df iceberg.DataFile) *iceberg.PartitionSpec {
-	if spec, supported := c.specs[df.SpecID()]; supported && df.ContentType() == iceberg.EntryContentData {
+func (t *tableInfo) specOf(df iceberg.DataFile) *iceberg.PartitionSpec {
+	if spec, supported := t.specs[df.SpecID()]; supported && df.ContentType() == iceberg.EntryContentData {
 		return &spec
 	}
 	return nil
 }
 
-func (c *checker) partitionOf(df iceberg.DataFile) string {
-	return partition.Key(c.specs[df.SpecID()], df.Partition())
+func (t *tableInfo) partitionOf(df iceberg.DataFile) string {
+	return partition.Key(t.specs[df.SpecID()], df.Partition())
 }
 
-func (c *checker) placementOf(df iceberg.DataFile, sequence int64) placement {
-	return placement{uint32(xxh3.HashString(c.partitionOf(df))), uint32(min(sequence, math.MaxUint32))}
+func (t *tableInfo) placementOf(df iceberg.DataFile, sequence int64) placement {
+	return placement{uint32(xxh3.HashString(t.partitionOf(df))), uint32(min(sequence, math.MaxUint32))}
 }
 
-func (c *checker) entrySubject(e liveEntry) Finding {
-	subject := Finding{FileType: DataFile, File: e.File, Rows: new(e.file.Count()), AddedBy: c.describeSnapshot(e.snapshotID), Entries: []Entry{e.Entry}}
-	subject.RecordedSize, subject.isRewrite = e.file.FileSizeBytes(), c.isRewrite(e.snapshotID)
+func (t *tableInfo) entrySubject(e liveEntry) Finding {
+	subject := Finding{FileType: DataFile, File: e.File, Rows: new(e.file.Count()), AddedBy: t.describeSnapshot(e.snapshotID), Entries: []Entry{e.Entry}}
+	subject.RecordedSize, subject.isRewrite = e.file.FileSizeBytes(), t.isRewrite(e.snapshotID)
 	if table.IsDeletionVector(e.file) {
 		subject.FileType = DeletionVector
 	} else if e.file.ContentType() != iceberg.EntryContentData {
 		subject.FileType = DeleteFile
 	}
-	if spec, supported := c.specs[e.file.SpecID()]; supported {
-		subject.Partition = partition.Name(spec, c.schema, e.file)
+	if spec, supported := t.specs[e.file.SpecID()]; supported {
+		subject.Partition = partition.Name(spec, t.schema, e.file)
 	}
 	return subject
 }
 
-func (c *checker) manifestSubject(m iceberg.ManifestFile) Finding {
-	subject := Finding{FileType: Manifest, File: m.FilePath(), RecordedSize: m.Length(), AddedBy: c.describeSnapshot(m.SnapshotID())}
+func (t *tableInfo) manifestSubject(m iceberg.ManifestFile) Finding {
+	subject := Finding{FileType: Manifest, File: m.FilePath(), RecordedSize: m.Length(), AddedBy: t.describeSnapshot(m.SnapshotID())}
 	subject.listsDeletes = m.ManifestContent() == iceberg.ManifestContentDeletes
 	subject.isEmpty = manifest.HasNoLiveEntries(m)
-	subject.isRewrite = !subject.isEmpty && c.isRewrite(m.SnapshotID())
+	subject.isRewrite = !subject.isEmpty && t.isRewrite(m.SnapshotID())
 	if m.AddedDataFiles() >= 0 && m.AddedRows() >= 0 && m.ExistingRows() >= 0 {
 		subject.Rows = new(m.AddedRows() + m.ExistingRows())
 	}

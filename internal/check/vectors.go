@@ -40,8 +40,8 @@ func (r *contentReader) countVector(ctx context.Context, file io.ReaderAt, size 
 
 // checkPuffinFooter compares a readable deletion vector with the footer of its file. Query engines ignore the
 // footer, but it is the only evidence that an entry points at the vector of another data file.
-func (c *checker) checkPuffinFooter(ctx context.Context, subject Finding, df iceberg.DataFile, size, cardinality int64) []Finding {
-	footer, findings := c.readPuffinFooter(ctx, subject, size)
+func checkPuffinFooter(ctx context.Context, src *source, subject Finding, df iceberg.DataFile, size, cardinality int64) []Finding {
+	footer, findings := readPuffinFooter(ctx, src, subject, size)
 	if len(findings) > 0 && findings[0].Kind != Corrupt {
 		return findings
 	}
@@ -59,8 +59,8 @@ func (c *checker) checkPuffinFooter(ctx context.Context, subject Finding, df ice
 	}
 }
 
-func (c *checker) readPuffinFooter(ctx context.Context, subject Finding, size int64) (puffinFooter, []Finding) {
-	r := c.contents
+func readPuffinFooter(ctx context.Context, src *source, subject Finding, size int64) (puffinFooter, []Finding) {
+	r := src.contents
 	r.mu.Lock()
 	footer := r.footers[subject.File]
 	r.mu.Unlock()
@@ -69,7 +69,7 @@ func (c *checker) readPuffinFooter(ctx context.Context, subject Finding, size in
 	}
 
 	footer = puffinFooter{}
-	findings, readable := c.read(ctx, subject, size, func(file icebergio.File) error {
+	findings, readable := src.read(ctx, subject, size, func(file icebergio.File) error {
 		reader, err := puffin.NewReader(file)
 		if err != nil {
 			return fmt.Errorf("read footer: %w", err)
