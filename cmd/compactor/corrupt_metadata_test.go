@@ -109,10 +109,6 @@ func (d *corruptionFixture) readRows() (rows []string, err error) {
 	if err == nil {
 		err = reader.All(context.Background(), manifests, func(int, iceberg.ManifestEntry) {})
 	}
-	if err == nil {
-		// Like Iceberg Java, the reader tolerates a wrong header in a manifest.
-		tbl, err = manifest.Scannable(context.Background(), tbl, nil)
-	}
 	if err != nil {
 		return nil, err
 	}

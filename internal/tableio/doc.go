@@ -4,6 +4,5 @@
 // every file that is created, so that its owner can delete those that are not committed. Views of it
 // upload in the background ([Files.InBackground]) and read ahead ([Files.WithCache]).
 //
-// A *table.Table carries metadata and plain access to the object store, and never a Files. The
-// exception is the result of [ForIcebergGo], which exists only for one call into that library.
+// A *table.Table carries metadata and plain access to the object store, and never a Files.
 package tableio

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/apache/iceberg-go"
+
+	"compactor/internal/scalar"
 )
 
 // intervalUnits are the units of relative times. Each can be abbreviated to its first letter.
@@ -35,16 +37,7 @@ type operand struct {
 	roundedDown bool
 }
 
-func (o operand) isNaN() bool {
-	switch f := o.lit.(type) {
-	case iceberg.Float32Literal:
-		return math.IsNaN(float64(f))
-	case iceberg.Float64Literal:
-		return math.IsNaN(float64(f))
-	default:
-		return false
-	}
-}
+func (o operand) isNaN() bool { return isNaN(scalar.Normalize(o.lit.Any())) }
 
 func (o operand) predicate(op iceberg.Operation, ref iceberg.Reference) iceberg.BooleanExpression {
 	if o.isNaN() { // In Spark, NaN equals itself and exceeds all numbers. Bounds exclude it.

@@ -2,23 +2,19 @@ package manifest
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"runtime"
 	"slices"
 	"strconv"
 
 	"github.com/apache/iceberg-go"
 	icebergio "github.com/apache/iceberg-go/io"
-	"github.com/apache/iceberg-go/table"
 	"github.com/twmb/avro"
 	"github.com/twmb/avro/ocf"
 
 	"compactor/internal/avrofile"
-	"compactor/internal/tableio"
 )
 
 // iceberg-go rejects or misreads manifests that Iceberg Java accepts and that DuckDB and ClickHouse
@@ -27,107 +23,6 @@ import (
 
 // maxVersion is the newest supported format version. Its schemas can hold the records of all versions.
 const maxVersion = 3
-
-// normalizingStorage is storage whose files pass through a conversion.
-type normalizingStorage struct {
-	icebergio.IO
-
-	convert func(path string, in io.Reader) (io.Reader, error)
-}
-
-func (n normalizingStorage) Open(path string) (icebergio.File, error) {
-	file, err := n.IO.Open(path)
-	if err != nil {
-		return nil, err //nolint:wrapcheck // A transparent decorator.
-	}
-	converted, err := n.convert(path, file)
-	if err != nil {
-		return nil, errors.Join(err, file.Close())
-	}
-	return normalizedFile{File: file, converted: converted}, nil
-}
-
-// normalizedFile does not replace ReadAt or Seek, because iceberg-go reads Avro files sequentially.
-type normalizedFile struct {
-	icebergio.File
-
-	converted io.Reader
-}
-
-func (f normalizedFile) Read(p []byte) (int, error) {
-	return f.converted.Read(p) //nolint:wrapcheck // Callers compare with io.EOF.
-}
-
-// Stat fails, because the Avro reader would take the stored file's size for that of the contents.
-func (normalizedFile) Stat() (fs.FileInfo, error) { return nil, errors.ErrUnsupported }
-
-// Scannable returns a view of a table on which iceberg-go's scans of the current snapshot see the
-// same entries as a Reader. The view cannot write or commit.
-//
-// Scans skip the manifests whose paths are not in part, unless part is nil or the snapshot has no
-// manifest list.
-func Scannable(ctx context.Context, tbl *table.Table, part map[string]bool) (*table.Table, error) {
-	return scannable(ctx, tbl, func(path string, row object) {
-		if part != nil && !part[path] {
-			row["added_files_count"], row["existing_files_count"] = 0, 0
-		}
-	})
-}
-
-// scannable is like Scannable, and lets adjust change each row of the manifest list.
-func scannable(ctx context.Context, tbl *table.Table, adjust func(path string, row object)) (*table.Table, error) {
-	snapshot := tbl.CurrentSnapshot()
-	if snapshot == nil {
-		return tbl, nil
-	}
-	r, manifests, err := OpenSnapshot(ctx, tbl, snapshot)
-	if err != nil {
-		return nil, err
-	}
-
-	byPath := make(map[string]iceberg.ManifestFile, len(manifests))
-	for _, m := range manifests {
-		byPath[m.FilePath()] = m
-	}
-	storage := normalizingStorage{IO: r.Storage, convert: func(path string, in io.Reader) (io.Reader, error) {
-		if path == snapshot.ManifestList {
-			return normalizeList(in, func(row object) {
-				// Drop unusable summaries, so that the scan reads the manifest's entries.
-				path, _ := row["manifest_path"].(string)
-				if !r.hasUsableSummaries(byPath[path]) {
-					row["partitions"] = nil
-				}
-				adjust(path, row)
-			})
-		}
-		if m, isManifest := byPath[path]; isManifest {
-			return r.normalize(m, in)
-		}
-		return in, nil
-	}}
-	return tableio.ForIcebergGo(tbl, storage), nil
-}
-
-// hasUsableSummaries reports whether iceberg-go can prune a manifest by its partition summaries.
-// ClickHouse, for example, stores the bounds of a bucket in eight bytes instead of four.
-func (r Reader) hasUsableSummaries(m iceberg.ManifestFile) bool {
-	_, fields := r.partitioning(m)
-	summaries := m.Partitions()
-	if len(summaries) != len(fields) {
-		return false
-	}
-	for i, s := range summaries {
-		for _, bound := range []*[]byte{s.LowerBound, s.UpperBound} {
-			if bound == nil {
-				return false
-			}
-			if _, err := iceberg.LiteralFromBytes(fields[i].typ, *bound); err != nil {
-				return false
-			}
-		}
-	}
-	return true
-}
 
 // listDecoders limits the manifest lists that are decoded at a time. Many are downloaded
 // concurrently, and decoding multiplies their size.
@@ -153,7 +48,7 @@ func readList(storage icebergio.IO, path string, records *listRecords) ([]iceber
 		return manifests, nil
 	}
 
-	converted, err := normalizeList(bytes.NewReader(raw), func(object) {})
+	converted, err := normalizeList(bytes.NewReader(raw))
 	if err != nil {
 		return nil, err
 	}
@@ -164,10 +59,10 @@ func readList(storage icebergio.IO, path string, records *listRecords) ([]iceber
 	return manifests, nil
 }
 
-// normalizeList converts a manifest list and lets adjust change each row. Any field may be declared
-// nullable. As in Iceberg Java, the content and the sequence numbers default to 0, and missing
+// normalizeList converts a manifest list. Any field may be declared nullable.
+// As in Iceberg Java, the content and the sequence numbers default to 0, and missing
 // counts are unknown. A null in any other required field is an error.
-func normalizeList(in io.Reader, adjust func(row object)) (io.Reader, error) {
+func normalizeList(in io.Reader) (io.Reader, error) {
 	schema, err := listSchema(maxVersion)
 	if err != nil {
 		return nil, err
@@ -193,7 +88,6 @@ func normalizeList(in io.Reader, adjust func(row object)) (io.Reader, error) {
 		if incomplete {
 			row["partitions"] = nil
 		}
-		adjust(row)
 		return nil
 	})
 }

@@ -328,19 +328,17 @@ func (x *index) findMatching(ctx context.Context, tbl *table.Table, manifests []
 		return nil
 	}
 
-	data := slices.DeleteFunc(slices.Clone(manifests), manifest.HasDeletes)
-	admitted, err := manifest.Prune(ctx, tbl, condition, data)
+	evaluator, err := filter.NewEvaluator(tbl.Metadata(), condition)
 	if err != nil {
 		return err
 	}
-	if x.matching, err = filter.Scan(ctx, tbl, condition, admitted, x.options.BatchFiles/2); err != nil {
+	if x.matching, err = filter.MatchingFiles(ctx, tbl, condition, manifests); err != nil {
 		return err
 	}
 
 	x.pruned = make(map[string]bool)
-	isAdmitted := cacheKeys(admitted)
-	for _, m := range data {
-		if !isAdmitted[cacheKey(m)] && manifest.CountEntries(m) > 0 {
+	for _, m := range manifests {
+		if !manifest.HasDeletes(m) && !evaluator.AdmitsManifest(m) && manifest.CountEntries(m) > 0 {
 			x.pruned[m.FilePath()] = true
 		}
 	}
