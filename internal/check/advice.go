@@ -79,7 +79,8 @@ func (r *Report) fixOnBranch(f Finding, branch Ref, restore string) string {
 		return restore + ", or move it away and " + r.removeLostFile(f, branch)
 	case f.Kind == Corrupt && (f.FileType == DataFile || len(f.Entries) > 0):
 		return restore + ", or move it away and " + r.removeLostFile(f, branch) + r.orRollBack(branch)
-	case f.FileType == Manifest && f.Kind == Missing && f.Repairable && !f.isRewrite && !f.isEmpty:
+	case f.FileType == Manifest && f.Kind == Missing && f.Repairable && !f.isRewrite && !f.isEmpty,
+		f.FileType == DataFile && f.Kind == Missing && f.replacesFiles && !f.isRewrite:
 		return restore + r.orRollBack(branch) + ", or " + r.removeLostFile(f, branch)
 	case f.FileType == Manifest && f.Kind == Corrupt:
 		return restore + r.orRollBack(branch) + ", or move it away and " + r.removeLostFile(f, branch)

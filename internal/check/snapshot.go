@@ -117,14 +117,14 @@ func (w *walk) check(ctx context.Context, list manifestList) ([]Finding, error) 
 	return findings, nil
 }
 
-// findIntact returns head or its newest intact ancestor. It returns nil if there is none, or if a
-// newer snapshot could not be checked: a rollback would then discard more than necessary.
+// findIntact returns head or its newest intact ancestor that ends a commit. It returns nil if there is none, or
+// if a newer snapshot could not be checked: a rollback would then discard more than necessary.
 func (w *walk) findIntact(ctx context.Context, head int64, retained map[int64]*table.Snapshot) *Snapshot {
 	if w.verdicts[head] == Intact {
 		return w.src.info.describeSnapshot(head)
 	}
 
-	candidates := slices.DeleteFunc(slices.Collect(history.Ancestry(w.src.info.tbl.Metadata(), w.src.info.snapshots[head])), func(s *table.Snapshot) bool {
+	candidates := slices.DeleteFunc(slices.Collect(history.CommittedAncestry(w.src.info.tbl.Metadata(), w.src.info.snapshots[head])), func(s *table.Snapshot) bool {
 		return retained[s.SnapshotID] == nil || w.verdicts[s.SnapshotID] == Broken
 	})
 	for i, list := range w.src.readLists(ctx, candidates) {

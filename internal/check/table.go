@@ -9,6 +9,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/zeebo/xxh3"
 
+	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/iceberg/partition"
 )
@@ -18,6 +19,7 @@ import (
 type tableInfo struct {
 	tbl       *table.Table
 	snapshots map[int64]*table.Snapshot
+	replacing map[int64]bool                  // the snapshots of commits that removed files from a retained snapshot
 	specs     map[int32]iceberg.PartitionSpec // only the supported specs
 	schema    *iceberg.Schema
 	columns   fileColumns
@@ -30,7 +32,12 @@ func newTableInfo(tbl *table.Table) *tableInfo {
 			specs[int32(spec.ID())] = spec
 		}
 	}
-	return &tableInfo{tbl: tbl, snapshots: snapshotsByID(tbl), specs: specs, schema: tbl.Schema(), columns: newFileColumns(tbl)}
+
+	snapshots := snapshotsByID(tbl)
+	replacing := history.NewCommits(tbl.Metadata()).Complete(tbl.Metadata().Snapshots(), func(s *table.Snapshot) bool {
+		return s.ParentSnapshotID != nil && snapshots[*s.ParentSnapshotID] != nil && history.MayRemoveFiles(s)
+	})
+	return &tableInfo{tbl: tbl, snapshots: snapshots, replacing: replacing, specs: specs, schema: tbl.Schema(), columns: newFileColumns(tbl)}
 }
 
 func snapshotsByID(tbl *table.Table) map[int64]*table.Snapshot {
@@ -96,7 +103,9 @@ func (t *tableInfo) placementOf(df iceberg.DataFile, sequence int64) placement {
 
 func (t *tableInfo) entrySubject(e liveEntry) Finding {
 	subject := Finding{FileType: DataFile, File: e.File, Rows: new(e.file.Count()), AddedBy: t.describeSnapshot(e.snapshotID), Entries: []Entry{e.Entry}}
-	subject.RecordedSize, subject.isRewrite = e.file.FileSizeBytes(), t.isRewrite(e.snapshotID)
+	subject.RecordedSize = e.file.FileSizeBytes()
+	subject.isRewrite = t.isRewrite(e.snapshotID)
+	subject.replacesFiles = t.replacing[e.snapshotID]
 	if table.IsDeletionVector(e.file) {
 		subject.FileType = DeletionVector
 	} else if e.file.ContentType() != iceberg.EntryContentData {

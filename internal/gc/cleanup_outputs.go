@@ -28,12 +28,10 @@ import (
 // It sends one request per such file, so its cost follows the amount of history that expires.
 func ConfirmOutputsExist(ctx context.Context, tbl *table.Table, expiring []table.Snapshot) error {
 	expires := history.IDSet(history.IDs(expiring))
-	replacing := map[int64]bool{}
-	for _, s := range slices.Concat(expiring, tbl.Metadata().Snapshots()) {
-		if s.ParentSnapshotID != nil && expires[*s.ParentSnapshotID] && mayRemoveFiles(s) {
-			replacing[s.SnapshotID] = true
-		}
-	}
+	meta := tbl.Metadata()
+	replacing := history.NewCommits(meta).Complete(slices.Concat(expiring, meta.Snapshots()), func(s *table.Snapshot) bool {
+		return s.ParentSnapshotID != nil && expires[*s.ParentSnapshotID] && history.MayRemoveFiles(s)
+	})
 	if len(replacing) == 0 {
 		return nil
 	}
@@ -65,18 +63,6 @@ func ConfirmOutputsExist(ctx context.Context, tbl *table.Table, expiring []table
 		return fmt.Errorf("the live file %s is %s, and expiration would delete the files that it replaced, which may hold the only copy of its rows; "+
 			"run compactor check %s: %w", path, problem, textfmt.ShellQuote(tablename.Of(tbl)), outcome.ErrIntegrity)
 	})
-}
-
-// mayRemoveFiles reports whether a snapshot may lack files of its parent. Some writers record nothing
-// but the operation, so only a summary with totals shows that an overwrite removed none.
-func mayRemoveFiles(s table.Snapshot) bool {
-	if s.Summary == nil {
-		return true
-	}
-	counts := s.Summary.Properties
-	isZero := func(key string) bool { return counts[key] == "" || counts[key] == "0" }
-	removedNothing := counts["total-data-files"] != "" && isZero("deleted-data-files") && isZero("removed-delete-files")
-	return s.Summary.Operation != table.OpAppend && !removedNothing
 }
 
 // filesAddedBy returns the recorded sizes, by path, of the files that are live in one of heads and were

@@ -115,3 +115,15 @@ func OtherOptimizer(meta table.Metadata, since, now time.Time) string {
 	}
 	return ""
 }
+
+// MayRemoveFiles reports whether a snapshot may lack files of its parent. Some writers record nothing
+// but the operation, so only a summary with totals shows that an overwrite removed none.
+func MayRemoveFiles(s *table.Snapshot) bool {
+	if s.Summary == nil {
+		return true
+	}
+	counts := s.Summary.Properties
+	isZero := func(key string) bool { return counts[key] == "" || counts[key] == "0" }
+	removedNothing := counts["total-data-files"] != "" && isZero("deleted-data-files") && isZero("removed-delete-files")
+	return s.Summary.Operation != table.OpAppend && !removedNothing
+}

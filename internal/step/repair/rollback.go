@@ -55,6 +55,11 @@ func (r *rollback) run(ctx context.Context, s *commit.Session, tbl *table.Table,
 		return nil
 	}
 	r.report.Fixes, r.report.Remaining = unchanged.Fixes, unchanged.Remaining
+	commits := slices.Collect(history.CommittedAncestry(tbl.Metadata(), tbl.CurrentSnapshot()))
+	if !slices.ContainsFunc(commits, func(s *table.Snapshot) bool { return s.SnapshotID == r.target }) {
+		r.report.Notes = append(r.report.Notes, fmt.Sprintf("snapshot %d appears to be in the middle of a transaction, "+
+			"so it may lack rows that the table had both before and after; if so, roll back to an earlier snapshot", r.target))
+	}
 
 	if !o.Drops.IgnoreVersions {
 		head, _, err := examine(ctx, s, tbl, Options{Memory: o.Memory, Progress: o.Progress})
