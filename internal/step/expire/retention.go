@@ -66,7 +66,8 @@ func planExpiration(meta table.Metadata, o Options, now time.Time) (plan expirat
 //     older than max-snapshot-age-ms. The branch's own settings take precedence over o;
 //   - no retained ref reaches it, and it is no older than o.OlderThan; or
 //   - it was the head of a retained branch at some time during the retention period. Running
-//     queries, time travel and rollback need it, however long ago it was committed.
+//     queries, time travel and rollback need it, however long ago it was committed. If it is an
+//     ancestor of main, the snapshots in between are retained too; see pathFromMain.
 func planByAge(meta table.Metadata, o Options, now time.Time) (expirationPlan, error) {
 	if !o.Cutoff.IsZero() {
 		// An age of zero would stop protecting the snapshot that was current at the cutoff.
@@ -79,8 +80,7 @@ func planByAge(meta table.Metadata, o Options, now time.Time) (expirationPlan, e
 	}
 
 	var plan expirationPlan
-	keep := map[int64]bool{}      // retained by a rule
-	reachable := map[int64]bool{} // reachable from a retained ref
+	r := retention{keep: map[int64]bool{}, formerHeads: map[int64]bool{}, reachable: map[int64]bool{}}
 	refs := maps.Collect(meta.Refs())
 	for _, refName := range slices.Sorted(maps.Keys(refs)) {
 		ref := refs[refName]
@@ -94,19 +94,21 @@ func planByAge(meta table.Metadata, o Options, now time.Time) (expirationPlan, e
 			plan.refs = append(plan.refs, refName)
 			continue
 		}
-		keep[head.SnapshotID], reachable[head.SnapshotID] = true, true
+		r.keep[head.SnapshotID] = true
 		if ref.SnapshotRefType == table.BranchRef {
-			retainBranch(meta, ref, o, now, keep, reachable)
+			r.addBranch(meta, ref, o, now)
 		}
 	}
 
 	mainAge := o.OlderThan.Milliseconds()
-	retainRecentlyCurrent(meta, *cmp.Or(refs[table.MainBranch].MaxSnapshotAgeMs, &mainAge), now, keep)
+	retainRecentlyCurrent(meta, *cmp.Or(refs[table.MainBranch].MaxSnapshotAgeMs, &mainAge), now, r.formerHeads)
+	maps.Copy(r.keep, r.formerHeads)
+	maps.Copy(r.keep, pathFromMain(meta, r.formerHeads))
 
 	for _, s := range meta.Snapshots() {
 		// A recent snapshot that no ref reaches may be a staged write.
-		recentlyStaged := !reachable[s.SnapshotID] && ageMillis(s, now) <= o.OlderThan.Milliseconds()
-		if !keep[s.SnapshotID] && !recentlyStaged {
+		recentlyStaged := !r.reachable[s.SnapshotID] && ageMillis(s, now) <= o.OlderThan.Milliseconds()
+		if !r.keep[s.SnapshotID] && !recentlyStaged {
 			plan.snapshots = append(plan.snapshots, s)
 		}
 	}
@@ -114,25 +116,54 @@ func planByAge(meta table.Metadata, o Options, now time.Time) (expirationPlan, e
 	return plan, nil
 }
 
-// retainBranch adds a branch's snapshots to reachable, and its retained snapshots to keep.
-func retainBranch(meta table.Metadata, ref table.SnapshotRef, o Options, now time.Time, keep, reachable map[int64]bool) { //nolint:revive // The two sets are its result.
-	minSnapshots, maxAge := max(1, o.RetainLast), o.OlderThan.Milliseconds()
-	minSnapshots, maxAge = *cmp.Or(ref.MinSnapshotsToKeep, &minSnapshots), *cmp.Or(ref.MaxSnapshotAgeMs, &maxAge)
+// retention holds sets of snapshot IDs.
+type retention struct {
+	keep        map[int64]bool // retained by a rule
+	formerHeads map[int64]bool // retained although Iceberg Java might expire them
+	reachable   map[int64]bool // from a retained branch
+}
+
+// addBranch adds the ancestry of a retained branch.
+func (r retention) addBranch(meta table.Metadata, ref table.SnapshotRef, o Options, now time.Time) {
+	minSnapshots := *cmp.Or(ref.MinSnapshotsToKeep, new(max(1, o.RetainLast)))
+	maxAge := *cmp.Or(ref.MaxSnapshotAgeMs, new(o.OlderThan.Milliseconds()))
 
 	kept, keeping, recentlyHead := 0, true, false
 	for s := range history.Ancestry(meta, meta.SnapshotByID(ref.SnapshotID)) {
-		reachable[s.SnapshotID] = true
+		r.reachable[s.SnapshotID] = true
 
 		// The retained snapshots are contiguous: once a snapshot expires, so do its ancestors.
-		keeping = keeping && (kept < minSnapshots || recentlyHead || ageMillis(*s, now) <= maxAge)
-		if keeping {
-			keep[s.SnapshotID] = true
+		isSpecified := kept < minSnapshots || ageMillis(*s, now) <= maxAge
+		if keeping = keeping && (isSpecified || recentlyHead); keeping {
+			r.keep[s.SnapshotID] = true
 			kept++
+		}
+
+		// A branch with a longer retention than the table must not extend that of main.
+		if keeping && !isSpecified && maxAge <= o.OlderThan.Milliseconds() {
+			r.formerHeads[s.SnapshotID] = true
 		}
 
 		// The parent was the head until s was committed.
 		recentlyHead = afterCutoff(s.TimestampMs, maxAge, now)
 	}
+}
+
+// pathFromMain returns the ancestry of main down to the oldest of the given snapshots that is part of it.
+//
+// Whenever compactor retains a snapshot that Iceberg Java would expire, it retains this path too. Iceberg Java 1.9
+// takes a snapshot behind a gap for a commit that was rolled back, and deletes the files that it added even if they
+// are live (apache/iceberg#13568).
+func pathFromMain(meta table.Metadata, snapshots map[int64]bool) map[int64]bool {
+	var ids []int64
+	length := 0
+	for s := range history.Ancestry(meta, meta.CurrentSnapshot()) {
+		ids = append(ids, s.SnapshotID)
+		if snapshots[s.SnapshotID] {
+			length = len(ids)
+		}
+	}
+	return history.IDSet(ids[:length])
 }
 
 // retainRecentlyCurrent marks the snapshots that were current during the last maxAge milliseconds

@@ -2,6 +2,7 @@ package expire
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -38,6 +39,8 @@ func protectStreams(meta table.Metadata, plan expirationPlan, o Options, now tim
 			writers[0], writers[0].Snapshots, streams.ReleaseHint(writers), outcome.ErrSkipped)
 	}
 	plan.streams = writers
-	plan.snapshots = slices.DeleteFunc(plan.snapshots, func(s table.Snapshot) bool { return required[s.SnapshotID] })
+	maps.DeleteFunc(required, func(id int64, _ bool) bool { return !expiring[id] })
+	between := pathFromMain(meta, required)
+	plan.snapshots = slices.DeleteFunc(plan.snapshots, func(s table.Snapshot) bool { return required[s.SnapshotID] || between[s.SnapshotID] })
 	return plan, nil
 }
