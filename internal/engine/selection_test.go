@@ -72,7 +72,7 @@ func TestWhere_NaN(t *testing.T) {
 	}
 }
 
-// A compaction does not count as a write to a partition, even after snapshot expiration.
+// A compaction does not count as a write to a partition. A write whose snapshot has expired still does.
 func TestPlan_CompactedPartitionsStayIdle(t *testing.T) {
 	sc := iceberg.NewSchema(0, localtable.IDStringSchema.Field(0), localtable.IDStringSchema.Field(1), iceberg.NestedField{ID: 3, Name: "p", Type: iceberg.PrimitiveTypes.String})
 	e := newFixture(t, sc, iceberg.NewPartitionSpec(iceberg.PartitionField{SourceIDs: []int{3}, FieldID: 1000, Name: "p", Transform: iceberg.IdentityTransform{}}), nil)
@@ -98,10 +98,11 @@ func TestPlan_CompactedPartitionsStayIdle(t *testing.T) {
 	e.Commit(func(tx *table.Transaction) {
 		require.NoError(t, tx.ExpireSnapshots(table.WithOlderThan(0), table.WithRetainLast(1), table.WithPostCommit(false)))
 	})
-	require.Equal(t, []string{"p=new:6", "p=old:2"}, plannedGroups(e.plan(o)), "no remaining snapshot wrote to either partition")
+	require.Empty(t, plannedGroups(e.plan(o)), "the expired writes may be as recent as the oldest snapshot")
 
+	o.Now = time.UnixMilli(e.Load().CurrentSnapshot().TimestampMs).Add(o.MinPartitionIdle)
+	require.Equal(t, []string{"p=new:6", "p=old:2"}, plannedGroups(e.plan(o)))
 	e.AppendJSON(`{"id":7,"s":"x","p":"new"}`)
-	o.Now = time.Now()
 	require.Equal(t, []string{"p=old:2"}, plannedGroups(e.plan(o)))
 }
 

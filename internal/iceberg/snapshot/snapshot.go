@@ -188,8 +188,8 @@ func (s *Snapshot) UpsertsUse(specID int) bool {
 
 // LastWrites returns when each partition was last written to, in Unix milliseconds by Entry.Scope.
 //
-// A file's age is that of the snapshot with its file sequence number, or of the next snapshot if that
-// one has expired. A file older than all snapshots has the time 0. Format version 1 has no sequence
+// A file's age is that of the snapshot with its file sequence number. If that snapshot has expired, the
+// file has the latest possible time, which is that of the next retained snapshot. Format version 1 has no sequence
 // numbers, so any append counts for all partitions.
 func (s *Snapshot) LastWrites(tbl *table.Table) map[string]int64 {
 	last, writtenAt := make(map[string]int64), writeTimes(tbl)

@@ -36,7 +36,9 @@ func commitTimes(tbl *table.Table, counts func(table.Snapshot) bool) func(fileSe
 	times := make(map[int64]int64)
 	for _, s := range snapshots {
 		var writtenAt int64
-		if counts(s) {
+		// Without sequence numbers, a snapshot also stands for its expired ancestors.
+		hidesAncestors := s.SequenceNumber == 0 && s.ParentSnapshotID != nil && tbl.SnapshotByID(*s.ParentSnapshotID) == nil
+		if counts(s) || hidesAncestors {
 			writtenAt = s.TimestampMs
 		}
 		times[s.SequenceNumber] = max(times[s.SequenceNumber], writtenAt)
@@ -46,7 +48,7 @@ func commitTimes(tbl *table.Table, counts func(table.Snapshot) bool) func(fileSe
 		at, kept := times[fileSequence]
 		if !kept {
 			next := sort.Search(len(snapshots), func(i int) bool { return snapshots[i].SequenceNumber > fileSequence })
-			if next > 0 && next < len(snapshots) {
+			if next < len(snapshots) {
 				at = snapshots[next].TimestampMs
 			}
 		}
