@@ -1,7 +1,6 @@
 package check
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -78,9 +77,7 @@ func findDuplicates(ctx context.Context, src *source, manifests []*manifestResul
 
 // duplicateFinding attributes a group of entries with the same identity to the newest of them.
 func duplicateFinding(t *tableInfo, group []liveEntry) Finding {
-	slices.SortFunc(group, func(a, b liveEntry) int {
-		return cmp.Or(cmp.Compare(a.Sequence, b.Sequence), cmp.Compare(a.Manifest, b.Manifest), cmp.Compare(a.Position, b.Position))
-	})
+	slices.SortFunc(group, compareAge)
 	newest := group[len(group)-1]
 	subject := t.entrySubject(newest).asRepairable()
 	subject.Entries = nil

@@ -1,6 +1,7 @@
 package check
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -27,6 +28,11 @@ func newLiveEntry(m iceberg.ManifestFile, e iceberg.ManifestEntry, position int)
 		place.Offset = *offset
 	}
 	return liveEntry{place, df, e.SnapshotID()}
+}
+
+// compareAge orders entries from oldest to newest.
+func compareAge(a, b liveEntry) int {
+	return cmp.Or(cmp.Compare(a.Sequence, b.Sequence), cmp.Compare(a.Manifest, b.Manifest), cmp.Compare(a.Position, b.Position))
 }
 
 // checkFiles checks the sizes of manifests, and the files that they list. It reads a manifest again

@@ -24,6 +24,7 @@ type manifestResult struct {
 	files      []sizedFile     // of live entries; released after checkFiles
 	identities []uint64        // hashes of IdentityOf, for live entries
 	placements []placement     // in the order of identities
+	rowIDs     []idRange       // that live data files inherit
 	suspects   map[uint64]bool // hashes of the paths of files that must be read
 
 	mu         sync.Mutex
@@ -76,6 +77,7 @@ func scanManifest(ctx context.Context, src *source, m *manifestResult) (findings
 	var files []sizedFile
 	var identities []uint64
 	var placements []placement
+	var rowIDs []idRange
 	m.suspects = map[uint64]bool{}
 	for e, err := range reader.Entries(ctx, m.ManifestFile) {
 		if errors.Is(err, manifest.ErrWrongCounts) { // checkListRecord reports it.
@@ -99,6 +101,9 @@ func scanManifest(ctx context.Context, src *source, m *manifestResult) (findings
 		files = append(files, file)
 		identities = append(identities, xxh3.HashString(IdentityOf(df)))
 		placements = append(placements, src.info.placementOf(df, live.Sequence))
+		if src.info.tbl.Metadata().Version() >= 3 {
+			rowIDs = appendRowIDs(rowIDs, df)
+		}
 		if err := validateEntry(src.info, m, live); err != nil {
 			findings = append(findings, src.info.entrySubject(live).problem(InvalidEntry, "its entry %v, so queries fail or return wrong results", err))
 		} else if target := TargetOf(df); target != "" {
@@ -112,6 +117,7 @@ func scanManifest(ctx context.Context, src *source, m *manifestResult) (findings
 	m.files = slices.Clone(files) // Without spare capacity.
 	m.identities = slices.Clone(identities)
 	m.placements = slices.Clone(placements)
+	m.rowIDs = slices.Clone(rowIDs)
 	return findings
 }
 

@@ -11,35 +11,36 @@ type Kind string
 
 // The kinds of findings.
 const (
-	Missing          Kind = "missing"            // The store definitely has no such file. See Stat.
-	Corrupt          Kind = "corrupt"            // The file was read, but is invalid or incomplete.
-	WrongSize        Kind = "wrong-size"         // Sets Finding.Actual.
-	WrongRecordCount Kind = "wrong-record-count" // Sets Finding.Actual.
-	WrongMetrics     Kind = "wrong-metrics"      // Sets Finding.Metrics.
-	WrongPartition   Kind = "wrong-partition"
-	WrongIndex       Kind = "wrong-index" // A file's statistics, page indexes, Bloom filters or sorting columns.
-	WrongOffsets     Kind = "wrong-split-offsets"
-	Unrewritable     Kind = "unrewritable" // The file can be decoded, but compaction rejects it as corrupt.
-	InvalidEntry     Kind = "invalid-entry"
-	MisplacedDelete  Kind = "misplaced-delete" // If repairable, sets Finding.Actual or Finding.PartitionValues.
-	WrongCounts      Kind = "wrong-manifest-counts"
-	WrongSummary     Kind = "wrong-partition-summary"
-	WrongTotals      Kind = "wrong-snapshot-totals"
-	Duplicate        Kind = "duplicate"
-	MultipleVectors  Kind = "multiple-deletion-vectors" // File is the data file, and Entries are the vectors.
-	StalePointer     Kind = "stale-catalog-pointer"     // File is the newer metadata file.
-	CopiedMetadata   Kind = "copied-metadata"           // File is the current metadata file.
-	MovedLocation    Kind = "moved-location"            // File is the current metadata file.
-	SharedFiles      Kind = "shared-files"              // File is the current metadata file.
-	SharedLocation   Kind = "shared-location"           // File is the current metadata file.
-	Unchecked        Kind = "could-not-check"           // For example, a request was denied or timed out.
+	Missing           Kind = "missing"            // The store definitely has no such file. See Stat.
+	Corrupt           Kind = "corrupt"            // The file was read, but is invalid or incomplete.
+	WrongSize         Kind = "wrong-size"         // Sets Finding.Actual.
+	WrongRecordCount  Kind = "wrong-record-count" // Sets Finding.Actual.
+	WrongMetrics      Kind = "wrong-metrics"      // Sets Finding.Metrics.
+	WrongPartition    Kind = "wrong-partition"
+	WrongIndex        Kind = "wrong-index" // A file's statistics, page indexes, Bloom filters or sorting columns.
+	WrongOffsets      Kind = "wrong-split-offsets"
+	Unrewritable      Kind = "unrewritable" // The file can be decoded, but compaction rejects it as corrupt.
+	InvalidEntry      Kind = "invalid-entry"
+	MisplacedDelete   Kind = "misplaced-delete" // If repairable, sets Finding.Actual or Finding.PartitionValues.
+	WrongCounts       Kind = "wrong-manifest-counts"
+	WrongSummary      Kind = "wrong-partition-summary"
+	WrongTotals       Kind = "wrong-snapshot-totals"
+	Duplicate         Kind = "duplicate"
+	MultipleVectors   Kind = "multiple-deletion-vectors" // File is the data file, and Entries are the vectors.
+	OverlappingRowIDs Kind = "overlapping-row-ids"       // For a manifest, Finding.Actual is the first unused ID.
+	StalePointer      Kind = "stale-catalog-pointer"     // File is the newer metadata file.
+	CopiedMetadata    Kind = "copied-metadata"           // File is the current metadata file.
+	MovedLocation     Kind = "moved-location"            // File is the current metadata file.
+	SharedFiles       Kind = "shared-files"              // File is the current metadata file.
+	SharedLocation    Kind = "shared-location"           // File is the current metadata file.
+	Unchecked         Kind = "could-not-check"           // For example, a request was denied or timed out.
 )
 
 // Kinds returns every Kind.
 func Kinds() []Kind {
 	return []Kind{
 		Missing, Corrupt, WrongSize, WrongRecordCount, WrongMetrics, WrongPartition, WrongIndex, WrongOffsets, Unrewritable, InvalidEntry, MisplacedDelete,
-		WrongCounts, WrongSummary, WrongTotals, Duplicate, MultipleVectors, StalePointer, CopiedMetadata, MovedLocation,
+		WrongCounts, WrongSummary, WrongTotals, Duplicate, MultipleVectors, OverlappingRowIDs, StalePointer, CopiedMetadata, MovedLocation,
 		SharedFiles, SharedLocation, Unchecked,
 	}
 }
@@ -97,7 +98,7 @@ type Finding struct {
 	// Entries are the affected entries in the newest affected snapshot. For Duplicate and
 	// MultipleVectors, they are in order of their sequence numbers.
 	Entries []Entry `json:"entries,omitempty"`
-	// Actual is the true size in bytes, record count or sequence number.
+	// Actual is the true size in bytes, record count, sequence number or next row ID.
 	Actual *int64 `json:"actual,omitempty"`
 	// Metrics holds the true metrics of the columns whose recorded metrics are wrong, by field ID.
 	// They contain values of rows, so reports omit them.

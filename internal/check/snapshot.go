@@ -14,7 +14,7 @@ import (
 const (
 	// listsAhead is the number of manifest lists that are read concurrently.
 	listsAhead = 16
-	// memoryPerEntry gives the 40 bytes that are kept for each entry less than half of the memory.
+	// memoryPerEntry gives the 40 to 72 bytes that are kept for each entry at most three quarters of the memory.
 	memoryPerEntry = 96
 )
 
@@ -89,7 +89,7 @@ func (w *walk) check(ctx context.Context, list manifestList) ([]Finding, error) 
 	}
 
 	// These compare the manifests with each other and with the list.
-	findings := slices.Concat(list.findings, findDuplicates(ctx, w.src, listed), findMisplacedDeletes(ctx, w.src, distinct))
+	findings := slices.Concat(list.findings, findDuplicates(ctx, w.src, listed), findMisplacedDeletes(ctx, w.src, distinct), findOverlappingRowIDs(ctx, w.src, distinct))
 	for i, m := range list.manifests {
 		findings = append(findings, checkListRecord(w.src.info, m, listed[i])...)
 	}
@@ -99,6 +99,7 @@ func (w *walk) check(ctx context.Context, list manifestList) ([]Finding, error) 
 	}
 
 	for _, m := range distinct {
+		findings = append(findings, checkNextRowID(w.src.info, m)...)
 		findings = append(findings, m.findings...)
 		if statusOf(m.findings) == Broken {
 			w.brokenManifests[m.FilePath()] = true

@@ -33,6 +33,7 @@ type Commit struct {
 	id            int64
 	sequence      int64
 	operation     table.Operation // The default is replace.
+	usedRowIDs    int64           // See ReserveRowIDs.
 	fileUUID      uuid.UUID
 	manifestCount atomic.Int32
 
@@ -79,6 +80,9 @@ func Begin(ctx context.Context, tbl *table.Table, files *tableio.Files) (*Commit
 
 // SetOperation sets the snapshot's operation.
 func (c *Commit) SetOperation(operation table.Operation) { c.operation = operation }
+
+// ReserveRowIDs keeps this commit and all later ones from assigning a row ID below end.
+func (c *Commit) ReserveRowIDs(end int64) { c.usedRowIDs = max(c.usedRowIDs, end) }
 
 // Continue gives c the snapshot ID of an attempt that was not applied, so that c can adopt manifests
 // with ADDED and DELETED entries. Call it before writing anything.
@@ -175,7 +179,7 @@ func (c *Commit) writeList(snap *table.Snapshot, manifests []File) (err error) {
 		return fmt.Errorf("begin: %w", err)
 	}
 
-	next := first
+	next := max(first, c.usedRowIDs)
 	for _, m := range manifests {
 		if min(m.AddedFiles, m.ExistingFiles, m.DeletedFiles) < 0 { // Readers would treat the manifest as empty.
 			return errors.Join(fmt.Errorf("add %s: the manifest has no file counts and cannot be rewritten", m.Path), out.Close())

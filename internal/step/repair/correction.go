@@ -19,6 +19,7 @@ type correction struct {
 	partition   map[int]any
 	sequence    int64 // 0 if it is correct
 	dropOffsets bool  // readers then split the file by size
+	newRowIDs   bool
 }
 
 // add takes the true values from a finding, and reports whether it has any.
@@ -30,6 +31,8 @@ func (c *correction) add(f check.Finding) bool {
 		c.count = f.Actual
 	case check.WrongOffsets:
 		c.dropOffsets = true
+	case check.OverlappingRowIDs:
+		c.newRowIDs = true
 	case check.MisplacedDelete:
 		if f.Actual != nil {
 			c.sequence = *f.Actual
@@ -86,7 +89,7 @@ func (f correctedFile) SplitOffsets() []int64 {
 
 // FirstRowID lets the commit assign a new range to a file whose rows extend into another file's range.
 func (f correctedFile) FirstRowID() *int64 {
-	if f.Count() > f.DataFile.Count() {
+	if f.actual.newRowIDs || f.Count() > f.DataFile.Count() {
 		return nil
 	}
 	return f.DataFile.FirstRowID()

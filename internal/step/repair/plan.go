@@ -230,6 +230,8 @@ func (p *plan) resolveEntries(f check.Finding) (action string, applies bool) {
 		return "", false
 	case isRepetition, len(removed) == len(entries):
 		return string(removed[0].removal), true
+	case f.Kind == check.OverlappingRowIDs:
+		return "assign new row IDs", true
 	case f.Repairable && f.Kind != check.Missing:
 		return "correct the entry", true
 	default:

@@ -12,6 +12,7 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/check"
 	"compactor/internal/commit"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
@@ -48,6 +49,11 @@ func (p *plan) stageSnapshot(ctx context.Context, files *tableio.Files, now time
 		commit.Continue(p.previous.commit)
 	}
 	p.current.commit = commit
+	for _, f := range p.fixed {
+		if f.Kind == check.OverlappingRowIDs && f.Actual != nil {
+			commit.ReserveRowIDs(*f.Actual)
+		}
+	}
 
 	vectors, err := p.writeVectors(ctx, files)
 	if err != nil {

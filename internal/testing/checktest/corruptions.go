@@ -2,6 +2,7 @@ package checktest
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -58,6 +59,9 @@ func Corruptions() []Corruption {
 		{Name: "vector older than its data file", Kind: check.MisplacedDelete, Repairable: true, Inject: onFirst(table.IsDeletionVector, clearSequence)},
 		{Name: "vector without a data file", Kind: check.InvalidEntry, Inject: onFirst(table.IsDeletionVector, set("referenced_data_file", nil))},
 		{Name: "unknown equality field", Kind: check.InvalidEntry, Inject: onFirst(isEquality, set("equality_ids", []any{int32(9999)}))},
+		{Name: "existing entry without a sequence number", Kind: check.InvalidEntry, Inject: onFirst(IsData, dropSequence)},
+		{Name: "overlapping row IDs", Kind: check.OverlappingRowIDs, Repairable: true, Inject: repeatRowIDs},
+		{Name: "row IDs beyond the next one", Kind: check.OverlappingRowIDs, Repairable: true, Inject: onFirst(hasRowIDs, advanceRowIDs)},
 		{Name: "stale catalog pointer", Kind: check.StalePointer, Inject: func(t *Table) string { return t.WriteNewerMetadata(2) }},
 		{Name: "corrupt page", Kind: check.Corrupt, ReadData: true, Inject: onFirst(IsData, overwriteContent)},
 		{Name: "corrupt delete file", Kind: check.Corrupt, ReadData: true, Inject: onFirst(isDelete, overwriteContent)},
@@ -125,6 +129,30 @@ func skipRowGroups(t *Table, f File) string {
 
 func clearSequence(t *Table, f File) string {
 	return t.EditWholeEntry(f, func(r Record) { r["sequence_number"] = int64(0) })
+}
+
+func dropSequence(t *Table, f File) string {
+	if t.tbl.Metadata().Version() == 1 {
+		return ""
+	}
+	return t.EditWholeEntry(f, func(r Record) { r["status"], r["sequence_number"] = int32(iceberg.EntryStatusEXISTING), nil })
+}
+
+func hasRowIDs(df iceberg.DataFile) bool { return IsData(df) && df.FirstRowID() != nil }
+
+// repeatRowIDs gives the file with the highest row IDs the lowest ones.
+func repeatRowIDs(t *Table) string {
+	files := t.Files(hasRowIDs)
+	if len(files) < 2 {
+		return ""
+	}
+	slices.SortFunc(files, func(a, b File) int { return cmp.Compare(*a.FirstRowID(), *b.FirstRowID()) })
+	return set("first_row_id", *files[0].FirstRowID())(t, files[len(files)-1])
+}
+
+func advanceRowIDs(t *Table, f File) string {
+	set("first_row_id", t.tbl.Metadata().NextRowID())(t, f)
+	return t.Files(hasRowIDs)[0].Manifest
 }
 
 func changeLength(t *Table, f File) string {
