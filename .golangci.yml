@@ -132,7 +132,8 @@ linters:
           files: ["**/internal/commit/**", "!$test"]
           list-mode: lax
           allow: [
-            compactor/internal/backoff, compactor/internal/catalog, compactor/internal/gc, compactor/internal/iceberg,
+            compactor/internal/backoff, compactor/internal/catalog, compactor/internal/check, compactor/internal/gc,
+            compactor/internal/iceberg, compactor/internal/store, compactor/internal/textfmt,
             compactor/internal/outcome, compactor/internal/ownership, compactor/internal/parallel,
             compactor/internal/result, compactor/internal/tableio, compactor/internal/tablename]
           deny: *module

@@ -20,6 +20,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/catalog"
+	"compactor/internal/iceberg/filter"
 	"compactor/internal/ownership"
 	"compactor/internal/tablename"
 )
@@ -56,16 +57,24 @@ type Options struct {
 
 	// Progress, if set, is called concurrently with counts of files.
 	Progress func(activity string, done, total int)
+
+	// See Metadata.
+	metadataOnly bool
+	where        *filter.Evaluator
+}
+
+func (o Options) withDefaults() Options {
+	o.Memory = cmp.Or(o.Memory, defaultMemory)
+	if o.Progress == nil {
+		o.Progress = func(string, int, int) {}
+	}
+	return o
 }
 
 // Table checks a table, which must have been loaded by package catalog. Problems of the table and
 // failed requests for its files are findings. An error means that there is no result.
 func Table(ctx context.Context, tbl *table.Table, o Options) (Report, error) {
-	o.Memory = cmp.Or(o.Memory, defaultMemory)
-	if o.Progress == nil {
-		o.Progress = func(string, int, int) {}
-	}
-
+	o = o.withDefaults()
 	contents := newContentReader(o) // Shared, so that a new attempt reads only new files.
 	for attempt := 1; ; attempt++ {
 		rep, newer, err := checkVersion(ctx, tbl, o, contents)

@@ -2,6 +2,7 @@ package check
 
 import (
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -61,7 +62,7 @@ func (c *coverage) stopReason() error {
 	case c.storeFailures.Load() >= maxStoreFailures:
 		return errors.New("stopped early because the object store keeps failing")
 	case c.findings.Load() >= c.maxFindings:
-		return errors.New("stopped early because there are too many findings; fix them or raise --memory")
+		return fmt.Errorf("stopped early because there are too many findings; fix them or %w", errMemory)
 	default:
 		return nil
 	}

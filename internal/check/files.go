@@ -54,6 +54,10 @@ func checkFiles(ctx context.Context, src *source, fresh []*manifestResult, o Opt
 		if m.tally == nil || src.coverage.stopReason() != nil {
 			return nil
 		}
+		if o.metadataOnly {
+			m.size = m.Length()
+			return nil
+		}
 
 		var err error
 		if m.size, err = src.sizes.sizeOf(m.FilePath(), m.Length()); err != nil {

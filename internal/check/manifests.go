@@ -51,17 +51,20 @@ func scanManifests(ctx context.Context, src *source, fresh []*manifestResult, o 
 		expected += max(0, int(m.AddedDataFiles())+int(m.ExistingDataFiles()))
 	}
 	var listing sync.WaitGroup
-	listing.Go(func() { src.sizes.list(ctx, expected) })
+	if !o.metadataOnly {
+		listing.Go(func() { src.sizes.list(ctx, expected) })
+	}
 	defer listing.Wait()
 
 	var done, entries atomic.Int64
 	err := manifest.ForEach(ctx, fresh, func(ctx context.Context, _ int, m *manifestResult) error {
-		if src.coverage.stopReason() == nil {
+		isSelected := o.where == nil || manifest.HasDeletes(m) || o.where.AdmitsManifest(m)
+		if isSelected && src.coverage.stopReason() == nil {
 			m.add(src.coverage.count(scanManifest(ctx, src, m)...))
 			o.Progress("reading manifests", int(done.Add(1)), len(fresh))
 		}
 		if limit := o.Memory / memoryPerEntry; entries.Add(int64(len(m.files))) > limit {
-			return fmt.Errorf("a snapshot has more than %d files; raise --memory by 100MiB for each further million", limit)
+			return fmt.Errorf("a snapshot has more than %d files; %w by 100MiB for each further million", limit, errMemory)
 		}
 		return nil
 	})

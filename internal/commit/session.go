@@ -45,6 +45,7 @@ type Config struct {
 	Version string  // of compactor, for snapshot summaries
 	RunID   string  // identifies this run's commits; must be unique
 	Log     zerolog.Logger
+	Memory  int64 // bytes for Session.CheckMetadata; 0 means a default
 
 	MaxHold   time.Duration // after which a round yields the claim; 0 keeps it throughout
 	MaxRounds int           // of Session.Run; 0 means no limit

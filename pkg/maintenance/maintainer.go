@@ -63,7 +63,7 @@ type CatalogIndex = ownership.Index
 
 func (m *Maintainer) commitConfig() commit.Config {
 	return commit.Config{
-		Catalog: m.Catalog, Claimer: claimAdapter{m.Claimer}, Version: version.Get().Version, RunID: m.RunID, Log: m.Log,
+		Catalog: m.Catalog, Claimer: claimAdapter{m.Claimer}, Version: version.Get().Version, RunID: m.RunID, Log: m.Log, Memory: m.Memory,
 		MaxHold: m.MaxHold, MaxRounds: m.MaxRounds, BeforeRound: m.BeforeRound, RetryTimeout: m.CommitRetryTimeout,
 		Ownership: ownership.Options{Index: m.CatalogIndex, AllowExternallyManaged: m.AllowExternallyManaged},
 	}

@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"github.com/apache/iceberg-go"
+
+	"compactor/internal/outcome"
 )
 
 // entry is the Avro record of a manifest entry. The schema of each format version determines which
@@ -127,4 +129,13 @@ func Canonical(df iceberg.DataFile) iceberg.DataFile {
 		return df
 	}
 	return canonicalFile{DataFile: df, format: format}
+}
+
+// DataSequence returns the data sequence number of a live entry. Only an ADDED entry or one from format version 1
+// may leave it to inheritance. For any other, it is unknown which deletes apply, and the error wraps ErrCorrupt.
+func DataSequence(e iceberg.ManifestEntry) (int64, error) {
+	if e.SequenceNum() < 0 {
+		return 0, outcome.Mark(outcome.ErrBroken, corruptFileError("the entry of "+e.DataFile().FilePath()+" lacks a sequence number"))
+	}
+	return e.SequenceNum(), nil
 }

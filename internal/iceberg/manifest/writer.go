@@ -87,7 +87,10 @@ func (w *Writer) Add(df iceberg.DataFile, sequence *int64) error {
 
 // Keep copies a live entry of another manifest as an EXISTING entry.
 func (w *Writer) Keep(e iceberg.ManifestEntry) error {
-	sequence := e.SequenceNum()
+	sequence, err := DataSequence(e)
+	if err != nil {
+		return err
+	}
 	return w.write(entry{
 		Status: int(iceberg.EntryStatusEXISTING), SnapshotID: e.SnapshotID(), Sequence: &sequence, FileSequence: e.FileSequenceNum(),
 	}, e.DataFile())

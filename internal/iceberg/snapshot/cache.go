@@ -128,6 +128,10 @@ func visitManifest(ctx context.Context, tbl *table.Table, reader manifest.Reader
 		if err != nil {
 			return err
 		}
+		dataSequence, err := manifest.DataSequence(me)
+		if err != nil {
+			return fmt.Errorf("read manifest %s: %w", m.FilePath(), err)
+		}
 		df := me.DataFile()
 		key := keys.Of(df)
 		shared, known := tuples[key]
@@ -138,7 +142,7 @@ func visitManifest(ctx context.Context, tbl *table.Table, reader manifest.Reader
 			shared = tuple{key, df.Partition()}
 			tuples[key] = shared
 		}
-		e := &Entry{File: manifest.WithoutStatistics(df, shared.values), Sequence: max(0, me.SequenceNum()), PartitionKey: shared.key, manifest: m}
+		e := &Entry{File: manifest.WithoutStatistics(df, shared.values), Sequence: dataSequence, PartitionKey: shared.key, manifest: m}
 		if sequence := me.FileSequenceNum(); sequence != nil {
 			e.fileSequence = *sequence
 		}

@@ -129,7 +129,10 @@ func (c *Compaction) Plan(ctx context.Context, tbl *table.Table) (due bool, err 
 		if note := history.OtherOptimizer(tbl.Metadata(), history.LastCompaction(tbl.Metadata()), s.Started()); note != "" {
 			s.Result.Notes = append(s.Result.Notes, note)
 		}
-		return true, s.CheckWritable(ctx, tbl)
+		if err := s.CheckWritable(ctx, tbl); err != nil || c.opts.ManifestsOnly {
+			return true, err
+		}
+		return true, s.CheckMetadata(ctx, tbl, c.opts.Plan.Where)
 	case len(s.Result.Skipped) > 0:
 		return false, s.ConcludeWithError(result.AllFilesSkipped, outcome.WithLimitation(s.Result.SkipLimitation(), outcome.ErrSkipped))
 	default:

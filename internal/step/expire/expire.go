@@ -98,8 +98,10 @@ func (e *expiration) run(ctx context.Context, tbl *table.Table) error {
 			expirationPlan{}.addTo(e.rep, tbl)
 			return err
 		}
-		predicted, err = e.predict(ctx, tbl, plan)
-		return err
+		if predicted, err = e.predict(ctx, tbl, plan); err != nil {
+			return err
+		}
+		return e.checkBranches(ctx, tbl, plan)
 	})
 
 	switch {
@@ -209,6 +211,22 @@ func (e *expiration) check(ctx context.Context, tbl *table.Table, plan expiratio
 		return err
 	}
 	return gc.ConfirmOutputsExist(ctx, tbl, slices.Concat(e.cleanup.Unfinished(), plan.snapshots))
+}
+
+// checkBranches keeps the history while a remaining branch has invalid metadata, because a rollback may be its only fix.
+func (e *expiration) checkBranches(ctx context.Context, tbl *table.Table, plan expirationPlan) error {
+	if len(plan.snapshots) == 0 || !e.readsManifests() {
+		return nil
+	}
+	for name, ref := range tbl.Metadata().Refs() {
+		if ref.SnapshotRefType != table.BranchRef || slices.Contains(plan.refs, name) {
+			continue
+		}
+		if err := e.session.CheckMetadata(ctx, branchview.Table(tbl, name), ""); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // predict counts what the cleanup would delete after the plan is committed. It only reads. A real run needs it

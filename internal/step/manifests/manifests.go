@@ -54,6 +54,9 @@ func run(ctx context.Context, s *commit.Session, tbl *table.Table, o Options) er
 	if err := s.CheckWritable(ctx, tbl); err != nil {
 		return err
 	}
+	if err := s.CheckMetadata(ctx, tbl, o.Where); err != nil {
+		return err
+	}
 	if o.DryRun {
 		return s.Conclude(outcome.Planned, result.MergePlanned)
 	}

@@ -58,6 +58,9 @@ func run(ctx context.Context, s *commit.Session, tbl *table.Table, o Options) er
 	if err := s.CheckWritable(ctx, tbl); err != nil {
 		return err
 	}
+	if err := s.CheckMetadata(ctx, tbl, ""); err != nil {
+		return err
+	}
 	if err := p.selectFiles(ctx, tbl, s.Log); err != nil {
 		return err
 	}

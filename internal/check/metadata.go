@@ -1,0 +1,41 @@
+package check
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/iceberg/filter"
+)
+
+// Metadata returns the errors that Table would find in the manifest list and the manifests of a snapshot, without
+// their fixes. It sends no request for the files that those list. If where is not nil, it leaves out the data
+// manifests that the condition rules out. It finds nothing in a snapshot that is too large for memory bytes.
+//
+// The caller must confirm that the snapshot has not expired during the call.
+func Metadata(ctx context.Context, tbl *table.Table, snapshot *table.Snapshot, where *filter.Evaluator, memory int64) ([]Finding, error) {
+	o := Options{Memory: memory, metadataOnly: true, where: where}.withDefaults()
+	src, err := newSource(ctx, tbl, o, newContentReader(o))
+	if err != nil {
+		return nil, err
+	}
+	findings, err := newWalk(src, o).check(ctx, src.readList(snapshot, false))
+	if errors.Is(err, errMemory) {
+		return nil, nil
+	}
+	if err = cmp.Or(context.Cause(ctx), err); err != nil {
+		return nil, err
+	}
+
+	slices.SortFunc(findings, compareFindings)
+	for _, f := range findings {
+		if f.Kind == Unchecked && !errors.Is(f.Err, errMemory) {
+			return nil, fmt.Errorf("read %s %s: %w", f.FileType, f.File, f.Err)
+		}
+	}
+	return slices.DeleteFunc(findings, func(f Finding) bool { return f.Severity != Error }), nil
+}
