@@ -3,13 +3,19 @@ package commit
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
+	"strings"
 
+	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/check"
 	"compactor/internal/iceberg/filter"
+	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/outcome"
+	"compactor/internal/store"
+	"compactor/internal/tableio"
 	"compactor/internal/textfmt"
 )
 
@@ -48,4 +54,36 @@ func (s *Session) CheckMetadata(ctx context.Context, tbl *table.Table, where str
 	}
 	f := findings[0]
 	return fmt.Errorf("%s %s: %s; nothing was committed; run compactor check %s: %w", f.FileType, f.File, f.Message, textfmt.ShellQuote(s.Name()), outcome.ErrBroken)
+}
+
+// checkServedSchema returns ErrSkipped if a catalog server returns other field IDs than the table's metadata file
+// has. A rewrite would take the stored columns for dropped ones, and its verification would agree. AWS Glue's REST
+// endpoint is reported to renumber nested fields (duckdb/duckdb-iceberg#1403).
+//
+// Some servers keep no file that clients can read. Their response is then the only definition of the table.
+func checkServedSchema(ctx context.Context, tbl *table.Table) error {
+	files, err := tableio.Open(ctx, tbl)
+	if err != nil || tbl.MetadataLocation() == "" {
+		return err
+	}
+	stored, err := metadatafile.ReadSchema(files, tbl.MetadataLocation())
+	if err != nil && !store.MayBeAbsent(err) && !store.IsUnsigned(err) {
+		return err
+	}
+	if stored == nil {
+		return nil
+	}
+	names, err := iceberg.IndexNameByID(stored)
+	if err != nil {
+		return fmt.Errorf("read the schema in %s: %w", tbl.MetadataLocation(), err)
+	}
+
+	served := tbl.Schema()
+	for _, id := range slices.Sorted(maps.Keys(names)) {
+		if name, _ := served.FindColumnName(id); !strings.EqualFold(name, names[id]) { // Glue lowercases names.
+			return fmt.Errorf("column %s has field ID %d in %s, but not in the schema that the catalog returns, so a rewrite would lose its values; "+
+				"configure the catalog that backs the server, such as catalog.type glue, instead of its REST endpoint: %w", names[id], id, tbl.MetadataLocation(), outcome.ErrSkipped)
+		}
+	}
+	return nil
 }

@@ -24,13 +24,18 @@ func (s *Session) CheckCommittable(ctx context.Context, tbl *table.Table) error 
 }
 
 // CheckWritable returns ErrSkipped if the catalog cannot commit to tbl, if new files would be written
-// to the wrong directory, or if the table is not this catalog entry's to change.
+// to the wrong directory or with the wrong field IDs, or if the table is not this catalog entry's to change.
 func (s *Session) CheckWritable(ctx context.Context, tbl *table.Table) error {
 	if err := s.CheckCommittable(ctx, tbl); err != nil {
 		return err
 	}
 	if err := checkWriteLocations(tbl); err != nil {
 		return err
+	}
+	if !s.cfg.Catalog.IsMetastore() {
+		if err := checkServedSchema(ctx, tbl); err != nil {
+			return err
+		}
 	}
 	return s.Ownership.CheckCommit(ctx, tbl)
 }

@@ -1,12 +1,15 @@
 package metadatafile
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
+	"slices"
 	"strings"
 
+	"github.com/apache/iceberg-go"
 	icebergio "github.com/apache/iceberg-go/io"
 	"github.com/apache/iceberg-go/table"
 
@@ -59,28 +62,49 @@ func (h *Header) Members() metadatajson.Members {
 // file is missing or is not table metadata. Unlike ReadOutline, it recognizes a table whose other fields
 // cannot be decoded.
 func ReadHeader(files icebergio.IO, path string) (*Header, error) {
+	header := &Header{Path: path}
+	isValid, err := scan(files, path, header.Members())
+	if isTable := isValid && (header.UUID != "" || header.Location != "" || header.Format != 0); !isTable {
+		return nil, err
+	}
+	return header, nil
+}
+
+// ReadSchema reads as much of a metadata file as its current schema needs. It returns nil if the file is missing
+// or has no valid list of schemas.
+func ReadSchema(files icebergio.IO, path string) (*iceberg.Schema, error) {
+	var currentID int
+	var schemas []json.RawMessage // A table can have thousands.
+	if isValid, err := scan(files, path, metadatajson.Members{"current-schema-id": &currentID, "schemas": &schemas}); !isValid {
+		return nil, err
+	}
+	for _, raw := range slices.Backward(schemas) {
+		if schema := new(iceberg.Schema); json.Unmarshal(raw, schema) == nil && schema.ID == currentID {
+			return schema, nil
+		}
+	}
+	return nil, nil
+}
+
+// scan decodes members of a metadata file, and reports whether the file exists and they are valid.
+func scan(files icebergio.IO, path string, members metadatajson.Members) (isValid bool, _ error) {
 	file, err := files.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
+		return false, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read metadata file %s: %w", path, err)
+		return false, fmt.Errorf("read metadata file %s: %w", path, err)
 	}
 
-	header := &Header{Path: path}
 	source := &errorRecorder{reader: file}
 	plain, decodeErr := newDecompressor(source)
 	if decodeErr == nil {
-		decodeErr = errors.Join(metadatajson.Scan(io.LimitReader(plain, maxMetadataBytes), header.Members()), plain.Close())
+		decodeErr = errors.Join(metadatajson.Scan(io.LimitReader(plain, maxMetadataBytes), members), plain.Close())
 	}
 	if err := errors.Join(source.err, file.Close()); err != nil {
-		return nil, fmt.Errorf("read metadata file %s: %w", path, err)
+		return false, fmt.Errorf("read metadata file %s: %w", path, err)
 	}
-
-	if isTable := decodeErr == nil && (header.UUID != "" || header.Location != "" || header.Format != 0); !isTable {
-		return nil, nil
-	}
-	return header, nil
+	return decodeErr == nil, nil
 }
 
 // errorRecorder tells a failed read from invalid contents, which decoders report alike.
