@@ -13,11 +13,12 @@ import (
 // before 2.1. The minimum for parquet-go excludes an unrelated library that writes "parquet-go
 // version latest".
 var minTrustedVersions = map[string][2]int{
-	"compactor version ": {2, 1}, "parquet-cpp-arrow version ": {4, 0}, "parquet-go version ": {1, 0},
+	compactorPrefix: {2, 1}, "parquet-cpp-arrow version ": {4, 0}, "parquet-go version ": {1, 0},
 	"parquet-mr version ": {}, "parquet-rs version ": {}, "DuckDB version ": {}, trinoPrefix: {},
 }
 
 const (
+	compactorPrefix = "compactor version "
 	// trinoPrefix is the created_by prefix of Trino and Athena. Their writer computes bounds with
 	// parquet-mr's comparators, in the type-defined order, but omits column_orders from the footer.
 	trinoPrefix = "parquet-mr-trino version "
@@ -47,13 +48,25 @@ func (m *FileMetaData) HasOrderedBounds(leaf int, s *Statistics) bool {
 // since format 2.6.
 func WritesTrustedBounds(createdBy string) bool {
 	for name, since := range minTrustedVersions {
-		if rest, found := strings.CutPrefix(createdBy, name); found {
-			var version [2]int
-			_, _ = fmt.Sscanf(rest, "%d.%d", &version[0], &version[1]) // An unparsable version counts as 0.0.
-			return slices.Compare(version[:], since[:]) >= 0
+		if version, found := strings.CutPrefix(createdBy, name); found {
+			return isAtLeast(version, since)
 		}
 	}
 	return false
+}
+
+// MayHideData reports whether a writer's files can hold values that their footers do not list. Before 2.2,
+// compactor's server-side copies included dropped columns and deleted row groups.
+func MayHideData(createdBy string) bool {
+	version, found := strings.CutPrefix(createdBy, compactorPrefix)
+	return found && !isAtLeast(version, [2]int{2, 2})
+}
+
+// isAtLeast compares the major and minor numbers of a version. An unparsable version counts as 0.0.
+func isAtLeast(version string, minimum [2]int) bool {
+	var numbers [2]int
+	_, _ = fmt.Sscanf(version, "%d.%d", &numbers[0], &numbers[1])
+	return slices.Compare(numbers[:], minimum[:]) >= 0
 }
 
 // LegacyArrowPrefix is the created_by prefix of Arrow C++ before 3.0. See MislabelsCompression.

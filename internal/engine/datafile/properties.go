@@ -23,8 +23,8 @@ import (
 const (
 	// createdBy is the created_by value of outputs, versioned separately from compactor. Java readers
 	// reject some DELTA_BYTE_ARRAY pages from any writer with no version or a version below 1.8
-	// (PARQUET-246). Files written by version 2.0 may have incorrect bounds.
-	createdBy = "compactor version 2.1.0 (build splice)"
+	// (PARQUET-246). parquet.WritesTrustedBounds and parquet.MayHideData know the defects of older versions.
+	createdBy = "compactor version 2.2.0 (build splice)"
 	// smallPageBytes is the compressed size below which pages are merged. Readers pay a fixed cost for
 	// each page, which dominates the scan of smaller ones.
 	smallPageBytes = 16 << 10

@@ -39,7 +39,7 @@ const (
 	RuleNaNs           parquet.Rule = "NaN values must be counted"
 	RuleInvalidIndex   parquet.Rule = "page indexes are invalid or too large"
 	RuleDictionary     parquet.Rule = "dictionaries take up too much space"
-	RuleUnusedBytes    parquet.Rule = "dropped columns take up too much space"
+	RuleScattered      parquet.Rule = "the current columns are not stored together"
 	RuleRecompress     parquet.Rule = "pages must be recompressed"
 	RuleNoBloom        parquet.Rule = "Bloom filter is missing"
 	RuleUnconfirmed    parquet.Rule = "column bounds do not confirm the partition value"
@@ -47,13 +47,12 @@ const (
 )
 
 const (
-	// maxWastePercent limits the size of dropped columns relative to the size of a row group.
-	maxWastePercent = 10
+	// maxDetachedPercent limits the size of the columns outside the copied range, relative to the size of
+	// a row group.
+	maxDetachedPercent = 10
 	// maxDictionaryPercent does the same for dictionaries. PyArrow starts every column with a
 	// dictionary, so 10% to 15% is normal for a file of tens of megabytes.
 	maxDictionaryPercent = 25
-	// maxGapBytes is the largest gap that is included to join two ranges.
-	maxGapBytes = 1 << 20
 )
 
 // fileRange is a byte range in a specific version of a file.
@@ -62,8 +61,8 @@ type fileRange struct {
 	from, to      int64
 }
 
-// copyPlan describes the server-side copy of a row group. The range is the row group's first
-// extent. Columns and Bloom filters outside it are copied to the end of the output.
+// copyPlan describes the server-side copy of a row group. The range holds only chunks and Bloom filters
+// that the output needs. Columns and Bloom filters outside it are copied to the end of the output.
 type copyPlan struct {
 	fileRange
 	columns []*column.Output // by output column; nil if the file lacks the column
@@ -96,12 +95,9 @@ func (rg RowGroup) PrepareCopy(path, version string, o *Options) (RowGroup, erro
 	if err != nil {
 		return rg, err
 	}
-	parts := rg.extents()
-	if len(parts) == 0 {
-		return rg, &parquet.UnsupportedError{Rule: RuleUnusedBytes}
-	}
 
-	plan := &copyPlan{fileRange: fileRange{path, version, parts[0].from, parts[0].to}}
+	from, to := rg.firstLiveRange()
+	plan := &copyPlan{fileRange: fileRange{path, version, from, to}}
 	var bytes, dictionaries int64
 	for i, c := range rg.File.Schema.Columns() {
 		var out *column.Output
@@ -117,14 +113,14 @@ func (rg RowGroup) PrepareCopy(path, version string, o *Options) (RowGroup, erro
 		plan.columns = append(plan.columns, out)
 	}
 
-	switch unusedBytes := rg.LoadBytes() - bytes; {
+	switch detached := bytes - (to - from); {
+	case 2*detached >= bytes, o.CopyMode != CopyAlways && detached*100 > bytes*maxDetachedPercent:
+		return rg, &parquet.UnsupportedError{Rule: RuleScattered}
 	case plan.midpoint(rg.columnOffset(0), bytes) >= plan.to:
 		return rg, &parquet.UnsupportedError{Rule: RuleColumnOrder}
 	case o.CopyMode == CopyAlways:
 	case dictionaries*100 > bytes*maxDictionaryPercent:
 		return rg, &parquet.UnsupportedError{Rule: RuleDictionary, Detail: fmt.Sprintf("%d of %d bytes", dictionaries, bytes)}
-	case unusedBytes*100 > bytes*maxWastePercent:
-		return rg, &parquet.UnsupportedError{Rule: RuleUnusedBytes, Detail: fmt.Sprintf("%d bytes dropped, %d kept", unusedBytes, bytes)}
 	}
 
 	rg.plan = plan
@@ -216,7 +212,7 @@ func countDataPages(chunk *column.Output) (n int64) {
 }
 
 // locateBloomFilters adds the Bloom filters that the table requires to the copy plan. It extends
-// the copied range over filters that closely follow the pages.
+// the copied range over filters that directly follow the pages.
 func (rg RowGroup) locateBloomFilters(extras *parquet.FooterExtras, o *Options) error {
 	plan := rg.plan
 	for i, c := range rg.File.Schema.Columns() {
@@ -233,7 +229,7 @@ func (rg RowGroup) locateBloomFilters(extras *parquet.FooterExtras, o *Options) 
 
 	slices.SortFunc(plan.blooms, func(a, b bloomLocation) int { return cmp.Compare(a.off, b.off) })
 	for _, b := range plan.blooms {
-		if b.off >= plan.to && b.off-plan.to <= rg.maxGap() {
+		if b.off == plan.to {
 			plan.to = b.off + int64(b.size)
 		}
 	}

@@ -314,6 +314,6 @@ func TestCopy_SkipsRowGroupWithoutLiveColumns(t *testing.T) {
 	require.NoError(t, err)
 	out, _, skipped := copyAll(t, iceberg.NewSchema(0, iceberg.NestedField{ID: 900, Name: "new", Type: iceberg.PrimitiveTypes.String}), o, plain)
 	require.Len(t, skipped, 1)
-	require.ErrorContains(t, skipped[0], string(RuleUnusedBytes))
+	require.ErrorContains(t, skipped[0], string(RuleScattered))
 	require.EqualValues(t, 1150, readTable(t, out).NumRows())
 }

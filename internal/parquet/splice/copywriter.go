@@ -75,10 +75,10 @@ func (w *Writer) collectColumns(rg RowGroup, inputs *inputs) (group []*column.Ou
 	return group, out, nil
 }
 
-// copyRange schedules a copy of r, merging it with the pending copy if possible. It returns the
-// range's output offset minus its input offset.
+// copyRange schedules a copy of r, merging it with the pending copy if they are adjacent. A gap
+// could hold dropped columns or deleted rows. It returns the range's output offset minus its input offset.
 func (w *Writer) copyRange(r fileRange) (shift int64, err error) {
-	if c := &w.pendingCopy; c.path == r.path && c.version == r.version && r.from >= c.to && r.from-c.to <= maxGapBytes {
+	if c := &w.pendingCopy; c.path == r.path && c.version == r.version && r.from == c.to {
 		w.off += r.to - c.to
 		c.to = r.to
 		return w.off - r.to, nil

@@ -19,7 +19,7 @@
 //
 // A Builder preserves row order. A Sorter is stable and checks its own output. Rows and values are
 // counted from the pages, using the levels of repeated columns, and checked against the footers.
-// Deleted values remain in no page, dictionary or statistic. Statistics are exact: they are merged
-// from trusted statistics or computed from the values. A moved page may never be decoded, so
-// corruption in its values is reliably detected only if the page has a checksum.
+// Deleted rows and dropped columns remain in no page, dictionary, statistic or gap. Statistics are exact:
+// they are merged from trusted statistics or computed from the values. A moved page may never be decoded,
+// so corruption in its values is reliably detected only if the page has a checksum.
 package splice

@@ -48,6 +48,8 @@ type File struct {
 	footerOffset int64
 	extras       func() (*parquet.FooterExtras, error)
 
+	sectionStarts func() []int64 // caches findSectionStarts
+
 	constants map[int]any
 	origins   []schema.Origin // of the columns of Schema
 }
@@ -79,6 +81,7 @@ func open(f *File, resolver *schema.Resolver) (*File, error) {
 		return nil, err
 	}
 	f.extras = sync.OnceValues(func() (*parquet.FooterExtras, error) { return parquet.ReadFooterExtras(raw) })
+	f.sectionStarts = sync.OnceValue(f.findSectionStarts)
 
 	if f.Footer.Encryption != nil {
 		return nil, &parquet.UnsupportedError{Rule: RuleEncrypted}

@@ -1,12 +1,10 @@
 package splice
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"iter"
-	"slices"
 	"sync"
 
 	"compactor/internal/parquet"
@@ -14,8 +12,13 @@ import (
 	"compactor/internal/parquet/schema"
 )
 
-// maxIndexBytes is the size of the largest column index or offset index that is read.
-const maxIndexBytes = 4 << 20
+const (
+	// maxIndexBytes is the size of the largest column index or offset index that is read.
+	maxIndexBytes = 4 << 20
+	// maxGapBytes and maxGapPercent limit the unneeded bytes that are read to save a request.
+	maxGapBytes   = 1 << 20
+	maxGapPercent = 10
+)
 
 // RowGroup is a row group of an input file, or a selection of its rows.
 type RowGroup struct {
@@ -107,9 +110,8 @@ type extent struct {
 // extents returns the byte ranges of the needed column chunks, in file order. There is usually a
 // single range, but columns that CopyRowGroup added are stored at the end of the file.
 func (rg RowGroup) extents() (out []extent) {
-	chunks, gap := rg.chunks(), rg.maxGap()
-	slices.SortFunc(chunks, func(a, b *parquet.ColumnMetaData) int { return cmp.Compare(a.Start(), b.Start()) })
-	for _, m := range chunks {
+	gap := rg.maxGap()
+	for _, m := range rg.chunksInFileOrder() {
 		end := m.Start() + m.TotalCompressed
 		if last := len(out) - 1; last >= 0 && m.Start()-out[last].to <= gap {
 			out[last].to = max(out[last].to, end)
@@ -120,9 +122,9 @@ func (rg RowGroup) extents() (out []extent) {
 	return out
 }
 
-// maxGap returns how many unneeded bytes may be included to join two ranges. The limit scales with
+// maxGap returns how many unneeded bytes may be read to join two ranges. The limit scales with
 // the row group's size. Otherwise each small row group could pull in most of the file.
-func (rg RowGroup) maxGap() int64 { return min(maxGapBytes, rg.Bytes()*maxWastePercent/100) }
+func (rg RowGroup) maxGap() int64 { return min(maxGapBytes, rg.Bytes()*maxGapPercent/100) }
 
 // LoadBytes returns the number of bytes that Load reads into memory.
 func (rg RowGroup) LoadBytes() (n int64) {
