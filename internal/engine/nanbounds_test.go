@@ -44,7 +44,7 @@ func TestNaNBounds_OnlyInManifests(t *testing.T) {
 		for i, group := range footer.RowGroups {
 			for _, chunk := range group.Columns {
 				s := chunk.MetaData.Statistics
-				assert.Equal(t, i == groupWithoutNaNs, s.IsSetMinValue() || s.IsSetMaxValue() || s.IsSetMin() || s.IsSetMax(), "row group %d", i)
+				assert.False(t, s.IsSetMinValue() || s.IsSetMaxValue() || s.IsSetMin() || s.IsSetMax(), "row group %d", i)
 				assert.Equal(t, i == groupWithoutNaNs, chunk.IsSetColumnIndexOffset(), "row group %d", i)
 				assert.True(t, s.IsSetNullCount() && chunk.IsSetOffsetIndexOffset(), "row group %d", i)
 			}

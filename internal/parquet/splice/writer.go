@@ -227,16 +227,26 @@ func (w *Writer) Close(ctx context.Context) (Metrics, error) {
 	return w.metrics(), nil
 }
 
-// removeMisleadingBounds removes the bounds of chunks with NaNs from the footer, and ambiguous bounds of
-// UUIDs. Bounds exclude NaN, but readers such as PyArrow and DuckDB assume that they cover all values.
+// removeMisleadingBounds leaves each column with footer bounds in all of its chunks that have values, or in
+// none. DataFusion 55 takes the bounds of some chunks for those of the file (apache/datafusion#25226).
 func (w *Writer) removeMisleadingBounds() {
 	leaves := slices.DeleteFunc(slices.Clone(w.meta.Schema), func(e parquet.SchemaElement) bool { return !e.IsLeaf() })
-	for i, group := range w.chunks {
-		for c, chunk := range group {
-			s := chunk.Statistics
-			if chunk.NaNs > 0 || leaves[c].Logical.Kind == parquet.LogicalUUID && parquet.UUIDBoundsAreAmbiguous(s.Min, s.Max) {
-				w.meta.RowGroups[i].Columns[c].Meta.Statistics = &parquet.Statistics{NullCount: s.NullCount}
-			}
+	for c, leaf := range leaves {
+		if !slices.ContainsFunc(w.chunks, func(group []*column.Output) bool { return lacksUsableBounds(leaf, group[c]) }) {
+			continue
+		}
+		for _, g := range w.meta.RowGroups {
+			m := g.Columns[c].Meta
+			m.Statistics = &parquet.Statistics{NullCount: m.Statistics.NullCount}
 		}
 	}
+}
+
+// lacksUsableBounds reports whether a reader could find a value outside the bounds of a chunk. Bounds
+// exclude NaN, but readers such as PyArrow and DuckDB assume that they cover all values.
+func lacksUsableBounds(leaf parquet.SchemaElement, chunk *column.Output) bool {
+	s := chunk.Statistics
+	isUnbounded := s.Min == nil && chunk.Values > *s.NullCount
+	isAmbiguous := leaf.Logical.Kind == parquet.LogicalUUID && parquet.UUIDBoundsAreAmbiguous(s.Min, s.Max)
+	return isUnbounded || isAmbiguous || chunk.NaNs > 0
 }

@@ -123,6 +123,20 @@ result = len(rows) == 80000 and found == want and all(found)`, h.table("paged"))
 	require.True(t, same)
 }
 
+// DataFusion replaces a column with a constant if all the bounds in a file have that value.
+func TestFilters_PartlyBoundedColumns(t *testing.T) {
+	h := newHarness(t)
+	h.run(python, fmt.Sprintf("filters.partly_bounded_table(catalog, %q)", h.table("t")))
+
+	for _, flags := range [][]string{nil, {"--strategy", "zorder", "--cluster-by", "id,nan"}} {
+		h.mustRun("t", "compact", append(flags, "--rewrite-all", "--verify")...)
+
+		var misread []string
+		require.NoError(t, python.eval(t, fmt.Sprintf("result = list(filters.datafusion_misread_columns(catalog.load_table(%q)))", h.table("t")), &misread))
+		require.Empty(t, misread, flags)
+	}
+}
+
 // Repeated incremental sorts leave layers of files with overlapping ranges. Pruning by bounds must
 // find every row, regardless of which engine wrote it.
 func TestFilters_SortedLayers(t *testing.T) {

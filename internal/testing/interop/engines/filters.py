@@ -125,3 +125,25 @@ def edge_value_table(catalog, name, version, path, only="", prefix="p_"):
         columns = [pa.array([10 * n, 10 * n + 1], pa.int64())]
         columns += [pa.array([EDGE_VALUES[kind][row] for row in rows], arrow.field(c).type) for c, kind in kinds.items()]
         table.append(pa.table(columns, schema=arrow))
+
+
+def partly_bounded_table(catalog, name):
+    """Creates a table in which only the last of three files has values for which compactor omits chunk bounds."""
+    kinds = {"id": types.LongType(), "nan": types.DoubleType(), "uuid": types.UUIDType(), "long": types.BinaryType()}
+    fields = [types.NestedField(i, column, kind) for i, (column, kind) in enumerate(kinds.items(), 1)]
+    table = catalog.create_table(name, schema.Schema(*fields), properties={"write.parquet.row-group-limit": "2"})
+    constant = [[1.0] * 2, [b"\x10" * 16] * 2, [b"m"] * 2]
+    unbounded = [[0.25, float("nan")], [b"\x01" * 16, b"\xf0" * 16], [b"a", b"\xff" * 5000]]
+    for n, columns in enumerate([constant, constant, unbounded]):
+        table.append(pa.table([[2 * n, 2 * n + 1], *columns], schema=table.schema().as_arrow()))
+
+
+def datafusion_misread_columns(table):
+    """Yields the columns of data files for which DataFusion and PyArrow return different values."""
+    for task in table.scan().plan_files():
+        with table.io.new_input(task.file.file_path).open() as source, tempfile.NamedTemporaryFile(suffix=".parquet") as local:
+            local.write(source.read())
+            local.flush()
+            got = datafusion.SessionContext().read_parquet(local.name).to_arrow_table().sort_by("id")
+            want = pq.read_table(local.name).sort_by("id")
+            yield from (f.name for f in want.schema if repr(got[f.name].cast(f.type).to_pylist()) != repr(want[f.name].to_pylist()))
