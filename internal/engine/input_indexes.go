@@ -47,21 +47,19 @@ func (r *inputReader) prepareCopy(rg splice.RowGroup, version string) (splice.Ro
 // hasIndexedInputs reports whether enough of the files have page indexes that the outputs must have
 // them too. It reads the footers of all large files and of the largest small ones.
 func (r *inputReader) hasIndexedInputs(ctx context.Context, files []snapshot.File) (bool, error) {
-	files = slices.SortedFunc(slices.Values(files), func(a, b snapshot.File) int {
-		return cmp.Compare(b.Data.FileSizeBytes(), a.Data.FileSizeBytes())
-	})
+	files = largestFirst(files)
 	if small := slices.IndexFunc(files, func(f snapshot.File) bool { return f.Data.FileSizeBytes() <= maxWholeFetchBytes }); small >= 0 {
 		files = files[:min(len(files), small+sampledSmallFiles)]
 	}
 
 	var totalBytes, indexedBytes atomic.Int64
 	err := parallel.ForEach(ctx, fetchConcurrency, files, func(_ context.Context, _ int, f snapshot.File) error {
-		indexed, err := r.hasPageIndexes(f)
+		file, err := r.readFooter(f)
 		if err != nil {
-			return fmt.Errorf("%s: %w", f.Data.FilePath(), err)
+			return err
 		}
 		totalBytes.Add(f.Data.FileSizeBytes())
-		if indexed {
+		if file.HasPageIndexes() {
 			indexedBytes.Add(f.Data.FileSizeBytes())
 		}
 		return nil
@@ -72,16 +70,20 @@ func (r *inputReader) hasIndexedInputs(ctx context.Context, files []snapshot.Fil
 	return 100*indexedBytes.Load() > maxLostIndexPercent*totalBytes.Load(), nil
 }
 
-func (r *inputReader) hasPageIndexes(f snapshot.File) (bool, error) {
+func largestFirst(files []snapshot.File) []snapshot.File {
+	return slices.SortedStableFunc(slices.Values(files), func(a, b snapshot.File) int {
+		return cmp.Compare(b.Data.FileSizeBytes(), a.Data.FileSizeBytes())
+	})
+}
+
+// readFooter returns a file whose row groups cannot be loaded. An error is a parquet.FileError.
+func (r *inputReader) readFooter(f snapshot.File) (*splice.File, error) {
 	source, _, err := r.openSource(f, 0)
 	if err != nil {
-		return false, err
+		return nil, parquet.InFile(f.Data.FilePath(), err)
 	}
 
 	input := &inputFile{source: source}
 	file, err := r.parse(input, f, false)
-	if err := errors.Join(err, input.close()); err != nil {
-		return false, err
-	}
-	return file.HasPageIndexes(), nil
+	return file, parquet.InFile(f.Data.FilePath(), errors.Join(err, input.close()))
 }

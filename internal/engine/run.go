@@ -154,8 +154,13 @@ func (s *run) prepare(ctx context.Context, src datafile.Source, deleted map[stri
 	s.reader = newInputReader(storage, datafile.NewReader(s.tbl, storage, stored), s.memory)
 	s.reader.deleted, s.reader.isTooCoarse, s.reader.files.Options = deleted, s.isTooCoarse, s.opts.Column
 
-	// Spark's vectorized reader fails on shredded variants without bounds, unless the table has the property.
-	s.reader.files.Keep(schema.Keep{Required: !s.mixesNullability, Shredding: property.Bool(s.tbl.Properties(), table.ParquetShredVariantsKey, false)})
+	keep := schema.Keep{Required: !s.mixesNullability}
+	if property.Bool(s.tbl.Properties(), table.ParquetShredVariantsKey, false) {
+		if keep.Shredding, err = s.reader.chooseShredding(ctx, s.group.Files); err != nil {
+			return err
+		}
+	}
+	s.reader.files.Keep(keep)
 
 	switch {
 	case !s.isSorted():

@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -76,13 +77,38 @@ func TestBounds_OfShreddedVariants(t *testing.T) {
 	assert.NotContains(t, df.LowerBoundValues(), 2)
 }
 
-func TestRewrite_ShredsOnlyOnRequest(t *testing.T) {
-	dir, cases, _ := shreddedCases(t)
-	for property, want := range map[string]bool{"true": true, "false": false} {
-		e := newFixture(t, idVariantSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": "3", table.ParquetShredVariantsKey: property})
-		e.addInPlace(filepath.Join(dir, cases[0]+".parquet"))
+func (e *fixture) setShredding(enabled bool) {
+	e.Commit(func(tx *table.Transaction) {
+		require.NoError(e.T, tx.SetProperties(iceberg.Properties{table.ParquetShredVariantsKey: strconv.FormatBool(enabled)}))
+	})
+}
 
-		df := e.compactAndCompare(planner.Options{RewriteAll: true}, Options{}).results[0].Outputs[0]
-		assert.Equal(t, want, strings.Contains(footerOf(t, df).Schema.String(), "typed_value"))
+// appendVariants appends one file to a table with idVariantSchema.
+func (e *fixture) appendVariants(documents ...string) {
+	b := e.NewRecordBuilder()
+	defer b.Release()
+	for i, document := range documents {
+		value, err := variant.ParseJSON(document, false)
+		require.NoError(e.T, err)
+		b.Field(0).(*array.Int32Builder).Append(int32(i))
+		b.Field(1).(*extensions.VariantBuilder).Append(value)
+	}
+	e.AppendBatch(b.NewRecordBatch())
+}
+
+func TestRewrite_ShreddingFollowsTheProperty(t *testing.T) {
+	e := newFixture(t, idVariantSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": "3"})
+	for range fetchConcurrency { // The unshredded files are the oldest, the newest and the largest.
+		e.appendVariants(slices.Repeat([]string{`{"s":"old"}`}, 2000)...)
+	}
+	e.setShredding(true)
+	e.appendVariants(`{"s":"shredded"}`)
+	e.setShredding(false)
+	e.appendVariants(`{"s":"new"}`)
+
+	for _, enabled := range []bool{true, false} {
+		e.setShredding(enabled)
+		df := rewriteWith(t, e.Load(), e.plan(planner.Options{RewriteAll: true}), Options{Verify: true})[0].Outputs[0]
+		assert.Equal(t, enabled, strings.Contains(footerOf(t, df).Schema.String(), "typed_value"))
 	}
 }

@@ -23,7 +23,7 @@ func GeospatialMetadata(tbl *table.Table, stored *iceberg.Schema, output *schema
 	isGeospatial := func(e parquet.SchemaElement) bool {
 		return e.Logical.Kind == parquet.LogicalGeometry || e.Logical.Kind == parquet.LogicalGeography
 	}
-	isShredded := func(c schema.Column) bool { return c.Type == nil && slices.Contains(c.Path, "typed_value") }
+	isShredded := func(c schema.Column) bool { return c.Variant() != nil && c.Variant().Output.IsShredded() }
 	if !slices.ContainsFunc(output.Elements(), isGeospatial) || slices.ContainsFunc(output.Columns(), isShredded) {
 		return nil, nil
 	}

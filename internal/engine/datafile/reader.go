@@ -42,8 +42,11 @@ func NewReader(tbl *table.Table, storage iceio.IO, sc *iceberg.Schema) *Reader {
 	}
 }
 
-// Keep sets what outputs adopt from the files. It must be called before any file is read.
-func (r *Reader) Keep(k schema.Keep) { r.resolver.Keep = k }
+// Keep sets what outputs adopt from the files. It applies to the files that are opened afterward, and must
+// not be called concurrently with other methods.
+func (r *Reader) Keep(k schema.Keep) {
+	r.resolver = &schema.Resolver{Schema: r.resolver.Schema, NameMapping: r.resolver.NameMapping, Keep: k}
+}
 
 // Parse reads the footer of the open file in, and checks it against its entry. If the file has at most
 // wholeBytes, Parse reads all of it, and the result does not need in.

@@ -1,6 +1,7 @@
 package schema
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -226,14 +227,15 @@ func (s *Schema) addPrimitive(f iceberg.NestedField, el parquet.SchemaElement, n
 	return nil
 }
 
-// addVariant adds a variant. It can keep the shredding of the file only if every value can be written that way.
+// addVariant adds a variant. It is unshredded unless Keep.Shredding has a layout for it.
 func (s *Schema) addVariant(f iceberg.NestedField, el parquet.SchemaElement, n *parquet.Node, at place) (err error) {
-	v := &Variant{Output: shredding.Unshredded(), First: len(s.columns), Levels: parquet.Levels{Def: at.def, Rep: at.rep}, origin: at.origin(n)}
+	layout := cmp.Or(s.keep.Shredding[f.ID], shredding.Unshredded())
+	v := &Variant{Output: layout, First: len(s.columns), Levels: parquet.Levels{Def: at.def, Rep: at.rep}, origin: at.origin(n)}
 	if n != nil {
 		if v.Stored, err = shredding.Parse(n); err != nil {
 			return err
 		}
-		if v.stored = n; v.Stored.IsComplete() && (s.keep.Shredding || v.Stored.Equal(v.Output)) {
+		if v.stored = n; v.Stored.Equal(v.Output) {
 			v.Output = v.Stored
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/apache/iceberg-go"
 
 	"compactor/internal/parquet"
+	"compactor/internal/parquet/shredding"
 )
 
 // Reasons why a file's schema is unsupported.
@@ -40,6 +41,9 @@ type Column struct {
 // Name returns the path of the column, for messages.
 func (c Column) Name() string { return strings.Join(c.Path, ".") }
 
+// Variant returns the variant that the column belongs to, or nil.
+func (c Column) Variant() *Variant { return c.variant }
+
 // Schema describes how a file stores a table's fields. It is also the schema of an output that takes
 // the pages of that file with as few changes as possible.
 type Schema struct {
@@ -61,12 +65,12 @@ func New(sc *iceberg.Schema) (*Schema, error) {
 	return s, s.addRoot(sc, nil)
 }
 
-// Keep selects what an output adopts from a file in addition to physical types, so that pages can be moved.
+// Keep selects what an output adopts from its inputs in addition to physical types, so that pages can be moved.
 type Keep struct {
 	// Required keeps an optional field required. Spark stores the non-null columns of a query that way.
 	Required bool
-	// Shredding keeps the shredding of variants.
-	Shredding bool
+	// Shredding has the complete layouts of the variants that the output shreds, by field ID.
+	Shredding map[int]*shredding.Layout
 }
 
 // Resolve maps the fields of sc to a file's columns. An error is a parquet.UnsupportedError or

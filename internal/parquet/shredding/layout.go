@@ -163,6 +163,9 @@ func (l *Layout) MetadataColumn() int { return l.metadata.Column }
 // IsComplete reports whether the layout can store every variant, which an output requires.
 func (l *Layout) IsComplete() bool { return l.isComplete }
 
+// IsShredded reports whether the layout has typed columns.
+func (l *Layout) IsShredded() bool { return l.group.typed != nil }
+
 // Equal reports whether two layouts have the same columns.
 func (l *Layout) Equal(other *Layout) bool {
 	return l == other || reflect.DeepEqual(l.elements, other.elements)
