@@ -60,21 +60,36 @@ func TestRewrite_VariantsWithoutAnnotation(t *testing.T) {
 }
 
 func TestBounds_OfShreddedVariants(t *testing.T) {
-	e := newFixture(t, idVariantSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": "3", table.ParquetShredVariantsKey: "true"})
-	b := e.NewRecordBuilder()
-	defer b.Release()
-	value, err := variant.ParseJSON(`{"s":"m"}`, false)
+	for name, c := range map[string]struct{ first, second, lower, upper string }{
+		"root":        {`5`, `-3`, `{"$":-3}`, `{"$":5}`},
+		"nested":      {`{"a":{"it's":true}}`, `{"a":{"it's":false},"b":1}`, `{"$['a']['it\\'s']":false}`, `{"$['a']['it\\'s']":true}`},
+		"truncated":   {`"aaaaaaaaaaaaaaaaaaaa"`, `"bbbbbbbbbbbbbbbbbbbb"`, `{"$":"aaaaaaaaaaaaaaaa"}`, `{"$":"bbbbbbbbbbbbbbbc"}`},
+		"null":        {`{"a":"x"}`, `{"a":null}`, `{"$['a']":"x"}`, `{"$['a']":"x"}`},
+		"mixed types": {`{"a":1,"b":"x"}`, `{"a":"n/a"}`, `{"$['b']":"x"}`, `{"$['b']":"x"}`},
+		"array":       {`[1]`, `[2]`, `{}`, `{}`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			e := newFixture(t, idVariantSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": "3"})
+			e.appendVariants(c.second)
+			e.setShredding(true)
+			e.appendVariants(c.first)
+
+			df := rewriteWith(t, e.Load(), e.plan(planner.Options{RewriteAll: true}), Options{Verify: true})[0].Outputs[0]
+			assert.JSONEq(t, c.lower, variantBoundAsJSON(t, df.LowerBoundValues()[2]))
+			assert.JSONEq(t, c.upper, variantBoundAsJSON(t, df.UpperBoundValues()[2]))
+		})
+	}
+}
+
+func variantBoundAsJSON(t *testing.T, bound []byte) string {
+	t.Helper()
+	metadata, err := variant.NewMetadata(bound)
 	require.NoError(t, err)
-	b.Field(0).(*array.Int32Builder).Append(1)
-	b.Field(1).(*extensions.VariantBuilder).Append(value)
-	e.AppendBatch(b.NewRecordBatch())
-
-	df := rewriteWith(t, e.Load(), e.plan(planner.Options{RewriteAll: true}), Options{Verify: true})[0].Outputs[0]
-
-	const shreddedString = 4 // after id, metadata, value and the value of s
-	assert.Equal(t, [][2][]byte{{[]byte("m"), []byte("m")}}, footerBounds(t, df, shreddedString))
-	assert.Contains(t, df.LowerBoundValues(), 1)
-	assert.NotContains(t, df.LowerBoundValues(), 2)
+	value, err := variant.NewWithMetadata(metadata, bound[metadata.SizeBytes():])
+	require.NoError(t, err)
+	encoded, err := value.MarshalJSON()
+	require.NoError(t, err)
+	return string(encoded)
 }
 
 func (e *fixture) setShredding(enabled bool) {

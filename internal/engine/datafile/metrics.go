@@ -11,6 +11,7 @@ import (
 
 	"compactor/internal/iceberg/property"
 	"compactor/internal/parquet"
+	"compactor/internal/parquet/shredding"
 	"compactor/internal/parquet/splice"
 )
 
@@ -50,6 +51,12 @@ func NewDataFile(o Output, m splice.Metrics) (iceberg.DataFile, error) {
 		}
 
 		low, high := bounds(c, property.TruncateLength(mode))
+		if v := c.Variant(); v != nil && v.Output.IsShredded() {
+			var err error
+			if low, high, err = variantBounds(v.Output, m.Columns[v.First:], property.TruncateLength(mode)); err != nil {
+				return nil, fmt.Errorf("describe output %s: %w", o.Path, err)
+			}
+		}
 		if low != nil {
 			lower[c.ID] = low
 		}
@@ -79,14 +86,15 @@ func bounds(c splice.ColumnMetrics, length int) (lower, upper []byte) {
 	if box := c.Box; box.HasPoints && !box.Unknown {
 		return encodePoint(box.MinX, box.MinY), encodePoint(box.MaxX, box.MaxY)
 	}
-	if c.Min == nil {
+	if c.Min == nil || c.Variant() != nil {
 		return nil, nil
 	}
+	return adjustBounds(c.Type, c.AppendSerialized([]byte{}, c.Min), c.AppendSerialized([]byte{}, c.Max), length)
+}
 
-	lower, upper = c.AppendSerialized([]byte{}, c.Min), c.AppendSerialized([]byte{}, c.Max)
-	switch c.Type.(type) {
-	case iceberg.VariantType:
-		return nil, nil
+// adjustBounds truncates or drops bounds as their type requires. It may modify upper.
+func adjustBounds(t iceberg.Type, lower, upper []byte, length int) (_, _ []byte) {
+	switch t.(type) {
 	case iceberg.UUIDType:
 		if parquet.UUIDBoundsAreAmbiguous(lower, upper) {
 			return nil, nil
@@ -97,6 +105,47 @@ func bounds(c splice.ColumnMetrics, length int) (lower, upper []byte) {
 		return truncateBinary(lower, upper, length)
 	}
 	return lower, upper
+}
+
+// variantBounds returns the bounds of a shredded variant, given the metrics from its first column on. As in
+// Iceberg Java, a field has bounds only if its typed column holds all of its values, and none is NaN.
+//
+// If no field qualifies, the bounds are empty objects. Once a table no longer requests shredding, Spark
+// recognizes a shredded file only by its bounds, and fails to read it without them.
+func variantBounds(layout *shredding.Layout, columns []splice.ColumnMetrics, length int) (lower, upper []byte, err error) {
+	var lows, highs []shredding.Bound
+	for _, f := range layout.Fields() {
+		typed, untyped := columns[f.Typed.Column], columns[f.Untyped.Column]
+		hasOneType := untyped.Nulls == untyped.Values || shredding.IsNull(untyped.Max)
+		mayHaveNaNs := typed.Descriptor.IsFloat() && (!typed.HasNaNCount || typed.NaNs > 0)
+		if typed.Min == nil || !hasOneType || mayHaveNaNs {
+			continue
+		}
+
+		if low, high := adjustBounds(byteType(f.Typed), typed.Min, bytes.Clone(typed.Max), length); low != nil && high != nil {
+			lows = append(lows, shredding.Bound{Field: f, Value: low})
+			highs = append(highs, shredding.Bound{Field: f, Value: high})
+		}
+	}
+
+	if lower, err = shredding.EncodeBounds(lows); err != nil {
+		return nil, nil, err
+	}
+	upper, err = shredding.EncodeBounds(highs)
+	return lower, upper, err
+}
+
+// byteType returns the Iceberg type of a column of strings, UUIDs or binary values, and otherwise nil.
+func byteType(leaf *parquet.Node) iceberg.Type {
+	switch kind := leaf.Logical.Kind; {
+	case kind == parquet.LogicalString:
+		return iceberg.StringType{}
+	case kind == parquet.LogicalUUID:
+		return iceberg.UUIDType{}
+	case kind != parquet.LogicalDecimal && *leaf.Type == parquet.ByteArray:
+		return iceberg.BinaryType{}
+	}
+	return nil
 }
 
 func encodePoint(x, y float64) []byte {

@@ -106,6 +106,11 @@ func TestSpark_VariantsAndGeometries(t *testing.T) {
 			h.maintain("t", readers, "id > 5")
 			insert(100_000)
 			h.maintain("t", readers, "id > 5")
+
+			if c.props != "" { // Spark now recognizes a shredded file only by its bounds.
+				h.spark("t", "ALTER TABLE {t} UNSET TBLPROPERTIES ('write.parquet.shred-variants')")
+				h.maintain("t", readers, "id > 5")
+			}
 		})
 	}
 }
