@@ -34,7 +34,7 @@ const (
 	Partition                   // of the entry
 	SplitOffsets                // of the entry
 	SortOrder                   // of the entry or of a row group
-	Index                       // statistics, page indexes and Bloom filters in the file, and the bounds of a geometry
+	Index                       // statistics, page indexes and Bloom filters in the file, and the bounds of a geometry or a variant
 	Format                      // violations of the Parquet format that readers tolerate
 )
 
@@ -71,6 +71,7 @@ type fileCheck struct {
 	entry      Entry
 	report     Report
 	columns    []columnCheck // by leaf
+	variants   []projection
 	summarizer summarizer
 }
 
@@ -202,7 +203,11 @@ func (c *fileCheck) resolveFields() {
 		projections, _ := project([]iceberg.NestedField{field}, f.root, "", nil) // The columns count as unchecked.
 		for _, p := range projections {
 			leaf := p.stored
-			if leaf == nil || !leaf.isLeaf() {
+			if leaf == nil {
+				continue
+			}
+			if !leaf.isLeaf() {
+				c.variants = append(c.variants, p)
 				continue
 			}
 			resolved++
@@ -216,7 +221,7 @@ func (c *fileCheck) resolveFields() {
 		}
 	}
 	if resolved < len(f.leaves) {
-		c.report.Unchecked = append(c.report.Unchecked, "the metrics of variants and of columns outside the current schema")
+		c.report.Unchecked = append(c.report.Unchecked, "the counts of variants, the bounds of their unshredded values, and the metrics of columns outside the current schema")
 	}
 }
 

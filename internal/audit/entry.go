@@ -17,6 +17,9 @@ func (c *fileCheck) compareEntry() {
 		c.add(Mismatch{Subject: RecordCount, Detail: "record count", HidesRows: true})
 	}
 	c.compareSplitOffsets(df.SplitOffsets())
+	for _, p := range c.variants {
+		c.compareVariantBounds(p)
+	}
 
 	recorded := metrics{
 		lower: df.LowerBoundValues(), upper: df.UpperBoundValues(),

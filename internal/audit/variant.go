@@ -262,26 +262,14 @@ func (p *variantParser) parse(value []byte, depth int) variantHash {
 		panic("the variant is too complex")
 	}
 
-	const primitive, shortString, object = 0, 1, 2
 	header, body := int(value[0]>>2), value[1:]
 	switch value[0] & 3 {
-	case primitive:
-		size := primitiveSizes[header]
-		if size < 0 {
-			size, body = littleEndianAt(body, 4, 0), body[4:]
-		}
-		return variantHash{hash: hashPrimitive(header, body[:size])}
-	case shortString:
-		return variantHash{hash: hashPrimitive(variantString, body[:header])}
-	case object:
-		countSize, idSize, offsetSize := 1+3*(header>>4&1), 1+header>>2&3, 1+header&3
-		count, ids := littleEndianAt(body, countSize, 0), body[countSize:]
-		offsets := ids[count*idSize:]
+	case basicPrimitive, basicShortString:
+		primitive := parsePrimitive(value)
+		return variantHash{hash: hashPrimitive(primitive.id, primitive.payload)}
+	case basicObject:
 		var fields uint64
-		for i, data := 0, offsets[(count+1)*offsetSize:]; i < count; i++ {
-			field := p.parse(data[littleEndianAt(offsets, offsetSize, i):], depth+1)
-			fields += xxh3.HashSeed(p.name(littleEndianAt(ids, idSize, i)), field.hash)
-		}
+		p.forEachField(value, func(name, field []byte) { fields += xxh3.HashSeed(name, p.parse(field, depth+1).hash) })
 		return variantHash{hash: objectHash(fields), fields: fields}
 	default:
 		countSize, offsetSize := 1+3*(header>>2&1), 1+header&3
@@ -291,6 +279,36 @@ func (p *variantParser) parse(value []byte, depth int) variantHash {
 			hash = appendElementHash(hash, p.parse(data[littleEndianAt(offsets, offsetSize, i):], depth+1).hash)
 		}
 		return variantHash{hash: hash}
+	}
+}
+
+// The basic types, which are the lowest two bits of an encoded value.
+const (
+	basicPrimitive = iota
+	basicShortString
+	basicObject
+)
+
+func parsePrimitive(value []byte) variantPrimitive {
+	header, body := int(value[0]>>2), value[1:]
+	if value[0]&3 == basicShortString {
+		return variantPrimitive{variantString, body[:header]}
+	}
+	size := primitiveSizes[header]
+	if size < 0 {
+		size, body = littleEndianAt(body, 4, 0), body[4:]
+	}
+	return variantPrimitive{header, body[:size]}
+}
+
+// forEachField visits the fields of an object. Each value extends to the end of the object.
+func (p *variantParser) forEachField(object []byte, visit func(name, value []byte)) {
+	header, body := int(object[0]>>2), object[1:]
+	countSize, idSize, offsetSize := 1+3*(header>>4&1), 1+header>>2&3, 1+header&3
+	count, ids := littleEndianAt(body, countSize, 0), body[countSize:]
+	offsets := ids[count*idSize:]
+	for i, data := 0, offsets[(count+1)*offsetSize:]; i < count; i++ {
+		visit(p.name(littleEndianAt(ids, idSize, i)), data[littleEndianAt(offsets, offsetSize, i):])
 	}
 }
 

@@ -127,3 +127,22 @@ func TestRewrite_ShreddingFollowsTheProperty(t *testing.T) {
 		assert.Equal(t, enabled, strings.Contains(footerOf(t, df).Schema.String(), "typed_value"))
 	}
 }
+
+func TestVerify_FindsWrongVariantBounds(t *testing.T) {
+	for _, values := range [][2]string{
+		{`-1`, `1`}, {`-70000`, `70000`}, {`false`, `true`}, {`"a"`, `"b"`}, {`-1e300`, `1e300`}, {`-1.5`, `1.5`},
+		{`-12345678901234567890.5`, `12345678901234567890.5`},
+	} {
+		e := newFixture(t, idVariantSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": "3", table.ParquetShredVariantsKey: "true"})
+		e.appendVariants(`{"a":`+values[0]+`}`, `{"a":`+values[1]+`}`)
+		results := rewriteWith(t, e.Load(), e.plan(planner.Options{RewriteAll: true}), Options{Verify: true})
+		df := results[0].Outputs[0]
+
+		for _, bound := range [][]byte{df.LowerBoundValues()[2], df.UpperBoundValues()[2]} {
+			b, err := iceberg.NewDataFileBuilder(*iceberg.UnpartitionedSpec, df.ContentType(), df.FilePath(), df.FileFormat(), nil, nil, nil, df.Count(), df.FileSizeBytes())
+			require.NoError(t, err)
+			results[0].Outputs[0] = b.LowerBoundValues(map[int][]byte{2: bound}).UpperBoundValues(map[int][]byte{2: bound}).Build()
+			assert.ErrorContains(t, New(Options{}).Verify(t.Context(), e.Load(), results), "bounds for column var", values)
+		}
+	}
+}
