@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"reflect"
 	"time"
+	"unsafe"
 )
 
 // Type is a physical type.
@@ -365,6 +366,7 @@ type DictionaryPageHeader struct {
 
 var (
 	footerCodec      = newThriftCodec(reflect.TypeFor[FileMetaData](), false)
+	rowGroupCodec    = newThriftCodec(reflect.TypeFor[RowGroup](), false)
 	extrasCodec      = newThriftCodec(reflect.TypeFor[FooterExtras](), false)
 	pageHeaderCodec  = newThriftCodec(reflect.TypeFor[PageHeader](), false)
 	columnIndexCodec = newThriftCodec(reflect.TypeFor[ColumnIndex](), false)
@@ -381,15 +383,27 @@ func ReadFooter(b []byte) (*FileMetaData, error) {
 		return nil, fmt.Errorf("read footer: %w", err)
 	}
 
-	// Find the serialized schema, which is field 2.
+	from, to := findField(b, schemaFieldID)
+	m.RawSchema = b[from:to]
+	return m, nil
+}
+
+// Fields of FileMetaData.
+const (
+	schemaFieldID    = 2
+	rowGroupsFieldID = 4
+)
+
+// findField returns the range of a field's value in a serialized struct. It is empty if the field is absent.
+func findField(b []byte, want int16) (from, to int) {
 	r := &thriftReader{buf: b}
-	for id, t, ok := r.field(0); ok && m.RawSchema == nil; id, t, ok = r.field(id) {
-		start := r.pos
-		if r.skip(t, false, maxThriftDepth); id == 2 {
-			m.RawSchema = b[start:r.pos]
+	for id, t, ok := r.field(0); ok; id, t, ok = r.field(id) {
+		from = r.pos
+		if r.skip(t, false, maxThriftDepth); id == want {
+			return from, r.pos
 		}
 	}
-	return m, nil
+	return 0, 0
 }
 
 // ReadFooterExtras decodes the column metadata fields that ReadFooter skips.
@@ -403,6 +417,28 @@ func ReadFooterExtras(b []byte) (*FooterExtras, error) {
 
 // Append appends the serialized footer to b.
 func (m *FileMetaData) Append(b []byte) []byte { return appendThrift(footerCodec, b, m) }
+
+// Frame returns the parts of the serialized footer before and after n serialized row groups, which replace
+// m.RowGroups. It lets a writer produce one row group at a time.
+func (m *FileMetaData) Frame(n int) (before, after []byte) {
+	b := m.Append(nil)
+	from, to := findField(b, rowGroupsFieldID)
+	return appendListHeader(b[:from:from], n, thriftStruct), b[to:]
+}
+
+// Append appends the serialized row group to b.
+func (g *RowGroup) Append(b []byte) []byte { return appendThrift(rowGroupCodec, b, g) }
+
+// ReadRowGroup decodes the result of RowGroup.Append, including the fields that ReadFooter skips. The result
+// aliases b.
+func ReadRowGroup(b []byte) (*RowGroup, error) {
+	g := &RowGroup{}
+	r := &thriftReader{buf: b, readsAll: true}
+	if rowGroupCodec.read(r, thriftStruct, unsafe.Pointer(g)); r.err != nil {
+		return nil, fmt.Errorf("read row group: %w", r.err)
+	}
+	return g, nil
+}
 
 // ReadPageHeader decodes the page header at the start of b and returns its length. It does not
 // validate the sizes in the header.

@@ -35,6 +35,8 @@ type thriftReader struct {
 	buf []byte
 	pos int
 	err error
+
+	readsAll bool // including the fields that are tagged unread
 }
 
 func (r *thriftReader) fail(format string, args ...any) {

@@ -147,7 +147,7 @@ func (c *thriftCodec) read(r *thriftReader, t thriftType, p unsafe.Pointer) {
 
 func (fields *thriftFields) read(r *thriftReader, p unsafe.Pointer) {
 	for id, t, ok := r.field(0); ok; id, t, ok = r.field(id) {
-		if f := &fields[uint16(id)%16]; uint16(id) < 16 && f.codec != nil && !f.skipOnRead {
+		if f := &fields[uint16(id)%16]; uint16(id) < 16 && f.codec != nil && (!f.skipOnRead || r.readsAll) {
 			f.codec.read(r, t, unsafe.Add(p, f.offset))
 		} else {
 			r.skip(t, false, maxThriftDepth)
@@ -222,15 +222,18 @@ func (c *thriftCodec) append(b []byte, p unsafe.Pointer) []byte {
 
 func (c *thriftCodec) appendList(b []byte, p unsafe.Pointer) []byte {
 	list := reflect.NewAt(c.typ, p).Elem()
-	if n := list.Len(); n < 15 {
-		b = append(b, byte(n)<<4|byte(c.elem.wire))
-	} else {
-		b = binary.AppendUvarint(append(b, 0xf0|byte(c.elem.wire)), uint64(n))
-	}
+	b = appendListHeader(b, list.Len(), c.elem.wire)
 	for i := range list.Len() {
 		b = c.elem.append(b, c.elem.at(list.UnsafePointer(), i))
 	}
 	return b
+}
+
+func appendListHeader(b []byte, n int, t thriftType) []byte {
+	if n < 15 {
+		return append(b, byte(n)<<4|byte(t))
+	}
+	return binary.AppendUvarint(append(b, 0xf0|byte(t)), uint64(n))
 }
 
 func (fields *thriftFields) append(b []byte, p unsafe.Pointer) []byte {

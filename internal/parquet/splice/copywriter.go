@@ -135,12 +135,6 @@ func (w *Writer) writeDeferred(ctx context.Context) (err error) {
 		}
 	}
 
-	for i := range w.chunks {
-		if err := w.finishChunks(ctx, i); err != nil {
-			return err
-		}
-	}
-
 	for _, part := range w.deferredBlooms {
 		shift, err := w.copyRange(part.source)
 		if err != nil {
@@ -148,6 +142,12 @@ func (w *Writer) writeDeferred(ctx context.Context) (err error) {
 		}
 		m := w.meta.RowGroups[part.rowGroup].Columns[part.column].Meta
 		m.BloomOffset, m.BloomLength = part.source.from+shift, int32(part.source.to-part.source.from)
+	}
+
+	for i := range w.chunks {
+		if err := w.finishChunks(ctx, i); err != nil {
+			return err
+		}
 	}
 	return nil
 }

@@ -27,26 +27,48 @@ type ColumnMetrics struct {
 	Box      column.Box
 }
 
+// columnTotal accumulates the chunks of one column.
+type columnTotal struct {
+	leaf              parquet.SchemaElement
+	metrics           ColumnMetrics
+	bounds            parquet.Summary
+	lacksUsableBounds bool // in any chunk
+}
+
+func newColumnTotals(s *schema.Schema) []columnTotal {
+	totals := make([]columnTotal, 0, len(s.Columns()))
+	for _, e := range s.Elements()[1:] {
+		if e.IsLeaf() {
+			c := s.Columns()[len(totals)]
+			totals = append(totals, columnTotal{leaf: e, metrics: ColumnMetrics{Column: c, HasNaNCount: needsNaNCount(c)}})
+		}
+	}
+	return totals
+}
+
+func (t *columnTotal) add(chunk *column.Output) {
+	m := &t.metrics
+	s := chunk.Statistics
+	m.Size += chunk.Size
+	m.Values += chunk.Values
+	m.Nulls += *s.NullCount
+	m.NaNs += chunk.NaNs
+	m.HasNaNCount = m.HasNaNCount && !chunk.NaNsUnknown
+	m.Box.Union(chunk.Box)
+
+	isUnbounded := s.Min == nil && chunk.Values > *s.NullCount+chunk.NaNs
+	t.bounds = parquet.MergeSummaries(m.Descriptor, t.bounds, parquet.Summary{Min: s.Min, Max: s.Max, Unknown: isUnbounded})
+	m.Min, m.Max = t.bounds.Min, t.bounds.Max
+	t.lacksUsableBounds = t.lacksUsableBounds || lacksUsableBounds(t.leaf, chunk)
+}
+
 func (w *Writer) metrics() Metrics {
 	m := Metrics{Size: w.off, Rows: w.meta.NumRows, Pages: w.counts}
-	for _, g := range w.meta.RowGroups {
-		m.SplitOffsets = append(m.SplitOffsets, g.Columns[0].Meta.Start())
+	for _, g := range w.sealed {
+		m.SplitOffsets = append(m.SplitOffsets, g.start)
 	}
-
-	for i, c := range w.columns {
-		total, bounds := ColumnMetrics{Column: c, HasNaNCount: needsNaNCount(c)}, parquet.Summary{}
-		for _, group := range w.chunks {
-			chunk := group[i]
-			nulls := *chunk.Statistics.NullCount
-			total.Size, total.Values, total.Nulls, total.NaNs = total.Size+chunk.Size, total.Values+chunk.Values, total.Nulls+nulls, total.NaNs+chunk.NaNs
-			total.HasNaNCount = total.HasNaNCount && !chunk.NaNsUnknown
-			total.Box.Union(chunk.Box)
-
-			isUnbounded := chunk.Statistics.Min == nil && chunk.Values > nulls+chunk.NaNs
-			bounds = parquet.MergeSummaries(c.Descriptor, bounds, parquet.Summary{Min: chunk.Statistics.Min, Max: chunk.Statistics.Max, Unknown: isUnbounded})
-		}
-		total.Min, total.Max = bounds.Min, bounds.Max
-		m.Columns = append(m.Columns, total)
+	for i := range w.totals {
+		m.Columns = append(m.Columns, w.totals[i].metrics)
 	}
 	return m
 }

@@ -3,7 +3,6 @@ package splice
 import (
 	"bufio"
 	"context"
-	"encoding/binary"
 	"fmt"
 	"io"
 	"slices"
@@ -27,9 +26,13 @@ type Writer struct {
 	out       *bufio.Writer
 	off       int64
 	meta      parquet.FileMetaData
-	chunks    [][]*column.Output // by row group and column
+	chunks    [][]*column.Output // by row group and column; nil once the row group is sealed
 	counts    column.Counts
 	unwritten int64 // estimated size of the metadata that Close writes
+
+	sealed       []sealedRowGroup // by row group
+	totals       []columnTotal    // of the sealed row groups
+	lacksIndexes bool             // a chunk has no offset index
 
 	copier         RangeCopier
 	pendingCopy    fileRange // must be issued before the next write
@@ -42,7 +45,7 @@ type Writer struct {
 func (b *Builder) NewWriter(w io.Writer) *Writer {
 	out := &Writer{
 		builder: b, columns: b.columns, out: bufio.NewWriterSize(w, writeBufferBytes),
-		meta: b.emptyFooter(), unwritten: b.EmptyFileSize(),
+		meta: b.emptyFooter(), unwritten: b.EmptyFileSize(), totals: newColumnTotals(b.schema),
 	}
 	out.copier, _ = w.(RangeCopier)
 	return out
@@ -73,10 +76,14 @@ func (w *Writer) Write(ctx context.Context, built *Built) error {
 	return w.finishChunks(ctx, len(w.chunks)-1)
 }
 
-// finishChunks writes the Bloom filters of the chunks that a row group has built, and releases their
-// pages. It holds only one filter per worker, because all of them together can exceed the pages by far.
+// finishChunks writes the Bloom filters of the chunks that a row group has built, and seals the row
+// group. It holds only one filter per worker, because all of them together can exceed the pages by far.
 func (w *Writer) finishChunks(ctx context.Context, rowGroup int) error {
 	opts, chunks := &w.builder.opts, w.chunks[rowGroup]
+	if chunks == nil {
+		return nil
+	}
+
 	var filtered []int
 	for i, chunk := range chunks {
 		if chunk.Pieces != nil && opts.bloomBytes(w.columns[i], chunk) > 0 {
@@ -100,9 +107,8 @@ func (w *Writer) finishChunks(ctx context.Context, rowGroup int) error {
 		}
 	}
 
-	for _, chunk := range chunks {
-		chunk.Pieces = nil // The rest is needed for the page indexes.
-	}
+	w.seal(rowGroup)
+	clear(chunks) // The caller may still hold the Built.
 	return nil
 }
 
@@ -119,6 +125,7 @@ func (w *Writer) addRowGroup(g parquet.RowGroup, rows int64, group []*column.Out
 	w.meta.RowGroups = append(w.meta.RowGroups, g)
 	w.meta.NumRows += g.NumRows
 	w.chunks = append(w.chunks, group)
+	w.sealed = append(w.sealed, sealedRowGroup{})
 }
 
 func (w *Writer) writeChunk(c schema.Column, b *column.Output) (parquet.ColumnChunk, error) {
@@ -174,79 +181,17 @@ func (w *Writer) write(parts ...[]byte) error {
 	return nil
 }
 
-// writeIndexes writes all column indexes, followed by all offset indexes. If any chunk lacks an
-// offset index, it writes no indexes at all. Trino and arrow-rs fail if
-// only some are missing.
-func (w *Writer) writeIndexes() error {
-	for _, group := range w.chunks {
-		if slices.ContainsFunc(group, func(b *column.Output) bool { return b.Locations == nil }) {
-			return nil
-		}
-	}
-
-	for _, offsets := range []bool{false, true} {
-		for i, group := range w.chunks {
-			for c, b := range group {
-				chunk := &w.meta.RowGroups[i].Columns[c]
-				var raw []byte
-				switch {
-				case offsets && b.Locations != nil:
-					raw = parquet.AppendOffsetIndex(nil, b.Locations)
-					chunk.OffsetIndexOffset, chunk.OffsetIndexLength = w.off, int32(len(raw))
-				case !offsets && b.Index != nil:
-					raw = b.Index.Append(nil)
-					chunk.ColumnIndexOffset, chunk.ColumnIndexLength = w.off, int32(len(raw))
-				}
-				if err := w.write(raw); err != nil {
-					return err
-				}
-			}
-		}
-	}
-	return nil
-}
-
 // Close writes the page indexes and the footer. Unlike the footer, the result has bounds for chunks with
 // NaNs and for all UUIDs.
 func (w *Writer) Close(ctx context.Context) (Metrics, error) {
 	if err := w.writeDeferred(ctx); err != nil {
 		return Metrics{}, err
 	}
-	if err := w.writeIndexes(); err != nil {
-		return Metrics{}, err
-	}
-
-	w.removeMisleadingBounds()
-	footer := w.meta.Append(nil)
-	if err := w.write(footer, binary.LittleEndian.AppendUint32(nil, uint32(len(footer))), []byte(magic)); err != nil {
+	if err := w.writeFooter(); err != nil {
 		return Metrics{}, err
 	}
 	if err := w.out.Flush(); err != nil {
 		return Metrics{}, fmt.Errorf("write output: %w", err)
 	}
 	return w.metrics(), nil
-}
-
-// removeMisleadingBounds leaves each column with footer bounds in all of its chunks that have values, or in
-// none. DataFusion 55 takes the bounds of some chunks for those of the file (apache/datafusion#25226).
-func (w *Writer) removeMisleadingBounds() {
-	leaves := slices.DeleteFunc(slices.Clone(w.meta.Schema), func(e parquet.SchemaElement) bool { return !e.IsLeaf() })
-	for c, leaf := range leaves {
-		if !slices.ContainsFunc(w.chunks, func(group []*column.Output) bool { return lacksUsableBounds(leaf, group[c]) }) {
-			continue
-		}
-		for _, g := range w.meta.RowGroups {
-			m := g.Columns[c].Meta
-			m.Statistics = &parquet.Statistics{NullCount: m.Statistics.NullCount}
-		}
-	}
-}
-
-// lacksUsableBounds reports whether a reader could find a value outside the bounds of a chunk. Bounds
-// exclude NaN, but readers such as PyArrow and DuckDB assume that they cover all values.
-func lacksUsableBounds(leaf parquet.SchemaElement, chunk *column.Output) bool {
-	s := chunk.Statistics
-	isUnbounded := s.Min == nil && chunk.Values > *s.NullCount
-	isAmbiguous := leaf.Logical.Kind == parquet.LogicalUUID && parquet.UUIDBoundsAreAmbiguous(s.Min, s.Max)
-	return isUnbounded || isAmbiguous || chunk.NaNs > 0
 }
