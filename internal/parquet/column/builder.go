@@ -2,6 +2,7 @@ package column
 
 import (
 	"fmt"
+	"math"
 
 	"compactor/internal/parquet"
 )
@@ -159,6 +160,8 @@ type builder struct {
 	scratch *buffers
 	encoder *encoder
 	chunk   *chunkWriter
+
+	splitsRows bool // a row of the current input spans pages
 }
 
 // add appends the selected rows of an input. moved marks the pages to move.
@@ -166,6 +169,8 @@ func (b *builder) add(in Input, moved []bool) error {
 	if in.Transform != nil {
 		b.chunk.out.Counts.ChunksConverted++
 	}
+	b.splitsRows = in.Source != nil && in.Source.splitsRows()
+	b.scratch.pending.dictionary = nil // Another part of the same chunk may have copied only some values.
 	decoder := &b.scratch.decoder
 	if moved == nil {
 		return decoder.decodeAll(b.desc, in, b.codecs, b.addDecoded)
@@ -227,11 +232,16 @@ func (b *builder) move(in Input, n int, summary parquet.Summary) error {
 	return b.chunk.movePage(&chunk.Pages[n], chunk.Codec, rows.to-rows.from, summary)
 }
 
-// addDecoded adds a decoded page to the pending rows.
+// addDecoded adds a decoded page to the pending rows. It encodes a large page without copying it.
 func (b *builder) addDecoded(page *Vector) error {
 	switch size := b.scratch.pending.Size(); {
 	case len(page.slots) == 0:
 		return nil
+	case len(page.values.data) >= pendingBytes && !b.splitsRows:
+		if err := b.flush(); err != nil {
+			return err
+		}
+		return b.encoder.encode(page)
 	case size >= pendingBytes && page.startsRow(0):
 		if err := b.flush(); err != nil {
 			return err
@@ -240,8 +250,7 @@ func (b *builder) addDecoded(page *Vector) error {
 		return ErrTooLarge
 	}
 
-	b.scratch.pending.append(page)
-	return nil
+	return b.scratch.pending.append(page, &b.scratch.used, math.MaxInt64)
 }
 
 // flush encodes the pending rows.

@@ -93,7 +93,7 @@ func (w *chunkWriter) keepsCompression(codec parquet.Codec) bool {
 // been checked already, and recompressing a page checks it too.
 func (w *chunkWriter) checkUnread(p *parquet.Page, codec parquet.Codec) (err error) {
 	if p.Header.CRC == nil && w.keepsCompression(codec) {
-		_, _, w.scratch.body, err = p.Decompress(codec, w.opts.Codecs, w.scratch.body)
+		_, _, w.scratch.decoder.pageBytes, err = p.Decompress(codec, w.opts.Codecs, w.scratch.decoder.pageBytes)
 	}
 	return err
 }

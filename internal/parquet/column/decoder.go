@@ -10,6 +10,9 @@ import (
 // missingRowsPerPage is the number of rows that are generated at a time for a missing column.
 const missingRowsPerPage = 64 << 10
 
+// maxExcerptPercent is the part of the rows above which copying all values beats picking the used ones.
+const maxExcerptPercent = 80
+
 // decoder converts the pages of one input at a time to vectors in the output's representation. The
 // zero value is ready for start. It reuses its memory, so a vector is valid until the next call.
 type decoder struct {
@@ -128,8 +131,21 @@ func (d *decoder) decodePage(n int) (*Vector, error) {
 	if err := d.in.Transform.apply(page, rows.from, &d.filled); err != nil {
 		return nil, err
 	}
+	stored := len(page.slots)
 	d.in.Rows.apply(page, rows)
+	page.isExcerpt = d.isExcerpt(page, stored)
 	return page, nil
+}
+
+// isExcerpt reports whether the selected rows leave much of a page's pool unused, given its number of stored slots.
+// The result is the same for all pages of an input that share the dictionary.
+func (d *decoder) isExcerpt(page *Vector, stored int) bool {
+	values := page.values.len()
+	if page.dictionary == nil {
+		return values > 0 && 100*len(page.slots) < maxExcerptPercent*max(stored, values)
+	}
+	rows := d.in.Rows.To - d.in.Rows.From
+	return 100*rows < maxExcerptPercent*d.in.Source.rows && int64(len(page.values.data)) > rows
 }
 
 // decodeLevels decodes n levels into d.levels and returns how many equal the maximum.

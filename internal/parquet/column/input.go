@@ -132,18 +132,22 @@ func (s *Source) splitsRows() bool {
 	return slices.ContainsFunc(s.pageRows, func(r rowRange) bool { return r.continued })
 }
 
+// PageBytes returns the uncompressed sizes of the dictionary and of the largest data page. Decoding holds both.
+func (s *Source) PageBytes() (dictionary, data int64) {
+	if s.Chunk.Dictionary != nil {
+		dictionary = int64(s.Chunk.Dictionary.Header.Uncompressed)
+	}
+	for _, p := range s.Chunk.Pages {
+		data = max(data, int64(p.Header.Uncompressed))
+	}
+	return dictionary, data
+}
+
 // checkPageSizes returns an error if a page exceeds Options.MaxInputPageBytes. Neither manifests nor
 // footers reveal such a page.
 func (s *Source) checkPageSizes(o Options) error {
-	var largest int32
-	if s.Chunk.Dictionary != nil {
-		largest = s.Chunk.Dictionary.Header.Uncompressed
-	}
-	for _, p := range s.Chunk.Pages {
-		largest = max(largest, p.Header.Uncompressed)
-	}
-
-	if int64(largest) > cmp.Or(o.MaxInputPageBytes, parquet.MaxPageBytes) {
+	dictionary, data := s.PageBytes()
+	if largest := max(dictionary, data); largest > cmp.Or(o.MaxInputPageBytes, parquet.MaxPageBytes) {
 		return &parquet.UnsupportedError{Rule: RuleMemory, Detail: fmt.Sprintf("a page of %d bytes", largest)}
 	}
 	return nil

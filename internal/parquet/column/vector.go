@@ -40,6 +40,8 @@ type Vector struct {
 	// The pages of a chunk share a dictionary, which append copies into the pool only once.
 	dictionary      *parquet.Page
 	dictionaryStart uint32
+	// isExcerpt is set for a page whose pool has many values of rows that were not selected.
+	isExcerpt bool
 }
 
 // NewVector returns an empty vector for a column.
@@ -62,7 +64,7 @@ func (v *Vector) Release() {
 	v.Reset()
 }
 
-// Append decodes the selected rows of an input and appends them. It returns ErrTooLarge as soon as
+// Append decodes the selected rows of an input and appends them. It returns ErrTooLarge before
 // Size exceeds maxBytes. After an error the vector must be discarded or truncated.
 func (v *Vector) Append(in Input, o Options, maxBytes int64) error {
 	scratch := o.Buffers.get()
@@ -72,22 +74,28 @@ func (v *Vector) Append(in Input, o Options, maxBytes int64) error {
 	defer func() { v.dictionary = nil }()
 
 	return in.annotate(scratch.decoder.decodeAll(v.desc, in, o.Codecs, func(page *Vector) error {
-		v.append(page)
-		if v.Size() > maxBytes || v.Entries() >= nullSlot {
-			return ErrTooLarge
-		}
-		return nil
+		return v.append(page, &scratch.used, maxBytes)
 	}))
 }
 
-// append copies the slots and values of a decoded page.
-func (v *Vector) append(page *Vector) {
+// append copies the slots and values of a decoded page. It returns ErrTooLarge instead of growing beyond maxBytes.
+// The pages of one input must share used.
+func (v *Vector) append(page *Vector, used *usedValues, maxBytes int64) error {
 	start := len(v.slots)
+	room := maxBytes - v.Size() - int64(slotBytes*len(page.slots)+len(page.rep))
+	if room < 0 || v.Entries()+page.Entries() >= nullSlot {
+		return ErrTooLarge
+	}
+
+	var err error
 	v.slots = slices.Grow(v.slots, len(page.slots))[:start+len(page.slots)]
-	if mostlyUnused := page.values.len() > 2*len(page.slots); mostlyUnused && page.dictionary == nil {
-		v.addUsedValues(page, v.slots[start:])
+	if page.isExcerpt {
+		err = v.addUsedValues(page, v.slots[start:], used, room)
 	} else {
-		v.addPool(page, v.slots[start:])
+		err = v.addPool(page, v.slots[start:], room)
+	}
+	if err != nil {
+		return err
 	}
 
 	v.rep = append(v.rep, page.rep...)
@@ -101,12 +109,16 @@ func (v *Vector) append(page *Vector) {
 	if page.encoding != parquet.Plain {
 		v.encoding = page.encoding
 	}
+	return nil
 }
 
 // addPool copies all values of a page, and sets added to its slots in terms of v.
-func (v *Vector) addPool(page *Vector, added []uint32) {
+func (v *Vector) addPool(page *Vector, added []uint32, maxBytes int64) error {
 	base := v.dictionaryStart
 	if page.dictionary == nil || page.dictionary != v.dictionary {
+		if int64(len(page.values.data)) > maxBytes {
+			return ErrTooLarge
+		}
 		base = uint32(v.values.len())
 		v.values.addAll(page.values)
 	}
@@ -121,20 +133,48 @@ func (v *Vector) addPool(page *Vector, added []uint32) {
 		}
 		added[i] = slot
 	}
+	return nil
 }
 
-// addUsedValues is like addPool but copies one value per slot. Otherwise each part of a split row
-// group would hold a copy of the entire page.
-func (v *Vector) addUsedValues(page *Vector, added []uint32) {
-	next := uint32(v.values.len())
+// usedValues is the scratch memory of addUsedValues.
+type usedValues struct {
+	copied []uint32 // by index in the page's pool: the index in the vector's pool plus 1, or 0
+	next   []uint32 // indices of the values to copy
+}
+
+// addUsedValues is like addPool but copies only the values that slots refer to. Otherwise each part of a split
+// row group would hold a copy of the entire page or dictionary.
+func (v *Vector) addUsedValues(page *Vector, added []uint32, used *usedValues, maxBytes int64) error {
+	if page.dictionary == nil || page.dictionary != v.dictionary {
+		used.copied = resize(used.copied, page.values.len())
+		clear(used.copied)
+	}
+	v.dictionary = page.dictionary
+
+	base := v.values.len()
+	next := used.next[:0]
+	size := 0
 	for i, slot := range page.slots {
 		if slot < nullSlot {
-			v.values.add(page.values.value(slot))
-			slot = next
-			next++
+			if used.copied[slot] == 0 {
+				next = append(next, slot)
+				used.copied[slot] = uint32(base + len(next))
+				size += page.values.plainSize(slot)
+			}
+			slot = used.copied[slot] - 1
 		}
 		added[i] = slot
 	}
+	used.next = next
+	if int64(size) > maxBytes {
+		return ErrTooLarge
+	}
+
+	v.values.data = slices.Grow(v.values.data, size)
+	for _, slot := range next {
+		v.values.add(page.values.value(slot))
+	}
+	return nil
 }
 
 // Mark is the length of a Vector at some time.
@@ -298,6 +338,11 @@ func (v *Vector) Capacity() int64 {
 
 // expandedSize returns the bytes that the rows would occupy if each slot had its own value.
 func (v *Vector) expandedSize() int64 {
+	return EstimateSize(v.desc, int64(len(v.slots)), int64(v.plainBytes()))
+}
+
+// plainBytes returns an upper bound for the size of the values without a dictionary.
+func (v *Vector) plainBytes() int {
 	size := len(v.slots) * v.values.width
 	if v.values.width == 0 {
 		for _, slot := range v.slots {
@@ -306,7 +351,7 @@ func (v *Vector) expandedSize() int64 {
 			}
 		}
 	}
-	return EstimateSize(v.desc, int64(len(v.slots)), int64(size))
+	return size
 }
 
 // EstimateSize estimates Vector.Size for a chunk from its value count and uncompressed size. The

@@ -23,3 +23,14 @@ func TestVector_CopiesOnlySelectedPartOfPage(t *testing.T) {
 	assert.Equal(t, entriesOf(all)[10:20], entriesOf(got))
 	assert.Equal(t, 5, got.values.len())
 }
+
+func TestVector_CopiesOnlySelectedPartOfDictionary(t *testing.T) {
+	o := testOptions()
+	o.PageRows = 30
+	all := longs(2000, func(i int) int { return i / 20 })
+	in := encodeInput(t, all, o)
+	in.Rows = Selection{From: 20, To: 120}
+	got := decodeInput(t, all.desc, in, o)
+	assert.Equal(t, entriesOf(all)[20:120], entriesOf(got))
+	assert.Equal(t, 5, got.values.len())
+}
