@@ -171,7 +171,7 @@ func waitFor(ctx context.Context, done <-chan struct{}) bool {
 func (r *inputReader) filesAhead() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return int(max(1, min(prefetchFiles, fetchReserveBytes/cmp.Or(r.largestFooter, fetchReserveBytes))))
+	return int(max(1, min(prefetchFiles, r.limits.ahead/cmp.Or(r.largestFooter, r.limits.ahead))))
 }
 
 func (r *inputReader) recordFooter(file *splice.File) {

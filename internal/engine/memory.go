@@ -26,6 +26,8 @@ const (
 	pageCopies = 3
 	// fetchReserveBytes is room for files that are being fetched.
 	fetchReserveBytes = 3 * maxWholeFetchBytes
+	// aheadDivisor limits that room to a part of what the largest row group leaves.
+	aheadDivisor = 6
 	// minWorkBytes is the least for the row group being assembled, and for a sort.
 	minWorkBytes = 8 << 20
 	// rowGroupMetadataBytes and chunkMetadataBytes estimate the parsed metadata of an input row group
@@ -44,6 +46,7 @@ func rowGroupMetadataSize(file *splice.File) int64 {
 
 // groupMemory divides the memory of a group. All sizes are in bytes.
 type groupMemory struct {
+	ahead   int64 // files that are opened before their turn
 	input   int64 // the largest input row group that can be loaded
 	output  int64 // the inputs of the row group being assembled
 	page    int64 // the largest input page, decompressed
@@ -102,18 +105,23 @@ func (r *Rewriter) reserveGroupMemory(ctx context.Context, g planner.Group, isSo
 	}
 	m.page = max(live, share) / int64(pageCopies*m.workers)
 
-	// A row group that needs more than its third is loaded alone, and written in small parts. A file that is
+	// A row group that needs more than its third is loaded alone, and written in parts. A file that is
 	// fetched whole must fit even if its split offsets are wrong.
 	free := max(live-fetchReserveBytes, rowGroupsInMemory*minWorkBytes)
 	m.input = max(min(largest, free-minWorkBytes), fetchCopies*maxWholeFetchBytes)
+
+	// Reading ahead gives way to large row groups, which are decoded once for each of their parts.
+	rest := free + fetchReserveBytes - m.input
+	m.ahead = max(min(rest/aheadDivisor, fetchReserveBytes), sortInputBytes)
 	if isSorted {
-		m.reader, m.sort = m.input+fetchReserveBytes, max(free-m.input, minWorkBytes)
-		m.output = m.sort
+		m.reader = m.input + m.ahead
+		m.sort = rest - m.ahead
+		m.output = m.sort + m.reader // The inputs are gone by then.
 		return m, release, nil
 	}
 
 	m.input = max(m.input, free/rowGroupsInMemory)
-	m.output = max((free-m.input)/2, minWorkBytes)
-	m.reader = m.input + m.output + fetchReserveBytes
+	m.output = min(free/rowGroupsInMemory, rest-m.ahead)
+	m.reader = free + fetchReserveBytes - m.output
 	return m, release, nil
 }

@@ -234,7 +234,7 @@ func (s *run) write(ctx context.Context) error {
 	work.Go(func() error { return s.reader.run(ctx, s.group.Files, rowGroups) })
 	work.Go(func() (err error) {
 		defer parallel.Recover(&err)
-		first, ok := <-rowGroups
+		rg, ok := <-rowGroups
 		if !ok {
 			return nil
 		}
@@ -243,8 +243,10 @@ func (s *run) write(ctx context.Context) error {
 			return err
 		}
 		all := func(yield func(inputRowGroup) bool) {
-			for rg, ok := first, true; ok; rg, ok = <-rowGroups {
-				if s.output.growth.inputUncompressed += rg.UncompressedBytes(); !yield(rg) {
+			for ; ok; rg, ok = <-rowGroups {
+				next := rg
+				rg = inputRowGroup{} // Its bytes must be collectable while the reader loads the next row group.
+				if s.output.growth.inputUncompressed += next.UncompressedBytes(); !yield(next) {
 					return
 				}
 			}

@@ -25,7 +25,8 @@ const (
 func (s *run) sort(ctx context.Context, rowGroups iter.Seq[inputRowGroup]) error {
 	partitionKeys, tempDir := len(s.order.Keys)-len(s.group.Sorting.Keys), s.rewriter.opts.TempDir
 	sorter, err := splice.NewSorter(s.reader.columns, s.opts, splice.SortOptions{
-		Order: s.order, PartitionKeys: partitionKeys, Rows: s.output.sizer.rowsTotal, Memory: s.memory.sort, CreateSpillFile: rowsort.TempFiles(tempDir),
+		Order: s.order, PartitionKeys: partitionKeys, Rows: s.output.sizer.rowsTotal,
+		Memory: s.memory.sort, InputMemory: s.memory.reader, CreateSpillFile: rowsort.TempFiles(tempDir),
 	})
 	if err != nil {
 		return err

@@ -281,12 +281,17 @@ func (d *decoder) decodeValues(encoded []byte, e parquet.Encoding, n int) error 
 		d.page.encoding = e
 	}
 
-	slots := resize(d.page.slots, n)
+	d.page.slots = consecutiveSlots(d.page.slots, n)
+	return nil
+}
+
+// consecutiveSlots returns a slot for each of n values, in the memory of slots if possible.
+func consecutiveSlots(slots []uint32, n int) []uint32 {
+	slots = resize(slots, n)
 	for i := range slots {
 		slots[i] = uint32(i)
 	}
-	d.page.slots = slots
-	return nil
+	return slots
 }
 
 // parseValues returns n PLAIN values in the output's physical type, using the memory of dst.

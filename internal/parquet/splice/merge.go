@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"sort"
 
@@ -21,6 +22,8 @@ const (
 	blocksPerWindow = 4
 	// blockIndexBytes is the approximate memory for describing a block.
 	blockIndexBytes = 128
+	// maxBlockBytes limits a block, apart from its dictionaries. Writing a block takes several copies of it.
+	maxBlockBytes = 8 << 20
 )
 
 // rowKey orders rows by sort key and then by input position, so no two rows are equal.
@@ -38,14 +41,24 @@ func (b *sortBuffer) rowKey(row int) rowKey { return rowKey{b.keys.At(row), b.nu
 
 // spillRun sorts the buffered rows and moves them to the spill file.
 func (s *Sorter) spillRun(ctx context.Context) error {
+	// The number of runs is forecast for each run, because the size of rows can change.
+	runs := int64(s.Spilled().Runs) + max(0, s.sort.Rows-s.rows)/s.buffer.rows() + 2
+	maxRuns := int64(math.Sqrt(float64(s.sort.totalMemory() / 100 * batchPercent / (blockIndexBytes * blocksPerWindow))))
 	if s.spill == nil {
-		if err := s.startSpilling(); err != nil {
-			return err
+		if runs > maxRuns {
+			return &parquet.UnsupportedError{Rule: RuleTooManyRuns, Detail: fmt.Sprintf("%d runs", runs)}
 		}
+		file, err := s.sort.CreateSpillFile()
+		if err != nil {
+			return spillError(err)
+		}
+		s.spill = newSpillFile(file, s.schema.Columns(), s.opts)
 	}
 
-	for rows := s.buffer.sortedRows(); len(rows) > 0; {
-		batch, err := s.buffer.take(ctx, rows[:s.buffer.leadingKeys(rows, s.spill.blockBytes)], s.spill.blockBytes)
+	rows := s.buffer.sortedRows()
+	blockBytes := min(s.sort.windowBytes()/(min(runs, maxRuns)*blocksPerWindow), s.buffer.batchBytes, maxBlockBytes+4*s.buffer.sharedBytes())
+	for len(rows) > 0 {
+		batch, err := s.buffer.take(ctx, rows[:s.buffer.leadingKeys(rows, blockBytes)], blockBytes)
 		if err != nil {
 			return err
 		}
@@ -67,28 +80,15 @@ func (s *Sorter) spillRun(ctx context.Context) error {
 	return nil
 }
 
-// startSpilling creates the spill file, and sizes its blocks for the expected number of runs.
-func (s *Sorter) startSpilling() error {
-	runs := max(s.sort.Rows, s.rows)/s.buffer.rows() + 1
-	blocksPerRun := runs * blocksPerWindow
-	if runs*blocksPerRun > s.buffer.batchBytes/blockIndexBytes {
-		return &parquet.UnsupportedError{Rule: RuleTooManyRuns, Detail: fmt.Sprintf("%d runs", runs)}
-	}
-
-	file, err := s.sort.CreateSpillFile()
-	if err != nil {
-		return spillError(err)
-	}
-	s.spill = newSpillFile(file, s.schema.Columns(), s.opts, min(s.buffer.limit/blocksPerRun, s.buffer.batchBytes))
-	return nil
-}
-
 // merge outputs the spilled rows in order, using the in-memory sort. It loads a window of the
 // blocks with the smallest first rows. No row outside the window precedes the first row of the next
 // block, so all rows before that bound are final. At most one block per run has rows left, and
 // stays in the window.
 func (s *Sorter) merge(ctx context.Context, emit func(rows []uint32) error) error {
 	queue := slices.SortedFunc(slices.Values(s.spill.blocks), func(a, b *block) int { return a.first.compare(b.first) })
+
+	s.buffer.limit = s.sort.windowBytes()
+	s.buffer.reset()
 
 	var window []*block
 	for len(queue) > 0 {
@@ -136,13 +136,18 @@ func (s *Sorter) loadWindow(ctx context.Context, window []*block, bound *rowKey)
 
 	var remaining int64
 	for _, b := range window {
-		remaining += b.rows - b.merged
+		remaining += b.memory
+	}
+	if remaining > s.sort.totalMemory()/100*outputPercent {
+		return 0, column.ErrTooLarge
 	}
 
+	var loaded int64
 	for _, b := range window {
 		start, rows := int(s.buffer.rows()), b.rows-b.merged
-		s.buffer.reserve(rows, remaining)
-		remaining -= rows
+		s.buffer.reserve(loaded, b.memory, remaining)
+		loaded += b.memory
+		remaining -= b.memory
 		if err := s.spill.read(ctx, b, s.buffer); err != nil {
 			return 0, err
 		}

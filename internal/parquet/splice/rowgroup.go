@@ -1,12 +1,15 @@
 package splice
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
 	"iter"
+	"slices"
 	"sync"
 
+	"compactor/internal/parallel"
 	"compactor/internal/parquet"
 	"compactor/internal/parquet/column"
 	"compactor/internal/parquet/schema"
@@ -19,6 +22,10 @@ const (
 	maxGapBytes   = 1 << 20
 	maxGapPercent = 10
 )
+
+// minCachedChunkBytes is the uncompressed size below which a column chunk is parsed for each use. The parsed page
+// headers of a wide table could otherwise take more memory than the pages.
+const minCachedChunkBytes = 8 << 10
 
 // RowGroup is a row group of an input file, or a selection of its rows.
 type RowGroup struct {
@@ -91,6 +98,26 @@ func (rg RowGroup) decodedBytes() (n int64) {
 		}
 	}
 	return max(0, rg.prorate(n))
+}
+
+// decodingBytes returns the memory for the decompressed pages of the columns that are decoded concurrently.
+// The row group must be loaded.
+func (rg RowGroup) decodingBytes(ctx context.Context, o *Options) (n int64, err error) {
+	leaves := rg.File.Schema.Sources()
+	sizes := make([]int64, len(leaves))
+	err = parallel.ForEach(ctx, o.Workers, leaves, func(_ context.Context, i, leaf int) error {
+		if source, err := rg.source(leaf, o.Column); err == nil { // Decoding reports the error, with its column.
+			dictionary, data := source.PageBytes()
+			sizes[i] = dictionary + data
+		}
+		return nil
+	})
+
+	slices.Sort(sizes)
+	for _, size := range sizes[max(0, len(sizes)-max(1, o.Workers)):] {
+		n += size
+	}
+	return n, err
 }
 
 // batches divides a loaded row group into parts that are convenient to decode.
@@ -180,12 +207,17 @@ func (rg RowGroup) isComplete() bool { return rg.Rows() == rg.metadata().NumRows
 
 // source splits a loaded column chunk into pages.
 func (rg RowGroup) source(leaf int, o column.Options) (*column.Source, error) {
-	lazy := &rg.sources[leaf]
-	lazy.once.Do(func() {
-		meta := rg.metadata().Columns[leaf].Meta
+	meta := rg.metadata().Columns[leaf].Meta
+	parse := func() (*column.Source, error) {
 		raw := rg.loadedFrom(meta.Start())[:meta.TotalCompressed]
-		lazy.source, lazy.err = column.NewSource(raw, meta, rg.File.Schema.Stored(leaf), rg.metadata().NumRows, o)
-	})
+		return column.NewSource(raw, meta, rg.File.Schema.Stored(leaf), rg.metadata().NumRows, o)
+	}
+	if meta.TotalUncompressed < minCachedChunkBytes {
+		return parse()
+	}
+
+	lazy := &rg.sources[leaf]
+	lazy.once.Do(func() { lazy.source, lazy.err = parse() })
 	return lazy.source, lazy.err
 }
 

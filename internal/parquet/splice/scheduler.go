@@ -13,34 +13,55 @@ import (
 	"compactor/internal/parquet/schema"
 )
 
-// columnScheduler runs the same kind of task on all columns, repeatedly. It starts with the columns
-// that took longest the last time, so that no worker is left with a large column at the end.
+// minColumnRanges is the number of columns above which adjacent ones may be scheduled together.
+const minColumnRanges = 32
+
+// columnScheduler runs the same kind of task on all columns, repeatedly. It divides them into ranges, so that its
+// overhead does not grow with their number. It starts with the ranges that took longest the last time, so that no
+// worker is left with a large one at the end.
 type columnScheduler struct {
 	columns []schema.Column
 	workers int
-	order   []int
-	elapsed []time.Duration
+	ranges  []columnRange // in the order of execution
+}
+
+// columnRange is the columns [from, to).
+type columnRange struct {
+	number   int // position in the order of the columns
+	from, to int
+	elapsed  time.Duration
 }
 
 func newColumnScheduler(columns []schema.Column, workers int) *columnScheduler {
-	s := &columnScheduler{columns: columns, workers: max(1, workers), elapsed: make([]time.Duration, len(columns))}
-	for i := range columns {
-		s.order = append(s.order, i)
+	s := &columnScheduler{columns: columns, workers: max(1, workers)}
+	n := min(len(columns), max(minColumnRanges, 8*workers))
+	for i := range n {
+		s.ranges = append(s.ranges, columnRange{number: i, from: i * len(columns) / n, to: (i + 1) * len(columns) / n})
 	}
 	return s
 }
 
 // run calls task for each column number, concurrently. The error names the column.
 func (s *columnScheduler) run(ctx context.Context, task func(column int) error) error {
-	slices.SortStableFunc(s.order, func(a, b int) int { return cmp.Compare(s.elapsed[b], s.elapsed[a]) })
-
-	return parallel.ForEach(ctx, s.workers, s.order, func(_ context.Context, _, i int) error {
-		start := time.Now()
-		if err := task(i); err != nil {
-			return inColumn(s.columns[i], err)
+	return s.runRanges(ctx, func(r columnRange) error {
+		for i := r.from; i < r.to; i++ {
+			if err := task(i); err != nil {
+				return inColumn(s.columns[i], err)
+			}
 		}
-		s.elapsed[i] = time.Since(start)
 		return nil
+	})
+}
+
+// runRanges calls task for each range, concurrently.
+func (s *columnScheduler) runRanges(ctx context.Context, task func(columnRange) error) error {
+	slices.SortStableFunc(s.ranges, func(a, b columnRange) int { return cmp.Compare(b.elapsed, a.elapsed) })
+
+	return parallel.ForEach(ctx, s.workers, s.ranges, func(_ context.Context, i int, r columnRange) error {
+		start := time.Now()
+		err := task(r)
+		s.ranges[i].elapsed = time.Since(start)
+		return err
 	})
 }
 

@@ -35,6 +35,14 @@ func (rg RowGroup) Split(n int64) iter.Seq[RowGroup] {
 	}
 }
 
+// cut divides a loaded row group after the given number of stored rows.
+func (rg RowGroup) cut(rows int64) (before, after RowGroup) {
+	before, after = rg, rg
+	before.selection.To = rg.selection.From + rows
+	after.selection.From = before.selection.To
+	return before, after
+}
+
 // Halve divides rows into two or more parts, or returns nil for a single row. It keeps row groups whole if there
 // are several.
 func Halve(rowGroups []RowGroup) (parts [][]RowGroup) {

@@ -25,13 +25,14 @@ const (
 
 // sortBuffer holds decoded rows and their sort keys in memory.
 type sortBuffer struct {
-	columns    []schema.Column
-	opts       *Options
-	order      rowsort.Order
-	keyColumns map[int]int // column number by field ID
-	workers    int
-	limit      int64 // bytes of buffered rows
-	batchBytes int64
+	columnOptions []column.Options
+	opts          *Options
+	order         rowsort.Order
+	keyColumns    map[int]int // column number by field ID
+	workers       int
+	limit         int64 // bytes of buffered rows
+	batchBytes    int64
+	maxRowBytes   int64 // limit for a row that has the buffer to itself
 
 	vectors []*column.Vector
 	numbers []int64 // input position of each row
@@ -47,9 +48,10 @@ type sortBuffer struct {
 func newSortBuffer(columns []schema.Column, o SortOptions, opts *Options) (*sortBuffer, error) {
 	workers := max(1, opts.Workers)
 	b := &sortBuffer{
-		columns: columns, opts: opts, order: o.Order, keyColumns: make(map[int]int), workers: workers,
+		opts: opts, order: o.Order, keyColumns: make(map[int]int), workers: workers,
 		limit: o.Memory / 100 * bufferPercent, batchBytes: max(1, min(o.Memory/100*batchPercent, maxBatchBytes)),
-		decoding: newColumnScheduler(columns, workers), taking: newColumnScheduler(columns, workers), newKeys: make([]rowsort.Keys, workers),
+		maxRowBytes: o.Memory / 100 * outputPercent,
+		decoding:    newColumnScheduler(columns, workers), taking: newColumnScheduler(columns, workers), newKeys: make([]rowsort.Keys, workers),
 	}
 	for _, id := range o.Order.FieldIDs() {
 		i := slices.IndexFunc(columns, func(c schema.Column) bool { return c.ID == id && c.Descriptor.MaxRep == 0 })
@@ -60,6 +62,7 @@ func newSortBuffer(columns []schema.Column, o SortOptions, opts *Options) (*sort
 	}
 
 	for _, c := range columns {
+		b.columnOptions = append(b.columnOptions, opts.columnOptions(c))
 		b.vectors = append(b.vectors, column.NewVector(c.Descriptor))
 		b.batch.Columns = append(b.batch.Columns, column.NewVector(c.Descriptor))
 	}
@@ -89,15 +92,14 @@ func (b *sortBuffer) fits(bytes int64) bool {
 }
 
 // reserve allocates memory for the next rows and for as many of the remaining rows as will fit,
-// assuming that they resemble the buffered rows.
-func (b *sortBuffer) reserve(next, remaining int64) {
-	rows := float64(b.rows())
-	if rows == 0 {
+// assuming that they resemble the buffered rows. The three amounts may have any common unit.
+func (b *sortBuffer) reserve(buffered, next, remaining int64) {
+	if buffered == 0 {
 		return
 	}
 
-	final := min(1+float64(remaining)/rows, float64(b.limit)/float64(b.size()))
-	growth := column.Growth{Next: min(final, 1+float64(next)/rows), Final: spareCapacity * final}
+	final := min(1+float64(remaining)/float64(buffered), float64(b.limit)/float64(b.size()))
+	growth := column.Growth{Next: min(final, 1+float64(next)/float64(buffered)), Final: spareCapacity * final}
 	for _, v := range b.vectors {
 		v.Reserve(growth)
 	}
@@ -105,17 +107,24 @@ func (b *sortBuffer) reserve(next, remaining int64) {
 	b.keys.Bytes, b.keys.Ends = column.Reserve(b.keys.Bytes, growth), column.Reserve(b.keys.Ends, growth)
 }
 
-// reset removes all rows. It keeps their memory, unless columns took turns being large.
-func (b *sortBuffer) reset() {
+// capacity is like size, but includes memory that is allocated and unused.
+func (b *sortBuffer) capacity() int64 {
 	capacity := int64(cap(b.numbers)*rowOverheadBytes + cap(b.keys.Bytes))
 	for _, v := range b.vectors {
 		capacity += v.Capacity()
+	}
+	return capacity
+}
+
+// reset removes all rows. It keeps their memory, unless columns took turns being large or the limit was lowered.
+func (b *sortBuffer) reset() {
+	for _, v := range b.vectors {
 		v.Reset()
 	}
 	b.numbers = b.numbers[:0]
 	b.keys.Reset()
 
-	if capacity > b.limit+b.limit/4 {
+	if b.capacity() > b.limit+b.limit/4 {
 		for _, v := range b.vectors {
 			v.Release()
 		}
@@ -141,7 +150,10 @@ func (b *sortBuffer) decode(ctx context.Context, o column.Options, inputs func(c
 
 	// Estimates can be far too low, for example for values with long common prefixes.
 	var room atomic.Int64 // shared by all columns
-	room.Store(b.limit + 2*b.batchBytes - b.size())
+	room.Store(b.limit + b.limit/16 - b.size())
+	if b.rows() == 1 {
+		room.Store(b.maxRowBytes)
+	}
 
 	err = b.decoding.run(ctx, func(i int) error {
 		parts, err := inputs(i)
@@ -210,14 +222,12 @@ func (b *sortBuffer) sortedRows() []uint32 {
 	return b.keys.SortedRows()
 }
 
-// outputBatchBytes returns the memory for a batch that becomes a row group. Dictionaries get extra room, because
-// smaller batches would repeat them more often instead of making them smaller.
-func (b *sortBuffer) outputBatchBytes() int64 {
-	var shared int64
+// sharedBytes returns the size of the dictionaries, which every batch may repeat.
+func (b *sortBuffer) sharedBytes() (n int64) {
 	for _, v := range b.vectors {
-		shared += v.SharedBytes()
+		n += v.SharedBytes()
 	}
-	return b.batchBytes + min(2*shared, b.batchBytes)
+	return n
 }
 
 // leadingKeys returns how many of the rows have keys that fit in maxBytes together. It is at least 1.
@@ -252,15 +262,20 @@ func (b *sortBuffer) leadingRun(order rowsort.Order, rows []uint32) int {
 func (b *sortBuffer) take(ctx context.Context, rows []uint32, maxBytes int64) (*Batch, error) {
 	rowBytes := cmp.Or(b.batchRowBytes, b.size()/b.rows())
 	for {
-		// Aim below the limit, so that similar rows fit at the first attempt.
-		if int64(len(rows))*rowBytes > maxBytes {
-			rows = rows[:max(1, maxBytes/rowBytes*9/10)]
+		// Aim below the limit, so that similar rows fit at the first attempt, and leave no small remainder.
+		if n := int64(len(rows)); n*rowBytes > maxBytes {
+			batches := (n-1)/max(1, maxBytes/rowBytes*9/10) + 1
+			rows = rows[:(n-1)/batches+1]
 		}
 
 		var size atomic.Int64
-		if err := b.taking.run(ctx, func(i int) error {
-			b.vectors[i].Take(b.batch.Columns[i], rows)
-			size.Add(b.batch.Columns[i].EncodedSizeBound(b.opts.columnOptions(b.columns[i])))
+		if err := b.taking.runRanges(ctx, func(r columnRange) error {
+			var n int64
+			for i := r.from; i < r.to; i++ {
+				b.vectors[i].Take(b.batch.Columns[i], rows)
+				n += b.batch.Columns[i].EncodedSizeBound(b.columnOptions[i])
+			}
+			size.Add(n)
 			return nil
 		}); err != nil {
 			return nil, err

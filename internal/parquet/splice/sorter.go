@@ -20,11 +20,17 @@ var ErrMisordered = errors.New("sorted rows are inconsistent")
 
 const (
 	// bufferPercent is the part of a sort's memory that buffers rows. The rest is for spare
-	// capacity, the rows being decoded or encoded, and the index of spilled blocks.
+	// capacity, the rows being decoded or spilled, and the index of spilled blocks.
 	bufferPercent = 70
-	// batchPercent is the part that the rows being decoded or encoded may take.
+	// minBufferPercent is what remains of that part however large the pages of the inputs are.
+	minBufferPercent = 20
+	// batchPercent is the part that the rows being decoded or spilled may take.
 	batchPercent = 10
-	// maxBatchBytes limits these rows however much memory there is.
+	// outputPercent is the part that the buffered rows and the row group being encoded share.
+	outputPercent = 90
+	// minWindowPercent is the part that buffers rows during a merge if they all become one row group.
+	minWindowPercent = 40
+	// maxBatchBytes limits the rows being decoded or encoded however much memory there is.
 	maxBatchBytes = 256 << 20
 )
 
@@ -37,8 +43,17 @@ type SortOptions struct {
 	Rows int64
 	// Memory is the budget in bytes, including the encoding of a Batch but not loaded inputs.
 	Memory int64
+	// InputMemory is the memory of the loaded inputs in bytes. Sort adds it to the budget.
+	InputMemory int64
 	// CreateSpillFile is called at most once, when the rows exceed the budget.
 	CreateSpillFile func() (rowsort.File, error)
+}
+
+func (o SortOptions) totalMemory() int64 { return o.Memory + o.InputMemory }
+
+// windowBytes returns the limit for the buffered rows during a merge.
+func (o SortOptions) windowBytes() int64 {
+	return max(o.totalMemory()/100*minWindowPercent, min(o.Memory/100*bufferPercent, o.totalMemory()/100*outputPercent-2*maxBatchBytes))
 }
 
 // Sorter is a stable sort of row groups. It computes a permutation from the key columns and applies
@@ -73,23 +88,60 @@ func (s *Sorter) Add(ctx context.Context, rowGroups []RowGroup) error {
 	var batch []RowGroup
 	var size int64
 	for _, rg := range rowGroups {
-		for part := range rg.Split(1 + s.buffer.estimate(rg)/s.buffer.batchBytes) {
-			partSize := s.buffer.estimate(part)
-			if size+partSize > s.buffer.batchBytes {
-				if err := s.addBatch(ctx, batch, size); err != nil {
-					return err
-				}
-				batch, size = nil, 0
+		estimate := s.buffer.estimate(rg)
+		if size+estimate > s.buffer.batchBytes {
+			if err := s.addBatch(ctx, batch, size); err != nil {
+				return err
 			}
-			batch, size = append(batch, part), size+partSize
+			batch, size = nil, 0
+		}
+
+		if estimate <= s.buffer.batchBytes {
+			batch, size = append(batch, rg), size+estimate
+		} else if err := s.addInParts(ctx, rg); err != nil {
+			return err
 		}
 	}
 	return s.addBatch(ctx, batch, size)
 }
 
+// addInParts buffers a large row group. Each part decompresses its pages and dictionaries again, so it is as
+// large as the buffer allows.
+func (s *Sorter) addInParts(ctx context.Context, rest RowGroup) error {
+	b := s.buffer
+	pageBytes, err := rest.decodingBytes(ctx, &s.opts)
+	if err != nil {
+		return err
+	}
+	b.limit = min(b.limit, max(s.sort.Memory/100*bufferPercent+b.batchBytes-pageBytes, s.sort.Memory/100*minBufferPercent))
+
+	for rest.Rows() > 0 {
+		estimate := max(1, b.estimate(rest))
+		if !b.fits(min(estimate, b.batchBytes)) {
+			if err := s.spillRun(ctx); err != nil {
+				return err
+			}
+		}
+
+		room := b.limit - b.size()
+		if cap(b.numbers) == 0 { // The first rows show how to allocate the buffer.
+			room = b.batchBytes
+		}
+		rows := int64(float64(rest.StoredRows()) * min(1, float64(room)/float64(estimate)))
+		rows = min(rows, b.batchBytes/(rowOverheadBytes+b.keyBytes)) // New keys exist twice.
+
+		var part RowGroup
+		part, rest = rest.cut(max(1, rows))
+		if err := s.addBatch(ctx, []RowGroup{part}, 0); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // addBatch buffers row groups of the given estimated size, after spilling if they would not fit.
 func (s *Sorter) addBatch(ctx context.Context, rowGroups []RowGroup, size int64) error {
-	if len(rowGroups) == 0 {
+	if totalRows(rowGroups) == 0 {
 		return nil
 	}
 	if !s.buffer.fits(size) {
@@ -108,10 +160,14 @@ func (s *Sorter) addBatch(ctx context.Context, rowGroups []RowGroup, size int64)
 			return err
 		}
 	}
-	if len(halves) == 0 {
+	switch {
+	case len(halves) > 0:
+		return nil
+	case s.buffer.rows() > 0:
+		return s.addBatch(ctx, rowGroups, s.buffer.limit) // The row may fit in an empty buffer.
+	default:
 		return column.ErrTooLarge
 	}
-	return nil
 }
 
 // decode appends row groups to the buffer, or nothing if it fails.
@@ -122,7 +178,7 @@ func (s *Sorter) decode(ctx context.Context, rowGroups []RowGroup) error {
 	}
 
 	rows := totalRows(rowGroups)
-	s.buffer.reserve(rows, s.sort.Rows-s.rows)
+	s.buffer.reserve(s.buffer.rows(), rows, s.sort.Rows-s.rows)
 	for row := range rows {
 		s.buffer.numbers = append(s.buffer.numbers, s.rows+row)
 	}
@@ -147,9 +203,13 @@ func (s *Sorter) Sort(ctx context.Context, batchRows func(ready int64) int64, wr
 	partitions := rowsort.Order{Keys: s.sort.Order.Keys[:s.sort.PartitionKeys]}
 	check := sortCheck{seen: column.NewRowSet(s.rows)}
 	emit := func(rows []uint32) error {
+		maxBytes := min(max(s.sort.totalMemory()/100*outputPercent-s.buffer.capacity(), s.buffer.batchBytes), maxBatchBytes)
+		// Dictionaries get extra room, because smaller batches would repeat them instead of making them smaller.
+		maxBytes += min(2*s.buffer.sharedBytes(), s.buffer.batchBytes)
+
 		for len(rows) > 0 {
 			ready := int64(s.buffer.leadingRun(partitions, rows))
-			batch, err := s.buffer.take(ctx, rows[:min(max(1, batchRows(ready)), ready)], s.buffer.outputBatchBytes())
+			batch, err := s.buffer.take(ctx, rows[:min(max(1, batchRows(ready)), ready)], maxBytes)
 			if err != nil {
 				return err
 			}

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
-	"math"
 
 	"compactor/internal/parquet"
 	"compactor/internal/parquet/column"
@@ -27,50 +26,43 @@ func spillError(err error) error {
 
 // spillFile holds sorted runs, each divided into blocks that can be read independently.
 //
-// A block consists of the input position of each row and, for each column, the value count, the
-// size and the pages of a Parquet column chunk. The numbers are varints.
+// A block consists of the input position of each row and, for each range of columns, the two sizes and the
+// data of a column.Segment. The numbers are varints.
 type spillFile struct {
-	file     rowsort.File
-	columns  []schema.Column
-	opts     column.Options
-	hints    []column.Hints
-	encoding *columnScheduler
+	file      rowsort.File
+	opts      column.Options
+	hints     []column.Hints
+	scheduler *columnScheduler
 
-	blockBytes int64 // limit for the rows of a block in memory
-	blocks     []*block
-	runs       int
-	size       int64
-	buffer     []byte
+	blocks []*block
+	runs   int
+	size   int64
+	buffer []byte
 }
 
 // block locates consecutive rows of a run.
 type block struct {
 	first        rowKey
 	rows         int64
-	memory       int64 // estimated bytes in a sortBuffer
+	memory       int64 // bytes in a sortBuffer
 	offset, size int64
 	checksum     uint32
 
 	merged int64 // leading rows that the merge has already output
 }
 
-func newSpillFile(file rowsort.File, columns []schema.Column, o Options, blockBytes int64) *spillFile {
+func newSpillFile(file rowsort.File, columns []schema.Column, o Options) *spillFile {
 	opts := o.Column
-	opts.Codecs, opts.Codec = parquet.NewCodecPool(parquet.Zstd, 1), parquet.Zstd
-	opts.MaxInputPageBytes = math.MaxInt32
-	opts.V2 = true                     // Rows can be counted without decompressing.
-	opts.Encoding = new(parquet.Plain) // The uncompressed size predicts the size in memory.
-	return &spillFile{
-		file: file, columns: columns, opts: opts, blockBytes: blockBytes,
-		hints: make([]column.Hints, len(columns)), encoding: newColumnScheduler(columns, o.Workers),
-	}
+	opts.Codecs = parquet.NewCodecPool(parquet.Zstd, 1)
+	return &spillFile{file: file, opts: opts, hints: make([]column.Hints, len(columns)), scheduler: newColumnScheduler(columns, o.Workers)}
 }
 
 // write appends a block. keyBytes is the total size of its sort keys.
 func (f *spillFile) write(ctx context.Context, batch *Batch, first rowKey, keyBytes int64) error {
-	chunks := make([]*column.Output, len(f.columns))
-	if err := f.encoding.run(ctx, func(i int) (err error) {
-		chunks[i], err = column.Encode(batch.Columns[i], &f.hints[i], f.opts)
+	segments := make([]column.Segment, len(f.scheduler.ranges))
+	sizes := make([]int64, len(segments))
+	if err := f.scheduler.runRanges(ctx, func(r columnRange) (err error) {
+		segments[r.number], sizes[r.number], err = column.NewSegment(batch.Columns[r.from:r.to], f.hints[r.from:r.to], f.opts)
 		return err
 	}); err != nil {
 		return err
@@ -81,12 +73,10 @@ func (f *spillFile) write(ctx context.Context, batch *Batch, first rowKey, keyBy
 	for _, number := range batch.InputRows {
 		raw = binary.AppendUvarint(raw, uint64(number))
 	}
-	for i, chunk := range chunks {
-		raw = binary.AppendUvarint(binary.AppendUvarint(raw, uint64(chunk.Values)), uint64(chunk.Size))
-		for _, piece := range chunk.Pieces {
-			raw = append(raw, piece...)
-		}
-		b.memory += column.EstimateSize(f.columns[i].Descriptor, chunk.Values, chunk.Uncompressed)
+	for i, segment := range segments {
+		raw = binary.AppendUvarint(binary.AppendUvarint(raw, uint64(segment.Uncompressed)), uint64(len(segment.Data)))
+		raw = append(raw, segment.Data...)
+		b.memory += sizes[i]
 	}
 
 	b.size, b.checksum = int64(len(raw)), crc32.ChecksumIEEE(raw)
@@ -119,16 +109,17 @@ func (f *spillFile) read(ctx context.Context, b *block, into *sortBuffer) error 
 			into.numbers = append(into.numbers, number)
 		}
 	}
-	values, chunks := make([]int64, len(f.columns)), make([][]byte, len(f.columns))
-	for i := range f.columns {
-		values[i] = nextNumber()
+	segments := make([]column.Segment, len(f.scheduler.ranges))
+	for i := range segments {
+		segments[i].Uncompressed = int(nextNumber())
 		size := nextNumber()
-		chunks[i], raw = raw[:size], raw[size:]
+		segments[i].Data, raw = raw[:size], raw[size:]
 	}
 
-	return into.decode(ctx, f.opts, func(i int) ([]column.Input, error) {
-		meta := &parquet.ColumnMetaData{Codec: f.opts.Codec, NumValues: values[i]}
-		source, err := column.NewSource(chunks[i], meta, f.columns[i].Descriptor, b.rows, f.opts)
-		return []column.Input{{Source: source, Rows: column.Selection{From: b.merged, To: b.rows}}}, err
-	})
+	if err := f.scheduler.runRanges(ctx, func(r columnRange) error {
+		return segments[r.number].AppendTo(into.vectors[r.from:r.to], b.merged, b.rows, f.opts)
+	}); err != nil {
+		return err
+	}
+	return into.computeKeys(ctx, b.memory)
 }
