@@ -46,13 +46,14 @@ func rowGroupMetadataSize(file *splice.File) int64 {
 
 // groupMemory divides the memory of a group. All sizes are in bytes.
 type groupMemory struct {
-	ahead   int64 // files that are opened before their turn
-	input   int64 // the largest input row group that can be loaded
-	output  int64 // the inputs of the row group being assembled
-	page    int64 // the largest input page, decompressed
-	reader  int64 // all loaded inputs
-	sort    int64 // the sorter; 0 if the group is not sorted
-	workers int   // columns that are processed concurrently
+	ahead     int64 // files that are opened before their turn
+	fragments int64 // small row groups that wait to be merged, in place of a large one being encoded
+	input     int64 // the largest input row group that can be loaded
+	output    int64 // the inputs of the row group being assembled
+	page      int64 // the largest input page, decompressed
+	reader    int64 // all loaded inputs
+	sort      int64 // the sorter; 0 if the group is not sorted
+	workers   int   // columns that are processed concurrently
 }
 
 // groupShare returns the live memory that a group can use without delaying the others.
@@ -103,6 +104,7 @@ func (r *Rewriter) reserveGroupMemory(ctx context.Context, g planner.Group, isSo
 	if m.workers = min(cpus, max(2, min(2*cpus/r.opts.Parallel, int(live/memoryPerWorker)))); isExclusive {
 		m.workers = 1
 	}
+	m.fragments = live / (2 * rowGroupsInMemory) // Merging makes a second copy.
 	m.page = max(live, share) / int64(pageCopies*m.workers)
 
 	// A row group that needs more than its third is loaded alone, and written in parts. A file that is

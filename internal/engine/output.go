@@ -39,6 +39,7 @@ type outputWriter struct {
 	builder *splice.Builder // set once the schema is known
 	sizer   *sizer
 	growth  growthLimit
+	held    heldFragments   // precede all further rows
 	suffix  string          // of file names
 	next    datafile.Output // describes the open or the next file
 
@@ -67,14 +68,17 @@ func (w *outputWriter) setPartition(ctx context.Context, values []any) error {
 			next[field.FieldID], values = values[0], values[1:]
 		}
 	}
-	if partition.Key(w.next.Spec, next) == partition.Key(w.next.Spec, w.next.Partition) && w.file != nil {
+	if partition.Key(w.next.Spec, next) == partition.Key(w.next.Spec, w.next.Partition) && w.hasRows() {
 		return nil
 	}
 
-	err := w.close(ctx)
+	err := w.finish(ctx)
 	w.next.Partition = next
 	return err
 }
+
+// hasRows reports whether there are rows that are not in a closed file.
+func (w *outputWriter) hasRows() bool { return w.file != nil || w.held.rows > 0 }
 
 // size estimates the size that the open file would have if it were closed. It is 0 if there is none.
 func (w *outputWriter) size() int64 {
@@ -86,35 +90,62 @@ func (w *outputWriter) size() int64 {
 
 // isFull estimates whether the next rows belong in a new file, once the pending ones are written.
 func (w *outputWriter) isFull(pending, next int64) bool {
-	return (w.file != nil || pending > 0) && w.sizer.isFull(w.size(), pending, next)
+	return (w.hasRows() || pending > 0) && w.sizer.isFull(w.size(), w.held.rows+pending, next)
 }
 
-func (w *outputWriter) rowsLeftInFile() int64 { return w.sizer.rowsLeftInFile(w.size()) }
+func (w *outputWriter) rowsLeftInFile() int64 { return w.sizer.rowsLeftInFile(w.size()) - w.held.rows }
 
 // closeIfFull closes the open file if it is large enough and the next rows belong in a new one.
 func (w *outputWriter) closeIfFull(ctx context.Context, next int64) error {
 	if size := w.size(); size >= w.sizer.target.Min && w.isFull(0, max(next, w.sizer.rowsIn(size/10))) {
+		if err := w.writeHeld(ctx); err != nil || w.size() < w.sizer.target.Min { // The rows may start a new file.
+			return err
+		}
 		return w.close(ctx)
 	}
 	return nil
 }
 
-// write writes rows as one row group if possible.
-func (w *outputWriter) write(ctx context.Context, r rows) error {
+// write writes rows as one row group if possible. isCutShort means that only memory kept more rows out of it,
+// so that it may be merged with the next.
+func (w *outputWriter) write(ctx context.Context, r rows, isCutShort bool) error {
 	built, err := r.build(ctx, w.builder)
-	if err == nil {
-		return w.place(ctx, r, built)
+	if errors.Is(err, column.ErrExpanded) {
+		for _, part := range r.split() {
+			if err := w.write(ctx, part, false); err != nil {
+				return err
+			}
+		}
+		return nil
 	}
-	if !errors.Is(err, column.ErrExpanded) {
+	if err != nil {
 		return err
 	}
 
-	for _, part := range r.split() {
-		if err := w.write(ctx, part); err != nil {
+	isSmall := w.held.accepts(built)
+	if !isSmall || !w.held.fits(built) {
+		if err := w.writeHeld(ctx); err != nil {
 			return err
 		}
 	}
-	return nil
+	switch {
+	case isSmall && isCutShort:
+		w.held.add(built)
+		return nil
+	case w.held.rows > 0:
+		w.held.add(built)
+		return w.writeHeld(ctx)
+	default:
+		return w.place(ctx, r, built)
+	}
+}
+
+// writeHeld writes the held fragments, if there are any.
+func (w *outputWriter) writeHeld(ctx context.Context) error {
+	if w.held.rows == 0 {
+		return nil
+	}
+	return w.write(ctx, w.held.take(), false)
 }
 
 // place appends a row group to the open file or to a new one. If either would be outside the target
@@ -168,6 +199,9 @@ func (w *outputWriter) placeParts(ctx context.Context, parts []rows, whole int64
 
 // copyRowGroup appends a row group by server-side copy.
 func (w *outputWriter) copyRowGroup(ctx context.Context, rg splice.RowGroup) error {
+	if err := w.writeHeld(ctx); err != nil {
+		return err
+	}
 	if size := w.size(); size+rg.Bytes() > w.sizer.target.Max || size >= w.sizer.target.Min && w.isFull(0, rg.Rows()) {
 		if err := w.close(ctx); err != nil {
 			return err
@@ -211,6 +245,14 @@ func (w *outputWriter) nextPath() (string, error) {
 		return "", err
 	}
 	return dataPath(w.tbl, path.Join(partition.Path(o.Spec, w.tbl.Schema(), inPartition), name)), nil
+}
+
+// finish writes all remaining rows and closes their file.
+func (w *outputWriter) finish(ctx context.Context) error {
+	if err := w.writeHeld(ctx); err != nil {
+		return err
+	}
+	return w.close(ctx)
 }
 
 // close finishes the open file, if there is one.

@@ -151,6 +151,7 @@ func (s *run) prepare(ctx context.Context, src datafile.Source, deleted map[stri
 
 	s.limits = newRowGroupLimits(s.tbl.Properties(), s.group.Target(), s.memory.output)
 	s.output = newOutputWriter(s.tbl, s.group, storage, newSizer(s.tbl, s.group, deleted))
+	s.output.held = heldFragments{maxRows: min(s.limits.rows, targetRowGroupRows), maxBytes: min(s.limits.bytes, s.memory.fragments)}
 	s.reader = newInputReader(storage, datafile.NewReader(s.tbl, storage, stored), s.memory)
 	s.reader.deleted, s.reader.isTooCoarse, s.reader.files.Options = deleted, s.isTooCoarse, s.opts.Column
 
@@ -259,7 +260,7 @@ func (s *run) write(ctx context.Context) error {
 		if err := arrange(ctx, all); err != nil {
 			return err
 		}
-		return s.output.close(ctx)
+		return s.output.finish(ctx)
 	})
 	return work.Wait() //nolint:wrapcheck // The goroutines wrap their errors.
 }

@@ -17,12 +17,12 @@ func (s *run) pack(ctx context.Context, rowGroups iter.Seq[inputRowGroup]) error
 	if err := context.Cause(ctx); err != nil {
 		return err // The reader failed, or the caller canceled.
 	}
-	return s.flush(ctx)
+	return s.flush(ctx, false)
 }
 
 func (s *run) packRowGroup(ctx context.Context, rg inputRowGroup) error {
 	if rg.IsCopy() || s.pending.cost+rg.cost > s.memory.output {
-		if err := s.flush(ctx); err != nil {
+		if err := s.flush(ctx, !rg.IsCopy()); err != nil {
 			return err
 		}
 	}
@@ -44,7 +44,7 @@ func (s *run) packRowGroup(ctx context.Context, rg inputRowGroup) error {
 
 	// The bytes stay in memory until the last part is written. The reader must have room for the next input.
 	if s.pending.cost += rg.cost; s.pending.cost > s.memory.reader-s.memory.input {
-		return s.flush(ctx)
+		return s.flush(ctx, true)
 	}
 	return nil
 }
@@ -57,10 +57,11 @@ func (s *run) isTooCoarse(rg splice.RowGroup) bool {
 // addPart adds rows to the pending ones, after starting a new output row group or file if necessary.
 func (s *run) addPart(ctx context.Context, rg splice.RowGroup) error {
 	pending := &s.pending
-	exceedsLimit := pending.rows+rg.Rows() > s.limits.rows || pending.bytes+rg.Bytes() > s.limits.bytes || pending.metadata > s.memory.output
+	exceedsLimit := pending.rows+rg.Rows() > s.limits.rows || pending.bytes+rg.Bytes() > s.limits.bytes
 	reachedTarget := s.limits.isAuto && pending.rows >= targetRowGroupRows && pending.bytes >= targetRowGroupBytes
-	if fillsFile := s.output.isFull(pending.rows, rg.Rows()); exceedsLimit || reachedTarget || fillsFile {
-		if err := s.flush(ctx); err != nil {
+	isComplete := exceedsLimit || reachedTarget || s.output.isFull(pending.rows, rg.Rows())
+	if isComplete || pending.metadata > s.memory.output {
+		if err := s.flush(ctx, !isComplete); err != nil {
 			return err
 		}
 		if err := s.output.closeIfFull(ctx, rg.Rows()); err != nil {
@@ -73,10 +74,11 @@ func (s *run) addPart(ctx context.Context, rg splice.RowGroup) error {
 }
 
 // flush writes the pending row groups as one, if their dictionaries and the file's size allow it.
-func (s *run) flush(ctx context.Context) error {
+// isCutShort is as for outputWriter.write.
+func (s *run) flush(ctx context.Context, isCutShort bool) error {
 	return s.consumePending(func(rowGroups []splice.RowGroup) error {
 		defer func() { s.reportProgress(s.output.sizer.rowsDone) }()
-		return s.output.write(ctx, concatenation(rowGroups))
+		return s.output.write(ctx, concatenation(rowGroups), isCutShort)
 	})
 }
 

@@ -35,7 +35,7 @@ func (s *run) sort(ctx context.Context, rowGroups iter.Seq[inputRowGroup]) error
 
 	batchRows := func(ready int64) int64 {
 		if partitionKeys > 0 && sorter.Spilled().Runs == 0 { // Otherwise more rows of the partition may follow.
-			s.output.sizer.limitRowsLeft(ready)
+			s.output.sizer.limitRowsLeft(s.output.held.rows + ready)
 		}
 		return s.sortedRowGroupRows(ready)
 	}
@@ -112,7 +112,7 @@ func (s *run) writeSorted(ctx context.Context, batch *splice.Batch) error {
 	if hook := s.rewriter.faults.BeforeSortedBatch; hook != nil {
 		batch = hook(batch)
 	}
-	if err := s.output.write(ctx, sortedRows{batch}); err != nil {
+	if err := s.output.write(ctx, sortedRows{batch}, batch.IsCutShort); err != nil {
 		return err
 	}
 

@@ -101,6 +101,9 @@ type Built struct {
 	sorting []parquet.SortingColumn
 }
 
+// ChunkBytes returns the average size of the column chunks.
+func (b *Built) ChunkBytes() int64 { return b.PageBytes / int64(max(1, len(b.chunks))) }
+
 // Concatenate builds one row group from row groups that are loaded. It fails if an input is unsupported or
 // corrupt. If there are several, the error may also wrap column.ErrExpanded.
 func (b *Builder) Concatenate(ctx context.Context, rowGroups []RowGroup) (*Built, error) {

@@ -209,12 +209,15 @@ func (s *Sorter) Sort(ctx context.Context, batchRows func(ready int64) int64, wr
 
 		for len(rows) > 0 {
 			ready := int64(s.buffer.leadingRun(partitions, rows))
-			batch, err := s.buffer.take(ctx, rows[:min(max(1, batchRows(ready)), ready)], maxBytes)
+			wanted := min(max(1, batchRows(ready)), ready)
+			batch, err := s.buffer.take(ctx, rows[:wanted], maxBytes)
 			if err != nil {
 				return err
 			}
 			batch.Partition = partitions.Values(s.buffer.keyColumn(batch.Columns), 0)
 			rows = rows[batch.Rows():]
+			endsWindow := len(rows) == 0 && check.rows+batch.Rows() < s.rows
+			batch.IsCutShort = batch.Rows() < wanted || endsWindow
 
 			var checking errgroup.Group
 			checking.Go(func() (err error) {
@@ -271,6 +274,8 @@ type Batch struct {
 	InputRows []int64
 	// Partition has the values of the partition keys, with nil for null.
 	Partition []any
+	// IsCutShort is set if the batch ends because no more rows fit in memory.
+	IsCutShort bool
 }
 
 // Rows returns the number of rows.
