@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"sync"
 
 	iceio "github.com/apache/iceberg-go/io"
@@ -223,6 +224,11 @@ func (r *inputReader) load(ctx context.Context, rg *inputRowGroup) (err error) {
 		}
 		if rg.cost = rg.LoadBytes(); r.memory.Acquire(ctx, rg.cost) != nil {
 			return context.Cause(ctx)
+		}
+		// The runtime collects garbage only after an allocation has exceeded its limit, and the headroom is
+		// too small for this one.
+		if rg.cost > r.limits.total/rowGroupsInMemory {
+			runtime.GC()
 		}
 	}
 	if rg.RowGroup, err = rg.Load(); err != nil {

@@ -53,7 +53,8 @@ type groupMemory struct {
 	page      int64 // the largest input page, decompressed
 	reader    int64 // all loaded inputs
 	sort      int64 // the sorter; 0 if the group is not sorted
-	workers   int   // columns that are processed concurrently
+	total     int64
+	workers   int // columns that are processed concurrently
 }
 
 // groupShare returns the live memory that a group can use without delaying the others.
@@ -105,6 +106,7 @@ func (r *Rewriter) reserveGroupMemory(ctx context.Context, g planner.Group, isSo
 		m.workers = 1
 	}
 	m.fragments = live / (2 * rowGroupsInMemory) // Merging makes a second copy.
+	m.total = live
 	m.page = max(live, share) / int64(pageCopies*m.workers)
 
 	// A row group that needs more than its third is loaded alone, and written in parts. A file that is

@@ -4,12 +4,16 @@ import (
 	"bytes"
 	"encoding/binary"
 	"math"
+	"slices"
 
 	"compactor/internal/parquet"
 )
 
 // minIndexedBytes is the size of a vector's values below which a dictionary is not worth building.
 const minIndexedBytes = 1 << 10
+
+// segmentFrameBytes is how much is compressed at a time. The encoder is slow on input that exceeds its window.
+const segmentFrameBytes = 1 << 20
 
 // Segment holds the same rows of several columns, for a temporary file. Unlike column chunks, it has no pages or
 // statistics and is compressed as a whole, so a few rows of many columns cost little.
@@ -64,8 +68,13 @@ func NewSegment(vectors []*Vector, hints []Hints, o Options) (s Segment, size in
 	}
 
 	scratch.body = raw
-	scratch.compressed, err = o.Codecs.Encode(parquet.Zstd, scratch.compressed[:0], raw)
-	return Segment{Data: bytes.Clone(scratch.compressed), Uncompressed: len(raw)}, size, err
+	scratch.compressed = scratch.compressed[:0]
+	for frame := range slices.Chunk(raw, segmentFrameBytes) {
+		if scratch.compressed, err = o.Codecs.Encode(parquet.Zstd, scratch.compressed, frame); err != nil {
+			return s, 0, err
+		}
+	}
+	return Segment{Data: bytes.Clone(scratch.compressed), Uncompressed: len(raw)}, size, nil
 }
 
 // indexRepeated is like index, but returns nil unless a new dictionary halves the size of the values.

@@ -73,7 +73,7 @@ type Builder struct {
 // NewBuilder returns a Builder for outputs with the schema s.
 func NewBuilder(s *schema.Schema, o Options) *Builder {
 	columns := s.Columns()
-	b := &Builder{schema: s, columns: columns, opts: o, hints: make([]column.Hints, len(columns)), scheduler: newColumnScheduler(columns, o.Workers)}
+	b := &Builder{schema: s, columns: columns, opts: o, hints: make([]column.Hints, len(columns)), scheduler: newColumnScheduler(columns, o.Workers, fineRanges)}
 	footer := b.emptyFooter()
 	b.emptySize = int64(len(footer.Append(nil)) + tailBytes)
 	return b

@@ -13,8 +13,12 @@ import (
 	"compactor/internal/parquet/schema"
 )
 
-// minColumnRanges is the number of columns above which adjacent ones may be scheduled together.
-const minColumnRanges = 32
+// Numbers of column ranges for each worker. More ranges balance the load better.
+const (
+	fineRanges = 32
+	// coarseRanges is for tasks that have a high fixed cost for each range.
+	coarseRanges = 4
+)
 
 // columnScheduler runs the same kind of task on all columns, repeatedly. It divides them into ranges, so that its
 // overhead does not grow with their number. It starts with the ranges that took longest the last time, so that no
@@ -32,9 +36,9 @@ type columnRange struct {
 	elapsed  time.Duration
 }
 
-func newColumnScheduler(columns []schema.Column, workers int) *columnScheduler {
+func newColumnScheduler(columns []schema.Column, workers, rangesPerWorker int) *columnScheduler {
 	s := &columnScheduler{columns: columns, workers: max(1, workers)}
-	n := min(len(columns), max(minColumnRanges, 8*workers))
+	n := min(len(columns), rangesPerWorker*s.workers)
 	for i := range n {
 		s.ranges = append(s.ranges, columnRange{number: i, from: i * len(columns) / n, to: (i + 1) * len(columns) / n})
 	}

@@ -51,7 +51,8 @@ func newSortBuffer(columns []schema.Column, o SortOptions, opts *Options) (*sort
 		opts: opts, order: o.Order, keyColumns: make(map[int]int), workers: workers,
 		limit: o.Memory / 100 * bufferPercent, batchBytes: max(1, min(o.Memory/100*batchPercent, maxBatchBytes)),
 		maxRowBytes: o.Memory / 100 * outputPercent,
-		decoding:    newColumnScheduler(columns, workers), taking: newColumnScheduler(columns, workers), newKeys: make([]rowsort.Keys, workers),
+		decoding:    newColumnScheduler(columns, workers, fineRanges), taking: newColumnScheduler(columns, workers, fineRanges),
+		newKeys: make([]rowsort.Keys, workers),
 	}
 	for _, id := range o.Order.FieldIDs() {
 		i := slices.IndexFunc(columns, func(c schema.Column) bool { return c.ID == id && c.Descriptor.MaxRep == 0 })
