@@ -91,7 +91,7 @@ claim) run 'test' ./pkg/claim -run '^$' -bench Bakery -benchtime 500x ;;
 cluster) run 'integration spark' ./internal/engine -run '^TestBenchCluster$' ;;
 maintenance) run 'test' ./cmd/compactor -run '^TestBenchMaintenance$' ;;
 trash) run 'test bench' ./cmd/compactor -run '^TestBenchTrash$' ;;
-memory) run 'test' ./cmd/compactor -run '^TestBenchMemory$' ;;
+memory) run 'test integration' ./cmd/compactor -run '^TestBenchMemory$' ;;
 hold) run 'test integration bench' ./cmd/compactor -run '^TestBenchHold$' ;;
 conflict) run 'test integration spark' ./internal/testing/interop -run '^TestBenchConflict$' ;;
 machines) run 'test integration spark' ./internal/testing/interop -run '^TestBenchMachines$' ;;

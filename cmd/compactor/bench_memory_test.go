@@ -5,6 +5,7 @@ package main
 import (
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -74,7 +75,30 @@ func memoryCases() []memoryCase {
 				tbl = tabletest.CommitEqualityDelete(t, tbl, writeFile(t, tbl, sequence(i*1_000_000, 1_000_000))[0])
 			}
 		}, []string{"compact --rewrite-all"}},
+		pyIcebergCase("wide 1000 16 2000", "256MiB"),
+		pyIcebergCase("wide 3000 8 2000", "256MiB"),
+		pyIcebergCase("categories 3000 8 5000", "256MiB"),
+		pyIcebergCase("documents 150000 5 1500", "1536MiB"),
+		pyIcebergCase("compressible 150000 5 1500", "1536MiB"),
+		pyIcebergCase("skewed 150000 5 75000", "1536MiB"),
+		pyIcebergCase("nested 150000 5 1500", "1536MiB"),
 	}
+}
+
+// pyIcebergCase returns a case whose name is the arguments of shapes.py.
+func pyIcebergCase(shape, memory string) memoryCase {
+	const rewrite = "compact --rewrite-all"
+	return memoryCase{name: shape, memory: memory, steps: []string{rewrite, rewrite + " --sort-order a", rewrite + " --cluster-by a,b"}}
+}
+
+// writeWithPyIceberg creates a table in a new catalog, and returns the path of its configuration.
+func writeWithPyIceberg(t *testing.T, shape string) string {
+	t.Helper()
+	file, _ := newEmbeddedCatalog(t)
+	args := append([]string{"../../internal/testing/bench/shapes.py", filepath.Dir(file)}, strings.Fields(shape)...)
+	out, err := exec.CommandContext(t.Context(), testenv.ToolPath(t, "engines-python", "bin", "python"), args...).CombinedOutput()
+	require.NoError(t, err, string(out))
+	return file
 }
 
 func createAndLoad(t *testing.T, cat *catalog.Catalog, ident table.Identifier, sc *iceberg.Schema) *table.Table {
@@ -117,10 +141,15 @@ func TestBenchMemory(t *testing.T) {
 	for i, c := range memoryCases() {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
 			file, cat := newEmbeddedCatalog(t)
-			c.setup(t, cat, table.Identifier{"big", "events"})
+			if c.setup != nil {
+				c.setup(t, cat, table.Identifier{"big", "events"})
+			}
 			f := &fixture{t: t, env: map[string]string{}}
 
 			for _, step := range c.steps {
+				if c.setup == nil { // Each step must read PyIceberg's files.
+					file = writeWithPyIceberg(t, c.name)
+				}
 				args := append(strings.Fields(step), "--config", file, "--memory", c.memory, "--quiet", "big.events")
 				p := f.startBinary(bin, args...)
 				peak := p.waitPeakRSS(30 * time.Minute)
