@@ -84,7 +84,7 @@ linters:
             compactor/internal/streams, compactor/internal/tablename, compactor/internal/textfmt]
           deny: *module
         distributed:
-          # The only step that imports another.
+          # It builds on compaction.
           files: ["**/internal/step/distributed/**", "!$test"]
           list-mode: lax
           allow: [
@@ -95,13 +95,15 @@ linters:
             compactor/internal/tablename, compactor/internal/textfmt]
           deny: *module
         step:
+          # A repair can end with an expiration.
           files: ["**/internal/step/**", "!**/internal/step/distributed/**", "!$test"]
           list-mode: lax
           allow: [
             compactor/internal/check, compactor/internal/commit, compactor/internal/engine, compactor/internal/gc,
             compactor/internal/iceberg, compactor/internal/outcome, compactor/internal/ownership,
-            compactor/internal/parallel, compactor/internal/planner, compactor/internal/result,
-            compactor/internal/scalar, compactor/internal/store, compactor/internal/streams, compactor/internal/tableio,
+            compactor/internal/parallel, compactor/internal/planner, compactor/internal/records, compactor/internal/result,
+            compactor/internal/scalar, compactor/internal/step/expire, compactor/internal/store,
+            compactor/internal/streams, compactor/internal/tableio, compactor/internal/tablepath,
             compactor/internal/tablename, compactor/internal/textfmt, compactor/internal/trash]
           deny: *module
         doctor:
@@ -119,7 +121,8 @@ linters:
           allow: [
             compactor/internal/audit, compactor/internal/catalog, compactor/internal/engine, compactor/internal/iceberg,
             compactor/internal/outcome, compactor/internal/ownership, compactor/internal/parallel,
-            compactor/internal/parquet, compactor/internal/planner, compactor/internal/scalar, compactor/internal/store,
+            compactor/internal/parquet, compactor/internal/planner, compactor/internal/records, compactor/internal/result,
+            compactor/internal/scalar, compactor/internal/store,
             compactor/internal/tableio, compactor/internal/tablename, compactor/internal/tablepath,
             compactor/internal/textfmt, compactor/internal/trash]
           deny: *module

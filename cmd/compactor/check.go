@@ -153,7 +153,7 @@ func (s *session) checkIntegrity(ctx context.Context, ident table.Identifier, o 
 		err = fmt.Errorf("%w; restore the metadata file, or register the table again with an earlier one", err)
 	}
 	if err != nil {
-		return check.Unloadable(ctx, s.catalog, ident, err)
+		return check.Unloadable(ctx, s.catalog, ident, err, o)
 	}
 
 	o.CanRepoint = s.catalog.IsMetastore()

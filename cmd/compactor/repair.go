@@ -16,6 +16,7 @@ import (
 	"compactor/internal/outcome"
 	"compactor/internal/result"
 	"compactor/internal/runner"
+	"compactor/internal/step/repair"
 	"compactor/pkg/maintenance"
 )
 
@@ -46,7 +47,7 @@ func repairCommand(env environment) *cli.Command {
 }
 
 func runRepair(c *cli.Context, env environment) (document, error) {
-	return runOnOneTable(c, env, repairStep())
+	return runOnOneTable(c, env, repairStep(c))
 }
 
 // runOnOneTable runs a step that recovers the table which the command line names.
@@ -64,21 +65,15 @@ func runOnOneTable(c *cli.Context, env environment, kind stepKind) (document, er
 	return runDocument{rep}, err
 }
 
-func repairStep() stepKind {
-	return stepKind{
-		Step:  runner.Step{Name: result.StepRepair, Recovers: true, ExplainLoadError: explainLostMetadata},
-		parse: parseRepair,
+func repairStep(c *cli.Context) stepKind {
+	restore := func(ctx context.Context, cat *catalog.Catalog, ident table.Identifier, loadErr error) (result.Step, error) {
+		rep, err := check.Unloadable(ctx, cat, ident, loadErr, check.Options{IgnoreCopies: boolFlag(c, "ignore-versions")})
+		if err != nil {
+			return result.Step{}, err
+		}
+		return repair.RestoreMetadata(ctx, rep.Findings[0], boolFlag(c, "dry-run"))
 	}
-}
-
-// explainLostMetadata replaces loadErr with the finding and its fix if the table's metadata file is lost.
-func explainLostMetadata(ctx context.Context, cat *catalog.Catalog, ident table.Identifier, loadErr error) error {
-	rep, err := check.Unloadable(ctx, cat, ident, loadErr)
-	if err != nil {
-		return err
-	}
-	f := rep.Findings[0]
-	return outcome.Mark(outcome.ErrBroken, fmt.Errorf("metadata file %s: %s; %s", f.File, f.Message, f.Fix))
+	return stepKind{Step: runner.Step{Name: result.StepRepair, Recovers: true, RestoreMetadata: restore}, parse: parseRepair}
 }
 
 // parseRepair takes its settings only from flags, so that no policy can drop rows or select another

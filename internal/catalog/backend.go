@@ -82,7 +82,9 @@ type Backend interface {
 
 	// These implement the methods of Catalog. Repoint records its request in a.
 	MetadataLocation(ctx context.Context, ident table.Identifier) (string, error)
+	PreviousMetadataLocation(ctx context.Context, ident table.Identifier) (string, error)
 	Files(ctx context.Context, location string) *store.FS
+	CheckRepoint(ctx context.Context, ident table.Identifier, from string) error
 	Repoint(ctx context.Context, a *Attempt, from string, target *table.Table) error
 }
 

@@ -29,6 +29,12 @@ func (c *Catalog) MetadataLocation(ctx context.Context, ident table.Identifier) 
 	return c.backend.MetadataLocation(c.Context(ctx), ident)
 }
 
+// PreviousMetadataLocation returns the file that a table's entry pointed to before its last commit, or "" if the
+// catalog does not tell.
+func (c *Catalog) PreviousMetadataLocation(ctx context.Context, ident table.Identifier) (string, error) {
+	return c.backend.PreviousMetadataLocation(c.Context(ctx), ident)
+}
+
 // Files returns the storage of a table whose entry points to location, without loading the table.
 func (c *Catalog) Files(ctx context.Context, location string) *store.FS {
 	return c.backend.Files(ctx, location)
@@ -45,6 +51,14 @@ func (c *Catalog) LoadVersion(ctx context.Context, ident table.Identifier, locat
 		return nil, fmt.Errorf("load a version of table %s: %w", tablename.String(ident), err)
 	}
 	return table.New(ident, meta, location, func(ctx context.Context) (icebergio.IO, error) { return c.Files(ctx, current), nil }, c), nil
+}
+
+// CheckRepoint returns the error with which the catalog would reject a Repoint, as far as it can tell. It changes nothing.
+func (c *Catalog) CheckRepoint(ctx context.Context, ident table.Identifier, from string) error {
+	if err := c.CheckWritable(); err != nil {
+		return err
+	}
+	return c.backend.CheckRepoint(c.Context(ctx), ident, from)
 }
 
 // Repoint points a table's entry at target, a result of LoadVersion, if the entry still points to from.

@@ -10,14 +10,36 @@ import (
 	"compactor/internal/textfmt"
 )
 
-// fix tells the operator what to do about a finding.
+// fix tells the operator what to do about a finding. It offers nothing else while a fix is known to lose nothing.
 func (r *Report) fix(f Finding) string {
-	const restoreByHand = "restore the file from a backup, the trash (compactor restore) or an earlier object version"
-	restore := "restore the file from a backup or an earlier object version"
-	if f.Kind == Missing && f.FileType != MetadataFile {
-		restore = "restore the file (every repair first looks in the trash and among the bucket's object versions)"
+	switch {
+	case f.IsRestorable():
+		return f.Copy.Action() + ", which loses nothing: compactor repair " + textfmt.ShellQuote(r.Table)
+	case f.Copy == nil && r.Copies.Err != nil:
+		return r.fixOrRestore(f, "restore the file from a backup, a trash or an earlier object version")
+	case f.Copy == nil:
+		return r.fixOrRestore(f, "restore the file from a backup")
 	}
 
+	fix := r.fixOrRestore(f, "restore the file ("+f.Copy.Command+")")
+	if endsWithLoss := f.Repairable && (f.Kind == Missing || f.ContradictsRows()); endsWithLoss && r.branchOf(f) != nil {
+		fix += " --ignore-versions"
+	}
+	return fix
+}
+
+// branchOf returns the first branch whose head has a finding, or nil.
+func (r *Report) branchOf(f Finding) *Ref {
+	for i, ref := range r.Refs {
+		if ref.Type == string(table.BranchRef) && slices.Contains(f.Refs, ref.Name) {
+			return &r.Refs[i]
+		}
+	}
+	return nil
+}
+
+// fixOrRestore returns the choices for a finding that is not restorable. restore is the advice to restore the file by hand.
+func (r *Report) fixOrRestore(f Finding, restore string) string {
 	switch {
 	case f.Kind == Unchecked:
 		return "resolve the cause and check again; compactor doctor " + textfmt.ShellQuote(r.Table) + " tests access to the table"
@@ -47,18 +69,18 @@ func (r *Report) fix(f Finding) string {
 		return restore + ", or remove it from the table: compactor repair " + textfmt.ShellQuote(r.Table)
 	}
 
-	i := slices.IndexFunc(r.Refs, func(ref Ref) bool { return ref.Type == string(table.BranchRef) && slices.Contains(f.Refs, ref.Name) })
-	if i < 0 {
-		discard := "drop any tags of the affected snapshots and expire them: compactor expire " + textfmt.ShellQuote(r.Table)
-		if f.hidesFiles() {
-			discard = "drop any tags of the affected snapshots and expire them: compactor repair " + textfmt.ShellQuote(r.Table) + expireBroken
-		}
-		if f.Kind == Missing || f.Kind == Corrupt {
-			return restoreByHand + ", or " + discard
-		}
-		return discard
+	if branch := r.branchOf(f); branch != nil {
+		return r.fixOnBranch(f, *branch, restore)
 	}
-	return r.fixOnBranch(f, r.Refs[i], restore)
+
+	discard := "drop any tags of the affected snapshots and expire them: compactor expire " + textfmt.ShellQuote(r.Table)
+	if f.HidesFiles() {
+		discard = "drop any tags of the affected snapshots and expire them: compactor repair " + textfmt.ShellQuote(r.Table) + expireBroken
+	}
+	if f.Kind == Missing || f.Kind == Corrupt {
+		return restore + ", or " + discard
+	}
+	return discard
 }
 
 // fixOnBranch returns the fix for a finding in the head of a branch. restore is the advice to restore the file.
@@ -94,9 +116,9 @@ func (r *Report) fixOnBranch(f Finding, branch Ref, restore string) string {
 		return repair + " --drop-duplicate-files"
 	case f.maybeOverwritten:
 		return restore + ", or accept its current rows: " + repair + " --read-data"
-	case f.hidesFiles() && f.needsData:
+	case f.HidesFiles() && f.needsData:
 		return repair + " --read-data" + expireBroken
-	case f.hidesFiles():
+	case f.HidesFiles():
 		return repair + expireBroken
 	case f.needsData:
 		return repair + " --read-data"

@@ -23,6 +23,7 @@ import (
 	"compactor/internal/iceberg/filter"
 	"compactor/internal/ownership"
 	"compactor/internal/tablename"
+	"compactor/internal/trash"
 )
 
 const (
@@ -54,6 +55,10 @@ type Options struct {
 	// ForRepair also checks the statistics of all snapshots, because planners fall back to older ones.
 	// It also reads the files of manifests with a wrong row count, because an entry may be at fault.
 	ForRepair bool
+	// OnlyFiles omits the checks that compare entries with each other, whose cost every snapshot would repeat.
+	OnlyFiles bool
+	// IgnoreCopies makes no finding restorable, so that the fixes are those for a lost file.
+	IgnoreCopies bool
 
 	// Progress, if set, is called concurrently with counts of files.
 	Progress func(activity string, done, total int)
@@ -138,6 +143,7 @@ func checkVersion(ctx context.Context, tbl *table.Table, o Options, contents *co
 	findings = append(findings, checkSharing(ctx, latest, o, src.coverage)...)
 	findings = explainMove(src.files, tbl, findings)
 	slices.SortFunc(findings, compareFindings)
+	copies := findCopies(ctx, src.files, trash.New(src.files, tbl, nil), tablename.Of(tbl), findings, o)
 
 	rep = Report{
 		Table:            tablename.Of(tbl),
@@ -147,7 +153,8 @@ func checkVersion(ctx context.Context, tbl *table.Table, o Options, contents *co
 		Refs:             refs,
 		Findings:         findings,
 		NotChecked:       src.coverage.omissions(),
-		Unreadable:       unreadableSnapshots(found, selected, retained),
+		Unreadable:       unreadableSnapshots(found, findings, selected, retained),
+		Copies:           copies,
 		canRepoint:       o.CanRepoint,
 	}
 	rep.Checked.FilesRead, rep.Checked.BytesRead = contents.files.Load(), contents.bytes.Load()
@@ -222,11 +229,16 @@ func attribute(found findingSet, refs []Ref, selected []*table.Snapshot, retaine
 	return out
 }
 
-// unreadableSnapshots returns the retained snapshots with a finding that hides some of their files.
-func unreadableSnapshots(found findingSet, selected []*table.Snapshot, retained map[int64]*table.Snapshot) (ids []int64) {
+// unreadableSnapshots returns the retained snapshots with a finding that hides some of their files for good.
+func unreadableSnapshots(found findingSet, findings []Finding, selected []*table.Snapshot, retained map[int64]*table.Snapshot) (ids []int64) {
+	restorable := map[string]bool{}
+	for _, f := range findings {
+		restorable[f.File] = f.IsRestorable()
+	}
+
 	var affected big.Int
 	for _, f := range found {
-		if f.hidesFiles() {
+		if f.HidesFiles() && !restorable[f.File] {
 			affected.Or(&affected, &f.snapshots)
 		}
 	}

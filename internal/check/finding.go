@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math/big"
 	"slices"
-	"strings"
 )
 
 // problem returns an error finding about the file that f describes.
@@ -72,9 +71,9 @@ func compareFindings(a, b Finding) int {
 	return cmp.Or(cmp.Compare(a.Severity, b.Severity), cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.File, b.File), cmp.Compare(a.Message, b.Message))
 }
 
-// hidesFiles reports whether the files of the affected snapshots cannot be determined. While the table
+// HidesFiles reports whether the files of the affected snapshots cannot be determined. While the table
 // retains such a snapshot, expiration and orphan removal stop.
-func (f Finding) hidesFiles() bool {
+func (f Finding) HidesFiles() bool {
 	isManifest := f.FileType == Manifest || f.FileType == ManifestList
 	return isManifest && f.Severity == Error && (f.Kind == Missing || f.Kind == Corrupt || f.Kind == WrongCounts)
 }
@@ -84,5 +83,10 @@ func (f Finding) MayHaveInputs() bool {
 	return f.Kind == Missing && f.isRewrite
 }
 
-// IsFlink reports whether Flink committed the snapshot. At is then set.
-func (s *Snapshot) IsFlink() bool { return strings.HasPrefix(s.Engine, "flink") }
+// IsRestorable reports whether a repair restores the file by itself, which loses nothing.
+func (f Finding) IsRestorable() bool { return f.Copy != nil && f.Copy.Trash != nil }
+
+// ContradictsRows reports whether an overwrite with a file of the same size would explain f.
+func (f Finding) ContradictsRows() bool {
+	return f.Kind == WrongMetrics || f.Kind == WrongRecordCount || f.Kind == WrongPartition
+}

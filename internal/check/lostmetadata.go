@@ -8,48 +8,87 @@ import (
 	"io/fs"
 	"path"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/catalog"
+	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/iceberg/metadatajson"
 	"compactor/internal/store"
 	"compactor/internal/tablename"
+	"compactor/internal/trash"
 )
 
-// Unloadable checks a table that the catalog failed to load with loadErr. It returns a report if the
-// store confirms that the current metadata file is missing or corrupt, and otherwise loadErr.
-func Unloadable(ctx context.Context, cat *catalog.Catalog, ident table.Identifier, loadErr error) (Report, error) {
+// Unloadable checks a table that the catalog failed to load with loadErr. It returns a report with one finding if the
+// store confirms that the current metadata file is missing or corrupt, and otherwise loadErr. Of o, only IgnoreCopies applies.
+func Unloadable(ctx context.Context, cat Entries, ident table.Identifier, loadErr error, o Options) (Report, error) {
 	location, err := cat.MetadataLocation(ctx, ident)
 	if err != nil {
 		return Report{}, loadErr
 	}
-	files := cat.Files(ctx, location)
-	f, err := MetadataIsLost(files, location)
-	if err != nil || f == nil {
+	rep, err := LostMetadata(ctx, cat, ident, location, o)
+	if err != nil || rep == nil {
 		return Report{}, loadErr
 	}
+	return *rep, nil
+}
 
-	rep := Report{Table: tablename.String(ident), MetadataLocation: location, Status: Broken, Refs: []Ref{}, canRepoint: true}
-	f.Fix = rep.fix(*f)
-	switch earlier, meta, err := findEarlierVersion(ctx, files, location); {
+// Entries gives access to tables that do not load. catalog.Catalog describes the methods.
+type Entries interface {
+	MetadataLocation(ctx context.Context, ident table.Identifier) (string, error)
+	PreviousMetadataLocation(ctx context.Context, ident table.Identifier) (string, error)
+	Files(ctx context.Context, location string) *store.FS
+}
+
+// LostMetadata returns a report with one finding if a table's current metadata file, which is at location, is
+// missing or corrupt. Otherwise it returns nil. Of o, only IgnoreCopies applies.
+func LostMetadata(ctx context.Context, cat Entries, ident table.Identifier, location string, o Options) (*Report, error) {
+	files := cat.Files(ctx, location)
+	lost, err := checkMetadataFile(files, location)
+	if err != nil || lost == nil {
+		return nil, err
+	}
+
+	dir, _ := path.Split(location)
+	rep := &Report{Table: tablename.String(ident), MetadataLocation: location, Status: Broken, Refs: []Ref{}, Findings: []Finding{*lost}, canRepoint: true}
+	rep.Copies = findCopies(ctx, files, trash.At(files, strings.TrimSuffix(dir, "/metadata/")), rep.Table, rep.Findings, o)
+	f := &rep.Findings[0]
+	if f.Fix = rep.fix(*f); f.IsRestorable() {
+		return rep, nil
+	}
+
+	var earlier []version
+	previous, err := cat.PreviousMetadataLocation(ctx, ident)
+	if err == nil {
+		earlier, err = findEarlierVersions(ctx, files, location, previous)
+	}
+	for _, v := range earlier {
+		f.Candidates = append(f.Candidates, v.location)
+	}
+
+	switch {
 	case err != nil:
 		f.Message += "; no earlier version can be named: " + err.Error()
 		f.Fix = "if the table's directory or bucket was renamed, rename it back; otherwise " + f.Fix
+	case len(earlier) == 1:
+		f.Message += "; the newest usable version is " + earlier[0].location
+		f.Fix += ", or give up the commits after " + UpdatedAt(earlier[0].meta) + ": " + rep.repoint(earlier[0].location)
 	default:
-		f.Message += "; the newest usable version is " + earlier
-		f.Fix += ", or give up the commits after " + UpdatedAt(meta) + ": " + rep.repoint(earlier)
+		f.Message += "; the newest usable version is ambiguous, because only one of these files was committed:"
+		for _, v := range earlier {
+			f.Message += " " + v.String()
+		}
+		f.Fix += ", or find the committed FILE in the logs of the catalog or the writers, and give up the later commits: " + rep.repoint("FILE")
 	}
-	rep.Findings = []Finding{*f}
 	return rep, nil
 }
 
-// MetadataIsLost returns a finding if a metadata file does not exist or is not JSON, and nil if it is
+// checkMetadataFile returns a finding if a metadata file does not exist or is not JSON, and nil if it is
 // JSON: what iceberg-go rejects may be valid for another engine.
-func MetadataIsLost(files *store.FS, location string) (*Finding, error) {
+func checkMetadataFile(files *store.FS, location string) (*Finding, error) {
 	subject := Finding{FileType: MetadataFile, File: location}
 	raw, err := metadatafile.Read(files, location)
 	switch {
@@ -76,57 +115,104 @@ func UpdatedAt(meta table.Metadata) string {
 	return time.UnixMilli(meta.LastUpdatedMillis()).UTC().Format(time.RFC3339)
 }
 
-// findEarlierVersion returns the newest version before lost whose current manifest list is readable. A
-// writer deletes the list of a failed commit.
-func findEarlierVersion(ctx context.Context, files *store.FS, lost string) (location string, newest table.Metadata, _ error) {
-	dir, _ := path.Split(lost)
-	var earlier []store.Object
-	for o, err := range files.List(ctx, dir) {
-		if err != nil {
-			return "", nil, err
-		}
-		if metadatafile.IsName(o.Path) && metadatafile.Version(o.Path) < metadatafile.Version(lost) {
-			earlier = append(earlier, o)
-		}
-	}
-	slices.SortFunc(earlier, func(a, b store.Object) int {
-		return cmp.Or(cmp.Compare(metadatafile.Version(b.Path), metadatafile.Version(a.Path)), b.ModTime.Compare(a.ModTime))
-	})
-
-	for _, o := range earlier[:min(len(earlier), maxUnknownVersions)] {
-		o.Path = dir + path.Base(o.Path) // As the catalog spells it.
-		meta, err := loadUsable(files, o.Path)
-		switch {
-		case err != nil:
-			return "", nil, err
-		case meta == nil:
-		case newest == nil:
-			location, newest = o.Path, meta
-		case meta.TableUUID() != newest.TableUUID():
-			return "", nil, fmt.Errorf("%s has the metadata files of several tables", dir)
-		}
-	}
-	if newest == nil {
-		return "", nil, fmt.Errorf("none of the latest files in %s is usable", dir)
-	}
-	return location, newest, nil
+// version is a readable metadata file.
+type version struct {
+	location string
+	meta     table.Metadata
 }
 
-// loadUsable returns nil if a version or its current manifest list is missing or corrupt. After any other
-// failure, naming an older version would give up more commits than necessary.
-func loadUsable(files *store.FS, location string) (table.Metadata, error) {
+func (v version) String() string {
+	if head := v.meta.CurrentSnapshot(); head != nil {
+		return fmt.Sprintf("%s (%s, %s)", v.location, UpdatedAt(v.meta), history.Describe(head))
+	}
+	return fmt.Sprintf("%s (%s)", v.location, UpdatedAt(v.meta))
+}
+
+// findEarlierVersions returns the newest version before lost that was committed and whose current manifest list is
+// readable. It returns several files if nothing shows which of them was committed. previous is the catalog's
+// previous location, or "".
+//
+// A writer that loses a commit conflict may leave a complete metadata file with the same version number as the
+// winner's. A file was committed if the catalog or the metadata log of any other file names it.
+func findEarlierVersions(ctx context.Context, files *store.FS, lost, previous string) (newest []version, _ error) {
+	if InSameDirectory(previous, lost) && metadatafile.Version(previous) <= metadatafile.Version(lost) {
+		switch meta, isUsable, err := loadVersion(files, previous); {
+		case err != nil:
+			return nil, err
+		case isUsable:
+			return []version{{previous, meta}}, nil
+		}
+	}
+
+	dir, _ := path.Split(lost)
+	locations, err := listVersions(ctx, files, dir, metadatafile.Version(lost))
+	if err != nil {
+		return nil, err
+	}
+
+	committed := map[int]string{metadatafile.Version(previous): path.Base(previous), metadatafile.Version(lost): path.Base(lost)}
+	tables := map[string]bool{}
+	for i, location := range locations {
+		number := metadatafile.Version(location)
+		isTied := len(newest) > 0 && number == metadatafile.Version(newest[0].location)
+		if i >= maxUnknownVersions && !isTied {
+			break
+		}
+		meta, isUsable, err := loadVersion(files, location)
+		switch {
+		case err != nil:
+			return nil, err
+		case meta == nil:
+			continue
+		}
+		if tables[meta.TableUUID().String()] = true; len(tables) > 1 {
+			return nil, fmt.Errorf("%s has the metadata files of several tables", dir)
+		}
+
+		for _, logged := range history.MetadataLog(meta) {
+			n := metadatafile.Version(logged)
+			committed[n] = cmp.Or(committed[n], path.Base(logged))
+		}
+		hasFailed := committed[number] != "" && committed[number] != path.Base(location)
+		if isUsable && !hasFailed && (len(newest) == 0 || isTied) {
+			newest = append(newest, version{location, meta})
+		}
+	}
+	if len(newest) == 0 {
+		return nil, fmt.Errorf("none of the latest files in %s is usable", dir)
+	}
+	return newest, nil
+}
+
+// listVersions returns the metadata files in dir up to a version number, newest first.
+func listVersions(ctx context.Context, files *store.FS, dir string, last int) (locations []string, _ error) {
+	for o, err := range files.List(ctx, dir) {
+		if err != nil {
+			return nil, err
+		}
+		if metadatafile.IsName(o.Path) && metadatafile.Version(o.Path) <= last {
+			locations = append(locations, dir+path.Base(o.Path)) // As the catalog spells it.
+		}
+	}
+	slices.SortStableFunc(locations, func(a, b string) int { return cmp.Compare(metadatafile.Version(b), metadatafile.Version(a)) })
+	return locations, nil
+}
+
+// loadVersion returns nil if a metadata file is missing or corrupt. isUsable is also false if its current manifest
+// list is. After any other failure, naming an older version would give up more commits than necessary.
+func loadVersion(files *store.FS, location string) (_ table.Metadata, isUsable bool, _ error) {
 	meta, err := metadatafile.Load(files, location)
 	if err != nil {
-		if lost, _ := MetadataIsLost(files, location); lost != nil {
-			return nil, nil
+		if lost, _ := checkMetadataFile(files, location); lost != nil {
+			return nil, false, nil
 		}
-		return nil, err
+		return nil, false, err
 	}
 	if head := meta.CurrentSnapshot(); head != nil {
 		_, err = manifest.Reader{Storage: files}.List(*head)
 	}
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, manifest.ErrCorrupt) {
-		return nil, nil
+		return meta, false, nil
 	}
-	return meta, err
+	return meta, true, err
 }

@@ -91,6 +91,7 @@ type Finding struct {
 	Refs      []string  `json:"refs,omitempty"`      // the refs whose heads are affected
 	Snapshots int       `json:"snapshots,omitempty"` // how many of the checked snapshots are affected
 	Fix       string    `json:"fix"`
+	Copy      *Copy     `json:"recoverable_version,omitempty"`
 
 	// Repairable means that a commit to an affected branch can fix the problem. For Missing and
 	// Duplicate, that commit changes query results.
@@ -100,6 +101,8 @@ type Finding struct {
 	Entries []Entry `json:"entries,omitempty"`
 	// Actual is the true size in bytes, record count, sequence number or next row ID.
 	Actual *int64 `json:"actual,omitempty"`
+	// Candidates are the files that can replace a lost metadata file. Of several, only one was committed.
+	Candidates []string `json:"candidates,omitempty"`
 	// Metrics holds the true metrics of the columns whose recorded metrics are wrong, by field ID.
 	// They contain values of rows, so reports omit them.
 	Metrics map[int]ColumnMetrics `json:"-"`
@@ -178,8 +181,10 @@ type Report struct {
 	Findings         []Finding `json:"findings"` // errors first
 	NotChecked       []string  `json:"not_checked,omitempty"`
 
-	// Unreadable lists the checked snapshots whose files cannot be determined.
+	// Unreadable lists the checked snapshots whose files cannot be determined, even after a repair has restored files.
 	Unreadable []int64 `json:"-"`
+	// Copies tells whether the search for the copies of files was complete.
+	Copies CopySearch `json:"-"`
 
 	canRepoint bool
 }

@@ -89,7 +89,10 @@ func (w *walk) check(ctx context.Context, list manifestList) ([]Finding, error) 
 	}
 
 	// These compare the manifests with each other and with the list.
-	findings := slices.Concat(list.findings, findDuplicates(ctx, w.src, listed), findMisplacedDeletes(ctx, w.src, distinct), findOverlappingRowIDs(ctx, w.src, distinct))
+	findings := slices.Clone(list.findings)
+	if !w.opts.OnlyFiles {
+		findings = slices.Concat(findings, findDuplicates(ctx, w.src, listed), findMisplacedDeletes(ctx, w.src, distinct), findOverlappingRowIDs(ctx, w.src, distinct))
+	}
 	for i, m := range list.manifests {
 		findings = append(findings, checkListRecord(w.src.info, m, listed[i])...)
 	}

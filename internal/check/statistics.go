@@ -67,7 +67,7 @@ func checkStatistics(ctx context.Context, src *source, selected []*table.Snapsho
 }
 
 func checkStatisticsFile(ctx context.Context, src *source, f statisticsFile) []Finding {
-	subject := Finding{FileType: StatisticsFile, File: f.path, AddedBy: src.info.describeSnapshot(f.snapshotID)}
+	subject := Finding{FileType: StatisticsFile, File: f.path, RecordedSize: f.size, AddedBy: src.info.describeSnapshot(f.snapshotID)}
 	size, err := src.sizes.sizeOf(f.path, f.size)
 	switch {
 	case err != nil:

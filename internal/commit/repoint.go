@@ -9,13 +9,16 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/catalog"
+	"compactor/internal/check"
 	"compactor/internal/outcome"
 	"compactor/internal/ownership"
 )
 
 // Repointer is a catalog whose entries can be pointed at an existing metadata file. See [catalog.Catalog.Repoint].
 type Repointer interface {
-	MetadataLocation(ctx context.Context, ident table.Identifier) (string, error)
+	check.Entries
+
+	CheckRepoint(ctx context.Context, ident table.Identifier, from string) error
 	Repoint(ctx context.Context, from string, target *table.Table) error
 }
 
@@ -26,14 +29,6 @@ func (s *Session) CheckRepointable(ctx context.Context, target *table.Table) err
 		return err
 	}
 	return ownership.NewChecker(s.cfg.Ownership, func(context.Context) (*table.Table, error) { return target, nil }).CheckCommit(ctx, target)
-}
-
-// CheckSwapsLocation returns an error unless the catalog can repoint a table that it is able to load.
-func (s *Session) CheckSwapsLocation() error {
-	if !s.cfg.Catalog.IsMetastore() {
-		return catalog.ErrLoadsThroughServer
-	}
-	return nil
 }
 
 // Repoint acquires the claim, and sends one compare-and-swap of the table's metadata location. It does

@@ -57,7 +57,7 @@ type OrphanOptions struct {
 //   - under a listed directory of this table and outside every other table's directories;
 //   - not referenced, under any spelling, by a snapshot, statistics entry or metadata log entry of
 //     the table as of the latest Recheck;
-//   - not in use by another catalog entry, as far as ownership.Checker can tell;
+//   - not in use by another catalog entry, as far as ownership.Checker and earlier repairs can tell;
 //   - not waiting to be committed by a streaming writer;
 //   - neither a version hint nor hidden;
 //   - a kind of file that Iceberg writes, unless IncludeOtherFiles is set; and
@@ -171,6 +171,9 @@ func (s *Orphans) Find(ctx context.Context, tbl *table.Table) error {
 		return err
 	}
 	s.keepOtherFiles(s.tbl)
+	if err := s.keepImported(ctx); err != nil {
+		return err
+	}
 	if err := s.keepPending(ctx, l); err != nil {
 		return err
 	}

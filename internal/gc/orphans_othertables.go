@@ -7,6 +7,7 @@ import (
 	"maps"
 	"path"
 	"slices"
+	"strings"
 
 	"github.com/apache/iceberg-go/table"
 
@@ -15,6 +16,7 @@ import (
 	"compactor/internal/outcome"
 	"compactor/internal/ownership"
 	"compactor/internal/planner"
+	"compactor/internal/records"
 	"compactor/internal/result"
 	"compactor/internal/store"
 	"compactor/internal/tablepath"
@@ -174,6 +176,28 @@ func rejectSharedDirectory(orphans *fileQueue, guests []ownership.Guest) error {
 				return ownership.SharedLocationError(guest.Name, guest.Dir)
 			}
 		}
+	}
+	return nil
+}
+
+// keepImported removes from the plan the files that were restored for another table, which had imported them.
+func (s *Orphans) keepImported(ctx context.Context) error {
+	if s.orphans.count == 0 {
+		return nil
+	}
+	var users map[string]string
+	record := records.Open(s.storage, s.tbl.Location(), records.Imported)
+	if err := record.Read(ctx, &users); err != nil {
+		return fmt.Errorf("find the files that other tables have imported: %w; nothing was deleted", err)
+	}
+	if len(users) == 0 {
+		return nil
+	}
+
+	kept := s.orphans.removeFunc(func(f result.OrphanFile) bool { return users[tablepath.Canonical(f.Path)] != "" })
+	if kept > 0 {
+		names := strings.Join(slices.Compact(slices.Sorted(maps.Values(users))), ", ")
+		s.notes = append(s.notes, fmt.Sprintf("kept %s imported by %s; once no snapshot there needs them, delete %s", textfmt.Count(kept, "file"), names, record.Path()))
 	}
 	return nil
 }

@@ -26,6 +26,8 @@ type Name string
 const (
 	// Cleanup lists the expirations whose files are not all deleted yet.
 	Cleanup Name = "cleanup.json"
+	// Imported maps the files that a repair has restored from this table's trash for another table to that table's name.
+	Imported Name = "imported.json"
 	// LastOrphanSearch is empty. Its modification time is that of the last complete search for orphans.
 	LastOrphanSearch Name = "last-orphan-search"
 	// TrashHold is empty. It exists while a second registration of the table may need the files of the trash.
@@ -52,6 +54,9 @@ type Record struct {
 func Open(files *store.FS, location string, name Name) Record {
 	return Record{files: files, location: location, path: Dir(location) + "/" + string(name)}
 }
+
+// Path returns the location of the record.
+func (r Record) Path() string { return r.path }
 
 // Read decodes the record into value. It leaves value unchanged if the record is missing or the job may not read it.
 func (r Record) Read(ctx context.Context, value any) error {

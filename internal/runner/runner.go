@@ -51,8 +51,9 @@ type Step struct {
 	Reclaimable func(Target) int64
 	// Recovers is true if the step also runs on a disabled table, as operators need while they recover it.
 	Recovers bool
-	// ExplainLoadError, if not nil, returns the error to report for a table that the catalog failed to load.
-	ExplainLoadError func(ctx context.Context, cat *catalog.Catalog, ident table.Identifier, err error) error
+	// RestoreMetadata, if not nil, is called for a table that the catalog failed to load with loadErr. It returns either
+	// the error to report, or the result of a step of its own that has made the table loadable.
+	RestoreMetadata func(ctx context.Context, cat *catalog.Catalog, ident table.Identifier, loadErr error) (result.Step, error)
 	// FollowsBranch is true if the step works on the policy's branch rather than on main.
 	FollowsBranch bool
 	// TakesTurns is true if the step can stop between rounds and be resumed. It must be the job's first.

@@ -48,7 +48,7 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, cu
 			continue
 		}
 
-		err := r.refresh(ctx, &tgt, ident, st)
+		err := r.refresh(ctx, &tgt, ident, st, &out)
 		if r.WasDropped(ctx, j.Tables, ident, err) {
 			out.Steps = append(out.Steps, notStarted(st, result.TableDropped))
 			break
@@ -93,16 +93,29 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, cu
 	return out, errs
 }
 
-// refresh loads the table into tgt, unless the previous step has passed on a recent one.
-func (r *Runner) refresh(ctx context.Context, tgt *Target, ident table.Identifier, st Step) (err error) {
+// refresh loads the table into tgt, unless the previous step has passed on a recent one. It adds the result of
+// Step.RestoreMetadata to out. If a dry run has only planned that step, it returns errNotRestored.
+func (r *Runner) refresh(ctx context.Context, tgt *Target, ident table.Identifier, st Step, out *result.Table) (err error) {
 	if tgt.Table == nil || ctx.Err() != nil || r.Budget.Now().Sub(tgt.loadedAt) > maxTableAge {
 		*tgt, err = r.Load(ctx, ident)
 	}
-	if err != nil && st.ExplainLoadError != nil && r.MetadataLocation == "" {
-		return st.ExplainLoadError(ctx, r.Catalog, ident, err)
+	if err == nil || st.RestoreMetadata == nil || r.MetadataLocation != "" {
+		return err
 	}
+
+	restored, err := st.RestoreMetadata(ctx, r.Catalog, ident, err)
+	if err != nil {
+		return err
+	}
+	out.Steps = append(out.Steps, restored)
+	if r.DryRun {
+		return errNotRestored
+	}
+	*tgt, err = r.Load(ctx, ident)
 	return err
 }
+
+var errNotRestored = errors.New("the table can be checked once its metadata file is restored")
 
 // runAfter runs a step that follows the given steps on the same table.
 func (r *Runner) runAfter(ctx context.Context, earlier []result.Step, tgt Target, st Step) (result.Step, error) {
@@ -137,8 +150,11 @@ func (r *Runner) WasDropped(ctx context.Context, s Selection, ident table.Identi
 	return true
 }
 
-// skipUnloadable reports a step as skipped if a limitation caused loadErr and the job permits that.
+// skipUnloadable returns the result of a step if loadErr is no failure: a dry run caused it, or a limitation that the job permits.
 func (j Job) skipUnloadable(st Step, loadErr error) (rep result.Step, skipped bool) {
+	if errors.Is(loadErr, errNotRestored) {
+		return result.Step{Step: st.Name, Status: outcome.Planned, Reason: loadErr.Error()}, true
+	}
 	limitation := catalog.LimitationOf(loadErr)
 	if j.Explicit || limitation == "" {
 		return rep, false

@@ -26,6 +26,7 @@ type Version struct {
 	ID          string // empty if only a delete marker is visible; the size and time are then unknown
 	Size        int64
 	ModTime     time.Time
+	DeletedAt   time.Time // of the first delete marker after the version; zero if there is none
 }
 
 // PreviousVersion returns the newest noncurrent version of an object, or nil if it has none. It
@@ -71,6 +72,11 @@ func (b *s3Backend) previousVersion(ctx context.Context, path string, size int64
 			continue
 		}
 		version := &Version{Bucket: loc.bucket, Key: loc.key, ID: aws.ToString(v.VersionId), Size: aws.ToInt64(v.Size), ModTime: aws.ToTime(v.LastModified)}
+		for _, marker := range page.DeleteMarkers { // Newest first.
+			if at := aws.ToTime(marker.LastModified); aws.ToString(marker.Key) == loc.key && !at.Before(version.ModTime) {
+				version.DeletedAt = at
+			}
+		}
 		if size == 0 || version.Size == size {
 			return version, nil
 		}

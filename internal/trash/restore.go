@@ -25,7 +25,7 @@ type File struct {
 	Path      string // where the file was
 	Bytes     int64
 	Run       string
-	TrashedAt time.Time // when the run started
+	TrashedAt time.Time // when the run started, or the version was deleted
 	Due       time.Time // when its grace period ends; zero if the run has not stored that
 
 	copyPath  string // empty for an object version
@@ -34,7 +34,7 @@ type File struct {
 
 // PreviousVersion returns a File for a noncurrent version of the object at path.
 func PreviousVersion(path string, v *store.Version) File {
-	return File{Path: path, Bytes: v.Size, versionID: v.ID}
+	return File{Path: path, Bytes: v.Size, TrashedAt: v.DeletedAt, versionID: v.ID}
 }
 
 // trashObject is a copy or a list of object versions.

@@ -60,6 +60,14 @@ func New(files *store.FS, tbl *table.Table, locations []string) *Trash {
 	return &Trash{storage: files, location: strings.TrimRight(tbl.Location(), "/"), ownDirs: tablepath.TableDirs(tbl, locations)}
 }
 
+// At returns the trash of a table of which only the location is known. It sends no request.
+func At(files *store.FS, location string) *Trash {
+	return &Trash{storage: files, location: strings.TrimRight(location, "/"), ownDirs: []tablepath.Path{tablepath.ParseDir(location)}}
+}
+
+// Location returns the location of the trash's table.
+func (t *Trash) Location() string { return t.location }
+
 // Run returns the name of the run to which Add has added files, or "".
 func (t *Trash) Run() string { return t.run }
 

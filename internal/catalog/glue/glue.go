@@ -200,7 +200,7 @@ func (b *backend) ReadPointer(ctx context.Context, ident table.Identifier) (meta
 		}
 		return nil
 	}
-	return metastore.Pointer{Location: current.Parameters[paramLocation], EntryID: b.entryID(current), Swap: swap}, nil
+	return metastore.Pointer{Location: current.Parameters[paramLocation], Previous: current.Parameters[paramPreviousLocation], EntryID: b.entryID(current), Swap: swap}, nil
 }
 
 // IsRejection accepts only known, final error codes. Glue returns status 400 for almost every error,

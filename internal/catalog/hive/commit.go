@@ -35,7 +35,7 @@ func (b *backend) ReadPointer(ctx context.Context, ident table.Identifier) (meta
 		return s.sendUnderLock(ctx)
 	}
 	id := metastore.NewEntryID(b.settings.URI, strings.ToLower(tablename.String(ident)))
-	return metastore.Pointer{Location: base.location(), EntryID: id, Swap: swap}, nil
+	return metastore.Pointer{Location: base.location(), Previous: base.previousLocation(), EntryID: id, Swap: swap}, nil
 }
 
 // getIcebergTable returns a table's entry, or an error that wraps ErrNoSuchTable.

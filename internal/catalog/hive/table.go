@@ -34,6 +34,10 @@ func (t tableEntry) name() tableName {
 
 func (t tableEntry) location() string { return t.definition.Parameters[icehive.MetadataLocationKey] }
 
+func (t tableEntry) previousLocation() string {
+	return t.definition.Parameters[icehive.PreviousMetadataLocationKey]
+}
+
 func isIcebergTable(definition *hms.Table) bool {
 	isView := definition.TableType == "VIRTUAL_VIEW"
 	return !isView && strings.EqualFold(definition.Parameters[icehive.TableTypeKey], icehive.TableTypeIceberg)

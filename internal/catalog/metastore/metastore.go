@@ -32,6 +32,8 @@ type Pointers interface {
 type Pointer struct {
 	// Location is the table's current metadata file.
 	Location string
+	// Previous is the metadata file before the last commit, or "".
+	Previous string
 	// EntryID is as in catalog.Catalog.EntryID.
 	EntryID string
 	// Swap atomically points the entry at next, the file that holds meta. It changes nothing else,

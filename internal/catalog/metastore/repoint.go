@@ -16,6 +16,12 @@ func (t *Tables) MetadataLocation(ctx context.Context, ident table.Identifier) (
 	return pointer.Location, err
 }
 
+// PreviousMetadataLocation returns the file that a table's entry pointed to before, or "".
+func (t *Tables) PreviousMetadataLocation(ctx context.Context, ident table.Identifier) (string, error) {
+	pointer, err := t.pointers.ReadPointer(ctx, ident)
+	return pointer.Previous, err
+}
+
 // Files returns the storage of a table whose entry points to location.
 func (t *Tables) Files(ctx context.Context, location string) *store.FS {
 	files := t.store.FS(ctx, maps.Clone(t.properties))
@@ -24,6 +30,9 @@ func (t *Tables) Files(ctx context.Context, location string) *store.FS {
 	}
 	return files
 }
+
+// CheckRepoint returns nil, because a metastore repoints an entry in the same way as it commits.
+func (t *Tables) CheckRepoint(context.Context, table.Identifier, string) error { return nil }
 
 // Repoint swaps the pointer to an existing metadata file.
 func (t *Tables) Repoint(ctx context.Context, a *catalog.Attempt, from string, target *table.Table) error {

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"strings"
 
+	icecat "github.com/apache/iceberg-go/catalog"
 	icerest "github.com/apache/iceberg-go/catalog/rest"
 	"github.com/apache/iceberg-go/table"
 
@@ -42,10 +44,15 @@ func (b *backend) Files(ctx context.Context, _ string) *store.FS {
 	return b.store.FS(ctx, nil).WithoutLocalFiles()
 }
 
-// Repoint removes the entry without purging its files, and registers the table again. The protocol has
-// no compare-and-swap for this, so the table must be one that does not load: no writer can commit to it.
-func (b *backend) Repoint(ctx context.Context, a *catalog.Attempt, from string, target *table.Table) error {
-	switch location, loads, err := b.locate(ctx, a.Ident); {
+// PreviousMetadataLocation returns "", because the protocol has no such field.
+func (b *backend) PreviousMetadataLocation(context.Context, table.Identifier) (string, error) {
+	return "", nil
+}
+
+// CheckRepoint requires a table that does not load. The protocol has no compare-and-swap for the metadata location,
+// and no writer can commit to such a table.
+func (b *backend) CheckRepoint(ctx context.Context, ident table.Identifier, from string) error {
+	switch location, loads, err := b.locate(ctx, ident); {
 	case err != nil:
 		return err
 	case location != from:
@@ -54,10 +61,24 @@ func (b *backend) Repoint(ctx context.Context, a *catalog.Attempt, from string, 
 		return catalog.ErrLoadsThroughServer
 	}
 
-	// The name is taken, so this request only shows whether the server would refuse the one that counts.
-	_, err := b.client.RegisterTable(ctx, a.Ident, target.MetadataLocation())
-	if err == nil || errors.Is(err, icerest.ErrEndpointNotSupported) || errors.Is(err, icerest.ErrForbidden) || errors.Is(err, icerest.ErrUnauthorized) {
-		return err //nolint:wrapcheck // The caller wraps the error.
+	// The entry already has this name and location, so the request changes nothing. It only shows whether the
+	// server would reject the registration that follows the removal of the entry.
+	_, err := b.client.RegisterTable(ctx, ident, from)
+	if err == nil || errors.Is(err, icecat.ErrTableAlreadyExists) {
+		return nil
+	}
+	isDenied := errors.Is(err, icerest.ErrForbidden) || errors.Is(err, icerest.ErrUnauthorized)
+	if !isDenied && strings.Contains(err.Error(), from) { // The server got as far as reading the lost file.
+		return nil
+	}
+	return fmt.Errorf("the catalog would not register the table again, so its entry was kept: %w", err)
+}
+
+// Repoint removes the entry without purging its files, and registers the table again.
+func (b *backend) Repoint(ctx context.Context, a *catalog.Attempt, from string, target *table.Table) error {
+	err := b.CheckRepoint(ctx, a.Ident, from)
+	if err != nil {
+		return err
 	}
 
 	a.Sent.Store(true)

@@ -200,7 +200,7 @@ func (b *backend) WithTimeout(ctx context.Context) (context.Context, context.Can
 }
 
 const (
-	selectPointerSQL = `SELECT metadata_location FROM iceberg_tables
+	selectPointerSQL = `SELECT metadata_location, COALESCE(previous_metadata_location, '') FROM iceberg_tables
  WHERE catalog_name = $1 AND table_namespace = $2 AND table_name = $3 AND metadata_location IS NOT NULL`
 
 	// Rows written before a migration to V1, or by a client that only knows V0, have no type.
@@ -226,8 +226,8 @@ func (b *backend) ReadPointer(ctx context.Context, ident table.Identifier) (meta
 	ctx, cancel := b.WithTimeout(ctx)
 	defer cancel()
 
-	var current string
-	err := b.db.QueryRowContext(ctx, query, b.catalogName, namespace, name).Scan(&current)
+	var current, previous string
+	err := b.db.QueryRowContext(ctx, query, b.catalogName, namespace, name).Scan(&current, &previous)
 	if errors.Is(err, sql.ErrNoRows) {
 		err = icecat.ErrNoSuchTable
 	}
@@ -264,7 +264,7 @@ func (b *backend) ReadPointer(ctx context.Context, ident table.Identifier) (meta
 		}
 		return nil
 	}
-	return metastore.Pointer{Location: current, EntryID: metastore.NewEntryID(b.database, b.catalogName, namespace, name), Swap: swap}, nil
+	return metastore.Pointer{Location: current, Previous: previous, EntryID: metastore.NewEntryID(b.database, b.catalogName, namespace, name), Swap: swap}, nil
 }
 
 func (b *backend) IsRejection(err error) bool {

@@ -68,9 +68,9 @@ func (p *plan) decide() {
 		switch action, applies := p.resolve(f); {
 		case !applies:
 		case action == "":
-			p.Remaining = append(p.Remaining, p.planner.newProblem(f, p.planner.advice(f)))
+			p.Remaining = append(p.Remaining, newProblem(f, f.Fix))
 		default:
-			p.Fixes, p.fixed = append(p.Fixes, p.planner.newProblem(f, action)), append(p.fixed, f)
+			p.Fixes, p.fixed = append(p.Fixes, newProblem(f, action)), append(p.fixed, f)
 		}
 	}
 

@@ -32,20 +32,24 @@ type planner struct {
 	opts      Drops
 	findings  []check.Finding
 	suspects  map[fileID]bool // the files of findings
-	versions  versionIndex
+	hasCopy   map[string]bool // by path
+	search    check.CopySearch
 	emptyDirs map[string]bool
 	scans     map[string]*manifestScan // by path; later plans read only new manifests
 
 	hasDuplicates bool // of data files
 }
 
-// newPlanner takes the findings for the head of one branch, and looks for recoverable object versions.
-func newPlanner(ctx context.Context, files *store.FS, tbl *table.Table, findings []check.Finding, o Drops) *planner {
+// newPlanner takes the report on the head of one branch.
+func newPlanner(ctx context.Context, files *store.FS, checked check.Report, o Drops) *planner {
 	p := &planner{
-		opts: o, findings: findings, suspects: map[fileID]bool{},
-		versions: findVersions(ctx, files, tbl, findings), emptyDirs: findEmptyDirs(ctx, files, findings), scans: map[string]*manifestScan{},
+		opts: o, findings: checked.Findings, suspects: map[fileID]bool{}, hasCopy: map[string]bool{},
+		search: checked.Copies, emptyDirs: findEmptyDirs(ctx, files, checked.Findings), scans: map[string]*manifestScan{},
 	}
-	for _, f := range findings {
+	for _, f := range p.findings {
+		if f.Copy != nil {
+			p.hasCopy[f.File] = true
+		}
 		if f.FileType == check.DataFile {
 			p.suspects[fileID{path: f.File}] = true
 			p.hasDuplicates = p.hasDuplicates || f.Kind == check.Duplicate
@@ -85,22 +89,26 @@ func (p *planner) Unchanged(obstacle string) *plan {
 	plan := &plan{Repair: p.newReport()}
 	plan.Obstacle = obstacle
 	for _, f := range p.findings {
-		plan.Remaining = append(plan.Remaining, p.newProblem(f, p.advice(f)))
+		plan.Remaining = append(plan.Remaining, newProblem(f, f.Fix))
 	}
 	return plan
 }
 
 func (p *planner) newReport() result.Repair {
 	rep := result.Repair{Fixes: []result.Problem{}, Remaining: []result.Problem{}}
-	if p.versions.err != nil {
-		rep.Notes = []string{"recoverable versions may exist: " + p.versions.err.Error()}
+	if p.search.Err != nil {
+		rep.Notes = []string{"recoverable versions may exist: " + p.search.Err.Error()}
 	}
 	return rep
 }
 
-func (p *planner) newProblem(f check.Finding, action string) result.Problem {
-	return result.Problem{
+func newProblem(f check.Finding, action string) result.Problem {
+	problem := result.Problem{
 		Kind: string(f.Kind), Severity: string(f.Severity), FileType: string(f.FileType), File: f.File, Message: f.Message,
-		Partition: f.Partition, Rows: f.Rows, Action: action, Version: p.versions.byPath[f.File],
+		Partition: f.Partition, Rows: f.Rows, Action: action,
 	}
+	if f.Copy != nil {
+		problem.Version = &f.Copy.ObjectVersion
+	}
+	return problem
 }

@@ -30,7 +30,7 @@ type Options struct {
 }
 
 func (o Options) checkOptions(reload func(context.Context) (*table.Table, error)) check.Options {
-	out := check.Options{Memory: o.Memory, Progress: o.Progress, Reload: reload}
+	out := check.Options{Memory: o.Memory, Progress: o.Progress, Reload: reload, IgnoreCopies: o.Drops.IgnoreVersions}
 	if o.ReadData {
 		out.ReadData = 1
 	}
@@ -70,40 +70,39 @@ func examine(ctx context.Context, s *commit.Session, tbl *table.Table, o Options
 	if err != nil {
 		return nil, nil, err
 	}
-	return newPlanner(ctx, files, tbl, checked.Findings, o.Drops), tbl, nil
+	return newPlanner(ctx, files, checked, o.Drops), tbl, nil
 }
 
 // run restores missing files and then fixes the rest. It returns the plan that was committed, or that there
 // was no reason to commit.
 func run(ctx context.Context, s *commit.Session, tbl *table.Table, o Options) (*plan, error) {
-	var restored []result.Problem
-	for pass := 1; ; pass++ {
-		planner, latest, err := examine(ctx, s, tbl, o)
-		if tbl = latest; err != nil {
-			return nil, err
-		}
-		missing, others := planner.restorable()
-		if pass > maxRestorePasses {
-			missing, others = nil, planner.findings
-		}
-		fixes, err := planner.restoreFiles(ctx, missing, o.DryRun)
-		if restored = append(restored, fixes...); err != nil {
-			return nil, err
-		}
-		if len(missing) > 0 && !o.DryRun {
-			continue // The restored files have not been checked, and may list others.
-		}
-
-		planner.findings = others
-		p := planner.Unchanged("")
-		if hidesFiles(missing) {
-			p.Notes = append(p.Notes, "the files that the missing manifests list are checked once those are restored")
-		} else if p, err = commitFixes(ctx, s, planner, tbl, o); err != nil {
-			return nil, err
-		}
-		p.Fixes = append(p.Fixes, restored...)
-		return p, nil
+	files, err := tableio.Open(ctx, tbl)
+	if err != nil {
+		return nil, err
 	}
+	restored, _, err := restoreAll(ctx, s, files, o)
+	if err != nil {
+		return nil, err
+	}
+	planner, tbl, err := examine(ctx, s, tbl, o)
+	if err != nil {
+		return nil, err
+	}
+
+	// A dry run continues as if the files had been restored, unless it would have to read them.
+	isHidden := false
+	if o.DryRun {
+		isHidden = slices.ContainsFunc(planner.findings, func(f check.Finding) bool { return f.IsRestorable() && f.HidesFiles() })
+		planner.findings = slices.DeleteFunc(planner.findings, check.Finding.IsRestorable)
+	}
+	p := planner.Unchanged("")
+	if isHidden {
+		p.Notes = append(p.Notes, "the files that the missing manifests list are checked once those are restored")
+	} else if p, err = commitFixes(ctx, s, planner, tbl, o); err != nil {
+		return nil, err
+	}
+	p.Fixes = append(p.Fixes, restored...)
+	return p, nil
 }
 
 // commitFixes plans the fixes of the metadata and, except in a dry run, commits them.

@@ -3,6 +3,8 @@ package repair
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/apache/iceberg-go/table"
 
@@ -11,7 +13,6 @@ import (
 	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
-	"compactor/internal/tableio"
 )
 
 // Repoint points the catalog entry of a table at target, which comes from catalog.LoadVersion. The
@@ -47,21 +48,24 @@ func repoint(ctx context.Context, s *commit.Session, cat commit.Repointer, targe
 		return report, nil
 	}
 
-	files, err := tableio.Open(ctx, target)
+	lost, err := check.LostMetadata(ctx, cat, target.Identifier(), from, checkOptions)
 	if err != nil {
 		return report, err
 	}
-	lost, err := check.MetadataIsLost(files, from)
-	if err != nil {
+	if lost != nil {
+		if p := (&planner{opts: o.Drops, findings: lost.Findings, search: lost.Copies}); p.checkGivingUp() != "" {
+			return p.Unchanged(p.checkGivingUp()).Repair, nil
+		}
+	}
+	if err := cat.CheckRepoint(ctx, target.Identifier(), from); err != nil {
 		return report, err
 	}
+
 	report.RepointedFrom, report.RepointedTo = from, target.MetadataLocation()
 	if lost == nil {
 		err = compareVersions(ctx, s, target, &report)
-	} else if p := newPlanner(ctx, files, target, []check.Finding{*lost}, o.Drops); p.checkGivingUp() != "" {
-		return p.Unchanged(p.checkGivingUp()).Repair, nil
 	} else {
-		err = describeLoss(s, target, lost, &report)
+		err = describeLoss(s, target, lost.Findings[0], &report)
 	}
 	if err != nil {
 		return report, err
@@ -74,7 +78,7 @@ func repoint(ctx context.Context, s *commit.Session, cat commit.Repointer, targe
 }
 
 // describeLoss confirms that target is next to the lost metadata file, and reports what is given up.
-func describeLoss(s *commit.Session, target *table.Table, lost *check.Finding, report *result.Repair) error {
+func describeLoss(s *commit.Session, target *table.Table, lost check.Finding, report *result.Repair) error {
 	from, to := lost.File, target.MetadataLocation()
 	if !check.InSameDirectory(from, to) {
 		return fmt.Errorf("%s must differ from %s only in the file name, including the scheme, or it may belong to another table: %w", to, from, outcome.ErrSkipped)
@@ -82,6 +86,9 @@ func describeLoss(s *commit.Session, target *table.Table, lost *check.Finding, r
 
 	report.Notes = append(report.Notes, fmt.Sprintf("gives up every commit after %s (version %d) up to version %d; their snapshots are unknown, because %s is %s",
 		check.UpdatedAt(target.Metadata()), metadatafile.Version(to), metadatafile.Version(from), from, lost.Kind))
+	if len(lost.Candidates) > 0 && !slices.Contains(lost.Candidates, to) {
+		report.Notes = append(report.Notes, "the commit of this version may have failed; the newest usable version is "+strings.Join(lost.Candidates, " or "))
+	}
 	if !s.Config().Catalog.IsMetastore() {
 		report.Notes = append(report.Notes, "the table is dropped without purging and registered again, so grants on it may have to be renewed")
 	}
@@ -90,9 +97,6 @@ func describeLoss(s *commit.Session, target *table.Table, lost *check.Finding, r
 
 // compareVersions confirms that target is a version of the same table, and reports the commits that it lacks.
 func compareVersions(ctx context.Context, s *commit.Session, target *table.Table, report *result.Repair) error {
-	if err := s.CheckSwapsLocation(); err != nil {
-		return err
-	}
 	current, err := s.ReloadMain(ctx) // It rejects a table with another UUID.
 	if err != nil {
 		return fmt.Errorf("compare %s with the current version: %w", report.RepointedTo, err)

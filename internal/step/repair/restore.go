@@ -5,66 +5,119 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"slices"
 
 	"compactor/internal/check"
+	"compactor/internal/commit"
+	"compactor/internal/outcome"
 	"compactor/internal/parallel"
+	"compactor/internal/records"
 	"compactor/internal/result"
-	"compactor/internal/trash"
+	"compactor/internal/store"
+	"compactor/internal/tablepath"
 )
 
 // maxRestorePasses allows for a manifest list, its manifests and their files.
 const maxRestorePasses = 3
 
-// restorable returns the missing files that can be put back exactly as the table describes them, and the other findings.
-func (p *planner) restorable() (missing, others []check.Finding) {
-	for _, f := range p.findings {
-		if _, ok := p.versions.copies[f.File]; ok && f.Kind == check.Missing && !p.opts.IgnoreVersions {
-			missing = append(missing, f)
-		} else {
-			others = append(others, f)
+// survey looks for missing and unreadable files in all snapshots of the table.
+func survey(ctx context.Context, s *commit.Session, o Options) (check.Report, error) {
+	tbl, err := s.ReloadMain(ctx)
+	if err != nil {
+		return check.Report{}, err
+	}
+	checkOptions := o.checkOptions(s.ReloadMain)
+	checkOptions.AllSnapshots = true
+	checkOptions.OnlyFiles = true
+	checkOptions.ReadData = 0
+	checked, err := check.Table(ctx, tbl, checkOptions)
+	if err != nil {
+		return checked, fmt.Errorf("check the snapshots of %s: %w", s.Name(), err)
+	}
+	return checked, nil
+}
+
+// restoreAll restores the missing files of all snapshots that have an exact copy. It returns the fixes, and a survey of
+// the resulting table. A dry run only returns them, and cannot see what the missing manifests list.
+func restoreAll(ctx context.Context, s *commit.Session, files *store.FS, o Options) (fixes []result.Problem, _ check.Report, _ error) {
+	for pass := 1; ; pass++ {
+		surveyed, err := survey(ctx, s, o)
+		if err != nil || pass > maxRestorePasses {
+			return fixes, surveyed, err
+		}
+
+		missing := slices.DeleteFunc(slices.Clone(surveyed.Findings), func(f check.Finding) bool { return !f.IsRestorable() })
+		for _, f := range missing {
+			fix := newProblem(f, f.Copy.Action())
+			fix.Version = nil
+			fixes = append(fixes, fix)
+		}
+		if len(missing) == 0 || o.DryRun {
+			return fixes, surveyed, nil
+		}
+
+		if err := recordImports(ctx, files, s.Name(), missing); err != nil {
+			return nil, surveyed, err
+		}
+		if err := restore(ctx, missing); err != nil {
+			return nil, surveyed, err
 		}
 	}
-	return missing, others
 }
 
-// isExactCopy reports whether restoring a file returns the table to a state that it had.
-//
-// A restored Flink job can commit files again that were compacted and deleted. Restoring those would duplicate
-// their rows, so a file from Flink qualifies only if it is known to have been removed after its commit.
-func isExactCopy(f check.Finding, c trash.File) bool {
-	isFromFlink := f.AddedBy != nil && f.AddedBy.IsFlink()
-	mayBeRepeated := isFromFlink && !c.TrashedAt.After(*f.AddedBy.At)
-	return f.Kind == check.Missing && !mayBeRepeated && (f.RecordedSize == 0 || f.RecordedSize == c.Bytes)
+// RestoreMetadata restores the metadata file of a table that does not load. lost comes from check.Unloadable. If the
+// file has no exact copy, the error wraps ErrBroken and contains the fix.
+func RestoreMetadata(ctx context.Context, lost check.Finding, dryRun bool) (result.Step, error) {
+	switch {
+	case !lost.IsRestorable():
+		return result.Step{}, outcome.Mark(outcome.ErrBroken, fmt.Errorf("metadata file %s: %s; %s", lost.File, lost.Message, lost.Fix))
+	case dryRun:
+		return result.Step{Step: result.StepRestore, Status: outcome.Planned, Reason: "would restore the metadata file " + lost.File}, nil
+	}
+	if err := restore(ctx, []check.Finding{lost}); err != nil {
+		return result.Step{}, err
+	}
+	return result.Step{Step: result.StepRestore, Status: outcome.Done, Reason: "restored the metadata file " + lost.File}, nil
 }
 
-// restoreFiles puts back missing files from the trash or from their previous versions, and returns the fixes. A dry run
-// only returns them. The claim is not needed, because the table already references the files.
-func (p *planner) restoreFiles(ctx context.Context, missing []check.Finding, dryRun bool) ([]result.Problem, error) {
-	fixes := make([]result.Problem, len(missing))
-	err := parallel.ForEach(ctx, parallel.Requests, missing, func(ctx context.Context, i int, f check.Finding) error {
-		file, action := p.versions.copies[f.File], "restore its previous version"
-		if file.Run != "" {
-			action = "restore it from the trash"
-		}
-		fixes[i] = p.newProblem(f, action)
-		fixes[i].Version = nil
-		if dryRun {
-			return nil
-		}
-
-		if err := p.versions.trash.Restore(ctx, file); err != nil && !errors.Is(err, fs.ErrExist) {
+// restore copies back the files of restorable findings. The claim is not needed, because the table already
+// references the files.
+func restore(ctx context.Context, missing []check.Finding) error {
+	return parallel.ForEach(ctx, parallel.Requests, missing, func(ctx context.Context, _ int, f check.Finding) error {
+		if err := f.Copy.Trash.Restore(ctx, f.Copy.File); err != nil && !errors.Is(err, fs.ErrExist) {
 			return fmt.Errorf("restore %s: %w; restore it yourself, or proceed without it by using --ignore-versions", f.File, err)
 		}
 		return nil
 	})
-	if err != nil {
-		return nil, err
-	}
-	return fixes, nil
 }
 
-// hidesFiles reports whether one of the missing files lists other files.
-func hidesFiles(missing []check.Finding) bool {
-	return slices.ContainsFunc(missing, func(f check.Finding) bool { return f.FileType == check.Manifest || f.FileType == check.ManifestList })
+// recordImports tells the tables whose orphan removal took files that the named table uses them. Their next search
+// would otherwise remove the restored files again.
+func recordImports(ctx context.Context, files *store.FS, name string, missing []check.Finding) error {
+	byOwner := map[string][]string{}
+	for _, f := range missing {
+		if location := f.Copy.Trash.Location(); f.Copy.IsImported {
+			byOwner[location] = append(byOwner[location], f.File)
+		}
+	}
+
+	for location, paths := range byOwner {
+		var recorded map[string]string
+		record := records.Open(files, location, records.Imported)
+		err := record.Read(ctx, &recorded)
+
+		users := map[string]string{}
+		maps.Copy(users, recorded)
+		for _, path := range paths {
+			users[tablepath.Canonical(path)] = name
+		}
+		if err == nil {
+			err = record.Write(ctx, users)
+		}
+		if err != nil {
+			return fmt.Errorf("protect the imported files from orphan removal in %s: %w", location, err)
+		}
+	}
+	return nil
 }

@@ -41,7 +41,7 @@ func findObstacle(findings []check.Finding) string {
 
 // checkDrops returns the reason why the plan's missing files must not be removed, or "".
 func (p *plan) checkDrops() string {
-	o, versions := p.planner.opts, p.planner.versions
+	o := p.planner.opts
 	var missing int64
 	var drops, recoverable, hasInputs bool
 	droppedCommits := map[int64]bool{} // sequence numbers of dropped data files
@@ -51,13 +51,13 @@ func (p *plan) checkDrops() string {
 			droppedCommits[e.sequence] = e.removal == removedMissing
 		}
 		if e.removal == removedMissing {
-			drops, recoverable = true, recoverable || versions.byPath[e.file.FilePath()] != nil
+			drops, recoverable = true, recoverable || p.planner.hasCopy[e.file.FilePath()]
 			hasInputs = hasInputs || p.putBack.outputs[idOf(e.file)] != nil
 		}
 	}
 
 	for _, m := range p.dropped {
-		drops, recoverable = true, recoverable || versions.byPath[m.FilePath()] != nil
+		drops, recoverable = true, recoverable || p.planner.hasCopy[m.FilePath()]
 		hasInputs = hasInputs || p.putBack.manifests[m.FilePath()]
 	}
 	missing += countDataFiles(p.dropped)
@@ -78,7 +78,7 @@ func (p *plan) checkDrops() string {
 		return fmt.Sprintf(unknownFiles, check.Manifest)
 	case recoverable && !o.IgnoreVersions:
 		return "the trash or the bucket has earlier versions of missing files; restore them, or drop the files anyway with --ignore-versions"
-	case versions.failed && !o.IgnoreVersions:
+	case p.planner.search.Failed && !o.IgnoreVersions:
 		return searchFailed
 	case incomplete && limit < 1:
 		return "the check was incomplete, so the number of missing files is unknown; resolve the cause, or use --max-missing-ratio 1"
@@ -142,3 +142,34 @@ func (p *plan) Confirm(ctx context.Context, files *store.FS) error {
 func needsConfirmation(f check.Finding) bool {
 	return f.Kind == check.Missing || f.Kind == check.WrongSize
 }
+
+// checkCorrections returns the reason why entries must not be adjusted to their files' rows, or "".
+func (p *plan) checkCorrections() string {
+	for _, f := range p.fixed {
+		switch {
+		case !f.ContradictsRows() || p.planner.opts.IgnoreVersions:
+		case f.Copy != nil:
+			return "files that contradict their entries may have been overwritten; restore their earlier versions, or accept their rows with --ignore-versions"
+		case p.planner.search.Failed:
+			return searchFailed
+		}
+	}
+	return ""
+}
+
+// checkGivingUp returns the reason why commits must not be given up to get rid of the findings, or "".
+func (p *planner) checkGivingUp() string {
+	canRestore := func(f check.Finding) bool { return f.Severity == check.Error && f.Copy != nil }
+	switch {
+	case p.opts.IgnoreVersions:
+		return ""
+	case slices.ContainsFunc(p.findings, canRestore):
+		return "the trash or the bucket has earlier versions of broken files; restore them, or give up the commits anyway with --ignore-versions"
+	case p.search.Failed:
+		return searchFailed
+	default:
+		return ""
+	}
+}
+
+const searchFailed = "the search for earlier versions of files failed; try again, or use --ignore-versions"

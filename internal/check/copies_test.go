@@ -1,4 +1,4 @@
-package repair
+package check
 
 import (
 	"testing"
@@ -6,14 +6,13 @@ import (
 
 	"github.com/stretchr/testify/assert"
 
-	"compactor/internal/check"
 	"compactor/internal/trash"
 )
 
 func TestIsExactCopy(t *testing.T) {
 	committed := time.Now()
-	missing := func(engine string) check.Finding {
-		return check.Finding{Kind: check.Missing, RecordedSize: 5, AddedBy: &check.Snapshot{Engine: engine, At: &committed}}
+	missing := func(engine string) Finding {
+		return Finding{Kind: Missing, RecordedSize: 5, Entries: []Entry{{}}, AddedBy: &Snapshot{Engine: engine, At: &committed}}
 	}
 
 	assert.True(t, isExactCopy(missing("spark"), trash.File{Bytes: 5}))
@@ -21,4 +20,9 @@ func TestIsExactCopy(t *testing.T) {
 	assert.True(t, isExactCopy(missing("flink"), trash.File{Bytes: 5, TrashedAt: committed.Add(time.Hour)}))
 	assert.False(t, isExactCopy(missing("flink"), trash.File{Bytes: 5, TrashedAt: committed.Add(-time.Hour)}), "a repeated commit")
 	assert.False(t, isExactCopy(missing("flink"), trash.File{Bytes: 5}), "an object version may belong to a repeated commit")
+}
+
+func TestOtherLocations(t *testing.T) {
+	files := []string{"s3://lake/db/a/data/day=1/x.parquet", "s3://lake/db/a/data/day=2/y.parquet", "s3a://lake/db/b/data/z.parquet"}
+	assert.Equal(t, []string{"s3://lake/db", "s3://lake/db/a", "s3://lake/db/a/data"}, otherLocations(files, "s3://lake/db/b"))
 }
