@@ -9,6 +9,7 @@ import (
 
 	"compactor/internal/catalog/registry"
 	"compactor/internal/config"
+	"compactor/internal/result"
 )
 
 // keyFlag is a flag that sets a configuration key. The key defines its default and valid values.
@@ -123,6 +124,11 @@ func expireKeyFlags() []keyFlag {
 	}
 }
 
+// repairKeyFlags returns the flags of expiration that can end a refusal of --expire-broken.
+func repairKeyFlags() []keyFlag {
+	return slices.DeleteFunc(expireKeyFlags(), func(f keyFlag) bool { return f.flag != "stream-max-age" && f.flag != "allow-flink-v3-upsert" })
+}
+
 func orphanKeyFlags() []keyFlag {
 	return []keyFlag{
 		{"stream-max-age", "defaults.expire.stream_max_age", "keep files that a streaming writer may still commit for `DURATION`; 0 disables this"},
@@ -146,6 +152,9 @@ func externalKeyFlags() []keyFlag {
 // stepKeyFlags returns a command's policy flags. The same flag can set different keys in different
 // commands.
 func stepKeyFlags(command string) []keyFlag {
+	if command == result.StepRepair {
+		return repairKeyFlags()
+	}
 	for _, kind := range scheduledSteps()[1:] {
 		if kind.Name == command {
 			return kind.keyFlags()

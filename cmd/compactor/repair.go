@@ -41,7 +41,7 @@ func repairCommand(env environment) *cli.Command {
 				Name: "max-missing-ratio", Category: drops, DefaultText: "0.1, or 0.5 up to 10 files",
 				Usage: "stop if more than this `RATIO` of the data files are missing",
 			},
-		}, buildFlags(externalKeyFlags(), ""), globalFlags()),
+		}, buildFlags(repairKeyFlags(), ""), buildFlags(externalKeyFlags(), ""), globalFlags()),
 		Action: documentAction(env, runRepair),
 	}
 }
@@ -76,7 +76,7 @@ func repairStep(c *cli.Context) stepKind {
 	return stepKind{Step: runner.Step{Name: result.StepRepair, Recovers: true, RestoreMetadata: restore}, parse: parseRepair}
 }
 
-// parseRepair takes its settings only from flags, so that no policy can drop rows or select another
+// parseRepair takes the fixes only from flags, so that no policy can drop rows or select another
 // branch than the one in a finding's command.
 func parseRepair(c *cli.Context) (stepFunc, error) {
 	branch, _ := stringFlag(c, "branch")

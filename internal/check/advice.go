@@ -31,7 +31,7 @@ func (r *Report) fix(f Finding) string {
 // branchOf returns the first branch whose head has a finding, or nil.
 func (r *Report) branchOf(f Finding) *Ref {
 	for i, ref := range r.Refs {
-		if ref.Type == string(table.BranchRef) && slices.Contains(f.Refs, ref.Name) {
+		if ref.IsBranch() && slices.Contains(f.Refs, ref.Name) {
 			return &r.Refs[i]
 		}
 	}
@@ -47,6 +47,8 @@ func (r *Report) fixOrRestore(f Finding, restore string) string {
 		return "if the commit failed, run " + ownership.DiscardCommand(r.Table, f.File) + "; if the catalog lost it, " + r.repoint(f.File)
 	case f.Kind == StalePointer:
 		return "if writers use another name or catalog, use that entry; if the catalog lost commits, " + r.repoint(f.File)
+	case f.Kind == UnfinishedRepair:
+		return "compactor repair " + textfmt.ShellQuote(r.Table)
 	case f.Kind == SharedFiles:
 		return ownership.SecondNameFix
 	case f.Kind == SharedLocation:

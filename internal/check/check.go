@@ -141,6 +141,10 @@ func checkVersion(ctx context.Context, tbl *table.Table, o Options, contents *co
 	findings = append(findings, checkPointer(src, metadata, latest)...)
 	findings = append(findings, checkLocation(latest)...)
 	findings = append(findings, checkSharing(ctx, latest, o, src.coverage)...)
+	hasBrokenBranch := slices.ContainsFunc(refs, func(r Ref) bool { return r.IsBranch() && snapshots.verdicts[r.SnapshotID] != Intact })
+	if !hasBrokenBranch { // Such a branch needs its history.
+		findings = append(findings, checkUnfinishedRepair(ctx, src, latest, o)...)
+	}
 	findings = explainMove(src.files, tbl, findings)
 	slices.SortFunc(findings, compareFindings)
 	copies := findCopies(ctx, src.files, trash.New(src.files, tbl, nil), tablename.Of(tbl), findings, o)

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"slices"
 	"time"
+
+	"github.com/apache/iceberg-go/table"
 )
 
 // Kind identifies a problem.
@@ -33,6 +35,7 @@ const (
 	MovedLocation     Kind = "moved-location"            // File is the current metadata file.
 	SharedFiles       Kind = "shared-files"              // File is the current metadata file.
 	SharedLocation    Kind = "shared-location"           // File is the current metadata file.
+	UnfinishedRepair  Kind = "unfinished-repair"         // File is the current metadata file.
 	Unchecked         Kind = "could-not-check"           // For example, a request was denied or timed out.
 )
 
@@ -41,7 +44,7 @@ func Kinds() []Kind {
 	return []Kind{
 		Missing, Corrupt, WrongSize, WrongRecordCount, WrongMetrics, WrongPartition, WrongIndex, WrongOffsets, Unrewritable, InvalidEntry, MisplacedDelete,
 		WrongCounts, WrongSummary, WrongTotals, Duplicate, MultipleVectors, OverlappingRowIDs, StalePointer, CopiedMetadata, MovedLocation,
-		SharedFiles, SharedLocation, Unchecked,
+		SharedFiles, SharedLocation, UnfinishedRepair, Unchecked,
 	}
 }
 
@@ -159,6 +162,9 @@ type Ref struct {
 	// NewestIntact is the head or its newest ancestor that passes the same checks, if one was found.
 	NewestIntact *Snapshot `json:"newest_intact,omitempty"`
 }
+
+// IsBranch reports whether the ref is a branch rather than a tag.
+func (r Ref) IsBranch() bool { return r.Type == string(table.BranchRef) }
 
 // Totals counts what was checked. A file counts once for each manifest that lists it.
 type Totals struct {

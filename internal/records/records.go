@@ -30,6 +30,8 @@ const (
 	Imported Name = "imported.json"
 	// LastOrphanSearch is empty. Its modification time is that of the last complete search for orphans.
 	LastOrphanSearch Name = "last-orphan-search"
+	// Repair lists the IDs of the unreadable snapshots that a repair is about to expire.
+	Repair Name = "repair.json"
 	// TrashHold is empty. It exists while a second registration of the table may need the files of the trash.
 	TrashHold Name = "trash-hold"
 )

@@ -7,10 +7,6 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/commit"
-	"compactor/internal/iceberg/history"
-	"compactor/internal/outcome"
-	"compactor/internal/result"
-	"compactor/internal/step/expire"
 	"compactor/internal/step/repair"
 )
 
@@ -29,7 +25,8 @@ type RepairOptions struct {
 	RollbackTo *int64
 	// ExpireBroken adds a second commit once the branch has no errors. It expires the older snapshots whose
 	// manifests are missing or corrupt, which stop Expire and Orphans, and their ancestors. It deletes no files.
-	// It also permits replacing a compaction's missing output with its inputs, and then expires all earlier snapshots.
+	// It also permits replacing a compaction's missing output with its inputs, and then expires the earlier snapshots.
+	// If the second commit would be rejected, the first is not made. If it fails, the next Repair makes it regardless of this field.
 	ExpireBroken bool
 	// StreamMaxAge, HarmlessSummaryKeys and AllowFlinkV3Upsert apply to that commit as in ExpireOptions.
 	StreamMaxAge        time.Duration
@@ -42,7 +39,8 @@ type RepairOptions struct {
 	Progress func(activity string, done, total int)
 }
 
-// Repair checks the head of main, or of a branch from [OnBranch], and fixes what it can in one commit.
+// Repair restores the missing files of all snapshots from the trash and from object versions. It then
+// checks the head of main, or of a branch from [OnBranch], and fixes what it can in one commit.
 // The check runs without the claim. Under the claim, Repair plans again on the latest snapshot and
 // confirms that the missing files are still missing. It deletes none of the table's files.
 //
@@ -56,14 +54,6 @@ func (m *Maintainer) Repair(ctx context.Context, tbl *table.Table, o RepairOptio
 		rep, err = repair.RollBack(ctx, m.commitConfig(), tbl, *o.RollbackTo, m.repairOptions(o))
 	} else {
 		rep, err = repair.Run(ctx, m.commitConfig(), tbl, m.repairOptions(o))
-	}
-
-	// While the branch is broken, its history may be the only way back.
-	if err == nil && o.ExpireBroken {
-		if err = m.expireBroken(ctx, tbl, o, &rep); err != nil {
-			rep.Status = outcome.Of(err).Status
-			rep.Repair.Notes = append(rep.Repair.Notes, "the broken snapshots remain, so do not expire snapshots with another engine yet: "+err.Error())
-		}
 	}
 	return explain(tbl, rep, err)
 }
@@ -94,40 +84,9 @@ func (m *Maintainer) repairOptions(o RepairOptions) repair.Options {
 	return repair.Options{
 		Drops: repair.Drops{
 			DropMissingFiles: o.DropMissingFiles, DropMissingDeleteFiles: o.DropMissingDeleteFiles, DropDuplicateFiles: o.DropDuplicateFiles,
-			IgnoreVersions: o.IgnoreVersions, MaxMissingRatio: o.MaxMissingRatio, DropMissingManifests: o.DropMissingManifests, PutInputsBack: o.ExpireBroken,
+			IgnoreVersions: o.IgnoreVersions, MaxMissingRatio: o.MaxMissingRatio, DropMissingManifests: o.DropMissingManifests, ExpireBroken: o.ExpireBroken,
 		},
 		ReadData: o.ReadData, Memory: m.Memory, DryRun: o.DryRun, Progress: o.Progress,
-	}
-}
-
-// expireBroken implements RepairOptions.ExpireBroken, and adds its result to rep.
-func (m *Maintainer) expireBroken(ctx context.Context, tbl *table.Table, o RepairOptions, rep *Result) error {
-	session := commit.Begin(m.commitConfig(), rep.Step, tbl)
-	broken, err := repair.BrokenSnapshots(ctx, tbl, session.ReloadMain, rep.Repair, m.repairOptions(o))
-	if err != nil || len(broken) == 0 {
-		return err
-	}
-	if o.DryRun {
-		rep.Status = outcome.Planned
-		for _, s := range broken {
-			rep.Repair.Expired = append(rep.Repair.Expired, result.NewExpiredSnapshot(s))
-		}
-		return nil
-	}
-
-	if tbl, err = session.ReloadMain(ctx); err != nil {
-		return err
-	}
-	expired, err := expire.Run(ctx, m.commitConfig(), tbl, expire.Options{
-		SnapshotIDs: history.IDs(broken), KeepFiles: true,
 		StreamMaxAge: o.StreamMaxAge, HarmlessSummaryKeys: o.HarmlessSummaryKeys, AllowFlinkV3Upsert: o.AllowFlinkV3Upsert,
-	})
-	if err == nil {
-		rep.Status, rep.Repair.Expired = outcome.Done, expired.Expire.Snapshots
-		for _, round := range expired.Rounds {
-			round.Round = len(rep.Rounds) + 1
-			rep.Rounds = append(rep.Rounds, round)
-		}
 	}
-	return err
 }

@@ -76,6 +76,15 @@ func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (r
 	return rep, err
 }
 
+// Validate returns the error with which Run would reject o.SnapshotIDs on a table that has meta. It reads nothing.
+func Validate(meta table.Metadata, o Options) error {
+	if err := ownership.MayDelete(meta.Properties()); err != nil {
+		return err
+	}
+	_, err := planExpiration(meta, o, time.Now())
+	return err
+}
+
 // expiration holds the state of one Run.
 type expiration struct {
 	session *commit.Session

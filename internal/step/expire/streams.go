@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/apache/iceberg-go/table"
@@ -35,8 +36,11 @@ func protectStreams(meta table.Metadata, plan expirationPlan, o Options, now tim
 
 	required, writers := branches.Required(expiring, o.StreamMaxAge, now)
 	if named && len(writers) > 0 {
-		return expirationPlan{}, fmt.Errorf("restoring %s requires %d of the named snapshots; %s: %w",
-			writers[0], writers[0].Snapshots, streams.ReleaseHint(writers), outcome.ErrSkipped)
+		hint := streams.ReleaseHint(writers)
+		if !strings.Contains(hint, streams.OverrideHint) {
+			hint += "; " + streams.OverrideHint
+		}
+		return expirationPlan{}, fmt.Errorf("restoring %s requires %d of the snapshots; %s: %w", writers[0], writers[0].Snapshots, hint, outcome.ErrSkipped)
 	}
 	plan.streams = writers
 	maps.DeleteFunc(required, func(id int64, _ bool) bool { return !expiring[id] })

@@ -13,13 +13,13 @@ import (
 	"compactor/internal/store"
 )
 
-// Drops permits the fixes that change query results.
+// Drops permits the fixes that change query results or give up history.
 type Drops struct {
 	DropMissingFiles       bool // remove missing data files, which loses their rows
 	DropMissingDeleteFiles bool // remove missing delete files, which brings deleted rows back
 	DropMissingManifests   bool // remove missing manifests, which loses the rows of their files
 	DropDuplicateFiles     bool // keep one entry of each file that is listed several times
-	PutInputsBack          bool // undo the rewrites that wrote missing files; BrokenSnapshots must then expire
+	ExpireBroken           bool // expire the broken history, which also permits undoing the rewrites that wrote missing files
 	IgnoreVersions         bool // give up rows or commits, and accept overwritten files, even if files can be restored
 	// MaxMissingRatio is the fraction of missing data files above which the repair stops instead of
 	// removing files. 0 means a tenth, or half if at most 10 files are missing.
@@ -29,13 +29,14 @@ type Drops struct {
 // planner plans the repair of one branch. It identifies files by path, so the branch may have moved
 // since the check. It is not safe for concurrent use.
 type planner struct {
-	opts      Drops
-	findings  []check.Finding
-	suspects  map[fileID]bool // the files of findings
-	hasCopy   map[string]bool // by path
-	search    check.CopySearch
-	emptyDirs map[string]bool
-	scans     map[string]*manifestScan // by path; later plans read only new manifests
+	opts       Drops
+	expiration *expiration
+	findings   []check.Finding
+	suspects   map[fileID]bool // the files of findings
+	hasCopy    map[string]bool // by path
+	search     check.CopySearch
+	emptyDirs  map[string]bool
+	scans      map[string]*manifestScan // by path; later plans read only new manifests
 
 	hasDuplicates bool // of data files
 }
@@ -61,8 +62,19 @@ func newPlanner(ctx context.Context, files *store.FS, checked check.Report, o Dr
 	return p
 }
 
-// Plan plans a repair of tbl's current snapshot. It only reads.
+// Plan plans a repair of tbl's current snapshot. The plan fixes nothing unless the expiration can follow. It only reads.
 func (p *planner) Plan(ctx context.Context, tbl *table.Table) (*plan, error) {
+	plan, err := p.planFixes(ctx, tbl)
+	if err != nil {
+		return nil, err
+	}
+	if obstacle := p.expiration.findObstacle(tbl, &plan.Repair); obstacle != "" {
+		return p.Unchanged(obstacle), nil
+	}
+	return plan, nil
+}
+
+func (p *planner) planFixes(ctx context.Context, tbl *table.Table) (*plan, error) {
 	if obstacle := findObstacle(p.findings); obstacle != "" || !slices.ContainsFunc(p.findings, func(f check.Finding) bool { return f.Repairable }) {
 		return p.Unchanged(obstacle), nil
 	}

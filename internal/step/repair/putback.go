@@ -341,7 +341,7 @@ func (c *compaction) confirmInputs(ctx context.Context) error {
 // putInputsBack removes the outputs of the compactions that can be undone, if that is permitted.
 func (p *plan) putInputsBack() {
 	p.Notes = append(p.Notes, p.putBack.notes...)
-	if !p.planner.opts.PutInputsBack {
+	if !p.planner.opts.ExpireBroken {
 		return
 	}
 	for id := range p.putBack.outputs {

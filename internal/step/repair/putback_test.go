@@ -54,7 +54,7 @@ func TestRepair_PutsInputsBack(t *testing.T) {
 			rows := tabletest.Rows(t, f.Load())
 			f.Victim().Remove(output)
 
-			o := repair.Options{Drops: repair.Drops{PutInputsBack: true}}
+			o := repair.Options{Drops: repair.Drops{ExpireBroken: true}}
 			if c.note == "" {
 				requireStaysBroken(f, repair.Options{Drops: repair.Drops{DropMissingFiles: true, MaxMissingRatio: 1}}, "its inputs still exist")
 				require.Equal(t, "replace", f.RequireRepaired(o, rows).Operation)
@@ -92,7 +92,7 @@ func TestRepair_PutsInputsBackForAllOutputs(t *testing.T) {
 		rows := tabletest.Rows(t, f.Load())
 		f.Victim().Remove(lost.FilePath())
 
-		o := repair.Options{Drops: repair.Drops{PutInputsBack: true}}
+		o := repair.Options{Drops: repair.Drops{ExpireBroken: true}}
 		if note == "" {
 			f.RequireRepaired(o, rows)
 			continue
@@ -120,7 +120,7 @@ func TestRepair_PutsMergedDeletesBack(t *testing.T) {
 		rows := tabletest.Rows(t, f.Load())
 		f.Victim().Remove(merged[0])
 
-		o := repair.Options{Drops: repair.Drops{PutInputsBack: true}}
+		o := repair.Options{Drops: repair.Drops{ExpireBroken: true}}
 		if note == "" {
 			requireStaysBroken(f, repair.Options{Drops: repair.Drops{DropMissingDeleteFiles: true}}, "its inputs still exist")
 			require.Equal(t, "replace", f.RequireRepaired(o, rows).Operation)
@@ -148,7 +148,7 @@ func TestRepair_ReplacesLostManifests(t *testing.T) {
 			rows := tabletest.Rows(t, f.Load())
 			f.Victim().Remove(lost)
 
-			o := repair.Options{Drops: repair.Drops{PutInputsBack: true}}
+			o := repair.Options{Drops: repair.Drops{ExpireBroken: true}}
 			if c.note == "" {
 				require.Equal(t, "replace", f.RequireRepaired(o, rows).Operation)
 				return
@@ -172,6 +172,6 @@ func TestRepair_ReplacesMergedManifests(t *testing.T) {
 		rows := tabletest.Rows(t, f.Load())
 		f.Victim().Remove(lost)
 
-		require.EqualValues(t, 5, f.RequireRepaired(repair.Options{Drops: repair.Drops{PutInputsBack: true}}, rows).FilesPutBack)
+		require.EqualValues(t, 5, f.RequireRepaired(repair.Options{Drops: repair.Drops{ExpireBroken: true}}, rows).FilesPutBack)
 	}
 }

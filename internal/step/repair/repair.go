@@ -1,5 +1,6 @@
-// Package repair is the step that turns the findings of package check into one commit. It deletes none of
-// the table's files. docs/adr/0025-repairs-edit-manifest-entries.md explains its choices.
+// Package repair is the step that turns the findings of package check into fixes. It restores files, commits to one
+// branch, and may then expire the broken history. It deletes none of the table's files.
+// docs/adr/0025-repairs-edit-manifest-entries.md explains its choices.
 package repair
 
 import (
@@ -27,6 +28,10 @@ type Options struct {
 	Memory   int64
 	DryRun   bool
 	Progress func(activity string, done, total int)
+
+	StreamMaxAge        time.Duration
+	HarmlessSummaryKeys []string
+	AllowFlinkV3Upsert  bool
 }
 
 func (o Options) checkOptions(reload func(context.Context) (*table.Table, error)) check.Options {
@@ -41,15 +46,28 @@ func (o Options) checkOptions(reload func(context.Context) (*table.Table, error)
 // latest snapshot and confirms that the missing files are still missing.
 func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (result.Step, error) {
 	s := commit.Begin(cfg, result.StepRepair, tbl)
-	p, err := run(ctx, s, tbl, o)
+	e := &expiration{session: s, opts: o, isRequested: o.Drops.ExpireBroken}
+	p, err := run(ctx, s, tbl, e, o)
 	if err != nil {
 		return s.End(ctx, err)
 	}
+	return finish(ctx, s, p.Repair, e, o)
+}
+
+// finish runs the expiration if it follows the first commit, which rep describes, and ends the step.
+func finish(ctx context.Context, s *commit.Session, rep result.Repair, e *expiration, o Options) (result.Step, error) {
+	var failure error
+	if e.follows(&rep) {
+		failure = e.run(ctx, &rep)
+	}
+	if failure != nil && !o.DryRun {
+		rep.Notes = append(rep.Notes, "the broken snapshots remain, so repeat the command before another engine expires snapshots")
+	}
 
 	// Problems that remain do not undo the fixes, so they decide the error but not the status alone.
-	err = conclude(s, p.Repair, o)
-	rep, _ := s.End(ctx, nil)
-	return rep, err
+	remaining := conclude(s, rep, o)
+	step, failure := s.End(ctx, failure)
+	return step, cmp.Or(failure, remaining)
 }
 
 // examine checks the branch, and returns a planner for the findings and the table's latest version.
@@ -75,12 +93,12 @@ func examine(ctx context.Context, s *commit.Session, tbl *table.Table, o Options
 
 // run restores missing files and then fixes the rest. It returns the plan that was committed, or that there
 // was no reason to commit.
-func run(ctx context.Context, s *commit.Session, tbl *table.Table, o Options) (*plan, error) {
+func run(ctx context.Context, s *commit.Session, tbl *table.Table, e *expiration, o Options) (*plan, error) {
 	files, err := tableio.Open(ctx, tbl)
 	if err != nil {
 		return nil, err
 	}
-	restored, _, err := restoreAll(ctx, s, files, o)
+	restored, surveyed, err := restoreAll(ctx, s, files, o)
 	if err != nil {
 		return nil, err
 	}
@@ -88,6 +106,9 @@ func run(ctx context.Context, s *commit.Session, tbl *table.Table, o Options) (*
 	if err != nil {
 		return nil, err
 	}
+	e.surveyed = surveyed
+	planner.findings = e.adopt(planner.findings)
+	planner.expiration = e
 
 	// A dry run continues as if the files had been restored, unless it would have to read them.
 	isHidden := false
@@ -97,6 +118,7 @@ func run(ctx context.Context, s *commit.Session, tbl *table.Table, o Options) (*
 	}
 	p := planner.Unchanged("")
 	if isHidden {
+		e.isRequested = false
 		p.Notes = append(p.Notes, "the files that the missing manifests list are checked once those are restored")
 	} else if p, err = commitFixes(ctx, s, planner, tbl, o); err != nil {
 		return nil, err
@@ -119,24 +141,19 @@ func commitFixes(ctx context.Context, s *commit.Session, planner *planner, tbl *
 	if err := s.CheckWritable(ctx, tbl); err != nil || o.DryRun {
 		return c.plan, err
 	}
+	planner.expiration.record(ctx, tbl, &c.plan.Repair)
 	err = s.RunOnce(ctx, commit.ClaimWork, c.prepare)
 	return c.plan, err
 }
 
 // conclude reports the plan, and returns the error for the problems that it leaves.
-func conclude(s *commit.Session, rep result.Repair, o Options) (remaining error) {
+func conclude(s *commit.Session, rep result.Repair, o Options) error {
 	rep.DryRun, rep.ReadData = o.DryRun, o.ReadData
 	s.Result.Repair = &rep
 
-	switch {
-	case slices.ContainsFunc(rep.Remaining, func(p result.Problem) bool { return p.Severity == string(check.Error) }):
-		remaining = outcome.ErrBroken
-	case slices.ContainsFunc(rep.Remaining, func(p result.Problem) bool { return p.Kind == string(check.Unchecked) }):
-		remaining = fmt.Errorf("some files could not be checked: %w", outcome.ErrPartial)
-	}
-
+	remaining := remainingError(&rep)
 	status := outcome.Skipped
-	switch fixes := rep.Changes(); {
+	switch fixes := rep.Changes() || len(rep.Expired) > 0; {
 	case fixes && o.DryRun:
 		status = outcome.Planned
 	case fixes && remaining == nil:
@@ -147,6 +164,20 @@ func conclude(s *commit.Session, rep result.Repair, o Options) (remaining error)
 		status = outcome.NothingToDo
 	}
 	return cmp.Or(s.Conclude(status, result.RepairFinished), remaining)
+}
+
+// remainingError returns the error for the problems that a repair leaves, or nil.
+func remainingError(rep *result.Repair) error {
+	switch {
+	case slices.ContainsFunc(rep.Remaining, func(p result.Problem) bool { return p.Severity == string(check.Error) }):
+		return outcome.ErrBroken
+	case slices.ContainsFunc(rep.Remaining, func(p result.Problem) bool { return p.Kind == string(check.Unchecked) }):
+		return fmt.Errorf("some files could not be checked: %w", outcome.ErrPartial)
+	case rep.Obstacle != "":
+		return outcome.ErrBroken
+	default:
+		return nil
+	}
 }
 
 // repairCommit is the commit.Prepared of a repair.

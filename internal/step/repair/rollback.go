@@ -17,17 +17,15 @@ import (
 )
 
 // RollBack moves the branch that tbl presents to one of its ancestors. The later snapshots stay in the
-// table, and no file is written or deleted. Of o.Drops, only IgnoreVersions applies.
+// table, and none of its files is written or deleted. Of o.Drops, only IgnoreVersions and ExpireBroken apply.
 func RollBack(ctx context.Context, cfg commit.Config, tbl *table.Table, snapshotID int64, o Options) (result.Step, error) {
 	s := commit.Begin(cfg, result.StepRepair, tbl)
 	r := &rollback{target: snapshotID}
-	if err := r.run(ctx, s, tbl, o); err != nil {
+	e := &expiration{session: s, opts: o, isRequested: o.Drops.ExpireBroken}
+	if err := r.run(ctx, s, tbl, e, o); err != nil {
 		return s.End(ctx, err)
 	}
-
-	err := conclude(s, r.report, o)
-	rep, _ := s.End(ctx, nil)
-	return rep, err
+	return finish(ctx, s, r.report, e, o)
 }
 
 // rollback is the commit.Prepared and the commit.Change of a rollback.
@@ -36,7 +34,7 @@ type rollback struct {
 	report result.Repair
 }
 
-func (r *rollback) run(ctx context.Context, s *commit.Session, tbl *table.Table, o Options) error {
+func (r *rollback) run(ctx context.Context, s *commit.Session, tbl *table.Table, e *expiration, o Options) error {
 	if err := r.Rebase(ctx, tbl); err != nil {
 		return err
 	}
@@ -44,17 +42,26 @@ func (r *rollback) run(ctx context.Context, s *commit.Session, tbl *table.Table,
 	if err != nil {
 		return fmt.Errorf("check snapshot %d of %s: %w", r.target, s.Name(), err)
 	}
+	if findings = e.adopt(findings); e.isRequested {
+		if e.surveyed, err = survey(ctx, s, o); err != nil {
+			return err
+		}
+	}
 
 	obstacle := findObstacle(findings)
 	if slices.ContainsFunc(findings, isMissingManifest) {
 		obstacle = fmt.Sprintf(unknownFiles, check.Manifest)
 	}
 	unchanged := (&planner{findings: findings}).Unchanged(obstacle).Repair
+	r.report.Fixes, r.report.Remaining = unchanged.Fixes, unchanged.Remaining
+	if obstacle == "" {
+		unchanged.Obstacle = e.findObstacle(tbl, &r.report)
+	}
 	if unchanged.Obstacle != "" || !r.report.Changes() {
 		r.report = unchanged
 		return nil
 	}
-	r.report.Fixes, r.report.Remaining = unchanged.Fixes, unchanged.Remaining
+
 	commits := slices.Collect(history.CommittedAncestry(tbl.Metadata(), tbl.CurrentSnapshot()))
 	if !slices.ContainsFunc(commits, func(s *table.Snapshot) bool { return s.SnapshotID == r.target }) {
 		r.report.Notes = append(r.report.Notes, fmt.Sprintf("snapshot %d appears to be in the middle of a transaction, "+
@@ -75,6 +82,7 @@ func (r *rollback) run(ctx context.Context, s *commit.Session, tbl *table.Table,
 		return err
 	}
 
+	e.record(ctx, tbl, &r.report)
 	return s.RunOnce(ctx, commit.ClaimWork, func(ctx context.Context, round *commit.Round) (commit.Prepared, error) {
 		return r, r.Rebase(ctx, round.Table)
 	})
@@ -82,7 +90,7 @@ func (r *rollback) run(ctx context.Context, s *commit.Session, tbl *table.Table,
 
 // checkTarget returns the problems that the branch has after the rollback.
 func (r *rollback) checkTarget(ctx context.Context, tbl *table.Table, o Options) ([]check.Finding, error) {
-	meta, err := manifest.ModifiedMetadata(branchview.Main(tbl), manifest.MoveBranch(tbl, r.target).Apply)
+	meta, err := simulate(tbl, &r.report)
 	if err != nil {
 		return nil, err
 	}

@@ -19,11 +19,8 @@ import (
 	"compactor/internal/tableio"
 )
 
-// Keys of a repair's snapshot summary.
-const (
-	summaryPrefix   = "compactor.repair."
-	keyFilesPutBack = "files-put-back"
-)
+// summaryPrefix starts the keys of a repair's snapshot summary.
+const summaryPrefix = "compactor.repair."
 
 var errMismatch = outcome.WithClass(outcome.ErrIntegrity, nil, errors.New("the written files do not match the plan"))
 
@@ -182,7 +179,6 @@ func (p *plan) summarize(added []iceberg.DataFile) (iceberg.Properties, totals) 
 	}
 
 	counts := map[string]int64{"missing-rows-dropped": p.MissingRows, "duplicate-rows-dropped": p.DuplicateRows, "delete-records-dropped": p.DeletesDropped}
-	counts[keyFilesPutBack] = p.FilesPutBack
 	for _, f := range p.fixed {
 		counts[string(f.Kind)]++
 	}
@@ -192,6 +188,9 @@ func (p *plan) summarize(added []iceberg.DataFile) (iceberg.Properties, totals) 
 		if n > 0 {
 			summary[summaryPrefix+key] = strconv.FormatInt(n, 10)
 		}
+	}
+	if p.FilesPutBack > 0 {
+		summary[check.KeyFilesPutBack] = strconv.FormatInt(p.FilesPutBack, 10)
 	}
 	return summary, after
 }
