@@ -319,3 +319,26 @@ func TestCompact_TargetSizePrecedence(t *testing.T) {
 	require.Equal(t, 0, f.compact("--target-file-size", "64MiB").code)
 	require.Len(t, tabletest.Files(t, f.load()), 1, "the flag must override the table property")
 }
+
+func TestCompact_RejectsRenumberedFieldIDs(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	tx := f.create().NewTransaction()
+	point := &iceberg.StructType{FieldList: []iceberg.NestedField{{ID: 1, Name: "x", Type: iceberg.PrimitiveTypes.Int64}}}
+	require.NoError(t, tx.UpdateSchema(true, false).AddColumn([]string{"point"}, point, "", false, nil).Commit())
+	tbl, err := tx.Commit(t.Context())
+	require.NoError(t, err)
+	for range 5 {
+		tbl = tabletest.Append(t, tbl, `[{"id": 1, "point": {"x": 7}}]`)
+	}
+
+	renumber := strings.NewReplacer(`"id":4,"name":"x"`, `"id":5,"name":"x"`, `"last-column-id":4`, `"last-column-id":5`)
+	f.catalog.Handle(testenv.Rule{
+		Match: testenv.MethodPath(http.MethodGet, "/tables/events$"),
+		Action: testenv.RewriteResponse(func(status int, _ http.Header, body []byte) (int, []byte) {
+			return status, []byte(renumber.Replace(string(body)))
+		}),
+	})
+	require.Contains(t, f.compact("--verify").step(t).Reason, "column point.x has field ID 4")
+	require.Zero(t, f.commitCount())
+}

@@ -170,7 +170,7 @@ func (d *corruptionFixture) checkCorruption(file string, corrupted []byte, desc 
 		runtime.ReadMemStats(&before)
 		r := d.compactor(slices.Concat(args, []string{"--config", d.config, "-o", "json", "watched.events"})...)
 		runtime.ReadMemStats(&after)
-		assert.Contains(t, []int{0, 1, 3, 12}, r.code, "%s: %v: %s%s", desc, args, r.stdout, r.stderr)
+		assert.Contains(t, []int{0, 1, 3, 6, 12}, r.code, "%s: %v: %s%s", desc, args, r.stdout, r.stderr)
 		assert.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(256<<20), "%s: %v", desc, args)
 	}
 

@@ -7,15 +7,18 @@ import (
 	"io/fs"
 	"net/http"
 	"os"
+	"path"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
+	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/catalog"
@@ -103,12 +106,16 @@ func (r *recovery) followFix(checkFlags, choice string) string {
 	return command
 }
 
-// requireWorking requires that Java reads want, also after maintenance with and without retention.
+// requireWorking requires that Java reads want, also after maintenance and after its own expiration.
 func (r *recovery) requireWorking(want []string) {
 	r.t.Helper()
 	require.Equal(r.t, want, r.read())
 	r.requireExit(0, "check --read-data db.t")
 	r.requireExit(0, "run db.t --min-input-files 2 --min-partition-idle 0s")
+	require.Equal(r.t, want, r.read())
+
+	r.requireExit(0, "expire db.t --older-than 0s --dry-run")
+	r.java.Expire(r.t, r.dir)
 	require.Equal(r.t, want, r.read())
 
 	r.requireExit(0, "expire db.t --older-than 0s")
@@ -215,6 +222,17 @@ func disasters() map[string]func(*recovery) []string {
 			r.followFix("", "--repoint-to")
 			return r.edited("5", deletedByKey)
 		},
+		"metadata file deleted next to failed commits": func(r *recovery) []string {
+			tbl, victim := r.current(), r.victim()
+			log := history.MetadataLog(tbl.Metadata())
+			previous := log[len(log)-1]
+			writeRival(victim, previous)
+			writeRival(victim, tbl.MetadataLocation())
+			victim.Remove(tbl.MetadataLocation())
+			require.Contains(r.t, r.followFix("", "--repoint-to"), previous)
+			r.append()
+			return r.edited("5", deletedByKey, "60,b,s60")
+		},
 		"metadata file truncated": func(r *recovery) []string {
 			r.victim().Truncate(r.current().MetadataLocation())
 			r.followFix("", "--repoint-to")
@@ -280,6 +298,13 @@ func disasters() map[string]func(*recovery) []string {
 	}
 }
 
+// writeRival writes the metadata file of a commit that has lost against the commit of winner.
+func writeRival(victim *checktest.Table, winner string) string {
+	dir, name := path.Split(winner)
+	number, _, _ := strings.Cut(name, "-")
+	return victim.Write(dir+number+"-"+uuid.NewString()+".metadata.json", victim.Read(winner))
+}
+
 // append appends one row, and returns its manifest.
 func (r *recovery) append() string {
 	tabletest.Append(r.t, r.current(), `[{"id": 60, "p": "b", "s": "s60"}]`)
@@ -342,9 +367,10 @@ func TestRepair_RESTCatalog(t *testing.T) {
 	require.Regexp(t, "--repoint-to '?"+regexp.QuoteMeta(previous[len(previous)-1]), checked.stdout)
 
 	f.catalog.Handle(testenv.Rule{
-		Match: func(r *http.Request) bool { return strings.HasSuffix(r.URL.Path, "/register") }, Times: 1,
+		Match: func(r *http.Request) bool { return strings.HasSuffix(r.URL.Path, "/register") }, Times: 2,
 		Action: testenv.RespondWithoutForward(http.StatusForbidden, `{"error": {"code": 403, "message": "denied"}}`),
 	})
+	require.Equal(t, 1, f.runOnTable("repair", "--repoint-to", previous[len(previous)-1], "--dry-run").code)
 	require.Equal(t, 1, f.runOnTable("repair", "--repoint-to", previous[len(previous)-1]).code)
 	require.Equal(t, 6, f.runOnTable("check").code, "a table that could not be registered is not dropped")
 
@@ -371,5 +397,99 @@ func TestRepair_KeepsCommitsWhileFilesCanBeRestored(t *testing.T) {
 		require.Contains(t, refused.stdout, "copy-object")
 		forced := f.runOnTable("repair", c.flag, c.target, "--ignore-versions", "--dry-run")
 		require.Zero(t, forced.code, forced.stdout)
+	}
+}
+
+func TestCheck_NamesAmbiguousVersions(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	first := tabletest.AppendFilesInOneCommit(t, f.create(), 1, 2)
+	last := tabletest.Append(t, first, tabletest.SequentialRows(10, 1))
+	victim := checktest.Open(t, last)
+	rival, successor := writeRival(victim, first.MetadataLocation()), writeRival(victim, last.MetadataLocation())
+	victim.Remove(last.MetadataLocation())
+	finding := func() check.Finding {
+		var doc struct{ Tables []check.Report }
+		require.NoError(t, json.Unmarshal([]byte(f.runOnTable("check").stdout), &doc))
+		return doc.Tables[0].Findings[0]
+	}
+
+	require.Equal(t, []string{first.MetadataLocation()}, finding().Candidates, "the log of a failed commit names its base")
+	victim.Remove(successor)
+	require.ElementsMatch(t, []string{first.MetadataLocation(), rival}, finding().Candidates)
+	require.Contains(t, finding().Message, "ambiguous")
+}
+
+func TestRepair_RestoresEveryKindOfFile(t *testing.T) {
+	t.Parallel()
+	f := newVersionedFixture(t)
+	tabletest.AppendFiles(t, f.create(), 5, 2)
+	require.Zero(t, f.compact().code)
+	require.Zero(t, f.runOnTable("statistics").code)
+	tbl, objects := f.load(), f.objects()
+	victim := checktest.Open(t, tbl)
+	needed := slices.DeleteFunc(slices.Clone(objects), func(o string) bool { return slices.Contains(history.MetadataLog(tbl.Metadata()), o) })
+
+	for _, lost := range [][]string{{history.Current(tbl.Metadata())[2].ManifestList}, needed} {
+		for _, path := range lost {
+			victim.Remove(path)
+		}
+		checked := f.runOnTable("check", "--all-snapshots")
+		require.Contains(t, checked.stdout, `loses nothing: compactor repair `+f.name()+`"`)
+
+		for _, dryRun := range []string{"--dry-run=true", "--dry-run=false"} {
+			require.NotContains(t, f.objects(), lost[0])
+			r := f.runOnTable("repair", "--expire-broken", dryRun)
+			require.Zero(t, r.code, r.stdout)
+			require.NotContains(t, r.stdout, "broken_snapshots_expired")
+			requireValidReport(t, r.stdout)
+		}
+		require.Equal(t, objects, f.objects())
+		require.Zero(t, f.runOnTable("check", "--all-snapshots", "--read-data").code)
+	}
+}
+
+func TestRepair_KilledBetweenItsCommits(t *testing.T) {
+	t.Parallel()
+	for name, breakTable := range map[string]func(f *fixture) (flags []string){
+		"inputs put back": func(f *fixture) []string {
+			require.Zero(f.t, f.compact().code)
+			checktest.Open(f.t, f.load()).Remove(tabletest.Files(f.t, f.load())[0])
+			return nil
+		},
+		"rollback": func(f *fixture) []string {
+			head := tabletest.Append(f.t, f.load(), tabletest.SequentialRows(100, 1)).CurrentSnapshot()
+			checktest.Open(f.t, f.load()).Remove(head.ManifestList)
+			return []string{"--rollback-to", fmt.Sprint(*head.ParentSnapshotID)}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := newFixture(t)
+			rows := tabletest.Rows(t, tabletest.AppendFiles(t, f.create(), 5, 2))
+			flags := append(breakTable(f), "--expire-broken")
+
+			var commits atomic.Int32
+			second := make(chan struct{})
+			f.catalog.Handle(testenv.Rule{
+				Match:  func(r *http.Request) bool { return f.commitMatcher()(r.Method, r.URL.Path) && commits.Add(1) == 2 },
+				Before: func(*http.Request) { close(second) }, Action: testenv.StallWithoutForward(),
+			})
+			p := f.start(f.args("repair", flags...)...)
+			select {
+			case <-second:
+			case <-time.After(time.Minute):
+				require.FailNow(t, "no second commit", p.result(time.Second).stdout)
+			}
+			require.NoError(t, p.cmd.Process.Kill())
+			p.wait(time.Minute)
+
+			checked := f.runOnTable("check")
+			require.Equal(t, 6, checked.code, checked.stdout)
+			require.Contains(t, checked.stdout, check.UnfinishedRepair)
+			require.Equal(t, "done", f.runOnTable("repair").step(t).Status)
+			require.Zero(t, f.runOnTable("check", "--all-snapshots").code)
+			require.Equal(t, rows, tabletest.Rows(t, f.load()))
+		})
 	}
 }

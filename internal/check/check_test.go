@@ -110,7 +110,8 @@ func TestTable_FindsEveryCorruption(t *testing.T) {
 
 				rep := f.check(check.Options{})
 				if c.ReadData {
-					if c.Kind != check.WrongPartition { // The file's deletes can reveal that.
+					// Deletes can reveal a wrong partition, and row IDs a wrong count.
+					if c.Kind != check.WrongPartition && (c.Kind != check.WrongRecordCount || version < 3) {
 						require.Empty(t, rep.Findings)
 					}
 					rep = f.check(check.Options{ReadData: 1})

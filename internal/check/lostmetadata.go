@@ -128,18 +128,19 @@ func (v version) String() string {
 	return fmt.Sprintf("%s (%s)", v.location, UpdatedAt(v.meta))
 }
 
-// findEarlierVersions returns the newest version before lost that was committed and whose current manifest list is
-// readable. It returns several files if nothing shows which of them was committed. previous is the catalog's
+// findEarlierVersions returns the newest version before lost that is readable and may have been committed.
+// It returns several files if nothing shows which of them was committed. previous is the catalog's
 // previous location, or "".
 //
 // A writer that loses a commit conflict may leave a complete metadata file with the same version number as the
-// winner's. A file was committed if the catalog or the metadata log of any other file names it.
+// winner's. A file was committed if the catalog or the metadata log of any other file names it. Otherwise
+// its current manifest list must be readable, because Iceberg Java deletes the list of a failed commit.
 func findEarlierVersions(ctx context.Context, files *store.FS, lost, previous string) (newest []version, _ error) {
 	if InSameDirectory(previous, lost) && metadatafile.Version(previous) <= metadatafile.Version(lost) {
-		switch meta, isUsable, err := loadVersion(files, previous); {
+		switch meta, _, err := loadVersion(files, previous); {
 		case err != nil:
 			return nil, err
-		case isUsable:
+		case meta != nil:
 			return []version{{previous, meta}}, nil
 		}
 	}
@@ -158,7 +159,7 @@ func findEarlierVersions(ctx context.Context, files *store.FS, lost, previous st
 		if i >= maxUnknownVersions && !isTied {
 			break
 		}
-		meta, isUsable, err := loadVersion(files, location)
+		meta, hasList, err := loadVersion(files, location)
 		switch {
 		case err != nil:
 			return nil, err
@@ -173,8 +174,8 @@ func findEarlierVersions(ctx context.Context, files *store.FS, lost, previous st
 			n := metadatafile.Version(logged)
 			committed[n] = cmp.Or(committed[n], path.Base(logged))
 		}
-		hasFailed := committed[number] != "" && committed[number] != path.Base(location)
-		if isUsable && !hasFailed && (len(newest) == 0 || isTied) {
+		mayBeCommitted := committed[number] == path.Base(location) || committed[number] == "" && hasList
+		if mayBeCommitted && (len(newest) == 0 || isTied) {
 			newest = append(newest, version{location, meta})
 		}
 	}
@@ -198,9 +199,9 @@ func listVersions(ctx context.Context, files *store.FS, dir string, last int) (l
 	return locations, nil
 }
 
-// loadVersion returns nil if a metadata file is missing or corrupt. isUsable is also false if its current manifest
+// loadVersion returns nil if a metadata file is missing or corrupt. hasList is also false if its current manifest
 // list is. After any other failure, naming an older version would give up more commits than necessary.
-func loadVersion(files *store.FS, location string) (_ table.Metadata, isUsable bool, _ error) {
+func loadVersion(files *store.FS, location string) (_ table.Metadata, hasList bool, _ error) {
 	meta, err := metadatafile.Load(files, location)
 	if err != nil {
 		if lost, _ := checkMetadataFile(files, location); lost != nil {

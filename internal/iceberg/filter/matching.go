@@ -10,6 +10,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/iceberg/partition"
 )
 
 // PathSet is a set that takes 8 bytes per path. Very rarely, it reports a path that was not added.
@@ -35,23 +36,41 @@ func MatchingPaths(ctx context.Context, tbl *table.Table, where iceberg.BooleanE
 	if err != nil {
 		return nil, err
 	}
-	return paths, visitMatching(ctx, tbl, where, dataManifests(manifests), func(_ iceberg.ManifestFile, path string) { paths[path] = true })
+	return paths, visitMatching(ctx, tbl, where, dataManifests(manifests), func(_ iceberg.ManifestFile, df iceberg.DataFile) { paths[df.FilePath()] = true })
 }
 
 // MatchingFiles is like MatchingPaths for a table of any size, given the manifests of its current snapshot.
 func MatchingFiles(ctx context.Context, tbl *table.Table, where iceberg.BooleanExpression, manifests []iceberg.ManifestFile) (*PathSet, error) {
 	var hashes []manifest.PathHash
-	err := visitMatching(ctx, tbl, where, dataManifests(manifests), func(_ iceberg.ManifestFile, path string) {
-		hashes = append(hashes, manifest.HashPath(path))
+	err := visitMatching(ctx, tbl, where, dataManifests(manifests), func(_ iceberg.ManifestFile, df iceberg.DataFile) {
+		hashes = append(hashes, manifest.HashPath(df.FilePath()))
 	})
 	slices.Sort(hashes)
 	return &PathSet{sorted: hashes}, err
 }
 
-// MatchingManifests returns the manifests that list a matching data file, or a delete file of a matching partition.
+// MatchingManifests returns the manifests that list a matching data file, or a delete file of such a file's partition.
 func MatchingManifests(ctx context.Context, tbl *table.Table, where iceberg.BooleanExpression, manifests []iceberg.ManifestFile) ([]iceberg.ManifestFile, error) {
-	matches := map[string]bool{}
-	err := visitMatching(ctx, tbl, where, manifests, func(m iceberg.ManifestFile, _ string) { matches[m.FilePath()] = true })
+	specs := manifest.NewSpecs(tbl.Metadata())
+	partitionOf := func(df iceberg.DataFile) string {
+		return partition.Key(specs[int(df.SpecID())].PartitionSpec, df.Partition())
+	}
+
+	matches, partitions := map[string]bool{}, map[string]bool{}
+	err := visitMatching(ctx, tbl, where, dataManifests(manifests), func(m iceberg.ManifestFile, df iceberg.DataFile) {
+		matches[m.FilePath()] = true
+		partitions[partitionOf(df)] = true
+	})
+	if err != nil || len(matches) == 0 {
+		return nil, err
+	}
+
+	deletes := slices.DeleteFunc(slices.Clone(manifests), func(m iceberg.ManifestFile) bool { return !manifest.HasDeletes(m) })
+	err = visitMatching(ctx, tbl, where, deletes, func(m iceberg.ManifestFile, df iceberg.DataFile) {
+		if isGlobal := len(df.Partition()) == 0; isGlobal || partitions[partitionOf(df)] {
+			matches[m.FilePath()] = true
+		}
+	})
 	return slices.DeleteFunc(slices.Clone(manifests), func(m iceberg.ManifestFile) bool { return !matches[m.FilePath()] }), err
 }
 
@@ -61,7 +80,7 @@ func dataManifests(manifests []iceberg.ManifestFile) []iceberg.ManifestFile {
 
 // visitMatching passes the live files that may match to visit, one at a time. It reads only the manifests whose
 // summaries admit a match.
-func visitMatching(ctx context.Context, tbl *table.Table, where iceberg.BooleanExpression, manifests []iceberg.ManifestFile, visit func(m iceberg.ManifestFile, path string)) error {
+func visitMatching(ctx context.Context, tbl *table.Table, where iceberg.BooleanExpression, manifests []iceberg.ManifestFile, visit func(m iceberg.ManifestFile, df iceberg.DataFile)) error {
 	evaluator, err := NewEvaluator(tbl.Metadata(), where)
 	if err != nil {
 		return err
@@ -80,7 +99,7 @@ func visitMatching(ctx context.Context, tbl *table.Table, where iceberg.BooleanE
 		if df := e.DataFile(); evaluator.admitsFile(df) {
 			mu.Lock()
 			defer mu.Unlock()
-			visit(admitted[i], df.FilePath())
+			visit(admitted[i], df)
 		}
 	})
 	if err != nil {

@@ -36,7 +36,7 @@ func TestMatchingPaths_TypePromotion(t *testing.T) {
 			e.UpdateSchema(promote("f", p.Float64))
 			e.AppendJSON(`{"i":5000000000,"f":1.5,"s":"3"}`)
 
-			for where, want := range map[string]int{"i = 1": 4, "not (i = 1 or f < 0)": 4, "i > 0 and s < '2'": 2, "s = '3'": 1, "i is null": 0} {
+			for where, want := range map[string]int{"i = 1": 1, "not (i = 1 or f < 0)": 3, "i > 0 and s < '2'": 1, "s = '3'": 1, "i is null": 0} {
 				tbl := e.Load()
 				condition, err := Parse(where, tbl.Schema(), time.Now())
 				require.NoError(t, err)

@@ -155,6 +155,7 @@ func TestBatches_SkipDuplicateInAnotherBatch(t *testing.T) {
 	require.NoError(t, err)
 	rows := tabletest.Rows(t, tbl)
 
+	f.Steps.Memory = 2 // Too little for the check of the metadata, which would stop the step.
 	_, err = f.Compact(steptest.BatchOptions(4))
 	require.ErrorIs(t, err, outcome.ErrPartial)
 	require.Equal(t, 2, strings.Count(fmt.Sprint(tabletest.Files(t, f.Load())), duplicate.FilePath()))

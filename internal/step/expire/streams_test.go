@@ -174,7 +174,8 @@ func TestPlanExpiration_RetainsSnapshotCurrentAtCutoff(t *testing.T) {
 		"rollback": {
 			timeline{days: []int{9, 8, 7}, branches: map[string]int{"main": 1}, log: [][2]int{{1, 9}, {2, 8}, {3, 7}, {1, 1}}}, 5 * day, []int64{2},
 		},
-		"fast-forward": {timeline{days: []int{9, 8, 7}, log: [][2]int{{1, 9}, {3, 1}}}, 5 * day, []int64{2}},
+		"fast-forward leaves no gap": {timeline{days: []int{10, 9, 8, 7}, log: [][2]int{{1, 10}, {2, 9}, {4, 1}}}, 5 * day, []int64{1}},
+		"old fast-forward":           {timeline{days: []int{10, 9, 8, 7}, log: [][2]int{{1, 10}, {2, 9}, {4, 6}}}, 5 * day, []int64{1, 2, 3}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c.timeline.summaries = make([]iceberg.Properties, len(c.timeline.days))

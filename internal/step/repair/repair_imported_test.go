@@ -77,3 +77,19 @@ func TestRepair_UnmountedDirectory(t *testing.T) {
 	}
 	f.RequireRepaired(repair.Options{Drops: repair.Drops{DropMissingFiles: true, MaxMissingRatio: 1}}, rows)
 }
+
+func TestRepair_RestoresFromTheTrashOfAnotherTable(t *testing.T) {
+	owner := steptest.New(t, steptest.Options{})
+	file := tabletest.WriteFile(t, owner.CreateWithFiles(2), tabletest.SequentialRows(100, 3))
+	f := steptest.New(t, steptest.Options{})
+	f.CreateWithFiles(3)
+	f.CommitUnchecked(nil, file)
+	rows := tabletest.Rows(t, f.Load())
+	owner.AgeAllFiles()
+	require.Equal(t, 1, owner.TrashOrphans().Found)
+
+	require.Contains(t, f.RequireRepaired(steptest.DropMissing, rows).Fixes[0].Action, "imported")
+
+	owner.AgeAllFiles()
+	require.Zero(t, owner.TrashOrphans().Found, "the next search keeps the file")
+}

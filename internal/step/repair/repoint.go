@@ -71,7 +71,13 @@ func repoint(ctx context.Context, s *commit.Session, cat commit.Repointer, targe
 		return report, err
 	}
 
-	if err := s.CheckRepointable(ctx, target); err != nil || o.DryRun {
+	// A successor of the newest usable version is a failed commit, which can be discarded once the table loads.
+	err = s.CheckRepointable(ctx, target)
+	isNewest := lost != nil && slices.Contains(lost.Findings[0].Candidates, target.MetadataLocation())
+	if isNewest && outcome.LimitationOf(err) == outcome.LimitationUnregisteredCommit {
+		err = nil
+	}
+	if err != nil || o.DryRun {
 		return report, err
 	}
 	return report, s.Repoint(ctx, cat, from, target)

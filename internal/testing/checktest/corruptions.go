@@ -52,7 +52,7 @@ func Corruptions() []Corruption {
 		{Name: "wrong manifest length", Kind: check.WrongSize, Repairable: true, Inject: onFirst(IsData, changeLength)},
 		{Name: "wrong manifest counts", Kind: check.WrongCounts, Repairable: true, Inject: onFirst(IsData, changeCounts)},
 		{Name: "wrong partition summary", Kind: check.WrongSummary, Repairable: true, Inject: onFirst(hasPartition, clearSummaries)},
-		{Name: "duplicate data file", Kind: check.Duplicate, Repairable: true, Inject: onFirst(IsData, func(t *Table, f File) string { return t.CopyEntry(f, nil) })},
+		{Name: "duplicate data file", Kind: check.Duplicate, Repairable: true, Inject: onFirst(IsData, repeatEntry)},
 		{Name: "second deletion vector", Kind: check.MultipleVectors, Repairable: true, Inject: onFirst(table.IsDeletionVector, repeatVector)},
 		{Name: "wrong split offsets", Kind: check.WrongOffsets, Repairable: true, Inject: onFirst(IsData, skipRowGroups)},
 		{Name: "vector in another partition", Kind: check.MisplacedDelete, Repairable: true, Inject: onFirst(isPartitionedVector, clearPartition)},
@@ -139,6 +139,14 @@ func dropSequence(t *Table, f File) string {
 }
 
 func hasRowIDs(df iceberg.DataFile) bool { return IsData(df) && df.FirstRowID() != nil }
+
+// repeatEntry lists a file twice. The copy inherits no row IDs, which its manifest has not reserved.
+func repeatEntry(t *Table, f File) string {
+	if first := f.FirstRowID(); first != nil {
+		return t.CopyEntry(f, Record{"first_row_id": *first})
+	}
+	return t.CopyEntry(f, nil)
+}
 
 // repeatRowIDs gives the file with the highest row IDs the lowest ones.
 func repeatRowIDs(t *Table) string {

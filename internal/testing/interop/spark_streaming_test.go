@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"compactor/internal/testing/oracle"
 )
 
 // sparkStream is a Structured Streaming query that reads JSON files. It has its own JVM, so that
@@ -73,4 +75,19 @@ func TestSparkStreaming_SurvivesMaintenance(t *testing.T) {
 	}
 	defer s.job.kill(t)
 	s.run(t)
+}
+
+func TestSparkStreaming_RecoveryFollowsAdvice(t *testing.T) {
+	var dir string
+	recoveryWriter{
+		create: func(h *harness) {
+			dir = h.t.TempDir()
+			h.run(spark, fmt.Sprintf(`sql("CREATE TABLE lake.%s (id BIGINT)")`, h.table("t")))
+		},
+		insert: func(h *harness, id int) {
+			require.NoError(h.t, os.WriteFile(filepath.Join(dir, fmt.Sprintf("%d.json", id)), fmt.Appendf(nil, `{"id": %d}`, id), 0o600))
+			h.run(spark, fmt.Sprintf(`(spark.readStream.schema("id BIGINT").json(%q).writeStream.format("iceberg").trigger(availableNow=True)
+				.option("checkpointLocation", %q).toTable("lake.%s").awaitTermination())`, dir+"/*.json", dir+"/checkpoint", h.table("t")))
+		},
+	}.testRecoveries(t, oracle.Start(t))
 }

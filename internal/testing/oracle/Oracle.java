@@ -1,4 +1,5 @@
 import java.util.ArrayList;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import org.apache.iceberg.*;
@@ -10,10 +11,11 @@ import org.apache.iceberg.deletes.*;
 import org.apache.iceberg.expressions.Expressions;
 import org.apache.iceberg.io.*;
 import org.apache.iceberg.jdbc.JdbcCatalog;
+import org.apache.iceberg.rest.RESTCatalog;
 import org.apache.iceberg.types.Conversions;
 import org.apache.iceberg.types.Types;
 
-/** Reads and writes local tables with Iceberg Java. oracle.go documents the commands. */
+/** Reads and writes tables with Iceberg Java. oracle.go documents the commands. */
 public final class Oracle {
   static final Schema SCHEMA = new Schema(
       Types.NestedField.required(1, "id", Types.LongType.get()),
@@ -23,8 +25,44 @@ public final class Oracle {
   public static void main(String[] args) throws Exception {
     Commands.serve((command, argument) -> {
       String[] lines = argument.split("\n", -1);
-      return command.equals("create") ? create(lines[0], lines[1]) : read(lines[0], lines[1]);
+      switch (command) {
+        case "create":
+          return create(lines[0], lines[1]);
+        case "read":
+          return read(lines[0], lines[1]);
+        case "expire":
+          try (JdbcCatalog catalog = localCatalog(lines[0])) {
+            return expire(catalog.loadTable(TableIdentifier.of("db", "t")));
+          }
+        default:
+          try (RESTCatalog catalog = restCatalog(List.of(lines).subList(1, lines.length))) {
+            Table table = catalog.loadTable(TableIdentifier.parse(lines[0]));
+            return command.equals("expire-in-lake") ? expire(table) : rows(table, "");
+          }
+      }
     });
+  }
+
+  static JdbcCatalog localCatalog(String dir) {
+    JdbcCatalog catalog = new JdbcCatalog(properties -> new LocalIO(), null, true);
+    catalog.initialize("test", Map.of("uri", "jdbc:sqlite:" + dir + "/catalog.db", "warehouse", "file://" + dir, "jdbc.schema-version", "V1"));
+    return catalog;
+  }
+
+  static RESTCatalog restCatalog(List<String> settings) {
+    Map<String, String> properties = new HashMap<>();
+    for (String setting : settings) {
+      String[] sides = setting.split("=", 2);
+      properties.put(sides[0], sides[1]);
+    }
+    RESTCatalog catalog = new RESTCatalog();
+    catalog.initialize("lake", properties);
+    return catalog;
+  }
+
+  static String expire(Table table) {
+    table.expireSnapshots().expireOlderThan(System.currentTimeMillis()).commit();
+    return "";
   }
 
   static String read(String metadata, String filter) throws Exception {
@@ -34,6 +72,10 @@ public final class Oracle {
         return super.newScan().option(TableProperties.SPLIT_SIZE, "512"); // Small files are split too.
       }
     };
+    return rows(table, filter);
+  }
+
+  static String rows(Table table, String filter) throws Exception {
     IcebergGenerics.ScanBuilder scan = IcebergGenerics.read(table);
     if (!filter.isEmpty()) {
       String[] sides = filter.split("=", 2);
@@ -54,8 +96,7 @@ public final class Oracle {
   }
 
   static String create(String dir, String version) throws Exception {
-    try (JdbcCatalog catalog = new JdbcCatalog(properties -> new LocalIO(), null, true)) {
-      catalog.initialize("test", Map.of("uri", "jdbc:sqlite:" + dir + "/catalog.db", "warehouse", "file://" + dir, "jdbc.schema-version", "V1"));
+    try (JdbcCatalog catalog = localCatalog(dir)) {
       catalog.createNamespace(Namespace.of("db"));
       Table table = catalog.createTable(TableIdentifier.of("db", "t"), SCHEMA, PartitionSpec.builderFor(SCHEMA).identity("p").build(),
           "file://" + dir + "/t", Map.of("format-version", version));

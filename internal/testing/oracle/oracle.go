@@ -1,4 +1,4 @@
-// Package oracle reads and writes local tables with Iceberg Java, the judge of what a table means.
+// Package oracle reads and writes tables with Iceberg Java, the judge of what a table means.
 // It needs no Spark, and runs in the integration tier.
 package oracle
 
@@ -57,7 +57,7 @@ func (j *Java) Create(t *testing.T, version int) *localtable.Table {
 func (j *Java) Read(t *testing.T, metadataLocation, filter string) ([]string, error) {
 	t.Helper()
 	out, err := j.call(t, "read", metadataLocation, filter)
-	return slices.Sorted(strings.FieldsFuncSeq(out, func(r rune) bool { return r == '\n' })), err
+	return sortedLines(out), err
 }
 
 // Rows returns all rows of the table's current version, which must be readable.
@@ -66,6 +66,38 @@ func (j *Java) Rows(t *testing.T, tbl *localtable.Table) []string {
 	rows, err := j.Read(t, tbl.Load().MetadataLocation(), "")
 	require.NoError(t, err)
 	return rows
+}
+
+// Expire expires the history of the table that Create has written to dir, as Java's defaults do five days later.
+func (j *Java) Expire(t *testing.T, dir string) {
+	t.Helper()
+	_, err := j.call(t, "expire", dir)
+	require.NoError(t, err)
+}
+
+// RowsInLake is like Rows for a table in the namespace of a lake.
+func (j *Java) RowsInLake(t *testing.T, lake *testenv.Lake, name string) []string {
+	t.Helper()
+	return sortedLines(j.callInLake(t, "read-in-lake", lake, name))
+}
+
+// ExpireInLake is like Expire for a table in the namespace of a lake.
+func (j *Java) ExpireInLake(t *testing.T, lake *testenv.Lake, name string) {
+	t.Helper()
+	j.callInLake(t, "expire-in-lake", lake, name)
+}
+
+func (j *Java) callInLake(t *testing.T, command string, lake *testenv.Lake, name string) string {
+	t.Helper()
+	out, err := j.call(t, command, lake.Namespace+"."+name, "uri="+lake.CatalogURI, "warehouse="+lake.Warehouse,
+		"io-impl=org.apache.iceberg.aws.s3.S3FileIO", "s3.endpoint="+lake.S3Endpoint, "s3.path-style-access=true", "client.region="+lake.Region,
+		"s3.access-key-id="+lake.AccessKey, "s3.secret-access-key="+lake.SecretKey)
+	require.NoError(t, err)
+	return out
+}
+
+func sortedLines(text string) []string {
+	return slices.Sorted(strings.FieldsFuncSeq(text, func(r rune) bool { return r == '\n' }))
 }
 
 func (j *Java) call(t *testing.T, command string, arguments ...string) (string, error) {

@@ -1,0 +1,106 @@
+package repair_test
+
+import (
+	"strconv"
+	"testing"
+
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+	"github.com/stretchr/testify/require"
+
+	"compactor/internal/iceberg/history"
+	"compactor/internal/planner"
+	"compactor/internal/step/repair"
+	"compactor/internal/testing/steptest"
+	"compactor/internal/testing/tabletest"
+)
+
+var expireBroken = repair.Options{Drops: repair.Drops{ExpireBroken: true}}
+
+// loseOutput compacts the table and deletes the result. It returns the rows.
+func loseOutput(f *steptest.Fixture, between func()) []string {
+	f.RewriteAll(planner.Options{})
+	output := tabletest.Files(f.T, f.Load())[0]
+	between()
+	rows := tabletest.Rows(f.T, f.Load())
+	f.Victim().Remove(output)
+	return rows
+}
+
+func appendWithBookmark(f *steptest.Fixture, offset int) {
+	tx := f.Load().NewTransaction()
+	file := tabletest.WriteFile(f.T, f.Load(), tabletest.SequentialRows(offset, 1))
+	require.NoError(f.T, tx.AddDataFiles(f.T.Context(), []iceberg.DataFile{file}, iceberg.Properties{"offset": strconv.Itoa(offset)}))
+	_, err := tx.Commit(f.T.Context())
+	require.NoError(f.T, err)
+}
+
+func TestRepair_CommitsNothingIfItCannotExpire(t *testing.T) {
+	for reason, prepare := range map[string]func(*steptest.Fixture){
+		"--stream-max-age": func(f *steptest.Fixture) {
+			for offset := range 6 {
+				appendWithBookmark(f, offset)
+			}
+			loseOutput(f, func() {})
+		},
+		"gc.enabled": func(f *steptest.Fixture) {
+			loseOutput(f, func() { f.CommitUpdates(table.NewSetPropertiesUpdate(iceberg.Properties{"gc.enabled": "false"})) })
+		},
+		"no other problem remains": func(f *steptest.Fixture) {
+			file := tabletest.WriteFile(f.T, f.Load(), tabletest.SequentialRows(100, 1))
+			loseOutput(f, func() { f.CommitUnchecked(nil, file) })
+			f.Victim().Remove(file.FilePath())
+		},
+	} {
+		t.Run(reason, func(t *testing.T) {
+			f := steptest.New(t, steptest.Options{})
+			f.CreateWithFiles(3)
+			prepare(f)
+
+			dryRun := expireBroken
+			dryRun.DryRun = true
+			requireStaysBroken(f, dryRun, reason)
+			requireStaysBroken(f, expireBroken, reason)
+		})
+	}
+}
+
+func TestRepair_KeepsTheBookmarkOfALaterCommit(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	f.CreateTable(f.Ident, steptest.WithProps(table.PropertyFormatVersion, "1"))
+	for offset := range 6 {
+		appendWithBookmark(f, offset)
+	}
+	rows := loseOutput(f, func() { appendWithBookmark(f, 6) })
+
+	require.Len(t, f.RequireRepaired(expireBroken, rows).Expired, 7)
+	require.Equal(t, "6", history.Current(f.Load().Metadata())[1].Summary.Properties["offset"])
+}
+
+func TestRepair_KeepsTheHistoryOfAnotherBrokenBranch(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	f.CreateWithFiles(3)
+	rows := loseOutput(f, func() { f.PointRef(steptest.AuditBranch, table.BranchRef, table.MainBranch) })
+
+	rep, err := f.Repair(expireBroken)
+	require.NoError(t, err)
+	require.Empty(t, rep.Repair.Expired)
+
+	_, err = f.Steps.Repair(t.Context(), f.LoadAudit(), expireBroken)
+	require.NoError(t, err)
+	require.Equal(t, rows, tabletest.Rows(t, f.LoadAudit()))
+	require.Len(t, f.Load().Metadata().Snapshots(), 2)
+	require.Empty(t, f.RequireRepaired(repair.Options{}, rows).Expired)
+}
+
+func TestRepair_FinishesOnceATagIsDropped(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	f.CreateWithFiles(3)
+	f.PointRef("v1", table.TagRef, table.MainBranch)
+	rows := loseOutput(f, func() {})
+	require.Contains(t, f.RequireRepaired(expireBroken, rows).Notes[0], "after dropping them")
+
+	f.CommitUpdates(table.NewRemoveSnapshotRefUpdate("v1"))
+	f.RequireRepaired(repair.Options{}, rows)
+	require.Len(t, f.Load().Metadata().Snapshots(), 1)
+}
