@@ -123,7 +123,7 @@ type Finding struct {
 	maybeOverwritten bool // the file may be at fault instead of its entry
 	mayHaveFailed    bool // the file is a single commit that the catalog lacks
 	isRewrite        bool // a replace snapshot added the file, and its parent is retained
-	replacesFiles    bool // the commit that added the file removed others, which a rollback brings back
+	replacesFiles    bool // the commit that added the file removed rows, which a rollback brings back
 	listsDeletes     bool // the file is a delete manifest
 	isEmpty          bool // the file is a manifest without live entries
 	needsData        bool // a repair must read data files to find the true values

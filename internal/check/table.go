@@ -19,7 +19,7 @@ import (
 type tableInfo struct {
 	tbl       *table.Table
 	snapshots map[int64]*table.Snapshot
-	replacing map[int64]bool                  // the snapshots of commits that removed files from a retained snapshot
+	replacing map[int64]bool                  // the snapshots of commits that removed rows from a retained snapshot
 	specs     map[int32]iceberg.PartitionSpec // only the supported specs
 	schema    *iceberg.Schema
 	columns   fileColumns
@@ -35,7 +35,7 @@ func newTableInfo(tbl *table.Table) *tableInfo {
 
 	snapshots := snapshotsByID(tbl)
 	replacing := history.NewCommits(tbl.Metadata()).Complete(tbl.Metadata().Snapshots(), func(s *table.Snapshot) bool {
-		return s.ParentSnapshotID != nil && snapshots[*s.ParentSnapshotID] != nil && history.MayRemoveFiles(s)
+		return s.ParentSnapshotID != nil && snapshots[*s.ParentSnapshotID] != nil && history.MayReplaceRows(s)
 	})
 	return &tableInfo{tbl: tbl, snapshots: snapshots, replacing: replacing, specs: specs, schema: tbl.Schema(), columns: newFileColumns(tbl)}
 }

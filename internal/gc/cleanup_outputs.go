@@ -23,14 +23,14 @@ import (
 )
 
 // ConfirmOutputsExist returns ErrIntegrity if a live file is missing or truncated, and the commit that
-// added it replaced files of an expiring snapshot. Those files may be the only copy of its rows.
+// added it replaced rows of an expiring snapshot. Their files may be the only copy of its rows.
 //
 // It sends one request per such file, so its cost follows the amount of history that expires.
 func ConfirmOutputsExist(ctx context.Context, tbl *table.Table, expiring []table.Snapshot) error {
 	expires := history.IDSet(history.IDs(expiring))
 	meta := tbl.Metadata()
 	replacing := history.NewCommits(meta).Complete(slices.Concat(expiring, meta.Snapshots()), func(s *table.Snapshot) bool {
-		return s.ParentSnapshotID != nil && expires[*s.ParentSnapshotID] && history.MayRemoveFiles(s)
+		return s.ParentSnapshotID != nil && expires[*s.ParentSnapshotID] && history.MayReplaceRows(s)
 	})
 	if len(replacing) == 0 {
 		return nil

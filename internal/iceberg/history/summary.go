@@ -116,6 +116,12 @@ func OtherOptimizer(meta table.Metadata, since, now time.Time) string {
 	return ""
 }
 
+// MayReplaceRows reports whether a snapshot may remove rows of its parent, with their files or by position. It excludes
+// the upserts of streaming writers, which add equality deletes to every commit.
+func MayReplaceRows(s *table.Snapshot) bool {
+	return MayRemoveFiles(s) || s.Summary.Operation != table.OpAppend && Count(s, "added-equality-delete-files") == 0
+}
+
 // MayRemoveFiles reports whether a snapshot may lack files of its parent. Some writers record nothing
 // but the operation, so only a summary with totals shows that an overwrite removed none.
 func MayRemoveFiles(s *table.Snapshot) bool {
