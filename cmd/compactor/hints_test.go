@@ -37,6 +37,7 @@ var hintAudiences = map[string][]string{
 	"internal/ownership":                 {"orphans", "run"},
 	"internal/ownership/otherformats.go": {"compact", "expire", "orphans", "manifests", "statistics", "run", "repair", "publish"},
 	"internal/ownership/unresolved.go":   {"repair"},
+	"internal/ownership/othertables.go":  {"orphans"},
 	"internal/parquet":                   {"compact", "run"},
 	"internal/planner":                   {"compact", "run", "tasks"},
 	"internal/report":                    {"run"},
@@ -65,7 +66,9 @@ var hintAudiences = map[string][]string{
 	"cmd/compactor/coldfront.go":         {}, // ColdFront's command line has its own parser.
 	"cmd/compactor/compact.go":           {"compact"},
 	"cmd/compactor/confirm.go":           {"claim release", "claim uninstall"},
-	"cmd/compactor/demo.go":              {"demo"},
+	"cmd/compactor/demo.go":              {}, // Its own test runs the commands that it prints.
+	"cmd/compactor/flags.go":             {"compact"},
+	"cmd/compactor/keyflags.go":          {}, // It has help texts for many commands.
 	"cmd/compactor/doctor.go":            {"doctor"},
 	"cmd/compactor/expire.go":            {"expire"},
 	"cmd/compactor/inspect":              {"inspect"},
@@ -79,7 +82,7 @@ var (
 	// namedCommand matches the text before a flag that is part of a printed command.
 	namedCommand = regexp.MustCompile(`.*\b(compactor|aws) ([a-z0-9]+(?: [a-z]+)?)[^;,()\n]*$`)
 	// namedKey matches the text before a flag that is only an alternative to a configuration key.
-	namedKey = regexp.MustCompile(`[a-z]\.[a-z0-9_]+ \(--$`)
+	namedKey = regexp.MustCompile(`[a-z]\.[a-z0-9_]+(?: \(|, )--$`)
 )
 
 func TestHints_NameFlagsOfTheirCommand(t *testing.T) {
@@ -92,6 +95,9 @@ func TestHints_NameFlagsOfTheirCommand(t *testing.T) {
 		for _, message := range messages {
 			for _, at := range mentionedFlag.FindAllStringSubmatchIndex(message, -1) {
 				flag := message[at[2]:at[3]]
+				if flag == "x-s3" { // The suffix of an S3 directory bucket.
+					continue
+				}
 				for _, command := range intendedCommands(t, flags, file, message[:at[2]]) {
 					assert.True(t, slices.Contains(flags[command], flag), "%s: %s has no --%s: %s", file, command, flag, message)
 					checked++

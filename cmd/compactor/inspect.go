@@ -337,7 +337,7 @@ func (t target) canEstimateCompaction(h inspect.Health) bool {
 
 // estimateCompaction predicts the compact step from the counts of small files.
 func estimateCompaction(h inspect.Health) result.Step {
-	const caveat = " (estimated; compact --dry-run prints the plan)"
+	const caveat = " (estimated; compactor compact --dry-run prints the plan)"
 	if saved := h.Compaction.FilesBefore - h.Compaction.FilesAfter; saved > 0 {
 		plan := &result.Plan{Total: result.GroupTotals{Files: int(saved), Bytes: h.Compaction.Bytes}}
 		return result.Step{Status: outcome.Planned, Plan: plan, Reason: "would leave " + textfmt.Count(saved, "fewer data file") + caveat}

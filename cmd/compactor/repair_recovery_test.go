@@ -438,7 +438,7 @@ func TestRepair_RestoresEveryKindOfFile(t *testing.T) {
 		require.Contains(t, checked.stdout, `loses nothing: compactor repair `+f.name()+`"`)
 
 		for _, dryRun := range []string{"--dry-run=true", "--dry-run=false"} {
-			require.NotContains(t, f.objects(), lost[0])
+			require.Equal(t, 6, f.runOnTable("check", "--all-snapshots").code)
 			r := f.runOnTable("repair", "--expire-broken", dryRun)
 			require.Zero(t, r.code, r.stdout)
 			require.NotContains(t, r.stdout, "broken_snapshots_expired")

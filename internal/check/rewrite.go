@@ -66,9 +66,10 @@ func reencodeFlags(t *tableInfo, df iceberg.DataFile) string {
 
 // reencode returns the fix for a file with reencodeFlags. repair is the command that repairs its branch.
 func reencode(f Finding, repair string) string {
-	fix := "encode the file again (compactor compact" + strings.TrimPrefix(repair, "compactor repair") + f.reencodeFlags + ")"
+	arguments := strings.TrimPrefix(repair, "compactor repair")
+	fix := "encode the file again (compactor compact" + arguments + f.reencodeFlags + ")"
 	if f.hasWrongBounds { // Compaction selects equality deletes by the bounds in the manifest.
-		return "correct the manifest (" + repair + " --read-data), then " + fix
+		return "correct the manifest (compactor repair" + arguments + " --read-data), then " + fix
 	}
 	return fix
 }

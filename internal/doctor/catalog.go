@@ -64,7 +64,7 @@ func (d *doctor) checkTable(ctx context.Context, cat *catalog.Catalog) {
 		}
 	}
 	if ident == nil {
-		d.add(componentCatalog, "tables", Warning, "the catalog lists no table", "check catalog.warehouse; --all fails on an empty catalog")
+		d.add(componentCatalog, "tables", Warning, "the catalog lists no table", "check catalog.warehouse; compactor run --all fails on an empty catalog")
 		return
 	}
 

@@ -83,20 +83,21 @@ func (s *Orphans) checkAbsent(ctx context.Context, absent map[tablepath.Hash]boo
 	if err != nil {
 		return "", err
 	}
-	check := "run compactor check " + textfmt.ShellQuote(tablename.Of(current))
+	name := textfmt.ShellQuote(tablename.Of(current))
 
 	inHeads, err := s.findLost(ctx, refHeads(current), absent)
 	if err != nil {
 		return "", err
 	}
 	if inHeads.example != "" {
-		return "", outcome.Mark(outcome.ErrBroken, fmt.Errorf("the table is missing %s, such as %s, so no orphan was removed; %s",
-			textfmt.Count(inHeads.count, "live file"), inHeads.example, check))
+		return "", outcome.Mark(outcome.ErrBroken, fmt.Errorf("the table is missing %s, such as %s, so no orphan was removed; run compactor check %s",
+			textfmt.Count(inHeads.count, "live file"), inHeads.example, name))
 	}
 
 	inHistory, err := s.findLost(ctx, current.Metadata().Snapshots(), absent)
 	if inHistory.example != "" {
-		s.notes = append(s.notes, fmt.Sprintf("older snapshots are missing %s, such as %s; %s --all-snapshots", textfmt.Count(inHistory.count, "file"), inHistory.example, check))
+		s.notes = append(s.notes, fmt.Sprintf("older snapshots are missing %s, such as %s; run compactor check %s --all-snapshots",
+			textfmt.Count(inHistory.count, "file"), inHistory.example, name))
 		s.doubt = "older snapshots are missing files"
 	}
 	return cmp.Or(inHeads.unlisted, inHistory.unlisted), err

@@ -57,7 +57,7 @@ func orphansDeletedReason(s result.Step, err error) string {
 func orphanNotes(r *result.Orphans) (notes string) {
 	notes = trashNotes(r.Trash, r.DryRun)
 	if len(r.Unlisted) > 0 {
-		notes += "; not listed (add with --location): " + textfmt.JoinTruncated(r.Unlisted)
+		notes += "; not listed (add with compactor orphans --location): " + textfmt.JoinTruncated(r.Unlisted)
 	}
 	if r.DryRun {
 		notes += countClause("; %s would be aborted", len(r.Uploads), "unfinished upload")
@@ -73,7 +73,7 @@ func orphanNotes(r *result.Orphans) (notes string) {
 		notes += fmt.Sprintf("; kept %s that Flink or Kafka Connect may still commit; %s", textfmt.Count(n, "file"), streams.OverrideHint)
 	}
 	if n := r.Kept.OtherFiles; n > 0 {
-		notes += fmt.Sprintf("; kept %s that Iceberg does not write, such as %s (delete with --include-other-files)", textfmt.Count(n, "file"), r.OtherFile)
+		notes += fmt.Sprintf("; kept %s that Iceberg does not write, such as %s (delete with compactor orphans --include-other-files)", textfmt.Count(n, "file"), r.OtherFile)
 	}
 	for _, t := range r.Skipped {
 		notes += "; skipped " + t.Subject + ": " + t.Reason

@@ -89,7 +89,7 @@ func (x *DeleteIndex) ForFile(data *Entry) (Applied, error) {
 			return out, fmt.Errorf("data file %s: its deletion vector %s has a lower sequence number; run compactor check", data.Path(), v.Path())
 		}
 		if out.Vector != nil && !sameVector(out.Vector, v) {
-			return out, fmt.Errorf("data file %s: two deletion vectors, %s and %s", data.Path(), out.Vector.Path(), v.Path())
+			return out, fmt.Errorf("data file %s: two deletion vectors, %s and %s; run compactor check", data.Path(), out.Vector.Path(), v.Path())
 		}
 		out.Vector = v
 	}
