@@ -137,17 +137,14 @@ func checkVersion(ctx context.Context, tbl *table.Table, o Options, contents *co
 		src.coverage.skip("snapshots that expired during the check")
 	}
 
-	findings = append(findings, stillReferenced(statistics, latest)...)
-	findings = append(findings, checkPointer(src, metadata, latest)...)
-	findings = append(findings, checkLocation(latest)...)
-	findings = append(findings, checkSharing(ctx, latest, o, src.coverage)...)
+	findings = append(findings, slices.Concat(stillReferenced(statistics, latest),
+		checkPointer(src, metadata, latest), checkLocation(latest), checkSharing(ctx, latest, o, src.coverage))...)
 	hasBrokenBranch := slices.ContainsFunc(refs, func(r Ref) bool { return r.IsBranch() && snapshots.verdicts[r.SnapshotID] != Intact })
 	if !hasBrokenBranch { // Such a branch needs its history.
 		findings = append(findings, checkUnfinishedRepair(ctx, src, latest, o)...)
 	}
 	findings = explainMove(src.files, tbl, findings)
 	slices.SortFunc(findings, compareFindings)
-	copies := findCopies(ctx, src.files, trash.New(src.files, tbl, nil), tablename.Of(tbl), findings, o)
 
 	rep = Report{
 		Table:            tablename.Of(tbl),
@@ -157,17 +154,13 @@ func checkVersion(ctx context.Context, tbl *table.Table, o Options, contents *co
 		Refs:             refs,
 		Findings:         findings,
 		NotChecked:       src.coverage.omissions(),
-		Unreadable:       unreadableSnapshots(found, findings, selected, retained),
-		Copies:           copies,
 		canRepoint:       o.CanRepoint,
 	}
+	rep.findCopies(ctx, src.files, trash.New(src.files, tbl, nil), o)
+	rep.Unreadable = unreadableSnapshots(found, rep.Findings, selected, retained)
 	rep.Checked.FilesRead, rep.Checked.BytesRead = contents.files.Load(), contents.bytes.Load()
 	for i := range rep.Refs {
-		ref := &rep.Refs[i]
-		ref.Status = snapshots.verdicts[ref.SnapshotID]
-		if ref.Status == Intact || ref.Status == Broken && o.FindIntact {
-			ref.NewestIntact = snapshots.findIntact(ctx, ref.SnapshotID, retained)
-		}
+		snapshots.judge(ctx, &rep.Refs[i], retained)
 	}
 	for i, f := range rep.Findings {
 		rep.Findings[i].Fix = rep.fix(f)

@@ -165,7 +165,11 @@ func checkContents(ctx context.Context, src *source, subject Finding, df iceberg
 	}
 	findings = describeMismatches(subject, df, report)
 	if table.IsDeletionVector(df) {
-		if findings = checkPuffinFooter(ctx, src, subject, df, size, report.Rows); statusOf(findings) == Broken {
+		footer, failure := readPuffinFooter(ctx, src, subject, size)
+		if len(failure) > 0 && failure[0].Kind != Corrupt {
+			return failure, true
+		}
+		if findings = checkPuffinFooter(footer, subject, df, report.Rows); statusOf(findings) == Broken {
 			return findings, true
 		}
 	}

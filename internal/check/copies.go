@@ -58,18 +58,18 @@ func (s *CopySearch) add(err error, isPermanent bool) {
 	}
 }
 
-// findCopies sets the Copy of each finding that has one. own is the trash of the table, whose name is name.
-func findCopies(ctx context.Context, files *store.FS, own *trash.Trash, name string, findings []Finding, o Options) CopySearch {
+// findCopies sets the Copy of each finding that has one, and r.Copies. own is the trash of the table.
+func (r *Report) findCopies(ctx context.Context, files *store.FS, own *trash.Trash, o Options) {
 	var missing []string
-	for _, f := range findings {
+	for _, f := range r.Findings {
 		if f.Kind == Missing {
 			missing = append(missing, f.File)
 		}
 	}
-	trashed, search := searchTrashes(ctx, files, own, name, missing)
+	trashed, search := searchTrashes(ctx, files, own, r.Table, missing)
 
 	var mu sync.Mutex
-	err := parallel.ForEach(ctx, parallel.Requests, findings, func(ctx context.Context, i int, f Finding) error {
+	err := parallel.ForEach(ctx, parallel.Requests, r.Findings, func(ctx context.Context, i int, f Finding) error {
 		if f.Kind != Missing && f.Kind != Corrupt && !f.ContradictsRows() {
 			return nil
 		}
@@ -95,11 +95,11 @@ func findCopies(ctx context.Context, files *store.FS, own *trash.Trash, name str
 		if o.IgnoreCopies || !isReadable || !isExactCopy(f, c.File) || c.Trash.CheckRestorable(ctx, c.File) != nil {
 			c.Trash = nil
 		}
-		findings[i].Copy = &c
+		r.Findings[i].Copy = &c
 		return nil
 	})
 	search.add(err, false)
-	return search
+	r.Copies = search
 }
 
 // searchTrashes returns the trashed copies of missing files, by path.

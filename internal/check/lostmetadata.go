@@ -54,7 +54,7 @@ func LostMetadata(ctx context.Context, cat Entries, ident table.Identifier, loca
 
 	dir, _ := path.Split(location)
 	rep := &Report{Table: tablename.String(ident), MetadataLocation: location, Status: Broken, Refs: []Ref{}, Findings: []Finding{*lost}, canRepoint: true}
-	rep.Copies = findCopies(ctx, files, trash.At(files, strings.TrimSuffix(dir, "/metadata/")), rep.Table, rep.Findings, o)
+	rep.findCopies(ctx, files, trash.At(files, strings.TrimSuffix(dir, "/metadata/")), o)
 	f := &rep.Findings[0]
 	if f.Fix = rep.fix(*f); f.IsRestorable() {
 		return rep, nil

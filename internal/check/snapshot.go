@@ -121,6 +121,14 @@ func (w *walk) check(ctx context.Context, list manifestList) ([]Finding, error) 
 	return findings, nil
 }
 
+// judge sets the status and the newest intact snapshot of a ref whose head was checked.
+func (w *walk) judge(ctx context.Context, ref *Ref, retained map[int64]*table.Snapshot) {
+	ref.Status = w.verdicts[ref.SnapshotID]
+	if ref.Status == Intact || ref.Status == Broken && w.opts.FindIntact {
+		ref.NewestIntact = w.findIntact(ctx, ref.SnapshotID, retained)
+	}
+}
+
 // findIntact returns head or its newest intact ancestor that ends a commit. It returns nil if there is none, or
 // if a newer snapshot could not be checked: a rollback would then discard more than necessary.
 func (w *walk) findIntact(ctx context.Context, head int64, retained map[int64]*table.Snapshot) *Snapshot {

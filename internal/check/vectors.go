@@ -40,12 +40,7 @@ func (r *contentReader) countVector(ctx context.Context, file io.ReaderAt, size 
 
 // checkPuffinFooter compares a readable deletion vector with the footer of its file. Query engines ignore the
 // footer, but it is the only evidence that an entry points at the vector of another data file.
-func checkPuffinFooter(ctx context.Context, src *source, subject Finding, df iceberg.DataFile, size, cardinality int64) []Finding {
-	footer, findings := readPuffinFooter(ctx, src, subject, size)
-	if len(findings) > 0 && findings[0].Kind != Corrupt {
-		return findings
-	}
-
+func checkPuffinFooter(footer puffinFooter, subject Finding, df iceberg.DataFile, cardinality int64) []Finding {
 	blob := footer[*df.ContentOffset()]
 	target := blob.Properties["referenced-data-file"]
 	count, hasCount := blob.Properties["cardinality"]
