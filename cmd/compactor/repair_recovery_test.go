@@ -432,7 +432,7 @@ func TestRepair_RestoresEveryKindOfFile(t *testing.T) {
 
 	for _, lost := range [][]string{{history.Current(tbl.Metadata())[2].ManifestList}, needed} {
 		for _, path := range lost {
-			victim.Remove(path)
+			victim.Remove(victim.Truncate(path)) // The previous version is corrupt.
 		}
 		checked := f.runOnTable("check", "--all-snapshots")
 		require.Contains(t, checked.stdout, `loses nothing: compactor repair `+f.name()+`"`)

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 
+	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/parallel"
 	"compactor/internal/result"
 	"compactor/internal/store"
@@ -76,7 +77,8 @@ func (r *Report) findCopies(ctx context.Context, files *store.FS, own *trash.Tra
 
 		c, isTrashed := trashed[f.File]
 		if !isTrashed {
-			version, err := files.WithContext(ctx).PreviousVersion(f.File, f.RecordedSize)
+			versions, err := files.WithContext(ctx).PreviousVersions(f.File)
+			version := chooseVersion(f, versions)
 			switch {
 			case errors.Is(err, store.ErrVersionsUnknown):
 				mu.Lock()
@@ -85,8 +87,6 @@ func (r *Report) findCopies(ctx context.Context, files *store.FS, own *trash.Tra
 				return nil
 			case err != nil || version == nil:
 				return err
-			case f.Kind != Missing && f.RecordedSize != 0 && version.Size != f.RecordedSize:
-				return nil // In contrast, any version of a missing file is worth a look before the file is dropped.
 			}
 			c = Copy{ObjectVersion: describeVersion(version), Trash: own, File: trash.PreviousVersion(f.File, version)}
 		}
@@ -100,6 +100,23 @@ func (r *Report) findCopies(ctx context.Context, files *store.FS, own *trash.Tra
 	})
 	search.add(err, false)
 	r.Copies = search
+}
+
+// chooseVersion returns the version that is most likely the file that the table describes, or nil. The newest comes first.
+func chooseVersion(f Finding, versions []*store.Version) *store.Version {
+	hasUniqueName := f.FileType != MetadataFile || metadatafile.HasUniqueName(f.File)
+	switch i := slices.IndexFunc(versions, func(v *store.Version) bool { return v.Size == f.RecordedSize }); {
+	case len(versions) == 0:
+		return nil
+	case f.RecordedSize == 0 && hasUniqueName: // A file is written once, so any later version is an accident.
+		return versions[len(versions)-1]
+	case f.RecordedSize != 0 && i >= 0:
+		return versions[i]
+	case f.RecordedSize == 0 || f.Kind == Missing: // It is worth a look before the file is given up.
+		return versions[0]
+	default:
+		return nil
+	}
 }
 
 // searchTrashes returns the trashed copies of missing files, by path.

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -29,9 +28,8 @@ type Version struct {
 	DeletedAt   time.Time // of the first delete marker after the version; zero if there is none
 }
 
-// PreviousVersion returns the newest noncurrent version of an object, or nil if it has none. It
-// prefers versions of the given size, unless that is 0.
-func (f *FS) PreviousVersion(name string, size int64) (*Version, error) {
+// PreviousVersions returns the noncurrent versions of an object, newest first.
+func (f *FS) PreviousVersions(name string) ([]*Version, error) {
 	const op = "list versions of"
 	b, err := f.backend(op, name)
 	if err != nil || IsLocal(name) {
@@ -42,11 +40,11 @@ func (f *FS) PreviousVersion(name string, size int64) (*Version, error) {
 	if !ok || !isS3(schemeOf(name)) {
 		return nil, fmt.Errorf("%w on this object store", ErrVersionsUnknown)
 	}
-	version, err := backend.previousVersion(f.ctx, name, size)
-	return version, pathError(op, name, err)
+	versions, err := backend.previousVersions(f.ctx, name)
+	return versions, pathError(op, name, err)
 }
 
-func (b *s3Backend) previousVersion(ctx context.Context, path string, size int64) (*Version, error) {
+func (b *s3Backend) previousVersions(ctx context.Context, path string) ([]*Version, error) {
 	loc, err := parseS3(path)
 	if err != nil {
 		return nil, err
@@ -66,7 +64,7 @@ func (b *s3Backend) previousVersion(ctx context.Context, path string, size int64
 		return nil, err
 	}
 
-	var newest *Version
+	var versions []*Version
 	for _, v := range page.Versions {
 		if aws.ToString(v.Key) != loc.key || aws.ToBool(v.IsLatest) {
 			continue
@@ -77,22 +75,19 @@ func (b *s3Backend) previousVersion(ctx context.Context, path string, size int64
 				version.DeletedAt = at
 			}
 		}
-		if size == 0 || version.Size == size {
-			return version, nil
-		}
-		newest = cmp.Or(newest, version)
+		versions = append(versions, version)
 	}
-	return newest, nil
+	return versions, nil
 }
 
 // findDeleteMarker needs only permission to read. Vended credentials rarely allow listing versions.
-func (b *s3Backend) findDeleteMarker(ctx context.Context, loc s3Location) (*Version, error) {
+func (b *s3Backend) findDeleteMarker(ctx context.Context, loc s3Location) ([]*Version, error) {
 	_, err := b.api.HeadObject(ctx, &s3.HeadObjectInput{Bucket: &loc.bucket, Key: &loc.key})
 	if err != nil && httpStatus(err) != http.StatusNotFound {
 		return nil, translateError(err)
 	}
 	if failed, ok := errors.AsType[*smithyhttp.ResponseError](err); ok && failed.Response.Header.Get("X-Amz-Delete-Marker") == "true" {
-		return &Version{Bucket: loc.bucket, Key: loc.key}, nil
+		return []*Version{{Bucket: loc.bucket, Key: loc.key}}, nil
 	}
 	return nil, fmt.Errorf("%w without the permission s3:ListBucketVersions", ErrVersionsUnknown)
 }
