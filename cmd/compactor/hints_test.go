@@ -24,6 +24,7 @@ var hintAudiences = map[string][]string{
 	"internal/check":                     {"check"},
 	"internal/check/advice.go":           {"repair"}, // It assembles that command.
 	"internal/check/contents.go":         {"check", "repair"},
+	"internal/check/detached.go":         {"expire"},
 	"internal/check/rewrite.go":          {"compact"},
 	"internal/commit":                    {"compact", "run"},
 	"internal/config":                    {"run"},

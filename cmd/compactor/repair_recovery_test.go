@@ -487,6 +487,9 @@ func TestRepair_KilledBetweenItsCommits(t *testing.T) {
 			checked := f.runOnTable("check")
 			require.Equal(t, 6, checked.code, checked.stdout)
 			require.Contains(t, checked.stdout, check.UnfinishedRepair)
+			if name == "inputs put back" {
+				require.Equal(t, 6, f.compact().code)
+			}
 			require.Equal(t, "done", f.runOnTable("repair").step(t).Status)
 			require.Zero(t, f.runOnTable("check", "--all-snapshots").code)
 			require.Equal(t, rows, tabletest.Rows(t, f.load()))

@@ -47,6 +47,8 @@ func (r *Report) fixOrRestore(f Finding, restore string) string {
 		return "if the commit failed, run " + ownership.DiscardCommand(r.Table, f.File) + "; if the catalog lost it, " + r.repoint(f.File)
 	case f.Kind == StalePointer:
 		return "if writers use another name or catalog, use that entry; if the catalog lost commits, " + r.repoint(f.File)
+	case f.Kind == HistoryGap:
+		return r.closeGap()
 	case f.Kind == UnfinishedRepair:
 		return "compactor repair " + textfmt.ShellQuote(r.Table)
 	case f.Kind == SharedFiles:

@@ -139,9 +139,10 @@ func checkVersion(ctx context.Context, tbl *table.Table, o Options, contents *co
 
 	findings = append(findings, slices.Concat(stillReferenced(statistics, latest),
 		checkPointer(src, metadata, latest), checkLocation(latest), checkSharing(ctx, latest, o, src.coverage))...)
+	behindGap := slices.DeleteFunc(slices.Sorted(maps.Keys(snapshots.behindGap)), func(id int64) bool { return retained[id] == nil })
 	hasBrokenBranch := slices.ContainsFunc(refs, func(r Ref) bool { return r.IsBranch() && snapshots.verdicts[r.SnapshotID] != Intact })
 	if !hasBrokenBranch { // Such a branch needs its history.
-		findings = append(findings, checkUnfinishedRepair(ctx, src, latest, o)...)
+		findings = append(findings, checkHistory(ctx, src, latest, behindGap, o)...)
 	}
 	findings = explainMove(src.files, tbl, findings)
 	slices.SortFunc(findings, compareFindings)
@@ -154,6 +155,7 @@ func checkVersion(ctx context.Context, tbl *table.Table, o Options, contents *co
 		Refs:             refs,
 		Findings:         findings,
 		NotChecked:       src.coverage.omissions(),
+		BehindGap:        behindGap,
 		canRepoint:       o.CanRepoint,
 	}
 	rep.findCopies(ctx, src.files, trash.New(src.files, tbl, nil), o)

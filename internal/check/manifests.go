@@ -25,6 +25,7 @@ type manifestResult struct {
 	identities []uint64        // hashes of IdentityOf, for live entries
 	placements []placement     // in the order of identities
 	rowIDs     []idRange       // that live data files inherit
+	detached   map[int64]bool  // the detached snapshots that added live entries
 	suspects   map[uint64]bool // hashes of the paths of files that must be read
 
 	mu         sync.Mutex
@@ -82,6 +83,7 @@ func scanManifest(ctx context.Context, src *source, m *manifestResult) (findings
 	var placements []placement
 	var rowIDs []idRange
 	m.suspects = map[uint64]bool{}
+	m.detached = map[int64]bool{}
 	for e, err := range reader.Entries(ctx, m.ManifestFile) {
 		if errors.Is(err, manifest.ErrWrongCounts) { // checkListRecord reports it.
 			break
@@ -104,6 +106,9 @@ func scanManifest(ctx context.Context, src *source, m *manifestResult) (findings
 		files = append(files, file)
 		identities = append(identities, xxh3.HashString(IdentityOf(df)))
 		placements = append(placements, src.info.placementOf(df, live.Sequence))
+		if src.info.detached[live.snapshotID] {
+			m.detached[live.snapshotID] = true
+		}
 		if src.info.tbl.Metadata().Version() >= 3 {
 			rowIDs = appendRowIDs(rowIDs, df)
 		}

@@ -9,11 +9,13 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/iceberg/branchview"
 	"compactor/internal/iceberg/filter"
 )
 
-// Metadata returns the errors that Table would find in the manifest list and the manifests of a snapshot, without
-// their fixes. It sends no request for the files that those list. If where is not nil, it leaves out the data
+// Metadata returns the errors that Table would find in the manifest list and the manifests of a snapshot, and an
+// unfinished repair that endangers files, without their fixes.
+// It sends no request for the files that those list. If where is not nil, it leaves out the data
 // manifests that the condition rules out. It finds nothing in a snapshot that is too large for memory bytes.
 //
 // The caller must confirm that the snapshot has not expired during the call.
@@ -31,6 +33,7 @@ func Metadata(ctx context.Context, tbl *table.Table, snapshot *table.Snapshot, w
 		return nil, err
 	}
 
+	findings = append(findings, checkPutBack(branchview.Main(tbl), nil)...)
 	slices.SortFunc(findings, compareFindings)
 	for _, f := range findings {
 		if f.Kind == Unchecked && !errors.Is(f.Err, errMemory) {

@@ -35,6 +35,7 @@ const (
 	MovedLocation     Kind = "moved-location"            // File is the current metadata file.
 	SharedFiles       Kind = "shared-files"              // File is the current metadata file.
 	SharedLocation    Kind = "shared-location"           // File is the current metadata file.
+	HistoryGap        Kind = "history-gap"               // File is the current metadata file.
 	UnfinishedRepair  Kind = "unfinished-repair"         // File is the current metadata file.
 	Unchecked         Kind = "could-not-check"           // For example, a request was denied or timed out.
 )
@@ -44,7 +45,7 @@ func Kinds() []Kind {
 	return []Kind{
 		Missing, Corrupt, WrongSize, WrongRecordCount, WrongMetrics, WrongPartition, WrongIndex, WrongOffsets, Unrewritable, InvalidEntry, MisplacedDelete,
 		WrongCounts, WrongSummary, WrongTotals, Duplicate, MultipleVectors, OverlappingRowIDs, StalePointer, CopiedMetadata, MovedLocation,
-		SharedFiles, SharedLocation, UnfinishedRepair, Unchecked,
+		SharedFiles, SharedLocation, HistoryGap, UnfinishedRepair, Unchecked,
 	}
 }
 
@@ -189,6 +190,8 @@ type Report struct {
 
 	// Unreadable lists the checked snapshots whose files cannot be determined, even after a repair has restored files.
 	Unreadable []int64 `json:"-"`
+	// BehindGap lists the snapshots that added live files of main, but that no ref reaches.
+	BehindGap []int64 `json:"-"`
 	// Copies tells whether the search for the copies of files was complete.
 	Copies CopySearch `json:"-"`
 

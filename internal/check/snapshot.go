@@ -2,6 +2,7 @@ package check
 
 import (
 	"context"
+	"maps"
 	"slices"
 
 	"github.com/apache/iceberg-go"
@@ -38,13 +39,14 @@ type walk struct {
 	previous        map[string]*manifestResult // by path
 	brokenManifests map[string]bool
 	verdicts        map[int64]Status
+	behindGap       map[int64]bool // see checkHistoryGap
 	totals          Totals
 }
 
 func newWalk(src *source, o Options) *walk {
 	return &walk{
 		src: src, opts: o, auditor: manifest.NewAuditor(src.files, src.info.tbl.Metadata()),
-		brokenManifests: map[string]bool{}, verdicts: map[int64]Status{},
+		brokenManifests: map[string]bool{}, verdicts: map[int64]Status{}, behindGap: map[int64]bool{},
 	}
 }
 
@@ -101,7 +103,11 @@ func (w *walk) check(ctx context.Context, list manifestList) ([]Finding, error) 
 		findings = append(findings, auditList(w.auditor, list)...)
 	}
 
+	head := history.Head(w.src.info.tbl)
 	for _, m := range distinct {
+		if head != nil && *head == list.snapshot.SnapshotID {
+			maps.Copy(w.behindGap, m.detached)
+		}
 		findings = append(findings, checkNextRowID(w.src.info, m)...)
 		findings = append(findings, m.findings...)
 		if statusOf(m.findings) == Broken {

@@ -20,6 +20,7 @@ type tableInfo struct {
 	tbl       *table.Table
 	snapshots map[int64]*table.Snapshot
 	replacing map[int64]bool                  // the snapshots of commits that removed rows from a retained snapshot
+	detached  map[int64]bool                  // see detachedSnapshots
 	specs     map[int32]iceberg.PartitionSpec // only the supported specs
 	schema    *iceberg.Schema
 	columns   fileColumns
@@ -37,7 +38,10 @@ func newTableInfo(tbl *table.Table) *tableInfo {
 	replacing := history.NewCommits(tbl.Metadata()).Complete(tbl.Metadata().Snapshots(), func(s *table.Snapshot) bool {
 		return s.ParentSnapshotID != nil && snapshots[*s.ParentSnapshotID] != nil && history.MayReplaceRows(s)
 	})
-	return &tableInfo{tbl: tbl, snapshots: snapshots, replacing: replacing, specs: specs, schema: tbl.Schema(), columns: newFileColumns(tbl)}
+	return &tableInfo{
+		tbl: tbl, snapshots: snapshots, replacing: replacing, detached: detachedSnapshots(tbl.Metadata()),
+		specs: specs, schema: tbl.Schema(), columns: newFileColumns(tbl),
+	}
 }
 
 func snapshotsByID(tbl *table.Table) map[int64]*table.Snapshot {

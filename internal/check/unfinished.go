@@ -2,6 +2,7 @@ package check
 
 import (
 	"context"
+	"maps"
 	"slices"
 
 	"github.com/apache/iceberg-go/table"
@@ -21,62 +22,54 @@ type BrokenHistory struct {
 	Required []table.Snapshot
 	// All also has the other snapshots before files were put back, which merely lack the lost file.
 	All []table.Snapshot
-	// IsHeld means that a tag or another branch keeps snapshots from before files were put back.
-	IsHeld bool
+	// DetachesRef means that a tag or another branch is behind the gap that expiring All leaves.
+	DetachesRef bool
 }
 
-// FindBrokenHistory selects the snapshots to expire, given the snapshots whose files cannot be determined. It keeps
-// the heads of refs, and the whole ancestry of brokenBranches, which may be their only way back. It reads nothing.
+// Damage is what a check of all snapshots has found. See Report.
+type Damage struct {
+	Unreadable, BehindGap []int64
+	// BrokenBranches keep their whole ancestry, which may be their only way back.
+	BrokenBranches []string
+}
+
+// FindBrokenHistory selects the snapshots to expire. A ref keeps its head, and its ancestors down to the first one
+// that is unreadable or precedes a repair that has put files back on this ref. It reads nothing.
 //
 // The snapshot that removed a file before it was put back has a DELETED entry for it, on which Iceberg Java's
-// incremental cleanup would act. No snapshot may be left detached, because that cleanup takes such snapshots for
-// commits that were rolled back, and deletes the files that they added.
-func FindBrokenHistory(meta table.Metadata, unreadable []int64, brokenBranches []string) BrokenHistory {
-	required, all := history.IDSet(unreadable), history.IDSet(unreadable)
-	reachable := map[int64]bool{}
-	var putBackMs int64
-	for _, ref := range meta.Refs() {
-		isEarlier := false
-		for s := range history.Ancestry(meta, meta.SnapshotByID(ref.SnapshotID)) {
-			reachable[s.SnapshotID] = true
-			if isEarlier {
-				all[s.SnapshotID] = true
-				required[s.SnapshotID] = required[s.SnapshotID] || history.MayRemoveFiles(s) || s.Summary.Operation == table.OpReplace
-			}
-			if summaryValue(s, KeyFilesPutBack) != "" {
-				isEarlier = true
-				putBackMs = max(putBackMs, s.TimestampMs)
-			}
-		}
+// incremental cleanup would act. The ancestors of an expired snapshot expire too, because that cleanup takes
+// them for commits that were rolled back, and deletes the files that they added.
+func FindBrokenHistory(meta table.Metadata, d Damage) BrokenHistory {
+	hasDeletedEntries := func(s *table.Snapshot) bool {
+		return history.MayRemoveFiles(s) || s.Summary.Operation == table.OpReplace
 	}
+	h := BrokenHistory{Required: selectBroken(meta, d, hasDeletedEntries), All: selectBroken(meta, d, func(*table.Snapshot) bool { return true })}
 
-	var earlier []table.Snapshot
-	for _, s := range meta.Snapshots() {
-		if isStaged := summaryValue(&s, "wap.id") != ""; s.TimestampMs >= putBackMs || isStaged {
-			continue
-		}
-		earlier = append(earlier, s)
-		if !reachable[s.SnapshotID] {
-			required[s.SnapshotID] = true
-			all[s.SnapshotID] = true
-		}
-	}
-
-	h := BrokenHistory{Required: withAncestors(meta, required, brokenBranches), All: withAncestors(meta, all, brokenBranches)}
-	h.IsHeld = slices.ContainsFunc(history.Without(earlier, history.IDs(h.All)), func(s table.Snapshot) bool { return summaryValue(&s, KeyFilesPutBack) == "" })
+	expires, detached := history.IDSet(history.IDs(h.All)), detachedSnapshots(meta)
+	h.DetachesRef = slices.ContainsFunc(h.All, func(s table.Snapshot) bool {
+		parent := s.ParentSnapshotID
+		return !detached[s.SnapshotID] && parent != nil && !expires[*parent] && meta.SnapshotByID(*parent) != nil
+	})
 	return h
 }
 
-// withAncestors returns the selected snapshots and their ancestors, except those that refs need.
-func withAncestors(meta table.Metadata, selected map[int64]bool, brokenBranches []string) []table.Snapshot {
-	keep := map[int64]bool{}
+// selectBroken implements FindBrokenHistory. mustExpire selects among the snapshots before files were put back.
+func selectBroken(meta table.Metadata, d Damage, mustExpire func(*table.Snapshot) bool) []table.Snapshot {
+	unreadable := history.IDSet(d.Unreadable)
+	selected, keep := history.IDSet(d.Unreadable), map[int64]bool{}
 	for name, ref := range meta.Refs() {
-		keep[ref.SnapshotID] = true
+		isBeforeRepair := false
 		for s := range history.Ancestry(meta, meta.SnapshotByID(ref.SnapshotID)) {
-			if selected[s.SnapshotID] && s.SnapshotID != ref.SnapshotID && !slices.Contains(brokenBranches, name) {
+			isBroken := unreadable[s.SnapshotID] || isBeforeRepair && mustExpire(s)
+			if isBroken && s.SnapshotID != ref.SnapshotID && !slices.Contains(d.BrokenBranches, name) {
+				selected[s.SnapshotID] = true
 				break
 			}
 			keep[s.SnapshotID] = true
+			isBeforeRepair = isBeforeRepair || summaryValue(s, KeyFilesPutBack) != ""
+		}
+		if isBeforeRepair {
+			maps.Copy(selected, history.IDSet(d.BehindGap))
 		}
 	}
 
@@ -95,21 +88,42 @@ func withAncestors(meta table.Metadata, selected map[int64]bool, brokenBranches 
 	return slices.DeleteFunc(slices.Clone(meta.Snapshots()), func(s table.Snapshot) bool { return !expires[s.SnapshotID] })
 }
 
-// checkUnfinishedRepair reports a repair that has fixed a branch, but has not expired the broken history.
-func checkUnfinishedRepair(ctx context.Context, src *source, latest *table.Table, o Options) []Finding {
-	subject := Finding{FileType: MetadataFile, File: latest.MetadataLocation()}
-	if dangerous := FindBrokenHistory(latest.Metadata(), nil, nil).Required; len(dangerous) > 0 {
+// checkHistory returns the most urgent reason to expire snapshots of a table whose branches are intact.
+func checkHistory(ctx context.Context, src *source, latest *table.Table, behindGap []int64, o Options) []Finding {
+	if findings := checkPutBack(latest, behindGap); len(findings) > 0 {
+		return findings
+	}
+	return append(checkRepairRecord(ctx, src, latest, o), checkHistoryGap(latest, behindGap)...)
+}
+
+// checkPutBack reports a repair that has put files back, but has not expired the snapshots that endanger them.
+func checkPutBack(tbl *table.Table, behindGap []int64) []Finding {
+	if !slices.ContainsFunc(tbl.Metadata().Snapshots(), func(s table.Snapshot) bool { return summaryValue(&s, KeyFilesPutBack) != "" }) {
+		return nil
+	}
+	if dangerous := FindBrokenHistory(tbl.Metadata(), Damage{BehindGap: behindGap}).Required; len(dangerous) > 0 {
+		subject := Finding{FileType: MetadataFile, File: tbl.MetadataLocation()}
 		return []Finding{subject.problem(UnfinishedRepair, "a repair has put files back, but not expired %s; until it has, "+
 			"another engine's expiration can delete live files", textfmt.Count(len(dangerous), "earlier snapshot")).asRepairable()}
 	}
+	return nil
+}
+
+// checkRepairRecord reports a repair that has fixed a branch, but has not expired the unreadable snapshots.
+func checkRepairRecord(ctx context.Context, src *source, latest *table.Table, o Options) []Finding {
+	subject := Finding{FileType: MetadataFile, File: latest.MetadataLocation()}
 
 	// The record only says where to look. The operator may have restored the files since.
 	var recorded []int64
 	if err := records.Open(src.files, latest.Location(), records.Repair).Read(ctx, &recorded); err != nil {
 		src.coverage.skip("the record of an unfinished repair: " + err.Error())
 	}
+	if len(recorded) == 0 {
+		return nil
+	}
+
 	isRecorded := history.IDSet(recorded)
-	for _, s := range slices.Backward(FindBrokenHistory(latest.Metadata(), recorded, nil).Required) {
+	for _, s := range slices.Backward(FindBrokenHistory(latest.Metadata(), Damage{Unreadable: recorded}).Required) {
 		if !isRecorded[s.SnapshotID] {
 			continue
 		}

@@ -112,6 +112,10 @@ func (e *expiration) run(ctx context.Context, tbl *table.Table) error {
 		}
 		return e.checkBranches(ctx, tbl, plan)
 	})
+	if len(e.opts.SnapshotIDs) > 0 && leavesGap(tbl.Metadata(), plan) {
+		s.Result.Notes = append(s.Result.Notes, "this leaves a gap in the history of main, after which the expiration of Iceberg Java 1.9 "+
+			"and earlier can delete live files; expire the older snapshots too")
+	}
 
 	switch {
 	case err != nil:

@@ -166,6 +166,12 @@ func pathFromMain(meta table.Metadata, snapshots map[int64]bool) map[int64]bool 
 	return history.IDSet(ids[:length])
 }
 
+// leavesGap reports whether a plan expires an ancestor of main, but retains an older one.
+func leavesGap(meta table.Metadata, plan expirationPlan) bool {
+	path := pathFromMain(meta, history.IDSet(history.IDs(history.Without(meta.Snapshots(), plan.ids()))))
+	return slices.ContainsFunc(plan.ids(), func(id int64) bool { return path[id] })
+}
+
 // retainRecentlyCurrent marks the snapshots that were current during the last maxAge milliseconds
 // according to the snapshot log. After a rollback, a fast-forward or a table replacement, the
 // ancestry of main does not show them.

@@ -66,6 +66,9 @@ func (e *expiration) findObstacle(tbl *table.Table, first *result.Repair) string
 // describeRefusal explains why the expiration cannot follow first, and what ends the refusal.
 func describeRefusal(err error, first *result.Repair) string {
 	cause := strings.TrimSuffix(err.Error(), ": "+outcome.ErrSkipped.Error())
+	if outcome.LimitationOf(err) == outcome.LimitationGCDisabled {
+		cause += "; pause other maintenance and set it to true for the repair, which deletes no files"
+	}
 	switch {
 	case first.FilesPutBack > 0:
 		return "files can be put back only if the snapshots up to the rewrite expire, but " + cause
@@ -83,23 +86,22 @@ func (e *expiration) plan(tbl *table.Table, first *result.Repair) (_ []table.Sna
 		return nil, nil, err
 	}
 
-	unreadable := slices.Clone(e.surveyed.Unreadable)
-	var brokenBranches []string
+	damage := check.Damage{Unreadable: slices.Clone(e.surveyed.Unreadable), BehindGap: e.surveyed.BehindGap}
 	for _, ref := range e.surveyed.Refs {
 		isLost := func(f check.Finding) bool { return !f.IsRestorable() && slices.Contains(f.Refs, ref.Name) }
 		switch isRepaired := ref.Name == branchview.Name(tbl); {
-		case isRepaired && slices.Contains(unreadable, ref.SnapshotID):
-			unreadable = append(unreadable, *history.Head(tbl)) // Commits since the survey have inherited the problem.
+		case isRepaired && slices.Contains(damage.Unreadable, ref.SnapshotID):
+			damage.Unreadable = append(damage.Unreadable, *history.Head(tbl)) // Commits since the survey have inherited the problem.
 		case !isRepaired && ref.IsBranch() && ref.Status != check.Intact && slices.ContainsFunc(e.surveyed.Findings, isLost):
-			brokenBranches = append(brokenBranches, ref.Name)
+			damage.BrokenBranches = append(damage.BrokenBranches, ref.Name)
 			notes = append(notes, "branch "+ref.Name+" is broken too, so its history stays until it is repaired")
 		}
 	}
 
-	broken := check.FindBrokenHistory(meta, unreadable, brokenBranches)
-	if broken.IsHeld {
-		notes = append(notes, "tags or branches keep snapshots from before files were put back; "+
-			"after dropping them, run compactor repair before another engine expires snapshots")
+	broken := check.FindBrokenHistory(meta, damage)
+	if broken.DetachesRef {
+		notes = append(notes, "a tag or another branch keeps snapshots that this branch no longer descends from; "+
+			"after dropping or replacing that ref, run compactor check before another engine expires snapshots")
 	}
 	if len(broken.All) == 0 {
 		return nil, notes, nil
@@ -166,7 +168,7 @@ func (e *expiration) run(ctx context.Context, rep *result.Repair) (err error) {
 	if !e.opts.DryRun {
 		pending = &result.Repair{}
 	}
-	if hasMoved := len(s.Result.Rounds) > 0; hasMoved && len(e.surveyed.Unreadable) > 0 {
+	if hasCommitted := len(s.Result.Rounds) > 0; hasCommitted {
 		if e.surveyed, err = survey(ctx, s, e.opts); err != nil {
 			return err
 		}

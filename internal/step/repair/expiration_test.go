@@ -1,7 +1,9 @@
 package repair_test
 
 import (
+	"fmt"
 	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/apache/iceberg-go"
@@ -10,7 +12,9 @@ import (
 
 	"compactor/internal/iceberg/history"
 	"compactor/internal/planner"
+	"compactor/internal/step/expire"
 	"compactor/internal/step/repair"
+	"compactor/internal/testing/checktest"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
 )
@@ -98,9 +102,49 @@ func TestRepair_FinishesOnceATagIsDropped(t *testing.T) {
 	f.CreateWithFiles(3)
 	f.PointRef("v1", table.TagRef, table.MainBranch)
 	rows := loseOutput(f, func() {})
-	require.Contains(t, f.RequireRepaired(expireBroken, rows).Notes[0], "after dropping them")
+	require.Contains(t, f.RequireRepaired(expireBroken, rows).Notes[0], "after dropping")
 
 	f.CommitUpdates(table.NewRemoveSnapshotRefUpdate("v1"))
 	f.RequireRepaired(repair.Options{}, rows)
 	require.Len(t, f.Load().Metadata().Snapshots(), 1)
+}
+
+func TestRepair_KeepsTheWayBackOfAnotherBranch(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	f.CreateWithFiles(4)
+	lost := f.Victim().Files(checktest.IsData)[0].Manifest
+	f.PointRef(steptest.AuditBranch, table.BranchRef, table.MainBranch)
+	f.AppendToBranch(steptest.AuditBranch, 100)
+	f.Victim().Remove(lost)
+
+	rep, err := f.Repair(repair.Options{Drops: repair.Drops{DropMissingManifests: true, ExpireBroken: true}})
+	require.NoError(t, err)
+	require.Empty(t, rep.Repair.Expired)
+}
+
+func TestRepair_KeepsUnrelatedSnapshots(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	f.CreateWithFiles(3)
+	f.PointRef(steptest.AuditBranch, table.BranchRef, table.MainBranch)
+	f.AppendToBranch("staged", 100)
+	f.CommitUpdates(table.NewRemoveSnapshotRefUpdate("staged"))
+	rows := loseOutput(f, func() {})
+
+	require.Len(t, f.RequireRepaired(expireBroken, rows).Expired, 1, "only the compaction")
+}
+
+func TestRepair_ReportsAGapInTheHistory(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	ids := history.IDs(history.Current(f.CreateWithFiles(3).Metadata()))
+	expired, err := f.Expire(expire.Options{SnapshotIDs: ids[1:2]})
+	require.NoError(t, err)
+	require.Contains(t, strings.Join(expired.Notes, ""), "gap")
+
+	rep, err := f.Repair(repair.Options{})
+	require.NoError(t, err)
+	require.Contains(t, rep.Repair.Remaining[0].Action, fmt.Sprint("--snapshot-id ", ids[2]))
+
+	_, err = f.Expire(expire.Options{SnapshotIDs: ids[2:]})
+	require.NoError(t, err)
+	f.RequireRepaired(repair.Options{}, tabletest.Rows(t, f.Load()))
 }

@@ -41,9 +41,9 @@ var repairGuards = []guard{
 	{
 		name:        "repair keeps the history of another broken branch",
 		file:        "internal/check/unfinished.go",
-		snippet:     " && !slices.Contains(brokenBranches, name)",
+		snippet:     " && !slices.Contains(d.BrokenBranches, name)",
 		replacement: " && name != \"\"",
-		test:        "TestRepair_KeepsTheHistoryOfAnotherBrokenBranch",
+		test:        "TestRepair_KeepsTheWayBackOfAnotherBranch",
 		pkg:         "internal/step/repair",
 	},
 	{
