@@ -171,7 +171,11 @@ func (r *Report) orRollBack(branch Ref) string {
 	if slices.Contains(r.Unreadable, branch.SnapshotID) {
 		command += expireBroken
 	}
-	return ", or roll back, which gives up later commits (" + command + ")"
+	loss := "gives up " + textfmt.Count(branch.laterSnapshots, "later snapshot")
+	if branch.mayEndInCommit {
+		loss += " and may end in the middle of a transaction, so query that snapshot first"
+	}
+	return ", or roll back, which " + loss + " (" + command + ")"
 }
 
 // repoint tells the operator how to point the catalog at a metadata file.

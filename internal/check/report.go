@@ -162,6 +162,9 @@ type Ref struct {
 	Status     Status `json:"status"`
 	// NewestIntact is the head or its newest ancestor that passes the same checks, if one was found.
 	NewestIntact *Snapshot `json:"newest_intact,omitempty"`
+
+	laterSnapshots int  // after NewestIntact
+	mayEndInCommit bool // NewestIntact may be in the middle of a transaction
 }
 
 // IsBranch reports whether the ref is a branch rather than a tag.

@@ -133,6 +133,20 @@ func (w *walk) judge(ctx context.Context, ref *Ref, retained map[int64]*table.Sn
 	if ref.Status == Intact || ref.Status == Broken && w.opts.FindIntact {
 		ref.NewestIntact = w.findIntact(ctx, ref.SnapshotID, retained)
 	}
+	if ref.NewestIntact == nil {
+		return
+	}
+
+	var child *table.Snapshot
+	meta := w.src.info.tbl.Metadata()
+	for s := range history.Ancestry(meta, w.src.info.snapshots[ref.SnapshotID]) {
+		if s.SnapshotID == ref.NewestIntact.ID {
+			ref.mayEndInCommit = child != nil && history.NewCommits(meta).MayContinue(s, child)
+			break
+		}
+		child = s
+		ref.laterSnapshots++
+	}
 }
 
 // findIntact returns head or its newest intact ancestor that ends a commit. It returns nil if there is none, or

@@ -70,7 +70,20 @@ func (c Commits) Continues(parent, child *table.Snapshot) bool {
 	return hasOperation(parent, table.OpDelete, table.OpOverwrite) && hasOperation(child, table.OpAppend)
 }
 
-// Complete returns the IDs of the selected snapshots, and of the others that belong to the same commits.
+// maxPauseMs is the longest pause between the snapshots of a transaction that MayContinue allows for.
+const maxPauseMs = 10 * 60 * 1000
+
+// MayContinue is like Continues, but is also true where neither log tells. That happens to the snapshots of writers
+// other than Iceberg Java, once the metadata log has dropped their versions.
+func (c Commits) MayContinue(parent, child *table.Snapshot) bool {
+	isUnlogged := parent.TimestampMs < c.versionTimes[0] && child.TimestampMs-parent.TimestampMs <= maxPauseMs
+	mayBePart := func(s *table.Snapshot) bool {
+		return hasOperation(s, table.OpAppend, table.OpDelete, table.OpOverwrite) && s.Summary.Properties["iceberg-version"] == ""
+	}
+	return c.Continues(parent, child) || isUnlogged && mayBePart(parent) && mayBePart(child)
+}
+
+// Complete returns the IDs of the selected snapshots, and of the others that may belong to the same commits.
 func (c Commits) Complete(snapshots []table.Snapshot, isSelected func(*table.Snapshot) bool) map[int64]bool {
 	byID := make(map[int64]*table.Snapshot, len(snapshots))
 	for i := range snapshots {
@@ -83,7 +96,7 @@ func (c Commits) Complete(snapshots []table.Snapshot, isSelected func(*table.Sna
 		if isSelected(s) {
 			pending = append(pending, id)
 		}
-		if parent := s.ParentSnapshotID; parent != nil && byID[*parent] != nil && c.Continues(byID[*parent], s) {
+		if parent := s.ParentSnapshotID; parent != nil && byID[*parent] != nil && c.MayContinue(byID[*parent], s) {
 			neighbors[id] = append(neighbors[id], *parent)
 			neighbors[*parent] = append(neighbors[*parent], id)
 		}

@@ -76,3 +76,8 @@ func TestCommittedAncestry(t *testing.T) {
 		assert.Equal(t, c.want, got, name)
 	}
 }
+
+func TestCommits_CompleteIncludesUnknownBoundaries(t *testing.T) {
+	meta := loggedTable{operations: []table.Operation{table.OpDelete, table.OpAppend, table.OpAppend, table.OpAppend}, versions: []int64{30, 40}}
+	assert.Equal(t, IDSet([]int64{10, 20, 30}), NewCommits(meta).Complete(meta.Snapshots(), MayReplaceRows))
+}
