@@ -66,19 +66,23 @@ func runOnOneTable(c *cli.Context, env environment, kind stepKind) (document, er
 }
 
 func repairStep(c *cli.Context) stepKind {
+	isRestored := false
 	restore := func(ctx context.Context, cat *catalog.Catalog, ident table.Identifier, loadErr error) (result.Step, error) {
 		rep, err := check.Unloadable(ctx, cat, ident, loadErr, check.Options{IgnoreCopies: boolFlag(c, "ignore-versions")})
 		if err != nil {
 			return result.Step{}, err
 		}
+		isRestored = true
 		return repair.RestoreMetadata(ctx, rep.Findings[0], boolFlag(c, "dry-run"))
 	}
-	return stepKind{Step: runner.Step{Name: result.StepRepair, Recovers: true, RestoreMetadata: restore}, parse: parseRepair}
+	parse := func(c *cli.Context) (stepFunc, error) { return parseRepair(c, &isRestored) }
+	return stepKind{Step: runner.Step{Name: result.StepRepair, Recovers: true, RestoreMetadata: restore}, parse: parse}
 }
 
 // parseRepair takes the fixes only from flags, so that no policy can drop rows or select another
-// branch than the one in a finding's command.
-func parseRepair(c *cli.Context) (stepFunc, error) {
+// branch than the one in a finding's command. Once the metadata file isRestored, the flags no longer apply,
+// because no check or dry run could show their effect.
+func parseRepair(c *cli.Context, isRestored *bool) (stepFunc, error) {
 	branch, _ := stringFlag(c, "branch")
 	ratio, _, err := parseFlag(c, "max-missing-ratio", parseMissingRatio)
 	o := maintenance.RepairOptions{
@@ -100,6 +104,9 @@ func parseRepair(c *cli.Context) (stepFunc, error) {
 
 		tgt.ignoreDeadline = true
 		m, o := tgt.maintainer(), o
+		if *isRestored {
+			o = maintenance.RepairOptions{ReadData: o.ReadData}
+		}
 		m.Memory -= runner.BaseMemory
 		o.DryRun, o.Progress = tgt.DryRun, tgt.Task.SetFiles
 		if names := c.StringSlice("discard-commit"); len(names) > 0 {

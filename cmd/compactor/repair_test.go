@@ -54,6 +54,13 @@ func TestRepair_VersionedBucket(t *testing.T) {
 	rows := tabletest.Rows(t, tabletest.AppendFilesInOneCommit(t, f.create(), 3, 2))
 	victim := checktest.Open(t, f.load())
 
+	// A restored manifest can reveal a loss that the operator has not seen.
+	first := victim.Files(checktest.IsData)[0]
+	victim.CopyEntry(first, checktest.Record{"file_path": first.FilePath() + ".lost"})
+	victim.Remove(victim.Files(checktest.IsData)[0].Manifest)
+	require.Equal(t, 6, f.runOnTable("repair", "--drop-missing-files").code)
+	victim.Restore()
+
 	// Missing files are restored, even if the flags allow dropping them.
 	for _, corruption := range []string{"missing data file", "missing manifest"} {
 		victim.Inject(corruption)

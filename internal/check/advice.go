@@ -10,6 +10,17 @@ import (
 	"compactor/internal/textfmt"
 )
 
+// addFixes completes the findings of an otherwise complete report.
+func (r *Report) addFixes() {
+	for i, f := range r.Findings {
+		r.Findings[i].Fix = r.fix(f)
+		if f.MayHaveInputs() {
+			f.isRewrite = false
+			r.Findings[i].FixWithoutInputs = r.fix(f)
+		}
+	}
+}
+
 // fix tells the operator what to do about a finding. It offers nothing else while a fix is known to lose nothing.
 func (r *Report) fix(f Finding) string {
 	switch {
@@ -112,6 +123,8 @@ func (r *Report) fixOnBranch(f Finding, branch Ref, restore string) string {
 		return restore + r.orRollBack(branch) + ", or move it away and " + r.removeLostFile(f, branch)
 	case f.Kind == Duplicate && !f.Repairable:
 		return "overwrite the partition with the correct rows in a query engine, which removes all entries of the file"
+	case f.FileType == ManifestList && branch.NewestIntact == nil:
+		return restore + ", or copy the rows of the remaining data files into a new table, because there is no snapshot to roll back to"
 	case !f.Repairable:
 		return restore + r.orRollBack(branch)
 	case f.Kind == Missing:
@@ -148,7 +161,7 @@ func (r *Report) removeLostFile(f Finding, branch Ref) string {
 	if !f.isRewrite {
 		return drop
 	}
-	return "put back the files that it replaced, which expires all earlier snapshots (" + repair + expireBroken + ")" +
+	return "try to put back the files that it replaced, which expires the earlier snapshots (" + repair + expireBroken + ")" +
 		r.orRollBack(branch) + "; as a last resort, " + drop
 }
 

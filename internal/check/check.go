@@ -164,9 +164,7 @@ func checkVersion(ctx context.Context, tbl *table.Table, o Options, contents *co
 	for i := range rep.Refs {
 		snapshots.judge(ctx, &rep.Refs[i], retained)
 	}
-	for i, f := range rep.Findings {
-		rep.Findings[i].Fix = rep.fix(f)
-	}
+	rep.addFixes()
 	return rep, nil, nil
 }
 

@@ -107,6 +107,8 @@ type Finding struct {
 	Actual *int64 `json:"actual,omitempty"`
 	// Candidates are the files that can replace a lost metadata file. Of several, only one was committed.
 	Candidates []string `json:"candidates,omitempty"`
+	// FixWithoutInputs replaces Fix if MayHaveInputs is true, but the inputs cannot be put back.
+	FixWithoutInputs string `json:"-"`
 	// Metrics holds the true metrics of the columns whose recorded metrics are wrong, by field ID.
 	// They contain values of rows, so reports omit them.
 	Metrics map[int]ColumnMetrics `json:"-"`

@@ -36,7 +36,8 @@ func (r *grouper) emptyReason(mostCandidates, active int) string {
 	case p.Snapshot.IsBatch(): // The reasons below would describe only this batch.
 		return fmt.Sprintf("no group is worth rewriting among %d data files", p.Live.Files)
 	case active > 0:
-		return fmt.Sprintf("skipped %s written to in the last %s (--min-partition-idle)", textfmt.Count(active, "active partition"), o.MinPartitionIdle)
+		return fmt.Sprintf("skipped %s written to in the last %s (--min-partition-idle); a write counts as no older than the oldest snapshot",
+			textfmt.Count(active, "active partition"), o.MinPartitionIdle)
 	case p.Postponed.Files > 0:
 		reason = fmt.Sprintf("no partition has %d or more small files of similar size (--min-input-files, or --rewrite-all)", minFiles)
 	case mostCandidates == 0 && o.Where != "":

@@ -68,7 +68,7 @@ func (p *plan) decide() {
 		switch action, applies := p.resolve(f); {
 		case !applies:
 		case action == "":
-			p.Remaining = append(p.Remaining, newProblem(f, f.Fix))
+			p.Remaining = append(p.Remaining, newProblem(f, p.planner.advice(f)))
 		default:
 			p.Fixes, p.fixed = append(p.Fixes, newProblem(f, action)), append(p.fixed, f)
 		}

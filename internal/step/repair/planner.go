@@ -35,6 +35,7 @@ type planner struct {
 	suspects   map[fileID]bool // the files of findings
 	hasCopy    map[string]bool // by path
 	search     check.CopySearch
+	cannotUndo map[int64]bool // the rewrites whose inputs cannot be put back, by snapshot ID
 	emptyDirs  map[string]bool
 	scans      map[string]*manifestScan // by path; later plans read only new manifests
 
@@ -101,7 +102,7 @@ func (p *planner) Unchanged(obstacle string) *plan {
 	plan := &plan{Repair: p.newReport()}
 	plan.Obstacle = obstacle
 	for _, f := range p.findings {
-		plan.Remaining = append(plan.Remaining, newProblem(f, f.Fix))
+		plan.Remaining = append(plan.Remaining, newProblem(f, p.advice(f)))
 	}
 	return plan
 }
@@ -112,6 +113,14 @@ func (p *planner) newReport() result.Repair {
 		rep.Notes = []string{"recoverable versions may exist: " + p.search.Err.Error()}
 	}
 	return rep
+}
+
+// advice returns what the operator can do about a finding that remains.
+func (p *planner) advice(f check.Finding) string {
+	if f.MayHaveInputs() && p.cannotUndo[f.AddedBy.ID] {
+		return f.FixWithoutInputs
+	}
+	return f.Fix
 }
 
 func newProblem(f check.Finding, action string) result.Problem {

@@ -51,6 +51,7 @@ type putBack struct {
 
 // findPutBack only reads. It makes the outputs suspects, so that plans have their entries.
 func (p *planner) findPutBack(ctx context.Context, tbl *table.Table) (*putBack, error) {
+	p.cannotUndo = map[int64]bool{}
 	lost := map[int64][]string{}
 	for _, f := range p.findings {
 		if f.MayHaveInputs() {
@@ -71,6 +72,7 @@ func (p *planner) findPutBack(ctx context.Context, tbl *table.Table) (*putBack, 
 		}
 		switch {
 		case errors.Is(err, errLossy), errors.Is(err, fs.ErrNotExist), errors.Is(err, manifest.ErrCorrupt):
+			p.cannotUndo[s.SnapshotID] = true
 			out.notes = append(out.notes, fmt.Sprintf("the rewrite in snapshot %d cannot be undone: %v", s.SnapshotID, err))
 		case err != nil:
 			return nil, fmt.Errorf("find the inputs of the rewrite in snapshot %d: %w", s.SnapshotID, err)

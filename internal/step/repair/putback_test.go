@@ -27,6 +27,7 @@ func requireNotUndone(f *steptest.Fixture, o repair.Options, note string) {
 	require.ErrorIs(f.T, err, outcome.ErrBroken)
 	require.Contains(f.T, strings.Join(rep.Repair.Notes, ""), note)
 	require.Empty(f.T, rep.Repair.Fixes)
+	require.NotContains(f.T, rep.Repair.Remaining[0].Action, "put back")
 }
 
 func TestRepair_PutsInputsBack(t *testing.T) {

@@ -64,6 +64,10 @@ func finish(ctx context.Context, s *commit.Session, rep result.Repair, e *expira
 		rep.Notes = append(rep.Notes, "the broken snapshots remain, so repeat the command before another engine expires snapshots")
 	}
 
+	if commits := rep.Operation != "" || rep.RolledBackTo != nil || len(rep.Expired) > 0; commits { // They supersede a failed commit.
+		rep.Remaining = slices.DeleteFunc(rep.Remaining, func(p result.Problem) bool { return p.Kind == string(check.StalePointer) })
+	}
+
 	// Problems that remain do not undo the fixes, so they decide the error but not the status alone.
 	remaining := conclude(s, rep, o)
 	step, failure := s.End(ctx, failure)
@@ -102,6 +106,16 @@ func run(ctx context.Context, s *commit.Session, tbl *table.Table, e *expiration
 	if err != nil {
 		return nil, err
 	}
+
+	// No earlier check or dry run could see what restored manifests list, so the flags cannot be meant for that.
+	listsFiles := func(p result.Problem) bool {
+		return p.FileType == string(check.Manifest) || p.FileType == string(check.ManifestList)
+	}
+	ignoresFlags := slices.ContainsFunc(restored, listsFiles) && o.Drops != Drops{}
+	if ignoresFlags {
+		o.Drops = Drops{}
+		e.isRequested = false
+	}
 	planner, tbl, err := examine(ctx, s, tbl, o)
 	if err != nil {
 		return nil, err
@@ -122,6 +136,9 @@ func run(ctx context.Context, s *commit.Session, tbl *table.Table, e *expiration
 		p.Notes = append(p.Notes, "the files that the missing manifests list are checked once those are restored")
 	} else if p, err = commitFixes(ctx, s, planner, tbl, o); err != nil {
 		return nil, err
+	}
+	if ignoresFlags {
+		p.Notes = append(p.Notes, "a repair that restores manifests drops and expires nothing; if problems remain, run it again")
 	}
 	p.Fixes = append(p.Fixes, restored...)
 	return p, nil
