@@ -41,6 +41,10 @@ func (b *sortBuffer) rowKey(row int) rowKey { return rowKey{b.keys.At(row), b.nu
 
 // spillRun sorts the buffered rows and moves them to the spill file.
 func (s *Sorter) spillRun(ctx context.Context) error {
+	if s.buffer.rows() == 0 {
+		return nil
+	}
+
 	// The number of runs is forecast for each run, because the size of rows can change.
 	runs := int64(s.Spilled().Runs) + max(0, s.sort.Rows-s.rows)/s.buffer.rows() + 2
 	maxRuns := int64(math.Sqrt(float64(s.sort.totalMemory() / 100 * batchPercent / (blockIndexBytes * blocksPerWindow))))
