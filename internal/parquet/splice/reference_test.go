@@ -144,11 +144,12 @@ func assertExactStatistics(t testing.TB, sc *iceberg.Schema, raw []byte) {
 	require.NoError(t, err)
 
 	all := readLeafRows(t, raw)
-	for _, rg := range f.RowGroups() {
-		for leaf, c := range f.Schema.Columns() {
+	for leaf, c := range f.Schema.Columns() {
+		_, nansInFile := summarizeRows(all, leaf, c.Descriptor)
+		for _, rg := range f.RowGroups() {
 			rows, chunk := all[rg.firstRow:][:rg.Rows()], rg.metadata().Columns[leaf]
 			want, nans := summarizeRows(rows, leaf, c.Descriptor)
-			if nans > 0 {
+			if nansInFile > 0 {
 				want.Min, want.Max = nil, nil
 			}
 			got := chunk.Meta.Statistics
