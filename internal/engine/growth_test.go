@@ -89,7 +89,7 @@ func TestGrowth_SortThatSpills(t *testing.T) {
 	for _, key := range []string{"id", "s"} {
 		var log bytes.Buffer
 		planned := e.plan(planner.Options{RewriteAll: true, SortBy: key})
-		res := rewriteWith(t, e.Load(), planned, Options{Memory: 128 * mib, Logger: zerolog.New(&log)})[0]
+		res := rewriteWith(t, e.Load(), planned, Options{Memory: 104 * mib, Logger: zerolog.New(&log)})[0]
 		assert.Contains(t, log.String(), "sort spilled", key)
 		assert.Less(t, res.BytesOut, 8*res.BytesIn, key)
 	}
