@@ -146,3 +146,54 @@ func TestVerify_FindsWrongVariantBounds(t *testing.T) {
 		}
 	}
 }
+
+func TestRewrite_InfersShredding(t *testing.T) {
+	for name, c := range map[string]struct {
+		documents []string
+		lower     string
+	}{
+		"root": {[]string{`"b"`, `"a"`, `null`}, `{"$":"a"}`},
+		"types": {
+			[]string{`{"a":false,"b":300,"c":70000,"d":5000000000,"e":1e300,"f":{"g":"x"},"h":[1],"i":null,"j":{}}`},
+			`{"$['a']":false,"$['b']":300,"$['c']":70000,"$['d']":5000000000,"$['e']":1e300,"$['f']['g']":"x"}`,
+		},
+		"decimals": {
+			[]string{`{"a":-1.5,"b":1234567890.25,"c":12345678901234567890.5}`},
+			`{"$['a']":-1.5,"$['b']":1234567890.25,"$['c']":12345678901234567890.5}`,
+		},
+		"rare field":      {append(slices.Repeat([]string{`{"a":1}`}, 20), `{"b":1}`), `{"$['a']":1}`},
+		"mixed types":     {slices.Repeat([]string{`{"a":1,"b":1}`, `{"a":"x"}`, `7`}, 50), `{"$['b']":1}`},
+		"ambiguous names": {[]string{`{"A":1,"a":2,"":3,"a.b":4}`}, `{"$['A']":1}`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			e := newFixture(t, idVariantSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": "3"})
+			e.appendVariants(append([]string{`{"erased":1}`}, c.documents...)...)
+			e.DeleteByColumn(1, `{"id":0}`)
+			e.setShredding(true)
+
+			df := rewriteWith(t, e.Load(), e.plan(planner.Options{RewriteAll: true}), Options{Verify: true})[0].Outputs[0]
+			assert.JSONEq(t, c.lower, variantBoundAsJSON(t, df.LowerBoundValues()[2]))
+			assert.NotContains(t, footerOf(t, df).Schema.String(), "erased")
+		})
+	}
+}
+
+// The first input determines the output's schema, and has no variant at all.
+func TestRewrite_ShredsAddedVariant(t *testing.T) {
+	old := newFixture(t, iceberg.NewSchema(0, idVariantSchema.Field(0)), *iceberg.UnpartitionedSpec, nil)
+	b := old.NewRecordBuilder()
+	defer b.Release()
+	b.Field(0).(*array.Int32Builder).Append(7)
+	old.AppendBatch(b.NewRecordBatch())
+	data, _ := old.Files()
+
+	e := newFixture(t, idVariantSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": "3"})
+	e.addInPlace(strings.TrimPrefix(data[0].FilePath(), "file://"))
+	e.appendVariants(`{"a":1}`)
+	e.setShredding(true)
+
+	for _, order := range []string{"", "id"} {
+		df := rewriteWith(t, e.Load(), e.plan(planner.Options{RewriteAll: true, SortBy: order}), Options{Verify: true})[0].Outputs[0]
+		assert.JSONEq(t, `{"$['a']":1}`, variantBoundAsJSON(t, df.LowerBoundValues()[2]))
+	}
+}

@@ -48,6 +48,13 @@ func (r *Reader) Keep(k schema.Keep) {
 	r.resolver = &schema.Resolver{Schema: r.resolver.Schema, NameMapping: r.resolver.NameMapping, Keep: k}
 }
 
+// Field returns a Reader for one of the fields of r, with the same options.
+func (r *Reader) Field(id int) *Reader {
+	field := NewReader(r.tbl, r.storage, Select(r.resolver.Schema, []int{id}))
+	field.Options = r.Options
+	return field
+}
+
 // Parse reads the footer of the open file in, and checks it against its entry. If the file has at most
 // wholeBytes, Parse reads all of it, and the result does not need in.
 func (r *Reader) Parse(in iceio.File, df iceberg.DataFile, wholeBytes int64) (file *splice.File, isWhole bool, err error) {

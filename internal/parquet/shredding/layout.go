@@ -41,11 +41,16 @@ type group struct {
 
 // Unshredded returns the layout that has only metadata and a value.
 func Unshredded() *Layout {
-	column := func(name string) *parquet.Node {
-		return &parquet.Node{SchemaElement: &parquet.SchemaElement{Name: name, Type: new(parquet.ByteArray)}}
-	}
-	layout, _ := Parse(&parquet.Node{SchemaElement: &parquet.SchemaElement{NumChildren: 2}, Children: []*parquet.Node{column("metadata"), column("value")}})
+	layout, _ := Parse(groupNode("", parquet.Required, binaryNode("metadata", parquet.Required), binaryNode("value", parquet.Required)))
 	return layout
+}
+
+func binaryNode(name string, r parquet.Repetition) *parquet.Node {
+	return &parquet.Node{SchemaElement: &parquet.SchemaElement{Name: name, Repetition: &r, Type: new(parquet.ByteArray)}}
+}
+
+func groupNode(name string, r parquet.Repetition, children ...*parquet.Node) *parquet.Node {
+	return &parquet.Node{SchemaElement: &parquet.SchemaElement{Name: name, Repetition: &r, NumChildren: int32(len(children))}, Children: children}
 }
 
 // Parse returns the layout of a variant's group. The error is a parquet.UnsupportedError.

@@ -110,6 +110,12 @@ func TestSpark_VariantsAndGeometries(t *testing.T) {
 			if c.props != "" { // Spark now recognizes a shredded file only by its bounds.
 				h.spark("t", "ALTER TABLE {t} UNSET TBLPROPERTIES ('write.parquet.shred-variants')")
 				h.maintain("t", readers, "id > 5")
+
+				// Without a shredded input, compactor infers the layout.
+				h.spark("t", `INSERT OVERWRITE {t} SELECT id, parse_json(concat('{"a":', id * 20, ',"b c":{"d":true,"e":"x"},"f":[1],',
+					'"g":1.5,"h":1234567890.25,"i":12345678901234567890.5,"j":1e300,"k":5000000000}')) FROM range(0, 20, 1, 5)`,
+					"ALTER TABLE {t} SET TBLPROPERTIES ('write.parquet.shred-variants'='true')")
+				h.maintain("t", readers, "id > 5")
 			}
 		})
 	}
