@@ -143,20 +143,32 @@ type reusableStatistics struct {
 }
 
 // findReusable returns the statistics of head or of its nearest ancestor that has any. It returns nil if
-// rows were removed since that snapshot, or if the statistics lack a column.
+// rows were removed since that snapshot, or if the statistics lack a column. Without new rows their file would be
+// kept as it is, so it must not describe a dropped column either.
 func (p *plan) findReusable(meta table.Metadata, head *table.Snapshot) *reusableStatistics {
 	for snap, rowsAdded := range history.RowPreservingAncestry(meta, head) {
 		for file := range meta.Statistics() {
 			if file.SnapshotID != snap.SnapshotID || history.HasStaleStatistics(snap, file) {
 				continue
 			}
-			if !p.coversAllColumns(meta, snap, file) {
+			if !p.coversAllColumns(meta, snap, file) || !rowsAdded && hasDroppedColumn(meta.CurrentSchema(), file) {
 				return nil
 			}
 			return &reusableStatistics{file, rowsAdded}
 		}
 	}
 	return nil
+}
+
+func hasDroppedColumn(sc *iceberg.Schema, file table.StatisticsFile) bool {
+	for _, blob := range file.BlobMetadata {
+		for _, id := range blob.Fields {
+			if _, found := sc.FindFieldByID(int(id)); !found {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // coversAllColumns reports whether file has a sketch for every selected column in its current type.
