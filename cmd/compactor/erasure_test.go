@@ -46,7 +46,7 @@ func (f *fixture) createPeople(version string, rows, rowsPerGroup int) {
 		if id == 1 {
 			name = erasedName
 		}
-		people[id] = fmt.Sprintf(`{"id":%d,"notes":"%0*d","ssn":%q,"name":%q,"card":{"pin":%q,"bank":"b"}}`, id, max(130, 9000/rows), id, erasedSSN, name, erasedPIN)
+		people[id] = fmt.Sprintf(`{"id":%d,"notes":"%0*d","ssn":%q,"name":%q,"card":{"pin":%q,"bank":"b"}}`, id, max(200, 9000/rows), id, erasedSSN, name, erasedPIN)
 	}
 	tabletest.Append(f.t, f.load(), "["+strings.Join(people, ",")+"]")
 
@@ -104,7 +104,9 @@ func (f *fixture) requireErases(commands [][]string, values ...string) {
 	for _, value := range values {
 		found := strings.Join(f.objectsWith(value), " ")
 		require.Contains(f.t, found, ".parquet", value)
-		require.Contains(f.t, found, ".avro", value)
+		if value != erasedPIN { // iceberg-go writes no bounds for nested fields.
+			require.Contains(f.t, found, ".avro", value)
+		}
 	}
 
 	for _, args := range commands {

@@ -144,6 +144,6 @@ def datafusion_misread_columns(table):
         with table.io.new_input(task.file.file_path).open() as source, tempfile.NamedTemporaryFile(suffix=".parquet") as local:
             local.write(source.read())
             local.flush()
-            got = datafusion.SessionContext().read_parquet(local.name).to_arrow_table().sort_by("id")
+            got = datafusion.SessionContext().read_parquet(local.name).sort("id").to_arrow_table()
             want = pq.read_table(local.name).sort_by("id")
             yield from (f.name for f in want.schema if repr(got[f.name].cast(f.type).to_pylist()) != repr(want[f.name].to_pylist()))
