@@ -14,6 +14,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/array"
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/catalog"
@@ -158,6 +159,7 @@ func TestBenchMemory(t *testing.T) {
 				require.NoError(t, err)
 				fmt.Printf("| %s | `%s` | %s | %d MiB | %.2f |\n", c.name, step, c.memory, peak>>20, float64(peak)/float64(limit))
 				require.Contains(t, []int{0, 3}, p.code, "%.1000s", p.stdout.String()+p.stderr.String())
+				assert.LessOrEqual(t, float64(peak)/float64(limit), 1.3, step)
 				if p.code == 3 {
 					fmt.Printf("%.400s\n", p.stdout)
 				}
