@@ -38,7 +38,8 @@ func (f *fixture) createPeople(version string, rows, rowsPerGroup int) {
 			{ID: 6, Name: "pin", Type: text}, {ID: 7, Name: "bank", Type: text},
 		}}})
 	tabletest.Create(f.directCatalog.Context(f.t.Context()), f.t, f.directCatalog.Client(), f.ident, sc, props(
-		table.PropertyFormatVersion, version, table.ParquetCompressionKey, "uncompressed", table.ParquetRowGroupLimitKey, fmt.Sprint(rowsPerGroup)))
+		table.PropertyFormatVersion, version, table.ParquetCompressionKey, "uncompressed", table.ParquetRowGroupLimitKey, fmt.Sprint(rowsPerGroup),
+		"write.parquet.dict-encoding-enabled.column.notes", "false")) // A large dictionary would prevent server-side copies.
 
 	people := make([]string, rows)
 	for id := range people {
@@ -46,7 +47,7 @@ func (f *fixture) createPeople(version string, rows, rowsPerGroup int) {
 		if id == 1 {
 			name = erasedName
 		}
-		people[id] = fmt.Sprintf(`{"id":%d,"notes":"%0*d","ssn":%q,"name":%q,"card":{"pin":%q,"bank":"b"}}`, id, max(200, 9000/rows), id, erasedSSN, name, erasedPIN)
+		people[id] = fmt.Sprintf(`{"id":%d,"notes":"%0*d","ssn":%q,"name":%q,"card":{"pin":%q,"bank":"b"}}`, id, max(130, 9000/rows), id, erasedSSN, name, erasedPIN)
 	}
 	tabletest.Append(f.t, f.load(), "["+strings.Join(people, ",")+"]")
 
