@@ -334,8 +334,7 @@ func TestCompact_RejectsRenumberedFieldIDs(t *testing.T) {
 
 	renumber := strings.NewReplacer(`"id":4,"name":"x"`, `"id":5,"name":"x"`, `"last-column-id":4`, `"last-column-id":5`)
 	f.catalog.Handle(testenv.Rule{
-		Match:  testenv.MethodPath(http.MethodGet, "/tables/events$"),
-		Before: func(r *http.Request) { r.Header.Set("Accept-Encoding", "identity") },
+		Match: testenv.MethodPath(http.MethodGet, "/**/tables/events"),
 		Action: testenv.RewriteResponse(func(status int, _ http.Header, body []byte) (int, []byte) {
 			return status, []byte(renumber.Replace(string(body)))
 		}),

@@ -113,7 +113,6 @@ func TestExpire_SkipsFlinkV3Upserts(t *testing.T) {
 // followSummaryKeyAdvice configures the harmless summary keys that a report suggests.
 func (f *fixture) followSummaryKeyAdvice(reason string) {
 	f.t.Helper()
-	require.NotContains(f.t, reason, "stream_max_age")
 	advice := regexp.MustCompile(`add (".*") to expire\.(\w+)`).FindStringSubmatch(reason)
 	require.NotNil(f.t, advice, reason)
 	f.writeConfig(string(f.mode), fmt.Sprintf("defaults: {expire: {%s: %s}}\n", advice[2], advice[1]))
@@ -129,6 +128,7 @@ func TestHarmlessSummaryKeys_AdviceReleasesSnapshots(t *testing.T) {
 	require.Subset(t, snapshotIDs(f.load()), ids)
 	require.Contains(t, f.runOnTable("inspect").stdout, `"stream"`)
 
+	require.NotContains(t, r.step(t).Reason, "stream_max_age")
 	f.followSummaryKeyAdvice(r.step(t).Reason)
 	require.NotContains(t, f.runOnTable("inspect").stdout, `"stream"`)
 	require.Zero(t, f.runOnTable("run").code)

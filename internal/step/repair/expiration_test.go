@@ -111,7 +111,7 @@ func TestRepair_FinishesOnceATagIsDropped(t *testing.T) {
 
 func TestRepair_KeepsTheWayBackOfAnotherBranch(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
-	f.CreateWithFiles(4)
+	tabletest.AppendFiles(t, f.CreateTable(f.Ident), 4, 1)
 	lost := f.Victim().Files(checktest.IsData)[0].Manifest
 	f.PointRef(steptest.AuditBranch, table.BranchRef, table.MainBranch)
 	f.AppendToBranch(steptest.AuditBranch, 100)
@@ -135,7 +135,7 @@ func TestRepair_KeepsUnrelatedSnapshots(t *testing.T) {
 
 func TestRepair_ReportsAGapInTheHistory(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
-	ids := history.IDs(history.Current(f.CreateWithFiles(3).Metadata()))
+	ids := history.IDs(history.Current(tabletest.AppendFiles(t, f.CreateTable(f.Ident), 3, 1).Metadata()))
 	expired, err := f.Expire(expire.Options{SnapshotIDs: ids[1:2]})
 	require.NoError(t, err)
 	require.Contains(t, strings.Join(expired.Notes, ""), "gap")
