@@ -14,9 +14,9 @@ import (
 )
 
 // Metadata returns the errors that Table would find in the manifest list and the manifests of a snapshot, and an
-// unfinished repair that endangers files, without their fixes.
-// It sends no request for the files that those list. If where is not nil, it leaves out the data
-// manifests that the condition rules out. It finds nothing in a snapshot that is too large for memory bytes.
+// unfinished repair that endangers files. The findings have no fixes. It sends no request for data or delete files.
+// If where is not nil, it leaves out the data manifests that the condition rules out. It finds nothing in a snapshot
+// that is too large for memory bytes.
 //
 // The caller must confirm that the snapshot has not expired during the call.
 func Metadata(ctx context.Context, tbl *table.Table, snapshot *table.Snapshot, where *filter.Evaluator, memory int64) ([]Finding, error) {
