@@ -119,8 +119,9 @@ func TestManifests_PartitionFieldIDs(t *testing.T) {
 		}
 		assert.Equal(t, before, h.load(table).MetadataLocation())
 
-		// These commands do not need partition values.
+		// Orphan removal needs no partition values. Expiration keeps the history of a table that check calls broken.
 		h.mustRun(table, "orphans")
-		h.mustRun(table, "expire", "--older-than", "0s")
+		code, _, log := h.compactor(table, "expire", "--older-than", "0s")
+		assert.Equal(t, exitBroken, code, log)
 	})
 }
