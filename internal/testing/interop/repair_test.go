@@ -29,12 +29,12 @@ func (h *harness) repairAsRecommended(table string) {
 	require.NoError(h.t, err, "%s\n%s", output, checked)
 }
 
-// requireLosslessRepairs injects and repairs every corruption that loses no data or delete file.
+// requireLosslessRepairs injects and repairs every corruption that loses no data file, delete file or row ID.
 func (h *harness) requireLosslessRepairs(table string, read func() []string) {
 	h.t.Helper()
 	want := read()
 	for _, c := range checktest.Corruptions() {
-		lossless := c.Repairable && (c.Kind != check.Missing || c.Name == "missing statistics")
+		lossless := c.Repairable && c.Kind != check.OverlappingRowIDs && (c.Kind != check.Missing || c.Name == "missing statistics")
 		if lossless && c.Inject(checktest.Open(h.t, h.load(table))) != "" {
 			h.repairAsRecommended(table)
 			require.Equal(h.t, want, read(), c.Name)
