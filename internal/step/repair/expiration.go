@@ -36,6 +36,10 @@ type expiration struct {
 	surveyed    check.Report
 }
 
+func newExpiration(s *commit.Session, o Options) *expiration {
+	return &expiration{session: s, opts: o, isRequested: o.Drops.ExpireBroken}
+}
+
 // adopt returns the findings without that of an unfinished repair, which the expiration then finishes.
 func (e *expiration) adopt(findings []check.Finding) []check.Finding {
 	others := slices.DeleteFunc(slices.Clone(findings), func(f check.Finding) bool { return f.Kind == check.UnfinishedRepair })

@@ -46,7 +46,7 @@ func (o Options) checkOptions(reload func(context.Context) (*table.Table, error)
 // latest snapshot and confirms that the missing files are still missing.
 func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (result.Step, error) {
 	s := commit.Begin(cfg, result.StepRepair, tbl)
-	e := &expiration{session: s, opts: o, isRequested: o.Drops.ExpireBroken}
+	e := newExpiration(s, o)
 	p, err := run(ctx, s, tbl, e, o)
 	if err != nil {
 		return s.End(ctx, err)

@@ -21,7 +21,7 @@ import (
 func RollBack(ctx context.Context, cfg commit.Config, tbl *table.Table, snapshotID int64, o Options) (result.Step, error) {
 	s := commit.Begin(cfg, result.StepRepair, tbl)
 	r := &rollback{target: snapshotID}
-	e := &expiration{session: s, opts: o, isRequested: o.Drops.ExpireBroken}
+	e := newExpiration(s, o)
 	if err := r.run(ctx, s, tbl, e, o); err != nil {
 		return s.End(ctx, err)
 	}
