@@ -98,7 +98,7 @@ func compactOptions(c *cli.Context, tgt target) maintenance.CompactOptions {
 		Strategy: p.Strategy, SortBy: p.SortOrder, ClusterBy: p.ClusterBy,
 		Recompress: p.Recompress, ServerSideCopy: p.ServerSideCopy, Verify: boolFlag(c, "verify"),
 
-		Unclaimed: p.ClaimScope == claimScopeCommit, NoClaim: claim.Mode(s.cfg.Claim.Mode) == claim.ModeNone, Resources: s.resources(),
+		ClaimOnlyCommits: p.ClaimScope == claimScopeCommit, LockingDisabled: claim.Mode(s.cfg.Claim.Mode) == claim.ModeNone, Resources: s.resources(),
 		DryRun: tgt.DryRun, ManifestsOnly: tgt.ManifestsOnly,
 	}
 }

@@ -170,7 +170,7 @@ func TestClaimCommit_RewritesFilesThatWereDeleted(t *testing.T) {
 	rows, before := tabletest.Rows(t, f.CreateWithFiles(6)), f.AllFiles()
 	f.Steps.Claimer = steptest.HookedClaimer{Claimer: f.Claim, Before: sync.OnceFunc(func() { deleteNewDataFiles(f, before) })}
 
-	rep, err := f.Compact(compact.Options{Unclaimed: true})
+	rep, err := f.Compact(compact.Options{ClaimOnlyCommits: true})
 	require.NoError(t, err)
 	require.Len(t, rep.Rounds, 2)
 	require.Equal(t, rows, tabletest.Rows(t, f.Load()))
@@ -285,9 +285,11 @@ func TestYield_PlansAgainIfInputsHaveExpired(t *testing.T) {
 		suffix string // of the file that the round is about to read
 		run    func(*steptest.Fixture) (result.Step, error)
 	}{
-		"compact":            {".parquet", func(f *steptest.Fixture) (result.Step, error) { return f.Compact(compact.Options{}) }},
-		"claim scope commit": {".parquet", func(f *steptest.Fixture) (result.Step, error) { return f.Compact(compact.Options{Unclaimed: true}) }},
-		"manifests":          {".avro", func(f *steptest.Fixture) (result.Step, error) { return f.RewriteManifests(manifests.Options{}) }},
+		"compact": {".parquet", func(f *steptest.Fixture) (result.Step, error) { return f.Compact(compact.Options{}) }},
+		"claim scope commit": {".parquet", func(f *steptest.Fixture) (result.Step, error) {
+			return f.Compact(compact.Options{ClaimOnlyCommits: true})
+		}},
+		"manifests": {".avro", func(f *steptest.Fixture) (result.Step, error) { return f.RewriteManifests(manifests.Options{}) }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

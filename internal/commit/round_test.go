@@ -134,7 +134,7 @@ func TestCompact_DiscardsOutputsOlderThanOrphanAge(t *testing.T) {
 			})})
 			f.CreateWithFiles(6)
 
-			rep, err := f.Compact(compact.Options{Plan: planner.Options{SortBy: "id"}, Unclaimed: unclaimed})
+			rep, err := f.Compact(compact.Options{Plan: planner.Options{SortBy: "id"}, ClaimOnlyCommits: unclaimed})
 			require.ErrorIs(t, err, outcome.ErrSkipped, "%+v", rep)
 			require.Len(t, tabletest.Files(t, f.Load()), 6)
 			require.Subset(t, f.ReachableFiles(), f.Files(), "no orphan files remain")

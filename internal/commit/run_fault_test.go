@@ -132,7 +132,7 @@ var faultTestSteps = map[string]struct {
 	mayLeaveOrphans bool
 }{
 	"compact":                   {setup: func(f *steptest.Fixture) { f.CreateWithFiles(4) }, run: compactStep(compact.Options{Plan: steptest.SmallPlanOptions()})},
-	"compact without the claim": {setup: func(f *steptest.Fixture) { f.CreateWithFiles(4) }, run: compactStep(compact.Options{Plan: steptest.SmallPlanOptions(), Unclaimed: true})},
+	"compact without the claim": {setup: func(f *steptest.Fixture) { f.CreateWithFiles(4) }, run: compactStep(compact.Options{Plan: steptest.SmallPlanOptions(), ClaimOnlyCommits: true})},
 	"compact and verify": {setup: func(f *steptest.Fixture) {
 		f.CreateWithFiles(4)
 		f.Steps.Rewriter = engine.New(engine.Options{Verify: true})

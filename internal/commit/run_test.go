@@ -65,7 +65,7 @@ func TestUnclaimed_RetriesAreBounded(t *testing.T) {
 		f.CreateWithFiles(6)
 		f.Steps.Rewriter = &conflictingRewriter{f.Steps.Rewriter, times}
 
-		rep, err := f.Compact(compact.Options{Unclaimed: true})
+		rep, err := f.Compact(compact.Options{ClaimOnlyCommits: true})
 		require.ErrorIs(t, err, want, "%+v", rep)
 		require.Equal(t, 3, f.Claim.Acquired())
 		require.Subset(t, f.ReachableFiles(), f.Files(), "no orphan files remain")
@@ -86,7 +86,7 @@ func TestCompact_BeforeRoundStopsStep(t *testing.T) {
 			return nil
 		}
 		f.Steps.MaxHold = time.Nanosecond
-		opts := compact.Options{Plan: planner.Options{MinInputFiles: 2, MaxGroupBytes: 1, RewriteAll: true}, Unclaimed: unclaimed}
+		opts := compact.Options{Plan: planner.Options{MinInputFiles: 2, MaxGroupBytes: 1, RewriteAll: true}, ClaimOnlyCommits: unclaimed}
 
 		rep, err := f.Steps.Compact(t.Context(), f.Load(), opts)
 		require.ErrorIs(t, err, errTimeLimit)
@@ -115,7 +115,7 @@ func TestUnclaimed_EndsWithoutRoundLimit(t *testing.T) {
 		return nil
 	}
 
-	_, err := f.Compact(compact.Options{Unclaimed: true, Plan: planner.Options{RewriteAll: true, MaxGroupBytes: 1}})
+	_, err := f.Compact(compact.Options{ClaimOnlyCommits: true, Plan: planner.Options{RewriteAll: true, MaxGroupBytes: 1}})
 	require.ErrorIs(t, err, outcome.ErrPartial)
 }
 
@@ -132,7 +132,7 @@ func TestUnclaimed_DiscardedRoundRepeatsNoWork(t *testing.T) {
 		return nil
 	}
 
-	rep, err := f.Compact(compact.Options{Unclaimed: true, Plan: planner.Options{RewriteAll: true, MaxGroupBytes: 1}})
+	rep, err := f.Compact(compact.Options{ClaimOnlyCommits: true, Plan: planner.Options{RewriteAll: true, MaxGroupBytes: 1}})
 	require.NoError(t, err)
 	require.Equal(t, []int{4, 2}, []int{len(rep.Rounds), rep.Rewritten.FilesIn})
 }

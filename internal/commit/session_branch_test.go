@@ -31,7 +31,7 @@ type branchStep = func(context.Context, *steptest.Fixture, *table.Table) (result
 // branchSteps lists the ways to commit to a branch. Each has work after createWithBranch.
 var branchSteps = map[string]branchStep{
 	"compact":   compactStep(compact.Options{Plan: steptest.SmallPlanOptions()}),
-	"unclaimed": compactStep(compact.Options{Plan: steptest.SmallPlanOptions(), Unclaimed: true}),
+	"unclaimed": compactStep(compact.Options{Plan: steptest.SmallPlanOptions(), ClaimOnlyCommits: true}),
 	"filtered":  compactStep(compact.Options{Plan: planner.Options{MinInputFiles: 2, Where: "id >= 100"}}),
 	"deletes":   compactStep(compact.Options{Plan: planner.Options{MinInputFiles: 100, DeleteRatioThreshold: 1}, RewriteDeletes: true}),
 	"verified": func(ctx context.Context, f *steptest.Fixture, tbl *table.Table) (result.Step, error) {

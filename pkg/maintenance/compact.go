@@ -72,13 +72,13 @@ type CompactOptions struct {
 	// bounds, counts, page indexes and Bloom filters of the outputs.
 	Verify bool
 
-	// Unclaimed holds the claim only for each round's commit, not for the rewrite. Groups that other
+	// ClaimOnlyCommits holds the claim only for each round's commit, not for the rewrite. Groups that other
 	// writers change concurrently are rewritten again or skipped.
-	Unclaimed bool
-	// NoClaim declares that the Claimer excludes no writer, so a long rewrite delays nobody. With NoClaim
-	// or Unclaimed, rounds last about 20 times Maintainer.MaxHold, and an hour at most.
-	NoClaim   bool
-	Resources Resources
+	ClaimOnlyCommits bool
+	// LockingDisabled declares that the Claimer excludes no writer, so a long rewrite delays nobody. With LockingDisabled
+	// or ClaimOnlyCommits, rounds last about 20 times Maintainer.MaxHold, and an hour at most.
+	LockingDisabled bool
+	Resources       Resources
 
 	// DryRun only plans, without acquiring the claim or writing.
 	DryRun bool
@@ -135,7 +135,7 @@ func (m *Maintainer) compactOptions(tbl *table.Table, o CompactOptions) compact.
 			MaxBytes: o.MaxGroupBytes, SpillBytes: r.SortBytes, MaxDuration: r.MaxDuration,
 			BytesPerSecond: r.BytesPerSecond / 2, // Every byte is read and then written.
 		},
-		Unclaimed: o.Unclaimed, NoClaim: o.NoClaim, Distributed: o.Distributed,
+		ClaimOnlyCommits: o.ClaimOnlyCommits, LockingDisabled: o.LockingDisabled, Distributed: o.Distributed,
 		TimeLeft: r.TimeLeft, RequestsPerSecond: r.RequestsPerSecond, DryRun: o.DryRun, ManifestsOnly: o.ManifestsOnly,
 	}
 

@@ -31,9 +31,9 @@ type Options struct {
 	Parallel       int // number of groups that the Rewriter rewrites concurrently
 	TempDir        string
 
-	Unclaimed   bool
-	NoClaim     bool
-	Distributed bool
+	ClaimOnlyCommits bool
+	LockingDisabled  bool
+	Distributed      bool
 
 	TimeLeft          func() time.Duration
 	RequestsPerSecond int
@@ -43,7 +43,9 @@ type Options struct {
 }
 
 // blocksWriters reports whether other writers wait while files are rewritten.
-func (o Options) blocksWriters() bool { return !o.Unclaimed && !o.NoClaim && !o.Distributed }
+func (o Options) blocksWriters() bool {
+	return !o.ClaimOnlyCommits && !o.LockingDisabled && !o.Distributed
+}
 
 // Rewriter merges groups of data files into larger files and checks their row counts. It does not
 // commit. [engine.Rewriter] implements it.

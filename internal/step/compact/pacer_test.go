@@ -19,7 +19,7 @@ func uniformGroups(groups, filesPerGroup int, fileSize int64) []planner.Group {
 
 func TestPacer_SimulatedRounds(t *testing.T) {
 	const hold, ms = 15 * time.Second, time.Millisecond
-	claimed, noClaim := Options{}, Options{NoClaim: true}
+	claimed, noClaim := Options{}, Options{LockingDisabled: true}
 	small, huge, large := uniformGroups(300, 5, 1<<10), uniformGroups(5000, 20, 1<<10), uniformGroups(30, 2, 100<<20)
 	minuteLeft := func() time.Duration { return time.Minute }
 
@@ -43,7 +43,7 @@ func TestPacer_SimulatedRounds(t *testing.T) {
 		"no claim, small job":    {opts: noClaim, groups: slices.Concat(small, large), perFile: 5 * ms, maxRounds: 1, longest: 5 * time.Minute},
 		"no claim, large job":    {opts: noClaim, groups: huge, perFile: 4 * ms, maxRounds: 2, longest: 5 * time.Minute},
 		"no claim, contended":    {opts: noClaim, groups: small, perFile: 30 * ms, contended: true, maxRounds: 4, longest: hold},
-		"little time left":       {opts: Options{NoClaim: true, TimeLeft: minuteLeft}, noHoldLimit: true, groups: huge, perFile: 4 * ms, maxRounds: 8, longest: time.Minute},
+		"little time left":       {opts: Options{LockingDisabled: true, TimeLeft: minuteLeft}, noHoldLimit: true, groups: huge, perFile: 4 * ms, maxRounds: 8, longest: time.Minute},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p, rounds := newPacer(c.opts, hold), 0
@@ -83,9 +83,9 @@ func sortedGroup(bytes int64) planner.Group {
 func TestPacer_UsesAllCoresUnlessWritersWait(t *testing.T) {
 	for want, o := range map[int]Options{
 		1: {Parallel: 4},
-		2: {Parallel: 4, NoClaim: true, Sort: SortLimits{SpillBytes: 250}},
-		3: {Parallel: 3, Unclaimed: true},
-		6: {Parallel: 8, NoClaim: true},
+		2: {Parallel: 4, LockingDisabled: true, Sort: SortLimits{SpillBytes: 250}},
+		3: {Parallel: 3, ClaimOnlyCommits: true},
+		6: {Parallel: 8, LockingDisabled: true},
 	} {
 		p := newPacer(o, time.Nanosecond)
 		require.Equal(t, want, p.roundSize(slices.Repeat([]planner.Group{sortedGroup(100)}, 6), false))

@@ -29,7 +29,7 @@ type rewriteRounds struct {
 
 func (w *rewriteRounds) run(ctx context.Context) error {
 	c := w.compaction
-	if !c.opts.Unclaimed {
+	if !c.opts.ClaimOnlyCommits {
 		return c.session.Run(ctx, commit.ClaimWork, w)
 	}
 
@@ -49,7 +49,7 @@ func withAdvice(err error, advice string) error {
 // claim need not cover that.
 func (w *rewriteRounds) Pending(ctx context.Context) (bool, error) {
 	c := w.compaction
-	if len(c.plan.Groups) == 0 || !c.plan.IsBatch() || c.opts.Unclaimed {
+	if len(c.plan.Groups) == 0 || !c.plan.IsBatch() || c.opts.ClaimOnlyCommits {
 		return len(c.plan.Groups) > 0, nil
 	}
 

@@ -93,7 +93,7 @@ func TestUnclaimed_ConcurrentChanges(t *testing.T) {
 			f.CreateWithFiles(6)
 			claims := &contendedClaimer{Claimer: f.Claim, beforeAcquire: func(n int) error { return c.change(f, n) }}
 			f.Steps.Claimer = claims
-			c.opts.Unclaimed = true
+			c.opts.ClaimOnlyCommits = true
 
 			rep, err := f.Steps.Compact(t.Context(), f.Load(), c.opts)
 			require.ErrorIs(t, err, c.err, "%+v", rep)
@@ -129,7 +129,7 @@ func TestUnclaimed_ReleasesTemporaryFileAfterRound(t *testing.T) {
 	rewriter := &temporaryFileRewriter{Rewriter: f.Steps.Rewriter, dir: t.TempDir()}
 	f.Steps.Rewriter = rewriter
 
-	_, err := f.Steps.Compact(t.Context(), f.Load(), compact.Options{Unclaimed: true, Plan: planner.Options{SortBy: "id desc", MinInputFiles: 2}})
+	_, err := f.Steps.Compact(t.Context(), f.Load(), compact.Options{ClaimOnlyCommits: true, Plan: planner.Options{SortBy: "id desc", MinInputFiles: 2}})
 	require.NoError(t, err)
 	require.Len(t, rewriter.opened, 1)
 	require.ErrorIs(t, rewriter.opened[0].Close(), os.ErrClosed)

@@ -58,7 +58,7 @@ func TestSortLimits_ShrinkAfterConflict(t *testing.T) {
 	}
 
 	o := sortAllOptions(1 << 30)
-	o.NoClaim, f.Steps.MaxHold = true, 15*time.Second
+	o.LockingDisabled, f.Steps.MaxHold = true, 15*time.Second
 	rep, err := f.Compact(o)
 	require.NoError(t, err)
 	require.Equal(t, 4, rep.Groups)
