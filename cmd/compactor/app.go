@@ -17,15 +17,15 @@ import (
 
 // environment holds the process's arguments, variables and streams, so that tests can replace them.
 type environment struct {
-	args    []string
-	getenv  func(string) (string, bool)
-	stdin   io.Reader
-	stdout  io.Writer
-	stderr  io.Writer
-	workDir string           // where configuration discovery starts; empty disables it
-	environ []string         // NAME=value pairs, checked for misspelled names
-	now     func() time.Time // clock for --max-duration; nil means time.Now
-
+	args     []string
+	getenv   func(string) (string, bool)
+	stdin    io.Reader
+	stdout   io.Writer
+	stderr   io.Writer
+	workDir  string           // where configuration discovery starts; empty disables it
+	environ  []string         // NAME=value pairs, checked for misspelled names
+	now      func() time.Time // clock for --max-duration; nil means time.Now
+	testHook func(any)        // see runner.Runner
 }
 
 func (e environment) clock() func() time.Time {

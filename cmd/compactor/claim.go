@@ -3,10 +3,13 @@ package main
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/apache/iceberg-go/table"
 	"github.com/urfave/cli/v2"
 
+	"compactor/internal/catalog"
+	"compactor/internal/outcome"
 	"compactor/internal/tablename"
 	"compactor/pkg/claim"
 )
@@ -31,9 +34,52 @@ func claimFlagSet() []cli.Flag {
 	}}, globalFlags()...)
 }
 
-// claimSessionOptions returns the options for commands that acquire or inspect a table's claim.
-func claimSessionOptions() sessionOptions {
-	return sessionOptions{claim: true, claimRequired: true, catalog: true, catalogOptional: true}
+// withSession wraps a subcommand that needs no catalog, so that it runs with an open session.
+func withSession(action func(*session, *cli.Context) (document, error)) func(*cli.Context, environment) (document, error) {
+	return func(c *cli.Context, env environment) (document, error) {
+		s, err := openSession(c, env, sessionOptions{catalogSource: catalogUnused})
+		if err != nil {
+			return nil, err
+		}
+		defer s.close()
+		return action(s, c)
+	}
+}
+
+// connect opens the claim backend, and the catalog if it is to resolve table names. grace is how long work may
+// continue after its claim is lost.
+func connect(c *cli.Context, s *session, grace time.Duration) error {
+	if s.cfg.ClaimUnconfigured() {
+		return outcome.Usagef("no claim is configured: set claim.postgres, or use --claim-mode file with --claim-dir")
+	}
+	if err := s.openClaim(c.Context, grace); err != nil {
+		return err
+	}
+
+	switch {
+	case boolFlag(c, noCatalogFlag):
+		s.log.Info().Msg("catalog lookup is disabled: using the table name as given")
+	case !s.cfg.HasCatalog():
+		s.log.Warn().Str("realm", s.cfg.Claim.Realm).Msg("no catalog is configured: using the table name as given")
+	default:
+		return s.openCatalog(c.Context, s.catalogOptions())
+	}
+	return nil
+}
+
+// openMesh connects to the configured bakery node.
+func openMesh(ctx context.Context, s *session) (*claim.Mesh, error) {
+	if s.cfg.ClaimUnconfigured() {
+		return nil, outcome.Usagef("no claim is configured: set claim.postgres to the connection string of a bakery node")
+	}
+	if err := s.cfg.ValidateClaimBackend(); err != nil {
+		return nil, outcome.Mark(outcome.ErrUsage, err)
+	}
+	mesh, err := claim.OpenMesh(ctx, s.claimConfig(0))
+	if err != nil {
+		return nil, fmt.Errorf("open mesh: %w", err)
+	}
+	return mesh, nil
 }
 
 // Sources of the table name used in a claim key.
@@ -51,15 +97,15 @@ type claimedTable struct {
 
 // resolveClaimedTable checks that the table exists and looks up its canonical name and its UUID.
 // Without a catalog it uses the name as typed.
-func (s *session) resolveClaimedTable(ctx context.Context, typed table.Identifier) (claimedTable, error) {
-	if s.catalog == nil {
-		return claimedTable{name: tablename.String(typed), key: s.claimKey(typed, nil), namesFrom: namesAsTyped}, nil
+func resolveClaimedTable(ctx context.Context, s *session, typed table.Identifier) (claimedTable, error) {
+	if s.runner.Catalog == nil {
+		return claimedTable{name: tablename.String(typed), key: s.runner.ClaimKey(typed, ""), namesFrom: namesAsTyped}, nil
 	}
 
-	tbl, err := s.catalog.LoadTable(ctx, typed)
+	tbl, err := s.runner.Catalog.LoadTable(ctx, typed)
 	if err != nil {
 		return claimedTable{}, fmt.Errorf("%s: %w (use --%s to skip the catalog lookup)", tablename.String(typed), err, noCatalogFlag)
 	}
 	ident := s.runner.CanonicalName(ctx, typed)
-	return claimedTable{name: tablename.String(ident), key: s.claimKey(ident, tbl), namesFrom: namesFromCatalog}, nil
+	return claimedTable{name: tablename.String(ident), key: s.runner.ClaimKey(ident, catalog.IdentityOf(tbl).UUID()), namesFrom: namesFromCatalog}, nil
 }

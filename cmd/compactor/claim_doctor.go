@@ -14,6 +14,7 @@ import (
 	"compactor/internal/config"
 	"compactor/internal/doctor"
 	"compactor/internal/outcome"
+	"compactor/internal/runner"
 	"compactor/pkg/claim/bakery"
 )
 
@@ -27,7 +28,7 @@ func claimDoctorCommand(env environment) *cli.Command {
 			&cli.DurationFlag{Name: "max-skew", Category: category, Usage: "warn when clocks differ by more than `DURATION`", Value: 5 * time.Second},
 			&cli.StringFlag{Name: "max-retained", Category: category, Usage: "warn when a replication slot retains more than `SIZE` of WAL", Value: "1GiB"},
 		}, globalFlags()),
-		Action: documentAction(env, withSession(sessionOptions{catalogOptional: true}, claimDoctor)),
+		Action: documentAction(env, withSession(claimDoctor)),
 	}
 }
 
@@ -50,7 +51,7 @@ func claimDoctor(s *session, c *cli.Context) (document, error) {
 	if err != nil {
 		return nil, err
 	}
-	nodes, err := s.parseNodes(c, bakery.LocalNode)
+	nodes, err := parseNodes(c, s, bakery.LocalNode)
 	if err != nil {
 		return nil, err
 	}
@@ -100,7 +101,7 @@ func (r claimDoctorReport) outcome() error {
 	var found doctor.FindingsError
 	for _, n := range r.Nodes {
 		if n.err != nil {
-			errs = append(errs, classifyClaimError(n.err))
+			errs = append(errs, runner.ClassifyClaimError(n.err))
 		}
 		for _, f := range n.Findings {
 			if f.Severity == bakery.Error {

@@ -117,23 +117,32 @@ func claimExec(ctx context.Context, c *cli.Context, env environment) error {
 		return err
 	}
 
-	opts := claimSessionOptions()
-	opts.logLevel = zerolog.WarnLevel
-	s, err := openSession(c, env, opts)
+	s, err := openSession(c, env, sessionOptions{catalogSource: catalogOptional, logLevel: zerolog.WarnLevel})
 	if err != nil {
 		return err
 	}
 	defer s.close()
-	cmd.Env = append(cmd.Environ(), s.childEnv()...)
+	cmd.Env = append(cmd.Environ(), s.cfg.Discovery.ChildEnv()...)
 
-	tbl, err := s.resolveClaimedTable(ctx, typed)
+	// The default grace period is shortened to fit the mesh's window.
+	grace := c.Duration(graceFlag) + killAllowance
+	err = connect(c, s, grace)
+	if tooLong, ok := errors.AsType[*claim.GraceError](err); ok && !c.IsSet(graceFlag) {
+		grace = tooLong.Max
+		err = connect(c, s, grace)
+	}
+	if err != nil {
+		return err
+	}
+
+	tbl, err := resolveClaimedTable(ctx, s, typed)
 	if err != nil {
 		return err
 	}
 
 	// A signal cancels the wait. Once the claim is held, signals are forwarded to the command.
 	waitCtx, detach := withDetach(ctx)
-	held, err := s.acquire(waitCtx, tbl.key, nil, false)
+	held, err := s.runner.Acquire(waitCtx, tbl.key)
 	if err != nil {
 		return fmt.Errorf("%s: %w", tbl.name, err)
 	}
@@ -152,7 +161,7 @@ func claimExec(ctx context.Context, c *cli.Context, env environment) error {
 		return err
 	}
 
-	command := &supervisor{cmd: cmd, grace: s.claimLossGrace - killAllowance, ownGroup: !isTerminal(env.stdin) && !inForeground(), log: s.log}
+	command := &supervisor{cmd: cmd, grace: grace - killAllowance, ownGroup: !isTerminal(env.stdin) && !inForeground(), log: s.log}
 	status, err := command.run(held.Context(), signals) //nolint:contextcheck // The claim's context is canceled when the claim is lost.
 	if err != nil {
 		return err
@@ -168,16 +177,6 @@ func claimExec(ctx context.Context, c *cli.Context, env environment) error {
 		return &reportedError{&exitCodeError{code: status}}
 	}
 	return nil
-}
-
-// claimLossGracePeriod returns how long the command may keep running after the claim is lost: the grace
-// period plus killAllowance. It returns 0 for subcommands without a --grace flag.
-func claimLossGracePeriod(c *cli.Context) time.Duration {
-	grace, ok := c.Value(graceFlag).(time.Duration)
-	if !ok {
-		return 0
-	}
-	return grace + killAllowance
 }
 
 // withDetach returns a child of ctx and a function that detaches it from ctx's cancellation. If ctx

@@ -26,7 +26,7 @@ func claimInstallCommand(env environment) *cli.Command {
 			dryRunFlag(),
 			yesFlag(),
 		}, globalFlags()),
-		Action: documentAction(env, withSession(sessionOptions{catalogOptional: true}, claimInstall)),
+		Action: documentAction(env, withSession(claimInstall)),
 	}
 }
 
@@ -48,14 +48,14 @@ type installReport struct {
 func claimInstall(s *session, c *cli.Context) (document, error) {
 	plan := bakery.Plan{Mesh: c.String("mesh"), Window: time.Duration(s.cfg.Claim.Window), Timeout: c.Duration("timeout"), Logger: s.log}
 	var err error
-	if plan.Nodes, err = s.parseNodes(c, ""); err != nil {
+	if plan.Nodes, err = parseNodes(c, s, ""); err != nil {
 		return nil, err
 	}
 	if err := checkPeerAddresses(plan.Nodes); err != nil {
 		return nil, err
 	}
 
-	out := installReport{Mesh: plan.Mesh, DryRun: s.dryRun, Removed: c.String("remove"), Added: []string{}, Upgraded: []string{}, Advice: []bakery.Finding{}}
+	out := installReport{Mesh: plan.Mesh, DryRun: s.runner.DryRun, Removed: c.String("remove"), Added: []string{}, Upgraded: []string{}, Advice: []bakery.Finding{}}
 	if out.Removed != "" {
 		err = out.remove(s, c, plan)
 	} else {
@@ -100,7 +100,7 @@ func (r *installReport) remove(s *session, c *cli.Context, plan bakery.Plan) err
 		risk := fmt.Sprintf("Node %s will be removed without being contacted, because it has no --peer flag.\n"+
 			"If it is still running, its writers may hold a claim concurrently with writers\n"+
 			"on other nodes. Stop it, and uninstall it before using it again.", name)
-		if err := s.confirm(c, risk); err != nil {
+		if err := confirm(c, s, risk); err != nil {
 			return err
 		}
 	}
@@ -161,7 +161,7 @@ func claimUninstallCommand(env environment) *cli.Command {
 			&cli.BoolFlag{Name: "force", Usage: "uninstall even if the node is still in a mesh; its peers block until it is removed"},
 			yesFlag(),
 		}, globalFlags()...),
-		Action: documentAction(env, withSession(sessionOptions{catalogOptional: true}, claimUninstall)),
+		Action: documentAction(env, withSession(claimUninstall)),
 	}
 }
 
@@ -175,11 +175,11 @@ func (uninstallReport) WriteText(w io.Writer) error {
 }
 
 func claimUninstall(s *session, c *cli.Context) (document, error) {
-	node, err := s.localNode(bakery.LocalNode)
+	node, err := localNode(s, bakery.LocalNode)
 	if err != nil {
 		return nil, err
 	}
-	if err := s.confirm(c, fmt.Sprintf("This drops the bakery schema from %s, including all claims and the registry.", s.cfg.Claim.Postgres)); err != nil {
+	if err := confirm(c, s, fmt.Sprintf("This drops the bakery schema from %s, including all claims and the registry.", s.cfg.Claim.Postgres)); err != nil {
 		return nil, err
 	}
 

@@ -2,30 +2,24 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
-
-	"github.com/urfave/cli/v2"
+	"time"
 
 	"compactor/internal/config"
 	"compactor/internal/outcome"
 	"compactor/pkg/claim"
 )
 
-// openClaim connects to the claim backend. It acquires no claim.
-func (s *session) openClaim(ctx context.Context) error {
+// openClaim connects to the claim backend. It acquires no claim. grace is as in claimConfig.
+func (s *session) openClaim(ctx context.Context, grace time.Duration) error {
 	if err := s.cfg.ValidateClaim(); err != nil {
 		return outcome.Mark(outcome.ErrUsage, s.explainAmbientClaim(err))
 	}
-	claimer, err := claim.Open(ctx, s.claimConfig())
-	if tooLong, ok := errors.AsType[*claim.GraceError](err); ok && s.graceIsDefault {
-		s.claimLossGrace = tooLong.Max
-		claimer, err = claim.Open(ctx, s.claimConfig())
-	}
+	claimer, err := claim.Open(ctx, s.claimConfig(grace))
 	if err != nil {
 		return fmt.Errorf("open claim: %w", s.explainAmbientClaim(err))
 	}
-	s.claimer = claimer
+	s.runner.Claimer = claimer
 
 	if conflict := s.cfg.AdvisoryConflict(); conflict != "" && claimer.Mode() == claim.ModeAdvisory {
 		return &claim.SetupError{
@@ -48,24 +42,9 @@ func (s *session) explainAmbientClaim(err error) error {
 	return fmt.Errorf("%w (%s selects the claim database; if it is meant for another program, use --claim-mode none)", err, variable)
 }
 
+// logIfClaimUnconfigured says so if only the catalog's compare-and-swap protects commits.
 func (s *session) logIfClaimUnconfigured() {
 	if s.cfg.ClaimUnconfigured() {
 		s.log.Info().Str("claim_mode", string(claim.ModeNone)).Msg(config.NoClaimMessage)
 	}
-}
-
-// checkRunsWithoutClaim rejects the commands for which the catalog's compare-and-swap is no
-// substitute for a claim.
-func checkRunsWithoutClaim(c *cli.Context, opts sessionOptions) error {
-	switch {
-	case opts.mesh:
-		return outcome.Usagef("no claim is configured: set claim.postgres to the connection string of a bakery node")
-	case opts.claimRequired:
-		return outcome.Usagef("no claim is configured: set claim.postgres, or use --claim-mode file with --claim-dir")
-	case opts.claim && boolFlag(c, riskFlag):
-		// Without a minimum age, only the claim protects the files of a write in progress.
-		return outcome.Usagef("--%s: no claim is configured, so nothing protects a write in progress; "+
-			"configure the claim that the writers use, or stop them and add --claim-mode none", riskFlag)
-	}
-	return nil
 }

@@ -94,7 +94,7 @@ func resolveDSN(env environment, source string) (string, error) {
 }
 
 // localNode returns the node that claim.postgres connects to.
-func (s *session) localNode(name string) (bakery.Node, error) {
+func localNode(s *session, name string) (bakery.Node, error) {
 	dsn := s.cfg.Claim.Postgres
 	if dsn == "" {
 		return bakery.Node{}, outcome.Usagef("claim.postgres is not set: set it to the local node's connection string")
@@ -104,8 +104,8 @@ func (s *session) localNode(name string) (bakery.Node, error) {
 
 // parseNodes returns the local node followed by its peers. The local node is named defaultName
 // unless --node is set.
-func (s *session) parseNodes(c *cli.Context, defaultName string) ([]bakery.Node, error) {
-	self, err := s.localNode(cmp.Or(c.String("node"), defaultName))
+func parseNodes(c *cli.Context, s *session, defaultName string) ([]bakery.Node, error) {
+	self, err := localNode(s, cmp.Or(c.String("node"), defaultName))
 	if err != nil {
 		return nil, err
 	}

@@ -44,26 +44,31 @@ func claimAdopt(c *cli.Context, env environment) (document, error) {
 		return nil, outcome.Usagef("claim adopt takes one TABLE, not %d", len(idents))
 	}
 
-	opts := claimSessionOptions()
-	opts.mesh = true
-	s, err := openSession(c, env, opts)
+	s, err := openSession(c, env, sessionOptions{catalogSource: catalogOptional})
 	if err != nil {
 		return nil, err
 	}
 	defer s.close()
+	mesh, err := openMesh(c.Context, s)
+	if err != nil {
+		return nil, err
+	}
+	if err := connect(c, s, 0); err != nil {
+		return nil, err
+	}
 
-	tbl, err := s.resolveClaimedTable(c.Context, idents[0])
+	tbl, err := resolveClaimedTable(c.Context, s, idents[0])
 	if err != nil {
 		return nil, err
 	}
 	out := adoptReport{Table: tbl.name, Key: tbl.key.String()}
 	out.Relation = cmp.Or(c.String("relation"), out.Table)
 
-	held, err := s.acquire(c.Context, tbl.key, nil, false)
+	held, err := s.runner.Acquire(c.Context, tbl.key)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", out.Table, err)
 	}
-	out.New, err = s.mesh.Register(held.Context(), held.Claim, out.Relation)
+	out.New, err = mesh.Register(held.Context(), held.Claim, out.Relation)
 	if err = errors.Join(err, held.Release(context.WithoutCancel(c.Context))); err != nil {
 		return nil, fmt.Errorf("register %s: %w", out.Table, err)
 	}
@@ -83,7 +88,7 @@ func claimRegistryCommand(env environment) *cli.Command {
 		Name:      "registry",
 		ArgsUsage: noArguments,
 		Flags:     globalFlags(),
-		Action:    documentAction(env, withSession(sessionOptions{mesh: true, catalogOptional: true}, claimRegistry)),
+		Action:    documentAction(env, withSession(claimRegistry)),
 	}
 }
 
@@ -93,7 +98,11 @@ type registryReport struct {
 }
 
 func claimRegistry(s *session, c *cli.Context) (document, error) {
-	found, err := s.mesh.Registry(c.Context)
+	mesh, err := openMesh(c.Context, s)
+	if err != nil {
+		return nil, err
+	}
+	found, err := mesh.Registry(c.Context)
 	if err != nil {
 		return nil, fmt.Errorf("registry: %w", err)
 	}

@@ -42,13 +42,17 @@ func claimRelease(c *cli.Context, env environment) (document, error) {
 		return nil, err
 	}
 
-	s, err := openSession(c, env, sessionOptions{mesh: true, catalogOptional: true})
+	s, err := openSession(c, env, sessionOptions{catalogSource: catalogUnused})
 	if err != nil {
 		return nil, err
 	}
 	defer s.close()
+	mesh, err := openMesh(c.Context, s)
+	if err != nil {
+		return nil, err
+	}
 
-	found, onLocalNode, err := s.mesh.Find(c.Context, ticket)
+	found, onLocalNode, err := mesh.Find(c.Context, ticket)
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("find ticket %d: %w", ticket, err)
@@ -58,12 +62,12 @@ func claimRelease(c *cli.Context, env environment) (document, error) {
 		return nil, outcome.Usagef("ticket %d belongs to node %s: release it there", ticket, found.Node)
 	}
 
-	if err := s.confirm(c, releaseRisk(*found)); err != nil {
+	if err := confirm(c, s, releaseRisk(*found)); err != nil {
 		return nil, err
 	}
 
 	out := releaseReport{Table: found.Table, Ticket: strconv.FormatInt(ticket, 10), Holder: found.Holder, PID: found.Pid, orphan: found.Orphan}
-	if out.Released, err = s.mesh.ForceRelease(c.Context, ticket); err != nil {
+	if out.Released, err = mesh.ForceRelease(c.Context, ticket); err != nil {
 		return nil, fmt.Errorf("release ticket %d: %w", ticket, err)
 	}
 	s.log.Warn().Str("claim_key", out.Table).Str("ticket", out.Ticket).Str("holder", out.Holder).Bool("released", out.Released).Msg("claim released by force")

@@ -50,19 +50,22 @@ func claimStatus(c *cli.Context, env environment) (document, error) {
 		return nil, err
 	}
 
-	s, err := openSession(c, env, claimSessionOptions())
+	s, err := openSession(c, env, sessionOptions{catalogSource: catalogOptional})
 	if err != nil {
 		return nil, err
 	}
 	defer s.close()
+	if err := connect(c, s, 0); err != nil {
+		return nil, err
+	}
 
 	rep := statusReport{}
 	for _, typed := range idents {
-		tbl, err := s.resolveClaimedTable(c.Context, typed)
+		tbl, err := resolveClaimedTable(c.Context, s, typed)
 		if err != nil {
 			return nil, err
 		}
-		st, err := s.claimer.Status(c.Context, tbl.key)
+		st, err := s.runner.Claimer.Status(c.Context, tbl.key)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", tbl.name, err)
 		}
@@ -144,12 +147,16 @@ func claimListCommand(env environment) *cli.Command {
 		Name:      "list",
 		ArgsUsage: noArguments,
 		Flags:     globalFlags(),
-		Action:    documentAction(env, withSession(sessionOptions{mesh: true, catalogOptional: true}, claimList)),
+		Action:    documentAction(env, withSession(claimList)),
 	}
 }
 
 func claimList(s *session, c *cli.Context) (document, error) {
-	all, err := s.mesh.List(c.Context)
+	mesh, err := openMesh(c.Context, s)
+	if err != nil {
+		return nil, err
+	}
+	all, err := mesh.List(c.Context)
 	if err != nil {
 		return nil, fmt.Errorf("list claims: %w", err)
 	}

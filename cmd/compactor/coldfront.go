@@ -14,6 +14,7 @@ import (
 	"compactor/internal/report"
 	"compactor/internal/result"
 	"compactor/internal/runner"
+	"compactor/pkg/maintenance"
 )
 
 // The flags of ColdFront's compactor. Its command line has no subcommand: it takes one table,
@@ -59,24 +60,20 @@ func coldFrontKeyFlags() []keyFlag {
 	}
 }
 
-// applyColdFrontFlags records the value and name of each ColdFront flag under its key. As in
-// ColdFront, a flag is ignored unless its step was requested.
-func applyColdFrontFlags(c *cli.Context, values, names map[string]string) error {
-	set := func(flag, key, value string) { values[key], names[key] = value, flag }
-	for _, def := range coldFrontKeyFlags() {
-		step := coldFrontExpireFlag
-		if def.flag == coldFrontAgeFlag {
-			step = coldFrontOrphansFlag
+// coldFrontSettings returns the configuration that the flags stand for. As in ColdFront, a flag is ignored
+// unless its step was requested.
+func coldFrontSettings(c *cli.Context) ([]flagSetting, error) {
+	settings, err := flagSettings(c, coldFrontKeyFlags())
+	settings = slices.DeleteFunc(settings, func(s flagSetting) bool {
+		if s.Flag == coldFrontAgeFlag {
+			return !boolFlag(c, coldFrontOrphansFlag)
 		}
-		v, ok := stringFlag(c, def.flag)
-		if ok && v == "" {
-			return emptyFlagError(def.flag)
-		}
-		if ok && boolFlag(c, step) {
-			set(def.flag, def.key, v)
-		}
-	}
+		return !boolFlag(c, coldFrontExpireFlag)
+	})
 
+	set := func(flag, key, value string) {
+		settings = append(settings, flagSetting{Flag: flag, Key: key, Value: value})
+	}
 	if flagContext(c, coldFrontTargetFlag) != nil {
 		set(coldFrontTargetFlag, "defaults.compact.target_file_size", strconv.Itoa(c.Int(coldFrontTargetFlag))+"MiB")
 	}
@@ -91,7 +88,7 @@ func applyColdFrontFlags(c *cli.Context, values, names map[string]string) error 
 	if boolFlag(c, coldFrontOrphansFlag) {
 		set(coldFrontOrphansFlag, "defaults.orphans.grace_period", "0")
 	}
-	return nil
+	return settings, err
 }
 
 // rejectColdFrontFlags returns an error if a ColdFront flag precedes a command, where it would have
@@ -116,7 +113,7 @@ func isColdFrontInvocation(c *cli.Context) bool {
 }
 
 // parseColdFront returns the requested table and steps.
-func parseColdFront(c *cli.Context) (ident table.Identifier, steps []stepKind, err error) {
+func parseColdFront(c *cli.Context) (ident table.Identifier, steps []maintenance.Step, err error) {
 	name, _ := stringFlag(c, coldFrontTableFlag)
 	if name == "" {
 		return nil, nil, outcome.Usagef("--table is missing\n%s", coldFrontUsage)
@@ -131,12 +128,12 @@ func parseColdFront(c *cli.Context) (ident table.Identifier, steps []stepKind, e
 		return nil, nil, outcome.Usagef("--table %q has an empty name; write [schema.]name", name)
 	}
 
-	steps = []stepKind{compactStep()}
+	steps = []maintenance.Step{maintenance.CompactOptions{}}
 	if boolFlag(c, coldFrontExpireFlag) {
-		steps = append(steps, expireStep())
+		steps = append(steps, maintenance.ExpireOptions{})
 	}
 	if boolFlag(c, coldFrontOrphansFlag) {
-		steps = append(steps, orphansStep())
+		steps = append(steps, maintenance.OrphanOptions{})
 	}
 	return table.Identifier{schema, unqualified}, steps, nil
 }
@@ -147,20 +144,29 @@ func runColdFront(c *cli.Context, env environment) (document, error) {
 	if err != nil {
 		return nil, err
 	}
-
-	rep, err := runSteps(c, env, job{
-		Job: runner.Job{Tables: runner.Selection{Names: []table.Identifier{ident}}, Explicit: true}, coldFront: true, ignoreError: skippedOnlyForSortKey,
-	}, steps...)
-	if rep == nil {
+	settings, err := coldFrontSettings(c)
+	if err != nil {
 		return nil, err
 	}
 
-	for _, t := range rep.Tables {
-		if writeErr := report.WriteColdFront(redact.Writer(env.stderr), t); writeErr != nil {
-			return runDocument{rep}, errors.Join(err, writeErr)
-		}
+	var raw *runner.Report
+	doc, err := job{
+		Options: sessionOptions{catalogSource: catalogOfColdFront, implied: settings},
+		Run: func(s *session) (maintenance.Report, error) {
+			tables := maintenance.Tables{Names: []table.Identifier{resolveColdFrontView(c.Context, s, ident)}}
+			rep, err := s.maintainer().Apply(c.Context, tables, steps...)
+			raw = rep.Raw()
+			if raw != nil && skippedOnlyForSortKey(raw.Tables[0]) {
+				raw.ExitCode, raw.Tables[0].ExitCode = 0, 0
+				return rep, nil
+			}
+			return rep, err
+		},
+	}.Execute(c, env)
+	if raw == nil {
+		return nil, err
 	}
-	return runDocument{rep}, err
+	return doc, errors.Join(err, report.WriteColdFront(redact.Writer(env.stderr), raw.Tables[0]))
 }
 
 // skippedOnlyForSortKey reports whether the table's only problem was an unsupported sort key.

@@ -25,13 +25,8 @@ func coldFrontDSNFlag(category string) cli.Flag {
 	}
 }
 
-// coldFrontReader returns a function that reads a server's ColdFront settings, or nil if the command
-// has no use for a catalog.
-func coldFrontReader(ctx context.Context, opts sessionOptions) func(config.DSN) (config.ColdFrontServer, error) {
-	if opts.catalogOptional && !opts.catalog {
-		return nil
-	}
-
+// coldFrontReader returns a function that reads a server's ColdFront settings.
+func coldFrontReader(ctx context.Context) func(config.DSN) (config.ColdFrontServer, error) {
 	return func(dsn config.DSN) (config.ColdFrontServer, error) {
 		found, err := claim.ReadColdFrontSettings(ctx, dsn.Reveal())
 		server := config.ColdFrontServer{
@@ -56,7 +51,7 @@ func coldFrontReader(ctx context.Context, opts sessionOptions) func(config.DSN) 
 // resolveColdFrontView returns the Iceberg table for the value of --table. As in ColdFront's
 // compactor, the value is an Iceberg name. If there is no such table, it may name a view whose table
 // has another name, because the table was adopted or the view was renamed.
-func (s *session) resolveColdFrontView(ctx context.Context, typed table.Identifier) table.Identifier {
+func resolveColdFrontView(ctx context.Context, s *session, typed table.Identifier) table.Identifier {
 	if s.cfg.Claim.Postgres == "" {
 		return typed
 	}
@@ -70,7 +65,7 @@ func (s *session) resolveColdFrontView(ctx context.Context, typed table.Identifi
 		return typed
 	}
 
-	_, err = s.catalog.LoadTable(ctx, typed)
+	_, err = s.runner.Catalog.LoadTable(ctx, typed)
 	if errors.Is(err, icebergcatalog.ErrNoSuchTable) || errors.Is(err, icebergcatalog.ErrNoSuchNamespace) {
 		return viewed
 	}

@@ -1,9 +1,7 @@
 package main
 
 import (
-	"context"
 	"errors"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,10 +12,7 @@ import (
 	"compactor/internal/config"
 	"compactor/internal/iceberg/sortorder"
 	"compactor/internal/outcome"
-	"compactor/internal/progress"
-	"compactor/internal/result"
-	"compactor/internal/runner"
-	"compactor/pkg/claim"
+	"compactor/internal/step/distributed"
 	"compactor/pkg/maintenance"
 )
 
@@ -26,7 +21,7 @@ func compactCommand(env environment) *cli.Command {
 		Name:    "compact",
 		Aliases: []string{"rewrite-data-files"},
 		Flags:   slices.Concat(compactFlags(), shardFlags(), buildFlags(sparkFlags(), distributedCategory)),
-	}, compactStep())
+	}, parseCompact)
 }
 
 func compactFlags() []cli.Flag {
@@ -56,7 +51,18 @@ func shardFlags() []cli.Flag {
 	}
 }
 
-var shardRunIDPattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]*$`)
+const (
+	sparkRemoteFlag = "spark-remote"
+	// configuredRemote is the value of --spark-remote that selects the address in spark.remote.
+	configuredRemote = "configured"
+)
+
+func sparkFlags() []keyFlag {
+	return []keyFlag{
+		{sparkRemoteFlag, "spark.remote", "rewrite on Spark executors through the Spark Connect `URL`, such as sc://host:15002; \"configured\" uses spark.remote"},
+		{"spark-command", "spark.command", "`COMMAND` that runs compactor work on the executors"},
+	}
+}
 
 // parseShard returns the shard assigned to this process, or nil if the compaction is not sharded.
 func parseShard(c *cli.Context) (*maintenance.Shard, error) {
@@ -73,50 +79,22 @@ func parseShard(c *cli.Context) (*maintenance.Shard, error) {
 	s.Index, errs[0] = strconv.Atoi(index)
 	s.Count, errs[1] = strconv.Atoi(count)
 
-	switch {
-	case errors.Join(errs[:]...) != nil || s.Index < 0 || s.Index >= s.Count:
+	switch invalid := distributed.Shard(s).Validate(); {
+	case errors.Join(errs[:]...) != nil:
 		return nil, outcome.Usagef("--shard %q: expected I/N, such as 0/4 to 3/4 for four processes", c.String("shard"))
-	case !shardRunIDPattern.MatchString(s.Run):
-		return nil, outcome.Usagef("--shard-run-id %q: use letters, digits, '.', '_' and '-', and the same ID for all shards", s.Run)
+	case invalid != nil:
+		return nil, invalid
 	case c.Args().Len() != 1:
 		return nil, outcome.Usagef("--shard requires exactly one TABLE, got %d", c.Args().Len())
 	}
 	return &s, nil
 }
 
-// compactOptions converts the table's policy and the flags.
-func compactOptions(c *cli.Context, tgt target) maintenance.CompactOptions {
-	s, p := tgt.session, tgt.Policy.Compact
-	return maintenance.CompactOptions{
-		TargetFileSize: int64(p.TargetFileSize), MinFileSize: int64(p.MinFileSize), MaxFileSize: int64(p.MaxFileSize), MinInputFiles: p.MinInputFiles,
-		DeleteFileThreshold: p.DeleteFileThreshold, DeleteRatioThreshold: p.DeleteRatioThreshold, MaxOverlap: p.MaxOverlap,
-		RewriteAll: boolFlag(c, "rewrite-all"), RewriteDeletes: p.RewriteDeletes || boolFlag(c, "rewrite-deletes"),
-
-		Where: p.Where, MinPartitionIdle: time.Duration(p.MinPartitionIdle), ActivePartitionThreshold: p.ActivePartitionThreshold,
-		StreamMaxAge: streamMaxAge(tgt.Policy.Expire), MaxFiles: p.MaxFilesToRewrite, MaxGroupBytes: int64(p.MaxFileGroupSize), JobOrder: p.RewriteJobOrder,
-
-		Strategy: p.Strategy, SortBy: p.SortOrder, ClusterBy: p.ClusterBy,
-		Recompress: p.Recompress, ServerSideCopy: p.ServerSideCopy, Verify: boolFlag(c, "verify"),
-
-		ClaimOnlyCommits: p.ClaimScope == claimScopeCommit, LockingDisabled: claim.Mode(s.cfg.Claim.Mode) == claim.ModeNone, Resources: s.resources(),
-		DryRun: tgt.DryRun, ManifestsOnly: tgt.ManifestsOnly,
-	}
-}
-
-func compactStep() stepKind {
-	return stepKind{
-		Step: runner.Step{
-			Name: result.StepCompact, FollowsBranch: true, TakesTurns: true,
-			Enabled: func(p *config.Policy) *bool { return &p.Compact.Enabled },
-		},
-		keyFlags: compactKeyFlags, parse: parseCompact,
-	}
-}
-
-func parseCompact(c *cli.Context) (stepFunc, error) {
+// compactOptions reads the flags that set no key of the policy, and rejects flags that contradict each other.
+func compactOptions(c *cli.Context) (o maintenance.CompactOptions, err error) {
 	shard, err := parseShard(c)
 	if err != nil {
-		return nil, err
+		return o, err
 	}
 
 	strategy, _ := stringFlag(c, "strategy")
@@ -126,40 +104,38 @@ func parseCompact(c *cli.Context) (stepFunc, error) {
 	_, command := stringFlag(c, "spark-command")
 	switch {
 	case command && !onSpark:
-		return nil, outcome.Usagef("--spark-command requires --spark-remote")
+		return o, outcome.Usagef("--spark-command requires --spark-remote")
 	case onSpark && shard != nil:
-		return nil, outcome.Usagef("--spark-remote cannot be combined with --shard: Spark distributes the file groups")
+		return o, outcome.Usagef("--spark-remote cannot be combined with --shard: Spark distributes the file groups")
 	case hasSortOrder && strategy == sortorder.StrategyBinpack:
-		return nil, outcome.Usagef("--sort-order %q cannot be combined with --strategy binpack, which does not reorder rows", sortBy)
+		return o, outcome.Usagef("--sort-order %q cannot be combined with --strategy binpack, which does not reorder rows", sortBy)
 	case hasClusterBy && (hasSortOrder || strategy == sortorder.StrategyBinpack || strategy == sortorder.StrategySort):
-		return nil, outcome.Usagef("--cluster-by %q cannot be combined with --sort-order, --strategy binpack or --strategy sort", clusterBy)
+		return o, outcome.Usagef("--cluster-by %q cannot be combined with --sort-order, --strategy binpack or --strategy sort", clusterBy)
 	}
 
-	return func(ctx context.Context, tgt target) (result.Step, error) {
-		s := tgt.session
-		bars := &groupProgress{sink: s.progress, table: tgt.Name, open: map[string]*progress.Task{}}
-		defer bars.done()
-
-		o := compactOptions(c, tgt)
-		o.Distributed = onSpark || shard != nil
-		tgt.ignoreDeadline, o.Progress = o.Distributed, bars.update
-		if o.RewriteAll || o.MaxFiles > 0 || s.cfg.Claim.MaxRounds > 0 {
-			tgt.Target = tgt.WithoutTurn() // A resumed compaction would repeat its work or exceed these limits.
-		}
-		if s.budget.HasDeadline() {
-			o.Resources.TimeLeft = tgt.TimeLeft
-		}
-
-		switch {
-		case tgt.DryRun:
-		case onSpark:
-			return compactOnExecutors(ctx, tgt, o)
-		case shard != nil:
-			return tgt.maintainer().CompactShard(ctx, tgt.Table, o, *shard)
-		}
-		return tgt.maintainer().Compact(ctx, tgt.Table, o)
+	return maintenance.CompactOptions{
+		RewriteAll:     boolFlag(c, "rewrite-all"),
+		RewriteDeletes: boolFlag(c, "rewrite-deletes"),
+		Verify:         boolFlag(c, "verify"),
+		Shard:          shard,
+		Spark:          onSpark,
 	}, nil
 }
 
-// claimScopeCommit is the value of compact.claim_scope that rewrites files without the claim.
-const claimScopeCommit = "commit"
+func parseCompact(c *cli.Context, tables maintenance.Tables) (job, error) {
+	o, err := compactOptions(c)
+	keys := append(compactKeyFlags(), sparkFlags()...)
+	if c.String(sparkRemoteFlag) == configuredRemote {
+		keys = withoutFlag(keys, sparkRemoteFlag)
+	}
+
+	j := stepJob(c, tables, o, keys)
+	j.NoMetrics = o.Shard != nil && o.Shard.Index > 0 // Only the shard that commits exports metrics.
+	j.Validate = func(cfg *config.Config) error {
+		if o.Spark && cfg.Spark.Remote == "" {
+			return outcome.Usagef("--spark-remote configured: no address is configured; set spark.remote, or use --spark-remote sc://host:15002")
+		}
+		return nil
+	}
+	return j, err
+}

@@ -137,13 +137,13 @@ func tableNames(ctx context.Context, env environment, l commandLine) []string {
 
 	// After an error, still offer the names found so far.
 	_ = withGlobalFlags(ctx, flags, func(c *cli.Context) error {
-		s, err := openSession(c, env, sessionOptions{catalog: true, logLevel: zerolog.Disabled})
+		s, err := openWithCatalog(c, env, sessionOptions{logLevel: zerolog.Disabled})
 		if err != nil {
 			return err
 		}
 		defer s.close()
 
-		for ident, err := range s.catalog.Walk(c.Context, allNamespaces) {
+		for ident, err := range s.runner.Catalog.Walk(c.Context, allNamespaces) {
 			if err != nil && ident == nil {
 				return fmt.Errorf("complete: %w", err)
 			}

@@ -54,7 +54,7 @@ func (v validationResult) WriteText(w io.Writer) error {
 }
 
 func validateConfig(c *cli.Context, env environment) (document, error) {
-	s, err := openSession(c, env, sessionOptions{}) // Opening the session logs configuration warnings.
+	s, err := openSession(c, env, sessionOptions{keyFlags: compactKeyFlags()}) // Opening the session logs configuration warnings.
 	if err != nil {
 		return nil, err
 	}
@@ -77,7 +77,7 @@ func showConfig(c *cli.Context, env environment) (document, error) {
 		}
 	}
 
-	s, err := openSession(c, env, sessionOptions{catalog: hasTable})
+	s, err := openSession(c, env, sessionOptions{keyFlags: compactKeyFlags()})
 	if err != nil {
 		return nil, err
 	}
@@ -86,14 +86,17 @@ func showConfig(c *cli.Context, env environment) (document, error) {
 		return s.cfg.Describe("", nil), nil
 	}
 
-	tgt, err := s.load(c.Context, s.runner.CanonicalName(c.Context, ident))
+	if err := s.openCatalog(c.Context, s.catalogOptions()); err != nil {
+		return nil, err
+	}
+	tgt, err := s.runner.Load(c.Context, s.runner.CanonicalName(c.Context, ident))
 	if err != nil {
 		return nil, fmt.Errorf("show table policy: %w", err)
 	}
 	doc := s.cfg.Describe(strings.Join(tgt.Table.Identifier(), "."), tgt.Table.Properties())
 	if err := tgt.ValidateProperties(""); err != nil {
 		doc.Error = err.Error()
-		return doc, jsonOnlyError{err}
+		return doc, jsonOnlyError{Err: err}
 	}
 	return doc, nil
 }

@@ -17,7 +17,7 @@ func yesFlag() cli.Flag {
 
 // confirm prints the risk of an action and asks the user to type "yes", unless --yes is set. It
 // returns a usage error if the user declines or standard input is not a terminal.
-func (s *session) confirm(c *cli.Context, risk string) error {
+func confirm(c *cli.Context, s *session, risk string) error {
 	if c.Bool("yes") {
 		return nil
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/urfave/cli/v2"
 
+	"compactor/internal/action"
 	"compactor/internal/catalog"
 	"compactor/internal/catalog/registry"
 	"compactor/internal/catalog/sql"
@@ -151,18 +152,18 @@ type demoState struct {
 // loadDemoState reads the demo table, creating it first if build is true.
 func loadDemoState(ctx context.Context, env environment, file string, build bool) (state demoState, err error) {
 	return state, withGlobalFlags(ctx, []string{"--config", file}, func(c *cli.Context) error {
-		s, err := openSession(c, env, sessionOptions{catalog: true, logLevel: zerolog.Disabled})
+		s, err := openWithCatalog(c, env, sessionOptions{logLevel: zerolog.Disabled})
 		if err != nil {
 			return err
 		}
 		defer s.close()
 
 		if build {
-			if err := demo.Build(s.catalog.Context(ctx), s.catalog.Client(), demo.Ident()); err != nil {
+			if err := demo.Build(s.runner.Catalog.Context(ctx), s.runner.Catalog.Client(), demo.Ident()); err != nil {
 				return fmt.Errorf("create demo table: %w", err)
 			}
 		}
-		tgt, err := s.load(ctx, demo.Ident())
+		tgt, err := s.runner.Load(ctx, demo.Ident())
 		if err != nil {
 			return err
 		}
@@ -178,7 +179,7 @@ func loadDemoState(ctx context.Context, env environment, file string, build bool
 		if state.rows, err = demo.ComputeFingerprint(ctx, tgt.Table); err != nil {
 			return fmt.Errorf("read demo table: %w", err)
 		}
-		state.Health, err = tgt.health(ctx, "")
+		state.Health, err = action.Health(ctx, tgt)
 		return err
 	})
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"compactor/internal/catalog/sql"
+	"compactor/internal/config"
 )
 
 // workingDirectory returns the directory in which the search for a configuration starts.
@@ -21,8 +22,8 @@ func workingDirectory() string {
 }
 
 // logDiscovery says which configuration is in use, unless the user named it.
-func (s *session) logDiscovery(c *cli.Context) {
-	if len(s.cfg.Discovery.Sources) == 0 || s.log.GetLevel() == zerolog.Disabled {
+func (s *session) logDiscovery(c *cli.Context, d config.Discovery) {
+	if len(d.Sources) == 0 || s.log.GetLevel() == zerolog.Disabled {
 		return
 	}
 
@@ -30,7 +31,7 @@ func (s *session) logDiscovery(c *cli.Context) {
 	if _, levelSet := stringFlag(c, "log-level"); !levelSet && !boolFlag(c, "quiet") && isTerminal(s.env.stderr) {
 		log = log.Level(zerolog.InfoLevel) // By default, a terminal shows only warnings.
 	}
-	log.Info().Msg("using " + s.cfg.Discovery.String())
+	log.Info().Msg("using " + d.String())
 }
 
 // withConfigSource adds to a connection error where the discovered settings can be corrected.
@@ -42,13 +43,4 @@ func (s *session) withConfigSource(err error) error {
 		return fmt.Errorf("%w (using %s)", err, d)
 	}
 	return err
-}
-
-// childEnv returns the variables that make another process select the same PyIceberg catalog. They
-// contain no secrets, because Spark logs its workers' command.
-func (s *session) childEnv() []string {
-	if name := s.cfg.Discovery.PyIcebergCatalog; name != "" {
-		return []string{"PYICEBERG_DEFAULT_CATALOG=" + name}
-	}
-	return nil
 }

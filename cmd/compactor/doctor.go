@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"io"
 	"strings"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	"compactor/internal/config"
 	"compactor/internal/doctor"
 	"compactor/internal/outcome"
+	"compactor/internal/runner"
 	"compactor/pkg/claim"
 )
 
@@ -43,7 +45,7 @@ func runDoctor(c *cli.Context, env environment) (document, error) {
 		limited := *c
 		limited.Context = ctx
 		s, err = openSession(&limited, env, sessionOptions{logLevel: zerolog.Disabled}) // Warnings appear in the report instead.
-		return doctorSetup{s}, classifyClaimError(err)
+		return doctorSetup{s}, runner.ClassifyClaimError(err)
 	})
 	if s != nil {
 		s.close()
@@ -52,7 +54,7 @@ func runDoctor(c *cli.Context, env environment) (document, error) {
 	if c.Err() != nil {
 		return nil, fmt.Errorf("run checks: %w", context.Cause(c.Context))
 	}
-	return rep, err
+	return newDocument(rep, func(w io.Writer) error { return rep.Render(w, terminalWidth(env.stdout)) }), err
 }
 
 func doctorOptions(c *cli.Context) (o doctor.Options, err error) {
@@ -87,15 +89,15 @@ func (d doctorSetup) Config() *config.Config          { return d.session.cfg }
 func (d doctorSetup) CatalogOptions() catalog.Options { return d.session.catalogOptions() }
 
 func (d doctorSetup) OpenClaim(ctx context.Context) (claim.Mode, error) {
-	if err := d.session.openClaim(ctx); err != nil {
-		return "", classifyClaimError(err)
+	if err := d.session.openClaim(ctx, 0); err != nil {
+		return "", runner.ClassifyClaimError(err)
 	}
-	return d.session.claimer.Mode(), nil
+	return d.session.runner.Claimer.Mode(), nil
 }
 
 func (d doctorSetup) OpenCatalog(ctx context.Context, o catalog.Options) (*catalog.Catalog, error) {
 	err := d.session.openCatalog(ctx, o)
-	return d.session.catalog, err
+	return d.session.runner.Catalog, err
 }
 
 func (d doctorSetup) UnmatchedEntries(ctx context.Context) ([]config.TablePolicy, error) {

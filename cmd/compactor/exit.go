@@ -5,8 +5,7 @@ import (
 	"fmt"
 
 	"compactor/internal/outcome"
-	"compactor/pkg/claim"
-	"compactor/pkg/claim/bakery"
+	"compactor/internal/runner"
 )
 
 // exitCode returns the process exit code for err.
@@ -14,24 +13,7 @@ func exitCode(err error) int {
 	if s, ok := errors.AsType[*exitCodeError](err); ok {
 		return s.code
 	}
-	return outcome.Of(classifyClaimError(err)).ExitCode
-}
-
-// classifyClaimError adds a class to an error of package claim, which is independent of package outcome.
-func classifyClaimError(err error) error {
-	_, isSetup := errors.AsType[*claim.SetupError](err)
-	_, isCheck := errors.AsType[*bakery.CheckError](err)
-	isInvalidChange := errors.Is(err, bakery.ErrInvalidPlan) || errors.Is(err, bakery.ErrStillMember) || errors.Is(err, bakery.ErrNewerSchema)
-
-	switch {
-	case errors.Is(err, claim.ErrLost):
-		return outcome.Mark(outcome.ErrClaimLost, err)
-	case errors.Is(err, claim.ErrHeld):
-		return outcome.Mark(outcome.ErrClaimHeld, err)
-	case isSetup || isCheck || isInvalidChange:
-		return outcome.Mark(outcome.ErrUsage, err)
-	}
-	return err
+	return outcome.Of(runner.ClassifyClaimError(err)).ExitCode
 }
 
 // reportedError was already shown to the user as part of the report.

@@ -221,11 +221,16 @@ func (f *fixture) runWithStdin(stdin string, args ...string) execution {
 	f.awaitStoreClock(args)
 
 	var stdout, stderr bytes.Buffer
-	err := run(engine.ContextWithFaults(context.Background(), f.rewriteFaults), environment{
+	err := run(context.Background(), environment{
 		args:   append([]string{"compactor"}, args...),
 		getenv: func(k string) (string, bool) { v, ok := f.env[k]; return v, ok },
 		stdin:  strings.NewReader(stdin),
 		stdout: &stdout, stderr: &stderr, now: f.now,
+		testHook: func(pointer any) {
+			if faults, ok := pointer.(*engine.Faults); ok {
+				*faults = f.rewriteFaults
+			}
+		},
 	})
 	if err != nil && !wasReported(err) {
 		fmt.Fprintln(&stderr, "compactor:", err)

@@ -1,15 +1,13 @@
 package main
 
 import (
-	"errors"
 	"slices"
 
 	"github.com/urfave/cli/v2"
 
 	"compactor/internal/config"
-	"compactor/internal/iceberg/filter"
 	"compactor/internal/outcome"
-	"compactor/internal/parquet/rowsort"
+	"compactor/internal/runner"
 )
 
 // globalFlags returns the flags that may appear before or after the command.
@@ -94,19 +92,13 @@ func loadConfig(c *cli.Context, env environment, opts sessionOptions) (*config.C
 		return nil, outcome.Usagef("--config has an empty value; specify a file or omit the flag")
 	}
 
-	values, names := map[string]string{}, map[string]string{}
-	for _, def := range slices.Concat(catalogFlags(), claimFlags(), externalKeyFlags(), stepKeyFlags(c.Command.Name)) {
-		names[def.key] = def.flag
-		raw, set := stringFlag(c, def.flag)
-		if set && raw == "" {
-			return nil, emptyFlagError(def.flag)
-		}
-		if set && isKeyValue(def.flag, raw) {
-			values[def.key] = raw
-		}
-	}
-	if err := applyColdFrontFlags(c, values, names); err != nil {
+	settings, err := flagSettings(c, slices.Concat(catalogFlags(), claimFlags(), externalKeyFlags(), opts.keyFlags))
+	if err != nil {
 		return nil, err
+	}
+	values, names := map[string]string{}, map[string]string{}
+	for _, s := range append(settings, opts.implied...) {
+		values[s.Key], names[s.Key] = s.Value, s.Flag
 	}
 
 	dsn, set := stringFlag(c, dsnFlag)
@@ -114,39 +106,13 @@ func loadConfig(c *cli.Context, env environment, opts sessionOptions) (*config.C
 		return nil, emptyFlagError(dsnFlag)
 	}
 
-	cfg, err := config.Load(config.Source{
-		DSN: dsn, RequireColdFront: opts.coldFront, ReadColdFront: coldFrontReader(c.Context, opts),
-		Path: path, WorkDir: env.workDir, Env: env.getenv, Environ: env.environ,
-		Flags: values, FlagNames: names, CatalogOptional: opts.catalogOptional,
-		Validators: map[string]func(string) error{
-			"compact.where": filter.Check, "manifests.where": filter.Check,
-			"compact.sort_order": rowsort.CheckSyntax, "compact.cluster_by": rowsort.CheckSyntax,
-			"statistics.columns": func(raw string) error { _, err := rowsort.ParseNames(raw); return err },
-		},
-	})
-	if server, ok := errors.AsType[*config.ServerError](err); ok {
-		return nil, server
+	src := config.Source{
+		Path: path, WorkDir: env.workDir, Env: env.getenv, Environ: env.environ, Flags: values, FlagNames: names, DSN: dsn,
+		RequireColdFront: opts.catalogSource == catalogOfColdFront,
+		CatalogOptional:  opts.catalogSource == catalogOptional || opts.catalogSource == catalogUnused,
 	}
-	if err != nil {
-		return nil, outcome.Mark(outcome.ErrUsage, err)
+	if opts.catalogSource != catalogUnused {
+		src.ReadColdFront = coldFrontReader(c.Context)
 	}
-
-	_, useSpark := stringFlag(c, sparkRemoteFlag)
-	if useSpark && cfg.Spark.Remote == "" {
-		return nil, outcome.Usagef("--spark-remote configured: no address is configured; set spark.remote, or use --spark-remote sc://host:15002")
-	}
-	return cfg, nil
-}
-
-// isKeyValue reports whether a flag's value belongs in its configuration key. A few values exist
-// only on the command line and are handled by the command.
-func isKeyValue(flag, value string) bool {
-	switch flag {
-	case sparkRemoteFlag:
-		return value != configuredRemote
-	case olderThanFlag:
-		return !looksLikeTimestamp(value)
-	default:
-		return true
-	}
+	return runner.LoadConfig(src)
 }

@@ -20,39 +20,27 @@ func historyCommand(env environment) *cli.Command {
 	}
 }
 
-type historyDocument struct {
-	inspect.History
-
-	opts inspect.TextOptions
-}
-
-func (d historyDocument) WriteText(w io.Writer) error { return d.History.WriteText(w, d.opts) }
-
 func listHistory(c *cli.Context, env environment) (document, error) {
 	tables, err := selectOneTable(c)
 	if err != nil {
 		return nil, err
 	}
-	s, err := openSession(c, env, sessionOptions{catalog: true})
+	s, err := openWithCatalog(c, env, sessionOptions{keyFlags: []keyFlag{branchFlag()}})
 	if err != nil {
 		return nil, err
 	}
 	defer s.close()
 
-	tgt, err := s.load(c.Context, s.runner.CanonicalName(c.Context, tables.Names[0]))
+	tgt, err := s.runner.Load(c.Context, s.runner.CanonicalName(c.Context, tables.Names[0]))
 	if err != nil {
 		return nil, err
 	}
-	branch, isSet := stringFlag(c, "branch")
-	if !isSet {
-		branch = tgt.Policy.Branch
-	}
-	view, err := tgt.OnBranch(branch)
+	view, err := tgt.OnBranch(tgt.Policy.Branch)
 	if err != nil {
 		return nil, err
 	}
 
 	h := inspect.NewHistory(view.Table.Metadata())
 	h.Table, h.Branch = tgt.Name, branchview.Label(view.Table)
-	return historyDocument{h, env.textOptions()}, nil
+	return newDocument(h, func(w io.Writer) error { return h.WriteText(w, textOptions(env)) }), nil
 }

@@ -10,7 +10,6 @@ import (
 	"os"
 	"path/filepath"
 
-	"compactor/internal/inspect"
 	"compactor/internal/outcome"
 )
 
@@ -45,14 +44,6 @@ func resolveHTMLPath(name string) (string, error) {
 		return "", outcome.Usagef("--html %s: %s is not a directory", name, filepath.Dir(path))
 	}
 	return path, nil
-}
-
-func (i inspector) writeHTML(d inspection) error {
-	if i.htmlPath == "" {
-		return nil
-	}
-	page := inspect.Page{Version: d.Version, At: d.At, Tables: d.Tables, Failed: d.Failed}
-	return replaceFile(i.htmlPath, page.WriteHTML)
 }
 
 // replaceFile atomically replaces path by renaming a temporary file in the same directory. On

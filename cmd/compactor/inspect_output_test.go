@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
+	"compactor/internal/action"
 	"compactor/internal/store"
 	"compactor/internal/testing/tabletest"
 )
@@ -142,7 +143,7 @@ func TestInspectHTML_WriteError(t *testing.T) {
 	r = f.compactor(append(args, "-o", "json")...)
 	require.Equal(t, 1, r.code)
 	dec := json.NewDecoder(strings.NewReader(r.stdout))
-	var doc inspection
+	var doc action.Inspection
 	require.NoError(t, dec.Decode(&doc))
 	require.False(t, dec.More(), "stdout must be a single JSON document")
 	require.Equal(t, []any{1, int64(6)}, []any{doc.ExitCode, doc.Tables[0].Data.Files})

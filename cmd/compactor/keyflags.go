@@ -9,7 +9,6 @@ import (
 
 	"compactor/internal/catalog/registry"
 	"compactor/internal/config"
-	"compactor/internal/result"
 )
 
 // keyFlag is a flag that sets a configuration key. The key defines its default and valid values.
@@ -149,20 +148,26 @@ func externalKeyFlags() []keyFlag {
 		"maintain a table although Delta Lake, Hudi, Paimon or readers of version-hint.text may use its files"}}
 }
 
-// stepKeyFlags returns a command's policy flags. The same flag can set different keys in different
-// commands.
-func stepKeyFlags(command string) []keyFlag {
-	if command == result.StepRepair {
-		return repairKeyFlags()
-	}
-	for _, kind := range scheduledSteps()[1:] {
-		if kind.Name == command {
-			return kind.keyFlags()
+// flagSetting is the value that a flag gives to a configuration key.
+type flagSetting struct{ Flag, Key, Value string }
+
+// flagSettings returns the values of the flags in defs that are set.
+func flagSettings(c *cli.Context, defs []keyFlag) (settings []flagSetting, err error) {
+	for _, def := range defs {
+		raw, set := stringFlag(c, def.flag)
+		if set && raw == "" {
+			return nil, emptyFlagError(def.flag)
+		}
+		if set {
+			settings = append(settings, flagSetting{Flag: def.flag, Key: def.key, Value: raw})
 		}
 	}
+	return settings, nil
+}
 
-	// Every other command takes the flags of compaction, if any. run also has the override flag.
-	return slices.Concat(compactStep().keyFlags(), sparkFlags(), []keyFlag{overrideDeleteDisabledFlag()})
+// withoutFlag removes a flag whose present value has a meaning only on the command line.
+func withoutFlag(defs []keyFlag, name string) []keyFlag {
+	return slices.DeleteFunc(defs, func(def keyFlag) bool { return def.flag == name })
 }
 
 func buildFlags(defs []keyFlag, category string) []cli.Flag {

@@ -1,7 +1,7 @@
 package main
 
 import (
-	"context"
+	"cmp"
 	"slices"
 	"time"
 
@@ -10,8 +10,6 @@ import (
 
 	"compactor/internal/config"
 	"compactor/internal/outcome"
-	"compactor/internal/result"
-	"compactor/internal/runner"
 	"compactor/pkg/maintenance"
 )
 
@@ -34,65 +32,53 @@ func orphansCommand(env environment) *cli.Command {
 			maxDeletesFlag(),
 			dryRunFlag(),
 		}),
-	}, orphansStep())
+	}, parseOrphans)
 }
 
-func orphansStep() stepKind {
-	return stepKind{
-		Step: runner.Step{
-			Name: result.StepOrphans, Precheck: runner.ListsFiles,
-			Enabled: func(p *config.Policy) *bool { return &p.Orphans.Enabled },
-		},
-		keyFlags: orphanKeyFlags, parse: parseOrphans,
-	}
-}
-
-func parseOrphans(c *cli.Context) (stepFunc, error) {
+func parseOrphans(c *cli.Context, tables maintenance.Tables) (job, error) {
 	o := maintenance.OrphanOptions{
 		RiskInFlight: boolFlag(c, riskFlag), IncludeOtherFiles: boolFlag(c, "include-other-files"), Locations: c.StringSlice("location"),
 		AcceptLostRefs: c.StringSlice("accept-lost-ref"), DroppedTables: c.StringSlice("dropped-table"),
 	}
 	for _, id := range o.DroppedTables {
 		if _, err := uuid.Parse(id); err != nil {
-			return nil, outcome.Usagef("--dropped-table %q: the table's UUID is needed, not its name", id)
+			return job{}, outcome.Usagef("--dropped-table %q: the table's UUID is needed, not its name", id)
 		}
 	}
 
 	// Only the flag empties the trash. A policy must not shorten the period that files were trashed with.
-	_, hasGracePeriod := stringFlag(c, "grace-period")
+	period, hasPeriod, err := parseFlag(c, "grace-period", config.ParseDuration) // Loading the configuration reports the error.
+	o.EmptyTrash = hasPeriod && err == nil && period == 0
 
 	now := time.Now()
-	var err error
 	if o.Cutoff, err = cutoffFlag(c, now); err != nil {
-		return nil, err
+		return job{}, err
 	}
 	age, hasAge := config.Duration(now.Sub(o.Cutoff).Truncate(time.Second)), true
 	if o.Cutoff.IsZero() {
 		age, hasAge, err = parseFlag(c, olderThanFlag, config.ParseDuration)
 	}
 	if err != nil {
-		return nil, err
+		return job{}, err
 	}
 	if hasAge && time.Duration(age) < maintenance.MinOrphanAge && !o.RiskInFlight {
 		raw, _ := stringFlag(c, olderThanFlag)
-		return nil, outcome.Usagef("--older-than %s: a file younger than %gh may belong to a write that is not yet committed; "+
+		return job{}, outcome.Usagef("--older-than %s: a file younger than %gh may belong to a write that is not yet committed; "+
 			"use --%s to override", raw, maintenance.MinOrphanAge.Hours(), riskFlag)
 	}
 
-	return func(ctx context.Context, tgt target) (result.Step, error) {
-		p, o := tgt.Policy.Orphans, o
-		if hasAge {
-			p.OlderThan = age
-		}
-		o.OlderThan, o.MaxRatio, o.DryRun = time.Duration(p.OlderThan), p.MaxRatio, tgt.DryRun
-		o.TrashDroppedTables = p.TrashDroppedTables
-		o.EmptyTrash = hasGracePeriod && p.GracePeriod == 0
-		o.StreamMaxAge = streamMaxAge(tgt.Policy.Expire)
-		o.Deletes, o.Scheduled, o.MetadataOnly = tgt.deleteOptions(), tgt.IsScheduled(), tgt.ManifestsOnly
-		rep, err := tgt.maintainer().Orphans(ctx, tgt.Table, o)
+	if hasAge && o.Cutoff.IsZero() {
+		o.OlderThan = cmp.Or(time.Duration(age), maintenance.Zero)
+	}
 
-		tgt.Policy.Orphans = p
-		rep.Notes = append(rep.Notes, tgt.ShortenedRetention(result.StepOrphans)...)
-		return rep, err
-	}, nil
+	j := stepJob(c, tables, o, orphanKeyFlags())
+	j.Validate = func(cfg *config.Config) error {
+		// Without a minimum age, only the claim protects the files of a write in progress.
+		if o.RiskInFlight && cfg.ClaimUnconfigured() && !boolFlag(c, "dry-run") {
+			return outcome.Usagef("--%s: no claim is configured, so nothing protects a write in progress; "+
+				"configure the claim that the writers use, or stop them and add --claim-mode none", riskFlag)
+		}
+		return nil
+	}
+	return j, nil
 }

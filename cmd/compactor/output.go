@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -14,13 +13,10 @@ import (
 	"github.com/urfave/cli/v2"
 	"golang.org/x/term"
 
-	"compactor/internal/doctor"
-	"compactor/internal/metrics"
 	"compactor/internal/outcome"
 	"compactor/internal/redact"
 	"compactor/internal/report"
-	"compactor/internal/result"
-	"compactor/internal/version"
+	"compactor/internal/runner"
 )
 
 const (
@@ -55,40 +51,25 @@ func documentAction(env environment, produce func(*cli.Context, environment) (do
 		if doc == nil {
 			return failure
 		}
-
-		if format == outputText {
-			doc = formatForTerminal(c, env, doc)
-		}
 		return printResult(env.stdout, format, doc, failure)
 	}
 }
 
-// runDocument is the report of a command that runs steps.
-type runDocument struct{ *result.Run }
-
-func (d runDocument) WriteText(w io.Writer) error {
-	return report.Write(w, *d.Run, report.TextOptions{})
+// reportOptions returns the effect of --verbose, --quiet and the terminal's width on a text report.
+func reportOptions(c *cli.Context, env environment) report.TextOptions {
+	return report.TextOptions{Verbose: boolFlag(c, "verbose"), Quiet: boolFlag(c, "quiet"), Width: terminalWidth(env.stdout)}
 }
 
-// textFunc adapts a function to the document interface.
-type textFunc func(io.Writer) error
+// newDocument returns a document that is value in JSON, and the output of text otherwise.
+func newDocument(value any, text func(io.Writer) error) document { return textDocument{value, text} }
 
-func (f textFunc) WriteText(w io.Writer) error { return f(w) }
-
-// formatForTerminal applies --verbose, --quiet and the terminal width to the documents that support them.
-func formatForTerminal(c *cli.Context, env environment, doc document) document {
-	width := terminalWidth(env.stdout)
-	opts := report.TextOptions{Verbose: boolFlag(c, "verbose"), Quiet: boolFlag(c, "quiet"), Width: width}
-	switch doc := doc.(type) {
-	case runDocument:
-		return textFunc(func(w io.Writer) error { return report.Write(w, *doc.Run, opts) })
-	case checkReport:
-		return textFunc(func(w io.Writer) error { return writeLines(w, report.FormatChecks(doc.outcomes, opts)) })
-	case doctor.Report:
-		return textFunc(func(w io.Writer) error { return doc.Render(w, width) })
-	}
-	return doc
+type textDocument struct {
+	value any
+	text  func(io.Writer) error
 }
+
+func (d textDocument) WriteText(w io.Writer) error  { return d.text(w) }
+func (d textDocument) MarshalJSON() ([]byte, error) { return json.Marshal(d.value) } //nolint:wrapcheck // writeJSON wraps it.
 
 // terminalWidth returns the number of columns of w, or 0 if w is not a terminal.
 func terminalWidth(w io.Writer) int {
@@ -126,9 +107,10 @@ func isSameDestination(a, b io.Writer) bool {
 }
 
 // jsonOnlyError is an error that appears in the JSON form of a document but not in its text form.
-type jsonOnlyError struct{ error }
+type jsonOnlyError struct{ Err error }
 
-func (e jsonOnlyError) Unwrap() error { return e.error }
+func (e jsonOnlyError) Error() string { return e.Err.Error() }
+func (e jsonOnlyError) Unwrap() error { return e.Err }
 
 // printResult writes doc and returns outcome, marked as reported if doc includes it.
 func printResult(w io.Writer, format string, doc document, failure error) error {
@@ -175,7 +157,8 @@ func writeColumns(w io.Writer, text string) error {
 
 // writeFailure writes a JSON report for a command that failed before it had a result.
 func writeFailure(w io.Writer, err error) error {
-	rep := finishReport(newReport(time.Now()), time.Now(), err)
+	rep := runner.NewReport(time.Now(), err)
+	rep.ExitCode = exitCode(err)
 	rep.Error = redact.String(err.Error())
 	return writeJSON(w, rep)
 }
@@ -189,32 +172,4 @@ func canDrawProgress(env environment) bool {
 func isTerminal(stream any) bool {
 	f, ok := stream.(*os.File)
 	return ok && term.IsTerminal(int(f.Fd()))
-}
-
-// publishMetrics exports the metrics of a run. A failure is logged and does not fail the run.
-func (s *session) publishMetrics(ctx context.Context, rep result.Run, gone metrics.Gone) {
-	if !rep.DryRun {
-		s.exportMetrics(ctx, func(ctx context.Context, to metrics.Target) error { return metrics.Publish(ctx, to, rep, gone) })
-	}
-}
-
-func (s *session) exportMetrics(ctx context.Context, publish func(context.Context, metrics.Target) error) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 15*time.Second) // Publish even after a signal.
-	defer cancel()
-	cfg := s.cfg.Metrics
-	if err := publish(ctx, metrics.Target{Textfile: cfg.Textfile, Pushgateway: string(cfg.Pushgateway), Job: cfg.Job}); err != nil {
-		s.log.Error().Err(err).Msg("publish metrics")
-	}
-}
-
-func newReport(started time.Time) result.Run {
-	return result.Run{
-		Program: "compactor", Version: version.Get().Version, StartedAt: started.UTC(), Tables: []result.Table{},
-	}
-}
-
-// finishReport returns rep with its finish time and exit code set.
-func finishReport(rep result.Run, at time.Time, failure error) result.Run {
-	rep.FinishedAt, rep.ExitCode = at.UTC(), exitCode(failure)
-	return rep
 }

@@ -64,7 +64,7 @@ func TestOverloadedStore_Stalls(t *testing.T) {
 }
 
 func TestRequestLimit_FollowsMemory(t *testing.T) {
-	for memory, want := range map[int64]int{minMemory: 32, 512 << 20: 64, 64 << 30: 64} {
+	for memory, want := range map[int64]int{runner.MinMemory: 32, 512 << 20: 64, 64 << 30: 64} {
 		require.Equal(t, want, runner.RequestLimit(memory))
 	}
 }

@@ -2,21 +2,14 @@ package main
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"slices"
 	"strconv"
 
-	"github.com/apache/iceberg-go/table"
 	"github.com/urfave/cli/v2"
 
-	"compactor/internal/catalog"
-	"compactor/internal/check"
 	"compactor/internal/config"
 	"compactor/internal/outcome"
-	"compactor/internal/result"
-	"compactor/internal/runner"
-	"compactor/internal/step/repair"
 	"compactor/pkg/maintenance"
 )
 
@@ -42,84 +35,30 @@ func repairCommand(env environment) *cli.Command {
 				Usage: "stop if more than this `RATIO` of the data files are missing",
 			},
 		}, buildFlags(repairKeyFlags(), ""), buildFlags(externalKeyFlags(), ""), globalFlags()),
-		Action: documentAction(env, runRepair),
+		Action: jobAction(env, selectOneTable, parseRepair),
 	}
 }
 
-func runRepair(c *cli.Context, env environment) (document, error) {
-	return runOnOneTable(c, env, repairStep(c))
-}
-
-// runOnOneTable runs a step that recovers the table which the command line names.
-func runOnOneTable(c *cli.Context, env environment, kind stepKind) (document, error) {
-	tables, err := selectOneTable(c)
-	if err != nil {
-		return nil, err
-	}
-
-	location, _ := stringFlag(c, "repoint-to")
-	rep, err := runSteps(c, env, job{Job: runner.Job{Tables: tables, Explicit: true}, metadataLocation: location}, kind)
-	if rep == nil {
-		return nil, err
-	}
-	return runDocument{rep}, err
-}
-
-func repairStep(c *cli.Context) stepKind {
-	isRestored := false
-	restore := func(ctx context.Context, cat *catalog.Catalog, ident table.Identifier, loadErr error) (result.Step, error) {
-		rep, err := check.Unloadable(ctx, cat, ident, loadErr, check.Options{IgnoreCopies: boolFlag(c, "ignore-versions")})
-		if err != nil {
-			return result.Step{}, err
-		}
-		isRestored = true
-		return repair.RestoreMetadata(ctx, rep.Findings[0], boolFlag(c, "dry-run"))
-	}
-	parse := func(c *cli.Context) (stepFunc, error) { return parseRepair(c, &isRestored) }
-	return stepKind{Step: runner.Step{Name: result.StepRepair, Recovers: true, RestoreMetadata: restore}, parse: parse}
-}
-
-// parseRepair takes the fixes only from flags, so that no policy can drop rows or select another
-// branch than the one in a finding's command. Once the metadata file isRestored, the flags no longer apply,
-// because no check or dry run could show their effect.
-func parseRepair(c *cli.Context, isRestored *bool) (stepFunc, error) {
-	branch, _ := stringFlag(c, "branch")
-	ratio, _, err := parseFlag(c, "max-missing-ratio", parseMissingRatio)
+func parseRepair(c *cli.Context, tables maintenance.Tables) (job, error) {
+	ratio, _, ratioErr := parseFlag(c, "max-missing-ratio", parseMissingRatio)
 	o := maintenance.RepairOptions{
-		DropMissingFiles: boolFlag(c, "drop-missing-files"), DropMissingDeleteFiles: boolFlag(c, "drop-missing-delete-files"),
-		DropDuplicateFiles: boolFlag(c, "drop-duplicate-files"), IgnoreVersions: boolFlag(c, "ignore-versions"), MaxMissingRatio: ratio,
-		DropMissingManifests: boolFlag(c, "drop-missing-manifests"), ReadData: boolFlag(c, "read-data"), ExpireBroken: boolFlag(c, "expire-broken"),
+		Branch:                 c.String("branch"),
+		ReadData:               c.Bool("read-data"),
+		DropMissingFiles:       c.Bool("drop-missing-files"),
+		DropMissingDeleteFiles: c.Bool("drop-missing-delete-files"),
+		DropMissingManifests:   c.Bool("drop-missing-manifests"),
+		DropDuplicateFiles:     c.Bool("drop-duplicate-files"),
+		IgnoreVersions:         c.Bool("ignore-versions"),
+		MaxMissingRatio:        ratio,
+		ExpireBroken:           c.Bool("expire-broken"),
+		RepointTo:              c.String("repoint-to"),
+		DiscardCommits:         c.StringSlice("discard-commit"),
 	}
 	snapshotID, rollsBack, rollbackErr := parseFlag(c, "rollback-to", parseRollbackTarget)
 	if rollsBack {
 		o.RollbackTo = &snapshotID
 	}
-	location, _ := stringFlag(c, "repoint-to")
-
-	return func(ctx context.Context, tgt target) (result.Step, error) {
-		view, err := tgt.OnBranch(branch)
-		if err != nil {
-			return result.Step{Step: result.StepRepair, Status: outcome.Failed, Reason: err.Error()}, err
-		}
-
-		tgt.ignoreDeadline = true
-		m, o := tgt.maintainer(), o
-		if *isRestored {
-			o = maintenance.RepairOptions{ReadData: o.ReadData}
-		}
-		m.Memory -= runner.BaseMemory
-		o.DryRun, o.Progress = tgt.DryRun, tgt.Task.SetFiles
-		if names := c.StringSlice("discard-commit"); len(names) > 0 {
-			return m.DiscardCommits(ctx, tgt.Table, names, o)
-		}
-		if location != "" {
-			return m.Repoint(ctx, tgt.session.catalog, tgt.Table, o)
-		}
-		o.StreamMaxAge = streamMaxAge(tgt.Policy.Expire)
-		o.HarmlessSummaryKeys = tgt.Policy.Expire.HarmlessSummaryKeyList()
-		o.AllowFlinkV3Upsert = tgt.Policy.Expire.AllowFlinkV3Upsert
-		return m.Repair(ctx, view.Table, o)
-	}, cmp.Or(err, rollbackErr, checkRepairFlags(c))
+	return stepJob(c, tables, o, repairKeyFlags()), cmp.Or(ratioErr, rollbackErr, checkRepairFlags(c))
 }
 
 // checkRepairFlags rejects the flags that a rollback, a repointing or discarding commits would ignore.

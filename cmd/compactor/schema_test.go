@@ -15,6 +15,7 @@ import (
 	"github.com/santhosh-tekuri/jsonschema/v6"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/action"
 	"compactor/internal/doctor"
 	"compactor/internal/inspect"
 	"compactor/internal/outcome"
@@ -36,13 +37,13 @@ func TestDocs_JSONSchemas(t *testing.T) {
 			return writeSchemaOf(w, "compactor run report", result.Run{})
 		},
 		inspectSchema: func(w io.Writer) error {
-			return writeSchemaOf(w, "compactor inspect report", inspection{})
+			return writeSchemaOf(w, "compactor inspect report", action.Inspection{})
 		},
 		historySchema: func(w io.Writer) error {
 			return writeSchemaOf(w, "compactor history report", inspect.History{})
 		},
 		checkSchema: func(w io.Writer) error {
-			return writeSchemaOf(w, "compactor check report", checkReport{})
+			return writeSchemaOf(w, "compactor check report", action.CheckReport{})
 		},
 		doctorSchema: func(w io.Writer) error {
 			return writeSchemaOf(w, "compactor doctor report", doctor.Report{})

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"runtime/debug"
 	"time"
 
 	"github.com/google/uuid"
@@ -14,8 +15,6 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/catalog/registry"
 	"compactor/internal/config"
-	"compactor/internal/outcome"
-	"compactor/internal/ownership"
 	"compactor/internal/progress"
 	"compactor/internal/runner"
 	"compactor/internal/store"
@@ -26,162 +25,123 @@ import (
 
 // session holds the configuration and the open connections of one invocation.
 type session struct {
-	env          environment
-	cfg          *config.Config
-	runID        string
-	started      time.Time
-	dryRun       bool
-	log          zerolog.Logger
-	quietErrors  bool // the log and the report go to the same place, so errors are not logged as well
-	budget       *runner.Budget
-	maxRequests  int // object store requests in flight, for all tables
-	tempDir      string
-	rateLimit    int
-	bandwidth    int64                     // bytes per second; 0 means unlimited
-	deleteBudget *maintenance.DeleteBudget // shared by all tables; nil means unlimited
-	now          func() time.Time
-	progress     *progress.Sink // nil for commands that do no work on tables
-	claimer      claim.Claimer  // nil in a dry run
-	mesh         *claim.Mesh
-	catalog      *catalog.Catalog
-	runner       *runner.Runner // set with catalog
-	// claimLossGrace is how long work may continue after its claim is lost.
-	claimLossGrace time.Duration
-	graceIsDefault bool // claimLossGrace may be shortened to fit the mesh's window
+	env environment
+	cfg *config.Config
+	log zerolog.Logger
+	// runner has the budget and, once they are open, the claimer and the catalog.
+	runner *runner.Runner
 
-	// The results of watchShutdown; nil for commands that run no steps.
+	// The results of watchShutdown; nil unless sessionOptions.hasBudget is set.
 	lifetime    context.Context
 	endLifetime func()
 }
 
-// sessionOptions selects what openSession sets up in addition to the configuration.
+// sessionOptions says where a command's configuration comes from.
 type sessionOptions struct {
-	runsSteps       bool // budgets and progress, for steps on tables
-	claim           bool // the claim backend
-	mesh            bool // the configured bakery nodes
-	catalog         bool
-	catalogOptional bool          // without a catalog, use table names as given
-	logLevel        zerolog.Level // minimum log level, unless --log-level is set
-	claimRequired   bool          // fail if no claim is configured
-	coldFront       bool          // take the catalog from ColdFront
+	catalogSource catalogSource
+	keyFlags      []keyFlag     // the command's own flags that set keys
+	implied       []flagSetting // further values that its flags stand for
+	logLevel      zerolog.Level // minimum log level, unless --log-level is set
+	hasBudget     bool          // the command works on tables, within the limits of its flags, and shows its progress
 }
 
-// openSession loads the configuration and connects. It checks the claim backend first, so that a
-// misconfigured claim fails before any request to the catalog or the object store.
-func openSession(c *cli.Context, env environment, opts sessionOptions) (*session, error) {
-	s := &session{runID: uuid.NewString(), started: time.Now().UTC(), dryRun: boolFlag(c, "dry-run"), now: env.clock(), env: env}
-	s.budget = &runner.Budget{Now: s.now}
-	err := s.configure(c, opts)
-	if err == nil && opts.runsSteps {
-		s.lifetime, s.endLifetime = watchShutdown(c.Context, s.log)
-	}
-	if err == nil && s.cfg.ClaimUnconfigured() {
-		err = checkRunsWithoutClaim(c, opts)
-	}
-	if err == nil && opts.claim {
-		err = s.openClaim(c.Context)
-	}
-	if err == nil && opts.mesh {
-		err = s.openMesh(c.Context)
-	}
+// catalogSource says how a command finds its catalog.
+type catalogSource int
 
-	switch {
-	case err != nil || !opts.catalog:
-	case opts.catalogOptional && boolFlag(c, noCatalogFlag):
-		s.log.Info().Msg("catalog lookup is disabled: using the table name as given")
-	case opts.catalogOptional && !s.cfg.HasCatalog():
-		s.log.Warn().Str("realm", s.cfg.Claim.Realm).Msg("no catalog is configured: using the table name as given")
-	default:
-		err = s.openCatalog(c.Context, s.catalogOptions())
-		if modifiesTables := opts.runsSteps && opts.claim && !s.dryRun; err == nil && modifiesTables {
-			err = s.catalog.CheckWritable()
-		}
+// catalogSource values.
+const (
+	catalogRequired catalogSource = iota
+	catalogOptional
+	catalogUnused
+	catalogOfColdFront
+)
+
+// openSession sets up the log and loads the configuration. The command then opens the connections that it needs.
+func openSession(c *cli.Context, env environment, opts sessionOptions) (_ *session, err error) {
+	r := &runner.Runner{
+		RunID:       uuid.NewString(),
+		Started:     time.Now().UTC(),
+		DryRun:      boolFlag(c, "dry-run"),
+		QuietErrors: !wantsFullLog(c) && isSameDestination(env.stdout, env.stderr),
+		TestHook:    env.testHook,
 	}
+	s := &session{env: env, runner: r}
+	defer func() {
+		if err != nil {
+			s.close()
+		}
+	}()
+
+	logOutput := env.stderr
+	quiet := boolFlag(c, "quiet")
+	if opts.hasBudget && canDrawProgress(env) { // Logs and progress bars use the same terminal.
+		r.Progress = progress.New(progress.Options{Quiet: quiet, Terminal: env.stderr})
+		logOutput = r.Progress.Writer()
+	}
+	log, err := newLogger(c, env, logOutput, opts.logLevel)
 	if err != nil {
-		s.close()
 		return nil, err
 	}
+	s.log = log.With().Str("run_id", r.RunID).Logger()
+	r.Log = s.log
+	if opts.hasBudget && r.Progress == nil {
+		r.Progress = progress.New(progress.Options{Quiet: quiet, Log: s.log})
+	}
 
-	if opts.claim {
-		s.logIfClaimUnconfigured()
+	if r.Config, err = loadConfig(c, env, opts); err != nil {
+		return nil, err
+	}
+	s.logDiscovery(c, r.Config.Discovery)
+	for _, w := range r.Config.Warnings {
+		s.log.Warn().Msg(w)
+	}
+
+	if opts.hasBudget {
+		if r.Budget, err = parseBudget(c, env); err != nil {
+			return nil, err
+		}
+		s.lifetime, s.endLifetime = watchShutdown(c.Context, s.log)
+	}
+	if r, err = r.NewRun(); err != nil {
+		return nil, err
+	}
+	if _, set := env.getenv("GOMEMLIMIT"); opts.hasBudget && !set {
+		debug.SetMemoryLimit(r.Budget.Memory - runner.BaseMemory) // A soft limit for the garbage collector.
+	}
+	s.runner = r
+	s.cfg = r.Config
+	s.log.Debug().Str("config", s.cfg.Path).Int64("memory", r.Budget.Memory).Int("parallel", r.Budget.ParallelGroups).Msg("start")
+	return s, nil
+}
+
+// openWithCatalog is like openSession, but also connects to the catalog. It is for commands that acquire no claim.
+func openWithCatalog(c *cli.Context, env environment, opts sessionOptions) (*session, error) {
+	s, err := openSession(c, env, opts)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.openCatalog(c.Context, s.catalogOptions()); err != nil {
+		s.close()
+		return nil, err
 	}
 	return s, nil
 }
 
-// withSession wraps a command so that it runs with an open session.
-func withSession(opts sessionOptions, action func(*session, *cli.Context) (document, error)) func(*cli.Context, environment) (document, error) {
-	return func(c *cli.Context, env environment) (document, error) {
-		s, err := openSession(c, env, opts)
-		if err != nil {
-			return nil, err
-		}
-		defer s.close()
-		return action(s, c)
-	}
-}
-
-func (s *session) configure(c *cli.Context, opts sessionOptions) error {
-	env := s.env
-	logOutput, quiet := env.stderr, boolFlag(c, "quiet")
-	if opts.runsSteps && canDrawProgress(env) { // Logs and progress bars use the same terminal.
-		s.progress = progress.New(progress.Options{Quiet: quiet, Terminal: env.stderr})
-		logOutput = s.progress.Writer()
-	}
-
-	log, err := newLogger(c, env, logOutput, opts.logLevel)
-	if err != nil {
-		return err
-	}
-	s.log = log.With().Str("run_id", s.runID).Logger()
-	s.quietErrors = !wantsFullLog(c) && isSameDestination(env.stdout, env.stderr)
-	if opts.runsSteps && s.progress == nil {
-		s.progress = progress.New(progress.Options{Quiet: quiet, Log: s.log})
-	}
-
-	if s.cfg, err = loadConfig(c, env, opts); err != nil {
-		return err
-	}
-	if shard, err := parseShard(c); err == nil && shard != nil && shard.Index > 0 {
-		s.cfg.Metrics = config.Metrics{} // Only the shard that commits exports metrics.
-	}
-	s.logDiscovery(c)
-	for _, w := range s.cfg.Warnings {
-		s.log.Warn().Msg(w)
-	}
-
-	if opts.runsSteps {
-		err = s.readBudgets(c, env)
-	}
-	s.claimLossGrace, s.graceIsDefault = claimLossGracePeriod(c), !c.IsSet(graceFlag)
-	s.log.Debug().Str("config", s.cfg.Path).Int64("memory", s.budget.Memory).Int("parallel", s.budget.ParallelGroups).Msg("start")
-	return err
-}
-
-func (s *session) openMesh(ctx context.Context) error {
-	if err := s.cfg.ValidateClaimBackend(); err != nil {
-		return outcome.Mark(outcome.ErrUsage, err)
-	}
-	mesh, err := claim.OpenMesh(ctx, s.claimConfig())
-	if err != nil {
-		return fmt.Errorf("open mesh: %w", err)
-	}
-	s.mesh = mesh
-	return nil
-}
-
+// openCatalog connects to the catalog. o is the result of catalogOptions, which the caller may have changed.
 func (s *session) openCatalog(ctx context.Context, o catalog.Options) error {
 	cat, err := registry.Open(ctx, o)
 	if err != nil {
 		return s.withConfigSource(err)
 	}
-	s.catalog = cat
-	s.runner = &runner.Runner{
-		Config: s.cfg, Catalog: cat, Index: &ownership.Index{}, Budget: s.budget, RunID: s.runID, DryRun: s.dryRun, Log: s.log, Progress: s.progress, QuietErrors: s.quietErrors,
-	}
+	s.runner.Catalog = cat
 	return nil
 }
 
-func (s *session) claimConfig() claim.Config {
+// maintainer returns the public API with the session's settings and connections.
+func (s *session) maintainer() *maintenance.Maintainer { return maintenance.FromRunner(s.runner) }
+
+// claimConfig returns the settings of the claim backend. grace is how long work may continue after its claim is lost.
+func (s *session) claimConfig(grace time.Duration) claim.Config {
 	host, err := os.Hostname()
 	if err != nil {
 		host = "unknown"
@@ -197,12 +157,13 @@ func (s *session) claimConfig() claim.Config {
 		Pooler:   s.cfg.Claim.Pooler,
 		DeadPeer: claim.DeadPeer(s.cfg.Claim.DeadPeer),
 		Window:   time.Duration(s.cfg.Claim.Window),
-		Holder:   fmt.Sprintf("compactor@%s %d %s", host, os.Getpid(), s.runID),
+		Holder:   fmt.Sprintf("compactor@%s %d %s", host, os.Getpid(), s.runner.RunID),
 		Logger:   log,
-		Timing:   claim.Timing{Grace: s.claimLossGrace},
+		Timing:   claim.Timing{Grace: grace},
 	}
 }
 
+// catalogOptions returns the settings of the catalog and its object stores.
 func (s *session) catalogOptions() catalog.Options {
 	c := s.cfg.Catalog
 	return catalog.Options{
@@ -220,8 +181,9 @@ func (s *session) catalogOptions() catalog.Options {
 }
 
 func (s *session) storeOptions() store.Options {
+	b := s.runner.Budget
 	o := store.Options{
-		MaxRequests: s.maxRequests, RequestsPerSecond: s.rateLimit, BytesPerSecond: s.bandwidth, ManifestCacheBytes: runner.ManifestMemory,
+		MaxRequests: runner.RequestLimit(b.Memory), RequestsPerSecond: b.RequestsPerSecond, BytesPerSecond: b.BytesPerSecond, ManifestCacheBytes: runner.ManifestMemory,
 		RetryThrottled: true, Lifetime: s.lifetime, Log: s.log,
 	}
 	if a := s.cfg.Storage.Azure; a != nil {
@@ -243,20 +205,21 @@ func (s *session) storeOptions() store.Options {
 	return o
 }
 
+// close ends the progress display and closes the connections.
 func (s *session) close() {
 	if s.endLifetime != nil {
 		s.endLifetime()
 	}
-	if s.progress != nil {
-		s.progress.Close()
+	if s.runner.Progress != nil {
+		s.runner.Progress.Close()
 	}
 
 	var errs []error
-	if s.claimer != nil {
-		errs = append(errs, s.claimer.Close())
+	if s.runner.Claimer != nil {
+		errs = append(errs, s.runner.Claimer.Close())
 	}
-	if s.catalog != nil {
-		errs = append(errs, s.catalog.Close())
+	if s.runner.Catalog != nil {
+		errs = append(errs, s.runner.Catalog.Close())
 	}
 	if err := errors.Join(errs...); err != nil {
 		s.log.Warn().Err(err).Msg("failed to close connections")

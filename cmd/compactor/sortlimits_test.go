@@ -46,9 +46,3 @@ func TestSort_PointLookupReadsOneFile(t *testing.T) {
 		})
 	}
 }
-
-func TestSortableBytes_RoundsFreeSpace(t *testing.T) {
-	require.EqualValues(t, 16<<30, sortableBytes(64<<30, 1<<30))
-	require.EqualValues(t, 16<<30, sortableBytes(127<<30, 1<<30))
-	require.EqualValues(t, 128<<20, sortableBytes(0, 1<<30), "a sort in memory needs no disk")
-}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/action"
 	"compactor/internal/config"
 	"compactor/internal/result"
 )
@@ -17,15 +18,13 @@ func TestSteps_AreRegisteredEverywhere(t *testing.T) {
 	app := newApp(environment{})
 
 	var names []string
-	for _, kind := range scheduledSteps() {
+	for _, kind := range action.Scheduled(action.Compact(action.CompactRequest{})) {
 		names = append(names, kind.Name)
 		require.NotNil(t, findCommand(app.Commands, kind.Name), "add the command of %s to newApp", kind.Name)
-		require.NotNil(t, kind.parse, kind.Name)
 
-		// The run command needs a switch, and flags must set keys of the step's own section.
+		// The run command needs a switch.
 		require.NotNil(t, kind.Enabled, "%s needs a switch in the policy", kind.Name)
 		require.NotEmpty(t, config.Default("defaults."+kind.Name+".enabled"), "add the key of %s to package config", kind.Name)
-		require.Subset(t, stepKeyFlags(kind.Name), kind.keyFlags(), kind.Name)
 
 		var p config.Policy
 		*kind.Enabled(&p) = true

@@ -11,6 +11,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/action"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/inspect"
 	"compactor/internal/result"
@@ -36,7 +37,7 @@ func (l localTable) decode(args string, into any) string {
 }
 
 func (l localTable) storage() inspect.Storage {
-	var doc inspection
+	var doc action.Inspection
 	l.decode("inspect", &doc)
 	return doc.Tables[0].Storage
 }

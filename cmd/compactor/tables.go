@@ -9,8 +9,8 @@ import (
 
 	"compactor/internal/config"
 	"compactor/internal/outcome"
-	"compactor/internal/runner"
 	"compactor/internal/tablename"
+	"compactor/pkg/maintenance"
 )
 
 var errNoTable = errors.New("no TABLE given; name it as namespace.table")
@@ -75,8 +75,8 @@ func maxDeletesFlag() cli.Flag {
 }
 
 // selectTables parses the table arguments without contacting the catalog.
-func selectTables(c *cli.Context) (runner.Selection, error) {
-	s := runner.Selection{All: boolFlag(c, "all")}
+func selectTables(c *cli.Context) (maintenance.Tables, error) {
+	s := maintenance.Tables{All: boolFlag(c, "all")}
 	for _, arg := range c.StringSlice("exclude") {
 		glob, err := parseGlob(arg)
 		if err != nil {
@@ -136,9 +136,9 @@ func parseGlob(arg string) (string, error) {
 func allNamespaces(table.Identifier) bool { return true }
 
 // selectOneTable is selectTables for a command that takes exactly one name.
-func selectOneTable(c *cli.Context) (runner.Selection, error) {
+func selectOneTable(c *cli.Context) (maintenance.Tables, error) {
 	if c.Args().Len() != 1 || isGlob(c.Args().First()) {
-		return runner.Selection{}, outcome.Usagef("%s requires the name of exactly one TABLE", c.Command.Name)
+		return maintenance.Tables{}, outcome.Usagef("%s requires the name of exactly one TABLE", c.Command.Name)
 	}
 	return selectTables(c)
 }

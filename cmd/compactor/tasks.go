@@ -12,10 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"compactor/internal/outcome"
-	"compactor/internal/progress"
 	"compactor/internal/redact"
-	"compactor/internal/result"
-	"compactor/internal/runner"
 	"compactor/internal/textfmt"
 	"compactor/pkg/maintenance"
 )
@@ -37,24 +34,13 @@ func writeTasks(c *cli.Context, env environment) error {
 		return err
 	}
 
-	s, err := openSession(c, env, sessionOptions{runsSteps: true, catalog: true})
+	s, err := openWithCatalog(c, env, sessionOptions{hasBudget: true, keyFlags: compactKeyFlags()})
 	if err != nil {
 		return err
 	}
 	defer s.close()
 
-	tgt, err := s.load(c.Context, s.runner.CanonicalName(c.Context, ident))
-	if err == nil {
-		err = tgt.ValidateProperties(result.StepCompact)
-	}
-	if err != nil {
-		return err
-	}
-	if tgt.Target, err = tgt.OnBranch(tgt.Policy.Branch); err != nil {
-		return fmt.Errorf("%s: %w", tgt.Name, err)
-	}
-
-	tasks, err := tgt.maintainer().Tasks(c.Context, tgt.Table, compactOptions(c, tgt))
+	tasks, err := s.maintainer().Tasks(c.Context, ident, maintenance.CompactOptions{RewriteAll: c.Bool("rewrite-all")})
 	if err != nil {
 		return err
 	}
@@ -126,46 +112,25 @@ func runTasks(c *cli.Context, env environment) error {
 		return err
 	}
 
-	s, err := openSession(c, env, sessionOptions{runsSteps: true, catalog: true})
+	s, err := openWithCatalog(c, env, sessionOptions{hasBudget: true})
 	if err != nil {
 		return err
 	}
 	defer s.close()
-	s.budget.Divide(1, s.log)
 
-	// Consecutive tasks that were planned from the same metadata file run as one batch.
 	failed := 0
-	for len(tasks) > 0 && err == nil {
-		n := slices.IndexFunc(tasks, func(t maintenance.Task) bool { return t.Metadata != tasks[0].Metadata })
-		if n < 0 {
-			n = len(tasks)
+	err = s.maintainer().Work(c.Context, tasks, func(res maintenance.TaskResult) error {
+		if res.Error != "" {
+			failed++
+			res.Error = redact.String(res.Error)
+			s.log.Error().Str("group", res.Group).Str("error", res.Error).Msg("task failed")
 		}
-		err = s.runBatch(c.Context, tasks[:n], func(res maintenance.TaskResult) error {
-			if res.Error != "" {
-				failed++
-				res.Error = redact.String(res.Error)
-				s.log.Error().Str("group", res.Group).Str("error", res.Error).Msg("task failed")
-			}
-			return writeJSONLines(env.stdout, []maintenance.TaskResult{res})
-		})
-		tasks = tasks[n:]
-	}
-
+		return writeJSONLines(env.stdout, []maintenance.TaskResult{res})
+	})
 	if err == nil && failed > 0 {
 		err = fmt.Errorf("%s failed: %w", textfmt.Count(failed, "task"), outcome.ErrPartial)
 	}
 	return err
-}
-
-func (s *session) runBatch(ctx context.Context, batch []maintenance.Task, done func(maintenance.TaskResult) error) error {
-	tgt, err := s.load(ctx, batch[0].Table)
-	if err != nil {
-		return err
-	}
-
-	bars := &groupProgress{sink: s.progress, table: tgt.Name, open: map[string]*progress.Task{}}
-	defer bars.done()
-	return tgt.maintainer().Work(ctx, tgt.Table, batch, maintenance.CompactOptions{Resources: s.resources(), Progress: bars.update}, done)
 }
 
 func publishCommand(env environment) *cli.Command {
@@ -186,20 +151,7 @@ func publishCommand(env environment) *cli.Command {
 				return nil, err
 			}
 
-			rep, err := runSteps(c, env, job{Job: runner.Job{Tables: tables, Explicit: true}}, publishStep(results))
-			if rep == nil {
-				return nil, err
-			}
-			return runDocument{rep}, err
+			return stepJob(c, tables, maintenance.PublishOptions{Results: results, Verify: c.Bool("verify")}, nil).Execute(c, env)
 		}),
 	}
-}
-
-func publishStep(results []maintenance.TaskResult) stepKind {
-	return stepKind{Step: runner.Step{Name: result.StepPublish}, parse: func(c *cli.Context) (stepFunc, error) {
-		return func(ctx context.Context, tgt target) (result.Step, error) {
-			o := maintenance.CompactOptions{Verify: boolFlag(c, "verify"), Resources: tgt.session.resources()}
-			return tgt.maintainer().Publish(ctx, tgt.Table, results, o)
-		}, nil
-	}}
 }

@@ -7,12 +7,20 @@ import (
 	"github.com/apache/iceberg-go/table"
 )
 
-// Claim is a held lock on a table. maintenance.Claim has the contract of its methods.
+// Claim is a held lock on a table, which excludes every other writer that uses the same lock.
 type Claim interface {
+	// Context returns a context that is canceled, with a cause, as soon as the claim is lost.
 	Context() context.Context
+	// Verify checks with the lock's backend that the claim is still held, and returns the deadline for
+	// a commit request. Its error wraps ErrClaimLost if the claim was lost.
 	Verify(ctx context.Context) (deadline time.Time, err error)
+	// Contended reports whether another writer may be waiting for the claim. It returns false only on
+	// evidence that nobody waits. It is called concurrently with Verify.
 	Contended(ctx context.Context) (bool, error)
+	// Release releases the claim. It must be idempotent, finish in bounded time, and work after the
+	// claim was lost or ctx was canceled.
 	Release(ctx context.Context) error
+	// Waited returns how long it took to acquire the claim.
 	Waited() time.Duration
 }
 

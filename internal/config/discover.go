@@ -230,3 +230,12 @@ func IsLocalHost(host string) bool {
 	ip := net.ParseIP(host)
 	return host == "localhost" || strings.HasPrefix(host, "/") || ip != nil && ip.IsLoopback()
 }
+
+// ChildEnv returns the variables that make another process select the same PyIceberg catalog. They
+// contain no secrets, because Spark logs its workers' command.
+func (d Discovery) ChildEnv() []string {
+	if name := d.PyIcebergCatalog; name != "" {
+		return []string{"PYICEBERG_DEFAULT_CATALOG=" + name}
+	}
+	return nil
+}

@@ -25,6 +25,16 @@ type Origin struct {
 	// Path and Line give the position in the file. Line is 0 if the file format implies the value.
 	Path string
 	Line int
+
+	isOption bool // a value of kind FromFlag comes from the Go API, and Name is its field
+}
+
+// flagName returns the name of a flag or option as its user writes it.
+func (o Origin) flagName() string {
+	if o.isOption {
+		return o.Name
+	}
+	return "--" + o.Name
 }
 
 // String returns a description such as "flag --claim-mode", "environment COMPACTOR_CLAIM_MODE",
@@ -32,7 +42,10 @@ type Origin struct {
 func (o Origin) String() string {
 	switch o.Kind {
 	case FromFlag:
-		return "flag --" + o.Name
+		if o.isOption {
+			return o.Name
+		}
+		return "flag " + o.flagName()
 	case FromEnvironment:
 		return "environment " + o.Name
 	case FromFile:

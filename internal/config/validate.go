@@ -17,9 +17,14 @@ import (
 // one, the realm. Commands that acquire no claim, such as dry runs, skip this check.
 func (c *Config) ValidateClaim() error {
 	v := c.checkClaimBackend()
-	c.rejectIf(&v, c.Claim.Realm == "" && c.Claim.Mode != modeColdFront && c.Claim.Mode != modeNone, keyClaimRealm,
+	c.rejectIf(&v, c.LacksRealm(), keyClaimRealm,
 		"is required when catalog.warehouse is not set: choose a lock key prefix that all writers use")
 	return v.orNil()
+}
+
+// LacksRealm reports whether the claim mode needs a realm, but none is set or can be derived.
+func (c *Config) LacksRealm() bool {
+	return c.Claim.Realm == "" && c.Claim.Mode != modeColdFront && c.Claim.Mode != modeNone
 }
 
 // ValidateClaimBackend is like ValidateClaim but does not require a realm. It is for commands that

@@ -40,7 +40,7 @@ type Violations []Violation
 // Error returns one line per violation. A single invalid flag is reported without its key.
 func (v Violations) Error() string {
 	if len(v) == 1 && v[0].Origin.Kind == FromFlag {
-		return "--" + v[0].Origin.Name + ": " + v[0].Message
+		return v[0].Origin.flagName() + ": " + v[0].Message
 	}
 	if len(v) == 1 {
 		return "configuration: " + v[0].String()

@@ -1,8 +1,6 @@
 package engine
 
 import (
-	"context"
-
 	"compactor/internal/parquet/column"
 	"compactor/internal/parquet/splice"
 )
@@ -17,17 +15,4 @@ type Faults struct {
 	// BeforeSortedBatch replaces each row group that has been sorted. It must not modify its
 	// argument.
 	BeforeSortedBatch func(*splice.Batch) *splice.Batch
-}
-
-type faultsKey struct{}
-
-// ContextWithFaults lets a test of the binary pass faults through the public API, which has no option for them.
-func ContextWithFaults(ctx context.Context, f Faults) context.Context {
-	return context.WithValue(ctx, faultsKey{}, f)
-}
-
-// FaultsIn returns the faults of ContextWithFaults, or none.
-func FaultsIn(ctx context.Context) Faults {
-	f, _ := ctx.Value(faultsKey{}).(Faults)
-	return f
 }

@@ -154,6 +154,9 @@ func (s *Sink) StartPhase(name, activity string) *Task {
 }
 
 func (s *Sink) begin(t *Task) *Task {
+	if s == nil {
+		return nil
+	}
 	t.sink, t.started = s, time.Now()
 	t.since = t.started
 	s.mu.Lock()

@@ -87,6 +87,11 @@ type Plan struct {
 // in the same time. Without it, a few tiny files would be the best work of all.
 const commitBytes = 64 << 20
 
+// Change returns the expected counts of files and bytes.
+func (p *Plan) Change() Change {
+	return Change{FilesIn: p.Total.Files, BytesIn: p.Total.Bytes, FilesOut: p.Total.Outputs, BytesOut: p.Total.OutputBytes}
+}
+
 // FilesSaved returns how many fewer data and delete files a full scan opens afterward, at least. It is negative
 // if files are split.
 func (p *Plan) FilesSaved() int {

@@ -72,7 +72,7 @@ func (t *Totals) addDone(s Step) {
 
 func (t *Totals) addPlanned(s Step) {
 	if p := s.Plan; p != nil {
-		t.addRewrite(Change{FilesIn: p.Total.Files, BytesIn: p.Total.Bytes, FilesOut: p.Total.Outputs, BytesOut: p.Total.OutputBytes})
+		t.addRewrite(p.Change())
 	}
 	if e := s.Expire; e != nil {
 		if t.SnapshotsExpired += len(e.Snapshots); e.Files.LeftCode == 0 {

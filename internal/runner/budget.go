@@ -1,7 +1,9 @@
 package runner
 
 import (
+	"cmp"
 	"errors"
+	"runtime"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -9,15 +11,37 @@ import (
 	"compactor/internal/parallel"
 )
 
-// Budget is the memory, the concurrency and the time of a run.
+// Budget is the resources of a run. Runner.NewRun gives the first four fields their defaults if they are zero.
+// In the other limits, zero means no limit.
 type Budget struct {
 	Memory         int64 // in bytes; per table after Divide
 	ParallelTables int
 	ParallelGroups int // concurrent file groups per table
+	Now            func() time.Time
 
-	Now         func() time.Time
-	MaxDuration time.Duration // zero means no limit
-	Deadline    time.Time     // no new work starts after it; zero without MaxDuration
+	TempDir    string // empty means os.TempDir()
+	MaxDeletes int
+	// The store enforces these two limits. Compactions only size their rounds by them.
+	RequestsPerSecond int
+	BytesPerSecond    int64
+
+	MaxDuration time.Duration
+	Deadline    time.Time // no new work starts after it; zero without MaxDuration
+}
+
+// start fills in the defaults and the deadline.
+func (b *Budget) start() {
+	if b.Memory == 0 {
+		b.Memory = defaultMemory()
+	}
+	b.ParallelTables = max(1, b.ParallelTables)
+	b.ParallelGroups = cmp.Or(b.ParallelGroups, runtime.GOMAXPROCS(0))
+	if b.Now == nil {
+		b.Now = time.Now
+	}
+	if b.MaxDuration > 0 && !b.HasDeadline() {
+		b.Deadline = b.Now().Add(b.MaxDuration)
+	}
 }
 
 // ErrMaxDuration stops work that the next run can continue.

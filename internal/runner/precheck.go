@@ -91,7 +91,7 @@ func (r *Runner) precheckTables(ctx context.Context, runs []*tableRun, j Job) {
 		}
 
 		run.rank(tgt)
-		if j.Local {
+		if j.isLocal() {
 			run.report, run.idle = tgt.precheckIdle(ctx, run, j, memory)
 		}
 	})
@@ -109,7 +109,7 @@ func (r *Runner) precheckTables(ctx context.Context, runs []*tableRun, j Job) {
 // precheckIdle returns the table's report if a dry run shows that no step has work. A table that is too
 // large for the precheck does not count as idle. The plan of a compaction replaces the run's estimated benefit.
 func (t Target) precheckIdle(ctx context.Context, run *tableRun, j Job, memory int64) (_ result.Table, idle bool) {
-	task := t.runner.Progress.StartPhase(t.Name, "checking")
+	task := t.Runner.Progress.StartPhase(t.Name, "checking")
 	defer task.Done()
 
 	out := result.Table{Table: t.Name}

@@ -1,43 +1,106 @@
 // Package runner applies steps to many tables. It selects the tables, finds the idle ones with a cheap
 // precheck, orders the others by need, divides the memory and the time among them, and applies each
-// table's policy. It knows a step only as a [Step], which the command line builds.
+// table's policy. It knows a step only as a [Step], which package action builds.
 package runner
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/apache/iceberg-go/table"
+	"github.com/google/uuid"
 	"github.com/rs/zerolog"
 	"golang.org/x/sync/errgroup"
 
 	"compactor/internal/catalog"
 	"compactor/internal/config"
+	"compactor/internal/gc"
+	"compactor/internal/iceberg/filter"
 	"compactor/internal/outcome"
 	"compactor/internal/ownership"
+	"compactor/internal/parquet/rowsort"
 	"compactor/internal/progress"
 	"compactor/internal/result"
+	"compactor/internal/version"
+	"compactor/pkg/claim"
 )
 
 // Runner holds what the tables of one run share.
 type Runner struct {
 	Config   *config.Config
 	Catalog  *catalog.Catalog
-	Index    *ownership.Index // receives the tables that are listed and loaded
-	Budget   *Budget
-	RunID    string
+	Claimer  claim.Claimer // may be nil unless steps change tables
+	Budget   Budget
 	DryRun   bool
 	Log      zerolog.Logger
-	Progress *progress.Sink // may be nil unless steps run
+	Progress *progress.Sink // may be nil
 	// QuietErrors omits the errors of steps from the log, because the report shows them in the same place.
 	QuietErrors bool
-	// MetadataLocation, if set, is the version of the job's only table that is loaded instead of the current one.
-	MetadataLocation string
+	// TestHook, if not nil, receives a pointer to each dependency and each options struct of a step, and
+	// may change it. Tests inject faults through it, and reach limits with small tables.
+	TestHook func(pointer any)
 
-	causes *sync.Map // of the failures so far; set by Run
+	// NewRun sets the remaining fields.
+	RunID   string
+	Started time.Time
+	Index   *ownership.Index // receives the tables that are listed and loaded
+	Deletes *gc.Budget       // nil means no limit
+	causes  *sync.Map        // of the failures so far
+}
+
+// NewRun returns a copy of r that has the state of one run, and whose configuration includes the options; see
+// [config.Config.WithOptions]. If r already has a run ID, a start time or a deadline, the copy keeps it.
+func (r *Runner) NewRun(options ...any) (*Runner, error) {
+	cfg, err := r.Config.WithOptions(options...)
+	if err != nil {
+		return nil, outcome.Mark(outcome.ErrUsage, err)
+	}
+
+	run := *r
+	run.Config = cfg
+	run.RunID = cmp.Or(r.RunID, uuid.NewString())
+	run.Started = cmp.Or(r.Started, time.Now().UTC())
+	run.Index = &ownership.Index{}
+	run.causes = &sync.Map{}
+	run.Budget.start()
+	if r.Budget.MaxDeletes > 0 {
+		run.Deletes = gc.NewBudget(r.Budget.MaxDeletes)
+	}
+	return &run, nil
+}
+
+// Hooked returns value as the runner's TestHook leaves it.
+func Hooked[T any](r *Runner, value T) T {
+	if r.TestHook != nil {
+		r.TestHook(&value)
+	}
+	return value
+}
+
+// LoadConfig is like config.Load, but also checks the syntax of filters and of lists of columns. The error wraps
+// ErrUsage, unless a server has failed.
+func LoadConfig(src config.Source) (*config.Config, error) {
+	src.Validators = map[string]func(string) error{
+		"compact.where":      filter.Check,
+		"manifests.where":    filter.Check,
+		"compact.sort_order": rowsort.CheckSyntax,
+		"compact.cluster_by": rowsort.CheckSyntax,
+		"statistics.columns": func(raw string) error { _, err := rowsort.ParseNames(raw); return err },
+	}
+
+	cfg, err := config.Load(src)
+	if server, ok := errors.AsType[*config.ServerError](err); ok {
+		return nil, server
+	}
+	if err != nil {
+		return nil, outcome.Mark(outcome.ErrUsage, err)
+	}
+	return cfg, nil
 }
 
 // Step is a maintenance operation that can be applied to any table.
@@ -51,48 +114,97 @@ type Step struct {
 	Reclaimable func(Target) int64
 	// Recovers is true if the step also runs on a disabled table, as operators need while they recover it.
 	Recovers bool
+	// MetadataLocation, if set, is the version of the table that is loaded instead of the current one.
+	MetadataLocation string
 	// RestoreMetadata, if not nil, is called for a table that the catalog failed to load with loadErr. It returns either
 	// the error to report, or the result of a step of its own that has made the table loadable.
-	RestoreMetadata func(ctx context.Context, cat *catalog.Catalog, ident table.Identifier, loadErr error) (result.Step, error)
+	RestoreMetadata func(ctx context.Context, r *Runner, ident table.Identifier, loadErr error) (result.Step, error)
 	// FollowsBranch is true if the step works on the policy's branch rather than on main.
 	FollowsBranch bool
 	// TakesTurns is true if the step can stop between rounds and be resumed. It must be the job's first.
 	TakesTurns bool
-	Precheck   Precheck
+	// Distributed is true if other processes take part, so that an idle table cannot be left out.
+	Distributed bool
+	Precheck    Precheck
 }
 
 // Job is a list of steps and the tables to apply them to.
 type Job struct {
-	Tables Selection
+	Tables Tables
 	Steps  []Step
 	// Explicit is true if the command names a single step. The step then runs even if the policy
 	// disables it, and fails if it does not apply to the table.
 	Explicit bool
-	// Local is true if no other process takes part, so that idle tables can be left out.
-	Local bool
 
-	resumed bool // the job continues a step that takes turns
+	selection Selection
+	resumed   bool // the job continues a step that takes turns
 }
 
-// Run applies the job's steps to every selected table, and continues after a table fails. It returns one
-// result and one error per table, neediest first. If err is not nil, no table was selected.
-func (r *Runner) Run(ctx context.Context, j Job) (tables []result.Table, errs []error, err error) {
-	idents, failures, err := r.Select(ctx, &j.Tables)
-	if err != nil {
-		return nil, nil, outcome.WithCancelCause(ctx, err)
-	}
-	r.warnUnmatchedGlobs(j.Tables)
+// isLocal reports whether no other process takes part in the job.
+func (j Job) isLocal() bool {
+	return !slices.ContainsFunc(j.Steps, func(st Step) bool { return st.Distributed })
+}
 
-	r.causes = &sync.Map{}
-	tables, errs = r.runTables(ctx, idents, j)
-	for _, f := range failures {
+// Report is the result of a job.
+type Report struct {
+	result.Run
+
+	Errs map[string]error        `json:"-"` // of each table, by name
+	Gone func(table string) bool `json:"-"` // see Runner.Gone
+}
+
+// NewReport returns a report without tables of a run that ends now with err.
+func NewReport(started time.Time, err error) *Report {
+	return &Report{Run: result.Run{
+		Program:    "compactor",
+		Version:    version.Get().Version,
+		StartedAt:  started.UTC(),
+		FinishedAt: time.Now().UTC(),
+		ExitCode:   outcome.Of(ClassifyClaimError(err)).ExitCode,
+		Tables:     []result.Table{},
+	}}
+}
+
+// Run applies the job's steps to every selected table, and continues after a table fails. It returns
+// the most severe error of any table. The report is nil if no table was selected.
+func (r *Runner) Run(ctx context.Context, j Job) (*Report, error) {
+	if !r.DryRun {
+		if err := r.Catalog.CheckWritable(); err != nil {
+			return nil, err
+		}
+	}
+	var err error
+	if j.selection, err = r.Select(ctx, j.Tables); err != nil {
+		return nil, outcome.WithCancelCause(ctx, err)
+	}
+	r.warnUnmatchedGlobs(j.selection)
+
+	tables, errs := r.runTables(ctx, j.selection.Chosen, j)
+	for _, f := range j.selection.Failures {
 		err := outcome.WithCancelCause(ctx, fmt.Errorf("list tables: %w", f.Err))
 		namespace := result.Table{Table: f.Name, Steps: []result.Step{}, Error: err.Error()}
 		namespace.Cause = soleCause([]error{err})
 		namespace.Close(err)
-		tables, errs = append(tables, namespace), append(errs, err)
+		tables = append(tables, namespace)
+		errs = append(errs, err)
 	}
-	return tables, errs, nil
+
+	worst := ClassifyClaimError(outcome.MostSevere(errs...))
+	rep := NewReport(r.Started, worst)
+	rep.RunID = r.RunID
+	rep.DryRun = r.DryRun
+	if !r.DryRun {
+		rep.ClaimMode = string(r.Claimer.Mode())
+	}
+	rep.Tables = tables
+	rep.Totals = rep.CountTotals()
+	rep.WorkLeft = rep.CountWorkLeft()
+	rep.Errs = map[string]error{}
+	for i, t := range tables {
+		rep.Errs[t.Table] = errs[i]
+	}
+	rep.Gone = r.Gone(j.selection, rep.Errs)
+	return rep, worst
 }
 
 // tableRun is the state of one table in a run.

@@ -16,12 +16,38 @@ import (
 	"compactor/internal/tablename"
 )
 
-// Selection selects tables by name, by glob or all at once.
-type Selection struct {
+// Tables selects tables by name, by glob or all at once.
+type Tables struct {
 	Names   []table.Identifier
 	Globs   []string
 	All     bool
 	Exclude []string // globs
+}
+
+// Validate returns an error that wraps ErrUsage if nothing is selected, or if a name or a glob is malformed.
+func (t Tables) Validate() error {
+	if !t.All && len(t.Names)+len(t.Globs) == 0 {
+		return outcome.Usagef("no table is selected")
+	}
+	for _, ident := range t.Names {
+		if len(ident) < 2 || slices.Contains(ident, "") {
+			return outcome.Usagef("table %q needs a namespace and a name, as separate elements", ident)
+		}
+	}
+	for _, glob := range slices.Concat(t.Globs, t.Exclude) {
+		if err := config.CheckGlob(glob); err != nil {
+			return outcome.Usagef("%q is not a glob: %w", glob, err)
+		}
+	}
+	return nil
+}
+
+// Selection is the result of Runner.Select.
+type Selection struct {
+	Tables // with the catalog's spelling of the names
+
+	Chosen   []table.Identifier
+	Failures []ListFailure
 
 	// matched records, for each glob, whether it matched a listed table or could match a table in
 	// a namespace that is excluded or cannot be listed.
@@ -36,9 +62,13 @@ type ListFailure struct {
 }
 
 // Select expands globs and --all, and removes duplicate and excluded tables. It does not check
-// that explicitly named tables exist. Namespaces that cannot be listed are returned as failures.
-// It replaces the names in s with the spelling of the catalog.
-func (r *Runner) Select(ctx context.Context, s *Selection) (chosen []table.Identifier, failures []ListFailure, err error) {
+// that explicitly named tables exist.
+func (r *Runner) Select(ctx context.Context, tables Tables) (Selection, error) {
+	s := Selection{Tables: tables}
+	if err := tables.Validate(); err != nil {
+		return s, err
+	}
+	s.Names = slices.Clone(s.Names)
 	s.trackGlobs(r.Config)
 	seen := map[string]bool{}
 	add := func(ident table.Identifier) {
@@ -51,7 +81,7 @@ func (r *Runner) Select(ctx context.Context, s *Selection) (chosen []table.Ident
 			seen[key] = true
 		default:
 			seen[key] = true
-			chosen = append(chosen, ident)
+			s.Chosen = append(s.Chosen, ident)
 		}
 	}
 
@@ -71,10 +101,10 @@ func (r *Runner) Select(ctx context.Context, s *Selection) (chosen []table.Ident
 			return false
 		}) {
 			if err != nil && ident == nil {
-				return nil, nil, fmt.Errorf("find tables: %w", err)
+				return s, fmt.Errorf("find tables: %w", err)
 			}
 			if err != nil {
-				failures = append(failures, ListFailure{namespaceGlob(ident), err})
+				s.Failures = append(s.Failures, ListFailure{namespaceGlob(ident), err})
 				s.recordUnlisted(ident)
 				continue
 			}
@@ -92,17 +122,17 @@ func (r *Runner) Select(ctx context.Context, s *Selection) (chosen []table.Ident
 	// A glob without a match is an error only if every namespace could be listed.
 	for _, glob := range globs {
 		switch {
-		case len(failures) > 0 || s.matched[glob]:
+		case len(s.Failures) > 0 || s.matched[glob]:
 		case s.All:
-			return nil, nil, outcome.Usagef("--all: the catalog has no tables; check catalog.uri and catalog.warehouse")
+			return s, outcome.Usagef("--all: the catalog has no tables; check catalog.uri and catalog.warehouse")
 		default:
-			return nil, nil, outcome.Usagef("TABLE %q matches no table", glob)
+			return s, outcome.Usagef("TABLE %q matches no table", glob)
 		}
 	}
-	if len(chosen) == 0 && len(failures) == 0 {
-		return nil, nil, outcome.Usagef("--exclude leaves no table")
+	if len(s.Chosen) == 0 && len(s.Failures) == 0 {
+		return s, outcome.Usagef("--exclude leaves no table")
 	}
-	return chosen, failures, nil
+	return s, nil
 }
 
 // included returns the globs that select tables.
@@ -152,8 +182,8 @@ func (s Selection) unmatchedEntries(cfg *config.Config) (unmatched []config.Tabl
 
 // UnmatchedEntries lists the catalog and returns the tables entries of the configuration that match no table.
 func (r *Runner) UnmatchedEntries(ctx context.Context) ([]config.TablePolicy, error) {
-	all := Selection{All: true}
-	if _, _, err := r.Select(ctx, &all); err != nil {
+	all, err := r.Select(ctx, Tables{All: true})
+	if err != nil {
 		return nil, err
 	}
 	if ctx.Err() != nil {

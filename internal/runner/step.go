@@ -60,7 +60,7 @@ func (t Target) viewFor(st Step) *table.Table {
 
 // runStep runs and logs a step, unless it depends on an invalid table property.
 func (t Target) runStep(ctx context.Context, st Step) (result.Step, error) {
-	t.Task = t.runner.Progress.StartPhase(t.Name+" "+st.Name, "planning")
+	t.Task = t.Runner.Progress.StartPhase(t.Name+" "+st.Name, "planning")
 	defer t.Task.Done()
 
 	err := t.ValidateProperties(st.Name)
@@ -74,8 +74,8 @@ func (t Target) runStep(ctx context.Context, st Step) (result.Step, error) {
 
 	log := t.Log.With().Str("table", t.Name).Str("step", rep.Step).Str("status", string(rep.Status)).Logger()
 	if err != nil {
-		isNew := t.runner.recordCause(err)
-		if isNew && !t.runner.QuietErrors {
+		isNew := t.Runner.recordCause(err)
+		if isNew && !t.Runner.QuietErrors {
 			log.Error().Err(err).Msg("step failed")
 		}
 		return rep, fmt.Errorf("%s: %w", t.Name, err)

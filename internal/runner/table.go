@@ -49,7 +49,7 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, cu
 		}
 
 		err := r.refresh(ctx, &tgt, ident, st, &out)
-		if r.WasDropped(ctx, j.Tables, ident, err) {
+		if r.WasDropped(ctx, j.selection, ident, err) {
 			out.Steps = append(out.Steps, notStarted(st, result.TableDropped))
 			break
 		}
@@ -70,7 +70,7 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, cu
 			out.Steps, errs = append(out.Steps, rep), append(errs, nil)
 			continue
 		}
-		if st.TakesTurns && j.Local {
+		if st.TakesTurns && j.isLocal() {
 			stepTarget.turn = current
 		}
 
@@ -97,13 +97,13 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, cu
 // Step.RestoreMetadata to out. If a dry run has only planned that step, it returns errNotRestored.
 func (r *Runner) refresh(ctx context.Context, tgt *Target, ident table.Identifier, st Step, out *result.Table) (err error) {
 	if tgt.Table == nil || ctx.Err() != nil || r.Budget.Now().Sub(tgt.loadedAt) > maxTableAge {
-		*tgt, err = r.Load(ctx, ident)
+		*tgt, err = r.loadVersion(ctx, ident, st.MetadataLocation)
 	}
-	if err == nil || st.RestoreMetadata == nil || r.MetadataLocation != "" {
+	if err == nil || st.RestoreMetadata == nil || st.MetadataLocation != "" {
 		return err
 	}
 
-	restored, err := st.RestoreMetadata(ctx, r.Catalog, ident, err)
+	restored, err := st.RestoreMetadata(ctx, r, ident, err)
 	if err != nil {
 		return err
 	}
@@ -112,6 +112,7 @@ func (r *Runner) refresh(ctx context.Context, tgt *Target, ident table.Identifie
 		return errNotRestored
 	}
 	*tgt, err = r.Load(ctx, ident)
+	tgt.IsRestored = true
 	return err
 }
 

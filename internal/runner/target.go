@@ -24,28 +24,39 @@ type Target struct {
 	Name   string       // quoted as on the command line
 	Policy config.Policy
 
-	RunID  string
+	Runner *Runner
 	Memory int64 // budget in bytes
 	DryRun bool
 	// ManifestsOnly asks a dry run to plan without reading data files.
 	ManifestsOnly bool
-	Log           zerolog.Logger
-	Task          *progress.Task // may be nil
+	// IgnoreDeadline acquires the claim even after the deadline, for a step that works before it does so.
+	IgnoreDeadline bool
+	// IsRestored is true if Step.RestoreMetadata has made the table loadable.
+	IsRestored bool
+	Log        zerolog.Logger
+	Task       *progress.Task // may be nil
 
-	runner   *Runner
 	loadedAt time.Time
 	explicit bool  // the command names the step; see Job.Explicit
 	named    bool  // the command names the table, rather than a glob or --all
 	turn     *turn // nil unless the step can be resumed
 }
 
+// Loader loads a table's metadata.
+type Loader func(context.Context, table.Identifier) (*table.Table, error)
+
 // Load loads a table and resolves its policy.
-func (r *Runner) Load(ctx context.Context, ident table.Identifier) (t Target, err error) {
-	t = Target{Name: tablename.String(ident), RunID: r.RunID, Memory: r.Budget.Memory, DryRun: r.DryRun, Log: r.Log, runner: r, loadedAt: r.Budget.Now()}
-	if r.MetadataLocation != "" {
-		t.Table, err = r.Catalog.LoadVersion(ctx, ident, r.MetadataLocation)
+func (r *Runner) Load(ctx context.Context, ident table.Identifier) (Target, error) {
+	return r.loadVersion(ctx, ident, "")
+}
+
+// loadVersion is like Load, but reads the metadata file at location unless that is empty.
+func (r *Runner) loadVersion(ctx context.Context, ident table.Identifier, location string) (t Target, err error) {
+	t = Target{Name: tablename.String(ident), Runner: r, Memory: r.Budget.Memory, DryRun: r.DryRun, Log: r.Log, loadedAt: r.Budget.Now()}
+	if location != "" {
+		t.Table, err = r.Catalog.LoadVersion(ctx, ident, location)
 	} else {
-		t.Table, err = r.Catalog.LoadTable(ctx, ident)
+		t.Table, err = Hooked(r, Loader(r.Catalog.LoadTable))(ctx, ident)
 	}
 	if err != nil {
 		return t, fmt.Errorf("%s: %w", t.Name, err)
@@ -60,7 +71,7 @@ func policyName(ident table.Identifier) string { return strings.Join(ident, ".")
 
 // forStep returns the target of one of the job's steps.
 func (t Target) forStep(st Step, j Job) Target {
-	t.explicit, t.named = j.Explicit, j.Tables.IsNamed(t.Table.Identifier())
+	t.explicit, t.named = j.Explicit, j.selection.IsNamed(t.Table.Identifier())
 	if t.explicit && st.Enabled != nil {
 		*st.Enabled(&t.Policy) = true
 	}
@@ -73,7 +84,7 @@ func (t Target) IsScheduled() bool { return !t.explicit }
 // ValidateProperties checks the table properties that a section of the policy depends on, or all of them
 // for "". The error wraps ErrUsage. See [config.Config.CheckTable].
 func (t Target) ValidateProperties(section string) error {
-	if err := t.runner.Config.CheckTable(policyName(t.Table.Identifier()), t.Table.Properties(), section); err != nil {
+	if err := t.Runner.Config.CheckTable(policyName(t.Table.Identifier()), t.Table.Properties(), section); err != nil {
 		return outcome.Mark(outcome.ErrUsage, err)
 	}
 	return nil
@@ -81,17 +92,17 @@ func (t Target) ValidateProperties(section string) error {
 
 // ShortenedRetention returns a note for each setting of a step that retains less than the table's owner chose.
 func (t Target) ShortenedRetention(step string) []string {
-	return t.runner.Config.ShortenedRetention(policyName(t.Table.Identifier()), t.Table.Properties(), step, t.Policy)
+	return t.Runner.Config.ShortenedRetention(policyName(t.Table.Identifier()), t.Table.Properties(), step, t.Policy)
 }
 
 func (t Target) isDisabled() bool {
-	return t.runner.Config.Disabled(policyName(t.Table.Identifier()), t.Table.Properties())
+	return t.Runner.Config.Disabled(policyName(t.Table.Identifier()), t.Table.Properties())
 }
 
 // warnAboutProperties logs the table properties that are invalid or not fully honored. It is called
 // once per table, before the first step.
 func (t Target) warnAboutProperties() {
-	log := t.runner.Log.With().Str("table", t.Name).Logger()
+	log := t.Runner.Log.With().Str("table", t.Name).Logger()
 	if err := t.ValidateProperties(""); err != nil {
 		log.Warn().Err(err).Msg("invalid table properties; the steps that depend on them will fail")
 	}

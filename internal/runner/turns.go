@@ -47,10 +47,10 @@ func (r *Runner) nextTurn(tables int, stepsFollow bool) turn {
 
 // BeforeRound returns ErrMaxDuration if the run or the table's turn has ended.
 func (t Target) BeforeRound() error {
-	if err := t.runner.Budget.CheckDeadline(); err != nil || t.turn == nil {
+	if err := t.Runner.Budget.CheckDeadline(); err != nil || t.turn == nil {
 		return err
 	}
-	return t.turn.beforeRound(t.runner.Budget.Now())
+	return t.turn.beforeRound(t.Runner.Budget.Now())
 }
 
 // WithoutTurn returns the target of a step that would repeat its work or exceed a limit if it were resumed.
@@ -62,9 +62,9 @@ func (t Target) WithoutTurn() Target {
 // TimeLeft returns the time until BeforeRound fails. The budget must have a deadline.
 func (t Target) TimeLeft() time.Duration {
 	if t.turn != nil && !t.turn.ends.IsZero() {
-		return t.turn.ends.Sub(t.runner.Budget.Now())
+		return t.turn.ends.Sub(t.Runner.Budget.Now())
 	}
-	return t.runner.Budget.TimeLeft()
+	return t.Runner.Budget.TimeLeft()
 }
 
 // resumeCompactions gives the rest of --max-duration to the compactions that yielded. The last turn of

@@ -14,7 +14,7 @@ import (
 func TestNextTurn_LeavesTimeForLaterSteps(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
-	r := &Runner{Budget: &Budget{Now: func() time.Time { return now }, Deadline: now.Add(time.Hour), ParallelTables: 2}}
+	r := &Runner{Budget: Budget{Now: func() time.Time { return now }, Deadline: now.Add(time.Hour), ParallelTables: 2}}
 
 	require.Equal(t, 12*time.Minute, r.nextTurn(10, true).ends.Sub(now))
 	require.Equal(t, minTurn, r.nextTurn(1000, true).ends.Sub(now))

@@ -1,21 +1,58 @@
 // Package maintenance maintains Apache Iceberg tables. It compacts data files, rewrites manifests,
 // expires snapshots, removes orphan files, computes statistics and repairs tables. Each of these
-// operations is called a step. To run one, connect with [OpenCatalog], load a table, and pass it to a
-// method of a [Maintainer] from [New]. The compactor command does the same.
+// operations is called a step. The compactor command calls this package, so both have the same defaults
+// and the same safeguards.
+//
+// This program does what "compactor run --all" does:
+//
+//	cat, err := maintenance.OpenCatalog(ctx, maintenance.CatalogConfig{URI: "https://catalog.example.com", Warehouse: "lake"})
+//	if err != nil {
+//		return err
+//	}
+//	defer cat.Close()
+//
+//	claims, err := claim.Open(ctx, claim.Config{DSN: "postgres://db.example.com/lake"})
+//	if err != nil {
+//		return err
+//	}
+//	defer claims.Close()
+//
+//	m, err := maintenance.New(cat, claims, maintenance.Config{})
+//	if err != nil {
+//		return err
+//	}
+//	report, err := m.Run(ctx, maintenance.Tables{All: true}, maintenance.CompactOptions{})
+//	fmt.Print(report)
+//	return err
+//
+// Methods such as [Maintainer.Expire] run one step on one table, and [Maintainer.Check] looks for corruption.
+//
+// # Policies and options
+//
+// Zero options mean the table's policy. In order of precedence, a setting comes from:
+//
+//  1. A nonzero field of the step's options, which acts like the command's flag. Its key tag names the setting.
+//  2. The tables section of Config.YAML.
+//  3. The table's properties, such as history.expire.max-snapshot-age-ms or compactor.expire.older-than.
+//  4. The defaults section of Config.YAML.
+//  5. The built-in default, which the field's comment gives.
+//
+// A table with the property compactor.disabled=true is changed only by Repair and Restore. Unlike the command,
+// the package does not search for a configuration file and reads no COMPACTOR_ variables.
 //
 // # Claims and rounds
 //
-// A claim is a lock on a table that maintenance shares with cooperating writers. The caller provides it
-// through [Claimer]. A step commits in rounds, and each round does the following:
+// A claim is a lock on a table that maintenance shares with cooperating writers; see [compactor/pkg/claim].
+// A step commits in rounds, and each round does the following:
 //
 //  1. Acquire the claim.
-//  2. Load the table. The head of main, or of a branch from [OnBranch], becomes the parent of the commit.
+//  2. Load the table. The head of the branch becomes the parent of the commit.
 //  3. Plan, write the new files, and check them.
 //  4. Verify that the claim is still held.
 //  5. Commit with a compare-and-swap. If another writer committed first, rebase and retry.
 //  6. Release the claim.
 //
-// A round that outlasts Maintainer.MaxHold yields to a waiting writer: it releases the claim, finishes its
+// A round that outlasts Config.MaxHold yields to a waiting writer: it releases the claim, finishes its
 // work, acquires the claim again, reloads the table and rebases.
 //
 // A crash before the commit leaves only orphan files. A round never deletes a file that was live before
@@ -30,6 +67,7 @@
 //
 // # Results and errors
 //
-// Every step returns a [Result], which is valid even with an error. Running a step again is always safe,
-// because it plans from the table's current state.
+// The result of every step embeds a [Result], and is valid even with an error. Errors wrap the variables of this
+// package, such as [ErrClaimHeld], and their advice names the command's flags. Running a step again is always
+// safe, because it plans from the table's current state.
 package maintenance

@@ -1,86 +1,238 @@
 package maintenance
 
 import (
+	"cmp"
+	"context"
+	"maps"
+	"os"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/apache/iceberg-go/table"
-	"github.com/google/uuid"
 	"github.com/rs/zerolog"
 
-	"compactor/internal/commit"
-	"compactor/internal/iceberg/branchview"
-	"compactor/internal/ownership"
-	"compactor/internal/report"
-	"compactor/internal/tablename"
-	"compactor/internal/version"
+	"compactor/internal/action"
+	"compactor/internal/config"
+	"compactor/internal/outcome"
+	"compactor/internal/result"
+	"compactor/internal/runner"
+	"compactor/pkg/claim"
 )
 
-// Maintainer runs maintenance steps on tables. It is safe for concurrent use on different tables. Its
-// fields must not be modified after the first step starts.
-type Maintainer struct {
-	Catalog Catalog
-	Claimer Claimer // may be nil for dry runs
-	RunID   string  // identifies this run's commits; must be unique
-	Log     zerolog.Logger
+// Zero sets a numeric option to 0. The value 0 itself leaves the choice to the policy.
+const Zero = config.ExplicitZero
 
-	// MaxHold bounds how long another writer waits for the claim, apart from one commit. Rounds are sized
-	// to fit it, and a round that overruns yields. Zero keeps the claim throughout a single round.
-	MaxHold time.Duration
-	// MaxRounds limits the rounds of Compact, RewriteManifests and Orphans. Zero means no limit.
-	MaxRounds int
-	// BeforeRound, if not nil, is called before those rounds. An error ends the step.
-	BeforeRound func() error
-	// CommitRetryTimeout limits how long a round retries a conflicting or throttled commit, measured from
-	// the first attempt. Zero means one minute. A round makes at most 100 attempts.
-	CommitRetryTimeout time.Duration
+// Config holds the settings that all steps of a [Maintainer] share. The zero value has the command's defaults.
+type Config struct {
+	// DryRun makes every step only plan, without acquiring a claim or writing.
+	DryRun bool
+	// Log receives progress and warnings. The zero value discards them.
+	Log zerolog.Logger
+	// YAML holds policies, as in the defaults and tables sections of the command's configuration file:
+	//
+	//	defaults:
+	//	  expire: {enabled: true, older_than: 7d}
+	//	  orphans: {enabled: true}
+	//	tables:
+	//	  - {match: "staging.*", disabled: true}
+	//
+	// It may set other keys, but those that open a catalog, an object store or a claimer have no effect.
+	YAML string
 
-	// Memory is the budget of one step in bytes. Zero means no limit for Compact and Orphans, and 1 GiB
-	// for the other steps. Also set the Go runtime's memory limit, or garbage can grow the heap beyond it.
+	// Realm is the prefix of every claim's key, and must be the same for all writers of a table. The default is
+	// derived from CatalogConfig.Warehouse, or else CatalogConfig.Name.
+	Realm string `key:"claim.realm"`
+	// ClaimTimeout is how long to wait for a claim. The default is 10 minutes, and [Zero] waits forever.
+	ClaimTimeout time.Duration `key:"claim.timeout"`
+	// MaxHold bounds how long another writer waits for the claim, apart from one commit. The default is
+	// 15 seconds, and [Zero] keeps the claim throughout a step.
+	MaxHold time.Duration `key:"claim.max_hold"`
+	// MaxRounds limits the rounds of a step. The default is no limit.
+	MaxRounds int `key:"claim.max_rounds"`
+
+	// The remaining limits apply to each call.
+
+	// Memory is the budget in bytes, at least 256 MiB. The default is 75% of the container's or machine's memory,
+	// at most 4 GiB. Also set the Go runtime's memory limit, or garbage can grow the heap beyond it.
 	Memory int64
-	// TempDir is the directory for temporary files. Empty means os.TempDir().
+	// ParallelTables is the number of tables that are maintained concurrently. The default is 1.
+	ParallelTables int
+	// ParallelGroups is the number of a table's file groups that are rewritten concurrently. The default is GOMAXPROCS.
+	ParallelGroups int
+	// MaxDuration is the time after which no new work starts. The default is no limit.
+	MaxDuration time.Duration
+	// MaxDeletes limits the deleted files of all tables. The next call continues. The default is no limit.
+	MaxDeletes int
+	// TempDir is the directory for data that does not fit in memory. The default is os.TempDir().
 	TempDir string
-
-	// CatalogIndex caches the search for tables that share files, which Expire and Orphans perform. Nil
-	// means that every step searches again.
-	CatalogIndex *CatalogIndex
-	// AllowExternallyManaged maintains a table although its location holds a Delta Lake, Hudi or Paimon
-	// table, or a version hint. If that system is still in use, it can lose data.
-	AllowExternallyManaged bool
 }
 
-// New returns a Maintainer with a random run ID and no logging. Set its fields to change the defaults.
-//
-// Create a new Maintainer each time a table is maintained. The run ID is used to recognize a commit
-// whose response was lost.
-func New(cat Catalog, claimer Claimer) *Maintainer {
-	return &Maintainer{Catalog: cat, Claimer: claimer, RunID: uuid.NewString(), Log: zerolog.Nop()}
+// Maintainer runs steps on the tables of one catalog. It keeps no state between calls, and is safe for concurrent use.
+type Maintainer struct {
+	template *runner.Runner
 }
 
-// CatalogIndex caches the UUIDs and locations of a catalog's tables, so that a run over many tables
-// loads each of them once. It never refreshes, so use one per run. The zero value is ready to use,
-// and it is safe for concurrent use.
-type CatalogIndex = ownership.Index
-
-func (m *Maintainer) commitConfig() commit.Config {
-	return commit.Config{
-		Catalog: m.Catalog, Claimer: claimAdapter{m.Claimer}, Version: version.Get().Version, RunID: m.RunID, Log: m.Log, Memory: m.Memory,
-		MaxHold: m.MaxHold, MaxRounds: m.MaxRounds, BeforeRound: m.BeforeRound, RetryTimeout: m.CommitRetryTimeout,
-		Ownership: ownership.Options{Index: m.CatalogIndex, AllowExternallyManaged: m.AllowExternallyManaged},
+// New returns a Maintainer that locks tables with claimer. It sends no request, and the caller still owns cat and
+// claimer. To rely on the catalog's compare-and-swap alone, open a claimer with claim.ModeNone. A nil claimer permits
+// only dry runs, Check, Tasks and Work. The error wraps ErrInvalid.
+func New(cat *Catalog, claimer claim.Claimer, c Config) (*Maintainer, error) {
+	switch {
+	case cat == nil || cat.inner == nil:
+		return nil, outcome.Usagef("the catalog is missing; call OpenCatalog")
+	case c.Memory != 0 && c.Memory < runner.MinMemory:
+		return nil, outcome.Usagef("Config.Memory: %d bytes is less than 256 MiB", c.Memory)
+	case min(c.ParallelTables, c.ParallelGroups, c.MaxDeletes) < 0 || c.MaxDuration < 0:
+		return nil, outcome.Usagef("Config: ParallelTables, ParallelGroups, MaxDuration and MaxDeletes must not be negative")
 	}
+
+	settings := maps.Clone(cat.names)
+	if claimer != nil {
+		settings["claim.mode"] = string(claimer.Mode())
+	}
+	src := config.Source{Flags: settings, CatalogOptional: true}
+	if c.YAML != "" {
+		src.Path = "Config.YAML"
+		src.ReadFile = func(path string) ([]byte, error) {
+			if path == src.Path {
+				return []byte(c.YAML), nil
+			}
+			return os.ReadFile(path)
+		}
+	}
+	cfg, err := runner.LoadConfig(src)
+	if err != nil {
+		return nil, err
+	}
+	if cfg, err = cfg.WithOptions(c); err != nil {
+		return nil, outcome.Mark(ErrInvalid, err)
+	}
+	if claimer != nil && cfg.LacksRealm() {
+		return nil, outcome.Usagef("Config.Realm is required, because the catalog has no warehouse or name: choose a lock key prefix that all writers use")
+	}
+
+	return FromRunner(&runner.Runner{
+		Config:  cfg,
+		Catalog: cat.inner,
+		Claimer: claimer,
+		DryRun:  c.DryRun,
+		Log:     c.Log,
+		Budget: runner.Budget{
+			Memory:         c.Memory,
+			ParallelTables: c.ParallelTables,
+			ParallelGroups: c.ParallelGroups,
+			MaxDuration:    c.MaxDuration,
+			MaxDeletes:     c.MaxDeletes,
+			TempDir:        c.TempDir,
+		},
+	}), nil
 }
 
-// explain completes the result and the error of a step on tbl with their reason.
-func explain(tbl *table.Table, rep Result, err error) (Result, error) {
-	err = report.Explain(&rep, tablename.Of(tbl), err)
-	return rep, err
+// FromRunner is New for the compactor command, whose settings also come from flags and the environment. Other
+// modules cannot use it.
+func FromRunner(r *runner.Runner) *Maintainer { return &Maintainer{template: r} }
+
+// Tables selects tables. A glob matches namespace.table, and its * also matches dots.
+type Tables struct {
+	Names   []table.Identifier // the levels of the namespace and then the name, such as {"sales", "orders"}
+	Globs   []string           // such as "sales.*"; each must match a table
+	All     bool               // every table in the catalog
+	Exclude []string           // globs
 }
 
-// OnBranch returns a view of tbl whose current snapshot is the head of the named branch. An empty name
-// means main. Given the view, compaction and manifest rewrites read that branch and commit to it, under
-// the claim of the whole table. Statistics, Expire and Orphans treat the view like tbl.
+// Step is the options of one step: [CompactOptions], [ManifestsOptions], [StatisticsOptions], [ExpireOptions],
+// [OrphanOptions], [RepairOptions], [RestoreOptions] or [PublishOptions].
+type Step interface {
+	build() (runner.Step, error)
+}
+
+// Run applies the steps that each table's policy enables, in this order: compaction, the manifest rewrite, statistics,
+// expiration and orphan removal. Only the first two are enabled by default; see Config.YAML. o overrides the policy
+// of the compaction.
 //
-// If name is a tag or is unknown, the error lists the branches and wraps ErrSkipped. A step returns the
-// same error if its branch is dropped concurrently. The view does not support iceberg-go's transactions.
-func OnBranch(tbl *table.Table, name string) (*table.Table, error) {
-	return branchview.Select(tbl, name)
+// Run is meant to be called regularly. It may leave work that is not yet worth its cost for a later call, and it skips
+// without an error a step that does not apply to a table. It continues after a table fails, and returns the most severe
+// error of any table. The report is valid even with an error.
+func (m *Maintainer) Run(ctx context.Context, tables Tables, o CompactOptions) (Report, error) {
+	compaction, err := o.build()
+	if err != nil {
+		return Report{}, err
+	}
+	return m.run(ctx, runner.Job{Tables: runner.Tables(tables), Steps: action.Scheduled(compaction)}, o)
+}
+
+// Apply is like Run, but applies the given steps in order, even if the policy does not enable them. A step that does not
+// apply to a table is an error. Each kind of step may occur once, and an option with a key tag applies to all steps that
+// use the setting. Repairing and restoring require the name of exactly one table.
+func (m *Maintainer) Apply(ctx context.Context, tables Tables, steps ...Step) (Report, error) {
+	if len(steps) == 0 || slices.Contains(steps, nil) {
+		return Report{}, outcome.Usagef("a step is missing; use Run to apply the steps of the policy")
+	}
+
+	job := runner.Job{Tables: runner.Tables(tables), Explicit: true}
+	isOneTable := len(tables.Names) == 1 && len(tables.Globs) == 0 && !tables.All
+	var options []any
+	for _, step := range steps {
+		st, err := step.build()
+		switch {
+		case err != nil:
+			return Report{}, err
+		case st.Recovers && !isOneTable:
+			return Report{}, outcome.Usagef("%s requires the name of exactly one table", st.Name)
+		case slices.ContainsFunc(job.Steps, func(earlier runner.Step) bool { return earlier.Name == st.Name }):
+			return Report{}, outcome.Usagef("step %s is given twice", st.Name)
+		}
+		st.TakesTurns = st.TakesTurns && len(job.Steps) == 0
+		job.Steps = append(job.Steps, st)
+		options = append(options, step)
+	}
+	return m.run(ctx, job, options...)
+}
+
+func (m *Maintainer) run(ctx context.Context, job runner.Job, options ...any) (Report, error) {
+	if m.template.Claimer == nil && !m.template.DryRun {
+		return Report{}, outcome.Usagef("the claimer is nil; to change tables without a lock, open one with claim.ModeNone")
+	}
+	r, err := m.template.NewRun(options...)
+	if err != nil {
+		return Report{}, err
+	}
+	rep, err := r.Run(ctx, job)
+	return newReport(rep), err
+}
+
+// applyOne applies one step to one table. If the step does not start, its result has the reason.
+func (m *Maintainer) applyOne(ctx context.Context, ident table.Identifier, step Step) (result.Step, error) {
+	rep, err := m.Apply(ctx, Tables{Names: []table.Identifier{ident}}, step)
+	if rep.raw == nil {
+		return result.Step{Status: outcome.Of(err).Status, Reason: err.Error()}, err
+	}
+
+	t := rep.raw.Tables[0]
+	if t.Error != "" || len(t.Steps) == 0 {
+		return result.Step{Status: t.Status, Reason: cmp.Or(t.Error, t.Reason)}, err
+	}
+	last := t.Steps[len(t.Steps)-1]
+	if len(t.Steps) > 1 { // A repair has restored the metadata file first.
+		last.Status = t.Status
+		last.Notes = append(last.Notes, t.Steps[0].Reason)
+	}
+	return last, err
+}
+
+// atMostOne returns an error if several of the named options are set.
+func atMostOne(names string, isSet ...bool) error {
+	if first := slices.Index(isSet, true); slices.Contains(isSet[first+1:], true) {
+		return outcome.Usagef("%s cannot be combined", names)
+	}
+	return nil
+}
+
+// parseLocations validates an option that lists directories.
+func parseLocations(name string, locations []string) ([]string, error) {
+	parsed, err := config.ParseLocations(strings.Join(locations, ","))
+	if err != nil {
+		return nil, outcome.Usagef("%s: %w", name, err)
+	}
+	return parsed, nil
 }

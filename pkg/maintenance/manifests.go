@@ -1,33 +1,46 @@
 package maintenance
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/step/manifests"
+	"compactor/internal/action"
+	"compactor/internal/result"
+	"compactor/internal/runner"
 )
 
-// ManifestsOptions configures [Maintainer.RewriteManifests].
+// ManifestsOptions configures [Maintainer.RewriteManifests]. A zero field leaves the choice to the table's policy.
 type ManifestsOptions struct {
-	// TargetSize is the desired manifest size in bytes. Zero means 8 MiB.
-	TargetSize int64
+	// Branch is the branch whose manifests are merged. The default is main.
+	Branch string `key:"defaults.branch"`
+	// TargetSize is the desired manifest size in bytes. The default is commit.manifest.target-size-bytes, or 8 MiB.
+	TargetSize int64 `key:"defaults.manifests.target_size"`
 	// Where selects only the manifests that list a file that may match a SQL condition.
-	Where string
-	// DryRun only plans, without acquiring the claim or writing.
-	DryRun bool
+	Where string `key:"defaults.manifests.where"`
 }
 
-// RewriteManifests merges the small data and delete manifests of the current snapshot, separately for
-// each partition spec, and clusters their entries by partition. A manifest with more than twice the entries
-// of all smaller ones is left alone. Each round makes one commit under the claim. Data files are not
-// touched. tbl may have been loaded without the claim: it only determines whether there is work.
+func (ManifestsOptions) build() (runner.Step, error) { return action.Manifests(), nil }
+
+// ManifestsResult describes a manifest rewrite, or its plan in a dry run.
+type ManifestsResult struct {
+	Result
+
+	Before, After int // manifests of the branch's head
+}
+
+func newManifestsResult(s result.Step) ManifestsResult {
+	m := cmp.Or(s.Manifests, &result.Manifests{})
+	return ManifestsResult{Result: newResult(s), Before: m.Before, After: m.After}
+}
+
+// RewriteManifests merges the small data and delete manifests of a branch, separately for each partition spec, and
+// clusters their entries by partition. A manifest with more than twice the entries of all smaller ones is left alone.
 //
-// Before the commit, the new manifests are read back and their entries are compared with the originals.
-// A mismatch is ErrIntegrity. The error may also wrap ErrClaimHeld, ErrClaimLost, ErrConflict, ErrAmbiguous,
-// ErrSkipped or ErrStopped. The result is valid even with an error. Calling RewriteManifests again is
-// safe, and does nothing after a success.
-func (m *Maintainer) RewriteManifests(ctx context.Context, tbl *table.Table, o ManifestsOptions) (Result, error) {
-	rep, err := manifests.Run(ctx, m.commitConfig(), tbl, manifests.Options{TargetSize: o.TargetSize, Memory: m.Memory, Where: o.Where, DryRun: o.DryRun})
-	return explain(tbl, rep, err)
+// Before each commit, the new manifests are read back and their entries are compared with the originals.
+// A mismatch is ErrIntegrity.
+func (m *Maintainer) RewriteManifests(ctx context.Context, ident table.Identifier, o ManifestsOptions) (ManifestsResult, error) {
+	rep, err := m.applyOne(ctx, ident, o)
+	return newManifestsResult(rep), err
 }

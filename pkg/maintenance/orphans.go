@@ -1,35 +1,41 @@
 package maintenance
 
 import (
+	"cmp"
 	"context"
 	"time"
 
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/action"
 	"compactor/internal/gc"
-	"compactor/internal/step/orphans"
+	"compactor/internal/outcome"
+	"compactor/internal/result"
+	"compactor/internal/runner"
 )
 
 // MinOrphanAge is the lowest OrphanOptions.OlderThan that is accepted without RiskInFlight: 24 hours.
 // Younger files may belong to a write that has not been committed yet.
 const MinOrphanAge = gc.MinOrphanAge
 
-// OrphanOptions configures [Maintainer.Orphans].
+// OrphanOptions configures [Maintainer.Orphans]. A zero field leaves the choice to the table's policy.
 type OrphanOptions struct {
-	// OlderThan is the minimum age of an orphan, by the object store's clock.
+	// OlderThan is the minimum age of an orphan, by the object store's clock. The default is 72 hours. It may be [Zero].
 	OlderThan time.Duration
-	// Cutoff, if set, also keeps every file that was modified at or after this time.
+	// Cutoff replaces OlderThan with a time in the past.
 	Cutoff time.Time
-	// MaxRatio stops the step if a larger fraction of the listed files look like orphans. Zero means no
-	// limit if they go to the trash, and otherwise 0.5.
-	MaxRatio float64
-	// RiskInFlight allows OlderThan to be less than MinOrphanAge.
+	// RiskInFlight allows an age below MinOrphanAge, which can delete the files of uncommitted writes.
 	RiskInFlight bool
-	// StreamMaxAge is how long files are kept that a streaming writer may still commit.
-	// Zero means DefaultStreamMaxAge. A negative value disables the protection.
-	StreamMaxAge time.Duration
+	// MaxRatio stops the step if a larger fraction of the listed files look like orphans. The default is no
+	// limit if they go to the trash, and otherwise 0.5.
+	MaxRatio float64 `key:"defaults.orphans.max_ratio"`
+	// GracePeriod is how long files stay in the trash, from which [Maintainer.Restore] puts them back. The default
+	// is 7 days. [Zero] deletes files at once.
+	GracePeriod time.Duration `key:"defaults.orphans.grace_period"`
+	// EmptyTrash also deletes the files of the trash whose grace period has not ended.
+	EmptyTrash bool
 
-	// Locations are additional directories of the table to list, such as its write.data.path.
+	// Locations are additional directories to list. They must contain only this table's files.
 	Locations []string
 	// AcceptLostRefs names branches and tags that were lost in a race with an expiration and whose
 	// files may be deleted.
@@ -37,48 +43,64 @@ type OrphanOptions struct {
 	// DroppedTables are the UUIDs of tables that were dropped without purging and whose files may be
 	// deleted. Listing a table that another catalog still uses destroys it.
 	DroppedTables []string
-	// TrashDroppedTables moves to the trash the files of every table that had this location and is no longer in
-	// the catalog. By default, they are kept and their size is reported.
-	TrashDroppedTables bool
-	// EmptyTrash also deletes the files of the trash whose grace period has not ended.
-	EmptyTrash bool
 	// IncludeOtherFiles also deletes files that Iceberg does not write, such as a stream's checkpoints.
-	// By default, they are only counted.
 	IncludeOtherFiles bool
-
-	// Scheduled declares that the call is repeated regularly. A table with over 50 snapshots or 10,000 files
-	// is then searched only once per third of OlderThan, and at least daily. An empty file in the table's
-	// location records the last search.
-	Scheduled bool
-
-	Deletes DeleteOptions
-	DryRun  bool // Plan only, without acquiring the claim or deleting.
-	// MetadataOnly makes a dry run report that a scheduled search of such a table is due, instead of searching.
-	// For other tables, it skips the checks that precede a delete.
-	MetadataOnly bool
 }
 
-// Orphans moves unreferenced files under the table's location to its trash. It commits nothing. tbl may
-// have been loaded without the claim. The order of effects is:
+func (o OrphanOptions) build() (runner.Step, error) {
+	var age *time.Duration
+	switch {
+	case !o.Cutoff.IsZero():
+		age = new(time.Since(o.Cutoff).Truncate(time.Second))
+	case o.OlderThan == Zero:
+		age = new(time.Duration)
+	case o.OlderThan != 0:
+		age = &o.OlderThan
+	}
+	if age != nil && *age < 0 {
+		return runner.Step{}, outcome.Usagef("OrphanOptions: OlderThan is negative, or Cutoff is in the future")
+	}
+
+	return action.Orphans(gc.OrphanOptions{
+		DeleteOptions:     gc.DeleteOptions{Locations: o.Locations},
+		Cutoff:            o.Cutoff,
+		RiskInFlight:      o.RiskInFlight,
+		EmptyTrash:        o.EmptyTrash,
+		AcceptLostRefs:    o.AcceptLostRefs,
+		DroppedTables:     o.DroppedTables,
+		IncludeOtherFiles: o.IncludeOtherFiles,
+	}, age), atMostOne("OrphanOptions: OlderThan and Cutoff", o.OlderThan != 0, !o.Cutoff.IsZero())
+}
+
+// OrphanResult describes an orphan removal.
+type OrphanResult struct {
+	Result
+
+	Listed int // files in the table's directories
+	Files  DeadFiles
+	Paths  []string // the first 10,000 orphans; set only in a dry run
+}
+
+func newOrphanResult(s result.Step) OrphanResult {
+	o := cmp.Or(s.Orphans, &result.Orphans{})
+	out := OrphanResult{Result: newResult(s), Listed: o.Listed, Files: DeadFiles{
+		Found: o.Found, FoundBytes: o.FoundBytes,
+		Removed: o.Deleted, RemovedBytes: o.Bytes,
+		TrashRun: o.Trash.Run, Purged: o.Trash.Purged,
+	}}
+	for _, file := range o.Files {
+		out.Paths = append(out.Paths, file.Path)
+	}
+	return out
+}
+
+// Orphans moves unreferenced files under the table's location to its trash, and deletes the files of the trash whose
+// grace period has ended. It searches without the claim. Under the claim, it reloads the table, keeps the files that
+// have become referenced, and removes the others. It commits nothing.
 //
-//  1. Without the claim, collect the referenced files and then list the directories. Stop if a
-//     branch or tag was lost in a race with an expiration. Delete the files of the trash whose grace
-//     period has ended, and copy the orphans to the trash.
-//  2. Acquire the claim and reload the table. Drop newly referenced files from the plan, and check
-//     for lost refs again.
-//  3. Delete in batches, verifying the claim before each batch. After Maintainer.MaxHold, release the claim
-//     and continue at step 2.
-//
-// A crash can leave orphans but never loses a live file, and the next call continues the work. The
-// error wraps ErrSkipped if a safety check failed, and ErrPartial if some deletes failed. Other
-// errors may wrap ErrBroken (live files are missing), ErrClaimHeld, ErrClaimLost or ErrStopped.
-// The result is valid even on error.
-func (m *Maintainer) Orphans(ctx context.Context, tbl *table.Table, o OrphanOptions) (Result, error) {
-	rep, err := orphans.Run(ctx, m.commitConfig(), tbl, gc.OrphanOptions{
-		DeleteOptions: o.Deletes.within(o.Locations, true), OlderThan: o.OlderThan, Cutoff: o.Cutoff, MaxRatio: o.MaxRatio, RiskInFlight: o.RiskInFlight,
-		StreamMaxAge: o.StreamMaxAge, AcceptLostRefs: o.AcceptLostRefs, DroppedTables: o.DroppedTables, IncludeOtherFiles: o.IncludeOtherFiles,
-		TrashDroppedTables: o.TrashDroppedTables, EmptyTrash: o.EmptyTrash,
-		Memory: m.Memory, Scheduled: o.Scheduled, DryRun: o.DryRun, MetadataOnly: o.MetadataOnly,
-	})
-	return explain(tbl, rep, err)
+// A crash can leave orphans but never loses a live file. The error wraps ErrSkipped if a safety check failed,
+// ErrBroken if live files are missing, and ErrPartial if some deletes failed.
+func (m *Maintainer) Orphans(ctx context.Context, ident table.Identifier, o OrphanOptions) (OrphanResult, error) {
+	rep, err := m.applyOne(ctx, ident, o)
+	return newOrphanResult(rep), err
 }

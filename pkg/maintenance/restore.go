@@ -1,10 +1,15 @@
 package maintenance
 
 import (
+	"cmp"
 	"context"
+	"time"
 
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/action"
+	"compactor/internal/result"
+	"compactor/internal/runner"
 	"compactor/internal/step/restore"
 )
 
@@ -14,16 +19,47 @@ type RestoreOptions struct {
 	AllRuns bool   // restore the files of every run
 	// Locations are directories, in addition to the table's location and write paths, to which files may be restored.
 	Locations []string
-	DryRun    bool // only count the files
+}
+
+func (o RestoreOptions) build() (runner.Step, error) {
+	locations, err := parseLocations("RestoreOptions.Locations", o.Locations)
+	step := action.Restore(restore.Options{Run: o.Run, AllRuns: o.AllRuns, Locations: locations})
+	return step, cmp.Or(err, atMostOne("RestoreOptions: Run and AllRuns", o.Run != "", o.AllRuns))
+}
+
+// RestoreResult describes a table's trash and the files that were restored, or would be in a dry run.
+type RestoreResult struct {
+	Result
+
+	Runs     []TrashRun // oldest first
+	Restored int
+	InPlace  int // not restored, because a file with the same path exists
+}
+
+// TrashRun counts the files that one run moved to the trash.
+type TrashRun struct {
+	Run       string // for RestoreOptions.Run
+	TrashedAt time.Time
+	Due       time.Time // when the grace period ends
+	Files     int
+	Bytes     int64
+}
+
+func newRestoreResult(s result.Step) RestoreResult {
+	r := cmp.Or(s.Restore, &result.Restore{})
+	out := RestoreResult{Result: newResult(s), Restored: r.Restored, InPlace: r.InPlace}
+	for _, run := range r.Runs {
+		out.Runs = append(out.Runs, TrashRun(run))
+	}
+	return out
 }
 
 // Restore copies files from the table's trash back to their paths. It skips a path at which a file exists,
 // and writes only inside the table's directories. It takes no claim and commits nothing, and the trash keeps
 // its copies until their grace period ends.
 //
-// The error wraps ErrPartial if some files could not be restored. The result is valid even with an
-// error. Calling Restore again is safe.
-func (m *Maintainer) Restore(ctx context.Context, tbl *table.Table, o RestoreOptions) (Result, error) {
-	rep, err := restore.Run(ctx, m.commitConfig(), tbl, restore.Options(o))
-	return explain(tbl, rep, err)
+// The error wraps ErrPartial if some files could not be restored.
+func (m *Maintainer) Restore(ctx context.Context, ident table.Identifier, o RestoreOptions) (RestoreResult, error) {
+	rep, err := m.applyOne(ctx, ident, o)
+	return newRestoreResult(rep), err
 }

@@ -1,21 +1,46 @@
 package maintenance
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/step/statistics"
+	"compactor/internal/action"
+	"compactor/internal/result"
+	"compactor/internal/runner"
 )
 
-// StatisticsOptions configures Statistics.
+// StatisticsOptions configures [Maintainer.Statistics]. A zero field leaves the choice to the table's policy.
 type StatisticsOptions struct {
-	Columns string // comma-separated top-level columns; empty means all columns of primitive type
+	// Columns is a comma-separated list. The default is all top-level columns of primitive types.
+	Columns string `key:"defaults.statistics.columns"`
 	// NoPartitions disables partition statistics.
 	NoPartitions bool
-	DryRun       bool // only plan, without acquiring the claim, reading data files or writing
-	// Progress, if not nil, receives the number of data files read so far. It must not block.
-	Progress func(done, total int)
+}
+
+func (o StatisticsOptions) build() (runner.Step, error) {
+	return action.Statistics(o.NoPartitions), nil
+}
+
+// StatisticsResult describes the statistics that were computed.
+type StatisticsResult struct {
+	Result
+
+	DistinctValues map[string]int64 // estimates by column name
+	Partitions     int              // rows of the partition statistics
+	FilesRead      int
+}
+
+func newStatisticsResult(s result.Step) StatisticsResult {
+	stats := cmp.Or(s.Statistics, &result.Statistics{})
+	out := StatisticsResult{Result: newResult(s), DistinctValues: map[string]int64{}, Partitions: stats.Partitions, FilesRead: stats.Files}
+	for _, column := range stats.Columns {
+		if column.Distinct != nil {
+			out.DistinctValues[column.Name] = *column.Distinct
+		}
+	}
+	return out
 }
 
 // Statistics computes the number of distinct values per column and the file and record counts per
@@ -32,12 +57,8 @@ type StatisticsOptions struct {
 // Finally, the table is reloaded to verify that they were stored. A catalog that ignores the replacement
 // of existing statistics requires two more rounds.
 //
-// The error wraps ErrSkipped for an unknown column or an unsupported data file. It may also wrap
-// ErrClaimHeld, ErrClaimLost, ErrConflict, ErrAmbiguous or ErrStopped. The result is valid even with an
-// error. Calling Statistics again is safe, and does nothing after a success.
-func (m *Maintainer) Statistics(ctx context.Context, tbl *table.Table, o StatisticsOptions) (Result, error) {
-	rep, err := statistics.Run(ctx, m.commitConfig(), tbl, statistics.Options{
-		Columns: o.Columns, NoPartitions: o.NoPartitions, Memory: m.Memory, DryRun: o.DryRun, Progress: o.Progress,
-	})
-	return explain(tbl, rep, err)
+// The error wraps ErrSkipped for an unsupported data file.
+func (m *Maintainer) Statistics(ctx context.Context, ident table.Identifier, o StatisticsOptions) (StatisticsResult, error) {
+	rep, err := m.applyOne(ctx, ident, o)
+	return newStatisticsResult(rep), err
 }

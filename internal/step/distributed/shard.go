@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"time"
 
 	"github.com/apache/iceberg-go/table"
@@ -26,6 +27,19 @@ type Shard struct {
 	Run          string
 	Index, Count int
 	Wait         time.Duration
+}
+
+var runIDPattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]*$`)
+
+// Validate returns an error that wraps ErrUsage if the shard does not exist, or its run ID cannot be part of a path.
+func (s Shard) Validate() error {
+	switch {
+	case s.Index < 0 || s.Index >= s.Count:
+		return outcome.Usagef(`--shard "%d/%d": expected I/N, such as 0/4 to 3/4 for four processes`, s.Index, s.Count)
+	case !runIDPattern.MatchString(s.Run):
+		return outcome.Usagef("--shard-run-id %q: use letters, digits, '.', '_' and '-', and the same ID for all shards", s.Run)
+	}
+	return nil
 }
 
 // shardPollInterval is how often a shard checks for another shard's file.

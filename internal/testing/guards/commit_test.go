@@ -117,7 +117,7 @@ var commitGuards = []guard{
 	},
 	{
 		name:        "processes that name a table differently exclude each other",
-		file:        "cmd/compactor/session_claim.go",
+		file:        "internal/runner/claim.go",
 		snippet:     "key.UUID = catalog.IdentityOf(tbl).UUID()",
 		replacement: "_ = catalog.IdentityOf(tbl)",
 		test:        "TestClaimKey_PyIcebergAndOwnConfiguration",

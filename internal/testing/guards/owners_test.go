@@ -18,7 +18,7 @@ import (
 func TestEffects_StayInTheirPackages(t *testing.T) {
 	t.Parallel()
 	allowed := map[string][]string{
-		"CommitTable": {"internal/commit/send.go", "internal/catalog/", "pkg/maintenance/catalog.go", "internal/demo/"}, // demo builds its own table.
+		"CommitTable": {"internal/commit/send.go", "internal/catalog/", "internal/demo/"}, // demo builds its own table.
 		"TryDelete":   {"internal/gc/", "internal/trash/"},
 		"DeleteFiles": {"internal/gc/delete.go", "internal/store/", "internal/doctor/"}, // doctor deletes its own test object.
 	}

@@ -1,4 +1,4 @@
-package main
+package runner
 
 import (
 	"io/fs"
@@ -61,4 +61,10 @@ func TestAvailableMemory(t *testing.T) {
 			}))
 		})
 	}
+}
+
+func TestSortableBytes_RoundsFreeSpace(t *testing.T) {
+	require.EqualValues(t, 16<<30, sortableBytes(64<<30, 1<<30))
+	require.EqualValues(t, 16<<30, sortableBytes(127<<30, 1<<30))
+	require.EqualValues(t, 128<<20, sortableBytes(0, 1<<30), "a sort in memory needs no disk")
 }

@@ -1,0 +1,86 @@
+// Package action applies a table's policy to each step. Every function that returns a [runner.Step] takes the
+// options that no policy can set, such as the IDs of the snapshots to expire, and fills in the others from the
+// policy and the budget. No other code starts a step, so the command and the Go API cannot differ.
+package action
+
+import (
+	"cmp"
+	"time"
+
+	"compactor/internal/commit"
+	"compactor/internal/config"
+	"compactor/internal/engine/stats"
+	"compactor/internal/gc"
+	"compactor/internal/iceberg/filter"
+	"compactor/internal/outcome"
+	"compactor/internal/ownership"
+	"compactor/internal/parquet/rowsort"
+	"compactor/internal/report"
+	"compactor/internal/result"
+	"compactor/internal/runner"
+	"compactor/internal/step/expire"
+	"compactor/internal/tablename"
+	"compactor/internal/version"
+)
+
+// Scheduled returns the steps of a run. Compaction and the manifest rewrite come before
+// expiration, so that the files they replace can expire. Statistics also precede it, so that the
+// statistics of an expiring snapshot can be reused. Orphan removal comes last.
+func Scheduled(compaction runner.Step) []runner.Step {
+	return []runner.Step{compaction, Manifests(), Statistics(false), Expire(expire.Options{}), Orphans(gc.OrphanOptions{}, nil)}
+}
+
+// commitConfig returns the settings of a step's claims and commits.
+func commitConfig(t runner.Target) commit.Config {
+	r := t.Runner
+	return runner.Hooked(r, commit.Config{
+		Catalog:      r.Catalog,
+		Claimer:      t,
+		Version:      version.Get().Version,
+		RunID:        r.RunID,
+		Log:          t.Log,
+		Memory:       t.Memory,
+		MaxHold:      time.Duration(r.Config.Claim.MaxHold),
+		MaxRounds:    r.Config.Claim.MaxRounds,
+		BeforeRound:  t.BeforeRound,
+		RetryTimeout: time.Duration(r.Config.Claim.CommitRetryTimeout),
+		Ownership:    ownership.Options{Index: r.Index, AllowExternallyManaged: t.Policy.AllowExternallyManaged},
+	})
+}
+
+// explained completes the result and the error of a step with their reason.
+func explained(t runner.Target, rep result.Step, err error) (result.Step, error) {
+	err = report.Explain(&rep, tablename.Of(t.Table), err)
+	return rep, err
+}
+
+// checkColumnFlags checks a step's flags that name columns against the table's schema. A policy serves many tables,
+// so its unknown column only skips the step. In a flag, it is a mistake.
+func checkColumnFlags(t runner.Target, step string) (result.Step, error) {
+	sc := t.Table.Schema()
+	parseOrder := func(value string) error { _, err := rowsort.Parse(value, sc); return err }
+	for _, key := range []struct {
+		name  string
+		parse func(string) error
+	}{
+		{"where", func(value string) error { _, err := filter.Parse(value, sc, t.Runner.Budget.Now()); return err }},
+		{"sort_order", parseOrder},
+		{"cluster_by", parseOrder},
+		{"columns", func(value string) error { _, err := stats.Columns(sc, value); return err }},
+	} {
+		flag, value := t.Runner.Config.FlagOf("defaults." + step + "." + key.name)
+		if flag == "" {
+			continue
+		}
+		if err := key.parse(value); err != nil {
+			err = outcome.Usagef("%s %q: %w", flag, value, err)
+			return result.Step{Step: step, Status: outcome.Skipped, Reason: err.Error()}, err
+		}
+	}
+	return result.Step{}, nil
+}
+
+// streamMaxAge converts the setting, where zero means disabled, to the option, where zero means the default.
+func streamMaxAge(p config.Policy) time.Duration {
+	return cmp.Or(time.Duration(p.Expire.StreamMaxAge), -1)
+}

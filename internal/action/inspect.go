@@ -1,0 +1,294 @@
+package action
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/apache/iceberg-go/table"
+	"github.com/dustin/go-humanize"
+	"github.com/rs/zerolog"
+
+	"compactor/internal/catalog"
+	"compactor/internal/check"
+	"compactor/internal/config"
+	"compactor/internal/gc"
+	"compactor/internal/iceberg/sortorder"
+	"compactor/internal/iceberg/support"
+	"compactor/internal/inspect"
+	"compactor/internal/outcome"
+	"compactor/internal/ownership"
+	"compactor/internal/parallel"
+	"compactor/internal/redact"
+	"compactor/internal/result"
+	"compactor/internal/runner"
+	"compactor/internal/store"
+	"compactor/internal/tablename"
+	"compactor/internal/textfmt"
+	"compactor/internal/version"
+)
+
+// Inspection is the result of Inspect.
+type Inspection struct {
+	Program  string              `json:"program"`
+	Version  string              `json:"version"`
+	At       time.Time           `json:"at"`
+	ExitCode int                 `json:"exit_code"`
+	Tables   []inspect.Health    `json:"tables"`
+	Failed   []inspect.Failure   `json:"failed,omitempty"`
+	Skipped  []SkippedInspection `json:"skipped,omitempty"`
+	Error    string              `json:"error,omitempty"` // failure to write the HTML report
+}
+
+// SkippedInspection is a table that --all or a glob selected, but that lacks the branch.
+type SkippedInspection struct {
+	Table  string `json:"table"`
+	Reason string `json:"reason"`
+}
+
+// inspector inspects the tables of a dry run.
+type inspector struct {
+	runner  *runner.Runner
+	orphans bool // list the tables' locations
+}
+
+// Inspect reports the health of the selected tables and what a run would do, and returns their most severe error. It
+// makes r a dry run. The result is nil if no table was selected or ctx has ended.
+func Inspect(ctx context.Context, r *runner.Runner, tables runner.Tables, estimateOrphans bool) (*Inspection, error) {
+	r.DryRun = true
+	selection, err := r.Select(ctx, tables)
+	if err != nil {
+		return nil, err
+	}
+
+	doc := &Inspection{Program: "compactor", Version: version.Get().Version, At: r.Budget.Now().UTC(), Tables: []inspect.Health{}}
+	var errs []error
+	for _, failure := range selection.Failures {
+		doc.Failed, errs = append(doc.Failed, inspect.Failure{Table: failure.Name, Error: redact.String(failure.Err.Error())}), append(errs, failure.Err)
+	}
+
+	healths, tableErrs := inspector{r, estimateOrphans}.inspectConcurrently(ctx, selection.Chosen)
+	for n, ident := range selection.Chosen {
+		h, err := healths[n], tableErrs[n]
+		name := tablename.String(ident)
+		if runner.LacksBranch(err) && !selection.IsNamed(ident) {
+			doc.Skipped = append(doc.Skipped, SkippedInspection{Table: name, Reason: err.Error()})
+			continue
+		}
+		if err != nil {
+			doc.Failed = append(doc.Failed, inspect.Failure{Table: name, Error: strings.TrimPrefix(redact.String(err.Error()), name+": ")})
+			errs = append(errs, err)
+			continue
+		}
+		doc.Tables = append(doc.Tables, h)
+	}
+
+	if ctx.Err() != nil {
+		return nil, context.Cause(ctx) // Errors caused by cancellation are not table failures.
+	}
+	worst := outcome.MostSevere(errs...)
+	doc.Tables, doc.ExitCode = inspect.Ranked(doc.Tables), outcome.Of(worst).ExitCode
+	return doc, worst
+}
+
+// inspectConcurrently returns the health or the error of each table. Tables that are too large for a
+// check are inspected afterward, one at a time.
+func (i inspector) inspectConcurrently(ctx context.Context, idents []table.Identifier) ([]inspect.Health, []error) {
+	healths, errs, done := make([]inspect.Health, len(idents)), make([]error, len(idents)), make([]bool, len(idents))
+	if concurrent, memory := i.runner.PrecheckBudget(len(idents)); concurrent > 1 {
+		runner.ForEachTable(concurrent, idents, func(n int, ident table.Identifier) {
+			tgt, err := i.runner.LoadForPrecheck(ctx, ident, memory)
+			if err != nil {
+				errs[n], done[n] = err, !errors.Is(err, store.ErrReadLimit)
+			} else if tgt.ManifestsFit(ctx, memory) {
+				healths[n], errs[n] = i.inspectTable(ctx, tgt, memory)
+
+				// A skipped estimate of orphans may only have lacked memory.
+				orphans := healths[n].Orphans
+				done[n] = orphans == nil || orphans.Reason == "" || orphans.Limitation != ""
+			}
+		})
+	}
+
+	for n, ident := range idents {
+		if done[n] || ctx.Err() != nil {
+			continue
+		}
+		var tgt runner.Target
+		if tgt, errs[n] = i.runner.Load(ctx, ident); errs[n] == nil {
+			healths[n], errs[n] = i.inspectTable(ctx, tgt, i.runner.Budget.Memory)
+		}
+	}
+	return healths, errs
+}
+
+func (i inspector) inspectTable(ctx context.Context, tgt runner.Target, orphanMemory int64) (_ inspect.Health, err error) {
+	defer parallel.Recover(&err)
+	if _, err := tgt.OnBranch(tgt.Policy.Branch); runner.LacksBranch(err) {
+		return inspect.Health{}, err
+	}
+
+	// An invalid property is a finding, but an invalid flag is an error.
+	violations, _ := errors.AsType[config.Violations](tgt.ValidateProperties(result.StepCompact))
+	if index := slices.IndexFunc(violations, func(v config.Violation) bool { return v.Origin.Kind == config.FromFlag }); index >= 0 {
+		return inspect.Health{}, outcome.Usagef("%v", violations[index])
+	}
+	if _, err := checkColumnFlags(tgt, result.StepCompact); err != nil {
+		return inspect.Health{}, err
+	}
+
+	h, err := Health(ctx, tgt)
+	if err != nil {
+		return h, fmt.Errorf("%s: %w", tgt.Name, check.Suggest(err, tgt.Name))
+	}
+	h.Table = tgt.Name
+	if i.orphans {
+		if h.Orphans, err = estimateOrphans(ctx, tgt, orphanMemory); err != nil {
+			return h, fmt.Errorf("%s: estimate orphans: %w", tgt.Name, err)
+		}
+		h.Storage.Reclaimable += h.Orphans.Bytes
+	}
+	predictSteps(ctx, tgt, &h)
+	return h, nil
+}
+
+// Health inspects the data files that match --where, using the size thresholds and the sort order of the
+// table's policy.
+func Health(ctx context.Context, t runner.Target) (inspect.Health, error) {
+	view, err := t.OnBranch(t.Policy.Branch)
+	if err != nil {
+		return inspect.Health{}, err
+	}
+
+	_, where := t.Runner.Config.FlagOf("defaults.compact.where")
+	p := t.Policy
+	forecast := forecastExpiration(t, t.Runner.Budget.Now())
+	return inspect.Table(ctx, view.Table, inspect.Options{
+		Expiring: forecast.Expiring, ForStreams: forecast.ForStreams, BlockedBy: forecast.BlockedBy, Locations: p.Expire.LocationList(),
+		TargetFileSize: int64(p.Compact.TargetFileSize), MinFileSize: int64(p.Compact.MinFileSize), MaxFileSize: int64(p.Compact.MaxFileSize),
+		MinInputFiles: p.Compact.MinInputFiles, ManifestSize: int64(p.Manifests.TargetSize), Where: where, Now: t.Runner.Budget.Now(),
+		Order: sortorder.Request{Strategy: p.Compact.Strategy, SortBy: p.Compact.SortOrder, ClusterBy: p.Compact.ClusterBy}, Memory: t.Memory,
+	})
+}
+
+// predictSteps adds to h what a run would do, by planning each step from metadata alone.
+func predictSteps(ctx context.Context, tgt runner.Target, h *inspect.Health) {
+	tgt.ManifestsOnly = true
+	for _, st := range Scheduled(Compact(CompactRequest{})) {
+		if st.Reclaimable != nil { // The storage was measured, so no estimate is needed.
+			st.Reclaimable = func(runner.Target) int64 { return h.ExpirableBytes() }
+		}
+		rep, disabled := tgt.Disabled(st)
+		v := inspect.StepPrediction{Step: st.Name, Reason: rep.Reason, Disabled: disabled}
+		if !disabled {
+			rep, err := predictStep(ctx, tgt, st, *h)
+			v.Due, v.Fails, v.Reason = err == nil && rep.Status == outcome.Planned, err != nil, tablename.EscapeAndJoinLines(rep.Reason)
+			v.Notes = rep.Notes
+			v.Unknown = rep.Code == result.SearchDue && h.Orphans == nil
+			if err != nil {
+				v.Reason = tablename.EscapeAndJoinLines(cmp.Or(rep.Reason, err.Error()))
+			}
+			if st.Name == result.StepCompact {
+				h.Compaction = compactionEffect(h.Compaction, cmp.Or(rep.Plan, &result.Plan{}))
+			}
+		}
+		h.Steps = append(h.Steps, v)
+	}
+}
+
+// compactionEffect replaces an estimate with the effect of a plan.
+func compactionEffect(c inspect.CompactionEstimate, p *result.Plan) inspect.CompactionEstimate {
+	c.FilesAfter, c.RequestsAfter = c.FilesBefore-int64(p.Total.Files-p.Total.Outputs), c.RequestsBefore-int64(p.FilesSaved())
+	c.Bytes, c.Benefit = p.Total.Bytes, p.Benefit()
+	return c
+}
+
+func predictStep(ctx context.Context, t runner.Target, st runner.Step, h inspect.Health) (result.Step, error) {
+	switch err := t.ValidateProperties(st.Name); {
+	case err != nil:
+		return result.Step{}, err
+	case st.Name == result.StepCompact && canEstimateCompaction(t, h):
+		return estimateCompaction(h), nil
+	case st.Name == result.StepOrphans && gc.NextSearch(ctx, t.Table, time.Duration(t.Policy.Orphans.OlderThan)).IsZero():
+		st.Run = func(context.Context, runner.Target) (result.Step, error) {
+			if err := ownership.MayDelete(t.Table.Properties()); err != nil {
+				return result.Step{}, err
+			}
+			return predictOrphansStep(h.Orphans)
+		}
+	}
+	return t.RunIfApplicable(ctx, st)
+}
+
+// largeTableFiles is the number of data files from which planning takes seconds.
+const largeTableFiles = 100_000
+
+// canEstimateCompaction reports whether a table is large, and its small files decide whether compaction is due.
+// A table with equality deletes is always planned, because the plan may recommend a conversion.
+func canEstimateCompaction(t runner.Target, h inspect.Health) bool {
+	p, d := t.Policy.Compact, h.Deletes
+	isRestricted := p.Where != "" || p.MinPartitionIdle > 0 || support.UnwritableReason(t.Table) != ""
+	if h.Data.Files < largeTableFiles || d.EqualityFiles > 0 || isRestricted {
+		return false
+	}
+
+	isDue := h.Compaction.FilesAfter < h.Compaction.FilesBefore
+	hasOtherWork := d.PositionFiles+d.Vectors+h.Data.LargeFiles+h.Partitions.UnattributedFiles > 0 || h.Manifests.Corrupt > 0
+	hasOrder := h.Sort.OrderID != table.UnsortedSortOrderID || p.SortOrder != "" || p.ClusterBy != ""
+	return isDue || !hasOtherWork && !hasOrder
+}
+
+// estimateCompaction predicts the compact step from the counts of small files.
+func estimateCompaction(h inspect.Health) result.Step {
+	const caveat = " (estimated; compactor compact --dry-run prints the plan)"
+	if saved := h.Compaction.FilesBefore - h.Compaction.FilesAfter; saved > 0 {
+		plan := &result.Plan{Total: result.GroupTotals{Files: int(saved), Bytes: h.Compaction.Bytes}}
+		return result.Step{Status: outcome.Planned, Plan: plan, Reason: "would leave " + textfmt.Count(saved, "fewer data file") + caveat}
+	}
+	return result.Step{Status: outcome.NothingToDo, Reason: "no partition has enough small files to merge" + caveat}
+}
+
+// predictOrphansStep predicts the orphans step from an estimate, which may be nil.
+func predictOrphansStep(o *inspect.Orphans) (result.Step, error) {
+	rep := result.Step{Status: outcome.NothingToDo}
+	switch {
+	case o == nil:
+		rep.Code = result.SearchDue
+		rep.Reason = "not checked; use --estimate-orphans to count orphan files"
+	case o.Limitation != "":
+		rep.Status, rep.Reason = outcome.Skipped, o.Reason
+	case o.Reason != "":
+		return rep, errors.New(o.Reason)
+	default:
+		rep.Reason = fmt.Sprintf("%s older than %s (%s)", textfmt.Count(o.Files, "unreferenced file"), o.Age, humanize.IBytes(uint64(max(o.Bytes, 0))))
+		if o.Files > 0 {
+			rep.Status = outcome.Planned
+		}
+	}
+	return rep, nil
+}
+
+// estimateOrphans counts orphan files with a dry run, ignoring the maximum orphan ratio. If the
+// step would skip the table, the result has a reason instead of counts.
+func estimateOrphans(ctx context.Context, tgt runner.Target, memory int64) (*inspect.Orphans, error) {
+	tgt.Policy.Orphans.MaxRatio = 1
+	tgt.Memory = memory
+	tgt.Log = tgt.Log.Level(zerolog.WarnLevel) // Do not log the estimate as a step.
+	rep, err := removeOrphans(ctx, tgt, gc.OrphanOptions{})
+
+	o := &inspect.Orphans{Age: tgt.Policy.Orphans.OlderThan.String()}
+	switch {
+	case errors.Is(err, outcome.ErrSkipped), errors.Is(err, outcome.ErrBroken):
+		o.Reason, o.Limitation = err.Error(), string(catalog.LimitationOf(err))
+		return o, nil
+	case err != nil:
+		return nil, err
+	}
+	r := rep.Orphans
+	o.Files, o.Bytes, o.Recent, o.Listed, o.ListedBytes = r.Found, r.FoundBytes, r.Kept.TooRecent, r.Listed, r.ListedBytes
+	return o, nil
+}

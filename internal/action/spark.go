@@ -1,0 +1,80 @@
+package action
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"strings"
+	"time"
+
+	"compactor/internal/runner"
+	"compactor/internal/spark"
+	"compactor/internal/step/distributed"
+	"compactor/internal/textfmt"
+)
+
+// workerCommandSuffix keeps Spark from aborting the query when one group fails (exit code 3), times
+// out (124) or runs out of memory (137). After any other failure it sleeps, because Spark loses the
+// error output of a process that exits too quickly. It avoids semicolons, which some clients treat
+// as the end of a statement.
+const workerCommandSuffix = " || [[ $? =~ ^(3|124|137)$ ]] || ! sleep 1"
+
+// maxCommitReserve caps the part of --max-duration that is reserved for committing Spark's output.
+// The reserve is otherwise a tenth of the remaining time.
+const maxCommitReserve = time.Minute
+
+// transformQuery returns a query that runs command on Spark's executors, with one task per
+// partition, and selects the command's output lines.
+func transformQuery(command string, tasks []distributed.Task) string {
+	lines := make([]string, len(tasks))
+	for i, t := range tasks {
+		raw, _ := json.Marshal(t) // Strings and numbers always marshal.
+		lines[i] = fmt.Sprintf("(%d, %s)", i, quoteSparkString(string(raw)))
+	}
+	return fmt.Sprintf(`SELECT TRANSFORM(task) USING %s AS (result STRING)
+FROM (SELECT /*+ REPARTITION_BY_RANGE(%d, i) */ task FROM VALUES
+%s
+AS tasks(i, task))`, quoteSparkString(command+workerCommandSuffix), len(tasks), strings.Join(lines, ",\n"))
+}
+
+// sparkWorkers runs "compactor work" on Spark's executors.
+type sparkWorkers struct{ target runner.Target }
+
+// run returns the results that arrive within the time that remains of the run.
+func (w sparkWorkers) run(ctx context.Context, tasks []distributed.Task) ([]distributed.TaskResult, error) {
+	r := w.target.Runner
+	cfg := r.Config.Spark
+	for _, pair := range r.Config.Discovery.ChildEnv() {
+		cfg.Command = "export " + textfmt.ShellQuote(pair) + "; " + cfg.Command
+	}
+
+	// Spark never kills the process, even for a canceled query, so a hung worker needs a timeout.
+	command := fmt.Sprintf("timeout -k 10 %d bash -c %s", int(time.Duration(cfg.Timeout).Seconds()), textfmt.ShellQuote(cfg.Command))
+	if r.Budget.HasDeadline() {
+		var cancel context.CancelFunc
+		remaining := r.Budget.TimeLeft()
+		ctx, cancel = context.WithTimeoutCause(ctx, remaining-min(maxCommitReserve, remaining/10), runner.ErrMaxDuration)
+		defer cancel()
+	}
+
+	w.target.Task.SetActivity("waiting for Spark")
+	server := spark.Server{Remote: cfg.Remote.Reveal(), Token: cfg.Token.Reveal()}
+	lines, err := server.Query(ctx, transformQuery(command, tasks), func(done, total int) {
+		if total == len(tasks) { // Earlier stages only distribute the tasks.
+			w.target.Task.SetActivity(fmt.Sprintf("%d of %d groups rewritten by Spark", done, total))
+		}
+	})
+
+	results := make([]distributed.TaskResult, len(lines))
+	for i, line := range lines {
+		if parseErr := json.Unmarshal([]byte(line), &results[i]); parseErr != nil {
+			return nil, fmt.Errorf("executors returned %q, which is not output of compactor work: check spark.command", line)
+		}
+	}
+	return results, err
+}
+
+// quoteSparkString quotes a string literal for Spark SQL.
+func quoteSparkString(s string) string { return "'" + sparkEscapes.Replace(s) + "'" }
+
+var sparkEscapes = strings.NewReplacer(`\`, `\\`, `'`, `\'`)

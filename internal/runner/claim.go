@@ -1,0 +1,129 @@
+package runner
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/commit"
+	"compactor/internal/outcome"
+	"compactor/internal/progress"
+	"compactor/internal/tablename"
+	"compactor/pkg/claim"
+	"compactor/pkg/claim/bakery"
+)
+
+// Acquire implements commit.Claimer. It enforces the deadline of the run, unless the round has already done its work.
+func (t Target) Acquire(ctx context.Context, req commit.ClaimRequest) (commit.Claim, error) {
+	ignoreDeadline := t.IgnoreDeadline || req.Finishing
+	if err := t.Runner.Budget.CheckDeadline(); err != nil && !ignoreDeadline {
+		return nil, err
+	}
+
+	held, err := t.Runner.acquire(ctx, t.Runner.ClaimKey(req.Table, req.UUID), t.Task, ignoreDeadline)
+	if err != nil {
+		return nil, err
+	}
+	return held, nil
+}
+
+// Acquire waits for a claim outside of a step. After the configured timeout, its error wraps ErrClaimHeld.
+func (r *Runner) Acquire(ctx context.Context, key claim.Key) (HeldClaim, error) {
+	return r.acquire(ctx, key, nil, true)
+}
+
+// acquire waits for a table's claim. On timeout it returns outcome.ErrClaimHeld, or ErrMaxDuration
+// if --max-duration cut the wait short.
+func (r *Runner) acquire(ctx context.Context, key claim.Key, task *progress.Task, ignoreDeadline bool) (HeldClaim, error) {
+	log := r.Log.With().Str("claim_key", key.String()).Logger()
+	timeout, shortened := r.claimTimeout(ignoreDeadline)
+
+	task.SetActivity("waiting for the claim")
+	holder, logged := "", false
+	held, err := r.Claimer.Acquire(ctx, key, claim.AcquireOptions{
+		Timeout: timeout,
+		OnWait: func(w claim.Waiting) {
+			if logged && holder == w.Holder {
+				return // Announce each holder only once.
+			}
+			holder, logged = w.Holder, true
+			heldBy := ""
+			if holder != "" {
+				heldBy = ", held by " + tablename.Escape(holder)
+			}
+			task.SetActivity("waiting for the claim" + heldBy)
+			log.Info().Str("holder", w.Holder).Stringer("held_for", w.HeldFor.Round(time.Millisecond)).
+				Stringer("waiting", w.Elapsed.Round(time.Millisecond)).Msg("waiting for the claim")
+		},
+	})
+
+	task.SetActivity("working")
+	switch {
+	case errors.Is(err, claim.ErrHeld) && shortened:
+		err = fmt.Errorf("%w: %w", ErrMaxDuration, err)
+	case errors.Is(err, claim.ErrHeld):
+		err = fmt.Errorf("%w: %w", outcome.ErrClaimHeld, err)
+	case errors.Is(err, claim.ErrLost):
+		err = fmt.Errorf("%w: %w", outcome.ErrClaimLost, err)
+	case err != nil:
+		err = fmt.Errorf("acquire claim: %w", ClassifyClaimError(err))
+	default:
+		log.Debug().Str("ticket", held.Ticket()).Stringer("waited", held.Waited().Round(time.Millisecond)).Msg("claim acquired")
+	}
+	return HeldClaim{held}, err
+}
+
+// ClaimKey returns a table's claim key. If there is a catalog, ident must use its spelling. Otherwise uuid is empty.
+func (r *Runner) ClaimKey(ident table.Identifier, uuid string) claim.Key {
+	return claim.Key{Realm: r.Config.Claim.Realm, Namespace: ident[:len(ident)-1], Table: ident[len(ident)-1], UUID: uuid}
+}
+
+// HeldClaim translates claim.ErrLost to outcome.ErrClaimLost.
+type HeldClaim struct{ *claim.Claim }
+
+// Verify implements commit.Claim.
+func (h HeldClaim) Verify(ctx context.Context) (time.Time, error) {
+	deadline, err := h.Claim.Verify(ctx)
+	switch {
+	case errors.Is(err, claim.ErrLost):
+		return time.Time{}, fmt.Errorf("%w: %w", outcome.ErrClaimLost, err)
+	case err != nil:
+		return time.Time{}, fmt.Errorf("verify claim: %w", err)
+	}
+	return deadline, nil
+}
+
+// claimTimeout returns how long to wait for a claim, and whether --max-duration shortened the
+// configured timeout.
+func (r *Runner) claimTimeout(ignoreDeadline bool) (timeout time.Duration, shortened bool) {
+	timeout = time.Duration(r.Config.Claim.Timeout)
+	if !r.Budget.HasDeadline() || ignoreDeadline {
+		return timeout, false
+	}
+
+	left := max(time.Millisecond, r.Budget.TimeLeft())
+	if timeout == 0 || left < timeout {
+		return left, true
+	}
+	return timeout, false
+}
+
+// ClassifyClaimError adds a class to an error of package claim, which is independent of package outcome.
+func ClassifyClaimError(err error) error {
+	_, isSetup := errors.AsType[*claim.SetupError](err)
+	_, isCheck := errors.AsType[*bakery.CheckError](err)
+	isInvalidChange := errors.Is(err, bakery.ErrInvalidPlan) || errors.Is(err, bakery.ErrStillMember) || errors.Is(err, bakery.ErrNewerSchema)
+
+	switch {
+	case errors.Is(err, claim.ErrLost):
+		return outcome.Mark(outcome.ErrClaimLost, err)
+	case errors.Is(err, claim.ErrHeld):
+		return outcome.Mark(outcome.ErrClaimHeld, err)
+	case isSetup || isCheck || isInvalidChange:
+		return outcome.Mark(outcome.ErrUsage, err)
+	}
+	return err
+}

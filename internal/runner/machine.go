@@ -1,0 +1,102 @@
+package runner
+
+import (
+	"cmp"
+	"math/bits"
+	"os"
+	"path"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"golang.org/x/sys/unix"
+)
+
+// MinMemory is the smallest memory budget of a run, in bytes.
+const MinMemory = 256 << 20
+
+// defaultMemory returns three quarters of the available memory, up to 4 GiB, or 1 GiB if that is unknown.
+func defaultMemory() int64 {
+	limit := availableMemory(os.ReadFile)
+	if limit <= 0 {
+		return 1 << 30
+	}
+	return max(MinMemory, min(4<<30, limit/4*3))
+}
+
+// availableMemory returns the minimum of the machine's memory and the limits of the process's
+// cgroup and its ancestors (v1 or v2). It returns 0 if none of them can be read.
+func availableMemory(readFile func(string) ([]byte, error)) int64 {
+	var limits []int64
+	for _, path := range cgroupLimitFiles(readFile) {
+		if raw, err := readFile(path); err == nil {
+			n, _ := strconv.ParseInt(strings.TrimSpace(string(raw)), 10, 64) // "max" (unlimited) yields 0.
+			limits = append(limits, n)
+		}
+	}
+
+	if raw, err := readFile("/proc/meminfo"); err == nil {
+		if total := regexp.MustCompile(`(?m)^MemTotal:\s+(\d+) kB$`).FindSubmatch(raw); total != nil {
+			kib, _ := strconv.ParseInt(string(total[1]), 10, 64)
+			limits = append(limits, kib<<10)
+		}
+	}
+
+	limits = slices.DeleteFunc(limits, func(n int64) bool { return n <= 0 })
+	if len(limits) == 0 {
+		return 0
+	}
+	return slices.Min(limits)
+}
+
+// cgroupLimitFiles returns the files that may hold a memory limit. A container sees its own cgroup
+// as the root of the hierarchy, whereas a systemd service sees the whole hierarchy.
+func cgroupLimitFiles(readFile func(string) ([]byte, error)) []string {
+	const v2, v1 = "/sys/fs/cgroup", "/sys/fs/cgroup/memory"
+	files := []string{path.Join(v2, "memory.max"), path.Join(v1, "memory.limit_in_bytes")}
+	raw, err := readFile("/proc/self/cgroup")
+	if err != nil {
+		return files
+	}
+
+	for line := range strings.Lines(string(raw)) {
+		id, rest, _ := strings.Cut(strings.TrimSpace(line), ":")
+		controllers, group, _ := strings.Cut(rest, ":")
+		tree, file := v1, "memory.limit_in_bytes"
+		switch {
+		case id == "0" && controllers == "":
+			tree, file = v2, "memory.max"
+		case !slices.Contains(strings.Split(controllers, ","), "memory"):
+			continue
+		}
+		for group = path.Join("/", group); group != "/"; group = path.Dir(group) {
+			files = append(files, path.Join(tree, group, file))
+		}
+	}
+	return files
+}
+
+// The space that a sort is assumed to need, as a multiple of its compressed input.
+const (
+	sortDiskFactor   = 4
+	sortMemoryFactor = 8
+)
+
+// SortableBytes returns how much input one table can sort at once.
+func (b *Budget) SortableBytes() int64 {
+	// If the directory is unusable, a sort that has to spill reports it.
+	var free uint64
+	var fs unix.Statfs_t
+	if err := unix.Statfs(cmp.Or(b.TempDir, os.TempDir()), &fs); err == nil {
+		free = fs.Bavail * uint64(fs.Bsize)
+	}
+	return sortableBytes(free/uint64(b.ParallelTables), b.Memory)
+}
+
+// sortableBytes returns how much input can be sorted on disk or in memory. Free space is rounded
+// down to a power of two, so that ordinary disk activity rarely changes a plan.
+func sortableBytes(freeDisk uint64, memory int64) int64 {
+	onDisk := int64(1) << bits.Len64(freeDisk/sortDiskFactor) >> 1
+	return max(onDisk, memory/sortMemoryFactor)
+}
