@@ -10,6 +10,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"compactor/cmd/compactor/internal/cmdline"
+	"compactor/cmd/compactor/internal/session"
 	"compactor/internal/config"
 	"compactor/internal/metrics"
 	"compactor/internal/outcome"
@@ -17,34 +19,34 @@ import (
 	"compactor/pkg/maintenance"
 )
 
-func checkCommand(env environment) *cli.Command {
+func checkCommand(env cmdline.Env) *cli.Command {
 	return &cli.Command{
 		Name:      "check",
-		ArgsUsage: tableArgsUsage,
+		ArgsUsage: cmdline.TableArgsUsage,
 		Flags: slices.Concat([]cli.Flag{
 			&cli.BoolFlag{Name: "all-snapshots", Usage: "check every snapshot, not only the heads of branches and tags"},
 			&cli.StringFlag{Name: "branch", Usage: "check only branch or tag `NAME`"},
 			&cli.BoolFlag{Name: "read-data", Usage: "also read all data and delete files"},
 			&cli.StringFlag{Name: "read-data-subset", Usage: "also read a random `PERCENT` of the files, such as 5%"},
-		}, selectionFlags(), globalFlags()),
-		Action: documentAction(env, runCheck),
+		}, cmdline.SelectionFlags(), cmdline.GlobalFlags()),
+		Action: cmdline.DocumentAction(env, runCheck),
 	}
 }
 
 func checkOptions(c *cli.Context) (maintenance.CheckOptions, error) {
-	fraction, isSubset, err := parseFlag(c, "read-data-subset", parsePercentage)
-	if boolFlag(c, "read-data") {
+	fraction, isSubset, err := cmdline.Parse(c, "read-data-subset", parsePercentage)
+	if cmdline.Bool(c, "read-data") {
 		if isSubset {
 			return maintenance.CheckOptions{}, outcome.Usagef("--read-data cannot be combined with --read-data-subset")
 		}
 		fraction = 1
 	}
 
-	branch, _ := stringFlag(c, "branch")
-	if branch != "" && boolFlag(c, "all-snapshots") {
+	branch, _ := cmdline.String(c, "branch")
+	if branch != "" && cmdline.Bool(c, "all-snapshots") {
 		return maintenance.CheckOptions{}, outcome.Usagef("--branch cannot be combined with --all-snapshots")
 	}
-	return maintenance.CheckOptions{Ref: branch, AllSnapshots: boolFlag(c, "all-snapshots"), ReadData: fraction}, err
+	return maintenance.CheckOptions{Ref: branch, AllSnapshots: cmdline.Bool(c, "all-snapshots"), ReadData: fraction}, err
 }
 
 // parsePercentage converts a value such as 5% to a fraction.
@@ -55,8 +57,8 @@ func parsePercentage(raw string) (float64, error) {
 	return 0, fmt.Errorf("%q: expected a percentage above 0%% and up to 100%%, such as 5%%", raw)
 }
 
-func runCheck(c *cli.Context, env environment) (document, error) {
-	tables, err := selectTables(c)
+func runCheck(c *cli.Context, env cmdline.Env) (cmdline.Document, error) {
+	tables, err := cmdline.SelectTables(c)
 	if err != nil {
 		return nil, err
 	}
@@ -67,18 +69,18 @@ func runCheck(c *cli.Context, env environment) (document, error) {
 
 	run := metrics.CheckRun{Started: time.Now(), AllRefs: o.Ref == ""}
 	var rep maintenance.CheckReport
-	s, err := openWithCatalog(c, env, sessionOptions{hasBudget: true, keyFlags: []keyFlag{branchFlag()}})
+	s, err := session.OpenWithCatalog(c, env, session.Options{HasBudget: true, KeyFlags: []cmdline.KeyFlag{branchFlag()}})
 	if err == nil {
-		defer s.close()
-		rep, err = s.maintainer().Check(c.Context, tables, o)
+		defer s.Close()
+		rep, err = s.Maintainer().Check(c.Context, tables, o)
 	}
 	run.Finished = time.Now()
-	run.ExitCode = exitCode(outcome.WithCancelCause(c.Context, err))
+	run.ExitCode = cmdline.ExitCode(outcome.WithCancelCause(c.Context, err))
 
-	var doc document
+	var doc cmdline.Document
 	if raw := rep.Raw(); raw != nil {
-		doc = newDocument(raw, func(w io.Writer) error {
-			return writeLines(w, report.FormatChecks(raw.Outcomes, reportOptions(c, env)))
+		doc = cmdline.NewDocument(raw, func(w io.Writer) error {
+			return cmdline.WriteLines(w, report.FormatChecks(raw.Outcomes, cmdline.ReportOptions(c, env)))
 		})
 		run.Tables = raw.Tables
 		run.AllTables = tables.All && c.Err() == nil
@@ -87,6 +89,6 @@ func runCheck(c *cli.Context, env environment) (document, error) {
 			run.Failed = append(run.Failed, failure.Table)
 		}
 	}
-	publishMetrics(c, env, s, func(ctx context.Context, to metrics.Target) error { return metrics.PublishCheck(ctx, to, run) })
+	session.PublishMetrics(c, env, s, func(ctx context.Context, to metrics.Target) error { return metrics.PublishCheck(ctx, to, run) })
 	return doc, err
 }

@@ -8,12 +8,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"compactor/cmd/compactor/internal/claimcmd"
 	"compactor/internal/testing/testenv"
 	"compactor/pkg/claim/bakery"
 )
 
 // runDoctor runs claim doctor on all three nodes.
-func (m *meshFixture) runDoctor(flags ...string) (code int, doc claimDoctorReport) {
+func (m *meshFixture) runDoctor(flags ...string) (code int, doc claimcmd.DoctorReport) {
 	m.t.Helper()
 	r := m.runOn(0, installerRole, slices.Concat([]string{"claim", "doctor", "--output", "json", "--timeout", "2s"}, m.nodeFlags(3), flags)...)
 	require.NoError(m.t, json.Unmarshal([]byte(r.stdout), &doc), "%s %s", r.stdout, r.stderr)
@@ -27,7 +28,7 @@ func (m *meshFixture) runDoctor(flags ...string) (code int, doc claimDoctorRepor
 // awaitHealthy waits until claim doctor reports no findings.
 func (m *meshFixture) awaitHealthy() {
 	m.t.Helper()
-	var doc claimDoctorReport
+	var doc claimcmd.DoctorReport
 	defer func() {
 		if m.t.Failed() {
 			m.t.Logf("last report: %+v", doc)
@@ -150,7 +151,7 @@ func testClaimDoctor(t *testing.T, m *meshFixture) {
 			}
 
 			var code int
-			var doc claimDoctorReport
+			var doc claimcmd.DoctorReport
 			defer func() {
 				if t.Failed() {
 					t.Logf("exit %d, last report: %+v", code, doc)
@@ -176,7 +177,7 @@ func testClaimDoctor(t *testing.T, m *meshFixture) {
 	testDoctorUnreachableNode(t, m)
 }
 
-func (mf meshFault) isReported(code int, doc claimDoctorReport) bool {
+func (mf meshFault) isReported(code int, doc claimcmd.DoctorReport) bool {
 	var found, messages []string
 	for _, n := range doc.Nodes {
 		for _, f := range n.Findings {
@@ -189,7 +190,7 @@ func (mf meshFault) isReported(code int, doc claimDoctorReport) bool {
 }
 
 // applyRemedies runs the SQL statements or the claim install command that the findings suggest.
-func (m *meshFixture) applyRemedies(doc claimDoctorReport) {
+func (m *meshFixture) applyRemedies(doc claimcmd.DoctorReport) {
 	m.t.Helper()
 	for i, n := range doc.Nodes {
 		for _, f := range n.Findings {
@@ -209,7 +210,7 @@ func testDoctorPooler(t *testing.T, m *meshFixture) {
 	r := m.runWithDSN(testenv.PgBouncer(t, m.dbs[0], "session"), "claim", "doctor", "--output", "json")
 	require.Equal(t, 2, r.code, r.stderr)
 
-	var doc claimDoctorReport
+	var doc claimcmd.DoctorReport
 	require.NoError(t, json.Unmarshal([]byte(r.stdout), &doc))
 	require.Len(t, doc.Nodes, 1)
 	require.Len(t, doc.Nodes[0].Findings, 1)

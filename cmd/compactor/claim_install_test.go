@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"compactor/cmd/compactor/internal/cmdline"
 	"compactor/internal/testing/testenv"
 )
 
@@ -15,17 +16,17 @@ import (
 func runWithEnv(t *testing.T, env map[string]string, args ...string) execution {
 	t.Helper()
 	var stdout, stderr lockedBuffer
-	err := run(t.Context(), environment{
-		args:   append([]string{"compactor"}, args...),
-		getenv: func(name string) (string, bool) { v, ok := env[name]; return v, ok },
-		stdout: &stdout, stderr: &stderr,
+	err := run(t.Context(), cmdline.Env{
+		Args:   append([]string{"compactor"}, args...),
+		Getenv: func(name string) (string, bool) { v, ok := env[name]; return v, ok },
+		Stdout: &stdout, Stderr: &stderr,
 	})
 
 	errOutput := stderr.String()
 	if err != nil {
 		errOutput += err.Error()
 	}
-	return execution{code: exitCode(err), stdout: stdout.String(), stderr: errOutput}
+	return execution{code: cmdline.ExitCode(err), stdout: stdout.String(), stderr: errOutput}
 }
 
 // On PostgreSQL 15, claim install reports missing permissions and wrong settings on all nodes, with

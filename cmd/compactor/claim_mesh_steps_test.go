@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/stretchr/testify/require"
 
+	"compactor/cmd/compactor/internal/claimcmd"
 	"compactor/pkg/claim"
 	"compactor/pkg/claim/bakery"
 )
@@ -188,9 +189,9 @@ func testListAndRelease(t *testing.T, m *meshFixture) {
 
 	r = m.runOn(0, installerRole, append(release, "--yes")...)
 	require.Equal(t, 0, r.code, r.stderr)
-	var doc releaseReport
+	var doc claimcmd.ReleaseReport
 	require.NoError(t, json.Unmarshal([]byte(r.stdout), &doc))
-	require.Equal(t, releaseReport{Table: key, Ticket: heldTicket, Holder: "compactor@one", PID: int(holder.PgConn().PID()), Released: true}, doc)
+	require.Equal(t, claimcmd.ReleaseReport{Table: key, Ticket: heldTicket, Holder: "compactor@one", PID: int(holder.PgConn().PID()), Released: true}, doc)
 	require.NoError(t, holder.QueryRow(t.Context(), "SELECT bakery.holding($1)", ticket).Scan(&holding))
 	require.False(t, holding)
 
@@ -208,14 +209,14 @@ func testListAndRelease(t *testing.T, m *meshFixture) {
 func testAdoptAndRegistry(t *testing.T, m *meshFixture) {
 	r := m.runOn(0, writerRole, "claim", "adopt", "--no-catalog", "--output", "json", "s.events")
 	require.Equal(t, 0, r.code, r.stderr)
-	var first, second adoptReport
+	var first, second claimcmd.AdoptReport
 	require.NoError(t, json.Unmarshal([]byte(r.stdout), &first))
-	require.Equal(t, adoptReport{Table: "s.events", Key: `lake"s"."events"`, Relation: "s.events", New: true}, first)
+	require.Equal(t, claimcmd.AdoptReport{Table: "s.events", Key: `lake"s"."events"`, Relation: "s.events", New: true}, first)
 
 	r = m.runOn(1, writerRole, "claim", "adopt", "--no-catalog", "--output", "json", "s.events")
 	require.Equal(t, 0, r.code, r.stderr)
 	require.NoError(t, json.Unmarshal([]byte(r.stdout), &second))
-	require.Equal(t, adoptReport{Table: "s.events", Key: `lake"s"."events"`, Relation: "s.events"}, second, "node 2 must see the registration made on node 1")
+	require.Equal(t, claimcmd.AdoptReport{Table: "s.events", Key: `lake"s"."events"`, Relation: "s.events"}, second, "node 2 must see the registration made on node 1")
 
 	r = m.runOn(2, writerRole, "claim", "adopt", "--no-catalog", "--relation", "public.other", "s.events")
 	require.Equal(t, 2, r.code, r.stderr)
@@ -252,7 +253,7 @@ func testAdoptAndRegistry(t *testing.T, m *meshFixture) {
 // can rejoin only after it has been uninstalled.
 func testRemoveDeadNode(t *testing.T, m *meshFixture) {
 	remove := slices.Concat([]string{"claim", "install", "--remove", "n3"}, m.nodeFlags(2))
-	var doc installReport
+	var doc claimcmd.InstallReport
 	r := m.runOn(0, installerRole, append(remove, "--dry-run", "--output", "json")...)
 	require.Equal(t, 0, r.code, r.stderr)
 	require.NoError(t, json.Unmarshal([]byte(r.stdout), &doc))
@@ -286,7 +287,7 @@ func testRemoveDeadNode(t *testing.T, m *meshFixture) {
 	m.awaitHealthy()
 }
 
-func describeChanges(doc installReport) []string {
+func describeChanges(doc claimcmd.InstallReport) []string {
 	var out []string
 	for _, c := range doc.Changes {
 		out = append(out, c.Node+" "+c.Text)
@@ -298,7 +299,7 @@ func testRemoveLiveNode(t *testing.T, m *meshFixture) {
 	remove := slices.Concat([]string{"claim", "install", "--remove", "n3"}, m.nodeFlags(3))
 	r := m.runOn(0, installerRole, append(remove, "--output", "json")...)
 	require.Equal(t, 0, r.code, r.stderr)
-	var doc installReport
+	var doc claimcmd.InstallReport
 	require.NoError(t, json.Unmarshal([]byte(r.stdout), &doc))
 	require.Equal(t, "n3", doc.Removed)
 	require.EqualValues(t, 6, doc.Membership, "each node addition and removal must increment the membership version")

@@ -14,6 +14,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/stretchr/testify/require"
 
+	"compactor/cmd/compactor/internal/claimcmd"
+	"compactor/cmd/compactor/internal/cmdline"
 	"compactor/internal/testing/testenv"
 	"compactor/pkg/claim/bakery"
 )
@@ -79,9 +81,9 @@ func (m *meshFixture) runOn(node int, role string, args ...string) execution {
 func (m *meshFixture) runWithDSN(dsn string, args ...string) execution {
 	m.t.Helper()
 	var stdout, stderr bytes.Buffer
-	err := run(context.Background(), environment{
-		args: append([]string{"compactor"}, args...),
-		getenv: func(name string) (string, bool) {
+	err := run(context.Background(), cmdline.Env{
+		Args: append([]string{"compactor"}, args...),
+		Getenv: func(name string) (string, bool) {
 			switch name {
 			case "COMPACTOR_CLAIM_POSTGRES":
 				return dsn, true
@@ -93,13 +95,13 @@ func (m *meshFixture) runWithDSN(dsn string, args ...string) execution {
 			v, ok := m.env[name]
 			return v, ok
 		},
-		stdout: &stdout, stderr: &stderr,
+		Stdout: &stdout, Stderr: &stderr,
 	})
 
-	if err != nil && !wasReported(err) {
+	if err != nil && !cmdline.WasReported(err) {
 		fmt.Fprintln(&stderr, "compactor:", err)
 	}
-	r := execution{code: exitCode(err), stdout: stdout.String(), stderr: stderr.String()}
+	r := execution{code: cmdline.ExitCode(err), stdout: stdout.String(), stderr: stderr.String()}
 	m.output.WriteString(r.stdout + r.stderr)
 	return r
 }
@@ -114,12 +116,12 @@ func (m *meshFixture) nodeFlags(n int) []string {
 }
 
 // install runs claim install for the first n nodes and returns its report.
-func (m *meshFixture) install(n int, flags ...string) installReport {
+func (m *meshFixture) install(n int, flags ...string) claimcmd.InstallReport {
 	m.t.Helper()
 	r := m.runOn(0, installerRole, slices.Concat([]string{"claim", "install", "--output", "json"}, m.nodeFlags(n), flags)...)
 	require.Equal(m.t, 0, r.code, r.stderr)
 
-	var doc installReport
+	var doc claimcmd.InstallReport
 	require.NoError(m.t, json.Unmarshal([]byte(r.stdout), &doc), r.stdout)
 	return doc
 }

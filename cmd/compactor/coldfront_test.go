@@ -16,6 +16,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
+	"compactor/cmd/compactor/internal/coldfront"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 	"compactor/pkg/claim/claimtest"
@@ -227,7 +228,7 @@ func TestColdFrontCLI_Version(t *testing.T) {
 	}
 
 	help := f.compactor("help", "coldfront").stdout
-	for _, flag := range coldFrontFlags() {
+	for _, flag := range coldfront.Flags() {
 		require.True(t, strings.Contains(help, "--"+flag.Names()[0]), flag.Names()[0])
 	}
 }

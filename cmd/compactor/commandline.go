@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"github.com/urfave/cli/v2"
+
+	"compactor/cmd/compactor/internal/cmdline"
 )
 
 // commandLine is a command line split into commands, flags and operands.
@@ -40,7 +42,7 @@ func parseCommandLine(app *cli.App, words []string) commandLine {
 				return l
 			}
 		default:
-			cmd := findCommand(l.commands, word)
+			cmd := cmdline.FindCommand(l.commands, word)
 			if cmd == nil {
 				l.commands, l.operands = nil, append(l.operands, word)
 				break
@@ -105,15 +107,6 @@ func (l commandLine) checkRepeatedFlags(app *cli.App) error {
 func (l commandLine) wantsJSON() bool {
 	return slices.ContainsFunc(l.flagArgs, func(flag []string) bool {
 		arg := strings.TrimLeft(strings.Join(flag, "="), "-")
-		return arg == "output="+outputJSON || arg == "o="+outputJSON
+		return arg == "output="+cmdline.OutputJSON || arg == "o="+cmdline.OutputJSON
 	})
-}
-
-func findCommand(cmds []*cli.Command, name string) *cli.Command {
-	for _, c := range cmds {
-		if c.HasName(name) {
-			return c
-		}
-	}
-	return nil
 }

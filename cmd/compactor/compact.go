@@ -9,6 +9,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"compactor/cmd/compactor/internal/cmdline"
+	"compactor/cmd/compactor/internal/session"
 	"compactor/internal/config"
 	"compactor/internal/iceberg/sortorder"
 	"compactor/internal/outcome"
@@ -16,11 +18,11 @@ import (
 	"compactor/pkg/maintenance"
 )
 
-func compactCommand(env environment) *cli.Command {
+func compactCommand(env cmdline.Env) *cli.Command {
 	return tableCommand(env, &cli.Command{
 		Name:    "compact",
 		Aliases: []string{"rewrite-data-files"},
-		Flags:   slices.Concat(compactFlags(), shardFlags(), buildFlags(sparkFlags(), distributedCategory)),
+		Flags:   slices.Concat(compactFlags(), shardFlags(), cmdline.BuildFlags(sparkFlags(), distributedCategory)),
 	}, parseCompact)
 }
 
@@ -29,7 +31,7 @@ func compactFlags() []cli.Flag {
 		rewriteAllFlag(),
 		&cli.BoolFlag{Name: "rewrite-deletes", Usage: "convert equality deletes to position deletes (deletion vectors in format v3)", Category: inputCategory},
 		verifyFlag(),
-		dryRunFlag(),
+		cmdline.DryRunFlag(),
 	)
 }
 
@@ -57,10 +59,10 @@ const (
 	configuredRemote = "configured"
 )
 
-func sparkFlags() []keyFlag {
-	return []keyFlag{
-		{sparkRemoteFlag, "spark.remote", "rewrite on Spark executors through the Spark Connect `URL`, such as sc://host:15002; \"configured\" uses spark.remote"},
-		{"spark-command", "spark.command", "`COMMAND` that runs compactor work on the executors"},
+func sparkFlags() []cmdline.KeyFlag {
+	return []cmdline.KeyFlag{
+		{Flag: sparkRemoteFlag, Key: "spark.remote", Usage: "rewrite on Spark executors through the Spark Connect `URL`, such as sc://host:15002; \"configured\" uses spark.remote"},
+		{Flag: "spark-command", Key: "spark.command", Usage: "`COMMAND` that runs compactor work on the executors"},
 	}
 }
 
@@ -97,11 +99,11 @@ func compactOptions(c *cli.Context) (o maintenance.CompactOptions, err error) {
 		return o, err
 	}
 
-	strategy, _ := stringFlag(c, "strategy")
-	sortBy, hasSortOrder := stringFlag(c, "sort-order")
-	clusterBy, hasClusterBy := stringFlag(c, "cluster-by")
-	_, onSpark := stringFlag(c, sparkRemoteFlag)
-	_, command := stringFlag(c, "spark-command")
+	strategy, _ := cmdline.String(c, "strategy")
+	sortBy, hasSortOrder := cmdline.String(c, "sort-order")
+	clusterBy, hasClusterBy := cmdline.String(c, "cluster-by")
+	_, onSpark := cmdline.String(c, sparkRemoteFlag)
+	_, command := cmdline.String(c, "spark-command")
 	switch {
 	case command && !onSpark:
 		return o, outcome.Usagef("--spark-command requires --spark-remote")
@@ -114,19 +116,19 @@ func compactOptions(c *cli.Context) (o maintenance.CompactOptions, err error) {
 	}
 
 	return maintenance.CompactOptions{
-		RewriteAll:     boolFlag(c, "rewrite-all"),
-		RewriteDeletes: boolFlag(c, "rewrite-deletes"),
-		Verify:         boolFlag(c, "verify"),
+		RewriteAll:     cmdline.Bool(c, "rewrite-all"),
+		RewriteDeletes: cmdline.Bool(c, "rewrite-deletes"),
+		Verify:         cmdline.Bool(c, "verify"),
 		Shard:          shard,
 		Spark:          onSpark,
 	}, nil
 }
 
-func parseCompact(c *cli.Context, tables maintenance.Tables) (job, error) {
+func parseCompact(c *cli.Context, tables maintenance.Tables) (session.Job, error) {
 	o, err := compactOptions(c)
 	keys := append(compactKeyFlags(), sparkFlags()...)
 	if c.String(sparkRemoteFlag) == configuredRemote {
-		keys = withoutFlag(keys, sparkRemoteFlag)
+		keys = cmdline.WithoutFlag(keys, sparkRemoteFlag)
 	}
 
 	j := stepJob(c, tables, o, keys)

@@ -9,9 +9,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/apache/iceberg-go/table"
 	"github.com/rs/zerolog"
 	"github.com/urfave/cli/v2"
 
+	"compactor/cmd/compactor/internal/cmdline"
+	"compactor/cmd/compactor/internal/session"
 	"compactor/internal/config"
 	"compactor/internal/outcome"
 	"compactor/internal/tablename"
@@ -27,7 +30,7 @@ const (
 // completeCommand is the hidden command that the completion scripts call.
 const completeCommand = "__complete"
 
-func completionCommand(env environment) *cli.Command {
+func completionCommand(env cmdline.Env) *cli.Command {
 	return &cli.Command{
 		Name:      "completion",
 		ArgsUsage: "SHELL",
@@ -36,7 +39,7 @@ func completionCommand(env environment) *cli.Command {
 			if err != nil || c.Args().Len() != 1 {
 				return outcome.Usagef("specify one shell: bash, zsh or fish")
 			}
-			if _, err := env.stdout.Write(script); err != nil {
+			if _, err := env.Stdout.Write(script); err != nil {
 				return fmt.Errorf("write completion script: %w", err)
 			}
 			return nil
@@ -52,7 +55,7 @@ var completionScripts embed.FS
 
 // complete prints the candidates for the last of words, which may be empty. The words exclude the
 // executable's name. Configuration and catalog errors are ignored.
-func complete(ctx context.Context, env environment, words []string) error {
+func complete(ctx context.Context, env cmdline.Env, words []string) error {
 	if len(words) == 0 {
 		words = []string{""}
 	}
@@ -82,7 +85,7 @@ func complete(ctx context.Context, env environment, words []string) error {
 			b.WriteString(candidate + "\n")
 		}
 	}
-	if _, err := io.WriteString(env.stdout, b.String()); err != nil {
+	if _, err := io.WriteString(env.Stdout, b.String()); err != nil {
 		return fmt.Errorf("write completion: %w", err)
 	}
 	return nil
@@ -106,20 +109,20 @@ func (l commandLine) completeFlag(typed string) []string {
 
 // flagValues returns the valid values of an enumerated flag.
 func flagValues(name string) []string {
-	for _, def := range slices.Concat(catalogFlags(), claimFlags(), compactKeyFlags()) {
-		if def.flag == name {
-			return config.AllowedValues(def.key)
+	for _, def := range slices.Concat(cmdline.CatalogFlags(), cmdline.ClaimFlags(), compactKeyFlags()) {
+		if def.Flag == name {
+			return config.AllowedValues(def.Key)
 		}
 	}
 	return map[string][]string{
-		"output": {outputText, outputJSON}, "o": {outputText, outputJSON},
+		"output": {cmdline.OutputText, cmdline.OutputJSON}, "o": {cmdline.OutputText, cmdline.OutputJSON},
 		"log-level": {"debug", "info", "warn", "error"}, "log-format": {"auto", "console", "json"},
 	}[name]
 }
 
-func tableNames(ctx context.Context, env environment, l commandLine) []string {
+func tableNames(ctx context.Context, env cmdline.Env, l commandLine) []string {
 	timeout := completionTimeout
-	if value, set := env.getenv(completionTimeoutEnv); set {
+	if value, set := env.Getenv(completionTimeoutEnv); set {
 		if d, err := config.ParseDuration(value); err == nil {
 			timeout = time.Duration(d)
 		}
@@ -130,20 +133,20 @@ func tableNames(ctx context.Context, env environment, l commandLine) []string {
 	var out, flags []string
 	for _, flag := range l.flagArgs {
 		name, _, _ := strings.Cut(strings.TrimLeft(flag[0], "-"), "=")
-		if slices.ContainsFunc(globalFlags(), func(f cli.Flag) bool { return slices.Contains(f.Names(), name) }) {
+		if slices.ContainsFunc(cmdline.GlobalFlags(), func(f cli.Flag) bool { return slices.Contains(f.Names(), name) }) {
 			flags = append(flags, flag...)
 		}
 	}
 
 	// After an error, still offer the names found so far.
 	_ = withGlobalFlags(ctx, flags, func(c *cli.Context) error {
-		s, err := openWithCatalog(c, env, sessionOptions{logLevel: zerolog.Disabled})
+		s, err := session.OpenWithCatalog(c, env, session.Options{LogLevel: zerolog.Disabled})
 		if err != nil {
 			return err
 		}
-		defer s.close()
+		defer s.Close()
 
-		for ident, err := range s.runner.Catalog.Walk(c.Context, allNamespaces) {
+		for ident, err := range s.Runner.Catalog.Walk(c.Context, allNamespaces) {
 			if err != nil && ident == nil {
 				return fmt.Errorf("complete: %w", err)
 			}
@@ -159,7 +162,10 @@ func tableNames(ctx context.Context, env environment, l commandLine) []string {
 // withGlobalFlags parses flags as global flags and calls action with the result.
 func withGlobalFlags(ctx context.Context, flags []string, action cli.ActionFunc) error {
 	app := &cli.App{
-		Flags: globalFlags(), Writer: io.Discard, ErrWriter: io.Discard, ExitErrHandler: func(*cli.Context, error) {}, Action: action,
+		Flags: cmdline.GlobalFlags(), Writer: io.Discard, ErrWriter: io.Discard, ExitErrHandler: func(*cli.Context, error) {}, Action: action,
 	}
 	return app.RunContext(ctx, append([]string{"compactor"}, flags...)) //nolint:wrapcheck // The error comes from action.
 }
+
+// allNamespaces is the Walk filter that visits the whole catalog.
+func allNamespaces(table.Identifier) bool { return true }

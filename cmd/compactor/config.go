@@ -9,30 +9,32 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"compactor/cmd/compactor/internal/cmdline"
+	"compactor/cmd/compactor/internal/session"
 	"compactor/internal/config"
 	"compactor/internal/outcome"
 )
 
-func configCommand(env environment) *cli.Command {
+func configCommand(env cmdline.Env) *cli.Command {
 	keys := compactPolicyFlags()
 	return &cli.Command{
 		Name:   "config",
-		Flags:  globalFlags(),
-		Action: requireSubcommand,
+		Flags:  cmdline.GlobalFlags(),
+		Action: cmdline.RequireSubcommand,
 		Subcommands: []*cli.Command{
 			{
 				Name:      "validate",
-				ArgsUsage: noArguments,
-				Flags:     slices.Concat(keys, globalFlags()),
-				Action:    documentAction(env, validateConfig),
+				ArgsUsage: cmdline.NoArguments,
+				Flags:     slices.Concat(keys, cmdline.GlobalFlags()),
+				Action:    cmdline.DocumentAction(env, validateConfig),
 			},
 			{
 				Name:      "show",
-				ArgsUsage: noArguments,
+				ArgsUsage: cmdline.NoArguments,
 				Flags: slices.Concat(keys, []cli.Flag{
 					&cli.StringFlag{Name: "table", Usage: "also load `TABLE` from the catalog and print its effective policy"},
-				}, globalFlags()),
-				Action: documentAction(env, showConfig),
+				}, cmdline.GlobalFlags()),
+				Action: cmdline.DocumentAction(env, showConfig),
 			},
 		},
 	}
@@ -48,55 +50,55 @@ type validationResult struct {
 
 func (v validationResult) WriteText(w io.Writer) error {
 	if v.Discovered != "" {
-		return writeLines(w, v.Discovered+": valid\n")
+		return cmdline.WriteLines(w, v.Discovered+": valid\n")
 	}
-	return writeLines(w, fmt.Sprintf("%s: valid (%s format)\n", cmp.Or(v.Path, "environment and flags"), v.Format))
+	return cmdline.WriteLines(w, fmt.Sprintf("%s: valid (%s format)\n", cmp.Or(v.Path, "environment and flags"), v.Format))
 }
 
-func validateConfig(c *cli.Context, env environment) (document, error) {
-	s, err := openSession(c, env, sessionOptions{keyFlags: compactKeyFlags()}) // Opening the session logs configuration warnings.
+func validateConfig(c *cli.Context, env cmdline.Env) (cmdline.Document, error) {
+	s, err := session.Open(c, env, session.Options{KeyFlags: compactKeyFlags()}) // Opening the session logs configuration warnings.
 	if err != nil {
 		return nil, err
 	}
-	defer s.close()
+	defer s.Close()
 
-	if err := s.cfg.ValidateClaim(); err != nil {
+	if err := s.Config.ValidateClaim(); err != nil {
 		return nil, outcome.Mark(outcome.ErrUsage, err)
 	}
-	s.logIfClaimUnconfigured()
-	return validationResult{Valid: true, Format: s.cfg.Format, Path: s.cfg.Path, Discovered: s.cfg.Discovery.String()}, nil
+	s.LogIfClaimUnconfigured()
+	return validationResult{Valid: true, Format: s.Config.Format, Path: s.Config.Path, Discovered: s.Config.Discovery.String()}, nil
 }
 
-func showConfig(c *cli.Context, env environment) (document, error) {
-	name, hasTable := stringFlag(c, "table")
+func showConfig(c *cli.Context, env cmdline.Env) (cmdline.Document, error) {
+	name, hasTable := cmdline.String(c, "table")
 	var ident []string
 	if hasTable {
 		var err error
-		if ident, err = parseSingleTable(name); err != nil {
+		if ident, err = cmdline.ParseSingleTable(name); err != nil {
 			return nil, err
 		}
 	}
 
-	s, err := openSession(c, env, sessionOptions{keyFlags: compactKeyFlags()})
+	s, err := session.Open(c, env, session.Options{KeyFlags: compactKeyFlags()})
 	if err != nil {
 		return nil, err
 	}
-	defer s.close()
+	defer s.Close()
 	if !hasTable {
-		return s.cfg.Describe("", nil), nil
+		return s.Config.Describe("", nil), nil
 	}
 
-	if err := s.openCatalog(c.Context, s.catalogOptions()); err != nil {
+	if err := s.OpenCatalog(c.Context, s.CatalogOptions()); err != nil {
 		return nil, err
 	}
-	tgt, err := s.runner.Load(c.Context, s.runner.CanonicalName(c.Context, ident))
+	tgt, err := s.Runner.Load(c.Context, s.Runner.CanonicalName(c.Context, ident))
 	if err != nil {
 		return nil, fmt.Errorf("show table policy: %w", err)
 	}
-	doc := s.cfg.Describe(strings.Join(tgt.Table.Identifier(), "."), tgt.Table.Properties())
+	doc := s.Config.Describe(strings.Join(tgt.Table.Identifier(), "."), tgt.Table.Properties())
 	if err := tgt.ValidateProperties(""); err != nil {
 		doc.Error = err.Error()
-		return doc, jsonOnlyError{Err: err}
+		return doc, cmdline.JSONOnlyError{Err: err}
 	}
 	return doc, nil
 }

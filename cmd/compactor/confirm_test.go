@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"compactor/cmd/compactor/internal/cmdline"
 	"compactor/internal/testing/testenv"
 	"compactor/pkg/claim/claimtest"
 )
@@ -31,10 +32,10 @@ func TestClaimRelease_PromptsOnTerminal(t *testing.T) {
 		stdout, stderr := &lockedBuffer{}, &lockedBuffer{}
 		done := make(chan error, 1)
 		go func() {
-			done <- run(t.Context(), environment{
-				args:   []string{"compactor", "claim", "release", "--force", fmt.Sprint(ticket), "--claim-mode", "bakery"},
-				getenv: func(name string) (string, bool) { v, ok := env[name]; return v, ok },
-				stdin:  tty, stdout: stdout, stderr: stderr,
+			done <- run(t.Context(), cmdline.Env{
+				Args:   []string{"compactor", "claim", "release", "--force", fmt.Sprint(ticket), "--claim-mode", "bakery"},
+				Getenv: func(name string) (string, bool) { v, ok := env[name]; return v, ok },
+				Stdin:  tty, Stdout: stdout, Stderr: stderr,
 			})
 		}()
 
@@ -56,7 +57,7 @@ func TestClaimRelease_PromptsOnTerminal(t *testing.T) {
 			t.Fatal("the command did not exit after the input")
 		}
 
-		require.Equal(t, c.code, exitCode(err), "%q: %v", c.input, err)
+		require.Equal(t, c.code, cmdline.ExitCode(err), "%q: %v", c.input, err)
 		var claims int
 		require.NoError(t, holder.QueryRow(t.Context(), "SELECT count(*)::int FROM bakery.claims").Scan(&claims))
 		require.Equal(t, c.claims, claims, "%q", c.input)

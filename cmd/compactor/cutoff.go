@@ -8,6 +8,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"compactor/cmd/compactor/internal/cmdline"
 	"compactor/internal/outcome"
 )
 
@@ -22,7 +23,7 @@ func looksLikeTimestamp(value string) bool { return yearPrefix.MatchString(value
 // cutoffFlag returns the timestamp in --older-than, or the zero time if the flag is unset or holds a
 // duration.
 func cutoffFlag(c *cli.Context, now time.Time) (time.Time, error) {
-	value, _ := stringFlag(c, olderThanFlag)
+	value, _ := cmdline.String(c, olderThanFlag)
 	if !looksLikeTimestamp(value) {
 		return time.Time{}, nil
 	}

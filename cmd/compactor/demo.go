@@ -17,6 +17,8 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/urfave/cli/v2"
 
+	"compactor/cmd/compactor/internal/cmdline"
+	"compactor/cmd/compactor/internal/session"
 	"compactor/internal/action"
 	"compactor/internal/catalog"
 	"compactor/internal/catalog/registry"
@@ -27,10 +29,10 @@ import (
 	"compactor/internal/textfmt"
 )
 
-func demoCommand(env environment) *cli.Command {
+func demoCommand(env cmdline.Env) *cli.Command {
 	return &cli.Command{
 		Name:      "demo",
-		ArgsUsage: noArguments,
+		ArgsUsage: cmdline.NoArguments,
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "dir", Usage: "create the demo in `DIR`, replacing any earlier demo", Value: "compactor-demo"},
 		},
@@ -40,10 +42,10 @@ func demoCommand(env environment) *cli.Command {
 
 // isolateEnv hides the files and variables that configure catalogs, object stores and databases,
 // so that the demo cannot touch anything outside its directory.
-func isolateEnv(env environment) environment {
-	outer := env.getenv
-	env.environ, env.workDir = nil, ""
-	env.getenv = func(name string) (string, bool) {
+func isolateEnv(env cmdline.Env) cmdline.Env {
+	outer := env.Getenv
+	env.Environ, env.WorkDir = nil, ""
+	env.Getenv = func(name string) (string, bool) {
 		if name == "NO_COLOR" || name == "TERM" || name == "GOMEMLIMIT" {
 			return outer(name)
 		}
@@ -53,9 +55,9 @@ func isolateEnv(env environment) environment {
 }
 
 // runDemo builds a fragmented table and runs maintenance on it. It fails if the rows changed.
-func runDemo(ctx context.Context, env environment, dir string) error {
+func runDemo(ctx context.Context, env cmdline.Env, dir string) error {
 	printf := func(format string, args ...any) {
-		fmt.Fprintf(env.stdout, format+"\n", args...) //nolint:errcheck // A closed stdout does not stop the demo.
+		fmt.Fprintf(env.Stdout, format+"\n", args...) //nolint:errcheck // A closed stdout does not stop the demo.
 	}
 
 	abs, unlock, err := prepareDemoDir(dir)
@@ -77,15 +79,15 @@ func runDemo(ctx context.Context, env environment, dir string) error {
 		return err
 	}
 
-	program := env.args[0]
+	program := env.Args[0]
 	command := []string{program, "run", "--config", file, name}
 	printf("\n2. Running maintenance\n   $ %s run -c %s %s\n", textfmt.ShellQuote(program), textfmt.ShellQuote(file), name)
-	job := env
-	job.args = command
-	if !isTerminal(env.stderr) {
-		job.args = append(job.args, "--log-level", "warn")
+	nested := env
+	nested.Args = command
+	if !cmdline.IsTerminal(env.Stderr) {
+		nested.Args = append(nested.Args, "--log-level", "warn")
 	}
-	if err := run(ctx, job); err != nil {
+	if err := run(ctx, nested); err != nil {
 		return err
 	}
 
@@ -94,7 +96,7 @@ func runDemo(ctx context.Context, env environment, dir string) error {
 		return err
 	}
 	printf("\n3. Comparing the table before and after")
-	if err := writeComparison(env.stdout, before, after); err != nil {
+	if err := writeComparison(env.Stdout, before, after); err != nil {
 		return err
 	}
 	if before.rows != after.rows {
@@ -150,20 +152,20 @@ type demoState struct {
 }
 
 // loadDemoState reads the demo table, creating it first if build is true.
-func loadDemoState(ctx context.Context, env environment, file string, build bool) (state demoState, err error) {
+func loadDemoState(ctx context.Context, env cmdline.Env, file string, build bool) (state demoState, err error) {
 	return state, withGlobalFlags(ctx, []string{"--config", file}, func(c *cli.Context) error {
-		s, err := openWithCatalog(c, env, sessionOptions{logLevel: zerolog.Disabled})
+		s, err := session.OpenWithCatalog(c, env, session.Options{LogLevel: zerolog.Disabled})
 		if err != nil {
 			return err
 		}
-		defer s.close()
+		defer s.Close()
 
 		if build {
-			if err := demo.Build(s.runner.Catalog.Context(ctx), s.runner.Catalog.Client(), demo.Ident()); err != nil {
+			if err := demo.Build(s.Runner.Catalog.Context(ctx), s.Runner.Catalog.Client(), demo.Ident()); err != nil {
 				return fmt.Errorf("create demo table: %w", err)
 			}
 		}
-		tgt, err := s.runner.Load(ctx, demo.Ident())
+		tgt, err := s.Runner.Load(ctx, demo.Ident())
 		if err != nil {
 			return err
 		}
@@ -197,7 +199,7 @@ func writeComparison(w io.Writer, before, after demoState) error {
 	row("orphan files", func(s demoState) string { return strconv.Itoa(s.orphans) })
 	row("rows", func(s demoState) string { return humanize.Comma(s.rows.Rows) })
 	row("data size", func(s demoState) string { return humanize.IBytes(uint64(s.Data.Bytes)) }) //nolint:gosec // A sum of file sizes.
-	return writeLines(w, text)
+	return cmdline.WriteLines(w, text)
 }
 
 // demoMarker is the file that marks a directory as created by the demo and safe to replace.

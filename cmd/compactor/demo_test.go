@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"compactor/cmd/compactor/internal/cmdline"
 	"compactor/internal/testing/testenv"
 )
 
@@ -22,11 +23,11 @@ func TestDemo(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "demo")
 	invoke := func(args ...string) (int, string) {
 		var stdout, stderr bytes.Buffer
-		err := run(context.Background(), environment{
-			args: append([]string{"compactor"}, args...), stdout: &stdout, stderr: &stderr,
-			getenv: func(string) (string, bool) { return "", false },
+		err := run(context.Background(), cmdline.Env{
+			Args: append([]string{"compactor"}, args...), Stdout: &stdout, Stderr: &stderr,
+			Getenv: func(string) (string, bool) { return "", false },
 		})
-		return exitCode(err), fmt.Sprint(&stdout, &stderr, err)
+		return cmdline.ExitCode(err), fmt.Sprint(&stdout, &stderr, err)
 	}
 
 	for range 2 { // The second run replaces the directory of the first.
@@ -63,11 +64,11 @@ func TestDemo_DirectoryInUse(t *testing.T) {
 	require.NoError(t, os.WriteFile(file, nil, 0o600))
 
 	var stdout, stderr bytes.Buffer
-	err = run(context.Background(), environment{
-		args: []string{"compactor", "demo", "--dir", dir}, stdout: &stdout, stderr: &stderr,
-		getenv: func(string) (string, bool) { return "", false },
+	err = run(context.Background(), cmdline.Env{
+		Args: []string{"compactor", "demo", "--dir", dir}, Stdout: &stdout, Stderr: &stderr,
+		Getenv: func(string) (string, bool) { return "", false },
 	})
-	require.Equal(t, 2, exitCode(err))
+	require.Equal(t, 2, cmdline.ExitCode(err))
 	require.ErrorContains(t, err, "another demo is running in directory "+dir)
 	require.FileExists(t, file)
 

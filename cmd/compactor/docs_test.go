@@ -10,6 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/urfave/cli/v2"
 
+	"compactor/cmd/compactor/internal/cmdline"
+	"compactor/cmd/compactor/internal/coldfront"
 	"compactor/internal/metrics"
 )
 
@@ -54,17 +56,17 @@ func exitCodeTable() string {
 
 // flagReference renders the global flags, followed by each command and its own flags.
 func flagReference() string {
-	app := newApp(environment{})
+	app := newApp(cmdline.Env{})
 	var b strings.Builder
 	b.WriteString("### Global flags\n\nThese flags apply to all commands except `demo`, `completion`, `help` and `version`. `version` accepts `--output`.\n\n")
 	common := map[string]bool{}
-	for _, f := range globalFlags() {
+	for _, f := range cmdline.GlobalFlags() {
 		common[f.Names()[0]] = true
 	}
-	writeFlags(&b, globalFlags(), nil)
+	writeFlags(&b, cmdline.GlobalFlags(), nil)
 
 	b.WriteString("\n### compactor without a command\n\nWithout a command, compactor accepts the same flags as ColdFront's compactor.\n\n")
-	writeFlags(&b, coldFrontFlags(), nil)
+	writeFlags(&b, coldfront.Flags(), nil)
 
 	for _, c := range app.Commands {
 		writeCommand(&b, "compactor", c, common)

@@ -10,6 +10,8 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/urfave/cli/v2"
 
+	"compactor/cmd/compactor/internal/cmdline"
+	"compactor/cmd/compactor/internal/session"
 	"compactor/internal/catalog"
 	"compactor/internal/config"
 	"compactor/internal/doctor"
@@ -18,7 +20,7 @@ import (
 	"compactor/pkg/claim"
 )
 
-func doctorCommand(env environment) *cli.Command {
+func doctorCommand(env cmdline.Env) *cli.Command {
 	const category = "Checks:"
 	return &cli.Command{
 		Name:      "doctor",
@@ -27,34 +29,34 @@ func doctorCommand(env environment) *cli.Command {
 			&cli.StringFlag{Name: "probe", Category: category, Usage: "test permissions with a small object under `URI`; \"table\" uses the table's location"},
 			&cli.DurationFlag{Name: "timeout", Category: category, Usage: "wait at most `DURATION` for each check", Value: 15 * time.Second},
 			&cli.DurationFlag{Name: "max-skew", Category: category, Usage: "warn when a clock differs from this machine's by more than `DURATION`", Value: 5 * time.Second},
-		}, globalFlags()...),
-		Action: documentAction(env, runDoctor),
+		}, cmdline.GlobalFlags()...),
+		Action: cmdline.DocumentAction(env, runDoctor),
 	}
 }
 
-func runDoctor(c *cli.Context, env environment) (document, error) {
+func runDoctor(c *cli.Context, env cmdline.Env) (cmdline.Document, error) {
 	o, err := doctorOptions(c)
 	if err != nil {
 		return nil, err
 	}
 
-	o.Now = env.clock()
+	o.Now = env.Clock()
 
-	var s *session
+	var s *session.Session
 	rep, err := doctor.Run(c.Context, o, func(ctx context.Context) (_ doctor.Setup, err error) {
 		limited := *c
 		limited.Context = ctx
-		s, err = openSession(&limited, env, sessionOptions{logLevel: zerolog.Disabled}) // Warnings appear in the report instead.
+		s, err = session.Open(&limited, env, session.Options{LogLevel: zerolog.Disabled}) // Warnings appear in the report instead.
 		return doctorSetup{s}, runner.ClassifyClaimError(err)
 	})
 	if s != nil {
-		s.close()
+		s.Close()
 	}
 
 	if c.Err() != nil {
 		return nil, fmt.Errorf("run checks: %w", context.Cause(c.Context))
 	}
-	return newDocument(rep, func(w io.Writer) error { return rep.Render(w, terminalWidth(env.stdout)) }), err
+	return cmdline.NewDocument(rep, func(w io.Writer) error { return rep.Render(w, cmdline.TerminalWidth(env.Stdout)) }), err
 }
 
 func doctorOptions(c *cli.Context) (o doctor.Options, err error) {
@@ -66,7 +68,7 @@ func doctorOptions(c *cli.Context) (o doctor.Options, err error) {
 		return o, outcome.Usagef("doctor accepts only one TABLE; remove %q", c.Args().Slice()[1])
 	}
 	if c.Args().Present() {
-		if o.Table, err = parseSingleTable(c.Args().First()); err != nil {
+		if o.Table, err = cmdline.ParseSingleTable(c.Args().First()); err != nil {
 			return o, err
 		}
 	}
@@ -83,23 +85,23 @@ func doctorOptions(c *cli.Context) (o doctor.Options, err error) {
 }
 
 // doctorSetup lets package doctor open the connections of a session.
-type doctorSetup struct{ session *session }
+type doctorSetup struct{ session *session.Session }
 
-func (d doctorSetup) Config() *config.Config          { return d.session.cfg }
-func (d doctorSetup) CatalogOptions() catalog.Options { return d.session.catalogOptions() }
+func (d doctorSetup) Config() *config.Config          { return d.session.Config }
+func (d doctorSetup) CatalogOptions() catalog.Options { return d.session.CatalogOptions() }
 
 func (d doctorSetup) OpenClaim(ctx context.Context) (claim.Mode, error) {
-	if err := d.session.openClaim(ctx, 0); err != nil {
+	if err := d.session.OpenClaim(ctx, 0); err != nil {
 		return "", runner.ClassifyClaimError(err)
 	}
-	return d.session.runner.Claimer.Mode(), nil
+	return d.session.Runner.Claimer.Mode(), nil
 }
 
 func (d doctorSetup) OpenCatalog(ctx context.Context, o catalog.Options) (*catalog.Catalog, error) {
-	err := d.session.openCatalog(ctx, o)
-	return d.session.runner.Catalog, err
+	err := d.session.OpenCatalog(ctx, o)
+	return d.session.Runner.Catalog, err
 }
 
 func (d doctorSetup) UnmatchedEntries(ctx context.Context) ([]config.TablePolicy, error) {
-	return d.session.runner.UnmatchedEntries(ctx)
+	return d.session.Runner.UnmatchedEntries(ctx)
 }

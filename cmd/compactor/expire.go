@@ -7,30 +7,32 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"compactor/cmd/compactor/internal/cmdline"
+	"compactor/cmd/compactor/internal/session"
 	"compactor/internal/config"
 	"compactor/internal/outcome"
 	"compactor/pkg/maintenance"
 )
 
-func expireCommand(env environment) *cli.Command {
+func expireCommand(env cmdline.Env) *cli.Command {
 	const category = "Expiration:"
 	return tableCommand(env, &cli.Command{
 		Name:    "expire",
 		Aliases: []string{"expire-snapshots"},
-		Flags: append(buildFlags(expireKeyFlags(), category),
+		Flags: append(cmdline.BuildFlags(expireKeyFlags(), category),
 			&cli.StringSliceFlag{Name: "location", Usage: "also delete expired files under `URI`, outside the table's location; may be repeated", Category: category},
 			&cli.Int64SliceFlag{Name: "snapshot-id", Aliases: []string{"snapshot-ids"}, Usage: "expire only snapshot `ID`, regardless of age; may be repeated", Category: category},
-			maxDeletesFlag(),
-			dryRunFlag(),
+			cmdline.MaxDeletesFlag(),
+			cmdline.DryRunFlag(),
 		),
 	}, parseExpire)
 }
 
-func parseExpire(c *cli.Context, tables maintenance.Tables) (job, error) {
+func parseExpire(c *cli.Context, tables maintenance.Tables) (session.Job, error) {
 	ids := c.Int64Slice("snapshot-id")
 	for _, other := range []string{olderThanFlag, "retain-last"} {
-		if len(ids) > 0 && flagContext(c, other) != nil {
-			return job{}, outcome.Usagef("--snapshot-id cannot be combined with --%s", other)
+		if len(ids) > 0 && cmdline.FlagContext(c, other) != nil {
+			return session.Job{}, outcome.Usagef("--snapshot-id cannot be combined with --%s", other)
 		}
 	}
 	locations, locationsErr := locationsFlag(c)
@@ -38,7 +40,7 @@ func parseExpire(c *cli.Context, tables maintenance.Tables) (job, error) {
 
 	keys := expireKeyFlags()
 	if !cutoff.IsZero() {
-		keys = withoutFlag(keys, olderThanFlag)
+		keys = cmdline.WithoutFlag(keys, olderThanFlag)
 	}
 	o := maintenance.ExpireOptions{Cutoff: cutoff, SnapshotIDs: ids, Locations: locations}
 	return stepJob(c, tables, o, keys), cmp.Or(locationsErr, cutoffErr)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"compactor/cmd/compactor/internal/cmdline"
 	"compactor/internal/outcome"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
@@ -59,14 +60,14 @@ func TestExitCode_SurvivesReportWriteError(t *testing.T) {
 	f := newFixture(t)
 	tabletest.AppendFilesInOneCommit(t, f.create(props("coldfront.sort-key", "no_such_column")), 6, 2)
 	invoke := func(args []string) error {
-		return run(context.Background(), environment{
-			args: append([]string{"compactor"}, args...), stdout: fullDisk{}, stderr: &bytes.Buffer{},
-			getenv: func(k string) (string, bool) { v, ok := f.env[k]; return v, ok },
+		return run(context.Background(), cmdline.Env{
+			Args: append([]string{"compactor"}, args...), Stdout: fullDisk{}, Stderr: &bytes.Buffer{},
+			Getenv: func(k string) (string, bool) { v, ok := f.env[k]; return v, ok },
 		})
 	}
 
 	err := invoke(f.compactArgs())
-	require.Equal(t, 3, exitCode(err), "want the exit code for a skipped step: %v", err)
+	require.Equal(t, 3, cmdline.ExitCode(err), "want the exit code for a skipped step: %v", err)
 	require.ErrorIs(t, err, syscall.ENOSPC)
 }
 
@@ -78,11 +79,11 @@ func TestSignal_DuringStartup(t *testing.T) {
 	cancel(outcome.Signal(syscall.SIGTERM))
 
 	var stdout bytes.Buffer
-	err := run(ctx, environment{
-		args: append([]string{"compactor"}, f.compactArgs()...), stdout: &stdout, stderr: &bytes.Buffer{},
-		getenv: func(k string) (string, bool) { v, ok := f.env[k]; return v, ok },
+	err := run(ctx, cmdline.Env{
+		Args: append([]string{"compactor"}, f.compactArgs()...), Stdout: &stdout, Stderr: &bytes.Buffer{},
+		Getenv: func(k string) (string, bool) { v, ok := f.env[k]; return v, ok },
 	})
-	require.Equal(t, 143, exitCode(err), "%v", err)
+	require.Equal(t, 143, cmdline.ExitCode(err), "%v", err)
 }
 
 // A directory name that needs URL escaping is rejected before anything is created.
@@ -108,9 +109,9 @@ func TestDemo_IgnoresEnvironment(t *testing.T) {
 	productionDB := filepath.Join(dir, "production.db")
 
 	var out bytes.Buffer
-	err := run(context.Background(), environment{
-		args: []string{"compactor", "demo", "--dir", filepath.Join(dir, "demo&co")}, stdout: &out, stderr: &out,
-		getenv: func(k string) (string, bool) {
+	err := run(context.Background(), cmdline.Env{
+		Args: []string{"compactor", "demo", "--dir", filepath.Join(dir, "demo&co")}, Stdout: &out, Stderr: &out,
+		Getenv: func(k string) (string, bool) {
 			v, ok := map[string]string{
 				"COMPACTOR_CATALOG_URI": "sqlite:" + productionDB, "COMPACTOR_CATALOG_WAREHOUSE": "file://" + dir, "COMPACTOR_CLAIM_MODE": "none",
 			}[k]

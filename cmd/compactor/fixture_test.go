@@ -20,6 +20,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/stretchr/testify/require"
 
+	"compactor/cmd/compactor/internal/cmdline"
 	"compactor/internal/catalog"
 	"compactor/internal/catalog/registry"
 	"compactor/internal/engine"
@@ -221,21 +222,21 @@ func (f *fixture) runWithStdin(stdin string, args ...string) execution {
 	f.awaitStoreClock(args)
 
 	var stdout, stderr bytes.Buffer
-	err := run(context.Background(), environment{
-		args:   append([]string{"compactor"}, args...),
-		getenv: func(k string) (string, bool) { v, ok := f.env[k]; return v, ok },
-		stdin:  strings.NewReader(stdin),
-		stdout: &stdout, stderr: &stderr, now: f.now,
-		testHook: func(pointer any) {
+	err := run(context.Background(), cmdline.Env{
+		Args:   append([]string{"compactor"}, args...),
+		Getenv: func(k string) (string, bool) { v, ok := f.env[k]; return v, ok },
+		Stdin:  strings.NewReader(stdin),
+		Stdout: &stdout, Stderr: &stderr, Now: f.now,
+		TestHook: func(pointer any) {
 			if faults, ok := pointer.(*engine.Faults); ok {
 				*faults = f.rewriteFaults
 			}
 		},
 	})
-	if err != nil && !wasReported(err) {
+	if err != nil && !cmdline.WasReported(err) {
 		fmt.Fprintln(&stderr, "compactor:", err)
 	}
-	return execution{code: exitCode(err), stdout: stdout.String(), stderr: stderr.String()}
+	return execution{code: cmdline.ExitCode(err), stdout: stdout.String(), stderr: stderr.String()}
 }
 
 // awaitStoreClock calls testenv.AwaitStoreClock, unless the table is on the local file system.

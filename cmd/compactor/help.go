@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"embed"
+	"fmt"
 	"io"
 	"slices"
 	"strings"
@@ -10,7 +11,10 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"compactor/cmd/compactor/internal/cmdline"
+	"compactor/cmd/compactor/internal/coldfront"
 	"compactor/internal/config"
+	"compactor/internal/outcome"
 )
 
 // The layout of help pages, in columns.
@@ -43,11 +47,11 @@ func helpTextFor(path ...string) helpText {
 // helpTopics returns the help pages that do not belong to a command.
 func helpTopics() []string { return []string{"flags", "policy", "syntax", "exit-codes", "coldfront"} }
 
-func helpCommand(env environment) *cli.Command {
+func helpCommand(env cmdline.Env) *cli.Command {
 	return &cli.Command{
 		Name:      "help",
 		ArgsUsage: "[COMMAND | TOPIC]",
-		Action:    func(c *cli.Context) error { return writeHelp(env.stdout, c.App, c.Args().Slice()) },
+		Action:    func(c *cli.Context) error { return writeHelp(env.Stdout, c.App, c.Args().Slice()) },
 	}
 }
 
@@ -63,15 +67,15 @@ func writeHelp(w io.Writer, app *cli.App, words []string) error {
 		cmd := &cli.Command{Subcommands: app.Commands}
 		path := []string{app.Name}
 		for _, word := range words {
-			sub := findCommand(cmd.Subcommands, word)
+			sub := cmdline.FindCommand(cmd.Subcommands, word)
 			if sub == nil {
-				return unknownCommandError(strings.Join(path, " "), word, cmd.Subcommands)
+				return cmdline.UnknownCommandError(strings.Join(path, " "), word, cmd.Subcommands)
 			}
 			cmd, path = sub, append(path, sub.Name)
 		}
 		page.writeCommand(cmd, path[1:])
 	}
-	return writeLines(w, strings.Join(page.lines, "\n")+"\n")
+	return cmdline.WriteLines(w, strings.Join(page.lines, "\n")+"\n")
 }
 
 // helpPage accumulates the lines of a help page.
@@ -106,9 +110,9 @@ func (p *helpPage) writeTopic(topic string) {
 
 	switch topic {
 	case "flags":
-		p.writeFlags(globalFlags())
+		p.writeFlags(cmdline.GlobalFlags())
 	case "coldfront":
-		p.writeFlags(slices.Insert(coldFrontFlags(), 1, coldFrontDSNFlag("Flags:")))
+		p.writeFlags(slices.Insert(coldfront.Flags(), 1, cmdline.DSNFlag("Flags:")))
 	case "exit-codes":
 		p.add("", "Exit codes:")
 		for row := range strings.Lines(formatExitCodes()) {
@@ -137,11 +141,11 @@ func (p *helpPage) writeCommand(cmd *cli.Command, path []string) {
 		p.add("", "Alias: "+strings.Join(cmd.Aliases, ", "))
 	}
 
-	if !slices.Contains(longNames(cmd.Flags), "config") { // The command takes no global flags.
+	if !slices.Contains(cmdline.LongNames(cmd.Flags), "config") { // The command takes no global flags.
 		p.writeFlags(cmd.Flags)
 		return
 	}
-	global := longNames(globalFlags())
+	global := cmdline.LongNames(cmdline.GlobalFlags())
 	p.writeFlags(slices.DeleteFunc(slices.Clone(cmd.Flags), func(f cli.Flag) bool {
 		return slices.Contains(global, f.Names()[0])
 	}))
@@ -240,4 +244,13 @@ func flagDescription(flag cli.DocGenerationFlag) string {
 		return usage
 	}
 	return usage + " (default: " + defaultValue + ")"
+}
+
+// formatExitCodes formats the exit codes for the help, in ascending order.
+func formatExitCodes() string {
+	text := ""
+	for _, c := range outcome.ExitCodes() {
+		text += fmt.Sprintf("%4d  %s\n", c.ExitCode, c.Meaning)
+	}
+	return text
 }

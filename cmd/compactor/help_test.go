@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/urfave/cli/v2"
 
+	"compactor/cmd/compactor/internal/cmdline"
 	"compactor/internal/outcome"
 )
 
@@ -18,17 +19,17 @@ import (
 func mustRunCLI(t *testing.T, args ...string) string {
 	t.Helper()
 	var stdout, stderr strings.Builder
-	require.NoError(t, run(t.Context(), environment{
-		args:   append([]string{"compactor"}, args...),
-		getenv: func(string) (string, bool) { return "", false },
-		stdout: &stdout, stderr: &stderr,
+	require.NoError(t, run(t.Context(), cmdline.Env{
+		Args:   append([]string{"compactor"}, args...),
+		Getenv: func(string) (string, bool) { return "", false },
+		Stdout: &stdout, Stderr: &stderr,
 	}), "%v: %s%s", args, &stdout, &stderr)
 	return stdout.String()
 }
 
 // commandNames returns the full name of every command and subcommand.
 func commandNames() (names []string) {
-	for _, cmd := range newApp(environment{}).Commands {
+	for _, cmd := range newApp(cmdline.Env{}).Commands {
 		names = append(names, cmd.Name)
 		for _, sub := range cmd.Subcommands {
 			names = append(names, cmd.Name+" "+sub.Name)
@@ -48,7 +49,7 @@ func TestHelp_PagesFitAndHaveValidExamples(t *testing.T) {
 		require.NotEmpty(t, help.summary, name)
 		require.Contains(t, help.examples, "compactor ", name)
 		for _, example := range strings.Split(help.examples, "compactor ")[1:] {
-			parsed := parseCommandLine(newApp(environment{}), strings.Fields(example))
+			parsed := parseCommandLine(newApp(cmdline.Env{}), strings.Fields(example))
 			for _, arg := range parsed.flagArgs {
 				matches := func(f cli.Flag) bool { return slices.Contains(f.Names(), strings.TrimLeft(arg[0], "-")) }
 				assert.True(t, slices.ContainsFunc(parsed.flags, matches), "unknown flag %s in %q", arg[0], example)
@@ -61,7 +62,7 @@ func TestHelp_ListsEveryCommand(t *testing.T) {
 	t.Parallel()
 	mainPage := mustRunCLI(t, "--help")
 	require.Regexp(t, `Common commands:\n  run .*\n  inspect .*\n  history .*\n  compact `, mainPage)
-	require.NotContains(t, mainPage, coldFrontTargetFlag)
+	require.NotContains(t, mainPage, "target-size-mb")
 
 	for _, name := range commandNames() {
 		require.Contains(t, mainPage, "\n  "+name+" ")

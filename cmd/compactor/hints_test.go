@@ -15,70 +15,71 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"github.com/urfave/cli/v2"
+
+	"compactor/cmd/compactor/internal/cmdline"
 )
 
 // hintAudiences maps the source files that mention flags to the commands that print those messages. The longest
 // prefix of a path applies.
 var hintAudiences = map[string][]string{
-	"internal/action/check.go":           {"check"},
-	"internal/action/inspect.go":         {"inspect"},
-	"internal/step/distributed":          {"compact"},
-	"internal/catalog":                   {"run", "check", "repair", "inspect", "doctor"},
-	"internal/check":                     {"check"},
-	"internal/check/advice.go":           {"repair"}, // It assembles that command.
-	"internal/check/contents.go":         {"check", "repair"},
-	"internal/check/detached.go":         {"expire"},
-	"internal/check/rewrite.go":          {"compact"},
-	"internal/commit":                    {"compact", "run"},
-	"internal/config":                    {"run"},
-	"internal/doctor":                    {"doctor"},
-	"internal/engine":                    {"compact", "run", "work"},
-	"internal/engine/stats":              {"statistics", "run"},
-	"internal/gc":                        {"orphans", "run"},
-	"internal/iceberg":                   {"compact", "run"},
-	"internal/inspect":                   {"inspect"},
-	"internal/metrics":                   {"run"},
-	"internal/ownership":                 {"orphans", "run"},
-	"internal/ownership/otherformats.go": {"compact", "expire", "orphans", "manifests", "statistics", "run", "repair", "publish"},
-	"internal/ownership/unresolved.go":   {"repair"},
-	"internal/ownership/othertables.go":  {"orphans"},
-	"internal/parquet":                   {"compact", "run"},
-	"internal/planner":                   {"compact", "run", "tasks"},
-	"internal/report":                    {"run"},
-	"internal/report/compact.go":         {"compact", "run"},
-	"internal/report/expire.go":          {"expire", "run"},
-	"internal/report/orphans.go":         {"orphans", "run"},
-	"internal/report/repair.go":          {"repair"},
-	"internal/report/trash.go":           {"restore"},
-	"internal/runner":                    {"run", "compact", "expire", "orphans", "manifests", "statistics"},
-	"internal/step/compact":              {"compact", "run"},
-	"internal/step/expire":               {"expire", "run", "repair"},
-	"internal/step/repair":               {"repair"},
-	"internal/store":                     {"run", "check", "repair"},
-	"internal/streams/converter.go":      {"compact", "run"},
-	"internal/streams/writers.go":        {"expire", "orphans", "run", "repair"},
-	"internal/trash":                     {"restore"},
-	"pkg/claim/bakery":                   {"claim install"},
-	"pkg/claim/server.go":                {"claim exec"},
-	"cmd/compactor":                      {"run"},
-	"cmd/compactor/check.go":             {"check"},
-	"cmd/compactor/claim_doctor.go":      {"claim doctor"},
-	"cmd/compactor/claim_exec.go":        {"claim exec"},
-	"cmd/compactor/claim_install.go":     {"claim install"},
-	"cmd/compactor/claim_nodes.go":       {"claim install"},
-	"cmd/compactor/claim_release.go":     {"claim release"},
-	"cmd/compactor/coldfront.go":         {}, // ColdFront's command line has its own parser.
-	"cmd/compactor/compact.go":           {"compact"},
-	"cmd/compactor/confirm.go":           {"claim release", "claim uninstall"},
-	"cmd/compactor/demo.go":              {}, // Its own test runs the commands that it prints.
-	"cmd/compactor/flags.go":             {"compact"},
-	"cmd/compactor/keyflags.go":          {}, // It has help texts for many commands.
-	"cmd/compactor/doctor.go":            {"doctor"},
-	"cmd/compactor/expire.go":            {"expire"},
-	"cmd/compactor/inspect":              {"inspect"},
-	"cmd/compactor/orphans.go":           {"orphans"},
-	"cmd/compactor/repair.go":            {"repair"},
-	"cmd/compactor/restore.go":           {"restore"},
+	"internal/action/check.go":                   {"check"},
+	"internal/action/inspect.go":                 {"inspect"},
+	"internal/step/distributed":                  {"compact"},
+	"internal/catalog":                           {"run", "check", "repair", "inspect", "doctor"},
+	"internal/check":                             {"check"},
+	"internal/check/advice.go":                   {"repair"}, // It assembles that command.
+	"internal/check/contents.go":                 {"check", "repair"},
+	"internal/check/detached.go":                 {"expire"},
+	"internal/check/rewrite.go":                  {"compact"},
+	"internal/commit":                            {"compact", "run"},
+	"internal/config":                            {"run"},
+	"internal/doctor":                            {"doctor"},
+	"internal/engine":                            {"compact", "run", "work"},
+	"internal/engine/stats":                      {"statistics", "run"},
+	"internal/gc":                                {"orphans", "run"},
+	"internal/iceberg":                           {"compact", "run"},
+	"internal/inspect":                           {"inspect"},
+	"internal/metrics":                           {"run"},
+	"internal/ownership":                         {"orphans", "run"},
+	"internal/ownership/otherformats.go":         {"compact", "expire", "orphans", "manifests", "statistics", "run", "repair", "publish"},
+	"internal/ownership/unresolved.go":           {"repair"},
+	"internal/ownership/othertables.go":          {"orphans"},
+	"internal/parquet":                           {"compact", "run"},
+	"internal/planner":                           {"compact", "run", "tasks"},
+	"internal/report":                            {"run"},
+	"internal/report/compact.go":                 {"compact", "run"},
+	"internal/report/expire.go":                  {"expire", "run"},
+	"internal/report/orphans.go":                 {"orphans", "run"},
+	"internal/report/repair.go":                  {"repair"},
+	"internal/report/trash.go":                   {"restore"},
+	"internal/runner":                            {"run", "compact", "expire", "orphans", "manifests", "statistics"},
+	"internal/step/compact":                      {"compact", "run"},
+	"internal/step/expire":                       {"expire", "run", "repair"},
+	"internal/step/repair":                       {"repair"},
+	"internal/store":                             {"run", "check", "repair"},
+	"internal/streams/converter.go":              {"compact", "run"},
+	"internal/streams/writers.go":                {"expire", "orphans", "run", "repair"},
+	"internal/trash":                             {"restore"},
+	"pkg/claim/bakery":                           {"claim install"},
+	"pkg/claim/server.go":                        {"claim exec"},
+	"cmd/compactor":                              {"run"},
+	"cmd/compactor/check.go":                     {"check"},
+	"cmd/compactor/internal/claimcmd/doctor.go":  {"claim doctor"},
+	"cmd/compactor/internal/claimcmd/exec.go":    {"claim exec"},
+	"cmd/compactor/internal/claimcmd/install.go": {"claim install"},
+	"cmd/compactor/internal/claimcmd/nodes.go":   {"claim install"},
+	"cmd/compactor/internal/claimcmd/release.go": {"claim release"},
+	"cmd/compactor/internal/coldfront":           {}, // ColdFront's command line has its own parser.
+	"cmd/compactor/compact.go":                   {"compact"},
+	"cmd/compactor/internal/claimcmd/confirm.go": {"claim release", "claim uninstall"},
+	"cmd/compactor/demo.go":                      {}, // Its own test runs the commands that it prints.
+	"cmd/compactor/keyflags.go":                  {}, // It has help texts for many commands.
+	"cmd/compactor/doctor.go":                    {"doctor"},
+	"cmd/compactor/expire.go":                    {"expire"},
+	"cmd/compactor/inspect":                      {"inspect"},
+	"cmd/compactor/orphans.go":                   {"orphans"},
+	"cmd/compactor/repair.go":                    {"repair"},
+	"cmd/compactor/restore.go":                   {"restore"},
 }
 
 var (
@@ -92,7 +93,7 @@ var (
 func TestHints_NameFlagsOfTheirCommand(t *testing.T) {
 	t.Parallel()
 	flags := map[string][]string{}
-	collectFlags(flags, "", newApp(environment{}).Commands)
+	collectFlags(flags, "", newApp(cmdline.Env{}).Commands)
 
 	checked := 0
 	for file, messages := range sourceMessages(t) {

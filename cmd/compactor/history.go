@@ -6,32 +6,34 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"compactor/cmd/compactor/internal/cmdline"
+	"compactor/cmd/compactor/internal/session"
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/inspect"
 )
 
-func historyCommand(env environment) *cli.Command {
+func historyCommand(env cmdline.Env) *cli.Command {
 	return &cli.Command{
 		Name: "history", ArgsUsage: "TABLE",
 		Flags: slices.Concat([]cli.Flag{
 			&cli.StringFlag{Name: "branch", Usage: "list the commits on branch `NAME`", DefaultText: "the policy's branch, or main"},
-		}, globalFlags()),
-		Action: documentAction(env, listHistory),
+		}, cmdline.GlobalFlags()),
+		Action: cmdline.DocumentAction(env, listHistory),
 	}
 }
 
-func listHistory(c *cli.Context, env environment) (document, error) {
-	tables, err := selectOneTable(c)
+func listHistory(c *cli.Context, env cmdline.Env) (cmdline.Document, error) {
+	tables, err := cmdline.SelectOneTable(c)
 	if err != nil {
 		return nil, err
 	}
-	s, err := openWithCatalog(c, env, sessionOptions{keyFlags: []keyFlag{branchFlag()}})
+	s, err := session.OpenWithCatalog(c, env, session.Options{KeyFlags: []cmdline.KeyFlag{branchFlag()}})
 	if err != nil {
 		return nil, err
 	}
-	defer s.close()
+	defer s.Close()
 
-	tgt, err := s.runner.Load(c.Context, s.runner.CanonicalName(c.Context, tables.Names[0]))
+	tgt, err := s.Runner.Load(c.Context, s.Runner.CanonicalName(c.Context, tables.Names[0]))
 	if err != nil {
 		return nil, err
 	}
@@ -42,5 +44,5 @@ func listHistory(c *cli.Context, env environment) (document, error) {
 
 	h := inspect.NewHistory(view.Table.Metadata())
 	h.Table, h.Branch = tgt.Name, branchview.Label(view.Table)
-	return newDocument(h, func(w io.Writer) error { return h.WriteText(w, textOptions(env)) }), nil
+	return cmdline.NewDocument(h, func(w io.Writer) error { return h.WriteText(w, textOptions(env)) }), nil
 }

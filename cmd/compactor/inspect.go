@@ -8,6 +8,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"compactor/cmd/compactor/internal/cmdline"
+	"compactor/cmd/compactor/internal/session"
 	"compactor/internal/action"
 	"compactor/internal/inspect"
 	"compactor/internal/outcome"
@@ -15,39 +17,39 @@ import (
 	"compactor/internal/tablename"
 )
 
-func inspectCommand(env environment) *cli.Command {
+func inspectCommand(env cmdline.Env) *cli.Command {
 	return &cli.Command{
 		Name:      "inspect",
-		ArgsUsage: tableArgsUsage,
+		ArgsUsage: cmdline.TableArgsUsage,
 		Flags: slices.Concat([]cli.Flag{
 			&cli.StringFlag{Name: "html", Usage: "also write a self-contained HTML report to `FILE`"},
 			&cli.BoolFlag{Name: "estimate-orphans", Usage: "list each table's location and count orphan files"},
-		}, compactPolicyFlags(), selectionFlags(), globalFlags()),
-		Action: documentAction(env, inspectTables),
+		}, compactPolicyFlags(), cmdline.SelectionFlags(), cmdline.GlobalFlags()),
+		Action: cmdline.DocumentAction(env, inspectTables),
 	}
 }
 
-func inspectTables(c *cli.Context, env environment) (document, error) {
-	tables, err := selectTables(c)
+func inspectTables(c *cli.Context, env cmdline.Env) (cmdline.Document, error) {
+	tables, err := cmdline.SelectTables(c)
 	if err != nil {
 		return nil, err
 	}
 	if _, err := compactOptions(c); err != nil {
 		return nil, err
 	}
-	htmlPath, wantsHTML := stringFlag(c, "html")
+	htmlPath, wantsHTML := cmdline.String(c, "html")
 	if wantsHTML {
 		if htmlPath, err = resolveHTMLPath(htmlPath); err != nil {
 			return nil, err
 		}
 	}
 
-	s, err := openWithCatalog(c, env, sessionOptions{hasBudget: true, keyFlags: compactKeyFlags()})
+	s, err := session.OpenWithCatalog(c, env, session.Options{HasBudget: true, KeyFlags: compactKeyFlags()})
 	if err != nil {
 		return nil, err
 	}
-	defer s.close()
-	d, worst := action.Inspect(c.Context, s.runner, runner.Tables(tables), c.Bool("estimate-orphans"))
+	defer s.Close()
+	d, worst := action.Inspect(c.Context, s.Runner, runner.Tables(tables), c.Bool("estimate-orphans"))
 	if d == nil {
 		return nil, worst
 	}
@@ -56,11 +58,11 @@ func inspectTables(c *cli.Context, env environment) (document, error) {
 		page := inspect.Page{Version: d.Version, At: d.At, Tables: d.Tables, Failed: d.Failed}
 		if err := replaceFile(htmlPath, page.WriteHTML); err != nil {
 			d.Error = err.Error()
-			d.ExitCode = exitCode(outcome.MostSevere(worst, err))
-			worst = jsonOnlyError{Err: errors.Join(worst, err)}
+			d.ExitCode = cmdline.ExitCode(outcome.MostSevere(worst, err))
+			worst = cmdline.JSONOnlyError{Err: errors.Join(worst, err)}
 		}
 	}
-	return newDocument(d, func(w io.Writer) error { return writeInspection(w, d, textOptions(env)) }), worst
+	return cmdline.NewDocument(d, func(w io.Writer) error { return writeInspection(w, d, textOptions(env)) }), worst
 }
 
 func writeInspection(w io.Writer, d *action.Inspection, opts inspect.TextOptions) error {
@@ -71,21 +73,21 @@ func writeInspection(w io.Writer, d *action.Inspection, opts inspect.TextOptions
 		err = inspect.WriteRanking(w, d.Tables, opts)
 	}
 	for _, s := range d.Skipped {
-		err = errors.Join(err, writeLines(w, fmt.Sprintf("%s: skipped: %s\n", s.Table, tablename.EscapeAndJoinLines(s.Reason))))
+		err = errors.Join(err, cmdline.WriteLines(w, fmt.Sprintf("%s: skipped: %s\n", s.Table, tablename.EscapeAndJoinLines(s.Reason))))
 	}
 	for _, f := range d.Failed {
-		err = errors.Join(err, writeLines(w, fmt.Sprintf("%s: %s\n", f.Table, tablename.EscapeAndJoinLines(f.Error))))
+		err = errors.Join(err, cmdline.WriteLines(w, fmt.Sprintf("%s: %s\n", f.Table, tablename.EscapeAndJoinLines(f.Error))))
 	}
 	return err
 }
 
 // textOptions returns the capabilities of stdout.
-func textOptions(env environment) inspect.TextOptions {
-	_, noColor := env.getenv("NO_COLOR")
-	kind, _ := env.getenv("TERM")
+func textOptions(env cmdline.Env) inspect.TextOptions {
+	_, noColor := env.Getenv("NO_COLOR")
+	kind, _ := env.Getenv("TERM")
 	o := inspect.TextOptions{Plain: noColor || kind == "dumb"}
-	if isTerminal(env.stdout) {
-		o.Color, o.Width = !o.Plain, terminalWidth(env.stdout)
+	if cmdline.IsTerminal(env.Stdout) {
+		o.Color, o.Width = !o.Plain, cmdline.TerminalWidth(env.Stdout)
 	}
 	return o
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
+	"compactor/cmd/compactor/internal/cmdline"
 	"compactor/internal/action"
 	"compactor/internal/store"
 	"compactor/internal/testing/tabletest"
@@ -43,10 +44,10 @@ func inspectOnTerminal(t *testing.T, columns uint16, env map[string]string, args
 		screen <- content
 	}()
 
-	err := run(t.Context(), environment{
-		args:   append([]string{"compactor", "inspect"}, args...),
-		getenv: func(name string) (string, bool) { v, ok := env[name]; return v, ok },
-		stdout: tty, stderr: &lockedBuffer{},
+	err := run(t.Context(), cmdline.Env{
+		Args:   append([]string{"compactor", "inspect"}, args...),
+		Getenv: func(name string) (string, bool) { v, ok := env[name]; return v, ok },
+		Stdout: tty, Stderr: &lockedBuffer{},
 	})
 	require.NoError(t, errors.Join(err, tty.Close()))
 	return strings.ReplaceAll(string(<-screen), "\r", "")

@@ -12,6 +12,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
+	"compactor/cmd/compactor/internal/cmdline"
 	"compactor/internal/catalog"
 	"compactor/internal/catalog/registry"
 	"compactor/internal/outcome"
@@ -163,7 +164,7 @@ func newEmbeddedCatalog(t *testing.T, tables ...string) (config string, cat *cat
 	t.Cleanup(func() { require.NoError(t, cat.Close()) })
 
 	for _, name := range tables {
-		ident, err := parseTable(name)
+		ident, err := cmdline.ParseSingleTable(name)
 		require.NoError(t, err)
 		tabletest.Create(cat.Context(t.Context()), t, cat.Client(), ident, iceberg.NewSchema(0))
 	}

@@ -7,22 +7,32 @@ import (
 	"fmt"
 	"os"
 
+	"compactor/cmd/compactor/internal/cmdline"
 	"compactor/internal/tablename"
 )
 
 func main() {
 	ctx, stop := signalContext(context.Background())
-	err := run(ctx, environment{
-		args:   os.Args,
-		getenv: os.LookupEnv, environ: os.Environ(), workDir: workingDirectory(),
-		stdin:  os.Stdin,
-		stdout: os.Stdout,
-		stderr: os.Stderr,
+	err := run(ctx, cmdline.Env{
+		Args:   os.Args,
+		Getenv: os.LookupEnv, Environ: os.Environ(), WorkDir: workingDirectory(),
+		Stdin:  os.Stdin,
+		Stdout: os.Stdout,
+		Stderr: os.Stderr,
 	})
 	stop()
 
-	if err != nil && !wasReported(err) {
+	if err != nil && !cmdline.WasReported(err) {
 		fmt.Fprintln(os.Stderr, "compactor:", tablename.EscapeMultiline(err.Error()))
 	}
-	os.Exit(exitCode(err))
+	os.Exit(cmdline.ExitCode(err))
+}
+
+// workingDirectory returns the directory in which the search for a configuration starts.
+func workingDirectory() string {
+	dir, err := os.Getwd()
+	if err != nil {
+		return "."
+	}
+	return dir
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
+	"compactor/cmd/compactor/internal/cmdline"
 	"compactor/internal/testing/checktest"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
@@ -33,10 +34,10 @@ func (f *fixture) runLikeCron(command string, flags ...string) (code int, output
 	f.t.Helper()
 	file, err := os.Create(filepath.Join(f.t.TempDir(), "output"))
 	require.NoError(f.t, err)
-	code = exitCode(run(f.t.Context(), environment{
-		args:   append([]string{"compactor", command, "--config", f.config, f.ident[0] + ".*"}, flags...),
-		getenv: func(k string) (string, bool) { v, ok := f.env[k]; return v, ok },
-		stdout: file, stderr: file,
+	code = cmdline.ExitCode(run(f.t.Context(), cmdline.Env{
+		Args:   append([]string{"compactor", command, "--config", f.config, f.ident[0] + ".*"}, flags...),
+		Getenv: func(k string) (string, bool) { v, ok := f.env[k]; return v, ok },
+		Stdout: file, Stderr: file,
 	}))
 	require.NoError(f.t, file.Close())
 

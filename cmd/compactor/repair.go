@@ -8,17 +8,19 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"compactor/cmd/compactor/internal/cmdline"
+	"compactor/cmd/compactor/internal/session"
 	"compactor/internal/config"
 	"compactor/internal/outcome"
 	"compactor/pkg/maintenance"
 )
 
-func repairCommand(env environment) *cli.Command {
+func repairCommand(env cmdline.Env) *cli.Command {
 	const drops = "Fixes that change query results:"
 	return &cli.Command{
 		Name: "repair", ArgsUsage: "TABLE",
 		Flags: slices.Concat([]cli.Flag{
-			dryRunFlag(),
+			cmdline.DryRunFlag(),
 			&cli.StringFlag{Name: "branch", Usage: "repair branch `NAME`", DefaultText: "main"},
 			&cli.BoolFlag{Name: "read-data", Usage: "read all files, and also correct row counts and bounds"},
 			&cli.BoolFlag{Name: "expire-broken", Usage: "also expire broken history; permits undoing compactions"},
@@ -34,13 +36,13 @@ func repairCommand(env environment) *cli.Command {
 				Name: "max-missing-ratio", Category: drops, DefaultText: "0.1, or 0.5 up to 10 files",
 				Usage: "stop if more than this `RATIO` of the data files are missing",
 			},
-		}, buildFlags(repairKeyFlags(), ""), buildFlags(externalKeyFlags(), ""), globalFlags()),
-		Action: jobAction(env, selectOneTable, parseRepair),
+		}, cmdline.BuildFlags(repairKeyFlags(), ""), cmdline.BuildFlags(cmdline.ExternalKeyFlags(), ""), cmdline.GlobalFlags()),
+		Action: jobAction(env, cmdline.SelectOneTable, parseRepair),
 	}
 }
 
-func parseRepair(c *cli.Context, tables maintenance.Tables) (job, error) {
-	ratio, _, ratioErr := parseFlag(c, "max-missing-ratio", parseMissingRatio)
+func parseRepair(c *cli.Context, tables maintenance.Tables) (session.Job, error) {
+	ratio, _, ratioErr := cmdline.Parse(c, "max-missing-ratio", parseMissingRatio)
 	o := maintenance.RepairOptions{
 		Branch:                 c.String("branch"),
 		ReadData:               c.Bool("read-data"),
@@ -54,7 +56,7 @@ func parseRepair(c *cli.Context, tables maintenance.Tables) (job, error) {
 		RepointTo:              c.String("repoint-to"),
 		DiscardCommits:         c.StringSlice("discard-commit"),
 	}
-	snapshotID, rollsBack, rollbackErr := parseFlag(c, "rollback-to", parseRollbackTarget)
+	snapshotID, rollsBack, rollbackErr := cmdline.Parse(c, "rollback-to", parseRollbackTarget)
 	if rollsBack {
 		o.RollbackTo = &snapshotID
 	}
@@ -73,7 +75,7 @@ func checkRepairFlags(c *cli.Context) error {
 			return outcome.Usagef("--%s cannot be combined with --%s", flag, others[i])
 		}
 	}
-	if location, set := stringFlag(c, "repoint-to"); set && location == "" {
+	if location, set := cmdline.String(c, "repoint-to"); set && location == "" {
 		return outcome.Usagef("--repoint-to has an empty value; specify a metadata file")
 	}
 	return nil

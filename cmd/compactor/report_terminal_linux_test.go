@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"compactor/cmd/compactor/internal/cmdline"
 	"compactor/internal/testing/tabletest"
 )
 
@@ -23,9 +24,9 @@ func TestRun_TerminalOutput(t *testing.T) {
 		if stdout == nil {
 			stdout = term.tty
 		}
-		_ = run(t.Context(), environment{ // The report contains any error.
-			args:   append([]string{"compactor", "compact", "-c", config, "db.events"}, args...),
-			getenv: func(string) (string, bool) { return "", false }, stdout: stdout, stderr: term.tty,
+		_ = run(t.Context(), cmdline.Env{ // The report contains any error.
+			Args:   append([]string{"compactor", "compact", "-c", config, "db.events"}, args...),
+			Getenv: func(string) (string, bool) { return "", false }, Stdout: stdout, Stderr: term.tty,
 		})
 
 		_, err := term.tty.WriteString("END\n")

@@ -5,31 +5,33 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"compactor/cmd/compactor/internal/cmdline"
+	"compactor/cmd/compactor/internal/session"
 	"compactor/internal/outcome"
 	"compactor/pkg/maintenance"
 )
 
-func restoreCommand(env environment) *cli.Command {
+func restoreCommand(env cmdline.Env) *cli.Command {
 	return &cli.Command{
 		Name: "restore", ArgsUsage: "TABLE",
 		Flags: slices.Concat([]cli.Flag{
 			&cli.StringFlag{Name: "run", Usage: "restore the files that `RUN` moved to the trash"},
 			&cli.BoolFlag{Name: "all-runs", Usage: "restore every file in the trash"},
 			&cli.StringSliceFlag{Name: "location", Usage: "also restore files under `URI`, outside the table's location; may be repeated"},
-			dryRunFlag(),
-		}, globalFlags()),
-		Action: jobAction(env, selectOneTable, parseRestore),
+			cmdline.DryRunFlag(),
+		}, cmdline.GlobalFlags()),
+		Action: jobAction(env, cmdline.SelectOneTable, parseRestore),
 	}
 }
 
-func parseRestore(c *cli.Context, tables maintenance.Tables) (job, error) {
-	run, hasRun := stringFlag(c, "run")
-	o := maintenance.RestoreOptions{Run: run, AllRuns: boolFlag(c, "all-runs")}
+func parseRestore(c *cli.Context, tables maintenance.Tables) (session.Job, error) {
+	run, hasRun := cmdline.String(c, "run")
+	o := maintenance.RestoreOptions{Run: run, AllRuns: cmdline.Bool(c, "all-runs")}
 	switch {
 	case hasRun && run == "":
-		return job{}, emptyFlagError("run")
+		return session.Job{}, cmdline.EmptyFlagError("run")
 	case hasRun && o.AllRuns:
-		return job{}, outcome.Usagef("--run cannot be combined with --all-runs")
+		return session.Job{}, outcome.Usagef("--run cannot be combined with --all-runs")
 	}
 	var err error
 	o.Locations, err = locationsFlag(c)

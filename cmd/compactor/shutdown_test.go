@@ -6,30 +6,12 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"testing/synctest"
-	"time"
 
-	"github.com/rs/zerolog"
 	"github.com/stretchr/testify/require"
 
+	"compactor/cmd/compactor/internal/cmdline"
 	"compactor/internal/outcome"
 )
-
-func TestShutdown_LogsSignalAndBoundsCleanup(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var log strings.Builder
-		ctx, cancel := context.WithCancelCause(t.Context())
-		lifetime, stop := watchShutdown(ctx, zerolog.New(&log))
-		defer stop()
-		<-time.After(time.Hour) // The time is virtual.
-
-		signaled := time.Now()
-		cancel(outcome.Signal(syscall.SIGTERM))
-		<-lifetime.Done()
-		require.Equal(t, shutdownTimeout, time.Since(signaled))
-		require.Contains(t, log.String(), `"signal":"terminated"`)
-	})
-}
 
 func TestShutdown_InterruptsStandardInput(t *testing.T) {
 	for _, command := range []string{"compactor work", "compactor publish db.events"} {
@@ -40,11 +22,11 @@ func TestShutdown_InterruptsStandardInput(t *testing.T) {
 			cancel(outcome.Signal(syscall.SIGTERM))
 		}()
 
-		err := run(ctx, environment{
-			args: strings.Fields(command), getenv: func(string) (string, bool) { return "", false },
-			stdin: stdin, stdout: io.Discard, stderr: io.Discard,
+		err := run(ctx, cmdline.Env{
+			Args: strings.Fields(command), Getenv: func(string) (string, bool) { return "", false },
+			Stdin: stdin, Stdout: io.Discard, Stderr: io.Discard,
 		})
-		require.Equal(t, 143, exitCode(err), "%s: %v", command, err)
+		require.Equal(t, 143, cmdline.ExitCode(err), "%s: %v", command, err)
 		require.NoError(t, producer.Close())
 	}
 }

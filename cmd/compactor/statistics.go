@@ -3,15 +3,17 @@ package main
 import (
 	"github.com/urfave/cli/v2"
 
+	"compactor/cmd/compactor/internal/cmdline"
+	"compactor/cmd/compactor/internal/session"
 	"compactor/pkg/maintenance"
 )
 
-func statisticsCommand(env environment) *cli.Command {
+func statisticsCommand(env cmdline.Env) *cli.Command {
 	return tableCommand(env, &cli.Command{
 		Name:    "statistics",
 		Aliases: []string{"compute-table-stats"},
-		Flags:   append(buildFlags(statisticsKeyFlags(), "Statistics:"), dryRunFlag()),
-	}, func(c *cli.Context, tables maintenance.Tables) (job, error) {
+		Flags:   append(cmdline.BuildFlags(statisticsKeyFlags(), "Statistics:"), cmdline.DryRunFlag()),
+	}, func(c *cli.Context, tables maintenance.Tables) (session.Job, error) {
 		return stepJob(c, tables, maintenance.StatisticsOptions{}, statisticsKeyFlags()), nil
 	})
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"compactor/cmd/compactor/internal/cmdline"
 	"compactor/internal/action"
 	"compactor/internal/config"
 	"compactor/internal/result"
@@ -15,12 +16,12 @@ import (
 // A step that is registered in only some places fails here.
 func TestSteps_AreRegisteredEverywhere(t *testing.T) {
 	t.Parallel()
-	app := newApp(environment{})
+	app := newApp(cmdline.Env{})
 
 	var names []string
 	for _, kind := range action.Scheduled(action.Compact(action.CompactRequest{})) {
 		names = append(names, kind.Name)
-		require.NotNil(t, findCommand(app.Commands, kind.Name), "add the command of %s to newApp", kind.Name)
+		require.NotNil(t, cmdline.FindCommand(app.Commands, kind.Name), "add the command of %s to newApp", kind.Name)
 
 		// The run command needs a switch.
 		require.NotNil(t, kind.Enabled, "%s needs a switch in the policy", kind.Name)

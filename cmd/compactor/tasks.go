@@ -11,40 +11,42 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"compactor/cmd/compactor/internal/cmdline"
+	"compactor/cmd/compactor/internal/session"
 	"compactor/internal/outcome"
 	"compactor/internal/redact"
 	"compactor/internal/textfmt"
 	"compactor/pkg/maintenance"
 )
 
-func tasksCommand(env environment) *cli.Command {
+func tasksCommand(env cmdline.Env) *cli.Command {
 	return &cli.Command{
 		Name: "tasks", ArgsUsage: "TABLE",
-		Flags:  slices.Concat(compactPolicyFlags(), []cli.Flag{rewriteAllFlag()}, buildFlags(externalKeyFlags(), ""), globalFlags()),
+		Flags:  slices.Concat(compactPolicyFlags(), []cli.Flag{rewriteAllFlag()}, cmdline.BuildFlags(cmdline.ExternalKeyFlags(), ""), cmdline.GlobalFlags()),
 		Action: func(c *cli.Context) error { return writeTasks(c, env) },
 	}
 }
 
-func writeTasks(c *cli.Context, env environment) error {
+func writeTasks(c *cli.Context, env cmdline.Env) error {
 	if c.Args().Len() != 1 {
 		return outcome.Usagef("tasks requires exactly one TABLE, got %d", c.Args().Len())
 	}
-	ident, err := parseSingleTable(c.Args().First())
+	ident, err := cmdline.ParseSingleTable(c.Args().First())
 	if err != nil {
 		return err
 	}
 
-	s, err := openWithCatalog(c, env, sessionOptions{hasBudget: true, keyFlags: compactKeyFlags()})
+	s, err := session.OpenWithCatalog(c, env, session.Options{HasBudget: true, KeyFlags: compactKeyFlags()})
 	if err != nil {
 		return err
 	}
-	defer s.close()
+	defer s.Close()
 
-	tasks, err := s.maintainer().Tasks(c.Context, ident, maintenance.CompactOptions{RewriteAll: c.Bool("rewrite-all")})
+	tasks, err := s.Maintainer().Tasks(c.Context, ident, maintenance.CompactOptions{RewriteAll: c.Bool("rewrite-all")})
 	if err != nil {
 		return err
 	}
-	return writeJSONLines(env.stdout, tasks)
+	return writeJSONLines(env.Stdout, tasks)
 }
 
 func writeJSONLines[T any](w io.Writer, lines []T) error {
@@ -98,34 +100,34 @@ func readJSONLines[T any](r io.Reader, producer string) ([]T, error) {
 	}
 }
 
-func workCommand(env environment) *cli.Command {
+func workCommand(env cmdline.Env) *cli.Command {
 	return &cli.Command{
-		Name: "work", ArgsUsage: noArguments,
-		Flags:  globalFlags(),
+		Name: "work", ArgsUsage: cmdline.NoArguments,
+		Flags:  cmdline.GlobalFlags(),
 		Action: func(c *cli.Context) error { return runTasks(c, env) },
 	}
 }
 
-func runTasks(c *cli.Context, env environment) error {
-	tasks, err := awaitJSONLines[maintenance.Task](c.Context, env.stdin, "tasks")
+func runTasks(c *cli.Context, env cmdline.Env) error {
+	tasks, err := awaitJSONLines[maintenance.Task](c.Context, env.Stdin, "tasks")
 	if err != nil {
 		return err
 	}
 
-	s, err := openWithCatalog(c, env, sessionOptions{hasBudget: true})
+	s, err := session.OpenWithCatalog(c, env, session.Options{HasBudget: true})
 	if err != nil {
 		return err
 	}
-	defer s.close()
+	defer s.Close()
 
 	failed := 0
-	err = s.maintainer().Work(c.Context, tasks, func(res maintenance.TaskResult) error {
+	err = s.Maintainer().Work(c.Context, tasks, func(res maintenance.TaskResult) error {
 		if res.Error != "" {
 			failed++
 			res.Error = redact.String(res.Error)
-			s.log.Error().Str("group", res.Group).Str("error", res.Error).Msg("task failed")
+			s.Log.Error().Str("group", res.Group).Str("error", res.Error).Msg("task failed")
 		}
-		return writeJSONLines(env.stdout, []maintenance.TaskResult{res})
+		return writeJSONLines(env.Stdout, []maintenance.TaskResult{res})
 	})
 	if err == nil && failed > 0 {
 		err = fmt.Errorf("%s failed: %w", textfmt.Count(failed, "task"), outcome.ErrPartial)
@@ -133,20 +135,20 @@ func runTasks(c *cli.Context, env environment) error {
 	return err
 }
 
-func publishCommand(env environment) *cli.Command {
+func publishCommand(env cmdline.Env) *cli.Command {
 	return &cli.Command{
 		Name: "publish", ArgsUsage: "TABLE",
-		Flags: slices.Concat([]cli.Flag{verifyFlag()}, buildFlags(externalKeyFlags(), ""), globalFlags()),
-		Action: documentAction(env, func(c *cli.Context, env environment) (document, error) {
+		Flags: slices.Concat([]cli.Flag{verifyFlag()}, cmdline.BuildFlags(cmdline.ExternalKeyFlags(), ""), cmdline.GlobalFlags()),
+		Action: cmdline.DocumentAction(env, func(c *cli.Context, env cmdline.Env) (cmdline.Document, error) {
 			if c.Args().Len() != 1 {
 				return nil, outcome.Usagef("publish requires exactly one TABLE, got %d", c.Args().Len())
 			}
-			tables, err := selectTables(c)
+			tables, err := cmdline.SelectTables(c)
 			if err != nil {
 				return nil, err
 			}
 
-			results, err := awaitJSONLines[maintenance.TaskResult](c.Context, env.stdin, "work")
+			results, err := awaitJSONLines[maintenance.TaskResult](c.Context, env.Stdin, "work")
 			if err != nil {
 				return nil, err
 			}

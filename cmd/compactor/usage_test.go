@@ -16,6 +16,7 @@ import (
 	icebergcatalog "github.com/apache/iceberg-go/catalog"
 	"github.com/stretchr/testify/require"
 
+	"compactor/cmd/compactor/internal/cmdline"
 	"compactor/internal/store"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
@@ -68,7 +69,7 @@ func TestUsage_ErrorMessages(t *testing.T) {
 // separate argument.
 func TestParseCommandLine_BooleanFlags(t *testing.T) {
 	t.Parallel()
-	app := newApp(environment{})
+	app := newApp(cmdline.Env{})
 	for args, want := range map[string]string{
 		"orphans --override-delete-disabled a.b":        "compactor orphans --override-delete-disabled a.b",
 		"orphans a.b --override-delete-disabled":        "compactor orphans --override-delete-disabled a.b",
@@ -201,9 +202,9 @@ func TestConfig_WarnsAboutUnknownVariables(t *testing.T) {
 	env := map[string]string{"COMPACTOR_CATALOG_URI": "http://lake", "COMPACTOR_CLAIM_MODE": "none", "COMPACTOR_DEFAULTS_COMPACT_WEHRE": "id > 3"}
 	for _, command := range []string{"validate", "show"} {
 		var stdout, stderr strings.Builder
-		require.NoError(t, run(t.Context(), environment{
-			args: []string{"compactor", "config", command}, environ: slices.Collect(maps.Keys(env)),
-			getenv: func(k string) (string, bool) { v, ok := env[k]; return v, ok }, stdout: &stdout, stderr: &stderr,
+		require.NoError(t, run(t.Context(), cmdline.Env{
+			Args: []string{"compactor", "config", command}, Environ: slices.Collect(maps.Keys(env)),
+			Getenv: func(k string) (string, bool) { v, ok := env[k]; return v, ok }, Stdout: &stdout, Stderr: &stderr,
 		}))
 		require.Contains(t, stderr.String(), "COMPACTOR_DEFAULTS_COMPACT_WEHRE: unknown variable is ignored", command)
 	}

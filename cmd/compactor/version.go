@@ -7,15 +7,16 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"compactor/cmd/compactor/internal/cmdline"
 	"compactor/internal/version"
 )
 
-func versionCommand(env environment) *cli.Command {
+func versionCommand(env cmdline.Env) *cli.Command {
 	return &cli.Command{
 		Name:      "version",
-		ArgsUsage: noArguments,
-		Flags:     []cli.Flag{outputFlag()},
-		Action: documentAction(env, func(*cli.Context, environment) (document, error) {
+		ArgsUsage: cmdline.NoArguments,
+		Flags:     []cli.Flag{cmdline.OutputFlag()},
+		Action: cmdline.DocumentAction(env, func(*cli.Context, cmdline.Env) (cmdline.Document, error) {
 			return versionResult{version.Get()}, nil
 		}),
 	}
@@ -31,5 +32,5 @@ func (v versionResult) WriteText(w io.Writer) error {
 	for _, path := range slices.Sorted(maps.Keys(v.Libraries)) {
 		text += "  " + path + " " + v.Libraries[path] + "\n"
 	}
-	return writeLines(w, text)
+	return cmdline.WriteLines(w, text)
 }

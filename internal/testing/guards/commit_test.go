@@ -118,8 +118,8 @@ var commitGuards = []guard{
 	{
 		name:        "processes that name a table differently exclude each other",
 		file:        "internal/runner/claim.go",
-		snippet:     "key.UUID = catalog.IdentityOf(tbl).UUID()",
-		replacement: "_ = catalog.IdentityOf(tbl)",
+		snippet:     ", UUID: uuid}",
+		replacement: "}",
 		test:        "TestClaimKey_PyIcebergAndOwnConfiguration",
 		pkg:         "./cmd/compactor",
 	},

@@ -1,4 +1,4 @@
-package main
+package claimcmd
 
 import (
 	"cmp"
@@ -10,6 +10,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/urfave/cli/v2"
 
+	"compactor/cmd/compactor/internal/cmdline"
+	"compactor/cmd/compactor/internal/session"
 	"compactor/internal/config"
 	"compactor/internal/outcome"
 	"compactor/pkg/claim/bakery"
@@ -37,7 +39,7 @@ func nodeFlags() []cli.Flag {
 }
 
 // parseNodeFlag parses the NAME=DSN values of --peer or --link.
-func parseNodeFlag(c *cli.Context, env environment, flag string) (nodes []bakery.Node, err error) {
+func parseNodeFlag(c *cli.Context, env cmdline.Env, flag string) (nodes []bakery.Node, err error) {
 	repeated, ok := c.Generic(flag).(*repeatedFlag)
 	if !ok {
 		return nil, nil
@@ -68,7 +70,7 @@ func nodeIndex(nodes []bakery.Node, name string) int {
 
 // resolveDSN resolves @FILE, env:VARIABLE or a literal connection string. Errors never include the
 // connection string.
-func resolveDSN(env environment, source string) (string, error) {
+func resolveDSN(env cmdline.Env, source string) (string, error) {
 	var dsn string
 	switch {
 	case strings.HasPrefix(source, "@"):
@@ -78,7 +80,7 @@ func resolveDSN(env environment, source string) (string, error) {
 		}
 		dsn = strings.TrimSpace(string(value))
 	case strings.HasPrefix(source, "env:"):
-		if dsn, _ = env.getenv(source[len("env:"):]); dsn == "" {
+		if dsn, _ = env.Getenv(source[len("env:"):]); dsn == "" {
 			return "", outcome.Usagef("the connection string is empty: set the environment variable %s", source[len("env:"):])
 		}
 	case config.DSN(source).HasPassword():
@@ -94,8 +96,8 @@ func resolveDSN(env environment, source string) (string, error) {
 }
 
 // localNode returns the node that claim.postgres connects to.
-func localNode(s *session, name string) (bakery.Node, error) {
-	dsn := s.cfg.Claim.Postgres
+func localNode(s *session.Session, name string) (bakery.Node, error) {
+	dsn := s.Config.Claim.Postgres
 	if dsn == "" {
 		return bakery.Node{}, outcome.Usagef("claim.postgres is not set: set it to the local node's connection string")
 	}
@@ -104,7 +106,7 @@ func localNode(s *session, name string) (bakery.Node, error) {
 
 // parseNodes returns the local node followed by its peers. The local node is named defaultName
 // unless --node is set.
-func parseNodes(c *cli.Context, s *session, defaultName string) ([]bakery.Node, error) {
+func parseNodes(c *cli.Context, s *session.Session, defaultName string) ([]bakery.Node, error) {
 	self, err := localNode(s, cmp.Or(c.String("node"), defaultName))
 	if err != nil {
 		return nil, err
@@ -113,11 +115,11 @@ func parseNodes(c *cli.Context, s *session, defaultName string) ([]bakery.Node, 
 		return nil, outcome.Usagef("--node is missing: name the node that claim.postgres connects to")
 	}
 
-	peers, err := parseNodeFlag(c, s.env, "peer")
+	peers, err := parseNodeFlag(c, s.Env, "peer")
 	if err != nil {
 		return nil, err
 	}
-	links, err := parseNodeFlag(c, s.env, "link")
+	links, err := parseNodeFlag(c, s.Env, "link")
 	if err != nil {
 		return nil, err
 	}

@@ -1,4 +1,4 @@
-package main
+package cmdline
 
 import (
 	"errors"
@@ -15,13 +15,14 @@ import (
 
 var errNoTable = errors.New("no TABLE given; name it as namespace.table")
 
-func parseTableArgs(c *cli.Context) ([]table.Identifier, error) {
+// ParseTableArgs parses one or more table names, and rejects globs.
+func ParseTableArgs(c *cli.Context) ([]table.Identifier, error) {
 	if !c.Args().Present() {
 		return nil, outcome.Mark(outcome.ErrUsage, errNoTable)
 	}
 	var out []table.Identifier
 	for _, arg := range c.Args().Slice() {
-		ident, err := parseSingleTable(arg)
+		ident, err := ParseSingleTable(arg)
 		if err != nil {
 			return nil, err
 		}
@@ -41,8 +42,8 @@ func parseTable(arg string) ([]string, error) {
 	return parts, nil
 }
 
-// parseSingleTable is like parseTable but rejects globs.
-func parseSingleTable(arg string) ([]string, error) {
+// ParseSingleTable is like parseTable but rejects globs.
+func ParseSingleTable(arg string) ([]string, error) {
 	if isGlob(arg) {
 		return nil, outcome.Usagef("TABLE %q is a glob, which this command does not accept; use namespace.table, and double-quote names that contain *, ? or [", arg)
 	}
@@ -57,26 +58,28 @@ func splitTable(arg string) ([]string, error) {
 	return parts, nil
 }
 
-// tableArgsUsage is the ArgsUsage of commands that accept multiple tables.
-const tableArgsUsage = "TABLE..."
+// TableArgsUsage is the ArgsUsage of commands that accept multiple tables.
+const TableArgsUsage = "TABLE..."
 
-const tablesCategory = "Tables:"
+// TablesCategory is the section of the help for flags that concern all selected tables.
+const TablesCategory = "Tables:"
 
-func selectionFlags() []cli.Flag {
+// SelectionFlags returns the flags that SelectTables reads.
+func SelectionFlags() []cli.Flag {
 	return []cli.Flag{
-		&cli.BoolFlag{Name: "all", Usage: "select every table in the catalog", Category: tablesCategory},
-		&cli.StringSliceFlag{Name: "exclude", Usage: "skip tables that match `GLOB`; may be repeated", Category: tablesCategory},
+		&cli.BoolFlag{Name: "all", Usage: "select every table in the catalog", Category: TablesCategory},
+		&cli.StringSliceFlag{Name: "exclude", Usage: "skip tables that match `GLOB`; may be repeated", Category: TablesCategory},
 	}
 }
 
-// maxDeletesFlag returns the flag that limits how many files a run deletes.
-func maxDeletesFlag() cli.Flag {
-	return &cli.IntFlag{Name: "max-deletes", Usage: "delete at most `N` files across all tables; the next run continues", DefaultText: "no limit", Category: tablesCategory}
+// MaxDeletesFlag returns the flag that limits how many files a run deletes.
+func MaxDeletesFlag() cli.Flag {
+	return &cli.IntFlag{Name: "max-deletes", Usage: "delete at most `N` files across all tables; the next run continues", DefaultText: "no limit", Category: TablesCategory}
 }
 
-// selectTables parses the table arguments without contacting the catalog.
-func selectTables(c *cli.Context) (maintenance.Tables, error) {
-	s := maintenance.Tables{All: boolFlag(c, "all")}
+// SelectTables parses the table arguments without contacting the catalog.
+func SelectTables(c *cli.Context) (maintenance.Tables, error) {
+	s := maintenance.Tables{All: Bool(c, "all")}
 	for _, arg := range c.StringSlice("exclude") {
 		glob, err := parseGlob(arg)
 		if err != nil {
@@ -132,13 +135,10 @@ func parseGlob(arg string) (string, error) {
 	return arg, nil
 }
 
-// allNamespaces is the Walk filter that visits the whole catalog.
-func allNamespaces(table.Identifier) bool { return true }
-
-// selectOneTable is selectTables for a command that takes exactly one name.
-func selectOneTable(c *cli.Context) (maintenance.Tables, error) {
+// SelectOneTable is SelectTables for a command that takes exactly one name.
+func SelectOneTable(c *cli.Context) (maintenance.Tables, error) {
 	if c.Args().Len() != 1 || isGlob(c.Args().First()) {
 		return maintenance.Tables{}, outcome.Usagef("%s requires the name of exactly one TABLE", c.Command.Name)
 	}
-	return selectTables(c)
+	return SelectTables(c)
 }

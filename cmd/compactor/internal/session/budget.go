@@ -1,4 +1,4 @@
-package main
+package session
 
 import (
 	"cmp"
@@ -7,6 +7,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"compactor/cmd/compactor/internal/cmdline"
 	"compactor/internal/config"
 	"compactor/internal/outcome"
 	"compactor/internal/runner"
@@ -14,17 +15,17 @@ import (
 )
 
 // parseBudget parses the limits on memory, concurrency, requests, bandwidth, deletes and duration.
-func parseBudget(c *cli.Context, env environment) (b runner.Budget, err error) {
+func parseBudget(c *cli.Context, env cmdline.Env) (b runner.Budget, err error) {
 	for _, name := range []string{"parallel", "max-concurrent-file-group-rewrites", "rate-limit", "max-deletes"} {
-		if flagContext(c, name) != nil && intFlag(c, name) < 1 {
-			return b, outcome.Usagef("--%s %d: use 1 or more", name, intFlag(c, name))
+		if cmdline.FlagContext(c, name) != nil && cmdline.Int(c, name) < 1 {
+			return b, outcome.Usagef("--%s %d: use 1 or more", name, cmdline.Int(c, name))
 		}
 	}
 
 	dir, dirErr := tempDir(c, env)
-	memory, hasMemory, memoryErr := parseFlag(c, "memory", config.ParseSize)
-	bandwidth, hasBandwidth, bandwidthErr := parseFlag(c, "bandwidth", config.ParseSize)
-	maxDuration, hasDuration, durationErr := parseFlag(c, "max-duration", config.ParseDuration)
+	memory, hasMemory, memoryErr := cmdline.Parse(c, "memory", config.ParseSize)
+	bandwidth, hasBandwidth, bandwidthErr := cmdline.Parse(c, "bandwidth", config.ParseSize)
+	maxDuration, hasDuration, durationErr := cmdline.Parse(c, "max-duration", config.ParseDuration)
 	switch err := cmp.Or(dirErr, memoryErr, bandwidthErr, durationErr); {
 	case err != nil:
 		return b, err
@@ -38,22 +39,22 @@ func parseBudget(c *cli.Context, env environment) (b runner.Budget, err error) {
 
 	return runner.Budget{
 		Memory:            int64(memory),
-		ParallelTables:    intFlag(c, "parallel"),
-		ParallelGroups:    intFlag(c, "max-concurrent-file-group-rewrites"),
-		Now:               env.now,
+		ParallelTables:    cmdline.Int(c, "parallel"),
+		ParallelGroups:    cmdline.Int(c, "max-concurrent-file-group-rewrites"),
+		Now:               env.Now,
 		TempDir:           dir,
-		MaxDeletes:        intFlag(c, "max-deletes"),
-		RequestsPerSecond: intFlag(c, "rate-limit"),
+		MaxDeletes:        cmdline.Int(c, "max-deletes"),
+		RequestsPerSecond: cmdline.Int(c, "rate-limit"),
 		BytesPerSecond:    int64(bandwidth),
 		MaxDuration:       time.Duration(maxDuration),
 	}, nil
 }
 
 // tempDir returns --temp-dir, which must exist, or else TMPDIR. "" means the system default.
-func tempDir(c *cli.Context, env environment) (string, error) {
-	dir, isSet := stringFlag(c, "temp-dir")
+func tempDir(c *cli.Context, env cmdline.Env) (string, error) {
+	dir, isSet := cmdline.String(c, "temp-dir")
 	if !isSet {
-		dir, _ = env.getenv("TMPDIR")
+		dir, _ = env.Getenv("TMPDIR")
 		return dir, nil
 	}
 

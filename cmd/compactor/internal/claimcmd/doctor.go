@@ -1,4 +1,4 @@
-package main
+package claimcmd
 
 import (
 	"context"
@@ -11,6 +11,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"compactor/cmd/compactor/internal/cmdline"
+	"compactor/cmd/compactor/internal/session"
 	"compactor/internal/config"
 	"compactor/internal/doctor"
 	"compactor/internal/outcome"
@@ -18,22 +20,22 @@ import (
 	"compactor/pkg/claim/bakery"
 )
 
-func claimDoctorCommand(env environment) *cli.Command {
+func claimDoctorCommand(env cmdline.Env) *cli.Command {
 	const category = "Limits:"
 	return &cli.Command{
 		Name:      "doctor",
-		ArgsUsage: noArguments,
+		ArgsUsage: cmdline.NoArguments,
 		Flags: slices.Concat(nodeFlags(), []cli.Flag{
 			&cli.DurationFlag{Name: "timeout", Category: category, Usage: "wait at most `DURATION` for peers to respond", Value: 5 * time.Second},
 			&cli.DurationFlag{Name: "max-skew", Category: category, Usage: "warn when clocks differ by more than `DURATION`", Value: 5 * time.Second},
 			&cli.StringFlag{Name: "max-retained", Category: category, Usage: "warn when a replication slot retains more than `SIZE` of WAL", Value: "1GiB"},
-		}, globalFlags()),
-		Action: documentAction(env, withSession(claimDoctor)),
+		}, cmdline.GlobalFlags()),
+		Action: cmdline.DocumentAction(env, withSession(claimDoctor)),
 	}
 }
 
-// claimDoctorReport is the output of `claim doctor`.
-type claimDoctorReport struct {
+// DoctorReport is the output of `claim doctor`.
+type DoctorReport struct {
 	Healthy bool         `json:"healthy"`
 	Nodes   []nodeReport `json:"nodes"`
 }
@@ -46,7 +48,7 @@ type nodeReport struct {
 	err error
 }
 
-func claimDoctor(s *session, c *cli.Context) (document, error) {
+func claimDoctor(s *session.Session, c *cli.Context) (cmdline.Document, error) {
 	limits, err := doctorLimits(c)
 	if err != nil {
 		return nil, err
@@ -63,8 +65,8 @@ func claimDoctor(s *session, c *cli.Context) (document, error) {
 }
 
 // checkNodes checks the nodes concurrently, because an unreachable node is slow to time out.
-func checkNodes(ctx context.Context, nodes []bakery.Node, limits bakery.Thresholds) claimDoctorReport {
-	rep := claimDoctorReport{Nodes: make([]nodeReport, len(nodes))}
+func checkNodes(ctx context.Context, nodes []bakery.Node, limits bakery.Thresholds) DoctorReport {
+	rep := DoctorReport{Nodes: make([]nodeReport, len(nodes))}
 	var wg sync.WaitGroup
 	for i, n := range nodes {
 		wg.Go(func() {
@@ -96,7 +98,7 @@ func doctorLimits(c *cli.Context) (l bakery.Thresholds, err error) {
 
 // outcome returns the most severe error, which determines the exit code, or nil if all nodes are
 // healthy.
-func (r claimDoctorReport) outcome() error {
+func (r DoctorReport) outcome() error {
 	var errs []error
 	var found doctor.FindingsError
 	for _, n := range r.Nodes {
@@ -118,7 +120,8 @@ func (r claimDoctorReport) outcome() error {
 	return outcome.MostSevere(errs...)
 }
 
-func (r claimDoctorReport) WriteText(w io.Writer) error {
+// WriteText implements cmdline.Document.
+func (r DoctorReport) WriteText(w io.Writer) error {
 	var b strings.Builder
 	for _, n := range r.Nodes {
 		fmt.Fprintf(&b, "node %s\n", n.Node)
@@ -131,5 +134,5 @@ func (r claimDoctorReport) WriteText(w io.Writer) error {
 			doctor.WriteFinding(&b, "ok", "no problems found", "")
 		}
 	}
-	return writeLines(w, b.String())
+	return cmdline.WriteLines(w, b.String())
 }

@@ -1,4 +1,4 @@
-package main
+package claimcmd
 
 import (
 	"context"
@@ -14,6 +14,8 @@ import (
 
 	"github.com/rs/zerolog"
 	"golang.org/x/sys/unix"
+
+	"compactor/cmd/compactor/internal/cmdline"
 )
 
 // supervisor runs a command and stops it if the claim is lost.
@@ -50,11 +52,11 @@ func forwardedSignals() []os.Signal {
 
 // run starts the command, forwards signals to it and returns its exit status. If claimCtx is
 // canceled first, run terminates the command and returns the cause. If the command cannot be
-// started, the error is a *exitCodeError.
+// started, the error is a *ExitError.
 func (p *supervisor) run(claimCtx context.Context, signals <-chan os.Signal) (status int, err error) {
 	exited, err := p.start()
 	if err != nil {
-		return 0, &exitCodeError{code: exitCannotStart, err: fmt.Errorf("start command: %w", err)}
+		return 0, &cmdline.ExitError{Code: exitCannotStart, Err: fmt.Errorf("start command: %w", err)}
 	}
 
 	for {

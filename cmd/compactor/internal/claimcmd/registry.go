@@ -1,4 +1,4 @@
-package main
+package claimcmd
 
 import (
 	"cmp"
@@ -10,23 +10,25 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"compactor/cmd/compactor/internal/cmdline"
+	"compactor/cmd/compactor/internal/session"
 	"compactor/internal/outcome"
 	"compactor/pkg/claim/bakery"
 )
 
-func claimAdoptCommand(env environment) *cli.Command {
+func claimAdoptCommand(env cmdline.Env) *cli.Command {
 	return &cli.Command{
 		Name:      "adopt",
 		ArgsUsage: "TABLE",
 		Flags: append([]cli.Flag{
 			&cli.StringFlag{Name: "relation", Usage: "register `NAME` as the table's relation", DefaultText: "the table's own name"},
 		}, claimFlagSet()...),
-		Action: documentAction(env, claimAdopt),
+		Action: cmdline.DocumentAction(env, claimAdopt),
 	}
 }
 
-// adoptReport is the output of `claim adopt`.
-type adoptReport struct {
+// AdoptReport is the output of `claim adopt`.
+type AdoptReport struct {
 	Table    string `json:"table"`
 	Key      string `json:"key"`
 	Relation string `json:"relation"`
@@ -35,8 +37,8 @@ type adoptReport struct {
 
 // claimAdopt acquires the table's claim, writes its registry row and releases the claim. The write
 // is atomic and idempotent, so the command can be rerun after a crash.
-func claimAdopt(c *cli.Context, env environment) (document, error) {
-	idents, err := parseTableArgs(c)
+func claimAdopt(c *cli.Context, env cmdline.Env) (cmdline.Document, error) {
+	idents, err := cmdline.ParseTableArgs(c)
 	if err != nil {
 		return nil, err
 	}
@@ -44,11 +46,11 @@ func claimAdopt(c *cli.Context, env environment) (document, error) {
 		return nil, outcome.Usagef("claim adopt takes one TABLE, not %d", len(idents))
 	}
 
-	s, err := openSession(c, env, sessionOptions{catalogSource: catalogOptional})
+	s, err := session.Open(c, env, session.Options{Catalog: session.CatalogOptional})
 	if err != nil {
 		return nil, err
 	}
-	defer s.close()
+	defer s.Close()
 	mesh, err := openMesh(c.Context, s)
 	if err != nil {
 		return nil, err
@@ -61,10 +63,10 @@ func claimAdopt(c *cli.Context, env environment) (document, error) {
 	if err != nil {
 		return nil, err
 	}
-	out := adoptReport{Table: tbl.name, Key: tbl.key.String()}
+	out := AdoptReport{Table: tbl.name, Key: tbl.key.String()}
 	out.Relation = cmp.Or(c.String("relation"), out.Table)
 
-	held, err := s.runner.Acquire(c.Context, tbl.key)
+	held, err := s.Runner.Acquire(c.Context, tbl.key)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", out.Table, err)
 	}
@@ -75,20 +77,21 @@ func claimAdopt(c *cli.Context, env environment) (document, error) {
 	return out, nil
 }
 
-func (a adoptReport) WriteText(w io.Writer) error {
+// WriteText implements cmdline.Document.
+func (a AdoptReport) WriteText(w io.Writer) error {
 	status := "was already registered"
 	if a.New {
 		status = "is registered"
 	}
-	return writeLines(w, fmt.Sprintf("%s %s as %s\n", a.Key, status, a.Relation))
+	return cmdline.WriteLines(w, fmt.Sprintf("%s %s as %s\n", a.Key, status, a.Relation))
 }
 
-func claimRegistryCommand(env environment) *cli.Command {
+func claimRegistryCommand(env cmdline.Env) *cli.Command {
 	return &cli.Command{
 		Name:      "registry",
-		ArgsUsage: noArguments,
-		Flags:     globalFlags(),
-		Action:    documentAction(env, withSession(claimRegistry)),
+		ArgsUsage: cmdline.NoArguments,
+		Flags:     cmdline.GlobalFlags(),
+		Action:    cmdline.DocumentAction(env, withSession(claimRegistry)),
 	}
 }
 
@@ -97,7 +100,7 @@ type registryReport struct {
 	Tables []bakery.Registration `json:"tables"`
 }
 
-func claimRegistry(s *session, c *cli.Context) (document, error) {
+func claimRegistry(s *session.Session, c *cli.Context) (cmdline.Document, error) {
 	mesh, err := openMesh(c.Context, s)
 	if err != nil {
 		return nil, err
@@ -117,5 +120,5 @@ func (r registryReport) WriteText(w io.Writer) error {
 	for _, t := range r.Tables {
 		text += fmt.Sprintf("%s\t%s\t%s\t%s\n", t.Table, t.Relation, t.NodeName, t.RegisteredAt.Format(time.RFC3339))
 	}
-	return writeColumns(w, text)
+	return cmdline.WriteColumns(w, text)
 }

@@ -1,4 +1,4 @@
-package main
+package claimcmd
 
 import (
 	"context"
@@ -10,28 +10,30 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"compactor/cmd/compactor/internal/cmdline"
+	"compactor/cmd/compactor/internal/session"
 	"compactor/pkg/claim/bakery"
 )
 
-func claimInstallCommand(env environment) *cli.Command {
+func claimInstallCommand(env cmdline.Env) *cli.Command {
 	return &cli.Command{
 		Name:      "install",
-		ArgsUsage: noArguments,
+		ArgsUsage: cmdline.NoArguments,
 		Flags: slices.Concat(nodeFlags(), []cli.Flag{
 			&cli.GenericFlag{Name: "link", Category: nodesCategory, Value: &repeatedFlag{},
 				Usage: "connection string that peers use to reach a node, if different, as `NAME=DSN`, NAME=@FILE or NAME=env:VARIABLE; may be repeated"},
 			&cli.StringFlag{Name: "mesh", Category: nodesCategory, Usage: "`NAME` of the mesh", Value: "main"},
 			&cli.StringFlag{Name: "remove", Category: nodesCategory, Usage: "remove the node `NAME` from the mesh"},
 			&cli.DurationFlag{Name: "timeout", Category: nodesCategory, Usage: "wait at most `DURATION` for a node or for the mesh-wide claim", Value: time.Minute},
-			dryRunFlag(),
+			cmdline.DryRunFlag(),
 			yesFlag(),
-		}, globalFlags()),
-		Action: documentAction(env, withSession(claimInstall)),
+		}, cmdline.GlobalFlags()),
+		Action: cmdline.DocumentAction(env, withSession(claimInstall)),
 	}
 }
 
-// installReport is the output of `claim install`.
-type installReport struct {
+// InstallReport is the output of `claim install`.
+type InstallReport struct {
 	Mesh       string           `json:"mesh"`
 	DryRun     bool             `json:"dry_run"`
 	Membership int64            `json:"membership,omitempty"`
@@ -45,8 +47,8 @@ type installReport struct {
 
 // claimInstall installs or upgrades a mesh, or removes a node. It changes nothing until every node
 // has passed every check. After a crash or an error, rerunning the command resumes the work.
-func claimInstall(s *session, c *cli.Context) (document, error) {
-	plan := bakery.Plan{Mesh: c.String("mesh"), Window: time.Duration(s.cfg.Claim.Window), Timeout: c.Duration("timeout"), Logger: s.log}
+func claimInstall(s *session.Session, c *cli.Context) (cmdline.Document, error) {
+	plan := bakery.Plan{Mesh: c.String("mesh"), Window: time.Duration(s.Config.Claim.Window), Timeout: c.Duration("timeout"), Logger: s.Log}
 	var err error
 	if plan.Nodes, err = parseNodes(c, s, ""); err != nil {
 		return nil, err
@@ -55,7 +57,7 @@ func claimInstall(s *session, c *cli.Context) (document, error) {
 		return nil, err
 	}
 
-	out := installReport{Mesh: plan.Mesh, DryRun: s.runner.DryRun, Removed: c.String("remove"), Added: []string{}, Upgraded: []string{}, Advice: []bakery.Finding{}}
+	out := InstallReport{Mesh: plan.Mesh, DryRun: s.Runner.DryRun, Removed: c.String("remove"), Added: []string{}, Upgraded: []string{}, Advice: []bakery.Finding{}}
 	if out.Removed != "" {
 		err = out.remove(s, c, plan)
 	} else {
@@ -67,7 +69,7 @@ func claimInstall(s *session, c *cli.Context) (document, error) {
 	return out, nil
 }
 
-func (r *installReport) install(ctx context.Context, plan bakery.Plan) error {
+func (r *InstallReport) install(ctx context.Context, plan bakery.Plan) error {
 	var execution *bakery.Report
 	var err error
 	if r.DryRun {
@@ -88,7 +90,7 @@ func (r *installReport) install(ctx context.Context, plan bakery.Plan) error {
 	return nil
 }
 
-func (r *installReport) remove(s *session, c *cli.Context, plan bakery.Plan) error {
+func (r *InstallReport) remove(s *session.Session, c *cli.Context, plan bakery.Plan) error {
 	name := r.Removed
 	changes, err := bakery.PreviewRemoval(c.Context, plan, name)
 	if err != nil || r.DryRun {
@@ -113,7 +115,8 @@ func (r *installReport) remove(s *session, c *cli.Context, plan bakery.Plan) err
 	return nil
 }
 
-func (r installReport) WriteText(w io.Writer) error {
+// WriteText implements cmdline.Document.
+func (r InstallReport) WriteText(w io.Writer) error {
 	var b strings.Builder
 	line := func(label, format string, args ...any) { fmt.Fprintf(&b, "  "+label+"\t"+format+"\n", args...) }
 
@@ -150,18 +153,18 @@ func (r installReport) WriteText(w io.Writer) error {
 	for _, f := range r.Advice {
 		line("advice", "%s", f)
 	}
-	return writeColumns(w, b.String())
+	return cmdline.WriteColumns(w, b.String())
 }
 
-func claimUninstallCommand(env environment) *cli.Command {
+func claimUninstallCommand(env cmdline.Env) *cli.Command {
 	return &cli.Command{
 		Name:      "uninstall",
-		ArgsUsage: noArguments,
+		ArgsUsage: cmdline.NoArguments,
 		Flags: append([]cli.Flag{
 			&cli.BoolFlag{Name: "force", Usage: "uninstall even if the node is still in a mesh; its peers block until it is removed"},
 			yesFlag(),
-		}, globalFlags()...),
-		Action: documentAction(env, withSession(claimUninstall)),
+		}, cmdline.GlobalFlags()...),
+		Action: cmdline.DocumentAction(env, withSession(claimUninstall)),
 	}
 }
 
@@ -171,15 +174,15 @@ type uninstallReport struct {
 }
 
 func (uninstallReport) WriteText(w io.Writer) error {
-	return writeLines(w, "the bakery was uninstalled from this database\n")
+	return cmdline.WriteLines(w, "the bakery was uninstalled from this database\n")
 }
 
-func claimUninstall(s *session, c *cli.Context) (document, error) {
+func claimUninstall(s *session.Session, c *cli.Context) (cmdline.Document, error) {
 	node, err := localNode(s, bakery.LocalNode)
 	if err != nil {
 		return nil, err
 	}
-	if err := confirm(c, s, fmt.Sprintf("This drops the bakery schema from %s, including all claims and the registry.", s.cfg.Claim.Postgres)); err != nil {
+	if err := confirm(c, s, fmt.Sprintf("This drops the bakery schema from %s, including all claims and the registry.", s.Config.Claim.Postgres)); err != nil {
 		return nil, err
 	}
 

@@ -1,4 +1,4 @@
-package main
+package claimcmd
 
 import (
 	"fmt"
@@ -8,11 +8,13 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"compactor/cmd/compactor/internal/cmdline"
+	"compactor/cmd/compactor/internal/session"
 	"compactor/internal/outcome"
 	"compactor/pkg/claim/bakery"
 )
 
-func claimReleaseCommand(env environment) *cli.Command {
+func claimReleaseCommand(env cmdline.Env) *cli.Command {
 	return &cli.Command{
 		Name:      "release",
 		UsageText: "compactor claim release --force [--yes] TICKET",
@@ -20,13 +22,13 @@ func claimReleaseCommand(env environment) *cli.Command {
 		Flags: append([]cli.Flag{
 			&cli.BoolFlag{Name: "force", Usage: "release the claim even if its holder is still working (required)"},
 			yesFlag(),
-		}, globalFlags()...),
-		Action: documentAction(env, claimRelease),
+		}, cmdline.GlobalFlags()...),
+		Action: cmdline.DocumentAction(env, claimRelease),
 	}
 }
 
-// releaseReport is the output of `claim release`.
-type releaseReport struct {
+// ReleaseReport is the output of `claim release`.
+type ReleaseReport struct {
 	Table    string `json:"table"` // claim key
 	Ticket   string `json:"ticket"`
 	Holder   string `json:"holder"`
@@ -36,17 +38,17 @@ type releaseReport struct {
 	orphan bool // the holder's session had already ended
 }
 
-func claimRelease(c *cli.Context, env environment) (document, error) {
+func claimRelease(c *cli.Context, env cmdline.Env) (cmdline.Document, error) {
 	ticket, err := parseTicket(c)
 	if err != nil {
 		return nil, err
 	}
 
-	s, err := openSession(c, env, sessionOptions{catalogSource: catalogUnused})
+	s, err := session.Open(c, env, session.Options{Catalog: session.CatalogUnused})
 	if err != nil {
 		return nil, err
 	}
-	defer s.close()
+	defer s.Close()
 	mesh, err := openMesh(c.Context, s)
 	if err != nil {
 		return nil, err
@@ -66,11 +68,11 @@ func claimRelease(c *cli.Context, env environment) (document, error) {
 		return nil, err
 	}
 
-	out := releaseReport{Table: found.Table, Ticket: strconv.FormatInt(ticket, 10), Holder: found.Holder, PID: found.Pid, orphan: found.Orphan}
+	out := ReleaseReport{Table: found.Table, Ticket: strconv.FormatInt(ticket, 10), Holder: found.Holder, PID: found.Pid, orphan: found.Orphan}
 	if out.Released, err = mesh.ForceRelease(c.Context, ticket); err != nil {
 		return nil, fmt.Errorf("release ticket %d: %w", ticket, err)
 	}
-	s.log.Warn().Str("claim_key", out.Table).Str("ticket", out.Ticket).Str("holder", out.Holder).Bool("released", out.Released).Msg("claim released by force")
+	s.Log.Warn().Str("claim_key", out.Table).Str("ticket", out.Ticket).Str("holder", out.Holder).Bool("released", out.Released).Msg("claim released by force")
 	return out, nil
 }
 
@@ -102,13 +104,14 @@ func releaseRisk(c bakery.Claim) string {
 		c.Holder, c.Node, c.Pid, verb, c.Table, age.Round(time.Second))
 }
 
-func (r releaseReport) WriteText(w io.Writer) error {
+// WriteText implements cmdline.Document.
+func (r ReleaseReport) WriteText(w io.Writer) error {
 	if !r.Released {
-		return writeLines(w, "ticket "+r.Ticket+" was already released\n")
+		return cmdline.WriteLines(w, "ticket "+r.Ticket+" was already released\n")
 	}
 	text := fmt.Sprintf("ticket %s of %s is released\n", r.Ticket, r.Table)
 	if !r.orphan {
 		text += fmt.Sprintf("other writers on this node wait until the holder's session ends; to end it, run SELECT pg_terminate_backend(%d);\n", r.PID)
 	}
-	return writeLines(w, text)
+	return cmdline.WriteLines(w, text)
 }

@@ -1,4 +1,4 @@
-package main
+package claimcmd
 
 import (
 	"context"
@@ -8,13 +8,14 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
-	"strconv"
 	"time"
 
 	"github.com/apache/iceberg-go/table"
 	"github.com/rs/zerolog"
 	"github.com/urfave/cli/v2"
 
+	"compactor/cmd/compactor/internal/cmdline"
+	"compactor/cmd/compactor/internal/session"
 	"compactor/internal/outcome"
 	"compactor/pkg/claim"
 )
@@ -32,7 +33,7 @@ const graceFlag = "grace"
 // killAllowance is the time allowed for the command to exit after SIGKILL.
 const killAllowance = time.Second
 
-func claimExecCommand(env environment) *cli.Command {
+func claimExecCommand(env cmdline.Env) *cli.Command {
 	const category = "Command:"
 	return &cli.Command{
 		Name:      "exec",
@@ -41,50 +42,37 @@ func claimExecCommand(env environment) *cli.Command {
 			&cli.IntFlag{Name: "conflict-exit-code", Value: 1, Category: category, Usage: "exit with `STATUS` if --claim-timeout expires"},
 			&cli.DurationFlag{Name: graceFlag, Value: 5 * time.Second, Category: category, Usage: "if the claim is lost, wait `DURATION` between SIGTERM and SIGKILL; the default is shorter if the bakery's window is under 12s"},
 		}, claimFlagSet()...),
-		OnUsageError: func(c *cli.Context, err error, sub bool) error { return asExecFailure(onUsageError(c, err, sub)) },
+		OnUsageError: func(c *cli.Context, err error, sub bool) error {
+			return asExecFailure(cmdline.OnUsageError(c, err, sub))
+		},
 		Action: func(c *cli.Context) error {
 			err := claimExec(c.Context, c, env)
 			if errors.Is(err, claim.ErrHeld) {
-				return &exitCodeError{code: c.Int("conflict-exit-code"), err: err}
+				return &cmdline.ExitError{Code: c.Int("conflict-exit-code"), Err: err}
 			}
 			return asExecFailure(err)
 		},
 	}
 }
 
-// exitCodeError is an error that carries the exit code of `claim exec`.
-type exitCodeError struct {
-	code int
-	err  error // nil if code is the command's own exit status
-}
-
-func (s *exitCodeError) Error() string {
-	if s.err == nil {
-		return "command ended with status " + strconv.Itoa(s.code)
-	}
-	return s.err.Error()
-}
-
-func (s *exitCodeError) Unwrap() error { return s.err }
-
 // asExecFailure attaches exit code 125 to err, unless err already carries an exit code or was
 // caused by a signal.
 func asExecFailure(err error) error {
-	var status *exitCodeError
+	var status *cmdline.ExitError
 	var sigErr outcome.Signal
 	if err == nil || errors.As(err, &status) || errors.As(err, &sigErr) {
 		return err
 	}
-	return &exitCodeError{code: exitExecFailure, err: err}
+	return &cmdline.ExitError{Code: exitExecFailure, Err: err}
 }
 
 // parseExec parses the arguments and looks up the command without starting it.
-func parseExec(c *cli.Context, env environment) (ident table.Identifier, cmd *exec.Cmd, err error) {
+func parseExec(c *cli.Context, env cmdline.Env) (ident table.Identifier, cmd *exec.Cmd, err error) {
 	args := c.Args().Slice()
 	if len(args) < 3 || args[1] != "--" {
 		return nil, nil, outcome.Usagef("usage: compactor claim exec TABLE -- COMMAND [argument...]")
 	}
-	if ident, err = parseSingleTable(args[0]); err != nil {
+	if ident, err = cmdline.ParseSingleTable(args[0]); err != nil {
 		return nil, nil, err
 	}
 	if code := c.Int("conflict-exit-code"); code < 0 || code > 255 {
@@ -100,29 +88,29 @@ func parseExec(c *cli.Context, env environment) (ident table.Identifier, cmd *ex
 		if errors.Is(err, exec.ErrNotFound) || errors.Is(err, fs.ErrNotExist) {
 			code = exitNotFound
 		}
-		return nil, nil, &exitCodeError{code: code, err: fmt.Errorf("find command: %w", err)}
+		return nil, nil, &cmdline.ExitError{Code: code, Err: fmt.Errorf("find command: %w", err)}
 	}
 
 	cmd = exec.Command(path, args[3:]...) //nolint:noctx // The supervisor stops it with SIGTERM, then SIGKILL.
 	cmd.Args[0] = args[2]
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = env.stdin, env.stdout, env.stderr
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = env.Stdin, env.Stdout, env.Stderr
 	return ident, cmd, nil
 }
 
 // claimExec acquires the claim, runs the command, and then verifies and releases the claim. If this
 // process is killed, its session ends and releases the claim. On Linux the command is killed too.
-func claimExec(ctx context.Context, c *cli.Context, env environment) error {
+func claimExec(ctx context.Context, c *cli.Context, env cmdline.Env) error {
 	typed, cmd, err := parseExec(c, env)
 	if err != nil {
 		return err
 	}
 
-	s, err := openSession(c, env, sessionOptions{catalogSource: catalogOptional, logLevel: zerolog.WarnLevel})
+	s, err := session.Open(c, env, session.Options{Catalog: session.CatalogOptional, LogLevel: zerolog.WarnLevel})
 	if err != nil {
 		return err
 	}
-	defer s.close()
-	cmd.Env = append(cmd.Environ(), s.cfg.Discovery.ChildEnv()...)
+	defer s.Close()
+	cmd.Env = append(cmd.Environ(), s.Config.Discovery.ChildEnv()...)
 
 	// The default grace period is shortened to fit the mesh's window.
 	grace := c.Duration(graceFlag) + killAllowance
@@ -142,14 +130,14 @@ func claimExec(ctx context.Context, c *cli.Context, env environment) error {
 
 	// A signal cancels the wait. Once the claim is held, signals are forwarded to the command.
 	waitCtx, detach := withDetach(ctx)
-	held, err := s.runner.Acquire(waitCtx, tbl.key)
+	held, err := s.Runner.Acquire(waitCtx, tbl.key)
 	if err != nil {
 		return fmt.Errorf("%s: %w", tbl.name, err)
 	}
 	defer func() {
 		// A failed release is only a warning, because closing the session also releases the claim.
 		if err := held.Release(context.WithoutCancel(ctx)); err != nil {
-			s.log.Warn().Err(err).Msg("failed to release the claim")
+			s.Log.Warn().Err(err).Msg("failed to release the claim")
 		}
 	}()
 
@@ -161,7 +149,7 @@ func claimExec(ctx context.Context, c *cli.Context, env environment) error {
 		return err
 	}
 
-	command := &supervisor{cmd: cmd, grace: grace - killAllowance, ownGroup: !isTerminal(env.stdin) && !inForeground(), log: s.log}
+	command := &supervisor{cmd: cmd, grace: grace - killAllowance, ownGroup: !cmdline.IsTerminal(env.Stdin) && !inForeground(), log: s.Log}
 	status, err := command.run(held.Context(), signals) //nolint:contextcheck // The claim's context is canceled when the claim is lost.
 	if err != nil {
 		return err
@@ -174,7 +162,7 @@ func claimExec(ctx context.Context, c *cli.Context, env environment) error {
 		return fmt.Errorf("command ended with status %d, but the claim could not be verified afterward: %w", status, err)
 	}
 	if status != 0 {
-		return &reportedError{&exitCodeError{code: status}}
+		return &cmdline.ReportedError{Err: &cmdline.ExitError{Code: status}}
 	}
 	return nil
 }

@@ -1,4 +1,4 @@
-package main
+package claimcmd
 
 import (
 	"cmp"
@@ -10,16 +10,18 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"compactor/cmd/compactor/internal/cmdline"
+	"compactor/cmd/compactor/internal/session"
 	"compactor/internal/result"
 	"compactor/pkg/claim"
 )
 
-func claimStatusCommand(env environment) *cli.Command {
+func claimStatusCommand(env cmdline.Env) *cli.Command {
 	return &cli.Command{
 		Name:      "status",
-		ArgsUsage: tableArgsUsage,
+		ArgsUsage: cmdline.TableArgsUsage,
 		Flags:     claimFlagSet(),
-		Action:    documentAction(env, claimStatus),
+		Action:    cmdline.DocumentAction(env, claimStatus),
 	}
 }
 
@@ -44,17 +46,17 @@ type claimantStatus struct {
 	Elapsed result.Seconds `json:"seconds"` // 0 if unknown
 }
 
-func claimStatus(c *cli.Context, env environment) (document, error) {
-	idents, err := parseTableArgs(c)
+func claimStatus(c *cli.Context, env cmdline.Env) (cmdline.Document, error) {
+	idents, err := cmdline.ParseTableArgs(c)
 	if err != nil {
 		return nil, err
 	}
 
-	s, err := openSession(c, env, sessionOptions{catalogSource: catalogOptional})
+	s, err := session.Open(c, env, session.Options{Catalog: session.CatalogOptional})
 	if err != nil {
 		return nil, err
 	}
-	defer s.close()
+	defer s.Close()
 	if err := connect(c, s, 0); err != nil {
 		return nil, err
 	}
@@ -65,7 +67,7 @@ func claimStatus(c *cli.Context, env environment) (document, error) {
 		if err != nil {
 			return nil, err
 		}
-		st, err := s.runner.Claimer.Status(c.Context, tbl.key)
+		st, err := s.Runner.Claimer.Status(c.Context, tbl.key)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", tbl.name, err)
 		}
@@ -113,7 +115,7 @@ func (r statusReport) WriteText(w io.Writer) error {
 			fmt.Fprintf(&b, "  note\t%s\n", n)
 		}
 	}
-	return writeColumns(w, b.String())
+	return cmdline.WriteColumns(w, b.String())
 }
 
 func (p claimantStatus) describe() string {
@@ -142,16 +144,16 @@ func (p claimantStatus) describe() string {
 	return text
 }
 
-func claimListCommand(env environment) *cli.Command {
+func claimListCommand(env cmdline.Env) *cli.Command {
 	return &cli.Command{
 		Name:      "list",
-		ArgsUsage: noArguments,
-		Flags:     globalFlags(),
-		Action:    documentAction(env, withSession(claimList)),
+		ArgsUsage: cmdline.NoArguments,
+		Flags:     cmdline.GlobalFlags(),
+		Action:    cmdline.DocumentAction(env, withSession(claimList)),
 	}
 }
 
-func claimList(s *session, c *cli.Context) (document, error) {
+func claimList(s *session.Session, c *cli.Context) (cmdline.Document, error) {
 	mesh, err := openMesh(c.Context, s)
 	if err != nil {
 		return nil, err

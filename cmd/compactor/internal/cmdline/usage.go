@@ -1,4 +1,4 @@
-package main
+package cmdline
 
 import (
 	"fmt"
@@ -13,9 +13,9 @@ import (
 	"compactor/internal/tablename"
 )
 
-// onUsageError rewrites a flag parsing error for users. urfave/cli's messages mention Go
+// OnUsageError rewrites a flag parsing error for users. urfave/cli's messages mention Go
 // functions and spell flags with a single dash.
-func onUsageError(c *cli.Context, err error, _ bool) error {
+func OnUsageError(c *cli.Context, err error, _ bool) error {
 	command, flags := "compactor", c.App.Flags
 	if c.Command != nil && c.Command.Name != "" && c.Command.HelpName != c.App.Name {
 		command, flags = c.Command.HelpName, c.Command.Flags
@@ -49,10 +49,10 @@ func dashedName(name string) string {
 	return "--" + name
 }
 
-// requireSubcommand is the action of a command that only groups subcommands.
-func requireSubcommand(c *cli.Context) error {
+// RequireSubcommand is the action of a command that only groups subcommands.
+func RequireSubcommand(c *cli.Context) error {
 	if c.Args().Present() {
-		return unknownCommandError(c.Command.HelpName, c.Args().First(), c.Command.Subcommands)
+		return UnknownCommandError(c.Command.HelpName, c.Args().First(), c.Command.Subcommands)
 	}
 
 	var names []string
@@ -62,8 +62,8 @@ func requireSubcommand(c *cli.Context) error {
 	return outcome.Usagef("missing subcommand (%s); see %s --help", strings.Join(names, ", "), c.Command.HelpName)
 }
 
-// unknownCommandError returns the error for a word that is not a subcommand of parent.
-func unknownCommandError(parent, word string, cmds []*cli.Command) error {
+// UnknownCommandError returns the error for a word that is not a subcommand of parent.
+func UnknownCommandError(parent, word string, cmds []*cli.Command) error {
 	var names []string
 	for _, c := range cmds {
 		names = append(names, c.Names()...)
@@ -76,7 +76,8 @@ func unknownCommandError(parent, word string, cmds []*cli.Command) error {
 	return outcome.Usagef("unknown command %q%s; see %s --help", word, hint, parent)
 }
 
-func emptyFlagError(name string) error {
+// EmptyFlagError returns the usage error for a flag with an empty value.
+func EmptyFlagError(name string) error {
 	return outcome.Usagef("--%s has an empty value; omit the flag to use the default", name)
 }
 
@@ -100,11 +101,11 @@ func valueHint(name string, flags []cli.Flag) string {
 
 // suggestFlag returns the text to append to an "unknown flag" error, or "" if it has no suggestion.
 func suggestFlag(name string, flags, rootFlags []cli.Flag) string {
-	if slices.Contains(longNames(rootFlags), name) {
+	if slices.Contains(LongNames(rootFlags), name) {
 		return " here"
 	}
 
-	names := longNames(flags)
+	names := LongNames(flags)
 	suggestion := tablename.Nearest(name, names)
 	// Also try names with extra words, such as --target-file-size for --target-size.
 	for _, n := range names {
@@ -119,9 +120,23 @@ func suggestFlag(name string, flags, rootFlags []cli.Flag) string {
 	return fmt.Sprintf(" (did you mean --%s?)", suggestion)
 }
 
-func longNames(flags []cli.Flag) (names []string) {
+// LongNames returns the names and aliases of flags that have more than one letter.
+func LongNames(flags []cli.Flag) (names []string) {
 	for _, f := range flags {
 		names = append(names, slices.DeleteFunc(f.Names(), func(n string) bool { return len(n) == 1 })...)
 	}
 	return names
+}
+
+// NoArguments is the ArgsUsage of a command that rejects positional arguments.
+const NoArguments = " "
+
+// FindCommand returns the command with a name or an alias, or nil.
+func FindCommand(cmds []*cli.Command, name string) *cli.Command {
+	for _, c := range cmds {
+		if c.HasName(name) {
+			return c
+		}
+	}
+	return nil
 }

@@ -1,0 +1,90 @@
+package session
+
+import (
+	"cmp"
+	"context"
+	"io"
+	"time"
+
+	"github.com/rs/zerolog"
+	"github.com/urfave/cli/v2"
+
+	"compactor/cmd/compactor/internal/cmdline"
+	"compactor/internal/config"
+	"compactor/internal/metrics"
+	"compactor/internal/outcome"
+	"compactor/internal/report"
+	"compactor/internal/runner"
+	"compactor/pkg/maintenance"
+)
+
+// Job is a command that changes tables.
+type Job struct {
+	Options   Options
+	NoMetrics bool
+	// Validate, if not nil, checks the configuration before anything is opened.
+	Validate func(*config.Config) error
+	// Run calls the public API.
+	Run func(*Session) (maintenance.Report, error)
+}
+
+// Execute opens a session, runs the job, and publishes its metrics. The document is nil if no table was selected.
+func (j Job) Execute(c *cli.Context, env cmdline.Env) (cmdline.Document, error) {
+	j.Options.HasBudget = true
+	s, err := Open(c, env, j.Options)
+	var rep maintenance.Report
+	if err == nil {
+		defer s.Close()
+		rep, err = j.connectAndRun(c.Context, s)
+	}
+
+	if !cmdline.Bool(c, "dry-run") && !j.NoMetrics {
+		raw := cmp.Or(rep.Raw(), runner.NewReport(time.Now(), outcome.WithCancelCause(c.Context, err)))
+		PublishMetrics(c, env, s, func(ctx context.Context, to metrics.Target) error { return metrics.Publish(ctx, to, raw.Run, raw.Gone) })
+	}
+	if rep.Raw() == nil {
+		return nil, err
+	}
+	return cmdline.NewDocument(rep.Raw(), func(w io.Writer) error { return report.Write(w, rep.Raw().Run, cmdline.ReportOptions(c, env)) }), err
+}
+
+func (j Job) connectAndRun(ctx context.Context, s *Session) (rep maintenance.Report, err error) {
+	defer s.Runner.Progress.Close()
+	if j.Validate != nil {
+		if err := j.Validate(s.Config); err != nil {
+			return rep, err
+		}
+	}
+
+	// A misconfigured claim fails before any request to the catalog or the object store.
+	if !s.Runner.DryRun {
+		if err := s.OpenClaim(ctx, 0); err != nil {
+			return rep, err
+		}
+	}
+	if err := s.OpenCatalog(ctx, s.CatalogOptions()); err != nil {
+		return rep, err
+	}
+	if !s.Runner.DryRun {
+		s.LogIfClaimUnconfigured()
+	}
+	return j.Run(s)
+}
+
+// PublishMetrics calls publish with the configured target. A failure is logged and does not fail the command. If s
+// is nil because it could not be opened, the target is read without the settings of the catalog, if that is possible.
+func PublishMetrics(c *cli.Context, env cmdline.Env, s *Session, publish func(context.Context, metrics.Target) error) {
+	if s == nil {
+		var err error
+		if s, err = Open(c, env, Options{Catalog: CatalogUnused, LogLevel: zerolog.ErrorLevel}); err != nil {
+			return
+		}
+	}
+
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.Context), 15*time.Second) // Publish even after a signal.
+	defer cancel()
+	cfg := s.Config.Metrics
+	if err := publish(ctx, metrics.Target{Textfile: cfg.Textfile, Pushgateway: string(cfg.Pushgateway), Job: cfg.Job}); err != nil {
+		s.Log.Error().Err(err).Msg("publish metrics")
+	}
+}
