@@ -15,7 +15,6 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/planner"
 	"compactor/internal/store"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
@@ -220,7 +219,7 @@ func safeguards() map[string]safeguard {
 			lookAlike: func(f *scheduledTable) { // It was only maintained before it was dropped.
 				second := f.InSecondCatalog()
 				f.recreate()
-				second.RewriteAll(planner.Options{})
+				second.RewriteAll()
 			},
 			advice: "--dropped-table", follow: (*scheduledTable).runPrintedCommand,
 		},

@@ -18,12 +18,10 @@ import (
 
 	"compactor/internal/outcome"
 	"compactor/internal/result"
-	"compactor/internal/step/compact"
-	"compactor/internal/step/expire"
-	"compactor/internal/step/manifests"
 	"compactor/internal/store"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
+	"compactor/pkg/maintenance"
 )
 
 // yielding returns a fixture whose rounds yield at once to a waiting writer, and a function that blocks
@@ -31,7 +29,7 @@ import (
 func yielding(t *testing.T, o steptest.Options) (f *steptest.Fixture, awaitRelease func()) {
 	t.Helper()
 	f = steptest.New(t, o)
-	f.Steps.MaxHold = time.Second
+	f.Commit.MaxHold = time.Second
 	return f, func() {
 		f.Claim.SetContended(true)
 		for f.Claim.IsHeld() {
@@ -81,11 +79,11 @@ func TestYield_OnlyToAWaitingWriter(t *testing.T) {
 				var stall func()
 				f := steptest.New(t, onFirstWrite(".parquet", &stall))
 				rows := tabletest.Rows(t, f.CreateWithFiles(6))
-				f.Steps.MaxHold, stall = test.maxHold, func() { <-time.After(time.Minute) }
+				f.Commit.MaxHold, stall = test.maxHold, func() { <-time.After(time.Minute) }
 				f.Claim.SetContended(test.contended)
 				f.Catalog.BeforeCommit = func() { assert.True(t, f.Claim.IsHeld()) }
 
-				rep, err := f.Compact(compact.Options{})
+				rep, err := f.Apply(maintenance.CompactOptions{})
 				require.NoError(t, err)
 				require.Equal(t, test.wantAcquired, f.Claim.Acquired())
 				require.Equal(t, test.wantAcquired-1, rep.Rounds[0].Yields)
@@ -109,7 +107,7 @@ func TestYield_ReloadsAndRebases(t *testing.T) {
 				rows = tabletest.Rows(t, tabletest.Append(t, f.Load(), tabletest.SequentialRows(100, 1)))
 			}
 
-			rep, err := f.Compact(compact.Options{})
+			rep, err := f.Apply(maintenance.CompactOptions{})
 			require.NoError(t, err)
 			require.Equal(t, 1, f.Catalog.Commits)
 			require.Empty(t, rep.ConcurrentCommits)
@@ -130,7 +128,7 @@ func TestYield_DoesNotRestoreRowsThatTheWriterDeleted(t *testing.T) {
 			rows = tabletest.Rows(t, tabletest.DeleteWhere(t, f.Load(), iceberg.EqualTo(iceberg.Reference("id"), int64(1))))
 		}
 
-		rep, err := f.Compact(compact.Options{})
+		rep, err := f.Apply(maintenance.CompactOptions{})
 		require.NoError(t, err)
 		require.Equal(t, outcome.Done, rep.Status)
 		require.Len(t, rows, 6*3-1)
@@ -158,7 +156,7 @@ func TestYield_RewritesFilesThatWereDeleted(t *testing.T) {
 			deleteNewDataFiles(f, before)
 		}
 
-		rep, err := f.Compact(compact.Options{})
+		rep, err := f.Apply(maintenance.CompactOptions{})
 		require.NoError(t, err)
 		require.Len(t, rep.Rounds, 2)
 		require.Equal(t, rows, tabletest.Rows(t, f.Load()))
@@ -168,9 +166,9 @@ func TestYield_RewritesFilesThatWereDeleted(t *testing.T) {
 func TestClaimCommit_RewritesFilesThatWereDeleted(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
 	rows, before := tabletest.Rows(t, f.CreateWithFiles(6)), f.AllFiles()
-	f.Steps.Claimer = steptest.HookedClaimer{Claimer: f.Claim, Before: sync.OnceFunc(func() { deleteNewDataFiles(f, before) })}
+	f.Commit.Claimer = steptest.HookedClaimer{Claimer: f.Claim, Before: sync.OnceFunc(func() { deleteNewDataFiles(f, before) })}
 
-	rep, err := f.Compact(compact.Options{ClaimOnlyCommits: true})
+	rep, err := f.Apply(maintenance.CompactOptions{ClaimScope: "commit"})
 	require.NoError(t, err)
 	require.Len(t, rep.Rounds, 2)
 	require.Equal(t, rows, tabletest.Rows(t, f.Load()))
@@ -181,9 +179,9 @@ func TestClaimCommit_DoesNotPublishFilesThatWereDeleted(t *testing.T) {
 	tbl := f.CreateWithFiles(6)
 	rows, before := tabletest.Rows(t, tbl), f.AllFiles()
 	results := f.RunTasks(tbl)
-	f.Steps.Claimer = steptest.HookedClaimer{Claimer: f.Claim, Before: func() { deleteNewDataFiles(f, before) }}
+	f.Commit.Claimer = steptest.HookedClaimer{Claimer: f.Claim, Before: func() { deleteNewDataFiles(f, before) }}
 
-	_, err := f.Steps.Publish(t.Context(), f.Load(), results)
+	_, err := f.Apply(maintenance.PublishOptions{Results: results})
 	require.ErrorIs(t, err, os.ErrNotExist)
 	require.Equal(t, rows, tabletest.Rows(t, f.Load()))
 }
@@ -200,11 +198,11 @@ func TestYield_CommitsDespiteSlowStoreAndBusyWriter(t *testing.T) {
 		}})
 		rows := tabletest.Rows(t, f.CreateWithFiles(6))
 		f.Claim.SetContended(true)
-		f.Steps.Claimer = steptest.HookedClaimer{Claimer: f.Claim, Before: func() {
+		f.Commit.Claimer = steptest.HookedClaimer{Claimer: f.Claim, Before: func() {
 			rows = tabletest.Rows(t, tabletest.Append(t, f.Load(), tabletest.SequentialRows(100+len(rows), 1)))
 		}}
 
-		rep, err := f.Compact(compact.Options{})
+		rep, err := f.Apply(maintenance.CompactOptions{})
 		require.NoError(t, err)
 		require.Equal(t, 3, rep.Rounds[0].Yields, "after 1, 2 and 4 seconds")
 		require.Equal(t, rows, tabletest.Rows(t, f.Load()))
@@ -214,7 +212,7 @@ func TestYield_CommitsDespiteSlowStoreAndBusyWriter(t *testing.T) {
 func TestYield_NotWhileARequestIsInFlight(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
 	f.CreateWithFiles(6)
-	f.Steps.MaxHold = time.Millisecond
+	f.Commit.MaxHold = time.Millisecond
 
 	// The fake clock cannot be used, because it stands still while a goroutine waits for a mutex.
 	released := make(chan struct{}, 1)
@@ -228,7 +226,7 @@ func TestYield_NotWhileARequestIsInFlight(t *testing.T) {
 		}
 	}
 
-	_, err := f.Compact(compact.Options{})
+	_, err := f.Apply(maintenance.CompactOptions{})
 	require.NoError(t, err)
 	require.Equal(t, 1, f.Claim.Acquired())
 }
@@ -237,9 +235,9 @@ func TestYield_BackoffReleasesTheClaim(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, _ := yielding(t, steptest.Options{})
 		f.CreateWithFiles(6)
-		f.Steps.MaxHold, f.Catalog.NextCommitErr = time.Hour, tooManyRequests(20*time.Second)
+		f.Commit.MaxHold, f.Catalog.NextCommitErr = time.Hour, tooManyRequests(20*time.Second)
 
-		rep, err := f.Compact(compact.Options{})
+		rep, err := f.Apply(maintenance.CompactOptions{})
 		require.NoError(t, err)
 		require.Equal(t, 2, f.Claim.Acquired())
 		require.Zero(t, rep.Rounds[0].ClaimHold, "no time passed under the claim")
@@ -256,7 +254,7 @@ func TestYield_RepairKeepsARestoredFile(t *testing.T) {
 		f.Catalog.NextCommitErr = tooManyRequests(0)
 		f.Catalog.BeforeCommit = func() { require.NoError(t, os.Rename(path+".lost", path)) }
 
-		_, err := f.Repair(steptest.DropMissing)
+		_, err := f.Apply(steptest.DropMissing)
 		require.ErrorContains(t, err, "restored or replaced since the check")
 		require.Equal(t, files, tabletest.Files(t, f.Load()))
 	})
@@ -285,11 +283,11 @@ func TestYield_PlansAgainIfInputsHaveExpired(t *testing.T) {
 		suffix string // of the file that the round is about to read
 		run    func(*steptest.Fixture) (result.Step, error)
 	}{
-		"compact": {".parquet", func(f *steptest.Fixture) (result.Step, error) { return f.Compact(compact.Options{}) }},
+		"compact": {".parquet", func(f *steptest.Fixture) (result.Step, error) { return f.Apply(maintenance.CompactOptions{}) }},
 		"claim scope commit": {".parquet", func(f *steptest.Fixture) (result.Step, error) {
-			return f.Compact(compact.Options{ClaimOnlyCommits: true})
+			return f.Apply(maintenance.CompactOptions{ClaimScope: "commit"})
 		}},
-		"manifests": {".avro", func(f *steptest.Fixture) (result.Step, error) { return f.RewriteManifests(manifests.Options{}) }},
+		"manifests": {".avro", func(f *steptest.Fixture) (result.Step, error) { return f.Apply(maintenance.ManifestsOptions{}) }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -301,17 +299,18 @@ func TestYield_PlansAgainIfInputsHaveExpired(t *testing.T) {
 				rows := f.CreateWithSnapshots(6)
 
 				var stalled atomic.Bool
-				other := steptest.NewSteps(f.OpenCatalog(nil), f.Claim, "other")
+				other := f.OtherProcess()
+				other.Commit.Claimer = f.Claim
 				stall = func(path string) {
 					isInput := strings.HasSuffix(path, test.suffix) && (test.suffix == ".parquet" || f.Claim.IsHeld())
 					if !isInput || stalled.Swap(true) {
 						return
 					}
 					awaitRelease()
-					_, err := other.Compact(t.Context(), f.Load(), compact.Options{})
+					_, err := other.Apply(maintenance.CompactOptions{})
 					assert.NoError(t, err)
 					<-time.After(time.Hour)
-					_, err = other.Expire(t.Context(), f.Load(), expire.Options{OlderThan: time.Nanosecond})
+					_, err = other.Apply(maintenance.ExpireOptions{})
 					assert.NoError(t, err)
 				}
 

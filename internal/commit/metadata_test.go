@@ -7,12 +7,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/result"
-	"compactor/internal/step/compact"
-	"compactor/internal/step/expire"
-	"compactor/internal/step/manifests"
-	"compactor/internal/step/statistics"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
+	"compactor/pkg/maintenance"
 )
 
 func TestCheckMetadata_StopsEveryStep(t *testing.T) {
@@ -33,10 +30,10 @@ func TestCheckMetadata_StopsEveryStep(t *testing.T) {
 				f.RequireUnchanged(before, files)
 			}
 
-			requireStopped(f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()}))
-			requireStopped(f.RewriteManifests(manifests.Options{}))
-			requireStopped(f.ComputeStatistics(statistics.Options{}))
-			requireStopped(f.Expire(expire.Options{}))
+			requireStopped(f.Apply(maintenance.CompactOptions{MinInputFiles: 2}))
+			requireStopped(f.Apply(maintenance.ManifestsOptions{}))
+			requireStopped(f.Apply(maintenance.StatisticsOptions{}))
+			requireStopped(f.Apply(maintenance.ExpireOptions{}))
 		})
 	}
 }

@@ -14,13 +14,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/catalog"
-	"compactor/internal/gc"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
-	"compactor/internal/step/compact"
-	"compactor/internal/step/expire"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
+	"compactor/pkg/maintenance"
 )
 
 // A catalog reports a conflict if it checks commit requirements against a dropped table. The
@@ -29,12 +27,12 @@ func TestResolve_DroppedTable(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
 	f.CreateWithFiles(6)
 	var log bytes.Buffer
-	f.Steps.Log, f.Steps.ResolveTimeout = zerolog.New(&log), 20*time.Second
+	f.Commit.Log, f.Commit.ResolveTimeout = zerolog.New(&log), 20*time.Second
 	f.Catalog.BeforeCommit = func() {
 		require.NoError(t, f.Catalog.Client().DropTable(f.Catalog.Context(context.Background()), f.Ident))
 	}
 
-	_, err := f.Compact(compact.Options{})
+	_, err := f.Apply(maintenance.CompactOptions{})
 	require.Equal(t, catalog.Conflict, catalog.Classify(err))
 	require.NotErrorIs(t, err, outcome.ErrAmbiguous)
 	require.NotErrorIs(t, err, outcome.ErrConflict, "the error must not blame a concurrent writer")
@@ -57,7 +55,7 @@ func TestResolve_ExpiredSnapshot(t *testing.T) {
 		return &catalog.CommitError{Outcome: catalog.Unknown, Sent: true, Err: errors.New("the connection ended")}
 	}
 
-	rep, err := f.Compact(compact.Options{})
+	rep, err := f.Apply(maintenance.CompactOptions{})
 	require.NoError(t, err)
 	require.True(t, rep.Rounds[0].ConfirmedByReload)
 	require.Equal(t, 1, f.Catalog.Commits)
@@ -89,7 +87,7 @@ func TestResolve_TableReplacedAfterCommit(t *testing.T) {
 			response.Sent, response.Err = true, errors.New(name)
 			f.Catalog.ReplaceCommitErr = func(error) error { return response }
 
-			rep, err := f.Compact(compact.Options{})
+			rep, err := f.Apply(maintenance.CompactOptions{})
 			require.ErrorIs(t, err, outcome.ErrAmbiguous)
 			require.Equal(t, outcome.Ambiguous, rep.Status)
 			require.Contains(t, rep.Reason, "another table")
@@ -110,7 +108,7 @@ func TestResolve_TableReplacedBeforeExpiration(t *testing.T) {
 	f.Catalog.BeforeCommit = func() { renameAndRecreate(f, table.Identifier{"ns", "renamed"}) }
 	f.Catalog.NextCommitErr = &catalog.CommitError{Outcome: catalog.Unknown, Sent: true, Err: errors.New("the connection ended")}
 
-	_, err := f.Expire(expire.Options{RetainLast: 1})
+	_, err := f.Apply(maintenance.ExpireOptions{RetainLast: 1})
 	require.ErrorIs(t, err, outcome.ErrAmbiguous)
 	f.RequireDeleted(before)
 }
@@ -118,15 +116,15 @@ func TestResolve_TableReplacedBeforeExpiration(t *testing.T) {
 func TestReload_TableReplacedBeforeTheClaim(t *testing.T) {
 	for name, run := range map[string]func(*steptest.Fixture) (result.Step, error){
 		"compact": func(f *steptest.Fixture) (result.Step, error) {
-			return f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
+			return f.Apply(maintenance.CompactOptions{MinInputFiles: 2})
 		},
-		"orphans": func(f *steptest.Fixture) (result.Step, error) { return f.RemoveOrphans(gc.OrphanOptions{}) },
+		"orphans": func(f *steptest.Fixture) (result.Step, error) { return f.Apply(maintenance.OrphanOptions{}) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := steptest.New(t, steptest.Options{})
 			f.WriteOrphan(f.CreateWithFiles(3).Location(), "data/stray.parquet", steptest.TenDays)
 			before := f.AllFiles()
-			f.Steps.BeforeRound = func() error {
+			f.Commit.BeforeRound = func() error {
 				renameAndRecreate(f, table.Identifier{"ns", "renamed"})
 				return nil
 			}

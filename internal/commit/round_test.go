@@ -14,10 +14,10 @@ import (
 	"compactor/internal/commit"
 	"compactor/internal/gc"
 	"compactor/internal/outcome"
-	"compactor/internal/planner"
 	"compactor/internal/step/compact"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
+	"compactor/pkg/maintenance"
 )
 
 func TestCompact_ClaimLostBeforeCommit(t *testing.T) {
@@ -35,7 +35,7 @@ func TestCompact_ClaimLostBeforeCommit(t *testing.T) {
 			before, files := f.CreateWithFiles(6), []string(nil)
 			files = f.Files()
 
-			rep, err := f.Compact(compact.Options{})
+			rep, err := f.Apply(maintenance.CompactOptions{})
 			require.ErrorIs(t, err, outcome.ErrClaimLost)
 			require.Equal(t, outcome.Lost, rep.Status)
 			require.Zero(t, f.Catalog.Commits)
@@ -53,7 +53,7 @@ func TestCompact_StopsWhenClaimIsLost(t *testing.T) {
 		f.Claim.Revoke()
 	})})
 	f.CreateWithFiles(6)
-	_, err := f.Compact(compact.Options{Plan: planner.Options{RewriteAll: true, MaxGroupBytes: 1}})
+	_, err := f.Apply(steptest.OneGroupPerFile(maintenance.CompactOptions{RewriteAll: true}))
 	require.ErrorIs(t, err, outcome.ErrClaimLost)
 	require.Equal(t, 1, batches)
 }
@@ -62,11 +62,11 @@ func TestCompact_StopsWhenClaimIsLost(t *testing.T) {
 func TestCompact_TimeoutAfterClaimLoss(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
 	f.CreateWithFiles(6)
-	f.Steps.Catalog = timeoutCatalog{f.Steps.Catalog, f.Claim}
+	f.Commit.Catalog = timeoutCatalog{f.Commit.Catalog, f.Claim}
 
 	for _, verify := range []error{nil, outcome.ErrClaimLost} {
 		f.Claim.VerifyErr = verify
-		_, err := f.Compact(compact.Options{})
+		_, err := f.Apply(maintenance.CompactOptions{})
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 		require.Equal(t, verify != nil, errors.Is(err, outcome.ErrClaimLost))
 	}
@@ -90,13 +90,13 @@ func TestCompact_PanicReleasesClaim(t *testing.T) {
 	f.CreateWithFiles(6)
 	f.Catalog.BeforeCommit = func() { panic("injected panic") }
 
-	require.Panics(t, func() { _, _ = f.Compact(compact.Options{}) })
+	require.Panics(t, func() { _, _ = f.Apply(maintenance.CompactOptions{}) })
 	require.False(t, f.Claim.IsHeld())
 }
 
 func TestCompact_ConflictAfterRetryTimeout(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
-	f.Steps.RetryTimeout = time.Nanosecond
+	f.Commit.RetryTimeout = time.Nanosecond
 	tbl := f.CreateWithFiles(6)
 	direct := f.Load()
 	tx := direct.NewTransaction()
@@ -105,7 +105,7 @@ func TestCompact_ConflictAfterRetryTimeout(t *testing.T) {
 	require.NoError(t, err)
 
 	f.Catalog.BeforeCommit = func() { tabletest.Append(t, f.Load(), `[{"id":999,"s":"foreign"}]`) }
-	rep, err := f.Compact(compact.Options{})
+	rep, err := f.Apply(maintenance.CompactOptions{})
 	require.ErrorIs(t, err, outcome.ErrConflict)
 	require.Equal(t, outcome.Conflict, rep.Status)
 	require.Contains(t, rep.Reason, "operation append", "the reason identifies the concurrent snapshot")
@@ -119,7 +119,7 @@ func TestCompact_ReportsHeldClaim(t *testing.T) {
 	f.CreateWithFiles(6)
 	f.Claim.Busy = true
 
-	rep, err := f.Compact(compact.Options{})
+	rep, err := f.Apply(maintenance.CompactOptions{})
 	require.ErrorIs(t, err, outcome.ErrClaimHeld)
 	require.Equal(t, outcome.Held, rep.Status)
 }
@@ -134,7 +134,7 @@ func TestCompact_DiscardsOutputsOlderThanOrphanAge(t *testing.T) {
 			})})
 			f.CreateWithFiles(6)
 
-			rep, err := f.Compact(compact.Options{Plan: planner.Options{SortBy: "id"}, ClaimOnlyCommits: unclaimed})
+			rep, err := f.Apply(steptest.Tuned(maintenance.CompactOptions{SortBy: "id"}, func(o *compact.Options) { o.ClaimOnlyCommits = unclaimed }))
 			require.ErrorIs(t, err, outcome.ErrSkipped, "%+v", rep)
 			require.Len(t, tabletest.Files(t, f.Load()), 6)
 			require.Subset(t, f.ReachableFiles(), f.Files(), "no orphan files remain")

@@ -12,23 +12,16 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/commit"
-	"compactor/internal/engine"
 	"compactor/internal/gc"
 	"compactor/internal/outcome"
-	"compactor/internal/planner"
 	"compactor/internal/result"
-	"compactor/internal/step/compact"
 	"compactor/internal/step/distributed"
-	"compactor/internal/step/expire"
-	"compactor/internal/step/manifests"
-	"compactor/internal/step/repair"
-	"compactor/internal/step/restore"
-	"compactor/internal/step/statistics"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 	"compactor/internal/trash"
+	"compactor/pkg/maintenance"
 )
 
 // fault is a failure injected at one of a step's calls to the object store, catalog or claim.
@@ -131,38 +124,38 @@ var faultTestSteps = map[string]struct {
 	// mayLeaveOrphans allows the step to leave unreferenced files that it does not report.
 	mayLeaveOrphans bool
 }{
-	"compact":                   {setup: func(f *steptest.Fixture) { f.CreateWithFiles(4) }, run: compactStep(compact.Options{Plan: steptest.SmallPlanOptions()})},
-	"compact without the claim": {setup: func(f *steptest.Fixture) { f.CreateWithFiles(4) }, run: compactStep(compact.Options{Plan: steptest.SmallPlanOptions(), ClaimOnlyCommits: true})},
+	"compact":                   {setup: func(f *steptest.Fixture) { f.CreateWithFiles(4) }, run: compactStep(maintenance.CompactOptions{MinInputFiles: 2})},
+	"compact without the claim": {setup: func(f *steptest.Fixture) { f.CreateWithFiles(4) }, run: compactStep(maintenance.CompactOptions{MinInputFiles: 2, ClaimScope: "commit"})},
 	"compact and verify": {setup: func(f *steptest.Fixture) {
 		f.CreateWithFiles(4)
-		f.Steps.Rewriter = engine.New(engine.Options{Verify: true})
-	}, run: compactStep(compact.Options{Plan: steptest.SmallPlanOptions()})},
-	"compact and sort":     {setup: func(f *steptest.Fixture) { f.CreateWithFiles(4) }, run: compactStep(compact.Options{Plan: planner.Options{MinInputFiles: 2, SortBy: "id desc"}})},
-	"compact with deletes": {setup: func(f *steptest.Fixture) { f.CreateWithPositionDeletes() }, run: compactStep(compact.Options{Plan: steptest.SmallPlanOptions()})},
+		f.Verify = true
+	}, run: compactStep(maintenance.CompactOptions{MinInputFiles: 2})},
+	"compact and sort":     {setup: func(f *steptest.Fixture) { f.CreateWithFiles(4) }, run: compactStep(maintenance.CompactOptions{MinInputFiles: 2, SortBy: "id desc"})},
+	"compact with deletes": {setup: func(f *steptest.Fixture) { f.CreateWithPositionDeletes() }, run: compactStep(maintenance.CompactOptions{MinInputFiles: 2})},
 	"compact upserts": {setup: func(f *steptest.Fixture) {
 		tbl := f.CreateWithFiles(3)
 		tabletest.CommitEqualityDelete(f.T, tbl, tabletest.WriteFile(f.T, tbl, tabletest.SequentialRows(2, 2)))
-	}, run: compactStep(compact.Options{Plan: steptest.SmallPlanOptions()})},
+	}, run: compactStep(maintenance.CompactOptions{MinInputFiles: 2})},
 	"convert to position deletes": {setup: func(f *steptest.Fixture) { f.CreateWithEqualityDeletes("2") }, run: compactStep(steptest.ConvertOptions())},
 	"convert to deletion vectors": {setup: func(f *steptest.Fixture) { f.CreateWithEqualityDeletes("3") }, run: compactStep(steptest.ConvertOptions())},
-	"merge position deletes":      {setup: func(f *steptest.Fixture) { f.CreateWithPositionDeletes() }, run: compactStep(compact.Options{RewriteDeletes: true})},
-	"merge equality deletes":      {setup: (*steptest.Fixture).CreateWithDeletedKeys, run: compactStep(compact.Options{})},
+	"merge position deletes":      {setup: func(f *steptest.Fixture) { f.CreateWithPositionDeletes() }, run: compactStep(maintenance.CompactOptions{RewriteDeletes: true})},
+	"merge equality deletes":      {setup: (*steptest.Fixture).CreateWithDeletedKeys, run: compactStep(maintenance.CompactOptions{})},
 	"manifests": {setup: func(f *steptest.Fixture) { f.CreateWithSnapshots(4) }, run: func(ctx context.Context, f *steptest.Fixture, tbl *table.Table) (result.Step, error) {
-		return f.Steps.RewriteManifests(ctx, tbl, manifests.Options{})
+		return f.WithContext(ctx).From(tbl).Apply(maintenance.ManifestsOptions{})
 	}},
-	"compact a branch":      {setup: createWithBranch, run: onAudit(compactStep(compact.Options{Plan: steptest.SmallPlanOptions()}))},
+	"compact a branch":      {setup: createWithBranch, run: onAudit(compactStep(maintenance.CompactOptions{MinInputFiles: 2}))},
 	"manifests of a branch": {setup: createWithBranch, run: onAudit(branchSteps["manifests"])},
 	"repair": {setup: func(f *steptest.Fixture) {
 		f.CreateWithFiles(2)
 		f.Victim().Inject("wrong bounds")
 	}, run: func(ctx context.Context, f *steptest.Fixture, tbl *table.Table) (result.Step, error) {
-		return f.Steps.Repair(ctx, tbl, repair.Options{ReadData: true})
+		return f.WithContext(ctx).From(tbl).Apply(maintenance.RepairOptions{ReadData: true})
 	}},
 	"statistics": {setup: func(f *steptest.Fixture) { f.CreateWithFiles(2) }, run: func(ctx context.Context, f *steptest.Fixture, tbl *table.Table) (result.Step, error) {
-		return f.Steps.Statistics(ctx, tbl, statistics.Options{})
+		return f.WithContext(ctx).From(tbl).Apply(maintenance.StatisticsOptions{})
 	}},
 	"expire": {setup: func(f *steptest.Fixture) { f.CreateExpirable(4) }, run: func(ctx context.Context, f *steptest.Fixture, tbl *table.Table) (result.Step, error) {
-		return f.Steps.Expire(ctx, tbl, expire.Options{})
+		return f.WithContext(ctx).From(tbl).Apply(maintenance.ExpireOptions{})
 	}},
 	"orphans": {setup: func(f *steptest.Fixture) {
 		tbl := f.CreateWithFiles(3)
@@ -170,27 +163,27 @@ var faultTestSteps = map[string]struct {
 			f.WriteOrphan(tbl.Location(), name, steptest.TenDays)
 		}
 	}, run: func(ctx context.Context, f *steptest.Fixture, tbl *table.Table) (result.Step, error) {
-		return f.Steps.Orphans(ctx, tbl, gc.OrphanOptions{OlderThan: gc.MinOrphanAge})
+		return f.WithContext(ctx).From(tbl).Apply(maintenance.OrphanOptions{OlderThan: gc.MinOrphanAge})
 	}, mayLeaveOrphans: true},
 	"tasks, work, publish": {setup: func(f *steptest.Fixture) { f.CreateWithPositionDeletes() }, run: func(ctx context.Context, f *steptest.Fixture, tbl *table.Table) (result.Step, error) {
-		tasks, err := f.Steps.Tasks(ctx, tbl, compact.Options{Plan: steptest.SmallPlanOptions()})
+		tasks, err := f.WithContext(ctx).From(tbl).Tasks(maintenance.CompactOptions{MinInputFiles: 2})
 		if err != nil {
 			return result.Step{}, err
 		}
 		var results []distributed.TaskResult
-		if err := f.Steps.Work(ctx, tbl, tasks, func(r distributed.TaskResult) error {
+		if err := f.WithContext(ctx).From(tbl).Work(tasks, func(r distributed.TaskResult) error {
 			results = append(results, r)
 			return nil
 		}); err != nil {
 			return result.Step{}, err
 		}
-		return f.Steps.Publish(ctx, tbl, results)
+		return f.WithContext(ctx).From(tbl).Apply(maintenance.PublishOptions{Results: results})
 	}, mayLeaveOrphans: true},
 }
 
-func compactStep(o compact.Options) func(context.Context, *steptest.Fixture, *table.Table) (result.Step, error) {
+func compactStep(o maintenance.Step) func(context.Context, *steptest.Fixture, *table.Table) (result.Step, error) {
 	return func(ctx context.Context, f *steptest.Fixture, tbl *table.Table) (result.Step, error) {
-		return f.Steps.Compact(ctx, tbl, o)
+		return f.WithContext(ctx).From(tbl).Apply(o)
 	}
 }
 
@@ -209,12 +202,12 @@ func TestSteps_FaultAtEveryCall(t *testing.T) {
 					step.setup(inj.Fixture)
 					rows, before := inj.RowsOfRefs(), inj.Files()
 
-					inj.Steps.Catalog = faultyCatalog{inj.Catalog, inj}
+					inj.Commit.Catalog = faultyCatalog{inj.Catalog, inj}
 					inj.Claim.OnVerify = func() { _, _ = inj.intercept(false) }
 					ctx, stop := context.WithCancelCause(t.Context())
 					inj.stop = stop
 					run := func() (rep result.Step, err error) {
-						tbl, err := inj.Steps.Catalog.LoadTable(ctx, inj.Ident)
+						tbl, err := inj.Commit.Catalog.LoadTable(ctx, inj.Ident)
 						if err == nil {
 							rep, err = step.run(ctx, inj.Fixture, tbl)
 						}
@@ -278,13 +271,13 @@ func TestRepair_FaultAtEveryCall(t *testing.T) {
 
 				tbl, err := inj.Catalog.LoadTable(t.Context(), inj.Ident)
 				require.NoError(t, err)
-				inj.Steps.Catalog = faultyCatalog{inj.Catalog, inj}
+				inj.Commit.Catalog = faultyCatalog{inj.Catalog, inj}
 				inj.Claim.OnVerify = func() { _, _ = inj.intercept(false) }
 				ctx, stop := context.WithCancelCause(t.Context())
 				inj.stop = stop
 
 				inj.arm(true)
-				_, err = inj.Steps.Repair(ctx, tbl, steptest.DropAll)
+				_, err = inj.WithContext(ctx).From(tbl).Apply(steptest.DropAll)
 				calls := inj.arm(false)
 				require.False(t, inj.Claim.IsHeld(), "call %d", n)
 				require.Subset(t, inj.Files(), before, "call %d", n)
@@ -319,18 +312,18 @@ func TestTrash_FaultAtEveryCall(t *testing.T) {
 
 				tbl, err := inj.Catalog.LoadTable(t.Context(), inj.Ident)
 				require.NoError(t, err)
-				inj.Steps.Catalog = faultyCatalog{inj.Catalog, inj}
+				inj.Commit.Catalog = faultyCatalog{inj.Catalog, inj}
 				inj.Claim.OnVerify = func() { _, _ = inj.intercept(false) }
 				ctx, stop := context.WithCancelCause(t.Context())
 				inj.stop = stop
 
 				inj.arm(true)
-				rep, removeErr := inj.Steps.Orphans(ctx, tbl, steptest.WithGracePeriod(trash.DefaultGracePeriod))
-				_, restoreErr := inj.Steps.Restore(ctx, tbl, restore.Options{AllRuns: true})
+				rep, removeErr := inj.WithContext(ctx).From(tbl).Apply(steptest.WithGracePeriod(trash.DefaultGracePeriod))
+				_, restoreErr := inj.WithContext(ctx).From(tbl).Apply(maintenance.RestoreOptions{AllRuns: true})
 				calls := inj.arm(false)
 				inj.requireConsistent(n, rows)
 
-				_, err = inj.Restore(restore.Options{AllRuns: true})
+				_, err = inj.Apply(maintenance.RestoreOptions{AllRuns: true})
 				require.NoError(t, err, "call %d", n)
 				require.Subset(t, inj.Files(), before, "call %d", n)
 				if calls < n {

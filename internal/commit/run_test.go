@@ -20,6 +20,7 @@ import (
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
+	"compactor/pkg/maintenance"
 )
 
 func TestCompact_MaxRounds(t *testing.T) {
@@ -27,10 +28,10 @@ func TestCompact_MaxRounds(t *testing.T) {
 	tbl := f.CreateWithFiles(24)
 	before := tabletest.Rows(t, tbl)
 	size := tabletest.LargestFileSize(t, tbl)
-	f.Steps.MaxHold, f.Steps.MaxRounds = time.Nanosecond, 2
-	o := compact.Options{Plan: planner.Options{TargetFileSize: 4 * size, MaxGroupBytes: 7 * size, MinInputFiles: 2}}
+	f.Commit.MaxHold, f.Commit.MaxRounds = time.Nanosecond, 2
+	o := maintenance.CompactOptions{TargetFileSize: 4 * size, MaxGroupBytes: 7 * size, MinInputFiles: 2}
 
-	rep, err := f.Compact(o)
+	rep, err := f.Apply(o)
 	require.NoError(t, err)
 	require.Equal(t, outcome.Done, rep.Status)
 	require.Len(t, rep.Rounds, 2)
@@ -63,9 +64,9 @@ func TestUnclaimed_RetriesAreBounded(t *testing.T) {
 	for times, want := range map[int]error{2: nil, 3: outcome.ErrPartial} {
 		f := steptest.New(t, steptest.Options{})
 		f.CreateWithFiles(6)
-		f.Steps.Rewriter = &conflictingRewriter{f.Steps.Rewriter, times}
+		f.WrapRewriter = func(r compact.Rewriter) compact.Rewriter { return &conflictingRewriter{r, times} }
 
-		rep, err := f.Compact(compact.Options{ClaimOnlyCommits: true})
+		rep, err := f.Apply(maintenance.CompactOptions{ClaimScope: "commit"})
 		require.ErrorIs(t, err, want, "%+v", rep)
 		require.Equal(t, 3, f.Claim.Acquired())
 		require.Subset(t, f.ReachableFiles(), f.Files(), "no orphan files remain")
@@ -79,16 +80,16 @@ func TestCompact_BeforeRoundStopsStep(t *testing.T) {
 		f := steptest.New(t, steptest.Options{})
 		f.CreateWithFiles(6)
 		roundsStarted := 0
-		f.Steps.BeforeRound = func() error {
+		f.Commit.BeforeRound = func() error {
 			if roundsStarted++; roundsStarted > 1 {
 				return errTimeLimit
 			}
 			return nil
 		}
-		f.Steps.MaxHold = time.Nanosecond
-		opts := compact.Options{Plan: planner.Options{MinInputFiles: 2, MaxGroupBytes: 1, RewriteAll: true}, ClaimOnlyCommits: unclaimed}
+		f.Commit.MaxHold = time.Nanosecond
+		opts := steptest.Tuned(steptest.OneGroupPerFile(maintenance.CompactOptions{MinInputFiles: 2, RewriteAll: true}), func(o *compact.Options) { o.ClaimOnlyCommits = unclaimed })
 
-		rep, err := f.Steps.Compact(t.Context(), f.Load(), opts)
+		rep, err := f.Apply(opts)
 		require.ErrorIs(t, err, errTimeLimit)
 		require.Len(t, rep.Rounds, 1)
 		require.Equal(t, 5, rep.GroupsLeft)
@@ -106,16 +107,20 @@ func TestUnclaimed_EndsWithoutRoundLimit(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
 	f.CreateWithFiles(21)
 
-	rewriter, rounds := &conflictingRewriter{Rewriter: f.Steps.Rewriter}, 0
-	f.Steps.Rewriter, f.Steps.MaxHold = rewriter, time.Nanosecond
-	f.Steps.BeforeRound = func() error {
+	rewriter, rounds := &conflictingRewriter{}, 0
+	f.WrapRewriter = func(r compact.Rewriter) compact.Rewriter {
+		rewriter.Rewriter = r
+		return rewriter
+	}
+	f.Commit.MaxHold = time.Nanosecond
+	f.Commit.BeforeRound = func() error {
 		rounds++
 		require.LessOrEqual(t, rounds, 2*20, "at most 20 rounds are discarded")
 		rewriter.failures = rounds % 2
 		return nil
 	}
 
-	_, err := f.Compact(compact.Options{ClaimOnlyCommits: true, Plan: planner.Options{RewriteAll: true, MaxGroupBytes: 1}})
+	_, err := f.Apply(steptest.OneGroupPerFile(maintenance.CompactOptions{ClaimScope: "commit", RewriteAll: true}))
 	require.ErrorIs(t, err, outcome.ErrPartial)
 }
 
@@ -124,15 +129,19 @@ func TestUnclaimed_DiscardedRoundRepeatsNoWork(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
 	f.CreateWithFiles(2)
 
-	rewriter, rounds := &conflictingRewriter{Rewriter: f.Steps.Rewriter}, 0
-	f.Steps.Rewriter, f.Steps.MaxHold = rewriter, time.Nanosecond
-	f.Steps.BeforeRound = func() error {
+	rewriter, rounds := &conflictingRewriter{}, 0
+	f.WrapRewriter = func(r compact.Rewriter) compact.Rewriter {
+		rewriter.Rewriter = r
+		return rewriter
+	}
+	f.Commit.MaxHold = time.Nanosecond
+	f.Commit.BeforeRound = func() error {
 		rounds++
 		rewriter.failures = rounds % 2
 		return nil
 	}
 
-	rep, err := f.Compact(compact.Options{ClaimOnlyCommits: true, Plan: planner.Options{RewriteAll: true, MaxGroupBytes: 1}})
+	rep, err := f.Apply(steptest.OneGroupPerFile(maintenance.CompactOptions{ClaimScope: "commit", RewriteAll: true}))
 	require.NoError(t, err)
 	require.Equal(t, []int{4, 2}, []int{len(rep.Rounds), rep.Rewritten.FilesIn})
 }

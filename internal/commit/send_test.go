@@ -13,10 +13,9 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/commit"
 	"compactor/internal/outcome"
-	"compactor/internal/planner"
-	"compactor/internal/step/compact"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
+	"compactor/pkg/maintenance"
 )
 
 // Published results are rebased after each conflict.
@@ -26,7 +25,7 @@ func TestPublish_RebasesAfterConflict(t *testing.T) {
 	rows, results := tabletest.Rows(t, tbl), f.RunTasks(tbl)
 	injectAppends(f, 2)
 
-	rep, err := f.Steps.Publish(t.Context(), tbl, results)
+	rep, err := f.From(tbl).Apply(maintenance.PublishOptions{Results: results})
 	require.NoError(t, err, "%+v", rep)
 	require.Equal(t, 3, f.Catalog.Commits)
 	require.ElementsMatch(t, append(rows, injectedRows(2)...), tabletest.Rows(t, f.Load()))
@@ -47,7 +46,7 @@ func TestCommit_RejectionOfDuplicateRequest(t *testing.T) {
 				return commitErr
 			}
 
-			rep, err := f.Compact(compact.Options{})
+			rep, err := f.Apply(maintenance.CompactOptions{})
 			require.NoError(t, err, "%+v", rep)
 			require.True(t, rep.Rounds[0].ConfirmedByReload)
 			require.Equal(t, 1, f.Catalog.Commits)
@@ -71,7 +70,7 @@ func TestCommit_KeepsFilesOfPendingAttempt(t *testing.T) {
 		f.Claim.VerifyErr = outcome.ErrClaimLost
 	}
 
-	rep, err := f.Compact(compact.Options{})
+	rep, err := f.Apply(maintenance.CompactOptions{})
 	require.ErrorIs(t, err, outcome.ErrClaimLost)
 	require.Equal(t, 1, f.Catalog.Commits)
 	require.NotEmpty(t, rep.KeptFiles)
@@ -86,7 +85,7 @@ func TestCommit_RetryTimeoutStartsAtFirstAttempt(t *testing.T) {
 		})})
 		f.CreateWithFiles(6)
 		injectAppends(f, 1)
-		_, err := f.Compact(compact.Options{Plan: planner.Options{SortBy: "id"}})
+		_, err := f.Apply(maintenance.CompactOptions{SortBy: "id"})
 		require.NoError(t, err)
 		require.Equal(t, 2, f.Catalog.Commits)
 	})
@@ -104,7 +103,7 @@ func TestCommit_SlowClaimVerification(t *testing.T) {
 			<-time.After(2 * time.Second) // A verification is valid for one second.
 		}
 
-		_, err := f.Compact(compact.Options{})
+		_, err := f.Apply(maintenance.CompactOptions{})
 		require.NoError(t, err)
 	})
 }

@@ -9,40 +9,35 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/engine"
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
-	"compactor/internal/planner"
 	"compactor/internal/result"
-	"compactor/internal/step/compact"
-	"compactor/internal/step/distributed"
-	"compactor/internal/step/manifests"
-	"compactor/internal/step/statistics"
 	"compactor/internal/tableio"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
+	"compactor/pkg/maintenance"
 )
 
 type branchStep = func(context.Context, *steptest.Fixture, *table.Table) (result.Step, error)
 
 // branchSteps lists the ways to commit to a branch. Each has work after createWithBranch.
 var branchSteps = map[string]branchStep{
-	"compact":   compactStep(compact.Options{Plan: steptest.SmallPlanOptions()}),
-	"unclaimed": compactStep(compact.Options{Plan: steptest.SmallPlanOptions(), ClaimOnlyCommits: true}),
-	"filtered":  compactStep(compact.Options{Plan: planner.Options{MinInputFiles: 2, Where: "id >= 100"}}),
-	"deletes":   compactStep(compact.Options{Plan: planner.Options{MinInputFiles: 100, DeleteRatioThreshold: 1}, RewriteDeletes: true}),
+	"compact":   compactStep(maintenance.CompactOptions{MinInputFiles: 2}),
+	"unclaimed": compactStep(maintenance.CompactOptions{MinInputFiles: 2, ClaimScope: "commit"}),
+	"filtered":  compactStep(maintenance.CompactOptions{MinInputFiles: 2, Where: "id >= 100"}),
+	"deletes":   compactStep(maintenance.CompactOptions{MinInputFiles: 100, DeleteRatioThreshold: 1, RewriteDeletes: true}),
 	"verified": func(ctx context.Context, f *steptest.Fixture, tbl *table.Table) (result.Step, error) {
-		f.Steps.Rewriter = engine.New(engine.Options{Verify: true})
-		return f.Steps.Compact(ctx, tbl, compact.Options{Plan: steptest.SmallPlanOptions()})
+		f.Verify = true
+		return f.WithContext(ctx).From(tbl).Apply(maintenance.CompactOptions{MinInputFiles: 2})
 	},
 	"manifests": func(ctx context.Context, f *steptest.Fixture, tbl *table.Table) (result.Step, error) {
-		return f.Steps.RewriteManifests(ctx, tbl, manifests.Options{})
+		return f.WithContext(ctx).From(tbl).Apply(maintenance.ManifestsOptions{})
 	},
 	"shard": func(ctx context.Context, f *steptest.Fixture, tbl *table.Table) (result.Step, error) {
-		return f.Steps.CompactShard(ctx, tbl, compact.Options{Plan: steptest.SmallPlanOptions()}, distributed.Shard{Run: "run", Count: 1})
+		return f.WithContext(ctx).From(tbl).Apply(maintenance.CompactOptions{MinInputFiles: 2, Shard: &maintenance.Shard{Run: "run", Count: 1}})
 	},
 }
 
@@ -205,7 +200,7 @@ func TestOnBranch_InheritsStatisticsOfItsAncestors(t *testing.T) {
 	f.CreateWithFiles(2)
 	f.PointRef(steptest.AuditBranch, table.BranchRef, table.MainBranch)
 	analyzeMain := func() string {
-		_, err := f.Steps.Statistics(t.Context(), f.LoadAudit(), statistics.Options{})
+		_, err := f.From(f.LoadAudit()).Apply(maintenance.StatisticsOptions{})
 		require.NoError(t, err)
 		return history.NearestStatistics(f.Load().Metadata(), history.Head(f.Load())).StatisticsPath
 	}
@@ -232,7 +227,7 @@ func TestOnBranch_WritesToMainLeaveItIdle(t *testing.T) {
 	})
 	f.AppendToBranch(table.MainBranch, 20)
 
-	rep, err := f.Steps.Compact(t.Context(), f.LoadAudit(), compact.Options{Plan: planner.Options{MinInputFiles: 2, MinPartitionIdle: time.Hour}})
+	rep, err := f.From(f.LoadAudit()).Apply(maintenance.CompactOptions{MinInputFiles: 2, MinPartitionIdle: time.Hour})
 	require.NoError(t, err)
 	require.Equal(t, 2, rep.Rewritten.FilesIn, rep.Reason)
 }

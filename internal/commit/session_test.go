@@ -6,9 +6,9 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/step/expire"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
+	"compactor/pkg/maintenance"
 )
 
 // createWithWideSchemas creates an empty table with many equal schemas, of which the first is current.
@@ -31,7 +31,7 @@ func TestLargeMetadata_ParsedOncePerVersion(t *testing.T) {
 	load()
 	require.Equal(t, map[string]int{first.MetadataLocation(): 1}, opens)
 
-	_, err := f.Steps.Expire(t.Context(), first, expire.Options{CleanExpiredMetadata: true})
+	_, err := f.From(first).Apply(maintenance.ExpireOptions{CleanExpiredMetadata: true})
 	require.NoError(t, err)
 	require.Len(t, load().Metadata().Schemas(), 1, "a new version is visible")
 

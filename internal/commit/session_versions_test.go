@@ -13,17 +13,12 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/engine"
-	"compactor/internal/gc"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
-	"compactor/internal/step/compact"
-	"compactor/internal/step/expire"
-	"compactor/internal/step/manifests"
-	"compactor/internal/step/statistics"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
+	"compactor/pkg/maintenance"
 )
 
 // Every step works on each format version, including upgraded tables that still have older
@@ -61,7 +56,7 @@ func TestSteps_AllFormatVersions(t *testing.T) {
 				}
 				if version == 3 && versions[0] == 0 { // iceberg-go cannot append while manifests lack row counts.
 
-					rep, err := f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
+					rep, err := f.Apply(maintenance.CompactOptions{MinInputFiles: 2})
 					require.NoError(t, err)
 					require.Equal(t, outcome.Done, rep.Status, rep.Reason)
 				}
@@ -78,18 +73,18 @@ func TestSteps_AllFormatVersions(t *testing.T) {
 				}
 			}
 
-			checkStep("manifests", func() (result.Step, error) { return f.RewriteManifests(manifests.Options{}) })
-			f.Steps.Rewriter = engine.New(engine.Options{Verify: true})
+			checkStep("manifests", func() (result.Step, error) { return f.Apply(maintenance.ManifestsOptions{}) })
+			f.Verify = true
 			for _, name := range []string{"compact", "compact again"} {
 				checkStep(name, func() (result.Step, error) {
-					return f.Compact(compact.Options{Plan: steptest.SmallPlanOptions(), RewriteDeletes: true})
+					return f.Apply(maintenance.CompactOptions{MinInputFiles: 2, RewriteDeletes: true})
 				})
 				appendFiles()
 			}
-			checkStep("manifests after compact", func() (result.Step, error) { return f.RewriteManifests(manifests.Options{}) })
-			checkStep("expire", func() (result.Step, error) { return f.Expire(expire.Options{RetainLast: 1}) })
+			checkStep("manifests after compact", func() (result.Step, error) { return f.Apply(maintenance.ManifestsOptions{}) })
+			checkStep("expire", func() (result.Step, error) { return f.Apply(maintenance.ExpireOptions{RetainLast: 1}) })
 			f.WriteOrphan(f.Load().Location(), "data/stray.parquet", steptest.TenDays)
-			checkStep("orphans", func() (result.Step, error) { return f.RemoveOrphans(gc.OrphanOptions{}) })
+			checkStep("orphans", func() (result.Step, error) { return f.Apply(maintenance.OrphanOptions{}) })
 			appendFiles()
 		})
 	}
@@ -129,15 +124,15 @@ func TestCompact_DoesNotRepairSkippedTable(t *testing.T) {
 	tabletest.Append(t, f.CreateTable(f.Ident, icebergcatalog.WithPartitionSpec(&spec)), `[{"id":1,"s":""},{"id":2,"s":"x"}]`)
 	f.CommitUpdates(table.NewSetPropertiesUpdate(iceberg.Properties{"encryption.key-id": "k"}))
 
-	rep, err := f.Compact(compact.Options{})
+	rep, err := f.Apply(maintenance.CompactOptions{})
 	require.ErrorIs(t, err, outcome.ErrSkipped, rep.Reason)
 
 	f.CommitUpdates(table.NewRemovePropertiesUpdate([]string{"encryption.key-id"}))
-	plan, err := f.Compact(compact.Options{DryRun: true})
+	plan, err := f.Apply(steptest.DryRun(maintenance.CompactOptions{}, true))
 	require.NoError(t, err)
 	require.Contains(t, plan.Reason, "repair 1 malformed manifest")
 
-	rep, err = f.Compact(compact.Options{})
+	rep, err = f.Apply(maintenance.CompactOptions{})
 	require.NoError(t, err)
 	require.Equal(t, []any{outcome.Done, 1}, []any{rep.Status, rep.ManifestsRepaired}, rep.Reason)
 }
@@ -160,21 +155,21 @@ func TestSteps_ClockBehindLastCommit(t *testing.T) {
 		later.TimestampMs += (10 * time.Minute).Milliseconds()
 		f.CommitUpdates(table.NewAddSnapshotUpdate(&later), table.NewSetSnapshotRefUpdate(table.MainBranch, 7, table.BranchRef, 0, 0, 0))
 
-		rep, err := f.Expire(expire.Options{RetainLast: 1, DryRun: true})
+		rep, err := f.Apply(steptest.DryRun(maintenance.ExpireOptions{RetainLast: 1}, true))
 		require.NoError(t, err)
 		require.Equal(t, outcome.Planned, rep.Status, rep.Reason)
 
-		rep, err = f.Compact(compact.Options{})
+		rep, err = f.Apply(maintenance.CompactOptions{})
 		require.NoError(t, err)
 		require.Equal(t, outcome.Done, rep.Status, rep.Reason)
 		require.Equal(t, rows, tabletest.Rows(t, f.Load()))
 
 		before := f.Load().Metadata()
-		rep, err = f.ComputeStatistics(statistics.Options{})
+		rep, err = f.Apply(maintenance.StatisticsOptions{})
 		require.NoError(t, err)
 		require.Equal(t, outcome.Done, rep.Status, rep.Reason)
 
-		rep, err = f.Expire(expire.Options{RetainLast: 1})
+		rep, err = f.Apply(maintenance.ExpireOptions{RetainLast: 1})
 		require.NoError(t, err)
 		require.Equal(t, outcome.Done, rep.Status, rep.Reason)
 

@@ -11,22 +11,18 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/catalog"
-	"compactor/internal/gc"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
-	"compactor/internal/step/compact"
-	"compactor/internal/step/expire"
-	"compactor/internal/step/manifests"
-	"compactor/internal/step/statistics"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
+	"compactor/pkg/maintenance"
 )
 
 // analyzeHead computes statistics and returns the distinct counts of the current snapshot.
 func analyzeHead(f *steptest.Fixture) map[int32]string {
 	f.T.Helper()
-	rep, err := f.ComputeStatistics(statistics.Options{})
+	rep, err := f.Apply(maintenance.StatisticsOptions{})
 	require.NoError(f.T, err)
 	counts := f.DistinctCounts(rep.SnapshotAfter)
 	require.NotEmpty(f.T, counts)
@@ -37,14 +33,14 @@ func analyzeHead(f *steptest.Fixture) map[int32]string {
 func TestInheritedStatistics_SurviveCleanup(t *testing.T) {
 	for name, replace := range map[string]func(*steptest.Fixture) (result.Step, error){
 		"compact": func(f *steptest.Fixture) (result.Step, error) {
-			return f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
+			return f.Apply(maintenance.CompactOptions{MinInputFiles: 2})
 		},
-		"manifests": func(f *steptest.Fixture) (result.Step, error) { return f.RewriteManifests(manifests.Options{}) },
+		"manifests": func(f *steptest.Fixture) (result.Step, error) { return f.Apply(maintenance.ManifestsOptions{}) },
 		"deletes": func(f *steptest.Fixture) (result.Step, error) {
-			return f.Compact(compact.Options{RewriteDeletes: true})
+			return f.Apply(maintenance.CompactOptions{RewriteDeletes: true})
 		},
 		"publish": func(f *steptest.Fixture) (result.Step, error) {
-			return f.Steps.Publish(f.T.Context(), f.Load(), f.RunTasks(f.Load()))
+			return f.Apply(maintenance.PublishOptions{Results: f.RunTasks(f.Load())})
 		},
 		"rebased": func(f *steptest.Fixture) (result.Step, error) {
 			f.Catalog.BeforeCommit = func() {
@@ -52,7 +48,7 @@ func TestInheritedStatistics_SurviveCleanup(t *testing.T) {
 				f.Catalog.Commits-- // This request conflicts.
 				tabletest.Append(f.T, f.Load(), `[{"id":999,"s":"foreign"}]`)
 			}
-			return f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
+			return f.Apply(maintenance.CompactOptions{MinInputFiles: 2})
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -67,12 +63,12 @@ func TestInheritedStatistics_SurviveCleanup(t *testing.T) {
 			head := f.Load().CurrentSnapshot()
 			require.Equal(t, table.OpReplace, head.Summary.Operation)
 
-			_, err = f.Steps.Expire(t.Context(), f.Load(), expire.Options{})
+			_, err = f.Apply(maintenance.ExpireOptions{})
 			require.NoError(t, err)
 			files := slices.Collect(f.Load().Metadata().Statistics())
 			require.Len(t, files, 1)
 			f.SetAge(strings.TrimPrefix(files[0].StatisticsPath, "file://"), steptest.TenDays)
-			_, err = f.RemoveOrphans(gc.OrphanOptions{})
+			_, err = f.Apply(maintenance.OrphanOptions{})
 			require.NoError(t, err)
 
 			require.Equal(t, want, f.DistinctCounts(&head.SnapshotID))
@@ -86,11 +82,11 @@ func TestInheritedStatistics_CurrentCountsAreNotRecomputed(t *testing.T) {
 	f.CreateWithFiles(3)
 	analyzeHead(f)
 
-	rep, err := f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
+	rep, err := f.Apply(maintenance.CompactOptions{MinInputFiles: 2})
 	require.NoError(t, err)
 	require.Equal(t, outcome.Done, rep.Status)
 
-	rep, err = f.ComputeStatistics(statistics.Options{})
+	rep, err = f.Apply(maintenance.StatisticsOptions{})
 	require.NoError(t, err)
 	require.Equal(t, outcome.NothingToDo, rep.Status)
 }
@@ -101,16 +97,16 @@ func TestInheritedStatistics_StaleCountsAreRecomputed(t *testing.T) {
 	old := analyzeHead(f)
 	tabletest.Append(t, f.Load(), `[{"id":999,"s":"new"}]`)
 
-	_, err := f.RewriteManifests(manifests.Options{})
+	_, err := f.Apply(maintenance.ManifestsOptions{})
 	require.NoError(t, err)
-	_, err = f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
+	_, err = f.Apply(maintenance.CompactOptions{MinInputFiles: 2})
 	require.NoError(t, err)
-	_, err = f.Steps.Expire(t.Context(), f.Load(), expire.Options{})
+	_, err = f.Apply(maintenance.ExpireOptions{})
 	require.NoError(t, err)
 	require.Equal(t, old, f.DistinctCounts(history.Head(f.Load())))
 
 	require.Equal(t, map[int32]string{1: "10", 2: "10"}, analyzeHead(f))
-	rep, err := f.ComputeStatistics(statistics.Options{})
+	rep, err := f.Apply(maintenance.StatisticsOptions{})
 	require.NoError(t, err)
 	require.Equal(t, outcome.NothingToDo, rep.Status)
 }
@@ -122,7 +118,7 @@ func TestInheritedStatistics_RejectedUpdateStillCompacts(t *testing.T) {
 		analyzeHead(f)
 		f.Catalog.NextCommitErr = &catalog.CommitError{Outcome: catalog.Rejected, Status: status, Sent: true, Err: errors.New("set-statistics")}
 
-		rep, err := f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
+		rep, err := f.Apply(maintenance.CompactOptions{MinInputFiles: 2})
 		require.NoError(t, err, "status %d", status)
 		require.Equal(t, 2, rep.Rounds[0].Attempts)
 		require.Nil(t, f.DistinctCounts(rep.SnapshotAfter))
@@ -143,7 +139,7 @@ func TestInheritedStatistics_ConcurrentlyRemovedAreNotRestored(t *testing.T) {
 		return tbl
 	}
 
-	rep, err := f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
+	rep, err := f.Apply(maintenance.CompactOptions{MinInputFiles: 2})
 	require.NoError(t, err)
 	require.Equal(t, outcome.Done, rep.Status)
 	require.Empty(t, slices.Collect(f.Load().Metadata().Statistics()))

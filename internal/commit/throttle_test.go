@@ -12,9 +12,9 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/commit"
 	"compactor/internal/outcome"
-	"compactor/internal/step/compact"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
+	"compactor/pkg/maintenance"
 )
 
 func tooManyRequests(retryAfter time.Duration) error {
@@ -29,7 +29,7 @@ func TestThrottle_WaitsForRetryAfter(t *testing.T) {
 		f.Catalog.BeforeCommit = func() { sent = append(sent, time.Now()) }
 		f.Catalog.NextCommitErr = tooManyRequests(20 * time.Second)
 
-		_, err := f.Compact(compact.Options{})
+		_, err := f.Apply(maintenance.CompactOptions{})
 		require.NoError(t, err)
 		require.Len(t, sent, 2)
 		require.GreaterOrEqual(t, sent[1].Sub(sent[0]), 20*time.Second)
@@ -44,7 +44,7 @@ func TestThrottle_RebasesWhenMainMoved(t *testing.T) {
 	injectAppends(f, 1)
 	f.Catalog.NextCommitErr = tooManyRequests(0)
 
-	_, err := f.Compact(compact.Options{})
+	_, err := f.Apply(maintenance.CompactOptions{})
 	require.NoError(t, err)
 	require.Equal(t, 2, f.Catalog.Commits)
 	require.ElementsMatch(t, append(rows, injectedRows(1)...), tabletest.Rows(t, f.Load()))
@@ -68,10 +68,10 @@ func TestThrottle_KeepsFilesWhenGivingUp(t *testing.T) {
 				f := steptest.New(t, steptest.Options{})
 				f.CreateWithFiles(6)
 				before, start := len(f.Files()), time.Now()
-				f.Steps.MaxAttempts = 3
+				f.Commit.MaxAttempts = 3
 				f.Catalog.BeforeCommit = func() { test.onCommit(f) }
 
-				rep, err := f.Compact(compact.Options{})
+				rep, err := f.Apply(maintenance.CompactOptions{})
 				require.Equal(t, test.want, rep.Status, "%v", err)
 				require.Equal(t, test.commits, f.Catalog.Commits)
 				require.Less(t, time.Since(start), 2*commit.DefaultRetryTimeout)

@@ -20,15 +20,12 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
-	"compactor/internal/planner"
 	"compactor/internal/result"
-	"compactor/internal/step/compact"
-	"compactor/internal/step/expire"
-	"compactor/internal/step/manifests"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
+	"compactor/pkg/maintenance"
 )
 
 // injectAppends makes a concurrent writer append a row before each of the next commit attempts.
@@ -58,12 +55,12 @@ func TestConflict_RebasesOverAppends(t *testing.T) {
 		setup func(f *steptest.Fixture)
 		run   func(f *steptest.Fixture) (result.Step, error)
 	}{
-		"compact": {func(f *steptest.Fixture) { f.CreateWithFiles(6) }, func(f *steptest.Fixture) (result.Step, error) { return f.Compact(compact.Options{}) }},
+		"compact": {func(f *steptest.Fixture) { f.CreateWithFiles(6) }, func(f *steptest.Fixture) (result.Step, error) { return f.Apply(maintenance.CompactOptions{}) }},
 		"rewrite deletes": {func(f *steptest.Fixture) { f.CreateWithPositionDeletes() }, func(f *steptest.Fixture) (result.Step, error) {
-			return f.Compact(compact.Options{RewriteDeletes: true})
+			return f.Apply(maintenance.CompactOptions{RewriteDeletes: true})
 		}},
-		"manifests": {func(f *steptest.Fixture) { f.CreateWithSnapshots(4) }, func(f *steptest.Fixture) (result.Step, error) { return f.RewriteManifests(manifests.Options{}) }},
-		"expire":    {func(f *steptest.Fixture) { f.CreateExpirable(4) }, func(f *steptest.Fixture) (result.Step, error) { return f.Expire(expire.Options{}) }},
+		"manifests": {func(f *steptest.Fixture) { f.CreateWithSnapshots(4) }, func(f *steptest.Fixture) (result.Step, error) { return f.Apply(maintenance.ManifestsOptions{}) }},
+		"expire":    {func(f *steptest.Fixture) { f.CreateExpirable(4) }, func(f *steptest.Fixture) (result.Step, error) { return f.Apply(maintenance.ExpireOptions{}) }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := steptest.New(t, steptest.Options{})
@@ -104,7 +101,7 @@ func TestConflict_RemapsDeletesOfSortedRows(t *testing.T) {
 		}
 	}
 
-	rep, err := f.Compact(compact.Options{Plan: planner.Options{SortBy: "id desc", MinInputFiles: 2}})
+	rep, err := f.Apply(maintenance.CompactOptions{SortBy: "id desc", MinInputFiles: 2})
 	require.NoError(t, err)
 	require.Equal(t, []int{6, 6, 1}, []int{f.Catalog.Commits, rep.Rewritten.FilesIn, len(rep.Rounds)}, "the six files were rewritten once")
 
@@ -160,7 +157,7 @@ func TestConflict_RetryTakesThreeRoundTrips(t *testing.T) {
 		}
 	}
 
-	_, err := f.Compact(compact.Options{})
+	_, err := f.Apply(maintenance.CompactOptions{})
 	require.NoError(t, err)
 	require.Equal(t, 2, f.Catalog.Commits)
 	require.Equal(t, []string{"open snap", "open manifest", "create snap", "close snap"}, calls)
@@ -170,10 +167,10 @@ func TestConflict_RetryTakesThreeRoundTrips(t *testing.T) {
 func TestConflict_AttemptsAreBounded(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
 	f.CreateWithFiles(6)
-	f.Steps.MaxAttempts = 4
+	f.Commit.MaxAttempts = 4
 	injectAppends(f, 1000)
 
-	rep, err := f.Compact(compact.Options{})
+	rep, err := f.Apply(maintenance.CompactOptions{})
 	require.ErrorIs(t, err, outcome.ErrConflict)
 	require.Equal(t, outcome.Conflict, rep.Status)
 	require.Equal(t, []int{4, 4}, []int{f.Catalog.Commits, len(rep.ConcurrentCommits)})
@@ -200,7 +197,7 @@ func TestConflict_RetriesAfterPropertyChange(t *testing.T) {
 				f.Catalog.NextCommitErr = commitErr
 			}
 
-			rep, err := f.Compact(compact.Options{})
+			rep, err := f.Apply(maintenance.CompactOptions{})
 			require.NoError(t, err)
 			require.Equal(t, []int{2, 2, 0}, []int{f.Catalog.Commits, rep.Rounds[0].Attempts, len(rep.ConcurrentCommits)})
 			require.Equal(t, rows, tabletest.Rows(t, f.Load()))
@@ -300,7 +297,7 @@ func TestConflict_WriteBeforeEveryCall(t *testing.T) {
 				f.Catalog.BeforeCommit, f.Catalog.BeforeLoad = beforeCall, beforeCall
 				armed = true
 
-				rep, err := f.Compact(compact.Options{Plan: planner.Options{SortBy: c.sort}})
+				rep, err := f.Apply(maintenance.CompactOptions{SortBy: c.sort})
 				armed = false
 				if change == "" {
 					require.Greater(t, n, 30, "the test covered too few calls")
@@ -351,7 +348,7 @@ func TestConflict_KeepsRowIDsAfterUpgrade(t *testing.T) {
 		ids = firstRowIDs(t, f.Load())
 	}
 
-	rep, err := f.RewriteManifests(manifests.Options{})
+	rep, err := f.Apply(maintenance.ManifestsOptions{})
 	require.NoError(t, err)
 	require.Equal(t, outcome.Done, rep.Status)
 	require.Equal(t, ids, firstRowIDs(t, f.Load()))
@@ -372,7 +369,7 @@ func TestConflict_KeepsDeletesOfOtherPartition(t *testing.T) {
 		tabletest.DeleteWhere(t, f.Load(), iceberg.EqualTo(iceberg.Reference("id"), int64(1)))
 	}
 
-	rep, err := f.Compact(compact.Options{Plan: planner.Options{RewriteAll: true}})
+	rep, err := f.Apply(maintenance.CompactOptions{RewriteAll: true})
 	require.ErrorIs(t, err, outcome.ErrPartial, rep.Reason)
 	require.NotEmpty(t, rep.Skipped)
 	require.NotEmpty(t, tabletest.DeleteFilePaths(t, f.Load()), "the delete is still there")

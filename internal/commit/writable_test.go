@@ -12,12 +12,9 @@ import (
 	"compactor/internal/commit"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
-	"compactor/internal/step/compact"
-	"compactor/internal/step/expire"
-	"compactor/internal/step/manifests"
-	"compactor/internal/step/statistics"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
+	"compactor/pkg/maintenance"
 )
 
 // A table whose commits are certain to fail is skipped before any work is done.
@@ -32,13 +29,13 @@ func TestSteps_SkipUncommittableTable(t *testing.T) {
 	require.NoError(t, err)
 
 	for name, run := range map[string]func() (result.Step, error){
-		result.StepCompact: func() (result.Step, error) { return f.Steps.Compact(t.Context(), loaded, compact.Options{}) },
+		result.StepCompact: func() (result.Step, error) { return f.From(loaded).Apply(maintenance.CompactOptions{}) },
 		result.StepManifests: func() (result.Step, error) {
-			return f.Steps.RewriteManifests(t.Context(), loaded, manifests.Options{})
+			return f.From(loaded).Apply(maintenance.ManifestsOptions{})
 		},
-		result.StepStatistics: func() (result.Step, error) { return f.Steps.Statistics(t.Context(), loaded, statistics.Options{}) },
+		result.StepStatistics: func() (result.Step, error) { return f.From(loaded).Apply(maintenance.StatisticsOptions{}) },
 		result.StepExpire: func() (result.Step, error) {
-			return f.Steps.Expire(t.Context(), loaded, expire.Options{RetainLast: 1})
+			return f.From(loaded).Apply(maintenance.ExpireOptions{RetainLast: 1})
 		},
 	} {
 		rep, err := run()
@@ -62,9 +59,9 @@ func TestCompact_FailsBeforeWorkWithoutAtomicCommits(t *testing.T) {
 	before := f.AllFiles()
 	loaded, err := f.Catalog.LoadTable(t.Context(), f.Ident)
 	require.NoError(t, err)
-	f.Steps.Catalog = nonAtomicCatalog{f.Catalog}
+	f.Commit.Catalog = nonAtomicCatalog{f.Catalog}
 
-	_, err = f.Steps.Compact(t.Context(), loaded, compact.Options{})
+	_, err = f.From(loaded).Apply(maintenance.CompactOptions{})
 	require.ErrorIs(t, err, errors.ErrUnsupported)
 	require.NotErrorIs(t, err, outcome.ErrSkipped)
 	require.Zero(t, f.Claim.Acquired())
@@ -78,12 +75,12 @@ func TestSteps_SkipLocationThatNeedsEscaping(t *testing.T) {
 	before, rows := f.AllFiles(), tabletest.Rows(t, f.Load())
 
 	for _, dry := range []bool{true, false} {
-		rep, err := f.Compact(compact.Options{DryRun: dry})
+		rep, err := f.Apply(steptest.DryRun(maintenance.CompactOptions{}, dry))
 		require.ErrorIs(t, err, outcome.ErrSkipped)
 		require.Equal(t, outcome.Skipped, rep.Status)
 		require.Contains(t, rep.Reason, "d%20d")
 
-		rep, err = f.RewriteManifests(manifests.Options{DryRun: dry})
+		rep, err = f.Apply(steptest.DryRun(maintenance.ManifestsOptions{}, dry))
 		require.ErrorIs(t, err, outcome.ErrSkipped)
 		require.Equal(t, outcome.Skipped, rep.Status)
 	}

@@ -8,17 +8,15 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/outcome"
-	"compactor/internal/step/compact"
-	"compactor/internal/step/expire"
-	"compactor/internal/step/manifests"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
+	"compactor/pkg/maintenance"
 )
 
 // createCompacted creates a table with one compaction, and returns the path of its output.
 func createCompacted(f *steptest.Fixture) string {
 	f.CreateWithFiles(6)
-	_, err := f.Compact(compact.Options{})
+	_, err := f.Apply(maintenance.CompactOptions{})
 	require.NoError(f.T, err)
 	return strings.TrimPrefix(steptest.CurrentFiles(f.T, f.Load())[0].FilePath(), "file://")
 }
@@ -33,13 +31,13 @@ func TestExpire_KeepsInputsOfLostOutput(t *testing.T) {
 		"truncated": {problem: "truncated"},
 		"the compaction expires too, and its manifest was merged": {problem: "missing", after: func(f *steptest.Fixture) {
 			tabletest.AppendFiles(f.T, f.Load(), 3, 2)
-			rep, err := f.Steps.RewriteManifests(f.T.Context(), f.Load(), manifests.Options{})
+			rep, err := f.Apply(maintenance.ManifestsOptions{})
 			require.NoError(f.T, err)
 			require.Equal(f.T, outcome.Done, rep.Status)
 		}},
 		"an earlier expiration left its files": {problem: "missing", after: func(f *steptest.Fixture) {
 			tabletest.AppendFiles(f.T, f.Load(), 1, 2)
-			_, err := f.Expire(withDeleteLimit(1))
+			_, err := f.Apply(withDeleteLimit(1))
 			require.NoError(f.T, err)
 		}},
 	} {
@@ -59,7 +57,7 @@ func TestExpire_KeepsInputsOfLostOutput(t *testing.T) {
 			before := f.AllFiles()
 
 			for _, dryRun := range []bool{true, false} {
-				rep, err := f.Expire(expire.Options{RetainLast: 1, DryRun: dryRun})
+				rep, err := f.Apply(steptest.DryRun(maintenance.ExpireOptions{RetainLast: 1}, dryRun))
 				require.ErrorIs(t, err, outcome.ErrIntegrity)
 				require.ErrorContains(t, err, output+" is "+c.problem)
 				require.Empty(t, rep.Expire.Snapshots)
@@ -67,7 +65,7 @@ func TestExpire_KeepsInputsOfLostOutput(t *testing.T) {
 			require.Equal(t, before, f.AllFiles())
 
 			require.NoError(t, os.WriteFile(output, content, 0o600))
-			_, err = f.Expire(expire.Options{RetainLast: 1})
+			_, err = f.Apply(maintenance.ExpireOptions{RetainLast: 1})
 			require.NoError(t, err)
 			require.Equal(t, f.ReachableFiles(), f.Files())
 		})

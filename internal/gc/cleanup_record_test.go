@@ -16,25 +16,24 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/gc"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/outcome"
-	"compactor/internal/planner"
 	"compactor/internal/result"
 	"compactor/internal/step/expire"
 	"compactor/internal/store"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
+	"compactor/pkg/maintenance"
 )
 
-func withDeleteLimit(limit int) expire.Options {
-	return expire.Options{RetainLast: 1, Cleanup: gc.CleanupOptions{DeleteOptions: gc.DeleteOptions{Budget: gc.NewBudget(limit)}}}
+func withDeleteLimit(limit int) maintenance.Step {
+	return steptest.WithDeleteLimit(maintenance.ExpireOptions{RetainLast: 1}, limit)
 }
 
-func mustExpire(f *steptest.Fixture, o expire.Options) result.Step {
+func mustExpire(f *steptest.Fixture, o maintenance.Step) result.Step {
 	f.T.Helper()
-	rep, err := f.Expire(o)
+	rep, err := f.Apply(o)
 	require.NoError(f.T, err)
 	return rep
 }
@@ -44,24 +43,23 @@ func cleanupRecord(f *steptest.Fixture) string {
 }
 
 // killBeforeCommit leaves what an expiration leaves if it is killed just before it sends its commit.
-func killBeforeCommit(f *steptest.Fixture, o expire.Options) {
+func killBeforeCommit(f *steptest.Fixture, o maintenance.Step) {
 	f.T.Helper()
 	f.Catalog.NextCommitErr = errors.New("no response")
-	_, err := f.Expire(o)
+	_, err := f.Apply(o)
 	require.ErrorIs(f.T, err, outcome.ErrAmbiguous)
 	require.FileExists(f.T, cleanupRecord(f))
 }
 
 func TestCleanup_LeavesKeptFiles(t *testing.T) {
 	t.Parallel()
-	keepFiles := func(f *steptest.Fixture) { mustExpire(f, expire.Options{RetainLast: 1, KeepFiles: true}) }
+	keepFiles := func(f *steptest.Fixture) { mustExpire(f, maintenance.ExpireOptions{RetainLast: 1, KeepFiles: true}) }
 	anotherTool := func(f *steptest.Fixture) {
 		ids := history.IDs(f.Load().Metadata().Snapshots())
 		f.CommitUpdates(table.NewRemoveSnapshotsUpdate(ids[:len(ids)-1], false))
 	}
 	unfinished := func(f *steptest.Fixture) {
-		o := withDeleteLimit(1)
-		o.RetainLast = 2
+		o := steptest.WithDeleteLimit(maintenance.ExpireOptions{RetainLast: 2}, 1)
 		require.Positive(f.T, mustExpire(f, o).Expire.Files.Left)
 	}
 	for name, steps := range map[string][]func(*steptest.Fixture){
@@ -69,8 +67,8 @@ func TestCleanup_LeavesKeptFiles(t *testing.T) {
 		"another tool":                             {anotherTool},
 		"keep files after an unfinished cleanup":   {unfinished, keepFiles},
 		"another tool after an unfinished cleanup": {unfinished, anotherTool},
-		"keep files after a kill":                  {func(f *steptest.Fixture) { killBeforeCommit(f, expire.Options{RetainLast: 1}) }, keepFiles},
-		"another tool after a kill":                {func(f *steptest.Fixture) { killBeforeCommit(f, expire.Options{RetainLast: 2}) }, anotherTool},
+		"keep files after a kill":                  {func(f *steptest.Fixture) { killBeforeCommit(f, maintenance.ExpireOptions{RetainLast: 1}) }, keepFiles},
+		"another tool after a kill":                {func(f *steptest.Fixture) { killBeforeCommit(f, maintenance.ExpireOptions{RetainLast: 2}) }, anotherTool},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -82,7 +80,7 @@ func TestCleanup_LeavesKeptFiles(t *testing.T) {
 				step(f)
 			}
 
-			mustExpire(f, expire.Options{RetainLast: 1})
+			mustExpire(f, maintenance.ExpireOptions{RetainLast: 1})
 			require.Equal(t, kept, f.Files())
 		})
 	}
@@ -92,15 +90,15 @@ func TestCleanup_ResumesBeyondTheMetadataLog(t *testing.T) {
 	t.Parallel()
 	f := steptest.New(t, steptest.Options{})
 	f.CreateExpirable(4)
-	o := withDeleteLimit(1)
-	o.Cleanup.GracePeriod = time.Hour
+	o := steptest.WithDeleteLimit(maintenance.ExpireOptions{UseTrash: true}, 1)
+	f.Settings["defaults.orphans.grace_period"] = "1h"
 	before := f.Files()
 	mustExpire(f, o)
 	for i := range 3 {
 		f.CommitUpdates(table.NewSetPropertiesUpdate(iceberg.Properties{"write.metadata.previous-versions-max": "1", "n": strconv.Itoa(i)}))
 	}
 
-	require.Equal(t, 3, mustExpire(f, expire.Options{RetainLast: 1}).Expire.Resumed)
+	require.Equal(t, 3, mustExpire(f, maintenance.ExpireOptions{RetainLast: 1}).Expire.Resumed)
 	require.ElementsMatch(t, append(f.ReachableFiles(), f.TrashFiles()...), f.Files())
 	require.Len(t, f.Files(), len(before), "the first run asked for the trash")
 }
@@ -110,10 +108,10 @@ func TestCleanup_ResumesUnconfirmedCommit(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
 	f.CreateExpirable(3)
 	f.Catalog.AfterCommit = func() { f.Catalog.FailingLoads = 1 }
-	_, err := f.Expire(expire.Options{RetainLast: 1})
+	_, err := f.Apply(maintenance.ExpireOptions{RetainLast: 1})
 	require.ErrorIs(t, err, outcome.ErrPartial)
 
-	require.Equal(t, 2, mustExpire(f, expire.Options{RetainLast: 1}).Expire.Resumed)
+	require.Equal(t, 2, mustExpire(f, maintenance.ExpireOptions{RetainLast: 1}).Expire.Resumed)
 	require.Equal(t, f.ReachableFiles(), f.Files())
 }
 
@@ -131,7 +129,7 @@ func TestCleanup_WorksWithoutRecord(t *testing.T) {
 	require.Contains(t, rep.Reason, "wait for orphan removal")
 
 	f.AgeAllFiles()
-	_, err := f.RemoveOrphans(gc.OrphanOptions{})
+	_, err := f.Apply(maintenance.OrphanOptions{})
 	require.NoError(t, err)
 	require.Equal(t, f.ReachableFiles(), f.Files())
 }
@@ -155,7 +153,7 @@ func TestCleanup_ForgedRecordDeletesNothing(t *testing.T) {
 	for _, forgery := range forgeries {
 		t.Log(forgery)
 		require.NoError(t, os.WriteFile(f.WriteOrphan(tbl.Location(), "_compactor/cleanup.json", 0), []byte(forgery), 0o600))
-		mustExpire(f, expire.Options{RetainLast: 1})
+		mustExpire(f, maintenance.ExpireOptions{RetainLast: 1})
 		f.RequireDeleted(before)
 	}
 }
@@ -171,9 +169,9 @@ func TestCleanup_HoldsFilesInPlaceWithoutListing(t *testing.T) {
 	f.CreateExpirable(3)
 	before := f.Files()
 
-	o := expire.Options{RetainLast: 1, Cleanup: gc.CleanupOptions{DeleteOptions: gc.DeleteOptions{GracePeriod: time.Hour}}}
+	o := steptest.Tuned(maintenance.ExpireOptions{RetainLast: 1}, func(o *expire.Options) { o.Cleanup.GracePeriod = time.Hour })
 	require.Contains(t, mustExpire(f, o).Notes[0], "stay in place")
-	require.Equal(t, outcome.NothingToDo, mustExpire(f, expire.Options{RetainLast: 1}).Status)
+	require.Equal(t, outcome.NothingToDo, mustExpire(f, maintenance.ExpireOptions{RetainLast: 1}).Status)
 	require.ElementsMatch(t, append(before, cleanupRecord(f)), f.Files())
 
 	record, err := os.ReadFile(cleanupRecord(f))
@@ -187,11 +185,11 @@ func TestCleanup_ConcurrentExpirationIsNoFailure(t *testing.T) {
 	t.Parallel()
 	f := steptest.New(t, steptest.Options{})
 	stale := f.CreateExpirable(4)
-	mustExpire(f, expire.Options{RetainLast: 1})
+	mustExpire(f, maintenance.ExpireOptions{RetainLast: 1})
 
-	_, err := f.Steps.Expire(t.Context(), stale, expire.Options{RetainLast: 2})
+	_, err := f.From(stale).Apply(maintenance.ExpireOptions{RetainLast: 2})
 	require.NoError(t, err)
-	_, err = f.Steps.Orphans(t.Context(), stale, steptest.WithGracePeriod(time.Hour))
+	_, err = f.From(stale).Apply(steptest.WithGracePeriod(time.Hour))
 	require.NoError(t, err)
 }
 
@@ -204,9 +202,9 @@ func TestCleanup_KeepsFilesOfRenamedTable(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, old.Location(), f.CreateWithFiles(1).Location())
 	f.CommitUnchecked(nil, steptest.CurrentFiles(t, old)...)
-	f.RewriteAll(planner.Options{})
+	f.RewriteAll()
 
-	require.Positive(t, mustExpire(f, expire.Options{RetainLast: 1}).Expire.Files.Deleted)
+	require.Positive(t, mustExpire(f, maintenance.ExpireOptions{RetainLast: 1}).Expire.Files.Deleted)
 	require.Equal(t, rows, tabletest.Rows(t, old))
 }
 
@@ -214,8 +212,8 @@ func TestCleanup_OrphanRemovalKeepsItsGracePeriod(t *testing.T) {
 	t.Parallel()
 	f := steptest.New(t, steptest.Options{})
 	f.CreateExpirable(3)
-	o := withDeleteLimit(1)
-	o.Cleanup.GracePeriod = 9 * steptest.TenDays
+	o := steptest.WithDeleteLimit(maintenance.ExpireOptions{UseTrash: true}, 1)
+	f.Settings["defaults.orphans.grace_period"] = "90d"
 	mustExpire(f, o)
 	f.AgeAllFiles()
 	require.Positive(t, f.TrashOrphans().Deleted)

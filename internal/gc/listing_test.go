@@ -9,11 +9,11 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/gc"
 	"compactor/internal/outcome"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
+	"compactor/pkg/maintenance"
 )
 
 // A live file may appear to be missing because its path is corrupt. Nothing is deleted until the
@@ -34,13 +34,13 @@ func TestOrphans_SkipsTableWithMissingFiles(t *testing.T) {
 			require.NoError(t, os.Rename(lost, lost+".away"))
 			before := f.AllFiles()
 
-			rep, err := f.RemoveOrphans(gc.OrphanOptions{})
+			rep, err := f.Apply(maintenance.OrphanOptions{})
 			require.ErrorIs(t, err, outcome.ErrBroken)
 			require.Contains(t, rep.Reason, lost)
 			f.RequireDeleted(before)
 
 			require.NoError(t, os.Rename(lost+".away", lost))
-			_, err = f.RemoveOrphans(gc.OrphanOptions{})
+			_, err = f.Apply(maintenance.OrphanOptions{})
 			require.NoError(t, err)
 			require.NoFileExists(t, orphan)
 		})
@@ -68,7 +68,7 @@ func TestOrphans_ConcurrentExpiration(t *testing.T) {
 		require.NoError(t, os.Remove(strings.TrimPrefix(expired.ManifestList, "file://")))
 	}
 
-	rep, err := f.RemoveOrphans(gc.OrphanOptions{})
+	rep, err := f.Apply(maintenance.OrphanOptions{})
 	require.NoError(t, err)
 	require.Nil(t, expire)
 	require.Equal(t, outcome.Done, rep.Status)

@@ -8,9 +8,9 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/gc"
 	"compactor/internal/outcome"
 	"compactor/internal/testing/steptest"
+	"compactor/pkg/maintenance"
 )
 
 // testSnapshot identifies a snapshot that a test tags and removes.
@@ -96,7 +96,7 @@ func TestOrphans_KeepsFilesOfLostTag(t *testing.T) {
 			orphan := f.WriteOrphan(tbl.Location(), "data/stray.parquet", steptest.TenDays)
 			before, claims := f.AllFiles(), f.Claim.Acquired()
 
-			rep, err := f.RemoveOrphans(gc.OrphanOptions{AcceptLostRefs: c.accept})
+			rep, err := f.Apply(maintenance.OrphanOptions{AcceptLostRefs: c.accept})
 			if c.wantSkip {
 				require.ErrorIs(t, err, outcome.ErrSkipped)
 				require.Contains(t, rep.Reason, "tag audit")
@@ -122,12 +122,12 @@ func TestOrphans_TagLostWhileWaitingForClaim(t *testing.T) {
 	f.AgeAllFiles()
 	f.WriteOrphan(tbl.Location(), "data/stray.parquet", steptest.TenDays)
 	before := f.AllFiles()
-	f.Steps.Claimer = steptest.HookedClaimer{Claimer: f.Claim, Before: func() {
+	f.Commit.Claimer = steptest.HookedClaimer{Claimer: f.Claim, Before: func() {
 		f.CommitUpdates(target.tag(0))
 		f.CommitUpdates(dropTag(), target.drop())
 	}}
 
-	rep, err := f.RemoveOrphans(gc.OrphanOptions{})
+	rep, err := f.Apply(maintenance.OrphanOptions{})
 	require.ErrorIs(t, err, outcome.ErrSkipped)
 	require.Contains(t, rep.Reason, "tag audit")
 	f.RequireDeleted(before)

@@ -7,9 +7,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/outcome"
-	"compactor/internal/step/compact"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
+	"compactor/pkg/maintenance"
 )
 
 func TestDeleteAfterCommit_KeepsMetadataOfDuplicateRegistration(t *testing.T) {
@@ -20,7 +20,7 @@ func TestDeleteAfterCommit_KeepsMetadataOfDuplicateRegistration(t *testing.T) {
 	tabletest.AppendFiles(t, tbl, 1, 2)
 	before := f.AllFiles()
 
-	rep, err := f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
+	rep, err := f.Apply(maintenance.CompactOptions{MinInputFiles: 2})
 	require.NoError(t, err)
 	require.Equal(t, outcome.Done, rep.Status)
 	f.RequireDeleted(before)
@@ -42,7 +42,7 @@ func TestDeleteAfterCommit_FollowsTableProperties(t *testing.T) {
 			tabletest.AppendFiles(t, f.CreateTable(f.Ident, steptest.WithProps(append(c.props, "write.metadata.previous-versions-max", "2")...)), 2, 2)
 			before, logged := f.AllFiles(), f.LoggedVersions()
 
-			rep, err := f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
+			rep, err := f.Apply(maintenance.CompactOptions{MinInputFiles: 2})
 			require.NoError(t, err)
 			require.Equal(t, outcome.Done, rep.Status)
 			f.RequireDeleted(before, logged[:c.deleted]...)

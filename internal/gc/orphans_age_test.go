@@ -9,11 +9,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/gc"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
 	"compactor/internal/store"
 	"compactor/internal/testing/steptest"
+	"compactor/pkg/maintenance"
 )
 
 // The minimum age protects files that a writer has not committed yet.
@@ -28,19 +28,19 @@ func TestOrphans_KeepsInFlightFiles(t *testing.T) {
 	before := f.AllFiles()
 
 	for _, age := range []time.Duration{time.Nanosecond, time.Hour, 23 * time.Hour} {
-		rep, err := f.RemoveOrphans(gc.OrphanOptions{OlderThan: age})
+		rep, err := f.Apply(maintenance.OrphanOptions{OlderThan: age})
 		require.ErrorIs(t, err, outcome.ErrSkipped)
 		require.Contains(t, rep.Reason, "24h")
 		f.RequireDeleted(before)
 	}
 
-	rep, err := f.RemoveOrphans(gc.OrphanOptions{OlderThan: 72 * time.Hour})
+	rep, err := f.Apply(maintenance.OrphanOptions{OlderThan: 72 * time.Hour})
 	require.NoError(t, err)
 	require.Equal(t, outcome.NothingToDo, rep.Status)
 	require.Equal(t, 4, rep.Orphans.Kept.TooRecent)
 	f.RequireDeleted(before)
 
-	_, err = f.RemoveOrphans(gc.OrphanOptions{RiskInFlight: true, OlderThan: 30 * time.Minute})
+	_, err = f.Apply(maintenance.OrphanOptions{RiskInFlight: true, OlderThan: 30 * time.Minute})
 	require.NoError(t, err)
 	f.RequireDeleted(before, uncommitted...)
 }
@@ -82,7 +82,7 @@ func TestOrphans_AgeUsesStoreClock(t *testing.T) {
 			f.WriteOrphan(tbl.Location(), "data/stray.parquet", steptest.TenDays)
 			before := f.AllFiles()
 
-			rep, err := f.RemoveOrphans(gc.OrphanOptions{})
+			rep, err := f.Apply(maintenance.OrphanOptions{})
 			require.NoError(t, err)
 			require.Equal(t, c.kept, rep.Orphans.Kept)
 			f.RequireDeleted(before)

@@ -10,10 +10,10 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/gc"
 	"compactor/internal/outcome"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
+	"compactor/pkg/maintenance"
 )
 
 // A table with garbage collection disabled is skipped, even in a dry run.
@@ -26,7 +26,7 @@ func TestOrphans_GCDisabled(t *testing.T) {
 			f.WriteOrphan(tbl.Location(), "data/stray.parquet", steptest.TenDays)
 			before := f.AllFiles()
 
-			rep, err := f.RemoveOrphans(gc.OrphanOptions{DryRun: dry})
+			rep, err := f.Apply(steptest.DryRun(maintenance.OrphanOptions{}, dry))
 			require.ErrorIs(t, err, outcome.ErrSkipped)
 			require.Equal(t, outcome.Skipped, rep.Status)
 			require.Contains(t, rep.Reason, "gc.enabled")
@@ -53,13 +53,13 @@ func TestOrphans_ExternalDataPath(t *testing.T) {
 			f.WriteOrphan(elsewhere+"0", "neighbour.parquet", steptest.TenDays)
 			before := f.AllFiles()
 
-			rep, err := f.RemoveOrphans(gc.OrphanOptions{})
+			rep, err := f.Apply(maintenance.OrphanOptions{})
 			require.NoError(t, err)
 			f.RequireDeleted(before, inside)
 			require.Equal(t, []string{elsewhere}, rep.Orphans.Unlisted)
 			require.Contains(t, rep.Reason, elsewhere, "the reason includes the directory that was not listed")
 
-			rep, err = f.RemoveOrphans(gc.OrphanOptions{DeleteOptions: gc.DeleteOptions{Locations: []string{elsewhere + "/"}}})
+			rep, err = f.Apply(maintenance.OrphanOptions{Locations: []string{elsewhere + "/"}})
 			require.NoError(t, err)
 			f.RequireDeleted(before, inside, outside)
 			require.Empty(t, rep.Orphans.Unlisted)
@@ -80,7 +80,7 @@ func TestOrphans_InvalidLocations(t *testing.T) {
 		"file://" + filepath.Join(f.Dir, "other"), filepath.Dir(elsewhere), "file://" + filepath.Join(f.Dir, "elsewhere"),
 		"file://" + f.Dir, "file:///", "/", "s3://bucket", "s3://bucket/other", filepath.Dir(strings.TrimPrefix(tbl.Location(), "file://")),
 	} {
-		rep, err := f.RemoveOrphans(gc.OrphanOptions{DeleteOptions: gc.DeleteOptions{Locations: []string{l}}})
+		rep, err := f.Apply(maintenance.OrphanOptions{Locations: []string{l}})
 		require.ErrorIs(t, err, outcome.ErrSkipped, l)
 		require.Equal(t, outcome.Skipped, rep.Status, l)
 		f.RequireDeleted(before)
@@ -99,7 +99,7 @@ func TestOrphans_NestedTables(t *testing.T) {
 		f.WriteOrphan(b.Location(), "data/stray.parquet", steptest.TenDays)
 		before := f.AllFiles()
 
-		rep, err := f.RemoveOrphans(gc.OrphanOptions{})
+		rep, err := f.Apply(maintenance.OrphanOptions{})
 		require.NoError(t, err)
 		f.RequireDeleted(before, orphan)
 		require.Len(t, rep.Orphans.Skipped, 1)
@@ -116,7 +116,7 @@ func TestOrphans_NestedTables(t *testing.T) {
 		f.WriteOrphan(a.Location(), "data/stray.parquet", steptest.TenDays)
 		before := f.AllFiles()
 
-		rep, err := f.RemoveOrphans(gc.OrphanOptions{})
+		rep, err := f.Apply(maintenance.OrphanOptions{})
 		require.ErrorIs(t, err, outcome.ErrSkipped)
 		require.Contains(t, rep.Reason, "shared location")
 		require.Contains(t, rep.Reason, "table ns.b")
@@ -131,7 +131,7 @@ func TestOrphans_NestedTables(t *testing.T) {
 		f.AgeAllFiles()
 		before := f.AllFiles()
 
-		rep, err := f.RemoveOrphans(gc.OrphanOptions{})
+		rep, err := f.Apply(maintenance.OrphanOptions{})
 		require.NoError(t, err)
 		f.RequireDeleted(before)
 		require.Contains(t, rep.Reason, b.Location(), "the location is read from the other table's metadata")
@@ -147,7 +147,7 @@ func TestOrphans_NestedTables(t *testing.T) {
 		f.AgeAllFiles()
 		before := f.AllFiles()
 
-		rep, err := f.RemoveOrphans(gc.OrphanOptions{})
+		rep, err := f.Apply(maintenance.OrphanOptions{})
 		require.NoError(t, err)
 		f.RequireDeleted(before)
 		require.Contains(t, rep.Reason, a.Location()+"/b")
@@ -166,7 +166,7 @@ func TestCleanup_KeepsFilesOfOtherTableFormats(t *testing.T) {
 		f.WriteOrphan(tbl.Location(), "data/nested/part.parquet", steptest.TenDays)
 		before := f.AllFiles()
 
-		rep, err := f.RemoveOrphans(gc.OrphanOptions{})
+		rep, err := f.Apply(maintenance.OrphanOptions{})
 		require.NoError(t, err)
 		f.RequireDeleted(before, orphan)
 		require.Contains(t, rep.Reason, "nested")
@@ -174,12 +174,12 @@ func TestCleanup_KeepsFilesOfOtherTableFormats(t *testing.T) {
 		otherFormatFile := f.WriteOrphan(tbl.Location(), "part.parquet", steptest.TenDays)
 		f.WriteOrphan(tbl.Location(), log, steptest.TenDays)
 		before = f.AllFiles()
-		_, err = f.RemoveOrphans(gc.OrphanOptions{})
+		_, err = f.Apply(maintenance.OrphanOptions{})
 		require.ErrorIs(t, err, outcome.ErrSkipped)
 		f.RequireDeleted(before)
 
-		f.Steps.Ownership.AllowExternallyManaged = true
-		_, err = f.RemoveOrphans(gc.OrphanOptions{})
+		f.Settings["defaults.allow_externally_managed"] = "true"
+		_, err = f.Apply(maintenance.OrphanOptions{})
 		require.NoError(t, err)
 		require.NoFileExists(t, otherFormatFile)
 	}
@@ -196,7 +196,7 @@ func TestOrphans_KeepsFilesBehindSymlink(t *testing.T) {
 	f.AgeAllFiles()
 	before := f.AllFiles()
 
-	rep, err := f.RemoveOrphans(gc.OrphanOptions{})
+	rep, err := f.Apply(maintenance.OrphanOptions{})
 	require.ErrorIs(t, err, outcome.ErrSkipped)
 	require.Contains(t, rep.Reason, "under another name")
 	f.RequireDeleted(before)

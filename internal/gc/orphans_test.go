@@ -17,11 +17,11 @@ import (
 	"compactor/internal/gc"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
-	"compactor/internal/step/compact"
 	"compactor/internal/tableio"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
+	"compactor/pkg/maintenance"
 )
 
 func TestOrphans_DeletesOnlyOrphans(t *testing.T) {
@@ -48,7 +48,7 @@ func TestOrphans_DeletesOnlyOrphans(t *testing.T) {
 	f.WriteOrphan(strings.TrimSuffix(loc, "/")+"2", "data/neighbour.parquet", steptest.TenDays)
 	before := f.AllFiles()
 
-	dry, err := f.RemoveOrphans(gc.OrphanOptions{DryRun: true})
+	dry, err := f.Apply(steptest.DryRun(maintenance.OrphanOptions{}, true))
 	require.NoError(t, err)
 	require.Equal(t, outcome.Planned, dry.Status)
 	f.RequireDeleted(before)
@@ -61,7 +61,7 @@ func TestOrphans_DeletesOnlyOrphans(t *testing.T) {
 	require.ElementsMatch(t, orphans, planned)
 	require.Equal(t, result.OrphansKept{TooRecent: 1, Hidden: 3, Metadata: 4}, dry.Orphans.Kept)
 
-	rep, err := f.RemoveOrphans(gc.OrphanOptions{})
+	rep, err := f.Apply(maintenance.OrphanOptions{})
 	require.NoError(t, err)
 	require.Equal(t, outcome.Done, rep.Status)
 	f.RequireDeleted(before, orphans...)
@@ -71,7 +71,7 @@ func TestOrphans_DeletesOnlyOrphans(t *testing.T) {
 	require.Zero(t, f.Catalog.Commits, "no commit")
 	require.Equal(t, rows, tabletest.Rows(t, f.Load()))
 
-	again, err := f.RemoveOrphans(gc.OrphanOptions{})
+	again, err := f.Apply(maintenance.OrphanOptions{})
 	require.NoError(t, err)
 	require.Equal(t, outcome.NothingToDo, again.Status)
 	require.Equal(t, 1, f.Claim.Acquired(), "the claim is not acquired when there are no orphans")
@@ -82,7 +82,7 @@ func TestOrphans_KeepsFilesOfAllSnapshots(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
 	f.CreateWithFiles(5)
 
-	before, err := f.Compact(compact.Options{})
+	before, err := f.Apply(maintenance.CompactOptions{})
 	require.NoError(t, err)
 	require.NotNil(t, before.SnapshotAfter)
 
@@ -96,7 +96,7 @@ func TestOrphans_KeepsFilesOfAllSnapshots(t *testing.T) {
 	f.AgeAllFiles()
 	files := f.AllFiles()
 
-	rep, err := f.RemoveOrphans(gc.OrphanOptions{})
+	rep, err := f.Apply(maintenance.OrphanOptions{})
 	require.NoError(t, err)
 	require.Equal(t, outcome.NothingToDo, rep.Status)
 	f.RequireDeleted(files)
@@ -110,19 +110,19 @@ func TestOrphans_RatioLimit(t *testing.T) {
 		f.WriteOrphan(tbl.Location(), fmt.Sprintf("data/stray-%04d.parquet", i), steptest.TenDays)
 	}
 
-	rep, err := f.RemoveOrphans(gc.OrphanOptions{DryRun: true})
+	rep, err := f.Apply(steptest.DryRun(maintenance.OrphanOptions{}, true))
 	require.NoError(t, err, "the limit does not apply below 100 orphans")
 	require.Equal(t, 99, rep.Orphans.Found)
 
 	f.WriteOrphan(tbl.Location(), "data/stray-last.parquet", steptest.TenDays)
 	before := f.AllFiles()
 
-	rep, err = f.RemoveOrphans(gc.OrphanOptions{})
+	rep, err = f.Apply(maintenance.OrphanOptions{})
 	require.ErrorIs(t, err, outcome.ErrSkipped)
 	require.Contains(t, rep.Reason, "exceeds the ratio limit")
 	f.RequireDeleted(before)
 
-	rep, err = f.RemoveOrphans(gc.OrphanOptions{MaxRatio: 0.99})
+	rep, err = f.Apply(maintenance.OrphanOptions{MaxRatio: 0.99})
 	require.NoError(t, err)
 	require.Equal(t, 100, rep.Orphans.Deleted)
 }
@@ -138,7 +138,7 @@ func TestOrphans_RatioLimitPerDirectory(t *testing.T) {
 	}
 	before := f.AllFiles()
 
-	rep, err := f.RemoveOrphans(gc.OrphanOptions{DeleteOptions: gc.DeleteOptions{Locations: []string{other}}})
+	rep, err := f.Apply(maintenance.OrphanOptions{Locations: []string{other}})
 	require.ErrorIs(t, err, outcome.ErrSkipped)
 	require.Contains(t, rep.Reason, "100 of 100 files in "+other)
 	f.RequireDeleted(before)
@@ -158,7 +158,7 @@ func TestOrphans_ReadsOnlyPrefixOfOldMetadata(t *testing.T) {
 	f.CommitUpdates(table.NewSetPropertiesUpdate(iceberg.Properties{"owner": "somebody"}))
 	current := f.Load()
 	opened = nil
-	_, err := f.RemoveOrphans(gc.OrphanOptions{})
+	_, err := f.Apply(maintenance.OrphanOptions{})
 	require.NoError(t, err)
 	for _, path := range opened {
 		if strings.HasSuffix(path, ".metadata.json") {
@@ -177,7 +177,7 @@ func TestOrphans_MemoryBudget(t *testing.T) {
 		f.WriteOrphan(tbl.Location(), fmt.Sprintf("data/stray-%04d.parquet", i), steptest.TenDays)
 	}
 
-	rep, err := f.RemoveOrphans(gc.OrphanOptions{Memory: 4000})
+	rep, err := f.Apply(steptest.Tuned(maintenance.OrphanOptions{}, func(o *gc.OrphanOptions) { o.Memory = 4000 }))
 	require.ErrorIs(t, err, outcome.ErrSkipped)
 	require.Contains(t, rep.Reason, "memory budget")
 }
@@ -192,13 +192,13 @@ func TestOrphans_KeepsOtherKindsOfFile(t *testing.T) {
 	}
 	before := f.AllFiles()
 
-	rep, err := f.RemoveOrphans(gc.OrphanOptions{})
+	rep, err := f.Apply(maintenance.OrphanOptions{})
 	require.NoError(t, err)
 	f.RequireDeleted(before, orphan)
 	require.Equal(t, len(others), rep.Orphans.Kept.OtherFiles)
 	require.Contains(t, rep.Reason, "kept 5 files that Iceberg does not write, such as "+location+"/README")
 
-	_, err = f.RemoveOrphans(gc.OrphanOptions{IncludeOtherFiles: true})
+	_, err = f.Apply(maintenance.OrphanOptions{IncludeOtherFiles: true})
 	require.NoError(t, err)
 	f.RequireDeleted(before, append(others, orphan)...)
 }
@@ -226,7 +226,7 @@ func TestOrphans_DeletesOldMetadata(t *testing.T) {
 			recent := f.StoredVersions()[1]
 			f.SetAge(recent, time.Hour)
 
-			_, err := f.RemoveOrphans(gc.OrphanOptions{})
+			_, err := f.Apply(maintenance.OrphanOptions{})
 			require.NoError(t, err)
 			require.Len(t, f.LoggedVersions(), 4)
 			require.ElementsMatch(t, append(f.LoggedVersions(), recent), f.StoredVersions())
@@ -243,7 +243,7 @@ func TestOrphans_DryRunAboveRatioLimitListsFiles(t *testing.T) {
 	}
 	before := f.AllFiles()
 
-	rep, err := f.RemoveOrphans(gc.OrphanOptions{DryRun: true})
+	rep, err := f.Apply(steptest.DryRun(maintenance.OrphanOptions{}, true))
 	require.ErrorIs(t, err, outcome.ErrSkipped)
 	require.Len(t, rep.Orphans.Files, 100)
 	require.Contains(t, rep.Reason, "--max-orphan-ratio")
@@ -269,7 +269,7 @@ func TestOrphans_DeletesUnfinishedLocalWrites(t *testing.T) {
 	f.WriteOrphan(tbl.Location(), "data/.download.part", steptest.TenDays)
 	before := f.AllFiles()
 
-	_, err = f.RemoveOrphans(gc.OrphanOptions{DryRun: true})
+	_, err = f.Apply(steptest.DryRun(maintenance.OrphanOptions{}, true))
 	require.NoError(t, err)
 	f.RequireDeleted(before)
 	f.TrashOrphans()

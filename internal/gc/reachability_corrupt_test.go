@@ -12,11 +12,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/outcome"
-	"compactor/internal/step/compact"
-	"compactor/internal/step/expire"
-	"compactor/internal/step/manifests"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
+	"compactor/pkg/maintenance"
 )
 
 // corruptPath flips a bit of a data file's path in the manifests of the current snapshot. The
@@ -50,7 +48,7 @@ func corruptPath(f *steptest.Fixture, path string, fromEnd int) {
 // dangling. The deletes must be kept, so that repairing the manifest restores the original rows.
 func TestCorruptPath_KeepsDeleteFiles(t *testing.T) {
 	for _, at := range []int{1, 20, 60, 100} {
-		for version, o := range map[string]compact.Options{"2": {RewriteDeletes: true}, "3": {}} {
+		for version, o := range map[string]maintenance.CompactOptions{"2": {RewriteDeletes: true}, "3": {}} {
 			t.Run(fmt.Sprintf("version %s, %d", version, at), func(t *testing.T) {
 				f := steptest.New(t, steptest.Options{})
 				tbl := f.CreateTable(f.Ident, steptest.WithProps(table.PropertyFormatVersion, version, table.WriteDeleteModeKey, table.WriteModeMergeOnRead))
@@ -66,14 +64,14 @@ func TestCorruptPath_KeepsDeleteFiles(t *testing.T) {
 					corruptPath(f, path, at)
 				}
 
-				rep, err := f.Compact(o)
+				rep, err := f.Apply(o)
 				require.ErrorIs(t, err, outcome.ErrIntegrity)
 				require.Equal(t, outcome.Halt, rep.Status)
 				require.Contains(t, rep.Reason, "its path differs in one byte from")
 
-				_, err = f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
+				_, err = f.Apply(maintenance.CompactOptions{MinInputFiles: 2})
 				require.Error(t, err)
-				_, err = f.Expire(expire.Options{})
+				_, err = f.Apply(maintenance.ExpireOptions{})
 				require.NoError(t, err)
 				deletes := tabletest.DeleteFilePaths(t, f.Load())
 				require.Equal(t, tabletest.DeleteFilePaths(t, tbl), deletes)
@@ -90,14 +88,14 @@ func TestCorruptPath_KeepsDeleteFiles(t *testing.T) {
 func TestCorruptPath_HaltsExpiration(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
 	f.CreateWithSnapshots(4)
-	_, err := f.RewriteManifests(manifests.Options{})
+	_, err := f.Apply(maintenance.ManifestsOptions{})
 	require.NoError(t, err)
 	tbl := f.Load()
 	corruptPath(f, tabletest.Files(t, tbl)[2], 20)
 	files := f.Files()
 
 	for _, dry := range []bool{true, false} {
-		rep, err := f.Expire(expire.Options{DryRun: dry})
+		rep, err := f.Apply(steptest.DryRun(maintenance.ExpireOptions{}, dry))
 		require.ErrorIs(t, err, outcome.ErrIntegrity)
 		require.Contains(t, rep.Reason, "its path differs in one byte from")
 	}

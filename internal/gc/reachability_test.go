@@ -5,22 +5,21 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/step/compact"
-	"compactor/internal/step/expire"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
+	"compactor/pkg/maintenance"
 )
 
 func TestExpire_ReadsNoManifestOnceClaimed(t *testing.T) {
 	f, opens := steptest.NewOpenCountingFixture(t, ".avro")
 	f.CreateExpirable(5)
 	clear(opens)
-	f.Steps.Claimer = steptest.HookedClaimer{Claimer: f.Claim, Before: func() {
+	f.Commit.Claimer = steptest.HookedClaimer{Claimer: f.Claim, Before: func() {
 		require.NotEmpty(t, opens)
 		clear(opens)
 	}}
 
-	rep, err := f.Expire(expire.Options{CleanExpiredMetadata: true})
+	rep, err := f.Apply(maintenance.ExpireOptions{CleanExpiredMetadata: true})
 	require.NoError(t, err)
 	require.Empty(t, opens)
 	require.Equal(t, 4, rep.Expire.Files.ContentFiles)
@@ -30,7 +29,7 @@ func TestExpire_ReadsNoManifestOnceClaimed(t *testing.T) {
 func TestExpire_KeepsFileAddedAgainAfterPreflight(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
 	replaced := tabletest.Files(t, f.CreateWithFiles(3))
-	_, err := f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
+	_, err := f.Apply(maintenance.CompactOptions{MinInputFiles: 2})
 	require.NoError(t, err)
 	f.Catalog.AfterCommit = func() {
 		tx := f.Load().NewTransaction()
@@ -39,7 +38,7 @@ func TestExpire_KeepsFileAddedAgainAfterPreflight(t *testing.T) {
 		require.NoError(t, err)
 	}
 
-	rep, err := f.Expire(expire.Options{})
+	rep, err := f.Apply(maintenance.ExpireOptions{})
 	require.NoError(t, err)
 	require.Equal(t, 2, rep.Expire.Files.ContentFiles)
 	require.Equal(t, f.ReachableFiles(), f.Files())

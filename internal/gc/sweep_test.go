@@ -15,15 +15,13 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/gc"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
-	"compactor/internal/step/compact"
 	"compactor/internal/step/expire"
-	"compactor/internal/step/manifests"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
+	"compactor/pkg/maintenance"
 )
 
 // If the metadata log no longer includes the loaded version, the intervening commits are unknown,
@@ -42,7 +40,7 @@ func TestExpire_KeepsFilesWhenHistoryIsUnknown(t *testing.T) {
 		}
 	}
 
-	rep, err := f.Expire(expire.Options{})
+	rep, err := f.Apply(maintenance.ExpireOptions{})
 	require.ErrorIs(t, err, outcome.ErrPartial)
 	require.Contains(t, rep.Reason, "no file was deleted")
 	require.Subset(t, f.Files(), files)
@@ -65,7 +63,7 @@ func TestExpire_ResumesAfterFailedDeletes(t *testing.T) {
 	rows := tabletest.Rows(t, tbl)
 	armed.Store(true)
 
-	rep, err := f.Expire(expire.Options{})
+	rep, err := f.Apply(maintenance.ExpireOptions{})
 	require.ErrorIs(t, err, outcome.ErrPartial)
 	require.Equal(t, outcome.Partial, rep.Status)
 	first := rep.Expire.Files
@@ -75,7 +73,7 @@ func TestExpire_ResumesAfterFailedDeletes(t *testing.T) {
 	require.Len(t, first.Failures, first.Failed)
 
 	armed.Store(false)
-	rep, err = f.Expire(expire.Options{})
+	rep, err = f.Apply(maintenance.ExpireOptions{})
 	require.NoError(t, err)
 	require.Equal(t, outcome.Done, rep.Status)
 	require.Equal(t, 10, rep.Expire.Resumed)
@@ -89,7 +87,7 @@ func TestExpire_SmallBatches(t *testing.T) {
 	tbl := f.CreateExpirable(9)
 	rows := tabletest.Rows(t, tbl)
 
-	rep, err := f.Expire(expire.Options{Cleanup: gc.CleanupOptions{Batch: 1}})
+	rep, err := f.Apply(steptest.Tuned(maintenance.ExpireOptions{}, func(o *expire.Options) { o.Cleanup.Batch = 1 }))
 	require.NoError(t, err)
 	require.Equal(t, 8, rep.Expire.Files.ContentFiles)
 	require.Equal(t, f.ReachableFiles(), f.Files())
@@ -109,13 +107,13 @@ func TestExpire_CanceledWhileDeleting(t *testing.T) {
 	tbl, err := f.Catalog.LoadTable(context.Background(), f.Ident)
 	require.NoError(t, err)
 
-	rep, err := f.Steps.Expire(ctx, tbl, expire.Options{})
+	rep, err := f.WithContext(ctx).From(tbl).Apply(maintenance.ExpireOptions{})
 	require.ErrorIs(t, err, outcome.ErrStopped)
 	require.Equal(t, outcome.Stopped, rep.Status)
 	require.Contains(t, rep.Reason, "terminated")
 	require.NotContains(t, rep.Reason, "\n")
 	require.Subset(t, f.Files(), f.ReachableFiles())
-	_, err = f.Expire(expire.Options{})
+	_, err = f.Apply(maintenance.ExpireOptions{})
 	require.NoError(t, err)
 	require.Equal(t, f.ReachableFiles(), f.Files())
 }
@@ -126,10 +124,10 @@ func TestExpire_KeepsFilesOfMergedManifests(t *testing.T) {
 	for _, batch := range []int64{0, 1} {
 		f := steptest.New(t, steptest.Options{})
 		rows := f.CreateWithSnapshots(5)
-		_, err := f.RewriteManifests(manifests.Options{})
+		_, err := f.Apply(maintenance.ManifestsOptions{})
 		require.NoError(t, err)
 
-		rep, err := f.Expire(expire.Options{Cleanup: gc.CleanupOptions{Batch: batch}})
+		rep, err := f.Apply(steptest.Tuned(maintenance.ExpireOptions{}, func(o *expire.Options) { o.Cleanup.Batch = batch }))
 		require.NoError(t, err)
 		require.Equal(t, 5, rep.Expire.Files.Manifests, "the manifests that were merged")
 		require.Zero(t, rep.Expire.Files.ContentFiles)
@@ -153,7 +151,7 @@ func TestExpire_KeepsFileWithEquivalentURI(t *testing.T) {
 	require.NoError(t, tx.ReplaceDataFilesWithDataFiles(ctx, steptest.CurrentFiles(t, tbl), []iceberg.DataFile{b.Build()}, nil))
 	_, err = tx.Commit(ctx)
 	require.NoError(t, err)
-	_, err = f.Expire(expire.Options{})
+	_, err = f.Apply(maintenance.ExpireOptions{})
 	require.NoError(t, err)
 	require.Len(t, f.Load().Metadata().Snapshots(), 1)
 	require.Equal(t, rows, tabletest.Rows(t, f.Load()))
@@ -179,7 +177,7 @@ func createWithImportedFiles(f *steptest.Fixture, dirs ...string) (outside []str
 	require.NoError(f.T, tx.AddFiles(ctx, names, nil, false))
 	_, err = tx.Commit(ctx)
 	require.NoError(f.T, err)
-	_, err = f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
+	_, err = f.Apply(maintenance.CompactOptions{MinInputFiles: 2})
 	require.NoError(f.T, err)
 	return outside
 }
@@ -205,18 +203,16 @@ func TestExpire_KeepsExternalFiles(t *testing.T) {
 			if c.property != "" {
 				f.CommitUpdates(table.NewSetPropertiesUpdate(iceberg.Properties{table.WriteDataPathKey: "file://" + f.Dir + c.property}))
 			}
-			o := expire.Options{}
+			o := maintenance.ExpireOptions{}
 			for _, l := range c.locations {
-				o.Cleanup.Locations = append(o.Cleanup.Locations, "file://"+f.Dir+l)
+				o.Locations = append(o.Locations, "file://"+f.Dir+l)
 			}
 			rows := tabletest.Rows(t, f.Load())
 
-			o.DryRun = true
-			dry, err := f.Expire(o)
+			dry, err := f.Apply(steptest.DryRun(o, true))
 			require.NoError(t, err)
-			o.DryRun = false
 
-			rep, err := f.Expire(o)
+			rep, err := f.Apply(o)
 			require.NoError(t, err)
 
 			files := rep.Expire.Files
@@ -246,13 +242,13 @@ func TestExpire_AfterLocationChange(t *testing.T) {
 	f.CommitUpdates(table.NewSetLocationUpdate("file://" + f.Dir + "/warehouse/moved"))
 	files := f.Files()
 
-	rep, err := f.Expire(expire.Options{})
+	rep, err := f.Apply(maintenance.ExpireOptions{})
 	require.NoError(t, err)
 	require.Len(t, rep.Expire.Snapshots, 3)
 	require.Positive(t, rep.Expire.Files.Outside)
 
 	for _, dry := range []bool{true, false} {
-		rep, err = f.Expire(expire.Options{DryRun: dry})
+		rep, err = f.Apply(steptest.DryRun(maintenance.ExpireOptions{}, dry))
 		require.NoError(t, err)
 		require.Equal(t, outcome.NothingToDo, rep.Status, rep.Reason)
 	}
@@ -279,7 +275,7 @@ func TestExpire_IncompleteCatalogResponse(t *testing.T) {
 		}
 	}
 
-	rep, err := f.Expire(expire.Options{})
+	rep, err := f.Apply(maintenance.ExpireOptions{})
 	require.NoError(t, err)
 	require.Positive(t, rep.Expire.Files.Deleted)
 	require.Equal(t, f.ReachableFiles(), f.Files(), "the tagged snapshot's files are kept")

@@ -9,12 +9,11 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/step/compact"
-	"compactor/internal/step/expire"
 	"compactor/internal/store"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
+	"compactor/pkg/maintenance"
 )
 
 func TestExpire_KeepsFilesOfOtherTable(t *testing.T) {
@@ -36,11 +35,11 @@ func TestExpire_KeepsFilesOfOtherTable(t *testing.T) {
 			require.NoError(t, tx.AddFiles(t.Context(), tabletest.Files(t, otherTable), nil, false))
 			_, err := tx.Commit(t.Context())
 			require.NoError(t, err)
-			_, err = f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
+			_, err = f.Apply(maintenance.CompactOptions{MinInputFiles: 2})
 			require.NoError(t, err)
 			f.CommitUpdates(redirect(otherTable.Location(), "file://"+f.Dir+"/warehouse"))
 
-			rep, err := f.Expire(expire.Options{})
+			rep, err := f.Apply(maintenance.ExpireOptions{})
 			require.NoError(t, err)
 			require.Equal(t, rows, tabletest.Rows(t, otherTable))
 			require.Equal(t, tabletest.Files(t, otherTable), rep.Expire.Files.OutsidePaths)
@@ -64,10 +63,10 @@ func TestExpire_DeletesFromOwnDataPath(t *testing.T) {
 			external := "file://" + f.Dir + "/external"
 			tabletest.AppendFiles(t, f.CreateTable(f.Ident, steptest.WithProps(table.WriteDataPathKey, external+"/data")), 2, 3)
 			f.WriteOrphan(external, "metadata/00001-truncated.metadata.json", steptest.TenDays)
-			_, err := f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
+			_, err := f.Apply(maintenance.CompactOptions{MinInputFiles: 2})
 			require.NoError(t, err)
 
-			rep, err := f.Expire(expire.Options{RetainLast: 1})
+			rep, err := f.Apply(maintenance.ExpireOptions{RetainLast: 1})
 			require.NoError(t, err)
 			require.Empty(t, rep.Expire.Files.OutsidePaths)
 			require.Equal(t, 2, rep.Expire.Files.ContentFiles)

@@ -21,17 +21,13 @@ import (
 	"compactor/internal/gc"
 	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/outcome"
-	"compactor/internal/planner"
 	"compactor/internal/result"
-	"compactor/internal/step/compact"
-	"compactor/internal/step/expire"
-	"compactor/internal/step/manifests"
-	"compactor/internal/step/statistics"
 	"compactor/internal/tablename"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
+	"compactor/pkg/maintenance"
 )
 
 // requireDeletesRejected checks that orphans and expire stop, and that no file of owner changes.
@@ -41,11 +37,11 @@ func requireDeletesRejected(f *steptest.Fixture, owner *steptest.Fixture, reason
 	owner.WriteOrphan(f.Load().Location(), "data/stray.parquet", steptest.TenDays)
 	before := owner.AllFiles()
 
-	_, err := f.RemoveOrphans(gc.OrphanOptions{})
+	_, err := f.Apply(maintenance.OrphanOptions{})
 	require.ErrorIs(f.T, err, outcome.ErrSkipped)
 	require.ErrorContains(f.T, err, reason)
 
-	_, err = f.Expire(expire.Options{RetainLast: 1})
+	_, err = f.Apply(maintenance.ExpireOptions{RetainLast: 1})
 	require.ErrorIs(f.T, err, outcome.ErrSkipped)
 	require.ErrorContains(f.T, err, reason)
 
@@ -56,18 +52,22 @@ func requireDeletesRejected(f *steptest.Fixture, owner *steptest.Fixture, reason
 // The table needs at least three snapshots.
 func requireCommitsRejected(f *steptest.Fixture, owner *steptest.Fixture, reason string) {
 	f.T.Helper()
-	ctx, m, before := f.T.Context(), f.Steps, owner.AllFiles()
+	ctx, before := f.T.Context(), owner.AllFiles()
 	for name, run := range map[string]func(*table.Table) (result.Step, error){
 		"compact": func(tbl *table.Table) (result.Step, error) {
-			return m.Compact(ctx, tbl, compact.Options{Plan: steptest.SmallPlanOptions()})
+			return f.WithContext(ctx).From(tbl).Apply(maintenance.CompactOptions{MinInputFiles: 2})
 		},
 		"dry run": func(tbl *table.Table) (result.Step, error) {
-			return m.Compact(ctx, tbl, compact.Options{Plan: steptest.SmallPlanOptions(), DryRun: true})
+			return f.WithContext(ctx).From(tbl).Apply(steptest.DryRun(maintenance.CompactOptions{MinInputFiles: 2}, true))
 		},
-		"manifests":  func(tbl *table.Table) (result.Step, error) { return m.RewriteManifests(ctx, tbl, manifests.Options{}) },
-		"statistics": func(tbl *table.Table) (result.Step, error) { return m.Statistics(ctx, tbl, statistics.Options{}) },
+		"manifests": func(tbl *table.Table) (result.Step, error) {
+			return f.WithContext(ctx).From(tbl).Apply(maintenance.ManifestsOptions{})
+		},
+		"statistics": func(tbl *table.Table) (result.Step, error) {
+			return f.WithContext(ctx).From(tbl).Apply(maintenance.StatisticsOptions{})
+		},
 		"expire": func(tbl *table.Table) (result.Step, error) {
-			return m.Expire(ctx, tbl, expire.Options{RetainLast: 1, KeepFiles: true})
+			return f.WithContext(ctx).From(tbl).Apply(maintenance.ExpireOptions{RetainLast: 1, KeepFiles: true})
 		},
 	} {
 		_, err := run(f.Load())
@@ -117,12 +117,12 @@ func TestOwnership_MissedCommitDuringRewrite(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
 	f.CreateWithFiles(3)
 	writer := f.InSecondCatalog()
-	f.Steps.BeforeRound = func() error {
+	f.Commit.BeforeRound = func() error {
 		tabletest.AppendFiles(t, writer.Load(), 1, 2)
 		return nil
 	}
 
-	_, err := f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
+	_, err := f.Apply(maintenance.CompactOptions{MinInputFiles: 2})
 	require.ErrorContains(t, err, "may be stale")
 	require.Zero(t, f.Catalog.Commits)
 	require.Equal(t, writer.ReachableFiles(), f.Files())
@@ -130,7 +130,7 @@ func TestOwnership_MissedCommitDuringRewrite(t *testing.T) {
 
 func TestOwnership_WaitsForCommitInFlight(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
-	f.Steps.Ownership.CommitWait = time.Minute
+	f.CommitWait = time.Minute
 	f.CreateWithFiles(3)
 	written := tabletest.AppendFiles(t, f.InSecondCatalog().Load(), 1, 2)
 
@@ -142,7 +142,7 @@ func TestOwnership_WaitsForCommitInFlight(t *testing.T) {
 		}
 	}
 
-	rep, err := f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
+	rep, err := f.Apply(maintenance.CompactOptions{MinInputFiles: 2})
 	require.NoError(t, err)
 	require.Equal(t, outcome.Done, rep.Status)
 	require.Equal(t, tabletest.Rows(t, written), tabletest.Rows(t, f.Load()))
@@ -153,24 +153,24 @@ func TestOwnership_OwnFailedCommitsDoNotBlock(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
 	tabletest.AppendFiles(t, f.CreateTable(f.Ident), 3, 2)
 	base := f.Load().MetadataLocation()
-	_, err := f.Expire(expire.Options{RetainLast: 1, KeepFiles: true})
+	_, err := f.Apply(maintenance.ExpireOptions{RetainLast: 1, KeepFiles: true})
 	require.NoError(t, err)
 
 	for range 2 {
 		f.PointEntry(f.Ident, base)
-		rep, err := f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
+		rep, err := f.Apply(maintenance.CompactOptions{MinInputFiles: 2})
 		require.NoError(t, err)
 		require.Equal(t, outcome.Done, rep.Status)
 	}
 
 	inputs := slices.DeleteFunc(f.ReachableFiles(), func(p string) bool { return !strings.HasSuffix(p, ".parquet") })
-	rep, err := f.Expire(expire.Options{RetainLast: 1})
+	rep, err := f.Apply(maintenance.ExpireOptions{RetainLast: 1})
 	require.NoError(t, err)
 	require.Equal(t, len(inputs)-1, rep.Expire.Files.ContentFiles, "only the output remains")
 	require.Contains(t, rep.Notes[0], "interrupted compaction")
 
 	f.AgeAllFiles()
-	_, err = f.RemoveOrphans(gc.OrphanOptions{})
+	_, err = f.Apply(maintenance.OrphanOptions{})
 	require.NoError(t, err)
 	require.Equal(t, f.ReachableFiles(), f.Files())
 	require.ElementsMatch(t, f.LoggedVersions(), f.StoredVersions())
@@ -181,12 +181,12 @@ func TestOwnership_OwnCommitInAnotherCatalogKeepsItsFiles(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
 	rows := f.CreateWithSnapshots(3)
 	second := f.InSecondCatalog()
-	_, err := second.Expire(expire.Options{RetainLast: 1, KeepFiles: true})
+	_, err := second.Apply(maintenance.ExpireOptions{RetainLast: 1, KeepFiles: true})
 	require.NoError(t, err)
-	f.RewriteAll(planner.Options{})
+	f.RewriteAll()
 
 	for _, want := range []outcome.Status{outcome.Done, outcome.NothingToDo} {
-		rep, err := f.Expire(expire.Options{RetainLast: 1})
+		rep, err := f.Apply(maintenance.ExpireOptions{RetainLast: 1})
 		require.NoError(t, err)
 		require.Equal(t, want, rep.Status)
 		require.Contains(t, fmt.Sprint(rep.Reason, rep.Notes), "--discard-commit")
@@ -195,7 +195,7 @@ func TestOwnership_OwnCommitInAnotherCatalogKeepsItsFiles(t *testing.T) {
 
 	// Once the doubt is settled, expiration alone frees the files.
 	require.NoError(t, os.Remove(strings.TrimPrefix(second.Load().MetadataLocation(), "file://")))
-	_, err = f.Expire(expire.Options{RetainLast: 1})
+	_, err = f.Apply(maintenance.ExpireOptions{RetainLast: 1})
 	require.NoError(t, err)
 	require.Equal(t, f.ReachableFiles(), f.Files())
 }
@@ -214,12 +214,12 @@ func TestOwnership_CostBeforeCommit(t *testing.T) {
 	}).Wrap})
 	current = tabletest.AppendFiles(t, f.CreateTable(f.Ident, steptest.WithProps("write.metadata.previous-versions-max", "1")), 6, 2).MetadataLocation()
 
-	rep, err := f.Compact(compact.Options{Plan: planner.Options{MinInputFiles: 100}})
+	rep, err := f.Apply(maintenance.CompactOptions{MinInputFiles: 100})
 	require.NoError(t, err)
 	require.Equal(t, outcome.NothingToDo, rep.Status)
 	require.Zero(t, listings.Load(), "a no-op does not pay for the check")
 
-	_, err = f.Compact(compact.Options{DryRun: true})
+	_, err = f.Apply(steptest.DryRun(maintenance.CompactOptions{}, true))
 	require.NoError(t, err)
 	require.EqualValues(t, 4, listings.Load(), "two formats and two name prefixes")
 	require.Zero(t, otherVersions.Load())
@@ -256,10 +256,10 @@ func TestOwnership_OtherFormats(t *testing.T) {
 			requireDeletesRejected(f, f, format)
 			requireCommitsRejected(f, f, format)
 
-			_, err := f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
+			_, err := f.Apply(maintenance.CompactOptions{MinInputFiles: 2})
 			require.Equal(t, outcome.LimitationExternal, catalog.LimitationOf(err))
 
-			f.Steps.Ownership.AllowExternallyManaged = true
+			f.Settings["defaults.allow_externally_managed"] = "true"
 			requireMaintained(f)
 		})
 	}
@@ -269,13 +269,13 @@ func TestOwnership_OtherFormats(t *testing.T) {
 func requireMaintained(f *steptest.Fixture) {
 	f.T.Helper()
 	rows := tabletest.Rows(f.T, f.Load())
-	rep, err := f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
+	rep, err := f.Apply(maintenance.CompactOptions{MinInputFiles: 2})
 	require.NoError(f.T, err)
 	require.Equal(f.T, outcome.Done, rep.Status)
-	rep, err = f.Expire(expire.Options{RetainLast: 1})
+	rep, err = f.Apply(maintenance.ExpireOptions{RetainLast: 1})
 	require.NoError(f.T, err)
 	require.Positive(f.T, rep.Expire.Files.Deleted)
-	_, err = f.RemoveOrphans(gc.OrphanOptions{})
+	_, err = f.Apply(maintenance.OrphanOptions{})
 	require.NoError(f.T, err)
 	require.Equal(f.T, rows, tabletest.Rows(f.T, f.Load()))
 }
@@ -302,7 +302,7 @@ func TestOwnership_VersionHint(t *testing.T) {
 			requireDeletesRejected(f, f, "version-hint.text")
 			requireCommitsRejected(f, f, "version-hint.text")
 
-			f.Steps.Ownership.AllowExternallyManaged = true
+			f.Settings["defaults.allow_externally_managed"] = "true"
 			requireMaintained(f)
 		})
 	}
@@ -310,7 +310,7 @@ func TestOwnership_VersionHint(t *testing.T) {
 	t.Run("writers have moved to the catalog", func(t *testing.T) {
 		f, hintFile := newHinted(t, true)
 		tabletest.AppendFiles(t, f.Load(), 1, 2)
-		_, err := f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
+		_, err := f.Apply(maintenance.CompactOptions{MinInputFiles: 2})
 		require.NoError(t, err)
 		requireDeletesRejected(f, f, "old version v4.metadata.json")
 
@@ -356,7 +356,7 @@ func TestOwnership_StaleEntryInAnotherCatalog(t *testing.T) {
 			tbl := tabletest.AppendFiles(t, first.CreateTable(first.Ident, steptest.WithProps(props...)), 3, 2)
 			second := first.InSecondCatalog()
 			if c.compact {
-				_, err := second.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
+				_, err := second.Apply(maintenance.CompactOptions{MinInputFiles: 2})
 				require.NoError(t, err)
 			}
 			tabletest.AppendFiles(t, tbl, c.commits, 2)
@@ -374,7 +374,7 @@ func TestOwnership_StaleEntryInAnotherCatalog(t *testing.T) {
 				first.AgeAllFiles()
 				before := first.AllFiles()
 				second.TrashOrphans()
-				_, err := second.Expire(expire.Options{RetainLast: 1})
+				_, err := second.Apply(maintenance.ExpireOptions{RetainLast: 1})
 				require.ErrorIs(t, err, outcome.ErrSkipped)
 				require.Equal(t, before, first.AllFiles())
 			} else {
@@ -404,18 +404,18 @@ func TestOwnership_DivergedByOneCommit(t *testing.T) {
 	first := steptest.New(t, steptest.Options{})
 	tbl := first.CreateWithFiles(3)
 	second := first.InSecondCatalog()
-	_, err := second.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
+	_, err := second.Apply(maintenance.CompactOptions{MinInputFiles: 2})
 	require.NoError(t, err)
 	tbl = tabletest.AppendFiles(t, tbl, 1, 2)
 	rows := tabletest.Rows(t, tbl)
 
-	rep, err := second.Expire(expire.Options{RetainLast: 1})
+	rep, err := second.Apply(maintenance.ExpireOptions{RetainLast: 1})
 	require.NoError(t, err)
 	require.Contains(t, rep.Reason, tbl.MetadataLocation())
 
 	first.AgeAllFiles()
 	orphan := first.WriteOrphan(tbl.Location(), "data/stray.parquet", steptest.TenDays)
-	rep, err = second.RemoveOrphans(gc.OrphanOptions{})
+	rep, err = second.Apply(maintenance.OrphanOptions{})
 	require.NoError(t, err)
 	require.Contains(t, rep.Reason, tbl.MetadataLocation())
 
@@ -452,7 +452,7 @@ func TestOwnership_AnotherTableWritesIntoTheLocation(t *testing.T) {
 			f.AgeAllFiles()
 			before := f.AllFiles()
 
-			_, err := f.RemoveOrphans(gc.OrphanOptions{})
+			_, err := f.Apply(maintenance.OrphanOptions{})
 			require.ErrorIs(t, err, outcome.ErrSkipped)
 			require.ErrorContains(t, err, tablename.String(guest))
 			f.RequireDeleted(before)
@@ -466,7 +466,7 @@ func TestOwnership_AnotherTableWritesThroughSymlink(t *testing.T) {
 	tabletest.AppendFiles(t, f.CreateTable(table.Identifier{"other", "guest"}, steptest.WithProps(table.WriteDataPathKey, "file://"+f.Dir+"/link/data")), 1, 2)
 	f.AgeAllFiles()
 
-	_, err := f.RemoveOrphans(gc.OrphanOptions{})
+	_, err := f.Apply(maintenance.OrphanOptions{})
 	require.ErrorIs(t, err, outcome.ErrSkipped)
 	require.ErrorContains(t, err, "other.guest")
 }
@@ -484,12 +484,12 @@ func TestOwnership_FailedCommitDoesNotBlockCleanup(t *testing.T) {
 			f.CreateWithFiles(3)
 			after(f, tabletest.AppendFiles(t, f.InSecondCatalog().Load(), 1, 2))
 
-			_, err := f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
+			_, err := f.Apply(maintenance.CompactOptions{MinInputFiles: 2})
 			require.NoError(t, err)
-			_, err = f.Expire(expire.Options{RetainLast: 1})
+			_, err = f.Apply(maintenance.ExpireOptions{RetainLast: 1})
 			require.NoError(t, err)
 			f.AgeAllFiles()
-			_, err = f.RemoveOrphans(gc.OrphanOptions{})
+			_, err = f.Apply(maintenance.OrphanOptions{})
 			require.NoError(t, err)
 
 			require.Equal(t, f.ReachableFiles(), f.Files())
@@ -507,7 +507,7 @@ func TestOwnership_FailedCommitDoesNotBlockCleanup(t *testing.T) {
 		orphan := f.WriteOrphan(tbl.Location(), "data/stray.parquet", steptest.TenDays)
 		before := f.AllFiles()
 
-		_, err := f.RemoveOrphans(gc.OrphanOptions{})
+		_, err := f.Apply(maintenance.OrphanOptions{})
 		require.NoError(t, err)
 		f.RequireDeleted(before, orphan)
 	})
@@ -520,7 +520,7 @@ func TestOwnership_ConcurrentCommitsAreNotDivergence(t *testing.T) {
 	orphan := f.WriteOrphan(loaded.Location(), "data/stray.parquet", steptest.TenDays)
 	before := f.AllFiles()
 
-	rep, err := f.Steps.Orphans(t.Context(), loaded, gc.OrphanOptions{OlderThan: gc.MinOrphanAge})
+	rep, err := f.From(loaded).Apply(maintenance.OrphanOptions{OlderThan: gc.MinOrphanAge})
 	require.NoError(t, err)
 	require.Empty(t, rep.Orphans.Skipped)
 	f.RequireDeleted(before, orphan)
@@ -545,7 +545,7 @@ func TestOwnership_FailedCommitWhileWriterDeletesOldVersions(t *testing.T) {
 	orphan := f.WriteOrphan(loaded.Location(), "data/stray.parquet", steptest.TenDays)
 	before := f.AllFiles()
 
-	_, err := f.Steps.Orphans(t.Context(), loaded, gc.OrphanOptions{OlderThan: gc.MinOrphanAge})
+	_, err := f.From(loaded).Apply(maintenance.OrphanOptions{OlderThan: gc.MinOrphanAge})
 	require.NoError(t, err)
 	f.RequireDeleted(before, orphan)
 }
@@ -559,7 +559,7 @@ func TestOwnership_ExpireWithoutListPermission(t *testing.T) {
 	}).Wrap})
 	f.CreateExpirable(3)
 
-	rep, err := f.Expire(expire.Options{RetainLast: 1})
+	rep, err := f.Apply(maintenance.ExpireOptions{RetainLast: 1})
 	require.NoError(t, err)
 	require.Positive(t, rep.Expire.Files.Deleted)
 	require.Equal(t, f.ReachableFiles(), f.Files())

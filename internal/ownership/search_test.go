@@ -18,14 +18,11 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/catalog/registry"
-	"compactor/internal/gc"
 	"compactor/internal/iceberg/metadatafile"
-	"compactor/internal/step/expire"
-	"compactor/internal/step/repair"
-	"compactor/internal/step/restore"
 	"compactor/internal/tablename"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
+	"compactor/pkg/maintenance"
 )
 
 // otherTablesFail is a catalog in which only one table can be loaded, or no namespace can be listed.
@@ -63,24 +60,24 @@ func TestCatalogSearch_OutageSendsFilesToTrash(t *testing.T) {
 			f.WriteOrphan(tbl.Location(), "data/stray.parquet", steptest.TenDays)
 			before := f.AllFiles()
 			failing.Catalog, failing.own = f.Catalog, f.Ident
-			f.Steps.Catalog = &failing
+			f.Commit.Catalog = &failing
 
-			rep, err := f.Expire(expire.Options{RetainLast: 1})
+			rep, err := f.Apply(maintenance.ExpireOptions{RetainLast: 1})
 			require.NoError(t, err)
 			require.Contains(t, rep.Notes[0], "go to the trash")
-			rep, err = f.RemoveOrphans(gc.OrphanOptions{})
+			rep, err = f.Apply(maintenance.OrphanOptions{})
 			require.NoError(t, err)
 			require.Equal(t, 1, rep.Orphans.Deleted)
 
 			// After the outage, the second name stops the purge, and everything can be put back.
-			f.Steps.Catalog = f.Catalog
+			f.Commit.Catalog = f.Catalog
 			f.AgeTrash(steptest.TenDays)
-			_, err = f.Expire(expire.Options{RetainLast: 1})
+			_, err = f.Apply(maintenance.ExpireOptions{RetainLast: 1})
 			require.ErrorContains(t, err, "other.alias")
-			f.Steps.Catalog = &failing
-			_, err = f.Expire(expire.Options{RetainLast: 1})
+			f.Commit.Catalog = &failing
+			_, err = f.Apply(maintenance.ExpireOptions{RetainLast: 1})
 			require.ErrorContains(t, err, "compactor restore", "another outage does not hide it again")
-			_, err = f.Restore(restore.Options{AllRuns: true})
+			_, err = f.Apply(maintenance.RestoreOptions{AllRuns: true})
 			require.NoError(t, err)
 			require.Subset(t, f.AllFiles(), before)
 		})
@@ -102,10 +99,10 @@ func TestCatalogSearch_SkipsUnusableTables(t *testing.T) {
 		"invalid JSON":     overwrite("{", "?"),
 		"another kind of storage": func(f *steptest.Fixture, _ string) {
 			unreachable := &fs.PathError{Op: "open", Path: "s3://b/t/metadata/v1.metadata.json", Err: context.DeadlineExceeded}
-			f.Steps.Catalog = &otherTablesFail{Catalog: f.Catalog, own: f.Ident, loadErr: unreachable}
+			f.Commit.Catalog = &otherTablesFail{Catalog: f.Catalog, own: f.Ident, loadErr: unreachable}
 		},
 		"no permission": func(f *steptest.Fixture, _ string) {
-			f.Steps.Catalog = &otherTablesFail{Catalog: f.Catalog, own: f.Ident, loadErr: rest.ErrForbidden}
+			f.Commit.Catalog = &otherTablesFail{Catalog: f.Catalog, own: f.Ident, loadErr: rest.ErrForbidden}
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -113,7 +110,7 @@ func TestCatalogSearch_SkipsUnusableTables(t *testing.T) {
 			f.CreateExpirable(3)
 			breakTable(f, strings.TrimPrefix(f.CreateTable(table.Identifier{"other", "t"}).MetadataLocation(), "file://"))
 
-			rep, err := f.Expire(expire.Options{RetainLast: 1})
+			rep, err := f.Apply(maintenance.ExpireOptions{RetainLast: 1})
 			require.NoError(t, err)
 			require.Positive(t, rep.Expire.Files.Deleted)
 			require.Equal(t, []string{"1 other table could not be loaded to check for shared files, such as other.t"}, rep.Notes)
@@ -133,7 +130,7 @@ func TestCatalogSearch_LogsNoWarningsAboutOtherTables(t *testing.T) {
 	defer func() { require.NoError(t, cat.Close()) }()
 	f.Catalog.Catalog = cat
 
-	_, err = f.Expire(expire.Options{RetainLast: 1})
+	_, err = f.Apply(maintenance.ExpireOptions{RetainLast: 1})
 	require.NoError(t, err)
 	require.Empty(t, log.String())
 
@@ -147,9 +144,9 @@ func TestCatalogSearch_OutageStopsDiscard(t *testing.T) {
 	f.CreateWithFiles(2)
 	ahead := tabletest.AppendFiles(t, f.InSecondCatalog().Load(), 1, 2).MetadataLocation()
 	f.RegisterMetadata(table.Identifier{"other", "alias"}, ahead)
-	f.Steps.Catalog = &otherTablesFail{Catalog: f.Catalog, own: f.Ident, loadErr: rest.ErrServiceUnavailable}
+	f.Commit.Catalog = &otherTablesFail{Catalog: f.Catalog, own: f.Ident, loadErr: rest.ErrServiceUnavailable}
 
-	_, err := repair.DiscardCommits(t.Context(), f.Steps.Config, f.Load(), []string{ahead}, repair.Options{})
+	_, err := f.Apply(maintenance.RepairOptions{DiscardCommits: []string{ahead}})
 	require.ErrorContains(t, err, "other.alias is unavailable")
 	require.Empty(t, f.TrashFiles())
 }

@@ -11,10 +11,10 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/outcome"
-	"compactor/internal/planner"
 	"compactor/internal/step/compact"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
+	"compactor/pkg/maintenance"
 )
 
 func TestCompact_SkipsStagingBranch(t *testing.T) {
@@ -34,14 +34,14 @@ func TestCompact_SkipsStagingBranch(t *testing.T) {
 	_, err := tx.Commit(t.Context())
 	require.NoError(t, err)
 
-	_, err = f.Steps.Compact(t.Context(), staging(), compact.Options{Plan: steptest.SmallPlanOptions(), DryRun: true})
+	_, err = f.From(staging()).Apply(steptest.DryRun(maintenance.CompactOptions{MinInputFiles: 2}, true))
 	require.Equal(t, outcome.LimitationStagingBranch, catalog.LimitationOf(err))
-	_, err = f.Steps.Publish(t.Context(), staging(), results)
+	_, err = f.From(staging()).Apply(maintenance.PublishOptions{Results: results})
 	require.ErrorContains(t, err, "staging branch")
 	require.Equal(t, position, staging().CurrentSnapshot().SnapshotID)
 
-	require.Equal(t, outcome.Done, f.RewriteAll(planner.Options{}).Status, "the target branch")
-	rep, err := f.Steps.Compact(t.Context(), staging(), compact.Options{Plan: planner.Options{RewriteAll: true, StreamMaxAge: -1}})
+	require.Equal(t, outcome.Done, f.RewriteAll().Status, "the target branch")
+	rep, err := f.From(staging()).Apply(steptest.Tuned(maintenance.CompactOptions{RewriteAll: true}, func(o *compact.Options) { o.Plan.StreamMaxAge = -1 }))
 	require.NoError(t, err)
 	require.Equal(t, outcome.Done, rep.Status)
 }

@@ -12,9 +12,9 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/gc"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
+	"compactor/pkg/maintenance"
 )
 
 func appendWithSummary(t *testing.T, tbl *table.Table, summary iceberg.Properties) *table.Table {
@@ -70,7 +70,7 @@ func TestOrphans_KeepsUncommittedFlinkCheckpoints(t *testing.T) {
 		}
 
 		before := f.AllFiles()
-		rep, err := f.RemoveOrphans(gc.OrphanOptions{})
+		rep, err := f.Apply(maintenance.OrphanOptions{})
 		require.NoError(t, err)
 		f.RequireDeleted(before, orphans...)
 		require.Contains(t, rep.Reason, "kept 11 files")
@@ -85,7 +85,7 @@ func TestOrphans_KeepsUncommittedFlinkCheckpoints(t *testing.T) {
 			orphan := f.WriteOrphan(tbl.Location(), "data/orphan.parquet", steptest.TenDays)
 
 			before := f.AllFiles()
-			_, err := f.RemoveOrphans(gc.OrphanOptions{})
+			_, err := f.Apply(maintenance.OrphanOptions{})
 			require.NoError(t, err)
 			f.RequireDeleted(before, orphan)
 		})
@@ -96,7 +96,7 @@ func TestOrphans_KeepsUncommittedFlinkCheckpoints(t *testing.T) {
 		corrupt := f.WriteOrphan(f.CreateWithFiles(1).Location(), "metadata/"+staged(job, operator, 1), steptest.TenDays)
 
 		before := f.AllFiles()
-		_, err := f.RemoveOrphans(gc.OrphanOptions{})
+		_, err := f.Apply(maintenance.OrphanOptions{})
 		require.ErrorContains(t, err, corrupt)
 		f.RequireDeleted(before)
 	})
@@ -111,13 +111,13 @@ func TestOrphans_KeepsUncommittedKafkaConnectFiles(t *testing.T) {
 	f.WriteOrphan(tbl.Location(), prefix+"00002.parquet", time.Hour)
 	before := f.AllFiles()
 
-	_, err := f.RemoveOrphans(gc.OrphanOptions{RiskInFlight: true})
+	_, err := f.Apply(maintenance.OrphanOptions{RiskInFlight: true, OlderThan: maintenance.Zero})
 	require.NoError(t, err)
 	f.RequireDeleted(before)
 
 	// A commit ten days later would have included the file.
 	appendWithSummary(t, tbl, tabletest.ConnectSummary("a"))
-	_, err = f.RemoveOrphans(gc.OrphanOptions{RiskInFlight: true})
+	_, err = f.Apply(maintenance.OrphanOptions{RiskInFlight: true, OlderThan: maintenance.Zero})
 	require.NoError(t, err)
 	f.RequireDeleted(before, old)
 }

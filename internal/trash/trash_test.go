@@ -11,15 +11,13 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/gc"
 	"compactor/internal/outcome"
 	"compactor/internal/step/expire"
-	"compactor/internal/step/repair"
-	"compactor/internal/step/restore"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/trash"
+	"compactor/pkg/maintenance"
 )
 
 // writeTrashed puts a file into the trash, as a run of the given age would have.
@@ -41,8 +39,7 @@ func TestTrash_PurgesOnlyAfterGracePeriod(t *testing.T) {
 	before := f.AllFiles()
 
 	o := steptest.WithGracePeriod(trash.DefaultGracePeriod)
-	o.DryRun = true
-	rep, err := f.RemoveOrphans(o)
+	rep, err := f.Apply(steptest.DryRun(o, true))
 	require.NoError(t, err)
 	require.Equal(t, outcome.Planned, rep.Status)
 	f.RequireDeleted(before)
@@ -51,7 +48,7 @@ func TestTrash_PurgesOnlyAfterGracePeriod(t *testing.T) {
 	f.RequireDeleted(before, due)
 	require.NoDirExists(t, strings.TrimSuffix(due, "/table/data/a.parquet.trashed"))
 
-	_, err = f.RemoveOrphans(gc.OrphanOptions{EmptyTrash: true})
+	_, err = f.Apply(maintenance.OrphanOptions{EmptyTrash: true})
 	require.NoError(t, err)
 	f.RequireDeleted(before, append(recent, due)...)
 }
@@ -62,7 +59,7 @@ func TestTrash_IsNotPurgedWithoutOwnership(t *testing.T) {
 	f.WriteOrphan(f.CreateWithFiles(2).Location(), "_delta_log/00000000000000000000.json", 0)
 	due := writeTrashed(f, "data/a.parquet", steptest.TenDays, steptest.TenDays)
 
-	_, err := f.RemoveOrphans(steptest.WithGracePeriod(time.Hour))
+	_, err := f.Apply(steptest.WithGracePeriod(time.Hour))
 	require.ErrorIs(t, err, outcome.ErrSkipped)
 	require.FileExists(t, due)
 }
@@ -76,19 +73,19 @@ func TestTrash_KeepsFileThatTheTableNeeds(t *testing.T) {
 	require.Equal(t, 1, f.TrashOrphans().Deleted)
 	f.CommitUnchecked(nil, late)
 
-	rep, err := f.RemoveOrphans(gc.OrphanOptions{EmptyTrash: true})
+	rep, err := f.Apply(maintenance.OrphanOptions{EmptyTrash: true})
 	require.ErrorIs(t, err, outcome.ErrBroken)
 	require.Equal(t, 1, rep.Orphans.Trash.Needed)
 
 	// The lossless fix comes first, although the options allow dropping the file.
-	o := repair.Options{Drops: repair.Drops{DropMissingFiles: true}, DryRun: true}
-	rep, err = f.Repair(o)
+	o := steptest.DryRun(maintenance.RepairOptions{DropMissingFiles: true}, true)
+	rep, err = f.Apply(o)
 	require.NoError(t, err)
 	require.Equal(t, "restore it from the trash", rep.Repair.Fixes[0].Action)
 	require.NoFileExists(t, strings.TrimPrefix(late.FilePath(), "file://"))
 
-	o.DryRun = false
-	rep, err = f.Repair(o)
+	o = steptest.DryRun(o, false)
+	rep, err = f.Apply(o)
 	require.NoError(t, err)
 	require.Equal(t, outcome.Done, rep.Status)
 	require.Contains(t, tabletest.Files(t, f.Load()), late.FilePath())
@@ -109,7 +106,7 @@ func TestTrash_KeepsFileThatCannotBeCopied(t *testing.T) {
 	moved := f.WriteOrphan(location, "data/b.parquet", steptest.TenDays)
 	before := f.AllFiles()
 
-	rep, err := f.RemoveOrphans(steptest.WithGracePeriod(time.Hour))
+	rep, err := f.Apply(steptest.WithGracePeriod(time.Hour))
 	require.ErrorIs(t, err, outcome.ErrPartial)
 	require.Contains(t, rep.Failed[0].Reason, "cannot be moved to the trash")
 	f.RequireDeleted(before, moved)
@@ -131,7 +128,7 @@ func TestTrash_InterruptedRunLeavesNoProbe(t *testing.T) {
 		tbl, err := f.Catalog.LoadTable(ctx, f.Ident)
 		require.NoError(t, err)
 
-		_, err = f.Steps.Orphans(ctx, tbl, steptest.WithGracePeriod(time.Hour))
+		_, err = f.WithContext(ctx).From(tbl).Apply(steptest.WithGracePeriod(time.Hour))
 		require.ErrorIs(t, err, context.Canceled, op)
 		require.Equal(t, before, f.Files(), op)
 	}
@@ -145,9 +142,8 @@ func TestTrash_CopiesOnlyWhatTheBudgetAllows(t *testing.T) {
 		f.WriteOrphan(location, fmt.Sprintf("data/%d.parquet", i), steptest.TenDays)
 	}
 
-	o := steptest.WithGracePeriod(time.Hour)
-	o.Budget = gc.NewBudget(2)
-	rep, err := f.RemoveOrphans(o)
+	o := steptest.WithDeleteLimit(steptest.WithGracePeriod(time.Hour), 2)
+	rep, err := f.Apply(o)
 	require.NoError(t, err)
 	require.Equal(t, 3, rep.Orphans.Left)
 	require.Len(t, f.TrashFiles(), 2)
@@ -160,13 +156,13 @@ func TestTrash_ExpirationCanOptIn(t *testing.T) {
 	before := f.Files()
 	due := writeTrashed(f, "data/a.parquet", steptest.TenDays, steptest.TenDays)
 
-	rep, err := f.Expire(expire.Options{RetainLast: 1, Cleanup: gc.CleanupOptions{DeleteOptions: gc.DeleteOptions{GracePeriod: time.Hour}}})
+	rep, err := f.Apply(steptest.Tuned(maintenance.ExpireOptions{RetainLast: 1}, func(o *expire.Options) { o.Cleanup.GracePeriod = time.Hour }))
 	require.NoError(t, err)
 	require.NotZero(t, rep.Expire.Files.Deleted)
 	require.Len(t, f.TrashFiles(), rep.Expire.Files.Deleted)
 	require.NoFileExists(t, due)
 
-	_, err = f.Restore(restore.Options{Run: rep.Expire.Files.Trash.Run})
+	_, err = f.Apply(maintenance.RestoreOptions{Run: rep.Expire.Files.Trash.Run})
 	require.NoError(t, err)
 	require.Subset(t, f.Files(), before)
 }
@@ -175,22 +171,22 @@ func TestTrash_KeepsItsDueDate(t *testing.T) {
 	t.Parallel()
 	f := steptest.New(t, steptest.Options{})
 	f.WriteOrphan(f.CreateWithFiles(2).Location(), "data/a.parquet", steptest.TenDays)
-	_, err := f.RemoveOrphans(steptest.WithGracePeriod(9 * steptest.TenDays))
+	_, err := f.Apply(steptest.WithGracePeriod(9 * steptest.TenDays))
 	require.NoError(t, err)
 
 	f.AgeTrash(8 * steptest.TenDays)
 	for _, period := range []time.Duration{trash.DefaultGracePeriod, 0} {
-		_, err = f.RemoveOrphans(steptest.WithGracePeriod(period))
+		_, err = f.Apply(steptest.WithGracePeriod(period))
 		require.NoError(t, err)
 		require.Len(t, f.TrashFiles(), 1)
 	}
-	rep, err := f.Restore(restore.Options{})
+	rep, err := f.Apply(maintenance.RestoreOptions{})
 	require.NoError(t, err)
 	require.WithinDuration(t, time.Now().Add(steptest.TenDays), rep.Restore.Runs[0].Due, time.Hour)
 
 	// Expiration purges the trash although nothing expires.
 	f.AgeTrash(10 * steptest.TenDays)
-	rep, err = f.Expire(expire.Options{RetainLast: 1})
+	rep, err = f.Apply(maintenance.ExpireOptions{RetainLast: 1})
 	require.NoError(t, err)
 	require.Equal(t, outcome.Done, rep.Status)
 	require.Empty(t, f.TrashFiles())
@@ -206,10 +202,10 @@ func TestTrash_KeepsFileOfTableThatWasFoundLater(t *testing.T) {
 
 	f.RegisterMetadata(table.Identifier{"other", "guest"}, guest.MetadataLocation())
 	f.AgeTrash(steptest.TenDays)
-	_, err := f.RemoveOrphans(gc.OrphanOptions{})
+	_, err := f.Apply(maintenance.OrphanOptions{})
 	require.ErrorIs(t, err, outcome.ErrBroken)
 
-	_, err = f.Restore(restore.Options{AllRuns: true})
+	_, err = f.Apply(maintenance.RestoreOptions{AllRuns: true})
 	require.NoError(t, err)
 	require.Equal(t, 1, f.TrashOrphans().Trash.Purged)
 	require.Len(t, tabletest.Rows(t, guest), 2)

@@ -2,128 +2,106 @@ package maintenance_test
 
 import (
 	"context"
-	"errors"
+	"database/sql"
 	"fmt"
 	"os"
-	"path/filepath"
-	"time"
 
 	"github.com/apache/arrow-go/v18/arrow/array"
 	"github.com/apache/arrow-go/v18/arrow/memory"
 	"github.com/apache/iceberg-go"
+	icebergcatalog "github.com/apache/iceberg-go/catalog"
+	sqlcatalog "github.com/apache/iceberg-go/catalog/sql"
 	"github.com/apache/iceberg-go/table"
+	"github.com/uptrace/bun/driver/sqliteshim"
 
 	"compactor/pkg/claim"
 	"compactor/pkg/maintenance"
 )
 
-// This example compacts a table in a SQLite catalog, using a file lock as the claim.
+// This example maintains every table of a SQLite catalog, using file locks as claims.
 func Example() {
 	ctx := context.Background()
 	dir, err := os.MkdirTemp("", "warehouse")
-	check(err)
-	defer func() { check(os.RemoveAll(dir)) }()
+	must(err)
+	defer func() { must(os.RemoveAll(dir)) }()
+	createOrders(ctx, dir, nil)
 
-	cat, err := maintenance.OpenCatalog(ctx, maintenance.CatalogConfig{
-		Type: "sql", URI: filepath.Join(dir, "catalog.db"), Warehouse: "file://" + dir, Create: true,
-	})
-	check(err)
-	defer func() { check(cat.Close()) }()
-	tbl := createOrders(ctx, cat, 6)
+	cat, err := maintenance.OpenCatalog(ctx, maintenance.CatalogConfig{Type: "sql", URI: dir + "/catalog.db", Warehouse: dir})
+	must(err)
+	defer func() { must(cat.Close()) }()
 
-	locks, err := claim.Open(ctx, claim.Config{Mode: claim.ModeFile, Dir: dir})
-	check(err)
-	defer func() { check(locks.Close()) }()
+	claims, err := claim.Open(ctx, claim.Config{Mode: claim.ModeFile, Dir: dir})
+	must(err)
+	defer func() { must(claims.Close()) }()
 
-	m := maintenance.New(cat, tableClaimer{locks: locks, realm: "example"})
-	report, err := m.Compact(ctx, tbl, maintenance.CompactOptions{})
-	check(err)
+	m, err := maintenance.New(cat, claims, maintenance.Config{})
+	must(err)
+	report, err := m.Run(ctx, maintenance.Tables{All: true}, maintenance.CompactOptions{})
+	must(err)
 
-	fmt.Printf("compacted %d files into %d\n", report.Rewritten.FilesIn, report.Rewritten.FilesOut)
-	// Output: compacted 6 files into 1
+	for _, t := range report.Tables {
+		fmt.Printf("%s: compacted %d files into %d\n", t.Table, t.Compact.FilesIn, t.Compact.FilesOut)
+	}
+	// Output: sales.orders: compacted 6 files into 1
 }
 
-// A dry run only plans, so it needs no Claimer.
-func ExampleMaintainer_Compact_dryRun() {
+// Zero options keep what the table's properties keep. A dry run only plans, so it needs no claimer.
+func ExampleMaintainer_Expire() {
 	ctx := context.Background()
 	dir, err := os.MkdirTemp("", "warehouse")
-	check(err)
-	defer func() { check(os.RemoveAll(dir)) }()
+	must(err)
+	defer func() { must(os.RemoveAll(dir)) }()
+	createOrders(ctx, dir, iceberg.Properties{"history.expire.max-snapshot-age-ms": "0", "history.expire.min-snapshots-to-keep": "4"})
 
-	cat, err := maintenance.OpenCatalog(ctx, maintenance.CatalogConfig{
-		Type: "sql", URI: filepath.Join(dir, "catalog.db"), Warehouse: "file://" + dir, Create: true,
+	cat, err := maintenance.OpenCatalog(ctx, maintenance.CatalogConfig{Type: "sql", URI: dir + "/catalog.db"})
+	must(err)
+	defer func() { must(cat.Close()) }()
+
+	m, err := maintenance.New(cat, nil, maintenance.Config{DryRun: true})
+	must(err)
+	plan, err := m.Expire(ctx, orders, maintenance.ExpireOptions{})
+	must(err)
+
+	fmt.Println(len(plan.Expired), "snapshots would expire, and", plan.Retained, "would remain")
+	// Output: 2 snapshots would expire, and 4 would remain
+}
+
+var orders = table.Identifier{"sales", "orders"}
+
+// createOrders creates the table with iceberg-go, and commits six data files one by one.
+func createOrders(ctx context.Context, dir string, props iceberg.Properties) {
+	withIcebergGo(dir, func(cat *sqlcatalog.Catalog) {
+		schema := iceberg.NewSchema(0, iceberg.NestedField{ID: 1, Name: "id", Type: iceberg.PrimitiveTypes.Int64})
+		must(cat.CreateNamespace(ctx, orders[:1], nil))
+		tbl, err := cat.CreateTable(ctx, orders, schema, icebergcatalog.WithProperties(props), icebergcatalog.WithLocation("file://"+dir+"/orders"))
+		must(err)
+		for id := range 6 {
+			tbl = appendRow(ctx, tbl, id)
+		}
 	})
-	check(err)
-	defer func() { check(cat.Close()) }()
-	tbl := createOrders(ctx, cat, 6)
-
-	report, err := maintenance.New(cat, nil).Compact(ctx, tbl, maintenance.CompactOptions{DryRun: true})
-	check(err)
-
-	fmt.Println(report.Plan.Total.Files, "files into", report.Plan.Total.Outputs)
-	// Output: 6 files into 1
 }
 
-// tableClaimer adapts package claim to maintenance.Claimer.
-type tableClaimer struct {
-	locks claim.Claimer
-	realm string // must be the same for all writers of the table
+func withIcebergGo(dir string, use func(*sqlcatalog.Catalog)) {
+	db, err := sql.Open(sqliteshim.ShimName, dir+"/catalog.db")
+	must(err)
+	defer func() { must(db.Close()) }()
+	cat, err := sqlcatalog.NewCatalog("default", db, sqlcatalog.SQLite, nil)
+	must(err)
+	use(cat)
 }
 
-func (c tableClaimer) Acquire(ctx context.Context, req maintenance.ClaimRequest) (maintenance.Claim, error) {
-	last := len(req.Table) - 1
-	key := claim.Key{Realm: c.realm, Namespace: req.Table[:last], Table: req.Table[last]}
-
-	held, err := c.locks.Acquire(ctx, key, claim.AcquireOptions{Timeout: time.Minute})
-	if err != nil {
-		return nil, translateClaimError(err)
-	}
-	return tableClaim{held}, nil
-}
-
-type tableClaim struct{ *claim.Claim }
-
-func (c tableClaim) Verify(ctx context.Context) (time.Time, error) {
-	deadline, err := c.Claim.Verify(ctx)
-	return deadline, translateClaimError(err)
-}
-
-func translateClaimError(err error) error {
-	switch {
-	case errors.Is(err, claim.ErrHeld):
-		return fmt.Errorf("%w: %w", maintenance.ErrClaimHeld, err)
-	case errors.Is(err, claim.ErrLost):
-		return fmt.Errorf("%w: %w", maintenance.ErrClaimLost, err)
-	}
-	return err
-}
-
-// createOrders creates the table sales.orders with the given number of single-row data files.
-func createOrders(ctx context.Context, cat *maintenance.CatalogClient, files int) *table.Table {
-	ident := table.Identifier{"sales", "orders"}
-	schema := iceberg.NewSchema(0, iceberg.NestedField{ID: 1, Name: "id", Type: iceberg.PrimitiveTypes.Int64})
-	arrowSchema, err := table.SchemaToArrowSchema(schema, nil, false, false)
-	check(err)
-
-	ctx = cat.Context(ctx)
-	check(cat.Iceberg().CreateNamespace(ctx, ident[:1], nil))
-	tbl, err := cat.Iceberg().CreateTable(ctx, ident, schema)
-	check(err)
-
-	for id := range files {
-		rows, err := array.TableFromJSON(memory.DefaultAllocator, arrowSchema, []string{fmt.Sprintf(`[{"id": %d}]`, id)})
-		check(err)
-		tbl, err = tbl.AppendTable(ctx, rows, 1, nil)
-		rows.Release()
-		check(err)
-	}
-
-	tbl, err = cat.LoadTable(ctx, ident)
-	check(err)
+func appendRow(ctx context.Context, tbl *table.Table, id int) *table.Table {
+	schema, err := table.SchemaToArrowSchema(tbl.Schema(), nil, false, false)
+	must(err)
+	rows, err := array.TableFromJSON(memory.DefaultAllocator, schema, []string{fmt.Sprintf(`[{"id": %d}]`, id)})
+	must(err)
+	defer rows.Release()
+	tbl, err = tbl.AppendTable(ctx, rows, 1, nil)
+	must(err)
 	return tbl
 }
 
-func check(err error) {
+func must(err error) {
 	if err != nil {
 		panic(err)
 	}

@@ -1,85 +1,171 @@
 package maintenance_test
 
 import (
-	"context"
+	"cmp"
+	"os"
 	"path/filepath"
+	"reflect"
 	"testing"
 	"time"
 
+	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/testing/tabletest"
 	"compactor/pkg/claim"
 	"compactor/pkg/maintenance"
 )
 
-func TestMaintainer_RunsEveryStep(t *testing.T) {
-	ctx, dir := t.Context(), t.TempDir()
-	cat, err := maintenance.OpenCatalog(ctx, maintenance.CatalogConfig{
-		Type: "sql", URI: filepath.Join(dir, "catalog.db"), Warehouse: "file://" + dir, Create: true,
-	})
+// newOrders creates the table of the examples with one old orphan file, and returns the directory of its catalog.
+func newOrders(t *testing.T, props iceberg.Properties) string {
+	t.Helper()
+	dir := t.TempDir()
+	createOrders(t.Context(), dir, props)
+	require.NoError(t, os.WriteFile(dir+orphan, []byte("stray"), 0o600))
+	ageOrphan(t, dir)
+	return dir
+}
+
+const orphan = "/orders/data/orphan.parquet"
+
+func ageOrphan(t *testing.T, dir string) {
+	t.Helper()
+	require.NoError(t, os.Chtimes(dir+orphan, time.Time{}, time.Now().AddDate(0, 0, -10)))
+}
+
+func openCatalog(t *testing.T, dir string) *maintenance.Catalog {
+	t.Helper()
+	cat, err := maintenance.OpenCatalog(t.Context(), maintenance.CatalogConfig{Type: "sql", URI: dir + "/catalog.db", Warehouse: dir})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, cat.Close()) })
-	locks, err := claim.Open(ctx, claim.Config{Mode: claim.ModeFile, Dir: dir})
+	return cat
+}
+
+func newMaintainer(t *testing.T, dir string, c maintenance.Config) *maintenance.Maintainer {
+	t.Helper()
+	claims, err := claim.Open(t.Context(), claim.Config{Mode: claim.ModeFile, Dir: dir})
 	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, locks.Close()) })
+	t.Cleanup(func() { require.NoError(t, claims.Close()) })
+	m, err := maintenance.New(openCatalog(t, dir), claims, c)
+	require.NoError(t, err)
+	return m
+}
 
-	created := createOrders(ctx, cat, 6)
-	rows, all := tabletest.Rows(t, created), maintenance.CompactOptions{RewriteAll: true}
+func TestMaintainer_ResultOfEveryStep(t *testing.T) {
+	ctx, dir := t.Context(), newOrders(t, nil)
+	m := newMaintainer(t, dir, maintenance.Config{})
 
-	var m *maintenance.Maintainer
-	var tbl *table.Table
-	requireStatus := func(want maintenance.Status, step func() (maintenance.Result, error)) {
-		t.Helper()
-		m = maintenance.New(cat, tableClaimer{locks: locks, realm: "test"})
-		tbl, err = cat.LoadTable(ctx, created.Identifier())
-		require.NoError(t, err)
-		tbl, err = maintenance.OnBranch(tbl, table.MainBranch)
-		require.NoError(t, err)
-		got, err := tabletest.RowsErr(ctx, tbl)
-		require.NoError(t, err)
-		require.Equal(t, rows, got)
+	merged, err := m.RewriteManifests(ctx, orders, maintenance.ManifestsOptions{})
+	require.NoError(t, err)
+	require.Equal(t, []int{6, 1, 1}, []int{merged.Before, merged.After, merged.Commits})
 
-		rep, err := step()
+	compacted, err := m.Compact(ctx, orders, maintenance.CompactOptions{})
+	require.NoError(t, err)
+	require.Equal(t, []int{6, 1, 6}, []int{compacted.FilesIn, compacted.FilesOut, int(compacted.RowsOut)})
+	require.Equal(t, merged.SnapshotAfter, compacted.SnapshotBefore)
+
+	counted, err := m.Statistics(ctx, orders, maintenance.StatisticsOptions{})
+	require.NoError(t, err)
+	require.Equal(t, map[string]int64{"id": 6}, counted.DistinctValues)
+
+	expired, err := m.Expire(ctx, orders, maintenance.ExpireOptions{OlderThan: maintenance.Zero})
+	require.NoError(t, err)
+	require.Len(t, expired.Expired, 7)
+	require.Equal(t, 6+7+7, expired.Files.Removed, "data files, manifests and manifest lists")
+
+	removed, err := m.Orphans(ctx, orders, maintenance.OrphanOptions{})
+	require.NoError(t, err)
+	require.EqualValues(t, len("stray"), removed.Files.RemovedBytes)
+	data, err := filepath.Glob(dir + "/orders/data/*.parquet")
+	require.NoError(t, err)
+	require.Len(t, data, 1)
+
+	restored, err := m.Restore(ctx, orders, maintenance.RestoreOptions{Run: removed.Files.TrashRun})
+	require.NoError(t, err)
+	require.Equal(t, 1, restored.Restored)
+
+	require.NoError(t, os.Remove(data[0]))
+	checked, err := m.Check(ctx, maintenance.Tables{All: true}, maintenance.CheckOptions{})
+	require.ErrorIs(t, err, maintenance.ErrBroken)
+	require.Equal(t, "file://"+data[0], checked.Tables[0].Findings[0].File)
+
+	repaired, err := m.Repair(ctx, orders, maintenance.RepairOptions{DropMissingFiles: true, MaxMissingRatio: 1})
+	require.NoError(t, err)
+	require.EqualValues(t, 6, repaired.RowsLost)
+	require.Equal(t, "missing", repaired.Fixed[0].Kind)
+}
+
+func TestMaintainer_PrecedenceOfSettings(t *testing.T) {
+	dir := newOrders(t, iceberg.Properties{"history.expire.min-snapshots-to-keep": "4"})
+	const defaults = "defaults: {expire: {older_than: 0s, retain_last: 5}}\n"
+	const entry = "tables: [{match: sales.*, expire: {retain_last: 3}}]"
+	for _, c := range []struct {
+		yaml         string
+		option, want int
+	}{{"", 0, 6}, {defaults, 0, 4}, {defaults + entry, 0, 3}, {defaults + entry, 2, 2}} {
+		m := newMaintainer(t, dir, maintenance.Config{YAML: c.yaml, DryRun: true})
+		plan, err := m.Expire(t.Context(), orders, maintenance.ExpireOptions{RetainLast: c.option})
 		require.NoError(t, err)
-		require.Equal(t, want, rep.Status, rep.Reason)
-		require.NotEmpty(t, rep.Reason)
+		require.Len(t, plan.Expired, 6-c.want)
+		if c.option > 0 {
+			require.Contains(t, plan.Notes[0], "ExpireOptions.RetainLast shortens the table's own retention")
+		}
 	}
-	work := func(ctx context.Context, tasks []maintenance.Task) (results []maintenance.TaskResult, err error) {
-		err = m.Work(ctx, tbl, tasks, all, func(r maintenance.TaskResult) error {
-			results = append(results, r)
-			return nil
-		})
-		return results, err
-	}
+}
 
-	for _, step := range []func() (maintenance.Result, error){
-		func() (maintenance.Result, error) {
-			return m.RewriteManifests(ctx, tbl, maintenance.ManifestsOptions{})
-		},
-		func() (maintenance.Result, error) { return m.Compact(ctx, tbl, maintenance.CompactOptions{}) },
-		func() (maintenance.Result, error) { return m.CompactRemote(ctx, tbl, all, work) },
-		func() (maintenance.Result, error) {
-			return m.CompactShard(ctx, tbl, all, maintenance.Shard{Run: "run", Count: 1})
-		},
-		func() (maintenance.Result, error) {
-			tasks, err := m.Tasks(ctx, tbl, all)
-			require.NoError(t, err)
-			results, err := work(ctx, tasks)
-			require.NoError(t, err)
-			return m.Publish(ctx, tbl, results, all)
-		},
-		func() (maintenance.Result, error) { return m.Statistics(ctx, tbl, maintenance.StatisticsOptions{}) },
-		func() (maintenance.Result, error) {
-			return m.Expire(ctx, tbl, maintenance.ExpireOptions{Deletes: maintenance.DeleteOptions{Budget: maintenance.NewDeleteBudget(1000)}})
-		},
+func TestMaintainer_RejectsInvalidInput(t *testing.T) {
+	dir := newOrders(t, nil)
+	m := newMaintainer(t, dir, maintenance.Config{})
+	for want, step := range map[string]maintenance.Step{
+		"a step is missing":                         nil,
+		"ExpireOptions.OlderThan: -1ns is negative": maintenance.ExpireOptions{OlderThan: -1},
+		"ExpireOptions.Cutoff":                      maintenance.ExpireOptions{Cutoff: time.Now().Add(time.Hour)},
+		"SnapshotIDs and RetainLast":                maintenance.ExpireOptions{SnapshotIDs: []int64{1}, RetainLast: 2},
+		"OlderThan is negative":                     maintenance.OrphanOptions{OlderThan: -time.Hour, RiskInFlight: true},
+		"CompactOptions.Strategy":                   &maintenance.CompactOptions{Strategy: "fast"},
+		"CompactOptions.SortBy":                     maintenance.CompactOptions{SortBy: "absent"},
+		"use letters":                               maintenance.CompactOptions{Shard: &maintenance.Shard{Run: "../a", Count: 1}},
+		"exactly one table":                         maintenance.RepairOptions{},
 	} {
-		requireStatus(maintenance.StatusDone, step)
+		_, err := m.Apply(t.Context(), maintenance.Tables{All: true}, step)
+		require.ErrorIs(t, err, maintenance.ErrInvalid, want)
+		require.ErrorContains(t, err, want)
 	}
 
-	requireStatus(maintenance.StatusNothingToDo, func() (maintenance.Result, error) {
-		return m.Orphans(ctx, tbl, maintenance.OrphanOptions{OlderThan: 72 * time.Hour})
-	})
-	requireStatus(maintenance.StatusNothingToDo, func() (maintenance.Result, error) { return m.Repair(ctx, tbl, maintenance.RepairOptions{}) })
+	failed, err := m.Compact(t.Context(), table.Identifier{"sales.orders"}, maintenance.CompactOptions{})
+	require.ErrorIs(t, err, maintenance.ErrInvalid)
+	require.Contains(t, failed.Reason, "needs a namespace")
+
+	m, err = maintenance.New(openCatalog(t, dir), nil, maintenance.Config{})
+	require.NoError(t, err)
+	_, err = m.Compact(t.Context(), orders, maintenance.CompactOptions{})
+	require.ErrorContains(t, err, "claim.ModeNone")
+}
+
+// A misspelled key tag, or a field of another type than its key, would panic.
+func TestOptions_TagsNameKeys(t *testing.T) {
+	cat := openCatalog(t, newOrders(t, nil))
+	setTagged := func(options any) {
+		for field, value := range reflect.ValueOf(options).Elem().Fields() {
+			if field.Tag.Get("key") != "" {
+				samples := map[reflect.Kind]any{reflect.String: "\n", reflect.Bool: true}
+				value.Set(reflect.ValueOf(cmp.Or(samples[value.Kind()], 2)).Convert(field.Type))
+			}
+		}
+	}
+
+	var c maintenance.Config
+	setTagged(&c)
+	_, err := maintenance.New(cat, nil, c)
+	require.ErrorContains(t, err, "Config.Realm")
+
+	m, err := maintenance.New(cat, nil, maintenance.Config{DryRun: true})
+	require.NoError(t, err)
+	for _, step := range []maintenance.Step{
+		&maintenance.CompactOptions{}, &maintenance.ManifestsOptions{}, &maintenance.StatisticsOptions{}, &maintenance.ExpireOptions{}, &maintenance.OrphanOptions{},
+	} {
+		setTagged(step)
+		_, err := m.Apply(t.Context(), maintenance.Tables{All: true}, step)
+		require.ErrorContains(t, err, reflect.TypeOf(step).Elem().Name()+".")
+	}
 }

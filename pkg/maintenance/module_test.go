@@ -11,8 +11,9 @@ import (
 	"compactor/internal/testing/testenv"
 )
 
-// The examples of all public packages must work in a module that cannot import internal packages.
-func TestExamples_RunInAnotherModule(t *testing.T) {
+// The examples of all public packages must work in a module that cannot import internal packages. There,
+// the API must also have the same results as the binary.
+func TestAnotherModule(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()
 	root, err := filepath.Abs(filepath.Join("..", ".."))
@@ -49,6 +50,11 @@ func TestExamples_RunInAnotherModule(t *testing.T) {
 		}
 	}
 
-	out := runGo("test", "-vet=off", "-run=^Example", "./...")
+	copyFile("maintainer_test.go", filepath.Join(module, "maintenance"))
+	copyFile("testdata/parity_test.go", filepath.Join(module, "maintenance"))
+	runGo("build", "-C", root, "-ldflags=-s", "-o", module, "./cmd/compactor")
+
+	out := runGo("test", "-vet=off", "-v", "-run=^Example|^TestParity", "./...")
+	require.Contains(t, out, "--- PASS: TestParity_EveryStep")
 	require.NotContains(t, out, "no tests to run", "every package needs an example with an Output comment")
 }

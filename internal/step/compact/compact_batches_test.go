@@ -24,6 +24,7 @@ import (
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
+	"compactor/pkg/maintenance"
 )
 
 // randomTable writes a history that depends only on its seed. File n holds the IDs 4n to 4n+3, and each
@@ -90,7 +91,7 @@ func (r *randomTable) deleteKey() {
 }
 
 // compactWhileWriting lets another writer commit just before each of the first commit attempts.
-func (r *randomTable) compactWhileWriting(o compact.Options) {
+func (r *randomTable) compactWhileWriting(o maintenance.Step) {
 	writes := []func(){r.deletePosition, r.deleteKey, func() { r.appendFiles(1) }}
 	r.Catalog.BeforeCommit = func() {
 		if len(writes) > 0 {
@@ -99,7 +100,7 @@ func (r *randomTable) compactWhileWriting(o compact.Options) {
 		}
 	}
 
-	_, err := r.Compact(o)
+	_, err := r.Apply(o)
 	require.NoError(r.T, err)
 	require.Empty(r.T, writes)
 }
@@ -109,14 +110,12 @@ func TestBatches_MatchOnePlan(t *testing.T) {
 	for seed := range 6 {
 		t.Run(strconv.Itoa(seed), func(t *testing.T) {
 			whole, batched := newRandomTable(t, seed), newRandomTable(t, seed)
-			o := steptest.BatchOptions(0)
-			o.RewriteDeletes = seed >= 3
-			whole.compactWhileWriting(o)
-			o.Plan.BatchFiles = 3 + seed
-			batched.compactWhileWriting(o)
+			o := maintenance.CompactOptions{RewriteDeletes: seed >= 3}
+			whole.compactWhileWriting(steptest.InBatches(0, o))
+			batched.compactWhileWriting(steptest.InBatches(3+seed, o))
 
 			require.Equal(t, tabletest.Rows(t, whole.Load()), tabletest.Rows(t, batched.Load()))
-			rep, err := batched.Compact(o)
+			rep, err := batched.Apply(o)
 			require.NoError(t, err)
 			require.Equal(t, outcome.NothingToDo, rep.Status)
 		})
@@ -130,16 +129,16 @@ func TestBatches_KeepDeletesThatOtherBatchesNeed(t *testing.T) {
 	tbl = tabletest.CommitEqualityDelete(t, tbl, tabletest.WriteFile(t, tbl, `[{"id":1},{"id":22}]`))
 	rows, o := tabletest.Rows(t, tbl), steptest.BatchOptions(4)
 
-	f.Steps.MaxRounds = 1
-	rep, err := f.Compact(o)
+	f.Commit.MaxRounds = 1
+	rep, err := f.Apply(o)
 	require.NoError(t, err)
 	require.Equal(t, 3, rep.Rewritten.FilesIn)
 	require.Equal(t, 7, rep.FilesLeft, "the second batch, and the files that were not planned")
 	require.Len(t, tabletest.DeleteFilePaths(t, f.Load()), 2)
 	require.Equal(t, rows, tabletest.Rows(t, f.Load()))
 
-	f.Steps.MaxRounds = 0
-	_, err = f.Compact(steptest.BatchOptions(4))
+	f.Commit.MaxRounds = 0
+	_, err = f.Apply(steptest.BatchOptions(4))
 	require.NoError(t, err)
 	require.Empty(t, tabletest.DeleteFilePaths(t, f.Load()))
 	require.Len(t, tabletest.Files(t, f.Load()), 1)
@@ -155,8 +154,8 @@ func TestBatches_SkipDuplicateInAnotherBatch(t *testing.T) {
 	require.NoError(t, err)
 	rows := tabletest.Rows(t, tbl)
 
-	f.Steps.Memory = 2 // Too little for the check of the metadata, which would stop the step.
-	_, err = f.Compact(steptest.BatchOptions(4))
+	f.Commit.Memory = 2 // Too little for the check of the metadata, which would stop the step.
+	_, err = f.Apply(steptest.BatchOptions(4))
 	require.ErrorIs(t, err, outcome.ErrPartial)
 	require.Equal(t, 2, strings.Count(fmt.Sprint(tabletest.Files(t, f.Load())), duplicate.FilePath()))
 	require.Equal(t, rows, tabletest.Rows(t, f.Load()))
@@ -170,9 +169,8 @@ func TestBatches_DryRunCoversAllBatches(t *testing.T) {
 		where                   string
 		maxFiles, groups, files int
 	}{{groups: 3, files: 9}, {where: "id >= 12", groups: 2, files: 5}, {maxFiles: 5, groups: 2, files: 5}} {
-		o := steptest.BatchOptions(3)
-		o.DryRun, o.Plan.Where, o.Plan.MaxFiles = true, c.where, c.maxFiles
-		rep, err := f.Compact(o)
+		o := steptest.DryRun(steptest.InBatches(3, maintenance.CompactOptions{Where: c.where, MaxFiles: c.maxFiles}), true)
+		rep, err := f.Apply(o)
 		require.NoError(t, err)
 		require.Equal(t, 9, rep.Before.Files)
 		require.Equal(t, c.groups, rep.Plan.Total.Groups)
@@ -202,17 +200,17 @@ func TestBatches_ReadEachManifestOnce(t *testing.T) {
 func TestBatches_PublishCommitsEachBatchOnce(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
 	tbl := f.CreateWithFiles(9)
-	tasks, err := f.Steps.Tasks(t.Context(), tbl, steptest.BatchOptions(3))
+	tasks, err := f.From(tbl).Tasks(steptest.BatchOptions(3))
 	require.NoError(t, err)
 	var results []distributed.TaskResult
-	require.NoError(t, f.Steps.Work(t.Context(), tbl, tasks, func(r distributed.TaskResult) error {
+	require.NoError(t, f.From(tbl).Work(tasks, func(r distributed.TaskResult) error {
 		results = append(results, r)
 		return nil
 	}))
 	rows := tabletest.Rows(t, tabletest.CommitSharedPositionDelete(t, f.Load(), []int64{0, 7, 14, 21}))
 
 	for _, want := range []outcome.Status{outcome.Done, outcome.NothingToDo} {
-		rep, err := f.Steps.Publish(t.Context(), f.Load(), results)
+		rep, err := f.Apply(maintenance.PublishOptions{Results: results})
 		require.NoError(t, err)
 		require.Equal(t, want, rep.Status)
 		require.Equal(t, 3, f.Catalog.Commits)
@@ -223,7 +221,7 @@ func TestBatches_PublishCommitsEachBatchOnce(t *testing.T) {
 // Publish plans each batch on the old snapshot after refreshing the previous batch on the newest.
 func TestBatches_LaterWritesDoNotChangePlan(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
-	base, o := f.CreateWithFiles(6), steptest.BatchOptions(3).Plan
+	base, o := f.CreateWithFiles(6), planner.Options{MinInputFiles: 2, BatchFiles: 3}
 	o.MinPartitionIdle, o.Now = time.Hour, time.UnixMilli(base.CurrentSnapshot().TimestampMs).Add(time.Hour)
 	batches := tableplan.NewBatches(o, t.TempDir())
 	defer func() { require.NoError(t, batches.Close()) }()
@@ -273,9 +271,8 @@ func TestBatches_WhereDoesNotReadOtherPartitions(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, matching, 3)
 
-	o := steptest.BatchOptions(5)
-	o.Plan.Where = "s = 'a'"
-	rep, err := f.Compact(o)
+	o := steptest.InBatches(5, maintenance.CompactOptions{Where: "s = 'a'"})
+	rep, err := f.Apply(o)
 	require.NoError(t, err)
 	require.Equal(t, 3, rep.Rewritten.FilesIn)
 	require.Equal(t, 3, rep.Before.PrunedFiles)
@@ -298,9 +295,8 @@ func TestBatches_WhereRemovesOnlyDeletesOfMatchingFiles(t *testing.T) {
 			}
 			rows := tabletest.Rows(t, tabletest.CommitEqualityDelete(t, tbl, tabletest.WriteFile(t, tbl, c.key)))
 
-			o := steptest.BatchOptions(5)
-			o.Plan.Where = "s = 'a'"
-			rep, err := f.Compact(o)
+			o := steptest.InBatches(5, maintenance.CompactOptions{Where: "s = 'a'"})
+			rep, err := f.Apply(o)
 			require.NoError(t, err)
 			require.Equal(t, c.pruned, rep.Before.PrunedFiles)
 			require.Len(t, tabletest.DeleteFilePaths(t, f.Load()), c.deletesLeft)
@@ -321,9 +317,8 @@ func TestBatches_SkipFilesWithCrossPartitionDeletes(t *testing.T) {
 	deletes, rows := tabletest.DeleteFilePaths(t, tbl), tabletest.Rows(t, tbl)
 	require.Len(t, deletes, 1)
 
-	o := steptest.BatchOptions(3)
-	o.RewriteDeletes = true
-	_, err = f.Compact(o)
+	o := steptest.InBatches(3, maintenance.CompactOptions{RewriteDeletes: true})
+	_, err = f.Apply(o)
 	require.ErrorIs(t, err, outcome.ErrPartial)
 
 	bySpec := make(map[int]int)
@@ -338,7 +333,7 @@ func TestBatches_SkipFilesWithCrossPartitionDeletes(t *testing.T) {
 func TestBatches_DryRunCountsGroupsThatItDoesNotList(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
 	tbl := f.CreateWithFiles(6)
-	batches := tableplan.NewBatches(steptest.BatchOptions(3).Plan, t.TempDir())
+	batches := tableplan.NewBatches(planner.Options{MinInputFiles: 2, BatchFiles: 3}, t.TempDir())
 	defer func() { require.NoError(t, batches.Close()) }()
 
 	var rep result.Plan

@@ -17,8 +17,8 @@ import (
 
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
-	"compactor/internal/step/compact"
 	"compactor/internal/testing/steptest"
+	"compactor/pkg/maintenance"
 )
 
 // addFileWithoutFieldIDs commits a data file whose columns have no field IDs.
@@ -60,7 +60,7 @@ func TestCompact_DryRunReportsSkippedFiles(t *testing.T) {
 
 	var skipped [2][]planner.Skip
 	for i, dry := range []bool{true, false} {
-		rep, err := f.Compact(compact.Options{Plan: steptest.SmallPlanOptions(), DryRun: dry})
+		rep, err := f.Apply(steptest.DryRun(maintenance.CompactOptions{MinInputFiles: 2}, dry))
 		if dry {
 			require.NoError(t, err)
 			require.Len(t, rep.Plan.Groups, 1)
@@ -92,7 +92,7 @@ func TestCompact_GroupTooSmallAfterSkipping(t *testing.T) {
 	before := f.Files()
 
 	for _, dry := range []bool{true, false} {
-		rep, err := f.Compact(compact.Options{Plan: planner.Options{MinInputFiles: 3}, DryRun: dry})
+		rep, err := f.Apply(steptest.DryRun(maintenance.CompactOptions{MinInputFiles: 3}, dry))
 		require.Error(t, err)
 		require.Len(t, rep.Skipped, 1)
 		assert.Equal(t, 1, rep.Skipped[0].Files)

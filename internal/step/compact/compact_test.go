@@ -23,6 +23,7 @@ import (
 	"compactor/internal/tableio"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
+	"compactor/pkg/maintenance"
 )
 
 func TestCompact_SetsNoProperties(t *testing.T) {
@@ -30,7 +31,7 @@ func TestCompact_SetsNoProperties(t *testing.T) {
 	tbl := f.CreateWithFiles(6)
 	require.Empty(t, tbl.Properties())
 
-	rep, err := f.Compact(compact.Options{})
+	rep, err := f.Apply(maintenance.CompactOptions{})
 	require.NoError(t, err)
 	require.Equal(t, outcome.Done, rep.Status)
 	require.Empty(t, f.Load().Properties(), "the name mapping that iceberg-go adds is dropped")
@@ -51,7 +52,7 @@ func TestCompact_DetectsCorruptOutput(t *testing.T) {
 			before := f.CreateWithFiles(6)
 			files := f.Files()
 
-			rep, err := f.Compact(compact.Options{})
+			rep, err := f.Apply(maintenance.CompactOptions{})
 			require.ErrorIs(t, err, outcome.ErrIntegrity)
 			require.Equal(t, outcome.Halt, rep.Status)
 			require.Zero(t, f.Catalog.Commits)
@@ -81,9 +82,9 @@ func TestCompact_IntegrityFailureHaltsRound(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
 	before := f.CreateWithFiles(24)
 	files, size := f.Files(), tabletest.LargestFileSize(t, before)
-	f.Steps.Rewriter = integrityFailingRewriter{f.Steps.Rewriter.(*engine.Rewriter)}
+	f.WrapRewriter = func(r compact.Rewriter) compact.Rewriter { return integrityFailingRewriter{r.(*engine.Rewriter)} }
 
-	rep, err := f.Compact(compact.Options{Plan: planner.Options{TargetFileSize: 4 * size, MaxGroupBytes: 7 * size, MinInputFiles: 2}})
+	rep, err := f.Apply(maintenance.CompactOptions{TargetFileSize: 4 * size, MaxGroupBytes: 7 * size, MinInputFiles: 2})
 	require.Greater(t, rep.Groups, 1)
 	require.ErrorIs(t, err, outcome.ErrIntegrity)
 	require.Equal(t, outcome.Halt, rep.Status)
@@ -96,9 +97,9 @@ func TestPublish_IntegrityFailureHalts(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
 	tbl := f.CreateWithFiles(8)
 	rows := tabletest.Rows(t, tbl)
-	f.Steps.Rewriter = integrityFailingRewriter{f.Steps.Rewriter.(*engine.Rewriter)}
+	f.WrapRewriter = func(r compact.Rewriter) compact.Rewriter { return integrityFailingRewriter{r.(*engine.Rewriter)} }
 
-	rep, err := f.Steps.Publish(t.Context(), tbl, f.RunTasks(tbl))
+	rep, err := f.From(tbl).Apply(maintenance.PublishOptions{Results: f.RunTasks(tbl)})
 	require.ErrorIs(t, err, outcome.ErrIntegrity)
 	require.Equal(t, outcome.Halt, rep.Status)
 	require.Zero(t, f.Catalog.Commits)
@@ -124,13 +125,10 @@ func (b *failingRewriter) Rewrite(ctx context.Context, tbl *table.Table, files *
 func TestCompact_FailedGroupsDoNotUseRounds(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
 	size := tabletest.LargestFileSize(t, f.CreateWithFiles(24))
-	f.Steps.Rewriter = &failingRewriter{f.Steps.Rewriter, 2}
-	f.Steps.MaxHold, f.Steps.MaxRounds = time.Minute, 1
+	f.WrapRewriter = func(r compact.Rewriter) compact.Rewriter { return &failingRewriter{r, 2} }
+	f.Commit.MaxHold, f.Commit.MaxRounds = time.Minute, 1
 
-	rep, err := f.Compact(compact.Options{
-		RequestsPerSecond: 1, // Groups are tried one at a time.
-		Plan:              planner.Options{TargetFileSize: 4 * size, MaxGroupBytes: 7 * size, MinInputFiles: 2},
-	})
+	rep, err := f.Apply(steptest.Tuned(maintenance.CompactOptions{TargetFileSize: 4 * size, MaxGroupBytes: 7 * size, MinInputFiles: 2}, func(o *compact.Options) { o.RequestsPerSecond = 1 }))
 	require.ErrorIs(t, err, outcome.ErrPartial)
 	require.Len(t, rep.Failed, 2)
 	require.Equal(t, 1, f.Catalog.Commits)
@@ -141,7 +139,7 @@ func TestCompact_SkipsGroupAboveMemoryLimit(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
 	f.CreateWithFiles(5)
 
-	rep, err := f.Compact(compact.Options{Plan: planner.Options{Memory: 1 << 10}})
+	rep, err := f.Apply(steptest.Tuned(maintenance.CompactOptions{}, func(o *compact.Options) { o.Plan.Memory = 1 << 10 }))
 	require.ErrorIs(t, err, outcome.ErrSkipped)
 	require.Equal(t, outcome.Skipped, rep.Status)
 	require.Regexp(t, "^file .* and others: .* more than the memory limit of 1", rep.Reason)
@@ -165,7 +163,7 @@ func TestCompact_WritesToDataPath(t *testing.T) {
 			tbl = tabletest.AppendFiles(t, tbl, 6, 6)
 			rows := tabletest.Rows(t, tbl)
 
-			rep, err := f.Compact(compact.Options{})
+			rep, err := f.Apply(maintenance.CompactOptions{})
 			require.NoError(t, err)
 			require.Equal(t, outcome.Done, rep.Status)
 			for _, path := range tabletest.Files(t, f.Load()) {

@@ -24,6 +24,7 @@ import (
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
+	"compactor/pkg/maintenance"
 )
 
 // currentPlan fails if a data file has two deletion vectors.
@@ -58,13 +59,12 @@ func TestConvert_ReplacesEqualityDeletes(t *testing.T) {
 		f.CreateWithEqualityDeletes(version)
 		data, rows := tabletest.Files(t, f.Load()), tabletest.Rows(t, f.Load())
 
-		o.DryRun = true
-		rep, err := f.Compact(o)
+		rep, err := f.Apply(steptest.DryRun(o, true))
 		require.NoError(t, err)
 		require.Equal(t, "would rewrite 0 data files and convert 1 equality delete file", rep.Reason)
 
-		o.DryRun, f.Steps.MaxRounds = false, 1
-		rep, err = f.Compact(o)
+		f.Commit.MaxRounds = 1
+		rep, err = f.Apply(o)
 		require.NoError(t, err)
 		require.Regexp(t, "^1 commit; 1 equality delete file converted", rep.Reason)
 		require.Equal(t, []int{1, 0}, []int{rep.DeletesConverted, rep.EqualityFiles})
@@ -82,15 +82,15 @@ func TestConvert_ReplacesEqualityDeletes(t *testing.T) {
 func TestConvert_ReplacesBacklogRule(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
 	f.CreateWithFiles(3)
-	o := compact.Options{RewriteDeletes: true, Plan: planner.Options{MinFileSize: 1}}
+	o := maintenance.CompactOptions{RewriteDeletes: true, MinFileSize: 1}
 
 	f.DeleteKeys(1, 4)
-	rep, err := f.Compact(o)
+	rep, err := f.Apply(o)
 	require.NoError(t, err)
 	require.Equal(t, []int{0, 1}, []int{rep.Rewritten.FilesIn, rep.DeletesConverted})
 
 	f.DeleteKeys(8, 1)
-	rep, err = f.Compact(o)
+	rep, err = f.Apply(o)
 	require.NoError(t, err)
 	require.Equal(t, 3, rep.Rewritten.FilesIn, "4 of 9 rows are now known to be deleted")
 	require.Len(t, tabletest.Rows(t, f.Load()), 4)
@@ -130,10 +130,12 @@ func TestConvert_ConcurrentCommits(t *testing.T) {
 			t.Run(name+", version "+version, func(t *testing.T) {
 				f, conversions := steptest.New(t, steptest.Options{}), 0
 				f.CreateWithEqualityDeletes(version)
-				f.Steps.Rewriter = hookedConverter{f.Steps.Rewriter, func() {
-					conversions++
-					require.False(t, f.Claim.IsHeld(), "keys are read without the claim")
-				}}
+				f.WrapRewriter = func(r compact.Rewriter) compact.Rewriter {
+					return hookedConverter{r, func() {
+						conversions++
+						require.False(t, f.Claim.IsHeld(), "keys are read without the claim")
+					}}
+				}
 				var rows []string
 				f.Catalog.BeforeCommit = func() {
 					f.Catalog.BeforeCommit = nil
@@ -141,7 +143,7 @@ func TestConvert_ConcurrentCommits(t *testing.T) {
 					rows = tabletest.Rows(t, f.Load())
 				}
 
-				_, err := f.Compact(steptest.ConvertOptions())
+				_, err := f.Apply(steptest.ConvertOptions())
 				require.NoError(t, err)
 				require.Equal(t, rows, tabletest.Rows(t, f.Load()))
 				require.Equal(t, c.conversions, conversions)
@@ -160,12 +162,12 @@ func TestConvert_Batches(t *testing.T) {
 			rows := tabletest.Rows(t, r.Load())
 			r.Catalog.AfterCommit = func() { require.Equal(t, rows, tabletest.Rows(t, r.Load())) }
 
-			o.Plan.BatchFiles = 4
-			rep, err := r.Compact(o)
+			o = steptest.Tuned(o, func(o *compact.Options) { o.Plan.BatchFiles = 4 })
+			rep, err := r.Apply(o)
 			require.NoError(t, err)
 			require.Equal(t, []int{0, 2}, []int{rep.Rewritten.FilesIn, rep.DeletesConverted})
 
-			rep, err = r.Compact(o)
+			rep, err = r.Apply(o)
 			require.NoError(t, err)
 			require.Equal(t, outcome.NothingToDo, rep.Status)
 		})
@@ -184,8 +186,8 @@ func TestConvert_RollbackBetweenBatches(t *testing.T) {
 		}
 	}
 
-	o.Plan.BatchFiles = 2
-	_, err := f.Compact(o)
+	o = steptest.Tuned(o, func(o *compact.Options) { o.Plan.BatchFiles = 2 })
+	_, err := f.Apply(o)
 	require.NoError(t, err)
 	require.Nil(t, f.Catalog.BeforeLoad)
 	require.Equal(t, rows, tabletest.Rows(t, f.Load()))
@@ -196,13 +198,13 @@ func TestConvert_KeepsDeletesOfUncoveredFiles(t *testing.T) {
 	data := tabletest.Files(t, f.CreateWithFiles(3))
 	f.DeleteKeys(2, 5)
 
-	o.Plan.Where = "id < 3"
-	rep, err := f.Compact(o)
+	o = steptest.Tuned(o, func(o *compact.Options) { o.Plan.Where = "id < 3" })
+	rep, err := f.Apply(o)
 	require.NoError(t, err)
 	require.Equal(t, outcome.NothingToDo, rep.Status)
 
 	require.NoError(t, os.Truncate(strings.TrimPrefix(data[0], "file://"), 10))
-	rep, err = f.Compact(steptest.ConvertOptions())
+	rep, err = f.Apply(steptest.ConvertOptions())
 	require.ErrorIs(t, err, outcome.ErrPartial)
 	require.Contains(t, fmt.Sprint(rep.Skipped), data[0])
 	require.Zero(t, rep.DeletesConverted)
@@ -226,7 +228,7 @@ func TestConvert_OnBranch(t *testing.T) {
 			want = f.BranchInvariants()
 		})
 
-		rep, err := f.Steps.Compact(t.Context(), f.LoadAudit(), steptest.ConvertOptions())
+		rep, err := f.From(f.LoadAudit()).Apply(steptest.ConvertOptions())
 		require.NoError(t, err)
 		require.Equal(t, []int{1, 0}, []int{rep.DeletesConverted, rep.EqualityFiles})
 		require.Equal(t, want, f.BranchInvariants())
@@ -243,8 +245,8 @@ func TestConvert_KeepsDeletesOfPrunedFiles(t *testing.T) {
 		tabletest.CommitEqualityDelete(t, f.Load(), tabletest.WriteFile(t, f.Load(), `[{"id":8,"s":"b"}]`))
 	}
 
-	o.Plan.Where, o.RewriteDeletes = "s = 'a'", true
-	rep, err := f.Compact(o)
+	o = steptest.Tuned(o, func(o *compact.Options) { o.Plan.Where, o.RewriteDeletes = "s = 'a'", true })
+	rep, err := f.Apply(o)
 	require.NoError(t, err)
 	require.Equal(t, 3, rep.Before.PrunedFiles)
 	require.Len(t, tabletest.Rows(t, f.Load()), 11)
@@ -260,7 +262,7 @@ func TestConvert_DroppedKeyColumn(t *testing.T) {
 	require.NoError(t, err)
 	before := tabletest.Rows(t, f.Load())
 
-	rep, err := f.Compact(steptest.ConvertOptions())
+	rep, err := f.Apply(steptest.ConvertOptions())
 	require.NoError(t, err)
 	require.Equal(t, 1, rep.DeletesConverted)
 	require.Equal(t, before, tabletest.Rows(t, f.Load()))
@@ -273,7 +275,7 @@ func TestConvert_Converges(t *testing.T) {
 	f.DeleteKeys(20, 5)
 
 	for _, want := range []struct{ converted, rewritten, commits int }{{2, 0, 1}, {0, 1, 1}, {0, 0, 0}} {
-		rep, err := f.Compact(compact.Options{RewriteDeletes: true, Plan: planner.Options{MinFileSize: 1}})
+		rep, err := f.Apply(maintenance.CompactOptions{RewriteDeletes: true, MinFileSize: 1})
 		require.NoError(t, err)
 		require.Equal(t, []int{want.converted, want.rewritten}, []int{rep.DeletesConverted, rep.Rewritten.FilesIn})
 		require.Len(t, rep.Rounds, want.commits)

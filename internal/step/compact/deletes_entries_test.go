@@ -7,10 +7,9 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/planner"
-	"compactor/internal/step/compact"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
+	"compactor/pkg/maintenance"
 )
 
 // Iceberg Java's expiration deletes exactly the files of DELETED entries.
@@ -18,11 +17,11 @@ func TestCommit_MarksPuffinFileDeletedWithLastVector(t *testing.T) {
 	for name, removeFirstVector := range map[string]func(f *steptest.Fixture) error{
 		"conversion": func(f *steptest.Fixture) error {
 			f.DeleteKeys(1, 1)
-			_, err := f.Compact(steptest.ConvertOptions())
+			_, err := f.Apply(steptest.ConvertOptions())
 			return err
 		},
 		"compaction": func(f *steptest.Fixture) error {
-			_, err := f.Compact(compact.Options{Plan: planner.Options{RewriteAll: true, Where: "id < 10"}})
+			_, err := f.Apply(maintenance.CompactOptions{RewriteAll: true, Where: "id < 10"})
 			return err
 		},
 	} {
@@ -40,7 +39,7 @@ func TestCommit_MarksPuffinFileDeletedWithLastVector(t *testing.T) {
 			require.Contains(t, live, shared)
 			require.NotContains(t, deleted, shared)
 
-			_, err := f.Compact(compact.Options{Plan: planner.Options{RewriteAll: true}})
+			_, err := f.Apply(maintenance.CompactOptions{RewriteAll: true})
 			require.NoError(t, err)
 			live, deleted = f.PathsByStatus()
 			require.NotContains(t, live, shared)

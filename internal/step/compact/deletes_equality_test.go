@@ -12,16 +12,16 @@ import (
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
-	"compactor/internal/planner"
 	"compactor/internal/step/compact"
 	"compactor/internal/tableio"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
+	"compactor/pkg/maintenance"
 )
 
 // onlyDeletes returns options under which no data file is too small or has too many deletes.
-func onlyDeletes() compact.Options {
-	return compact.Options{Plan: planner.Options{MinFileSize: 1, DeleteRatioThreshold: 2}}
+func onlyDeletes() maintenance.Step {
+	return steptest.Tuned(maintenance.CompactOptions{MinFileSize: 1}, func(o *compact.Options) { o.Plan.DeleteRatioThreshold = 2 })
 }
 
 func TestCompact_MergesEqualityDeletes(t *testing.T) {
@@ -32,13 +32,12 @@ func TestCompact_MergesEqualityDeletes(t *testing.T) {
 	f.DeleteKeys(8, 1)
 	data, rows := tabletest.Files(t, f.Load()), tabletest.Rows(t, f.Load())
 
-	dryRun := onlyDeletes()
-	dryRun.DryRun = true
-	rep, err := f.Compact(dryRun)
+	dryRun := steptest.DryRun(onlyDeletes(), true)
+	rep, err := f.Apply(dryRun)
 	require.NoError(t, err)
 	assert.Equal(t, 7, rep.Plan.DeleteFiles)
 
-	rep, err = f.Compact(onlyDeletes())
+	rep, err = f.Apply(onlyDeletes())
 	require.NoError(t, err)
 	assert.Equal(t, "1 commit; 7 delete files removed, 2 written", rep.Reason)
 	assert.EqualValues(t, []int64{2, 8}, []int64{int64(rep.EqualityFiles), rep.EqualityKeys}, "repeated keys are dropped")
@@ -46,7 +45,7 @@ func TestCompact_MergesEqualityDeletes(t *testing.T) {
 	assert.Equal(t, rows, tabletest.Rows(t, f.Load()))
 	assert.True(t, history.PreservesRows(f.Load().CurrentSnapshot().Summary))
 
-	rep, err = f.Compact(onlyDeletes())
+	rep, err = f.Apply(onlyDeletes())
 	require.NoError(t, err)
 	assert.Equal(t, outcome.NothingToDo, rep.Status)
 }
@@ -56,14 +55,14 @@ func TestCompact_KeepsMergingWhenOnlyDeletesArrive(t *testing.T) {
 	f.CreateWithDeletedKeys()
 	data := tabletest.Files(t, f.Load())
 	o := onlyDeletes()
-	o.Plan.DeleteRatioThreshold = 100
-	_, err := f.Compact(o)
+	o = steptest.Tuned(o, func(o *compact.Options) { o.Plan.DeleteRatioThreshold = 100 })
+	_, err := f.Apply(o)
 	require.NoError(t, err)
 
 	for range 25 { // In a first run, this many delete files would cause a rewrite.
 		f.DeleteKeys(7, 1)
 	}
-	_, err = f.Compact(o)
+	_, err = f.Apply(o)
 	require.NoError(t, err)
 	assert.Equal(t, data, tabletest.Files(t, f.Load()))
 	assert.Len(t, tabletest.DeleteFilePaths(t, f.Load()), 1)
@@ -79,7 +78,7 @@ func TestCompact_RebasesMergedEqualityDeletes(t *testing.T) {
 		rows = tabletest.Rows(t, f.Load())
 	})
 
-	rep, err := f.Compact(onlyDeletes())
+	rep, err := f.Apply(onlyDeletes())
 	require.NoError(t, err)
 	assert.Equal(t, []int{5, 1}, []int{rep.DeletesRemoved, rep.DeletesAdded})
 	assert.Equal(t, rows, tabletest.Rows(t, f.Load()))
@@ -100,7 +99,7 @@ func TestCompact_DropsMergeOfDividedEqualityDeletes(t *testing.T) {
 		rows = tabletest.Rows(t, f.Load())
 	})
 
-	rep, err := f.Compact(onlyDeletes())
+	rep, err := f.Apply(onlyDeletes())
 	require.NoError(t, err)
 	assert.Equal(t, rows, tabletest.Rows(t, f.Load()))
 	assert.Equal(t, []int{5, 2}, []int{rep.DeletesRemoved, rep.DeletesAdded}, "the second round merges each side")
@@ -116,7 +115,7 @@ func TestCompact_SkipsMergeOfCorruptDeletes(t *testing.T) {
 	require.NoError(t, os.Truncate(strings.TrimPrefix(corrupt, "file://"), 10))
 	before := f.Files()
 
-	rep, err := f.Compact(onlyDeletes())
+	rep, err := f.Apply(onlyDeletes())
 	require.ErrorIs(t, err, outcome.ErrPartial)
 	require.Len(t, rep.Skipped, 1)
 	assert.Contains(t, rep.Skipped[0].Subject, corrupt)
@@ -130,14 +129,14 @@ func TestCompact_RecommendsConversion(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
 	f.CreateTable(f.Ident)
 	for id := range 10 {
-		rep, err := f.Compact(onlyDeletes())
+		rep, err := f.Apply(onlyDeletes())
 		require.NoError(t, err)
 		require.Empty(t, rep.Notes)
 		tabletest.Append(t, f.Load(), tabletest.SequentialRows(0, 20))
 		f.DeleteKeys(id, 1)
 	}
 
-	rep, err := f.Compact(onlyDeletes())
+	rep, err := f.Apply(onlyDeletes())
 	require.NoError(t, err)
 	assert.Equal(t, outcome.NothingToDo, rep.Status)
 	require.Len(t, rep.Notes, 1)

@@ -15,9 +15,9 @@ import (
 
 	"compactor/internal/iceberg/history"
 	"compactor/internal/outcome"
-	"compactor/internal/step/compact"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
+	"compactor/pkg/maintenance"
 )
 
 // createWithDanglingDelete creates a table with one data file and a position delete for a file that
@@ -47,14 +47,14 @@ func TestCompact_RemovesDanglingDeletes(t *testing.T) {
 	before, rows := tabletest.Files(t, f.Load()), tabletest.Rows(t, f.Load())
 	require.Len(t, tabletest.DeleteFilePaths(t, f.Load()), 1)
 
-	rep, err := f.Compact(compact.Options{DryRun: true})
+	rep, err := f.Apply(steptest.DryRun(maintenance.CompactOptions{}, true))
 	require.NoError(t, err)
 	assert.Equal(t, outcome.Planned, rep.Status)
 	assert.Equal(t, 1, rep.Plan.DeleteFiles)
 	assert.Equal(t, "would rewrite 0 data files and merge or remove 1 delete file", rep.Reason)
 	require.Zero(t, f.Claim.Acquired())
 
-	rep, err = f.Compact(compact.Options{})
+	rep, err = f.Apply(maintenance.CompactOptions{})
 	require.NoError(t, err)
 	assert.Equal(t, outcome.Done, rep.Status)
 	assert.Equal(t, 1, rep.DeletesRemoved)
@@ -66,7 +66,7 @@ func TestCompact_RemovesDanglingDeletes(t *testing.T) {
 	assert.Equal(t, rows, tabletest.Rows(t, f.Load()))
 	assert.Equal(t, table.OpReplace, f.Load().CurrentSnapshot().Summary.Operation)
 
-	rep, err = f.Compact(compact.Options{})
+	rep, err = f.Apply(maintenance.CompactOptions{})
 	require.NoError(t, err)
 	assert.Equal(t, outcome.NothingToDo, rep.Status)
 	assert.Equal(t, 1, f.Claim.Acquired())
@@ -77,11 +77,11 @@ func TestCompact_MergesPositionDeletes(t *testing.T) {
 	f.CreateWithPositionDeletes()
 	data, rows := tabletest.Files(t, f.Load()), tabletest.Rows(t, f.Load())
 
-	rep, err := f.Compact(compact.Options{})
+	rep, err := f.Apply(maintenance.CompactOptions{})
 	require.NoError(t, err)
 	require.Equal(t, outcome.NothingToDo, rep.Status, "RewriteDeletes is not set")
 
-	rep, err = f.Compact(compact.Options{RewriteDeletes: true})
+	rep, err = f.Apply(maintenance.CompactOptions{RewriteDeletes: true})
 	require.NoError(t, err)
 	assert.Equal(t, outcome.Done, rep.Status)
 	assert.Equal(t, []int{3, 1}, []int{rep.DeletesRemoved, rep.DeletesAdded})
@@ -89,14 +89,14 @@ func TestCompact_MergesPositionDeletes(t *testing.T) {
 	assert.Equal(t, data, tabletest.Files(t, f.Load()))
 	assert.Equal(t, rows, tabletest.Rows(t, f.Load()))
 
-	rep, err = f.Compact(compact.Options{RewriteDeletes: true})
+	rep, err = f.Apply(maintenance.CompactOptions{RewriteDeletes: true})
 	require.NoError(t, err)
 	assert.Equal(t, outcome.NothingToDo, rep.Status)
 }
 
 func TestCompact_RemovesMergedDeletesAfterConflict(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
-	f.Steps.RetryTimeout = time.Nanosecond
+	f.Commit.RetryTimeout = time.Nanosecond
 	f.CreateWithPositionDeletes()
 	before := f.Files()
 	f.Catalog.BeforeCommit = func() {
@@ -104,7 +104,7 @@ func TestCompact_RemovesMergedDeletesAfterConflict(t *testing.T) {
 		tabletest.Append(t, f.Load(), `[{"id":999,"s":"foreign"}]`)
 	}
 
-	rep, err := f.Compact(compact.Options{RewriteDeletes: true})
+	rep, err := f.Apply(maintenance.CompactOptions{RewriteDeletes: true})
 	require.ErrorIs(t, err, outcome.ErrConflict)
 	assert.Equal(t, outcome.Conflict, rep.Status)
 	assert.Empty(t, rep.KeptFiles)
@@ -112,7 +112,7 @@ func TestCompact_RemovesMergedDeletesAfterConflict(t *testing.T) {
 	assert.Len(t, f.Files(), len(before)+3, "only the other writer's data file, manifest and manifest list are new")
 	require.Len(t, tabletest.DeleteFilePaths(t, f.Load()), 3)
 
-	rep, err = f.Compact(compact.Options{RewriteDeletes: true})
+	rep, err = f.Apply(maintenance.CompactOptions{RewriteDeletes: true})
 	require.NoError(t, err)
 	assert.Equal(t, 1, rep.DeletesAdded)
 	assert.Len(t, tabletest.Rows(t, f.Load()), 18)
@@ -139,7 +139,7 @@ func TestCompact_RebasesMergedDeletes(t *testing.T) {
 				rows, files = tabletest.Rows(t, f.Load()), f.Files()
 			}
 
-			rep, err := f.Compact(steptest.ConvertOptions())
+			rep, err := f.Apply(steptest.ConvertOptions())
 			require.NoError(t, err)
 			require.Equal(t, 1, rep.DeletesAdded)
 			require.Equal(t, rows, tabletest.Rows(t, f.Load()))
@@ -161,7 +161,7 @@ func TestCompact_KeepsDanglingDeleteAfterRollback(t *testing.T) {
 		rollBackTo(f, history.Current(f.Load().Metadata())[2].SnapshotID)
 	}
 
-	_, err := f.Compact(steptest.ConvertOptions())
+	_, err := f.Apply(steptest.ConvertOptions())
 	require.NoError(t, err)
 	require.Len(t, tabletest.Rows(t, f.Load()), 5)
 }
@@ -176,7 +176,7 @@ func TestTableProperties_DeleteFileCodec(t *testing.T) {
 		f.CreateWithPositionDeletes()
 		f.CommitUpdates(table.NewSetPropertiesUpdate(props))
 
-		_, err := f.Compact(compact.Options{RewriteDeletes: true})
+		_, err := f.Apply(maintenance.CompactOptions{RewriteDeletes: true})
 		require.NoError(t, err)
 
 		deletes := tabletest.DeleteFilePaths(t, f.Load())

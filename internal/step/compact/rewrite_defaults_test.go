@@ -14,11 +14,10 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/engine"
 	"compactor/internal/outcome"
-	"compactor/internal/step/compact"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
+	"compactor/pkg/maintenance"
 )
 
 // The metadata encodes these defaults as the specification requires, which differs from how
@@ -40,7 +39,7 @@ func TestCompact_WritesSpecEncodedDefaults(t *testing.T) {
 	}
 
 	f := steptest.New(t, steptest.Options{})
-	f.Steps.Rewriter = engine.New(engine.Options{Verify: true})
+	f.Verify = true
 	f.CreateTable(f.Ident, steptest.WithProps(table.PropertyFormatVersion, "3"))
 	tabletest.Append(t, f.Load(), tabletest.SequentialRows(0, 2))
 	tabletest.Append(t, f.Load(), tabletest.SequentialRows(2, 2))
@@ -65,7 +64,7 @@ func TestCompact_WritesSpecEncodedDefaults(t *testing.T) {
 		}
 	})
 
-	rep, err := f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
+	rep, err := f.Apply(maintenance.CompactOptions{MinInputFiles: 2})
 	require.NoError(t, err)
 	require.Equal(t, outcome.Done, rep.Status, rep.Reason)
 
@@ -111,13 +110,13 @@ func TestCompact_WritesExactDefaults(t *testing.T) {
 		t.Run(fmt.Sprintf("v%d", version), func(t *testing.T) {
 			t.Parallel()
 			f := steptest.New(t, steptest.Options{})
-			f.Steps.Rewriter = engine.New(engine.Options{Verify: true})
+			f.Verify = true
 			tabletest.AppendFiles(t, f.CreateTable(f.Ident, steptest.WithProps(table.PropertyFormatVersion, fmt.Sprint(version))), 2, 2)
 			for i, column := range columns {
 				addDefaultColumn(f, 10+i, column.typ, column.value)
 			}
 
-			rep, err := f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
+			rep, err := f.Apply(maintenance.CompactOptions{MinInputFiles: 2})
 			require.NoError(t, err)
 			require.Equal(t, outcome.Done, rep.Status, rep.Reason)
 
@@ -160,7 +159,7 @@ func TestCompact_SkipsFilesThatNeedUnsupportedDefault(t *testing.T) {
 		before := tabletest.Files(t, f.CreateWithFiles(2))
 		addDefaultColumn(f, 10, typ, value)
 
-		rep, err := f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
+		rep, err := f.Apply(maintenance.CompactOptions{MinInputFiles: 2})
 		require.Error(t, err)
 		require.Contains(t, fmt.Sprint(rep.Skipped), "initial default "+value)
 		require.Equal(t, before, tabletest.Files(t, f.Load()))

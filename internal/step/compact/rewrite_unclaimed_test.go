@@ -14,10 +14,10 @@ import (
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/step/compact"
-	"compactor/internal/step/expire"
 	"compactor/internal/tableio"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
+	"compactor/pkg/maintenance"
 )
 
 // contendedClaimer lets another writer change the table before each acquisition of the claim.
@@ -41,7 +41,7 @@ func TestUnclaimed_ConcurrentChanges(t *testing.T) {
 	const before = 6 * 3 // rows
 	byID := func(id int64) iceberg.BooleanExpression { return iceberg.EqualTo(iceberg.Reference("id"), id) }
 	for name, c := range map[string]struct {
-		opts   compact.Options
+		opts   maintenance.CompactOptions
 		change func(f *steptest.Fixture, n int) error
 		err    error
 		rows   int
@@ -57,7 +57,7 @@ func TestUnclaimed_ConcurrentChanges(t *testing.T) {
 			tabletest.DeleteWhere(f.T, f.Load(), byID(1))
 			return nil
 		}, rows: before - 1, claims: 1, files: 1},
-		"a row is deleted during a sort": {opts: compact.Options{Plan: planner.Options{SortBy: "id desc", MinInputFiles: 2}}, change: func(f *steptest.Fixture, _ int) error {
+		"a row is deleted during a sort": {opts: maintenance.CompactOptions{SortBy: "id desc", MinInputFiles: 2}, change: func(f *steptest.Fixture, _ int) error {
 			tabletest.DeleteWhere(f.T, f.Load(), byID(1))
 			return nil
 		}, rows: before - 1, claims: 1, files: 1},
@@ -73,16 +73,14 @@ func TestUnclaimed_ConcurrentChanges(t *testing.T) {
 			return nil
 		}, rows: before, claims: 2, files: 1},
 		"another compaction": {change: func(f *steptest.Fixture, _ int) error {
-			other := *f.Steps
-			other.Claimer = &steptest.Claimer{}
-			_, err := other.Compact(f.T.Context(), f.Load(), compact.Options{})
+			other := f.OtherProcess()
+			_, err := other.Apply(maintenance.CompactOptions{})
 			return err
 		}, rows: before, claims: 1, files: 1},
 		"the planned snapshot expires": {change: func(f *steptest.Fixture, _ int) error {
 			tabletest.Append(f.T, f.Load(), `[{"id":99}]`)
-			other := *f.Steps
-			other.Claimer = &steptest.Claimer{}
-			_, err := other.Expire(f.T.Context(), f.Load(), expire.Options{})
+			other := f.OtherProcess()
+			_, err := other.Apply(maintenance.ExpireOptions{})
 			return err
 		}, rows: before + 1, claims: 1, files: 2},
 		"the claim is not granted": {change: func(*steptest.Fixture, int) error { return outcome.ErrClaimHeld }, err: outcome.ErrClaimHeld, rows: before, claims: 1, files: 6},
@@ -92,10 +90,10 @@ func TestUnclaimed_ConcurrentChanges(t *testing.T) {
 			f := steptest.New(t, steptest.Options{})
 			f.CreateWithFiles(6)
 			claims := &contendedClaimer{Claimer: f.Claim, beforeAcquire: func(n int) error { return c.change(f, n) }}
-			f.Steps.Claimer = claims
-			c.opts.ClaimOnlyCommits = true
+			f.Commit.Claimer = claims
+			c.opts.ClaimScope = "commit"
 
-			rep, err := f.Steps.Compact(t.Context(), f.Load(), c.opts)
+			rep, err := f.Apply(c.opts)
 			require.ErrorIs(t, err, c.err, "%+v", rep)
 			require.Len(t, tabletest.Rows(t, f.Load()), c.rows)
 			require.Len(t, tabletest.Files(t, f.Load()), c.files)
@@ -126,10 +124,13 @@ func (r *temporaryFileRewriter) Rewrite(ctx context.Context, tbl *table.Table, f
 func TestUnclaimed_ReleasesTemporaryFileAfterRound(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
 	f.CreateWithFiles(2)
-	rewriter := &temporaryFileRewriter{Rewriter: f.Steps.Rewriter, dir: t.TempDir()}
-	f.Steps.Rewriter = rewriter
+	rewriter := &temporaryFileRewriter{dir: t.TempDir()}
+	f.WrapRewriter = func(r compact.Rewriter) compact.Rewriter {
+		rewriter.Rewriter = r
+		return rewriter
+	}
 
-	_, err := f.Steps.Compact(t.Context(), f.Load(), compact.Options{ClaimOnlyCommits: true, Plan: planner.Options{SortBy: "id desc", MinInputFiles: 2}})
+	_, err := f.Apply(maintenance.CompactOptions{ClaimScope: "commit", SortBy: "id desc", MinInputFiles: 2})
 	require.NoError(t, err)
 	require.Len(t, rewriter.opened, 1)
 	require.ErrorIs(t, rewriter.opened[0].Close(), os.ErrClosed)

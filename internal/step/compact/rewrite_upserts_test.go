@@ -11,11 +11,12 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/engine"
 	"compactor/internal/planner"
-	"compactor/internal/step/expire"
+	"compactor/internal/result"
+	"compactor/internal/step/compact"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
+	"compactor/pkg/maintenance"
 )
 
 // upsertJob writes with the partition spec that the table had when the job started.
@@ -65,7 +66,7 @@ func requireDataSpecs(f *steptest.Fixture, want ...int) {
 
 func TestUpsertSpec_FilesStayInTheirSpec(t *testing.T) {
 	expireAll := func(f *steptest.Fixture) {
-		_, err := f.Expire(expire.Options{})
+		_, err := f.Apply(maintenance.ExpireOptions{})
 		require.NoError(f.T, err)
 		require.Len(f.T, f.Load().Metadata().Snapshots(), 1)
 	}
@@ -80,13 +81,13 @@ func TestUpsertSpec_FilesStayInTheirSpec(t *testing.T) {
 		"tasks":      {tasks: true},
 		"deletes were compacted and expired": {before: func(f *steptest.Fixture) {
 			for range 2 {
-				f.RewriteAll(planner.Options{})
+				f.RewriteAll()
 				expireAll(f)
 			}
 		}},
 		"deletes were converted and expired": {before: func(f *steptest.Fixture) {
 			upsertJob{f: f, started: f.Load()}.upsert(0)
-			_, err := f.Compact(steptest.ConvertOptions())
+			_, err := f.Apply(steptest.ConvertOptions())
 			require.NoError(f.T, err)
 			expireAll(f)
 		}},
@@ -97,7 +98,7 @@ func TestUpsertSpec_FilesStayInTheirSpec(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := steptest.New(t, steptest.Options{})
-			f.Steps.Rewriter = engine.New(engine.Options{Verify: true})
+			f.Verify = true
 			job := startUpsertJob(f)
 			if c.before != nil {
 				c.before(f)
@@ -106,10 +107,10 @@ func TestUpsertSpec_FilesStayInTheirSpec(t *testing.T) {
 			rows := tabletest.Rows(t, f.Load())
 
 			if c.tasks {
-				_, err := f.Steps.Publish(t.Context(), f.Load(), f.RunTasks(f.Load()))
+				_, err := f.Apply(maintenance.PublishOptions{Results: f.RunTasks(f.Load())})
 				require.NoError(t, err)
 			} else {
-				rep := f.RewriteAll(c.options)
+				rep := rewriteAll(f, c.options)
 				require.Len(t, rep.Notes, 1)
 				require.Contains(t, rep.Notes[0], "files stay in partition spec 1")
 			}
@@ -153,13 +154,13 @@ func TestUpsertSpec_FilesMoveOnceTheJobIsGone(t *testing.T) {
 			f := steptest.New(t, steptest.Options{Verify: true})
 			job := startUpsertJob(f)
 			evolveSpec(f)
-			f.RewriteAll(planner.Options{})
+			f.RewriteAll()
 			if c.then != nil {
 				c.then(f, job)
 			}
 
 			rows := tabletest.Rows(t, f.Load())
-			f.RewriteAll(c.options)
+			rewriteAll(f, c.options)
 			requireDataSpecs(f, c.want...)
 			require.Equal(t, rows, tabletest.Rows(t, f.Load()))
 		})
@@ -177,7 +178,7 @@ func TestUpsertSpec_ConcurrentFirstUpsert(t *testing.T) {
 	require.Len(t, results, 1)
 
 	job.upsert(1)
-	_, err := f.Steps.Publish(t.Context(), f.Load(), results)
+	_, err := f.Apply(maintenance.PublishOptions{Results: results})
 	require.Error(t, err)
 	job.upsert(0)
 	require.Len(t, tabletest.Rows(t, f.Load()), 3)
@@ -194,6 +195,15 @@ func TestUpsertSpec_FlinkJobWithoutUpdatesYet(t *testing.T) {
 	require.NoError(t, err)
 
 	evolveSpec(f)
-	f.RewriteAll(planner.Options{})
+	f.RewriteAll()
 	requireDataSpecs(f, 1)
+}
+
+// rewriteAll compacts every file with exactly these options of the planner, and requires success.
+func rewriteAll(f *steptest.Fixture, plan planner.Options) result.Step {
+	f.T.Helper()
+	plan.RewriteAll = true
+	rep, err := f.Apply(steptest.Tuned(maintenance.CompactOptions{}, func(o *compact.Options) { o.Plan = plan }))
+	require.NoError(f.T, err)
+	return rep
 }

@@ -9,33 +9,32 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/planner"
 	"compactor/internal/step/compact"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
+	"compactor/pkg/maintenance"
 )
 
 // sortAllOptions returns options whose smallest group is one file.
-func sortAllOptions(maxBytes int64) compact.Options {
-	return compact.Options{
-		Sort:              compact.SortLimits{MaxBytes: maxBytes},
-		RequestsPerSecond: 1, // The first round has one group.
-		Plan:              planner.Options{SortBy: "id", RewriteAll: true, MaxGroupBytes: 1},
-	}
+func sortAllOptions(maxBytes int64) maintenance.Step {
+	return steptest.Tuned(steptest.OneGroupPerFile(maintenance.CompactOptions{SortBy: "id", RewriteAll: true}), func(o *compact.Options) {
+		o.Sort.MaxBytes = maxBytes
+		o.RequestsPerSecond = 1
+	})
 }
 
 // A sort covers its partition, however short the hold is.
 func TestSortLimits_IgnoreMaxHold(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
 	rows := tabletest.Rows(t, f.CreateWithFiles(6))
-	f.Steps.MaxHold = time.Nanosecond
+	f.Commit.MaxHold = time.Nanosecond
 
-	tasks, err := f.Steps.Tasks(t.Context(), f.Load(), sortAllOptions(1<<30))
+	tasks, err := f.Tasks(sortAllOptions(1 << 30))
 	require.NoError(t, err)
 	require.Len(t, tasks, 1)
 	require.Empty(t, f.WorkOn(f.Load(), tasks[0]).Error)
 
-	rep, err := f.Compact(sortAllOptions(1 << 30))
+	rep, err := f.Apply(sortAllOptions(1 << 30))
 	require.NoError(t, err)
 	require.Equal(t, 1, rep.Groups)
 	require.Empty(t, rep.SortNotes)
@@ -52,14 +51,15 @@ func TestSortLimits_ShrinkAfterConflict(t *testing.T) {
 			return
 		}
 		replaced = true
-		other := steptest.NewSteps(f.OpenCatalog(nil), &steptest.Claimer{}, "other")
-		_, err := other.Compact(t.Context(), f.Load(), compact.Options{Plan: planner.Options{RewriteAll: true, MaxFiles: 1}})
+		other := f.OtherProcess()
+		_, err := other.Apply(maintenance.CompactOptions{RewriteAll: true, MaxFiles: 1})
 		require.NoError(t, err)
 	}
 
 	o := sortAllOptions(1 << 30)
-	o.LockingDisabled, f.Steps.MaxHold = true, 15*time.Second
-	rep, err := f.Compact(o)
+	f.Settings["claim.mode"] = "none"
+	f.Commit.MaxHold = 15 * time.Second
+	rep, err := f.Apply(o)
 	require.NoError(t, err)
 	require.Equal(t, 4, rep.Groups)
 	require.Len(t, rep.SortNotes, 1)
@@ -73,8 +73,8 @@ func TestSortLimits_FrequentDeletesKeepTasksSmall(t *testing.T) {
 
 	for idle, want := range map[time.Duration]int{0: 2, 2 * time.Hour: 1} {
 		o := sortAllOptions(1 << 30)
-		o.Plan.Now = time.Now().Add(idle)
-		tasks, err := f.Steps.Tasks(t.Context(), f.Load(), o)
+		o = steptest.Tuned(o, func(o *compact.Options) { o.Plan.Now = time.Now().Add(idle) })
+		tasks, err := f.Tasks(o)
 		require.NoError(t, err)
 		require.Len(t, tasks, want)
 	}
@@ -93,16 +93,14 @@ func TestSortNotes_NameTruncatedColumn(t *testing.T) {
 	}
 	size := tabletest.LargestFileSize(t, tabletest.Append(t, f.Load(), "["+strings.Join(rows, ",")+"]"))
 
-	f.Steps.MaxHold = 15 * time.Second
-	notes := func(o planner.Options) string {
+	f.Commit.MaxHold = 15 * time.Second
+	notes := func(o maintenance.CompactOptions) string {
 		o.RewriteAll, o.TargetFileSize = true, size/4
-		opts := sortAllOptions(1 << 30)
-		opts.Plan = o
-		rep, err := f.Compact(opts)
+		rep, err := f.Apply(o)
 		require.NoError(t, err)
 		return strings.Join(rep.SortNotes, "\n")
 	}
-	require.Contains(t, notes(planner.Options{SortBy: "url"}), "write.metadata.metrics.column.url")
-	require.Contains(t, notes(planner.Options{ClusterBy: "email,url"}), "write.metadata.metrics.column.url")
-	require.NotContains(t, notes(planner.Options{SortBy: "email,url"}), "truncate")
+	require.Contains(t, notes(maintenance.CompactOptions{SortBy: "url"}), "write.metadata.metrics.column.url")
+	require.Contains(t, notes(maintenance.CompactOptions{ClusterBy: "email,url"}), "write.metadata.metrics.column.url")
+	require.NotContains(t, notes(maintenance.CompactOptions{SortBy: "email,url"}), "truncate")
 }

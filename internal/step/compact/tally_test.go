@@ -6,10 +6,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/outcome"
-	"compactor/internal/step/compact"
-	"compactor/internal/step/expire"
-	"compactor/internal/step/manifests"
 	"compactor/internal/testing/steptest"
+	"compactor/pkg/maintenance"
 )
 
 func TestReport_OmitsUncommittedWork(t *testing.T) {
@@ -17,13 +15,13 @@ func TestReport_OmitsUncommittedWork(t *testing.T) {
 	f.CreateWithSnapshots(4)
 	f.Claim.Busy = true
 
-	rep, err := f.Steps.RewriteManifests(t.Context(), f.Load(), manifests.Options{})
+	rep, err := f.Apply(maintenance.ManifestsOptions{})
 	require.ErrorIs(t, err, outcome.ErrClaimHeld)
 	require.Equal(t, 4, rep.Manifests.After)
 	require.Zero(t, rep.Manifests.Rewritten)
 	require.Zero(t, rep.Manifests.Created)
 
-	rep, err = f.Expire(expire.Options{RetainLast: 1})
+	rep, err = f.Apply(maintenance.ExpireOptions{RetainLast: 1})
 	require.ErrorIs(t, err, outcome.ErrClaimHeld)
 	require.Equal(t, 4, rep.Expire.Retained)
 	require.Empty(t, rep.Expire.Snapshots)
@@ -33,7 +31,7 @@ func TestWorkLeft_FailedGroup(t *testing.T) {
 	f := steptest.New(t, steptest.Options{Faults: steptest.WhileRewriting(func() { panic("a bug") })})
 	f.CreateWithFiles(4)
 
-	rep, err := f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
+	rep, err := f.Apply(maintenance.CompactOptions{MinInputFiles: 2})
 	require.Error(t, err)
 	require.Len(t, rep.Failed, rep.GroupsLeft)
 	require.Equal(t, 4, rep.FilesLeft)

@@ -13,11 +13,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/outcome"
-	"compactor/internal/planner"
-	"compactor/internal/step/compact"
 	"compactor/internal/step/distributed"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
+	"compactor/pkg/maintenance"
 )
 
 // Output files that were deleted after a worker wrote them are not committed.
@@ -32,7 +31,7 @@ func TestPublish_MissingOutputs(t *testing.T) {
 		}
 	}
 
-	_, err := f.Steps.Publish(t.Context(), tbl, results)
+	_, err := f.From(tbl).Apply(maintenance.PublishOptions{Results: results})
 	require.ErrorIs(t, err, os.ErrNotExist)
 	require.Zero(t, f.Catalog.Commits)
 	require.Equal(t, rows, tabletest.Rows(t, f.Load()))
@@ -49,12 +48,12 @@ func TestPublish_PlanMetadataDeleted(t *testing.T) {
 	require.NoError(t, os.Remove(strings.TrimPrefix(tbl.MetadataLocation(), "file://")))
 
 	f.CommitUpdates(table.NewSetPropertiesUpdate(iceberg.Properties{table.WriteDataPathKey: tbl.Location() + "/elsewhere"}))
-	rep, err := f.Steps.Publish(t.Context(), f.Load(), results)
+	rep, err := f.Apply(maintenance.PublishOptions{Results: results})
 	require.ErrorIs(t, err, outcome.ErrSkipped, "the changed property could change the plan")
 	require.Contains(t, rep.Reason, "plan it again")
 	f.CommitUpdates(table.NewRemovePropertiesUpdate([]string{table.WriteDataPathKey}))
 
-	rep, err = f.Steps.Publish(t.Context(), f.Load(), results)
+	rep, err = f.Apply(maintenance.PublishOptions{Results: results})
 	require.NoError(t, err)
 	require.Equal(t, outcome.Done, rep.Status)
 	require.Equal(t, rows, tabletest.Rows(t, f.Load()))
@@ -69,7 +68,7 @@ func TestPublish_ClaimLost(t *testing.T) {
 
 	for commits, lost := range []error{outcome.ErrClaimLost, nil} {
 		f.Claim.VerifyErr = lost
-		_, err := f.Steps.Publish(t.Context(), tbl, results)
+		_, err := f.From(tbl).Apply(maintenance.PublishOptions{Results: results})
 		require.ErrorIs(t, err, lost)
 		require.Equal(t, commits, f.Catalog.Commits)
 		require.Equal(t, rows, tabletest.Rows(t, f.Load()))
@@ -81,14 +80,14 @@ func TestPublish_ConcurrentDuplicate(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
 	tbl := f.CreateWithFiles(4)
 	rows, results := tabletest.Rows(t, tbl), f.RunTasks(tbl)
-	first := *f.Steps
-	f.Steps.Claimer = steptest.HookedClaimer{Claimer: f.Claim, Before: func() {
-		rep, err := first.Publish(t.Context(), tbl, results)
+	first := f.OtherProcess()
+	f.Commit.Claimer = steptest.HookedClaimer{Claimer: f.Claim, Before: func() {
+		rep, err := first.From(tbl).Apply(maintenance.PublishOptions{Results: results})
 		require.NoError(t, err)
 		require.Equal(t, outcome.Done, rep.Status)
 	}}
 
-	rep, err := f.Steps.Publish(t.Context(), tbl, results)
+	rep, err := f.From(tbl).Apply(maintenance.PublishOptions{Results: results})
 	require.NoError(t, err)
 	require.Equal(t, outcome.NothingToDo, rep.Status)
 	require.Equal(t, "all results were already published", rep.Reason)
@@ -100,19 +99,19 @@ func TestPublish_ConcurrentDuplicate(t *testing.T) {
 func TestPublish_OutputsOfWrongGroup(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
 	tbl := f.CreateWithFiles(8)
-	o := compact.Options{Plan: planner.Options{RewriteAll: true, TargetFileSize: 1 << 10, MaxGroupBytes: 2 << 10}}
+	o := maintenance.CompactOptions{RewriteAll: true, TargetFileSize: 1 << 10, MaxGroupBytes: 2 << 10}
 
-	tasks, err := f.Steps.Tasks(t.Context(), tbl, o)
+	tasks, err := f.From(tbl).Tasks(o)
 	require.NoError(t, err)
 	var results []distributed.TaskResult
-	require.NoError(t, f.Steps.Work(t.Context(), tbl, tasks[:2], func(r distributed.TaskResult) error {
+	require.NoError(t, f.From(tbl).Work(tasks[:2], func(r distributed.TaskResult) error {
 		results = append(results, r)
 		return nil
 	}))
 
 	results[0].Outputs = results[1].Outputs
 	for n := range 2 {
-		_, err = f.Steps.Publish(t.Context(), tbl, slices.Clone(results[:n+1]))
+		_, err = f.From(tbl).Apply(maintenance.PublishOptions{Results: slices.Clone(results[:n+1])})
 		require.ErrorIs(t, err, outcome.ErrSkipped)
 	}
 	require.Zero(t, f.Catalog.Commits)
@@ -126,15 +125,14 @@ func TestCompactRemote_CommitsPartialResults(t *testing.T) {
 	rows, lost := tabletest.Rows(t, tbl), errors.New("workers disconnected")
 
 	for _, completed := range []int{0, 1} {
-		rep, err := f.Steps.CompactRemote(t.Context(), tbl, compact.Options{Plan: planner.Options{RewriteAll: true, TargetFileSize: 1 << 10, MaxGroupBytes: 2 << 10}},
-			func(ctx context.Context, tasks []distributed.Task) (results []distributed.TaskResult, err error) {
-				require.Greater(t, len(tasks), 1)
-				err = f.Steps.Work(ctx, tbl, tasks[:completed], func(r distributed.TaskResult) error {
-					results = append(results, r)
-					return nil
-				})
-				return results, errors.Join(err, lost)
+		rep, err := f.From(tbl).Apply(maintenance.CompactOptions{RewriteAll: true, TargetFileSize: 1 << 10, MaxGroupBytes: 2 << 10, Remote: func(ctx context.Context, tasks []distributed.Task) (results []distributed.TaskResult, err error) {
+			require.Greater(t, len(tasks), 1)
+			err = f.WithContext(ctx).From(tbl).Work(tasks[:completed], func(r distributed.TaskResult) error {
+				results = append(results, r)
+				return nil
 			})
+			return results, errors.Join(err, lost)
+		}})
 		require.Equal(t, completed, f.Catalog.Commits)
 		if completed == 0 {
 			require.ErrorIs(t, err, lost)
@@ -156,7 +154,7 @@ func TestCompactRemote_CallsWorkersOnlyWhenNeeded(t *testing.T) {
 		return nil, errors.New("no workers available")
 	}
 
-	rep, err := f.Steps.CompactRemote(t.Context(), tbl, compact.Options{}, noWorkers)
+	rep, err := f.From(tbl).Apply(maintenance.CompactOptions{Remote: noWorkers})
 	require.NoError(t, err)
 	require.Equal(t, outcome.NothingToDo, rep.Status)
 	require.Contains(t, rep.Reason, "5 or more")
@@ -166,7 +164,7 @@ func TestCompactRemote_CallsWorkersOnlyWhenNeeded(t *testing.T) {
 	tbl = f.Load()
 	rows, before := tabletest.Rows(t, tbl), len(tabletest.DeleteFilePaths(t, tbl))
 
-	rep, err = f.Steps.CompactRemote(t.Context(), tbl, compact.Options{Plan: planner.Options{MinInputFiles: 100}, RewriteDeletes: true}, noWorkers)
+	rep, err = f.From(tbl).Apply(maintenance.CompactOptions{MinInputFiles: 100, RewriteDeletes: true, Remote: noWorkers})
 	require.NoError(t, err)
 	require.Equal(t, outcome.Done, rep.Status, rep.Reason)
 	require.Less(t, len(tabletest.DeleteFilePaths(t, f.Load())), before)
@@ -182,14 +180,12 @@ func TestCompactRemote_MergesRemainingDeletes(t *testing.T) {
 	}
 	rows := tabletest.Rows(t, tbl)
 
-	rep, err := f.Steps.CompactRemote(t.Context(), tbl, compact.Options{
-		Plan: planner.Options{RewriteAll: true, TargetFileSize: 1 << 10, MaxGroupBytes: 2 << 10}, RewriteDeletes: true,
-	}, func(ctx context.Context, tasks []distributed.Task) (results []distributed.TaskResult, err error) {
-		return results, f.Steps.Work(ctx, tbl, tasks[:1], func(r distributed.TaskResult) error {
+	rep, err := f.From(tbl).Apply(maintenance.CompactOptions{RewriteAll: true, TargetFileSize: 1 << 10, MaxGroupBytes: 2 << 10, RewriteDeletes: true, Remote: func(ctx context.Context, tasks []distributed.Task) (results []distributed.TaskResult, err error) {
+		return results, f.WithContext(ctx).From(tbl).Work(tasks[:1], func(r distributed.TaskResult) error {
 			results = append(results, r)
 			return nil
 		})
-	})
+	}})
 	require.ErrorIs(t, err, outcome.ErrPartial)
 	require.Equal(t, 2, f.Catalog.Commits, rep.Reason)
 	require.Less(t, len(tabletest.DeleteFilePaths(t, f.Load())), 4)
@@ -197,15 +193,15 @@ func TestCompactRemote_MergesRemainingDeletes(t *testing.T) {
 }
 
 func TestWorkLeft_MissingResults(t *testing.T) {
-	for _, o := range []compact.Options{steptest.BatchOptions(3), {Plan: planner.Options{RewriteAll: true, TargetFileSize: 1 << 10, MaxGroupBytes: 2 << 10}}} {
+	for _, o := range []maintenance.Step{steptest.BatchOptions(3), maintenance.CompactOptions{RewriteAll: true, TargetFileSize: 1 << 10, MaxGroupBytes: 2 << 10}} {
 		f := steptest.New(t, steptest.Options{})
 		tbl := f.CreateWithFiles(6)
-		tasks, err := f.Steps.Tasks(t.Context(), tbl, o)
+		tasks, err := f.From(tbl).Tasks(o)
 		require.NoError(t, err)
 		require.Greater(t, len(tasks), 1)
 
 		for i, task := range tasks {
-			rep, err := f.Steps.Publish(t.Context(), f.Load(), []distributed.TaskResult{f.WorkOn(tbl, task)})
+			rep, err := f.Apply(maintenance.PublishOptions{Results: []distributed.TaskResult{f.WorkOn(tbl, task)}})
 			require.NoError(t, err)
 			require.Equal(t, len(tasks)-i-1, rep.GroupsLeft)
 			require.Equal(t, rep.GroupsLeft > 0, strings.Contains(rep.Reason, "no result was given"), rep.Reason)

@@ -18,12 +18,12 @@ import (
 	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
-	"compactor/internal/step/compact"
 	"compactor/internal/step/distributed"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
+	"compactor/pkg/maintenance"
 )
 
 func storedFileLists(f *steptest.Fixture) []string {
@@ -33,7 +33,7 @@ func storedFileLists(f *steptest.Fixture) []string {
 // planOneTask returns the only task of tbl and the group in its file list.
 func planOneTask(f *steptest.Fixture, tbl *table.Table) (distributed.Task, planner.Group, distributed.FileLists) {
 	f.T.Helper()
-	tasks, err := f.Steps.Tasks(f.T.Context(), tbl, compact.Options{Plan: steptest.SmallPlanOptions()})
+	tasks, err := f.From(tbl).Tasks(maintenance.CompactOptions{MinInputFiles: 2})
 	require.NoError(f.T, err)
 	require.Len(f.T, tasks, 1)
 
@@ -83,7 +83,7 @@ func TestWork_ReadsNoManifests(t *testing.T) {
 			}), task)
 			require.Empty(t, result.Error)
 
-			_, err := f.Steps.Publish(t.Context(), tbl, []distributed.TaskResult{result})
+			_, err := f.From(tbl).Apply(maintenance.PublishOptions{Results: []distributed.TaskResult{result}})
 			require.NoError(t, err)
 			require.Len(t, tabletest.Files(t, f.Load()), 1)
 			require.Equal(t, rows, tabletest.Rows(t, f.Load()))
@@ -126,7 +126,7 @@ func TestFileList_ForgeryIsRejected(t *testing.T) {
 
 		forged := []distributed.Task{task}
 		require.NoError(t, distributed.WriteFileLists(t.Context(), tbl, forged, []planner.Group{g}))
-		_, err = f.Steps.Publish(t.Context(), tbl, []distributed.TaskResult{f.WorkOn(tbl, forged[0])})
+		_, err = f.From(tbl).Apply(maintenance.PublishOptions{Results: []distributed.TaskResult{f.WorkOn(tbl, forged[0])}})
 		require.ErrorContains(t, err, "does not match the plan", name)
 	}
 	require.Zero(t, f.Catalog.Commits)
@@ -190,28 +190,31 @@ func TestFileList_KeepsMessagesSmall(t *testing.T) {
 
 func TestFileList_RemovedWhenRunEnds(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
-	tbl, o := f.CreateWithFiles(2), compact.Options{Plan: steptest.SmallPlanOptions()}
+	tbl, o := f.CreateWithFiles(2), maintenance.CompactOptions{MinInputFiles: 2}
 
-	_, err := f.Steps.Tasks(t.Context(), loadWithFaults(f, func(c storetest.Call) storetest.Fault {
+	_, err := f.From(loadWithFaults(f, func(c storetest.Call) storetest.Fault {
 		if c.Op == storetest.Close {
 			return storetest.Fault{Err: storetest.ErrInjected, AfterOperation: true}
 		}
 		return storetest.Fault{}
-	}), o)
+	})).Tasks(o)
 	require.ErrorIs(t, err, storetest.ErrInjected)
 	require.Empty(t, storedFileLists(f), "after planning failed")
 
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	_, err = f.Steps.CompactRemote(ctx, tbl, o, func(context.Context, []distributed.Task) ([]distributed.TaskResult, error) {
+	remote := o
+	remote.Remote = func(context.Context, []distributed.Task) ([]distributed.TaskResult, error) {
 		require.Len(t, storedFileLists(f), 1)
 		cancel()
 		return nil, context.Canceled
-	})
+	}
+	_, err = f.WithContext(ctx).Apply(remote)
 	require.Error(t, err)
 	require.Empty(t, storedFileLists(f), "after a cancellation")
 
-	_, err = f.Steps.CompactShard(t.Context(), tbl, o, distributed.Shard{Run: "r", Count: 1})
+	o.Shard = &maintenance.Shard{Run: "r", Count: 1}
+	_, err = f.From(tbl).Apply(o)
 	require.NoError(t, err)
 	require.Empty(t, storedFileLists(f), "after shard 0 published")
 }
@@ -219,14 +222,14 @@ func TestFileList_RemovedWhenRunEnds(t *testing.T) {
 func TestPublish_FailedTaskCanRunAgain(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
 	tbl := f.CreateWithFiles(2)
-	tasks, err := f.Steps.Tasks(t.Context(), tbl, compact.Options{Plan: planner.Options{RewriteAll: true, MaxGroupBytes: 1}})
+	tasks, err := f.From(tbl).Tasks(steptest.OneGroupPerFile(maintenance.CompactOptions{RewriteAll: true}))
 	require.NoError(t, err)
 
-	_, err = f.Steps.Publish(t.Context(), tbl, []distributed.TaskResult{f.WorkOn(tbl, tasks[0]), {Task: tasks[1], Error: "disk full"}})
+	_, err = f.From(tbl).Apply(maintenance.PublishOptions{Results: []distributed.TaskResult{f.WorkOn(tbl, tasks[0]), {Task: tasks[1], Error: "disk full"}}})
 	require.ErrorIs(t, err, outcome.ErrPartial)
 
 	tbl = f.Load()
-	_, err = f.Steps.Publish(t.Context(), tbl, []distributed.TaskResult{f.WorkOn(tbl, tasks[1])})
+	_, err = f.From(tbl).Apply(maintenance.PublishOptions{Results: []distributed.TaskResult{f.WorkOn(tbl, tasks[1])}})
 	require.NoError(t, err)
 	require.Equal(t, 2, f.Catalog.Commits)
 	require.Empty(t, storedFileLists(f))

@@ -12,10 +12,10 @@ import (
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/step/compact"
-	"compactor/internal/step/distributed"
 	"compactor/internal/tableio"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
+	"compactor/pkg/maintenance"
 )
 
 // slowRewriter simulates a rewrite that outlasts the storage credentials. It calls after when
@@ -43,9 +43,9 @@ func TestCompactShard_OutlastsCredentials(t *testing.T) {
 		}
 		return files, err
 	}, nil)
-	f.Steps.Rewriter = slowRewriter{f.Steps.Rewriter, expireToken}
+	f.WrapRewriter = func(r compact.Rewriter) compact.Rewriter { return slowRewriter{r, expireToken} }
 
-	rep, err := f.Steps.CompactShard(t.Context(), wrapped, compact.Options{Plan: steptest.SmallPlanOptions()}, distributed.Shard{Run: "r", Count: 1})
+	rep, err := f.From(wrapped).Apply(maintenance.CompactOptions{MinInputFiles: 2, Shard: &maintenance.Shard{Run: "r", Count: 1}})
 	require.NoError(t, err)
 	require.Equal(t, outcome.Done, rep.Status)
 	require.Equal(t, rows, tabletest.Rows(t, f.Load()))

@@ -15,19 +15,17 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/check"
 	"compactor/internal/outcome"
-	"compactor/internal/planner"
-	"compactor/internal/step/compact"
-	"compactor/internal/step/expire"
 	"compactor/internal/testing/checktest"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
+	"compactor/pkg/maintenance"
 )
 
 // A tag that is created after the table is loaded under the claim is detected before the commit is
 // sent.
 func TestExpire_DetectsConcurrentTag(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
-	f.Steps.RetryTimeout = time.Nanosecond
+	f.Commit.RetryTimeout = time.Nanosecond
 	tbl := f.CreateExpirable(4)
 	files := f.Files()
 	loads := 0
@@ -40,7 +38,7 @@ func TestExpire_DetectsConcurrentTag(t *testing.T) {
 		}
 	}
 
-	rep, err := f.Expire(expire.Options{})
+	rep, err := f.Apply(maintenance.ExpireOptions{})
 	require.ErrorIs(t, err, outcome.ErrConflict)
 	require.Equal(t, outcome.Conflict, rep.Status)
 	require.Contains(t, rep.Reason, "tag late")
@@ -55,7 +53,7 @@ func TestExpire_ClaimLostBeforeCommit(t *testing.T) {
 	files := f.Files()
 	f.Claim.VerifyErr = outcome.ErrClaimLost
 
-	rep, err := f.Expire(expire.Options{})
+	rep, err := f.Apply(maintenance.ExpireOptions{})
 	require.ErrorIs(t, err, outcome.ErrClaimLost)
 	require.Equal(t, outcome.Lost, rep.Status)
 	require.Zero(t, f.Catalog.Commits)
@@ -87,11 +85,11 @@ func TestExpire_KeepsSchemaWithOldTypesAndNames(t *testing.T) {
 	tabletest.Append(t, f.Load(), `[{"id":102,"area":"c"}]`)
 	rows := tabletest.Rows(t, f.Load())
 
-	rep, err := f.Expire(expire.Options{CleanExpiredMetadata: true})
+	rep, err := f.Apply(maintenance.ExpireOptions{CleanExpiredMetadata: true})
 	require.NoError(t, err)
 	require.Equal(t, []int{1}, rep.Expire.Schemas, "schema 0 has the old name and the old type")
 
-	rep, err = f.Compact(compact.Options{Plan: planner.Options{MinInputFiles: 2, Where: "id > 100"}})
+	rep, err = f.Apply(maintenance.CompactOptions{MinInputFiles: 2, Where: "id > 100"})
 	require.NoError(t, err)
 	require.Equal(t, outcome.Done, rep.Status, rep.Reason)
 	require.Equal(t, rows, tabletest.Rows(t, f.Load()))
@@ -109,7 +107,7 @@ func TestExpire_CatalogRejectsSchemaRemoval(t *testing.T) {
 
 	for _, want := range []outcome.Status{outcome.Done, outcome.NothingToDo} {
 		f.Catalog.NextCommitErr = &catalog.CommitError{Outcome: catalog.Rejected, Status: http.StatusBadRequest, Sent: true, Err: errors.New("unknown action")}
-		rep, err := f.Expire(expire.Options{RetainLast: 1, CleanExpiredMetadata: true})
+		rep, err := f.Apply(maintenance.ExpireOptions{RetainLast: 1, CleanExpiredMetadata: true})
 		require.NoError(t, err)
 		require.Equal(t, want, rep.Status, rep.Reason)
 		require.Contains(t, rep.Reason, "unused schemas and specs were kept")
@@ -119,7 +117,7 @@ func TestExpire_CatalogRejectsSchemaRemoval(t *testing.T) {
 		require.Equal(t, f.ReachableFiles(), f.Files())
 	}
 
-	rep, err := f.Expire(expire.Options{RetainLast: 1, CleanExpiredMetadata: true})
+	rep, err := f.Apply(maintenance.ExpireOptions{RetainLast: 1, CleanExpiredMetadata: true})
 	require.NoError(t, err)
 	require.Equal(t, []int{0}, rep.Expire.Schemas)
 }
@@ -136,13 +134,13 @@ func TestExpire_StopsIfHeadLostManifests(t *testing.T) {
 		}
 
 		for _, kind := range []check.Kind{check.Corrupt, check.WrongTotals} {
-			rep, err := f.Repair(steptest.DropAll)
+			rep, err := f.Apply(steptest.DropAll)
 			require.ErrorIs(t, err, outcome.ErrBroken, proof)
 			require.Equal(t, string(kind), rep.Repair.Remaining[0].Kind)
 			require.Contains(t, rep.Repair.Remaining[0].Action, "--rollback-to")
 
 			before := f.Files()
-			_, err = f.Expire(expire.Options{})
+			_, err = f.Apply(maintenance.ExpireOptions{})
 			require.ErrorIs(t, err, outcome.ErrIntegrity)
 			require.ErrorContains(t, err, proof)
 			require.Equal(t, before, f.Files())
@@ -150,9 +148,9 @@ func TestExpire_StopsIfHeadLostManifests(t *testing.T) {
 		}
 
 		// Without the history, the totals may just be wrong.
-		_, err := f.Expire(expire.Options{KeepFiles: true})
+		_, err := f.Apply(maintenance.ExpireOptions{KeepFiles: true})
 		require.NoError(t, err)
-		rep, err := f.Repair(steptest.DropAll)
+		rep, err := f.Apply(steptest.DropAll)
 		require.NoError(t, err)
 		require.Equal(t, string(check.Warning), rep.Repair.Remaining[0].Severity)
 	}

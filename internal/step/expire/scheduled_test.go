@@ -2,13 +2,13 @@ package expire_test
 
 import (
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/outcome"
 	"compactor/internal/step/expire"
 	"compactor/internal/testing/steptest"
+	"compactor/pkg/maintenance"
 )
 
 func TestExpire_ScheduledRunWaitsForBatch(t *testing.T) {
@@ -16,17 +16,17 @@ func TestExpire_ScheduledRunWaitsForBatch(t *testing.T) {
 	f.CreateWithSnapshots(60)
 	clear(opened)
 
-	rep, err := f.Expire(expire.Options{Scheduled: true, RetainLast: 55, OlderThan: time.Nanosecond, CleanExpiredMetadata: true})
+	rep, err := f.Apply(steptest.Tuned(maintenance.ExpireOptions{RetainLast: 55, CleanExpiredMetadata: true}, func(o *expire.Options) { o.Scheduled = true }))
 	require.NoError(t, err)
 	require.Equal(t, outcome.NothingToDo, rep.Status)
 	require.Contains(t, rep.Reason, "5 of 60 snapshots will expire in a larger batch")
 	require.Empty(t, opened)
 
-	rep, err = f.Expire(expire.Options{RetainLast: 59, OlderThan: time.Nanosecond})
+	rep, err = f.Apply(maintenance.ExpireOptions{RetainLast: 59})
 	require.NoError(t, err)
 	require.Len(t, rep.Expire.Snapshots, 1)
 
-	rep, err = f.Expire(expire.Options{Scheduled: true, RetainLast: 45, OlderThan: time.Nanosecond})
+	rep, err = f.Apply(steptest.Tuned(maintenance.ExpireOptions{RetainLast: 45}, func(o *expire.Options) { o.Scheduled = true }))
 	require.NoError(t, err)
 	require.Len(t, rep.Expire.Snapshots, 14)
 }

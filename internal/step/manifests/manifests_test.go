@@ -16,20 +16,20 @@ import (
 	"compactor/internal/iceberg/history"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
-	"compactor/internal/step/compact"
 	"compactor/internal/step/manifests"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
+	"compactor/pkg/maintenance"
 )
 
 func TestRewriteManifests_ConflictAfterRetryTimeout(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
-	f.Steps.RetryTimeout = time.Nanosecond
+	f.Commit.RetryTimeout = time.Nanosecond
 	f.CreateWithSnapshots(4)
 	files := f.Files()
 	f.Catalog.BeforeCommit = func() { tabletest.Append(t, f.Load(), `[{"id":999,"s":"foreign"}]`) }
 
-	rep, err := f.RewriteManifests(manifests.Options{})
+	rep, err := f.Apply(maintenance.ManifestsOptions{})
 	require.ErrorIs(t, err, outcome.ErrConflict)
 	require.Equal(t, outcome.Conflict, rep.Status)
 	require.Len(t, f.Files(), len(files)+3, "only the other writer's data file, manifest and manifest list are new")
@@ -43,14 +43,14 @@ func TestRewriteManifests_LostResponse(t *testing.T) {
 	direct := f.OpenCatalog(nil)
 	tabletest.Create(direct.Context(context.Background()), t, direct.Client(), f.Ident, tabletest.Schema())
 	tabletest.AppendFiles(t, f.Load(), 3, 3)
-	_, err := f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
+	_, err := f.Apply(maintenance.CompactOptions{MinInputFiles: 2})
 	require.NoError(t, err)
 
 	tabletest.AppendFiles(t, f.Load(), 3, 3)
 	lost := &catalog.CommitError{Outcome: catalog.Unknown, Status: http.StatusGatewayTimeout, Sent: true, Err: fmt.Errorf("gateway")}
 	f.Catalog.ReplaceCommitErr = func(error) error { return lost }
 
-	rep, err := f.RewriteManifests(manifests.Options{})
+	rep, err := f.Apply(maintenance.ManifestsOptions{})
 	require.NoError(t, err)
 	require.True(t, rep.Rounds[0].ConfirmedByReload)
 	require.Equal(t, f.Load().CurrentSnapshot().SnapshotID, *rep.SnapshotAfter)
@@ -71,7 +71,7 @@ func TestRewriteManifests_FormatV3(t *testing.T) {
 	require.Len(t, rows, 11)
 	require.Equal(t, int64(9), before.Entries())
 
-	rep, err := f.RewriteManifests(manifests.Options{})
+	rep, err := f.Apply(maintenance.ManifestsOptions{})
 	require.NoError(t, err)
 	require.Len(t, rep.Manifests.Groups, 2)
 	require.Equal(t, 2, rep.Manifests.After)
@@ -93,7 +93,7 @@ func TestRewriteManifests_Where(t *testing.T) {
 		tabletest.DeleteWhere(t, f.Load(), iceberg.EqualTo(iceberg.Reference("id"), int64(2*i)))
 	}
 	rows := tabletest.Rows(t, f.Load())
-	_, err := f.RewriteManifests(manifests.Options{Where: "nope = 1"})
+	_, err := f.Apply(maintenance.ManifestsOptions{Where: "nope = 1"})
 	require.ErrorIs(t, err, outcome.ErrSkipped)
 	require.ErrorContains(t, err, "no column nope")
 
@@ -101,7 +101,7 @@ func TestRewriteManifests_Where(t *testing.T) {
 		where  string
 		merged []int
 	}{{"id > 100", nil}, {"id in (1, 5)", []int{4}}, {"p = 'a'", []int{4}}, {"p = 'a'", nil}, {"", []int{5, 5}}} {
-		rep, err := f.RewriteManifests(manifests.Options{Where: c.where})
+		rep, err := f.Apply(maintenance.ManifestsOptions{Where: c.where})
 		require.NoError(t, err)
 		var merged []int
 		for _, g := range rep.Manifests.Groups {
@@ -116,13 +116,13 @@ func TestRewriteManifests_LeavesLargeManifestAlone(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
 	tabletest.AppendFiles(t, tabletest.AppendFilesInOneCommit(t, f.CreateTable(f.Ident), 20, 1), 3, 1)
 
-	rep, err := f.RewriteManifests(manifests.Options{})
+	rep, err := f.Apply(maintenance.ManifestsOptions{})
 	require.NoError(t, err)
 	require.Equal(t, []int{4, 3, 2}, []int{rep.Manifests.Before, rep.Manifests.Rewritten, rep.Manifests.After})
 
 	// The large manifest is merged once the others have half as many entries.
 	tabletest.AppendFiles(t, f.Load(), 4, 1)
-	rep, err = f.RewriteManifests(manifests.Options{})
+	rep, err = f.Apply(maintenance.ManifestsOptions{})
 	require.NoError(t, err)
 	require.Equal(t, 1, rep.Manifests.After)
 }

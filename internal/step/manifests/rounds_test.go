@@ -16,6 +16,7 @@ import (
 	"compactor/internal/tableio"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/testenv"
+	"compactor/pkg/maintenance"
 )
 
 // createWithManifests creates a table with n manifests of one file each. The files do not exist.
@@ -48,10 +49,10 @@ func TestRewriteManifests_SeveralRoundsAndBatches(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
 	createWithManifests(f, n)
 	before := manifests.ChecksumOf(t, f.Load())
-	f.Steps.MaxHold = time.Nanosecond
-	o := manifests.Options{Memory: 64 << 10}
+	f.Commit.MaxHold = time.Nanosecond
+	o := steptest.Tuned(maintenance.ManifestsOptions{}, func(o *manifests.Options) { o.Memory = 64 << 10 })
 
-	rep, err := f.RewriteManifests(o)
+	rep, err := f.Apply(o)
 	require.NoError(t, err)
 	require.Greater(t, len(rep.Rounds), 1)
 	require.Len(t, rep.Rounds, f.Claim.Acquired())
@@ -59,7 +60,7 @@ func TestRewriteManifests_SeveralRoundsAndBatches(t *testing.T) {
 	require.Equal(t, before, manifests.ChecksumOf(t, f.Load()))
 	require.NotEqual(t, result.StepManifests, f.Load().CurrentSnapshot().Summary.Properties[history.KeyRound])
 
-	rep, err = f.RewriteManifests(o)
+	rep, err = f.Apply(o)
 	require.NoError(t, err)
 	require.Equal(t, outcome.NothingToDo, rep.Status)
 }
@@ -78,7 +79,7 @@ func TestRewriteManifests_KeepsOrderAcrossBatches(t *testing.T) {
 	}
 	before := paths()
 
-	rep, err := f.RewriteManifests(manifests.Options{Memory: 1 << 10})
+	rep, err := f.Apply(steptest.Tuned(maintenance.ManifestsOptions{}, func(o *manifests.Options) { o.Memory = 1 << 10 }))
 	require.NoError(t, err)
 	require.Equal(t, 1, rep.Manifests.After)
 	require.Equal(t, before, paths())

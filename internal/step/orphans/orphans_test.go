@@ -13,11 +13,11 @@ import (
 
 	"compactor/internal/gc"
 	"compactor/internal/outcome"
-	"compactor/internal/step/compact"
 	"compactor/internal/store"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
+	"compactor/pkg/maintenance"
 )
 
 // Deletes that the object store rejects are reported, and the next run retries them.
@@ -37,7 +37,7 @@ func TestOrphans_DeleteDenied(t *testing.T) {
 			}
 			before := f.AllFiles()
 
-			rep, err := f.RemoveOrphans(gc.OrphanOptions{})
+			rep, err := f.Apply(maintenance.OrphanOptions{})
 			require.ErrorIs(t, err, outcome.ErrPartial)
 			require.Equal(t, outcome.Partial, rep.Status)
 			require.Equal(t, []int{10, 10 - denied, denied, 0},
@@ -46,7 +46,7 @@ func TestOrphans_DeleteDenied(t *testing.T) {
 			f.RequireDeleted(before, orphans[denied:]...)
 
 			deny = false
-			rep, err = f.RemoveOrphans(gc.OrphanOptions{})
+			rep, err = f.Apply(maintenance.OrphanOptions{})
 			require.NoError(t, err)
 			require.Equal(t, denied, rep.Orphans.Deleted)
 			f.RequireDeleted(before, orphans...)
@@ -101,9 +101,9 @@ func TestOrphans_KeepsFileCommittedAfterListing(t *testing.T) {
 	orphan := f.WriteOrphan(tbl.Location(), "data/stray.parquet", steptest.TenDays)
 	before := f.AllFiles()
 
-	f.Steps.Claimer = steptest.HookedClaimer{Claimer: f.Claim, Before: importLate}
+	f.Commit.Claimer = steptest.HookedClaimer{Claimer: f.Claim, Before: importLate}
 
-	rep, err := f.RemoveOrphans(gc.OrphanOptions{})
+	rep, err := f.Apply(maintenance.OrphanOptions{})
 	require.NoError(t, err)
 	require.Equal(t, 1, rep.Orphans.NewlyReferenced)
 	require.Equal(t, 1, rep.Orphans.Deleted)
@@ -133,7 +133,7 @@ func TestOrphans_StopsWhenClaimIsLost(t *testing.T) {
 			before := f.AllFiles()
 
 			if loseClaim != nil {
-				f.Steps.Claimer = steptest.HookedClaimer{Claimer: f.Claim, After: func() { loseClaim(f) }}
+				f.Commit.Claimer = steptest.HookedClaimer{Claimer: f.Claim, After: func() { loseClaim(f) }}
 			}
 			want := outcome.ErrClaimLost
 			if name == "claim not acquired" {
@@ -141,7 +141,7 @@ func TestOrphans_StopsWhenClaimIsLost(t *testing.T) {
 				f.Claim.Busy = true
 			}
 
-			rep, err := f.RemoveOrphans(gc.OrphanOptions{})
+			rep, err := f.Apply(maintenance.OrphanOptions{})
 			require.ErrorIs(t, err, want)
 			require.Equal(t, 1, rep.Orphans.Left)
 			require.Zero(t, rep.Orphans.Deleted)
@@ -176,7 +176,7 @@ func TestOrphans_FaultAtEveryRead(t *testing.T) {
 		require.NoError(t, err)
 
 		armed = true
-		_, err = f.Steps.Orphans(context.Background(), loaded, gc.OrphanOptions{OlderThan: 72 * time.Hour})
+		_, err = f.From(loaded).Apply(maintenance.OrphanOptions{OlderThan: 72 * time.Hour})
 		armed = false
 		if !failed {
 			require.NoError(t, err)
@@ -188,7 +188,7 @@ func TestOrphans_FaultAtEveryRead(t *testing.T) {
 		require.Error(t, err, "call %d", n)
 		f.RequireDeleted(before)
 
-		_, err = f.RemoveOrphans(gc.OrphanOptions{})
+		_, err = f.Apply(maintenance.OrphanOptions{})
 		require.NoError(t, err)
 		f.RequireDeleted(before, orphan)
 	}
@@ -228,18 +228,18 @@ func (c headOnlyCatalog) LoadTable(ctx context.Context, ident table.Identifier) 
 func TestOrphans_IncompleteCatalogResponse(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
 	f.CreateWithFiles(5)
-	_, err := f.Compact(compact.Options{})
+	_, err := f.Apply(maintenance.CompactOptions{})
 	require.NoError(t, err)
 	f.AgeAllFiles()
 	orphan := f.WriteOrphan(f.Load().Location(), "data/stray.parquet", steptest.TenDays)
 	before := f.AllFiles()
 
 	cat := headOnlyCatalog{f.Catalog}
-	f.Steps.Catalog = cat
+	f.Commit.Catalog = cat
 	loaded, err := cat.LoadTable(context.Background(), f.Ident)
 	require.NoError(t, err)
 	require.Len(t, loaded.Metadata().Snapshots(), 1)
-	_, err = f.Steps.Orphans(context.Background(), loaded, gc.OrphanOptions{OlderThan: 72 * time.Hour})
+	_, err = f.From(loaded).Apply(maintenance.OrphanOptions{OlderThan: 72 * time.Hour})
 	require.NoError(t, err)
 	f.RequireDeleted(before, orphan)
 }
@@ -252,14 +252,14 @@ func TestOrphans_DeletesInRounds(t *testing.T) {
 		f.WriteOrphan(tbl.Location(), fmt.Sprintf("data/stray-%04d.parquet", i), steptest.TenDays)
 	}
 
-	f.Steps.MaxHold, f.Steps.MaxRounds = time.Nanosecond, 1
-	rep, err := f.RemoveOrphans(gc.OrphanOptions{MaxRatio: 1})
+	f.Commit.MaxHold, f.Commit.MaxRounds = time.Nanosecond, 1
+	rep, err := f.Apply(maintenance.OrphanOptions{MaxRatio: 1})
 	require.NoError(t, err)
 	require.Equal(t, []int{1000, 1500}, []int{rep.Orphans.Deleted, rep.Orphans.Left})
 	require.Contains(t, rep.Reason, "1500 left")
 
-	f.Steps.MaxRounds = 0
-	rep, err = f.RemoveOrphans(gc.OrphanOptions{MaxRatio: 1})
+	f.Commit.MaxRounds = 0
+	rep, err = f.Apply(maintenance.OrphanOptions{MaxRatio: 1})
 	require.NoError(t, err)
 	require.Equal(t, 1500, rep.Orphans.Deleted)
 	require.Len(t, rep.Rounds, 2)
@@ -311,7 +311,7 @@ func TestOrphans_CallersDeadlineLeavesTheBatch(t *testing.T) {
 	}})
 	f.WriteOrphan(f.CreateWithFiles(2).Location(), "data/stray.parquet", steptest.TenDays)
 
-	rep, err := f.Steps.Orphans(ctx, f.Load(), gc.OrphanOptions{OlderThan: gc.MinOrphanAge})
+	rep, err := f.WithContext(ctx).Apply(maintenance.OrphanOptions{OlderThan: gc.MinOrphanAge})
 	require.ErrorIs(t, err, outcome.ErrStopped)
 	require.Equal(t, []int{0, 1}, []int{rep.Orphans.Failed, rep.Orphans.Left})
 }
@@ -329,8 +329,8 @@ func TestOrphans_ReportsImportAfterCanceledDelete(t *testing.T) {
 	}})
 	f.CreateWithFiles(2)
 	importStray := writeImportable(f, "data/stray.parquet")
-	f.Steps.MaxHold = time.Millisecond
-	f.Steps.Claimer = steptest.HookedClaimer{Claimer: f.Claim, Before: func() {
+	f.Commit.MaxHold = time.Millisecond
+	f.Commit.Claimer = steptest.HookedClaimer{Claimer: f.Claim, Before: func() {
 		if !sent.IsZero() {
 			require.Greater(t, time.Since(sent), time.Second, "the request had time to finish")
 			f.Claim.SetContended(false)
@@ -338,7 +338,7 @@ func TestOrphans_ReportsImportAfterCanceledDelete(t *testing.T) {
 		}
 	}}
 
-	rep, err := f.RemoveOrphans(gc.OrphanOptions{})
+	rep, err := f.Apply(maintenance.OrphanOptions{})
 	require.ErrorIs(t, err, outcome.ErrIntegrity)
 	require.ErrorContains(t, err, "stray.parquet")
 	require.Zero(t, rep.Orphans.NewlyReferenced)

@@ -12,6 +12,7 @@ import (
 	"compactor/internal/result"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
+	"compactor/pkg/maintenance"
 )
 
 func TestOrphans_ScheduledSearchesAreSpaced(t *testing.T) {
@@ -19,29 +20,35 @@ func TestOrphans_ScheduledSearchesAreSpaced(t *testing.T) {
 	f.CreateWithSnapshots(50)
 	location := strings.TrimPrefix(f.Load().Location(), "file://")
 	record := filepath.Join(location, "_compactor", "last-orphan-search")
-	run := func(o gc.OrphanOptions, want result.Code) {
+	run := func(o maintenance.Step, want result.Code) {
 		t.Helper()
 		f.WriteOrphan(location, "data/orphan.parquet", steptest.TenDays)
-		rep, err := f.RemoveOrphans(o)
+		rep, err := f.Apply(o)
 		require.NoError(t, err)
 		require.Equal(t, want, rep.Code, rep.Reason)
 	}
-	scheduled := gc.OrphanOptions{Scheduled: true}
+	scheduled := steptest.Tuned(maintenance.OrphanOptions{}, func(o *gc.OrphanOptions) { o.Scheduled = true })
 
 	run(scheduled, result.OrphansDeleted)
 	require.NoFileExists(t, record, "a short history is searched in every run")
 
 	tabletest.AppendFiles(t, f.Load(), 1, 1)
-	run(gc.OrphanOptions{Scheduled: true, DryRun: true}, result.OrphansPlanned)
-	run(gc.OrphanOptions{Scheduled: true, DryRun: true, MetadataOnly: true}, result.SearchDue)
+	run(steptest.DryRun(steptest.Tuned(maintenance.OrphanOptions{}, func(o *gc.OrphanOptions) { o.Scheduled = true }), true), result.OrphansPlanned)
+	run(steptest.DryRun(steptest.Tuned(maintenance.OrphanOptions{}, func(o *gc.OrphanOptions) {
+		o.Scheduled = true
+		o.MetadataOnly = true
+	}), true), result.SearchDue)
 	require.NoFileExists(t, record)
 
 	// A search that leaves work is repeated.
 	f.WriteOrphan(location, "data/another.parquet", steptest.TenDays)
-	run(gc.OrphanOptions{Scheduled: true, DeleteOptions: gc.DeleteOptions{Budget: gc.NewBudget(1)}}, result.OrphansDeleted)
+	run(steptest.Tuned(maintenance.OrphanOptions{}, func(o *gc.OrphanOptions) {
+		o.Scheduled = true
+		o.Budget = gc.NewBudget(1)
+	}), result.OrphansDeleted)
 	run(scheduled, result.OrphansDeleted)
 	run(scheduled, result.SearchNotDue)
-	run(gc.OrphanOptions{}, result.OrphansDeleted)
+	run(maintenance.OrphanOptions{}, result.OrphansDeleted)
 
 	for age, want := range map[time.Duration]result.Code{
 		19 * time.Hour: result.SearchNotDue, 23 * time.Hour: result.OrphansDeleted, steptest.TenDays: result.OrphansDeleted, -steptest.TenDays: result.OrphansDeleted,

@@ -11,19 +11,17 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/iceberg/history"
-	"compactor/internal/planner"
-	"compactor/internal/step/expire"
-	"compactor/internal/step/repair"
 	"compactor/internal/testing/checktest"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
+	"compactor/pkg/maintenance"
 )
 
-var expireBroken = repair.Options{Drops: repair.Drops{ExpireBroken: true}}
+var expireBroken = maintenance.RepairOptions{ExpireBroken: true}
 
 // loseOutput compacts the table and deletes the result. It returns the rows.
 func loseOutput(f *steptest.Fixture, between func()) []string {
-	f.RewriteAll(planner.Options{})
+	f.RewriteAll()
 	output := tabletest.Files(f.T, f.Load())[0]
 	between()
 	rows := tabletest.Rows(f.T, f.Load())
@@ -61,8 +59,7 @@ func TestRepair_CommitsNothingIfItCannotExpire(t *testing.T) {
 			f.CreateWithFiles(3)
 			prepare(f)
 
-			dryRun := expireBroken
-			dryRun.DryRun = true
+			dryRun := steptest.DryRun(expireBroken, true)
 			requireStaysBroken(f, dryRun, reason)
 			requireStaysBroken(f, expireBroken, reason)
 		})
@@ -86,15 +83,15 @@ func TestRepair_KeepsTheHistoryOfAnotherBrokenBranch(t *testing.T) {
 	f.CreateWithFiles(3)
 	rows := loseOutput(f, func() { f.PointRef(steptest.AuditBranch, table.BranchRef, table.MainBranch) })
 
-	rep, err := f.Repair(expireBroken)
+	rep, err := f.Apply(expireBroken)
 	require.NoError(t, err)
 	require.Empty(t, rep.Repair.Expired)
 
-	_, err = f.Steps.Repair(t.Context(), f.LoadAudit(), expireBroken)
+	_, err = f.From(f.LoadAudit()).Apply(expireBroken)
 	require.NoError(t, err)
 	require.Equal(t, rows, tabletest.Rows(t, f.LoadAudit()))
 	require.Len(t, f.Load().Metadata().Snapshots(), 2)
-	require.Empty(t, f.RequireRepaired(repair.Options{}, rows).Expired)
+	require.Empty(t, f.RequireRepaired(maintenance.RepairOptions{}, rows).Expired)
 }
 
 func TestRepair_FinishesOnceATagIsDropped(t *testing.T) {
@@ -105,7 +102,7 @@ func TestRepair_FinishesOnceATagIsDropped(t *testing.T) {
 	require.Contains(t, f.RequireRepaired(expireBroken, rows).Notes[0], "after dropping")
 
 	f.CommitUpdates(table.NewRemoveSnapshotRefUpdate("v1"))
-	f.RequireRepaired(repair.Options{}, rows)
+	f.RequireRepaired(maintenance.RepairOptions{}, rows)
 	require.Len(t, f.Load().Metadata().Snapshots(), 1)
 }
 
@@ -117,7 +114,7 @@ func TestRepair_KeepsTheWayBackOfAnotherBranch(t *testing.T) {
 	f.AppendToBranch(steptest.AuditBranch, 100)
 	f.Victim().Remove(lost)
 
-	rep, err := f.Repair(repair.Options{Drops: repair.Drops{DropMissingManifests: true, ExpireBroken: true}})
+	rep, err := f.Apply(maintenance.RepairOptions{DropMissingManifests: true, ExpireBroken: true})
 	require.NoError(t, err)
 	require.Empty(t, rep.Repair.Expired)
 }
@@ -136,15 +133,15 @@ func TestRepair_KeepsUnrelatedSnapshots(t *testing.T) {
 func TestRepair_ReportsAGapInTheHistory(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
 	ids := history.IDs(history.Current(tabletest.AppendFiles(t, f.CreateTable(f.Ident), 3, 1).Metadata()))
-	expired, err := f.Expire(expire.Options{SnapshotIDs: ids[1:2]})
+	expired, err := f.Apply(maintenance.ExpireOptions{SnapshotIDs: ids[1:2]})
 	require.NoError(t, err)
 	require.Contains(t, strings.Join(expired.Notes, ""), "gap")
 
-	rep, err := f.Repair(repair.Options{})
+	rep, err := f.Apply(maintenance.RepairOptions{})
 	require.NoError(t, err)
 	require.Contains(t, rep.Repair.Remaining[0].Action, fmt.Sprint("--snapshot-id ", ids[2]))
 
-	_, err = f.Expire(expire.Options{SnapshotIDs: ids[2:]})
+	_, err = f.Apply(maintenance.ExpireOptions{SnapshotIDs: ids[2:]})
 	require.NoError(t, err)
-	f.RequireRepaired(repair.Options{}, tabletest.Rows(t, f.Load()))
+	f.RequireRepaired(maintenance.RepairOptions{}, tabletest.Rows(t, f.Load()))
 }

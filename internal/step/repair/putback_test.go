@@ -11,19 +11,17 @@ import (
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
-	"compactor/internal/planner"
 	"compactor/internal/step/compact"
-	"compactor/internal/step/manifests"
-	"compactor/internal/step/repair"
 	"compactor/internal/testing/checktest"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
+	"compactor/pkg/maintenance"
 )
 
 // requireNotUndone requires that a repair fixes nothing, and gives the reason in a note.
-func requireNotUndone(f *steptest.Fixture, o repair.Options, note string) {
+func requireNotUndone(f *steptest.Fixture, o maintenance.RepairOptions, note string) {
 	f.T.Helper()
-	rep, err := f.Repair(o)
+	rep, err := f.Apply(o)
 	require.ErrorIs(f.T, err, outcome.ErrBroken)
 	require.Contains(f.T, strings.Join(rep.Repair.Notes, ""), note)
 	require.Empty(f.T, rep.Repair.Fixes)
@@ -46,7 +44,7 @@ func TestRepair_PutsInputsBack(t *testing.T) {
 			f := steptest.New(t, steptest.Options{})
 			f.CreateWithEqualityDeletes("3")
 			inputs := tabletest.Files(t, f.Load())
-			_, err := f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
+			_, err := f.Apply(maintenance.CompactOptions{MinInputFiles: 2})
 			require.NoError(t, err)
 			output := tabletest.Files(t, f.Load())[0]
 			require.False(t, slices.Contains(inputs, output))
@@ -55,9 +53,9 @@ func TestRepair_PutsInputsBack(t *testing.T) {
 			rows := tabletest.Rows(t, f.Load())
 			f.Victim().Remove(output)
 
-			o := repair.Options{Drops: repair.Drops{ExpireBroken: true}}
+			o := maintenance.RepairOptions{ExpireBroken: true}
 			if c.note == "" {
-				requireStaysBroken(f, repair.Options{Drops: repair.Drops{DropMissingFiles: true, MaxMissingRatio: 1}}, "its inputs still exist")
+				requireStaysBroken(f, maintenance.RepairOptions{DropMissingFiles: true, MaxMissingRatio: 1}, "its inputs still exist")
 				require.Equal(t, "replace", f.RequireRepaired(o, rows).Operation)
 				return
 			}
@@ -93,7 +91,7 @@ func TestRepair_PutsInputsBackForAllOutputs(t *testing.T) {
 		rows := tabletest.Rows(t, f.Load())
 		f.Victim().Remove(lost.FilePath())
 
-		o := repair.Options{Drops: repair.Drops{ExpireBroken: true}}
+		o := maintenance.RepairOptions{ExpireBroken: true}
 		if note == "" {
 			f.RequireRepaired(o, rows)
 			continue
@@ -114,16 +112,16 @@ func TestRepair_PutsMergedDeletesBack(t *testing.T) {
 	} {
 		f := steptest.New(t, steptest.Options{})
 		f.CreateWithDeletedKeys()
-		_, err := f.Compact(compact.Options{Plan: planner.Options{MinFileSize: 1, DeleteRatioThreshold: 2}})
+		_, err := f.Apply(steptest.Tuned(maintenance.CompactOptions{MinFileSize: 1}, func(o *compact.Options) { o.Plan.DeleteRatioThreshold = 2 }))
 		require.NoError(t, err)
 		merged := tabletest.DeleteFilePaths(t, f.Load())
 		later(f)
 		rows := tabletest.Rows(t, f.Load())
 		f.Victim().Remove(merged[0])
 
-		o := repair.Options{Drops: repair.Drops{ExpireBroken: true}}
+		o := maintenance.RepairOptions{ExpireBroken: true}
 		if note == "" {
-			requireStaysBroken(f, repair.Options{Drops: repair.Drops{DropMissingDeleteFiles: true}}, "its inputs still exist")
+			requireStaysBroken(f, maintenance.RepairOptions{DropMissingDeleteFiles: true}, "its inputs still exist")
 			require.Equal(t, "replace", f.RequireRepaired(o, rows).Operation)
 			continue
 		}
@@ -142,14 +140,14 @@ func TestRepair_ReplacesLostManifests(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f := steptest.New(t, steptest.Options{})
 			f.CreateWithEqualityDeletes("3")
-			_, err := f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
+			_, err := f.Apply(maintenance.CompactOptions{MinInputFiles: 2})
 			require.NoError(t, err)
 			lost := f.Victim().Files(checktest.IsData)[0].Manifest
 			c.later(f)
 			rows := tabletest.Rows(t, f.Load())
 			f.Victim().Remove(lost)
 
-			o := repair.Options{Drops: repair.Drops{ExpireBroken: true}}
+			o := maintenance.RepairOptions{ExpireBroken: true}
 			if c.note == "" {
 				require.Equal(t, "replace", f.RequireRepaired(o, rows).Operation)
 				return
@@ -166,13 +164,13 @@ func TestRepair_ReplacesMergedManifests(t *testing.T) {
 		for key := range 5 {
 			f.DeleteKeys(key, 1)
 		}
-		_, err := f.RewriteManifests(manifests.Options{})
+		_, err := f.Apply(maintenance.ManifestsOptions{})
 		require.NoError(t, err)
 		lost := f.Victim().Files(func(df iceberg.DataFile) bool { return df.ContentType() == content })[0].Manifest
 		f.DeleteByPosition(20)
 		rows := tabletest.Rows(t, f.Load())
 		f.Victim().Remove(lost)
 
-		require.EqualValues(t, 5, f.RequireRepaired(repair.Options{Drops: repair.Drops{ExpireBroken: true}}, rows).FilesPutBack)
+		require.EqualValues(t, 5, f.RequireRepaired(maintenance.RepairOptions{ExpireBroken: true}, rows).FilesPutBack)
 	}
 }

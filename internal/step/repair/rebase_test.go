@@ -11,9 +11,9 @@ import (
 
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
-	"compactor/internal/step/repair"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
+	"compactor/pkg/maintenance"
 )
 
 // A retry that repeated the work would never catch up with a frequent writer.
@@ -30,7 +30,7 @@ func TestRepair_RetriesReuseFiles(t *testing.T) {
 		firstAttempt = slices.DeleteFunc(f.Files(), func(path string) bool { return strings.Contains(path, "snap-") })
 		f.CommitUnchecked(nil, tabletest.WriteFile(t, f.Load(), tabletest.SequentialRows(200, 1)))
 	})
-	rep, err := f.Repair(steptest.DropMissing)
+	rep, err := f.Apply(steptest.DropMissing)
 	require.NoError(t, err)
 	require.Equal(t, 2, rep.Rounds[0].Attempts)
 	require.Subset(t, f.Files(), firstAttempt)
@@ -39,7 +39,7 @@ func TestRepair_RetriesReuseFiles(t *testing.T) {
 	after := tabletest.Rows(t, tbl)
 	require.Subset(t, after, rows)
 	require.Len(t, after, len(rows)+1)
-	require.Empty(t, f.RequireRepaired(repair.Options{}, after).Fixes)
+	require.Empty(t, f.RequireRepaired(maintenance.RepairOptions{}, after).Fixes)
 
 	// Incremental readers select entries by snapshot ID.
 	reader, manifests, err := manifest.OpenSnapshot(t.Context(), tbl, tbl.CurrentSnapshot())
@@ -64,7 +64,7 @@ func TestRepair_RetryMergesNewVector(t *testing.T) {
 		victim := f.Victim()
 		victim.AddVector(victim.Files(table.IsDeletionVector)[0], 1)
 	})
-	_, err := f.Repair(repair.Options{})
+	_, err := f.Apply(maintenance.RepairOptions{})
 	require.NoError(t, err)
 
 	after := tabletest.Rows(t, f.Load())

@@ -13,10 +13,9 @@ import (
 	"github.com/apache/arrow-go/v18/parquet/pqarrow"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/step/compact"
-	"compactor/internal/step/repair"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
+	"compactor/pkg/maintenance"
 )
 
 // importFile adds three rows as add_files does: in a file without field IDs, outside the table's
@@ -48,7 +47,7 @@ func TestRepair_ImportedFiles(t *testing.T) {
 	importFile(f, 0)
 	importFile(f, 10)
 	rows := tabletest.Rows(t, f.Load())
-	o := repair.Options{ReadData: true, Drops: steptest.DropAll.Drops}
+	o := maintenance.RepairOptions{ReadData: true, DropMissingFiles: true, DropMissingDeleteFiles: true, DropDuplicateFiles: true}
 	require.Empty(t, f.RequireRepaired(o, rows).Fixes)
 
 	for _, corruption := range []string{"wrong bounds", "wrong data file size", "duplicate data file"} {
@@ -58,7 +57,7 @@ func TestRepair_ImportedFiles(t *testing.T) {
 	require.NoError(t, os.Remove(importFile(f, 20)))
 	require.EqualValues(t, 3, f.RequireRepaired(o, rows).MissingRows)
 
-	_, err := f.Compact(compact.Options{Plan: steptest.SmallPlanOptions()})
+	_, err := f.Apply(maintenance.CompactOptions{MinInputFiles: 2})
 	require.NoError(t, err)
 	require.Len(t, tabletest.Files(t, f.Load()), 1)
 	cleanUpAfterRepair(f)
@@ -75,7 +74,7 @@ func TestRepair_UnmountedDirectory(t *testing.T) {
 		require.NoError(t, os.Remove(path))
 		requireStaysBroken(f, steptest.DropMissing, "not mounted")
 	}
-	f.RequireRepaired(repair.Options{Drops: repair.Drops{DropMissingFiles: true, MaxMissingRatio: 1}}, rows)
+	f.RequireRepaired(maintenance.RepairOptions{DropMissingFiles: true, MaxMissingRatio: 1}, rows)
 }
 
 func TestRepair_RestoresFromTheTrashOfAnotherTable(t *testing.T) {

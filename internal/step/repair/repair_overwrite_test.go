@@ -13,10 +13,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/outcome"
-	"compactor/internal/step/repair"
 	"compactor/internal/testing/checktest"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
+	"compactor/pkg/maintenance"
 )
 
 func TestRepair_LeavesFileWithOtherColumns(t *testing.T) {
@@ -36,7 +36,7 @@ func TestRepair_LeavesFileWithOtherColumns(t *testing.T) {
 			f.Victim().Write(file.FilePath(), content.Bytes())
 		}
 
-		rep, err := f.Repair(repair.Options{})
+		rep, err := f.Apply(maintenance.RepairOptions{})
 		require.ErrorIs(t, err, outcome.ErrBroken)
 		require.Len(t, rep.Repair.Remaining, 2)
 		for _, p := range rep.Repair.Remaining {
@@ -50,7 +50,7 @@ func TestRepair_WarnsOfOverwrite(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
 	rows := f.CreateForRepair("1")
 	f.Victim().Inject("wrong bounds")
-	require.Contains(t, f.RequireRepaired(repair.Options{ReadData: true}, rows).Fixes[0].Message, "may have been overwritten")
+	require.Contains(t, f.RequireRepaired(maintenance.RepairOptions{ReadData: true}, rows).Fixes[0].Message, "may have been overwritten")
 }
 
 func TestRepair_LeavesDuplicateWithAnotherSpelling(t *testing.T) {
@@ -60,7 +60,7 @@ func TestRepair_LeavesDuplicateWithAnotherSpelling(t *testing.T) {
 	file := victim.Files(checktest.IsData)[0]
 	victim.CopyEntry(file, checktest.Record{"file_path": strings.TrimPrefix(file.FilePath(), "file://")})
 
-	rep, err := f.Repair(steptest.DropDuplicates)
+	rep, err := f.Apply(steptest.DropDuplicates)
 	require.ErrorIs(t, err, outcome.ErrBroken)
 	require.Empty(t, rep.Repair.Fixes)
 	require.Contains(t, rep.Repair.Remaining[0].Message, "spellings")

@@ -11,24 +11,21 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/check"
-	"compactor/internal/gc"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/outcome"
-	"compactor/internal/step/expire"
-	"compactor/internal/step/repair"
-	"compactor/internal/step/statistics"
 	"compactor/internal/testing/checktest"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
+	"compactor/pkg/maintenance"
 )
 
 // requireStaysBroken requires that a repair neither acquires the claim nor commits.
-func requireStaysBroken(f *steptest.Fixture, o repair.Options, reason string) {
+func requireStaysBroken(f *steptest.Fixture, o maintenance.Step, reason string) {
 	f.T.Helper()
 	acquired := f.Claim.Acquired()
-	rep, err := f.Repair(o)
+	rep, err := f.Apply(o)
 	require.ErrorIs(f.T, err, outcome.ErrBroken)
 	require.Contains(f.T, rep.Reason, reason)
 	require.Equal(f.T, acquired, f.Claim.Acquired())
@@ -54,10 +51,11 @@ func TestRepair_EveryCorruption(t *testing.T) {
 					return
 				}
 
-				o, operation := repair.Options{ReadData: c.ReadData}, table.OpReplace
+				o, operation := maintenance.RepairOptions{ReadData: c.ReadData}, table.OpReplace
 				switch {
 				case !c.Repairable, c.Name == "missing manifest":
-					o.Drops = steptest.DropAll.Drops
+					o = steptest.DropAll
+					o.ReadData = c.ReadData
 					requireStaysBroken(f, o, "nothing was changed")
 					return
 				case c.Kind == check.Missing:
@@ -87,11 +85,11 @@ func TestRepair_EveryCorruption(t *testing.T) {
 
 func cleanUpAfterRepair(f *steptest.Fixture) {
 	f.T.Helper()
-	_, err := f.Expire(expire.Options{})
+	_, err := f.Apply(maintenance.ExpireOptions{})
 	require.NoError(f.T, err)
 	require.Len(f.T, f.Load().Metadata().Snapshots(), 1)
 	f.AgeAllFiles()
-	_, err = f.RemoveOrphans(gc.OrphanOptions{})
+	_, err = f.Apply(maintenance.OrphanOptions{})
 	require.NoError(f.T, err)
 }
 
@@ -101,7 +99,7 @@ func TestRepair_DropsMissingFileWithItsVector(t *testing.T) {
 	appendLostFile(f)
 
 	before := f.Files()
-	planned, err := f.Repair(repair.Options{Drops: steptest.DropMissing.Drops, DryRun: true})
+	planned, err := f.Apply(steptest.DryRun(maintenance.RepairOptions{DropMissingFiles: true}, true))
 	require.NoError(t, err)
 	require.Equal(t, "would fix 1 problem; would drop 3 rows of missing files", planned.Reason)
 	require.Equal(t, before, f.Files())
@@ -115,7 +113,7 @@ func TestRepair_DropsMissingFileWithItsVector(t *testing.T) {
 		"deleted-records": "3", "removed-dvs": "1", "total-delete-files": "1", "compactor.repair.missing-rows-dropped": "3",
 	})
 	cleanUpAfterRepair(f)
-	f.RequireRepaired(repair.Options{}, rows)
+	f.RequireRepaired(maintenance.RepairOptions{}, rows)
 }
 
 func TestRepair_MissingRatio(t *testing.T) {
@@ -132,9 +130,9 @@ func TestRepair_MissingRatio(t *testing.T) {
 		o := steptest.DropMissing
 		if !c.plausible {
 			requireStaysBroken(f, o, fmt.Sprintf("%d of %d data files are missing", c.missing, c.files))
-			o.Drops.MaxMissingRatio = 1
+			o.MaxMissingRatio = 1
 		}
-		_, err := f.Repair(o)
+		_, err := f.Apply(o)
 		require.NoError(t, err)
 		require.ElementsMatch(t, paths[c.missing:], tabletest.Files(t, f.Load()))
 	}
@@ -152,10 +150,10 @@ func TestRepair_ConfirmsUnderTheClaim(t *testing.T) {
 	victim, lost := appendLostFile(f)
 
 	f.AfterRoundLoads(func() { denied = lost })
-	rep, err := f.Repair(steptest.DropMissing)
+	rep, err := f.Apply(steptest.DropMissing)
 	require.ErrorIs(t, err, fs.ErrPermission)
 	require.Empty(t, rep.Repair.Fixes)
-	_, err = f.Repair(steptest.DropMissing)
+	_, err = f.Apply(steptest.DropMissing)
 	require.ErrorIs(t, err, outcome.ErrPartial)
 
 	denied = tabletest.DeleteFilePaths(t, f.Load())[0]
@@ -163,7 +161,7 @@ func TestRepair_ConfirmsUnderTheClaim(t *testing.T) {
 
 	denied = ""
 	f.AfterRoundLoads(victim.Restore)
-	_, err = f.Repair(steptest.DropMissing)
+	_, err = f.Apply(steptest.DropMissing)
 	require.ErrorContains(t, err, "restored or replaced since the check")
 	require.Zero(t, f.Catalog.Commits)
 }
@@ -184,7 +182,7 @@ func TestRepair_KeepsConcurrentCommit(t *testing.T) {
 
 	// The other writer moves the entry to another manifest and position.
 	f.AfterRoundLoads(func() { f.CommitUnchecked([]iceberg.DataFile{files[0].DataFile}) })
-	_, err := f.Repair(steptest.DropMissing)
+	_, err := f.Apply(steptest.DropMissing)
 	require.NoError(t, err)
 	require.Equal(t, []string{files[2].FilePath()}, tabletest.Files(t, f.Load()))
 }
@@ -234,7 +232,7 @@ func TestRepair_RepeatedUpsert(t *testing.T) {
 		rows := compactAway(f, data, keys)
 		f.CommitUnchecked(nil, data, keys)
 
-		rep, err := f.Repair(steptest.DropMissing)
+		rep, err := f.Apply(steptest.DropMissing)
 		require.ErrorIs(t, err, outcome.ErrBroken)
 		require.Equal(t, outcome.Partial, rep.Status)
 		require.Equal(t, []string{keys.FilePath()}, tabletest.DeleteFilePaths(t, f.Load()))
@@ -253,7 +251,7 @@ func TestRepair_MergesVectors(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
 	rows, victim := f.CreateForRepair("3"), f.Victim()
 	victim.AddVector(victim.Files(table.IsDeletionVector)[0], 1)
-	f.RequireRepaired(repair.Options{}, rows[1:])
+	f.RequireRepaired(maintenance.RepairOptions{}, rows[1:])
 }
 
 func TestRepair_UndercountedFileGetsNewRowIDs(t *testing.T) {
@@ -264,7 +262,7 @@ func TestRepair_UndercountedFileGetsNewRowIDs(t *testing.T) {
 
 	// The manifest list has the true count, which reveals the problem without ReadData.
 	victim.EditListRecord(before[0].Manifest, func(r checktest.Record) { r["added_rows_count"] = int64(9) })
-	f.RequireRepaired(repair.Options{}, rows)
+	f.RequireRepaired(maintenance.RepairOptions{}, rows)
 
 	after := f.Victim().Files(checktest.IsData)
 	require.Equal(t, []*int64{&unused, before[1].FirstRowID(), before[2].FirstRowID()},
@@ -275,7 +273,7 @@ func TestRepair_LeavesOverwrittenFile(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
 	tbl, victim := f.CreateWithFiles(2), f.Victim()
 	victim.Write(tabletest.Files(t, tbl)[0], victim.Read(tabletest.WriteFile(t, tbl, tabletest.SequentialRows(50, 40)).FilePath()))
-	requireStaysBroken(f, repair.Options{ReadData: true, Drops: steptest.DropAll.Drops}, "1 problem left")
+	requireStaysBroken(f, maintenance.RepairOptions{ReadData: true, DropMissingFiles: true, DropMissingDeleteFiles: true, DropDuplicateFiles: true}, "1 problem left")
 }
 
 func TestRepair_RemovesMissingStatistics(t *testing.T) {
@@ -284,7 +282,7 @@ func TestRepair_RemovesMissingStatistics(t *testing.T) {
 		f.CreateWithFiles(1)
 		for i := range 2 {
 			tabletest.Append(t, f.Load(), tabletest.SequentialRows(10+i, 1))
-			_, err := f.Steps.Statistics(t.Context(), f.Load(), statistics.Options{})
+			_, err := f.Apply(maintenance.StatisticsOptions{})
 			require.NoError(t, err)
 		}
 		rows := tabletest.Rows(t, f.Load())
@@ -296,7 +294,7 @@ func TestRepair_RemovesMissingStatistics(t *testing.T) {
 		}
 
 		f.Catalog.ReplaceCommitErr = func(error) error { return storetest.ErrInjected }
-		require.Equal(t, operation, f.RequireRepaired(repair.Options{}, rows).Operation)
+		require.Equal(t, operation, f.RequireRepaired(maintenance.RepairOptions{}, rows).Operation)
 		require.Empty(t, slices.Collect(f.Load().Metadata().Statistics()))
 	}
 }

@@ -7,10 +7,10 @@ import (
 
 	"compactor/internal/iceberg/history"
 	"compactor/internal/outcome"
-	"compactor/internal/step/repair"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
+	"compactor/pkg/maintenance"
 )
 
 func TestRollBack_ListsConcurrentCommitAndResolvesLostResponse(t *testing.T) {
@@ -20,7 +20,7 @@ func TestRollBack_ListsConcurrentCommitAndResolvesLostResponse(t *testing.T) {
 
 	f.AfterRoundLoads(func() { tabletest.Append(t, f.Load(), tabletest.SequentialRows(20, 1)) })
 	f.Catalog.ReplaceCommitErr = func(error) error { return storetest.ErrInjected }
-	rep, err := repair.RollBack(t.Context(), f.Steps.Config, f.Load(), target, repair.Options{})
+	rep, err := f.Apply(maintenance.RepairOptions{RollbackTo: &target})
 	require.NoError(t, err)
 	require.Len(t, rep.Repair.GivenUp, 2)
 	require.Equal(t, target, *history.Head(f.Load()))
@@ -32,7 +32,7 @@ func TestRollBack_RejectsUnreadableTarget(t *testing.T) {
 	tabletest.Append(t, f.Load(), tabletest.SequentialRows(10, 1))
 	f.Victim().Truncate(target.ManifestList)
 
-	_, err := repair.RollBack(t.Context(), f.Steps.Config, f.Load(), target.SnapshotID, repair.Options{})
+	_, err := f.Apply(maintenance.RepairOptions{RollbackTo: &target.SnapshotID})
 	require.ErrorIs(t, err, outcome.ErrBroken)
 	require.Zero(t, f.Claim.Acquired())
 }

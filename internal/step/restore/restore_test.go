@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/outcome"
-	"compactor/internal/step/restore"
 	"compactor/internal/testing/steptest"
+	"compactor/pkg/maintenance"
 )
 
 func TestRestore_ListsAndRestoresRuns(t *testing.T) {
@@ -22,21 +22,21 @@ func TestRestore_ListsAndRestoresRuns(t *testing.T) {
 	second := f.WriteOrphan(location, "metadata/b.avro", steptest.TenDays)
 	f.TrashOrphans()
 
-	for _, o := range []restore.Options{{}, {AllRuns: true, DryRun: true}} {
-		rep, err := f.Restore(o)
+	for _, o := range []maintenance.Step{maintenance.RestoreOptions{}, steptest.DryRun(maintenance.RestoreOptions{AllRuns: true}, true)} {
+		rep, err := f.Apply(o)
 		require.NoError(t, err)
 		require.Len(t, rep.Restore.Runs, 2)
 		require.ElementsMatch(t, []string{"file://" + first, "file://" + second}, rep.Restore.Files)
 		require.NoFileExists(t, first)
 	}
 
-	_, err := f.Restore(restore.Options{Run: run})
+	_, err := f.Apply(maintenance.RestoreOptions{Run: run})
 	require.NoError(t, err)
 	requireContent(t, first, "stray")
 	require.NoFileExists(t, second)
 	require.Zero(t, f.TrashOrphans().Found, "a restored file is too recent to be an orphan")
 
-	_, err = f.Restore(restore.Options{Run: "unknown"})
+	_, err = f.Apply(maintenance.RestoreOptions{Run: "unknown"})
 	require.ErrorContains(t, err, "the trash has no run")
 }
 
@@ -47,13 +47,13 @@ func TestRestore_NeverOverwrites(t *testing.T) {
 	f.TrashOrphans()
 	require.NoError(t, os.WriteFile(orphan, []byte("newer"), 0o600))
 
-	rep, err := f.Restore(restore.Options{AllRuns: true})
+	rep, err := f.Apply(maintenance.RestoreOptions{AllRuns: true})
 	require.NoError(t, err)
 	require.Equal(t, 1, rep.Restore.InPlace)
 	requireContent(t, orphan, "newer")
 
 	require.NoError(t, os.Truncate(orphan, 0))
-	rep, err = f.Restore(restore.Options{AllRuns: true})
+	rep, err = f.Apply(maintenance.RestoreOptions{AllRuns: true})
 	require.ErrorIs(t, err, outcome.ErrPartial, "a file of another size is not the one in the trash")
 	require.Zero(t, rep.Restore.InPlace)
 	requireContent(t, orphan, "")
@@ -69,7 +69,7 @@ func TestRestore_PrefersTheNewestCopy(t *testing.T) {
 	}
 
 	for _, dryRun := range []bool{true, false} {
-		rep, err := f.Restore(restore.Options{AllRuns: true, DryRun: dryRun})
+		rep, err := f.Apply(steptest.DryRun(maintenance.RestoreOptions{AllRuns: true}, dryRun))
 		require.NoError(t, err)
 		require.Equal(t, 1, rep.Restore.Restored)
 	}
@@ -96,7 +96,7 @@ func TestRestore_WritesOnlyInsideTheTable(t *testing.T) {
 	before := f.AllFiles()
 
 	for _, dryRun := range []bool{true, false} {
-		rep, err := f.Restore(restore.Options{AllRuns: true, DryRun: dryRun})
+		rep, err := f.Apply(steptest.DryRun(maintenance.RestoreOptions{AllRuns: true}, dryRun))
 		require.ErrorIs(t, err, outcome.ErrPartial)
 		require.Equal(t, 6, rep.Restore.Failed)
 	}
@@ -106,7 +106,7 @@ func TestRestore_WritesOnlyInsideTheTable(t *testing.T) {
 	require.Empty(t, written)
 
 	// The operator can declare a directory as the table's.
-	_, err = f.Restore(restore.Options{AllRuns: true, Locations: []string{outside}})
+	_, err = f.Apply(maintenance.RestoreOptions{AllRuns: true, Locations: []string{outside}})
 	require.ErrorIs(t, err, outcome.ErrPartial)
 	requireContent(t, outside+"/a", "stray")
 }

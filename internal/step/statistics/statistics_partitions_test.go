@@ -17,12 +17,9 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/outcome"
-	"compactor/internal/planner"
-	"compactor/internal/step/compact"
-	"compactor/internal/step/expire"
-	"compactor/internal/step/statistics"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
+	"compactor/pkg/maintenance"
 )
 
 // partitionRows returns the partition statistics of the current snapshot. Each string holds the
@@ -62,37 +59,37 @@ func TestPartitionStatistics_TrackTableChanges(t *testing.T) {
 			tabletest.Append(t, f.Load(), `[{"id":1,"p":"b"},{"id":2,"p":"b"},{"id":3},{"id":4,"p":"a"}]`)
 			tabletest.Append(t, f.Load(), `[{"id":5,"p":"b"}]`)
 
-			rep, err := f.ComputeStatistics(statistics.Options{DryRun: true})
+			rep, err := f.Apply(steptest.DryRun(maintenance.StatisticsOptions{}, true))
 			require.NoError(t, err)
 			require.Equal(t, "would read 3 columns of 4 data files and count the files of each partition", rep.Reason)
 
-			rep, err = f.ComputeStatistics(statistics.Options{})
+			rep, err = f.Apply(maintenance.StatisticsOptions{})
 			require.NoError(t, err)
 			require.Equal(t, 1, f.Catalog.Commits)
 			require.Equal(t, 3, rep.Statistics.Partitions)
 			require.Equal(t, []string{`{"p":null} 0 1 1 0`, `{"p":"a"} 0 1 1 0`, `{"p":"b"} 0 3 2 0`}, partitionRows(f))
 
-			rep, err = f.ComputeStatistics(statistics.Options{})
+			rep, err = f.Apply(maintenance.StatisticsOptions{})
 			require.NoError(t, err)
 			require.Equal(t, outcome.NothingToDo, rep.Status)
 
 			if version > 1 {
 				tabletest.DeleteWhere(t, f.Load(), iceberg.EqualTo(iceberg.Reference("id"), int64(1)))
-				rep, err = f.ComputeStatistics(statistics.Options{})
+				rep, err = f.Apply(maintenance.StatisticsOptions{})
 				require.NoError(t, err)
 				require.Equal(t, outcome.Done, rep.Status)
 				require.Equal(t, `{"p":"b"} 0 3 2 1`, partitionRows(f)[2])
 			}
 
-			_, err = f.Compact(compact.Options{Plan: planner.Options{RewriteAll: true}})
+			_, err = f.Apply(maintenance.CompactOptions{RewriteAll: true})
 			require.NoError(t, err)
 
-			rep, err = f.ComputeStatistics(statistics.Options{Columns: "id"})
+			rep, err = f.Apply(maintenance.StatisticsOptions{Columns: "id"})
 			require.NoError(t, err)
 			require.Equal(t, 3, rep.Statistics.Partitions)
 			require.Equal(t, fmt.Sprintf(`{"p":"b"} 0 %d 1 0`, 3-min(1, version-1)), partitionRows(f)[2])
 
-			_, err = f.Steps.Expire(t.Context(), f.Load(), expire.Options{})
+			_, err = f.Apply(maintenance.ExpireOptions{})
 			require.NoError(t, err)
 			var left []string
 			for _, p := range f.Files() {
@@ -113,7 +110,7 @@ func TestPartitionStatistics_RejectedByCatalog(t *testing.T) {
 	rejection := &catalog.CommitError{Outcome: catalog.Rejected, Status: http.StatusBadRequest, Sent: true, Err: fmt.Errorf("unknown action")}
 	f.Catalog.NextCommitErr = rejection
 
-	rep, err := f.ComputeStatistics(statistics.Options{})
+	rep, err := f.Apply(maintenance.StatisticsOptions{})
 	require.NoError(t, err)
 	require.Equal(t, outcome.Done, rep.Status)
 	require.Contains(t, rep.Reason, "the catalog does not accept partition statistics")
@@ -124,11 +121,11 @@ func TestPartitionStatistics_RejectedByCatalog(t *testing.T) {
 	}
 
 	f.Catalog.NextCommitErr = rejection
-	rep, err = f.ComputeStatistics(statistics.Options{})
+	rep, err = f.Apply(maintenance.StatisticsOptions{})
 	require.NoError(t, err)
 	require.Equal(t, outcome.NothingToDo, rep.Status)
 
-	rep, err = f.ComputeStatistics(statistics.Options{NoPartitions: true})
+	rep, err = f.Apply(maintenance.StatisticsOptions{NoPartitions: true})
 	require.NoError(t, err)
 	require.Contains(t, rep.Reason, "already has statistics for")
 }

@@ -19,7 +19,7 @@ type Claimer struct {
 	OnRelease func() // called after a claim is released, possibly by another goroutine than the step's
 
 	mu        sync.Mutex
-	holder    *claim // nil while the claim is free
+	holder    *grant // nil while the claim is free
 	acquired  int
 	contended bool
 }
@@ -32,7 +32,7 @@ func (c *Claimer) Acquire(ctx context.Context, _ commit.ClaimRequest) (commit.Cl
 		return nil, outcome.ErrClaimHeld
 	}
 
-	c.holder = &claim{claimer: c}
+	c.holder = &grant{claimer: c}
 	c.holder.ctx, c.holder.cancel = context.WithCancelCause(ctx)
 	c.acquired++
 	return c.holder, nil
@@ -68,16 +68,16 @@ func (c *Claimer) Revoke() {
 	}
 }
 
-// claim is one acquisition.
-type claim struct {
+// grant is one acquisition.
+type grant struct {
 	claimer *Claimer
 	ctx     context.Context
 	cancel  context.CancelCauseFunc
 }
 
-func (c *claim) Context() context.Context { return c.ctx }
+func (c *grant) Context() context.Context { return c.ctx }
 
-func (c *claim) Verify(context.Context) (time.Time, error) {
+func (c *grant) Verify(context.Context) (time.Time, error) {
 	if c.claimer.OnVerify != nil {
 		c.claimer.OnVerify()
 	}
@@ -87,13 +87,13 @@ func (c *claim) Verify(context.Context) (time.Time, error) {
 	return time.Now().Add(10 * time.Second), c.claimer.VerifyErr
 }
 
-func (c *claim) Contended(context.Context) (bool, error) {
+func (c *grant) Contended(context.Context) (bool, error) {
 	c.claimer.mu.Lock()
 	defer c.claimer.mu.Unlock()
 	return c.claimer.contended, nil
 }
 
-func (c *claim) Release(context.Context) error {
+func (c *grant) Release(context.Context) error {
 	c.claimer.mu.Lock()
 	wasHeld := c.claimer.holder == c
 	if wasHeld {
@@ -108,7 +108,7 @@ func (c *claim) Release(context.Context) error {
 	return nil
 }
 
-func (*claim) Waited() time.Duration { return 0 }
+func (*grant) Waited() time.Duration { return 0 }
 
 // HookedClaimer calls optional hooks before and after it acquires the claim.
 type HookedClaimer struct {

@@ -1,4 +1,4 @@
-// Package steptest runs maintenance steps in tests. A [Fixture] is a table in a SQLite catalog in a
+// Package steptest runs maintenance steps in tests, through the public API. A [Fixture] is a table in a SQLite catalog in a
 // temporary directory. Everything is real except the claim, which the test controls.
 //
 // The package imports every step, so only external test packages can use it.
@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
@@ -19,11 +20,14 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/catalog/registry"
+	"compactor/internal/commit"
 	"compactor/internal/engine"
 	"compactor/internal/parquet/splice"
+	"compactor/internal/step/compact"
 	"compactor/internal/store"
 	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/testenv"
+	"compactor/pkg/claim"
 )
 
 // Main runs the tests of a package that uses fixtures, and fails if they leak a goroutine.
@@ -35,15 +39,25 @@ func Main(m *testing.M) {
 		goleak.IgnoreAnyFunction("database/sql.(*DB).connectionOpener"))
 }
 
-// Fixture is a catalog, the name of a table in it, and the steps that maintain the table.
+// Fixture is a catalog, the name of a table in it, and the settings of the steps that maintain the table.
 type Fixture struct {
 	T       *testing.T
 	Dir     string // contains the catalog database and the warehouse
 	Ident   table.Identifier
 	Catalog *Catalog
 	Claim   *Claimer
-	Steps   *Steps // uses Catalog and Claim, unless the test replaces them
 
+	// A test may change these fields between steps.
+	Settings     map[string]string // configuration keys, as flags set them
+	Commit       commit.Config     // nonzero fields replace those of a step
+	CommitWait   time.Duration     // see ownership.Options
+	Verify       bool              // applies to every compaction
+	WrapRewriter func(compact.Rewriter) compact.Rewriter
+
+	direct    *catalog.Catalog
+	faults    engine.Faults
+	ctx       context.Context // see WithContext
+	loaded    *table.Table    // see From
 	warehouse string
 	s3        store.S3Options
 }
@@ -60,16 +74,29 @@ type Options struct {
 // New returns a fixture whose table does not exist yet.
 func New(t *testing.T, o Options) *Fixture {
 	t.Helper()
-	f := &Fixture{T: t, Dir: t.TempDir(), Ident: table.Identifier{"ns", "events"}, Claim: &Claimer{}}
+	f := &Fixture{T: t, Dir: t.TempDir(), Ident: table.Identifier{"ns", "events"}, Verify: o.Verify, faults: o.Faults}
 	f.warehouse = "file://" + filepath.Join(f.Dir, "warehouse")
 	if l := o.Lake; l != nil {
 		f.warehouse, f.s3 = l.Warehouse, store.S3Options{Endpoint: l.S3Endpoint, Region: l.Region, AccessKeyID: l.AccessKey, SecretAccessKey: l.SecretKey}
 	}
 
-	f.Catalog = &Catalog{Catalog: f.OpenCatalog(o.Wrap)}
-	f.Steps = NewSteps(f.Catalog, f.Claim, t.Name())
-	f.Steps.Rewriter = engine.New(engine.Options{Parallel: 1, Verify: o.Verify}).WithFaults(o.Faults)
+	f.connect(o.Wrap)
 	return f
+}
+
+// connect opens the catalog and chooses settings under which small, new tables need work and nothing waits long.
+func (f *Fixture) connect(wrap func(store.Backend) store.Backend) {
+	f.direct = f.OpenCatalog(nil)
+	f.Catalog = &Catalog{Catalog: f.OpenCatalog(wrap)}
+	f.Claim = &Claimer{}
+	f.Commit = commit.Config{Catalog: f.Catalog, Claimer: f.Claim, Version: "test", ResolveTimeout: time.Second}
+	f.CommitWait = time.Millisecond
+	f.Settings = map[string]string{
+		"claim.mode":                    string(claim.ModeFile),
+		"claim.max_hold":                "0",
+		"defaults.expire.older_than":    "0",
+		"defaults.orphans.grace_period": "0",
+	}
 }
 
 // NewOpenCountingFixture returns a fixture and the number of times that it opens each file with the suffix.
@@ -103,7 +130,7 @@ func (f *Fixture) OpenCatalog(wrap func(store.Backend) store.Backend) *catalog.C
 // Load loads the table, bypassing all hooks and injected faults.
 func (f *Fixture) Load() *table.Table {
 	f.T.Helper()
-	tbl, err := f.OpenCatalog(nil).LoadTable(context.Background(), f.Ident)
+	tbl, err := f.direct.LoadTable(context.Background(), f.Ident)
 	require.NoError(f.T, err)
 	return tbl
 }
@@ -111,7 +138,7 @@ func (f *Fixture) Load() *table.Table {
 // CommitUpdates commits updates directly, bypassing all hooks and injected faults.
 func (f *Fixture) CommitUpdates(updates ...table.Update) {
 	f.T.Helper()
-	_, _, err := f.OpenCatalog(nil).CommitTable(context.Background(), f.Ident, nil, updates)
+	_, _, err := f.direct.CommitTable(context.Background(), f.Ident, nil, updates)
 	require.NoError(f.T, err)
 }
 

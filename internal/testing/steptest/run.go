@@ -2,139 +2,72 @@ package steptest
 
 import (
 	"context"
-	"time"
 
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/check"
-	"compactor/internal/gc"
-	"compactor/internal/planner"
 	"compactor/internal/result"
+	"compactor/internal/runner"
 	"compactor/internal/step/compact"
 	"compactor/internal/step/distributed"
-	"compactor/internal/step/expire"
-	"compactor/internal/step/manifests"
-	"compactor/internal/step/repair"
-	"compactor/internal/step/statistics"
 	"compactor/internal/testing/tabletest"
+	"compactor/pkg/maintenance"
 )
 
-// BatchOptions returns options that plan the given number of files at a time.
-func BatchOptions(files int) compact.Options {
-	return compact.Options{Plan: planner.Options{MinInputFiles: 2, BatchFiles: files}}
+// InBatches makes a compaction plan the given number of files at a time, and compact as few as two.
+func InBatches(files int, o maintenance.CompactOptions) maintenance.Step {
+	o.MinInputFiles = 2
+	return Tuned(o, func(o *compact.Options) { o.Plan.BatchFiles = files })
+}
+
+// BatchOptions is InBatches without further options.
+func BatchOptions(files int) maintenance.Step { return InBatches(files, maintenance.CompactOptions{}) }
+
+// WithDeleteLimit returns a step for a Fixture that sets maintenance.Config.MaxDeletes.
+func WithDeleteLimit(step maintenance.Step, limit int) maintenance.Step {
+	return Tuned(step, func(r *runner.Runner) { r.Budget.MaxDeletes = limit })
 }
 
 // ConvertOptions returns options under which no data file is too small or has too many deletes.
-func ConvertOptions() compact.Options {
-	return compact.Options{RewriteDeletes: true, Plan: planner.Options{MinFileSize: 1, DeleteRatioThreshold: 2}}
-}
-
-// Expire loads the table through the hooked catalog and expires its snapshots.
-func (f *Fixture) Expire(o expire.Options) (result.Step, error) {
-	f.T.Helper()
-	tbl, err := f.Catalog.LoadTable(context.Background(), f.Ident)
-	if err != nil {
-		return result.Step{}, err
-	}
-	return f.Steps.Expire(context.Background(), tbl, o)
+func ConvertOptions() maintenance.Step {
+	return Tuned(maintenance.CompactOptions{RewriteDeletes: true, MinFileSize: 1}, func(o *compact.Options) { o.Plan.DeleteRatioThreshold = 2 })
 }
 
 // WorkOn runs one task and returns its result.
 func (f *Fixture) WorkOn(tbl *table.Table, task distributed.Task) (result distributed.TaskResult) {
 	f.T.Helper()
-	require.NoError(f.T, f.Steps.Work(f.T.Context(), tbl, []distributed.Task{task}, func(r distributed.TaskResult) error {
+	require.NoError(f.T, f.From(tbl).Work([]distributed.Task{task}, func(r distributed.TaskResult) error {
 		result = r
 		return nil
 	}))
 	return result
 }
 
-// SmallPlanOptions returns options that compact as few as two files.
-func SmallPlanOptions() planner.Options { return planner.Options{MinInputFiles: 2} }
-
-// Compact loads the table through the hooked catalog and compacts it.
-func (f *Fixture) Compact(o compact.Options) (result.Step, error) {
-	f.T.Helper()
-	tbl, err := f.Catalog.LoadTable(context.Background(), f.Ident)
-	if err != nil {
-		return result.Step{}, err
-	}
-	return f.Steps.Compact(context.Background(), tbl, o)
-}
-
-// RemoveOrphans loads the table through the hooked catalog and removes its orphans. The default age is three days.
-func (f *Fixture) RemoveOrphans(o gc.OrphanOptions) (result.Step, error) {
-	f.T.Helper()
-	if o.OlderThan == 0 && !o.RiskInFlight {
-		o.OlderThan = 72 * time.Hour
-	}
-
-	tbl, err := f.Catalog.LoadTable(context.Background(), f.Ident)
-	require.NoError(f.T, err)
-	return f.Steps.Orphans(context.Background(), tbl, o)
-}
-
-// RewriteManifests loads the table through the hooked catalog and merges its manifests.
-func (f *Fixture) RewriteManifests(o manifests.Options) (result.Step, error) {
-	f.T.Helper()
-	tbl, err := f.Catalog.LoadTable(context.Background(), f.Ident)
-	if err != nil {
-		return result.Step{}, err
-	}
-	return f.Steps.RewriteManifests(context.Background(), tbl, o)
-}
-
-// Repair loads the table through the hooked catalog and repairs it.
-func (f *Fixture) Repair(o repair.Options) (result.Step, error) {
-	tbl, err := f.Catalog.LoadTable(f.T.Context(), f.Ident)
-	require.NoError(f.T, err)
-	return f.Steps.Repair(f.T.Context(), tbl, o)
-}
-
-// ComputeStatistics loads the table through the hooked catalog and computes its statistics.
-func (f *Fixture) ComputeStatistics(o statistics.Options) (result.Step, error) {
-	f.T.Helper()
-	tbl, err := f.Catalog.LoadTable(context.Background(), f.Ident)
-	if err != nil {
-		return result.Step{}, err
-	}
-	return f.Steps.Statistics(context.Background(), tbl, o)
-}
-
 // RunTasks plans and runs all compaction tasks of tbl and returns their unpublished results.
 func (f *Fixture) RunTasks(tbl *table.Table) (results []distributed.TaskResult) {
 	f.T.Helper()
-	tasks, err := f.Steps.Tasks(f.T.Context(), tbl, compact.Options{Plan: SmallPlanOptions()})
+	tasks, err := f.From(tbl).Tasks(maintenance.CompactOptions{MinInputFiles: 2})
 	require.NoError(f.T, err)
-	require.NoError(f.T, f.Steps.Work(f.T.Context(), tbl, tasks, func(r distributed.TaskResult) error {
+	require.NoError(f.T, f.From(tbl).Work(tasks, func(r distributed.TaskResult) error {
 		results = append(results, r)
 		return nil
 	}))
 	return results
 }
 
-// RewriteAll compacts every file and requires success.
-func (f *Fixture) RewriteAll(o planner.Options) result.Step {
-	f.T.Helper()
-	o.RewriteAll = true
-	rep, err := f.Compact(compact.Options{Plan: o})
-	require.NoError(f.T, err)
-	return rep
-}
-
 // Options of a repair that allow it to drop files.
 var (
-	DropMissing    = repair.Options{Drops: repair.Drops{DropMissingFiles: true}}
-	DropDuplicates = repair.Options{Drops: repair.Drops{DropDuplicateFiles: true}}
-	DropAll        = repair.Options{Drops: repair.Drops{DropMissingFiles: true, DropMissingDeleteFiles: true, DropDuplicateFiles: true}}
+	DropMissing    = maintenance.RepairOptions{DropMissingFiles: true}
+	DropDuplicates = maintenance.RepairOptions{DropDuplicateFiles: true}
+	DropAll        = maintenance.RepairOptions{DropMissingFiles: true, DropMissingDeleteFiles: true, DropDuplicateFiles: true}
 )
 
 // RequireRepaired repairs the table, and requires a clean check and the given rows.
-func (f *Fixture) RequireRepaired(o repair.Options, rows []string) *result.Repair {
+func (f *Fixture) RequireRepaired(o maintenance.RepairOptions, rows []string) *result.Repair {
 	f.T.Helper()
 	before := f.Files()
-	rep, err := f.Repair(o)
+	rep, err := f.Apply(o)
 	require.NoError(f.T, err)
 	require.Subset(f.T, f.Files(), before)
 
@@ -144,4 +77,17 @@ func (f *Fixture) RequireRepaired(o repair.Options, rows []string) *result.Repai
 	require.Empty(f.T, checked.Findings)
 	require.Equal(f.T, rows, tabletest.Rows(f.T, f.Load()))
 	return rep.Repair
+}
+
+// RewriteAll compacts every file and requires success.
+func (f *Fixture) RewriteAll() result.Step {
+	f.T.Helper()
+	rep, err := f.Apply(maintenance.CompactOptions{RewriteAll: true})
+	require.NoError(f.T, err)
+	return rep
+}
+
+// OneGroupPerFile makes a compaction plan the smallest possible groups.
+func OneGroupPerFile(step maintenance.Step) maintenance.Step {
+	return Tuned(step, func(o *compact.Options) { o.Plan.MaxGroupBytes = 1 })
 }

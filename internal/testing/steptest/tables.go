@@ -11,9 +11,9 @@ import (
 
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
-	"compactor/internal/step/compact"
 	"compactor/internal/testing/checktest"
 	"compactor/internal/testing/tabletest"
+	"compactor/pkg/maintenance"
 )
 
 // DeleteKeys commits an equality delete of n IDs from first on.
@@ -80,7 +80,7 @@ func (f *Fixture) CreateWithDeletedKeys() {
 func (f *Fixture) CreateExpirable(n int) *table.Table {
 	f.T.Helper()
 	tabletest.AppendFiles(f.T, f.CreateTable(f.Ident), n-1, 3)
-	_, err := f.Compact(compact.Options{Plan: SmallPlanOptions()})
+	_, err := f.Apply(maintenance.CompactOptions{MinInputFiles: 2})
 	require.NoError(f.T, err)
 	f.Catalog.Commits = 0
 	return f.Load()
@@ -95,9 +95,8 @@ func (f *Fixture) CreateWithFiles(n int) *table.Table {
 // CreateTable creates an empty table in the fixture's catalog.
 func (f *Fixture) CreateTable(ident table.Identifier, opts ...icebergcatalog.CreateTableOpt) *table.Table {
 	f.T.Helper()
-	direct := f.OpenCatalog(nil)
-	tabletest.Create(direct.Context(context.Background()), f.T, direct.Client(), ident, tabletest.Schema(), opts...)
-	tbl, err := direct.LoadTable(context.Background(), ident)
+	tabletest.Create(f.direct.Context(context.Background()), f.T, f.direct.Client(), ident, tabletest.Schema(), opts...)
+	tbl, err := f.direct.LoadTable(context.Background(), ident)
 	require.NoError(f.T, err)
 	return tbl
 }
@@ -146,7 +145,6 @@ func (f *Fixture) CommitUnchecked(remove []iceberg.DataFile, add ...iceberg.Data
 func (f *Fixture) CreatePartitioned(version int) {
 	f.T.Helper()
 	spec := iceberg.NewPartitionSpec(iceberg.PartitionField{SourceIDs: []int{3}, FieldID: 1000, Name: "p", Transform: iceberg.IdentityTransform{}})
-	direct := f.OpenCatalog(nil)
-	tabletest.Create(direct.Context(context.Background()), f.T, direct.Client(), f.Ident, tabletest.PartitionedSchema(),
+	tabletest.Create(f.direct.Context(context.Background()), f.T, f.direct.Client(), f.Ident, tabletest.PartitionedSchema(),
 		icebergcatalog.WithPartitionSpec(&spec), icebergcatalog.WithProperties(iceberg.Properties{table.PropertyFormatVersion: fmt.Sprint(version)}))
 }

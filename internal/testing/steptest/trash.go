@@ -1,31 +1,28 @@
 package steptest
 
 import (
-	"context"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/gc"
 	"compactor/internal/result"
-	"compactor/internal/step/restore"
 	"compactor/internal/trash"
+	"compactor/pkg/maintenance"
 )
 
 // WithGracePeriod returns the options of an orphan removal that uses the trash.
-func WithGracePeriod(period time.Duration) gc.OrphanOptions {
-	return gc.OrphanOptions{OlderThan: gc.MinOrphanAge, DeleteOptions: gc.DeleteOptions{GracePeriod: period}}
+func WithGracePeriod(period time.Duration) maintenance.OrphanOptions {
+	return maintenance.OrphanOptions{OlderThan: maintenance.MinOrphanAge, GracePeriod: period}
 }
 
 // TrashOrphans moves the table's orphans to its trash, which must succeed.
 func (f *Fixture) TrashOrphans() *result.Orphans {
 	f.T.Helper()
-	rep, err := f.RemoveOrphans(WithGracePeriod(trash.DefaultGracePeriod))
+	rep, err := f.Apply(WithGracePeriod(trash.DefaultGracePeriod))
 	require.NoError(f.T, err)
 	return rep.Orphans
 }
@@ -34,18 +31,6 @@ func (f *Fixture) TrashOrphans() *result.Orphans {
 func (f *Fixture) TrashFiles() []string {
 	f.T.Helper()
 	return slices.DeleteFunc(f.Files(), func(p string) bool { return !strings.Contains(p, "/_compactor/trash/") })
-}
-
-// Restore loads the table and restores files from its trash.
-func (f *Fixture) Restore(o restore.Options) (result.Step, error) {
-	f.T.Helper()
-	return f.Steps.Restore(f.T.Context(), f.Load(), o)
-}
-
-// Restore calls restore.Run.
-func (s *Steps) Restore(ctx context.Context, tbl *table.Table, o restore.Options) (result.Step, error) {
-	rep, err := restore.Run(ctx, s.Config, tbl, o)
-	return explain(tbl, rep, err)
 }
 
 // AgeTrash lets time pass for the files of the trash.
