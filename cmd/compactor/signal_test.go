@@ -334,9 +334,32 @@ func (c *signalCase) requireConverged(rows []string) {
 func TestSignal_InEveryState(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()
-	modes := signalModes(t)
 	var group errgroup.Group
 	group.SetLimit(24) // The cases mostly wait, so run more of them than -parallel allows.
+	for _, c := range signalCases(t) {
+		group.Go(func() error {
+			t.Run(fmt.Sprintf("%s/%s/%s/%s", c.state.name, c.step.name, c.mode.name, c.signal), func(t *testing.T) {
+				c.fixture = newFixture(t)
+				c.fixture.mode, c.db = c.mode.mode, c.mode.db
+				if c.db != nil {
+					c.env["COMPACTOR_CLAIM_POSTGRES"] = c.db.DSN
+				}
+				c.execute()
+			})
+			return nil
+		})
+	}
+	_ = group.Wait()
+}
+
+// signalCases returns one case for each state or, with FullSweeps, cases that cover all pairs of parameters.
+func signalCases(t *testing.T) []signalCase {
+	modes := matrixModes(t)
+	if testenv.FullSweeps {
+		modes = append(modes, matrixMode{name: "bakery-mesh", mode: claim.ModeBakery, db: newMesh(t)[0]})
+	}
+
+	var all, sample []signalCase
 	for i, state := range signalStates() {
 		var cases []signalCase
 		for _, mode := range modes {
@@ -348,20 +371,13 @@ func TestSignal_InEveryState(t *testing.T) {
 				}
 			}
 		}
-
-		for _, c := range sampleSignalCases(i, cases) {
-			group.Go(func() error {
-				t.Run(fmt.Sprintf("%s/%s/%s/%s", state.name, c.step.name, c.mode.name, c.signal), func(t *testing.T) {
-					c.fixture = newFixture(t)
-					c.fixture.mode, c.db = c.mode.mode, c.mode.db
-					if c.db != nil {
-						c.env["COMPACTOR_CLAIM_POSTGRES"] = c.db.DSN
-					}
-					c.execute()
-				})
-				return nil
-			})
-		}
+		all = append(all, cases...)
+		sample = append(sample, cases[i*49%len(cases)]) // The stride varies the mode, step and signal.
 	}
-	_ = group.Wait()
+	if !testenv.FullSweeps {
+		return sample
+	}
+	return testenv.Pairwise(all, func(c signalCase) []string {
+		return []string{c.state.name, c.step.name, c.mode.name, c.signal.String()}
+	})
 }

@@ -3,6 +3,7 @@ package commit_test
 import (
 	"context"
 	"errors"
+	"iter"
 	"slices"
 	"strings"
 	"sync"
@@ -46,6 +47,36 @@ type faultInjector struct {
 	mu      sync.Mutex
 	calls   int
 	armed   bool
+}
+
+func newFaultInjector(t *testing.T, kind fault) *faultInjector {
+	inj := &faultInjector{kind: kind}
+	inj.Fixture = steptest.New(t, steptest.Options{Wrap: storetest.New(inj.storeCall).Wrap})
+	inj.Commit.Catalog = faultyCatalog{inj.Catalog, inj}
+	inj.Claim.OnVerify = func() { _, _ = inj.intercept(false) }
+	return inj
+}
+
+// sweep yields ever later calls that get the fault, each with the context for its run. Every run starts from the
+// present state of the table.
+func (inj *faultInjector) sweep() iter.Seq2[int, context.Context] {
+	return func(yield func(int, context.Context) bool) {
+		restore := inj.Checkpoint()
+		first, stride := testenv.Stride(inj.T, 17)
+		for n := first + 1; ; n += stride {
+			ctx, stop := context.WithCancelCause(inj.T.Context())
+			inj.mu.Lock()
+			inj.faultAt = n
+			inj.calls = 0
+			inj.stop = stop
+			inj.mu.Unlock()
+
+			if !yield(n, ctx) {
+				return
+			}
+			restore()
+		}
+	}
 }
 
 // arm starts or stops counting and returns the number of calls so far. Calls may still be in
@@ -193,19 +224,14 @@ func compactStep(o maintenance.Step) func(context.Context, *steptest.Fixture, *t
 func TestSteps_FaultAtEveryCall(t *testing.T) {
 	testenv.Integration(t)
 	for name, step := range faultTestSteps {
-		for i, kind := range []fault{callFails, responseLost, claimLost, runStopped, totalOutage, catalogOutage} {
+		for _, kind := range []fault{callFails, responseLost, claimLost, runStopped, totalOutage, catalogOutage} {
 			t.Run(name+": "+string(kind), func(t *testing.T) {
 				t.Parallel()
-				for n := 1 + 3*i%faultStride; ; n += faultStride {
-					inj := &faultInjector{kind: kind, faultAt: n}
-					inj.Fixture = steptest.New(t, steptest.Options{Wrap: storetest.New(inj.storeCall).Wrap})
-					step.setup(inj.Fixture)
-					rows, before := inj.RowsOfRefs(), inj.Files()
+				inj := newFaultInjector(t, kind)
+				step.setup(inj.Fixture)
+				rows, before := inj.RowsOfRefs(), inj.Files()
 
-					inj.Commit.Catalog = faultyCatalog{inj.Catalog, inj}
-					inj.Claim.OnVerify = func() { _, _ = inj.intercept(false) }
-					ctx, stop := context.WithCancelCause(t.Context())
-					inj.stop = stop
+				for n, ctx := range inj.sweep() {
 					run := func() (rep result.Step, err error) {
 						tbl, err := inj.Commit.Catalog.LoadTable(ctx, inj.Ident)
 						if err == nil {
@@ -222,7 +248,7 @@ func TestSteps_FaultAtEveryCall(t *testing.T) {
 						require.NoError(t, err)
 						require.Equal(t, outcome.Done, rep.Status, rep.Reason)
 						require.Greater(t, calls, 10, "the test covered too few calls")
-						t.Logf("%d calls, %d runs with a fault", calls, (n-1)/faultStride)
+						t.Logf("%d calls", calls)
 						return
 					}
 
@@ -256,25 +282,20 @@ func (inj *faultInjector) requireConsistent(n int, rows []string) {
 // TestSteps_FaultAtEveryCall covers only repairs of a table that is readable and has all of its files.
 func TestRepair_FaultAtEveryCall(t *testing.T) {
 	testenv.Integration(t)
-	for i, kind := range []fault{callFails, responseLost, claimLost, runStopped, totalOutage, catalogOutage} {
+	for _, kind := range []fault{callFails, responseLost, claimLost, runStopped, totalOutage, catalogOutage} {
 		t.Run(string(kind), func(t *testing.T) {
 			t.Parallel()
-			for n := 1 + 3*i%faultStride; ; n += faultStride {
-				inj := &faultInjector{kind: kind, faultAt: n}
-				inj.Fixture = steptest.New(t, steptest.Options{Wrap: storetest.New(inj.storeCall).Wrap})
-				rows := inj.CreateForRepair("3")
-				lost := tabletest.WriteFile(t, inj.Load(), tabletest.SequentialRows(100, 3))
-				inj.CommitUnchecked(nil, lost)
-				inj.Victim().Remove(lost.FilePath())
-				inj.Victim().Inject("second deletion vector")
-				before := inj.Files()
+			inj := newFaultInjector(t, kind)
+			rows := inj.CreateForRepair("3")
+			lost := tabletest.WriteFile(t, inj.Load(), tabletest.SequentialRows(100, 3))
+			inj.CommitUnchecked(nil, lost)
+			inj.Victim().Remove(lost.FilePath())
+			inj.Victim().Inject("second deletion vector")
+			before := inj.Files()
 
+			for n, ctx := range inj.sweep() {
 				tbl, err := inj.Catalog.LoadTable(t.Context(), inj.Ident)
 				require.NoError(t, err)
-				inj.Commit.Catalog = faultyCatalog{inj.Catalog, inj}
-				inj.Claim.OnVerify = func() { _, _ = inj.intercept(false) }
-				ctx, stop := context.WithCancelCause(t.Context())
-				inj.stop = stop
 
 				inj.arm(true)
 				_, err = inj.WithContext(ctx).From(tbl).Apply(steptest.DropAll)
@@ -298,24 +319,19 @@ func TestRepair_FaultAtEveryCall(t *testing.T) {
 // still in place or can be restored.
 func TestTrash_FaultAtEveryCall(t *testing.T) {
 	testenv.Integration(t)
-	for i, kind := range []fault{callFails, responseLost, claimLost, runStopped, totalOutage} {
+	for _, kind := range []fault{callFails, responseLost, claimLost, runStopped, totalOutage} {
 		t.Run(string(kind), func(t *testing.T) {
 			t.Parallel()
-			for n := 1 + 3*i%faultStride; ; n += faultStride {
-				inj := &faultInjector{kind: kind, faultAt: n}
-				inj.Fixture = steptest.New(t, steptest.Options{Wrap: storetest.New(inj.storeCall).Wrap})
-				location := inj.CreateWithFiles(2).Location()
-				inj.WriteOrphan(location, "data/a.parquet", steptest.TenDays)
-				inj.WriteOrphan(location, "metadata/b.avro", steptest.TenDays)
-				rows, before := inj.RowsOfRefs(), inj.Files()
-				due := inj.WriteOrphan(location, "_compactor/trash/20200101T000000Z-old/table/data/c.parquet.trashed", steptest.TenDays)
+			inj := newFaultInjector(t, kind)
+			location := inj.CreateWithFiles(2).Location()
+			inj.WriteOrphan(location, "data/a.parquet", steptest.TenDays)
+			inj.WriteOrphan(location, "metadata/b.avro", steptest.TenDays)
+			rows, before := inj.RowsOfRefs(), inj.Files()
+			due := inj.WriteOrphan(location, "_compactor/trash/20200101T000000Z-old/table/data/c.parquet.trashed", steptest.TenDays)
 
+			for n, ctx := range inj.sweep() {
 				tbl, err := inj.Catalog.LoadTable(t.Context(), inj.Ident)
 				require.NoError(t, err)
-				inj.Commit.Catalog = faultyCatalog{inj.Catalog, inj}
-				inj.Claim.OnVerify = func() { _, _ = inj.intercept(false) }
-				ctx, stop := context.WithCancelCause(t.Context())
-				inj.stop = stop
 
 				inj.arm(true)
 				rep, removeErr := inj.WithContext(ctx).From(tbl).Apply(steptest.WithGracePeriod(trash.DefaultGracePeriod))

@@ -265,7 +265,7 @@ func TestConflict_WriteBeforeEveryCall(t *testing.T) {
 		"version 3, sorted": {version: 3, sort: "id desc", rows: []table.ScanOption{table.WithRowLineage()}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			for n := 0; ; n += concurrentWriteStride {
+			for n, stride := testenv.Stride(t, 5); ; n += stride {
 				var calls int
 				var change string
 				var want []string

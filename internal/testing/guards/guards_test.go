@@ -26,13 +26,19 @@ type guard struct {
 
 var guards = slices.Concat(commitGuards, rewriteGuards, repairGuards, ownershipGuards, expireGuards, orphansGuards)
 
+func readSource(t *testing.T, file string) string {
+	t.Helper()
+	source, err := os.ReadFile(filepath.Join(root, file))
+	require.NoError(t, err)
+	return string(source)
+}
+
 // disabledSource returns the contents of the guard's file with the guard disabled.
 func (g guard) disabledSource(t *testing.T) string {
 	t.Helper()
-	source, err := os.ReadFile(filepath.Join(root, g.file))
-	require.NoError(t, err)
-	require.Equal(t, 1, strings.Count(string(source), g.snippet), "the snippet must occur exactly once in %s: %s", g.file, g.snippet)
-	return strings.Replace(string(source), g.snippet, g.replacement, 1)
+	source := readSource(t, g.file)
+	require.Equal(t, 1, strings.Count(source, g.snippet), "the snippet must occur exactly once in %s: %s", g.file, g.snippet)
+	return strings.Replace(source, g.snippet, g.replacement, 1)
 }
 
 // TestGuards_AreCurrent checks that every guard still applies to the source and is documented. It

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -142,4 +143,25 @@ func (f *Fixture) RequireDeleted(before []string, want ...string) {
 
 	require.ElementsMatch(f.T, want, deleted)
 	require.False(f.T, f.Claim.IsHeld(), "the claim was released")
+}
+
+// Checkpoint returns a function that puts the table and all files back in their present state, which is much
+// faster than creating the table again. It relies on files never being modified in place.
+func (f *Fixture) Checkpoint() (restore func()) {
+	f.T.Helper()
+	location := f.Load().MetadataLocation()
+	files := f.AllFiles()
+	backup := f.T.TempDir()
+	for i, path := range files {
+		require.NoError(f.T, os.Link(path, filepath.Join(backup, strconv.Itoa(i))))
+	}
+
+	return func() {
+		require.NoError(f.T, os.RemoveAll(filepath.Join(f.Dir, "warehouse")))
+		for i, path := range files {
+			require.NoError(f.T, os.MkdirAll(filepath.Dir(path), 0o755))
+			require.NoError(f.T, os.Link(filepath.Join(backup, strconv.Itoa(i)), path))
+		}
+		f.PointEntry(f.Ident, location)
+	}
 }
