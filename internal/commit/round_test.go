@@ -90,7 +90,8 @@ func TestCompact_PanicReleasesClaim(t *testing.T) {
 	f.CreateWithFiles(6)
 	f.Catalog.BeforeCommit = func() { panic("injected panic") }
 
-	require.Panics(t, func() { _, _ = f.Apply(maintenance.CompactOptions{}) })
+	_, err := f.Apply(maintenance.CompactOptions{})
+	require.ErrorContains(t, err, "injected panic")
 	require.False(t, f.Claim.IsHeld())
 }
 

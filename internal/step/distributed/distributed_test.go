@@ -91,7 +91,7 @@ func TestPublish_ConcurrentDuplicate(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, outcome.NothingToDo, rep.Status)
 	require.Equal(t, "all results were already published", rep.Reason)
-	require.Equal(t, 1, f.Catalog.Commits)
+	require.Zero(t, f.Catalog.Commits)
 	require.Equal(t, rows, tabletest.Rows(t, f.Load()))
 }
 

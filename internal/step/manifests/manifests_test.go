@@ -94,6 +94,10 @@ func TestRewriteManifests_Where(t *testing.T) {
 	}
 	rows := tabletest.Rows(t, f.Load())
 	_, err := f.Apply(maintenance.ManifestsOptions{Where: "nope = 1"})
+	require.ErrorIs(t, err, outcome.ErrUsage)
+	f.CommitUpdates(table.NewSetPropertiesUpdate(iceberg.Properties{"compactor.manifests.where": "nope = 1"}))
+	_, err = f.Apply(maintenance.ManifestsOptions{})
+	f.CommitUpdates(table.NewRemovePropertiesUpdate([]string{"compactor.manifests.where"}))
 	require.ErrorIs(t, err, outcome.ErrSkipped)
 	require.ErrorContains(t, err, "no column nope")
 

@@ -87,7 +87,7 @@ func TestRepair_KeepsTheHistoryOfAnotherBrokenBranch(t *testing.T) {
 	require.NoError(t, err)
 	require.Empty(t, rep.Repair.Expired)
 
-	_, err = f.From(f.LoadAudit()).Apply(expireBroken)
+	_, err = f.Apply(maintenance.RepairOptions{Branch: steptest.AuditBranch, ExpireBroken: true})
 	require.NoError(t, err)
 	require.Equal(t, rows, tabletest.Rows(t, f.LoadAudit()))
 	require.Len(t, f.Load().Metadata().Snapshots(), 2)

@@ -116,6 +116,10 @@ func TestStatistics_SelectedColumns(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
 	f.CreateWithFiles(2)
 	_, err := f.Apply(maintenance.StatisticsOptions{Columns: "s, absent"})
+	require.ErrorIs(t, err, outcome.ErrUsage)
+	f.CommitUpdates(table.NewSetPropertiesUpdate(iceberg.Properties{"compactor.statistics.columns": "s, absent"}))
+	_, err = f.Apply(maintenance.StatisticsOptions{})
+	f.CommitUpdates(table.NewRemovePropertiesUpdate([]string{"compactor.statistics.columns"}))
 	require.ErrorIs(t, err, outcome.ErrSkipped)
 	require.ErrorContains(t, err, `no column absent`)
 

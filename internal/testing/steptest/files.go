@@ -2,7 +2,9 @@ package steptest
 
 import (
 	"context"
+	"crypto/sha256"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -35,14 +37,21 @@ func (f *Fixture) ReachableFiles() []string {
 	set := map[string]bool{}
 	for _, s := range tbl.Metadata().Snapshots() {
 		set[s.ManifestList] = true
-		manifests, err := s.Manifests(fio)
-		require.NoError(f.T, err)
+		manifests := decodeOnce(f, s.ManifestList, func() []iceberg.ManifestFile {
+			manifests, err := s.Manifests(fio)
+			require.NoError(f.T, err)
+			return manifests
+		})
 		for _, m := range manifests {
 			set[m.FilePath()] = true
-			for e, err := range m.Entries(fio, true) {
-				require.NoError(f.T, err)
-				set[e.DataFile().FilePath()] = true
-			}
+			maps.Copy(set, decodeOnce(f, m.FilePath(), func() map[string]bool {
+				live := map[string]bool{}
+				for e, err := range m.Entries(fio, true) {
+					require.NoError(f.T, err)
+					live[e.DataFile().FilePath()] = true
+				}
+				return live
+			}))
 		}
 	}
 	for s := range tbl.Metadata().Statistics() {
@@ -55,6 +64,21 @@ func (f *Fixture) ReachableFiles() []string {
 	}
 	slices.Sort(out)
 	return out
+}
+
+// decodeOnce caches the result of decode by the contents of a file. iceberg-go takes milliseconds to parse the
+// schema of each Avro file, which would dominate a sweep.
+func decodeOnce[T any](f *Fixture, location string, decode func() T) T {
+	contents, err := os.ReadFile(strings.TrimPrefix(location, "file://"))
+	require.NoError(f.T, err)
+	key := sha256.Sum256(contents)
+	cached, _ := f.decoded.Load(key)
+	value, found := cached.(T)
+	if !found {
+		value = decode()
+		f.decoded.Store(key, value)
+	}
+	return value
 }
 
 // CurrentFiles returns the live data and delete files of the current snapshot.

@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -33,6 +34,7 @@ import (
 // Main runs the tests of a package that uses fixtures, and fails if they leak a goroutine.
 func Main(m *testing.M) {
 	store.Register()
+	testenv.Prepare()
 	goleak.VerifyTestMain(m,
 		// database/sql runs this goroutine for each open SQLite catalog. It exits asynchronously after the
 		// catalog is closed.
@@ -55,6 +57,7 @@ type Fixture struct {
 	WrapRewriter func(compact.Rewriter) compact.Rewriter
 
 	direct    *catalog.Catalog
+	decoded   *sync.Map // see decodeOnce
 	faults    engine.Faults
 	ctx       context.Context // see WithContext
 	loaded    *table.Table    // see From
@@ -88,6 +91,7 @@ func New(t *testing.T, o Options) *Fixture {
 func (f *Fixture) connect(wrap func(store.Backend) store.Backend) {
 	f.direct = f.OpenCatalog(nil)
 	f.Catalog = &Catalog{Catalog: f.OpenCatalog(wrap)}
+	f.decoded = &sync.Map{}
 	f.Claim = &Claimer{}
 	f.Commit = commit.Config{Catalog: f.Catalog, Claimer: f.Claim, Version: "test", ResolveTimeout: time.Second}
 	f.CommitWait = time.Millisecond

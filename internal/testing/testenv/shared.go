@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"runtime/debug"
 	"slices"
 	"strconv"
 	"strings"
@@ -143,6 +144,17 @@ func Main(m *testing.M) {
 type testRunner struct{ tests *testing.M }
 
 func (s testRunner) Run() int {
+	Prepare()
+	code := s.tests.Run()
+	shared.stop()
+	if transport, ok := http.DefaultTransport.(*http.Transport); ok {
+		transport.CloseIdleConnections()
+	}
+	return code
+}
+
+// Prepare isolates the process from the developer's settings. Main calls it.
+func Prepare() {
 	for _, pair := range os.Environ() {
 		name, _, _ := strings.Cut(pair, "=")
 		if isUserSetting(name) {
@@ -153,12 +165,8 @@ func (s testRunner) Run() int {
 	// An empty configuration file keeps child processes from discovering the developer's own.
 	_ = os.Setenv("COMPACTOR_CONFIG", os.DevNull)
 
-	code := s.tests.Run()
-	shared.stop()
-	if transport, ok := http.DefaultTransport.(*http.Transport); ok {
-		transport.CloseIdleConnections()
-	}
-	return code
+	// Tests allocate much on a small heap. Child processes, whose memory some tests measure, keep the default.
+	debug.SetGCPercent(300)
 }
 
 // isUserSetting reports whether an environment variable configures the servers, their clients or
