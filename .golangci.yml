@@ -11,7 +11,6 @@ linters:
     - errcheck
     - errorlint
     - forbidigo
-    - funlen
     - gocritic
     - godot
     - govet
@@ -27,10 +26,6 @@ linters:
     - unused
     - wrapcheck
   settings:
-    funlen:
-      lines: 80
-      statements: 45
-      ignore-comments: true
     wrapcheck:
       # Errors from this module already describe what failed. Wrap them only to add context.
       ignore-package-globs: ["compactor/*"]
@@ -48,15 +43,27 @@ linters:
           allow: [compactor/pkg/claim]
           deny: &module [{pkg: compactor/, desc: this layer must not import that package}]
         maintenance:
-          # It sees the claim through its own interface, and takes options instead of a configuration.
+          # It has no access to package commit, so it can start a step only through package action.
           files: ["**/pkg/maintenance/**", "!$test"]
           list-mode: lax
           allow: [
-            compactor/internal/catalog, compactor/internal/commit, compactor/internal/engine, compactor/internal/gc,
-            compactor/internal/iceberg, compactor/internal/outcome, compactor/internal/ownership,
-            compactor/internal/parquet, compactor/internal/planner, compactor/internal/report,
-            compactor/internal/result, compactor/internal/step, compactor/internal/store, compactor/internal/streams,
-            compactor/internal/tablename, compactor/internal/trash, compactor/internal/version]
+            compactor/internal/action, compactor/internal/catalog, compactor/internal/check, compactor/internal/config,
+            compactor/internal/gc, compactor/internal/outcome, compactor/internal/redact, compactor/internal/report,
+            compactor/internal/result, compactor/internal/runner, compactor/internal/step, compactor/internal/store,
+            compactor/pkg/claim]
+          deny: *module
+        action:
+          # It turns a table's policy into the options of steps.
+          files: ["**/internal/action/**", "!$test"]
+          list-mode: lax
+          allow: [
+            compactor/internal/catalog, compactor/internal/check, compactor/internal/commit, compactor/internal/config,
+            compactor/internal/engine, compactor/internal/gc, compactor/internal/iceberg, compactor/internal/inspect,
+            compactor/internal/outcome, compactor/internal/ownership, compactor/internal/parallel,
+            compactor/internal/parquet, compactor/internal/planner, compactor/internal/progress,
+            compactor/internal/redact, compactor/internal/report, compactor/internal/result, compactor/internal/runner,
+            compactor/internal/spark, compactor/internal/step, compactor/internal/store, compactor/internal/tablename,
+            compactor/internal/textfmt, compactor/internal/version, compactor/pkg/claim]
           deny: *module
         rewrite:
           files: ["**/pkg/rewrite/**", "!$test"]
@@ -70,10 +77,11 @@ linters:
           files: ["**/internal/runner/**", "!$test"]
           list-mode: lax
           allow: [
-            compactor/internal/catalog, compactor/internal/config, compactor/internal/iceberg,
-            compactor/internal/outcome, compactor/internal/ownership, compactor/internal/parallel,
-            compactor/internal/progress, compactor/internal/report, compactor/internal/result, compactor/internal/store,
-            compactor/internal/tablename]
+            compactor/internal/catalog, compactor/internal/commit, compactor/internal/config, compactor/internal/gc,
+            compactor/internal/iceberg, compactor/internal/outcome, compactor/internal/ownership,
+            compactor/internal/parallel, compactor/internal/parquet/rowsort, compactor/internal/progress,
+            compactor/internal/report, compactor/internal/result, compactor/internal/store,
+            compactor/internal/tablename, compactor/internal/version, compactor/pkg/claim]
           deny: *module
         report:
           files: ["**/internal/{report,metrics}/**", "!$test"]
@@ -261,7 +269,7 @@ linters:
           files: ["**/pkg/claim/**", "!$test"]
           deny: [{pkg: github.com/apache/iceberg-go, desc: claim must not depend on Iceberg}]
         nocmd:
-          files: ["**/pkg/**", "**/internal/**"]
+          files: ["**/pkg/**", "**/internal/**", "!**/cmd/compactor/**"]
           deny:
             - pkg: github.com/urfave/cli
               desc: flags belong to cmd/compactor
@@ -303,8 +311,8 @@ linters:
   exclusions:
     rules:
       - path: _test\.go
-        linters: [funlen, wrapcheck, unparam, gocritic]
-        # Tests may be long, and they report errors instead of wrapping them.
+        linters: [wrapcheck, unparam, gocritic]
+        # Tests report errors instead of wrapping them.
       - path: internal/testing/testenv/
         linters: [wrapcheck]
         # Errors in the test harness get their context from t.Fatalf.

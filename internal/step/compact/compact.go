@@ -23,7 +23,7 @@ import (
 	"compactor/internal/tableio"
 )
 
-// Options configures a compaction. maintenance.CompactOptions describes the fields.
+// Options configures a compaction.
 type Options struct {
 	Plan           planner.Options
 	Sort           SortLimits
@@ -31,15 +31,15 @@ type Options struct {
 	Parallel       int // number of groups that the Rewriter rewrites concurrently
 	TempDir        string
 
-	ClaimOnlyCommits bool
-	LockingDisabled  bool
-	Distributed      bool
+	ClaimOnlyCommits bool // rewrite files without the claim
+	LockingDisabled  bool // the claim excludes no writer, so a long rewrite delays nobody
+	Distributed      bool // other processes rewrite the groups
 
-	TimeLeft          func() time.Duration
+	TimeLeft          func() time.Duration // in which the next round should end; may be nil
 	RequestsPerSecond int
 
 	DryRun        bool
-	ManifestsOnly bool
+	ManifestsOnly bool // a dry run reads no footers, so its plan may include files that a real run would skip
 }
 
 // blocksWriters reports whether other writers wait while files are rewritten.
