@@ -1,6 +1,5 @@
 // Package avrofile prepares Iceberg's Avro files, such as manifests and manifest lists, for reading.
-// It caches their contents, rewrites the field names that iceberg-go cannot handle and splits them
-// into records. It is independent of where the files are stored.
+// It caches their contents and splits them into records. It is independent of where the files are stored.
 package avrofile
 
 import (
@@ -14,7 +13,7 @@ import (
 // HasExtension reports whether path is named like an Avro file.
 func HasExtension(path string) bool { return strings.HasSuffix(path, ".avro") }
 
-// contents is a file held in memory. Its size is that of data, which may differ from the stored size.
+// contents is a file held in memory.
 type contents struct {
 	fs.FileInfo
 	data []byte

@@ -64,18 +64,6 @@ func TestCursor_RejectsLengthBeyondData(t *testing.T) {
 	require.Error(t, c.Err())
 }
 
-func TestNormalizeNames_EscapesInvalidNames(t *testing.T) {
-	invalid := bytes.Replace(encodeNames(t, []string{"a"}), []byte("groesse"), []byte("größe"), 1)
-	file, err := NormalizeNames(contents{data: invalid}.open())
-	require.NoError(t, err)
-
-	r, err := ocf.NewReader(file)
-	require.NoError(t, err)
-	var row map[string]any
-	require.NoError(t, r.Decode(&row))
-	assert.Equal(t, map[string]any{"gr_xF6_xDFe": int64(0), "name": "a"}, row)
-}
-
 func TestCache_SharesSmallFilesWithinScope(t *testing.T) {
 	cache, opens := NewCache(16), 0
 	read := func(scope, content string) {

@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"github.com/klauspost/compress/flate"
+	"github.com/twmb/avro"
 	"github.com/twmb/avro/ocf"
 )
 
@@ -18,12 +19,16 @@ import (
 // every block, which costs far more than the records of a small file. The code here reuses both.
 
 const (
-	codecKey = "avro.codec"
+	magic     = "Obj\x01"
+	schemaKey = "avro.schema"
+	codecKey  = "avro.codec"
 	// maxBlockBytes limits a block before and after decompression, as package ocf does.
 	maxBlockBytes = 64 << 20
 	// maxPooledBytes keeps unusually large buffers from being retained.
 	maxPooledBytes = 1 << 20
 )
+
+var headerSchema = avro.MustParse(`{"type": "map", "values": "bytes"}`)
 
 // Header is the start of an Avro file.
 type Header struct {

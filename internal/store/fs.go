@@ -77,34 +77,19 @@ func (f *FS) backend(op, path string) (Backend, error) {
 	return b, pathError(op, path, err)
 }
 
-// Open opens an object for reading. A small object is downloaded in full. Avro files are cached and
-// normalized by package avrofile. That happens in this layer because iceberg-go also opens manifests, through
-// no other code of this module, and would misread them otherwise.
+// Open opens an object for reading. A small object is downloaded in full. Remote Avro files are cached.
 func (f *FS) Open(name string) (icebergio.File, error) {
 	b, err := f.backend("open", name)
 	if err != nil {
 		return nil, err
 	}
 
-	if avrofile.HasExtension(name) {
-		file, err := f.openAvro(b, name)
+	if cache := f.mux.store.avroCache; cache != nil && avrofile.HasExtension(name) && !IsLocal(name) {
+		file, err := cache.Open(f.mux.scope, name, func() (icebergio.File, error) { return b.Open(f.ctx, name) })
 		return file, pathError("open", name, err)
 	}
 	file, err := b.Open(f.ctx, name)
 	return file, pathError("open", name, err)
-}
-
-func (f *FS) openAvro(b Backend, name string) (file icebergio.File, err error) {
-	open := func() (icebergio.File, error) { return b.Open(f.ctx, name) }
-	if cache := f.mux.store.avroCache; cache != nil && !IsLocal(name) {
-		file, err = cache.Open(f.mux.scope, name, open)
-	} else {
-		file, err = open()
-	}
-	if err != nil {
-		return nil, err
-	}
-	return avrofile.NormalizeNames(file)
 }
 
 // OpenTail opens an object of size bytes and prefetches its end instead of its beginning. It also

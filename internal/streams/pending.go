@@ -154,6 +154,9 @@ func (p *Pending) Resolve(ctx context.Context, files *store.FS, roots []string) 
 // flinkManifestPaths returns the files in a manifest. It decodes the Avro file directly, because
 // manifest.Reader needs the entry of a manifest list, which exists only in Flink's state.
 func flinkManifestPaths(data []byte) (paths []string, err error) {
+	if data, err = manifest.NormalizeNames(data); err != nil {
+		return nil, err
+	}
 	in, err := ocf.NewReader(bytes.NewReader(data))
 	if err != nil {
 		return nil, fmt.Errorf("read header: %w", err)

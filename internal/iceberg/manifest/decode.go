@@ -47,7 +47,7 @@ func (r Reader) decodeFile(m iceberg.ManifestFile, visit func(iceberg.ManifestEn
 	}
 	defer func() { err = errors.Join(err, file.Close()) }()
 
-	header, in, err := avrofile.PeekHeader(file)
+	header, in, err := peekNormalized(file)
 	if err != nil {
 		return err
 	}

@@ -41,6 +41,9 @@ func readList(storage icebergio.IO, path string, records *listRecords) ([]iceber
 
 	listDecoders <- struct{}{}
 	defer func() { <-listDecoders }()
+	if raw, err = NormalizeNames(raw); err != nil {
+		return nil, err
+	}
 	if manifests, ok := decodeUsualList(raw, records); ok {
 		return manifests, nil
 	}

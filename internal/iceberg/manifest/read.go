@@ -116,7 +116,7 @@ func readHeader(storage icebergio.IO, path string) (avrofile.Header, error) {
 	if err != nil {
 		return avrofile.Header{}, fmt.Errorf("open: %w", err)
 	}
-	header, _, err := avrofile.PeekHeader(file)
+	header, _, err := peekNormalized(file)
 	return header, errors.Join(err, file.Close())
 }
 

@@ -1,9 +1,8 @@
-package avrofile
+package manifest
 
 import (
 	"bytes"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"hash/maphash"
 	"io"
@@ -11,18 +10,8 @@ import (
 	"sync"
 	"unicode"
 
-	icebergio "github.com/apache/iceberg-go/io"
-	"github.com/twmb/avro"
+	"compactor/internal/avrofile"
 )
-
-const (
-	magic     = "Obj\x01"
-	schemaKey = "avro.schema"
-	// headerReadSize is the size of the first read, in bytes. Most headers are smaller.
-	headerReadSize = 64 << 10
-)
-
-var headerSchema = avro.MustParse(`{"type": "map", "values": "bytes"}`)
 
 // metadataFields maps the field IDs of manifests and manifest lists to their names (Iceberg spec,
 // "Manifests" and "Manifest Lists").
@@ -54,66 +43,50 @@ var normalSchemas sync.Map
 
 var schemaSeed = maphash.MakeSeed()
 
-// NormalizeNames returns f with the names in its Avro schema rewritten for iceberg-go:
+// NormalizeNames returns a manifest or manifest list with the names in its Avro schema rewritten:
 //
 //   - Fields of manifests and manifest lists get their standard names. Other readers resolve fields
-//     by ID, but iceberg-go treats a misnamed field as missing, so a live file could look orphaned.
+//     by ID, but iceberg-go and this package treat a misnamed field as missing, so a live file could
+//     look orphaned.
 //   - Non-ASCII letters, as in a partition column "größe", are escaped. Iceberg Java and PyIceberg
 //     write such names, but the Avro specification forbids them and the Avro library rejects them.
 //
 // A file that needs no changes is returned as is. So is a corrupt file, which its reader will report.
-// NormalizeNames takes ownership of f: the caller closes only the returned file.
-func NormalizeNames(f icebergio.File) (icebergio.File, error) {
-	info, err := f.Stat()
+func NormalizeNames(file []byte) ([]byte, error) {
+	header, _, err := avrofile.PeekHeader(bytes.NewReader(file))
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("stat avro file: %w", err), f.Close())
+		return file, nil //nolint:nilerr // The reader reports it.
 	}
-	header, headerEnd, err := readHeader(f, info.Size())
-	if err != nil {
-		return nil, errors.Join(err, f.Close())
-	}
-
-	schema, changed := normalizeSchema(header[schemaKey])
+	schema, changed := normalizeSchema(header.Schema())
 	if !changed {
-		return f, nil
+		return file, nil
 	}
 
-	// Avro data blocks contain no names, so only the header has to be encoded again.
-	out := []byte(magic)
-	if header[schemaKey], err = json.Marshal(schema); err == nil {
-		out, err = headerSchema.AppendEncode(out, header)
-	}
+	encoded, err := json.Marshal(schema)
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("write avro schema: %w", err), f.Close())
+		return nil, fmt.Errorf("encode Avro schema: %w", err)
 	}
-
-	blocks, err := io.ReadAll(io.NewSectionReader(f, headerEnd, info.Size()-headerEnd))
-	if err = errors.Join(err, f.Close()); err != nil {
-		return nil, fmt.Errorf("read avro file: %w", err)
-	}
-	return contents{FileInfo: info, data: append(out, blocks...)}.open(), nil
+	return header.ReplaceSchema(file, encoded) // Data blocks contain no names.
 }
 
-// readHeader returns the metadata map of an Avro file and the offset at which it ends. The map is
-// nil if the file has no valid header.
-func readHeader(f io.ReaderAt, size int64) (header map[string][]byte, end int64, err error) {
-	for n := int64(headerReadSize); ; n *= 8 {
-		prefix := make([]byte, min(n, size))
-		if _, err := f.ReadAt(prefix, 0); err != nil && !errors.Is(err, io.EOF) {
-			return nil, 0, fmt.Errorf("read avro header: %w", err)
-		}
-
-		body, isAvro := bytes.CutPrefix(prefix, []byte(magic))
-		if !isAvro {
-			return nil, 0, nil
-		}
-		if rest, err := headerSchema.Decode(body, &header); err == nil {
-			return header, int64(len(prefix) - len(rest)), nil
-		}
-		if n >= size {
-			return nil, 0, nil
-		}
+// peekNormalized is like avrofile.PeekHeader after NormalizeNames. It streams a file that needs no changes.
+func peekNormalized(in io.Reader) (avrofile.Header, io.Reader, error) {
+	header, in, err := avrofile.PeekHeader(in)
+	if err != nil {
+		return header, nil, err
 	}
+	if _, changed := normalizeSchema(header.Schema()); !changed {
+		return header, in, nil
+	}
+
+	file, err := io.ReadAll(in)
+	if err == nil {
+		file, err = NormalizeNames(file)
+	}
+	if err != nil {
+		return header, nil, fmt.Errorf("read Avro file: %w", err)
+	}
+	return avrofile.PeekHeader(bytes.NewReader(file))
 }
 
 // normalizeSchema decodes a JSON schema and normalizes its names. It returns false if the schema is

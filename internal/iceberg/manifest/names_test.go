@@ -1,9 +1,7 @@
-package store
+package manifest
 
 import (
 	"bytes"
-	"os"
-	"path/filepath"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -11,11 +9,7 @@ import (
 	"github.com/twmb/avro/ocf"
 )
 
-func TestAvro_NormalizesFieldNames(t *testing.T) {
-	s, err := New(Options{})
-	require.NoError(t, err)
-	files := s.FS(t.Context(), nil)
-
+func TestNormalizeNames_RenamesFields(t *testing.T) {
 	for _, padding := range []int{0, 3 * 64 << 10, 12 * 64 << 10} {
 		var file bytes.Buffer
 		schema := avro.MustParse(`{"type": "record", "name": "r", "fields": [{"name": "groesse", "type": "long"}]}`)
@@ -26,9 +20,9 @@ func TestAvro_NormalizesFieldNames(t *testing.T) {
 
 		content := bytes.Replace(file.Bytes(), []byte("groesse"), []byte("größe"), 1)
 		_, err = ocf.NewReader(bytes.NewReader(content))
-		require.Error(t, err, "the library now accepts such names: avrofile.NormalizeNames may be obsolete")
+		require.Error(t, err, "the library now accepts such names: NormalizeNames may be obsolete")
 
-		require.Equal(t, map[string]any{"gr_xF6_xDFe": int64(7)}, firstRow(t, files, content))
+		require.Equal(t, map[string]any{"gr_xF6_xDFe": int64(7)}, firstRow(t, content))
 	}
 
 	// The field ID determines a field's name, unless the field has the name of another known field.
@@ -42,29 +36,23 @@ func TestAvro_NormalizesFieldNames(t *testing.T) {
 	require.NoError(t, w.Close())
 
 	for range 2 {
-		require.Equal(t, row, firstRow(t, files, bytes.Replace(file.Bytes(), []byte("file_path"), []byte("fhle_path"), 1)))
+		require.Equal(t, row, firstRow(t, bytes.Replace(file.Bytes(), []byte("file_path"), []byte("fhle_path"), 1)))
 	}
 
 	for _, content := range []string{"", "Obj\x01", "Obj\x01\x02\x08name", "plain text"} {
-		path := filepath.Join(t.TempDir(), "m.avro")
-		require.NoError(t, os.WriteFile(path, []byte(content), 0o600))
-		got, err := files.ReadFile(path)
+		got, err := NormalizeNames([]byte(content))
 		require.NoError(t, err)
 		require.Equal(t, content, string(got), "a file without a complete header is returned unchanged")
 	}
 }
 
-// firstRow reads an Avro file through the store and returns its first row.
-func firstRow(t *testing.T, files *FS, content []byte) (row map[string]any) {
+// firstRow normalizes an Avro file and returns its first row.
+func firstRow(t *testing.T, content []byte) (row map[string]any) {
 	t.Helper()
-	path := filepath.Join(t.TempDir(), "m.avro")
-	require.NoError(t, os.WriteFile(path, content, 0o600))
-
-	f, err := files.Open(path)
+	_, f, err := peekNormalized(bytes.NewReader(content))
 	require.NoError(t, err)
 	r, err := ocf.NewReader(f)
 	require.NoError(t, err)
 	require.NoError(t, r.Decode(&row))
-	require.NoError(t, f.Close())
 	return row
 }
