@@ -3,6 +3,8 @@ package main
 import (
 	"context"
 	"errors"
+	"io"
+	"log"
 	"slices"
 
 	"github.com/urfave/cli/v2"
@@ -12,13 +14,12 @@ import (
 	"compactor/cmd/compactor/internal/coldfront"
 	"compactor/internal/outcome"
 	"compactor/internal/redact"
-	"compactor/internal/store"
 	"compactor/internal/version"
 )
 
 // run parses the command line and runs the command. The error determines the exit code.
 func run(ctx context.Context, env cmdline.Env) error {
-	store.Register()
+	log.SetOutput(io.Discard) // iceberg-go prints advice that does not apply and would corrupt JSON logs.
 	if len(env.Args) > 1 && env.Args[1] == completeCommand {
 		return complete(ctx, env, env.Args[2:])
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/testing/rewritetest"
+	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 	"compactor/pkg/claim"
@@ -63,7 +64,7 @@ func TestBenchHold(t *testing.T) {
 			fixtures := make([]*fixture, len(runs))
 			for i := range runs {
 				fixtures[i] = newFixture(t)
-				tabletest.Create(fixtures[i].directCatalog.Context(context.Background()), t, fixtures[i].directCatalog.Client(), fixtures[i].ident, rewritetest.EventSchema())
+				tabletest.Create(storetest.Context(context.Background(), fixtures[i].directCatalog.Store()), t, fixtures[i].directCatalog.Client(), fixtures[i].ident, rewritetest.EventSchema())
 			}
 			total := addEventFiles(t, fixtures, set.files)
 			fmt.Printf("%s: %d, %.0f MiB, %d threads\n", set.name, len(set.files), float64(total)/(1<<20), runtime.GOMAXPROCS(0))

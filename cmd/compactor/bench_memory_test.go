@@ -19,7 +19,7 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/config"
-	"compactor/internal/store"
+	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 )
@@ -104,7 +104,7 @@ func writeWithPyIceberg(t *testing.T, shape string) string {
 
 func createAndLoad(t *testing.T, cat *catalog.Catalog, ident table.Identifier, sc *iceberg.Schema) *table.Table {
 	t.Helper()
-	tabletest.Create(cat.Context(t.Context()), t, cat.Client(), ident, sc)
+	tabletest.Create(storetest.Context(t.Context(), cat.Store()), t, cat.Client(), ident, sc)
 	tbl, err := cat.LoadTable(t.Context(), ident)
 	require.NoError(t, err)
 	return tbl
@@ -135,7 +135,6 @@ func addFileCopies(t *testing.T, tbl *table.Table, fill func(*array.RecordBuilde
 
 // TestBenchMemory prints the peak resident memory of a release build and its ratio to --memory.
 func TestBenchMemory(t *testing.T) {
-	store.Register()
 	bin := testenv.CompactorBinary(t)
 
 	fmt.Println("| Table | Command | `--memory` | Peak | Ratio |\n|---|---|---|---|---|")

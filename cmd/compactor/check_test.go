@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/testing/checktest"
+	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 )
@@ -82,7 +83,7 @@ func TestCheck_IgnoresConcurrentlyDroppedTable(t *testing.T) {
 	f.catalog.Handle(testenv.Rule{
 		Match: func(r *http.Request) bool { return strings.HasSuffix(r.URL.Path, "/tables/"+f.ident[1]) }, Times: 1,
 		Before: func(*http.Request) {
-			require.NoError(t, f.directCatalog.Client().DropTable(f.directCatalog.Context(t.Context()), f.ident))
+			require.NoError(t, f.directCatalog.Client().DropTable(storetest.Context(t.Context(), f.directCatalog.Store()), f.ident))
 		},
 	})
 

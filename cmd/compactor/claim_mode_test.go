@@ -22,7 +22,6 @@ func newAutoFixture(t *testing.T) *fixture {
 	f := &fixture{t: t, config: filepath.Join(dir, "compactor.yaml"), ident: table.Identifier{"sales", "orders"}}
 	f.env = map[string]string{"COMPACTOR_CONFIG": f.config}
 
-	store.Register()
 	f.useEmbeddedCatalog(dir, "file://"+filepath.Join(dir, "lake"), store.Options{}, "")
 	tabletest.AppendFilesInOneCommit(t, f.create(), 6, 1)
 	return f

@@ -9,7 +9,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/store"
 	"compactor/internal/testing/testenv"
 )
 
@@ -17,7 +16,6 @@ import (
 func TestCompletion_Bash(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()
-	store.Register()
 	config, _ := newEmbeddedCatalog(t, "sales.orders", "sales.items", `odd."a.b"`, "hr.people")
 	bin := t.TempDir()
 	writeTextFile(t, filepath.Join(bin, "compactor"), "#!/bin/bash\n"+runMainEnv+"=1 exec "+os.Args[0]+" \"$@\"\n")

@@ -22,7 +22,7 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/catalog/registry"
 	"compactor/internal/iceberg/manifest"
-	"compactor/internal/store"
+	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 )
@@ -38,10 +38,9 @@ type corruptionFixture struct {
 // newCorruptionFixture creates a table with deletion vectors and snapshots that can expire.
 func newCorruptionFixture(t *testing.T) *corruptionFixture {
 	t.Helper()
-	store.Register()
 	config, cat := newEmbeddedCatalog(t)
 	ident := table.Identifier{"watched", "events"}
-	tabletest.Create(cat.Context(t.Context()), t, cat.Client(), ident, tabletest.Schema(), props("format-version", "3"))
+	tabletest.Create(storetest.Context(t.Context(), cat.Store()), t, cat.Client(), ident, tabletest.Schema(), props("format-version", "3"))
 	tbl, err := cat.LoadTable(t.Context(), ident)
 	require.NoError(t, err)
 	const deletedID = int64(5)

@@ -11,7 +11,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/store"
+	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 )
 
@@ -53,9 +53,8 @@ func TestCutoff_ExpireRetainsSnapshotCurrentAtTimestamp(t *testing.T) {
 
 func TestCutoff_OrphansKeepsNewerFiles(t *testing.T) {
 	t.Parallel()
-	store.Register()
 	config, cat := newEmbeddedCatalog(t)
-	tbl := tabletest.Create(cat.Context(t.Context()), t, cat.Client(), table.Identifier{"db", "t"}, tabletest.Schema())
+	tbl := tabletest.Create(storetest.Context(t.Context(), cat.Store()), t, cat.Client(), table.Identifier{"db", "t"}, tabletest.Schema())
 	dir := filepath.Join(strings.TrimPrefix(tbl.Location(), "file://"), "data")
 	require.NoError(t, os.MkdirAll(dir, 0o700))
 

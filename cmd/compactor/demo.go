@@ -161,7 +161,7 @@ func loadDemoState(ctx context.Context, env cmdline.Env, file string, build bool
 		defer s.Close()
 
 		if build {
-			if err := demo.Build(s.Runner.Catalog.Context(ctx), s.Runner.Catalog.Client(), demo.Ident()); err != nil {
+			if err := demo.Build(ctx, s.Runner.Catalog.Client(), demo.Ident()); err != nil {
 				return fmt.Errorf("create demo table: %w", err)
 			}
 		}

@@ -19,7 +19,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/store"
+	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 	"compactor/pkg/claim/claimtest"
@@ -45,7 +45,6 @@ func newDocFixture(t *testing.T) *docFixture {
 	require.NoError(t, conn.Close(t.Context()))
 
 	f := &fixture{t: t, lake: lake, catalog: testenv.NewProxy(t, lake.CatalogURI), s3: testenv.NewProxy(t, lake.S3Endpoint), mode: "advisory"}
-	store.Register()
 	f.directCatalog = f.openCatalog(lake.CatalogURI)
 	d := &docFixture{fixture: f, server: server, bin: t.TempDir()}
 	require.NoError(t, os.Rename(testenv.CompactorBinary(t), filepath.Join(d.bin, "compactor")))
@@ -76,7 +75,7 @@ func (d *docFixture) addSmallFiles() {
 		ctx := context.Background()
 		tbl, err := d.directCatalog.LoadTable(ctx, ident)
 		if err != nil {
-			tabletest.Create(d.directCatalog.Context(ctx), d.t, d.directCatalog.Client(), ident, tabletest.Schema(),
+			tabletest.Create(storetest.Context(ctx, d.directCatalog.Store()), d.t, d.directCatalog.Client(), ident, tabletest.Schema(),
 				props(table.WriteDeleteModeKey, table.WriteModeMergeOnRead))
 			tbl, err = d.directCatalog.LoadTable(ctx, ident)
 		} else if ident[0] != "sales" {

@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/doctor"
-	"compactor/internal/store"
+	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 )
@@ -252,7 +252,6 @@ func TestDoctor_ClockSkew(t *testing.T) {
 // doctor also works with a SQLite catalog and local files, without any server.
 func TestDoctor_EmbeddedCatalog(t *testing.T) {
 	t.Parallel()
-	store.Register()
 	config, _ := newEmbeddedCatalog(t, "sales.orders")
 	f := &fixture{t: t, env: map[string]string{}, config: config}
 
@@ -286,7 +285,7 @@ func TestDoctor_ReportsUnmatchedEntry(t *testing.T) {
 
 	// A namespace that cannot be listed excuses only the entries that could match its tables.
 	closed := f.ident[0] + "_closed"
-	require.NoError(t, f.directCatalog.Client().CreateNamespace(f.directCatalog.Context(t.Context()), []string{closed}, nil))
+	require.NoError(t, f.directCatalog.Client().CreateNamespace(storetest.Context(t.Context(), f.directCatalog.Store()), []string{closed}, nil))
 	f.catalog.Handle(testenv.Rule{
 		Match:  func(r *http.Request) bool { return strings.HasSuffix(r.URL.Path, "/namespaces/"+closed+"/tables") },
 		Action: testenv.RespondWithoutForward(http.StatusForbidden, `{"error":{"message":"no","type":"ForbiddenException","code":403}}`),

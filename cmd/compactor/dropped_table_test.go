@@ -8,6 +8,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 )
@@ -18,10 +19,10 @@ func TestCompact_TableDroppedOrRenamed(t *testing.T) {
 	t.Parallel()
 	for name, removeTable := range map[string]func(*fixture) error{
 		"dropped": func(f *fixture) error {
-			return f.directCatalog.Client().DropTable(f.directCatalog.Context(context.Background()), f.ident)
+			return f.directCatalog.Client().DropTable(storetest.Context(context.Background(), f.directCatalog.Store()), f.ident)
 		},
 		"renamed": func(f *fixture) error {
-			_, err := f.directCatalog.Client().RenameTable(f.directCatalog.Context(context.Background()), f.ident, table.Identifier{f.ident[0], "other"})
+			_, err := f.directCatalog.Client().RenameTable(storetest.Context(context.Background(), f.directCatalog.Store()), f.ident, table.Identifier{f.ident[0], "other"})
 			return err
 		},
 	} {
@@ -50,7 +51,7 @@ func TestOrphans_DroppedTableAtSameLocation(t *testing.T) {
 	f := newFixtureOn(t, testenv.SharedLake(t))
 	old := tabletest.AppendFilesInOneCommit(t, f.create(), 6, 2)
 	oldObjects := f.objects()
-	require.NoError(t, f.directCatalog.Client().DropTable(f.directCatalog.Context(context.Background()), f.ident))
+	require.NoError(t, f.directCatalog.Client().DropTable(storetest.Context(context.Background(), f.directCatalog.Store()), f.ident))
 	recreated := tabletest.AppendFilesInOneCommit(t, f.create(), 3, 2)
 	require.Equal(t, old.Location(), recreated.Location())
 	require.Subset(t, f.objects(), oldObjects)

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/store"
+	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 )
@@ -37,7 +38,7 @@ func (f *fixture) createPeople(version string, rows, rowsPerGroup int) {
 		iceberg.NestedField{ID: 5, Name: "card", Type: &iceberg.StructType{FieldList: []iceberg.NestedField{
 			{ID: 6, Name: "pin", Type: text}, {ID: 7, Name: "bank", Type: text},
 		}}})
-	tabletest.Create(f.directCatalog.Context(f.t.Context()), f.t, f.directCatalog.Client(), f.ident, sc, props(
+	tabletest.Create(storetest.Context(f.t.Context(), f.directCatalog.Store()), f.t, f.directCatalog.Client(), f.ident, sc, props(
 		table.PropertyFormatVersion, version, table.ParquetCompressionKey, "uncompressed", table.ParquetRowGroupLimitKey, fmt.Sprint(rowsPerGroup),
 		"write.parquet.dict-encoding-enabled.column.notes", "false")) // A large dictionary would prevent server-side copies.
 
@@ -125,7 +126,6 @@ func (f *fixture) requireErases(commands [][]string, values ...string) {
 func newErasureFixture(t *testing.T) *fixture {
 	dir := t.TempDir()
 	f := &fixture{t: t, config: filepath.Join(dir, "compactor.yaml"), ident: table.Identifier{"hr", "people"}}
-	store.Register()
 	f.useEmbeddedCatalog(dir, "file://"+filepath.Join(dir, "lake"), store.Options{}, "defaults: {compact: {server_side_copy: always}}\n")
 	return f
 }

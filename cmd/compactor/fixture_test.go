@@ -28,6 +28,7 @@ import (
 	"compactor/internal/planner"
 	"compactor/internal/result"
 	"compactor/internal/store"
+	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 	"compactor/pkg/claim"
@@ -76,7 +77,6 @@ func newFixtureOn(t *testing.T, lake *testenv.Lake) *fixture {
 	f.mode = claim.ModeAdvisory
 	f.writeConfig(string(f.mode), "")
 
-	store.Register()
 	f.directCatalog = f.openCatalog(lake.CatalogURI)
 	return f
 }
@@ -133,7 +133,7 @@ func (f *fixture) claimKey() claim.Key {
 func (f *fixture) create(opts ...icebergcatalog.CreateTableOpt) *table.Table {
 	f.t.Helper()
 
-	tabletest.Create(f.directCatalog.Context(context.Background()), f.t, f.directCatalog.Client(), f.ident, tabletest.Schema(), opts...)
+	tabletest.Create(storetest.Context(context.Background(), f.directCatalog.Store()), f.t, f.directCatalog.Client(), f.ident, tabletest.Schema(), opts...)
 	return f.load()
 }
 
@@ -142,7 +142,7 @@ func (f *fixture) create(opts ...icebergcatalog.CreateTableOpt) *table.Table {
 func (f *fixture) createPartitioned(opts ...icebergcatalog.CreateTableOpt) *table.Table {
 	f.t.Helper()
 
-	tabletest.Create(f.directCatalog.Context(context.Background()), f.t, f.directCatalog.Client(), f.ident, tabletest.PartitionedSchema(), opts...)
+	tabletest.Create(storetest.Context(context.Background(), f.directCatalog.Store()), f.t, f.directCatalog.Client(), f.ident, tabletest.PartitionedSchema(), opts...)
 	return f.load()
 }
 

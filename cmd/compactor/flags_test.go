@@ -4,13 +4,10 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-
-	"compactor/internal/store"
 )
 
 func TestFlags_SparkSizeAliases(t *testing.T) {
 	t.Parallel()
-	store.Register()
 	config, _ := newEmbeddedCatalog(t)
 
 	out := mustRunCLI(t, "config", "show", "-c", config, "--target-file-size-bytes", "1048576")

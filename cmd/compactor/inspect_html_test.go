@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/action"
-	"compactor/internal/store"
+	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 )
@@ -143,11 +143,10 @@ func TestInspectHTML_MatchesJSON(t *testing.T) {
 // even after a partial compaction.
 func TestCompact_SmallFilesLeftMatchesInspect(t *testing.T) {
 	t.Parallel()
-	store.Register()
 	config, cat := newEmbeddedCatalog(t)
 	ident := table.Identifier{"left", "events"}
 	spec := iceberg.NewPartitionSpec(iceberg.PartitionField{SourceIDs: []int{3}, FieldID: 1000, Name: "p", Transform: iceberg.IdentityTransform{}})
-	tabletest.Create(cat.Context(t.Context()), t, cat.Client(), ident, tabletest.PartitionedSchema(), icebergcatalog.WithPartitionSpec(&spec))
+	tabletest.Create(storetest.Context(t.Context(), cat.Store()), t, cat.Client(), ident, tabletest.PartitionedSchema(), icebergcatalog.WithPartitionSpec(&spec))
 	tbl, err := cat.LoadTable(t.Context(), ident)
 	require.NoError(t, err)
 	for i := range 6 {
@@ -185,9 +184,8 @@ func TestCompact_SmallFilesLeftMatchesInspect(t *testing.T) {
 // apply to the table would not fail a run.
 func TestInspect_ReportsFailingSteps(t *testing.T) {
 	t.Parallel()
-	store.Register()
 	config, cat := newEmbeddedCatalog(t)
-	ctx := cat.Context(t.Context())
+	ctx := storetest.Context(t.Context(), cat.Store())
 	ident := table.Identifier{"left", "events"}
 	tabletest.Create(ctx, t, cat.Client(), ident, tabletest.Schema())
 	tbl, err := cat.LoadTable(t.Context(), ident)

@@ -17,16 +17,15 @@ import (
 
 	"compactor/cmd/compactor/internal/cmdline"
 	"compactor/internal/action"
-	"compactor/internal/store"
+	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 )
 
 // sampleTable creates a table with six small files in an embedded catalog.
 func sampleTable(t *testing.T, otherTables ...string) (config string, tbl *table.Table) {
 	t.Helper()
-	store.Register()
 	config, cat := newEmbeddedCatalog(t, otherTables...)
-	tabletest.Create(cat.Context(t.Context()), t, cat.Client(), table.Identifier{"watched", "events"}, tabletest.Schema())
+	tabletest.Create(storetest.Context(t.Context(), cat.Store()), t, cat.Client(), table.Identifier{"watched", "events"}, tabletest.Schema())
 	tbl, err := cat.LoadTable(context.Background(), table.Identifier{"watched", "events"})
 	require.NoError(t, err)
 	return config, tabletest.AppendFilesInOneCommit(t, tbl, 6, 10)

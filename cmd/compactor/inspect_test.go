@@ -21,7 +21,7 @@ import (
 	"compactor/internal/action"
 	"compactor/internal/catalog"
 	"compactor/internal/inspect"
-	"compactor/internal/store"
+	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 )
@@ -41,7 +41,7 @@ func createMetadataOnlyTable(t *testing.T, cat *catalog.Catalog, ident table.Ide
 	t.Logf("seed %d", seed)
 	random := rand.New(rand.NewPCG(seed, seed))
 	spec := iceberg.NewPartitionSpec(iceberg.PartitionField{SourceIDs: []int{3}, FieldID: 1000, Name: "p", Transform: iceberg.IdentityTransform{}})
-	tabletest.Create(cat.Context(context.Background()), t, cat.Client(), ident, tabletest.PartitionedSchema(),
+	tabletest.Create(storetest.Context(context.Background(), cat.Store()), t, cat.Client(), ident, tabletest.PartitionedSchema(),
 		icebergcatalog.WithPartitionSpec(&spec), props("write.target-file-size-bytes", "134217728"))
 	tbl, err := cat.LoadTable(context.Background(), ident)
 	require.NoError(t, err)
@@ -89,7 +89,6 @@ func createMetadataOnlyTable(t *testing.T, cat *catalog.Catalog, ident table.Ide
 func TestInspect_100000Files(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()
-	store.Register()
 	config, cat := newEmbeddedCatalog(t)
 	f := &fixture{t: t, env: map[string]string{}}
 	want := createMetadataOnlyTable(t, cat, table.Identifier{"big", "events"}, 5000, 100_000)

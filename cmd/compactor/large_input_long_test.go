@@ -11,6 +11,7 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 )
 
@@ -22,7 +23,7 @@ func TestCompact_LargeFileWithManyRowGroups(t *testing.T) {
 		iceberg.NestedField{ID: 1, Name: "id", Type: iceberg.PrimitiveTypes.Int64},
 		iceberg.NestedField{ID: 2, Name: "s", Type: iceberg.PrimitiveTypes.Binary},
 	)
-	tabletest.Create(f.directCatalog.Context(context.Background()), t, f.directCatalog.Client(), f.ident, sc)
+	tabletest.Create(storetest.Context(context.Background(), f.directCatalog.Store()), t, f.directCatalog.Client(), f.ident, sc)
 	fill := func(n int) func(*array.RecordBuilder) {
 		return func(b *array.RecordBuilder) {
 			raw := make([]byte, 56)

@@ -14,7 +14,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/store"
+	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 )
@@ -44,10 +44,9 @@ func (f *fixture) runEveryStep(wantCode int, selector string) map[string]string 
 // newLimitedTable creates a local table with six small Parquet files, and then sets its properties.
 func newLimitedTable(t *testing.T, properties iceberg.Properties) (*fixture, *table.Table) {
 	t.Helper()
-	store.Register()
 	config, cat := newEmbeddedCatalog(t)
 	f := &fixture{t: t, env: map[string]string{}, config: config, ident: table.Identifier{"lake", "events"}}
-	tabletest.Create(cat.Context(t.Context()), t, cat.Client(), f.ident, tabletest.Schema())
+	tabletest.Create(storetest.Context(t.Context(), cat.Store()), t, cat.Client(), f.ident, tabletest.Schema())
 	tbl, err := cat.LoadTable(t.Context(), f.ident)
 	require.NoError(t, err)
 	tbl = tabletest.AppendFilesInOneCommit(t, tbl, 6, 1)

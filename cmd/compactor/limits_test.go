@@ -16,6 +16,7 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/catalog/registry"
 	"compactor/internal/outcome"
+	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 	"compactor/pkg/claim"
@@ -166,7 +167,7 @@ func newEmbeddedCatalog(t *testing.T, tables ...string) (config string, cat *cat
 	for _, name := range tables {
 		ident, err := cmdline.ParseSingleTable(name)
 		require.NoError(t, err)
-		tabletest.Create(cat.Context(t.Context()), t, cat.Client(), ident, iceberg.NewSchema(0))
+		tabletest.Create(storetest.Context(t.Context(), cat.Store()), t, cat.Client(), ident, iceberg.NewSchema(0))
 	}
 	return f.config, cat
 }
@@ -178,7 +179,7 @@ func TestSelect_UnlistableNamespace(t *testing.T) {
 	f := newFixture(t)
 	tabletest.AppendFilesInOneCommit(t, f.create(), 6, 1)
 	forbidden := f.ident[0] + "_closed"
-	require.NoError(t, f.directCatalog.Client().CreateNamespace(f.directCatalog.Context(t.Context()), table.Identifier{forbidden}, nil))
+	require.NoError(t, f.directCatalog.Client().CreateNamespace(storetest.Context(t.Context(), f.directCatalog.Store()), table.Identifier{forbidden}, nil))
 	f.catalog.Handle(testenv.Rule{
 		Match:  func(r *http.Request) bool { return strings.HasSuffix(r.URL.Path, "/namespaces/"+forbidden+"/tables") },
 		Action: testenv.RespondWithoutForward(http.StatusForbidden, `{"error":{"message":"not yours","type":"ForbiddenException","code":403}}`),

@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/inspect"
+	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 )
@@ -76,7 +77,7 @@ func newBlobFixture(t *testing.T, files int) (*fixture, int64) {
 		iceberg.NestedField{ID: 1, Name: "id", Type: iceberg.PrimitiveTypes.Int64},
 		iceberg.NestedField{ID: 2, Name: "b", Type: iceberg.PrimitiveTypes.Binary},
 	)
-	tabletest.Create(f.directCatalog.Context(context.Background()), t, f.directCatalog.Client(), f.ident, sc, props("write.parquet.compression-codec", "uncompressed"))
+	tabletest.Create(storetest.Context(context.Background(), f.directCatalog.Store()), t, f.directCatalog.Client(), f.ident, sc, props("write.parquet.compression-codec", "uncompressed"))
 
 	const rows = 16 << 10
 	raw := make([]byte, 1<<20)
@@ -134,7 +135,7 @@ func TestMemory_WideFile(t *testing.T) {
 	testenv.Integration(t)
 	f := newFixture(t)
 	sc, fill := wideSchema(500, 5_000)
-	tabletest.Create(f.directCatalog.Context(context.Background()), t, f.directCatalog.Client(), f.ident, sc)
+	tabletest.Create(storetest.Context(context.Background(), f.directCatalog.Store()), t, f.directCatalog.Client(), f.ident, sc)
 	addFiles(t, f.load(), 1, fill)
 
 	got := f.compactPeakRSS("--memory", "512MiB", "--rewrite-all", "--max-hold", "0")

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/testing/checktest"
+	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 )
@@ -131,7 +132,7 @@ func TestMetrics_AlertLastsUntilItsTableIsResolved(t *testing.T) {
 		requireAlertsAfter(".t3", "t1", "t2")
 
 		for _, name := range []string{"t1", "t2"} {
-			require.NoError(t, f.directCatalog.Client().DropTable(f.directCatalog.Context(t.Context()), []string{ns, name}))
+			require.NoError(t, f.directCatalog.Client().DropTable(storetest.Context(t.Context(), f.directCatalog.Store()), []string{ns, name}))
 		}
 		requireAlertsAfter(".t2", "t1")
 		requireAlertsAfter(".*")

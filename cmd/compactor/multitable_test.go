@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"compactor/internal/outcome"
+	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 	"compactor/pkg/claim"
@@ -43,7 +44,7 @@ func newMultiTableFixture(t *testing.T, tables int) *multiTableFixture {
 	var group errgroup.Group
 	group.SetLimit(8)
 	for _, ns := range namespaces { // Sequential, because the second is nested in the first.
-		require.NoError(t, f.directCatalog.Client().CreateNamespace(f.directCatalog.Context(context.Background()), ns, nil))
+		require.NoError(t, f.directCatalog.Client().CreateNamespace(storetest.Context(context.Background(), f.directCatalog.Store()), ns, nil))
 	}
 
 	for i, ident := range f.idents {
@@ -52,7 +53,7 @@ func newMultiTableFixture(t *testing.T, tables int) *multiTableFixture {
 			if i == skippedTable {
 				opts = append(opts, props("coldfront.sort-key", "no_such_column"))
 			}
-			tbl := tabletest.Create(f.directCatalog.Context(context.Background()), t, f.directCatalog.Client(), ident, tabletest.Schema(), opts...)
+			tbl := tabletest.Create(storetest.Context(context.Background(), f.directCatalog.Store()), t, f.directCatalog.Client(), ident, tabletest.Schema(), opts...)
 			tbl, err := f.directCatalog.LoadTable(context.Background(), tbl.Identifier())
 			if err != nil {
 				return err

@@ -11,13 +11,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/demo"
+	"compactor/internal/testing/storetest"
 )
 
 // TestPictures generates the README's screenshots of the HTML report for the demo table before
 // maintenance.
 func TestPictures(t *testing.T) {
 	config, cat := newEmbeddedCatalog(t)
-	require.NoError(t, demo.Build(cat.Context(t.Context()), cat.Client(), demo.Ident()))
+	require.NoError(t, demo.Build(storetest.Context(t.Context(), cat.Store()), cat.Client(), demo.Ident()))
 
 	page := filepath.Join(t.TempDir(), "health.html")
 	f := &fixture{t: t, env: map[string]string{}}

@@ -10,7 +10,6 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/catalog/registry"
-	"compactor/internal/store"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 )
@@ -25,7 +24,6 @@ func newPostgresCatalogFixture(t *testing.T) *fixture {
 	}
 	writeTextFile(t, f.config, "catalog: {type: sql}\nclaim: {mode: none}\n")
 
-	store.Register()
 	var err error
 	f.directCatalog, err = registry.Open(t.Context(), catalog.Options{Catalog: catalog.Settings{
 		Type: "sql", Name: "prod", URI: f.db.DSN, Warehouse: "file://" + t.TempDir(),

@@ -25,7 +25,6 @@ import (
 	"compactor/internal/check"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
-	"compactor/internal/store"
 	"compactor/internal/testing/catalogtest"
 	"compactor/internal/testing/checktest"
 	"compactor/internal/testing/oracle"
@@ -44,7 +43,6 @@ type recovery struct {
 }
 
 func newRecovery(t *testing.T, java *oracle.Java, version int) *recovery {
-	store.Register()
 	tbl := java.Create(t, version)
 	require.NoError(t, tbl.Catalog.(io.Closer).Close()) // compactor's own catalog takes its place.
 	config := filepath.Join(t.TempDir(), "compactor.yaml")

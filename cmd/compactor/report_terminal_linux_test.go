@@ -10,13 +10,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/cmd/compactor/internal/cmdline"
+	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 )
 
 func TestRun_TerminalOutput(t *testing.T) {
 	t.Parallel()
 	config, cat := newEmbeddedCatalog(t)
-	tabletest.Create(cat.Context(t.Context()), t, cat.Client(), []string{"db", "events"}, tabletest.Schema())
+	tabletest.Create(storetest.Context(t.Context(), cat.Store()), t, cat.Client(), []string{"db", "events"}, tabletest.Schema())
 
 	// screen runs a command on a terminal. stdout, if not nil, redirects the report.
 	screen := func(stdout io.Writer, args ...string) string {

@@ -15,8 +15,8 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/store"
 	"compactor/internal/testing/steptest"
+	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 )
@@ -30,7 +30,6 @@ type scheduledTable struct {
 
 func newScheduledTable(t *testing.T) *scheduledTable {
 	t.Helper()
-	store.Register()
 	f := &scheduledTable{Fixture: steptest.New(t, steptest.Options{})}
 	f.cli = &fixture{t: t, env: map[string]string{
 		"COMPACTOR_CATALOG_URI": "sqlite:" + f.Dir + "/catalog.db", "COMPACTOR_CLAIM_MODE": "none",
@@ -75,7 +74,7 @@ func (f *scheduledTable) write(name string) string {
 }
 
 func (f *scheduledTable) drop(ident ...string) {
-	require.NoError(f.T, f.Catalog.Client().DropTable(f.Catalog.Context(f.T.Context()), ident))
+	require.NoError(f.T, f.Catalog.Client().DropTable(storetest.Context(f.T.Context(), f.Catalog.Store()), ident))
 }
 
 // recreate drops the table without purging and creates another in its location. It returns the old table.

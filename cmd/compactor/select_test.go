@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/uptrace/bun/driver/sqliteshim"
 
-	"compactor/internal/store"
+	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 )
 
@@ -28,7 +28,6 @@ func writeTextFile(t *testing.T, path, content string) {
 
 func TestSelect_NamesAndGlobs(t *testing.T) {
 	t.Parallel()
-	store.Register()
 	config, _ := newEmbeddedCatalog(t, "sales.orders", "sales.items", "sales.eu.orders", "hr.people", `hr."odd.name"`, `hr."star*"`, `sales."5"" pipe"`)
 	f := &fixture{t: t, env: map[string]string{}, config: config}
 
@@ -78,7 +77,6 @@ func TestSelect_NamesAndGlobs(t *testing.T) {
 // Without a warning, a misspelled glob would silently exclude nothing.
 func TestSelect_WarnsAboutUnmatchedGlobs(t *testing.T) {
 	t.Parallel()
-	store.Register()
 	config, _ := newEmbeddedCatalog(t, "sales.orders", "hr.people", "hr.pay")
 	content, err := os.ReadFile(config)
 	require.NoError(t, err)
@@ -109,10 +107,9 @@ CREATE TABLE iceberg_namespace_properties (catalog_name TEXT, namespace TEXT COL
 // and one policy.
 func TestSelect_CaseInsensitiveCatalog(t *testing.T) {
 	t.Parallel()
-	store.Register()
 	config, cat := newEmbeddedCatalog(t)
 	makeCaseInsensitive(t, config)
-	tabletest.Create(cat.Context(t.Context()), t, cat.Client(), table.Identifier{"sales", "Orders"}, tabletest.Schema())
+	tabletest.Create(storetest.Context(t.Context(), cat.Store()), t, cat.Client(), table.Identifier{"sales", "Orders"}, tabletest.Schema())
 	tbl, err := cat.LoadTable(t.Context(), table.Identifier{"sales", "Orders"})
 	require.NoError(t, err)
 	tabletest.AppendFilesInOneCommit(t, tbl, 6, 2)
@@ -145,9 +142,8 @@ func TestSelect_CaseInsensitiveCatalog(t *testing.T) {
 
 func TestSelect_GlobsKeepCaseIfCatalogDoes(t *testing.T) {
 	t.Parallel()
-	store.Register()
 	config, cat := newEmbeddedCatalog(t)
-	tabletest.Create(cat.Context(t.Context()), t, cat.Client(), table.Identifier{"sales", "Orders"}, tabletest.Schema())
+	tabletest.Create(storetest.Context(t.Context(), cat.Store()), t, cat.Client(), table.Identifier{"sales", "Orders"}, tabletest.Schema())
 
 	r := (&fixture{t: t}).compactor("expire", "--config", config, "SALES.*")
 	require.Contains(t, r.stderr, "matches no table")
@@ -155,7 +151,6 @@ func TestSelect_GlobsKeepCaseIfCatalogDoes(t *testing.T) {
 
 func TestSelect_EmptyCatalogIsError(t *testing.T) {
 	t.Parallel()
-	store.Register()
 	config, _ := newEmbeddedCatalog(t)
 	f := &fixture{t: t, env: map[string]string{}}
 

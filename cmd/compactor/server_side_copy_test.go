@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"compactor/internal/testing/rewritetest"
+	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 )
@@ -83,7 +84,7 @@ func newLargeFileFixture(t *testing.T) *fixture {
 func (f *fixture) withLargeFiles() *fixture {
 	t := f.t
 	t.Helper()
-	tabletest.Create(f.directCatalog.Context(context.Background()), t, f.directCatalog.Client(), f.ident, rewritetest.EventSchema())
+	tabletest.Create(storetest.Context(context.Background(), f.directCatalog.Store()), t, f.directCatalog.Client(), f.ident, rewritetest.EventSchema())
 	addEventFiles(t, []*fixture{f}, []int{10, 10, 1, 1})
 	return f
 }

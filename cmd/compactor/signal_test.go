@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"compactor/internal/outcome"
+	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 	"compactor/pkg/claim"
@@ -66,7 +67,7 @@ func signalSteps() []signalStep {
 func createCopyableTable(f *fixture) {
 	sc := iceberg.NewSchema(0, iceberg.NestedField{ID: 1, Name: "id", Type: iceberg.PrimitiveTypes.Int64},
 		iceberg.NestedField{ID: 2, Name: "b", Type: iceberg.PrimitiveTypes.Binary})
-	tabletest.Create(f.directCatalog.Context(context.Background()), f.t, f.directCatalog.Client(), f.ident, sc)
+	tabletest.Create(storetest.Context(context.Background(), f.directCatalog.Store()), f.t, f.directCatalog.Client(), f.ident, sc)
 
 	raw := make([]byte, 6<<20)
 	_, err := rand.Read(raw)

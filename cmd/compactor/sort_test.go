@@ -20,6 +20,7 @@ import (
 
 	"compactor/internal/iceberg/sortorder"
 	"compactor/internal/outcome"
+	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 )
@@ -130,7 +131,7 @@ func TestSort_SpillsToDisk(t *testing.T) {
 		iceberg.NestedField{ID: 1, Name: "id", Type: iceberg.PrimitiveTypes.Int64},
 		iceberg.NestedField{ID: 2, Name: "b", Type: iceberg.PrimitiveTypes.Binary},
 	)
-	tabletest.Create(f.directCatalog.Context(context.Background()), t, f.directCatalog.Client(), f.ident, sc,
+	tabletest.Create(storetest.Context(context.Background(), f.directCatalog.Store()), t, f.directCatalog.Client(), f.ident, sc,
 		props("write.parquet.compression-codec", "uncompressed", "coldfront.sort-key", "b"))
 
 	const files, rows = 14, 16 << 10

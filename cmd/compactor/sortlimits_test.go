@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/outcome"
+	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 )
@@ -27,7 +28,7 @@ func TestSort_PointLookupReadsOneFile(t *testing.T) {
 			t.Parallel()
 			f := newFixture(t)
 			sc := iceberg.NewSchema(0, iceberg.NestedField{ID: 1, Name: "id", Type: iceberg.PrimitiveTypes.Int64})
-			tabletest.Create(f.directCatalog.Context(t.Context()), t, f.directCatalog.Client(), f.ident, sc, props("write.target-file-size-bytes", "131072"))
+			tabletest.Create(storetest.Context(t.Context(), f.directCatalog.Store()), t, f.directCatalog.Client(), f.ident, sc, props("write.target-file-size-bytes", "131072"))
 			random := rand.New(rand.NewPCG(1, 1))
 			addFiles(t, f.load(), 24, func(b *array.RecordBuilder) {
 				for range 6000 {

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/outcome"
+	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 )
@@ -53,7 +54,7 @@ func TestSelect_IgnoresExcludedAndDroppedTables(t *testing.T) {
 	tabletest.AppendFilesInOneCommit(t, f.create(), 8, 10)
 
 	forbidden := first[0] + "_closed"
-	require.NoError(t, f.directCatalog.Client().CreateNamespace(f.directCatalog.Context(t.Context()), table.Identifier{forbidden}, nil))
+	require.NoError(t, f.directCatalog.Client().CreateNamespace(storetest.Context(t.Context(), f.directCatalog.Store()), table.Identifier{forbidden}, nil))
 	f.writeConfig(string(f.mode), fmt.Sprintf("tables:\n  - {match: '%s.\"broken\"', disabled: true}\n", first[0]))
 	for path, status := range map[string]int{"/namespaces/" + forbidden + "/tables": http.StatusForbidden, "/tables/broken": http.StatusInternalServerError} {
 		f.catalog.Handle(testenv.Rule{
@@ -64,7 +65,7 @@ func TestSelect_IgnoresExcludedAndDroppedTables(t *testing.T) {
 	f.catalog.Handle(testenv.Rule{
 		Match: func(r *http.Request) bool { return f.commitMatcher()(r.Method, r.URL.Path) }, Times: 1,
 		Before: func(*http.Request) {
-			require.NoError(t, f.directCatalog.Client().DropTable(f.directCatalog.Context(t.Context()), table.Identifier{first[0], "dropped"}))
+			require.NoError(t, f.directCatalog.Client().DropTable(storetest.Context(t.Context(), f.directCatalog.Store()), table.Identifier{first[0], "dropped"}))
 		},
 	})
 

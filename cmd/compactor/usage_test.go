@@ -17,7 +17,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/cmd/compactor/internal/cmdline"
-	"compactor/internal/store"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 	"compactor/pkg/claim"
@@ -84,7 +83,6 @@ func TestParseCommandLine_BooleanFlags(t *testing.T) {
 // Table names in a report are valid command-line arguments and contain no control characters.
 func TestReport_QuotesTableNames(t *testing.T) {
 	t.Parallel()
-	store.Register()
 	config, _ := newEmbeddedCatalog(t, `odd."a.b"`, "odd.\u202ebackwards")
 	f := &fixture{t: t, env: map[string]string{}, config: config}
 
@@ -103,7 +101,6 @@ func TestReport_QuotesTableNames(t *testing.T) {
 func TestErrors_EscapeControlCharacters(t *testing.T) {
 	testenv.SkipIfShort(t)
 	t.Parallel()
-	store.Register()
 	config, _ := newEmbeddedCatalog(t, "odd.fine")
 	f := &fixture{t: t, env: map[string]string{}, config: config}
 	const name = "odd.\u202ebackwards\u009b31m"

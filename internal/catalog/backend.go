@@ -57,13 +57,14 @@ type Backend interface {
 
 	// Client returns the iceberg-go catalog, which lists and creates tables and namespaces.
 	Client() icecat.Catalog
-	// Context adds to ctx what Client's methods need besides the store.
+	// Context adds to ctx what Client needs to list tables and namespaces.
 	Context(ctx context.Context) context.Context
 	// IsMetastore reports whether this process, rather than a server, reads and writes metadata files.
 	IsMetastore() bool
 
 	// LoadTable returns a table's current version and the configuration of its FileIO, which must not
-	// depend on table properties. For a missing table, the error wraps ErrNoSuchTable.
+	// depend on table properties. The table's own FileIO is not used. For a missing table, the error wraps
+	// ErrNoSuchTable.
 	LoadTable(ctx context.Context, ident table.Identifier) (*table.Table, map[string]string, error)
 	// LoadHeader implements Catalog.LoadHeader.
 	LoadHeader(ctx context.Context, ident table.Identifier) (*metadatafile.Header, error)

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"strings"
 	"sync"
 	"time"
 
@@ -34,8 +33,7 @@ type Catalog struct {
 
 var _ table.CatalogIO = (*Catalog)(nil)
 
-// Open connects to a catalog of the given type. store.Register must be called first. Errors include a
-// hint for the operator where possible.
+// Open connects to a catalog of the given type. Errors include a hint for the operator where possible.
 func Open(ctx context.Context, kind Type, o Options) (*Catalog, error) {
 	o.Catalog.Timeout = cmp.Or(o.Catalog.Timeout, DefaultTimeout)
 	c := &Catalog{kind: kind, settings: o.Catalog, backend: kind.New(o), log: o.Log}
@@ -49,7 +47,7 @@ func Open(ctx context.Context, kind Type, o Options) (*Catalog, error) {
 		return nil, fmt.Errorf("open store: %w", err)
 	}
 
-	if err := c.backend.Connect(store.WithStore(ctx, c.store), c.store); err != nil {
+	if err := c.backend.Connect(ctx, c.store); err != nil {
 		return nil, errors.Join(fmt.Errorf("open %s catalog %s: %w", kind.Name, redact.Address(o.Catalog.URI), c.annotateError(ctx, err)),
 			c.backend.Close(), c.store.Close())
 	}
@@ -79,16 +77,10 @@ func (c *Catalog) Server() (Server, bool) {
 // Store returns the catalog's object store, for diagnostics and for paths outside any loaded table.
 func (c *Catalog) Store() *store.Store { return c.store }
 
-// Client returns the underlying iceberg-go catalog, for creating namespaces and tables. Its methods
-// need a context from Context. Use CommitTable to commit and LoadTable to load existing tables: a
-// REST table that the client loads would trust its own table properties.
+// Client returns the underlying iceberg-go catalog, for creating namespaces and tables. It accesses files
+// through the FileIOs that the program has registered with iceberg-go, and trusts table properties.
+// Use CommitTable to commit and LoadTable to load existing tables.
 func (c *Catalog) Client() icecat.Catalog { return c.backend.Client() }
-
-// Context returns a context that carries the catalog's store, which iceberg-go needs to create a
-// FileIO. Except with REST, that FileIO is configured by the operator's properties alone.
-func (c *Catalog) Context(ctx context.Context) context.Context {
-	return store.WithStore(c.backend.Context(ctx), c.store)
-}
 
 // Close releases the catalog's connections. Its tables must not be used afterward.
 func (c *Catalog) Close() error {
@@ -105,14 +97,15 @@ func (c *Catalog) Close() error {
 // LoadTable loads a table's current metadata from the catalog, never from a cache. The table commits
 // through CommitTable. For a missing table, the error wraps iceberg-go's ErrNoSuchTable and suggests
 // similar names. If ctx is done, LoadTable promptly returns its cause. It is safe to retry.
-// [store.WithReadLimit] limits the size of the metadata for every type of catalog.
+// [WithReadLimit] limits the size of the metadata for every type of catalog.
 func (c *Catalog) LoadTable(ctx context.Context, ident table.Identifier) (*table.Table, error) {
-	tbl, err := c.loadWithTimeout(ctx, ident)
+	loaded, err := c.loadWithTimeout(ctx, ident)
 	if err != nil {
 		return nil, fmt.Errorf("load table %s: %w", tablename.String(ident), c.annotateLoadError(ctx, ident, err))
 	}
 
-	files := &fileIOFactory{catalog: c, ident: ident, sem: semaphore.NewWeighted(1), loaded: tbl, loadedAt: time.Now(), allowLocal: c.isOnThisMachine(ctx, tbl)}
+	tbl := loaded.table
+	files := &fileIOFactory{catalog: c, ident: ident, sem: semaphore.NewWeighted(1), loaded: loaded, allowLocal: c.isOnThisMachine(ctx, tbl)}
 	tbl = table.New(ident, tbl.Metadata(), tbl.MetadataLocation(), files.fs, c)
 	if !c.IsMetastore() {
 		return tbl, nil // The column defaults were resolved from the catalog's response.
@@ -131,27 +124,29 @@ func (c *Catalog) LoadTable(ctx context.Context, ident table.Identifier) (*table
 func (c *Catalog) LoadHeader(ctx context.Context, ident table.Identifier) (*metadatafile.Header, error) {
 	callCtx, cancel := c.withTimeout(ctx)
 	defer cancel()
-	header, err := RunCancelable(callCtx, func() (*metadatafile.Header, error) { return c.backend.LoadHeader(c.Context(callCtx), ident) }, nil)
+	header, err := RunCancelable(callCtx, func() (*metadatafile.Header, error) { return c.backend.LoadHeader(callCtx, ident) }, nil)
 	if err != nil {
 		return nil, fmt.Errorf("load table %s: %w", tablename.String(ident), c.annotateError(ctx, err))
 	}
 	return header, nil
 }
 
+// loadedTable is the result of Backend.LoadTable.
+type loadedTable struct {
+	table         *table.Table
+	storageConfig map[string]string
+	receivedAt    time.Time
+}
+
 // loadWithTimeout loads a table within the catalog's timeout. It returns promptly if ctx is done.
-func (c *Catalog) loadWithTimeout(ctx context.Context, ident table.Identifier) (*table.Table, error) {
+func (c *Catalog) loadWithTimeout(ctx context.Context, ident table.Identifier) (loadedTable, error) {
 	ctx, cancel := c.withTimeout(ctx)
 	defer cancel()
-	return RunCancelable(ctx, func() (*table.Table, error) {
-		var file string
-		tbl, storageConfig, err := c.backend.LoadTable(store.WithLocationRecorder(c.Context(ctx), &file), ident)
+	return RunCancelable(ctx, func() (loadedTable, error) {
+		tbl, storageConfig, err := c.backend.LoadTable(ctx, ident)
 		if err == nil {
 			c.warnIgnoredProperties(ctx, ident, tbl.Properties(), storageConfig)
 		}
-		err = c.explainFileFormatVersion(ctx, err, file)
-		if err != nil && file != "" && !strings.Contains(err.Error(), file) {
-			err = fmt.Errorf("%s: %w", file, err)
-		}
-		return tbl, err
+		return loadedTable{table: tbl, storageConfig: storageConfig, receivedAt: time.Now()}, err
 	}, nil)
 }

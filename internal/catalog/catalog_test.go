@@ -9,14 +9,11 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/store"
 	"compactor/internal/testing/catalogtest"
 	"compactor/internal/testing/testenv"
 )
 
 func TestMain(m *testing.M) {
-	store.Register()
-	store.Register() // Register is idempotent.
 	testenv.Main(m)
 }
 

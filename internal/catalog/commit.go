@@ -85,7 +85,7 @@ func (c *Catalog) CommitTable(
 		return nil, "", &CommitError{Ident: ident, Outcome: Rejected, Err: context.Cause(ctx)}
 	}
 
-	meta, location, err := c.backend.CommitTable(c.Context(ctx), a, reqs, updates)
+	meta, location, err := c.backend.CommitTable(ctx, a, reqs, updates)
 	if err == nil {
 		return meta, location, nil
 	}

@@ -2,9 +2,7 @@ package catalog
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"time"
 
 	icebergio "github.com/apache/iceberg-go/io"
 	"github.com/apache/iceberg-go/table"
@@ -14,39 +12,34 @@ import (
 	"compactor/internal/tablename"
 )
 
-// fileIOFactory creates the FileIO of one loaded table.
+// fileIOFactory creates the FileIO of one loaded table. It does not use iceberg-go's registry of
+// FileIOs, which belongs to the host program.
 type fileIOFactory struct {
 	catalog    *Catalog
 	ident      table.Identifier
 	allowLocal bool // whether the table may refer to local files
 
-	sem      *semaphore.Weighted // a cancelable mutex that guards the fields below
-	loaded   *table.Table        // source of the current properties and credentials
-	loadedAt time.Time
-	vended   *store.VendedCredentials
+	sem    *semaphore.Weighted // a cancelable mutex that guards the fields below
+	loaded loadedTable         // source of the current properties and credentials
+	vended *store.VendedCredentials
 }
 
-// fs returns a FileIO bound to ctx. Its vended credentials are renewed even if the catalog has no
-// credentials endpoint: the table is reloaded, and only its new credentials are used.
+// fs returns a FileIO bound to ctx. To renew vended credentials, the table is reloaded, and only its new
+// credentials are used.
 func (f *fileIOFactory) fs(ctx context.Context) (icebergio.IO, error) {
 	if err := f.lock(ctx); err != nil {
 		return nil, err
 	}
 	defer f.sem.Release(1)
 
-	files, err := f.open(ctx)
-	if err != nil || store.TokensNeedRenewal(files.Properties(), f.loadedAt) {
-		// iceberg-go failed to renew the credentials, or does not renew them because they came in the
-		// table's config. If only the reload fails, the current credentials may still be valid.
-		reloaded, reloadErr := f.reload(ctx, err)
-		switch {
-		case reloadErr == nil:
-			files = reloaded
-		case err != nil:
-			return nil, reloadErr
-		}
+	if err := f.catalog.store.CheckScheme(f.loaded.table.MetadataLocation()); err != nil {
+		return nil, fmt.Errorf("open files of table %s: %w", tablename.String(f.ident), err)
+	}
+	if store.TokensNeedRenewal(f.loaded.storageConfig, f.loaded.receivedAt) {
+		_ = f.reload(ctx) // The current credentials may still be valid.
 	}
 
+	files := f.catalog.store.FS(ctx, f.loaded.storageConfig)
 	if f.vended == nil {
 		f.vended = store.NewVendedCredentials(files.Properties(), f.renew)
 	}
@@ -63,44 +56,20 @@ func (f *fileIOFactory) renew(ctx context.Context) (map[string]string, error) {
 	}
 	defer f.sem.Release(1)
 
-	files, err := f.reload(ctx, nil)
-	if err != nil {
-		return nil, err
-	}
-	return files.Properties(), nil
+	err := f.reload(ctx)
+	return f.loaded.storageConfig, err
 }
 
-func (f *fileIOFactory) reload(ctx context.Context, cause error) (*store.FS, error) {
-	tbl, err := f.catalog.loadWithTimeout(ctx, f.ident)
+func (f *fileIOFactory) reload(ctx context.Context) error {
+	loaded, err := f.catalog.loadWithTimeout(ctx, f.ident)
 	if err == nil {
-		err = IdentityOf(f.loaded).Verify(tbl)
+		err = IdentityOf(f.loaded.table).Verify(loaded.table)
 	}
-	if err == nil {
-		f.loaded, f.loadedAt = tbl, time.Now()
-		var files *store.FS
-		if files, err = f.open(ctx); err == nil {
-			return files, nil
-		}
-	}
-	return nil, fmt.Errorf("open files of table %s: %w", tablename.String(f.ident), errors.Join(cause, err))
-}
-
-// open creates the FileIO, which may fetch credentials from the catalog. It is subject to the
-// catalog's timeout and returns promptly if ctx is done.
-func (f *fileIOFactory) open(ctx context.Context) (*store.FS, error) {
-	callCtx, cancel := f.catalog.withTimeout(ctx)
-	defer cancel()
-	loaded := f.loaded // An abandoned call may keep running after the lock is released.
-	io, err := RunCancelable(callCtx, func() (icebergio.IO, error) { return loaded.FS(f.catalog.Context(ctx)) }, nil)
 	if err != nil {
-		return nil, err
+		return fmt.Errorf("open files of table %s: %w", tablename.String(f.ident), err)
 	}
-
-	files, ok := io.(*store.FS)
-	if !ok {
-		return nil, errors.New("unexpected FileIO type: store.Register was not called")
-	}
-	return files.WithContext(ctx), nil
+	f.loaded = loaded
+	return nil
 }
 
 // lock acquires f.sem, or fails when ctx is done.

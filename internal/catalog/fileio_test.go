@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/apache/iceberg-go"
-	icebergio "github.com/apache/iceberg-go/io"
 	"github.com/apache/iceberg-go/table"
 	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
@@ -30,8 +29,6 @@ type vendingCatalog struct {
 
 func (*vendingCatalog) IsMetastore() bool { return false }
 
-func (*vendingCatalog) Context(ctx context.Context) context.Context { return ctx }
-
 func (v *vendingCatalog) LoadTable(_ context.Context, ident table.Identifier) (*table.Table, map[string]string, error) {
 	if v.unavailable {
 		return nil, nil, errors.New("catalog unavailable")
@@ -40,12 +37,10 @@ func (v *vendingCatalog) LoadTable(_ context.Context, ident table.Identifier) (*
 	v.loads++
 	props, at := v.config(fmt.Sprint(v.loads), time.Now().Add(time.Hour)), "gs://b/t/metadata/v1.metadata.json"
 	meta, err := table.NewMetadataWithUUID(iceberg.NewSchema(0), nil, table.UnsortedSortOrder, "gs://b/t", nil, v.tableUUID)
-	return table.New(ident, meta, at, func(ctx context.Context) (icebergio.IO, error) { return icebergio.LoadFS(ctx, props, at) }, nil), props, err
+	return table.New(ident, meta, at, nil, nil), props, err
 }
 
-// iceberg-go renews tokens from storage-credentials, but not tokens from a table's config.
 func TestVendedTokens_RenewedFromTableConfig(t *testing.T) {
-	store.Register()
 	ms := func(at time.Time) string { return strconv.FormatInt(at.UnixMilli(), 10) }
 	for name, c := range map[string]struct {
 		key    string

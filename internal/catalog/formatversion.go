@@ -1,14 +1,9 @@
 package catalog
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-
-	"github.com/apache/iceberg-go/table"
-
-	"compactor/internal/iceberg/metadatafile"
 )
 
 // ErrNewerFormatVersion means that a table's format version is too new to be loaded.
@@ -31,16 +26,4 @@ func ExplainFormatVersion(loadErr error, document []byte) error {
 		return fmt.Errorf("%w: format-version is %d, and compactor supports 1 to %d", ErrNewerFormatVersion, version, maxFormatVersion)
 	}
 	return loadErr
-}
-
-// explainFileFormatVersion is ExplainFormatVersion for the metadata file at path, which may be empty.
-func (c *Catalog) explainFileFormatVersion(ctx context.Context, loadErr error, path string) error {
-	if path == "" || !errors.Is(loadErr, table.ErrInvalidMetadataFormatVersion) {
-		return loadErr
-	}
-	document, err := metadatafile.Read(c.store.FS(ctx, c.settings.Properties), path)
-	if err != nil {
-		return errors.Join(loadErr, err)
-	}
-	return ExplainFormatVersion(loadErr, document)
 }

@@ -117,11 +117,6 @@ func (c *Catalog) annotateLoadError(ctx context.Context, ident table.Identifier,
 		return c.annotateError(ctx, err)
 	}
 
-	// The SQL catalog repeats the table name, which the caller already reports.
-	if err.Error() == fmt.Sprintf("%v: %v", icecat.ErrNoSuchTable, ident) {
-		err = icecat.ErrNoSuchTable
-	}
-
 	ctx, cancel := context.WithTimeout(ctx, suggestionTimeout)
 	defer cancel()
 	ns, name := ident[:len(ident)-1], ident[len(ident)-1]

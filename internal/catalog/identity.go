@@ -51,5 +51,5 @@ func (id Identity) Verify(reloaded *table.Table) error {
 // has the ID of its target, whereas a second registration has its own. The ID may change when the table is
 // renamed or the catalog's address changes.
 func (c *Catalog) EntryID(ctx context.Context, ident table.Identifier) (string, error) {
-	return c.backend.EntryID(c.Context(ctx), ident)
+	return c.backend.EntryID(ctx, ident)
 }

@@ -36,7 +36,7 @@ func (c *Catalog) ListTables(ctx context.Context, namespace table.Identifier) it
 		names := make(chan result)
 		go func() {
 			defer close(names)
-			for id, err := range c.Client().ListTables(c.Context(listCtx), namespace) {
+			for id, err := range c.Client().ListTables(c.backend.Context(listCtx), namespace) {
 				select {
 				case names <- result{id, err}:
 				case <-listCtx.Done():
@@ -74,7 +74,9 @@ func (c *Catalog) ListTables(ctx context.Context, namespace table.Identifier) it
 func (c *Catalog) ListNamespaces(ctx context.Context, parent table.Identifier) ([]table.Identifier, error) {
 	callCtx, cancel := c.withTimeout(ctx)
 	defer cancel()
-	all, err := RunCancelable(callCtx, func() ([]table.Identifier, error) { return c.Client().ListNamespaces(c.Context(callCtx), parent) }, nil)
+	all, err := RunCancelable(callCtx, func() ([]table.Identifier, error) {
+		return c.Client().ListNamespaces(c.backend.Context(callCtx), parent)
+	}, nil)
 	if err != nil {
 		return nil, fmt.Errorf("list namespaces: %w", c.annotateError(ctx, err))
 	}

@@ -22,7 +22,7 @@ func (c *Catalog) IsCaseInsensitive(ctx context.Context, ident table.Identifier)
 
 	ctx, cancel := c.withTimeout(ctx)
 	defer cancel()
-	exists, err := RunCancelable(ctx, func() (bool, error) { return c.backend.TableExists(c.Context(ctx), other) }, nil)
+	exists, err := RunCancelable(ctx, func() (bool, error) { return c.backend.TableExists(ctx, other) }, nil)
 	return exists && err == nil
 }
 

@@ -26,13 +26,13 @@ func MovedError(from string) error {
 
 // MetadataLocation returns the file that a table's entry points to, even if that file is lost.
 func (c *Catalog) MetadataLocation(ctx context.Context, ident table.Identifier) (string, error) {
-	return c.backend.MetadataLocation(c.Context(ctx), ident)
+	return c.backend.MetadataLocation(ctx, ident)
 }
 
 // PreviousMetadataLocation returns the file that a table's entry pointed to before its last commit, or "" if the
 // catalog does not tell.
 func (c *Catalog) PreviousMetadataLocation(ctx context.Context, ident table.Identifier) (string, error) {
-	return c.backend.PreviousMetadataLocation(c.Context(ctx), ident)
+	return c.backend.PreviousMetadataLocation(ctx, ident)
 }
 
 // Files returns the storage of a table whose entry points to location, without loading the table.
@@ -58,7 +58,7 @@ func (c *Catalog) CheckRepoint(ctx context.Context, ident table.Identifier, from
 	if err := c.CheckWritable(); err != nil {
 		return err
 	}
-	return c.backend.CheckRepoint(c.Context(ctx), ident, from)
+	return c.backend.CheckRepoint(ctx, ident, from)
 }
 
 // Repoint points a table's entry at target, a result of LoadVersion, if the entry still points to from.
@@ -66,7 +66,7 @@ func (c *Catalog) CheckRepoint(ctx context.Context, ident table.Identifier, from
 // Classify returns the outcome of the error.
 func (c *Catalog) Repoint(ctx context.Context, from string, target *table.Table) error {
 	a := &Attempt{Ident: target.Identifier()}
-	if err := c.backend.Repoint(c.Context(ctx), a, from, target); err != nil {
+	if err := c.backend.Repoint(ctx, a, from, target); err != nil {
 		return c.commitError(a, err)
 	}
 	return nil

@@ -33,7 +33,6 @@ type fixture struct {
 
 func newFixture(t *testing.T, version int) *fixture {
 	t.Helper()
-	store.Register()
 	f, dir := &fixture{t: t}, t.TempDir()
 	faults := storetest.New(func(c storetest.Call) (fault storetest.Fault) {
 		if f.fault != nil {
@@ -51,7 +50,7 @@ func newFixture(t *testing.T, version int) *fixture {
 	t.Cleanup(func() { require.NoError(t, f.cat.Close()) })
 
 	spec := iceberg.NewPartitionSpec(iceberg.PartitionField{SourceIDs: []int{3}, FieldID: 1000, Name: "p", Transform: iceberg.IdentityTransform{}})
-	tabletest.Create(f.cat.Context(t.Context()), t, f.cat.Client(), table.Identifier{"ns", "t"}, tabletest.PartitionedSchema(),
+	tabletest.Create(storetest.Context(t.Context(), f.cat.Store()), t, f.cat.Client(), table.Identifier{"ns", "t"}, tabletest.PartitionedSchema(),
 		icebergcatalog.WithPartitionSpec(&spec), icebergcatalog.WithProperties(iceberg.Properties{"format-version": fmt.Sprint(version)}))
 	f.first = tabletest.Append(t, f.load(), `[{"id":1,"s":"a string whose bounds are truncated","p":"a"},{"id":2,"p":"a"}]`).CurrentSnapshot().SnapshotID
 	tabletest.Append(t, f.load(), `[{"id":3,"s":"x","p":"b"},{"id":4,"s":"y","p":"b"}]`)

@@ -20,7 +20,6 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/check"
-	"compactor/internal/store"
 	"compactor/internal/testing/catalogtest"
 	"compactor/internal/testing/checktest"
 	"compactor/internal/testing/oracle"
@@ -196,7 +195,6 @@ func disagreement(t *testing.T, cat *catalog.Catalog, javaProblem string) (kind,
 }
 
 func TestTable_AgreesWithJava(t *testing.T) {
-	store.Register()
 	java, seed := oracle.Start(t), rand.Uint64()
 	t.Log("seed", seed)
 	random := rand.New(rand.NewPCG(seed, 0))

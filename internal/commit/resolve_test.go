@@ -17,6 +17,7 @@ import (
 	"compactor/internal/outcome"
 	"compactor/internal/result"
 	"compactor/internal/testing/steptest"
+	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 	"compactor/pkg/maintenance"
 )
@@ -29,7 +30,7 @@ func TestResolve_DroppedTable(t *testing.T) {
 	var log bytes.Buffer
 	f.Commit.Log, f.Commit.ResolveTimeout = zerolog.New(&log), 20*time.Second
 	f.Catalog.BeforeCommit = func() {
-		require.NoError(t, f.Catalog.Client().DropTable(f.Catalog.Context(context.Background()), f.Ident))
+		require.NoError(t, f.Catalog.Client().DropTable(storetest.Context(context.Background(), f.Catalog.Store()), f.Ident))
 	}
 
 	_, err := f.Apply(maintenance.CompactOptions{})
@@ -66,7 +67,7 @@ func TestResolve_ExpiredSnapshot(t *testing.T) {
 // renameAndRecreate renames the fixture's table and creates another table under its name.
 func renameAndRecreate(f *steptest.Fixture, renamed table.Identifier) {
 	direct := f.OpenCatalog(nil)
-	_, err := direct.Client().RenameTable(direct.Context(f.T.Context()), f.Ident, renamed)
+	_, err := direct.Client().RenameTable(storetest.Context(f.T.Context(), direct.Store()), f.Ident, renamed)
 	require.NoError(f.T, err)
 	tabletest.AppendFiles(f.T, f.CreateTable(f.Ident, icebergcatalog.WithLocation("file://"+f.Dir+"/warehouse/new")), 1, 2)
 }

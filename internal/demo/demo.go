@@ -47,8 +47,8 @@ func schema() *iceberg.Schema {
 const Tag = "half-way"
 
 // Build creates the namespace and the table, which must not exist. It appends [Files] small files
-// in [Commits] snapshots, tags the middle snapshot, and then adds position deletes. ctx must carry
-// the catalog's storage settings. Build does not clean up after an error.
+// in [Commits] snapshots, tags the middle snapshot, and then adds position deletes. The warehouse
+// must be local. Build does not clean up after an error.
 func Build(ctx context.Context, cat icebergcatalog.Catalog, ident table.Identifier) error {
 	if err := cat.CreateNamespace(ctx, ident[:len(ident)-1], nil); err != nil {
 		return fmt.Errorf("create namespace of %v: %w", ident, err)

@@ -198,7 +198,7 @@ func TestCleanup_KeepsFilesOfRenamedTable(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
 	old := f.CreateWithFiles(3)
 	rows := tabletest.Rows(t, old)
-	_, err := f.Catalog.Client().RenameTable(f.Catalog.Context(t.Context()), f.Ident, table.Identifier{"ns", "old"})
+	_, err := f.Catalog.Client().RenameTable(storetest.Context(t.Context(), f.Catalog.Store()), f.Ident, table.Identifier{"ns", "old"})
 	require.NoError(t, err)
 	require.Equal(t, old.Location(), f.CreateWithFiles(1).Location())
 	f.CommitUnchecked(nil, steptest.CurrentFiles(t, old)...)

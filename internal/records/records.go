@@ -62,7 +62,7 @@ func (r Record) Path() string { return r.path }
 
 // Read decodes the record into value. It leaves value unchanged if the record is missing or the job may not read it.
 func (r Record) Read(ctx context.Context, value any) error {
-	data, err := r.files.WithContext(store.WithReadLimit(ctx, maxBytes)).ReadFile(r.path)
+	data, err := r.files.WithContext(ctx).WithReadLimit(maxBytes).ReadFile(r.path)
 	switch {
 	case store.MayBeAbsent(err) || store.IsUnsigned(err) || errors.Is(err, syscall.ENOTDIR):
 		return nil

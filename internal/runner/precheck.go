@@ -7,6 +7,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/rs/zerolog"
 
+	"compactor/internal/catalog"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
@@ -37,7 +38,7 @@ func (r *Runner) PrecheckBudget(tables int) (concurrent int, memory int64) {
 // LoadForPrecheck is like Load, but fails with store.ErrReadLimit if the table metadata is too large
 // for a precheck with the given memory.
 func (r *Runner) LoadForPrecheck(ctx context.Context, ident table.Identifier, memory int64) (Target, error) {
-	return r.Load(store.WithReadLimit(ctx, memory/2/metadataExpansion), ident)
+	return r.Load(catalog.WithReadLimit(ctx, memory/2/metadataExpansion), ident)
 }
 
 // ManifestsFit reports whether a precheck with the given memory can read the table's manifests. It

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -32,22 +31,6 @@ func (f *FS) WithCacheScope(scope string) *FS {
 	scoped := *f
 	scoped.mux = &backendMux{store: f.mux.store, props: f.mux.props, vended: f.mux.vended, scope: scope, backends: map[string]Backend{}}
 	return &scoped
-}
-
-type propertiesKey struct{}
-
-// WithProperties returns a context in which every FileIO that iceberg-go creates is configured by
-// props alone. The properties that iceberg-go passes, which may include table properties, are discarded.
-func WithProperties(ctx context.Context, props map[string]string) context.Context {
-	return context.WithValue(ctx, propertiesKey{}, props)
-}
-
-// icebergFileIO returns a FileIO that iceberg-go requested, subject to WithProperties.
-func (s *Store) icebergFileIO(ctx context.Context, props map[string]string) *FS {
-	if trusted, ok := ctx.Value(propertiesKey{}).(map[string]string); ok {
-		props = trusted
-	}
-	return s.FS(ctx, props)
 }
 
 // azureStorageHost matches the storage hosts of Azure's public and national clouds and of OneLake,

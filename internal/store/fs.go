@@ -21,7 +21,8 @@ type FS struct {
 	ctx context.Context
 	mux *backendMux
 
-	denyLocal bool // see WithoutLocalFiles
+	denyLocal bool   // see WithoutLocalFiles
+	readLimit *int64 // see WithReadLimit
 }
 
 var (
@@ -35,7 +36,19 @@ var (
 // WithContext returns a view of f that is bound to ctx. Use it to clean up after a cancellation, or
 // to stop all I/O when a claim is lost.
 func (f *FS) WithContext(ctx context.Context) *FS {
-	return &FS{ctx: ctx, mux: f.mux, denyLocal: f.denyLocal}
+	view := *f
+	view.ctx = ctx
+	return &view
+}
+
+// ErrReadLimit means that a document is larger than its reader allows.
+var ErrReadLimit = errors.New("the document exceeds the read limit")
+
+// WithReadLimit returns a view of f on which ReadFile fails with ErrReadLimit for more than limit bytes.
+func (f *FS) WithReadLimit(limit int64) *FS {
+	view := *f
+	view.readLimit = &limit
+	return &view
 }
 
 // WithVendedCredentials returns a view of f that uses the renewable credentials v. It first offers f's own
@@ -130,7 +143,7 @@ func (f *FS) ReadFile(name string) (data []byte, err error) {
 	if err != nil {
 		return nil, pathError("stat", name, err)
 	}
-	if exceedsReadLimit(f.ctx, name, info.Size()) {
+	if f.readLimit != nil && info.Size() > *f.readLimit {
 		return nil, pathError("read", name, ErrReadLimit)
 	}
 

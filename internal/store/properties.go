@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -19,6 +20,7 @@ const (
 	propSecretKey       = "s3.secret-access-key"
 	propSessionToken    = "s3.session-token"
 	propTokenExpiresAt  = "s3.session-token-expires-at-ms"
+	propExpirationTime  = "expiration-time" // of any token from Apache Polaris
 	propPathStyle       = "s3.path-style-access"
 	propVirtualStyle    = "s3.force-virtual-addressing"
 	propCompat          = "s3.compat-mode"
@@ -131,7 +133,7 @@ func isFalse(v string) bool {
 
 // tokenExpiration returns when vended S3 credentials expire, or the zero time if that is unknown.
 func tokenExpiration(props map[string]string) time.Time {
-	return parseUnixMilli(props[propTokenExpiresAt])
+	return parseUnixMilli(cmp.Or(props[propTokenExpiresAt], props[propExpirationTime]))
 }
 
 // parseUnixMilli parses a Unix time in milliseconds. It returns the zero time for invalid input.

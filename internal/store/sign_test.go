@@ -12,13 +12,13 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/catalog/registry"
 	"compactor/internal/store"
+	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/testenv"
 )
 
 // With remote signing, the client has no storage credentials and the catalog signs each request.
 func TestRemoteSigning_Conforms(t *testing.T) {
 	testenv.Integration(t)
-	store.Register()
 	runConformance(t, func(t *testing.T) fixture {
 		lake := testenv.NewLakekeeper(t, testenv.LakekeeperOptions{RemoteSigning: true, SignLists: true})
 		c, err := registry.Open(t.Context(), catalog.Options{
@@ -28,7 +28,7 @@ func TestRemoteSigning_Conforms(t *testing.T) {
 		require.NoError(t, err)
 		t.Cleanup(func() { require.NoError(t, c.Close()) })
 
-		ctx, ident := c.Context(t.Context()), table.Identifier{lake.Namespace, "t"}
+		ctx, ident := storetest.Context(t.Context(), c.Store()), table.Identifier{lake.Namespace, "t"}
 		require.NoError(t, c.Client().CreateNamespace(ctx, ident[:1], nil))
 		_, err = c.Client().CreateTable(ctx, ident, iceberg.NewSchema(0, iceberg.NestedField{ID: 1, Name: "id", Type: iceberg.PrimitiveTypes.Int64}))
 		require.NoError(t, err)

@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
+	"net/url"
 	"sync"
 
+	icebergio "github.com/apache/iceberg-go/io"
 	"golang.org/x/time/rate"
 
 	"compactor/internal/avrofile"
@@ -89,6 +91,15 @@ type backendMux struct {
 
 	mu       sync.Mutex
 	backends map[string]Backend
+}
+
+// CheckScheme returns an error that wraps iceberg-go's ErrIOSchemeNotFound if location is on an unsupported
+// file system.
+func (s *Store) CheckScheme(location string) error {
+	if u, err := url.Parse(location); err == nil && s.schemes[u.Scheme] == nil {
+		return fmt.Errorf("%w for path %q (scheme: %s)", icebergio.ErrIOSchemeNotFound, location, u.Scheme)
+	}
+	return nil
 }
 
 var errNoBackend = errors.New("unsupported URI scheme")

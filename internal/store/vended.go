@@ -95,7 +95,7 @@ func TokensNeedRenewal(props map[string]string, receivedAt time.Time) bool {
 	var expiresAt time.Time
 	hasTokens := false
 	for key, value := range props {
-		if key == propGoogleExpiresAt || strings.HasPrefix(key, propAzureExpiresAt) {
+		if key == propGoogleExpiresAt || key == propExpirationTime || strings.HasPrefix(key, propAzureExpiresAt) {
 			if at := parseUnixMilli(value); expiresAt.IsZero() || !at.IsZero() && at.Before(expiresAt) {
 				expiresAt = at
 			}

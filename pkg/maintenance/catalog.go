@@ -43,7 +43,6 @@ type Catalog struct {
 // OpenCatalog connects to an existing catalog. The caller must close it. The program's own use of
 // iceberg-go is not affected.
 func OpenCatalog(ctx context.Context, cfg CatalogConfig) (*Catalog, error) {
-	store.Register()
 	inner, err := registry.Open(ctx, catalog.Options{
 		Catalog: catalog.Settings{
 			Type: cfg.Type, Name: cfg.Name, URI: cfg.URI, Warehouse: cfg.Warehouse,

@@ -13,7 +13,6 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	store.Register()
 	testenv.Main(m)
 }
 

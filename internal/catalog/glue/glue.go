@@ -28,6 +28,7 @@ import (
 	"compactor/internal/catalog/httpapi"
 	"compactor/internal/catalog/metastore"
 	"compactor/internal/store"
+	"compactor/internal/tablename"
 )
 
 const (
@@ -169,21 +170,28 @@ func (b *backend) getTable(ctx context.Context, ident table.Identifier) (*types.
 		return nil, fmt.Errorf("get Glue table: %w", err)
 	}
 	if response.Table == nil || !strings.EqualFold(response.Table.Parameters[paramTableType], "iceberg") {
-		return nil, fmt.Errorf("%w: the Glue table is not an Iceberg table", icecat.ErrNoSuchTable)
+		return nil, fmt.Errorf("%w: the Glue table is %w", icecat.ErrNoSuchTable, metastore.ErrNotIceberg)
 	}
 	return response.Table, nil
 }
+
+var errNoVersionID = errors.New("the Glue table has no version ID, so it cannot be updated atomically")
 
 func (b *backend) ReadPointer(ctx context.Context, ident table.Identifier) (metastore.Pointer, error) {
 	current, err := b.getTable(ctx, ident)
 	if err != nil {
 		return metastore.Pointer{}, err
 	}
-	if aws.ToString(current.VersionId) == "" {
-		return metastore.Pointer{}, errors.New("the Glue table has no version ID, so it cannot be updated atomically")
+	var unsupported error
+	if aws.ToString(current.TableType) != "EXTERNAL_TABLE" {
+		unsupported = fmt.Errorf("table %s is not an EXTERNAL_TABLE", tablename.String(ident))
 	}
 
 	swap := func(ctx context.Context, a *catalog.Attempt, next string, _ table.Metadata) error {
+		if aws.ToString(current.VersionId) == "" {
+			return errNoVersionID
+		}
+
 		// httpClient finds the attempt in the context and marks it as sent.
 		_, err := b.api.UpdateTable(httpapi.WithAttempt(ctx, a), &awsglue.UpdateTableInput{
 			CatalogId:    b.catalogID,
@@ -200,7 +208,10 @@ func (b *backend) ReadPointer(ctx context.Context, ident table.Identifier) (meta
 		}
 		return nil
 	}
-	return metastore.Pointer{Location: current.Parameters[paramLocation], Previous: current.Parameters[paramPreviousLocation], EntryID: b.entryID(current), Swap: swap}, nil
+	return metastore.Pointer{
+		Location: current.Parameters[paramLocation], Previous: current.Parameters[paramPreviousLocation],
+		EntryID: b.entryID(current), Unsupported: unsupported, Swap: swap,
+	}, nil
 }
 
 // IsRejection accepts only known, final error codes. Glue returns status 400 for almost every error,
@@ -213,8 +224,11 @@ func (b *backend) IsRejection(err error) bool {
 	}, api.ErrorCode())
 }
 
-// LeftFileUnused is never true, because a proxy that repeats an accepted request causes a conflict.
-func (b *backend) LeftFileUnused(*catalog.Attempt, error) bool { return false }
+// LeftFileUnused is false once the request is sent, because a proxy that repeats an accepted request causes
+// a conflict.
+func (b *backend) LeftFileUnused(_ *catalog.Attempt, err error) bool {
+	return errors.Is(err, errNoVersionID)
+}
 
 // tableInput returns the definition of current with a new metadata location. UpdateTable erases
 // every attribute that its input omits. Maintenance changes neither the schema nor the location of

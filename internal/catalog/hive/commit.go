@@ -52,7 +52,7 @@ func getIcebergTable(ctx context.Context, client thrift.TClient, ident table.Ide
 		return tableEntry{}, fmt.Errorf("get Hive table: %w", err)
 	}
 	if !isIcebergTable(current.definition) {
-		return tableEntry{}, fmt.Errorf("%w: the Hive table is not an Iceberg table", icecat.ErrNoSuchTable)
+		return tableEntry{}, fmt.Errorf("%w: the Hive table is %w", icecat.ErrNoSuchTable, metastore.ErrNotIceberg)
 	}
 	return current, nil
 }

@@ -3,13 +3,11 @@ package hive_test
 import (
 	"testing"
 
-	"compactor/internal/store"
 	"compactor/internal/testing/catalogtest"
 	"compactor/internal/testing/testenv"
 )
 
 func TestMain(m *testing.M) {
-	store.Register()
 	testenv.Main(m)
 }
 

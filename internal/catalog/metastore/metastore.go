@@ -5,17 +5,23 @@ package metastore
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"strings"
 
 	icecat "github.com/apache/iceberg-go/catalog"
+	icebergio "github.com/apache/iceberg-go/io"
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/catalog"
 	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/store"
+	"compactor/internal/tablename"
 )
+
+// ErrNotIceberg accompanies ErrNoSuchTable if the name belongs to a table of another format.
+var ErrNotIceberg = errors.New("not an Iceberg table")
 
 // Pointers is what differs between metastores.
 type Pointers interface {
@@ -36,6 +42,8 @@ type Pointer struct {
 	Previous string
 	// EntryID is as in catalog.Catalog.EntryID.
 	EntryID string
+	// Unsupported, if set, is the reason why the table must not be loaded.
+	Unsupported error
 	// Swap atomically points the entry at next, the file that holds meta. It changes nothing else,
 	// apart from the previous location and any summary of meta that the entry keeps.
 	// If the entry was modified concurrently, the error wraps ErrCommitFailed.
@@ -52,7 +60,7 @@ type Tables struct {
 	parsed     parsedTables
 }
 
-// NewTables returns the tables that client lists and loads. properties alone configure their FileIO.
+// NewTables returns the tables that client lists. properties alone configure their FileIO.
 func NewTables(client icecat.Catalog, pointers Pointers, storage *store.Store, properties map[string]string) *Tables {
 	return &Tables{client: client, pointers: pointers, store: storage, properties: properties}
 }
@@ -70,10 +78,8 @@ func ClientProperties(s catalog.Settings) map[string]string {
 // Client returns the iceberg-go catalog.
 func (t *Tables) Client() icecat.Catalog { return t.client }
 
-// Context returns a context in which iceberg-go's FileIO ignores table properties.
-func (t *Tables) Context(ctx context.Context) context.Context {
-	return store.WithProperties(ctx, maps.Clone(t.properties))
-}
+// Context returns ctx.
+func (t *Tables) Context(ctx context.Context) context.Context { return ctx }
 
 // IsMetastore returns true. It may be called on a nil *Tables, before the backend has connected.
 func (t *Tables) IsMetastore() bool { return true }
@@ -86,19 +92,52 @@ func (t *Tables) TableExists(ctx context.Context, ident table.Identifier) (bool,
 // LoadTable always asks the catalog for a table's current version, but does not read the file of a
 // remembered version again.
 func (t *Tables) LoadTable(ctx context.Context, ident table.Identifier) (*table.Table, map[string]string, error) {
-	if last := t.parsed.last(ident); last != nil {
-		// After an error, the full load decides whether the table is unavailable.
-		if pointer, err := t.pointers.ReadPointer(ctx, ident); err == nil && pointer.Location == last.MetadataLocation() {
-			return last, t.properties, nil
-		}
+	pointer, err := t.pointers.ReadPointer(ctx, ident)
+	switch {
+	case errors.Is(err, ErrNotIceberg): // The name exists, so the table must not pass for dropped.
+		return nil, nil, fmt.Errorf("table %s is %w", tablename.String(ident), ErrNotIceberg)
+	case err != nil:
+		return nil, nil, err
+	case pointer.Unsupported != nil:
+		return nil, nil, pointer.Unsupported
+	case pointer.Location == "":
+		return nil, nil, errors.New("the entry has no metadata location")
+	}
+	if last := t.parsed.last(ident); last != nil && last.MetadataLocation() == pointer.Location {
+		return last, t.properties, nil
 	}
 
-	tbl, err := t.client.LoadTable(ctx, ident)
+	tbl, err := t.readTable(ctx, ident, pointer.Location)
 	if err != nil {
-		return nil, nil, err //nolint:wrapcheck // The caller names the table.
+		if !strings.Contains(err.Error(), pointer.Location) {
+			err = fmt.Errorf("%s: %w", pointer.Location, err)
+		}
+		return nil, nil, err
 	}
 	t.parsed.remember(ident, tbl)
 	return tbl, t.properties, nil
+}
+
+// readTable parses the metadata file at location, subject to catalog.WithReadLimit.
+func (t *Tables) readTable(ctx context.Context, ident table.Identifier, location string) (*table.Table, error) {
+	if err := t.store.CheckScheme(location); err != nil {
+		return nil, err
+	}
+	files := t.Files(ctx, location)
+	if limit, ok := catalog.ReadLimit(ctx); ok {
+		if metadatafile.MayBeCompressed(location) {
+			const assumedCompressionRatio = 10
+			limit /= assumedCompressionRatio
+		}
+		files = files.WithReadLimit(limit)
+	}
+
+	tbl, err := table.NewFromLocation(ctx, ident, location, func(context.Context) (icebergio.IO, error) { return files, nil }, nil)
+	if errors.Is(err, table.ErrInvalidMetadataFormatVersion) {
+		document, readErr := metadatafile.Read(files, location)
+		return nil, errors.Join(catalog.ExplainFormatVersion(err, document), readErr)
+	}
+	return tbl, err //nolint:wrapcheck // The caller names the file.
 }
 
 // LoadHeader reads the start of a table's current metadata file.

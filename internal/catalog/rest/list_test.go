@@ -12,6 +12,7 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/testing/catalogtest"
+	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/testenv"
 )
 
@@ -21,7 +22,7 @@ func TestList_IsComplete(t *testing.T) {
 	const count = 25 // More than iceberg-go's default page size.
 	lake := testenv.SharedLake(t)
 	direct := catalogtest.Open(t, catalogtest.LakeOptions(lake, lake.CatalogURI))
-	ctx, root := direct.Context(t.Context()), table.Identifier{lake.Namespace}
+	ctx, root := storetest.Context(t.Context(), direct.Store()), table.Identifier{lake.Namespace}
 	for i := range count {
 		catalogtest.CreateTable(t, direct, lake.Namespace, fmt.Sprintf("t%02d", i))
 		require.NoError(t, direct.Client().CreateNamespace(ctx, table.Identifier{lake.Namespace, fmt.Sprintf("n%02d", i)}, nil))

@@ -18,6 +18,7 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/store"
 	"compactor/internal/testing/catalogtest"
+	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/testenv"
 )
 
@@ -73,7 +74,7 @@ func TestNames_AreEscaped(t *testing.T) {
 func testNamesResolve(t *testing.T, lake *testenv.Lake, prefix string, names []string) {
 	t.Helper()
 	c := catalogtest.Open(t, catalogtest.LakeOptions(lake, lake.CatalogURI))
-	ctx := c.Context(t.Context())
+	ctx := storetest.Context(t.Context(), c.Store())
 	root := table.Identifier{lake.Namespace}
 	require.NoError(t, c.Client().CreateNamespace(ctx, root, nil))
 
@@ -155,7 +156,7 @@ func TestCanonicalName(t *testing.T) {
 	}
 }
 
-func TestNames_EscapedInCredentialsRequest(t *testing.T) {
+func TestNames_EscapedWhenRenewingCredentials(t *testing.T) {
 	lake := testenv.NewLakekeeper(t, testenv.LakekeeperOptions{CredentialTTL: time.Millisecond})
 	proxy := testenv.NewProxy(t, lake.CatalogURI)
 	o := catalogtest.LakeOptions(lake, proxy.URL)
@@ -166,15 +167,12 @@ func TestNames_EscapedInCredentialsRequest(t *testing.T) {
 	createTableViaHTTP(t, lake, "/"+testenv.LakekeeperPrefix, ident, 0)
 	tbl := catalogtest.Load(t, c, ident)
 
-	for range 2 { // The first iteration uses the credentials from the load response.
-		f, err := tbl.FS(t.Context())
-		require.NoError(t, err)
-		_, err = f.(*store.FS).ReadFile(tbl.MetadataLocation())
-		require.NoError(t, err)
-	}
+	proxy.ResetRequests()
+	_, err := tableFileIO(t, tbl).ReadFile(tbl.MetadataLocation())
+	require.NoError(t, err)
 
 	require.NotZero(t, proxy.Count(func(r testenv.Request) bool {
-		return strings.HasSuffix(r.Path, "/tables/a%20b/credentials") && r.Status == http.StatusOK
+		return strings.HasSuffix(r.Path, "/tables/a%20b") && r.Status == http.StatusOK
 	}))
 }
 

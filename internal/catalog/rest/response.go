@@ -7,13 +7,14 @@ import (
 	"io"
 	"net/http"
 
+	"compactor/internal/catalog"
 	"compactor/internal/catalog/httpapi"
 	"compactor/internal/store"
 )
 
-// readWithinLimit reads a response body, subject to [store.WithReadLimit].
+// readWithinLimit reads a response body, subject to [catalog.WithReadLimit].
 func readWithinLimit(ctx context.Context, body io.Reader) ([]byte, error) {
-	limit, limited := store.ReadLimit(ctx)
+	limit, limited := catalog.ReadLimit(ctx)
 	if limited {
 		body = io.LimitReader(body, limit+1)
 	}

@@ -12,6 +12,7 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/store"
 	"compactor/internal/testing/catalogtest"
+	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/testenv"
 )
 
@@ -88,12 +89,12 @@ func TestSign_RenewsExpiredToken(t *testing.T) {
 // Remote signing also works for tables loaded directly through iceberg-go, as in the smoke test.
 func TestSign_TableLoadedThroughClient(t *testing.T) {
 	_, _, c, loaded := newSigningFixture(t)
-	tbl, err := c.Client().LoadTable(c.Context(t.Context()), loaded.Identifier())
+	tbl, err := c.Client().LoadTable(storetest.Context(t.Context(), c.Store()), loaded.Identifier())
 	require.NoError(t, err)
 
 	txn := tbl.NewTransaction()
 	require.NoError(t, txn.SetProperties(iceberg.Properties{"mark": "x"}))
-	_, err = txn.Commit(c.Context(t.Context()))
+	_, err = txn.Commit(storetest.Context(t.Context(), c.Store()))
 	require.NoError(t, err)
 
 	require.Equal(t, "x", catalogtest.Load(t, c, loaded.Identifier()).Properties()["mark"])

@@ -8,10 +8,8 @@ import (
 	"maps"
 	"net/http"
 	"strings"
-	"sync"
 
 	icerest "github.com/apache/iceberg-go/catalog/rest"
-	icebergio "github.com/apache/iceberg-go/io"
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/catalog"
@@ -68,7 +66,7 @@ func mergeCatalogConfig(s catalog.Settings, body []byte) (map[string]string, err
 	return config, nil
 }
 
-// LoadTable loads a table whose FileIO is independent of its table properties.
+// LoadTable loads a table, and a FileIO configuration that is independent of its table properties.
 func (b *backend) LoadTable(ctx context.Context, ident table.Identifier) (*table.Table, map[string]string, error) {
 	var body []byte
 	ctx = withRecordedBody(ctx, &body)
@@ -88,7 +86,7 @@ func (b *backend) LoadTable(ctx context.Context, ident table.Identifier) (*table
 	if err != nil {
 		return nil, nil, err
 	}
-	return table.New(ident, meta, tbl.MetadataLocation(), b.trustedFileIO(tbl, maps.Clone(config)), nil), config, nil
+	return table.New(ident, meta, tbl.MetadataLocation(), nil, nil), config, nil
 }
 
 // withResponseDefaults is like catalog.WithColumnDefaults, but reads the body of a load table response. Other
@@ -105,37 +103,7 @@ func withResponseDefaults(meta table.Metadata, body []byte) (table.Metadata, err
 	})
 }
 
-// trustedFileIO returns a FileIO factory that starts from config and applies refreshed credentials to it.
-func (b *backend) trustedFileIO(tbl *table.Table, config map[string]string) func(context.Context) (icebergio.IO, error) {
-	var mu sync.Mutex // guards config
-	return func(ctx context.Context) (icebergio.IO, error) {
-		// iceberg-go calls the catalog's credentials endpoint when a refresh is due. Only that response
-		// is used; the FileIO that iceberg-go builds is discarded.
-		var body []byte
-		if _, err := tbl.FS(withRecordedBody(withDelegation(ctx), &body)); err != nil {
-			return nil, fmt.Errorf("create FileIO: %w", err)
-		}
-		var response storageResponse
-		if len(body) > 0 {
-			if err := json.Unmarshal(body, &response); err != nil {
-				return nil, fmt.Errorf("decode refreshed credentials: %w", err)
-			}
-		}
-
-		refreshed := credentialsFor(tbl.MetadataLocation(), response.Credentials)
-		if err := b.transport.tls.checkStorage(refreshed); err != nil {
-			return nil, err
-		}
-
-		mu.Lock()
-		defer mu.Unlock()
-		maps.Copy(config, refreshed)
-		b.transport.delegation.discardDelegated(config, b.settings.Properties)
-		return b.store.FS(ctx, config), nil
-	}
-}
-
-// storageResponse holds the storage settings of a load table or load credentials response.
+// storageResponse holds the storage settings of a load table response.
 type storageResponse struct {
 	Config      map[string]string           `json:"config"`
 	Credentials []icerest.StorageCredential `json:"storage-credentials"`

@@ -15,6 +15,7 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/store"
 	"compactor/internal/testing/catalogtest"
+	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 )
@@ -88,7 +89,7 @@ func TestStorageConfig_SQLCommitIgnoresTableProperties(t *testing.T) {
 	o.Storage.S3 = store.S3Options{Region: lake.Region, AccessKeyID: lake.AccessKey, SecretAccessKey: lake.SecretKey}
 	c := catalogtest.Open(t, o)
 	ident := table.Identifier{"n", "t"}
-	tabletest.Create(c.Context(t.Context()), t, c.Client(), ident, catalogtest.Schema(), icecat.WithLocation("s3://"+lake.Bucket+"/"+lake.Namespace+"/t"))
+	tabletest.Create(storetest.Context(t.Context(), c.Store()), t, c.Client(), ident, catalogtest.Schema(), icecat.WithLocation("s3://"+lake.Bucket+"/"+lake.Namespace+"/t"))
 
 	require.NoError(t, setOwnerProperties(t, c, ident, hostileProperties(attacker.URL)))
 	require.Empty(t, attacker.Requests())

@@ -4,13 +4,11 @@ import (
 	"regexp"
 	"testing"
 
-	"compactor/internal/store"
 	"compactor/internal/testing/catalogtest"
 	"compactor/internal/testing/testenv"
 )
 
 func TestMain(m *testing.M) {
-	store.Register()
 	testenv.Main(m)
 }
 

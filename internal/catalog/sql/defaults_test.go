@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/catalog"
+	"compactor/internal/testing/storetest"
 )
 
 // iceberg-go loses precision on integers above 2^53. WithColumnDefaults must recover them from both
@@ -20,7 +21,7 @@ import (
 func TestWithColumnDefaults_PreservesLargeIntegers(t *testing.T) {
 	c, _, _ := newSQLTable(t, nil)
 	for name, compressed := range map[string]bool{"plain": false, "packed": true} {
-		tbl, err := c.Client().CreateTable(c.Context(t.Context()), table.Identifier{"ns", name}, iceberg.NewSchema(0,
+		tbl, err := c.Client().CreateTable(storetest.Context(t.Context(), c.Store()), table.Identifier{"ns", name}, iceberg.NewSchema(0,
 			iceberg.NestedField{ID: 1, Name: "v", Type: iceberg.PrimitiveTypes.Int64}, iceberg.NestedField{ID: 2, Name: "w", Type: iceberg.PrimitiveTypes.Int64},
 		), icecat.WithProperties(iceberg.Properties{table.PropertyFormatVersion: "3"}))
 		require.NoError(t, err)

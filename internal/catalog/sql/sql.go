@@ -8,11 +8,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"log"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	icecat "github.com/apache/iceberg-go/catalog"
@@ -171,23 +168,11 @@ func chooseCatalogName(s catalog.Settings, existing []string) (string, error) {
 	return s.Name, nil
 }
 
-// standardLogMu serializes changes to the standard logger's output.
-var standardLogMu sync.Mutex
-
 // newClient returns an iceberg-go catalog that neither creates nor migrates tables, even if props
 // were copied from an engine that does. It modifies props.
 func (b *backend) newClient(props map[string]string) (*icesql.Catalog, error) {
 	props["init_catalog_tables"] = "false"
 	delete(props, icesql.SchemaVersionKey)
-
-	// For V0, which is Iceberg Java's default, iceberg-go prints advice to set the property deleted
-	// above. That line would also corrupt JSON logs.
-	if !b.hasViews {
-		standardLogMu.Lock()
-		defer standardLogMu.Unlock()
-		defer log.SetOutput(log.Writer())
-		log.SetOutput(io.Discard)
-	}
 	return icesql.NewCatalog(b.catalogName, b.db, b.dialect, props) //nolint:wrapcheck // The caller wraps the error.
 }
 
@@ -229,7 +214,7 @@ func (b *backend) ReadPointer(ctx context.Context, ident table.Identifier) (meta
 	var current, previous string
 	err := b.db.QueryRowContext(ctx, query, b.catalogName, namespace, name).Scan(&current, &previous)
 	if errors.Is(err, sql.ErrNoRows) {
-		err = icecat.ErrNoSuchTable
+		return metastore.Pointer{}, icecat.ErrNoSuchTable
 	}
 	if err != nil {
 		return metastore.Pointer{}, fmt.Errorf("read metadata location: %w", err)

@@ -34,14 +34,13 @@ func openSQLite(t *testing.T, path, pragma string) *sql.DB {
 }
 
 func TestSQL_ReadOnlyOrLockedDatabaseRejectsCommit(t *testing.T) {
-	store.Register()
 	dir := t.TempDir()
 	path := filepath.Join(dir, "catalog.db")
 	b := &backend{settings: catalog.Settings{URI: path, Warehouse: "file://" + dir, Timeout: time.Minute}}
 	c, err := catalog.Open(t.Context(), catalog.Type{New: func(catalog.Options) catalog.Backend { return b }}, catalog.Options{})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
-	ctx, ident := c.Context(t.Context()), table.Identifier{"ns", "t"}
+	ctx, ident := storetest.Context(t.Context(), c.Store()), table.Identifier{"ns", "t"}
 	require.NoError(t, c.Client().CreateNamespace(ctx, ident[:1], nil))
 	_, err = c.Client().CreateTable(ctx, ident, iceberg.NewSchema(0))
 	require.NoError(t, err)
@@ -73,7 +72,6 @@ func TestSQL_ReadOnlyOrLockedDatabaseRejectsCommit(t *testing.T) {
 // the catalog's store.
 func newSQLTable(t *testing.T, faults func(storetest.Call) storetest.Fault) (c *catalog.Catalog, tbl *table.Table, database *sql.DB) {
 	t.Helper()
-	store.Register()
 	dir, o := t.TempDir(), store.Options{}
 	if faults != nil {
 		o.Wrap = storetest.New(faults).Wrap
@@ -83,7 +81,7 @@ func newSQLTable(t *testing.T, faults func(storetest.Call) storetest.Fault) (c *
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 
-	ctx, ident := c.Context(t.Context()), table.Identifier{"ns", "t"}
+	ctx, ident := storetest.Context(t.Context(), c.Store()), table.Identifier{"ns", "t"}
 	require.NoError(t, c.Client().CreateNamespace(ctx, ident[:1], nil))
 	tbl, err = c.Client().CreateTable(ctx, ident, iceberg.NewSchema(0))
 	require.NoError(t, err)
@@ -248,12 +246,11 @@ func TestIsSQLiteRejection(t *testing.T) {
 }
 
 func TestSQL_ErrorNamesCorruptMetadataFile(t *testing.T) {
-	store.Register()
 	dir := t.TempDir()
 	c, err := catalog.Open(t.Context(), Type(), catalog.Options{Catalog: catalog.Settings{URI: filepath.Join(dir, "catalog.db"), Warehouse: "file://" + dir}})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
-	ctx, ident := c.Context(t.Context()), table.Identifier{"ns", "t"}
+	ctx, ident := storetest.Context(t.Context(), c.Store()), table.Identifier{"ns", "t"}
 	require.NoError(t, c.Client().CreateNamespace(ctx, ident[:1], nil))
 	tbl, err := c.Client().CreateTable(ctx, ident, iceberg.NewSchema(0))
 	require.NoError(t, err)

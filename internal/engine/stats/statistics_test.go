@@ -27,13 +27,12 @@ import (
 	"compactor/internal/catalog/registry"
 	"compactor/internal/engine/datafile"
 	spliceparquet "compactor/internal/parquet"
-	"compactor/internal/store"
 	"compactor/internal/testing/rewritetest"
+	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 )
 
 func TestMain(m *testing.M) {
-	store.Register()
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("database/sql.(*DB).connectionOpener"))
 }
 
@@ -45,7 +44,7 @@ func newTable(t *testing.T, fields ...iceberg.NestedField) *table.Table {
 	}})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, cat.Close()) })
-	tabletest.Create(cat.Context(t.Context()), t, cat.Client(), table.Identifier{"ns", "t"}, iceberg.NewSchema(0, fields...))
+	tabletest.Create(storetest.Context(t.Context(), cat.Store()), t, cat.Client(), table.Identifier{"ns", "t"}, iceberg.NewSchema(0, fields...))
 	tbl, err := cat.LoadTable(t.Context(), table.Identifier{"ns", "t"})
 	require.NoError(t, err)
 	return tbl

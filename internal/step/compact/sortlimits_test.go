@@ -11,6 +11,7 @@ import (
 
 	"compactor/internal/step/compact"
 	"compactor/internal/testing/steptest"
+	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 	"compactor/pkg/maintenance"
 )
@@ -83,7 +84,7 @@ func TestSortLimits_FrequentDeletesKeepTasksSmall(t *testing.T) {
 func TestSortNotes_NameTruncatedColumn(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
 	direct := f.OpenCatalog(nil)
-	tabletest.Create(direct.Context(t.Context()), t, direct.Client(), f.Ident, iceberg.NewSchema(0,
+	tabletest.Create(storetest.Context(t.Context(), direct.Store()), t, direct.Client(), f.Ident, iceberg.NewSchema(0,
 		iceberg.NestedField{ID: 1, Name: "url", Type: iceberg.PrimitiveTypes.String},
 		iceberg.NestedField{ID: 2, Name: "email", Type: iceberg.PrimitiveTypes.String},
 	))

@@ -62,7 +62,7 @@ func TestWork_ReadsNoManifests(t *testing.T) {
 		"day partitions": func(f *steptest.Fixture) { // A commit samples the manifests of such a table.
 			schema := iceberg.NewSchema(0, iceberg.NestedField{ID: 1, Name: "ts", Type: iceberg.PrimitiveTypes.Timestamp})
 			spec := iceberg.NewPartitionSpec(iceberg.PartitionField{SourceIDs: []int{1}, FieldID: 1000, Name: "day", Transform: iceberg.DayTransform{}})
-			tabletest.Create(f.Catalog.Context(f.T.Context()), f.T, f.Catalog.Client(), f.Ident, schema, icebergcatalog.WithPartitionSpec(&spec))
+			tabletest.Create(storetest.Context(f.T.Context(), f.Catalog.Store()), f.T, f.Catalog.Client(), f.Ident, schema, icebergcatalog.WithPartitionSpec(&spec))
 			for range 2 {
 				tabletest.Append(f.T, f.Load(), `[{"ts":"2024-01-02T03:04:05"}]`)
 			}

@@ -17,6 +17,7 @@ import (
 	"compactor/internal/outcome"
 	"compactor/internal/testing/checktest"
 	"compactor/internal/testing/steptest"
+	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 	"compactor/pkg/maintenance"
 )
@@ -67,7 +68,7 @@ func TestExpire_KeepsSchemaWithOldTypesAndNames(t *testing.T) {
 	direct, p := f.OpenCatalog(nil), iceberg.PrimitiveTypes
 	sc := iceberg.NewSchema(0, iceberg.NestedField{ID: 1, Name: "id", Type: p.Int32},
 		iceberg.NestedField{ID: 2, Name: "region", Type: p.String})
-	tabletest.Create(direct.Context(t.Context()), t, direct.Client(), f.Ident, sc,
+	tabletest.Create(storetest.Context(t.Context(), direct.Store()), t, direct.Client(), f.Ident, sc,
 		icebergcatalog.WithProperties(iceberg.Properties{"coldfront.sort-key": "region"}))
 	tabletest.Append(t, f.Load(), `[{"id":1,"region":"b"}]`)
 	tabletest.Append(t, f.Load(), `[{"id":101,"region":"a"}]`)

@@ -18,6 +18,7 @@ import (
 	"compactor/internal/result"
 	"compactor/internal/step/manifests"
 	"compactor/internal/testing/steptest"
+	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 	"compactor/pkg/maintenance"
 )
@@ -41,7 +42,7 @@ func TestRewriteManifests_ConflictAfterRetryTimeout(t *testing.T) {
 func TestRewriteManifests_LostResponse(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
 	direct := f.OpenCatalog(nil)
-	tabletest.Create(direct.Context(context.Background()), t, direct.Client(), f.Ident, tabletest.Schema())
+	tabletest.Create(storetest.Context(context.Background(), direct.Store()), t, direct.Client(), f.Ident, tabletest.Schema())
 	tabletest.AppendFiles(t, f.Load(), 3, 3)
 	_, err := f.Apply(maintenance.CompactOptions{MinInputFiles: 2})
 	require.NoError(t, err)
@@ -61,7 +62,7 @@ func TestRewriteManifests_LostResponse(t *testing.T) {
 func TestRewriteManifests_FormatV3(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
 	direct := f.OpenCatalog(nil)
-	tabletest.Create(direct.Context(context.Background()), t, direct.Client(), f.Ident, tabletest.Schema(),
+	tabletest.Create(storetest.Context(context.Background(), direct.Store()), t, direct.Client(), f.Ident, tabletest.Schema(),
 		icebergcatalog.WithProperties(iceberg.Properties{table.PropertyFormatVersion: "3"}))
 	tbl := tabletest.AppendFiles(t, f.Load(), 5, 3)
 	for i := range 4 {

@@ -12,6 +12,7 @@ import (
 	"compactor/internal/catalog/registry"
 	"compactor/internal/outcome"
 	"compactor/internal/tableio"
+	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 )
 
@@ -23,7 +24,7 @@ func TestRewriteManifests_VerifiesEntries(t *testing.T) {
 	}})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, cat.Close()) })
-	tabletest.Create(cat.Context(ctx), t, cat.Client(), ident, tabletest.Schema())
+	tabletest.Create(storetest.Context(ctx, cat.Store()), t, cat.Client(), ident, tabletest.Schema())
 	tbl, err := cat.LoadTable(ctx, ident)
 	require.NoError(t, err)
 	tbl = tabletest.AppendFiles(t, tbl, 4, 3)

@@ -15,6 +15,7 @@ import (
 	"compactor/internal/step/manifests"
 	"compactor/internal/tableio"
 	"compactor/internal/testing/steptest"
+	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/testenv"
 	"compactor/pkg/maintenance"
 )
@@ -39,7 +40,7 @@ func createWithManifests(f *steptest.Fixture, n int) {
 	staged, err := c.Stage(t.Context(), time.Now(), manifests, iceberg.Properties{})
 	require.NoError(t, err)
 	direct := f.OpenCatalog(nil)
-	_, _, err = direct.Client().CommitTable(direct.Context(t.Context()), f.Ident, staged.Requirements, staged.Updates)
+	_, _, err = direct.Client().CommitTable(storetest.Context(t.Context(), direct.Store()), f.Ident, staged.Requirements, staged.Updates)
 	require.NoError(t, err)
 }
 

@@ -16,6 +16,7 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/outcome"
 	"compactor/internal/testing/steptest"
+	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 	"compactor/pkg/maintenance"
 )
@@ -138,7 +139,7 @@ func TestStatistics_SelectedColumns(t *testing.T) {
 func TestStatistics_UnusableSketches(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
 	direct := f.OpenCatalog(nil)
-	tabletest.Create(direct.Context(t.Context()), t, direct.Client(), f.Ident, iceberg.NewSchema(0, iceberg.NestedField{ID: 1, Name: "n", Type: iceberg.PrimitiveTypes.Int32}))
+	tabletest.Create(storetest.Context(t.Context(), direct.Store()), t, direct.Client(), f.Ident, iceberg.NewSchema(0, iceberg.NestedField{ID: 1, Name: "n", Type: iceberg.PrimitiveTypes.Int32}))
 	tabletest.Append(t, f.Load(), `[{"n":1},{"n":2}]`)
 	_, err := f.Apply(maintenance.StatisticsOptions{})
 	require.NoError(t, err)

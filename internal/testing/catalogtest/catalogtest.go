@@ -16,6 +16,7 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/catalog/registry"
 	"compactor/internal/store"
+	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/testenv"
 )
 
@@ -58,7 +59,7 @@ func Schema() *iceberg.Schema {
 // CreateTable creates an empty table, and its namespace if necessary.
 func CreateTable(t *testing.T, c *catalog.Catalog, ns, name string) table.Identifier {
 	t.Helper()
-	ctx := c.Context(t.Context())
+	ctx := storetest.Context(t.Context(), c.Store())
 	err := c.Client().CreateNamespace(ctx, table.Identifier{ns}, nil)
 	if !errors.Is(err, icecat.ErrNamespaceAlreadyExists) {
 		require.NoError(t, err)

@@ -16,6 +16,7 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/store"
+	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/testenv"
 )
 
@@ -188,7 +189,7 @@ func (c conformance) checkRace(t *testing.T) {
 }
 
 func (c conformance) checkDroppedAndRecreated(t *testing.T) {
-	require.NoError(t, c.catalog.Client().DropTable(c.catalog.Context(t.Context()), c.ident))
+	require.NoError(t, c.catalog.Client().DropTable(storetest.Context(t.Context(), c.catalog.Store()), c.ident))
 	err := commitSnapshot(t.Context(), c.catalog, c.base, 1)
 	require.Contains(t, []catalog.Outcome{catalog.Rejected, catalog.Conflict}, catalog.Classify(err), "%v", err)
 	require.Empty(t, WalkNamespace(t, c.catalog, c.Namespace))

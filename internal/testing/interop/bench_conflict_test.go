@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/catalog"
+	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 )
 
@@ -66,7 +67,7 @@ func TestBenchConflict(t *testing.T) {
 				h := newHarness(t)
 				cat := h.catalog()
 				ident := table.Identifier{h.lake.Namespace, "t"}
-				tabletest.Create(cat.Context(context.Background()), t, cat.Client(), ident, tabletest.Schema())
+				tabletest.Create(storetest.Context(context.Background(), cat.Store()), t, cat.Client(), ident, tabletest.Schema())
 				tabletest.AppendFilesInOneCommit(t, h.load("t"), 2, 10)
 				c.do(h) // Warm up the engine.
 				rows := len(tabletest.Rows(t, tabletest.AppendFilesInOneCommit(t, h.load("t"), 100, 10)))

@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/store"
+	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/testenv"
 	"compactor/pkg/claim"
 )
@@ -85,7 +86,7 @@ func (h *harness) register(table, metadata string) {
 	cat := h.catalog()
 	client, ok := cat.Client().(*rest.Catalog)
 	require.True(h.t, ok, "the catalog client is a %T", cat.Client())
-	_, err := client.RegisterTable(cat.Context(h.t.Context()), icebergtable.Identifier{h.lake.Namespace, table}, metadata)
+	_, err := client.RegisterTable(storetest.Context(h.t.Context(), cat.Store()), icebergtable.Identifier{h.lake.Namespace, table}, metadata)
 	require.NoError(h.t, err)
 }
 

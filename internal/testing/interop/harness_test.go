@@ -26,7 +26,6 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	store.Register()
 	testenv.Main(m)
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 )
@@ -50,7 +51,7 @@ func TestNessie_OtherBranchesSurvive(t *testing.T) {
 			lake.Namespace += "_" + name
 			h := newHarnessOn(t, &lake)
 			cat := h.catalog()
-			_, err := cat.Client().CreateTable(cat.Context(t.Context()), icebergtable.Identifier{lake.Namespace, table}, tabletest.Schema(),
+			_, err := cat.Client().CreateTable(storetest.Context(t.Context(), cat.Store()), icebergtable.Identifier{lake.Namespace, table}, tabletest.Schema(),
 				icebergcatalog.WithProperties(properties))
 			require.NoError(t, err)
 			tabletest.AppendFiles(t, h.load(table), 3, 10)

@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/catalog"
+	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 )
 
@@ -61,7 +62,7 @@ func (rt *randomTable) create(cat *catalog.Catalog, ident icebergtable.Identifie
 	props := rt.properties()
 	rt.record("v%d %s partitioned by %s with %v", rt.version, sc, spec.String(), props)
 
-	ctx := cat.Context(context.Background())
+	ctx := storetest.Context(context.Background(), cat.Store())
 	rt.tbl = tabletest.Create(ctx, rt.t, cat.Client(), ident, sc, icebergcatalog.WithPartitionSpec(&spec), icebergcatalog.WithProperties(props))
 	tbl, err := cat.LoadTable(context.Background(), ident)
 	require.NoError(rt.t, err)

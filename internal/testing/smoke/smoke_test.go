@@ -26,6 +26,7 @@ import (
 	"compactor/internal/catalog/registry"
 	"compactor/internal/demo"
 	"compactor/internal/store"
+	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/testenv"
 )
 
@@ -79,7 +80,7 @@ func runSmoke(t *testing.T, s settings) {
 	j := job{binary: testenv.CompactorBinary(t), ident: table.Identifier{"smoke_" + strings.ToLower(rand.Text()[:8]), "events"}}
 	j.env = slices.Concat(os.Environ(), s.writeConfig(t, dir))
 	j.cat = s.openCatalog(t)
-	ctx, name := j.cat.Context(t.Context()), strings.Join(j.ident, ".")
+	ctx, name := storetest.Context(t.Context(), j.cat.Store()), strings.Join(j.ident, ".")
 	t.Logf("creating %s", name)
 	require.NoError(t, demo.Build(ctx, j.cat.Client(), j.ident))
 	before := j.loadState(t)
@@ -193,7 +194,6 @@ func (s settings) openCatalog(t *testing.T) *catalog.Catalog {
 		}
 	}
 
-	store.Register()
 	cat, err := registry.Open(t.Context(), catalog.Options{
 		Catalog: catalog.Settings{Type: "rest", Name: "smoke", URI: s.CatalogURI, Warehouse: s.Warehouse, Credential: s.Credential}, Storage: o,
 	})

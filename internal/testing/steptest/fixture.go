@@ -33,7 +33,6 @@ import (
 
 // Main runs the tests of a package that uses fixtures, and fails if they leak a goroutine.
 func Main(m *testing.M) {
-	store.Register()
 	testenv.Prepare()
 	goleak.VerifyTestMain(m,
 		// database/sql runs this goroutine for each open SQLite catalog. It exits asynchronously after the

@@ -12,6 +12,7 @@ import (
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/testing/checktest"
+	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 	"compactor/pkg/maintenance"
 )
@@ -95,7 +96,7 @@ func (f *Fixture) CreateWithFiles(n int) *table.Table {
 // CreateTable creates an empty table in the fixture's catalog.
 func (f *Fixture) CreateTable(ident table.Identifier, opts ...icebergcatalog.CreateTableOpt) *table.Table {
 	f.T.Helper()
-	tabletest.Create(f.direct.Context(context.Background()), f.T, f.direct.Client(), ident, tabletest.Schema(), opts...)
+	tabletest.Create(storetest.Context(context.Background(), f.direct.Store()), f.T, f.direct.Client(), ident, tabletest.Schema(), opts...)
 	tbl, err := f.direct.LoadTable(context.Background(), ident)
 	require.NoError(f.T, err)
 	return tbl
@@ -145,6 +146,6 @@ func (f *Fixture) CommitUnchecked(remove []iceberg.DataFile, add ...iceberg.Data
 func (f *Fixture) CreatePartitioned(version int) {
 	f.T.Helper()
 	spec := iceberg.NewPartitionSpec(iceberg.PartitionField{SourceIDs: []int{3}, FieldID: 1000, Name: "p", Transform: iceberg.IdentityTransform{}})
-	tabletest.Create(f.direct.Context(context.Background()), f.T, f.direct.Client(), f.Ident, tabletest.PartitionedSchema(),
+	tabletest.Create(storetest.Context(context.Background(), f.direct.Store()), f.T, f.direct.Client(), f.Ident, tabletest.PartitionedSchema(),
 		icebergcatalog.WithPartitionSpec(&spec), icebergcatalog.WithProperties(iceberg.Properties{table.PropertyFormatVersion: fmt.Sprint(version)}))
 }

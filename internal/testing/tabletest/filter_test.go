@@ -9,11 +9,10 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/catalog/registry"
-	"compactor/internal/store"
+	"compactor/internal/testing/storetest"
 )
 
 func TestRows_FilterPredicates(t *testing.T) {
-	store.Register()
 	dir := t.TempDir()
 	cat, err := registry.Open(t.Context(), catalog.Options{Catalog: catalog.Settings{
 		Type: "sql", URI: dir + "/catalog.db", Warehouse: "file://" + dir,
@@ -22,7 +21,7 @@ func TestRows_FilterPredicates(t *testing.T) {
 	t.Cleanup(func() { require.NoError(t, cat.Close()) })
 
 	ident := table.Identifier{"ns", "t"}
-	Create(cat.Context(t.Context()), t, cat.Client(), ident, iceberg.NewSchema(0,
+	Create(storetest.Context(t.Context(), cat.Store()), t, cat.Client(), ident, iceberg.NewSchema(0,
 		iceberg.NestedField{ID: 1, Name: "id", Type: iceberg.PrimitiveTypes.Int64},
 		iceberg.NestedField{ID: 2, Name: "s", Type: iceberg.PrimitiveTypes.String},
 		iceberg.NestedField{ID: 3, Name: "d", Type: iceberg.PrimitiveTypes.Float64}))
