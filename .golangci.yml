@@ -244,7 +244,7 @@ linters:
           list-mode: lax
           allow: [
             compactor/internal/avrofile, compactor/internal/backoff, compactor/internal/parallel,
-            compactor/internal/redact]
+            compactor/internal/redact, compactor/internal/store]
           deny: *module
         parquet:
           files: ["**/internal/parquet/**", "!$test"]

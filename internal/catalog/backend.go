@@ -10,6 +10,7 @@ import (
 
 	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/store"
+	"compactor/internal/store/backends"
 )
 
 // Type describes a kind of catalog. Configuration, validation and help are derived from it.
@@ -51,7 +52,7 @@ type InvalidSetting struct{ Key, Problem string }
 // ServerDescriber.
 type Backend interface {
 	// Connect is called once, first. storage serves the catalog's tables and has the AWS configuration.
-	Connect(ctx context.Context, storage *store.Store) error
+	Connect(ctx context.Context, storage *backends.Store) error
 	// Close releases the connections. It is also called if Connect has failed.
 	Close() error
 

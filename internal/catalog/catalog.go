@@ -17,6 +17,7 @@ import (
 	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/redact"
 	"compactor/internal/store"
+	"compactor/internal/store/backends"
 	"compactor/internal/tablename"
 )
 
@@ -25,7 +26,7 @@ type Catalog struct {
 	kind     Type
 	settings Settings
 	backend  Backend
-	store    *store.Store
+	store    *backends.Store
 
 	log    zerolog.Logger
 	warned sync.Map // properties that warnIgnoredProperties has logged
@@ -43,7 +44,7 @@ func Open(ctx context.Context, kind Type, o Options) (*Catalog, error) {
 		o.Storage.Sign = signer.Sign
 	}
 	var err error
-	if c.store, err = store.New(o.Storage); err != nil {
+	if c.store, err = backends.New(o.Storage); err != nil {
 		return nil, fmt.Errorf("open store: %w", err)
 	}
 
@@ -75,7 +76,7 @@ func (c *Catalog) Server() (Server, bool) {
 }
 
 // Store returns the catalog's object store, for diagnostics and for paths outside any loaded table.
-func (c *Catalog) Store() *store.Store { return c.store }
+func (c *Catalog) Store() *backends.Store { return c.store }
 
 // Client returns the underlying iceberg-go catalog, for creating namespaces and tables. It accesses files
 // through the FileIOs that the program has registered with iceberg-go, and trusts table properties.

@@ -9,6 +9,8 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"compactor/internal/store"
+	"compactor/internal/store/backends"
+	"compactor/internal/store/s3"
 	"compactor/internal/tablename"
 )
 
@@ -21,7 +23,7 @@ type fileIOFactory struct {
 
 	sem    *semaphore.Weighted // a cancelable mutex that guards the fields below
 	loaded loadedTable         // source of the current properties and credentials
-	vended *store.VendedCredentials
+	vended *s3.VendedCredentials
 }
 
 // fs returns a FileIO bound to ctx. To renew vended credentials, the table is reloaded, and only its new
@@ -32,21 +34,23 @@ func (f *fileIOFactory) fs(ctx context.Context) (icebergio.IO, error) {
 	}
 	defer f.sem.Release(1)
 
-	if err := f.catalog.store.CheckScheme(f.loaded.table.MetadataLocation()); err != nil {
+	if err := backends.CheckScheme(f.loaded.table.MetadataLocation()); err != nil {
 		return nil, fmt.Errorf("open files of table %s: %w", tablename.String(f.ident), err)
 	}
 	if store.TokensNeedRenewal(f.loaded.storageConfig, f.loaded.receivedAt) {
 		_ = f.reload(ctx) // The current credentials may still be valid.
 	}
 
-	files := f.catalog.store.FS(ctx, f.loaded.storageConfig)
+	config := f.loaded.storageConfig
 	if f.vended == nil {
-		f.vended = store.NewVendedCredentials(files.Properties(), f.renew)
+		f.vended = s3.NewVendedCredentials(config, f.renew)
 	}
+	f.vended.UpdateIfNewer(config)
+	files := f.catalog.store.TableFS(ctx, tablename.String(f.ident), config, f.vended)
 	if !f.allowLocal {
 		files = files.WithoutLocalFiles()
 	}
-	return files.WithVendedCredentials(f.vended).WithCacheScope(tablename.String(f.ident)), nil
+	return files, nil
 }
 
 // renew reloads the table and returns its FileIO properties.

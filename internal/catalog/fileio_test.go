@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/store"
+	"compactor/internal/store/backends"
 )
 
 // vendingCatalog is a fake catalog that vends a new token on every LoadTable call.
@@ -58,7 +59,7 @@ func TestVendedTokens_RenewedFromTableConfig(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				files, err := store.New(store.Options{})
+				files, err := backends.New(store.Options{})
 				require.NoError(t, err)
 				fake := &vendingCatalog{tableUUID: uuid.New(), config: c.config}
 				cat := &Catalog{backend: fake, store: files}

@@ -15,6 +15,7 @@ import (
 	"compactor/internal/config"
 	"compactor/internal/outcome"
 	"compactor/internal/store"
+	"compactor/internal/store/backends"
 	"compactor/internal/version"
 	"compactor/pkg/claim"
 )
@@ -49,7 +50,7 @@ type doctor struct {
 	cfg   *config.Config
 	rep   Report
 
-	store *store.Store
+	store *backends.Store
 	table *table.Table
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"compactor/internal/outcome"
 	"compactor/internal/store"
+	"compactor/internal/store/backends"
 	"compactor/internal/tableio"
 )
 
@@ -24,7 +25,7 @@ func (d *doctor) checkStorage(ctx context.Context) {
 	if d.store == nil { // Without a catalog, open the object store from the configuration.
 		o := d.setup.CatalogOptions().Storage
 		o.S3.MaxAttempts, o.RetryThrottled = storeAttempts, false
-		opened, err := store.New(o)
+		opened, err := backends.New(o)
 		if err != nil {
 			d.fail(componentStore, "settings", outcome.Mark(outcome.ErrUsage, err), "fix the storage section of the configuration")
 			return
@@ -49,7 +50,7 @@ func (d *doctor) checkStorage(ctx context.Context) {
 	if d.opts.Probe != "" {
 		d.probePermissions(ctx, files)
 	}
-	if skew, known := d.store.ClockOffset(); known {
+	if skew, known := d.store.Server().ClockOffset(); known {
 		d.checkClock(componentStore, skew)
 	}
 }
@@ -78,7 +79,7 @@ func (d *doctor) checkMetadata(files *store.FS) {
 	location := d.table.MetadataLocation()
 	raw, err := files.ReadFile(location)
 	message := fmt.Sprintf("%s read, %d bytes", location, len(raw))
-	if name := d.store.ServerName(); name != "" {
+	if name := d.store.Server().Name(); name != "" {
 		message += " (" + name + ")"
 	}
 	if end := files.CredentialsExpiration(); !end.IsZero() {

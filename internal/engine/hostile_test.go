@@ -21,6 +21,7 @@ import (
 	"compactor/internal/parquet/column"
 	"compactor/internal/planner"
 	"compactor/internal/store"
+	"compactor/internal/store/backends"
 	"compactor/internal/tableio"
 	"compactor/internal/testing/localtable"
 	"compactor/internal/testing/rewritetest"
@@ -128,7 +129,7 @@ func TestRewrite_ManyMissingDeletesTakeThreeAttempts(t *testing.T) {
 		}
 		return storetest.Fault{}
 	})
-	s, err := store.New(store.Options{Wrap: counting.Wrap})
+	s, err := backends.New(store.Options{Wrap: counting.Wrap})
 	require.NoError(t, err)
 	tbl = table.New(tbl.Identifier(), tbl.Metadata(), tbl.MetadataLocation(),
 		func(ctx context.Context) (iceio.IO, error) { return s.FS(ctx, nil), nil }, nil)

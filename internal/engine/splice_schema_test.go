@@ -18,13 +18,14 @@ import (
 	"compactor/internal/parquet/splice"
 	"compactor/internal/planner"
 	"compactor/internal/store"
+	"compactor/internal/store/backends"
 	"compactor/internal/testing/localtable"
 )
 
 // withCopyingStore returns tbl backed by a store that supports server-side range copies.
 func withCopyingStore(t *testing.T, tbl *table.Table) *table.Table {
 	t.Helper()
-	s, err := store.New(store.Options{Wrap: func(b store.Backend) store.Backend { return copiesOnlyURIs{b} }})
+	s, err := backends.New(store.Options{Wrap: func(b store.Backend) store.Backend { return copiesOnlyURIs{b} }})
 	require.NoError(t, err)
 	return table.New(tbl.Identifier(), tbl.Metadata(), tbl.MetadataLocation(),
 		func(ctx context.Context) (iceio.IO, error) { return s.FS(ctx, nil), nil }, nil)

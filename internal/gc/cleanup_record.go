@@ -16,7 +16,7 @@ import (
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/records"
-	"compactor/internal/store"
+	"compactor/internal/store/local"
 	"compactor/internal/tableio"
 	"compactor/internal/tablepath"
 )
@@ -167,7 +167,7 @@ func (r *release) isValid(ctx context.Context, current *table.Table, retained []
 	// A symbolic link would give a live file a second path, which nothing references.
 	var isForged atomic.Bool
 	rejectLink := func(path string, _ bool) {
-		if store.CheckNoSymlinks(current.Location(), path) != nil {
+		if local.CheckNoSymlinks(current.Location(), path) != nil {
 			isForged.Store(true)
 		}
 	}

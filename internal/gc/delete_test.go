@@ -14,6 +14,7 @@ import (
 	"compactor/internal/ownership"
 	"compactor/internal/result"
 	"compactor/internal/store"
+	"compactor/internal/store/backends"
 	"compactor/internal/tablepath"
 	"compactor/internal/testing/tabletest"
 )
@@ -22,7 +23,7 @@ func TestDryRun_LogsPathsBeyondReportLimit(t *testing.T) {
 	meta, err := table.NewMetadata(tabletest.Schema(), iceberg.UnpartitionedSpec, table.UnsortedSortOrder, "file://"+t.TempDir(), nil)
 	require.NoError(t, err)
 	tbl := table.New(table.Identifier{"n", "t"}, meta, meta.Location()+"/metadata/1.metadata.json", nil, nil)
-	s, err := store.New(store.Options{})
+	s, err := backends.New(store.Options{})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, s.Close()) })
 

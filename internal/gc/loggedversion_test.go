@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/store"
+	"compactor/internal/store/backends"
 	"compactor/internal/testing/tabletest"
 )
 
@@ -19,7 +20,7 @@ func TestLoggedVersion_AllocationsDoNotGrowPerColumn(t *testing.T) {
 	require.NoError(t, os.WriteFile(location, document, 0o600))
 	meta, err := table.ParseMetadataBytes(document)
 	require.NoError(t, err)
-	s, err := store.New(store.Options{})
+	s, err := backends.New(store.Options{})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, s.Close()) })
 	tbl := table.New(table.Identifier{"n", "t"}, meta, location, func(ctx context.Context) (icebergio.IO, error) { return s.FS(ctx, nil), nil }, nil)

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"compactor/internal/store"
+	"compactor/internal/store/local"
 )
 
 // Name identifies a record of a table.
@@ -93,7 +94,7 @@ func (r Record) Write(ctx context.Context, value any) error {
 func (r Record) Touch(ctx context.Context) error { return r.write(ctx, nil) }
 
 func (r Record) write(ctx context.Context, data []byte) error {
-	if err := store.CheckNoSymlinks(r.location, r.path); err != nil {
+	if err := local.CheckNoSymlinks(r.location, r.path); err != nil {
 		return err
 	}
 	return r.files.WithContext(ctx).WriteFile(r.path, data)
@@ -107,7 +108,7 @@ func (r Record) ModTime(ctx context.Context) (time.Time, error) {
 
 // Remove deletes the record if it exists.
 func (r Record) Remove(ctx context.Context) error {
-	if err := store.CheckNoSymlinks(r.location, r.path); err != nil {
+	if err := local.CheckNoSymlinks(r.location, r.path); err != nil {
 		return err
 	}
 	return r.files.WithContext(ctx).Remove(r.path)

@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"errors"
 	"iter"
 	"time"
 
@@ -69,4 +70,20 @@ type Backend interface {
 	ListDirs(ctx context.Context, prefix string) ([]Object, error)
 	// Stat describes an object. It returns fs.ErrNotExist if the object is missing.
 	Stat(ctx context.Context, path string) (Object, error)
+	// Versions returns nil if the object store has no API for object versions.
+	Versions() Versions
 }
+
+// Backends provides the backends for one set of FileIO properties. It is safe for concurrent use.
+type Backends interface {
+	// For returns the backend of a lowercase URI scheme, which is empty for a bare path.
+	For(ctx context.Context, scheme string) (Backend, error)
+	// Properties returns the FileIO properties, which the caller must not modify.
+	Properties() map[string]string
+	// CredentialsExpiration implements FS.CredentialsExpiration.
+	CredentialsExpiration() time.Time
+}
+
+// ErrUploadListIncomplete means that AbortUploads handled every upload that the store listed, but the
+// store is known to omit some.
+var ErrUploadListIncomplete = errors.New("MinIO lists only one node's unfinished uploads since its last restart, and expires the others itself")

@@ -16,12 +16,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/store"
+	"compactor/internal/store/backends"
 	"compactor/internal/testing/testenv"
 )
 
 // fixture describes a store under test.
 type fixture struct {
-	Store *store.Store
+	Store *backends.Store
 	Props map[string]string // the table's FileIO properties; may be nil
 	Root  string            // a location reserved for the test, without a trailing slash
 	// PendingWrites lists the temporary files or multipart uploads of unfinished writes. It is nil for

@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/store"
+	s3store "compactor/internal/store/s3"
 	"compactor/internal/testing/testenv"
 )
 
@@ -28,9 +29,9 @@ func isPartUpload(r testenv.Request) bool {
 }
 
 // newCopyFixture returns a file system behind a proxy, with an 80 MiB object at root/source.
-func newCopyFixture(t *testing.T) (f *store.FS, proxy *testenv.Proxy, root, version string, source []byte) {
+func newCopyFixture(t *testing.T, change ...func(*store.Options)) (f *store.FS, proxy *testenv.Proxy, root, version string, source []byte) {
 	t.Helper()
-	s, proxy, root := newProxiedStore(t, func(o *store.Options) { o.S3.MaxAttempts = 3 })
+	s, proxy, root := newProxiedStore(t, append(change, func(o *store.Options) { o.S3.MaxAttempts = 3 })...)
 	f = s.FS(t.Context(), nil)
 
 	source = make([]byte, 80*mib)
@@ -166,31 +167,6 @@ func TestCopy_DetectsWrongBytes(t *testing.T) {
 	}
 }
 
-// Retried copies occupy extra slots, so an overloaded store receives fewer concurrent copies.
-func TestCopy_RetriesReduceConcurrency(t *testing.T) {
-	f, proxy, root, version, source := newCopyFixture(t)
-	require.NoError(t, f.CanCopy(root+"/source", root+"/x"))
-
-	const parts = 4 // half of the 8 slots
-	proxy.Handle(testenv.Rule{Match: isCopy, Times: parts, Action: testenv.RespondWithoutForward(http.StatusServiceUnavailable, "")})
-	retried, release := make(chan struct{}, parts), make(chan struct{})
-	proxy.Handle(testenv.Rule{Match: isCopy, Before: func(*http.Request) { retried <- struct{}{} }, Action: testenv.BlockUntil(release)})
-
-	w, err := f.CreateWriter(root + "/x")
-	require.NoError(t, err)
-	for i := range int64(parts) {
-		require.NoError(t, w.CopyRange(root+"/source", version, i*20*mib, 20*mib))
-	}
-	for range parts {
-		<-retried
-	}
-
-	require.False(t, f.HasFreeCopySlot(t, root))
-	close(release)
-	require.NoError(t, w.Close())
-	requireContent(t, f, root+"/x", source)
-}
-
 func TestAbortUploads_AbortsAbandonedUploads(t *testing.T) {
 	s, proxy, root := newProxiedStore(t)
 	f := s.FS(t.Context(), nil)
@@ -234,9 +210,13 @@ func TestAbortUploads_AbortsAbandonedUploads(t *testing.T) {
 }
 
 func TestCopy_EqualPartSizes(t *testing.T) {
-	f, proxy, root, version, source := newCopyFixture(t)
+	f, proxy, root, version, source := newCopyFixture(t, func(o *store.Options) {
+		o.Wrap = func(b store.Backend) store.Backend {
+			b.(*s3store.Backend).EqualParts = true
+			return b
+		}
+	})
 	require.NoError(t, f.CanCopy(root+"/source", root+"/x"))
-	f.UseEqualParts(t, root)
 
 	w, err := f.CreateWriter(root + "/x")
 	require.NoError(t, err)

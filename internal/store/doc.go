@@ -1,10 +1,11 @@
 // Package store implements iceberg-go's FileIO for S3 and S3-compatible object stores, Azure, Google
 // Cloud Storage and local files.
 //
-// A Store holds the settings and HTTP connections of one catalog. An FS is a view of a Store that is
-// bound to a context. It serves paths of every supported scheme, in any bucket. iceberg-go keeps the
-// context that a FileIO was created with, so an FS is unusable once its context is done. To clean up
-// after a cancellation, call FS.WithContext with a live context.
+// An [FS] is bound to a context, and serves paths of every supported scheme through a [Backend]. It is
+// unusable once its context is done. To clean up after a cancellation, call FS.WithContext.
+//
+// Package backends creates an FS. Packages local, s3, gcs and azure provide the backends. The last three share
+// package remote, which builds files from single requests, and package transport, which limits them.
 //
 // # Reads
 //
@@ -31,9 +32,9 @@
 //
 // # Concurrency
 //
-// Store and FS are safe for concurrent use. A file allows concurrent calls to ReadAt, but Read and
+// An FS is safe for concurrent use. A file allows concurrent calls to ReadAt, but Read and
 // Seek share one position. A Writer is not safe for concurrent use, except for Abort.
 //
-// A Store limits its requests in flight to MaxRequests, so callers need not coordinate. Open files,
+// Requests in flight are limited to MaxRequests, so callers need not coordinate. Open files,
 // idle writers and paused listings do not count toward the limit.
 package store

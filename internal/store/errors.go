@@ -1,16 +1,12 @@
 package store
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io/fs"
-	"net"
 	"net/http"
-	"net/url"
-	"strings"
 
-	"github.com/aws/smithy-go"
+	"compactor/internal/redact"
 )
 
 // DeleteError lists the paths that DeleteFiles could not delete. All other paths were deleted.
@@ -36,8 +32,8 @@ func (e *DeleteError) Unwrap() []error {
 	return errs
 }
 
-// pathError wraps err with an operation and path, unless err is nil or already has that path.
-func pathError(op, path string, err error) error {
+// PathError wraps err with an operation and path, unless err is nil or already has that path.
+func PathError(op, path string, err error) error {
 	if err == nil {
 		return nil
 	}
@@ -50,80 +46,58 @@ func pathError(op, path string, err error) error {
 // HintDenied is the hint for a request that was authenticated but not authorized.
 const HintDenied = "check the permissions of the storage credentials"
 
-const hintCredentials = "check the store's access key, secret key and token"
-
-// storageError adds an io/fs sentinel error and a hint to an error. Both are optional.
-type storageError struct {
-	kind        error
-	hint        string
-	err         error
-	unreachable bool // the object store did not respond; a retry may succeed
+// Error adds an io/fs sentinel error and a hint to an error. Both are optional.
+type Error struct {
+	Kind       error
+	Advice     string
+	Err        error
+	NoResponse bool // the object store did not respond; a retry may succeed
 }
 
-func (e *storageError) Hint() string      { return e.hint }
-func (e *storageError) Unreachable() bool { return e.unreachable }
+// Hint returns the advice for the operator.
+func (e *Error) Hint() string { return e.Advice }
 
-func (e *storageError) Error() string {
-	msg := e.err.Error()
-	if e.kind != nil {
-		msg = e.kind.Error() + " (" + msg + ")"
+// Unreachable returns e.NoResponse.
+func (e *Error) Unreachable() bool { return e.NoResponse }
+
+func (e *Error) Error() string {
+	msg := e.Err.Error()
+	if e.Kind != nil {
+		msg = e.Kind.Error() + " (" + msg + ")"
 	}
-	if e.hint != "" {
-		msg += "; " + e.hint
+	if e.Advice != "" {
+		msg += "; " + e.Advice
 	}
 	return msg
 }
 
-func (e *storageError) Unwrap() []error {
-	if e.kind == nil {
-		return []error{e.err}
+func (e *Error) Unwrap() []error {
+	if e.Kind == nil {
+		return []error{e.Err}
 	}
-	return []error{e.kind, e.err}
+	return []error{e.Kind, e.Err}
 }
 
-// translateError maps an S3 client error to an io/fs error and adds a hint where possible. A missing
-// bucket is not fs.ErrNotExist: it indicates a misconfiguration and implies nothing about any file.
-func translateError(err error) error {
-	if err == nil || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
-		return err
-	}
+// ErrObjectReplaced is returned when an object was replaced while it was being read.
+var ErrObjectReplaced = &Error{Kind: fs.ErrInvalid, Err: errors.New("the object was replaced while it was read")}
 
-	if signErr, ok := errors.AsType[*SignError](err); ok {
-		if signErr.Temporary() {
-			return &storageError{err: err, unreachable: true}
-		}
-		return &storageError{kind: fs.ErrPermission, err: err, hint: "check the role's privileges on the table in the catalog"}
-	}
+// SignError means that a catalog did not sign a request.
+type SignError struct {
+	Status int // HTTP status of the response; 0 if there was none
+	Err    error
+}
 
-	code := errorCode(err)
-	switch code {
-	case "NoSuchKey", "NotFound":
-		return &storageError{kind: fs.ErrNotExist, err: err}
-	case "NoSuchBucket", "ContainerNotFound":
-		return &storageError{err: err, hint: "check the bucket's name and the endpoint"}
-	case "AccessDenied", "Forbidden", "AllAccessDisabled":
-		return &storageError{kind: fs.ErrPermission, err: err, hint: HintDenied}
-	case "InvalidAccessKeyId", "SignatureDoesNotMatch", "ExpiredToken", "InvalidToken", "AuthenticationFailed":
-		return &storageError{kind: fs.ErrPermission, err: err, hint: hintCredentials}
-	case "PermanentRedirect", "AuthorizationHeaderMalformed", "IllegalLocationConstraintException":
-		return &storageError{err: err, hint: "check the store's region and endpoint"}
-	}
+// Error describes the failure, with secrets redacted.
+func (e *SignError) Error() string {
+	return "the catalog did not sign the request: " + redact.String(e.Err.Error())
+}
 
-	switch httpStatus(err) {
-	case http.StatusNotFound:
-		return &storageError{kind: fs.ErrNotExist, err: err}
-	case http.StatusUnauthorized: // Google Cloud Storage returns this for an expired token.
-		return &storageError{kind: fs.ErrPermission, err: err, hint: hintCredentials}
-	case http.StatusForbidden:
-		return &storageError{kind: fs.ErrPermission, err: err, hint: HintDenied}
-	}
+// Unwrap returns the cause.
+func (e *SignError) Unwrap() error { return e.Err }
 
-	var op *net.OpError
-	var dns *net.DNSError
-	if errors.As(err, &dns) || (errors.As(err, &op) && op.Op == "dial") {
-		return &storageError{err: err, hint: "the store" + describeHost(err) + " cannot be reached: check the endpoint and the network", unreachable: true}
-	}
-	return err
+// Temporary reports whether a retry may succeed.
+func (e *SignError) Temporary() bool {
+	return e.Status == 0 || e.Status == http.StatusTooManyRequests || e.Status >= http.StatusInternalServerError
 }
 
 // ErrListNotSigned means that the catalog signs requests remotely and rejected a list request.
@@ -143,34 +117,22 @@ func CannotList(err error) bool {
 	return errors.Is(err, fs.ErrPermission) || errors.Is(err, ErrListNotSigned) || IsUnsigned(err) || errors.Is(err, ErrListUnsupported)
 }
 
-// translateListError is like translateError, for the error of a list request.
-func translateListError(err error) error {
-	rejected, ok := errors.AsType[*SignError](err)
-	if ok && (rejected.Status == http.StatusBadRequest || rejected.Status == http.StatusForbidden) {
-		return &storageError{kind: ErrListNotSigned, err: rejected, hint: HintListNotSigned}
-	}
-	if status := httpStatus(err); status == http.StatusMethodNotAllowed || status == http.StatusNotImplemented {
-		return fmt.Errorf("%w (HTTP status %d)", ErrListUnsupported, status)
-	}
-	return translateError(err)
-}
-
 // IsStoreWideError reports whether err affects the whole object store rather than one object. That is the
 // case if it is unreachable or failing, or if the endpoint, bucket, region or credentials are wrong.
 func IsStoreWideError(err error) bool {
-	storageErr, ok := errors.AsType[*storageError](err)
-	cannotConnect := ok && storageErr.unreachable && storageErr.hint != ""
-	return IsMisconfigured(err) || cannotConnect || httpStatus(err) >= http.StatusInternalServerError
+	storageErr, ok := errors.AsType[*Error](err)
+	cannotConnect := ok && storageErr.NoResponse && storageErr.Advice != ""
+	return IsMisconfigured(err) || cannotConnect || HTTPStatus(err) >= http.StatusInternalServerError
 }
 
 // IsMisconfigured reports whether err is a store-wide error that a retry cannot fix: the bucket does not
 // exist or is in another region, or the credentials are not accepted.
 func IsMisconfigured(err error) bool {
-	storageErr, ok := errors.AsType[*storageError](err)
-	if !ok || storageErr.hint == "" || storageErr.unreachable {
+	storageErr, ok := errors.AsType[*Error](err)
+	if !ok || storageErr.Advice == "" || storageErr.NoResponse {
 		return false
 	}
-	concernsOneRequest := storageErr.hint == HintDenied || errors.Is(err, ErrListNotSigned)
+	concernsOneRequest := storageErr.Advice == HintDenied || errors.Is(err, ErrListNotSigned)
 	return !concernsOneRequest
 }
 
@@ -187,14 +149,8 @@ func IsUnsigned(err error) bool {
 	return ok && !signErr.Temporary()
 }
 
-func errorCode(err error) string {
-	if api, ok := errors.AsType[smithy.APIError](err); ok {
-		return api.ErrorCode()
-	}
-	return ""
-}
-
-func httpStatus(err error) int {
+// HTTPStatus returns the status of the response that caused err, or 0.
+func HTTPStatus(err error) int {
 	if re, ok := errors.AsType[interface {
 		error
 		HTTPStatusCode() int
@@ -202,22 +158,4 @@ func httpStatus(err error) int {
 		return re.HTTPStatusCode()
 	}
 	return 0
-}
-
-// redactQuery removes the query from the URL in err, because it may contain an Azure SAS token or a
-// remote signature. It modifies the error in place, so that wrapping errors cannot leak it either.
-func redactQuery(err error) error {
-	if ue, ok := errors.AsType[*url.Error](err); ok {
-		ue.URL, _, _ = strings.Cut(ue.URL, "?")
-	}
-	return err
-}
-
-func describeHost(err error) string {
-	if ue, ok := errors.AsType[*url.Error](err); ok {
-		if u, perr := url.Parse(ue.URL); perr == nil && u.Host != "" {
-			return " at " + u.Host
-		}
-	}
-	return ""
 }

@@ -11,15 +11,13 @@ import (
 	"time"
 
 	icebergio "github.com/apache/iceberg-go/io"
-
-	"compactor/internal/avrofile"
 )
 
-// FS is a view of a Store that is bound to a context. It implements iceberg-go's FileIO and its
+// FS accesses files within a context. It implements iceberg-go's FileIO and its
 // optional interfaces. Once the context is done, every call returns its cause and sends no request.
 type FS struct {
-	ctx context.Context
-	mux *backendMux
+	ctx      context.Context
+	backends Backends
 
 	denyLocal bool   // see WithoutLocalFiles
 	readLimit *int64 // see WithReadLimit
@@ -32,6 +30,9 @@ var (
 	_ icebergio.StatIO          = (*FS)(nil)
 	_ icebergio.ListableIO      = (*FS)(nil)
 )
+
+// NewFS returns an FS that is bound to ctx.
+func NewFS(ctx context.Context, backends Backends) *FS { return &FS{ctx: ctx, backends: backends} }
 
 // WithContext returns a view of f that is bound to ctx. Use it to clean up after a cancellation, or
 // to stop all I/O when a claim is lost.
@@ -51,58 +52,49 @@ func (f *FS) WithReadLimit(limit int64) *FS {
 	return &view
 }
 
-// WithVendedCredentials returns a view of f that uses the renewable credentials v. It first offers f's own
-// credentials to v, in case they expire later.
-func (f *FS) WithVendedCredentials(v *VendedCredentials) *FS {
-	v.UpdateIfNewer(f.mux.props)
-	return &FS{ctx: f.ctx, denyLocal: f.denyLocal, mux: &backendMux{store: f.mux.store, props: f.mux.props, vended: v, scope: f.mux.scope, backends: map[string]Backend{}}}
+// errLocalFile is deliberately not fs.ErrNotExist: callers must not conclude that the file is missing.
+var errLocalFile = &Error{Kind: fs.ErrPermission, Err: errors.New(
+	"a table whose metadata is not on this machine must not refer to local files; check the table's location, properties and manifests")}
+
+// WithoutLocalFiles returns a view of f that fails every operation on a local path with fs.ErrPermission.
+func (f *FS) WithoutLocalFiles() *FS {
+	confined := *f
+	confined.denyLocal = true
+	return &confined
 }
 
 // Properties returns a copy of the FileIO properties that f was created with.
-func (f *FS) Properties() map[string]string { return maps.Clone(f.mux.props) }
+func (f *FS) Properties() map[string]string { return maps.Clone(f.backends.Properties()) }
 
 // DeletesDisabled reports whether s3.delete-enabled=false, which means that only the catalog may
 // delete files. FS does not enforce the setting; the caller must.
-func (f *FS) DeletesDisabled() bool { return isFalse(f.mux.props[propDeleteEnabled]) }
+func (f *FS) DeletesDisabled() bool { return isFalse(f.backends.Properties()[propDeleteEnabled]) }
 
 // CredentialsExpiration returns when the vended credentials expire. It returns the zero time if they
 // have no known expiration or the operator's credentials are used instead.
-func (f *FS) CredentialsExpiration() time.Time {
-	if f.mux.store.opts.S3.AccessKeyID != "" {
-		return time.Time{}
-	}
-	if f.mux.vended != nil {
-		return f.mux.vended.Expires()
-	}
-	return tokenExpiration(f.mux.props)
-}
+func (f *FS) CredentialsExpiration() time.Time { return f.backends.CredentialsExpiration() }
 
 // backend returns the backend of path, provided that f may access it. Errors include op and path.
 func (f *FS) backend(op, path string) (Backend, error) {
 	if err := f.ctx.Err(); err != nil {
-		return nil, pathError(op, path, context.Cause(f.ctx))
+		return nil, PathError(op, path, context.Cause(f.ctx))
 	}
 	if f.denyLocal && IsLocal(path) {
-		return nil, pathError(op, path, errLocalFile)
+		return nil, PathError(op, path, errLocalFile)
 	}
 
-	b, err := f.mux.backend(f.ctx, path)
-	return b, pathError(op, path, err)
+	b, err := f.backends.For(f.ctx, SchemeOf(path))
+	return b, PathError(op, path, err)
 }
 
-// Open opens an object for reading. A small object is downloaded in full. Remote Avro files are cached.
+// Open opens an object for reading. A small object is downloaded in full.
 func (f *FS) Open(name string) (icebergio.File, error) {
 	b, err := f.backend("open", name)
 	if err != nil {
 		return nil, err
 	}
-
-	if cache := f.mux.store.avroCache; cache != nil && avrofile.HasExtension(name) && !IsLocal(name) {
-		file, err := cache.Open(f.mux.scope, name, func() (icebergio.File, error) { return b.Open(f.ctx, name) })
-		return file, pathError("open", name, err)
-	}
 	file, err := b.Open(f.ctx, name)
-	return file, pathError("open", name, err)
+	return file, PathError("open", name, err)
 }
 
 // OpenTail opens an object of size bytes and prefetches its end instead of its beginning. It also
@@ -113,7 +105,7 @@ func (f *FS) OpenTail(name string, size int64) (icebergio.File, string, error) {
 		return nil, "", err
 	}
 	file, version, err := b.OpenTail(f.ctx, name, size)
-	return file, version, pathError("open", name, err)
+	return file, version, PathError("open", name, err)
 }
 
 // CanCopy returns nil if the object store supports server-side range copies between the two paths,
@@ -121,14 +113,14 @@ func (f *FS) OpenTail(name string, size int64) (icebergio.File, string, error) {
 // probed only once.
 func (f *FS) CanCopy(from, to string) error {
 	if !isSameStore(from, to) {
-		return pathError("copy", from, errDifferentStores)
+		return PathError("copy", from, errDifferentStores)
 	}
 
 	b, err := f.backend("copy", to)
 	if err != nil {
 		return err
 	}
-	return pathError("copy", from, b.CanCopy(f.ctx, from, to))
+	return PathError("copy", from, b.CanCopy(f.ctx, from, to))
 }
 
 // ReadFile reads a whole object. The caller owns the returned slice.
@@ -141,14 +133,14 @@ func (f *FS) ReadFile(name string) (data []byte, err error) {
 
 	info, err := file.Stat()
 	if err != nil {
-		return nil, pathError("stat", name, err)
+		return nil, PathError("stat", name, err)
 	}
 	if f.readLimit != nil && info.Size() > *f.readLimit {
-		return nil, pathError("read", name, ErrReadLimit)
+		return nil, PathError("read", name, ErrReadLimit)
 	}
 
-	if w, ok := file.(interface{ takeCachedContent() ([]byte, bool) }); ok {
-		if data, ok := w.takeCachedContent(); ok {
+	if w, ok := file.(interface{ TakeCachedContent() ([]byte, bool) }); ok {
+		if data, ok := w.TakeCachedContent(); ok {
 			return data, nil
 		}
 	}
@@ -158,7 +150,7 @@ func (f *FS) ReadFile(name string) (data []byte, err error) {
 		if err == nil || errors.Is(err, io.EOF) {
 			err = io.ErrUnexpectedEOF
 		}
-		return nil, pathError("read", name, err)
+		return nil, PathError("read", name, err)
 	}
 	return data, nil
 }
@@ -175,7 +167,7 @@ func (f *FS) CreateWriter(name string) (Writer, error) {
 	}
 	w, err := b.Create(f.ctx, name)
 	if err != nil {
-		return nil, pathError("create", name, err)
+		return nil, PathError("create", name, err)
 	}
 	return &pathWriter{Writer: w, path: name}, nil
 }
@@ -199,7 +191,7 @@ func (f *FS) Remove(name string) error {
 		return err
 	}
 	if failed := b.Delete(f.ctx, []string{name}); len(failed) > 0 {
-		return pathError("remove", name, failed[0].Err)
+		return PathError("remove", name, failed[0].Err)
 	}
 	return nil
 }
@@ -219,7 +211,7 @@ func (f *FS) DeleteFiles(ctx context.Context, paths []string) ([]string, error) 
 	errByPath := map[string]error{}
 	groups := map[string][]string{}
 	for _, p := range paths {
-		scheme := schemeOf(p)
+		scheme := SchemeOf(p)
 		groups[scheme] = append(groups[scheme], p)
 	}
 
@@ -232,7 +224,7 @@ func (f *FS) DeleteFiles(ctx context.Context, paths []string) ([]string, error) 
 			continue
 		}
 		for _, failure := range b.Delete(ctx, group) {
-			errByPath[failure.Path] = pathError("remove", failure.Path, failure.Err)
+			errByPath[failure.Path] = PathError("remove", failure.Path, failure.Err)
 		}
 	}
 
@@ -251,6 +243,23 @@ func (f *FS) DeleteFiles(ctx context.Context, paths []string) ([]string, error) 
 	return deleted, nil
 }
 
+// cleanupTimeout limits cleanup that continues after cancellation.
+const cleanupTimeout = 30 * time.Second
+
+// CleanupContext returns a context that ignores the cancellation of ctx and ends after 30 seconds.
+func CleanupContext(ctx context.Context) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
+}
+
+// TryDelete is like DeleteFiles, but returns only the failures.
+func (f *FS) TryDelete(ctx context.Context, paths []string) []DeleteFailure {
+	_, err := f.DeleteFiles(ctx, paths)
+	if deleteErr, ok := errors.AsType[*DeleteError](err); ok {
+		return deleteErr.Failed
+	}
+	return nil
+}
+
 // AbortUploads aborts the unfinished multipart uploads under prefix that are at least age old by the
 // object store's clock. A killed writer leaves such uploads behind, and they use space without
 // appearing in listings. A dry run aborts nothing. AbortUploads returns the uploads' target paths
@@ -261,7 +270,7 @@ func (f *FS) AbortUploads(prefix string, age time.Duration, dryRun bool) ([]stri
 		return nil, err
 	}
 	paths, err := b.AbortUploads(f.ctx, prefix, age, dryRun)
-	return paths, pathError("abort uploads under", prefix, err)
+	return paths, PathError("abort uploads under", prefix, err)
 }
 
 // Stat returns the size and modification time of an object.
@@ -270,7 +279,7 @@ func (f *FS) Stat(name string) (fs.FileInfo, error) {
 	if err != nil {
 		return nil, err
 	}
-	return fileInfo{Object: o}, nil
+	return o.FileInfo(), nil
 }
 
 // Describe is like Stat, but its result also has the object's version.
@@ -280,7 +289,39 @@ func (f *FS) Describe(name string) (Object, error) {
 		return Object{}, err
 	}
 	o, err := b.Stat(f.ctx, name)
-	return o, pathError("stat", name, err)
+	return o, PathError("stat", name, err)
+}
+
+// Size returns the size of a file, bypassing all caches. The error matches fs.ErrNotExist only if
+// the file is definitely missing.
+func (f *FS) Size(path string) (int64, error) {
+	info, err := f.Stat(path)
+	if err == nil {
+		return info.Size(), nil
+	}
+	if !errors.Is(err, fs.ErrNotExist) {
+		return 0, err
+	}
+
+	// The response to a HEAD request has no body, so only a GET tells a missing key from a missing bucket.
+	file, _, err := f.OpenTail(path, 1)
+	if err != nil {
+		return 0, err
+	}
+	return 0, errors.Join(errors.New("the object store reports the file as both missing and present"), file.Close())
+}
+
+// Exists reports whether a file exists. It returns false for an empty path, such as the manifest
+// list of a snapshot that has none.
+func (f *FS) Exists(path string) (bool, error) {
+	if path == "" {
+		return false, nil
+	}
+	_, err := f.Stat(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, nil
+	}
+	return err == nil, err
 }
 
 // List yields every object under prefix, recursively. The prefix is treated as a directory: "s3://b/t"
@@ -309,7 +350,7 @@ func (f *FS) ListNamed(ctx context.Context, prefix, namePrefix string) iter.Seq2
 			if err == nil && !strings.HasPrefix(strings.TrimLeft(strings.TrimPrefix(o.Path, prefix), "/"), namePrefix) {
 				continue
 			}
-			if !yield(o, pathError("list", prefix, err)) || err != nil {
+			if !yield(o, PathError("list", prefix, err)) || err != nil {
 				return
 			}
 		}
@@ -324,7 +365,7 @@ func (f *FS) ListDirs(prefix string) ([]Object, error) {
 		return nil, err
 	}
 	dirs, err := b.ListDirs(f.ctx, strings.TrimRight(prefix, "/"))
-	return dirs, pathError("list", prefix, err)
+	return dirs, PathError("list", prefix, err)
 }
 
 // WalkDir calls fn for root and then for every object under it. It does not visit subdirectories
@@ -342,7 +383,7 @@ func (f *FS) WalkDir(root string, fn fs.WalkDirFunc) error {
 		if err != nil {
 			return fn(root, nil, err)
 		}
-		if err := fn(o.Path, fs.FileInfoToDirEntry(fileInfo{Object: o}), nil); err != nil {
+		if err := fn(o.Path, fs.FileInfoToDirEntry(o.FileInfo()), nil); err != nil {
 			if errors.Is(err, fs.SkipAll) {
 				return nil
 			}
@@ -351,6 +392,9 @@ func (f *FS) WalkDir(root string, fn fs.WalkDirFunc) error {
 	}
 	return nil
 }
+
+// FileInfo returns o as an fs.FileInfo.
+func (o Object) FileInfo() fs.FileInfo { return fileInfo{Object: o} }
 
 // fileInfo adapts an Object to fs.FileInfo. The mode is set only for the root of a walk.
 type fileInfo struct {

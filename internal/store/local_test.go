@@ -10,14 +10,15 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/store"
+	"compactor/internal/store/backends"
 	"compactor/internal/testing/testenv"
 )
 
 func TestMain(m *testing.M) { testenv.Main(m) }
 
-func newStore(t *testing.T, o store.Options) *store.Store {
+func newStore(t *testing.T, o store.Options) *backends.Store {
 	t.Helper()
-	s, err := store.New(o)
+	s, err := backends.New(o)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, s.Close()) })
 	return s

@@ -1,21 +1,20 @@
 package store
 
 import (
-	"fmt"
-	"io/fs"
+	"cmp"
+	"net/url"
+	"path"
+	"path/filepath"
 	"strings"
 )
 
-const (
-	schemeFile = "file"
-	schemeBare = ""
-)
+const schemeFile = "file"
 
 func isS3(scheme string) bool { return scheme == "s3" || scheme == "s3a" || scheme == "s3n" }
 
-// schemeOf returns the lowercase URI scheme of a location, or "" for a bare path. A colon that is not
+// SchemeOf returns the lowercase URI scheme of a location, or "" for a bare path. A colon that is not
 // followed by an authority is part of the file name, except in the form file:/path.
-func schemeOf(location string) string {
+func SchemeOf(location string) string {
 	scheme, rest, found := strings.Cut(location, ":")
 	if !found || scheme == "" || strings.ContainsAny(scheme, `/\`) {
 		return ""
@@ -28,66 +27,86 @@ func schemeOf(location string) string {
 	return ""
 }
 
-// s3Location identifies an object or a prefix in a bucket.
-type s3Location struct {
-	root   string // scheme://bucket
-	bucket string
-	key    string
+// IsLocal reports whether location is a file URI or a bare path.
+func IsLocal(location string) bool {
+	scheme := SchemeOf(location)
+	return scheme == schemeFile || scheme == ""
 }
 
-// parseS3 splits s3://bucket/key. It does not unescape the key: Iceberg stores locations verbatim,
-// so "%20" is three characters of the key.
-func parseS3(location string) (s3Location, error) {
-	i := strings.Index(location, "://")
-	if i < 0 {
-		return s3Location{}, fmt.Errorf("%w: %q is not of the form s3://bucket/key", fs.ErrInvalid, location)
+// LocalRoot is the root that SplitLocation returns for local paths.
+const LocalRoot = "file://"
+
+// SplitLocation returns a root, such as s3://bucket, and a key. Both are equal for equivalent
+// spellings of a location.
+func SplitLocation(location string) (root, key string) {
+	scheme, rest, found := strings.Cut(location, "://")
+	if !found {
+		return splitLocalPath(strings.TrimPrefix(location, "file:"))
 	}
 
-	bucket, key, _ := strings.Cut(location[i+3:], "/")
-	if bucket == "" {
-		return s3Location{}, fmt.Errorf("%w: %q has no bucket name", fs.ErrInvalid, location)
+	authority, key, _ := strings.Cut(rest, "/")
+	switch scheme = strings.ToLower(scheme); scheme {
+	case "s3", "s3a", "s3n":
+		scheme = "s3"
+	case "file":
+		return splitLocalPath(cmp.Or(rest[len(authority):], "/"))
+	case "abfs", "abfss", "wasb", "wasbs":
+		container, host, _ := strings.Cut(authority, "@")
+		account, _, _ := strings.Cut(host, ".")
+		scheme, authority = "abfs", container+"@"+account
 	}
-	return s3Location{root: location[:i+3] + bucket, bucket: bucket, key: key}, nil
+	return scheme + "://" + authority, key
 }
 
-func parseS3Object(location string) (s3Location, error) {
-	loc, err := parseS3(location)
-	if err != nil {
-		return loc, err
+// splitLocalPath splits a cleaned local path.
+func splitLocalPath(p string) (root, key string) {
+	// These searches are several times faster than path.Clean, and run for every manifest entry.
+	isClean := path.IsAbs(p) && !strings.HasSuffix(p, "/") && !strings.HasSuffix(p, ".") && !strings.Contains(p, "//") && !strings.Contains(p, "./")
+	if !isClean {
+		p = path.Clean(p)
 	}
-	if loc.key == "" || strings.HasSuffix(loc.key, "/") {
-		return loc, fmt.Errorf("%w: %q has no object name", fs.ErrInvalid, location)
-	}
-	return loc, nil
+	return LocalRoot, strings.TrimPrefix(p, "/")
 }
 
-// localLocation is a path in the local file system.
-type localLocation struct {
-	root string // "file://", "file:" or ""
-	path string
+// IsInDirectory reports whether location is dir or is inside it, under any spelling that writers
+// produce: with URL escapes, with repeated slashes, or through a symbolic link.
+//
+// It errs toward true, so it may keep a file but must never permit a delete. That requires comparing the
+// exact keys from SplitLocation: "a%20b" and "a b" are different objects.
+func IsInDirectory(location, dir string) bool {
+	return NewDirectory(location).IsIn(NewDirectory(dir))
 }
 
-// parseLocal parses file:///path, file:/path, file://localhost/path and bare paths. It does not
-// unescape the path. Other engines use an encoded partition value such as "a%2Fb" as the directory
-// name, and a listing must return exactly the paths that are in the manifests.
-func parseLocal(location string) (localLocation, error) {
-	if schemeOf(location) == "" {
-		if location == "" {
-			return localLocation{}, fmt.Errorf("%w: empty path", fs.ErrInvalid)
+// Directory is a location that is prepared for many comparisons like those of IsInDirectory.
+type Directory struct {
+	spelled, resolved string // with a trailing slash; resolved is empty unless the directory exists locally
+}
+
+// NewDirectory normalizes a location and resolves its symbolic links.
+func NewDirectory(location string) (d Directory) {
+	if location == "" {
+		return d
+	}
+	root, key := cleanLocation(location)
+	d.spelled = root + strings.TrimSuffix(key, "/") + "/"
+	if root == LocalRoot {
+		if resolved, err := filepath.EvalSymlinks(key); err == nil {
+			d.resolved = strings.TrimSuffix(resolved, "/") + "/"
 		}
-		return localLocation{path: location}, nil
 	}
+	return d
+}
 
-	root, path := location[:len("file:")], location[len("file:"):]
-	if rest, ok := strings.CutPrefix(path, "//"); ok {
-		host, _, _ := strings.Cut(rest, "/")
-		if host != "" && !strings.EqualFold(host, "localhost") {
-			return localLocation{}, fmt.Errorf("%w: %q is on another host", fs.ErrInvalid, location)
-		}
-		root, path = location[:len("file://")+len(host)], rest[len(host):]
+// IsIn reports whether d is parent or is inside it.
+func (d Directory) IsIn(parent Directory) bool {
+	return parent.spelled != "" && strings.HasPrefix(d.spelled, parent.spelled) || parent.resolved != "" && strings.HasPrefix(d.resolved, parent.resolved)
+}
+
+// cleanLocation returns the object store of a location, and its key as an unescaped, absolute path.
+func cleanLocation(location string) (root, key string) {
+	root, key = SplitLocation(location)
+	if unescaped, err := url.PathUnescape(key); err == nil {
+		key = unescaped
 	}
-	if path == "" {
-		return localLocation{}, fmt.Errorf("%w: %q has no path", fs.ErrInvalid, location)
-	}
-	return localLocation{root: root, path: path}, nil
+	return root, path.Clean("/" + key)
 }

@@ -1,8 +1,6 @@
 package store_test
 
 import (
-	"context"
-	"fmt"
 	"net/http"
 	"testing"
 	"time"
@@ -10,7 +8,6 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/parallel"
 	"compactor/internal/store"
 	"compactor/internal/testing/testenv"
 )
@@ -47,28 +44,4 @@ func TestMinIO_AbortsOnlyAbandonedUploadsUnderPrefix(t *testing.T) {
 	require.Equal(t, []string{root + "/data/ours"}, paths)
 	require.Equal(t, []string{"t2/sibling"}, listUploads(t, lake, lake.Bucket))
 	require.Equal(t, []string{"t/data/other-bucket"}, listUploads(t, lake, other))
-}
-
-// MinIO stores keys as directories, so the names include characters on both sides of the slash.
-func TestMinIO_ListsKeyRanges(t *testing.T) {
-	s, proxy, root := newProxiedStore(t)
-	f := s.FS(t.Context(), nil)
-	var want, got []string
-	for i := range 50 {
-		for _, suffix := range []string{"/a", "/b/c", "-1/a", ".x", "%20+ /a", "é/a"} {
-			want = append(want, fmt.Sprintf("%s/p=%d%s", root, i, suffix))
-		}
-	}
-	require.NoError(t, parallel.ForEach(t.Context(), 8, want, func(_ context.Context, _ int, path string) error {
-		return f.WriteFile(path, []byte("x"))
-	}))
-
-	f.UsePageSize(t, root, 5)
-	for o, err := range f.List(t.Context(), root) {
-		require.NoError(t, err)
-		got = append(got, o.Path)
-	}
-
-	require.ElementsMatch(t, want, got)
-	require.Positive(t, proxy.Count(func(r testenv.Request) bool { return r.Query.Has("start-after") }))
 }

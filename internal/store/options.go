@@ -3,11 +3,9 @@ package store
 import (
 	"cmp"
 	"context"
-	"net/http"
 	"os"
 	"time"
 
-	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 	"github.com/rs/zerolog"
 
 	"compactor/internal/parallel"
@@ -39,17 +37,11 @@ type S3Options struct {
 	// StallTimeout is how long a connection may make no progress before it fails; 0 means one minute.
 	// An attempt that can be retried is abandoned sooner.
 	StallTimeout time.Duration
-
-	// sse and sseKey select the server-side encryption and KMS key of new objects. If they are empty,
-	// the bucket's defaults apply.
-	sse            types.ServerSideEncryption
-	sseKey         string
-	signer         string       // remote signing endpoint; empty: sign locally
-	unsignedClient *http.Client // if set, requests are sent through this client without a signature
-
-	role       s3Role
-	properties s3Properties
 }
+
+// CredentialTimeout limits a request for a token or credentials. The request that needs them waits
+// regardless of its own context.
+func (o S3Options) CredentialTimeout() time.Duration { return min(15*time.Second, o.StallTimeout) }
 
 // AzureOptions configures access to Azure Data Lake Storage. It takes precedence over the catalog's
 // properties. If neither has credentials, Azure's default credential chain is used.
@@ -70,7 +62,7 @@ type GCSOptions struct {
 	NoAuth          bool   // send no credentials, for emulators and public data
 }
 
-// Options configures a Store. The caller is responsible for validating the values.
+// Options configures access to all object stores. The caller is responsible for validating the values.
 type Options struct {
 	S3    S3Options
 	Azure AzureOptions
@@ -97,8 +89,6 @@ type Options struct {
 	// ManifestCacheBytes is the capacity of the in-memory cache of remote manifests and manifest
 	// lists; 0 disables the cache.
 	ManifestCacheBytes int64
-	// Schemes adds backends, or replaces them, by scheme.
-	Schemes map[string]Factory
 	// Wrap, if set, decorates every backend, for example to inject faults or to trace calls.
 	Wrap func(Backend) Backend
 	// Sign signs S3 requests if the catalog requires remote signing (s3.remote-signing-enabled) and
@@ -114,17 +104,25 @@ type Options struct {
 	Log zerolog.Logger
 }
 
+// Signer posts a remote signing request, as defined by the REST catalog specification, to target.
+// The target is a URL or a path relative to the catalog's URI. Signer returns the body and the
+// Cache-Control header of the response. If the catalog does not sign, the error is a *SignError.
+type Signer func(ctx context.Context, target string, request []byte) (response []byte, cacheControl string, err error)
+
+// MinBytesPerSecond is the minimum of Options.BytesPerSecond. It keeps the time that a connection
+// waits for bandwidth well below the stall timeout.
+const MinBytesPerSecond = 1 << 20
+
 const (
 	defaultSmallObject  = 8 << 20
 	defaultPartSize     = 8 << 20
-	minPartSize         = 5 << 20
-	maxParts            = 10_000
 	defaultConcurrency  = 3
 	defaultAttempts     = 6
 	defaultStallTimeout = time.Minute
 )
 
-func (o Options) withDefaults() Options {
+// WithDefaults returns o with the defaults of its zero fields.
+func (o Options) WithDefaults() Options {
 	o.SmallObject = cmp.Or(o.SmallObject, defaultSmallObject)
 	o.PartSize = cmp.Or(o.PartSize, defaultPartSize)
 	o.Concurrency = cmp.Or(o.Concurrency, defaultConcurrency)

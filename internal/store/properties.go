@@ -2,35 +2,24 @@ package store
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 )
 
-// Supported FileIO properties. Other Iceberg clients use the same names.
+// FileIO properties that concern credentials and permissions. Other Iceberg clients use the same names.
 const (
-	propEndpoint        = "s3.endpoint"
-	propRegion          = "s3.region"
-	propClientRegion    = "client.region"
-	propAccessKeyID     = "s3.access-key-id"
-	propSecretKey       = "s3.secret-access-key"
-	propSessionToken    = "s3.session-token"
+	PropAccessKeyID     = "s3.access-key-id"
+	PropSecretKey       = "s3.secret-access-key"
+	PropSessionToken    = "s3.session-token"
 	propTokenExpiresAt  = "s3.session-token-expires-at-ms"
 	propExpirationTime  = "expiration-time" // of any token from Apache Polaris
-	propPathStyle       = "s3.path-style-access"
-	propVirtualStyle    = "s3.force-virtual-addressing"
-	propCompat          = "s3.compat-mode"
-	propRemoteSigning   = "s3.remote-signing-enabled"
+	PropRemoteSigning   = "s3.remote-signing-enabled"
 	propDeleteEnabled   = "s3.delete-enabled"
-	propEncryption      = "s3.sse.type"
-	propEncryptionKey   = "s3.sse.key"
-	propGoogleToken     = "gcs.oauth2.token"
-	propGoogleExpiresAt = "gcs.oauth2.token-expires-at"
-	propAzureToken      = "adls.sas-token."              // followed by the account
+	PropGoogleToken     = "gcs.oauth2.token"
+	PropGoogleExpiresAt = "gcs.oauth2.token-expires-at"
+	PropAzureToken      = "adls.sas-token."              // followed by the account
 	propAzureExpiresAt  = "adls.sas-token-expires-at-ms" // optionally followed by a dot and the account
 )
 
@@ -38,90 +27,51 @@ const (
 // are authenticated.
 func IsCredentialProperty(name string) bool {
 	return slices.ContainsFunc([]string{
-		propAccessKeyID, propSecretKey, propSessionToken, propRemoteSigning,
+		PropAccessKeyID, PropSecretKey, PropSessionToken, PropRemoteSigning,
 		"adls.sas-token", "adls.connection-string.", "adls.auth.", "adls.client-id",
-		propGoogleToken, "gcs.no-auth",
+		PropGoogleToken, "gcs.no-auth",
 	}, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
 }
 
-// withProperties returns o with its empty fields filled from FileIO properties. The operator's
-// credentials take precedence over remote signing, which takes precedence over vended credentials.
-// The access key, secret key and session token always come from the same source.
-//
-// This ranks the options above the properties, for every catalog. Here a vended property looks like the
-// operator's, so package rest removes those that would override a profile, a role or another property.
-func (o S3Options) withProperties(props map[string]string) (S3Options, error) {
-	if o.AccessKeyID == "" {
-		o.signer = signerEndpoint(props)
-	}
-	setIfEmpty(&o.Endpoint, props[propEndpoint])
-	setIfEmpty(&o.Region, props[propRegion])
-	setIfEmpty(&o.Region, props[propClientRegion])
-
-	// Vended credentials already belong to a role, and are not allowed to assume another.
-	if isVended := o.AccessKeyID == "" && props[propSessionToken] != ""; !isVended && o.signer == "" {
-		o.role = parseS3Role(props)
-	}
-	if o.AccessKeyID == "" && o.signer == "" && props[propAccessKeyID] != "" {
-		o.AccessKeyID, o.SecretAccessKey = props[propAccessKeyID], props[propSecretKey]
-		o.SessionToken = props[propSessionToken]
-		if o.SecretAccessKey == "" {
-			return o, fmt.Errorf("the property %s is set without %s", propAccessKeyID, propSecretKey)
-		}
-	}
-
-	if o.URLStyle == StyleAuto {
-		switch {
-		case isTrue(props[propVirtualStyle]):
-			o.URLStyle = StyleVirtual
-		case isTrue(props[propPathStyle]), props[propVirtualStyle] != "":
-			o.URLStyle = StylePath
-		case props[propPathStyle] != "":
-			o.URLStyle = StyleVirtual
-		}
-	}
-	o.Interop = o.Interop || isTrue(props[propCompat])
-
-	var err error
-	if o.properties, err = parseS3Properties(props); err != nil {
-		return o, err
-	}
-	err = o.setEncryption(props)
-	return o, err
+// RoleARN returns the IAM role that PyIceberg's FileIO properties select for S3, or "".
+func RoleARN(props map[string]string) string {
+	return cmp.Or(props["s3.role-arn"], props["client.role-arn"])
 }
 
-// setEncryption applies the catalog's encryption settings for new objects, like Iceberg's S3FileIO.
-// Customer-provided keys (SSE-C) are unsupported: they must accompany every request, including reads.
-func (o *S3Options) setEncryption(props map[string]string) error {
-	switch kind := strings.ToLower(props[propEncryption]); kind {
-	case "", "none":
-	case "s3":
-		o.sse = types.ServerSideEncryptionAes256
-	case "kms":
-		o.sse, o.sseKey = types.ServerSideEncryptionAwsKms, props[propEncryptionKey]
-	case "dsse-kms":
-		o.sse, o.sseKey = types.ServerSideEncryptionAwsKmsDsse, props[propEncryptionKey]
-	default:
-		return fmt.Errorf("the catalog requires %s=%s, which is not supported: use none, s3, kms or dsse-kms", propEncryption, kind)
+// UnsupportedProperty reports whether a FileIO property changes what Iceberg Java reads or writes, or
+// with which identity, but has no effect here. If so, advice tells the operator what to do instead.
+// Properties that only tune performance are not reported.
+func UnsupportedProperty(name, value string) (advice string, unsupported bool) {
+	switch name {
+	case "s3.write.table-tag-enabled", "s3.write.namespace-tag-enabled":
+		return "new objects only get the tags in s3.write.tags.*", IsTrue(value)
+	case "s3.checksum-enabled":
+		return "uploads carry no Content-MD5 header", IsTrue(value)
+	case "s3.cross-region-access-enabled", "s3.use-arn-region-enabled":
+		return "set storage.s3.region to the bucket's region", IsTrue(value)
+	case "s3.access-grants.enabled", "glue.lakeformation-enabled":
+		return "give compactor's credentials direct access to the bucket", IsTrue(value)
+	case "s3.chunked-encoding-enabled":
+		return "set s3.compat-mode=true if the store rejects uploads", isFalse(value)
+	case "client.legacy-md5-plugin-enabled":
+		return "set s3.compat-mode=true if the store rejects uploads", IsTrue(value)
+	case "client.factory", "s3.client-factory-impl", "client.credentials-provider", "client.assume-role.arn":
+		return "configure the role or credential process in an AWS profile and set storage.s3.profile", value != ""
+	case "http-client.proxy-endpoint":
+		return "set HTTPS_PROXY", value != ""
 	}
-	return nil
+
+	switch {
+	case strings.HasPrefix(name, "s3.delete.tags."):
+		return "objects are not tagged for deletion; set s3.delete-enabled=false to keep them", true
+	case strings.HasPrefix(name, "s3.access-points."):
+		return "give compactor's credentials direct access to the bucket", true
+	}
+	return "", false
 }
 
-// kmsKey returns the KMS key ID for a request, or nil to use the default key.
-func (o *S3Options) kmsKey() *string {
-	if o.sseKey == "" {
-		return nil
-	}
-	return &o.sseKey
-}
-
-func setIfEmpty(dst *string, v string) {
-	if *dst == "" {
-		*dst = v
-	}
-}
-
-func isTrue(v string) bool {
+// IsTrue reports whether the value of a property is true.
+func IsTrue(v string) bool {
 	b, err := strconv.ParseBool(strings.ToLower(v))
 	return err == nil && b
 }
@@ -131,13 +81,50 @@ func isFalse(v string) bool {
 	return err == nil && !b
 }
 
-// tokenExpiration returns when vended S3 credentials expire, or the zero time if that is unknown.
-func tokenExpiration(props map[string]string) time.Time {
-	return parseUnixMilli(cmp.Or(props[propTokenExpiresAt], props[propExpirationTime]))
+const (
+	// renewBefore is how long before their expiration vended credentials are renewed. The margin is
+	// capped at a third of their lifetime.
+	renewBefore = 5 * time.Minute
+	// AssumedLifetime applies to a session token that has no expiration time.
+	AssumedLifetime = time.Hour
+	// MinRenewInterval is the delay before a failed renewal is retried while the old credentials are
+	// still valid. It also limits how often a rejected request can trigger a renewal.
+	MinRenewInterval = 5 * time.Second
+)
+
+// TokenExpiration returns when vended S3 credentials expire, or the zero time if that is unknown.
+func TokenExpiration(props map[string]string) time.Time {
+	return ParseUnixMilli(cmp.Or(props[propTokenExpiresAt], props[propExpirationTime]))
 }
 
-// parseUnixMilli parses a Unix time in milliseconds. It returns the zero time for invalid input.
-func parseUnixMilli(s string) time.Time {
+// RenewalTime returns when to renew credentials with the given validity period.
+func RenewalTime(receivedAt, expiresAt time.Time) time.Time {
+	return expiresAt.Add(-min(renewBefore, max(0, expiresAt.Sub(receivedAt))/3))
+}
+
+// TokensNeedRenewal reports whether props contains Azure or Google tokens that are about to expire.
+// An open FS does not renew these tokens, so the caller should reload the table. A token without an
+// expiration time is assumed to be valid for one hour from receivedAt.
+func TokensNeedRenewal(props map[string]string, receivedAt time.Time) bool {
+	var expiresAt time.Time
+	hasTokens := false
+	for key, value := range props {
+		if key == PropGoogleExpiresAt || key == propExpirationTime || strings.HasPrefix(key, propAzureExpiresAt) {
+			if at := ParseUnixMilli(value); expiresAt.IsZero() || !at.IsZero() && at.Before(expiresAt) {
+				expiresAt = at
+			}
+		}
+		hasTokens = hasTokens || key == PropGoogleToken || strings.HasPrefix(key, PropAzureToken)
+	}
+
+	if expiresAt.IsZero() {
+		expiresAt = receivedAt.Add(AssumedLifetime)
+	}
+	return hasTokens && time.Since(receivedAt) >= MinRenewInterval && time.Now().After(RenewalTime(receivedAt, expiresAt))
+}
+
+// ParseUnixMilli parses a Unix time in milliseconds. It returns the zero time for invalid input.
+func ParseUnixMilli(s string) time.Time {
 	ms, err := strconv.ParseInt(s, 10, 64)
 	if err != nil || ms <= 0 {
 		return time.Time{}

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/store"
+	"compactor/internal/store/backends"
 	"compactor/internal/testing/testenv"
 )
 
@@ -54,7 +55,7 @@ func createBucket(t *testing.T, lake *testenv.Lake) string {
 }
 
 // newProxiedStore returns a store, the proxy in front of it, and a root location in a new bucket.
-func newProxiedStore(t *testing.T, change ...func(*store.Options)) (*store.Store, *testenv.Proxy, string) {
+func newProxiedStore(t *testing.T, change ...func(*store.Options)) (*backends.Store, *testenv.Proxy, string) {
 	t.Helper()
 	lake := testenv.SharedLake(t)
 	proxy := testenv.NewProxy(t, lake.S3Endpoint)

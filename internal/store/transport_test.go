@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/store"
+	"compactor/internal/store/backends"
 )
 
 // fakeStore is an HTTP handler that records requests and delegates the response to respond. Its
@@ -45,7 +46,7 @@ func (c *fakeStore) firstRequest(t *testing.T) *http.Request {
 
 func listAll(t *testing.T, o store.Options, props map[string]string, prefix string) []store.Object {
 	t.Helper()
-	s, err := store.New(o)
+	s, err := backends.New(o)
 	require.NoError(t, err)
 	defer func() { require.NoError(t, s.Close()) }()
 
@@ -122,11 +123,11 @@ func TestRateLimit_AppliesToAzureAndGCS(t *testing.T) {
 		t.Run(prefix, func(t *testing.T) {
 			t.Parallel()
 			o.RequestsPerSecond = 1
-			s, err := store.New(o)
+			s, err := backends.New(o)
 			require.NoError(t, err)
 			defer func() { require.NoError(t, s.Close()) }()
 
-			_, known := s.ClockOffset()
+			_, known := s.Server().ClockOffset()
 			require.False(t, known, "no request has been sent yet")
 
 			start := time.Now()
@@ -137,7 +138,7 @@ func TestRateLimit_AppliesToAzureAndGCS(t *testing.T) {
 			}
 
 			require.GreaterOrEqual(t, time.Since(start), time.Second)
-			offset, known := s.ClockOffset()
+			offset, known := s.Server().ClockOffset()
 			require.True(t, known)
 			require.InDelta(t, 48*time.Hour, offset, float64(time.Minute))
 		})

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -8,55 +9,108 @@ import (
 	"sync"
 )
 
-// writerState tracks the lifecycle of a Writer. Every method of the Writer holds mu, because Abort
-// may be called from another goroutine.
-type writerState struct {
-	ctx    context.Context // canceled by the caller, by a background failure or by Abort
+// Draft is an object that is not visible yet. Its methods are never called concurrently.
+type Draft interface {
+	io.Writer
+	// CopyRange implements Writer.CopyRange.
+	CopyRange(path, version string, off, n int64) error
+	// Publish makes the object visible.
+	Publish() error
+	// Discard cleans up. It is called once, with the context canceled, unless Publish has succeeded.
+	Discard() error
+}
+
+// NewWriter returns a Writer for the Draft that start returns. The draft's context ends with ctx, on Abort,
+// and when the draft calls fail, as it must after a failure in the background.
+func NewWriter(ctx context.Context, start func(ctx context.Context, fail context.CancelCauseFunc) Draft) Writer {
+	w := &draftWriter{}
+	w.mu.Lock() // The abort may start immediately.
+	defer w.mu.Unlock()
+	w.ctx, w.cancel = context.WithCancelCause(ctx)
+	w.draft = start(w.ctx, w.cancel) //nolint:contextcheck // It derives from ctx.
+	w.stop = context.AfterFunc(ctx, func() { _ = w.abort(context.Cause(ctx)) })
+	return w
+}
+
+type draftWriter struct {
+	ctx    context.Context
 	cancel context.CancelCauseFunc
 	stop   func() bool
 
-	mu      sync.Mutex
-	done    bool
-	doneErr error // returned by every call once done is set
+	mu      sync.Mutex // held by every call, because Abort may come from another goroutine
+	draft   Draft      // nil once published or discarded
+	doneErr error      // returned by every call after that
 }
 
-// begin derives the writer's context from ctx.
-func (w *writerState) begin(ctx context.Context) { w.ctx, w.cancel = context.WithCancelCause(ctx) }
+var errWriterDone = &Error{Kind: fs.ErrClosed, Err: errors.New("the writer was closed or aborted")}
 
-// abortOnCancel arranges for abort to be called when ctx is done, which may be immediately.
-func (w *writerState) abortOnCancel(ctx context.Context, abort func(error) error) {
+func (w *draftWriter) checkOpen() error { return cmp.Or(w.doneErr, context.Cause(w.ctx)) }
+
+func (w *draftWriter) Write(p []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.stop = context.AfterFunc(ctx, func() { _ = abort(context.Cause(ctx)) })
-}
-
-func (w *writerState) checkOpen() error {
-	if w.done {
-		return w.doneErr
+	if err := w.checkOpen(); err != nil {
+		return 0, err
 	}
-	if w.ctx.Err() != nil {
-		return context.Cause(w.ctx)
-	}
-	return nil
+	return w.draft.Write(p) //nolint:wrapcheck // pathWriter adds the operation and path.
 }
 
-// release marks the writer as done and releases its context.
-func (w *writerState) release(reason error) {
-	w.done, w.doneErr = true, reason
-	w.stop()
-	w.cancel(nil)
-}
+var copyBuffers = sync.Pool{New: func() any { b := make([]byte, 256<<10); return &b }}
 
-var errWriterDone = &storageError{kind: fs.ErrClosed, err: errors.New("the writer was closed or aborted")}
-
-// copyBuffered implements ReadFrom by calling Write with a pooled buffer.
-func copyBuffered(w io.Writer, r io.Reader) (int64, error) {
+func (w *draftWriter) ReadFrom(r io.Reader) (int64, error) {
 	buf := copyBuffers.Get().(*[]byte)
 	defer copyBuffers.Put(buf)
 	return io.CopyBuffer(struct{ io.Writer }{w}, struct{ io.Reader }{r}, *buf) //nolint:wrapcheck // A wrapper passes errors through.
 }
 
-var copyBuffers = sync.Pool{New: func() any { b := make([]byte, 256<<10); return &b }}
+func (w *draftWriter) CopyRange(path, version string, off, n int64) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if err := w.checkOpen(); err != nil {
+		return err
+	}
+	return w.draft.CopyRange(path, version, off, n)
+}
+
+func (w *draftWriter) Close() error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
+	err := w.checkOpen()
+	if err == nil {
+		err = w.draft.Publish()
+	}
+	if err != nil {
+		return errors.Join(err, w.discard(err))
+	}
+	w.release(errWriterDone)
+	return nil
+}
+
+func (w *draftWriter) Abort() error { return w.abort(errWriterDone) }
+
+func (w *draftWriter) abort(reason error) error {
+	w.cancel(reason) // This interrupts a call that holds the lock.
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.discard(reason)
+}
+
+func (w *draftWriter) discard(reason error) error {
+	draft := w.draft
+	if draft == nil {
+		return nil
+	}
+	w.release(reason)
+	return draft.Discard()
+}
+
+func (w *draftWriter) release(reason error) {
+	w.draft = nil
+	w.doneErr = reason
+	w.stop()
+	w.cancel(reason)
+}
 
 // pathWriter adds the operation and path to a Writer's errors. After a failed write, Close aborts.
 // iceberg-go closes a metadata file even after an error, which would publish a truncated file.
@@ -69,24 +123,24 @@ type pathWriter struct {
 func (w *pathWriter) Write(p []byte) (int, error) {
 	n, err := w.Writer.Write(p)
 	w.failed = w.failed || err != nil
-	return n, pathError("write", w.path, err)
+	return n, PathError("write", w.path, err)
 }
 
 func (w *pathWriter) ReadFrom(r io.Reader) (int64, error) {
 	n, err := w.Writer.ReadFrom(r)
 	w.failed = w.failed || err != nil
-	return n, pathError("write", w.path, err)
+	return n, PathError("write", w.path, err)
 }
 
 func (w *pathWriter) CopyRange(path, version string, off, n int64) error {
-	return pathError("copy to", w.path, w.Writer.CopyRange(path, version, off, n))
+	return PathError("copy to", w.path, w.Writer.CopyRange(path, version, off, n))
 }
 
 func (w *pathWriter) Close() error {
 	if w.failed {
-		return errors.Join(pathError("close", w.path, errWriterDone), w.Abort())
+		return errors.Join(PathError("close", w.path, errWriterDone), w.Abort())
 	}
-	return pathError("close", w.path, w.Writer.Close())
+	return PathError("close", w.path, w.Writer.Close())
 }
 
-func (w *pathWriter) Abort() error { return pathError("abort", w.path, w.Writer.Abort()) }
+func (w *pathWriter) Abort() error { return PathError("abort", w.path, w.Writer.Abort()) }

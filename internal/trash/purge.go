@@ -12,6 +12,7 @@ import (
 	"compactor/internal/outcome"
 	"compactor/internal/result"
 	"compactor/internal/store"
+	"compactor/internal/store/local"
 	"compactor/internal/textfmt"
 )
 
@@ -153,7 +154,7 @@ func (p *purge) flush(ctx context.Context) error {
 			paths[i] = o.Path
 		}
 		failures = p.trash.storage.TryDelete(ctx, paths)
-		store.RemoveEmptyParents(p.trash.Dir(), paths)
+		local.RemoveEmptyParents(p.trash.Dir(), paths)
 	}
 
 	for _, f := range failures {

@@ -14,6 +14,7 @@ import (
 
 	"compactor/internal/records"
 	"compactor/internal/store"
+	"compactor/internal/store/local"
 	"compactor/internal/tablepath"
 )
 
@@ -48,7 +49,7 @@ type trashObject struct {
 // objects lists the trash. It omits the objects that compactor would not have written.
 func (t *Trash) objects(ctx context.Context) iter.Seq2[trashObject, error] {
 	return func(yield func(trashObject, error) bool) {
-		if err := store.CheckNoSymlinks(t.location, t.Dir()); err != nil {
+		if err := local.CheckNoSymlinks(t.location, t.Dir()); err != nil {
 			yield(trashObject{}, fmt.Errorf("list the trash: %w", err))
 			return
 		}
@@ -165,7 +166,7 @@ func (t *Trash) CheckRestorable(ctx context.Context, f File) error {
 	}
 	for _, dir := range slices.Backward(t.ownDirs) { // The operator's directories come last, and may be links themselves.
 		if p.IsUnder(dir) {
-			if err := store.CheckNoSymlinks(dir.String(), p.String()); err != nil {
+			if err := local.CheckNoSymlinks(dir.String(), p.String()); err != nil {
 				return fmt.Errorf("%w; if it belongs to the table, add it with --location", err)
 			}
 			break
@@ -173,7 +174,7 @@ func (t *Trash) CheckRestorable(ctx context.Context, f File) error {
 	}
 
 	if f.copyPath != "" {
-		if err := store.CheckNoSymlinks(t.Dir(), f.copyPath); err != nil {
+		if err := local.CheckNoSymlinks(t.Dir(), f.copyPath); err != nil {
 			return err
 		}
 	}

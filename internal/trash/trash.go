@@ -19,6 +19,7 @@ import (
 	"compactor/internal/parallel"
 	"compactor/internal/records"
 	"compactor/internal/store"
+	"compactor/internal/store/local"
 	"compactor/internal/tablepath"
 )
 
@@ -156,7 +157,7 @@ func (t *Trash) CanList(ctx context.Context) (bool, error) {
 // startRun names the run, and tests that the trash can be written and emptied. Without permission to delete,
 // every run would otherwise copy the same files again.
 func (t *Trash) startRun(ctx context.Context, example string, gracePeriod time.Duration) error {
-	if err := store.CheckNoSymlinks(t.location, t.Dir()); err != nil {
+	if err := local.CheckNoSymlinks(t.location, t.Dir()); err != nil {
 		return err
 	}
 

@@ -27,7 +27,7 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/catalog/httpapi"
 	"compactor/internal/catalog/metastore"
-	"compactor/internal/store"
+	"compactor/internal/store/backends"
 	"compactor/internal/tablename"
 )
 
@@ -83,7 +83,7 @@ type backend struct {
 	skipArchive bool
 }
 
-func (b *backend) Connect(ctx context.Context, storage *store.Store) error {
+func (b *backend) Connect(ctx context.Context, storage *backends.Store) error {
 	props := clientProperties(b.settings)
 	cfg, err := storage.AWSConfig(ctx)
 	if err != nil {

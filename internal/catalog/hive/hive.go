@@ -19,7 +19,7 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/catalog/metastore"
-	"compactor/internal/store"
+	"compactor/internal/store/backends"
 )
 
 // Catalog properties, named as in PyIceberg and Iceberg Java.
@@ -77,7 +77,7 @@ type backend struct {
 
 var _ catalog.AtomicityChecker = (*backend)(nil)
 
-func (b *backend) Connect(ctx context.Context, storage *store.Store) error {
+func (b *backend) Connect(ctx context.Context, storage *backends.Store) error {
 	for _, key := range []string{kerberosKey, saslKey} {
 		if strings.EqualFold(b.props[key], "true") {
 			return catalog.WithHint(fmt.Errorf("%s is set, but Kerberos is not supported", key), saslHint)

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"compactor/internal/catalog"
-	"compactor/internal/store"
+	"compactor/internal/store/transport"
 )
 
 // timeoutMargin makes a request time out later than the call that sent it, because the call's error
@@ -41,7 +41,7 @@ type Prepare func(req *http.Request) (*http.Request, error)
 
 // New returns a client for a catalog. prepare sees every request, and may be nil.
 func New(s catalog.Settings, prepare Prepare) (*Client, error) {
-	pooled, err := store.NewTransport(s.CACert)
+	pooled, err := transport.New(s.CACert)
 	if err != nil {
 		return nil, err
 	}

@@ -16,7 +16,7 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/iceberg/metadatafile"
-	"compactor/internal/store"
+	"compactor/internal/store/backends"
 	"compactor/internal/tablename"
 )
 
@@ -55,13 +55,13 @@ type Pointer struct {
 type Tables struct {
 	client     icecat.Catalog
 	pointers   Pointers
-	store      *store.Store
+	store      *backends.Store
 	properties map[string]string
 	parsed     parsedTables
 }
 
 // NewTables returns the tables that client lists. properties alone configure their FileIO.
-func NewTables(client icecat.Catalog, pointers Pointers, storage *store.Store, properties map[string]string) *Tables {
+func NewTables(client icecat.Catalog, pointers Pointers, storage *backends.Store, properties map[string]string) *Tables {
 	return &Tables{client: client, pointers: pointers, store: storage, properties: properties}
 }
 
@@ -120,7 +120,7 @@ func (t *Tables) LoadTable(ctx context.Context, ident table.Identifier) (*table.
 
 // readTable parses the metadata file at location, subject to catalog.WithReadLimit.
 func (t *Tables) readTable(ctx context.Context, ident table.Identifier, location string) (*table.Table, error) {
-	if err := t.store.CheckScheme(location); err != nil {
+	if err := backends.CheckScheme(location); err != nil {
 		return nil, err
 	}
 	files := t.Files(ctx, location)

@@ -20,7 +20,7 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/catalog/httpapi"
 	"compactor/internal/redact"
-	"compactor/internal/store"
+	"compactor/internal/store/backends"
 )
 
 const propSnapshotMode = "snapshot-loading-mode"
@@ -49,7 +49,7 @@ type backend struct {
 	transport *transport
 
 	// Connect sets the remaining fields.
-	store  *store.Store
+	store  *backends.Store
 	client *icerest.Catalog
 	config map[string]string // see mergeCatalogConfig
 }
@@ -68,7 +68,7 @@ func newBackend(o catalog.Options) *backend {
 	}
 }
 
-func (b *backend) Connect(ctx context.Context, storage *store.Store) (err error) {
+func (b *backend) Connect(ctx context.Context, storage *backends.Store) (err error) {
 	b.store = storage
 	t := b.transport
 	if t.http, err = httpapi.New(b.settings, t.prepare); err != nil {

@@ -18,7 +18,7 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/catalog/metastore"
-	"compactor/internal/store"
+	"compactor/internal/store/backends"
 )
 
 // Name is the value of catalog.type.
@@ -58,7 +58,7 @@ var _ interface {
 	catalog.WritableChecker
 } = (*backend)(nil)
 
-func (b *backend) Connect(ctx context.Context, storage *store.Store) (err error) {
+func (b *backend) Connect(ctx context.Context, storage *backends.Store) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, b.settings.Timeout)
 	defer cancel()
 

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/store"
+	"compactor/internal/store/backends"
 )
 
 // A shard with invalid credentials must fail instead of waiting for the other shards.
@@ -25,7 +26,7 @@ func TestIsNotWrittenYet(t *testing.T) {
 	}))
 	t.Cleanup(server.Close)
 
-	s, err := store.New(store.Options{S3: store.S3Options{Endpoint: server.URL, AccessKeyID: "k", SecretAccessKey: "s", MaxAttempts: 1}})
+	s, err := backends.New(store.Options{S3: store.S3Options{Endpoint: server.URL, AccessKeyID: "k", SecretAccessKey: "s", MaxAttempts: 1}})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, s.Close()) })
 	wrapped := table.New(table.Identifier{"n", "t"}, nil, "", func(ctx context.Context) (icebergio.IO, error) { return s.FS(ctx, nil), nil }, nil)

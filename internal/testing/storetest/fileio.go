@@ -8,13 +8,14 @@ import (
 	icebergio "github.com/apache/iceberg-go/io"
 
 	"compactor/internal/store"
+	"compactor/internal/store/backends"
 )
 
 type storeKey struct{}
 
 // Context returns a context in which iceberg-go's own catalogs and tables access files through s. Fixtures
 // need it to create tables on an object store.
-func Context(ctx context.Context, s *store.Store) context.Context {
+func Context(ctx context.Context, s *backends.Store) context.Context {
 	return context.WithValue(ctx, storeKey{}, s)
 }
 
@@ -26,7 +27,7 @@ func init() {
 }
 
 func newFileIO(ctx context.Context, location *url.URL, props map[string]string) (icebergio.IO, error) {
-	if s, ok := ctx.Value(storeKey{}).(*store.Store); ok {
+	if s, ok := ctx.Value(storeKey{}).(*backends.Store); ok {
 		return s.FS(ctx, props), nil
 	}
 	if store.IsLocal(location.String()) {

@@ -1,0 +1,179 @@
+// Package azure accesses Azure Data Lake Storage through its Blob endpoint.
+package azure
+
+import (
+	"cmp"
+	"fmt"
+	"io/fs"
+	"net/http"
+	"regexp"
+	"strings"
+	"sync"
+
+	"github.com/Azure/azure-sdk-for-go/sdk/azcore"
+	"github.com/Azure/azure-sdk-for-go/sdk/azcore/policy"
+	"github.com/Azure/azure-sdk-for-go/sdk/azidentity"
+	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/container"
+
+	"compactor/internal/store"
+	"compactor/internal/store/remote"
+	"compactor/internal/store/transport"
+)
+
+// New returns the backend for a table's FileIO properties. o must have its defaults.
+func New(pool *transport.Pool, o store.Options, props map[string]string) *remote.Backend {
+	limited := pool.Limit(pool.HTTP(nil))
+	conf := &container.ClientOptions{ClientOptions: azcore.ClientOptions{
+		Transport:       limited,
+		Retry:           policy.RetryOptions{MaxRetries: cmp.Or(int32(o.S3.MaxAttempts-1), -1)},
+		PerCallPolicies: []policy.Policy{retryHistoryPolicy{}},
+		// Per-retry policies run after the policy that sets the token.
+		PerRetryPolicies: []policy.Policy{copySourceAuthPolicy{}},
+	}}
+	tokenOptions := azcore.ClientOptions{Retry: policy.RetryOptions{MaxRetries: conf.Retry.MaxRetries, TryTimeout: o.S3.CredentialTimeout()}}
+
+	var mu sync.Mutex
+	opened := map[string]*container.Client{}
+	open := func(authority string) (*container.Client, error) {
+		mu.Lock()
+		defer mu.Unlock()
+		c, ok := opened[authority]
+		if ok {
+			return c, nil
+		}
+		c, err := openContainer(o.Azure, props, authority, conf, tokenOptions)
+		if err == nil {
+			opened[authority] = c
+		}
+		return c, err
+	}
+	return remote.New(client{open: open, server: &limited.Server}, o)
+}
+
+// address is the parsed authority of a location: container@account.host.
+type address struct {
+	container, account, host string
+}
+
+func parseAuthority(authority string) (address, error) {
+	name, host, found := strings.Cut(authority, "@")
+	account, _, _ := strings.Cut(host, ".")
+	if !found || name == "" || account == "" {
+		return address{}, fmt.Errorf("%q is not of the form container@account.dfs.core.windows.net", authority)
+	}
+	return address{container: name, account: account, host: host}, nil
+}
+
+// url returns the URL of the container. By default, it uses the Blob endpoint that corresponds to
+// the location's Data Lake endpoint.
+func (p address) url(endpoint string) string {
+	endpoint = cmp.Or(endpoint, "https://"+strings.Replace(p.host, ".dfs.", ".blob.", 1))
+	return strings.TrimRight(endpoint, "/") + "/" + p.container
+}
+
+// openContainer creates a container client. It uses the first available of the operator's
+// credentials, vended credentials and Azure's default credential chain.
+func openContainer(
+	o store.AzureOptions, props map[string]string, authority string, conf *container.ClientOptions, tokenOptions azcore.ClientOptions,
+) (c *container.Client, err error) {
+	p, err := parseAuthority(authority)
+	if err != nil {
+		return nil, err
+	}
+
+	hasCredentials := o != store.AzureOptions{Endpoint: o.Endpoint}
+	if !hasCredentials {
+		o = withVended(o, props, p)
+	}
+	if err := p.checkHost(o); err != nil {
+		return nil, err
+	}
+
+	url := p.url(o.Endpoint)
+	switch {
+	case o.ConnectionString != "":
+		c, err = container.NewClientFromConnectionString(o.ConnectionString, p.container, conf)
+	case o.AccountKey != "":
+		var key *container.SharedKeyCredential
+		if key, err = container.NewSharedKeyCredential(o.AccountName, o.AccountKey); err == nil {
+			c, err = container.NewClientWithSharedKeyCredential(url, key, conf)
+		}
+	case o.SASToken != "":
+		c, err = container.NewClientWithNoCredential(url+"?"+strings.TrimPrefix(o.SASToken, "?"), conf)
+	default:
+		var token azcore.TokenCredential
+		if token, err = tokenCredential(o, tokenOptions); err == nil {
+			c, err = container.NewClient(url, token, conf)
+		}
+	}
+	if err != nil {
+		return nil, fmt.Errorf("create client for the Azure account %s: %w", p.account, err)
+	}
+	return c, nil
+}
+
+// tokenCredential returns the source of OAuth tokens. tokenOptions must set a timeout, or an
+// unresponsive token server would block forever.
+func tokenCredential(o store.AzureOptions, tokenOptions azcore.ClientOptions) (azcore.TokenCredential, error) {
+	if !o.ManagedIdentity {
+		return azidentity.NewDefaultAzureCredential(&azidentity.DefaultAzureCredentialOptions{ClientOptions: tokenOptions}) //nolint:wrapcheck // The caller names the account.
+	}
+	opts := &azidentity.ManagedIdentityCredentialOptions{ClientOptions: tokenOptions}
+	if o.ClientID != "" {
+		opts.ID = azidentity.ClientID(o.ClientID)
+	}
+	return azidentity.NewManagedIdentityCredential(opts) //nolint:wrapcheck // The caller names the account.
+}
+
+// withVended returns o with the credentials that the catalog vended for the account.
+func withVended(o store.AzureOptions, props map[string]string, p address) store.AzureOptions {
+	for _, name := range []string{p.host, p.account} {
+		o.SASToken = cmp.Or(o.SASToken, props[store.PropAzureToken+name])
+		o.ConnectionString = cmp.Or(o.ConnectionString, props["adls.connection-string."+name])
+	}
+	o.AccountName, o.AccountKey = props["adls.auth.shared-key.account.name"], props["adls.auth.shared-key.account.key"]
+	o.ManagedIdentity = store.IsTrue(props["adls.auth.managed-identity.enabled"])
+	o.ClientID = props["adls.client-id"]
+	return o
+}
+
+// storageHost matches the storage hosts of Azure's public and national clouds and of OneLake,
+// including DNS zone and private link names.
+var storageHost = regexp.MustCompile(`(?i)^([a-z0-9-]+\.)+(dfs|blob)\.` +
+	`(core\.(windows\.net|chinacloudapi\.cn|usgovcloudapi\.net)|storage\.azure\.net|fabric\.microsoft\.com)(:443)?$`)
+
+// checkHost returns an error if the credentials in o must not be sent to the location's host. Unlike
+// S3 and GCS locations, an Azure location contains a host name, which the table's owner chooses.
+func (p address) checkHost(o store.AzureOptions) error {
+	switch {
+	case o.Endpoint != "" || o.ConnectionString != "":
+		return nil // The location's host is not contacted.
+	case !storageHost.MatchString(p.host):
+		return fmt.Errorf("%w: %q is not an Azure Storage host; set storage.azure.endpoint if you trust it", fs.ErrPermission, p.host)
+	case o.SASToken != "" && o.AccountName != "" && !strings.EqualFold(o.AccountName, p.account):
+		return fmt.Errorf("%w: the location is in Azure account %q, but the SAS token is for %q; check storage.azure.account_name",
+			fs.ErrPermission, p.account, o.AccountName)
+	}
+	return nil
+}
+
+// retryHistoryPolicy gives every Azure operation a retry history.
+type retryHistoryPolicy struct{}
+
+// Do implements policy.Policy.
+func (retryHistoryPolicy) Do(req *policy.Request) (*http.Response, error) {
+	return req.WithContext(transport.WithRetryHistory(req.Raw().Context())).Next() //nolint:wrapcheck // A policy passes errors through.
+}
+
+// copySourceAuthPolicy authorizes the source of a copy with the request's own OAuth token.
+type copySourceAuthPolicy struct{}
+
+// Do implements policy.Policy.
+func (copySourceAuthPolicy) Do(req *policy.Request) (*http.Response, error) {
+	h := req.Raw().Header
+	isCopy := h["x-ms-copy-source"] != nil //nolint:staticcheck // The SDK uses this non-canonical key.
+	if token := h.Get("Authorization"); isCopy && strings.HasPrefix(token, "Bearer ") {
+		h.Set("X-Ms-Copy-Source-Authorization", token)
+	}
+	return req.Next() //nolint:wrapcheck // A policy passes errors through.
+}

@@ -1,0 +1,232 @@
+package azure
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/md5"
+	"crypto/rand"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"time"
+
+	"github.com/Azure/azure-sdk-for-go/sdk/azcore"
+	"github.com/Azure/azure-sdk-for-go/sdk/azcore/policy"
+	"github.com/Azure/azure-sdk-for-go/sdk/azcore/streaming"
+	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/blob"
+	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/bloberror"
+	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/blockblob"
+	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/container"
+	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/sas"
+	"github.com/aws/smithy-go/ptr"
+
+	"compactor/internal/store"
+	"compactor/internal/store/remote"
+	"compactor/internal/store/transport"
+)
+
+// client implements remote.Client. It has no batch deletes, because Azure's batch API does not accept every
+// kind of credential.
+type client struct {
+	open   func(authority string) (*container.Client, error)
+	server *transport.Server
+}
+
+func (c client) blob(loc remote.Location) (*blockblob.Client, error) {
+	parent, err := c.open(loc.Bucket)
+	if err != nil {
+		return nil, err
+	}
+	return parent.NewBlockBlobClient(loc.Key), nil
+}
+
+func (c client) Stat(ctx context.Context, loc remote.Location) (store.Object, error) {
+	b, err := c.blob(loc)
+	if err != nil {
+		return store.Object{}, err
+	}
+	p, err := b.GetProperties(ctx, nil)
+	return store.Object{Size: ptr.ToInt64(p.ContentLength), ModTime: ptr.ToTime(p.LastModified)}, adaptError(err)
+}
+
+func (c client) Get(ctx context.Context, from remote.Range) (remote.Response, error) {
+	b, err := c.blob(from.Location)
+	if err != nil {
+		return remote.Response{}, err
+	}
+	r, err := b.DownloadStream(ctx, &blob.DownloadStreamOptions{
+		Range:            blob.HTTPRange{Offset: from.Offset, Count: from.Length},
+		AccessConditions: &blob.AccessConditions{ModifiedAccessConditions: &blob.ModifiedAccessConditions{IfMatch: requiredETag(from)}},
+	})
+	return remote.Response{
+		Body: r.Body, ContentLength: r.ContentLength, ContentRange: r.ContentRange, ETag: (*string)(r.ETag), LastModified: r.LastModified,
+	}, adaptError(err)
+}
+
+func requiredETag(r remote.Range) *azcore.ETag {
+	if r.ETag == "" {
+		return nil
+	}
+	return new(azcore.ETag(r.ETag))
+}
+
+func (c client) Put(ctx context.Context, loc remote.Location, body []byte) error {
+	b, err := c.blob(loc)
+	if err == nil {
+		_, err = b.Upload(ctx, streaming.NopCloser(bytes.NewReader(body)), nil)
+	}
+	return adaptError(err)
+}
+
+func (c client) Delete(ctx context.Context, loc remote.Location) error {
+	b, err := c.blob(loc)
+	if err == nil {
+		_, err = b.Delete(ctx, nil)
+	}
+	return adaptError(err)
+}
+
+func (c client) List(ctx context.Context, q remote.Query) (page remote.Page, _ error) {
+	parent, err := c.open(q.Dir.Bucket)
+	if err != nil {
+		return page, err
+	}
+	var marker *string
+	if q.Token != "" {
+		marker = &q.Token
+	}
+
+	if q.DirsOnly {
+		out, err := parent.NewListBlobsHierarchyPager("/", &container.ListBlobsHierarchyOptions{Prefix: &q.Dir.Key, Marker: marker}).NextPage(ctx)
+		if err != nil {
+			return page, adaptError(err)
+		}
+		for _, dir := range out.Segment.BlobPrefixes {
+			page.Objects = append(page.Objects, store.Object{Path: ptr.ToString(dir.Name), ListedAt: c.server.Now()})
+		}
+		page.Next = ptr.ToString(out.NextMarker)
+		return page, nil
+	}
+
+	out, err := parent.NewListBlobsFlatPager(&container.ListBlobsFlatOptions{
+		Prefix: new(q.Dir.Key + q.NamePrefix), Marker: marker, Include: container.ListBlobsInclude{Metadata: true},
+	}).NextPage(ctx)
+	if err != nil {
+		return page, adaptError(err)
+	}
+	now := c.server.Now()
+	for _, o := range out.Segment.BlobItems {
+		// With a hierarchical namespace, directories differ from blobs only in their metadata.
+		if p := o.Properties; ptr.ToString(o.Metadata["hdi_isfolder"]) != "true" {
+			page.Objects = append(page.Objects, store.Object{Path: ptr.ToString(o.Name), Size: ptr.ToInt64(p.ContentLength), ModTime: ptr.ToTime(p.LastModified), ListedAt: now})
+		}
+	}
+	page.Next = ptr.ToString(out.NextMarker)
+	return page, nil
+}
+
+func (client) IsRetryable(err error) bool {
+	_, isNetworkError := errors.AsType[net.Error](err)
+	status := store.HTTPStatus(err)
+	return isNetworkError || status >= http.StatusInternalServerError && status != http.StatusNotImplemented
+}
+
+// StartUpload needs no request.
+func (c client) StartUpload(_ context.Context, loc remote.Location, withCopies bool) (remote.Upload, error) {
+	target, err := c.blob(loc)
+	return upload{client: c, target: target, id: rand.Text(), withMD5: withCopies}, err
+}
+
+// upload implements remote.Upload. Each part is a block.
+type upload struct {
+	client  client
+	target  *blockblob.Client
+	id      string
+	withMD5 bool
+}
+
+func (u upload) blockID(part int32) string {
+	return base64.StdEncoding.EncodeToString(fmt.Appendf(nil, "%s-%05d", u.id, part))
+}
+
+func (u upload) PutPart(ctx context.Context, part int32, body []byte) error {
+	var o blockblob.StageBlockOptions
+	if u.withMD5 {
+		sum := md5.Sum(body) //nolint:gosec // It detects transmission errors, not tampering.
+		o.TransactionalValidation = blob.TransferValidationTypeMD5(sum[:])
+	}
+	_, err := u.target.StageBlock(ctx, u.blockID(part), streaming.NopCloser(bytes.NewReader(body)), &o)
+	return adaptError(err)
+}
+
+func (u upload) CopyPart(ctx context.Context, part int32, from remote.Range) error {
+	parent, err := u.client.open(from.Bucket)
+	if err != nil {
+		return err
+	}
+	source, err := sourceURL(parent.NewBlobClient(from.Key))
+	if err != nil {
+		return err
+	}
+
+	ctx = policy.WithRetryOptions(ctx, policy.RetryOptions{MaxRetries: -1})
+	_, err = u.target.StageBlockFromURL(ctx, u.blockID(part), source, &blockblob.StageBlockFromURLOptions{
+		Range:                          blob.HTTPRange{Offset: from.Offset, Count: from.Length},
+		SourceModifiedAccessConditions: &blob.SourceModifiedAccessConditions{SourceIfMatch: requiredETag(from)},
+	})
+	return adaptError(err)
+}
+
+func (u upload) ProbeCopy(ctx context.Context, from remote.Range) error {
+	return u.CopyPart(ctx, 1, from)
+}
+
+// Complete commits the staged blocks. It is idempotent.
+func (u upload) Complete(ctx context.Context, parts int32) error {
+	blocks := make([]string, parts)
+	for i := range parts {
+		blocks[i] = u.blockID(i + 1)
+	}
+	_, err := u.target.CommitBlockList(ctx, blocks, nil)
+	return adaptError(err)
+}
+
+// Abort does nothing. Azure discards uncommitted blocks after a week.
+func (upload) Abort(context.Context) error { return nil }
+
+// sourceURLLifetime is how long the signed URL of a copy source is valid.
+const sourceURLLifetime = time.Hour
+
+// sourceURL returns a URL from which Azure can read a copy source. With an account key, it signs the
+// URL. A SAS token is already part of the URL, and copySourceAuthPolicy handles OAuth.
+func sourceURL(b *blob.Client) (string, error) {
+	address, err := b.GetSASURL(sas.BlobPermissions{Read: true}, time.Now().Add(sourceURLLifetime), nil)
+	switch {
+	case errors.Is(err, bloberror.MissingSharedKeyCredential):
+		return b.URL(), nil
+	case err != nil:
+		return "", fmt.Errorf("sign URL of copy source: %w", err)
+	}
+	return address, nil
+}
+
+// responseError is an error response, with a message of one line.
+type responseError struct{ *azcore.ResponseError }
+
+func adaptError(err error) error {
+	if r, ok := errors.AsType[*azcore.ResponseError](err); ok {
+		return responseError{r}
+	}
+	return transport.RedactQuery(err) // The URL of an unsent request is not yet redacted.
+}
+
+func (e responseError) Error() string {
+	return fmt.Sprintf("%s (%d)", cmp.Or(e.ErrorCode(), http.StatusText(e.StatusCode)), e.StatusCode)
+}
+
+func (e responseError) ErrorCode() string { return e.ResponseError.ErrorCode }
+
+func (e responseError) HTTPStatusCode() int { return e.StatusCode }

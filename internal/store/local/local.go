@@ -1,0 +1,242 @@
+// Package local implements store.Backend for the local file system.
+package local
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"iter"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"time"
+
+	icebergio "github.com/apache/iceberg-go/io"
+
+	"compactor/internal/store"
+)
+
+// New returns the backend for file URIs and bare paths.
+func New() store.Backend { return backend{} }
+
+type backend struct {
+	isExclusive bool // see draft
+}
+
+var errDirectory = &store.Error{Kind: fs.ErrInvalid, Err: errors.New("is a directory")}
+
+func (b backend) Versions() store.Versions { return nil }
+
+func (b backend) Open(ctx context.Context, path string) (icebergio.File, error) {
+	loc, err := parseLocal(path)
+	if err != nil {
+		return nil, err
+	}
+	f, err := os.Open(loc.path)
+	if err != nil {
+		return nil, unwrapPathError(err)
+	}
+
+	info, err := f.Stat()
+	if err == nil && info.IsDir() {
+		err = errDirectory
+	}
+	if err != nil {
+		return nil, errors.Join(unwrapPathError(err), f.Close())
+	}
+	return &localFile{File: f, ctx: ctx}, nil
+}
+
+func (b backend) OpenTail(ctx context.Context, path string, _ int64) (icebergio.File, string, error) {
+	f, err := b.Open(ctx, path)
+	if err != nil {
+		return nil, "", err
+	}
+	info, err := f.Stat()
+	if err != nil {
+		return nil, "", errors.Join(unwrapPathError(err), f.Close())
+	}
+	return f, localVersion(info), nil
+}
+
+func localVersion(info fs.FileInfo) string {
+	return fmt.Sprintf("%d-%d", info.Size(), info.ModTime().UnixNano())
+}
+
+// CanCopy always returns nil, because the kernel can copy ranges between any two files.
+func (b backend) CanCopy(context.Context, string, string) error { return nil }
+
+func (b backend) Stat(_ context.Context, path string) (store.Object, error) {
+	loc, err := parseLocal(path)
+	if err != nil {
+		return store.Object{}, err
+	}
+	info, err := os.Stat(loc.path)
+	if err != nil {
+		return store.Object{}, unwrapPathError(err)
+	}
+	if info.IsDir() {
+		// As in an object store, a directory is not an object.
+		return store.Object{}, &store.Error{Kind: fs.ErrNotExist, Err: errors.New("is a directory")}
+	}
+	return store.Object{Path: path, Size: info.Size(), ModTime: info.ModTime()}, nil
+}
+
+// temporaryName matches the names under which Create writes files.
+var temporaryName = regexp.MustCompile(`^\..+\.\d+\.part$`)
+
+// AbortUploads deletes the temporary files of writers that were killed.
+func (b backend) AbortUploads(ctx context.Context, prefix string, age time.Duration, dryRun bool) (paths []string, _ error) {
+	for o, err := range b.List(ctx, prefix, "") {
+		if err != nil {
+			return paths, err
+		}
+		if !temporaryName.MatchString(filepath.Base(o.Path)) || o.ListedAt.Sub(o.ModTime) < age {
+			continue
+		}
+		if !dryRun {
+			if err := b.deleteFile(ctx, o.Path); err != nil {
+				return paths, err
+			}
+		}
+		paths = append(paths, o.Path)
+	}
+	return paths, nil
+}
+
+func (b backend) Delete(ctx context.Context, paths []string) []store.DeleteFailure {
+	var failed []store.DeleteFailure
+	for _, p := range paths {
+		if err := b.deleteFile(ctx, p); err != nil {
+			failed = append(failed, store.DeleteFailure{Path: p, Err: err})
+		}
+	}
+	return failed
+}
+
+func (b backend) deleteFile(ctx context.Context, path string) error {
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	loc, err := parseLocal(path)
+	if err != nil {
+		return err
+	}
+
+	if strings.HasSuffix(loc.path, "/") {
+		return errDirectory
+	}
+	if info, err := os.Lstat(loc.path); err == nil && info.IsDir() {
+		return errDirectory
+	}
+
+	if err := os.Remove(loc.path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return unwrapPathError(err)
+	}
+	return nil
+}
+
+// List walks the directory tree. It omits files and directories that are deleted concurrently.
+func (b backend) List(ctx context.Context, prefix, namePrefix string) iter.Seq2[store.Object, error] {
+	return func(yield func(store.Object, error) bool) {
+		loc, err := parseLocal(prefix)
+		if err != nil {
+			yield(store.Object{}, err)
+			return
+		}
+		base := strings.TrimRight(prefix, "/")
+		root := strings.TrimRight(loc.path, "/")
+		root = cmp.Or(root, "/")
+
+		err = filepath.WalkDir(root, func(p string, d fs.DirEntry, err error) error {
+			if ctx.Err() != nil {
+				return context.Cause(ctx)
+			}
+			if errors.Is(err, fs.ErrNotExist) {
+				return nil
+			}
+			if err != nil {
+				return unwrapPathError(err)
+			}
+
+			// An empty relative path means that the prefix is a file, not a directory.
+			rel := strings.TrimPrefix(strings.TrimPrefix(p, root), "/")
+			if d.IsDir() || rel == "" || !strings.HasPrefix(rel, namePrefix) {
+				return nil
+			}
+
+			info, err := d.Info()
+			if errors.Is(err, fs.ErrNotExist) {
+				return nil
+			}
+			if err != nil {
+				return unwrapPathError(err)
+			}
+
+			o := store.Object{Path: base + "/" + filepath.ToSlash(rel), Size: info.Size(), ModTime: info.ModTime(), ListedAt: time.Now()}
+			if !yield(o, nil) {
+				return fs.SkipAll
+			}
+			return nil
+		})
+		if err != nil {
+			yield(store.Object{}, err)
+		}
+	}
+}
+
+func (b backend) ListDirs(_ context.Context, prefix string) (dirs []store.Object, _ error) {
+	loc, err := parseLocal(prefix)
+	if err != nil {
+		return nil, err
+	}
+	entries, err := os.ReadDir(loc.path)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTDIR) {
+		return nil, unwrapPathError(err)
+	}
+
+	for _, entry := range entries {
+		if entry.IsDir() {
+			dirs = append(dirs, store.Object{Path: prefix + "/" + entry.Name(), ListedAt: time.Now()})
+		}
+	}
+	return dirs, nil
+}
+
+// unwrapPathError strips the operation and path from an os error, because FS adds its own.
+func unwrapPathError(err error) error {
+	if pe, ok := errors.AsType[*fs.PathError](err); ok {
+		return pe.Err
+	}
+	return err
+}
+
+// localFile is a file whose reads fail once its context is done.
+type localFile struct {
+	*os.File
+	ctx context.Context
+}
+
+func (f *localFile) Read(p []byte) (int, error) {
+	if f.ctx.Err() != nil {
+		return 0, context.Cause(f.ctx)
+	}
+	return f.File.Read(p) //nolint:wrapcheck // io.EOF must not be wrapped.
+}
+
+func (f *localFile) ReadAt(p []byte, off int64) (int, error) {
+	if f.ctx.Err() != nil {
+		return 0, context.Cause(f.ctx)
+	}
+	return f.File.ReadAt(p, off) //nolint:wrapcheck // io.EOF must not be wrapped.
+}
+
+// WriteTo overrides os.File.WriteTo, which would ignore the context.
+func (f *localFile) WriteTo(w io.Writer) (int64, error) {
+	return io.Copy(w, struct{ io.Reader }{f}) //nolint:wrapcheck // A wrapper passes errors through.
+}

@@ -1,0 +1,168 @@
+package local
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"compactor/internal/store"
+)
+
+// Create opens a temporary file next to the target, creating directories as needed.
+func (b backend) Create(ctx context.Context, path string) (store.Writer, error) {
+	loc, err := parseLocal(path)
+	if err != nil {
+		return nil, err
+	}
+	if strings.HasSuffix(loc.path, "/") {
+		return nil, errDirectory
+	}
+
+	dir, name := filepath.Split(loc.path)
+	dir = cmp.Or(dir, ".")
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return nil, unwrapPathError(err)
+	}
+
+	// The leading dot keeps other tools from mistaking the file for a data file.
+	tmp, err := os.CreateTemp(dir, "."+name+".*.part")
+	if err != nil {
+		return nil, unwrapPathError(err)
+	}
+	return store.NewWriter(ctx, func(ctx context.Context, _ context.CancelCauseFunc) store.Draft {
+		return &draft{ctx: ctx, file: tmp, target: loc.path, isExclusive: b.isExclusive}
+	}), nil
+}
+
+// draft writes a temporary file and renames it to the target.
+type draft struct {
+	ctx    context.Context
+	target string
+	file   *os.File
+
+	isExclusive bool // Publish fails with fs.ErrExist if the target exists and the file system can tell
+}
+
+func (w *draft) Write(p []byte) (int, error) {
+	n, err := w.file.Write(p)
+	return n, unwrapPathError(err)
+}
+
+// CopyRange copies in the kernel (copy_file_range), sharing blocks if the file system supports it.
+func (w *draft) CopyRange(path, version string, off, n int64) (err error) {
+	loc, err := parseLocal(path)
+	if err != nil {
+		return err
+	}
+	in, err := os.Open(loc.path)
+	if err != nil {
+		return unwrapPathError(err)
+	}
+	defer func() { err = errors.Join(err, in.Close()) }()
+
+	info, err := in.Stat()
+	if err != nil {
+		return unwrapPathError(err)
+	}
+	if localVersion(info) != version {
+		return store.ErrObjectReplaced
+	}
+	if _, err := in.Seek(off, io.SeekStart); err != nil {
+		return unwrapPathError(err)
+	}
+
+	for n > 0 {
+		if err := context.Cause(w.ctx); err != nil {
+			return err
+		}
+		written, err := w.file.ReadFrom(io.LimitReader(in, min(n, store.CopyPartSize)))
+		if err == nil && written == 0 {
+			err = store.ErrObjectReplaced
+		}
+		if err != nil {
+			return unwrapPathError(err)
+		}
+		n -= written
+	}
+	return nil
+}
+
+// Publish syncs the file, renames it and then syncs its directory. A crash leaves either a hidden
+// temporary file or the complete target.
+func (w *draft) Publish() error {
+	if err := w.file.Chmod(0o644); err != nil {
+		return unwrapPathError(err)
+	}
+	if err := w.file.Sync(); err != nil {
+		return unwrapPathError(err)
+	}
+	if err := w.file.Close(); err != nil {
+		return unwrapPathError(err)
+	}
+
+	if err := w.rename(); err != nil {
+		return fmt.Errorf("rename: %w", err)
+	}
+	return syncDirectory(filepath.Dir(w.target))
+}
+
+//nolint:wrapcheck // The caller adds the operation.
+func (w *draft) rename() error {
+	if w.isExclusive {
+		// Unlike a rename, a link never replaces its target. Not every file system has links.
+		switch err := os.Link(w.file.Name(), w.target); {
+		case err == nil:
+			return os.Remove(w.file.Name())
+		case errors.Is(err, fs.ErrExist):
+			return err
+		}
+	}
+	return os.Rename(w.file.Name(), w.target)
+}
+
+func syncDirectory(path string) error {
+	dir, err := os.Open(path)
+	if err != nil {
+		return unwrapPathError(err)
+	}
+	return unwrapPathError(errors.Join(dir.Sync(), dir.Close()))
+}
+
+func (w *draft) Discard() error {
+	_ = w.file.Close() // The file is being discarded and may already be closed.
+	if err := os.Remove(w.file.Name()); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return unwrapPathError(err)
+	}
+	return nil
+}
+
+// Copy makes a hard link if c allows it and the file system supports it. It rejects a symbolic link,
+// which could expose a file from anywhere on the machine.
+func (b backend) Copy(ctx context.Context, c store.Copy) error {
+	from, err := parseLocal(c.From)
+	if err != nil {
+		return err
+	}
+	to, err := parseLocal(c.To)
+	if err != nil {
+		return err
+	}
+	info, err := os.Lstat(from.path)
+	if err != nil {
+		return unwrapPathError(err)
+	}
+	if !info.Mode().IsRegular() {
+		return &store.Error{Kind: fs.ErrInvalid, Err: errors.New("is not a regular file")}
+	}
+
+	if c.Link && os.MkdirAll(filepath.Dir(to.path), 0o755) == nil && os.Link(from.path, to.path) == nil {
+		return syncDirectory(filepath.Dir(to.path))
+	}
+	return store.CopyInParts(ctx, backend{isExclusive: true}, c)
+}

@@ -1,0 +1,89 @@
+package remote
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/aws/retry"
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
+
+	"compactor/internal/backoff"
+	"compactor/internal/parallel"
+	"compactor/internal/store"
+)
+
+// MaxBackoff is the longest wait before a retry.
+const MaxBackoff = 8 * time.Second
+
+// Backend implements store.Backend with the requests that all object stores have.
+type Backend struct {
+	// EqualParts gives all parts of an upload except the last the same size. It must be set before use.
+	EqualParts bool
+
+	client Client
+	opts   store.Options
+	copies copySupport
+}
+
+// New returns a Backend for options that have their defaults.
+func New(client Client, o store.Options) *Backend {
+	return &Backend{client: client, opts: o, copies: copySupport{slots: semaphore.NewWeighted(maxConcurrentCopies)}}
+}
+
+// Stat describes an object.
+func (b *Backend) Stat(ctx context.Context, path string) (store.Object, error) {
+	loc, err := ParseObject(path)
+	if err != nil {
+		return store.Object{}, err
+	}
+	o, err := b.client.Stat(ctx, loc)
+	o.Path = path
+	return o, TranslateError(err)
+}
+
+// Delete sends a request for each object.
+func (b *Backend) Delete(ctx context.Context, paths []string) []store.DeleteFailure {
+	results := make([]store.DeleteFailure, len(paths))
+	var requests errgroup.Group
+	requests.SetLimit(max(parallel.Requests, b.opts.MaxRequests))
+	for i, path := range paths {
+		requests.Go(func() error {
+			loc, err := ParseObject(path)
+			if err = cmp.Or(err, context.Cause(ctx)); err == nil {
+				if err = TranslateError(b.client.Delete(ctx, loc)); errors.Is(err, fs.ErrNotExist) {
+					return nil
+				}
+			}
+			results[i] = store.DeleteFailure{Path: path, Err: err}
+			return nil
+		})
+	}
+	_ = requests.Wait() // Failures are collected per path.
+	return slices.DeleteFunc(results, func(r store.DeleteFailure) bool { return r.Err == nil })
+}
+
+// Copy copies an object in parts.
+func (b *Backend) Copy(ctx context.Context, c store.Copy) error { return store.CopyInParts(ctx, b, c) }
+
+// AbortUploads does nothing, which suits an object store that discards unfinished uploads itself.
+func (b *Backend) AbortUploads(context.Context, string, time.Duration, bool) ([]string, error) {
+	return nil, nil
+}
+
+// Versions returns nil.
+func (b *Backend) Versions() store.Versions { return nil }
+
+// waitBeforeRetry sleeps before attempt n+1. It returns early if ctx is done.
+func waitBeforeRetry(ctx context.Context, n int, err error) error {
+	d, derr := retry.NewExponentialJitterBackoff(MaxBackoff).BackoffDelay(n, err)
+	if derr != nil {
+		return fmt.Errorf("compute backoff: %w", derr)
+	}
+	return backoff.Wait(ctx, d)
+}

@@ -1,0 +1,92 @@
+package remote
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"net/http"
+	"net/url"
+
+	"compactor/internal/store"
+)
+
+const hintCredentials = "check the store's access key, secret key and token"
+
+// TranslateError maps a Client's error to an io/fs error and adds a hint where possible. A missing
+// bucket is not fs.ErrNotExist: it indicates a misconfiguration and implies nothing about any file.
+func TranslateError(err error) error {
+	if err == nil || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
+		return err
+	}
+
+	if signErr, ok := errors.AsType[*store.SignError](err); ok {
+		if signErr.Temporary() {
+			return &store.Error{Err: err, NoResponse: true}
+		}
+		return &store.Error{Kind: fs.ErrPermission, Err: err, Advice: "check the role's privileges on the table in the catalog"}
+	}
+
+	code := ErrorCode(err)
+	switch code {
+	case "NoSuchKey", "NotFound":
+		return &store.Error{Kind: fs.ErrNotExist, Err: err}
+	case "NoSuchBucket", "ContainerNotFound":
+		return &store.Error{Err: err, Advice: "check the bucket's name and the endpoint"}
+	case "AccessDenied", "Forbidden", "AllAccessDisabled":
+		return &store.Error{Kind: fs.ErrPermission, Err: err, Advice: store.HintDenied}
+	case "InvalidAccessKeyId", "SignatureDoesNotMatch", "ExpiredToken", "InvalidToken", "AuthenticationFailed":
+		return &store.Error{Kind: fs.ErrPermission, Err: err, Advice: hintCredentials}
+	case "PermanentRedirect", "AuthorizationHeaderMalformed", "IllegalLocationConstraintException":
+		return &store.Error{Err: err, Advice: "check the store's region and endpoint"}
+	}
+
+	switch store.HTTPStatus(err) {
+	case http.StatusNotFound:
+		return &store.Error{Kind: fs.ErrNotExist, Err: err}
+	case http.StatusUnauthorized: // Google Cloud Storage returns this for an expired token.
+		return &store.Error{Kind: fs.ErrPermission, Err: err, Advice: hintCredentials}
+	case http.StatusForbidden:
+		return &store.Error{Kind: fs.ErrPermission, Err: err, Advice: store.HintDenied}
+	}
+
+	var op *net.OpError
+	var dns *net.DNSError
+	if errors.As(err, &dns) || (errors.As(err, &op) && op.Op == "dial") {
+		return &store.Error{Err: err, Advice: "the store" + describeHost(err) + " cannot be reached: check the endpoint and the network", NoResponse: true}
+	}
+	return err
+}
+
+// TranslateListError is like TranslateError, for the error of a list request.
+func TranslateListError(err error) error {
+	rejected, ok := errors.AsType[*store.SignError](err)
+	if ok && (rejected.Status == http.StatusBadRequest || rejected.Status == http.StatusForbidden) {
+		return &store.Error{Kind: store.ErrListNotSigned, Err: rejected, Advice: store.HintListNotSigned}
+	}
+	if status := store.HTTPStatus(err); status == http.StatusMethodNotAllowed || status == http.StatusNotImplemented {
+		return fmt.Errorf("%w (HTTP status %d)", store.ErrListUnsupported, status)
+	}
+	return TranslateError(err)
+}
+
+// ErrorCode returns the code in an error response, or "".
+func ErrorCode(err error) string {
+	if api, ok := errors.AsType[interface {
+		error
+		ErrorCode() string
+	}](err); ok {
+		return api.ErrorCode()
+	}
+	return ""
+}
+
+func describeHost(err error) string {
+	if ue, ok := errors.AsType[*url.Error](err); ok {
+		if u, perr := url.Parse(ue.URL); perr == nil && u.Host != "" {
+			return " at " + u.Host
+		}
+	}
+	return ""
+}

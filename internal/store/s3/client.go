@@ -1,0 +1,229 @@
+//nolint:wrapcheck // The SDK names the operation, and package remote translates the error.
+package s3
+
+import (
+	"bytes"
+	"context"
+	"crypto/md5"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"net/url"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/aws/retry"
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+	"github.com/aws/aws-sdk-go-v2/service/s3/types"
+
+	"compactor/internal/store"
+	"compactor/internal/store/remote"
+	"compactor/internal/store/transport"
+)
+
+// client implements remote.Client.
+type client struct {
+	api      *s3.Client
+	settings settings
+	server   *transport.Server
+}
+
+func (c *client) Stat(ctx context.Context, loc remote.Location) (store.Object, error) {
+	out, err := c.api.HeadObject(ctx, &s3.HeadObjectInput{Bucket: &loc.Bucket, Key: &loc.Key})
+	if err != nil {
+		return store.Object{}, err
+	}
+	o := store.Object{Size: aws.ToInt64(out.ContentLength), ModTime: aws.ToTime(out.LastModified)}
+	if id := aws.ToString(out.VersionId); id != "null" { // A delete replaces the null version while versioning is suspended.
+		o.VersionID = id
+	}
+	return o, nil
+}
+
+func (c *client) Get(ctx context.Context, from remote.Range) (remote.Response, error) {
+	out, err := c.api.GetObject(ctx, &s3.GetObjectInput{Bucket: &from.Bucket, Key: &from.Key, Range: rangeHeader(from), IfMatch: optional(from.ETag)})
+	if err != nil {
+		return remote.Response{}, err
+	}
+	return remote.Response{Body: out.Body, ContentLength: out.ContentLength, ContentRange: out.ContentRange, ETag: out.ETag, LastModified: out.LastModified}, nil
+}
+
+func (c *client) Put(ctx context.Context, loc remote.Location, body []byte) error {
+	o := &c.settings
+	_, err := c.api.PutObject(ctx, &s3.PutObjectInput{
+		Bucket: &loc.Bucket, Key: &loc.Key, Body: bytes.NewReader(body),
+		ServerSideEncryption: o.sse, SSEKMSKeyId: optional(o.sseKey), StorageClass: o.storageClass, ACL: o.acl, Tagging: optional(o.tags),
+	})
+	return err
+}
+
+func (c *client) Delete(ctx context.Context, loc remote.Location) error {
+	_, err := c.api.DeleteObject(ctx, &s3.DeleteObjectInput{Bucket: &loc.Bucket, Key: &loc.Key})
+	return err
+}
+
+func (c *client) List(ctx context.Context, q remote.Query) (page remote.Page, _ error) {
+	in := &s3.ListObjectsV2Input{Bucket: &q.Dir.Bucket, Prefix: &q.Dir.Key, ContinuationToken: optional(q.Token)}
+	isDirectoryBucket := strings.HasSuffix(q.Dir.Bucket, "--x-s3")
+	if !isDirectoryBucket { // It accepts only prefixes that end in a slash.
+		in.Prefix = new(q.Dir.Key + q.NamePrefix)
+	}
+	if q.Token == "" {
+		in.StartAfter = optional(q.After)
+	}
+	if q.DirsOnly {
+		in.Delimiter = new("/")
+	}
+	out, err := c.api.ListObjectsV2(ctx, in)
+	if err != nil {
+		return page, err
+	}
+
+	now := c.server.Now()
+	if q.DirsOnly {
+		for _, dir := range out.CommonPrefixes {
+			page.Objects = append(page.Objects, store.Object{Path: aws.ToString(dir.Prefix), ListedAt: now})
+		}
+	} else {
+		for _, o := range out.Contents {
+			page.Objects = append(page.Objects, store.Object{Path: aws.ToString(o.Key), Size: aws.ToInt64(o.Size), ModTime: aws.ToTime(o.LastModified), ListedAt: now})
+		}
+	}
+	if aws.ToBool(out.IsTruncated) {
+		page.Next = aws.ToString(out.NextContinuationToken)
+	}
+	page.CanSeek = !isDirectoryBucket && c.serverIs("AmazonS3", "MinIO", googleServer)
+	return page, nil
+}
+
+func (c *client) IsRetryable(err error) bool { return c.api.Options().Retryer.IsErrorRetryable(err) }
+
+// googleServer is the Server header of Google Cloud Storage.
+const googleServer = "UploadServer"
+
+// serverIs reports whether the latest Server header begins with one of the products.
+func (c *client) serverIs(products ...string) bool {
+	return slices.ContainsFunc(products, func(product string) bool { return strings.HasPrefix(c.server.Name(), product) })
+}
+
+// StartUpload creates a multipart upload. Its encryption also covers copied parts.
+func (c *client) StartUpload(ctx context.Context, loc remote.Location, withCopies bool) (remote.Upload, error) {
+	o := &c.settings
+	u := &upload{api: c.api, loc: loc, withCopies: withCopies}
+	out, err := c.api.CreateMultipartUpload(ctx, &s3.CreateMultipartUploadInput{
+		Bucket: &loc.Bucket, Key: &loc.Key,
+		ServerSideEncryption: o.sse, SSEKMSKeyId: optional(o.sseKey), StorageClass: o.storageClass, ACL: o.acl, Tagging: optional(o.tags),
+	}, u.configureChecksums)
+	if err != nil {
+		return nil, err
+	}
+	u.id = out.UploadId
+	return u, nil
+}
+
+// upload implements remote.Upload.
+type upload struct {
+	api        *s3.Client
+	loc        remote.Location
+	id         *string
+	withCopies bool
+
+	mu        sync.Mutex // guards completed; parts finish in any order
+	completed []types.CompletedPart
+}
+
+// configureChecksums disables checksums for an upload that may contain copied parts. An upload with
+// checksums needs one for every part, and some object stores return none for a copied part.
+func (u *upload) configureChecksums(o *s3.Options) {
+	if u.withCopies {
+		o.RequestChecksumCalculation = aws.RequestChecksumCalculationWhenRequired
+	}
+}
+
+func (u *upload) recordPart(part types.CompletedPart) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.completed = append(u.completed, part)
+}
+
+func (u *upload) PutPart(ctx context.Context, part int32, body []byte) error {
+	in := &s3.UploadPartInput{
+		Bucket: &u.loc.Bucket, Key: &u.loc.Key, UploadId: u.id,
+		PartNumber: &part, Body: bytes.NewReader(body),
+	}
+	if u.withCopies {
+		sum := md5.Sum(body) //nolint:gosec // S3 uses MD5 to detect transmission errors, not tampering.
+		in.ContentMD5 = new(base64.StdEncoding.EncodeToString(sum[:]))
+	}
+
+	out, err := u.api.UploadPart(ctx, in, u.configureChecksums)
+	if err != nil {
+		return err
+	}
+	u.recordPart(types.CompletedPart{PartNumber: &part, ETag: out.ETag, ChecksumCRC32: out.ChecksumCRC32, ChecksumCRC64NVME: out.ChecksumCRC64NVME})
+	return nil
+}
+
+var errMissingETag = errors.New("the response to a copy request has no ETag")
+
+func (u *upload) CopyPart(ctx context.Context, part int32, from remote.Range) error {
+	out, err := u.api.UploadPartCopy(ctx, u.copyInput(part, from), func(o *s3.Options) { o.Retryer = retry.AddWithMaxAttempts(o.Retryer, 1) })
+	if err != nil {
+		return err
+	}
+	if out.CopyPartResult == nil || out.CopyPartResult.ETag == nil {
+		return errMissingETag
+	}
+	u.recordPart(types.CompletedPart{PartNumber: &part, ETag: out.CopyPartResult.ETag})
+	return nil
+}
+
+func (u *upload) ProbeCopy(ctx context.Context, from remote.Range) error {
+	_, err := u.api.UploadPartCopy(ctx, u.copyInput(1, from))
+	return err
+}
+
+func (u *upload) copyInput(part int32, from remote.Range) *s3.UploadPartCopyInput {
+	return &s3.UploadPartCopyInput{
+		Bucket: &u.loc.Bucket, Key: &u.loc.Key, UploadId: u.id, PartNumber: &part,
+		CopySource: new(copySource(from.Location)), CopySourceRange: rangeHeader(from), CopySourceIfMatch: optional(from.ETag),
+	}
+}
+
+func (u *upload) Complete(ctx context.Context, _ int32) error {
+	slices.SortFunc(u.completed, func(a, b types.CompletedPart) int { return int(*a.PartNumber - *b.PartNumber) })
+	_, err := u.api.CompleteMultipartUpload(ctx, &s3.CompleteMultipartUploadInput{
+		Bucket: &u.loc.Bucket, Key: &u.loc.Key, UploadId: u.id, MultipartUpload: &types.CompletedMultipartUpload{Parts: u.completed},
+	})
+	if remote.ErrorCode(err) == "NoSuchUpload" {
+		return fmt.Errorf("%w: %w", remote.ErrUploadGone, err)
+	}
+	return err
+}
+
+func (u *upload) Abort(ctx context.Context) error {
+	_, err := u.api.AbortMultipartUpload(ctx, &s3.AbortMultipartUploadInput{Bucket: &u.loc.Bucket, Key: &u.loc.Key, UploadId: u.id})
+	if remote.ErrorCode(err) == "NoSuchUpload" {
+		return nil
+	}
+	return err
+}
+
+// copySource escapes a location for the copy source header, preserving slashes.
+func copySource(loc remote.Location) string {
+	return loc.Bucket + "/" + strings.ReplaceAll(strings.ReplaceAll(url.QueryEscape(loc.Key), "+", "%20"), "%2F", "/")
+}
+
+func rangeHeader(r remote.Range) *string {
+	return new(fmt.Sprintf("bytes=%d-%d", r.Offset, r.Offset+r.Length-1))
+}
+
+// optional returns nil for an empty string, so that the SDK omits the parameter.
+func optional(s string) *string {
+	if s == "" {
+		return nil
+	}
+	return &s
+}

@@ -1,0 +1,99 @@
+package s3
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+	"github.com/aws/aws-sdk-go-v2/service/s3/types"
+
+	"compactor/internal/store"
+	"compactor/internal/store/remote"
+)
+
+// AbortUploads aborts the multipart uploads under prefix that are at least age old by the store's
+// clock, and returns their paths. A dry run only returns the paths.
+func (b *Backend) AbortUploads(ctx context.Context, prefix string, age time.Duration, dryRun bool) ([]string, error) {
+	loc, err := remote.ParsePrefix(prefix)
+	if err != nil {
+		return nil, err
+	}
+	loc.Key = strings.TrimRight(loc.Key, "/") + "/"
+
+	uploads, err := b.listUploads(ctx, loc.Bucket, loc.Key)
+	// Known stores are ruled out, because a reverse proxy usually replaces MinIO's Server header.
+	mayBeMinIO := !b.client.serverIs("AmazonS3", "SeaweedFS", googleServer)
+	if err == nil && len(uploads) == 0 && mayBeMinIO {
+		uploads, err = b.listUploadsByKey(ctx, loc)
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	var paths []string
+	now := b.client.server.Now()
+	for _, upload := range uploads {
+		abandoned := !now.IsZero() && upload.Initiated != nil && now.Sub(*upload.Initiated) >= age
+		if !abandoned {
+			continue
+		}
+		if !dryRun {
+			_, err := b.client.api.AbortMultipartUpload(ctx, &s3.AbortMultipartUploadInput{Bucket: &loc.Bucket, Key: upload.Key, UploadId: upload.UploadId})
+			if err != nil && remote.ErrorCode(err) != "NoSuchUpload" {
+				return paths, remote.TranslateError(err)
+			}
+		}
+		paths = append(paths, loc.Root+"/"+aws.ToString(upload.Key))
+	}
+
+	if b.client.serverIs("MinIO") {
+		return paths, store.ErrUploadListIncomplete
+	}
+	return paths, nil
+}
+
+func (b *Backend) listUploads(ctx context.Context, bucket, prefix string) ([]types.MultipartUpload, error) {
+	var uploads []types.MultipartUpload
+	pages := s3.NewListMultipartUploadsPaginator(b.client.api, &s3.ListMultipartUploadsInput{Bucket: &bucket, Prefix: &prefix})
+	for pages.HasMorePages() {
+		page, err := pages.NextPage(ctx)
+		if err != nil {
+			return nil, remote.TranslateListError(err)
+		}
+		uploads = append(uploads, page.Uploads...)
+	}
+	return uploads, nil
+}
+
+// listUploadsByKey finds the uploads under a prefix on MinIO, which treats the prefix of
+// ListMultipartUploads as an exact key. Without a prefix, MinIO returns the responding node's
+// in-memory list of uploads in a single page.
+func (b *Backend) listUploadsByKey(ctx context.Context, loc remote.Location) ([]types.MultipartUpload, error) {
+	all, err := b.client.api.ListMultipartUploads(ctx, &s3.ListMultipartUploadsInput{Bucket: &loc.Bucket})
+	if err != nil {
+		return nil, remote.TranslateListError(err)
+	}
+
+	keys := make([]string, 0, len(all.Uploads))
+	for _, upload := range all.Uploads {
+		if key := aws.ToString(upload.Key); strings.HasPrefix(key, loc.Key) {
+			keys = append(keys, key)
+		}
+	}
+	slices.Sort(keys)
+
+	// The in-memory list mixes all buckets, and aborting an unknown upload succeeds. Listing each key
+	// confirms that the upload exists in this bucket.
+	var uploads []types.MultipartUpload
+	for _, key := range slices.Compact(keys) {
+		confirmed, err := b.listUploads(ctx, loc.Bucket, key)
+		if err != nil {
+			return nil, err
+		}
+		uploads = append(uploads, confirmed...)
+	}
+	return uploads, nil
+}

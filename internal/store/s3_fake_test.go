@@ -1,0 +1,140 @@
+package store_test
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"compactor/internal/store"
+	"compactor/internal/store/backends"
+)
+
+// newFakeS3 returns a file system whose S3 requests are served by handler.
+func newFakeS3(t *testing.T, o store.Options, handler http.HandlerFunc) *store.FS {
+	t.Helper()
+	server := httptest.NewServer(handler)
+	t.Cleanup(func() {
+		server.CloseClientConnections()
+		server.Close()
+	})
+
+	o.S3.Endpoint, o.S3.Region, o.S3.AccessKeyID, o.S3.SecretAccessKey = server.URL, "r", "k", "s"
+	s, err := backends.New(o)
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, s.Close()) })
+	return s.FS(t.Context(), nil)
+}
+
+func TestS3_InteropSigning(t *testing.T) {
+	for interop, signed := range map[bool]bool{true: false, false: true} {
+		var auth, encoding string
+		checksums := false
+		f := newFakeS3(t, store.Options{S3: store.S3Options{Interop: interop}}, func(w http.ResponseWriter, r *http.Request) {
+			auth, encoding = r.Header.Get("Authorization"), r.Header.Get("Accept-Encoding")
+			for name := range r.Header {
+				checksums = checksums || strings.HasPrefix(strings.ToLower(name), "x-amz-checksum")
+			}
+			w.WriteHeader(http.StatusOK)
+		})
+
+		require.NoError(t, f.WriteFile("s3://b/k", []byte("x")))
+		require.Equal(t, signed, checksums, "checksum of a PUT, interop %v", interop)
+
+		_, err := f.ReadFile("s3://b/k")
+		require.NoError(t, err)
+		require.Equal(t, signed, strings.Contains(auth, "accept-encoding"), "interop %v: %s", interop, auth)
+		require.NotEmpty(t, encoding, "the header is still sent")
+	}
+}
+
+func TestS3Read_ResumesStalledBody(t *testing.T) {
+	gate := make(chan struct{})
+	t.Cleanup(func() { close(gate) })
+	var ranges []string
+	f := newFakeS3(t, store.Options{S3: store.S3Options{StallTimeout: time.Second}}, func(w http.ResponseWriter, r *http.Request) {
+		ranges = append(ranges, r.Header.Get("Range"))
+		w.Header().Set("ETag", `"e"`)
+		if len(ranges) == 1 {
+			w.Header().Set("Content-Range", "bytes 0-9/10")
+			w.Header().Set("Content-Length", "10")
+			w.WriteHeader(http.StatusPartialContent)
+			_, _ = w.Write([]byte("0123"))
+			_ = http.NewResponseController(w).Flush()
+			select {
+			case <-gate:
+			case <-r.Context().Done():
+			}
+			return
+		}
+		w.Header().Set("Content-Range", "bytes 4-9/10")
+		w.Header().Set("Content-Length", "6")
+		w.WriteHeader(http.StatusPartialContent)
+		_, _ = w.Write([]byte("456789"))
+	})
+
+	data, err := f.ReadFile("s3://b/k")
+	require.NoError(t, err)
+	require.Equal(t, "0123456789", string(data))
+	require.GreaterOrEqual(t, len(ranges), 2)
+	require.True(t, strings.HasPrefix(ranges[1], "bytes=4-"), ranges[1])
+}
+
+func TestS3Read_WithoutRangeSupport(t *testing.T) {
+	body := strings.Repeat("0123456789", 300_000)
+	f := newFakeS3(t, store.Options{SmallObject: 1000}, func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("ETag", `"e"`)
+		w.Header().Set("Content-Length", strconv.Itoa(len(body)))
+		_, _ = w.Write([]byte(body))
+	})
+
+	file, err := f.Open("s3://b/k")
+	require.NoError(t, err)
+	p := make([]byte, 7)
+	_, err = file.ReadAt(p, 2_000_005)
+	require.NoError(t, err)
+	require.Equal(t, "5678901", string(p))
+	require.NoError(t, file.Close())
+}
+
+func TestS3Write_LimitsPartsInFlight(t *testing.T) {
+	const part = store.MinPartSize
+	inFlight, maxInFlight := make(chan int, 1), 0
+	inFlight <- 0
+	f := newFakeS3(t, store.Options{PartSize: part, Concurrency: 2}, func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case r.Method == http.MethodPost && r.URL.Query().Has("uploads"):
+			_, _ = w.Write([]byte(`<InitiateMultipartUploadResult><UploadId>u</UploadId></InitiateMultipartUploadResult>`))
+		case r.Method == http.MethodPost:
+			_, _ = w.Write([]byte(`<CompleteMultipartUploadResult><ETag>e</ETag></CompleteMultipartUploadResult>`))
+		case r.Method == http.MethodPut:
+			n := <-inFlight + 1
+			maxInFlight = max(maxInFlight, n)
+			inFlight <- n
+			buf := make([]byte, 64<<10)
+			for {
+				if _, err := r.Body.Read(buf); err != nil {
+					break
+				}
+			}
+			n = <-inFlight - 1
+			w.Header().Set("ETag", "e")
+			inFlight <- n
+		}
+	})
+
+	w, err := f.CreateWriter("s3://b/k")
+	require.NoError(t, err)
+	buf := make([]byte, part)
+	for range 12 {
+		_, err := w.Write(buf)
+		require.NoError(t, err)
+	}
+	require.NoError(t, w.Close())
+
+	require.LessOrEqual(t, maxInFlight, 2)
+}
