@@ -3,7 +3,6 @@ package gc
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -13,13 +12,11 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/iceberg/history"
-	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
 	"compactor/internal/ownership"
 	"compactor/internal/result"
 	"compactor/internal/store"
 	"compactor/internal/tableio"
-	"compactor/internal/tablepath"
 	"compactor/internal/trash"
 )
 
@@ -375,43 +372,4 @@ func allSnapshots(ctx context.Context, tbl *table.Table) ([]table.Snapshot, erro
 	}
 	fromCatalog := tbl.Metadata().Snapshots()
 	return slices.Concat(fromCatalog, history.Without(stored.TableSnapshots(), history.IDs(fromCatalog))), nil
-}
-
-func (c *Cleanup) newSweep(ctx context.Context, current *table.Table, retained []table.Snapshot, releases []*release) (*sweep, error) {
-	storage, err := tableio.Open(ctx, current)
-	if err != nil {
-		return nil, err
-	}
-	s := &sweep{
-		opts: c.opts, log: c.log, storage: storage, current: current, retained: retained, unresolved: c.verdict.UnresolvedFiles(),
-		ownDirs: tablepath.TableDirs(current, c.opts.Locations), foreign: c.owner.ForeignDirs(storage, current, c.opts.Locations),
-		guests: newGuestFiles(c.guests), note: c.note,
-	}
-
-	var boundary []table.Snapshot
-	for _, r := range releases {
-		if r.hasAny(history.IDs(retained)) { // The table may have been restored since the commit.
-			return nil, errors.New("an expired snapshot is in the table again, so nothing was deleted")
-		}
-		s.expired = append(s.expired, tableSnapshots(r.Snapshots)...)
-		s.statistics = append(s.statistics, r.Statistics...)
-		s.gracePeriod = max(s.gracePeriod, c.gracePeriod(r))
-		boundary = append(boundary, tableSnapshots(r.Boundary)...)
-	}
-
-	if s.protected, err = filesOfVersions(ctx, storage, c.verdict.Unresolved, retained); err != nil {
-		return nil, err
-	}
-
-	// A repair may have expired a boundary snapshot because of its wrong counts.
-	reader := manifest.Reader{Storage: storage, IgnoreMissing: true, IgnoreCounts: true}
-	s.unreleased = protectedFiles{}
-	if err := s.unreleased.addSnapshots(ctx, reader, boundary, slices.Concat(retained, s.expired)); err != nil {
-		return nil, err
-	}
-
-	earlier := c.predicted
-	c.predicted = nil
-	s.scan, err = s.readManifestLists(ctx, earlier)
-	return s, err
 }

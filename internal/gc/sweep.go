@@ -3,6 +3,7 @@ package gc
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"iter"
 	"slices"
@@ -19,8 +20,28 @@ import (
 	"compactor/internal/records"
 	"compactor/internal/result"
 	"compactor/internal/store"
+	"compactor/internal/tableio"
 	"compactor/internal/tablepath"
+	"compactor/internal/trash"
 )
+
+const (
+	// maxFailuresShown is the maximum number of failed deletes that an expiration report lists.
+	maxFailuresShown = 20
+	// deleteChunkSize is the number of deletes between cancellation checks and progress logs. The
+	// storage layer splits each chunk into requests.
+	deleteChunkSize = 4000
+)
+
+// statChunkSize is the number of existence checks between comparisons with the budget.
+const statChunkSize = 512
+
+// defaultSweepBatch is the number of live entries of expired manifests that are examined per pass.
+// It limits a pass to about 100 MiB of memory.
+const defaultSweepBatch = 1_000_000
+
+// errDeletesFailed means that a stage of a sweep was incomplete.
+var errDeletesFailed = errors.New("some files could not be deleted")
 
 // sweep is the plan to delete the files that are reachable only from expired snapshots.
 //
@@ -84,6 +105,117 @@ type batch struct {
 	sizes fileSizes // nil if the table does not record them
 }
 
+func (c *Cleanup) newSweep(ctx context.Context, current *table.Table, retained []table.Snapshot, releases []*release) (*sweep, error) {
+	storage, err := tableio.Open(ctx, current)
+	if err != nil {
+		return nil, err
+	}
+	s := &sweep{
+		opts: c.opts, log: c.log, storage: storage, current: current, retained: retained, unresolved: c.verdict.UnresolvedFiles(),
+		ownDirs: tablepath.TableDirs(current, c.opts.Locations), foreign: c.owner.ForeignDirs(storage, current, c.opts.Locations),
+		guests: newGuestFiles(c.guests), note: c.note,
+	}
+
+	var boundary []table.Snapshot
+	for _, r := range releases {
+		if r.hasAny(history.IDs(retained)) { // The table may have been restored since the commit.
+			return nil, errors.New("an expired snapshot is in the table again, so nothing was deleted")
+		}
+		s.expired = append(s.expired, tableSnapshots(r.Snapshots)...)
+		s.statistics = append(s.statistics, r.Statistics...)
+		s.gracePeriod = max(s.gracePeriod, c.gracePeriod(r))
+		boundary = append(boundary, tableSnapshots(r.Boundary)...)
+	}
+
+	if s.protected, err = filesOfVersions(ctx, storage, c.verdict.Unresolved, retained); err != nil {
+		return nil, err
+	}
+
+	// A repair may have expired a boundary snapshot because of its wrong counts.
+	reader := manifest.Reader{Storage: storage, IgnoreMissing: true, IgnoreCounts: true}
+	s.unreleased = protectedFiles{}
+	if err := s.unreleased.addSnapshots(ctx, reader, boundary, slices.Concat(retained, s.expired)); err != nil {
+		return nil, err
+	}
+
+	earlier := c.predicted
+	c.predicted = nil
+	s.scan, err = s.readManifestLists(ctx, earlier)
+	return s, err
+}
+
+// execute deletes the files, or moves them to bin if there is a grace period, and adds the counts to files. It
+// reports whether no work remains for a later run.
+func (s *sweep) execute(ctx context.Context, bin *trash.Trash, files *result.FileSweep) (isComplete bool, _ error) {
+	if s.opts.isForbidden(s.storage) {
+		err := s.list(ctx, files)
+		files.Paths = nil
+		return err == nil, err
+	}
+
+	d := &deletion{sweep: s, files: files, trash: bin}
+	complete, passComplete := true, true
+	err := s.forEachBatch(ctx, files, maxFailuresShown, func(b batch) {
+		switch b.stage {
+		case stageContent:
+			deleted := !d.overBudget && d.delete(ctx, b)
+			passComplete = passComplete && deleted
+		case stageManifests:
+			deleted := passComplete && d.delete(ctx, b)
+			complete, passComplete = complete && deleted, true
+		default:
+			complete = complete && d.delete(ctx, b)
+		}
+	})
+
+	if d.overBudget {
+		files.LeftCode = result.LeftForNextExpiration
+	}
+	if err == nil && d.hasFailed {
+		err = errDeletesFailed
+	}
+	return complete && err == nil, err
+}
+
+// list counts the files and lists the first of them. The debug log has the others.
+func (s *sweep) list(ctx context.Context, files *result.FileSweep) error {
+	if s.opts.isForbidden(s.storage) {
+		files.LeftCode = result.LeftDeletesDisabled
+	}
+	return s.forEachBatch(ctx, files, result.MaxPaths, func(b batch) {
+		shown := min(len(b.paths), result.MaxPaths-len(files.Paths))
+		files.Paths = append(files.Paths, b.paths[:shown]...)
+		for _, p := range b.paths[shown:] {
+			logPlannedDelete(s.log, p)
+		}
+	})
+}
+
+// forEachBatch passes visit the files of each batch that the table owns, and counts them in files as
+// planned and left. It lists up to maxOutside of the other files.
+func (s *sweep) forEachBatch(ctx context.Context, files *result.FileSweep, maxOutside int, visit func(batch)) error {
+	files.Trash.IsUsed = s.gracePeriod > 0
+	counters := map[stage]*int{
+		stageContent: &files.ContentFiles, stageManifests: &files.Manifests, stageStatistics: &files.Statistics, stageManifestLists: &files.ManifestLists,
+	}
+	for b, err := range s.batches(ctx) {
+		if err != nil {
+			return err
+		}
+		b.paths = s.filterOwned(ctx, b.paths, files, maxOutside)
+		*counters[b.stage] += len(b.paths)
+		files.Planned += len(b.paths)
+		files.PlannedBytes += b.sizes.sum(b.paths)
+		files.Left += len(b.paths)
+
+		visit(b)
+		if ctx.Err() != nil {
+			return fmt.Errorf("delete unreachable files: %w", context.Cause(ctx))
+		}
+	}
+	return nil
+}
+
 // batches yields the unreachable files in the order of their deletion. It ends with the first read
 // error, because a partial view of the table cannot show that a file is unreachable.
 func (s *sweep) batches(ctx context.Context) iter.Seq2[batch, error] {
@@ -127,31 +259,6 @@ func (s *sweep) batches(ctx context.Context) iter.Seq2[batch, error] {
 	}
 }
 
-// forEachBatch passes visit the files of each batch that the table owns, and counts them in files as
-// planned and left. It lists up to maxOutside of the other files.
-func (s *sweep) forEachBatch(ctx context.Context, files *result.FileSweep, maxOutside int, visit func(batch)) error {
-	files.Trash.IsUsed = s.gracePeriod > 0
-	counters := map[stage]*int{
-		stageContent: &files.ContentFiles, stageManifests: &files.Manifests, stageStatistics: &files.Statistics, stageManifestLists: &files.ManifestLists,
-	}
-	for b, err := range s.batches(ctx) {
-		if err != nil {
-			return err
-		}
-		b.paths = s.filterOwned(ctx, b.paths, files, maxOutside)
-		*counters[b.stage] += len(b.paths)
-		files.Planned += len(b.paths)
-		files.PlannedBytes += b.sizes.sum(b.paths)
-		files.Left += len(b.paths)
-
-		visit(b)
-		if ctx.Err() != nil {
-			return fmt.Errorf("delete unreachable files: %w", context.Cause(ctx))
-		}
-	}
-	return nil
-}
-
 // filterOwned returns the paths that may be deleted, and reports the other paths.
 func (s *sweep) filterOwned(ctx context.Context, paths []string, files *result.FileSweep, maxOutside int) (own []string) {
 	for _, p := range paths {
@@ -184,23 +291,94 @@ func (s *sweep) keepsForGuest(ctx context.Context, path string) bool {
 	return isUsed || err != nil
 }
 
-// list counts the files and lists the first of them. The debug log has the others.
-func (s *sweep) list(ctx context.Context, files *result.FileSweep) error {
-	if s.opts.isForbidden(s.storage) {
-		files.LeftCode = result.LeftDeletesDisabled
-	}
-	return s.forEachBatch(ctx, files, result.MaxPaths, func(b batch) {
-		shown := min(len(b.paths), result.MaxPaths-len(files.Paths))
-		files.Paths = append(files.Paths, b.paths[:shown]...)
-		for _, p := range b.paths[shown:] {
-			logPlannedDelete(s.log, p)
-		}
-	})
+// deletion is the progress of sweep.execute.
+type deletion struct {
+	sweep      *sweep
+	files      *result.FileSweep
+	trash      *trash.Trash
+	overBudget bool
+	hasFailed  bool
 }
 
-// defaultSweepBatch is the number of live entries of expired manifests that are examined per pass.
-// It limits a pass to about 100 MiB of memory.
-const defaultSweepBatch = 1_000_000
+// delete deletes files and reports whether all of them are gone.
+func (d *deletion) delete(ctx context.Context, b batch) bool {
+	s, files := d.sweep, d.files
+	paths, complete := d.limitToBudget(ctx, b)
+	for chunk := range slices.Chunk(paths, deleteChunkSize) {
+		if ctx.Err() != nil {
+			return false
+		}
+
+		// Tables share the budget, so it may have shrunk since limitToBudget.
+		granted := s.opts.Budget.Reserve(len(chunk))
+		if granted < len(chunk) {
+			d.overBudget, complete = true, false
+			chunk = chunk[:granted]
+			if granted == 0 {
+				break
+			}
+		}
+
+		failures := d.dispose(ctx, chunk)
+		files.Deleted += len(chunk) - len(failures)
+		files.DeletedBytes += b.sizes.sum(chunk)
+		files.Failed += len(failures)
+		files.Left -= len(chunk)
+		complete = complete && len(failures) == 0
+		s.opts.reportProgress(files.Deleted+files.Failed, files.Planned)
+
+		for _, f := range failures {
+			d.hasFailed = true
+			files.DeletedBytes -= b.sizes.sum([]string{f.Path})
+			if len(files.Failures) < maxFailuresShown {
+				files.Failures = append(files.Failures, f.Err.Error())
+			}
+		}
+		s.log.Info().Int("deleted", files.Deleted).Int("failed", files.Failed).
+			Int("planned", files.Planned).Msg("unreachable files deleted")
+	}
+	return complete
+}
+
+// dispose deletes files, after adding them to the trash if there is a grace period. It returns the failures.
+func (d *deletion) dispose(ctx context.Context, paths []string) (failures []store.DeleteFailure) {
+	if d.sweep.gracePeriod == 0 {
+		return d.sweep.storage.TryDelete(ctx, paths)
+	}
+	failures = d.trash.Move(ctx, paths, d.sweep.gracePeriod)
+	d.files.Trash.Run = d.trash.Run()
+	return failures
+}
+
+// limitToBudget returns the paths that fit in the delete budget and reports whether all of them fit.
+// With a limit, it skips missing files, so that the budget is not spent on files that an earlier run
+// already deleted.
+func (d *deletion) limitToBudget(ctx context.Context, b batch) (selected []string, complete bool) {
+	budget, paths := d.sweep.opts.Budget, b.paths
+	if budget == nil {
+		return paths, true
+	}
+
+	available := budget.available(len(paths))
+	for chunk := range slices.Chunk(paths, statChunkSize) {
+		found, err := filterExisting(ctx, d.sweep.storage, chunk)
+		if err != nil {
+			d.files.Failures = append(d.files.Failures, err.Error())
+			d.files.Failed++
+			d.hasFailed = true
+			return nil, false
+		}
+		missing := len(chunk) - len(found)
+		d.files.Planned, d.files.Left = d.files.Planned-missing, d.files.Left-missing
+		d.files.PlannedBytes -= b.sizes.sum(chunk) - b.sizes.sum(found)
+		selected = append(selected, found...)
+		if len(selected) > available {
+			d.overBudget = true
+			return selected[:available], false
+		}
+	}
+	return selected, true
+}
 
 // referencedMetadata returns the object keys of the table's metadata files, manifest lists and
 // statistics files.

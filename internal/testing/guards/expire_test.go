@@ -25,7 +25,7 @@ var expireGuards = []guard{
 	},
 	{
 		name:        "expiration keeps the inputs of a lost output",
-		file:        "internal/gc/cleanup_outputs.go",
+		file:        "internal/gc/cleanup_checks.go",
 		snippet:     "if len(replacing) == 0 {",
 		replacement: "if true {",
 		test:        "TestExpire_KeepsInputsOfLostOutput/missing",

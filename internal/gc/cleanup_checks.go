@@ -79,3 +79,33 @@ func filesAddedBy(ctx context.Context, files *store.FS, heads []table.Snapshot, 
 	})
 	return sizes, err
 }
+
+// AuditHeads returns ErrIntegrity if a ref that outlives the expiring snapshots has provably lost manifests. Only older
+// snapshots still reference their files, so the sweep would delete them.
+func AuditHeads(ctx context.Context, tbl *table.Table, snapshots []table.Snapshot) error {
+	reader, err := manifest.NewReader(ctx, tbl)
+	if err != nil {
+		return err
+	}
+
+	auditor, expiring := manifest.NewAuditor(reader.Storage, tbl.Metadata()), history.IDSet(history.IDs(snapshots))
+	for name, ref := range tbl.Metadata().Refs() {
+		head := tbl.SnapshotByID(ref.SnapshotID)
+		if head == nil || expiring[ref.SnapshotID] {
+			continue
+		}
+		manifests, err := reader.List(*head)
+		if err != nil {
+			return err
+		}
+		audit, err := auditor.Audit(head, manifests)
+		if err != nil {
+			return err
+		}
+		if audit.Corruption != "" {
+			return fmt.Errorf("expiration could delete files that %s has lost: the manifest list of snapshot %d %s; run compactor check %s: %w",
+				name, audit.CorruptID, audit.Corruption, textfmt.ShellQuote(tablename.Of(tbl)), outcome.ErrIntegrity)
+		}
+	}
+	return nil
+}
