@@ -106,7 +106,7 @@ func withFieldIDs(raw []byte) ([]byte, *iceberg.Schema, error) {
 		e := &footer.Schema[i]
 		e.FieldID = nil
 		if e.Converted != nil && *e.Converted == parquet.ConvertedDecimal {
-			e.Logical = parquet.LogicalType{Kind: parquet.LogicalDecimal, Precision: e.Precision, Scale: e.Scale}
+			e.Logical = parquet.LogicalType{Kind: parquet.LogicalDecimal, Precision: e.Precision, Scale: e.Scale.V}
 		}
 	}
 	n := idAssigner{elements: footer.Schema, children: make([][]int, len(footer.Schema))}

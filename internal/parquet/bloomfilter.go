@@ -3,13 +3,13 @@ package parquet
 // bloomFilterHeader precedes a Bloom filter's bitset. Each union has a single member: BLOCK, XXHASH
 // and UNCOMPRESSED.
 type bloomFilterHeader struct {
-	Bytes       int32 `thrift:"1"`
-	Algorithm   int16 `thrift:"2,union"`
-	Hash        int16 `thrift:"3,union"`
-	Compression int16 `thrift:"4,union"`
+	Bytes       int32  `thrift:"1,required"`
+	Algorithm   Member `thrift:"2,required"`
+	Hash        Member `thrift:"3,required"`
+	Compression Member `thrift:"4,required"`
 }
 
 // AppendBloomFilterHeader appends the header for a bitset of numBytes bytes to b.
 func AppendBloomFilterHeader(b []byte, numBytes int32) []byte {
-	return appendThrift(bloomFilterCodec, b, &bloomFilterHeader{numBytes, 1, 1, 1})
+	return appendThrift(b, &bloomFilterHeader{numBytes, 1, 1, 1})
 }

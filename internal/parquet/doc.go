@@ -2,12 +2,14 @@
 // pages: Thrift metadata, page layout, statistics, compression, and the RLE and delta encodings.
 //
 // Other libraries do not preserve whether a checksum, null count or exactness flag was present.
-// This package represents such optional fields as pointers or nil slices.
+// This package represents such optional fields as pointers or nil slices, in its own structs for
+// parquet-go's Thrift codec.
 //
 // # Untrusted input
 //
 // Every length, count, width and offset is checked against the available bytes and the caller's
-// expectation before memory is allocated. A page never decompresses beyond the size in its header.
+// expectation before memory is allocated; a long Thrift list grows as its elements are read. A page
+// never decompresses beyond the size in its header.
 // Nesting depth is limited. Redundant value and row counts must agree. Unknown fields are skipped
 // for forward compatibility.
 //

@@ -4,9 +4,9 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
-	"reflect"
 	"time"
-	"unsafe"
+
+	"github.com/parquet-go/parquet-go/encoding/thrift"
 )
 
 // Type is a physical type.
@@ -151,7 +151,7 @@ func (u TimeUnit) Duration() time.Duration {
 }
 
 // ColumnOrder is the field id of the ColumnOrder union.
-type ColumnOrder int16
+type ColumnOrder = Member
 
 // TypeDefinedOrder is the order that a column's type defines.
 const TypeDefinedOrder ColumnOrder = 1
@@ -159,29 +159,35 @@ const TypeDefinedOrder ColumnOrder = 1
 // LogicalType is a logical type annotation. Kind determines which other fields apply.
 type LogicalType struct {
 	Kind      LogicalKind
-	Scale     int32    `thrift:"5.1"`
-	Precision int32    `thrift:"5.2"`
-	UTC       bool     `thrift:"7.1 8.1"`
-	Unit      TimeUnit `thrift:"7.2 8.2,union"`
-	BitWidth  int8     `thrift:"10.1"`
-	Signed    bool     `thrift:"10.2"`
-	Version   int8     `thrift:"16.1,if=Version"` // of the variant specification
-	CRS       string   `thrift:"17.1 18.1,if=CRS"`
-	Algorithm int32    `thrift:"18.2,if=Algorithm"` // for interpolating edges
+	Scale     int32
+	Precision int32
+	UTC       bool
+	Unit      TimeUnit
+	BitWidth  int8
+	Signed    bool
+	Version   int8 // of the variant specification
+	CRS       string
+	Algorithm int32 // for interpolating edges
 }
 
 // SchemaElement is a node of the schema tree, which is stored in preorder.
 type SchemaElement struct {
-	Type        *Type       `thrift:"1"`
-	TypeLength  int32       `thrift:"2,if=TypeLength"`
-	Repetition  *Repetition `thrift:"3"`
-	Name        string      `thrift:"4"`
-	NumChildren int32       `thrift:"5,if=NumChildren"`
-	Converted   *int32      `thrift:"6"`
-	Scale       int32       `thrift:"7,if=Precision"`
-	Precision   int32       `thrift:"8,if=Precision"`
-	FieldID     *int32      `thrift:"9"`
-	Logical     LogicalType `thrift:"10,union if=Logical"`
+	Type        *Type              `thrift:"1"`
+	TypeLength  int32              `thrift:"2"`
+	Repetition  *Repetition        `thrift:"3"`
+	Name        string             `thrift:"4,required"`
+	NumChildren int32              `thrift:"5"`
+	Converted   *int32             `thrift:"6"`
+	Scale       thrift.Null[int32] `thrift:"7"`
+	Precision   int32              `thrift:"8"`
+	FieldID     *int32             `thrift:"9"`
+	Logical     LogicalType        `thrift:"10"`
+}
+
+// SetDecimal repeats the precision and scale of a decimal logical type in the fields that older readers use.
+func (e *SchemaElement) SetDecimal() {
+	e.Precision = e.Logical.Precision
+	e.Scale = thrift.Null[int32]{V: e.Logical.Scale, Valid: e.Precision != 0}
 }
 
 // Annotation returns the element's logical type. If it has only a converted type, as older writers record,
@@ -193,7 +199,7 @@ func (e *SchemaElement) Annotation() LogicalType {
 
 	switch c := *e.Converted; {
 	case c == ConvertedDecimal:
-		return LogicalType{Kind: LogicalDecimal, Precision: e.Precision, Scale: e.Scale}
+		return LogicalType{Kind: LogicalDecimal, Precision: e.Precision, Scale: e.Scale.V}
 	case c >= ConvertedUint8 && c <= ConvertedInt64:
 		return LogicalType{Kind: LogicalInteger, BitWidth: 8 << ((c - ConvertedUint8) % 4), Signed: c > ConvertedUint64}
 	default:
@@ -215,27 +221,27 @@ var convertedAnnotations = map[int32]LogicalType{
 // parquet.thrift. The deprecated min and max fields are not read.
 type Statistics struct {
 	NullCount *int64 `thrift:"3"`
-	Max       []byte `thrift:"5,if=Max"`
-	Min       []byte `thrift:"6,if=Min"`
+	Max       []byte `thrift:"5"`
+	Min       []byte `thrift:"6"`
 	MaxExact  *bool  `thrift:"7"`
 	MinExact  *bool  `thrift:"8"`
 }
 
 // ColumnMetaData describes a column chunk.
 type ColumnMetaData struct {
-	Type              Type                `thrift:"1"`
-	Encodings         []Encoding          `thrift:"2"`
-	Path              []string            `thrift:"3"`
-	Codec             Codec               `thrift:"4"`
-	NumValues         int64               `thrift:"5"`
-	TotalUncompressed int64               `thrift:"6"`
-	TotalCompressed   int64               `thrift:"7"`
-	DataPageOffset    int64               `thrift:"9"`
+	Type              Type                `thrift:"1,required"`
+	Encodings         []Encoding          `thrift:"2,required"`
+	Path              []string            `thrift:"3,required"`
+	Codec             Codec               `thrift:"4,required"`
+	NumValues         int64               `thrift:"5,required"`
+	TotalUncompressed int64               `thrift:"6,required"`
+	TotalCompressed   int64               `thrift:"7,required"`
+	DataPageOffset    int64               `thrift:"9,required"`
 	DictionaryOffset  *int64              `thrift:"11"`
 	Statistics        *Statistics         `thrift:"12"`
-	EncodingStats     []PageEncodingStats `thrift:"13,unread if=EncodingStats"` // an empty list would mean no pages
-	BloomOffset       int64               `thrift:"14,unread if=BloomLength"`
-	BloomLength       int32               `thrift:"15,unread if=BloomLength"`
+	EncodingStats     []PageEncodingStats `thrift:"13"` // an empty list would mean no pages
+	BloomOffset       int64               `thrift:"14"`
+	BloomLength       int32               `thrift:"15"`
 }
 
 // Start returns the offset of the chunk's first page. It ignores a dictionary offset that does not
@@ -249,74 +255,57 @@ func (m *ColumnMetaData) Start() int64 {
 
 // PageEncodingStats counts pages of one kind and encoding.
 type PageEncodingStats struct {
-	Type     PageType `thrift:"1"`
-	Encoding Encoding `thrift:"2"`
-	Count    int32    `thrift:"3"`
-}
-
-// ColumnExtras holds the ColumnMetaData fields that ReadFooter skips. They are rarely needed, and
-// some old writers used their IDs for other fields.
-type ColumnExtras struct {
-	EncodingStats []PageEncodingStats `thrift:"13"`
-	BloomOffset   int64               `thrift:"14"`
-	BloomLength   int32               `thrift:"15"`
-}
-
-// FooterExtras holds the ColumnExtras of every column chunk.
-type FooterExtras struct {
-	RowGroups []struct {
-		Columns []struct {
-			Meta ColumnExtras `thrift:"3"`
-		} `thrift:"1"`
-	} `thrift:"4"`
+	Type     PageType `thrift:"1,required"`
+	Encoding Encoding `thrift:"2,required"`
+	Count    int32    `thrift:"3,required"`
 }
 
 // ColumnChunk is a column of a row group.
 type ColumnChunk struct {
-	FilePath          string          `thrift:"1,if=FilePath"` // set when the data is in another file
-	Deprecated        int64           `thrift:"2,unread"`      // file_offset, which readers must ignore
+	FilePath          string          `thrift:"1"`           // set when the data is in another file
+	Deprecated        int64           `thrift:"2,writezero"` // file_offset, which readers must ignore
 	Meta              *ColumnMetaData `thrift:"3"`
-	OffsetIndexOffset int64           `thrift:"4,if=OffsetIndexLength"`
-	OffsetIndexLength int32           `thrift:"5,if=OffsetIndexLength"`
-	ColumnIndexOffset int64           `thrift:"6,if=ColumnIndexLength"`
-	ColumnIndexLength int32           `thrift:"7,if=ColumnIndexLength"`
+	OffsetIndexOffset int64           `thrift:"4"`
+	OffsetIndexLength int32           `thrift:"5"`
+	ColumnIndexOffset int64           `thrift:"6"`
+	ColumnIndexLength int32           `thrift:"7"`
 	Encryption        *struct{}       `thrift:"8"`
-	EncryptedMeta     []byte          `thrift:"9,if=EncryptedMeta"`
+	EncryptedMeta     []byte          `thrift:"9"`
 }
 
 // RowGroup is a horizontal slice of a file.
 type RowGroup struct {
-	Columns         []ColumnChunk   `thrift:"1"`
-	TotalByteSize   int64           `thrift:"2"`
-	NumRows         int64           `thrift:"3"`
-	SortingColumns  []SortingColumn `thrift:"4,unread if=SortingColumns"`
-	FileOffset      int64           `thrift:"5,unread"`
-	TotalCompressed int64           `thrift:"6,unread"`
-	Ordinal         int16           `thrift:"7,unread"`
+	Columns         []ColumnChunk   `thrift:"1,required"`
+	TotalByteSize   int64           `thrift:"2,required"`
+	NumRows         int64           `thrift:"3,required"`
+	SortingColumns  []SortingColumn `thrift:"4"`
+	FileOffset      int64           `thrift:"5,writezero"`
+	TotalCompressed int64           `thrift:"6,writezero"`
+	Ordinal         int16           `thrift:"7,writezero"`
 }
 
 // SortingColumn is a key by which the rows of a row group are sorted.
 type SortingColumn struct {
-	Column     int32 `thrift:"1"`
-	Descending bool  `thrift:"2"`
-	NullsFirst bool  `thrift:"3"`
+	Column     int32 `thrift:"1,required"`
+	Descending bool  `thrift:"2,required"`
+	NullsFirst bool  `thrift:"3,required"`
 }
 
 // KeyValue is an entry of the footer's key-value metadata.
 type KeyValue struct {
-	Key   string `thrift:"1"`
-	Value string `thrift:"2"`
+	Key   string `thrift:"1,writezero"`
+	Value string `thrift:"2,writezero"`
 }
 
 // FileMetaData is the footer.
 type FileMetaData struct {
-	Version      int32           `thrift:"1"`
-	Schema       []SchemaElement `thrift:"2"`
-	NumRows      int64           `thrift:"3"`
-	RowGroups    []RowGroup      `thrift:"4"`
-	KeyValues    []KeyValue      `thrift:"5,unread if=KeyValues"`
-	CreatedBy    string          `thrift:"6"`
-	ColumnOrders []ColumnOrder   `thrift:"7,union"`
+	Version      int32           `thrift:"1,required"`
+	Schema       []SchemaElement `thrift:"2,required"`
+	NumRows      int64           `thrift:"3,required"`
+	RowGroups    []RowGroup      `thrift:"4,required"`
+	KeyValues    []KeyValue      `thrift:"5"`
+	CreatedBy    string          `thrift:"6,writezero"`
+	ColumnOrders []ColumnOrder   `thrift:"7,writezero"`
 	Encryption   *struct{}       `thrift:"8"`
 	// RawSchema is the serialized schema. ReadFooter sets it, and Append ignores it.
 	RawSchema []byte
@@ -324,10 +313,10 @@ type FileMetaData struct {
 
 // PageHeader precedes every page. Type determines whether Data, Dictionary or DataV2 is set.
 type PageHeader struct {
-	Type         PageType              `thrift:"1"`
-	Uncompressed int32                 `thrift:"2"`
-	Compressed   int32                 `thrift:"3"`
-	CRC          *uint32               `thrift:"4"`
+	Type         PageType              `thrift:"1,required"`
+	Uncompressed int32                 `thrift:"2,required"`
+	Compressed   int32                 `thrift:"3,required"`
+	CRC          *int32                `thrift:"4"`
 	Data         *DataPageHeader       `thrift:"5"`
 	Dictionary   *DictionaryPageHeader `thrift:"7"`
 	DataV2       *DataPageHeaderV2     `thrift:"8"`
@@ -335,21 +324,21 @@ type PageHeader struct {
 
 // DataPageHeader describes a v1 data page.
 type DataPageHeader struct {
-	NumValues  int32       `thrift:"1"`
-	Encoding   Encoding    `thrift:"2"`
-	Definition Encoding    `thrift:"3"`
-	Repetition Encoding    `thrift:"4"`
+	NumValues  int32       `thrift:"1,required"`
+	Encoding   Encoding    `thrift:"2,required"`
+	Definition Encoding    `thrift:"3,required"`
+	Repetition Encoding    `thrift:"4,required"`
 	Statistics *Statistics `thrift:"5"`
 }
 
 // DataPageHeaderV2 describes a v2 data page.
 type DataPageHeaderV2 struct {
-	NumValues        int32       `thrift:"1"`
-	NumNulls         int32       `thrift:"2"`
-	NumRows          int32       `thrift:"3"`
-	Encoding         Encoding    `thrift:"4"`
-	DefinitionLength int32       `thrift:"5"`
-	RepetitionLength int32       `thrift:"6"`
+	NumValues        int32       `thrift:"1,required"`
+	NumNulls         int32       `thrift:"2,required"`
+	NumRows          int32       `thrift:"3,required"`
+	Encoding         Encoding    `thrift:"4,required"`
+	DefinitionLength int32       `thrift:"5,required"`
+	RepetitionLength int32       `thrift:"6,required"`
 	IsCompressed     *bool       `thrift:"7"` // nil means true
 	Statistics       *Statistics `thrift:"8"`
 }
@@ -360,82 +349,51 @@ func (h *DataPageHeaderV2) IsUncompressed() bool { return h.IsCompressed != nil 
 
 // DictionaryPageHeader describes a dictionary page.
 type DictionaryPageHeader struct {
-	NumValues int32    `thrift:"1"`
-	Encoding  Encoding `thrift:"2"`
+	NumValues int32    `thrift:"1,required"`
+	Encoding  Encoding `thrift:"2,required"`
 }
-
-var (
-	footerCodec      = newThriftCodec(reflect.TypeFor[FileMetaData](), false)
-	rowGroupCodec    = newThriftCodec(reflect.TypeFor[RowGroup](), false)
-	extrasCodec      = newThriftCodec(reflect.TypeFor[FooterExtras](), false)
-	pageHeaderCodec  = newThriftCodec(reflect.TypeFor[PageHeader](), false)
-	columnIndexCodec = newThriftCodec(reflect.TypeFor[ColumnIndex](), false)
-	offsetIndexCodec = newThriftCodec(reflect.TypeFor[offsetIndex](), false)
-	bloomFilterCodec = newThriftCodec(reflect.TypeFor[bloomFilterHeader](), false)
-)
 
 // ReadFooter decodes a serialized FileMetaData. The caller must validate the sizes and counts in
 // it. The result does not alias b.
 func ReadFooter(b []byte) (*FileMetaData, error) {
 	b = bytes.Clone(b)
 	m := &FileMetaData{}
-	if _, err := decodeThrift(footerCodec, b, m); err != nil {
+	if _, err := decodeThrift(b, m); err != nil {
 		return nil, fmt.Errorf("read footer: %w", err)
 	}
 
-	from, to := findField(b, schemaFieldID)
-	m.RawSchema = b[from:to]
-	return m, nil
-}
-
-// Fields of FileMetaData.
-const (
-	schemaFieldID    = 2
-	rowGroupsFieldID = 4
-)
-
-// findField returns the range of a field's value in a serialized struct. It is empty if the field is absent.
-func findField(b []byte, want int16) (from, to int) {
-	r := &thriftReader{buf: b}
-	for id, t, ok := r.field(0); ok; id, t, ok = r.field(id) {
-		from = r.pos
-		if r.skip(t, false, maxThriftDepth); id == want {
-			return from, r.pos
-		}
-	}
-	return 0, 0
-}
-
-// ReadFooterExtras decodes the column metadata fields that ReadFooter skips.
-func ReadFooterExtras(b []byte) (*FooterExtras, error) {
-	m := &FooterExtras{}
-	if _, err := decodeThrift(extrasCodec, b, m); err != nil {
-		return nil, fmt.Errorf("read footer: %w", err)
-	}
+	m.RawSchema = appendThrift(nil, m.Schema)
 	return m, nil
 }
 
 // Append appends the serialized footer to b.
-func (m *FileMetaData) Append(b []byte) []byte { return appendThrift(footerCodec, b, m) }
+func (m *FileMetaData) Append(b []byte) []byte { return appendThrift(b, m) }
 
 // Frame returns the parts of the serialized footer before and after n serialized row groups, which replace
 // m.RowGroups. It lets a writer produce one row group at a time.
 func (m *FileMetaData) Frame(n int) (before, after []byte) {
-	b := m.Append(nil)
-	from, to := findField(b, rowGroupsFieldID)
-	return appendListHeader(b[:from:from], n, thriftStruct), b[to:]
+	// An empty struct takes one byte, as does the end of the footer.
+	head := appendThrift(nil, &struct {
+		Version   int32           `thrift:"1,required"`
+		Schema    []SchemaElement `thrift:"2,required"`
+		NumRows   int64           `thrift:"3,required"`
+		RowGroups []struct{}      `thrift:"4,required"`
+	}{m.Version, m.Schema, m.NumRows, make([]struct{}, n)})
+	before = head[:len(head)-n-1]
+
+	whole := *m
+	whole.RowGroups = make([]RowGroup, n)
+	return before, whole.Append(nil)[len(before)+n*len(new(RowGroup).Append(nil)):]
 }
 
 // Append appends the serialized row group to b.
-func (g *RowGroup) Append(b []byte) []byte { return appendThrift(rowGroupCodec, b, g) }
+func (g *RowGroup) Append(b []byte) []byte { return appendThrift(b, g) }
 
-// ReadRowGroup decodes the result of RowGroup.Append, including the fields that ReadFooter skips. The result
-// aliases b.
+// ReadRowGroup decodes the result of RowGroup.Append. The result aliases b.
 func ReadRowGroup(b []byte) (*RowGroup, error) {
 	g := &RowGroup{}
-	r := &thriftReader{buf: b, readsAll: true}
-	if rowGroupCodec.read(r, thriftStruct, unsafe.Pointer(g)); r.err != nil {
-		return nil, fmt.Errorf("read row group: %w", r.err)
+	if _, err := decodeThrift(b, g); err != nil {
+		return nil, fmt.Errorf("read row group: %w", err)
 	}
 	return g, nil
 }
@@ -443,8 +401,8 @@ func ReadRowGroup(b []byte) (*RowGroup, error) {
 // ReadPageHeader decodes the page header at the start of b and returns its length. It does not
 // validate the sizes in the header.
 func ReadPageHeader(b []byte) (*PageHeader, int, error) {
-	h := &PageHeader{Type: -1}
-	n, err := decodeThrift(pageHeaderCodec, b, h)
+	h := &PageHeader{}
+	n, err := decodeThrift(b, h)
 	if err != nil {
 		return nil, 0, fmt.Errorf("read page header: %w", err)
 	}
@@ -452,4 +410,4 @@ func ReadPageHeader(b []byte) (*PageHeader, int, error) {
 }
 
 // Append appends the serialized header to b.
-func (h *PageHeader) Append(b []byte) []byte { return appendThrift(pageHeaderCodec, b, h) }
+func (h *PageHeader) Append(b []byte) []byte { return appendThrift(b, h) }

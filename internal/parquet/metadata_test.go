@@ -1,7 +1,6 @@
 package parquet
 
 import (
-	"reflect"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -22,7 +21,7 @@ func TestFooter_OmitsUnknownEncodingStats(t *testing.T) {
 	footer := wideFooter()
 	footer.RowGroups[0].Columns[1].Meta.EncodingStats = nil // as in a chunk copied from an old arrow-rs file
 	var found statsOnly
-	_, err := decodeThrift(newThriftCodec(reflect.TypeFor[statsOnly](), false), footer.Append(nil), &found)
+	_, err := decodeThrift(footer.Append(nil), &found)
 	require.NoError(t, err)
 	require.NotNil(t, found.RowGroups[0].Columns[0].Meta.Stats)
 	require.Nil(t, found.RowGroups[0].Columns[1].Meta.Stats)
@@ -50,7 +49,7 @@ func wideFooter() *FileMetaData {
 func BenchmarkMetadata(b *testing.B) {
 	footer := wideFooter()
 	raw := footer.Append(nil)
-	crc := uint32(1)
+	crc := int32(1)
 	header := PageHeader{Type: DataPage, Uncompressed: 1000, Compressed: 900, CRC: &crc, Data: &DataPageHeader{NumValues: 100, Encoding: Plain}}
 	page := header.Append(nil)
 	b.Run("read-footer", func(b *testing.B) {

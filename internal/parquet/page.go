@@ -159,7 +159,7 @@ func ParsePage(b []byte) (Page, error) {
 
 	end := n + int(h.Compressed)
 	p := Page{Header: h, Raw: b[:end:end], Body: b[n:end:end]}
-	if h.CRC != nil && crc32.ChecksumIEEE(p.Body) != *h.CRC {
+	if h.CRC != nil && crc32.ChecksumIEEE(p.Body) != uint32(*h.CRC) {
 		return Page{}, ErrChecksum
 	}
 

@@ -7,33 +7,33 @@ import (
 
 // PageLocation is an entry of the offset index.
 type PageLocation struct {
-	Offset   int64 `thrift:"1"`
-	Size     int32 `thrift:"2"` // including the header
-	FirstRow int64 `thrift:"3"`
+	Offset   int64 `thrift:"1,required"`
+	Size     int32 `thrift:"2,required"` // including the header
+	FirstRow int64 `thrift:"3,required"`
 }
 
 // ColumnIndex has the bounds of every data page of a column chunk.
 type ColumnIndex struct {
-	NullPages  []bool   `thrift:"1"`
-	Min        [][]byte `thrift:"2"`
-	Max        [][]byte `thrift:"3"`
-	Order      int32    `thrift:"4"` // 0 unordered, 1 ascending, 2 descending
-	NullCounts []int64  `thrift:"5,if=NullCounts"`
+	NullPages  []bool   `thrift:"1,required"`
+	Min        [][]byte `thrift:"2,required"`
+	Max        [][]byte `thrift:"3,required"`
+	Order      int32    `thrift:"4,required"` // 0 unordered, 1 ascending, 2 descending
+	NullCounts []int64  `thrift:"5"`
 }
 
 type offsetIndex struct {
-	Pages []PageLocation `thrift:"1"`
+	Pages []PageLocation `thrift:"1,required"`
 }
 
 // AppendOffsetIndex appends the serialized offset index of the pages to b.
 func AppendOffsetIndex(b []byte, pages []PageLocation) []byte {
-	return appendThrift(offsetIndexCodec, b, &offsetIndex{pages})
+	return appendThrift(b, &offsetIndex{pages})
 }
 
 // ReadOffsetIndex reads a serialized offset index.
 func ReadOffsetIndex(b []byte) ([]PageLocation, error) {
 	o := &offsetIndex{}
-	if _, err := decodeThrift(offsetIndexCodec, b, o); err != nil {
+	if _, err := decodeThrift(b, o); err != nil {
 		return nil, fmt.Errorf("read offset index: %w", err)
 	}
 	return o.Pages, nil
@@ -42,8 +42,11 @@ func ReadOffsetIndex(b []byte) ([]PageLocation, error) {
 // ReadColumnIndex reads a serialized column index. Lists of different lengths are an error.
 func ReadColumnIndex(b []byte) (*ColumnIndex, error) {
 	c := &ColumnIndex{}
-	if _, err := decodeThrift(columnIndexCodec, b, c); err != nil {
+	if _, err := decodeThrift(b, c); err != nil {
 		return nil, fmt.Errorf("read column index: %w", err)
+	}
+	if len(c.NullCounts) == 0 {
+		c.NullCounts = nil
 	}
 	n := len(c.NullPages)
 	if len(c.Min) != n || len(c.Max) != n || (c.NullCounts != nil && len(c.NullCounts) != n) {
@@ -53,7 +56,7 @@ func ReadColumnIndex(b []byte) (*ColumnIndex, error) {
 }
 
 // Append appends the serialized index to b.
-func (c *ColumnIndex) Append(b []byte) []byte { return appendThrift(columnIndexCodec, b, c) }
+func (c *ColumnIndex) Append(b []byte) []byte { return appendThrift(b, c) }
 
 // ForIndex returns a summary that is valid only for NewColumnIndex and does not retain long bounds.
 // The exact bounds of pages with one long value each are twice as large as the decoded chunk.

@@ -1,182 +1,139 @@
+//nolint:wrapcheck // decodeThrift wraps the errors of the reader.
 package parquet
 
 import (
-	"encoding/binary"
+	"bytes"
+	"errors"
 	"fmt"
+	"slices"
+
+	"github.com/parquet-go/parquet-go/encoding/thrift"
 )
 
-// thriftType is a field or element type of the compact protocol.
-type thriftType byte
+// maxThriftDepth limits the nesting of structs and collections. Parquet needs fewer than ten levels.
+const maxThriftDepth = 64
 
-// The types of the compact protocol. A boolean field carries its value in its type; an element of a
-// list of booleans is a byte.
-const (
-	thriftStop   thriftType = 0
-	thriftTrue   thriftType = 1
-	thriftFalse  thriftType = 2
-	thriftByte   thriftType = 3
-	thriftI16    thriftType = 4
-	thriftI32    thriftType = 5
-	thriftI64    thriftType = 6
-	thriftDouble thriftType = 7
-	thriftBinary thriftType = 8
-	thriftList   thriftType = 9
-	thriftSet    thriftType = 10
-	thriftMap    thriftType = 11
-	thriftStruct thriftType = 12
-)
+// decodeThrift decodes the struct at the start of b and returns its length. Strings and byte slices in v alias b.
+// Like Parquet's Java reader, it skips a field of an unknown ID or an unexpected type, and fails if a required
+// field is then missing.
+func decodeThrift(b []byte, v any) (int, error) {
+	r := &thriftReader{BytesReader: new(thrift.CompactProtocol).NewReaderFromBytes(b), depth: 1}
+	if err := thrift.NewDecoder(r).Decode(v); err != nil {
+		// err is not wrapped, because callers would take io.EOF for an error of the object store.
+		return 0, fmt.Errorf("%w at byte %d: %s", ErrCorrupt, r.BytesRead(), err.Error())
+	}
+	return r.BytesRead(), nil
+}
 
-// maxThriftDepth limits the nesting of structs. Parquet needs six levels.
-const maxThriftDepth = 32
-
-// thriftReader decodes the Thrift compact protocol. After the first error, which wraps ErrCorrupt,
-// all methods return zero values. Returned slices alias buf.
+// thriftReader limits nesting. parquet-go bounds its allocations, but it skips unknown fields recursively, so
+// a hostile footer could overflow the stack.
 type thriftReader struct {
-	buf []byte
-	pos int
-	err error
+	thrift.BytesReader
 
-	readsAll bool // including the fields that are tagged unread
+	depth int
+	// siblings holds, for each open struct or collection, how many more follow it in the same collection.
+	siblings [maxThriftDepth]uint32
+	// isElement is true where the level above is a collection, which ends with its last element.
+	isElement [maxThriftDepth]bool
 }
 
-func (r *thriftReader) fail(format string, args ...any) {
-	if r.err == nil {
-		r.err = fmt.Errorf("%w at byte %d: %s", ErrCorrupt, r.pos, fmt.Sprintf(format, args...))
+func (r *thriftReader) ReadField() (thrift.Field, error) {
+	f, err := r.BytesReader.ReadField()
+	switch {
+	case err != nil:
+	case f.Type == thrift.STOP:
+		r.leave()
+	case countNested(f.Type, 1) > 0:
+		err = r.enter(1, false)
 	}
+	return f, err
 }
 
-// field reads a field header, given the previous field's ID or 0 for the first field. It returns
-// false at the end of the struct.
-func (r *thriftReader) field(last int16) (id int16, t thriftType, ok bool) {
-	header := r.byte()
-	if t = thriftType(header & 0x0f); t == thriftStop {
-		return 0, t, false
-	}
-	if delta := int16(header >> 4); delta != 0 {
-		return last + delta, t, true
-	}
-	return int16(r.zigzag(16)), t, r.err == nil
+func (r *thriftReader) ReadList() (thrift.List, error) {
+	l, err := r.BytesReader.ReadList()
+	return l, errors.Join(err, r.enter(countNested(l.Type, l.Size), true))
 }
 
-// expect fails the read if a known field has the wrong type, and reports whether reading can
-// continue.
-func (r *thriftReader) expect(got, want thriftType) bool {
-	if got != want {
-		r.fail("Thrift type is %d, expected %d", got, want)
-	}
-	return r.err == nil
+func (r *thriftReader) ReadSet() (thrift.Set, error) {
+	l, err := r.ReadList()
+	return thrift.Set(l), err
 }
 
-// bytes reads a byte string, which is never nil unless there is an error.
-func (r *thriftReader) bytes() []byte { return r.take(r.uvarint()) }
-
-func (r *thriftReader) take(n uint64) []byte {
-	if r.err == nil && n > uint64(len(r.buf)-r.pos) {
-		r.fail("length %d exceeds remaining input size %d", n, len(r.buf)-r.pos)
-	}
-	if r.err != nil {
-		return nil
-	}
-	start := r.pos
-	r.pos += int(n)
-	return r.buf[start:r.pos:r.pos]
+func (r *thriftReader) ReadMap() (thrift.Map, error) {
+	m, err := r.BytesReader.ReadMap()
+	return m, errors.Join(err, r.enter(countNested(m.Key, m.Size)+countNested(m.Value, m.Size), true))
 }
 
-// listHeader reads the element type and the count of a list or set.
-func (r *thriftReader) listHeader() (thriftType, int) {
-	header := r.byte()
-	n := uint64(header >> 4)
-	if n == 15 {
-		n = r.uvarint()
-	}
-	return thriftType(header & 0x0f), r.count(n)
+// ReadBytes clips the result, so that appending to it cannot overwrite the input.
+func (r *thriftReader) ReadBytes() ([]byte, error) {
+	b, err := r.BytesReader.ReadBytes()
+	return slices.Clip(b), err
 }
 
-// count validates an element count against the remaining input. Each element takes at least a byte.
-func (r *thriftReader) count(n uint64) int {
-	if r.err == nil && n > uint64(len(r.buf)-r.pos) {
-		r.fail("element count %d exceeds remaining input size %d", n, len(r.buf)-r.pos)
-	}
-	if r.err != nil {
-		return 0
-	}
-	return int(n)
+// Discard is how the decoder skips a string. It is not part of the embedded interface.
+func (r *thriftReader) Discard(n int) (int, error) {
+	return r.BytesReader.(interface{ Discard(int) (int, error) }).Discard(n)
 }
 
-// skip discards a field value or a collection element.
-func (r *thriftReader) skip(t thriftType, element bool, depth int) {
-	if depth == 0 {
-		r.fail("Thrift value is nested too deeply")
+// countNested returns n if values of type t contain other values, and 0 otherwise.
+func countNested(t thrift.Type, n int32) uint32 {
+	if t == thrift.STRUCT || t == thrift.LIST || t == thrift.SET || t == thrift.MAP {
+		return uint32(n)
 	}
-	if r.err != nil {
-		return
-	}
+	return 0
+}
 
-	switch t {
-	case thriftTrue, thriftFalse:
-		if element {
-			r.byte()
-		}
-	case thriftByte:
-		r.byte()
-	case thriftI16, thriftI32, thriftI64:
-		r.uvarint()
-	case thriftDouble:
-		r.take(8)
-	case thriftBinary:
-		r.bytes()
-	case thriftList, thriftSet:
-		inner, n := r.listHeader()
-		for i := 0; i < n && r.err == nil; i++ {
-			r.skip(inner, true, depth-1)
-		}
-	case thriftMap:
-		n := r.count(r.uvarint())
-		if n == 0 {
+// enter descends to n consecutive structs or collections. A collection that contains none ends at once.
+func (r *thriftReader) enter(n uint32, isElement bool) error {
+	switch {
+	case n == 0:
+		r.leave()
+	case r.depth == maxThriftDepth:
+		return errors.New("a Thrift value is nested too deeply")
+	default:
+		r.siblings[r.depth] = n - 1
+		r.isElement[r.depth] = isElement
+		r.depth++
+	}
+	return nil
+}
+
+// leave ends the innermost struct or collection, and the collections of which it is the last element.
+func (r *thriftReader) leave() {
+	for r.siblings[r.depth-1] == 0 {
+		r.depth--
+		if !r.isElement[r.depth] {
 			return
 		}
-		kinds := r.byte()
-		for i := 0; i < n && r.err == nil; i++ {
-			r.skip(thriftType(kinds>>4), true, depth-1)
-			r.skip(thriftType(kinds&0x0f), true, depth-1)
-		}
-	case thriftStruct:
-		for id, t, ok := r.field(0); ok; id, t, ok = r.field(id) {
-			r.skip(t, false, depth-1)
-		}
-	default:
-		r.fail("unknown type %d", t)
 	}
+	r.siblings[r.depth-1]--
 }
 
-func (r *thriftReader) byte() byte {
-	if r.err != nil || r.pos >= len(r.buf) {
-		r.fail("unexpected end of input")
-		return 0
+// appendThrift appends the encoding of v to b.
+func appendThrift(b []byte, v any) []byte {
+	out := bytes.NewBuffer(b)
+	if err := thrift.NewEncoder(thriftWriter{new(thrift.CompactProtocol).NewWriter(out)}).Encode(v); err != nil {
+		panic(err) // Only a length above 2 GiB fails, which the limit on pages rules out.
 	}
-	r.pos++
-	return r.buf[r.pos-1]
+	return out.Bytes()
 }
 
-func (r *thriftReader) uvarint() uint64 {
-	if r.err != nil {
-		return 0
+// thriftWriter writes lists of booleans as Java does. parquet-go uses another element type, and 0 for false.
+type thriftWriter struct{ baseWriter }
+
+// baseWriter renames the embedded field, which would hide the method Writer.
+type baseWriter = thrift.Writer
+
+func (w thriftWriter) WriteList(l thrift.List) error {
+	if l.Type == thrift.BOOL {
+		l.Type = thrift.TRUE
 	}
-	v, n := binary.Uvarint(r.buf[r.pos:])
-	if n <= 0 {
-		r.fail("invalid varint")
-		return 0
-	}
-	r.pos += n
-	return v
+	return w.baseWriter.WriteList(l)
 }
 
-// zigzag reads a zigzag varint that must fit in the given number of bits.
-func (r *thriftReader) zigzag(bits int) int64 {
-	u := r.uvarint()
-	v := int64(u>>1) ^ -int64(u&1)
-	if unused := 64 - bits; v<<unused>>unused != v {
-		r.fail("integer %d overflows %d bits", v, bits)
+func (w thriftWriter) WriteBool(v bool) error {
+	if v {
+		return w.WriteInt8(int8(thrift.TRUE))
 	}
-	return v
+	return w.WriteInt8(int8(thrift.FALSE))
 }

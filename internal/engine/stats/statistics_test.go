@@ -373,7 +373,7 @@ func TestRead_VerifiesPageChecksums(t *testing.T) {
 	path := strings.TrimPrefix(df.FilePath(), "file://")
 	raw, err := os.ReadFile(path)
 	require.NoError(t, err)
-	raw, err = rewritetest.EditMetadata(raw, func(h *spliceparquet.PageHeader) { h.CRC = new(uint32(1)) }, func(*spliceparquet.FileMetaData) {})
+	raw, err = rewritetest.EditMetadata(raw, func(h *spliceparquet.PageHeader) { h.CRC = new(int32(1)) }, func(*spliceparquet.FileMetaData) {})
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(path, raw, 0o600))
 	b, err := iceberg.NewDataFileBuilder(tbl.Spec(), iceberg.EntryContentData, df.FilePath(), iceberg.ParquetFile, nil, nil, nil, 1, int64(len(raw)))

@@ -131,7 +131,8 @@ func (w *chunkWriter) compress(h *parquet.PageHeader, levels, plain []byte) (bod
 	if largest := max(size, len(body)); largest > math.MaxInt32 {
 		return nil, &parquet.UnsupportedError{Rule: parquet.RulePageTooLarge, Detail: fmt.Sprintf("%d bytes", largest)}
 	}
-	h.Uncompressed, h.Compressed, h.CRC = int32(size), int32(len(body)), new(crc32.ChecksumIEEE(body))
+	h.Uncompressed, h.Compressed = int32(size), int32(len(body))
+	h.CRC = new(int32(crc32.ChecksumIEEE(body)))
 	w.out.Counts.BytesEncoded += int64(len(body))
 	return bytes.Clone(body), nil
 }

@@ -220,7 +220,7 @@ func (s *Schema) addPrimitive(f iceberg.NestedField, el parquet.SchemaElement, n
 	}
 
 	el.Type, el.TypeLength, el.Converted, el.Logical = &repr.typ, repr.length, repr.converted, repr.logical
-	el.Precision, el.Scale = repr.logical.Precision, repr.logical.Scale
+	el.SetDecimal()
 	c := Column{ID: f.ID, Type: f.Type, Path: at.path, Descriptor: el.Descriptor(parquet.Levels{Def: at.def, Rep: at.rep}), origin: at.origin(n)}
 	c.origin.Conversion = conversion
 	s.elements, s.columns = append(s.elements, el), append(s.columns, c)

@@ -79,7 +79,8 @@ func appendElements(out []parquet.SchemaElement, n *parquet.Node) []parquet.Sche
 	}
 	switch el.Logical.Kind {
 	case parquet.LogicalDecimal:
-		el.Converted, el.Precision, el.Scale = new(parquet.ConvertedDecimal), el.Logical.Precision, el.Logical.Scale
+		el.Converted = new(parquet.ConvertedDecimal)
+		el.SetDecimal()
 	case parquet.LogicalString:
 		el.Converted = new(parquet.ConvertedUTF8)
 	case parquet.LogicalList:

@@ -104,9 +104,9 @@ func (p primitive) appendEncoded(out, plain []byte, el *parquet.SchemaElement) (
 	case decimal16:
 		wide, err := parquet.ResizeDecimal(plain, 16)
 		slices.Reverse(wide)
-		return append(append(out, p.header(), byte(el.Scale)), wide...), err
+		return append(append(out, p.header(), byte(el.Scale.V)), wide...), err
 	case decimal4, decimal8:
-		return append(append(out, p.header(), byte(el.Scale)), plain...), nil
+		return append(append(out, p.header(), byte(el.Scale.V)), plain...), nil
 	}
 	return append(append(out, p.header()), plain...), nil
 }
@@ -141,7 +141,7 @@ func decimalToPlain(body []byte, el *parquet.SchemaElement) ([]byte, bool) {
 	bigEndian := bytes.Clone(body[1:])
 	slices.Reverse(bigEndian)
 	unscaled := scalar.DecodeBound(iceberg.DecimalType{}, bigEndian).(*big.Int)
-	if int32(body[0]) != el.Scale || len(unscaled.Abs(unscaled).String()) > int(el.Precision) {
+	if int32(body[0]) != el.Scale.V || len(unscaled.Abs(unscaled).String()) > int(el.Precision) {
 		return nil, false
 	}
 	if *el.Type != parquet.FixedLenByteArray {

@@ -91,23 +91,21 @@ func (rg RowGroup) PrepareCopy(path, version string, o *Options) (RowGroup, erro
 		return rg, &parquet.UnsupportedError{Rule: RuleUnconfirmed}
 	}
 
-	extras, err := rg.File.extras()
-	if err != nil {
-		return rg, err
-	}
-
 	from, to := rg.firstLiveRange()
 	plan := &copyPlan{fileRange: fileRange{path, version, from, to}}
 	var bytes, dictionaries int64
 	for i, c := range rg.File.Schema.Columns() {
 		var out *column.Output
 		if origin := rg.File.origins[i]; origin.Source >= 0 {
+			var err error
 			if out, err = rg.copiedChunkMetadata(c, origin, o); err != nil {
 				return rg, fmt.Errorf("column %v: %w", c.Path, err)
 			}
 			bytes += out.Size
 			dictionaries += out.DictionarySize
-			out.EncodingStats = extras.RowGroups[rg.Index].Columns[origin.Source].Meta.EncodingStats
+			if stats := rg.File.Footer.RowGroups[rg.Index].Columns[origin.Source].Meta.EncodingStats; len(stats) > 0 {
+				out.EncodingStats = stats
+			}
 			out.Counts = column.Counts{Moved: countDataPages(out), BytesCopied: out.Size}
 		}
 		plan.columns = append(plan.columns, out)
@@ -124,7 +122,7 @@ func (rg RowGroup) PrepareCopy(path, version string, o *Options) (RowGroup, erro
 	}
 
 	rg.plan = plan
-	return rg, rg.locateBloomFilters(extras, o)
+	return rg, rg.locateBloomFilters(o)
 }
 
 // columnOffset returns the input file offset of an output column, or 0 if the file lacks it.
@@ -213,14 +211,14 @@ func countDataPages(chunk *column.Output) (n int64) {
 
 // locateBloomFilters adds the Bloom filters that the table requires to the copy plan. It extends
 // the copied range over filters that directly follow the pages.
-func (rg RowGroup) locateBloomFilters(extras *parquet.FooterExtras, o *Options) error {
+func (rg RowGroup) locateBloomFilters(o *Options) error {
 	plan := rg.plan
 	for i, c := range rg.File.Schema.Columns() {
 		leaf := rg.File.origins[i].Source
 		if leaf < 0 || o.Fields[c.ID].Bloom == nil {
 			continue
 		}
-		m := &extras.RowGroups[rg.Index].Columns[leaf].Meta
+		m := rg.File.Footer.RowGroups[rg.Index].Columns[leaf].Meta
 		if m.BloomOffset <= 0 || m.BloomLength <= 0 || m.BloomOffset > rg.File.footerOffset-int64(m.BloomLength) {
 			return &parquet.UnsupportedError{Rule: RuleNoBloom, Detail: c.Name()}
 		}

@@ -213,9 +213,7 @@ func TestCopy_AppendsMissingColumns(t *testing.T) {
 
 	output, err := OpenBytes(out, &schema.Resolver{Schema: sc}, nil)
 	require.NoError(t, err)
-	extras, err := output.extras()
-	require.NoError(t, err)
-	assert.Positive(t, extras.RowGroups[2].Columns[n-3].Meta.BloomLength)
+	assert.Positive(t, output.Footer.RowGroups[2].Columns[n-3].Meta.BloomLength)
 	assert.Equal(t, 3*1150, got.Column(n-4).NullN())
 	assert.Equal(t, "7", got.Column(n-3).Data().Chunk(0).ValueStr(5))
 
@@ -252,15 +250,11 @@ func TestCopy_KeepsBloomFilters(t *testing.T) {
 	require.Empty(t, skipped)
 	f, err := OpenBytes(out, &schema.Resolver{Schema: sc}, nil)
 	require.NoError(t, err)
-	extras, err := f.extras()
-	require.NoError(t, err)
 
 	for i, raw := range files {
 		in, err := OpenBytes(raw, &schema.Resolver{Schema: sc}, nil)
 		require.NoError(t, err)
-		source, err := in.extras()
-		require.NoError(t, err)
-		a, b := source.RowGroups[0].Columns[0].Meta, extras.RowGroups[i].Columns[0].Meta
+		a, b := in.Footer.RowGroups[0].Columns[0].Meta, f.Footer.RowGroups[i].Columns[0].Meta
 		require.Positive(t, b.BloomLength)
 		assert.Equal(t, raw[a.BloomOffset:a.BloomOffset+int64(a.BloomLength)], out[b.BloomOffset:b.BloomOffset+int64(b.BloomLength)])
 	}

@@ -51,8 +51,7 @@ func (f *File) chunkEnd(m *parquet.ColumnMetaData) int64 {
 // findSectionStarts returns the sorted offsets of the footer and of all chunks, page indexes and Bloom
 // filters, needed or not. It returns nil if the file may have other sections.
 func (f *File) findSectionStarts() []int64 {
-	extras, err := f.extras()
-	if err != nil || parquet.MayHideData(f.Footer.CreatedBy) {
+	if parquet.MayHideData(f.Footer.CreatedBy) {
 		return nil
 	}
 
@@ -60,13 +59,8 @@ func (f *File) findSectionStarts() []int64 {
 	for _, g := range f.Footer.RowGroups {
 		for _, c := range g.Columns {
 			if c.Meta != nil {
-				starts = append(starts, c.Meta.Start(), c.ColumnIndexOffset, c.OffsetIndexOffset)
+				starts = append(starts, c.Meta.Start(), c.Meta.BloomOffset, c.ColumnIndexOffset, c.OffsetIndexOffset)
 			}
-		}
-	}
-	for _, g := range extras.RowGroups {
-		for _, c := range g.Columns {
-			starts = append(starts, c.Meta.BloomOffset)
 		}
 	}
 	slices.Sort(starts)

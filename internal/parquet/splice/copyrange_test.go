@@ -28,10 +28,8 @@ func TestCopy_OmitsUnneededBytes(t *testing.T) {
 	require.NoError(t, err)
 	f, err := OpenBytes(raw, &schema.Resolver{Schema: before}, nil)
 	require.NoError(t, err)
-	extras, err := f.extras()
-	require.NoError(t, err)
 	dropped := f.Footer.RowGroups[0].Columns[1].Meta
-	bloom := extras.RowGroups[0].Columns[1].Meta
+	bloom := f.Footer.RowGroups[0].Columns[1].Meta
 
 	requireOmitted := func(input []byte) {
 		out, _, skipped := copyAll(t, after, o, input)

@@ -46,7 +46,6 @@ type File struct {
 	tail         []byte // otherwise the footer, and the page indexes if they are small
 	size         int64
 	footerOffset int64
-	extras       func() (*parquet.FooterExtras, error)
 
 	sectionStarts func() []int64 // caches findSectionStarts
 
@@ -80,7 +79,6 @@ func open(f *File, resolver *schema.Resolver) (*File, error) {
 	if f.Footer, err = parquet.ReadFooter(raw); err != nil {
 		return nil, err
 	}
-	f.extras = sync.OnceValues(func() (*parquet.FooterExtras, error) { return parquet.ReadFooterExtras(raw) })
 	f.sectionStarts = sync.OnceValue(f.findSectionStarts)
 
 	if f.Footer.Encryption != nil {

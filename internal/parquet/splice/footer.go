@@ -96,7 +96,12 @@ func (w *Writer) locateIndexes(g *parquet.RowGroup, next *indexOffsets) {
 		if w.lacksIndexes {
 			chunk.ColumnIndexLength, chunk.OffsetIndexLength = 0, 0
 		}
-		chunk.ColumnIndexOffset, chunk.OffsetIndexOffset = next.columnIndex, next.offsetIndex
+		if chunk.ColumnIndexLength > 0 {
+			chunk.ColumnIndexOffset = next.columnIndex
+		}
+		if chunk.OffsetIndexLength > 0 {
+			chunk.OffsetIndexOffset = next.offsetIndex
+		}
 		next.columnIndex += int64(chunk.ColumnIndexLength)
 		next.offsetIndex += int64(chunk.OffsetIndexLength)
 	}

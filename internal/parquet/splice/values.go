@@ -99,11 +99,7 @@ func (f *File) isDictionaryEncoded(rowGroup, leaf int) bool {
 		return false
 	}
 
-	extras, err := f.extras()
-	if err != nil {
-		return false
-	}
-	if pages := extras.RowGroups[rowGroup].Columns[leaf].Meta.EncodingStats; len(pages) > 0 {
+	if pages := m.EncodingStats; len(pages) > 0 {
 		return !slices.ContainsFunc(pages, func(p parquet.PageEncodingStats) bool {
 			return p.Type != parquet.DictionaryPage && p.Count > 0 && !p.Encoding.IsDictionary()
 		})

@@ -98,7 +98,7 @@ func TestWriter_ChecksumMismatch(t *testing.T) {
 	require.NoError(t, err)
 	body := raw[m.DataPageOffset+int64(n):][:h.Compressed]
 	require.NotNil(t, h.CRC)
-	require.Equal(t, crc32.ChecksumIEEE(body), *h.CRC)
+	require.Equal(t, crc32.ChecksumIEEE(body), uint32(*h.CRC))
 
 	corrupted := bytes.Clone(raw)
 	corrupted[m.DataPageOffset+int64(n)+int64(h.Compressed)/2] ^= 1

@@ -23,6 +23,8 @@ func EditMetadata(raw []byte, editPage func(*parquet.PageHeader), editFooter fun
 			m.RowGroups[g].Columns[c] = parquet.ColumnChunk{Meta: meta}
 			pages, start := raw[meta.Start():][:meta.TotalCompressed], int64(len(out))
 			meta.DictionaryOffset, meta.DataPageOffset = nil, start
+			meta.BloomOffset, meta.BloomLength = 0, 0
+			meta.EncodingStats = nil
 			for len(pages) > 0 {
 				h, n, err := parquet.ReadPageHeader(pages)
 				if err != nil {
