@@ -17,6 +17,7 @@ import (
 	"github.com/parquet-go/parquet-go/deprecated"
 	"github.com/parquet-go/parquet-go/encoding/thrift"
 	"github.com/parquet-go/parquet-go/format"
+	"github.com/parquet-go/parquet-go/variant"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -177,12 +178,12 @@ func FuzzCheck(f *testing.F) {
 func TestShreddedType_ReadsConvertedTypes(t *testing.T) {
 	for converted, c := range map[deprecated.ConvertedType]struct {
 		physical format.Type
-		want     int
+		want     variant.PrimitiveType
 	}{
-		deprecated.UTF8: {format.ByteArray, variantString}, deprecated.Date: {format.Int32, variantDate},
-		deprecated.Int8: {format.Int32, variantInt8}, deprecated.Int16: {format.Int32, variantInt16}, deprecated.Int64: {format.Int64, variantInt64},
-		deprecated.TimeMicros: {format.Int64, variantTime}, deprecated.TimestampMicros: {format.Int64, variantTimestamp},
-		deprecated.Decimal: {format.Int32, variantDecimal4},
+		deprecated.UTF8: {format.ByteArray, variant.PrimitiveString}, deprecated.Date: {format.Int32, variant.PrimitiveDate},
+		deprecated.Int8: {format.Int32, variant.PrimitiveInt8}, deprecated.Int16: {format.Int32, variant.PrimitiveInt16}, deprecated.Int64: {format.Int64, variant.PrimitiveInt64},
+		deprecated.TimeMicros: {format.Int64, variant.PrimitiveTime}, deprecated.TimestampMicros: {format.Int64, variant.PrimitiveTimestamp},
+		deprecated.Decimal: {format.Int32, variant.PrimitiveDecimal4},
 	} {
 		var f File
 		f.footer.Schema = []element{{Children: 1}, {Type: thrift.New(c.physical), Converted: thrift.New(converted)}}

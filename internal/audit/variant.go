@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/parquet-go/parquet-go/format"
+	"github.com/parquet-go/parquet-go/variant"
 	"github.com/zeebo/xxh3"
 )
 
@@ -81,7 +82,7 @@ func (r *variantReader) readGroup(group *node) (hash uint64, isPresent bool, err
 		}
 	}
 	if !isPresent {
-		untyped.hash = hashPrimitive(variantNull, nil)
+		untyped.hash = hashPrimitive(variant.PrimitiveNull, nil)
 	}
 
 	switch {
@@ -126,31 +127,6 @@ func (r *variantReader) readObject(object *node, fields uint64) (uint64, error) 
 	return objectHash(fields), nil
 }
 
-// The IDs of the variant primitive types.
-const (
-	variantNull = iota
-	variantTrue
-	variantFalse
-	variantInt8
-	variantInt16
-	variantInt32
-	variantInt64
-	variantDouble
-	variantDecimal4
-	variantDecimal8
-	variantDecimal16
-	variantDate
-	variantTimestamp
-	variantTimestampNTZ
-	variantFloat
-	variantBinary
-	variantString
-	variantTime
-	variantTimestampNanos
-	variantTimestampNanosNTZ
-	variantUUID
-)
-
 // primitiveSizes has the size of each primitive's payload. It is -1 if the payload starts with its length.
 var primitiveSizes = [...]int{0, 0, 0, 1, 2, 4, 8, 8, 5, 9, 17, 4, 8, 8, 4, -1, -1, 8, 8, 8, 16}
 
@@ -160,9 +136,9 @@ func (r *variantReader) readPrimitive(leaf *node) (uint64, error) {
 	switch scale, isDecimal := leaf.decimalScale(); {
 	case !known:
 		return 0, unsupportedf("the type of shredded column %s", leaf.path)
-	case id == variantTrue && payload[0] == 0:
-		id = variantFalse
-	case id == variantDecimal16:
+	case id == variant.PrimitiveTrue && payload[0] == 0:
+		id = variant.PrimitiveFalse
+	case id == variant.PrimitiveDecimal16:
 		high, low := toInt128(payload)
 		r.scratch = binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(append(r.scratch[:0], byte(scale)), low), uint64(high))
 		payload = r.scratch
@@ -178,55 +154,57 @@ func (r *variantReader) readPrimitive(leaf *node) (uint64, error) {
 }
 
 // shreddedType returns the variant type of a typed_value column.
-func shreddedType(leaf *node) (id int, known bool) {
+func shreddedType(leaf *node) (id variant.PrimitiveType, known bool) {
 	physical := leaf.Type.V
 	if _, isDecimal := leaf.decimalScale(); isDecimal {
-		id, known = map[format.Type]int{format.Int32: variantDecimal4, format.Int64: variantDecimal8}[physical]
+		id, known = map[format.Type]variant.PrimitiveType{format.Int32: variant.PrimitiveDecimal4, format.Int64: variant.PrimitiveDecimal8}[physical]
 		if !known {
-			id = variantDecimal16
+			id = variant.PrimitiveDecimal16
 		}
 		return id, true
 	}
 
 	switch t := leaf.Logical.Value.(type) {
 	case *format.IntType:
-		id, known = map[int8]int{8: variantInt8, 16: variantInt16, 32: variantInt32, 64: variantInt64}[t.BitWidth]
+		id, known = map[int8]variant.PrimitiveType{8: variant.PrimitiveInt8, 16: variant.PrimitiveInt16, 32: variant.PrimitiveInt32, 64: variant.PrimitiveInt64}[t.BitWidth]
 		return id, known && t.IsSigned
 	case *format.DateType:
-		return variantDate, true
+		return variant.PrimitiveDate, true
 	case *format.TimeType:
-		return variantTime, leaf.timeUnit() == time.Microsecond
+		return variant.PrimitiveTime, leaf.timeUnit() == time.Microsecond
 	case *format.TimestampType:
-		id, known = map[time.Duration]int{time.Microsecond: variantTimestamp, time.Nanosecond: variantTimestampNanos}[leaf.timeUnit()]
+		id, known = map[time.Duration]variant.PrimitiveType{time.Microsecond: variant.PrimitiveTimestamp, time.Nanosecond: variant.PrimitiveTimestampNanos}[leaf.timeUnit()]
 		if !t.IsAdjustedToUTC {
 			id++
 		}
 		return id, known
 	case *format.StringType:
-		return variantString, true
+		return variant.PrimitiveString, true
 	case *format.UUIDType:
-		return variantUUID, true
+		return variant.PrimitiveUUID, true
 	}
 
 	switch physical {
 	case format.Boolean:
-		return variantTrue, true
+		return variant.PrimitiveTrue, true
 	case format.Int32:
-		return variantInt32, true
+		return variant.PrimitiveInt32, true
 	case format.Int64:
-		return variantInt64, true
+		return variant.PrimitiveInt64, true
 	case format.Float:
-		return variantFloat, true
+		return variant.PrimitiveFloat, true
 	case format.Double:
-		return variantDouble, true
+		return variant.PrimitiveDouble, true
 	default:
-		return variantBinary, physical == format.ByteArray
+		return variant.PrimitiveBinary, physical == format.ByteArray
 	}
 }
 
 const emptyArrayHash = golden
 
-func hashPrimitive(id int, payload []byte) uint64    { return xxh3.HashSeed(payload, uint64(id)) }
+func hashPrimitive(id variant.PrimitiveType, payload []byte) uint64 {
+	return xxh3.HashSeed(payload, uint64(id))
+}
 func appendElementHash(array, element uint64) uint64 { return mix(array*golden + element) }
 func objectHash(fields uint64) uint64                { return mix(^fields) }
 
@@ -251,7 +229,8 @@ func hashEncodedVariant(metadata, value []byte) (h variantHash) {
 	return p.parse(value[:len(value):len(value)], 0)
 }
 
-// variantParser hashes an encoded variant. It panics if that is malformed.
+// variantParser hashes an encoded variant. It panics if that is malformed. variant.Decode cannot replace it,
+// because that limits neither nesting nor fields that overlap.
 type variantParser struct {
 	metadata []byte
 	budget   int // of values, because offsets can overlap
@@ -263,11 +242,11 @@ func (p *variantParser) parse(value []byte, depth int) variantHash {
 	}
 
 	header, body := int(value[0]>>2), value[1:]
-	switch value[0] & 3 {
-	case basicPrimitive, basicShortString:
+	switch variant.BasicType(value[0] & 3) {
+	case variant.BasicPrimitive, variant.BasicShortString:
 		primitive := parsePrimitive(value)
 		return variantHash{hash: hashPrimitive(primitive.id, primitive.payload)}
-	case basicObject:
+	case variant.BasicObject:
 		var fields uint64
 		p.forEachField(value, func(name, field []byte) { fields += xxh3.HashSeed(name, p.parse(field, depth+1).hash) })
 		return variantHash{hash: objectHash(fields), fields: fields}
@@ -282,23 +261,16 @@ func (p *variantParser) parse(value []byte, depth int) variantHash {
 	}
 }
 
-// The basic types, which are the lowest two bits of an encoded value.
-const (
-	basicPrimitive = iota
-	basicShortString
-	basicObject
-)
-
 func parsePrimitive(value []byte) variantPrimitive {
 	header, body := int(value[0]>>2), value[1:]
-	if value[0]&3 == basicShortString {
-		return variantPrimitive{variantString, body[:header]}
+	if variant.BasicType(value[0]&3) == variant.BasicShortString {
+		return variantPrimitive{variant.PrimitiveString, body[:header]}
 	}
 	size := primitiveSizes[header]
 	if size < 0 {
 		size, body = littleEndianAt(body, 4, 0), body[4:]
 	}
-	return variantPrimitive{header, body[:size]}
+	return variantPrimitive{variant.PrimitiveType(header), body[:size]}
 }
 
 // forEachField visits the fields of an object. Each value extends to the end of the object.

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/apache/iceberg-go"
+	"github.com/parquet-go/parquet-go/variant"
 )
 
 // compareVariantBounds compares the entry's bounds for a variant with its typed columns (Iceberg
@@ -34,7 +35,7 @@ func (c *fileCheck) compareVariantBounds(p projection) {
 
 // variantPrimitive is a variant value that is neither an object nor an array. The zero value is null.
 type variantPrimitive struct {
-	id      int
+	id      variant.PrimitiveType
 	payload []byte
 }
 
@@ -54,7 +55,7 @@ func parseVariantBounds(raw []byte) (bounds map[string]variantPrimitive) {
 	bounds = make(map[string]variantPrimitive)
 	unnamed := end // Names that overlap could take far more memory than the metadata.
 	p.forEachField(slices.Clip(raw[end:]), func(name, value []byte) {
-		if unnamed -= len(name); unnamed >= 0 && value[0]&3 < basicObject {
+		if unnamed -= len(name); unnamed >= 0 && variant.BasicType(value[0]&3) < variant.BasicObject {
 			bounds[string(name)] = parsePrimitive(value)
 		}
 	})
@@ -68,9 +69,9 @@ func (n *node) compareVariant(p variantPrimitive, v value) int {
 	scale, isDecimal := n.decimalScale()
 	plain := p.payload
 	switch {
-	case id == variantTrue && (p.id == variantTrue || p.id == variantFalse):
-		return n.kind.compare(value{number: int64(variantFalse - p.id)}, v)
-	case !known || p.id != id || id == variantUUID || isDecimal && int(plain[0]) != scale:
+	case id == variant.PrimitiveTrue && (p.id == variant.PrimitiveTrue || p.id == variant.PrimitiveFalse):
+		return n.kind.compare(value{number: int64(variant.PrimitiveFalse - p.id)}, v)
+	case !known || p.id != id || id == variant.PrimitiveUUID || isDecimal && int(plain[0]) != scale:
 		return 0
 	case n.kind == byteStrings:
 		return bytes.Compare(plain, v.bytes)
