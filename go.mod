@@ -45,6 +45,7 @@ require (
 	github.com/twmb/murmur3 v1.2.2
 	github.com/uptrace/bun/driver/sqliteshim v1.3.0
 	github.com/urfave/cli/v2 v2.27.7
+	github.com/vbauerster/cupwriter v0.0.6
 	github.com/xrash/smetrics v0.0.0-20261013231157-39c47d93efba
 	github.com/zeebo/xxh3 v1.2.0
 	go.uber.org/goleak v1.3.0

@@ -1,12 +1,13 @@
 // Package progress reports the progress of long-running work, as progress bars on a terminal and as
 // periodic log lines otherwise.
+//
+// It draws with mpb's terminal writer. mpb's container would delay log lines, and drop the last ones.
 package progress
 
 import (
 	"cmp"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -15,7 +16,7 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/mattn/go-runewidth"
 	"github.com/rs/zerolog"
-	"golang.org/x/term"
+	"github.com/vbauerster/cupwriter"
 )
 
 const (
@@ -31,9 +32,6 @@ type Options struct {
 	Log         zerolog.Logger // used if Terminal is nil
 	LogInterval time.Duration  // time between log lines; default 30s
 	Quiet       bool           // disables progress output
-	// Size returns the terminal size. If it is nil, Terminal is queried. An unknown size is
-	// treated as 80 by 24.
-	Size func() (columns, rows int)
 }
 
 // Sink displays the tasks of one run. It is safe for concurrent use.
@@ -41,9 +39,9 @@ type Sink struct {
 	opts Options
 	stop func() // stops the refresh goroutine and waits for it
 
-	mu    sync.Mutex
-	tasks []*Task // unfinished tasks, oldest first
-	drawn int     // lines on the terminal
+	mu     sync.Mutex
+	tasks  []*Task           // unfinished tasks, oldest first
+	screen *cupwriter.Writer // each flush erases the tasks of the previous flush
 }
 
 // New starts a Sink. The caller must call Close.
@@ -51,11 +49,8 @@ func New(o Options) *Sink {
 	if o.LogInterval <= 0 {
 		o.LogInterval = defaultLogInterval
 	}
-	if o.Size == nil {
-		o.Size = terminalSize(o.Terminal)
-	}
 
-	s := &Sink{opts: o}
+	s := &Sink{opts: o, screen: cupwriter.New(o.Terminal, true)}
 	stop, done := make(chan struct{}), make(chan struct{})
 	s.stop = sync.OnceFunc(func() {
 		close(stop)
@@ -239,39 +234,23 @@ const (
 	minBarWidth = 8
 )
 
-// terminalSize returns a function that queries the current size of w, which can be resized.
-func terminalSize(w io.Writer) func() (columns, rows int) {
-	f, ok := w.(*os.File)
-	if !ok {
-		return func() (int, int) { return 0, 0 }
-	}
-	return func() (int, int) {
-		columns, rows, _ := term.GetSize(int(f.Fd())) // zeros when there is an error
-		return columns, rows
-	}
-}
-
 // redraw erases the tasks, prints text, and draws the tasks below it, all in a single write.
 // The caller must hold s.mu.
 func (s *Sink) redraw(text []byte) error {
-	if s.opts.Terminal == nil || s.opts.Quiet && len(text) == 0 || len(s.tasks)+s.drawn+len(text) == 0 {
+	if s.opts.Terminal == nil {
 		return nil
 	}
 
-	var b strings.Builder
-	if s.drawn > 0 {
-		fmt.Fprintf(&b, "\x1b[%dA\r\x1b[J", s.drawn) // Move the cursor up and erase to the end of the screen.
-	}
-	b.Write(text)
-	s.drawn = 0
+	var lines []string
 	if !s.opts.Quiet {
-		for _, line := range s.render() {
-			b.WriteString(line + "\n")
-			s.drawn++
-		}
+		columns, rows, _ := s.screen.GetTermSize() // zeros if the size is unknown
+		lines = s.render(columns, rows)
 	}
-
-	if _, err := io.WriteString(s.opts.Terminal, b.String()); err != nil {
+	_, _ = s.screen.Write(text) // It only buffers.
+	for _, line := range lines {
+		_, _ = s.screen.WriteString(line + "\n")
+	}
+	if err := s.screen.Flush(len(lines)); err != nil {
 		return fmt.Errorf("write to the terminal: %w", err)
 	}
 	return nil
@@ -279,8 +258,7 @@ func (s *Sink) redraw(text []byte) error {
 
 // render returns one line per task, truncated to fit the terminal. A line that wraps or scrolls
 // off the screen could not be erased.
-func (s *Sink) render() (out []string) {
-	columns, rows := s.opts.Size()
+func (s *Sink) render(columns, rows int) (out []string) {
 	columns, rows = cmp.Or(columns, 80)-1, max(1, cmp.Or(rows, 24)-1)
 	shown := s.tasks
 	if len(shown) > rows {

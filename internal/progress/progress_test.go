@@ -117,14 +117,14 @@ func TestTask_ConcurrentSetIsMonotonic(t *testing.T) {
 func TestRender_FitsTerminal(t *testing.T) {
 	for _, columns := range []int{1, 10, 20, 40, 79, 200} {
 		for _, rows := range []int{1, 2, 5, 50} {
-			s := New(Options{Terminal: &syncBuffer{}, LogInterval: time.Hour, Size: func() (int, int) { return columns, rows }})
+			s := New(Options{Terminal: &syncBuffer{}, LogInterval: time.Hour})
 			s.Start("sales.a_table_with_a_name_that_is_longer_than_most group-0001", 5<<30).Set(1 << 30)
 			s.Start("日本語.テーブル group-0002", 5<<30).Set(1 << 20)
 			s.StartPhase("sales.orders expire", "planning").SetFiles("deleting", 1200, 400000)
 			s.StartPhase("sales.orders compact", "waiting for the claim held by writer@somewhere")
 
 			s.mu.Lock()
-			frame := s.render()
+			frame := s.render(columns, rows)
 			s.mu.Unlock()
 
 			require.LessOrEqual(t, len(frame), max(1, rows-1))
