@@ -7,7 +7,6 @@ import (
 	"io"
 	"slices"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/urfave/cli/v2"
 
@@ -15,6 +14,7 @@ import (
 	"compactor/cmd/compactor/internal/coldfront"
 	"compactor/internal/config"
 	"compactor/internal/outcome"
+	"compactor/internal/textfmt"
 )
 
 // The layout of help pages, in columns.
@@ -205,16 +205,10 @@ func (p *helpPage) writeEntry(term, description string, indent int) {
 		term = ""
 	}
 
-	margin := strings.Repeat(" ", indent-1)
-	current := term + margin[len(term):]
-	for word := range strings.FieldsSeq(description) {
-		if utf8.RuneCountInString(current+" "+word) > helpWidth {
-			p.add(current)
-			current = margin
-		}
-		current += " " + word
+	for _, line := range textfmt.Wrap(strings.ReplaceAll(description, "\n", " "), helpWidth-indent) {
+		p.add(term + strings.Repeat(" ", indent-len(term)) + line)
+		term = ""
 	}
-	p.add(current)
 }
 
 // flagSynopsis returns a string such as "-c, --config FILE". The placeholder is the backquoted word
