@@ -5,6 +5,6 @@
 // the merging of delete files, and [NewConversion] the conversion of equality deletes. [Estimate] returns
 // the memory that a group needs.
 //
-// The evaluator judges single files, the backlog weighs shared deletes, the tierSelector postpones
+// The evaluator judges single files, the backlog weighs shared deletes, pickTier postpones
 // expensive merges, the overlapSelector picks files of sorted tables, and the grouper combines their results.
 package planner

@@ -154,9 +154,9 @@ func (r *grouper) collectCandidates(skipped *Skips) ([]*Group, error) {
 // refine leaves out the candidates that are too large for their tier, adds those of others that overlap too
 // deeply, and puts the files in order.
 func (r *grouper) refine(out []*Group, others map[*Group][]snapshot.File) []*Group {
-	tiers := tierSelector{options: r.options, addedAt: snapshot.AddedAt(r.tbl)}
+	addedAt := snapshot.AddedAt(r.tbl)
 	for _, g := range slices.Clone(out) {
-		r.plan.Postponed.Add(tiers.apply(g))
+		r.plan.Postponed.Add(g.pickTier(addedAt))
 		if separate := r.overlaps.addTo(g, others[g]); separate != nil {
 			out = append(out, separate)
 		}

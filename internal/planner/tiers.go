@@ -9,7 +9,7 @@ import (
 	"compactor/internal/iceberg/snapshot"
 )
 
-// docs/adr/0030-cost-follows-new-data.md explains the rules in this file.
+// docs/adr/0030-cost-follows-new-data.md has the alternatives to these rules, and their costs.
 
 const (
 	// tierRatio is how many times larger than the rest of a merge its largest input may be.
@@ -22,6 +22,74 @@ const (
 	neglectedFiles = 20
 )
 
+// pickTier decides which candidates of a partition are merged now. g has all of them, and loses those that wait.
+// pickTier counts the waiting files, if the group would have been rewritten with them.
+//
+// Merging all small files in every run would rewrite the previous output for the sake of a few new rows. Files
+// are therefore merged with files of a similar size, their tier, and a larger file waits for the others to catch up.
+func (g *Group) pickTier(addedAt func(*snapshot.Entry) time.Time) Postponed {
+	// These files are not rewritten because of their size, so waiting would save nothing.
+	if g.options.RewriteAll || g.oldSpec || len(g.Files) == 0 {
+		return Postponed{}
+	}
+	_, worthwhile := g.WithFiles(g.Files)
+
+	// Two kinds of partition are merged completely. The first is neglected: it has many small files, and none
+	// is our output. This merge leaves an output behind, so it does not repeat.
+	isMaintained := slices.ContainsFunc(g.Files, func(f snapshot.File) bool { return IsOutput(f.Entry) })
+	isNeglected := !isMaintained && len(g.Files) >= neglectedFiles
+
+	// The second is quiet: its writers have moved on, so the small files will never catch up. A recent output
+	// counts as a write, because it stands for the writes that it merged. A few files that we have never
+	// touched do not justify the merge.
+	isRecent := func(f snapshot.File) bool { return g.options.Now.Sub(addedAt(f.Entry)) < quietPeriod }
+	if (isMaintained || worthwhile) && !slices.ContainsFunc(g.Files, isRecent) {
+		largest := slices.MaxFunc(g.Files, func(a, b snapshot.File) int {
+			return cmp.Or(cmp.Compare(a.Data.FileSizeBytes(), b.Data.FileSizeBytes()), cmp.Compare(a.Data.FilePath(), b.Data.FilePath()))
+		}).Data
+		otherRows := -largest.Count()
+		for _, f := range g.Files {
+			otherRows += f.Data.Count()
+		}
+
+		// Late rows must not rewrite the whole partition day after day. It settles once, which the name of
+		// the output records, and never for a trickle.
+		hasSettled := strings.HasSuffix(largest.FilePath(), settledSuffix)
+		isTrickle := otherRows < largest.Count()/trickleDivisor
+		g.settles = isNeglected || !hasSettled && !isTrickle
+	}
+	if isNeglected || g.settles {
+		return Postponed{}
+	}
+
+	// Every other partition is split by size. Deleted rows do not count, because they are not written again.
+	liveBytes := func(f snapshot.File) int64 { return g.markOf(f).liveBytes }
+	merge, leave := SplitByTier(g.Files, liveBytes)
+
+	// A file that is oversized or has too many deletes cannot wait. Since it is rewritten in any case, all
+	// smaller files join it.
+	required := int64(-1)
+	for _, f := range leave {
+		if m := g.markOf(f); m.large || m.tooManyDeletes {
+			required = max(required, m.liveBytes)
+		}
+	}
+	for _, f := range leave {
+		if liveBytes(f) <= required {
+			merge = append(merge, f)
+		} else {
+			g.postponed.Add(Postponed{Files: 1, Bytes: f.Data.FileSizeBytes()})
+		}
+	}
+	g.Files = merge
+
+	// If even all candidates are too few for a rewrite, the tiers are not what keeps them waiting.
+	if !worthwhile {
+		return Postponed{}
+	}
+	return g.postponed
+}
+
 // SplitByTier divides items into those that are worth merging and those that are too large for it, and keeps
 // their order. The largest item is left out while it exceeds twice the sum of the others. A byte is then
 // rewritten only when its file grows by half, which happens a logarithmic number of times.
@@ -32,7 +100,16 @@ func SplitByTier[T any](items []T, size func(T) int64) (merge, leave []T) {
 	}
 	slices.Sort(sizes)
 
-	limit, smaller := int64(-1), 0.0 // A sum of untrusted sizes could overflow an integer.
+	// Find the largest size that is at most twice the sum of the sizes before it:
+	//
+	//	size        1    1    5    6    40
+	//	sum before  0    1    2    7    13
+	//	qualifies   no   yes  no   yes  no
+	//
+	// Everything up to 6 is merged. That includes 5, so the search cannot stop at the first failure. 40 waits
+	// until the others add up to 20.
+	limit := int64(-1)
+	smaller := 0.0 // A sum of untrusted sizes could overflow an integer.
 	for _, s := range sizes {
 		if float64(s) <= tierRatio*smaller {
 			limit = s
@@ -105,66 +182,3 @@ type Postponed struct {
 
 // Add adds the counts of o.
 func (p *Postponed) Add(o Postponed) { p.Files, p.Bytes = p.Files+o.Files, p.Bytes+o.Bytes }
-
-// tierSelector decides which small files of a partition are merged now.
-type tierSelector struct {
-	options Options
-	addedAt func(*snapshot.Entry) time.Time
-}
-
-// apply removes from g the small files that are too large for the rest of it. g has all candidates of a
-// partition. It returns the removed files, if the group would have been rewritten with them.
-func (s tierSelector) apply(g *Group) Postponed {
-	if s.options.RewriteAll || g.oldSpec || len(g.Files) == 0 {
-		return Postponed{}
-	}
-
-	isMaintained := slices.ContainsFunc(g.Files, func(f snapshot.File) bool { return IsOutput(f.Entry) })
-	isNeglected := !isMaintained && len(g.Files) >= neglectedFiles
-	_, worthwhile := g.WithFiles(g.Files)
-	g.settles = (isMaintained || worthwhile) && s.isQuiet(g.Files) && (isNeglected || needsSettling(g.Files))
-	if isNeglected || g.settles {
-		return Postponed{}
-	}
-
-	// A file that is rewritten in any case is never left out, and neither are the smaller ones.
-	liveBytes := func(f snapshot.File) int64 { return g.markOf(f).liveBytes }
-	merge, leave := SplitByTier(g.Files, liveBytes)
-	required := int64(-1)
-	for _, f := range leave {
-		if m := g.markOf(f); m.large || m.tooManyDeletes {
-			required = max(required, m.liveBytes)
-		}
-	}
-	for _, f := range leave {
-		if liveBytes(f) <= required {
-			merge = append(merge, f)
-		} else {
-			g.postponed.Add(Postponed{Files: 1, Bytes: f.Data.FileSizeBytes()})
-		}
-	}
-
-	if g.Files = merge; !worthwhile {
-		return Postponed{}
-	}
-	return g.postponed
-}
-
-// isQuiet reports whether none of the files is recent. A compaction's output counts, because it stands for
-// the writes that it merged.
-func (s tierSelector) isQuiet(files []snapshot.File) bool {
-	return !slices.ContainsFunc(files, func(f snapshot.File) bool { return s.options.Now.Sub(s.addedAt(f.Entry)) < quietPeriod })
-}
-
-// needsSettling reports whether the largest of files should be merged with the others in a quiet partition.
-// It should not if that has been done before, or if the others are only a trickle of late rows.
-func needsSettling(files []snapshot.File) bool {
-	largest := slices.MaxFunc(files, func(a, b snapshot.File) int {
-		return cmp.Or(cmp.Compare(a.Data.FileSizeBytes(), b.Data.FileSizeBytes()), cmp.Compare(a.Data.FilePath(), b.Data.FilePath()))
-	})
-	otherRows := -largest.Data.Count()
-	for _, f := range files {
-		otherRows += f.Data.Count()
-	}
-	return !strings.HasSuffix(largest.Data.FilePath(), settledSuffix) && otherRows >= largest.Data.Count()/trickleDivisor
-}
