@@ -41,25 +41,48 @@ type installer struct {
 // is changed in either case. After any other error or cancellation, completed steps remain and the
 // same call resumes from there. Concurrent membership changes are serialized.
 func Install(ctx context.Context, plan Plan) (*Report, error) {
+	_, report, err := install(ctx, plan, false)
+	return report, err
+}
+
+// Preview is a dry run of Install. It runs the same checks and returns the same errors and report,
+// along with the changes in order. Only a superuser can detect a changed connection string; Install
+// always sets it.
+func Preview(ctx context.Context, plan Plan) ([]Change, *Report, error) {
+	return install(ctx, plan, true)
+}
+
+func install(ctx context.Context, plan Plan, dryRun bool) (changes []Change, _ *Report, _ error) {
 	in, err := newInstaller(ctx, plan)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	defer in.close(ctx)
 
-	if err := in.lock(ctx); err != nil {
-		return nil, err
+	if !dryRun {
+		if err := in.lock(ctx); err != nil {
+			return nil, nil, err
+		}
 	}
 	if err := in.check(ctx); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	if err := in.upgrade(ctx); err != nil {
-		return nil, err
+
+	// Each stage is planned from the state that the previous stage has left.
+	for _, planStage := range []func(context.Context) ([]action, error){in.planUpgrade, in.planRepair, in.planJoin} {
+		actions, err := planStage(ctx)
+		if err == nil && !dryRun {
+			err = runAll(ctx, actions)
+		}
+		if err != nil {
+			return nil, nil, err
+		}
+		changes = append(changes, changesOf(actions)...)
 	}
-	if err := in.join(ctx); err != nil {
-		return nil, err
+	if dryRun {
+		in.report.Changed = nil
 	}
-	return &in.report, nil
+	return changes, &in.report, nil
 }
 
 // newInstaller validates the plan and connects to every node.
@@ -211,44 +234,71 @@ func (in *installer) checkSameMesh(m *member) []error {
 	return problems
 }
 
-func (in *installer) upgrade(ctx context.Context) error {
+// planUpgrade brings the schema of every node to the latest version.
+func (in *installer) planUpgrade(context.Context) (actions []action, _ error) {
 	for _, m := range in.members {
-		from, to, err := Migrate(ctx, m.conn, in.Migrations)
-		if err != nil {
-			return fmt.Errorf("node %s: %w", m.Name, err)
+		from, to := m.schemaVersion, latestVersion(in.Migrations)
+		if err := checkUpgradable(from, in.Migrations); err != nil {
+			return nil, fmt.Errorf("node %s: %w", m.Name, err)
 		}
-		if from != to {
+
+		upgrade := action{run: func(ctx context.Context) error {
+			if _, _, err := Migrate(ctx, m.conn, in.Migrations); err != nil {
+				return fmt.Errorf("node %s: %w", m.Name, err)
+			}
+			if from < to {
+				in.log.Info().Str("node", m.Name).Int("from", from).Int("to", to).Msg("schema migrated")
+			}
+			return m.reload(ctx)
+		}}
+		if from == 0 {
+			upgrade.describe(m, "create the roles bakery_owner and bakery_writer where they are missing, and schema bakery (version %d)", to)
+		} else if from < to {
+			upgrade.describe(m, "migrate schema bakery from version %d to %d", from, to)
+		}
+		if from < to {
 			in.report.Upgraded = append(in.report.Upgraded, m.Name)
-			in.log.Info().Str("node", m.Name).Int("from", from).Int("to", to).Msg("schema migrated")
 		}
-		if err := m.reload(ctx); err != nil {
-			return err
-		}
+		actions = append(actions, upgrade)
 	}
-	return nil
+	return actions, nil
 }
 
-// join creates the mesh if necessary, repairs the links between members and adds the new nodes.
-func (in *installer) join(ctx context.Context) error {
+// planJoin adds the new nodes. If there is no mesh, the first of them creates it.
+func (in *installer) planJoin(context.Context) (actions []action, _ error) {
 	active, joining := in.splitActive()
-	if len(active) == 0 {
-		active, joining = joining[:1:1], joining[1:]
-		if err := in.createMesh(ctx, active[0]); err != nil {
-			return err
-		}
-	} else if err := in.repair(ctx, active); err != nil {
-		return err
+	if len(active) > 0 {
+		in.report.Membership = active[0].membership
 	}
 
 	for _, m := range joining {
-		if err := in.addNode(ctx, active, m); err != nil {
-			return fmt.Errorf("add node %s: %w", m.Name, err)
-		}
-		active = append(active, m)
 		in.report.Added = append(in.report.Added, m.Name)
+		in.report.Membership++
+		if m.joined { // An interrupted join resumes with its original version.
+			in.report.Membership = m.membership
+		}
+
+		var join action
+		if peers := active; len(peers) == 0 {
+			join.describe(m, "create mesh %s with this node, publish its rows", in.Mesh)
+			join.run = func(ctx context.Context) error { return in.createMesh(ctx, m) }
+		} else {
+			join.describe(m, "join mesh %s as membership version %d, publish its rows", in.Mesh, in.report.Membership)
+			for _, peer := range peers {
+				join.describe(peer, "let node %s subscribe, subscribe to it, and add it as a peer", m.Name)
+			}
+			join.run = func(ctx context.Context) error {
+				if err := in.addNode(ctx, peers, m); err != nil {
+					return fmt.Errorf("add node %s: %w", m.Name, err)
+				}
+				in.report.Membership = m.membership // A concurrent removal may have advanced it.
+				return nil
+			}
+		}
+		actions = append(actions, join)
+		active = append(active, m)
 	}
-	in.report.Membership = active[0].membership
-	return nil
+	return actions, nil
 }
 
 // createMesh creates a mesh with m as its only node.
@@ -271,7 +321,6 @@ func (in *installer) createMesh(ctx context.Context, m *member) error {
 		return err
 	}
 
-	in.report.Added = append(in.report.Added, m.Name)
 	in.log.Info().Str("node", m.Name).Str("mesh", in.Mesh).Msg("mesh created")
 	return m.reload(ctx)
 }

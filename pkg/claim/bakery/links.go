@@ -237,3 +237,61 @@ func ensureLinks(ctx context.Context, links []link) error {
 func (in *installer) link(from, to *member) link {
 	return link{from: from, to: to, name: linkName(in.Mesh, to.id, from.id), timeout: in.Timeout}
 }
+
+// describeRepair describes what ensure would do, or returns "" if the link needs no change.
+func (l link) describeRepair(ctx context.Context) (string, error) {
+	slot, err := l.slotState(ctx)
+	if err != nil {
+		return "", err
+	}
+	sub, err := l.to.subscriptionState(ctx, l.name)
+	if err != nil {
+		return "", err
+	}
+
+	if l.recreate {
+		return fmt.Sprintf("recreate the link from node %s and copy its rows, because this node lost its slots in a failover or restore", l.from.Name), nil
+	}
+	if slot != slotHealthy || !sub.exists {
+		return fmt.Sprintf("recreate the link from node %s and copy its rows (slot %s, subscription exists: %t)", l.from.Name, slot, sub.exists), nil
+	}
+
+	var fixes []string
+	for _, c := range []struct {
+		wrong bool
+		text  string
+	}{
+		{!sub.enabled, "enable"}, {sub.syncCommit != "local", "synchronous_commit = local"}, {sub.origin != "any", "origin = any"},
+		{sub.stream != "f", "streaming = off"},
+	} {
+		if c.wrong {
+			fixes = append(fixes, c.text)
+		}
+	}
+	if differs, err := l.hasDifferentDSN(ctx); err != nil {
+		return "", err
+	} else if differs {
+		fixes = append(fixes, "new connection string")
+	}
+
+	if len(fixes) == 0 && sub.running {
+		return "", nil
+	}
+	if len(fixes) == 0 { // Only a superuser can tell whether the connection string is the cause.
+		return fmt.Sprintf("set the connection string of the subscription to node %s, which is not running", l.from.Name), nil
+	}
+	return fmt.Sprintf("alter the subscription to node %s: %s", l.from.Name, strings.Join(fixes, ", ")), nil
+}
+
+// hasDifferentDSN reports whether the subscription stores a different connection string. It returns
+// false if the role cannot read the string.
+func (l link) hasDifferentDSN(ctx context.Context) (differs bool, err error) {
+	var canRead bool
+	err = l.to.queryRow(ctx, "read privileges", []any{&canRead}, "SELECT has_column_privilege('pg_subscription', 'subconninfo', 'SELECT')")
+	if err != nil || !canRead {
+		return false, err
+	}
+	err = l.to.queryRow(ctx, "compare connection string", []any{&differs}, subscriptionSQL("SELECT subconninfo <> $2 FROM pg_subscription %s"),
+		l.name, l.from.PeerDSN)
+	return differs, err
+}

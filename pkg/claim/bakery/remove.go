@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/dustin/go-humanize/english"
 	"github.com/jackc/pgx/v5"
 )
 
@@ -16,22 +17,49 @@ import (
 // Remove waits for the node's claims to end, removes it from every peer list and drops its links.
 // The first remaining member inherits its registrations. Remove is safe to retry after any error.
 func Remove(ctx context.Context, plan Plan, name string) (*Report, error) {
+	_, report, err := remove(ctx, plan, name, false)
+	return report, err
+}
+
+// PreviewRemoval is a dry run of Remove. It returns the planned changes, or the same errors.
+func PreviewRemoval(ctx context.Context, plan Plan, name string) ([]Change, error) {
+	changes, _, err := remove(ctx, plan, name, true)
+	return changes, err
+}
+
+func remove(ctx context.Context, plan Plan, name string, dryRun bool) ([]Change, *Report, error) {
 	in, err := newInstaller(ctx, plan)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	defer in.close(ctx)
 
 	leaving, remaining := in.splitLeaving(name)
 	id, err := in.findLeavingID(ctx, name, remaining)
 	if err != nil {
-		return nil, fmt.Errorf("remove node %s: %w: %w", name, ErrInvalidPlan, err)
+		return nil, nil, fmt.Errorf("remove node %s: %w: %w", name, ErrInvalidPlan, err)
 	}
-	if err := in.removeNode(ctx, remaining, leaving, id); err != nil {
-		return nil, fmt.Errorf("remove node %s: %w", name, err)
+
+	// The membership claim needs every node's ack, so it cannot be acquired if the node is down.
+	if leaving != nil && !dryRun {
+		release, err := in.claimMembership(ctx, remaining[0])
+		if err != nil {
+			return nil, nil, fmt.Errorf("remove node %s: %w", name, err)
+		}
+		defer release()
 	}
-	in.report.Membership = remaining[0].membership
-	return &in.report, nil
+
+	actions, err := in.planRemoval(ctx, name, id)
+	if err == nil && !dryRun {
+		err = runAll(ctx, actions)
+	}
+	if err != nil {
+		return nil, nil, fmt.Errorf("remove node %s: %w", name, err)
+	}
+	if !dryRun {
+		in.log.Info().Int("node_number", id).Int64("membership", in.report.Membership).Msg("node removed")
+	}
+	return changesOf(actions), &in.report, nil
 }
 
 // findLeavingID returns the leaving node's number and checks that the plan lists all other members.
@@ -86,68 +114,67 @@ SELECT coalesce(min(n), 0) FROM (
 	return id, err
 }
 
-// removeNode removes node id from the remaining members. If the node is down, leaving is nil.
-func (in *installer) removeNode(ctx context.Context, remaining []*member, leaving *member, id int) error {
-	// The membership claim needs every node's ack, so it cannot be acquired if the node is down.
-	if leaving != nil {
-		release, err := in.claimMembership(ctx, remaining[0])
-		if err != nil {
-			return err
-		}
-		defer release()
-	}
-
-	// Members that an interrupted run has already updated keep their version.
-	for _, m := range remaining {
-		if err := m.reload(ctx); err != nil {
-			return err
-		}
-	}
-	version := int64(0)
-	for _, m := range remaining {
-		next := m.membership
-		if _, hasPeer := m.peers[id]; hasPeer {
-			next++
-		}
-		version = max(version, next)
-	}
+// planRemoval removes the node with the given name and number from the other members.
+func (in *installer) planRemoval(ctx context.Context, name string, id int) (actions []action, _ error) {
+	leaving, remaining := in.splitLeaving(name)
+	successor := remaining[0]
 
 	// Drain first. Once the members stop requiring the node's acks, its claims exclude no one.
 	if leaving != nil {
-		if err := in.drain(ctx, leaving); err != nil {
-			return err
-		}
-	}
-	for _, m := range remaining {
-		if err := in.removePeer(ctx, m, id, remaining[0].id, version); err != nil {
-			return err
-		}
+		drain := action{run: func(ctx context.Context) error { return in.drain(ctx, leaving) }}
+		drain.describe(leaving, "reject new claims, and wait until its claims are released")
+		actions = append(actions, drain)
 	}
 
-	// No claim waits for the node any longer, so its links can be dropped.
+	detach := action{run: func(ctx context.Context) error {
+		for _, m := range remaining {
+			if err := in.removePeer(ctx, m, id, successor.id, in.report.Membership); err != nil {
+				return err
+			}
+		}
+
+		// No claim waits for the node any longer, so its links can be dropped.
+		for _, m := range remaining {
+			if err := in.dropLinks(ctx, m, id); err != nil {
+				return err
+			}
+			if err := m.exec(ctx, "sweep acks of the node's claims", "SELECT bakery.sweep()"); err != nil {
+				return err
+			}
+		}
+		return nil
+	}}
+
+	// All members get the highest version. Those that an interrupted run has updated already have it.
 	for _, m := range remaining {
-		if err := in.dropLinks(ctx, m, id); err != nil {
-			return err
-		}
-		if err := m.exec(ctx, "sweep acks of the node's claims", "SELECT bakery.sweep()"); err != nil {
-			return err
-		}
 		if err := m.reload(ctx); err != nil {
-			return err
+			return nil, err
 		}
+		version := m.membership
+		if _, hasPeer := m.peers[id]; hasPeer {
+			version++
+			detach.describe(m, "remove node %s from the peer list", name)
+		}
+		detach.describe(m, "drop the subscription to node %s, its replication slot, and its rows", name)
+		in.report.Membership = max(in.report.Membership, version)
 	}
+
+	var inherited int
+	if err := successor.queryRow(ctx, "count registrations", []any{&inherited}, "SELECT count(*)::int FROM bakery.registry WHERE node = $1", id); err != nil {
+		return nil, err
+	}
+	if inherited > 0 {
+		detach.describe(successor, "take over %s of node %s", english.Plural(inherited, "registration", ""), name)
+	}
+	actions = append(actions, detach)
 
 	// Drop the leaving node's side too. The next node to join reuses its number and link names.
 	if leaving != nil {
 		for _, m := range remaining {
-			if err := in.dropLinks(ctx, leaving, m.id); err != nil {
-				return err
-			}
+			actions = append(actions, action{run: func(ctx context.Context) error { return in.dropLinks(ctx, leaving, m.id) }})
 		}
 	}
-
-	in.log.Info().Int("node_number", id).Int64("membership", version).Msg("node removed")
-	return nil
+	return actions, nil
 }
 
 // drain makes the leaving node reject new claims and waits for its existing claims to end.

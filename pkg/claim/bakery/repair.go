@@ -21,50 +21,66 @@ func findMissingPeers(members []*member) (pairs []missingPeer) {
 	return pairs
 }
 
-// repair restores the members' window, peer lists, publications and links, and reports the changes.
-func (in *installer) repair(ctx context.Context, members []*member) error {
-	planned := &previewer{installer: in}
-	if err := planned.previewRepair(ctx, members); err != nil {
-		return err
-	}
-	in.report.Changed = planned.changes
+// planRepair restores the members' window, peer lists, publications and links.
+func (in *installer) planRepair(ctx context.Context) ([]action, error) {
+	members, _ := in.splitActive()
 
 	// The window comes first: a restored node may have an old one, and takes claims once it is linked.
-	if err := in.changeWindow(ctx, members); err != nil {
-		return err
+	window := action{run: func(ctx context.Context) error { return in.changeWindow(ctx, members) }}
+	for _, m := range members {
+		if m.window != in.Window {
+			window.describe(m, "set the window to %s", in.Window)
+		}
 	}
+	actions := []action{window}
 
 	for _, pair := range findMissingPeers(members) {
-		if err := in.admitPeer(ctx, pair.node, pair.peer, max(pair.node.membership, pair.peer.membership)); err != nil {
-			return err
-		}
-		if err := pair.node.reload(ctx); err != nil {
-			return err
-		}
+		admit := action{run: func(ctx context.Context) error {
+			if err := in.admitPeer(ctx, pair.node, pair.peer, max(pair.node.membership, pair.peer.membership)); err != nil {
+				return err
+			}
+			return pair.node.reload(ctx)
+		}}
+		admit.describe(pair.node, "restore node %s as a peer, and link both nodes", pair.peer.Name)
+		actions = append(actions, admit)
 	}
 
 	for _, m := range members {
-		if err := m.publish(ctx); err != nil {
-			return err
+		publish := action{run: m.publish}
+		switch exists, valid, err := m.publicationState(ctx); {
+		case err != nil:
+			return nil, err
+		case !exists:
+			publish.describe(m, "create publication bakery")
+		case !valid:
+			publish.describe(m, "update publication bakery")
 		}
+		actions = append(actions, publish)
 	}
 
 	links, err := in.planLinks(ctx, members)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	if err := ensureLinks(ctx, links); err != nil {
-		return err
+	relink := action{run: func(ctx context.Context) error { return ensureLinks(ctx, links) }}
+	for _, l := range links {
+		change, err := l.describeRepair(ctx)
+		if err != nil {
+			return nil, err
+		}
+		if _, isPeer := l.to.peers[l.from.id]; isPeer && change != "" { // A restored peer's link is described above.
+			relink.describe(l.to, "%s", change)
+		}
 	}
+	actions = append(actions, relink)
 
 	// Recreated links have copied the current claims. Remove the acks for claims that ended while a
 	// link was down.
 	for _, m := range members {
-		if err := m.exec(ctx, "sweep", "SELECT bakery.sweep()"); err != nil {
-			return err
-		}
+		actions = append(actions, action{run: func(ctx context.Context) error { return m.exec(ctx, "sweep", "SELECT bakery.sweep()") }})
 	}
-	return nil
+	in.report.Changed = changesOf(actions)
+	return actions, nil
 }
 
 // planLinks returns the links between members in the order in which to repair them.
@@ -77,7 +93,7 @@ func (in *installer) planLinks(ctx context.Context, members []*member) ([]link, 
 	restored := map[*member]bool{}
 	for _, from := range members {
 		for _, to := range members {
-			if _, isPeer := to.peers[from.id]; !isPeer { // A node is not its own peer.
+			if from == to { // All others are peers once the missing ones are restored; see checkSameMesh.
 				continue
 			}
 			l := in.link(from, to)
