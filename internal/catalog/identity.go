@@ -32,6 +32,17 @@ func (id Identity) UUID() string {
 	return id.uuid.String()
 }
 
+// HasUUID reports whether the table's metadata has the given UUID. uuid.Nil matches a table that has none.
+func (id Identity) HasUUID(other uuid.UUID) bool { return id.uuid == other }
+
+// VerifyFile returns an error unless stored, the UUID in the metadata file at location, is the table's.
+func (id Identity) VerifyFile(location string, stored uuid.UUID) error {
+	if !id.HasUUID(stored) {
+		return fmt.Errorf("metadata file %s has table UUID %s, but the catalog reports %s", location, stored, id.uuid)
+	}
+	return nil
+}
+
 // Verify returns an error wrapping ErrTableReplaced unless reloaded is a version of the same table.
 // Every reload by name must call it.
 func (id Identity) Verify(reloaded *table.Table) error {

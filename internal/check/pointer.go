@@ -7,10 +7,11 @@ import (
 	"io/fs"
 	"path"
 	"slices"
-	"strings"
 
 	"github.com/apache/iceberg-go/table"
+	"github.com/google/uuid"
 
+	"compactor/internal/catalog"
 	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/iceberg/metadatajson"
 	"compactor/internal/ownership"
@@ -110,11 +111,11 @@ func findUnknownCommits(storage *store.FS, files []store.Object, latest *table.T
 		}
 
 		var v struct {
-			UUID      string                   `json:"table-uuid"`
+			UUID      *uuid.UUID               `json:"table-uuid"`
 			UpdatedMs int64                    `json:"last-updated-ms"`
 			Log       []table.MetadataLogEntry `json:"metadata-log"`
 		}
-		if err != nil || metadatajson.Decode(raw, &v) != nil || !strings.EqualFold(v.UUID, meta.TableUUID().String()) || len(v.Log) == 0 {
+		if err != nil || metadatajson.Decode(raw, &v) != nil || v.UUID == nil || !catalog.IdentityOf(latest).HasUUID(*v.UUID) || len(v.Log) == 0 {
 			continue
 		}
 

@@ -7,6 +7,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/google/uuid"
 
+	"compactor/internal/catalog"
 	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/iceberg/metadatajson"
 	"compactor/internal/tablename"
@@ -44,9 +45,8 @@ func readLoggedVersion(ctx context.Context, tbl *table.Table, location string) (
 		return nil, fmt.Errorf("read metadata file %s: %w: %w", location, table.ErrInvalidMetadata, err)
 	}
 
-	id, _ := uuid.Parse(v.UUID) // Format version 1 may omit the UUID, which iceberg-go also reads as zero.
-	if want := tbl.Metadata().TableUUID(); id != want {
-		return nil, fmt.Errorf("metadata file %s has table UUID %s, but the catalog reports %s: %w", location, id, want, errOtherTableMetadata)
+	if err := catalog.IdentityOf(tbl).VerifyFile(location, v.TableUUID()); err != nil {
+		return nil, fmt.Errorf("%w: %w", err, errOtherTableMetadata)
 	}
 	return v, nil
 }

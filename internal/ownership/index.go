@@ -59,8 +59,7 @@ type entry struct {
 }
 
 func newEntry(ident table.Identifier, h *metadatafile.Header) *entry {
-	id, _ := uuid.Parse(h.UUID) // Format version 1 may omit the UUID, which iceberg-go also reads as zero.
-	e := &entry{ident: ident, uuid: id, directories: append(tablepath.WritePaths(h.Properties), h.Location, strings.TrimRight(h.Location, "/")+"/data")}
+	e := &entry{ident: ident, uuid: h.TableUUID(), directories: append(tablepath.WritePaths(h.Properties), h.Location, strings.TrimRight(h.Location, "/")+"/data")}
 	for _, dir := range e.directories {
 		e.prepared = append(e.prepared, store.NewDirectory(dir))
 	}

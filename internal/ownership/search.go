@@ -113,7 +113,7 @@ func (o *Checker) Search(ctx context.Context, tbl *table.Table, scope Scope) (*N
 // isSecondName reports whether other is a second registration of tbl. The UUID alone is not enough: a copy
 // of a table in another location keeps it, and a link has no pointer of its own.
 func isSecondName(ctx context.Context, cat Catalog, tbl *table.Table, other *entry) bool {
-	if other.uuid != tbl.Metadata().TableUUID() {
+	if !catalog.IdentityOf(tbl).HasUUID(other.uuid) {
 		return false
 	}
 	ownDirs := usedDirs(tbl)
@@ -130,7 +130,7 @@ func isSecondName(ctx context.Context, cat Catalog, tbl *table.Table, other *ent
 	case err != nil:
 		overlaps = overlaps || !catalog.IsLastingError(err)
 	default:
-		overlaps = current.Metadata().TableUUID() == other.uuid && slices.ContainsFunc(usedDirs(current), isOwnDir)
+		overlaps = catalog.IdentityOf(current).HasUUID(other.uuid) && slices.ContainsFunc(usedDirs(current), isOwnDir)
 	}
 	if !overlaps {
 		return false
@@ -167,7 +167,7 @@ func (n *Neighbors) Guests(tbl *table.Table, roots []string) (guests []Guest) {
 	}
 
 	for _, e := range n.entries {
-		if e.uuid != uuid.Nil && e.uuid == tbl.Metadata().TableUUID() && slices.Contains(e.directories, tbl.Location()) {
+		if e.uuid != uuid.Nil && catalog.IdentityOf(tbl).HasUUID(e.uuid) && slices.Contains(e.directories, tbl.Location()) {
 			continue // It is a link or an earlier name. Otherwise it would be the SecondName.
 		}
 		for i, dir := range e.prepared {

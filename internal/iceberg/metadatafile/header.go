@@ -12,6 +12,7 @@ import (
 	"github.com/apache/iceberg-go"
 	icebergio "github.com/apache/iceberg-go/io"
 	"github.com/apache/iceberg-go/table"
+	"github.com/google/uuid"
 
 	"compactor/internal/iceberg/metadatajson"
 	"compactor/internal/tablepath"
@@ -36,6 +37,12 @@ func (h *Header) Directories(dir string) []string {
 		}
 	}
 	return out
+}
+
+// TableUUID returns the parsed UUID, or uuid.Nil. Format version 1 may omit it, which iceberg-go also reads as zero.
+func (h *Header) TableUUID() uuid.UUID {
+	id, _ := uuid.Parse(h.UUID)
+	return id
 }
 
 // BelongsTo reports whether h is metadata of tbl. The UUID is optional in format version 1; without

@@ -190,8 +190,8 @@ func readMetadataAt(ctx context.Context, tbl *table.Table, location string) (tab
 	if err != nil {
 		return nil, err
 	}
-	if uuid := meta.TableUUID(); uuid != tbl.Metadata().TableUUID() {
-		return nil, fmt.Errorf("metadata file %s has table UUID %s, but the catalog reports %s: it belongs to another table", location, uuid, tbl.Metadata().TableUUID())
+	if err := catalog.IdentityOf(tbl).VerifyFile(location, meta.TableUUID()); err != nil {
+		return nil, fmt.Errorf("%w: it belongs to another table", err)
 	}
 	return meta, nil
 }
