@@ -2,6 +2,7 @@
 package partition
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"math/big"
@@ -33,6 +34,11 @@ func Key(spec iceberg.PartitionSpec, values map[int]any) string {
 		key = append(key, encoded...)
 	}
 	return string(key)
+}
+
+// KeyOf returns the Key of a file of the table that has meta. All files of an unknown spec have the same key.
+func KeyOf(meta table.Metadata, df iceberg.DataFile) string {
+	return Key(*cmp.Or(meta.PartitionSpecByID(int(df.SpecID())), iceberg.UnpartitionedSpec), df.Partition())
 }
 
 // ValueKey encodes a partition value, prefixed with a letter for its type.

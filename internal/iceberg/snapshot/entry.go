@@ -40,7 +40,7 @@ type Entry struct {
 
 // NewEntry describes a file that is not in a snapshot yet. sequence is both of its sequence numbers.
 func NewEntry(tbl *table.Table, df iceberg.DataFile, sequence int64) *Entry {
-	key := partition.Key(*tbl.Metadata().PartitionSpecByID(int(df.SpecID())), df.Partition())
+	key := partition.KeyOf(tbl.Metadata(), df)
 	return &Entry{File: df, Sequence: sequence, PartitionKey: key, fileSequence: sequence}
 }
 

@@ -75,7 +75,7 @@ func NewOverlap(meta table.Metadata, sorting Sorting) *Overlap {
 
 // Add adds a data file, which must have been read with its bounds.
 func (o *Overlap) Add(df iceberg.DataFile) {
-	o.AddRanges(df, partition.Key(*o.meta.PartitionSpecByID(int(df.SpecID())), df.Partition()), o.sorting.Ranges(o.meta, df))
+	o.AddRanges(df, partition.KeyOf(o.meta, df), o.sorting.Ranges(o.meta, df))
 }
 
 // AddRanges adds a data file, given its partition key and the result of Sorting.Ranges. It ignores a file

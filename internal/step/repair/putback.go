@@ -16,6 +16,7 @@ import (
 	"compactor/internal/check"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/iceberg/partition"
 	"compactor/internal/outcome"
 	"compactor/internal/parallel"
 	"compactor/internal/tableio"
@@ -115,10 +116,12 @@ type compaction struct {
 	inputs, outputs     entrySet
 }
 
-func partitionKey(df iceberg.DataFile) string { return fmt.Sprint(df.SpecID(), df.Partition()) }
+func (c *compaction) partitionKey(df iceberg.DataFile) string {
+	return fmt.Sprint(df.SpecID(), "/", partition.KeyOf(c.tbl.Metadata(), df))
+}
 
 func (c *compaction) coversPartition(df iceberg.DataFile) bool {
-	return len(c.lostManifests) > 0 || c.partitions[partitionKey(df)]
+	return len(c.lostManifests) > 0 || c.partitions[c.partitionKey(df)]
 }
 
 // read reads the snapshot, its parent, and the head of the branch as it is once the later rewrites are undone.
@@ -141,7 +144,8 @@ func (c *compaction) read(ctx context.Context, lost []string, later *putBack) er
 		return err
 	}
 	for _, e := range found {
-		c.spec, c.partitions[partitionKey(e.DataFile())] = e.DataFile().SpecID(), true
+		c.spec = e.DataFile().SpecID()
+		c.partitions[c.partitionKey(e.DataFile())] = true
 		c.lostDeletes = c.lostDeletes || e.DataFile().ContentType() != iceberg.EntryContentData
 	}
 
