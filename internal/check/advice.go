@@ -105,7 +105,7 @@ func (r *Report) fixOnBranch(f Finding, branch Ref, restore string) string {
 	case f.Kind == WrongPartition:
 		return "remove the file from the table and insert its rows with a query engine" + r.orRollBack(branch)
 	case f.Kind == WrongIndex && f.reencodeFlags != "":
-		return reencode(f, repair)
+		return reencode(f, r.arguments(branch))
 	case f.Kind == WrongIndex:
 		return "rewrite the file's partition with a query engine, without a filter on other columns" + r.orRollBack(branch)
 	case f.Kind == InvalidEntry, f.Kind == MisplacedDelete && !f.Repairable:
@@ -168,12 +168,15 @@ func (r *Report) removeLostFile(f Finding, branch Ref) string {
 // expireBroken completes a fix that leaves snapshots behind which must expire.
 const expireBroken = " --expire-broken"
 
-func (r *Report) repairCommand(branch Ref) string {
-	repair := "compactor repair " + textfmt.ShellQuote(r.Table)
+func (r *Report) repairCommand(branch Ref) string { return "compactor repair" + r.arguments(branch) }
+
+// arguments returns the part of a command line that selects the table and branch.
+func (r *Report) arguments(branch Ref) string {
+	arguments := " " + textfmt.ShellQuote(r.Table)
 	if branch.Name != table.MainBranch {
-		repair += " --branch " + textfmt.ShellQuote(branch.Name)
+		arguments += " --branch " + textfmt.ShellQuote(branch.Name)
 	}
-	return repair
+	return arguments
 }
 
 func (r *Report) orRollBack(branch Ref) string {

@@ -6,14 +6,17 @@ import (
 	"io/fs"
 	"path"
 	"slices"
-	"strings"
 
 	"compactor/internal/audit"
 	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/outcome"
 	"compactor/internal/parquet"
 	"compactor/internal/textfmt"
 )
+
+// errSuggested marks an error that already names the check command.
+var errSuggested = errors.New("check suggested")
 
 // Suggest adds the check command to an error that indicates a missing or corrupt file of the named
 // table. It returns other errors unchanged.
@@ -25,7 +28,7 @@ func SuggestAllSnapshots(err error, name string) error { return suggest(err, nam
 func suggest(err error, name, scope string) error {
 	command := "compactor check " + textfmt.ShellQuote(name)
 	switch {
-	case err == nil || strings.Contains(err.Error(), command):
+	case err == nil || errors.Is(err, errSuggested):
 		return err
 	case errors.Is(err, audit.ErrCorrupt), errors.Is(err, parquet.ErrCorrupt), errors.Is(err, parquet.ErrChecksum), errors.Is(err, deletefile.ErrCorruptVector):
 		command += " --read-data"
@@ -34,7 +37,7 @@ func suggest(err error, name, scope string) error {
 	default:
 		return err
 	}
-	return fmt.Errorf("%w; the table may be broken: run %s", err, command)
+	return outcome.Mark(errSuggested, fmt.Errorf("%w; the table may be broken: run %s", err, command))
 }
 
 // isMissingTableFile excludes other missing paths, such as a temporary directory.

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 
 	"github.com/apache/iceberg-go"
 
@@ -64,9 +63,8 @@ func reencodeFlags(t *tableInfo, df iceberg.DataFile) string {
 	}
 }
 
-// reencode returns the fix for a file with reencodeFlags. repair is the command that repairs its branch.
-func reencode(f Finding, repair string) string {
-	arguments := strings.TrimPrefix(repair, "compactor repair")
+// reencode returns the fix for a file with reencodeFlags. arguments select its table and branch.
+func reencode(f Finding, arguments string) string {
 	fix := "encode the file again (compactor compact" + arguments + f.reencodeFlags + ")"
 	if f.hasWrongBounds { // Compaction selects equality deletes by the bounds in the manifest.
 		return "correct the manifest (compactor repair" + arguments + " --read-data), then " + fix

@@ -130,7 +130,7 @@ func (h Health) writeSteps(p *textLayout) {
 		case v.Fails:
 			due, rowStyle = "would fail", styleWarn
 		}
-		if v.Disabled || v.Unknown || strings.HasPrefix(v.Reason, "nothing ") { // The reason already states the verdict.
+		if v.Disabled || v.Unknown { // The reason already states the verdict.
 			p.addLine(v.Step, "%s", v.Reason)
 		} else {
 			p.addLine(v.Step, "%s: %s", due, v.Reason)

@@ -23,7 +23,7 @@ var (
 	// ErrClaimLost means that the claim was lost before the commit was sent.
 	ErrClaimLost = errors.New("claim lost")
 	// ErrStopped means that the step's context ended, for example because of a [Signal].
-	ErrStopped = errors.New("stopped")
+	ErrStopped = errors.New(string(Stopped))
 	// ErrBroken means that a table has missing or corrupt files, or wrong metadata.
 	ErrBroken = errors.New("the table is broken")
 	// ErrClaimHeld means that acquiring the claim timed out.
@@ -31,7 +31,7 @@ var (
 	// ErrUsage means that the command line, the configuration or the setup of a server is invalid.
 	ErrUsage = errors.New("invalid usage or configuration")
 	// ErrSkipped means that the table, or every group in it, was left unchanged for the reason given.
-	ErrSkipped = errors.New("skipped")
+	ErrSkipped = errors.New(string(Skipped))
 	// ErrPartial means that some work was skipped or failed, and the rest was done.
 	ErrPartial = errors.New("partly done")
 )

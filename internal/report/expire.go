@@ -162,9 +162,9 @@ func streamNote(r *result.Expire) string {
 	case r.Skipped != "":
 		return "; expiration skipped: " + r.Skipped
 	case len(r.Streams) == 1:
-		return fmt.Sprintf("; retained %s to restore %s; %s", textfmt.Count(r.Streams[0].Snapshots, "snapshot"), r.Streams[0], streams.ReleaseHint(r.Streams))
+		return fmt.Sprintf("; retained %s to restore %s; %s", textfmt.Count(r.Streams[0].Snapshots, "snapshot"), r.Streams[0], streams.ReleaseHint(r.Streams, false))
 	case len(r.Streams) > 1:
-		return fmt.Sprintf("; retained snapshots to restore %s and %d more; %s", r.Streams[0], len(r.Streams)-1, streams.ReleaseHint(r.Streams))
+		return fmt.Sprintf("; retained snapshots to restore %s and %d more; %s", r.Streams[0], len(r.Streams)-1, streams.ReleaseHint(r.Streams, false))
 	default:
 		return ""
 	}

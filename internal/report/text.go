@@ -201,13 +201,25 @@ func stepSummary(s result.Step) string {
 	case outcome.Planned:
 		return s.Reason
 	case outcome.NothingToDo:
-		if strings.HasPrefix(s.Reason, "no") || strings.Contains(s.Reason, "disabled") || s.Code == result.TrashListed {
+		if impliesNoWork(s) {
 			return s.Reason
 		}
 		return "nothing to do: " + s.Reason
 	default:
 		prefix := string(s.Status) + ": " // The reason of a stopped step already has it.
 		return prefix + strings.TrimPrefix(briefReason(s), prefix)
+	}
+}
+
+// impliesNoWork reports whether the reason of an idle step needs no status before it.
+func impliesNoWork(s result.Step) bool {
+	switch s.Code {
+	case result.TableDisabled, result.StepDisabled, result.NothingToCompact, result.NoTasks, result.NoResults,
+		result.NoCountableColumns, result.NothingOldEnough, result.NothingCanExpire, result.MetadataKept,
+		result.SearchNotDue, result.NoOrphans, result.RepairFinished, result.TrashListed:
+		return true
+	default:
+		return s.Restore != nil && s.Restore.InPlace > 0
 	}
 }
 

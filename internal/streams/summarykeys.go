@@ -55,7 +55,8 @@ func isEngineKey(key string) bool {
 }
 
 // ReleaseHint tells the operator the narrowest way to release the snapshots that are retained for writers.
-func ReleaseHint(writers []result.RetainedStream) string {
+// With alwaysOverride, it includes OverrideHint even if there is a narrower way.
+func ReleaseHint(writers []result.RetainedStream, alwaysOverride bool) string {
 	var keys []string
 	hasEngine := false
 	for _, w := range writers {
@@ -75,6 +76,8 @@ func ReleaseHint(writers []result.RetainedStream) string {
 		strings.Join(slices.Compact(keys), keySeparator))
 	if hasEngine {
 		hint += "; a streaming job also needs snapshots: " + OverrideHint
+	} else if alwaysOverride {
+		hint += "; " + OverrideHint
 	}
 	return hint
 }

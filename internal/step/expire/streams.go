@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/apache/iceberg-go/table"
@@ -36,10 +35,7 @@ func protectStreams(meta table.Metadata, plan expirationPlan, o Options, now tim
 
 	required, writers := branches.Required(expiring, o.StreamMaxAge, now)
 	if named && len(writers) > 0 {
-		hint := streams.ReleaseHint(writers)
-		if !strings.Contains(hint, streams.OverrideHint) {
-			hint += "; " + streams.OverrideHint
-		}
+		hint := streams.ReleaseHint(writers, true)
 		return expirationPlan{}, fmt.Errorf("restoring %s requires %d of the snapshots; %s: %w", writers[0], writers[0].Snapshots, hint, outcome.ErrSkipped)
 	}
 	plan.streams = writers

@@ -7,7 +7,6 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/apache/iceberg-go"
@@ -69,7 +68,7 @@ func (e *expiration) findObstacle(tbl *table.Table, first *result.Repair) string
 
 // describeRefusal explains why the expiration cannot follow first, and what ends the refusal.
 func describeRefusal(err error, first *result.Repair) string {
-	cause := strings.TrimSuffix(err.Error(), ": "+outcome.ErrSkipped.Error())
+	cause := outcome.Message(err)
 	if outcome.LimitationOf(err) == outcome.LimitationGCDisabled {
 		cause += "; pause other maintenance and set it to true for the repair, which deletes no files"
 	}
