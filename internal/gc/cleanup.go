@@ -265,6 +265,7 @@ func (c *Cleanup) sweep(ctx context.Context) error {
 		}
 	}
 
+	// Without a usable trash, files spend their grace period in place, and a later run sweeps them.
 	// Earlier runs' releases are stored again, because Validate may have confirmed them.
 	ready, held, err := c.splitHeld(ctx, current, c.due)
 	if err != nil {
@@ -279,10 +280,12 @@ func (c *Cleanup) sweep(ctx context.Context) error {
 	if len(held) > 0 && c.recordErr != nil {
 		c.note("no later expiration can delete these files: " + outcome.OneLine(c.recordErr))
 	}
-	if c.due = ready; len(ready) == 0 {
+	c.due = ready
+	if len(ready) == 0 {
 		return nil
 	}
 
+	// Compare with the table as it is now: the prediction has not seen concurrent commits.
 	var s *sweep
 	err = ReadStable(ctx, c.owner.Reload, current, func(current *table.Table) error {
 		retained, err := allSnapshots(ctx, current)
@@ -294,6 +297,8 @@ func (c *Cleanup) sweep(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
+	// Delete. An incomplete sweep stays in the record, from which the next run resumes it.
 	if isComplete, err := s.execute(ctx, c.trash, &c.swept); !isComplete {
 		return err
 	}

@@ -105,6 +105,7 @@ type batch struct {
 	sizes fileSizes // nil if the table does not record them
 }
 
+// newSweep plans the sweep of releases. It reads the manifest lists, and finds the files that must be kept.
 func (c *Cleanup) newSweep(ctx context.Context, current *table.Table, retained []table.Snapshot, releases []*release) (*sweep, error) {
 	storage, err := tableio.Open(ctx, current)
 	if err != nil {
@@ -153,6 +154,8 @@ func (s *sweep) execute(ctx context.Context, bin *trash.Trash, files *result.Fil
 		return err == nil, err
 	}
 
+	// A manifest is the only way to find its files again, so it stays until all of them are gone. The same
+	// holds for a manifest list. Passes are independent of each other.
 	d := &deletion{sweep: s, files: files, trash: bin}
 	complete, passComplete := true, true
 	err := s.forEachBatch(ctx, files, maxFailuresShown, func(b batch) {
@@ -162,7 +165,8 @@ func (s *sweep) execute(ctx context.Context, bin *trash.Trash, files *result.Fil
 			passComplete = passComplete && deleted
 		case stageManifests:
 			deleted := passComplete && d.delete(ctx, b)
-			complete, passComplete = complete && deleted, true
+			complete = complete && deleted
+			passComplete = true
 		default:
 			complete = complete && d.delete(ctx, b)
 		}
@@ -300,7 +304,7 @@ type deletion struct {
 	hasFailed  bool
 }
 
-// delete deletes files and reports whether all of them are gone.
+// delete deletes files or moves them to the trash, and reports whether all of them are gone.
 func (d *deletion) delete(ctx context.Context, b batch) bool {
 	s, files := d.sweep, d.files
 	paths, complete := d.limitToBudget(ctx, b)
@@ -319,7 +323,14 @@ func (d *deletion) delete(ctx context.Context, b batch) bool {
 			}
 		}
 
-		failures := d.dispose(ctx, chunk)
+		var failures []store.DeleteFailure
+		if s.gracePeriod == 0 {
+			failures = s.storage.TryDelete(ctx, chunk)
+		} else {
+			failures = d.trash.Move(ctx, chunk, s.gracePeriod)
+			files.Trash.Run = d.trash.Run()
+		}
+
 		files.Deleted += len(chunk) - len(failures)
 		files.DeletedBytes += b.sizes.sum(chunk)
 		files.Failed += len(failures)
@@ -338,16 +349,6 @@ func (d *deletion) delete(ctx context.Context, b batch) bool {
 			Int("planned", files.Planned).Msg("unreachable files deleted")
 	}
 	return complete
-}
-
-// dispose deletes files, after adding them to the trash if there is a grace period. It returns the failures.
-func (d *deletion) dispose(ctx context.Context, paths []string) (failures []store.DeleteFailure) {
-	if d.sweep.gracePeriod == 0 {
-		return d.sweep.storage.TryDelete(ctx, paths)
-	}
-	failures = d.trash.Move(ctx, paths, d.sweep.gracePeriod)
-	d.files.Trash.Run = d.trash.Run()
-	return failures
 }
 
 // limitToBudget returns the paths that fit in the delete budget and reports whether all of them fit.

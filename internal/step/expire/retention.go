@@ -12,6 +12,7 @@ import (
 	"compactor/internal/gc"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/outcome"
+	"compactor/internal/ownership"
 	"compactor/internal/result"
 )
 
@@ -42,10 +43,19 @@ func (p expirationPlan) addTo(rep *result.Expire, tbl *table.Table) {
 
 func (p expirationPlan) ids() []int64 { return history.IDs(p.snapshots) }
 
+// Validate returns the error with which Run would reject o.SnapshotIDs on a table that has meta. It reads nothing.
+func Validate(meta table.Metadata, o Options) error {
+	_, err := planExpiration(meta, o, time.Now())
+	return err
+}
+
 // planExpiration selects the snapshots and refs to remove: o.SnapshotIDs if given, and otherwise by
 // age. Snapshots that streaming writers need are protected in both cases. The result depends only
 // on the arguments.
 func planExpiration(meta table.Metadata, o Options, now time.Time) (plan expirationPlan, err error) {
+	if err := ownership.MayDelete(meta.Properties()); err != nil {
+		return expirationPlan{}, err
+	}
 	if len(o.SnapshotIDs) > 0 {
 		plan, err = planByID(meta, o.SnapshotIDs)
 	} else {
