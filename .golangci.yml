@@ -69,8 +69,8 @@ linters:
           files: ["**/pkg/rewrite/**", "!$test"]
           list-mode: lax
           allow: [
-            compactor/internal/engine, compactor/internal/iceberg, compactor/internal/outcome,
-            compactor/internal/planner, compactor/internal/tableio]
+            compactor/internal/catalog, compactor/internal/engine, compactor/internal/iceberg, compactor/internal/outcome,
+            compactor/internal/planner, compactor/internal/store, compactor/internal/tableio]
           deny: *module
         runner:
           # It knows steps only as functions.

@@ -14,6 +14,13 @@
 //
 // Input files are never deleted. A plan for a table that was just compacted has no groups.
 //
+// # Differences from the command
+//
+// The caller's catalog supplies the FileIO and applies the commit. iceberg-go's FileIO reaches only one bucket.
+// Its SQL, Glue and Hive catalogs encode the metadata again in every commit, which drops unknown fields and can
+// change numeric column defaults. Use package maintenance for such tables. Only that package also checks, before
+// it commits, that the table's metadata is valid and that no other system manages it.
+//
 // # Errors
 //
 // [ErrIntegrity] needs investigation. After any other error the table is unchanged, and the call can be

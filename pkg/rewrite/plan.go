@@ -45,6 +45,10 @@ type Skip struct {
 // It fails if a manifest cannot be read or the options are invalid for any table. For an unsupported table, or
 // a column that the table lacks, the plan has no groups and a Skip instead.
 func NewPlan(ctx context.Context, tbl *table.Table, o Options) (*Plan, error) {
+	tbl, err := adopt(ctx, tbl)
+	if err != nil {
+		return nil, err
+	}
 	plan, err := tableplan.New(ctx, tbl, o.forPlanner())
 	if err != nil {
 		return nil, err

@@ -100,6 +100,10 @@ func (r *Result) Rebase(ctx context.Context, tbl *table.Table) error {
 }
 
 func (r *Result) rebase(ctx context.Context, tbl *table.Table) error {
+	tbl, err := adopt(ctx, tbl)
+	if err != nil {
+		return err
+	}
 	head, err := tableplan.Refresh(ctx, tbl, r.head)
 	if err != nil {
 		return err
