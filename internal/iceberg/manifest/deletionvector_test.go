@@ -14,7 +14,6 @@ func TestCanonical_NormalizesFormatCase(t *testing.T) {
 	require.NoError(t, err)
 	lowercase := canonicalFile{b.Build(), "puffin"}
 
-	require.False(t, table.IsDeletionVector(lowercase), "iceberg-go does not recognize the lowercase format")
 	assert.True(t, table.IsDeletionVector(Canonical(lowercase)))
 	assert.Equal(t, iceberg.FileFormat("text"), Canonical(canonicalFile{b.Build(), "text"}).FileFormat())
 }

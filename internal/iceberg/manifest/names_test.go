@@ -19,9 +19,6 @@ func TestNormalizeNames_RenamesFields(t *testing.T) {
 		require.NoError(t, w.Close())
 
 		content := bytes.Replace(file.Bytes(), []byte("groesse"), []byte("größe"), 1)
-		_, err = ocf.NewReader(bytes.NewReader(content))
-		require.Error(t, err, "the library now accepts such names: NormalizeNames may be obsolete")
-
 		require.Equal(t, map[string]any{"gr_xF6_xDFe": int64(7)}, firstRow(t, content))
 	}
 

@@ -1,0 +1,96 @@
+// Package upstream_test reproduces the defects of iceberg-go that compactor works around. A test fails once its
+// defect is fixed. docs/internals/architecture.md names the code that can then be removed.
+package upstream_test
+
+import (
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+	"github.com/stretchr/testify/require"
+)
+
+const document = `{"format-version":3,"table-uuid":"9c12d441-03fe-4693-9a96-a0705ddf69c1","location":"s3://b/t","vendor":1,
+"last-sequence-number":0,"last-updated-ms":1700000000000,"last-column-id":2,"next-row-id":0,"current-schema-id":0,
+"schemas":[{"type":"struct","schema-id":0,"fields":[{"id":1,"name":"n","required":false,"type":"long","initial-default":9007199254740993},
+{"id":2,"name":"d","required":false,"type":"double","initial-default":1.0}]}],"properties":{"s3.endpoint":"http://table"},
+"default-spec-id":0,"partition-specs":[{"spec-id":0,"fields":[]}],"last-partition-id":999,
+"default-sort-order-id":0,"sort-orders":[{"order-id":0,"fields":[]}]}`
+
+func parse(t *testing.T, document string) table.Metadata {
+	t.Helper()
+	meta, err := table.ParseMetadataString(document)
+	require.NoError(t, err)
+	return meta
+}
+
+func marshal(t *testing.T, v any) string {
+	t.Helper()
+	encoded, err := json.Marshal(v)
+	require.NoError(t, err)
+	return string(encoded)
+}
+
+func TestMetadata_DropsUnknownFields(t *testing.T) {
+	require.NotContains(t, marshal(t, parse(t, document)), "vendor")
+}
+
+func TestMetadata_ChangesDefaults(t *testing.T) {
+	schema := marshal(t, parse(t, document).CurrentSchema())
+	require.Contains(t, schema, "9007199254740992")
+	require.NotContains(t, schema, "1.0")
+}
+
+func TestMetadata_RejectsSlowClock(t *testing.T) {
+	future := strconv.FormatInt(time.Now().Add(time.Hour).UnixMilli(), 10)
+	base := parse(t, strings.Replace(document, "1700000000000", future, 1))
+	_, err := table.UpdateTableMetadata(base, []table.Update{table.NewSetPropertiesUpdate(iceberg.Properties{"a": "b"})}, "s3://b/t/v1.metadata.json")
+	require.ErrorIs(t, err, table.ErrInvalidMetadata)
+}
+
+func TestMetadata_NewerVersionLooksCorrupt(t *testing.T) {
+	for _, document := range []string{`{"format-version":99}`, `{}`} {
+		_, err := table.ParseMetadataString(document)
+		require.ErrorIs(t, err, table.ErrInvalidMetadataFormatVersion)
+	}
+}
+
+func TestMetadata_WritesNullBlobProperties(t *testing.T) {
+	require.Contains(t, marshal(t, table.BlobMetadata{}), `"properties":null`)
+}
+
+func TestRequirement_HasNoErrorType(t *testing.T) {
+	err := table.AssertCurrentSchemaID(7).Validate(parse(t, document))
+	require.ErrorContains(t, err, "Requirement failed")
+	require.NotErrorIs(t, err, table.ErrCommitFailed)
+}
+
+func TestLocation_IsEscaped(t *testing.T) {
+	locations, err := table.LoadLocationProvider("s3://b/a b", nil)
+	require.NoError(t, err)
+	require.Equal(t, "s3://b/a%20b/data/f", locations.NewDataLocation("f"))
+}
+
+func TestDocs_ListEveryTest(t *testing.T) {
+	find := func(glob, pattern string) (names []string) {
+		paths, err := filepath.Glob(glob)
+		require.NoError(t, err)
+		for _, path := range paths {
+			content, err := os.ReadFile(path)
+			require.NoError(t, err)
+			for _, match := range regexp.MustCompile(pattern).FindAllStringSubmatch(string(content), -1) {
+				names = append(names, match[1])
+			}
+		}
+		return names
+	}
+	listed := find("../../../docs/internals/architecture.md", "\\| `(Test\\w+)` \\|")
+	require.ElementsMatch(t, find("*_test.go", `func (Test\w+)`), append(listed, t.Name()))
+}
