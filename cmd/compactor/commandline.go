@@ -36,7 +36,8 @@ func parseCommandLine(app *cli.App, words []string) commandLine {
 		case strings.HasPrefix(word, "-") && word != "-":
 			var flag []string
 			flag, n = l.nextFlag(words)
-			l.head, l.flagArgs = append(l.head, flag...), append(l.flagArgs, flag)
+			l.head = append(l.head, flag...)
+			l.flagArgs = append(l.flagArgs, flag)
 			if name := strings.TrimLeft(word, "-"); name == "h" || name == "help" {
 				l.wantsHelp = true
 				return l
@@ -44,10 +45,14 @@ func parseCommandLine(app *cli.App, words []string) commandLine {
 		default:
 			cmd := cmdline.FindCommand(l.commands, word)
 			if cmd == nil {
-				l.commands, l.operands = nil, append(l.operands, word)
+				l.commands = nil
+				l.operands = append(l.operands, word)
 				break
 			}
-			l.command, l.commands, l.flags, l.head = cmd, cmd.Subcommands, cmd.Flags, append(l.head, word)
+			l.command = cmd
+			l.commands = cmd.Subcommands
+			l.flags = cmd.Flags
+			l.head = append(l.head, word)
 			l.path = append(l.path, cmd.Name)
 		}
 		words = words[n:]
@@ -87,7 +92,8 @@ func (l commandLine) flagsFirst() []string {
 // checkRepeatedFlags rejects a repeated filter or column list: urfave/cli keeps the last value,
 // while the user probably meant both. Other flags may repeat, so that scripts can override them.
 func (l commandLine) checkRepeatedFlags(app *cli.App) error {
-	values, reject := map[string]string{}, app.OnUsageError
+	values := map[string]string{}
+	reject := app.OnUsageError
 	if l.command != nil {
 		reject = l.command.OnUsageError
 	}

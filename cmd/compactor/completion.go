@@ -59,7 +59,8 @@ func complete(ctx context.Context, env cmdline.Env, words []string) error {
 	if len(words) == 0 {
 		words = []string{""}
 	}
-	typed, before := words[len(words)-1], words[:len(words)-1]
+	typed := words[len(words)-1]
+	before := words[:len(words)-1]
 	if slices.Contains(before, "--") {
 		return nil // The remaining words belong to another program.
 	}

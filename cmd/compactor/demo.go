@@ -44,7 +44,8 @@ func demoCommand(env cmdline.Env) *cli.Command {
 // so that the demo cannot touch anything outside its directory.
 func isolateEnv(env cmdline.Env) cmdline.Env {
 	outer := env.Getenv
-	env.Environ, env.WorkDir = nil, ""
+	env.Environ = nil
+	env.WorkDir = ""
 	env.Getenv = func(name string) (string, bool) {
 		if name == "NO_COLOR" || name == "TERM" || name == "GOMEMLIMIT" {
 			return outer(name)

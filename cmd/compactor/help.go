@@ -71,7 +71,8 @@ func writeHelp(w io.Writer, app *cli.App, words []string) error {
 			if sub == nil {
 				return cmdline.UnknownCommandError(strings.Join(path, " "), word, cmd.Subcommands)
 			}
-			cmd, path = sub, append(path, sub.Name)
+			cmd = sub
+			path = append(path, sub.Name)
 		}
 		page.writeCommand(cmd, path[1:])
 	}

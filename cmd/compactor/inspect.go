@@ -87,7 +87,8 @@ func textOptions(env cmdline.Env) inspect.TextOptions {
 	kind, _ := env.Getenv("TERM")
 	o := inspect.TextOptions{Plain: noColor || kind == "dumb"}
 	if cmdline.IsTerminal(env.Stdout) {
-		o.Color, o.Width = !o.Plain, cmdline.TerminalWidth(env.Stdout)
+		o.Color = !o.Plain
+		o.Width = cmdline.TerminalWidth(env.Stdout)
 	}
 	return o
 }

@@ -22,7 +22,8 @@ func resolveHTMLPath(name string) (string, error) {
 
 	path, err := filepath.EvalSymlinks(name)
 	if errors.Is(err, fs.ErrNotExist) {
-		path, err = name, nil
+		path = name
+		err = nil
 	}
 	if err != nil {
 		return "", outcome.Usagef("--html: %w", err)

@@ -56,7 +56,8 @@ func parseOrphans(c *cli.Context, tables maintenance.Tables) (session.Job, error
 	if o.Cutoff, err = cutoffFlag(c, now); err != nil {
 		return session.Job{}, err
 	}
-	age, hasAge := config.Duration(now.Sub(o.Cutoff).Truncate(time.Second)), true
+	age := config.Duration(now.Sub(o.Cutoff).Truncate(time.Second))
+	hasAge := true
 	if o.Cutoff.IsZero() {
 		age, hasAge, err = cmdline.Parse(c, olderThanFlag, config.ParseDuration)
 	}

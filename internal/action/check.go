@@ -88,7 +88,8 @@ func checkTable(ctx context.Context, r *runner.Runner, ident table.Identifier, o
 	task := r.Progress.StartPhase(tablename.String(ident)+" check", "loading")
 	defer task.Done()
 
-	o.Memory, o.Progress = r.Budget.Memory-runner.BaseMemory, task.SetFiles
+	o.Memory = r.Budget.Memory - runner.BaseMemory
+	o.Progress = task.SetFiles
 	o.Reload = func(ctx context.Context) (*table.Table, error) { return r.Catalog.LoadTable(ctx, ident) }
 	tbl, err := o.Reload(ctx)
 	if errors.Is(err, table.ErrInvalidMetadata) {

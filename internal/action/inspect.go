@@ -68,7 +68,8 @@ func Inspect(ctx context.Context, r *runner.Runner, tables runner.Tables, estima
 	doc := &Inspection{Program: "compactor", Version: version.Get().Version, At: r.Budget.Now().UTC(), Tables: []inspect.Health{}}
 	var errs []error
 	for _, failure := range selection.Failures {
-		doc.Failed, errs = append(doc.Failed, inspect.Failure{Table: failure.Name, Error: redact.String(failure.Err.Error())}), append(errs, failure.Err)
+		doc.Failed = append(doc.Failed, inspect.Failure{Table: failure.Name, Error: redact.String(failure.Err.Error())})
+		errs = append(errs, failure.Err)
 	}
 
 	healths, tableErrs := inspector{r, estimateOrphans}.inspectConcurrently(ctx, selection.Chosen)
@@ -91,19 +92,23 @@ func Inspect(ctx context.Context, r *runner.Runner, tables runner.Tables, estima
 		return nil, context.Cause(ctx) // Errors caused by cancellation are not table failures.
 	}
 	worst := outcome.MostSevere(errs...)
-	doc.Tables, doc.ExitCode = inspect.Ranked(doc.Tables), outcome.Of(worst).ExitCode
+	doc.Tables = inspect.Ranked(doc.Tables)
+	doc.ExitCode = outcome.Of(worst).ExitCode
 	return doc, worst
 }
 
 // inspectConcurrently returns the health or the error of each table. Tables that are too large for a
 // check are inspected afterward, one at a time.
 func (i inspector) inspectConcurrently(ctx context.Context, idents []table.Identifier) ([]inspect.Health, []error) {
-	healths, errs, done := make([]inspect.Health, len(idents)), make([]error, len(idents)), make([]bool, len(idents))
+	healths := make([]inspect.Health, len(idents))
+	errs := make([]error, len(idents))
+	done := make([]bool, len(idents))
 	if concurrent, memory := i.runner.PrecheckBudget(len(idents)); concurrent > 1 {
 		runner.ForEachTable(concurrent, idents, func(n int, ident table.Identifier) {
 			tgt, err := i.runner.LoadForPrecheck(ctx, ident, memory)
 			if err != nil {
-				errs[n], done[n] = err, !errors.Is(err, store.ErrReadLimit)
+				errs[n] = err
+				done[n] = !errors.Is(err, store.ErrReadLimit)
 			} else if tgt.ManifestsFit(ctx, memory) {
 				healths[n], errs[n] = i.inspectTable(ctx, tgt, memory)
 
@@ -186,7 +191,9 @@ func predictSteps(ctx context.Context, tgt runner.Target, h *inspect.Health) {
 		v := inspect.StepPrediction{Step: st.Name, Reason: rep.Reason, Disabled: disabled}
 		if !disabled {
 			rep, err := predictStep(ctx, tgt, st, *h)
-			v.Due, v.Fails, v.Reason = err == nil && rep.Status == outcome.Planned, err != nil, tablename.EscapeAndJoinLines(rep.Reason)
+			v.Due = err == nil && rep.Status == outcome.Planned
+			v.Fails = err != nil
+			v.Reason = tablename.EscapeAndJoinLines(rep.Reason)
 			v.Notes = rep.Notes
 			v.Unknown = rep.Code == result.SearchDue && h.Orphans == nil
 			if err != nil {
@@ -202,8 +209,10 @@ func predictSteps(ctx context.Context, tgt runner.Target, h *inspect.Health) {
 
 // compactionEffect replaces an estimate with the effect of a plan.
 func compactionEffect(c inspect.CompactionEstimate, p *result.Plan) inspect.CompactionEstimate {
-	c.FilesAfter, c.RequestsAfter = c.FilesBefore-int64(p.Total.Files-p.Total.Outputs), c.RequestsBefore-int64(p.FilesSaved())
-	c.Bytes, c.Benefit = p.Total.Bytes, p.Benefit()
+	c.FilesAfter = c.FilesBefore - int64(p.Total.Files-p.Total.Outputs)
+	c.RequestsAfter = c.RequestsBefore - int64(p.FilesSaved())
+	c.Bytes = p.Total.Bytes
+	c.Benefit = p.Benefit()
 	return c
 }
 
@@ -260,7 +269,8 @@ func predictOrphansStep(o *inspect.Orphans) (result.Step, error) {
 		rep.Code = result.SearchDue
 		rep.Reason = "not checked; use --estimate-orphans to count orphan files"
 	case o.Limitation != "":
-		rep.Status, rep.Reason = outcome.Skipped, o.Reason
+		rep.Status = outcome.Skipped
+		rep.Reason = o.Reason
 	case o.Reason != "":
 		return rep, errors.New(o.Reason)
 	default:
@@ -283,12 +293,17 @@ func estimateOrphans(ctx context.Context, tgt runner.Target, memory int64) (*ins
 	o := &inspect.Orphans{Age: tgt.Policy.Orphans.OlderThan.String()}
 	switch {
 	case errors.Is(err, outcome.ErrSkipped), errors.Is(err, outcome.ErrBroken):
-		o.Reason, o.Limitation = err.Error(), string(catalog.LimitationOf(err))
+		o.Reason = err.Error()
+		o.Limitation = string(catalog.LimitationOf(err))
 		return o, nil
 	case err != nil:
 		return nil, err
 	}
 	r := rep.Orphans
-	o.Files, o.Bytes, o.Recent, o.Listed, o.ListedBytes = r.Found, r.FoundBytes, r.Kept.TooRecent, r.Listed, r.ListedBytes
+	o.Files = r.Found
+	o.Bytes = r.FoundBytes
+	o.Recent = r.Kept.TooRecent
+	o.Listed = r.Listed
+	o.ListedBytes = r.ListedBytes
 	return o, nil
 }

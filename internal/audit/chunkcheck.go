@@ -41,7 +41,8 @@ type chunkCheck struct {
 
 // newChunkCheck reads the chunk's page indexes and Bloom filter.
 func (f *File) newChunkCheck(g *rowGroup, leaf *node, mismatch func(structure string)) (*chunkCheck, error) {
-	chunk, orders := &g.Columns[leaf.leaf], f.footer.ColumnOrders
+	chunk := &g.Columns[leaf.leaf]
+	orders := f.footer.ColumnOrders
 	c := &chunkCheck{leaf: leaf, chunk: chunk, mismatch: mismatch}
 	c.hasOrder = leaf.leaf < len(orders) && orders[leaf.leaf].Value != nil && leaf.hasKindOrder()
 
@@ -107,7 +108,8 @@ func (f *File) readBloomFilter(offset int64) (bloom.SplitBlockFilter, error) {
 func (c *chunkCheck) addPage(p *page, s summary, used []int32) {
 	c.summary.add(c.leaf.kind, s)
 	if p.present > 0 {
-		c.fellBack, c.isIndexed = c.fellBack || !p.isIndexed, c.isIndexed || p.isIndexed
+		c.fellBack = c.fellBack || !p.isIndexed
+		c.isIndexed = c.isIndexed || p.isIndexed
 	}
 
 	header := &p.DataPageHeader.V.Statistics
@@ -167,7 +169,8 @@ func (c *chunkCheck) javaBoundsAdmit() bool {
 
 // hasValidHeader checks the counts of a version 2 page that decoding does not need.
 func (p *page) hasValidHeader(leaf *node) bool {
-	h, rows := &p.DataPageHeaderV2.V, p.entries()
+	h := &p.DataPageHeaderV2.V
+	rows := p.entries()
 	if leaf.rep > 0 {
 		rows = bytes.Count(p.rep, []byte{0})
 	}
@@ -233,7 +236,8 @@ func (c *chunkCheck) columnIndexAdmits(actual summary) bool {
 
 // hasBoundaryOrder reports whether the bounds are in the order in which readers search them.
 func (c *chunkCheck) hasBoundaryOrder() bool {
-	index, direction := c.columnIndex, 1
+	index := c.columnIndex
+	direction := 1
 	if index.BoundaryOrder == format.Descending {
 		direction = -1
 	}

@@ -98,7 +98,9 @@ func decodeHadoopLZ4(out, src []byte) bool {
 			if err != nil {
 				return false
 			}
-			out, src, remaining = out[n:], src[4+len(block):], remaining-n
+			out = out[n:]
+			src = src[4+len(block):]
+			remaining -= n
 		}
 	}
 	return len(src)+len(out) == 0

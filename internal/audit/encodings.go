@@ -27,7 +27,10 @@ type valueDecoder struct {
 // decode returns the n values in src. Like query engines, it ignores padding after them.
 func (d *valueDecoder) decode(e format.Encoding, src []byte, n int) (_ *values, err error) {
 	v, t := &d.values, d.leaf.Type.V
-	v.count, v.width, v.gap, v.ends = n, d.leaf.width(), 0, append(v.ends[:0], 0)
+	v.count = n
+	v.width = d.leaf.width()
+	v.gap = 0
+	v.ends = append(v.ends[:0], 0)
 
 	switch isBytes := t == format.ByteArray || t == format.FixedLenByteArray; {
 	case n == 0:
@@ -73,7 +76,8 @@ func cutPrefixed(src []byte) (section, rest []byte, err error) {
 
 func (d *valueDecoder) splitByteArrays(src []byte) (err error) {
 	v := &d.values
-	v.data, v.gap = src, 4
+	v.data = src
+	v.gap = 4
 	for range v.count {
 		if _, src, err = cutPrefixed(src); err != nil {
 			return err
@@ -128,9 +132,12 @@ func (d *valueDecoder) decodeDeltaByteArrays(src []byte, hasPrefixes bool) (err 
 		return err
 	}
 
-	out, previous, limit := d.buffer[:0], d.last, max(maxExpandedBytes, 2*len(src))
+	out := d.buffer[:0]
+	previous := d.last
+	limit := max(maxExpandedBytes, 2*len(src))
 	for i, length := range d.lengths {
-		suffix, prefix := int(int32(length)), 0
+		suffix := int(int32(length))
+		prefix := 0
 		if hasPrefixes {
 			prefix = int(int32(d.prefixes[i]))
 		}
@@ -142,10 +149,14 @@ func (d *valueDecoder) decodeDeltaByteArrays(src []byte, hasPrefixes bool) (err 
 		}
 
 		start := len(out)
-		out, src = append(append(out, previous[:prefix]...), src[:suffix]...), src[suffix:]
-		previous, v.ends = out[start:], append(v.ends, uint32(len(out)))
+		out = append(append(out, previous[:prefix]...), src[:suffix]...)
+		src = src[suffix:]
+		previous = out[start:]
+		v.ends = append(v.ends, uint32(len(out)))
 	}
-	d.buffer, v.data, d.last = out, out, append(d.last[:0], previous...)
+	d.buffer = out
+	v.data = out
+	d.last = append(d.last[:0], previous...)
 	return nil
 }
 
@@ -153,15 +164,20 @@ func (d *valueDecoder) decodeDeltaByteArrays(src []byte, hasPrefixes bool) (err 
 // end of the blocks, because parquet-go neither returns it nor limits what it allocates. 32-bit integers
 // are decoded with 64 bits too, because DuckDB has written wider deltas for them.
 func decodeDelta(dst []int64, src []byte, n int) (_ []int64, rest []byte, err error) {
-	rest, isValid := src, true
+	rest = src
+	isValid := true
 	uvarint := func() uint64 {
 		number, size := binary.Uvarint(rest)
-		rest, isValid = rest[max(0, size):], isValid && size > 0
+		rest = rest[max(0, size):]
+		isValid = isValid && size > 0
 		return number
 	}
 
 	const maxBlockValues = 1 << 16
-	blockValues, miniblocks, count, _ := uvarint(), uvarint(), uvarint(), uvarint()
+	blockValues := uvarint()
+	miniblocks := uvarint()
+	count := uvarint()
+	_ = uvarint()
 	if !isValid || count != uint64(n) || blockValues > maxBlockValues || miniblocks == 0 || miniblocks > blockValues {
 		return nil, nil, corruptf("invalid header of delta-encoded values")
 	}
@@ -177,7 +193,8 @@ func decodeDelta(dst []int64, src []byte, n int) (_ []int64, rest []byte, err er
 			if width > 64 || 8*len(rest) < min(remaining, miniblockValues)*width {
 				return nil, nil, errShortPage
 			}
-			rest, remaining = rest[min(len(rest), miniblockValues*width/8):], remaining-miniblockValues
+			rest = rest[min(len(rest), miniblockValues*width/8):]
+			remaining -= miniblockValues
 		}
 	}
 
@@ -230,12 +247,17 @@ func limitRuns(src []byte, width, n int) ([]byte, error) {
 		}
 
 		// A bit-packed run counts groups of eight values.
-		body, isPacked, length := src[at+size:], header&1, min(header>>1, remaining)
-		count, bodySize, needed := length, (width+7)/8, (width+7)/8
+		body := src[at+size:]
+		isPacked := header & 1
+		length := min(header>>1, remaining)
+		count := length
+		bodySize := (width + 7) / 8
+		needed := (width + 7) / 8
 		if isPacked == 1 {
 			length = min(length, (remaining+7)/8)
 			count = min(8*length, remaining)
-			bodySize, needed = int(length)*width, (int(count)*width+7)/8
+			bodySize = int(length) * width
+			needed = (int(count)*width + 7) / 8
 		}
 
 		switch {
@@ -247,7 +269,8 @@ func limitRuns(src []byte, width, n int) ([]byte, error) {
 			last := binary.AppendUvarint(nil, length<<1|isPacked)
 			return slices.Concat(src[:at], last, body[:needed], make([]byte, bodySize-needed)), nil
 		}
-		at, remaining = at+size+bodySize, remaining-count
+		at = at + size + bodySize
+		remaining -= count
 	}
 	return src[:at], nil
 }

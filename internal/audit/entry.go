@@ -30,10 +30,12 @@ func (c *fileCheck) compareEntry() {
 			continue
 		}
 
-		leaf, s := c.file.leaves[i], checked.summary
+		leaf := c.file.leaves[i]
+		s := checked.summary
 		column := &Column{Field: checked.field, Values: s.entries, Nulls: s.nulls, NaNs: s.nans}
 		if s.hasBounds() {
-			column.Min, column.Max = leaf.normalize(s.min, column.Field.Type), leaf.normalize(s.max, column.Field.Type)
+			column.Min = leaf.normalize(s.min, column.Field.Type)
+			column.Max = leaf.normalize(s.max, column.Field.Type)
 		}
 
 		if !recorded.admitBounds(column) {
@@ -108,13 +110,16 @@ func (c *fileCheck) compareSplitOffsets(offsets []int64) {
 		return
 	}
 
-	isExact, hidesRows := true, offsets[0] < 0
+	isExact := true
+	hidesRows := offsets[0] < 0
 	for _, g := range c.file.footer.RowGroups {
-		start, size := g.Columns[0].Meta.start(), int64(0)
+		start := g.Columns[0].Meta.start()
+		size := int64(0)
 		for _, chunk := range g.Columns {
 			size += chunk.Meta.Size
 		}
-		isExact, hidesRows = isExact && slices.Contains(offsets, start), hidesRows || start+size/2 < offsets[0]
+		isExact = isExact && slices.Contains(offsets, start)
+		hidesRows = hidesRows || start+size/2 < offsets[0]
 	}
 
 	if hidesRows || !isExact || !slices.IsSorted(offsets) || len(offsets) != len(c.file.footer.RowGroups) {

@@ -173,10 +173,14 @@ func (f *File) prefetch(into *extent, from, to int64) error {
 
 // prefetchChunks reads the chunks of the given leaves together if they are small and mostly adjacent.
 func (f *File) prefetchChunks(g *rowGroup, leaves []*node) error {
-	from, to, needed := f.size, int64(0), int64(0)
+	from := f.size
+	to := int64(0)
+	needed := int64(0)
 	for _, leaf := range leaves {
 		m := &g.Columns[leaf.leaf].Meta
-		from, to, needed = min(from, m.start()), max(to, m.start()+m.Size), needed+m.Size
+		from = min(from, m.start())
+		to = max(to, m.start()+m.Size)
+		needed += m.Size
 	}
 	if len(leaves) < 2 || 2*needed < to-from {
 		return nil

@@ -34,7 +34,8 @@ func (e *envelope) excludes(wkb []byte) bool {
 		order := []binary.ByteOrder{binary.BigEndian, binary.LittleEndian}[in.Next(1)[0]&1]
 		next := func() uint32 { return order.Uint32(append(bytes.Clone(in.Next(4)), 0, 0, 0, 0)) }
 
-		code, lines := next(), uint32(1)
+		code := next()
+		lines := uint32(1)
 		pointBytes := map[uint32]int{0: 16, 1: 24, 2: 24, 3: 32}[code/1000] // XY, XYZ, XYM and XYZM
 		switch code % 1000 {
 		case point, lineString:

@@ -96,7 +96,10 @@ func (p *projection) fillValue(e Entry) (any, error) {
 }
 
 func (c *columnHasher) startChunk(rows []uint64, firstRow int64) {
-	c.rows, c.firstRow, c.row, c.dictionary = rows, firstRow, -1, nil
+	c.rows = rows
+	c.firstRow = firstRow
+	c.row = -1
+	c.dictionary = nil
 }
 
 // add adds the hash of the next entry. Within a row, the order of the entries matters.

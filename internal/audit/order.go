@@ -25,7 +25,8 @@ type orderKey struct {
 
 // checkOrders checks the order that the entry promises for the file, and the footer for each row group.
 func (c *fileCheck) checkOrders(ctx context.Context) error {
-	f, promised := c.file, c.bindSortKeys()
+	f := c.file
+	promised := c.bindSortKeys()
 	isSorted, err := f.isSorted(ctx, f.footer.RowGroups, promised)
 	if err != nil {
 		return err
@@ -60,7 +61,8 @@ func (c *fileCheck) bindSortKeys() (keys []orderKey) {
 			break
 		}
 
-		leaf, t := c.file.leaves[i], c.columns[i].field.Type
+		leaf := c.file.leaves[i]
+		t := c.columns[i].field.Type
 		key := orderKey{leaf: leaf, descending: k.Descending, nullsFirst: k.NullsFirst}
 		if _, identity := k.Transform.(iceberg.IdentityTransform); !identity {
 			key.transform = func(v value) any { return applyTransform(k.Transform, t, leaf.normalize(v, t)) }
@@ -152,7 +154,8 @@ func (k *keyScan) addPage(p *page) {
 				k.isMisordered = k.isMisordered || order > 0
 			}
 		}
-		k.previous, k.row = current, k.row+1
+		k.previous = current
+		k.row++
 	}
 
 	k.previous.value.bytes = slices.Clone(k.previous.value.bytes) // The page is about to be replaced.

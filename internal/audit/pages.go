@@ -137,7 +137,10 @@ func (f *File) openChunk(g *rowGroup, leaf *node) (_ *chunkReader, err error) {
 	}
 
 	r := chunkReaders.Get().(*chunkReader)
-	r.leaf, r.chunk, r.codec, r.totalRows = leaf, chunk, chunk.Meta.Codec, g.Rows
+	r.leaf = leaf
+	r.chunk = chunk
+	r.codec = chunk.Meta.Codec
+	r.totalRows = g.Rows
 	r.compressesAll = strings.HasPrefix(f.footer.CreatedBy, "parquet-cpp version ")
 	r.pageValues.leaf, r.entries.leaf = leaf, leaf
 	if err := r.load(f); err != nil {
@@ -163,7 +166,8 @@ func (r *chunkReader) load(f *File) error {
 	var dictionary *storedPage
 	var entries, pageBytes, dictionaryBytes int64
 	if len(r.stored) > 0 && r.stored[0].Type == format.DictionaryPage {
-		dictionary, r.stored = &r.stored[0], r.stored[1:]
+		dictionary = &r.stored[0]
+		r.stored = r.stored[1:]
 		dictionaryBytes = int64(dictionary.UncompressedPageSize) + entryBytes*int64(dictionary.entries())
 	}
 	for _, p := range r.stored {
@@ -207,7 +211,9 @@ func (r *chunkReader) splitPages(raw []byte) error {
 			return corruptf("invalid page size (compressed %d, available %d)", p.CompressedPageSize, len(raw)-headerSize)
 		}
 		p.size = headerSize + int(p.CompressedPageSize)
-		p.body, raw, offset = raw[headerSize:p.size], raw[p.size:], offset+int64(p.size)
+		p.body = raw[headerSize:p.size]
+		raw = raw[p.size:]
+		offset += int64(p.size)
 
 		isData := p.Type == format.DataPage && p.DataPageHeader.Valid || p.Type == format.DataPageV2 && p.DataPageHeaderV2.Valid
 		isDictionary := p.Type == format.DictionaryPage && p.DictionaryPageHeader.Valid && len(r.stored) == 0
@@ -236,7 +242,12 @@ func (r *chunkReader) close() {
 	retained := cap(r.pageBytes) + cap(r.dictionaryData) + cap(r.pageValues.buffer) +
 		entryBytes*max(cap(r.page.def), cap(r.page.indices), cap(r.pageValues.values.numbers), cap(r.entries.values.numbers))
 	if retained <= maxRetainedBytes {
-		r.chunk, r.stored, r.dictionary, r.releases, r.decoded, r.rows = nil, nil, nil, nil, 0, 0
+		r.chunk = nil
+		r.stored = nil
+		r.dictionary = nil
+		r.releases = nil
+		r.decoded = 0
+		r.rows = 0
 		r.page.storedPage, r.pageValues.values.data, r.entries.values.data, r.pageValues.last = nil, nil, nil, nil
 		chunkReaders.Put(r)
 	}
@@ -252,7 +263,8 @@ func (r *chunkReader) next() (*page, error) {
 	}
 
 	p := &r.page
-	p.storedPage, p.firstRow = &r.stored[r.decoded], r.rows
+	p.storedPage = &r.stored[r.decoded]
+	p.firstRow = r.rows
 	if err := r.decode(p); err != nil {
 		return nil, fmt.Errorf("page %d: %w", r.decoded, err)
 	}
@@ -315,11 +327,14 @@ func (r *chunkReader) decode(p *page) (err error) {
 func (r *chunkReader) splitSections(p *storedPage) (rep, def, encoded []byte, err error) {
 	size := int(p.UncompressedPageSize)
 	if h := &p.DataPageHeaderV2.V; p.Type == format.DataPageV2 {
-		repSize, defSize := int(h.RepetitionLevelsByteLength), int(h.DefinitionLevelsByteLength)
+		repSize := int(h.RepetitionLevelsByteLength)
+		defSize := int(h.DefinitionLevelsByteLength)
 		if repSize < 0 || defSize < 0 || repSize+defSize > min(len(p.body), size) {
 			return nil, nil, nil, errShortPage
 		}
-		rep, def, encoded = p.body[:repSize], p.body[repSize:repSize+defSize], p.body[repSize+defSize:]
+		rep = p.body[:repSize]
+		def = p.body[repSize : repSize+defSize]
+		encoded = p.body[repSize+defSize:]
 
 		codec := r.codec
 		if len(encoded) == 0 || h.IsCompressed.Valid && !h.IsCompressed.V && !r.compressesAll {

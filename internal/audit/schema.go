@@ -47,7 +47,8 @@ func (f *File) addChildren(parent *node, elements []element, depth int) (_ []ele
 		}
 		n := &node{element: &elements[0], def: parent.def, rep: parent.rep, leaf: len(f.leaves)}
 		n.completeLogicalType()
-		n.path, elements = strings.TrimPrefix(parent.path+"."+n.Name, "."), elements[1:]
+		n.path = strings.TrimPrefix(parent.path+"."+n.Name, ".")
+		elements = elements[1:]
 		if n.Repetition != format.Required {
 			n.def++
 		}
@@ -56,7 +57,8 @@ func (f *File) addChildren(parent *node, elements []element, depth int) (_ []ele
 		}
 
 		if n.isLeaf() {
-			n.kind, f.leaves = kindOf(n.element), append(f.leaves, n)
+			n.kind = kindOf(n.element)
+			f.leaves = append(f.leaves, n)
 		} else if elements, err = f.addChildren(n, elements, depth+1); err != nil {
 			return nil, err
 		}
@@ -114,12 +116,15 @@ func (n *node) isMap() bool {
 
 // applyNameMapping assigns field IDs to the descendants of n.
 func (n *node) applyNameMapping(fields []iceberg.MappedField) {
-	children, names := n.children, []string(nil)
+	children := n.children
+	names := []string(nil)
 	switch {
 	case n.isList():
-		children, names = []*node{n.listElement()}, []string{"element"}
+		children = []*node{n.listElement()}
+		names = []string{"element"}
 	case n.isMap():
-		children, names = n.children[0].children, []string{"key", "value"}
+		children = n.children[0].children
+		names = []string{"key", "value"}
 	}
 
 	for i, c := range children {

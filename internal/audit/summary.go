@@ -21,7 +21,9 @@ func (s *summary) add(k kind, o summary) {
 			s.max = value{o.max.number, bytes.Clone(o.max.bytes)}
 		}
 	}
-	s.entries, s.nulls, s.nans = s.entries+o.entries, s.nulls+o.nulls, s.nans+o.nans
+	s.entries += o.entries
+	s.nulls += o.nulls
+	s.nans += o.nans
 }
 
 // summarizer summarizes pages. It reuses its memory.
@@ -44,7 +46,9 @@ func (z *summarizer) summarize(k kind, p *page) summary {
 		case k == floats && isNaNKey(v.number):
 			s.nans++
 		case isFirst:
-			s.min, s.max, isFirst = v, v, false
+			s.min = v
+			s.max = v
+			isFirst = false
 		case v.bytes == nil:
 			s.min.number, s.max.number = min(s.min.number, v.number), max(s.max.number, v.number)
 		case k.compare(v, s.min) < 0:
@@ -74,7 +78,8 @@ func (z *summarizer) findUsed(p *page) {
 	if len(z.uses) < p.values.count {
 		z.uses = make([]int32, p.values.count)
 	}
-	uses, used := z.uses, z.used[:0]
+	uses := z.uses
+	used := z.used[:0]
 	for _, i := range p.indices {
 		if uses[i]++; uses[i] == 1 {
 			used = append(used, i)

@@ -46,7 +46,8 @@ func (e *element) completeLogicalType() {
 		return
 	}
 
-	millis, micros := format.TimeUnit{Value: &format.MilliSeconds{}}, format.TimeUnit{Value: &format.MicroSeconds{}}
+	millis := format.TimeUnit{Value: &format.MilliSeconds{}}
+	micros := format.TimeUnit{Value: &format.MicroSeconds{}}
 	switch c := e.Converted.V; c {
 	case deprecated.UTF8:
 		e.Logical.Value = &format.StringType{}
@@ -198,10 +199,12 @@ func isNaNKey(key int64) bool { return key > infinityKey || key < ^infinityKey }
 // toInt128 decodes a big-endian two's complement integer. It ignores all but the last 16 bytes.
 func toInt128(plain []byte) (high int64, low uint64) {
 	if len(plain) > 0 && plain[0] >= 0x80 {
-		high, low = -1, math.MaxUint64
+		high = -1
+		low = math.MaxUint64
 	}
 	for _, b := range plain {
-		high, low = high<<8|int64(low>>56), low<<8|uint64(b)
+		high = high<<8 | int64(low>>56)
+		low = low<<8 | uint64(b)
 	}
 	return high, low
 }
@@ -293,11 +296,13 @@ func (n *node) rescale(v *values, i int, unit time.Duration) (int64, bool) {
 	const julianEpoch = 2440588 // the Julian day of 1970-01-01
 	if n.Type.V == format.Int96 {
 		plain := v.plain(i)
-		nanos, days := int64(binary.LittleEndian.Uint64(plain)), int64(int32(binary.LittleEndian.Uint32(plain[8:])))-julianEpoch
+		nanos := int64(binary.LittleEndian.Uint64(plain))
+		days := int64(int32(binary.LittleEndian.Uint32(plain[8:]))) - julianEpoch
 		return days*int64(day/unit) + nanos/int64(unit), true
 	}
 
-	number, stored := v.numbers[i], n.timeUnit()
+	number := v.numbers[i]
+	stored := n.timeUnit()
 	if stored < unit {
 		return number / int64(unit/stored), number%int64(unit/stored) == 0
 	}

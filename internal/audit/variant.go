@@ -70,7 +70,8 @@ func (r *variantReader) skip(n *node) error {
 
 // readGroup consumes a pair of value and typed_value. If both are null, the hash is that of a variant null.
 func (r *variantReader) readGroup(group *node) (hash uint64, isPresent bool, err error) {
-	encoded, typed := group.childNamed("value"), group.childNamed("typed_value")
+	encoded := group.childNamed("value")
+	typed := group.childNamed("typed_value")
 	var untyped variantHash
 	if encoded != nil {
 		var raw []byte
@@ -101,7 +102,9 @@ func (r *variantReader) readGroup(group *node) (hash uint64, isPresent bool, err
 }
 
 func (r *variantReader) readArray(list *node) (uint64, error) {
-	hash, repeated, entries := uint64(emptyArrayHash), list.repeatedChild(), r.cursor(list)
+	hash := uint64(emptyArrayHash)
+	repeated := list.repeatedChild()
+	entries := r.cursor(list)
 	if entries.def < repeated.def {
 		return hash, r.skip(list)
 	}
@@ -241,7 +244,8 @@ func (p *variantParser) parse(value []byte, depth int) variantHash {
 		panic("the variant is too complex")
 	}
 
-	header, body := int(value[0]>>2), value[1:]
+	header := int(value[0] >> 2)
+	body := value[1:]
 	switch variant.BasicType(value[0] & 3) {
 	case variant.BasicPrimitive, variant.BasicShortString:
 		primitive := parsePrimitive(value)
@@ -251,8 +255,10 @@ func (p *variantParser) parse(value []byte, depth int) variantHash {
 		p.forEachField(value, func(name, field []byte) { fields += xxh3.HashSeed(name, p.parse(field, depth+1).hash) })
 		return variantHash{hash: objectHash(fields), fields: fields}
 	default:
-		countSize, offsetSize := 1+3*(header>>2&1), 1+header&3
-		count, offsets := littleEndianAt(body, countSize, 0), body[countSize:]
+		countSize := 1 + 3*(header>>2&1)
+		offsetSize := 1 + header&3
+		count := littleEndianAt(body, countSize, 0)
+		offsets := body[countSize:]
 		hash := uint64(emptyArrayHash)
 		for i, data := 0, offsets[(count+1)*offsetSize:]; i < count; i++ {
 			hash = appendElementHash(hash, p.parse(data[littleEndianAt(offsets, offsetSize, i):], depth+1).hash)
@@ -262,22 +268,28 @@ func (p *variantParser) parse(value []byte, depth int) variantHash {
 }
 
 func parsePrimitive(value []byte) variantPrimitive {
-	header, body := int(value[0]>>2), value[1:]
+	header := int(value[0] >> 2)
+	body := value[1:]
 	if variant.BasicType(value[0]&3) == variant.BasicShortString {
 		return variantPrimitive{variant.PrimitiveString, body[:header]}
 	}
 	size := primitiveSizes[header]
 	if size < 0 {
-		size, body = littleEndianAt(body, 4, 0), body[4:]
+		size = littleEndianAt(body, 4, 0)
+		body = body[4:]
 	}
 	return variantPrimitive{variant.PrimitiveType(header), body[:size]}
 }
 
 // forEachField visits the fields of an object. Each value extends to the end of the object.
 func (p *variantParser) forEachField(object []byte, visit func(name, value []byte)) {
-	header, body := int(object[0]>>2), object[1:]
-	countSize, idSize, offsetSize := 1+3*(header>>4&1), 1+header>>2&3, 1+header&3
-	count, ids := littleEndianAt(body, countSize, 0), body[countSize:]
+	header := int(object[0] >> 2)
+	body := object[1:]
+	countSize := 1 + 3*(header>>4&1)
+	idSize := 1 + header>>2&3
+	offsetSize := 1 + header&3
+	count := littleEndianAt(body, countSize, 0)
+	ids := body[countSize:]
 	offsets := ids[count*idSize:]
 	for i, data := 0, offsets[(count+1)*offsetSize:]; i < count; i++ {
 		visit(p.name(littleEndianAt(ids, idSize, i)), data[littleEndianAt(offsets, offsetSize, i):])
@@ -287,8 +299,10 @@ func (p *variantParser) forEachField(object []byte, visit func(name, value []byt
 // name returns an entry of the metadata's dictionary.
 func (p *variantParser) name(id int) []byte {
 	size := 1 + int(p.metadata[0]>>6)
-	count, rest := littleEndianAt(p.metadata[1:], size, 0), p.metadata[1+size:]
-	offsets, names := rest[:(count+1)*size:(count+1)*size], rest[(count+1)*size:]
+	count := littleEndianAt(p.metadata[1:], size, 0)
+	rest := p.metadata[1+size:]
+	offsets := rest[: (count+1)*size : (count+1)*size]
+	names := rest[(count+1)*size:]
 	return names[littleEndianAt(offsets, size, id):littleEndianAt(offsets, size, id+1)]
 }
 

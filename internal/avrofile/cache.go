@@ -67,7 +67,8 @@ func (c *Cache) put(key cacheKey, entry contents) {
 	defer c.mu.Unlock()
 
 	if c.size+entry.Size() > c.capacity {
-		c.files, c.size = map[cacheKey]contents{}, 0
+		c.files = map[cacheKey]contents{}
+		c.size = 0
 	}
 	c.files[key] = entry
 	c.size += entry.Size()

@@ -33,7 +33,8 @@ func (c *Cursor) Rest() []byte { return c.data[c.offset:] }
 
 func (c *Cursor) fail(err error) {
 	if c.err == nil {
-		c.err, c.offset = err, len(c.data)
+		c.err = err
+		c.offset = len(c.data)
 	}
 }
 
@@ -86,7 +87,8 @@ func (c *Cursor) Items() int {
 	n := c.Long()
 	if c.blockEnd = 0; n < 0 { // The size of the block follows.
 		size := c.length(c.Long())
-		n, c.blockEnd = -n, c.offset+size
+		n = -n
+		c.blockEnd = c.offset + size
 	}
 	return c.length(n)
 }

@@ -119,7 +119,8 @@ func (c *Catalog) annotateLoadError(ctx context.Context, ident table.Identifier,
 
 	ctx, cancel := context.WithTimeout(ctx, suggestionTimeout)
 	defer cancel()
-	ns, name := ident[:len(ident)-1], ident[len(ident)-1]
+	ns := ident[:len(ident)-1]
+	name := ident[len(ident)-1]
 	var names []string
 	for id, lerr := range c.ListTables(ctx, ns) {
 		if lerr != nil || len(names) == maxSuggestionCandidates {

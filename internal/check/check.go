@@ -160,7 +160,8 @@ func checkVersion(ctx context.Context, tbl *table.Table, o Options, contents *co
 	}
 	rep.findCopies(ctx, src.files, trash.New(src.files, tbl, nil), o)
 	rep.Unreadable = unreadableSnapshots(found, rep.Findings, selected, retained)
-	rep.Checked.FilesRead, rep.Checked.BytesRead = contents.files.Load(), contents.bytes.Load()
+	rep.Checked.FilesRead = contents.files.Load()
+	rep.Checked.BytesRead = contents.bytes.Load()
 	for i := range rep.Refs {
 		snapshots.judge(ctx, &rep.Refs[i], retained)
 	}

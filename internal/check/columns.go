@@ -78,7 +78,8 @@ func describeMetrics(subject Finding, df iceberg.DataFile, wrong []audit.Mismatc
 	subject.Metrics = map[int]ColumnMetrics{}
 	hidesRows := false
 	for _, m := range wrong {
-		subject.Metrics[m.Column.Field.ID], hidesRows = metricsOf(m.Column), hidesRows || m.HidesRows
+		subject.Metrics[m.Column.Field.ID] = metricsOf(m.Column)
+		hidesRows = hidesRows || m.HidesRows
 		subject.maybeOverwritten = subject.maybeOverwritten || m.Subject == audit.Bounds && suggestsOverwrite(m.Column, df)
 	}
 
@@ -114,7 +115,8 @@ func metricsOf(c *audit.Column) ColumnMetrics {
 	if upper == float64(0) {
 		upper = 0.0
 	}
-	m.Lower, m.Upper = scalar.EncodeBound(c.Field.Type, lower), scalar.EncodeBound(c.Field.Type, upper)
+	m.Lower = scalar.EncodeBound(c.Field.Type, lower)
+	m.Upper = scalar.EncodeBound(c.Field.Type, upper)
 	if max(len(m.Lower), len(m.Upper)) > maxBoundBytes {
 		m.Lower, m.Upper = nil, nil
 	}

@@ -204,7 +204,8 @@ func checkFormat(ctx context.Context, src *source, subject Finding, df iceberg.D
 // auditParquet decodes a whole file, and compares it with its entry and its own metadata.
 func auditParquet(ctx context.Context, src *source, data io.ReaderAt, size int64, df iceberg.DataFile) (audit.Report, error) {
 	o := src.contents.auditOptions(ctx)
-	o.Schema, o.NameMapping = src.info.columns.schema, src.info.columns.mapping
+	o.Schema = src.info.columns.schema
+	o.NameMapping = src.info.columns.mapping
 	file, err := audit.Open(data, size, o)
 	if err == nil {
 		err = requireColumns(src.info, file, df, size != df.FileSizeBytes())

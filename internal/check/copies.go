@@ -55,7 +55,8 @@ type CopySearch struct {
 // add records the error of a request. isPermanent means that the store or the credentials never permit it.
 func (s *CopySearch) add(err error, isPermanent bool) {
 	if err != nil && !s.Failed {
-		s.Err, s.Failed = err, !isPermanent
+		s.Err = err
+		s.Failed = !isPermanent
 	}
 }
 
@@ -182,7 +183,8 @@ func isExactCopy(f Finding, c trash.File) bool {
 }
 
 func describeVersion(v *store.Version) result.ObjectVersion {
-	bucket, key := textfmt.ShellQuote(v.Bucket), textfmt.ShellQuote(v.Key)
+	bucket := textfmt.ShellQuote(v.Bucket)
+	key := textfmt.ShellQuote(v.Key)
 	if v.ID == "" {
 		return result.ObjectVersion{Command: fmt.Sprintf("aws s3api list-object-versions --bucket %s --prefix %s", bucket, key)}
 	}

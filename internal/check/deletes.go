@@ -92,7 +92,8 @@ func misplacedReferences(manifests []*manifestResult, limits *coverage) (map[*ma
 		}
 	}
 
-	misplaced, targets := map[*manifestResult][]reference{}, map[uint64]bool{}
+	misplaced := map[*manifestResult][]reference{}
+	targets := map[uint64]bool{}
 	for _, m := range manifests {
 		for _, r := range m.references {
 			data := entries[r.target]
@@ -142,14 +143,18 @@ func findMisplacedDeletes(ctx context.Context, src *source, manifests []*manifes
 func comparePlacement(ctx context.Context, src *source, deletes, data liveEntry, known []Finding) (out []Finding) {
 	spec, supported := src.info.specs[deletes.file.SpecID()]
 	_, dataSupported := src.info.specs[data.file.SpecID()]
-	subject, hasOneTarget := src.info.entrySubject(deletes), TargetOf(deletes.file) != ""
+	subject := src.info.entrySubject(deletes)
+	hasOneTarget := TargetOf(deletes.file) != ""
 
 	if deletes.Sequence < data.Sequence {
 		f := subject.problem(MisplacedDelete, "its sequence number %d is lower than %d, that of its data file %s, so ", deletes.Sequence, data.Sequence, data.File)
 		if table.IsDeletionVector(deletes.file) {
-			f.Message, f.Repairable, f.Actual = f.Message+"queries fail or return deleted rows", true, &data.Sequence
+			f.Message += "queries fail or return deleted rows"
+			f.Repairable = true
+			f.Actual = &data.Sequence
 		} else { // That is correct if the data file was removed and added again.
-			f.Message, f.Severity = f.Message+"it does not apply", Warning
+			f.Message += "it does not apply"
+			f.Severity = Warning
 		}
 		out = append(out, f)
 	}
@@ -170,7 +175,8 @@ func comparePlacement(ctx context.Context, src *source, deletes, data liveEntry,
 
 	f := subject.problem(MisplacedDelete, "it is in another partition than its data file %s, so queries fail or return deleted rows", data.File)
 	if hasOneTarget && deletes.file.SpecID() == data.file.SpecID() {
-		f.Repairable, f.PartitionValues = true, data.file.Partition()
+		f.Repairable = true
+		f.PartitionValues = data.file.Partition()
 	}
 	return append(out, f)
 }

@@ -94,7 +94,8 @@ func duplicateFinding(t *tableInfo, group []liveEntry) Finding {
 	case subject.FileType == DataFile:
 		return subject.problem(Duplicate, "it is listed %d times, so queries can return its rows more than once", len(group))
 	case subject.FileType == DeletionVector && referenced != nil:
-		subject.FileType, subject.File = DataFile, *referenced
+		subject.FileType = DataFile
+		subject.File = *referenced
 		return subject.problem(MultipleVectors, "it has %d deletion vectors, so queries fail or return deleted rows", len(group))
 	default:
 		return subject.problem(Duplicate, "it is listed %d times", len(group)).asWarning()

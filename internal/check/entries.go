@@ -11,8 +11,10 @@ import (
 
 // validateEntry returns an error if a live entry of m contradicts itself, m or the table's schemas.
 func validateEntry(t *tableInfo, m iceberg.ManifestFile, e liveEntry) error {
-	df, last := e.file, t.tbl.Metadata().LastSequenceNumber()
-	isData, isVector := df.ContentType() == iceberg.EntryContentData, table.IsDeletionVector(df)
+	df := e.file
+	last := t.tbl.Metadata().LastSequenceNumber()
+	isData := df.ContentType() == iceberg.EntryContentData
+	isVector := table.IsDeletionVector(df)
 	hasRows := slices.Contains([]iceberg.FileFormat{iceberg.ParquetFile, iceberg.OrcFile, iceberg.AvroFile}, df.FileFormat())
 	switch {
 	case isData != (m.ManifestContent() == iceberg.ManifestContentData):

@@ -63,7 +63,8 @@ func checkFiles(ctx context.Context, src *source, fresh []*manifestResult, o Opt
 		if m.size, err = src.sizes.sizeOf(m.FilePath(), m.Length()); err != nil {
 			m.add(src.coverage.count(src.failedRequest(src.info.manifestSubject(m), err)))
 		}
-		recorded, actual := src.info.manifestSubject(m).Rows, m.tally.Counts
+		recorded := src.info.manifestSubject(m).Rows
+		actual := m.tally.Counts
 		readAll := o.ForRepair && recorded != nil && *recorded != actual.AddedRows+actual.ExistingRows
 		if !readAll && len(m.suspects) == 0 && !slices.ContainsFunc(files, needsRequest) {
 			advance(len(files))
@@ -106,7 +107,8 @@ func checkEntry(ctx context.Context, src *source, m iceberg.ManifestFile, e live
 }
 
 func checkFile(ctx context.Context, src *source, e liveEntry, read bool) []Finding {
-	subject, recorded := src.info.entrySubject(e), e.file.FileSizeBytes()
+	subject := src.info.entrySubject(e)
+	recorded := e.file.FileSizeBytes()
 	size, err := src.sizes.sizeOf(e.File, recorded)
 	if err != nil {
 		return []Finding{src.failedRequest(subject, err)}

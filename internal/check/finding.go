@@ -9,7 +9,9 @@ import (
 
 // problem returns an error finding about the file that f describes.
 func (f Finding) problem(kind Kind, format string, args ...any) Finding {
-	f.Kind, f.Severity, f.Message = kind, Error, fmt.Sprintf(format, args...)
+	f.Kind = kind
+	f.Severity = Error
+	f.Message = fmt.Sprintf(format, args...)
 	return f
 }
 

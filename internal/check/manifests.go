@@ -75,7 +75,8 @@ func scanManifests(ctx context.Context, src *source, fresh []*manifestResult, o 
 // scanManifest fills in what the other checks need to know about m, and returns the findings about its entries.
 func scanManifest(ctx context.Context, src *source, m *manifestResult) (findings []Finding) {
 	reader, storage := src.readerFor(m)
-	reader.Deleted, reader.Bounds = true, m.ManifestContent() == iceberg.ManifestContentDeletes
+	reader.Deleted = true
+	reader.Bounds = m.ManifestContent() == iceberg.ManifestContentDeletes
 	tally := reader.NewTally(m)
 
 	var files []sizedFile
@@ -102,7 +103,8 @@ func scanManifest(ctx context.Context, src *source, m *manifestResult) (findings
 		}
 
 		live := newLiveEntry(m, e, len(files))
-		df, file := live.file, newSizedFile(live.File, live.file.FileSizeBytes())
+		df := live.file
+		file := newSizedFile(live.File, live.file.FileSizeBytes())
 		files = append(files, file)
 		identities = append(identities, xxh3.HashString(IdentityOf(df)))
 		placements = append(placements, src.info.placementOf(df, live.Sequence))
@@ -134,7 +136,9 @@ func checkListRecord(t *tableInfo, m iceberg.ManifestFile, result *manifestResul
 	if result.size == 0 {
 		return nil
 	}
-	subject, recorded, actual := t.manifestSubject(m), manifest.NewFile(m), result.tally.Counts
+	subject := t.manifestSubject(m)
+	recorded := manifest.NewFile(m)
+	actual := result.tally.Counts
 	if _, supported := t.specs[m.PartitionSpecID()]; !supported && t.tbl.Metadata().PartitionSpecByID(recorded.SpecID) == nil {
 		return []Finding{subject.problem(Corrupt, "its partition spec %d is not in the table metadata", recorded.SpecID)}
 	}
@@ -196,6 +200,7 @@ func compareCounts(subject Finding, recorded, actual manifest.File) []Finding {
 
 	// If the rows differ, the record count of an entry may be at fault instead.
 	f := subject.problem(WrongCounts, "the manifest list records %s", strings.Join(wrong, ", "))
-	f.Severity, f.needsData = severity, isData && subject.Rows != nil && *subject.Rows != actual.AddedRows+actual.ExistingRows
+	f.Severity = severity
+	f.needsData = isData && subject.Rows != nil && *subject.Rows != actual.AddedRows+actual.ExistingRows
 	return []Finding{f}
 }

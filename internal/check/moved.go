@@ -15,7 +15,8 @@ import (
 // explainMove replaces the findings about a table whose directory or bucket was renamed, and whose metadata
 // file was then registered at the new place. The evidence is a missing file that exists under the new prefix.
 func explainMove(files *store.FS, tbl *table.Table, findings []Finding) []Finding {
-	file, recorded := tbl.MetadataLocation(), strings.TrimRight(tbl.Location(), "/")
+	file := tbl.MetadataLocation()
+	recorded := strings.TrimRight(tbl.Location(), "/")
 	dir, name := path.Split(file)
 	actual, inMetadataDir := strings.CutSuffix(dir, "/metadata/")
 	isLost := func(f Finding) bool { return f.Kind == Missing && store.IsInDirectory(f.File, recorded) }
@@ -28,7 +29,9 @@ func explainMove(files *store.FS, tbl *table.Table, findings []Finding) []Findin
 	}
 
 	f := Finding{FileType: MetadataFile, File: file}.problem(MovedLocation, "the table's paths start with %s, but its files are now in %s", recorded, actual)
-	f.movedFrom, f.movedTo, f.movedMetadata = recorded, actual, recorded+"/metadata/"+name
+	f.movedFrom = recorded
+	f.movedTo = actual
+	f.movedMetadata = recorded + "/metadata/" + name
 	return append(slices.DeleteFunc(findings, func(f Finding) bool { return isLost(f) || f.Kind == CopiedMetadata }), f)
 }
 

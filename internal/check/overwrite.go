@@ -50,7 +50,10 @@ func requireColumns(t *tableInfo, file *audit.File, df iceberg.DataFile, wrongSi
 	case content == iceberg.EntryContentPosDeletes && (wrongSize || len(df.EqualityFieldIDs()) > 0):
 		required = []int{deletefile.FilePathFieldID, deletefile.PosFieldID}
 	case content == iceberg.EntryContentData:
-		spec, values, nulls, lower := t.specOf(df), df.ValueCounts(), df.NullValueCounts(), df.LowerBoundValues()
+		spec := t.specOf(df)
+		values := df.ValueCounts()
+		nulls := df.NullValueCounts()
+		lower := df.LowerBoundValues()
 		for _, id := range slices.Sorted(maps.Keys(t.columns.fields)) {
 			hasValues := values[id] > max(nulls[id], 0) || lower[id] != nil
 			isConstant := spec != nil && slices.ContainsFunc(partition.IdentityFields(*spec), func(f iceberg.PartitionField) bool { return f.SourceID() == id })
@@ -76,7 +79,9 @@ func requireColumns(t *tableInfo, file *audit.File, df iceberg.DataFile, wrongSi
 // suggestsOverwrite reports whether bounds that exclude values seem to describe other rows: they
 // exclude all values, or are integers, which writers record exactly, and match at neither end.
 func suggestsOverwrite(c *audit.Column, df iceberg.DataFile) bool {
-	typ, lower, upper := c.Field.Type, df.LowerBoundValues()[c.Field.ID], df.UpperBoundValues()[c.Field.ID]
+	typ := c.Field.Type
+	lower := df.LowerBoundValues()[c.Field.ID]
+	upper := df.UpperBoundValues()[c.Field.ID]
 	first, last := scalar.DecodeBound(typ, lower), scalar.DecodeBound(typ, upper)
 	if lower == nil || upper == nil || first == nil || last == nil {
 		return false

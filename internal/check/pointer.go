@@ -93,8 +93,10 @@ func checkPointer(src *source, listing metadataListing, latest *table.Table) []F
 // the rule of package gc to the newest files only: gc must classify every file before it deletes one, and
 // fails on a file that it cannot read, whereas a check reports that file and continues.
 func findUnknownCommits(storage *store.FS, files []store.Object, latest *table.Table) (out []Finding) {
-	meta, current := latest.Metadata(), path.Base(latest.MetadataLocation())
-	known, knownSinceMs := map[string]bool{current: true}, meta.LastUpdatedMillis()
+	meta := latest.Metadata()
+	current := path.Base(latest.MetadataLocation())
+	known := map[string]bool{current: true}
+	knownSinceMs := meta.LastUpdatedMillis()
 	for entry := range meta.PreviousFiles() {
 		known[path.Base(entry.MetadataFile)] = true
 		knownSinceMs = min(knownSinceMs, entry.TimestampMs)

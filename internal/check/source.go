@@ -88,7 +88,8 @@ func (src *source) readList(s *table.Snapshot, encrypted bool) manifestList {
 	manifests, err := manifest.Reader{Storage: storage}.List(*s)
 	if err != nil {
 		if s.ManifestList == "" { // Format version 1 may list manifests in the snapshot.
-			subject.FileType, subject.File = Manifest, storage.LastPath
+			subject.FileType = Manifest
+			subject.File = storage.LastPath
 		}
 		return failed(src.failedRead(subject, storage, err))
 	}
@@ -101,7 +102,8 @@ func (src *source) readList(s *table.Snapshot, encrypted bool) manifestList {
 }
 
 func (src *source) readerFor(m iceberg.ManifestFile) (manifest.Reader, *tableio.Watched) {
-	reader, storage := src.reader, &tableio.Watched{IO: src.files}
+	reader := src.reader
+	storage := &tableio.Watched{IO: src.files}
 	reader.Storage = storage
 	if _, supported := src.info.specs[m.PartitionSpecID()]; !supported {
 		src.coverage.skip(fmt.Sprintf("the partition values of spec %d, which is unsupported", m.PartitionSpecID()))

@@ -41,7 +41,9 @@ func checkStatistics(ctx context.Context, src *source, selected []*table.Snapsho
 	if o.ForRepair {
 		selected = slices.Collect(maps.Values(src.info.snapshots))
 	}
-	all, used, visited := statisticsOf(src.info.tbl), map[string]statisticsFile{}, map[int64]bool{}
+	all := statisticsOf(src.info.tbl)
+	used := map[string]statisticsFile{}
+	visited := map[int64]bool{}
 	for _, start := range selected {
 		for s := range history.Ancestry(src.info.tbl.Metadata(), start) {
 			for _, f := range all[s.SnapshotID] {
@@ -101,7 +103,8 @@ func checkStatisticsFile(ctx context.Context, src *source, f statisticsFile) []F
 
 // stillReferenced drops the findings about statistics that were replaced or expired during the check.
 func stillReferenced(findings []Finding, latest *table.Table) []Finding {
-	referenced, retained := map[string]bool{}, snapshotsByID(latest)
+	referenced := map[string]bool{}
+	retained := snapshotsByID(latest)
 	for id, files := range statisticsOf(latest) {
 		for _, f := range files {
 			referenced[f.path] = referenced[f.path] || retained[id] != nil

@@ -45,7 +45,8 @@ func FindBrokenHistory(meta table.Metadata, d Damage) BrokenHistory {
 	}
 	h := BrokenHistory{Required: selectBroken(meta, d, hasDeletedEntries), All: selectBroken(meta, d, func(*table.Snapshot) bool { return true })}
 
-	expires, detached := history.IDSet(history.IDs(h.All)), detachedSnapshots(meta)
+	expires := history.IDSet(history.IDs(h.All))
+	detached := detachedSnapshots(meta)
 	h.DetachesRef = slices.ContainsFunc(h.All, func(s table.Snapshot) bool {
 		parent := s.ParentSnapshotID
 		return !detached[s.SnapshotID] && parent != nil && !expires[*parent] && meta.SnapshotByID(*parent) != nil
@@ -56,7 +57,8 @@ func FindBrokenHistory(meta table.Metadata, d Damage) BrokenHistory {
 // selectBroken implements FindBrokenHistory. mustExpire selects among the snapshots before files were put back.
 func selectBroken(meta table.Metadata, d Damage, mustExpire func(*table.Snapshot) bool) []table.Snapshot {
 	unreadable := history.IDSet(d.Unreadable)
-	selected, keep := history.IDSet(d.Unreadable), map[int64]bool{}
+	selected := history.IDSet(d.Unreadable)
+	keep := map[int64]bool{}
 	for name, ref := range meta.Refs() {
 		isBeforeRepair := false
 		for s := range history.Ancestry(meta, meta.SnapshotByID(ref.SnapshotID)) {

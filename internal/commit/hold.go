@@ -37,7 +37,8 @@ type hold struct {
 //nolint:contextcheck // The claim's context is a child of ctx.
 func newHold(ctx context.Context, claim Claim, log zerolog.Logger, onLoss func(cause error)) *hold {
 	holdCtx, cancel := context.WithCancelCause(ctx)
-	h, acquired := &hold{claim: claim, log: log, ctx: holdCtx, cancel: cancel}, time.Now()
+	h := &hold{claim: claim, log: log, ctx: holdCtx, cancel: cancel}
+	acquired := time.Now()
 
 	claimCtx := claim.Context()
 	stopWatchingLoss := context.AfterFunc(claimCtx, func() { onLoss(context.Cause(claimCtx)) })

@@ -47,8 +47,11 @@ func (s *Session) resolve(ctx context.Context, req Request, cause error, conflic
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.cfg.ResolveTimeout)
 	defer cancel()
 
-	name, parent, keptFiles := tablename.Of(req.base), history.HeadString(req.base), req.change.KeptFiles()
-	branch, conflictErr := branchview.Name(req.base), outcome.WithClass(outcome.ErrConflict, nil, cause)
+	name := tablename.Of(req.base)
+	parent := history.HeadString(req.base)
+	keptFiles := req.change.KeptFiles()
+	branch := branchview.Name(req.base)
+	conflictErr := outcome.WithClass(outcome.ErrConflict, nil, cause)
 	msg := "commit response is inconclusive, reloading the table"
 	if conflict {
 		msg = "the catalog reported a conflict, reloading the table"

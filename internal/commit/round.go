@@ -57,7 +57,8 @@ func (r *Round) Elapsed() time.Duration {
 // given time on. sizes has their sizes in bytes, by path. The commit fails if one of them is missing or has
 // another size, and once they are old enough for orphan removal.
 func (r *Round) UseEarlierFiles(sizes map[string]int64, writtenAt time.Time) {
-	r.earlierFiles, r.writtenAt = sizes, writtenAt.Round(0)
+	r.earlierFiles = sizes
+	r.writtenAt = writtenAt.Round(0)
 }
 
 // Summary returns the properties that identify the round's snapshot.
@@ -125,7 +126,8 @@ func (r *Round) CheckNotExpired(ctx context.Context, failures ...error) error {
 // run prepares and commits work, and releases the claim even after a panic. If a writer that does not
 // use the claim invalidates the work, run prepares it again, within the retry limits.
 func (r *Round) run(ctx context.Context, scope Scope, prepare func(context.Context, *Round) (Prepared, error)) error {
-	r.stepCtx, r.backoffs = ctx, make(chan struct{}, 1)
+	r.stepCtx = ctx
+	r.backoffs = make(chan struct{}, 1)
 	ctx, r.cancelWork = context.WithCancelCause(backoff.WithObserver(ctx, r.noteBackoff))
 	defer r.end()
 
@@ -137,7 +139,8 @@ func (r *Round) run(ctx context.Context, scope Scope, prepare func(context.Conte
 		// Work that was invalidated while the claim was free is left to the next round instead.
 		again := false
 		if errors.Is(err, ErrInvalidated) && scope == ClaimWork && t.conflicted {
-			err, again = fmt.Errorf("%w: %w", err, outcome.ErrConflict), r.awaitRetry(ctx)
+			err = fmt.Errorf("%w: %w", err, outcome.ErrConflict)
+			again = r.awaitRetry(ctx)
 		}
 		if !again {
 			r.release()

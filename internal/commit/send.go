@@ -35,7 +35,8 @@ type verdict struct {
 // The error wraps ErrYielded or ErrClaimLost (nothing was sent), ErrConflict, ErrAmbiguous or the catalog's
 // rejection. The verdict is valid even with an error.
 func (t *transaction) send(ctx context.Context) (req Request, v verdict, err error) {
-	req, v = *t.request, verdict{notApplied: true}
+	req = *t.request
+	v = verdict{notApplied: true}
 	if v.current, err = t.checkBranchUnchanged(ctx); err != nil {
 		return req, v, err
 	}

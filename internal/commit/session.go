@@ -104,13 +104,15 @@ func (s *Session) Started() time.Time { return s.started }
 
 // Conclude records how the step ends. It always returns nil, for use in return statements.
 func (s *Session) Conclude(status outcome.Status, code result.Code) error {
-	s.Result.Status, s.Result.Code = status, code
+	s.Result.Status = status
+	s.Result.Code = code
 	return nil
 }
 
 // ConcludeWithError records that code explains err, which determines the status. It returns err.
 func (s *Session) ConcludeWithError(code result.Code, err error) error {
-	s.Result.Code, s.conclusion = code, err
+	s.Result.Code = code
+	s.conclusion = err
 	return err
 }
 

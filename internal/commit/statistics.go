@@ -33,7 +33,8 @@ func (s *Session) StopInheritingStatistics() { s.skipStatistics = true }
 // inherited.
 func (s *Session) withStatistics(ctx context.Context, req Request) ([]table.Update, error) {
 	add := slices.IndexFunc(req.staged.Updates, func(u table.Update) bool { return u.Action() == table.UpdateAddSnapshot })
-	meta, parent := req.base.Metadata(), history.Head(req.base)
+	meta := req.base.Metadata()
+	parent := history.Head(req.base)
 	if add < 0 || s.skipStatistics || history.NearestStatistics(meta, parent) == nil {
 		return req.staged.Updates, nil
 	}

@@ -68,7 +68,8 @@ func (t *transaction) resolveThrottled(ctx context.Context, req Request, respons
 	case err == nil:
 		t.applied = &v
 	case v.notApplied:
-		t.inDoubt, t.base = nil, nil
+		t.inDoubt = nil
+		t.base = nil
 		return nil
 	}
 	return err

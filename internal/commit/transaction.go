@@ -44,15 +44,19 @@ type transaction struct {
 
 func (t *transaction) run(ctx context.Context, scope Scope, prepare func(context.Context, *Round) (Prepared, error)) (err error) {
 	r := t.round
-	r.Files, r.Table = tableio.New(), nil
+	r.Files = tableio.New()
+	r.Table = nil
 	if scope == ClaimWork {
 		if err := t.loadUnderClaim(ctx); err != nil {
 			return err
 		}
-		r.Table, t.validOn = t.base, t.base
+		r.Table = t.base
+		t.validOn = t.base
 	}
 
-	r.writtenAt, r.earlierFiles, t.preparedIn = time.Now().Round(0), nil, r.holds
+	r.writtenAt = time.Now().Round(0)
+	r.earlierFiles = nil
+	t.preparedIn = r.holds
 	if t.work, err = prepare(ctx, r); err != nil || t.work == nil {
 		return err
 	}
@@ -67,7 +71,8 @@ func (t *transaction) run(ctx context.Context, scope Scope, prepare func(context
 		}
 	}
 
-	r.Result.Committed, r.Result.ConfirmedByReload = true, t.applied.metadata == nil
+	r.Result.Committed = true
+	r.Result.ConfirmedByReload = t.applied.metadata == nil
 	t.work.Committed(t.applied.snapshotID)
 	return nil
 }
@@ -116,7 +121,8 @@ func (t *transaction) attempt(ctx context.Context) error {
 func (t *transaction) loadUnderClaim(ctx context.Context) error {
 	r, s := t.round, t.session
 	if !r.holdsClaim() {
-		t.base, t.isConfirmed = nil, false
+		t.base = nil
+		t.isConfirmed = false
 		if err := r.acquire(t.work != nil || r.holds > 0); err != nil {
 			return err
 		}
@@ -130,7 +136,8 @@ func (t *transaction) loadUnderClaim(ctx context.Context) error {
 		return err
 	}
 	if r.Number == 1 && r.holds == 1 && t.request == nil {
-		s.Result.SnapshotBefore, s.Result.SnapshotAfter = history.Head(current), history.Head(current)
+		s.Result.SnapshotBefore = history.Head(current)
+		s.Result.SnapshotAfter = history.Head(current)
 	}
 	return t.advance(ctx, current)
 }
@@ -152,7 +159,8 @@ func (t *transaction) advance(ctx context.Context, current *table.Table) error {
 		}
 	}
 
-	t.base, t.loadedAt = current, time.Now()
+	t.base = current
+	t.loadedAt = time.Now()
 	t.round.Result.Parent = history.Head(current)
 	return nil
 }
@@ -267,7 +275,8 @@ func (t *transaction) recordConcurrentCommits(before, current *table.Table) {
 
 		commit := result.ConcurrentCommit{SnapshotID: snap.SnapshotID}
 		if snap.Summary != nil {
-			commit.Operation, commit.Engine = string(snap.Summary.Operation), history.Engine(snap.Summary.Properties)
+			commit.Operation = string(snap.Summary.Operation)
+			commit.Engine = history.Engine(snap.Summary.Properties)
 		}
 		s.Result.ConcurrentCommits = append(s.Result.ConcurrentCommits, commit)
 		s.Log.Warn().Str("snapshot", history.Describe(&snap)).Msg("another writer has committed without the claim")
@@ -279,11 +288,13 @@ func (t *transaction) cleanUp(ctx context.Context) {
 	s, files := t.session, t.round.Files
 	defer files.Close()
 
-	unused, isCertain := files.Created(), t.inDoubt == nil
+	unused := files.Created()
+	isCertain := t.inDoubt == nil
 	if t.applied != nil {
 		// Without a success response, the request that was applied may be an earlier one, which references
 		// files that the last request does not.
-		unused, isCertain = t.work.Unused(t.superseded), t.applied.metadata != nil
+		unused = t.work.Unused(t.superseded)
+		isCertain = t.applied.metadata != nil
 		if isCertain && s.cfg.Catalog.IsMetastore() {
 			if err := gc.DeleteOldMetadata(ctx, s.Ownership, t.base, t.applied.metadata); err != nil {
 				s.Log.Warn().Err(err).Msg("cannot delete old metadata files after the commit")

@@ -45,7 +45,8 @@ func (m *merger) resolveClaimMode() {
 	}
 
 	if c.claimSetting = m.findClaimSetting(); c.claimSetting == "" {
-		c.Claim.Mode, c.claimUnconfigured = modeNone, true
+		c.Claim.Mode = modeNone
+		c.claimUnconfigured = true
 		c.origins[keyClaimMode] = Origin{Name: "because mode auto found no claim settings"}
 	}
 }

@@ -107,7 +107,8 @@ func (m *merger) readFiles() error {
 
 func (m *merger) useFile(path string, raw []byte) {
 	m.file, m.violations = parseFile(path, raw)
-	m.cfg.Path, m.cfg.Format = path, m.file.format
+	m.cfg.Path = path
+	m.cfg.Format = m.file.format
 }
 
 func (f *file) hasCatalog() bool {
@@ -190,7 +191,8 @@ func (m *merger) requestsOtherCatalog() (Origin, bool) {
 	if m.src.requiresColdFront() && m.file.format == FormatNative {
 		return Origin{}, true
 	}
-	ownURI, ownName := m.file.settings[keyCatalogURI].raw, m.file.settings[keyCatalogName].raw
+	ownURI := m.file.settings[keyCatalogURI].raw
+	ownName := m.file.settings[keyCatalogName].raw
 	ownType := cmp.Or(m.file.settings[keyCatalogType].raw, registry.InferType(ownURI))
 	if kind := m.requested(keyCatalogType); needsNoURI(kind.raw) && ownType != kind.raw {
 		return kind.origin, true // The file's URI must not receive requests with AWS credentials.
@@ -218,10 +220,12 @@ func needsNoURI(catalogType string) bool {
 func (c *Config) deriveCatalog() {
 	inferred := registry.InferType(string(c.Catalog.URI))
 	if c.origins[keyCatalogType].Kind == FromDefault && c.Format != FormatColdFront && inferred != "" && inferred != c.Catalog.Type {
-		c.Catalog.Type, c.origins[keyCatalogType] = inferred, Origin{Name: "from catalog.uri"}
+		c.Catalog.Type = inferred
+		c.origins[keyCatalogType] = Origin{Name: "from catalog.uri"}
 	}
 	if c.Catalog.Type == sql.Name && c.origins[keyCatalogName].Kind == FromDefault {
-		c.Catalog.Name, c.origins[keyCatalogName] = "", Origin{Name: "the only catalog in the database"}
+		c.Catalog.Name = ""
+		c.origins[keyCatalogName] = Origin{Name: "the only catalog in the database"}
 	}
 }
 

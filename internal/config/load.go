@@ -104,7 +104,8 @@ type merger struct {
 func (m *merger) merge(keys []*key) {
 	for _, k := range keys {
 		if first := m.topLayer(k); first != nil {
-			m.explicit[k.name], m.file.sections[sectionOf(k.name)] = first, true
+			m.explicit[k.name] = first
+			m.file.sections[sectionOf(k.name)] = true
 		}
 	}
 
@@ -255,11 +256,13 @@ func (m *merger) deriveDefaults() {
 	if c.Claim.Realm != "" {
 		return
 	}
-	c.Claim.Realm, c.origins[keyClaimRealm] = warehouseRealm(c.Catalog.Warehouse), Origin{Name: "from catalog.warehouse"}
+	c.Claim.Realm = warehouseRealm(c.Catalog.Warehouse)
+	c.origins[keyClaimRealm] = Origin{Name: "from catalog.warehouse"}
 	// A name found in the database is not used: commands that never open the catalog need the same realm.
 	isLocalAlias := m.inherited != nil && c.Catalog.Type != sql.Name
 	if c.Claim.Realm == "" && c.origins[keyCatalogName].Kind != FromDefault && !isLocalAlias {
-		c.Claim.Realm, c.origins[keyClaimRealm] = c.Catalog.Name, Origin{Name: "from catalog.name"}
+		c.Claim.Realm = c.Catalog.Name
+		c.origins[keyClaimRealm] = Origin{Name: "from catalog.name"}
 	}
 }
 

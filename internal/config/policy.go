@@ -27,7 +27,8 @@ func (c *Config) disabledBy(table string, props map[string]string) (disabled boo
 	}
 	for _, t := range c.Tables {
 		if o, set := t.Set[keyDisabled]; set && c.Matches(t.Match, table) {
-			disabled, origin = t.Disabled, o
+			disabled = t.Disabled
+			origin = o
 		}
 	}
 	return disabled, origin
@@ -98,7 +99,8 @@ func appliesTo(part, key string) bool {
 
 // resolve returns a table's policy, the origin of each key, and the violations in its properties.
 func (c *Config) resolve(table string, props map[string]string) (Policy, map[string]Origin, Violations) {
-	p, origins := c.Defaults, map[string]Origin{}
+	p := c.Defaults
+	origins := map[string]Origin{}
 	owner, invalid := policyOfProperties(props)
 	for _, k := range policyKeys() {
 		o := c.origins["defaults."+k.name]
@@ -147,13 +149,16 @@ func (c *Compact) dropLimitsOfOtherTarget(origins map[string]Origin) {
 		return
 	}
 	if origins[keyMinFileSize].Kind == FromFile && c.MinFileSize > c.TargetFileSize {
-		c.MinFileSize, origins[keyMinFileSize] = 0, Origin{}
+		c.MinFileSize = 0
+		origins[keyMinFileSize] = Origin{}
 	}
 	if origins[keyMaxFileSize].Kind == FromFile && c.MaxFileSize < c.TargetFileSize {
-		c.MaxFileSize, origins[keyMaxFileSize] = 0, Origin{}
+		c.MaxFileSize = 0
+		origins[keyMaxFileSize] = Origin{}
 	}
 	if origins[keyMaxGroupSize].Kind == FromFile && c.MaxFileGroupSize < c.TargetFileSize {
-		c.MaxFileGroupSize, origins[keyMaxGroupSize] = c.TargetFileSize, origins[keyTargetFileSize]
+		c.MaxFileGroupSize = c.TargetFileSize
+		origins[keyMaxGroupSize] = origins[keyTargetFileSize]
 	}
 }
 
@@ -185,8 +190,11 @@ func applyTablePolicy(p *Policy, origins map[string]Origin, t TablePolicy) {
 // reconcileLayout treats the strategy, sort order and clustering columns as a single choice. When a
 // source of higher precedence sets some of them, as reported by set, conflicting values are reset.
 func (c *Compact) reconcileLayout(set func(key string) bool) {
-	sortOrderSet, clusterBySet, strategySet := set(keySortOrder), set(keyClusterBy), set(keyStrategy)
-	strategyAllowsSort, strategyAllowsClustering := slices.Contains([]string{"auto", "sort"}, c.Strategy), slices.Contains([]string{"auto", "zorder", "hilbert"}, c.Strategy)
+	sortOrderSet := set(keySortOrder)
+	clusterBySet := set(keyClusterBy)
+	strategySet := set(keyStrategy)
+	strategyAllowsSort := slices.Contains([]string{"auto", "sort"}, c.Strategy)
+	strategyAllowsClustering := slices.Contains([]string{"auto", "zorder", "hilbert"}, c.Strategy)
 
 	if !sortOrderSet && (clusterBySet || strategySet && !strategyAllowsSort) {
 		c.SortOrder = ""

@@ -67,7 +67,8 @@ func (m *merger) discoverPyIceberg() error {
 // dropOtherPyCatalogs removes the catalogs that contradict the requested URI or type, so that their
 // credentials are not sent elsewhere. It warns if one of them was requested by name.
 func (m *merger) dropOtherPyCatalogs(py *pyConfig) {
-	uri, kind := m.requested(keyCatalogURI), m.requested(keyCatalogType)
+	uri := m.requested(keyCatalogURI)
+	kind := m.requested(keyCatalogType)
 	named := py.find(cmp.Or(m.requested(keyCatalogName).raw, m.file.settings[keyCatalogName].raw))
 
 	for key, c := range py.catalogs {

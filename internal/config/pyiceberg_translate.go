@@ -20,7 +20,8 @@ func (s setting) withValue(raw string) setting { return setting{raw: raw, origin
 // inherit sets a native key from PyIceberg's configuration. compactor's own settings override it.
 func (m *merger) inherit(name string, s setting) {
 	if s.raw != "" {
-		m.inherited[name], m.file.sections[sectionOf(name)] = s, true
+		m.inherited[name] = s
+		m.file.sections[sectionOf(name)] = true
 	}
 }
 
@@ -67,18 +68,23 @@ func (m *merger) adoptPyCatalog(c *pyCatalog) {
 func (m *merger) adoptPyAuth(c *pyCatalog) {
 	c.flattenLegacyOAuth2()
 	credential, token := c.take("credential"), c.take("token")
-	server, scope := c.take("oauth2-server-uri"), c.take("scope")
+	server := c.take("oauth2-server-uri")
+	scope := c.take("scope")
 
 	auth := c.take("auth.type")
 	if auth.raw != "" && auth.raw != pyLegacyOAuth2 { // Other auth blocks replace the top-level settings.
-		credential, token, scope = setting{}, setting{}, setting{}
+		credential = setting{}
+		token = setting{}
+		scope = setting{}
 	}
 	switch auth.raw {
 	case "", "noop", pyLegacyOAuth2:
 	case "oauth2":
-		id, secret := c.take("auth.oauth2.client-id", "auth.oauth2.client_id"), c.take("auth.oauth2.client-secret", "auth.oauth2.client_secret")
+		id := c.take("auth.oauth2.client-id", "auth.oauth2.client_id")
+		secret := c.take("auth.oauth2.client-secret", "auth.oauth2.client_secret")
 		credential = secret.withValue(id.raw + ":" + secret.raw)
-		server, scope = c.take("auth.oauth2.token-url", "auth.oauth2.token_url"), c.take("auth.oauth2.scope")
+		server = c.take("auth.oauth2.token-url", "auth.oauth2.token_url")
+		scope = c.take("auth.oauth2.scope")
 	case "basic":
 		pair := c.take("auth.basic.username").raw + ":" + c.take("auth.basic.password").raw
 		c.values["header.authorization"] = auth.withValue("Basic " + base64.StdEncoding.EncodeToString([]byte(pair)))
@@ -195,7 +201,8 @@ func (m *merger) adoptPyAzure(c *pyCatalog) {
 	m.inherit("storage.azure.account_name", account)
 
 	scheme := cmp.Or(c.take("adls.blob-storage-scheme").raw, "https") + "://"
-	endpoint, host := c.take("adls.blob-storage-authority"), c.take("adls.account-host")
+	endpoint := c.take("adls.blob-storage-authority")
+	host := c.take("adls.account-host")
 	switch {
 	case strings.HasPrefix(endpoint.raw, "."): // A domain suffix.
 		endpoint.raw = scheme + account.raw + endpoint.raw

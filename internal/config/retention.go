@@ -48,7 +48,8 @@ func (c *Config) ShortenedRetention(table string, props map[string]string, step 
 			continue
 		}
 
-		value, source := formatValue(k.field(&applied)), origins[k.name].String()
+		value := formatValue(k.field(&applied))
+		source := origins[k.name].String()
 		if value != formatValue(k.field(&resolved)) {
 			source = "the command line"
 		}

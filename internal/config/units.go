@@ -36,7 +36,8 @@ func ParseDuration(raw string) (Duration, error) {
 		if days > uint64(math.MaxInt64/int64(day)) {
 			return 0, fmt.Errorf("%q is too long", raw)
 		}
-		total, s = time.Duration(days)*day, rest
+		total = time.Duration(days) * day
+		s = rest
 		if s == "" {
 			return Duration(total), nil
 		}
@@ -97,9 +98,11 @@ const maxNumberLength = 32
 func ParseSize(raw string) (Size, error) {
 	s := strings.TrimSpace(raw)
 	end := strings.IndexFunc(s, func(r rune) bool { return (r < '0' || r > '9') && r != '.' })
-	number, unit := s, ""
+	number := s
+	unit := ""
 	if end >= 0 {
-		number, unit = s[:end], strings.TrimSpace(s[end:])
+		number = s[:end]
+		unit = strings.TrimSpace(s[end:])
 	}
 	if number == "" || len(number) > maxNumberLength {
 		return 0, fmt.Errorf("%q is not a size: use a number of bytes or a value such as 128MiB", raw)
@@ -138,13 +141,15 @@ func unitBytes(raw, unit string) (int64, error) {
 
 // String formats s in the largest unit that divides it exactly. ParseSize accepts the result.
 func (s Size) String() string {
-	number, name := int64(s), ""
+	number := int64(s)
+	name := ""
 	if s == 0 {
 		return "0"
 	}
 	for _, u := range sizeUnits() {
 		if n := int64(s) / u.bytes; n*u.bytes == int64(s) && u.bytes > 1 && abs(n) < abs(number) {
-			number, name = n, u.name
+			number = n
+			name = u.name
 		}
 	}
 	return strconv.FormatInt(number, 10) + name

@@ -165,7 +165,9 @@ func (c *Config) checkStorage(v *Violations) {
 	}
 
 	if s.S3 != nil {
-		id, secret, token := s.S3.AccessKeyID != "", s.S3.SecretAccessKey != "", s.S3.SessionToken != ""
+		id := s.S3.AccessKeyID != ""
+		secret := s.S3.SecretAccessKey != ""
+		token := s.S3.SessionToken != ""
 		hint := envName(keyS3SecretKey) + " or AWS_SECRET_ACCESS_KEY"
 		if c.Format == FormatColdFront {
 			hint = c.displayName(keyS3SecretKey)
@@ -215,7 +217,8 @@ func (c *Config) checkMerged(v *Violations, label string, t TablePolicy) {
 		return
 	}
 
-	merged, origins := c.Defaults, map[string]Origin{}
+	merged := c.Defaults
+	origins := map[string]Origin{}
 	for _, k := range policyKeys() {
 		origins[k.name] = c.origins["defaults."+k.name]
 	}

@@ -22,7 +22,8 @@ func (d *doctor) checkCatalog(ctx context.Context) {
 	defer cancel()
 
 	o := d.setup.CatalogOptions()
-	o.Storage.S3.MaxAttempts, o.Storage.RetryThrottled = storeAttempts, false
+	o.Storage.S3.MaxAttempts = storeAttempts
+	o.Storage.RetryThrottled = false
 	cat, err := d.setup.OpenCatalog(ctx, o)
 	if err != nil {
 		d.fail(componentCatalog, "connection", err, "check catalog.uri, catalog.warehouse and the catalog's own log")

@@ -74,7 +74,8 @@ func Run(ctx context.Context, o Options, configure func(context.Context) (Setup,
 	}
 
 	err := d.rep.err()
-	d.rep.Healthy, d.rep.ExitCode = err == nil, outcome.Of(err).ExitCode
+	d.rep.Healthy = err == nil
+	d.rep.ExitCode = outcome.Of(err).ExitCode
 	return d.rep, err
 }
 
@@ -93,7 +94,8 @@ func (d *doctor) checkConfig(ctx context.Context, configure func(context.Context
 		return false
 	}
 
-	d.setup, d.cfg = setup, setup.Config()
+	d.setup = setup
+	d.cfg = setup.Config()
 	d.add(componentConfig, "values", OK, d.cfg.Summary(), "")
 	for _, w := range d.cfg.Warnings {
 		d.add(componentConfig, "setting", Warning, w, "compactor config show prints every value and where it came from")
@@ -114,7 +116,8 @@ type hintedError interface {
 
 // fail records a failed check. remedy is used unless err provides its own.
 func (d *doctor) fail(component, name string, err error, remedy string) {
-	v, message := Failed, err.Error()
+	v := Failed
+	message := err.Error()
 	var hint hintedError
 	switch {
 	case errors.Is(err, outcome.ErrUsage):
@@ -124,7 +127,9 @@ func (d *doctor) fail(component, name string, err error, remedy string) {
 			v = Error
 		}
 		if hint.Hint() != store.HintDenied {
-			message, remedy = strings.Replace(message, "; "+hint.Hint(), "", 1), hint.Hint() // The hint is more specific.
+			// The hint is more specific.
+			message = strings.Replace(message, "; "+hint.Hint(), "", 1)
+			remedy = hint.Hint()
 		}
 	case errors.Is(err, errNoResponse), errors.Is(err, context.DeadlineExceeded):
 		remedy = fmt.Sprintf("timed out after %s: check that the server is running and reachable, or raise --timeout", d.opts.Timeout)
@@ -145,9 +150,11 @@ func (d *doctor) record(component, name string, err error, message, remedy strin
 
 func (d *doctor) checkClock(component string, skew time.Duration) {
 	message := fmt.Sprintf("differs from this machine's by %s", skew.Round(100*time.Millisecond))
-	v, remedy := OK, ""
+	v := OK
+	remedy := ""
 	if skew.Abs() > d.opts.MaxSkew {
-		v, remedy = Warning, "synchronize both clocks with NTP: file and snapshot ages, credentials and request signatures depend on them"
+		v = Warning
+		remedy = "synchronize both clocks with NTP: file and snapshot ages, credentials and request signatures depend on them"
 	}
 	d.add(component, "clock", v, message, remedy)
 }

@@ -24,7 +24,8 @@ func (d *doctor) checkStorage(ctx context.Context) {
 
 	if d.store == nil { // Without a catalog, open the object store from the configuration.
 		o := d.setup.CatalogOptions().Storage
-		o.S3.MaxAttempts, o.RetryThrottled = storeAttempts, false
+		o.S3.MaxAttempts = storeAttempts
+		o.RetryThrottled = false
 		opened, err := backends.New(o)
 		if err != nil {
 			d.fail(componentStore, "settings", outcome.Mark(outcome.ErrUsage, err), "fix the storage section of the configuration")
@@ -98,9 +99,11 @@ func (d *doctor) checkMetadata(files *store.FS) {
 // checkListing checks that prefix can be listed, which orphan removal requires. If object is not
 // empty, the listing must contain it.
 func (d *doctor) checkListing(ctx context.Context, files *store.FS, prefix, object string) {
-	name, message := "list", prefix+" listed"
+	name := "list"
+	message := prefix + " listed"
 	if object != "" {
-		name, message = "listed", "the test object appears in the listing"
+		name = "listed"
+		message = "the test object appears in the listing"
 	}
 
 	found := object == ""
@@ -143,7 +146,9 @@ func (d *doctor) probePermissions(ctx context.Context, files *store.FS) {
 
 	path := strings.TrimRight(prefix, "/") + "/compactor-probe-" + uuid.NewString()
 	if !strings.HasPrefix(prefix, "file:") {
-		prefix, path = path, path+"/object" // A separate prefix keeps the listing short, but would leave a local directory behind.
+		// A separate prefix keeps the listing short, but would leave a local directory behind.
+		prefix = path
+		path += "/object"
 	}
 
 	content := []byte("Test object written by compactor doctor. It is safe to delete.\n")

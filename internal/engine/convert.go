@@ -92,7 +92,8 @@ func (r *Rewriter) ConvertDeletes(ctx context.Context, tbl *table.Table, files *
 		for _, f := range part.Covered {
 			unread[f.Entry] = false
 		}
-		out.Skipped, out.outputs = append(out.Skipped, part.Skipped...), append(out.outputs, part.outputs...)
+		out.Skipped = append(out.Skipped, part.Skipped...)
+		out.outputs = append(out.outputs, part.outputs...)
 		return nil
 	})
 	if err != nil {
@@ -139,7 +140,8 @@ func (r *Rewriter) convertPartition(ctx context.Context, tbl *table.Table, files
 		if len(affected) == 0 {
 			return out, err
 		}
-		out.Covered, out.Skipped = withoutSkipped(out.Covered, affected), append(out.Skipped, affected...)
+		out.Covered = withoutSkipped(out.Covered, affected)
+		out.Skipped = append(out.Skipped, affected...)
 	}
 	if deleted == nil {
 		return out, nil
@@ -196,7 +198,8 @@ func (w conversionWriter) write(ctx context.Context, files []snapshot.File, dele
 		return existing[f.Data.FilePath()].Equal(deleted[f.Data.FilePath()])
 	})
 
-	rows, count := make(deletefile.Positions), 0
+	rows := make(deletefile.Positions)
+	count := 0
 	for i, f := range files {
 		// A deletion vector supersedes the existing deletes, whereas a position delete file adds to them.
 		path := f.Data.FilePath()
@@ -211,7 +214,9 @@ func (w conversionWriter) write(ctx context.Context, files []snapshot.File, dele
 		if err != nil {
 			return nil, err
 		}
-		outputs, rows, count = append(outputs, written...), make(deletefile.Positions), 0
+		outputs = append(outputs, written...)
+		rows = make(deletefile.Positions)
+		count = 0
 	}
 	return outputs, w.readBack(ctx, outputs, deleted)
 }

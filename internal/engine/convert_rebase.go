@@ -45,7 +45,8 @@ func (c *Conversion) Rebase(ctx context.Context, tbl *table.Table, files *tablei
 	added := make(map[iceberg.DataFile]bool)
 	for _, o := range c.outputs {
 		if !added[o.deletes] {
-			added[o.deletes], changes.Add = true, append(changes.Add, manifest.AddedFile{File: o.deletes})
+			added[o.deletes] = true
+			changes.Add = append(changes.Add, manifest.AddedFile{File: o.deletes})
 		}
 		if table.IsDeletionVector(o.deletes) {
 			changes.Remove = append(changes.Remove, head.Snapshot.Deletes.FileScoped(o.file.Data.FilePath())...)

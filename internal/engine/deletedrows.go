@@ -61,7 +61,8 @@ func readDeletedRows(ctx context.Context, storage iceio.IO, files []snapshot.Fil
 		var rows *target
 		return read.positions(ctx, storage, deletes, func(path string, pos int64) {
 			if path != lastPath {
-				lastPath, rows = strings.Clone(path), targets[deletes][path]
+				lastPath = strings.Clone(path)
+				rows = targets[deletes][path]
 			}
 			if rows != nil {
 				rows.Lock()
@@ -75,7 +76,8 @@ func readDeletedRows(ctx context.Context, storage iceio.IO, files []snapshot.Fil
 // readVectors adds the deletion vectors of files to deleted. It opens each Puffin file once.
 func readVectors(ctx context.Context, storage iceio.IO, files []snapshot.File, deleted map[string]*deletefile.Bitmap, read deleteReader) error {
 	var paths []string
-	vectors, bitmaps := make(map[string][]iceberg.DataFile), make(map[string][]*deletefile.Bitmap)
+	vectors := make(map[string][]iceberg.DataFile)
+	bitmaps := make(map[string][]*deletefile.Bitmap)
 	for _, f := range files {
 		if f.Applied.Vector == nil {
 			continue

@@ -70,7 +70,8 @@ func (c equalityChecker) apply(ctx context.Context, deletes []*snapshot.Entry, f
 	newest := deletes[len(deletes)-1]
 	files = slices.DeleteFunc(slices.Clone(files), func(f snapshot.File) bool { return !slices.Contains(f.Applied.Equality, newest) })
 
-	ids, keys := newest.File.EqualityFieldIDs(), countKeys(deletes)
+	ids := newest.File.EqualityFieldIDs()
+	keys := countKeys(deletes)
 	if c.opts.Schema, err = datafile.KeySchema(c.tbl, ids); err != nil {
 		return err
 	}
@@ -93,7 +94,8 @@ func (c equalityChecker) apply(ctx context.Context, deletes []*snapshot.Entry, f
 		}
 
 		err := parallel.ForEach(ctx, keyReadConcurrency, files, func(ctx context.Context, _ int, f snapshot.File) error {
-			rows, oldestApplied := c.deleted[f.Data.FilePath()], f.Applied.Equality[0].Sequence
+			rows := c.deleted[f.Data.FilePath()]
+			oldestApplied := f.Applied.Equality[0].Sequence
 			return forEachKey(ctx, f, func(pos int64, key audit.Key) {
 				if sequence, found := deletedAt[key]; found && sequence >= oldestApplied {
 					rows.Add(pos)

@@ -54,7 +54,8 @@ func Inspect(ctx context.Context, tbl *table.Table, p *planner.Plan) error {
 	src, cache := newFooterSource(ctx, tbl, p.Groups)
 	defer cache.Stop()
 
-	skippedFiles, errs := make([][]SkippedFile, len(p.Groups)), make([]error, len(p.Groups))
+	skippedFiles := make([][]SkippedFile, len(p.Groups))
+	errs := make([]error, len(p.Groups))
 	err := parallel.ForEach(ctx, parallel.Requests, p.Groups, func(ctx context.Context, i int, g planner.Group) error {
 		skippedFiles[i], errs[i] = findUnusable(ctx, src, g.Files, nil)
 		return context.Cause(ctx)
@@ -83,7 +84,8 @@ func Inspect(ctx context.Context, tbl *table.Table, p *planner.Plan) error {
 	if len(groups) == 0 && len(p.Groups) > 0 {
 		p.Reason = "all candidate files were skipped"
 	}
-	p.Groups, p.Skipped = groups, skipped
+	p.Groups = groups
+	p.Skipped = skipped
 	return nil
 }
 
@@ -98,7 +100,8 @@ func findUnusable(ctx context.Context, src datafile.Source, files []snapshot.Fil
 	in := inspector{tbl: src.Table, storage: storage, rows: datafile.NewReader(src.Table, storage, src.Table.Schema()), memory: memory}
 	concurrency := parallel.Requests
 	if memory != nil {
-		concurrency, in.rows.Options.MaxInputPageBytes = 1, memory.page
+		concurrency = 1
+		in.rows.Options.MaxInputPageBytes = memory.page
 	}
 	if err := in.inspectDeletes(ctx, snapshot.EqualityDeletes(files)); err != nil {
 		return nil, err

@@ -18,8 +18,10 @@ import (
 // spread requests across prefixes. If the data directory is outside the table location, the last two
 // elements of that location follow the hash.
 func dataPath(tbl *table.Table, name string) string {
-	props, location := tbl.Properties(), strings.TrimRight(tbl.Location(), "/")
-	hashed, legacyPath := property.Bool(props, table.ObjectStoreEnabledKey, table.ObjectStoreEnabledDefault), ""
+	props := tbl.Properties()
+	location := strings.TrimRight(tbl.Location(), "/")
+	hashed := property.Bool(props, table.ObjectStoreEnabledKey, table.ObjectStoreEnabledDefault)
+	legacyPath := ""
 	if hashed {
 		legacyPath = props["write.object-storage.path"]
 	}
@@ -30,7 +32,8 @@ func dataPath(tbl *table.Table, name string) string {
 
 	separator := "/"
 	if !property.Bool(props, table.WriteObjectStorePartitionedPathsKey, table.WriteObjectStorePartitionedPathsDefault) {
-		name, separator = path.Base(name), "-"
+		name = path.Base(name)
+		separator = "-"
 	}
 	if !strings.HasPrefix(root, location) {
 		parent, base := path.Split(location)

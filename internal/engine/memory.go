@@ -87,7 +87,8 @@ func largestRowGroup(g planner.Group) (largest int64) {
 // gets all that is meant for pages. The caller must call release.
 func (r *Rewriter) reserveGroupMemory(ctx context.Context, g planner.Group, isSorted, isExclusive bool) (m groupMemory, release func(), err error) {
 	// A sort uses all that it can get without delaying other groups. Bin-packing needs little.
-	largest, share := largestRowGroup(g), r.groupShare()
+	largest := largestRowGroup(g)
+	share := r.groupShare()
 	want := share
 	switch {
 	case isExclusive:

@@ -132,7 +132,8 @@ func (m *deleteMerger) mergeAll(ctx context.Context, merges planner.Merges, out 
 		bytes += s.Bytes()
 	}
 
-	added, skipped := make([][]iceberg.DataFile, len(merges.Partitions)), make([]SkippedFile, len(merges.Partitions))
+	added := make([][]iceberg.DataFile, len(merges.Partitions))
+	skipped := make([]SkippedFile, len(merges.Partitions))
 	err := parallel.ForEach(ctx, merges.Concurrency(), merges.Partitions, func(ctx context.Context, i int, s *planner.PartitionDeletes) (err error) {
 		added[i], err = m.mergePartition(ctx, s)
 		if skipped[i] = (SkippedFile{File: findUnusableDelete(s, err), Err: err}); err != nil && skipped[i].File == nil {

@@ -201,7 +201,8 @@ func (m *deleteMerger) verifyKeys(ctx context.Context, deletes []*snapshot.Entry
 		}
 	}
 
-	distinct, written := int64(len(unwritten)), int64(0)
+	distinct := int64(len(unwritten))
+	written := int64(0)
 	if merged != nil {
 		err := a.open(snapshot.File{Data: merged}, func(file *audit.File, e audit.Entry) error {
 			if err := checkOutput(ctx, file, e, nil); err != nil {

@@ -33,7 +33,9 @@ type columnMetrics struct {
 // deleted rows. That is no proof: an input's bounds may be wider than necessary, and its counts wrong.
 func findSuspicious(ctx context.Context, tbl *table.Table, planned *planner.Plan, results []Result) ([]bool, error) {
 	var inputs []*snapshot.Entry
-	checks, byInput, fields := make([]*metricsCheck, len(results)), make(map[*snapshot.Entry]*metricsCheck), tbl.Schema().Fields()
+	checks := make([]*metricsCheck, len(results))
+	byInput := make(map[*snapshot.Entry]*metricsCheck)
+	fields := tbl.Schema().Fields()
 	for i, res := range results {
 		if res.Err != nil {
 			continue
@@ -41,7 +43,8 @@ func findSuspicious(ctx context.Context, tbl *table.Table, planned *planner.Plan
 		checks[i] = newMetricsCheck(fields, res.Outputs)
 		for _, f := range res.Group.Files {
 			if e := planned.Snapshot.ByPath[f.Data.FilePath()]; !res.lostRows[e.Path()] {
-				inputs, byInput[e] = append(inputs, e), checks[i]
+				inputs = append(inputs, e)
+				byInput[e] = checks[i]
 			}
 		}
 	}
@@ -72,11 +75,14 @@ func newMetricsCheck(fields []iceberg.NestedField, outputs []iceberg.DataFile) *
 
 	isUnbounded := make(map[int]bool)
 	for _, df := range outputs {
-		lower, upper, nulls := df.LowerBoundValues(), df.UpperBoundValues(), df.NullValueCounts()
+		lower := df.LowerBoundValues()
+		upper := df.UpperBoundValues()
+		nulls := df.NullValueCounts()
 		for i := range c.columns {
 			m := &c.columns[i]
 			n, isCounted := nulls[m.ID]
-			m.nulls, m.hasNulls = m.nulls+n, m.hasNulls && isCounted
+			m.nulls += n
+			m.hasNulls = m.hasNulls && isCounted
 			if low, high := exactBound(m.Type, lower[m.ID]), exactBound(m.Type, upper[m.ID]); low == nil || high == nil {
 				isUnbounded[i] = isUnbounded[i] || n < df.Count()
 			} else {
@@ -107,22 +113,27 @@ func exactBound(t iceberg.Type, bound []byte) any {
 // widen extends the bounds to low and high, and reports whether that changed them.
 func (m *columnMetrics) widen(low, high any) (changed bool) {
 	if m.lower == nil || scalar.Compare(low, m.lower) < 0 {
-		m.lower, changed = low, true
+		m.lower = low
+		changed = true
 	}
 	if scalar.Compare(high, m.upper) > 0 {
-		m.upper, changed = high, true
+		m.upper = high
+		changed = true
 	}
 	return changed
 }
 
 func (c *metricsCheck) addInput(df iceberg.DataFile) {
-	lower, upper, nulls := df.LowerBoundValues(), df.UpperBoundValues(), df.NullValueCounts()
+	lower := df.LowerBoundValues()
+	upper := df.UpperBoundValues()
+	nulls := df.NullValueCounts()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for i := range c.columns {
 		m := &c.columns[i]
 		n, isCounted := nulls[m.ID]
-		m.nulls, m.hasNulls = m.nulls-n, m.hasNulls && isCounted && n >= 0
+		m.nulls -= n
+		m.hasNulls = m.hasNulls && isCounted && n >= 0
 		if low, high := exactBound(m.Type, lower[m.ID]), exactBound(m.Type, upper[m.ID]); m.lower != nil && low != nil && high != nil && m.widen(low, high) {
 			c.isSuspicious = true
 		}

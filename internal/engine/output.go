@@ -65,7 +65,8 @@ func (w *outputWriter) setPartition(ctx context.Context, values []any) error {
 	next := make(map[int]any)
 	for _, field := range w.next.Spec.Fields() {
 		if next[field.FieldID] = nil; !planner.IsVoid(field) {
-			next[field.FieldID], values = values[0], values[1:]
+			next[field.FieldID] = values[0]
+			values = values[1:]
 		}
 	}
 	if partition.Key(w.next.Spec, next) == partition.Key(w.next.Spec, w.next.Partition) && w.hasRows() {
@@ -175,7 +176,8 @@ func (w *outputWriter) place(ctx context.Context, r rows, built *splice.Built) e
 
 // placeParts places the parts of a row group of the given size, unless they are much larger than that.
 func (w *outputWriter) placeParts(ctx context.Context, parts []rows, whole int64) (placed bool, err error) {
-	built, size := make([]*splice.Built, len(parts)), int64(0)
+	built := make([]*splice.Built, len(parts))
+	size := int64(0)
 	for i, part := range parts {
 		if built[i], err = part.build(ctx, w.builder); errors.Is(err, column.ErrExpanded) {
 			return false, nil
@@ -220,7 +222,8 @@ func (w *outputWriter) append(rows, size int64, write func() error) (err error) 
 		if err != nil {
 			return err //nolint:wrapcheck // The object store adds the path.
 		}
-		w.file, w.writer = file, w.builder.NewWriter(file)
+		w.file = file
+		w.writer = w.builder.NewWriter(file)
 	}
 
 	if err := write(); err != nil {
@@ -265,7 +268,8 @@ func (w *outputWriter) close(ctx context.Context) error {
 		return fmt.Errorf("output %s: %w", w.next.Path, err)
 	}
 	file := w.file
-	w.file, w.writer = nil, nil
+	w.file = nil
+	w.writer = nil
 	if err := file.Close(); err != nil {
 		return fmt.Errorf("close output %s: %w", w.next.Path, err)
 	}

@@ -100,7 +100,8 @@ func (rb rebaser) rebase(ctx context.Context, r *Rewriter, res *Result) error {
 	}
 	if !positionDeletesChanged {
 		// The outputs already omit every deleted row. Deletes from an earlier rebase no longer apply.
-		res.Deletes, res.deletedAtRebase = nil, nil
+		res.Deletes = nil
+		res.deletedAtRebase = nil
 		return nil
 	}
 
@@ -255,7 +256,8 @@ func (rb rebaser) readDeletions(ctx context.Context, res *Result, current planne
 
 // withInputs returns a copy of res whose inputs have the new snapshot's deletes, for Verify.
 func (res Result) withInputs(current planner.Group, deleted deletions) Result {
-	res.Group, res.dropped = current, maps.Clone(res.dropped)
+	res.Group = current
+	res.dropped = maps.Clone(res.dropped)
 	for path, rows := range res.dropped {
 		res.dropped[path] = rows.Union(deleted[path].rows)
 	}

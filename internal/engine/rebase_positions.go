@@ -27,7 +27,8 @@ func (d deletions) update(ctx context.Context, storage iceio.IO, files []snapsho
 	next := make(deletions)
 	var unread []snapshot.File
 	for _, f := range files {
-		path, previous := f.Data.FilePath(), d[f.Data.FilePath()]
+		path := f.Data.FilePath()
+		previous := d[f.Data.FilePath()]
 		keys := deleteKeys(snapshot.Files(f.Applied.PositionBased()))
 		if previous.rows != nil && slices.Equal(keys, previous.keys) {
 			continue
@@ -78,7 +79,9 @@ func (res *Result) newlyDeletedRows(current deletions) ([]int64, error) {
 
 		newDeletes += after.Count - before.Count
 		for pos := range f.Data.Count() {
-			wasDeleted, isDeleted, wasDropped := before.Contains(pos), after.Contains(pos), dropped.Contains(pos)
+			wasDeleted := before.Contains(pos)
+			isDeleted := after.Contains(pos)
+			wasDropped := dropped.Contains(pos)
 			newlyDeleted := isDeleted && !wasDeleted
 			switch {
 			case wasDeleted && !isDeleted: // The row is live again, but the outputs lack it.
@@ -116,14 +119,16 @@ func (res *Result) outputPositions(current deletions) (deletefile.Positions, err
 	}
 
 	// The numbers ascend, and the outputs hold consecutive ranges of them.
-	out, first := make(deletefile.Positions), int64(0)
+	out := make(deletefile.Positions)
+	first := int64(0)
 	for _, df := range res.Outputs {
 		end := first + df.Count()
 		n := sort.Search(len(numbers), func(i int) bool { return numbers[i] >= end })
 		for _, row := range numbers[:n] {
 			out[df.FilePath()] = append(out[df.FilePath()], row-first)
 		}
-		numbers, first = numbers[n:], end
+		numbers = numbers[n:]
+		first = end
 	}
 	return out, nil
 }

@@ -67,7 +67,8 @@ func (res Result) Ordered() bool { return res.ordered }
 
 // countInputs sets RowsIn and BytesIn from the group's files.
 func (res *Result) countInputs() {
-	res.RowsIn, res.BytesIn = 0, 0
+	res.RowsIn = 0
+	res.BytesIn = 0
 	for _, f := range res.Group.Files {
 		res.RowsIn += f.Data.Count()
 		res.BytesIn += f.Data.FileSizeBytes()

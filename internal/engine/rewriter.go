@@ -154,7 +154,8 @@ func (r *Rewriter) rewriteGroups(ctx context.Context, tbl *table.Table, files *t
 			if res.Err != nil || !r.rereads(g) { // Check will not read the data files.
 				cache.Release(dataFiles(g)...)
 			}
-			res.files, res.cache = files, cache
+			res.files = files
+			res.cache = cache
 			results[i] = res
 		})
 	}
@@ -186,7 +187,9 @@ func (r *Rewriter) rewriteGroup(ctx context.Context, tbl *table.Table, files *ta
 			res.Err = errors.Join(res.Err, removeErr)
 			res.Orphans = files.Created()
 		}
-		res.Outputs, res.RowsOut, res.BytesOut = nil, 0, 0
+		res.Outputs = nil
+		res.RowsOut = 0
+		res.BytesOut = 0
 	}
 
 	r.logResult(ctx, tbl, res)
@@ -261,12 +264,15 @@ func (r *Rewriter) findAffected(ctx context.Context, src datafile.Source, res *R
 }
 
 func (r *Rewriter) logResult(ctx context.Context, tbl *table.Table, res Result) {
-	event, msg := r.opts.Logger.Debug(), "group rewritten"
+	event := r.opts.Logger.Debug()
+	msg := "group rewritten"
 	switch {
 	case res.Err != nil && ctx.Err() != nil: // The caller reports the cancellation.
-		event, msg = r.opts.Logger.Info().Err(res.Err), "group stopped"
+		event = r.opts.Logger.Info().Err(res.Err)
+		msg = "group stopped"
 	case res.Err != nil:
-		event, msg = r.opts.Logger.Error().Err(res.Err), "group failed"
+		event = r.opts.Logger.Error().Err(res.Err)
+		msg = "group failed"
 	}
 
 	event.Str("table", tablename.String(tbl.Identifier())).Str("group", res.Group.ID).Str("partition", res.Group.Partition).
@@ -288,7 +294,8 @@ func (r *Rewriter) RemoveOutputs(ctx context.Context, tbl *table.Table, results 
 	}
 	for files, paths := range created {
 		deleted, removeErr := files.Remove(ctx, tbl, paths)
-		removed, err = append(removed, deleted...), errors.Join(err, removeErr)
+		removed = append(removed, deleted...)
+		err = errors.Join(err, removeErr)
 	}
 	return removed, err
 }

@@ -123,9 +123,12 @@ func (r *Rewriter) writeGroup(ctx context.Context, src datafile.Source, res *Res
 		return err
 	}
 
-	res.Group.Files, res.Outputs = s.group.Files, s.output.files
-	res.Pages, res.NotCopied = s.output.pages, s.reader.notCopied
-	res.ordered, res.permutation = !s.isSorted(), s.permutation.finish()
+	res.Group.Files = s.group.Files
+	res.Outputs = s.output.files
+	res.Pages = s.output.pages
+	res.NotCopied = s.reader.notCopied
+	res.ordered = !s.isSorted()
+	res.permutation = s.permutation.finish()
 	return res.tallyOutputs(s.tbl, src.Files.Started(), s.output.sizer.rowsDone)
 }
 
@@ -153,7 +156,9 @@ func (s *run) prepare(ctx context.Context, src datafile.Source, deleted map[stri
 	s.output = newOutputWriter(s.tbl, s.group, storage, newSizer(s.tbl, s.group, deleted))
 	s.output.held = heldFragments{maxRows: min(s.limits.rows, targetRowGroupRows), maxBytes: min(s.limits.bytes, s.memory.fragments)}
 	s.reader = newInputReader(storage, datafile.NewReader(s.tbl, storage, stored), s.memory)
-	s.reader.deleted, s.reader.isTooCoarse, s.reader.files.Options = deleted, s.isTooCoarse, s.opts.Column
+	s.reader.deleted = deleted
+	s.reader.isTooCoarse = s.isTooCoarse
+	s.reader.files.Options = s.opts.Column
 
 	keep := schema.Keep{Required: !s.mixesNullability}
 	if property.Bool(s.tbl.Properties(), table.ParquetShredVariantsKey, false) {
@@ -175,8 +180,11 @@ func (s *run) prepare(ctx context.Context, src datafile.Source, deleted map[stri
 // setOptions completes the table's writer options.
 func (s *run) setOptions(o splice.Options) {
 	r := s.rewriter
-	o.Column.Buffers, o.Column.MaxInputPageBytes = &column.Buffers{}, s.memory.page
-	o.Workers, o.CopyMode, o.BeforeChunk = s.memory.workers, cmp.Or(r.opts.ServerSideCopy, splice.CopyAuto), r.faults.BeforeChunk
+	o.Column.Buffers = &column.Buffers{}
+	o.Column.MaxInputPageBytes = s.memory.page
+	o.Workers = s.memory.workers
+	o.CopyMode = cmp.Or(r.opts.ServerSideCopy, splice.CopyAuto)
+	o.BeforeChunk = r.faults.BeforeChunk
 	switch {
 	case r.opts.Recompress && s.tbl.Properties()[property.CompressionLevelKey] != "":
 		o.Column.Recompress = column.RecompressAll
@@ -222,7 +230,8 @@ func (s *run) prepareCopies() error {
 		return nil
 	}
 
-	s.reader.copyOptions, s.reader.copyTarget = &s.opts, to
+	s.reader.copyOptions = &s.opts
+	s.reader.copyTarget = to
 	isSmall := func(f snapshot.File) bool { return !isLarge(f) }
 	s.group.Files = slices.Concat(slices.DeleteFunc(slices.Clone(s.group.Files), isSmall), slices.DeleteFunc(slices.Clone(s.group.Files), isLarge))
 	return nil
@@ -273,7 +282,8 @@ func (s *run) startOutput() error {
 	}
 
 	opts := s.opts // The reader is using the original.
-	opts.KeyValues, opts.SortingColumns = slices.Concat(opts.KeyValues, geospatial), datafile.SortingColumns(s.group.Sorting, s.reader.columns)
+	opts.KeyValues = slices.Concat(opts.KeyValues, geospatial)
+	opts.SortingColumns = datafile.SortingColumns(s.group.Sorting, s.reader.columns)
 	s.output.builder = splice.NewBuilder(s.reader.columns, opts)
 	return nil
 }

@@ -23,7 +23,8 @@ const (
 // sort reads all input row groups and then writes their rows in order. After partition evolution, the
 // order starts with the new partition fields, and each partition gets its own outputs.
 func (s *run) sort(ctx context.Context, rowGroups iter.Seq[inputRowGroup]) error {
-	partitionKeys, tempDir := len(s.order.Keys)-len(s.group.Sorting.Keys), s.rewriter.opts.TempDir
+	partitionKeys := len(s.order.Keys) - len(s.group.Sorting.Keys)
+	tempDir := s.rewriter.opts.TempDir
 	sorter, err := splice.NewSorter(s.reader.columns, s.opts, splice.SortOptions{
 		Order: s.order, PartitionKeys: partitionKeys, Rows: s.output.sizer.rowsTotal,
 		Memory: s.memory.sort, InputMemory: s.memory.reader, CreateSpillFile: rowsort.TempFiles(tempDir),

@@ -34,7 +34,8 @@ func newSizer(tbl *table.Table, g planner.Group, deleted map[string]*deletefile.
 	var rows int64
 	var bytes float64
 	for _, f := range g.Files {
-		size, live := f.Data.FileSizeBytes(), f.Data.Count()-deleted[f.Data.FilePath()].Count
+		size := f.Data.FileSizeBytes()
+		live := f.Data.Count() - deleted[f.Data.FilePath()].Count
 		rows += live
 		bytes += float64(max(size-overhead, size/10)) * planner.Ratio(live, f.Data.Count())
 	}
@@ -43,7 +44,8 @@ func newSizer(tbl *table.Table, g planner.Group, deleted map[string]*deletefile.
 
 // add records a row group that was written.
 func (s *sizer) add(rows, bytes int64) {
-	s.rowsDone, s.bytesDone = s.rowsDone+rows, s.bytesDone+bytes
+	s.rowsDone += rows
+	s.bytesDone += bytes
 	s.bytesPerRow = float64(s.bytesDone) / float64(s.rowsDone)
 }
 
@@ -133,7 +135,8 @@ func restrictsDictionaries(props iceberg.Properties) bool {
 
 // add counts a row group that is about to be written. The error wraps datafile.ErrUnsupported.
 func (l *growthLimit) add(built *splice.Built) error {
-	l.output, l.uncompressed = l.output+built.PageBytes, l.uncompressed+built.UncompressedBytes
+	l.output += built.PageBytes
+	l.uncompressed += built.UncompressedBytes
 	if l.factor == 0 || l.output <= l.factor*l.input+growthSlackBytes || l.uncompressed <= l.factor*l.inputUncompressed {
 		return nil
 	}

@@ -32,7 +32,8 @@ type unusedDeleteFinder struct {
 // A partition-scoped position delete file formally applies to the whole partition. find reads it and
 // keeps it if it references any remaining data file, because removing it would restore rows.
 func (d unusedDeleteFinder) find(ctx context.Context) ([]iceberg.DataFile, error) {
-	touched, needed := make(map[*snapshot.Entry]bool), make(map[*snapshot.Entry]bool)
+	touched := make(map[*snapshot.Entry]bool)
+	needed := make(map[*snapshot.Entry]bool)
 	var replaced, remaining snapshot.EqualitySet
 	for _, data := range d.live.Data {
 		applied, err := d.live.Deletes.ForFile(data)
@@ -54,7 +55,8 @@ func (d unusedDeleteFinder) find(ctx context.Context) ([]iceberg.DataFile, error
 	}
 
 	for _, e := range replaced.All() {
-		touched[e], needed[e] = true, e.Sequence > d.outputSequence
+		touched[e] = true
+		needed[e] = e.Sequence > d.outputSequence
 	}
 	for _, e := range remaining.All() {
 		needed[e] = true

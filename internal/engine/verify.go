@@ -111,7 +111,8 @@ func (r *Rewriter) verifyGroup(ctx context.Context, a auditor, res Result, delet
 	}
 	defer release()
 
-	before, after := audit.Checksum{Ordered: res.ordered}, audit.Checksum{Ordered: res.ordered}
+	before := audit.Checksum{Ordered: res.ordered}
+	after := audit.Checksum{Ordered: res.ordered}
 	sides, sidesCtx := errgroup.WithContext(ctx)
 	sides.Go(func() (err error) {
 		defer parallel.Recover(&err)

@@ -88,7 +88,8 @@ func AuditHeads(ctx context.Context, tbl *table.Table, snapshots []table.Snapsho
 		return err
 	}
 
-	auditor, expiring := manifest.NewAuditor(reader.Storage, tbl.Metadata()), history.IDSet(history.IDs(snapshots))
+	auditor := manifest.NewAuditor(reader.Storage, tbl.Metadata())
+	expiring := history.IDSet(history.IDs(snapshots))
 	for name, ref := range tbl.Metadata().Refs() {
 		head := tbl.SnapshotByID(ref.SnapshotID)
 		if head == nil || expiring[ref.SnapshotID] {

@@ -62,7 +62,8 @@ func newRelease(base *table.Table, expiring []table.Snapshot, gracePeriod time.D
 
 	expires := history.IDSet(history.IDs(expiring))
 	present := history.IDSet(history.IDs(meta.Snapshots()))
-	hasRetainedChild, hasExpiringChild := map[int64]bool{}, map[int64]bool{}
+	hasRetainedChild := map[int64]bool{}
+	hasExpiringChild := map[int64]bool{}
 	for _, s := range meta.Snapshots() {
 		if s.ParentSnapshotID != nil && expires[s.SnapshotID] {
 			hasExpiringChild[*s.ParentSnapshotID] = true

@@ -55,7 +55,8 @@ func (q *fileQueue) add(f result.OrphanFile) {
 
 	block := q.pack(q.tail)
 	q.size += int64(len(block)) - unpackedSize(q.tail...)
-	q.blocks, q.tail = append(q.blocks, block), q.tail[:0]
+	q.blocks = append(q.blocks, block)
+	q.tail = q.tail[:0]
 }
 
 // takeBlock removes and returns the first fileBlockSize files, or all files if there are fewer.
@@ -177,7 +178,10 @@ func unpackFiles(block []byte) []result.OrphanFile {
 	}
 	files := make([]result.OrphanFile, fileBlockSize)
 	for i := range files {
-		size, seconds, nanoseconds, length := next(), next(), next(), next()
+		size := next()
+		seconds := next()
+		nanoseconds := next()
+		length := next()
 		files[i] = result.OrphanFile{Path: string(raw[:length]), Bytes: size, Modified: time.Unix(seconds, nanoseconds).UTC()}
 		raw = raw[length:]
 	}

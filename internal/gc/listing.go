@@ -68,7 +68,9 @@ func (l *listing) metadataReads() int {
 
 // list lists every root once and retains only the objects that may be orphans.
 func (l *listing) list(ctx context.Context, files *store.FS) error {
-	l.metadata, l.otherFormats, l.aliases = map[string][]store.Object{}, map[string]string{}, map[uint64]struct{}{}
+	l.metadata = map[string][]store.Object{}
+	l.otherFormats = map[string]string{}
+	l.aliases = map[uint64]struct{}{}
 	l.referencedLoose = make([]uint64, 0, len(l.refs.files))
 	for _, ref := range l.refs.files {
 		l.referencedLoose = append(l.referencedLoose, ref.looseHash)

@@ -139,7 +139,8 @@ func (s *Orphans) openForDelete(ctx context.Context, tbl *table.Table) error {
 		return outcome.WithLimitation(outcome.LimitationDeletesDisabled, fmt.Errorf("the catalog sends s3.delete-enabled=false and does not delete orphans itself; "+
 			"to delete them, set storage.override_delete_disabled (--override-delete-disabled true): %w", outcome.ErrSkipped))
 	}
-	s.tbl, s.storage = tbl, files
+	s.tbl = tbl
+	s.storage = files
 	return err
 }
 

@@ -96,7 +96,8 @@ func (s *Orphans) DeleteBatch(ctx context.Context, deadline time.Time) ([]store.
 	var remaining []result.OrphanFile
 	for _, o := range batch {
 		if cause := causes[o.Path]; cause != nil {
-			failures, remaining = append(failures, store.DeleteFailure{Path: o.Path, Err: cause}), append(remaining, o)
+			failures = append(failures, store.DeleteFailure{Path: o.Path, Err: cause})
+			remaining = append(remaining, o)
 			continue
 		}
 		s.rep.Deleted++
@@ -107,7 +108,8 @@ func (s *Orphans) DeleteBatch(ctx context.Context, deadline time.Time) ([]store.
 
 	if ctx.Err() != nil {
 		s.unanswered = append(s.unanswered, remaining...)
-		s.batch, s.batchSize = append(remaining, s.batch...), max(1, len(batch)/2)
+		s.batch = append(remaining, s.batch...)
+		s.batchSize = max(1, len(batch)/2)
 		s.opts.Budget.refund(len(remaining))
 		return nil, fmt.Errorf("delete orphans of %s: %w", tablename.Of(s.tbl), context.Cause(ctx))
 	}

@@ -42,7 +42,8 @@ func (s *Orphans) Stage(ctx context.Context) (failures []store.DeleteFailure, _ 
 
 		objects := make([]store.Object, len(block))
 		for i, o := range block {
-			objects[i], bytes = store.Object{Path: o.Path, Size: o.Bytes}, bytes+o.Bytes
+			objects[i] = store.Object{Path: o.Path, Size: o.Bytes}
+			bytes += o.Bytes
 		}
 		causes, err := s.trash.Add(ctx, objects, s.opts.GracePeriod)
 		if err != nil {

@@ -35,7 +35,8 @@ type reachability struct {
 // readManifestLists finds the manifests of the retained and the expired snapshots. It continues from
 // earlier, which may be nil, if that has the same expired snapshots.
 func (s *sweep) readManifestLists(ctx context.Context, earlier *reachability) (*reachability, error) {
-	r, expired := earlier, history.NewSet(s.expired)
+	r := earlier
+	expired := history.NewSet(s.expired)
 	reusable := r != nil && maps.Equal(r.expiredSnapshots, expired)
 	if !reusable {
 		r = &reachability{expiredSnapshots: expired, referenced: map[string]bool{}}

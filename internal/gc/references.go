@@ -58,7 +58,8 @@ func newReferences(roots []string) *references {
 // loadReferences returns the references of tbl or of a later version, and that version.
 func loadReferences(ctx context.Context, owner *ownership.Checker, tbl *table.Table, roots []string) (refs *references, _ *table.Table, err error) {
 	err = ReadStable(ctx, owner.Reload, tbl, func(version *table.Table) error {
-		refs, tbl = newReferences(roots), version
+		refs = newReferences(roots)
+		tbl = version
 		return refs.load(ctx, version)
 	})
 	if err != nil {
@@ -223,7 +224,8 @@ func (r *references) add(path string, live bool) {
 		return
 	}
 
-	loose, underRoot := tablepath.LooseHash(p.Key), slices.ContainsFunc(r.roots, p.IsUnder)
+	loose := tablepath.LooseHash(p.Key)
+	underRoot := slices.ContainsFunc(r.roots, p.IsUnder)
 	if !known {
 		if !slices.Contains(r.stores, p.Store) {
 			r.stores = append(r.stores, p.Store)

@@ -316,7 +316,8 @@ func (d *deletion) delete(ctx context.Context, b batch) bool {
 		// Tables share the budget, so it may have shrunk since limitToBudget.
 		granted := s.opts.Budget.Reserve(len(chunk))
 		if granted < len(chunk) {
-			d.overBudget, complete = true, false
+			d.overBudget = true
+			complete = false
 			chunk = chunk[:granted]
 			if granted == 0 {
 				break
@@ -370,7 +371,8 @@ func (d *deletion) limitToBudget(ctx context.Context, b batch) (selected []strin
 			return nil, false
 		}
 		missing := len(chunk) - len(found)
-		d.files.Planned, d.files.Left = d.files.Planned-missing, d.files.Left-missing
+		d.files.Planned -= missing
+		d.files.Left -= missing
 		d.files.PlannedBytes -= b.sizes.sum(chunk) - b.sizes.sum(found)
 		selected = append(selected, found...)
 		if len(selected) > available {

@@ -29,7 +29,8 @@ func (c column) width() (width int) {
 // fitColumns returns the columns that fit in a terminal, and the width of the flexible one.
 func fitColumns(columns []column, terminal int) (_ []column, flexibleWidth int) {
 	for {
-		left, wanted := terminal+2, 0
+		left := terminal + 2
+		wanted := 0
 		for _, c := range columns {
 			if left -= 2; c.flexible {
 				wanted = c.width()

@@ -110,10 +110,12 @@ func (h History) total() string {
 		if c.After == nil {
 			return "Total: " + textfmt.Count(len(h.Commits), "commit")
 		}
-		files, bytes = files+c.Before.files()-c.After.files(), bytes+c.Before.Bytes-c.After.Bytes
+		files = files + c.Before.files() - c.After.files()
+		bytes = bytes + c.Before.Bytes - c.After.Bytes
 	}
 
-	fewer, less := textfmt.Count(files, "fewer file"), formatBytes(bytes)+" less"
+	fewer := textfmt.Count(files, "fewer file")
+	less := formatBytes(bytes) + " less"
 	if files < 0 {
 		fewer = textfmt.Count(-files, "more file")
 	}

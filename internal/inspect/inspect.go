@@ -62,7 +62,8 @@ const (
 func Table(ctx context.Context, tbl *table.Table, o Options) (Health, error) {
 	o.MinFileSize = cmp.Or(o.MinFileSize, o.TargetFileSize*smallPercent/100)
 	o.MaxFileSize = cmp.Or(o.MaxFileSize, o.TargetFileSize*largePercent/100)
-	o.MinInputFiles, o.Memory = max(2, o.MinInputFiles), cmp.Or(o.Memory, 1<<30)
+	o.MinInputFiles = max(2, o.MinInputFiles)
+	o.Memory = cmp.Or(o.Memory, 1<<30)
 
 	md := tbl.Metadata()
 	h := Health{
@@ -101,7 +102,8 @@ func Table(ctx context.Context, tbl *table.Table, o Options) (Health, error) {
 	}
 	t.finish()
 
-	h.Storage, h.History = t.storage.finish(ctx, tbl), historyPoints(md)
+	h.Storage = t.storage.finish(ctx, tbl)
+	h.History = historyPoints(md)
 	notes := []string{planner.OverPartitioning(h.Partitions.Count, h.Data.Bytes, o.TargetFileSize), history.OtherOptimizer(md, time.Time{}, o.Now)}
 	h.Notes = slices.DeleteFunc(notes, func(note string) bool { return note == "" })
 	return h, nil
@@ -287,7 +289,8 @@ func (t *healthCollector) finish() {
 	for _, p := range t.partitions {
 		files, bytes := p.tiers.Mergeable()
 		if after := (bytes + t.opts.TargetFileSize - 1) / t.opts.TargetFileSize; files >= int64(t.opts.MinInputFiles) && after < files {
-			saved, rewritten = saved+files-max(1, after), rewritten+bytes
+			saved = saved + files - max(1, after)
+			rewritten += bytes
 		}
 	}
 	deletes := t.Deletes.PositionFiles + t.Deletes.Vectors + t.Deletes.EqualityFiles

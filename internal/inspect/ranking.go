@@ -44,8 +44,12 @@ func Sum(tables []Health) Totals {
 	t := Totals{Tables: len(tables)}
 	for _, h := range tables {
 		t.Due += min(h.countDue(), 1)
-		t.Files, t.FilesAfter, t.Rewrite = t.Files+h.Data.Files, t.FilesAfter+h.Compaction.FilesAfter, t.Rewrite+h.Compaction.Bytes
-		t.Live, t.Retained, t.Reclaimable = t.Live+h.Storage.Live, t.Retained+h.Storage.Retained, t.Reclaimable+h.Storage.Reclaimable
+		t.Files += h.Data.Files
+		t.FilesAfter += h.Compaction.FilesAfter
+		t.Rewrite += h.Compaction.Bytes
+		t.Live += h.Storage.Live
+		t.Retained += h.Storage.Retained
+		t.Reclaimable += h.Storage.Reclaimable
 	}
 	return t
 }
@@ -81,7 +85,8 @@ func rankingColumns(tables []Health) []column {
 // WriteRanking writes one line per table in [Ranked] order, the tables' notes and the totals. To fit the terminal,
 // it puts long names on their own lines and drops less important columns.
 func WriteRanking(w io.Writer, tables []Health, o TextOptions) error {
-	ranked, t := Ranked(tables), Sum(tables)
+	ranked := Ranked(tables)
+	t := Sum(tables)
 	var b strings.Builder
 	b.WriteString(formatGrid(rankingColumns(ranked), o) + "\n")
 	paragraph := func(format string, args ...any) {

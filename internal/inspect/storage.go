@@ -75,12 +75,14 @@ type heldFile struct {
 // addOlderSnapshots reads all snapshots but the current one, which has the given manifests. A failure only
 // makes the result incomplete.
 func (t *storageTally) addOlderSnapshots(ctx context.Context, tbl *table.Table, current []iceberg.ManifestFile, o Options) {
-	t.files, t.limit = map[uint64]heldFile{}, int(o.Memory/memoryPerHeldFile)
+	t.files = map[uint64]heldFile{}
+	t.limit = int(o.Memory / memoryPerHeldFile)
 	ownDirs := tablepath.TableDirs(tbl, o.Locations)
 	t.isOwn = func(path string) bool { return tablepath.Parse(path).IsConfinedTo(ownDirs) }
 	seen := map[string]bool{}
 	for _, m := range current {
-		seen[m.FilePath()], t.live = true, t.live+m.Length()
+		seen[m.FilePath()] = true
+		t.live += m.Length()
 	}
 	reader, err := manifest.NewReader(ctx, tbl)
 	if t.err = err; err != nil {
@@ -94,7 +96,8 @@ func (t *storageTally) addOlderSnapshots(ctx context.Context, tbl *table.Table, 
 		var manifests []iceberg.ManifestFile
 		err := reader.Lists(ctx, snapshots, func(m iceberg.ManifestFile) {
 			if !seen[m.FilePath()] {
-				seen[m.FilePath()], manifests = true, append(manifests, m)
+				seen[m.FilePath()] = true
+				manifests = append(manifests, m)
 				t.holders[holder].Bytes += m.Length()
 			}
 		})
@@ -117,10 +120,12 @@ func (t *storageTally) groupSnapshots(tbl *table.Table, o Options) (groups [][]t
 		var group []table.Snapshot
 		for _, s := range tbl.Metadata().Snapshots() {
 			if !grouped[s.SnapshotID] && holds(s.SnapshotID) {
-				grouped[s.SnapshotID], group = true, append(group, s)
+				grouped[s.SnapshotID] = true
+				group = append(group, s)
 			}
 		}
-		t.holders, groups = append(t.holders, h), append(groups, group)
+		t.holders = append(t.holders, h)
+		groups = append(groups, group)
 	}
 
 	refs := maps.Collect(tbl.Metadata().Refs())
@@ -186,7 +191,8 @@ func (t *storageTally) finish(ctx context.Context, tbl *table.Table) Storage {
 		case h.Kind == heldByNothing:
 			out.Reclaimable = h.Bytes
 		case h.Bytes > 0:
-			out.Holders, out.Retained = append(out.Holders, h), out.Retained+h.Bytes
+			out.Holders = append(out.Holders, h)
+			out.Retained += h.Bytes
 		}
 	}
 	slices.SortStableFunc(out.Holders, func(a, b Holder) int { return cmp.Compare(b.Bytes, a.Bytes) })

@@ -123,12 +123,15 @@ func (h Holder) Until() string {
 
 func (h Health) writeSteps(p *textLayout) {
 	for _, v := range h.Steps {
-		due, rowStyle := "nothing to do", styleDim
+		due := "nothing to do"
+		rowStyle := styleDim
 		switch {
 		case v.Due:
-			due, rowStyle = "due", styleWarn
+			due = "due"
+			rowStyle = styleWarn
 		case v.Fails:
-			due, rowStyle = "would fail", styleWarn
+			due = "would fail"
+			rowStyle = styleWarn
 		}
 		if v.Disabled || v.Unknown { // The reason already states the verdict.
 			p.addLine(v.Step, "%s", v.Reason)

@@ -103,7 +103,8 @@ func (s *textLayout) content(r row, width int) []string {
 		return lines
 	}
 
-	text, length := tablename.Escape(r.text), barWidth
+	text := tablename.Escape(r.text)
+	length := barWidth
 	if width > 0 {
 		if width-utf8.RuneCountInString(text)-1 < 2*minBarWidth {
 			text = tablename.Escape(r.short)

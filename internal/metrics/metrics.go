@@ -169,7 +169,8 @@ func collect(rep result.Run, earlier published, gone Gone) *collector {
 		c.set(nameLastSuccess, unixSeconds(rep.FinishedAt))
 	}
 
-	totals, left := rep.CountTotals(), rep.CountWorkLeft()
+	totals := rep.CountTotals()
+	left := rep.CountWorkLeft()
 	addToGauge(c, "compactor_deleted_bytes", totals.BytesFreed, totals.BytesTrashed)
 	addToGauge(c, "compactor_reclaimable_bytes", totals.ReclaimableBytes)
 	addToGauge(c, "compactor_groups_left", left.Groups)

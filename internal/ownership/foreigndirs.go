@@ -39,7 +39,8 @@ func (f *ForeignDirs) Contains(path string) bool {
 		return false
 	}
 
-	file, tableLocation := tablepath.Parse(path), tablepath.ParseDir(f.current.Location())
+	file := tablepath.Parse(path)
+	tableLocation := tablepath.ParseDir(f.current.Location())
 	root := strings.TrimSuffix(path, file.Key)
 	if file.Store == store.LocalRoot {
 		root = store.LocalRoot + "/"

@@ -91,7 +91,8 @@ func (l *metadataLineage) resolve(ctx context.Context, reload func(context.Conte
 	if err != nil {
 		return err
 	}
-	l.tbl, l.oldestLinkedMs = current, current.Metadata().LastUpdatedMillis()
+	l.tbl = current
+	l.oldestLinkedMs = current.Metadata().LastUpdatedMillis()
 	if err := l.traceAncestors(loggedSinceMs); err != nil {
 		return err
 	}

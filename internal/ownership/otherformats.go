@@ -74,7 +74,8 @@ func (f otherFormat) isIn(ctx context.Context, files *store.FS, location string)
 // rejectOtherFormats returns ErrSkipped if the table's location also holds a table of another format.
 // That system owns the data files, and overwrites or builds on its own Iceberg metadata.
 func rejectOtherFormats(ctx context.Context, tbl *table.Table, files *store.FS) error {
-	location, found := strings.TrimRight(tbl.Location(), "/"), make([]bool, len(otherFormats))
+	location := strings.TrimRight(tbl.Location(), "/")
+	found := make([]bool, len(otherFormats))
 	err := parallel.ForEach(ctx, len(otherFormats), otherFormats, func(ctx context.Context, i int, f otherFormat) (err error) {
 		found[i], err = f.isIn(ctx, files, location)
 		return err

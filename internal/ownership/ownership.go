@@ -202,7 +202,8 @@ func (o *Checker) traceLineage(ctx context.Context, tbl *table.Table, files *sto
 //
 // A denied listing is not an error, because some catalogs and stores serve only requests for objects.
 func (o *Checker) listMetadata(ctx context.Context, tbl *table.Table, files *store.FS, c Request) ([]store.Object, error) {
-	namePrefixes, minVersion := []string{""}, 0
+	namePrefixes := []string{""}
+	minVersion := 0
 	if !c.Deletes {
 		// Names are 00012-UUID.metadata.json or v12.metadata.json. The first prefix covers 100 versions.
 		minVersion = metadatafile.Version(tbl.MetadataLocation()) + 1

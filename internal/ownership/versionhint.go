@@ -39,7 +39,8 @@ func readVersionHints(files *store.FS, dirs []string) (versionHints, error) {
 // leadTo reports whether a reader that starts from a version hint opens the metadata file. Such readers
 // also probe for the versions that follow the hint.
 func (h versionHints) leadTo(location string) bool {
-	hint, base := "", path.Base(location)
+	hint := ""
+	base := path.Base(location)
 	for dir, content := range h {
 		if tablepath.ParseDir(dir) == tablepath.ParseDir(tablepath.Parent(location)) {
 			hint = content

@@ -117,7 +117,8 @@ func decodeHadoopLZ4(dst, src []byte) ([]byte, error) {
 		if err != nil {
 			return nil, err //nolint:wrapcheck // wrapped by the caller
 		}
-		written, src = written+n, src[min(size, len(src)):]
+		written += n
+		src = src[min(size, len(src)):]
 	}
 	if len(src) > 0 || written != frameEnd {
 		return nil, io.ErrUnexpectedEOF
@@ -129,7 +130,8 @@ func decodeHadoopLZ4(dst, src []byte) ([]byte, error) {
 func decodeWithArrow(c Codec, dst, src []byte, size int) (out []byte, err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			out, err = nil, fmt.Errorf("%v", p)
+			out = nil
+			err = fmt.Errorf("%v", p)
 		}
 	}()
 

@@ -51,10 +51,13 @@ func readDeltaHeader(b []byte, n int, size IntBits) (deltaHeader, []byte, error)
 		if k <= 0 {
 			return deltaHeader{}, nil, fmt.Errorf("%w: invalid delta header", ErrCorrupt)
 		}
-		fields[i], b = v, b[k:]
+		fields[i] = v
+		b = b[k:]
 	}
 
-	block, miniblockCount, total := fields[0], fields[1], fields[2]
+	block := fields[0]
+	miniblockCount := fields[1]
+	total := fields[2]
 	first, k := binary.Varint(b)
 	switch {
 	case k <= 0:
@@ -146,7 +149,8 @@ func EncodeDelta(dst []byte, values []int64, size IntBits) []byte {
 	for values = values[1:]; len(values) > 0; {
 		n := min(len(values), deltaBlockValues)
 		for i, v := range values[:n] {
-			deltas[i], last = size.wrap(v-last), v
+			deltas[i] = size.wrap(v - last)
+			last = v
 		}
 		dst = appendDeltaBlock(dst, deltas[:n])
 		values = values[n:]

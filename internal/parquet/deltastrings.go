@@ -100,7 +100,8 @@ func (s *DeltaStrings) AppendFixed(dst []byte) []byte { return s.appendPlain(dst
 
 // appendPlain appends the complete values to dst, optionally with length prefixes.
 func (s *DeltaStrings) appendPlain(dst []byte, withLengths bool) []byte {
-	rest, previous := s.bytes, len(dst)
+	rest := s.bytes
+	previous := len(dst)
 	for i, length := range s.lengths {
 		var prefix int64
 		if len(s.prefixes) > 0 {
@@ -113,7 +114,8 @@ func (s *DeltaStrings) appendPlain(dst []byte, withLengths bool) []byte {
 		start := len(dst)
 		dst = append(dst, dst[previous:previous+int(prefix)]...)
 		dst = append(dst, rest[:length]...)
-		rest, previous = rest[length:], start
+		rest = rest[length:]
+		previous = start
 	}
 	return dst
 }
@@ -133,8 +135,10 @@ func (s *DeltaStrings) setPlain(plain []byte, sharePrefixes bool) {
 			for shared < min(len(value), len(previous)) && value[shared] == previous[shared] {
 				shared++
 			}
-			s.prefixes, previous = append(s.prefixes, int64(shared)), value
+			s.prefixes = append(s.prefixes, int64(shared))
+			previous = value
 		}
-		s.lengths, s.bytes = append(s.lengths, int64(len(value)-shared)), append(s.bytes, value[shared:]...)
+		s.lengths = append(s.lengths, int64(len(value)-shared))
+		s.bytes = append(s.bytes, value[shared:]...)
 	}
 }

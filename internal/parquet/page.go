@@ -163,7 +163,9 @@ func ParsePage(b []byte) (Page, error) {
 		return Page{}, ErrChecksum
 	}
 
-	data, v2, dict := h.Data != nil, h.DataV2 != nil, h.Dictionary != nil
+	data := h.Data != nil
+	v2 := h.DataV2 != nil
+	dict := h.Dictionary != nil
 	switch {
 	case h.Type == DataPage && data && !v2 && !dict,
 		h.Type == DataPageV2 && v2 && !data && !dict,
@@ -200,7 +202,8 @@ func checkDataPage(p *Page, desc ColumnDescriptor, hasDictionary bool) error {
 	}
 
 	if d := p.Header.DataV2; d != nil {
-		rep, def := int64(d.RepetitionLength), int64(d.DefinitionLength)
+		rep := int64(d.RepetitionLength)
+		def := int64(d.DefinitionLength)
 		switch {
 		case rep < 0 || def < 0 || rep+def > int64(len(p.Body)) || rep+def > int64(p.Header.Uncompressed):
 			return fmt.Errorf("%w: level lengths %d and %d do not fit page size %d", ErrCorrupt, rep, def, len(p.Body))
@@ -253,7 +256,8 @@ type PageParts struct {
 // PartsV2 splits a v2 page, leaving its values compressed. ParseChunk has validated the level
 // lengths.
 func (p *Page) PartsV2() PageParts {
-	rep, def := int(p.Header.DataV2.RepetitionLength), int(p.Header.DataV2.DefinitionLength)
+	rep := int(p.Header.DataV2.RepetitionLength)
+	def := int(p.Header.DataV2.DefinitionLength)
 	return PageParts{Rep: p.Body[:rep], Def: p.Body[rep : rep+def], Values: p.Body[rep+def:]}
 }
 
@@ -276,7 +280,8 @@ func (p *Page) Decompress(c Codec, pool *CodecPool, buf []byte) (levels, plain, 
 	if d != nil {
 		levels = p.Body[:d.RepetitionLength+d.DefinitionLength]
 	}
-	body, size := p.Body[len(levels):], int(p.Header.Uncompressed)-len(levels)
+	body := p.Body[len(levels):]
+	size := int(p.Header.Uncompressed) - len(levels)
 	if d != nil && (d.IsUncompressed() || (size == 0 && len(body) == 0)) {
 		c = Uncompressed
 	}

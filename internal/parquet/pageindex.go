@@ -63,7 +63,8 @@ func (c *ColumnIndex) Append(b []byte) []byte { return appendThrift(b, c) }
 func (s Summary) ForIndex(desc ColumnDescriptor) Summary {
 	const keep = truncatedBoundBytes + 1 // The extra byte shows that a bound must be truncated.
 	if desc.Type == ByteArray && !desc.SignedBytes && max(len(s.Min), len(s.Max)) > keep {
-		s.Min, s.Max = bytes.Clone(s.Min[:min(len(s.Min), keep)]), bytes.Clone(s.Max[:min(len(s.Max), keep)])
+		s.Min = bytes.Clone(s.Min[:min(len(s.Min), keep)])
+		s.Max = bytes.Clone(s.Max[:min(len(s.Max), keep)])
 	}
 	return s
 }

@@ -100,7 +100,8 @@ func unpack[T uint32 | int64](out []T, b []byte, width uint) {
 	// bitpack.Unpack may read past the last value, so the final groups use a padded copy.
 	if whole := min(len(out), (len(b)-padding)*8/int(width)&^7); whole > 0 {
 		bitpack.Unpack(out[:whole], b, width)
-		out, b = out[whole:], b[whole/8*int(width):]
+		out = out[whole:]
+		b = b[whole/8*int(width):]
 	}
 	if len(out) > 0 {
 		var last [padding + maxDeltaWidth + padding]byte

@@ -201,7 +201,8 @@ func (s Summary) ChunkStatistics(desc ColumnDescriptor) *Statistics {
 	out.Min, out.Max = bytes.Clone(low), bytes.Clone(high)
 	lowExact, highExact := len(low) == len(s.Min), len(s.Max) <= maxChunkBoundBytes
 	if !s.MaybeTruncated || !lowExact || !highExact {
-		out.MinExact, out.MaxExact = new(lowExact && !s.MaybeTruncated), new(highExact && !s.MaybeTruncated)
+		out.MinExact = new(lowExact && !s.MaybeTruncated)
+		out.MaxExact = new(highExact && !s.MaybeTruncated)
 	}
 	return out
 }

@@ -20,7 +20,8 @@ func NewTree(elements []SchemaElement) (*Node, error) {
 		return nil, fmt.Errorf("%w: empty schema", ErrCorrupt)
 	}
 
-	root, b := &Node{SchemaElement: &elements[0]}, treeBuilder{rest: elements[1:]}
+	root := &Node{SchemaElement: &elements[0]}
+	b := treeBuilder{rest: elements[1:]}
 	if err := b.readChildren(root, maxDepth); err != nil {
 		return nil, err
 	}
@@ -74,7 +75,8 @@ func (b *treeBuilder) readChildren(parent *Node, depth int) error {
 			return fmt.Errorf("%w: truncated schema", ErrCorrupt)
 		}
 		n := &Node{SchemaElement: &b.rest[0], Levels: parent.Levels, Column: b.leaves}
-		b.rest, parent.Children = b.rest[1:], append(parent.Children, n)
+		b.rest = b.rest[1:]
+		parent.Children = append(parent.Children, n)
 
 		switch {
 		case n.IsRepeated():

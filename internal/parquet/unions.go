@@ -88,7 +88,8 @@ func codeRequired[A, B any](code coder, first *A, second *B) error {
 		Second B `thrift:"2,required"`
 	}{*first, *second}
 	err := code(&fields)
-	*first, *second = fields.First, fields.Second
+	*first = fields.First
+	*second = fields.Second
 	return err
 }
 
@@ -98,7 +99,8 @@ func codeOptional[A, B any](code coder, first *A, second *B) error {
 		Second B `thrift:"2"`
 	}{*first, *second}
 	err := code(&fields)
-	*first, *second = fields.First, fields.Second
+	*first = fields.First
+	*second = fields.Second
 	return err
 }
 

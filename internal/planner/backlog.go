@@ -100,7 +100,8 @@ func (b *backlog) markPartition(data, positionDeletes []*snapshot.Entry, scale i
 		rows += e.File.Count()
 	}
 	for _, d := range positionDeletes {
-		deleted, newest = deleted+d.File.Count(), max(newest, d.Sequence)
+		deleted += d.File.Count()
+		newest = max(newest, d.Sequence)
 	}
 
 	if b.reachesRatio(deleted, rows*scale) {
@@ -149,12 +150,14 @@ func (b *backlog) selectFiles(data, deletes []*snapshot.Entry, scope string, sca
 	}
 	files := 0
 	for _, d := range deletes {
-		records, files = records+d.File.Count(), files+b.countEquality(d, scope)
+		records += d.File.Count()
+		files += b.countEquality(d, scope)
 	}
 
 	for i, e := range data {
 		for len(deletes) > 0 && deletes[0].Sequence <= e.Sequence {
-			records, files = records-deletes[0].File.Count(), files-b.countEquality(deletes[0], scope)
+			records -= deletes[0].File.Count()
+			files -= b.countEquality(deletes[0], scope)
 			deletes = deletes[1:]
 		}
 		if !b.reachesRatio(records, rows*scale) && !b.options.exceedsDefaultLimit(files, bytes*scale) {

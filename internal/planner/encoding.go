@@ -92,7 +92,8 @@ func (g Group) Encode(emit func(record any) error) error {
 			Small: m.small, Large: m.large, TooManyDeletes: m.tooManyDeletes, Overlaps: m.overlaps,
 		}
 		if n := len(f.Applied.Equality); n > 0 {
-			record.EqualityList, record.EqualityCount = deletes.listIndex[&f.Applied.Equality[n-1]], n
+			record.EqualityList = deletes.listIndex[&f.Applied.Equality[n-1]]
+			record.EqualityCount = n
 		}
 		if err := emit(record); err != nil {
 			return err
@@ -194,14 +195,16 @@ func DecodeGroup(tbl *table.Table, o Options, next func(record any) error) (Grou
 		files = append(files, f)
 	}
 
-	first, spec := files[0].Entry, tbl.Spec()
+	first := files[0].Entry
+	spec := tbl.Spec()
 	g := Group{
 		ID: header.ID, SpecID: first.Spec(), Lineage: files[0].FirstRowID != nil, Sorting: sorting,
 		keepsSpec: header.KeepsSpec, settles: header.Settles, options: &o, marks: d.marks,
 	}
 	g.oldSpec = first.Spec() != spec.ID() && !g.keepsSpec
 	if !g.oldSpec {
-		g.key, g.Partition = first.PartitionKey, string(header.Partition)
+		g.key = first.PartitionKey
+		g.Partition = string(header.Partition)
 	}
 	g, _ = g.WithFiles(files)
 	return g, nil
@@ -310,7 +313,8 @@ func (d *groupDecoder) entry(r entryRecord) (e *snapshot.Entry, err error) {
 	setOptional(b.ContentSizeInBytes, r.Length)
 
 	e = snapshot.NewEntry(d.tbl, manifest.WithoutStatistics(b.Build(), d.partition), r.Sequence)
-	e.NaNs, e.ExtraMetrics = r.NaNs, r.ExtraMetrics
+	e.NaNs = r.NaNs
+	e.ExtraMetrics = r.ExtraMetrics
 	return e, nil
 }
 

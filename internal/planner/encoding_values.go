@@ -43,7 +43,9 @@ func encodePartition(values map[int]any) (map[int]valueRecord, error) {
 			r.Bytes = []byte(n)
 		case *big.Int:
 			d := reflect.ValueOf(v).Convert(reflect.TypeFor[iceberg.Decimal]()).Interface().(iceberg.Decimal)
-			r.Bits, r.High, r.Scale = int64(d.Val.LowBits()), d.Val.HighBits(), d.Scale
+			r.Bits = int64(d.Val.LowBits())
+			r.High = d.Val.HighBits()
+			r.Scale = d.Scale
 		default:
 			return nil, fmt.Errorf("partition field %d: unsupported value of type %T", id, v)
 		}

@@ -41,7 +41,8 @@ func (v *evaluator) evaluate(e *snapshot.Entry) (snapshot.File, mark, error) {
 		return snapshot.File{}, mark{}, err
 	}
 
-	o, size := v.options, e.File.FileSizeBytes()
+	o := v.options
+	size := e.File.FileSizeBytes()
 	deleted := applied.DeletedRows(v.snapshot.ByPath)
 	deleteRatio := Ratio(deleted, e.File.Count())
 	m := mark{liveBytes: size - int64(float64(size)*deleteRatio), small: size < o.MinFileSize, large: o.isOversized(e.File)}

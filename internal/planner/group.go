@@ -102,8 +102,12 @@ func (g Group) WithFiles(files []snapshot.File) (Group, bool) {
 // evaluate computes the group's totals. It returns the reason to rewrite it, or "" if there is none.
 func (g *Group) evaluate() string {
 	var live int64
-	small, large, tooManyDeletes, overlaps := 0, 0, 0, 0
-	g.Bytes, g.Rows = 0, 0
+	small := 0
+	large := 0
+	tooManyDeletes := 0
+	overlaps := 0
+	g.Bytes = 0
+	g.Rows = 0
 	for _, f := range g.Files {
 		g.Bytes += f.Data.FileSizeBytes()
 		g.Rows += f.Data.Count()
@@ -153,11 +157,14 @@ func (g Group) pack(limit int64) (runs [][]snapshot.File) {
 	total := dataBytes(g.Files)
 	bins := max(1, (total+limit-1)/limit)
 	even := (total + bins - 1) / bins
-	from, size := 0, int64(0)
+	from := 0
+	size := int64(0)
 	for i, f := range g.Files {
 		bytes := f.Data.FileSizeBytes()
 		if i > from && (size+bytes > limit || size+bytes/2 >= even && size > 0) {
-			runs, from, size = append(runs, g.Files[from:i:i]), i, 0
+			runs = append(runs, g.Files[from:i:i])
+			from = i
+			size = 0
 		}
 		size += bytes
 	}
@@ -277,7 +284,8 @@ func (g Group) packPartition() (runs [][]snapshot.File, memoryBound bool) {
 		if limit == smallest || g.fitInMemory(runs) {
 			return runs, memoryBound
 		}
-		limit, memoryBound = max(smallest, min(limit, dataBytes(g.Files))/2), true
+		limit = max(smallest, min(limit, dataBytes(g.Files))/2)
+		memoryBound = true
 	}
 }
 

@@ -87,7 +87,8 @@ func (r *grouper) run() error {
 // set of files that may be rewritten together.
 func (r *grouper) collectCandidates(skipped *Skips) ([]*Group, error) {
 	p, options := r.plan, r.options // A pointer into the grouper would keep the plan in memory.
-	schema, specs := r.tbl.Schema(), p.files.specs
+	schema := r.tbl.Schema()
+	specs := p.files.specs
 	type groupKey struct {
 		spec    int
 		key     string
@@ -104,7 +105,8 @@ func (r *grouper) collectCandidates(skipped *Skips) ([]*Group, error) {
 		if err != nil {
 			return nil, err
 		}
-		selected, keepsSpec := p.files.isCandidate(m), p.Snapshot.UpsertsUse(e.Spec())
+		selected := p.files.isCandidate(m)
+		keepsSpec := p.Snapshot.UpsertsUse(e.Spec())
 		oldSpec := e.Spec() != p.specID && !keepsSpec
 		overlaps := !selected && r.options.MaxOverlap > 0 && len(p.Request.Sorting.Keys) > 0 && !oldSpec
 		if !selected && !overlaps || !p.Snapshot.Matches(e) {
@@ -173,7 +175,8 @@ func (r *grouper) isActive(g *Group) bool {
 	var entries []*snapshot.Entry
 	small := g.postponed.Files
 	for _, f := range g.Files {
-		entries, small = append(entries, f.Entry), small+boolToInt(g.markOf(f).small)
+		entries = append(entries, f.Entry)
+		small += boolToInt(g.markOf(f).small)
 	}
 	threshold := r.options.ActivePartitionThreshold
 	return r.plan.files.wasWrittenRecently(r.tbl, entries) && (threshold == 0 || small < threshold)

@@ -86,7 +86,8 @@ func smallestRuns(layers []*layer, maxDepth int, eagerBytes int64) (merged []*la
 		}
 		if l.file == nil {
 			selectedSize += l.runSize()
-			merging, mergedHigh = true, max(mergedHigh, l.High)
+			merging = true
+			mergedHigh = max(mergedHigh, l.High)
 			continue
 		}
 
@@ -96,7 +97,8 @@ func smallestRuns(layers []*layer, maxDepth int, eagerBytes int64) (merged []*la
 		}
 
 		slices.SortStableFunc(open, func(a, b *layer) int { return cmp.Compare(a.cost(l.start), b.cost(l.start)) })
-		n, size := 0, selectedSize
+		n := 0
+		size := selectedSize
 		for ; n < len(open); n++ {
 			o := open[n]
 			if len(open)-n < maxDepth {
@@ -106,7 +108,8 @@ func smallestRuns(layers []*layer, maxDepth int, eagerBytes int64) (merged []*la
 				eagerBytes -= o.bytes
 			}
 			size += o.runSize()
-			merging, mergedHigh = true, max(mergedHigh, o.High)
+			merging = true
+			mergedHigh = max(mergedHigh, o.High)
 		}
 		merged = append(merged, open[:n]...)
 		open = slices.Clone(open[n:])

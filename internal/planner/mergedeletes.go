@@ -253,7 +253,8 @@ func (m *mergeSelector) selectPositions(all *PartitionDeletes) (out []*Partition
 		byFile = map[string][]*snapshot.Entry{"": all.Deletes}
 	}
 
-	wide, narrow := *all, PartitionDeletes{Spec: all.Spec, FileScoped: true}
+	wide := *all
+	narrow := PartitionDeletes{Spec: all.Spec, FileScoped: true}
 	if wide.Deletes = mergeableDeletes(byFile[""]); len(wide.Deletes) > 1 {
 		out = append(out, &wide)
 	}
@@ -261,7 +262,8 @@ func (m *mergeSelector) selectPositions(all *PartitionDeletes) (out []*Partition
 	// Writers replace file-scoped deletes, and planners compute delete ratios from them, so they stay file-scoped.
 	for _, data := range all.Data {
 		if deletes := mergeableDeletes(byFile[data.Path()]); len(deletes) > 1 {
-			narrow.Deletes, narrow.Data = append(narrow.Deletes, deletes...), append(narrow.Data, data)
+			narrow.Deletes = append(narrow.Deletes, deletes...)
+			narrow.Data = append(narrow.Data, data)
 		}
 	}
 	if len(narrow.Deletes) > 0 {
@@ -289,7 +291,8 @@ func (m *mergeSelector) refresh(planned *PartitionDeletes) *PartitionDeletes {
 			return nil
 		}
 		if !seen[d.Path()] {
-			seen[d.Path()], s.Deletes = true, append(s.Deletes, m.deletes[d.Path()]...)
+			seen[d.Path()] = true
+			s.Deletes = append(s.Deletes, m.deletes[d.Path()]...)
 		}
 	}
 

@@ -94,7 +94,8 @@ func (m *mergeSelector) equalityMerges() (out []*PartitionDeletes, mostLeft int)
 			continue
 		}
 
-		left, merges := len(deletes), m.selectEquality(deletes, bounds)
+		left := len(deletes)
+		merges := m.selectEquality(deletes, bounds)
 		if m.isWorthwhile(merges) {
 			out = append(out, merges...)
 		}
@@ -162,10 +163,13 @@ func (m *mergeSelector) packKeys(deletes []*snapshot.Entry) (runs [][]*snapshot.
 	var keys, bytes int64
 	for _, d := range deletes {
 		if len(runs) == 0 || d.File.Count() > maxKeys-keys || entrySize(d) > maxMergedBytes-bytes {
-			runs, keys, bytes = append(runs, nil), 0, 0
+			runs = append(runs, nil)
+			keys = 0
+			bytes = 0
 		}
 		runs[len(runs)-1] = append(runs[len(runs)-1], d)
-		keys, bytes = keys+d.File.Count(), bytes+entrySize(d)
+		keys += d.File.Count()
+		bytes += entrySize(d)
 	}
 	return runs
 }

@@ -87,7 +87,8 @@ func (s *overlapSelector) pick(selected, others []snapshot.File) []snapshot.File
 // canNarrow reports whether sorting can narrow a file's range. If a sorted file has no bounds, its
 // outputs would have none either.
 func (s *overlapSelector) canNarrow(f snapshot.File) bool {
-	id, r := f.Data.SortOrderID(), f.Entry.Ranges[0]
+	id := f.Data.SortOrderID()
+	r := f.Entry.Ranges[0]
 
 	// Every output has a sort order ID. It is 0 for an order that the table does not define.
 	maybeSorted := id != nil && (*id == s.sorting.ID || s.sorting.ID == table.UnsortedSortOrderID)
@@ -124,7 +125,9 @@ func (s *overlapSelector) selectClusteredRuns(selectedBytes int64, others []snap
 		needed += bytes[sequence]
 	}
 
-	sum, n, eagerBytes := selectedBytes, 0, eagerMergeBytes(needed, selectedBytes)
+	sum := selectedBytes
+	n := 0
+	eagerBytes := eagerMergeBytes(needed, selectedBytes)
 	for ; n < len(runs) && sum+bytes[runs[n]] <= limit; n++ {
 		size := bytes[runs[n]]
 		if n >= requiredRuns {
@@ -154,7 +157,8 @@ func (s *overlapSelector) explain(depths []sortorder.Depth) string {
 		return ""
 	}
 
-	maxDepth, allowed := 0, max(s.options.MaxOverlap, 2*len(s.sorting.Keys))
+	maxDepth := 0
+	allowed := max(s.options.MaxOverlap, 2*len(s.sorting.Keys))
 	var msg strings.Builder
 	for _, d := range depths {
 		fmt.Fprintf(&msg, "; %s", d)

@@ -77,10 +77,13 @@ func New(tbl *table.Table, r Request, s *snapshot.Snapshot) (*Plan, error) {
 func newEmptyPlan(tbl *table.Table, r Request, s *snapshot.Snapshot) *Plan {
 	p := &Plan{Request: r, specID: tbl.Metadata().DefaultPartitionSpec()}
 	if s == nil {
-		p.Reason, p.Request.Sorting = "the table has no snapshot", sortorder.Sorting{}
+		p.Reason = "the table has no snapshot"
+		p.Request.Sorting = sortorder.Sorting{}
 		return p
 	}
-	p.SnapshotID, p.SequenceNumber, p.Live = s.ID, s.SequenceNumber, s.Live
+	p.SnapshotID = s.ID
+	p.SequenceNumber = s.SequenceNumber
+	p.Live = s.Live
 
 	if r.SkipReason != "" { // Delete files and manifests are skipped too.
 		limitation, _ := support.TableLimitation(tbl)
@@ -89,7 +92,9 @@ func newEmptyPlan(tbl *table.Table, r Request, s *snapshot.Snapshot) *Plan {
 		return p
 	}
 
-	p.Snapshot, p.Unused, p.Malformed = s, s.Unused, s.Malformed
+	p.Snapshot = s
+	p.Unused = s.Unused
+	p.Malformed = s.Malformed
 	p.files = &evaluator{snapshot: s, options: r.Options, specs: manifest.NewSpecs(tbl.Metadata()), schema: tbl.Schema()}
 	return p
 }
@@ -120,7 +125,8 @@ func (p *Plan) SplitGroups(threshold, sortBytes int64) (changed bool) {
 			groups = append(groups, g)
 			continue
 		}
-		groups, changed = append(groups, parts...), true
+		groups = append(groups, parts...)
+		changed = true
 	}
 
 	p.Groups = groups

@@ -53,7 +53,8 @@ func (r *grouper) emptyReason(mostCandidates, active int) string {
 }
 
 func (r *grouper) explainDeletes() string {
-	ratio, threshold := r.plan.files.highestDeleteRatio(), r.options.DeleteRatioThreshold
+	ratio := r.plan.files.highestDeleteRatio()
+	threshold := r.options.DeleteRatioThreshold
 	if ratio == 0 || ratio >= threshold {
 		return ""
 	}
@@ -64,9 +65,11 @@ func (r *grouper) explainDeletes() string {
 }
 
 func (r *grouper) explainPartitions() string {
-	partitions, bytes := map[string]bool{}, int64(0)
+	partitions := map[string]bool{}
+	bytes := int64(0)
 	for _, e := range r.plan.Snapshot.Data {
-		partitions[e.Scope()], bytes = true, bytes+e.File.FileSizeBytes()
+		partitions[e.Scope()] = true
+		bytes += e.File.FileSizeBytes()
 	}
 	if advice := OverPartitioning(len(partitions), bytes, r.options.TargetFileSize); advice != "" {
 		return "; " + advice

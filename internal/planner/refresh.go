@@ -53,7 +53,8 @@ func Refresh(tbl *table.Table, r Request, s *snapshot.Snapshot, p *Plan) (*Plan,
 
 // rebind rebuilds g from the entries of another snapshot, or returns a reason to skip it.
 func rebind(v *evaluator, g Group) (Group, string, error) {
-	files, marks := make([]snapshot.File, 0, len(g.Files)), make(map[string]mark, len(g.Files))
+	files := make([]snapshot.File, 0, len(g.Files))
+	marks := make(map[string]mark, len(g.Files))
 	for i, f := range g.Files {
 		entry, live := v.snapshot.ByPath[f.Data.FilePath()]
 		if !live || entry.Sequence != f.SequenceNumber || entry.Spec() != g.SpecID {
@@ -74,9 +75,11 @@ func rebind(v *evaluator, g Group) (Group, string, error) {
 			return g, reason, nil
 		}
 		m.overlaps = g.markOf(f).overlaps
-		files, marks[entry.Path()] = append(files, file), m
+		files = append(files, file)
+		marks[entry.Path()] = m
 	}
 
-	g.Files, g.marks = files, marks
+	g.Files = files
+	g.marks = marks
 	return g, v.options.memorySkipReason(g), nil
 }

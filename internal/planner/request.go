@@ -51,7 +51,9 @@ func NewRequest(tbl *table.Table, o Options) (Request, error) {
 // Reapply returns r for a later version of the table, in which its groups are continued. Options keeps its
 // values, and Where is nil, because no more files are selected.
 func (r Request) Reapply(tbl *table.Table) Request {
-	r.Sorting, r.Where, r.sortKeySkip = sortorder.Sorting{}, nil, false
+	r.Sorting = sortorder.Sorting{}
+	r.Where = nil
+	r.sortKeySkip = false
 	if r.SkipReason = support.UnwritableReason(tbl); r.SkipReason == "" {
 		r.Sorting, r.SkipReason = sortorder.Resolve(tbl, r.Options.Order())
 		r.sortKeySkip = r.SkipReason != "" && tbl.Properties()[property.ColdFrontSortKey] != ""

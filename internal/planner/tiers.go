@@ -136,7 +136,8 @@ type TierEstimate struct {
 
 // Add adds a small file of the given size in bytes.
 func (e *TierEstimate) Add(size int64) {
-	e.files, e.bytes = e.files+1, e.bytes+size
+	e.files++
+	e.bytes += size
 	if e.files < neglectedFiles {
 		e.sizes = append(e.sizes, size)
 	} else {
@@ -146,10 +147,12 @@ func (e *TierEstimate) Add(size int64) {
 
 // Mergeable returns the number and total size of the files that are not too large for the others.
 func (e *TierEstimate) Mergeable() (files, bytes int64) {
-	files, bytes = e.files, e.bytes
+	files = e.files
+	bytes = e.bytes
 	_, leave := SplitByTier(e.sizes, func(size int64) int64 { return size })
 	for _, size := range leave {
-		files, bytes = files-1, bytes-size
+		files--
+		bytes -= size
 	}
 	return files, bytes
 }
@@ -181,4 +184,7 @@ type Postponed struct {
 }
 
 // Add adds the counts of o.
-func (p *Postponed) Add(o Postponed) { p.Files, p.Bytes = p.Files+o.Files, p.Bytes+o.Bytes }
+func (p *Postponed) Add(o Postponed) {
+	p.Files += o.Files
+	p.Bytes += o.Bytes
+}

@@ -152,7 +152,8 @@ func (s *Sink) begin(t *Task) *Task {
 	if s == nil {
 		return nil
 	}
-	t.sink, t.started = s, time.Now()
+	t.sink = s
+	t.started = time.Now()
 	t.since = t.started
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -178,7 +179,10 @@ func (t *Task) setProgress(activity string, u unit, done, total int64) {
 		if t.activity != activity || t.unit != u {
 			t.since = time.Now()
 		}
-		t.activity, t.unit, t.done, t.total = activity, u, done, total
+		t.activity = activity
+		t.unit = u
+		t.done = done
+		t.total = total
 	})
 }
 
@@ -259,7 +263,8 @@ func (s *Sink) redraw(text []byte) error {
 // render returns one line per task, truncated to fit the terminal. A line that wraps or scrolls
 // off the screen could not be erased.
 func (s *Sink) render(columns, rows int) (out []string) {
-	columns, rows = cmp.Or(columns, 80)-1, max(1, cmp.Or(rows, 24)-1)
+	columns = cmp.Or(columns, 80) - 1
+	rows = max(1, cmp.Or(rows, 24)-1)
 	shown := s.tasks
 	if len(shown) > rows {
 		shown = shown[:rows-1]
@@ -278,7 +283,8 @@ func (s *Sink) render(columns, rows int) (out []string) {
 // line formats the task's name, a bar if it fits, and its status. A narrow terminal truncates the
 // name first.
 func (t *Task) line(now time.Time, columns int) string {
-	status, bar := t.status(now), ""
+	status := t.status(now)
+	bar := ""
 	if available := columns - width(t.name) - width(status) - 4; t.unit != unitNone && t.total > 0 && available >= minBarWidth {
 		size := min(available, maxBarWidth)
 		full := int(float64(size) * min(1, float64(t.done)/float64(t.total)))

@@ -149,7 +149,8 @@ func formatTable(t result.Table, opts TextOptions, isOnlyTable bool) string {
 	var labels, values []string
 	labelWidth := 0
 	line := func(label, format string, args ...any) {
-		labels, values = append(labels, label), append(values, fmt.Sprintf(format, args...))
+		labels = append(labels, label)
+		values = append(values, fmt.Sprintf(format, args...))
 		labelWidth = max(labelWidth, len(label))
 	}
 	detail := func(label, format string, args ...any) { line("  "+label, format, args...) }

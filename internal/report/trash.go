@@ -38,7 +38,8 @@ func restoreReason(s result.Step) string {
 	var files int
 	var bytes int64
 	for _, run := range r.Runs {
-		files, bytes = files+run.Files, bytes+run.Bytes
+		files += run.Files
+		bytes += run.Bytes
 	}
 	amount := fmt.Sprintf("%s (%s)", textfmt.Count(files, "file"), textfmt.Bytes(bytes))
 	notes := countClause("; %s already in place", r.InPlace, "file") + countClause("; %s could not be restored", r.Failed, "file")

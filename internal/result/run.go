@@ -60,7 +60,8 @@ func (t *Table) Close(err error) {
 	if t.Reason != "" {
 		all = append(all, outcome.Deferred)
 	}
-	t.ExitCode, t.Status = class.ExitCode, slices.MinFunc(all, outcome.Compare)
+	t.ExitCode = class.ExitCode
+	t.Status = slices.MinFunc(all, outcome.Compare)
 	if t.Status == outcome.NothingToDo && slices.ContainsFunc(t.Steps, Step.IsNotApplicable) {
 		t.Status = outcome.Skipped
 	}

@@ -85,7 +85,8 @@ func (s *Step) AddRound(r Round) {
 func (s Step) Committed() (rounds, groups int) {
 	for _, r := range s.Rounds {
 		if r.Committed {
-			rounds, groups = rounds+1, groups+r.Groups
+			rounds++
+			groups += r.Groups
 		}
 	}
 	return rounds, groups
@@ -111,21 +112,28 @@ func (s Step) ContinuedBy(next Step) Step {
 	// A compaction that stopped early may not have retried the groups that failed.
 	stoppedEarly := next.Status == outcome.Deferred || next.Status == outcome.Done && next.FilesLeft > 0
 	if s.Status == outcome.Partial && stoppedEarly {
-		next.Status, next.Skipped, next.Failed = outcome.Partial, s.Skipped, s.Failed
+		next.Status = outcome.Partial
+		next.Skipped = s.Skipped
+		next.Failed = s.Failed
 	}
 
 	commits, groups := s.Committed()
 	if commits > 0 && slices.Contains([]outcome.Status{outcome.NothingToDo, outcome.Deferred}, next.Status) {
 		next.Status = outcome.Done
 	}
-	next.SnapshotBefore, next.Before, next.OverlapBefore = s.SnapshotBefore, s.Before, s.OverlapBefore
+	next.SnapshotBefore = s.SnapshotBefore
+	next.Before = s.Before
+	next.OverlapBefore = s.OverlapBefore
 
 	s.Rounds = slices.Clone(s.Rounds)
 	for _, r := range next.Rounds {
 		s.AddRound(r)
 	}
-	next.Rounds, next.Rewritten = s.Rounds, s.Rewritten
-	next.ClaimWait, next.ClaimHold, next.LongestHold = s.ClaimWait, s.ClaimHold, s.LongestHold
+	next.Rounds = s.Rounds
+	next.Rewritten = s.Rewritten
+	next.ClaimWait = s.ClaimWait
+	next.ClaimHold = s.ClaimHold
+	next.LongestHold = s.LongestHold
 
 	next.Groups += groups
 	next.Duration += s.Duration

@@ -85,16 +85,20 @@ func (t *Totals) addPlanned(s Step) {
 }
 
 func (t *Totals) addRewrite(c Change) {
-	t.FilesRead, t.BytesRead = t.FilesRead+c.FilesIn, t.BytesRead+c.BytesIn
-	t.FilesWritten, t.BytesWritten = t.FilesWritten+c.FilesOut, t.BytesWritten+c.BytesOut
+	t.FilesRead += c.FilesIn
+	t.BytesRead += c.BytesIn
+	t.FilesWritten += c.FilesOut
+	t.BytesWritten += c.BytesOut
 }
 
 func (t *Totals) addPurge(trash Trash) { t.addDead(trash.Purged, trash.PurgedBytes, Trash{}) }
 
 func (t *Totals) addDead(files int, bytes int64, trash Trash) {
 	if trash.IsUsed {
-		t.FilesTrashed, t.BytesTrashed = t.FilesTrashed+files, t.BytesTrashed+bytes
+		t.FilesTrashed += files
+		t.BytesTrashed += bytes
 	} else {
-		t.FilesDeleted, t.BytesFreed = t.FilesDeleted+files, t.BytesFreed+bytes
+		t.FilesDeleted += files
+		t.BytesFreed += bytes
 	}
 }

@@ -42,14 +42,16 @@ func (r *Runner) acquire(ctx context.Context, key claim.Key, task *progress.Task
 	timeout, shortened := r.claimTimeout(ignoreDeadline)
 
 	task.SetActivity("waiting for the claim")
-	holder, logged := "", false
+	holder := ""
+	logged := false
 	held, err := r.Claimer.Acquire(ctx, key, claim.AcquireOptions{
 		Timeout: timeout,
 		OnWait: func(w claim.Waiting) {
 			if logged && holder == w.Holder {
 				return // Announce each holder only once.
 			}
-			holder, logged = w.Holder, true
+			holder = w.Holder
+			logged = true
 			heldBy := ""
 			if holder != "" {
 				heldBy = ", held by " + tablename.Escape(holder)

@@ -63,10 +63,12 @@ func cgroupLimitFiles(readFile func(string) ([]byte, error)) []string {
 	for line := range strings.Lines(string(raw)) {
 		id, rest, _ := strings.Cut(strings.TrimSpace(line), ":")
 		controllers, group, _ := strings.Cut(rest, ":")
-		tree, file := v1, "memory.limit_in_bytes"
+		tree := v1
+		file := "memory.limit_in_bytes"
 		switch {
 		case id == "0" && controllers == "":
-			tree, file = v2, "memory.max"
+			tree = v2
+			file = "memory.max"
 		case !slices.Contains(strings.Split(controllers, ","), "memory"):
 			continue
 		}

@@ -152,7 +152,9 @@ func (t Target) precheckStep(ctx context.Context, st Step, memory int64) (_ resu
 		return result.Step{}, false
 	}
 
-	t.DryRun, t.ManifestsOnly, t.Log = true, true, t.Log.Level(max(t.Log.GetLevel(), zerolog.WarnLevel))
+	t.DryRun = true
+	t.ManifestsOnly = true
+	t.Log = t.Log.Level(max(t.Log.GetLevel(), zerolog.WarnLevel))
 	if st.Precheck != ReadsManifests {
 		t.Memory = memory
 	}

@@ -43,7 +43,8 @@ func fairOrder(neediest []*tableRun) []*tableRun {
 		orders[0], orders[1] = oldest, neediest
 	}
 
-	out, seen := make([]*tableRun, 0, len(neediest)), map[*tableRun]bool{}
+	out := make([]*tableRun, 0, len(neediest))
+	seen := map[*tableRun]bool{}
 	for i := range neediest {
 		for _, order := range orders {
 			if run := order[i]; !seen[run] {

@@ -250,9 +250,11 @@ func (r *Runner) runTables(ctx context.Context, idents []table.Identifier, j Job
 	})
 	r.resumeCompactions(ctx, queue, j)
 
-	reports, errs = make([]result.Table, len(runs)), make([]error, len(runs))
+	reports = make([]result.Table, len(runs))
+	errs = make([]error, len(runs))
 	for i, run := range runs {
-		reports[i], errs[i] = run.report, outcome.MostSevere(run.errs...)
+		reports[i] = run.report
+		errs[i] = outcome.MostSevere(run.errs...)
 	}
 	return reports, errs
 }

@@ -142,7 +142,8 @@ func (t Target) rejectBranch(st Step, err error) (result.Step, error) {
 		return rep, err
 	}
 
-	rep.Status, rep.Limitation = outcome.Skipped, outcome.LimitationNoBranch
+	rep.Status = outcome.Skipped
+	rep.Limitation = outcome.LimitationNoBranch
 	return rep, nil
 }
 

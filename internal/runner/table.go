@@ -30,7 +30,8 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, cu
 	out := result.Table{Table: tablename.String(ident), Steps: []result.Step{}}
 	var errs []error
 	fail := func(err error) {
-		out.Error, errs = strings.TrimPrefix(err.Error(), out.Table+": "), append(errs, err)
+		out.Error = strings.TrimPrefix(err.Error(), out.Table+": ")
+		errs = append(errs, err)
 	}
 
 	var tgt Target
@@ -67,7 +68,8 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, cu
 		}
 		stepTarget := tgt.forStep(st, j)
 		if rep, disabled := stepTarget.Disabled(st); disabled {
-			out.Steps, errs = append(out.Steps, rep), append(errs, nil)
+			out.Steps = append(out.Steps, rep)
+			errs = append(errs, nil)
 			continue
 		}
 		if st.TakesTurns && j.isLocal() {
@@ -75,7 +77,8 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, cu
 		}
 
 		rep, err := r.runAfter(ctx, out.Steps, stepTarget, st)
-		out.Steps, errs = append(out.Steps, rep), append(errs, err)
+		out.Steps = append(out.Steps, rep)
+		errs = append(errs, err)
 		if _, panicked := errors.AsType[*parallel.PanicError](err); panicked || outcome.EndsTable(err) {
 			break
 		}

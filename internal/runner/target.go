@@ -71,7 +71,8 @@ func policyName(ident table.Identifier) string { return strings.Join(ident, ".")
 
 // forStep returns the target of one of the job's steps.
 func (t Target) forStep(st Step, j Job) Target {
-	t.explicit, t.named = j.Explicit, j.selection.IsNamed(t.Table.Identifier())
+	t.explicit = j.Explicit
+	t.named = j.selection.IsNamed(t.Table.Identifier())
 	if t.explicit && st.Enabled != nil {
 		*st.Enabled(&t.Policy) = true
 	}

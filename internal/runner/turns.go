@@ -93,7 +93,8 @@ func (r *Runner) resumeCompactions(ctx context.Context, queue []*tableRun, j Job
 func (r *tableRun) addResumed(resumed result.Table, errs []error) {
 	switch {
 	case resumed.Error != "":
-		r.report.Error, r.errs = resumed.Error, append(r.errs, errs...)
+		r.report.Error = resumed.Error
+		r.errs = append(r.errs, errs...)
 	case len(resumed.Steps) > 0:
 		first, next := r.report.Steps[0], resumed.Steps[0]
 		next.Reason = report.ResumedAfter(first) + next.Reason

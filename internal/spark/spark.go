@@ -63,7 +63,9 @@ func (s Server) newQuery() (*query, error) {
 	host, _, _ := net.SplitHostPort(address)
 
 	headers := metadata.MD{}
-	user, token, useTLS := "compactor", s.Token, false
+	user := "compactor"
+	token := s.Token
+	useTLS := false
 	for parameter := range strings.SplitSeq(parameters, ";") {
 		name, value, _ := strings.Cut(parameter, "=")
 		value, err := url.PathUnescape(value)

@@ -53,7 +53,8 @@ func SplitLocation(location string) (root, key string) {
 	case "abfs", "abfss", "wasb", "wasbs":
 		container, host, _ := strings.Cut(authority, "@")
 		account, _, _ := strings.Cut(host, ".")
-		scheme, authority = "abfs", container+"@"+account
+		scheme = "abfs"
+		authority = container + "@" + account
 	}
 	return scheme + "://" + authority, key
 }

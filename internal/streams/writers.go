@@ -89,7 +89,8 @@ func branchHistories(meta table.Metadata, harmlessKeys ...string) []branchHistor
 
 func streamWriters(chain []*table.Snapshot, harmlessKeys []string) []*streamWriter {
 	var writers []*streamWriter
-	byID, seenKeys := map[streamID]*streamWriter{}, map[string]bool{}
+	byID := map[streamID]*streamWriter{}
+	seenKeys := map[string]bool{}
 	for depth, s := range chain {
 		for _, id := range streamIDs(s, harmlessKeys, seenKeys) {
 			if byID[id] == nil {
@@ -123,7 +124,8 @@ func streamIDs(s *table.Snapshot, harmlessKeys []string, seenKeys map[string]boo
 		case key == converterKey:
 			ids = append(ids, streamID{engine: result.StreamConverter, name: key})
 		case !isHarmlessKey(key, harmlessKeys) && !seenKeys[key]:
-			unknown, seenKeys[key] = append(unknown, key), true
+			unknown = append(unknown, key)
+			seenKeys[key] = true
 		}
 	}
 

@@ -120,11 +120,13 @@ func NewCache(ctx context.Context, open func(context.Context) (iceio.IO, error),
 
 	for sequence, files := range sequences {
 		for _, f := range files {
-			path, size := f.FilePath(), f.FileSizeBytes()
+			path := f.FilePath()
+			size := f.FileSizeBytes()
 			small := size > 0 && size <= min(maxFileBytes, c.window/minWindowFiles)
 			if small && !store.IsLocal(path) && c.byPath[path] == nil {
 				e := &entry{path: path, size: size, index: len(c.order), sequence: sequence}
-				c.order, c.byPath[path] = append(c.order, e), e
+				c.order = append(c.order, e)
+				c.byPath[path] = e
 			}
 		}
 	}
@@ -148,7 +150,8 @@ func (c *Cache) takeFrom(previous *Cache) {
 		}
 		previous.evict(old)
 	}
-	previous.order, previous.byPath = nil, nil
+	previous.order = nil
+	previous.byPath = nil
 }
 
 // Stop cancels the downloads and waits for them. The files remain available to CacheOptions.Previous.
@@ -211,7 +214,8 @@ func (c *Cache) request(path string) (*entry, *content) {
 	if first.content == nil {
 		c.start(first)
 	}
-	got, remaining := first.content, c.window-first.size
+	got := first.content
+	remaining := c.window - first.size
 
 	for _, e := range c.order[first.index+1 : min(len(c.order), first.index+maxWindowFiles)] {
 		if remaining -= e.size; remaining < 0 {
@@ -241,7 +245,8 @@ func (c *Cache) start(e *entry) {
 	}
 
 	got := &content{ready: make(chan struct{})}
-	e.content, e.requested = got, true
+	e.content = got
+	e.requested = true
 	c.used += e.size
 	c.downloads.Go(func() {
 		c.requests <- struct{}{}

@@ -49,7 +49,8 @@ func Parse(arg string) ([]string, error) {
 			part.WriteByte('"')
 			i++
 		case ch == '"' && (inQuotes || part.Len() == 0 && !wasQuoted):
-			inQuotes, wasQuoted = !inQuotes, true
+			inQuotes = !inQuotes
+			wasQuoted = true
 		case ch < ' ' || ch == 0x7f:
 			return nil, errControlCharacter
 		case ch == '.' && !inQuotes:

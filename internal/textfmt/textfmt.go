@@ -39,7 +39,8 @@ func Wrap(s string, width int) []string {
 			case line == "":
 				line = word
 			case utf8.RuneCountInString(line)+1+utf8.RuneCountInString(word) > width:
-				lines, line = append(lines, line), word
+				lines = append(lines, line)
+				line = word
 			default:
 				line += " " + word
 			}

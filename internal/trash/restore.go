@@ -200,7 +200,8 @@ func (t *Trash) Restore(ctx context.Context, f File) error {
 
 	c := store.Copy{From: f.copyPath, Size: f.Bytes, To: f.Path}
 	if f.copyPath == "" {
-		c.From, c.VersionID = f.Path, f.versionID
+		c.From = f.Path
+		c.VersionID = f.versionID
 	}
 	err := t.storage.WithContext(ctx).Copy(c)
 	if errors.Is(err, fs.ErrNotExist) {

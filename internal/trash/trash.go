@@ -77,7 +77,8 @@ func (t *Trash) Dir() string { return records.Dir(t.location) + "/trash" }
 
 // copyPath returns where the current run keeps its copy of a file.
 func (t *Trash) copyPath(path string) string {
-	p, location := tablepath.Parse(path), tablepath.ParseDir(t.location)
+	p := tablepath.Parse(path)
+	location := tablepath.ParseDir(t.location)
 	name := otherSection + "/" + url.QueryEscape(p.Store) + "/" + p.Key
 	if p.IsUnder(location) {
 		name = tableSection + "/" + strings.TrimPrefix(p.Key[len(location.Key):], "/")
@@ -98,7 +99,8 @@ func (t *Trash) Add(ctx context.Context, files []store.Object, gracePeriod time.
 		}
 	}
 
-	causes, versions := make([]error, len(files)), make([]*versionRecord, len(files))
+	causes := make([]error, len(files))
+	versions := make([]*versionRecord, len(files))
 	err := parallel.ForEach(ctx, parallel.Requests, files, func(ctx context.Context, i int, o store.Object) error {
 		storage := t.storage.WithContext(ctx)
 		versions[i], causes[i] = t.addFile(storage, o)

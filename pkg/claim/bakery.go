@@ -90,8 +90,10 @@ func openBakery(ctx context.Context, cfg Config) (Claimer, error) {
 
 	// A successful check is valid for half a window. Neither the server nor the client may time
 	// out sooner, because that would free the table while a commit may be in flight.
-	cfg.Window, cfg.Timing.Probe = window, probeInterval(window)
-	cfg.Timing.Lease, cfg.Timing.Verify = max(cfg.Timing.Lease, window/2), max(cfg.Timing.Verify, window/2)
+	cfg.Window = window
+	cfg.Timing.Probe = probeInterval(window)
+	cfg.Timing.Lease = max(cfg.Timing.Lease, window/2)
+	cfg.Timing.Verify = max(cfg.Timing.Verify, window/2)
 	if server, err = newServer(cfg); err != nil {
 		return nil, err
 	}

@@ -97,7 +97,8 @@ func (s *bakerySession) readState(ctx context.Context, id int64, poke bool) (hol
 	}
 
 	if pokeID != nil {
-		s.sent[*pokeID], s.lastPoke = sent, sent
+		s.sent[*pokeID] = sent
+		s.lastPoke = sent
 	}
 	s.recordContacts(sent)
 	return holding, pokeID != nil, nil
@@ -119,7 +120,10 @@ func scanPeer(rows pgx.Rows, pokeID **int64, holding *bool, pid *int64) (p peerV
 		return p, false, err //nolint:wrapcheck // The caller adds the ticket.
 	}
 
-	p.node, p.name, p.acked, p.heartbeat = *node, *name, *acked, *beat
+	p.node = *node
+	p.name = *name
+	p.acked = *acked
+	p.heartbeat = *beat
 	if behind != nil {
 		p.blockingFor = max(0, time.Duration(*behind*float64(time.Second)))
 	}
@@ -226,16 +230,19 @@ func (s *bakerySession) insertClaim(ctx context.Context) error {
 			Hint: "restart this process"}
 	}
 
-	s.sent[0], s.lastPoke = sent, sent
+	s.sent[0] = sent
+	s.lastPoke = sent
 	return nil
 }
 
 // enter asks the server to grant the claim, passing the peers to skip and their last heartbeats.
 func (s *bakerySession) enter(ctx context.Context) (entered bool, err error) {
-	skip, heartbeats := []int32{}, []string{}
+	skip := []int32{}
+	heartbeats := []string{}
 	for _, p := range s.peers {
 		if !p.acked && s.canSkip(p) {
-			skip, heartbeats = append(skip, int32(p.node)), append(heartbeats, p.heartbeat)
+			skip = append(skip, int32(p.node))
+			heartbeats = append(heartbeats, p.heartbeat)
 		}
 	}
 
@@ -280,7 +287,10 @@ func (s *bakerySession) check(ctx context.Context) error {
 // copies what it needs, because the session belongs to the keeper from now on.
 func (s *bakerySession) contentionCheck() contentionCheck {
 	server, contacts := s.server, s.contacts
-	ref, ticket, pid, peers := s.key.String(), s.ticket, s.pid, s.nodes()
+	ref := s.key.String()
+	ticket := s.ticket
+	pid := s.pid
+	peers := s.nodes()
 
 	return server.checkOnObserver(func(ctx context.Context, conn *pgx.Conn) (bool, error) {
 		// A peer's response to a poke replicates after its earlier claims. Without a recent response, a

@@ -62,7 +62,8 @@ func (s *bakerySession) lock(ctx context.Context) error {
 		err = sideConn.QueryRow(ctx, "SELECT o.holder, extract(epoch FROM clock_timestamp() - o.since)::float8 FROM bakery.local_owner($1::text) o",
 			s.key.String()).Scan(&holder, &since)
 		if err == nil && since != nil {
-			state.Holder, state.HeldFor = fmt.Sprintf("%s (server process %d)", holder, owner), time.Duration(*since*float64(time.Second))
+			state.Holder = fmt.Sprintf("%s (server process %d)", holder, owner)
+			state.HeldFor = time.Duration(*since * float64(time.Second))
 		}
 		return state, nil
 	}

@@ -188,11 +188,14 @@ func (c coldFrontClaim) lease(server *pgServer, conn *pgx.Conn) *pgLease {
 	l := &pgLease{server: server, conn: conn, inTransaction: true, releaseSQL: "COMMIT"}
 	switch {
 	case len(c.tickets) > 0:
-		l.heldSQL, l.heldArgs = coldFrontHeldMeshSQL, []any{c.tickets, c.pid}
+		l.heldSQL = coldFrontHeldMeshSQL
+		l.heldArgs = []any{c.tickets, c.pid}
 	case c.onMesh:
-		l.heldSQL, l.heldArgs = coldFrontSameSessionSQL, []any{c.pid}
+		l.heldSQL = coldFrontSameSessionSQL
+		l.heldArgs = []any{c.pid}
 	default: // All locks of the transaction are released together, so one is enough to check.
-		l.heldSQL, l.heldArgs = coldFrontLockKey.heldSQL(), []any{c.refs[0], c.pid}
+		l.heldSQL = coldFrontLockKey.heldSQL()
+		l.heldArgs = []any{c.refs[0], c.pid}
 	}
 	return l
 }
@@ -230,7 +233,8 @@ func (c *coldFrontClaimer) enter(ctx context.Context, conn *pgx.Conn, key Key, o
 	if err != nil {
 		return held, err
 	}
-	held.pid, held.onMesh = info.pid, m.enabled
+	held.pid = info.pid
+	held.onMesh = m.enabled
 
 	// Read the registry again after each wait, because the previous holder may have registered the table.
 	for {

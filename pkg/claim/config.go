@@ -101,7 +101,8 @@ func (t Timing) withDefaults() Timing {
 
 func (c Config) withDefaults() Config {
 	c.Timing = c.Timing.withDefaults()
-	c.Pooler, c.DeadPeer = cmp.Or(c.Pooler, PoolerReject), cmp.Or(c.DeadPeer, DeadPeerQuorum)
+	c.Pooler = cmp.Or(c.Pooler, PoolerReject)
+	c.DeadPeer = cmp.Or(c.DeadPeer, DeadPeerQuorum)
 	if c.Now == nil {
 		c.Now = time.Now
 	}

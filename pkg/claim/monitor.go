@@ -216,7 +216,9 @@ func (s *pgServer) observeLock(ctx context.Context, conn *pgx.Conn, lock lockKey
 		if h.Role != "" {
 			holderName = "role " + h.Role + ", " + holderName
 		}
-		state.Holder, state.HeldFor, holder = strings.TrimSpace(h.Name+" ("+holderName+")"), h.Duration, h.PID
+		state.Holder = strings.TrimSpace(h.Name + " (" + holderName + ")")
+		state.HeldFor = h.Duration
+		holder = h.PID
 	}
 	return state, holder, nil
 }

@@ -61,7 +61,8 @@ func (p *sessionPool) expire() {
 	now := p.server.cfg.Now()
 	var old []idleSession
 	for len(p.idle) > 0 && now.Sub(p.idle[0].since) >= p.maxIdle {
-		old, p.idle = append(old, p.idle[0]), p.idle[1:]
+		old = append(old, p.idle[0])
+		p.idle = p.idle[1:]
 	}
 	p.timer = nil
 	if len(p.idle) > 0 {
@@ -78,7 +79,8 @@ func (p *sessionPool) expire() {
 func (p *sessionPool) close() {
 	p.mu.Lock()
 	idle := p.idle
-	p.idle, p.closed = nil, true
+	p.idle = nil
+	p.closed = true
 	if p.timer != nil {
 		p.timer.Stop()
 	}

@@ -99,7 +99,8 @@ func (s *pgServer) readContenders(ctx context.Context, conn *pgx.Conn, key lockK
 			continue
 		}
 		if p.Duration == 0 && idleSeconds > 0 {
-			p.Duration, p.IsLowerBound = seconds(idleSeconds), true
+			p.Duration = seconds(idleSeconds)
+			p.IsLowerBound = true
 		}
 		status.Holder = &p
 	}
@@ -193,7 +194,8 @@ func (c *coldFrontClaimer) addMeshClaims(ctx context.Context, conn *pgx.Conn, s 
 			s.Notes = append(s.Notes, "ticket "+p.Ticket+" of this node no longer has a session; ColdFront removes it when the table is next claimed")
 			continue
 		}
-		local.Node, local.Ticket = p.Node, p.Ticket
+		local.Node = p.Node
+		local.Ticket = p.Ticket
 		local.Detail = describeMeshWait(ctx, conn, s.Reference, r.Ticket, waitState{}).Detail
 	}
 
@@ -206,7 +208,8 @@ func (c *coldFrontClaimer) addMeshClaims(ctx context.Context, conn *pgx.Conn, s 
 		}
 	}
 	if s.Holder == nil && len(others) > 0 {
-		s.Holder, others = &others[0], others[1:]
+		s.Holder = &others[0]
+		others = others[1:]
 	}
 	s.Waiters = append(others, s.Waiters...)
 	return nil

@@ -40,8 +40,10 @@ func (u uuidClaimer) Acquire(ctx context.Context, key Key, opts AcquireOptions) 
 	}
 
 	both := *onName
-	both.onUUID, both.ctx = onUUID, onUUID.ctx
-	both.waited, both.acquiredAt = onName.waited+onUUID.waited, onUUID.acquiredAt
+	both.onUUID = onUUID
+	both.ctx = onUUID.ctx
+	both.waited = onName.waited + onUUID.waited
+	both.acquiredAt = onUUID.acquiredAt
 	both.untrack = func(*Claim) { onName.untrack(onName) }
 	return &both, nil
 }
@@ -66,7 +68,8 @@ func (u uuidClaimer) acquireUUID(onName *Claim, opts AcquireOptions) (*Claim, er
 	})
 	if held, ok := errors.AsType[*HeldError](err); ok {
 		warn(held.Holder)
-		held.Key, held.Waited = onName.key, held.Waited+onName.waited
+		held.Key = onName.key
+		held.Waited += onName.waited
 	}
 	return onUUID, err
 }
@@ -85,7 +88,8 @@ func (u uuidClaimer) Status(ctx context.Context, key Key) (Status, error) {
 	}
 
 	// The holder of the name, if any, is waiting for the UUID.
-	status.Holder, status.Waiters = onUUID.Holder, slices.Concat(onUUID.Waiters, status.Waiters)
+	status.Holder = onUUID.Holder
+	status.Waiters = slices.Concat(onUUID.Waiters, status.Waiters)
 	status.Notes = append(status.Notes, otherKeyMessage)
 	return status, nil
 }

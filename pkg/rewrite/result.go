@@ -113,7 +113,9 @@ func (r *Result) rebase(ctx context.Context, tbl *table.Table) error {
 		return err
 	}
 
-	r.tbl, r.head, r.checked = tbl, head, &checked
+	r.tbl = tbl
+	r.head = head
+	r.checked = &checked
 	return nil
 }
 

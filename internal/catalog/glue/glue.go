@@ -111,7 +111,8 @@ func (b *backend) Connect(ctx context.Context, storage *backends.Store) error {
 		return err //nolint:wrapcheck // Open names the catalog.
 	}
 
-	b.api, b.skipArchive = awsglue.NewFromConfig(cfg), iceberg.Properties(props).GetBool(iceglue.SkipArchive, iceglue.SkipArchiveDefault)
+	b.api = awsglue.NewFromConfig(cfg)
+	b.skipArchive = iceberg.Properties(props).GetBool(iceglue.SkipArchive, iceglue.SkipArchiveDefault)
 	if id := props[iceglue.CatalogIdKey]; id != "" {
 		b.catalogID = &id
 	}

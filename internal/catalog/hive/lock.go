@@ -77,8 +77,10 @@ func (l *tableLock) request(ctx context.Context) (*hms.LockResponse, error) {
 	defer conn.close()
 
 	component := hms.NewLockComponent()
-	component.Type, component.Level = hms.LockType_EXCLUSIVE, hms.LockLevel_TABLE
-	component.Dbname, component.Tablename = l.name.database, &l.name.table
+	component.Type = hms.LockType_EXCLUSIVE
+	component.Level = hms.LockLevel_TABLE
+	component.Dbname = l.name.database
+	component.Tablename = &l.name.table
 	user, _, _ := strings.Cut(l.backend.dialer.ugi, ":")
 	host, _ := os.Hostname() // It only labels the lock.
 

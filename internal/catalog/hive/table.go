@@ -59,7 +59,9 @@ const (
 
 func getTableEntry(ctx context.Context, client thrift.TClient, name tableName) (tableEntry, error) {
 	request := hms.NewGetTableRequest()
-	request.DbName, request.TblName, request.Capabilities = name.database, name.table, clientCapabilities()
+	request.DbName = name.database
+	request.TblName = name.table
+	request.Capabilities = clientCapabilities()
 	response := rawStruct{}
 	if _, err := client.Call(ctx, "get_table_req", &hms.ThriftHiveMetastoreGetTableReqArgs{Req: request}, response); err != nil {
 		return tableEntry{}, err //nolint:wrapcheck // The error names the request.

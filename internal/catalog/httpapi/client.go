@@ -80,7 +80,8 @@ func (c *Client) Server() (catalog.Server, bool) {
 func (c *Client) recordServer(resp *http.Response) {
 	s := catalog.Server{Name: resp.Header.Get("Server")}
 	if at, err := http.ParseTime(resp.Header.Get("Date")); err == nil {
-		s.ClockOffset, s.HasClock = time.Until(at), true
+		s.ClockOffset = time.Until(at)
+		s.HasClock = true
 	}
 	c.server.Store(&s)
 }

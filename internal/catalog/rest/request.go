@@ -63,7 +63,8 @@ func fixRequest(req *http.Request, name string) (*http.Request, error) {
 	}
 
 	req.GetBody = func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(body)), nil }
-	req.Body, req.ContentLength = io.NopCloser(bytes.NewReader(body)), int64(len(body))
+	req.Body = io.NopCloser(bytes.NewReader(body))
+	req.ContentLength = int64(len(body))
 	return req, nil
 }
 

@@ -122,7 +122,8 @@ func (b *backend) tableStorageConfig(tbl *table.Table, body []byte) (map[string]
 
 	// A catalog may copy table properties into config, so an entry that equals a table property may
 	// have come from the table's owner.
-	config, untrusted := maps.Clone(b.config), tbl.Properties()
+	config := maps.Clone(b.config)
+	untrusted := tbl.Properties()
 	for name, value := range response.Config {
 		ownerValue, set := untrusted[name]
 		echoed := set && ownerValue == value
@@ -161,7 +162,8 @@ func credentialsFor(location string, all []icerest.StorageCredential) map[string
 	longest := -1
 	for _, credential := range all {
 		if strings.HasPrefix(location, credential.Prefix) && len(credential.Prefix) > longest {
-			best, longest = credential.Config, len(credential.Prefix)
+			best = credential.Config
+			longest = len(credential.Prefix)
 		}
 	}
 	return best

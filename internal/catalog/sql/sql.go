@@ -67,7 +67,8 @@ func (b *backend) Connect(ctx context.Context, storage *backends.Store) (err err
 		b.dialect = icesql.SQLite
 		err = b.openSQLite(ctx, uri)
 	case "postgres", "postgresql":
-		b.dialect, b.timeout = icesql.Postgres, b.settings.Timeout
+		b.dialect = icesql.Postgres
+		b.timeout = b.settings.Timeout
 		err = b.openPostgres(ctx, uri)
 	default:
 		err = fmt.Errorf("%s is not supported, only SQLite and PostgreSQL are: set catalog.uri to a sqlite: or postgresql: URI, "+
@@ -202,7 +203,8 @@ func (b *backend) ReadPointer(ctx context.Context, ident table.Identifier) (meta
 	if err := icecat.ValidateTableIdentifier(ident); err != nil {
 		return metastore.Pointer{}, fmt.Errorf("read metadata location: %w", err)
 	}
-	namespace, name := encodeNamespace(ident[:len(ident)-1]), ident[len(ident)-1]
+	namespace := encodeNamespace(ident[:len(ident)-1])
+	name := ident[len(ident)-1]
 
 	query := selectPointerSQL
 	if b.hasViews {

@@ -91,11 +91,13 @@ func restoreField(fields, path []iceberg.NestedField) []iceberg.NestedField {
 	i := slices.IndexFunc(fields, func(f iceberg.NestedField) bool { return f.ID == path[0].ID })
 	if i < 0 {
 		restored := path[0]
-		restored.Name, restored.Required = fmt.Sprintf("%s (dropped field %d)", restored.Name, restored.ID), false
+		restored.Name = fmt.Sprintf("%s (dropped field %d)", restored.Name, restored.ID)
+		restored.Required = false
 		if len(path) > 1 {
 			restored.Type = &iceberg.StructType{}
 		}
-		i, fields = len(fields), append(fields, restored)
+		i = len(fields)
+		fields = append(fields, restored)
 	}
 
 	if st, ok := fields[i].Type.(*iceberg.StructType); ok && len(path) > 1 {

@@ -31,7 +31,10 @@ type Output struct {
 // NewDataFile returns the manifest entry of a data or equality delete file. Like Iceberg Java, it records
 // no bounds for fields inside lists and maps.
 func NewDataFile(o Output, m splice.Metrics) (iceberg.DataFile, error) {
-	sizes, values, nulls, nans := map[int]int64{}, map[int]int64{}, map[int]int64{}, map[int]int64{}
+	sizes := map[int]int64{}
+	values := map[int]int64{}
+	nulls := map[int]int64{}
+	nans := map[int]int64{}
 	lower, upper := map[int][]byte{}, map[int][]byte{}
 	for _, c := range m.Columns {
 		mode, found := o.Modes[c.ID]
@@ -42,7 +45,9 @@ func NewDataFile(o Output, m splice.Metrics) (iceberg.DataFile, error) {
 			continue
 		}
 
-		sizes[c.ID], values[c.ID], nulls[c.ID] = c.Size, c.Values, c.Nulls
+		sizes[c.ID] = c.Size
+		values[c.ID] = c.Values
+		nulls[c.ID] = c.Nulls
 		if c.HasNaNCount {
 			nans[c.ID] = c.NaNs
 		}
@@ -115,7 +120,8 @@ func adjustBounds(t iceberg.Type, lower, upper []byte, length int) (_, _ []byte)
 func variantBounds(layout *shredding.Layout, columns []splice.ColumnMetrics, length int) (lower, upper []byte, err error) {
 	var lows, highs []shredding.Bound
 	for _, f := range layout.Fields() {
-		typed, untyped := columns[f.Typed.Column], columns[f.Untyped.Column]
+		typed := columns[f.Typed.Column]
+		untyped := columns[f.Untyped.Column]
 		hasOneType := untyped.Nulls == untyped.Values || shredding.IsNull(untyped.Max)
 		mayHaveNaNs := typed.Descriptor.IsFloat() && (!typed.HasNaNCount || typed.NaNs > 0)
 		if typed.Min == nil || !hasOneType || mayHaveNaNs {

@@ -67,7 +67,8 @@ func BaseOptions(props iceberg.Properties) (splice.Options, error) {
 
 // WriterOptions returns the writer options for a table's data files, whose fields are those of stored.
 func WriterOptions(tbl *table.Table, stored *iceberg.Schema) (splice.Options, error) {
-	props, sc := tbl.Properties(), tbl.Schema()
+	props := tbl.Properties()
+	sc := tbl.Schema()
 	o, err := BaseOptions(props)
 	if err != nil {
 		return o, err

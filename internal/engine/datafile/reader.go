@@ -101,7 +101,8 @@ func (r *Reader) constants(df iceberg.DataFile) (map[int]any, error) {
 		return nil, &parquet.UnsupportedError{Rule: ruleSpec, Detail: fmt.Sprint(df.SpecID())}
 	}
 
-	constants, values := make(map[int]any), df.Partition()
+	constants := make(map[int]any)
+	values := df.Partition()
 	for _, field := range partition.IdentityFields(*spec) {
 		if value, isListed := values[field.FieldID]; isListed {
 			constants[field.SourceID()] = value

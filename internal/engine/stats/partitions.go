@@ -91,7 +91,8 @@ func NewPartitionFile(ctx context.Context, tbl *table.Table) (*PartitionFile, er
 	if out.Content, err = p.encode(); err != nil {
 		return nil, fmt.Errorf("write partition statistics: %w", err)
 	}
-	out.SnapshotID, out.FileSizeInBytes = snap.SnapshotID, int64(len(out.Content))
+	out.SnapshotID = snap.SnapshotID
+	out.FileSizeInBytes = int64(len(out.Content))
 	return out, nil
 }
 
@@ -99,7 +100,8 @@ func NewPartitionFile(ctx context.Context, tbl *table.Table) (*PartitionFile, er
 // come from the newest spec, except that a field replaced by a void transform keeps its earlier type.
 func partitionFields(meta table.Metadata) []iceberg.NestedField {
 	var out []iceberg.NestedField
-	void, names := make(map[int]bool), make(map[string]bool)
+	void := make(map[int]bool)
+	names := make(map[string]bool)
 	for _, spec := range slices.SortedFunc(slices.Values(meta.PartitionSpecs()), func(a, b iceberg.PartitionSpec) int { return cmp.Compare(b.ID(), a.ID()) }) {
 		for _, f := range spec.Fields() {
 			source, live := meta.CurrentSchema().FindTypeByID(f.SourceID())
@@ -111,12 +113,14 @@ func partitionFields(meta table.Metadata) []iceberg.NestedField {
 			i := slices.IndexFunc(out, func(known iceberg.NestedField) bool { return known.ID == f.FieldID })
 			switch {
 			case i >= 0 && void[f.FieldID] && !isVoid:
-				out[i].Type, void[f.FieldID] = f.Transform.ResultType(source), false
+				out[i].Type = f.Transform.ResultType(source)
+				void[f.FieldID] = false
 			case i < 0:
 				if names[f.Name] {
 					f.Name = fmt.Sprintf("%s_%d", f.Name, f.FieldID)
 				}
-				names[f.Name], void[f.FieldID] = true, isVoid
+				names[f.Name] = true
+				void[f.FieldID] = isVoid
 				out = append(out, iceberg.NestedField{ID: f.FieldID, Name: f.Name, Type: f.Transform.ResultType(source)})
 			}
 		}
@@ -177,7 +181,9 @@ func (p *partitionCollector) add(e iceberg.ManifestEntry) {
 
 // schema returns the file's schema. Delete counts are required from format version 3 on.
 func (p *partitionCollector) schema() *iceberg.Schema {
-	long, integer, v3 := iceberg.PrimitiveTypes.Int64, iceberg.PrimitiveTypes.Int32, p.meta.Version() >= 3
+	long := iceberg.PrimitiveTypes.Int64
+	integer := iceberg.PrimitiveTypes.Int32
+	v3 := p.meta.Version() >= 3
 	fields := []iceberg.NestedField{
 		{ID: partitionID, Name: "partition", Type: &iceberg.StructType{FieldList: p.fields}, Required: true},
 		{ID: specID, Name: "spec_id", Type: integer, Required: true},

@@ -82,7 +82,8 @@ func NewFile(snapshot table.Snapshot, columns []Column, createdBy string) (File,
 	}
 
 	out.Content = content.Bytes()
-	out.FileSizeInBytes, out.FileFooterSizeInBytes = int64(content.Len()), int64(content.Len()-blobs)
+	out.FileSizeInBytes = int64(content.Len())
+	out.FileFooterSizeInBytes = int64(content.Len() - blobs)
 	return out, nil
 }
 

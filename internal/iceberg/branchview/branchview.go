@@ -60,7 +60,8 @@ func Label(tbl *table.Table) string {
 
 // Check returns ErrSkipped unless view presents a branch. Main is a branch even without a snapshot.
 func Check(view *table.Table) error {
-	name, meta := Name(view), view.Metadata()
+	name := Name(view)
+	meta := view.Metadata()
 	switch kind := meta.Ref().SnapshotRefType; {
 	case name == table.MainBranch || kind == table.BranchRef:
 		return nil
@@ -74,7 +75,8 @@ func Check(view *table.Table) error {
 const maxListedBranches = 20
 
 func listBranches(meta table.Metadata) string {
-	names, refs := []string{table.MainBranch}, maps.Collect(meta.Refs())
+	names := []string{table.MainBranch}
+	refs := maps.Collect(meta.Refs())
 	for _, name := range slices.Sorted(maps.Keys(refs)) {
 		if name != table.MainBranch && refs[name].SnapshotRefType == table.BranchRef {
 			names = append(names, name)

@@ -33,7 +33,8 @@ func EncodePositions(ctx context.Context, rows Positions, paths []string, o spli
 	builder := splice.NewBuilder(columns, o)
 	writer := builder.NewWriter(&out)
 
-	names, positions := column.NewVector(columns.Columns()[0].Descriptor), column.NewVector(columns.Columns()[1].Descriptor)
+	names := column.NewVector(columns.Columns()[0].Descriptor)
+	positions := column.NewVector(columns.Columns()[1].Descriptor)
 	flush := func(atRows int) error {
 		if positions.Len() < atRows {
 			return nil

@@ -98,7 +98,8 @@ func (b *binder) operand(v *literal, t iceberg.Type) (o operand, err error) {
 		if err != nil {
 			return o, err
 		}
-		input, o.roundedDown = at.UTC().Format(time.DateOnly), !at.Equal(at.Truncate(24*time.Hour))
+		input = at.UTC().Format(time.DateOnly)
+		o.roundedDown = !at.Equal(at.Truncate(24 * time.Hour))
 	case iceberg.TimestampType, iceberg.TimestampNsType, iceberg.TimestampTzType, iceberg.TimestampTzNsType:
 		at, err := parseTime(input)
 		if err != nil {

@@ -120,7 +120,8 @@ func Check(input string) error {
 func parseWhere(input string) (*orExpr, error) {
 	tree, err := whereParser.ParseString("", input)
 	if at, ok := errors.AsType[participle.Error](err); ok {
-		read, rest := input[:at.Position().Offset], input[at.Position().Offset:]
+		read := input[:at.Position().Offset]
+		rest := input[at.Position().Offset:]
 		problem := "the condition is incomplete"
 		if strings.TrimSpace(rest) != "" {
 			problem = fmt.Sprintf("unexpected %.20q", rest)
@@ -187,9 +188,12 @@ func (b *binder) bindCondition(c *condition, not bool) (iceberg.BooleanExpressio
 func (c comparison) normalize() comparison {
 	switch {
 	case c.Op == "" && c.In == nil && c.Between == nil && c.Like == nil:
-		c.Op, c.Value, c.types = "=", &literal{Pos: c.Name.Pos, Text: "true"}, "boolean"
+		c.Op = "="
+		c.Value = &literal{Pos: c.Name.Pos, Text: "true"}
+		c.types = "boolean"
 	case strings.HasPrefix(strings.ToUpper(c.Op), "IS"):
-		c.Negated, c.Op = len(c.Op) > len("IS"), "<=>"
+		c.Negated = len(c.Op) > len("IS")
+		c.Op = "<=>"
 		if !c.Value.Null {
 			c.types = "boolean"
 		}

@@ -26,17 +26,20 @@ type ranges func(id int, typ iceberg.Type) valueRange
 // columnRanges returns the ranges of a file's column metrics.
 func columnRanges(df iceberg.DataFile) ranges {
 	valueCounts := df.ValueCounts()
-	nullCounts, nanCounts := df.NullValueCounts(), df.NaNValueCounts()
+	nullCounts := df.NullValueCounts()
+	nanCounts := df.NaNValueCounts()
 	lower, upper := df.LowerBoundValues(), df.UpperBoundValues()
 
 	return func(id int, typ iceberg.Type) valueRange {
 		r := decodeRange(typ, lower[id], upper[id])
 		values := valueCounts[id]
 		if nulls, known := nullCounts[id]; known {
-			r.noNulls, r.onlyNulls = nulls == 0, values > 0 && nulls == values
+			r.noNulls = nulls == 0
+			r.onlyNulls = values > 0 && nulls == values
 		}
 		if nans, known := nanCounts[id]; known {
-			r.noNaNs, r.onlyNaNs = nans == 0, values > 0 && nans == values
+			r.noNaNs = nans == 0
+			r.onlyNaNs = values > 0 && nans == values
 		}
 		return r
 	}

@@ -39,7 +39,8 @@ func RowPreservingAncestry(meta table.Metadata, head *table.Snapshot) iter.Seq2[
 			if child != nil && !keepsRowsOf(child.Summary, s.Summary) || !yield(s, rowsAdded) {
 				return
 			}
-			child, rowsAdded = s, rowsAdded || s.Summary != nil && s.Summary.Operation == table.OpAppend
+			child = s
+			rowsAdded = rowsAdded || s.Summary != nil && s.Summary.Operation == table.OpAppend
 		}
 	}
 }

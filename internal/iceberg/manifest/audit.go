@@ -134,7 +134,8 @@ func sumList(s *table.Snapshot, manifests []iceberg.ManifestFile) listTotals {
 
 	list := listTotals{snapshot: s, isEmpty: len(manifests) == 0}
 	for _, m := range manifests {
-		added, existing := int64(m.AddedDataFiles()), int64(m.ExistingDataFiles())
+		added := int64(m.AddedDataFiles())
+		existing := int64(m.ExistingDataFiles())
 		switch {
 		case min(added, existing, m.AddedRows(), m.ExistingRows()) < 0: // Counts are optional in format version 1.
 			return listTotals{}

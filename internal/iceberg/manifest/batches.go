@@ -6,14 +6,16 @@ import "iter"
 // than limit forms its own batch.
 func BatchesBySize[T any](list []T, limit int64, size func(T) int64) iter.Seq[[]T] {
 	return func(yield func([]T) bool) {
-		first, sum := 0, int64(0)
+		first := 0
+		sum := int64(0)
 		for i, item := range list {
 			n := size(item)
 			if i > first && sum+n > limit {
 				if !yield(list[first:i]) {
 					return
 				}
-				first, sum = i, 0
+				first = i
+				sum = 0
 			}
 			sum += n
 		}

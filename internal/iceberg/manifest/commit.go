@@ -86,7 +86,10 @@ func (c *Commit) ReserveRowIDs(end int64) { c.usedRowIDs = max(c.usedRowIDs, end
 
 // Continue gives c the snapshot ID of an attempt that was not applied, so that c can adopt manifests
 // with ADDED and DELETED entries. Call it before writing anything.
-func (c *Commit) Continue(earlier *Commit) { c.id, c.vectors = earlier.id, earlier.vectors }
+func (c *Commit) Continue(earlier *Commit) {
+	c.id = earlier.id
+	c.vectors = earlier.vectors
+}
 
 // createManifest creates the next manifest file and returns its path.
 func (c *Commit) createManifest() (string, icebergio.FileWriter, error) {
@@ -103,7 +106,8 @@ func (c *Commit) createManifest() (string, icebergio.FileWriter, error) {
 func (c *Commit) Adopt(written []File) []File {
 	out := slices.Clone(written)
 	for i := range out {
-		out[i].SnapshotID, out[i].Sequence = c.id, c.sequence
+		out[i].SnapshotID = c.id
+		out[i].Sequence = c.sequence
 	}
 	return out
 }
@@ -194,7 +198,8 @@ func (c *Commit) writeList(snap *table.Snapshot, manifests []File) (err error) {
 		}
 	}
 	if added := next - first; c.meta.Version() > 2 {
-		snap.FirstRowID, snap.AddedRows = &first, &added
+		snap.FirstRowID = &first
+		snap.AddedRows = &added
 	}
 
 	if err := out.Close(); err != nil {

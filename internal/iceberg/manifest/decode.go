@@ -133,7 +133,8 @@ type storedEntry struct {
 // decode returns the entry at the start of data.
 func (d *decoder) decode(data []byte) (iceberg.ManifestEntry, error) {
 	file := &decodedFile{ids: d.format.partitionIDs, values: make([]any, len(d.format.partitionIDs)), metrics: &noMetrics}
-	d.Cursor, d.storedEntry = avrofile.NewCursor(data), storedEntry{file: file}
+	d.Cursor = avrofile.NewCursor(data)
+	d.storedEntry = storedEntry{file: file}
 	for _, step := range d.format.steps {
 		if !step.nullable || d.Present() {
 			step.read(d)
@@ -143,7 +144,9 @@ func (d *decoder) decode(data []byte) (iceberg.ManifestEntry, error) {
 		return nil, err
 	}
 
-	file.content, file.specID, file.origin = iceberg.ManifestEntryContent(d.content), d.manifest.PartitionSpecID(), d.origin
+	file.content = iceberg.ManifestEntryContent(d.content)
+	file.specID = d.manifest.PartitionSpecID()
+	file.origin = d.origin
 	if file.complete = d.reader.AllFields; !file.complete {
 		d.metrics[columnSizes] = nil
 	}
@@ -158,7 +161,8 @@ func (d *decoder) decode(data []byte) (iceberg.ManifestEntry, error) {
 }
 
 func (d *decoder) validate() error {
-	isData, inDataManifest := d.content == int(iceberg.EntryContentData), d.manifest.ManifestContent() == iceberg.ManifestContentData
+	isData := d.content == int(iceberg.EntryContentData)
+	inDataManifest := d.manifest.ManifestContent() == iceberg.ManifestContentData
 	switch {
 	case d.Err() != nil:
 		return d.Err()
@@ -179,11 +183,13 @@ func (d *decoder) validate() error {
 // Inheritance" and "First Row ID Inheritance").
 func (d *decoder) inherit() error {
 	const unassigned = -1
-	status, file := iceberg.ManifestEntryStatus(d.status), d.file
+	status := iceberg.ManifestEntryStatus(d.status)
+	file := d.file
 
 	d.snapshotID = cmp.Or(d.snapshotID, d.manifestSnapshotID)
 	if n := *d.manifestSequence; n == 0 || n != unassigned && status == iceberg.EntryStatusADDED {
-		d.sequence, d.fileSequence = cmp.Or(d.sequence, d.manifestSequence), cmp.Or(d.fileSequence, d.manifestSequence)
+		d.sequence = cmp.Or(d.sequence, d.manifestSequence)
+		d.fileSequence = cmp.Or(d.fileSequence, d.manifestSequence)
 	}
 
 	needsRowID := file.firstRowID == nil && file.content == iceberg.EntryContentData && status != iceberg.EntryStatusDELETED
@@ -194,7 +200,8 @@ func (d *decoder) inherit() error {
 	if first < 0 || file.count < 0 || file.count > math.MaxInt64-first {
 		return fmt.Errorf("cannot assign %d row IDs from %d to %s", file.count, first, file.path)
 	}
-	file.firstRowID, d.nextRowID = d.nextRowID, new(first+file.count)
+	file.firstRowID = d.nextRowID
+	d.nextRowID = new(first + file.count)
 	return nil
 }
 

@@ -44,7 +44,8 @@ func (m *encodedMetrics) clone() *encodedMetrics {
 	all := slices.Concat(m[:]...)
 	for i, encoded := range m {
 		if encoded != nil {
-			out[i], all = all[:len(encoded)], all[len(encoded):]
+			out[i] = all[:len(encoded)]
+			all = all[len(encoded):]
 		}
 	}
 	return &out
@@ -112,12 +113,14 @@ func KnownNaNCounts(df iceberg.DataFile, want map[int]int64) bool {
 	}
 
 	c := avrofile.NewCursor(f.metrics[nanCounts])
-	matches, previous := 0, -1
+	matches := 0
+	previous := -1
 	for id := range fieldIDs(&c) {
 		if count, found := want[id]; !found || count != c.Long() || id <= previous {
 			return false
 		}
-		matches, previous = matches+1, id
+		matches++
+		previous = id
 	}
 	return matches > 0 && matches == len(want)
 }

@@ -92,7 +92,8 @@ const (
 
 // entryFormatOf returns the format of a manifest, or nil if a decoder cannot read it.
 func entryFormatOf(header avrofile.Header) *entryFormat {
-	schema, spec := header.Schema(), header.Metadata["partition-spec"]
+	schema := header.Schema()
+	spec := header.Metadata["partition-spec"]
 	if !header.HasCommonCodec() || len(schema)+len(spec) > maxSchemaBytes {
 		return nil
 	}
@@ -166,7 +167,8 @@ func (f *entryFormat) addPartitionField(stored avroField, nullable bool) bool {
 		name = dateTypeName
 	}
 
-	read, i := partitionReaders[name], len(f.partitionIDs)
+	read := partitionReaders[name]
+	i := len(f.partitionIDs)
 	f.partitionIDs = append(f.partitionIDs, stored.id)
 	f.steps = append(f.steps, decodeStep{nullable, func(d *decoder) { d.file.values[i] = read(d) }})
 	return read != nil && stored.id >= 0

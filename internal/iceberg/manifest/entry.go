@@ -66,7 +66,10 @@ func newDataFile(df iceberg.DataFile, partition map[string]any) dataFile {
 
 func (f dataFile) withStatistics(df iceberg.DataFile) dataFile {
 	counts, lower, upper := statisticsOf(df)
-	f.ColumnSizes, f.ValueCounts, f.NullCounts, f.NaNCounts = counts[columnSizes], counts[valueCounts], counts[nullCounts], counts[nanCounts]
+	f.ColumnSizes = counts[columnSizes]
+	f.ValueCounts = counts[valueCounts]
+	f.NullCounts = counts[nullCounts]
+	f.NaNCounts = counts[nanCounts]
 	f.LowerBounds, f.UpperBounds = lower, upper
 	return f
 }
@@ -92,7 +95,8 @@ func optionalList[T any](list []T) *[]T {
 
 // encodePartition returns a file's partition as an Avro record and as normalized values in field order.
 func encodePartition(fields []field, values map[int]any) (map[string]any, []any, error) {
-	out, row := make(map[string]any, len(fields)), make([]any, len(fields))
+	out := make(map[string]any, len(fields))
+	row := make([]any, len(fields))
 	for i, f := range fields {
 		name := avroName(f.name)
 		out[name] = nil

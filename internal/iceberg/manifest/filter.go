@@ -92,7 +92,8 @@ func (r *Replacement) collect(c *Commit, manifests []iceberg.ManifestFile) (kept
 		case known && p == nil:
 			kept = append(kept, NewFile(m))
 		case known && p.sources[0].FilePath() == m.FilePath():
-			kept, removed = append(kept, c.Adopt(p.files)...), append(removed, p.removed...)
+			kept = append(kept, c.Adopt(p.files)...)
+			removed = append(removed, p.removed...)
 		}
 	}
 	return kept, removed
@@ -143,10 +144,12 @@ func (c *Commit) packManifests(manifests []iceberg.ManifestFile) (out []*filterR
 	for _, m := range manifests {
 		fits := last != nil && len(last.sources) < maxMergedSources && size+m.Length() <= maxMergedBytes
 		if !merge || !fits || kindOf(m) != kindOf(last.sources[0]) {
-			last, size = &filterResult{}, 0
+			last = &filterResult{}
+			size = 0
 			out = append(out, last)
 		}
-		last.sources, size = append(last.sources, m), size+m.Length()
+		last.sources = append(last.sources, m)
+		size += m.Length()
 	}
 	return out
 }

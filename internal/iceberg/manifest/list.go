@@ -117,7 +117,8 @@ func (s *summaryBuilder) add(v any) {
 func (s *summaryBuilder) build() fieldSummary {
 	out := fieldSummary{Null: s.null, NaN: &s.nan}
 	if s.low != nil {
-		low, high := scalar.EncodeBound(s.field.typ, s.low), scalar.EncodeBound(s.field.typ, s.high)
+		low := scalar.EncodeBound(s.field.typ, s.low)
+		high := scalar.EncodeBound(s.field.typ, s.high)
 		out.Lower, out.Upper = &low, &high
 	}
 	return out

@@ -58,7 +58,8 @@ func SetOrigin(df iceberg.DataFile, m iceberg.ManifestFile, sequence int64) {
 // manifests needs no search. The others are sought where the partition summaries suggest, and then
 // everywhere else, so incorrect summaries cost only time.
 func (r Reader) locate(ctx context.Context, manifests []iceberg.ManifestFile, files []iceberg.DataFile) (map[string]bool, error) {
-	listed, holders := pathSet(manifests), make(map[string]bool)
+	listed := pathSet(manifests)
+	holders := make(map[string]bool)
 	missing := make(map[string]int) // number of entries, by fileKey
 	var sought []iceberg.DataFile
 	for _, df := range files {
@@ -86,7 +87,8 @@ func (r Reader) locate(ctx context.Context, manifests []iceberg.ManifestFile, fi
 			mu.Lock()
 			defer mu.Unlock()
 			if n, isSought := missing[key]; isSought {
-				missing[key], holders[candidates[i].FilePath()] = n-1, true
+				missing[key] = n - 1
+				holders[candidates[i].FilePath()] = true
 			}
 		})
 		if err != nil {
@@ -172,7 +174,8 @@ func collectValues(fields []field, files []iceberg.DataFile) []fieldValues {
 
 // overlaps reports whether a manifest with the given summary may have one of the values.
 func (v fieldValues) overlaps(summary iceberg.FieldSummary) bool {
-	low, high := summaryBound(v.typ, summary.LowerBound), summaryBound(v.typ, summary.UpperBound)
+	low := summaryBound(v.typ, summary.LowerBound)
+	high := summaryBound(v.typ, summary.UpperBound)
 	if low == nil || high == nil || v.null && summary.ContainsNull {
 		return true
 	}

@@ -74,7 +74,8 @@ func (c *Commit) indexVectors(ctx context.Context, manifests []iceberg.ManifestF
 		}
 	}
 
-	reader, list := c.reader.PathsOnly(), slices.Collect(maps.Values(unread))
+	reader := c.reader.PathsOnly()
+	list := slices.Collect(maps.Values(unread))
 	reader.IgnoreCounts = true // A repair may be about to correct them.
 	found := make([][]puffinID, len(list))
 	err := reader.All(ctx, list, func(i int, e iceberg.ManifestEntry) {

@@ -180,8 +180,10 @@ func (r Reader) Entries(ctx context.Context, m iceberg.ManifestFile) iter.Seq2[i
 
 		// A corrupt status byte can turn a live entry into a DELETED entry, which would make its
 		// file eligible for deletion. The counts in the manifest list reveal this.
-		added, existing := read[iceberg.EntryStatusADDED], read[iceberg.EntryStatusEXISTING]
-		wantAdded, wantExisting := m.AddedDataFiles(), m.ExistingDataFiles()
+		added := read[iceberg.EntryStatusADDED]
+		existing := read[iceberg.EntryStatusEXISTING]
+		wantAdded := m.AddedDataFiles()
+		wantExisting := m.ExistingDataFiles()
 		hasCounts := wantAdded >= 0 && wantExisting >= 0 && !r.IgnoreCounts
 		if hasCounts && (added != wantAdded || existing != wantExisting) {
 			yield(nil, fmt.Errorf("read manifest %s: %w: it has %d added and %d existing files, but the manifest list records %d and %d",
@@ -205,7 +207,8 @@ func guardEntries(entries iter.Seq2[iceberg.ManifestEntry, error]) iter.Seq2[ice
 		}()
 		for e, err := range entries {
 			if err == nil && e.DataFile().FilePath() == "" { // The entry's file would appear unreferenced.
-				e, err = nil, corruptFileError("an entry has no file path")
+				e = nil
+				err = corruptFileError("an entry has no file path")
 			}
 			reading = false
 			if !yield(e, err) {

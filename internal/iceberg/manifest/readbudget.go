@@ -47,7 +47,8 @@ func ForEach[T any](ctx context.Context, list []T, do func(ctx context.Context, 
 // item's turn. Two items may always run together, because very large files are streamed.
 func forEachSized[T any](ctx context.Context, list []T, size func(T) int64, do func(ctx context.Context, i int, item T) error) error {
 	budget := readBudget()
-	memory, turn := semaphore.NewWeighted(budget), make(chan struct{}, 1)
+	memory := semaphore.NewWeighted(budget)
+	turn := make(chan struct{}, 1)
 	return parallel.ForEach(ctx, parallel.Requests, list, func(ctx context.Context, i int, item T) error {
 		turn <- struct{}{}
 		n := min(max(size(item), openFileBytes), budget/2)

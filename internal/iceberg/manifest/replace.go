@@ -68,7 +68,9 @@ func (r *Replacement) Stage(ctx context.Context, tbl *table.Table, files *tablei
 	if r.version != c.meta.Version() || c.meta.SnapshotByID(r.id) != nil {
 		*r = Replacement{version: c.meta.Version(), id: c.id, filtered: make(map[string]*filterResult), vectors: c.vectors}
 	}
-	c.id, c.operation, c.vectors = r.id, changes.Operation, r.vectors
+	c.id = r.id
+	c.operation = changes.Operation
+	c.vectors = r.vectors
 
 	manifests, summary, err := r.apply(ctx, c, changes)
 	if err != nil {
@@ -124,7 +126,8 @@ func (r *Replacement) apply(ctx context.Context, c *Commit, changes FileChanges)
 		if r.changed, err = c.writeChanges(changes.Add, removed); err != nil {
 			return nil, nil, err
 		}
-		r.added, r.removed = changes.Add, removed
+		r.added = changes.Add
+		r.removed = removed
 	}
 	return slices.Concat(c.Adopt(r.changed), kept), counter.properties(), nil
 }
@@ -165,11 +168,13 @@ func (c *Commit) writeChanges(added []AddedFile, removed []iceberg.ManifestEntry
 
 		deleted bool
 	}
-	writers, order := make(map[kind]*Writer), []*Writer(nil)
+	writers := make(map[kind]*Writer)
+	order := []*Writer(nil)
 	defer func() {
 		for _, w := range order {
 			files, closeErr := w.Close()
-			out, err = append(out, files...), errors.Join(err, closeErr)
+			out = append(out, files...)
+			err = errors.Join(err, closeErr)
 		}
 	}()
 

@@ -17,7 +17,8 @@ type changeCounter struct {
 
 func (c *changeCounter) count(verb string, df iceberg.DataFile) {
 	if c.sums == nil {
-		c.sums, c.partitions = map[string]int64{}, map[string]bool{}
+		c.sums = map[string]int64{}
+		c.partitions = map[string]bool{}
 	}
 
 	df = Canonical(df)

@@ -53,7 +53,8 @@ func (r Reader) RecentUpserts(ctx context.Context, sinceMs int64, limit int) ([]
 		}
 	}
 
-	upserts, err := []Upsert{recorded}, error(nil)
+	upserts := []Upsert{recorded}
+	err := error(nil)
 	switch {
 	case len(commits) > 0:
 		upserts, err = r.describeUpserts(ctx, commits)
@@ -79,10 +80,12 @@ func addsEqualityDeletes(s *table.Snapshot) bool {
 // describeUpserts finds the specs of the delete files that each commit added, or else of its data files.
 func (r Reader) describeUpserts(ctx context.Context, commits []*table.Snapshot) ([]Upsert, error) {
 	r.IgnoreMissing = true // A snapshot may have just expired.
-	upserts, onlySpec := make([]Upsert, len(commits)), len(r.meta.PartitionSpecs()) == 1
+	upserts := make([]Upsert, len(commits))
+	onlySpec := len(r.meta.PartitionSpecs()) == 1
 	return upserts, parallel.ForEach(ctx, maxListsInMemory, commits, func(_ context.Context, i int, s *table.Snapshot) error {
 		u := &upserts[i]
-		u.TimestampMs, u.Writer = s.TimestampMs, summaryOf(s)["flink.operator-id"]
+		u.TimestampMs = s.TimestampMs
+		u.Writer = summaryOf(s)["flink.operator-id"]
 		if onlySpec {
 			u.Specs = []int{r.meta.DefaultPartitionSpec()}
 			return nil
@@ -111,7 +114,8 @@ func (u *Upsert) addSpec(id int32) {
 // upsertOfLiveDeletes describes the newest live equality deletes, for a history that does not show them.
 // If their snapshot has expired, they date from no later than oldestMs.
 func (r Reader) upsertOfLiveDeletes(ctx context.Context, oldestMs int64) (Upsert, error) {
-	head, u := r.meta.CurrentSnapshot(), Upsert{TimestampMs: oldestMs}
+	head := r.meta.CurrentSnapshot()
+	u := Upsert{TimestampMs: oldestMs}
 	switch total := summaryOf(head).GetInt64("total-equality-deletes", -1); {
 	case total == 0 || total < 0 && len(r.meta.PartitionSpecs()) == 1 || r.meta.Version() == 1:
 		return u, nil
@@ -129,7 +133,9 @@ func (r Reader) upsertOfLiveDeletes(ctx context.Context, oldestMs int64) (Upsert
 	var mu sync.Mutex
 	var newest int64
 	reader := r.PathsOnly()
-	reader.IgnoreCounts, reader.IgnoreMissing = true, true // A repair may be about to correct or drop the manifest.
+	// A repair may be about to correct or drop the manifest.
+	reader.IgnoreCounts = true
+	reader.IgnoreMissing = true
 	err = reader.All(ctx, manifests, func(i int, e iceberg.ManifestEntry) {
 		mu.Lock()
 		defer mu.Unlock()
@@ -137,7 +143,8 @@ func (r Reader) upsertOfLiveDeletes(ctx context.Context, oldestMs int64) (Upsert
 			return
 		}
 		if e.SequenceNum() > newest {
-			newest, u = e.SequenceNum(), Upsert{TimestampMs: oldestMs}
+			newest = e.SequenceNum()
+			u = Upsert{TimestampMs: oldestMs}
 			if s := r.meta.SnapshotByID(e.SnapshotID()); s != nil {
 				u.TimestampMs = s.TimestampMs
 			}

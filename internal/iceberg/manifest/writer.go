@@ -150,7 +150,8 @@ func (w *Writer) startManifest() error {
 		return err
 	}
 
-	w.file, w.size = file, CountingWriter{Writer: file}
+	w.file = file
+	w.size = CountingWriter{Writer: file}
 	w.current = File{
 		Path: path, SpecID: w.spec.ID(), Content: int(w.content), Sequence: w.commit.sequence, MinSequence: w.commit.sequence, SnapshotID: w.commit.id,
 	}
@@ -182,7 +183,8 @@ func (w *Writer) finishManifest() error {
 	for i := range w.stats {
 		partitions[i] = w.stats[i].build()
 	}
-	w.current.Length, w.current.Partitions = w.size.Bytes, &partitions
+	w.current.Length = w.size.Bytes
+	w.current.Partitions = &partitions
 	w.written = append(w.written, w.current)
 	return nil
 }

@@ -53,9 +53,11 @@ func ResolveDefaults(meta table.Metadata, readDocument func() ([]byte, error)) (
 	for i, schema := range schemas {
 		schemas[i] = mapFields(schema, func(f *iceberg.NestedField) {
 			if field, found := stored[fieldKey{schema.ID, f.ID}]; found {
-				f.InitialDefault, f.WriteDefault = field["initial-default"], field["write-default"]
+				f.InitialDefault = field["initial-default"]
+				f.WriteDefault = field["write-default"]
 			}
-			f.InitialDefault, f.WriteDefault = decodeDefault(f.Type, f.InitialDefault), decodeDefault(f.Type, f.WriteDefault)
+			f.InitialDefault = decodeDefault(f.Type, f.InitialDefault)
+			f.WriteDefault = decodeDefault(f.Type, f.WriteDefault)
 		})
 	}
 
@@ -68,7 +70,8 @@ func ResolveDefaults(meta table.Metadata, readDocument func() ([]byte, error)) (
 // serialization. Iceberg Java parses the schema in a manifest's header and rejects other forms.
 func MarshalSchema(schema *iceberg.Schema) ([]byte, error) {
 	encodable := mapFields(schema, func(f *iceberg.NestedField) {
-		f.InitialDefault, f.WriteDefault = encodeDefault(f.Type, f.InitialDefault), encodeDefault(f.Type, f.WriteDefault)
+		f.InitialDefault = encodeDefault(f.Type, f.InitialDefault)
+		f.WriteDefault = encodeDefault(f.Type, f.WriteDefault)
 	})
 	return json.Marshal(encodable) //nolint:wrapcheck // Callers name the schema.
 }

@@ -77,7 +77,8 @@ func DecimalOf(value any) (decimal128.Num, bool) {
 
 // Name returns the unescaped partition path for display. The string "null" is quoted.
 func Name(spec iceberg.PartitionSpec, schema *iceberg.Schema, df iceberg.DataFile) string {
-	parts, values := strings.Split(Path(spec, schema, df), "/"), df.Partition()
+	parts := strings.Split(Path(spec, schema, df), "/")
+	values := df.Partition()
 	for i, part := range parts {
 		if plain, err := url.QueryUnescape(part); err == nil {
 			parts[i] = tablename.Escape(plain)
@@ -121,7 +122,8 @@ type Keys struct {
 // Of returns the key of a file's partition.
 func (k *Keys) Of(df iceberg.DataFile) string {
 	if !manifest.KnownSamePartition(df, k.previous) {
-		k.previous, k.key = df, Key(k.Spec, df.Partition())
+		k.previous = df
+		k.key = Key(k.Spec, df.Partition())
 	}
 	return k.key
 }

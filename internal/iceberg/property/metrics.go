@@ -45,7 +45,8 @@ type Outputs struct {
 // MetricsModes returns the metrics mode of every leaf column by field ID, following Iceberg Java's
 // MetricsConfig. Invalid modes are ignored.
 func MetricsModes(tbl *table.Table, o Outputs) map[int]string {
-	props, schema := tbl.Properties(), tbl.Schema()
+	props := tbl.Properties()
+	schema := tbl.Schema()
 	defaultMode := DefaultMetricsMode(props)
 	_, explicitDefault := props[table.DefaultWriteMetricsModeKey]
 	limit := props.GetInt(maxInferredKey, defaultMaxInferred)

@@ -138,7 +138,8 @@ func (b *batch) selectFrom(m iceberg.ManifestFile, sequence int64) (*selection, 
 
 	s.entries = slices.Concat(blocks...)
 	for _, e := range s.entries {
-		e.entry.manifest, e.entry.Borrowed = m, !b.owns(e.header)
+		e.entry.manifest = m
+		e.entry.Borrowed = !b.owns(e.header)
 		manifest.SetOrigin(e.entry.File, m, sequence)
 	}
 	return s, nil
@@ -147,7 +148,8 @@ func (b *batch) selectFrom(m iceberg.ManifestFile, sequence int64) (*selection, 
 // selectAll returns the selections of indexed manifests. It examines only those that are new to b.
 func (b *batch) selectAll(ctx context.Context, sequence int64, manifests []iceberg.ManifestFile) ([]*selection, error) {
 	if sequence < b.oldestSnapshot { // This is the first snapshot, or the table was rolled back.
-		b.oldestSnapshot, b.selections = sequence, nil
+		b.oldestSnapshot = sequence
+		b.selections = nil
 	}
 
 	selections := make([]*selection, len(manifests))
@@ -179,7 +181,8 @@ func (b *batch) classifyDeletes(s *Snapshot, deletes []indexedEntry, outside out
 		live[hash] = append(live[hash], e)
 	}
 
-	s.shared, s.ineffective = make(map[*Entry]bool), make(map[*Entry]bool)
+	s.shared = make(map[*Entry]bool)
+	s.ineffective = make(map[*Entry]bool)
 	for _, d := range deletes {
 		s.shared[d.entry] = b.shares(d.header, outside)
 		if d.kind != kindPositions || !d.entry.PartitionWide(s.ByPath) {

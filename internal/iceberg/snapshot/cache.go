@@ -123,7 +123,8 @@ func visitManifest(ctx context.Context, tbl *table.Table, reader manifest.Reader
 		key    string
 		values map[int]any
 	}
-	keys, tuples := partition.Keys{Spec: *spec}, make(map[string]tuple)
+	keys := partition.Keys{Spec: *spec}
+	tuples := make(map[string]tuple)
 	for me, err := range reader.Entries(ctx, m) {
 		if err != nil {
 			return err

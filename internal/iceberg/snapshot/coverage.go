@@ -78,7 +78,8 @@ func (c *Coverage) DeletesIn(meta table.Metadata, s *Snapshot) (deletes []*Entry
 		return nil
 	}
 
-	writable, unused := make(map[int]bool), make(map[iceberg.DataFile]bool)
+	writable := make(map[int]bool)
+	unused := make(map[iceberg.DataFile]bool)
 	for _, spec := range meta.PartitionSpecs() {
 		writable[spec.ID()] = manifest.UnwritableReason(meta, spec) == ""
 	}

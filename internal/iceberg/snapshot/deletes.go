@@ -58,7 +58,8 @@ func (x *DeleteIndex) add(e *Entry, meta table.Metadata, live map[string]*Entry)
 		}
 	}
 
-	x.All, x.byScope[scope] = append(x.All, e), append(x.byScope[scope], e)
+	x.All = append(x.All, e)
+	x.byScope[scope] = append(x.byScope[scope], e)
 	return nil
 }
 

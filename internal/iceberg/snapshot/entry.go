@@ -55,7 +55,9 @@ func (e *Entry) setPathBounds(df iceberg.DataFile) {
 	low, hasLow := df.LowerBoundValues()[deletefile.FilePathFieldID]
 	high, hasHigh := df.UpperBoundValues()[deletefile.FilePathFieldID]
 	if hasLow && hasHigh {
-		e.lowPath, e.highPath, e.bounded = string(low), string(high), true
+		e.lowPath = string(low)
+		e.highPath = string(high)
+		e.bounded = true
 	}
 }
 

@@ -129,7 +129,8 @@ func (x *index) add(ctx context.Context, tbl *table.Table, reader manifest.Reade
 		if err != nil {
 			return err
 		}
-		indexed.blocks, pending = append(indexed.blocks, b), pending[:0]
+		indexed.blocks = append(indexed.blocks, b)
+		pending = pending[:0]
 		return nil
 	}
 
@@ -188,7 +189,8 @@ func (x *index) writeBlock(ctx context.Context, tbl *table.Table, storage iceio.
 	}
 
 	const typicalHeader, typicalBody = 32, 192 // bytes
-	headers, bodies := make([]byte, 0, typicalHeader*len(entries)), make([]byte, 0, typicalBody*len(entries))
+	headers := make([]byte, 0, typicalHeader*len(entries))
+	bodies := make([]byte, 0, typicalBody*len(entries))
 	var scratch body
 	for _, e := range entries {
 		start := len(bodies)
@@ -222,7 +224,8 @@ func (x *index) setHeaders(tbl *table.Table, entries []indexedEntry) (unread []*
 		boundsArePath := e.bounded && e.lowPath == e.highPath && strings.HasSuffix(e.lowPath, parquetExtension) && !x.innerExtension.Load()
 		switch {
 		case e.File.ContentType() == iceberg.EntryContentData:
-			h.kind, part.lastWrite = kindData, max(part.lastWrite, x.writtenAt(e.fileSequence))
+			h.kind = kindData
+			part.lastWrite = max(part.lastWrite, x.writtenAt(e.fileSequence))
 		case e.File.ContentType() == iceberg.EntryContentEqDeletes:
 			h.kind = kindEquality
 		case e.File.ReferencedDataFile() != nil:
@@ -247,7 +250,8 @@ func (x *index) partitionOf(tbl *table.Table, e *Entry) *indexedPartition {
 		// not depend on which manifest happened to be read first.
 		part := x.partitions[position]
 		if from := e.manifest.FilePath(); x.surveyedSnapshot == 0 && from < part.valuesFrom {
-			part.values, part.valuesFrom = e.File.Partition(), from
+			part.values = e.File.Partition()
+			part.valuesFrom = from
 		}
 		return part
 	}
@@ -256,7 +260,8 @@ func (x *index) partitionOf(tbl *table.Table, e *Entry) *indexedPartition {
 		partitionID: id, position: uint32(len(x.partitions)), values: e.File.Partition(), valuesFrom: e.manifest.FilePath(),
 		unpartitioned: tbl.Metadata().PartitionSpecByID(id.spec).IsUnpartitioned(),
 	}
-	x.byScope[id], x.partitions = part.position, append(x.partitions, part)
+	x.byScope[id] = part.position
+	x.partitions = append(x.partitions, part)
 	return part
 }
 
@@ -290,7 +295,8 @@ func (x *index) evict(current []iceberg.ManifestFile) error {
 	var used int64
 	for _, m := range x.manifests {
 		for _, b := range m.blocks {
-			extents, used = append(extents, &b.headers, &b.bodies), used+b.headers.size+b.bodies.size
+			extents = append(extents, &b.headers, &b.bodies)
+			used = used + b.headers.size + b.bodies.size
 		}
 	}
 	if x.spill.size <= 2*used {
@@ -383,7 +389,9 @@ func (x *index) addNeeded(ctx context.Context, tbl *table.Table, reader manifest
 // pruningKeepsDeletes reports whether a partition with matching files has a delete that may apply to a
 // pruned file.
 func (x *index) pruningKeepsDeletes() (bool, error) {
-	matching, kept, global := make(map[uint32]bool), make(map[uint32]bool), false
+	matching := make(map[uint32]bool)
+	kept := make(map[uint32]bool)
+	global := false
 	for _, m := range x.manifests {
 		for h, err := range x.spill.headers(m.blocks...) {
 			switch {

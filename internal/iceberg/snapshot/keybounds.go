@@ -78,7 +78,8 @@ func readKeyBounds(ctx context.Context, tbl *table.Table, entries []*Entry, fiel
 		if wanted[e.manifest] == nil {
 			wanted[e.manifest] = make(map[string]*Entry)
 		}
-		wanted[e.manifest][e.Path()], bounds[e] = e, make([]keyBounds, len(fields))
+		wanted[e.manifest][e.Path()] = e
+		bounds[e] = make([]keyBounds, len(fields))
 	}
 
 	reader, err := manifest.NewReader(ctx, tbl)

@@ -69,7 +69,9 @@ func (l *Loader) Load(ctx context.Context, tbl *table.Table, o LoadOptions) (s *
 		return nil, fmt.Errorf("plan snapshot %d: %w", head.SnapshotID, err)
 	}
 
-	s.ID, s.SequenceNumber, s.loader = head.SnapshotID, head.SequenceNumber, l
+	s.ID = head.SnapshotID
+	s.SequenceNumber = head.SequenceNumber
+	s.loader = l
 	return s, nil
 }
 
@@ -125,7 +127,8 @@ func (l *Loader) loadBatch(ctx context.Context, tbl *table.Table, reader manifes
 	if err != nil {
 		return nil, err
 	}
-	s.Live, s.manifests = live, manifests
+	s.Live = live
+	s.manifests = manifests
 	l.batch.classifyDeletes(s, deletes, outside)
 	return s, nil
 }

@@ -37,7 +37,8 @@ func Screen(ctx context.Context, tbl *table.Table, o LoadOptions, keep func(*Ent
 
 	var mu sync.Mutex
 	var live Totals
-	kept, count := make([][]*Entry, len(manifests)), 0
+	kept := make([][]*Entry, len(manifests))
+	count := 0
 	err = manifest.ForEach(ctx, manifests, func(ctx context.Context, i int, m iceberg.ManifestFile) error {
 		return visitManifest(ctx, tbl, reader, m, func(e *Entry, _ iceberg.DataFile) error {
 			mu.Lock()
@@ -45,7 +46,8 @@ func Screen(ctx context.Context, tbl *table.Table, o LoadOptions, keep func(*Ent
 			live.count(e.File, o.SmallBytes)
 			isKept, err := keep(e)
 			if isKept {
-				kept[i], count = append(kept[i], e), count+1
+				kept[i] = append(kept[i], e)
+				count++
 			}
 			if count > o.MaxEntries {
 				return ErrNotScreened
@@ -64,6 +66,8 @@ func Screen(ctx context.Context, tbl *table.Table, o LoadOptions, keep func(*Ent
 	if err != nil {
 		return nil, err
 	}
-	s.ID, s.SequenceNumber, s.Live = head.SnapshotID, head.SequenceNumber, live
+	s.ID = head.SnapshotID
+	s.SequenceNumber = head.SequenceNumber
+	s.Live = live
 	return s, nil
 }

@@ -57,7 +57,8 @@ func New(meta table.Metadata, parsed ...[]*Entry) (*Snapshot, error) {
 	}
 
 	s := &Snapshot{loader: NewLoader(), ByPath: make(map[string]*Entry, files), duplicates: make(map[string]bool), Deletes: &DeleteIndex{byScope: make(map[string][]*Entry)}}
-	s.crossPartitionRefs, s.crossPartitionDeletes = make(map[string]string), make(map[string]bool)
+	s.crossPartitionRefs = make(map[string]string)
+	s.crossPartitionDeletes = make(map[string]bool)
 	var deletes []*Entry
 	for _, entries := range parsed {
 		for _, e := range entries {
@@ -102,10 +103,12 @@ func (s *Snapshot) IsDuplicate(path string) bool { return s.duplicates[path] }
 // sequence numbers, so the file stays while any of them is needed. So does a delete that may apply to
 // data files outside the batch.
 func (s *Snapshot) RemovableDeletes(obsolete []*Entry) []iceberg.DataFile {
-	unneeded, removable := make(map[*Entry]bool), make(map[string]bool)
+	unneeded := make(map[*Entry]bool)
+	removable := make(map[string]bool)
 	for _, e := range slices.Concat(obsolete, s.dangling) {
 		if !s.shared[e] {
-			unneeded[e], removable[removalKey(e)] = true, true
+			unneeded[e] = true
+			removable[removalKey(e)] = true
 		}
 	}
 
@@ -192,7 +195,8 @@ func (s *Snapshot) UpsertsUse(specID int) bool {
 // file has the latest possible time, which is that of the next retained snapshot. Format version 1 has no sequence
 // numbers, so any append counts for all partitions.
 func (s *Snapshot) LastWrites(tbl *table.Table) map[string]int64 {
-	last, writtenAt := make(map[string]int64), writeTimes(tbl)
+	last := make(map[string]int64)
+	writtenAt := writeTimes(tbl)
 	for _, e := range s.Data {
 		at := writtenAt(e.fileSequence)
 		if b := s.loader.batch; b != nil { // The partition's newest file may be outside the batch.
@@ -253,7 +257,8 @@ func (s *Snapshot) VisitOtherSlices(ctx context.Context, visit func(paths []stri
 				paths = append(paths, e.entry.Path())
 			}
 			if err == nil && len(paths) >= len(b.watched) {
-				err, paths = visit(paths), nil
+				err = visit(paths)
+				paths = nil
 			}
 			if err := cmp.Or(err, context.Cause(ctx)); err != nil {
 				return err
@@ -345,7 +350,8 @@ func (s *Snapshot) mayCrossPartitions(e *Entry, scopes []string) bool {
 // A delete file is kept anyway if it references a live data file, even in another partition, if
 // another entry for the same file applies, or if no manifest can be written for its spec.
 func (s *Snapshot) findUnused(tbl *table.Table) error {
-	applies, keys := make(map[*Entry]bool), EqualitySet{}
+	applies := make(map[*Entry]bool)
+	keys := EqualitySet{}
 	for _, data := range s.Data {
 		a, err := s.Deletes.ForFile(data)
 		if err != nil {

@@ -111,7 +111,8 @@ func (h *header) advance(in []byte) []byte {
 	h.body = extent{h.body.offset + h.body.size, int64(binary.LittleEndian.Uint32(in[13:]))}
 	count := binary.LittleEndian.Uint32(in[17:])
 
-	in, h.paths = in[21:], h.paths[:0]
+	in = in[21:]
+	h.paths = h.paths[:0]
 	for range count {
 		in, h.paths = in[8:], append(h.paths, manifest.PathHash(binary.LittleEndian.Uint64(in)))
 	}

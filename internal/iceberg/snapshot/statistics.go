@@ -76,7 +76,9 @@ func newMetricsReader(tbl *table.Table, sorting sortorder.Sorting) metricsReader
 }
 
 func (r metricsReader) read(e *Entry, df iceberg.DataFile) {
-	e.NaNs, e.ExtraMetrics, e.metricsLoaded = nanCounts(df, r.allZero), hasMetrics(df, r.beyondLimit), true
+	e.NaNs = nanCounts(df, r.allZero)
+	e.ExtraMetrics = hasMetrics(df, r.beyondLimit)
+	e.metricsLoaded = true
 }
 
 // nanCounts returns a file's valid NaN counts, or nil if it has no counts. Most files have no NaNs
@@ -121,7 +123,8 @@ func hasMetrics(df iceberg.DataFile, ids []int) bool {
 		return false
 	}
 
-	nulls, bounds := df.NullValueCounts(), df.LowerBoundValues()
+	nulls := df.NullValueCounts()
+	bounds := df.LowerBoundValues()
 
 	return slices.ContainsFunc(ids, func(id int) bool {
 		_, counted := nulls[id]
@@ -157,7 +160,8 @@ func ReadRanges(ctx context.Context, tbl *table.Table, s *Snapshot, sorting sort
 	return reader.All(ctx, manifests, func(_ int, me iceberg.ManifestEntry) {
 		// Manifests are read concurrently, so the entries of a duplicate would race. It is never rewritten.
 		if e := s.ByPath[me.DataFile().FilePath()]; e != nil && !s.IsDuplicate(e.Path()) {
-			e.Ranges, e.rangesKey = sorting.Ranges(tbl.Metadata(), me.DataFile()), key
+			e.Ranges = sorting.Ranges(tbl.Metadata(), me.DataFile())
+			e.rangesKey = key
 		}
 	})
 }

@@ -101,7 +101,8 @@ func (s *Survey) read(ctx context.Context, tbl *table.Table, reader manifest.Rea
 	})
 	for _, m := range manifests {
 		indexed := s.index.manifests[cacheKey(m)]
-		indexed.surveyed, s.blocks = true, append(s.blocks, indexed.blocks...)
+		indexed.surveyed = true
+		s.blocks = append(s.blocks, indexed.blocks...)
 	}
 	s.index.surveyedSnapshot = tbl.CurrentSnapshot().SnapshotID
 	return s.listPartitions(tbl.Metadata().DefaultPartitionSpec())
@@ -123,7 +124,8 @@ func (s *Survey) listPartitions(currentSpec int) error {
 		part.lastSurveyedWrite = part.lastWrite
 		mayRemoveDeletes := part.entries > part.dataFiles && len(s.index.pruned) == 0
 		if mayRemoveDeletes || part.matchingFiles > 0 {
-			s.pending, s.left = append(s.pending, part), s.left+part.entries
+			s.pending = append(s.pending, part)
+			s.left += part.entries
 			s.divided = s.divided || part.entries > s.limit || part.spec != currentSpec
 		}
 	}
@@ -143,7 +145,8 @@ func (s *Survey) nextBatch() (*batch, error) {
 	entries := 0
 	for len(s.pending) > 0 && entries+s.pending[0].entries <= s.limit {
 		b.partitions.add(s.pending[0].position)
-		entries, s.pending = entries+s.pending[0].entries, s.pending[1:]
+		entries += s.pending[0].entries
+		s.pending = s.pending[1:]
 	}
 	if entries > 0 || len(s.pending) == 0 {
 		_, err := s.assign(b, 0, entries)
@@ -161,7 +164,8 @@ func (s *Survey) nextBatch() (*batch, error) {
 	b.sliced = true
 	taken, err := s.assign(b, s.sliced, size)
 	if s.sliced += taken; s.sliced == part.entries {
-		s.pending, s.sliced = s.pending[1:], 0
+		s.pending = s.pending[1:]
+		s.sliced = 0
 	}
 	return b, err
 }

@@ -118,8 +118,10 @@ func (o *Overlap) Depths() []Depth {
 			}
 			var unknown int
 			pd.Mean, pd.Max, unknown = measureDepth(ranges)
-			d.Max, d.Unknown = max(d.Max, pd.Max), d.Unknown+unknown
-			sum, points = sum+pd.Mean*float64(len(files)), points+float64(len(files))
+			d.Max = max(d.Max, pd.Max)
+			d.Unknown += unknown
+			sum += pd.Mean * float64(len(files))
+			points += float64(len(files))
 			if pd.Name != "" {
 				d.Deepest = append(d.Deepest, pd)
 			}
@@ -159,7 +161,8 @@ func measureDepth(ranges []rowsort.Range) (mean float64, maxDepth, unknown int) 
 	for _, value := range slices.Concat(lows, highs) {
 		started := sort.Search(len(lows), func(i int) bool { return lows[i] > value })
 		n := unknown + started - sort.SearchStrings(highs, value)
-		sum, maxDepth = sum+n, max(maxDepth, n)
+		sum += n
+		maxDepth = max(maxDepth, n)
 	}
 	return float64(sum) / float64(2*len(lows)), maxDepth, unknown
 }
@@ -170,7 +173,8 @@ func (o *Overlap) TruncationNotes(outputs []iceberg.DataFile) (notes []string) {
 	for _, order := range o.orders {
 		key := order.Keys[0]
 		length := property.BoundsLength(o.meta.Properties(), key.Name)
-		files, shared := make(map[string]int), false
+		files := make(map[string]int)
+		shared := false
 		for _, df := range outputs {
 			if prefix, ok := key.TruncatedPrefix(df, length); ok {
 				files[prefix]++

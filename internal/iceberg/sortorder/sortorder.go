@@ -89,8 +89,10 @@ func (s Sorting) overlapOrders() []rowsort.Order {
 // A coldfront.sort-key is mandatory, with nulls last, because ColdFront's readers rely on it. An
 // Iceberg sort order is advisory: StrategyBinpack overrides it and marks the outputs as unsorted.
 func Resolve(tbl *table.Table, o Request) (Sorting, string) {
-	schema, tableOrder := tbl.Schema(), tbl.SortOrder()
-	requested, key := o.SortBy, tbl.Properties()[property.ColdFrontSortKey]
+	schema := tbl.Schema()
+	tableOrder := tbl.SortOrder()
+	requested := o.SortBy
+	key := tbl.Properties()[property.ColdFrontSortKey]
 	var (
 		order rowsort.Order
 		err   error
@@ -183,7 +185,8 @@ func findColumn(tbl *table.Table, name string) (id int, found bool) {
 	newest := -1
 	for _, old := range tbl.Metadata().Schemas() {
 		if field, ok := old.FindFieldByName(name); ok && old.ID > newest {
-			newest, id = old.ID, field.ID
+			newest = old.ID
+			id = field.ID
 		}
 	}
 	_, found = tbl.Schema().FindFieldByID(id)

@@ -26,9 +26,16 @@ func (b *Box) addPoint(x, y float64) {
 	case math.IsNaN(x) || math.IsNaN(y): // An empty point has both. Otherwise the other coordinate would count.
 		b.Unknown = b.Unknown || math.IsNaN(x) != math.IsNaN(y)
 	case b.HasPoints:
-		b.MinX, b.MinY, b.MaxX, b.MaxY = min(b.MinX, x), min(b.MinY, y), max(b.MaxX, x), max(b.MaxY, y)
+		b.MinX = min(b.MinX, x)
+		b.MinY = min(b.MinY, y)
+		b.MaxX = max(b.MaxX, x)
+		b.MaxY = max(b.MaxY, y)
 	default:
-		b.MinX, b.MinY, b.MaxX, b.MaxY, b.HasPoints = x, y, x, y, true
+		b.MinX = x
+		b.MinY = y
+		b.MaxX = x
+		b.MaxY = y
+		b.HasPoints = true
 	}
 }
 
@@ -38,7 +45,8 @@ func (b *Box) addGeometry(wkb []byte) {
 	var order binary.ByteOrder = binary.BigEndian
 	take := func(size int) []byte {
 		if len(wkb) < size {
-			b.Unknown, wkb = true, make([]byte, size)
+			b.Unknown = true
+			wkb = make([]byte, size)
 		}
 		taken := wkb[:size]
 		wkb = wkb[size:]

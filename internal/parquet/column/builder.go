@@ -37,7 +37,8 @@ func Build(desc parquet.ColumnDescriptor, inputs []Input, hints *Hints, o Option
 func build(desc parquet.ColumnDescriptor, inputs []Input, hints *Hints, o Options, limit expansionLimit) (*Output, error) {
 	scratch := o.Buffers.get()
 	defer o.Buffers.put(scratch)
-	scratch.pending.desc, scratch.pending.encoding = desc, parquet.Plain
+	scratch.pending.desc = desc
+	scratch.pending.encoding = parquet.Plain
 	scratch.pending.Reset()
 
 	plan := planMoves(inputs, o)
@@ -138,7 +139,9 @@ func canMoveWithDictionary(in Input, o Options) bool {
 	}
 
 	chunk := in.Source.Chunk
-	size, smallPages, fellBack := len(chunk.Dictionary.Raw), 0, false
+	size := len(chunk.Dictionary.Raw)
+	smallPages := 0
+	fellBack := false
 	for n := range chunk.Pages {
 		p := &chunk.Pages[n]
 		if p.Encoding().IsDictionary() && fellBack {
@@ -228,7 +231,8 @@ func (b *builder) move(in Input, n int, summary parquet.Summary) error {
 	}
 	b.encoder.closeDictionary()
 
-	chunk, rows := in.Source.Chunk, in.Source.pageRows[n]
+	chunk := in.Source.Chunk
+	rows := in.Source.pageRows[n]
 	return b.chunk.movePage(&chunk.Pages[n], chunk.Codec, rows.to-rows.from, summary)
 }
 

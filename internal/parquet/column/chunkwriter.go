@@ -41,11 +41,13 @@ func (w *chunkWriter) writePage(p encodedPage) error {
 	h := &parquet.PageHeader{Type: parquet.DataPage}
 	var levels, plain []byte
 	if w.opts.V2 {
-		h.Type, h.DataV2 = parquet.DataPageV2, &parquet.DataPageHeaderV2{
+		h.Type = parquet.DataPageV2
+		h.DataV2 = &parquet.DataPageHeaderV2{
 			NumValues: int32(p.values), NumNulls: int32(p.summary.Nulls), NumRows: int32(p.rows), Encoding: p.encoding,
 			RepetitionLength: int32(len(p.parts.Rep)), DefinitionLength: int32(len(p.parts.Def)),
 		}
-		levels, plain = slices.Concat(p.parts.Rep, p.parts.Def), p.parts.Values
+		levels = slices.Concat(p.parts.Rep, p.parts.Def)
+		plain = p.parts.Values
 	} else {
 		// A v1 page compresses its levels together with its values.
 		h.Data = &parquet.DataPageHeader{NumValues: int32(p.values), Encoding: p.encoding, Definition: parquet.RLE, Repetition: parquet.RLE}
@@ -119,7 +121,8 @@ func (w *chunkWriter) compress(h *parquet.PageHeader, levels, plain []byte) (bod
 	if h.DataV2 != nil {
 		h.DataV2.IsCompressed = nil
 		if len(plain) == 0 { // Some codecs cannot decompress empty input.
-			h.DataV2.IsCompressed, codec = new(false), parquet.Uncompressed
+			h.DataV2.IsCompressed = new(false)
+			codec = parquet.Uncompressed
 		}
 	}
 	if body, err = w.opts.Codecs.Encode(codec, append(w.scratch.compressed[:0], levels...), plain); err != nil {
@@ -131,7 +134,8 @@ func (w *chunkWriter) compress(h *parquet.PageHeader, levels, plain []byte) (bod
 	if largest := max(size, len(body)); largest > math.MaxInt32 {
 		return nil, &parquet.UnsupportedError{Rule: parquet.RulePageTooLarge, Detail: fmt.Sprintf("%d bytes", largest)}
 	}
-	h.Uncompressed, h.Compressed = int32(size), int32(len(body))
+	h.Uncompressed = int32(size)
+	h.Compressed = int32(len(body))
 	h.CRC = new(int32(crc32.ChecksumIEEE(body)))
 	w.out.Counts.BytesEncoded += int64(len(body))
 	return bytes.Clone(body), nil
@@ -185,7 +189,8 @@ func (w *chunkWriter) prependDictionary(h *parquet.PageHeader, body []byte, entr
 	w.out.Pieces = slices.Insert(w.out.Pieces, 0, header, body)
 	w.pageCounts[parquet.PageEncodingStats{Type: parquet.DictionaryPage, Encoding: parquet.Plain}]++
 
-	w.out.maxDistinct, w.out.DictionarySize = int64(entries), int64(len(header)+len(body))
+	w.out.maxDistinct = int64(entries)
+	w.out.DictionarySize = int64(len(header) + len(body))
 	w.out.Size += w.out.DictionarySize
 	w.out.Uncompressed += int64(len(header)) + int64(h.Uncompressed)
 	for i := range w.out.Locations {
@@ -232,10 +237,12 @@ func normalizeHeader(old *parquet.PageHeader) *parquet.PageHeader {
 	var encoding *parquet.Encoding
 	if h.Data != nil {
 		h.Data = new(*h.Data)
-		encoding, h.Data.Statistics = &h.Data.Encoding, nil
+		encoding = &h.Data.Encoding
+		h.Data.Statistics = nil
 	} else {
 		h.DataV2 = new(*h.DataV2)
-		encoding, h.DataV2.Statistics = &h.DataV2.Encoding, nil
+		encoding = &h.DataV2.Encoding
+		h.DataV2.Statistics = nil
 	}
 	if *encoding == parquet.PlainDictionary {
 		*encoding = parquet.RLEDictionary

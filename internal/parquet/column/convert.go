@@ -79,7 +79,9 @@ func rescale(v []byte, c parquet.Conversion) (int64, error) {
 	const day, julianEpoch = 24 * time.Hour, 2440588
 	var n, withinDay int64
 	if c.From == 0 {
-		c.From, n, withinDay = day, int64(asInt32(v[8:]))-julianEpoch, asInt64(v)
+		c.From = day
+		n = int64(asInt32(v[8:])) - julianEpoch
+		withinDay = asInt64(v)
 	} else {
 		n = decodePlainInt(v)
 	}

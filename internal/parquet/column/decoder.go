@@ -38,12 +38,16 @@ type storedValues struct {
 
 // start prepares for the pages of an input.
 func (d *decoder) start(desc parquet.ColumnDescriptor, in Input, codecs *parquet.CodecPool) {
-	d.desc, d.in, d.codecs, d.dictionary = desc, in, codecs, nil
+	d.desc = desc
+	d.in = in
+	d.codecs = codecs
+	d.dictionary = nil
 }
 
 // release drops all references to the input.
 func (d *decoder) release() {
-	d.in, d.page.dictionary = Input{}, nil
+	d.in = Input{}
+	d.page.dictionary = nil
 	d.pageValues.stored.data, d.dictionaryValues.stored.data = nil, nil
 }
 
@@ -75,7 +79,8 @@ func (d *decoder) generateMissing(visit func(*Vector) error) error {
 	for from := d.in.Rows.From; from < d.in.Rows.To; from += missingRowsPerPage {
 		rows := rowRange{from: from, to: min(from+missingRowsPerPage, d.in.Rows.To)}
 		page := d.newPage()
-		page.slots, page.hasNulls = resize(page.slots, int(rows.to-rows.from)), true
+		page.slots = resize(page.slots, int(rows.to-rows.from))
+		page.hasNulls = true
 		for i := range page.slots {
 			page.slots[i] = nullSlot
 		}
@@ -105,8 +110,10 @@ func (d *decoder) newPage() *Vector {
 
 // decodePage returns the selected rows of data page n.
 func (d *decoder) decodePage(n int) (*Vector, error) {
-	source, page := d.in.Source, d.newPage()
-	p, rows := &source.Chunk.Pages[n], source.pageRows[n]
+	source := d.in.Source
+	page := d.newPage()
+	p := &source.Chunk.Pages[n]
+	rows := source.pageRows[n]
 	parts, buffer, err := parquet.SplitPage(p, source.Chunk.Codec, source.desc, d.codecs, d.pageBytes)
 	if err != nil {
 		return nil, err
@@ -193,7 +200,8 @@ func (d *decoder) decodeRepetition(encoded []byte, n int, rows rowRange) error {
 
 // decodeSlots sets the page's slots and values.
 func (d *decoder) decodeSlots(p *parquet.Page, parts parquet.PageParts) (err error) {
-	n, maxDef := p.NumValues(), uint32(d.in.Source.desc.MaxDef)
+	n := p.NumValues()
+	maxDef := uint32(d.in.Source.desc.MaxDef)
 	present := n
 	if maxDef > 0 && !parquet.IsConstantRLE(parts.Def, parquet.BitWidth(maxDef), n, maxDef) {
 		if present, err = d.decodeLevels(parts.Def, n, int(maxDef)); err != nil {
@@ -214,7 +222,9 @@ func (d *decoder) decodeSlots(p *parquet.Page, parts parquet.PageParts) (err err
 
 	// Insert the nulls. The padding lets the loop read ahead instead of branching on each level.
 	d.indices = append(append(d.indices[:0], d.page.slots...), 0)
-	slots, indices, next := resize(d.page.slots, n), d.indices, 0
+	slots := resize(d.page.slots, n)
+	indices := d.indices
+	next := 0
 	for i, level := range d.levels {
 		slot := indices[next]
 		if level != maxDef {
@@ -223,7 +233,8 @@ func (d *decoder) decodeSlots(p *parquet.Page, parts parquet.PageParts) (err err
 		slots[i] = slot
 		next += presence(slot)
 	}
-	d.page.slots, d.page.hasNulls = slots, true
+	d.page.slots = slots
+	d.page.hasNulls = true
 	return nil
 }
 
@@ -248,7 +259,8 @@ func (d *decoder) decodeIndices(encoded []byte, n int) (err error) {
 			return fmt.Errorf("%w: dictionary index %d out of range with length %d", parquet.ErrCorrupt, index, count)
 		}
 	}
-	d.page.values, d.page.dictionary = d.dictionary, d.in.Source.Chunk.Dictionary
+	d.page.values = d.dictionary
+	d.page.dictionary = d.in.Source.Chunk.Dictionary
 	return nil
 }
 
@@ -333,7 +345,8 @@ func (d *decoder) decodeAncestor(encoded []byte, n int, ancestor parquet.Levels)
 
 	page := &d.page
 	siblingRep := page.rep
-	page.rep, page.hasNulls = page.rep[:0], true
+	page.rep = page.rep[:0]
+	page.hasNulls = true
 	for i, level := range d.levels {
 		var rep byte
 		if len(siblingRep) > 0 {

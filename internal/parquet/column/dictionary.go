@@ -76,7 +76,8 @@ func (d *dictionary) indexPooled(v *Vector, maxBytes int) bool {
 		if int(slot) < len(d.translated) {
 			d.translated[slot] = out[n] + 1
 		}
-		in, out = in[n+1:], out[n+1:]
+		in = in[n+1:]
+		out = out[n+1:]
 	}
 }
 
@@ -106,7 +107,8 @@ func (d *dictionary) indexScattered(v *Vector, maxBytes int) bool {
 		values, width := d.batch.values.data, v.values.width
 		for _, slot := range batch {
 			if slot < nullSlot {
-				slot, values = d.lookupOrAdd(values[:width]), values[width:]
+				slot = d.lookupOrAdd(values[:width])
+				values = values[width:]
 			}
 			out = append(out, slot)
 		}
@@ -127,7 +129,8 @@ func (d *dictionary) lookupOrAdd(value []byte) uint32 {
 	case 8:
 		key = binary.LittleEndian.Uint64(value)
 	default:
-		key, exact = maphash.Bytes(d.seed, value), false
+		key = maphash.Bytes(d.seed, value)
+		exact = false
 	}
 
 	for ; ; key++ { // After a hash collision, try the next key.

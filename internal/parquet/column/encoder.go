@@ -37,7 +37,8 @@ func (b *pageBuffers) withoutNulls(slots []uint32, hasNulls bool) []uint32 {
 		return slots
 	}
 
-	present, n := resize(b.present, len(slots)), 0
+	present := resize(b.present, len(slots))
+	n := 0
 	for _, slot := range slots {
 		present[n] = slot
 		n += presence(slot)
@@ -71,7 +72,8 @@ func (e *encoder) encode(v *Vector) error {
 		return err
 	}
 	if indexed != nil {
-		v, encoding = indexed, parquet.RLEDictionary
+		v = indexed
+		encoding = parquet.RLEDictionary
 	}
 
 	for from := 0; from < len(v.slots); {
@@ -149,7 +151,8 @@ func (e *encoder) encodePage(v *Vector, from, to int, encoding parquet.Encoding)
 	p := encodedPage{encoding: encoding, values: len(slots), rows: len(slots)}
 	p.parts.Def = e.encodeDefinition(slots, nulls)
 	if e.desc.MaxRep > 0 {
-		p.parts.Rep, p.rows = e.encodeRepetition(v.rep[from:to]), bytes.Count(v.rep[from:to], []byte{0})
+		p.parts.Rep = e.encodeRepetition(v.rep[from:to])
+		p.rows = bytes.Count(v.rep[from:to], []byte{0})
 	}
 
 	if encoding.IsDictionary() {
@@ -174,7 +177,8 @@ func (e *encoder) encodeIndices(indices []uint32) []byte {
 func indexBitWidth(n int) uint { return parquet.BitWidth(uint32(max(1, n-1))) }
 
 func (e *encoder) encodeDefinition(slots []uint32, nulls int) []byte {
-	b, maxDef := e.page, uint32(e.desc.MaxDef)
+	b := e.page
+	maxDef := uint32(e.desc.MaxDef)
 	switch {
 	case maxDef == 0:
 		return nil
@@ -187,7 +191,8 @@ func (e *encoder) encodeDefinition(slots []uint32, nulls int) []byte {
 	for i, slot := range slots {
 		levels[i] = min(slot^nullSlot, maxDef) // Flipping the bit makes the slot of a value large.
 	}
-	b.levels, b.def = levels, parquet.EncodeRLE(b.def[:0], levels, parquet.BitWidth(maxDef))
+	b.levels = levels
+	b.def = parquet.EncodeRLE(b.def[:0], levels, parquet.BitWidth(maxDef))
 	return b.def
 }
 
@@ -197,6 +202,7 @@ func (e *encoder) encodeRepetition(rep []byte) []byte {
 	for i, level := range rep {
 		levels[i] = uint32(level)
 	}
-	b.levels, b.rep = levels, parquet.EncodeRLE(b.rep[:0], levels, parquet.BitWidth(uint32(e.desc.MaxRep)))
+	b.levels = levels
+	b.rep = parquet.EncodeRLE(b.rep[:0], levels, parquet.BitWidth(uint32(e.desc.MaxRep)))
 	return b.rep
 }

@@ -54,7 +54,10 @@ func (t *numberTable) find(v uint64) *numberSlot {
 }
 
 // reset empties the table. It also shrinks it, so that a small dictionary stays in the CPU's cache.
-func (t *numberTable) reset() { t.slots, t.used = t.slots[:0], 0 }
+func (t *numberTable) reset() {
+	t.slots = t.slots[:0]
+	t.used = 0
+}
 
 func (t *numberTable) grow() {
 	old := t.slots
@@ -64,7 +67,8 @@ func (t *numberTable) grow() {
 	}
 
 	// Small tables are kept sparse, because a collision costs a mispredicted branch.
-	t.slots, t.spare = resize(t.spare, max(minSlots, min(8*len(old), maxSparseSlots), 2*len(old))), old
+	t.slots = resize(t.spare, max(minSlots, min(8*len(old), maxSparseSlots), 2*len(old)))
+	t.spare = old
 	clear(t.slots)
 	for _, s := range old {
 		if s.indexPlusOne > 0 {

@@ -22,7 +22,9 @@ type pool struct {
 
 // reset empties the pool and prepares it for values of the given column. It retains its memory.
 func (p *pool) reset(desc parquet.ColumnDescriptor) {
-	p.data, p.width, p.offsets = p.data[:0], desc.Width(), append(p.offsets[:0], 0)
+	p.data = p.data[:0]
+	p.width = desc.Width()
+	p.offsets = append(p.offsets[:0], 0)
 	if desc.Type == parquet.Boolean {
 		p.width = 1
 	}
@@ -98,7 +100,8 @@ func (p *pool) truncate(n int) {
 		p.data = p.data[:n*p.width]
 		return
 	}
-	p.data, p.offsets = p.data[:p.offsets[n]], p.offsets[:n+1]
+	p.data = p.data[:p.offsets[n]]
+	p.offsets = p.offsets[:n+1]
 }
 
 // gather replaces the pool's contents with the values of from at the given indices.
@@ -125,7 +128,8 @@ func (p *pool) gather(from *pool, indices []uint32) {
 
 func (p *pool) gatherByteArrays(from *pool, indices []uint32) {
 	// Two short loops let the CPU overlap the cache misses of a permutation.
-	offsets, size := resize(p.offsets, len(indices)+1), 0
+	offsets := resize(p.offsets, len(indices)+1)
+	size := 0
 	for n, i := range indices {
 		offsets[n] = size
 		size += from.offsets[i+1] - from.offsets[i]
@@ -136,7 +140,8 @@ func (p *pool) gatherByteArrays(from *pool, indices []uint32) {
 	for n, i := range indices {
 		copy(data[offsets[n]:offsets[n+1]], from.data[from.offsets[i]:])
 	}
-	p.data, p.offsets = data, offsets
+	p.data = data
+	p.offsets = offsets
 }
 
 // gather sets dst[n] to src[indices[n]].

@@ -77,15 +77,18 @@ func (s RowSet) next(from, to int64) int64 {
 }
 
 func (s Selection) applyRepeated(v *Vector, rows rowRange) {
-	row, kept := rows.from, 0
+	row := rows.from
+	kept := 0
 	for i, level := range v.rep {
 		if level == 0 && i > 0 {
 			row++
 		}
 		if row >= s.From && row < s.To && !s.Deleted.Has(row) {
-			v.slots[kept], v.rep[kept] = v.slots[i], level
+			v.slots[kept] = v.slots[i]
+			v.rep[kept] = level
 			kept++
 		}
 	}
-	v.slots, v.rep = v.slots[:kept], v.rep[:kept]
+	v.slots = v.slots[:kept]
+	v.rep = v.rep[:kept]
 }

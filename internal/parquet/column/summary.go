@@ -29,7 +29,8 @@ func (e *encoder) summarizeIndexed(dictionary *pool, indices []uint32, nulls int
 		seen[index] = true
 	}
 
-	b.seen, b.distinct = seen, b.distinct[:0]
+	b.seen = seen
+	b.distinct = b.distinct[:0]
 	for index, used := range seen {
 		if used {
 			b.distinct = append(b.distinct, uint32(index))
@@ -76,9 +77,11 @@ func bounds(desc parquet.ColumnDescriptor, values *pool) (lower, upper []byte) {
 		return numberBounds[float64](values.data)
 	}
 
-	compare, signBit := bytes.Compare, uint64(0)
+	compare := bytes.Compare
+	signBit := uint64(0)
 	if desc.SignedBytes { // Decimals in the output have a fixed length.
-		compare, signBit = parquet.CompareSigned, 1<<63
+		compare = parquet.CompareSigned
+		signBit = 1 << 63
 	}
 
 	// The first bytes rule out most values without a full comparison.
@@ -89,9 +92,11 @@ func bounds(desc parquet.ColumnDescriptor, values *pool) (lower, upper []byte) {
 		v := values.value(i)
 		switch p := rowsort.Prefix(v) ^ signBit; {
 		case p <= lowerPrefix && compare(v, lower) < 0:
-			lower, lowerPrefix = v, p
+			lower = v
+			lowerPrefix = p
 		case p >= upperPrefix && compare(v, upper) > 0:
-			upper, upperPrefix = v, p
+			upper = v
+			upperPrefix = p
 		}
 	}
 	return lower, upper

@@ -76,7 +76,8 @@ func (f *Fill) apply(page *Vector, firstRow int64, values *pool) error {
 	// The page's pool may be a dictionary that other pages use, so extend a copy.
 	values.reset(page.desc)
 	values.addAll(page.values)
-	page.values, page.dictionary = values, nil
+	page.values = values
+	page.dictionary = nil
 	next := uint32(values.len())
 
 	perRow := f.Int64ForRow != nil

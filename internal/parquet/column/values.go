@@ -24,7 +24,8 @@ func NewValueVisitor(desc, stored parquet.ColumnDescriptor, codec parquet.Codec,
 // is set, it instead visits the entries of a dictionary page, whether they are used or not. Values are
 // PLAIN-encoded, without a length prefix, and valid only during the call.
 func (v *ValueVisitor) AddPage(p parquet.Page, onlyDictionary bool, visit func(plain []byte)) error {
-	chunk, d := v.source.Chunk, &v.decoder
+	chunk := v.source.Chunk
+	d := &v.decoder
 	chunk.Pages = chunk.Pages[:0]
 	if err := chunk.Add(p, v.source.desc); err != nil {
 		return err

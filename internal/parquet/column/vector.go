@@ -54,13 +54,19 @@ func NewVector(desc parquet.ColumnDescriptor) *Vector {
 // Reset removes all rows but retains the memory. It invalidates the results of Take.
 func (v *Vector) Reset() {
 	v.values.reset(v.desc)
-	v.slots, v.rep, v.rowStarts = v.slots[:0], v.rep[:0], v.rowStarts[:0]
-	v.hasNulls, v.dictionary = false, nil
+	v.slots = v.slots[:0]
+	v.rep = v.rep[:0]
+	v.rowStarts = v.rowStarts[:0]
+	v.hasNulls = false
+	v.dictionary = nil
 }
 
 // Release is like Reset but frees the memory.
 func (v *Vector) Release() {
-	*v.values, v.slots, v.rep, v.rowStarts = pool{}, nil, nil, nil
+	*v.values = pool{}
+	v.slots = nil
+	v.rep = nil
+	v.rowStarts = nil
 	v.Reset()
 }
 
@@ -123,7 +129,8 @@ func (v *Vector) addPool(page *Vector, added []uint32, maxBytes int64) error {
 		v.values.addAll(page.values)
 	}
 	if page.dictionary != nil { // A page of nulls has none, but the next page may need it again.
-		v.dictionary, v.dictionaryStart = page.dictionary, base
+		v.dictionary = page.dictionary
+		v.dictionaryStart = base
 	}
 
 	added = added[:len(page.slots)]
@@ -268,7 +275,8 @@ func (v *Vector) Entry(i int) (e Entry) {
 	if slot := v.slots[i]; slot >= nullSlot {
 		e.Def = int(slot - nullSlot)
 	} else {
-		e.Def, e.Value = v.desc.MaxDef, v.values.value(slot)
+		e.Def = v.desc.MaxDef
+		e.Value = v.values.value(slot)
 	}
 	return e
 }
@@ -386,6 +394,9 @@ func Reserve[T byte | uint32 | int | int64](s []T, g Growth) []T {
 
 // Reserve applies the function Reserve to the vector's buffers.
 func (v *Vector) Reserve(g Growth) {
-	v.slots, v.rep, v.rowStarts = Reserve(v.slots, g), Reserve(v.rep, g), Reserve(v.rowStarts, g)
-	v.values.data, v.values.offsets = Reserve(v.values.data, g), Reserve(v.values.offsets, g)
+	v.slots = Reserve(v.slots, g)
+	v.rep = Reserve(v.rep, g)
+	v.rowStarts = Reserve(v.rowStarts, g)
+	v.values.data = Reserve(v.values.data, g)
+	v.values.offsets = Reserve(v.values.offsets, g)
 }

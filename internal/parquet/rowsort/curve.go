@@ -105,7 +105,8 @@ func appendInterleaved(buf []byte, ranks []uint32) []byte {
 // (Skilling, "Programming the Hilbert curve", 2004).
 func hilbertTransform(x []uint32) {
 	// The bits are unpredictable, so masks take the place of branches.
-	first, rest := x[0], x[1:]
+	first := x[0]
+	rest := x[1:]
 	for bit := uint(rankBits - 1); bit > 0; bit-- {
 		low := uint32(1)<<bit - 1
 		first ^= low & -(first >> bit & 1)

@@ -25,7 +25,10 @@ func (k *Keys) AddAll(other Keys) {
 }
 
 // Reset removes all keys but retains the memory.
-func (k *Keys) Reset() { k.Bytes, k.Ends = k.Bytes[:0], k.Ends[:0] }
+func (k *Keys) Reset() {
+	k.Bytes = k.Bytes[:0]
+	k.Ends = k.Ends[:0]
+}
 
 // concatenate returns an Encoder that applies the encoders in order.
 func concatenate(encoders []Encoder) Encoder {

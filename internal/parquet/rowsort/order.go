@@ -44,7 +44,8 @@ func FromTable(order table.SortOrder, schema *iceberg.Schema) (Order, error) {
 		if err != nil {
 			return Order{}, err
 		}
-		key.Descending, key.NullsFirst = field.Direction == table.SortDESC, field.NullOrder == table.NullsFirst
+		key.Descending = field.Direction == table.SortDESC
+		key.NullsFirst = field.NullOrder == table.NullsFirst
 		out.Keys = append(out.Keys, key)
 	}
 	return out, nil

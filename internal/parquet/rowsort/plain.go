@@ -66,7 +66,8 @@ func encodersOf(keys []Key, column Columns) []Encoder {
 }
 
 func (k Key) encoder(c Column) Encoder {
-	appendValue, null := c.valueEncoder(k.source), k.nullMarker()
+	appendValue := c.valueEncoder(k.source)
+	null := k.nullMarker()
 	if !k.IsIdentity() {
 		appendValue = k.transformEncoder(c)
 	}
@@ -99,7 +100,8 @@ func (k Key) transformEncoder(c Column) func(buf, plain []byte) []byte {
 		// An entry starts with the marker, which the transform may remove.
 		r := &recent[xxh3.Hash(plain)%remembered]
 		if r.encoded == nil || !bytes.Equal(r.plain, plain) {
-			r.plain, r.encoded = append(r.plain[:0], plain...), k.appendTransformed(append(r.encoded[:0], present), c.literal(k.source, plain))
+			r.plain = append(r.plain[:0], plain...)
+			r.encoded = k.appendTransformed(append(r.encoded[:0], present), c.literal(k.source, plain))
 		}
 		return append(buf[:len(buf)-1], r.encoded...)
 	}
@@ -147,7 +149,8 @@ func (c Column) decimal(plain []byte) decimal128.Num {
 	high := int64(int8(plain[0])) >> 7 // Extend the sign.
 	low := uint64(high)
 	for _, b := range plain {
-		high, low = high<<8|int64(low>>56), low<<8|uint64(b)
+		high = high<<8 | int64(low>>56)
+		low = low<<8 | uint64(b)
 	}
 	return decimal128.New(high, low)
 }

@@ -100,7 +100,8 @@ func sortByDigit(items, scratch []uint64) {
 		}
 		position := 0
 		for b, count := range next {
-			next[b], position = position, position+count
+			next[b] = position
+			position += count
 		}
 		for _, item := range from {
 			to[next[byte(item>>shift)]] = item

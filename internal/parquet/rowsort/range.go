@@ -30,7 +30,8 @@ func (o Order) Range(df iceberg.DataFile, truncateLen func(Key) int) Range {
 	for i, k := range o.Keys {
 		first, last, same := k.bounds(df, truncateLen(k))
 		if first == nil {
-			out.Known, out.Tight = i > 0, false
+			out.Known = i > 0
+			out.Tight = false
 			high = append(high, math.MaxUint8)
 			break
 		}
@@ -65,7 +66,8 @@ func (k Key) bounds(df iceberg.DataFile, truncateLen int) (first, last []byte, s
 		return []byte{nullFirst}, []byte{math.MaxUint8}, nans == df.Count()-nulls
 	}
 
-	low, high := k.decodeBound(df.LowerBoundValues()[k.FieldID]), k.decodeBound(df.UpperBoundValues()[k.FieldID])
+	low := k.decodeBound(df.LowerBoundValues()[k.FieldID])
+	high := k.decodeBound(df.UpperBoundValues()[k.FieldID])
 	if low == nil || high == nil {
 		return nil, nil, false
 	}

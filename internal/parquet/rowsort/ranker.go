@@ -50,7 +50,8 @@ func (r *ranker) boundariesUpTo(value []byte) int {
 	end := len(r.boundaries)
 	if bytes.HasPrefix(value, r.common) {
 		// Search the digits without branching. That settles all but ties.
-		digit, at := Prefix(value[len(r.common):]), 0
+		digit := Prefix(value[len(r.common):])
+		at := 0
 		for n := len(r.digits); n > 1; n -= n / 2 {
 			_, less := bits.Sub64(digit, r.digits[at+n/2], 0)
 			at += n / 2 & int(less-1)

@@ -29,7 +29,8 @@ func (s *columnSample) add(encode Encoder, rows int) {
 	for s.nextRow() < s.rows {
 		s.encoded = encode(s.encoded[:0], s.nextRow()-first)
 		value := bytes.Clone(s.encoded[:min(len(s.encoded), maxSampleValueBytes)])
-		s.values, s.bytes = append(s.values, value), s.bytes+len(value)
+		s.values = append(s.values, value)
+		s.bytes += len(value)
 		for s.bytes > maxSampleBytes {
 			s.halve()
 		}
@@ -41,8 +42,11 @@ func (s *columnSample) nextRow() int { return len(s.values) * s.stride }
 // halve drops every other value.
 func (s *columnSample) halve() {
 	all := s.values
-	s.values, s.bytes, s.stride = nil, 0, 2*s.stride
+	s.values = nil
+	s.bytes = 0
+	s.stride = 2 * s.stride
 	for pair := range slices.Chunk(all, 2) {
-		s.values, s.bytes = append(s.values, pair[0]), s.bytes+len(pair[0])
+		s.values = append(s.values, pair[0])
+		s.bytes += len(pair[0])
 	}
 }

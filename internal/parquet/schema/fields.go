@@ -57,7 +57,8 @@ func (p place) origin(leaf *parquet.Node) Origin {
 	case !p.isMissing:
 		o.Source = leaf.Column
 	case p.ancestor != nil:
-		o.Source, o.Ancestor = p.ancestor.Column, &p.ancestor.Levels
+		o.Source = p.ancestor.Column
+		o.Ancestor = &p.ancestor.Levels
 	}
 
 	for i, level := range p.levels {
@@ -128,7 +129,8 @@ func (s *Schema) addField(f iceberg.NestedField, n *parquet.Node, at place) (err
 		stored = parquet.Optional
 	}
 	if !f.Required && s.keep.Required && n != nil && stored == parquet.Required {
-		f.Required, s.tightened = true, append(s.tightened, f.ID)
+		f.Required = true
+		s.tightened = append(s.tightened, f.ID)
 	}
 	if f.Required {
 		el.Repetition = new(parquet.Required)
@@ -139,10 +141,12 @@ func (s *Schema) addField(f iceberg.NestedField, n *parquet.Node, at place) (err
 	case iceberg.VariantType:
 		return s.addVariant(f, el, n, at)
 	case *iceberg.ListType:
-		el.Converted, el.Logical.Kind = new(parquet.ConvertedList), parquet.LogicalList
+		el.Converted = new(parquet.ConvertedList)
+		el.Logical.Kind = parquet.LogicalList
 		return s.addRepeated(f, el, n, at)
 	case *iceberg.MapType:
-		el.Converted, el.Logical.Kind = new(parquet.ConvertedMap), parquet.LogicalMap
+		el.Converted = new(parquet.ConvertedMap)
+		el.Logical.Kind = parquet.LogicalMap
 		return s.addRepeated(f, el, n, at)
 	case *iceberg.StructType:
 		if n != nil && n.IsLeaf() {
@@ -219,11 +223,15 @@ func (s *Schema) addPrimitive(f iceberg.NestedField, el parquet.SchemaElement, n
 		return err
 	}
 
-	el.Type, el.TypeLength, el.Converted, el.Logical = &repr.typ, repr.length, repr.converted, repr.logical
+	el.Type = &repr.typ
+	el.TypeLength = repr.length
+	el.Converted = repr.converted
+	el.Logical = repr.logical
 	el.SetDecimal()
 	c := Column{ID: f.ID, Type: f.Type, Path: at.path, Descriptor: el.Descriptor(parquet.Levels{Def: at.def, Rep: at.rep}), origin: at.origin(n)}
 	c.origin.Conversion = conversion
-	s.elements, s.columns = append(s.elements, el), append(s.columns, c)
+	s.elements = append(s.elements, el)
+	s.columns = append(s.columns, c)
 	return nil
 }
 
@@ -241,13 +249,15 @@ func (s *Schema) addVariant(f iceberg.NestedField, el parquet.SchemaElement, n *
 	}
 
 	root := v.Output.Root()
-	el.NumChildren, el.Logical = root.NumChildren, parquet.LogicalType{Kind: parquet.LogicalVariant, Version: 1}
+	el.NumChildren = root.NumChildren
+	el.Logical = parquet.LogicalType{Kind: parquet.LogicalVariant, Version: 1}
 	s.elements = append(s.elements, el)
 	s.addVariantChildren(v, root, at)
 
 	// Iceberg Java takes the counts of a variant from its metadata.
 	counted := &s.columns[v.First+v.Output.MetadataColumn()]
-	counted.ID, counted.Type = f.ID, f.Type
+	counted.ID = f.ID
+	counted.Type = f.Type
 	return nil
 }
 

@@ -67,7 +67,8 @@ func (s *Schema) Origins(file *Schema, constants map[int]any) ([]Origin, error) 
 
 	out := make([]Origin, 0, len(s.columns))
 	for inputs := file.columns; len(inputs) > 0; {
-		c, in := s.columns[len(out)], inputs[0]
+		c := s.columns[len(out)]
+		in := inputs[0]
 		if c.variant != nil {
 			out = appendVariantOrigins(out, c.variant, inputs)
 			inputs = inputs[in.variant.Output.Columns():]
@@ -85,7 +86,8 @@ func (s *Schema) Origins(file *Schema, constants map[int]any) ([]Origin, error) 
 				return nil, err
 			}
 		}
-		out, inputs = append(out, o), inputs[1:]
+		out = append(out, o)
+		inputs = inputs[1:]
 	}
 	return out, nil
 }

@@ -41,7 +41,8 @@ func (r *Resolver) Resolve(footer *parquet.FileMetaData) (*Schema, error) {
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.lastRaw, r.last = footer.RawSchema, s
+	r.lastRaw = footer.RawSchema
+	r.last = s
 	return s, nil
 }
 

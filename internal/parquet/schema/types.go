@@ -117,7 +117,8 @@ func conversionTo(want representation, el *parquet.SchemaElement) (c parquet.Con
 	if el.Type == nil {
 		return c, false
 	}
-	stored, annotation := *el.Type, el.Annotation()
+	stored := *el.Type
+	annotation := el.Annotation()
 	isAnnotated := func(kinds ...parquet.LogicalKind) bool { return slices.Contains(kinds, annotation.Kind) }
 
 	switch kind := want.logical.Kind; {

@@ -175,7 +175,8 @@ func (r *reader) readObject(g *group, others variant.ObjectValue, metadata varia
 //nolint:wrapcheck // Convert wraps the errors of arrow-go.
 func (r *reader) readArray(g *group, metadata variant.Metadata) error {
 	var offsets []int
-	start, list := r.builder.Offset(), g.typed.Children[0]
+	start := r.builder.Offset()
+	list := g.typed.Children[0]
 	if !r.isDefined(list) {
 		r.skip(list)
 		return r.builder.FinishArray(start, nil)

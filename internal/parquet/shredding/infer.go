@@ -107,10 +107,12 @@ func (t sampledType) column() *parquet.Node {
 	for c, p := range primitives {
 		isAlternative := c.logical.BitWidth >= 32 || p == decimal16 && c.physical == parquet.ByteArray
 		if p == t.primitive && !isAlternative {
-			el.Type, el.Logical = &c.physical, c.logical
+			el.Type = &c.physical
+			el.Logical = c.logical
 		}
 	}
-	el.Logical.Precision, el.Logical.Scale = decimalPrecisions[t.primitive], int32(t.scale)
+	el.Logical.Precision = decimalPrecisions[t.primitive]
+	el.Logical.Scale = int32(t.scale)
 	if *el.Type == parquet.FixedLenByteArray {
 		el.TypeLength = 16
 	}

@@ -61,7 +61,8 @@ func Parse(n *parquet.Node) (_ *Layout, err error) {
 		return nil, err
 	}
 
-	l.columns, l.metadata = len(l.root.Leaves()), childNamed(l.root, "metadata")
+	l.columns = len(l.root.Leaves())
+	l.metadata = childNamed(l.root, "metadata")
 	if l.group = l.parseGroup(l.root); l.group == nil || !isBinary(l.metadata) {
 		return nil, &parquet.UnsupportedError{Rule: RuleLayout, Detail: "column " + n.Name}
 	}

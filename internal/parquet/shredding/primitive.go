@@ -81,7 +81,8 @@ var primitives = map[columnType]primitive{
 
 func primitiveOf(el *parquet.SchemaElement) (primitive, bool) {
 	t := columnType{*el.Type, el.Logical}
-	t.logical.Precision, t.logical.Scale = 0, 0
+	t.logical.Precision = 0
+	t.logical.Scale = 0
 	t.logical.UTC = t.logical.UTC && t.logical.Kind != parquet.LogicalTime
 	p, known := primitives[t]
 	return p, known && (p != uuid || el.TypeLength == 16)

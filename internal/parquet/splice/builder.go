@@ -47,7 +47,8 @@ func (o *Options) columnOptions(c schema.Column) column.Options {
 		out.DictionaryBytes = 0
 	}
 	if c.ID == iceberg.RowIDFieldID { // Row IDs are unique and often consecutive.
-		out.DictionaryBytes, out.Encoding = 0, new(parquet.DeltaBinaryPacked)
+		out.DictionaryBytes = 0
+		out.Encoding = new(parquet.DeltaBinaryPacked)
 	}
 	return out
 }
@@ -150,7 +151,8 @@ func (b *Builder) build(ctx context.Context, rows int64, buildChunk func(column 
 	for i, chunk := range built.chunks {
 		built.Size += chunk.Size + b.opts.bloomBytes(b.columns[i], chunk) + metadataBytes(b.columns[i], chunk)
 		if !iceberg.IsMetadataColumn(b.columns[i].ID) {
-			built.PageBytes, built.UncompressedBytes = built.PageBytes+chunk.Size, built.UncompressedBytes+chunk.Uncompressed
+			built.PageBytes += chunk.Size
+			built.UncompressedBytes += chunk.Uncompressed
 		}
 	}
 	return built, nil

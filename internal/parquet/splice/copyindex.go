@@ -60,14 +60,16 @@ func relocatePages(chunk *column.Output, start int64) error {
 		chunk.DictionarySize = max(0, chunk.Locations[0].Offset-start)
 	}
 
-	offset, row := chunk.DictionarySize, int64(-1)
+	offset := chunk.DictionarySize
+	row := int64(-1)
 	for i := range chunk.Locations {
 		page := &chunk.Locations[i]
 		page.Offset -= start
 		if page.Offset != offset || page.FirstRow <= row || page.Size <= 0 {
 			return fmt.Errorf("%w: page %d in the offset index does not follow the previous page", parquet.ErrCorrupt, i)
 		}
-		offset, row = offset+int64(page.Size), page.FirstRow
+		offset += int64(page.Size)
+		row = page.FirstRow
 	}
 	if offset != chunk.Size || chunk.Locations[0].FirstRow != 0 || row >= chunk.Rows {
 		return fmt.Errorf("%w: offset index does not match the column chunk", parquet.ErrCorrupt)

@@ -16,7 +16,8 @@ func (w *Writer) CopyRowGroup(rg RowGroup) error {
 	if err != nil {
 		return err
 	}
-	plan, g := rg.plan, parquet.RowGroup{Columns: make([]parquet.ColumnChunk, len(w.columns))}
+	plan := rg.plan
+	g := parquet.RowGroup{Columns: make([]parquet.ColumnChunk, len(w.columns))}
 	group, detached, err := w.collectColumns(rg, inputs)
 	if err != nil {
 		return err
@@ -141,7 +142,8 @@ func (w *Writer) writeDeferred(ctx context.Context) (err error) {
 			return err
 		}
 		m := w.meta.RowGroups[part.rowGroup].Columns[part.column].Meta
-		m.BloomOffset, m.BloomLength = part.source.from+shift, int32(part.source.to-part.source.from)
+		m.BloomOffset = part.source.from + shift
+		m.BloomLength = int32(part.source.to - part.source.from)
 	}
 
 	for i := range w.chunks {

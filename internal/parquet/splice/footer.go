@@ -39,7 +39,8 @@ func (w *Writer) seal(rowGroup int) {
 		start: g.Columns[0].Meta.Start(), footer: bytes.Clone(g.Append(nil)),
 		columnIndexes: bytes.Clone(columnIndexes), offsetIndexes: bytes.Clone(offsetIndexes),
 	}
-	g.Columns, w.chunks[rowGroup] = nil, nil
+	g.Columns = nil
+	w.chunks[rowGroup] = nil
 }
 
 // indexOffsets holds the file offsets of the next page indexes.
@@ -94,7 +95,8 @@ func (w *Writer) locateIndexes(g *parquet.RowGroup, next *indexOffsets) {
 	for c := range g.Columns {
 		chunk := &g.Columns[c]
 		if w.lacksIndexes {
-			chunk.ColumnIndexLength, chunk.OffsetIndexLength = 0, 0
+			chunk.ColumnIndexLength = 0
+			chunk.OffsetIndexLength = 0
 		}
 		if chunk.ColumnIndexLength > 0 {
 			chunk.ColumnIndexOffset = next.columnIndex

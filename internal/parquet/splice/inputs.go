@@ -69,7 +69,8 @@ func (in *inputs) ofColumn(i int) ([]column.Input, error) {
 // convertVariant shreds a variant as the output does. It encodes each batch at once, to bound memory.
 func (in *inputs) convertVariant(rg RowGroup, origin schema.Origin) ([][]column.Input, error) {
 	v, o := origin.Variant, in.opts.Column
-	from, to := shredding.Columns{Layout: v.Stored, Levels: v.StoredLevels()}, shredding.Columns{Layout: v.Output, Levels: v.Levels}
+	from := shredding.Columns{Layout: v.Stored, Levels: v.StoredLevels()}
+	to := shredding.Columns{Layout: v.Output, Levels: v.Levels}
 	for i := range v.Stored.Columns() {
 		from.Vectors = append(from.Vectors, column.NewVector(rg.File.Schema.Stored(origin.Source+i)))
 	}

@@ -97,7 +97,8 @@ func (s *Sorter) merge(ctx context.Context, emit func(rows []uint32) error) erro
 	var window []*block
 	for len(queue) > 0 {
 		n := s.blocksThatFit(window, queue)
-		window, queue = append(window, queue[:n]...), queue[n:]
+		window = append(window, queue[:n]...)
+		queue = queue[n:]
 
 		var bound *rowKey
 		if len(queue) > 0 {
@@ -148,7 +149,8 @@ func (s *Sorter) loadWindow(ctx context.Context, window []*block, bound *rowKey)
 
 	var loaded int64
 	for _, b := range window {
-		start, rows := int(s.buffer.rows()), b.rows-b.merged
+		start := int(s.buffer.rows())
+		rows := b.rows - b.merged
 		s.buffer.reserve(loaded, b.memory, remaining)
 		loaded += b.memory
 		remaining -= b.memory

@@ -224,7 +224,8 @@ func (rg RowGroup) source(leaf int, o column.Options) (*column.Source, error) {
 // hasTrustedBounds reports whether the column's sort order is defined and the file's writer
 // is known to follow it.
 func (rg RowGroup) hasTrustedBounds(c schema.Column, leaf int) bool {
-	footer, meta := rg.File.Footer, rg.metadata().Columns[leaf].Meta
+	footer := rg.File.Footer
+	meta := rg.metadata().Columns[leaf].Meta
 	if !footer.HasOrderedBounds(leaf, meta.Statistics) {
 		return false
 	}
@@ -246,7 +247,8 @@ func (rg RowGroup) summary(c schema.Column, leaf int) parquet.Summary {
 // invalid index is treated as missing and yields nil.
 func (rg RowGroup) pageSummaries(c schema.Column, leaf int, chunk *parquet.Chunk) []parquet.Summary {
 	cc := &rg.metadata().Columns[leaf]
-	off, n := cc.ColumnIndexOffset, int64(cc.ColumnIndexLength)
+	off := cc.ColumnIndexOffset
+	n := int64(cc.ColumnIndexLength)
 	if len(chunk.Pages) < 2 || n <= 0 || n > maxIndexBytes || off < 0 || off > rg.File.footerOffset-n {
 		return nil
 	}

@@ -105,7 +105,8 @@ func (b *sortBuffer) reserve(buffered, next, remaining int64) {
 		v.Reserve(growth)
 	}
 	b.numbers = column.Reserve(b.numbers, growth)
-	b.keys.Bytes, b.keys.Ends = column.Reserve(b.keys.Bytes, growth), column.Reserve(b.keys.Ends, growth)
+	b.keys.Bytes = column.Reserve(b.keys.Bytes, growth)
+	b.keys.Ends = column.Reserve(b.keys.Ends, growth)
 }
 
 // capacity is like size, but includes memory that is allocated and unused.
@@ -129,7 +130,8 @@ func (b *sortBuffer) reset() {
 		for _, v := range b.vectors {
 			v.Release()
 		}
-		b.numbers, b.keys = nil, rowsort.Keys{}
+		b.numbers = nil
+		b.keys = rowsort.Keys{}
 	}
 }
 
@@ -288,7 +290,8 @@ func (b *sortBuffer) take(ctx context.Context, rows []uint32, maxBytes int64) (*
 		}
 	}
 
-	b.batchRowBytes, b.batch.InputRows = rowBytes, b.batch.InputRows[:0]
+	b.batchRowBytes = rowBytes
+	b.batch.InputRows = b.batch.InputRows[:0]
 	for _, row := range rows {
 		b.batch.InputRows = append(b.batch.InputRows, b.numbers[row])
 	}

@@ -93,11 +93,13 @@ func (s *Sorter) Add(ctx context.Context, rowGroups []RowGroup) error {
 			if err := s.addBatch(ctx, batch, size); err != nil {
 				return err
 			}
-			batch, size = nil, 0
+			batch = nil
+			size = 0
 		}
 
 		if estimate <= s.buffer.batchBytes {
-			batch, size = append(batch, rg), size+estimate
+			batch = append(batch, rg)
+			size += estimate
 		} else if err := s.addInParts(ctx, rg); err != nil {
 			return err
 		}
@@ -283,7 +285,8 @@ func (b *Batch) Rows() int64 { return int64(len(b.InputRows)) }
 
 // Split returns the rows before the given one, and the rest.
 func (b *Batch) Split(row int) (before, after *Batch) {
-	before, after = &Batch{InputRows: b.InputRows[:row], Partition: b.Partition}, &Batch{InputRows: b.InputRows[row:], Partition: b.Partition}
+	before = &Batch{InputRows: b.InputRows[:row], Partition: b.Partition}
+	after = &Batch{InputRows: b.InputRows[row:], Partition: b.Partition}
 	for _, v := range b.Columns {
 		first, rest := v.Split(row)
 		before.Columns, after.Columns = append(before.Columns, first), append(after.Columns, rest)

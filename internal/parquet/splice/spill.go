@@ -79,8 +79,11 @@ func (f *spillFile) write(ctx context.Context, batch *Batch, first rowKey, keyBy
 		b.memory += sizes[i]
 	}
 
-	b.size, b.checksum = int64(len(raw)), crc32.ChecksumIEEE(raw)
-	f.blocks, f.size, f.buffer = append(f.blocks, b), f.size+b.size, raw
+	b.size = int64(len(raw))
+	b.checksum = crc32.ChecksumIEEE(raw)
+	f.blocks = append(f.blocks, b)
+	f.size += b.size
+	f.buffer = raw
 	_, err := f.file.Write(raw)
 	return spillError(err)
 }
@@ -113,7 +116,8 @@ func (f *spillFile) read(ctx context.Context, b *block, into *sortBuffer) error 
 	for i := range segments {
 		segments[i].Uncompressed = int(nextNumber())
 		size := nextNumber()
-		segments[i].Data, raw = raw[:size], raw[size:]
+		segments[i].Data = raw[:size]
+		raw = raw[size:]
 	}
 
 	if err := f.scheduler.runRanges(ctx, func(r columnRange) error {

@@ -37,7 +37,8 @@ func (f *File) Values(i int, o column.Options, visit func(value []byte)) (decode
 			continue
 		}
 
-		size, onlyDictionary := m.TotalCompressed, f.isDictionaryEncoded(rg.Index, origin.Source)
+		size := m.TotalCompressed
+		onlyDictionary := f.isDictionaryEncoded(rg.Index, origin.Source)
 		if onlyDictionary {
 			size = m.DataPageOffset - m.Start()
 		} else {
@@ -82,7 +83,9 @@ func (f *File) forEachPage(offset, size int64, o column.Options, visit func(parq
 		if err != nil {
 			return err
 		}
-		buffered, offset, size = buffered[len(page.Raw):], offset+int64(len(page.Raw)), size-int64(len(page.Raw))
+		buffered = buffered[len(page.Raw):]
+		offset += int64(len(page.Raw))
+		size -= int64(len(page.Raw))
 	}
 	return nil
 }

@@ -79,7 +79,8 @@ func (w *Writer) Write(ctx context.Context, built *Built) error {
 // finishChunks writes the Bloom filters of the chunks that a row group has built, and seals the row
 // group. It holds only one filter per worker, because all of them together can exceed the pages by far.
 func (w *Writer) finishChunks(ctx context.Context, rowGroup int) error {
-	opts, chunks := &w.builder.opts, w.chunks[rowGroup]
+	opts := &w.builder.opts
+	chunks := w.chunks[rowGroup]
 	if chunks == nil {
 		return nil
 	}
@@ -114,7 +115,8 @@ func (w *Writer) finishChunks(ctx context.Context, rowGroup int) error {
 
 // addRowGroup records g in the footer and the counters.
 func (w *Writer) addRowGroup(g parquet.RowGroup, rows int64, group []*column.Output) {
-	g.Ordinal, g.NumRows = int16(len(w.meta.RowGroups)), rows
+	g.Ordinal = int16(len(w.meta.RowGroups))
+	g.NumRows = rows
 	for i, b := range group {
 		w.unwritten += metadataBytes(w.columns[i], b)
 		g.TotalByteSize += b.Uncompressed

@@ -195,7 +195,8 @@ func (c *Compaction) Execute(ctx context.Context) error {
 		}
 
 		o := c.opts.Plan
-		o.RewriteAll, commitsBefore = false, c.Tally.Commits()
+		o.RewriteAll = false
+		commitsBefore = c.Tally.Commits()
 		c.startPass(o)
 	}
 }
@@ -268,7 +269,8 @@ func (c *Compaction) executeDeletes(ctx context.Context) error {
 func (c *Compaction) startPass(o planner.Options) {
 	c.closeBatches()
 	c.batches = tableplan.NewBatches(o, c.opts.TempDir)
-	c.session.Result.Skipped, c.session.Result.Postponed = nil, planner.Postponed{}
+	c.session.Result.Skipped = nil
+	c.session.Result.Postponed = planner.Postponed{}
 }
 
 func (c *Compaction) closeBatches() {
@@ -302,7 +304,8 @@ func (c *Compaction) planNextWork(ctx context.Context, tbl *table.Table) (found 
 // adopt makes plan that of the current batch, adds it to the result, and reports whether it has work.
 func (c *Compaction) adopt(tbl *table.Table, plan *planner.Plan) (hasWork bool) {
 	c.plan = plan
-	merges, conversion := predictMerges(tbl, plan, c.opts), c.conversions.planned(tbl)
+	merges := predictMerges(tbl, plan, c.opts)
+	conversion := c.conversions.planned(tbl)
 	c.hasMerges = merges.Files() > 0
 	c.Tally.setPlan(tbl, plan, slices.Concat(merges.TooLarge, conversion.Skipped), c.opts.sortNotes(plan))
 	c.session.Result.EqualityPerQuery = max(c.session.Result.EqualityPerQuery, merges.EqualityLeft)

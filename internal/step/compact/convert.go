@@ -49,7 +49,8 @@ func (w *conversionRounds) planned(tbl *table.Table) planner.Conversion {
 
 // preview adds the conversion of the current batch to the plan of a dry run.
 func (w *conversionRounds) preview(ctx context.Context, tbl *table.Table, rep *result.Plan) error {
-	c, planned := w.compaction, w.planned(tbl)
+	c := w.compaction
+	planned := w.planned(tbl)
 	if len(planned.Files) == 0 {
 		return nil
 	}
@@ -83,7 +84,9 @@ func (w *conversionRounds) run(ctx context.Context) error {
 	c := w.compaction
 	w.finished = !c.opts.RewriteDeletes || c.plan.Live.EqualityFiles == 0
 	err := c.session.Run(ctx, commit.ClaimCommit, w)
-	w.base, w.plan, w.inputs = nil, nil, nil
+	w.base = nil
+	w.plan = nil
+	w.inputs = nil
 	return withAdvice(err, "run compact again to convert the remaining equality deletes")
 }
 

@@ -110,9 +110,11 @@ func (w *deleteCommit) Committed(snapshotID int64) {
 	// If writers add deletes as fast as rounds merge them, the rest is left for the next run.
 	rounds, remaining := w.rounds, w.change.Remaining
 	shrinking := rounds.backlog == 0 || remaining < rounds.backlog
-	rounds.finished, rounds.backlog = remaining == 0 || !shrinking, remaining
+	rounds.finished = remaining == 0 || !shrinking
+	rounds.backlog = remaining
 
-	c, removed := rounds.compaction, slices.Concat(w.change.Unused, w.change.Merged)
+	c := rounds.compaction
+	removed := slices.Concat(w.change.Unused, w.change.Merged)
 	w.round.Result.SnapshotID = &snapshotID
 	c.Tally.commitDeletes(w.head, removed, w.change.Added)
 	c.session.Log.Info().Int("round", w.round.Number).Int64("snapshot_id", snapshotID).

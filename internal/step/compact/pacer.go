@@ -98,7 +98,8 @@ func (p *pacer) fitOnDisk(groups []planner.Group) int {
 	var sum, largest int64
 	for i, g := range groups {
 		if len(g.Sorting.Keys) > 0 {
-			sum, largest = sum+g.Bytes, max(largest, g.Bytes)
+			sum += g.Bytes
+			largest = max(largest, g.Bytes)
 		}
 		if concurrent := min(sum, largest*int64(p.opts.Parallel)); i > 0 && concurrent > p.opts.Sort.SpillBytes {
 			return i

@@ -77,7 +77,8 @@ func (w *rewriteRounds) Prepare(ctx context.Context, r *commit.Round) (_ commit.
 	}
 
 	for len(c.plan.Groups) > 0 {
-		groups, started := c.plan.Groups[:w.pacer.roundSize(c.plan.Groups, w.contended)], time.Now()
+		groups := c.plan.Groups[:w.pacer.roundSize(c.plan.Groups, w.contended)]
+		started := time.Now()
 		results, err := c.rewriter.Rewrite(ctx, tbl, r.Files, groups)
 		if err != nil {
 			return nil, fmt.Errorf("rewrite %s of %s: %w", textfmt.Count(len(groups), "group"), c.session.Name(), err)
@@ -237,8 +238,11 @@ func (w *rewriteCommit) Stage(ctx context.Context, tbl *table.Table) (table.Tabl
 }
 
 func (w *rewriteCommit) Committed(snapshotID int64) {
-	c, rep := w.compaction, &w.round.Result
-	rep.Groups, rep.Change, rep.SnapshotID = len(w.results), changeOf(w.results), &snapshotID
+	c := w.compaction
+	rep := &w.round.Result
+	rep.Groups = len(w.results)
+	rep.Change = changeOf(w.results)
+	rep.SnapshotID = &snapshotID
 	c.plan = w.plan
 	c.Tally.commitGroups(w.plan, w.results)
 	c.Tally.commitDeletes(w.plan, w.rowCheck.UnusedDeletes, nil)

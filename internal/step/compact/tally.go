@@ -61,7 +61,8 @@ func (t *Tally) Fail(g planner.Group, err error) {
 }
 
 func (t *Tally) fail(entry planner.Skip, err error) {
-	t.rep.Failed, t.failure = append(t.rep.Failed, entry), cmp.Or(t.failure, err)
+	t.rep.Failed = append(t.rep.Failed, entry)
+	t.failure = cmp.Or(t.failure, err)
 }
 
 // Leave records that g is left for the next run. A group counts only once.
@@ -78,7 +79,9 @@ func (t *Tally) leaveBatches(current *planner.Plan, unplannedFiles int) {
 }
 
 func (t *Tally) startBatch() {
-	t.earlierGroups, t.earlierCommits, t.earlierSkipped = t.rep.Groups, t.Commits(), t.rep.Skipped
+	t.earlierGroups = t.rep.Groups
+	t.earlierCommits = t.Commits()
+	t.earlierSkipped = t.rep.Skipped
 	t.earlierPostponed = t.rep.Postponed
 }
 
@@ -87,7 +90,8 @@ func (t *Tally) hasCommittedBatch() bool { return t.Commits() > t.earlierCommits
 // setPlan records the plan of the current batch, in place of an earlier plan of the same batch.
 func (t *Tally) setPlan(tbl *table.Table, plan *planner.Plan, skipped []planner.Skip, sortNotes []string) {
 	rep := t.rep
-	rep.Groups, rep.SortedBy = t.earlierGroups+len(plan.Groups), plan.SortedBy()
+	rep.Groups = t.earlierGroups + len(plan.Groups)
+	rep.SortedBy = plan.SortedBy()
 	rep.Skipped = slices.Concat(t.earlierSkipped, plan.Skipped, skipped)
 	rep.Postponed = t.earlierPostponed
 	rep.Postponed.Add(plan.Postponed)
@@ -107,7 +111,8 @@ func (t *Tally) setTableSize(live snapshot.Totals) {
 	if live.PrunedFiles == 0 {
 		t.rep.SmallFilesLeft = &live.SmallFiles
 	}
-	t.rep.EqualityFiles, t.rep.EqualityKeys = live.EqualityFiles, live.EqualityRecords
+	t.rep.EqualityFiles = live.EqualityFiles
+	t.rep.EqualityKeys = live.EqualityRecords
 	t.rep.Before = result.TableSize{Files: live.Files, Bytes: live.Bytes, Rows: live.Rows, PrunedFiles: live.PrunedFiles}
 }
 
@@ -181,7 +186,8 @@ func (t *Tally) commitDeletes(plan *planner.Plan, removed, added []iceberg.DataF
 	rep.DeletesAdded += len(added)
 	rep.ManifestsRepaired += len(plan.Malformed)
 
-	rep.EqualityFiles, rep.EqualityKeys = plan.Live.EqualityFiles, plan.Live.EqualityRecords
+	rep.EqualityFiles = plan.Live.EqualityFiles
+	rep.EqualityKeys = plan.Live.EqualityRecords
 	count := func(files []iceberg.DataFile, sign int) {
 		for _, df := range files {
 			if df.ContentType() == iceberg.EntryContentEqDeletes {

@@ -96,7 +96,8 @@ func (c *coordinator) planTasks(ctx context.Context, tbl *table.Table) ([]Task, 
 		return nil, err
 	}
 
-	tasks, layout := []Task{}, layoutDigest(tbl)
+	tasks := []Task{}
+	layout := layoutDigest(tbl)
 	err = c.compaction.ForEachBatch(ctx, tbl, func(plan *planner.Plan) error {
 		first := len(tasks)
 		for _, g := range plan.Groups {

@@ -150,7 +150,8 @@ func selectResults(results []TaskResult, origin Task) (selected []TaskResult, er
 		if r.IntegrityFailed {
 			return nil, fmt.Errorf("group %s: %s: %w", r.Group, r.Error, outcome.ErrIntegrity)
 		}
-		seen[key], selected = true, append(selected, r)
+		seen[key] = true
+		selected = append(selected, r)
 	}
 	return selected, nil
 }

@@ -146,7 +146,9 @@ func (c *coordinator) summarizeShard(own []TaskResult, total int) error {
 	}
 
 	s := c.session
-	s.Result.Groups, s.Result.Distribution.ShardTasks, s.Result.Distribution.ShardFailures = total, len(own), failed
+	s.Result.Groups = total
+	s.Result.Distribution.ShardTasks = len(own)
+	s.Result.Distribution.ShardFailures = failed
 	if failed > 0 {
 		return s.ConcludeWithError(result.ShardFinished, fmt.Errorf("%d of %s failed: %w", failed, textfmt.Count(len(own), "group"), outcome.ErrPartial))
 	}

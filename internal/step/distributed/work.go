@@ -43,7 +43,8 @@ func Work(ctx context.Context, o Options, current *table.Table, tasks []Task, do
 				err = w.runTask(ctx, &out)
 			}
 			if err != nil {
-				out.Error, out.IntegrityFailed = err.Error(), errors.Is(err, outcome.ErrIntegrity)
+				out.Error = err.Error()
+				out.IntegrityFailed = errors.Is(err, outcome.ErrIntegrity)
 			}
 			mu.Lock()
 			defer mu.Unlock()
@@ -105,7 +106,9 @@ func (w worker) runTask(ctx context.Context, out *TaskResult) (err error) {
 	for _, file := range manifests {
 		out.Outputs = append(out.Outputs, OutputManifest(file))
 	}
-	out.Succeeded, out.Ordered, out.Skipped = true, res.Ordered(), compact.SkipReasons(tablename.Of(w.current), res.Skipped)
+	out.Succeeded = true
+	out.Ordered = res.Ordered()
+	out.Skipped = compact.SkipReasons(tablename.Of(w.current), res.Skipped)
 	out.SkippedFiles = skippedFiles(g, res.Group)
 	out.Checksum = out.computeChecksum()
 	return nil

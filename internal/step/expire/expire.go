@@ -221,7 +221,8 @@ func (e *expiration) selectMetadata(ctx context.Context, tbl *table.Table, mayWa
 		return expirationPlan{}, fmt.Errorf("plan expiration of %s: %w", e.session.Name(), err)
 	case mayWait && !isBatchDue(meta, plan, e.opts, now):
 		e.rep.Waiting = len(plan.snapshots)
-		plan.snapshots, plan.refs = nil, nil
+		plan.snapshots = nil
+		plan.refs = nil
 	case e.opts.CleanExpiredMetadata && plan.skipReason == "":
 		kept := history.Without(meta.Snapshots(), plan.ids())
 		if err := e.usage.add(ctx, tbl, kept); err != nil {

@@ -41,7 +41,8 @@ func NewForecast(tbl *table.Table, o Options, now time.Time) Forecast {
 		return Forecast{BlockedBy: InvalidRetention}
 	}
 
-	f.Expiring, f.ForStreams = history.IDSet(plan.ids()), history.IDSet(oldIDs)
+	f.Expiring = history.IDSet(plan.ids())
+	f.ForStreams = history.IDSet(oldIDs)
 	for id := range f.Expiring {
 		delete(f.ForStreams, id)
 	}
@@ -56,7 +57,8 @@ func (f Forecast) EstimateBytesFreed() (bytes int64) {
 	}
 
 	// The files that were removed before the retained history of main are freed, unless another snapshot has them.
-	isRecent, recent := true, map[int64]bool{}
+	isRecent := true
+	recent := map[int64]bool{}
 	for s := range history.Ancestry(f.meta, f.meta.CurrentSnapshot()) {
 		isRecent = isRecent && !f.Expiring[s.SnapshotID]
 		recent[s.SnapshotID] = isRecent

@@ -29,7 +29,8 @@ func removeSnapshotUpdates(ids []int64) (updates []table.Update) {
 	}
 	localIDs := ids
 	for id := range slices.Chunk(ids, 1) {
-		updates, localIDs = append(updates, snapshotRemoval{table.NewRemoveSnapshotsUpdate(id, false), localIDs}), nil
+		updates = append(updates, snapshotRemoval{table.NewRemoveSnapshotsUpdate(id, false), localIDs})
+		localIDs = nil
 	}
 	return updates
 }

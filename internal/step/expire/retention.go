@@ -37,8 +37,11 @@ func (p expirationPlan) addTo(rep *result.Expire, tbl *table.Table) {
 		rep.Snapshots[i] = result.NewExpiredSnapshot(s)
 	}
 	rep.Retained = len(tbl.Metadata().Snapshots()) - len(p.snapshots)
-	rep.Refs, rep.Schemas, rep.Specs = p.refs, p.schemas, p.specs
-	rep.Streams, rep.Skipped = p.streams, p.skipReason
+	rep.Refs = p.refs
+	rep.Schemas = p.schemas
+	rep.Specs = p.specs
+	rep.Streams = p.streams
+	rep.Skipped = p.skipReason
 }
 
 func (p expirationPlan) ids() []int64 { return history.IDs(p.snapshots) }
@@ -138,7 +141,9 @@ func (r retention) addBranch(meta table.Metadata, ref table.SnapshotRef, o Optio
 	minSnapshots := *cmp.Or(ref.MinSnapshotsToKeep, new(max(1, o.RetainLast)))
 	maxAge := *cmp.Or(ref.MaxSnapshotAgeMs, new(o.OlderThan.Milliseconds()))
 
-	kept, keeping, recentlyHead := 0, true, false
+	kept := 0
+	keeping := true
+	recentlyHead := false
 	for s := range history.Ancestry(meta, meta.SnapshotByID(ref.SnapshotID)) {
 		r.reachable[s.SnapshotID] = true
 

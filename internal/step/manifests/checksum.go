@@ -43,7 +43,9 @@ func (d *entryChecksum) add(specs manifest.Specs, e iceberg.ManifestEntry) {
 func (d *entryChecksum) merge(o entryChecksum) {
 	lo, carry := bits.Add64(d.lo, o.lo, 0)
 	hi, _ := bits.Add64(d.hi, o.hi, carry)
-	d.lo, d.hi, d.n = lo, hi, d.n+o.n
+	d.lo = lo
+	d.hi = hi
+	d.n += o.n
 }
 
 // appendNumbers encodes a list with its length, so that adjacent lists cannot be confused.

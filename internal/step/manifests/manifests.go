@@ -28,7 +28,8 @@ type Options struct {
 // Run merges the manifests of the branch that tbl presents. tbl may have been loaded without the claim:
 // it only determines whether there is work.
 func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (result.Step, error) {
-	o.TargetSize, o.Memory = cmp.Or(o.TargetSize, DefaultTargetSize), cmp.Or(o.Memory, 1<<30)
+	o.TargetSize = cmp.Or(o.TargetSize, DefaultTargetSize)
+	o.Memory = cmp.Or(o.Memory, 1<<30)
 	s := commit.Begin(cfg, result.StepManifests, tbl)
 	s.Result.Manifests = &result.Manifests{}
 	rep, err := s.End(ctx, run(ctx, s, tbl, o))
@@ -36,7 +37,9 @@ func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (r
 	// The counts come from the plan. Except in a dry run, they apply only if it was committed.
 	if commits, _ := rep.Committed(); commits == 0 && rep.Status != outcome.Planned {
 		counts := rep.Manifests
-		counts.After, counts.Rewritten, counts.Created = counts.Before, 0, 0
+		counts.After = counts.Before
+		counts.Rewritten = 0
+		counts.Created = 0
 	}
 	return rep, err
 }

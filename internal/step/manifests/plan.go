@@ -79,7 +79,8 @@ func newPlan(ctx context.Context, tbl *table.Table, o Options, only map[string]b
 		if manifests, err = matchingManifests(ctx, tbl, o.Where, manifests); err != nil {
 			return p, err
 		}
-		p.where, p.matching = o.Where, len(manifests)
+		p.where = o.Where
+		p.matching = len(manifests)
 	}
 
 	malformed, err := manifest.FindMalformed(ctx, tbl, manifests)
@@ -162,7 +163,9 @@ func newGroup(spec int, content iceberg.ManifestContent, manifests []iceberg.Man
 	var live float64
 	for _, m := range g.manifests {
 		g.Bytes += m.Length()
-		added, existing, deleted := m.AddedDataFiles(), m.ExistingDataFiles(), m.DeletedDataFiles()
+		added := m.AddedDataFiles()
+		existing := m.ExistingDataFiles()
+		deleted := m.DeletedDataFiles()
 		switch all := float64(added) + float64(existing) + float64(deleted); {
 		case added < 0 || existing < 0 || deleted < 0: // The counts are optional in format version 1.
 			live += float64(m.Length())
@@ -208,7 +211,8 @@ func (p plan) take(budget float64, created map[string]int64) (plan, map[string]b
 			rest[path] = true
 		}
 		if n > 0 {
-			g.manifests, g.Manifests = slices.Clip(g.manifests[:n]), slices.Clip(g.Manifests[:n])
+			g.manifests = slices.Clip(g.manifests[:n])
+			g.Manifests = slices.Clip(g.Manifests[:n])
 			groups = append(groups, g)
 		}
 	}

@@ -107,7 +107,8 @@ func (r *rewrite) read(ctx context.Context, manifests []iceberg.ManifestFile, so
 
 	for i, m := range manifests {
 		r.inputChecksum.merge(checksums[i])
-		r.replaced[m.FilePath()], r.firstRowIDs[m.FilePath()] = true, m.FirstRowID()
+		r.replaced[m.FilePath()] = true
+		r.firstRowIDs[m.FilePath()] = m.FirstRowID()
 	}
 	return nil
 }
@@ -172,7 +173,8 @@ func (r *rewrite) stage(ctx context.Context, tbl *table.Table, files *tableio.Fi
 
 // verify reads the new manifests back and returns ErrIntegrity if their entries differ from the input.
 func (r *rewrite) verify(ctx context.Context, tbl *table.Table) error {
-	manifests, checksums := make([]iceberg.ManifestFile, len(r.written)), make([]entryChecksum, len(r.written))
+	manifests := make([]iceberg.ManifestFile, len(r.written))
+	checksums := make([]entryChecksum, len(r.written))
 	for i, m := range r.written {
 		manifests[i] = m.Manifest(r.meta.Version())
 	}

@@ -92,7 +92,8 @@ func (w *rounds) Prepare(ctx context.Context, r *commit.Round) (commit.Prepared,
 func (w *rounds) record(p plan, merged *rewrite, rest map[string]bool) {
 	counts := w.session.Result.Manifests
 	if w.created == nil { // Replace the estimates.
-		w.created, counts.Rewritten = make(map[string]int64), 0
+		w.created = make(map[string]int64)
+		counts.Rewritten = 0
 	}
 
 	// A manifest that one round writes and another merges counts as neither created nor rewritten.
@@ -115,7 +116,8 @@ func (w *rounds) record(p plan, merged *rewrite, rest map[string]bool) {
 			rest[m.Path] = true
 		}
 	}
-	counts.Created, counts.After = len(w.created), p.total-len(merged.replaced)+len(merged.written)
+	counts.Created = len(w.created)
+	counts.After = p.total - len(merged.replaced) + len(merged.written)
 	w.pending = rest
 }
 

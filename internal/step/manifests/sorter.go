@@ -30,7 +30,8 @@ type sortableEntry struct {
 
 // add adds an entry and writes the batch if it is full. It is safe for concurrent use.
 func (s *entrySorter) add(ctx context.Context, e iceberg.ManifestEntry) error {
-	values, partition := e.DataFile().Partition(), make([]any, 0, s.spec.NumFields())
+	values := e.DataFile().Partition()
+	partition := make([]any, 0, s.spec.NumFields())
 	for _, field := range s.spec.Fields() {
 		partition = append(partition, scalar.Normalize(values[field.FieldID]))
 	}
@@ -38,7 +39,8 @@ func (s *entrySorter) add(ctx context.Context, e iceberg.ManifestEntry) error {
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.batch, s.bytes = append(s.batch, sortableEntry{e, partition}), s.bytes+size
+	s.batch = append(s.batch, sortableEntry{e, partition})
+	s.bytes += size
 	if s.bytes < s.limit {
 		return nil
 	}
@@ -47,7 +49,8 @@ func (s *entrySorter) add(ctx context.Context, e iceberg.ManifestEntry) error {
 
 func (s *entrySorter) flush(ctx context.Context) error {
 	batch := s.batch
-	s.batch, s.bytes = nil, 0
+	s.batch = nil
+	s.bytes = 0
 	slices.SortFunc(batch, func(a, b sortableEntry) int {
 		if c := slices.CompareFunc(a.partition, b.partition, scalar.Compare); c != 0 {
 			return c

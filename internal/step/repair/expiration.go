@@ -233,7 +233,8 @@ func simulate(tbl *table.Table, first *result.Repair) (table.Metadata, error) {
 		next.SequenceNumber = meta.LastSequenceNumber() + 1
 	}
 	if meta.Version() >= 3 {
-		next.FirstRowID, next.AddedRows = new(meta.NextRowID()), new(int64(0))
+		next.FirstRowID = new(meta.NextRowID())
+		next.AddedRows = new(int64(0))
 	}
 	return manifest.ModifiedMetadata(tbl, func(b *table.MetadataBuilder) error {
 		return errors.Join(b.AddSnapshot(next), manifest.MoveBranch(tbl, next.SnapshotID).Apply(b))

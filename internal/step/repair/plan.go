@@ -50,7 +50,8 @@ func (p *plan) decide() {
 			e.missing = e.missing || f.Kind == check.Missing
 			e.unreadable = e.unreadable || e.missing || f.Kind == check.Corrupt || f.Kind == check.Unchecked
 			if f.Repairable && e.correction.add(f) {
-				e.sequence, p.rewrite[e.place.manifest] = max(e.sequence, e.correction.sequence), true
+				e.sequence = max(e.sequence, e.correction.sequence)
+				p.rewrite[e.place.manifest] = true
 			}
 		}
 	}
@@ -70,7 +71,8 @@ func (p *plan) decide() {
 		case action == "":
 			p.Remaining = append(p.Remaining, newProblem(f, p.planner.advice(f)))
 		default:
-			p.Fixes, p.fixed = append(p.Fixes, newProblem(f, action)), append(p.fixed, f)
+			p.Fixes = append(p.Fixes, newProblem(f, action))
+			p.fixed = append(p.fixed, f)
 		}
 	}
 
@@ -89,7 +91,8 @@ func (p *plan) remove(e *entry, why removal) {
 	if e.removal != kept {
 		return
 	}
-	e.removal, p.rewrite[e.place.manifest] = why, true
+	e.removal = why
+	p.rewrite[e.place.manifest] = true
 
 	switch rows := e.correction.apply(e.file).Count(); {
 	case why == removedOutput:
@@ -182,7 +185,8 @@ func (p *plan) dropDuplicates(group []*entry) {
 func (p *plan) keepPositionDeletes(oldest, keep *entry) {
 	for _, e := range slices.Concat(p.head.byTarget[keep.file.FilePath()], p.head.byTarget[""]) {
 		if e.file.ContentType() == iceberg.EntryContentPosDeletes && e.sequence >= oldest.sequence && e.sequence < keep.sequence {
-			e.sequence, p.rewrite[e.place.manifest] = keep.sequence, true
+			e.sequence = keep.sequence
+			p.rewrite[e.place.manifest] = true
 		}
 	}
 }

@@ -136,7 +136,9 @@ func (c *compaction) read(ctx context.Context, lost []string, later *putBack) er
 	}
 	for _, m := range manifests {
 		if slices.Contains(lost, m.FilePath()) {
-			c.spec, c.lostManifests, c.lostDeletes = m.PartitionSpecID(), append(c.lostManifests, m), c.lostDeletes || isDeleteManifest(m)
+			c.spec = m.PartitionSpecID()
+			c.lostManifests = append(c.lostManifests, m)
+			c.lostDeletes = c.lostDeletes || isDeleteManifest(m)
 		}
 	}
 	found, err := c.readEntries(ctx, c.snapshot, func(df iceberg.DataFile) bool { return slices.Contains(lost, df.FilePath()) })
@@ -200,15 +202,18 @@ func (c *compaction) lostEntries() (sum manifest.File, _ error) {
 		if f.AddedFiles < 0 || f.ExistingFiles < 0 || f.AddedRows < 0 || f.ExistingRows < 0 {
 			return sum, lossyf("the manifest list has no counts for %s", f.Path)
 		}
-		sum.AddedFiles, sum.ExistingFiles = sum.AddedFiles+f.AddedFiles, sum.ExistingFiles+f.ExistingFiles
-		sum.AddedRows, sum.ExistingRows = sum.AddedRows+f.AddedRows, sum.ExistingRows+f.ExistingRows
+		sum.AddedFiles += f.AddedFiles
+		sum.ExistingFiles += f.ExistingFiles
+		sum.AddedRows += f.AddedRows
+		sum.ExistingRows += f.ExistingRows
 	}
 	return sum, nil
 }
 
 // planUndo sets inputs and outputs, or returns errLossy.
 func (c *compaction) planUndo(ctx context.Context) error {
-	c.inputs, c.outputs = c.before.without(c.after), c.after.without(c.before)
+	c.inputs = c.before.without(c.after)
+	c.outputs = c.after.without(c.before)
 	lost, err := c.lostEntries()
 	if err != nil {
 		return err
@@ -234,7 +239,9 @@ func (c *compaction) planUndo(ctx context.Context) error {
 		return c.checkDeleteRewrite(ctx)
 	}
 
-	oldestInput, newestOutput, surplus := int64(math.MaxInt64), int64(0), -lost.AddedRows-lost.ExistingRows
+	oldestInput := int64(math.MaxInt64)
+	newestOutput := int64(0)
+	surplus := -lost.AddedRows - lost.ExistingRows
 	if lost.AddedFiles > 0 {
 		newestOutput = c.snapshot.SequenceNumber
 	}
@@ -242,10 +249,12 @@ func (c *compaction) planUndo(ctx context.Context) error {
 		if c.head[id] != nil {
 			return lossyf("its input %s was added again", id.path)
 		}
-		oldestInput, surplus = min(oldestInput, e.SequenceNum()), surplus+e.DataFile().Count()
+		oldestInput = min(oldestInput, e.SequenceNum())
+		surplus += e.DataFile().Count()
 	}
 	for _, e := range c.outputs {
-		newestOutput, surplus = max(newestOutput, e.SequenceNum()), surplus-e.DataFile().Count()
+		newestOutput = max(newestOutput, e.SequenceNum())
+		surplus -= e.DataFile().Count()
 	}
 	switch {
 	case len(c.inputs) == 0 || surplus < 0:

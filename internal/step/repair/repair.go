@@ -77,7 +77,9 @@ func finish(ctx context.Context, s *commit.Session, rep result.Repair, e *expira
 // examine checks the branch, and returns a planner for the findings and the table's latest version.
 func examine(ctx context.Context, s *commit.Session, tbl *table.Table, o Options) (*planner, *table.Table, error) {
 	checkOptions := o.checkOptions(s.ReloadMain)
-	checkOptions.Ref, checkOptions.ForRepair, checkOptions.FindIntact = branchview.Name(tbl), true, true
+	checkOptions.Ref = branchview.Name(tbl)
+	checkOptions.ForRepair = true
+	checkOptions.FindIntact = true
 	checkOptions.CanRepoint = s.Config().Catalog.IsMetastore()
 	checked, err := check.Table(ctx, branchview.Main(tbl), checkOptions)
 	if err != nil {
@@ -165,7 +167,8 @@ func commitFixes(ctx context.Context, s *commit.Session, planner *planner, tbl *
 
 // conclude reports the plan, and returns the error for the problems that it leaves.
 func conclude(s *commit.Session, rep result.Repair, o Options) error {
-	rep.DryRun, rep.ReadData = o.DryRun, o.ReadData
+	rep.DryRun = o.DryRun
+	rep.ReadData = o.ReadData
 	s.Result.Repair = &rep
 
 	remaining := remainingError(&rep)

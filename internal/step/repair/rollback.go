@@ -53,7 +53,8 @@ func (r *rollback) run(ctx context.Context, s *commit.Session, tbl *table.Table,
 		obstacle = fmt.Sprintf(unknownFiles, check.Manifest)
 	}
 	unchanged := (&planner{findings: findings}).Unchanged(obstacle).Repair
-	r.report.Fixes, r.report.Remaining = unchanged.Fixes, unchanged.Remaining
+	r.report.Fixes = unchanged.Fixes
+	r.report.Remaining = unchanged.Remaining
 	if obstacle == "" {
 		unchanged.Obstacle = e.findObstacle(tbl, &r.report)
 	}
@@ -97,19 +98,22 @@ func (r *rollback) checkTarget(ctx context.Context, tbl *table.Table, o Options)
 	after := table.New(tbl.Identifier(), meta, tbl.MetadataLocation(), tbl.FS, nil)
 
 	checkOptions := o.checkOptions(func(context.Context) (*table.Table, error) { return after, nil })
-	checkOptions.Ref, checkOptions.FindIntact = branchview.Name(tbl), true
+	checkOptions.Ref = branchview.Name(tbl)
+	checkOptions.FindIntact = true
 	checked, err := check.Table(ctx, after, checkOptions)
 	return checked.Findings, err
 }
 
 // Rebase lists the commits between the head of the branch and the target.
 func (r *rollback) Rebase(_ context.Context, tbl *table.Table) error {
-	r.report.RolledBackTo, r.report.GivenUp = nil, nil
+	r.report.RolledBackTo = nil
+	r.report.GivenUp = nil
 	for s := range history.Ancestry(tbl.Metadata(), tbl.CurrentSnapshot()) {
 		if s.SnapshotID == r.target {
 			return nil
 		}
-		r.report.RolledBackTo, r.report.GivenUp = &r.target, append(r.report.GivenUp, result.NewCommit(s))
+		r.report.RolledBackTo = &r.target
+		r.report.GivenUp = append(r.report.GivenUp, result.NewCommit(s))
 	}
 	return fmt.Errorf("snapshot %d is not a retained ancestor of branch %s; compactor check names the newest intact snapshot: %w",
 		r.target, branchview.Name(tbl), outcome.ErrSkipped)

@@ -51,19 +51,22 @@ func (p *plan) checkDrops() string {
 			droppedCommits[e.sequence] = e.removal == removedMissing
 		}
 		if e.removal == removedMissing {
-			drops, recoverable = true, recoverable || p.planner.hasCopy[e.file.FilePath()]
+			drops = true
+			recoverable = recoverable || p.planner.hasCopy[e.file.FilePath()]
 			hasInputs = hasInputs || p.putBack.outputs[idOf(e.file)] != nil
 		}
 	}
 
 	for _, m := range p.dropped {
-		drops, recoverable = true, recoverable || p.planner.hasCopy[m.FilePath()]
+		drops = true
+		recoverable = recoverable || p.planner.hasCopy[m.FilePath()]
 		hasInputs = hasInputs || p.putBack.manifests[m.FilePath()]
 	}
 	missing += countDataFiles(p.dropped)
 
 	total := p.head.totals.files[iceberg.EntryContentData] + countDataFiles(p.head.missing)
-	ratio, limit := float64(missing)/float64(max(total, 1)), cmp.Or(o.MaxMissingRatio, defaultMissingRatio)
+	ratio := float64(missing) / float64(max(total, 1))
+	limit := cmp.Or(o.MaxMissingRatio, defaultMissingRatio)
 	if missing <= fewFiles {
 		limit = cmp.Or(o.MaxMissingRatio, fewFilesRatio)
 	}

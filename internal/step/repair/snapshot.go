@@ -86,7 +86,8 @@ func (p *planner) scan(ctx context.Context, tbl *table.Table, manifests []iceber
 	if err != nil {
 		return err
 	}
-	miscounted, supported := map[string]bool{}, map[int]bool{}
+	miscounted := map[string]bool{}
+	supported := map[int]bool{}
 	for _, f := range p.findings {
 		if f.Kind == check.WrongCounts {
 			miscounted[f.File] = true
@@ -103,7 +104,8 @@ func (p *planner) scan(ctx context.Context, tbl *table.Table, manifests []iceber
 		}
 
 		reader := tableReader
-		reader.IgnoreCounts, reader.Bounds = miscounted[m.FilePath()], m.ManifestContent() == iceberg.ManifestContentDeletes
+		reader.IgnoreCounts = miscounted[m.FilePath()]
+		reader.Bounds = m.ManifestContent() == iceberg.ManifestContentDeletes
 		if !supported[int(m.PartitionSpecID())] {
 			reader = reader.PathsOnly()
 		}
@@ -121,7 +123,8 @@ func (p *planner) scan(ctx context.Context, tbl *table.Table, manifests []iceber
 }
 
 func (p *planner) scanManifest(ctx context.Context, reader manifest.Reader, m iceberg.ManifestFile) (*manifestScan, error) {
-	scan, position := &manifestScan{}, 0
+	scan := &manifestScan{}
+	position := 0
 	for e, err := range reader.Entries(ctx, m) {
 		if err != nil {
 			return nil, err
@@ -183,7 +186,8 @@ func (p *planner) readSnapshot(ctx context.Context, tbl *table.Table) (_ *snapsh
 		}
 
 		for _, e := range scan.entries {
-			id, identity := idOf(e.file), check.IdentityOf(e.file)
+			id := idOf(e.file)
+			identity := check.IdentityOf(e.file)
 			e.place.manifest = i
 			s.entries[e.place] = &e
 			s.byFile[id] = append(s.byFile[id], &e)
@@ -199,7 +203,8 @@ func (s *snapshot) entriesOf(f check.Finding) (out []*entry) {
 	seen := map[fileID]bool{}
 	for _, e := range f.Entries {
 		if id := (fileID{e.File, e.Offset}); !seen[id] {
-			seen[id], out = true, append(out, s.byFile[id]...)
+			seen[id] = true
+			out = append(out, s.byFile[id]...)
 		}
 	}
 	return out

@@ -84,7 +84,8 @@ func (p *plan) stageSnapshot(ctx context.Context, files *tableio.Files, now time
 
 // writeManifests returns the manifests of the new snapshot.
 func (p *plan) writeManifests(ctx context.Context, commit *manifest.Commit, vectors map[place]iceberg.DataFile) ([]manifest.File, error) {
-	parts, keys := make([][]manifest.File, len(p.head.manifests)), make([]string, len(p.head.manifests))
+	parts := make([][]manifest.File, len(p.head.manifests))
+	keys := make([]string, len(p.head.manifests))
 	err := manifest.ForEach(ctx, p.head.manifests, func(ctx context.Context, i int, m iceberg.ManifestFile) (err error) {
 		f := manifest.NewFile(m)
 		lacksCounts := min(f.AddedFiles, f.ExistingFiles, f.DeletedFiles) < 0 || min(f.AddedRows, f.ExistingRows, f.DeletedRows) < 0
@@ -118,7 +119,9 @@ func (p *plan) rewriteManifest(ctx context.Context, commit *manifest.Commit, ind
 	if err != nil {
 		return nil, err
 	}
-	reader.AllFields, reader.IgnoreCounts = true, true // Planning has compared the counts.
+	// Planning has compared the counts.
+	reader.AllFields = true
+	reader.IgnoreCounts = true
 	w, err := commit.Writer(int(m.PartitionSpecID()), m.ManifestContent(), 0)
 	if err != nil {
 		return nil, err

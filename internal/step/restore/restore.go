@@ -98,7 +98,8 @@ func (r *restoration) selection(ctx context.Context) func(trash.File) bool {
 		return func(f trash.File) bool { return r.opts.Run == "" || f.Run == r.opts.Run }
 	}
 
-	seed, newest := maphash.MakeSeed(), map[uint64]unique.Handle[string]{}
+	seed := maphash.MakeSeed()
+	newest := map[uint64]unique.Handle[string]{}
 	isNewest := func(f trash.File) bool {
 		run, found := newest[maphash.String(seed, f.Path)]
 		return !found || f.Run >= run.Value()
@@ -131,14 +132,16 @@ func (r *restoration) restore(ctx context.Context, batch map[string]trash.File) 
 		f := batch[path]
 		run := r.runs[f.Run]
 		run.Run = f.Run
-		run.TrashedAt, run.Due = f.TrashedAt, f.Due
+		run.TrashedAt = f.TrashedAt
+		run.Due = f.Due
 		switch {
 		case errors.Is(errs[i], fs.ErrExist):
 			r.rep.InPlace++
 		case errs[i] != nil:
 			r.fail(path, errs[i])
 		default:
-			run.Files, run.Bytes = run.Files+1, run.Bytes+f.Bytes
+			run.Files++
+			run.Bytes += f.Bytes
 			if !r.writes() && len(r.rep.Files) < result.MaxPaths {
 				r.rep.Files = append(r.rep.Files, path)
 			}
@@ -165,18 +168,21 @@ func (r *restoration) conclude() error {
 			rep.Runs = append(rep.Runs, run)
 		}
 		if !r.isListing() {
-			rep.Restored, rep.Bytes = rep.Restored+run.Files, rep.Bytes+run.Bytes
+			rep.Restored += run.Files
+			rep.Bytes += run.Bytes
 		}
 	}
 
 	status, code := outcome.Done, result.Restored
 	switch {
 	case r.isListing():
-		status, code = outcome.NothingToDo, result.TrashListed
+		status = outcome.NothingToDo
+		code = result.TrashListed
 	case rep.Restored == 0:
 		status = outcome.NothingToDo
 	case r.opts.DryRun:
-		status, code = outcome.Planned, result.RestorePlanned
+		status = outcome.Planned
+		code = result.RestorePlanned
 	}
 	if rep.Failed > 0 {
 		return s.ConcludeWithError(code, outcome.ErrPartial)

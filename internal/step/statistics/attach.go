@@ -50,8 +50,11 @@ func (a *attachment) commit(ctx context.Context) error {
 // dropPartitionFile gives up the partition statistics. If they were the only work, it concludes the step.
 func (a *attachment) dropPartitionFile(rejectedBy string, err error) {
 	rep := a.session.Result.Statistics
-	a.partitionFile, rep.Partitions, rep.PartitionPath = nil, 0, ""
-	rep.RejectedBy, rep.RejectionError = rejectedBy, err
+	a.partitionFile = nil
+	rep.Partitions = 0
+	rep.PartitionPath = ""
+	rep.RejectedBy = rejectedBy
+	rep.RejectionError = err
 	if !a.plan.needsColumns {
 		_ = a.session.Conclude(outcome.NothingToDo, result.PartitionStatisticsRejected)
 	}
@@ -137,7 +140,8 @@ func (a *attachment) Committed(int64) {
 	rep.AttachedTo = a.file.SnapshotID
 	reportColumns(rep, a.plan.fields, a.file.StatisticsFile)
 	if a.partitionFile != nil {
-		rep.Partitions, rep.PartitionPath = a.partitionFile.Partitions, a.partitionFile.StatisticsPath
+		rep.Partitions = a.partitionFile.Partitions
+		rep.PartitionPath = a.partitionFile.StatisticsPath
 	}
 }
 

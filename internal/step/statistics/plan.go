@@ -37,7 +37,8 @@ type plan struct {
 
 // newPlan plans from the metadata of a table that has a snapshot. selectFiles completes the plan.
 func newPlan(tbl *table.Table, o Options) (_ *plan, err error) {
-	meta, head := tbl.Metadata(), tbl.CurrentSnapshot()
+	meta := tbl.Metadata()
+	head := tbl.CurrentSnapshot()
 	p := &plan{snapshotID: head.SnapshotID}
 	if p.fields, err = stats.Columns(tbl.Schema(), o.Columns); err != nil {
 		return nil, fmt.Errorf("%w: %w", err, outcome.ErrSkipped)

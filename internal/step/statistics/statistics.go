@@ -47,7 +47,8 @@ func run(ctx context.Context, s *commit.Session, tbl *table.Table, o Options) er
 	}
 
 	rep := s.Result.Statistics
-	rep.Snapshot, rep.Selected = p.snapshotID, len(p.fields)
+	rep.Snapshot = p.snapshotID
+	rep.Selected = len(p.fields)
 	switch {
 	case len(p.fields) == 0 && !p.needsPartitions:
 		return s.Conclude(outcome.NothingToDo, result.NoCountableColumns)
@@ -92,7 +93,8 @@ func compute(ctx context.Context, s *commit.Session, tbl *table.Table, p *plan, 
 			return nil, fmt.Errorf("count distinct values of %s: %w", s.Name(), err)
 		}
 
-		s.Result.Statistics.Files, s.Result.Statistics.ChunksDecoded = counts.Files, counts.ChunksDecoded
+		s.Result.Statistics.Files = counts.Files
+		s.Result.Statistics.ChunksDecoded = counts.ChunksDecoded
 		if a.file, err = stats.NewFile(*tbl.CurrentSnapshot(), columns, stats.CreatedByPrefix+" "+s.Config().Version); err != nil {
 			return nil, err
 		}
@@ -107,7 +109,8 @@ func compute(ctx context.Context, s *commit.Session, tbl *table.Table, p *plan, 
 }
 
 func reportColumns(rep *result.Statistics, fields []iceberg.NestedField, file table.StatisticsFile) {
-	rep.Path, rep.Columns = file.StatisticsPath, make([]result.StatisticsColumn, len(fields))
+	rep.Path = file.StatisticsPath
+	rep.Columns = make([]result.StatisticsColumn, len(fields))
 	for i, f := range fields {
 		rep.Columns[i].Name = f.Name
 		if n, counted := stats.Distinct(file, f.ID); counted {

@@ -131,7 +131,8 @@ func withVended(o store.AzureOptions, props map[string]string, p address) store.
 		o.SASToken = cmp.Or(o.SASToken, props[store.PropAzureToken+name])
 		o.ConnectionString = cmp.Or(o.ConnectionString, props["adls.connection-string."+name])
 	}
-	o.AccountName, o.AccountKey = props["adls.auth.shared-key.account.name"], props["adls.auth.shared-key.account.key"]
+	o.AccountName = props["adls.auth.shared-key.account.name"]
+	o.AccountKey = props["adls.auth.shared-key.account.key"]
 	o.ManagedIdentity = store.IsTrue(props["adls.auth.managed-identity.enabled"])
 	o.ClientID = props["adls.client-id"]
 	return o

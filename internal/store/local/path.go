@@ -30,13 +30,15 @@ func parseLocal(location string) (localLocation, error) {
 		return localLocation{path: location}, nil
 	}
 
-	root, path := location[:len("file:")], location[len("file:"):]
+	root := location[:len("file:")]
+	path := location[len("file:"):]
 	if rest, ok := strings.CutPrefix(path, "//"); ok {
 		host, _, _ := strings.Cut(rest, "/")
 		if host != "" && !strings.EqualFold(host, "localhost") {
 			return localLocation{}, fmt.Errorf("%w: %q is on another host", fs.ErrInvalid, location)
 		}
-		root, path = location[:len("file://")+len(host)], rest[len(host):]
+		root = location[:len("file://")+len(host)]
+		path = rest[len(host):]
 	}
 	if path == "" {
 		return localLocation{}, fmt.Errorf("%w: %q has no path", fs.ErrInvalid, location)

@@ -46,7 +46,8 @@ func (c *copySupport) check() error {
 func (c *copySupport) record(err error) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.probed, c.err = true, err
+	c.probed = true
+	c.err = err
 	return err
 }
 
@@ -111,7 +112,8 @@ func (w *draft) CopyRange(path, version string, off, n int64) error {
 		}
 
 		var consumed int64
-		buffered, minSize := int64(len(w.buf)), int64(store.MinPartSize)
+		buffered := int64(len(w.buf))
+		minSize := int64(store.MinPartSize)
 		if w.backend.EqualParts {
 			minSize = w.backend.opts.PartSize
 		}

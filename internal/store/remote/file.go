@@ -57,7 +57,8 @@ func (b *Backend) Open(ctx context.Context, path string) (icebergio.File, error)
 	if err != nil {
 		return nil, err
 	}
-	f.head, f.headEnd = data, int64(len(data))
+	f.head = data
+	f.headEnd = int64(len(data))
 	return f, nil
 }
 
@@ -166,9 +167,11 @@ func (f *file) readRemote(p []byte, off int64) (int, error) {
 		return n, nil // Another reader fetched the block while this one was waiting.
 	}
 
-	from, length := off, int64(readAhead)
+	from := off
+	length := int64(readAhead)
 	if off >= tailOff {
-		from, length = tailOff, tailSize
+		from = tailOff
+		length = tailSize
 	}
 	data, _, err := f.backend.fetch(f.ctx, f.loc, byteRange{off: from, length: length}, f.info.etag)
 	if err != nil {

@@ -41,7 +41,8 @@ func (r *keyRange) split(page []string) []keyRange {
 	for _, boundary := range guessBoundaries(r.sampleStart, r.after, page) {
 		if isInside := rest.after < boundary && (r.upTo == "" || boundary < r.upTo); isInside {
 			ranges = append(ranges, keyRange{after: rest.after, upTo: boundary})
-			rest.after, rest.token = boundary, ""
+			rest.after = boundary
+			rest.token = ""
 		}
 	}
 

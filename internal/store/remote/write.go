@@ -54,7 +54,8 @@ func (w *draft) Write(p []byte) (int, error) {
 		}
 		n := min(len(p), int(w.backend.opts.PartSize)-len(w.buf))
 		w.buf = append(w.buf, p[:n]...)
-		p, written = p[n:], written+n
+		p = p[n:]
+		written += n
 		w.size += int64(n)
 
 		// A full buffer is sent only when more data follows, so that an object of exactly one part

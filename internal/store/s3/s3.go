@@ -60,7 +60,8 @@ func (c *Connector) Backend(ctx context.Context, props map[string]string, vended
 	cache := &c.backends
 	if usesVended := c.Options.S3.AccessKeyID == "" && o.AccessKeyID != ""; usesVended && vended != nil && vended.canExpire() {
 		cache = &vended.backends
-		o.AccessKeyID, o.SecretAccessKey = "", ""
+		o.AccessKeyID = ""
+		o.SecretAccessKey = ""
 		o.SessionToken = ""
 	} else {
 		vended = nil
@@ -148,7 +149,8 @@ func (c *Connector) newBackend(cfg aws.Config, o settings, httpClient *http.Clie
 
 	cfg.Retryer = func() aws.Retryer { return newRetryer(o.MaxAttempts, c.Options.RetryThrottled) }
 	if vended != nil {
-		cache, standard := aws.NewCredentialsCache(vended), cfg.Retryer
+		cache := aws.NewCredentialsCache(vended)
+		standard := cfg.Retryer
 		cfg.Credentials = cache
 		cfg.Retryer = func() aws.Retryer {
 			return renewingRetryer{RetryerV2: standard().(aws.RetryerV2), vended: vended, cache: cache}

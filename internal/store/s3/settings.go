@@ -71,7 +71,8 @@ func newSettings(options store.S3Options, props map[string]string) (settings, er
 		o.role = role{arn: store.RoleARN(props), sessionName: cmp.Or(props["s3.role-session-name"], props["client.role-session-name"])}
 	}
 	if o.AccessKeyID == "" && o.signer == "" && props[store.PropAccessKeyID] != "" {
-		o.AccessKeyID, o.SecretAccessKey = props[store.PropAccessKeyID], props[store.PropSecretKey]
+		o.AccessKeyID = props[store.PropAccessKeyID]
+		o.SecretAccessKey = props[store.PropSecretKey]
 		o.SessionToken = props[store.PropSessionToken]
 		if o.SecretAccessKey == "" {
 			return o, fmt.Errorf("the property %s is set without %s", store.PropAccessKeyID, store.PropSecretKey)
@@ -117,9 +118,11 @@ func (o *settings) setEncryption(props map[string]string) error {
 	case "s3":
 		o.sse = types.ServerSideEncryptionAes256
 	case "kms":
-		o.sse, o.sseKey = types.ServerSideEncryptionAwsKms, props[propEncryptionKey]
+		o.sse = types.ServerSideEncryptionAwsKms
+		o.sseKey = props[propEncryptionKey]
 	case "dsse-kms":
-		o.sse, o.sseKey = types.ServerSideEncryptionAwsKmsDsse, props[propEncryptionKey]
+		o.sse = types.ServerSideEncryptionAwsKmsDsse
+		o.sseKey = props[propEncryptionKey]
 	default:
 		return fmt.Errorf("the catalog requires %s=%s, which is not supported: use none, s3, kms or dsse-kms", propEncryption, kind)
 	}

@@ -206,7 +206,8 @@ func cacheLifetime(cacheControl string) time.Duration {
 			lifetime = maxSignatureAge
 		case "max-age":
 			if seconds, err := strconv.Atoi(value); err == nil {
-				lifetime, limit = maxSignatureAge, min(limit, time.Duration(seconds)*time.Second)
+				lifetime = maxSignatureAge
+				limit = min(limit, time.Duration(seconds)*time.Second)
 			}
 		}
 	}

@@ -49,7 +49,9 @@ func (v *VendedCredentials) UpdateIfNewer(props map[string]string) {
 }
 
 func (v *VendedCredentials) set(props map[string]string) {
-	v.props, v.receivedAt, v.stale = maps.Clone(props), v.now(), false
+	v.props = maps.Clone(props)
+	v.receivedAt = v.now()
+	v.stale = false
 }
 
 // expiresAt returns the known or assumed expiration, or the zero time for permanent credentials.
@@ -89,7 +91,8 @@ func (v *VendedCredentials) Retrieve(ctx context.Context) (aws.Credentials, erro
 	defer v.renewMu.Unlock()
 
 	v.mu.Lock()
-	due, expiresAt := v.renewAt(), v.expiresAt()
+	due := v.renewAt()
+	expiresAt := v.expiresAt()
 	v.mu.Unlock()
 
 	now := v.now()
@@ -120,7 +123,8 @@ func (v *VendedCredentials) current(now time.Time) (aws.Credentials, error) {
 	}
 
 	if due := v.renewAt(); !due.IsZero() {
-		c.CanExpire, c.Expires = true, due
+		c.CanExpire = true
+		c.Expires = due
 		if !due.After(now) {
 			c.Expires = now.Add(store.MinRenewInterval)
 		}

@@ -106,7 +106,8 @@ func (b *Backend) Copy(ctx context.Context, c store.Copy) error {
 	}
 	if b.client.serverIs("AmazonS3") {
 		// Copying the source's tags would need a permission that vended credentials lack.
-		in.TaggingDirective, in.Tagging = types.TaggingDirectiveReplace, optional(b.client.settings.tags)
+		in.TaggingDirective = types.TaggingDirectiveReplace
+		in.Tagging = optional(b.client.settings.tags)
 		in.IfNoneMatch = new("*")
 	}
 

@@ -142,7 +142,8 @@ func (l *inFlightLimit) grant() {
 			return
 		}
 		l.used += r.slots
-		l.waiting[queue], l.turn = l.waiting[queue][1:], queue.other()
+		l.waiting[queue] = l.waiting[queue][1:]
+		l.turn = queue.other()
 		close(r.granted)
 	}
 }

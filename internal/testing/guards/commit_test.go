@@ -26,7 +26,7 @@ var commitGuards = []guard{
 	{
 		name:        "a round that has yielded loads the table again",
 		file:        "internal/commit/transaction.go",
-		snippet:     "t.base, t.isConfirmed = nil, false",
+		snippet:     "t.base = nil\n\t\tt.isConfirmed = false",
 		replacement: "t.isConfirmed = false",
 		test:        "TestYield_ReloadsAndRebases",
 	},
@@ -75,8 +75,8 @@ var commitGuards = []guard{
 	{
 		name:        "new files are deleted only if the commit definitely failed",
 		file:        "internal/commit/transaction.go",
-		snippet:     "files.Created(), t.inDoubt == nil",
-		replacement: "files.Created(), true",
+		snippet:     "isCertain := t.inDoubt == nil",
+		replacement: "isCertain := true",
 		test:        "TestSteps_FaultAtEveryCall/compact:.*catalog",
 	},
 	{

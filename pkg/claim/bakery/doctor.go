@@ -333,7 +333,8 @@ const failoverRemedy = "compactor claim install, with every node listed at its c
 // checkSlots checks the replication slot for each peer.
 func (e *examination) checkSlots(ctx context.Context) error {
 	for _, peer := range slices.Sorted(maps.Keys(e.peers)) {
-		name, slot := e.peers[peer], linkName(e.mesh, peer, e.id)
+		name := e.peers[peer]
+		slot := linkName(e.mesh, peer, e.id)
 		var active, lost bool
 		var retained int64
 		err := e.conn.QueryRow(ctx, `

@@ -77,7 +77,9 @@ func (m *member) reload(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("read version of node %s: %w", m.Name, err)
 	}
-	m.schemaVersion, m.joined, m.peers = 0, false, map[int]string{}
+	m.schemaVersion = 0
+	m.joined = false
+	m.peers = map[int]string{}
 	if !m.installed {
 		return nil
 	}

@@ -53,7 +53,8 @@ var (
 )
 
 func (p Plan) withDefaults() (Plan, error) {
-	p.Mesh, p.Timeout = cmp.Or(p.Mesh, "main"), cmp.Or(p.Timeout, defaultTimeout)
+	p.Mesh = cmp.Or(p.Mesh, "main")
+	p.Timeout = cmp.Or(p.Timeout, defaultTimeout)
 	if p.Migrations == nil {
 		steps, err := Migrations()
 		if err != nil {

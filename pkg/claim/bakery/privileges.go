@@ -64,7 +64,8 @@ func (m *member) checkPrivileges(ctx context.Context) ([]Finding, error) {
 	}
 
 	for i := range findings {
-		findings[i].Node, findings[i].Severity = m.Name, Error
+		findings[i].Node = m.Name
+		findings[i].Severity = Error
 	}
 	return findings, nil
 }

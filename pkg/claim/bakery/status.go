@@ -72,8 +72,11 @@ func Status(ctx context.Context, conn *pgx.Conn, table string) ([]Claim, error) 
 	var rowMissing, rowDisconnected []string
 	dest := []any{&c.Table, &c.Ticket, &c.Node, &c.Entered, &c.Holder, &c.Pid, &age, &held, &c.Orphan, &rowMissing, &rowDisconnected}
 	_, err = pgx.ForEachRow(rows, dest, func() error {
-		c.Age, c.HeldFor = seconds(age), seconds(held)
-		claims, missing, disconnected = append(claims, c), append(missing, rowMissing), append(disconnected, rowDisconnected)
+		c.Age = seconds(age)
+		c.HeldFor = seconds(held)
+		claims = append(claims, c)
+		missing = append(missing, rowMissing)
+		disconnected = append(disconnected, rowDisconnected)
 		return nil
 	})
 	if err != nil {
@@ -93,7 +96,8 @@ func explainMissingAcks(claims []Claim, i int, names, disconnected []string) []M
 		ack := MissingAck{Node: name, Disconnected: slices.Contains(disconnected, name)}
 		for _, c := range claims {
 			if c.Table == claims[i].Table && c.Node == name && (c.Entered || c.Ticket < claims[i].Ticket) {
-				ack.BlockingTicket, ack.Holder = c.Ticket, c.Holder
+				ack.BlockingTicket = c.Ticket
+				ack.Holder = c.Holder
 				break
 			}
 		}

@@ -72,7 +72,8 @@ func checkNodes(ctx context.Context, nodes []bakery.Node, limits bakery.Threshol
 		wg.Go(func() {
 			r := nodeReport{Node: n.Name, Findings: []bakery.Finding{}}
 			found, err := bakery.Examine(ctx, n, limits)
-			r.Findings, r.err = append(r.Findings, found...), err
+			r.Findings = append(r.Findings, found...)
+			r.err = err
 			if err != nil {
 				r.Error = err.Error()
 			}

@@ -93,7 +93,9 @@ func parseExec(c *cli.Context, env cmdline.Env) (ident table.Identifier, cmd *ex
 
 	cmd = exec.Command(path, args[3:]...) //nolint:noctx // The supervisor stops it with SIGTERM, then SIGKILL.
 	cmd.Args[0] = args[2]
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = env.Stdin, env.Stdout, env.Stderr
+	cmd.Stdin = env.Stdin
+	cmd.Stdout = env.Stdout
+	cmd.Stderr = env.Stderr
 	return ident, cmd, nil
 }
 

@@ -86,7 +86,8 @@ func (r *InstallReport) install(ctx context.Context, plan bakery.Plan) error {
 	r.Upgraded = append(r.Upgraded, execution.Upgraded...)
 	r.Advice = append(r.Advice, execution.Advice...)
 	r.Changes = append(r.Changes, execution.Changed...)
-	r.Membership, r.Window = execution.Membership, execution.Window.Seconds()
+	r.Membership = execution.Membership
+	r.Window = execution.Window.Seconds()
 	return nil
 }
 

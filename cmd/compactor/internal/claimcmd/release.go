@@ -91,9 +91,11 @@ func parseTicket(c *cli.Context) (int64, error) {
 }
 
 func releaseRisk(c bakery.Claim) string {
-	age, verb := c.Age, "is waiting for"
+	age := c.Age
+	verb := "is waiting for"
 	if c.Entered {
-		age, verb = c.HeldFor, "holds"
+		age = c.HeldFor
+		verb = "holds"
 	}
 	if c.Orphan {
 		verb = "left a claim on"

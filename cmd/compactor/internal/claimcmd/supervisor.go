@@ -76,7 +76,8 @@ func (p *supervisor) run(claimCtx context.Context, signals <-chan os.Signal) (st
 // the parent-death signal when the creating thread exits.
 func (p *supervisor) start() (exited <-chan waitResult, err error) {
 	p.cmd.SysProcAttr = childProcAttr(p.ownGroup)
-	started, done := make(chan error), make(chan waitResult, 1)
+	started := make(chan error)
+	done := make(chan waitResult, 1)
 	go func() {
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()

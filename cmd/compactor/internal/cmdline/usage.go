@@ -16,9 +16,11 @@ import (
 // OnUsageError rewrites a flag parsing error for users. urfave/cli's messages mention Go
 // functions and spell flags with a single dash.
 func OnUsageError(c *cli.Context, err error, _ bool) error {
-	command, flags := "compactor", c.App.Flags
+	command := "compactor"
+	flags := c.App.Flags
 	if c.Command != nil && c.Command.Name != "" && c.Command.HelpName != c.App.Name {
-		command, flags = c.Command.HelpName, c.Command.Flags
+		command = c.Command.HelpName
+		flags = c.Command.Flags
 	}
 	errorf := func(format string, args ...any) error {
 		return outcome.Usagef("%s; see %s --help", fmt.Sprintf(format, args...), command)

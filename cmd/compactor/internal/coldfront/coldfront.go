@@ -126,7 +126,8 @@ func parseSteps(c *cli.Context) (ident table.Identifier, steps []maintenance.Ste
 	// Only the first dot is a separator. The table name may contain any character.
 	schema, unqualified, found := strings.Cut(name, ".")
 	if !found {
-		schema, unqualified = defaultSchema, name
+		schema = defaultSchema
+		unqualified = name
 	}
 	if schema == "" || unqualified == "" {
 		return nil, nil, outcome.Usagef("--table %q has an empty name; write [schema.]name", name)

@@ -33,7 +33,8 @@ func loadConfig(c *cli.Context, env cmdline.Env, opts Options) (*config.Config, 
 	}
 	values, names := map[string]string{}, map[string]string{}
 	for _, s := range append(settings, opts.Implied...) {
-		values[s.Key], names[s.Key] = s.Value, s.Flag
+		values[s.Key] = s.Value
+		names[s.Key] = s.Flag
 	}
 
 	dsn, set := cmdline.String(c, cmdline.DSNFlagName)
