@@ -14,7 +14,7 @@ import (
 type client struct{ backend *backend }
 
 func (c client) GetTable(ctx context.Context, database, name string) (*hms.Table, error) {
-	current, err := c.backend.getSettledTable(ctx, newTableName(database, name))
+	current, err := getTableEntry(ctx, c.backend.dialer, newTableName(database, name))
 	return current.definition, err
 }
 

@@ -22,7 +22,7 @@ import (
 const lockKey = "engine.hive.lock-enabled"
 
 func (b *backend) ReadPointer(ctx context.Context, ident table.Identifier) (metastore.Pointer, error) {
-	base, err := getIcebergTable(ctx, b.dialer, ident)
+	base, err := b.getSettledTable(ctx, ident)
 	if err != nil {
 		return metastore.Pointer{}, err
 	}
@@ -134,13 +134,17 @@ func (b *backend) IsRejection(err error) bool { return isRejection(err) }
 // LeftFileUnused is false for a conflict, which the metastore's internal retry of an alter also causes.
 func (b *backend) LeftFileUnused(a *catalog.Attempt, _ error) bool { return !a.Sent.Load() }
 
-// getSettledTable reads a table's entry. A commit with an unknown outcome can apply after its lock
+// getSettledTable is like getIcebergTable. A commit with an unknown outcome can apply after its lock
 // is gone, and then be overwritten by the next holder. The caller must not mistake that brief state
 // for success and delete files, so such a table is read under its lock.
-func (b *backend) getSettledTable(ctx context.Context, name tableName) (tableEntry, error) {
+func (b *backend) getSettledTable(ctx context.Context, ident table.Identifier) (tableEntry, error) {
+	var name tableName
+	if len(ident) == 2 { // getIcebergTable rejects other names.
+		name = newTableName(ident[0], ident[1])
+	}
 	expected, inDoubt := b.inDoubt.Load(name)
 	if !inDoubt {
-		return getTableEntry(ctx, b.dialer, name)
+		return getIcebergTable(ctx, b.dialer, ident)
 	}
 
 	lock := b.newLock(name)
@@ -148,7 +152,7 @@ func (b *backend) getSettledTable(ctx context.Context, name tableName) (tableEnt
 	if err := lock.acquire(ctx); err != nil {
 		return tableEntry{}, err
 	}
-	current, err := getTableEntry(ctx, b.dialer, name)
+	current, err := getIcebergTable(ctx, b.dialer, ident)
 	if err == nil && current.location() != expected {
 		b.inDoubt.CompareAndDelete(name, expected) // The commit's condition can no longer hold.
 	}
