@@ -37,6 +37,11 @@ func Get() Info {
 
 func fromBuild(bi *debug.BuildInfo) Info {
 	info := Info{Version: bi.Main.Version, Go: bi.GoVersion, Libraries: map[string]string{}}
+	for _, dep := range bi.Deps {
+		if dep.Path == "compactor" { // The main module is a program that uses the public packages.
+			info.Version = dep.Version
+		}
+	}
 	if info.Version == "" || info.Version == "(devel)" {
 		info.Version = "devel"
 	}

@@ -52,7 +52,7 @@ func TestAnotherModule(t *testing.T) {
 
 	copyFile("maintainer_test.go", filepath.Join(module, "maintenance"))
 	copyFile("testdata/parity_test.go", filepath.Join(module, "maintenance"))
-	runGo("build", "-C", root, "-ldflags=-s", "-o", module, "./cmd/compactor")
+	runGo("build", "-C", root, "-buildvcs=false", "-ldflags=-s", "-o", module, "./cmd/compactor")
 
 	out := runGo("test", "-vet=off", "-v", "-run=^Example|^TestParity", "./...")
 	require.Contains(t, out, "--- PASS: TestParity_EveryStep")
