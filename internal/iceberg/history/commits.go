@@ -85,11 +85,7 @@ func (c Commits) MayContinue(parent, child *table.Snapshot) bool {
 
 // Complete returns the IDs of the selected snapshots, and of the others that may belong to the same commits.
 func (c Commits) Complete(snapshots []table.Snapshot, isSelected func(*table.Snapshot) bool) map[int64]bool {
-	byID := make(map[int64]*table.Snapshot, len(snapshots))
-	for i := range snapshots {
-		byID[snapshots[i].SnapshotID] = &snapshots[i]
-	}
-
+	byID := ByID(snapshots)
 	var pending []int64
 	neighbors := map[int64][]int64{}
 	for id, s := range byID {

@@ -97,6 +97,15 @@ func IDSet(ids []int64) map[int64]bool {
 	return set
 }
 
+// ByID indexes snapshots by their IDs. The values point into the slice.
+func ByID(snapshots []table.Snapshot) map[int64]*table.Snapshot {
+	byID := make(map[int64]*table.Snapshot, len(snapshots))
+	for i := range snapshots {
+		byID[snapshots[i].SnapshotID] = &snapshots[i]
+	}
+	return byID
+}
+
 // Set maps snapshot IDs to their manifest lists.
 type Set map[int64]string
 

@@ -32,7 +32,16 @@ func (r *Replacement) filter(ctx context.Context, c *Commit, manifests []iceberg
 	for _, df := range remove {
 		toRemove[fileKey(df)] = true
 	}
-	r.discardStale(manifests, toRemove)
+
+	// Discard the cached results that removed a file which this attempt keeps, or that copied entries from a manifest
+	// which has left the snapshot.
+	listed := pathSet(manifests)
+	isKept := func(e iceberg.ManifestEntry) bool { return !toRemove[fileKey(e.DataFile())] }
+	isGone := func(m iceberg.ManifestFile) bool { return !listed[m.FilePath()] }
+	maps.DeleteFunc(r.filtered, func(_ string, p *filterResult) bool {
+		return p != nil && (slices.ContainsFunc(p.sources, isGone) || slices.ContainsFunc(p.removed, isKept))
+	})
+
 	uncached := slices.DeleteFunc(slices.Clone(manifests), func(m iceberg.ManifestFile) bool {
 		_, known := r.filtered[m.FilePath()]
 		onlyDeletedEntries := HasNoLiveEntries(m)
@@ -72,17 +81,6 @@ func (r *Replacement) filter(ctx context.Context, c *Commit, manifests []iceberg
 	}
 	kept, removed = r.collect(c, manifests)
 	return kept, removed, nil
-}
-
-// discardStale discards the cached results that removed a file which this attempt keeps, or that
-// copied entries from a manifest which has left the snapshot.
-func (r *Replacement) discardStale(manifests []iceberg.ManifestFile, toRemove map[string]bool) {
-	listed := pathSet(manifests)
-	isKept := func(e iceberg.ManifestEntry) bool { return !toRemove[fileKey(e.DataFile())] }
-	isGone := func(m iceberg.ManifestFile) bool { return !listed[m.FilePath()] }
-	maps.DeleteFunc(r.filtered, func(_ string, p *filterResult) bool {
-		return p != nil && (slices.ContainsFunc(p.sources, isGone) || slices.ContainsFunc(p.removed, isKept))
-	})
 }
 
 // collect combines the cached results. Manifests without live entries have none and are dropped.

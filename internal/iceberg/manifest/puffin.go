@@ -38,35 +38,8 @@ func (c *Commit) FindDeadPuffinFiles(ctx context.Context, manifests []iceberg.Ma
 	if len(left) == 0 {
 		return nil
 	}
-	if err := c.indexVectors(ctx, manifests); err != nil {
-		return err
-	}
 
-	countLive := func(id puffinID) {
-		if n, affected := left[id]; affected {
-			left[id] = n + 1
-		}
-	}
-	for _, m := range manifests {
-		for _, id := range c.vectors[m.FilePath()] {
-			countLive(id)
-		}
-	}
-	for _, a := range changes.Add {
-		if id, isVector := puffinOf(a.File); isVector {
-			countLive(id)
-		}
-	}
-
-	c.deadPuffins = map[puffinID]bool{}
-	for id, n := range left {
-		c.deadPuffins[id] = n == 0
-	}
-	return nil
-}
-
-// indexVectors adds the delete manifests that no earlier attempt has read to c.vectors.
-func (c *Commit) indexVectors(ctx context.Context, manifests []iceberg.ManifestFile) error {
+	// Add the delete manifests that no earlier attempt has read to c.vectors.
 	unread := map[string]iceberg.ManifestFile{}
 	for _, m := range manifests {
 		if _, known := c.vectors[m.FilePath()]; !known && m.ManifestContent() == iceberg.ManifestContentDeletes {
@@ -88,6 +61,27 @@ func (c *Commit) indexVectors(ctx context.Context, manifests []iceberg.ManifestF
 	}
 	for i, m := range list {
 		c.vectors[m.FilePath()] = found[i]
+	}
+
+	countLive := func(id puffinID) {
+		if n, affected := left[id]; affected {
+			left[id] = n + 1
+		}
+	}
+	for _, m := range manifests {
+		for _, id := range c.vectors[m.FilePath()] {
+			countLive(id)
+		}
+	}
+	for _, a := range changes.Add {
+		if id, isVector := puffinOf(a.File); isVector {
+			countLive(id)
+		}
+	}
+
+	c.deadPuffins = map[puffinID]bool{}
+	for id, n := range left {
+		c.deadPuffins[id] = n == 0
 	}
 	return nil
 }

@@ -11,7 +11,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/apache/arrow-go/v18/arrow/decimal128"
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
@@ -59,19 +58,6 @@ func ValueKey(v any) string {
 			return fmt.Sprintf("s%s", p)
 		}
 		return fmt.Sprintf("x%x", p)
-	}
-}
-
-// DecimalOf returns the unscaled value of a decimal partition value. iceberg-go uses different types
-// for the values that it reads and writes.
-func DecimalOf(value any) (decimal128.Num, bool) {
-	switch d := value.(type) {
-	case iceberg.Decimal:
-		return d.Val, true
-	case iceberg.DecimalLiteral:
-		return d.Val, true
-	default:
-		return decimal128.Num{}, false
 	}
 }
 

@@ -96,14 +96,6 @@ func cacheKey(m iceberg.ManifestFile) string {
 	return m.FilePath()
 }
 
-func readManifest(ctx context.Context, tbl *table.Table, reader manifest.Reader, m iceberg.ManifestFile) (out []*Entry, err error) {
-	err = visitManifest(ctx, tbl, reader, m, func(e *Entry, _ iceberg.DataFile) error {
-		out = append(out, e)
-		return nil
-	})
-	return out, err
-}
-
 // maxSharedTuples bounds the memory for reading a manifest that spans many partitions.
 const maxSharedTuples = 1024
 

@@ -188,23 +188,6 @@ func EqualityDeletes(files []File) []*Entry {
 	return s.All()
 }
 
-// topLevelKeys returns the equality fields of deletes that are top-level columns of sc.
-func topLevelKeys(sc *iceberg.Schema, deletes []*Entry) (fields []iceberg.NestedField) {
-	wanted := make(map[int]bool)
-	for _, d := range deletes {
-		for _, id := range d.File.EqualityFieldIDs() {
-			wanted[id] = true
-		}
-	}
-
-	for _, field := range sc.Fields() {
-		if wanted[field.ID] {
-			fields = append(fields, field)
-		}
-	}
-	return fields
-}
-
 // Entries returns the manifest entries of all the deletes.
 func (a Applied) Entries() []*Entry { return append(a.PositionBased(), a.Equality...) }
 

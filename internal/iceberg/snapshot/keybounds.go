@@ -3,14 +3,12 @@ package snapshot
 import (
 	"context"
 	"encoding/binary"
-	"maps"
 	"slices"
 	"strings"
 
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/iceberg/manifest"
 	"compactor/internal/scalar"
 )
 
@@ -47,7 +45,22 @@ func orderedBound(typ iceberg.Type, raw []byte) string {
 // deletes. It reads the manifests of the files and of the deletes.
 func MayMatchEqualityDeletes(ctx context.Context, tbl *table.Table, files []File) ([]File, error) {
 	entries := EqualityDeletes(files)
-	fields := topLevelKeys(tbl.Schema(), entries)
+
+	// Only the equality fields that are top-level columns are compared.
+	wanted := make(map[int]bool)
+	for _, d := range entries {
+		for _, id := range d.File.EqualityFieldIDs() {
+			wanted[id] = true
+		}
+	}
+
+	var fields []iceberg.NestedField
+	for _, field := range tbl.Schema().Fields() {
+		if wanted[field.ID] {
+			fields = append(fields, field)
+		}
+	}
+
 	for _, f := range files {
 		entries = append(entries, f.Entry)
 	}
@@ -73,25 +86,13 @@ func MayMatchEqualityDeletes(ctx context.Context, tbl *table.Table, files []File
 // readKeyBounds returns the bounds of each entry, in the order of fields.
 func readKeyBounds(ctx context.Context, tbl *table.Table, entries []*Entry, fields []iceberg.NestedField) (map[*Entry][]keyBounds, error) {
 	bounds := make(map[*Entry][]keyBounds, len(entries))
-	wanted := make(map[iceberg.ManifestFile]map[string]*Entry)
 	for _, e := range entries {
-		if wanted[e.manifest] == nil {
-			wanted[e.manifest] = make(map[string]*Entry)
-		}
-		wanted[e.manifest][e.Path()] = e
 		bounds[e] = make([]keyBounds, len(fields))
 	}
 
-	reader, err := manifest.NewReader(ctx, tbl)
-	if err != nil {
-		return nil, err
-	}
-	reader.Bounds = true
-	manifests := slices.Collect(maps.Keys(wanted))
-	return bounds, reader.All(ctx, manifests, func(m int, me iceberg.ManifestEntry) {
-		df := me.DataFile()
-		columns := bounds[wanted[manifests[m]][df.FilePath()]]
-		for i, field := range fields[:len(columns)] {
+	return bounds, ForEachMetrics(ctx, tbl, entries, func(e *Entry, df iceberg.DataFile) {
+		columns := bounds[e]
+		for i, field := range fields {
 			nulls, counted := df.NullValueCounts()[field.ID]
 			columns[i] = keyBounds{
 				low:     orderedBound(field.Type, df.LowerBoundValues()[field.ID]),

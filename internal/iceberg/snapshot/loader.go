@@ -80,9 +80,13 @@ func (l *Loader) loadAll(ctx context.Context, tbl *table.Table, reader manifest.
 	cache := l.cache
 	parsed := make([][]*Entry, len(manifests))
 	err := manifest.ForEach(ctx, manifests, func(ctx context.Context, i int, m iceberg.ManifestFile) (err error) {
-		parsed[i], err = loadCached(cache, cache.parsed, cacheKey(m), func() ([]*Entry, error) {
+		parsed[i], err = loadCached(cache, cache.parsed, cacheKey(m), func() (entries []*Entry, err error) {
 			cache.reads.Add(1)
-			return readManifest(ctx, tbl, reader, m)
+			err = visitManifest(ctx, tbl, reader, m, func(e *Entry, _ iceberg.DataFile) error {
+				entries = append(entries, e)
+				return nil
+			})
+			return entries, err
 		})
 		return err
 	})

@@ -105,10 +105,9 @@ func (s *Survey) read(ctx context.Context, tbl *table.Table, reader manifest.Rea
 		s.blocks = append(s.blocks, indexed.blocks...)
 	}
 	s.index.surveyedSnapshot = tbl.CurrentSnapshot().SnapshotID
-	return s.listPartitions(tbl.Metadata().DefaultPartitionSpec())
-}
 
-func (s *Survey) listPartitions(currentSpec int) error {
+	// Count the entries of each partition, and queue the partitions that may have work.
+	currentSpec := tbl.Metadata().DefaultPartitionSpec()
 	for h, err := range s.index.spill.headers(s.blocks...) {
 		if err != nil {
 			return err
