@@ -94,10 +94,6 @@ func (s *DeltaStrings) EncodePrefixed(dst []byte) []byte {
 	return s.EncodeLengths(EncodeDelta(dst, s.prefixes, Int32Bits))
 }
 
-// AppendFixed appends the values to dst in PLAIN encoding. They must come from a single call of
-// AppendPrefixed with a positive width.
-func (s *DeltaStrings) AppendFixed(dst []byte) []byte { return s.appendPlain(dst, false) }
-
 // appendPlain appends the complete values to dst, optionally with length prefixes.
 func (s *DeltaStrings) appendPlain(dst []byte, withLengths bool) []byte {
 	rest := s.bytes

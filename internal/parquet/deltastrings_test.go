@@ -167,12 +167,12 @@ func FuzzDeltaStrings(f *testing.F) {
 	})
 }
 
-func TestDeltaStrings_AppendFixed(t *testing.T) {
+func TestDeltaStrings_FixedWidth(t *testing.T) {
 	values := []string{"aaaa", "aaab", "aaab", "bbbb", "bbcc"}
 	prefixes, lengths := []int64{0, 3, 4, 0, 2}, []int64{4, 1, 0, 4, 2}
 	stream := append(EncodeDelta(EncodeDelta(nil, prefixes, Int32Bits), lengths, Int32Bits), "aaaabbbbbcc"...)
 	var s DeltaStrings
 	require.NoError(t, s.AppendPrefixed(stream, len(values), 4))
-	assert.Equal(t, "levels"+"aaaaaaabaaabbbbbbbcc", string(s.AppendFixed([]byte("levels"))))
+	assert.Equal(t, "levels"+"aaaaaaabaaabbbbbbbcc", string(s.appendPlain([]byte("levels"), false)))
 	require.ErrorIs(t, s.AppendPrefixed(stream, len(values), 5), ErrCorrupt)
 }

@@ -334,15 +334,6 @@ func CutLengthPrefixed(b []byte) (value, rest []byte, err error) {
 	return b[4 : 4+n], b[4+n:], nil
 }
 
-// CountPresent returns the number of non-null values in a page, given its definition levels.
-func CountPresent(p *Page, def []byte, desc ColumnDescriptor) (int, error) {
-	if desc.MaxDef == 0 {
-		return p.NumValues(), nil
-	}
-	n, _, err := CountRLE(def, BitWidth(uint32(desc.MaxDef)), p.NumValues(), uint32(desc.MaxDef))
-	return n, err
-}
-
 // CountRows returns the number of rows that start in a page, given its repetition levels. It also
 // reports whether the page starts at a row boundary, which only v2 pages must.
 func CountRows(p *Page, rep []byte, desc ColumnDescriptor) (rows int, startsRow bool, err error) {
