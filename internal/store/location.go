@@ -88,7 +88,13 @@ func NewDirectory(location string) (d Directory) {
 	if location == "" {
 		return d
 	}
-	root, key := cleanLocation(location)
+
+	root, key := SplitLocation(location)
+	if unescaped, err := url.PathUnescape(key); err == nil {
+		key = unescaped
+	}
+	key = path.Clean("/" + key)
+
 	d.spelled = root + strings.TrimSuffix(key, "/") + "/"
 	if root == LocalRoot {
 		if resolved, err := filepath.EvalSymlinks(key); err == nil {
@@ -101,13 +107,4 @@ func NewDirectory(location string) (d Directory) {
 // IsIn reports whether d is parent or is inside it.
 func (d Directory) IsIn(parent Directory) bool {
 	return parent.spelled != "" && strings.HasPrefix(d.spelled, parent.spelled) || parent.resolved != "" && strings.HasPrefix(d.resolved, parent.resolved)
-}
-
-// cleanLocation returns the object store of a location, and its key as an unescaped, absolute path.
-func cleanLocation(location string) (root, key string) {
-	root, key = SplitLocation(location)
-	if unescaped, err := url.PathUnescape(key); err == nil {
-		key = unescaped
-	}
-	return root, path.Clean("/" + key)
 }

@@ -7,6 +7,7 @@ import (
 	"io"
 
 	"github.com/apache/iceberg-go/table"
+	"golang.org/x/sync/semaphore"
 
 	"compactor/internal/parallel"
 )
@@ -24,7 +25,9 @@ type Files struct {
 
 // New returns a Files that has created nothing. The caller must close it.
 func New() *Files {
-	return &Files{journal: newJournal(nil), uploads: &uploads{budget: newMetadataBudget()}}
+	// The budget for metadata includes local files, so that syncing them to disk does not prolong a claim.
+	budget := UploadBudget{memory: semaphore.NewWeighted(maxMetadataUploads * maxUploadBytes), minCost: maxUploadBytes, local: true}
+	return &Files{journal: newJournal(nil), uploads: &uploads{budget: budget}}
 }
 
 // Part returns the Files for a part of f's work that can fail on its own, such as a group. The files

@@ -9,6 +9,8 @@ import (
 	"sync"
 
 	iceio "github.com/apache/iceberg-go/io"
+
+	"compactor/internal/store"
 )
 
 // errNotCreated protects the files of the table from a writer that cleans up after itself.
@@ -61,7 +63,7 @@ func (s *Storage) Create(name string) (iceio.FileWriter, error) {
 	}
 	file, err := base.Create(name)
 	if err != nil {
-		return nil, s.files.journal.fail(pathError("create", name, err))
+		return nil, s.files.journal.fail(store.PathError("create", name, err))
 	}
 
 	background := s.files.background != nil && s.files.background.Done() == s.ctx.Done()
@@ -94,7 +96,7 @@ func (s *Storage) record(name string) (iceio.WriteFileIO, error) {
 // the file is being uploaded. A missing file is not an error.
 func (s *Storage) Remove(name string) error {
 	if !s.files.journal.owns(name) {
-		return pathError("remove", name, errNotCreated)
+		return store.PathError("remove", name, errNotCreated)
 	}
 
 	s.files.uploads.waitFor(name)
@@ -138,7 +140,7 @@ func (w *writer) CopyRange(path, version string, off, n int64) error {
 func (w *writer) Close() error { return w.close() }
 
 func (w *writer) finish() error {
-	upload := func() error { return pathError("close", w.path, w.file.Close()) }
+	upload := func() error { return store.PathError("close", w.path, w.file.Close()) }
 	if w.background && w.files.uploads.start(w.path, w.size, upload) {
 		return nil
 	}
@@ -149,15 +151,7 @@ func (w *writer) count(n int64, err error) error {
 	w.size += n
 	w.files.journal.bytes.Add(n)
 	if err != nil {
-		return w.files.journal.fail(pathError("write", w.path, err))
+		return w.files.journal.fail(store.PathError("write", w.path, err))
 	}
 	return nil
-}
-
-// pathError adds op and path to err, unless it is nil or already names the path.
-func pathError(op, path string, err error) error {
-	if named, ok := errors.AsType[*fs.PathError](err); err == nil || ok && named.Path == path {
-		return err
-	}
-	return &fs.PathError{Op: op, Path: path, Err: err}
 }

@@ -31,11 +31,6 @@ func NewUploadBudget(bytes int64) UploadBudget {
 	return UploadBudget{memory: semaphore.NewWeighted(bytes), minCost: bytes / parallel.Requests}
 }
 
-// newMetadataBudget includes local files, so that syncing them to disk does not prolong a claim.
-func newMetadataBudget() UploadBudget {
-	return UploadBudget{memory: semaphore.NewWeighted(maxMetadataUploads * maxUploadBytes), minCost: maxUploadBytes, local: true}
-}
-
 // uploads finishes files in the background, so that their writer can continue.
 type uploads struct {
 	budget  UploadBudget

@@ -83,7 +83,15 @@ func openContainer(
 
 	hasCredentials := o != store.AzureOptions{Endpoint: o.Endpoint}
 	if !hasCredentials {
-		o = withVended(o, props, p)
+		// Use the credentials that the catalog vended for the account.
+		for _, name := range []string{p.host, p.account} {
+			o.SASToken = cmp.Or(o.SASToken, props[store.PropAzureToken+name])
+			o.ConnectionString = cmp.Or(o.ConnectionString, props["adls.connection-string."+name])
+		}
+		o.AccountName = props["adls.auth.shared-key.account.name"]
+		o.AccountKey = props["adls.auth.shared-key.account.key"]
+		o.ManagedIdentity = store.IsTrue(props["adls.auth.managed-identity.enabled"])
+		o.ClientID = props["adls.client-id"]
 	}
 	if err := p.checkHost(o); err != nil {
 		return nil, err
@@ -123,19 +131,6 @@ func tokenCredential(o store.AzureOptions, tokenOptions azcore.ClientOptions) (a
 		opts.ID = azidentity.ClientID(o.ClientID)
 	}
 	return azidentity.NewManagedIdentityCredential(opts) //nolint:wrapcheck // The caller names the account.
-}
-
-// withVended returns o with the credentials that the catalog vended for the account.
-func withVended(o store.AzureOptions, props map[string]string, p address) store.AzureOptions {
-	for _, name := range []string{p.host, p.account} {
-		o.SASToken = cmp.Or(o.SASToken, props[store.PropAzureToken+name])
-		o.ConnectionString = cmp.Or(o.ConnectionString, props["adls.connection-string."+name])
-	}
-	o.AccountName = props["adls.auth.shared-key.account.name"]
-	o.AccountKey = props["adls.auth.shared-key.account.key"]
-	o.ManagedIdentity = store.IsTrue(props["adls.auth.managed-identity.enabled"])
-	o.ClientID = props["adls.client-id"]
-	return o
 }
 
 // storageHost matches the storage hosts of Azure's public and national clouds and of OneLake,

@@ -106,13 +106,9 @@ func newSettings(options store.S3Options, props map[string]string) (settings, er
 	if o.acl != "" && !slices.Contains(o.acl.Values(), o.acl) {
 		return o, fmt.Errorf("invalid catalog property %s=%s: use one of %v", propACL, o.acl, o.acl.Values())
 	}
-	err := o.setEncryption(props)
-	return o, err
-}
 
-// setEncryption applies the catalog's encryption settings for new objects, like Iceberg's S3FileIO.
-// Customer-provided keys (SSE-C) are unsupported: they must accompany every request, including reads.
-func (o *settings) setEncryption(props map[string]string) error {
+	// Apply the catalog's encryption settings for new objects, like Iceberg's S3FileIO. Customer-provided keys (SSE-C)
+	// are unsupported: they must accompany every request, including reads.
 	switch kind := strings.ToLower(props[propEncryption]); kind {
 	case "", "none":
 	case "s3":
@@ -124,9 +120,9 @@ func (o *settings) setEncryption(props map[string]string) error {
 		o.sse = types.ServerSideEncryptionAwsKmsDsse
 		o.sseKey = props[propEncryptionKey]
 	default:
-		return fmt.Errorf("the catalog requires %s=%s, which is not supported: use none, s3, kms or dsse-kms", propEncryption, kind)
+		return o, fmt.Errorf("the catalog requires %s=%s, which is not supported: use none, s3, kms or dsse-kms", propEncryption, kind)
 	}
-	return nil
+	return o, nil
 }
 
 // role is an IAM role to assume for S3 requests. The zero value means none.
