@@ -46,10 +46,14 @@ func (t *Tables) CommitTable(ctx context.Context, a *catalog.Attempt, reqs []tab
 		return nil, "", err
 	}
 
-	updated, err := applyUpdates(base, updates, pointer.Location)
-	if err != nil {
-		return nil, "", err
+	updated, err := table.UpdateTableMetadata(base, updates, pointer.Location)
+	if errors.Is(err, table.ErrInvalidMetadata) { // The local clock may be behind the table's.
+		updated, err = table.UpdateTableMetadata(base, append([]table.Update{reuseTimestamp{base}}, updates...), pointer.Location)
 	}
+	if err != nil {
+		return nil, "", fmt.Errorf("%w: %w", catalog.ErrInvalidUpdates, err)
+	}
+
 	if document, err = metadatajson.Patch(document, base, updated); err != nil {
 		return nil, "", err
 	}
@@ -101,18 +105,6 @@ func validateRequirements(reqs []table.Requirement, meta table.Metadata) error {
 		}
 	}
 	return nil
-}
-
-// applyUpdates builds the successor of base, which is stored at location.
-func applyUpdates(base table.Metadata, updates []table.Update, location string) (table.Metadata, error) {
-	updated, err := table.UpdateTableMetadata(base, updates, location)
-	if errors.Is(err, table.ErrInvalidMetadata) { // The local clock may be behind the table's.
-		updated, err = table.UpdateTableMetadata(base, append([]table.Update{reuseTimestamp{base}}, updates...), location)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("%w: %w", catalog.ErrInvalidUpdates, err)
-	}
-	return updated, nil
 }
 
 // reuseTimestamp is an update that makes subsequent updates use the table's last-updated time.

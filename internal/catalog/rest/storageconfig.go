@@ -82,17 +82,10 @@ func (b *backend) LoadTable(ctx context.Context, ident table.Identifier) (*table
 	if err != nil {
 		return nil, nil, err
 	}
-	meta, err := withResponseDefaults(tbl.Metadata(), body)
-	if err != nil {
-		return nil, nil, err
-	}
-	return table.New(ident, meta, tbl.MetadataLocation(), nil, nil), config, nil
-}
 
-// withResponseDefaults is like catalog.WithColumnDefaults, but reads the body of a load table response. Other
-// clients take their defaults from that response, and it needs no access to the table's storage.
-func withResponseDefaults(meta table.Metadata, body []byte) (table.Metadata, error) {
-	return metadatajson.ResolveDefaults(meta, func() ([]byte, error) {
+	// Unlike catalog.WithColumnDefaults, read the column defaults from the response. Other clients take theirs from
+	// it, and it needs no access to the table's storage.
+	meta, err := metadatajson.ResolveDefaults(tbl.Metadata(), func() ([]byte, error) {
 		var response struct {
 			Metadata json.RawMessage `json:"metadata"`
 		}
@@ -101,6 +94,10 @@ func withResponseDefaults(meta table.Metadata, body []byte) (table.Metadata, err
 		}
 		return response.Metadata, nil
 	})
+	if err != nil {
+		return nil, nil, err
+	}
+	return table.New(ident, meta, tbl.MetadataLocation(), nil, nil), config, nil
 }
 
 // storageResponse holds the storage settings of a load table response.
@@ -117,7 +114,17 @@ func (b *backend) tableStorageConfig(tbl *table.Table, body []byte) (map[string]
 	if err := json.Unmarshal(body, &response); err != nil {
 		return nil, fmt.Errorf("decode table configuration: %w", err)
 	}
-	credentials := credentialsFor(tbl.MetadataLocation(), response.Credentials)
+
+	// Use the storage credentials with the longest prefix that matches the metadata location.
+	var credentials map[string]string
+	longest := -1
+	for _, credential := range response.Credentials {
+		if strings.HasPrefix(tbl.MetadataLocation(), credential.Prefix) && len(credential.Prefix) > longest {
+			credentials = credential.Config
+			longest = len(credential.Prefix)
+		}
+	}
+
 	vended := cmp.Or(credentials[propAccessKeyID], response.Config[propAccessKeyID]) != ""
 
 	// A catalog may copy table properties into config, so an entry that equals a table property may
@@ -154,17 +161,4 @@ func safeWhenEchoed(name, value string, vended bool) bool {
 		return strings.EqualFold(value, "true") && !vended
 	}
 	return strings.HasPrefix(name, "s3.write.tags.")
-}
-
-// credentialsFor returns the storage credentials with the longest prefix that matches location.
-func credentialsFor(location string, all []icerest.StorageCredential) map[string]string {
-	var best map[string]string
-	longest := -1
-	for _, credential := range all {
-		if strings.HasPrefix(location, credential.Prefix) && len(credential.Prefix) > longest {
-			best = credential.Config
-			longest = len(credential.Prefix)
-		}
-	}
-	return best
 }

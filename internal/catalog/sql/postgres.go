@@ -44,10 +44,24 @@ const inspectPostgresSQL = `SELECT quote_ident(current_user), relnamespace::regn
 
 // openPostgres connects to a database that already has the catalog's tables.
 func (b *backend) openPostgres(ctx context.Context, uri databaseURI) error {
-	config, err := postgresConfig(uri, b.settings)
+	address, err := uri.postgresURL(b.settings.Properties)
 	if err != nil {
 		return err
 	}
+
+	config, err := pgx.ParseConfig(address)
+	if file, ok := errors.AsType[*fs.PathError](err); ok {
+		return fmt.Errorf("read a file named in the connection parameters: %w", file)
+	}
+	if err != nil {
+		return errInvalidPostgresURI // pgx's error quotes the address.
+	}
+
+	// One round trip per statement and no named prepared statements, as transaction pooling requires.
+	config.DefaultQueryExecMode = pgx.QueryExecModeExec
+	config.ConnectTimeout = cmp.Or(config.ConnectTimeout, b.settings.Timeout)
+	config.RuntimeParams["application_name"] = cmp.Or(config.RuntimeParams["application_name"], "compactor-catalog")
+
 	b.db = newPostgresPool(config)
 	if err := b.db.PingContext(ctx); err != nil {
 		return fmt.Errorf("connect to database: %w", connectionCause(err))
@@ -81,27 +95,6 @@ func (b *backend) openPostgres(ctx context.Context, uri databaseURI) error {
 		b.db = newPostgresPool(config)
 	}
 	return nil
-}
-
-func postgresConfig(uri databaseURI, s catalog.Settings) (*pgx.ConnConfig, error) {
-	address, err := uri.postgresURL(s.Properties)
-	if err != nil {
-		return nil, err
-	}
-
-	config, err := pgx.ParseConfig(address)
-	if file, ok := errors.AsType[*fs.PathError](err); ok {
-		return nil, fmt.Errorf("read a file named in the connection parameters: %w", file)
-	}
-	if err != nil {
-		return nil, errInvalidPostgresURI // pgx's error quotes the address.
-	}
-
-	// One round trip per statement and no named prepared statements, as transaction pooling requires.
-	config.DefaultQueryExecMode = pgx.QueryExecModeExec
-	config.ConnectTimeout = cmp.Or(config.ConnectTimeout, s.Timeout)
-	config.RuntimeParams["application_name"] = cmp.Or(config.RuntimeParams["application_name"], "compactor-catalog")
-	return config, nil
 }
 
 // newPostgresPool returns a pool that checks a connection before each use, because a commit on one
