@@ -19,6 +19,7 @@ import (
 	"compactor/internal/parquet/column"
 	"compactor/internal/parquet/splice"
 	"compactor/internal/planner"
+	"compactor/internal/tableio"
 )
 
 // SkippedFile is a data file that is missing, corrupt or unsupported, and is left unchanged with its deletes.
@@ -51,7 +52,15 @@ func withoutSkipped(files []snapshot.File, skipped []SkippedFile) []snapshot.Fil
 //
 // Inspect writes nothing, and returns an error only if ctx is canceled.
 func Inspect(ctx context.Context, tbl *table.Table, p *planner.Plan) error {
-	src, cache := newFooterSource(ctx, tbl, p.Groups)
+	// A dry run reads only footers.
+	var all []tableio.File
+	var deletes [][]tableio.File // Groups may share them.
+	for _, g := range p.Groups {
+		all = append(append(all, dataFiles(g)...), equalityDeleteFiles(g)...)
+		deletes = append(deletes, equalityDeleteFiles(g))
+	}
+	cache := tableio.NewCache(ctx, tbl.FS, deletes, tableio.CacheOptions{Bytes: singlePassCacheBytes, Readers: parallel.Requests})
+	src := datafile.Source{Table: tbl, Files: tableio.New().WithCache(cache).ForFooters(all)}
 	defer cache.Stop()
 
 	skippedFiles := make([][]SkippedFile, len(p.Groups))
@@ -103,9 +112,20 @@ func findUnusable(ctx context.Context, src datafile.Source, files []snapshot.Fil
 		concurrency = 1
 		in.rows.Options.MaxInputPageBytes = memory.page
 	}
-	if err := in.inspectDeletes(ctx, snapshot.EqualityDeletes(files)); err != nil {
+
+	// Check that the equality delete files store their keys.
+	readers := keyReaders{tbl: in.tbl, storage: in.storage}
+	err = parallel.ForEach(ctx, parallel.Requests, snapshot.EqualityDeletes(files), func(_ context.Context, _ int, d *snapshot.Entry) error {
+		reader, err := readers.get(d.File.EqualityFieldIDs())
+		if err == nil {
+			err = reader.Open(d.File, datafile.CheckStoresKeys)
+		}
+		return in.recordDelete(d.Path(), err)
+	})
+	if err != nil {
 		return nil, err
 	}
+
 	if memory != nil {
 		if _, err := readDeletedRows(ctx, storage, files, in.recordingReader()); err != nil {
 			return nil, err
@@ -164,17 +184,6 @@ type inspector struct {
 	memory  *groupMemory
 
 	deleteProblems sync.Map // path → error
-}
-
-func (in *inspector) inspectDeletes(ctx context.Context, deletes []*snapshot.Entry) error {
-	readers := keyReaders{tbl: in.tbl, storage: in.storage}
-	return parallel.ForEach(ctx, parallel.Requests, deletes, func(_ context.Context, _ int, d *snapshot.Entry) error {
-		reader, err := readers.get(d.File.EqualityFieldIDs())
-		if err == nil {
-			err = reader.Open(d.File, datafile.CheckStoresKeys)
-		}
-		return in.recordDelete(d.Path(), err)
-	})
 }
 
 // recordingReader is like writerDeletes, but continues after an unusable file.

@@ -7,9 +7,7 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/engine/datafile"
 	"compactor/internal/iceberg/snapshot"
-	"compactor/internal/parallel"
 	"compactor/internal/parquet/splice"
 	"compactor/internal/planner"
 	"compactor/internal/tableio"
@@ -106,16 +104,4 @@ func entryFiles(entries []*snapshot.Entry) (files []tableio.File) {
 		files = append(files, e.File)
 	}
 	return files
-}
-
-// newFooterSource returns a source for the footers of groups in a dry run. The caller must stop the cache.
-func newFooterSource(ctx context.Context, tbl *table.Table, groups []planner.Group) (datafile.Source, *tableio.Cache) {
-	var all []tableio.File
-	var deletes [][]tableio.File // Groups may share them.
-	for _, g := range groups {
-		all = append(append(all, dataFiles(g)...), equalityDeleteFiles(g)...)
-		deletes = append(deletes, equalityDeleteFiles(g))
-	}
-	cache := tableio.NewCache(ctx, tbl.FS, deletes, tableio.CacheOptions{Bytes: singlePassCacheBytes, Readers: parallel.Requests})
-	return datafile.Source{Table: tbl, Files: tableio.New().WithCache(cache).ForFooters(all)}, cache
 }

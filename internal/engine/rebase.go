@@ -94,10 +94,29 @@ func (rb rebaser) rebase(ctx context.Context, r *Rewriter, res *Result) error {
 		return changedErrorf("the table can no longer be rewritten: %s", rb.head.Reason)
 	}
 
-	current, positionDeletesChanged, err := rb.refreshInputs(res)
-	if err != nil {
-		return err
+	// Validate every input against the new snapshot, and give a copy of the group that snapshot's position deletes.
+	// New equality deletes are not included, because they apply to the outputs directly.
+	positionDeletesChanged := false
+	current := res.Group
+	current.Files = slices.Clone(current.Files)
+
+	for i, f := range res.Group.Files {
+		applied, err := rb.checkInput(f, res.Group.Lineage)
+		if err != nil {
+			return err
+		}
+		if err := rb.checkEqualityDeletes(f, applied.Equality, res.Outputs); err != nil {
+			return err
+		}
+
+		before := snapshot.Applied{Vector: f.Applied.Vector, Positional: f.Applied.Positional}
+		after := snapshot.Applied{Vector: applied.Vector, Positional: applied.Positional}
+		positionDeletesChanged = positionDeletesChanged || !sameDeletes(before, after)
+
+		after.Equality = f.Applied.Equality
+		current.Files[i].Applied = after
 	}
+
 	if !positionDeletesChanged {
 		// The outputs already omit every deleted row. Deletes from an earlier rebase no longer apply.
 		res.Deletes = nil
@@ -112,7 +131,20 @@ func (rb rebaser) rebase(ctx context.Context, r *Rewriter, res *Result) error {
 		return changedErrorf("rows were deleted, and their positions in the outputs are unknown")
 	}
 
-	deleted, updated, err := rb.readDeletions(ctx, res, current)
+	// Read the input rows that are now deleted by position and, on first use, those that were deleted originally.
+	if res.deletedAtRead == nil {
+		original := make(deletions)
+		if _, err := original.update(ctx, rb.storage, res.Group.Files); err != nil {
+			return changedErrorf("the original delete files can no longer be read: %v", err)
+		}
+		res.deletedAtRead = original
+	}
+
+	deleted := maps.Clone(res.deletedAtRebase)
+	if deleted == nil {
+		deleted = maps.Clone(res.deletedAtRead)
+	}
+	updated, err := deleted.update(ctx, rb.storage, current.Files)
 	if err != nil {
 		return err
 	}
@@ -141,32 +173,6 @@ func (rb rebaser) rebase(ctx context.Context, r *Rewriter, res *Result) error {
 	// Record the new state last, so that a retry after an error repeats the work.
 	res.deletedAtRebase = deleted
 	return nil
-}
-
-// refreshInputs validates every input against the new snapshot. It returns a copy of the group with
-// that snapshot's position deletes, and reports whether they differ from the deletes that were read.
-// New equality deletes are not included, because they apply to the outputs directly.
-func (rb rebaser) refreshInputs(res *Result) (current planner.Group, differ bool, err error) {
-	current = res.Group
-	current.Files = slices.Clone(current.Files)
-
-	for i, f := range res.Group.Files {
-		applied, err := rb.checkInput(f, res.Group.Lineage)
-		if err != nil {
-			return current, false, err
-		}
-		if err := rb.checkEqualityDeletes(f, applied.Equality, res.Outputs); err != nil {
-			return current, false, err
-		}
-
-		before := snapshot.Applied{Vector: f.Applied.Vector, Positional: f.Applied.Positional}
-		after := snapshot.Applied{Vector: applied.Vector, Positional: applied.Positional}
-		differ = differ || !sameDeletes(before, after)
-
-		after.Equality = f.Applied.Equality
-		current.Files[i].Applied = after
-	}
-	return current, differ, nil
 }
 
 // checkInput checks that f can still be replaced, and returns the deletes that now apply to it.
@@ -233,25 +239,6 @@ func (rb rebaser) checkEqualityDeletes(f snapshot.File, current []*snapshot.Entr
 func (rb rebaser) isDropped(fieldID int) bool {
 	_, live := rb.schema.FindTypeByID(fieldID)
 	return !live
-}
-
-// readDeletions returns the input rows that are now deleted by position, and reports whether their
-// delete files changed since the previous rebase. On first use it also sets res.deletedAtRead.
-func (rb rebaser) readDeletions(ctx context.Context, res *Result, current planner.Group) (deletions, bool, error) {
-	if res.deletedAtRead == nil {
-		original := make(deletions)
-		if _, err := original.update(ctx, rb.storage, res.Group.Files); err != nil {
-			return nil, false, changedErrorf("the original delete files can no longer be read: %v", err)
-		}
-		res.deletedAtRead = original
-	}
-
-	deleted := maps.Clone(res.deletedAtRebase)
-	if deleted == nil {
-		deleted = maps.Clone(res.deletedAtRead)
-	}
-	updated, err := deleted.update(ctx, rb.storage, current.Files)
-	return deleted, updated, err
 }
 
 // withInputs returns a copy of res whose inputs have the new snapshot's deletes, for Verify.

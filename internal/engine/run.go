@@ -141,7 +141,21 @@ func (s *run) prepare(ctx context.Context, src datafile.Source, deleted map[stri
 		return err
 	}
 	s.stored = stored
-	s.setOptions(opts)
+
+	// Complete the table's writer options.
+	opts.Column.Buffers = &column.Buffers{}
+	opts.Column.MaxInputPageBytes = s.memory.page
+	opts.Workers = s.memory.workers
+	opts.CopyMode = cmp.Or(s.rewriter.opts.ServerSideCopy, splice.CopyAuto)
+	opts.BeforeChunk = s.rewriter.faults.BeforeChunk
+	switch {
+	case s.rewriter.opts.Recompress && s.tbl.Properties()[property.CompressionLevelKey] != "":
+		opts.Column.Recompress = column.RecompressAll
+	case s.rewriter.opts.Recompress:
+		opts.Column.Recompress = column.RecompressOtherCodecs
+	}
+	s.opts = opts
+
 	storage, err := src.Open(ctx)
 	if err != nil {
 		return err
@@ -175,23 +189,6 @@ func (s *run) prepare(ctx context.Context, src datafile.Source, deleted map[stri
 		s.permutation = s.rewriter.permutations.newPermutation(s.group.Rows)
 	}
 	return nil
-}
-
-// setOptions completes the table's writer options.
-func (s *run) setOptions(o splice.Options) {
-	r := s.rewriter
-	o.Column.Buffers = &column.Buffers{}
-	o.Column.MaxInputPageBytes = s.memory.page
-	o.Workers = s.memory.workers
-	o.CopyMode = cmp.Or(r.opts.ServerSideCopy, splice.CopyAuto)
-	o.BeforeChunk = r.faults.BeforeChunk
-	switch {
-	case r.opts.Recompress && s.tbl.Properties()[property.CompressionLevelKey] != "":
-		o.Column.Recompress = column.RecompressAll
-	case r.opts.Recompress:
-		o.Column.Recompress = column.RecompressOtherCodecs
-	}
-	s.opts = o
 }
 
 // Reasons for not using a server-side copy. Package splice defines more.
@@ -249,9 +246,17 @@ func (s *run) write(ctx context.Context) error {
 			return nil
 		}
 
-		if err := s.startOutput(); err != nil {
+		// The first row group has determined the output schema.
+		geospatial, err := datafile.GeospatialMetadata(s.tbl, s.stored, s.reader.columns)
+		if err != nil {
 			return err
 		}
+
+		opts := s.opts // The reader is using the original.
+		opts.KeyValues = slices.Concat(opts.KeyValues, geospatial)
+		opts.SortingColumns = datafile.SortingColumns(s.group.Sorting, s.reader.columns)
+		s.output.builder = splice.NewBuilder(s.reader.columns, opts)
+
 		all := func(yield func(inputRowGroup) bool) {
 			for ; ok; rg, ok = <-rowGroups {
 				next := rg
@@ -272,20 +277,6 @@ func (s *run) write(ctx context.Context) error {
 		return s.output.finish(ctx)
 	})
 	return work.Wait() //nolint:wrapcheck // The goroutines wrap their errors.
-}
-
-// startOutput creates the builder, once the first row group has determined the output schema.
-func (s *run) startOutput() error {
-	geospatial, err := datafile.GeospatialMetadata(s.tbl, s.stored, s.reader.columns)
-	if err != nil {
-		return err
-	}
-
-	opts := s.opts // The reader is using the original.
-	opts.KeyValues = slices.Concat(opts.KeyValues, geospatial)
-	opts.SortingColumns = datafile.SortingColumns(s.group.Sorting, s.reader.columns)
-	s.output.builder = splice.NewBuilder(s.reader.columns, opts)
-	return nil
 }
 
 // consumePending passes the pending row groups to use and then releases their memory.

@@ -33,32 +33,13 @@ func NewConversion(tbl *table.Table, p *Plan, c *snapshot.Coverage, rewritten []
 	if p.Snapshot == nil || p.Live.EqualityFiles == 0 {
 		return Conversion{}
 	}
-	files, blocked, skipped := conversionCandidates(p, c, rewritten)
 
-	removable := make(map[*snapshot.Entry]bool)
-	for _, d := range c.DeletesIn(tbl.Metadata(), p.Snapshot) {
-		removable[d] = !blocked.Needs(tbl.Metadata(), d)
-	}
-	files = slices.DeleteFunc(files, func(f snapshot.File) bool {
-		return !slices.ContainsFunc(f.Applied.Equality, func(d *snapshot.Entry) bool { return removable[d] })
-	})
-
-	slices.SortFunc(files, func(x, y snapshot.File) int {
-		a, b := x.Entry, y.Entry
-		return cmp.Or(cmp.Compare(a.Spec(), b.Spec()), cmp.Compare(a.PartitionKey, b.PartitionKey), cmp.Compare(a.Sequence, b.Sequence), cmp.Compare(a.Path(), b.Path()))
-	})
-	return Conversion{
-		Files:   files,
-		Deletes: slices.DeleteFunc(snapshot.EqualityDeletes(files), func(d *snapshot.Entry) bool { return !removable[d] }),
-		Skipped: slices.DeleteFunc(skipped, func(s Skip) bool { return slices.Contains(p.Skipped, s) }),
-	}
-}
-
-// conversionCandidates divides the uncovered data files that have equality deletes into files that can
-// be converted and files that block the removal of their deletes.
-func conversionCandidates(p *Plan, c *snapshot.Coverage, rewritten []Group) (files []snapshot.File, blocked snapshot.OldestData, skipped Skips) {
+	// Divide the uncovered data files that have equality deletes into files that can be converted and files that block
+	// the removal of their deletes.
+	var files []snapshot.File
+	var skipped Skips
 	isRewritten := entriesOf(rewritten)
-	blocked = make(snapshot.OldestData)
+	blocked := make(snapshot.OldestData)
 	for _, e := range p.Snapshot.Data {
 		applied, _ := p.Snapshot.Deletes.ForFile(e) // An error would have kept the snapshot from loading.
 		covered, attempted := c.Status(e)
@@ -78,7 +59,24 @@ func conversionCandidates(p *Plan, c *snapshot.Coverage, rewritten []Group) (fil
 		}
 		files = append(files, f)
 	}
-	return files, blocked, skipped
+
+	removable := make(map[*snapshot.Entry]bool)
+	for _, d := range c.DeletesIn(tbl.Metadata(), p.Snapshot) {
+		removable[d] = !blocked.Needs(tbl.Metadata(), d)
+	}
+	files = slices.DeleteFunc(files, func(f snapshot.File) bool {
+		return !slices.ContainsFunc(f.Applied.Equality, func(d *snapshot.Entry) bool { return removable[d] })
+	})
+
+	slices.SortFunc(files, func(x, y snapshot.File) int {
+		a, b := x.Entry, y.Entry
+		return cmp.Or(cmp.Compare(a.Spec(), b.Spec()), cmp.Compare(a.PartitionKey, b.PartitionKey), cmp.Compare(a.Sequence, b.Sequence), cmp.Compare(a.Path(), b.Path()))
+	})
+	return Conversion{
+		Files:   files,
+		Deletes: slices.DeleteFunc(snapshot.EqualityDeletes(files), func(d *snapshot.Entry) bool { return !removable[d] }),
+		Skipped: slices.DeleteFunc(skipped, func(s Skip) bool { return slices.Contains(p.Skipped, s) }),
+	}
 }
 
 // NextConversion returns as many files of the remaining conversion as one commit should cover.

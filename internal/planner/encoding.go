@@ -183,9 +183,28 @@ func DecodeGroup(tbl *table.Table, o Options, next func(record any) error) (Grou
 	}
 
 	d := groupDecoder{tbl: tbl, next: next, marks: make(map[string]mark)}
-	if err := d.readDeletes(header); err != nil {
-		return Group{}, err
+
+	// The delete files precede the data files, which refer to them by index.
+	for i := range header.Deletes {
+		var record entryRecord
+		if err := d.next(&record); err != nil {
+			return Group{}, fmt.Errorf("delete file %d of %d: %w", i+1, header.Deletes, err)
+		}
+		e, err := d.entry(record)
+		if err != nil {
+			return Group{}, fmt.Errorf("delete file %d of %d: %w", i+1, header.Deletes, err)
+		}
+		d.deletes = append(d.deletes, e)
 	}
+
+	for _, indexes := range header.Equality {
+		list, err := d.deletesAt(indexes)
+		if err != nil {
+			return Group{}, err
+		}
+		d.equality = append(d.equality, list)
+	}
+
 	var files []snapshot.File // The count is not trusted with an allocation.
 	for len(files) < header.Files {
 		f, err := d.readFile()
@@ -221,29 +240,6 @@ type groupDecoder struct {
 	// Consecutive entries share equal maps, which would otherwise be most of their memory.
 	previous  entryRecord
 	partition map[int]any
-}
-
-func (d *groupDecoder) readDeletes(header groupRecord) error {
-	for i := range header.Deletes {
-		var record entryRecord
-		if err := d.next(&record); err != nil {
-			return fmt.Errorf("delete file %d of %d: %w", i+1, header.Deletes, err)
-		}
-		e, err := d.entry(record)
-		if err != nil {
-			return fmt.Errorf("delete file %d of %d: %w", i+1, header.Deletes, err)
-		}
-		d.deletes = append(d.deletes, e)
-	}
-
-	for _, indexes := range header.Equality {
-		list, err := d.deletesAt(indexes)
-		if err != nil {
-			return err
-		}
-		d.equality = append(d.equality, list)
-	}
-	return nil
 }
 
 func (d *groupDecoder) deletesAt(indexes []int) (out []*snapshot.Entry, err error) {

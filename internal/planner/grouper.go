@@ -150,12 +150,8 @@ func (r *grouper) collectCandidates(skipped *Skips) ([]*Group, error) {
 		}
 	}
 
-	return r.refine(out, others), nil
-}
-
-// refine leaves out the candidates that are too large for their tier, adds those of others that overlap too
-// deeply, and puts the files in order.
-func (r *grouper) refine(out []*Group, others map[*Group][]snapshot.File) []*Group {
+	// Leave out the candidates that are too large for their tier, add the other files that overlap too deeply, and put
+	// the files in order.
 	addedAt := snapshot.AddedAt(r.tbl)
 	for _, g := range slices.Clone(out) {
 		r.plan.Postponed.Add(g.pickTier(addedAt))
@@ -167,7 +163,7 @@ func (r *grouper) refine(out []*Group, others map[*Group][]snapshot.File) []*Gro
 	for _, g := range out {
 		g.sortFiles()
 	}
-	return slices.DeleteFunc(out, func(g *Group) bool { return len(g.Files)+g.postponed.Files == 0 })
+	return slices.DeleteFunc(out, func(g *Group) bool { return len(g.Files)+g.postponed.Files == 0 }), nil
 }
 
 // isActive reports whether g's partition was written to too recently to be compacted.

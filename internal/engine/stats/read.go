@@ -112,9 +112,27 @@ type sketchCollector struct {
 // depend on the order of files or rows. Read does not modify the table and is safe to retry. An
 // error names the file, and wraps datafile.ErrUnsupported for an unsupported format or column.
 func Read(ctx context.Context, tbl *table.Table, files []iceberg.DataFile, fields []iceberg.NestedField, o Options) ([]Column, ReadStats, error) {
-	c, err := newSketchCollector(ctx, tbl, fields, o)
+	storage, err := tbl.FS(ctx)
 	if err != nil {
-		return nil, ReadStats{}, err
+		return nil, ReadStats{}, fmt.Errorf("open table storage: %w", err)
+	}
+
+	c := &sketchCollector{fields: fields, reader: datafile.NewReader(tbl, storage, iceberg.NewSchema(tbl.Schema().ID, fields...))}
+	c.reader.Options.MaxInputPageBytes = min(parquet.MaxPageBytes, o.Memory/2)
+	var ok bool
+	if c.storage, ok = storage.(tailStorage); !ok {
+		return nil, ReadStats{}, errors.New("open table storage: the FileIO does not implement OpenTail")
+	}
+
+	for _, f := range fields {
+		u, err := theta.NewUnion()
+		if initial := o.InitialSketches[f.ID]; err == nil && initial != nil {
+			err = u.Update(initial)
+		}
+		if err != nil {
+			return nil, ReadStats{}, fmt.Errorf("create sketch: %w", err)
+		}
+		c.unions = append(c.unions, u)
 	}
 
 	var small []tableio.File
@@ -149,32 +167,6 @@ func Read(ctx context.Context, tbl *table.Table, files []iceberg.DataFile, field
 		out[i] = Column{ID: f.ID, Name: f.Name, Type: f.Type.String(), Sketch: sketch}
 	}
 	return out, c.stats, nil
-}
-
-func newSketchCollector(ctx context.Context, tbl *table.Table, fields []iceberg.NestedField, o Options) (*sketchCollector, error) {
-	storage, err := tbl.FS(ctx)
-	if err != nil {
-		return nil, fmt.Errorf("open table storage: %w", err)
-	}
-
-	c := &sketchCollector{fields: fields, reader: datafile.NewReader(tbl, storage, iceberg.NewSchema(tbl.Schema().ID, fields...))}
-	c.reader.Options.MaxInputPageBytes = min(parquet.MaxPageBytes, o.Memory/2)
-	var ok bool
-	if c.storage, ok = storage.(tailStorage); !ok {
-		return nil, errors.New("open table storage: the FileIO does not implement OpenTail")
-	}
-
-	for _, f := range fields {
-		u, err := theta.NewUnion()
-		if initial := o.InitialSketches[f.ID]; err == nil && initial != nil {
-			err = u.Update(initial)
-		}
-		if err != nil {
-			return nil, fmt.Errorf("create sketch: %w", err)
-		}
-		c.unions = append(c.unions, u)
-	}
-	return c, nil
 }
 
 func (c *sketchCollector) countFile(ctx context.Context, f iceberg.DataFile) error {

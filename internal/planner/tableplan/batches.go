@@ -76,8 +76,12 @@ func (b *Batches) Next(ctx context.Context, tbl *table.Table) (*planner.Plan, er
 		}
 		b.options.Now = r.Options.Now // All batches use the same reference time.
 		r.Given = b.options
-		if err := b.startSurvey(ctx, tbl, r); err != nil {
-			return nil, err
+
+		b.survey, err = snapshot.NewSurvey(ctx, tbl, snapshot.SurveyOptions{
+			BatchFiles: r.Options.FilesPerBatch(), TempDir: b.tempDir, SmallBytes: r.Options.MinFileSize, Where: r.Where, Sorting: r.Sorting,
+		})
+		if err != nil {
+			return nil, fmt.Errorf("survey snapshot %d: %w", tbl.CurrentSnapshot().SnapshotID, err)
 		}
 	}
 
@@ -100,14 +104,4 @@ func (b *Batches) Next(ctx context.Context, tbl *table.Table) (*planner.Plan, er
 		b.done = b.done || b.options.MaxFiles == 0
 	}
 	return p, nil
-}
-
-func (b *Batches) startSurvey(ctx context.Context, tbl *table.Table, r planner.Request) (err error) {
-	b.survey, err = snapshot.NewSurvey(ctx, tbl, snapshot.SurveyOptions{
-		BatchFiles: r.Options.FilesPerBatch(), TempDir: b.tempDir, SmallBytes: r.Options.MinFileSize, Where: r.Where, Sorting: r.Sorting,
-	})
-	if err != nil {
-		return fmt.Errorf("survey snapshot %d: %w", tbl.CurrentSnapshot().SnapshotID, err)
-	}
-	return nil
 }
