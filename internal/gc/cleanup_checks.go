@@ -16,7 +16,6 @@ import (
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
 	"compactor/internal/parallel"
-	"compactor/internal/store"
 	"compactor/internal/tableio"
 	"compactor/internal/tablename"
 	"compactor/internal/textfmt"
@@ -43,7 +42,17 @@ func ConfirmOutputsExist(ctx context.Context, tbl *table.Table, expiring []table
 	if err != nil {
 		return err
 	}
-	sizes, err := filesAddedBy(ctx, files, heads, replacing)
+
+	// Collect the recorded sizes of the live files that the replacing snapshots added.
+	var mu sync.Mutex
+	sizes := map[string]int64{}
+	err = visitEntries(ctx, manifest.Reader{Storage: files}, heads, func(e iceberg.ManifestEntry) {
+		if replacing[e.SnapshotID()] {
+			mu.Lock()
+			defer mu.Unlock()
+			sizes[e.DataFile().FilePath()] = e.DataFile().FileSizeBytes()
+		}
+	})
 	if err != nil {
 		return fmt.Errorf("find the files that replaced those of expiring snapshots: %w", err)
 	}
@@ -63,21 +72,6 @@ func ConfirmOutputsExist(ctx context.Context, tbl *table.Table, expiring []table
 		return fmt.Errorf("the live file %s is %s, and expiration would delete the files that it replaced, which may hold the only copy of its rows; "+
 			"run compactor check %s: %w", path, problem, textfmt.ShellQuote(tablename.Of(tbl)), outcome.ErrIntegrity)
 	})
-}
-
-// filesAddedBy returns the recorded sizes, by path, of the files that are live in one of heads and were
-// added by one of the given snapshots.
-func filesAddedBy(ctx context.Context, files *store.FS, heads []table.Snapshot, addedBy map[int64]bool) (map[string]int64, error) {
-	var mu sync.Mutex
-	sizes := map[string]int64{}
-	err := visitEntries(ctx, manifest.Reader{Storage: files}, heads, func(e iceberg.ManifestEntry) {
-		if addedBy[e.SnapshotID()] {
-			mu.Lock()
-			defer mu.Unlock()
-			sizes[e.DataFile().FilePath()] = e.DataFile().FileSizeBytes()
-		}
-	})
-	return sizes, err
 }
 
 // AuditHeads returns ErrIntegrity if a ref that outlives the expiring snapshots has provably lost manifests. Only older

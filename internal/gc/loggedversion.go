@@ -81,6 +81,8 @@ func (v *loggedVersion) decode(document []byte) error {
 	return nil
 }
 
-func (v *loggedVersion) refState() *refState {
-	return newRefState(v.TableSnapshots(), v.Refs, v.Properties, v.Path)
+// refState holds the refs and snapshot IDs of one metadata version.
+type refState struct {
+	snapshots []int64
+	refs      map[string]namedRef
 }

@@ -37,24 +37,15 @@ type namedRef struct {
 	pastMaxAge   bool   // The ref is older than max-ref-age-ms, so its removal is expected.
 }
 
-// refState holds the refs and snapshot IDs of one metadata version.
-type refState struct {
-	snapshots []int64
-	refs      map[string]namedRef
-}
-
-// newRefState returns the refState of the metadata file at location. If the table's maximum ref age is
+// refState returns the snapshots and refs of v. If the table's maximum ref age is
 // invalid, no ref is considered past its maximum age.
-func newRefState(snapshots []table.Snapshot, refs map[string]table.SnapshotRef, props iceberg.Properties, location string) *refState {
-	byID := make(map[int64]*table.Snapshot, len(snapshots))
-	for i := range snapshots {
-		byID[snapshots[i].SnapshotID] = &snapshots[i]
-	}
-
-	maxAge, err := MaxRefAge(props)
+func (v *loggedVersion) refState() *refState {
+	snapshots := v.TableSnapshots()
+	byID := history.ByID(snapshots)
+	maxAge, err := MaxRefAge(v.Properties)
 	out := &refState{snapshots: history.IDs(snapshots), refs: map[string]namedRef{}}
-	for refName, ref := range refs {
-		entry := namedRef{SnapshotRef: ref, name: refName, metadataFile: location}
+	for refName, ref := range v.Refs {
+		entry := namedRef{SnapshotRef: ref, name: refName, metadataFile: v.Path}
 		if s := byID[ref.SnapshotID]; s != nil {
 			entry.manifestList = s.ManifestList
 			entry.pastMaxAge = err == nil && refName != table.MainBranch && time.Now().UnixMilli()-s.TimestampMs > *cmp.Or(ref.MaxRefAgeMs, &maxAge)

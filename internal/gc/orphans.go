@@ -235,8 +235,14 @@ func (s *Orphans) checkPlan(ctx context.Context, l *listing, predecessors []*own
 	if err != nil {
 		return err
 	}
-	if err := rejectSharedDirectory(s.orphans, neighbors.Guests(s.tbl, l.roots)); err != nil {
-		return err
+
+	// No orphan may be in a directory that another table writes to.
+	for _, guest := range neighbors.Guests(s.tbl, l.roots) {
+		for orphan := range s.orphans.all {
+			if store.IsInDirectory(orphan.Path, guest.Dir) {
+				return ownership.SharedLocationError(guest.Name, guest.Dir)
+			}
+		}
 	}
 
 	absent, err := l.absentOutsideRoots(ctx, s.storage)

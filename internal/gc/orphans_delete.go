@@ -57,9 +57,14 @@ func (s *Orphans) isReferenced(o result.OrphanFile) bool {
 	return referenced || isAlias
 }
 
-// prepareBatch fills batch and drops the files that were referenced since planning.
-// Checking one batch at a time makes the time under the claim independent of the number of orphans.
-func (s *Orphans) prepareBatch() {
+// DeleteBatch deletes the next batch of orphans. The claim of the latest Recheck must be held until
+// deadline. It returns the deletes that failed or reached the deadline, which are not attempted again.
+//
+// If ctx ends, the rest of the batch stays in the plan and the error wraps the cause. Later
+// batches are then smaller, so that a slow object store can finish them.
+func (s *Orphans) DeleteBatch(ctx context.Context, deadline time.Time) ([]store.DeleteFailure, error) {
+	// Fill the batch, and drop the files that were referenced since planning. Checking one batch at a time makes the
+	// time under the claim independent of the number of orphans.
 	if len(s.batch) == 0 && s.opts.GracePeriod == 0 { // Otherwise only Stage may fill the batch.
 		s.batch = s.orphans.takeBlock()
 	}
@@ -67,15 +72,7 @@ func (s *Orphans) prepareBatch() {
 	before := len(s.batch)
 	s.batch = slices.DeleteFunc(s.batch, s.spare)
 	s.rep.NewlyReferenced += before - len(s.batch)
-}
 
-// DeleteBatch deletes the next batch of orphans. The claim of the latest Recheck must be held until
-// deadline. It returns the deletes that failed or reached the deadline, which are not attempted again.
-//
-// If ctx ends, the rest of the batch stays in the plan and the error wraps the cause. Later
-// batches are then smaller, so that a slow object store can finish them.
-func (s *Orphans) DeleteBatch(ctx context.Context, deadline time.Time) ([]store.DeleteFailure, error) {
-	s.prepareBatch()
 	batch := s.batch[:s.opts.Budget.Reserve(min(len(s.batch), s.batchSize))]
 	if len(batch) == 0 {
 		return nil, nil // The whole batch is referenced now, or another table used the rest of the budget.

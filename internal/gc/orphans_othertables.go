@@ -168,18 +168,6 @@ func (s *Orphans) searchCatalog(ctx context.Context, predecessors []*ownership.P
 	return neighbors, nil
 }
 
-// rejectSharedDirectory returns ErrSkipped if an orphan is in a directory that another table writes to.
-func rejectSharedDirectory(orphans *fileQueue, guests []ownership.Guest) error {
-	for _, guest := range guests {
-		for orphan := range orphans.all {
-			if store.IsInDirectory(orphan.Path, guest.Dir) {
-				return ownership.SharedLocationError(guest.Name, guest.Dir)
-			}
-		}
-	}
-	return nil
-}
-
 // keepImported removes from the plan the files that were restored for another table, which had imported them.
 func (s *Orphans) keepImported(ctx context.Context) error {
 	if s.orphans.count == 0 {

@@ -93,8 +93,18 @@ const maxOutsideSamples = 1000
 func (r *references) load(ctx context.Context, tbl *table.Table) error {
 	// Use both the catalog's response and the metadata file. A catalog may omit snapshots from its
 	// response, and their files must not look like orphans.
-	r.addMetadata(tbl.Metadata())
-	snapshots := tbl.Metadata().Snapshots()
+	meta := tbl.Metadata()
+	for e := range meta.PreviousFiles() {
+		r.add(e.MetadataFile, false)
+	}
+	for s := range meta.Statistics() {
+		r.add(s.StatisticsPath, false)
+	}
+	for s := range meta.PartitionStatistics() {
+		r.add(s.StatisticsPath, false)
+	}
+
+	snapshots := meta.Snapshots()
 	loc := tbl.MetadataLocation()
 	if isNew := r.markVisited(loc); isNew && loc != "" {
 		stored, err := readLoggedVersion(ctx, tbl, loc)
@@ -104,7 +114,15 @@ func (r *references) load(ctx context.Context, tbl *table.Table) error {
 		if err != nil {
 			return err
 		}
-		r.addVersion(stored)
+
+		r.add(stored.Path, false)
+		for _, e := range stored.Log {
+			r.add(e.MetadataFile, false)
+		}
+		for _, s := range slices.Concat(stored.Statistics, stored.PartitionStatistics) {
+			r.add(s.Path, false)
+		}
+
 		snapshots = append(snapshots, stored.TableSnapshots()...)
 	}
 
@@ -184,28 +202,6 @@ func (r *references) markVisited(path string) bool {
 	known := r.visited[h]
 	r.visited[h] = true
 	return !known
-}
-
-func (r *references) addMetadata(meta table.Metadata) {
-	for e := range meta.PreviousFiles() {
-		r.add(e.MetadataFile, false)
-	}
-	for s := range meta.Statistics() {
-		r.add(s.StatisticsPath, false)
-	}
-	for s := range meta.PartitionStatistics() {
-		r.add(s.StatisticsPath, false)
-	}
-}
-
-func (r *references) addVersion(v *loggedVersion) {
-	r.add(v.Path, false)
-	for _, e := range v.Log {
-		r.add(e.MetadataFile, false)
-	}
-	for _, s := range slices.Concat(v.Statistics, v.PartitionStatistics) {
-		r.add(s.Path, false)
-	}
 }
 
 // add records a referenced file. live means that the file must exist. It is safe for concurrent use.

@@ -97,7 +97,36 @@ func (l *metadataLineage) resolve(ctx context.Context, reload func(context.Conte
 		return err
 	}
 
-	return l.classifyAll()
+	// Classify from newest to oldest, so that one file's log accounts for many older files.
+	otherTableVersions := map[uint64]bool{}
+	for _, c := range l.unlogged {
+		key := VersionKey(c.Path)
+		if otherTableVersions[key] {
+			continue
+		}
+		if l.ancestors[key] {
+			if !l.hints.leadTo(c.Path) {
+				l.obsolete = append(l.obsolete, c)
+			}
+			continue
+		}
+
+		v, err := metadatafile.ReadOutline(l.files, c.Path)
+		switch {
+		case err != nil:
+			return err
+		case v == nil:
+		case !v.BelongsTo(l.tbl):
+			for _, entry := range v.Log {
+				otherTableVersions[VersionKey(entry.MetadataFile)] = true
+			}
+		default:
+			if err := l.classify(c, v); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // traceAncestors follows metadata logs back from the current version. It reads only the oldest
@@ -152,39 +181,6 @@ func (l *metadataLineage) readAncestor(location string) (*metadatafile.Outline, 
 		return nil, nil
 	}
 	return v, nil
-}
-
-// classifyAll goes from newest to oldest, so that one file's log accounts for many older files.
-func (l *metadataLineage) classifyAll() error {
-	otherTableVersions := map[uint64]bool{}
-	for _, c := range l.unlogged {
-		key := VersionKey(c.Path)
-		if otherTableVersions[key] {
-			continue
-		}
-		if l.ancestors[key] {
-			if !l.hints.leadTo(c.Path) {
-				l.obsolete = append(l.obsolete, c)
-			}
-			continue
-		}
-
-		v, err := metadatafile.ReadOutline(l.files, c.Path)
-		switch {
-		case err != nil:
-			return err
-		case v == nil:
-		case !v.BelongsTo(l.tbl):
-			for _, entry := range v.Log {
-				otherTableVersions[VersionKey(entry.MetadataFile)] = true
-			}
-		default:
-			if err := l.classify(c, v); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
 }
 
 // WasCommittedElsewhere reports whether base, the version from which some metadata file was derived, was
