@@ -21,6 +21,7 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/iceberg/filter"
+	"compactor/internal/iceberg/history"
 	"compactor/internal/ownership"
 	"compactor/internal/tablename"
 	"compactor/internal/trash"
@@ -128,7 +129,7 @@ func checkVersion(ctx context.Context, tbl *table.Table, o Options, contents *co
 	if err != nil {
 		return rep, nil, fmt.Errorf("reload table: %w", err)
 	}
-	retained := snapshotsByID(latest)
+	retained := history.ByID(latest.Metadata().Snapshots())
 	if slices.ContainsFunc(refs, func(r Ref) bool { return retained[r.SnapshotID] == nil && snapshots.verdicts[r.SnapshotID] != Intact }) {
 		return rep, latest, nil
 	}

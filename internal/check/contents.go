@@ -21,6 +21,9 @@ import (
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/iceberg/support"
 	"compactor/internal/parallel"
+	"compactor/internal/parquet"
+	"compactor/internal/parquet/schema"
+	"compactor/internal/parquet/splice"
 )
 
 // openFileBytes is the most that an open file and its footer usually hold in memory.
@@ -221,7 +224,13 @@ func auditParquet(ctx context.Context, src *source, data io.ReaderAt, size int64
 	for _, what := range report.Unchecked {
 		src.coverage.skip(what)
 	}
-	auditFooter(src.info, data, size, &report)
+
+	// Compaction may reject the footer of a file that package audit has decoded.
+	_, err = splice.OpenFile(data, size, &schema.Resolver{Schema: src.info.columns.schema, NameMapping: src.info.columns.mapping}, nil)
+	if errors.Is(err, parquet.ErrCorrupt) {
+		report.Mismatches = append(report.Mismatches, audit.Mismatch{Subject: audit.Format, Detail: fmt.Sprintf("footer (%v)", err)})
+	}
+
 	src.contents.bytes.Add(size)
 	return report, nil
 }

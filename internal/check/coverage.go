@@ -20,10 +20,6 @@ type coverage struct {
 	skipped map[string]bool
 }
 
-func newCoverage(memory int64) *coverage {
-	return &coverage{maxFindings: memory / memoryPerFinding, skipped: map[string]bool{}}
-}
-
 // skip records something that the check leaves out by design.
 func (c *coverage) skip(what string) {
 	c.mu.Lock()

@@ -31,8 +31,9 @@ func dataIdentity(path string) string {
 	return root + "/" + key
 }
 
-// repeatedIdentities returns the hashes that occur more than once in a snapshot.
-func repeatedIdentities(manifests []*manifestResult, limits *coverage) map[uint64]bool {
+// findDuplicates finds the files that a snapshot lists twice, and those with several deletion vectors.
+func findDuplicates(ctx context.Context, src *source, manifests []*manifestResult) []Finding {
+	// Find the hashes that occur more than once in the snapshot.
 	parts := make([][]uint64, len(manifests))
 	for i, m := range manifests {
 		parts[i] = m.identities
@@ -42,17 +43,11 @@ func repeatedIdentities(manifests []*manifestResult, limits *coverage) map[uint6
 
 	repeated := map[uint64]bool{}
 	for i := 1; i < len(all); i++ {
-		if all[i] == all[i-1] && !repeated[all[i]] && limits.stopReason() == nil {
+		if all[i] == all[i-1] && !repeated[all[i]] && src.coverage.stopReason() == nil {
 			repeated[all[i]] = true
-			limits.findings.Add(1)
+			src.coverage.findings.Add(1)
 		}
 	}
-	return repeated
-}
-
-// findDuplicates finds the files that a snapshot lists twice, and those with several deletion vectors.
-func findDuplicates(ctx context.Context, src *source, manifests []*manifestResult) []Finding {
-	repeated := repeatedIdentities(manifests, src.coverage)
 	if len(repeated) == 0 {
 		return nil
 	}

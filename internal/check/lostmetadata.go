@@ -145,13 +145,21 @@ func findEarlierVersions(ctx context.Context, files *store.FS, lost, previous st
 		}
 	}
 
+	// List the metadata files up to the lost version, newest first.
 	dir, _ := path.Split(lost)
-	locations, err := listVersions(ctx, files, dir, metadatafile.Version(lost))
-	if err != nil {
-		return nil, err
+	last := metadatafile.Version(lost)
+	var locations []string
+	for o, err := range files.List(ctx, dir) {
+		if err != nil {
+			return nil, err
+		}
+		if metadatafile.IsName(o.Path) && metadatafile.Version(o.Path) <= last {
+			locations = append(locations, dir+path.Base(o.Path)) // As the catalog spells it.
+		}
 	}
+	slices.SortStableFunc(locations, func(a, b string) int { return cmp.Compare(metadatafile.Version(b), metadatafile.Version(a)) })
 
-	committed := map[int]string{metadatafile.Version(previous): path.Base(previous), metadatafile.Version(lost): path.Base(lost)}
+	committed := map[int]string{metadatafile.Version(previous): path.Base(previous), last: path.Base(lost)}
 	tables := map[string]bool{}
 	for i, location := range locations {
 		number := metadatafile.Version(location)
@@ -183,20 +191,6 @@ func findEarlierVersions(ctx context.Context, files *store.FS, lost, previous st
 		return nil, fmt.Errorf("none of the latest files in %s is usable", dir)
 	}
 	return newest, nil
-}
-
-// listVersions returns the metadata files in dir up to a version number, newest first.
-func listVersions(ctx context.Context, files *store.FS, dir string, last int) (locations []string, _ error) {
-	for o, err := range files.List(ctx, dir) {
-		if err != nil {
-			return nil, err
-		}
-		if metadatafile.IsName(o.Path) && metadatafile.Version(o.Path) <= last {
-			locations = append(locations, dir+path.Base(o.Path)) // As the catalog spells it.
-		}
-	}
-	slices.SortStableFunc(locations, func(a, b string) int { return cmp.Compare(metadatafile.Version(b), metadatafile.Version(a)) })
-	return locations, nil
 }
 
 // loadVersion returns nil if a metadata file is missing or corrupt. hasList is also false if its current manifest

@@ -1,30 +1,16 @@
 package check
 
 import (
-	"errors"
 	"fmt"
-	"io"
 	"slices"
 
 	"github.com/apache/iceberg-go"
 
-	"compactor/internal/audit"
 	"compactor/internal/iceberg/sortorder"
-	"compactor/internal/parquet"
 	"compactor/internal/parquet/rowsort"
-	"compactor/internal/parquet/schema"
-	"compactor/internal/parquet/splice"
 	"compactor/internal/scalar"
 	"compactor/internal/textfmt"
 )
-
-// auditFooter adds to report if compaction rejects the footer of a file that package audit has decoded.
-func auditFooter(t *tableInfo, src io.ReaderAt, size int64, report *audit.Report) {
-	_, err := splice.OpenFile(src, size, &schema.Resolver{Schema: t.columns.schema, NameMapping: t.columns.mapping}, nil)
-	if errors.Is(err, parquet.ErrCorrupt) {
-		report.Mismatches = append(report.Mismatches, audit.Mismatch{Subject: audit.Format, Detail: fmt.Sprintf("footer (%v)", err)})
-	}
-}
 
 // reencodeFlags returns the flags with which compact encodes a data file again, or "" if there are none.
 // Only a sort does that: bin-packing moves pages together with their statistics.

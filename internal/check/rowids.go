@@ -36,9 +36,17 @@ func appendRowIDs(ranges []idRange, df iceberg.DataFile) []idRange {
 	return ranges
 }
 
-// sharedRowIDs returns the IDs that are in more than one range of the manifests, as sorted and disjoint ranges.
-func sharedRowIDs(manifests []*manifestResult) (shared []idRange) {
-	var all []idRange
+// findOverlap returns the index of the first of the sorted and disjoint ranges that ends after the start of r,
+// and whether it overlaps r.
+func findOverlap(ranges []idRange, r idRange) (int, bool) {
+	i := sort.Search(len(ranges), func(i int) bool { return ranges[i].end > r.start })
+	return i, i < len(ranges) && ranges[i].start < r.end
+}
+
+// findOverlappingRowIDs finds the data files whose rows inherit the same IDs as those of an older file.
+func findOverlappingRowIDs(ctx context.Context, src *source, manifests []*manifestResult) []Finding {
+	// Find the IDs that are in more than one range of the manifests, as sorted and disjoint ranges.
+	var all, shared []idRange
 	for _, m := range manifests {
 		all = append(all, m.rowIDs...)
 	}
@@ -52,19 +60,6 @@ func sharedRowIDs(manifests []*manifestResult) (shared []idRange) {
 		}
 		usedEnd = max(usedEnd, r.end)
 	}
-	return shared
-}
-
-// findOverlap returns the index of the first of the sorted and disjoint ranges that ends after the start of r,
-// and whether it overlaps r.
-func findOverlap(ranges []idRange, r idRange) (int, bool) {
-	i := sort.Search(len(ranges), func(i int) bool { return ranges[i].end > r.start })
-	return i, i < len(ranges) && ranges[i].start < r.end
-}
-
-// findOverlappingRowIDs finds the data files whose rows inherit the same IDs as those of an older file.
-func findOverlappingRowIDs(ctx context.Context, src *source, manifests []*manifestResult) []Finding {
-	shared := sharedRowIDs(manifests)
 	if len(shared) == 0 {
 		return nil
 	}

@@ -44,7 +44,8 @@ func newSource(ctx context.Context, tbl *table.Table, o Options, contents *conte
 	}
 	return &source{
 		info: newTableInfo(tbl), files: files, reader: reader,
-		sizes: newSizeIndex(tbl, files, o.Memory), contents: contents, coverage: newCoverage(o.Memory),
+		sizes: newSizeIndex(tbl, files, o.Memory), contents: contents,
+		coverage: &coverage{maxFindings: o.Memory / memoryPerFinding, skipped: map[string]bool{}},
 	}, nil
 }
 

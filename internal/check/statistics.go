@@ -104,7 +104,7 @@ func checkStatisticsFile(ctx context.Context, src *source, f statisticsFile) []F
 // stillReferenced drops the findings about statistics that were replaced or expired during the check.
 func stillReferenced(findings []Finding, latest *table.Table) []Finding {
 	referenced := map[string]bool{}
-	retained := snapshotsByID(latest)
+	retained := history.ByID(latest.Metadata().Snapshots())
 	for id, files := range statisticsOf(latest) {
 		for _, f := range files {
 			referenced[f.path] = referenced[f.path] || retained[id] != nil

@@ -34,7 +34,7 @@ func newTableInfo(tbl *table.Table) *tableInfo {
 		}
 	}
 
-	snapshots := snapshotsByID(tbl)
+	snapshots := history.ByID(tbl.Metadata().Snapshots())
 	replacing := history.NewCommits(tbl.Metadata()).Complete(tbl.Metadata().Snapshots(), func(s *table.Snapshot) bool {
 		return s.ParentSnapshotID != nil && snapshots[*s.ParentSnapshotID] != nil && history.MayReplaceRows(s)
 	})
@@ -42,15 +42,6 @@ func newTableInfo(tbl *table.Table) *tableInfo {
 		tbl: tbl, snapshots: snapshots, replacing: replacing, detached: detachedSnapshots(tbl.Metadata()),
 		specs: specs, schema: tbl.Schema(), columns: newFileColumns(tbl),
 	}
-}
-
-func snapshotsByID(tbl *table.Table) map[int64]*table.Snapshot {
-	all := tbl.Metadata().Snapshots()
-	out := make(map[int64]*table.Snapshot, len(all))
-	for i := range all {
-		out[all[i].SnapshotID] = &all[i]
-	}
-	return out
 }
 
 // describeSnapshot returns what the table still knows about a snapshot.

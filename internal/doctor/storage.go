@@ -159,7 +159,15 @@ func (d *doctor) probePermissions(ctx context.Context, files *store.FS) {
 		return
 	}
 
-	d.readBack(files, path, content)
+	switch got, err := files.ReadFile(path); {
+	case err != nil:
+		d.fail(componentStore, "read back", err, "allow reading (s3:GetObject)")
+	case !bytes.Equal(got, content):
+		d.add(componentStore, "read back", Error, fmt.Sprintf("%s differs from what was written", path), "do not use this object store until you have found the cause")
+	default:
+		d.add(componentStore, "read back", OK, "the content matches", "")
+	}
+
 	d.checkListing(ctx, files, prefix, path)
 
 	message := "server-side copy is supported"
@@ -193,16 +201,4 @@ func (d *doctor) cleanUpProbe(ctx context.Context, files *store.FS, path string)
 		message = path + " may have been written and could not be deleted: " + err.Error()
 	}
 	d.add(componentStore, "cleanup", Warning, message, "delete the object manually if it exists")
-}
-
-func (d *doctor) readBack(files *store.FS, path string, content []byte) {
-	got, err := files.ReadFile(path)
-	switch {
-	case err != nil:
-		d.fail(componentStore, "read back", err, "allow reading (s3:GetObject)")
-	case !bytes.Equal(got, content):
-		d.add(componentStore, "read back", Error, fmt.Sprintf("%s differs from what was written", path), "do not use this object store until you have found the cause")
-	default:
-		d.add(componentStore, "read back", OK, "the content matches", "")
-	}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/apache/iceberg-go/table"
+	"github.com/dustin/go-humanize"
 
 	"compactor/internal/iceberg/history"
 	"compactor/internal/tablename"
@@ -99,8 +100,8 @@ func (h History) columns() []column {
 		{alignLeft: true, cells: cellsOf("TIME (UTC)", h.Commits, func(c Commit) string { return c.At.Format("2006-01-02 15:04") })},
 		{alignLeft: true, cells: cellsOf("STEP", h.Commits, func(c Commit) string { return tablename.Escape(c.Step) })},
 		{alignLeft: true, cells: cellsOf("SNAPSHOT", h.Commits, func(c Commit) string { return strconv.FormatInt(c.SnapshotID, 10) })},
-		arrow("FILES", func(s Size) string { return formatCount(s.files()) }),
-		arrow("SIZE", func(s Size) string { return formatBytes(s.Bytes) }),
+		arrow("FILES", func(s Size) string { return humanize.Comma(s.files()) }),
+		arrow("SIZE", func(s Size) string { return textfmt.Bytes(s.Bytes) }),
 	}
 }
 
@@ -115,12 +116,12 @@ func (h History) total() string {
 	}
 
 	fewer := textfmt.Count(files, "fewer file")
-	less := formatBytes(bytes) + " less"
+	less := textfmt.Bytes(bytes) + " less"
 	if files < 0 {
 		fewer = textfmt.Count(-files, "more file")
 	}
 	if bytes < 0 {
-		less = formatBytes(-bytes) + " more"
+		less = textfmt.Bytes(-bytes) + " more"
 	}
 	return fmt.Sprintf("Total: %s, %s, %s live data", textfmt.Count(len(h.Commits), "commit"), fewer, less)
 }

@@ -140,7 +140,15 @@ func (t *healthCollector) addSnapshot(ctx context.Context, tbl *table.Table) err
 	specs := manifest.NewSpecs(t.meta)
 	keys := make([]partition.Keys, len(manifests))
 	for i, m := range manifests {
-		t.addManifest(m)
+		t.Manifests.Count++
+		t.Manifests.Bytes += m.Length()
+		if m.ManifestContent() == iceberg.ManifestContentDeletes {
+			t.Manifests.DeleteCount++
+		}
+		if m.Length() < t.opts.ManifestSize*smallPercent/100 {
+			t.Manifests.Small++
+		}
+
 		spec, found := specs[int(m.PartitionSpecID())]
 		if !found {
 			return fmt.Errorf("manifest %s: the table has no partition spec %d", m.FilePath(), m.PartitionSpecID())
@@ -177,17 +185,6 @@ type partitionTally struct {
 	Partition
 
 	tiers planner.TierEstimate
-}
-
-func (t *healthCollector) addManifest(m iceberg.ManifestFile) {
-	t.Manifests.Count++
-	t.Manifests.Bytes += m.Length()
-	if m.ManifestContent() == iceberg.ManifestContentDeletes {
-		t.Manifests.DeleteCount++
-	}
-	if m.Length() < t.opts.ManifestSize*smallPercent/100 {
-		t.Manifests.Small++
-	}
 }
 
 // addEntry counts one live file.

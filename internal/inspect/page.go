@@ -10,6 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/dustin/go-humanize"
+
 	"compactor/internal/textfmt"
 )
 
@@ -35,8 +37,8 @@ var pageTemplate string
 // in value.
 func (p Page) WriteHTML(w io.Writer) error {
 	t, err := template.New("page").Funcs(template.FuncMap{
-		"comma": formatCount, "num": numberElement, "size": sizeElement, "pct": percent, "mean": mean, "bar": newChart, "at": indexedPath, "time": formatUTC, "maxima": chartMaxima,
-		"bytes": formatBytes, "sum": Sum, "plots": newPlots, "ratio": ratioElement,
+		"comma": humanize.Comma, "num": numberElement, "size": sizeElement, "pct": percent, "mean": mean, "bar": newChart, "at": indexedPath, "time": formatUTC, "maxima": chartMaxima,
+		"bytes": textfmt.Bytes, "sum": Sum, "plots": newPlots, "ratio": ratioElement,
 		"noun": func(n any, noun string) string { return textfmt.Noun(toInt64(n), noun) },
 	}).Parse(pageTemplate)
 	if err != nil {
@@ -53,11 +55,11 @@ func (p Page) WriteHTML(w io.Writer) error {
 type dataElement struct{ Field, Value, Text string }
 
 func numberElement(field string, n any) dataElement {
-	return dataElement{field, strconv.FormatInt(toInt64(n), 10), formatCount(toInt64(n))}
+	return dataElement{field, strconv.FormatInt(toInt64(n), 10), humanize.Comma(toInt64(n))}
 }
 
 func sizeElement(field string, n any) dataElement {
-	return dataElement{field, strconv.FormatInt(toInt64(n), 10), formatBytes(toInt64(n))}
+	return dataElement{field, strconv.FormatInt(toInt64(n), 10), textfmt.Bytes(toInt64(n))}
 }
 
 func percent(field string, ratio float64) dataElement {
@@ -124,8 +126,8 @@ func newPlots(points []Point) []plot {
 		return plot{Title: title, Max: format(largest), Last: format(value(last)), Path: path.String() + "H100V100", From: from, To: last.At}
 	}
 	return []plot{
-		draw("Data and delete files", func(p Point) int64 { return p.Files }, formatCount),
-		draw("Size", func(p Point) int64 { return p.Bytes }, formatBytes),
+		draw("Data and delete files", func(p Point) int64 { return p.Files }, humanize.Comma),
+		draw("Size", func(p Point) int64 { return p.Bytes }, textfmt.Bytes),
 	}
 }
 

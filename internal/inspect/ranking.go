@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/dustin/go-humanize"
+
 	"compactor/internal/tablename"
 	"compactor/internal/textfmt"
 )
@@ -60,14 +62,14 @@ func rankingColumns(tables []Health) []column {
 	}
 	out := []column{
 		{alignLeft: true, flexible: true, cells: cellsOf("TABLE", tables, func(h Health) string { return tablename.Escape(h.Title()) })},
-		number("FILES", 2, formatCount, func(h Health) int64 { return h.Data.Files }),
-		number("AFTER", 6, formatCount, func(h Health) int64 { return h.Compaction.FilesAfter }),
-		number("LIVE", 5, formatBytes, func(h Health) int64 { return h.Storage.Live }),
-		number("RETAINED", 4, formatBytes, func(h Health) int64 { return h.Storage.Retained }),
-		number("RECLAIMABLE", 3, formatBytes, func(h Health) int64 { return h.Storage.Reclaimable }),
+		number("FILES", 2, humanize.Comma, func(h Health) int64 { return h.Data.Files }),
+		number("AFTER", 6, humanize.Comma, func(h Health) int64 { return h.Compaction.FilesAfter }),
+		number("LIVE", 5, textfmt.Bytes, func(h Health) int64 { return h.Storage.Live }),
+		number("RETAINED", 4, textfmt.Bytes, func(h Health) int64 { return h.Storage.Retained }),
+		number("RECLAIMABLE", 3, textfmt.Bytes, func(h Health) int64 { return h.Storage.Reclaimable }),
 		{dropOrder: 7, cells: cellsOf("DELETED", tables, func(h Health) string { return h.Deletes.percentage() })},
-		number("SNAPSHOTS", 8, formatCount, func(h Health) int64 { return int64(h.Snapshots.Count) }),
-		number("MANIFESTS", 9, formatCount, func(h Health) int64 { return int64(h.Manifests.Count) }),
+		number("SNAPSHOTS", 8, humanize.Comma, func(h Health) int64 { return int64(h.Snapshots.Count) }),
+		number("MANIFESTS", 9, humanize.Comma, func(h Health) int64 { return int64(h.Manifests.Count) }),
 	}
 
 	// The user has asked for this column, so it always stays.
@@ -76,7 +78,7 @@ func rankingColumns(tables []Health) []column {
 			if h.Orphans == nil || h.Orphans.Reason != "" {
 				return "?"
 			}
-			return formatCount(int64(h.Orphans.Files))
+			return humanize.Comma(int64(h.Orphans.Files))
 		})})
 	}
 	return append(out, column{alignLeft: true, dropOrder: 1, cells: cellsOf("DUE", tables, Health.dueSteps)})
@@ -102,9 +104,9 @@ func WriteRanking(w io.Writer, tables []Health, o TextOptions) error {
 			paragraph("%s: the storage is incomplete: %s", h.Title(), h.Storage.Reason)
 		}
 	}
-	paragraph("Storage: %s live, %s retained, %s reclaimable", formatBytes(t.Live), formatBytes(t.Retained), formatBytes(t.Reclaimable))
+	paragraph("Storage: %s live, %s retained, %s reclaimable", textfmt.Bytes(t.Live), textfmt.Bytes(t.Retained), textfmt.Bytes(t.Reclaimable))
 	paragraph("Due: %d of %s; compaction would rewrite %s and leave about %s of %s", t.Due, textfmt.Count(t.Tables, "table"),
-		formatBytes(t.Rewrite), formatCount(t.FilesAfter), textfmt.Count(t.Files, "data file"))
+		textfmt.Bytes(t.Rewrite), humanize.Comma(t.FilesAfter), textfmt.Count(t.Files, "data file"))
 
 	if _, err := io.WriteString(w, b.String()); err != nil {
 		return fmt.Errorf("write ranking: %w", err)

@@ -19,15 +19,15 @@ func (h Health) WriteText(w io.Writer, o TextOptions) error {
 	p.addLine("location", "%s (format version %d)", h.Location, h.FormatVersion)
 	h.writeStorage(p)
 	d := h.Data
-	p.addLine("data", "%s, %s, %s", textfmt.Count(d.Files, "file"), formatBytes(d.Bytes), textfmt.Count(d.Rows, "row"))
-	p.addLine("small", "%s, %s (below %s); %s oversized", textfmt.Count(d.SmallFiles, "file"), formatBytes(d.SmallBytes), formatBytes(h.MinFileSize), formatCount(d.LargeFiles))
+	p.addLine("data", "%s, %s, %s", textfmt.Count(d.Files, "file"), textfmt.Bytes(d.Bytes), textfmt.Count(d.Rows, "row"))
+	p.addLine("small", "%s, %s (below %s); %s oversized", textfmt.Count(d.SmallFiles, "file"), textfmt.Bytes(d.SmallBytes), textfmt.Bytes(h.MinFileSize), humanize.Comma(d.LargeFiles))
 	h.writeSizeHistogram(p)
 	h.writePartitions(p)
 	p.addLine("deletes", "%s", h.Deletes.describe())
 	h.writeSnapshots(p)
 
 	m := h.Manifests
-	p.addLine("manifests", "%d (%d for delete files), %s, %d small", m.Count, m.DeleteCount, formatBytes(m.Bytes), m.Small)
+	p.addLine("manifests", "%d (%d for delete files), %s, %d small", m.Count, m.DeleteCount, textfmt.Bytes(m.Bytes), m.Small)
 	for _, d := range m.Worst {
 		p.addLine("  corrupt", "%s: %s", d.Manifest, d.Reason)
 		p.rows[len(p.rows)-1].style = styleWarn
@@ -35,7 +35,7 @@ func (h Health) WriteText(w io.Writer, o TextOptions) error {
 
 	metadataSize := "size unknown"
 	if h.Metadata.Bytes > 0 {
-		metadataSize = formatBytes(h.Metadata.Bytes)
+		metadataSize = textfmt.Bytes(h.Metadata.Bytes)
 	}
 	p.addLine("metadata.json", "%s, %s", metadataSize, textfmt.Count(h.Metadata.Previous, "previous version"))
 
@@ -54,7 +54,7 @@ func (h Health) WriteText(w io.Writer, o TextOptions) error {
 
 	c := h.Compaction
 	p.addLine("if compacted", "files: %s -> ~%s; requests per full scan: %s -> ~%s; %s rewritten",
-		formatCount(c.FilesBefore), formatCount(c.FilesAfter), formatCount(c.RequestsBefore), formatCount(c.RequestsAfter), formatBytes(c.Bytes))
+		humanize.Comma(c.FilesBefore), humanize.Comma(c.FilesAfter), humanize.Comma(c.RequestsBefore), humanize.Comma(c.RequestsAfter), textfmt.Bytes(c.Bytes))
 	if h.Orphans != nil {
 		p.addLine("orphan files", "%s", h.Orphans.describe())
 	}
@@ -71,12 +71,12 @@ func (h Health) WriteText(w io.Writer, o TextOptions) error {
 
 func (h Health) writeStorage(p *textLayout) {
 	s := h.Storage
-	p.addLine("storage", "%s: %s live, %s retained, %s reclaimable", formatBytes(s.Total()), formatBytes(s.Live), formatBytes(s.Retained), formatBytes(s.Reclaimable))
+	p.addLine("storage", "%s: %s live, %s retained, %s reclaimable", textfmt.Bytes(s.Total()), textfmt.Bytes(s.Live), textfmt.Bytes(s.Retained), textfmt.Bytes(s.Reclaimable))
 	for _, holder := range s.Holders[:min(len(s.Holders), maxListed)] {
-		p.addLine("  "+holder.Label(), "%s, %s", formatBytes(holder.Bytes), holder.Until())
+		p.addLine("  "+holder.Label(), "%s, %s", textfmt.Bytes(holder.Bytes), holder.Until())
 	}
 	if s.Reclaimable > 0 {
-		p.addLine("  reclaimable", "%s, %s", formatBytes(s.Reclaimable), h.ReclaimedBy())
+		p.addLine("  reclaimable", "%s, %s", textfmt.Bytes(s.Reclaimable), h.ReclaimedBy())
 	}
 	if s.Reason != "" {
 		p.addLine("  incomplete", "%s", s.Reason)
@@ -173,7 +173,7 @@ func (h Health) writeSizeHistogram(p *textLayout) {
 		if b.Files == 0 {
 			continue
 		}
-		r := p.addBar("  "+b.label(), b.Files, largest, fmt.Sprintf("%s, %s", textfmt.Count(b.Files, "file"), formatBytes(b.Bytes)), formatCount(b.Files))
+		r := p.addBar("  "+b.label(), b.Files, largest, fmt.Sprintf("%s, %s", textfmt.Count(b.Files, "file"), textfmt.Bytes(b.Bytes)), humanize.Comma(b.Files))
 		r.style = styleGood
 		if b.To != 0 && b.To <= h.MinFileSize {
 			r.style = styleWarn
@@ -183,13 +183,13 @@ func (h Health) writeSizeHistogram(p *textLayout) {
 
 func (b SizeBucket) label() string {
 	if b.To == 0 {
-		return ">= " + formatBytes(b.From)
+		return ">= " + textfmt.Bytes(b.From)
 	}
-	return "< " + formatBytes(b.To)
+	return "< " + textfmt.Bytes(b.To)
 }
 
 func (h Health) writePartitions(p *textLayout) {
-	text := formatCount(int64(h.Partitions.Count))
+	text := humanize.Comma(int64(h.Partitions.Count))
 	if h.Partitions.UnattributedFiles > 0 {
 		text = fmt.Sprintf("more than %s; the remaining partitions hold %s", text, textfmt.Count(h.Partitions.UnattributedFiles, "file"))
 	}
@@ -198,7 +198,7 @@ func (h Health) writePartitions(p *textLayout) {
 		if partition.Name == "" || partition.SmallFiles == 0 {
 			continue
 		}
-		p.addLine("  "+partition.Name, "%s, %s; %s small", textfmt.Count(partition.Files, "file"), formatBytes(partition.Bytes), formatCount(partition.SmallFiles))
+		p.addLine("  "+partition.Name, "%s, %s; %s small", textfmt.Count(partition.Files, "file"), textfmt.Bytes(partition.Bytes), humanize.Comma(partition.SmallFiles))
 	}
 }
 
@@ -211,7 +211,7 @@ func (h Health) writeSnapshots(p *textLayout) {
 		}
 	}
 
-	text := formatCount(int64(s.Count))
+	text := humanize.Comma(int64(s.Count))
 	if len(ages) > 0 {
 		text += " (" + strings.Join(ages, ", ") + ")"
 	}
@@ -228,7 +228,7 @@ func (h Health) writeSnapshots(p *textLayout) {
 	}
 	if s.WrittenBytes > 0 {
 		ratio := float64(s.RewrittenBytes) / float64(s.WrittenBytes)
-		p.addLine("write amplification", "%.1f: %s written, %s rewritten", ratio, formatBytes(s.WrittenBytes), formatBytes(s.RewrittenBytes))
+		p.addLine("write amplification", "%.1f: %s written, %s rewritten", ratio, textfmt.Bytes(s.WrittenBytes), textfmt.Bytes(s.RewrittenBytes))
 	}
 }
 
@@ -248,7 +248,7 @@ func (s Sort) describe(files int64) string {
 	if s.OrderID == 0 {
 		return "none"
 	}
-	return fmt.Sprintf("%s (order %d); %s of %s sorted", s.Order, s.OrderID, formatCount(s.SortedFiles), textfmt.Count(files, "file"))
+	return fmt.Sprintf("%s (order %d); %s of %s sorted", s.Order, s.OrderID, humanize.Comma(s.SortedFiles), textfmt.Count(files, "file"))
 }
 
 // describe formats the estimate, or the reason why there is none.
@@ -256,8 +256,8 @@ func (o *Orphans) describe() string {
 	if o.Reason != "" {
 		return "unknown: " + o.Reason
 	}
-	return fmt.Sprintf("%s (%s) older than %s, %s more recent; listed %s (%s)", textfmt.Count(o.Files, "file"), formatBytes(o.Bytes), o.Age,
-		formatCount(int64(o.Recent)), textfmt.Count(o.Listed, "file"), formatBytes(o.ListedBytes))
+	return fmt.Sprintf("%s (%s) older than %s, %s more recent; listed %s (%s)", textfmt.Count(o.Files, "file"), textfmt.Bytes(o.Bytes), o.Age,
+		humanize.Comma(int64(o.Recent)), textfmt.Count(o.Listed, "file"), textfmt.Bytes(o.ListedBytes))
 }
 
 // dueSteps lists the steps that are due or would fail.
@@ -272,6 +272,3 @@ func (h Health) dueSteps() string {
 	}
 	return cmp.Or(strings.Join(due, ", "), "-")
 }
-
-func formatBytes(n int64) string { return humanize.IBytes(uint64(max(n, 0))) }
-func formatCount(n int64) string { return humanize.Comma(n) }

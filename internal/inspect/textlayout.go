@@ -65,7 +65,14 @@ func (s *textLayout) addBar(label string, n, largest int64, text, short string) 
 func (s *textLayout) write(w io.Writer, title string) error {
 	var b strings.Builder
 	b.WriteString(s.colorize(styleTitle, tablename.Escape(title)) + "\n")
-	labels := s.labelWidth()
+
+	// Labels are as wide as the longest one, up to a third of the terminal width.
+	widest := 0
+	for _, r := range s.rows {
+		widest = max(widest, utf8.RuneCountInString(tablename.Escape(r.label)))
+	}
+	labels := min(widest, max(12, cmp.Or(s.opts.Width, 180)/3))
+
 	for _, r := range s.rows {
 		label := pad(elide(tablename.Escape(r.label), labels), labels)
 		width := 0
@@ -82,15 +89,6 @@ func (s *textLayout) write(w io.Writer, title string) error {
 		return fmt.Errorf("write health: %w", err)
 	}
 	return nil
-}
-
-// labelWidth returns the width of the longest label, capped at a third of the terminal width.
-func (s *textLayout) labelWidth() int {
-	widest := 0
-	for _, r := range s.rows {
-		widest = max(widest, utf8.RuneCountInString(tablename.Escape(r.label)))
-	}
-	return min(widest, max(12, cmp.Or(s.opts.Width, 180)/3))
 }
 
 // content returns the lines of the second column, fitted to width unless width is 0.
