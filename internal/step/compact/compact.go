@@ -91,7 +91,8 @@ type Compaction struct {
 
 // New returns a Compaction that has not planned yet. The caller must call End.
 func New(s *commit.Session, rewriter Rewriter, o Options) *Compaction {
-	c := &Compaction{Tally: newTally(s), session: s, rewriter: rewriter, opts: o}
+	c := &Compaction{session: s, rewriter: rewriter, opts: o}
+	c.Tally = &Tally{session: s, rep: &s.Result, left: map[string]result.WorkLeft{}}
 	c.rewrites = &rewriteRounds{compaction: c, pacer: newPacer(o, s.Config().MaxHold)}
 	c.conversions = &conversionRounds{compaction: c}
 	return c

@@ -72,8 +72,27 @@ func (w *rewriteRounds) Prepare(ctx context.Context, r *commit.Round) (_ commit.
 		}
 	}
 	tbl := r.Table
-	if err := w.planRound(ctx, tbl, r); err != nil {
-		return nil, err
+
+	// Update the plan. The first round replans, because the table may have changed before the claim was acquired, and
+	// so does a round after a discarded one. Other rounds keep the remaining groups and check them against the new head.
+	isFirst := r.Number == 1 && !w.replanned
+	wouldRepeatWork := c.opts.Plan.RewriteAll && c.Tally.hasCommittedBatch()
+
+	planning := tableplan.Refresh
+	if isFirst || r.Repeated && !wouldRepeatWork {
+		planning = tableplan.Replan
+	}
+	plan, err := planning(ctx, tbl, c.plan)
+	if err != nil {
+		return nil, fmt.Errorf("plan %s under the claim: %w", c.session.Name(), err)
+	}
+	if c.plan = plan; isFirst {
+		c.adopt(tbl, plan)
+	}
+
+	// One changed file invalidates its whole group, so a busy writer could starve a large one.
+	if w.contended && c.opts.Sort.MaxBytes > 0 && plan.SplitGroups(0, 0) {
+		c.Tally.splitGroups(plan)
 	}
 
 	for len(c.plan.Groups) > 0 {
@@ -123,33 +142,6 @@ func errorsOf(skipped []engine.SkippedFile) (errs []error) {
 		errs = append(errs, s.Err)
 	}
 	return errs
-}
-
-// planRound updates the plan. The first round replans, because the table may have changed before the
-// claim was acquired, and so does a round after a discarded one. Other rounds keep the remaining groups
-// and check them against the new head.
-func (w *rewriteRounds) planRound(ctx context.Context, tbl *table.Table, r *commit.Round) error {
-	c := w.compaction
-	isFirst := r.Number == 1 && !w.replanned
-	wouldRepeatWork := c.opts.Plan.RewriteAll && c.Tally.hasCommittedBatch()
-
-	planning := tableplan.Refresh
-	if isFirst || r.Repeated && !wouldRepeatWork {
-		planning = tableplan.Replan
-	}
-	plan, err := planning(ctx, tbl, c.plan)
-	if err != nil {
-		return fmt.Errorf("plan %s under the claim: %w", c.session.Name(), err)
-	}
-	if c.plan = plan; isFirst {
-		c.adopt(tbl, plan)
-	}
-
-	// One changed file invalidates its whole group, so a busy writer could starve a large one.
-	if w.contended && c.opts.Sort.MaxBytes > 0 && plan.SplitGroups(0, 0) {
-		c.Tally.splitGroups(plan)
-	}
-	return nil
 }
 
 // roundCommit is a rewriteCommit whose groups this process rewrote.

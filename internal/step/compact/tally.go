@@ -35,10 +35,6 @@ type Tally struct {
 	left    map[string]result.WorkLeft // by group ID
 }
 
-func newTally(s *commit.Session) *Tally {
-	return &Tally{session: s, rep: &s.Result, left: map[string]result.WorkLeft{}}
-}
-
 // Commits returns the number of commits so far.
 func (t *Tally) Commits() int {
 	commits, _ := t.rep.Committed()

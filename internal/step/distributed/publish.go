@@ -50,10 +50,22 @@ func (c *coordinator) publish(ctx context.Context, current *table.Table, results
 		return s.Conclude(outcome.NothingToDo, result.NoResults)
 	}
 	origin := results[0].Task
-	base, err := c.plannedTable(ctx, current, origin)
+
+	// Find the table version that the tasks were planned on, if their results can be published.
+	if !slices.Equal(origin.Table, current.Identifier()) {
+		return fmt.Errorf("these are results for %s, not for %s: %w", tablename.String(origin.Table), tablename.Of(current), outcome.ErrSkipped)
+	}
+	if planned := cmp.Or(origin.Branch, table.MainBranch); planned != branchview.Name(current) {
+		return fmt.Errorf("these are results for branch %s, not for %s: %w", planned, branchview.Name(current), outcome.ErrSkipped)
+	}
+	if err := cmp.Or(branchview.Check(current), commit.CheckFileAge(origin.Plan.Now)); err != nil {
+		return err
+	}
+	base, err := tableOfTask(ctx, current, origin, c.opts.Commit.Version)
 	if err != nil {
 		return err
 	}
+
 	if results, err = selectResults(results, origin); err != nil {
 		return err
 	}
@@ -117,20 +129,6 @@ func (c *coordinator) leaveGroupsWithoutResult(ctx context.Context, current *tab
 		}
 	}
 	return nil
-}
-
-// plannedTable returns the table version that a task was planned on, if its result can be published.
-func (c *coordinator) plannedTable(ctx context.Context, current *table.Table, t Task) (*table.Table, error) {
-	if !slices.Equal(t.Table, current.Identifier()) {
-		return nil, fmt.Errorf("these are results for %s, not for %s: %w", tablename.String(t.Table), tablename.Of(current), outcome.ErrSkipped)
-	}
-	if planned := cmp.Or(t.Branch, table.MainBranch); planned != branchview.Name(current) {
-		return nil, fmt.Errorf("these are results for branch %s, not for %s: %w", planned, branchview.Name(current), outcome.ErrSkipped)
-	}
-	if err := cmp.Or(branchview.Check(current), commit.CheckFileAge(t.Plan.Now)); err != nil {
-		return nil, err
-	}
-	return tableOfTask(ctx, current, t, c.opts.Commit.Version)
 }
 
 // selectResults returns one result per group. It runs before the first batch is committed, because a
@@ -200,24 +198,15 @@ func (c *coordinator) loadResults(
 	return succeeded, later, err
 }
 
-// readOutputs returns the data files in a result's manifests.
-func readOutputs(ctx context.Context, tbl *table.Table, r TaskResult) ([]iceberg.DataFile, error) {
-	var manifests []iceberg.ManifestFile
-	for _, m := range r.Outputs {
-		manifests = append(manifests, manifest.File(m).Manifest(tbl.Metadata().Version()))
-	}
-	return readDataFiles(ctx, tbl, manifests)
-}
-
-// readDataFiles returns the live data files in manifests, including their column statistics.
-func readDataFiles(ctx context.Context, tbl *table.Table, manifests []iceberg.ManifestFile) (out []iceberg.DataFile, err error) {
+// readOutputs returns the live data files in a result's manifests, including their column statistics.
+func readOutputs(ctx context.Context, tbl *table.Table, r TaskResult) (out []iceberg.DataFile, err error) {
 	reader, err := manifest.NewReader(ctx, tbl)
 	if err != nil {
 		return nil, fmt.Errorf("read outputs: %w", err)
 	}
 	reader.AllFields = true
-	for _, m := range manifests {
-		for e, err := range reader.Entries(ctx, m) {
+	for _, m := range r.Outputs {
+		for e, err := range reader.Entries(ctx, manifest.File(m).Manifest(tbl.Metadata().Version())) {
 			if err != nil {
 				return nil, fmt.Errorf("read outputs: %w", err)
 			}
@@ -225,15 +214,4 @@ func readDataFiles(ctx context.Context, tbl *table.Table, manifests []iceberg.Ma
 		}
 	}
 	return out, nil
-}
-
-// atSnapshot returns an in-memory copy of tbl whose main branch points to the given snapshot.
-func atSnapshot(tbl *table.Table, id int64) (*table.Table, error) {
-	meta, err := manifest.ModifiedMetadata(tbl, func(b *table.MetadataBuilder) error {
-		return b.SetSnapshotRef(table.MainBranch, id, table.BranchRef)
-	})
-	if err != nil {
-		return nil, fmt.Errorf("read snapshot %d of %s: %w", id, tablename.Of(tbl), err)
-	}
-	return table.New(tbl.Identifier(), meta, tbl.MetadataLocation(), tbl.FS, nil), nil
 }

@@ -134,18 +134,37 @@ func tableOfTask(ctx context.Context, current *table.Table, t Task, version stri
 	}
 
 	// Many tables keep only their last 100 metadata files. The snapshot is enough to reproduce the plan.
-	return atSnapshot(current, t.Snapshot)
+	meta, err := manifest.ModifiedMetadata(current, func(b *table.MetadataBuilder) error {
+		return b.SetSnapshotRef(table.MainBranch, t.Snapshot, table.BranchRef)
+	})
+	if err != nil {
+		return nil, fmt.Errorf("read snapshot %d of %s: %w", t.Snapshot, tablename.Of(current), err)
+	}
+	return table.New(current.Identifier(), meta, current.MetadataLocation(), current.FS, nil), nil
 }
 
-// readOwnMetadata is like readMetadataAt for an untrusted location. A file counts as missing unless it is
-// in the metadata log or next to the current one. Forged metadata could drop a column or redirect outputs.
+// readOwnMetadata reads a metadata file from an untrusted location, and verifies that it belongs to current.
+// A file counts as missing unless it is in the metadata log or next to the current one. Forged metadata
+// could drop a column or redirect outputs.
 func readOwnMetadata(ctx context.Context, current *table.Table, location string) (table.Metadata, error) {
 	dir, _ := path.Split(location)
 	ownDir, _ := path.Split(current.MetadataLocation())
 	if dir != ownDir && !slices.Contains(history.MetadataLog(current.Metadata()), location) {
 		return nil, fmt.Errorf("find %s among the table's metadata files: %w", location, fs.ErrNotExist)
 	}
-	return readMetadataAt(ctx, current, location)
+
+	storage, err := current.FS(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("read metadata file %s: %w", location, err)
+	}
+	meta, err := metadatafile.Load(storage, location)
+	if err != nil {
+		return nil, err
+	}
+	if err := catalog.IdentityOf(current).VerifyFile(location, meta.TableUUID()); err != nil {
+		return nil, fmt.Errorf("%w: it belongs to another table", err)
+	}
+	return meta, nil
 }
 
 // layoutDigest returns a digest of the table state, other than the snapshot, that a plan depends on.
@@ -178,20 +197,4 @@ func (t Task) checkGroup(g planner.Group) error {
 
 func (t Task) mismatchError() error {
 	return fmt.Errorf("%s does not match the plan reproduced from %s; plan the table again: %w", t.Group, t.Metadata, outcome.ErrSkipped)
-}
-
-// readMetadataAt reads a metadata file and verifies that it belongs to tbl.
-func readMetadataAt(ctx context.Context, tbl *table.Table, location string) (table.Metadata, error) {
-	storage, err := tbl.FS(ctx)
-	if err != nil {
-		return nil, fmt.Errorf("read metadata file %s: %w", location, err)
-	}
-	meta, err := metadatafile.Load(storage, location)
-	if err != nil {
-		return nil, err
-	}
-	if err := catalog.IdentityOf(tbl).VerifyFile(location, meta.TableUUID()); err != nil {
-		return nil, fmt.Errorf("%w: it belongs to another table", err)
-	}
-	return meta, nil
 }

@@ -113,8 +113,16 @@ func planByAge(meta table.Metadata, o Options, now time.Time) (expirationPlan, e
 		}
 	}
 
-	mainAge := o.OlderThan.Milliseconds()
-	retainRecentlyCurrent(meta, *cmp.Or(refs[table.MainBranch].MaxSnapshotAgeMs, &mainAge), now, r.formerHeads)
+	// Retain the snapshots that were recently current according to the snapshot log. After a rollback, a fast-forward
+	// or a table replacement, the ancestry of main does not show them.
+	maxAge := *cmp.Or(refs[table.MainBranch].MaxSnapshotAgeMs, new(o.OlderThan.Milliseconds()))
+	log := slices.Collect(meta.SnapshotLogs())
+	for i := 1; i < len(log); i++ {
+		if afterCutoff(log[i].TimestampMs, maxAge, now) {
+			r.formerHeads[log[i-1].SnapshotID] = true
+		}
+	}
+
 	maps.Copy(r.keep, r.formerHeads)
 	maps.Copy(r.keep, pathFromMain(meta, r.formerHeads))
 
@@ -185,18 +193,6 @@ func pathFromMain(meta table.Metadata, snapshots map[int64]bool) map[int64]bool 
 func leavesGap(meta table.Metadata, plan expirationPlan) bool {
 	path := pathFromMain(meta, history.IDSet(history.IDs(history.Without(meta.Snapshots(), plan.ids()))))
 	return slices.ContainsFunc(plan.ids(), func(id int64) bool { return path[id] })
-}
-
-// retainRecentlyCurrent marks the snapshots that were current during the last maxAge milliseconds
-// according to the snapshot log. After a rollback, a fast-forward or a table replacement, the
-// ancestry of main does not show them.
-func retainRecentlyCurrent(meta table.Metadata, maxAge int64, now time.Time, keep map[int64]bool) {
-	log := slices.Collect(meta.SnapshotLogs())
-	for i := 1; i < len(log); i++ {
-		if afterCutoff(log[i].TimestampMs, maxAge, now) {
-			keep[log[i-1].SnapshotID] = true
-		}
-	}
 }
 
 // afterCutoff reports whether a timestamp falls within the last maxAge milliseconds. An empty

@@ -6,6 +6,7 @@ package manifests
 import (
 	"cmp"
 	"context"
+	"math"
 
 	"github.com/apache/iceberg-go/table"
 
@@ -63,5 +64,22 @@ func run(ctx context.Context, s *commit.Session, tbl *table.Table, o Options) er
 	if o.DryRun {
 		return s.Conclude(outcome.Planned, result.MergePlanned)
 	}
-	return execute(ctx, s, o)
+
+	// Plan again under the claim, and commit that plan.
+	w := &rounds{session: s, opts: o, budget: math.Inf(1)}
+	if maxHold := s.Config().MaxHold; maxHold > 0 {
+		w.budget = assumedMergeCostPerSecond * maxHold.Seconds()
+	}
+
+	// Every run makes the first commit, however little time or rounds it has.
+	if err := s.RunOnce(ctx, commit.ClaimWork, w.Prepare); err != nil || s.IsConcluded() {
+		return err
+	}
+	if err := s.Run(ctx, commit.ClaimWork, w); err != nil {
+		return err
+	}
+	if len(w.pending) > 0 {
+		s.Result.Limits.Rounds = s.Config().MaxRounds
+	}
+	return s.Conclude(outcome.Done, result.Merged)
 }

@@ -76,9 +76,14 @@ func newPlan(ctx context.Context, tbl *table.Table, o Options, only map[string]b
 	if only != nil {
 		manifests = slices.DeleteFunc(manifests, func(m iceberg.ManifestFile) bool { return !only[m.FilePath()] })
 	} else if o.Where != "" {
-		if manifests, err = matchingManifests(ctx, tbl, o.Where, manifests); err != nil {
-			return p, err
+		condition, err := filter.Parse(o.Where, tbl.Schema(), time.Now())
+		if err != nil {
+			return p, fmt.Errorf("where %q: %w: %w", o.Where, err, outcome.ErrSkipped)
 		}
+		if manifests, err = filter.MatchingManifests(ctx, tbl, condition, manifests); err != nil {
+			return p, fmt.Errorf("choose manifests: %w", err)
+		}
+
 		p.where = o.Where
 		p.matching = len(manifests)
 	}
@@ -103,17 +108,6 @@ func newPlan(ctx context.Context, tbl *table.Table, o Options, only map[string]b
 	reader.SortByPartition(small)
 	p.groups = groupManifests(small, malformed, o.TargetSize)
 	return p, nil
-}
-
-func matchingManifests(ctx context.Context, tbl *table.Table, where string, manifests []iceberg.ManifestFile) ([]iceberg.ManifestFile, error) {
-	condition, err := filter.Parse(where, tbl.Schema(), time.Now())
-	if err != nil {
-		return nil, fmt.Errorf("where %q: %w: %w", where, err, outcome.ErrSkipped)
-	}
-	if manifests, err = filter.MatchingManifests(ctx, tbl, condition, manifests); err != nil {
-		return nil, fmt.Errorf("choose manifests: %w", err)
-	}
-	return manifests, nil
 }
 
 // groupManifests groups manifests by partition spec and content type, and leaves out those that are too large

@@ -3,14 +3,12 @@ package manifests
 import (
 	"context"
 	"fmt"
-	"math"
 	"time"
 
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/commit"
 	"compactor/internal/outcome"
-	"compactor/internal/result"
 )
 
 const (
@@ -35,26 +33,6 @@ type rounds struct {
 	// rounds ignore what other writers have added since, so that the step ends.
 	pending map[string]bool
 	created map[string]int64 // entry counts of the step's manifests that are still in the table, by path
-}
-
-// execute plans again under the claim, and commits that plan.
-func execute(ctx context.Context, s *commit.Session, o Options) error {
-	w := &rounds{session: s, opts: o, budget: math.Inf(1)}
-	if maxHold := s.Config().MaxHold; maxHold > 0 {
-		w.budget = assumedMergeCostPerSecond * maxHold.Seconds()
-	}
-
-	// Every run makes the first commit, however little time or rounds it has.
-	if err := s.RunOnce(ctx, commit.ClaimWork, w.Prepare); err != nil || s.IsConcluded() {
-		return err
-	}
-	if err := s.Run(ctx, commit.ClaimWork, w); err != nil {
-		return err
-	}
-	if len(w.pending) > 0 {
-		s.Result.Limits.Rounds = s.Config().MaxRounds
-	}
-	return s.Conclude(outcome.Done, result.Merged)
 }
 
 func (w *rounds) Pending(context.Context) (bool, error) { return len(w.pending) > 0, nil }
@@ -88,39 +66,6 @@ func (w *rounds) Prepare(ctx context.Context, r *commit.Round) (commit.Prepared,
 	return &mergeCommit{rounds: w, round: r, plan: planned, rest: rest, merged: merged}, merged.verify(ctx, r.Table)
 }
 
-// record adds a committed round to the report and leaves rest to the next one.
-func (w *rounds) record(p plan, merged *rewrite, rest map[string]bool) {
-	counts := w.session.Result.Manifests
-	if w.created == nil { // Replace the estimates.
-		w.created = make(map[string]int64)
-		counts.Rewritten = 0
-	}
-
-	// A manifest that one round writes and another merges counts as neither created nor rewritten.
-	counts.Entries += merged.inputChecksum.n
-	for path := range merged.replaced {
-		if entries, isOurs := w.created[path]; isOurs {
-			counts.Entries -= entries
-			delete(w.created, path)
-		} else {
-			counts.Rewritten++
-		}
-		if p.malformed[path] != "" {
-			w.session.Result.ManifestsRepaired++
-		}
-	}
-
-	for _, m := range merged.written {
-		w.created[m.Path] = int64(m.ExistingFiles)
-		if len(rest) > 0 {
-			rest[m.Path] = true
-		}
-	}
-	counts.Created = len(w.created)
-	counts.After = p.total - len(merged.replaced) + len(merged.written)
-	w.pending = rest
-}
-
 // mergeCommit is the commit.Prepared of one round.
 type mergeCommit struct {
 	rounds *rounds
@@ -142,7 +87,38 @@ func (c *mergeCommit) Stage(ctx context.Context, tbl *table.Table) (table.TableC
 func (c *mergeCommit) Committed(snapshotID int64) {
 	w := c.rounds
 	c.round.Result.SnapshotID = &snapshotID
-	w.record(c.plan, c.merged, c.rest)
+
+	// Add the round to the report, and leave the rest to the next round.
+	counts := w.session.Result.Manifests
+	if w.created == nil { // Replace the estimates.
+		w.created = make(map[string]int64)
+		counts.Rewritten = 0
+	}
+
+	// A manifest that one round writes and another merges counts as neither created nor rewritten.
+	counts.Entries += c.merged.inputChecksum.n
+	for path := range c.merged.replaced {
+		if entries, isOurs := w.created[path]; isOurs {
+			counts.Entries -= entries
+			delete(w.created, path)
+		} else {
+			counts.Rewritten++
+		}
+		if c.plan.malformed[path] != "" {
+			w.session.Result.ManifestsRepaired++
+		}
+	}
+
+	for _, m := range c.merged.written {
+		w.created[m.Path] = int64(m.ExistingFiles)
+		if len(c.rest) > 0 {
+			c.rest[m.Path] = true
+		}
+	}
+	counts.Created = len(w.created)
+	counts.After = c.plan.total - len(c.merged.replaced) + len(c.merged.written)
+	w.pending = c.rest
+
 	if maxHold := w.session.Config().MaxHold; maxHold > 0 {
 		w.budget = max(w.budget, minRoundCost) * min(maxRoundGrowth, holdShare*maxHold.Seconds()/c.round.Elapsed().Seconds())
 	}

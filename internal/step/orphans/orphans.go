@@ -81,6 +81,7 @@ func search(ctx context.Context, s *commit.Session, tbl *table.Table, o gc.Orpha
 	return err
 }
 
+// remove deletes the orphans of plan or, in a dry run, lists them.
 func remove(ctx context.Context, s *commit.Session, plan *gc.Orphans, o gc.OrphanOptions) error {
 	switch {
 	case plan.Remaining() == 0:
@@ -90,20 +91,17 @@ func remove(ctx context.Context, s *commit.Session, plan *gc.Orphans, o gc.Orpha
 		s.Result.Limits.Deletes = o.Budget.Limit()
 		return s.Conclude(outcome.Planned, result.OrphansPlanned)
 	}
-	return execute(ctx, s, plan, o.Budget)
-}
 
-// execute deletes orphans until none remain, a round fails, or a round or delete limit is reached.
-func execute(ctx context.Context, s *commit.Session, plan *gc.Orphans, budget *gc.Budget) error {
-	err := s.Run(ctx, commit.ClaimWork, &rounds{session: s, plan: plan, budget: budget})
+	// Delete orphans until none remain, a round fails, or a round or delete limit is reached.
+	err := s.Run(ctx, commit.ClaimWork, &rounds{session: s, plan: plan, budget: o.Budget})
 	plan.Close(ctx)
 	if err != nil {
 		return err
 	}
 
 	s.Result.Limits.Rounds = s.Config().MaxRounds
-	if budget.IsExhausted() {
-		s.Result.Limits.Deletes = budget.Limit()
+	if o.Budget.IsExhausted() {
+		s.Result.Limits.Deletes = o.Budget.Limit()
 	}
 	switch {
 	case plan.Counts().Failed > 0:

@@ -175,18 +175,14 @@ func (p *plan) dropDuplicates(group []*entry) {
 		}
 	}
 	if isData(keep) && keep.sequence > group[0].sequence {
-		p.keepPositionDeletes(group[0], keep)
-	}
-}
-
-// keepPositionDeletes makes the position deletes of a data file's oldest entry apply to the entry that stays.
-// With a lower sequence number than their data file, Iceberg Java ignores them or, for a deletion vector,
-// fails. They name their rows by path, so a higher number affects no other file.
-func (p *plan) keepPositionDeletes(oldest, keep *entry) {
-	for _, e := range slices.Concat(p.head.byTarget[keep.file.FilePath()], p.head.byTarget[""]) {
-		if e.file.ContentType() == iceberg.EntryContentPosDeletes && e.sequence >= oldest.sequence && e.sequence < keep.sequence {
-			e.sequence = keep.sequence
-			p.rewrite[e.place.manifest] = true
+		// Make the position deletes of a data file's oldest entry apply to the entry that stays. With a lower sequence
+		// number than their data file, Iceberg Java ignores them or, for a deletion vector, fails. They name their rows by
+		// path, so a higher number affects no other file.
+		for _, e := range slices.Concat(p.head.byTarget[keep.file.FilePath()], p.head.byTarget[""]) {
+			if e.file.ContentType() == iceberg.EntryContentPosDeletes && e.sequence >= group[0].sequence && e.sequence < keep.sequence {
+				e.sequence = keep.sequence
+				p.rewrite[e.place.manifest] = true
+			}
 		}
 	}
 }

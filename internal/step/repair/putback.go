@@ -266,7 +266,14 @@ func (c *compaction) planUndo(ctx context.Context) error {
 	if err := c.checkLaterDeletes(newestOutput); err != nil {
 		return err
 	}
-	c.addRemovedDeletes(oldestInput)
+
+	// Add the deletes that the inputs need. They keep their sequence numbers, so the other files that they apply to
+	// have already lost the same rows.
+	for id, e := range c.before.without(c.head) {
+		if c.mayApply(e.DataFile()) && e.SequenceNum() >= oldestInput {
+			c.inputs[id] = e
+		}
+	}
 	return c.confirmInputs(ctx)
 }
 
@@ -317,16 +324,6 @@ func (c *compaction) checkLaterDeletes(newestOutput int64) error {
 		}
 	}
 	return nil
-}
-
-// addRemovedDeletes adds the deletes that the inputs need. They keep their sequence numbers, so the other
-// files that they apply to have already lost the same rows.
-func (c *compaction) addRemovedDeletes(oldestInput int64) {
-	for id, e := range c.before.without(c.head) {
-		if c.mayApply(e.DataFile()) && e.SequenceNum() >= oldestInput {
-			c.inputs[id] = e
-		}
-	}
 }
 
 // confirmInputs requires that readers can use the inputs.

@@ -43,7 +43,20 @@ func newPlan(tbl *table.Table, o Options) (_ *plan, err error) {
 	if p.fields, err = stats.Columns(tbl.Schema(), o.Columns); err != nil {
 		return nil, fmt.Errorf("%w: %w", err, outcome.ErrSkipped)
 	}
-	p.includeExistingColumns(tbl)
+
+	// Add the columns for which the snapshot already has statistics, because the new file replaces the existing one.
+	chosen := map[int]bool{}
+	for _, f := range p.fields {
+		chosen[f.ID] = true
+	}
+	for file := range meta.Statistics() {
+		for _, f := range tbl.Schema().Fields() {
+			if _, counted := stats.Distinct(file, f.ID); counted && file.SnapshotID == p.snapshotID {
+				chosen[f.ID] = true
+			}
+		}
+	}
+	p.fields = slices.DeleteFunc(slices.Clone(tbl.Schema().Fields()), func(f iceberg.NestedField) bool { return !chosen[f.ID] })
 
 	p.previous = p.findReusable(meta, head)
 	p.needsColumns = len(p.fields) > 0 && (p.previous == nil || p.previous.SnapshotID != p.snapshotID)
@@ -79,14 +92,29 @@ func (p *plan) selectFiles(ctx context.Context, tbl *table.Table, log zerolog.Lo
 	}
 
 	p.readsFiles = true
-	p.files, err = manifest.LiveDataFiles(ctx, tbl, tbl.CurrentSnapshot())
-	if err == nil && p.isReused {
-		p.files, err = filesAddedSince(ctx, tbl, p.previous.SnapshotID, p.files)
-	}
-	if err != nil {
+	if p.files, err = manifest.LiveDataFiles(ctx, tbl, tbl.CurrentSnapshot()); err != nil {
 		return err
 	}
-	return checkFileLimitations(p.files)
+
+	// Reused sketches already cover the files that were live in their snapshot.
+	if p.isReused {
+		old, err := manifest.LiveDataFiles(ctx, tbl, tbl.SnapshotByID(p.previous.SnapshotID))
+		if err != nil {
+			return err
+		}
+		isCounted := make(map[string]bool, len(old))
+		for _, f := range old {
+			isCounted[f.FilePath()] = true
+		}
+		p.files = slices.DeleteFunc(p.files, func(f iceberg.DataFile) bool { return isCounted[f.FilePath()] })
+	}
+
+	for _, f := range p.files {
+		if limitation := support.FileLimitation(f); limitation != "" {
+			return outcome.WithLimitation(limitation, fmt.Errorf("%s data file %s: only unencrypted Parquet files can be read: %w", f.FileFormat(), f.FilePath(), outcome.ErrSkipped))
+		}
+	}
+	return nil
 }
 
 // loadSketches reads the previous statistics. They are not reused if the Puffin file is missing, or if
@@ -117,23 +145,6 @@ func (p *plan) loadSketches(ctx context.Context, tbl *table.Table, log zerolog.L
 	}
 	p.isReused = true
 	return nil
-}
-
-// includeExistingColumns adds the columns for which the snapshot already has statistics, because the new file
-// replaces the existing one.
-func (p *plan) includeExistingColumns(tbl *table.Table) {
-	chosen := map[int]bool{}
-	for _, f := range p.fields {
-		chosen[f.ID] = true
-	}
-	for file := range tbl.Metadata().Statistics() {
-		for _, f := range tbl.Schema().Fields() {
-			if _, counted := stats.Distinct(file, f.ID); counted && file.SnapshotID == p.snapshotID {
-				chosen[f.ID] = true
-			}
-		}
-	}
-	p.fields = slices.DeleteFunc(slices.Clone(tbl.Schema().Fields()), func(f iceberg.NestedField) bool { return !chosen[f.ID] })
 }
 
 // reusableStatistics are existing statistics that new statistics can build on.
@@ -194,24 +205,4 @@ func (p *plan) coversAllColumns(meta table.Metadata, snap *table.Snapshot, file 
 		}
 	}
 	return true
-}
-
-// filesAddedSince returns the files that are not live in the snapshot with the given ID.
-func filesAddedSince(ctx context.Context, tbl *table.Table, id int64, files []iceberg.DataFile) ([]iceberg.DataFile, error) {
-	old, err := manifest.LiveDataFiles(ctx, tbl, tbl.SnapshotByID(id))
-	inSnapshot := make(map[string]bool, len(old))
-	for _, f := range old {
-		inSnapshot[f.FilePath()] = true
-	}
-	return slices.DeleteFunc(files, func(f iceberg.DataFile) bool { return inSnapshot[f.FilePath()] }), err
-}
-
-// checkFileLimitations returns ErrSkipped if a limitation prevents reading any of the data files.
-func checkFileLimitations(files []iceberg.DataFile) error {
-	for _, f := range files {
-		if limitation := support.FileLimitation(f); limitation != "" {
-			return outcome.WithLimitation(limitation, fmt.Errorf("%s data file %s: only unencrypted Parquet files can be read: %w", f.FileFormat(), f.FilePath(), outcome.ErrSkipped))
-		}
-	}
-	return nil
 }

@@ -74,15 +74,7 @@ func run(ctx context.Context, s *commit.Session, tbl *table.Table, o Options) er
 		return s.Conclude(outcome.Planned, result.StatisticsPlanned)
 	}
 
-	a, err := compute(ctx, s, tbl, p, o)
-	if err != nil {
-		return err
-	}
-	return a.commit(ctx)
-}
-
-// compute reads the files of a plan.
-func compute(ctx context.Context, s *commit.Session, tbl *table.Table, p *plan, o Options) (_ *attachment, err error) {
+	// Read the files without the claim.
 	a := &attachment{session: s, plan: p, file: p.existing}
 	if p.readsFiles {
 		columns, counts, err := stats.Read(ctx, tbl, p.files, p.fields, stats.Options{InitialSketches: p.sketches, Memory: o.Memory, Progress: o.Progress})
@@ -90,22 +82,22 @@ func compute(ctx context.Context, s *commit.Session, tbl *table.Table, p *plan, 
 			err = outcome.WithClass(outcome.ErrSkipped, nil, err)
 		}
 		if err != nil {
-			return nil, fmt.Errorf("count distinct values of %s: %w", s.Name(), err)
+			return fmt.Errorf("count distinct values of %s: %w", s.Name(), err)
 		}
 
-		s.Result.Statistics.Files = counts.Files
-		s.Result.Statistics.ChunksDecoded = counts.ChunksDecoded
+		rep.Files = counts.Files
+		rep.ChunksDecoded = counts.ChunksDecoded
 		if a.file, err = stats.NewFile(*tbl.CurrentSnapshot(), columns, stats.CreatedByPrefix+" "+s.Config().Version); err != nil {
-			return nil, err
+			return err
 		}
 	}
 
 	if p.needsPartitions {
 		if a.partitionFile, err = stats.NewPartitionFile(ctx, tbl); err != nil {
-			return nil, fmt.Errorf("count partitions of %s: %w", s.Name(), err)
+			return fmt.Errorf("count partitions of %s: %w", s.Name(), err)
 		}
 	}
-	return a, nil
+	return a.commit(ctx)
 }
 
 func reportColumns(rep *result.Statistics, fields []iceberg.NestedField, file table.StatisticsFile) {
