@@ -3,6 +3,8 @@ package claim
 import (
 	"context"
 	"errors"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 )
@@ -16,10 +18,7 @@ type claimSet struct {
 // Close releases every claim that is still held.
 func (r *claimSet) Close() error {
 	r.mu.Lock()
-	open := make([]*Claim, 0, len(r.claims))
-	for c := range r.claims {
-		open = append(open, c)
-	}
+	open := slices.Collect(maps.Keys(r.claims))
 	r.mu.Unlock()
 
 	var errs []error

@@ -123,28 +123,23 @@ func (w *fileWait) pollLock(ctx context.Context, path string) (*os.File, error) 
 		if f != nil || err != nil {
 			return f, err
 		}
-		if err := w.checkProgress(); err != nil {
-			return nil, err
+
+		// Give up after the timeout, and report the wait at intervals.
+		now := w.cfg.Now()
+		waited := now.Sub(w.started)
+		if w.opts.Timeout > 0 && waited >= w.opts.Timeout {
+			held := readHolder(w.path)
+			return nil, &HeldError{Key: w.key, Holder: held.Holder, HeldFor: held.age(now), Waited: waited}
 		}
+
+		if w.opts.OnWait != nil && now.Sub(w.lastReport) >= w.cfg.Timing.Monitor {
+			w.lastReport = now
+			held := readHolder(w.path)
+			w.opts.OnWait(Waiting{Elapsed: waited, Holder: held.Holder, HeldFor: held.age(now)})
+		}
+
 		pause.Reset(minPollInterval + rand.N(maxPollInterval-minPollInterval))
 	}
-}
-
-// checkProgress returns a *HeldError if the timeout has expired, and otherwise calls OnWait if due.
-func (w *fileWait) checkProgress() error {
-	now := w.cfg.Now()
-	waited := now.Sub(w.started)
-	if w.opts.Timeout > 0 && waited >= w.opts.Timeout {
-		held := readHolder(w.path)
-		return &HeldError{Key: w.key, Holder: held.Holder, HeldFor: held.age(now), Waited: waited}
-	}
-
-	if w.opts.OnWait != nil && now.Sub(w.lastReport) >= w.cfg.Timing.Monitor {
-		w.lastReport = now
-		held := readHolder(w.path)
-		w.opts.OnWait(Waiting{Elapsed: waited, Holder: held.Holder, HeldFor: held.age(now)})
-	}
-	return nil
 }
 
 // lockFileMode lets other users in the same group acquire claims.

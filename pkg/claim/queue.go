@@ -82,7 +82,11 @@ func (w *pgWait) run(ctx context.Context) error {
 		found = mon.latest(ctx)
 	}
 	w.cancelStatement(ctx, done, abort)
-	return w.giveUpError(ctx, found)
+
+	if ctx.Err() != nil {
+		return fmt.Errorf("acquire claim %s: %w", w.key, context.Cause(ctx))
+	}
+	return found.heldError(w.key, w.server.cfg.Now().Sub(w.started))
 }
 
 // await waits for the statement. It sets gaveUp if the timeout expires or ctx is done first.
@@ -122,14 +126,6 @@ func (w *pgWait) waitForStatementExit(done <-chan error, abort func()) error {
 		abort()
 		return <-done
 	}
-}
-
-// giveUpError returns the error for a wait that was canceled or timed out.
-func (w *pgWait) giveUpError(ctx context.Context, state waitState) error {
-	if ctx.Err() != nil {
-		return fmt.Errorf("acquire claim %s: %w", w.key, context.Cause(ctx))
-	}
-	return state.heldError(w.key, w.server.cfg.Now().Sub(w.started))
 }
 
 // cancelStatement interrupts the blocked statement and waits for it to end.

@@ -155,18 +155,9 @@ func (c *coldFrontClaimer) readStatus(ctx context.Context, conn *pgx.Conn, m col
 		s.Notes = append(s.Notes, "only this node's queue is shown: the role may not read coldfront.claims")
 		return nil
 	}
-	return c.addMeshClaims(ctx, conn, s)
-}
 
-// coldFrontClaimsSQL lists a table's claims in ticket order, with the node of each claim and whether
-// that node is local.
-const coldFrontClaimsSQL = `SELECT c.ticket, snowflake.get_node(c.ticket)::int,
-       snowflake.get_node(c.ticket) = current_setting('snowflake.node')::int
-  FROM coldfront.claims c WHERE c.iceberg_table = $1::text ORDER BY c.ticket`
-
-// addMeshClaims merges the mesh's claims into the node-local status. The holder of the node-local
-// lock holds the table only once it has every ack. Until then, the oldest remote claim does.
-func (c *coldFrontClaimer) addMeshClaims(ctx context.Context, conn *pgx.Conn, s *Status) error {
+	// Merge the mesh's claims into the node-local status. The holder of the node-local lock holds the table only once
+	// it has every ack. Until then, the oldest remote claim does.
 	rows, err := conn.Query(ctx, coldFrontClaimsSQL, s.Reference)
 	if err != nil {
 		return fmt.Errorf("list claims on %s at PostgreSQL %s: %w", s.Reference, c.server.address, err)
@@ -215,6 +206,12 @@ func (c *coldFrontClaimer) addMeshClaims(ctx context.Context, conn *pgx.Conn, s 
 	return nil
 }
 
+// coldFrontClaimsSQL lists a table's claims in ticket order, with the node of each claim and whether
+// that node is local.
+const coldFrontClaimsSQL = `SELECT c.ticket, snowflake.get_node(c.ticket)::int,
+       snowflake.get_node(c.ticket) = current_setting('snowflake.node')::int
+  FROM coldfront.claims c WHERE c.iceberg_table = $1::text ORDER BY c.ticket`
+
 // seconds converts seconds to a duration. It clamps negative values, caused by clock skew, to zero.
 func seconds(s float64) time.Duration { return max(0, time.Duration(s*float64(time.Second))) }
 
@@ -238,19 +235,15 @@ func (f *fileClaimer) Status(ctx context.Context, key Key) (Status, error) {
 
 	s.Notes = append(s.Notes, "lock file "+lock)
 	if held {
-		s.Holder = fileHolder(lock, f.cfg.Now())
+		// Tools such as flock(1) record no holder.
+		record := readHolder(lock)
+		s.Holder = &Contender{Name: record.Holder, Duration: record.age(f.cfg.Now())}
 	}
 	if queued {
 		s.Waiters = []Contender{{}}
 		s.Notes = append(s.Notes, "at least one writer is waiting; file mode does not record their names or number")
 	}
 	return s, nil
-}
-
-// fileHolder returns the holder recorded in the lock file. Tools such as flock(1) record nothing.
-func fileHolder(path string, now time.Time) *Contender {
-	record := readHolder(path)
-	return &Contender{Name: record.Holder, Duration: record.age(now)}
 }
 
 // isLocked reports whether the file is locked exclusively. A missing file is not locked.
