@@ -147,7 +147,7 @@ func tableNames(ctx context.Context, env cmdline.Env, l commandLine) []string {
 		}
 		defer s.Close()
 
-		for ident, err := range s.Runner.Catalog.Walk(c.Context, allNamespaces) {
+		for ident, err := range s.Runner.Catalog.Walk(c.Context, func(table.Identifier) bool { return true }) {
 			if err != nil && ident == nil {
 				return fmt.Errorf("complete: %w", err)
 			}
@@ -167,6 +167,3 @@ func withGlobalFlags(ctx context.Context, flags []string, action cli.ActionFunc)
 	}
 	return app.RunContext(ctx, append([]string{"compactor"}, flags...)) //nolint:wrapcheck // The error comes from action.
 }
-
-// allNamespaces is the Walk filter that visits the whole catalog.
-func allNamespaces(table.Identifier) bool { return true }

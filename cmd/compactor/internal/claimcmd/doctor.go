@@ -1,7 +1,6 @@
 package claimcmd
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"slices"
@@ -58,20 +57,13 @@ func claimDoctor(s *session.Session, c *cli.Context) (cmdline.Document, error) {
 		return nil, err
 	}
 
-	rep := checkNodes(c.Context, nodes, limits)
-	worst := rep.outcome()
-	rep.Healthy = worst == nil
-	return rep, worst
-}
-
-// checkNodes checks the nodes concurrently, because an unreachable node is slow to time out.
-func checkNodes(ctx context.Context, nodes []bakery.Node, limits bakery.Thresholds) DoctorReport {
+	// Check the nodes concurrently, because an unreachable node is slow to time out.
 	rep := DoctorReport{Nodes: make([]nodeReport, len(nodes))}
 	var wg sync.WaitGroup
 	for i, n := range nodes {
 		wg.Go(func() {
 			r := nodeReport{Node: n.Name, Findings: []bakery.Finding{}}
-			found, err := bakery.Examine(ctx, n, limits)
+			found, err := bakery.Examine(c.Context, n, limits)
 			r.Findings = append(r.Findings, found...)
 			r.err = err
 			if err != nil {
@@ -81,7 +73,10 @@ func checkNodes(ctx context.Context, nodes []bakery.Node, limits bakery.Threshol
 		})
 	}
 	wg.Wait()
-	return rep
+
+	worst := rep.outcome()
+	rep.Healthy = worst == nil
+	return rep, worst
 }
 
 func doctorLimits(c *cli.Context) (l bakery.Thresholds, err error) {

@@ -131,7 +131,8 @@ func claimExec(ctx context.Context, c *cli.Context, env cmdline.Env) error {
 	}
 
 	// A signal cancels the wait. Once the claim is held, signals are forwarded to the command.
-	waitCtx, detach := withDetach(ctx)
+	waitCtx, cancelWait := context.WithCancelCause(context.WithoutCancel(ctx))
+	detach := context.AfterFunc(ctx, func() { cancelWait(context.Cause(ctx)) })
 	held, err := s.Runner.Acquire(waitCtx, tbl.key)
 	if err != nil {
 		return fmt.Errorf("%s: %w", tbl.name, err)
@@ -147,8 +148,8 @@ func claimExec(ctx context.Context, c *cli.Context, env cmdline.Env) error {
 	signals := make(chan os.Signal, 16)
 	signal.Notify(signals, forwardedSignals()...)
 	defer signal.Stop(signals)
-	if err := detach(); err != nil {
-		return err
+	if !detach() {
+		return context.Cause(ctx)
 	}
 
 	command := &supervisor{cmd: cmd, grace: grace - killAllowance, ownGroup: !cmdline.IsTerminal(env.Stdin) && !inForeground(), log: s.Log}
@@ -167,17 +168,4 @@ func claimExec(ctx context.Context, c *cli.Context, env cmdline.Env) error {
 		return &cmdline.ReportedError{Err: &cmdline.ExitError{Code: status}}
 	}
 	return nil
-}
-
-// withDetach returns a child of ctx and a function that detaches it from ctx's cancellation. If ctx
-// is already canceled, that function returns the cause.
-func withDetach(ctx context.Context) (context.Context, func() error) {
-	child, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
-	stop := context.AfterFunc(ctx, func() { cancel(context.Cause(ctx)) })
-	return child, func() error {
-		if !stop() {
-			return context.Cause(ctx)
-		}
-		return nil
-	}
 }
