@@ -199,21 +199,17 @@ func predictSteps(ctx context.Context, tgt runner.Target, h *inspect.Health) {
 			if err != nil {
 				v.Reason = tablename.EscapeAndJoinLines(cmp.Or(rep.Reason, err.Error()))
 			}
-			if st.Name == result.StepCompact {
-				h.Compaction = compactionEffect(h.Compaction, cmp.Or(rep.Plan, &result.Plan{}))
+			if st.Name == result.StepCompact { // The effect of the plan replaces the estimate.
+				plan := cmp.Or(rep.Plan, &result.Plan{})
+				c := &h.Compaction
+				c.FilesAfter = c.FilesBefore - int64(plan.Total.Files-plan.Total.Outputs)
+				c.RequestsAfter = c.RequestsBefore - int64(plan.FilesSaved())
+				c.Bytes = plan.Total.Bytes
+				c.Benefit = plan.Benefit()
 			}
 		}
 		h.Steps = append(h.Steps, v)
 	}
-}
-
-// compactionEffect replaces an estimate with the effect of a plan.
-func compactionEffect(c inspect.CompactionEstimate, p *result.Plan) inspect.CompactionEstimate {
-	c.FilesAfter = c.FilesBefore - int64(p.Total.Files-p.Total.Outputs)
-	c.RequestsAfter = c.RequestsBefore - int64(p.FilesSaved())
-	c.Bytes = p.Total.Bytes
-	c.Benefit = p.Benefit()
-	return c
 }
 
 func predictStep(ctx context.Context, t runner.Target, st runner.Step, h inspect.Health) (result.Step, error) {

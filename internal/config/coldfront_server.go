@@ -128,15 +128,9 @@ func (m *merger) readColdFrontServer() error {
 		m.cfg.Discovery.fromColdFront = true
 		m.cfg.Discovery.Sources = append(m.cfg.Discovery.Sources, "ColdFront's settings at "+server.Address)
 	}
-	m.rejectOtherClaimMode()
-	m.set(m.known[keyClaimPostgres], dsn)
-	m.adoptColdFrontServer(server)
-	return nil
-}
 
-// rejectOtherClaimMode rejects a lock that ColdFront's writers do not take. A file may be meant for
-// other tables, so only a flag or a variable can disable the claim.
-func (m *merger) rejectOtherClaimMode() {
+	// Reject a lock that ColdFront's writers do not take. A file may be meant for other tables, so only a flag or a
+	// variable can disable the claim.
 	mode := firstSetting(m.requested(keyClaimMode), m.file.settings[keyClaimMode])
 	switch raw := strings.TrimSpace(mode.raw); {
 	case raw == "", raw == modeAuto, raw == modeColdFront:
@@ -144,13 +138,26 @@ func (m *merger) rejectOtherClaimMode() {
 	default:
 		m.violations.add(keyClaimMode, mode.origin, "is %s, which would not exclude ColdFront's writers; remove it, or pass --claim-mode coldfront", raw)
 	}
+
+	m.set(m.known[keyClaimPostgres], dsn)
+	m.adoptColdFrontServer(server)
+	return nil
 }
 
 // adoptColdFrontServer fills the keys that the file does not set.
 func (m *merger) adoptColdFrontServer(server ColdFrontServer) {
 	translated := server.translate()
 	if m.file.format == FormatColdFront {
-		m.compareWithServer(translated.settings, server)
+		// Reject the values of a deployment file that ColdFront's writers do not use. The messages quote no value, because
+		// some are secret.
+		for _, name := range slices.Sorted(maps.Keys(m.file.settings)) {
+			own, theirs := m.file.settings[name], translated.settings[name]
+			absenceMatters := isStoreCredential(name) && server.StoreErr == nil || name == keyS3Endpoint && server.S3 != nil
+			if strings.TrimSpace(own.raw) != strings.TrimSpace(theirs.raw) && (theirs.raw != "" || absenceMatters) {
+				m.violations.add(keyAsWritten(name, own.origin), own.origin, "differs from %s at %s; correct the file, or use --dsn instead of the file",
+					cmp.Or(theirs.origin.Name, "coldfront.storage_secret"), server.Address)
+			}
+		}
 	}
 
 	// Credentials are used as a set, and only one object store can be configured.
@@ -203,19 +210,6 @@ func (s ColdFrontServer) translate() *file {
 	f := &file{settings: map[string]setting{}}
 	new(reader).translateColdFront(found, f, Origin{Kind: FromServer})
 	return f
-}
-
-// compareWithServer rejects the values of a deployment file that ColdFront's writers do not use. The
-// messages quote no value, because some are secret.
-func (m *merger) compareWithServer(actual map[string]setting, server ColdFrontServer) {
-	for _, name := range slices.Sorted(maps.Keys(m.file.settings)) {
-		own, theirs := m.file.settings[name], actual[name]
-		absenceMatters := isStoreCredential(name) && server.StoreErr == nil || name == keyS3Endpoint && server.S3 != nil
-		if strings.TrimSpace(own.raw) != strings.TrimSpace(theirs.raw) && (theirs.raw != "" || absenceMatters) {
-			m.violations.add(keyAsWritten(name, own.origin), own.origin, "differs from %s at %s; correct the file, or use --dsn instead of the file",
-				cmp.Or(theirs.origin.Name, "coldfront.storage_secret"), server.Address)
-		}
-	}
 }
 
 func isStoreCredential(name string) bool {

@@ -112,19 +112,15 @@ func (r *reader) readNative(root *yaml.Node, f *file) {
 	})
 
 	for name, s := range f.settings {
-		r.rejectInlineSecret(known[name], name, s)
-	}
-}
-
-func (r *reader) rejectInlineSecret(k *key, name string, s setting) {
-	switch {
-	case k.name != name || s.raw == "": // A _file key holds only a path.
-	case k.isSecret():
-		r.violations.add(name, s.origin, "a secret does not belong in this file: set %s, or use %s to read it from a file",
-			envName(name), name+fileSuffix)
-	case k.hasPassword(s.raw):
-		r.violations.add(name, s.origin, "a password does not belong in this file: set %s, put the connection string in %s, or use %s to read it from a file",
-			k.passwordHint, envName(name), name+fileSuffix)
+		switch k := known[name]; {
+		case k.name != name || s.raw == "": // A _file key holds only a path.
+		case k.isSecret():
+			r.violations.add(name, s.origin, "a secret does not belong in this file: set %s, or use %s to read it from a file",
+				envName(name), name+fileSuffix)
+		case k.hasPassword(s.raw):
+			r.violations.add(name, s.origin, "a password does not belong in this file: set %s, put the connection string in %s, or use %s to read it from a file",
+				k.passwordHint, envName(name), name+fileSuffix)
+		}
 	}
 }
 

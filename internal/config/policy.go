@@ -227,10 +227,14 @@ func (k *key) property(props map[string]string) (name, raw string, ok bool) {
 // assignProperty stores a property in p if its value is valid.
 func (k *key) assignProperty(p *Policy, name, raw string) error {
 	if k.unit == "ms" && name != propertyName(k.name) {
-		var err error
-		if raw, err = millisToDuration(raw); err != nil {
-			return err
+		n, err := strconv.ParseInt(strings.TrimSpace(raw), 10, 64)
+		if err != nil || n < 0 {
+			return fmt.Errorf("%q is not a number of milliseconds", raw)
 		}
+
+		// Huge values, which conventionally mean "never", are clamped to 100 years.
+		maxMillis := int64(36500 * day / time.Millisecond)
+		raw = Duration(time.Duration(min(n, maxMillis)) * time.Millisecond).String()
 	}
 
 	candidate := k.newValue()
@@ -241,17 +245,6 @@ func (k *key) assignProperty(p *Policy, name, raw string) error {
 		return err
 	}
 	return parseInto(k.field(p), raw)
-}
-
-// millisToDuration converts milliseconds to a duration string. Huge values, which conventionally
-// mean "never", are clamped to 100 years.
-func millisToDuration(raw string) (string, error) {
-	n, err := strconv.ParseInt(strings.TrimSpace(raw), 10, 64)
-	if err != nil || n < 0 {
-		return "", fmt.Errorf("%q is not a number of milliseconds", raw)
-	}
-	maxMillis := int64(36500 * day / time.Millisecond)
-	return Duration(time.Duration(min(n, maxMillis)) * time.Millisecond).String(), nil
 }
 
 func tableEntryKeys() []*key {

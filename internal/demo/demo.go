@@ -74,8 +74,15 @@ func Build(ctx context.Context, cat icebergcatalog.Catalog, ident table.Identifi
 		}
 	}
 
-	_, err = deleteRows(ctx, tbl)
-	return err
+	// Delete some rows, so that the table has position deletes.
+	var ids []int64
+	for id := int64(deleteRemainder); id < Files*RowsPerFile; id += deleteModulus {
+		ids = append(ids, id)
+	}
+	if _, err := tbl.Delete(ctx, iceberg.IsIn(iceberg.Reference("id"), ids...), nil); err != nil {
+		return fmt.Errorf("delete %d rows: %w", len(ids), err)
+	}
+	return nil
 }
 
 // appendFiles commits the next Files/Commits files as one snapshot.
@@ -140,18 +147,6 @@ func tagHead(ctx context.Context, tbl *table.Table, cat icebergcatalog.Catalog, 
 	next, err := cat.LoadTable(ctx, tbl.Identifier())
 	if err != nil {
 		return nil, fmt.Errorf("load %v: %w", tbl.Identifier(), err)
-	}
-	return next, nil
-}
-
-func deleteRows(ctx context.Context, tbl *table.Table) (*table.Table, error) {
-	var ids []int64
-	for id := int64(deleteRemainder); id < Files*RowsPerFile; id += deleteModulus {
-		ids = append(ids, id)
-	}
-	next, err := tbl.Delete(ctx, iceberg.IsIn(iceberg.Reference("id"), ids...), nil)
-	if err != nil {
-		return nil, fmt.Errorf("delete %d rows: %w", len(ids), err)
 	}
 	return next, nil
 }

@@ -114,18 +114,6 @@ func register(definitions []Definition, values map[string][]string) *collector {
 	return c
 }
 
-// newCollector returns the initialized metrics of a maintenance run.
-func newCollector() *collector {
-	c := register(Definitions(), labelValues())
-	for _, step := range c.values["compactor_step_duration_seconds"] {
-		c.set("compactor_steps", 0, step, string(outcome.Done))
-		for _, limitation := range outcome.Limitations() {
-			c.set(nameNotApplicable, 0, step, string(limitation))
-		}
-	}
-	return c
-}
-
 func (c *collector) set(name string, value float64, labels ...string) {
 	c.gauges[name].WithLabelValues(labels...).Set(value)
 }
@@ -159,7 +147,15 @@ func deferredAllWork(rep result.Run) bool {
 
 // collect computes the metrics of a report.
 func collect(rep result.Run, earlier published, gone Gone) *collector {
-	c := newCollector()
+	// Initialize the series of every step.
+	c := register(Definitions(), labelValues())
+	for _, step := range c.values["compactor_step_duration_seconds"] {
+		c.set("compactor_steps", 0, step, string(outcome.Done))
+		for _, limitation := range outcome.Limitations() {
+			c.set(nameNotApplicable, 0, step, string(limitation))
+		}
+	}
+
 	c.set("compactor_last_run_timestamp_seconds", unixSeconds(rep.FinishedAt))
 	c.set("compactor_run_duration_seconds", rep.FinishedAt.Sub(rep.StartedAt).Seconds())
 	c.set("compactor_run_exit_code", float64(rep.ExitCode))

@@ -132,7 +132,19 @@ func writeCompact(line lineFunc, s result.Step) {
 		line("snapshot", "%s -> %s", formatSnapshotID(s.SnapshotBefore), formatSnapshotID(s.SnapshotAfter))
 		writeClaim(line, s)
 	}
-	writePlan(line, s.Plan)
+
+	p := s.Plan
+	if p == nil {
+		return
+	}
+	line("plan", "%s in about %s", textfmt.Count(p.Total.Groups, "group"), textfmt.Count(p.EstimatedRounds, "round"))
+	for i, g := range p.Groups {
+		line(fmt.Sprintf("group %d", i+1), "%s: %s, %s, %s -> %s", cmp.Or(g.Partition, "unpartitioned"),
+			textfmt.Count(len(g.Files), "file"), textfmt.Bytes(g.Bytes), textfmt.Count(g.Rows, "row"), textfmt.Count(g.Outputs, "file"))
+	}
+	if omitted := p.Total.Groups - len(p.Groups); omitted > 0 {
+		line("not listed", "%s", textfmt.Count(omitted, "group"))
+	}
 }
 
 // formatPages lists the nonzero counters.
@@ -161,20 +173,6 @@ func formatPages(u result.Pages) string {
 		parts = append(parts, "no server-side copy: "+reason)
 	}
 	return cmp.Or(strings.Join(parts, ", "), "none")
-}
-
-func writePlan(line lineFunc, p *result.Plan) {
-	if p == nil {
-		return
-	}
-	line("plan", "%s in about %s", textfmt.Count(p.Total.Groups, "group"), textfmt.Count(p.EstimatedRounds, "round"))
-	for i, g := range p.Groups {
-		line(fmt.Sprintf("group %d", i+1), "%s: %s, %s, %s -> %s", cmp.Or(g.Partition, "unpartitioned"),
-			textfmt.Count(len(g.Files), "file"), textfmt.Bytes(g.Bytes), textfmt.Count(g.Rows, "row"), textfmt.Count(g.Outputs, "file"))
-	}
-	if omitted := p.Total.Groups - len(p.Groups); omitted > 0 {
-		line("not listed", "%s", textfmt.Count(omitted, "group"))
-	}
 }
 
 // describeWorkLeft describes the work, or returns "" if there is none.

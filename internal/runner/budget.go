@@ -83,11 +83,6 @@ func RequestLimit(memory int64) int { return int(min(parallel.Requests, memory/r
 // ReservedMemory returns the part of the budget that is unavailable to the rewriter.
 func ReservedMemory(parallel int) int64 { return BaseMemory + int64(parallel)*storeMemory }
 
-// limitParallelism caps the number of concurrent file groups to fit the memory budget.
-func limitParallelism(memory int64, parallel int) int {
-	return max(1, min(parallel, int(memory/groupMemory)))
-}
-
 // Divide divides memory evenly among concurrent tables, counting BaseMemory only once.
 func (b *Budget) Divide(tables int, log zerolog.Logger) {
 	available := b.Memory - BaseMemory
@@ -99,5 +94,5 @@ func (b *Budget) Divide(tables int, log zerolog.Logger) {
 
 	b.ParallelTables = concurrent
 	b.Memory = available/int64(concurrent) + BaseMemory
-	b.ParallelGroups = limitParallelism(b.Memory, b.ParallelGroups)
+	b.ParallelGroups = max(1, min(b.ParallelGroups, int(b.Memory/groupMemory)))
 }

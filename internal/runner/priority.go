@@ -1,7 +1,6 @@
 package runner
 
 import (
-	"cmp"
 	"math/rand/v2"
 	"slices"
 
@@ -17,9 +16,6 @@ func (r *tableRun) rank(tgt Target) {
 	r.benefit = estimatePlan(md, int64(tgt.Policy.Compact.TargetFileSize)).Benefit()
 	r.lastCompacted = history.LastCompaction(md)
 }
-
-// compareNeed orders tables by the benefit of compacting them, largest first.
-func compareNeed(a, b *tableRun) int { return cmp.Compare(b.benefit, a.benefit) }
 
 // fairOrder reorders tables for a run that may not reach them all. It alternates between the neediest
 // table, the least recently compacted table and a random table. The random choice is for steps such as

@@ -229,7 +229,7 @@ func (r *Runner) runTables(ctx context.Context, idents []table.Identifier, j Job
 	r.Budget.Divide(len(runs), r.Log)
 	if len(runs) > 1 {
 		r.precheckTables(ctx, runs, j)
-		slices.SortStableFunc(runs, compareNeed)
+		slices.SortStableFunc(runs, func(a, b *tableRun) int { return cmp.Compare(b.benefit, a.benefit) }) // Largest first.
 	}
 
 	queue := slices.DeleteFunc(slices.Clone(runs), func(run *tableRun) bool { return run.idle })

@@ -69,20 +69,30 @@ func (r *Runner) Select(ctx context.Context, tables Tables) (Selection, error) {
 		return s, err
 	}
 	s.Names = slices.Clone(s.Names)
-	s.trackGlobs(r.Config)
+
+	// Start recording which globs match. With All, that includes the globs of the configuration.
+	s.matched = map[string]bool{}
+	for _, glob := range slices.Concat(s.included(), s.Exclude) {
+		s.matched[glob] = false
+	}
+	if s.All {
+		for _, t := range r.Config.Tables {
+			s.matched[t.Match] = false
+		}
+	}
+
 	seen := map[string]bool{}
 	add := func(ident table.Identifier) {
 		r.detectCaseSensitivity(ctx, ident, s.Exclude...)
 		name := policyName(ident)
-		s.recordMatches(func(glob string) bool { return r.Config.Matches(glob, name) })
-		switch key := strings.Join(ident, "\x00"); {
-		case seen[key]:
-		case slices.ContainsFunc(s.Exclude, func(glob string) bool { return r.Config.Matches(glob, name) }):
-			seen[key] = true
-		default:
-			seen[key] = true
+		matches := func(glob string) bool { return r.Config.Matches(glob, name) }
+		s.recordMatches(matches)
+
+		key := strings.Join(ident, "\x00")
+		if !seen[key] && !slices.ContainsFunc(s.Exclude, matches) {
 			s.Chosen = append(s.Chosen, ident)
 		}
+		seen[key] = true
 	}
 
 	ForEachTable(catalog.ConcurrentLookups, s.Names, func(i int, typed table.Identifier) { s.Names[i] = r.lookUpName(ctx, typed) })
@@ -141,19 +151,6 @@ func (s Selection) included() []string {
 		return []string{"*"}
 	}
 	return s.Globs
-}
-
-// trackGlobs starts recording which globs match. With All, that includes the globs of the configuration.
-func (s *Selection) trackGlobs(cfg *config.Config) {
-	s.matched = map[string]bool{}
-	for _, glob := range slices.Concat(s.included(), s.Exclude) {
-		s.matched[glob] = false
-	}
-	if s.All {
-		for _, t := range cfg.Tables {
-			s.matched[t.Match] = false
-		}
-	}
 }
 
 // recordMatches marks the globs for which matches returns true.

@@ -76,7 +76,11 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, cu
 			stepTarget.turn = current
 		}
 
-		rep, err := r.runAfter(ctx, out.Steps, stepTarget, st)
+		rep, err := stepTarget.runStep(ctx, st)
+		err = outcome.WithCancelCause(ctx, err)
+		if r.DryRun && rep.Status != "" {
+			rep.Reason = report.WithPlanCaveat(rep.Reason, out.Steps)
+		}
 		out.Steps = append(out.Steps, rep)
 		errs = append(errs, err)
 		if _, panicked := errors.AsType[*parallel.PanicError](err); panicked || outcome.EndsTable(err) {
@@ -120,15 +124,6 @@ func (r *Runner) refresh(ctx context.Context, tgt *Target, ident table.Identifie
 }
 
 var errNotRestored = errors.New("the table can be checked once its metadata file is restored")
-
-// runAfter runs a step that follows the given steps on the same table.
-func (r *Runner) runAfter(ctx context.Context, earlier []result.Step, tgt Target, st Step) (result.Step, error) {
-	rep, err := tgt.runStep(ctx, st)
-	if r.DryRun && rep.Status != "" {
-		rep.Reason = report.WithPlanCaveat(rep.Reason, earlier)
-	}
-	return rep, outcome.WithCancelCause(ctx, err)
-}
 
 // notStartedError returns the error of a table whose turn came after ctx had ended.
 func (j Job) notStartedError(ctx context.Context, name string) error {

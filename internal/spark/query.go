@@ -85,7 +85,32 @@ func (q *query) stream(ctx context.Context, method string, request proto.Message
 			err = q.handleResponse(&response)
 		}
 	}
-	return q.handleStreamEnd(ctx, err)
+
+	// The stream has ended. If the query can continue, pause briefly before the caller reattaches.
+	rpcStatus := status.Convert(err)
+	message, _, _ := strings.Cut(rpcStatus.Message(), "\n\tat ") // Drop the Java stack trace.
+	neverConnected := q.lastResponseID == ""
+	timedOut := !q.unreachableSince.IsZero() && time.Since(q.unreachableSince) > reconnectTimeout
+
+	switch {
+	case q.complete:
+		return nil
+	case ctx.Err() != nil:
+		return fmt.Errorf("wait for Spark: %w", context.Cause(ctx))
+	case errors.Is(err, io.EOF): // The server closes every stream after two minutes.
+	case rpcStatus.Code() != codes.Unavailable:
+		return fmt.Errorf("run Spark query: %s", strings.TrimRight(message, "\n ."))
+	case neverConnected || timedOut:
+		return fmt.Errorf("connect to Spark at %s: %s", q.conn.Target(), message)
+	case q.unreachableSince.IsZero():
+		q.unreachableSince = time.Now()
+	}
+
+	select {
+	case <-ctx.Done():
+	case <-time.After(time.Second):
+	}
+	return nil
 }
 
 func (q *query) handleResponse(response *connectpb.ExecutePlanResponse) error {
@@ -122,35 +147,6 @@ func (q *query) appendRows(batch []byte) error {
 	}
 	if err := reader.Err(); err != nil {
 		return fmt.Errorf("read rows: %w", err)
-	}
-	return nil
-}
-
-// handleStreamEnd returns an error if the query has failed. If the query can continue, it pauses
-// briefly before the caller reattaches.
-func (q *query) handleStreamEnd(ctx context.Context, err error) error {
-	rpcStatus := status.Convert(err)
-	message, _, _ := strings.Cut(rpcStatus.Message(), "\n\tat ") // Drop the Java stack trace.
-	neverConnected := q.lastResponseID == ""
-	timedOut := !q.unreachableSince.IsZero() && time.Since(q.unreachableSince) > reconnectTimeout
-
-	switch {
-	case q.complete:
-		return nil
-	case ctx.Err() != nil:
-		return fmt.Errorf("wait for Spark: %w", context.Cause(ctx))
-	case errors.Is(err, io.EOF): // The server closes every stream after two minutes.
-	case rpcStatus.Code() != codes.Unavailable:
-		return fmt.Errorf("run Spark query: %s", strings.TrimRight(message, "\n ."))
-	case neverConnected || timedOut:
-		return fmt.Errorf("connect to Spark at %s: %s", q.conn.Target(), message)
-	case q.unreachableSince.IsZero():
-		q.unreachableSince = time.Now()
-	}
-
-	select {
-	case <-ctx.Done():
-	case <-time.After(time.Second):
 	}
 	return nil
 }

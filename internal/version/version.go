@@ -4,6 +4,7 @@ package version
 import (
 	"fmt"
 	"runtime/debug"
+	"slices"
 	"strings"
 )
 
@@ -32,10 +33,7 @@ func Get() Info {
 	if !ok {
 		return Info{Version: "unknown"}
 	}
-	return fromBuild(bi)
-}
 
-func fromBuild(bi *debug.BuildInfo) Info {
 	info := Info{Version: bi.Main.Version, Go: bi.GoVersion, Libraries: map[string]string{}}
 	for _, dep := range bi.Deps {
 		if dep.Path == "compactor" { // The main module is a program that uses the public packages.
@@ -62,10 +60,8 @@ func fromBuild(bi *debug.BuildInfo) Info {
 	}
 
 	for _, dep := range bi.Deps {
-		for _, path := range reportedModules() {
-			if dep.Path == path {
-				info.Libraries[path] = dep.Version
-			}
+		if slices.Contains(reportedModules(), dep.Path) {
+			info.Libraries[dep.Path] = dep.Version
 		}
 	}
 	return info
