@@ -42,7 +42,10 @@ func parseExpire(c *cli.Context, tables maintenance.Tables) (session.Job, error)
 	if !cutoff.IsZero() {
 		keys = cmdline.WithoutFlag(keys, olderThanFlag)
 	}
-	o := maintenance.ExpireOptions{Cutoff: cutoff, SnapshotIDs: ids, Locations: locations}
+	o := maintenance.ExpireOptions{Cutoff: cutoff, Locations: locations}
+	if len(ids) > 0 {
+		o.SnapshotIDs = ids
+	}
 	return stepJob(c, tables, o, keys), cmp.Or(locationsErr, cutoffErr)
 }
 

@@ -84,3 +84,18 @@ func checkColumnFlags(t runner.Target, step string) (result.Step, error) {
 func streamMaxAge(p config.Policy) time.Duration {
 	return cmp.Or(time.Duration(p.Expire.StreamMaxAge), -1)
 }
+
+// deleteOptions returns the settings that expiration and orphan removal share.
+func deleteOptions(t runner.Target, locations []string, useTrash bool) gc.DeleteOptions {
+	o := gc.DeleteOptions{
+		Locations:              locations,
+		FallbackGracePeriod:    time.Duration(t.Policy.Orphans.GracePeriod),
+		OverrideDeleteDisabled: t.Runner.Config.Storage.OverrideDeleteDisabled,
+		Budget:                 t.Runner.Deletes,
+		Progress:               func(done, total int) { t.Task.SetFiles("deleting", done, total) },
+	}
+	if useTrash {
+		o.GracePeriod = o.FallbackGracePeriod
+	}
+	return o
+}

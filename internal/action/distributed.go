@@ -31,6 +31,10 @@ func Tasks(ctx context.Context, r *runner.Runner, ident table.Identifier, reques
 	if err != nil {
 		return nil, err
 	}
+	if rep, disabled := t.Disabled(runner.Step{Name: result.StepCompact}); disabled {
+		t.Log.Info().Str("table", t.Name).Str("reason", rep.Reason).Msg("no tasks")
+		return nil, nil
+	}
 	if err := t.ValidateProperties(result.StepCompact); err != nil {
 		return nil, err
 	}

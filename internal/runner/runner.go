@@ -108,6 +108,8 @@ type Step struct {
 	Name string
 	Run  func(context.Context, Target) (result.Step, error)
 
+	// Config, if not nil, replaces the policies of the run for this step.
+	Config *config.Config
 	// Enabled returns the policy's switch for the step. Nil means that the step has none.
 	Enabled func(*config.Policy) *bool
 	// Reclaimable, if not nil, estimates the bytes that the step would free. It reads nothing.

@@ -71,6 +71,14 @@ func policyName(ident table.Identifier) string { return strings.Join(ident, ".")
 
 // forStep returns the target of one of the job's steps.
 func (t Target) forStep(st Step, j Job) Target {
+	if st.Config != nil {
+		r := *t.Runner
+		r.Config = new(*st.Config)
+		r.Config.IgnoreCase = t.Runner.Config.IgnoreCase
+		t.Runner = &r
+		t.Policy = r.Config.PolicyFor(policyName(t.Table.Identifier()), t.Table.Properties())
+	}
+
 	t.explicit = j.Explicit
 	t.named = j.selection.IsNamed(t.Table.Identifier())
 	if t.explicit && st.Enabled != nil {

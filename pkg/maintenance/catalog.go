@@ -1,6 +1,7 @@
 package maintenance
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -12,7 +13,7 @@ import (
 
 // CatalogConfig configures OpenCatalog.
 type CatalogConfig struct {
-	Type      string // "rest" (the default), "sql" (SQLite or PostgreSQL), "glue" or "hive"
+	Type      string // "rest", "sql" (SQLite or PostgreSQL), "glue" or "hive"; empty infers it from URI
 	Name      string // name of a SQL catalog; empty means the only one in the database
 	URI       string // REST base URL, SQLite file path, SQLAlchemy or JDBC URI, Hive thrift:// URIs, or optional Glue endpoint
 	Warehouse string // REST warehouse, warehouse location of a SQL or Glue catalog, or Glue catalog ID
@@ -45,7 +46,7 @@ type Catalog struct {
 func OpenCatalog(ctx context.Context, cfg CatalogConfig) (*Catalog, error) {
 	inner, err := registry.Open(ctx, catalog.Options{
 		Catalog: catalog.Settings{
-			Type: cfg.Type, Name: cfg.Name, URI: cfg.URI, Warehouse: cfg.Warehouse,
+			Type: cmp.Or(cfg.Type, registry.InferType(cfg.URI)), Name: cfg.Name, URI: cfg.URI, Warehouse: cfg.Warehouse,
 			Token: cfg.Token, Credential: cfg.Credential, OAuth2ServerURI: cfg.OAuth2ServerURI, Scope: cfg.Scope,
 			SigV4: cfg.SigV4, SigningName: cfg.SigningName, SigningRegion: cfg.SigningRegion, CACert: cfg.CACert,
 			Timeout: cfg.Timeout, Properties: cfg.Properties, MustExist: true,

@@ -51,6 +51,7 @@ func (m *Maintainer) Check(ctx context.Context, tables Tables, o CheckOptions) (
 		return CheckReport{}, err
 	}
 	raw, err := action.Check(ctx, r, runner.Tables(tables), check.Options{Ref: o.Ref, AllSnapshots: o.AllSnapshots, ReadData: o.ReadData})
+	err = markStopped(ctx, err)
 	if raw == nil {
 		return CheckReport{}, err
 	}

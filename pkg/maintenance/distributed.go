@@ -7,6 +7,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/action"
+	"compactor/internal/outcome"
 	"compactor/internal/runner"
 	"compactor/internal/step/distributed"
 )
@@ -36,7 +37,8 @@ func (m *Maintainer) Tasks(ctx context.Context, ident table.Identifier, o Compac
 	if err != nil {
 		return nil, err
 	}
-	return action.Tasks(ctx, r, ident, action.CompactRequest{RewriteAll: o.RewriteAll})
+	tasks, err := action.Tasks(ctx, r, ident, action.CompactRequest{RewriteAll: o.RewriteAll})
+	return tasks, markStopped(ctx, err)
 }
 
 // Work rewrites the groups of tasks. It does not acquire the claim or commit, so it can safely run anywhere,
@@ -45,11 +47,14 @@ func (m *Maintainer) Tasks(ctx context.Context, ident table.Identifier, o Compac
 // done is called once per task, never concurrently. A task's failure is reported in its result. Work
 // returns the first error from done, or an error if a table does not load or ctx has ended.
 func (m *Maintainer) Work(ctx context.Context, tasks []Task, done func(TaskResult) error) error {
+	if done == nil {
+		return outcome.Usagef("done is nil, so the results would be lost")
+	}
 	r, err := m.template.NewRun()
 	if err != nil {
 		return err
 	}
-	return action.Work(ctx, r, tasks, done)
+	return markStopped(ctx, action.Work(ctx, r, tasks, done))
 }
 
 // PublishOptions configures [Maintainer.Publish].

@@ -11,7 +11,7 @@
 //	}
 //	defer cat.Close()
 //
-//	claims, err := claim.Open(ctx, claim.Config{DSN: "postgres://db.example.com/lake"})
+//	claims, err := claim.Open(ctx, claim.Config{Mode: claim.ModeAuto, DSN: "postgres://db.example.com/lake"})
 //	if err != nil {
 //		return err
 //	}
@@ -37,8 +37,9 @@
 //  4. The defaults section of Config.YAML.
 //  5. The built-in default, which the field's comment gives.
 //
-// A table with the property compactor.disabled=true is changed only by Repair and Restore. Unlike the command,
-// the package does not search for a configuration file and reads no COMPACTOR_ variables.
+// A table with the property compactor.disabled=true is changed only by Repair and Restore, unless an entry of the
+// tables section overrides that property too. Unlike the command, the package
+// does not search for a configuration file and reads no COMPACTOR_ variables.
 //
 // # Claims and rounds
 //

@@ -19,14 +19,15 @@ import (
 // table's properties.
 type ExpireOptions struct {
 	// OlderThan expires older snapshots, unless they were current during this period. The default is
-	// history.expire.max-snapshot-age-ms, or 5 days. [Zero] sets no minimum age.
+	// history.expire.max-snapshot-age-ms, or 5 days. It must be at least a second, or [Zero] for no minimum age.
 	OlderThan time.Duration `key:"defaults.expire.older_than"`
 	// Cutoff replaces OlderThan with a time in the past, which does not move while the step waits.
 	Cutoff time.Time
 	// RetainLast is the number of snapshots to retain per branch regardless of age. The default is
 	// history.expire.min-snapshots-to-keep, or 1.
 	RetainLast int `key:"defaults.expire.retain_last"`
-	// SnapshotIDs expires exactly these snapshots. It cannot be combined with the fields above.
+	// SnapshotIDs expires exactly these snapshots. It cannot be combined with the fields above. An empty list is an error,
+	// but nil expires by age, so check the length of a computed list.
 	SnapshotIDs []int64
 	// StreamMaxAge is how long after a streaming writer's last commit the snapshots needed to restore
 	// it are retained. The default is 30 days. [Zero] disables the protection.
@@ -34,7 +35,7 @@ type ExpireOptions struct {
 
 	// KeepFiles removes snapshots from the metadata without deleting their files.
 	KeepFiles bool `key:"defaults.expire.keep_files"`
-	// UseTrash moves the files to the table's trash, instead of deleting them at once.
+	// UseTrash moves the files to the table's trash for the policy's orphans.grace_period, instead of deleting them at once.
 	UseTrash bool `key:"defaults.expire.use_trash"`
 	// Locations are directories outside the table's own in which files of expired snapshots may be deleted.
 	Locations []string
@@ -45,6 +46,9 @@ type ExpireOptions struct {
 func (o ExpireOptions) build() (runner.Step, error) {
 	if o.Cutoff.After(time.Now()) {
 		return runner.Step{}, outcome.Usagef("ExpireOptions.Cutoff: %s is in the future", o.Cutoff)
+	}
+	if o.SnapshotIDs != nil && len(o.SnapshotIDs) == 0 {
+		return runner.Step{}, outcome.Usagef("ExpireOptions.SnapshotIDs is empty; use nil to expire snapshots by age")
 	}
 	locations, err := parseLocations("ExpireOptions.Locations", o.Locations)
 
@@ -65,7 +69,7 @@ type ExpireResult struct {
 	Files       DeadFiles
 }
 
-// DeadFiles counts the files that a table no longer needs.
+// DeadFiles counts the files that a table no longer needs. The bytes of an expiration omit manifest lists and statistics files.
 type DeadFiles struct {
 	Found        int
 	FoundBytes   int64

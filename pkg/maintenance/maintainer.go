@@ -1,10 +1,10 @@
 package maintenance
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"os"
+	"reflect"
 	"slices"
 	"strings"
 	"time"
@@ -20,12 +20,12 @@ import (
 	"compactor/pkg/claim"
 )
 
-// Zero sets a numeric option to 0. The value 0 itself leaves the choice to the policy.
+// Zero sets an option whose comment permits it to 0. The value 0 itself leaves the choice to the policy.
 const Zero = config.ExplicitZero
 
 // Config holds the settings that all steps of a [Maintainer] share. The zero value has the command's defaults.
 type Config struct {
-	// DryRun makes every step only plan, without acquiring a claim or writing.
+	// DryRun makes every step only plan, without acquiring a claim or writing. Tasks, Work and Publish then fail.
 	DryRun bool
 	// Log receives progress and warnings. The zero value discards them.
 	Log zerolog.Logger
@@ -37,7 +37,8 @@ type Config struct {
 	//	tables:
 	//	  - {match: "staging.*", disabled: true}
 	//
-	// It may set other keys, but those that open a catalog, an object store or a claimer have no effect.
+	// It may also set the keys of Spark and of the fields below. Leave out those of the catalog, the object store,
+	// the claimer and metrics: they are validated, but not used.
 	YAML string
 
 	// Realm is the prefix of every claim's key, and must be the same for all writers of a table. The default is
@@ -148,7 +149,7 @@ type Step interface {
 
 // Run applies the steps that each table's policy enables, in this order: compaction, the manifest rewrite, statistics,
 // expiration and orphan removal. Only the first two are enabled by default; see Config.YAML. o overrides the policy
-// of the compaction.
+// of the compaction, and its Branch also applies to the manifest rewrite.
 //
 // Run is meant to be called regularly. It may leave work that is not yet worth its cost for a later call, and it skips
 // without an error a step that does not apply to a table. It continues after a table fails, and returns the most severe
@@ -162,16 +163,16 @@ func (m *Maintainer) Run(ctx context.Context, tables Tables, o CompactOptions) (
 }
 
 // Apply is like Run, but applies the given steps in order, even if the policy does not enable them. A step that does not
-// apply to a table is an error. Each kind of step may occur once, and an option with a key tag applies to all steps that
-// use the setting. Repairing and restoring require the name of exactly one table.
+// apply to a table is an error. Each kind of step may occur once. Repairing and restoring
+// require the name of exactly one table.
 func (m *Maintainer) Apply(ctx context.Context, tables Tables, steps ...Step) (Report, error) {
-	if len(steps) == 0 || slices.Contains(steps, nil) {
+	isNil := func(step Step) bool { return !reflect.Indirect(reflect.ValueOf(step)).IsValid() }
+	if len(steps) == 0 || slices.ContainsFunc(steps, isNil) {
 		return Report{}, outcome.Usagef("a step is missing; use Run to apply the steps of the policy")
 	}
 
 	job := runner.Job{Tables: runner.Tables(tables), Explicit: true}
 	isOneTable := len(tables.Names) == 1 && len(tables.Globs) == 0 && !tables.All
-	var options []any
 	for _, step := range steps {
 		st, err := step.build()
 		switch {
@@ -182,11 +183,13 @@ func (m *Maintainer) Apply(ctx context.Context, tables Tables, steps ...Step) (R
 		case slices.ContainsFunc(job.Steps, func(earlier runner.Step) bool { return earlier.Name == st.Name }):
 			return Report{}, outcome.Usagef("step %s is given twice", st.Name)
 		}
+		if st.Config, err = m.template.Config.WithOptions(step); err != nil {
+			return Report{}, outcome.Mark(ErrInvalid, err)
+		}
 		st.TakesTurns = st.TakesTurns && len(job.Steps) == 0
 		job.Steps = append(job.Steps, st)
-		options = append(options, step)
 	}
-	return m.run(ctx, job, options...)
+	return m.run(ctx, job)
 }
 
 func (m *Maintainer) run(ctx context.Context, job runner.Job, options ...any) (Report, error) {
@@ -198,19 +201,19 @@ func (m *Maintainer) run(ctx context.Context, job runner.Job, options ...any) (R
 		return Report{}, err
 	}
 	rep, err := r.Run(ctx, job)
-	return newReport(rep), err
+	return newReport(rep), markStopped(ctx, err)
 }
 
 // applyOne applies one step to one table. If the step does not start, its result has the reason.
 func (m *Maintainer) applyOne(ctx context.Context, ident table.Identifier, step Step) (result.Step, error) {
 	rep, err := m.Apply(ctx, Tables{Names: []table.Identifier{ident}}, step)
-	if rep.raw == nil {
+	if rep.raw == nil || rep.raw.Tables[0].Error != "" {
 		return result.Step{Status: outcome.Of(err).Status, Reason: err.Error()}, err
 	}
 
 	t := rep.raw.Tables[0]
-	if t.Error != "" || len(t.Steps) == 0 {
-		return result.Step{Status: t.Status, Reason: cmp.Or(t.Error, t.Reason)}, err
+	if len(t.Steps) == 0 {
+		return result.Step{Status: t.Status, Reason: t.Reason}, err
 	}
 	last := t.Steps[len(t.Steps)-1]
 	if len(t.Steps) > 1 { // A repair has restored the metadata file first.
@@ -218,6 +221,14 @@ func (m *Maintainer) applyOne(ctx context.Context, ident table.Identifier, step 
 		last.Notes = append(last.Notes, t.Steps[0].Reason)
 	}
 	return last, err
+}
+
+// markStopped adds ErrStopped to an error that the end of ctx has caused outside of a step.
+func markStopped(ctx context.Context, err error) error {
+	if err = outcome.WithCancelCause(ctx, err); ctx.Err() != nil && outcome.IsUnclassified(err) {
+		return outcome.Mark(ErrStopped, err)
+	}
+	return err
 }
 
 // atMostOne returns an error if several of the named options are set.

@@ -2,6 +2,7 @@ package maintenance_test
 
 import (
 	"cmp"
+	"context"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -125,6 +126,8 @@ func TestMaintainer_RejectsInvalidInput(t *testing.T) {
 		"CompactOptions.Strategy":                   &maintenance.CompactOptions{Strategy: "fast"},
 		"CompactOptions.SortBy":                     maintenance.CompactOptions{SortBy: "absent"},
 		"use letters":                               maintenance.CompactOptions{Shard: &maintenance.Shard{Run: "../a", Count: 1}},
+		"SnapshotIDs is empty":                      maintenance.ExpireOptions{SnapshotIDs: []int64{}},
+		"use Run":                                   (*maintenance.ExpireOptions)(nil),
 		"exactly one table":                         maintenance.RepairOptions{},
 	} {
 		_, err := m.Apply(t.Context(), maintenance.Tables{All: true}, step)
@@ -135,6 +138,8 @@ func TestMaintainer_RejectsInvalidInput(t *testing.T) {
 	failed, err := m.Compact(t.Context(), table.Identifier{"sales.orders"}, maintenance.CompactOptions{})
 	require.ErrorIs(t, err, maintenance.ErrInvalid)
 	require.Contains(t, failed.Reason, "needs a namespace")
+
+	require.ErrorIs(t, m.Work(t.Context(), nil, nil), maintenance.ErrInvalid)
 
 	m, err = maintenance.New(openCatalog(t, dir), nil, maintenance.Config{})
 	require.NoError(t, err)
@@ -168,4 +173,41 @@ func TestOptions_TagsNameKeys(t *testing.T) {
 		_, err := m.Apply(t.Context(), maintenance.Tables{All: true}, step)
 		require.ErrorContains(t, err, reflect.TypeOf(step).Elem().Name()+".")
 	}
+}
+
+func TestApply_OptionsStayWithTheirStep(t *testing.T) {
+	m := newMaintainer(t, newOrders(t, nil), maintenance.Config{})
+	rep, err := m.Apply(t.Context(), maintenance.Tables{All: true},
+		maintenance.CompactOptions{},
+		maintenance.ExpireOptions{OlderThan: maintenance.Zero, UseTrash: true},
+		maintenance.OrphanOptions{GracePeriod: maintenance.Zero},
+		maintenance.ManifestsOptions{Branch: "absent"})
+	require.ErrorIs(t, err, maintenance.ErrInvalid)
+	require.Equal(t, 6, rep.Tables[0].Compact.FilesIn)
+
+	trash, err := m.Restore(t.Context(), orders, maintenance.RestoreOptions{})
+	require.NoError(t, err)
+	require.Len(t, trash.Runs, 1)
+	require.Equal(t, rep.Tables[0].Expire.Files.Removed, trash.Runs[0].Files)
+}
+
+func TestTasks_SkipsDisabledTable(t *testing.T) {
+	for disabled, want := range map[string]int{"true": 0, "false": 1} {
+		m := newMaintainer(t, newOrders(t, iceberg.Properties{"compactor.disabled": disabled}), maintenance.Config{})
+		tasks, err := m.Tasks(t.Context(), orders, maintenance.CompactOptions{})
+		require.NoError(t, err)
+		require.Len(t, tasks, want)
+	}
+}
+
+func TestMaintainer_CanceledBeforeStart(t *testing.T) {
+	m := newMaintainer(t, newOrders(t, nil), maintenance.Config{})
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+
+	expired, err := m.Expire(ctx, orders, maintenance.ExpireOptions{})
+	require.ErrorIs(t, err, maintenance.ErrStopped)
+	require.EqualValues(t, "stopped", expired.Status)
+	_, err = m.Check(ctx, maintenance.Tables{All: true}, maintenance.CheckOptions{})
+	require.ErrorIs(t, err, maintenance.ErrStopped)
 }

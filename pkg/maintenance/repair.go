@@ -25,7 +25,7 @@ type RepairOptions struct {
 	DropDuplicateFiles     bool // keep one entry of each file that is listed several times
 	IgnoreVersions         bool // give up rows or commits, and accept overwritten files, even if files can be restored
 	// MaxMissingRatio is the fraction of missing data files above which the repair stops instead of
-	// removing files. Zero means a tenth, or half if at most 10 files are missing.
+	// removing files. The default is a tenth, or half if at most 10 files are missing.
 	MaxMissingRatio float64
 
 	// ExpireBroken adds a second commit once the branch has no errors. It expires the older snapshots whose

@@ -139,7 +139,8 @@ const (
 	StatusSkipped     Status = Status(outcome.Skipped)  // see Result.Limitation
 )
 
-// Errors that end a step. Use errors.Is to test for them.
+// Errors that end a step. Use errors.Is to test for them. For an unknown table, the error wraps
+// iceberg-go's catalog.ErrNoSuchTable.
 var (
 	// ErrInvalid means that an option, a table property or the setup of a server is invalid.
 	ErrInvalid = outcome.ErrUsage

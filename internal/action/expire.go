@@ -5,12 +5,10 @@ import (
 	"time"
 
 	"compactor/internal/config"
-	"compactor/internal/gc"
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/result"
 	"compactor/internal/runner"
 	"compactor/internal/step/expire"
-	"compactor/internal/step/orphans"
 )
 
 // bytesPerCleanupCandidate is the memory budgeted for each file that an expiration may delete. It is twice
@@ -67,55 +65,4 @@ func forecastExpiration(t runner.Target, now time.Time) expire.Forecast {
 		return expire.Forecast{BlockedBy: expire.InvalidRetention}
 	}
 	return expire.NewForecast(branchview.Main(t.Table), retention(t.Policy), now)
-}
-
-// Orphans returns the step that removes orphan files. It uses the fields of request that removeOrphans does not
-// set. age, if not nil, replaces the policy's minimum age, and may be lower than a policy permits.
-func Orphans(request gc.OrphanOptions, age *time.Duration) runner.Step {
-	return runner.Step{
-		Name:     result.StepOrphans,
-		Enabled:  func(p *config.Policy) *bool { return &p.Orphans.Enabled },
-		Precheck: runner.ListsFiles,
-		Run: func(ctx context.Context, t runner.Target) (result.Step, error) {
-			if age != nil {
-				t.Policy.Orphans.OlderThan = config.Duration(*age)
-			}
-			o := request
-			o.Scheduled = t.IsScheduled()
-
-			rep, err := removeOrphans(ctx, t, o)
-			rep.Notes = append(rep.Notes, t.ShortenedRetention(result.StepOrphans)...)
-			return rep, err
-		},
-	}
-}
-
-func removeOrphans(ctx context.Context, t runner.Target, o gc.OrphanOptions) (result.Step, error) {
-	p := t.Policy.Orphans
-	o.OlderThan = time.Duration(p.OlderThan)
-	o.MaxRatio = p.MaxRatio
-	o.TrashDroppedTables = p.TrashDroppedTables
-	o.StreamMaxAge = streamMaxAge(t.Policy)
-	o.DeleteOptions = deleteOptions(t, o.Locations, true)
-	o.Memory = t.Memory
-	o.DryRun = t.DryRun
-	o.MetadataOnly = t.ManifestsOnly
-
-	rep, err := orphans.Run(ctx, commitConfig(t), t.Table, runner.Hooked(t.Runner, o))
-	return explained(t, rep, err)
-}
-
-// deleteOptions returns the settings that expiration and orphan removal share.
-func deleteOptions(t runner.Target, locations []string, useTrash bool) gc.DeleteOptions {
-	o := gc.DeleteOptions{
-		Locations:              locations,
-		FallbackGracePeriod:    time.Duration(t.Policy.Orphans.GracePeriod),
-		OverrideDeleteDisabled: t.Runner.Config.Storage.OverrideDeleteDisabled,
-		Budget:                 t.Runner.Deletes,
-		Progress:               func(done, total int) { t.Task.SetFiles("deleting", done, total) },
-	}
-	if useTrash {
-		o.GracePeriod = o.FallbackGracePeriod
-	}
-	return o
 }
