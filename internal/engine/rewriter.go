@@ -264,15 +264,12 @@ func (r *Rewriter) findAffected(ctx context.Context, src datafile.Source, res *R
 }
 
 func (r *Rewriter) logResult(ctx context.Context, tbl *table.Table, res Result) {
-	event := r.opts.Logger.Debug()
-	msg := "group rewritten"
+	event, msg := r.opts.Logger.Debug(), "group rewritten"
 	switch {
 	case res.Err != nil && ctx.Err() != nil: // The caller reports the cancellation.
-		event = r.opts.Logger.Info().Err(res.Err)
-		msg = "group stopped"
+		event, msg = r.opts.Logger.Info().Err(res.Err), "group stopped"
 	case res.Err != nil:
-		event = r.opts.Logger.Error().Err(res.Err)
-		msg = "group failed"
+		event, msg = r.opts.Logger.Error().Err(res.Err), "group failed"
 	}
 
 	event.Str("table", tablename.String(tbl.Identifier())).Str("group", res.Group.ID).Str("partition", res.Group.Partition).
