@@ -19,6 +19,7 @@ trap 'exit 143' TERM
 
 "$root/scripts/dev-up.sh" "$state" $$ >/dev/null
 export COMPACTOR_TESTENV=$state
+export GOGC=${GOGC:-300} # For the compiler and the linker; see the Makefile.
 cd "$root"
 go_tests() {
 	local failed=0 args=() cgo go_test=(go test -json)

@@ -41,6 +41,7 @@ func TestMemoryChild(t *testing.T) {
 	if dir == "" {
 		return
 	}
+	debug.SetGCPercent(100) // As in the binary.
 
 	debug.SetMemoryLimit(childMemory)
 	tbl := localtable.Open(t, dir).Load()

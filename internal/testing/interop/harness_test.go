@@ -159,6 +159,7 @@ func (h *harness) command(command string, args ...string) *exec.Cmd {
 		"--warehouse", h.lake.Warehouse, "--s3-endpoint", h.lake.S3Endpoint, "--s3-region", h.lake.Region, "--s3-url-style", "path",
 	}, args...)...)
 	cmd.Env = append(os.Environ(),
+		"GOGC=300", // Most of these runs are short, and much of their time is the start of the process.
 		"COMPACTOR_CATALOG_CREDENTIAL="+h.lake.CatalogCredential(),
 		"COMPACTOR_STORAGE_S3_ACCESS_KEY_ID="+h.lake.AccessKey, "COMPACTOR_STORAGE_S3_SECRET_ACCESS_KEY="+h.lake.SecretKey)
 	if h.db != nil {

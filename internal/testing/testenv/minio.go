@@ -51,8 +51,9 @@ func startMinIO() (*Lake, error) {
 		"MINIO_ROOT_USER=" + lake.AccessKey, "MINIO_ROOT_PASSWORD=" + lake.SecretKey, "HOME=" + server.dir,
 		"MINIO_KMS_SECRET_KEY=test:" + base64.StdEncoding.EncodeToString(make([]byte, 32)), // Enables SSE-S3.
 		"MINIO_UPDATE=off", "MINIO_BROWSER=off",
-		"MINIO_CI_CD=on",        // Preallocate fewer buffers.
-		"MINIO_API_ODIRECT=off", // Use the page cache.
+		"MINIO_CI_CD=on",              // Preallocate fewer buffers.
+		"MINIO_SCANNER_SPEED=slowest", // Do not keep scanning the objects of finished tests.
+		"MINIO_API_ODIRECT=off",       // Use the page cache.
 	}
 	// Unlike the readiness endpoint, the cluster endpoint waits for bucket metadata and IAM.
 	server.ready = func() error { return probeHTTP(lake.S3Endpoint + "/minio/health/cluster") }

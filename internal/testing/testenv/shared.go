@@ -167,6 +167,7 @@ func Prepare() {
 
 	// Tests allocate much on a small heap. Child processes, whose memory some tests measure, keep the default.
 	debug.SetGCPercent(300)
+	_ = os.Unsetenv("GOGC")
 }
 
 // isUserSetting reports whether an environment variable configures the servers, their clients or

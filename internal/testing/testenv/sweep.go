@@ -5,11 +5,38 @@ import (
 	"hash/crc32"
 	"os"
 	"os/exec"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
 )
+
+// FullSweeps reports whether tests run every combination of their parameters instead of a sample.
+// The build tag "long" enables it.
+var FullSweeps = hasBuildTag("long")
+
+var integration = hasBuildTag("interop")
+
+// hasBuildTag looks up a tag at run time. With a constant, each tier would compile all tests again.
+func hasBuildTag(tag string) bool {
+	info, ok := debug.ReadBuildInfo()
+	if !ok {
+		panic("testenv: the binary has no build information")
+	}
+	return slices.ContainsFunc(info.Settings, func(s debug.BuildSetting) bool {
+		return s.Key == "-tags" && slices.Contains(strings.Split(s.Value, ","), tag)
+	})
+}
+
+// Sample returns the cases that Stride selects.
+func Sample[T any](t testing.TB, oneIn int, cases []T) (chosen []T) {
+	t.Helper()
+	for i, stride := Stride(t, oneIn); i < len(cases); i += stride {
+		chosen = append(chosen, cases[i])
+	}
+	return chosen
+}
 
 // Stride returns the distance between the cases of a sweep, which is 1 with FullSweeps, and the index of the first
 // case. That index depends on the test's name and on the Git commit, so successive commits cover all cases.

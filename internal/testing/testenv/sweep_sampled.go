@@ -1,7 +1,0 @@
-//go:build !long
-
-package testenv
-
-// FullSweeps reports whether tests run every combination of their parameters instead of a sample.
-// The build tag "long" enables it.
-const FullSweeps = false

@@ -1,5 +1,0 @@
-//go:build interop
-
-package testenv
-
-const integration = true
