@@ -136,14 +136,18 @@ func trickyName(n int) string {
 	return fmt.Sprintf(kinds[n%len(kinds)], n)
 }
 
-// Among about 20,000 objects, exactly the orphans are deleted, in batches of 1,000.
-func TestOrphans_20000Objects(t *testing.T) {
+// Among thousands of objects, exactly the orphans are deleted, in batches of 1,000.
+func TestOrphans_ManyObjects(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()
 	f := newFixture(t)
 	tbl := tabletest.AppendFiles(t, f.create(), 3, 3)
 	var live, orphans []string
-	for n := range 20_000 {
+	objects := 4_000
+	if testenv.FullSweeps {
+		objects = 20_000
+	}
+	for n := range objects {
 		p := tbl.Location() + "/data/" + trickyName(n)
 		if n/14%2 == 0 {
 			live = append(live, p)
@@ -151,7 +155,7 @@ func TestOrphans_20000Objects(t *testing.T) {
 			orphans = append(orphans, p)
 		}
 	}
-	orphans = orphans[:9_990]
+	orphans = orphans[:objects/2-14]
 	f.putObjects(slices.Concat(live, orphans)...)
 	tbl = f.commitPaths(live...)
 
@@ -162,7 +166,7 @@ func TestOrphans_20000Objects(t *testing.T) {
 	f.putObjects(kept...)
 	f.backdateObjects()
 	before := f.objects()
-	require.Greater(t, len(before), 20_000-20)
+	require.Greater(t, len(before), objects-30)
 
 	dsn := f.env["COMPACTOR_CLAIM_POSTGRES"]
 	f.env["COMPACTOR_CLAIM_POSTGRES"] = "postgres://nobody@127.0.0.1:1/none"
@@ -188,7 +192,7 @@ func TestOrphans_20000Objects(t *testing.T) {
 	deletes := f.s3.Count(func(r testenv.Request) bool {
 		return r.Method == "POST" && r.Query.Has("delete") || r.Method == "DELETE"
 	})
-	require.LessOrEqual(t, deletes, 11, "each request deletes 1,000 objects, and one tests the trash")
+	require.LessOrEqual(t, deletes, objects/2/1000+1, "each request deletes 1,000 objects, and one tests the trash")
 	require.Zero(t, f.commitCount())
 	require.True(t, f.isClaimFree())
 	require.Equal(t, "nothing-to-do", f.orphans().orphanStep(t).Status)

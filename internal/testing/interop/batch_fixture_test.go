@@ -46,11 +46,11 @@ func (h *harness) maintainCompletely(table string, flags ...string) {
 // The fixtures come from the tests in trino_test.go and batch_test.go.
 func TestFixtures_BatchEngines(t *testing.T) {
 	testenv.Integration(t)
-	for _, name := range []string{
+	for _, name := range testenv.Sample(t, 2, []string{
 		"trino/plain", "trino/partitioned", "trino/nested", "trino/variants", "trino/nanoseconds",
 		"clickhouse/plain", "clickhouse/partitioned",
 		"duckdb-1.4/plain", "duckdb-1.5/partitioned",
-	} {
+	}) {
 		t.Run(name, func(t *testing.T) {
 			engine, table, _ := strings.Cut(name, "/")
 			h := newReferenceHarness(t)

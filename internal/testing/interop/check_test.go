@@ -27,7 +27,7 @@ func (h *harness) requireIntact(table string) {
 func (h *harness) assertCheckFindsCorruptions(table string) {
 	h.t.Helper()
 	victim := checktest.Open(h.t, h.load(table))
-	for _, c := range checktest.Corruptions() {
+	for _, c := range testenv.Sample(h.t, 3, checktest.Corruptions()) {
 		file := c.Inject(victim)
 		if file == "" {
 			continue

@@ -139,7 +139,7 @@ func initialRows() map[int64]string {
 
 // PyIceberg never acquires the claim, regardless of compactor's claim mode.
 func TestCompact_ConcurrentPyIceberg(t *testing.T) {
-	for _, mode := range []claim.Mode{claim.ModeNone, claim.ModeAdvisory, claim.ModeBakery} {
+	for _, mode := range append(testenv.Sample(t, 2, []claim.Mode{claim.ModeAdvisory, claim.ModeBakery}), claim.ModeNone) {
 		t.Run(string(mode), func(t *testing.T) {
 			h := newHarness(t)
 			h.setClaimMode(mode)

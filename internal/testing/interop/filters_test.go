@@ -8,6 +8,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"compactor/internal/testing/testenv"
 )
 
 // checkFilters filters on every column with PyIceberg and DuckDB, and compares the results with a
@@ -30,7 +32,7 @@ func (h *harness) checkFilters(when string, tables ...string) {
 // format version.
 func TestFilters_PartitionValues(t *testing.T) {
 	h := newHarness(t)
-	for _, version := range []int{1, 2} {
+	for _, version := range testenv.Sample(t, 2, []int{1, 2}) {
 		name := fmt.Sprintf("odd%d", version)
 		h.run(python, fmt.Sprintf("filters.edge_value_table(catalog, %q, %d, %q)", h.table(name), version, h.dataPath(name)))
 		h.checkFilters("as PyIceberg wrote it", name)
