@@ -62,6 +62,14 @@ func TestNeighbors_SearchIsBounded(t *testing.T) {
 	f.unsetS3Credentials()
 	f.addNeighbors(5000, 0)
 
+	// The number of requests must not depend on the namespaces that other tests have created so far.
+	f.catalog.Handle(testenv.Rule{
+		Match: func(r *http.Request) bool {
+			return strings.HasSuffix(r.URL.Path, "/namespaces") && !r.URL.Query().Has("parent")
+		},
+		Action: testenv.RespondWithoutForward(http.StatusOK, fmt.Sprintf(`{"namespaces":[[%q]]}`, f.ident[0])),
+	})
+
 	r := f.runOnTable("expire", "--older-than", "0s")
 	require.Zero(t, r.code, r.stdout+r.stderr)
 	require.Len(t, f.load().Metadata().Snapshots(), 1)
