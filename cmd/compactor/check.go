@@ -89,6 +89,6 @@ func runCheck(c *cli.Context, env cmdline.Env) (cmdline.Document, error) {
 			run.Failed = append(run.Failed, failure.Table)
 		}
 	}
-	session.PublishMetrics(c, env, s, func(ctx context.Context, to metrics.Target) error { return metrics.PublishCheck(ctx, to, run) })
+	session.PublishMetrics(c.Context, c, env, s, func(ctx context.Context, to metrics.Target) error { return metrics.PublishCheck(ctx, to, run) })
 	return doc, err
 }

@@ -40,7 +40,7 @@ func (j Job) Execute(c *cli.Context, env cmdline.Env) (cmdline.Document, error) 
 
 	if !cmdline.Bool(c, "dry-run") && !j.NoMetrics {
 		raw := cmp.Or(rep.Raw(), runner.NewReport(time.Now(), outcome.WithCancelCause(c.Context, err)))
-		PublishMetrics(c, env, s, func(ctx context.Context, to metrics.Target) error { return metrics.Publish(ctx, to, raw.Run, raw.Gone) })
+		PublishMetrics(c.Context, c, env, s, func(ctx context.Context, to metrics.Target) error { return metrics.Publish(ctx, to, raw.Run, raw.Gone) })
 	}
 	if rep.Raw() == nil {
 		return nil, err
@@ -73,7 +73,7 @@ func (j Job) connectAndRun(ctx context.Context, s *Session) (rep maintenance.Rep
 
 // PublishMetrics calls publish with the configured target. A failure is logged and does not fail the command. If s
 // is nil because it could not be opened, the target is read without the settings of the catalog, if that is possible.
-func PublishMetrics(c *cli.Context, env cmdline.Env, s *Session, publish func(context.Context, metrics.Target) error) {
+func PublishMetrics(ctx context.Context, c *cli.Context, env cmdline.Env, s *Session, publish func(context.Context, metrics.Target) error) {
 	if s == nil {
 		var err error
 		if s, err = Open(c, env, Options{Catalog: CatalogUnused, LogLevel: zerolog.ErrorLevel}); err != nil {
@@ -81,7 +81,7 @@ func PublishMetrics(c *cli.Context, env cmdline.Env, s *Session, publish func(co
 		}
 	}
 
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.Context), 15*time.Second) // Publish even after a signal.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 15*time.Second) // Publish even after a signal.
 	defer cancel()
 	cfg := s.Config.Metrics
 	if err := publish(ctx, metrics.Target{Textfile: cfg.Textfile, Pushgateway: string(cfg.Pushgateway), Job: cfg.Job}); err != nil {
