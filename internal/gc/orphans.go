@@ -31,7 +31,7 @@ const ratioCheckMinOrphans = 100
 // candidateMemoryDivisor limits orphan candidates to a quarter of the memory budget.
 const candidateMemoryDivisor = 4
 
-// OrphanOptions configures Orphans. maintenance.OrphanOptions describes the fields.
+// OrphanOptions configures Orphans. maintenance.OrphanOptions and the settings of orphans describe the other fields.
 type OrphanOptions struct {
 	DeleteOptions
 
@@ -46,9 +46,9 @@ type OrphanOptions struct {
 	EmptyTrash         bool
 	IncludeOtherFiles  bool
 	Memory             int64
-	Scheduled          bool
+	Scheduled          bool // search a large table only once per third of OlderThan, and at least daily
 	DryRun             bool
-	MetadataOnly       bool
+	MetadataOnly       bool // a dry run only reports that such a search is due, and skips the checks before a delete
 }
 
 // Orphans is the plan to delete the files that a table does not reference. It is not safe for

@@ -26,24 +26,25 @@ import (
 	"compactor/internal/store"
 )
 
-// Options configures Run. maintenance.ExpireOptions describes the fields.
+// Options configures Run. maintenance.ExpireOptions and the settings of expire describe the other fields.
 type Options struct {
 	OlderThan   time.Duration
 	Cutoff      time.Time
 	RetainLast  int
 	SnapshotIDs []int64
-	Scheduled   bool
+	// Scheduled leaves a table with over 50 snapshots alone until a sixth of them can expire, or one has waited for a day.
+	Scheduled bool
 
-	StreamMaxAge         time.Duration
+	StreamMaxAge         time.Duration // zero means the default, and a negative value protects no stream
 	HarmlessSummaryKeys  []string
 	AllowFlinkV3Upsert   bool
 	CleanExpiredMetadata bool
 
 	Cleanup      gc.CleanupOptions
 	KeepFiles    bool
-	SkipPurge    bool
+	SkipPurge    bool // leave the due files of the trash to the orphan removal that follows
 	DryRun       bool
-	MetadataOnly bool
+	MetadataOnly bool // a dry run reports whether there is work, without finding the dead files
 }
 
 // expiration holds the state of one Run.
