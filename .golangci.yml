@@ -313,7 +313,7 @@ linters:
       - path: _test\.go
         linters: [wrapcheck, unparam, gocritic]
         # Tests report errors instead of wrapping them.
-      - path: internal/(commit|step)/.*_test\.go
+      - path: internal/(commit|gc|ownership|step|trash)/.*_test\.go
         linters: [contextcheck]
         # A fixture takes its context through WithContext, and verifies results after that context has ended.
       - path: internal/testing/testenv/
