@@ -79,7 +79,7 @@ func (c *Catalog) Server() (Server, bool) {
 func (c *Catalog) Store() *backends.Store { return c.store }
 
 // Client returns the underlying iceberg-go catalog, for creating namespaces and tables. It accesses files
-// through the FileIOs that the program has registered with iceberg-go, and trusts table properties.
+// through iceberg-go's global FileIO registry, and trusts table properties.
 // Use CommitTable to commit and LoadTable to load existing tables.
 func (c *Catalog) Client() icecat.Catalog { return c.backend.Client() }
 

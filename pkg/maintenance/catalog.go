@@ -41,8 +41,8 @@ type Catalog struct {
 	names map[string]string
 }
 
-// OpenCatalog connects to an existing catalog. The caller must close it. The program's own use of
-// iceberg-go is not affected.
+// OpenCatalog connects to an existing catalog. The caller must close it. It leaves iceberg-go's
+// FileIO registry unchanged, so the caller can also use iceberg-go directly.
 func OpenCatalog(ctx context.Context, cfg CatalogConfig) (*Catalog, error) {
 	inner, err := registry.Open(ctx, catalog.Options{
 		Catalog: catalog.Settings{

@@ -75,7 +75,7 @@ type mutation struct {
 	statement string
 }
 
-// switchFor returns a first statement for the guard's function. If the program has the given name, it runs a copy
+// switchFor returns a first statement for the guard's function. In a test binary with the given name, it runs a copy
 // of the function with the guard disabled. The result is false if the guard is not inside a function.
 func (g guard) switchFor(t *testing.T, program string) (mutation, bool) {
 	source := readSource(t, g.file)

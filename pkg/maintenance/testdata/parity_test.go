@@ -57,7 +57,7 @@ func normalize(t *testing.T, report []byte) string {
 	return strings.ReplaceAll(variable.ReplaceAllString(compacted.String(), "X"), ",", ",\n")
 }
 
-// tableState is a table as the program's own iceberg-go sees it.
+// tableState describes a table that iceberg-go has read without compactor.
 type tableState struct{ snapshots, rows, storedFiles int }
 
 // readAndAppend returns the state of the table, and then shows that iceberg-go can still write to it.
