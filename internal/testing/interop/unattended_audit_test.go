@@ -35,6 +35,15 @@ func (s *simulation) keepDropped(table *modelTable) {
 	}
 }
 
+// keepDroppedWhileRecent allows reports of a dropped table until its files are old enough for the trash.
+func (s *simulation) keepDroppedWhileRecent(table *modelTable) {
+	view := s.view(table)
+	s.files.dropped = append(s.files.dropped, view)
+	s.on(s.day+orphanDays, func() {
+		s.files.dropped = slices.DeleteFunc(s.files.dropped, func(other tableView) bool { return other.UUID == view.UUID })
+	})
+}
+
 // keepWhileRecent expects the files that an action writes to stay until they are old enough to be
 // orphans. Before that, they could belong to a write in progress.
 func (s *simulation) keepWhileRecent(action func()) {

@@ -94,8 +94,9 @@ func (s *simulation) planRecreatedTables() {
 			staging = s.create(byPyIceberg, "shop.staging")
 		})
 		s.between(5, 70, func() {
+			s.keepDroppedWhileRecent(scratch)
 			s.drop(scratch)
-			scratch = s.create(byDuckDB, "shop.scratch")
+			s.keepWhileRecent(func() { scratch = s.create(byDuckDB, "shop.scratch") })
 		})
 	}
 }
