@@ -14,7 +14,8 @@ const (
 	advisoryLockSQL = `WITH granted AS MATERIALIZED (SELECT pg_advisory_lock(` + string(advisoryKey) + `))
 SELECT set_config('application_name', $2::text || ' +' || extract(epoch FROM clock_timestamp())::bigint, false) FROM granted`
 
-	advisoryUnlockSQL = `SELECT pg_advisory_unlock(` + string(advisoryKey) + `)`
+	advisorySecondLockSQL = `SELECT pg_advisory_lock(` + string(advisoryKey) + `)`
+	advisoryUnlockSQL     = `SELECT pg_advisory_unlock_all()`
 )
 
 // advisoryClaimer implements ModeAdvisory with a session-level advisory lock.
@@ -58,45 +59,50 @@ func (a *advisoryClaimer) Close() error {
 }
 
 func (a *advisoryClaimer) Acquire(ctx context.Context, key Key, opts AcquireOptions) (*Claim, error) {
-	started := a.server.cfg.Now()
-	// If the server loses the session, for example in a failover, queue again with a new session.
-	for {
-		held, err := a.attempt(ctx, key, waitOptions{AcquireOptions: opts, started: started})
-		if !errors.Is(err, errSessionMissing) {
-			return held, err
+	return acquireLocks(a.server.cfg, key, opts, func(o lockOrder) (*Claim, error) {
+		// If the server loses the session, for example in a failover, queue again with a new session.
+		for {
+			held, err := a.attempt(ctx, o)
+			if !errors.Is(err, errSessionMissing) {
+				return held, err
+			}
 		}
-	}
+	})
 }
 
 // attempt opens a session and waits for the claim in it.
-func (a *advisoryClaimer) attempt(ctx context.Context, key Key, opts waitOptions) (*Claim, error) {
+func (a *advisoryClaimer) attempt(ctx context.Context, o lockOrder) (*Claim, error) {
+	key := o.table
 	conn, err := a.server.connect(ctx)
 	if err != nil {
 		return nil, acquireError(ctx, key, err)
 	}
 
-	pid, err := a.lock(ctx, conn, key, opts)
-	if err == nil && a.automatic && key.Realm == uuidRealm { // Unrelated tables may have equal names.
-		err = a.server.checkNotHeldElsewhere(ctx, conn, key)
+	pid, err := a.lock(ctx, conn, o.first, o.waitOptions)
+	if err == nil && o.second != nil {
+		err = a.server.lockSecond(ctx, conn, advisorySecondLockSQL, o)
+	}
+	if err == nil && a.automatic && key.UUID != "" { // Unrelated tables may have equal names.
+		err = a.server.checkNotHeldElsewhere(ctx, conn, key.byUUID())
 	}
 	if err != nil {
 		// The lock may have been granted just as the wait was canceled.
-		a.server.discard(ctx, conn, "SELECT pg_advisory_unlock_all()")
+		a.server.discard(ctx, conn, advisoryUnlockSQL)
 		return nil, acquireError(ctx, key, err)
 	}
 
-	l := &pgLease{
-		server: a.server, conn: conn,
-		heldSQL: advisoryKey.heldSQL(), heldArgs: []any{key.String(), pid},
-		releaseSQL: advisoryUnlockSQL, releaseArgs: []any{key.String()},
-	}
-	return a.adopt(ctx, a.server.cfg, grant{
+	// All locks of the session are released together, so one is enough to check.
+	l := &pgLease{server: a.server, conn: conn, heldSQL: advisoryKey.heldSQL(), heldArgs: []any{key.String(), pid}, releaseSQL: advisoryUnlockSQL}
+	g := grant{
 		key: key, mode: ModeAdvisory, reference: key.String(), ticket: strconv.FormatInt(pid, 10),
-		started: opts.started, lease: l, expires: true, term: a.server.cfg.Timing.Lease - a.server.cfg.Timing.Grace,
-		contended: a.server.checkOnObserver(func(ctx context.Context, observer *pgx.Conn) (bool, error) {
-			return a.server.isLockContended(ctx, observer, advisoryKey, key.String(), pid)
-		}),
-	})
+		started: o.started, lease: l, expires: true, term: a.server.cfg.Timing.Lease - a.server.cfg.Timing.Grace,
+	}
+	for _, lock := range key.locks() {
+		g.contended = append(g.contended, a.server.checkOnObserver(func(ctx context.Context, observer *pgx.Conn) (bool, error) {
+			return a.server.isLockContended(ctx, observer, advisoryKey, lock.String(), pid)
+		}))
+	}
+	return a.adopt(ctx, a.server.cfg, g)
 }
 
 // lock prepares the session and waits for the lock. It returns the session's backend PID.

@@ -148,13 +148,13 @@ func (b *bakeryClaimer) sweep(ctx context.Context, conn *pgx.Conn) error {
 func (b *bakeryClaimer) Mode() Mode { return ModeBakery }
 
 func (b *bakeryClaimer) Acquire(ctx context.Context, key Key, opts AcquireOptions) (*Claim, error) {
-	started := b.server.cfg.Now()
+	waitCtx := ctx
 	if opts.Timeout > 0 {
-		waitCtx, cancel := context.WithTimeoutCause(ctx, opts.Timeout, errTimeout)
+		var cancel context.CancelFunc
+		waitCtx, cancel = context.WithTimeoutCause(ctx, opts.Timeout, errTimeout)
 		defer cancel()
-		return b.acquire(ctx, waitCtx, key, waitOptions{AcquireOptions: opts, started: started})
 	}
-	return b.acquire(ctx, ctx, key, waitOptions{AcquireOptions: opts, started: started})
+	return acquireLocks(b.server.cfg, key, opts, func(o lockOrder) (*Claim, error) { return b.acquire(ctx, waitCtx, o) })
 }
 
 // errTimeout is the cancellation cause when AcquireOptions.Timeout expires.
@@ -163,34 +163,51 @@ var errTimeout = errors.New("claim timeout expired")
 // acquire waits until waitCtx is done and derives the claim's context from ctx. If the process or
 // its node pauses, the lease can expire between the grant and its confirmation. The caller has not
 // seen the claim at that point, so it is safe to queue again.
-func (b *bakeryClaimer) acquire(ctx, waitCtx context.Context, key Key, opts waitOptions) (*Claim, error) {
+func (b *bakeryClaimer) acquire(ctx, waitCtx context.Context, o lockOrder) (*Claim, error) {
 	for {
-		held, err := b.attempt(ctx, waitCtx, key, opts)
+		held, err := b.attempt(ctx, waitCtx, o)
 		retryable := errors.Is(err, errOutOfContact) || errors.Is(err, errPaused) || errors.Is(err, errNoResponse) || errors.Is(err, errSessionMissing)
 		if waitCtx.Err() != nil || !retryable {
 			return held, err
 		}
-		b.server.cfg.Logger.Debug().Str("table", key.String()).Err(err).Msg("claim not confirmed")
+		b.server.cfg.Logger.Debug().Str("table", o.table.String()).Err(err).Msg("claim not confirmed")
 	}
 }
 
 // attempt waits for the claim in a dedicated session.
-func (b *bakeryClaimer) attempt(ctx, waitCtx context.Context, key Key, opts waitOptions) (*Claim, error) {
+func (b *bakeryClaimer) attempt(ctx, waitCtx context.Context, o lockOrder) (*Claim, error) {
 	// Connecting is exempt from the timeout, so that even a short timeout can report the holder.
-	s, err := b.openSession(ctx, key, opts)
+	first, err := b.openSession(ctx, o.first, o.waitOptions)
 	if err != nil {
-		return nil, acquireError(ctx, key, b.classify(err))
+		return nil, acquireError(ctx, o.table, b.classify(err))
 	}
 
-	if err := s.wait(ctx, waitCtx); err != nil {
-		b.server.discard(ctx, s.conn, "SELECT bakery.release($1::text, $2::bigint), bakery.goodbye()", key.String(), s.ticket)
-		return nil, classifyExpired(key, b.classify(err))
+	locks := bakeryLease{first}
+	err = first.wait(ctx, waitCtx)
+	if err == nil && o.second != nil {
+		second := newBakeryLock(b, first.conn, *o.second, waitOptions{})
+		locks = bakeryLease{second, first}
+		err = second.waitAfter(ctx, first, o)
+	}
+	if err != nil {
+		sql, args := locks.releaseSQL()
+		b.server.discard(ctx, first.conn, sql+"SELECT bakery.goodbye()", args...)
+		return nil, classifyExpired(o.table, b.classify(err))
 	}
 
-	return b.adopt(ctx, b.server.cfg, grant{
-		key: key, mode: ModeBakery, reference: key.String(), ticket: strconv.FormatInt(s.ticket, 10),
-		started: opts.started, lease: s, expires: true, term: b.server.cfg.Window / 2, contended: s.contentionCheck(),
-	})
+	// Nothing has checked the first lock while the second was acquired. The keeper treats that time like any gap
+	// between two checks, and rejects the claim if the peers could have skipped this node.
+	g := grant{
+		key: o.table, mode: ModeBakery, reference: o.table.String(),
+		started: o.started, lease: locks, expires: true, term: b.server.cfg.Window / 2, renewedAt: first.checkedAt,
+	}
+	for _, lock := range locks {
+		g.contended = append(g.contended, lock.contentionCheck())
+		if lock.key.String() == g.reference {
+			g.ticket = strconv.FormatInt(lock.ticket, 10)
+		}
+	}
+	return b.adopt(ctx, b.server.cfg, g)
 }
 
 // prepare configures a session for claims. It overrides role and database defaults: a statement
@@ -240,9 +257,9 @@ func (b *bakeryClaimer) Close() error {
 }
 
 // openSession returns a pooled or new session with an up-to-date view of the peers.
-func (b *bakeryClaimer) openSession(ctx context.Context, key Key, opts waitOptions) (*bakerySession, error) {
+func (b *bakeryClaimer) openSession(ctx context.Context, key Key, opts waitOptions) (*bakeryLock, error) {
 	if conn := b.pool.get(); conn != nil {
-		s := newBakerySession(b, conn, key, opts)
+		s := newBakeryLock(b, conn, key, opts)
 		if _, err := s.refresh(ctx, 0, false); err == nil {
 			return s, nil
 		}
@@ -253,7 +270,7 @@ func (b *bakeryClaimer) openSession(ctx context.Context, key Key, opts waitOptio
 	if err != nil {
 		return nil, err
 	}
-	s := newBakerySession(b, conn, key, opts)
+	s := newBakeryLock(b, conn, key, opts)
 	err = b.prepare(ctx, conn)
 	if err == nil {
 		_, err = b.server.readWindow(ctx, conn) // A removed node would wait for its peers until the timeout.

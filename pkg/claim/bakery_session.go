@@ -13,9 +13,9 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// bakerySession is the session that waits for and holds one bakery claim. It implements lease. Only
-// one goroutine uses it at a time: first the caller of Acquire, then the keeper.
-type bakerySession struct {
+// bakeryLock waits for and holds the bakery claim on one key. The locks of a table share a session. Only
+// one goroutine uses them at a time: first the caller of Acquire, then the keeper.
+type bakeryLock struct {
 	*bakeryClaimer
 	conn *pgx.Conn
 	key  Key
@@ -36,6 +36,10 @@ type bakerySession struct {
 	hello int64
 	// lastReport is when OnWait was last called.
 	lastReport time.Time
+	// checkedAt is when the last attempt to enter began.
+	checkedAt time.Time
+	// giveWayAt is when a second lock stops waiting behind another claim. It is zero for a first lock.
+	giveWayAt time.Time
 }
 
 // peerView is the state of one peer with respect to a ticket: a row of bakery.waiting.
@@ -51,8 +55,8 @@ type peerView struct {
 	blockingFor    time.Duration
 }
 
-func newBakerySession(b *bakeryClaimer, conn *pgx.Conn, key Key, opts waitOptions) *bakerySession {
-	return &bakerySession{bakeryClaimer: b, conn: conn, key: key, opts: opts, sent: map[int64]time.Time{}, acked: map[int]bool{}}
+func newBakeryLock(b *bakeryClaimer, conn *pgx.Conn, key Key, opts waitOptions) *bakeryLock {
+	return &bakeryLock{bakeryClaimer: b, conn: conn, key: key, opts: opts, sent: map[int64]time.Time{}, acked: map[int]bool{}}
 }
 
 // ticketStateSQL reads the state of a ticket or hello in one round trip. It pokes if $2 is true.
@@ -64,7 +68,7 @@ SELECT own.poke, own.holding, pg_backend_pid(), w.node, w.name, w.acked, w.heart
 
 // refresh reads the state of a ticket or hello and updates contacts and peers. If poke is true, it
 // also pokes the peers and reports whether the claim exists.
-func (s *bakerySession) refresh(ctx context.Context, id int64, poke bool) (exists bool, err error) {
+func (s *bakeryLock) refresh(ctx context.Context, id int64, poke bool) (exists bool, err error) {
 	ctx, cancel := s.statementContext(ctx)
 	defer cancel()
 	_, exists, err = s.readState(ctx, id, poke)
@@ -73,7 +77,7 @@ func (s *bakerySession) refresh(ctx context.Context, id int64, poke bool) (exist
 
 // readState is like refresh, but is bounded only by ctx. It also reports whether this session holds
 // the claim.
-func (s *bakerySession) readState(ctx context.Context, id int64, poke bool) (holding, exists bool, err error) {
+func (s *bakeryLock) readState(ctx context.Context, id int64, poke bool) (holding, exists bool, err error) {
 	sent := s.server.cfg.Now()
 	rows, err := s.conn.Query(ctx, ticketStateSQL, id, poke)
 	if err != nil {
@@ -135,11 +139,11 @@ func scanPeer(rows pgx.Rows, pokeID **int64, holding *bool, pid *int64) (p peerV
 
 // statementContext returns the context for one statement. It has its own timeout and ignores the
 // cancellation of ctx, because an interrupted statement would leave a claim behind.
-func (s *bakerySession) statementContext(ctx context.Context) (context.Context, context.CancelFunc) {
+func (s *bakeryLock) statementContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(context.WithoutCancel(ctx), s.server.cfg.Timing.Verify)
 }
 
-func (s *bakerySession) queryValue(ctx context.Context, action string, dest any, sql string, args ...any) error {
+func (s *bakeryLock) queryValue(ctx context.Context, action string, dest any, sql string, args ...any) error {
 	ctx, cancel := s.statementContext(ctx)
 	defer cancel()
 	if err := s.conn.QueryRow(ctx, sql, args...).Scan(dest); err != nil {
@@ -149,7 +153,7 @@ func (s *bakerySession) queryValue(ctx context.Context, action string, dest any,
 }
 
 // recordContacts updates contacts from s.peers, which was read by a query sent at the given time.
-func (s *bakerySession) recordContacts(sent time.Time) {
+func (s *bakeryLock) recordContacts(sent time.Time) {
 	for _, p := range s.peers {
 		s.contacts.recordHeartbeat(p.node, p.heartbeat, sent)
 		if at, ok := s.sent[0]; ok && p.acked {
@@ -174,7 +178,7 @@ func (s *bakerySession) recordContacts(sent time.Time) {
 	}
 }
 
-func (s *bakerySession) nodes() []int {
+func (s *bakeryLock) nodes() []int {
 	nodes := make([]int, len(s.peers))
 	for i, p := range s.peers {
 		nodes[i] = p.node
@@ -183,18 +187,18 @@ func (s *bakerySession) nodes() []int {
 }
 
 // hasLease reports whether a majority was in contact within half a window.
-func (s *bakerySession) hasLease() bool {
+func (s *bakeryLock) hasLease() bool {
 	return s.disabled&protectLease != 0 || s.hasMajority(s.server.cfg.Window/2)
 }
 
 // hasMajority reports whether this node and its recent contacts form a majority. DeadPeerEscape
 // waives the requirement.
-func (s *bakerySession) hasMajority(within time.Duration) bool {
+func (s *bakeryLock) hasMajority(within time.Duration) bool {
 	return s.server.cfg.DeadPeer == DeadPeerEscape || s.disabled&protectMajority != 0 || s.contacts.hasMajority(s.nodes(), within)
 }
 
 // canSkip reports whether the claim may be granted without the peer's ack.
-func (s *bakerySession) canSkip(p peerView) bool {
+func (s *bakeryLock) canSkip(p peerView) bool {
 	window := s.server.cfg.Window
 	switch {
 	case s.contacts.silentFor(p.node) < window || s.server.cfg.DeadPeer == DeadPeerWait:
@@ -212,7 +216,7 @@ func (s *bakerySession) canSkip(p peerView) bool {
 }
 
 // insertClaim draws a ticket and inserts the claim row. The session must hold the node-local lock.
-func (s *bakerySession) insertClaim(ctx context.Context) error {
+func (s *bakeryLock) insertClaim(ctx context.Context) error {
 	sent := s.server.cfg.Now()
 	clear(s.sent)
 	clear(s.acked)
@@ -236,7 +240,7 @@ func (s *bakerySession) insertClaim(ctx context.Context) error {
 }
 
 // enter asks the server to grant the claim, passing the peers to skip and their last heartbeats.
-func (s *bakerySession) enter(ctx context.Context) (entered bool, err error) {
+func (s *bakeryLock) enter(ctx context.Context) (entered bool, err error) {
 	skip := []int32{}
 	heartbeats := []string{}
 	for _, p := range s.peers {
@@ -251,17 +255,17 @@ func (s *bakerySession) enter(ctx context.Context) (entered bool, err error) {
 }
 
 // withdraw deletes the claim but keeps the node-local lock.
-func (s *bakerySession) withdraw(ctx context.Context) error {
+func (s *bakeryLock) withdraw(ctx context.Context) error {
 	var existed bool
 	err := s.queryValue(ctx, "withdraw claim", &existed, "SELECT bakery.withdraw($1::bigint)", s.ticket)
 	s.ticket = 0
 	return err
 }
 
-// check implements lease. It verifies that this session holds the claim and that a majority was in
+// check verifies that this session holds the claim and that a majority was in
 // contact within half a window. It does not withdraw an expired claim: the keeper does that once no
 // commit can be in flight.
-func (s *bakerySession) check(ctx context.Context) error {
+func (s *bakeryLock) check(ctx context.Context) error {
 	pokeDue := s.server.cfg.Now().Sub(s.lastPoke) >= s.server.cfg.Timing.Probe/2
 	holding, _, err := s.readState(ctx, s.ticket, pokeDue)
 	if err != nil {
@@ -285,7 +289,7 @@ func (s *bakerySession) check(ctx context.Context) error {
 
 // contentionCheck looks for waiters in the node-local queue, and in the claims of the other nodes. It
 // copies what it needs, because the session belongs to the keeper from now on.
-func (s *bakerySession) contentionCheck() contentionCheck {
+func (s *bakeryLock) contentionCheck() contentionCheck {
 	server, contacts := s.server, s.contacts
 	ref := s.key.String()
 	ticket := s.ticket
@@ -305,29 +309,9 @@ func (s *bakerySession) contentionCheck() contentionCheck {
 	})
 }
 
-// idle implements lease.
-func (s *bakerySession) idle(ctx context.Context) error {
-	return (&pgLease{server: s.server, conn: s.conn}).idle(ctx)
-}
-
-// release implements lease. One transaction deletes the claim and sends the acks that it deferred.
-// The session returns to the pool. After an error it is closed, which also frees the table.
-func (s *bakerySession) release(ctx context.Context) error {
-	if _, err := s.conn.Exec(ctx, "SELECT bakery.release($1::text, $2::bigint)", s.key.String(), s.ticket); err != nil {
-		s.server.close(ctx, s.conn)
-		return fmt.Errorf("release claim at PostgreSQL %s: %w", s.server.address, err)
-	}
-	s.pool.put(ctx, s.conn)
-	return nil
-}
-
-// abandon implements lease. Closing the session frees the node-local lock. The claim row is deleted
-// by the node's next claim or a waiter's next poke.
-func (s *bakerySession) abandon() { (&pgLease{server: s.server, conn: s.conn}).abandon() }
-
 // waitForAcks waits until every required ack for a ticket or hello has been announced, limit elapses or
 // ctx is done. Unless mayReturn is true, it waits for at least one new notification.
-func (s *bakerySession) waitForAcks(ctx context.Context, id int64, limit time.Duration, mayReturn bool) error {
+func (s *bakeryLock) waitForAcks(ctx context.Context, id int64, limit time.Duration, mayReturn bool) error {
 	waitCtx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 
@@ -354,3 +338,46 @@ func (s *bakerySession) waitForAcks(ctx context.Context, id int64, limit time.Du
 
 // errWithdrawn means that the claim was withdrawn and a new ticket must be drawn.
 var errWithdrawn = errors.New("the claim was withdrawn")
+
+// bakeryLease implements lease for the locks of one session, in the reverse order of their acquisition.
+type bakeryLease []*bakeryLock
+
+func (l bakeryLease) check(ctx context.Context) error {
+	for _, lock := range l {
+		if err := lock.check(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (l bakeryLease) session() *pgLease { return &pgLease{server: l[0].server, conn: l[0].conn} }
+
+func (l bakeryLease) idle(ctx context.Context) error { return l.session().idle(ctx) }
+
+// abandon closes the session, which frees the node-local locks. The claim rows are deleted by the node's next
+// claim or a waiter's next poke.
+func (l bakeryLease) abandon() { l.session().abandon() }
+
+// release returns the session to the pool. After an error it is closed, which also frees the table.
+func (l bakeryLease) release(ctx context.Context) error {
+	s := l[0]
+	sql, args := l.releaseSQL()
+	if _, err := s.conn.Exec(ctx, sql, args...); err != nil {
+		s.server.close(ctx, s.conn)
+		return fmt.Errorf("release claim at PostgreSQL %s: %w", s.server.address, err)
+	}
+	s.pool.put(ctx, s.conn)
+	return nil
+}
+
+// releaseSQL returns the statements that delete the claims and send the acks that they deferred. Each claim has its
+// own transaction, because one that held two gates could deadlock.
+func (l bakeryLease) releaseSQL() (sql string, args []any) {
+	var statements strings.Builder
+	for _, lock := range l {
+		args = append(args, lock.key.String(), lock.ticket)
+		fmt.Fprintf(&statements, "BEGIN; SELECT bakery.release($%d::text, $%d::bigint); COMMIT; ", len(args)-1, len(args))
+	}
+	return statements.String(), args
+}

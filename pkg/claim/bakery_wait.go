@@ -11,9 +11,11 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
+const bakeryLockSQL = "SELECT bakery.lock($1::text)"
+
 // wait takes the node-local lock and then draws tickets until one is granted. After a failure,
 // closing the session frees the lock, and either discard or the next writer deletes the claim row.
-func (s *bakerySession) wait(ctx, waitCtx context.Context) error {
+func (s *bakeryLock) wait(ctx, waitCtx context.Context) error {
 	if err := s.lock(ctx); err != nil {
 		return err
 	}
@@ -27,8 +29,27 @@ func (s *bakerySession) wait(ctx, waitCtx context.Context) error {
 	}
 }
 
+// waitAfter takes the second lock of a claim with a single ticket. It returns errSecondLockBusy if another writer is
+// ahead, or if the peers take so long that the lease of the first lock ends.
+func (s *bakeryLock) waitAfter(ctx context.Context, first *bakeryLock, o lockOrder) error {
+	s.pid = first.pid
+	s.peers = slices.Clone(first.peers)
+	s.giveWayAt = s.server.cfg.Now().Add(o.patience)
+	leaseCtx, cancel := context.WithTimeout(ctx, s.server.cfg.Window/2)
+	defer cancel()
+
+	if err := s.server.lockSecond(ctx, s.conn, bakeryLockSQL, o); err != nil {
+		return err
+	}
+	err := s.attempt(leaseCtx)
+	if errors.Is(err, errWithdrawn) || leaseCtx.Err() != nil {
+		err = errSecondLockBusy
+	}
+	return s.waitError(ctx, ctx, err)
+}
+
 // waitError replaces the error of an interrupted statement with the reason for the interruption.
-func (s *bakerySession) waitError(ctx, waitCtx context.Context, err error) error {
+func (s *bakeryLock) waitError(ctx, waitCtx context.Context, err error) error {
 	switch {
 	case err == nil:
 		return nil
@@ -44,10 +65,10 @@ func (s *bakerySession) waitError(ctx, waitCtx context.Context, err error) error
 }
 
 // lock waits for the node-local lock while a second connection monitors its holder.
-func (s *bakerySession) lock(ctx context.Context) error {
+func (s *bakeryLock) lock(ctx context.Context) error {
 	w := &pgWait{server: s.server, key: s.key, conn: s.conn, opts: s.opts.AcquireOptions, started: s.opts.started}
 	w.block = func(ctx context.Context) error {
-		_, err := s.conn.Exec(ctx, "SELECT bakery.lock($1::text)", s.key.String())
+		_, err := s.conn.Exec(ctx, bakeryLockSQL, s.key.String())
 		return err //nolint:wrapcheck // pgWait names the key.
 	}
 	w.observe = func(ctx context.Context, sideConn *pgx.Conn) (waitState, error) {
@@ -72,7 +93,7 @@ func (s *bakerySession) lock(ctx context.Context) error {
 }
 
 // attempt draws one ticket and waits for its acks. It returns errWithdrawn to request a retry.
-func (s *bakerySession) attempt(ctx context.Context) error {
+func (s *bakeryLock) attempt(ctx context.Context) error {
 	// Synchronize with a majority first, so that the ticket is higher than any ever granted.
 	if err := s.syncFloor(ctx); err != nil {
 		return err
@@ -98,6 +119,9 @@ func (s *bakerySession) attempt(ctx context.Context) error {
 			return err
 		}
 
+		if s.mustGiveWay() {
+			return errSecondLockBusy
+		}
 		s.reportProgress()
 		if reason := s.withdrawalReason(s.server.cfg.Now().Sub(claimed)); reason != "" {
 			return s.yield(ctx, reason)
@@ -106,8 +130,9 @@ func (s *bakerySession) attempt(ctx context.Context) error {
 }
 
 // tryEnter refreshes the peers, pokes them if a poke is due, and enters if no ack is outstanding.
-func (s *bakerySession) tryEnter(ctx context.Context) (entered bool, err error) {
-	pokeDue := s.server.cfg.Now().Sub(s.lastPoke) >= s.server.cfg.Timing.Probe
+func (s *bakeryLock) tryEnter(ctx context.Context) (entered bool, err error) {
+	s.checkedAt = s.server.cfg.Now()
+	pokeDue := s.checkedAt.Sub(s.lastPoke) >= s.server.cfg.Timing.Probe
 	exists, err := s.refresh(ctx, s.ticket, pokeDue)
 	switch {
 	case err != nil:
@@ -122,23 +147,29 @@ func (s *bakerySession) tryEnter(ctx context.Context) (entered bool, err error) 
 	return s.enter(ctx)
 }
 
+// mustGiveWay reports whether a second lock has waited long enough behind a claim on another node.
+func (s *bakeryLock) mustGiveWay() bool {
+	isAhead := func(p peerView) bool { return !p.acked && !s.canSkip(p) && p.blockingTicket != nil }
+	return !s.giveWayAt.IsZero() && s.server.cfg.Now().After(s.giveWayAt) && slices.ContainsFunc(s.peers, isAhead)
+}
+
 // pollInterval returns how long to listen before the next refresh.
-func (s *bakerySession) pollInterval() time.Duration {
+func (s *bakeryLock) pollInterval() time.Duration {
 	return max(time.Millisecond, min(100*time.Millisecond, s.server.cfg.Timing.Probe-s.server.cfg.Now().Sub(s.lastPoke)))
 }
 
 // hasAllAcks reports whether every peer has acked or can be skipped.
-func (s *bakerySession) hasAllAcks() bool {
+func (s *bakeryLock) hasAllAcks() bool {
 	return !slices.ContainsFunc(s.peers, func(p peerView) bool { return !p.acked && !s.canSkip(p) })
 }
 
 // allAcksAnnounced is like hasAllAcks, but also counts notifications since the last refresh.
-func (s *bakerySession) allAcksAnnounced() bool {
+func (s *bakeryLock) allAcksAnnounced() bool {
 	return !slices.ContainsFunc(s.peers, func(p peerView) bool { return !p.acked && !s.acked[p.node] && !s.canSkip(p) })
 }
 
 // syncFloor requests every peer's ticket floor and waits for a majority to respond.
-func (s *bakerySession) syncFloor(ctx context.Context) error {
+func (s *bakeryLock) syncFloor(ctx context.Context) error {
 	if s.disabled&protectResync != 0 {
 		for _, node := range s.nodes() {
 			s.contacts.recordResponse(node, s.server.cfg.Now())
@@ -178,7 +209,7 @@ func (s *bakerySession) syncFloor(ctx context.Context) error {
 
 // isFloorSynced reports whether a majority has responded. Under DeadPeerEscape, every peer must
 // instead have responded or been silent for a window.
-func (s *bakerySession) isFloorSynced() bool {
+func (s *bakeryLock) isFloorSynced() bool {
 	if s.server.cfg.DeadPeer != DeadPeerEscape {
 		return s.hasMajority(s.server.cfg.Window / 4)
 	}
@@ -191,7 +222,7 @@ func (s *bakerySession) isFloorSynced() bool {
 }
 
 // withdrawalReason returns why the current ticket should be withdrawn, or "" to keep waiting.
-func (s *bakerySession) withdrawalReason(waited time.Duration) string {
+func (s *bakeryLock) withdrawalReason(waited time.Duration) string {
 	window := s.server.cfg.Window
 	if waited < window/2 {
 		return ""
@@ -214,7 +245,7 @@ func (s *bakerySession) withdrawalReason(waited time.Duration) string {
 }
 
 // withdrawForRetry withdraws the claim and returns errWithdrawn if that succeeds.
-func (s *bakerySession) withdrawForRetry(ctx context.Context, reason string) error {
+func (s *bakeryLock) withdrawForRetry(ctx context.Context, reason string) error {
 	s.server.cfg.Logger.Debug().Str("table", s.key.String()).Int64("ticket", s.ticket).Str("reason", reason).Msg("claim withdrawn")
 	if err := s.withdraw(ctx); err != nil {
 		return err
@@ -223,7 +254,7 @@ func (s *bakerySession) withdrawForRetry(ctx context.Context, reason string) err
 }
 
 // yield withdraws the claim and backs off briefly so that other writers can proceed.
-func (s *bakerySession) yield(ctx context.Context, reason string) error {
+func (s *bakeryLock) yield(ctx context.Context, reason string) error {
 	if err := s.withdrawForRetry(ctx, reason); !errors.Is(err, errWithdrawn) {
 		return err
 	}
@@ -238,7 +269,7 @@ func (s *bakerySession) yield(ctx context.Context, reason string) error {
 }
 
 // reportProgress calls OnWait, at most once per Timing.Monitor.
-func (s *bakerySession) reportProgress() {
+func (s *bakeryLock) reportProgress() {
 	now := s.server.cfg.Now()
 	if s.opts.OnWait == nil || now.Sub(s.lastReport) < s.server.cfg.Timing.Monitor {
 		return
@@ -254,7 +285,7 @@ func (s *bakerySession) reportProgress() {
 }
 
 // waitState describes the peer that blocks the claim.
-func (s *bakerySession) waitState() waitState {
+func (s *bakeryLock) waitState() waitState {
 	state := waitState{queued: true}
 	for _, p := range s.peers {
 		if p.acked || s.canSkip(p) {

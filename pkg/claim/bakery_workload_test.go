@@ -50,8 +50,11 @@ func (c *cluster) startWorkload(t *testing.T, table string, window time.Duration
 	}
 
 	s.writers, s.catalog = newWriters(t, c.dsns(), perNode, window)
-	for _, w := range s.writers {
+	for i, w := range s.writers {
 		w.key, w.retryOnError, w.delays = s.key, true, p
+		if i%2 == 0 { // With a UUID of its own, a writer takes two locks, but only the first excludes the others.
+			w.key.UUID = table + w.name
+		}
 	}
 	ctx, stop := context.WithCancel(t.Context())
 	s.stop = stop

@@ -2,7 +2,6 @@ package claim
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 )
@@ -77,10 +76,8 @@ type Claim struct {
 	ctx        context.Context
 	cancel     context.CancelCauseFunc
 	keeper     *keeper
-	contended  contentionCheck
+	contended  []contentionCheck
 	untrack    func(*Claim)
-	// onUUID is the second claim of a key with a UUID, or nil; see uuidClaimer.
-	onUUID *Claim
 }
 
 // Context returns a child of the context passed to Acquire. It is also canceled when the claim is
@@ -97,16 +94,7 @@ func (c *Claim) Context() context.Context { return c.ctx }
 // If ctx is done first, it returns a wrapped context.Cause(ctx); the claim is unaffected, and
 // Verify may be called again.
 func (c *Claim) Verify(ctx context.Context) (time.Time, error) {
-	deadline, err := c.keeper.verify(ctx)
-	if err != nil || c.onUUID == nil {
-		return deadline, err
-	}
-
-	other, err := c.onUUID.Verify(ctx)
-	if err != nil || other.Before(deadline) {
-		return other, err
-	}
-	return deadline, nil
+	return c.keeper.verify(ctx)
 }
 
 // Contended reports whether another writer may be waiting for the claim. It returns false only on
@@ -122,30 +110,24 @@ func (c *Claim) Contended(ctx context.Context) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, contentionTimeout)
 	defer cancel()
 
-	contended, err := c.contended(ctx)
-	switch {
-	case err != nil:
-		return true, fmt.Errorf("look for writers waiting for claim %s: %w", c.key, err)
-	case contended || c.onUUID == nil:
-		return contended, nil
+	for _, check := range c.contended {
+		switch contended, err := check(ctx); {
+		case err != nil:
+			return true, fmt.Errorf("look for writers waiting for claim %s: %w", c.key, err)
+		case contended:
+			return true, nil
+		}
 	}
-	return c.onUUID.Contended(ctx)
+	return false, nil
 }
 
 // Release releases the claim and cancels its context. It ignores the cancellation of ctx, and is
-// bounded by Timing.Release, or twice that if the key has a UUID.
-// It is safe to call on a claim that is already released or lost.
+// bounded by Timing.Release. It is safe to call on a claim that is already released or lost.
 //
 // An error means that PostgreSQL did not confirm the release. The connection is then closed, and
 // the server frees the table no later than the end of the lease.
 func (c *Claim) Release(ctx context.Context) error {
-	// Release the UUID first, so that the next holder of the name finds it free.
-	var err error
-	if c.onUUID != nil {
-		err = c.onUUID.Release(ctx)
-	}
-
-	err = errors.Join(err, c.keeper.release(ctx))
+	err := c.keeper.release(ctx)
 	c.cancel(errReleased)
 	c.untrack(c)
 	return err

@@ -1,6 +1,7 @@
 package claim
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -42,9 +43,11 @@ type grant struct {
 	ticket    string
 	started   time.Time
 	lease     lease
-	contended contentionCheck
+	contended []contentionCheck // one for each lock
 	expires   bool
 	term      time.Duration
+	// renewedAt is when the lease was last known to be valid, if that was before the grant.
+	renewedAt time.Time
 }
 
 // adopt confirms a grant, starts its keeper and returns the claim. After an error nothing is held.
@@ -60,7 +63,7 @@ func (r *claimSet) adopt(ctx context.Context, cfg Config, g grant) (*Claim, erro
 	k, err := startKeeper(ctx, keeperConfig{
 		key: g.key, timing: cfg.Timing, now: cfg.Now, log: cfg.Logger,
 		term: g.term, expires: g.expires, onLost: cancel,
-	}, g.lease)
+	}, g.lease, cmp.Or(g.renewedAt, now))
 	if err != nil {
 		cancel(err)
 		return nil, err

@@ -160,7 +160,7 @@ func (c *coldFrontClaimer) Acquire(ctx context.Context, key Key, opts AcquireOpt
 	return c.adopt(ctx, c.server.cfg, grant{
 		key: key, mode: ModeColdFront, reference: held.refs[0], ticket: held.id(),
 		started: started, lease: held.lease(c.server, conn), expires: true, term: c.server.cfg.Timing.Lease - c.server.cfg.Timing.Grace,
-		contended: held.contentionCheck(c.server),
+		contended: []contentionCheck{held.contentionCheck(c.server)},
 	})
 }
 

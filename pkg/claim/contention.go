@@ -15,7 +15,7 @@ const (
 	observerMaxIdle = 5 * time.Second
 )
 
-// contentionCheck implements Claim.Contended for one grant. It is safe for concurrent use, and never
+// contentionCheck implements Claim.Contended for one lock. It is safe for concurrent use, and never
 // touches the lease: a canceled or failed query would end the claim's session or transaction.
 type contentionCheck func(ctx context.Context) (bool, error)
 

@@ -41,7 +41,8 @@
 //	          not acquired           lost
 //
 // A waiting writer blocks in PostgreSQL's first-in, first-out lock queue, with no server-side
-// timeout. A second connection monitors the holder. Once the claim is held, one goroutine owns the
+// timeout. It looks up the holder over short-lived connections.
+// Once the claim is held, one goroutine owns the
 // connection and checks the claim every 5s. It reads from the connection between checks to detect a
 // terminated session immediately. Released and lost are terminal: the claim's context is canceled,
 // Verify returns [ErrLost], and Release is still safe to call.
@@ -107,8 +108,9 @@
 // # Keys
 //
 // A key names a table by realm, namespace and name. If it also has the table's UUID, Acquire takes a
-// second claim on the UUID, with a connection of its own. Writers that spell the name differently
-// then still exclude each other. ColdFront mode needs no second claim.
+// second lock on the UUID, in the same session. Writers that spell the name differently then still
+// exclude each other. A writer that finds its second lock held releases the first before it queues for
+// the second. ColdFront mode needs no second lock.
 //
 // # Other languages
 //

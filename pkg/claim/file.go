@@ -60,18 +60,39 @@ func openFile(_ context.Context, cfg Config) (Claimer, error) {
 func (f *fileClaimer) Mode() Mode { return ModeFile }
 
 func (f *fileClaimer) Acquire(ctx context.Context, key Key, opts AcquireOptions) (*Claim, error) {
-	w := &fileWait{cfg: f.cfg, key: key, opts: opts, started: f.cfg.Now()}
-	lock, queue := f.paths(key)
-	locked, err := w.run(ctx, lock, queue)
+	return acquireLocks(f.cfg, key, opts, func(o lockOrder) (*Claim, error) { return f.attempt(ctx, o) })
+}
+
+func (f *fileClaimer) attempt(ctx context.Context, o lockOrder) (*Claim, error) {
+	first, err := f.lock(ctx, o.first, o.AcquireOptions, o.started)
 	if err != nil {
 		return nil, err
 	}
+	locked := fileLease{first}
 
-	return f.adopt(ctx, f.cfg, grant{
-		key: key, mode: ModeFile, reference: key.String(), started: w.started,
-		lease: &fileLease{file: locked}, term: f.cfg.Timing.FileCAS,
-		contended: func(context.Context) (bool, error) { return isLocked(queue) },
-	})
+	if o.second != nil {
+		second, err := f.lock(ctx, *o.second, AcquireOptions{Timeout: o.patience}, f.cfg.Now())
+		if errors.Is(err, ErrHeld) {
+			err = errSecondLockBusy
+		}
+		if err != nil {
+			return nil, errors.Join(err, locked.release(ctx))
+		}
+		locked = fileLease{second, first}
+	}
+
+	g := grant{key: o.table, mode: ModeFile, reference: o.table.String(), started: o.started, lease: locked, term: f.cfg.Timing.FileCAS}
+	for _, lock := range o.table.locks() {
+		_, queue := f.paths(lock)
+		g.contended = append(g.contended, func(context.Context) (bool, error) { return isLocked(queue) })
+	}
+	return f.adopt(ctx, f.cfg, g)
+}
+
+func (f *fileClaimer) lock(ctx context.Context, key Key, opts AcquireOptions, started time.Time) (*os.File, error) {
+	w := &fileWait{cfg: f.cfg, key: key, opts: opts, started: started}
+	lock, queue := f.paths(key)
+	return w.run(ctx, lock, queue)
 }
 
 func (f *fileClaimer) paths(key Key) (lock, queue string) {
@@ -252,28 +273,39 @@ func readHolder(path string) holderRecord {
 	return h
 }
 
-type fileLease struct{ file *os.File }
+// fileLease holds the locked files of a claim.
+type fileLease []*os.File
 
-// check verifies that the locked file is still the file that other writers would lock. A paused
+// check verifies that the locked files are still the files that other writers would lock. A paused
 // process keeps its flock, so this lease never expires.
-func (l *fileLease) check(context.Context) error { return checkSameFile(l.file, l.file.Name()) }
+func (l fileLease) check(context.Context) error {
+	for _, file := range l {
+		if err := checkSameFile(file, file.Name()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
 
-func (l *fileLease) idle(ctx context.Context) error {
+func (fileLease) idle(ctx context.Context) error {
 	<-ctx.Done()
 	return nil
 }
 
-// release clears the holder record and closes the file, which unlocks it. It does not remove the
-// file, because two writers could then lock different files with the same name.
-func (l *fileLease) release(context.Context) error {
-	err := errors.Join(l.file.Truncate(0), l.file.Close())
+// release clears the holder records and closes the files, which unlocks them. It does not remove the
+// files, because two writers could then lock different files with the same name.
+func (l fileLease) release(context.Context) (err error) {
+	for _, file := range l {
+		err = errors.Join(err, file.Truncate(0), file.Close())
+	}
 	if err != nil {
 		return fmt.Errorf("release lock file: %w", err)
 	}
 	return nil
 }
 
-func (l *fileLease) abandon() {
-	// Closing the file releases the lock.
-	_ = l.file.Close()
+func (l fileLease) abandon() {
+	for _, file := range l {
+		_ = file.Close() // Closing the file releases the lock.
+	}
 }

@@ -70,13 +70,13 @@ type reply struct {
 }
 
 // startKeeper checks a new lease and starts the loop. If the check fails, it abandons the lease.
-func startKeeper(ctx context.Context, cfg keeperConfig, l lease) (*keeper, error) {
+func startKeeper(ctx context.Context, cfg keeperConfig, l lease, renewedAt time.Time) (*keeper, error) {
 	// The claim outlives the caller's context, so that cleanup can run under it.
 	base, stop := context.WithCancel(context.WithoutCancel(ctx))
 	k := &keeper{
 		keeperConfig: cfg, lease: l, stop: stop,
 		requests: make(chan request), finished: make(chan struct{}),
-		renewedAt: cfg.now(),
+		renewedAt: renewedAt,
 	}
 
 	if _, err := k.renew(base, k.timing.Verify); err != nil {

@@ -45,6 +45,14 @@ func (k Key) byUUID() Key {
 	return Key{Realm: uuidRealm, Namespace: []string{"table"}, Table: strings.ToLower(k.UUID)}
 }
 
+// locks returns the keys that a claim on the table locks.
+func (k Key) locks() []Key {
+	if k.UUID == "" {
+		return []Key{k}
+	}
+	return []Key{k, k.byUUID()}
+}
+
 // ColdFront returns the reference that is claimed if ColdFront has not registered the table: the alias
 // (DefaultCatalogAlias when empty), the namespace and the table, each quoted, for example
 // "ice"."public"."events". It omits the realm, because a ColdFront database serves one warehouse.

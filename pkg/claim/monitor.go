@@ -57,26 +57,18 @@ func (m *monitor) latest(ctx context.Context) waitState {
 
 	ctx, cancel := context.WithTimeout(ctx, finalPollTimeout)
 	defer cancel()
-	conn, err := m.wait.server.connect(ctx)
+	err := m.wait.server.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) (err error) {
+		state, err = m.wait.observe(ctx, conn)
+		return err
+	})
 	if err != nil {
-		return state
+		return waitState{}
 	}
-	defer m.wait.server.close(ctx, conn)
-	if found, err := m.wait.observe(ctx, conn); err == nil {
-		return m.withObservedAge(found)
-	}
-	return state
+	return m.withObservedAge(state)
 }
 
 func (m *monitor) loop(ctx context.Context) {
 	defer close(m.ended)
-	var conn *pgx.Conn
-	defer func() {
-		if conn != nil {
-			m.wait.server.close(ctx, conn)
-		}
-	}()
-
 	timer := time.NewTimer(min(monitorDelay, m.wait.server.cfg.Timing.Monitor))
 	defer timer.Stop()
 	for {
@@ -85,34 +77,24 @@ func (m *monitor) loop(ctx context.Context) {
 			return
 		case <-timer.C:
 		}
-		conn = m.poll(ctx, conn)
+		m.poll(ctx)
 		timer.Reset(m.wait.server.cfg.Timing.Monitor)
 	}
 }
 
-// poll reads and reports the state. It returns the connection to reuse, or nil if it has failed.
-func (m *monitor) poll(ctx context.Context, conn *pgx.Conn) *pgx.Conn {
-	var err error
-	if conn == nil {
-		if conn, err = m.wait.server.connect(ctx); err != nil {
-			m.report(ctx, unknownHolderState(err))
-			return nil
-		}
-	}
-
-	pollCtx, cancel := context.WithTimeout(ctx, m.wait.server.cfg.Timing.Connect)
-	defer cancel()
-	state, err := m.wait.observe(pollCtx, conn)
+// poll reads and reports the state. It keeps no connection, because waiters would then use up twice as many of the
+// sessions that a pooler or a connection limit allows.
+func (m *monitor) poll(ctx context.Context) {
+	var state waitState
+	err := m.wait.server.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) (err error) {
+		state, err = m.wait.observe(ctx, conn)
+		m.abortIfMissing(ctx, conn, state)
+		return err
+	})
 	if err != nil {
 		state = unknownHolderState(err)
 	}
 	m.report(ctx, state)
-	m.abortIfMissing(pollCtx, conn, state)
-
-	if conn.IsClosed() {
-		return nil
-	}
-	return conn
 }
 
 // abortIfMissing aborts the wait once our session has been missing for sessionMissingTimeout.

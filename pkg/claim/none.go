@@ -28,7 +28,6 @@ func (n *noopClaimer) Acquire(ctx context.Context, key Key, _ AcquireOptions) (*
 	return n.adopt(ctx, n.cfg, grant{
 		key: key, mode: ModeNone, reference: key.String(), started: n.cfg.Now(),
 		lease: noopLease{}, term: n.cfg.Timing.FileCAS,
-		contended: func(context.Context) (bool, error) { return false, nil },
 	})
 }
 

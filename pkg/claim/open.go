@@ -29,7 +29,7 @@ func Open(ctx context.Context, cfg Config) (Claimer, error) {
 		return nil, err
 	}
 	if mode := c.Mode(); mode != ModeColdFront && mode != ModeNone { // A ColdFront key has no realm to differ in.
-		c = uuidClaimer{Claimer: c, log: cfg.Logger}
+		c = uuidClaimer{c}
 	}
 	return validatingClaimer{c}, nil
 }

@@ -18,8 +18,7 @@ type pgLease struct {
 	heldSQL  string
 	heldArgs []any
 	// releaseSQL releases the claim.
-	releaseSQL  string
-	releaseArgs []any
+	releaseSQL string
 }
 
 // check queries over the claim's own connection, which also resets the server's idle timeout.
@@ -53,7 +52,7 @@ func (l *pgLease) idle(ctx context.Context) error {
 // connection frees the claim.
 func (l *pgLease) release(ctx context.Context) error {
 	defer l.server.close(ctx, l.conn)
-	if _, err := l.conn.Exec(ctx, l.releaseSQL, l.releaseArgs...); err != nil {
+	if _, err := l.conn.Exec(ctx, l.releaseSQL); err != nil {
 		return fmt.Errorf("release claim at PostgreSQL %s: %w", l.server.address, err)
 	}
 	return nil

@@ -3,76 +3,104 @@ package claim
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
 
-	"github.com/rs/zerolog"
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 )
 
+// otherKeyMessage is logged if writers disagree about a table's name or realm.
+const otherKeyMessage = "another writer holds this table under a different key; give all writers the same claim.realm"
+
+// How long a writer waits for its second lock. The values differ, so that of two writers that each hold the lock that
+// the other needs, only one gives way.
 const (
-	// otherKeyMessage is logged if writers disagree about a table's name or realm.
-	otherKeyMessage = "another writer holds this table under a different key; give all writers the same claim.realm"
-
-	// minUUIDTimeout leaves time to acquire a free UUID if the name was granted just before the timeout.
-	minUUIDTimeout = 5 * time.Second
+	uuidPatience = 100 * time.Millisecond
+	namePatience = 800 * time.Millisecond
 )
 
-// uuidClaimer makes writers exclude each other however they name a table. After the claim on the
-// name, which is all that writers in other languages take, it acquires a second claim on the table's
-// UUID. Nobody waits for a name while holding its UUID, so the two cannot deadlock. If all writers
-// agree on the name, the UUID is always free.
-type uuidClaimer struct {
-	Claimer
-	log zerolog.Logger
+// errSecondLockBusy means that an attempt has given up on its second lock, and holds nothing.
+var errSecondLockBusy = errors.New("the second lock of the claim is held")
+
+// lockOrder describes one attempt to acquire a claim. The writer queues for the first lock. It then takes the
+// second in the same session, unless that takes longer than its patience.
+type lockOrder struct {
+	waitOptions
+
+	table    Key
+	first    Key
+	second   *Key // nil if the table has no UUID
+	patience time.Duration
 }
 
-func (u uuidClaimer) Acquire(ctx context.Context, key Key, opts AcquireOptions) (*Claim, error) {
-	onName, err := u.Claimer.Acquire(ctx, key, opts)
-	if err != nil || key.UUID == "" {
-		return onName, err
+// acquireLocks acquires the locks on a table's name and UUID. The name is all that writers in other languages take,
+// and the UUID makes writers exclude each other however they name the table.
+//
+// If all writers agree on the name, they queue there and find the UUID free. Otherwise a writer releases the lock
+// that it has, and queues for the other. It therefore delays nobody while it waits, and cannot deadlock.
+func acquireLocks(cfg Config, key Key, opts AcquireOptions, attempt func(lockOrder) (*Claim, error)) (*Claim, error) {
+	nameFirst := lockOrder{waitOptions: waitOptions{AcquireOptions: opts, started: cfg.Now()}, table: key, first: key, patience: uuidPatience}
+	if key.UUID == "" {
+		return attempt(nameFirst)
 	}
+	nameFirst.second = new(key.byUUID())
 
-	// The second claim's context descends from the first, so it ends if either claim is lost.
-	onUUID, err := u.acquireUUID(onName, opts)
-	if err != nil {
-		return nil, errors.Join(err, onName.Release(ctx))
-	}
-
-	both := *onName
-	both.onUUID = onUUID
-	both.ctx = onUUID.ctx
-	both.waited = onName.waited + onUUID.waited
-	both.acquiredAt = onUUID.acquiredAt
-	both.untrack = func(*Claim) { onName.untrack(onName) }
-	return &both, nil
-}
-
-// acquireUUID acquires the second claim. Progress and errors describe both waits as one.
-func (u uuidClaimer) acquireUUID(onName *Claim, opts AcquireOptions) (*Claim, error) {
 	var warning sync.Once
 	warn := func(holder string) {
 		if holder != "" {
-			warning.Do(func() { u.log.Warn().Str("claim_key", onName.reference).Str("holder", holder).Msg(otherKeyMessage) })
+			warning.Do(func() { cfg.Logger.Warn().Stringer("claim_key", key).Str("holder", holder).Msg(otherKeyMessage) })
+		}
+	}
+	uuidFirst := lockOrder{waitOptions: nameFirst.waitOptions, table: key, first: key.byUUID(), second: &key, patience: namePatience}
+	uuidFirst.OnWait = func(w Waiting) {
+		warn(w.Holder)
+		if opts.OnWait != nil {
+			opts.OnWait(w)
 		}
 	}
 
-	onUUID, err := u.Claimer.Acquire(onName.ctx, onName.key.byUUID(), AcquireOptions{
-		Timeout: max(opts.Timeout-onName.waited, min(opts.Timeout, minUUIDTimeout)),
-		OnWait: func(w Waiting) {
-			warn(w.Holder)
-			if w.Elapsed += onName.waited; opts.OnWait != nil {
-				opts.OnWait(w)
-			}
-		},
-	})
-	if held, ok := errors.AsType[*HeldError](err); ok {
-		warn(held.Holder)
-		held.Key = onName.key
-		held.Waited += onName.waited
+	for {
+		held, err := attempt(nameFirst)
+		if !errors.Is(err, errSecondLockBusy) {
+			return held, err
+		}
+
+		held, err = attempt(uuidFirst)
+		if timeout, ok := errors.AsType[*HeldError](err); ok {
+			warn(timeout.Holder)
+			timeout.Key = key
+		}
+		if !errors.Is(err, errSecondLockBusy) {
+			return held, err
+		}
 	}
-	return onUUID, err
 }
+
+// lockSecond runs sql, which waits for the lock on the key in $1. The server measures the patience, so that network
+// latency does not count. After an error the caller must discard the session.
+func (s *pgServer) lockSecond(ctx context.Context, conn *pgx.Conn, sql string, o lockOrder) error {
+	const lockNotAvailable, deadlockDetected = "55P03", "40P01"
+
+	// Cancellation would close the connection, and leave the first lock held until the server noticed.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), o.patience+s.cfg.Timing.Verify)
+	defer cancel()
+	_, err := conn.Exec(ctx, fmt.Sprintf("SET LOCAL lock_timeout = %d; %s", o.patience.Milliseconds(), sql), o.second.String())
+	switch pgErr, ok := errors.AsType[*pgconn.PgError](err); {
+	case ok && (pgErr.Code == lockNotAvailable || pgErr.Code == deadlockDetected):
+		return errSecondLockBusy
+	case errors.Is(err, context.DeadlineExceeded):
+		return fmt.Errorf("acquire claim %s: %w: %w", o.table, errNoResponse, err)
+	case err != nil:
+		return fmt.Errorf("acquire claim %s: %w", o.table, err)
+	}
+	return nil
+}
+
+// uuidClaimer reports the locks on a table's name and UUID as one claim.
+type uuidClaimer struct{ Claimer }
 
 func (u uuidClaimer) Status(ctx context.Context, key Key) (Status, error) {
 	status, err := u.Claimer.Status(ctx, key)
@@ -83,13 +111,11 @@ func (u uuidClaimer) Status(ctx context.Context, key Key) (Status, error) {
 	if err != nil {
 		return Status{}, err
 	}
-	if onUUID.Holder == nil || status.Holder != nil && status.Holder.Name == onUUID.Holder.Name {
-		return status, nil
-	}
 
-	// The holder of the name, if any, is waiting for the UUID.
-	status.Holder = onUUID.Holder
-	status.Waiters = slices.Concat(onUUID.Waiters, status.Waiters)
-	status.Notes = append(status.Notes, otherKeyMessage)
+	status.Waiters = slices.Insert(status.Waiters, 0, onUUID.Waiters...)
+	if onUUID.Holder != nil && (status.Holder == nil || status.Holder.Name != onUUID.Holder.Name) {
+		status.Holder = onUUID.Holder
+		status.Notes = append(status.Notes, otherKeyMessage)
+	}
 	return status, nil
 }

@@ -2,10 +2,15 @@ package claim_test
 
 import (
 	"bytes"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/rs/zerolog"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/testing/testenv"
@@ -33,9 +38,7 @@ func TestUUID_ExcludesOtherSpellings(t *testing.T) {
 	require.Equal(t, `lake"sales"."orders"`, held.Reference())
 
 	short := claim.AcquireOptions{Timeout: 300 * time.Millisecond}
-	withoutUUID := spelledKey("lake")
-	withoutUUID.UUID = ""
-	for _, key := range []claim.Key{spelledKey("lake"), withoutUUID} {
+	for _, key := range []claim.Key{spelledKey("lake"), withoutUUID(spelledKey("lake"))} {
 		_, err := b.Acquire(t.Context(), key, short)
 		require.ErrorIs(t, err, claim.ErrHeld)
 	}
@@ -71,4 +74,93 @@ func TestUUID_LosingEitherClaimLosesBoth(t *testing.T) {
 		require.ErrorIs(t, err, claim.ErrLost, reference)
 		require.NoError(t, held.Release(t.Context()))
 	}
+}
+
+func withoutUUID(key claim.Key) claim.Key {
+	key.UUID = ""
+	return key
+}
+
+// A writer that needs only one of the locks is never delayed by a writer that waits for the other.
+func (h harness) testWaiterHoldsNothing(t *testing.T) {
+	otherRealm, waiter, sqlWriter := h.open(t, "other realm"), h.open(t, "waiter"), h.open(t, "SQL writer")
+	if waiter.Mode() == claim.ModeColdFront {
+		return // It has a single lock.
+	}
+
+	onUUID := acquireKey(t, otherRealm, spelledKey("LAKE"))
+	waiting := enqueue(t.Context(), t, waiter, spelledKey("lake"))
+	onName := acquireKey(t, sqlWriter, withoutUUID(spelledKey("lake")))
+
+	require.NoError(t, onUUID.Release(t.Context()))
+	onUUID = acquireKey(t, otherRealm, spelledKey("LAKE"))
+	require.Empty(t, waiting)
+
+	require.NoError(t, onUUID.Release(t.Context()))
+	require.NoError(t, onName.Release(t.Context()))
+	got := waitForResult(t, waiting)
+	require.NoError(t, got.err)
+	require.Equal(t, spelledKey("lake").String(), got.claim.Reference())
+	require.NoError(t, got.claim.Release(t.Context()))
+}
+
+func (h harness) testMixedKeys(t *testing.T) {
+	holders := map[string]*atomic.Int32{"lake": {}, "LAKE": {}, tableUUID: {}}
+	var writers sync.WaitGroup
+	for i, key := range []claim.Key{spelledKey("lake"), spelledKey("lake"), spelledKey("LAKE"), withoutUUID(spelledKey("lake"))} {
+		c := h.open(t, fmt.Sprint("writer ", i))
+		locks := slices.DeleteFunc([]string{key.Realm, key.UUID}, func(lock string) bool { return lock == "" })
+		writers.Go(func() {
+			for range 8 {
+				held, err := c.Acquire(t.Context(), key, claim.AcquireOptions{Timeout: waitTimeout})
+				if !assert.NoError(t, err) {
+					return
+				}
+				for _, lock := range locks {
+					assert.EqualValues(t, 1, holders[lock].Add(1), lock)
+				}
+				_, err = held.Verify(t.Context())
+				assert.NoError(t, err)
+				for _, lock := range locks {
+					holders[lock].Add(-1)
+				}
+				assert.NoError(t, held.Release(t.Context()))
+			}
+		})
+	}
+	writers.Wait()
+}
+
+// PgBouncer's default pool has 20 sessions.
+func TestUUID_OneSessionPerWriter(t *testing.T) {
+	for _, mode := range []claim.Mode{claim.ModeAdvisory, claim.ModeBakery} {
+		t.Run(string(mode), func(t *testing.T) {
+			db := testenv.Postgres(t)
+			installMode(t, db, mode)
+			c := open(t, claim.Config{Mode: mode, DSN: testenv.PgBouncer(t, db, "session"), Pooler: claim.PoolerSession})
+			held := acquireKey(t, c, spelledKey("lake"))
+
+			var waiters []<-chan acquireResult
+			for range 18 {
+				waiters = append(waiters, enqueue(t.Context(), t, c, spelledKey("lake")))
+			}
+			for _, waiter := range waiters {
+				require.NoError(t, held.Release(t.Context()))
+				got := waitForResult(t, waiter)
+				require.NoError(t, got.err)
+				held = got.claim
+			}
+		})
+	}
+}
+
+func TestUUID_WritersOnDifferentNodes(t *testing.T) {
+	dbs := bakeryMesh(t, 3, 18)
+	opened := 0
+	h := harness{Config: func(_ testing.TB, holder string) claim.Config {
+		opened++
+		return claim.Config{Mode: claim.ModeBakery, DSN: dbs[opened%len(dbs)].DSN, Holder: holder}
+	}}
+	h.testWaiterHoldsNothing(t)
+	h.testMixedKeys(t)
 }

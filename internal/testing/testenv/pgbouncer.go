@@ -78,7 +78,6 @@ auth_type = plain
 auth_file = %[4]s
 pool_mode = %[5]s
 max_client_conn = 200
-default_pool_size = 50
 ignore_startup_parameters = extra_float_digits,options
 `, db.Name, db.Server.Port, s.ports.port(0), users, mode)
 
