@@ -101,7 +101,7 @@ guards: ## Disable each safety check in turn and expect a test to fail
 
 soak: ## Run random writers, compactors and faults for SOAK_FOR=10m
 	@scripts/setup.sh integration
-	SOAK_FOR=$${SOAK_FOR:-10m} GOTESTSUM_FORMAT=standard-verbose scripts/test.sh -tags interop -run '^TestSoak$$' -timeout 24h -v ./internal/testing/interop
+	SOAK_FOR=$${SOAK_FOR:-10m} GOTESTSUM_FORMAT=standard-verbose scripts/test.sh -tags interop -run '^TestSoak' -timeout 24h -v ./internal/testing/interop
 
 # The result depends on the standard library, so the audit uses the compiler of a release.
 audit: ## Check for known vulnerabilities and disallowed licenses

@@ -24,8 +24,6 @@ import (
 // methods are for Work.Prepare and its result.
 type Round struct {
 	Number int // counts from 1
-	// Repeated is true if the previous round was discarded, because other writers invalidated its work.
-	Repeated bool
 	// Table is the version that the work reads. It was loaded under the claim. With ClaimCommit, it is nil
 	// unless the work sets it.
 	Table *table.Table
@@ -132,13 +130,13 @@ func (r *Round) run(ctx context.Context, scope Scope, prepare func(context.Conte
 	defer r.end()
 
 	for {
-		t := &transaction{round: r, session: r.session}
+		t := &transaction{round: r, session: r.session, sampled: map[string]bool{}}
 		err := r.classify(ctx, t.run(ctx, scope, prepare))
 		err = cmp.Or(r.CheckNotExpired(ctx, err), err)
 
 		// Work that was invalidated while the claim was free is left to the next round instead.
 		again := false
-		if errors.Is(err, ErrInvalidated) && scope == ClaimWork && t.conflicted {
+		if errors.Is(err, ErrInvalidated) && !errors.Is(err, ErrRequeued) && scope == ClaimWork && t.conflicted {
 			err = fmt.Errorf("%w: %w", err, outcome.ErrConflict)
 			again = r.awaitRetry(ctx)
 		}

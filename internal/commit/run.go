@@ -44,7 +44,7 @@ func (s *Session) RunOnce(ctx context.Context, scope Scope, prepare func(context
 
 // IsAtRoundLimit reports whether Run would start no further round.
 func (s *Session) IsAtRoundLimit() bool {
-	return s.cfg.MaxRounds > 0 && s.nextRound() > s.cfg.MaxRounds
+	return s.cfg.MaxRounds > 0 && s.nextRound()-s.discards.requeued > s.cfg.MaxRounds
 }
 
 // nextRound returns the number of the next round. Only rounds that acquire the claim count.
@@ -59,10 +59,7 @@ func (s *Session) beforeRound(ctx context.Context) error {
 
 // runRound makes at most one commit. It returns nil if the round was discarded and may be repeated.
 func (s *Session) runRound(ctx context.Context, scope Scope, prepare func(context.Context, *Round) (Prepared, error)) error {
-	r := &Round{
-		Number: s.nextRound(), Repeated: s.discards.consecutive > 0,
-		session: s, retry: retry{cfg: s.cfg}, started: time.Now(),
-	}
+	r := &Round{Number: s.nextRound(), session: s, retry: retry{cfg: s.cfg}, started: time.Now()}
 	r.Result.Round = r.Number
 
 	err := r.run(ctx, scope, prepare)
@@ -88,7 +85,7 @@ func (s *Session) pauseAfterYield(ctx context.Context) error {
 	return backoff.Wait(ctx, min(time.Duration(s.idleYields-1)*minThrottleBackoff, maxThrottleBackoff))
 }
 
-// Limits on discarded rounds. Each causes a new plan, which can add work, so a busy writer could
+// Limits on discarded rounds. Each may cause a new plan, which can add work, so a busy writer could
 // otherwise keep a step from ending.
 const (
 	maxConsecutiveDiscards = 3
@@ -96,10 +93,15 @@ const (
 )
 
 // discards counts the rounds whose work other writers invalidated while the claim was free.
-type discards struct{ consecutive, total int }
+type discards struct{ consecutive, total, requeued int }
 
 // add counts a round, and returns a StarvedError if no more may be discarded.
 func (d *discards) add(cause error) error {
+	if errors.Is(cause, ErrRequeued) {
+		d.requeued++
+		return nil
+	}
+
 	d.consecutive++
 	d.total++
 	if d.consecutive < maxConsecutiveDiscards && d.total < maxDiscards {

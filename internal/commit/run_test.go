@@ -61,7 +61,7 @@ func (b *conflictingRewriter) Rebase(ctx context.Context, tbl *table.Table, file
 
 // A group that another writer changed is rewritten again, a limited number of times.
 func TestUnclaimed_RetriesAreBounded(t *testing.T) {
-	for times, want := range map[int]error{2: nil, 3: outcome.ErrPartial} {
+	for times, want := range map[int]error{2: nil, 100: outcome.ErrPartial} {
 		f := steptest.New(t, steptest.Options{})
 		f.CreateWithFiles(6)
 		f.WrapRewriter = func(r compact.Rewriter) compact.Rewriter { return &conflictingRewriter{r, times} }
@@ -107,18 +107,18 @@ func TestUnclaimed_EndsWithoutRoundLimit(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
 	f.CreateWithFiles(21)
 
-	rewriter, rounds := &conflictingRewriter{}, 0
-	f.WrapRewriter = func(r compact.Rewriter) compact.Rewriter {
-		rewriter.Rewriter = r
-		return rewriter
-	}
-	f.Commit.MaxHold = time.Nanosecond
+	var before []string
 	f.Commit.BeforeRound = func() error {
-		rounds++
-		require.LessOrEqual(t, rounds, 2*20, "at most 20 rounds are discarded")
-		rewriter.failures = rounds % 2
+		before = f.AllFiles()
 		return nil
 	}
+	f.Commit.MaxHold = time.Nanosecond
+	f.Commit.Claimer = steptest.HookedClaimer{Claimer: f.Claim, Before: func() {
+		require.Less(t, f.Claim.Acquired(), 2*20, "at most 20 rounds are discarded")
+		if f.Claim.Acquired()%2 == 0 {
+			deleteNewDataFiles(f, before)
+		}
+	}}
 
 	_, err := f.Apply(steptest.OneGroupPerFile(maintenance.CompactOptions{ClaimScope: "commit", RewriteAll: true}))
 	require.ErrorIs(t, err, outcome.ErrPartial)
@@ -137,11 +137,11 @@ func TestUnclaimed_DiscardedRoundRepeatsNoWork(t *testing.T) {
 	f.Commit.MaxHold = time.Nanosecond
 	f.Commit.BeforeRound = func() error {
 		rounds++
-		rewriter.failures = rounds % 2
+		rewriter.failures = 1 - rounds%2
 		return nil
 	}
 
 	rep, err := f.Apply(steptest.OneGroupPerFile(maintenance.CompactOptions{ClaimScope: "commit", RewriteAll: true}))
 	require.NoError(t, err)
-	require.Equal(t, []int{4, 2}, []int{len(rep.Rounds), rep.Rewritten.FilesIn})
+	require.Equal(t, []int{3, 2}, []int{len(rep.Rounds), rep.Rewritten.FilesIn})
 }

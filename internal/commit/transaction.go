@@ -4,9 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
-	"maps"
-	"slices"
 	"time"
 
 	"github.com/apache/iceberg-go/table"
@@ -14,7 +11,6 @@ import (
 	"compactor/internal/gc"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/outcome"
-	"compactor/internal/parallel"
 	"compactor/internal/result"
 	"compactor/internal/tableio"
 )
@@ -36,6 +32,8 @@ type transaction struct {
 	superseded  []string // files written for earlier requests
 	conflicted  bool     // a request has met a concurrent commit
 	isConfirmed bool     // storage was checked during the current hold, after the work was prepared
+
+	sampled map[string]bool // files that took too long to confirm, by path; see confirmStorage
 
 	// inDoubt is a request that the catalog has applied or could still apply. It keeps all files.
 	inDoubt *Request
@@ -123,6 +121,11 @@ func (t *transaction) loadUnderClaim(ctx context.Context) error {
 	if !r.holdsClaim() {
 		t.base = nil
 		t.isConfirmed = false
+
+		// Uploads that outlasted the previous hold must not use up the next, or look like deleted files.
+		if err := r.Files.Flush(); err != nil {
+			return err
+		}
 		if err := r.acquire(t.work != nil || r.holds > 0); err != nil {
 			return err
 		}
@@ -172,7 +175,7 @@ func (t *transaction) stage(ctx context.Context) error {
 		if err := t.session.Ownership.CheckCommit(ctx, t.base); err != nil {
 			return err
 		}
-		if err := t.confirmFilesExist(ctx); err != nil {
+		if err := t.confirmStorage(ctx); err != nil {
 			return err
 		}
 		t.isConfirmed = true
@@ -180,9 +183,6 @@ func (t *transaction) stage(ctx context.Context) error {
 
 	isValid := t.validOn != nil && isSameVersion(t.validOn, t.base)
 	if isValid && t.request != nil {
-		if work, ok := t.work.(Confirmer); ok {
-			return work.Confirm(ctx, t.base)
-		}
 		return nil
 	}
 
@@ -205,37 +205,6 @@ func (t *transaction) stage(ctx context.Context) error {
 	}
 	t.request = &Request{base: t.base, staged: staged, change: change, files: t.round.Files}
 	return nil
-}
-
-// confirmFilesExist checks the files that the claim has not protected since they were written. Orphan
-// removal with a short minimum age may have deleted them. If the round can write a missing file again,
-// the error is ErrInvalidated.
-func (t *transaction) confirmFilesExist(ctx context.Context) error {
-	r := t.round
-	paths := slices.Sorted(maps.Keys(r.earlierFiles))
-	if t.preparedIn != r.holds {
-		paths = append(paths, r.Files.Created()...)
-	}
-	if len(paths) == 0 {
-		return nil
-	}
-
-	storage, err := tableio.Open(ctx, t.base)
-	if err != nil {
-		return err
-	}
-	return parallel.ForEach(ctx, parallel.Requests, paths, func(_ context.Context, _ int, path string) error {
-		want, isEarlier := r.earlierFiles[path]
-		switch size, err := storage.Size(path); {
-		case errors.Is(err, fs.ErrNotExist) && !isEarlier:
-			return Invalidatedf("%s was deleted while the claim was not held", path)
-		case err != nil:
-			return fmt.Errorf("check output: %w", err)
-		case isEarlier && size != want:
-			return fmt.Errorf("output %s has %d bytes, not %d: %w", path, size, want, outcome.ErrIntegrity)
-		}
-		return nil
-	})
 }
 
 // isSameVersion reports whether two loads of a table returned the same metadata. A catalog need not

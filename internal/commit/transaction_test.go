@@ -370,6 +370,10 @@ func TestConflict_KeepsDeletesOfOtherPartition(t *testing.T) {
 	}
 
 	rep, err := f.Apply(maintenance.CompactOptions{RewriteAll: true})
+	require.NoError(t, err)
+	require.Zero(t, rep.Rewritten)
+
+	rep, err = f.Apply(maintenance.CompactOptions{RewriteAll: true})
 	require.ErrorIs(t, err, outcome.ErrPartial, rep.Reason)
 	require.NotEmpty(t, rep.Skipped)
 	require.NotEmpty(t, tabletest.DeleteFilePaths(t, f.Load()), "the delete is still there")

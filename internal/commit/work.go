@@ -50,13 +50,23 @@ type Prepared interface {
 
 // Confirmer is Prepared work that depends on the state of storage, which can change while the table does not.
 type Confirmer interface {
-	// Confirm checks that state again before a request that was staged earlier is sent, such as after a yield.
-	Confirm(ctx context.Context, tbl *table.Table) error
+	// Expectations returns the files that the round checks whenever it has acquired the claim.
+	Expectations() []Expectation
+}
+
+// Expectation is what prepared work assumes about a file.
+type Expectation struct {
+	Path string
+	// Check receives the file's size in bytes, if it exists. An error prevents the commit.
+	Check func(size int64, exists bool) error
 }
 
 var (
 	// ErrInvalidated means that other writers have changed what prepared work depends on.
 	ErrInvalidated = errors.New("the work must be prepared again")
+	// ErrRequeued accompanies ErrInvalidated if the work has adapted to the other writers, and itself bounds how often
+	// it is invalidated. The next round follows, and the discarded round counts toward no limit.
+	ErrRequeued = errors.New("the work was requeued")
 	// ErrNothingToCommit means that prepared work would change nothing.
 	ErrNothingToCommit = errors.New("nothing to commit")
 )

@@ -193,7 +193,7 @@ func claimKeys() []*key {
 		{name: "claim.max_hold", doc: "How long to hold the claim before yielding it to a waiting writer, which then waits at most for one more commit. A compaction that blocks no writer commits at 20 times this interval.",
 			def: "15s", low: "1ms", high: "1d",
 			zeroDoc: "hold for the whole step"},
-		{name: "claim.max_rounds", doc: "Maximum number of times that a step acquires the claim. Remaining work is reported.",
+		{name: "claim.max_rounds", doc: "Maximum number of rounds per step, not counting rewrites that other writers invalidate. Remaining work is reported.",
 			def: "0", low: "1", high: "100000", zeroDoc: "no limit"},
 		{name: "claim.commit_retry_timeout", doc: "How long to retry a conflicting or throttled commit.", def: "1m", low: "1ms", high: "1d"},
 	}

@@ -38,6 +38,9 @@ type Group struct {
 	Reason string
 	// SmallFiles counts inputs below the minimum size.
 	SmallFiles int
+	// IsRemainder reports whether other writers have changed files of the planned group. Any two of the remaining
+	// files are still worth merging.
+	IsRemainder bool
 
 	// Lineage reports whether the rows have row IDs, which the outputs preserve.
 	Lineage bool
@@ -51,6 +54,8 @@ type Group struct {
 	postponed Postponed // the partition's small files that were left out
 	options   *Options
 	marks     map[string]mark // by path; has at least the elements of Files
+
+	wasRequeued bool // other writers have invalidated a rewrite of these files
 }
 
 // mark records why a file is a candidate.
@@ -139,6 +144,8 @@ func (g *Group) evaluate() string {
 		return fmt.Sprintf("%d files together exceed the target size", files)
 	case files > 1 && g.settles:
 		return fmt.Sprintf("%d small files are left in a quiet partition", files)
+	case files > 1 && g.IsRemainder:
+		return fmt.Sprintf("%d files are left of a group that other writers changed", files)
 	case g.Bytes > g.options.MaxFileSize:
 		return fmt.Sprintf("a file of %s exceeds the maximum size", humanize.IBytes(uint64(g.Bytes)))
 	default:
@@ -256,22 +263,6 @@ func (g Group) subgroup(files []snapshot.File) (Group, bool) {
 func (g Group) overlap(f, other snapshot.File) bool {
 	a, b := f.Entry.Ranges[0], other.Entry.Ranges[0]
 	return f.Entry != other.Entry && a.Low <= b.High && b.Low <= a.High && (g.Sorting.Keys[0].Curve == nil || f.SequenceNumber != other.SequenceNumber)
-}
-
-// split returns the parts of g that justify a rewrite, or nil if g is small enough.
-func (g Group) split(sortBytes int64) (parts []Group) {
-	runs := g.pack(g.sizeLimit(sortBytes))
-	if len(g.Sorting.Keys) == 0 || len(runs) == 1 {
-		return nil
-	}
-
-	for _, files := range runs {
-		if part, worthwhile := g.subgroup(slices.Clone(files)); worthwhile {
-			part.ID = fmt.Sprintf("%s-%d", g.ID, len(parts)+1)
-			parts = append(parts, part)
-		}
-	}
-	return parts
 }
 
 // packPartition divides a partition's candidates into runs. The memory for deletes grows with a

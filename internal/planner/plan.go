@@ -25,7 +25,7 @@ type Plan struct {
 	Groups []Group
 	// Skipped lists the files that cannot be rewritten, with reasons.
 	Skipped []Skip
-	// Reason explains why Groups is empty. It is empty if there are groups.
+	// Reason explains why Groups is empty. It has no meaning if there are groups.
 	Reason string
 	// Postponed counts the small files that are left alone to save work. Refresh does not set it.
 	Postponed Postponed
@@ -109,28 +109,6 @@ func (p *Plan) RemoveGroups(done []Group) {
 	if len(p.Groups) == 0 && p.Reason == "" {
 		p.Reason = "every planned group is done"
 	}
-}
-
-// SplitGroups divides each group of more than threshold bytes as if Options.MaxSortBytes were
-// sortBytes, and reports whether the plan changed. Parts that do not justify a rewrite are left out.
-func (p *Plan) SplitGroups(threshold, sortBytes int64) (changed bool) {
-	var groups []Group
-	for _, g := range p.Groups {
-		var parts []Group
-		if g.Bytes > threshold {
-			parts = g.split(sortBytes)
-		}
-
-		if len(parts) == 0 {
-			groups = append(groups, g)
-			continue
-		}
-		groups = append(groups, parts...)
-		changed = true
-	}
-
-	p.Groups = groups
-	return changed
 }
 
 // SkipReason returns why a live data file of Snapshot cannot be rewritten, or "" if it can.

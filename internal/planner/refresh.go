@@ -2,17 +2,22 @@ package planner
 
 import (
 	"fmt"
+	"math"
+	"slices"
 
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/iceberg/snapshot"
 )
 
+const reasonChanged = "other writers have changed the planned files"
+
 // Refresh continues the groups of p in s, a later snapshot of the table. r is the result of Request.Reapply.
 // Groups keep their order and IDs, and their deletes are recomputed. New files are ignored.
 //
-// A group moves to Skipped if one of its files was removed or can no longer be rewritten, or if the
-// partition spec or sort order changed. Refresh does not modify p.
+// A group continues without the files that other writers have removed, and ends if the rest cannot be merged. It
+// moves to Skipped if one of its files can no longer be rewritten, or if the partition spec or sort order changed.
+// Refresh does not modify p.
 func Refresh(tbl *table.Table, r Request, s *snapshot.Snapshot, p *Plan) (*Plan, error) {
 	next := newEmptyPlan(tbl, r, s)
 	if next.Snapshot == nil {
@@ -33,6 +38,14 @@ func Refresh(tbl *table.Table, r Request, s *snapshot.Snapshot, p *Plan) (*Plan,
 			skipped.addGroup(g, fmt.Sprintf("an upsert job has started to use partition spec %d; the next run rewrites the files within that spec", g.SpecID))
 			continue
 		}
+
+		g, hasWork := g.without(func(f snapshot.File) bool {
+			entry := s.ByPath[f.Data.FilePath()]
+			return entry == nil || entry.Sequence != f.SequenceNumber || entry.Spec() != g.SpecID
+		})
+		if !hasWork {
+			continue
+		}
 		bound, reason, err := rebind(next.files, g)
 		if err != nil {
 			return nil, fmt.Errorf("refresh %s: %w", g.Name(), err)
@@ -46,20 +59,17 @@ func Refresh(tbl *table.Table, r Request, s *snapshot.Snapshot, p *Plan) (*Plan,
 
 	next.Skipped = append(append([]Skip(nil), p.Skipped...), skipped...)
 	if len(next.Groups) == 0 {
-		next.Reason = "no planned group is left"
+		next.Reason = reasonChanged
 	}
 	return next, nil
 }
 
-// rebind rebuilds g from the entries of another snapshot, or returns a reason to skip it.
+// rebind rebuilds g from the entries of another snapshot that has all of its files, or returns a reason to skip it.
 func rebind(v *evaluator, g Group) (Group, string, error) {
 	files := make([]snapshot.File, 0, len(g.Files))
 	marks := make(map[string]mark, len(g.Files))
 	for i, f := range g.Files {
-		entry, live := v.snapshot.ByPath[f.Data.FilePath()]
-		if !live || entry.Sequence != f.SequenceNumber || entry.Spec() != g.SpecID {
-			return g, fmt.Sprintf("data file %s is no longer live", f.Data.FilePath()), nil
-		}
+		entry := v.snapshot.ByPath[f.Data.FilePath()]
 		switch hasRowIDs := entry.File.FirstRowID() != nil; {
 		case i == 0:
 			g.Lineage = hasRowIDs // Row IDs may have been assigned since planning.
@@ -82,4 +92,59 @@ func rebind(v *evaluator, g Group) (Group, string, error) {
 	g.Files = files
 	g.marks = marks
 	return g, v.options.memorySkipReason(g), nil
+}
+
+// Requeue moves a group to the end of the plan after other writers have invalidated its rewrite. attempted is the
+// group as it was read from the snapshot with the given sequence number, and p must have been refreshed since.
+// Requeue reports false if it gives up on the group.
+//
+// From the second time on, the group also becomes smaller, so no writer can keep a plan from ending.
+func (p *Plan) Requeue(attempted Group, sequence int64) bool {
+	i := slices.IndexFunc(p.Groups, func(g Group) bool { return g.ID == attempted.ID })
+	if i < 0 {
+		return true // The writers have left nothing to merge.
+	}
+	g := p.Groups[i]
+	p.Groups = slices.Delete(slices.Clone(p.Groups), i, i+1)
+	p.Reason = reasonChanged
+
+	// Most writers keep changing the same few files. Refresh has removed those and ignores their replacements, so
+	// the rest of the group gets another attempt as a whole.
+	if !g.wasRequeued {
+		g.wasRequeued = true
+		p.Groups = append(p.Groups, g)
+		return true
+	}
+
+	// New position deletes can invalidate a rewrite too, so the files that receive them are left out as well.
+	isNew := func(d *snapshot.Entry) bool { return d.Sequence > sequence }
+	g, hasWork := g.without(func(f snapshot.File) bool { return slices.ContainsFunc(f.Applied.PositionBased(), isNew) })
+	if !hasWork {
+		return true
+	}
+
+	// The writers move from file to file. One of n parts has 1/n of the files and takes 1/n of the time, so it
+	// meets 1/n² of the changes. A part that fits into max_hold meets none from writers that take the claim.
+	changed := len(attempted.Files) - len(g.Files)
+	n := max(1, min(1+int(math.Sqrt(float64(changed+1))), len(g.Files)/2))
+	if n == 1 && changed == 0 {
+		return false
+	}
+	g.IsRemainder = true
+	for i := range n {
+		if part, hasWork := g.subgroup(g.Files[i*len(g.Files)/n : (i+1)*len(g.Files)/n]); hasWork {
+			part.ID = fmt.Sprintf("%s-%d", g.ID, i+1)
+			p.Groups = append(p.Groups, part)
+		}
+	}
+	return true
+}
+
+// without returns g without the files that other writers have changed, and reports whether any work remains.
+func (g Group) without(isChanged func(snapshot.File) bool) (Group, bool) {
+	if !slices.ContainsFunc(g.Files, isChanged) {
+		return g, true
+	}
+	g.IsRemainder = true
+	return g.subgroup(slices.DeleteFunc(slices.Clone(g.Files), isChanged))
 }

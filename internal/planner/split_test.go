@@ -34,20 +34,29 @@ func TestPlan_MaxSortBytes(t *testing.T) {
 	require.Zero(t, packed.SplitSort)
 }
 
-func TestPlan_SplitGroups(t *testing.T) {
+func TestRequeue_MovesThenSplitsThenGivesUp(t *testing.T) {
 	tbl := newTestTable(t, *iceberg.UnpartitionedSpec, nil)
-	p := planSorted(t, tbl, dataEntries(t, tbl, slices.Repeat([]int64{200}, 200)...), mib)
-	files := p.Groups[0].Files
-
-	require.False(t, p.SplitGroups(40_000, 20_000))
-	require.True(t, p.SplitGroups(39_999, 20_000))
+	p := planEntries(t, tbl, dataEntries(t, tbl, slices.Repeat([]int64{10}, 12)...), Options{TargetFileSize: 1000, MaxGroupBytes: 60})
 	require.Len(t, p.Groups, 2)
-	require.NotEqual(t, p.Groups[0].ID, p.Groups[1].ID)
-	require.Equal(t, files, slices.Concat(p.Groups[0].Files, p.Groups[1].Files))
-	require.False(t, p.SplitGroups(0, 20_000))
+	busy, idle := p.Groups[0], p.Groups[1]
+
+	require.True(t, p.Requeue(busy, 0))
+	require.Equal(t, idle, p.Groups[0])
+	require.Equal(t, busy.Files, p.Groups[1].Files)
+
+	// The first file has received a position delete.
+	p.Groups[1].Files[0].Applied.Vector = &snapshot.Entry{Sequence: 8}
+	p.Groups[1].Files[1].Applied.Vector = &snapshot.Entry{Sequence: 7}
+	require.True(t, p.Requeue(busy, 7))
+	require.Len(t, p.Groups, 3)
+	require.NotEqual(t, p.Groups[1].ID, p.Groups[2].ID)
+	require.Equal(t, busy.Files[1:], slices.Concat(p.Groups[1].Files, p.Groups[2].Files))
+
+	require.False(t, p.Requeue(p.Groups[2], 8))
+	require.Len(t, p.Groups, 2)
 }
 
-func TestSplitGroups_OmitsPartsWithoutOverlap(t *testing.T) {
+func TestRequeue_OmitsPartsWithoutOverlap(t *testing.T) {
 	tbl := newTestTable(t, *iceberg.UnpartitionedSpec, nil)
 	p := planSorted(t, tbl, dataEntries(t, tbl, slices.Repeat([]int64{200}, 10)...), mib)
 
@@ -61,7 +70,9 @@ func TestSplitGroups_OmitsPartsWithoutOverlap(t *testing.T) {
 	}
 	p.Groups[0], _ = p.Groups[0].WithFiles(files)
 
-	require.True(t, p.SplitGroups(0, 0))
+	for range 2 {
+		require.True(t, p.Requeue(p.Groups[0], 0))
+	}
 	require.Len(t, p.Groups, 1)
 	require.Equal(t, files[:2], p.Groups[0].Files)
 }

@@ -157,7 +157,7 @@ func TestPlan_SkipsInvalidWriteProperties(t *testing.T) {
 	}
 }
 
-func TestRefresh_DropsStaleGroups(t *testing.T) {
+func TestRefresh_DropsStaleFilesAndGroups(t *testing.T) {
 	e := localtable.New(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
 	for i := range 6 {
 		e.AppendSeries(10*i, 10)
@@ -170,10 +170,12 @@ func TestRefresh_DropsStaleGroups(t *testing.T) {
 
 	next, err := Refresh(t.Context(), e.Load(), planned)
 	require.NoError(t, err)
-	assert.Empty(t, next.Groups)
-	assert.Equal(t, "no planned group is left", next.Reason)
-	require.Len(t, next.Skipped, 1)
-	assert.Contains(t, next.Skipped[0].Reason, removed+" is no longer live")
+	assert.Empty(t, next.Skipped)
+	require.Len(t, next.Groups, 1)
+	require.Len(t, next.Groups[0].Files, 5)
+	for _, f := range next.Groups[0].Files {
+		assert.NotEqual(t, removed, f.Data.FilePath())
+	}
 
 	e.Commit(func(tx *table.Transaction) {
 		require.NoError(t, tx.UpdateSpec(true).AddField("id", iceberg.IdentityTransform{}, "p").Commit())

@@ -12,6 +12,7 @@ import (
 	"compactor/internal/commit"
 	"compactor/internal/engine"
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/planner/tableplan"
 	"compactor/internal/streams"
@@ -73,13 +74,13 @@ func (w *rewriteRounds) Prepare(ctx context.Context, r *commit.Round) (_ commit.
 	}
 	tbl := r.Table
 
-	// Update the plan. The first round replans, because the table may have changed before the claim was acquired, and
-	// so does a round after a discarded one. Other rounds keep the remaining groups and check them against the new head.
+	// The table may have changed before the claim was acquired, so the first round plans again. Later rounds only check
+	// the remaining groups against the new head. A new plan would keep selecting the files that a writer keeps replacing.
 	isFirst := r.Number == 1 && !w.replanned
-	wouldRepeatWork := c.opts.Plan.RewriteAll && c.Tally.hasCommittedBatch()
+	w.replanned = true
 
 	planning := tableplan.Refresh
-	if isFirst || r.Repeated && !wouldRepeatWork {
+	if isFirst {
 		planning = tableplan.Replan
 	}
 	plan, err := planning(ctx, tbl, c.plan)
@@ -88,11 +89,6 @@ func (w *rewriteRounds) Prepare(ctx context.Context, r *commit.Round) (_ commit.
 	}
 	if c.plan = plan; isFirst {
 		c.adopt(tbl, plan)
-	}
-
-	// One changed file invalidates its whole group, so a busy writer could starve a large one.
-	if w.contended && c.opts.Sort.MaxBytes > 0 && plan.SplitGroups(0, 0) {
-		c.Tally.splitGroups(plan)
 	}
 
 	for len(c.plan.Groups) > 0 {
@@ -122,8 +118,6 @@ func (w *rewriteRounds) Prepare(ctx context.Context, r *commit.Round) (_ commit.
 			break
 		}
 	}
-
-	w.replanned = true
 	return nil, nil
 }
 
@@ -152,13 +146,39 @@ type roundCommit struct {
 	rewriteTime time.Duration
 }
 
+func (w *roundCommit) Rebase(ctx context.Context, tbl *table.Table) error {
+	err := w.rewriteCommit.Rebase(ctx, tbl)
+	if errors.Is(err, commit.ErrInvalidated) {
+		w.updatePlan()
+		return outcome.Mark(commit.ErrRequeued, err)
+	}
+	return err
+}
+
 func (w *roundCommit) Committed(snapshotID int64) {
 	w.rewriteCommit.Committed(snapshotID)
+	w.updatePlan()
+}
 
-	// Groups that a rebase dropped stay in the plan for a later round.
+// updatePlan removes the round's groups from the plan, and requeues the groups that a rebase dropped.
+func (w *roundCommit) updatePlan() {
 	c := w.compaction
 	c.rewrites.pacer.observe(w.groups, w.rewriteTime, w.round.Elapsed())
+	c.plan = w.plan
 	c.plan.RemoveGroups(slices.DeleteFunc(slices.Clone(w.groups), w.wasDropped))
+
+	for _, g := range w.groups {
+		if !w.wasDropped(g) {
+			continue
+		}
+		c.rewrites.contended = true
+		before := len(c.plan.Groups)
+		if !c.plan.Requeue(g, w.rowCheck.SequenceNumber) {
+			const reason = "other writers keep invalidating its rewrite; raise claim.max_hold (--max-hold), or run at a quieter time"
+			c.Tally.Skip(planner.Skip{Subject: "group " + g.ID, Reason: reason, Files: len(g.Files), Bytes: g.Bytes})
+		}
+		c.Tally.splitGroup(len(c.plan.Groups) - before + 1)
+	}
 }
 
 // Unused adds the outputs of dropped groups, which only this round knows.
@@ -212,7 +232,6 @@ func (w *rewriteCommit) Rebase(ctx context.Context, tbl *table.Table) error {
 		}
 		c.session.Log.Warn().Err(r.Err).Str("group", r.Group.ID).Msg("group is left for a later round")
 		w.dropped = append(w.dropped, r)
-		c.rewrites.contended = true
 	}
 	if w.results = valid; len(valid) == 0 {
 		return commit.Invalidatedf("other writers changed every group while it was being rewritten")

@@ -71,7 +71,7 @@ func TestUnclaimed_ConcurrentChanges(t *testing.T) {
 				return err
 			}
 			return nil
-		}, rows: before, claims: 2, files: 1},
+		}, rows: before, claims: 2, files: 2},
 		"another compaction": {change: func(f *steptest.Fixture, _ int) error {
 			other := f.OtherProcess()
 			_, err := other.Apply(maintenance.CompactOptions{})

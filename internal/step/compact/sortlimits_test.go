@@ -42,18 +42,16 @@ func TestSortLimits_IgnoreMaxHold(t *testing.T) {
 	require.Equal(t, rows, tabletest.Rows(t, f.Load()))
 }
 
-func TestSortLimits_ShrinkAfterConflict(t *testing.T) {
+func TestSortLimits_ShrinkAfterSecondConflict(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
-	rows := tabletest.Rows(t, f.CreateWithFiles(4))
+	rows := tabletest.Rows(t, f.CreateWithFiles(6))
 
-	var replaced bool
+	replaced := 0
 	f.Catalog.BeforeCommit = func() {
-		if replaced {
+		if replaced++; replaced > 2 {
 			return
 		}
-		replaced = true
-		other := f.OtherProcess()
-		_, err := other.Apply(maintenance.CompactOptions{RewriteAll: true, MaxFiles: 1})
+		_, err := f.OtherProcess().Apply(maintenance.CompactOptions{RewriteAll: true, Where: fmt.Sprint("id = ", 3*replaced)})
 		require.NoError(t, err)
 	}
 
@@ -62,7 +60,7 @@ func TestSortLimits_ShrinkAfterConflict(t *testing.T) {
 	f.Commit.MaxHold = 15 * time.Second
 	rep, err := f.Apply(o)
 	require.NoError(t, err)
-	require.Equal(t, 4, rep.Groups)
+	require.Equal(t, 2, rep.Groups)
 	require.Len(t, rep.SortNotes, 1)
 	require.Contains(t, rep.SortNotes[0], "other writers")
 	require.Equal(t, rows, tabletest.Rows(t, f.Load()))

@@ -112,11 +112,15 @@ func (t *Tally) setTableSize(live snapshot.Totals) {
 	t.rep.Before = result.TableSize{Files: live.Files, Bytes: live.Bytes, Rows: live.Rows, PrunedFiles: live.PrunedFiles}
 }
 
-// splitGroups records that the remaining groups of plan were split.
-func (t *Tally) splitGroups(plan *planner.Plan) {
-	_, committed := t.rep.Committed()
-	t.rep.Groups = max(t.rep.Groups, committed+len(t.rep.Failed)+len(plan.Groups))
-	t.addSortNote("groups were split because other writers changed their files, so outputs may overlap")
+// splitGroup records that a group continues in the given number of parts.
+func (t *Tally) splitGroup(parts int) {
+	if parts < 2 {
+		return
+	}
+	t.rep.Groups += parts - 1
+	if t.rep.SortedBy != "" {
+		t.addSortNote("groups were split because other writers changed their files, so outputs may overlap")
+	}
 }
 
 func (t *Tally) addSortNote(note string) {

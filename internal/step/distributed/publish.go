@@ -116,13 +116,13 @@ func (c *coordinator) leaveGroupsWithoutResult(ctx context.Context, current *tab
 		return nil
 	}
 
-	// Refreshing drops the groups that an earlier Publish has committed.
+	// A group that has lost files was committed by an earlier Publish, or can no longer be.
 	head, err := tableplan.Refresh(ctx, current, plan)
 	if err != nil {
 		return fmt.Errorf("plan %s: %w", c.session.Name(), err)
 	}
 	for _, g := range head.Groups {
-		if !hasResult[g.ID] {
+		if !hasResult[g.ID] && !g.IsRemainder {
 			c.compaction.Tally.Leave(g)
 			c.session.Result.Distribution.MissingResults++
 			c.session.Result.Groups++

@@ -12,17 +12,15 @@ import (
 	"compactor/internal/iceberg/manifest"
 )
 
-// attempt is the work of Confirm and Stage for one commit attempt.
+// attempt is the work of Stage for one commit attempt.
 type attempt struct {
-	confirmed map[string]bool             // by path
 	commit    *manifest.Commit            // nil if there is no snapshot
 	manifests map[string][]manifest.File  // by manifestKey
 	vectors   map[string]iceberg.DataFile // by mergeKey
 }
 
-// Rebase plans again after a commit conflict. The new plan reuses the confirmations and the files of
-// p where they still apply, so a retry takes a few requests however large the repair is. The claim must
-// have been held since p was confirmed, and p's files must still exist.
+// Rebase plans again after a commit conflict. The new plan reuses the files of p where they still apply, so a
+// retry takes a few requests however large the repair is. p's files must still exist.
 func (p *plan) Rebase(ctx context.Context, tbl *table.Table) (*plan, error) {
 	next, err := p.planner.Plan(ctx, tbl)
 	if err != nil {

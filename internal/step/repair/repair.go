@@ -221,28 +221,38 @@ func (c *repairCommit) Rebase(ctx context.Context, tbl *table.Table) error {
 	if err != nil {
 		return err
 	}
-	if len(next.Fixes) == 0 || next.Operation != c.plan.Operation {
+
+	// The round has confirmed only the findings of the previous plan.
+	confirmed := map[string]bool{}
+	for _, f := range c.plan.fixed {
+		confirmed[f.File] = true
+	}
+	hasNewFix := slices.ContainsFunc(next.fixed, func(f check.Finding) bool { return !confirmed[f.File] })
+	if len(next.Fixes) == 0 || hasNewFix || next.Operation != c.plan.Operation {
 		return commit.Invalidatedf("another writer changed the files to repair")
 	}
 	c.plan = next
 	return nil
 }
 
-// Confirm implements commit.Confirmer. A missing file may have been restored.
-func (c *repairCommit) Confirm(ctx context.Context, tbl *table.Table) error {
-	storage, err := tableio.Open(ctx, tbl)
-	if err != nil {
-		return err
+// Expectations implements commit.Confirmer. A file that was missing or had another size may have been restored.
+func (c *repairCommit) Expectations() (all []commit.Expectation) {
+	for _, f := range c.plan.fixed {
+		if f.Kind != check.Missing && f.Kind != check.WrongSize {
+			continue
+		}
+		all = append(all, commit.Expectation{Path: f.File, Check: func(size int64, exists bool) error {
+			if f.Kind == check.Missing && !exists || f.Kind == check.WrongSize && exists && size == *f.Actual {
+				return nil
+			}
+			return fmt.Errorf("%s was restored or replaced since the check, so nothing was committed; run the command again", f.File)
+		}})
 	}
-	return c.plan.Confirm(ctx, storage)
+	return all
 }
 
-// Stage confirms the findings, writes the plan's files and reads them back.
+// Stage writes the plan's files and reads them back.
 func (c *repairCommit) Stage(ctx context.Context, tbl *table.Table) (staged table.TableCommit, _ commit.Change, err error) {
-	if err := c.Confirm(ctx, tbl); err != nil {
-		return staged, nil, err
-	}
-
 	if file := history.NearestStatistics(tbl.Metadata(), history.Head(tbl)); file != nil && slices.Contains(c.plan.Statistics, file.StatisticsPath) {
 		c.session.StopInheritingStatistics()
 	}

@@ -2,18 +2,13 @@ package repair
 
 import (
 	"cmp"
-	"context"
-	"errors"
 	"fmt"
-	"io/fs"
 	"math"
 	"slices"
 
 	"github.com/apache/iceberg-go"
 
 	"compactor/internal/check"
-	"compactor/internal/parallel"
-	"compactor/internal/store"
 )
 
 // The defaults of Options.MaxMissingRatio. A few files can be a large part of a small table.
@@ -108,42 +103,6 @@ func (p *plan) keepsRepeatedDeletes(sequences map[int64]bool) bool {
 		}
 	}
 	return false
-}
-
-// Confirm asks the object store again about every missing file and every size that the plan relies
-// on. Call it under the claim.
-func (p *plan) Confirm(ctx context.Context, files *store.FS) error {
-	err := parallel.ForEach(ctx, parallel.Requests, p.fixed, func(ctx context.Context, _ int, f check.Finding) error {
-		if !needsConfirmation(f) || p.previous.confirmed[f.File] {
-			return nil
-		}
-
-		switch size, err := files.WithContext(ctx).Size(f.File); {
-		case f.Kind == check.Missing && errors.Is(err, fs.ErrNotExist):
-			return nil
-		case err != nil:
-			return fmt.Errorf("confirm the findings: %w", err)
-		case f.Kind == check.Missing || size != *f.Actual:
-			return fmt.Errorf("%s was restored or replaced since the check, so nothing was committed; run the command again", f.File)
-		default:
-			return nil
-		}
-	})
-	if err != nil {
-		return err
-	}
-
-	p.current.confirmed = map[string]bool{}
-	for _, f := range p.fixed {
-		if needsConfirmation(f) {
-			p.current.confirmed[f.File] = true
-		}
-	}
-	return nil
-}
-
-func needsConfirmation(f check.Finding) bool {
-	return f.Kind == check.Missing || f.Kind == check.WrongSize
 }
 
 // checkCorrections returns the reason why entries must not be adjusted to their files' rows, or "".

@@ -32,7 +32,7 @@ var commitGuards = []guard{
 	},
 	{
 		name:        "a round confirms the files that the claim has not protected",
-		file:        "internal/commit/transaction.go",
+		file:        "internal/commit/confirm.go",
 		snippet:     "if t.preparedIn != r.holds {",
 		replacement: "if false {",
 		test:        "TestYield_RewritesFilesThatWereDeleted",
@@ -46,7 +46,7 @@ var commitGuards = []guard{
 	},
 	{
 		name:        "a repair confirms its findings before it sends a request again",
-		file:        "internal/commit/transaction.go",
+		file:        "internal/commit/confirm.go",
 		snippet:     "t.work.(Confirmer); ok {",
 		replacement: "t.work.(Confirmer); ok && false {",
 		test:        "TestYield_RepairKeepsARestoredFile",

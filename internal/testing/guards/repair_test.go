@@ -113,8 +113,8 @@ var repairGuards = []guard{
 	},
 	{
 		name:        "repair confirms under the claim that files are still missing",
-		file:        "internal/step/repair/safety.go",
-		snippet:     "if !needsConfirmation(f) || p.previous.confirmed[f.File] {",
+		file:        "internal/step/repair/repair.go",
+		snippet:     "if f.Kind != check.Missing && f.Kind != check.WrongSize {",
 		replacement: "if true {",
 		test:        "TestRepair_ConfirmsUnderTheClaim",
 	},

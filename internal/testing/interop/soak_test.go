@@ -5,6 +5,7 @@ package interop
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -23,6 +24,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 	"compactor/pkg/claim"
 )
@@ -167,7 +169,7 @@ func (s *soak) perform(op operation, i int64) {
 	defer s.writing.Unlock()
 
 	if s.r.IntN(3) == 0 {
-		held, err := s.claimer.Acquire(s.t.Context(), claim.Key{Realm: s.lake.Warehouse, Namespace: []string{s.lake.Namespace}, Table: "t"}, claim.AcquireOptions{Timeout: 2 * time.Minute})
+		held, err := s.claimer.Acquire(s.t.Context(), s.claimKey(), claim.AcquireOptions{Timeout: 2 * time.Minute})
 		require.NoError(s.t, err)
 		defer func() { assert.NoError(s.t, held.Release(context.Background())) }()
 		s.count("claims acquired by writers")
@@ -181,6 +183,10 @@ func (s *soak) perform(op operation, i int64) {
 		return err
 	})
 	s.count(op.name)
+}
+
+func (s *soak) claimKey() claim.Key {
+	return claim.Key{Realm: s.lake.Warehouse, Namespace: []string{s.lake.Namespace}, Table: "t"}
 }
 
 // retry calls do until it succeeds, and fails the test after 30 retries.
@@ -227,7 +233,7 @@ func (s *soak) maintain(r *rand.Rand, stop <-chan struct{}) {
 		}
 		args := pick(r, [][]string{
 			{"compact", "--min-input-files", "2"}, {"compact", "--min-input-files", "2", "--verify"},
-			{"compact", "--rewrite-all", "--strategy", "sort", "--sort-order", "s"}, {"compact", "--min-input-files", "2"},
+			{"compact", "--rewrite-all", "--strategy", "sort", "--sort-order", "s"}, {"compact", "--min-input-files", "2", "--max-hold", "100ms"},
 			{"compact", "--min-input-files", "100", "--rewrite-deletes"}, {"manifests"},
 			{"expire", "--older-than", "3s", "--retain-last", "2"}, {"run", "--min-input-files", "2"}, orphansArgs,
 			{"check", "--read-data", "--all-snapshots"},
@@ -415,4 +421,62 @@ func TestSoak(t *testing.T) {
 	for _, event := range slices.Sorted(maps.Keys(total)) {
 		t.Logf("%6d %s", total[event], event)
 	}
+}
+
+// PyIceberg keeps rewriting one file under the claim, and never retries. Every rewrite lasts until it has committed again.
+func TestSoak_CopyOnWriteWriter(t *testing.T) {
+	s := &soak{harness: newHarness(t), rows: map[int64]string{}, counts: map[string]int{}}
+	s.setClaimMode(claim.ModeAdvisory)
+	claimer, err := claim.Open(t.Context(), claim.Config{Mode: s.claim, DSN: s.db.DSN})
+	require.NoError(t, err)
+
+	const files, rowsPerFile = 6, 1000
+	s.duck("t", fmt.Sprintf("CREATE TABLE {t} (id BIGINT, s VARCHAR) WITH ('write.data.path'='%s')", s.dataPath("t")))
+	for i := range int64(files) {
+		require.NoError(t, s.python(i*rowsPerFile, fmt.Sprintf(`append("{t}", id=list(range({i}, {i} + %d)), s=["old"] * %[1]d)`, rowsPerFile)))
+	}
+	for id := range int64(files * rowsPerFile) {
+		s.rows[id] = "old"
+	}
+
+	committed := make(chan struct{})
+	storage := testenv.NewProxy(t, s.lake.S3Endpoint)
+	storage.Handle(testenv.Rule{
+		Match: func(r *http.Request) bool {
+			return r.Method == http.MethodPut && strings.HasSuffix(r.URL.Path, ".parquet")
+		},
+		Before: func(*http.Request) { <-committed },
+	})
+	lake, slow := *s.lake, *s.harness
+	lake.S3Endpoint = storage.URL
+	slow.lake = &lake
+
+	exited := make(chan struct{})
+	cmd := slow.command("run", "--max-hold", "1s", s.table("t"))
+	go func() {
+		defer close(exited)
+		out, err := cmd.CombinedOutput()
+		assert.NoError(t, err, "%s", out)
+	}()
+	defer func() {
+		close(committed)
+		<-exited
+	}()
+
+	for id, running := int64(0), true; running; id++ {
+		held, err := claimer.Acquire(t.Context(), s.claimKey(), claim.AcquireOptions{Timeout: time.Minute})
+		require.NoError(t, err)
+		require.NoError(t, errors.Join(s.python(id, `catalog.load_table("{t}").delete("id = {i}")`), held.Release(t.Context())))
+		delete(s.rows, id)
+
+		select {
+		case committed <- struct{}{}:
+		case <-exited:
+			running = false
+		default:
+		}
+	}
+
+	s.check()
+	require.Len(t, tabletest.Files(t, s.load("t")), 2)
 }
