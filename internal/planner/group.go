@@ -63,6 +63,8 @@ type mark struct {
 	liveBytes                    int64 // estimated size of the rows that are not deleted
 	small, large, tooManyDeletes bool
 	overlaps                     bool // selected because it overlaps too many files
+
+	span rowsort.Range // in the group's order; the entries of a later snapshot do not have it
 }
 
 // markOf returns the zero mark for a file that the planner did not select.
@@ -261,7 +263,7 @@ func (g Group) subgroup(files []snapshot.File) (Group, bool) {
 
 // overlap reports whether two different files overlap. The clustered files of one commit never do.
 func (g Group) overlap(f, other snapshot.File) bool {
-	a, b := f.Entry.Ranges[0], other.Entry.Ranges[0]
+	a, b := g.markOf(f).span, g.markOf(other).span
 	return f.Entry != other.Entry && a.Low <= b.High && b.Low <= a.High && (g.Sorting.Keys[0].Curve == nil || f.SequenceNumber != other.SequenceNumber)
 }
 

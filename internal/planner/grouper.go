@@ -142,6 +142,9 @@ func (r *grouper) collectCandidates(skipped *Skips) ([]*Group, error) {
 			groups[id] = g
 			out = append(out, g)
 		}
+		if len(e.Ranges) > 0 {
+			m.span = e.Ranges[0]
+		}
 		g.marks[e.Path()] = m
 		if overlaps {
 			others[g] = append(others[g], f)

@@ -85,6 +85,7 @@ func rebind(v *evaluator, g Group) (Group, string, error) {
 			return g, reason, nil
 		}
 		m.overlaps = g.markOf(f).overlaps
+		m.span = g.markOf(f).span
 		files = append(files, file)
 		marks[entry.Path()] = m
 	}

@@ -64,9 +64,8 @@ func TestRequeue_OmitsPartsWithoutOverlap(t *testing.T) {
 	ranges := []rowsort.Range{{Low: "a", High: "z"}, {Low: "b", High: "c"}, {Low: "d", High: "e"}, {Low: "f", High: "g"}}
 	var files []snapshot.File
 	for i, e := range dataEntries(t, tbl, 1000, 1000, 1000, 1000) {
-		e.Ranges = ranges[i : i+1]
 		files = append(files, snapshot.File{Data: e.File, Entry: e})
-		p.Groups[0].marks[e.Path()] = mark{liveBytes: 1000, overlaps: true}
+		p.Groups[0].marks[e.Path()] = mark{liveBytes: 1000, overlaps: true, span: ranges[i]}
 	}
 	p.Groups[0], _ = p.Groups[0].WithFiles(files)
 
