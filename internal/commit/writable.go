@@ -3,7 +3,6 @@ package commit
 import (
 	"context"
 	"fmt"
-	"strings"
 
 	"github.com/apache/iceberg-go/table"
 
@@ -24,12 +23,9 @@ func (s *Session) CheckCommittable(ctx context.Context, tbl *table.Table) error 
 }
 
 // CheckWritable returns ErrSkipped if the catalog cannot commit to tbl, if new files would be written
-// to the wrong directory or with the wrong field IDs, or if the table is not this catalog entry's to change.
+// with the wrong field IDs, or if the table is not this catalog entry's to change.
 func (s *Session) CheckWritable(ctx context.Context, tbl *table.Table) error {
 	if err := s.CheckCommittable(ctx, tbl); err != nil {
-		return err
-	}
-	if err := checkWriteLocations(tbl); err != nil {
 		return err
 	}
 	if !s.cfg.Catalog.IsMetastore() {
@@ -38,31 +34,4 @@ func (s *Session) CheckWritable(ctx context.Context, tbl *table.Table) error {
 		}
 	}
 	return s.Ownership.CheckCommit(ctx, tbl)
-}
-
-// checkWriteLocations returns ErrSkipped if new files would be written outside the table's
-// configured directories. iceberg-go treats a location as a URL: it escapes special characters, ends
-// the path at "#" or "?", and collapses double slashes. The files would be readable, but they could
-// end up in another table's directory and be deleted as its orphans.
-func checkWriteLocations(tbl *table.Table) error {
-	locations, err := tbl.LocationProvider()
-	if err != nil {
-		return fmt.Errorf("location %q of %s: %w: %w", tbl.Location(), tablename.Of(tbl), err, outcome.ErrSkipped)
-	}
-
-	for _, f := range []struct{ property, dir, file string }{
-		{table.WriteDataPathKey, "data", locations.NewDataLocation("f")},
-		{table.WriteMetadataPathKey, "metadata", locations.NewMetadataLocation("f")},
-	} {
-		root, ok := tbl.Properties()[f.property]
-		if !ok {
-			root = strings.TrimRight(tbl.Location(), "/") + "/" + f.dir
-		}
-		root = strings.TrimRight(root, "/") + "/"
-		if len(f.file) < len(root) || !strings.EqualFold(f.file[:len(root)], root) {
-			return fmt.Errorf("new files for %s would be written to %s, which is a different directory; set the table property %s to a directory "+
-				"that only this table uses, without spaces, double slashes or characters that need URL escaping: %w", root, f.file, f.property, outcome.ErrSkipped)
-		}
-	}
-	return nil
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
@@ -13,7 +12,6 @@ import (
 	"compactor/internal/outcome"
 	"compactor/internal/result"
 	"compactor/internal/testing/steptest"
-	"compactor/internal/testing/tabletest"
 	"compactor/pkg/maintenance"
 )
 
@@ -66,25 +64,4 @@ func TestCompact_FailsBeforeWorkWithoutAtomicCommits(t *testing.T) {
 	require.NotErrorIs(t, err, outcome.ErrSkipped)
 	require.Zero(t, f.Claim.Acquired())
 	require.Equal(t, before, f.AllFiles())
-}
-
-func TestSteps_SkipLocationThatNeedsEscaping(t *testing.T) {
-	f := steptest.New(t, steptest.Options{})
-	f.CreateWithSnapshots(6)
-	f.CommitUpdates(table.NewSetPropertiesUpdate(iceberg.Properties{table.WriteDataPathKey: f.Load().Location() + "/d d"}))
-	before, rows := f.AllFiles(), tabletest.Rows(t, f.Load())
-
-	for _, dry := range []bool{true, false} {
-		rep, err := f.Apply(steptest.DryRun(maintenance.CompactOptions{}, dry))
-		require.ErrorIs(t, err, outcome.ErrSkipped)
-		require.Equal(t, outcome.Skipped, rep.Status)
-		require.Contains(t, rep.Reason, "d%20d")
-
-		rep, err = f.Apply(steptest.DryRun(maintenance.ManifestsOptions{}, dry))
-		require.ErrorIs(t, err, outcome.ErrSkipped)
-		require.Equal(t, outcome.Skipped, rep.Status)
-	}
-
-	require.Equal(t, before, f.AllFiles())
-	require.Equal(t, rows, tabletest.Rows(t, f.Load()))
 }

@@ -309,7 +309,9 @@ func (m *deleteMerger) writerOptions() (splice.Options, error) {
 }
 
 // newPath returns a unique path in the table's data directory.
-func (m *deleteMerger) newPath(name string) string { return dataPath(m.tbl, uuid.NewString()+name) }
+func (m *deleteMerger) newPath(name string) string {
+	return property.DataLocation(m.tbl.Metadata(), uuid.NewString()+name)
+}
 
 // writeVector writes the deletion vector of one data file.
 func (m *deleteMerger) writeVector(ctx context.Context, s *planner.PartitionDeletes, path string, positions []int64) (iceberg.DataFile, error) {

@@ -247,7 +247,7 @@ func (w *outputWriter) nextPath() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return dataPath(w.tbl, path.Join(partition.Path(o.Spec, w.tbl.Schema(), inPartition), name)), nil
+	return property.DataLocation(w.tbl.Metadata(), path.Join(partition.Path(o.Spec, w.tbl.Schema(), inPartition), name)), nil
 }
 
 // finish writes all remaining rows and closes their file.

@@ -18,6 +18,7 @@ import (
 
 	"compactor/internal/avrofile"
 	"compactor/internal/iceberg/branchview"
+	"compactor/internal/iceberg/property"
 	"compactor/internal/tableio"
 )
 
@@ -29,7 +30,6 @@ type Commit struct {
 	parent        *table.Snapshot
 	storage       *tableio.Storage
 	reader        Reader
-	locations     table.LocationProvider
 	id            int64
 	sequence      int64
 	operation     table.Operation // The default is replace.
@@ -60,9 +60,6 @@ func Begin(ctx context.Context, tbl *table.Table, files *tableio.Files) (*Commit
 		return nil, err
 	}
 	c.reader = newReader(c.storage, c.meta)
-	if c.locations, err = tbl.LocationProvider(); err != nil {
-		return nil, fmt.Errorf("find metadata location: %w", err)
-	}
 
 	if c.meta.Version() > 1 {
 		c.sequence = c.meta.LastSequenceNumber() + 1
@@ -93,7 +90,7 @@ func (c *Commit) Continue(earlier *Commit) {
 
 // createManifest creates the next manifest file and returns its path.
 func (c *Commit) createManifest() (string, icebergio.FileWriter, error) {
-	path := c.locations.NewMetadataLocation(fmt.Sprintf("%s-m%d.avro", c.fileUUID, c.manifestCount.Add(1)-1))
+	path := property.MetadataLocation(c.meta, fmt.Sprintf("%s-m%d.avro", c.fileUUID, c.manifestCount.Add(1)-1))
 	file, err := c.storage.Create(path)
 	if err != nil {
 		return "", nil, fmt.Errorf("create manifest %s: %w", path, err)
@@ -121,7 +118,7 @@ func (c *Commit) Stage(ctx context.Context, now time.Time, manifests []File, sum
 	snap := &table.Snapshot{
 		SnapshotID: c.id, ParentSnapshotID: &c.parent.SnapshotID, SequenceNumber: c.sequence,
 		TimestampMs:  max(now.UnixMilli(), c.parent.TimestampMs, c.meta.LastUpdatedMillis()), // Catalogs reject an earlier timestamp.
-		ManifestList: c.locations.NewMetadataLocation(fmt.Sprintf("snap-%d-0-%s.avro", c.id, c.fileUUID)),
+		ManifestList: property.MetadataLocation(c.meta, fmt.Sprintf("snap-%d-0-%s.avro", c.id, c.fileUUID)),
 		SchemaID:     &schema,
 		Summary:      &table.Summary{Operation: cmp.Or(c.operation, table.OpReplace), Properties: withTotals(c.parent, summary)},
 	}

@@ -4,15 +4,16 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
-	"maps"
 	"path"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
-	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
+	"github.com/google/uuid"
+
+	"compactor/internal/iceberg/property"
 )
 
 // IsName reports whether a path has the suffix of a metadata file. The codec precedes ".metadata.json" in
@@ -62,15 +63,15 @@ func NextLocation(meta table.Metadata, current string) (string, error) {
 		return "", fmt.Errorf("parse version of metadata file %s: %w", current, err)
 	}
 
-	properties := iceberg.Properties{}
-	maps.Copy(properties, meta.Properties())
-	properties[table.MetadataCompressionKey] = codecOf(meta)
-
-	provider, err := table.LoadLocationProvider(meta.Location(), properties)
-	if err != nil {
-		return "", fmt.Errorf("choose location of metadata file: %w", err)
+	extension, supported := map[string]string{
+		table.MetadataCompressionCodecNone: "",
+		table.MetadataCompressionCodecGzip: ".gz",
+		table.MetadataCompressionCodecZstd: ".zstd",
+	}[codecOf(meta)]
+	if !supported {
+		return "", fmt.Errorf("%s names the unsupported codec %q", table.MetadataCompressionKey, codecOf(meta))
 	}
-	return provider.NewTableMetadataFileLocation(version + 1) //nolint:wrapcheck // The error names the codec.
+	return property.MetadataLocation(meta, fmt.Sprintf("%05d-%s%s.metadata.json", version+1, uuid.New(), extension)), nil
 }
 
 // markDigits is how many hexadecimal digits of a name's UUID Mark replaces. 74 bits remain random.

@@ -15,35 +15,31 @@ import (
 	"github.com/twmb/avro/ocf"
 
 	"compactor/internal/gc"
+	"compactor/internal/iceberg/property"
 	"compactor/internal/parallel"
 	"compactor/internal/planner"
 	"compactor/internal/store"
 	"compactor/internal/tableio"
-	"compactor/internal/tablename"
 )
 
 // fileLists stores the group of each task in the table's metadata directory, so that tasks stay small
 // and workers read no manifests. A list is an Avro file of JSON strings; see shardFiles for the reason.
 type fileLists struct {
-	storage   *store.FS
-	locations table.LocationProvider
+	storage *store.FS
+	meta    table.Metadata
 }
 
 // openFileLists must be given the table as the catalog returned it, so that no task decides which
 // directory is read or deleted from.
 func openFileLists(ctx context.Context, current *table.Table) (fileLists, error) {
-	locations, err := current.LocationProvider()
-	if err != nil {
-		return fileLists{}, fmt.Errorf("find metadata location of %s: %w", tablename.Of(current), err)
-	}
 	storage, err := tableio.Open(ctx, current)
-	return fileLists{storage, locations}, err
+	return fileLists{storage, current.Metadata()}, err
 }
 
 // path names a list after a digest of the whole task. A modified task therefore has no list.
 func (l fileLists) path(t Task) string {
 	encoded, _ := json.Marshal(t) // Every field can be encoded.
-	return l.locations.NewMetadataLocation(fmt.Sprintf("compactor-task-%x.avro", sha256.Sum256(encoded)))
+	return property.MetadataLocation(l.meta, fmt.Sprintf("compactor-task-%x.avro", sha256.Sum256(encoded)))
 }
 
 // groupDigest returns a digest of everything that a worker is told about a group. The worker compares

@@ -11,6 +11,7 @@ import (
 
 	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/iceberg/property"
 	"compactor/internal/tableio"
 )
 
@@ -20,17 +21,13 @@ func (p *plan) writeVectors(ctx context.Context, files *tableio.Files) (map[plac
 	if err != nil {
 		return nil, err
 	}
-	locations, err := p.tbl.LocationProvider()
-	if err != nil {
-		return nil, fmt.Errorf("find data location: %w", err)
-	}
 
 	merged := make([]iceberg.DataFile, len(p.merges))
 	err = manifest.ForEach(ctx, p.merges, func(ctx context.Context, i int, group []*entry) (err error) {
 		if merged[i] = p.previous.vectors[mergeKey(group)]; merged[i] != nil {
 			return nil
 		}
-		location := locations.NewDataLocation(uuid.NewString() + "-deletes.puffin")
+		location := property.DataLocation(p.tbl.Metadata(), uuid.NewString()+"-deletes.puffin")
 		if merged[i], err = writeUnion(ctx, storage, location, group); err != nil {
 			return fmt.Errorf("merge the deletion vectors of %s: %w", group[0].target, err)
 		}

@@ -12,6 +12,7 @@ import (
 	"compactor/internal/commit"
 	"compactor/internal/engine/stats"
 	"compactor/internal/iceberg/history"
+	"compactor/internal/iceberg/property"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
 )
@@ -66,16 +67,12 @@ func (a *attachment) write(ctx context.Context, r *commit.Round) (commit.Prepare
 	if r.Table.SnapshotByID(id) == nil {
 		return nil, a.session.Conclude(outcome.Deferred, result.ExpiredWhileComputing)
 	}
-	locations, err := r.Table.LocationProvider()
-	if err != nil {
-		return nil, fmt.Errorf("find metadata location: %w", err)
-	}
 	storage, err := r.Files.Open(ctx, r.Table)
 	if err != nil {
 		return nil, err
 	}
 	store := func(file string, content []byte) error {
-		a.writtenPath = locations.NewMetadataLocation(file)
+		a.writtenPath = property.MetadataLocation(r.Table.Metadata(), file)
 		if err := storage.WriteFile(a.writtenPath, content); err != nil {
 			return fmt.Errorf("write statistics: %w", err)
 		}

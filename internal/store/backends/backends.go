@@ -5,7 +5,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"net/url"
+	"strings"
 	"sync"
 	"time"
 
@@ -104,8 +104,8 @@ func opener(scheme string) func(context.Context, *view) (store.Backend, error) {
 // CheckScheme returns an error that wraps iceberg-go's ErrIOSchemeNotFound if location is on an unsupported
 // file system.
 func CheckScheme(location string) error {
-	if u, err := url.Parse(location); err == nil && opener(u.Scheme) == nil {
-		return fmt.Errorf("%w for path %q (scheme: %s)", icebergio.ErrIOSchemeNotFound, location, u.Scheme)
+	if scheme, _, found := strings.Cut(location, ":/"); found && !strings.Contains(scheme, "/") && opener(strings.ToLower(scheme)) == nil {
+		return fmt.Errorf("%w for path %q (scheme: %s)", icebergio.ErrIOSchemeNotFound, location, scheme)
 	}
 	return nil
 }

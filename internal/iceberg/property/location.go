@@ -1,4 +1,4 @@
-package engine
+package property
 
 import (
 	"cmp"
@@ -8,19 +8,26 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 	"github.com/twmb/murmur3"
-
-	"compactor/internal/iceberg/property"
 )
 
-// dataPath returns the location of a new data file. name includes the partition path, if any.
+// Locations are opaque strings, as in Iceberg Java. iceberg-go's LocationProvider parses them as URLs, so it
+// would choose another directory for a location with a space, "#" or a non-ASCII letter.
+
+// MetadataLocation returns the location of a new file in a table's metadata directory.
+func MetadataLocation(meta table.Metadata, name string) string {
+	dir := cmp.Or(meta.Properties()[table.WriteMetadataPathKey], strings.TrimRight(meta.Location(), "/")+"/metadata")
+	return strings.TrimRight(dir, "/") + "/" + name
+}
+
+// DataLocation returns the location of a new data or delete file. name includes the partition path, if any.
 //
 // It follows Iceberg Java 1.11. With write.object-storage.enabled, a hash precedes the partition to
 // spread requests across prefixes. If the data directory is outside the table location, the last two
 // elements of that location follow the hash.
-func dataPath(tbl *table.Table, name string) string {
-	props := tbl.Properties()
-	location := strings.TrimRight(tbl.Location(), "/")
-	hashed := property.Bool(props, table.ObjectStoreEnabledKey, table.ObjectStoreEnabledDefault)
+func DataLocation(meta table.Metadata, name string) string {
+	props := meta.Properties()
+	location := strings.TrimRight(meta.Location(), "/")
+	hashed := Bool(props, table.ObjectStoreEnabledKey, table.ObjectStoreEnabledDefault)
 	legacyPath := ""
 	if hashed {
 		legacyPath = props["write.object-storage.path"]
@@ -31,7 +38,7 @@ func dataPath(tbl *table.Table, name string) string {
 	}
 
 	separator := "/"
-	if !property.Bool(props, table.WriteObjectStorePartitionedPathsKey, table.WriteObjectStorePartitionedPathsDefault) {
+	if !Bool(props, table.WriteObjectStorePartitionedPathsKey, table.WriteObjectStorePartitionedPathsDefault) {
 		name = path.Base(name)
 		separator = "-"
 	}
