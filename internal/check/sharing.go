@@ -26,8 +26,10 @@ func checkSharing(ctx context.Context, tbl *table.Table, o Options, covered *cov
 	if neighbors.SecondName != "" {
 		return []Finding{subject.problem(SharedFiles, "the table is also registered as %s, and deleting files through one name corrupts the other", neighbors.SecondName)}
 	}
-	if guests := neighbors.Guests(tbl, []string{tbl.Location()}); len(guests) > 0 {
-		return []Finding{subject.problem(SharedLocation, "table %s also stores files in %s", guests[0].Name, guests[0].Dir).asWarning()}
+	for _, guest := range neighbors.Guests(tbl, []string{tbl.Location()}) {
+		if !guest.IsLookalike {
+			return []Finding{subject.problem(SharedLocation, "table %s also stores files in %s", guest.Name, guest.Dir).asWarning()}
+		}
 	}
 	return nil
 }

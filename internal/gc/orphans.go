@@ -236,13 +236,8 @@ func (s *Orphans) checkPlan(ctx context.Context, l *listing, predecessors []*own
 		return err
 	}
 
-	// No orphan may be in a directory that another table writes to.
-	for _, guest := range neighbors.Guests(s.tbl, l.roots) {
-		for orphan := range s.orphans.all {
-			if store.IsInDirectory(orphan.Path, guest.Dir) {
-				return ownership.SharedLocationError(guest.Name, guest.Dir)
-			}
-		}
+	if err := newGuestFiles(neighbors.Guests(s.tbl, l.roots)).checkOrphans(ctx, s.orphans); err != nil {
+		return err
 	}
 
 	absent, err := l.absentOutsideRoots(ctx, s.storage)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/apache/iceberg-go"
+	icebergcatalog "github.com/apache/iceberg-go/catalog"
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
@@ -570,4 +571,22 @@ func TestOwnership_NessieTable(t *testing.T) {
 	f.CreateExpirable(3)
 	f.CommitUpdates(table.NewSetPropertiesUpdate(iceberg.Properties{"nessie.commit.id": "2e1cfa82", table.GCEnabledKey: "true"}))
 	requireDeletesRejected(f, f, "Nessie GC")
+}
+
+// iceberg-go writes the files of the directory "a b" to "a%20b".
+func TestOwnership_AnotherTableEscapesItsLocation(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	tbl := tabletest.AppendFiles(t, f.CreateTable(f.Ident, icebergcatalog.WithLocation("file://"+f.Dir+"/a%20b")), 2, 2)
+	guest := f.CreateTable(table.Identifier{"ns", "guest"}, steptest.WithProps(table.WriteDataPathKey, "file://"+f.Dir+"/a b/data"))
+
+	orphan := f.WriteOrphan(tbl.Location(), "data/orphan.parquet", 100*time.Hour)
+	_, err := f.Apply(maintenance.OrphanOptions{})
+	require.NoError(t, err)
+	require.NoFileExists(t, orphan)
+
+	live := strings.TrimPrefix(tabletest.Files(t, tabletest.AppendFiles(t, guest, 1, 2))[0], "file://")
+	f.SetAge(live, 100*time.Hour)
+	_, err = f.Apply(maintenance.OrphanOptions{})
+	require.ErrorContains(t, err, "ns.guest")
+	require.FileExists(t, live)
 }

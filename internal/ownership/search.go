@@ -154,6 +154,9 @@ func usedDirs(tbl *table.Table) []string {
 type Guest struct {
 	Name string
 	Dir  string
+	// IsLookalike is true if Dir is in this table's directory only when URL escapes are ignored. Whether the
+	// table has files there depends on its writers; see store.MayBeInDirectory.
+	IsLookalike bool
 	// Load loads the table's current version.
 	Load func(context.Context) (*table.Table, error)
 }
@@ -171,11 +174,15 @@ func (n *Neighbors) Guests(tbl *table.Table, roots []string) (guests []Guest) {
 			continue // It is a link or an earlier name. Otherwise it would be the SecondName.
 		}
 		for i, dir := range e.prepared {
-			if slices.ContainsFunc(prepared, dir.IsIn) {
-				guests = append(guests, Guest{Name: e.name(), Dir: e.directories[i], Load: func(ctx context.Context) (*table.Table, error) {
-					return n.catalog.LoadTable(catalog.WithoutWarnings(ctx), e.ident)
-				}})
+			if !slices.ContainsFunc(prepared, dir.MayBeIn) {
+				continue
 			}
+			guests = append(guests, Guest{
+				Name: e.name(), Dir: e.directories[i], IsLookalike: !slices.ContainsFunc(prepared, dir.IsIn),
+				Load: func(ctx context.Context) (*table.Table, error) {
+					return n.catalog.LoadTable(catalog.WithoutWarnings(ctx), e.ident)
+				},
+			})
 		}
 	}
 	slices.SortStableFunc(guests, func(a, b Guest) int { return strings.Compare(a.Name, b.Name) })

@@ -69,18 +69,25 @@ func splitLocalPath(p string) (root, key string) {
 	return LocalRoot, strings.TrimPrefix(p, "/")
 }
 
-// IsInDirectory reports whether location is dir or is inside it, under any spelling that writers
-// produce: with URL escapes, with repeated slashes, or through a symbolic link.
+// IsInDirectory reports whether location is dir or is inside it. It ignores repeated slashes and follows
+// symbolic links, but "a%20b" and "a b" are different directories.
 //
 // It errs toward true, so it may keep a file but must never permit a delete. That requires comparing the
-// exact keys from SplitLocation: "a%20b" and "a b" are different objects.
+// exact keys from SplitLocation.
 func IsInDirectory(location, dir string) bool {
 	return NewDirectory(location).IsIn(NewDirectory(dir))
 }
 
+// MayBeInDirectory is like IsInDirectory, but also ignores URL escapes. Writers that treat locations as URLs,
+// such as iceberg-go, put the files of the directory "a b" in "a%20b".
+func MayBeInDirectory(location, dir string) bool {
+	return NewDirectory(location).MayBeIn(NewDirectory(dir))
+}
+
 // Directory is a location that is prepared for many comparisons like those of IsInDirectory.
 type Directory struct {
-	spelled, resolved string // with a trailing slash; resolved is empty unless the directory exists locally
+	// Each form has a trailing slash. resolved is empty unless the directory exists locally.
+	spelled, unescaped, resolved string
 }
 
 // NewDirectory normalizes a location and resolves its symbolic links.
@@ -90,12 +97,9 @@ func NewDirectory(location string) (d Directory) {
 	}
 
 	root, key := SplitLocation(location)
-	if unescaped, err := url.PathUnescape(key); err == nil {
-		key = unescaped
-	}
 	key = path.Clean("/" + key)
-
 	d.spelled = root + strings.TrimSuffix(key, "/") + "/"
+	d.unescaped = Unescape(d.spelled)
 	if root == LocalRoot {
 		if resolved, err := filepath.EvalSymlinks(key); err == nil {
 			d.resolved = strings.TrimSuffix(resolved, "/") + "/"
@@ -107,4 +111,20 @@ func NewDirectory(location string) (d Directory) {
 // IsIn reports whether d is parent or is inside it.
 func (d Directory) IsIn(parent Directory) bool {
 	return parent.spelled != "" && strings.HasPrefix(d.spelled, parent.spelled) || parent.resolved != "" && strings.HasPrefix(d.resolved, parent.resolved)
+}
+
+// MayBeIn is like IsIn, but also ignores URL escapes.
+func (d Directory) MayBeIn(parent Directory) bool {
+	return d.IsIn(parent) || parent.unescaped != "" && strings.HasPrefix(d.unescaped, parent.unescaped)
+}
+
+// Unescape returns a path as a client that treats it as a URL sees it. A path that is no valid URL is unchanged.
+func Unescape(p string) string {
+	if !strings.Contains(p, "%") {
+		return p
+	}
+	if unescaped, err := url.PathUnescape(p); err == nil {
+		return unescaped
+	}
+	return p
 }

@@ -3,7 +3,6 @@
 package tablepath
 
 import (
-	"net/url"
 	"slices"
 	"strings"
 
@@ -80,11 +79,7 @@ func (p Path) Hash() Hash {
 // LooseHash hashes a key while ignoring differences that some clients ignore: URL escapes, and
 // repeated, leading or trailing slashes. The object store is not part of the hash.
 func LooseHash(key string) uint64 {
-	if strings.Contains(key, "%") {
-		if unescaped, err := url.PathUnescape(key); err == nil {
-			key = unescaped
-		}
-	}
+	key = store.Unescape(key)
 	for strings.Contains(key, "//") {
 		key = strings.ReplaceAll(key, "//", "/")
 	}

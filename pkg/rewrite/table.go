@@ -35,23 +35,33 @@ func adopt(ctx context.Context, tbl *table.Table) (*table.Table, error) {
 // city=K%C3%B6ln that another engine has written.
 type localFiles struct{ base iceio.LocalFS }
 
-// resolve returns the name to pass to iceberg-go. Files and directories that iceberg-go has created itself keep
+// resolve returns the bare path to pass to iceberg-go. Files and directories that iceberg-go has created itself keep
 // their unescaped path, because it could not read the table otherwise.
-func (l localFiles) resolve(name string) string {
+func (localFiles) resolve(name string) string {
 	if !strings.HasPrefix(name, "file:") || !strings.ContainsAny(name, "%?#") {
 		return name
 	}
-	existsUnescaped := func(name string) bool {
-		file, err := l.base.Open(name)
-		return err == nil && file.Close() == nil
+	exists := func(p string) bool {
+		_, err := os.Stat(p)
+		return err == nil
 	}
 
 	_, key := store.SplitLocation(name)
 	literal := path.Join("/", key)
-	dir, _ := path.Split(name)
-	_, err := os.Stat(path.Dir(literal))
-	if existsUnescaped(name) || err != nil && existsUnescaped(dir) {
-		return name
+
+	// For a new file, the first directory in which the spellings differ decides. Deeper directories of the
+	// other spelling may belong to another table.
+	fork := literal
+	for strings.Contains(path.Dir(fork), "%") {
+		fork = path.Dir(fork)
+	}
+	for _, p := range []string{literal, fork} {
+		if exists(p) {
+			break
+		}
+		if exists(store.Unescape(p)) {
+			return store.Unescape(literal)
+		}
 	}
 	return literal
 }

@@ -103,3 +103,32 @@ func TestRewrite_WritesExactDefaults(t *testing.T) {
 		}
 	}
 }
+
+func TestRewrite_LocationsAreOpaque(t *testing.T) {
+	java := oracle.Start(t)
+	for _, name := range []string{"ä b", "a%20b", "100%", "t#1", "t?1"} {
+		e := localtable.New(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
+		e.AppendSeries(0, 2)
+		before := java.Rows(t, e)
+
+		dir := filepath.Join(e.Dir, name)
+		require.NoError(t, os.Mkdir(dir, 0o700))
+		require.NoError(t, os.MkdirAll(e.Dir+"/a b/data", 0o700))
+
+		// iceberg-go's catalog cannot commit with every such property, so only the rewrite sees them.
+		tbl := e.Load()
+		paths := iceberg.Properties{table.WriteDataPathKey: "file://" + dir + "/data", table.WriteMetadataPathKey: "file://" + dir}
+		meta, err := table.UpdateTableMetadata(tbl.Metadata(), []table.Update{table.NewSetPropertiesUpdate(paths)}, "")
+		require.NoError(t, err)
+		result := rewriteTable(t, table.New(e.Name, meta, tbl.MetadataLocation(), tbl.FS, nil), rewrite.Options{RewriteAll: true})
+		require.NoError(t, result.Check(t.Context()))
+		commit, err := result.Stage(t.Context(), nil)
+		require.NoError(t, err)
+		meta, _, err = e.Catalog.CommitTable(t.Context(), e.Name, commit.Requirements, commit.Updates)
+		require.NoError(t, err)
+
+		require.Contains(t, meta.CurrentSnapshot().ManifestList, dir+"/snap-")
+		require.DirExists(t, dir+"/data")
+		require.Equal(t, before, java.Rows(t, e), name)
+	}
+}
