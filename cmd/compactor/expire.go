@@ -20,7 +20,7 @@ func expireCommand(env cmdline.Env) *cli.Command {
 		Name:    "expire",
 		Aliases: []string{"expire-snapshots"},
 		Flags: append(cmdline.BuildFlags(expireKeyFlags(), category),
-			&cli.StringSliceFlag{Name: "location", Usage: "also delete expired files under `URI`, outside the table's location; may be repeated", Category: category},
+			&cli.StringSliceFlag{Name: "location", KeepSpace: true, Usage: "also delete expired files under `URI`, outside the table's location; may be repeated", Category: category},
 			&cli.Int64SliceFlag{Name: "snapshot-id", Aliases: []string{"snapshot-ids"}, Usage: "expire only snapshot `ID`, regardless of age; may be repeated", Category: category},
 			cmdline.MaxDeletesFlag(),
 			cmdline.DryRunFlag(),

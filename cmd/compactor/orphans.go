@@ -25,7 +25,7 @@ func orphansCommand(env cmdline.Env) *cli.Command {
 		Aliases: []string{"remove-orphan-files"},
 		Flags: slices.Concat([]cli.Flag{
 			&cli.StringFlag{Name: olderThanFlag, Usage: "delete files older than `AGE`, a duration or a timestamp; must be at least 24h", DefaultText: config.Default("defaults.orphans.older_than"), Category: category},
-			&cli.StringSliceFlag{Name: "location", Usage: "also search `URI`, which must contain only this table's files; may be repeated", Category: category},
+			&cli.StringSliceFlag{Name: "location", KeepSpace: true, Usage: "also search `URI`, which must contain only this table's files; may be repeated", Category: category},
 		}, cmdline.BuildFlags(orphanKeyFlags(), category), []cli.Flag{
 			&cli.StringSliceFlag{Name: "accept-lost-ref", Usage: "also delete the files of branch or tag `NAME`, which a concurrent snapshot expiration dropped; may be repeated", Category: category},
 			&cli.StringSliceFlag{Name: "dropped-table", Usage: "also delete files left in this location by the dropped table with this `UUID`, which can then no longer be recovered; may be repeated", Category: category},
@@ -38,8 +38,12 @@ func orphansCommand(env cmdline.Env) *cli.Command {
 }
 
 func parseOrphans(c *cli.Context, tables maintenance.Tables) (session.Job, error) {
+	locations, err := locationsFlag(c)
+	if err != nil {
+		return session.Job{}, err
+	}
 	o := maintenance.OrphanOptions{
-		RiskInFlight: cmdline.Bool(c, riskFlag), IncludeOtherFiles: cmdline.Bool(c, "include-other-files"), Locations: c.StringSlice("location"),
+		RiskInFlight: cmdline.Bool(c, riskFlag), IncludeOtherFiles: cmdline.Bool(c, "include-other-files"), Locations: locations,
 		AcceptLostRefs: c.StringSlice("accept-lost-ref"), DroppedTables: c.StringSlice("dropped-table"),
 	}
 	for _, id := range o.DroppedTables {

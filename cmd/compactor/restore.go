@@ -17,7 +17,7 @@ func restoreCommand(env cmdline.Env) *cli.Command {
 		Flags: slices.Concat([]cli.Flag{
 			&cli.StringFlag{Name: "run", Usage: "restore the files that `RUN` moved to the trash"},
 			&cli.BoolFlag{Name: "all-runs", Usage: "restore every file in the trash"},
-			&cli.StringSliceFlag{Name: "location", Usage: "also restore files under `URI`, outside the table's location; may be repeated"},
+			&cli.StringSliceFlag{Name: "location", KeepSpace: true, Usage: "also restore files under `URI`, outside the table's location; may be repeated"},
 			cmdline.DryRunFlag(),
 		}, cmdline.GlobalFlags()),
 		Action: jobAction(env, cmdline.SelectOneTable, parseRestore),

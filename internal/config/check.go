@@ -103,13 +103,25 @@ func splitList(raw string) (elements []string) {
 	return elements
 }
 
-// ParseLocations splits a comma-separated list. Each element must be a URI or an absolute path.
-func ParseLocations(raw string) ([]string, error) {
-	locations := splitList(raw)
-	for _, location := range locations {
-		if !strings.Contains(location, "://") && location[0] != '/' {
-			return nil, fmt.Errorf("%q is not a location such as s3://bucket/prefix", location)
+// locationStart matches the start of a URI or of an absolute path.
+var locationStart = regexp.MustCompile(`^\s*(\w+://|file:/|/)`)
+
+// ParseLocations splits a comma-separated list. Each element must be a URI or an absolute path, so a comma that
+// precedes other text is part of a location.
+func ParseLocations(raw string) (locations []string, _ error) {
+	for part := range strings.SplitSeq(raw, ",") {
+		switch {
+		case strings.TrimSpace(part) == "":
+		case locationStart.MatchString(part):
+			locations = append(locations, part)
+		case len(locations) > 0:
+			locations[len(locations)-1] += "," + part
+		default:
+			return nil, fmt.Errorf("%q is not a location such as s3://bucket/prefix", part)
 		}
+	}
+	for i := range locations {
+		locations[i] = strings.TrimSpace(locations[i])
 	}
 	return locations, nil
 }

@@ -24,8 +24,12 @@ func CountIrregular(n int, singular, plural string) string {
 // Noun returns the form of noun that follows the count n.
 func Noun[N int | int64](n N, noun string) string { return english.PluralWord(int(n), noun, "") }
 
+// unbreakable matches a result of ShellQuote with any punctuation after it, or else a word.
+var unbreakable = regexp.MustCompile(`'[^']*'(?:\\''[^']*')*\S*|\S+`)
+
 // Wrap breaks s at spaces into lines of at most width characters, keeping existing line breaks.
-// Longer words stay whole so that paths can be copied. If width is not positive, s is unchanged.
+// Longer words and quoted shell words stay whole so that they can be copied.
+// If width is not positive, s is unchanged.
 func Wrap(s string, width int) []string {
 	if width <= 0 {
 		return []string{s}
@@ -34,7 +38,7 @@ func Wrap(s string, width int) []string {
 	var lines []string
 	for paragraph := range strings.SplitSeq(s, "\n") {
 		line := ""
-		for word := range strings.FieldsSeq(paragraph) {
+		for _, word := range unbreakable.FindAllString(paragraph, -1) {
 			switch {
 			case line == "":
 				line = word

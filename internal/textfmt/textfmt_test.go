@@ -18,3 +18,8 @@ func TestShellQuote(t *testing.T) {
 		require.Equal(t, want, ShellQuote(word))
 	}
 }
+
+func TestWrap_KeepsQuotedWords(t *testing.T) {
+	name := ShellQuote("db.it's  a table")
+	require.Equal(t, []string{"table's", "file's", name + ";", "end"}, Wrap("table's file's "+name+"; end", 5))
+}
