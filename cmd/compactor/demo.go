@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -13,6 +14,8 @@ import (
 	"strings"
 	"syscall"
 
+	icebergcatalog "github.com/apache/iceberg-go/catalog"
+	"github.com/apache/iceberg-go/table"
 	"github.com/dustin/go-humanize"
 	"github.com/rs/zerolog"
 	"github.com/urfave/cli/v2"
@@ -130,7 +133,7 @@ defaults:
     retain_last: 1
   orphans:
     enabled: true
-`, "sqlite:"+filepath.Join(dir, "catalog.db"), "file://"+filepath.Join(dir, "warehouse"), filepath.Join(dir, "claims"))
+`, filepath.Join(dir, "catalog.db"), "file://"+filepath.Join(dir, "warehouse"), filepath.Join(dir, "claims"))
 }
 
 // createDemoCatalog creates an empty SQLite catalog. No other command creates one.
@@ -143,6 +146,34 @@ func createDemoCatalog(ctx context.Context, path string) error {
 		return err
 	}
 	return created.Close()
+}
+
+// createDemoTable creates and fills the demo table.
+func createDemoTable(ctx context.Context, cat *catalog.Catalog, warehouse string) error {
+	location := warehouse + "/" + strings.Join(demo.Ident(), ".db/")
+	escaped := url.URL{Scheme: "file", Path: strings.TrimPrefix(location, "file://")}
+	created, err := demo.Create(ctx, cat.Client(), demo.Ident(), icebergcatalog.WithLocation(escaped.String()))
+	if err != nil {
+		return err
+	}
+
+	// iceberg-go finds the directory only by its URL. The metadata and the catalog entry need the literal location.
+	meta, err := table.UpdateTableMetadata(created.Metadata(), []table.Update{table.NewSetLocationUpdate(location)}, "")
+	if err != nil {
+		return fmt.Errorf("set location: %w", err)
+	}
+	document, err := json.Marshal(meta)
+	if err != nil {
+		return fmt.Errorf("encode metadata: %w", err)
+	}
+	file := "/metadata/" + filepath.Base(created.MetadataLocation())
+	if err := os.WriteFile(escaped.Path+file, document, 0o600); err != nil {
+		return fmt.Errorf("write metadata: %w", err)
+	}
+	if err := cat.Repoint(ctx, created.MetadataLocation(), table.New(demo.Ident(), meta, location+file, nil, nil)); err != nil {
+		return err
+	}
+	return demo.Fill(ctx, cat, demo.Ident())
 }
 
 // demoState is the state of the demo table before or after maintenance.
@@ -162,7 +193,7 @@ func loadDemoState(ctx context.Context, env cmdline.Env, file string, build bool
 		defer s.Close()
 
 		if build {
-			if err := demo.Build(ctx, s.Runner.Catalog.Client(), demo.Ident()); err != nil {
+			if err := createDemoTable(ctx, s.Runner.Catalog, s.Config.Catalog.Warehouse); err != nil {
 				return fmt.Errorf("create demo table: %w", err)
 			}
 		}
@@ -211,9 +242,6 @@ const demoMarker = ".compactor-demo"
 func prepareDemoDir(dir string) (abs string, unlock func(), err error) {
 	if abs, err = filepath.Abs(dir); err != nil {
 		return "", nil, fmt.Errorf("resolve directory %s: %w", dir, err)
-	}
-	if escaped := (&url.URL{Path: abs}).EscapedPath(); escaped != abs {
-		return "", nil, outcome.Usagef("--dir %s: table files would be written to %s; choose a path without spaces or other characters that URLs escape", dir, escaped)
 	}
 
 	entries, err := os.ReadDir(abs)

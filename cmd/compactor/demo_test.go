@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -20,7 +21,7 @@ import (
 func TestDemo(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()
-	dir := filepath.Join(t.TempDir(), "demo")
+	dir := filepath.Join(t.TempDir(), "my démo #1?a=100%+%20")
 	invoke := func(args ...string) (int, string) {
 		var stdout, stderr bytes.Buffer
 		err := run(context.Background(), cmdline.Env{
@@ -42,7 +43,9 @@ func TestDemo(t *testing.T) {
 
 		for line := range strings.Lines(out[strings.Index(out, "Try next:"):]) {
 			if args, ok := strings.CutPrefix(strings.TrimSpace(line), "compactor "); ok {
-				code, output := invoke(strings.Fields(args)...)
+				words, err := exec.Command("sh", "-c", `printf '%s\n' `+args).Output()
+				require.NoError(t, err)
+				code, output := invoke(strings.Split(strings.TrimSpace(string(words)), "\n")...)
 				require.Equal(t, 0, code, "%s: %s", args, output)
 			}
 		}

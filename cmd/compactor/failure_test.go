@@ -86,21 +86,6 @@ func TestSignal_DuringStartup(t *testing.T) {
 	require.Equal(t, 143, cmdline.ExitCode(err), "%v", err)
 }
 
-// A directory name that needs URL escaping is rejected before anything is created.
-func TestDemo_RejectsDirectoryThatNeedsEscaping(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	for _, name := range []string{"my demo", "a#b", "a?b", "ä"} {
-		r := (&fixture{t: t, env: map[string]string{}}).compactor("demo", "--dir", filepath.Join(dir, name))
-		require.Equal(t, 2, r.code, "%s: %s", name, r.stderr)
-		require.Contains(t, r.stderr, "--dir")
-	}
-
-	entries, err := os.ReadDir(dir)
-	require.NoError(t, err)
-	require.Empty(t, entries)
-}
-
 // The demo uses its own directory even if environment variables configure another catalog.
 func TestDemo_IgnoresEnvironment(t *testing.T) {
 	testenv.Integration(t)

@@ -18,7 +18,9 @@ import (
 // maintenance.
 func TestPictures(t *testing.T) {
 	config, cat := newEmbeddedCatalog(t)
-	require.NoError(t, demo.Build(storetest.Context(t.Context(), cat.Store()), cat.Client(), demo.Ident()))
+	_, err := demo.Create(storetest.Context(t.Context(), cat.Store()), cat.Client(), demo.Ident())
+	require.NoError(t, err)
+	require.NoError(t, demo.Fill(t.Context(), cat, demo.Ident()))
 
 	page := filepath.Join(t.TempDir(), "health.html")
 	f := &fixture{t: t, env: map[string]string{}}

@@ -10,7 +10,6 @@ import (
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
-	"github.com/apache/arrow-go/v18/arrow/memory"
 	"github.com/apache/iceberg-go"
 	icebergcatalog "github.com/apache/iceberg-go/catalog"
 	"github.com/apache/iceberg-go/table"
@@ -43,85 +42,73 @@ func schema() *iceberg.Schema {
 	)
 }
 
-// Tag is the name of the tag that Build creates.
+// Tag is the name of the tag that Fill creates.
 const Tag = "half-way"
 
-// Build creates the namespace and the table, which must not exist. It appends [Files] small files
-// in [Commits] snapshots, tags the middle snapshot, and then adds position deletes. The warehouse
-// must be local. Build does not clean up after an error.
-func Build(ctx context.Context, cat icebergcatalog.Catalog, ident table.Identifier) error {
+// Create creates the namespace and the empty table, which must not exist.
+func Create(ctx context.Context, cat icebergcatalog.Catalog, ident table.Identifier, opts ...icebergcatalog.CreateTableOpt) (*table.Table, error) {
 	if err := cat.CreateNamespace(ctx, ident[:len(ident)-1], nil); err != nil {
-		return fmt.Errorf("create namespace of %v: %w", ident, err)
+		return nil, fmt.Errorf("create namespace of %v: %w", ident, err)
 	}
 
 	spec := iceberg.NewPartitionSpec(iceberg.PartitionField{
-		SourceIDs: []int{2}, FieldID: 1000, Name: "region", Transform: iceberg.IdentityTransform{},
+		SourceIDs: []int{2}, FieldID: iceberg.PartitionDataIDStart, Name: "region", Transform: iceberg.IdentityTransform{},
 	})
-	tbl, err := cat.CreateTable(ctx, ident, schema(), icebergcatalog.WithPartitionSpec(&spec),
+	opts = append(opts, icebergcatalog.WithPartitionSpec(&spec),
 		icebergcatalog.WithProperties(iceberg.Properties{table.WriteDeleteModeKey: table.WriteModeMergeOnRead}))
+	tbl, err := cat.CreateTable(ctx, ident, schema(), opts...)
 	if err != nil {
-		return fmt.Errorf("create table %v: %w", ident, err)
+		return nil, fmt.Errorf("create table %v: %w", ident, err)
+	}
+	return tbl, nil
+}
+
+// Fill appends [Files] small files in [Commits] snapshots to the table of Create, tags the middle snapshot,
+// and then adds position deletes. It does not clean up after an error.
+func Fill(ctx context.Context, cat table.CatalogIO, ident table.Identifier) error {
+	w, err := newWriter(ctx, cat, ident)
+	if err != nil {
+		return err
 	}
 
+	paths := make([]string, Files)
 	for commit := range Commits {
-		if tbl, err = appendFiles(ctx, tbl, commit); err != nil {
-			return err
+		for i := range Files / Commits {
+			file := commit*Files/Commits + i
+			region := Regions()[file%len(Regions())]
+			if paths[file], err = w.writeFile(iceberg.EntryContentData, region, func(b *array.RecordBuilder) { addRows(b, file, region) }); err != nil {
+				return fmt.Errorf("write data file %d: %w", file, err)
+			}
 		}
+
+		var tags []string
 		if commit == Commits/2 {
-			if tbl, err = tagHead(ctx, tbl, cat, Tag); err != nil {
-				return err
-			}
+			tags = []string{Tag}
+		}
+		if err := w.commit(ctx, table.OpAppend, iceberg.ManifestContentData, tags...); err != nil {
+			return fmt.Errorf("commit %d: %w", commit, err)
 		}
 	}
 
-	// Delete some rows, so that the table has position deletes.
-	var ids []int64
-	for id := int64(deleteRemainder); id < Files*RowsPerFile; id += deleteModulus {
-		ids = append(ids, id)
-	}
-	if _, err := tbl.Delete(ctx, iceberg.IsIn(iceberg.Reference("id"), ids...), nil); err != nil {
-		return fmt.Errorf("delete %d rows: %w", len(ids), err)
-	}
-	return nil
-}
-
-// appendFiles commits the next Files/Commits files as one snapshot.
-func appendFiles(ctx context.Context, tbl *table.Table, commit int) (*table.Table, error) {
-	sc, err := table.SchemaToArrowSchema(tbl.Schema(), nil, true, false)
-	if err != nil {
-		return nil, fmt.Errorf("arrow schema: %w", err)
-	}
-
-	var added []iceberg.DataFile
-	for i := range Files / Commits {
-		file := commit*Files/Commits + i
-		batches := func(yield func(arrow.RecordBatch, error) bool) { yield(newBatch(sc, file), nil) }
-		for df, err := range table.WriteRecords(ctx, tbl, sc, batches) {
-			if err != nil {
-				return nil, fmt.Errorf("write file %d: %w", file, err)
+	for i, region := range Regions() {
+		_, err := w.writeFile(iceberg.EntryContentPosDeletes, region, func(b *array.RecordBuilder) {
+			for id := deleteRemainder; id < Files*RowsPerFile; id += deleteModulus {
+				if file := id / RowsPerFile; file%len(Regions()) == i {
+					b.Field(0).(*array.StringBuilder).Append(paths[file])
+					b.Field(1).(*array.Int64Builder).Append(int64(id % RowsPerFile))
+				}
 			}
-			added = append(added, df)
+		})
+		if err != nil {
+			return fmt.Errorf("write deletes of region %s: %w", region, err)
 		}
 	}
-
-	tx := tbl.NewTransaction()
-	if err := tx.AddDataFiles(ctx, added, nil); err != nil {
-		return nil, fmt.Errorf("add files of commit %d: %w", commit, err)
-	}
-	next, err := tx.Commit(ctx)
-	if err != nil {
-		return nil, fmt.Errorf("commit %d: %w", commit, err)
-	}
-	return next, nil
+	return w.commit(ctx, table.OpDelete, iceberg.ManifestContentDeletes)
 }
 
-// newBatch generates the rows of one file, all in the same region.
-func newBatch(sc *arrow.Schema, file int) arrow.RecordBatch {
+// addRows generates the rows of one file, all in the same region.
+func addRows(b *array.RecordBuilder, file int, region string) {
 	rng := rand.New(rand.NewPCG(seed, uint64(file))) //nolint:gosec // Sample data, not secrets.
-	b := array.NewRecordBuilder(memory.DefaultAllocator, sc)
-	defer b.Release()
-
-	region := Regions()[file%len(Regions())]
 	words := []string{"late", "paid", "open", "returned", "gift", "express"}
 	for i := range RowsPerFile {
 		id := int64(file*RowsPerFile + i)
@@ -136,19 +123,6 @@ func newBatch(sc *arrow.Schema, file int) arrow.RecordBatch {
 		}
 		b.Field(4).(*array.StringBuilder).Append(words[rng.IntN(len(words))])
 	}
-	return b.NewRecordBatch()
-}
-
-func tagHead(ctx context.Context, tbl *table.Table, cat icebergcatalog.Catalog, tag string) (*table.Table, error) {
-	update := table.NewSetSnapshotRefUpdate(tag, tbl.CurrentSnapshot().SnapshotID, table.TagRef, 0, 0, 0)
-	if _, _, err := cat.CommitTable(ctx, tbl.Identifier(), nil, []table.Update{update}); err != nil {
-		return nil, fmt.Errorf("tag %s: %w", tag, err)
-	}
-	next, err := cat.LoadTable(ctx, tbl.Identifier())
-	if err != nil {
-		return nil, fmt.Errorf("load %v: %w", tbl.Identifier(), err)
-	}
-	return next, nil
 }
 
 // Fingerprint is a row count and the sum of the rows' 128-bit hashes. It does not depend on row

@@ -82,7 +82,9 @@ func runSmoke(t *testing.T, s settings) {
 	j.cat = s.openCatalog(t)
 	ctx, name := storetest.Context(t.Context(), j.cat.Store()), strings.Join(j.ident, ".")
 	t.Logf("creating %s", name)
-	require.NoError(t, demo.Build(ctx, j.cat.Client(), j.ident))
+	_, err := demo.Create(ctx, j.cat.Client(), j.ident)
+	require.NoError(t, err)
+	require.NoError(t, demo.Fill(ctx, j.cat, j.ident))
 	before := j.loadState(t)
 	require.Equal(t, []int{500, 3, 21, 197938}, []int{len(before.data), len(before.deletes), before.snapshots, int(before.rows.Rows)})
 
