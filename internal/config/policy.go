@@ -224,9 +224,11 @@ func (k *key) property(props map[string]string) (name, raw string, ok bool) {
 	return "", "", false
 }
 
-// assignProperty stores a property in p if its value is valid.
+// assignProperty stores a property in p if its value is valid. Iceberg's own properties have no limits in
+// Iceberg Java, so a positive value outside the key's range is valid too.
 func (k *key) assignProperty(p *Policy, name, raw string) error {
-	if k.unit == "ms" && name != propertyName(k.name) {
+	isIcebergs := name != propertyName(k.name)
+	if isIcebergs && k.unit == "ms" {
 		n, err := strconv.ParseInt(strings.TrimSpace(raw), 10, 64)
 		if err != nil || n < 0 {
 			return fmt.Errorf("%q is not a number of milliseconds", raw)
@@ -234,7 +236,15 @@ func (k *key) assignProperty(p *Policy, name, raw string) error {
 
 		// Huge values, which conventionally mean "never", are clamped to 100 years.
 		maxMillis := int64(36500 * day / time.Millisecond)
-		raw = Duration(time.Duration(min(n, maxMillis)) * time.Millisecond).String()
+		return parseInto(k.field(p), Duration(time.Duration(min(n, maxMillis))*time.Millisecond).String())
+	}
+	if n, err := strconv.ParseInt(raw, 10, 64); isIcebergs && err == nil && n > 0 {
+		if low, ok := k.parseBound(k.low); ok && float64(n) < low {
+			raw = k.low
+		}
+		if high, ok := k.parseBound(k.high); ok && float64(n) > high {
+			raw = k.high
+		}
 	}
 
 	candidate := k.newValue()

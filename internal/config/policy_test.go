@@ -7,8 +7,10 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -299,4 +301,18 @@ func TestPolicy_PropertiesReplaceContradictingDefaults(t *testing.T) {
 func TestPolicy_PropertyCannotOpenLocations(t *testing.T) {
 	c := mustLoad(t, yamlSource(minimalYAML))
 	assert.Empty(t, c.PolicyFor("a.b", map[string]string{"compactor.expire.locations": "s3://other/b"}).Expire.Locations)
+}
+
+func TestPolicy_IcebergPropertiesOutsideRange(t *testing.T) {
+	for millis, size := range map[time.Duration]string{0: "1", 1: "9223372036854775807", 999: "100"} {
+		owner, invalid := policyOfProperties(map[string]string{
+			"history.expire.max-snapshot-age-ms": strconv.Itoa(int(millis)), "write.target-file-size-bytes": size, "commit.manifest.target-size-bytes": size,
+		})
+		require.Empty(t, invalid)
+		require.EqualValues(t, millis*time.Millisecond, owner.Policy.Expire.OlderThan)
+		require.Contains(t, []string{"1KiB", "64GiB"}, owner.Policy.Compact.TargetFileSize.String())
+	}
+
+	_, invalid := policyOfProperties(map[string]string{"compactor.expire.older-than": "1ms", "compactor.compact.target-file-size": "1"})
+	require.Len(t, invalid, 2)
 }
