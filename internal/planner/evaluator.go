@@ -9,6 +9,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/iceberg/property"
 	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/iceberg/support"
 	"compactor/internal/outcome"
@@ -22,10 +23,11 @@ const reasonDuplicate = "the snapshot lists the data file more than once, so rew
 // evaluator judges the data files of a snapshot one by one: whether each is a candidate, and whether it can be
 // rewritten.
 type evaluator struct {
-	snapshot *snapshot.Snapshot
-	options  Options
-	specs    manifest.Specs
-	schema   *iceberg.Schema
+	snapshot   *snapshot.Snapshot
+	options    Options
+	specs      manifest.Specs
+	schema     *iceberg.Schema
+	properties iceberg.Properties
 
 	highestRatio float64 // of deleted rows, in the files that were evaluated
 
@@ -51,6 +53,14 @@ func (v *evaluator) evaluate(e *snapshot.Entry) (snapshot.File, mark, error) {
 	tooMany := o.DeleteFileThreshold > 0 && applied.FileCount() >= o.DeleteFileThreshold
 	backlog := len(applied.Positional)+len(applied.Equality) > 0 && v.hasBacklog(e, applied)
 	m.tooManyDeletes = tooMany || backlog || deleted > 0 && deleteRatio >= o.DeleteRatioThreshold
+
+	// ColdFront leaves the order and the row group limit to compaction. An output has both, so no file is
+	// rewritten twice for its layout. A file without split offsets counts as one row group.
+	m.lacksLayout = v.properties[property.ColdFrontSortKey] != "" && !IsOutput(e)
+	if m.lacksLayout {
+		limit := int64(v.properties.GetInt(table.ParquetRowGroupLimitKey, 0))
+		m.longRowGroups = limit > 0 && e.File.Count()/int64(max(1, len(e.File.SplitOffsets()))) > limit
+	}
 	return snapshot.File{Data: e.File, SequenceNumber: e.Sequence, FirstRowID: e.File.FirstRowID(), Entry: e, Applied: applied}, m, nil
 }
 
@@ -64,7 +74,7 @@ func (v *evaluator) highestDeleteRatio() float64 {
 
 // isCandidate reports whether a file is selected regardless of its overlap with others.
 func (v *evaluator) isCandidate(m mark) bool {
-	return v.options.RewriteAll || m.small || m.large || m.tooManyDeletes
+	return v.options.RewriteAll || m.small || m.large || m.tooManyDeletes || m.longRowGroups
 }
 
 func (v *evaluator) hasBacklog(e *snapshot.Entry, applied snapshot.Applied) bool {

@@ -63,6 +63,8 @@ type mark struct {
 	liveBytes                    int64 // estimated size of the rows that are not deleted
 	small, large, tooManyDeletes bool
 	overlaps                     bool // selected because it overlaps too many files
+	lacksLayout                  bool // not known to have the layout that coldfront.sort-key requires
+	longRowGroups                bool // known to lack it, which justifies a rewrite of this file alone
 
 	span rowsort.Range // in the group's order; the entries of a later snapshot do not have it
 }
@@ -134,6 +136,8 @@ func (g *Group) evaluate() string {
 		return ""
 	case g.options.RewriteAll:
 		return "all files were requested"
+	case slices.ContainsFunc(g.Files, func(f snapshot.File) bool { return g.markOf(f).longRowGroups }):
+		return "row groups exceed " + table.ParquetRowGroupLimitKey
 	case !progress:
 		return ""
 	case tooManyDeletes > 0:

@@ -95,7 +95,7 @@ func newEmptyPlan(tbl *table.Table, r Request, s *snapshot.Snapshot) *Plan {
 	p.Snapshot = s
 	p.Unused = s.Unused
 	p.Malformed = s.Malformed
-	p.files = &evaluator{snapshot: s, options: r.Options, specs: manifest.NewSpecs(tbl.Metadata()), schema: tbl.Schema()}
+	p.files = &evaluator{snapshot: s, options: r.Options, specs: manifest.NewSpecs(tbl.Metadata()), schema: tbl.Schema(), properties: tbl.Properties()}
 	return p
 }
 

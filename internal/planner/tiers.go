@@ -66,11 +66,11 @@ func (g *Group) pickTier(addedAt func(*snapshot.Entry) time.Time) Postponed {
 	liveBytes := func(f snapshot.File) int64 { return g.markOf(f).liveBytes }
 	merge, leave := SplitByTier(g.Files, liveBytes)
 
-	// A file that is oversized or has too many deletes cannot wait. Since it is rewritten in any case, all
-	// smaller files join it.
+	// A file that is oversized, has too many deletes or lacks the table's layout cannot wait. Since it is
+	// rewritten in any case, all smaller files join it.
 	required := int64(-1)
 	for _, f := range leave {
-		if m := g.markOf(f); m.large || m.tooManyDeletes {
+		if m := g.markOf(f); m.large || m.tooManyDeletes || m.lacksLayout {
 			required = max(required, m.liveBytes)
 		}
 	}
