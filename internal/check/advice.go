@@ -74,6 +74,8 @@ func (r *Report) fixOrRestore(f Finding, restore string) string {
 		return r.moveBack(f)
 	case f.Kind == MisplacedDelete && f.Severity == Warning:
 		return "if deleted rows have returned, delete them again; otherwise no action is needed"
+	case f.Kind == LostDelete:
+		return "delete the rows again; after an update, delete their old versions; this warning ends when the snapshot or its parent expires"
 	case f.Kind == WrongTotals && f.Severity == Warning:
 		return "if rows are missing, roll back before snapshots expire; otherwise no action is needed"
 	case f.FileType == MetadataFile:

@@ -24,6 +24,7 @@ const (
 	Unrewritable      Kind = "unrewritable" // The file can be decoded, but compaction rejects it as corrupt.
 	InvalidEntry      Kind = "invalid-entry"
 	MisplacedDelete   Kind = "misplaced-delete" // If repairable, sets Finding.Actual or Finding.PartitionValues.
+	LostDelete        Kind = "lost-delete"
 	WrongCounts       Kind = "wrong-manifest-counts"
 	WrongSummary      Kind = "wrong-partition-summary"
 	WrongTotals       Kind = "wrong-snapshot-totals"
@@ -43,7 +44,7 @@ const (
 // Kinds returns every Kind.
 func Kinds() []Kind {
 	return []Kind{
-		Missing, Corrupt, WrongSize, WrongRecordCount, WrongMetrics, WrongPartition, WrongIndex, WrongOffsets, Unrewritable, InvalidEntry, MisplacedDelete,
+		Missing, Corrupt, WrongSize, WrongRecordCount, WrongMetrics, WrongPartition, WrongIndex, WrongOffsets, Unrewritable, InvalidEntry, MisplacedDelete, LostDelete,
 		WrongCounts, WrongSummary, WrongTotals, Duplicate, MultipleVectors, OverlappingRowIDs, StalePointer, CopiedMetadata, MovedLocation,
 		SharedFiles, SharedLocation, HistoryGap, UnfinishedRepair, Unchecked,
 	}

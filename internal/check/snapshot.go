@@ -35,6 +35,7 @@ type walk struct {
 	src     *source
 	opts    Options
 	auditor *manifest.Auditor
+	lost    *lostDeletes
 
 	previous        map[string]*manifestResult // by path
 	brokenManifests map[string]bool
@@ -45,7 +46,7 @@ type walk struct {
 
 func newWalk(src *source, o Options) *walk {
 	return &walk{
-		src: src, opts: o, auditor: manifest.NewAuditor(src.files, src.info.tbl.Metadata()),
+		src: src, opts: o, auditor: manifest.NewAuditor(src.files, src.info.tbl.Metadata()), lost: newLostDeletes(src),
 		brokenManifests: map[string]bool{}, verdicts: map[int64]Status{}, behindGap: map[int64]bool{},
 	}
 }
@@ -94,6 +95,9 @@ func (w *walk) check(ctx context.Context, list manifestList) ([]Finding, error) 
 	findings := slices.Clone(list.findings)
 	if !w.opts.OnlyFiles {
 		findings = slices.Concat(findings, findDuplicates(ctx, w.src, listed), findMisplacedDeletes(ctx, w.src, distinct), findOverlappingRowIDs(ctx, w.src, distinct))
+	}
+	if !w.opts.OnlyFiles && !w.opts.metadataOnly {
+		findings = append(findings, w.lost.find(ctx, distinct)...)
 	}
 	for i, m := range list.manifests {
 		findings = append(findings, checkListRecord(w.src.info, m, listed[i])...)
