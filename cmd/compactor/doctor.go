@@ -94,7 +94,17 @@ func (d doctorSetup) OpenClaim(ctx context.Context) (claim.Mode, error) {
 	if err := d.session.OpenClaim(ctx, 0); err != nil {
 		return "", runner.ClassifyClaimError(err)
 	}
-	return d.session.Runner.Claimer.Mode(), nil
+
+	// ColdFront checks its mesh, such as the peers' replication slots, only when it is asked for a claim.
+	claimer := d.session.Runner.Claimer
+	if claimer.Mode() != claim.ModeColdFront {
+		return claimer.Mode(), nil
+	}
+	held, err := claimer.Acquire(ctx, claim.Key{Namespace: []string{"_compactor"}, Table: "doctor"}, claim.AcquireOptions{})
+	if err == nil {
+		err = held.Release(ctx)
+	}
+	return claim.ModeColdFront, runner.ClassifyClaimError(err)
 }
 
 func (d doctorSetup) OpenCatalog(ctx context.Context, o catalog.Options) (*catalog.Catalog, error) {

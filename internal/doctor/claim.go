@@ -13,7 +13,7 @@ import (
 	"compactor/pkg/claim"
 )
 
-// checkClaim connects to the claim backend as a run would, without acquiring a claim.
+// checkClaim connects to the claim backend as a run would, without claiming any table.
 func (d *doctor) checkClaim(ctx context.Context) {
 	ctx, cancel := d.withTimeout(ctx)
 	defer cancel()

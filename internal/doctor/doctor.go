@@ -1,5 +1,5 @@
 // Package doctor checks that compactor can reach and use its configuration, the claim backend, the catalog
-// and the object store. It acquires no claim and changes no table. Every finding has a remedy.
+// and the object store. It neither claims nor changes any table. Every finding has a remedy.
 package doctor
 
 import (

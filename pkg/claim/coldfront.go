@@ -1,6 +1,7 @@
 package claim
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -326,7 +327,7 @@ func (s *pgServer) classifyColdFront(err error) error {
 	case ok && pgErr.Code == insufficientPrivilege:
 		return &SetupError{What: "ColdFront's claim function lacks a required privilege", Where: s.address, Hint: "grant that privilege to the role", Err: err}
 	case ok && pgErr.Code == raiseException:
-		return &SetupError{What: "ColdFront rejected the claim", Where: s.address, Hint: pgErr.Hint, Err: err}
+		return &SetupError{What: "ColdFront rejected the claim", Where: s.address, Hint: cmp.Or(pgErr.Hint, "correct ColdFront's mesh setup; its own writes fail in the same way"), Err: err}
 	}
 	return err
 }
