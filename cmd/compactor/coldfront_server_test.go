@@ -2,6 +2,7 @@ package main
 
 import (
 	"net/url"
+	"os"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -246,4 +247,50 @@ func TestColdFrontServer_AdoptedTableOnMesh(t *testing.T) {
 	r = f.compactor(args...)
 	require.Contains(t, r.stderr, "compactor: "+f.name()+" — nothing to compact", "an Iceberg table precedes a view")
 	require.Contains(t, r.stderr, "uses another Iceberg table")
+}
+
+func TestColdFrontServer_LeavesReadOnlyTable(t *testing.T) {
+	t.Parallel()
+	f, fake := newColdFrontNode(t, claimtest.InstallColdFront)
+	tabletest.AppendFiles(t, f.create(), 6, 10)
+	fake.Exec(t, "DELETE FROM coldfront.tiered_views")
+	fake.Register(t, "app", "adopted", "ice."+strings.ToUpper(f.name()))
+	fake.Exec(t, "UPDATE coldfront.tiered_views SET is_writable = false")
+	dsn := f.coldFrontRole()
+	file := filepath.Join(t.TempDir(), "policy.yaml")
+	run := func(policy string, args ...string) string {
+		t.Helper()
+		require.NoError(t, os.WriteFile(file, []byte(policy), 0o600))
+		r := f.compactor(append([]string{"--dsn", dsn, "--config", file, "--verbose"}, args...)...)
+		require.Zero(t, r.code, r.stderr)
+		return r.stdout + r.stderr
+	}
+
+	const policy = "defaults: {expire: {enabled: true, older_than: 0s}, orphans: {enabled: true}}\n"
+	for _, command := range []string{"run", "run --dry-run", "run --claim-mode none", "expire", "orphans", "tasks", "--table"} {
+		require.Contains(t, run(policy, append(strings.Fields(command), f.name())...), "adopted the table read-only", command)
+	}
+	run(policy, "run", f.name()+"*")
+	require.Zero(t, f.commitCount())
+
+	run(policy+"tables: [{match: '*', disabled: false}]", "compact", f.name())
+	require.Len(t, tabletest.Files(t, f.load()), 1)
+
+	fake.Exec(t, "ALTER TABLE coldfront.tiered_views DROP is_writable") // as in a beta
+	run(policy, "run", f.name()+"*")
+	require.Len(t, f.load().Metadata().Snapshots(), 1)
+}
+
+func TestColdFrontServer_DoctorReportsRejectedClaim(t *testing.T) {
+	t.Parallel()
+	f, fake := newColdFrontNode(t, claimtest.InstallColdFrontMesh)
+	f.create()
+	args := []string{"doctor", "--dsn", f.coldFrontRole(), f.name()}
+	require.Contains(t, f.compactor(args...).stdout, "claims can be acquired")
+
+	fake.Exec(t, `CREATE OR REPLACE FUNCTION coldfront._claim_iceberg_lock(p_iceberg_table text) RETURNS bigint
+		LANGUAGE plpgsql AS $$ BEGIN RAISE EXCEPTION 'peer n2 has no slot'; END $$`)
+	r := f.compactor(args...)
+	require.Equal(t, 2, r.code, r.stdout)
+	require.Contains(t, r.stdout, "peer n2 has no slot")
 }

@@ -27,6 +27,9 @@ func Tasks(ctx context.Context, r *runner.Runner, ident table.Identifier, reques
 	if err := (runner.Tables{Names: []table.Identifier{ident}}).Validate(); err != nil {
 		return nil, err
 	}
+	if err := r.FindReadOnlyTables(ctx); err != nil {
+		return nil, err
+	}
 	t, err := r.Load(ctx, r.CanonicalName(ctx, ident))
 	if err != nil {
 		return nil, err

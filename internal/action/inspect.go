@@ -61,6 +61,9 @@ type inspector struct {
 func Inspect(ctx context.Context, r *runner.Runner, tables runner.Tables, estimateOrphans bool) (*Inspection, error) {
 	r.DryRun = true
 	selection, err := r.Select(ctx, tables)
+	if err == nil {
+		err = r.FindReadOnlyTables(ctx)
+	}
 	if err != nil {
 		return nil, err
 	}

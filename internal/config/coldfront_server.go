@@ -231,3 +231,16 @@ func (m *merger) configuresSection(section string) bool {
 	}
 	return false
 }
+
+// MayUseColdFront reports whether claim.postgres is a ColdFront server, or may turn out to be one.
+func (c *Config) MayUseColdFront() bool {
+	hasItsCatalog := c.Discovery.fromColdFront || c.Format == FormatColdFront
+	return c.Claim.Postgres != "" && (hasItsCatalog || c.Claim.Mode == modeColdFront || c.Claim.Mode == modeAuto)
+}
+
+// EnabledByEntry reports whether a tables entry sets "disabled" to false for a table. That overrides ColdFront's
+// read-only adoption.
+func (c *Config) EnabledByEntry(table string) bool {
+	disabled, origin := c.disabledBy(table, nil)
+	return !disabled && origin.Kind != FromDefault
+}

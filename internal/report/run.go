@@ -14,6 +14,8 @@ func notStartedReason(code result.Code) string {
 	switch code {
 	case result.TableDisabled:
 		return "table disabled by the configuration or the compactor.disabled property"
+	case result.TableReadOnly:
+		return "ColdFront has adopted the table read-only"
 	case result.StepDisabled:
 		return "disabled by the policy"
 	case result.TableDropped:

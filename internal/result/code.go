@@ -25,6 +25,7 @@ const (
 	Interrupted Code = iota // by the error that the step returned
 	NoSnapshot
 	TableDisabled
+	TableReadOnly
 	StepDisabled
 	TableDropped
 

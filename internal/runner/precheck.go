@@ -82,7 +82,7 @@ func (r *Runner) precheckTables(ctx context.Context, runs []*tableRun, j Job) {
 	concurrent, memory := r.PrecheckBudget(len(runs))
 	tooLarge := make([]bool, len(runs))
 	ForEachTable(concurrent, runs, func(i int, run *tableRun) {
-		if ctx.Err() != nil || outOfTime() || r.Config.Disabled(policyName(run.ident), nil) {
+		if _, disabled := r.tableDisabled(run.ident, nil); disabled || ctx.Err() != nil || outOfTime() {
 			return
 		}
 		tgt, err := r.LoadForPrecheck(ctx, run.ident, memory)

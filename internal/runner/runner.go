@@ -51,6 +51,8 @@ type Runner struct {
 	Index   *ownership.Index // receives the tables that are listed and loaded
 	Deletes *gc.Budget       // nil means no limit
 	causes  *sync.Map        // of the failures so far
+
+	readOnly claim.ReadOnlyTables // see FindReadOnlyTables
 }
 
 // NewRun returns a copy of r that has the state of one run, and whose configuration includes the options; see
@@ -177,6 +179,9 @@ func (r *Runner) Run(ctx context.Context, j Job) (*Report, error) {
 	}
 	var err error
 	if j.selection, err = r.Select(ctx, j.Tables); err != nil {
+		return nil, outcome.WithCancelCause(ctx, err)
+	}
+	if err := r.FindReadOnlyTables(ctx); err != nil {
 		return nil, outcome.WithCancelCause(ctx, err)
 	}
 	r.warnUnmatchedGlobs(j.selection)

@@ -22,12 +22,11 @@ import (
 // Disabled returns the result of a step that the configuration disables, and whether it does. It uses
 // only the table's metadata.
 func (t Target) Disabled(st Step) (_ result.Step, disabled bool) {
-	var code result.Code
+	code, isTableDisabled := t.Runner.tableDisabled(t.Table.Identifier(), t.Table.Properties())
 	switch {
 	case st.Recovers:
 		return result.Step{}, false
-	case t.isDisabled():
-		code = result.TableDisabled
+	case isTableDisabled:
 	case st.Enabled != nil && !*st.Enabled(&t.Policy) && t.ValidateProperties(st.Name+".enabled") == nil:
 		code = result.StepDisabled
 	default:

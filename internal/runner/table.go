@@ -44,8 +44,8 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, cu
 			out.Reason = report.StepsNotStarted(out, ErrMaxDuration)
 			break
 		}
-		if !st.Recovers && r.Config.Disabled(policyName(ident), nil) { // Check before loading, which may fail.
-			out.Steps = append(out.Steps, notStarted(st, result.TableDisabled))
+		if code, disabled := r.tableDisabled(ident, nil); disabled && !st.Recovers { // Check before loading, which may fail.
+			out.Steps = append(out.Steps, notStarted(st, code))
 			continue
 		}
 

@@ -104,10 +104,6 @@ func (t Target) ShortenedRetention(step string) []string {
 	return t.Runner.Config.ShortenedRetention(policyName(t.Table.Identifier()), t.Table.Properties(), step, t.Policy)
 }
 
-func (t Target) isDisabled() bool {
-	return t.Runner.Config.Disabled(policyName(t.Table.Identifier()), t.Table.Properties())
-}
-
 // warnAboutProperties logs the table properties that are invalid or not fully honored. It is called
 // once per table, before the first step.
 func (t Target) warnAboutProperties() {
@@ -115,7 +111,7 @@ func (t Target) warnAboutProperties() {
 	if err := t.ValidateProperties(""); err != nil {
 		log.Warn().Err(err).Msg("invalid table properties; the steps that depend on them will fail")
 	}
-	if t.isDisabled() {
+	if _, disabled := t.Runner.tableDisabled(t.Table.Identifier(), t.Table.Properties()); disabled {
 		return
 	}
 

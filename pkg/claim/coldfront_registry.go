@@ -27,6 +27,13 @@ func parseReference(ref string) (Key, bool) {
 	return Key{Namespace: parts[1 : len(parts)-1], Table: parts[len(parts)-1]}, true
 }
 
+// namesTable reports whether a reference names the table of key, ignoring quotes and case.
+func namesTable(ref string, key Key) bool {
+	named, ok := parseReference(ref)
+	sameNamespace := strings.EqualFold(strings.Join(named.Namespace, "."), strings.Join(key.Namespace, "."))
+	return ok && sameNamespace && strings.EqualFold(named.Table, key.Table)
+}
+
 // coldFrontReferences returns the strings that ColdFront's writers claim for a table, in the order in
 // which to claim them. For a table that is not registered, it returns the string under which ColdFront
 // would register it.
@@ -39,11 +46,7 @@ func (s *pgServer) coldFrontReferences(ctx context.Context, conn *pgx.Conn, key 
 		return nil, err
 	}
 
-	refs = slices.DeleteFunc(refs, func(ref string) bool {
-		named, ok := parseReference(ref)
-		sameNamespace := strings.EqualFold(strings.Join(named.Namespace, "."), strings.Join(key.Namespace, "."))
-		return !ok || !sameNamespace || !strings.EqualFold(named.Table, key.Table)
-	})
+	refs = slices.DeleteFunc(refs, func(ref string) bool { return !namesTable(ref, key) })
 	if len(refs) == 0 {
 		return []string{key.ColdFront("")}, nil
 	}
@@ -62,4 +65,36 @@ func (s *pgServer) registeredReferences(ctx context.Context, conn *pgx.Conn) ([]
 		return nil, s.queryError(err, "read coldfront.tiered_views", "SELECT ON coldfront.tiered_views")
 	}
 	return refs, nil
+}
+
+// coldFrontWritableSQL reads is_writable of the registry row v through JSON, because betas do not have that column.
+const coldFrontWritableSQL = `(to_jsonb(v) ->> 'is_writable' IS DISTINCT FROM 'false')`
+
+// ReadOnlyTables is the set of tables that ColdFront has adopted read-only. Other systems write them, and do
+// not acquire ColdFront's claim. The zero value is empty.
+type ReadOnlyTables struct{ refs []string }
+
+// Contains reports whether the set has the table of key, ignoring case.
+func (t ReadOnlyTables) Contains(key Key) bool {
+	return slices.ContainsFunc(t.refs, func(ref string) bool { return namesTable(ref, key) })
+}
+
+// FindReadOnlyTables reads ColdFront's registry through c, a result of [Open]. The set is empty in other modes
+// than [ModeColdFront]. It acquires no claim, and its errors are those of [ReadColdFrontSettings].
+func FindReadOnlyTables(ctx context.Context, c Claimer) (tables ReadOnlyTables, err error) {
+	opened, _ := c.(validatingClaimer)
+	coldFront, ok := opened.Claimer.(*coldFrontClaimer)
+	if !ok {
+		return tables, nil
+	}
+
+	s := coldFront.server
+	err = s.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+		const query = "SELECT ARRAY(SELECT iceberg_table::text FROM coldfront.tiered_views v WHERE iceberg_table IS NOT NULL AND NOT " + coldFrontWritableSQL + ")"
+		if err := conn.QueryRow(ctx, query).Scan(&tables.refs); err != nil {
+			return s.queryError(err, "read coldfront.tiered_views", "SELECT ON coldfront.tiered_views")
+		}
+		return nil
+	})
+	return tables, err
 }

@@ -48,9 +48,8 @@ const (
        use_ssl IS TRUE, coalesce(key_id, ''), coalesce(secret, ''), coalesce(connection_string, '')
   FROM coldfront.storage_secret WHERE name = 'cf_storage' OR (SELECT count(*) FROM coldfront.storage_secret) = 1`
 
-	// coldFrontViewSQL reads is_writable through JSON, because betas do not have that column.
 	coldFrontViewSQL = `SELECT coalesce(min(iceberg_table), '') FROM coldfront.tiered_views v
- WHERE schema_name = $1 AND relname = $2 AND to_jsonb(v) ->> 'is_writable' IS DISTINCT FROM 'false'`
+ WHERE schema_name = $1 AND relname = $2 AND ` + coldFrontWritableSQL
 )
 
 // ReadColdFrontSettings reads the catalog and the object store from a ColdFront server, which may be

@@ -1,0 +1,39 @@
+package runner
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/result"
+	"compactor/pkg/claim"
+)
+
+// FindReadOnlyTables disables the tables that ColdFront has adopted read-only, for the rest of the run. A run
+// without a claim backend, such as a dry run, must work without PostgreSQL, so it only tries.
+func (r *Runner) FindReadOnlyTables(ctx context.Context) (err error) {
+	claimer := r.Claimer
+	if hasBackend := claimer != nil && claimer.Mode() != claim.ModeNone; !hasBackend && r.Config.MayUseColdFront() {
+		claimer, err = claim.Open(ctx, claim.Config{Mode: claim.ModeColdFront, DSN: r.Config.Claim.Postgres.Reveal(), Holder: "compactor"})
+		if err != nil {
+			r.Log.Debug().Err(err).Msg("cannot check for tables that ColdFront has adopted read-only")
+			return nil
+		}
+		defer claimer.Close() //nolint:errcheck // It holds no claim.
+	}
+
+	if r.readOnly, err = claim.FindReadOnlyTables(ctx, claimer); err != nil {
+		return fmt.Errorf("find read-only tables: %w", ClassifyClaimError(err))
+	}
+	return nil
+}
+
+// tableDisabled reports whether and why a table is not maintained. props is nil until the table is loaded.
+func (r *Runner) tableDisabled(ident table.Identifier, props map[string]string) (_ result.Code, disabled bool) {
+	name := policyName(ident)
+	if r.readOnly.Contains(r.ClaimKey(ident, "")) && !r.Config.EnabledByEntry(name) {
+		return result.TableReadOnly, true
+	}
+	return result.TableDisabled, r.Config.Disabled(name, props)
+}
