@@ -110,14 +110,18 @@ func (h *harness) catalog() *catalog.Catalog {
 			Type: "rest", Name: "test", URI: h.lake.CatalogURI, Warehouse: h.lake.Warehouse,
 			Credential: h.lake.CatalogCredential(),
 		},
-		Storage: store.Options{S3: store.S3Options{
-			Endpoint: h.lake.S3Endpoint, Region: h.lake.Region,
-			AccessKeyID: h.lake.AccessKey, SecretAccessKey: h.lake.SecretKey, URLStyle: store.StylePath,
-		}},
+		Storage: h.storeOptions(),
 	})
 	require.NoError(h.t, err)
 	h.t.Cleanup(func() { require.NoError(h.t, cat.Close()) })
 	return cat
+}
+
+func (h *harness) storeOptions() store.Options {
+	return store.Options{S3: store.S3Options{
+		Endpoint: h.lake.S3Endpoint, Region: h.lake.Region,
+		AccessKeyID: h.lake.AccessKey, SecretAccessKey: h.lake.SecretKey, URLStyle: store.StylePath,
+	}}
 }
 
 // round is the part of the JSON report that covers the work done under a single claim.
