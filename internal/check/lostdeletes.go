@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"context"
 	"maps"
+	"math"
 	"slices"
 
+	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 	"github.com/zeebo/xxh3"
 
@@ -29,6 +31,19 @@ type danglingDelete struct {
 	sequence int64
 }
 
+// hintedTarget returns the data file of DuckDB's position deletes, or "". DuckDB records it in the bounds of the
+// metadata column _file, which other readers ignore.
+func hintedTarget(df iceberg.DataFile) string {
+	const fileFieldID = math.MaxInt32 - 1
+	if df.ContentType() != iceberg.EntryContentPosDeletes {
+		return ""
+	}
+	if lower := string(df.LowerBoundValues()[fileFieldID]); lower == string(df.UpperBoundValues()[fileFieldID]) {
+		return lower
+	}
+	return ""
+}
+
 func newLostDeletes(src *source) *lostDeletes {
 	l := &lostDeletes{src: src, writes: map[int64]*table.Snapshot{}, isLost: map[danglingDelete]bool{}}
 	for id, s := range src.info.snapshots {
@@ -43,17 +58,25 @@ func newLostDeletes(src *source) *lostDeletes {
 func (l *lostDeletes) find(ctx context.Context, manifests []*manifestResult) (findings []Finding) {
 	l.judge(ctx, l.unjudged(manifests))
 
-	isLost := func(r reference) bool { return l.isLost[danglingDelete{r.target, int64(r.sequence)}] }
-	hasLost := func(m *manifestResult) bool { return slices.ContainsFunc(m.references, isLost) }
-	if !slices.ContainsFunc(manifests, hasLost) {
+	lost := map[*manifestResult][]int{} // positions of entries
+	for _, m := range manifests {
+		for _, r := range slices.Concat(m.references, m.hints) {
+			if l.isLost[danglingDelete{r.target, int64(r.sequence)}] {
+				lost[m] = append(lost[m], r.position)
+			}
+		}
+	}
+	if len(lost) == 0 {
 		return nil
 	}
+
+	hasLost := func(m *manifestResult) bool { return lost[m] != nil }
 	failures := l.src.revisit(ctx, manifests, hasLost, func(m *manifestResult, e liveEntry) {
 		write := l.writes[e.Sequence]
 		isOriginal := write != nil && write.SnapshotID == e.snapshotID // A rewritten delete file keeps its sequence number.
-		if isOriginal && slices.ContainsFunc(m.references, func(r reference) bool { return r.position == e.Position && isLost(r) }) {
+		if isOriginal && slices.Contains(lost[m], e.Position) {
 			f := l.src.info.entrySubject(e).problem(LostDelete, "%s had already left the table when it was committed, so the deleted rows may still exist",
-				cmp.Or(TargetOf(e.file), "one of its data files"))
+				cmp.Or(TargetOf(e.file), hintedTarget(e.file), "one of its data files"))
 			findings = append(findings, f.asWarning())
 		}
 	})
@@ -67,7 +90,7 @@ func (l *lostDeletes) unjudged(manifests []*manifestResult) map[uint64][]int64 {
 		if m.tally == nil {
 			return nil // The live files are unknown.
 		}
-		for _, r := range m.references {
+		for _, r := range slices.Concat(m.references, m.hints) {
 			sequence := int64(r.sequence)
 			if _, isJudged := l.isLost[danglingDelete{r.target, sequence}]; !isJudged && l.writes[sequence] != nil {
 				dangling[r.target] = append(dangling[r.target], sequence)

@@ -88,7 +88,7 @@ func TestColdFront_LostDelete(t *testing.T) {
 
 		commit(table.OpReplace, deletes)
 		commit(table.OpOverwrite, nil, manifest.AddedFile{File: deletes[0]})
-		require.True(t, warns())
+		require.True(t, warns(), "version %s, bounds %s", version, fmt.Sprint(deletes[0].LowerBoundValues()))
 
 		code, _, log := h.compactor("t", "expire", "--older-than", "0s")
 		require.Zero(t, code, log)
