@@ -138,14 +138,17 @@ func (l *lostDeletes) judge(ctx context.Context, dangling map[uint64][]int64) {
 func (l *lostDeletes) removeLive(ctx context.Context, s *table.Snapshot, dangling map[uint64][]int64, visited map[string]bool) bool {
 	list := l.src.readList(s, false)
 	var fresh []*manifestResult
+	unread := 0 // A truncated manifest may be readable.
 	for _, m := range list.manifests {
 		if !visited[m.FilePath()] && !manifest.HasDeletes(m) {
 			visited[m.FilePath()] = true
 			fresh = append(fresh, &manifestResult{ManifestFile: m})
+			unread += int(m.AddedDataFiles()) + int(m.ExistingDataFiles())
 		}
 	}
 	failures := l.src.revisit(ctx, fresh, func(*manifestResult) bool { return true }, func(_ *manifestResult, e liveEntry) {
 		delete(dangling, xxh3.HashString(IdentityOf(e.file)))
+		unread--
 	})
-	return len(list.findings)+len(failures) == 0
+	return len(list.findings)+len(failures) == 0 && unread <= 0
 }

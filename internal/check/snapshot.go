@@ -96,9 +96,6 @@ func (w *walk) check(ctx context.Context, list manifestList) ([]Finding, error) 
 	if !w.opts.OnlyFiles {
 		findings = slices.Concat(findings, findDuplicates(ctx, w.src, listed), findMisplacedDeletes(ctx, w.src, distinct), findOverlappingRowIDs(ctx, w.src, distinct))
 	}
-	if !w.opts.OnlyFiles && !w.opts.metadataOnly {
-		findings = append(findings, w.lost.find(ctx, distinct)...)
-	}
 	for i, m := range list.manifests {
 		findings = append(findings, checkListRecord(w.src.info, m, listed[i])...)
 	}
@@ -117,6 +114,9 @@ func (w *walk) check(ctx context.Context, list manifestList) ([]Finding, error) 
 		if statusOf(m.findings) == Broken {
 			w.brokenManifests[m.FilePath()] = true
 		}
+	}
+	if !w.opts.OnlyFiles && !w.opts.metadataOnly && statusOf(findings) == Intact { // Corruption can hide data files.
+		findings = append(findings, w.lost.find(ctx, distinct)...)
 	}
 	if err := w.src.coverage.stopReason(); err != nil {
 		findings = append(findings, list.subject.unchecked(err))
