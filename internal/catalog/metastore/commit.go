@@ -59,7 +59,7 @@ func (t *Tables) CommitTable(ctx context.Context, a *catalog.Attempt, reqs []tab
 	}
 
 	// The catalog must never point at a file that cannot be loaded.
-	if updated, err = table.ParseMetadataBytes(document); err != nil {
+	if updated, err = metadatajson.Parse(document); err != nil {
 		return nil, "", fmt.Errorf("validate new table metadata: %w", err)
 	}
 	next, err := metadatafile.NextLocation(updated, pointer.Location)

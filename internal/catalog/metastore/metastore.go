@@ -11,11 +11,11 @@ import (
 	"strings"
 
 	icecat "github.com/apache/iceberg-go/catalog"
-	icebergio "github.com/apache/iceberg-go/io"
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/catalog"
 	"compactor/internal/iceberg/metadatafile"
+	"compactor/internal/iceberg/metadatajson"
 	"compactor/internal/store/backends"
 	"compactor/internal/tablename"
 )
@@ -86,7 +86,11 @@ func (t *Tables) IsMetastore() bool { return true }
 
 // TableExists reports whether ident names a table.
 func (t *Tables) TableExists(ctx context.Context, ident table.Identifier) (bool, error) {
-	return t.client.CheckTableExists(ctx, ident) //nolint:wrapcheck // The caller ignores the error.
+	_, err := t.pointers.ReadPointer(ctx, ident)
+	if errors.Is(err, icecat.ErrNoSuchTable) {
+		return false, nil
+	}
+	return err == nil, err
 }
 
 // LoadTable always asks the catalog for a table's current version, but does not read the file of a
@@ -132,12 +136,15 @@ func (t *Tables) readTable(ctx context.Context, ident table.Identifier, location
 		files = files.WithReadLimit(limit)
 	}
 
-	tbl, err := table.NewFromLocation(ctx, ident, location, func(context.Context) (icebergio.IO, error) { return files, nil }, nil)
-	if errors.Is(err, table.ErrInvalidMetadataFormatVersion) {
-		document, readErr := metadatafile.Read(files, location)
-		return nil, errors.Join(catalog.ExplainFormatVersion(err, document), readErr)
+	document, err := metadatafile.Read(files, location)
+	if err != nil {
+		return nil, err
 	}
-	return tbl, err //nolint:wrapcheck // The caller names the file.
+	meta, err := metadatajson.Parse(document)
+	if err != nil {
+		return nil, catalog.ExplainFormatVersion(err, document)
+	}
+	return table.New(ident, meta, location, nil, nil), nil
 }
 
 // LoadHeader reads the start of a table's current metadata file.

@@ -7,6 +7,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/iceberg/metadatafile"
+	"compactor/internal/iceberg/metadatajson"
 	"compactor/internal/tablename"
 )
 
@@ -45,5 +46,5 @@ func (p *parsedTables) parse(ident table.Identifier, location string, document [
 	if last := p.last(ident); last != nil && last.MetadataLocation() == location {
 		return last.Metadata(), nil
 	}
-	return table.ParseMetadataBytes(document) //nolint:wrapcheck // The caller names the file.
+	return metadatajson.Parse(document)
 }

@@ -12,7 +12,9 @@ import (
 
 	"github.com/hashicorp/go-retryablehttp"
 
+	"compactor/internal/catalog"
 	"compactor/internal/catalog/httpapi"
+	"compactor/internal/iceberg/metadatajson"
 	"compactor/internal/store"
 )
 
@@ -74,11 +76,8 @@ func (t *transport) RoundTrip(req *http.Request) (*http.Response, error) {
 	}
 
 	t.lastHeaders.Store(&req.Header)
-	switch {
-	case a != nil:
-		return t.http.SendCommit(a, req)
-	case req.Method != http.MethodGet && req.Method != http.MethodHead:
-		return t.http.Send(req)
+	if a != nil || req.Method != http.MethodGet && req.Method != http.MethodHead {
+		return t.sendWrite(a, req)
 	}
 
 	resp, err := t.reads.RoundTrip(req)
@@ -95,6 +94,19 @@ func (t *transport) RoundTrip(req *http.Request) (*http.Response, error) {
 		return nil, err
 	}
 	return resp, nil
+}
+
+// sendWrite sends a request that changes the catalog, once. a is nil unless the request is a commit.
+func (t *transport) sendWrite(a *catalog.Attempt, req *http.Request) (resp *http.Response, err error) {
+	if a != nil {
+		resp, err = t.http.SendCommit(a, req)
+	} else {
+		resp, err = t.http.Send(req)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return bufferResponse(req, resp)
 }
 
 // Retry limits for read-only requests. Retries cover transient failures such as a server restart.
@@ -143,11 +155,16 @@ func (t *transport) sendBuffered(req *http.Request) (*http.Response, error) {
 	if header := requestedHeader(req); header != nil && resp.StatusCode == http.StatusOK {
 		return nil, readHeader(resp.Body, header)
 	}
+	return bufferResponse(req, resp)
+}
 
+// bufferResponse reads a response, and prepares any table metadata in it for iceberg-go's parser.
+func bufferResponse(req *http.Request, resp *http.Response) (*http.Response, error) {
 	body, err := readWithinLimit(req.Context(), resp.Body)
 	if err = errors.Join(err, resp.Body.Close()); err != nil {
 		return nil, fmt.Errorf("read response: %w", err)
 	}
+	body = metadatajson.StripResponse(body)
 	recordBody(req, body)
 	httpapi.ReplaceBody(resp, body)
 	return resp, nil

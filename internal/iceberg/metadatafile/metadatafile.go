@@ -13,6 +13,8 @@ import (
 	icebergio "github.com/apache/iceberg-go/io"
 	"github.com/apache/iceberg-go/table"
 	"github.com/klauspost/compress/zstd"
+
+	"compactor/internal/iceberg/metadatajson"
 )
 
 // Read returns the JSON in a table's metadata file. It detects compression from the file's
@@ -37,7 +39,7 @@ func Load(storage icebergio.IO, path string) (table.Metadata, error) {
 	if err != nil {
 		return nil, err
 	}
-	meta, err := table.ParseMetadataBytes(document)
+	meta, err := metadatajson.Parse(document)
 	if err != nil {
 		return nil, fmt.Errorf("read metadata file %s: %w", path, err)
 	}
