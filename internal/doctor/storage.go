@@ -75,6 +75,14 @@ func (d *doctor) resolveLocation(ctx context.Context) (string, *store.FS) {
 	return "", files
 }
 
+// accessRemedy returns grant only if err is a denial.
+func accessRemedy(err error, grant string) string {
+	if errors.Is(err, fs.ErrPermission) {
+		return grant
+	}
+	return "check the storage settings, the object store's log and any proxy in front of the store"
+}
+
 // checkMetadata reads the table's metadata file, as expiration and orphan removal do.
 func (d *doctor) checkMetadata(files *store.FS) {
 	location := d.table.MetadataLocation()
@@ -86,7 +94,7 @@ func (d *doctor) checkMetadata(files *store.FS) {
 	if end := files.CredentialsExpiration(); !end.IsZero() {
 		message += ", using vended credentials valid until " + end.UTC().Format(time.RFC3339)
 	}
-	if !d.record(componentStore, "read", err, message, "allow reading below the table's location (s3:GetObject)") {
+	if !d.record(componentStore, "read", err, message, accessRemedy(err, "allow reading below the table's location (s3:GetObject)")) {
 		return
 	}
 
@@ -117,7 +125,7 @@ func (d *doctor) checkListing(ctx context.Context, files *store.FS, prefix, obje
 			return
 		}
 		if err != nil {
-			d.fail(componentStore, name, err, "allow listing the bucket (s3:ListBucket); orphans needs it")
+			d.fail(componentStore, name, err, accessRemedy(err, "allow listing the bucket (s3:ListBucket); orphans needs it"))
 			return
 		}
 		if found = found || o.Path == object; found {
@@ -152,7 +160,7 @@ func (d *doctor) probePermissions(ctx context.Context, files *store.FS) {
 	}
 
 	content := []byte("Test object written by compactor doctor. It is safe to delete.\n")
-	if err := files.WriteFile(path, content); !d.record(componentStore, "write", err, path+" written", "allow writing (s3:PutObject)") {
+	if err := files.WriteFile(path, content); !d.record(componentStore, "write", err, path+" written", accessRemedy(err, "allow writing (s3:PutObject)")) {
 		if ctx.Err() != nil {
 			d.cleanUpProbe(ctx, files, path)
 		}
@@ -161,7 +169,7 @@ func (d *doctor) probePermissions(ctx context.Context, files *store.FS) {
 
 	switch got, err := files.ReadFile(path); {
 	case err != nil:
-		d.fail(componentStore, "read back", err, "allow reading (s3:GetObject)")
+		d.fail(componentStore, "read back", err, accessRemedy(err, "allow reading (s3:GetObject)"))
 	case !bytes.Equal(got, content):
 		d.add(componentStore, "read back", Error, fmt.Sprintf("%s differs from what was written", path), "do not use this object store until you have found the cause")
 	default:
@@ -180,7 +188,7 @@ func (d *doctor) probePermissions(ctx context.Context, files *store.FS) {
 	defer cancel()
 	_, err := files.DeleteFiles(cleanupCtx, []string{path})
 	if err != nil {
-		d.fail(componentStore, "delete", err, "allow deleting (s3:DeleteObject)")
+		d.fail(componentStore, "delete", err, accessRemedy(err, "allow deleting (s3:DeleteObject)"))
 		d.add(componentStore, "cleanup", Warning, path+" could not be deleted", "delete it by hand")
 		return
 	}

@@ -30,7 +30,7 @@ type S3Options struct {
 	URLStyle        string // one of the Style constants
 	CACert          string // PEM file with certificates to trust in addition to the system's; empty: AWS_CA_BUNDLE
 	// Interop enables compatibility with Google's S3 interoperability API and similar services. The
-	// Accept-Encoding header is not signed, and checksums are sent only when required.
+	// Accept-Encoding header is not signed, and uploads are checked with MD5.
 	Interop bool
 	// MaxAttempts is the maximum number of attempts per request; 0 means 6.
 	MaxAttempts int

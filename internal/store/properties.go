@@ -45,16 +45,10 @@ func UnsupportedProperty(name, value string) (advice string, unsupported bool) {
 	switch name {
 	case "s3.write.table-tag-enabled", "s3.write.namespace-tag-enabled":
 		return "new objects only get the tags in s3.write.tags.*", IsTrue(value)
-	case "s3.checksum-enabled":
-		return "uploads carry no Content-MD5 header", IsTrue(value)
 	case "s3.cross-region-access-enabled", "s3.use-arn-region-enabled":
 		return "set storage.s3.region to the bucket's region", IsTrue(value)
 	case "s3.access-grants.enabled", "glue.lakeformation-enabled":
 		return "give compactor's credentials direct access to the bucket", IsTrue(value)
-	case "s3.chunked-encoding-enabled":
-		return "set s3.compat-mode=true if the store rejects uploads", isFalse(value)
-	case "client.legacy-md5-plugin-enabled":
-		return "set s3.compat-mode=true if the store rejects uploads", IsTrue(value)
 	case "client.factory", "s3.client-factory-impl", "client.credentials-provider", "client.assume-role.arn":
 		return "configure the role or credential process in an AWS profile and set storage.s3.profile", value != ""
 	case "http-client.proxy-endpoint":

@@ -40,6 +40,8 @@ func TranslateError(err error) error {
 		return &store.Error{Kind: fs.ErrPermission, Err: err, Advice: hintCredentials}
 	case "PermanentRedirect", "AuthorizationHeaderMalformed", "IllegalLocationConstraintException":
 		return &store.Error{Err: err, Advice: "check the store's region and endpoint"}
+	case "BadDigest", "InvalidDigest", "XAmzContentSHA256Mismatch", "XAmzContentChecksumMismatch", "Md5Mismatch":
+		return fmt.Errorf("the object store received data that does not match its checksum: %w", err)
 	}
 
 	switch store.HTTPStatus(err) {

@@ -4,8 +4,6 @@ package s3
 import (
 	"bytes"
 	"context"
-	"crypto/md5"
-	"encoding/base64"
 	"errors"
 	"fmt"
 	"net/url"
@@ -28,6 +26,7 @@ type client struct {
 	api      *s3.Client
 	settings settings
 	server   *transport.Server
+	needsMD5 bool // the object store may ignore or reject CRC32
 }
 
 func (c *client) Stat(ctx context.Context, loc remote.Location) (store.Object, error) {
@@ -52,8 +51,9 @@ func (c *client) Get(ctx context.Context, from remote.Range) (remote.Response, e
 
 func (c *client) Put(ctx context.Context, loc remote.Location, body []byte) error {
 	o := &c.settings
+	contentMD5, crc := checksumHeaders(body, c.usesCRC32(loc.Bucket, false))
 	_, err := c.api.PutObject(ctx, &s3.PutObjectInput{
-		Bucket: &loc.Bucket, Key: &loc.Key, Body: bytes.NewReader(body),
+		Bucket: &loc.Bucket, Key: &loc.Key, Body: bytes.NewReader(body), ContentMD5: contentMD5, ChecksumCRC32: crc,
 		ServerSideEncryption: o.sse, SSEKMSKeyId: optional(o.sseKey), StorageClass: o.storageClass, ACL: o.acl, Tagging: optional(o.tags),
 	})
 	return err
@@ -66,8 +66,7 @@ func (c *client) Delete(ctx context.Context, loc remote.Location) error {
 
 func (c *client) List(ctx context.Context, q remote.Query) (page remote.Page, _ error) {
 	in := &s3.ListObjectsV2Input{Bucket: &q.Dir.Bucket, Prefix: &q.Dir.Key, ContinuationToken: optional(q.Token)}
-	isDirectoryBucket := strings.HasSuffix(q.Dir.Bucket, "--x-s3")
-	if !isDirectoryBucket { // It accepts only prefixes that end in a slash.
+	if !isDirectoryBucket(q.Dir.Bucket) { // It accepts only prefixes that end in a slash.
 		in.Prefix = new(q.Dir.Key + q.NamePrefix)
 	}
 	if q.Token == "" {
@@ -94,7 +93,7 @@ func (c *client) List(ctx context.Context, q remote.Query) (page remote.Page, _ 
 	if aws.ToBool(out.IsTruncated) {
 		page.Next = aws.ToString(out.NextContinuationToken)
 	}
-	page.CanSeek = !isDirectoryBucket && c.serverIs("AmazonS3", "MinIO", googleServer)
+	page.CanSeek = !isDirectoryBucket(q.Dir.Bucket) && c.serverIs("AmazonS3", "MinIO", googleServer)
 	return page, nil
 }
 
@@ -111,11 +110,16 @@ func (c *client) serverIs(products ...string) bool {
 // StartUpload creates a multipart upload. Its encryption also covers copied parts.
 func (c *client) StartUpload(ctx context.Context, loc remote.Location, withCopies bool) (remote.Upload, error) {
 	o := &c.settings
-	u := &upload{api: c.api, loc: loc, withCopies: withCopies}
-	out, err := c.api.CreateMultipartUpload(ctx, &s3.CreateMultipartUploadInput{
+	u := &upload{api: c.api, loc: loc, useCRC32: c.usesCRC32(loc.Bucket, withCopies)}
+	in := &s3.CreateMultipartUploadInput{
 		Bucket: &loc.Bucket, Key: &loc.Key,
 		ServerSideEncryption: o.sse, SSEKMSKeyId: optional(o.sseKey), StorageClass: o.storageClass, ACL: o.acl, Tagging: optional(o.tags),
-	}, u.configureChecksums)
+	}
+	if u.useCRC32 {
+		in.ChecksumAlgorithm = types.ChecksumAlgorithmCrc32
+	}
+
+	out, err := c.api.CreateMultipartUpload(ctx, in)
 	if err != nil {
 		return nil, err
 	}
@@ -125,44 +129,34 @@ func (c *client) StartUpload(ctx context.Context, loc remote.Location, withCopie
 
 // upload implements remote.Upload.
 type upload struct {
-	api        *s3.Client
-	loc        remote.Location
-	id         *string
-	withCopies bool
+	api      *s3.Client
+	loc      remote.Location
+	id       *string
+	useCRC32 bool
 
 	mu        sync.Mutex // guards completed; parts finish in any order
 	completed []types.CompletedPart
 }
 
-// configureChecksums disables checksums for an upload that may contain copied parts. An upload with
-// checksums needs one for every part, and some object stores return none for a copied part.
-func (u *upload) configureChecksums(o *s3.Options) {
-	if u.withCopies {
-		o.RequestChecksumCalculation = aws.RequestChecksumCalculationWhenRequired
-	}
-}
-
 func (u *upload) recordPart(part types.CompletedPart) {
+	if !u.useCRC32 {
+		part.ChecksumCRC32 = nil
+	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.completed = append(u.completed, part)
 }
 
 func (u *upload) PutPart(ctx context.Context, part int32, body []byte) error {
-	in := &s3.UploadPartInput{
+	contentMD5, crc := checksumHeaders(body, u.useCRC32)
+	out, err := u.api.UploadPart(ctx, &s3.UploadPartInput{
 		Bucket: &u.loc.Bucket, Key: &u.loc.Key, UploadId: u.id,
-		PartNumber: &part, Body: bytes.NewReader(body),
-	}
-	if u.withCopies {
-		sum := md5.Sum(body) //nolint:gosec // S3 uses MD5 to detect transmission errors, not tampering.
-		in.ContentMD5 = new(base64.StdEncoding.EncodeToString(sum[:]))
-	}
-
-	out, err := u.api.UploadPart(ctx, in, u.configureChecksums)
+		PartNumber: &part, Body: bytes.NewReader(body), ContentMD5: contentMD5, ChecksumCRC32: crc,
+	})
 	if err != nil {
 		return err
 	}
-	u.recordPart(types.CompletedPart{PartNumber: &part, ETag: out.ETag, ChecksumCRC32: out.ChecksumCRC32, ChecksumCRC64NVME: out.ChecksumCRC64NVME})
+	u.recordPart(types.CompletedPart{PartNumber: &part, ETag: out.ETag, ChecksumCRC32: out.ChecksumCRC32})
 	return nil
 }
 
@@ -176,7 +170,7 @@ func (u *upload) CopyPart(ctx context.Context, part int32, from remote.Range) er
 	if out.CopyPartResult == nil || out.CopyPartResult.ETag == nil {
 		return errMissingETag
 	}
-	u.recordPart(types.CompletedPart{PartNumber: &part, ETag: out.CopyPartResult.ETag})
+	u.recordPart(types.CompletedPart{PartNumber: &part, ETag: out.CopyPartResult.ETag, ChecksumCRC32: out.CopyPartResult.ChecksumCRC32})
 	return nil
 }
 

@@ -3,6 +3,7 @@
 package s3
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -135,7 +136,8 @@ func LoadAWSConfig(ctx context.Context, o store.S3Options) (aws.Config, error) {
 // newBackend creates an S3 client. If vended is not nil, it replaces the credentials in cfg.
 func (c *Connector) newBackend(cfg aws.Config, o settings, httpClient *http.Client, vended *VendedCredentials) (*Backend, error) {
 	// Unlike cfg, an S3 client also knows AWS_ENDPOINT_URL_S3 and the profile's services section.
-	customEndpoint := o.Endpoint != "" || s3.NewFromConfig(cfg).Options().BaseEndpoint != nil
+	endpoint := cmp.Or(o.Endpoint, aws.ToString(s3.NewFromConfig(cfg).Options().BaseEndpoint))
+	customEndpoint := endpoint != ""
 	lookUpRegion := cfg.Region == "" && !customEndpoint
 	if lookUpRegion && o.signer != "" {
 		return nil, errNoRegion
@@ -182,17 +184,19 @@ func (c *Connector) newBackend(cfg aws.Config, o settings, httpClient *http.Clie
 		so.UsePathStyle = o.URLStyle == store.StylePath || (o.URLStyle == store.StyleAuto && customEndpoint)
 		// Responses to range requests have no checksum to validate.
 		so.ResponseChecksumValidation = aws.ResponseChecksumValidationWhenRequired
-		if o.Interop || o.signer != "" {
-			so.RequestChecksumCalculation = aws.RequestChecksumCalculationWhenRequired
-		}
+		so.RequestChecksumCalculation = aws.RequestChecksumCalculationWhenRequired // See checksumHeaders.
 		if o.Interop {
 			so.APIOptions = append(so.APIOptions, leaveAcceptEncodingUnsigned)
 		}
 	})
 
-	b := &Backend{client: &client{api: api, settings: o, server: &limited.Server}}
+	// A store other than Amazon S3 may ignore CRC32. That is harmless without TLS, where the SDK signs the body.
+	mayIgnoreCRC32 := customEndpoint && !strings.HasPrefix(endpoint, "http://")
+	needsMD5 := mayIgnoreCRC32 || o.Interop || o.signer != "" || cfg.RequestChecksumCalculation == aws.RequestChecksumCalculationWhenRequired
+
+	b := &Backend{client: &client{api: api, settings: o, needsMD5: needsMD5, server: &limited.Server}}
 	b.Backend = remote.New(b.client, c.Options)
-	b.EqualParts = strings.Contains(o.Endpoint, ".r2.cloudflarestorage.com")
+	b.EqualParts = strings.Contains(endpoint, ".r2.cloudflarestorage.com")
 	return b, nil
 }
 

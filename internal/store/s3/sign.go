@@ -132,8 +132,8 @@ func (c *signingClient) attempt(req *http.Request, useCache bool) (*http.Respons
 }
 
 // encodeSignRequest returns the signing request for req. For a batch delete, it also consumes and
-// returns the body of req, because the catalog must see the object keys. Only X-Amz- headers have to
-// be signed. Omitting the others makes one signature valid for every range of an object.
+// returns the body of req, because the catalog must see the object keys. Only X-Amz- headers and the
+// checksum are signed. Omitting the others makes one signature valid for every range of an object.
 func (c *signingClient) encodeSignRequest(req *http.Request) (signRequest, body []byte, err error) {
 	payload := struct {
 		Region  string              `json:"region"`
@@ -143,7 +143,7 @@ func (c *signingClient) encodeSignRequest(req *http.Request) (signRequest, body 
 		Body    *string             `json:"body,omitempty"`
 	}{Region: c.region, URI: req.URL.String(), Method: req.Method, Headers: map[string][]string{}}
 	for name, values := range req.Header {
-		if strings.HasPrefix(name, "X-Amz-") {
+		if strings.HasPrefix(name, "X-Amz-") || name == "Content-Md5" {
 			payload.Headers[name] = values
 		}
 	}
