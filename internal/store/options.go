@@ -22,7 +22,7 @@ const (
 // fields are filled from the catalog's FileIO properties, and then from the AWS default chain.
 type S3Options struct {
 	Endpoint        string // URL with scheme; empty: AWS
-	Region          string // empty: from the environment; us-east-1 with an endpoint
+	Region          string // until the store names a bucket's own; empty: from the environment, or us-east-1
 	AccessKeyID     string // requires SecretAccessKey; empty: vended credentials or the default chain
 	SecretAccessKey string
 	SessionToken    string // requires AccessKeyID

@@ -45,7 +45,7 @@ func UnsupportedProperty(name, value string) (advice string, unsupported bool) {
 	switch name {
 	case "s3.write.table-tag-enabled", "s3.write.namespace-tag-enabled":
 		return "new objects only get the tags in s3.write.tags.*", IsTrue(value)
-	case "s3.cross-region-access-enabled", "s3.use-arn-region-enabled":
+	case "s3.use-arn-region-enabled":
 		return "set storage.s3.region to the bucket's region", IsTrue(value)
 	case "s3.access-grants.enabled", "glue.lakeformation-enabled":
 		return "give compactor's credentials direct access to the bucket", IsTrue(value)

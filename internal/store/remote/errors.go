@@ -38,7 +38,7 @@ func TranslateError(err error) error {
 		return &store.Error{Kind: fs.ErrPermission, Err: err, Advice: store.HintDenied}
 	case "InvalidAccessKeyId", "SignatureDoesNotMatch", "ExpiredToken", "InvalidToken", "AuthenticationFailed":
 		return &store.Error{Kind: fs.ErrPermission, Err: err, Advice: hintCredentials}
-	case "PermanentRedirect", "AuthorizationHeaderMalformed", "IllegalLocationConstraintException":
+	case "PermanentRedirect", "MovedPermanently", "TemporaryRedirect", "AuthorizationHeaderMalformed", "IllegalLocationConstraintException":
 		return &store.Error{Err: err, Advice: "check the store's region and endpoint"}
 	case "BadDigest", "InvalidDigest", "XAmzContentSHA256Mismatch", "XAmzContentChecksumMismatch", "Md5Mismatch":
 		return fmt.Errorf("the object store received data that does not match its checksum: %w", err)

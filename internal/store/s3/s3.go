@@ -5,6 +5,7 @@ package s3
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -40,6 +41,7 @@ type Connector struct {
 	Pool    *transport.Pool
 
 	backends backendCache
+	regions  sync.Map // see regionRouter
 }
 
 type backendCache struct {
@@ -138,13 +140,10 @@ func (c *Connector) newBackend(cfg aws.Config, o settings, httpClient *http.Clie
 	// Unlike cfg, an S3 client also knows AWS_ENDPOINT_URL_S3 and the profile's services section.
 	endpoint := cmp.Or(o.Endpoint, aws.ToString(s3.NewFromConfig(cfg).Options().BaseEndpoint))
 	customEndpoint := endpoint != ""
-	lookUpRegion := cfg.Region == "" && !customEndpoint
-	if lookUpRegion && o.signer != "" {
-		return nil, errNoRegion
+	if cfg.Region == "" && !customEndpoint && o.signer != "" { // A catalog signs only for its bucket's region.
+		return nil, errors.New("no S3 region is set: set storage.s3.region or AWS_REGION")
 	}
-	if cfg.Region == "" {
-		cfg.Region = "us-east-1"
-	}
+	cfg.Region = cmp.Or(cfg.Region, "us-east-1")
 	if o.role.arn != "" {
 		cfg.Credentials = o.role.assume(cfg)
 	}
@@ -167,20 +166,19 @@ func (c *Connector) newBackend(cfg aws.Config, o settings, httpClient *http.Clie
 		}
 	}
 
-	api := s3.NewFromConfig(cfg, func(so *s3.Options) {
+	router := &regionRouter{next: s3.NewDefaultEndpointResolverV2(), regions: &c.regions}
+	router.api = s3.NewFromConfig(cfg, func(so *s3.Options) {
 		if o.Endpoint != "" {
 			so.BaseEndpoint = aws.String(strings.TrimRight(o.Endpoint, "/"))
 		}
-		if lookUpRegion {
-			so.EndpointResolverV2 = &bucketRegionResolver{next: s3.NewDefaultEndpointResolverV2(), client: httpClient}
-		}
+		so.EndpointResolverV2 = router
 		if so.BaseEndpoint == nil { // These choose among AWS's own endpoints.
 			so.UseAccelerate = o.accelerate
 			if o.dualStack {
 				so.EndpointOptions.UseDualStackEndpoint = aws.DualStackEndpointStateEnabled
 			}
 		}
-		so.APIOptions = append(so.APIOptions, addRetryHistory)
+		so.APIOptions = append(so.APIOptions, addRetryHistory, router.addTo)
 		so.UsePathStyle = o.URLStyle == store.StylePath || (o.URLStyle == store.StyleAuto && customEndpoint)
 		// Responses to range requests have no checksum to validate.
 		so.ResponseChecksumValidation = aws.ResponseChecksumValidationWhenRequired
@@ -194,7 +192,7 @@ func (c *Connector) newBackend(cfg aws.Config, o settings, httpClient *http.Clie
 	mayIgnoreCRC32 := customEndpoint && !strings.HasPrefix(endpoint, "http://")
 	needsMD5 := mayIgnoreCRC32 || o.Interop || o.signer != "" || cfg.RequestChecksumCalculation == aws.RequestChecksumCalculationWhenRequired
 
-	b := &Backend{client: &client{api: api, settings: o, needsMD5: needsMD5, server: &limited.Server}}
+	b := &Backend{client: &client{api: router.api, settings: o, needsMD5: needsMD5, server: &limited.Server}}
 	b.Backend = remote.New(b.client, c.Options)
 	b.EqualParts = strings.Contains(endpoint, ".r2.cloudflarestorage.com")
 	return b, nil

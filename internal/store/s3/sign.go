@@ -58,7 +58,7 @@ func enableRemoteSigning(cfg *aws.Config, target string, sign store.Signer, next
 	cfg.Retryer = func() aws.Retryer { return signingRetryer{standard().(aws.RetryerV2)} }
 	cfg.Credentials = aws.AnonymousCredentials{}
 	cfg.APIOptions = append(cfg.APIOptions, v4.RemoveContentSHA256HeaderMiddleware, v4.RemoveComputePayloadSHA256Middleware)
-	cfg.HTTPClient = &signingClient{next: next, sign: sign, target: target, region: cfg.Region, cache: map[string]signature{}}
+	cfg.HTTPClient = &signingClient{next: next, sign: sign, target: target, cache: map[string]signature{}}
 	return nil
 }
 
@@ -80,7 +80,6 @@ type signingClient struct {
 	next   *transport.Client
 	sign   store.Signer
 	target string
-	region string
 
 	mu    sync.Mutex
 	cache map[string]signature
@@ -141,7 +140,7 @@ func (c *signingClient) encodeSignRequest(req *http.Request) (signRequest, body 
 		Method  string              `json:"method"`
 		Headers map[string][]string `json:"headers"`
 		Body    *string             `json:"body,omitempty"`
-	}{Region: c.region, URI: req.URL.String(), Method: req.Method, Headers: map[string][]string{}}
+	}{Region: routeFrom(req.Context()).region, URI: req.URL.String(), Method: req.Method, Headers: map[string][]string{}}
 	for name, values := range req.Header {
 		if strings.HasPrefix(name, "X-Amz-") || name == "Content-Md5" {
 			payload.Headers[name] = values
