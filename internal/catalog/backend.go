@@ -66,7 +66,7 @@ type Backend interface {
 	// LoadTable returns a table's current version and the configuration of its FileIO, which must not
 	// depend on table properties. The table's own FileIO is not used. For a missing table, the error wraps
 	// ErrNoSuchTable.
-	LoadTable(ctx context.Context, ident table.Identifier) (*table.Table, map[string]string, error)
+	LoadTable(ctx context.Context, ident table.Identifier) (*table.Table, store.Config, error)
 	// LoadHeader implements Catalog.LoadHeader.
 	LoadHeader(ctx context.Context, ident table.Identifier) (*metadatafile.Header, error)
 	// EntryID implements Catalog.EntryID.

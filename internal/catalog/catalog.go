@@ -106,7 +106,8 @@ func (c *Catalog) LoadTable(ctx context.Context, ident table.Identifier) (*table
 	}
 
 	tbl := loaded.table
-	files := &fileIOFactory{catalog: c, ident: ident, sem: semaphore.NewWeighted(1), loaded: loaded, allowLocal: c.isOnThisMachine(ctx, tbl)}
+	files := &fileIOFactory{catalog: c, ident: ident, sem: semaphore.NewWeighted(1), allowLocal: c.isOnThisMachine(ctx, tbl)}
+	files.adopt(loaded)
 	tbl = table.New(ident, tbl.Metadata(), tbl.MetadataLocation(), files.fs, c)
 	if !c.IsMetastore() {
 		return tbl, nil // The column defaults were resolved from the catalog's response.
@@ -135,7 +136,7 @@ func (c *Catalog) LoadHeader(ctx context.Context, ident table.Identifier) (*meta
 // loadedTable is the result of Backend.LoadTable.
 type loadedTable struct {
 	table         *table.Table
-	storageConfig map[string]string
+	storageConfig store.Config
 	receivedAt    time.Time
 }
 
@@ -146,7 +147,7 @@ func (c *Catalog) loadWithTimeout(ctx context.Context, ident table.Identifier) (
 	return RunCancelable(ctx, func() (loadedTable, error) {
 		tbl, storageConfig, err := c.backend.LoadTable(ctx, ident)
 		if err == nil {
-			c.warnIgnoredProperties(ctx, ident, tbl.Properties(), storageConfig)
+			c.warnIgnoredProperties(ctx, ident, tbl.Properties(), storageConfig.For(tbl.MetadataLocation()))
 		}
 		return loadedTable{table: tbl, storageConfig: storageConfig, receivedAt: time.Now()}, err
 	}, nil)

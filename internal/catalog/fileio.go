@@ -21,9 +21,9 @@ type fileIOFactory struct {
 	ident      table.Identifier
 	allowLocal bool // whether the table may refer to local files
 
-	sem    *semaphore.Weighted // a cancelable mutex that guards the fields below
-	loaded loadedTable         // source of the current properties and credentials
-	vended *s3.VendedCredentials
+	sem    *semaphore.Weighted              // a cancelable mutex that guards the fields below
+	loaded loadedTable                      // source of the current properties and credentials
+	vended map[string]*s3.VendedCredentials // by prefix
 }
 
 // fs returns a FileIO bound to ctx. To renew vended credentials, the table is reloaded, and only its new
@@ -37,31 +37,29 @@ func (f *fileIOFactory) fs(ctx context.Context) (icebergio.IO, error) {
 	if err := backends.CheckScheme(f.loaded.table.MetadataLocation()); err != nil {
 		return nil, fmt.Errorf("open files of table %s: %w", tablename.String(f.ident), err)
 	}
-	if store.TokensNeedRenewal(f.loaded.storageConfig, f.loaded.receivedAt) {
-		_ = f.reload(ctx) // The current credentials may still be valid.
+	for _, props := range f.loaded.storageConfig {
+		if store.TokensNeedRenewal(props, f.loaded.receivedAt) {
+			_ = f.reload(ctx) // The current credentials may still be valid.
+			break
+		}
 	}
 
-	config := f.loaded.storageConfig
-	if f.vended == nil {
-		f.vended = s3.NewVendedCredentials(config, f.renew)
-	}
-	f.vended.UpdateIfNewer(config)
-	files := f.catalog.store.TableFS(ctx, tablename.String(f.ident), config, f.vended)
+	files := f.catalog.store.TableFS(ctx, tablename.String(f.ident), f.loaded.storageConfig, f.vended)
 	if !f.allowLocal {
 		files = files.WithoutLocalFiles()
 	}
 	return files, nil
 }
 
-// renew reloads the table and returns its FileIO properties.
-func (f *fileIOFactory) renew(ctx context.Context) (map[string]string, error) {
+// renew reloads the table and returns the FileIO properties for a prefix.
+func (f *fileIOFactory) renew(ctx context.Context, prefix string) (map[string]string, error) {
 	if err := f.lock(ctx); err != nil {
 		return nil, err
 	}
 	defer f.sem.Release(1)
 
 	err := f.reload(ctx)
-	return f.loaded.storageConfig, err
+	return f.loaded.storageConfig.For(prefix), err
 }
 
 func (f *fileIOFactory) reload(ctx context.Context) error {
@@ -72,8 +70,23 @@ func (f *fileIOFactory) reload(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("open files of table %s: %w", tablename.String(f.ident), err)
 	}
-	f.loaded = loaded
+	f.adopt(loaded)
 	return nil
+}
+
+// adopt takes the credentials of all prefixes from loaded, so that one reload renews them all.
+func (f *fileIOFactory) adopt(loaded loadedTable) {
+	vended := map[string]*s3.VendedCredentials{}
+	for prefix, props := range loaded.storageConfig {
+		if current := f.vended[prefix]; current != nil {
+			current.UpdateIfNewer(props)
+			vended[prefix] = current
+		} else {
+			vended[prefix] = s3.NewVendedCredentials(props, func(ctx context.Context) (map[string]string, error) { return f.renew(ctx, prefix) })
+		}
+	}
+	f.loaded = loaded
+	f.vended = vended
 }
 
 // lock acquires f.sem, or fails when ctx is done.

@@ -30,7 +30,7 @@ type vendingCatalog struct {
 
 func (*vendingCatalog) IsMetastore() bool { return false }
 
-func (v *vendingCatalog) LoadTable(_ context.Context, ident table.Identifier) (*table.Table, map[string]string, error) {
+func (v *vendingCatalog) LoadTable(_ context.Context, ident table.Identifier) (*table.Table, store.Config, error) {
 	if v.unavailable {
 		return nil, nil, errors.New("catalog unavailable")
 	}
@@ -38,7 +38,7 @@ func (v *vendingCatalog) LoadTable(_ context.Context, ident table.Identifier) (*
 	v.loads++
 	props, at := v.config(fmt.Sprint(v.loads), time.Now().Add(time.Hour)), "gs://b/t/metadata/v1.metadata.json"
 	meta, err := table.NewMetadataWithUUID(iceberg.NewSchema(0), nil, table.UnsortedSortOrder, "gs://b/t", nil, v.tableUUID)
-	return table.New(ident, meta, at, nil, nil), props, err
+	return table.New(ident, meta, at, nil, nil), store.Config{"": props}, err
 }
 
 func TestVendedTokens_RenewedFromTableConfig(t *testing.T) {

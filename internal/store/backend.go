@@ -74,12 +74,12 @@ type Backend interface {
 	Versions() Versions
 }
 
-// Backends provides the backends for one set of FileIO properties. It is safe for concurrent use.
+// Backends provides the backends for one Config. It is safe for concurrent use.
 type Backends interface {
-	// For returns the backend of a lowercase URI scheme, which is empty for a bare path.
-	For(ctx context.Context, scheme string) (Backend, error)
-	// Properties returns the FileIO properties, which the caller must not modify.
-	Properties() map[string]string
+	// For returns the backend for a prefix of the Config and a lowercase URI scheme, which is empty for a bare path.
+	For(ctx context.Context, prefix, scheme string) (Backend, error)
+	// Config returns the FileIO properties.
+	Config() Config
 	// CredentialsExpiration implements FS.CredentialsExpiration.
 	CredentialsExpiration() time.Time
 }

@@ -3,7 +3,9 @@ package store
 import (
 	"context"
 	"errors"
-	"fmt"
+	"io"
+
+	icebergio "github.com/apache/iceberg-go/io"
 )
 
 const (
@@ -14,8 +16,8 @@ const (
 	CopyPartSize = 32 << 20
 )
 
-// MaxVersionCopySize is the size of the largest object version that FS.Copy can copy, in bytes. It is
-// the limit of S3's CopyObject.
+// MaxVersionCopySize is the size of the largest object version that is copied on the server, in bytes.
+// It is the limit of S3's CopyObject.
 const MaxVersionCopySize = 5 << 30
 
 // Copy describes a copy of a whole object.
@@ -41,10 +43,73 @@ func (f *FS) Copy(c Copy) error {
 	if err != nil {
 		return err
 	}
-	return PathError("copy", c.From, b.Copy(f.ctx, c))
+
+	if f.prefixOf(c.From) == f.prefixOf(c.To) {
+		if err := b.Copy(f.ctx, c); !errors.Is(err, ErrVersionNotCopied) {
+			return PathError("copy", c.From, err)
+		}
+	}
+	return PathError("copy", c.From, f.transfer(b, c))
 }
 
-var errDifferentStores = errors.New("source and target are in different stores")
+// ErrVersionNotCopied is returned by Backend.Copy for an object version that has to be downloaded instead.
+var ErrVersionNotCopied = errors.New("the object store does not copy the object version")
+
+var (
+	errDifferentStores      = errors.New("source and target are in different stores")
+	errDifferentCredentials = errors.New("source and target have different credentials")
+)
+
+// maxTransferBytes limits the total size of concurrent transfers, and thus their buffers. A larger object
+// is transferred alone.
+const maxTransferBytes = 16 << 20
+
+// transfer copies an object by downloading it from source and uploading it.
+func (f *FS) transfer(source Backend, c Copy) (err error) {
+	weight := min(max(c.Size, 1), maxTransferBytes)
+	if f.transfers.Acquire(f.ctx, weight) != nil {
+		return context.Cause(f.ctx)
+	}
+	defer f.transfers.Release(weight)
+
+	var file icebergio.File
+	switch {
+	case c.VersionID == "":
+		file, _, err = source.OpenTail(f.ctx, c.From, max(c.Size, 1)) // Unlike Open, it bypasses the cache of manifests.
+	case source.Versions() == nil:
+		err = ErrVersionNotCopied
+	default:
+		file, err = source.Versions().OpenVersion(f.ctx, c.From, c.VersionID)
+	}
+	if err != nil {
+		return err
+	}
+	defer func() { _ = file.Close() }() // It was only read.
+
+	w, err := f.CreateWriter(c.To)
+	if err != nil {
+		return err
+	}
+	if _, err := w.ReadFrom(file); err != nil {
+		return errors.Join(err, w.Abort())
+	}
+	return w.Close() //nolint:wrapcheck // pathWriter adds the operation and path.
+}
+
+// transferRange implements Writer.CopyRange for a source that the credentials of w cannot read.
+func (f *FS) transferRange(w Writer, path, version string, off, n int64) error {
+	file, current, err := f.OpenTail(path, off+n)
+	if err != nil {
+		return err
+	}
+
+	if current == version {
+		_, err = io.CopyN(w, io.NewSectionReader(file, off, n), n)
+	} else {
+		err = ErrObjectReplaced
+	}
+	return errors.Join(err, file.Close())
+}
 
 func isSameStore(from, to string) bool {
 	a, b := SchemeOf(from), SchemeOf(to)
@@ -54,7 +119,7 @@ func isSameStore(from, to string) bool {
 // CopyInParts copies the current version of an object with Writer.CopyRange.
 func CopyInParts(ctx context.Context, b Backend, c Copy) error {
 	if c.VersionID != "" {
-		return fmt.Errorf("%w: version %s cannot be copied in one request; remove the object's delete marker instead", errors.ErrUnsupported, c.VersionID)
+		return ErrVersionNotCopied
 	}
 	source, version, err := b.OpenTail(ctx, c.From, c.Size)
 	if err != nil {

@@ -11,13 +11,15 @@ import (
 	"time"
 
 	icebergio "github.com/apache/iceberg-go/io"
+	"golang.org/x/sync/semaphore"
 )
 
 // FS accesses files within a context. It implements iceberg-go's FileIO and its
 // optional interfaces. Once the context is done, every call returns its cause and sends no request.
 type FS struct {
-	ctx      context.Context
-	backends Backends
+	ctx       context.Context
+	backends  Backends
+	transfers *semaphore.Weighted // see transfer
 
 	denyLocal bool   // see WithoutLocalFiles
 	readLimit *int64 // see WithReadLimit
@@ -32,7 +34,9 @@ var (
 )
 
 // NewFS returns an FS that is bound to ctx.
-func NewFS(ctx context.Context, backends Backends) *FS { return &FS{ctx: ctx, backends: backends} }
+func NewFS(ctx context.Context, backends Backends) *FS {
+	return &FS{ctx: ctx, backends: backends, transfers: semaphore.NewWeighted(maxTransferBytes)}
+}
 
 // WithContext returns a view of f that is bound to ctx. Use it to clean up after a cancellation, or
 // to stop all I/O when a claim is lost.
@@ -63,16 +67,26 @@ func (f *FS) WithoutLocalFiles() *FS {
 	return &confined
 }
 
-// Properties returns a copy of the FileIO properties that f was created with.
-func (f *FS) Properties() map[string]string { return maps.Clone(f.backends.Properties()) }
+// Properties returns a copy of the FileIO properties for locations without credentials of their own.
+func (f *FS) Properties() map[string]string { return maps.Clone(f.backends.Config()[""]) }
 
 // DeletesDisabled reports whether s3.delete-enabled=false, which means that only the catalog may
 // delete files. FS does not enforce the setting; the caller must.
-func (f *FS) DeletesDisabled() bool { return isFalse(f.backends.Properties()[propDeleteEnabled]) }
+func (f *FS) DeletesDisabled() bool {
+	for _, props := range f.backends.Config() {
+		if isFalse(props[propDeleteEnabled]) {
+			return true
+		}
+	}
+	return false
+}
 
-// CredentialsExpiration returns when the vended credentials expire. It returns the zero time if they
+// CredentialsExpiration returns when the first vended credentials expire. It returns the zero time if they
 // have no known expiration or the operator's credentials are used instead.
 func (f *FS) CredentialsExpiration() time.Time { return f.backends.CredentialsExpiration() }
+
+// prefixOf identifies the credentials for path.
+func (f *FS) prefixOf(path string) string { return f.backends.Config().PrefixOf(path) }
 
 // backend returns the backend of path, provided that f may access it. Errors include op and path.
 func (f *FS) backend(op, path string) (Backend, error) {
@@ -83,7 +97,7 @@ func (f *FS) backend(op, path string) (Backend, error) {
 		return nil, PathError(op, path, errLocalFile)
 	}
 
-	b, err := f.backends.For(f.ctx, SchemeOf(path))
+	b, err := f.backends.For(f.ctx, f.prefixOf(path), SchemeOf(path))
 	return b, PathError(op, path, err)
 }
 
@@ -114,6 +128,9 @@ func (f *FS) OpenTail(name string, size int64) (icebergio.File, string, error) {
 func (f *FS) CanCopy(from, to string) error {
 	if !isSameStore(from, to) {
 		return PathError("copy", from, errDifferentStores)
+	}
+	if f.prefixOf(from) != f.prefixOf(to) {
+		return PathError("copy", from, errDifferentCredentials)
 	}
 
 	b, err := f.backend("copy", to)
@@ -169,7 +186,7 @@ func (f *FS) CreateWriter(name string) (Writer, error) {
 	if err != nil {
 		return nil, PathError("create", name, err)
 	}
-	return &pathWriter{Writer: w, path: name}, nil
+	return &pathWriter{Writer: w, files: f, path: name}, nil
 }
 
 // WriteFile writes a whole object, replacing any existing object.
@@ -209,10 +226,10 @@ func (f *FS) DeleteFiles(ctx context.Context, paths []string) ([]string, error) 
 	defer context.AfterFunc(f.ctx, func() { cancel(context.Cause(f.ctx)) })() //nolint:contextcheck // Either context cancels the call.
 
 	errByPath := map[string]error{}
-	groups := map[string][]string{}
+	groups := map[[2]string][]string{}
 	for _, p := range paths {
-		scheme := SchemeOf(p)
-		groups[scheme] = append(groups[scheme], p)
+		key := [2]string{f.prefixOf(p), SchemeOf(p)}
+		groups[key] = append(groups[key], p)
 	}
 
 	for _, group := range groups {

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	icebergio "github.com/apache/iceberg-go/io"
 )
 
 // ErrVersionsUnknown means that listing object versions is unsupported or not permitted.
@@ -23,6 +25,7 @@ type Version struct {
 type Versions interface {
 	PreviousVersions(ctx context.Context, path string) ([]*Version, error)
 	CanReadVersions(ctx context.Context, path string) bool
+	OpenVersion(ctx context.Context, path, versionID string) (icebergio.File, error)
 }
 
 // PreviousVersions returns the noncurrent versions of an object, newest first.

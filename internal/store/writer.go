@@ -116,6 +116,7 @@ func (w *draftWriter) release(reason error) {
 // iceberg-go closes a metadata file even after an error, which would publish a truncated file.
 type pathWriter struct {
 	Writer
+	files  *FS
 	path   string
 	failed bool
 }
@@ -132,8 +133,14 @@ func (w *pathWriter) ReadFrom(r io.Reader) (int64, error) {
 	return n, PathError("write", w.path, err)
 }
 
-func (w *pathWriter) CopyRange(path, version string, off, n int64) error {
-	return PathError("copy to", w.path, w.Writer.CopyRange(path, version, off, n))
+func (w *pathWriter) CopyRange(path, version string, off, n int64) (err error) {
+	if w.files.prefixOf(path) == w.files.prefixOf(w.path) {
+		err = w.Writer.CopyRange(path, version, off, n)
+	} else {
+		err = w.files.transferRange(w.Writer, path, version, off, n)
+	}
+	w.failed = w.failed || err != nil
+	return PathError("copy to", w.path, err)
 }
 
 func (w *pathWriter) Close() error {

@@ -16,6 +16,7 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/iceberg/metadatajson"
+	"compactor/internal/store"
 	"compactor/internal/store/backends"
 	"compactor/internal/tablename"
 )
@@ -95,7 +96,7 @@ func (t *Tables) TableExists(ctx context.Context, ident table.Identifier) (bool,
 
 // LoadTable always asks the catalog for a table's current version, but does not read the file of a
 // remembered version again.
-func (t *Tables) LoadTable(ctx context.Context, ident table.Identifier) (*table.Table, map[string]string, error) {
+func (t *Tables) LoadTable(ctx context.Context, ident table.Identifier) (*table.Table, store.Config, error) {
 	pointer, err := t.pointers.ReadPointer(ctx, ident)
 	switch {
 	case errors.Is(err, ErrNotIceberg): // The name exists, so the table must not pass for dropped.
@@ -108,7 +109,7 @@ func (t *Tables) LoadTable(ctx context.Context, ident table.Identifier) (*table.
 		return nil, nil, errors.New("the entry has no metadata location")
 	}
 	if last := t.parsed.last(ident); last != nil && last.MetadataLocation() == pointer.Location {
-		return last, t.properties, nil
+		return last, store.Config{"": t.properties}, nil
 	}
 
 	tbl, err := t.readTable(ctx, ident, pointer.Location)
@@ -119,7 +120,7 @@ func (t *Tables) LoadTable(ctx context.Context, ident table.Identifier) (*table.
 		return nil, nil, err
 	}
 	t.parsed.remember(ident, tbl)
-	return tbl, t.properties, nil
+	return tbl, store.Config{"": t.properties}, nil
 }
 
 // readTable parses the metadata file at location, subject to catalog.WithReadLimit.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
+	"slices"
 	"strings"
 
 	icerest "github.com/apache/iceberg-go/catalog/rest"
@@ -15,6 +16,7 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/catalog/httpapi"
 	"compactor/internal/iceberg/metadatajson"
+	"compactor/internal/store"
 )
 
 // iceberg-go merges table properties into the configuration of a table's FileIO, which would let the
@@ -67,7 +69,7 @@ func mergeCatalogConfig(s catalog.Settings, body []byte) (map[string]string, err
 }
 
 // LoadTable loads a table, and a FileIO configuration that is independent of its table properties.
-func (b *backend) LoadTable(ctx context.Context, ident table.Identifier) (*table.Table, map[string]string, error) {
+func (b *backend) LoadTable(ctx context.Context, ident table.Identifier) (*table.Table, store.Config, error) {
 	var body []byte
 	ctx = withRecordedBody(ctx, &body)
 	tbl, err := b.client.LoadTable(ctx, escapeIdentifier(ident))
@@ -107,45 +109,69 @@ type storageResponse struct {
 }
 
 // tableStorageConfig returns the FileIO properties for a REST load response: the catalog's configuration,
-// overridden by the response's config, overridden by its storage credentials. The operator's
-// credentials take precedence over all of these.
-func (b *backend) tableStorageConfig(tbl *table.Table, body []byte) (map[string]string, error) {
+// overridden by the response's config, overridden by the storage credentials of each prefix. The
+// operator's credentials take precedence over all of these.
+func (b *backend) tableStorageConfig(tbl *table.Table, body []byte) (store.Config, error) {
 	var response storageResponse
 	if err := json.Unmarshal(body, &response); err != nil {
 		return nil, fmt.Errorf("decode table configuration: %w", err)
 	}
 
-	// Use the storage credentials with the longest prefix that matches the metadata location.
-	var credentials map[string]string
-	longest := -1
-	for _, credential := range response.Credentials {
-		if strings.HasPrefix(tbl.MetadataLocation(), credential.Prefix) && len(credential.Prefix) > longest {
-			credentials = credential.Config
-			longest = len(credential.Prefix)
-		}
-	}
-
-	vended := cmp.Or(credentials[propAccessKeyID], response.Config[propAccessKeyID]) != ""
+	vended := response.Config[propAccessKeyID] != "" ||
+		slices.ContainsFunc(response.Credentials, func(c icerest.StorageCredential) bool { return c.Config[propAccessKeyID] != "" })
 
 	// A catalog may copy table properties into config, so an entry that equals a table property may
 	// have come from the table's owner.
-	config := maps.Clone(b.config)
+	shared := maps.Clone(b.config)
 	untrusted := tbl.Properties()
 	for name, value := range response.Config {
 		ownerValue, set := untrusted[name]
 		echoed := set && ownerValue == value
 		if !echoed || safeWhenEchoed(name, value, vended) {
-			config[name] = value
+			shared[name] = value
 		}
 	}
-	maps.Copy(config, credentials)
-	b.transport.delegation.discardDelegated(config, b.settings.Properties)
 
-	// A table's owner may forbid deletes, as with gc.enabled, but never allow them.
-	if value := untrusted[propDeleteEnabled]; strings.EqualFold(value, "false") {
-		config[propDeleteEnabled] = value
+	config := configByPrefix(shared, response.Credentials, tbl.MetadataLocation())
+	for _, props := range config {
+		b.transport.delegation.discardDelegated(props, b.settings.Properties)
+
+		// A table's owner may forbid deletes, as with gc.enabled, but never allow them.
+		if value := untrusted[propDeleteEnabled]; strings.EqualFold(value, "false") {
+			props[propDeleteEnabled] = value
+		}
+		if err := b.transport.tls.checkStorage(props); err != nil {
+			return nil, err
+		}
 	}
-	return config, b.transport.tls.checkStorage(config)
+
+	// Prefixes are kept only if they make a difference, because the store does not copy between them.
+	for _, props := range config {
+		if !maps.Equal(props, config[""]) {
+			return config, nil
+		}
+	}
+	return store.Config{"": config[""]}, nil
+}
+
+// configByPrefix combines the shared properties with the credentials of each prefix.
+func configByPrefix(shared map[string]string, credentials []icerest.StorageCredential, metadataLocation string) store.Config {
+	config := store.Config{"": shared}
+	for _, credential := range credentials {
+		props := maps.Clone(shared)
+		if key := credential.Config[propAccessKeyID]; key != "" && key != shared[propAccessKeyID] {
+			// A session token and its expiration belong to one key.
+			maps.DeleteFunc(props, func(name, _ string) bool { return strings.HasPrefix(name, store.PropSessionToken) })
+		}
+		maps.Copy(props, credential.Config)
+		config[credential.Prefix] = props
+	}
+
+	// A table must not obtain the job's own identity by referring to a file outside all prefixes.
+	if fallback := config[""]; fallback[propAccessKeyID] == "" && fallback[store.PropGoogleToken] == "" {
+		config[""] = config.For(metadataLocation)
+	}
+	return config
 }
 
 // safeWhenEchoed is the allowlist of config entries that apply even if a table property repeats them.

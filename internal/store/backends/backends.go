@@ -62,41 +62,44 @@ func (s *Store) AWSConfig(ctx context.Context) (aws.Config, error) {
 // FS returns a view that is bound to ctx. It sends no requests. props holds catalog settings and vended
 // credentials, never table properties, and may be nil. The Store's options take precedence over props.
 func (s *Store) FS(ctx context.Context, props map[string]string) *store.FS {
-	return s.TableFS(ctx, "", props, nil)
+	return s.TableFS(ctx, "", store.Config{"": maps.Clone(props)}, nil)
 }
 
-// TableFS is like FS, but renews S3 credentials through vended. Cached manifests are shared only among the views
-// of a table. Otherwise it could refer to a manifest that was fetched with another table's credentials.
-func (s *Store) TableFS(ctx context.Context, table string, props map[string]string, vended *s3.VendedCredentials) *store.FS {
-	return store.NewFS(ctx, &view{store: s, table: table, props: maps.Clone(props), vended: vended, opened: map[string]store.Backend{}})
+// TableFS is like FS, but renews the S3 credentials of each prefix through vended. Cached manifests are shared
+// only among the views of a table. Otherwise it could refer to a manifest that was fetched with
+// another table's credentials.
+func (s *Store) TableFS(ctx context.Context, table string, config store.Config, vended map[string]*s3.VendedCredentials) *store.FS {
+	return store.NewFS(ctx, &view{store: s, table: table, config: config, vended: maps.Clone(vended), opened: map[[2]string]store.Backend{}})
 }
 
 // view implements store.Backends. It opens each backend on first use.
 type view struct {
 	store  *Store
 	table  string
-	props  map[string]string
-	vended *s3.VendedCredentials // may be nil
+	config store.Config
+	vended map[string]*s3.VendedCredentials // by prefix; may be nil
 
 	mu     sync.Mutex
-	opened map[string]store.Backend
+	opened map[[2]string]store.Backend // by prefix and scheme
 }
 
 // opener returns the function that opens the backend of a scheme, or nil if the scheme is unsupported.
-func opener(scheme string) func(context.Context, *view) (store.Backend, error) {
+func opener(scheme string) func(ctx context.Context, v *view, prefix string) (store.Backend, error) {
 	switch scheme {
 	case "s3", "s3a", "s3n":
-		return func(ctx context.Context, v *view) (store.Backend, error) {
-			return v.store.s3.Backend(ctx, v.props, v.vended)
+		return func(ctx context.Context, v *view, prefix string) (store.Backend, error) {
+			return v.store.s3.Backend(ctx, v.config[prefix], v.vended[prefix])
 		}
 	case "gs":
-		return func(ctx context.Context, v *view) (store.Backend, error) { return gcs.New(ctx, v.store.s3, v.props) }
+		return func(ctx context.Context, v *view, prefix string) (store.Backend, error) {
+			return gcs.New(ctx, v.store.s3, v.config[prefix])
+		}
 	case "abfs", "abfss", "wasb", "wasbs":
-		return func(_ context.Context, v *view) (store.Backend, error) {
-			return azure.New(v.store.pool, v.store.opts, v.props), nil
+		return func(_ context.Context, v *view, prefix string) (store.Backend, error) {
+			return azure.New(v.store.pool, v.store.opts, v.config[prefix]), nil
 		}
 	case "file", "":
-		return func(context.Context, *view) (store.Backend, error) { return local.New(), nil }
+		return func(context.Context, *view, string) (store.Backend, error) { return local.New(), nil }
 	}
 	return nil
 }
@@ -110,10 +113,10 @@ func CheckScheme(location string) error {
 	return nil
 }
 
-func (v *view) For(ctx context.Context, scheme string) (store.Backend, error) {
+func (v *view) For(ctx context.Context, prefix, scheme string) (store.Backend, error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if b, ok := v.opened[scheme]; ok {
+	if b, ok := v.opened[[2]string{prefix, scheme}]; ok {
 		return b, nil
 	}
 
@@ -121,7 +124,7 @@ func (v *view) For(ctx context.Context, scheme string) (store.Backend, error) {
 	if open == nil {
 		return nil, fmt.Errorf("unsupported URI scheme: %q", scheme)
 	}
-	b, err := open(ctx, v)
+	b, err := open(ctx, v, prefix)
 	if err != nil {
 		return nil, err
 	}
@@ -132,20 +135,28 @@ func (v *view) For(ctx context.Context, scheme string) (store.Backend, error) {
 	if v.store.manifests != nil {
 		b = cachingBackend{Backend: b, view: v}
 	}
-	v.opened[scheme] = b
+	v.opened[[2]string{prefix, scheme}] = b
 	return b, nil
 }
 
-func (v *view) Properties() map[string]string { return v.props }
+func (v *view) Config() store.Config { return v.config }
 
 func (v *view) CredentialsExpiration() time.Time {
 	if v.store.opts.S3.AccessKeyID != "" {
 		return time.Time{}
 	}
-	if v.vended != nil {
-		return v.vended.Expires()
+
+	var first time.Time
+	for prefix, props := range v.config {
+		at := store.TokenExpiration(props)
+		if vended := v.vended[prefix]; vended != nil {
+			at = vended.Expires()
+		}
+		if first.IsZero() || !at.IsZero() && at.Before(first) {
+			first = at
+		}
 	}
-	return store.TokenExpiration(v.props)
+	return first
 }
 
 // cachingBackend keeps the bytes of remote manifests and manifest lists in memory.

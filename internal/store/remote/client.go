@@ -86,6 +86,8 @@ type Location struct {
 	Root   string // scheme://bucket
 	Bucket string // on Azure, container@host
 	Key    string
+
+	VersionID string // selects a noncurrent version in Client.Get
 }
 
 // ParsePrefix splits s3://bucket/key. It does not unescape the Key: Iceberg stores locations verbatim,

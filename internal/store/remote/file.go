@@ -53,7 +53,12 @@ type file struct {
 
 // Open fetches the first block of an object, which is all of a small object. The file is bound to ctx.
 func (b *Backend) Open(ctx context.Context, path string) (icebergio.File, error) {
-	f, data, err := b.openBlock(ctx, path, byteRange{length: b.opts.SmallObject})
+	return b.OpenVersion(ctx, path, "")
+}
+
+// OpenVersion is like Open for a version of an object. An empty ID selects the current version.
+func (b *Backend) OpenVersion(ctx context.Context, path, versionID string) (icebergio.File, error) {
+	f, data, err := b.openBlock(ctx, path, versionID, byteRange{length: b.opts.SmallObject})
 	if err != nil {
 		return nil, err
 	}
@@ -65,10 +70,10 @@ func (b *Backend) Open(ctx context.Context, path string) (icebergio.File, error)
 // OpenTail opens an object with an expected size in bytes and fetches its last block.
 func (b *Backend) OpenTail(ctx context.Context, path string, size int64) (icebergio.File, string, error) {
 	n := min(size, tailSize)
-	f, data, err := b.openBlock(ctx, path, byteRange{off: size - n, length: n})
+	f, data, err := b.openBlock(ctx, path, "", byteRange{off: size - n, length: n})
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		// The object may be shorter than expected. Open it anyway and let the reader detect that.
-		f, data, err = b.openBlock(ctx, path, byteRange{length: n})
+		f, data, err = b.openBlock(ctx, path, "", byteRange{length: n})
 		n = size
 	}
 	if err != nil {
@@ -79,11 +84,12 @@ func (b *Backend) OpenTail(ctx context.Context, path string, size int64) (iceber
 	return f, f.info.etag, nil
 }
 
-func (b *Backend) openBlock(ctx context.Context, path string, want byteRange) (*file, []byte, error) {
+func (b *Backend) openBlock(ctx context.Context, path, versionID string, want byteRange) (*file, []byte, error) {
 	loc, err := ParseObject(path)
 	if err != nil {
 		return nil, nil, err
 	}
+	loc.VersionID = versionID
 	data, info, err := b.fetch(ctx, loc, want, "")
 	f := &file{ctx: ctx, backend: b, loc: loc, path: path, info: info}
 	f.ReadSeeker = io.NewSectionReader(f, 0, info.size)

@@ -42,7 +42,9 @@ func (c *client) Stat(ctx context.Context, loc remote.Location) (store.Object, e
 }
 
 func (c *client) Get(ctx context.Context, from remote.Range) (remote.Response, error) {
-	out, err := c.api.GetObject(ctx, &s3.GetObjectInput{Bucket: &from.Bucket, Key: &from.Key, Range: rangeHeader(from), IfMatch: optional(from.ETag)})
+	out, err := c.api.GetObject(ctx, &s3.GetObjectInput{
+		Bucket: &from.Bucket, Key: &from.Key, VersionId: optional(from.VersionID), Range: rangeHeader(from), IfMatch: optional(from.ETag),
+	})
 	if err != nil {
 		return remote.Response{}, err
 	}

@@ -27,6 +27,7 @@ type VendedCredentials struct {
 	props      map[string]string
 	receivedAt time.Time
 	stale      bool // the object store rejected the credentials
+	isRenewed  bool // requests with earlier credentials may be in flight
 
 	backends backendCache // that sign with these credentials
 }
@@ -49,6 +50,7 @@ func (v *VendedCredentials) UpdateIfNewer(props map[string]string) {
 }
 
 func (v *VendedCredentials) set(props map[string]string) {
+	v.isRenewed = v.props != nil
 	v.props = maps.Clone(props)
 	v.receivedAt = v.now()
 	v.stale = false
@@ -132,13 +134,16 @@ func (v *VendedCredentials) current(now time.Time) (aws.Credentials, error) {
 	return c, nil
 }
 
-// markRejected records that the object store rejected the credentials. It reports whether renewing
-// them may help.
+// markRejected records that the object store rejected the credentials. It reports whether a retry
+// may get other credentials.
 func (v *VendedCredentials) markRejected() bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if v.expiresAt().IsZero() || v.now().Sub(v.receivedAt) < store.MinRenewInterval {
+	if v.expiresAt().IsZero() {
 		return false
+	}
+	if v.now().Sub(v.receivedAt) < store.MinRenewInterval {
+		return v.isRenewed
 	}
 	v.stale = true
 	return true
@@ -160,7 +165,7 @@ type renewingRetryer struct {
 // IsErrorRetryable extends the SDK's retryable errors with those caused by expired credentials.
 func (r renewingRetryer) IsErrorRetryable(err error) bool {
 	switch remote.ErrorCode(err) {
-	case "ExpiredToken", "ExpiredTokenException", "TokenRefreshRequired", "RequestExpired", "InvalidToken", "InvalidAccessKeyId":
+	case "ExpiredToken", "ExpiredTokenException", "TokenRefreshRequired", "RequestExpired", "InvalidToken", "InvalidAccessKeyId", codeBadHead:
 		if !r.vended.markRejected() {
 			return false
 		}
