@@ -28,7 +28,6 @@ import (
 	"compactor/internal/catalog/httpapi"
 	"compactor/internal/catalog/metastore"
 	"compactor/internal/store/backends"
-	"compactor/internal/tablename"
 )
 
 const (
@@ -183,10 +182,6 @@ func (b *backend) ReadPointer(ctx context.Context, ident table.Identifier) (meta
 	if err != nil {
 		return metastore.Pointer{}, err
 	}
-	var unsupported error
-	if aws.ToString(current.TableType) != "EXTERNAL_TABLE" {
-		unsupported = fmt.Errorf("table %s is not an EXTERNAL_TABLE", tablename.String(ident))
-	}
 
 	swap := func(ctx context.Context, a *catalog.Attempt, next string, _ table.Metadata) error {
 		if aws.ToString(current.VersionId) == "" {
@@ -211,7 +206,7 @@ func (b *backend) ReadPointer(ctx context.Context, ident table.Identifier) (meta
 	}
 	return metastore.Pointer{
 		Location: current.Parameters[paramLocation], Previous: current.Parameters[paramPreviousLocation],
-		EntryID: b.entryID(current), Unsupported: unsupported, Swap: swap,
+		EntryID: b.entryID(current), Swap: swap,
 	}, nil
 }
 
@@ -223,6 +218,15 @@ func (b *backend) IsRejection(err error) bool {
 		"AccessDeniedException", "EntityNotFoundException", "InvalidInputException", "ValidationException",
 		"UnrecognizedClientException", "InvalidSignatureException", "ExpiredTokenException", "IncompleteSignatureException",
 	}, api.ErrorCode())
+}
+
+// Hint names the other way to reach a table bucket, whose tables Glue only mirrors.
+func (b *backend) Hint(err error) error {
+	isTableBucket := strings.Contains(aws.ToString(b.catalogID), "s3tablescatalog")
+	if errors.Is(err, errNoVersionID) || isTableBucket && b.IsRejection(err) {
+		return catalog.WithHint(err, "for Amazon S3 Tables, use its REST endpoint with catalog.type rest, as in docs/guides/catalog-recipes.md")
+	}
+	return nil
 }
 
 // LeftFileUnused is false once the request is sent, because a proxy that repeats an accepted request causes
@@ -248,7 +252,7 @@ func tableInput(current *types.Table, next string) *types.TableInput {
 		PartitionKeys:     current.PartitionKeys,
 		Retention:         current.Retention,
 		StorageDescriptor: current.StorageDescriptor,
-		TableType:         current.TableType,
+		TableType:         aws.String("EXTERNAL_TABLE"), // As in Iceberg Java. S3 Tables reports "customer".
 		TargetTable:       current.TargetTable,
 		ViewExpandedText:  current.ViewExpandedText,
 		ViewOriginalText:  current.ViewOriginalText,

@@ -43,8 +43,6 @@ type Pointer struct {
 	Previous string
 	// EntryID is as in catalog.Catalog.EntryID.
 	EntryID string
-	// Unsupported, if set, is the reason why the table must not be loaded.
-	Unsupported error
 	// Swap atomically points the entry at next, the file that holds meta. It changes nothing else,
 	// apart from the previous location and any summary of meta that the entry keeps.
 	// If the entry was modified concurrently, the error wraps ErrCommitFailed.
@@ -103,8 +101,6 @@ func (t *Tables) LoadTable(ctx context.Context, ident table.Identifier) (*table.
 		return nil, nil, fmt.Errorf("table %s is %w", tablename.String(ident), ErrNotIceberg)
 	case err != nil:
 		return nil, nil, err
-	case pointer.Unsupported != nil:
-		return nil, nil, pointer.Unsupported
 	case pointer.Location == "":
 		return nil, nil, errors.New("the entry has no metadata location")
 	}
