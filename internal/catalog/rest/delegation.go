@@ -2,12 +2,14 @@ package rest
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"regexp"
 	"strings"
 	"time"
 
+	icerest "github.com/apache/iceberg-go/catalog/rest"
 	"github.com/aws/aws-sdk-go-v2/aws"
 	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
 	"github.com/google/uuid"
@@ -27,6 +29,7 @@ const clientManaged = "client-managed"
 // the catalog sends anyway. The zero value changes nothing.
 type delegationPolicy struct {
 	s3, azure, gcs bool                    // stores for which the operator supplied credentials
+	isRequired     bool                    // the operator's header asks for delegation
 	decline        string                  // the header value that declines delegation; "" omits the header
 	sigV4          aws.CredentialsProvider // nil unless catalog.sigv4 is set
 }
@@ -39,7 +42,7 @@ func newDelegationPolicy(o catalog.Options) delegationPolicy {
 			continue
 		}
 		if value != "" && !strings.EqualFold(value, clientManaged) {
-			return delegationPolicy{}
+			return delegationPolicy{isRequired: true}
 		}
 		return delegationPolicy{s3: true, azure: true, gcs: true, decline: value}
 	}
@@ -96,11 +99,19 @@ func (p delegationPolicy) neededFor(location string) bool {
 	return false
 }
 
+// isVendingRejected recognizes the responses of Apache Polaris if its storage has no STS, or if the principal may
+// load a table but not receive credentials. Other failures do not count: a table's owner could provoke them
+// to obtain the job's own identity.
+func isVendingRejected(err error) bool {
+	return errors.Is(err, icerest.ErrBadRequest) && strings.Contains(err.Error(), "Credential vending was requested") ||
+		errors.Is(err, icerest.ErrForbidden) && strings.Contains(err.Error(), "LOAD_TABLE_WITH_READ_DELEGATION")
+}
+
 type delegationKey struct{}
 
-// withDelegation returns a context whose requests keep the delegation header.
-func withDelegation(ctx context.Context) context.Context {
-	return context.WithValue(ctx, delegationKey{}, true)
+// withDelegation returns a context whose requests ask for delegation or decline it, regardless of the policy.
+func withDelegation(ctx context.Context, isWanted bool) context.Context {
+	return context.WithValue(ctx, delegationKey{}, isWanted)
 }
 
 // sigV4Scope captures the region and service of a SigV4 Authorization header.
@@ -111,7 +122,11 @@ var sigV4Scope = regexp.MustCompile(`^AWS4-HMAC-SHA256 .*/([^/]*)/([^/]*)/aws4_r
 func (p delegationPolicy) apply(req *http.Request) (*http.Request, error) {
 	ctx := req.Context()
 	isForHeader := requestedHeader(req) != nil
-	if wantsDelegation := !p.declines() || ctx.Value(delegationKey{}) != nil; wantsDelegation && !isForHeader {
+	isWanted, isSet := ctx.Value(delegationKey{}).(bool)
+	if !isSet {
+		isWanted = !p.declines()
+	}
+	if isWanted && !isForHeader {
 		return req, nil
 	}
 

@@ -35,9 +35,12 @@ func (b *backend) Hint(err error) error {
 			"catalog.uri is the part before /v1, often with a path such as /catalog")
 	case errors.Is(err, icerest.ErrUnauthorized), errors.Is(err, icerest.ErrAuthorizationExpired):
 		return catalog.WithHint(err, "the catalog does not accept the credentials: check catalog.credential or catalog.token")
+	case isVendingRejected(err):
+		return catalog.WithHint(err, "the catalog vends no credentials to this job: remove header.X-Iceberg-Access-Delegation from catalog.properties, "+
+			"and set credentials in storage or in the environment")
 	case errors.Is(err, icerest.ErrForbidden):
 		return catalog.WithHint(err, "the catalog denied permission: check the role's privileges")
-	case errors.Is(err, icerest.ErrBadRequest):
+	case errors.Is(err, icerest.ErrBadRequest) && b.client == nil: // Once connected, these settings are right.
 		return catalog.WithHint(err, "check catalog.warehouse, and that catalog.uri is an Iceberg REST catalog and not another service, such as the object store")
 	case errors.Is(err, errNoCatalog):
 		return catalog.WithHint(err, "check catalog.warehouse, and catalog.uri: it is the part before /v1, often with a path such as /catalog")

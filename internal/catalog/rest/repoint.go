@@ -63,7 +63,7 @@ func (b *backend) CheckRepoint(ctx context.Context, ident table.Identifier, from
 
 	// The entry already has this name and location, so the request changes nothing. It only shows whether the
 	// server would reject the registration that follows the removal of the entry.
-	_, err := b.client.RegisterTable(ctx, ident, from)
+	_, err := b.client.RegisterTable(withDelegation(ctx, false), ident, from)
 	if err == nil || errors.Is(err, icecat.ErrTableAlreadyExists) {
 		return nil
 	}
@@ -83,7 +83,7 @@ func (b *backend) Repoint(ctx context.Context, a *catalog.Attempt, from string, 
 
 	a.Sent.Store(true)
 	if err = b.client.DropTable(ctx, escapeIdentifier(a.Ident)); err == nil {
-		_, err = b.client.RegisterTable(ctx, a.Ident, target.MetadataLocation())
+		_, err = b.client.RegisterTable(withDelegation(ctx, false), a.Ident, target.MetadataLocation())
 	}
 	if err != nil {
 		return fmt.Errorf("%w; no file was deleted; if the catalog no longer lists the table, register %s with any Iceberg client", err, target.MetadataLocation())

@@ -74,7 +74,10 @@ func (b *backend) LoadTable(ctx context.Context, ident table.Identifier) (*table
 	ctx = withRecordedBody(ctx, &body)
 	tbl, err := b.client.LoadTable(ctx, escapeIdentifier(ident))
 	if err == nil && b.transport.delegation.neededFor(tbl.Location()) {
-		tbl, err = b.client.LoadTable(withDelegation(ctx), escapeIdentifier(ident))
+		tbl, err = b.client.LoadTable(withDelegation(ctx, true), escapeIdentifier(ident))
+	}
+	if isVendingRejected(err) && !b.transport.delegation.isRequired { // Iceberg Java does not ask by default.
+		tbl, err = b.client.LoadTable(withDelegation(ctx, false), escapeIdentifier(ident))
 	}
 	if err != nil {
 		return nil, nil, catalog.ExplainFormatVersion(err, body)
