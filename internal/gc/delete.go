@@ -50,6 +50,12 @@ func (o *DeleteOptions) useTrashFor(doubt string) (notes []string) {
 	return []string{"files go to the trash instead of being deleted, because " + doubt}
 }
 
+// archivedNote explains why files were kept. That is not a failure, because no retry would help.
+func archivedNote(files string) string {
+	return "kept " + files + " in an archive storage class, from which nothing can be copied to the trash; " +
+		"to delete such files, set orphans.grace_period to 0"
+}
+
 func (o DeleteOptions) reportProgress(done, total int) {
 	if o.Progress != nil {
 		o.Progress(done, total)

@@ -35,6 +35,7 @@ type listing struct {
 
 	candidates      fileQueue
 	recent          fileQueue                 // Files that are too young to be candidates, as many as fit. They are only counted.
+	archived        map[tablepath.Hash]bool   // Candidates in an archive storage class.
 	largestMetadata int64                     // Estimated uncompressed size of the largest metadata file.
 	perRoot         []int                     // Number of listed objects per root.
 	referencedLoose []uint64                  // Sorted loose hashes of the referenced files.
@@ -70,6 +71,7 @@ func (l *listing) metadataReads() int {
 func (l *listing) list(ctx context.Context, files *store.FS) error {
 	l.metadata = map[string][]store.Object{}
 	l.otherFormats = map[string]string{}
+	l.archived = map[tablepath.Hash]bool{}
 	l.aliases = map[uint64]struct{}{}
 	l.referencedLoose = make([]uint64, 0, len(l.refs.files))
 	for _, ref := range l.refs.files {
@@ -148,6 +150,9 @@ func (l *listing) classify(root string, o store.Object) error {
 		}
 	default:
 		l.candidates.add(orphanFile(o))
+		if o.IsArchived {
+			l.archived[p.Hash()] = true
+		}
 		if l.memoryLimit > 0 && l.candidates.size > l.memoryLimit {
 			return fmt.Errorf("more than %d files look like orphans, which exceeds the memory budget; "+
 				"at least %s are needed: %w", l.candidates.count, textfmt.Bytes(candidateMemoryDivisor*l.candidates.size), outcome.ErrSkipped)

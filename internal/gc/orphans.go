@@ -18,6 +18,7 @@ import (
 	"compactor/internal/streams"
 	"compactor/internal/tableio"
 	"compactor/internal/tablepath"
+	"compactor/internal/textfmt"
 	"compactor/internal/trash"
 )
 
@@ -82,6 +83,7 @@ type Orphans struct {
 	planned   int
 
 	trash      *trash.Trash
+	archived   int                 // orphans that cannot be copied to the trash until they are retrieved
 	spared     []result.OrphanFile // referenced since planning
 	overBudget int                 // orphans that were taken from the queue, but not copied to the trash
 
@@ -105,7 +107,12 @@ func (s *Orphans) Counts() result.Orphans {
 }
 
 // Notes describes what needs no action, but an operator may want to know.
-func (s *Orphans) Notes() []string { return s.notes }
+func (s *Orphans) Notes() []string {
+	if s.archived == 0 {
+		return s.notes
+	}
+	return append(slices.Clip(s.notes), archivedNote(textfmt.Count(s.archived, "unreferenced file")))
+}
 
 // isEstimate reports whether the caller only asks whether there is work.
 func (s *Orphans) isEstimate() bool { return s.opts.DryRun && s.opts.MetadataOnly }
@@ -180,6 +187,9 @@ func (s *Orphans) Find(ctx context.Context, tbl *table.Table) error {
 	}
 	if err := s.planVersions(ctx, l, otherTrees); err != nil {
 		return err
+	}
+	if s.opts.GracePeriod > 0 && len(l.archived) > 0 {
+		s.archived = s.orphans.removeFunc(func(f result.OrphanFile) bool { return l.archived[tablepath.Parse(f.Path).Hash()] })
 	}
 
 	s.orphans.sortIfShort()

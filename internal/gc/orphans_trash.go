@@ -2,6 +2,7 @@ package gc
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -52,10 +53,17 @@ func (s *Orphans) Stage(ctx context.Context) (failures []store.DeleteFailure, _ 
 		}
 
 		for _, o := range block {
-			if cause := causes[o.Path]; cause != nil {
-				failures = append(failures, store.DeleteFailure{Path: o.Path, Err: cause})
-			} else {
+			switch cause := causes[o.Path]; {
+			case cause == nil:
 				s.batch = append(s.batch, o)
+			case errors.Is(cause, store.ErrArchived): // The listing did not show it.
+				delete(causes, o.Path)
+				s.archived++
+				s.planned--
+				s.rep.Found--
+				s.rep.FoundBytes -= o.Bytes
+			default:
+				failures = append(failures, store.DeleteFailure{Path: o.Path, Err: cause})
 			}
 		}
 		s.rep.Failed += len(causes)

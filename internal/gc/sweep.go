@@ -334,18 +334,26 @@ func (d *deletion) delete(ctx context.Context, b batch) bool {
 
 		files.Deleted += len(chunk) - len(failures)
 		files.DeletedBytes += b.sizes.sum(chunk)
-		files.Failed += len(failures)
 		files.Left -= len(chunk)
-		complete = complete && len(failures) == 0
-		s.opts.reportProgress(files.Deleted+files.Failed, files.Planned)
-
 		for _, f := range failures {
+			size := b.sizes.sum([]string{f.Path})
+			files.DeletedBytes -= size
+			if errors.Is(f.Err, store.ErrArchived) { // It becomes an orphan, so that the cleanup can finish.
+				s.note(archivedNote("expired files"))
+				files.Planned--
+				files.PlannedBytes -= size
+				continue
+			}
+
+			files.Failed++
+			complete = false
 			d.hasFailed = true
-			files.DeletedBytes -= b.sizes.sum([]string{f.Path})
 			if len(files.Failures) < maxFailuresShown {
 				files.Failures = append(files.Failures, f.Err.Error())
 			}
 		}
+
+		s.opts.reportProgress(files.Deleted+files.Failed, files.Planned)
 		s.log.Info().Int("deleted", files.Deleted).Int("failed", files.Failed).
 			Int("planned", files.Planned).Msg("unreachable files deleted")
 	}

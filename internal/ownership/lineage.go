@@ -174,7 +174,7 @@ func (l *metadataLineage) traceAncestors(sinceMs int64) error {
 // may point to a location that the table's credentials no longer cover.
 func (l *metadataLineage) readAncestor(location string) (*metadatafile.Outline, error) {
 	v, err := metadatafile.ReadOutline(l.files, location)
-	if err != nil && !errors.Is(err, fs.ErrPermission) {
+	if err != nil && !errors.Is(err, fs.ErrPermission) && !errors.Is(err, store.ErrArchived) {
 		return nil, err
 	}
 	if v == nil || !v.BelongsTo(l.tbl) {

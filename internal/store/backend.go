@@ -17,6 +17,8 @@ type Object struct {
 	ListedAt time.Time // time of the listing by the same clock; zero if unknown or not from List
 	// VersionID is set by Stat if the S3 bucket keeps this version when the object is deleted.
 	VersionID string
+	// IsArchived predicts ErrArchived. A listing omits the archive tiers of S3 Intelligent-Tiering.
+	IsArchived bool
 }
 
 // HasAge reports whether the object store has reported both ModTime and ListedAt.

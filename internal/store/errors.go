@@ -81,6 +81,9 @@ func (e *Error) Unwrap() []error {
 // ErrObjectReplaced is returned when an object was replaced while it was being read.
 var ErrObjectReplaced = &Error{Kind: fs.ErrInvalid, Err: errors.New("the object was replaced while it was read")}
 
+// ErrArchived means that an object can be deleted, but neither read nor copied.
+var ErrArchived = errors.New("the object is in an archive storage class, and must be retrieved before it can be read")
+
 // SignError means that a catalog did not sign a request.
 type SignError struct {
 	Status int // HTTP status of the response; 0 if there was none

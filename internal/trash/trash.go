@@ -186,6 +186,9 @@ func (t *Trash) addFile(storage *store.FS, o store.Object) (record *versionRecor
 			return nil, err
 		}
 	}
+	if o.IsArchived {
+		return nil, store.ErrArchived // Its version could not be restored either.
+	}
 	if t.isVersioned && o.VersionID != "" && o.Size <= store.MaxVersionCopySize {
 		return &versionRecord{Path: o.Path, VersionID: o.VersionID, Bytes: o.Size}, nil
 	}

@@ -106,6 +106,8 @@ func remove(ctx context.Context, s *commit.Session, plan *gc.Orphans, o gc.Orpha
 	switch {
 	case plan.Counts().Failed > 0:
 		return s.ConcludeWithError(result.OrphansDeleted, outcome.ErrPartial)
+	case plan.Counts().Found == 0: // All have turned out to be archived.
+		return s.Conclude(outcome.NothingToDo, result.NoOrphans)
 	case len(s.Result.Rounds) == 0:
 		return s.Conclude(outcome.Deferred, result.OrphansDeleted)
 	}

@@ -121,7 +121,10 @@ func (c client) List(ctx context.Context, q remote.Query) (page remote.Page, _ e
 	for _, o := range out.Segment.BlobItems {
 		// With a hierarchical namespace, directories differ from blobs only in their metadata.
 		if p := o.Properties; ptr.ToString(o.Metadata["hdi_isfolder"]) != "true" {
-			page.Objects = append(page.Objects, store.Object{Path: ptr.ToString(o.Name), Size: ptr.ToInt64(p.ContentLength), ModTime: ptr.ToTime(p.LastModified), ListedAt: now})
+			page.Objects = append(page.Objects, store.Object{
+				Path: ptr.ToString(o.Name), Size: ptr.ToInt64(p.ContentLength), ModTime: ptr.ToTime(p.LastModified), ListedAt: now,
+				IsArchived: p.AccessTier != nil && *p.AccessTier == blob.AccessTierArchive,
+			})
 		}
 	}
 	page.Next = ptr.ToString(out.NextMarker)

@@ -32,6 +32,8 @@ func TranslateError(err error) error {
 	switch code {
 	case "NoSuchKey", "NotFound":
 		return &store.Error{Kind: fs.ErrNotExist, Err: err}
+	case "InvalidObjectState", "ObjectNotInActiveTierError", "BlobArchived", "BlobBeingRehydrated":
+		return &store.Error{Kind: store.ErrArchived, Err: err}
 	case "NoSuchBucket", "ContainerNotFound":
 		return &store.Error{Err: err, Advice: "check the bucket's name and the endpoint"}
 	case "AccessDenied", "Forbidden", "AllAccessDisabled":

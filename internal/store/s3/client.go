@@ -38,7 +38,13 @@ func (c *client) Stat(ctx context.Context, loc remote.Location) (store.Object, e
 	if id := aws.ToString(out.VersionId); id != "null" { // A delete replaces the null version while versioning is suspended.
 		o.VersionID = id
 	}
+	isRetrieved := strings.Contains(aws.ToString(out.Restore), `ongoing-request="false"`)
+	o.IsArchived = out.ArchiveStatus != "" || isArchiveClass(out.StorageClass) && !isRetrieved
 	return o, nil
+}
+
+func isArchiveClass(class types.StorageClass) bool {
+	return class == types.StorageClassGlacier || class == types.StorageClassDeepArchive
 }
 
 func (c *client) Get(ctx context.Context, from remote.Range) (remote.Response, error) {
@@ -89,7 +95,10 @@ func (c *client) List(ctx context.Context, q remote.Query) (page remote.Page, _ 
 		}
 	} else {
 		for _, o := range out.Contents {
-			page.Objects = append(page.Objects, store.Object{Path: aws.ToString(o.Key), Size: aws.ToInt64(o.Size), ModTime: aws.ToTime(o.LastModified), ListedAt: now})
+			page.Objects = append(page.Objects, store.Object{
+				Path: aws.ToString(o.Key), Size: aws.ToInt64(o.Size), ModTime: aws.ToTime(o.LastModified), ListedAt: now,
+				IsArchived: isArchiveClass(types.StorageClass(o.StorageClass)),
+			})
 		}
 	}
 	if aws.ToBool(out.IsTruncated) {
