@@ -114,6 +114,7 @@ interop: ## Test interoperability with real query and streaming engines
 	@scripts/setup.sh spark
 	@scripts/setup.sh spark-latest
 	@scripts/setup.sh engines
+	@scripts/setup.sh servers
 	@scripts/setup.sh streams
 	scripts/test.sh -tags interop,spark,engines -timeout 2h -v ./internal/testing/interop
 	scripts/test.sh -tags interop,spark -run '^TestCorpus' -v ./internal/engine

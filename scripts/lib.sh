@@ -11,6 +11,8 @@ minio_version=2025.01.20.14.49.07
 postgres15_version=15.18
 postgres18_version=18.6
 azurite_version=3.37.0
+seaweedfs_version=4.18
+garage_version=2.2.0
 
 maven_version=3.9.16
 shellcheck_version=0.11.0

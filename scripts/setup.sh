@@ -10,6 +10,7 @@
 #   scripts/setup.sh spark        Spark with the Iceberg runtime
 #   scripts/setup.sh spark-latest the same with the latest releases
 #   scripts/setup.sh engines      Trino, Nessie, ClickHouse, Velox, fastparquet and older DuckDB releases
+#   scripts/setup.sh servers      SeaweedFS, Garage and Unity Catalog
 #   scripts/setup.sh streams      Flink and Kafka Connect with their Iceberg sinks
 #   scripts/setup.sh bench        the TPC-H generator, and the tools that the benchmarks compare with
 #   scripts/setup.sh release      Hatchling, which builds the Python wheels
@@ -353,6 +354,14 @@ setup_hive() {
 	install_if_changed hive-metastore "$pom" hive_metastore "$pom"
 }
 
+setup_servers() {
+	from_conda "seaweedfs=$seaweedfs_version" "seaweedfs-$seaweedfs_version"
+	from_conda "garage=$garage_version" "garage-$garage_version"
+	require_java
+	local pom=$root/internal/testing/testenv/unity/pom.xml
+	install_if_changed unity-catalog "$pom" pom_dependencies "$pom"
+}
+
 setup_streams() {
 	require_java
 	local engine pom
@@ -416,6 +425,7 @@ integration) setup_integration ;;
 spark) setup_spark spark "$spark_scala" "$iceberg_version" ;;
 spark-latest) setup_spark spark-latest "$latest_spark_scala" "$latest_iceberg_version" ;;
 engines) setup_engines ;;
+servers) setup_servers ;;
 streams) setup_streams ;;
 release) setup_release ;;
 bench)
@@ -427,5 +437,5 @@ all)
 	setup_model
 	setup_integration
 	;;
-*) die "usage: scripts/setup.sh [test|check|model|integration|spark|spark-latest|engines|streams|bench|release]" ;;
+*) die "usage: scripts/setup.sh [test|check|model|integration|spark|spark-latest|engines|servers|streams|bench|release]" ;;
 esac

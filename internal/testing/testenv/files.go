@@ -18,6 +18,8 @@ const (
 	javaVersion       = "17.0.18"
 	nodeVersion       = "22.22.3"
 	minioVersion      = "2025.01.20.14.49.07"
+	seaweedFSVersion  = "4.18"
+	garageVersion     = "2.2.0"
 	azuriteVersion    = "3.37.0"
 	postgres15Version = "15.18"
 	postgres18Version = "18.6"

@@ -454,7 +454,7 @@ func (k *lakekeeper) forwardLoad(r *http.Request, path string, body []byte) (int
 			config[prefix+"signer.endpoint"] = "v1/signer/" + LakekeeperPrefix + "/tabular-id/" + metadata.UUID + "/v1/aws/s3/sign"
 		}
 	default:
-		if err := k.lake.vendCredentials(r.Context(), metadata.Location, config); err != nil {
+		if err := k.lake.VendCredentials(r.Context(), metadata.Location, config); err != nil {
 			return 0, nil, &apiError{http.StatusInternalServerError, "InternalServerError", err.Error()}
 		}
 		config["s3.session-token-expires-at-ms"] = strconv.FormatInt(time.Now().Add(k.opts.CredentialTTL).UnixMilli(), 10)

@@ -71,9 +71,9 @@ const tablePolicy = `{"Version": "2012-10-17", "Statement": [
 	 "Action": ["s3:ListBucket"], "Condition": {"StringLike": {"s3:prefix": ["%[2]s/*"]}}}
 ]}`
 
-// vendCredentials adds credentials for a table location to the FileIO properties in config. They are
+// VendCredentials adds credentials for a table location to the FileIO properties in config. They are
 // temporary and limited to the location.
-func (l *Lake) vendCredentials(ctx context.Context, location string, config map[string]string) error {
+func (l *Lake) VendCredentials(ctx context.Context, location string, config map[string]string) error {
 	client := sts.New(sts.Options{
 		BaseEndpoint: aws.String(l.S3Endpoint), Region: l.Region,
 		Credentials: credentials.NewStaticCredentialsProvider(l.AccessKey, l.SecretKey, ""),
@@ -94,15 +94,18 @@ func (l *Lake) vendCredentials(ctx context.Context, location string, config map[
 	return nil
 }
 
-// deleteObject deletes the object at an s3:// location in the lake's bucket.
-func (l *Lake) deleteObject(ctx context.Context, location string) error {
-	client := s3.New(s3.Options{
+func (l *Lake) s3Client() *s3.Client {
+	return s3.New(s3.Options{
 		BaseEndpoint: aws.String(l.S3Endpoint), Region: l.Region, UsePathStyle: true,
 		Credentials: credentials.NewStaticCredentialsProvider(l.AccessKey, l.SecretKey, ""),
 		HTTPClient:  &http.Client{Timeout: time.Minute, Transport: &http.Transport{DisableKeepAlives: true}},
 	})
+}
+
+// deleteObject deletes the object at an s3:// location in the lake's bucket.
+func (l *Lake) deleteObject(ctx context.Context, location string) error {
 	key := strings.TrimPrefix(location, "s3://"+l.Bucket+"/")
-	if _, err := client.DeleteObject(ctx, &s3.DeleteObjectInput{Bucket: &l.Bucket, Key: &key}); err != nil {
+	if _, err := l.s3Client().DeleteObject(ctx, &s3.DeleteObjectInput{Bucket: &l.Bucket, Key: &key}); err != nil {
 		return fmt.Errorf("delete %s: %w", location, err)
 	}
 	return nil

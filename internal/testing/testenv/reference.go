@@ -43,7 +43,10 @@ func (l *Lake) startReference() error {
 		"warehouse=" + l.Warehouse, "io-impl=org.apache.iceberg.aws.s3.S3FileIO",
 		"s3.endpoint=" + l.S3Endpoint, "s3.path-style-access=true", "client.region=" + l.Region,
 	}
-	server.spec.Env = []string{"AWS_ACCESS_KEY_ID=" + l.AccessKey, "AWS_SECRET_ACCESS_KEY=" + l.SecretKey}
+	server.spec.Env = []string{
+		"AWS_ACCESS_KEY_ID=" + l.AccessKey, "AWS_SECRET_ACCESS_KEY=" + l.SecretKey,
+		"AWS_REQUEST_CHECKSUM_CALCULATION=when_required", // Garage rejects the Java SDK's checksum trailers.
+	}
 
 	server.ready = func() error { return probeHTTP(l.CatalogURI + "/v1/namespaces") }
 	return server.startOrDestroy(os.WriteFile(filepath.Join(server.dir, "Launcher.java"), referenceLauncher, 0o600))
