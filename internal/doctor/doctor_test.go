@@ -3,8 +3,11 @@ package doctor
 import (
 	"context"
 	"errors"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -14,6 +17,8 @@ import (
 	"compactor/internal/catalog/registry"
 	"compactor/internal/config"
 	"compactor/internal/outcome"
+	"compactor/internal/store"
+	"compactor/internal/store/backends"
 	"compactor/pkg/claim"
 )
 
@@ -70,4 +75,20 @@ func TestRun_StopsAtInvalidConfiguration(t *testing.T) {
 
 	require.ErrorIs(t, err, outcome.ErrUsage)
 	require.Equal(t, map[string]Verdict{"program version": OK, "configuration values": Error}, verdicts(rep))
+}
+
+func TestProbe_BlamesPermissionsOnlyForDenials(t *testing.T) {
+	t.Parallel()
+	for code, status := range map[string]int{"AccessDenied": 403, "XAmzContentSHA256Mismatch": 400, "NotImplemented": 501, "PermanentRedirect": 301} {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			http.Error(w, "<Error><Code>"+code+"</Code></Error>", status)
+		}))
+		t.Cleanup(server.Close)
+		s, err := backends.New(store.Options{S3: store.S3Options{Endpoint: server.URL, AccessKeyID: "k", SecretAccessKey: "s"}})
+		require.NoError(t, err)
+
+		d := &doctor{opts: Options{Probe: "s3://lake"}}
+		d.probePermissions(t.Context(), s.FS(t.Context(), nil))
+		require.Equal(t, code == "AccessDenied", strings.Contains(d.rep.Checks[0].Remedy, "s3:PutObject"), code)
+	}
 }

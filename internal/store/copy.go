@@ -45,15 +45,15 @@ func (f *FS) Copy(c Copy) error {
 	}
 
 	if f.prefixOf(c.From) == f.prefixOf(c.To) {
-		if err := b.Copy(f.ctx, c); !errors.Is(err, ErrVersionNotCopied) {
+		if err := b.Copy(f.ctx, c); !errors.Is(err, ErrNotCopied) {
 			return PathError("copy", c.From, err)
 		}
 	}
 	return PathError("copy", c.From, f.transfer(b, c))
 }
 
-// ErrVersionNotCopied is returned by Backend.Copy for an object version that has to be downloaded instead.
-var ErrVersionNotCopied = errors.New("the object store does not copy the object version")
+// ErrNotCopied is returned by Backend.Copy for an object that has to be downloaded instead.
+var ErrNotCopied = errors.New("the object store does not copy the object")
 
 var (
 	errDifferentStores      = errors.New("source and target are in different stores")
@@ -77,7 +77,7 @@ func (f *FS) transfer(source Backend, c Copy) (err error) {
 	case c.VersionID == "":
 		file, _, err = source.OpenTail(f.ctx, c.From, max(c.Size, 1)) // Unlike Open, it bypasses the cache of manifests.
 	case source.Versions() == nil:
-		err = ErrVersionNotCopied
+		err = ErrNotCopied
 	default:
 		file, err = source.Versions().OpenVersion(f.ctx, c.From, c.VersionID)
 	}
@@ -119,7 +119,7 @@ func isSameStore(from, to string) bool {
 // CopyInParts copies the current version of an object with Writer.CopyRange.
 func CopyInParts(ctx context.Context, b Backend, c Copy) error {
 	if c.VersionID != "" {
-		return ErrVersionNotCopied
+		return ErrNotCopied
 	}
 	source, version, err := b.OpenTail(ctx, c.From, c.Size)
 	if err != nil {

@@ -33,17 +33,15 @@ func newFakeS3(t *testing.T, o store.Options, handler http.HandlerFunc) *store.F
 func TestS3_InteropSigning(t *testing.T) {
 	for interop, signed := range map[bool]bool{true: false, false: true} {
 		var auth, encoding string
-		checksums := false
+		hasMD5 := false
 		f := newFakeS3(t, store.Options{S3: store.S3Options{Interop: interop}}, func(w http.ResponseWriter, r *http.Request) {
 			auth, encoding = r.Header.Get("Authorization"), r.Header.Get("Accept-Encoding")
-			for name := range r.Header {
-				checksums = checksums || strings.HasPrefix(strings.ToLower(name), "x-amz-checksum")
-			}
+			hasMD5 = r.Header.Get("Content-Md5") != ""
 			w.WriteHeader(http.StatusOK)
 		})
 
 		require.NoError(t, f.WriteFile("s3://b/k", []byte("x")))
-		require.Equal(t, signed, checksums, "checksum of a PUT, interop %v", interop)
+		require.True(t, hasMD5, "an unknown store may ignore other checksums")
 
 		_, err := f.ReadFile("s3://b/k")
 		require.NoError(t, err)

@@ -16,7 +16,10 @@ func isDirectoryBucket(name string) bool {
 // usesCRC32 reports whether an upload is checked with CRC32 instead of MD5, which takes far more CPU time. Directory
 // buckets reject MD5. An upload with CRC32 needs it for every part, and some stores return none for a copied part.
 func (c *client) usesCRC32(bucket string, withCopies bool) bool {
-	return isDirectoryBucket(bucket) || !c.needsMD5 && !withCopies
+	// Ceph and SeaweedFS ignore CRC32. Older releases of MinIO do too, but verify the signature, which covers
+	// the body if there is no TLS.
+	isChecked := c.endpoint == "" || strings.HasPrefix(c.endpoint, "http://") && c.serverIs("MinIO")
+	return isDirectoryBucket(bucket) || isChecked && !c.needsMD5 && !withCopies
 }
 
 // checksumHeaders returns the value of one of the two headers. The SDK would send its own checksum in a

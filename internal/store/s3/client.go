@@ -26,7 +26,8 @@ type client struct {
 	api      *s3.Client
 	settings settings
 	server   *transport.Server
-	needsMD5 bool // the object store may ignore or reject CRC32
+	endpoint string // empty for AWS
+	needsMD5 bool   // the settings rule out CRC32
 }
 
 func (c *client) Stat(ctx context.Context, loc remote.Location) (store.Object, error) {
@@ -48,6 +49,9 @@ func isArchiveClass(class types.StorageClass) bool {
 }
 
 func (c *client) Get(ctx context.Context, from remote.Range) (remote.Response, error) {
+	if from.VersionID != "" {
+		from.ETag = "" // A version does not change, and SeaweedFS would compare the ETag with that of the current version.
+	}
 	out, err := c.api.GetObject(ctx, &s3.GetObjectInput{
 		Bucket: &from.Bucket, Key: &from.Key, VersionId: optional(from.VersionID), Range: rangeHeader(from), IfMatch: optional(from.ETag),
 	})

@@ -188,11 +188,8 @@ func (c *Connector) newBackend(cfg aws.Config, o settings, httpClient *http.Clie
 		}
 	})
 
-	// A store other than Amazon S3 may ignore CRC32. That is harmless without TLS, where the SDK signs the body.
-	mayIgnoreCRC32 := customEndpoint && !strings.HasPrefix(endpoint, "http://")
-	needsMD5 := mayIgnoreCRC32 || o.Interop || o.signer != "" || cfg.RequestChecksumCalculation == aws.RequestChecksumCalculationWhenRequired
-
-	b := &Backend{client: &client{api: router.api, settings: o, needsMD5: needsMD5, server: &limited.Server}}
+	needsMD5 := o.Interop || o.signer != "" || cfg.RequestChecksumCalculation == aws.RequestChecksumCalculationWhenRequired
+	b := &Backend{client: &client{api: router.api, settings: o, endpoint: endpoint, needsMD5: needsMD5, server: &limited.Server}}
 	b.Backend = remote.New(b.client, c.Options)
 	b.EqualParts = strings.Contains(endpoint, ".r2.cloudflarestorage.com")
 	return b, nil

@@ -109,3 +109,13 @@ func TestVended_RenewsRejectedCredentials(t *testing.T) {
 	require.Equal(t, 4, listed)
 	require.EqualValues(t, 1, rejections.Load())
 }
+
+func TestVended_RetriesRequestThatRacedWithRenewal(t *testing.T) {
+	now := time.Now()
+	v := NewVendedCredentials(vendedProps("old", now.Add(time.Minute)), nil)
+	v.now = func() time.Time { return now }
+	require.False(t, v.markRejected(), "there are no other credentials")
+
+	v.UpdateIfNewer(vendedProps("new", now.Add(time.Hour)))
+	require.True(t, v.markRejected())
+}

@@ -115,8 +115,8 @@ func (b *Backend) Copy(ctx context.Context, c store.Copy) error {
 	switch {
 	case store.HTTPStatus(err) == http.StatusPreconditionFailed:
 		return &store.Error{Kind: fs.ErrExist, Err: err}
-	case c.VersionID != "" && isUnsupportedOperation(err): // SeaweedFS does not copy a version to its own key.
-		return store.ErrVersionNotCopied
+	case isUnsupportedOperation(err): // SeaweedFS also responds so if the source is missing, or is a version of the target.
+		return store.ErrNotCopied
 	case err != nil:
 		return remote.TranslateError(err)
 	case out.CopyObjectResult == nil || out.CopyObjectResult.ETag == nil:
