@@ -175,6 +175,18 @@ func (b *backend) getTable(ctx context.Context, ident table.Identifier) (*types.
 	return response.Table, nil
 }
 
+// externalTable is the table type that Iceberg Java writes. It loads tables of any type, such as the
+// "customer" tables of Amazon S3 Tables.
+const externalTable = "EXTERNAL_TABLE"
+
+// withRecipe adds an alternative to the error of a commit if Glue may only mirror the table.
+func withRecipe(err error, entry *types.Table) error {
+	if aws.ToString(entry.TableType) == externalTable {
+		return err
+	}
+	return catalog.WithHint(err, "for Amazon S3 Tables, use its REST endpoint with catalog.type rest, as in docs/guides/catalog-recipes.md")
+}
+
 var errNoVersionID = errors.New("the Glue table has no version ID, so it cannot be updated atomically")
 
 func (b *backend) ReadPointer(ctx context.Context, ident table.Identifier) (metastore.Pointer, error) {
@@ -185,7 +197,7 @@ func (b *backend) ReadPointer(ctx context.Context, ident table.Identifier) (meta
 
 	swap := func(ctx context.Context, a *catalog.Attempt, next string, _ table.Metadata) error {
 		if aws.ToString(current.VersionId) == "" {
-			return errNoVersionID
+			return withRecipe(errNoVersionID, current)
 		}
 
 		// httpClient finds the attempt in the context and marks it as sent.
@@ -200,7 +212,7 @@ func (b *backend) ReadPointer(ctx context.Context, ident table.Identifier) (meta
 			return fmt.Errorf("%w: %w", table.ErrCommitFailed, err)
 		}
 		if err != nil {
-			return fmt.Errorf("update Glue table: %w", err)
+			return fmt.Errorf("update Glue table: %w", withRecipe(err, current))
 		}
 		return nil
 	}
@@ -218,15 +230,6 @@ func (b *backend) IsRejection(err error) bool {
 		"AccessDeniedException", "EntityNotFoundException", "InvalidInputException", "ValidationException",
 		"UnrecognizedClientException", "InvalidSignatureException", "ExpiredTokenException", "IncompleteSignatureException",
 	}, api.ErrorCode())
-}
-
-// Hint names the other way to reach a table bucket, whose tables Glue only mirrors.
-func (b *backend) Hint(err error) error {
-	isTableBucket := strings.Contains(aws.ToString(b.catalogID), "s3tablescatalog")
-	if errors.Is(err, errNoVersionID) || isTableBucket && b.IsRejection(err) {
-		return catalog.WithHint(err, "for Amazon S3 Tables, use its REST endpoint with catalog.type rest, as in docs/guides/catalog-recipes.md")
-	}
-	return nil
 }
 
 // LeftFileUnused is false once the request is sent, because a proxy that repeats an accepted request causes
@@ -252,7 +255,7 @@ func tableInput(current *types.Table, next string) *types.TableInput {
 		PartitionKeys:     current.PartitionKeys,
 		Retention:         current.Retention,
 		StorageDescriptor: current.StorageDescriptor,
-		TableType:         aws.String("EXTERNAL_TABLE"), // As in Iceberg Java. S3 Tables reports "customer".
+		TableType:         aws.String(externalTable),
 		TargetTable:       current.TargetTable,
 		ViewExpandedText:  current.ViewExpandedText,
 		ViewOriginalText:  current.ViewOriginalText,

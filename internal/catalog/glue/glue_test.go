@@ -221,3 +221,23 @@ func TestGlue_UsesConfiguredRegionAndCatalogID(t *testing.T) {
 		})
 	}
 }
+
+func TestGlue_AcceptsTablesOfS3Tables(t *testing.T) {
+	fake := &fakeGlue{tables: map[any]map[string]any{}}
+	server := httptest.NewServer(fake)
+	t.Cleanup(server.Close)
+	c := catalogtest.Open(t, catalog.Options{
+		Catalog: catalog.Settings{Type: "glue", URI: server.URL, Warehouse: "file://" + t.TempDir()},
+		Storage: store.Options{S3: store.S3Options{Region: "eu-west-1", AccessKeyID: "k", SecretAccessKey: "s"}},
+	})
+	ident := catalogtest.CreateTable(t, c, "n", "t")
+	commitWith := func(version string) error {
+		fake.mu.Lock()
+		maps.Copy(fake.tables["t"], map[string]any{"TableType": "customer", "VersionId": version})
+		fake.mu.Unlock()
+		return catalogtest.Commit(t.Context(), t, c, catalogtest.Load(t, c, ident), "x"+version)
+	}
+
+	require.NoError(t, commitWith("a1"))
+	require.ErrorContains(t, commitWith(""), "catalog-recipes.md")
+}
