@@ -1,6 +1,8 @@
 package rest_test
 
 import (
+	"fmt"
+	"net/http"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -48,5 +50,35 @@ func TestDelegation_RequestedOnlyWithoutOwnCredentials(t *testing.T) {
 			require.True(t, isLoadRequest(last))
 			require.Equal(t, test.want, last.Header.Values(header))
 		})
+	}
+}
+
+func TestDelegation_FallsBackIfPolarisCannotVend(t *testing.T) {
+	const header = "X-Iceberg-Access-Delegation"
+	lake := testenv.SharedLake(t)
+	ident := catalogtest.CreateTable(t, catalogtest.Open(t, catalogtest.LakeOptions(lake, lake.CatalogURI)), lake.Namespace, "t")
+	t.Setenv("AWS_ACCESS_KEY_ID", lake.AccessKey)
+	t.Setenv("AWS_SECRET_ACCESS_KEY", lake.SecretKey)
+
+	for status, message := range map[int]string{
+		http.StatusBadRequest: "Credential vending was requested for table n.t, but no credentials are available",
+		http.StatusForbidden:  "Principal 'job' is not authorized for op LOAD_TABLE_WITH_READ_DELEGATION",
+	} {
+		proxy := testenv.NewProxy(t, lake.CatalogURI)
+		proxy.Handle(testenv.Rule{
+			Match: func(r *http.Request) bool {
+				return r.Header.Get(header) != "" && testenv.MethodPath(http.MethodGet, catalogtest.CommitPath)(r)
+			},
+			Action: testenv.RespondWithoutForward(status, fmt.Sprintf(`{"error":{"message":%q,"code":%d}}`, message, status)),
+		})
+		o := catalogtest.LakeOptions(lake, proxy.URL)
+		o.Storage.S3 = store.S3Options{Endpoint: lake.S3Endpoint}
+		tbl := catalogtest.Load(t, catalogtest.Open(t, o), ident)
+		_, err := tableFileIO(t, tbl).ReadFile(tbl.MetadataLocation())
+		require.NoError(t, err)
+
+		o.Catalog.Properties = map[string]string{"header." + header: "vended-credentials"}
+		_, err = catalogtest.Open(t, o).LoadTable(t.Context(), ident)
+		require.ErrorContains(t, err, "remove header."+header)
 	}
 }

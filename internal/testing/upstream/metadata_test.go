@@ -62,6 +62,11 @@ func TestMetadata_NewerVersionLooksCorrupt(t *testing.T) {
 	}
 }
 
+func TestMetadata_RejectsFieldsOfLaterVersions(t *testing.T) {
+	_, err := table.ParseMetadataString(strings.Replace(document, `"format-version":3`, `"format-version":2`, 1))
+	require.ErrorContains(t, err, "next-row-id")
+}
+
 func TestMetadata_WritesNullBlobProperties(t *testing.T) {
 	require.Contains(t, marshal(t, table.BlobMetadata{}), `"properties":null`)
 }
