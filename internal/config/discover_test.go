@@ -193,7 +193,7 @@ func TestPyIceberg_WarnsAboutIgnoredSettings(t *testing.T) {
 	t.Parallel()
 	const base = "uri: 'http://a', token: t, s3.profile-name: p, rest.signing-region: r, "
 	for _, name := range []string{
-		"s3.anonymous", "s3.signer", "s3.resolve-region", "client.profile-name", "gcs.requester-pays", "adls.account-host",
+		"s3.anonymous", "s3.signer", "client.profile-name", "gcs.requester-pays", "adls.account-host",
 		"py-catalog-impl", "auth.basic.username", "rest.sigv4-enabled",
 	} {
 		c := machine{files: pyLake(base + name + ": true")}.mustLoad(t)

@@ -136,7 +136,7 @@ func s3Keys() []*key {
 		{name: keyS3Endpoint, doc: "URL of an S3-compatible object store, including http:// or https://.",
 			defDoc: "AWS", validate: checkURL,
 			standardEnv: []string{"AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"}},
-		{name: keyS3Region, doc: "Region of the bucket.", defDoc: "us-east-1 with an endpoint, otherwise the AWS SDK's default or the bucket's region",
+		{name: keyS3Region, doc: "Region to use until the store reports a bucket's own.", defDoc: "us-east-1 with an endpoint, otherwise the AWS SDK's default or the bucket's region",
 			standardEnv: awsRegionNames()},
 		{name: keyS3AccessKeyID, doc: "Access key ID. Together with the secret key, it replaces the AWS SDK's default credential chain.",
 			standardEnv: []string{"AWS_ACCESS_KEY_ID"}},
@@ -146,7 +146,7 @@ func s3Keys() []*key {
 		{name: "storage.s3.url_style", doc: "Path-style or virtual-hosted-style addressing.", enum: []string{urlStylePath, "vhost"},
 			defDoc: "path with an endpoint, otherwise vhost"},
 		{name: "storage.s3.ca_cert", doc: "PEM file with the certificate authority of the store.", defDoc: "AWS_CA_BUNDLE and the system certificates"},
-		{name: "storage.s3.gcs_interop", doc: "Sign requests for Google's S3-compatible API: leave Accept-Encoding unsigned and send checksums only when required.",
+		{name: "storage.s3.gcs_interop", doc: "Sign requests for Google's S3-compatible API: leave Accept-Encoding unsigned and check uploads with MD5.",
 			defDoc: "true for Google endpoints"},
 		{name: "storage.s3.max_retries", doc: "Maximum number of retries per request. Unless it is 0, throttled requests are retried for about a minute.", def: "4", low: "0", high: "20"},
 	}

@@ -235,10 +235,6 @@ func unsupportedPyProperty(name string, value setting) string {
 		if isPythonTrue(value) {
 			return "give compactor credentials with direct access to the storage"
 		}
-	case "s3.resolve-region":
-		if isPythonTrue(value) {
-			return "set s3.region to the bucket's region"
-		}
 	case "s3.signer":
 		return "set s3.remote-signing-enabled to true, unless the catalog does"
 	case "py-catalog-impl":
