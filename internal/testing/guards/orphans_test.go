@@ -42,8 +42,8 @@ var orphansGuards = []guard{
 	{
 		name:        "an orphan is kept unless it is in the trash",
 		file:        "internal/gc/orphans_trash.go",
-		snippet:     "if cause := causes[o.Path]; cause != nil {",
-		replacement: "if cause := causes[o.Path]; false {",
+		snippet:     "case cause == nil:",
+		replacement: "case true:",
 		test:        "TestTrash_KeepsFileThatCannotBeCopied",
 		pkg:         "internal/trash",
 	},
