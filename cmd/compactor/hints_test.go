@@ -100,7 +100,7 @@ func TestHints_NameFlagsOfTheirCommand(t *testing.T) {
 		for _, message := range messages {
 			for _, at := range mentionedFlag.FindAllStringSubmatchIndex(message, -1) {
 				flag := message[at[2]:at[3]]
-				if flag == "x-s3" { // The suffix of an S3 directory bucket.
+				if flag == "x-s3" || flag == "xa-s3" { // The suffixes of S3 directory buckets.
 					continue
 				}
 				for _, command := range intendedCommands(t, flags, file, message[:at[2]]) {
