@@ -309,8 +309,8 @@ func TestPolicy_IcebergPropertiesOutsideRange(t *testing.T) {
 			"history.expire.max-snapshot-age-ms": strconv.Itoa(int(millis)), "write.target-file-size-bytes": size, "commit.manifest.target-size-bytes": size,
 		})
 		require.Empty(t, invalid)
-		require.EqualValues(t, millis*time.Millisecond, owner.Policy.Expire.OlderThan)
-		require.Contains(t, []string{"1KiB", "64GiB"}, owner.Policy.Compact.TargetFileSize.String())
+		require.EqualValues(t, millis*time.Millisecond, owner.Expire.OlderThan)
+		require.Contains(t, []string{"1KiB", "64GiB"}, owner.Compact.TargetFileSize.String())
 	}
 
 	_, invalid := policyOfProperties(map[string]string{"compactor.expire.older-than": "1ms", "compactor.compact.target-file-size": "1"})
