@@ -186,6 +186,9 @@ func (s *pgServer) inspect(ctx context.Context, conn *pgx.Conn) (serverInfo, err
 	var info serverInfo
 	err := conn.QueryRow(ctx, inspectSQL).Scan(&info.version, &info.pid, &info.standby, &info.hasColdFront, &info.canUseColdFront, &info.canCallColdFront,
 		&info.hasBakery, &info.hasColdFrontSchema, &info.hasSpock)
+	if errors.Is(err, context.DeadlineExceeded) && s.cfg.Pooler == PoolerSession { // A pooler accepts connections that it cannot serve yet.
+		err = fmt.Errorf("%w; the pool may be full: it needs a session for each writer that holds or waits for a claim, and two more", err)
+	}
 	if err != nil {
 		return info, fmt.Errorf("inspect PostgreSQL %s: %w", s.address, err)
 	}
