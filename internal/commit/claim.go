@@ -28,7 +28,8 @@ type Claim interface {
 type ClaimRequest struct {
 	Table table.Identifier // as the catalog spells it, so that all spellings of a name share a claim
 	UUID  string           // of the table; empty if it has none
-	// Finishing is true if the round has already done its work, which a failure to acquire would waste.
+	// Finishing is true if the round has already done its work, which a failure to acquire would waste. It is
+	// also true in overtime.
 	Finishing bool
 }
 

@@ -14,11 +14,8 @@ import (
 	"compactor/internal/tableio"
 )
 
-const (
-	// maxConfirmTime is how much of every hold may be spent on checking the same files again.
-	maxConfirmTime = minCommitHold / 2
-	sampleSize     = 8
-)
+// maxConfirmTime is how much of every hold may be spent on checking the same files again. A sample takes half as long.
+const maxConfirmTime = MinCommitHold / 2
 
 // confirmStorage checks the files that may have changed while the claim was free.
 //
@@ -34,7 +31,7 @@ func (t *transaction) confirmStorage(ctx context.Context) error {
 			due = append(due, e)
 		}
 	}
-	for i := 0; i < len(checked); i += (len(checked) + sampleSize - 1) / sampleSize {
+	for i := 0; i < len(checked); i += (len(checked) + t.sampleSize - 1) / t.sampleSize {
 		due = append(due, checked[i])
 	}
 	if len(due) == 0 {
@@ -54,7 +51,8 @@ func (t *transaction) confirmStorage(ctx context.Context) error {
 		return e.Check(size, err == nil)
 	})
 
-	if time.Since(started) > maxConfirmTime {
+	if elapsed := time.Since(started); elapsed > maxConfirmTime {
+		t.sampleSize = max(1, int(time.Duration(len(due))*maxConfirmTime/2/elapsed))
 		for _, e := range due {
 			t.sampled[e.Path] = true
 		}

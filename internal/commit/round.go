@@ -181,9 +181,9 @@ func (r *Round) classify(ctx context.Context, err error) error {
 func (r *Round) holdsClaim() bool { return r.hold != nil && !r.hold.hasYielded() }
 
 const (
-	// minCommitHold is the least time for which a round that has finished its work keeps the claim. A
+	// MinCommitHold is the least time for which a round that has finished its work keeps the claim. A
 	// shorter MaxHold would otherwise keep it from ever committing.
-	minCommitHold = 2 * time.Second
+	MinCommitHold = 2 * time.Second
 	// maxCommitHold is the limit up to which that time doubles whenever it was too short. Each writer that
 	// commits in between causes the request to be staged again, so a slow store needs a longer hold.
 	maxCommitHold = 32 * time.Second
@@ -195,14 +195,14 @@ const (
 func (r *Round) acquire(finishing bool) error {
 	s := r.session
 	if finishing && (r.commitHold == 0 || r.hold != nil && r.hold.hasYielded()) {
-		r.commitHold = min(max(2*r.commitHold, minCommitHold), maxCommitHold)
+		r.commitHold = min(max(2*r.commitHold, MinCommitHold), maxCommitHold)
 	}
 	r.release()
 	if r.holds > maxYields {
 		return &StarvedError{Cause: ErrYielded, Times: maxYields, Advice: yieldAdvice}
 	}
 
-	claim, err := s.cfg.Claimer.Acquire(r.stepCtx, ClaimRequest{Table: s.tbl.Identifier(), UUID: s.identity.UUID(), Finishing: finishing})
+	claim, err := s.cfg.Claimer.Acquire(r.stepCtx, ClaimRequest{Table: s.tbl.Identifier(), UUID: s.identity.UUID(), Finishing: finishing || s.isOvertime})
 	if err != nil {
 		return fmt.Errorf("claim %s: %w", s.Name(), err)
 	}
@@ -213,7 +213,7 @@ func (r *Round) acquire(finishing bool) error {
 	r.hold = newHold(r.stepCtx, claim, s.Log, r.cancelWork)
 	if limit := s.cfg.MaxHold; limit > 0 {
 		if finishing || s.idleYields > 0 {
-			limit = max(limit, minCommitHold, r.commitHold)
+			limit = max(limit, MinCommitHold, r.commitHold)
 		}
 		select {
 		case <-r.backoffs: // It was before this hold.

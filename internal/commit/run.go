@@ -23,7 +23,11 @@ func (s *Session) Run(ctx context.Context, scope Scope, work Work) error {
 
 		n := s.nextRound()
 		if err := s.beforeRound(ctx); err != nil {
-			return fmt.Errorf("before round %d: %w", n, err)
+			// The next run would not know why the last round was discarded, and would lose the same work again.
+			if s.isOvertime || ctx.Err() != nil || s.discards.requeued == 0 || s.Result.Rounds[n-2].Committed {
+				return fmt.Errorf("before round %d: %w", n, err)
+			}
+			s.isOvertime = true
 		}
 		if err := s.runRound(ctx, scope, work.Prepare); err != nil {
 			return fmt.Errorf("round %d: %w", n, err)
@@ -46,6 +50,9 @@ func (s *Session) RunOnce(ctx context.Context, scope Scope, prepare func(context
 func (s *Session) IsAtRoundLimit() bool {
 	return s.cfg.MaxRounds > 0 && s.nextRound()-s.discards.requeued > s.cfg.MaxRounds
 }
+
+// IsOvertime reports whether Config.BeforeRound has ended the step, which has one more round for requeued work.
+func (s *Session) IsOvertime() bool { return s.isOvertime }
 
 // nextRound returns the number of the next round. Only rounds that acquire the claim count.
 func (s *Session) nextRound() int { return len(s.Result.Rounds) + 1 }

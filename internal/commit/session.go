@@ -49,7 +49,8 @@ type Config struct {
 
 	MaxHold   time.Duration // after which a round yields the claim; 0 keeps it throughout
 	MaxRounds int           // of Session.Run; 0 means no limit
-	// BeforeRound, if not nil, is called before each round of Session.Run. An error ends the step.
+	// BeforeRound, if not nil, is called before each round of Session.Run. An error ends the step; but see
+	// Session.IsOvertime.
 	BeforeRound func() error
 
 	MaxAttempts    int           // commit requests per round; 0 means 100
@@ -73,6 +74,7 @@ type Session struct {
 
 	discards       discards
 	idleYields     int   // rounds that yielded since Round.Guard last completed
+	isOvertime     bool  // see IsOvertime
 	skipStatistics bool  // see StopInheritingStatistics
 	conclusion     error // see ConcludeWithError
 }

@@ -33,7 +33,8 @@ type transaction struct {
 	conflicted  bool     // a request has met a concurrent commit
 	isConfirmed bool     // storage was checked during the current hold, after the work was prepared
 
-	sampled map[string]bool // files that took too long to confirm, by path; see confirmStorage
+	sampled    map[string]bool // files that took too long to confirm, by path; see confirmStorage
+	sampleSize int
 
 	// inDoubt is a request that the catalog has applied or could still apply. It keeps all files.
 	inDoubt *Request

@@ -96,11 +96,11 @@ func rebind(v *evaluator, g Group) (Group, string, error) {
 }
 
 // Requeue moves a group to the end of the plan after other writers have invalidated its rewrite. attempted is the
-// group as it was read from the snapshot with the given sequence number, and p must have been refreshed since.
-// Requeue reports false if it gives up on the group.
+// group as it was rewritten, and p must have been refreshed since. hasNewDeletes reports whether rows of a file were
+// deleted by position in between. Requeue reports false if it gives up on the group.
 //
 // From the second time on, the group also becomes smaller, so no writer can keep a plan from ending.
-func (p *Plan) Requeue(attempted Group, sequence int64) bool {
+func (p *Plan) Requeue(attempted Group, hasNewDeletes func(snapshot.File) bool) bool {
 	i := slices.IndexFunc(p.Groups, func(g Group) bool { return g.ID == attempted.ID })
 	if i < 0 {
 		return true // The writers have left nothing to merge.
@@ -118,8 +118,7 @@ func (p *Plan) Requeue(attempted Group, sequence int64) bool {
 	}
 
 	// New position deletes can invalidate a rewrite too, so the files that receive them are left out as well.
-	isNew := func(d *snapshot.Entry) bool { return d.Sequence > sequence }
-	g, hasWork := g.without(func(f snapshot.File) bool { return slices.ContainsFunc(f.Applied.PositionBased(), isNew) })
+	g, hasWork := g.without(hasNewDeletes)
 	if !hasWork {
 		return true
 	}
@@ -139,6 +138,23 @@ func (p *Plan) Requeue(attempted Group, sequence int64) bool {
 		}
 	}
 	return true
+}
+
+// CountPositionDeletes counts the position delete files and deletion vectors above a sequence number, for each file of g
+// that is live in p's snapshot.
+func (p *Plan) CountPositionDeletes(g Group, sequence int64) (n int) {
+	if p.Snapshot == nil {
+		return 0
+	}
+	for _, f := range g.Files {
+		if live := p.Snapshot.ByPath[f.Data.FilePath()]; live != nil {
+			applied, _ := p.Snapshot.Deletes.ForFile(live) // An error would have kept the snapshot from loading.
+			for _, d := range applied.PositionBased() {
+				n += boolToInt(d.Sequence > sequence)
+			}
+		}
+	}
+	return n
 }
 
 // without returns g without the files that other writers have changed, and reports whether any work remains.

@@ -34,25 +34,24 @@ func TestPlan_MaxSortBytes(t *testing.T) {
 	require.Zero(t, packed.SplitSort)
 }
 
+func noDeletes(snapshot.File) bool { return false }
+
 func TestRequeue_MovesThenSplitsThenGivesUp(t *testing.T) {
 	tbl := newTestTable(t, *iceberg.UnpartitionedSpec, nil)
 	p := planEntries(t, tbl, dataEntries(t, tbl, slices.Repeat([]int64{10}, 12)...), Options{TargetFileSize: 1000, MaxGroupBytes: 60})
 	require.Len(t, p.Groups, 2)
 	busy, idle := p.Groups[0], p.Groups[1]
 
-	require.True(t, p.Requeue(busy, 0))
+	require.True(t, p.Requeue(busy, noDeletes))
 	require.Equal(t, idle, p.Groups[0])
 	require.Equal(t, busy.Files, p.Groups[1].Files)
 
-	// The first file has received a position delete.
-	p.Groups[1].Files[0].Applied.Vector = &snapshot.Entry{Sequence: 8}
-	p.Groups[1].Files[1].Applied.Vector = &snapshot.Entry{Sequence: 7}
-	require.True(t, p.Requeue(busy, 7))
+	require.True(t, p.Requeue(busy, func(f snapshot.File) bool { return f.Entry == busy.Files[0].Entry }))
 	require.Len(t, p.Groups, 3)
 	require.NotEqual(t, p.Groups[1].ID, p.Groups[2].ID)
 	require.Equal(t, busy.Files[1:], slices.Concat(p.Groups[1].Files, p.Groups[2].Files))
 
-	require.False(t, p.Requeue(p.Groups[2], 8))
+	require.False(t, p.Requeue(p.Groups[2], noDeletes))
 	require.Len(t, p.Groups, 2)
 }
 
@@ -70,7 +69,7 @@ func TestRequeue_OmitsPartsWithoutOverlap(t *testing.T) {
 	p.Groups[0], _ = p.Groups[0].WithFiles(files)
 
 	for range 2 {
-		require.True(t, p.Requeue(p.Groups[0], 0))
+		require.True(t, p.Requeue(p.Groups[0], noDeletes))
 	}
 	require.Len(t, p.Groups, 1)
 	require.Equal(t, files[:2], p.Groups[0].Files)

@@ -12,10 +12,12 @@ import (
 	"compactor/internal/commit"
 	"compactor/internal/engine"
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/planner/tableplan"
 	"compactor/internal/streams"
+	"compactor/internal/tableio"
 	"compactor/internal/textfmt"
 )
 
@@ -26,6 +28,8 @@ type rewriteRounds struct {
 
 	replanned bool // the plan is no longer the one from before the first round
 	contended bool // another writer has invalidated a rewritten group
+
+	invalidated *roundCommit // the last round, until its dropped groups are requeued
 }
 
 func (w *rewriteRounds) run(ctx context.Context) error {
@@ -46,9 +50,16 @@ func withAdvice(err error, advice string) error {
 	return err
 }
 
-// Pending also reads a large table's new manifests, including those of the previous round, so that the
-// claim need not cover that.
+// Pending also requeues groups and reads a large table's new manifests, including those of the previous round, so
+// that the claim need not cover that.
 func (w *rewriteRounds) Pending(ctx context.Context) (bool, error) {
+	if last := w.invalidated; last != nil {
+		w.invalidated = nil
+		if err := last.requeue(ctx); err != nil {
+			return false, err
+		}
+	}
+
 	c := w.compaction
 	if len(c.plan.Groups) == 0 || !c.plan.IsBatch() || c.opts.ClaimOnlyCommits {
 		return len(c.plan.Groups) > 0, nil
@@ -93,6 +104,9 @@ func (w *rewriteRounds) Prepare(ctx context.Context, r *commit.Round) (_ commit.
 
 	for len(c.plan.Groups) > 0 {
 		groups := c.plan.Groups[:w.pacer.roundSize(c.plan.Groups, w.contended)]
+		if c.session.IsOvertime() { // The group that was requeued last is the most likely to succeed.
+			groups = c.plan.Groups[len(c.plan.Groups)-1:]
+		}
 		started := time.Now()
 		results, err := c.rewriter.Rewrite(ctx, tbl, r.Files, groups)
 		if err != nil {
@@ -160,25 +174,50 @@ func (w *roundCommit) Committed(snapshotID int64) {
 	w.updatePlan()
 }
 
-// updatePlan removes the round's groups from the plan, and requeues the groups that a rebase dropped.
+// updatePlan removes the round's groups from the plan, except for the groups that a rebase dropped.
 func (w *roundCommit) updatePlan() {
 	c := w.compaction
 	c.rewrites.pacer.observe(w.groups, w.rewriteTime, w.round.Elapsed())
 	c.plan = w.plan
 	c.plan.RemoveGroups(slices.DeleteFunc(slices.Clone(w.groups), w.wasDropped))
+	if len(w.dropped) > 0 {
+		c.rewrites.contended = true
+		c.rewrites.invalidated = w
+	}
+}
+
+// requeue moves the dropped groups to the end of the plan. It may read delete files, so the claim must not be held.
+func (w *roundCommit) requeue(ctx context.Context) error {
+	c := w.compaction
+	storage, err := tableio.Open(ctx, w.round.Table)
+	if err != nil {
+		return err
+	}
+
+	// A delete file without bounds applies to its whole partition, but usually references few files. If it is
+	// unreadable, the next rewrite reports that.
+	hasNewDeletes := func(f snapshot.File) bool {
+		return slices.ContainsFunc(f.Applied.PositionBased(), func(d *snapshot.Entry) bool {
+			if d.Sequence <= w.rowCheck.SequenceNumber {
+				return false
+			}
+			referenced, err := c.plan.Snapshot.ReferencedFiles(ctx, storage, d)
+			return err == nil && (referenced == nil || slices.Contains(referenced, f.Data.FilePath()))
+		})
+	}
 
 	for _, g := range w.groups {
 		if !w.wasDropped(g) {
 			continue
 		}
-		c.rewrites.contended = true
 		before := len(c.plan.Groups)
-		if !c.plan.Requeue(g, w.rowCheck.SequenceNumber) {
+		if !c.plan.Requeue(g, hasNewDeletes) {
 			const reason = "other writers keep invalidating its rewrite; raise claim.max_hold (--max-hold), or run at a quieter time"
 			c.Tally.Skip(planner.Skip{Subject: "group " + g.ID, Reason: reason, Files: len(g.Files), Bytes: g.Bytes})
 		}
 		c.Tally.splitGroup(len(c.plan.Groups) - before + 1)
 	}
+	return nil
 }
 
 // Unused adds the outputs of dropped groups, which only this round knows.
@@ -200,6 +239,10 @@ type rewriteCommit struct {
 	dropped   []engine.Result      // groups that concurrent commits invalidated
 	rowCheck  engine.CheckResult   // from the latest check or rebase
 	manifests manifest.Replacement // reuses manifests across commit attempts
+
+	// The last rebase followed lastDeletes new position delete files, and took lastRebase.
+	lastDeletes int
+	lastRebase  time.Duration
 }
 
 // checkRewrite checks the row counts of results against tbl, the version that the batch was planned on.
@@ -217,10 +260,13 @@ func (w *rewriteCommit) Rebase(ctx context.Context, tbl *table.Table) error {
 	if err != nil {
 		return fmt.Errorf("plan %s on its new head: %w", c.session.Name(), err)
 	}
+	w.dropIfFallingBehind(head)
+	started := time.Now()
 	if w.rowCheck, err = c.rewriter.Rebase(ctx, tbl, w.round.Files, head, w.rowCheck, w.results); err != nil {
 		return fmt.Errorf("rebase rewrite of %s: %w", c.session.Name(), err)
 	}
 	w.plan = head
+	w.lastRebase = time.Since(started)
 
 	// Rebase sets Err on each result that is no longer valid. Groups share no data files, so the rest
 	// can still be committed.
@@ -237,6 +283,30 @@ func (w *rewriteCommit) Rebase(ctx context.Context, tbl *table.Table) error {
 		return commit.Invalidatedf("other writers changed every group while it was being rewritten")
 	}
 	return nil
+}
+
+var errFallingBehind = errors.New("other writers delete its rows faster than the deletes can be applied to the outputs")
+
+// dropIfFallingBehind invalidates the groups that have new position deletes in head, if rebasing does not catch up.
+// A rebase that outlasts its hold lets writers add more deletes. Unless there are far fewer each time, the round
+// could commit only by keeping them waiting.
+func (w *rewriteCommit) dropIfFallingBehind(head *planner.Plan) {
+	var changed []*engine.Result
+	deletes := 0
+	for i, r := range w.results {
+		if n := head.CountPositionDeletes(r.Group, w.plan.SequenceNumber); n > 0 {
+			changed = append(changed, &w.results[i])
+			deletes += n
+		}
+	}
+
+	maxHold := w.compaction.session.Config().MaxHold
+	if outlastedHold := maxHold > 0 && w.lastRebase > max(maxHold, commit.MinCommitHold); outlastedHold && 2*deletes > w.lastDeletes {
+		for _, r := range changed {
+			r.Err = errFallingBehind
+		}
+	}
+	w.lastDeletes = deletes
 }
 
 func (w *rewriteCommit) Stage(ctx context.Context, tbl *table.Table) (table.TableCommit, commit.Change, error) {
