@@ -24,7 +24,8 @@ func (s *Session) Run(ctx context.Context, scope Scope, work Work) error {
 		n := s.nextRound()
 		if err := s.beforeRound(ctx); err != nil {
 			// The next run would not know why the last round was discarded, and would lose the same work again.
-			if s.isOvertime || ctx.Err() != nil || s.discards.requeued == 0 || s.Result.Rounds[n-2].Committed {
+			lostLastRound := s.discards.requeued > 0 && !s.Result.Rounds[len(s.Result.Rounds)-1].Committed
+			if !lostLastRound || s.isOvertime || ctx.Err() != nil {
 				return fmt.Errorf("before round %d: %w", n, err)
 			}
 			s.isOvertime = true
