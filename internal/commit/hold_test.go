@@ -244,20 +244,24 @@ func TestYield_BackoffReleasesTheClaim(t *testing.T) {
 	})
 }
 
-// A request that was staged before the yield can be sent as it is, but storage may have changed.
+// A request that was staged before a backoff can be sent as it is, but storage may have changed.
 func TestYield_RepairKeepsARestoredFile(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f, _ := yielding(t, steptest.Options{})
-		files := tabletest.Files(t, f.CreateWithFiles(2))
-		path := strings.TrimPrefix(files[0], "file://")
-		require.NoError(t, os.Rename(path, path+".lost"))
-		f.Catalog.NextCommitErr = tooManyRequests(0)
-		f.Catalog.BeforeCommit = func() { require.NoError(t, os.Rename(path+".lost", path)) }
+	for _, maxHold := range []time.Duration{time.Second, 0} {
+		synctest.Test(t, func(t *testing.T) {
+			f, _ := yielding(t, steptest.Options{})
+			f.Commit.MaxHold = maxHold
+			f.Settings["claim.max_hold"] = maxHold.String()
+			files := tabletest.Files(t, f.CreateWithFiles(2))
+			path := strings.TrimPrefix(files[0], "file://")
+			require.NoError(t, os.Rename(path, path+".lost"))
+			f.Catalog.NextCommitErr = tooManyRequests(0)
+			f.Catalog.BeforeCommit = func() { require.NoError(t, os.Rename(path+".lost", path)) }
 
-		_, err := f.Apply(steptest.DropMissing)
-		require.ErrorContains(t, err, "restored or replaced since the check")
-		require.Equal(t, files, tabletest.Files(t, f.Load()))
-	})
+			_, err := f.Apply(steptest.DropMissing)
+			require.ErrorContains(t, err, "restored or replaced since the check")
+			require.Equal(t, files, tabletest.Files(t, f.Load()))
+		})
+	}
 }
 
 // openHook is like createHook for reads.

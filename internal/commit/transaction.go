@@ -104,6 +104,7 @@ func (t *transaction) attempt(ctx context.Context) error {
 
 	switch {
 	case v.throttled != nil:
+		t.isConfirmed = false // Storage can change during the backoff, even if the claim is kept.
 		return t.awaitThrottling(ctx, req, v.throttled)
 	case v.current != nil:
 		return t.awaitConflictRetry(ctx, v.current, err)
