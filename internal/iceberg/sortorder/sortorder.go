@@ -15,7 +15,7 @@ import (
 
 // Values of Request.Strategy.
 const (
-	// StrategyAuto sorts if the table has a sort order, and bin-packs otherwise.
+	// StrategyAuto sorts if the table has a sort order, and otherwise keeps the order that its files have.
 	StrategyAuto = "auto"
 	// StrategyBinpack keeps rows in the order of the input files.
 	StrategyBinpack = "binpack"
@@ -202,4 +202,13 @@ func findOrder(tbl *table.Table, order rowsort.Order) int {
 		}
 	}
 	return table.UnsortedSortOrderID
+}
+
+// ByColumn returns the ascending order of one column. It has no keys if the column is missing or not sortable.
+func ByColumn(schema *iceberg.Schema, fieldID int) Sorting {
+	key, err := rowsort.NewKey(schema, fieldID, iceberg.IdentityTransform{})
+	if err != nil {
+		return Sorting{}
+	}
+	return Sorting{Order: rowsort.Order{Keys: []rowsort.Key{key}}}
 }

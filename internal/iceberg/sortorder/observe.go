@@ -1,0 +1,140 @@
+package sortorder
+
+import (
+	"iter"
+	"slices"
+
+	"compactor/internal/parquet/rowsort"
+)
+
+// Sample describes some data files of one partition, for Observe.
+type Sample struct {
+	Files []SampledFile
+	// IsKey tells for each column whether it is an identifier field or a key of equality deletes.
+	IsKey []bool
+	// HasDeletes reports whether rows of the partition have been updated or deleted.
+	HasDeletes bool
+}
+
+// SampledFile is a data file of a Sample.
+type SampledFile struct {
+	Rows     float64         // that the file stands for
+	Sequence int64           // data sequence number
+	Ranges   []rowsort.Range // of each column
+}
+
+// Thresholds of Observe. Each is a share of the pairs of files, weighted by their rows.
+const (
+	// maxOverlapping is the share that may overlap in an ordered column. It is reached when about 30% of the rows
+	// are in files that span all others.
+	maxOverlapping = 0.5
+	// maxOverlappingKeys replaces it for a key, if no other column has an order.
+	maxOverlappingKeys = 0.8
+	// minInArrivalOrder is the share of the disjoint pairs in which a growing column is higher in the newer file.
+	minInArrivalOrder = 0.9
+	// maxSeparatedElsewhere is the share of the overlapping pairs that another column may tell apart.
+	maxSeparatedElsewhere = 0.25
+)
+
+// Preferences among the columns in which files are nearly disjoint, from lowest to highest.
+const (
+	unordered = iota
+	weaklyOrderedKey
+	ordered
+	orderedKey
+	growing    // such as a timestamp; any other order would mix old and new rows
+	updatedKey // writers look rows up by it, and their updates are what breaks the order
+)
+
+// Observe returns the index of the column on which the files are already nearly disjoint. It reports false if there is
+// none, or if merging along that column would cost the files an order in another.
+func (s Sample) Observe() (column int, found bool) {
+	best, leastOverlap := unordered, 0.0
+	for c := range s.IsKey {
+		if preference, overlap := s.judge(c); preference > best || preference == best && overlap < leastOverlap {
+			column = c
+			best, leastOverlap = preference, overlap
+		}
+	}
+	return column, best != unordered && !s.isClustered(column)
+}
+
+// judge returns the preference for a column, and the share of the pairs that overlap in it.
+func (s Sample) judge(c int) (preference int, overlap float64) {
+	var all, overlapping, rising, falling float64
+	for older, newer := range s.pairs() {
+		weight := older.Rows * newer.Rows
+		all += weight
+		switch {
+		case !older.isBelow(newer, c) && !newer.isBelow(older, c):
+			overlapping += weight
+		case older.Sequence == newer.Sequence:
+		case older.isBelow(newer, c):
+			rising += weight
+		default:
+			falling += weight
+		}
+	}
+	if all == 0 {
+		return unordered, 1
+	}
+
+	switch overlap = overlapping / all; {
+	case overlap > maxOverlappingKeys || overlap > maxOverlapping && !s.IsKey[c]:
+		return unordered, overlap
+	case overlap > maxOverlapping:
+		return weaklyOrderedKey, overlap
+	case s.IsKey[c] && s.HasDeletes:
+		return updatedKey, overlap
+	case rising > minInArrivalOrder*(rising+falling):
+		return growing, overlap
+	case s.IsKey[c]:
+		return orderedKey, overlap
+	default:
+		return ordered, overlap
+	}
+}
+
+// isClustered reports whether another column separates many of the files that overlap in column c, as after a Z-order
+// rewrite. A column that only tells older commits from newer ones does not count.
+func (s Sample) isClustered(c int) bool {
+	var overlapping float64
+	separated := make([]float64, len(s.IsKey))
+	for older, newer := range s.pairs() {
+		if older.isBelow(newer, c) || newer.isBelow(older, c) {
+			continue
+		}
+		weight := older.Rows * newer.Rows
+		overlapping += weight
+		for other := range separated {
+			if newer.isBelow(older, other) || older.Sequence == newer.Sequence && older.isBelow(newer, other) {
+				separated[other] += weight
+			}
+		}
+	}
+	return slices.Max(separated) > maxSeparatedElsewhere*overlapping
+}
+
+// pairs yields each pair of files once, the older file first.
+func (s Sample) pairs() iter.Seq2[SampledFile, SampledFile] {
+	return func(yield func(SampledFile, SampledFile) bool) {
+		for i := range s.Files {
+			for j := range i {
+				older, newer := s.Files[j], s.Files[i]
+				if older.Sequence > newer.Sequence {
+					older, newer = newer, older
+				}
+				if !yield(older, newer) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// isBelow reports whether f ends in column c before other begins, or where it does. Two single values are no evidence
+// of an order, because they are disjoint even if they are random.
+func (f SampledFile) isBelow(other SampledFile, c int) bool {
+	a, b := f.Ranges[c], other.Ranges[c]
+	return a.Known && b.Known && (!a.Tight || !b.Tight) && a.High <= b.Low
+}

@@ -1,0 +1,63 @@
+package sortorder
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"compactor/internal/parquet/rowsort"
+)
+
+func TestObserve_FindsOnlyAnExistingOrder(t *testing.T) {
+	const files, none = 16, -1
+	span := func(low, high int) rowsort.Range {
+		return rowsort.Range{Low: fmt.Sprintf("%04d", low), High: fmt.Sprintf("%04d", high), Known: true, Tight: low == high}
+	}
+	slot := func(i int) rowsort.Range { return span(10*i, 10*i+9) }
+	shuffled := func(i int) rowsort.Range { return slot(i * 7 % files) }
+	random := func(int) rowsort.Range { return span(0, 10*files) }
+	updated := func(i int) rowsort.Range {
+		if i >= files-2 {
+			return random(i)
+		}
+		return slot(i)
+	}
+
+	// The first column is the key. Each file is a commit, unless isLoad is set.
+	for name, test := range map[string]struct {
+		key, other         func(file int) rowsort.Range
+		isLoad, hasDeletes bool
+		want               int
+	}{
+		"no order":                      {key: random, other: random, want: none},
+		"no bounds":                     {key: func(int) rowsort.Range { return rowsort.Range{} }, other: random, want: none},
+		"a random key and a timestamp":  {key: random, other: slot, hasDeletes: true, want: 1},
+		"sorted by another column":      {key: random, other: shuffled, isLoad: true, want: 1},
+		"copy-on-write":                 {key: shuffled, other: random, want: 0},
+		"upserts with a timestamp":      {key: updated, other: slot, hasDeletes: true, want: 0},
+		"writers with their own ranges": {key: shuffled, other: func(i int) rowsort.Range { return slot(i / 4) }, want: none},
+		"one random value per file":     {key: func(i int) rowsort.Range { return span(i*7%files, i*7%files) }, other: random, want: none},
+		"Z-order": {
+			key: func(i int) rowsort.Range { return slot(i % 4) }, other: func(i int) rowsort.Range { return slot(i / 4) },
+			isLoad: true, hasDeletes: true, want: none,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			sample := Sample{IsKey: []bool{true, false}, HasDeletes: test.hasDeletes}
+			for i := range files {
+				f := SampledFile{Rows: 100, Ranges: []rowsort.Range{test.key(i), test.other(i)}}
+				if !test.isLoad {
+					f.Sequence = int64(i)
+				}
+				sample.Files = append(sample.Files, f)
+			}
+
+			column, found := sample.Observe()
+			if !found {
+				column = none
+			}
+			require.Equal(t, test.want, column)
+		})
+	}
+}
