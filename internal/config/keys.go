@@ -272,7 +272,7 @@ func compactKeys() []*key {
 		{name: "compact.max_files_to_rewrite", doc: "Rewrite at most this many data files in one plan.", def: "0", low: "1", high: "100000000", zeroDoc: "no limit"},
 		{name: "compact.rewrite_job_order", doc: "Order in which file groups are rewritten: most small files first, or by size or file count.",
 			def: "small-files", enum: []string{"small-files", "bytes-asc", "bytes-desc", "files-asc", "files-desc"}},
-		{name: keyStrategy, doc: "Rewrite strategy. binpack preserves row order, sort uses sort_order or the table's sort order, and zorder and hilbert cluster rows by cluster_by. auto sorts if the table has a sort order.",
+		{name: keyStrategy, doc: "Rewrite strategy. binpack preserves row order, sort uses sort_order or the table's sort order, and zorder and hilbert cluster rows by cluster_by. auto follows the table's sort order, or else the order that the data has.",
 			def: "auto", enum: []string{"auto", "binpack", "sort", "zorder", "hilbert"}},
 		{name: keySortOrder, doc: "Overrides the table's sort order. Lists columns or transforms with an optional direction and null order, such as \"region, ts desc nulls last, bucket(16, id)\". Quote special names with double quotes or backticks.",
 			defDoc: "the table's sort order"},

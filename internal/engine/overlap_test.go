@@ -86,8 +86,8 @@ func TestOverlap_Reasons(t *testing.T) {
 		{planner.Options{}, "all data files are between 1 B and 1.0 GiB (--min-file-size, --max-file-size)"},
 		{planner.Options{SortBy: "id", MaxOverlap: 6}, depth + "the limit is 6"},
 		{planner.Options{SortBy: "id"}, depth + "overlap is ignored because max_overlap is 0"},
-		{planner.Options{ClusterBy: "id", MaxOverlap: 6}, "a clustered table is merged when it has files from more than 6 commits"},
-		{planner.Options{ClusterBy: "id", MaxOverlap: 2, MaxGroupBytes: 1}, "; files from 3 commits overlap, and merging them needs " +
+		{planner.Options{ClusterBy: "id", MaxOverlap: 6}, "a clustered table is merged when its files form more than 6 layers"},
+		{planner.Options{ClusterBy: "id", MaxOverlap: 2, MaxGroupBytes: 1}, "; 3 layers of files overlap, and merging them needs " +
 			"groups of more than 1 bytes: set compact.claim_scope to commit to allow groups up to compact.max_file_group_size"},
 		{planner.Options{SortBy: "id", MaxOverlap: 2, Memory: 1 << 20}, depth + "merging 3 files to reach depth 2 needs more memory (--memory)"},
 	} {

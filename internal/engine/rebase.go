@@ -206,8 +206,11 @@ func (rb rebaser) checkEqualityDeletes(f snapshot.File, current []*snapshot.Entr
 	added, existing := splitBySequence(current, rb.sequence)
 
 	// Deletes up to the outputs' sequence number will not apply to the outputs, so they must be
-	// exactly the deletes that the rewrite applied.
-	_, applied := splitBySequence(f.Applied.Equality, rb.sequence)
+	// exactly the deletes that the rewrite applied. Only deletes that cannot match f may have been removed.
+	_, applied := splitBySequence(slices.DeleteFunc(slices.Clone(f.Applied.Equality), func(d *snapshot.Entry) bool {
+		_, isLive := slices.BinarySearch(existing, d.Path())
+		return !isLive && !f.Entry.MayMatch(d)
+	}), rb.sequence)
 	if !slices.Equal(existing, applied) {
 		return changedErrorf("the equality deletes of data file %s changed after it was read", path)
 	}

@@ -33,8 +33,8 @@ type unusedDeleteFinder struct {
 // keeps it if it references any remaining data file, because removing it would restore rows.
 func (d unusedDeleteFinder) find(ctx context.Context) ([]iceberg.DataFile, error) {
 	touched := make(map[*snapshot.Entry]bool)
-	needed := make(map[*snapshot.Entry]bool)
-	var replaced, remaining snapshot.EqualitySet
+	needed := d.live.NeededEquality(func(data *snapshot.Entry) bool { return !d.rewritten[data.Path()] })
+	var replaced snapshot.EqualitySet
 	for _, data := range d.live.Data {
 		applied, err := d.live.Deletes.ForFile(data)
 		if err != nil {
@@ -42,8 +42,6 @@ func (d unusedDeleteFinder) find(ctx context.Context) ([]iceberg.DataFile, error
 		}
 		if d.rewritten[data.Path()] {
 			replaced.Add(applied)
-		} else {
-			remaining.Add(applied)
 		}
 		for _, e := range applied.PositionBased() {
 			if d.rewritten[data.Path()] {
@@ -56,10 +54,7 @@ func (d unusedDeleteFinder) find(ctx context.Context) ([]iceberg.DataFile, error
 
 	for _, e := range replaced.All() {
 		touched[e] = true
-		needed[e] = e.Sequence > d.outputSequence
-	}
-	for _, e := range remaining.All() {
-		needed[e] = true
+		needed[e] = needed[e] || e.Sequence > d.outputSequence
 	}
 
 	var obsolete []*snapshot.Entry
@@ -83,7 +78,13 @@ func (d unusedDeleteFinder) find(ctx context.Context) ([]iceberg.DataFile, error
 // check cross-checks find: no delete in unused may apply to a remaining data file.
 func (d unusedDeleteFinder) check(ctx context.Context, unused []iceberg.DataFile) error {
 	removed := newFileSet(unused)
-	var remaining snapshot.EqualitySet
+	var newestRemoved int64
+	for _, e := range d.live.Deletes.All {
+		if removed[e.File] && e.File.ContentType() == iceberg.EntryContentEqDeletes {
+			newestRemoved = max(newestRemoved, e.Sequence)
+		}
+	}
+
 	for _, data := range d.live.Data {
 		if d.rewritten[data.Path()] {
 			continue
@@ -92,7 +93,14 @@ func (d unusedDeleteFinder) check(ctx context.Context, unused []iceberg.DataFile
 		if err != nil {
 			return err
 		}
-		remaining.Add(applied)
+		for _, e := range applied.Equality {
+			if e.Sequence > newestRemoved {
+				break
+			}
+			if removed[e.File] && data.MayMatch(e) {
+				return fmt.Errorf("%w: equality deletes %s would be removed, but still apply to live data files", outcome.ErrIntegrity, e.Path())
+			}
+		}
 		for _, e := range applied.PositionBased() {
 			if !removed[e.File] {
 				continue
@@ -104,12 +112,6 @@ func (d unusedDeleteFinder) check(ctx context.Context, unused []iceberg.DataFile
 			if _, needs := slices.BinarySearch(referenced, data.Path()); needs || !e.PartitionWide(d.live.ByPath) {
 				return fmt.Errorf("%w: delete file %s would be removed, but data file %s needs it", outcome.ErrIntegrity, e.Path(), data.Path())
 			}
-		}
-	}
-
-	for _, e := range remaining.All() {
-		if removed[e.File] {
-			return fmt.Errorf("%w: equality deletes %s would be removed, but still apply to live data files", outcome.ErrIntegrity, e.Path())
 		}
 	}
 	return d.checkUnknownPaths(ctx, removed)

@@ -3,6 +3,9 @@ package planner
 import (
 	"cmp"
 	"slices"
+	"time"
+
+	"github.com/apache/iceberg-go"
 
 	"compactor/internal/iceberg/snapshot"
 )
@@ -13,6 +16,7 @@ import (
 // Manifests do not record which data file an equality delete or a partition-scoped position delete removes rows
 // from, and the delete file stays until all of them are rewritten. Deletes are therefore weighed against all
 // the data they apply to: partition deletes against their partition, and global deletes against the table.
+// Files and equality deletes whose bounds rule out a match do not count.
 type backlog struct {
 	snapshot *snapshot.Snapshot
 	options  Options
@@ -21,6 +25,9 @@ type backlog struct {
 	// lastOutput has the highest sequence number of an earlier run's output, by scope. Delete files that
 	// have arrived since are merged, so their number is no reason to rewrite data.
 	lastOutput map[string]int64
+	// lastDelete has the time at which the newest delete file was added, by scope.
+	lastDelete map[string]time.Time
+	settling   map[*snapshot.Entry]bool // marked because their equality deletes have stopped
 
 	highestRatio float64 // of deleted rows in a scope
 }
@@ -35,13 +42,19 @@ func (b *backlog) reachesRatio(deleted, rows int64) bool {
 // globalScope is the scope of the equality deletes that apply to all partitions.
 const globalScope = ""
 
-func findBacklog(s *snapshot.Snapshot, o Options, keys equalityRules) *backlog {
+func findBacklog(s *snapshot.Snapshot, o Options, keys equalityRules, addedAt func(*snapshot.Entry) time.Time) *backlog {
 	b := &backlog{snapshot: s, options: o, keys: keys, marked: make(map[*snapshot.Entry]bool), lastOutput: make(map[string]int64)}
-	scopes := make(map[string][]*snapshot.Entry)
-	for _, data := range s.Data {
-		scope := data.Scope()
-		scopes[scope] = append(scopes[scope], data)
+	b.settling = make(map[*snapshot.Entry]bool)
+	b.lastDelete = make(map[string]time.Time)
+	needed := s.NeededEquality(func(*snapshot.Entry) bool { return true })
+	for _, d := range s.Deletes.All {
+		matters := needed[d] || d.File.ContentType() != iceberg.EntryContentEqDeletes
+		if at := addedAt(d); matters && at.After(b.lastDelete[d.Scope()]) {
+			b.lastDelete[d.Scope()] = at
+		}
 	}
+
+	scopes := s.ByPartition()
 	for _, e := range slices.Concat(s.Data, s.Deletes.All) {
 		if IsOutput(e) {
 			scope := e.Scope()
@@ -58,9 +71,53 @@ func findBacklog(s *snapshot.Snapshot, o Options, keys equalityRules) *backlog {
 
 	scopes[globalScope] = s.Data
 	for scope, deletes := range s.Deletes.EqualityByScope() {
-		b.markOldest(oldestFirst(scopes[scope]), oldestFirst(deletes), scope)
+		deletes = slices.DeleteFunc(oldestFirst(deletes), func(d *snapshot.Entry) bool { return !needed[d] })
+		if len(deletes) == 0 {
+			continue
+		}
+		data := slices.DeleteFunc(oldestFirst(scopes[scope]), func(e *snapshot.Entry) bool {
+			return e.Sequence >= deletes[len(deletes)-1].Sequence || !slices.ContainsFunc(s.Deletes.Equality(e), e.MayMatch)
+		})
+
+		scale := b.scale(scope, scopes[scope])
+		b.markOldest(data, deletes, scope, scale)
+		b.markQuiet(data, deletes, scale)
 	}
 	return b
+}
+
+// quietFor returns how long the partition of e has received no deletes. It is 0 if deleted rows are no reason for a rewrite.
+func (b *backlog) quietFor(e *snapshot.Entry) time.Duration {
+	if b.options.DeleteRatioThreshold > 1 {
+		return 0
+	}
+	return b.options.Now.Sub(b.lastDelete[e.Scope()])
+}
+
+// slowsQuietPartition reports whether position deletes justify a rewrite in the partition of e before they reach the
+// delete ratio. While deletes keep coming, waiting makes the rewrite more productive. Afterward it only slows readers.
+func (b *backlog) slowsQuietPartition(e *snapshot.Entry, deleted, rows int64) bool {
+	return ReadCost{Rows: rows, DeletedRows: deleted}.deleteOverhead() >= quietOverhead && b.quietFor(e) >= quietPeriod
+}
+
+// markQuiet marks all data files that equality deletes may match, if those have stopped and slow readers enough.
+func (b *backlog) markQuiet(data, deletes []*snapshot.Entry, scale int64) {
+	var cost ReadCost
+	var settledRows int64
+	for _, e := range slices.Concat(data, deletes) {
+		cost.Add(e.File)
+		if isSettled(e) {
+			settledRows += e.File.Count()
+		}
+	}
+	hasSettled := 2*settledRows > cost.Rows
+	cost.Rows *= scale
+
+	if cost.justifiesSettling(b.quietFor(deletes[len(deletes)-1]), hasSettled) {
+		for _, e := range data {
+			b.settling[e] = true
+		}
+	}
 }
 
 // includes reports whether a data file with the given deletes should be rewritten.
@@ -70,7 +127,8 @@ func (b *backlog) includes(e *snapshot.Entry, applied snapshot.Applied) bool {
 	for _, d := range applied.Positional {
 		files += boolToInt(!isMaintained || d.Sequence <= lastOutput)
 	}
-	return b.marked[e] || b.options.exceedsDefaultLimit(files, e.File.FileSizeBytes())
+	isSlow := b.settling[e] || b.slowsQuietPartition(e, applied.DeletedRows(b.snapshot.ByPath), e.File.Count())
+	return b.marked[e] || isSlow || b.options.exceedsDefaultLimit(files, e.File.FileSizeBytes())
 }
 
 // countEquality returns 1 if an equality delete counts toward the limit on delete files, and otherwise 0.
@@ -104,7 +162,7 @@ func (b *backlog) markPartition(data, positionDeletes []*snapshot.Entry, scale i
 		newest = max(newest, d.Sequence)
 	}
 
-	if b.reachesRatio(deleted, rows*scale) {
+	if b.reachesRatio(deleted, rows*scale) || b.slowsQuietPartition(data[0], deleted, rows*scale) {
 		// The deletes can outlive the rewrite, but they cannot reference its outputs.
 		for _, e := range data {
 			b.marked[e] = e.Sequence < newest || e.Sequence == newest && !IsOutput(e)
@@ -115,11 +173,7 @@ func (b *backlog) markPartition(data, positionDeletes []*snapshot.Entry, scale i
 // markOldest marks the data files of one scope, until the remaining files are below the thresholds.
 // They must also be below them without the files that this run may rewrite for their size. Otherwise
 // the next run would weigh the same deletes against less data and have work again.
-func (b *backlog) markOldest(data, deletes []*snapshot.Entry, scope string) {
-	scale := b.scale(scope, data)
-	newest := deletes[len(deletes)-1].Sequence
-	data = slices.DeleteFunc(data, func(e *snapshot.Entry) bool { return e.Sequence >= newest })
-
+func (b *backlog) markOldest(data, deletes []*snapshot.Entry, scope string, scale int64) {
 	for {
 		selected := b.selectFiles(data, deletes, scope, scale)
 		if len(selected) == 0 {

@@ -21,6 +21,7 @@ type groupRecord struct {
 	Partition          []byte // JSON would alter a string that is not UTF-8
 	Deletes, Files     int
 	KeepsSpec, Settles bool `json:",omitempty"`
+	ObservedColumn     int  `json:",omitempty"`
 	// Equality holds the lists of which each file's equality deletes are a suffix. Repeating them for
 	// every file would take quadratic space, and EqualitySet relies on the sharing.
 	Equality [][]int `json:",omitempty"`
@@ -56,7 +57,7 @@ type fileRecord struct {
 	PositionBased                          []int `json:",omitempty"`
 	EqualityList, EqualityCount            int   `json:",omitempty"`
 	Small, Large, TooManyDeletes, Overlaps bool  `json:",omitempty"`
-	LongRowGroups                          bool  `json:",omitempty"`
+	LongRowGroups, Settles                 bool  `json:",omitempty"`
 }
 
 // Encode calls emit with a series of records, from which DecodeGroup restores the group without
@@ -66,7 +67,7 @@ func (g Group) Encode(emit func(record any) error) error {
 	deletes := numberDeletes(g.Files)
 	header := groupRecord{
 		ID: g.ID, Partition: []byte(g.Partition), Deletes: len(deletes.entries), Files: len(g.Files),
-		KeepsSpec: g.keepsSpec, Settles: g.settles, Equality: deletes.lists,
+		KeepsSpec: g.keepsSpec, Settles: g.settles, ObservedColumn: g.observedColumn(), Equality: deletes.lists,
 	}
 	if err := emit(header); err != nil {
 		return err
@@ -90,7 +91,7 @@ func (g Group) Encode(emit func(record any) error) error {
 		m := g.markOf(f)
 		record := fileRecord{
 			Entry: entry, LiveBytes: m.liveBytes, PositionBased: deletes.indexes(f.Applied.PositionBased()),
-			Small: m.small, Large: m.large, TooManyDeletes: m.tooManyDeletes, Overlaps: m.overlaps, LongRowGroups: m.longRowGroups,
+			Small: m.small, Large: m.large, TooManyDeletes: m.tooManyDeletes, Overlaps: m.overlaps, LongRowGroups: m.longRowGroups, Settles: m.settles,
 		}
 		if n := len(f.Applied.Equality); n > 0 {
 			record.EqualityList = deletes.listIndex[&f.Applied.Equality[n-1]]
@@ -183,6 +184,10 @@ func DecodeGroup(tbl *table.Table, o Options, next func(record any) error) (Grou
 		return Group{}, errors.New("the group has no files")
 	}
 
+	if header.ObservedColumn != 0 {
+		sorting = sortorder.ByColumn(tbl.Schema(), header.ObservedColumn)
+	}
+
 	d := groupDecoder{tbl: tbl, next: next, marks: make(map[string]mark)}
 
 	// The delete files precede the data files, which refer to them by index.
@@ -219,7 +224,7 @@ func DecodeGroup(tbl *table.Table, o Options, next func(record any) error) (Grou
 	spec := tbl.Spec()
 	g := Group{
 		ID: header.ID, SpecID: first.Spec(), Lineage: files[0].FirstRowID != nil, Sorting: sorting,
-		keepsSpec: header.KeepsSpec, settles: header.Settles, options: &o, marks: d.marks,
+		keepsSpec: header.KeepsSpec, settles: header.Settles, isObserved: header.ObservedColumn != 0, options: &o, marks: d.marks,
 	}
 	g.oldSpec = first.Spec() != spec.ID() && !g.keepsSpec
 	if !g.oldSpec {
@@ -278,7 +283,10 @@ func (d *groupDecoder) readFile() (snapshot.File, error) {
 		applied.Equality = d.equality[i][len(d.equality[i])-n:]
 	}
 
-	d.marks[e.Path()] = mark{liveBytes: r.LiveBytes, small: r.Small, large: r.Large, tooManyDeletes: r.TooManyDeletes, overlaps: r.Overlaps, longRowGroups: r.LongRowGroups}
+	d.marks[e.Path()] = mark{
+		liveBytes: r.LiveBytes, small: r.Small, large: r.Large, tooManyDeletes: r.TooManyDeletes, overlaps: r.Overlaps,
+		longRowGroups: r.LongRowGroups, settles: r.Settles,
+	}
 	return snapshot.File{Data: e.File, SequenceNumber: e.Sequence, FirstRowID: e.File.FirstRowID(), Entry: e, Applied: applied}, nil
 }
 

@@ -28,6 +28,7 @@ type evaluator struct {
 	specs      manifest.Specs
 	schema     *iceberg.Schema
 	properties iceberg.Properties
+	addedAt    func(*snapshot.Entry) time.Time
 
 	highestRatio float64 // of deleted rows, in the files that were evaluated
 
@@ -51,8 +52,9 @@ func (v *evaluator) evaluate(e *snapshot.Entry) (snapshot.File, mark, error) {
 
 	v.highestRatio = max(v.highestRatio, deleteRatio)
 	tooMany := o.DeleteFileThreshold > 0 && applied.FileCount() >= o.DeleteFileThreshold
-	backlog := len(applied.Positional)+len(applied.Equality) > 0 && v.hasBacklog(e, applied)
+	backlog := applied.FileCount() > 0 && v.hasBacklog(e, applied)
 	m.tooManyDeletes = tooMany || backlog || deleted > 0 && deleteRatio >= o.DeleteRatioThreshold
+	m.settles = backlog && v.backlog.settling[e]
 
 	// ColdFront leaves the order and the row group limit to compaction. An output has both, so no file is
 	// rewritten twice for its layout. A file without split offsets counts as one row group.
@@ -79,7 +81,7 @@ func (v *evaluator) isCandidate(m mark) bool {
 
 func (v *evaluator) hasBacklog(e *snapshot.Entry, applied snapshot.Applied) bool {
 	if v.backlog == nil {
-		v.backlog = findBacklog(v.snapshot, v.options, newEqualityRules(v.schema, v.specs, v.snapshot))
+		v.backlog = findBacklog(v.snapshot, v.options, newEqualityRules(v.schema, v.specs, v.snapshot), v.addedAt)
 	}
 	return v.backlog.includes(e, applied)
 }

@@ -55,6 +55,7 @@ type Group struct {
 	options   *Options
 	marks     map[string]mark // by path; has at least the elements of Files
 
+	isObserved  bool // the files follow the observed order of their partition; so does Sorting, if it has keys
 	wasRequeued bool // other writers have invalidated a rewrite of these files
 }
 
@@ -63,6 +64,7 @@ type mark struct {
 	liveBytes                    int64 // estimated size of the rows that are not deleted
 	small, large, tooManyDeletes bool
 	overlaps                     bool // selected because it overlaps too many files
+	settles                      bool // selected because its equality deletes have stopped
 	lacksLayout                  bool // not known to have the layout that coldfront.sort-key requires
 	longRowGroups                bool // known to lack it, which justifies a rewrite of this file alone
 
@@ -245,6 +247,8 @@ func (g Group) sortFiles() {
 		byKey := cmp.Compare(x.Entry.PartitionKey, y.Entry.PartitionKey) // Keep each partition of a previous spec together.
 		if byValue {                                                     // Order by value, so that splitting the group by size gives distinct ranges.
 			byKey = cmp.Compare(x.Entry.Ranges[0].Low, y.Entry.Ranges[0].Low)
+		} else if g.isObserved { // Late rows would distort the lower bounds.
+			byKey = cmp.Compare(x.Entry.Ranges[0].High, y.Entry.Ranges[0].High)
 		}
 		return cmp.Or(byKey, cmp.Compare(x.SequenceNumber, y.SequenceNumber), cmp.Compare(x.Data.FilePath(), y.Data.FilePath()))
 	})
@@ -265,10 +269,13 @@ func (g Group) subgroup(files []snapshot.File) (Group, bool) {
 	return g.WithFiles(files)
 }
 
-// overlap reports whether two different files overlap. The clustered files of one commit never do.
+// overlap reports whether two different files overlap. Files that were clustered together never do.
 func (g Group) overlap(f, other snapshot.File) bool {
+	if tag := clusterTag(g.Sorting); tag != "" {
+		return f.Entry != other.Entry && (f.SequenceNumber != other.SequenceNumber || !hasTag(f, tag))
+	}
 	a, b := g.markOf(f).span, g.markOf(other).span
-	return f.Entry != other.Entry && a.Low <= b.High && b.Low <= a.High && (g.Sorting.Keys[0].Curve == nil || f.SequenceNumber != other.SequenceNumber)
+	return f.Entry != other.Entry && a.Low <= b.High && b.Low <= a.High
 }
 
 // packPartition divides a partition's candidates into runs. The memory for deletes grows with a

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/apache/iceberg-go"
@@ -11,6 +12,7 @@ import (
 
 	"compactor/internal/iceberg/partition"
 	"compactor/internal/iceberg/snapshot"
+	"compactor/internal/iceberg/sortorder"
 	"compactor/internal/textfmt"
 )
 
@@ -108,7 +110,8 @@ func (r *grouper) collectCandidates(skipped *Skips) ([]*Group, error) {
 		selected := p.files.isCandidate(m)
 		keepsSpec := p.Snapshot.UpsertsUse(e.Spec())
 		oldSpec := e.Spec() != p.specID && !keepsSpec
-		overlaps := !selected && r.options.MaxOverlap > 0 && len(p.Request.Sorting.Keys) > 0 && !oldSpec
+		hasOrder := len(p.Request.Sorting.Keys) > 0 || IsOutput(e) && p.Request.Observed[e.Scope()] != 0
+		overlaps := !selected && r.options.MaxOverlap > 0 && hasOrder && !oldSpec
 		if !selected && !overlaps || !p.Snapshot.Matches(e) {
 			continue
 		}
@@ -155,10 +158,20 @@ func (r *grouper) collectCandidates(skipped *Skips) ([]*Group, error) {
 
 	// Leave out the candidates that are too large for their tier, add the other files that overlap too deeply, and put
 	// the files in order.
-	addedAt := snapshot.AddedAt(r.tbl)
+	partitions := sync.OnceValue(p.Snapshot.ByPartition)
 	for _, g := range slices.Clone(out) {
-		r.plan.Postponed.Add(g.pickTier(addedAt))
-		if separate := r.overlaps.addTo(g, others[g]); separate != nil {
+		p.Postponed.Add(g.pickTier(p.files.addedAt))
+
+		var separate *Group
+		if len(g.Sorting.Keys) > 0 {
+			separate = r.overlaps.addTo(g, others[g])
+		} else if len(g.Files) > 0 && !g.oldSpec {
+			scope := g.Files[0].Entry.Scope()
+			if g.Sorting = sortorder.ByColumn(schema, p.Request.Observed[scope]); len(g.Sorting.Keys) > 0 {
+				separate = r.followObservedOrder(g, partitions()[scope], others[g])
+			}
+		}
+		if separate != nil {
 			out = append(out, separate)
 		}
 	}

@@ -21,9 +21,9 @@ type Merges struct {
 	// Partitions can be merged. TooLarge were requested, but are skipped for lack of memory.
 	Partitions []*PartitionDeletes
 	TooLarge   []Skip
-	// EqualityLeft is the largest number of equality delete files that a partition has after the merges, or
+	// EqualityLeft has the most equality delete files and keys that a partition has after the merges, or
 	// that only the rewrite of its data files removes.
-	EqualityLeft int
+	EqualityLeft ReadCost
 
 	memory, reserved int64 // see Options
 }

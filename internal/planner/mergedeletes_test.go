@@ -43,7 +43,7 @@ func TestNewMerges_EqualityDeletesStopAtDataFiles(t *testing.T) {
 	r.options.MinPartitionIdle = time.Hour
 	assert.Empty(t, r.mergeSizes(MergeOptions{}), "the partition is active")
 	tbl, p := r.plan()
-	assert.Zero(t, NewMerges(tbl, p, MergeOptions{}).EqualityLeft, "its deletes can be merged later")
+	assert.Zero(t, NewMerges(tbl, p, MergeOptions{}).EqualityLeft.Files, "its deletes can be merged later")
 }
 
 func TestNewMerges_SkipsUnsafeEqualityDeletes(t *testing.T) {
@@ -78,7 +78,7 @@ func TestNewMerges_CountsUnmergeableDeletesBeforeRewrite(t *testing.T) {
 
 	tbl, p := r.plan()
 	require.Len(t, p.Groups, 1)
-	assert.Equal(t, 200, NewMerges(tbl, p, MergeOptions{Rewritten: p.Groups}).EqualityLeft)
+	assert.EqualValues(t, 200, NewMerges(tbl, p, MergeOptions{Rewritten: p.Groups}).EqualityLeft.Files)
 }
 
 func TestNewMerges_PredictsMergesAfterRewrite(t *testing.T) {

@@ -74,32 +74,38 @@ func (m *mergeSelector) dataInScopeOf(d *snapshot.Entry) []*snapshot.Entry {
 }
 
 // equalityMerges returns the merges of equality deletes, and the value of Merges.EqualityLeft.
-func (m *mergeSelector) equalityMerges() (out []*PartitionDeletes, mostLeft int) {
+func (m *mergeSelector) equalityMerges() (out []*PartitionDeletes, mostLeft ReadCost) {
 	byScope := m.plan.Snapshot.Deletes.EqualityByScope()
 	if len(byScope) == 0 {
-		return nil, 0
+		return nil, ReadCost{}
 	}
 
 	sequences := m.dataSequences()
+	isRewritten := entriesOf(m.Rewritten)
+	needed := m.plan.Snapshot.NeededEquality(func(e *snapshot.Entry) bool { return !isRewritten[e] })
 	for _, scope := range slices.Sorted(maps.Keys(byScope)) {
 		unmergeable := 0
 		for _, d := range byScope[scope] {
 			unmergeable += boolToInt(!m.canMergeKeys(d))
 		}
-		mostLeft = max(mostLeft, unmergeable)
+		mostLeft.Files = max(mostLeft.Files, int64(unmergeable))
 
 		bounds := sequences[scope]
-		deletes := slices.DeleteFunc(oldestFirst(byScope[scope]), func(d *snapshot.Entry) bool { return len(bounds) == 0 || d.Sequence <= bounds[0] })
+		deletes := slices.DeleteFunc(oldestFirst(byScope[scope]), func(d *snapshot.Entry) bool { return !needed[d] })
+		var left ReadCost
+		for _, d := range deletes {
+			left.Add(d.File)
+		}
+		mostLeft.Keys = max(mostLeft.Keys, left.Keys)
 		if len(deletes) == 0 || !m.isSelected(m.dataInScopeOf(deletes[0])) {
 			continue
 		}
 
-		left := len(deletes)
 		merges := m.selectEquality(deletes, bounds)
 		if m.isWorthwhile(merges) {
 			out = append(out, merges...)
 		}
-		mostLeft = max(mostLeft, left-countDeletes(merges)+len(merges))
+		mostLeft.Files = max(mostLeft.Files, left.Files-int64(countDeletes(merges)-len(merges)))
 	}
 	return out, mostLeft
 }

@@ -1,7 +1,6 @@
 package planner
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -19,8 +18,8 @@ type overlapSelector struct {
 	options Options
 	sorting sortorder.Sorting
 
-	unmergedFiles   int // overlapping files that do not fit in memory together
-	unmergedCommits int // overlapping commits of a clustered table that are too large to merge
+	unmergedFiles  int // overlapping files that do not fit in memory together
+	unmergedLayers int // layers of a clustered table that are too large to merge
 }
 
 // addTo adds to g the files in others that overlap too deeply. Where more than MaxOverlap
@@ -34,10 +33,10 @@ type overlapSelector struct {
 func (s *overlapSelector) addTo(g *Group, others []snapshot.File) (separate *Group) {
 	// Until the selected files can fill an output, they do not count. Otherwise a table that is at the
 	// limit would merge a full-size file with every few new rows.
-	if dataBytes(g.Files) < s.options.MinFileSize && len(s.pick(nil, others)) == 0 {
+	if dataBytes(g.Files) < s.options.MinFileSize && len(s.pick(g, nil, others)) == 0 {
 		return nil
 	}
-	picked := s.pick(g.Files, others)
+	picked := s.pick(g, g.Files, others)
 	if len(picked) == 0 {
 		return nil
 	}
@@ -47,7 +46,7 @@ func (s *overlapSelector) addTo(g *Group, others []snapshot.File) (separate *Gro
 	fits := s.options.memorySkipReason(all) == ""
 	if _, worthwhile := g.WithFiles(g.Files); worthwhile && (all.Bytes > s.options.overlapBytes() || !fits) {
 		overlapGroup := *g
-		overlapGroup.Files = s.pick(nil, others)
+		overlapGroup.Files = s.pick(g, nil, others)
 		g.markOverlapping(overlapGroup.Files)
 		if s.options.memorySkipReason(overlapGroup) == "" {
 			return &overlapGroup
@@ -61,9 +60,9 @@ func (s *overlapSelector) addTo(g *Group, others []snapshot.File) (separate *Gro
 }
 
 // pick returns the files in others to merge with the already selected files.
-func (s *overlapSelector) pick(selected, others []snapshot.File) []snapshot.File {
+func (s *overlapSelector) pick(g *Group, selected, others []snapshot.File) []snapshot.File {
 	var picked []snapshot.File
-	if len(others) > 0 && s.sorting.Keys[0].Curve != nil {
+	if len(others) > 0 && g.Sorting.Keys[0].Curve != nil {
 		picked = s.selectClusteredRuns(dataBytes(selected), others)
 	} else if len(others) > 0 {
 		layers := make([]*layer, 0, len(selected)+len(others))
@@ -76,7 +75,8 @@ func (s *overlapSelector) pick(selected, others []snapshot.File) []snapshot.File
 			}
 		}
 		// Each column may add two files at a value, because a file has one pair of bounds for each.
-		for _, l := range selectLayers(layers, max(s.options.MaxOverlap, 2*len(s.sorting.Keys))) {
+		// In an observed order, the files of writers are a further layer.
+		for _, l := range selectLayers(layers, max(s.options.MaxOverlap-boolToInt(g.isObserved), 2*len(g.Sorting.Keys))) {
 			picked = append(picked, *l.file)
 		}
 	}
@@ -93,61 +93,6 @@ func (s *overlapSelector) canNarrow(f snapshot.File) bool {
 	// Every output has a sort order ID. It is 0 for an order that the table does not define.
 	maybeSorted := id != nil && (*id == s.sorting.ID || s.sorting.ID == table.UnsortedSortOrderID)
 	return !r.Tight && (r.Known || !maybeSorted)
-}
-
-// selectClusteredRuns selects the files to merge in a clustered table. Manifests do not record
-// positions on the curve, so each commit counts as a run. Runs above half a group are not merged.
-func (s *overlapSelector) selectClusteredRuns(selectedBytes int64, others []snapshot.File) (picked []snapshot.File) {
-	limit := s.options.overlapBytes()
-	bytes := make(map[int64]int64)
-	for _, f := range others {
-		bytes[f.SequenceNumber] += f.Data.FileSizeBytes()
-	}
-
-	var runs []int64
-	for sequence, size := range bytes {
-		if size <= limit/2 {
-			runs = append(runs, sequence)
-		}
-	}
-	slices.SortFunc(runs, func(a, b int64) int { return cmp.Or(cmp.Compare(bytes[a], bytes[b]), cmp.Compare(a, b)) })
-
-	if len(runs)+boolToInt(selectedBytes > 0) <= s.options.MaxOverlap {
-		if len(bytes) > s.options.MaxOverlap {
-			s.unmergedCommits = max(s.unmergedCommits, len(bytes))
-		}
-		return nil
-	}
-
-	requiredRuns := len(runs) + 1 - s.options.MaxOverlap
-	var needed int64
-	for _, sequence := range runs[:requiredRuns] {
-		needed += bytes[sequence]
-	}
-
-	sum := selectedBytes
-	n := 0
-	eagerBytes := eagerMergeBytes(needed, selectedBytes)
-	for ; n < len(runs) && sum+bytes[runs[n]] <= limit; n++ {
-		size := bytes[runs[n]]
-		if n >= requiredRuns {
-			if size > 2*sum || size > eagerBytes {
-				break
-			}
-			eagerBytes -= size
-		}
-		sum += size
-	}
-	if n+boolToInt(selectedBytes > 0) < 2 {
-		return nil
-	}
-
-	for _, f := range others {
-		if slices.Contains(runs[:n], f.SequenceNumber) {
-			picked = append(picked, f)
-		}
-	}
-	return picked
 }
 
 // explain returns a suffix for Plan.Reason that explains why overlapping files are not merged.
@@ -170,11 +115,11 @@ func (s *overlapSelector) explain(depths []sortorder.Depth) string {
 		msg.WriteString("; overlap is ignored because max_overlap is 0")
 	case s.unmergedFiles > 0:
 		fmt.Fprintf(&msg, "; merging %s to reach depth %d needs more memory (--memory)", textfmt.Count(s.unmergedFiles, "file"), allowed)
-	case s.unmergedCommits > 0:
-		fmt.Fprintf(&msg, "; files from %d commits overlap, and merging them needs groups of more than %d bytes: set compact.claim_scope to commit to allow groups up to compact.max_file_group_size",
-			s.unmergedCommits, s.options.overlapBytes())
+	case s.unmergedLayers > 0:
+		fmt.Fprintf(&msg, "; %d layers of files overlap, and merging them needs groups of more than %d bytes: set compact.claim_scope to commit to allow groups up to compact.max_file_group_size",
+			s.unmergedLayers, s.options.overlapBytes())
 	case s.sorting.Keys[0].Curve != nil:
-		fmt.Fprintf(&msg, "; a clustered table is merged when it has files from more than %s", textfmt.Count(s.options.MaxOverlap, "commit"))
+		fmt.Fprintf(&msg, "; a clustered table is merged when its files form more than %s", textfmt.Count(s.options.MaxOverlap, "layer"))
 	case maxDepth <= allowed:
 		fmt.Fprintf(&msg, "; the limit is %d", allowed)
 	case depths[0].Unknown > 0 && s.sorting.ID == table.UnsortedSortOrderID:

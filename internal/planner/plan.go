@@ -1,7 +1,9 @@
 package planner
 
 import (
+	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/apache/iceberg-go"
@@ -53,9 +55,10 @@ type Plan struct {
 }
 
 // New decides what to rewrite in s, the current snapshot of tbl, which is nil if there is none. Unless r has a
-// SkipReason, s must have the ranges for r.Sorting and the selection for r.Where.
+// SkipReason, s must have the ranges for r.Sorting and r.Observed, and the selection for r.Where.
 //
-// The plan is deterministic. Files of a partition are ordered by data sequence number, then path.
+// The plan is deterministic. Files of a partition are in its observed order, or else ordered by data sequence
+// number and path.
 // By default, groups are ordered by descending small file count, descending size, then partition.
 // A file is never split across groups. A group never mixes partition specs, partitions of the
 // current spec, or files with and without row IDs.
@@ -95,7 +98,10 @@ func newEmptyPlan(tbl *table.Table, r Request, s *snapshot.Snapshot) *Plan {
 	p.Snapshot = s
 	p.Unused = s.Unused
 	p.Malformed = s.Malformed
-	p.files = &evaluator{snapshot: s, options: r.Options, specs: manifest.NewSpecs(tbl.Metadata()), schema: tbl.Schema(), properties: tbl.Properties()}
+	p.files = &evaluator{
+		snapshot: s, options: r.Options, specs: manifest.NewSpecs(tbl.Metadata()), schema: tbl.Schema(), properties: tbl.Properties(),
+		addedAt: snapshot.AddedAt(tbl),
+	}
 	return p
 }
 
@@ -130,8 +136,16 @@ func (p *Plan) IsBatch() bool { return p.Loader != nil && p.Loader.IsBatch() }
 // StreamMaxAge returns the plan's Options.StreamMaxAge.
 func (p *Plan) StreamMaxAge() time.Duration { return p.Request.Options.StreamMaxAge }
 
-// SortedBy describes the sort order of the outputs. It returns "" if rows keep their input order.
-func (p *Plan) SortedBy() string { return p.Request.Sorting.String() }
+// SortedBy describes the sort order of the outputs, or the observed orders in which groups are sorted. It returns ""
+// if rows keep their input order.
+func (p *Plan) SortedBy() string {
+	orders := map[string]bool{p.Request.Sorting.String(): true}
+	for _, g := range p.Groups {
+		orders[g.SortedBy()] = true
+	}
+	delete(orders, "")
+	return strings.Join(slices.Sorted(maps.Keys(orders)), " or ")
+}
 
 // Overlap returns the overlap of the snapshot's files in the output order. It returns nil if there is
 // no order, and for a batch, which does not describe the table.

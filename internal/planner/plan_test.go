@@ -1,9 +1,11 @@
 package planner
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"testing"
+	"time"
 
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
@@ -46,6 +48,7 @@ func dataEntry(t *testing.T, tbl *table.Table, name string, size, seq int64) *sn
 
 func planEntries(t *testing.T, tbl *table.Table, entries []*snapshot.Entry, o Options) *Plan {
 	t.Helper()
+	o.Now = cmp.Or(o.Now, time.UnixMilli(0)) // Without snapshots, files count as added then.
 	r, err := NewRequest(tbl, o)
 	require.NoError(t, err)
 	s, err := snapshot.New(tbl.Metadata(), entries)

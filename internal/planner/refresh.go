@@ -8,6 +8,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/iceberg/snapshot"
+	"compactor/internal/iceberg/sortorder"
 )
 
 const reasonChanged = "other writers have changed the planned files"
@@ -26,7 +27,12 @@ func Refresh(tbl *table.Table, r Request, s *snapshot.Snapshot, p *Plan) (*Plan,
 
 	var skipped Skips
 	for _, g := range p.Groups {
-		if !r.Sorting.Same(p.Request.Sorting) {
+		lostColumn := false
+		if id := g.observedColumn(); id != 0 {
+			g.Sorting = sortorder.ByColumn(next.files.schema, id) // Its type may have been promoted.
+			lostColumn = len(g.Sorting.Keys) == 0
+		}
+		if lostColumn || !r.Sorting.Same(p.Request.Sorting) {
 			skipped.addGroup(g, "the table's sort order has changed")
 			continue
 		}

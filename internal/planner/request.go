@@ -19,6 +19,9 @@ type Request struct {
 	Given, Options Options
 	// Sorting is the order of the outputs.
 	Sorting sortorder.Sorting
+	// Observed has the field ID of each partition's observed order by Entry.Scope, or 0 if it has none. It applies
+	// only without Sorting; see Plan.Unobserved.
+	Observed map[string]int
 	// Where is the parsed Options.Where, or nil if that is empty or invalid.
 	Where iceberg.BooleanExpression
 	// SkipReason explains why no file of the table can be rewritten, or is empty.

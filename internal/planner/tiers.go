@@ -40,23 +40,21 @@ func (g *Group) pickTier(addedAt func(*snapshot.Entry) time.Time) Postponed {
 	isNeglected := !isMaintained && len(g.Files) >= neglectedFiles
 
 	// The second is quiet: its writers have moved on, so the small files will never catch up. A recent output
-	// counts as a write, because it stands for the writes that it merged. A few files that we have never
-	// touched do not justify the merge.
+	// counts as a write, because it stands for the writes that it merged.
 	isRecent := func(f snapshot.File) bool { return g.options.Now.Sub(addedAt(f.Entry)) < quietPeriod }
-	if (isMaintained || worthwhile) && !slices.ContainsFunc(g.Files, isRecent) {
+	if !slices.ContainsFunc(g.Files, isRecent) {
 		largest := slices.MaxFunc(g.Files, func(a, b snapshot.File) int {
 			return cmp.Or(cmp.Compare(a.Data.FileSizeBytes(), b.Data.FileSizeBytes()), cmp.Compare(a.Data.FilePath(), b.Data.FilePath()))
-		}).Data
-		otherRows := -largest.Count()
+		}).Entry
+		otherRows := -largest.File.Count()
 		for _, f := range g.Files {
 			otherRows += f.Data.Count()
 		}
 
 		// Late rows must not rewrite the whole partition day after day. It settles once, which the name of
 		// the output records, and never for a trickle.
-		hasSettled := strings.HasSuffix(largest.FilePath(), settledSuffix)
-		isTrickle := otherRows < largest.Count()/trickleDivisor
-		g.settles = isNeglected || !hasSettled && !isTrickle
+		isTrickle := otherRows < largest.File.Count()/trickleDivisor
+		g.settles = isNeglected || !isSettled(largest) && !isTrickle
 	}
 	if isNeglected || g.settles {
 		return Postponed{}
@@ -166,15 +164,17 @@ const (
 
 // OutputSuffix returns the end of the names of g's outputs, including the extension.
 func (g Group) OutputSuffix() string {
-	if g.settles {
-		return settledSuffix
+	if g.settles || slices.ContainsFunc(g.Files, func(f snapshot.File) bool { return g.markOf(f).settles }) {
+		return clusterTag(g.Sorting) + settledSuffix
 	}
-	return MergedSuffix
+	return clusterTag(g.Sorting) + MergedSuffix
 }
+
+func isSettled(e *snapshot.Entry) bool { return strings.HasSuffix(e.Path(), settledSuffix) }
 
 // IsOutput reports whether the name of a data or delete file marks it as the output of an earlier run.
 func IsOutput(e *snapshot.Entry) bool {
-	return strings.HasSuffix(e.Path(), MergedSuffix) || strings.HasSuffix(e.Path(), settledSuffix)
+	return strings.HasSuffix(e.Path(), MergedSuffix) || isSettled(e)
 }
 
 // Postponed counts the small files that a plan leaves alone to save work.

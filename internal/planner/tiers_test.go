@@ -98,10 +98,10 @@ func TestTiers_SettleQuietPartitionOnce(t *testing.T) {
 	assert.Less(t, r.rewritten, int64(205+8*50)*mib, "the large file is rewritten only once")
 }
 
-func TestTiers_LeaveQuietPartitionAlone(t *testing.T) {
+func TestTiers_SettleFewFilesButNoTrickle(t *testing.T) {
 	few := newReplayWithLargeFile(t, 3)
 	few.commit(2 * quietPeriod)
-	assert.Zero(t, few.run(), "it never had enough small files")
+	assert.Equal(t, 4, few.run(), "fewer than MinInputFiles are merged too")
 
 	trickle := newReplayWithLargeFile(t, 0)
 	trickle.ingest(0, 5, 1.0/512)

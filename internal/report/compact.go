@@ -73,16 +73,25 @@ func compactedReason(s result.Step, missing string, err error) string {
 	return reason
 }
 
-// manyEqualityFiles is the number of equality delete files per query from which a conversion is recommended.
-const manyEqualityFiles = 10
+// From either number of equality deletes per query, a conversion is recommended.
+const (
+	manyEqualityFiles = 10
+	manyEqualityKeys  = 1000
+)
 
-// conversionAdvice returns a recommendation if only a conversion can reduce the delete files of a query, or "".
+// conversionAdvice returns a recommendation if only a conversion can reduce the equality deletes of a query, or "".
 func conversionAdvice(s result.Step) string {
-	if s.EqualityPerQuery < manyEqualityFiles {
+	var cost string
+	switch {
+	case s.KeysPerQuery >= manyEqualityKeys:
+		cost = fmt.Sprintf("a partition has equality deletes with %s, so queries load them", textfmt.Count(s.KeysPerQuery, "key"))
+	case s.EqualityPerQuery >= manyEqualityFiles:
+		cost = fmt.Sprintf("%d equality delete files of a partition cannot be merged, so queries open them", s.EqualityPerQuery)
+	default:
 		return ""
 	}
-	return fmt.Sprintf("%d equality delete files of a partition cannot be merged, so queries open them until its data files are rewritten; "+
-		"--rewrite-deletes would replace them with one or two position delete files, but can fail Spark streams and a concurrent MERGE", s.EqualityPerQuery)
+	return cost + " until its data files are rewritten; " +
+		"--rewrite-deletes would replace them with one or two position delete files, but can fail Spark streams and a concurrent MERGE"
 }
 
 func postponedClause(s result.Step) string {

@@ -103,14 +103,30 @@ func (x *DeleteIndex) ForFile(data *Entry) (Applied, error) {
 		}
 	}
 
-	keys := x.equality[equalityScope+data.Scope()]
-	if keys == nil {
-		keys = x.equality[equalityScope]
-	}
-	if first := sort.Search(len(keys), func(i int) bool { return keys[i].Sequence > data.Sequence }); first < len(keys) {
-		out.Equality = keys[first:]
-	}
+	out.Equality = x.Equality(data)
 	return out, nil
+}
+
+// Equality returns the equality deletes that apply to a data file, regardless of their bounds.
+func (x *DeleteIndex) Equality(data *Entry) []*Entry {
+	return newerThan(data, x.equality[x.equalityScopeOf(data)])
+}
+
+// equalityScopeOf returns the key of a data file's list in x.equality.
+func (x *DeleteIndex) equalityScopeOf(data *Entry) string {
+	if scope := equalityScope + data.Scope(); x.equality[scope] != nil {
+		return scope
+	}
+	return equalityScope
+}
+
+// newerThan returns the suffix of deletes, which are in sequence number order, that is newer than data.
+func newerThan(data *Entry, deletes []*Entry) []*Entry {
+	first := sort.Search(len(deletes), func(i int) bool { return deletes[i].Sequence > data.Sequence })
+	if first == len(deletes) {
+		return nil
+	}
+	return deletes[first:]
 }
 
 // PartitionScoped returns the position delete files that can reference any file of the partition with the

@@ -34,8 +34,9 @@ type Entry struct {
 	// lowPath and highPath bound file_path in a position delete file.
 	lowPath, highPath string
 	bounded           bool
-	metricsLoaded     bool   // ExtraMetrics and NaNs are set
-	rangesKey         string // identifies the sort order of Ranges
+	metricsLoaded     bool        // ExtraMetrics and NaNs are set
+	rangesKey         string      // identifies the sort order of Ranges
+	keys              []keyBounds // see MayMatch
 }
 
 // NewEntry describes a file that is not in a snapshot yet. sequence is both of its sequence numbers.

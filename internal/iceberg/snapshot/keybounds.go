@@ -3,6 +3,7 @@ package snapshot
 import (
 	"context"
 	"encoding/binary"
+	"math/big"
 	"slices"
 	"strings"
 
@@ -14,6 +15,7 @@ import (
 
 // keyBounds describes a key column of a file. The zero value overlaps everything.
 type keyBounds struct {
+	fieldID   int
 	low, high string // ordered like the values; empty if unknown
 	noNulls   bool
 }
@@ -28,77 +30,134 @@ func (b keyBounds) disjoint(o keyBounds) bool {
 	return (b.noNulls || o.noNulls) && (b.below(o) || o.below(b))
 }
 
-// orderedBound converts a bound of an integer or string column for keyBounds.
+// orderedBound converts a bound of an integer, decimal, time or string column for keyBounds.
 func orderedBound(typ iceberg.Type, raw []byte) string {
+	var n int64
+	valid := false
 	switch typ.(type) {
 	case iceberg.StringType:
 		return string(raw)
-	case iceberg.Int32Type, iceberg.Int64Type:
-		if n, valid := scalar.DecodeBound(typ, raw).(int64); valid {
-			return string(binary.BigEndian.AppendUint64(nil, uint64(n)^1<<63))
+	case iceberg.Int32Type, iceberg.Int64Type, iceberg.DateType:
+		n, valid = scalar.DecodeBound(typ, raw).(int64)
+	case iceberg.TimeType, iceberg.TimestampType, iceberg.TimestampTzType:
+		n, _ = scalar.DecodeBound(typ, raw).(int64)
+		valid = len(raw) == 8 // A column that was promoted from date has bounds in another unit.
+	case iceberg.DecimalType:
+		unscaled := scalar.DecodeBound(typ, raw).(*big.Int)
+		n, valid = unscaled.Int64(), len(raw) > 0 && unscaled.IsInt64()
+	}
+	if !valid {
+		return ""
+	}
+	return string(binary.BigEndian.AppendUint64(nil, uint64(n)^1<<63))
+}
+
+// MayMatch reports whether the bounds of the data file e admit a key of an equality delete file. Iceberg Java's
+// readers skip the delete file otherwise. It is true unless the bounds of both have been read.
+func (e *Entry) MayMatch(deletes *Entry) bool {
+	for _, keys := range deletes.keys {
+		for _, column := range e.keys {
+			if column.fieldID == keys.fieldID && column.disjoint(keys) {
+				return false
+			}
 		}
 	}
-	return ""
+	return true
+}
+
+// NeededEquality returns the equality deletes that may remove a row from one of the data files that remain.
+func (s *Snapshot) NeededEquality(remains func(*Entry) bool) map[*Entry]bool {
+	needed := make(map[*Entry]bool)
+	unmatched := make(map[string][]*Entry, len(s.Deletes.equality))
+	for scope, deletes := range s.Deletes.equality {
+		unmatched[scope] = slices.Clone(deletes)
+	}
+	if len(unmatched) == 0 {
+		return needed
+	}
+
+	for _, data := range s.Data {
+		if !remains(data) {
+			continue
+		}
+		scope := s.Deletes.equalityScopeOf(data)
+		deletes := unmatched[scope]
+		newer := newerThan(data, deletes)
+		left := slices.DeleteFunc(newer, func(d *Entry) bool {
+			matches := data.MayMatch(d)
+			if matches {
+				needed[d] = true
+			}
+			return matches
+		})
+		unmatched[scope] = deletes[:len(deletes)-len(newer)+len(left)]
+	}
+	return needed
+}
+
+// maxKeyComparisons bounds the pairs of data files and equality deletes that a plan compares, to a fraction of a
+// second. A table with more is overdue for a rewrite anyway.
+const maxKeyComparisons = 20_000_000
+
+// readKeyBounds prepares MayMatch for all files of s.
+func (s *Snapshot) readKeyBounds(ctx context.Context, tbl *table.Table) error {
+	if len(s.Deletes.equality) == 0 {
+		return nil
+	}
+
+	var files []File
+	pairs := 0
+	for _, e := range s.Data {
+		if deletes := s.Deletes.Equality(e); len(deletes) > 0 {
+			files = append(files, File{Entry: e, Applied: Applied{Equality: deletes}})
+			pairs += len(deletes)
+		}
+	}
+	if pairs > maxKeyComparisons {
+		return nil
+	}
+	return readKeyBounds(ctx, tbl, files)
 }
 
 // MayMatchEqualityDeletes returns the files whose key bounds overlap those of one of their equality
-// deletes. It reads the manifests of the files and of the deletes.
+// deletes. It may read the manifests of the files and of the deletes.
 func MayMatchEqualityDeletes(ctx context.Context, tbl *table.Table, files []File) ([]File, error) {
-	entries := EqualityDeletes(files)
+	if err := readKeyBounds(ctx, tbl, files); err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(slices.Clone(files), func(f File) bool { return !slices.ContainsFunc(f.Applied.Equality, f.Entry.MayMatch) }), nil
+}
 
-	// Only the equality fields that are top-level columns are compared.
+// readKeyBounds reads the bounds of data files and of their equality deletes, once for each entry. Only the equality
+// fields that are top-level columns are compared.
+func readKeyBounds(ctx context.Context, tbl *table.Table, files []File) error {
+	entries := EqualityDeletes(files)
 	wanted := make(map[int]bool)
 	for _, d := range entries {
 		for _, id := range d.File.EqualityFieldIDs() {
 			wanted[id] = true
 		}
 	}
-
-	var fields []iceberg.NestedField
-	for _, field := range tbl.Schema().Fields() {
-		if wanted[field.ID] {
-			fields = append(fields, field)
-		}
-	}
+	fields := slices.DeleteFunc(slices.Clone(tbl.Schema().Fields()), func(field iceberg.NestedField) bool { return !wanted[field.ID] })
 
 	for _, f := range files {
 		entries = append(entries, f.Entry)
 	}
-	bounds, err := readKeyBounds(ctx, tbl, entries, fields)
-	if err != nil {
-		return nil, err
-	}
-
-	return slices.DeleteFunc(slices.Clone(files), func(f File) bool {
-		data := bounds[f.Entry]
-		mayMatch := func(d *Entry) bool {
-			for i, keys := range bounds[d] {
-				if slices.Contains(d.File.EqualityFieldIDs(), fields[i].ID) && keys.disjoint(data[i]) {
-					return false
-				}
+	entries = slices.DeleteFunc(entries, func(e *Entry) bool { return e.keys != nil })
+	return ForEachMetrics(ctx, tbl, entries, func(e *Entry, df iceberg.DataFile) {
+		e.keys = make([]keyBounds, 0, len(fields))
+		for _, field := range fields {
+			// A delete file may store more columns than its key.
+			if df.ContentType() != iceberg.EntryContentData && !slices.Contains(e.File.EqualityFieldIDs(), field.ID) {
+				continue
 			}
-			return true
-		}
-		return !slices.ContainsFunc(f.Applied.Equality, mayMatch)
-	}), nil
-}
-
-// readKeyBounds returns the bounds of each entry, in the order of fields.
-func readKeyBounds(ctx context.Context, tbl *table.Table, entries []*Entry, fields []iceberg.NestedField) (map[*Entry][]keyBounds, error) {
-	bounds := make(map[*Entry][]keyBounds, len(entries))
-	for _, e := range entries {
-		bounds[e] = make([]keyBounds, len(fields))
-	}
-
-	return bounds, ForEachMetrics(ctx, tbl, entries, func(e *Entry, df iceberg.DataFile) {
-		columns := bounds[e]
-		for i, field := range fields {
 			nulls, counted := df.NullValueCounts()[field.ID]
-			columns[i] = keyBounds{
+			e.keys = append(e.keys, keyBounds{
+				fieldID: field.ID,
 				low:     orderedBound(field.Type, df.LowerBoundValues()[field.ID]),
 				high:    orderedBound(field.Type, df.UpperBoundValues()[field.ID]),
 				noNulls: counted && nulls == 0,
-			}
+			})
 		}
 	})
 }

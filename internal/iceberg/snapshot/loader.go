@@ -54,6 +54,7 @@ func (l *Loader) Load(ctx context.Context, tbl *table.Table, o LoadOptions) (s *
 	default:
 		if s, err = l.loadAll(ctx, tbl, reader, manifests); err == nil {
 			s.Live = Count(s, o.SmallBytes)
+			err = s.readKeyBounds(ctx, tbl)
 		}
 	}
 	if err == nil && o.UpsertsSince != nil {

@@ -93,6 +93,22 @@ func (s *Snapshot) addData(e *Entry) {
 	}
 }
 
+// ByPartition returns the data files by Entry.Scope.
+func (s *Snapshot) ByPartition() map[string][]*Entry {
+	partitions := make(map[string][]*Entry)
+	for _, e := range s.Data {
+		scope := e.Scope()
+		partitions[scope] = append(partitions[scope], e)
+	}
+	return partitions
+}
+
+// HasDeletes reports whether any delete file applies to a data file.
+func (s *Snapshot) HasDeletes(data *Entry) bool {
+	applied, _ := s.Deletes.ForFile(data) // An error would have kept the snapshot from loading.
+	return applied.FileCount() > 0
+}
+
 // IsDuplicate reports whether the snapshot lists a data file more than once.
 func (s *Snapshot) IsDuplicate(path string) bool { return s.duplicates[path] }
 
@@ -345,25 +361,20 @@ func (s *Snapshot) mayCrossPartitions(e *Entry, scopes []string) bool {
 //
 //   - deletion vectors and file-scoped position deletes whose data file is not live;
 //   - position deletes in a partition that has only newer data files;
-//   - equality deletes with no older data file in their scope.
+//   - equality deletes with no older data file in their scope whose bounds admit their keys.
 //
 // A delete file is kept anyway if it references a live data file, even in another partition, if
 // another entry for the same file applies, or if no manifest can be written for its spec.
 func (s *Snapshot) findUnused(tbl *table.Table) error {
-	applies := make(map[*Entry]bool)
-	keys := EqualitySet{}
+	applies := s.NeededEquality(func(*Entry) bool { return true })
 	for _, data := range s.Data {
 		a, err := s.Deletes.ForFile(data)
 		if err != nil {
 			return err
 		}
-		keys.Add(a)
 		for _, e := range a.PositionBased() {
 			applies[e] = true
 		}
-	}
-	for _, e := range keys.All() {
-		applies[e] = true
 	}
 
 	specs := manifest.NewSpecs(tbl.Metadata())

@@ -132,37 +132,18 @@ func hasMetrics(df iceberg.DataFile, ids []int) bool {
 	})
 }
 
-// ReadRanges reads the bounds of the sort columns for the data files of s. Decoding bounds makes reading a
+// ReadRanges reads the bounds of the sort columns for data files of s. Decoding bounds makes reading a
 // manifest several times slower, so unsorted tables skip it.
-func ReadRanges(ctx context.Context, tbl *table.Table, s *Snapshot, sorting sortorder.Sorting) error {
+func (s *Snapshot) ReadRanges(ctx context.Context, tbl *table.Table, data []*Entry, sorting sortorder.Sorting) error {
 	if len(sorting.Keys) == 0 {
 		return nil
 	}
 
 	key := rangesKey(tbl, sorting)
-	var manifests []iceberg.ManifestFile
-	seen := make(map[string]bool)
-	for _, e := range s.Data {
-		if path := e.manifest.FilePath(); e.rangesKey != key && !seen[path] && !s.IsDuplicate(e.Path()) {
-			seen[path] = true
-			manifests = append(manifests, e.manifest)
-		}
-	}
-	if len(manifests) == 0 {
-		return nil
-	}
-
-	reader, err := manifest.NewReader(ctx, tbl)
-	if err != nil {
-		return err
-	}
-	reader.Bounds = true
-	return reader.All(ctx, manifests, func(_ int, me iceberg.ManifestEntry) {
-		// Manifests are read concurrently, so the entries of a duplicate would race. It is never rewritten.
-		if e := s.ByPath[me.DataFile().FilePath()]; e != nil && !s.IsDuplicate(e.Path()) {
-			e.Ranges = sorting.Ranges(tbl.Metadata(), me.DataFile())
-			e.rangesKey = key
-		}
+	unread := slices.DeleteFunc(slices.Clone(data), func(e *Entry) bool { return e.rangesKey == key || s.IsDuplicate(e.Path()) })
+	return ForEachMetrics(ctx, tbl, unread, func(e *Entry, df iceberg.DataFile) {
+		e.Ranges = sorting.Ranges(tbl.Metadata(), df)
+		e.rangesKey = key
 	})
 }
 

@@ -11,11 +11,30 @@ import (
 	"compactor/internal/iceberg/history"
 )
 
-// AddedAt returns a function that tells when a file was added to tbl, by a writer or by a compaction. Expired
-// snapshots and format version 1 are treated as in [Snapshot.LastWrites].
+// AddedAt returns a function that estimates when a file was added to tbl, by a writer or by a compaction. Format
+// version 1 is treated as in [Snapshot.LastWrites].
+//
+// Expired commits are assumed to have arrived at the rate of the retained ones, for up to a day or ten times
+// as long as those span. Otherwise no file could be older than the table's retention.
 func AddedAt(tbl *table.Table) func(*Entry) time.Time {
 	times := commitTimes(tbl, func(table.Snapshot) bool { return true })
-	return func(e *Entry) time.Time { return time.UnixMilli(times(e.fileSequence)) }
+	var oldest table.Snapshot
+	var span, interval float64 // in milliseconds
+	if retained := history.Current(tbl.Metadata()); len(retained) > 1 {
+		newest := retained[0]
+		oldest = retained[len(retained)-1]
+		span = float64(max(0, newest.TimestampMs-oldest.TimestampMs))
+		interval = span / float64(max(1, newest.SequenceNumber-oldest.SequenceNumber))
+	}
+
+	return func(e *Entry) time.Time {
+		const day = 24 * 60 * 60 * 1000
+		at := times(e.fileSequence)
+		if expired := oldest.SequenceNumber - e.fileSequence; expired > 0 {
+			at = min(at, oldest.TimestampMs-int64(min(max(day, 10*span), interval*float64(expired))))
+		}
+		return time.UnixMilli(at)
+	}
 }
 
 // writeTimes is like commitTimes, but does not count compactions.

@@ -5,6 +5,7 @@ package tableplan
 import (
 	"context"
 	"fmt"
+	"maps"
 
 	"github.com/apache/iceberg-go/table"
 
@@ -30,6 +31,9 @@ func Replan(ctx context.Context, tbl *table.Table, p *planner.Plan) (*planner.Pl
 		return nil, err
 	}
 	r.EarlierGroups = p.Request.EarlierGroups
+	if len(r.Sorting.Keys) == 0 {
+		r.Observed = maps.Clone(p.Request.Observed)
+	}
 	return build(ctx, tbl, r, p.Loader, 0)
 }
 
@@ -81,11 +85,11 @@ func planSnapshot(ctx context.Context, tbl *table.Table, r planner.Request, s *s
 			return nil, err
 		}
 	}
-	if err := snapshot.ReadRanges(ctx, tbl, s, r.Sorting); err != nil {
+	if err := s.ReadRanges(ctx, tbl, s.Data, r.Sorting); err != nil {
 		return nil, err
 	}
 
-	p, err := planner.New(tbl, r, s)
+	p, err := planInObservedOrder(ctx, tbl, r, s)
 	if err != nil {
 		return nil, err
 	}

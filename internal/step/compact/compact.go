@@ -309,6 +309,7 @@ func (c *Compaction) adopt(tbl *table.Table, plan *planner.Plan) (hasWork bool) 
 	conversion := c.conversions.planned(tbl)
 	c.hasMerges = merges.Files() > 0
 	c.Tally.setPlan(tbl, plan, slices.Concat(merges.TooLarge, conversion.Skipped), c.opts.sortNotes(plan))
-	c.session.Result.EqualityPerQuery = max(c.session.Result.EqualityPerQuery, merges.EqualityLeft)
+	c.session.Result.EqualityPerQuery = max(c.session.Result.EqualityPerQuery, int(merges.EqualityLeft.Files))
+	c.session.Result.KeysPerQuery = max(c.session.Result.KeysPerQuery, merges.EqualityLeft.Keys)
 	return len(plan.Groups)+merges.Files()+len(plan.Unused)+len(conversion.Deletes)+len(plan.Malformed) > 0
 }

@@ -1,0 +1,126 @@
+package tableplan
+
+import (
+	"context"
+	"slices"
+
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/iceberg/snapshot"
+	"compactor/internal/iceberg/sortorder"
+	"compactor/internal/parquet/rowsort"
+	"compactor/internal/planner"
+)
+
+// Limits on the bounds that are in memory while orders are observed.
+const (
+	sampledFiles      = 64 // of a partition
+	sampledColumns    = 100
+	sampledPartitions = 32
+)
+
+// planInObservedOrder plans s, and plans it again if the groups depend on the order of their partitions.
+func planInObservedOrder(ctx context.Context, tbl *table.Table, r planner.Request, s *snapshot.Snapshot) (*planner.Plan, error) {
+	if r.Observed == nil {
+		r.Observed = make(map[string]int)
+	}
+	for {
+		byColumn := make(map[int][]*snapshot.Entry)
+		for _, e := range s.Data {
+			if id := r.Observed[e.Scope()]; id != 0 {
+				byColumn[id] = append(byColumn[id], e)
+			}
+		}
+		for id, data := range byColumn {
+			if err := s.ReadRanges(ctx, tbl, data, sortorder.ByColumn(tbl.Schema(), id)); err != nil {
+				return nil, err
+			}
+		}
+
+		p, err := planner.New(tbl, r, s)
+		if err != nil {
+			return nil, err
+		}
+		unobserved := p.Unobserved()
+		if len(unobserved) == 0 {
+			return p, nil
+		}
+		for partitions := range slices.Chunk(unobserved, sampledPartitions) {
+			if err := observe(ctx, tbl, s, partitions, r.Observed); err != nil {
+				return nil, err
+			}
+		}
+	}
+}
+
+// observe adds the orders of partitions to observed.
+func observe(ctx context.Context, tbl *table.Table, s *snapshot.Snapshot, partitions [][]*snapshot.Entry, observed map[string]int) error {
+	columns, isKey := sortableColumns(tbl.Schema(), s)
+
+	var entries []*snapshot.Entry
+	ranges := make(map[*snapshot.Entry][]rowsort.Range)
+	samples := make([]sortorder.Sample, len(partitions))
+	for i, data := range partitions {
+		samples[i] = sortorder.Sample{IsKey: isKey, HasDeletes: slices.ContainsFunc(data, s.HasDeletes)}
+		var total, rows float64
+		for _, e := range data {
+			total += float64(e.File.Count())
+		}
+
+		// A file is sampled in proportion to its rows, and also stands for the files that were passed over.
+		for _, e := range data {
+			if rows += float64(e.File.Count()); len(data) > sampledFiles && rows <= total/sampledFiles {
+				continue
+			}
+			entries = append(entries, e)
+			ranges[e] = make([]rowsort.Range, len(columns))
+			samples[i].Files = append(samples[i].Files, sortorder.SampledFile{Rows: rows, Sequence: e.Sequence, Ranges: ranges[e]})
+			if rows = 0; len(samples[i].Files) == sampledFiles {
+				break
+			}
+		}
+	}
+
+	err := snapshot.ForEachMetrics(ctx, tbl, entries, func(e *snapshot.Entry, df iceberg.DataFile) {
+		for c, column := range columns {
+			ranges[e][c] = column.Ranges(tbl.Metadata(), df)[0]
+		}
+	})
+	if err != nil {
+		return err
+	}
+
+	for i, sample := range samples {
+		scope := partitions[i][0].Scope()
+		observed[scope] = 0
+		if c, found := sample.Observe(); found {
+			observed[scope] = columns[c].Keys[0].FieldID
+		}
+	}
+	return nil
+}
+
+// sortableColumns returns the orders of the columns to examine, and whether each is a key. Keys come first.
+func sortableColumns(schema *iceberg.Schema, s *snapshot.Snapshot) (columns []sortorder.Sorting, isKey []bool) {
+	keys := slices.Clone(schema.IdentifierFieldIDs)
+	for _, d := range s.Deletes.All {
+		keys = append(keys, d.File.EqualityFieldIDs()...)
+	}
+	slices.Sort(keys)
+	keys = slices.Compact(keys)
+
+	ids := slices.Clone(keys)
+	for _, field := range schema.Fields() {
+		if !slices.Contains(keys, field.ID) {
+			ids = append(ids, field.ID)
+		}
+	}
+	for i, id := range ids[:min(len(ids), sampledColumns)] {
+		if column := sortorder.ByColumn(schema, id); len(column.Keys) > 0 {
+			columns = append(columns, column)
+			isKey = append(isKey, i < len(keys))
+		}
+	}
+	return columns, isKey
+}

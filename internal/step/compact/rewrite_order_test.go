@@ -1,0 +1,133 @@
+package compact_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+	"github.com/stretchr/testify/require"
+
+	"compactor/internal/outcome"
+	"compactor/internal/step/compact"
+	"compactor/internal/testing/steptest"
+	"compactor/internal/testing/tabletest"
+	"compactor/pkg/maintenance"
+)
+
+// filesPerLookup returns the most data files that iceberg-go plans to read for one of some IDs below limit.
+func filesPerLookup(f *steptest.Fixture, limit int64) (most int) {
+	for id := int64(1); id < limit; id += limit / 17 {
+		tasks, err := f.Load().Scan(table.WithRowFilter(iceberg.EqualTo(iceberg.Reference("id"), id))).PlanFiles(f.T.Context())
+		require.NoError(f.T, err)
+		most = max(most, len(tasks))
+	}
+	return most
+}
+
+// upsertRows replaces or inserts rows by their ID.
+func upsertRows(f *steptest.Fixture, rows string) {
+	tbl := f.Load()
+	keys := tabletest.WriteFile(f.T, tbl, rows)
+	deletes, err := iceberg.NewDataFileBuilder(tbl.Spec(), iceberg.EntryContentEqDeletes, keys.FilePath(), iceberg.ParquetFile,
+		nil, nil, nil, keys.Count(), keys.FileSizeBytes())
+	require.NoError(f.T, err)
+	deletes.EqualityFieldIDs([]int{1}).NullValueCounts(keys.NullValueCounts())
+	deletes.LowerBoundValues(keys.LowerBoundValues()).UpperBoundValues(keys.UpperBoundValues())
+
+	tx := tbl.NewTransaction()
+	require.NoError(f.T, tx.NewRowDelta(nil).AddRows(tabletest.WriteFile(f.T, tbl, rows)).AddDeletes(deletes.Build()).Commit(f.T.Context()))
+	_, err = tx.Commit(f.T.Context())
+	require.NoError(f.T, err)
+}
+
+func TestObservedOrder_LookupsReadOneFile(t *testing.T) {
+	const files, rowsPerFile = 12, 4000
+	for name, c := range map[string]struct {
+		updates  int
+		tasks    bool
+		sortedBy string
+	}{
+		"shuffled appends are spliced":  {},
+		"shuffled appends, by a worker": {tasks: true},
+		"updates are sorted":            {updates: 2, sortedBy: "id"},
+		"updates, by a worker":          {updates: 2, tasks: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := steptest.New(t, steptest.Options{Verify: true})
+			tbl := f.CreateTable(f.Ident)
+			for i := range files {
+				tbl = tabletest.Append(t, tbl, tabletest.SequentialRows(i*5%files*rowsPerFile, rowsPerFile))
+			}
+			for update := range c.updates {
+				var rows []string
+				for id := update; id < files*rowsPerFile; id += 500 {
+					rows = append(rows, fmt.Sprintf(`{"id":%d,"s":"updated"}`, id))
+				}
+				upsertRows(f, "["+strings.Join(rows, ",")+"]")
+			}
+			rows := tabletest.Rows(t, f.Load())
+
+			o := maintenance.CompactOptions{TargetFileSize: 2 * tabletest.LargestFileSize(t, tbl)}
+			if c.tasks {
+				var publish maintenance.PublishOptions
+				tasks, err := f.Tasks(o)
+				require.NoError(t, err)
+				require.NoError(t, f.Work(tasks, func(r maintenance.TaskResult) error {
+					publish.Results = append(publish.Results, r)
+					return nil
+				}))
+				_, err = f.Apply(publish)
+				require.NoError(t, err)
+			} else {
+				rep, err := f.Apply(o)
+				require.NoError(t, err)
+				column, _, _ := strings.Cut(rep.SortedBy, " ")
+				require.Equal(t, c.sortedBy, column)
+			}
+
+			require.Greater(t, len(tabletest.Files(t, f.Load())), 1)
+			require.Equal(t, 1, filesPerLookup(f, files*rowsPerFile))
+			require.Equal(t, rows, tabletest.Rows(t, f.Load()))
+			require.True(t, f.Load().SortOrder().IsUnsorted())
+			rep, err := f.Apply(o)
+			require.NoError(t, err)
+			require.Equal(t, outcome.NothingToDo, rep.Status)
+		})
+	}
+}
+
+func TestKeyBounds_NewKeysRewriteNothing(t *testing.T) {
+	f := steptest.New(t, steptest.Options{Verify: true})
+	tabletest.AppendFilesInOneCommit(t, f.CreateTable(f.Ident), 2, 100)
+	upsertRows(f, tabletest.SequentialRows(199, 2)) // Its bounds touch those of the last file.
+	needed := tabletest.DeleteFilePaths(t, f.Load())
+	for i := range 3 {
+		upsertRows(f, tabletest.SequentialRows(201+100*i, 100))
+	}
+	files, rows := tabletest.Files(t, f.Load()), tabletest.Rows(t, f.Load())
+	require.Len(t, rows, 501)
+
+	_, err := f.Apply(maintenance.CompactOptions{MinFileSize: 1})
+	require.NoError(t, err)
+	require.ElementsMatch(t, files, tabletest.Files(t, f.Load()))
+	require.Equal(t, rows, tabletest.Rows(t, f.Load()))
+	live, _ := f.PathsByStatus()
+	require.ElementsMatch(t, slices.Concat(files, needed), live)
+}
+
+func TestKeyBounds_NewKeysLeaveAPartitionQuiet(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	tabletest.AppendFiles(t, f.CreateTable(f.Ident), 1, 100)
+	upsertRows(f, tabletest.SequentialRows(0, 10))
+	aDayLater := time.UnixMilli(f.Load().CurrentSnapshot().TimestampMs).Add(24 * time.Hour)
+	upsertRows(f, tabletest.SequentialRows(100, 10))
+
+	rep, err := f.Apply(steptest.Tuned(maintenance.CompactOptions{MinFileSize: 1}, func(o *compact.Options) { o.Plan.Now = aDayLater }))
+	require.NoError(t, err)
+	require.EqualValues(t, 10, rep.Rewritten.RowsDeleted)
+}
