@@ -111,6 +111,7 @@ func TestInspect_100000Files(t *testing.T) {
 		return cmp.Or(cmp.Compare(b.SmallFiles, a.SmallFiles), cmp.Compare(b.Files, a.Files), cmp.Compare(a.Name, b.Name))
 	})
 	for i, partition := range h.Partitions.Worst {
+		worst[i].ScanCost = 1 // Even the small files take far longer to read than to open.
 		require.Equal(t, *worst[i], partition)
 	}
 	require.Len(t, h.Partitions.Worst, 10)

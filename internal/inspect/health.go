@@ -24,6 +24,7 @@ type Health struct {
 	Manifests      Manifests          `json:"manifests"`
 	Metadata       MetadataFile       `json:"metadata"`
 	Sort           Sort               `json:"sort"`
+	ScanCost       float64            `json:"scan_cost,omitempty"` // of a full scan, as a multiple of that after a rewrite; 0 if unknown
 	Compaction     CompactionEstimate `json:"compaction"`
 	Orphans        *Orphans           `json:"orphans,omitempty"` // nil unless an estimate was requested
 	Steps          []StepPrediction   `json:"steps,omitempty"`
@@ -79,6 +80,8 @@ type Partition struct {
 	Bytes      int64  `json:"bytes"`
 	SmallFiles int64  `json:"small_files"`
 	SmallBytes int64  `json:"small_bytes"`
+	// ScanCost is as in Health.
+	ScanCost float64 `json:"scan_cost"`
 }
 
 // Deletes counts live delete files. Rows and Ratio cover position deletes and deletion vectors.

@@ -11,6 +11,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strconv"
 	"sync"
@@ -86,6 +87,7 @@ func Table(ctx context.Context, tbl *table.Table, o Options) (Health, error) {
 
 	sorting, _ := sortorder.Resolve(tbl, o.Order) // An invalid order has no overlap.
 	t := &healthCollector{Health: &h, meta: md, schema: md.CurrentSchema(), opts: o, partitions: map[string]*partitionTally{}, overlap: sortorder.NewOverlap(md, sorting)}
+	t.costs = map[string]planner.ReadCost{}
 	from := int64(0)
 	for _, to := range []int64{1 << 20, 8 << 20, 32 << 20, 64 << 20, 128 << 20, 256 << 20, 512 << 20, 1 << 30, 0} {
 		h.Sizes = append(h.Sizes, SizeBucket{From: from, To: to})
@@ -175,7 +177,9 @@ type healthCollector struct {
 	matching   *filter.PathSet // data files that match Where; nil means all
 	mu         sync.Mutex
 	partitions map[string]*partitionTally
-	overlap    *sortorder.Overlap // nil without an order
+	costs      map[string]planner.ReadCost // like partitions, but also has those with only delete files
+	cost       planner.ReadCost            // of the table
+	overlap    *sortorder.Overlap          // nil without an order
 	sample     *overlapSample
 	storage    storageTally
 }
@@ -193,13 +197,16 @@ func (t *healthCollector) addEntry(keys *partition.Keys, df iceberg.DataFile) {
 	if t.matching != nil && df.ContentType() == iceberg.EntryContentData && !t.matching.Contains(df.FilePath()) {
 		return
 	}
-	key := ""
-	if df.ContentType() == iceberg.EntryContentData {
-		key = strconv.Itoa(keys.Spec.ID()) + "/" + keys.Of(df)
-	}
+	key := strconv.Itoa(keys.Spec.ID()) + "/" + keys.Of(df)
 
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	t.cost.Add(df)
+	if cost, isTracked := t.costs[key]; isTracked || len(t.costs) < maxPartitions {
+		cost.Add(df)
+		t.costs[key] = cost
+	}
+
 	switch df.ContentType() {
 	case iceberg.EntryContentData:
 		t.addDataFile(key, keys.Spec, df)
@@ -281,6 +288,18 @@ func (t *healthCollector) finish() {
 		t.Sort.SampledFiles = t.sample.files
 	}
 
+	// A rewrite leaves at least one file in each partition, and deletes without a partition slow them all.
+	current, _ := t.cost.Scan(t.opts.TargetFileSize)
+	fresh := 0.0
+	for key, p := range t.partitions {
+		before, after := t.costs[key].Scan(t.opts.TargetFileSize)
+		p.ScanCost = costRatio(before, after)
+		fresh += after
+	}
+	if t.opts.Where == "" && t.Partitions.UnattributedFiles == 0 && fresh > 0 {
+		t.ScanCost = costRatio(current, fresh)
+	}
+
 	t.Partitions.Count, t.Partitions.Worst = len(t.partitions), t.worstPartitions()
 	var saved, rewritten int64
 	for _, p := range t.partitions {
@@ -297,14 +316,20 @@ func (t *healthCollector) finish() {
 	}
 }
 
-// worstPartitions returns the partitions with the most small files, breaking ties by file count.
+// costRatio rounds to one decimal, which is all the precision that an estimated scan cost has.
+func costRatio(current, fresh float64) float64 {
+	return max(1, math.Round(10*current/max(1, fresh))/10)
+}
+
+// worstPartitions returns the partitions with the highest scan cost, breaking ties by their small files.
 func (t *healthCollector) worstPartitions() []Partition {
 	out := make([]Partition, 0, len(t.partitions))
 	for _, p := range t.partitions {
 		out = append(out, p.Partition)
 	}
 	slices.SortFunc(out, func(a, b Partition) int {
-		return cmp.Or(cmp.Compare(b.SmallFiles, a.SmallFiles), cmp.Compare(b.Files, a.Files), cmp.Compare(a.Name, b.Name))
+		return cmp.Or(cmp.Compare(b.ScanCost, a.ScanCost), cmp.Compare(b.SmallFiles, a.SmallFiles),
+			cmp.Compare(b.Files, a.Files), cmp.Compare(a.Name, b.Name))
 	})
 	return slices.Clone(out[:min(len(out), maxListed)])
 }

@@ -52,6 +52,9 @@ func (h Health) WriteText(w io.Writer, o TextOptions) error {
 		}
 	}
 
+	if h.ScanCost > 0 {
+		p.addLine("scan cost", "about %.1f times that of a freshly written table", h.ScanCost)
+	}
 	c := h.Compaction
 	p.addLine("if compacted", "files: %s -> ~%s; requests per full scan: %s -> ~%s; %s rewritten",
 		humanize.Comma(c.FilesBefore), humanize.Comma(c.FilesAfter), humanize.Comma(c.RequestsBefore), humanize.Comma(c.RequestsAfter), textfmt.Bytes(c.Bytes))
@@ -195,10 +198,11 @@ func (h Health) writePartitions(p *textLayout) {
 	}
 	p.addLine("partitions", "%s", text)
 	for _, partition := range h.Partitions.Worst {
-		if partition.Name == "" || partition.SmallFiles == 0 {
+		if partition.Name == "" || partition.SmallFiles == 0 && partition.ScanCost < 1.1 {
 			continue
 		}
-		p.addLine("  "+partition.Name, "%s, %s; %s small", textfmt.Count(partition.Files, "file"), textfmt.Bytes(partition.Bytes), humanize.Comma(partition.SmallFiles))
+		p.addLine("  "+partition.Name, "%s, %s; %s small; scan cost %.1f",
+			textfmt.Count(partition.Files, "file"), textfmt.Bytes(partition.Bytes), humanize.Comma(partition.SmallFiles), partition.ScanCost)
 	}
 }
 

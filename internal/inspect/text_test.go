@@ -26,7 +26,7 @@ func sampleHealth() Health {
 		Data:  Data{Files: 1234567, Bytes: 1 << 40, Rows: 1 << 50, SmallFiles: 1234000, SmallBytes: 1 << 39, LargeFiles: 3},
 		Sizes: []SizeBucket{{0, 1 << 20, 1000000, 1 << 30}, {1 << 20, 8 << 20, 1, 1 << 20}, {8 << 20, 0, 0, 0}},
 		Partitions: Partitions{Count: 2, UnattributedFiles: 7, Worst: []Partition{
-			{unsafeName + strings.Repeat("x", 300), 1000, 2 << 30, 900, 1 << 30}, {"p=b", 10, 1000, 0, 0},
+			{unsafeName + strings.Repeat("x", 300), 1000, 2 << 30, 900, 1 << 30, 1}, {"p=b", 10, 1000, 0, 0, 1},
 		}},
 		Deletes:   Deletes{PositionFiles: 1, Vectors: 2, EqualityFiles: 3, Rows: 4, Ratio: 0.1234},
 		Snapshots: Snapshots{Count: 3, Oldest: &at, Newest: &at, Ages: []AgeBucket{{"1h", 1}, {"", 2}}, Refs: []Ref{{unsafeName, "tag", id, &at}, {"gone", "branch", 5, nil}}},
