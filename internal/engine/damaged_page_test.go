@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/iceberg/property"
 	"compactor/internal/iceberg/snapshot"
 	spliceparquet "compactor/internal/parquet"
 	"compactor/internal/planner"
@@ -26,6 +27,11 @@ import (
 	"compactor/internal/testing/localtable"
 	"compactor/internal/testing/rewritetest"
 )
+
+// withoutDictionaries returns table properties with which plain pages are moved even if their values repeat.
+func withoutDictionaries() iceberg.Properties {
+	return iceberg.Properties{property.DictEnabledKey: "false"}
+}
 
 // movableFile returns an localtable.IDStringSchema file without checksums, whose pages are large enough to move.
 func movableFile(t *testing.T, codec compress.Compression, dictionary bool) (raw []byte, rows int64) {
@@ -49,7 +55,7 @@ func TestRewrite_RejectsDamagedPageWithoutChecksum(t *testing.T) {
 	const zstdMagic = "\x28\xb5\x2f\xfd"
 	for name, dictionary := range map[string]bool{"data page": false, "dictionary page": true} {
 		t.Run(name, func(t *testing.T) {
-			e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
+			e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, withoutDictionaries())
 			raw, rows := movableFile(t, compress.Codecs.Zstd, dictionary)
 			e.addRawFile(bytes.Replace(raw, []byte(zstdMagic), []byte("junk"), 1), rows)
 			groups := e.plan(planner.Options{RewriteAll: true}).Groups
@@ -63,7 +69,7 @@ func TestRewrite_RejectsDamagedPageWithoutChecksum(t *testing.T) {
 }
 
 func TestVerify_NamesDamagedInput(t *testing.T) {
-	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, withoutDictionaries())
 	raw, rows := movableFile(t, compress.Codecs.Uncompressed, false)
 	e.addRawFile(raw, rows)
 	damaged := e.writeRawFile(bytes.Replace(raw, []byte("\x06\x00\x00\x00value"), []byte("\xff\xff\xff\x7fvalue"), 1), rows)

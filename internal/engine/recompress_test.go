@@ -27,8 +27,9 @@ func TestSplice_Recompress(t *testing.T) {
 		codecs       []string
 		recompressed bool // no page is copied verbatim
 	}{
-		"disabled":                   {props: iceberg.Properties{property.CompressionCodecKey: "zstd"}, codecs: []string{"ZSTD", "SNAPPY"}},
-		"another codec":              {props: iceberg.Properties{property.CompressionCodecKey: "zstd"}, recompress: true, codecs: []string{"ZSTD"}, recompressed: true},
+		"a weaker codec":             {props: iceberg.Properties{property.CompressionCodecKey: "uncompressed"}, codecs: []string{"UNCOMPRESSED", "SNAPPY"}},
+		"a weaker codec, on request": {props: iceberg.Properties{property.CompressionCodecKey: "uncompressed"}, recompress: true, codecs: []string{"UNCOMPRESSED"}, recompressed: true},
+		"a stronger codec":           {props: iceberg.Properties{property.CompressionCodecKey: "zstd"}, codecs: []string{"ZSTD"}, recompressed: true},
 		"the same codec":             {recompress: true, codecs: []string{"SNAPPY"}},
 		"the same codec and a level": {props: iceberg.Properties{property.CompressionLevelKey: "3"}, recompress: true, codecs: []string{"SNAPPY"}, recompressed: true},
 	} {

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/iceberg/property"
 	"compactor/internal/planner"
 	"compactor/internal/testing/testenv"
 )
@@ -168,7 +169,7 @@ func TestNaNCounts_SchemaEvolution(t *testing.T) {
 
 // If a file is split between outputs, each output has its own exact NaN counts.
 func TestNaNCounts_SplitFile(t *testing.T) {
-	e := newFixture(t, nanSchema(), *iceberg.UnpartitionedSpec, nil)
+	e := newFixture(t, nanSchema(), *iceberg.UnpartitionedSpec, iceberg.Properties{table.ParquetCompressionKey: "uncompressed", property.DictEnabledKey: "false"})
 	e.addNaNFile(nanFile{rows: 36000, rowGroupRows: 6000})
 	tbl := e.Load()
 	plan := e.plan(planner.Options{RewriteAll: true, TargetFileSize: 700 << 10})

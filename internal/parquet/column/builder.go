@@ -21,8 +21,8 @@ const (
 )
 
 // Build concatenates the selected rows of the inputs into one chunk, without modifying the inputs.
-// It moves the pages that are complete and large enough, and encodes the rest. The hints carry
-// decisions over from the column's previous chunks.
+// It moves the pages that are complete and large enough, unless a dictionary makes them much smaller,
+// and encodes the rest. The hints carry decisions over from the column's previous chunks.
 //
 // Only if there are several inputs, the error may be ErrExpanded. A single input keeps a dictionary that it
 // depends on, even if that exceeds Options.DictionaryBytes.
@@ -35,25 +35,41 @@ func Build(desc parquet.ColumnDescriptor, inputs []Input, hints *Hints, o Option
 }
 
 func build(desc parquet.ColumnDescriptor, inputs []Input, hints *Hints, o Options, limit expansionLimit) (*Output, error) {
+	plan := planMoves(inputs, o)
+	if plan.movesValues {
+		if out, err := tryEncoding(desc, inputs, hints, o); out != nil || err != nil {
+			return out, err
+		}
+	}
+	if plan.codec != o.Codec {
+		if err := plan.tryCodec(inputs, o); err != nil {
+			return nil, err
+		}
+	}
+	return plan.execute(desc, inputs, hints, o, limit)
+}
+
+// execute builds a chunk from the inputs that the plan was made for.
+func (p *movePlan) execute(desc parquet.ColumnDescriptor, inputs []Input, hints *Hints, o Options, limit expansionLimit) (*Output, error) {
 	scratch := o.Buffers.get()
 	defer o.Buffers.put(scratch)
 	scratch.pending.desc = desc
 	scratch.pending.encoding = parquet.Plain
 	scratch.pending.Reset()
 
-	plan := planMoves(inputs, o)
-	o.Codec = plan.codec
+	o.Codec = p.codec
 	chunk := newChunkWriter(desc, o, scratch)
 	chunk.limit = limit
 	b := builder{desc: desc, codecs: o.Codecs, scratch: scratch, chunk: chunk, encoder: newEncoder(chunk, hints)}
-	if plan.dictionary {
+	b.encoder.needsDictionary = p.isTrial
+	if p.dictionary {
 		if err := chunk.moveDictionary(inputs[0].Source.Chunk); err != nil {
 			return nil, inputs[0].annotate(err)
 		}
 	}
 
 	for i, in := range inputs {
-		if err := b.add(in, plan.pages[i]); err != nil {
+		if err := b.add(in, p.pages[i]); err != nil {
 			return nil, in.annotate(err)
 		}
 	}
@@ -83,10 +99,17 @@ type movePlan struct {
 	pages      [][]bool // by input and page; nil if none of an input's pages is moved
 	dictionary bool     // the only input is moved entirely, with its dictionary
 	codec      parquet.Codec
+
+	movesValues bool // a moved page does not use a dictionary
+	isTrial     bool // see tryEncoding
+}
+
+func withoutMoves(inputs []Input, o Options) movePlan {
+	return movePlan{pages: make([][]bool, len(inputs)), codec: o.Codec}
 }
 
 func planMoves(inputs []Input, o Options) movePlan {
-	plan := movePlan{pages: make([][]bool, len(inputs)), codec: o.Codec}
+	plan := withoutMoves(inputs, o)
 	plan.dictionary = len(inputs) == 1 && canMoveWithDictionary(inputs[0], o)
 
 	var selectedBytes, movedBytes int64
@@ -112,6 +135,7 @@ func planMoves(inputs []Input, o Options) movePlan {
 				plan.pages[i] = make([]bool, len(chunk.Pages))
 			}
 			plan.pages[i][n] = true
+			plan.movesValues = plan.movesValues || selfContained
 			movedBytes += int64(len(p.Raw))
 			bytesByCodec[chunk.Codec] += int64(len(p.Raw))
 		}
@@ -121,7 +145,7 @@ func planMoves(inputs []Input, o Options) movePlan {
 	}
 
 	if 100*movedBytes < minMovedPercent*selectedBytes {
-		return movePlan{pages: make([][]bool, len(inputs)), codec: o.Codec}
+		return withoutMoves(inputs, o)
 	}
 	return plan
 }

@@ -16,6 +16,7 @@ func TestBuild_MovesOnlyGoodPages(t *testing.T) {
 	o.Codec, o.PageRows = parquet.Uncompressed, 1000
 	full, small := encodeInput(t, longs(1000, func(i int) int { return i }), o), encodeInput(t, longs(500, func(i int) int { return i }), o)
 	indexed := encodeInput(t, longs(2000, func(i int) int { return i % 3 }), o)
+	o.DictionaryBytes = 100 // too small for the repeated inputs
 	partial := indexed
 	partial.Rows.To = 1000
 

@@ -50,7 +50,7 @@ type Options struct {
 type Recompression int
 
 const (
-	// RecompressNone keeps the codec that accounts for the most moved bytes.
+	// RecompressNone keeps the codec that accounts for the most moved bytes, unless Options.Codec is much better.
 	RecompressNone Recompression = iota
 	// RecompressOtherCodecs recompresses pages whose codec differs from Options.Codec.
 	RecompressOtherCodecs

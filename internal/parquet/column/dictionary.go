@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"hash/maphash"
+	"math/rand/v2"
 	"slices"
 
 	"compactor/internal/parquet"
@@ -17,7 +18,15 @@ const (
 	// dictionaryAllowance is how much larger a chunk may be with a dictionary, which is faster to
 	// write and to filter.
 	dictionaryAllowance = 1.05
-	gatherBatchSlots    = 1 << 10
+	// minFullUses is how often the entries of a dictionary that fills up must be used on average.
+	minFullUses      = 1.5
+	gatherBatchSlots = 1 << 10
+
+	// One in sampleStride values is sampled for repetitions, if there are at least minSampledValues.
+	sampleStride     = 16
+	minSampledValues = 16 << 10
+	// Values are nearly unique if there are fewer pairs of equal ones than this part of their number.
+	maxUniquePairsPercent = 10
 )
 
 // dictionary holds the distinct values of an output chunk, in order of first use. It receives only
@@ -42,19 +51,38 @@ func (d *dictionary) reset(desc parquet.ColumnDescriptor) {
 // index returns the rows of v with the dictionary as their pool, valid until the next call. It
 // returns nil once the dictionary exceeds maxBytes.
 func (d *dictionary) index(v *Vector, maxBytes int) *Vector {
+	if indexed := d.indexLeading(v, maxBytes); indexed.Len() == v.Len() {
+		return indexed
+	}
+	return nil
+}
+
+// indexLeading is like index, but returns the leading rows whose values fit. If those are not all rows, the
+// dictionary must be reset before the next call.
+func (d *dictionary) indexLeading(v *Vector, maxBytes int) *Vector {
+	entries := d.values.len()
 	d.slots = resize(d.slots, len(v.slots))
 	index := d.indexPooled
 	if 2*v.values.len() > len(v.slots) && v.values.width > 0 {
 		index = d.indexScattered
 	}
-	if !index(v, maxBytes) {
-		return nil
+	n := index(v, maxBytes)
+
+	if n < len(v.slots) {
+		for n > 0 && !v.startsRow(n) {
+			n--
+		}
+		for _, slot := range d.slots[:n] {
+			entries = max(entries, presence(slot)*int(slot+1))
+		}
+		d.values.truncate(entries)
 	}
-	return &Vector{desc: v.desc, values: &d.values, slots: d.slots, rep: v.rep, hasNulls: v.hasNulls}
+	return &Vector{desc: v.desc, values: &d.values, slots: d.slots[:n], rep: v.rep[:min(n, len(v.rep))], hasNulls: v.hasNulls}
 }
 
-// indexPooled hashes each pooled value only once, unless v uses a small part of its pool.
-func (d *dictionary) indexPooled(v *Vector, maxBytes int) bool {
+// indexPooled hashes each pooled value only once, unless v uses a small part of its pool. It returns the
+// number of slots that fit.
+func (d *dictionary) indexPooled(v *Vector, maxBytes int) int {
 	d.translated = d.translated[:0]
 	if v.values.len() <= 4*len(v.slots) {
 		d.translated = resize(d.translated, v.values.len())
@@ -65,13 +93,13 @@ func (d *dictionary) indexPooled(v *Vector, maxBytes int) bool {
 	for {
 		n := translateKnown(out, in, d.translated)
 		if n == len(in) {
-			return true
+			return len(v.slots)
 		}
 
 		slot := in[n]
 		out[n] = d.lookupOrAdd(v.values.value(slot))
 		if len(d.values.data) > maxBytes {
-			return false
+			return len(v.slots) - len(in) + n
 		}
 		if int(slot) < len(d.translated) {
 			d.translated[slot] = out[n] + 1
@@ -100,7 +128,7 @@ func translateKnown(out, in, translated []uint32) int {
 
 // indexScattered hashes the value of every slot. It gathers the values in batches first, which
 // overlaps the cache misses in a large pool.
-func (d *dictionary) indexScattered(v *Vector, maxBytes int) bool {
+func (d *dictionary) indexScattered(v *Vector, maxBytes int) int {
 	out := d.slots[:0]
 	for batch := range slices.Chunk(v.slots, gatherBatchSlots) {
 		d.batch.values.gather(v.values, d.batch.withoutNulls(batch, v.hasNulls))
@@ -113,10 +141,10 @@ func (d *dictionary) indexScattered(v *Vector, maxBytes int) bool {
 			out = append(out, slot)
 		}
 		if len(d.values.data) > maxBytes {
-			return false
+			return len(out) - len(batch)
 		}
 	}
-	return true
+	return len(out)
 }
 
 // lookupOrAdd returns the index of a value, adding it if necessary.
@@ -145,8 +173,8 @@ func (d *dictionary) lookupOrAdd(value []byte) uint32 {
 	}
 }
 
-// tryDictionary returns v in dictionary encoding. It returns nil and closes the dictionary if that
-// is full or takes more space than the alternative encoding.
+// tryDictionary returns the leading rows of v in dictionary encoding, and closes the dictionary if it has no room
+// for the others. It returns nil and closes the dictionary if that takes more space than the alternative encoding.
 func (e *encoder) tryDictionary(v *Vector, alternative parquet.Encoding) (*Vector, error) {
 	if e.dictionaryClosed {
 		return nil, nil
@@ -158,22 +186,29 @@ func (e *encoder) tryDictionary(v *Vector, alternative parquet.Encoding) (*Vecto
 	if entries == 0 {
 		use, decided = e.hints.useDictionary.get()
 	}
-
-	// Rows that share few pooled values are cheap to index, and show that a hint is outdated.
-	var indexed *Vector
-	if use || !decided || frequentUses*v.values.len() <= len(v.slots) {
-		indexed = e.dictionary.index(v, e.opts.DictionaryBytes)
+	if !decided && e.isNearlyUnique(v) {
+		use, decided = false, true
+		e.hints.useDictionary.set(false)
 	}
 
+	// Rows that share few pooled values are cheap to index, and show that a hint is outdated.
+	if decided && !use && frequentUses*v.values.len() > len(v.slots) {
+		e.closeDictionary()
+		return nil, nil
+	}
+
+	indexed := e.dictionary.indexLeading(v, e.opts.DictionaryBytes)
+	uses := len(e.page.withoutNulls(indexed.slots, indexed.hasNulls))
+	isFull := indexed.Len() < v.Len()
 	switch distinct := e.dictionary.values.len(); {
-	case distinct == 0: // Skipped, or all rows are null.
-		use = false
-	case indexed == nil:
+	case isFull && float64(uses) <= minFullUses*float64(distinct-entries):
 		use = false
 		if entries == 0 {
 			e.hints.useDictionary.set(false)
 		}
-	case frequentUses*distinct <= len(e.page.withoutNulls(v.slots, v.hasNulls)):
+	case distinct == 0: // All rows are null.
+		use = false
+	case frequentUses*distinct <= uses:
 		use = true
 	case !decided:
 		var err error
@@ -183,12 +218,37 @@ func (e *encoder) tryDictionary(v *Vector, alternative parquet.Encoding) (*Vecto
 		e.hints.useDictionary.set(use)
 	}
 
+	if !use || isFull {
+		e.closeDictionary()
+	}
 	if !use {
 		e.dictionary.values.truncate(entries)
-		e.closeDictionary()
 		return nil, nil
 	}
 	return indexed, nil
+}
+
+// isNearlyUnique samples v with the empty dictionary, which takes far less time and memory than filling that.
+func (e *encoder) isNearlyUnique(v *Vector) bool {
+	present := e.page.withoutNulls(v.slots, v.hasNulls)
+	if len(present) < minSampledValues {
+		return false
+	}
+	defer e.dictionary.reset(e.desc)
+
+	// A fixed stride could miss values that repeat in a cycle.
+	random := rand.NewPCG(1, 1)
+	var pairs int64
+	for i := 0; i < len(present); i += 1 + int(random.Uint64()%(2*sampleStride-1)) {
+		entries := e.dictionary.values.len()
+		if int(e.dictionary.lookupOrAdd(v.values.value(present[i]))) < entries {
+			pairs += sampleStride * sampleStride // Both values had to be sampled.
+		}
+		if 100*pairs >= maxUniquePairsPercent*int64(len(present)) || len(e.dictionary.values.data) > e.opts.DictionaryBytes {
+			return false
+		}
+	}
+	return true
 }
 
 // dictionaryPaysOff compresses samples in both encodings and extrapolates. Uncompressed sizes

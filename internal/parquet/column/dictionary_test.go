@@ -40,6 +40,8 @@ func TestDictionary_ChosenByCompressedSize(t *testing.T) {
 		"few values":                     {longs(8192, func(int) int { return random[r.IntN(10)] }), parquet.Zstd, true},
 		"unique values":                  {longs(4096, func(i int) int { return random[i] }), parquet.Zstd, false},
 		"scattered repeats":              {longs(40_000, func(int) int { return random[r.IntN(4096)] }), parquet.Zstd, true},
+		"many unique values":             {longs(40_000, func(int) int { return r.Int() }), parquet.Zstd, false},
+		"a long cycle":                   {longs(99_000, func(i int) int { return i % 33_000 }), parquet.Uncompressed, true},
 		"adjacent repeats":               {pairs, parquet.Zstd, false},
 		"adjacent repeats, uncompressed": {pairs, parquet.Uncompressed, true},
 	} {
@@ -87,5 +89,24 @@ func TestDictionary_StaysClosedAfterOverflow(t *testing.T) {
 	assert.EqualValues(t, 9, in.Source.Chunk.Dictionary.Header.Dictionary.NumValues)
 	for n, p := range in.Source.Chunk.Pages {
 		assert.Equal(t, n < 2, p.Encoding().IsDictionary(), "page %d", n)
+	}
+}
+
+// Each row is a list of seven values, and the dictionary fills up in the middle of a row.
+func TestDictionary_ServesRowsUntilFull(t *testing.T) {
+	for _, typ := range []parquet.Type{parquet.Int64, parquet.ByteArray} {
+		desc := parquet.ColumnDescriptor{Type: typ, MaxDef: 1, MaxRep: 1}
+		want := make([]entry, 7000)
+		for i := range want {
+			want[i] = entry{def: 1, rep: min(1, i%7), value: plainLong(i / 20)}
+		}
+		o := testOptions()
+		o.DictionaryBytes = 1200
+
+		in := encodeInput(t, vectorOf(desc, want), o)
+		assert.Equal(t, want, entriesOf(decodeInput(t, desc, in, o)))
+		assert.False(t, in.Source.splitsRows())
+		require.NotNil(t, in.Source.Chunk.Dictionary)
+		assert.LessOrEqual(t, int(in.Source.Chunk.Dictionary.Header.Uncompressed), o.DictionaryBytes)
 	}
 }

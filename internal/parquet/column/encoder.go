@@ -20,6 +20,7 @@ type encoder struct {
 
 	dictionary       *dictionary
 	dictionaryClosed bool
+	needsDictionary  bool // fail with errNoDictionary instead of starting a chunk without one
 }
 
 // pageBuffers is the scratch memory for encoding a page.
@@ -71,12 +72,21 @@ func (e *encoder) encode(v *Vector) error {
 	if err != nil {
 		return err
 	}
-	if indexed != nil {
-		v = indexed
-		encoding = parquet.RLEDictionary
+	if e.needsDictionary && e.dictionary.values.len() == 0 {
+		return errNoDictionary
 	}
+	if indexed == nil {
+		return e.writePages(v, 0, encoding)
+	}
+	if err := e.writePages(indexed, 0, parquet.RLEDictionary); err != nil {
+		return err
+	}
+	return e.writePages(v, indexed.Len(), encoding)
+}
 
-	for from := 0; from < len(v.slots); {
+// writePages appends the slots of v to the chunk, starting at the given slot.
+func (e *encoder) writePages(v *Vector, from int, encoding parquet.Encoding) error {
+	for from < len(v.slots) {
 		to, size := e.pageEnd(v, from, encoding)
 		if size-e.opts.PageBytes > maxPendingBytes { // One row can repeat a long dictionary entry.
 			return &parquet.UnsupportedError{Rule: parquet.RulePageTooLarge, Detail: fmt.Sprintf("%d bytes", size)}

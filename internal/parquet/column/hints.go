@@ -1,13 +1,14 @@
 package column
 
 // decisionReuseCount is the number of later chunks that reuse a sample-based decision.
-const decisionReuseCount = 15
+const decisionReuseCount = 7
 
 // Hints caches decisions made by sampling a chunk, so that the column's next chunks can skip
 // sampling. Hints affect the output's size but never its correctness. The zero value is ready to
 // use. It is not safe for concurrent use.
 type Hints struct {
 	useDictionary cachedDecision
+	failedTrial   cachedDecision // see tryEncoding
 }
 
 type cachedDecision struct {

@@ -67,6 +67,7 @@ type Builder struct {
 	columns   []schema.Column
 	opts      Options
 	hints     []column.Hints // by column
+	hintRows  int64          // of the row group with which the hints began
 	scheduler *columnScheduler
 	emptySize int64
 }
@@ -105,6 +106,14 @@ type Built struct {
 // ChunkBytes returns the average size of the column chunks.
 func (b *Built) ChunkBytes() int64 { return b.PageBytes / int64(max(1, len(b.chunks))) }
 
+// DictionaryBytes returns the size of the dictionary pages.
+func (b *Built) DictionaryBytes() (n int64) {
+	for _, chunk := range b.chunks {
+		n += chunk.DictionarySize
+	}
+	return n
+}
+
 // Concatenate builds one row group from row groups that are loaded. It fails if an input is unsupported or
 // corrupt. If there are several, the error may also wrap column.ErrExpanded.
 func (b *Builder) Concatenate(ctx context.Context, rowGroups []RowGroup) (*Built, error) {
@@ -138,6 +147,12 @@ func (b *Builder) Encode(ctx context.Context, rows int64, vectors []*column.Vect
 
 // build builds the chunks of a row group concurrently.
 func (b *Builder) build(ctx context.Context, rows int64, buildChunk func(column int) (*column.Output, error)) (*Built, error) {
+	// Values that are unique among a few rows may repeat among many.
+	if rows > 2*b.hintRows {
+		clear(b.hints)
+		b.hintRows = rows
+	}
+
 	built := &Built{Rows: rows, chunks: make([]*column.Output, len(b.columns))}
 	if err := b.scheduler.run(ctx, func(i int) (err error) {
 		if built.chunks[i], err = buildChunk(i); err == nil && built.chunks[i].Rows != rows {

@@ -169,7 +169,7 @@ func (rg RowGroup) copiedChunkMetadata(c schema.Column, o schema.Origin, opts *O
 	if rg.transform(c, o) != nil {
 		return nil, &parquet.UnsupportedError{Rule: RuleRepresentation}
 	}
-	if opts.Column.Recompress == column.RecompressAll || (opts.Column.Recompress == column.RecompressOtherCodecs && meta.Codec != opts.Column.Codec) {
+	if opts.Column.Recompress != column.RecompressNone { // Only the pages show whether a dictionary pays off.
 		return nil, &parquet.UnsupportedError{Rule: RuleRecompress}
 	}
 

@@ -16,6 +16,7 @@ func TestNaNs_AreCounted(t *testing.T) {
 	assert.Equal(t, map[int]int64{1: 10}, w.nans(), "encoded pages are counted")
 
 	o.Column.SmallPageBytes = 0
+	o.NoDictionary = true
 	rg := loadRowGroup(t, sc, raw)
 	_, w = concatenate(t, o, rg)
 	assert.Equal(t, map[int]int64{1: 10}, w.nans(), "moved pages are counted")

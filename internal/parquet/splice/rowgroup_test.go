@@ -51,6 +51,7 @@ func TestSplice_RecomputesUntrustedBounds(t *testing.T) {
 	sc := iceberg.NewSchema(0, iceberg.NestedField{ID: 1, Name: "d", Type: iceberg.DecimalTypeOf(5, 2)})
 	o := Options{Column: columnOptions(), CreatedBy: "compactor version 2.1.0"}
 	o.Column.SmallPageBytes = 0 // pages stay as they are
+	o.NoDictionary = true
 	for _, writer := range []string{legacyArrowCreatedBy, "Polars", "compactor version 2.0.0 (build splice)"} {
 		for _, version := range []string{"v1", "v2"} {
 			out := fileWithWrongBounds(t, sc, version, writer)

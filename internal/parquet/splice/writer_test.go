@@ -35,7 +35,7 @@ func TestWriter_CorpusRoundTrip(t *testing.T) {
 				}
 				o := columnOptions()
 				o.SmallPageBytes = small
-				out, w, err := spliceFiles(sc, Options{Column: o, Workers: 2}, files...)
+				out, w, err := spliceFiles(sc, Options{Column: o, Workers: 2, NoDictionary: cell.Encoding == "plain" && small == 0}, files...)
 				require.NoError(t, err)
 				assertSameValues(t, out, files...)
 				c := w.metrics.Pages
