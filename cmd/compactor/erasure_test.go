@@ -202,7 +202,7 @@ func TestErasure_StatisticsForgetDroppedColumn(t *testing.T) {
 func TestErasure_LargeFileOnS3(t *testing.T) {
 	testenv.Integration(t)
 	f := newFixture(t)
-	f.createPeople("2", 66_000, 66_000)
+	f.createPeople("2", 90_000, 90_000)
 	f.dropColumn("ssn")
 	f.dropColumn("card", "pin")
 

@@ -85,7 +85,7 @@ func (f *fixture) withLargeFiles() *fixture {
 	t := f.t
 	t.Helper()
 	tabletest.Create(storetest.Context(context.Background(), f.directCatalog.Store()), t, f.directCatalog.Client(), f.ident, rewritetest.EventSchema())
-	addEventFiles(t, []*fixture{f}, []int{10, 10, 1, 1})
+	addEventFiles(t, []*fixture{f}, []int{13, 13, 1, 1})
 	return f
 }
 

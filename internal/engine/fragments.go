@@ -6,14 +6,20 @@ import (
 	"compactor/internal/parquet/splice"
 )
 
-// maxFragmentChunkBytes is the average size of column chunks below which a row group is worth encoding again as
-// part of a larger one. Metadata and dictionaries take much of smaller chunks.
-const maxFragmentChunkBytes = 4 << 10
+// A small row group is worth encoding again as part of a larger one if metadata and dictionaries take much of it.
+const (
+	// maxFragmentChunkBytes is the average size of column chunks below which they always do.
+	maxFragmentChunkBytes = 4 << 10
+	// minFragmentDictionaryPercent is the part of larger chunks that dictionaries must take.
+	minFragmentDictionaryPercent = 10
+)
 
-// heldFragments collects consecutive row groups that are small only because memory was short. That happens to wide
-// tables, whose decoded rows and parsed footers can be a hundred times larger than their pages.
+// heldFragments collects consecutive row groups that are far smaller than their inputs were in memory. That happens
+// to values that gain a dictionary, and to wide tables, whose decoded rows and parsed footers can be a hundred times
+// larger than their pages.
 type heldFragments struct {
-	maxRows, maxBytes int64
+	limits   rowGroupLimits
+	maxBytes int64
 
 	list        fragments
 	rows, bytes int64
@@ -21,12 +27,17 @@ type heldFragments struct {
 
 // accepts reports whether a row group is small enough to be merged with others.
 func (h *heldFragments) accepts(built *splice.Built) bool {
-	return built.ChunkBytes() < maxFragmentChunkBytes && built.Rows <= h.maxRows/2 && built.Size <= h.maxBytes/2
+	isWasteful := built.ChunkBytes() < maxFragmentChunkBytes || 100*built.DictionaryBytes() > minFragmentDictionaryPercent*built.PageBytes
+	return isWasteful && h.allows(2*built.Rows, 2*built.Size)
 }
 
 // fits reports whether there is room for a row group.
 func (h *heldFragments) fits(built *splice.Built) bool {
-	return h.rows+built.Rows <= h.maxRows && h.bytes+built.Size <= h.maxBytes
+	return h.allows(h.rows+built.Rows, h.bytes+built.Size)
+}
+
+func (h *heldFragments) allows(rows, bytes int64) bool {
+	return bytes <= h.maxBytes && rows <= h.limits.preferredRows(float64(bytes)/float64(rows))
 }
 
 func (h *heldFragments) add(built *splice.Built) {
@@ -38,7 +49,7 @@ func (h *heldFragments) add(built *splice.Built) {
 // take removes and returns all fragments.
 func (h *heldFragments) take() fragments {
 	list := h.list
-	*h = heldFragments{maxRows: h.maxRows, maxBytes: h.maxBytes}
+	*h = heldFragments{limits: h.limits, maxBytes: h.maxBytes}
 	return list
 }
 

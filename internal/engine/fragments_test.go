@@ -60,6 +60,14 @@ func TestFragments_MergedWhenPacking(t *testing.T) {
 	assert.Len(t, outputs[0].SplitOffsets(), 1)
 }
 
+// The inputs exceed the memory for one row group, but most of their bytes are the same dictionaries.
+func TestFragments_ShareDictionaries(t *testing.T) {
+	testenv.SkipIfShort(t)
+	outputs := newWideTable(t, 10, 1<<52, 24, 5000).rewriteInLittleMemory("")
+	require.Len(t, outputs, 1)
+	assert.Len(t, outputs[0].SplitOffsets(), 1)
+}
+
 // The decoded rows do not fit in memory, but their pages do.
 func TestFragments_MergedWhenSorting(t *testing.T) {
 	testenv.SkipIfShort(t)

@@ -53,6 +53,7 @@ type inputReader struct {
 	ranges      tableio.Ranges  // nil if unsupported
 	copyOptions *splice.Options // output options; nil disables server-side copies
 	limits      groupMemory
+	rowGroups   rowGroupLimits
 	memory      *semaphore.Weighted
 	isTooCoarse func(splice.RowGroup) bool
 	deleted     map[string]*deletefile.Bitmap
@@ -60,6 +61,8 @@ type inputReader struct {
 	copyTarget   string               // a sample output path for CanCopy
 	needsIndexes func() (bool, error) // caches hasIndexedInputs
 	columns      *schema.Schema       // of the first file, and therefore of the outputs
+
+	splicedRows, splicedBytes int64 // since the last server-side copy
 
 	mu            sync.Mutex
 	notCopied     map[string]int // large files, by reason
@@ -210,13 +213,19 @@ func (r *inputReader) load(ctx context.Context, rg *inputRowGroup) (err error) {
 	if r.columns == nil {
 		r.columns = rg.File.Schema
 	}
-	if rg.IsCopy() && rg.MatchesSchema(r.columns) {
+	switch {
+	case !rg.IsCopy():
+	case !rg.MatchesSchema(r.columns):
+		r.countNotCopied(splice.RuleRepresentation)
+	case r.completesFragment(rg.RowGroup):
+		r.countNotCopied(ruleSmallRowGroups)
+	default:
+		r.splicedRows, r.splicedBytes = 0, 0
 		return nil
 	}
-	if rg.IsCopy() {
-		r.countNotCopied(splice.RuleRepresentation)
-		rg.RowGroup = rg.WithoutCopy()
-	}
+	rg.RowGroup = rg.WithoutCopy()
+	r.splicedRows += rg.Rows()
+	r.splicedBytes += rg.Bytes()
 
 	if rg.input.source != nil {
 		if err := checkFits(rg.RowGroup, r.limits); err != nil {
@@ -342,10 +351,11 @@ func (r *inputReader) countNotCopied(reason parquet.Rule) {
 
 // allowCopy reports whether a large file may be copied server-side. If not, it records the reason.
 func (r *inputReader) allowCopy(f snapshot.File, rowGroups int) bool {
+	n := int64(max(1, rowGroups))
 	switch {
 	case r.ranges.CanCopy(f.Data.FilePath(), r.copyTarget) != nil:
 		r.countNotCopied(ruleCopyUnsupported)
-	case r.copyOptions.CopyMode != splice.CopyAlways && hasSmallRowGroups(f, rowGroups):
+	case r.copyOptions.CopyMode != splice.CopyAlways && r.rowGroups.isFragment(f.Data.Count()/n, f.Data.FileSizeBytes()/n):
 		r.countNotCopied(ruleSmallRowGroups)
 	default:
 		return true
@@ -353,11 +363,10 @@ func (r *inputReader) allowCopy(f snapshot.File, rowGroups int) bool {
 	return false
 }
 
-// hasSmallRowGroups reports whether a file's n row groups average less than half the preferred
-// size. The last row group is not counted.
-func hasSmallRowGroups(f snapshot.File, n int) bool {
-	full := int64(max(1, n-1))
-	return 2*f.Data.Count() < targetRowGroupRows*full || 2*f.Data.FileSizeBytes() < targetRowGroupBytes*full
+// completesFragment reports whether a row group that could be copied should join the few spliced rows before it.
+func (r *inputReader) completesFragment(rg splice.RowGroup) bool {
+	fits := r.splicedRows+rg.Rows() <= r.rowGroups.rows && r.splicedBytes+rg.Bytes() <= r.rowGroups.bytes
+	return r.copyOptions.CopyMode != splice.CopyAlways && fits && r.rowGroups.isFragment(r.splicedRows, r.splicedBytes)
 }
 
 // ruleFileSize applies to a large file that its manifest entry calls small. No memory is reserved for it.

@@ -6,13 +6,13 @@ import (
 	"fmt"
 	"runtime"
 
+	"github.com/apache/iceberg-go/table"
+
 	"compactor/internal/parquet/splice"
 	"compactor/internal/planner"
 )
 
 const (
-	// maxRowGroupBytes is the maximum compressed size of an output row group.
-	maxRowGroupBytes = 64 << 20
 	// minGroupMemory is the least that a group waits for, unless the Rewriter's whole limit is lower.
 	minGroupMemory = 64 << 20
 	// defaultGroupMemory is a group's budget if the Rewriter has no limit.
@@ -21,7 +21,7 @@ const (
 	// prefetched input.
 	rowGroupsInMemory = 3
 	// memoryPerWorker is the part of a budget that justifies one column worker.
-	memoryPerWorker = 24 << 20
+	memoryPerWorker = 48 << 20
 	// pageCopies counts a worker's copies of a page: decompressed, as pending rows, and being encoded.
 	pageCopies = 3
 	// fetchReserveBytes is room for files that are being fetched.
@@ -85,7 +85,9 @@ func largestRowGroup(g planner.Group) (largest int64) {
 
 // reserveGroupMemory waits for the memory to rewrite g. With isExclusive, that is all of it, and one worker
 // gets all that is meant for pages. The caller must call release.
-func (r *Rewriter) reserveGroupMemory(ctx context.Context, g planner.Group, isSorted, isExclusive bool) (m groupMemory, release func(), err error) {
+func (r *Rewriter) reserveGroupMemory(
+	ctx context.Context, tbl *table.Table, g planner.Group, isSorted, isExclusive bool,
+) (m groupMemory, release func(), err error) {
 	// A sort uses all that it can get without delaying other groups. Bin-packing needs little.
 	largest := largestRowGroup(g)
 	share := r.groupShare()
@@ -94,16 +96,18 @@ func (r *Rewriter) reserveGroupMemory(ctx context.Context, g planner.Group, isSo
 	case isExclusive:
 		want = max(r.opts.Memory, 2*share)
 	case !isSorted:
-		want = min(share, rowGroupsInMemory*maxRowGroupBytes+fetchReserveBytes)
+		rowGroup := max(defaultMaxRowGroupBytes, min(share, maxRowGroupBytes(tbl.Properties(), g.Target())))
+		want = min(share, rowGroupsInMemory*rowGroup+fetchReserveBytes)
 	}
 	live, release, err := r.reserve(ctx, max(want, minGroupMemory, rowGroupsInMemory*largest+fetchReserveBytes))
 	if err != nil {
 		return m, nil, err
 	}
 
-	// Concurrent groups already occupy the CPUs, and each worker has its own buffers.
+	// Concurrent groups already occupy the CPUs, and each worker has its own buffers. Those may use the part of the
+	// share that the group did not reserve.
 	cpus := runtime.GOMAXPROCS(0)
-	if m.workers = min(cpus, max(2, min(2*cpus/r.opts.Parallel, int(live/memoryPerWorker)))); isExclusive {
+	if m.workers = min(cpus, max(2, min(2*cpus/r.opts.Parallel, int(min(2*live, max(live, share))/memoryPerWorker)))); isExclusive {
 		m.workers = 1
 	}
 	m.fragments = live / (2 * rowGroupsInMemory) // Merging makes a second copy.

@@ -96,9 +96,12 @@ func (w *outputWriter) isFull(pending, next int64) bool {
 
 func (w *outputWriter) rowsLeftInFile() int64 { return w.sizer.rowsLeftInFile(w.size()) - w.held.rows }
 
+// rowsLeft returns the number of rows that the writer has yet to receive.
+func (w *outputWriter) rowsLeft() int64 { return w.sizer.rowsTotal - w.sizer.rowsDone - w.held.rows }
+
 // closeIfFull closes the open file if it is large enough and the next rows belong in a new one.
 func (w *outputWriter) closeIfFull(ctx context.Context, next int64) error {
-	if size := w.size(); size >= w.sizer.target.Min && w.isFull(0, max(next, w.sizer.rowsIn(size/10))) {
+	if size := w.size(); size >= w.sizer.target.Min && w.isFull(0, max(next, rowsIn(size/10, w.sizer.bytesPerRow))) {
 		if err := w.writeHeld(ctx); err != nil || w.size() < w.sizer.target.Min { // The rows may start a new file.
 			return err
 		}
@@ -107,8 +110,8 @@ func (w *outputWriter) closeIfFull(ctx context.Context, next int64) error {
 	return nil
 }
 
-// write writes rows as one row group if possible. isCutShort means that only memory kept more rows out of it,
-// so that it may be merged with the next.
+// write writes rows as one row group if possible. isCutShort means that only memory or an estimate kept more rows
+// out of it, so that it may be merged with the next.
 func (w *outputWriter) write(ctx context.Context, r rows, isCutShort bool) error {
 	built, err := r.build(ctx, w.builder)
 	if errors.Is(err, column.ErrExpanded) {

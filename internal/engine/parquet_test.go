@@ -265,7 +265,7 @@ func TestParquet_RowGroupAndPageSizes(t *testing.T) {
 	assert.Greater(t, countColumnPages(t, small, 1), writerRows*8/4096/2)
 
 	_, split := writeOutput(t, iceberg.Properties{"write.parquet.row-group-size-bytes": "65536"}, planner.Options{})
-	require.Greater(t, split.NumRowGroups(), 2)
+	require.Greater(t, split.NumRowGroups(), 1)
 	for i := range split.NumRowGroups() {
 		var stored int64
 		for id := range leafOrdinals(split.MetaData().Schema) {

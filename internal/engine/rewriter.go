@@ -251,7 +251,7 @@ func (r *Rewriter) findAffected(ctx context.Context, src datafile.Source, res *R
 	// After a second failure, reading every file is cheaper than one attempt for each corrupt one.
 	var decodeWithin *groupMemory
 	if len(res.Skipped) > 0 {
-		memory, release, err := r.reserveGroupMemory(ctx, res.Group, false, true)
+		memory, release, err := r.reserveGroupMemory(ctx, src.Table, res.Group, false, true)
 		if err != nil {
 			return nil, err
 		}

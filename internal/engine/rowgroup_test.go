@@ -2,6 +2,7 @@ package engine
 
 import (
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 
@@ -17,44 +18,70 @@ import (
 	"compactor/internal/testing/testenv"
 )
 
-// Row groups end at the default target, which suits all readers, unless the table sets a size.
+// newEventTable returns a table with files of about the given sizes in MiB. Files of the same size are identical.
+func newEventTable(t *testing.T, sizes ...int) *fixture {
+	t.Helper()
+	e := newFixture(t, rewritetest.EventSchema(), *iceberg.UnpartitionedSpec, withoutDictionaries())
+	files := make(map[int][]byte)
+	for _, size := range sizes {
+		rows := size * rewritetest.EventRows
+		if files[size] == nil {
+			raw, err := rewritetest.EventFile(e.Load().Schema(), rows, 0, false)
+			require.NoError(t, err)
+			files[size] = raw
+		}
+		e.addRawFile(files[size], int64(rows))
+	}
+	return e
+}
+
+// A file is divided evenly, unless the table sets a size.
 func TestRowGroups_DefaultSize(t *testing.T) {
-	testenv.Integration(t)
-	const files, rows = 15, rewritetest.EventRows
-	e := newFixture(t, rewritetest.EventSchema(), *iceberg.UnpartitionedSpec, nil)
-	for i := range files {
-		raw, err := rewritetest.EventFile(e.Load().Schema(), rows, uint64(i), false)
-		require.NoError(t, err)
-		e.addRawFile(raw, rows)
-	}
+	testenv.SkipIfShort(t)
+	const files, rows = 70, rewritetest.EventRows
+	e := newEventTable(t, slices.Repeat([]int{1}, files)...)
+	assert.Equal(t, []int64{23 * rows, 23 * rows, 24 * rows}, e.rowGroups(rewriteWith(t, e.Load(), e.plan(planner.Options{}), Options{})[0]))
 
-	groupRows := int64(targetRowGroupRows+rows-1) / rows * rows // rounded up to whole input files
-	assert.Equal(t, []int64{groupRows, groupRows, files*rows - 2*groupRows}, e.rowGroups())
-
-	for key, value := range map[string]string{table.ParquetRowGroupLimitKey: "1048576", table.ParquetRowGroupSizeBytesKey: "134217728"} {
-		e.Commit(func(tx *table.Transaction) { require.NoError(t, tx.SetProperties(iceberg.Properties{key: value})) })
-		assert.Equal(t, []int64{files * rows}, e.rowGroups(), key)
-		e.Commit(func(tx *table.Transaction) { require.NoError(t, tx.RemoveProperties([]string{key})) })
-	}
+	e.Commit(func(tx *table.Transaction) {
+		require.NoError(t, tx.SetProperties(iceberg.Properties{table.ParquetRowGroupSizeBytesKey: "134217728"}))
+	})
+	assert.Equal(t, []int64{files * rows}, e.rowGroups(rewriteWith(t, e.Load(), e.plan(planner.Options{}), Options{})[0]))
 }
 
-// Row groups of narrow rows grow until they reach the byte target.
-func TestRowGroups_NarrowRows(t *testing.T) {
-	for _, c := range []struct{ rows, bytes, want int64 }{
-		{1_000_000, 100_000_000, targetRowGroupRows},
-		{1_000_000, 8_000_000, targetRowGroupBytes / 8},
+// Files stay in order, and a small file joins the next row group instead of remaining between two copies.
+func TestRowGroups_BetweenCopies(t *testing.T) {
+	testenv.SkipIfShort(t)
+	const rows = rewritetest.EventRows
+	e := newEventTable(t, 13, 1, 13, 13)
+	res := rewriteWith(t, withCopyingStore(t, e.Load()), e.plan(planner.Options{RewriteAll: true}), Options{})[0]
+	assert.Equal(t, []int64{13 * rows, 14 * rows, 13 * rows}, e.rowGroups(res))
+	assert.Equal(t, map[string]int{string(ruleSmallRowGroups): 1}, res.NotCopied)
+
+	res = rewriteWith(t, withCopyingStore(t, e.Load()), e.plan(planner.Options{RewriteAll: true}), Options{Recompress: true})[0]
+	assert.Zero(t, res.Pages.BytesCopied)
+}
+
+func TestRowGroups_PreferredRows(t *testing.T) {
+	e := newEventTable(t, 1)
+	for name, c := range map[string]struct {
+		order                  string
+		memory, rowBytes, want int64
+	}{
+		"unsorted":            {"", 512 * mib, 128, 32 * mib / 128},
+		"narrow rows":         {"", 512 * mib, 8, 32 * mib / 8},
+		"little memory":       {"", 8 * mib, 128, 8 * mib / 128},
+		"sorted":              {"id", 512 * mib, 128, 131_072},
+		"sorted, narrow rows": {"id", 512 * mib, 8, 4 * mib / 8},
 	} {
-		s := &run{limits: newRowGroupLimits(nil, planner.Target{Size: 512 * mib}, 512*mib), output: &outputWriter{sizer: &sizer{}}}
-		s.output.sizer.add(c.rows, c.bytes)
-		assert.Equal(t, c.want, s.maxSortedRowGroupRows(), "%d rows in %d bytes", c.rows, c.bytes)
+		g := e.plan(planner.Options{RewriteAll: true, SortBy: c.order}).Groups[0]
+		assert.Equal(t, c.want, newRowGroupLimits(e.Load(), g, c.memory).preferredRows(float64(c.rowBytes)), name)
 	}
 }
 
-// rowGroups rewrites the table into one file and returns the row count of each row group.
-func (e *fixture) rowGroups() (rows []int64) {
+// rowGroups returns the row count of each row group of the only output.
+func (e *fixture) rowGroups(res Result) (rows []int64) {
 	e.T.Helper()
-	tbl := e.Load()
-	outputs := rewriteWith(e.T, tbl, e.plan(planner.Options{}), Options{})[0].Outputs
+	outputs := res.Outputs
 	require.Len(e.T, outputs, 1)
 
 	pf, err := file.OpenParquetFile(strings.TrimPrefix(outputs[0].FilePath(), "file://"), false)

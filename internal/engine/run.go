@@ -105,7 +105,7 @@ func (r *Rewriter) writeGroup(ctx context.Context, src datafile.Source, res *Res
 		return err
 	}
 
-	memory, release, err := r.reserveGroupMemory(ctx, res.Group, len(order.Keys) > 0, a.isExclusive)
+	memory, release, err := r.reserveGroupMemory(ctx, src.Table, res.Group, len(order.Keys) > 0, a.isExclusive)
 	if err != nil {
 		return err
 	}
@@ -123,7 +123,6 @@ func (r *Rewriter) writeGroup(ctx context.Context, src datafile.Source, res *Res
 		return err
 	}
 
-	res.Group.Files = s.group.Files
 	res.Outputs = s.output.files
 	res.Pages = s.output.pages
 	res.NotCopied = s.reader.notCopied
@@ -133,6 +132,9 @@ func (r *Rewriter) writeGroup(ctx context.Context, src datafile.Source, res *Res
 }
 
 func (s *run) isSorted() bool { return len(s.order.Keys) > 0 }
+
+// preferredRows returns the length that the next row group should not exceed.
+func (s *run) preferredRows() int64 { return s.limits.preferredRows(s.output.sizer.bytesPerRow) }
 
 // prepare sets up the reader and the writer. If deleted is nil, it reads the deleted rows.
 func (s *run) prepare(ctx context.Context, src datafile.Source, deleted map[string]*deletefile.Bitmap) error {
@@ -166,11 +168,12 @@ func (s *run) prepare(ctx context.Context, src datafile.Source, deleted map[stri
 		}
 	}
 
-	s.limits = newRowGroupLimits(s.tbl.Properties(), s.group.Target(), s.memory.output)
+	s.limits = newRowGroupLimits(s.tbl, s.group, s.memory.output)
 	s.output = newOutputWriter(s.tbl, s.group, storage, newSizer(s.tbl, s.group, deleted))
-	s.output.held = heldFragments{maxRows: min(s.limits.rows, targetRowGroupRows), maxBytes: min(s.limits.bytes, s.memory.fragments)}
+	s.output.held = heldFragments{limits: s.limits, maxBytes: s.memory.fragments}
 	s.reader = newInputReader(storage, datafile.NewReader(s.tbl, storage, stored), s.memory)
 	s.reader.deleted = deleted
+	s.reader.rowGroups = s.limits
 	s.reader.isTooCoarse = s.isTooCoarse
 	s.reader.files.Options = s.opts.Column
 
@@ -199,8 +202,7 @@ const (
 	ruleCopyUnsupported parquet.Rule = "the object store does not support server-side copies"
 )
 
-// prepareCopies enables server-side copies if possible. It then moves large files to the front, so
-// that the small files are adjacent and can be merged.
+// prepareCopies enables server-side copies if possible.
 func (s *run) prepareCopies() error {
 	isLarge := func(f snapshot.File) bool {
 		return f.Data.FileSizeBytes() > maxWholeFetchBytes || s.opts.CopyMode == splice.CopyAlways
@@ -229,8 +231,6 @@ func (s *run) prepareCopies() error {
 
 	s.reader.copyOptions = &s.opts
 	s.reader.copyTarget = to
-	isSmall := func(f snapshot.File) bool { return !isLarge(f) }
-	s.group.Files = slices.Concat(slices.DeleteFunc(slices.Clone(s.group.Files), isSmall), slices.DeleteFunc(slices.Clone(s.group.Files), isLarge))
 	return nil
 }
 

@@ -57,11 +57,10 @@ func (s *run) isTooCoarse(rg splice.RowGroup) bool {
 // addPart adds rows to the pending ones, after starting a new output row group or file if necessary.
 func (s *run) addPart(ctx context.Context, rg splice.RowGroup) error {
 	pending := &s.pending
-	exceedsLimit := pending.rows+rg.Rows() > s.limits.rows || pending.bytes+rg.Bytes() > s.limits.bytes
-	reachedTarget := s.limits.isAuto && pending.rows >= targetRowGroupRows && pending.bytes >= targetRowGroupBytes
-	isComplete := exceedsLimit || reachedTarget || s.output.isFull(pending.rows, rg.Rows())
-	if isComplete || pending.metadata > s.memory.output {
-		if err := s.flush(ctx, !isComplete); err != nil {
+	exceedsLimit := pending.rows+rg.Rows() > s.limits.rows || pending.bytes+rg.Bytes() > s.limits.bytes || pending.metadata > s.memory.output
+	endsFile := s.output.isFull(pending.rows, rg.Rows())
+	if exceedsLimit || endsFile || s.limits.isAuto && s.hasPreferredSize(rg.Rows()) {
+		if err := s.flush(ctx, !endsFile); err != nil {
 			return err
 		}
 		if err := s.output.closeIfFull(ctx, rg.Rows()); err != nil {
@@ -71,6 +70,15 @@ func (s *run) addPart(ctx context.Context, rg splice.RowGroup) error {
 
 	pending.add(rg)
 	return nil
+}
+
+// hasPreferredSize reports whether the pending rows make a better row group without the next ones. It divides the
+// rest of the open file evenly, and leaves no fragment at its end.
+func (s *run) hasPreferredSize(next int64) bool {
+	limit := s.preferredRows()
+	rows := s.pending.rows
+	left := min(s.output.rowsLeft(), s.output.rowsLeftInFile())
+	return min(rows, left-rows) > limit/2 && rows+next > evenPart(left, limit)
 }
 
 // flush writes the pending row groups as one, if their dictionaries and the file's size allow it.

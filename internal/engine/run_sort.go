@@ -88,18 +88,9 @@ func (s *run) closeSorter(sorter *splice.Sorter) {
 // sortedRowGroupRows returns the length of the next row group, given the number of sorted rows that
 // are ready. It divides the rest of the open file evenly.
 func (s *run) sortedRowGroupRows(ready int64) int64 {
-	limit := s.maxSortedRowGroupRows()
+	limit := s.preferredRows()
 	rows := min(ready, max(s.output.rowsLeftInFile(), limit/8, 1))
-	return divideRoundingUp(rows, divideRoundingUp(rows, limit))
-}
-
-func (s *run) maxSortedRowGroupRows() int64 {
-	sizer := s.output.sizer
-	limit := min(s.limits.rows, sizer.rowsIn(s.limits.bytes))
-	if s.limits.isAuto {
-		limit = min(limit, max(targetRowGroupRows, sizer.rowsIn(targetRowGroupBytes)))
-	}
-	return limit
+	return evenPart(rows, limit)
 }
 
 // writeSorted writes a batch as one row group, and closes the file if that fills it.
@@ -118,7 +109,7 @@ func (s *run) writeSorted(ctx context.Context, batch *splice.Batch) error {
 	}
 
 	s.reportProgress((s.output.sizer.rowsTotal + s.output.sizer.rowsDone) / 2)
-	return s.output.closeIfFull(ctx, s.maxSortedRowGroupRows()/4)
+	return s.output.closeIfFull(ctx, s.preferredRows()/4)
 }
 
 // sortedRows is the rows of a sorter's batch.

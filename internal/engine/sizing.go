@@ -69,30 +69,7 @@ func (s *sizer) isFull(size, pending, next int64) bool {
 }
 
 // rowsIn estimates how many rows fit in the given compressed size. The result is at least 1.
-func (s *sizer) rowsIn(bytes int64) int64 { return int64(max(1, float64(bytes)/s.bytesPerRow)) }
-
-// A row group is complete when it reaches both this row count and this compressed size. Small row
-// groups help readers that prune or parallelize by row group. The size keeps object store requests
-// efficient for narrow rows.
-const (
-	targetRowGroupRows  = 128 << 10
-	targetRowGroupBytes = 4 << 20
-)
-
-// rowGroupLimits bounds an output row group. Sizes are compressed.
-type rowGroupLimits struct {
-	rows, bytes int64
-	inputBytes  int64 // above which an input row group is divided
-	isAuto      bool  // the table leaves the size to the writer
-}
-
-func newRowGroupLimits(props iceberg.Properties, target planner.Target, memory int64) rowGroupLimits {
-	bytes := min(maxRowGroupBytes, memory, int64(props.GetInt(table.ParquetRowGroupSizeBytesKey, table.ParquetRowGroupSizeBytesDefault)))
-	return rowGroupLimits{
-		rows: int64(props.GetInt(table.ParquetRowGroupLimitKey, table.ParquetRowGroupLimitDefault)), bytes: min(bytes, target.Size/2), inputBytes: bytes,
-		isAuto: props[table.ParquetRowGroupLimitKey] == "" && props[table.ParquetRowGroupSizeBytesKey] == "",
-	}
-}
+func rowsIn(bytes int64, bytesPerRow float64) int64 { return int64(max(1, float64(bytes)/bytesPerRow)) }
 
 // divideRoundingUp does not overflow, even if b is a table property set to the largest integer.
 func divideRoundingUp(a, b int64) int64 { return a/b + min(1, a%b) }
@@ -130,7 +107,7 @@ func restrictsDictionaries(props iceberg.Properties) bool {
 			return true
 		}
 	}
-	return props.GetInt(table.ParquetRowGroupLimitKey, targetRowGroupRows) < targetRowGroupRows
+	return props.GetInt(table.ParquetRowGroupLimitKey, lookupRowGroupRows) < lookupRowGroupRows
 }
 
 // add counts a row group that is about to be written. The error wraps datafile.ErrUnsupported.

@@ -105,7 +105,7 @@ func (r *Rewriter) verifyGroup(ctx context.Context, a auditor, res Result, delet
 	}
 
 	// Each side holds one column chunk, which is at most a row group.
-	_, release, err := r.reserve(ctx, largestRowGroup(res.Group)+maxRowGroupBytes)
+	_, release, err := r.reserve(ctx, largestRowGroup(res.Group)+max(defaultMaxRowGroupBytes, maxRowGroupBytes(a.tbl.Properties(), res.Group.Target())))
 	if err != nil {
 		return err
 	}

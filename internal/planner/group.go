@@ -234,6 +234,9 @@ func (g Group) OutputTable(tbl *table.Table) *table.Table {
 	return branchview.Table(table.New(tbl.Identifier(), meta, tbl.MetadataLocation(), tbl.FS, nil), branchview.Name(tbl))
 }
 
+// HasRequestedOrder reports whether g is sorted or clustered as the table or the options specify, not in an observed order.
+func (g Group) HasRequestedOrder() bool { return len(g.Sorting.Keys) > 0 && !g.isObserved }
+
 // MetricsModes returns the metrics mode of every leaf column of the outputs, by field ID.
 func (g Group) MetricsModes(tbl *table.Table) map[int]string {
 	exceedsLimit := func(f snapshot.File) bool { return f.Entry != nil && f.Entry.ExtraMetrics }
