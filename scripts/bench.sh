@@ -11,6 +11,7 @@ Usage: make bench NAME=...
 
   tpch         Compaction of TPC-H data, against DuckDB, Polars, Spark, iceberg-go and Zamboni
   steady       The cost of scheduled runs on a growing table, against Spark
+  queries      The cost of queries after appends, updates and upserts, against Spark
   scheduled    The reads and CPU time of a day of runs on a table with a long history
   latency      Small files on S3 with 30 ms of latency, throttling and stalls, against rclone
   metadata     Tables with up to 5 million manifest entries, against Iceberg Java
@@ -83,6 +84,16 @@ steady)
 	scripts/setup.sh integration
 	use_spark
 	BENCH_DUCKDB_PYTHON=$cache/engines-python/bin/python scale steady
+	;;
+queries)
+	scripts/setup.sh integration
+	scripts/setup.sh streams
+	use_spark
+	sqlite=("$cache"/oracle/sqlite-jdbc-*.jar)
+	export BENCH_FLINK_JARS="$cache/flink/*:${sqlite[0]}" BENCH_JAVA_JARS="$cache/oracle/*" TPCH_DIR=${TPCH_DIR:-$cache/tpch}
+	# Spark is not timed here, and its jobs are too short to repay the optimizing compiler.
+	export SPARK_SUBMIT_OPTS='-XX:TieredStopAtLevel=1 -XX:ReservedCodeCacheSize=256m -XX:+UseSerialGC'
+	BENCH_DUCKDB_PYTHON=$cache/engines-python/bin/python scale queries
 	;;
 tpch) tpch tpch ;;
 convert) TPCH_TOOLS=compactor tpch convert ;;

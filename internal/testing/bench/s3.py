@@ -37,6 +37,13 @@ def client_env(endpoint):
             "RCLONE_S3_ENDPOINT": endpoint, "RCLONE_S3_PROVIDER": "Minio", "RCLONE_S3_ENV_AUTH": "true"}
 
 
+def java_catalog(source, endpoint):
+    """Returns the catalog properties for Spark and Flink."""
+    return {"catalog-impl": "org.apache.iceberg.jdbc.JdbcCatalog", "uri": f"jdbc:sqlite:{source.catalog}", "jdbc.schema-version": "V1",
+            "warehouse": f"s3://{BUCKET}", "cache-enabled": "false", "io-impl": "org.apache.iceberg.aws.s3.S3FileIO", "client.region": REGION,
+            "s3.endpoint": endpoint, "s3.path-style-access": "true", "s3.access-key-id": KEY, "s3.secret-access-key": SECRET}
+
+
 def upload(source):
     with minio(source) as address:
         env = client_env(f"http://{address}") | {"PATH": os.environ["PATH"], "HOME": source.directory}
@@ -56,8 +63,7 @@ def clone(source, original, keys):
 @contextlib.contextmanager
 def minio(source):
     """Runs MinIO on the input, connects source.io to it and yields its address."""
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        address = f"127.0.0.1:{listener.getsockname()[1]}"
+    address = f"127.0.0.1:{free_port()}"
     data = source.directory / "minio"
     (data / BUCKET).mkdir(parents=True, exist_ok=True)
     env = {"PATH": os.environ["PATH"], "HOME": source.directory, "MINIO_ROOT_USER": KEY, "MINIO_ROOT_PASSWORD": SECRET,
@@ -65,20 +71,25 @@ def minio(source):
 
     with subprocess.Popen(["minio", "server", "--quiet", "--address", address, data], env=env, stdout=subprocess.DEVNULL) as server:
         try:
-            await_ready(server, address)
+            await_ready(server, f"http://{address}/minio/health/cluster")
             source.io = PyArrowFileIO({"s3.endpoint": f"http://{address}", "s3.access-key-id": KEY, "s3.secret-access-key": SECRET, "s3.region": REGION})
             yield address
         finally:
             server.kill()
 
 
-def await_ready(server, address):
+def free_port():
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        return listener.getsockname()[1]
+
+
+def await_ready(server, url):
     deadline = time.monotonic() + 60
     while server.poll() is None and time.monotonic() < deadline:
-        with contextlib.suppress(OSError), urllib.request.urlopen(f"http://{address}/minio/health/cluster", timeout=5):
+        with contextlib.suppress(OSError), urllib.request.urlopen(url, timeout=5):
             return
         time.sleep(0.1)
-    raise RuntimeError("MinIO did not start")
+    raise RuntimeError(f"{server.args[0]} did not start")
 
 
 class Proxy(subprocess.Popen):

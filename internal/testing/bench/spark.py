@@ -43,12 +43,18 @@ def cpu_seconds():
     return (int(user) + int(system)) / os.sysconf("SC_CLK_TCK")
 
 
+def connect(name, properties):
+    """Adds an Iceberg catalog to the session. It replaces an earlier catalog of that name."""
+    session()._jsparkSession.sessionState().catalogManager().reset()
+    session().conf.set(f"spark.sql.catalog.{name}", "org.apache.iceberg.spark.SparkCatalog")
+    for key, value in properties.items():
+        session().conf.set(f"spark.sql.catalog.{name}.{key}", value)
+
+
 def new_catalog(directory):
     """Returns the name of a new catalog that keeps its tables in the directory."""
     name = "c" + uuid.uuid4().hex
-    settings = {"": "org.apache.iceberg.spark.SparkCatalog", ".type": "hadoop", ".warehouse": str(directory), ".cache-enabled": "false"}
-    for key, value in settings.items():
-        session().conf.set(f"spark.sql.catalog.{name}{key}", value)
+    connect(name, {"type": "hadoop", "warehouse": str(directory), "cache-enabled": "false"})
     return name
 
 

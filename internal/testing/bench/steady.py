@@ -6,11 +6,11 @@ import os
 import subprocess
 import sys
 
-import matplotlib.figure
 import pyarrow
 import pyarrow.fs
 
 import arrivals
+import chart
 import harness
 import s3
 import spark
@@ -40,16 +40,6 @@ def run_spark(source, proxy):
     for procedure in PROCEDURES:
         spark.session().sql(f"CALL bench.system.{procedure}").collect()
     return spark.cpu_seconds() - before
-
-
-def connect_spark(source, proxy):
-    settings = {
-        "": "org.apache.iceberg.spark.SparkCatalog", ".type": "jdbc", ".uri": f"jdbc:sqlite:{source.catalog}", ".jdbc.schema-version": "V1",
-        ".warehouse": f"s3://{s3.BUCKET}", ".cache-enabled": "false", ".io-impl": "org.apache.iceberg.aws.s3.S3FileIO", ".client.region": s3.REGION,
-        ".s3.endpoint": proxy.url, ".s3.path-style-access": "true", ".s3.access-key-id": s3.KEY, ".s3.secret-access-key": s3.SECRET,
-    }
-    for key, value in settings.items():
-        spark.session().conf.set(f"spark.sql.catalog.bench{key}", value)
 
 
 def query(source, name, address, expected_rows):
@@ -91,17 +81,16 @@ def series(samples):
     return Sample(*([(run, value) for run, value in enumerate(column, 1) if value is not None] for column in columns))
 
 
-def plot(results, path):
-    matplotlib.rcParams.update({"svg.fonttype": "none", "svg.hashsalt": "", "font.size": 10, "axes.spines.top": False, "axes.spines.right": False})
-    figure = matplotlib.figure.Figure(figsize=(9, 5), layout="constrained")
+def plot(results):
+    figure = chart.new(9, 5)
     *panels, legend = figure.subplots(2, 3).flat
     for i, panel in enumerate(panels):
-        for (tool, result), color in zip(results.items(), ("#1f6feb", "#d97706")):
+        for (tool, result), color in zip(results.items(), (chart.BLUE, chart.ORANGE)):
             panel.plot(*zip(*result[i]), label=tool, color=color)
         panel.set(title=TITLES[i] + ", cumulative" * CUMULATIVE[i], xlabel="Run", xlim=0, ylim=0)
     legend.legend(*panels[0].get_legend_handles_labels(), loc="center", frameon=False, title="Lower is better")
     legend.axis("off")
-    figure.savefig(path, metadata={"Date": None, "Creator": None})
+    chart.save(figure, "steady")
 
 
 def main():
@@ -109,15 +98,14 @@ def main():
     arrivals.enable_all_steps(source)
     with s3.minio(source) as address, s3.Proxy(address, "-latency", "0s") as proxy:
         results = {"compactor": series(simulate(source, "compactor", run_compactor, proxy))}
-        connect_spark(source, proxy)
+        spark.connect("bench", s3.java_catalog(source, proxy.url))
         results["Spark"] = series(simulate(source, "spark", run_spark, proxy))
 
     print_header("Tool", *(f"{title}, {'total' if cumulative else 'mean'}" for title, cumulative in zip(TITLES, CUMULATIVE)))
     for tool, result in results.items():
         values = (points[-1][1] if cumulative else sum(value for _, value in points) / len(points) for points, cumulative in zip(result, CUMULATIVE))
         print_row(tool, *(f"{value:,.0f}" for value in values))
-    plot(results, chart := os.environ.get("BENCH_CHART", harness.ROOT / "steady.svg"))
-    print(f"\nThe chart is in {chart}.")
+    plot(results)
 
 
 if __name__ == "__main__":

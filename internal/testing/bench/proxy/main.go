@@ -32,6 +32,7 @@ type proxy struct {
 
 	requests atomic.Int64
 	faults   atomic.Int64
+	bytes    atomic.Int64 // of response bodies, as far as they were forwarded
 	admitted atomic.Int64 // requests in flight that count toward the limit
 	busy     atomic.Int64 // total duration of all requests, in nanoseconds
 }
@@ -50,12 +51,18 @@ func main() {
 		Transport:  &http.Transport{MaxIdleConnsPerHost: 1024, DisableCompression: true},
 		BufferPool: &bufferPool{},
 		ErrorLog:   log.New(io.Discard, "", 0), // Clients may cancel requests.
+		ModifyResponse: func(r *http.Response) error {
+			r.Body = countedBody{ReadCloser: r.Body, bytes: &p.bytes}
+			return nil
+		},
 	}
 	server := httptest.NewServer(&p)
 	_, _ = fmt.Fprintln(os.Stdout, server.URL)
 
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
-		counters := map[string]any{"requests": p.requests.Load(), "faults": p.faults.Load(), "busy": time.Duration(p.busy.Load()).Seconds()}
+		counters := map[string]any{
+			"requests": p.requests.Load(), "faults": p.faults.Load(), "bytes": p.bytes.Load(), "busy": time.Duration(p.busy.Load()).Seconds(),
+		}
 		if err := json.NewEncoder(os.Stdout).Encode(counters); err != nil {
 			log.Fatal(err)
 		}
@@ -86,6 +93,17 @@ func (p *proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 	<-time.After(p.latency)
 	p.upstream.ServeHTTP(w, r)
+}
+
+type countedBody struct {
+	io.ReadCloser
+	bytes *atomic.Int64
+}
+
+func (b countedBody) Read(p []byte) (int, error) {
+	n, err := b.ReadCloser.Read(p)
+	b.bytes.Add(int64(n))
+	return n, err
 }
 
 type buffer [32 << 10]byte

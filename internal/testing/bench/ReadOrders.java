@@ -1,0 +1,54 @@
+import java.lang.management.ManagementFactory;
+import java.math.BigDecimal;
+import java.util.Arrays;
+import java.util.HashMap;
+import java.util.Map;
+import java.util.Scanner;
+import org.apache.iceberg.BaseTable;
+import org.apache.iceberg.StaticTableOperations;
+import org.apache.iceberg.aws.s3.S3FileIO;
+import org.apache.iceberg.data.IcebergGenerics;
+import org.apache.iceberg.expressions.Expressions;
+
+/** Queries TPC-H orders with Iceberg's generic reader. Reader in queries.py describes the protocol. */
+public class ReadOrders {
+  public static void main(String[] args) throws Exception {
+    var stores = new HashMap<String, S3FileIO>();
+    for (var input = new Scanner(System.in); input.hasNext(); ) {
+      S3FileIO store = stores.computeIfAbsent(input.next(), ReadOrders::connect);
+      String metadata = input.next();
+      String key = input.next();
+
+      double start = cpuSeconds();
+      var query = IcebergGenerics.read(new BaseTable(new StaticTableOperations(metadata, store), "orders"));
+      if (key.equals("scan")) {
+        query.select("o_totalprice", "o_orderdate").where(Expressions.greaterThanOrEqual("o_orderdate", "1993-01-01"));
+      } else {
+        query.where(Expressions.equal("o_orderkey", Long.parseLong(key)));
+      }
+
+      long count = 0;
+      var total = BigDecimal.ZERO;
+      try (var rows = query.build()) {
+        for (var row : rows) {
+          count++;
+          total = total.add((BigDecimal) row.getField("o_totalprice"));
+        }
+      }
+      System.out.println(count + " " + total + " " + (cpuSeconds() - start));
+    }
+    System.exit(0);
+  }
+
+  private static S3FileIO connect(String address) {
+    var store = new S3FileIO();
+    store.initialize(Map.of("s3.endpoint", "http://" + address, "s3.path-style-access", "true"));
+    return store;
+  }
+
+  /** Returns the CPU time of the Java threads, which excludes the JIT compiler and the garbage collector. */
+  private static double cpuSeconds() {
+    var threads = ManagementFactory.getThreadMXBean();
+    return Arrays.stream(threads.getAllThreadIds()).map(threads::getThreadCpuTime).sum() / 1e9;
+  }
+}

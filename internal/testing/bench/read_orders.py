@@ -1,0 +1,33 @@
+"""Usage: read_orders.py CPU_LIMIT
+
+Queries TPC-H orders with DuckDB's Iceberg extension. Reader in queries.py describes the protocol.
+"""
+import resource
+import signal
+import sys
+
+import query
+
+
+def cpu_seconds():
+    """Replaces time.process_time, which Linux updates less often while a CPU timer is set."""
+    usage = resource.getrusage(resource.RUSAGE_SELF)
+    return usage.ru_utime + usage.ru_stime
+
+
+db = query.connect()
+db.execute("SET enable_progress_bar = false")
+
+for line in sys.stdin:
+    address, metadata, key = line.split()
+    query.use_store(db, address)
+    db.execute("SET enable_external_file_cache = false; SET enable_external_file_cache = true")  # Empties the cache.
+
+    signal.setitimer(signal.ITIMER_PROF, float(sys.argv[1]))
+    start = cpu_seconds()
+    if key == "scan":
+        ((count, total),) = db.execute(f"SELECT count(*), sum(o_totalprice) FROM iceberg_scan('{metadata}') WHERE o_orderdate >= '1993-01-01'").fetchall()
+    else:
+        rows = db.execute(f"SELECT o_totalprice, * FROM iceberg_scan('{metadata}') WHERE o_orderkey = {key}").fetchall()
+        count, total = len(rows), sum(row[0] for row in rows)
+    print(count, total, cpu_seconds() - start, flush=True)
