@@ -95,7 +95,7 @@ func (c *Catalog) Close() error {
 	return nil
 }
 
-// LoadTable loads a table's current metadata from the catalog, never from a cache. The table commits
+// LoadTable loads a table's current metadata after asking the catalog for its version. The table commits
 // through CommitTable. For a missing table, the error wraps iceberg-go's ErrNoSuchTable and suggests
 // similar names. If ctx is done, LoadTable promptly returns its cause. It is safe to retry.
 // [WithReadLimit] limits the size of the metadata for every type of catalog.

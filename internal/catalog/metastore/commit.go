@@ -33,15 +33,11 @@ func (t *Tables) CommitTable(ctx context.Context, a *catalog.Attempt, reqs []tab
 		return nil, "", err
 	}
 
-	files := t.Files(ctx, pointer.Location)
-	document, err := metadatafile.Read(files, pointer.Location)
+	current, err := t.readVersion(ctx, pointer.Location)
 	if err != nil {
-		return nil, "", err
+		return nil, "", fmt.Errorf("load the current version: %w", err)
 	}
-	base, err := t.parsed.parse(a.Ident, pointer.Location, document)
-	if err != nil {
-		return nil, "", fmt.Errorf("read metadata file %s: %w", pointer.Location, err)
-	}
+	base := current.Metadata
 	if err := validateRequirements(reqs, base); err != nil {
 		return nil, "", err
 	}
@@ -54,7 +50,8 @@ func (t *Tables) CommitTable(ctx context.Context, a *catalog.Attempt, reqs []tab
 		return nil, "", fmt.Errorf("%w: %w", catalog.ErrInvalidUpdates, err)
 	}
 
-	if document, err = metadatajson.Patch(document, base, updated); err != nil {
+	document, err := metadatajson.Patch(current.Document, base, updated)
+	if err != nil {
 		return nil, "", err
 	}
 
@@ -67,6 +64,7 @@ func (t *Tables) CommitTable(ctx context.Context, a *catalog.Attempt, reqs []tab
 		return nil, "", err
 	}
 	next = metadatafile.Mark(next, pointer.EntryID)
+	files := t.Files(ctx, pointer.Location)
 	if err := metadatafile.Write(files, next, document, updated); err != nil {
 		return nil, "", err
 	}
@@ -77,6 +75,7 @@ func (t *Tables) CommitTable(ctx context.Context, a *catalog.Attempt, reqs []tab
 		}
 		return nil, "", err
 	}
+	t.versions.Add(catalog.Version{Location: next, Metadata: updated, Bytes: len(document), Document: document})
 	return updated, next, nil
 }
 

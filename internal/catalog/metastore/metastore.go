@@ -56,7 +56,7 @@ type Tables struct {
 	pointers   Pointers
 	store      *backends.Store
 	properties map[string]string
-	parsed     parsedTables
+	versions   catalog.VersionCache
 }
 
 // NewTables returns the tables that client lists. properties alone configure their FileIO.
@@ -93,7 +93,7 @@ func (t *Tables) TableExists(ctx context.Context, ident table.Identifier) (bool,
 }
 
 // LoadTable always asks the catalog for a table's current version, but does not read the file of a
-// remembered version again.
+// cached version again.
 func (t *Tables) LoadTable(ctx context.Context, ident table.Identifier) (*table.Table, store.Config, error) {
 	pointer, err := t.pointers.ReadPointer(ctx, ident)
 	switch {
@@ -104,25 +104,24 @@ func (t *Tables) LoadTable(ctx context.Context, ident table.Identifier) (*table.
 	case pointer.Location == "":
 		return nil, nil, errors.New("the entry has no metadata location")
 	}
-	if last := t.parsed.last(ident); last != nil && last.MetadataLocation() == pointer.Location {
-		return last, store.Config{"": t.properties}, nil
-	}
 
-	tbl, err := t.readTable(ctx, ident, pointer.Location)
+	v, err := t.readVersion(ctx, pointer.Location)
 	if err != nil {
 		if !strings.Contains(err.Error(), pointer.Location) {
 			err = fmt.Errorf("%s: %w", pointer.Location, err)
 		}
 		return nil, nil, err
 	}
-	t.parsed.remember(ident, tbl)
-	return tbl, store.Config{"": t.properties}, nil
+	return table.New(ident, v.Metadata, v.Location, nil, nil), store.Config{"": t.properties}, nil
 }
 
-// readTable parses the metadata file at location, subject to catalog.WithReadLimit.
-func (t *Tables) readTable(ctx context.Context, ident table.Identifier, location string) (*table.Table, error) {
+// readVersion parses the metadata file at location, subject to catalog.WithReadLimit.
+func (t *Tables) readVersion(ctx context.Context, location string) (catalog.Version, error) {
+	if v, found := t.versions.Get(location); found {
+		return v, nil
+	}
 	if err := backends.CheckScheme(location); err != nil {
-		return nil, err
+		return catalog.Version{}, err
 	}
 	files := t.Files(ctx, location)
 	if limit, ok := catalog.ReadLimit(ctx); ok {
@@ -135,13 +134,15 @@ func (t *Tables) readTable(ctx context.Context, ident table.Identifier, location
 
 	document, err := metadatafile.Read(files, location)
 	if err != nil {
-		return nil, err
+		return catalog.Version{}, err
 	}
 	meta, err := metadatajson.Parse(document)
 	if err != nil {
-		return nil, catalog.ExplainFormatVersion(err, document)
+		return catalog.Version{}, catalog.ExplainFormatVersion(err, document)
 	}
-	return table.New(ident, meta, location, nil, nil), nil
+	v := catalog.Version{Location: location, Metadata: meta, Bytes: len(document), Document: document}
+	t.versions.Add(v)
+	return v, nil
 }
 
 // LoadHeader reads the start of a table's current metadata file.

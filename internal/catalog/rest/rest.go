@@ -47,6 +47,7 @@ type backend struct {
 	settings  catalog.Settings
 	userAgent string
 	transport *transport
+	versions  catalog.VersionCache
 
 	// Connect sets the remaining fields.
 	store  *backends.Store

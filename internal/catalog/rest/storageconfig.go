@@ -72,12 +72,12 @@ func mergeCatalogConfig(s catalog.Settings, body []byte) (map[string]string, err
 func (b *backend) LoadTable(ctx context.Context, ident table.Identifier) (*table.Table, store.Config, error) {
 	var body []byte
 	ctx = withRecordedBody(ctx, &body)
-	tbl, err := b.client.LoadTable(ctx, escapeIdentifier(ident))
+	tbl, err := b.loadVersion(ctx, ident)
 	if err == nil && b.transport.delegation.neededFor(tbl.Location()) {
-		tbl, err = b.client.LoadTable(withDelegation(ctx, true), escapeIdentifier(ident))
+		tbl, err = b.loadVersion(withDelegation(ctx, true), ident)
 	}
 	if isVendingRejected(err) && !b.transport.delegation.isRequired { // Iceberg Java does not ask by default.
-		tbl, err = b.client.LoadTable(withDelegation(ctx, false), escapeIdentifier(ident))
+		tbl, err = b.loadVersion(withDelegation(ctx, false), ident)
 	}
 	if err != nil {
 		return nil, nil, catalog.ExplainFormatVersion(err, body)

@@ -127,7 +127,8 @@ func (t *transport) newRetryingTransport() *retryablehttp.RoundTripper {
 		RetryMax: maxAttempts - 1, RetryWaitMin: minBackoff, RetryWaitMax: maxBackoff,
 		CheckRetry: func(ctx context.Context, resp *http.Response, err error) (bool, error) {
 			terminal := errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) ||
-				errors.Is(err, httpapi.ErrResponseTooLarge) || errors.Is(err, store.ErrReadLimit) || errors.Is(err, errDowngrade) || errors.Is(err, errHeaderRead)
+				errors.Is(err, httpapi.ErrResponseTooLarge) || errors.Is(err, store.ErrReadLimit) || errors.Is(err, errDowngrade) ||
+				errors.Is(err, errHeaderRead) || errors.Is(err, errCachedVersion)
 			_, hasResponded := t.http.Server()
 			neverReached := err != nil && !hasResponded && !errors.Is(err, io.EOF)
 			if terminal || neverReached {
@@ -166,6 +167,9 @@ func bufferResponse(req *http.Request, resp *http.Response) (*http.Response, err
 	}
 	body = metadatajson.StripResponse(body)
 	recordBody(req, body)
+	if resp.StatusCode == http.StatusOK && isCachedVersion(req, body) {
+		return nil, errCachedVersion
+	}
 	httpapi.ReplaceBody(resp, body)
 	return resp, nil
 }

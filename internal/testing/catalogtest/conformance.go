@@ -5,10 +5,12 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/apache/iceberg-go"
 	icecat "github.com/apache/iceberg-go/catalog"
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
@@ -60,6 +62,7 @@ func RunConformance(t *testing.T, start func(*testing.T) Backend) {
 		"commit":                conformance.checkCommit,
 		"stale commit":          conformance.checkStaleCommit,
 		"repoint":               conformance.checkRepoint,
+		"large metadata":        conformance.checkLargeMetadata,
 		"race":                  conformance.checkRace,
 		"dropped and recreated": conformance.checkDroppedAndRecreated,
 		"lost request":          func(c conformance, t *testing.T) { c.checkLostMessage(t, c.LoseRequest, 0) },
@@ -239,4 +242,25 @@ func (c conformance) checkEntryID(t *testing.T) {
 	require.Equal(t, c.catalog.IsMetastore(), metadatafile.IsMarked(written, id))
 	require.False(t, metadatafile.IsMarked(written, otherID))
 	require.False(t, metadatafile.IsMarked(c.base.MetadataLocation(), id))
+}
+
+// checkLargeMetadata checks that a version is parsed once, and is reused only while it is current.
+func (c conformance) checkLargeMetadata(t *testing.T) {
+	snapshot := &table.Snapshot{
+		SnapshotID: 1, SequenceNumber: 1, TimestampMs: time.Now().UnixMilli(), ManifestList: c.base.Location() + "/metadata/snap-1.avro",
+		Summary: &table.Summary{Operation: table.OpAppend, Properties: iceberg.Properties{"padding": strings.Repeat("x", 200<<10)}},
+	}
+	committed, _, err := c.catalog.CommitTable(t.Context(), c.ident, []table.Requirement{table.AssertTableUUID(c.base.Metadata().TableUUID())},
+		[]table.Update{table.NewAddSnapshotUpdate(snapshot)})
+	require.NoError(t, err)
+
+	loaded := Load(t, c.catalog, c.ident)
+	require.Same(t, loaded.Metadata(), Load(t, c.catalog, c.ident).Metadata())
+	if c.catalog.IsMetastore() {
+		require.Same(t, committed, loaded.Metadata())
+	}
+
+	require.NoError(t, commitSnapshot(t.Context(), Open(t, c.Options), loaded, 2))
+	require.Equal(t, catalog.Conflict, catalog.Classify(commitSnapshot(t.Context(), c.catalog, loaded, 3)))
+	require.Equal(t, int64(2), Load(t, c.catalog, c.ident).CurrentSnapshot().SnapshotID)
 }
