@@ -34,6 +34,7 @@ type Commit struct {
 	sequence      int64
 	operation     table.Operation // The default is replace.
 	usedRowIDs    int64           // See ReserveRowIDs.
+	smallBytes    int64           // See Writer.Separate.
 	fileUUID      uuid.UUID
 	manifestCount atomic.Int32
 

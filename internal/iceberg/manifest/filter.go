@@ -161,6 +161,7 @@ func (c *Commit) rewrite(ctx context.Context, p *filterResult, toRemove map[stri
 		return err
 	}
 
+	w.Separate(c.smallBytes, p.sources)
 	reader := c.reader
 	reader.AllFields = true
 	for _, m := range p.sources {

@@ -20,6 +20,7 @@ type FileChanges struct {
 	Remove     []iceberg.DataFile // Live files of that snapshot, listed once per manifest entry.
 	Add        []AddedFile
 	Operation  table.Operation // The default is replace.
+	SmallBytes int64           // See Writer.Separate.
 }
 
 // AddedFile is a new file. Sequence is its data sequence number, or nil to inherit the commit's. Format
@@ -70,6 +71,7 @@ func (r *Replacement) Stage(ctx context.Context, tbl *table.Table, files *tablei
 	}
 	c.id = r.id
 	c.operation = changes.Operation
+	c.smallBytes = changes.SmallBytes
 	c.vectors = r.vectors
 
 	manifests, summary, err := r.apply(ctx, c, changes)

@@ -32,6 +32,7 @@ type Writer struct {
 	current File
 	stats   []summaryBuilder
 	written []File
+	held    heldEntries
 }
 
 // Writer returns a Writer that starts a new manifest after about target bytes. If target is 0, it
@@ -87,6 +88,10 @@ func (w *Writer) Add(df iceberg.DataFile, sequence *int64) error {
 
 // Keep copies a live entry of another manifest as an EXISTING entry.
 func (w *Writer) Keep(e iceberg.ManifestEntry) error {
+	if w.held.limit > 0 && e.DataFile().FileSizeBytes() < w.held.smallBytes {
+		return w.hold(e)
+	}
+
 	sequence, err := DataSequence(e)
 	if err != nil {
 		return err
@@ -193,6 +198,9 @@ func (w *Writer) finishManifest() error {
 // an error.
 func (w *Writer) Close() ([]File, error) {
 	err := w.finishManifest()
+	if err == nil {
+		err = errors.Join(w.writeHeld(), w.finishManifest())
+	}
 	return w.written, err
 }
 
