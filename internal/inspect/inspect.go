@@ -61,7 +61,7 @@ const (
 // Table reads the manifests of all snapshots and describes the table. It returns an error
 // if a manifest of the current snapshot cannot be read or ctx is canceled. It is safe for concurrent use.
 func Table(ctx context.Context, tbl *table.Table, o Options) (Health, error) {
-	o.MinFileSize = cmp.Or(o.MinFileSize, o.TargetFileSize*smallPercent/100)
+	o.MinFileSize = planner.SmallFileSize(o.MinFileSize, o.TargetFileSize)
 	o.MaxFileSize = cmp.Or(o.MaxFileSize, o.TargetFileSize*largePercent/100)
 	o.MinInputFiles = max(2, o.MinInputFiles)
 	o.Memory = cmp.Or(o.Memory, 1<<30)

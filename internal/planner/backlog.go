@@ -62,6 +62,9 @@ func findBacklog(s *snapshot.Snapshot, o Options, keys equalityRules, addedAt fu
 		}
 	}
 
+	if s.IsPartial() { // The deletes would be weighed against too few rows.
+		return b
+	}
 	for scope, data := range scopes {
 		b.markPartition(data, s.Deletes.PartitionScoped(scope), b.scale(scope, data))
 	}

@@ -113,8 +113,8 @@ func (v *evaluator) skipReason(f snapshot.File) (outcome.Limitation, string) {
 		return "", "its manifest entry has an impossible size or row count; run compactor check"
 	case v.snapshot.IsDuplicate(f.Data.FilePath()):
 		return "", reasonDuplicate
-	case f.Entry.Borrowed: // Its equality deletes may not be loaded.
-		return "", "the data file belongs to another batch"
+	case f.Entry.Borrowed:
+		return "", "the deletes of the data file were not read"
 	}
 
 	if reason := v.specs.UnwritableReason(f.Entry.Spec()); reason != "" { // Removing the file rewrites its manifest.

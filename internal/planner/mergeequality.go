@@ -28,14 +28,11 @@ type equalityRules struct {
 	specs      manifest.Specs
 	keyColumns map[int]bool // field IDs
 	dataSpecs  map[int]bool // IDs of the specs that have data files
-	isBatch    bool
+	snapshot   *snapshot.Snapshot
 }
 
 func newEqualityRules(sc *iceberg.Schema, specs manifest.Specs, s *snapshot.Snapshot) equalityRules {
-	r := equalityRules{specs: specs, keyColumns: make(map[int]bool), dataSpecs: make(map[int]bool), isBatch: s.IsBatch()}
-	for _, e := range s.Data {
-		r.dataSpecs[e.Spec()] = true
-	}
+	r := equalityRules{specs: specs, keyColumns: make(map[int]bool), dataSpecs: s.DataSpecs(), snapshot: s}
 
 	// Readers must find the same keys in one file as in several. For example, Iceberg Java 1.11 applies only
 	// the last fixed-length key of a file.
@@ -55,8 +52,8 @@ func (r equalityRules) canMerge(d *snapshot.Entry) bool {
 	isReadable := support.IsReadableFormat(d.File) && len(d.File.KeyMetadata()) == 0
 
 	// A concurrent compaction can move rows from another spec into the partition, with a sequence number
-	// between those of the deletes. A batch may not see every data file of the partition.
-	knowsAllData := !r.isBatch && (r.specs[d.Spec()].IsUnpartitioned() || len(r.dataSpecs) == 1 && r.dataSpecs[d.Spec()])
+	// between those of the deletes.
+	knowsAllData := r.snapshot.HasAllDataFrom(d.Sequence) && (r.specs[d.Spec()].IsUnpartitioned() || len(r.dataSpecs) == 1 && r.dataSpecs[d.Spec()])
 	return hasPlainKeys && isReadable && knowsAllData && r.specs.UnwritableReason(d.Spec()) == ""
 }
 
@@ -91,7 +88,7 @@ func (m *mergeSelector) equalityMerges() (out []*PartitionDeletes, mostLeft Read
 		mostLeft.Files = max(mostLeft.Files, int64(unmergeable))
 
 		bounds := sequences[scope]
-		deletes := slices.DeleteFunc(oldestFirst(byScope[scope]), func(d *snapshot.Entry) bool { return !needed[d] })
+		deletes := slices.DeleteFunc(oldestFirst(byScope[scope]), func(d *snapshot.Entry) bool { return !needed[d] && !m.plan.Snapshot.IsPartial() })
 		var left ReadCost
 		for _, d := range deletes {
 			left.Add(d.File)

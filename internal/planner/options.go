@@ -131,13 +131,18 @@ func DefaultTargetFileSize(tbl *table.Table) int64 {
 	return table.WriteTargetFileSizeBytesDefault // A plan reports an invalid property.
 }
 
+// SmallFileSize returns minFileSize, or its default for the target size if it is zero.
+func SmallFileSize(minFileSize, target int64) int64 {
+	return cmp.Or(minFileSize, target*minFileSizePercent/100)
+}
+
 // withDefaults fills the zero values from the table and checks the rest.
 func (o Options) withDefaults(tbl *table.Table) (Options, error) {
 	o.TargetFileSize = cmp.Or(o.TargetFileSize, DefaultTargetFileSize(tbl))
 	if o.Now.IsZero() {
 		o.Now = time.Now()
 	}
-	o.MinFileSize = cmp.Or(o.MinFileSize, o.TargetFileSize*minFileSizePercent/100)
+	o.MinFileSize = SmallFileSize(o.MinFileSize, o.TargetFileSize)
 	o.MaxFileSize = cmp.Or(o.MaxFileSize, o.TargetFileSize*maxFileSizePercent/100)
 	o.MinInputFiles = cmp.Or(o.MinInputFiles, defaultMinInputFiles)
 	o.DeleteRatioThreshold = cmp.Or(o.DeleteRatioThreshold, defaultDeleteRatioThreshold)

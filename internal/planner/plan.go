@@ -41,6 +41,8 @@ type Plan struct {
 	Live snapshot.Totals
 	// SplitSort reports where the limits on group size weaken the sort. Refresh does not set it.
 	SplitSort SplitSort
+	// NeedsFullPlan reports whether a partial snapshot shows work for which all manifests must be read.
+	NeedsFullPlan bool
 
 	// Snapshot has all live files, or those of the batch if IsBatch is true. It is nil if the table has
 	// no snapshot or is skipped.
@@ -72,6 +74,9 @@ func New(tbl *table.Table, r Request, s *snapshot.Snapshot) (*Plan, error) {
 	}
 	if err := newGrouper(tbl, p).run(); err != nil {
 		return nil, err
+	}
+	if s.IsPartial() {
+		p.limitToPartial()
 	}
 	return p, nil
 }
@@ -148,10 +153,10 @@ func (p *Plan) SortedBy() string {
 }
 
 // Overlap returns the overlap of the snapshot's files in the output order. It returns nil if there is
-// no order, and for a batch, which does not describe the table.
+// no order, or if the snapshot has only a part of the table.
 func (p *Plan) Overlap(tbl *table.Table) *sortorder.Overlap {
 	out := sortorder.NewOverlap(tbl.Metadata(), p.Request.Sorting)
-	if out == nil || p.Snapshot == nil || p.Snapshot.IsBatch() {
+	if out == nil || p.Snapshot == nil || p.Snapshot.IsBatch() || p.Snapshot.IsPartial() {
 		return nil
 	}
 	for _, e := range p.Snapshot.Data {

@@ -35,6 +35,8 @@ func (r *grouper) emptyReason(mostCandidates, active int) string {
 		return "all candidate files were skipped"
 	case p.Snapshot.IsBatch(): // The reasons below would describe only this batch.
 		return fmt.Sprintf("no group is worth rewriting among %d data files", p.Live.Files)
+	case p.Snapshot.IsPartial():
+		return fmt.Sprintf("no group is worth rewriting among %d of %d data files; the others are planned once a day", len(p.Snapshot.Data), p.Live.Files)
 	case active > 0:
 		return fmt.Sprintf("skipped %s written to in the last %s (--min-partition-idle); a write counts as no older than the oldest snapshot",
 			textfmt.Count(active, "active partition"), o.MinPartitionIdle)

@@ -74,7 +74,7 @@ func (c *Coverage) includes(d *Entry) bool {
 // DeletesIn returns the equality deletes of s in the scope of c whose manifests can be rewritten.
 // It omits Unused, which needs no conversion.
 func (c *Coverage) DeletesIn(meta table.Metadata, s *Snapshot) (deletes []*Entry) {
-	if s.Live.PrunedFiles > 0 { // Any of them may apply to a data file that was not surveyed.
+	if s.Live.PrunedFiles > 0 || s.IsPartial() { // Any of them may apply to a data file that was not read.
 		return nil
 	}
 

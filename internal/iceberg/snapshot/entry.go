@@ -18,7 +18,7 @@ type Entry struct {
 	File         iceberg.DataFile
 	Sequence     int64  // data sequence number
 	PartitionKey string // see partition.Key
-	// Borrowed reports whether a batch sees the file, but is not responsible for it.
+	// Borrowed reports whether a batch or a partial snapshot sees the file, but is not responsible for it.
 	Borrowed bool
 
 	// ExtraMetrics and NaNs are set by ReadMetrics. ExtraMetrics reports whether the file has metrics beyond

@@ -20,6 +20,10 @@ var ErrTooLarge = errors.New("the snapshot does not fit in one batch")
 type Loader struct {
 	cache *manifestCache
 	batch *batch // nil if the loader covers the whole table
+
+	// These are set only for a partial loader.
+	cold       *Cold
+	maxEntries int
 }
 
 // NewLoader returns a Loader that holds all live files in memory. For tables of any size, use a Survey.
@@ -49,13 +53,12 @@ func (l *Loader) Load(ctx context.Context, tbl *table.Table, o LoadOptions) (s *
 	switch {
 	case l.batch != nil:
 		s, err = l.loadBatch(ctx, tbl, reader, manifests)
+	case l.cold != nil:
+		s, err = l.loadPartial(ctx, tbl, reader, manifests, o)
 	case o.MaxEntries > 0 && manifest.CountEntries(manifests...) > o.MaxEntries:
 		err = ErrTooLarge
 	default:
-		if s, err = l.loadAll(ctx, tbl, reader, manifests); err == nil {
-			s.Live = Count(s, o.SmallBytes)
-			err = s.readKeyBounds(ctx, tbl)
-		}
+		s, err = l.loadAll(ctx, tbl, reader, manifests, o)
 	}
 	if err == nil && o.UpsertsSince != nil {
 		s.upserts, err = findUpsertSpecs(ctx, tbl, reader, manifests, *o.UpsertsSince)
@@ -77,7 +80,7 @@ func (l *Loader) Load(ctx context.Context, tbl *table.Table, o LoadOptions) (s *
 }
 
 // loadAll reads the live files of a snapshot, in the order of its manifests.
-func (l *Loader) loadAll(ctx context.Context, tbl *table.Table, reader manifest.Reader, manifests []iceberg.ManifestFile) (*Snapshot, error) {
+func (l *Loader) loadAll(ctx context.Context, tbl *table.Table, reader manifest.Reader, manifests []iceberg.ManifestFile, o LoadOptions) (*Snapshot, error) {
 	cache := l.cache
 	parsed := make([][]*Entry, len(manifests))
 	err := manifest.ForEach(ctx, manifests, func(ctx context.Context, i int, m iceberg.ManifestFile) (err error) {
@@ -98,6 +101,10 @@ func (l *Loader) loadAll(ctx context.Context, tbl *table.Table, reader manifest.
 
 	s, err := New(tbl.Metadata(), parsed...)
 	if err != nil {
+		return nil, err
+	}
+	s.Live = Count(s, o.SmallBytes)
+	if err := s.readKeyBounds(ctx, tbl); err != nil {
 		return nil, err
 	}
 	return s, s.findCrossPartitionDeletes(ctx, reader.Storage, cache)

@@ -17,7 +17,8 @@ import (
 
 // Snapshot holds the live files of a table snapshot, or of a batch of it. For a batch, ByPath knows
 // about the files of the batch and the files passed to [Loader.Watch]. Other files may be live although
-// they are missing, so only RemovableDeletes can tell which delete files a commit may remove.
+// they are missing, so only RemovableDeletes can tell which delete files a commit may remove. The same holds
+// for a partial snapshot, which leaves out the [Cold] manifests.
 //
 // Treat its fields as read-only. Except for ReferencedFiles, it is not safe for concurrent use.
 type Snapshot struct {
@@ -41,10 +42,11 @@ type Snapshot struct {
 	matching   map[string]bool // paths that Select has selected; nil selects all
 	duplicates map[string]bool // paths of data files with several live entries
 	dangling   []*Entry        // delete entries that apply to no live data file
+	shared     map[*Entry]bool // deletes that may apply to a data file that is not in Data
+	unread     unreadManifests
 
 	// These are set only for a batch.
 	manifests   []iceberg.ManifestFile // without those that are pruned
-	shared      map[*Entry]bool        // deletes that may apply to a data file that is not in Data
 	ineffective map[*Entry]bool        // partition-scoped position deletes that reference no file in Data
 }
 
@@ -246,7 +248,7 @@ func (s *Snapshot) IsBatch() bool { return s.loader.IsBatch() }
 // that the condition of a Survey rules out is borrowed too, but belongs to no batch.
 func (s *Snapshot) InOtherBatch(e *Entry) bool {
 	b := s.loader.batch
-	return e.Borrowed && (b.sliced || !b.partitions.has(b.partitionOf(e).position))
+	return b != nil && e.Borrowed && (b.sliced || !b.partitions.has(b.partitionOf(e).position))
 }
 
 // CountInPartition returns the number of surveyed data files in the partition of e. s must be a batch.

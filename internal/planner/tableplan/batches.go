@@ -19,6 +19,9 @@ import (
 //
 // Batches and its plans are not safe for concurrent use.
 type Batches struct {
+	// Cold, if set before the first plan, lists manifests that are read only if the others show a need.
+	Cold *snapshot.Cold
+
 	options planner.Options
 	tempDir string
 	survey  *snapshot.Survey // nil if the table fits
@@ -66,6 +69,12 @@ func (b *Batches) Next(ctx context.Context, tbl *table.Table) (*planner.Plan, er
 	r, err := planner.NewRequest(tbl, b.options)
 	if err != nil {
 		return nil, err
+	}
+	if b.survey == nil && b.Cold != nil && planner.HasRecentWrites(tbl.Metadata(), r.Options.Now) {
+		p, err := build(ctx, tbl, r, snapshot.NewPartialLoader(b.Cold), b.options.FilesPerBatch())
+		if !errors.Is(err, snapshot.ErrTooLarge) && (err != nil || !p.NeedsFullPlan) {
+			return p, err
+		}
 	}
 	if b.survey == nil {
 		if p, err := build(ctx, tbl, r, snapshot.NewLoader(), b.options.FilesPerBatch()); !errors.Is(err, snapshot.ErrTooLarge) {
