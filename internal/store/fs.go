@@ -141,24 +141,30 @@ func (f *FS) CanCopy(from, to string) error {
 }
 
 // ReadFile reads a whole object. The caller owns the returned slice.
-func (f *FS) ReadFile(name string) (data []byte, err error) {
+func (f *FS) ReadFile(name string) ([]byte, error) {
+	data, _, err := f.ReadDated(name)
+	return data, err
+}
+
+// ReadDated is like ReadFile, and also returns the object's modification time, or the zero time if it is unknown.
+func (f *FS) ReadDated(name string) (data []byte, modTime time.Time, err error) {
 	file, err := f.Open(name)
 	if err != nil {
-		return nil, err
+		return nil, modTime, err
 	}
 	defer func() { err = errors.Join(err, file.Close()) }()
 
 	info, err := file.Stat()
 	if err != nil {
-		return nil, PathError("stat", name, err)
+		return nil, modTime, PathError("stat", name, err)
 	}
 	if f.readLimit != nil && info.Size() > *f.readLimit {
-		return nil, PathError("read", name, ErrReadLimit)
+		return nil, modTime, PathError("read", name, ErrReadLimit)
 	}
 
 	if w, ok := file.(interface{ TakeCachedContent() ([]byte, bool) }); ok {
 		if data, ok := w.TakeCachedContent(); ok {
-			return data, nil
+			return data, info.ModTime(), nil
 		}
 	}
 
@@ -167,9 +173,9 @@ func (f *FS) ReadFile(name string) (data []byte, err error) {
 		if err == nil || errors.Is(err, io.EOF) {
 			err = io.ErrUnexpectedEOF
 		}
-		return nil, PathError("read", name, err)
+		return nil, modTime, PathError("read", name, err)
 	}
-	return data, nil
+	return data, info.ModTime(), nil
 }
 
 // Create starts writing an object and returns a Writer. Only a successful Close makes the object

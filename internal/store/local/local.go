@@ -37,7 +37,7 @@ func (b backend) Open(ctx context.Context, path string) (icebergio.File, error) 
 	if err != nil {
 		return nil, err
 	}
-	f, err := os.Open(loc.path)
+	f, err := os.OpenFile(loc.path, os.O_RDONLY|syscall.O_NONBLOCK, 0) // Opening a named pipe would wait for a writer.
 	if err != nil {
 		return nil, unwrapPathError(err)
 	}
