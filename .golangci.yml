@@ -79,8 +79,9 @@ linters:
           allow: [
             compactor/internal/catalog, compactor/internal/commit, compactor/internal/config, compactor/internal/gc,
             compactor/internal/iceberg, compactor/internal/outcome, compactor/internal/ownership,
-            compactor/internal/parallel, compactor/internal/parquet/rowsort, compactor/internal/progress,
-            compactor/internal/report, compactor/internal/result, compactor/internal/store,
+            compactor/internal/parallel, compactor/internal/parquet/rowsort, compactor/internal/planner,
+            compactor/internal/progress, compactor/internal/records, compactor/internal/report,
+            compactor/internal/result, compactor/internal/store, compactor/internal/tableio,
             compactor/internal/tablename, compactor/internal/version, compactor/pkg/claim]
           deny: *module
         report:

@@ -176,7 +176,8 @@ func (f *fixture) requireOnlyLiveObjects() {
 	f.t.Helper()
 	tbl := f.load()
 	live := f.reachableFiles(tbl, snapshotIDs(tbl)...)
-	require.Equal(f.t, slices.Sorted(maps.Keys(live)), withoutMetadataJSON(f.objectsOutsideTrash()))
+	isHint := func(path string) bool { return path == tbl.Location()+"/_compactor/hint.json" }
+	require.Equal(f.t, slices.Sorted(maps.Keys(live)), slices.DeleteFunc(withoutMetadataJSON(f.objectsOutsideTrash()), isHint))
 }
 
 func TestExpire_WaitsForRunningCompaction(t *testing.T) {

@@ -76,7 +76,7 @@ func TestOutput_IdleLake(t *testing.T) {
 	}
 
 	lost := checktest.Open(t, f.load()).Remove(f.load().CurrentSnapshot().ManifestList)
-	for _, command := range []string{"run", "check"} {
+	for _, command := range []string{"check", "manifests", "run", "run"} { // A run skips the table until a step has failed.
 		code, output = f.runLikeCron(command, "-q")
 		require.NotZero(t, code, output)
 		require.Contains(t, output, lost)

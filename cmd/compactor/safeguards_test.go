@@ -60,6 +60,7 @@ func (f *scheduledTable) requireMaintained() {
 	f.T.Helper()
 	rows := tabletest.Rows(f.T, f.Load())
 	orphan := f.write("data/stray.parquet")
+	require.NoError(f.T, os.RemoveAll(f.dir()+"/_compactor/hint.json")) // It may postpone the search.
 	output := f.run(0, "run ns.events")
 	require.NoFileExists(f.T, orphan, output)
 	require.Len(f.T, f.Load().Metadata().Snapshots(), 1, output)
@@ -328,6 +329,7 @@ func TestDroppedTables_AreKeptUntilThePolicyTrashesThem(t *testing.T) {
 	require.Subset(t, f.AllFiles(), old)
 
 	f.drop("ns", "other")
+	f.SetAge(f.dir()+"/_compactor/hint.json", 24*time.Hour)
 	f.run(0, "run --all")
 	require.Len(t, f.TrashFiles(), len(old)+1)
 	require.NotContains(t, f.run(0, "run --all"), "dropped")

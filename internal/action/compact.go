@@ -31,9 +31,12 @@ func (req CompactRequest) isDistributed() bool {
 	return req.Shard != nil || req.Spark || req.Remote != nil
 }
 
+// isRoutine reports whether a table's hint applies. The processes of a distributed compaction could read different hints.
+func (req CompactRequest) isRoutine() bool { return !req.RewriteAll && !req.isDistributed() }
+
 // Compact returns the step that rewrites data files and delete files.
 func Compact(request CompactRequest) runner.Step {
-	return runner.Step{
+	st := runner.Step{
 		Name:          result.StepCompact,
 		Enabled:       func(p *config.Policy) *bool { return &p.Compact.Enabled },
 		FollowsBranch: true,
@@ -41,6 +44,11 @@ func Compact(request CompactRequest) runner.Step {
 		Distributed:   request.isDistributed(),
 		Run:           request.run,
 	}
+	if request.isRoutine() {
+		st.Recurrence = compactRecurrence
+		st.FindCold = findCold
+	}
+	return st
 }
 
 func (req CompactRequest) run(ctx context.Context, t runner.Target) (rep result.Step, err error) {
@@ -68,34 +76,38 @@ func (req CompactRequest) run(ctx context.Context, t runner.Target) (rep result.
 	return explained(t, rep, err)
 }
 
+// planOptions returns the options of the planner that a policy sets.
+func planOptions(t runner.Target) planner.Options {
+	p := t.Policy.Compact
+	return planner.Options{
+		TargetFileSize:           int64(p.TargetFileSize),
+		MinFileSize:              int64(p.MinFileSize),
+		MaxFileSize:              int64(p.MaxFileSize),
+		MinInputFiles:            p.MinInputFiles,
+		DeleteFileThreshold:      p.DeleteFileThreshold,
+		DeleteRatioThreshold:     p.DeleteRatioThreshold,
+		MaxOverlap:               p.MaxOverlap,
+		Where:                    p.Where,
+		MinPartitionIdle:         time.Duration(p.MinPartitionIdle),
+		ActivePartitionThreshold: p.ActivePartitionThreshold,
+		StreamMaxAge:             streamMaxAge(t.Policy),
+		MaxFiles:                 p.MaxFilesToRewrite,
+		MaxGroupBytes:            int64(p.MaxFileGroupSize),
+		JobOrder:                 p.RewriteJobOrder,
+		Strategy:                 p.Strategy,
+		SortBy:                   p.SortOrder,
+		ClusterBy:                p.ClusterBy,
+		Memory:                   t.Memory,
+		Reserved:                 runner.ReservedMemory(t.Runner.Budget.ParallelGroups),
+	}
+}
+
 // options returns the arguments of a compaction, whether it is distributed or not.
 func (req CompactRequest) options(t runner.Target) (_ distributed.Options, endProgress func()) {
 	r := t.Runner
 	p := t.Policy.Compact
-	reserved := runner.ReservedMemory(r.Budget.ParallelGroups)
 	o := compact.Options{
-		Plan: planner.Options{
-			TargetFileSize:           int64(p.TargetFileSize),
-			MinFileSize:              int64(p.MinFileSize),
-			MaxFileSize:              int64(p.MaxFileSize),
-			MinInputFiles:            p.MinInputFiles,
-			DeleteFileThreshold:      p.DeleteFileThreshold,
-			DeleteRatioThreshold:     p.DeleteRatioThreshold,
-			MaxOverlap:               p.MaxOverlap,
-			RewriteAll:               req.RewriteAll,
-			Where:                    p.Where,
-			MinPartitionIdle:         time.Duration(p.MinPartitionIdle),
-			ActivePartitionThreshold: p.ActivePartitionThreshold,
-			StreamMaxAge:             streamMaxAge(t.Policy),
-			MaxFiles:                 p.MaxFilesToRewrite,
-			MaxGroupBytes:            int64(p.MaxFileGroupSize),
-			JobOrder:                 p.RewriteJobOrder,
-			Strategy:                 p.Strategy,
-			SortBy:                   p.SortOrder,
-			ClusterBy:                p.ClusterBy,
-			Memory:                   t.Memory,
-			Reserved:                 reserved,
-		},
+		Plan: planOptions(t),
 		Sort: compact.SortLimits{
 			MaxBytes:       int64(p.MaxFileGroupSize),
 			SpillBytes:     r.Budget.SortableBytes(),
@@ -112,6 +124,10 @@ func (req CompactRequest) options(t runner.Target) (_ distributed.Options, endPr
 		DryRun:            t.DryRun,
 		ManifestsOnly:     t.ManifestsOnly,
 	}
+	o.Plan.RewriteAll = req.RewriteAll
+	if req.isRoutine() && p.Where == "" {
+		o.Cold = t.ColdManifests()
+	}
 	if r.Budget.HasDeadline() {
 		o.TimeLeft = t.TimeLeft
 	}
@@ -125,7 +141,7 @@ func (req CompactRequest) options(t runner.Target) (_ distributed.Options, endPr
 
 	bars := &groupProgress{sink: r.Progress, table: t.Name, open: map[string]*progress.Task{}}
 	rewriter := engine.New(engine.Options{
-		Memory:         max(0, t.Memory-reserved),
+		Memory:         max(0, t.Memory-o.Plan.Reserved),
 		Parallel:       r.Budget.ParallelGroups,
 		TempDir:        r.Budget.TempDir,
 		Logger:         t.Log,

@@ -22,6 +22,7 @@ func Expire(request expire.Options) runner.Step {
 		Enabled:     func(p *config.Policy) *bool { return &p.Expire.Enabled },
 		Reclaimable: func(t runner.Target) int64 { return forecastExpiration(t, time.Now()).EstimateBytesFreed() },
 		Precheck:    runner.ReadsMetadata,
+		Recurrence:  expireRecurrence,
 		Run: func(ctx context.Context, t runner.Target) (result.Step, error) {
 			p := t.Policy.Expire
 			o := retention(t.Policy)

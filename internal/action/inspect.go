@@ -198,7 +198,7 @@ func predictSteps(ctx context.Context, tgt runner.Target, h *inspect.Health) {
 			v.Fails = err != nil
 			v.Reason = tablename.EscapeAndJoinLines(rep.Reason)
 			v.Notes = rep.Notes
-			v.Unknown = rep.Code == result.SearchDue && h.Orphans == nil
+			v.Unknown = rep.Code == result.NotSearched
 			if err != nil {
 				v.Reason = tablename.EscapeAndJoinLines(cmp.Or(rep.Reason, err.Error()))
 			}
@@ -221,7 +221,7 @@ func predictStep(ctx context.Context, t runner.Target, st runner.Step, h inspect
 		return result.Step{}, err
 	case st.Name == result.StepCompact && canEstimateCompaction(t, h):
 		return estimateCompaction(h), nil
-	case st.Name == result.StepOrphans && gc.NextSearch(ctx, t.Table, time.Duration(t.Policy.Orphans.OlderThan)).IsZero():
+	case st.Name == result.StepOrphans:
 		st.Run = func(context.Context, runner.Target) (result.Step, error) {
 			if err := ownership.MayDelete(t.Table.Properties()); err != nil {
 				return result.Step{}, err
@@ -265,7 +265,7 @@ func predictOrphansStep(o *inspect.Orphans) (result.Step, error) {
 	rep := result.Step{Status: outcome.NothingToDo}
 	switch {
 	case o == nil:
-		rep.Code = result.SearchDue
+		rep.Code = result.NotSearched
 		rep.Reason = "not checked; use --estimate-orphans to count orphan files"
 	case o.Limitation != "":
 		rep.Status = outcome.Skipped

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"compactor/internal/config"
+	"compactor/internal/planner"
 	"compactor/internal/result"
 	"compactor/internal/runner"
 	"compactor/internal/step/manifests"
@@ -16,13 +17,15 @@ func Manifests() runner.Step {
 		Name:          result.StepManifests,
 		Enabled:       func(p *config.Policy) *bool { return &p.Manifests.Enabled },
 		FollowsBranch: true,
+		Recurrence:    manifestsRecurrence,
 		Run: func(ctx context.Context, t runner.Target) (result.Step, error) {
 			if rep, err := checkColumnFlags(t, result.StepManifests); err != nil {
 				return rep, err
 			}
 
 			p := t.Policy.Manifests
-			o := manifests.Options{TargetSize: int64(p.TargetSize), Where: p.Where, Memory: t.Memory, DryRun: t.DryRun}
+			o := manifests.Options{TargetSize: int64(p.TargetSize), Where: p.Where, Memory: t.Memory, DryRun: t.DryRun, Cold: t.ColdManifests()}
+			o.SmallFileBytes = planner.SmallFileSize(int64(t.Policy.Compact.MinFileSize), int64(t.Policy.Compact.TargetFileSize))
 			rep, err := manifests.Run(ctx, commitConfig(t), t.Table, runner.Hooked(t.Runner, o))
 			return explained(t, rep, err)
 		},
@@ -32,8 +35,9 @@ func Manifests() runner.Step {
 // Statistics returns the step that computes statistics. noPartitions overrides the policy.
 func Statistics(noPartitions bool) runner.Step {
 	return runner.Step{
-		Name:    result.StepStatistics,
-		Enabled: func(p *config.Policy) *bool { return &p.Statistics.Enabled },
+		Name:       result.StepStatistics,
+		Enabled:    func(p *config.Policy) *bool { return &p.Statistics.Enabled },
+		Recurrence: statisticsRecurrence,
 		Run: func(ctx context.Context, t runner.Target) (result.Step, error) {
 			if rep, err := checkColumnFlags(t, result.StepStatistics); err != nil {
 				return rep, err

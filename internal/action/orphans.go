@@ -15,17 +15,15 @@ import (
 // set. age, if not nil, replaces the policy's minimum age, and may be lower than a policy permits.
 func Orphans(request gc.OrphanOptions, age *time.Duration) runner.Step {
 	return runner.Step{
-		Name:     result.StepOrphans,
-		Enabled:  func(p *config.Policy) *bool { return &p.Orphans.Enabled },
-		Precheck: runner.ListsFiles,
+		Name:       result.StepOrphans,
+		Enabled:    func(p *config.Policy) *bool { return &p.Orphans.Enabled },
+		Precheck:   runner.ListsFiles,
+		Recurrence: orphansRecurrence,
 		Run: func(ctx context.Context, t runner.Target) (result.Step, error) {
 			if age != nil {
 				t.Policy.Orphans.OlderThan = config.Duration(*age)
 			}
-			o := request
-			o.Scheduled = t.IsScheduled()
-
-			rep, err := removeOrphans(ctx, t, o)
+			rep, err := removeOrphans(ctx, t, request)
 			rep.Notes = append(rep.Notes, t.ShortenedRetention(result.StepOrphans)...)
 			return rep, err
 		},

@@ -17,10 +17,10 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/catalog"
-	"compactor/internal/iceberg/filter"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/ownership"
 	"compactor/internal/tablename"
@@ -66,7 +66,7 @@ type Options struct {
 
 	// See Metadata.
 	metadataOnly bool
-	where        *filter.Evaluator
+	skips        func(iceberg.ManifestFile) bool
 }
 
 func (o Options) withDefaults() Options {

@@ -60,7 +60,7 @@ func scanManifests(ctx context.Context, src *source, fresh []*manifestResult, o 
 
 	var done, entries atomic.Int64
 	err := manifest.ForEach(ctx, fresh, func(ctx context.Context, _ int, m *manifestResult) error {
-		isSelected := o.where == nil || manifest.HasDeletes(m) || o.where.AdmitsManifest(m)
+		isSelected := o.skips == nil || !o.skips(m)
 		if isSelected && src.coverage.stopReason() == nil {
 			m.add(src.coverage.count(scanManifest(ctx, src, m)...))
 			o.Progress("reading manifests", int(done.Add(1)), len(fresh))

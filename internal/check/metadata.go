@@ -7,20 +7,20 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/iceberg/branchview"
-	"compactor/internal/iceberg/filter"
 )
 
 // Metadata returns the errors that Table would find in the manifest list and the manifests of a snapshot, and an
 // unfinished repair that endangers files. The findings have no fixes. It sends no request for data or delete files.
-// If where is not nil, it leaves out the data manifests that the condition rules out. It finds nothing in a snapshot
+// If skips is not nil, it selects the manifests to leave out. It finds nothing in a snapshot
 // that is too large for memory bytes.
 //
 // The caller must confirm that the snapshot has not expired during the call.
-func Metadata(ctx context.Context, tbl *table.Table, snapshot *table.Snapshot, where *filter.Evaluator, memory int64) ([]Finding, error) {
-	o := Options{Memory: memory, metadataOnly: true, where: where}.withDefaults()
+func Metadata(ctx context.Context, tbl *table.Table, snapshot *table.Snapshot, skips func(iceberg.ManifestFile) bool, memory int64) ([]Finding, error) {
+	o := Options{Memory: memory, metadataOnly: true, skips: skips}.withDefaults()
 	src, err := newSource(ctx, tbl, o, newContentReader(o))
 	if err != nil {
 		return nil, err

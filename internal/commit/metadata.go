@@ -12,7 +12,9 @@ import (
 
 	"compactor/internal/check"
 	"compactor/internal/iceberg/filter"
+	"compactor/internal/iceberg/manifest"
 	"compactor/internal/iceberg/metadatafile"
+	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/outcome"
 	"compactor/internal/store"
 	"compactor/internal/tableio"
@@ -21,8 +23,9 @@ import (
 
 // CheckMetadata returns ErrBroken if package check finds an error in the manifests of the branch that tbl presents.
 // A rewrite could turn such an error into wrong rows under valid metadata, and an expiration would remove the
-// snapshots that the recovery needs. where is the condition that limits the step, or "".
-func (s *Session) CheckMetadata(ctx context.Context, tbl *table.Table, where string) error {
+// snapshots that the recovery needs. where is the condition that limits the step, or "". checked lists manifests
+// that an earlier run has checked and that the step does not depend on, and may be nil.
+func (s *Session) CheckMetadata(ctx context.Context, tbl *table.Table, where string, checked *snapshot.Cold) error {
 	head := tbl.CurrentSnapshot()
 	if head == nil {
 		return nil
@@ -38,8 +41,12 @@ func (s *Session) CheckMetadata(ctx context.Context, tbl *table.Table, where str
 		}
 	}
 
+	skips := func(m iceberg.ManifestFile) bool {
+		return checked.Contains(m) || selection != nil && !manifest.HasDeletes(m) && !selection.AdmitsManifest(m)
+	}
+
 	// The step's plan may hold the other half of the memory.
-	findings, err := check.Metadata(ctx, tbl, head, selection, s.cfg.Memory/2)
+	findings, err := check.Metadata(ctx, tbl, head, skips, s.cfg.Memory/2)
 	if err != nil {
 		return fmt.Errorf("check the metadata of %s: %w", s.Name(), err)
 	}

@@ -47,7 +47,6 @@ type OrphanOptions struct {
 	EmptyTrash         bool
 	IncludeOtherFiles  bool
 	Memory             int64
-	Scheduled          bool // search a large table only once per third of OlderThan, and at least daily
 	DryRun             bool
 	MetadataOnly       bool // a dry run only reports that such a search is due, and skips the checks before a delete
 }

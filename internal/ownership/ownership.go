@@ -105,6 +105,19 @@ func (o *Checker) CheckCommit(ctx context.Context, tbl *table.Table) error {
 	return err
 }
 
+// CheckManager is the part of Checker.Check that lists no metadata files. It rejects copies of tables, and tables
+// that another system manages.
+func CheckManager(ctx context.Context, tbl *table.Table, allowExternallyManaged bool) error {
+	files, err := tableio.Open(ctx, tbl)
+	if err == nil && !allowExternallyManaged {
+		err = rejectOtherFormats(ctx, tbl, files)
+	}
+	if err != nil {
+		return err
+	}
+	return rejectCopy(tbl, files, false)
+}
+
 // Request says what a step is about to do, and what it already knows about storage.
 type Request struct {
 	Commits, Deletes bool

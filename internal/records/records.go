@@ -27,10 +27,10 @@ type Name string
 const (
 	// Cleanup lists the expirations whose files are not all deleted yet.
 	Cleanup Name = "cleanup.json"
+	// Hint tells a scheduled run what earlier runs have already examined.
+	Hint Name = "hint.json"
 	// Imported maps the files that a repair has restored from this table's trash for another table to that table's name.
 	Imported Name = "imported.json"
-	// LastOrphanSearch is empty. Its modification time is that of the last complete search for orphans.
-	LastOrphanSearch Name = "last-orphan-search"
 	// Repair lists the IDs of the unreadable snapshots that a repair is about to expire.
 	Repair Name = "repair.json"
 	// TrashHold is empty. It exists while a second registration of the table may need the files of the trash.
@@ -63,19 +63,25 @@ func (r Record) Path() string { return r.path }
 
 // Read decodes the record into value. It leaves value unchanged if the record is missing or the job may not read it.
 func (r Record) Read(ctx context.Context, value any) error {
-	data, err := r.files.WithContext(ctx).WithReadLimit(maxBytes).ReadFile(r.path)
+	_, err := r.ReadDated(ctx, value)
+	return err
+}
+
+// ReadDated is like Read, and also returns the result of ModTime without another request.
+func (r Record) ReadDated(ctx context.Context, value any) (time.Time, error) {
+	data, modTime, err := r.files.WithContext(ctx).WithReadLimit(maxBytes).ReadDated(r.path)
 	switch {
 	case store.MayBeAbsent(err) || store.IsUnsigned(err) || errors.Is(err, syscall.ENOTDIR):
-		return nil
+		return modTime, nil
 	case err == nil:
 		err = json.Unmarshal(data, value)
 	case !errors.Is(err, store.ErrReadLimit) && !errors.Is(err, fs.ErrInvalid):
-		return fmt.Errorf("read record: %w", err)
+		return modTime, fmt.Errorf("read record: %w", err)
 	}
 	if err != nil {
-		return fmt.Errorf("%w %s: %w", ErrInvalid, r.path, err)
+		return modTime, fmt.Errorf("%w %s: %w", ErrInvalid, r.path, err)
 	}
-	return nil
+	return modTime, nil
 }
 
 // Write replaces the record with value, atomically.

@@ -19,9 +19,7 @@ func orphansReason(s result.Step, err error) string {
 	r := s.Orphans
 	switch s.Code {
 	case result.SearchNotDue:
-		return "not searched again before " + r.NextSearch.Format(time.RFC3339) + "; the orphans command does not wait" + trashNotes(r.Trash, r.DryRun)
-	case result.SearchDue:
-		return "would search for orphans"
+		return "not searched again before " + r.NextSearch.Format(time.RFC3339) + "; the orphans command does not wait"
 	case result.NoOrphans:
 		return "no orphans found (" + textfmt.Count(r.Listed, "file") + " checked)" + orphanNotes(r)
 	case result.OrphansPlanned:

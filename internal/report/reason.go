@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/dustin/go-humanize"
 
@@ -51,6 +52,8 @@ func reasonOf(s result.Step, err error) string {
 	switch {
 	case s.Code == result.NoSnapshot:
 		return "the table has no snapshot"
+	case s.Code == result.TableUnchanged:
+		return s.Detail + " (unchanged since " + s.UnchangedSince.Format(time.RFC3339) + ")"
 	case notStartedReason(s.Code) != "":
 		return notStartedReason(s.Code) + reclaimableClause(s)
 	case s.Manifests != nil:

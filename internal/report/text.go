@@ -215,7 +215,7 @@ func stepSummary(s result.Step) string {
 // impliesNoWork reports whether the reason of an idle step needs no status before it.
 func impliesNoWork(s result.Step) bool {
 	switch s.Code {
-	case result.TableDisabled, result.TableReadOnly, result.StepDisabled, result.NothingToCompact, result.NoTasks, result.NoResults,
+	case result.TableDisabled, result.TableReadOnly, result.StepDisabled, result.TableUnchanged, result.NothingToCompact, result.NoTasks, result.NoResults,
 		result.NoCountableColumns, result.NothingOldEnough, result.NothingCanExpire, result.MetadataKept,
 		result.SearchNotDue, result.NoOrphans, result.RepairFinished, result.TrashListed:
 		return true

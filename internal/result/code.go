@@ -28,6 +28,7 @@ const (
 	TableReadOnly
 	StepDisabled
 	TableDropped
+	TableUnchanged // Detail has the reason of the earlier run
 
 	NothingToCompact // Detail has the planner's explanation
 	AllFilesSkipped
@@ -66,7 +67,7 @@ const (
 	CleanupIncomplete // Detail has the error
 
 	SearchNotDue
-	SearchDue
+	NotSearched
 	NoOrphans
 	OrphansPlanned
 	OrphansDeleted

@@ -32,7 +32,9 @@ type Step struct {
 	OverlapAfter      []sortorder.Depth  `json:"overlap_after,omitempty"` // overlap of data files in that order
 	Pages             *Pages             `json:"pages,omitempty"`
 	DeletesRemoved    int                `json:"delete_files_removed"`
-	ManifestsRepaired int                `json:"manifests_repaired"` // malformed manifests that were rewritten
+	ManifestsRepaired int                `json:"manifests_repaired"`          // malformed manifests that were rewritten
+	ManifestsSkipped  int                `json:"manifests_skipped,omitempty"` // not read, because an earlier run has planned them
+	UnchangedSince    time.Time          `json:"unchanged_since,omitzero"`    // set if the result repeats that of an earlier run
 	DeletesAdded      int                `json:"delete_files_written,omitempty"`
 	DeletesConverted  int                `json:"equality_delete_files_converted,omitempty"` // included in DeletesRemoved
 	EqualityFiles     int                `json:"equality_delete_files_left,omitempty"`
@@ -66,6 +68,8 @@ type Step struct {
 	// Detail quotes a lower layer, such as the planner or an error, for the codes that mention it.
 	Detail string `json:"-"`
 	Limits Limits `json:"-"`
+	// WasDeferred reports whether the step stopped at the time limit, even if it has completed some rounds.
+	WasDeferred bool `json:"-"`
 	// Distribution is set by a distributed compaction.
 	Distribution Distribution `json:"-"`
 }

@@ -3,6 +3,7 @@ package runner
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/apache/iceberg-go/table"
 	"github.com/rs/zerolog"
@@ -113,6 +114,7 @@ func (t Target) precheckIdle(ctx context.Context, run *tableRun, j Job, memory i
 	task := t.Runner.Progress.StartPhase(t.Name, "checking")
 	defer task.Done()
 
+	t.hint = new(hint)
 	out := result.Table{Table: t.Name}
 	for _, st := range j.Steps {
 		rep, idle := t.forStep(st, j).precheckStep(ctx, st, memory)
@@ -125,6 +127,7 @@ func (t Target) precheckIdle(ctx context.Context, run *tableRun, j Job, memory i
 		out.Steps = append(out.Steps, rep)
 	}
 
+	t.saveHint(ctx)
 	t.warnAboutProperties()
 	out.Close(nil)
 	return out, true
@@ -148,6 +151,9 @@ func (t Target) precheckStep(ctx context.Context, st Step, memory int64) (_ resu
 	if rep, disabled := t.Disabled(st); disabled {
 		return rep, true
 	}
+	if rep, isPostponed := t.postponed(ctx, st); isPostponed {
+		return rep, true
+	}
 	if t.ValidateProperties(st.Name) != nil || st.Precheck != ReadsMetadata && !t.ManifestsFit(ctx, memory) {
 		return result.Step{}, false
 	}
@@ -158,7 +164,9 @@ func (t Target) precheckStep(ctx context.Context, st Step, memory int64) (_ resu
 	if st.Precheck != ReadsManifests {
 		t.Memory = memory
 	}
+	started := time.Now()
 	rep, err := t.RunIfApplicable(ctx, st)
+	t.remember(ctx, st, started, rep, err)
 	return rep, err == nil && foundNoWork(rep)
 }
 

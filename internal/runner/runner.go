@@ -21,6 +21,7 @@ import (
 	"compactor/internal/config"
 	"compactor/internal/gc"
 	"compactor/internal/iceberg/filter"
+	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/outcome"
 	"compactor/internal/ownership"
 	"compactor/internal/parquet/rowsort"
@@ -130,6 +131,10 @@ type Step struct {
 	// Distributed is true if other processes take part, so that an idle table cannot be left out.
 	Distributed bool
 	Precheck    Precheck
+	// Recurrence, if not nil, lets the table's hint postpone the step in a scheduled run.
+	Recurrence func(Target) Recurrence
+	// FindCold, if not nil, returns the next value of Target.ColdManifests after the step has finished with rep.
+	FindCold func(ctx context.Context, t Target, rep result.Step) (*snapshot.Cold, error)
 }
 
 // Job is a list of steps and the tables to apply them to.

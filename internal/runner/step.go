@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/apache/iceberg-go/table"
 	"github.com/rs/zerolog"
@@ -59,13 +60,18 @@ func (t Target) viewFor(st Step) *table.Table {
 
 // runStep runs and logs a step, unless it depends on an invalid table property.
 func (t Target) runStep(ctx context.Context, st Step) (result.Step, error) {
+	if rep, isPostponed := t.postponed(ctx, st); isPostponed {
+		return rep, nil
+	}
 	t.Task = t.Runner.Progress.StartPhase(t.Name+" "+st.Name, "planning")
 	defer t.Task.Done()
 
 	err := t.ValidateProperties(st.Name)
 	var rep result.Step
 	if err == nil {
+		started := time.Now()
 		rep, err = t.RunIfApplicable(ctx, st)
+		t.remember(ctx, st, started, rep, err)
 	}
 	if err != nil && rep.Step == "" {
 		rep = result.Step{Step: st.Name, Status: outcome.Failed, Reason: err.Error()}
@@ -153,6 +159,7 @@ func deferOnMaxDuration(rep result.Step, err error) (result.Step, error) {
 		return rep, err
 	}
 
+	rep.WasDeferred = true
 	rep.Reason = report.Deferred(rep, err, ErrMaxDuration)
 	switch {
 	case len(rep.Skipped)+len(rep.Failed) > 0:

@@ -34,7 +34,8 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, cu
 		errs = append(errs, err)
 	}
 
-	var tgt Target
+	var tgt, stepTarget Target
+	var tableHint hint
 	for _, st := range j.Steps {
 		if ctx.Err() != nil && len(out.Steps) == 0 {
 			fail(j.notStartedError(ctx, out.Table))
@@ -66,7 +67,8 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, cu
 		if len(out.Steps) == 0 && !j.resumed {
 			tgt.warnAboutProperties()
 		}
-		stepTarget := tgt.forStep(st, j)
+		stepTarget = tgt.forStep(st, j)
+		stepTarget.hint = &tableHint
 		if rep, disabled := stepTarget.Disabled(st); disabled {
 			out.Steps = append(out.Steps, rep)
 			errs = append(errs, nil)
@@ -95,6 +97,7 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, cu
 		}
 	}
 
+	stepTarget.saveHint(ctx)
 	out.Cause = soleCause(errs)
 	out.Close(outcome.MostSevere(errs...))
 	return out, errs

@@ -39,6 +39,7 @@ type Target struct {
 	loadedAt time.Time
 	explicit bool  // the command names the step; see Job.Explicit
 	named    bool  // the command names the table, rather than a glob or --all
+	hint     *hint // nil outside of a job
 	turn     *turn // nil unless the step can be resumed
 }
 

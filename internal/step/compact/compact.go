@@ -30,6 +30,7 @@ type Options struct {
 	RewriteDeletes bool
 	Parallel       int // number of groups that the Rewriter rewrites concurrently
 	TempDir        string
+	Cold           *snapshot.Cold // manifests that the plan may skip; may be nil
 
 	ClaimOnlyCommits bool // rewrite files without the claim
 	LockingDisabled  bool // the claim excludes no writer, so a long rewrite delays nobody
@@ -124,6 +125,7 @@ func (c *Compaction) Plan(ctx context.Context, tbl *table.Table) (due bool, err 
 	c.opts.Plan.ConvertDeletes = c.opts.RewriteDeletes && !c.opts.Distributed // Publishing converts nothing.
 
 	c.startPass(c.opts.Plan)
+	c.batches.Cold = c.opts.Cold
 	found, err := c.planNextWork(ctx, tbl)
 	switch s := c.session; {
 	case err != nil:
@@ -135,7 +137,11 @@ func (c *Compaction) Plan(ctx context.Context, tbl *table.Table) (due bool, err 
 		if err := s.CheckWritable(ctx, tbl); err != nil || c.opts.ManifestsOnly {
 			return true, err
 		}
-		return true, s.CheckMetadata(ctx, tbl, c.opts.Plan.Where)
+		var unread *snapshot.Cold
+		if s.Result.ManifestsSkipped > 0 {
+			unread = c.opts.Cold
+		}
+		return true, s.CheckMetadata(ctx, tbl, c.opts.Plan.Where, unread)
 	case len(s.Result.Skipped) > 0:
 		return false, s.ConcludeWithError(result.AllFilesSkipped, outcome.WithLimitation(s.Result.SkipLimitation(), outcome.ErrSkipped))
 	default:

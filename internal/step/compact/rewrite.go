@@ -314,7 +314,9 @@ func (w *rewriteCommit) Stage(ctx context.Context, tbl *table.Table) (table.Tabl
 	if err := streams.CheckNotStaging(tbl, w.plan.StreamMaxAge()); err != nil {
 		return table.TableCommit{}, nil, err
 	}
-	staged, err := w.manifests.Stage(ctx, tbl, w.round.Files.InBackground(ctx), engine.Changes(w.results, w.rowCheck), w.round.Summary())
+	changes := engine.Changes(w.results, w.rowCheck)
+	changes.SmallBytes = w.plan.Request.Options.MinFileSize
+	staged, err := w.manifests.Stage(ctx, tbl, w.round.Files.InBackground(ctx), changes, w.round.Summary())
 	return staged, w.round.NewSnapshot(), err
 }
 

@@ -88,6 +88,9 @@ func (t *Tally) setPlan(tbl *table.Table, plan *planner.Plan, skipped []planner.
 	rep := t.rep
 	rep.Groups = t.earlierGroups + len(plan.Groups)
 	rep.SortedBy = plan.SortedBy()
+	if plan.Snapshot != nil {
+		rep.ManifestsSkipped = plan.Snapshot.CountUnread()
+	}
 	rep.Skipped = slices.Concat(t.earlierSkipped, plan.Skipped, skipped)
 	rep.Postponed = t.earlierPostponed
 	rep.Postponed.Add(plan.Postponed)

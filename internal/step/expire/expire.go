@@ -196,7 +196,7 @@ func (e *expiration) plan(ctx context.Context, tbl *table.Table) (plan expiratio
 		if !isRemainingBranch || len(plan.snapshots) == 0 {
 			continue
 		}
-		if err := s.CheckMetadata(ctx, branchview.Table(tbl, name), ""); err != nil {
+		if err := s.CheckMetadata(ctx, branchview.Table(tbl, name), "", nil); err != nil {
 			return plan, files, err
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/commit"
+	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
 )
@@ -24,6 +25,9 @@ type Options struct {
 	Memory     int64
 	Where      string
 	DryRun     bool
+
+	SmallFileBytes int64          // see manifest.Writer.Separate
+	Cold           *snapshot.Cold // not checked again unless they are merged; may be nil
 }
 
 // Run merges the manifests of the branch that tbl presents. tbl may have been loaded without the claim:
@@ -58,7 +62,7 @@ func run(ctx context.Context, s *commit.Session, tbl *table.Table, o Options) er
 	if err := s.CheckWritable(ctx, tbl); err != nil {
 		return err
 	}
-	if err := s.CheckMetadata(ctx, tbl, o.Where); err != nil {
+	if err := s.CheckMetadata(ctx, tbl, o.Where, o.Cold.Without(planned.inputs())); err != nil {
 		return err
 	}
 	if o.DryRun {

@@ -43,6 +43,14 @@ type plan struct {
 	malformed map[string]string
 }
 
+// inputs returns the manifests of all groups.
+func (p plan) inputs() (manifests []iceberg.ManifestFile) {
+	for _, g := range p.groups {
+		manifests = append(manifests, g.manifests...)
+	}
+	return manifests
+}
+
 // addTo sets the counts of a result to those that the plan predicts.
 func (p plan) addTo(step *result.Step) {
 	rep := &result.Manifests{Before: p.total, Where: p.where, Matching: p.matching, Unwritable: p.unwritable, Malformed: len(p.malformed)}

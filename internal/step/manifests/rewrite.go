@@ -51,6 +51,7 @@ func (r *rewrite) run(ctx context.Context, p plan) error {
 		if err != nil {
 			return err
 		}
+		out.Separate(r.opts.SmallFileBytes, g.manifests)
 		err = r.merge(ctx, g, out)
 		written, closeErr := out.Close()
 		if err := errors.Join(err, closeErr); err != nil {

@@ -14,7 +14,6 @@ import (
 	"compactor/internal/gc"
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/outcome"
-	"compactor/internal/ownership"
 	"compactor/internal/planner"
 	"compactor/internal/result"
 	"compactor/internal/store"
@@ -33,39 +32,13 @@ func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o gc.OrphanOp
 	purged, purgeErr := gc.PurgeTrash(ctx, s.Ownership, tbl, gc.PurgeOptions{
 		DeleteOptions: o.DeleteOptions, All: o.EmptyTrash, DryRun: o.DryRun, MetadataOnly: o.MetadataOnly,
 	})
-	err := explainUnlistable(run(ctx, s, tbl, o))
+	err := explainUnlistable(search(ctx, s, tbl, o))
 	if purgeErr != nil && (err == nil || outcome.LimitationOf(err) != "") {
 		err = purgeErr
 	}
 	s.Result.Orphans.Trash.Purge = purged
 	s.Result.Status = purged.Status(s.Result.Status, o.DryRun)
 	return s.End(ctx, err)
-}
-
-func run(ctx context.Context, s *commit.Session, tbl *table.Table, o gc.OrphanOptions) error {
-	if !o.Scheduled || !gc.IsSearchExpensive(tbl) {
-		return search(ctx, s, tbl, o)
-	}
-	if err := ownership.MayDelete(tbl.Properties()); err != nil {
-		return err
-	}
-
-	rep := s.Result.Orphans
-	switch rep.NextSearch = gc.NextSearch(ctx, tbl, o.OlderThan); {
-	case !rep.NextSearch.IsZero():
-		return s.Conclude(outcome.NothingToDo, result.SearchNotDue)
-	case o.DryRun && o.MetadataOnly: // Even without orphans, a real run has to record the search.
-		return s.Conclude(outcome.Planned, result.SearchDue)
-	}
-
-	// A search that failed or left work is repeated by the next run.
-	if err := search(ctx, s, tbl, o); err != nil || o.DryRun || rep.Left > 0 {
-		return err
-	}
-	if err := gc.RecordSearch(ctx, tbl); err != nil {
-		s.Log.Debug().Err(err).Msg("the next run will search for orphans again")
-	}
-	return nil
 }
 
 // search finds the orphans and, except in a dry run, deletes them.

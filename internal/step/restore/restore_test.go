@@ -85,7 +85,7 @@ func TestRestore_WritesOnlyInsideTheTable(t *testing.T) {
 
 	f.WriteOrphan(run, "other/file%3A%2F%2F"+outside+"/a.trashed", 0)
 	f.WriteOrphan(run, "table/link/b.trashed", 0)
-	f.WriteOrphan(run, "table/_compactor/last-orphan-search.trashed", 0)
+	f.WriteOrphan(run, "table/_compactor/hint.json.trashed", 0)
 	require.NoError(t, os.Symlink(outside, location+"/link"))
 	require.NoError(t, os.Symlink(secret, run+"/table/secret.trashed"))
 	escape, err := filepath.Rel(location, outside+"/c")

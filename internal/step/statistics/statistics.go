@@ -59,7 +59,7 @@ func run(ctx context.Context, s *commit.Session, tbl *table.Table, o Options) er
 	if err := s.CheckWritable(ctx, tbl); err != nil {
 		return err
 	}
-	if err := s.CheckMetadata(ctx, tbl, ""); err != nil {
+	if err := s.CheckMetadata(ctx, tbl, "", nil); err != nil {
 		return err
 	}
 	if err := p.selectFiles(ctx, tbl, s.Log); err != nil {

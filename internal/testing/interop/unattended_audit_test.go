@@ -184,7 +184,7 @@ func (s *simulation) auditGarbage(garbage map[string]int64, excused []string) {
 		s.files.garbage[key] = since
 
 		isExcused := slices.ContainsFunc(excused, func(prefix string) bool { return strings.HasPrefix(key, prefix) })
-		if isExcused || strings.HasSuffix(key, "/_compactor/last-orphan-search") {
+		if isExcused || strings.HasSuffix(key, "/_compactor/hint.json") {
 			continue
 		}
 		limit := orphanDays

@@ -32,6 +32,21 @@ func (f *Fixture) Apply(step maintenance.Step) (result.Step, error) {
 	return rep.Raw().Tables[0].Steps[0], err
 }
 
+// Run does a scheduled run through the public API, and returns the result of each step by name.
+func (f *Fixture) Run(compaction maintenance.Step) (map[string]result.Step, error) {
+	m, options := f.maintainer(compaction)
+	o, ok := options.(maintenance.CompactOptions)
+	require.True(f.T, ok)
+	rep, err := m.Run(f.context(), maintenance.Tables{Names: []table.Identifier{f.ident()}}, o)
+	require.NotNil(f.T, rep.Raw(), "%v", err)
+
+	steps := make(map[string]result.Step)
+	for _, s := range rep.Raw().Tables[0].Steps {
+		steps[s.Step] = s
+	}
+	return steps, err
+}
+
 // Tasks plans a compaction through the public API.
 func (f *Fixture) Tasks(compaction maintenance.Step) ([]maintenance.Task, error) {
 	m, options := f.maintainer(compaction)

@@ -1,0 +1,46 @@
+package runner
+
+import (
+	"compactor/internal/planner"
+	"compactor/internal/result"
+	"compactor/internal/tablename"
+)
+
+// storedResult is the part of a step's result that describes the table. The hint stores it, so that reports and
+// metrics keep their values while the step is postponed.
+type storedResult struct {
+	Reason        string            `json:"reason"`
+	Notes         []string          `json:"notes,omitempty"`
+	Size          result.TableSize  `json:"size,omitzero"`
+	SmallFiles    *int              `json:"small_files,omitempty"`
+	Postponed     planner.Postponed `json:"postponed,omitzero"`
+	EqualityFiles int               `json:"equality_files,omitempty"`
+	EqualityKeys  int64             `json:"equality_keys,omitempty"`
+	Snapshots     *int              `json:"snapshots,omitempty"`
+}
+
+func newStoredResult(s result.Step) storedResult {
+	r := storedResult{
+		Reason: s.Reason, Notes: s.Notes, Size: s.Before, SmallFiles: s.SmallFilesLeft, Postponed: s.Postponed,
+		EqualityFiles: s.EqualityFiles, EqualityKeys: s.EqualityKeys,
+	}
+	if s.Expire != nil {
+		r.Snapshots = &s.Expire.Retained
+	}
+	return r
+}
+
+// step is the inverse of newStoredResult. It escapes the strings, which are untrusted.
+func (r storedResult) step() result.Step {
+	s := result.Step{
+		Code: result.TableUnchanged, Detail: tablename.EscapeAndJoinLines(r.Reason),
+		Before: r.Size, SmallFilesLeft: r.SmallFiles, Postponed: r.Postponed, EqualityFiles: r.EqualityFiles, EqualityKeys: r.EqualityKeys,
+	}
+	for _, note := range r.Notes {
+		s.Notes = append(s.Notes, tablename.EscapeAndJoinLines(note))
+	}
+	if r.Snapshots != nil {
+		s.Expire = &result.Expire{Snapshots: []result.ExpiredSnapshot{}, Retained: *r.Snapshots}
+	}
+	return s
+}
