@@ -13,6 +13,7 @@ Usage: make bench NAME=...
   steady       The cost of scheduled runs on a growing table, against Spark
   queries      The cost of queries after appends, updates and upserts, against Spark
   scheduled    The reads and CPU time of a day of runs on a table with a long history
+  incremental  The metadata that a run reads and writes, with up to a million files or 1,000 tables
   latency      Small files on S3 with 30 ms of latency, throttling and stalls, against rclone
   metadata     Tables with up to 5 million manifest entries, against Iceberg Java
   history      Expiration and orphan removal with many schemas or snapshots
@@ -79,7 +80,7 @@ scale() {
 }
 
 case ${1:-} in
-latency | metadata | history | scheduled | files | check) scale "$1" ;;
+latency | metadata | history | scheduled | incremental | files | check) scale "$1" ;;
 steady)
 	scripts/setup.sh integration
 	use_spark

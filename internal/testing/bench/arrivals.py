@@ -3,20 +3,28 @@ import json
 
 import duckdb
 from pyiceberg.io.pyarrow import _dataframe_to_data_files
+from pyiceberg.partitioning import UNPARTITIONED_PARTITION_SPEC
+from pyiceberg.typedef import Record
+from pyiceberg.types import IntegerType
 
 import rows
 
 FILES_PER_COMMIT = 5
+PARTITION_FIELD = 3  # of a data file
 
 
-def append(table, first_id, rows_per_file):
-    """Commits the rows of rows.query from first_id on, with PyIceberg. Returns the next ID."""
+def append(table, first_id, rows_per_file, part=0):
+    """Commits the rows of rows.query from first_id on to one partition, with PyIceberg. Returns the next ID."""
     end = first_id + FILES_PER_COMMIT * rows_per_file
-    data = duckdb.sql(f"FROM ({rows.query(end, 1)}) WHERE id >= {first_id}").to_arrow_table()
-    metadata = table.metadata
+    data = duckdb.sql(f"SELECT * REPLACE ({part} AS part) FROM ({rows.query(end, 1)}) WHERE id >= {first_id}").to_arrow_table()
+
+    # PyIceberg's own writer needs an optional package for most transforms.
+    metadata = table.metadata.model_copy(update={"partition_specs": [UNPARTITIONED_PARTITION_SPEC]})
+    partition = Record(*(field.transform.transform(IntegerType())(part) for field in table.spec().fields))
     with table.transaction() as transaction, transaction.update_snapshot().fast_append() as commit:
         for start in range(0, len(data), rows_per_file):
             for file in _dataframe_to_data_files(metadata, data.slice(start, rows_per_file), table.io):
+                file[PARTITION_FIELD] = partition
                 commit.append_data_file(file)
     return end
 

@@ -64,7 +64,7 @@ def simulate(source, name, maintain, proxy):
         next_id = arrivals.append(catalog.load_table(f"db.{name}"), next_id, ROWS_PER_FILE)
         if run % RUNS_PER_DAY == 0:  # An object cannot be backdated, so the daily search for orphans is made due this way.
             with contextlib.suppress(FileNotFoundError):
-                bucket.delete_file(f"{s3.BUCKET}/{name}/_compactor/last-orphan-search")
+                bucket.delete_file(f"{s3.BUCKET}/{name}/_compactor/hint.json")
 
         before, requests = sizes(), proxy.counters()["requests"]
         cpu = maintain(source, proxy)

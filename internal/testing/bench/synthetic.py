@@ -22,13 +22,15 @@ from pyiceberg.utils.schema_conversion import AvroSchemaConversion
 import rows
 
 EXISTING, ADDED, DELETED = range(3)
+DATA, POSITION_DELETES = range(2)
+FILE_PATH_FIELD = 2147483546  # of position deletes
 NULL, PRESENT, END = b"\0", b"\2", b"\0"  # The branches of an optional value, and the end of an array or map.
 BLOCK_RECORDS = 128  # About 64 kB of manifest entries, the block size of Iceberg Java.
 BOUND_ENCODERS = {"int": struct.Struct("<i").pack, "long": struct.Struct("<q").pack, "double": struct.Struct("<d").pack, "string": str.encode}
 encode_int = BOUND_ENCODERS["int"]
 
 DataFile = collections.namedtuple("DataFile", "path partition rows record")
-Manifest = collections.namedtuple("Manifest", "files rows record")  # The counts exclude deleted entries.
+Manifest = collections.namedtuple("Manifest", "files rows record")  # The counts are of live data files.
 
 
 @functools.lru_cache(maxsize=1 << 16)
@@ -94,7 +96,7 @@ def snapshot_id(sequence):
 class Table:
     """Builds the table db.t. Its columns start with rows.COLUMNS, and it may be partitioned by the first."""
 
-    def __init__(self, directory, width=len(rows.COLUMNS), partitioned=True, location=None):
+    def __init__(self, directory, width=len(rows.COLUMNS), partitioned=True, location=None, transform="identity"):
         random.seed(0)
         self.directory, self.location = directory, location or f"file://{directory}"
         self.created = int(time.time()) - 60 * 86400  # Old enough for every default retention period.
@@ -104,7 +106,8 @@ class Table:
         names = [*rows.COLUMNS, *(f"column_{i}" for i in range(len(rows.COLUMNS), width))]
         fields = [{"id": i, "name": name, "required": False, "type": kind} for i, (name, kind) in enumerate(zip(names, self.types), 1)]
         self.schemas = [{"type": "struct", "schema-id": 0, "fields": fields}]
-        self.spec = [{"source-id": 1, "field-id": 1000, "name": "part", "transform": "identity"}] if partitioned else []
+        name = "part" if transform == "identity" else "derived"
+        self.spec = [{"source-id": 1, "field-id": 1000, "name": name, "transform": transform}] if partitioned else []
 
         partition = StructType(*(NestedField(field["field-id"], field["name"], IntegerType(), required=False) for field in self.spec))
         self._entry_schema = avro_schema(manifest_entry_schema_with_data_file(2, data_file_with_partition(partition, 2)), "manifest_entry")
@@ -131,13 +134,13 @@ class Table:
         os.utime(name, (self.created, self.created))
         return f"{self.location}/{path}"
 
-    def _data_file(self, partition, count, encoded_metrics):
+    def _data_file(self, partition, count, encoded_metrics, content=DATA):
         directory, value = (f"data/part={partition}", PRESENT + long(partition)) if self.spec else ("data", b"")
         path = f"{directory}/00000-0-{random.getrandbits(128):032x}.parquet"
-        record = b"".join((long(0), binary(f"{self.location}/{path}".encode()), binary(b"PARQUET"), value, encoded_metrics))
+        record = b"".join((long(content), binary(f"{self.location}/{path}".encode()), binary(b"PARQUET"), value, encoded_metrics))
         return DataFile(path, partition, count, record)
 
-    def parquet_files(self, query, rows_per_file):
+    def parquet_files(self, query, rows_per_file, partition_of=lambda part: part):
         """Writes the result of rows.query, and yields the files."""
         data = duckdb.sql(query).to_arrow_table()
         data = data.cast(pyarrow.schema(field.with_metadata({"PARQUET:field_id": str(i)}) for i, field in enumerate(data.schema, 1)))
@@ -150,12 +153,12 @@ class Table:
                                         use_dictionary=["part"], metadata_collector=footers)
             content, group = sink.getvalue(), footers[0].row_group(0)
             column_sizes = [group.column(column).total_compressed_size for column in range(len(bounds))]
-            file = self._data_file(bounds[0][0], rows_per_file, metrics(rows.COLUMNS.values(), rows_per_file, len(content), column_sizes, bounds))
+            file = self._data_file(partition_of(bounds[0][0]), rows_per_file, metrics(rows.COLUMNS.values(), rows_per_file, len(content), column_sizes, bounds))
             self.write(file.path, content)
             yield file
 
-    def imaginary_files(self, partitions, size):
-        """Yields a file of about the given size for each partition value, without writing it."""
+    def imaginary_files(self, parts, size, partition_of=lambda part: part):
+        """Yields a file of about the given size for each value of the first column, without writing it."""
         # The statistics repeat too rarely to help compression. Like Iceberg's, they cover at most 100 columns.
         types, marker, variants = self.types[:100], 0x7ABBCCDD, []
         for _ in range(1009):
@@ -164,9 +167,9 @@ class Table:
             bounds = [(marker, marker), *(sorted([random_value(kind), random_value(kind)]) for kind in types[1:])]
             variants.append((count, metrics(types, count, sum(column_sizes), column_sizes, bounds).split(encode_int(marker))))
 
-        for i, partition in enumerate(partitions):
+        for i, part in enumerate(parts):
             count, pieces = variants[i % len(variants)]
-            yield self._data_file(partition, count, encode_int(partition).join(pieces))
+            yield self._data_file(partition_of(part), count, encode_int(part).join(pieces))
 
     def identical_files(self, partitions, size):
         """Yields a file of exactly the given size for each partition value, without writing it."""
@@ -174,14 +177,20 @@ class Table:
         for partition in partitions:
             yield self._data_file(partition, 1, encoded)
 
-    def manifest(self, files, status=ADDED, sequences=None):
+    def imaginary_deletes(self, files):
+        """Yields a position delete file for one row of each data file, without writing it."""
+        for file in files:
+            bound = optional_array([long(FILE_PATH_FIELD) + binary(f"{self.location}/{file.path}".encode())])
+            yield self._data_file(file.partition, 1, long(1) + long(1500) + NULL * 4 + bound * 2 + NULL * 4, POSITION_DELETES)
+
+    def manifest(self, files, status=ADDED, sequences=None, kind=DATA):
         """Writes a manifest for the next commit. Files that it does not add need their sequence numbers."""
         snapshot = long(snapshot_id(self.sequence))
         if status == ADDED:
             prefixes = [long(status) + PRESENT + snapshot + NULL + NULL] * len(files)
         else:
             prefixes = [long(status) + PRESENT + (snapshot if status == DELETED else long(snapshot_id(s))) + (PRESENT + long(s)) * 2 for s in sequences]
-        header = {"avro.schema": self._entry_schema, "schema": json.dumps(self.schemas[-1]), "content": "data",
+        header = {"avro.schema": self._entry_schema, "schema": json.dumps(self.schemas[-1]), "content": "data" if kind == DATA else "deletes",
                   "partition-spec": json.dumps(self.spec), "partition-spec-id": 0}
         content = avro_file(header, [prefix + file.record for prefix, file in zip(prefixes, files)])
         location = self.write(f"metadata/{uuid.uuid4()}-m0.avro", content)
@@ -190,10 +199,10 @@ class Table:
         counts = [total if status == counted else 0 for total in totals for counted in (ADDED, EXISTING, DELETED)]
         no_nulls, no_nans = b"\0", PRESENT + b"\0"
         summary = no_nulls + no_nans + PRESENT + binary(encode_int(min(partitions))) + PRESENT + binary(encode_int(max(partitions)))
-        spec_id, data_content, min_sequence = 0, 0, min(sequences) if status == EXISTING else self.sequence
-        numbers = len(content), spec_id, data_content, self.sequence, min_sequence, snapshot_id(self.sequence), *counts
+        spec_id, min_sequence = 0, min(sequences) if status == EXISTING else self.sequence
+        numbers = len(content), spec_id, kind, self.sequence, min_sequence, snapshot_id(self.sequence), *counts
         record = binary(location.encode()) + b"".join(map(long, numbers)) + optional_array([summary] * len(self.spec)) + NULL
-        return Manifest(0, 0, record) if status == DELETED else Manifest(*totals, record)
+        return Manifest(0, 0, record) if status == DELETED or kind != DATA else Manifest(*totals, record)
 
     def commit(self, manifests, operation="append"):
         snapshot = {"snapshot-id": snapshot_id(self.sequence), "sequence-number": self.sequence}
@@ -208,7 +217,7 @@ class Table:
                         "total-records": str(sum(m.rows for m in manifests)), "total-delete-files": "0"},
         })
 
-    def register(self, source):
+    def register(self, source, name="t"):
         """Writes the metadata file and adds the table to the input's catalog."""
         current = self.snapshots[-1]
         metadata = {
@@ -222,4 +231,4 @@ class Table:
             "snapshot-log": [{key: snapshot[key] for key in ("snapshot-id", "timestamp-ms")} for snapshot in self.snapshots],
         }
         location = self.write(f"metadata/{len(self.snapshots):05}-{uuid.uuid4()}.metadata.json", json.dumps(metadata, separators=",:").encode())
-        source.sql("INSERT INTO iceberg_tables (catalog_name, table_namespace, table_name, metadata_location) VALUES ('bench', 'db', 't', ?)", location)
+        source.sql(f"INSERT INTO iceberg_tables (catalog_name, table_namespace, table_name, metadata_location) VALUES ('bench', 'db', '{name}', ?)", location)
