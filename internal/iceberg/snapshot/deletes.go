@@ -36,10 +36,11 @@ const (
 	vectorScope    = "vector of "
 	fileScope      = "positions in "
 	partitionScope = "positions in partition "
+	noScope        = "positions in no loaded file"
 	equalityScope  = "keys in partition "
 )
 
-func (x *DeleteIndex) add(e *Entry, meta table.Metadata, live map[string]*Entry) error {
+func (x *DeleteIndex) add(e *Entry, meta table.Metadata, s *Snapshot) error {
 	scope := equalityScope + e.Scope()
 	switch {
 	case table.IsDeletionVector(e.File):
@@ -49,8 +50,13 @@ func (x *DeleteIndex) add(e *Entry, meta table.Metadata, live map[string]*Entry)
 		}
 		scope = vectorScope + *ref
 	case e.File.ContentType() == iceberg.EntryContentPosDeletes:
-		if scope = partitionScope + e.Scope(); e.ReferencedFile(live) != "" {
-			scope = fileScope + e.ReferencedFile(live)
+		switch ref := e.ReferencedFile(s.ByPath); {
+		case ref != "":
+			scope = fileScope + ref
+		case len(s.withinBounds(e)) > 0:
+			scope = partitionScope + e.Scope()
+		default:
+			scope = noScope
 		}
 	default:
 		if spec := meta.PartitionSpecByID(e.Spec()); spec != nil && spec.IsUnpartitioned() {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"sort"
 	"time"
 
 	"github.com/apache/iceberg-go"
@@ -37,13 +38,14 @@ type Snapshot struct {
 	// Unused are delete files that apply to no live data file.
 	Unused []iceberg.DataFile
 
-	loader     *Loader
-	upserts    map[int]int64   // last upsert with each previous spec that is still in use, in Unix milliseconds
-	matching   map[string]bool // paths that Select has selected; nil selects all
-	duplicates map[string]bool // paths of data files with several live entries
-	dangling   []*Entry        // delete entries that apply to no live data file
-	shared     map[*Entry]bool // deletes that may apply to a data file that is not in Data
-	unread     unreadManifests
+	loader      *Loader
+	upserts     map[int]int64   // last upsert with each previous spec that is still in use, in Unix milliseconds
+	matching    map[string]bool // paths that Select has selected; nil selects all
+	duplicates  map[string]bool // paths of data files with several live entries
+	dangling    []*Entry        // delete entries that apply to no live data file
+	shared      map[*Entry]bool // deletes that may apply to a data file that is not in Data
+	byPathOrder []*Entry        // see withinBounds
+	unread      unreadManifests
 
 	// These are set only for a batch.
 	manifests   []iceberg.ManifestFile // without those that are pruned
@@ -73,7 +75,7 @@ func New(meta table.Metadata, parsed ...[]*Entry) (*Snapshot, error) {
 	}
 
 	for _, e := range deletes {
-		if err := s.Deletes.add(e, meta, s.ByPath); err != nil {
+		if err := s.Deletes.add(e, meta, s); err != nil {
 			return nil, err
 		}
 	}
@@ -312,16 +314,8 @@ func (s *Snapshot) visitIndexedData(visit func(path manifest.PathHash, partition
 //
 // A delete file is read only if its bounds allow such a reference, and the result is cached.
 func (s *Snapshot) findCrossPartitionDeletes(ctx context.Context, storage iceio.IO, cache *manifestCache) error {
-	if len(s.Deletes.All) == 0 {
-		return nil
-	}
-	scopes := make([]string, len(s.Data))
-	for i, data := range s.Data {
-		scopes[i] = data.Scope()
-	}
-
 	for _, e := range s.Deletes.All {
-		if !e.PartitionWide(s.ByPath) || !s.mayCrossPartitions(e, scopes) {
+		if !e.PartitionWide(s.ByPath) || !s.mayCrossPartitions(e) {
 			continue
 		}
 		referenced, err := cache.referencedFiles(ctx, storage, e.Path())
@@ -346,14 +340,22 @@ func (s *Snapshot) recordReference(e, data *Entry) {
 }
 
 // mayCrossPartitions reports whether a delete file's bounds include a data file of another partition.
-func (s *Snapshot) mayCrossPartitions(e *Entry, scopes []string) bool {
-	deleteScope := e.Scope()
-	for i, data := range s.Data {
-		if scopes[i] != deleteScope && e.Sequence >= data.Sequence && e.mayReference(data.Path()) {
-			return true
-		}
+func (s *Snapshot) mayCrossPartitions(e *Entry) bool {
+	partition := e.partitionID()
+	return slices.ContainsFunc(s.withinBounds(e), func(data *Entry) bool { return e.Sequence >= data.Sequence && data.partitionID() != partition })
+}
+
+// withinBounds returns the data files that the bounds of a position delete file admit.
+func (s *Snapshot) withinBounds(e *Entry) []*Entry {
+	if !e.bounded {
+		return s.Data
 	}
-	return false
+	if s.byPathOrder == nil {
+		s.byPathOrder = slices.SortedFunc(slices.Values(s.Data), func(a, b *Entry) int { return cmp.Compare(a.Path(), b.Path()) })
+	}
+	data := s.byPathOrder
+	data = data[sort.Search(len(data), func(i int) bool { return data[i].Path() >= e.lowPath }):]
+	return data[:sort.Search(len(data), func(i int) bool { return !e.mayReference(data[i].Path()) })]
 }
 
 // findUnused records the delete files that apply to no live data file. No future file can need them,
