@@ -15,6 +15,8 @@ import (
 // slackDays is how late compactor may be. It can postpone expiration and the search for orphans by a day.
 const slackDays = 1
 
+const hintSuffix = "/_compactor/hint.json"
+
 // fileModel tracks the stored files that no table references, by object key.
 type fileModel struct {
 	kept    map[string]string // Files that must stay, with the reason.
@@ -101,7 +103,7 @@ func (s *simulation) audit(run lakeReport, stored map[string]int64) {
 		if isShared && orphans.Limitation == "shared-location" || table.hasFailedCommit {
 			excused = append(excused, view.Prefix)
 		}
-		if !isShared {
+		if hasSearched := orphans.Orphans.NextSearch == ""; hasSearched && !isShared { // A killed run may have searched instead.
 			s.auditDropped(view.Prefix, orphans.Orphans.Dropped, stored)
 		}
 	}
@@ -184,7 +186,7 @@ func (s *simulation) auditGarbage(garbage map[string]int64, excused []string) {
 		s.files.garbage[key] = since
 
 		isExcused := slices.ContainsFunc(excused, func(prefix string) bool { return strings.HasPrefix(key, prefix) })
-		if isExcused || strings.HasSuffix(key, "/_compactor/hint.json") {
+		if isExcused || strings.HasSuffix(key, hintSuffix) {
 			continue
 		}
 		limit := orphanDays

@@ -16,6 +16,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/testing/testenv"
@@ -115,7 +116,8 @@ type stepReport struct {
 	Reason     string
 	Limitation string
 	Orphans    struct {
-		Dropped droppedTables `json:"dropped_tables"`
+		Dropped    droppedTables `json:"dropped_tables"`
+		NextSearch string        `json:"next_search"`
 	}
 }
 
@@ -195,6 +197,17 @@ func (s *simulation) followAdvice(table, step, limitation string) {
 	advice := regexp.MustCompile(`compactor (\w+ \S+ --(?:discard-commit|dropped-table) \S*\w)`).FindStringSubmatch(skipped.Reason)
 	require.NotNil(s.t, advice, skipped.Reason)
 	s.runByHand(strings.Fields(advice[1])...)
+	s.removeHints()
+}
+
+// removeHints keeps an extra run from postponing the work that the audit expects of the day's scheduled run.
+func (s *simulation) removeHints() {
+	for key := range listBucket(s.t, s.lake) {
+		if strings.HasSuffix(key, hintSuffix) {
+			_, err := s3Client(s.lake).DeleteObject(s.t.Context(), &s3.DeleteObjectInput{Bucket: &s.lake.Bucket, Key: &key})
+			require.NoError(s.t, err)
+		}
+	}
 }
 
 // discardCommit settles a failed commit. Compaction must then resume.
@@ -214,6 +227,7 @@ func (s *simulation) loseFile(table *modelTable, kind string) {
 	s.t.Logf("%s loses the %s %s", table.name, kind, key)
 	s.lake.Rename(s.t, key, "lost")
 	defer s.lake.Rename(s.t, "lost", key)
+	defer s.removeHints()
 
 	run, check := s.operator.runSchedule()
 	require.Equal(s.t, exitBroken, check.code, check.output)
