@@ -198,7 +198,7 @@ func predictSteps(ctx context.Context, tgt runner.Target, h *inspect.Health) {
 			v.Fails = err != nil
 			v.Reason = tablename.EscapeAndJoinLines(rep.Reason)
 			v.Notes = rep.Notes
-			v.Unknown = rep.Code == result.NotSearched
+			v.Unknown = st.Name == result.StepOrphans && h.Orphans == nil && rep.Status == outcome.NothingToDo
 			if err != nil {
 				v.Reason = tablename.EscapeAndJoinLines(cmp.Or(rep.Reason, err.Error()))
 			}
@@ -265,7 +265,6 @@ func predictOrphansStep(o *inspect.Orphans) (result.Step, error) {
 	rep := result.Step{Status: outcome.NothingToDo}
 	switch {
 	case o == nil:
-		rep.Code = result.NotSearched
 		rep.Reason = "not checked; use --estimate-orphans to count orphan files"
 	case o.Limitation != "":
 		rep.Status = outcome.Skipped

@@ -37,7 +37,7 @@ func TestExplain_EveryCodeHasASentence(t *testing.T) {
 
 		want := 1
 		switch code {
-		case result.NoSnapshot, result.TableDisabled, result.TableReadOnly, result.StepDisabled, result.TableDropped:
+		case result.NoSnapshot, result.TableDisabled, result.TableReadOnly, result.StepDisabled, result.TableDropped, result.TableUnchanged:
 			want = len(steps)
 		}
 		require.Len(t, sentences, want, "code %d", code)

@@ -67,7 +67,6 @@ const (
 	CleanupIncomplete // Detail has the error
 
 	SearchNotDue
-	NotSearched
 	NoOrphans
 	OrphansPlanned
 	OrphansDeleted
