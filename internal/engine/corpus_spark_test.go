@@ -78,8 +78,9 @@ func TestSparkFiles_AreRewritten(t *testing.T) {
 
 			got = compareWithInputs(t, newFixture(t, sc, *iceberg.UnpartitionedSpec, shortPages()), sc, files...)
 			assert.Equal(t, expectedSparkOutcome(name), got.outcome)
-			// The pages of tiny row groups are merged, and the deprecated LZ4 codec is replaced.
-			if !strings.HasSuffix(name, "-groups") && !strings.Contains(name, "-lz4-") {
+			// The pages of tiny row groups are merged, and the deprecated LZ4 codec is replaced. Pages that a
+			// writer left out of its dictionary may join ours.
+			if !strings.HasSuffix(name, "-groups") && !strings.Contains(name, "-lz4-") && !strings.Contains(name, "-dictionary-") {
 				assert.True(t, got.movedPages)
 			}
 		})

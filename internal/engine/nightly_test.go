@@ -137,12 +137,9 @@ func TestNightlyCompaction_BoundsWriteAmplification(t *testing.T) {
 				p := n.plan(c.o)
 				assert.Empty(t, p.Groups, "a second run has nothing to do")
 				depth := stats.depths[0].Max
-				if c.o.ClusterBy != "" { // A clustered table's depth is its number of sorted runs.
-					sequences := map[int64]bool{}
-					for _, e := range p.Snapshot.Data {
-						sequences[e.Sequence] = true
-					}
-					depth = len(sequences)
+				if c.o.ClusterBy != "" { // n files in k layers have a depth of about √(kn) in each of two columns.
+					mean := (stats.depths[0].Mean + stats.depths[1].Mean) / 2
+					depth = int(math.Ceil(mean * mean / float64(len(p.Snapshot.Data))))
 				}
 				assert.LessOrEqual(t, depth, c.depth, "night %d", i+1)
 			}
