@@ -87,10 +87,11 @@ func (o *Checker) FindOtherTables(ctx context.Context, files *store.FS, tbl *tab
 				continue
 			}
 
-			if p.Versions, err = readHeads(files, other.files); err != nil {
+			var lastWriteMs int64
+			if p.Versions, lastWriteMs, err = readHeads(files, other.files); err != nil {
 				return found, err
 			}
-			if precedes(p.Versions, tbl) {
+			if precedes(p.Versions, lastWriteMs, tbl) {
 				found.Predecessors = append(found.Predecessors, p)
 			} else {
 				sharing = append(sharing, other.newest)
@@ -140,7 +141,7 @@ func separateDirs(tbl *table.Table, other *metadatafile.Header, roots []string) 
 
 // precedes reports whether the versions are of a table that had tbl's location, and was created and last written
 // before tbl's history begins. Maintenance does not count, because it continues on a renamed table.
-func precedes(versions []*metadatafile.Outline, tbl *table.Table) bool {
+func precedes(versions []*metadatafile.Outline, lastWriteMs int64, tbl *table.Table) bool {
 	knownSinceMs := tbl.Metadata().LastUpdatedMillis()
 	for entry := range tbl.Metadata().PreviousFiles() {
 		knownSinceMs = min(knownSinceMs, entry.TimestampMs)
@@ -154,34 +155,40 @@ func precedes(versions []*metadatafile.Outline, tbl *table.Table) bool {
 		if len(v.Log) > 0 {
 			firstMs = v.Log[0].TimestampMs
 		}
-		if tablepath.ParseDir(v.Location) != tablepath.ParseDir(tbl.Location()) || max(firstMs, v.LastWrite().TimestampMs) > knownSinceMs {
+		if tablepath.ParseDir(v.Location) != tablepath.ParseDir(tbl.Location()) || max(firstMs, lastWriteMs) > knownSinceMs {
 			return false
 		}
 	}
 	return len(versions) > 0
 }
 
-// readHeads returns the versions that are in no other version's metadata log. The newest file must come first.
-func readHeads(files *store.FS, objects []store.Object) (heads []*metadatafile.Outline, _ error) {
+// readHeads returns the versions that are in no other version's metadata log, and the time of the last write in Unix
+// milliseconds. The newest file must come first.
+func readHeads(files *store.FS, objects []store.Object) (heads []*metadatafile.Outline, lastWriteMs int64, _ error) {
 	logged := map[uint64]bool{}
 	for _, object := range objects {
-		if logged[VersionKey(object.Path)] {
+		// After a compaction and an expiration, only earlier versions show the last write.
+		isHead := !logged[VersionKey(object.Path)]
+		if !isHead && lastWriteMs > 0 {
 			continue
 		}
 		v, err := metadatafile.ReadOutline(files, object.Path)
 		if err != nil {
-			return nil, err
+			return nil, 0, err
 		}
 		if v == nil {
 			continue
 		}
 
-		heads = append(heads, v)
-		for _, entry := range v.Log {
-			logged[VersionKey(entry.MetadataFile)] = true
+		lastWriteMs = max(lastWriteMs, v.LastWrite().TimestampMs)
+		if isHead {
+			heads = append(heads, v)
+			for _, entry := range v.Log {
+				logged[VersionKey(entry.MetadataFile)] = true
+			}
 		}
 	}
-	return heads, nil
+	return heads, lastWriteMs, nil
 }
 
 // listedTable holds the metadata files that one table has in a directory, newest first.
