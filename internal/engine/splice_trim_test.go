@@ -89,7 +89,7 @@ func TestSplice_CopiesPagesWithoutDeletes(t *testing.T) {
 		for _, positions := range c.deleteSets {
 			t.Run(fmt.Sprintf("%s-%d", name, len(positions)), func(t *testing.T) {
 				t.Parallel()
-				e := newFixture(t, pagedSchema(), *iceberg.UnpartitionedSpec, nil)
+				e := newFixture(t, pagedSchema(), *iceberg.UnpartitionedSpec, iceberg.Properties{table.ParquetCompressionKey: "uncompressed"})
 				e.addPagedSeries(0, pagedRows, c.props...)
 				e.addPagedSeries(pagedRows, 100, c.props...)
 
