@@ -31,7 +31,7 @@ func hasTag(f snapshot.File, tag string) bool {
 type clusteredRun struct {
 	files []snapshot.File
 	bytes int64
-	// coverage is the share of the partition's key space that the files cover. It is 1 for a complete layer and for an
+	// coverage is the fraction of the partition's key space that the files cover. It is 1 for a complete layer and for an
 	// unclustered file. A file that a copy-on-write update has replaced covers as little as before.
 	coverage float64
 }
@@ -73,7 +73,7 @@ func clusteredRuns(files []snapshot.File, tag string) (runs []*clusteredRun) {
 	return runs
 }
 
-// relativeWidths returns for each file the share of all files whose middle lies within its bounds in one column. It
+// relativeWidths returns for each file the fraction of all files whose middle lies within its bounds in one column. It
 // works on the ranks of the bounds, so neither the type nor the distribution of the values matters.
 func relativeWidths(files []snapshot.File, column int) []float64 {
 	var bounds []string

@@ -23,16 +23,16 @@ type SampledFile struct {
 	Ranges   []rowsort.Range // of each column
 }
 
-// Thresholds of Observe. Each is a share of the pairs of files, weighted by their rows.
+// Thresholds of Observe. Each is a fraction of the pairs of files, weighted by their rows.
 const (
-	// maxOverlapping is the share that may overlap in an ordered column. It is reached when about 30% of the rows
+	// maxOverlapping is the fraction that may overlap in an ordered column. It is reached when about 30% of the rows
 	// are in files that span all others.
 	maxOverlapping = 0.5
 	// maxOverlappingKeys replaces it for a key, if no other column has an order.
 	maxOverlappingKeys = 0.8
-	// minInArrivalOrder is the share of the disjoint pairs in which a growing column is higher in the newer file.
+	// minInArrivalOrder is the fraction of the disjoint pairs in which a growing column is higher in the newer file.
 	minInArrivalOrder = 0.9
-	// maxSeparatedElsewhere is the share of the overlapping pairs that another column may tell apart.
+	// maxSeparatedElsewhere is the fraction of the overlapping pairs that another column may tell apart.
 	maxSeparatedElsewhere = 0.25
 )
 
@@ -59,7 +59,7 @@ func (s Sample) Observe() (column int, found bool) {
 	return column, best != unordered && !s.isClustered(column)
 }
 
-// judge returns the preference for a column, and the share of the pairs that overlap in it.
+// judge returns the preference for a column, and the fraction of the pairs that overlap in it.
 func (s Sample) judge(c int) (preference int, overlap float64) {
 	var all, overlapping, rising, falling float64
 	for older, newer := range s.pairs() {

@@ -58,11 +58,11 @@ class Reader:
         env = s3.client_env("") | {"PATH": os.environ["PATH"]}
         self.process = subprocess.Popen(READERS[self.engine], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=env)
 
-    def measure(self, proxy, metadata, answers):
-        """Runs and checks the queries that answers has results for. Returns their mean Cost, or STOPPED."""
+    def measure(self, proxy, metadata, expected):
+        """Runs and checks the queries that are the keys of expected. Returns their mean Cost, or STOPPED."""
         before = proxy.counters()
         cpu = 0
-        for query, answer in answers.items():
+        for query, result in expected.items():
             print(proxy.url.removeprefix("http://"), metadata, query, file=self.process.stdin, flush=True)
             response = self.process.stdout.readline()
             if not response:
@@ -71,15 +71,15 @@ class Reader:
                 return STOPPED
 
             count, total, seconds = response.split()
-            expect(f"result of {self.engine} for {query} in {metadata}", (int(count), decimal.Decimal(total)), answer)
+            expect(f"result of {self.engine} for {query} in {metadata}", (int(count), decimal.Decimal(total)), result)
             cpu += float(seconds)
 
         after = proxy.counters()
         totals = 1000 * cpu, (after["bytes"] - before["bytes"]) / 2**20, after["requests"] - before["requests"]
-        return Cost(*(total / len(answers) for total in totals))
+        return Cost(*(total / len(expected) for total in totals))
 
 
-def expected_answers(db):
+def expected_results(db):
     """Computes the results from the source data. The lookups are spread evenly over the keys."""
     (scan,) = db.sql("SELECT count(*), sum(o_totalprice) FROM final WHERE o_orderdate >= '1993-01-01'").fetchall()
     ((step,),) = db.sql(f"SELECT count(*) // {LOOKUPS} FROM final").fetchall()
@@ -120,7 +120,7 @@ def run_workload(name, variants, readers):
     workload = workloads.WORKLOADS[name]
     with workload.rows() as db:
         source = harness.Input(f"queries-{name}-{workloads.SIZE}", write_baselines, workload, db)
-        queries = expected_answers(db)
+        queries = expected_results(db)
 
     with s3.minio(source) as address, s3.Proxy(address, "-latency", "0s") as proxy:
         ours = write_with_compactor(source, workload, address) if {"compactor", "quiet"} & set(variants) else {}
