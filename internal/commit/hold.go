@@ -44,6 +44,7 @@ func newHold(ctx context.Context, claim Claim, log zerolog.Logger, onLoss func(c
 	stopWatchingLoss := context.AfterFunc(claimCtx, func() { onLoss(context.Cause(claimCtx)) })
 	h.release = sync.OnceValue(func() time.Duration {
 		stopWatchingLoss()
+		log.Debug().Msg("releasing the claim")
 		if err := claim.Release(ctx); err != nil {
 			log.Warn().Err(err).Msg("cannot release the claim")
 		}

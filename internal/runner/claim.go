@@ -42,6 +42,7 @@ func (r *Runner) acquire(ctx context.Context, key claim.Key, task *progress.Task
 	timeout, shortened := r.claimTimeout(ignoreDeadline)
 
 	task.SetActivity("waiting for the claim")
+	log.Debug().Msg("acquiring the claim")
 	holder := ""
 	logged := false
 	held, err := r.Claimer.Acquire(ctx, key, claim.AcquireOptions{
