@@ -10,7 +10,7 @@ if [ ! -e "$state" ]; then
 	exit
 fi
 kill "$(sed -n 's/^  "pid": \([0-9]*\),$/\1/p' "$state")" 2>/dev/null || true
-while "$cache/bin/testenv-$(id -u)" show "$state" >/dev/null 2>&1; do
+while "$devenv" show "$state" >/dev/null 2>&1; do
 	sleep 0.1
 done
 # A clean shutdown removes the state file. After a crash, keep the log for debugging.

@@ -10,22 +10,18 @@ set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 
 "$root/scripts/setup.sh" test
-mkdir -p "$cache/bin"
-# Concurrent runs of this script share the devenv binary, so replace it with an atomic rename.
-program=$cache/bin/testenv-$(id -u)
-(cd "$root" && go build -o "$program.$$" ./internal/testing/testenv/cmd/devenv)
-mv "$program.$$" "$program"
+build_devenv
 
 state=${1:-$dev_state}
 [[ $state == /* ]] || state=$PWD/$state
-if "$program" show "$state" 2>/dev/null; then
+if "$devenv" show "$state" 2>/dev/null; then
 	exit
 fi
 rm -f "$state"
 umask 077
 # Job control gives the servers their own process group, so they outlive Ctrl-C and the terminal.
 set -m
-nohup "$program" serve "$state" "${2:-0}" >"$state.log" 2>&1 </dev/null &
+nohup "$devenv" serve "$state" "${2:-0}" >"$state.log" 2>&1 </dev/null &
 set +m
 until [ -e "$state" ]; do
 	if ! kill -0 $! 2>/dev/null; then
@@ -34,4 +30,4 @@ until [ -e "$state" ]; do
 	fi
 	sleep 0.1
 done
-"$program" show "$state"
+"$devenv" show "$state"

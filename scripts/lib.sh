@@ -69,6 +69,7 @@ gotestsum=$cache/gotestsum-$gotestsum_version/gotestsum
 actionlint=$cache/actionlint-$actionlint_version/actionlint
 shellcheck=$cache/shellcheck-$shellcheck_version/bin/shellcheck
 hatchling=$cache/hatchling-$hatchling_version
+devenv=$cache/bin/testenv-$(id -u)
 java_home=$cache/java-$java_version/lib/jvm
 
 kube_apiserver=$cache/kubernetes-server-$kubernetes_version/bin/kube-apiserver
@@ -86,3 +87,14 @@ die() {
 	log "${0##*/}: $*"
 	exit 1
 }
+
+# build_devenv builds the command that runs the servers. Concurrent runs use the same file, so it is
+# replaced with an atomic rename.
+build_devenv() {
+	mkdir -p "${devenv%/*}"
+	(cd "$root" && go build -buildvcs=false -o "$devenv.$$" ./internal/testing/testenv/cmd/devenv)
+	mv "$devenv.$$" "$devenv"
+}
+
+# demo_packages prints the cache entry of the bakery demo's packages, which depend on the Python version.
+demo_packages() { python3 -c 'import sys; print("demo-" + sys.implementation.cache_tag)'; }

@@ -1,8 +1,9 @@
 // Command devenv runs PostgreSQL, MinIO and the reference catalog for tests and local
-// development. scripts/dev-up.sh calls it:
+// development. scripts/dev-up.sh and scripts/demo-bakery.sh call it:
 //
-//	devenv serve STATE OWNER  run until SIGTERM or SIGINT, or until PID OWNER exits (0 for none)
-//	devenv show STATE         print the connection settings of the running servers
+//	devenv serve STATE OWNER      run until SIGTERM or SIGINT, or until PID OWNER exits (0 for none)
+//	devenv show STATE             print the connection settings of the running servers
+//	devenv exec NODES COMMAND...  run, with NODES PostgreSQL servers, until COMMAND exits
 package main
 
 import (
@@ -42,8 +43,20 @@ func run(args []string, out io.Writer) error {
 		ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 		defer stop()
 		return testenv.Serve(ctx, args[1], owner)
+	case len(args) >= 3 && args[0] == "exec":
+		nodes, err := strconv.Atoi(args[1])
+		if err != nil {
+			return fmt.Errorf("parse number of nodes: %w", err)
+		}
+		ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP, syscall.SIGQUIT)
+		defer stop()
+		err = testenv.Exec(ctx, nodes, args[2:])
+		if ctx.Err() != nil {
+			return errors.New("interrupted; the servers are stopped")
+		}
+		return err
 	default:
-		return errors.New("usage: devenv serve STATE OWNER, or devenv show STATE")
+		return errors.New("usage: devenv serve STATE OWNER, devenv show STATE, or devenv exec NODES COMMAND")
 	}
 }
 
