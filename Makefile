@@ -7,13 +7,16 @@ export CGO_ENABLED := 0
 # The linters already run vet. go test would run it again over all dependencies.
 export GOFLAGS := -vet=off $(GOFLAGS)
 
-.PHONY: help demo build check lint shellcheck deploy-check docs-check docs pictures guards soak audit smoke test-short test test-integration test-long interop fuzz model coldfront bench setup dev-up dev-down clean
+.PHONY: help demo demo-bakery build check lint shellcheck deploy-check docs-check docs pictures guards soak audit smoke test-short test test-integration test-long interop fuzz model coldfront bench setup dev-up dev-down clean
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 demo: build ## Build compactor and run the demo on a local table (needs only Go)
 	bin/compactor demo
+
+demo-bakery: build ## Run two DuckDB writers with and without the claim (needs no root)
+	@scripts/demo-bakery.sh bin/compactor bin/bakery.svg
 
 .PHONY: install image
 PREFIX ?= $(if $(filter 0,$(shell id -u)),/usr/local,$(HOME)/.local)
@@ -57,10 +60,11 @@ docs-check: ## Check that the docs are complete and up to date
 	go test -tags interop ./cmd/compactor -run '^TestDocs|^TestDoc(Blocks|Links|Index)|^TestRunbook'
 	go test -tags interop ./internal/config -run '^TestReferenceIsCurrent$$'
 
-pictures: ## Regenerate the README images
+pictures: build ## Regenerate the README images
 	@scripts/setup.sh test
 	@scripts/setup.sh integration
 	go test -tags pictures,interop ./cmd/compactor -run '^TestPictures$$' -count 1
+	scripts/demo-bakery.sh bin/compactor docs/images/bakery.svg
 
 docs: ## Regenerate the reference documentation
 	go test -tags interop ./cmd/compactor -run '^TestDocs' -update
