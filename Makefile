@@ -29,7 +29,7 @@ install: $(if $(shell command -v go),build) ## Install compactor and its complet
 	scripts/package.sh install bin/compactor "$(DESTDIR)$(prefix)"
 	@[[ -n "$(DESTDIR)" || :$$PATH: == *":$(prefix)/bin:"* ]] || echo "Add $(prefix)/bin to PATH to run compactor."
 
-IMAGE ?= compactor:$(shell sed -n 's/^appVersion: //p' configs/helm/compactor/Chart.yaml)
+IMAGE ?= compactor:$(shell echo "$$(<internal/version/VERSION)")
 CONTAINER_ENGINE ?= $(notdir $(shell command -v docker || command -v podman))
 
 image: ## Build the container image IMAGE with Docker or Podman

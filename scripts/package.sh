@@ -5,7 +5,7 @@
 #
 #   scripts/package.sh install BINARY PREFIX
 #   scripts/package.sh archive BINARY FILE.tar.gz
-#   scripts/package.sh wheel BINARY OS/ARCH MODULE_VERSION DIR
+#   scripts/package.sh wheel BINARY OS/ARCH DIR
 set -euo pipefail
 # shellcheck source=scripts/lib.sh
 . "$(dirname "$0")/lib.sh"
@@ -42,26 +42,13 @@ archive() {
 		"$tar" -cf - --format=ustar --owner=0 --group=0 --numeric-owner --mtime=2000-01-01T00:00Z -T -) | gzip -n >"$file"
 }
 
-# python_version converts a Go module version to PEP 440. Hatchling normalizes the spelling.
-python_version() {
-	local release='^v([0-9]+\.[0-9]+\.[0-9]+)'
-	if [[ $1 =~ $release(-(alpha|beta|rc)\.?[0-9]+)?(\+dirty)?$ ]]; then
-		echo "${1#v}"
-	elif [[ $1 =~ $release-(.*\.)?([0-9]{14})-(.+)$ ]]; then # An untagged commit: its time and hash.
-		echo "${BASH_REMATCH[1]}.dev${BASH_REMATCH[3]}+g${BASH_REMATCH[4]/+/.}"
-	elif [[ $1 =~ $release-(.+)$ ]]; then # A prerelease name that PEP 440 lacks.
-		echo "${BASH_REMATCH[1]}.dev0+${BASH_REMATCH[2]/+/.}"
-	else # A build without version control information.
-		echo 0.0.0.dev0
-	fi
-}
-
 wheel() {
-	local binary=$1 platform=$2 version=$3 dir=$4 tag
+	local binary=$1 platform=$2 dir=$3 tag
 	# The binary is static, so it runs with glibc and musl. Go 1.26 needs macOS 12.
 	case $platform in
 	linux/amd64) tag=manylinux2014_x86_64.musllinux_1_1_x86_64 ;;
 	linux/arm64) tag=manylinux2014_aarch64.musllinux_1_1_aarch64 ;;
+	darwin/amd64) tag=macosx_12_0_x86_64 ;;
 	darwin/arm64) tag=macosx_12_0_arm64 ;;
 	*)
 		log "skipping the wheel for $platform, which has no platform tag"
@@ -75,16 +62,16 @@ wheel() {
 	staging=$(mktemp -d)
 	trap 'rm -rf "$staging"' EXIT
 	install -m 755 "$binary" "$staging/compactor"
-	install -m 644 "$root/LICENSE" "$root"/scripts/wheel/{pyproject.toml,hatch_build.py} "$staging"
+	install -m 644 "$root/LICENSE" "$root/internal/version/VERSION" "$root"/scripts/wheel/{pyproject.toml,hatch_build.py} "$staging"
 
 	# The archive's fixed time also makes the wheel reproducible.
-	(cd "$staging" && SOURCE_DATE_EPOCH=946684800 WHEEL_VERSION=$(python_version "$version") WHEEL_PLATFORM=$tag \
+	(cd "$staging" && SOURCE_DATE_EPOCH=946684800 WHEEL_PLATFORM=$tag \
 		PYTHONPATH=$hatchling python3 -m hatchling build --target wheel --directory "$dir")
 }
 
 case $#:${1:-} in
 3:install) install_tree "$2" "$3" ;;
 3:archive) archive "$2" "$3" ;;
-5:wheel) wheel "$2" "$3" "$4" "$5" ;;
-*) die "usage: scripts/package.sh install BINARY PREFIX, archive BINARY FILE.tar.gz, or wheel BINARY OS/ARCH MODULE_VERSION DIR" ;;
+4:wheel) wheel "$2" "$3" "$4" ;;
+*) die "usage: scripts/package.sh install BINARY PREFIX, archive BINARY FILE.tar.gz, or wheel BINARY OS/ARCH DIR" ;;
 esac

@@ -11,7 +11,7 @@ set -euo pipefail
 mkdir -p "$1"
 out=$(cd "$1" && pwd)
 shift
-[ "$#" -gt 0 ] || set -- linux/amd64 linux/arm64 darwin/arm64
+[ "$#" -gt 0 ] || set -- linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
 cd "$root"
 export GOTOOLCHAIN=go$go_version
 scripts/setup.sh release
@@ -22,8 +22,7 @@ for platform in "$@"; do
 		go build -trimpath -buildvcs=auto -ldflags '-s -w' -o "$out/$name" ./cmd/compactor
 	go run "github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@$cyclonedx_version" bin -json -noserial -notimestamp -output "$out/$name.cdx.json" "$out/$name"
 	scripts/package.sh archive "$out/$name" "$out/$name.tar.gz"
-	version=$(go version -m "$out/$name" | awk '$1 == "mod" { print $3 }')
-	scripts/package.sh wheel "$out/$name" "$platform" "$version" "$out"
+	scripts/package.sh wheel "$out/$name" "$platform" "$out"
 	rm "$out/$name"
 done
 cd "$out"

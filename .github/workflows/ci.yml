@@ -35,6 +35,16 @@ jobs:
         run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - name: Test
         run: .ci/run
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-go@v5
+        with:
+          go-version: "1.26.8"
+      - name: Test
+        run: make test-short
   image:
     runs-on: ubuntu-24.04
     timeout-minutes: 30

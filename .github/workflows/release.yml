@@ -3,13 +3,21 @@
 name: release
 on:
   push:
-    tags: ["v[0-9]+.[0-9]+.[0-9]+*"]
+    tags: ["v[0-9]+.[0-9]+.[0-9]+"]
 permissions:
   contents: read
 env:
   IMAGE: ghcr.io/${{ github.repository }}
 jobs:
+  tag:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    steps:
+      - uses: actions/checkout@v4
+      - name: Compare the tag with the version in the source
+        run: echo "${GITHUB_REF_NAME#v}" | diff - internal/version/VERSION
   ci:
+    needs: [tag]
     uses: ./.github/workflows/ci.yml
   smoke: # Includes the audit.
     uses: ./.github/workflows/smoke.yml

@@ -26,12 +26,18 @@ func TestDocs(t *testing.T) {
 	want := string(raw)
 	want = replaceSection(t, want, "exit codes", exitCodeTable())
 	want = replaceSection(t, want, "flags", flagReference())
+	requireGenerated(t, commandsDoc, want)
+}
 
+// requireGenerated checks the content of a generated file. With -update, it writes the file first.
+func requireGenerated(t *testing.T, path, want string) {
+	t.Helper()
 	if *update {
-		require.NoError(t, os.WriteFile(commandsDoc, []byte(want), 0o600))
-		return
+		require.NoError(t, os.WriteFile(path, []byte(want), 0o644))
 	}
-	require.Equal(t, want, string(raw), "docs/reference/commands.md is out of date: run `make docs`")
+	raw, err := os.ReadFile(path)
+	require.NoError(t, err)
+	require.Equal(t, want, string(raw), "%s is out of date: run `make docs`", path)
 }
 
 // replaceSection replaces the content between the markers of a generated section.
@@ -122,14 +128,7 @@ const metricsDoc = "../../docs/reference/metrics.md"
 
 // TestDocs_Metrics checks that docs/reference/metrics.md matches the metric definitions.
 func TestDocs_Metrics(t *testing.T) {
-	want := metricsReference()
-	if *update {
-		require.NoError(t, os.WriteFile(metricsDoc, []byte(want), 0o600))
-	}
-
-	raw, err := os.ReadFile(metricsDoc)
-	require.NoError(t, err)
-	require.Equal(t, want, string(raw), "docs/reference/metrics.md is out of date: run `make docs`")
+	requireGenerated(t, metricsDoc, metricsReference())
 }
 
 // metricsReference renders docs/reference/metrics.md.

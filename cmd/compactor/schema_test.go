@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"os"
 	"reflect"
 	"strings"
 	"sync"
@@ -51,13 +50,7 @@ func TestDocs_JSONSchemas(t *testing.T) {
 	} {
 		var b bytes.Buffer
 		require.NoError(t, write(&b))
-		if *update {
-			require.NoError(t, os.WriteFile(path, b.Bytes(), 0o600))
-		}
-
-		raw, err := os.ReadFile(path)
-		require.NoError(t, err)
-		require.Equal(t, b.String(), string(raw), "%s is not current: run `make docs`", path)
+		requireGenerated(t, path, b.String())
 	}
 }
 

@@ -2,15 +2,22 @@
 package version
 
 import (
+	_ "embed"
 	"fmt"
+	"runtime"
 	"runtime/debug"
 	"slices"
 	"strings"
 )
 
+// release is the only definition of the version. The Makefile and the scripts read the same file.
+//
+//go:embed VERSION
+var release string
+
 // Info describes a build.
 type Info struct {
-	Version   string            `json:"version"` // module version, or "devel"
+	Version   string            `json:"version"` // the latest release in the source, as MAJOR.MINOR.PATCH
 	Commit    string            `json:"commit"`  // VCS revision, with "-dirty" for changed files; may be empty
 	Time      string            `json:"time"`    // RFC 3339 time of the commit; may be empty
 	Go        string            `json:"go"`
@@ -27,21 +34,12 @@ func reportedModules() []string {
 	}
 }
 
-// Get reads the build information that the Go linker put into the binary.
+// Get returns the version, with the build information that the Go linker put into the binary.
 func Get() Info {
+	info := Info{Version: strings.TrimSpace(release), Go: runtime.Version(), Libraries: map[string]string{}}
 	bi, ok := debug.ReadBuildInfo()
 	if !ok {
-		return Info{Version: "unknown"}
-	}
-
-	info := Info{Version: bi.Main.Version, Go: bi.GoVersion, Libraries: map[string]string{}}
-	for _, dep := range bi.Deps {
-		if dep.Path == "compactor" { // The main module is a program that uses the public packages.
-			info.Version = dep.Version
-		}
-	}
-	if info.Version == "" || info.Version == "(devel)" {
-		info.Version = "devel"
+		return info
 	}
 
 	dirty := false

@@ -52,15 +52,16 @@ func TestWorkflows_UseTheReleaseCompiler(t *testing.T) {
 func TestRelease_WaitsForTestsAndAudit(t *testing.T) {
 	var release struct {
 		Jobs map[string]struct {
-			Uses  string
-			Needs []string
+			Uses        string
+			Needs       []string
+			Permissions map[string]string
 		}
 	}
 	require.NoError(t, yaml.Unmarshal([]byte(readFile(t, ".github/workflows/release.yml")), &release))
 
 	publishers := 0
 	for name, job := range release.Jobs {
-		if job.Uses != "" {
+		if len(job.Permissions) == 0 { // The workflow's default is read-only.
 			continue
 		}
 		publishers++

@@ -59,7 +59,7 @@ func TestChart_Defaults(t *testing.T) {
 	require.Equal(t, []string{"check", "--all"}, jobs[1].Spec.JobTemplate.Spec.Template.Spec.Containers[0].Args)
 	require.Equal(t, "compactor-hourly", jobs[0].Name)
 	c := jobs[0].Spec.JobTemplate.Spec.Template.Spec.Containers[0]
-	require.Equal(t, "compactor:0.1.0", c.Image)
+	require.Equal(t, "compactor:"+releaseVersion(t), c.Image)
 	require.Equal(t, "compactor", c.EnvFrom[0].SecretRef.Name)
 	require.Len(t, ofType[*networkingv1.NetworkPolicy](all), 1)
 }

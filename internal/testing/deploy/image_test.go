@@ -2,7 +2,6 @@ package deploy
 
 import (
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -43,9 +42,6 @@ func TestDockerfile(t *testing.T) {
 
 func TestMakeImage_SelectsEngine(t *testing.T) {
 	path := t.TempDir()
-	sed, err := exec.LookPath("sed")
-	require.NoError(t, err)
-	require.NoError(t, os.Symlink(sed, filepath.Join(path, "sed")))
 	dryRun := func() (int, string) {
 		return runCommand(t, []string{"PATH=" + path}, "make", "-C", root, "--dry-run", "image")
 	}

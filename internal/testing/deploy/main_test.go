@@ -24,6 +24,11 @@ func readFile(t *testing.T, elem ...string) string {
 	return string(raw)
 }
 
+func releaseVersion(t *testing.T) string {
+	t.Helper()
+	return strings.TrimSpace(readFile(t, "internal/version/VERSION"))
+}
+
 // runCommand runs a command and returns its exit code and combined output.
 func runCommand(t *testing.T, env []string, name string, args ...string) (int, string) {
 	t.Helper()

@@ -12,10 +12,10 @@ import (
 )
 
 // buildWheel packages a binary and returns the path of the wheel.
-func buildWheel(t *testing.T, binary, platform, version string) string {
+func buildWheel(t *testing.T, binary, platform string) string {
 	t.Helper()
 	dir := t.TempDir()
-	mustRun(t, root+"/scripts/package.sh", "wheel", binary, platform, version, dir)
+	mustRun(t, root+"/scripts/package.sh", "wheel", binary, platform, dir)
 	files, err := filepath.Glob(dir + "/*")
 	require.NoError(t, err)
 	require.Len(t, files, 1)
@@ -32,14 +32,14 @@ func hashFile(t *testing.T, path string) [sha256.Size]byte {
 func TestWheel_InstallsWithoutGo(t *testing.T) {
 	binary, err := buildBinary()
 	require.NoError(t, err)
-	wheel := buildWheel(t, binary, runtime.GOOS+"/"+runtime.GOARCH, "v0.1.0")
+	wheel := buildWheel(t, binary, runtime.GOOS+"/"+runtime.GOARCH)
 
 	venv := t.TempDir()
 	mustRun(t, "python3", "-m", "venv", venv)
 	path := "PATH=" + venv + "/bin"
 	mustRun(t, "env", "-i", path, "pip", "install", "--no-index", "--no-cache-dir", wheel)
 
-	require.Equal(t, mustRun(t, binary, "version"), mustRun(t, "env", "-i", path, "compactor", "version"))
+	require.Contains(t, mustRun(t, "env", "-i", path, "compactor", "version"), "compactor "+releaseVersion(t)+" ")
 	require.Equal(t, hashFile(t, binary), hashFile(t, venv+"/bin/compactor"), "the command must not be a launcher")
 }
 
@@ -48,29 +48,19 @@ func TestWheel_NamesVersionAndPlatform(t *testing.T) {
 	for platform, tag := range map[string]string{
 		"linux/amd64":  "manylinux2014_x86_64.musllinux_1_1_x86_64",
 		"linux/arm64":  "manylinux2014_aarch64.musllinux_1_1_aarch64",
+		"darwin/amd64": "macosx_12_0_x86_64",
 		"darwin/arm64": "macosx_12_0_arm64",
 	} {
-		require.Equal(t, "compactor-0.1.0-py3-none-"+tag+".whl", filepath.Base(buildWheel(t, binary, platform, "v0.1.0")))
-	}
-
-	for module, python := range map[string]string{
-		"v0.1.0+dirty":                               "0.1.0+dirty",
-		"v0.1.0-rc.1":                                "0.1.0rc1",
-		"v0.1.0-preview":                             "0.1.0.dev0+preview",
-		"v0.0.0-20260102030405-0123456789ab":         "0.0.0.dev20260102030405+g0123456789ab",
-		"v0.1.1-0.20260102030405-0123456789ab+dirty": "0.1.1.dev20260102030405+g0123456789ab.dirty",
-		"(devel)":                                    "0.0.0.dev0",
-	} {
-		require.Contains(t, buildWheel(t, binary, "linux/amd64", module), "/compactor-"+python+"-py3-")
+		require.Equal(t, "compactor-"+releaseVersion(t)+"-py3-none-"+tag+".whl", filepath.Base(buildWheel(t, binary, platform)))
 	}
 }
 
 func TestWheel_IsReproducible(t *testing.T) {
 	binary := tempFile(t, "#!/bin/sh\n")
-	first := buildWheel(t, binary, "linux/amd64", "v0.1.0")
+	first := buildWheel(t, binary, "linux/amd64")
 
 	require.NoError(t, os.Chtimes(binary, time.Time{}, time.Now().Add(-time.Hour)))
 	t.Setenv("TZ", "Asia/Tokyo")
 	t.Setenv("SOURCE_DATE_EPOCH", "1700000000")
-	require.Equal(t, hashFile(t, first), hashFile(t, buildWheel(t, binary, "linux/amd64", "v0.1.0")))
+	require.Equal(t, hashFile(t, first), hashFile(t, buildWheel(t, binary, "linux/amd64")))
 }
