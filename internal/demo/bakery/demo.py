@@ -25,13 +25,14 @@ INITIAL_BATCHES = range(INSERTS, INSERTS + 6)
 KILLED_BATCH = INSERTS_PER_WRITER // 2
 
 # Durations in seconds.
-LONGEST_WRITER_PAUSE = 1
-COMPACTOR_PAUSE = 2
+LONGEST_WRITER_PAUSE = 0.5
+COMPACTOR_PAUSE = 1
 HANG = 2
 RESTART_DELAY = 2
 
-# The events that compactor's log messages stand for.
-COMPACTOR_EVENTS = {"acquiring the claim": "waiting", "claim acquired": "working", "releasing the claim": "idle"}
+# The events that compactor's log messages stand for. Claim mode "none" logs the same messages.
+EVENTS_WITHOUT_CLAIM = {"claim acquired": "writing", "releasing the claim": "idle"}
+EVENTS_WITH_CLAIM = {"acquiring the claim": "waiting", "claim acquired": "holding", "releasing the claim": "idle"}
 
 
 class Failure(Exception):
@@ -137,16 +138,16 @@ class Experiment:
 
     def compact(self):
         environment = lake.compactor_environment(lake.NODES[-1] if self.claimed else None)
+        events = EVENTS_WITH_CLAIM if self.claimed else EVENTS_WITHOUT_CLAIM
         for record in run_compactor(self.binary, ["compact", self.table], environment):
-            kind = COMPACTOR_EVENTS.get(record["message"])
-            if kind and (self.claimed or kind != "waiting"):
+            if kind := events.get(record["message"]):
                 self.timeline.add(COMPACTOR, kind, dateutil.parser.isoparse(record["time"]).timestamp())
 
     def count(self, source):
         return self.duck.execute(f"SELECT count(*) FROM {source}").fetchone()[0]
 
     def failed_inserts(self):
-        return len(self.timeline.marks("conflict"))
+        return len(self.timeline.find("conflict"))
 
     def verify(self):
         """Raises Failure unless the rows are those of the committed inserts, and the claim has done its job."""
@@ -155,14 +156,16 @@ class Experiment:
         unexpected = self.count(f"(FROM lake.{self.table} EXCEPT ALL {expected})")
         if missing or unexpected:
             raise Failure(f"{self.table} lacks {missing:,} committed rows, and has {unexpected:,} unexpected rows")
-        if not self.timeline.marks("committed", [COMPACTOR]):
+        if not self.timeline.find("committed", [COMPACTOR]):
             raise Failure(f"compactor has not compacted {self.table}")
         if not self.claimed:
             return
 
+        if not self.timeline.spans("holding", [COMPACTOR]):
+            raise Failure("compactor has committed without logging a claim")
         if self.failed_inserts():
             raise Failure(f"{self.failed_inserts()} inserts failed although they held the claim")
-        for first, second in itertools.pairwise(self.timeline.spans("working")):
+        for first, second in itertools.pairwise(self.timeline.spans("holding")):
             if second.start < first.end:
                 raise Failure(f"{first.actor} and {second.actor} both held the claim after {second.start:.1f} s")
 
@@ -174,14 +177,14 @@ class Experiment:
             "Inserts lost to conflicts": f"{self.failed_inserts()} of {INSERTS}",
             "Longest wait of a writer": f"{max(waits):.1f} s" if waits else "none",
             "Rows, all verified": f"{self.count('lake.' + self.table):,}",
-            "Compactions": len(self.timeline.marks("committed", [COMPACTOR])),
+            "Compactions": len(self.timeline.find("committed", [COMPACTOR])),
             "Data files inserted": len(self.committed),
             "Data files left": files,
         }
 
     def describe_kill(self):
-        (kill,) = self.timeline.marks("killed")
-        successor = next(span for span in self.timeline.spans("working") if span.start > kill.time)
+        (kill,) = self.timeline.find("killed")
+        successor = next(span for span in self.timeline.spans("holding") if span.start > kill.time)
         return (f"{kill.actor} hung for {HANG} s with the claim, and was killed with SIGKILL. {successor.actor}\n"
                 f"held the claim {successor.start - kill.time:.1f} s later. {kill.actor} restarted and repeated its insert.")
 

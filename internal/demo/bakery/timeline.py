@@ -1,4 +1,4 @@
-"""Records who waited, worked and committed, and draws it as text and as a picture."""
+"""Records who waited, held the claim and committed, and draws it as text and as a picture."""
 import collections
 import itertools
 import time
@@ -14,8 +14,9 @@ ACTORS = (*WRITERS, COMPACTOR)
 Style = collections.namedtuple("Style", "label character color marker", defaults=[None])
 # A state lasts until the actor's next state, or until it is "idle".
 STATES = {
-    "waiting": Style("waits for the claim", ".", "#f2cc60"),
-    "working": Style("writes", "=", "#8cb8f8"),
+    "writing": Style("writes without the claim", "-", "#d0d7de"),
+    "waiting": Style("waits", ".", "#f2cc60"),
+    "holding": Style("holds the claim", "=", "#8cb8f8"),
 }
 # A mark is an instant. In text, later kinds cover earlier ones.
 MARKS = {
@@ -40,7 +41,7 @@ class Timeline:
     def duration(self):
         return max(event.time for event in self.events)
 
-    def marks(self, kind, actors=ACTORS):
+    def find(self, kind, actors=ACTORS):
         return [event for event in self.events if event.kind == kind and event.actor in actors]
 
     def spans(self, state, actors=ACTORS):
@@ -62,12 +63,13 @@ def draw_text(timeline, width=66):
             for i in range(column(span.start), column(span.end) + 1):
                 rows[span.actor][i] = style.character
     for kind, style in MARKS.items():
-        for event in timeline.marks(kind):
+        for event in timeline.find(kind):
             rows[event.actor][column(event.time)] = style.character
 
     lines = [f"{actor:<10}|{''.join(row)}|" for actor, row in rows.items()]
     lines.append(f"{'':<10}0{timeline.duration():>{width - 1}.0f} s")
-    lines.append("   ".join(f"{style.character} {style.label}" for style in (STATES | MARKS).values()))
+    legend = [f"{style.character} {style.label}" for kind, style in (STATES | MARKS).items() if timeline.find(kind)]
+    lines.append(f"{'':<10}{'   '.join(legend)}")
     return "\n".join("  " + line for line in lines)
 
 
@@ -83,7 +85,7 @@ def draw_picture(timelines, path):
                 bars = [(span.start, span.end - span.start) for span in timeline.spans(state, [actor])]
                 panel.broken_barh(bars, (y - 0.32, 0.64), facecolor=style.color)
             for kind, style in MARKS.items():
-                times = [event.time for event in timeline.marks(kind, [actor])]
+                times = [event.time for event in timeline.find(kind, [actor])]
                 panel.plot(times, [y] * len(times), style.marker, color=style.color)
         panel.set_title(title, loc="left", fontweight="bold")
         panel.set_yticks(range(len(ACTORS)), ACTORS)

@@ -31,6 +31,7 @@ def claim(dsn, table):
         report("waiting")
         sql.execute("CALL bakery.acquire(%s, 'DuckDB', NULL, interval '2 min')", [key])
         (ticket,) = sql.fetchone()
+        report("holding")
 
         def renew():
             sql.execute("SELECT bakery.keep(%s)", [ticket])
@@ -41,9 +42,14 @@ def claim(dsn, table):
         sql.execute("SELECT bakery.release(%s, %s)", [key, ticket])
 
 
+@contextlib.contextmanager
+def no_claim():
+    report("writing")
+    yield lambda: None
+
+
 def insert(duck, table, renew, batch, hang):
     """Inserts a batch. With hang, it stops just before the commit, and waits to be killed."""
-    report("working")
     duck.begin()
     duck.execute(f"INSERT INTO lake.demo.{table} {lake.rows([batch])}")
     if hang:
@@ -65,7 +71,7 @@ def main(table, node=None):
     duck = lake.connect()
     report("ready")
     for line in sys.stdin:
-        held = claim(lake.NODES[int(node)], table) if node else contextlib.nullcontext(lambda: None)
+        held = claim(lake.NODES[int(node)], table) if node else no_claim()
         with held as renew:
             insert(duck, table, renew, **json.loads(line))
         report("ready")
