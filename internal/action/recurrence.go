@@ -7,6 +7,7 @@ import (
 	"compactor/internal/commit"
 	"compactor/internal/iceberg/filter"
 	"compactor/internal/iceberg/snapshot"
+	"compactor/internal/parallel"
 	"compactor/internal/planner"
 	"compactor/internal/result"
 	"compactor/internal/runner"
@@ -70,6 +71,8 @@ const cheapEntries = 1000
 
 // findCold implements runner.Step.FindCold for a compaction.
 func findCold(ctx context.Context, t runner.Target, rep result.Step) (cold *snapshot.Cold, err error) {
+	defer parallel.Recover(&err) // It reads manifests after the step, outside the runner's recovery.
+
 	// With a condition or a limit on the files, the compaction may have left work in any manifest.
 	p, head := t.Policy.Compact, t.Table.CurrentSnapshot()
 	if head == nil || p.Where != "" || p.MaxFilesToRewrite > 0 && rep.Groups > 0 {
