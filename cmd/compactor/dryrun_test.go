@@ -205,7 +205,8 @@ func TestDryRun_AllSteps(t *testing.T) {
 
 	start := f.withoutPostgres()
 	before := f.objects()
-	dry := f.dryRun("run", "--min-input-files", "2").steps(t)
+	f.env["COMPACTOR_DEFAULTS_COMPACT_MIN_INPUT_FILES"] = "2"
+	dry := f.dryRun("run").steps(t)
 	require.Len(t, dry, 5)
 	require.Equal(t, "nothing-to-do", dry[1].Status)
 	require.Len(t, dry[0].Plan.Groups, 1)
@@ -215,7 +216,7 @@ func TestDryRun_AllSteps(t *testing.T) {
 	require.Contains(t, dry[4].Reason, "may change after compact")
 
 	start()
-	r := f.runOnTable("run", "--min-input-files", "2")
+	r := f.runOnTable("run")
 	require.Equal(t, 0, r.code, r.stdout+r.stderr)
 	steps := r.steps(t)
 	require.Len(t, steps, 5)

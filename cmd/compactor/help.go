@@ -91,12 +91,7 @@ func (p *helpPage) writeMain(app *cli.App) {
 		if i == 0 || cmd.Category != app.Commands[i-1].Category {
 			p.add("", cmd.Category+":")
 		}
-		if len(cmd.Subcommands) == 0 {
-			p.writeSummary(cmd.Name)
-		}
-		for _, sub := range cmd.Subcommands {
-			p.writeSummary(cmd.Name, sub.Name)
-		}
+		p.writeSummary(cmd.Name)
 	}
 
 	p.add("", "Help topics:")
@@ -164,8 +159,8 @@ func (p *helpPage) writeIntro(text helpText, usage string) {
 	}
 }
 
-func (p *helpPage) writeSummary(path ...string) {
-	p.writeEntry("  "+strings.Join(path, " "), helpTextFor(path...).summary, commandIndent)
+func (p *helpPage) writeSummary(name string) {
+	p.writeEntry("  "+name, helpTextFor(name).summary, commandIndent)
 }
 
 // documentedFlag is implemented by all of urfave/cli's flag types.

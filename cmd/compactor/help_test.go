@@ -65,8 +65,9 @@ func TestHelp_ListsEveryCommand(t *testing.T) {
 	require.NotContains(t, mainPage, "target-size-mb")
 
 	for _, name := range commandNames() {
-		require.Contains(t, mainPage, "\n  "+name+" ")
-		if parent, sub, ok := strings.Cut(name, " "); ok {
+		parent, sub, ok := strings.Cut(name, " ")
+		require.Equal(t, 1, strings.Count(mainPage, "\n  "+parent+" "), name)
+		if ok {
 			require.Contains(t, mustRunCLI(t, parent, "-h"), "\n  "+sub+" ")
 		}
 

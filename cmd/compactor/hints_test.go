@@ -86,6 +86,8 @@ var (
 	mentionedFlag = regexp.MustCompile(`(?:^|[\s(])--([a-z][a-z0-9-]*)`)
 	// namedCommand matches the text before a flag that is part of a printed command.
 	namedCommand = regexp.MustCompile(`.*\b(compactor|aws) ([a-z0-9]+(?: [a-z]+)?)[^;,()\n]*$`)
+	// namedStep matches the text before a flag that is attributed to compact, as in "compact --rewrite-all".
+	namedStep = regexp.MustCompile(`\bcompact (?:with )?--(?:[^;,()\n]* --)?$`)
 	// namedKey matches the text before a flag that is only an alternative to a configuration key.
 	namedKey = regexp.MustCompile(`[a-z]\.[a-z0-9_]+(?: \(|, )--$`)
 )
@@ -135,6 +137,10 @@ func intendedCommands(t *testing.T, flags map[string][]string, file, before stri
 		case flags[word] != nil:
 			return []string{word}
 		}
+	}
+
+	if namedStep.MatchString(before) {
+		return []string{"compact"}
 	}
 
 	for prefix := file; prefix != ""; prefix = prefix[:len(prefix)-1] {

@@ -42,7 +42,9 @@ func TestMaxDuration_DefersRemainingWork(t *testing.T) {
 	})
 
 	size := tabletest.LargestFileSize(t, f.load())
-	r := f.compactor("run", "--config", f.config, "-o", "json", "--max-duration", "1h", "--target-file-size", itoa(10*size), "--min-file-size", itoa(2*size),
+	f.env["COMPACTOR_DEFAULTS_COMPACT_TARGET_FILE_SIZE"] = itoa(10 * size)
+	f.env["COMPACTOR_DEFAULTS_COMPACT_MIN_FILE_SIZE"] = itoa(2 * size)
+	r := f.compactor("run", "--config", f.config, "-o", "json", "--max-duration", "1h",
 		"--max-hold", "1ms", "--max-concurrent-file-group-rewrites", "1", f.name(), strings.Join(second, "."))
 	require.Equal(t, 0, r.code, r.stderr)
 

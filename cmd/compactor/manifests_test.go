@@ -169,14 +169,15 @@ func TestRun_ExecutesStepsInOrder(t *testing.T) {
 	rows := tabletest.Rows(t, tbl)
 	f.writeConfig("advisory", "defaults:\n  expire: {enabled: true, older_than: 0s}\n  orphans: {enabled: true}\n")
 
-	dry := f.runOnTable("run", "--min-input-files", "2", "--dry-run").steps(t)
+	f.env["COMPACTOR_DEFAULTS_COMPACT_MIN_INPUT_FILES"] = "2"
+	dry := f.runOnTable("run", "--dry-run").steps(t)
 	require.Equal(t, []string{"compact", "manifests", "statistics", "expire", "orphans"}, []string{dry[0].Step, dry[1].Step, dry[2].Step, dry[3].Step, dry[4].Step})
 	require.NotContains(t, dry[0].Reason, "may change after")
 	require.Contains(t, dry[1].Reason, "may change after compact")
 	require.Contains(t, dry[3].Reason, "may change after compact")
 	require.Zero(t, f.commitCount())
 
-	r := f.runOnTable("run", "--min-input-files", "2")
+	r := f.runOnTable("run")
 	require.Equal(t, 0, r.code, r.stdout+r.stderr)
 	steps := r.steps(t)
 	require.Equal(t, "done", steps[0].Status)
@@ -185,7 +186,7 @@ func TestRun_ExecutesStepsInOrder(t *testing.T) {
 	require.Len(t, snapshotIDs(f.load()), 1)
 	f.requireOnlyLiveObjects()
 
-	for _, st := range f.runOnTable("run", "--min-input-files", "2").steps(t) {
+	for _, st := range f.runOnTable("run").steps(t) {
 		require.Equal(t, "nothing-to-do", st.Status, st.Step)
 	}
 }
@@ -202,7 +203,8 @@ func TestRun_StopsAfterConflict(t *testing.T) {
 		Action: testenv.RespondWithoutForward(409, `{"error":{"message":"conflict","type":"CommitFailedException","code":409}}`),
 	})
 
-	r := f.runOnTable("run", "--min-input-files", "2")
+	f.env["COMPACTOR_DEFAULTS_COMPACT_MIN_INPUT_FILES"] = "2"
+	r := f.runOnTable("run")
 	require.Equal(t, 4, r.code, r.stdout+r.stderr)
 	require.Len(t, r.steps(t), 1)
 	require.Equal(t, 1, f.commitCount())

@@ -163,11 +163,10 @@ func runMatrixSteps(t *testing.T, f *fixture, version int, deletes bool) {
 
 	tabletest.Append(t, f.load(), matrixRows(next)) // Compaction alone leaves the statistics current.
 	f.addOrphanFile()
-	claimScope := "commit"
-	if version == 2 {
-		claimScope = "work"
+	if version != 2 {
+		f.env["COMPACTOR_DEFAULTS_COMPACT_CLAIM_SCOPE"] = "commit"
 	}
-	requireDone([]string{"compact", "statistics", "expire", "orphans"}, "run", "--claim-scope", claimScope)
+	requireDone([]string{"compact", "statistics", "expire", "orphans"}, "run")
 
 	if f.mode != claim.ModeNone {
 		r := f.compactor("claim", "status", "--config", f.config, f.name())

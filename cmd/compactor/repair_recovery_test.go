@@ -109,7 +109,9 @@ func (r *recovery) requireWorking(want []string) {
 	r.t.Helper()
 	require.Equal(r.t, want, r.read())
 	r.requireExit(0, "check --read-data db.t")
-	r.requireExit(0, "run db.t --min-input-files 2 --min-partition-idle 0s")
+	r.env["COMPACTOR_DEFAULTS_COMPACT_MIN_INPUT_FILES"] = "2"
+	r.env["COMPACTOR_DEFAULTS_COMPACT_MIN_PARTITION_IDLE"] = "0s"
+	r.requireExit(0, "run db.t")
 	require.Equal(r.t, want, r.read())
 
 	r.requireExit(0, "expire db.t --older-than 0s --dry-run")

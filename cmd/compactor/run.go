@@ -3,26 +3,61 @@ package main
 import (
 	"slices"
 
+	"github.com/dustin/go-humanize/english"
 	"github.com/urfave/cli/v2"
 
 	"compactor/cmd/compactor/internal/cmdline"
 	"compactor/cmd/compactor/internal/session"
+	"compactor/internal/outcome"
 	"compactor/pkg/maintenance"
 )
 
 func runCommand(env cmdline.Env) *cli.Command {
 	return tableCommand(env, &cli.Command{
-		Name:  "run",
-		Flags: slices.Concat(compactFlags(), []cli.Flag{cmdline.MaxDeletesFlag()}, cmdline.BuildFlags([]cmdline.KeyFlag{overrideDeleteDisabledFlag()}, cmdline.TablesCategory)),
+		Name:         "run",
+		Flags:        append(cmdline.BuildFlags(runKeyFlags(), ""), verifyFlag(), cmdline.DryRunFlag(), cmdline.MaxDeletesFlag()),
+		OnUsageError: onRunUsageError,
 	}, parseRun)
 }
 
 func parseRun(c *cli.Context, tables maintenance.Tables) (session.Job, error) {
-	o, err := compactOptions(c)
+	o := maintenance.CompactOptions{Verify: cmdline.Bool(c, "verify")}
 	return session.Job{
-		Options: session.Options{KeyFlags: append(compactKeyFlags(), overrideDeleteDisabledFlag())},
+		Options: session.Options{KeyFlags: runKeyFlags()},
 		Run:     func(s *session.Session) (maintenance.Report, error) { return s.Maintainer().Run(c.Context, tables, o) },
-	}, err
+	}, nil
+}
+
+// onRunUsageError names the command and the setting that replace a step's flag, which run does not have.
+func onRunUsageError(c *cli.Context, err error, isSubcommand bool) error {
+	name := cmdline.UnknownFlag(err)
+	var commands, keys []string
+	for _, step := range []struct {
+		name  string
+		flags []cmdline.KeyFlag
+	}{
+		{"compact", append(compactKeyFlags(), cmdline.KeyFlag{Flag: "rewrite-deletes", Key: "defaults.compact.rewrite_deletes"})},
+		{"manifests", manifestsKeyFlags()},
+		{"statistics", statisticsKeyFlags()},
+		{"expire", expireKeyFlags()},
+		{"orphans", append(orphanKeyFlags(), cmdline.KeyFlag{Flag: olderThanFlag, Key: "defaults.orphans.older_than"})},
+	} {
+		if name == step.name {
+			return outcome.Usagef("run has no --%s: use compactor %[1]s, or set defaults.%[1]s.enabled; see compactor help policy", name)
+		}
+		for i, flag := range cmdline.BuildFlags(step.flags, "") {
+			if slices.Contains(flag.Names(), name) {
+				commands = append(commands, step.name)
+				keys = append(keys, step.flags[i].Key)
+			}
+		}
+	}
+
+	if len(commands) == 0 {
+		return cmdline.OnUsageError(c, err, isSubcommand)
+	}
+	return outcome.Usagef("run has no --%s: pass it to compactor %s, or set %s; see compactor help policy",
+		name, english.WordSeries(commands, "or"), english.WordSeries(slices.Compact(keys), "or"))
 }
 
 // jobParser reads the flags of a command that changes tables.

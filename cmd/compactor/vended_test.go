@@ -215,7 +215,8 @@ func TestRemoteSigning_EveryStep(t *testing.T) {
 	f.unsetS3Credentials()
 	f.writeConfig(string(f.mode), "defaults: {expire: {enabled: true, older_than: 0s}, orphans: {enabled: true}}")
 
-	r := f.runOnTable("run", "--min-input-files", "2")
+	f.env["COMPACTOR_DEFAULTS_COMPACT_MIN_INPUT_FILES"] = "2"
+	r := f.runOnTable("run")
 	require.Equal(t, 0, r.code, r.stdout+r.stderr)
 	steps := r.steps(t)
 	require.Len(t, steps, 5)

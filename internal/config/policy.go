@@ -36,7 +36,8 @@ func (c *Config) disabledBy(table string, props map[string]string) (disabled boo
 
 // PolicyFor returns the effective policy of namespace.table. In order of precedence, values come from
 // flags, the environment, matching table entries (last first), table properties, the file's defaults
-// section and built-in defaults. Invalid properties are ignored; CheckTable reports them.
+// section and built-in defaults. A flag that enables a step counts as a default. Invalid properties are
+// ignored; CheckTable reports them.
 func (c *Config) PolicyFor(table string, props map[string]string) Policy {
 	p, _, _ := c.resolve(table, props)
 	return p
@@ -107,6 +108,8 @@ func (c *Config) resolve(table string, props map[string]string) (Policy, map[str
 		switch {
 		case o.Kind == FromEnvironment && owner.retainsMore(k, p):
 			o = Origin{} // A variable applies to the whole catalog, so it yields like any default.
+		case o.Kind == FromFlag && enablesStep(&p, k.name):
+			o = Origin{Name: "from " + o.String()} // A table can opt out of the step.
 		case o.Kind == FromFlag, o.Kind == FromServer, o.Kind == FromFile && c.Format == FormatColdFront: // ColdFront fixes its settings.
 			delete(owner.Set, k.name)
 			invalid = slices.DeleteFunc(invalid, func(v Violation) bool { return v.Key == k.name })
@@ -122,6 +125,27 @@ func (c *Config) resolve(table string, props map[string]string) (Policy, map[str
 		}
 	}
 	return p, origins, invalid
+}
+
+// enablesStep reports whether a key is the switch of a step, and is true in p.
+func enablesStep(p *Policy, key string) bool {
+	return strings.HasSuffix(key, ".enabled") && formatValue(fieldOf(p, key)) == "true"
+}
+
+// OptOut describes the table property or tables entry that disables a step for a table, or returns "".
+func (c *Config) OptOut(table string, props map[string]string, step string) string {
+	key := step + ".enabled"
+	decisive, _ := policyOfProperties(props)
+	for _, t := range c.Tables {
+		if _, set := t.Set[key]; set && c.Matches(t.Match, table) {
+			decisive = t
+		}
+	}
+
+	if origin, set := decisive.Set[key]; set && !enablesStep(&decisive.Policy, key) {
+		return origin.String()
+	}
+	return ""
 }
 
 // policyOfProperties returns the valid settings in a table's properties, and the invalid ones.

@@ -248,5 +248,5 @@ func checkPolicy(v *Violations, prefix string, p Policy, origins map[string]Orig
 	rejectIf(c.SortOrder != "" && c.ClusterBy != "", keyClusterBy, "%q cannot be combined with sort_order %q", c.ClusterBy, c.SortOrder)
 	rejectIf(c.Strategy == "binpack" && c.SortOrder+c.ClusterBy != "", keyStrategy, "binpack cannot be combined with sort_order or cluster_by")
 	rejectIf(c.Strategy == "sort" && c.ClusterBy != "", keyStrategy, "sort cannot be combined with cluster_by")
-	rejectIf(slices.Contains([]string{"zorder", "hilbert"}, c.Strategy) && c.ClusterBy == "", keyStrategy, "%s needs columns: cluster_by in the file, or --cluster-by", c.Strategy)
+	rejectIf(slices.Contains([]string{"zorder", "hilbert"}, c.Strategy) && c.ClusterBy == "", keyStrategy, "%s needs columns: cluster_by in the file, or compact --cluster-by", c.Strategy)
 }

@@ -83,7 +83,7 @@ func TestOverlap_Reasons(t *testing.T) {
 		o      planner.Options
 		reason string
 	}{
-		{planner.Options{}, "all data files are between 1 B and 1.0 GiB (--min-file-size, --max-file-size)"},
+		{planner.Options{}, "all data files are between 1 B and 1.0 GiB (compact --min-file-size and --max-file-size)"},
 		{planner.Options{SortBy: "id", MaxOverlap: 6}, depth + "the limit is 6"},
 		{planner.Options{SortBy: "id"}, depth + "overlap is ignored because max_overlap is 0"},
 		{planner.Options{ClusterBy: "id", MaxOverlap: 6}, "a clustered table is merged when its files form more than 6 layers"},

@@ -79,7 +79,7 @@ func (r *grouper) run() error {
 	if len(p.Groups) == 0 {
 		p.Reason = r.emptyReason(mostCandidates, active)
 		if found > 0 {
-			p.Reason = fmt.Sprintf("no group is worth rewriting within the limit of %s (--max-files-to-rewrite)", textfmt.Count(r.options.MaxFiles, "data file"))
+			p.Reason = fmt.Sprintf("no group is worth rewriting within the limit of %s (compact --max-files-to-rewrite)", textfmt.Count(r.options.MaxFiles, "data file"))
 		}
 	}
 	return nil

@@ -123,7 +123,7 @@ func (s *overlapSelector) explain(depths []sortorder.Depth) string {
 	case maxDepth <= allowed:
 		fmt.Fprintf(&msg, "; the limit is %d", allowed)
 	case depths[0].Unknown > 0 && s.sorting.ID == table.UnsortedSortOrderID:
-		fmt.Fprintf(&msg, "; the limit is %d, but files without bounds may already be sorted: use --rewrite-all if they are not", allowed)
+		fmt.Fprintf(&msg, "; the limit is %d, but files without bounds may already be sorted: use compact --rewrite-all if they are not", allowed)
 	default:
 		fmt.Fprintf(&msg, "; the limit is %d, but sorting again would not reduce the overlap", allowed)
 	}

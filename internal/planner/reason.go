@@ -38,18 +38,18 @@ func (r *grouper) emptyReason(mostCandidates, active int) string {
 	case p.Snapshot.IsPartial():
 		return fmt.Sprintf("no group is worth rewriting among %d of %d data files; the others are planned once a day", len(p.Snapshot.Data), p.Live.Files)
 	case active > 0:
-		return fmt.Sprintf("skipped %s written to in the last %s (--min-partition-idle); a write counts as no older than the oldest snapshot",
+		return fmt.Sprintf("skipped %s written to in the last %s (compact --min-partition-idle); a write counts as no older than the oldest snapshot",
 			textfmt.Count(active, "active partition"), o.MinPartitionIdle)
 	case p.Postponed.Files > 0:
-		reason = fmt.Sprintf("no partition has %d or more small files of similar size (--min-input-files, or --rewrite-all)", minFiles)
+		reason = fmt.Sprintf("no partition has %d or more small files of similar size (compact --min-input-files or --rewrite-all)", minFiles)
 	case mostCandidates == 0 && o.Where != "":
 		return fmt.Sprintf("no file to rewrite among the %d of %d that may match %q", p.Snapshot.CountMatching(), p.Live.Files, o.Where)
 	case mostCandidates == 0:
-		reason = fmt.Sprintf("all data files are between %s and %s (--min-file-size, --max-file-size)", textfmt.Bytes(o.MinFileSize), textfmt.Bytes(o.MaxFileSize))
+		reason = fmt.Sprintf("all data files are between %s and %s (compact --min-file-size and --max-file-size)", textfmt.Bytes(o.MinFileSize), textfmt.Bytes(o.MaxFileSize))
 	case mostCandidates >= minFiles:
-		reason = "merging the small files would not leave fewer files (--target-file-size)"
+		reason = "merging the small files would not leave fewer files (compact --target-file-size)"
 	default:
-		reason = fmt.Sprintf("no partition has %d or more small files to merge (--min-input-files); the most is %d", minFiles, mostCandidates)
+		reason = fmt.Sprintf("no partition has %d or more small files to merge (compact --min-input-files); the most is %d", minFiles, mostCandidates)
 	}
 	return reason + r.explainDeletes() + r.explainPartitions() + r.overlaps.explain(p.Overlap(r.tbl).Depths())
 }
@@ -63,7 +63,7 @@ func (r *grouper) explainDeletes() string {
 
 	// Rounding up could make the ratio appear to reach the threshold.
 	percent := max(math.Floor(1000*ratio+1e-9)/10, 0.1)
-	return fmt.Sprintf("; up to %g%% of a file's rows are deleted, and the threshold is %.4g%% (--delete-ratio-threshold)", percent, 100*threshold)
+	return fmt.Sprintf("; up to %g%% of a file's rows are deleted, and the threshold is %.4g%% (compact --delete-ratio-threshold)", percent, 100*threshold)
 }
 
 func (r *grouper) explainPartitions() string {

@@ -9,12 +9,12 @@ import (
 
 func TestPlan_ReasonNamesNearestThreshold(t *testing.T) {
 	tbl := newTestTable(t, *iceberg.UnpartitionedSpec, nil)
-	assert.Equal(t, "no partition has 5 or more small files to merge (--min-input-files); the most is 3",
+	assert.Equal(t, "no partition has 5 or more small files to merge (compact --min-input-files); the most is 3",
 		planEntries(t, tbl, dataEntries(t, tbl, mib, mib, mib), Options{}).Reason)
 
 	// The data file has 1,000 rows.
 	entries := append(dataEntries(t, tbl, 512*mib), equalityEntry(t, "keys", 250, 9))
-	assert.Contains(t, planEntries(t, tbl, entries, Options{}).Reason, "; up to 25% of a file's rows are deleted, and the threshold is 30% (--delete-ratio-threshold)")
+	assert.Contains(t, planEntries(t, tbl, entries, Options{}).Reason, "; up to 25% of a file's rows are deleted, and the threshold is 30% (compact --delete-ratio-threshold)")
 
 	r := newReplay(t, false)
 	r.commit(0)

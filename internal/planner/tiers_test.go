@@ -43,7 +43,7 @@ func TestTiers_PostponeLargeFile(t *testing.T) {
 
 	_, p = newReplayWithLargeFile(t, 4).plan()
 	assert.Empty(t, p.Groups)
-	assert.Equal(t, "no partition has 5 or more small files of similar size (--min-input-files, or --rewrite-all)", p.Reason)
+	assert.Equal(t, "no partition has 5 or more small files of similar size (compact --min-input-files or --rewrite-all)", p.Reason)
 
 	r.options.RewriteAll = true
 	assert.Equal(t, 6, r.run())

@@ -91,7 +91,7 @@ func conversionAdvice(s result.Step) string {
 		return ""
 	}
 	return cost + " until its data files are rewritten; " +
-		"--rewrite-deletes would replace them with one or two position delete files, but can fail Spark streams and a concurrent MERGE"
+		"compact.rewrite_deletes (compact --rewrite-deletes) would replace them with one or two position delete files, but can fail Spark streams and a concurrent MERGE"
 }
 
 func postponedClause(s result.Step) string {

@@ -54,8 +54,10 @@ func reasonOf(s result.Step, err error) string {
 		return "the table has no snapshot"
 	case s.Code == result.TableUnchanged:
 		return s.Detail + " (unchanged since " + s.UnchangedSince.Format(time.RFC3339) + ")"
+	case s.Code == result.StepDisabled:
+		return disabledReason(s)
 	case notStartedReason(s.Code) != "":
-		return notStartedReason(s.Code) + reclaimableClause(s)
+		return notStartedReason(s.Code)
 	case s.Manifests != nil:
 		return manifestsReason(s)
 	case s.Statistics != nil:

@@ -25,11 +25,31 @@ func notStartedReason(code result.Code) string {
 	}
 }
 
-func reclaimableClause(s result.Step) string {
-	if s.ReclaimableBytes == 0 {
-		return ""
+// disabledReason names the setting with which a table opts out of a step, or else the flag that enables the step.
+func disabledReason(s result.Step) string {
+	reason := notStartedReason(s.Code)
+	if s.Detail != "" {
+		reason += " (" + s.Detail + ")"
 	}
-	return fmt.Sprintf("; it would free about %s: set %s.enabled (see compactor help policy)", textfmt.Bytes(s.ReclaimableBytes), s.Step)
+	if s.ReclaimableBytes > 0 {
+		reason += "; it would free about " + textfmt.Bytes(s.ReclaimableBytes)
+	}
+	if s.Detail == "" && (s.Step == result.StepExpire || s.Step == result.StepOrphans) {
+		reason += "; enable it with run --" + s.Step
+	}
+	return reason
+}
+
+// reclaimableByFlag returns the bytes that run --expire would free, which excludes the tables that opt out.
+func reclaimableByFlag(r result.Run) (bytes int64) {
+	for _, t := range r.Tables {
+		for _, s := range t.Steps {
+			if s.Detail == "" {
+				bytes += s.ReclaimableBytes
+			}
+		}
+	}
+	return bytes
 }
 
 // Deferred returns the reason of a step that ended with err because the run has reached a limit.

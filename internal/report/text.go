@@ -36,8 +36,8 @@ func Write(w io.Writer, r result.Run, opts TextOptions) error {
 	}
 
 	blocks := formatTables(r.Tables, opts)
-	if bytes := r.CountTotals().ReclaimableBytes; bytes > 0 && len(r.Tables) > 1 && !opts.Quiet {
-		advice := "about " + textfmt.Bytes(bytes) + ", if you set expire.enabled (see compactor help policy)"
+	if bytes := reclaimableByFlag(r); bytes > 0 && len(r.Tables) > 1 && !opts.Quiet {
+		advice := "about " + textfmt.Bytes(bytes) + ", with run --expire"
 		blocks = append(blocks, hangingIndent("Reclaimable: ", advice, opts.Width))
 	}
 	if left := describeWorkLeft(r.CountWorkLeft()); left != "" {

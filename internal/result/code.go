@@ -26,7 +26,7 @@ const (
 	NoSnapshot
 	TableDisabled
 	TableReadOnly
-	StepDisabled
+	StepDisabled // Detail names the setting if the table opts out
 	TableDropped
 	TableUnchanged // Detail has the reason of the earlier run
 

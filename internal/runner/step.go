@@ -36,8 +36,11 @@ func (t Target) Disabled(st Step) (_ result.Step, disabled bool) {
 
 	rep := notStarted(st, code)
 	rep.Branch = branchview.Label(t.viewFor(st))
-	if code == result.StepDisabled && st.Reclaimable != nil {
-		rep.ReclaimableBytes = st.Reclaimable(t)
+	if code == result.StepDisabled {
+		rep.Detail = t.Runner.Config.OptOut(policyName(t.Table.Identifier()), t.Table.Properties(), st.Name)
+		if st.Reclaimable != nil {
+			rep.ReclaimableBytes = st.Reclaimable(t)
+		}
 		_ = report.Explain(&rep, "", nil) // It returns no error of its own.
 	}
 	return rep, true

@@ -37,7 +37,8 @@ type Config struct {
 	//	tables:
 	//	  - {match: "staging.*", disabled: true}
 	//
-	// It may also set the keys of Spark and of the fields below. Leave out those of the catalog, the object store,
+	// The two enabled keys have the effect of the command's --expire and --orphans.
+	// YAML may also set the keys of Spark and of the fields below. Leave out those of the catalog, the object store,
 	// the claimer and metrics: they are validated, but not used.
 	YAML string
 

@@ -184,7 +184,7 @@ func (o *Overlap) TruncationNotes(outputs []iceberg.DataFile) (notes []string) {
 
 		if shared {
 			notes = append(notes, fmt.Sprintf("values of %s share a prefix that fills their truncate(%d) bounds, so queries cannot skip files by it: "+
-				"set the table property %s to truncate(%d) or full, then sort with --rewrite-all", key.Name, length, property.MetricsColumnPrefix+key.Name, 4*length))
+				"set the table property %s to truncate(%d) or full, then sort with compact --rewrite-all", key.Name, length, property.MetricsColumnPrefix+key.Name, 4*length))
 		}
 	}
 	return notes

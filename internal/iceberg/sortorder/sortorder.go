@@ -112,7 +112,7 @@ func Resolve(tbl *table.Table, o Request) (Sorting, string) {
 		}
 		return Sorting{Order: rowsort.NewCurveOrder(curve, order)}, ""
 	case o.Strategy == StrategyZOrder, o.Strategy == StrategyHilbert:
-		return Sorting{}, fmt.Sprintf("strategy %s: no columns to cluster by were given (--cluster-by)", o.Strategy)
+		return Sorting{}, fmt.Sprintf("strategy %s: no columns to cluster by were given (compact --cluster-by)", o.Strategy)
 	case requested != "":
 		if order, err = rowsort.Parse(requested, schema); err != nil {
 			return Sorting{}, fmt.Sprintf("sort by %q: %v", requested, err)
@@ -122,7 +122,7 @@ func Resolve(tbl *table.Table, o Request) (Sorting, string) {
 			return Sorting{}, fmt.Sprintf("sort order %d: %v; strategy binpack rewrites the files unsorted", tableOrder.OrderID(), err)
 		}
 	case o.Strategy == StrategySort:
-		return Sorting{}, "strategy sort: the table has no sort order; specify one with --sort-order"
+		return Sorting{}, "strategy sort: the table has no sort order; specify one with compact --sort-order"
 	default:
 		return Sorting{}, ""
 	}

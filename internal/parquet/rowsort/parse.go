@@ -113,7 +113,7 @@ var zorderCall = regexp.MustCompile(`(?i)^\s*zorder\s*\(`)
 
 func parseKeys(input string) ([]column, error) {
 	if zorderCall.MatchString(input) {
-		return nil, errors.New("zorder is not a sort transform: use --strategy zorder --cluster-by COLUMNS")
+		return nil, errors.New("zorder is not a sort transform: use compact --strategy zorder --cluster-by COLUMNS")
 	}
 
 	tree, err := orderParser.ParseString("", input)

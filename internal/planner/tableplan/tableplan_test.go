@@ -60,8 +60,8 @@ func TestPlan_FileSelection(t *testing.T) {
 		"unknown column":        {o: planner.Options{Where: "q = 'z'"}, reason: `where "q = 'z'": character 1: the table has no column q`},
 		"smallest first":        {o: planner.Options{JobOrder: planner.OrderFilesAsc}, want: []string{"p=a:3", "p=b:4", "p=c:5"}},
 		"file limit":            {o: planner.Options{MaxFiles: 7}, want: []string{"p=c:5", "p=b:2"}},
-		"file limit too low":    {o: planner.Options{MaxFiles: 1}, reason: "no group is worth rewriting within the limit of 1 data file (--max-files-to-rewrite)"},
-		"active partitions":     {o: planner.Options{MinPartitionIdle: time.Hour}, reason: "skipped 3 active partitions written to in the last 1h0m0s (--min-partition-idle); a write counts as no older than the oldest snapshot"},
+		"file limit too low":    {o: planner.Options{MaxFiles: 1}, reason: "no group is worth rewriting within the limit of 1 data file (compact --max-files-to-rewrite)"},
+		"active partitions":     {o: planner.Options{MinPartitionIdle: time.Hour}, reason: "skipped 3 active partitions written to in the last 1h0m0s (compact --min-partition-idle); a write counts as no older than the oldest snapshot"},
 		"active over threshold": {o: planner.Options{MinPartitionIdle: time.Hour, ActivePartitionThreshold: 5}, want: []string{"p=c:5"}},
 		"idle partitions":       {o: planner.Options{MinPartitionIdle: time.Nanosecond}, want: []string{"p=c:5", "p=b:4", "p=a:3"}},
 	} {

@@ -55,7 +55,7 @@ type sortLimit struct {
 
 // sortLimit returns the tightest limit.
 func (o Options) sortLimit() sortLimit {
-	limit := sortLimit{o.Sort.MaxBytes, "raise --max-file-group-size to avoid this"}
+	limit := sortLimit{o.Sort.MaxBytes, "raise compact.max_file_group_size (--max-file-group-size) to avoid this"}
 	lower := func(applies bool, bytes int64, advice string) {
 		if applies && bytes < limit.bytes && o.Plan.MaxGroupBytes < o.Sort.MaxBytes {
 			limit = sortLimit{bytes, advice}
@@ -63,9 +63,9 @@ func (o Options) sortLimit() sortLimit {
 	}
 
 	lower(o.Distributed, maxDistributedSortBytes,
-		"tasks are kept small to spread the work; --max-hold 0 allows up to --max-file-group-size")
+		"tasks are kept small to spread the work; --max-hold 0 allows up to compact.max_file_group_size")
 	lower(o.Distributed && o.Sort.frequentDeletes, o.Plan.MaxGroupBytes,
-		"tasks are kept small because other writers often delete rows, which discards a task's work; --max-hold 0 allows up to --max-file-group-size")
+		"tasks are kept small because other writers often delete rows, which discards a task's work; --max-hold 0 allows up to compact.max_file_group_size")
 	lower(!o.Distributed && o.Sort.SpillBytes > 0, o.Sort.SpillBytes,
 		"larger groups need more free space in --temp-dir")
 	lower(o.Sort.MaxDuration > 0, sortableIn(o.Sort.MaxDuration, o.Sort.bytesPerSecond()),

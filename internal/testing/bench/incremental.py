@@ -54,7 +54,7 @@ def generate_catalog(source):
     s3.upload(source)
 
 
-def measure(source, active, runs, *flags):
+def measure(source, active, runs, **env):
     """Yields the Cost of each run. Before each, the active tables receive late rows in another partition."""
     with s3.minio(source) as address:
         catalog, bucket = source.open_catalog(**source.io.properties), source.io.fs_by_scheme("s3", None)
@@ -68,8 +68,8 @@ def measure(source, active, runs, *flags):
                 arrivals.append(catalog.load_table(f"db.{name}"), 1000 * (run + 1), ROWS_PER_FILE, part=run)
             before = objects()
             with s3.Proxy(address) as proxy:
-                row = harness.Row(env=s3.client_env(proxy.url))
-                tables = harness.reported_tables(row.compactor(source, "run", "--all", "--memory", "1536MiB", *flags))
+                row = harness.Row(env=s3.client_env(proxy.url) | env)
+                tables = harness.reported_tables(row.compactor(source, "run", "--all", "--memory", "1536MiB"))
                 counters = proxy.counters()
             merged = [table for table in tables if table["steps"][0]["rewritten"]["files_in"] >= arrivals.FILES_PER_COMMIT]
             expect("compacted tables", len(merged), len(active))
@@ -89,15 +89,15 @@ def main():
     print_header("Input", "CPU s", "Requests", "MB read", "kB written")
 
     for layout, has_deletes in itertools.product(select("BENCH_LAYOUTS", LAYOUTS), (False, True)):
-        def measure_table(title, count, snapshots, *flags):
+        def measure_table(title, count, snapshots, **env):
             source = harness.Input(f"incremental-{layout}-{has_deletes}-{count}-{snapshots}", generate_table, layout, has_deletes, count, snapshots)
-            print_costs(f"{title}, {layout}{', deletes' * has_deletes}", measure(source, ["t"], RUNS, *flags))
+            print_costs(f"{title}, {layout}{', deletes' * has_deletes}", measure(source, ["t"], RUNS, **env))
 
         if "files" in jobs:
             for count in harness.sizes(1000, 1_000_000):
                 measure_table(f"{count:,} files", count, 1)
         if "sorted" in jobs:
-            measure_table("100,000 sorted files", 100_000, 1, "--sort-order", "part")
+            measure_table("100,000 sorted files", 100_000, 1, COMPACTOR_DEFAULTS_COMPACT_SORT_ORDER="part")
         if "snapshots" in jobs and layout == "partitioned" and not has_deletes:
             measure_table(f"{SNAPSHOTS:,} snapshots", 1000, SNAPSHOTS)
 

@@ -23,13 +23,13 @@ func (h *harness) mustRun(table, command string, flags ...string) {
 
 // maintainCompletely runs every step, and then deletes orphans of any age, which `run` never does.
 // Nothing that the table's writer wrote remains, so later reads depend on compactor's output alone.
-func (h *harness) maintainCompletely(table string, flags ...string) {
+func (h *harness) maintainCompletely(table string) {
 	h.t.Helper()
 	location := h.load(table).Location()
 	written := slices.DeleteFunc(h.objects(location), func(path string) bool { return !strings.HasSuffix(path, ".parquet") })
 	require.NotEmpty(h.t, written)
 
-	steps := h.runEveryStep(table, append(flags, "--rewrite-all")...)
+	steps := h.rewriteAndRunEveryStep(table)
 	for _, name := range []string{"compact", "expire"} {
 		require.Equal(h.t, "done", steps[name].Status, "%s: %s", name, steps[name].Reason)
 	}

@@ -167,20 +167,19 @@ func (h *harness) dropAtEnd(table string) {
 
 // everyStep is a `compactor run` with all five steps enabled. It compacts any two small files,
 // verifies the output, and expires all snapshots that it may.
-func (h *harness) everyStep(table string, flags ...string) (code int, steps []step, log string) {
+func (h *harness) everyStep(table string) (code int, steps []step, log string) {
 	h.t.Helper()
-	cmd := h.command("run", append(flags, "--min-input-files", "2", "--verify", "--output", "json", h.table(table))...)
+	cmd := h.command("run", "--expire", "--orphans", "--verify", "--output", "json", h.table(table))
 	cmd.Env = append(cmd.Env,
-		"COMPACTOR_DEFAULTS_STATISTICS_ENABLED=true", "COMPACTOR_DEFAULTS_ORPHANS_ENABLED=true",
-		"COMPACTOR_DEFAULTS_EXPIRE_ENABLED=true", "COMPACTOR_DEFAULTS_EXPIRE_OLDER_THAN=0s")
+		"COMPACTOR_DEFAULTS_STATISTICS_ENABLED=true", "COMPACTOR_DEFAULTS_COMPACT_MIN_INPUT_FILES=2", "COMPACTOR_DEFAULTS_EXPIRE_OLDER_THAN=0s")
 	return h.runJSON(cmd)
 }
 
 // runEveryStep is everyStep for a table on which all steps must succeed. It returns the steps by name.
-func (h *harness) runEveryStep(table string, flags ...string) map[string]step {
+func (h *harness) runEveryStep(table string) map[string]step {
 	h.t.Helper()
 	h.requireIntact(table)
-	code, steps, log := h.everyStep(table, flags...)
+	code, steps, log := h.everyStep(table)
 	require.Zero(h.t, code, "%+v\n%s", steps, log)
 	require.Len(h.t, steps, 5, log)
 	h.requireIntact(table)
@@ -189,5 +188,17 @@ func (h *harness) runEveryStep(table string, flags ...string) map[string]step {
 	for _, s := range steps {
 		byName[s.Step] = s
 	}
+	return byName
+}
+
+// rewriteAndRunEveryStep is runEveryStep with a compaction that rewrites every file.
+func (h *harness) rewriteAndRunEveryStep(table string) map[string]step {
+	h.t.Helper()
+	h.requireIntact(table)
+	code, steps, log := h.compactor(table, "compact", "--rewrite-all", "--verify")
+	require.Zero(h.t, code, "%+v\n%s", steps, log)
+
+	byName := h.runEveryStep(table)
+	byName["compact"] = steps[0]
 	return byName
 }

@@ -153,6 +153,20 @@ func (h *harness) compactor(table, command string, flags ...string) (code int, s
 	return h.runJSON(h.command(command, append(flags, "--output", "json", h.table(table))...))
 }
 
+// compactThenRun is a `compactor run` whose compaction takes the flags of the compact command.
+func (h *harness) compactThenRun(table string, flags ...string) (code int, steps []step, log string) {
+	h.t.Helper()
+	if code, steps, log = h.compactor(table, "compact", flags...); code != 0 {
+		return code, steps, log
+	}
+
+	cmd := h.command("run", "--output", "json", h.table(table))
+	cmd.Env = append(cmd.Env, "COMPACTOR_DEFAULTS_COMPACT_ENABLED=false")
+	code, rest, runLog := h.runJSON(cmd)
+	require.NotEmpty(h.t, rest, runLog)
+	return code, append(steps, rest[1:]...), log + runLog
+}
+
 // command returns an unstarted compactor command that is configured for the lake.
 func (h *harness) command(command string, args ...string) *exec.Cmd {
 	h.t.Helper()
@@ -210,7 +224,7 @@ func (h *harness) scan(table string, readers []reader, conditions ...string) []s
 	return out
 }
 
-// maintain runs `compactor run` on the table and checks that every reader returns the same rows as
+// maintain rewrites the whole table and checks that every reader returns the same rows as
 // before.
 func (h *harness) maintain(table string, readers []reader, conditions ...string) []step {
 	h.t.Helper()
@@ -220,7 +234,7 @@ func (h *harness) maintain(table string, readers []reader, conditions ...string)
 	}
 
 	h.requireIntact(table)
-	code, steps, log := h.compactor(table, "run", "--rewrite-all", "--verify")
+	code, steps, log := h.compactThenRun(table, "--rewrite-all", "--verify")
 	require.Zero(h.t, code, "%+v\n%s", steps, log)
 	require.Equal(h.t, "done", steps[0].Status, steps[0].Reason)
 	h.requireIntact(table)

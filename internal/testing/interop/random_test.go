@@ -69,7 +69,7 @@ func (h *harness) checkRandomTable(t *testing.T, seed uint64) {
 	if !rt.hasEqualityDeletes { // These flags keep equality deletes, which PyIceberg cannot read.
 		flags = append(flags, []string{"--min-input-files", "1000", "--rewrite-deletes"})
 	}
-	code, steps, log := inner.compactor(name, "run", append(pick(rt.r, flags), "--verify")...)
+	code, steps, log := inner.compactThenRun(name, append(pick(rt.r, flags), "--verify")...)
 	require.Zero(t, code, "%+v\n%s", steps, log)
 	inner.mustRun(name, "check", "--read-data") // Older snapshots may have malformed manifests.
 

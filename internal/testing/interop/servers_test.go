@@ -60,7 +60,7 @@ func (h *harness) exerciseServer(java *oracle.Java, table string) {
 	require.Len(t, want, 30)
 
 	requireDone("manifests")
-	steps := h.runEveryStep(table, "--rewrite-all")
+	steps := h.rewriteAndRunEveryStep(table)
 	for _, name := range []string{"compact", "statistics", "expire"} {
 		require.Equal(t, "done", steps[name].Status, "%s: %s", name, steps[name].Reason)
 	}

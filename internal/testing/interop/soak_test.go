@@ -235,7 +235,7 @@ func (s *soak) maintain(r *rand.Rand, stop <-chan struct{}) {
 			{"compact", "--min-input-files", "2"}, {"compact", "--min-input-files", "2", "--verify"},
 			{"compact", "--rewrite-all", "--strategy", "sort", "--sort-order", "s"}, {"compact", "--min-input-files", "2", "--max-hold", "100ms"},
 			{"compact", "--min-input-files", "100", "--rewrite-deletes"}, {"manifests"},
-			{"expire", "--older-than", "3s", "--retain-last", "2"}, {"run", "--min-input-files", "2"}, orphansArgs,
+			{"expire", "--older-than", "3s", "--retain-last", "2"}, {"run"}, orphansArgs,
 			{"check", "--read-data", "--all-snapshots"},
 		})
 		s.runCommand(r, args)
@@ -253,6 +253,7 @@ func (s *soak) runCommand(r *rand.Rand, args []string) {
 
 	var out bytes.Buffer
 	cmd := s.faulty.command(args[0], append(args[1:], "--claim-timeout", "1m", s.table("t"))...)
+	cmd.Env = append(cmd.Env, "COMPACTOR_DEFAULTS_COMPACT_MIN_INPUT_FILES=2")
 	cmd.Stdout, cmd.Stderr = &out, &out
 	if !assert.NoError(s.t, cmd.Start()) {
 		return

@@ -7,7 +7,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/dustin/go-humanize/english"
 	"github.com/urfave/cli/v2"
+	"github.com/xrash/smetrics"
 
 	"compactor/internal/outcome"
 	"compactor/internal/tablename"
@@ -26,11 +28,10 @@ func OnUsageError(c *cli.Context, err error, _ bool) error {
 		return outcome.Usagef("%s; see %s --help", fmt.Sprintf(format, args...), command)
 	}
 
-	message := err.Error()
-	if name, unknown := strings.CutPrefix(message, "flag provided but not defined: -"); unknown {
-		name = strings.TrimLeft(name, "-")
-		return errorf("unknown flag %s%s", dashedName(name), suggestFlag(name, flags, c.App.Flags))
+	if name := UnknownFlag(err); name != "" {
+		return errorf("unknown flag %s%s", dashedName(name), suggestFlag(name, LongNames(flags), c.App))
 	}
+	message := err.Error()
 	if name, missingValue := strings.CutPrefix(message, "flag needs an argument: -"); missingValue {
 		return errorf("%s needs a value", dashedName(name))
 	}
@@ -41,6 +42,14 @@ func OnUsageError(c *cli.Context, err error, _ bool) error {
 		return errorf("%s %s: %s", dashedName(match[2]), match[1], valueHint(match[2], flags))
 	}
 	return errorf("%s", message)
+}
+
+// UnknownFlag returns the name of the flag that a parsing error reports as undefined, or "".
+func UnknownFlag(err error) string {
+	if name, unknown := strings.CutPrefix(err.Error(), "flag provided but not defined: -"); unknown {
+		return strings.TrimLeft(name, "-")
+	}
+	return ""
 }
 
 // dashedName returns a flag name as the help spells it, such as -c or --config.
@@ -102,24 +111,62 @@ func valueHint(name string, flags []cli.Flag) string {
 }
 
 // suggestFlag returns the text to append to an "unknown flag" error, or "" if it has no suggestion.
-func suggestFlag(name string, flags, rootFlags []cli.Flag) string {
-	if slices.Contains(LongNames(rootFlags), name) {
+// names are the flags of the command.
+func suggestFlag(name string, names []string, app *cli.App) string {
+	// Other programs have these flags.
+	switch {
+	case (name == OutputJSON || name == "format") && slices.Contains(names, "output"):
+		return " (did you mean -o json?)"
+	case name == "debug" && slices.Contains(names, "log-level"):
+		return " (did you mean --log-level debug?)"
+	}
+
+	if similar := similarFlag(name, names); similar != "" {
+		return fmt.Sprintf(" (did you mean --%s?)", similar)
+	}
+	if slices.Contains(LongNames(app.Flags), name) {
 		return " here"
 	}
 
-	names := LongNames(flags)
-	suggestion := tablename.Nearest(name, names)
-	// Also try names with extra words, such as --target-file-size for --target-size.
-	for _, n := range names {
-		if matches, err := path.Match(strings.ReplaceAll(name, "-", "-*"), n); suggestion == "" && matches && err == nil {
-			suggestion = n
+	var owners []string
+	for _, c := range app.Commands {
+		if slices.Contains(LongNames(c.Flags), name) {
+			owners = append(owners, c.Name)
 		}
 	}
-
-	if suggestion == "" {
+	if len(owners) == 0 {
 		return ""
 	}
-	return fmt.Sprintf(" (did you mean --%s?)", suggestion)
+	return " (it belongs to compactor " + english.WordSeries(owners, "and") + ")"
+}
+
+// similarFlag returns the flag of which name is a misspelling, a shorter form or a longer form, or "".
+// It is stricter than the search for table names, because an unrelated flag may do harm.
+func similarFlag(name string, names []string) string {
+	const shortestName = 3
+	if len(name) < shortestName {
+		return ""
+	}
+	name = strings.ReplaceAll(strings.ToLower(name), "_", "-")
+
+	// A missing or extra letter costs 1. A wrong letter costs 2, and so do two swapped letters.
+	nearest := tablename.Nearest(name, names)
+	if nearest != "" && smetrics.WagnerFischer(name, nearest, 1, 1, 2) <= max(2, len(name)/4) {
+		return nearest
+	}
+
+	var forms []string
+	for _, n := range names {
+		isShorter, _ := path.Match(strings.ReplaceAll(name, "-", "-*")+"*", n) // as --target-size is for --target-file-size
+		isLonger := len(n) > shortestName && strings.HasPrefix(name, n) && strings.Count(name[len(n):], "-") <= 1
+		if isShorter || isLonger {
+			forms = append(forms, n)
+		}
+	}
+	if len(forms) == 0 || slices.ContainsFunc(forms, func(n string) bool { return !strings.HasPrefix(n, forms[0]) }) {
+		return ""
+	}
+	return forms[0]
 }
 
 // LongNames returns the names and aliases of flags that have more than one letter.
