@@ -96,6 +96,13 @@ type Hinter interface {
 	Hint(err error) error
 }
 
+// ViewFinder is a Backend that needs another request to tell a view from a missing table. Other
+// backends return ErrView from LoadTable.
+type ViewFinder interface {
+	// IsView reports whether the catalog confirms that ident names a view.
+	IsView(ctx context.Context, ident table.Identifier) bool
+}
+
 // Timeouter is a Backend whose calls need a timeout, because their requests have none or a call can
 // make several.
 type Timeouter interface {

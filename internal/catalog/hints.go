@@ -106,6 +106,16 @@ const (
 	maxSuggestions          = 3
 )
 
+// ErrView reports that a name belongs to a view. It wraps iceberg-go's ErrNoSuchTable.
+var ErrView error = viewError{}
+
+type viewError struct{}
+
+func (viewError) Error() string {
+	return "it is a view, which has no data files; name the tables that it reads"
+}
+func (viewError) Unwrap() error { return icecat.ErrNoSuchTable }
+
 // annotateLoadError is like annotateError, but suggests similar names if the table is missing.
 func (c *Catalog) annotateLoadError(ctx context.Context, ident table.Identifier, err error) error {
 	if c.IsMetastore() && errors.Is(err, context.DeadlineExceeded) {
@@ -119,6 +129,10 @@ func (c *Catalog) annotateLoadError(ctx context.Context, ident table.Identifier,
 
 	ctx, cancel := context.WithTimeout(ctx, suggestionTimeout)
 	defer cancel()
+	if finder, ok := c.backend.(ViewFinder); errors.Is(err, ErrView) || ok && finder.IsView(ctx, ident) {
+		return ErrView
+	}
+
 	ns := ident[:len(ident)-1]
 	name := ident[len(ident)-1]
 	var names []string

@@ -170,6 +170,9 @@ func (b *backend) getTable(ctx context.Context, ident table.Identifier) (*types.
 		return nil, fmt.Errorf("get Glue table: %w", err)
 	}
 	if response.Table == nil || !strings.EqualFold(response.Table.Parameters[paramTableType], "iceberg") {
+		if response.Table != nil && aws.ToString(response.Table.TableType) == metastore.ViewType {
+			return nil, catalog.ErrView
+		}
 		return nil, fmt.Errorf("%w: the Glue table is %w", icecat.ErrNoSuchTable, metastore.ErrNotIceberg)
 	}
 	return response.Table, nil

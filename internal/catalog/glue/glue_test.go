@@ -241,3 +241,15 @@ func TestGlue_AcceptsTablesOfS3Tables(t *testing.T) {
 	require.NoError(t, commitWith("a1"))
 	require.ErrorContains(t, commitWith(""), "catalog-recipes.md")
 }
+
+func TestGlue_ReportsView(t *testing.T) {
+	server := httptest.NewServer(&fakeGlue{tables: map[any]map[string]any{"v": {"Name": "v", "TableType": "VIRTUAL_VIEW"}}})
+	t.Cleanup(server.Close)
+	c := catalogtest.Open(t, catalog.Options{
+		Catalog: catalog.Settings{Type: "glue", URI: server.URL},
+		Storage: store.Options{S3: store.S3Options{Region: "eu-west-1", AccessKeyID: "k", SecretAccessKey: "s"}},
+	})
+
+	_, err := c.LoadTable(t.Context(), table.Identifier{"n", "v"})
+	require.ErrorIs(t, err, catalog.ErrView)
+}

@@ -51,6 +51,9 @@ func getIcebergTable(ctx context.Context, client thrift.TClient, ident table.Ide
 	if err != nil {
 		return tableEntry{}, fmt.Errorf("get Hive table: %w", err)
 	}
+	if current.definition.TableType == metastore.ViewType {
+		return tableEntry{}, catalog.ErrView
+	}
 	if !isIcebergTable(current.definition) {
 		return tableEntry{}, fmt.Errorf("%w: the Hive table is %w", icecat.ErrNoSuchTable, metastore.ErrNotIceberg)
 	}

@@ -344,6 +344,8 @@ func TestHiveWalk_ListsOnlyIcebergTables(t *testing.T) {
 
 	_, err := f.catalog.LoadTable(t.Context(), table.Identifier{f.ident[0], "plain"})
 	require.ErrorContains(t, err, "not an Iceberg table")
+	_, err = f.catalog.LoadTable(t.Context(), table.Identifier{f.ident[0], "report"})
+	require.ErrorContains(t, err, "it is a view")
 	_, err = f.catalog.LoadTable(t.Context(), table.Identifier{f.ident[0], "evnts"})
 	require.ErrorIs(t, err, icecat.ErrNoSuchTable)
 	require.ErrorContains(t, err, "has events")

@@ -13,6 +13,8 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/apache/thrift/lib/go/thrift"
 	hms "github.com/beltran/gohive/hive_metastore"
+
+	"compactor/internal/catalog/metastore"
 )
 
 // tableName is the name of a table in lowercase, as the metastore stores it.
@@ -39,7 +41,7 @@ func (t tableEntry) previousLocation() string {
 }
 
 func isIcebergTable(definition *hms.Table) bool {
-	isView := definition.TableType == "VIRTUAL_VIEW"
+	isView := definition.TableType == metastore.ViewType
 	return !isView && strings.EqualFold(definition.Parameters[icehive.TableTypeKey], icehive.TableTypeIceberg)
 }
 

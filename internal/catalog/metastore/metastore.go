@@ -24,6 +24,9 @@ import (
 // ErrNotIceberg accompanies ErrNoSuchTable if the name belongs to a table of another format.
 var ErrNotIceberg = errors.New("not an Iceberg table")
 
+// ViewType is the table type of a view in the Hive Metastore and in Glue.
+const ViewType = "VIRTUAL_VIEW"
+
 // Pointers is what differs between metastores.
 type Pointers interface {
 	// ReadPointer returns a table's current pointer, or an error that wraps ErrNoSuchTable.

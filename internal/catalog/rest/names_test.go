@@ -189,3 +189,22 @@ func TestNames_SigV4CommitRejectsEscapedName(t *testing.T) {
 	require.Equal(t, catalog.Rejected, catalog.Classify(err))
 	require.Zero(t, proxy.Count(isCommit))
 }
+
+func TestLoadTable_ReportsView(t *testing.T) {
+	lake := testenv.SharedLake(t)
+	c := catalogtest.Open(t, catalogtest.LakeOptions(lake, lake.CatalogURI))
+	require.NoError(t, c.Client().CreateNamespace(t.Context(), table.Identifier{lake.Namespace}, nil))
+	resp, err := http.Post(lake.CatalogURI+"/v1/namespaces/"+lake.Namespace+"/views", "application/json", strings.NewReader(`{
+		"name": "a+view", "properties": {},
+		"schema": {"type": "struct", "schema-id": 0, "fields": [{"id": 1, "name": "one", "type": "int", "required": false}]},
+		"view-version": {"version-id": 1, "schema-id": 0, "timestamp-ms": 1, "summary": {}, "default-namespace": [],
+			"representations": [{"type": "sql", "dialect": "spark", "sql": "SELECT 1 AS one"}]}}`))
+	require.NoError(t, err)
+	require.NoError(t, resp.Body.Close())
+	require.Equal(t, http.StatusOK, resp.StatusCode)
+
+	_, err = c.LoadTable(t.Context(), table.Identifier{lake.Namespace, "a+view"})
+	require.ErrorIs(t, err, catalog.ErrView)
+	_, err = c.LoadTable(t.Context(), table.Identifier{lake.Namespace, "missing"})
+	require.ErrorContains(t, err, "has no tables")
+}

@@ -59,6 +59,7 @@ var _ interface {
 	catalog.Hinter
 	catalog.Timeouter
 	catalog.Signer
+	catalog.ViewFinder
 	catalog.ServerDescriber
 } = (*backend)(nil)
 
@@ -171,6 +172,11 @@ func (b *backend) Server() (catalog.Server, bool) { return b.transport.http.Serv
 
 func (b *backend) TableExists(ctx context.Context, ident table.Identifier) (bool, error) {
 	return b.client.CheckTableExists(ctx, escapeIdentifier(ident)) //nolint:wrapcheck // The caller ignores the error.
+}
+
+func (b *backend) IsView(ctx context.Context, ident table.Identifier) bool {
+	exists, err := catalog.RunCancelable(ctx, func() (bool, error) { return b.client.CheckViewExists(ctx, escapeIdentifier(ident)) }, nil)
+	return exists && err == nil
 }
 
 // WithTimeout limits a whole call. The per-request timeout is not enough: a call may have to fetch a

@@ -70,6 +70,7 @@ func TestPostgres_IgnoresViewsAndAcceptsUntypedRows(t *testing.T) {
 	require.NoError(t, catalogtest.Commit(t.Context(), t, c, catalogtest.Load(t, c, untyped), "x"))
 
 	_, err := c.LoadTable(t.Context(), view.Identifier())
+	require.ErrorContains(t, err, "it is a view")
 	require.ErrorIs(t, err, icecat.ErrNoSuchTable)
 	require.Equal(t, catalog.Conflict, catalog.Classify(catalogtest.Commit(t.Context(), t, c, view, "x")))
 }

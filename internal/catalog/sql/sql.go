@@ -186,11 +186,11 @@ func (b *backend) WithTimeout(ctx context.Context) (context.Context, context.Can
 }
 
 const (
-	selectPointerSQL = `SELECT metadata_location, COALESCE(previous_metadata_location, '') FROM iceberg_tables
+	selectPointerSQL = `SELECT metadata_location, COALESCE(previous_metadata_location, ''), %s FROM iceberg_tables
  WHERE catalog_name = $1 AND table_namespace = $2 AND table_name = $3 AND metadata_location IS NOT NULL`
 
 	// Rows written before a migration to V1, or by a client that only knows V0, have no type.
-	excludeViewsSQL = ` AND (iceberg_type = 'TABLE' OR iceberg_type IS NULL)`
+	isTableSQL = `(iceberg_type = 'TABLE' OR iceberg_type IS NULL)`
 
 	swapPointerSQL = `UPDATE iceberg_tables SET metadata_location = $1, previous_metadata_location = $2
  WHERE catalog_name = $3 AND table_namespace = $4 AND table_name = $5 AND metadata_location = $6`
@@ -206,20 +206,24 @@ func (b *backend) ReadPointer(ctx context.Context, ident table.Identifier) (meta
 	namespace := encodeNamespace(ident[:len(ident)-1])
 	name := ident[len(ident)-1]
 
-	query := selectPointerSQL
+	query := fmt.Sprintf(selectPointerSQL, "TRUE")
 	if b.hasViews {
-		query += excludeViewsSQL
+		query = fmt.Sprintf(selectPointerSQL, isTableSQL)
 	}
 	ctx, cancel := b.WithTimeout(ctx)
 	defer cancel()
 
 	var current, previous string
-	err := b.db.QueryRowContext(ctx, query, b.catalogName, namespace, name).Scan(&current, &previous)
+	var isTable bool
+	err := b.db.QueryRowContext(ctx, query, b.catalogName, namespace, name).Scan(&current, &previous, &isTable)
 	if errors.Is(err, sql.ErrNoRows) {
 		return metastore.Pointer{}, icecat.ErrNoSuchTable
 	}
 	if err != nil {
 		return metastore.Pointer{}, fmt.Errorf("read metadata location: %w", err)
+	}
+	if !isTable {
+		return metastore.Pointer{}, catalog.ErrView
 	}
 
 	swap := func(ctx context.Context, a *catalog.Attempt, next string, _ table.Metadata) error {
