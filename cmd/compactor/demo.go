@@ -111,8 +111,16 @@ func runDemo(ctx context.Context, env cmdline.Env, dir string) error {
 	for _, args := range []string{"inspect --config " + textfmt.ShellQuote(file) + " " + name, "config show --config " + textfmt.ShellQuote(file)} {
 		printf("  %s %s", textfmt.ShellQuote(program), args)
 	}
-	printf("  ls -R %s", textfmt.ShellQuote(filepath.Join(dir, "warehouse")))
+	printf("  %s", listCommand(filepath.Join(dir, "warehouse")))
 	return nil
+}
+
+// listCommand returns a shell command that lists the files under dir.
+func listCommand(dir string) string {
+	if strings.HasPrefix(dir, "-") {
+		dir = "./" + dir
+	}
+	return "ls -R " + textfmt.ShellQuote(dir)
 }
 
 func demoConfig(dir string) string {
@@ -130,7 +138,6 @@ defaults:
   expire:
     enabled: true
     older_than: 0s # For the demo only: this gives up time travel. The default is 5d.
-    retain_last: 1
   orphans:
     enabled: true
 `, filepath.Join(dir, "catalog.db"), "file://"+filepath.Join(dir, "warehouse"), filepath.Join(dir, "claims"))

@@ -81,3 +81,12 @@ func TestDemo_DirectoryInUse(t *testing.T) {
 	unlock()
 	require.NoFileExists(t, file, "an earlier demo is replaced")
 }
+
+func TestDemo_ListsDirectoryNamedLikeFlag(t *testing.T) {
+	t.Parallel()
+	cmd := exec.CommandContext(t.Context(), "sh", "-c", "mkdir -p ./-x/warehouse/sales && "+listCommand("-x/warehouse"))
+	cmd.Dir = t.TempDir()
+	out, err := cmd.CombinedOutput()
+	require.NoError(t, err, "%s", out)
+	require.Contains(t, string(out), "sales")
+}
