@@ -43,7 +43,6 @@ defaults:
   expire:
     enabled: true
     older_than: 7d
-    retain_last: 10
   orphans:
     enabled: true
     older_than: 72h

@@ -3,13 +3,16 @@ package main
 import (
 	"encoding/json"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"unicode"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"go.yaml.in/yaml/v3"
 )
@@ -19,6 +22,7 @@ const repoRoot = "../.."
 // docBlock is a fenced code block in a Markdown page.
 type docBlock struct {
 	page, lang, annotation, body string
+	section                      string // the preceding heading
 	line                         int
 }
 
@@ -52,6 +56,7 @@ func docBlocks(t *testing.T, page string) []docBlock {
 	t.Helper()
 	var out []docBlock
 	var open *docBlock
+	section := ""
 	n := 0
 	for line := range strings.Lines(readPage(t, page)) {
 		n++
@@ -59,11 +64,13 @@ func docBlocks(t *testing.T, page string) []docBlock {
 		switch {
 		case isFence && open == nil:
 			lang, annotation, _ := strings.Cut(fence, " ")
-			open = &docBlock{page: page, lang: lang, annotation: annotation, line: n}
+			open = &docBlock{page: page, lang: lang, annotation: annotation, section: section, line: n}
 		case isFence:
 			out, open = append(out, *open), nil
 		case open != nil:
 			open.body += line
+		case strings.HasPrefix(line, "#"):
+			section = strings.Trim(line, "# \n")
 		}
 	}
 
@@ -83,6 +90,12 @@ func (b docBlock) skipReason(t *testing.T) string {
 	return reason
 }
 
+// isRun reports whether the tests run the block in a shell.
+func (b docBlock) isRun(t *testing.T) bool {
+	t.Helper()
+	return b.lang == "sh" && b.skipReason(t) == ""
+}
+
 // Every code block must use a known language, and YAML and JSON blocks must parse.
 func TestDocBlocks(t *testing.T) {
 	t.Parallel()
@@ -94,7 +107,7 @@ func TestDocBlocks(t *testing.T) {
 					t.Logf("%s is not run: %s", b.position(), reason)
 				}
 			case "python":
-				require.NotEmpty(t, b.skipReason(t), "%s: no test runs Python blocks; add `not-run: REASON`", b.position())
+				require.True(t, b.section == lambdaSection || b.skipReason(t) != "", "%s: no test runs this block; add `not-run: REASON`", b.position())
 			case "yaml":
 				var doc map[string]any
 				require.NoError(t, yaml.Unmarshal([]byte(b.body), &doc), b.position())
@@ -135,6 +148,42 @@ func TestDocLinks(t *testing.T) {
 	}
 
 	require.Greater(t, links, 50)
+}
+
+// A page may shorten the path of a source file to its last elements. An uppercase word is a placeholder.
+func TestDocLinks_SourcePaths(t *testing.T) {
+	t.Parallel()
+	directories := []string{"cmd", "configs", "docs", "formal", "internal", "pkg", "scripts"}
+	var files strings.Builder
+	for _, dir := range directories {
+		require.NoError(t, filepath.WalkDir(filepath.Join(repoRoot, dir), func(path string, _ fs.DirEntry, err error) error {
+			files.WriteString(path + "\n")
+			return err
+		}))
+	}
+
+	word := regexp.MustCompile(`[\w./*:$-]+`)
+	source := regexp.MustCompile(`^(` + strings.Join(directories, "|") + `)/|\w\.(go|tla)$`)
+	wildcard := regexp.MustCompile(`\\\*|\b[A-Z]{4,}\b`)
+	for _, page := range slices.DeleteFunc(docPages(t), func(page string) bool { return page == "CHANGELOG.md" }) {
+		for _, path := range word.FindAllString(readPage(t, page), -1) {
+			if path = strings.Trim(path, "./:"); source.MatchString(path) && !strings.Contains(path, "://") {
+				pattern := regexp.MustCompile("/" + wildcard.ReplaceAllString(regexp.QuoteMeta(path), `[^/\n]*`) + "\n")
+				assert.True(t, pattern.MatchString(files.String()), "%s names %s, which does not exist", page, path)
+			}
+		}
+	}
+}
+
+func TestBeginnerPages_AvoidInternalTerms(t *testing.T) {
+	t.Parallel()
+	terms := regexp.MustCompile(`(?i)(^|[^#\w])(turn|round|realm)s?\b`) // Readers do not see the anchor of a link.
+	for _, page := range []string{gettingStartedPage, firstRunPage, schedulePage, "docs/faq.md"} {
+		assert.Empty(t, terms.FindString(readPage(t, page)), page)
+	}
+	for _, topic := range []string{"", "run", "inspect", "history", "compact", "expire", "orphans", "check", "demo", "doctor", "policy"} {
+		assert.Empty(t, terms.FindString(mustRunCLI(t, strings.Fields("help "+topic)...)), "help %s", topic)
+	}
 }
 
 // anchors returns the anchors that GitHub generates for a page's headings.

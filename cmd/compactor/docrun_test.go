@@ -32,7 +32,7 @@ type docFixture struct {
 	server *testenv.PostgresServer
 	bin    string // directory that contains psql and a release build of compactor
 
-	coldFrontDSN string
+	coldFront *testenv.Database
 }
 
 func newDocFixture(t *testing.T) *docFixture {
@@ -56,7 +56,7 @@ func newDocFixture(t *testing.T) *docFixture {
 	t.Cleanup(lakekeeper.Close)
 
 	node := testenv.NewPostgres(t, testenv.PostgresOptions{}).Database(t) // On server, it would make mode auto fail.
-	d.coldFrontDSN = node.DSN
+	d.coldFront = node
 	claimtest.InstallColdFront(t, node.DSN).Configure(t, lakekeeper.URL, lake.Warehouse,
 		claimtest.S3{Endpoint: strings.TrimPrefix(f.s3.URL, "http://"), Region: lake.Region, KeyID: lake.AccessKey, Secret: lake.SecretKey})
 	return d
@@ -95,38 +95,37 @@ func (d *docFixture) environ() []string {
 	inherited := slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "COMPACTOR_") })
 	return append(inherited,
 		"PATH="+d.bin+string(filepath.ListSeparator)+os.Getenv("PATH"),
-		"CATALOG_URI="+d.catalog.URL, "WAREHOUSE="+d.lake.Warehouse, "S3_ENDPOINT="+d.s3.URL, "TABLE=sales.orders",
 		"COMPACTOR_CATALOG_CREDENTIAL="+d.lake.AccessKey+":"+d.lake.SecretKey,
 		"COMPACTOR_STORAGE_S3_ACCESS_KEY_ID="+d.lake.AccessKey,
 		"COMPACTOR_STORAGE_S3_SECRET_ACCESS_KEY="+d.lake.SecretKey,
 		"COMPACTOR_CLAIM_POSTGRES="+d.server.DSN("claims"),
-		"COLDFRONT_DSN="+d.coldFrontDSN,
 		"ADMIN_DSN="+d.server.DSN("postgres"),
 		fmt.Sprintf("ROLE_DSN=postgres://compactor:change-me@127.0.0.1:%d/claims", d.server.Port),
 	)
 }
 
-// run executes a page's blocks verbatim in one shell and returns the output. The working directory
-// contains the compactor.yaml that the examples refer to.
-func (d *docFixture) run(t *testing.T, page string, blocks []docBlock) string {
-	t.Helper()
-	dir := t.TempDir()
+// shellScript joins blocks into a script that stops at the first failure.
+func shellScript(blocks []docBlock) string {
 	script := "set -euo pipefail\n"
 	for _, b := range blocks {
 		script += fmt.Sprintf("echo '== %s'\n%s\n", b.position(), b.body)
 	}
+	return script
+}
 
-	if page != "docs/getting-started.md" { // That page creates its own compactor.yaml.
-		content := fmt.Sprintf("catalog: {type: rest, uri: %q, warehouse: %q}\nstorage: {s3: {endpoint: %q, region: %s, url_style: path}}\nclaim: {mode: advisory}\n",
-			d.catalog.URL, d.lake.Warehouse, d.s3.URL, d.lake.Region)
-		require.NoError(t, os.WriteFile(filepath.Join(dir, "compactor.yaml"), []byte(content), 0o600))
-	}
+// run executes a page's blocks verbatim in one shell. The working directory
+// contains the compactor.yaml that the examples refer to.
+func (d *docFixture) run(t *testing.T, blocks []docBlock) {
+	t.Helper()
+	dir := t.TempDir()
+	content := fmt.Sprintf("catalog: {type: rest, uri: %q, warehouse: %q}\nstorage: {s3: {endpoint: %q, region: %s, url_style: path}}\nclaim: {mode: advisory}\n",
+		d.catalog.URL, d.lake.Warehouse, d.s3.URL, d.lake.Region)
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "compactor.yaml"), []byte(content), 0o600))
 
-	cmd := exec.CommandContext(t.Context(), "bash", "-c", script)
+	cmd := exec.CommandContext(t.Context(), "bash", "-c", shellScript(blocks))
 	cmd.Dir, cmd.Env = dir, d.environ()
 	out, err := cmd.CombinedOutput()
 	require.NoError(t, err, "%s", out)
-	return string(out)
 }
 
 // TestDocCommands runs the shell examples of each page in order.
@@ -134,21 +133,20 @@ func TestDocCommands(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()
 	d := newDocFixture(t)
+	d.followGuides(t)
+
 	ran := 0
 	for _, page := range docPages(t) {
-		blocks := slices.DeleteFunc(docBlocks(t, page), func(b docBlock) bool { return b.lang != "sh" || b.skipReason(t) != "" })
-		if len(blocks) == 0 {
+		blocks := slices.DeleteFunc(docBlocks(t, page), func(b docBlock) bool { return !b.isRun(t) })
+		if len(blocks) == 0 || slices.Contains(readerPages(), page) {
 			continue
 		}
 
 		d.addSmallFiles()
 		ok := t.Run(page, func(t *testing.T) {
 			before := d.rows(t)
-			out := d.run(t, page, blocks)
+			d.run(t, blocks)
 			require.Equal(t, before, d.rows(t), "no command changes a row")
-			if page == "docs/getting-started.md" {
-				d.checkGettingStarted(t, out)
-			}
 		})
 		if ok {
 			ran++
@@ -169,23 +167,6 @@ func (d *docFixture) rows(t *testing.T) map[string][]string {
 		out[strings.Join(ident, ".")] = tabletest.Rows(t, tbl)
 	}
 	return out
-}
-
-// checkGettingStarted checks that the getting started page compacts the user's table in fewer than
-// ten commands.
-func (d *docFixture) checkGettingStarted(t *testing.T, out string) {
-	t.Helper()
-	n := 0
-	for _, b := range docBlocks(t, "docs/getting-started.md") {
-		if b.lang == "sh" {
-			n += countCommands(b.body)
-		}
-	}
-	require.Equal(t, 9, n, "number of commands in docs/getting-started.md")
-
-	tbl, err := d.directCatalog.LoadTable(context.Background(), table.Identifier{"sales", "orders"})
-	require.NoError(t, err)
-	require.Len(t, tabletest.Files(t, tbl), 1, out)
 }
 
 // checkS3Policy checks that the policy in docs/guides/security.md allows every request that the

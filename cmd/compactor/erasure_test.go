@@ -94,7 +94,7 @@ func (f *fixture) erasureCommands() (commands [][]string) {
 	recipe := blocks[slices.IndexFunc(blocks, func(b docBlock) bool { return strings.Contains(b.body, "--use-trash=false") })]
 	for line := range strings.Lines(recipe.body) {
 		args := strings.Fields(line)[1:]
-		args[slices.Index(args, "compactor.yaml")] = f.config
+		args = slices.Insert(args, 1, "--config", f.config)
 		args[len(args)-1] = f.name()
 		commands = append(commands, args)
 	}

@@ -19,6 +19,7 @@ data:
         url_style: path
     claim:
       # Name the mode, so that a missing secret cannot disable the claim.
+      # Without PostgreSQL, use none.
       mode: advisory
     metrics:
       # Push metrics, because a text file would be deleted with the pod.

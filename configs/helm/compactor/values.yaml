@@ -65,7 +65,8 @@ serviceAccount:
 
 networkPolicy:
   enabled: true
-  # Allowed egress TCP ports, in addition to DNS.
+  # Allowed egress TCP ports, in addition to DNS: HTTPS, PostgreSQL, a REST
+  # catalog, MinIO, the Hive Metastore and the Pushgateway. Your list replaces this one.
   ports: [443, 5432, 8181, 9000, 9083, 9091]
   # Allows the link-local credential endpoints of EKS, GKE and AKS.
   workloadIdentity: true

@@ -15,17 +15,17 @@ func TestExamples_FailWithoutClaimSecret(t *testing.T) {
 	bin, err := buildBinary()
 	require.NoError(t, err)
 
-	const catalogOnly = "catalog: {uri: 'http://127.0.0.1:1', warehouse: lake}"
+	const namedMode = "catalog: {uri: 'http://127.0.0.1:1', warehouse: lake}\nclaim: {mode: advisory}"
 	flagsOf := func(path string) string {
-		match := regexp.MustCompile(`(?m)compactor run --config \S+ (.*?)(?: 2>&1|$)`).FindStringSubmatch(readFile(t, path))
+		match := regexp.MustCompile(`(?m)compactor run (.*?)(?: 2>&1|$)`).FindStringSubmatch(readFile(t, path))
 		require.NotNil(t, match, path)
 		return match[1]
 	}
 	configMap := ofType[*corev1.ConfigMap](decodeObjects(t, readFile(t, "configs/kubernetes/config.yaml")))[0]
 
 	for name, example := range map[string]struct{ flags, config string }{
-		"cron":       {flagsOf("configs/cron/compactor"), catalogOnly},
-		"systemd":    {flagsOf("configs/systemd/compactor.service"), catalogOnly},
+		"cron":       {flagsOf("configs/cron/compactor"), namedMode},
+		"systemd":    {flagsOf("configs/systemd/compactor.service"), namedMode},
 		"kubernetes": {"--all", configMap.Data["compactor.yaml"]},
 	} {
 		file := filepath.Join(t.TempDir(), "compactor.yaml")

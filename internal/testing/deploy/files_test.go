@@ -141,7 +141,7 @@ func TestCronLine(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, "compactor", fields[5], "the user")
 		require.NotContains(t, line, "%", "cron would end the command there")
-		begin, end := slices.Index(fields, "--config")-1, slices.Index(fields, "2>&1")
+		begin, end := slices.Index(fields, "--all")-1, slices.Index(fields, "2>&1")
 		commands = append(commands, fields[begin])
 		require.NotContains(t, line, "json", "the JSON report would log hundreds of lines per table")
 		requireAccepted(t, fields[begin:end], readFile(t, "configs/lakekeeper-minio.yaml"))

@@ -2,6 +2,7 @@ package deploy
 
 import (
 	"net/netip"
+	"regexp"
 	"slices"
 	"testing"
 
@@ -51,4 +52,13 @@ func TestNetworkPolicy_CustomRules(t *testing.T) {
 	require.NoError(t, err)
 	require.False(t, allowsEgress(all, "169.254.169.254:80"))
 	require.True(t, allowsEgress(all, "192.0.2.1:15002"))
+}
+
+func TestNetworkPolicy_GuideAllowsDefaultServices(t *testing.T) {
+	values := regexp.MustCompile("(?s)```yaml\n(.*?)```").FindStringSubmatch(readFile(t, "docs/guides/kubernetes.md"))
+	all, err := render(t, "compactor", values[1])
+	require.NoError(t, err)
+	for _, port := range []string{"443", "5432", "8181", "9000", "9083", "9091"} {
+		require.True(t, allowsEgress(all, "192.0.2.1:"+port), port)
+	}
 }
