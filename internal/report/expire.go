@@ -22,7 +22,7 @@ func expireReason(s result.Step) string {
 	case result.NothingOldEnough:
 		return "no snapshot is old enough to expire"
 	case result.NothingCanExpire:
-		return "no snapshot can expire"
+		return "no snapshot can expire" + keptClause(e.Kept)
 	case result.WaitingForBatch:
 		return countOfTotal(e.Waiting, e.Retained, "snapshot") + " will expire in a larger batch within a day; the expire command does not wait"
 	case result.ExpirationPlanned:
@@ -59,6 +59,18 @@ func expireReason(s result.Step) string {
 	default:
 		return ""
 	}
+}
+
+// keptClause names what keeps the snapshots that are old enough to expire, or returns "".
+func keptClause(k result.OldSnapshots) string {
+	clause := countClause("; expire.retain_last keeps %s", k.ByCount, "old snapshot") +
+		countClause("; the retention settings of branches keep %s", k.ByBranch, "old snapshot") +
+		countClause("; branches or tags point at %s", k.ByRef, "old snapshot") +
+		countClause("; time travel within expire.older_than needs %s", k.RecentlyHead, "old snapshot")
+	if clause == "" && k.Current > 0 {
+		return "; the current snapshot always stays"
+	}
+	return clause
 }
 
 // leftReason explains why an expiration did not delete unreachable files, or returns "".

@@ -22,8 +22,19 @@ type Expire struct {
 	Streams   []RetainedStream  `json:"retained_for_streams,omitempty"`
 	Skipped   string            `json:"skip_reason,omitempty"`
 
+	Kept OldSnapshots `json:"-"`
 	// MetadataErr is the catalog's response if it cannot remove schemas and specs.
 	MetadataErr error `json:"-"`
+}
+
+// OldSnapshots counts the snapshots that are retained although they are old enough to expire. A snapshot counts
+// for the first field that applies.
+type OldSnapshots struct {
+	Current      int // the head of main
+	ByRef        int // heads of other branches, and tags
+	RecentlyHead int // needed because a branch pointed at them, or at an ancestor, within the retention period
+	ByCount      int // among the newest of a branch
+	ByBranch     int // by a branch's own retention settings
 }
 
 // ExpiredSnapshot identifies an expired snapshot.

@@ -91,7 +91,7 @@ func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (r
 		err = e.execute(ctx, base, plan)
 	case details.Waiting > 0:
 		err = s.Conclude(outcome.NothingToDo, result.WaitingForBatch)
-	case plan.skipReason != "" || len(plan.streams) > 0:
+	case plan.skipReason != "" || len(plan.streams) > 0 || plan.kept != result.OldSnapshots{}:
 		err = s.Conclude(outcome.NothingToDo, result.NothingCanExpire)
 	default:
 		err = s.Conclude(outcome.NothingToDo, result.NothingOldEnough)

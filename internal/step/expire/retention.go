@@ -23,6 +23,7 @@ type expirationPlan struct {
 	schemas    []int
 	specs      []int
 	streams    []result.RetainedStream
+	kept       result.OldSnapshots
 	skipReason string // Why expiration is skipped altogether.
 }
 
@@ -41,6 +42,7 @@ func (p expirationPlan) addTo(rep *result.Expire, tbl *table.Table) {
 	rep.Schemas = p.schemas
 	rep.Specs = p.specs
 	rep.Streams = p.streams
+	rep.Kept = p.kept
 	rep.Skipped = p.skipReason
 }
 
@@ -93,7 +95,8 @@ func planByAge(meta table.Metadata, o Options, now time.Time) (expirationPlan, e
 	}
 
 	var plan expirationPlan
-	r := retention{keep: map[int64]bool{}, formerHeads: map[int64]bool{}, reachable: map[int64]bool{}}
+	r := retention{keep: map[int64]bool{}, formerHeads: map[int64]bool{}, reachable: map[int64]bool{}, newest: map[int64]bool{}}
+	heads := map[int64]bool{}
 	refs := maps.Collect(meta.Refs())
 	for _, refName := range slices.Sorted(maps.Keys(refs)) {
 		ref := refs[refName]
@@ -108,6 +111,7 @@ func planByAge(meta table.Metadata, o Options, now time.Time) (expirationPlan, e
 			continue
 		}
 		r.keep[head.SnapshotID] = true
+		heads[head.SnapshotID] = true
 		if ref.SnapshotRefType == table.BranchRef {
 			r.addBranch(meta, ref, o, now)
 		}
@@ -126,11 +130,27 @@ func planByAge(meta table.Metadata, o Options, now time.Time) (expirationPlan, e
 	maps.Copy(r.keep, r.formerHeads)
 	maps.Copy(r.keep, pathFromMain(meta, r.formerHeads))
 
+	recentPath := pathFromMain(meta, r.formerHeads)
 	for _, s := range meta.Snapshots() {
+		id := s.SnapshotID
+		isRecent := ageMillis(s, now) <= o.OlderThan.Milliseconds()
+
 		// A recent snapshot that no ref reaches may be a staged write.
-		recentlyStaged := !r.reachable[s.SnapshotID] && ageMillis(s, now) <= o.OlderThan.Milliseconds()
-		if !r.keep[s.SnapshotID] && !recentlyStaged {
+		recentlyStaged := !r.reachable[id] && isRecent
+		switch {
+		case !r.keep[id] && !recentlyStaged:
 			plan.snapshots = append(plan.snapshots, s)
+		case isRecent:
+		case id == refs[table.MainBranch].SnapshotID:
+			plan.kept.Current++
+		case heads[id]:
+			plan.kept.ByRef++
+		case r.formerHeads[id] || recentPath[id]:
+			plan.kept.RecentlyHead++
+		case r.newest[id]:
+			plan.kept.ByCount++
+		default:
+			plan.kept.ByBranch++
 		}
 	}
 	sortByAge(plan.snapshots)
@@ -141,6 +161,7 @@ func planByAge(meta table.Metadata, o Options, now time.Time) (expirationPlan, e
 type retention struct {
 	keep        map[int64]bool // retained by a rule
 	formerHeads map[int64]bool // retained although Iceberg Java might expire them
+	newest      map[int64]bool // within Options.RetainLast of a branch
 	reachable   map[int64]bool // from a retained branch
 }
 
@@ -160,6 +181,9 @@ func (r retention) addBranch(meta table.Metadata, ref table.SnapshotRef, o Optio
 		if keeping = keeping && (isSpecified || recentlyHead); keeping {
 			r.keep[s.SnapshotID] = true
 			kept++
+		}
+		if keeping && ref.MinSnapshotsToKeep == nil && kept <= minSnapshots {
+			r.newest[s.SnapshotID] = true
 		}
 
 		// A branch with a longer retention than the table must not extend that of main.
