@@ -120,7 +120,8 @@ func TestTerminal_ShowsProgress(t *testing.T) {
 
 	output := interactive.output.String()
 	require.Contains(t, output, wantName)
-	require.Contains(t, output, "\x1b[1A\x1b[J", "progress must be redrawn in place")
+	require.Regexp(t, `\d KiB downloaded, [1-9].* uploaded`, output)
+	require.Contains(t, output, "\x1b[2A\x1b[J", "progress must be redrawn in place")
 	require.NotContains(t, output, "\x1b[3", "the output must have no colors")
 	for line := range strings.SplitSeq(strings.ReplaceAll(output, "\x1b[J", "\r"), "\n") {
 		line = strings.TrimRight(line, "\r")
@@ -151,3 +152,22 @@ func TestClaimExec_CommandReadsTerminal(t *testing.T) {
 
 // visiblePrefix returns a prefix of name that survives truncation on a narrow terminal.
 func visiblePrefix(name string, columns int) string { return name[:min(len(name), columns/8)] }
+
+func TestTerminal_CountsTables(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	f.create()
+	f.ident = []string{f.lake.Namespace, "busy"}
+	tabletest.AppendFilesInOneCommit(t, f.create(), 6, 1)
+	held, err := f.openClaimer().Acquire(t.Context(), f.claimKey(), claim.AcquireOptions{})
+	require.NoError(t, err)
+
+	screen := newTerminal(t, 200)
+	p := f.startOnTerminal(screen, nil, "compact", "--config", f.config, f.lake.Namespace+".*")
+	require.Eventually(t, func() bool {
+		_, waiting, _ := strings.Cut(screen.output.String(), "waiting for the claim")
+		return strings.Contains(waiting, "table 2 of 2, ")
+	}, time.Minute, 10*time.Millisecond, "drawn: %q", screen.output)
+	require.NoError(t, held.Release(t.Context()))
+	require.Equal(t, 0, p.wait(time.Minute), p.stderr.String())
+}

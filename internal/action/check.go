@@ -59,7 +59,9 @@ func Check(ctx context.Context, r *runner.Runner, tables runner.Tables, o check.
 	for _, failure := range selection.Failures {
 		fail(failure.Name, failure.Err)
 	}
+	r.Progress.SetTables(0, len(selection.Chosen))
 	for _, ident := range selection.Chosen {
+		r.Progress.NextTable()
 		switch rep, err := checkTable(ctx, r, ident, o); {
 		case r.WasDropped(ctx, selection, ident, err):
 		case !selection.IsNamed(ident) && checkLimitation(rep, err) != "":

@@ -107,7 +107,9 @@ func (i inspector) inspectConcurrently(ctx context.Context, idents []table.Ident
 	errs := make([]error, len(idents))
 	done := make([]bool, len(idents))
 	if concurrent, memory := i.runner.PrecheckBudget(len(idents)); concurrent > 1 {
+		i.runner.Progress.SetTables(0, len(idents))
 		runner.ForEachTable(concurrent, idents, func(n int, ident table.Identifier) {
+			i.runner.Progress.NextTable()
 			tgt, err := i.runner.LoadForPrecheck(ctx, ident, memory)
 			if err != nil {
 				errs[n] = err
@@ -126,6 +128,7 @@ func (i inspector) inspectConcurrently(ctx context.Context, idents []table.Ident
 		if done[n] || ctx.Err() != nil {
 			continue
 		}
+		i.runner.Progress.SetTables(n+1, len(idents))
 		var tgt runner.Target
 		if tgt, errs[n] = i.runner.Load(ctx, ident); errs[n] == nil {
 			healths[n], errs[n] = i.inspectTable(ctx, tgt, i.runner.Budget.Memory)
@@ -136,6 +139,9 @@ func (i inspector) inspectConcurrently(ctx context.Context, idents []table.Ident
 
 func (i inspector) inspectTable(ctx context.Context, tgt runner.Target, orphanMemory int64) (_ inspect.Health, err error) {
 	defer parallel.Recover(&err)
+	task := i.runner.Progress.StartPhase(tgt.Name, "inspecting")
+	defer task.Done()
+
 	if _, err := tgt.OnBranch(tgt.Policy.Branch); runner.LacksBranch(err) {
 		return inspect.Health{}, err
 	}

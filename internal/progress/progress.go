@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/dustin/go-humanize"
@@ -39,7 +40,11 @@ type Sink struct {
 	opts Options
 	stop func() // stops the refresh goroutine and waits for it
 
+	read, written atomic.Int64 // bytes from and to object stores
+
 	mu     sync.Mutex
+	table  int // how many of the tables were started
+	tables int
 	tasks  []*Task           // unfinished tasks, oldest first
 	screen *cupwriter.Writer // each flush erases the tasks of the previous flush
 }
@@ -88,11 +93,52 @@ func (s *Sink) refresh(now time.Time) {
 		_ = s.redraw(nil) // A closed terminal must not stop the work.
 		return
 	}
-	for _, t := range s.tasks {
-		if !s.opts.Quiet && now.Sub(t.started) >= s.opts.LogInterval {
+
+	// The oldest task is always logged, because a long run can consist of short tasks.
+	for i, t := range s.tasks {
+		if !s.opts.Quiet && (i == 0 || now.Sub(t.started) >= s.opts.LogInterval) {
 			t.log(s.opts.Log, now)
 		}
 	}
+}
+
+// SetTables starts a pass over total tables, of which done need no work. It does nothing on a nil Sink.
+func (s *Sink) SetTables(done, total int) {
+	if s != nil {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.table = done
+		s.tables = total
+	}
+}
+
+// NextTable records that the work on another table has started. It does nothing on a nil Sink.
+func (s *Sink) NextTable() {
+	if s != nil {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.table++
+	}
+}
+
+// AddTraffic counts bytes from and to object stores. It never blocks, and does nothing on a nil Sink.
+func (s *Sink) AddTraffic(read, written int) {
+	if s != nil {
+		s.read.Add(int64(read))
+		s.written.Add(int64(written))
+	}
+}
+
+// overall describes the progress of the whole run, or returns "". The caller must hold s.mu.
+func (s *Sink) overall() string {
+	var parts []string
+	if s.tables > 1 {
+		parts = append(parts, fmt.Sprintf("table %d of %d", s.table, s.tables))
+	}
+	if read, written := s.read.Load(), s.written.Load(); read+written > 0 {
+		parts = append(parts, humanize.IBytes(uint64(read))+" downloaded", humanize.IBytes(uint64(written))+" uploaded")
+	}
+	return strings.Join(parts, ", ")
 }
 
 // Close stops refreshing and erases the progress bars. It is idempotent.
@@ -229,6 +275,9 @@ func (t *Task) log(log zerolog.Logger, now time.Time) {
 	if left > 0 {
 		e = e.Stringer("eta", left)
 	}
+	if overall := t.sink.overall(); overall != "" {
+		e = e.Str("overall", overall)
+	}
 	e.Msg("progress")
 }
 
@@ -260,11 +309,16 @@ func (s *Sink) redraw(text []byte) error {
 	return nil
 }
 
-// render returns one line per task, truncated to fit the terminal. A line that wraps or scrolls
+// render returns one line per task and one for the run, truncated to fit the terminal. A line that wraps or scrolls
 // off the screen could not be erased.
 func (s *Sink) render(columns, rows int) (out []string) {
 	columns = cmp.Or(columns, 80) - 1
 	rows = max(1, cmp.Or(rows, 24)-1)
+	overall := s.overall()
+	showsOverall := overall != "" && len(s.tasks) > 0 && rows > 1
+	if showsOverall {
+		rows--
+	}
 	shown := s.tasks
 	if len(shown) > rows {
 		shown = shown[:rows-1]
@@ -276,6 +330,9 @@ func (s *Sink) render(columns, rows int) (out []string) {
 	}
 	if more := len(s.tasks) - len(shown); more > 0 {
 		out = append(out, truncate(fmt.Sprintf("and %d more", more), columns))
+	}
+	if showsOverall {
+		out = append(out, truncate(overall, columns))
 	}
 	return out
 }

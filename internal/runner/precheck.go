@@ -82,7 +82,9 @@ func (r *Runner) precheckTables(ctx context.Context, runs []*tableRun, j Job) {
 
 	concurrent, memory := r.PrecheckBudget(len(runs))
 	tooLarge := make([]bool, len(runs))
+	r.Progress.SetTables(0, len(runs))
 	ForEachTable(concurrent, runs, func(i int, run *tableRun) {
+		r.Progress.NextTable()
 		if _, disabled := r.tableDisabled(run.ident, nil); disabled || ctx.Err() != nil || outOfTime() {
 			return
 		}

@@ -252,7 +252,9 @@ func (r *Runner) runTables(ctx context.Context, idents []table.Identifier, j Job
 		queue = fairOrder(queue)
 	}
 
+	r.Progress.SetTables(len(runs)-len(queue), len(runs))
 	ForEachTable(r.Budget.ParallelTables, queue, func(i int, run *tableRun) {
+		r.Progress.NextTable()
 		run.turn = r.nextTurn(len(queue)-i, len(j.Steps) > 1)
 		run.report, run.errs = r.runTable(ctx, run.ident, j, &run.turn)
 		if len(runs) > 1 && !run.report.FoundNoWork() {

@@ -82,7 +82,9 @@ func (r *Runner) resumeCompactions(ctx context.Context, queue []*tableRun, j Job
 		next := *r
 		next.RunID = fmt.Sprintf("%s-%d", r.RunID, pass)
 
+		r.Progress.SetTables(0, len(queue))
 		ForEachTable(r.Budget.ParallelTables, queue, func(i int, run *tableRun) {
+			r.Progress.NextTable()
 			run.turn = r.nextTurn(len(queue)-i, false)
 			run.addResumed(next.runTable(ctx, run.ident, j, &run.turn))
 		})

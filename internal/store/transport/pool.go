@@ -50,6 +50,9 @@ func NewPool(o store.Options) (*Pool, error) {
 		if err != nil {
 			return nil, err
 		}
+		if o.OnTraffic != nil {
+			conn = meteredConn{Conn: conn, onTraffic: o.OnTraffic}
+		}
 		return throttle(&stallConn{Conn: conn, timeout: o.S3.StallTimeout}, bandwidth), nil
 	}
 	transport.DisableCompression = true // The objects are compressed already.
@@ -129,4 +132,22 @@ func (c *stallConn) Write(p []byte) (int, error) {
 		return 0, err //nolint:wrapcheck // A wrapper passes errors through.
 	}
 	return c.Conn.Write(p) //nolint:wrapcheck // A wrapper passes errors through.
+}
+
+// meteredConn reports the bytes that it transfers.
+type meteredConn struct {
+	net.Conn
+	onTraffic func(read, written int)
+}
+
+func (c meteredConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	c.onTraffic(n, 0)
+	return n, err //nolint:wrapcheck // A wrapper passes errors through.
+}
+
+func (c meteredConn) Write(p []byte) (int, error) {
+	n, err := c.Conn.Write(p)
+	c.onTraffic(0, n)
+	return n, err //nolint:wrapcheck // A wrapper passes errors through.
 }

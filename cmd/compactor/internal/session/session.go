@@ -161,7 +161,7 @@ func (s *Session) storeOptions() store.Options {
 	b := s.Runner.Budget
 	o := store.Options{
 		MaxRequests: runner.RequestLimit(b.Memory), RequestsPerSecond: b.RequestsPerSecond, BytesPerSecond: b.BytesPerSecond, ManifestCacheBytes: runner.ManifestMemory,
-		RetryThrottled: true, Lifetime: s.lifetime, Log: s.Log,
+		RetryThrottled: true, Lifetime: s.lifetime, Log: s.Log, OnTraffic: s.Runner.Progress.AddTraffic,
 	}
 	if a := s.Config.Storage.Azure; a != nil {
 		o.Azure = store.AzureOptions{
