@@ -80,7 +80,12 @@ func runCheck(c *cli.Context, env cmdline.Env) (cmdline.Document, error) {
 	var doc cmdline.Document
 	if raw := rep.Raw(); raw != nil {
 		doc = cmdline.NewDocument(raw, func(w io.Writer) error {
-			return cmdline.WriteLines(w, report.FormatChecks(raw.Outcomes, cmdline.ReportOptions(c, env)))
+			opts := cmdline.ReportOptions(c, env)
+			text := report.FormatChecks(raw.Outcomes, opts)
+			if tables.All || len(raw.Outcomes)+raw.Unsupported > 1 {
+				text += report.FormatCheckSummary(raw.Outcomes, raw.Unsupported, opts)
+			}
+			return cmdline.WriteLines(w, text)
 		})
 		run.Tables = raw.Tables
 		run.AllTables = tables.All && c.Err() == nil

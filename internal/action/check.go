@@ -30,8 +30,9 @@ type CheckReport struct {
 	Tables   []check.Report    `json:"tables"`
 	Failed   []inspect.Failure `json:"failed,omitempty"`
 
-	Gone     func(name string) bool `json:"-"` // see runner.Runner.Gone
-	Outcomes []report.CheckedTable  `json:"-"` // Tables and Failed, with their errors
+	Gone        func(name string) bool `json:"-"` // see runner.Runner.Gone
+	Outcomes    []report.CheckedTable  `json:"-"` // Tables and Failed, with their errors
+	Unsupported int                    `json:"-"` // tables that were left out because of a limitation
 }
 
 // Check checks the selected tables, and returns their most severe error. Of o, it uses Ref, AllSnapshots and ReadData.
@@ -65,6 +66,7 @@ func Check(ctx context.Context, r *runner.Runner, tables runner.Tables, o check.
 		switch rep, err := checkTable(ctx, r, ident, o); {
 		case r.WasDropped(ctx, selection, ident, err):
 		case !selection.IsNamed(ident) && checkLimitation(rep, err) != "":
+			doc.Unsupported++
 			r.Log.Info().Str("table", tablename.String(ident)).Str("limitation", string(checkLimitation(rep, err))).Msg("table cannot be checked")
 		case err != nil:
 			fail(tablename.String(ident), err)

@@ -8,6 +8,7 @@ import (
 	"compactor/internal/redact"
 	"compactor/internal/store"
 	"compactor/internal/tablename"
+	"compactor/internal/textfmt"
 )
 
 // CheckedTable is the outcome of checking a table. If Err is set, the report has only the table's name.
@@ -46,6 +47,41 @@ func FormatChecks(tables []CheckedTable, opts TextOptions) string {
 		sections = append(sections, text)
 	}
 	return strings.Join(sections, "\n")
+}
+
+// FormatCheckSummary returns the paragraph that ends the report on a selection of tables. It counts them by
+// verdict, and names those that need attention. unsupported is the number of further tables that were left out.
+func FormatCheckSummary(tables []CheckedTable, unsupported int, opts TextOptions) string {
+	const unchecked = "could not be checked"
+	names := map[check.Status][]string{}
+	warnings := 0
+	for _, t := range tables {
+		status := t.Report.Status
+		if t.Err != nil {
+			status = unchecked
+		}
+		names[status] = append(names[status], t.Report.Table)
+		for _, f := range t.Report.Findings {
+			if f.Severity == check.Warning {
+				warnings++
+			}
+		}
+	}
+	if opts.Quiet && len(names[check.Intact]) == len(tables) {
+		return ""
+	}
+
+	text := fmt.Sprintf("%d intact", len(names[check.Intact]))
+	for _, status := range []check.Status{check.Broken, check.Incomplete, unchecked} {
+		if found := names[status]; len(found) > 0 {
+			text += fmt.Sprintf(", %d %s (%s)", len(found), status, textfmt.JoinTruncated(found))
+		}
+	}
+	if unsupported > 0 {
+		text += fmt.Sprintf(", %d unsupported", unsupported)
+	}
+	text += countClause("; %s", warnings, "warning")
+	return "\n" + hangingIndent(textfmt.Count(len(tables)+unsupported, "table")+": ", text, opts.Width)
 }
 
 // obstacle returns the error that prevented the check. It returns nil if the check found a problem in

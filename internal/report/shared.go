@@ -76,7 +76,7 @@ func failureKeyOf(t result.Table) failureKey {
 	return failureKey{cause: t.Cause, exitCode: t.ExitCode}
 }
 
-// remark is a step's note, or the reason why a step does not apply.
+// remark is a step's note, a caveat about the setup, or the reason why a step does not apply.
 type remark struct{ table, label, text string }
 
 // extractRemarks returns a copy of the tables without their remarks, and the remarks.
@@ -89,6 +89,12 @@ func extractRemarks(tables []result.Table) (stripped []result.Table, remarks []r
 			}
 			s.Notes = nil
 
+			// The report of an idle run omits the reasons of its steps, and so their caveats.
+			if separator, caveat := setupCaveat(s); caveat != "" && (len(t.Steps) == 1 || !t.FoundNoWork()) {
+				remarks = append(remarks, remark{table: t.Table, label: "Note", text: caveat})
+				s.Reason = strings.Replace(s.Reason, separator+caveat, "", 1)
+			}
+
 			if s.IsNotApplicable() && !hasProblems(s) {
 				remarks = append(remarks, remark{table: t.Table, label: "Skipped", text: s.Reason})
 				s.Reason = string(s.Limitation)
@@ -99,6 +105,18 @@ func extractRemarks(tables []result.Table) (stripped []result.Table, remarks []r
 		stripped = append(stripped, t)
 	}
 	return stripped, remarks
+}
+
+// setupCaveat returns the part of a step's reason that describes the object store or the catalog rather than
+// the table, if there is one, and the separator before it.
+func setupCaveat(s result.Step) (separator, caveat string) {
+	switch {
+	case s.Orphans != nil && s.Orphans.UploadErr != nil:
+		return "; ", describeUploadError(s.Orphans.UploadErr)
+	case s.Expire != nil && s.Expire.Files.LeftCode == result.LeftDeletesDisabled:
+		return ": ", leftReason(s)
+	}
+	return "", ""
 }
 
 // formatRemarks writes each distinct remark once, with the tables that it concerns.

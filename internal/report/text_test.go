@@ -7,9 +7,11 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/check"
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/result"
+	"compactor/internal/store"
 )
 
 func TestReport_ExpiredOnlyAfterCommit(t *testing.T) {
@@ -100,4 +102,34 @@ func TestFormatPages_OmitsZeroCounts(t *testing.T) {
 	assert.Equal(t, "1,001 pages moved, 6 pages recompressed, 54 pages encoded, 7 column chunks converted, 4.0 MiB moved, 1.0 MiB encoded, "+
 		"9.0 MiB copied server-side, no server-side copy: rows were deleted", formatPages(all))
 	assert.Equal(t, "2 column chunks converted, 10 B encoded", formatPages(result.Pages{ChunksConverted: 2, BytesEncoded: 10}))
+}
+
+func TestWrite_StatesCaveatsOnce(t *testing.T) {
+	var run result.Run
+	for _, name := range []string{"db.a", "db.b", "db.c"} {
+		steps := []result.Step{
+			{Status: outcome.Done, Code: result.Expired, Expire: &result.Expire{Files: result.FileSweep{LeftCode: result.LeftDeletesDisabled}}},
+			{Status: outcome.NothingToDo, Code: result.NoOrphans, Orphans: &result.Orphans{UploadErr: store.ErrUploadListIncomplete}},
+		}
+		for i := range steps {
+			require.NoError(t, Explain(&steps[i], name, nil))
+		}
+		run.Tables = append(run.Tables, result.Table{Table: name, Status: outcome.Done, Steps: steps})
+	}
+
+	var text strings.Builder
+	require.NoError(t, Write(&text, run, TextOptions{}))
+	for _, caveat := range []string{"MinIO lists only", "s3.delete-enabled"} {
+		assert.Equal(t, 1, strings.Count(text.String(), caveat), text.String())
+	}
+}
+
+func TestFormatCheckSummary_CountsVerdicts(t *testing.T) {
+	tables := []CheckedTable{
+		{Report: check.Report{Table: "db.a", Status: check.Intact, Findings: []check.Finding{{Severity: check.Warning}}}},
+		{Report: check.Report{Table: "db.b", Status: check.Broken}},
+		{Report: check.Report{Table: "db.c"}, Err: assert.AnError},
+	}
+	assert.Equal(t, "\n4 tables: 1 intact, 1 broken (db.b), 1 could not be checked (db.c), 1 unsupported; 1 warning\n", FormatCheckSummary(tables, 1, TextOptions{}))
+	assert.Empty(t, FormatCheckSummary(tables[:1], 1, TextOptions{Quiet: true}))
 }
