@@ -199,3 +199,11 @@ func TestWriteText_AdvisesConversionOnlyInNotes(t *testing.T) {
 		require.Equal(t, notes != nil, strings.Contains(b.String(), "--rewrite-deletes"))
 	}
 }
+
+func TestWriteHTML_DistinguishesFailingSteps(t *testing.T) {
+	var b strings.Builder
+	require.NoError(t, Page{Tables: []Health{sampleHealth(), {}}}.WriteHTML(&b))
+	for _, want := range []string{`"tag due">compact<`, `"tag due">due<`, `"tag fails">expire fails<`, `"tag fails">would fail<`, ".tag.fails {"} {
+		require.Contains(t, b.String(), want)
+	}
+}
