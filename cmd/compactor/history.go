@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"io"
 	"slices"
 
@@ -42,7 +43,13 @@ func listHistory(c *cli.Context, env cmdline.Env) (cmdline.Document, error) {
 		return nil, err
 	}
 
-	h := inspect.NewHistory(view.Table.Metadata())
+	h, err := inspect.NewHistory(c.Context, view.Table)
+	if c.Err() != nil {
+		return nil, context.Cause(c.Context)
+	}
+	if err != nil {
+		s.Log.Warn().Err(err).Msg("some sizes are unknown")
+	}
 	h.Table, h.Branch = tgt.Name, branchview.Label(view.Table)
 	return cmdline.NewDocument(h, func(w io.Writer) error { return h.WriteText(w, textOptions(env)) }), nil
 }

@@ -49,7 +49,7 @@ func inspectTables(c *cli.Context, env cmdline.Env) (cmdline.Document, error) {
 		return nil, err
 	}
 	defer s.Close()
-	d, worst := action.Inspect(c.Context, s.Runner, runner.Tables(tables), c.Bool("estimate-orphans"))
+	d, worst := action.Inspect(c.Context, s.Runner, runner.Tables(tables), action.InspectOptions{List: c.Bool("estimate-orphans"), Plots: wantsHTML})
 	if d == nil {
 		return nil, worst
 	}

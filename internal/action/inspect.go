@@ -50,15 +50,21 @@ type SkippedInspection struct {
 	Reason string `json:"reason"`
 }
 
+// InspectOptions selects the parts of an inspection that need further requests.
+type InspectOptions struct {
+	List  bool // list the tables' locations
+	Plots bool // fill in inspect.Health.History
+}
+
 // inspector inspects the tables of a dry run.
 type inspector struct {
-	runner  *runner.Runner
-	orphans bool // list the tables' locations
+	runner *runner.Runner
+	opts   InspectOptions
 }
 
 // Inspect reports the health of the selected tables and what a run would do, and returns their most severe error. It
 // makes r a dry run. The result is nil if no table was selected or ctx has ended.
-func Inspect(ctx context.Context, r *runner.Runner, tables runner.Tables, estimateOrphans bool) (*Inspection, error) {
+func Inspect(ctx context.Context, r *runner.Runner, tables runner.Tables, o InspectOptions) (*Inspection, error) {
 	r.DryRun = true
 	selection, err := r.Select(ctx, tables)
 	if err == nil {
@@ -75,7 +81,7 @@ func Inspect(ctx context.Context, r *runner.Runner, tables runner.Tables, estima
 		errs = append(errs, failure.Err)
 	}
 
-	healths, tableErrs := inspector{r, estimateOrphans}.inspectConcurrently(ctx, selection.Chosen)
+	healths, tableErrs := inspector{r, o}.inspectConcurrently(ctx, selection.Chosen)
 	for n, ident := range selection.Chosen {
 		h, err := healths[n], tableErrs[n]
 		name := tablename.String(ident)
@@ -142,7 +148,8 @@ func (i inspector) inspectTable(ctx context.Context, tgt runner.Target, orphanMe
 	task := i.runner.Progress.StartPhase(tgt.Name, "inspecting")
 	defer task.Done()
 
-	if _, err := tgt.OnBranch(tgt.Policy.Branch); runner.LacksBranch(err) {
+	view, err := tgt.OnBranch(tgt.Policy.Branch)
+	if runner.LacksBranch(err) {
 		return inspect.Health{}, err
 	}
 
@@ -160,7 +167,10 @@ func (i inspector) inspectTable(ctx context.Context, tgt runner.Target, orphanMe
 		return h, fmt.Errorf("%s: %w", tgt.Name, check.Suggest(err, tgt.Name))
 	}
 	h.Table = tgt.Name
-	if i.orphans {
+	if i.opts.Plots {
+		h.History = inspect.HistoryPoints(ctx, view.Table)
+	}
+	if i.opts.List {
 		if h.Orphans, err = estimateOrphans(ctx, tgt, orphanMemory); err != nil {
 			return h, fmt.Errorf("%s: estimate orphans: %w", tgt.Name, err)
 		}

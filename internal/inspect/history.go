@@ -2,16 +2,20 @@ package inspect
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"io"
 	"slices"
 	"strconv"
 	"time"
 
+	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 	"github.com/dustin/go-humanize"
 
 	"compactor/internal/iceberg/history"
+	"compactor/internal/iceberg/manifest"
+	"compactor/internal/parallel"
 	"compactor/internal/tablename"
 	"compactor/internal/textfmt"
 )
@@ -25,7 +29,7 @@ type History struct {
 	Snapshots int `json:"snapshots"`
 }
 
-// Commit is a snapshot that compactor committed. Before and After are nil if its summary has no totals.
+// Commit is a snapshot that compactor committed. Before and After are nil if they are unknown.
 type Commit struct {
 	At         time.Time `json:"at"`
 	Step       string    `json:"step"`
@@ -44,34 +48,113 @@ type Size struct {
 
 func (s Size) files() int64 { return s.DataFiles + s.DeleteFiles }
 
-// sizesOf returns the size of a snapshot's parent and its own. It needs only the snapshot's summary, because
-// the parent may have expired.
-func sizesOf(s *table.Snapshot) (before, after *Size) {
-	if s.Summary == nil || min(s.Summary.Properties.GetInt64("total-data-files", -1), s.Summary.Properties.GetInt64("total-files-size", -1)) < 0 {
-		return nil, nil
+// recordedSize returns the totals in a snapshot's summary, or nil. They are optional, and DuckDB records no bytes.
+func recordedSize(s *table.Snapshot) *Size {
+	if !history.HasCount(s, "total-data-files") || !history.HasCount(s, "total-files-size") {
+		return nil
 	}
+	return &Size{history.Count(s, "total-data-files"), history.Count(s, "total-delete-files"), history.Count(s, "total-files-size")}
+}
+
+// sizeBefore returns the size of the parent of one of compactor's snapshots. The parent may have expired.
+func sizeBefore(s *table.Snapshot, after Size) *Size {
 	count := func(key string) int64 { return history.Count(s, key) }
-	after = &Size{count("total-data-files"), count("total-delete-files"), count("total-files-size")}
 	return &Size{
 		DataFiles:   after.DataFiles - count("added-data-files") + count("deleted-data-files"),
 		DeleteFiles: after.DeleteFiles - count("added-delete-files") + count("removed-delete-files"),
 		Bytes:       after.Bytes - count("added-files-size") + count("removed-files-size"),
-	}, after
+	}
 }
 
-// NewHistory returns the history of the current snapshot. It reads no files.
-func NewHistory(meta table.Metadata) History {
-	h := History{Commits: []Commit{}}
-	for s := range history.Ancestry(meta, meta.CurrentSnapshot()) {
-		h.Snapshots++
-		if step := history.StepOf(s); step != "" {
-			c := Commit{At: time.UnixMilli(s.TimestampMs).UTC(), Step: step, SnapshotID: s.SnapshotID, RunID: s.Summary.Properties[history.KeyRunID]}
-			c.Before, c.After = sizesOf(s)
-			h.Commits = append(h.Commits, c)
+// sizesOf returns the sizes of some ancestors of the current snapshot, by ID. After an error, some are absent.
+func sizesOf(ctx context.Context, tbl *table.Table, snapshots []*table.Snapshot) (map[int64]*Size, error) {
+	// A writer adds to the totals of the parent, so one summary without totals makes later ones unreliable.
+	sizes := map[int64]*Size{}
+	for s := range history.Ancestry(tbl.Metadata(), tbl.CurrentSnapshot()) {
+		if sizes[s.SnapshotID] = recordedSize(s); sizes[s.SnapshotID] == nil {
+			return measureSizes(ctx, tbl, snapshots)
 		}
 	}
-	slices.Reverse(h.Commits)
-	return h
+	return sizes, nil
+}
+
+// concurrentLists is the number of manifest lists that measureSizes holds in memory.
+const concurrentLists = 8
+
+// measureSizes is like sizesOf, but ignores the summaries. It reads each manifest once.
+func measureSizes(ctx context.Context, tbl *table.Table, snapshots []*table.Snapshot) (map[int64]*Size, error) {
+	reader, err := manifest.NewReader(ctx, tbl)
+	if err != nil {
+		return nil, err
+	}
+
+	sizes := map[int64]*Size{}
+	byManifest := map[string]*Size{}
+	for chunk := range slices.Chunk(snapshots, concurrentLists) {
+		lists := make([][]iceberg.ManifestFile, len(chunk))
+		err := parallel.ForEach(ctx, concurrentLists, chunk, func(_ context.Context, i int, s *table.Snapshot) (err error) {
+			lists[i], err = reader.List(*s)
+			return err
+		})
+		if err != nil {
+			return sizes, err
+		}
+
+		var unread []iceberg.ManifestFile
+		for _, m := range slices.Concat(lists...) {
+			if byManifest[m.FilePath()] == nil {
+				byManifest[m.FilePath()] = &Size{}
+				unread = append(unread, m)
+			}
+		}
+		err = reader.PathsOnly().All(ctx, unread, func(i int, e iceberg.ManifestEntry) {
+			size := byManifest[unread[i].FilePath()]
+			size.Bytes += manifest.ContentSize(e.DataFile())
+			if e.DataFile().ContentType() == iceberg.EntryContentData {
+				size.DataFiles++
+			} else {
+				size.DeleteFiles++
+			}
+		})
+		if err != nil {
+			return sizes, err
+		}
+
+		for i, s := range chunk {
+			var total Size
+			for _, m := range lists[i] {
+				size := byManifest[m.FilePath()]
+				total.DataFiles += size.DataFiles
+				total.DeleteFiles += size.DeleteFiles
+				total.Bytes += size.Bytes
+			}
+			sizes[s.SnapshotID] = &total
+		}
+	}
+	return sizes, nil
+}
+
+// NewHistory returns the history of the current snapshot. It reads manifests only if a summary lacks totals.
+// After an error, the history has all commits, but not all sizes.
+func NewHistory(ctx context.Context, tbl *table.Table) (History, error) {
+	h := History{Commits: []Commit{}}
+	var ours []*table.Snapshot
+	for s := range history.Ancestry(tbl.Metadata(), tbl.CurrentSnapshot()) {
+		h.Snapshots++
+		if history.StepOf(s) != "" {
+			ours = append(ours, s)
+		}
+	}
+
+	sizes, err := sizesOf(ctx, tbl, ours)
+	for _, s := range slices.Backward(ours) {
+		c := Commit{At: time.UnixMilli(s.TimestampMs).UTC(), Step: history.StepOf(s), SnapshotID: s.SnapshotID, RunID: s.Summary.Properties[history.KeyRunID]}
+		if c.After = sizes[s.SnapshotID]; c.After != nil {
+			c.Before = sizeBefore(s, *c.After)
+		}
+		h.Commits = append(h.Commits, c)
+	}
+	return h, err
 }
 
 // WriteText writes one line for each commit, followed by their combined effect.
@@ -135,11 +218,13 @@ type Point struct {
 // maxPoints limits the size of a chart.
 const maxPoints = 600
 
-// historyPoints returns the sizes of the current snapshot and its ancestors, oldest first. Of a long history,
+// HistoryPoints returns the sizes of the current snapshot and its ancestors, oldest first. Of a long history,
 // it keeps the commits with the most and the fewest files in each interval.
-func historyPoints(meta table.Metadata) (points []Point) {
-	for s := range history.Ancestry(meta, meta.CurrentSnapshot()) {
-		if _, size := sizesOf(s); size != nil {
+func HistoryPoints(ctx context.Context, tbl *table.Table) (points []Point) {
+	snapshots := slices.Collect(history.Ancestry(tbl.Metadata(), tbl.CurrentSnapshot()))
+	sizes, _ := sizesOf(ctx, tbl, snapshots) // An unreadable snapshot only shortens the plots.
+	for _, s := range snapshots {
+		if size := sizes[s.SnapshotID]; size != nil {
 			points = append(points, Point{time.UnixMilli(s.TimestampMs).UTC(), size.files(), size.Bytes})
 		}
 	}

@@ -105,7 +105,6 @@ func Table(ctx context.Context, tbl *table.Table, o Options) (Health, error) {
 	t.finish()
 
 	h.Storage = t.storage.finish(ctx, tbl)
-	h.History = historyPoints(md)
 	notes := []string{planner.OverPartitioning(h.Partitions.Count, h.Data.Bytes, o.TargetFileSize), history.OtherOptimizer(md, time.Time{}, o.Now)}
 	h.Notes = slices.DeleteFunc(notes, func(note string) bool { return note == "" })
 	return h, nil

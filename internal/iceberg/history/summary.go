@@ -73,6 +73,11 @@ func Count(s *table.Snapshot, key string) int64 {
 	return max(0, s.Summary.Properties.GetInt64(key, 0))
 }
 
+// HasCount reports whether the summary of a snapshot has a valid count or size under key.
+func HasCount(s *table.Snapshot, key string) bool {
+	return s.Summary != nil && s.Summary.Properties.GetInt64(key, -1) >= 0
+}
+
 // StepOf returns the name of the step with which compactor committed a snapshot, or "" if another writer did.
 func StepOf(s *table.Snapshot) string {
 	if s.Summary == nil || s.Summary.Properties[KeyRunID] == "" {

@@ -71,6 +71,8 @@ func (f Forecast) EstimateBytesFreed() (bytes int64) {
 	for _, s := range f.meta.Snapshots() {
 		switch parent := s.ParentSnapshotID; {
 		case recent[s.SnapshotID] || f.Expiring[s.SnapshotID]:
+		case !history.HasCount(&s, "total-files-size"):
+			return 0 // It may have all of the files.
 		case parent != nil && f.meta.SnapshotByID(*parent) != nil && !f.Expiring[*parent]:
 			bytes -= history.Count(&s, "added-files-size")
 		default:
