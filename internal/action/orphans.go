@@ -40,6 +40,11 @@ func removeOrphans(ctx context.Context, t runner.Target, o gc.OrphanOptions) (re
 	o.Memory = t.Memory
 	o.DryRun = t.DryRun
 	o.MetadataOnly = t.ManifestsOnly
+	for _, earlier := range t.Earlier {
+		if earlier.Expire != nil {
+			o.Expiring = earlier.Expire.Files.Unreferenced
+		}
+	}
 
 	rep, err := orphans.Run(ctx, commitConfig(t), t.Table, runner.Hooked(t.Runner, o))
 	return explained(t, rep, err)

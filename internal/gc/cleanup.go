@@ -28,6 +28,8 @@ type CleanupOptions struct {
 
 	// Batch is the number of manifest entries that one pass examines. Zero means one million.
 	Batch int64
+	// DryRun is true if the result of Predict is reported, which justifies further requests.
+	DryRun bool
 }
 
 // Cleanup deletes the files that compactor's own expirations have released, and no others. A step calls:

@@ -3,7 +3,10 @@ package gc
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
+	"sync"
 	"time"
 
 	"github.com/apache/iceberg-go/table"
@@ -100,4 +103,24 @@ func filterExisting(ctx context.Context, files *store.FS, paths []string) ([]str
 		}
 	}
 	return out, nil
+}
+
+// lookUp returns the sizes of the files at paths, and the paths that are definitely missing. It serves only
+// reports, so a file whose request fails is in neither result.
+func lookUp(ctx context.Context, files *store.FS, paths []string) (sizes fileSizes, missing map[string]bool) {
+	sizes = fileSizes{}
+	missing = map[string]bool{}
+	var mu sync.Mutex
+	_ = parallel.ForEach(ctx, parallel.Requests, paths, func(ctx context.Context, _ int, path string) error {
+		o, err := files.WithContext(ctx).Describe(path)
+		mu.Lock()
+		defer mu.Unlock()
+		if err == nil {
+			sizes[path] = o.Size
+		} else if errors.Is(err, fs.ErrNotExist) {
+			missing[path] = true
+		}
+		return nil
+	})
+	return sizes, missing
 }

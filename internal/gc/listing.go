@@ -32,6 +32,7 @@ type listing struct {
 	trashDir          string    // With a trailing slash. Its objects are not counted.
 	rep               *result.Orphans
 	pending           *streams.Pending
+	expiring          result.PathHashes // See OrphanOptions.Expiring.
 
 	candidates      fileQueue
 	recent          fileQueue                 // Files that are too young to be candidates, as many as fit. They are only counted.
@@ -105,7 +106,7 @@ func (l *listing) list(ctx context.Context, files *store.FS) error {
 
 // classify examines an object's path and age. The object becomes a candidate unless:
 //
-//   - the table references it;
+//   - the table references it, or an expiration deletes it;
 //   - it is a version hint or a metadata file (ownership.Checker.Check adds obsolete metadata files later);
 //   - its name or a parent directory is hidden, that is, starts with "_" or ".";
 //   - the object store does not report its age; or
@@ -131,6 +132,7 @@ func (l *listing) classify(root string, o store.Object) error {
 	relative := strings.Trim(strings.TrimPrefix(o.Path, root), "/")
 	base := relative[strings.LastIndexByte(relative, '/')+1:]
 	switch {
+	case len(l.expiring) > 0 && l.expiring[candidateKey(o.Path)]:
 	case metadatafile.IsName(base):
 		l.metadata[tablepath.Parent(o.Path)] = append(l.metadata[tablepath.Parent(o.Path)], o)
 		l.rep.Kept.Metadata++

@@ -49,6 +49,9 @@ type OrphanOptions struct {
 	Memory             int64
 	DryRun             bool
 	MetadataOnly       bool // a dry run only reports that such a search is due, and skips the checks before a delete
+
+	// Expiring has the files that an expiration would have deleted by now, if this were not a dry run.
+	Expiring result.PathHashes
 }
 
 // Orphans is the plan to delete the files that a table does not reference. It is not safe for
@@ -230,7 +233,7 @@ func (s *Orphans) list(ctx context.Context, tbl *table.Table) (*listing, error) 
 
 	l := &listing{
 		roots: roots, refs: s.refs, minAge: s.opts.OlderThan, cutoff: s.opts.Cutoff, memoryLimit: s.opts.Memory / candidateMemoryDivisor,
-		trashDir: s.trash.Dir() + "/", partitionPrefixes: hiddenPartitionPrefixes(s.tbl.Metadata()), rep: s.rep,
+		trashDir: s.trash.Dir() + "/", partitionPrefixes: hiddenPartitionPrefixes(s.tbl.Metadata()), rep: s.rep, expiring: s.opts.Expiring,
 		pending: streams.NewPending(s.tbl, s.opts.StreamMaxAge, func(path string) { s.uncommitted[tablepath.Parse(path).Hash()] = true }),
 	}
 	s.log.Debug().Int("references", len(s.refs.files)).Strs("roots", roots).Msg("listing files")

@@ -84,6 +84,11 @@ func (s *Orphans) DeleteBatch(ctx context.Context, deadline time.Time) ([]store.
 	}
 	deleteCtx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
+	if s.dropDeleted(deleteCtx, paths) {
+		s.opts.Budget.refund(len(paths))
+		return nil, nil // The lookups took time, so the claim must be verified again.
+	}
+
 	causes := map[string]error{}
 	for _, f := range s.storage.TryDelete(deleteCtx, paths) {
 		causes[f.Path] = f.Err
@@ -120,6 +125,35 @@ func (s *Orphans) DeleteBatch(ctx context.Context, deadline time.Time) ([]store.
 			outcome.WithClass(outcome.ErrPartial, nil, failures[0].Err))
 	}
 	return failures, nil
+}
+
+// dropDeleted takes out of the batch the files at paths that a concurrent run has deleted, and reports whether
+// there were any. Deleting a missing file succeeds, so both runs would count it. Runs delete in the same order,
+// so the first file shows whether the others are worth a request. Copies in the trash stay: they may be the only ones.
+func (s *Orphans) dropDeleted(ctx context.Context, paths []string) bool {
+	if len(s.unanswered) > 0 {
+		return false // This run may have deleted them.
+	}
+	if _, missing := lookUp(ctx, s.storage, paths[:1]); len(missing) == 0 {
+		return false
+	}
+
+	_, missing := lookUp(ctx, s.storage, paths[1:])
+	missing[paths[0]] = true
+	s.batch = slices.DeleteFunc(s.batch, func(o result.OrphanFile) bool {
+		if missing[o.Path] {
+			s.uncount(o)
+		}
+		return missing[o.Path]
+	})
+	return true
+}
+
+// uncount takes a file out of the totals of the plan.
+func (s *Orphans) uncount(o result.OrphanFile) {
+	s.planned--
+	s.rep.Found--
+	s.rep.FoundBytes -= o.Bytes
 }
 
 // AbortUploads aborts abandoned multipart uploads, such as those of a killed run, or only lists them in a dry run.

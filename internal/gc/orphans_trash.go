@@ -59,9 +59,7 @@ func (s *Orphans) Stage(ctx context.Context) (failures []store.DeleteFailure, _ 
 			case errors.Is(cause, store.ErrArchived): // The listing did not show it.
 				delete(causes, o.Path)
 				s.archived++
-				s.planned--
-				s.rep.Found--
-				s.rep.FoundBytes -= o.Bytes
+				s.uncount(o)
 			default:
 				failures = append(failures, store.DeleteFailure{Path: o.Path, Err: cause})
 			}

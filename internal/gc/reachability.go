@@ -28,6 +28,7 @@ type reachability struct {
 	expiredSnapshots, retainedSnapshots history.Set
 	expiredManifests, retainedManifests []iceberg.ManifestFile
 
+	listSizes  fileSizes          // of the expired snapshots
 	referenced map[string]bool    // object keys of the retained manifests and other metadata
 	content    *contentCandidates // of all expiredManifests; nil if they need several passes
 }
@@ -39,7 +40,7 @@ func (s *sweep) readManifestLists(ctx context.Context, earlier *reachability) (*
 	expired := history.NewSet(s.expired)
 	reusable := r != nil && maps.Equal(r.expiredSnapshots, expired)
 	if !reusable {
-		r = &reachability{expiredSnapshots: expired, referenced: map[string]bool{}}
+		r = &reachability{expiredSnapshots: expired, listSizes: fileSizes{}, referenced: map[string]bool{}}
 	}
 
 	// Every retained manifest list must be readable. Its manifests are added to referenced.
@@ -55,6 +56,7 @@ func (s *sweep) readManifestLists(ctx context.Context, earlier *reachability) (*
 
 	// An expired manifest list may be missing: an earlier run deleted it after all of its files.
 	reader.IgnoreMissing = true
+	reader.OnList = func(path string, bytes int64) { r.listSizes[path] = bytes }
 	return r, reader.Lists(ctx, s.expired, collectUnseen(&r.expiredManifests, maps.Clone(r.referenced)))
 }
 

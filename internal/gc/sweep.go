@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"maps"
 	"slices"
 	"time"
 
@@ -35,6 +36,9 @@ const (
 
 // statChunkSize is the number of existence checks between comparisons with the budget.
 const statChunkSize = 512
+
+// maxLookups limits the requests that a sweep sends only to make its counts exact.
+const maxLookups = 10_000
 
 // defaultSweepBatch is the number of live entries of expired manifests that are examined per pass.
 // It limits a pass to about 100 MiB of memory.
@@ -85,6 +89,8 @@ type sweep struct {
 	foreign    *ownership.ForeignDirs
 	guests     *guestFiles
 
+	isResumed         bool // an earlier run may have deleted some of the files
+	lookups           int  // how many requests measure may still send
 	hasKeptUnresolved bool
 }
 
@@ -102,7 +108,7 @@ const (
 type batch struct {
 	stage stage
 	paths []string
-	sizes fileSizes // nil if the table does not record them
+	sizes fileSizes
 }
 
 // newSweep plans the sweep of releases. It reads the manifest lists, and finds the files that must be kept.
@@ -123,6 +129,7 @@ func (c *Cleanup) newSweep(ctx context.Context, current *table.Table, retained [
 			return nil, errors.New("an expired snapshot is in the table again, so nothing was deleted")
 		}
 		s.expired = append(s.expired, tableSnapshots(r.Snapshots)...)
+		s.isResumed = s.isResumed || r.isResumed
 		s.statistics = append(s.statistics, r.Statistics...)
 		s.gracePeriod = max(s.gracePeriod, c.gracePeriod(r))
 		boundary = append(boundary, tableSnapshots(r.Boundary)...)
@@ -156,6 +163,7 @@ func (s *sweep) execute(ctx context.Context, bin *trash.Trash, files *result.Fil
 
 	// A manifest is the only way to find its files again, so it stays until all of them are gone. The same
 	// holds for a manifest list. Passes are independent of each other.
+	s.lookups = maxLookups
 	d := &deletion{sweep: s, files: files, trash: bin}
 	complete, passComplete := true, true
 	err := s.forEachBatch(ctx, files, maxFailuresShown, func(b batch) {
@@ -186,7 +194,19 @@ func (s *sweep) list(ctx context.Context, files *result.FileSweep) error {
 	if s.opts.isForbidden(s.storage) {
 		files.LeftCode = result.LeftDeletesDisabled
 	}
+	if s.opts.DryRun {
+		s.lookups = maxLookups
+	}
+	if s.opts.DryRun && s.isResumed {
+		files.Unreferenced = result.PathHashes{}
+	}
+
 	return s.forEachBatch(ctx, files, result.MaxPaths, func(b batch) {
+		if files.Unreferenced != nil {
+			for _, p := range b.paths {
+				files.Unreferenced[candidateKey(p)] = true
+			}
+		}
 		shown := min(len(b.paths), result.MaxPaths-len(files.Paths))
 		files.Paths = append(files.Paths, b.paths[:shown]...)
 		for _, p := range b.paths[shown:] {
@@ -207,6 +227,7 @@ func (s *sweep) forEachBatch(ctx context.Context, files *result.FileSweep, maxOu
 			return err
 		}
 		b.paths = s.filterOwned(ctx, b.paths, files, maxOutside)
+		s.measure(ctx, &b)
 		*counters[b.stage] += len(b.paths)
 		files.Planned += len(b.paths)
 		files.PlannedBytes += b.sizes.sum(b.paths)
@@ -218,6 +239,20 @@ func (s *sweep) forEachBatch(ctx context.Context, files *result.FileSweep, maxOu
 		}
 	}
 	return nil
+}
+
+// measure finds the sizes of statistics files, and removes from b the files that an earlier run has deleted.
+func (s *sweep) measure(ctx context.Context, b *batch) {
+	isCheckedLater := s.opts.Budget != nil && !s.opts.DryRun // by limitToBudget
+	if mayBeGone := s.isResumed && !isCheckedLater; !mayBeGone && b.stage != stageStatistics {
+		return
+	}
+
+	n := min(len(b.paths), s.lookups)
+	s.lookups -= n
+	sizes, missing := lookUp(ctx, s.storage, b.paths[:n])
+	maps.Copy(b.sizes, sizes)
+	b.paths = slices.DeleteFunc(b.paths, func(path string) bool { return missing[path] })
 }
 
 // batches yields the unreachable files in the order of their deletion. It ends with the first read
@@ -257,8 +292,8 @@ func (s *sweep) batches(ctx context.Context) iter.Seq2[batch, error] {
 		for _, snap := range s.expired {
 			lists = append(lists, snap.ManifestList)
 		}
-		if yieldUnreferenced(stageStatistics, s.statistics, nil) {
-			yieldUnreferenced(stageManifestLists, lists, nil)
+		if yieldUnreferenced(stageStatistics, s.statistics, fileSizes{}) {
+			yieldUnreferenced(stageManifestLists, lists, s.scan.listSizes)
 		}
 	}
 }

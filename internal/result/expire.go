@@ -57,7 +57,7 @@ func NewExpiredSnapshot(s table.Snapshot) ExpiredSnapshot {
 type FileSweep struct {
 	Planned int `json:"planned"`
 	Deleted int `json:"deleted"`
-	// PlannedBytes and DeletedBytes are the recorded sizes of the data files, delete files and manifests.
+	// PlannedBytes and DeletedBytes use the recorded sizes of data files, delete files and manifests.
 	PlannedBytes int64 `json:"planned_bytes"`
 	DeletedBytes int64 `json:"deleted_bytes"`
 
@@ -71,6 +71,8 @@ type FileSweep struct {
 	LeftReason    string `json:"left_reason,omitempty"`
 
 	LeftCode LeftCode `json:"-"` // the source of LeftReason
+	// Unreferenced has all planned deletes if a dry run resumes a cleanup, whose files look like orphans.
+	Unreferenced PathHashes `json:"-"`
 	// Protected is the metadata file of another catalog for which some files were kept, or nil.
 	Protected *planner.Skip `json:"-"`
 	// Outside counts unreachable files outside the table's directories. They are kept and excluded
@@ -80,6 +82,9 @@ type FileSweep struct {
 	Failures     []string `json:"failures,omitempty"` // The first few errors.
 	Paths        []string `json:"paths,omitempty"`    // The first 10,000 planned deletes; set only in a dry run.
 }
+
+// PathHashes is a set of files. Package gc defines the hash.
+type PathHashes map[uint64]bool
 
 // RetainedStream is a streaming writer for which snapshots were retained that would otherwise have expired.
 type RetainedStream struct {

@@ -69,6 +69,7 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, cu
 		}
 		stepTarget = tgt.forStep(st, j)
 		stepTarget.hint = &tableHint
+		stepTarget.Earlier = out.Steps
 		if rep, disabled := stepTarget.Disabled(st); disabled {
 			out.Steps = append(out.Steps, rep)
 			errs = append(errs, nil)

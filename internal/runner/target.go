@@ -15,6 +15,7 @@ import (
 	"compactor/internal/iceberg/property"
 	"compactor/internal/outcome"
 	"compactor/internal/progress"
+	"compactor/internal/result"
 	"compactor/internal/tablename"
 )
 
@@ -33,8 +34,10 @@ type Target struct {
 	IgnoreDeadline bool
 	// IsRestored is true if Step.RestoreMetadata has made the table loadable.
 	IsRestored bool
-	Log        zerolog.Logger
-	Task       *progress.Task // may be nil
+	// Earlier has the results of the table's previous steps in this run.
+	Earlier []result.Step
+	Log     zerolog.Logger
+	Task    *progress.Task // may be nil
 
 	loadedAt time.Time
 	explicit bool  // the command names the step; see Job.Explicit

@@ -69,7 +69,7 @@ type ExpireResult struct {
 	Files       DeadFiles
 }
 
-// DeadFiles counts the files that a table no longer needs. The bytes of an expiration omit manifest lists and statistics files.
+// DeadFiles counts the files that a table no longer needs.
 type DeadFiles struct {
 	Found        int
 	FoundBytes   int64

@@ -37,7 +37,7 @@ func recordedManifests(tb testing.TB, writers string) (samples []sampleManifest)
 		require.NoError(tb, err)
 		for _, location := range lists {
 			list := read(location)
-			manifests, err := readList(list, location, nil)
+			manifests, err := Reader{Storage: list}.readList(location)
 			require.NoError(tb, err)
 			for _, m := range manifests {
 				if !seen[m.FilePath()] {

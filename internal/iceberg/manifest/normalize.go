@@ -10,7 +10,6 @@ import (
 	"strconv"
 
 	"github.com/apache/iceberg-go"
-	icebergio "github.com/apache/iceberg-go/io"
 	"github.com/twmb/avro"
 	"github.com/twmb/avro/ocf"
 
@@ -29,8 +28,8 @@ const maxVersion = 3
 var listDecoders = make(chan struct{}, runtime.GOMAXPROCS(0))
 
 // readList reads a manifest list.
-func readList(storage icebergio.IO, path string, records *listRecords) ([]iceberg.ManifestFile, error) {
-	file, err := storage.Open(path)
+func (r Reader) readList(path string) ([]iceberg.ManifestFile, error) {
+	file, err := r.Storage.Open(path)
 	if err != nil {
 		return nil, fmt.Errorf("open: %w", err)
 	}
@@ -38,13 +37,16 @@ func readList(storage icebergio.IO, path string, records *listRecords) ([]iceber
 	if err = errors.Join(err, file.Close()); err != nil {
 		return nil, fmt.Errorf("read: %w", err)
 	}
+	if r.OnList != nil {
+		r.OnList(path, int64(len(raw)))
+	}
 
 	listDecoders <- struct{}{}
 	defer func() { <-listDecoders }()
 	if raw, err = NormalizeNames(raw); err != nil {
 		return nil, err
 	}
-	if manifests, ok := decodeUsualList(raw, records); ok {
+	if manifests, ok := decodeUsualList(raw, r.records); ok {
 		return manifests, nil
 	}
 	if manifests, err := iceberg.ReadManifestList(bytes.NewReader(raw)); err == nil {

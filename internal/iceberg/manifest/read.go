@@ -39,6 +39,8 @@ type Reader struct {
 	IgnoreMissing bool
 	// IgnoreCounts suppresses ErrWrongCounts.
 	IgnoreCounts bool
+	// OnList, if set, receives the size of each manifest list that is read. Lists serializes the calls.
+	OnList func(path string, bytes int64)
 
 	meta    table.Metadata
 	specs   *sync.Map    // Results of partitioning, by spec ID.
@@ -67,28 +69,28 @@ func (r Reader) PathsOnly() Reader {
 
 // List returns the manifests of a snapshot.
 func (r Reader) List(s table.Snapshot) ([]iceberg.ManifestFile, error) {
-	manifests, err := readSnapshotManifests(r.Storage, s, r.records)
+	manifests, err := r.readSnapshotManifests(s)
 	if err != nil && !r.isIgnorable(err) {
 		return nil, fmt.Errorf("read manifest list %s of snapshot %d: %w", s.ManifestList, s.SnapshotID, readError{err})
 	}
 	return manifests, nil
 }
 
-func readSnapshotManifests(storage icebergio.IO, s table.Snapshot, records *listRecords) (_ []iceberg.ManifestFile, err error) {
+func (r Reader) readSnapshotManifests(s table.Snapshot) (_ []iceberg.ManifestFile, err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = corruptFileError(p)
 		}
 	}()
 	if s.ManifestList != "" {
-		return readList(storage, s.ManifestList, records)
+		return r.readList(s.ManifestList)
 	}
 
 	// Format version 1 may list manifests in the snapshot. iceberg-go (v0.7.0) assigns them all to spec 0.
-	manifests, err := s.Manifests(storage)
+	manifests, err := s.Manifests(r.Storage)
 	for i, m := range manifests {
 		in := NewFile(m)
-		if in.SpecID, err = readSpecID(storage, m); err != nil {
+		if in.SpecID, err = readSpecID(r.Storage, m); err != nil {
 			return nil, fmt.Errorf("manifest %s: %w", m.FilePath(), err)
 		}
 		manifests[i] = in.Manifest(1)
@@ -143,6 +145,13 @@ func (r Reader) Lists(ctx context.Context, snapshots []table.Snapshot, visit fun
 
 	r.records = new(listRecords)
 	var mu sync.Mutex
+	if onList := r.OnList; onList != nil {
+		r.OnList = func(path string, bytes int64) {
+			mu.Lock()
+			defer mu.Unlock()
+			onList(path, bytes)
+		}
+	}
 	return forEachSized(ctx, snapshots, size, func(_ context.Context, _ int, s table.Snapshot) error {
 		manifests, err := r.List(s)
 		mu.Lock()

@@ -64,6 +64,7 @@ func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (r
 	details := &result.Expire{}
 	s.Result.Expire = details
 	s.Result.Limits.Deletes = o.Cleanup.Budget.Limit()
+	o.Cleanup.DryRun = o.DryRun
 	e := &expiration{session: s, opts: o, rep: details, cleanup: gc.NewCleanup(s.Ownership, o.Cleanup, s.Log), usage: manifestUsage{specs: map[int]bool{}}}
 
 	// Plan without the claim. If a concurrent expiration deletes a file that is being read, start over.

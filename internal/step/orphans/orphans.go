@@ -79,7 +79,7 @@ func remove(ctx context.Context, s *commit.Session, plan *gc.Orphans, o gc.Orpha
 	switch {
 	case plan.Counts().Failed > 0:
 		return s.ConcludeWithError(result.OrphansDeleted, outcome.ErrPartial)
-	case plan.Counts().Found == 0: // All have turned out to be archived.
+	case plan.Counts().Found == 0: // All have turned out to be archived or gone.
 		return s.Conclude(outcome.NothingToDo, result.NoOrphans)
 	case len(s.Result.Rounds) == 0:
 		return s.Conclude(outcome.Deferred, result.OrphansDeleted)

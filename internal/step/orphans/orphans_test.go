@@ -161,6 +161,9 @@ func TestOrphans_FaultAtEveryRead(t *testing.T) {
 			if strings.HasSuffix(c.Path, "/trash") {
 				return storetest.Fault{} // A failed purge does not stop the search.
 			}
+			if c.Op == storetest.Stat && strings.HasSuffix(c.Path, "/stray.parquet") {
+				return storetest.Fault{} // The lookup before the delete only corrects the counts.
+			}
 			seen++
 			if seen-1 != n {
 				return storetest.Fault{}
@@ -342,4 +345,22 @@ func TestOrphans_ReportsImportAfterCanceledDelete(t *testing.T) {
 	require.ErrorIs(t, err, outcome.ErrIntegrity)
 	require.ErrorContains(t, err, "stray.parquet")
 	require.Zero(t, rep.Orphans.NewlyReferenced)
+}
+
+func TestOrphans_CountsOnlyItsOwnDeletes(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	tbl := f.CreateWithFiles(2)
+	var orphans []string
+	for i := range 3 {
+		orphans = append(orphans, f.WriteOrphan(tbl.Location(), fmt.Sprintf("data/stray-%d.parquet", i), steptest.TenDays))
+	}
+	f.Commit.Claimer = steptest.HookedClaimer{Claimer: f.Claim, Before: func() {
+		require.NoError(t, os.RemoveAll(orphans[0]))
+		require.NoError(t, os.RemoveAll(orphans[2]))
+	}}
+
+	rep, err := f.Apply(maintenance.OrphanOptions{})
+	require.NoError(t, err)
+	require.Equal(t, []int{1, 1}, []int{rep.Orphans.Found, rep.Orphans.Deleted})
+	require.NoFileExists(t, orphans[1])
 }
