@@ -23,7 +23,7 @@ func inspectCommand(env cmdline.Env) *cli.Command {
 		ArgsUsage: cmdline.TableArgsUsage,
 		Flags: slices.Concat([]cli.Flag{
 			&cli.StringFlag{Name: "html", Usage: "also write a self-contained HTML report to `FILE`"},
-			&cli.BoolFlag{Name: "estimate-orphans", Usage: "list each table's location and count orphan files"},
+			&cli.BoolFlag{Name: "estimate-orphans", Usage: "list each table's location to count orphans and all other files"},
 		}, compactPolicyFlags(), cmdline.SelectionFlags(), cmdline.GlobalFlags()),
 		Action: cmdline.DocumentAction(env, inspectTables),
 	}

@@ -3,9 +3,11 @@ package main
 import (
 	"encoding/json"
 	"io/fs"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
@@ -56,15 +58,42 @@ func (l localTable) setProperties(props iceberg.Properties) {
 	require.NoError(l.t, err)
 }
 
-// bytesOnDisk returns the size of all files but manifest lists and metadata files.
-func (l localTable) bytesOnDisk() (bytes int64) {
-	require.NoError(l.t, filepath.Walk(strings.TrimPrefix(l.tbl.Location(), "file://"), func(_ string, info fs.FileInfo, err error) error {
-		if err == nil && !info.IsDir() && !strings.HasPrefix(info.Name(), "snap-") && !strings.HasSuffix(info.Name(), ".json") {
-			bytes += info.Size()
+// filesOnDisk returns the sizes of all files in the table's location.
+func (l localTable) filesOnDisk() map[string]int64 {
+	sizes := map[string]int64{}
+	require.NoError(l.t, filepath.Walk(strings.TrimPrefix(l.tbl.Location(), "file://"), func(path string, info fs.FileInfo, err error) error {
+		if err == nil && !info.IsDir() {
+			sizes[path] = info.Size()
 		}
 		return err
 	}))
+	return sizes
+}
+
+// bytesOnDisk returns the size of all files but metadata files and records.
+func (l localTable) bytesOnDisk() (bytes int64) {
+	for path, size := range l.filesOnDisk() {
+		if !strings.HasSuffix(path, ".json") {
+			bytes += size
+		}
+	}
 	return bytes
+}
+
+// listedStorage inspects the table with a listing, and requires that its totals match the disk.
+func (l localTable) listedStorage() inspect.Storage {
+	var doc action.Inspection
+	l.decode("inspect --estimate-orphans", &doc)
+	s := doc.Tables[0].Storage
+
+	var total int64
+	for _, size := range l.filesOnDisk() {
+		total += size
+	}
+	require.Equal(l.t, total, s.Listed.Total)
+	require.Equal(l.t, total, s.Total())
+	require.Empty(l.t, s.Omitted)
+	return s
 }
 
 func holderKinds(s inspect.Storage) (kinds []string) {
@@ -81,6 +110,8 @@ func TestStorage_PredictionsMatchTheDisk(t *testing.T) {
 	require.NoError(t, l.tbl.Refresh(t.Context()))
 	tabletest.AppendFiles(t, l.tbl, 20, 10)
 
+	l.requireExit(0, "statistics watched.events")
+
 	planned, done := l.totals("compact -n"), l.totals("compact")
 	require.Equal(t, []int{1, 26, 1}, []int{planned.Tables, planned.FilesRead, planned.FilesWritten})
 	require.Equal(t, planned.BytesRead, done.BytesRead)
@@ -89,6 +120,7 @@ func TestStorage_PredictionsMatchTheDisk(t *testing.T) {
 	require.Equal(t, l.bytesOnDisk(), recent.Total())
 	require.ElementsMatch(t, []string{"retention", "branch audit"}, holderKinds(recent))
 	require.Zero(t, recent.Reclaimable)
+	require.Contains(t, l.requireExit(0, "inspect watched.events"), "metadata.json files, orphans and dropped tables")
 	require.Zero(t, l.totals("run").ReclaimableBytes)
 
 	l.setProperties(iceberg.Properties{"compactor.expire.older-than": "0s"})
@@ -102,9 +134,56 @@ func TestStorage_PredictionsMatchTheDisk(t *testing.T) {
 	require.Equal(t, old.Reclaimable, l.totals("expire -n").BytesFreed)
 	require.Equal(t, old.Reclaimable, l.totals("expire --use-trash").BytesTrashed)
 	require.ElementsMatch(t, []string{"trash", "branch audit"}, holderKinds(l.storage()))
-	require.GreaterOrEqual(t, l.totals("orphans --grace-period 0").BytesFreed, old.Reclaimable, "the trash also has manifest lists")
+	require.Equal(t, old.Reclaimable, l.listedStorage().Listed.Trash)
+	require.Equal(t, old.Reclaimable, l.totals("orphans --grace-period 0").BytesFreed)
 	require.Equal(t, before-old.Reclaimable, l.bytesOnDisk())
 	require.Equal(t, l.bytesOnDisk(), l.storage().Total())
+}
+
+// The files of an unfinished cleanup are also orphans, and some of them are already gone.
+func TestStorage_CountsEachFileOnce(t *testing.T) {
+	t.Parallel()
+	l := newLocalTable(t)
+	l.requireExit(0, "statistics watched.events")
+	tabletest.AppendFiles(t, l.tbl, 3, 1)
+	written := l.totals("compact").BytesWritten
+	l.setProperties(iceberg.Properties{
+		"compactor.expire.enabled": "true", "compactor.orphans.enabled": "true", "compactor.statistics.enabled": "false",
+		"compactor.manifests.enabled": "false", "write.metadata.previous-versions-max": "2",
+	})
+	l.requireExit(0, "expire watched.events --older-than 0s --max-deletes 2")
+	for name, size := range map[string]int{"data/lost.parquet": 1000, "notes.txt": 30, "data/_SUCCESS": 4} {
+		require.NoError(t, os.WriteFile(filepath.Join(strings.TrimPrefix(l.tbl.Location(), "file://"), name), make([]byte, size), 0o600))
+	}
+
+	recent := l.listedStorage()
+	before := l.filesOnDisk()
+	for path := range before {
+		require.NoError(t, os.Chtimes(path, time.Time{}, time.Now().AddDate(0, 0, -10)))
+	}
+	old := l.listedStorage()
+	require.Equal(t, recent.Listed, old.Listed)
+	require.Equal(t, []int64{written, 0, 34}, []int64{old.Listed.LiveData, old.Listed.History, old.Listed.Other})
+
+	planned := l.totals("run -n")
+	done := l.totals("run")
+	require.Equal(t, planned, done)
+
+	var files int
+	var bytes int64
+	after := l.filesOnDisk()
+	for path, size := range before {
+		if _, exists := after[path]; !exists && filepath.Base(path) != "cleanup.json" {
+			files++
+			bytes += size
+		}
+	}
+	require.Equal(t, files, done.FilesDeleted+done.FilesTrashed)
+	require.Equal(t, bytes, done.BytesFreed+done.BytesTrashed)
+	require.Equal(t, bytes, old.Reclaimable)
+	require.Equal(t, bytes, old.Listed.Orphans)
+	require.Equal(t, done.BytesFreed, recent.Reclaimable)
+	require.Zero(t, l.listedStorage().Reclaimable)
 }
 
 func TestStorage_NamesStreams(t *testing.T) {
@@ -137,6 +216,7 @@ func TestStorage_NamesWhatExpirationKeeps(t *testing.T) {
 
 		require.Equal(t, []string{want}, holderKinds(l.storage()))
 		require.Zero(t, l.storage().Reclaimable+l.totals("run").ReclaimableBytes, want)
+		require.Zero(t, l.listedStorage().Reclaimable, want)
 	}
 
 	l := newLocalTable(t)

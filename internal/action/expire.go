@@ -24,17 +24,9 @@ func Expire(request expire.Options) runner.Step {
 		Precheck:    runner.ReadsMetadata,
 		Recurrence:  expireRecurrence,
 		Run: func(ctx context.Context, t runner.Target) (result.Step, error) {
-			p := t.Policy.Expire
-			o := retention(t.Policy)
-			o.Cutoff = request.Cutoff
-			o.SnapshotIDs = request.SnapshotIDs
+			o := expireOptions(t, request)
 			o.Scheduled = t.IsScheduled()
-			o.CleanExpiredMetadata = p.CleanExpiredMetadata
-			o.Cleanup.DeleteOptions = deleteOptions(t, append(p.LocationList(), request.Cleanup.Locations...), p.UseTrash)
-			o.Cleanup.Batch = t.Memory / bytesPerCleanupCandidate
 			o.SkipPurge = t.IsScheduled() && t.Policy.Orphans.Enabled
-			o.DryRun = t.DryRun
-			o.MetadataOnly = t.ManifestsOnly
 			rep, err := expire.Run(ctx, commitConfig(t), t.Table, runner.Hooked(t.Runner, o))
 
 			if !o.Cutoff.IsZero() {
@@ -46,6 +38,20 @@ func Expire(request expire.Options) runner.Step {
 			return explained(t, rep, err)
 		},
 	}
+}
+
+// expireOptions returns the options of the expire command.
+func expireOptions(t runner.Target, request expire.Options) expire.Options {
+	p := t.Policy.Expire
+	o := retention(t.Policy)
+	o.Cutoff = request.Cutoff
+	o.SnapshotIDs = request.SnapshotIDs
+	o.CleanExpiredMetadata = p.CleanExpiredMetadata
+	o.Cleanup.DeleteOptions = deleteOptions(t, append(p.LocationList(), request.Cleanup.Locations...), p.UseTrash)
+	o.Cleanup.Batch = t.Memory / bytesPerCleanupCandidate
+	o.DryRun = t.DryRun
+	o.MetadataOnly = t.ManifestsOnly
+	return o
 }
 
 // retention returns the options that decide which snapshots and files a policy keeps.

@@ -26,6 +26,7 @@ import (
 	"compactor/internal/redact"
 	"compactor/internal/result"
 	"compactor/internal/runner"
+	"compactor/internal/step/expire"
 	"compactor/internal/store"
 	"compactor/internal/tablename"
 	"compactor/internal/textfmt"
@@ -171,10 +172,9 @@ func (i inspector) inspectTable(ctx context.Context, tgt runner.Target, orphanMe
 		h.History = inspect.HistoryPoints(ctx, view.Table)
 	}
 	if i.opts.List {
-		if h.Orphans, err = estimateOrphans(ctx, tgt, orphanMemory); err != nil {
+		if err := addListing(ctx, view, orphanMemory, &h); err != nil {
 			return h, fmt.Errorf("%s: estimate orphans: %w", tgt.Name, err)
 		}
-		h.Storage.Reclaimable += h.Orphans.Bytes
 	}
 	predictSteps(ctx, tgt, &h)
 	return h, nil
@@ -296,28 +296,39 @@ func predictOrphansStep(o *inspect.Orphans) (result.Step, error) {
 	return rep, nil
 }
 
-// estimateOrphans counts orphan files with a dry run, ignoring the maximum orphan ratio. If the
-// step would skip the table, the result has a reason instead of counts.
-func estimateOrphans(ctx context.Context, tgt runner.Target, memory int64) (*inspect.Orphans, error) {
+// addListing completes h with dry runs of expiration and orphan removal, ignoring the maximum orphan ratio.
+// If orphan removal would skip the table, h.Orphans has a reason instead of counts.
+func addListing(ctx context.Context, tgt runner.Target, memory int64, h *inspect.Health) error {
 	tgt.Policy.Orphans.MaxRatio = 1
 	tgt.Memory = memory
-	tgt.Log = tgt.Log.Level(zerolog.WarnLevel) // Do not log the estimate as a step.
-	rep, err := removeOrphans(ctx, tgt, gc.OrphanOptions{})
+	tgt.Log = tgt.Log.Level(max(tgt.Log.GetLevel(), zerolog.WarnLevel)) // Do not log the dry runs as steps.
 
-	o := &inspect.Orphans{Age: tgt.Policy.Orphans.OlderThan.String()}
+	// An expiration that would fail or keep its files frees nothing.
+	var expired result.FileSweep
+	if tgt.ValidateProperties(result.StepExpire) == nil {
+		o := expireOptions(tgt, expire.Options{})
+		o.SkipPurge = true
+		if rep, err := expire.Run(ctx, commitConfig(tgt), tgt.Table, o); err == nil && rep.Expire.Files.LeftCode == 0 {
+			expired = rep.Expire.Files
+		}
+	}
+
+	rep, err := removeOrphans(ctx, tgt, gc.OrphanOptions{Measure: true, Expiring: expired.Unreferenced})
+	r := rep.Orphans
+	o := &inspect.Orphans{Age: tgt.Policy.Orphans.OlderThan.String(), Listed: r.Listed, ListedBytes: r.ListedBytes}
 	switch {
 	case errors.Is(err, outcome.ErrSkipped), errors.Is(err, outcome.ErrBroken):
 		o.Reason = err.Error()
 		o.Limitation = string(catalog.LimitationOf(err))
-		return o, nil
 	case err != nil:
-		return nil, err
+		return err
+	default:
+		o.Files = r.Found
+		o.Bytes = r.FoundBytes
+		o.Recent = r.Kept.TooRecent
 	}
-	r := rep.Orphans
-	o.Files = r.Found
-	o.Bytes = r.FoundBytes
-	o.Recent = r.Kept.TooRecent
-	o.Listed = r.Listed
-	o.ListedBytes = r.ListedBytes
-	return o, nil
+
+	h.Orphans = o
+	h.Storage.AddListing(inspect.Listing{Usage: r.Usage, Expired: expired.PlannedBytes, Orphans: o.Bytes, Purged: r.Trash.PurgedBytes})
+	return nil
 }

@@ -82,14 +82,9 @@ func newRelease(base *table.Table, expiring []table.Snapshot, gracePeriod time.D
 		}
 	}
 
-	for s := range meta.Statistics() {
-		if expires[s.SnapshotID] {
-			r.Statistics = append(r.Statistics, s.StatisticsPath)
-		}
-	}
-	for s := range meta.PartitionStatistics() {
-		if expires[s.SnapshotID] {
-			r.Statistics = append(r.Statistics, s.StatisticsPath)
+	for _, f := range history.StatisticsFiles(meta) {
+		if expires[f.SnapshotID] {
+			r.Statistics = append(r.Statistics, f.Path)
 		}
 	}
 	return r

@@ -33,6 +33,7 @@ type listing struct {
 	rep               *result.Orphans
 	pending           *streams.Pending
 	expiring          result.PathHashes // See OrphanOptions.Expiring.
+	usage             *usageTally       // May be nil.
 
 	candidates      fileQueue
 	recent          fileQueue                 // Files that are too young to be candidates, as many as fit. They are only counted.
@@ -87,7 +88,12 @@ func (l *listing) list(ctx context.Context, files *store.FS) error {
 			if err != nil {
 				return fmt.Errorf("list %s: %w", root, err)
 			}
-			if _, key := store.SplitLocation(o.Path); i == 0 && l.trashDir != "" && strings.HasPrefix(key, trashKey) {
+			_, key := store.SplitLocation(o.Path)
+			isTrash := i == 0 && l.trashDir != "" && strings.HasPrefix(key, trashKey)
+			if l.usage != nil {
+				l.usage.add(l, o, isTrash)
+			}
+			if isTrash {
 				continue
 			}
 			l.perRoot[i]++
@@ -132,11 +138,11 @@ func (l *listing) classify(root string, o store.Object) error {
 	relative := strings.Trim(strings.TrimPrefix(o.Path, root), "/")
 	base := relative[strings.LastIndexByte(relative, '/')+1:]
 	switch {
-	case len(l.expiring) > 0 && l.expiring[candidateKey(o.Path)]:
+	case l.isExpiring(o):
 	case metadatafile.IsName(base):
 		l.metadata[tablepath.Parent(o.Path)] = append(l.metadata[tablepath.Parent(o.Path)], o)
 		l.rep.Kept.Metadata++
-	case strings.HasPrefix(base, "version-hint"):
+	case isVersionHint(base):
 		if base == ownership.VersionHintFile {
 			l.hintDirs = append(l.hintDirs, tablepath.Parent(o.Path))
 		}
@@ -162,6 +168,13 @@ func (l *listing) classify(root string, o store.Object) error {
 	}
 	return nil
 }
+
+func (l *listing) isExpiring(o store.Object) bool {
+	return len(l.expiring) > 0 && l.expiring[candidateKey(o.Path)]
+}
+
+// isVersionHint also accepts the temporary names of a version hint.
+func isVersionHint(name string) bool { return strings.HasPrefix(name, "version-hint") }
 
 // isOld reports whether an object has reached the minimum age for an orphan.
 func (l *listing) isOld(o store.Object) bool {

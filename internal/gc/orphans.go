@@ -50,6 +50,8 @@ type OrphanOptions struct {
 	DryRun             bool
 	MetadataOnly       bool // a dry run only reports that such a search is due, and skips the checks before a delete
 
+	// Measure makes a dry run call Orphans.Measure instead of Orphans.Find.
+	Measure bool
 	// Expiring has the files that an expiration would have deleted by now, if this were not a dry run.
 	Expiring result.PathHashes
 }
@@ -75,6 +77,7 @@ type Orphans struct {
 	notes   []string
 	doubt   string // why deleted files must remain restorable, or ""
 
+	usage       *usageTally // nil unless Measure was called
 	refs        *references
 	history     refHistory
 	uncommitted map[tablepath.Hash]bool // files that a streaming writer may still commit
@@ -156,9 +159,20 @@ func (s *Orphans) openForDelete(ctx context.Context, tbl *table.Table) error {
 // Find fills the plan. It only reads, and needs no claim. The error wraps ErrBroken if live files are missing,
 // and ErrSkipped if another safety check failed.
 func (s *Orphans) Find(ctx context.Context, tbl *table.Table) error {
+	if err := s.openForDelete(ctx, tbl); err != nil {
+		return err
+	}
+	return s.search(ctx, tbl)
+}
+
+// search is Find for a table whose storage is open.
+func (s *Orphans) search(ctx context.Context, tbl *table.Table) error {
 	l, err := s.list(ctx, tbl)
 	if err != nil {
 		return err
+	}
+	if s.usage != nil {
+		s.rep.Usage = &s.usage.Usage
 	}
 	unlisted, err := s.checkAbsent(ctx, l.absentFromRoots())
 	if err != nil {
@@ -200,6 +214,9 @@ func (s *Orphans) Find(ctx context.Context, tbl *table.Table) error {
 	for o := range s.orphans.all {
 		s.rep.FoundBytes += o.Bytes
 	}
+	if s.usage != nil {
+		s.usage.Orphans = s.orphanBytes(l, otherTrees, others.Predecessors)
+	}
 	switch {
 	case s.planned == 0 || s.isEstimate():
 		return nil
@@ -212,9 +229,6 @@ func (s *Orphans) Find(ctx context.Context, tbl *table.Table) error {
 // list collects the table's references and then lists its directories. In that order, every live file under the
 // roots should be listed. Files that are committed later are protected by the minimum age and by Recheck.
 func (s *Orphans) list(ctx context.Context, tbl *table.Table) (*listing, error) {
-	if err := s.openForDelete(ctx, tbl); err != nil {
-		return nil, err
-	}
 	roots, unlisted, err := orphanRoots(tbl, s.opts.Locations)
 	if err != nil {
 		return nil, err
@@ -233,7 +247,7 @@ func (s *Orphans) list(ctx context.Context, tbl *table.Table) (*listing, error) 
 
 	l := &listing{
 		roots: roots, refs: s.refs, minAge: s.opts.OlderThan, cutoff: s.opts.Cutoff, memoryLimit: s.opts.Memory / candidateMemoryDivisor,
-		trashDir: s.trash.Dir() + "/", partitionPrefixes: hiddenPartitionPrefixes(s.tbl.Metadata()), rep: s.rep, expiring: s.opts.Expiring,
+		trashDir: s.trash.Dir() + "/", partitionPrefixes: hiddenPartitionPrefixes(s.tbl.Metadata()), rep: s.rep, expiring: s.opts.Expiring, usage: s.usage,
 		pending: streams.NewPending(s.tbl, s.opts.StreamMaxAge, func(path string) { s.uncommitted[tablepath.Parse(path).Hash()] = true }),
 	}
 	s.log.Debug().Int("references", len(s.refs.files)).Strs("roots", roots).Msg("listing files")

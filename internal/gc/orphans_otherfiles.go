@@ -18,21 +18,29 @@ func hasIcebergExtension(file string) bool {
 	return slices.Contains([]string{".parquet", ".avro", ".orc", ".puffin", ".stats"}, strings.ToLower(path.Ext(file)))
 }
 
-// keepOtherFiles removes from the plan, and reports, the files that no Iceberg writer would create,
-// judging by their extension and their directory.
+// icebergFiles returns a function that reports whether an Iceberg writer could have created a file, judging by
+// its extension and its directory.
+func icebergFiles(tbl *table.Table, locations []string) func(file string) bool {
+	location := strings.TrimRight(tbl.Location(), "/")
+	writeDirs := slices.Concat([]string{location + "/data", location + "/metadata"}, tablepath.WritePaths(tbl.Properties()), locations)
+	return func(file string) bool {
+		// A migrated table has its files directly in the location, or in partition directories.
+		topDir, _, isNested := strings.Cut(strings.TrimPrefix(file, location+"/"), "/")
+		inWriteDir := !isNested || strings.Contains(topDir, "=") || tablepath.IsUnderAny(file, writeDirs)
+		return metadatafile.IsName(file) || inWriteDir && hasIcebergExtension(file)
+	}
+}
+
+// keepOtherFiles removes from the plan, and reports, the files that no Iceberg writer would create.
 func (s *Orphans) keepOtherFiles(tbl *table.Table) {
 	if s.opts.IncludeOtherFiles {
 		return
 	}
 
 	rep := s.rep
-	location := strings.TrimRight(tbl.Location(), "/")
-	writeDirs := slices.Concat([]string{location + "/data", location + "/metadata"}, tablepath.WritePaths(tbl.Properties()), s.opts.Locations)
+	isIcebergFile := icebergFiles(tbl, s.opts.Locations)
 	rep.Kept.OtherFiles = s.orphans.removeFunc(func(f result.OrphanFile) bool {
-		// A migrated table has its files directly in the location, or in partition directories.
-		topDir, _, isNested := strings.Cut(strings.TrimPrefix(f.Path, location+"/"), "/")
-		inWriteDir := !isNested || strings.Contains(topDir, "=") || tablepath.IsUnderAny(f.Path, writeDirs)
-		if metadatafile.IsName(f.Path) || inWriteDir && hasIcebergExtension(f.Path) {
+		if isIcebergFile(f.Path) {
 			return false
 		}
 

@@ -12,6 +12,7 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
 	"compactor/internal/ownership"
@@ -97,11 +98,8 @@ func (r *references) load(ctx context.Context, tbl *table.Table) error {
 	for e := range meta.PreviousFiles() {
 		r.add(e.MetadataFile, false)
 	}
-	for s := range meta.Statistics() {
-		r.add(s.StatisticsPath, false)
-	}
-	for s := range meta.PartitionStatistics() {
-		r.add(s.StatisticsPath, false)
+	for _, f := range history.StatisticsFiles(meta) {
+		r.add(f.Path, false)
 	}
 
 	snapshots := meta.Snapshots()

@@ -434,11 +434,8 @@ func (s *sweep) referencedMetadata() map[string]bool {
 	for _, k := range s.retained {
 		referenced[tablepath.Canonical(k.ManifestList)] = true
 	}
-	for st := range meta.Statistics() {
-		referenced[tablepath.Canonical(st.StatisticsPath)] = true
-	}
-	for st := range meta.PartitionStatistics() {
-		referenced[tablepath.Canonical(st.StatisticsPath)] = true
+	for _, f := range history.StatisticsFiles(meta) {
+		referenced[tablepath.Canonical(f.Path)] = true
 	}
 	for _, location := range history.MetadataLog(meta) {
 		referenced[tablepath.Canonical(location)] = true

@@ -69,7 +69,7 @@ func Table(ctx context.Context, tbl *table.Table, o Options) (Health, error) {
 	md := tbl.Metadata()
 	h := Health{
 		Location: tbl.Location(), FormatVersion: md.Version(), TargetFileSize: o.TargetFileSize, MinFileSize: o.MinFileSize,
-		Branch: branchview.Label(tbl), Snapshots: summarizeSnapshots(md, o.Now), Metadata: MetadataFile{Location: tbl.MetadataLocation()},
+		Branch: branchview.Label(tbl), Metadata: MetadataFile{Location: tbl.MetadataLocation()},
 	}
 	for range md.PreviousFiles() {
 		h.Metadata.Previous++
@@ -104,6 +104,7 @@ func Table(ctx context.Context, tbl *table.Table, o Options) (Health, error) {
 	}
 	t.finish()
 
+	h.Snapshots = summarizeSnapshots(md, o.Now, t.storage.written)
 	h.Storage = t.storage.finish(ctx, tbl)
 	notes := []string{planner.OverPartitioning(h.Partitions.Count, h.Data.Bytes, o.TargetFileSize), history.OtherOptimizer(md, time.Time{}, o.Now)}
 	h.Notes = slices.DeleteFunc(notes, func(note string) bool { return note == "" })
@@ -156,7 +157,10 @@ func (t *healthCollector) addSnapshot(ctx context.Context, tbl *table.Table) err
 		}
 		keys[i].Spec = spec.PartitionSpec
 	}
-	return reader.All(ctx, manifests, func(i int, e iceberg.ManifestEntry) { t.addEntry(&keys[i], e.DataFile()) })
+	return reader.All(ctx, manifests, func(i int, e iceberg.ManifestEntry) {
+		t.storage.addWritten(manifests[i], e)
+		t.addEntry(&keys[i], e.DataFile())
+	})
 }
 
 const (
@@ -333,8 +337,9 @@ func (t *healthCollector) worstPartitions() []Partition {
 	return slices.Clone(out[:min(len(out), maxListed)])
 }
 
-// summarizeSnapshots counts snapshots by age and lists the refs by name.
-func summarizeSnapshots(md table.Metadata, now time.Time) Snapshots {
+// summarizeSnapshots counts snapshots by age and lists the refs by name. written has the bytes that each
+// snapshot has added, for the summaries that lack them.
+func summarizeSnapshots(md table.Metadata, now time.Time, written map[int64]int64) Snapshots {
 	limits := []struct {
 		name string
 		d    time.Duration
@@ -356,7 +361,7 @@ func summarizeSnapshots(md table.Metadata, now time.Time) Snapshots {
 		}
 		out.Count++
 		if s.Summary != nil {
-			added := history.Count(&s, "added-files-size")
+			added := cmp.Or(history.Count(&s, "added-files-size"), written[s.SnapshotID])
 			if s.Summary.Operation == table.OpReplace {
 				out.RewrittenBytes += added
 			} else {

@@ -10,6 +10,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"compactor/internal/tablename"
+	"compactor/internal/tablepath"
 	"compactor/internal/textfmt"
 )
 
@@ -44,6 +45,7 @@ type Totals struct {
 // Sum returns the totals of tables.
 func Sum(tables []Health) Totals {
 	t := Totals{Tables: len(tables)}
+	listed := map[tablepath.Path]bool{}
 	for _, h := range tables {
 		t.Due += min(h.countDue(), 1)
 		t.Files += h.Data.Files
@@ -52,6 +54,15 @@ func Sum(tables []Health) Totals {
 		t.Live += h.Storage.Live
 		t.Retained += h.Storage.Retained
 		t.Reclaimable += h.Storage.Reclaimable
+
+		// Tables that share a location count each other's files as retained.
+		if u := h.Storage.Listed; u != nil {
+			location := tablepath.ParseDir(h.Location)
+			if listed[location] {
+				t.Retained = max(0, t.Retained-u.Total)
+			}
+			listed[location] = true
+		}
 	}
 	return t
 }
@@ -105,6 +116,9 @@ func WriteRanking(w io.Writer, tables []Health, o TextOptions) error {
 		}
 	}
 	paragraph("Storage: %s live, %s retained, %s reclaimable", textfmt.Bytes(t.Live), textfmt.Bytes(t.Retained), textfmt.Bytes(t.Reclaimable))
+	if partial := slices.DeleteFunc(ranked, func(h Health) bool { return h.Storage.Omitted == "" }); len(partial) > 0 {
+		paragraph("Not counted in %s: %s", textfmt.Count(len(partial), "table"), partial[0].Storage.Omitted)
+	}
 	paragraph("Due: %d of %s; compaction would rewrite %s and leave about %s of %s", t.Due, textfmt.Count(t.Tables, "table"),
 		textfmt.Bytes(t.Rewrite), humanize.Comma(t.FilesAfter), textfmt.Count(t.Files, "data file"))
 

@@ -12,21 +12,28 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/zeebo/xxh3"
 
+	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/result"
 	"compactor/internal/store"
 	"compactor/internal/tableio"
 	"compactor/internal/tablepath"
 	"compactor/internal/trash"
 )
 
-// Storage divides the bytes of a table's data files, delete files and manifests by what keeps them.
+// Storage divides the bytes of a table's files by what keeps them.
 type Storage struct {
 	Live     int64 `json:"live_bytes"`     // in the current snapshot
 	Retained int64 `json:"retained_bytes"` // the sum of Holders
-	// Reclaimable is what expiration would delete now, even if it is disabled. It includes estimated orphans.
+	// Reclaimable is what expiration would delete now, even if it is disabled. With a listing, it includes
+	// the files that orphan removal would remove or purge.
 	Reclaimable int64    `json:"reclaimable_bytes"`
 	Holders     []Holder `json:"holders"`          // largest first
 	Reason      string   `json:"reason,omitempty"` // why Retained and Reclaimable may be too low
+
+	// Listed divides the bytes under the table's location by kind. Without it, Omitted names the files that are not counted.
+	Listed  *result.Usage `json:"listed,omitempty"`
+	Omitted string        `json:"omitted,omitempty"`
 }
 
 // Total returns the bytes that the table is known to store.
@@ -35,19 +42,77 @@ func (s Storage) Total() int64 { return s.Live + s.Retained + s.Reclaimable }
 // Holder is something that keeps files which are not in the current snapshot. A file counts for its first
 // holder in this order: branches and tags, retention, streams.
 type Holder struct {
-	Kind  string `json:"kind"`           // branch, tag, retention, stream, setting, outside or trash
+	Kind  string `json:"kind"`           // branch, tag, retention, stream, or another of the constants below
 	Name  string `json:"name,omitempty"` // of a branch, tag or setting
 	Bytes int64  `json:"bytes"`
 }
 
 const (
+	heldByCurrent   = "current" // reported as Storage.Live
 	heldByRetention = "retention"
 	heldByStream    = "stream"
 	heldBySetting   = "setting"
 	heldOutside     = "outside"
 	heldByTrash     = "trash"
 	heldByNothing   = ""
+
+	// Only a listing finds these.
+	heldByCheck    = "blocked"
+	heldAsMetadata = "metadata-log"
+	heldAsOrphans  = "orphans"
+	heldByDropped  = "dropped-tables"
+	heldAsOther    = "other"
 )
+
+const omittedFiles = "metadata.json files, orphans and dropped tables"
+
+// Listing is the result of dry runs of expiration and orphan removal.
+type Listing struct {
+	Usage *result.Usage // nil if the location could not be listed
+	// The bytes that the steps would remove. No file counts twice.
+	Expired, Orphans, Purged int64
+}
+
+// AddListing adds the files that no snapshot references, and replaces the forecast of the reclaimable bytes.
+func (s *Storage) AddListing(l Listing) {
+	u := l.Usage
+	if u == nil {
+		s.Omitted = omittedFiles + ", because the location could not be listed"
+		return
+	}
+
+	if i := slices.IndexFunc(s.Holders, func(h Holder) bool { return h.Kind == heldByTrash }); i >= 0 {
+		s.Holders[i].Bytes -= l.Purged
+	}
+	s.setHolders(append(s.Holders,
+		Holder{Kind: heldByCheck, Bytes: s.Reclaimable - (l.Expired - u.Expiring)},
+		Holder{Kind: heldAsMetadata, Bytes: u.TableMetadata},
+		Holder{Kind: heldAsOrphans, Bytes: u.Orphans - u.Expiring - l.Orphans},
+		Holder{Kind: heldByDropped, Bytes: u.DroppedTables},
+		Holder{Kind: heldAsOther, Bytes: u.Other},
+	))
+	s.Reclaimable = l.Expired + l.Orphans + l.Purged
+	s.Listed = u
+	s.Omitted = ""
+}
+
+// setHolders sets Holders and Retained, and adds the bytes of heldByCurrent and heldByNothing to their totals.
+func (s *Storage) setHolders(holders []Holder) {
+	s.Holders = []Holder{}
+	s.Retained = 0
+	for _, h := range holders {
+		switch {
+		case h.Kind == heldByCurrent:
+			s.Live += h.Bytes
+		case h.Kind == heldByNothing:
+			s.Reclaimable += h.Bytes
+		case h.Bytes > 0:
+			s.Holders = append(s.Holders, h)
+			s.Retained += h.Bytes
+		}
+	}
+	slices.SortStableFunc(s.Holders, func(a, b Holder) int { return cmp.Compare(b.Bytes, a.Bytes) })
+}
 
 // memoryPerHeldFile is the budget for each file that storageTally tracks. It needs about half.
 const memoryPerHeldFile = 96
@@ -61,10 +126,12 @@ type storageTally struct {
 	limit   int
 	isOwn   func(path string) bool
 
-	mu    sync.Mutex
-	files map[uint64]heldFile // by the hash of the path
-	live  int64
-	err   error
+	mu      sync.Mutex
+	files   map[uint64]heldFile // by the hash of the path
+	live    int64
+	puffins map[uint64]bool // live files that several entries can share
+	written map[int64]int64 // bytes of the added files, by snapshot ID
+	err     error
 }
 
 type heldFile struct {
@@ -72,10 +139,12 @@ type heldFile struct {
 	bytes  int64
 }
 
-// addOlderSnapshots reads all snapshots but the current one, which has the given manifests. A failure only
-// makes the result incomplete.
+// addOlderSnapshots counts all files but the entries of the current snapshot, which has the given manifests.
+// A failure only makes the result incomplete.
 func (t *storageTally) addOlderSnapshots(ctx context.Context, tbl *table.Table, current []iceberg.ManifestFile, o Options) {
 	t.files = map[uint64]heldFile{}
+	t.puffins = map[uint64]bool{}
+	t.written = map[int64]int64{}
 	t.limit = int(o.Memory / memoryPerHeldFile)
 	ownDirs := tablepath.TableDirs(tbl, o.Locations)
 	t.isOwn = func(path string) bool { return tablepath.Parse(path).IsConfinedTo(ownDirs) }
@@ -92,17 +161,29 @@ func (t *storageTally) addOlderSnapshots(ctx context.Context, tbl *table.Table, 
 	// An expiration may be deleting these files.
 	reader = reader.PathsOnly()
 	reader.IgnoreMissing = true
+	statistics := history.StatisticsFiles(tbl.Metadata())
 	for holder, snapshots := range t.groupSnapshots(tbl, o) {
+		ids := history.IDSet(history.IDs(snapshots))
+		for _, f := range statistics {
+			if ids[f.SnapshotID] {
+				t.addHeld(holder, f.Path, f.Bytes)
+			}
+		}
+
+		reader.OnList = func(path string, bytes int64) { t.addHeld(holder, path, bytes) }
 		var manifests []iceberg.ManifestFile
 		err := reader.Lists(ctx, snapshots, func(m iceberg.ManifestFile) {
 			if !seen[m.FilePath()] {
 				seen[m.FilePath()] = true
 				manifests = append(manifests, m)
-				t.holders[holder].Bytes += m.Length()
+				t.addHeld(holder, m.FilePath(), m.Length())
 			}
 		})
 		if err == nil {
-			err = reader.All(ctx, manifests, func(_ int, e iceberg.ManifestEntry) { t.addHeld(holder, e.DataFile()) })
+			err = reader.All(ctx, manifests, func(i int, e iceberg.ManifestEntry) {
+				t.addHeld(holder, e.DataFile().FilePath(), e.DataFile().FileSizeBytes())
+				t.addWritten(manifests[i], e)
+			})
 		}
 		if t.err = cmp.Or(t.err, err); t.err != nil {
 			return
@@ -111,11 +192,9 @@ func (t *storageTally) addOlderSnapshots(ctx context.Context, tbl *table.Table, 
 }
 
 // groupSnapshots sets holders, and returns the snapshots of each but the last, which is heldOutside.
+// The first holder is the current snapshot.
 func (t *storageTally) groupSnapshots(tbl *table.Table, o Options) (groups [][]table.Snapshot) {
 	grouped := map[int64]bool{}
-	if current := tbl.CurrentSnapshot(); current != nil {
-		grouped[current.SnapshotID] = true
-	}
 	add := func(h Holder, holds func(id int64) bool) {
 		var group []table.Snapshot
 		for _, s := range tbl.Metadata().Snapshots() {
@@ -128,6 +207,8 @@ func (t *storageTally) groupSnapshots(tbl *table.Table, o Options) (groups [][]t
 		groups = append(groups, group)
 	}
 
+	current := tbl.CurrentSnapshot()
+	add(Holder{Kind: heldByCurrent}, func(id int64) bool { return current != nil && id == current.SnapshotID })
 	refs := maps.Collect(tbl.Metadata().Refs())
 	for _, name := range slices.Sorted(maps.Keys(refs)) {
 		ref := refs[name]
@@ -142,17 +223,17 @@ func (t *storageTally) groupSnapshots(tbl *table.Table, o Options) (groups [][]t
 }
 
 // fileKey is the same for all spellings of a location.
-func fileKey(df iceberg.DataFile) uint64 {
-	root, key := store.SplitLocation(df.FilePath())
+func fileKey(path string) uint64 {
+	root, key := store.SplitLocation(path)
 	return xxh3.HashStringSeed(key, xxh3.HashString(root))
 }
 
-func (t *storageTally) addHeld(holder int, df iceberg.DataFile) {
-	if t.holders[holder].Kind == heldByNothing && !t.isOwn(df.FilePath()) {
+func (t *storageTally) addHeld(holder int, path string, bytes int64) {
+	if t.holders[holder].Kind == heldByNothing && !t.isOwn(path) {
 		holder = len(t.holders) - 1
 	}
 
-	key := fileKey(df)
+	key := fileKey(path)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch _, found := t.files[key]; {
@@ -160,18 +241,30 @@ func (t *storageTally) addHeld(holder int, df iceberg.DataFile) {
 	case len(t.files) >= t.limit:
 		t.err = errTooManyFiles
 	default:
-		t.files[key] = heldFile{holder, df.FileSizeBytes()}
+		t.files[key] = heldFile{holder, bytes}
 	}
 }
 
 // addLive counts a file of the current snapshot.
 func (t *storageTally) addLive(df iceberg.DataFile) {
-	size := manifest.ContentSize(df)
+	key := fileKey(df.FilePath())
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.live += size
-	if len(t.files) > 0 {
-		delete(t.files, fileKey(df))
+	delete(t.files, key)
+	if !t.puffins[key] {
+		t.live += df.FileSizeBytes()
+	}
+	if df.ContentSizeInBytes() != nil {
+		t.puffins[key] = true
+	}
+}
+
+// addWritten counts an entry of m if the snapshot that wrote m has added the file.
+func (t *storageTally) addWritten(m iceberg.ManifestFile, e iceberg.ManifestEntry) {
+	if e.Status() == iceberg.EntryStatusADDED && e.SnapshotID() == m.SnapshotID() {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		t.written[m.SnapshotID()] += manifest.ContentSize(e.DataFile())
 	}
 }
 
@@ -181,21 +274,12 @@ func (t *storageTally) finish(ctx context.Context, tbl *table.Table) Storage {
 		t.holders[f.holder].Bytes += f.bytes
 	}
 	trash, err := measureTrash(ctx, tbl)
-	out := Storage{Live: t.live, Holders: []Holder{}}
+	out := Storage{Live: t.live, Omitted: omittedFiles + "; --estimate-orphans lists them"}
 	if err = cmp.Or(t.err, err); err != nil {
 		out.Reason = err.Error()
 	}
 
-	for _, h := range append(t.holders, Holder{Kind: heldByTrash, Bytes: trash}) {
-		switch {
-		case h.Kind == heldByNothing:
-			out.Reclaimable = h.Bytes
-		case h.Bytes > 0:
-			out.Holders = append(out.Holders, h)
-			out.Retained += h.Bytes
-		}
-	}
-	slices.SortStableFunc(out.Holders, func(a, b Holder) int { return cmp.Compare(b.Bytes, a.Bytes) })
+	out.setHolders(append(t.holders, Holder{Kind: heldByTrash, Bytes: trash}))
 	return out
 }
 

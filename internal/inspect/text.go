@@ -84,6 +84,42 @@ func (h Health) writeStorage(p *textLayout) {
 	if s.Reason != "" {
 		p.addLine("  incomplete", "%s", s.Reason)
 	}
+	if s.Omitted != "" {
+		p.addLine("  not counted", "%s", s.Omitted)
+	}
+
+	if s.Listed != nil {
+		p.addLine("listed", "%s under the location", textfmt.Bytes(s.Listed.Total))
+	}
+	for _, part := range s.Parts() {
+		if size := textfmt.Bytes(part.Bytes); part.Bytes > 0 {
+			p.addBar("  "+part.Label, part.Bytes, s.Listed.Total, fmt.Sprintf("%s, %.0f %%", size, 100*float64(part.Bytes)/float64(s.Listed.Total)), size)
+		}
+	}
+}
+
+// Part is a kind of file in Storage.Listed.
+type Part struct {
+	Label string
+	Field string // in JSON
+	Bytes int64
+}
+
+// Parts returns the parts of Listed, or nil without a listing.
+func (s Storage) Parts() []Part {
+	u := s.Listed
+	if u == nil {
+		return nil
+	}
+	return []Part{
+		{"live data", "live_data_bytes", u.LiveData},
+		{"history", "history_bytes", u.History},
+		{"metadata", "metadata_bytes", u.Metadata},
+		{"trash", "trash_bytes", u.Trash},
+		{"orphans", "orphan_bytes", u.Orphans},
+		{"dropped tables", "dropped_table_bytes", u.DroppedTables},
+		{"other", "other_bytes", u.Other},
+	}
 }
 
 // ReclaimedBy names the commands that free the reclaimable bytes.
@@ -103,7 +139,7 @@ func (h Holder) Label() string {
 	if h.Kind == heldBySetting {
 		return h.Name
 	}
-	return strings.TrimSpace(h.Kind + " " + h.Name)
+	return strings.TrimSpace(strings.ReplaceAll(h.Kind, "-", " ") + " " + h.Name)
 }
 
 // Until says when the holder releases its files.
@@ -117,6 +153,16 @@ func (h Holder) Until() string {
 		return "until orphan removal purges it (orphans.grace_period)"
 	case heldBySetting:
 		return "because expiration deletes no files; see compactor config show"
+	case heldByCheck:
+		return "because expiration would stop or keep the files; see compactor expire --dry-run"
+	case heldAsMetadata:
+		return "until commits replace its metadata.json files (write.metadata.previous-versions-max)"
+	case heldAsOrphans:
+		return "until orphan removal may remove them (orphans.older_than)"
+	case heldByDropped:
+		return "until the policy gives them up (orphans.trash_dropped_tables)"
+	case heldAsOther:
+		return "because the files may belong to something else; see compactor orphans --dry-run"
 	case heldOutside:
 		return "because expiration keeps files outside the table's directories (expire.locations)"
 	default:

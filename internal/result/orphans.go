@@ -30,8 +30,24 @@ type Orphans struct {
 	Files           []OrphanFile   `json:"files,omitempty"`              // the first 10,000 planned deletes, in order; set only in a dry run
 	NextSearch      time.Time      `json:"next_search,omitzero"`         // set if a scheduled run did not search, because an earlier one has
 
-	DryRun    bool  `json:"-"`
-	UploadErr error `json:"-"` // why abandoned multipart uploads may remain
+	Usage     *Usage `json:"-"` // nil unless it was requested and the listing is complete
+	DryRun    bool   `json:"-"`
+	UploadErr error  `json:"-"` // why abandoned multipart uploads may remain
+}
+
+// Usage assigns every byte that a listing of a table's location has found to one kind of file.
+type Usage struct {
+	Total         int64 `json:"total_bytes"`
+	LiveData      int64 `json:"live_data_bytes"` // data and delete files of the current snapshot
+	History       int64 `json:"history_bytes"`   // data and delete files that only other snapshots have
+	Metadata      int64 `json:"metadata_bytes"`  // all other referenced files, version hints and compactor's records
+	Trash         int64 `json:"trash_bytes"`
+	Orphans       int64 `json:"orphan_bytes"` // of any age
+	DroppedTables int64 `json:"dropped_table_bytes"`
+	Other         int64 `json:"other_bytes"` // unreferenced files that orphan removal keeps at any age
+
+	TableMetadata int64 `json:"-"` // the part of Metadata that belongs to no snapshot
+	Expiring      int64 `json:"-"` // the part of Orphans that an unfinished cleanup deletes
 }
 
 // OrphansKept counts the unreferenced files that were kept, by reason.

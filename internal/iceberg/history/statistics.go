@@ -42,3 +42,21 @@ func StatisticsAreCurrent(meta table.Metadata, file table.StatisticsFile, snap *
 func HasStaleStatistics(snap *table.Snapshot, file table.StatisticsFile) bool {
 	return snap.Summary != nil && snap.Summary.Properties[KeyStaleStatistics] == path.Base(file.StatisticsPath)
 }
+
+// StatisticsFile is a file of table statistics or of partition statistics.
+type StatisticsFile struct {
+	SnapshotID int64
+	Path       string
+	Bytes      int64
+}
+
+// StatisticsFiles returns the statistics files of all snapshots. Several snapshots can have the same file.
+func StatisticsFiles(meta table.Metadata) (files []StatisticsFile) {
+	for s := range meta.Statistics() {
+		files = append(files, StatisticsFile{s.SnapshotID, s.StatisticsPath, s.FileSizeInBytes})
+	}
+	for s := range meta.PartitionStatistics() {
+		files = append(files, StatisticsFile{s.SnapshotID, s.StatisticsPath, s.FileSizeInBytes})
+	}
+	return files
+}

@@ -24,6 +24,7 @@ const maxFailuresShown = 100
 
 // Run removes the orphans of a table. tbl may have been loaded without the claim.
 func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o gc.OrphanOptions) (result.Step, error) {
+	head := tbl.CurrentSnapshot()
 	tbl = branchview.Main(tbl)
 	s := commit.Begin(cfg, result.StepOrphans, tbl)
 	s.Result.Orphans = &result.Orphans{Roots: []string{}, DryRun: o.DryRun}
@@ -32,7 +33,7 @@ func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o gc.OrphanOp
 	purged, purgeErr := gc.PurgeTrash(ctx, s.Ownership, tbl, gc.PurgeOptions{
 		DeleteOptions: o.DeleteOptions, All: o.EmptyTrash, DryRun: o.DryRun, MetadataOnly: o.MetadataOnly,
 	})
-	err := explainUnlistable(search(ctx, s, tbl, o))
+	err := explainUnlistable(search(ctx, s, tbl, head, o))
 	if purgeErr != nil && (err == nil || outcome.LimitationOf(err) != "") {
 		err = purgeErr
 	}
@@ -41,10 +42,14 @@ func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o gc.OrphanOp
 	return s.End(ctx, err)
 }
 
-// search finds the orphans and, except in a dry run, deletes them.
-func search(ctx context.Context, s *commit.Session, tbl *table.Table, o gc.OrphanOptions) error {
+// search finds the orphans and, except in a dry run, deletes them. head is as for gc.Orphans.Measure.
+func search(ctx context.Context, s *commit.Session, tbl *table.Table, head *table.Snapshot, o gc.OrphanOptions) (err error) {
 	plan := gc.NewOrphans(s.Ownership, o, s.Log)
-	err := plan.Find(ctx, tbl)
+	if o.Measure {
+		err = plan.Measure(ctx, tbl, head)
+	} else {
+		err = plan.Find(ctx, tbl)
+	}
 	if err == nil {
 		plan.AbortUploads()
 		err = remove(ctx, s, plan, o)

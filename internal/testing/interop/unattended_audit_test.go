@@ -15,6 +15,9 @@ import (
 // slackDays is how late compactor may be. It can postpone expiration and the search for orphans by a day.
 const slackDays = 1
 
+// inspectionDays is the interval at which the result of inspect is compared with the bucket.
+const inspectionDays = 3
+
 const hintSuffix = "/_compactor/hint.json"
 
 // fileModel tracks the stored files that no table references, by object key.
@@ -109,9 +112,63 @@ func (s *simulation) audit(run lakeReport, stored map[string]int64) {
 	}
 	s.auditGarbage(garbage, excused)
 
+	if s.day%inspectionDays == 0 {
+		inspection := s.operator.run("inspect", "--all", "--estimate-orphans")
+		s.requireQuiet(inspection)
+		for table, view := range views {
+			isPostponed := run.table(table.name).step("orphans").Orphans.NextSearch != "" // The model may be ahead of the policy.
+			s.auditStorage(inspection.table(table.name), view, stored, users[view.Prefix] > 1 || table.hasFailedCommit || isPostponed)
+		}
+	}
+
 	if s.t.Failed() {
 		s.t.Fatalf("day %d: %s", s.day, run.output)
 	}
+}
+
+// auditStorage compares the result of inspect with the bucket. If the owner of the unreferenced files is in
+// doubt, only their sum must match.
+func (s *simulation) auditStorage(report tableReport, view tableView, stored map[string]int64, isInDoubt bool) {
+	want := map[string]int64{}
+	for key, size := range stored {
+		if strings.HasPrefix(key, view.Prefix) {
+			want["total_bytes"] += size
+			want[s.kindOf(key, view)] += size
+		}
+	}
+
+	got := report.Storage
+	assert.InEpsilon(s.t, want["total_bytes"], got.Live+got.Retained+got.Reclaimable, 0.01, "storage of %s", report.Table)
+	if isInDoubt {
+		for _, kind := range []string{"orphan_bytes", "dropped_table_bytes"} {
+			want["other_bytes"] += want[kind]
+			got.Listed["other_bytes"] += got.Listed[kind]
+			delete(want, kind)
+			delete(got.Listed, kind)
+		}
+	}
+	isZero := func(_ string, bytes int64) bool { return bytes == 0 }
+	maps.DeleteFunc(want, isZero)
+	maps.DeleteFunc(got.Listed, isZero)
+	assert.Equal(s.t, want, got.Listed, "listed bytes of %s", report.Table)
+}
+
+// kindOf returns the field of inspect's report that must count an object in a table's location.
+func (s *simulation) kindOf(key string, view tableView) string {
+	isReferenced := slices.Contains(view.Files, key)
+	switch {
+	case strings.Contains(key, "/_compactor/trash/"):
+		return "trash_bytes"
+	case strings.Contains(key, "/_compactor/"), isReferenced && strings.Contains(key, "/metadata/"):
+		return "metadata_bytes"
+	case slices.Contains(view.LiveFiles, key):
+		return "live_data_bytes"
+	case isReferenced:
+		return "history_bytes"
+	case slices.ContainsFunc(s.files.dropped, func(dropped tableView) bool { return slices.Contains(dropped.Files, key) }):
+		return "dropped_table_bytes"
+	}
+	return "orphan_bytes"
 }
 
 // auditRows reads a table with both engines, if it has changed.

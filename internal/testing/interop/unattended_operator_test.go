@@ -108,6 +108,12 @@ type tableReport struct {
 	Status   string
 	ExitCode int `json:"exit_code"`
 	Steps    []stepReport
+	Storage  struct {
+		Live        int64 `json:"live_bytes"`
+		Retained    int64 `json:"retained_bytes"`
+		Reclaimable int64 `json:"reclaimable_bytes"`
+		Listed      map[string]int64
+	}
 }
 
 type stepReport struct {

@@ -42,6 +42,7 @@ type tableView struct {
 	Head      int64
 	Snapshots []int64
 	Files     []string          // All referenced files.
+	LiveFiles []string          // Those that the current snapshot needs.
 	LiveFile  map[string]string // A file of each kind that the current snapshot needs.
 }
 

@@ -86,6 +86,7 @@ class Lake:
             "Head": metadata.current_snapshot_id,
             "Snapshots": [s.snapshot_id for s in metadata.snapshots],
             "Files": [object_key(path) for path in files],
+            "LiveFiles": [object_key(path) for path in live],
             "LiveFile": {kind: object_key(path) for path, kind in live.items()},
         }
 

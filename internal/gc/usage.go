@@ -1,0 +1,133 @@
+package gc
+
+import (
+	"cmp"
+	"context"
+	"path"
+	"slices"
+	"sync"
+
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/iceberg/history"
+	"compactor/internal/iceberg/manifest"
+	"compactor/internal/iceberg/metadatafile"
+	"compactor/internal/ownership"
+	"compactor/internal/records"
+	"compactor/internal/result"
+	"compactor/internal/store"
+	"compactor/internal/tableio"
+	"compactor/internal/tablepath"
+)
+
+// Measure is like Find, and also sets the Usage of the counts. It lists the table even if deletes are forbidden.
+// head, which may be nil, is the snapshot whose files count as live data.
+func (s *Orphans) Measure(ctx context.Context, tbl *table.Table, head *table.Snapshot) (err error) {
+	forbidden := s.openForDelete(ctx, tbl)
+	if s.storage, err = tableio.Open(ctx, tbl); err == nil {
+		s.usage, err = newUsageTally(ctx, s.storage, tbl, head)
+	}
+	if err == nil {
+		err = s.search(ctx, tbl)
+	}
+
+	if u := s.rep.Usage; u != nil {
+		if err != nil {
+			u.Orphans = 0 // The unreferenced files may be in use.
+		}
+		u.Orphans += u.Expiring
+		if dropped := s.rep.DroppedTables; dropped != nil {
+			u.DroppedTables = dropped.Bytes
+		}
+		u.Other = u.Total - u.LiveData - u.History - u.Metadata - u.Trash - u.Orphans - u.DroppedTables
+	}
+	return cmp.Or(forbidden, err)
+}
+
+// usageTally counts the listed files whose kind does not depend on the search for orphans.
+type usageTally struct {
+	result.Usage
+
+	live, statistics result.PathHashes
+	recordsDir       tablepath.Path
+}
+
+func newUsageTally(ctx context.Context, files *store.FS, tbl *table.Table, head *table.Snapshot) (*usageTally, error) {
+	u := &usageTally{live: result.PathHashes{}, statistics: result.PathHashes{}, recordsDir: tablepath.ParseDir(records.Dir(tbl.Location()))}
+	for _, f := range history.StatisticsFiles(tbl.Metadata()) {
+		u.statistics[candidateKey(f.Path)] = true
+	}
+	if head == nil {
+		return u, nil
+	}
+
+	var mu sync.Mutex
+	return u, visitEntries(ctx, manifest.Reader{Storage: files, IgnoreMissing: true}, []table.Snapshot{*head}, func(e iceberg.ManifestEntry) {
+		key := candidateKey(e.DataFile().FilePath())
+		mu.Lock()
+		defer mu.Unlock()
+		u.live[key] = true
+	})
+}
+
+func (u *usageTally) add(l *listing, o store.Object, isTrash bool) {
+	p := tablepath.Parse(o.Path)
+	key := candidateKey(o.Path)
+	isReferenced := l.refs.contains(o.Path)
+	isTableMetadata := isVersionHint(path.Base(o.Path)) || p.IsUnder(u.recordsDir)
+	if metadatafile.IsName(o.Path) {
+		isTableMetadata = isReferenced
+	}
+
+	u.Total += o.Size
+	switch {
+	case isTrash:
+		u.Trash += o.Size
+	case isTableMetadata:
+		u.Metadata += o.Size
+		u.TableMetadata += o.Size
+	case !isReferenced:
+		if l.isExpiring(o) {
+			u.Expiring += o.Size
+		}
+	case l.refs.visited[p.Hash()] || u.statistics[key]:
+		u.Metadata += o.Size
+	case u.live[key]:
+		u.LiveData += o.Size
+	default:
+		u.History += o.Size
+	}
+}
+
+// orphanBytes returns the size of the planned files, and of the files that are still too recent for the plan.
+func (s *Orphans) orphanBytes(l *listing, otherTrees []string, predecessors []*ownership.Predecessor) (bytes int64) {
+	for f := range s.orphans.all {
+		if !metadatafile.IsName(f.Path) {
+			bytes += f.Bytes
+		}
+	}
+	isIcebergFile := icebergFiles(s.tbl, s.opts.Locations)
+	for f := range l.recent.all {
+		if isIcebergFile(f.Path) && !tablepath.IsUnderAny(f.Path, otherTrees) {
+			bytes += f.Bytes
+		}
+	}
+
+	// The listing has the unreferenced metadata files of all ages and all tables.
+	ofDroppedTable := map[string]bool{}
+	for _, p := range predecessors {
+		isKept := s.rep.DroppedTables != nil && slices.Contains(s.rep.DroppedTables.UUIDs, p.UUID)
+		for _, o := range p.Metadata {
+			ofDroppedTable[o.Path] = isKept
+		}
+	}
+	for _, objects := range l.metadata {
+		for _, o := range objects {
+			if !ofDroppedTable[o.Path] && !tablepath.IsUnderAny(o.Path, otherTrees) {
+				bytes += o.Size
+			}
+		}
+	}
+	return bytes
+}
