@@ -128,9 +128,9 @@ func planByAge(meta table.Metadata, o Options, now time.Time) (expirationPlan, e
 	}
 
 	maps.Copy(r.keep, r.formerHeads)
-	maps.Copy(r.keep, pathFromMain(meta, r.formerHeads))
-
 	recentPath := pathFromMain(meta, r.formerHeads)
+	maps.Copy(r.keep, recentPath)
+
 	for _, s := range meta.Snapshots() {
 		id := s.SnapshotID
 		isRecent := ageMillis(s, now) <= o.OlderThan.Milliseconds()

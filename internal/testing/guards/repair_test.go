@@ -72,7 +72,7 @@ var repairGuards = []guard{
 	{
 		name:        "expiration leaves no gap in the history of main",
 		file:        "internal/step/expire/retention.go",
-		snippet:     "maps.Copy(r.keep, pathFromMain(meta, r.formerHeads))",
+		snippet:     "maps.Copy(r.keep, recentPath)",
 		replacement: "",
 		test:        "TestPlanExpiration_RetainsSnapshotCurrentAtCutoff",
 	},
