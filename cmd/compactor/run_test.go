@@ -68,3 +68,21 @@ func TestRun_RedirectsFlagsOfSteps(t *testing.T) {
 	}
 	require.Contains(t, f.compactor("run", "--target-file-size-bytes=1", "a.b").stderr, "set defaults.compact.target_file_size;")
 }
+
+func TestStepCommand_OverridesOptOutOnlyForSelectedTables(t *testing.T) {
+	t.Parallel()
+	l := newLocalTable(t)
+	l.requireExit(0, "compact watched.events")
+	l.setProperties(iceberg.Properties{"compactor.expire.enabled": "false"})
+	snapshots := func() int {
+		require.NoError(t, l.tbl.Refresh(t.Context()))
+		return len(l.tbl.Metadata().Snapshots())
+	}
+	before := snapshots()
+	require.Greater(t, before, 1)
+
+	require.Contains(t, l.requireExit(0, "expire --all --older-than 0s"), "property compactor.expire.enabled")
+	require.Equal(t, before, snapshots())
+	l.requireExit(0, "expire watched.* --older-than 0s")
+	require.Equal(t, 1, snapshots())
+}

@@ -142,7 +142,7 @@ type Job struct {
 	Tables Tables
 	Steps  []Step
 	// Explicit is true if the command names a single step. The step then runs even if the policy
-	// disables it, and fails if it does not apply to the table.
+	// disables it, and fails if it does not apply to the table. With Tables.All, a table can still opt out.
 	Explicit bool
 
 	selection Selection

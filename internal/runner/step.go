@@ -37,7 +37,7 @@ func (t Target) Disabled(st Step) (_ result.Step, disabled bool) {
 	rep := notStarted(st, code)
 	rep.Branch = branchview.Label(t.viewFor(st))
 	if code == result.StepDisabled {
-		rep.Detail = t.Runner.Config.OptOut(policyName(t.Table.Identifier()), t.Table.Properties(), st.Name)
+		rep.Detail = t.optOut(st)
 		if st.Reclaimable != nil {
 			rep.ReclaimableBytes = st.Reclaimable(t)
 		}

@@ -85,10 +85,15 @@ func (t Target) forStep(st Step, j Job) Target {
 
 	t.explicit = j.Explicit
 	t.named = j.selection.IsNamed(t.Table.Identifier())
-	if t.explicit && st.Enabled != nil {
+	if t.explicit && st.Enabled != nil && (!j.Tables.All || t.optOut(st) == "") {
 		*st.Enabled(&t.Policy) = true
 	}
 	return t
+}
+
+// optOut describes the table's own setting that disables a step, or returns "".
+func (t Target) optOut(st Step) string {
+	return t.Runner.Config.OptOut(policyName(t.Table.Identifier()), t.Table.Properties(), st.Name)
 }
 
 // IsScheduled reports whether the step is a part of the run command, and may leave work for a later run.

@@ -165,7 +165,8 @@ func (m *Maintainer) Run(ctx context.Context, tables Tables, o CompactOptions) (
 
 // Apply is like Run, but applies the given steps in order, even if the policy does not enable them. A step that does not
 // apply to a table is an error. Each kind of step may occur once. Repairing and restoring
-// require the name of exactly one table.
+// require the name of exactly one table. With Tables.All, a step skips the tables whose properties or tables
+// entries disable it.
 func (m *Maintainer) Apply(ctx context.Context, tables Tables, steps ...Step) (Report, error) {
 	isNil := func(step Step) bool { return !reflect.Indirect(reflect.ValueOf(step)).IsValid() }
 	if len(steps) == 0 || slices.ContainsFunc(steps, isNil) {
