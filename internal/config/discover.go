@@ -99,7 +99,11 @@ func (m *merger) readFiles() error {
 		}
 		return nil
 	}
-	if !canDiscover || fileIsFinal || m.file.hasCatalog() || len(m.violations) > 0 {
+	if !canDiscover || fileIsFinal || m.file.hasCatalog() {
+		return nil
+	}
+	if len(m.violations) > 0 { // PyIceberg may have the catalog, so it is not known to be missing.
+		m.cfg.unparsed = append(m.cfg.unparsed, keyCatalogURI)
 		return nil
 	}
 	return m.discoverPyIceberg()

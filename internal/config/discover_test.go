@@ -253,3 +253,12 @@ func TestDiscovery_WarnsAboutPasswordInNativeFile(t *testing.T) {
 	assert.Contains(t, fmt.Sprint(c.Warnings), "contains a password")
 	assert.Empty(t, machine{files: pyLake(uri)}.mustLoad(t).Warnings)
 }
+
+func TestDiscovery_TypoDoesNotHideCatalog(t *testing.T) {
+	t.Parallel()
+	files := pyLake("uri: 'http://a'")
+	files[cwdNativeFile] = "defaults: {expire: {older_then: 7d}}"
+	_, err := machine{files: files}.load()
+	require.ErrorContains(t, err, "older_then")
+	require.NotContains(t, err.Error(), "catalog")
+}
