@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/json"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -157,6 +158,7 @@ func TestStorage_CountsEachFileOnce(t *testing.T) {
 	}
 
 	recent := l.listedStorage()
+	recentText := l.requireExit(0, "inspect --estimate-orphans watched.events")
 	before := l.filesOnDisk()
 	for path := range before {
 		require.NoError(t, os.Chtimes(path, time.Time{}, time.Now().AddDate(0, 0, -10)))
@@ -183,6 +185,7 @@ func TestStorage_CountsEachFileOnce(t *testing.T) {
 	require.Equal(t, bytes, old.Reclaimable)
 	require.Equal(t, bytes, old.Listed.Orphans)
 	require.Equal(t, done.BytesFreed, recent.Reclaimable)
+	require.Contains(t, recentText, fmt.Sprintf(", %d more recent", done.FilesTrashed))
 	require.Zero(t, l.listedStorage().Reclaimable)
 }
 

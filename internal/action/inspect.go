@@ -325,7 +325,7 @@ func addListing(ctx context.Context, tgt runner.Target, memory int64, h *inspect
 	default:
 		o.Files = r.Found
 		o.Bytes = r.FoundBytes
-		o.Recent = r.Kept.TooRecent
+		o.Recent = r.Usage.OrphanFiles - r.Found
 	}
 
 	h.Orphans = o

@@ -215,7 +215,7 @@ func (s *Orphans) search(ctx context.Context, tbl *table.Table) error {
 		s.rep.FoundBytes += o.Bytes
 	}
 	if s.usage != nil {
-		s.usage.Orphans = s.orphanBytes(l, otherTrees, others.Predecessors)
+		s.countOrphans(l, otherTrees, others.Predecessors)
 	}
 	switch {
 	case s.planned == 0 || s.isEstimate():

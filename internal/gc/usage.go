@@ -100,17 +100,21 @@ func (u *usageTally) add(l *listing, o store.Object, isTrash bool) {
 	}
 }
 
-// orphanBytes returns the size of the planned files, and of the files that are still too recent for the plan.
-func (s *Orphans) orphanBytes(l *listing, otherTrees []string, predecessors []*ownership.Predecessor) (bytes int64) {
+// countOrphans adds to the usage the planned files, and the files that are still too recent for the plan.
+func (s *Orphans) countOrphans(l *listing, otherTrees []string, predecessors []*ownership.Predecessor) {
+	add := func(bytes int64) {
+		s.usage.OrphanFiles++
+		s.usage.Orphans += bytes
+	}
 	for f := range s.orphans.all {
 		if !metadatafile.IsName(f.Path) {
-			bytes += f.Bytes
+			add(f.Bytes)
 		}
 	}
 	isIcebergFile := icebergFiles(s.tbl, s.opts.Locations)
 	for f := range l.recent.all {
 		if isIcebergFile(f.Path) && !tablepath.IsUnderAny(f.Path, otherTrees) {
-			bytes += f.Bytes
+			add(f.Bytes)
 		}
 	}
 
@@ -125,9 +129,8 @@ func (s *Orphans) orphanBytes(l *listing, otherTrees []string, predecessors []*o
 	for _, objects := range l.metadata {
 		for _, o := range objects {
 			if !ofDroppedTable[o.Path] && !tablepath.IsUnderAny(o.Path, otherTrees) {
-				bytes += o.Size
+				add(o.Size)
 			}
 		}
 	}
-	return bytes
 }

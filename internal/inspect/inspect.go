@@ -77,7 +77,7 @@ func Table(ctx context.Context, tbl *table.Table, o Options) (Health, error) {
 
 	fio, err := tbl.FS(ctx)
 	if err != nil {
-		return h, fmt.Errorf("open files of %v: %w", tbl.Identifier(), err)
+		return h, fmt.Errorf("open storage: %w", err)
 	}
 	if st, ok := fio.(iceio.StatIO); ok {
 		if info, err := st.Stat(tbl.MetadataLocation()); err == nil {
@@ -97,7 +97,7 @@ func Table(ctx context.Context, tbl *table.Table, o Options) (Health, error) {
 	if snap := md.CurrentSnapshot(); snap != nil {
 		h.SnapshotID = &snap.SnapshotID
 		if err := t.addSnapshot(ctx, tbl); err != nil {
-			return h, fmt.Errorf("inspect %v: %w", tbl.Identifier(), err)
+			return h, fmt.Errorf("read the current snapshot: %w", err)
 		}
 	} else {
 		t.storage.addOlderSnapshots(ctx, tbl, nil, o)

@@ -114,6 +114,9 @@ func WriteRanking(w io.Writer, tables []Health, o TextOptions) error {
 		if h.Storage.Reason != "" {
 			paragraph("%s: the storage is incomplete: %s", h.Title(), h.Storage.Reason)
 		}
+		if o := h.Orphans; o != nil && o.Reason != "" && o.Limitation == "" {
+			paragraph("%s: the orphans are unknown: %s", h.Title(), o.Reason)
+		}
 	}
 	paragraph("Storage: %s live, %s retained, %s reclaimable", textfmt.Bytes(t.Live), textfmt.Bytes(t.Retained), textfmt.Bytes(t.Reclaimable))
 	if partial := slices.DeleteFunc(ranked, func(h Health) bool { return h.Storage.Omitted == "" }); len(partial) > 0 {

@@ -306,8 +306,7 @@ func (o *Orphans) describe() string {
 	if o.Reason != "" {
 		return "unknown: " + o.Reason
 	}
-	return fmt.Sprintf("%s (%s) older than %s, %s more recent; listed %s (%s)", textfmt.Count(o.Files, "file"), textfmt.Bytes(o.Bytes), o.Age,
-		humanize.Comma(int64(o.Recent)), textfmt.Count(o.Listed, "file"), textfmt.Bytes(o.ListedBytes))
+	return fmt.Sprintf("%s (%s) older than %s, %s more recent", textfmt.Count(o.Files, "file"), textfmt.Bytes(o.Bytes), o.Age, humanize.Comma(int64(o.Recent)))
 }
 
 // dueSteps lists the steps that are due or would fail.

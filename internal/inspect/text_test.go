@@ -207,3 +207,14 @@ func TestWriteHTML_DistinguishesFailingSteps(t *testing.T) {
 		require.Contains(t, b.String(), want)
 	}
 }
+
+func TestWriteRanking_NamesBrokenTable(t *testing.T) {
+	t.Parallel()
+	var b bytes.Buffer
+	require.NoError(t, WriteRanking(&b, []Health{
+		{Table: "ns.broken", Orphans: &Orphans{Reason: "a live file is missing"}},
+		{Table: "ns.kept", Orphans: &Orphans{Reason: "gc.enabled is false", Limitation: "gc-disabled"}},
+	}, TextOptions{}))
+	require.Contains(t, b.String(), "ns.broken: the orphans are unknown: a live file is missing")
+	require.NotContains(t, b.String(), "ns.kept:")
+}

@@ -48,6 +48,7 @@ type Usage struct {
 
 	TableMetadata int64 `json:"-"` // the part of Metadata that belongs to no snapshot
 	Expiring      int64 `json:"-"` // the part of Orphans that an unfinished cleanup deletes
+	OrphanFiles   int   `json:"-"` // the number of files in the rest of Orphans
 }
 
 // OrphansKept counts the unreferenced files that were kept, by reason.
