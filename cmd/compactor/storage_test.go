@@ -130,7 +130,7 @@ func TestStorage_PredictionsMatchTheDisk(t *testing.T) {
 	estimate := l.totals("run").ReclaimableBytes
 	require.Positive(t, estimate)
 	require.LessOrEqual(t, estimate, old.Reclaimable)
-	require.Regexp(t, `expire +disabled by the policy; it would free about \d.*; enable it with run --expire`, l.requireExit(0, "run watched.events"))
+	require.Regexp(t, `expire +disabled by the policy; it should free at least \d.*; enable it with run --expire`, l.requireExit(0, "run watched.events"))
 
 	require.Equal(t, old.Reclaimable, l.totals("expire -n").BytesFreed)
 	require.Equal(t, old.Reclaimable, l.totals("expire --use-trash").BytesTrashed)

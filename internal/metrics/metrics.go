@@ -62,7 +62,7 @@ func Definitions() []Definition {
 		{"compactor_snapshots_left", gauge, nil, "Snapshots that remain after expiration."},
 		{"compactor_deletes", gauge, []string{"result"}, "Files selected by expiration and orphan removal, by result: deleted, failed, or left for the next run."},
 		{"compactor_deleted_bytes", gauge, []string{"result"}, "Bytes that expiration and orphan removal freed, or moved to the trash (trashed)."},
-		{"compactor_reclaimable_bytes", gauge, nil, "Estimated bytes that expiration would free in the tables where it is disabled."},
+		{"compactor_reclaimable_bytes", gauge, nil, "Estimated bytes of data and delete files that expiration would free in the tables where it is disabled."},
 		{"compactor_conflicts", gauge, nil, "Steps that ended with a conflict."},
 		{"compactor_foreign_commits", gauge, nil, "Snapshots committed by other writers while the last run held the claim."},
 		{"compactor_claims_lost", gauge, nil, "Steps that ended because the claim was lost."},

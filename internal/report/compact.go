@@ -146,7 +146,7 @@ func writeCompact(line lineFunc, s result.Step) {
 	if p == nil {
 		return
 	}
-	line("plan", "%s in about %s", textfmt.Count(p.Total.Groups, "group"), textfmt.Count(p.EstimatedRounds, "round"))
+	line("plan", "%s in about %s", textfmt.Count(p.Total.Groups, "group"), textfmt.Count(p.EstimatedRounds, "commit"))
 	for i, g := range p.Groups {
 		line(fmt.Sprintf("group %d", i+1), "%s: %s, %s, %s -> %s", cmp.Or(g.Partition, "unpartitioned"),
 			textfmt.Count(len(g.Files), "file"), textfmt.Bytes(g.Bytes), textfmt.Count(g.Rows, "row"), textfmt.Count(g.Outputs, "file"))

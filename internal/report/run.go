@@ -32,7 +32,7 @@ func disabledReason(s result.Step) string {
 		reason += " (" + s.Detail + ")"
 	}
 	if s.ReclaimableBytes > 0 {
-		reason += "; it would free about " + textfmt.Bytes(s.ReclaimableBytes)
+		reason += "; it should free at least " + textfmt.Bytes(s.ReclaimableBytes)
 	}
 	if s.Detail == "" && (s.Step == result.StepExpire || s.Step == result.StepOrphans) {
 		reason += "; enable it with run --" + s.Step

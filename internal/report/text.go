@@ -37,7 +37,7 @@ func Write(w io.Writer, r result.Run, opts TextOptions) error {
 
 	blocks := formatTables(r.Tables, opts)
 	if bytes := reclaimableByFlag(r); bytes > 0 && len(r.Tables) > 1 && !opts.Quiet {
-		advice := "about " + textfmt.Bytes(bytes) + ", with run --expire"
+		advice := "at least " + textfmt.Bytes(bytes) + ", with run --expire"
 		blocks = append(blocks, hangingIndent("Reclaimable: ", advice, opts.Width))
 	}
 	if left := describeWorkLeft(r.CountWorkLeft()); left != "" {
@@ -121,14 +121,16 @@ func formatIdleTable(t result.Table, width int) string {
 	if slices.ContainsFunc(t.Steps, func(s result.Step) bool { return s.Reason != t.Steps[0].Reason }) {
 		summary = "nothing to do"
 		for _, s := range t.Steps {
-			if s.IsNotApplicable() {
+			switch {
+			case s.IsNotApplicable():
 				summary += "; " + s.Step + " " + stepSummary(s)
+			case s.Code == result.StepDisabled && s.Detail != "":
+				summary += "; the table opts out of " + s.Step
+			case s.Code == result.SearchNotDue:
+				summary += "; the search for orphans is not due"
+			case s.ReclaimableBytes > 0:
+				summary += fmt.Sprintf("; %s should free at least %s", s.Step, textfmt.Bytes(s.ReclaimableBytes))
 			}
-		}
-	}
-	for _, s := range t.Steps {
-		if s.ReclaimableBytes > 0 {
-			summary += fmt.Sprintf("; %s would free about %s", s.Step, textfmt.Bytes(s.ReclaimableBytes))
 		}
 	}
 	if width > 0 && len(t.Table) > width/2 {

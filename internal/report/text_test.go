@@ -133,3 +133,14 @@ func TestFormatCheckSummary_CountsVerdicts(t *testing.T) {
 	assert.Equal(t, "\n4 tables: 1 intact, 1 broken (db.b), 1 could not be checked (db.c), 1 unsupported; 1 warning\n", FormatCheckSummary(tables, 1, TextOptions{}))
 	assert.Empty(t, FormatCheckSummary(tables[:1], 1, TextOptions{Quiet: true}))
 }
+
+func TestFormatIdleTable_NamesStepsThatDidNotRun(t *testing.T) {
+	t.Parallel()
+	idle := result.Table{Table: "a.b", Steps: []result.Step{
+		{Step: result.StepCompact, Code: result.NothingToCompact, Reason: "no small files"},
+		{Step: result.StepStatistics, Code: result.StepDisabled},
+		{Step: result.StepExpire, Code: result.StepDisabled, Detail: "a property", ReclaimableBytes: 9},
+		{Step: result.StepOrphans, Code: result.SearchNotDue},
+	}}
+	require.Equal(t, "a.b  nothing to do; the table opts out of expire; the search for orphans is not due\n", formatIdleTable(idle, 0))
+}
