@@ -33,6 +33,7 @@ type corruptionFixture struct {
 
 	dir, backupDir string
 	liveIDs        []int64 // IDs of the intact table's rows
+	intactRows     []string
 }
 
 // newCorruptionFixture creates a table with deletion vectors and snapshots that can expire.
@@ -59,6 +60,8 @@ func newCorruptionFixture(t *testing.T) *corruptionFixture {
 		}
 	}
 
+	d.intactRows, err = d.readRows()
+	require.NoError(t, err)
 	require.NoError(t, os.CopyFS(d.backupDir, os.DirFS(d.dir)))
 	return d
 }
@@ -146,7 +149,7 @@ func TestCorruptMetadata(t *testing.T) {
 			}
 			corrupted := slices.Clone(original)
 			corrupted[offset] ^= []byte{0x80, 0x01, 0xff}[n%3]
-			checkSampled(file, corrupted, fmt.Sprintf("byte %d is %#x", offset, corrupted[offset]))
+			checkSampled(file, corrupted, fmt.Sprintf("byte %d, the last of %q", offset, corrupted[max(0, offset-30):offset+1]))
 		}
 	}
 
@@ -180,5 +183,10 @@ func (d *corruptionFixture) checkCorruption(file string, corrupted []byte, desc 
 
 	rowsAfter, err := d.readRows()
 	assert.NoError(t, err, desc)
-	assert.Equal(t, rows, rowsAfter, desc)
+
+	// The test's reader finds manifest fields by name. compactor, like Iceberg Java, uses their IDs, so a
+	// rewrite can undo the effect of a corrupt name.
+	if !slices.Equal(rowsAfter, d.intactRows) {
+		assert.Equal(t, rows, rowsAfter, desc)
+	}
 }

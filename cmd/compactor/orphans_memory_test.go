@@ -44,6 +44,8 @@ func (c *listingProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		c.deletes.Add(1)
 		w.Header().Set("Content-Type", "application/xml")
 		_, _ = w.Write([]byte(`<?xml version="1.0"?><DeleteResult></DeleteResult>`)) // The client detects write errors.
+	case r.Method == http.MethodHead && strings.Contains(r.URL.Path, "/data/p="): // The synthetic objects exist.
+		w.Header().Set("Content-Length", "1048576")
 	case isCopy(r):
 		c.copies.Add(1)
 		_, _ = w.Write([]byte(`<?xml version="1.0"?><CopyObjectResult><ETag>"0"</ETag></CopyObjectResult>`)) // The client detects write errors.

@@ -212,7 +212,7 @@ func (c *signalCase) blockAtCommit(beforeForward bool) {
 }
 
 // releasePattern matches the SQL statements that release a claim.
-var releasePattern = regexp.MustCompile(`pg_advisory_unlock\(|SELECT bakery\.release\(|COMMIT[;\x00]`)
+var releasePattern = regexp.MustCompile(`pg_advisory_unlock_all\(|SELECT bakery\.release\(|COMMIT[;\x00]`)
 
 func (c *signalCase) blockAtRelease() {
 	link := c.proxyPostgres()
