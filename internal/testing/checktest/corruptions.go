@@ -140,6 +140,11 @@ func dropSequence(t *Table, f File) string {
 
 func hasRowIDs(df iceberg.DataFile) bool { return IsData(df) && df.FirstRowID() != nil }
 
+// StoresRowIDs reports whether a data file has a row ID column, as the output of an update does.
+func StoresRowIDs(df iceberg.DataFile) bool { return df.ValueCounts()[iceberg.RowIDFieldID] > 0 }
+
+func inheritsRowIDs(df iceberg.DataFile) bool { return hasRowIDs(df) && !StoresRowIDs(df) }
+
 // repeatEntry lists a file twice. The copy inherits no row IDs, which its manifest has not reserved.
 func repeatEntry(t *Table, f File) string {
 	if first := f.FirstRowID(); first != nil {
@@ -148,9 +153,9 @@ func repeatEntry(t *Table, f File) string {
 	return t.CopyEntry(f, nil)
 }
 
-// repeatRowIDs gives the file with the highest row IDs the lowest ones.
+// repeatRowIDs gives the file that inherits the highest row IDs the lowest ones.
 func repeatRowIDs(t *Table) string {
-	files := t.Files(hasRowIDs)
+	files := t.Files(inheritsRowIDs)
 	if len(files) < 2 {
 		return ""
 	}

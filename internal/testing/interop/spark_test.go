@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/testing/checktest"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 )
@@ -70,6 +71,17 @@ func TestSpark_DeletionVectorsAndRowLineage(t *testing.T) {
 
 	lineage := reader{"Spark with row ids", spark, "spark_rows(%q, %q, '*, _row_id, _last_updated_sequence_number')"}
 	h.assertCheckFindsCorruptions("t")
+
+	// The updated row stores its ID, so an overlapping first_row_id changes nothing and is no error.
+	before := h.scan("t", []reader{lineage})
+	victim := checktest.Open(t, h.load("t"))
+	updated := victim.Files(checktest.StoresRowIDs)
+	require.Len(t, updated, 1)
+	victim.EditEntry(updated[0], func(r checktest.Record) { r["first_row_id"] = int64(0) })
+	assert.Equal(t, before[0].rows, h.scan("t", []reader{lineage})[0].rows)
+	h.requireIntact("t")
+	victim.Restore()
+
 	h.maintain("t", []reader{duckDBReader, sparkReader, lineage}, "id > 12", "s = 'changed'")
 	assert.Empty(t, tabletest.DeleteFilePaths(t, h.load("t")))
 
